@@ -91,6 +91,20 @@ static bool is_word_of(const char *list, struct slice word)
 	return false;
 }
 
+/* Returns the values that an option accepts as text, such as "a number" or "file or memory". It may be in `b`. */
+static const char *option_describe_value(const struct option *d, struct buf *b)
+{
+	if (d->kind != WORD) return cli_value_descriptions[d->kind];
+	const char *last = strrchr(d->value, '|');
+	for (const char *c = d->value; *c; c++) {
+		if (*c == '|')
+			buf_append_str(b, c == last ? " or " : ", ");
+		else
+			buf_printf(b, "%c", *c);
+	}
+	return buf_str(b);
+}
+
 static bool option_parse(struct options *o, const struct option *d, const char *text)
 {
 	void *at = (char *)o + d->offset;
@@ -117,9 +131,10 @@ static bool option_parse(struct options *o, const struct option *d, const char *
 static bool option_set(struct options *o, const struct option *d, const char *text, const char *where, const char *name)
 {
 	if (option_parse(o, d, text)) return true;
-	(void)cli_usage_error(o,
-		d->kind == LIST ? "%s%s: \"%s\" is one too many (%s each)" : "%s%s: \"%s\" is not %s%s", where, name,
-		text, cli_value_descriptions[d->kind], d->kind == WORD ? d->value : "");
+	struct buf expected = { 0 };
+	(void)cli_usage_error(o, d->kind == LIST ? "%s%s: \"%s\" is one too many (%s each)" : "%s%s: \"%s\" is not %s",
+		where, name, text, option_describe_value(d, &expected));
+	buf_deinit(&expected);
 	return false;
 }
 
@@ -195,8 +210,9 @@ static bool option_take_arg(struct options *o, int argc, char **argv, int *at)
 	}
 	if (d->kind != FLAG && !value) value = ++*at < argc ? argv[*at] : NULL;
 	if (d->kind != FLAG && !value) {
-		(void)cli_usage_error(o, "option --%s wants %s%s", d->name, cli_value_descriptions[d->kind],
-			d->kind == WORD ? d->value : "");
+		struct buf expected = { 0 };
+		(void)cli_usage_error(o, "option --%s wants %s", d->name, option_describe_value(d, &expected));
+		buf_deinit(&expected);
 		return false;
 	}
 	o->given |= UINT64_C(1) << (d - cli_options);

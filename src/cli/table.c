@@ -28,7 +28,6 @@ const size_t cli_command_count = COUNT_OF(cli_commands);
 const char *const cli_value_descriptions[] = {
 	[FLAG] = "nothing",
 	[TEXT] = "a text",
-	[WORD] = "one of ",
 	[LIST] = "a text",
 	[NUMBER] = "a number",
 	[SIZE] = "a size such as 64KiB",

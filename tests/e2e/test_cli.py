@@ -132,7 +132,7 @@ def test_the_nearest_word():
 WRONG = [
     ("pub a b --group g", "thebes pub has no option --group"), ("station ls -y", "no option --yes"), ("station ls extra", "extra"), ("check", "usage: thebes check DIR"),
     ("station ls --json=false", "takes no value"), ("station add x --partitions many", "is not a number"),
-    ("station add x --retention forever", "is not one of age|messages|bytes|ack"), ("station add x --storage disk", "is not one of file|memory"),
+    ("station add x --retention forever", "is not age, messages, bytes or ack"), ("station add x --storage disk", "is not file or memory"),
     ("station add x --max-bytes 1XB", "64KiB"), ("station add x --max-msgs 5", "--max-msgs goes with --retention messages"),
     ("station add x --retention ack --max-age 1h", "--max-age goes with --retention age"), ("station add x --partitions 0", "--partitions is 1 to"),
     ("sub a..b", "not a subject"), ("request a.> x", "* and >"), ("pub a b --reply c.*", "--reply"), ("bench core --msgs 0", "--msgs"), ("a " * 17, "too many")]

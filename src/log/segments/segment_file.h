@@ -47,7 +47,7 @@ struct segment_scan {
 	/* True if zeros precede the entry found last and its index is not the next one. Either a checkpoint ended
 	 * there and the entries between are dead, or damage has replaced entries by zeros. The rows of the .idx or
 	 * the number of entries show which of the two it is. */
-	bool is_last_removed;
+	bool may_hide_entries;
 	size_t chunk;      /* bytes to read at once */
 	struct buf window; /* owned: bytes from window_at on */
 	uint64_t window_at;

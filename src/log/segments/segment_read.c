@@ -86,7 +86,7 @@ static enum err scan_skip_zeros(struct segment_scan *s)
 enum err segment_scan_next(
 	struct segment_scan *s, struct entry_head *h, struct slice *entry, uint64_t *offset, bool *head_is_good)
 {
-	*head_is_good = s->is_last_removed = false;
+	*head_is_good = s->may_hide_entries = false;
 	if (s->at >= s->info->bytes) return ERR_EOF;
 	const uint64_t end_before = s->at, expected = s->index_last ? s->index_last + 1 : s->info->first_index;
 	enum err e = scan_skip_zeros(s);
@@ -105,7 +105,7 @@ enum err segment_scan_next(
 	if (entry_next(&in, h, &body) != OK) return ERR_CORRUPT;
 	*offset = s->at;
 	*entry = slice_of(p, bytes);
-	s->is_last_removed = s->at > end_before && h->index > expected;
+	s->may_hide_entries = s->at > end_before && h->index > expected;
 	s->at += bytes;
 	s->index_last = h->index;
 	return OK;
@@ -365,7 +365,7 @@ static enum err reader_find_by_scan(struct segment_reader *r, struct target t, s
 		if (e == ERR_CORRUPT) segment_scan_pass(&s, &h);
 	}
 	if (e == OK) *out = (struct found) { offset, before, (uint32_t)entry.n };
-	const bool is_hidden = e == OK && s.is_last_removed && !r->is_whole && (t.by_seq || h.index != t.value);
+	const bool is_hidden = e == OK && s.may_hide_entries && !r->is_whole && (t.by_seq || h.index != t.value);
 	if (is_hidden) e = reader_count(r, &s, count + 1);
 	if (is_hidden && e == ERR_CORRUPT) {
 		r->bad = (struct segment_range) { before ? before + 1 : r->info.first_index, h.index - 1 };
@@ -440,7 +440,7 @@ enum err segment_read(struct segment_reader *r, uint64_t from, uint64_t to, uint
 		uint64_t offset;
 		bool head_is_good;
 		e = segment_scan_next(&s, &h, &entry, &offset, &head_is_good);
-		if (e == OK && s.is_last_removed && holes && !r->is_whole) {
+		if (e == OK && s.may_hide_entries && holes && !r->is_whole) {
 			e = reader_find(r, (struct target) { false, *next }, &at);
 			if (e != OK) break; /* reader_find has set r->bad */
 		}
@@ -453,7 +453,7 @@ enum err segment_read(struct segment_reader *r, uint64_t from, uint64_t to, uint
 		appended += entry.n;
 		*next = h.index + 1;
 	}
-	if (e == ERR_CORRUPT && !s.is_last_removed) r->bad = (struct segment_range) { *next, r->info.last_index };
+	if (e == ERR_CORRUPT && !s.may_hide_entries) r->bad = (struct segment_range) { *next, r->info.last_index };
 	segment_scan_deinit(&s);
 	if (e == ERR_EOF) return OK;
 	if (e != ERR_CORRUPT) return e;
@@ -503,7 +503,7 @@ enum err segment_each(struct segment_reader *r, uint64_t from, segment_each_fn *
 		uint64_t expected = s.index_last ? s.index_last + 1 : r->info.first_index;
 		e = segment_scan_next(&s, &h, &entry, &offset, &head_is_good);
 		if (e == ERR_CORRUPT) r->bad = segment_rest(&r->info, expected);
-		if (e == OK && s.is_last_removed && !r->is_whole)
+		if (e == OK && s.may_hide_entries && !r->is_whole)
 			e = reader_find(r, (struct target) { false, expected }, &at);
 		if (e != OK || !each(arg, &h, entry)) break;
 	}
@@ -633,7 +633,7 @@ static enum err verify_entries(struct verify *v)
 		else if (e == OK) {
 			struct segment_row want = { h.index, h.seq_last, offset, (uint32_t)entry.n, (uint32_t)h.term };
 			if (offset > before) e = verify_zeros(v, before, offset);
-			if (v->scan.is_last_removed) verify_unsure(v, &h, before);
+			if (v->scan.may_hide_entries) verify_unsure(v, &h, before);
 			if (e == OK) e = verify_row(v, &want);
 			v->count++;
 			v->last = h;

@@ -58,8 +58,8 @@ static enum err index_write(struct io_file *seg, struct io_file *idx, const stru
 	for (;;) {
 		uint64_t expected = s.index_last ? s.index_last + 1 : info->first_index;
 		if ((e = segment_scan_next(&s, &h, &entry, &offset, &head_is_good)) != OK) break;
-		if (s.is_last_removed && missed.from == 0) missed.from = expected;
-		if (s.is_last_removed) missed.to = h.index - 1;
+		if (s.may_hide_entries && missed.from == 0) missed.from = expected;
+		if (s.may_hide_entries) missed.to = h.index - 1;
 		struct segment_row row = { h.index, h.seq_last, offset, (uint32_t)entry.n, (uint32_t)h.term };
 		if ((e = rows_add(&o, &row)) != OK) break;
 	}

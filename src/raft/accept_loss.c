@@ -118,7 +118,7 @@ static void undo_read_done(struct log_read_req *r)
 	if (e == OK) {
 		undo_read(a);
 	} else if (e == ERR_COMPACTED || e == ERR_CORRUPT) {
-		g->doubt.has_hole = true;
+		g->doubt.has_gap = true;
 		undo_end(a, OK);
 	} else {
 		undo_end(a, e);
@@ -132,7 +132,7 @@ static void undo_read(struct accept_loss *a)
 	struct log_group_info info;
 	log_group_info(g->log, &info);
 	buf_deinit(&a->read.entries);
-	if (info.state_lost) g->doubt.has_hole = true;
+	if (info.state_lost) g->doubt.has_gap = true;
 	if (info.state_lost || g->last >= info.last_index || g->state == GROUP_QUARANTINED) {
 		undo_end(a, OK);
 		return;
@@ -172,7 +172,7 @@ static void undo_loaded(struct io_job *job)
 	g->applied = g->last = info.state_index;
 	g->applied_term = info.state_term;
 	group_set_conf(g, info.conf, info.conf_index);
-	g->doubt.has_hole = false;
+	g->doubt.has_gap = false;
 	buf_deinit(&g->tail);
 	a->is_alone = group_is_sole_voter(g);
 	undo_read(a);
@@ -248,7 +248,7 @@ static void accept_loss_committed(struct log_install_req *put)
 	g->ops->checkpointed(g->owner, g->applied);
 	group_log_attach(g);
 	g->reported = g->committed = g->last = g->applied;
-	g->doubt.has_hole = false;
+	g->doubt.has_gap = false;
 	buf_deinit(&g->tail);
 	g->state = GROUP_OPENING;
 	g->trouble[0] = '\0';

@@ -118,12 +118,12 @@ enum err log_tail_apply(struct group *g, struct slice entries, uint64_t commit, 
 
 /* Entries behind a hole cannot be used (S7), and nothing can be appended in the place of the missing ones:
  * everything must come from a peer. */
-static void hole_found(struct group *g, uint64_t contiguous_from)
+static void gap_found(struct group *g, uint64_t contiguous_from)
 {
 	diag_line(g->set->diag, group_is_sole_voter(g) ? DIAG_DEBUG : DIAG_WARN,
 		"raft %s: entries from %llu to %llu are missing, presents its log up to there", log_group_label(g->log),
 		(unsigned long long)g->last + 1, (unsigned long long)contiguous_from - 1);
-	g->doubt.has_hole = true;
+	g->doubt.has_gap = true;
 	doubt_refresh(g);
 	g->in_doubt = true;
 }
@@ -135,7 +135,7 @@ enum err log_tail_read_now(struct group *g, const struct log_group_info *info)
 	bool alone = group_is_sole_voter(g); /* also in doubt: the entries before the gap were durable */
 	g->last = g->applied;
 	if (info->state_lost && alone) { /* the entries do not follow on any state, and there may be many */
-		g->doubt.has_hole = true;
+		g->doubt.has_gap = true;
 		return OK;
 	}
 	while (e == OK && g->last < info->last_index && g->state != GROUP_QUARANTINED) {
@@ -147,7 +147,7 @@ enum err log_tail_read_now(struct group *g, const struct log_group_info *info)
 		buf_deinit(&r.entries);
 	}
 	if (e != ERR_COMPACTED && e != ERR_CORRUPT) return e;
-	hole_found(g, info->contiguous_from);
+	gap_found(g, info->contiguous_from);
 	return OK;
 }
 
@@ -188,7 +188,7 @@ static void log_tail_read_done(struct log_read_req *req)
 	if (!is_needed) return; /* group_op_remove has scheduled the next reopen_step */
 	lib_set_state(g, LIB_STOPPED);
 	if (g->in_doubt && (e == ERR_COMPACTED || e == ERR_CORRUPT)) {
-		hole_found(g, to);
+		gap_found(g, to);
 		e = OK;
 	}
 	if (e == OK)

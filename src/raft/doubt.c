@@ -15,7 +15,7 @@ void doubt_refresh(struct group *g)
 	struct log_group_info info;
 	log_group_info(g->log, &info);
 	g->in_doubt = info.in_doubt;
-	g->doubt.awaits_snapshot = g->doubt.has_hole || (info.in_doubt && info.damaged_from != 0);
+	g->doubt.awaits_snapshot = g->doubt.has_gap || (info.in_doubt && info.damaged_from != 0);
 }
 
 void doubt_open(struct group *g)

@@ -612,7 +612,7 @@ enum err group_open(struct raft_groups *r, uint64_t id, const struct group_ops *
 	log_group_info(lg, &info); /* reading may have found more damage */
 	if (!g->in_doubt || !group_is_sole_voter(g)) {
 		instance_start(g);
-	} else if (info.doubt_votes_only && !g->doubt.has_hole) {
+	} else if (info.doubt_votes_only && !g->doubt.has_gap) {
 		/* Its own votes were for itself, because there is no other voter. The instance starts when that is
 		 * recorded. */
 		struct log_write *w = log_write_new(g, WRITE_DOUBT_END);

@@ -249,7 +249,7 @@ static void on_append(struct group *g, struct frame *f)
 	 * term. Entries that do not fit the disk are refused. Without entries the message is a heartbeat, and the
 	 * leader sends them again. */
 	bool is_frozen =
-		g->doubt.has_hole || (g->doubt.frozen_until_ms && set_now_ms(g->set) < g->doubt.frozen_until_ms);
+		g->doubt.has_gap || (g->doubt.frozen_until_ms && set_now_ms(g->set) < g->doubt.frozen_until_ms);
 	append_cut(g, a, (conflict && g->appending) || is_frozen ? 0 : append_fits(g, a));
 	/* G10: libraft takes min(commit, its own last index) as committed. Correct is the last entry that was
 	 * compared. */
@@ -449,7 +449,7 @@ void inbound_tick(struct group *g)
 	bool is_silent = g->raft.state == RAFT_FOLLOWER &&
 			 g->io.time(&g->io) - g->raft.election_timer_start >= 2 * (uint64_t)o->election_ms;
 	uint64_t index = is_silent ? own_demotion(g) : 0;
-	if (!index || !group_may_vote(g) || g->doubt.has_hole || g->snapshot_receive || g->appending) {
+	if (!index || !group_may_vote(g) || g->doubt.has_gap || g->snapshot_receive || g->appending) {
 		g->clock.silent_ticks = 0;
 		return;
 	}

@@ -207,7 +207,7 @@ static void load_done(struct io_job *job)
 		return;
 	}
 	group_log_attach(g);
-	g->doubt.has_hole = false;
+	g->doubt.has_gap = false;
 	doubt_refresh(g);
 	diag_count(g->set->diag, COUNTER_raft_installs);
 	/* Writes of the old generation may still be in progress. instance_reopen waits for them, and then loads the
@@ -247,7 +247,7 @@ static void snapshot_receive_committed(struct log_install_req *req)
 static uint64_t needed_up_to(const struct group *g)
 {
 	struct log_group_info info;
-	if (!g->doubt.has_hole) return g->last;
+	if (!g->doubt.has_gap) return g->last;
 	log_group_info(g->log, &info);
 	return info.commit_index;
 }

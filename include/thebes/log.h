@@ -196,10 +196,10 @@ struct log_group_info {
 	uint64_t damaged_from, damaged_to;
 	/* entries in doubt, checkpointed or not; from 0: none, to 0: the end is not known */
 	uint64_t lost_from, lost_to;
-	uint64_t there_last; /* last_index; in doubt, the last readable entry, which may be behind a gap */
-	uint64_t seq_bound;  /* in doubt: no higher stream sequence can have been acknowledged */
-	bool state_lost;     /* in doubt: its checkpointed state is lost */
-	bool segments_lost;  /* in doubt: the list of its segments is lost too */
+	uint64_t last_readable_index; /* last_index; in doubt, the last readable entry, which may be behind a gap */
+	uint64_t seq_bound;           /* in doubt: no higher stream sequence can have been acknowledged */
+	bool state_lost;              /* in doubt: its checkpointed state is lost */
+	bool segments_lost;           /* in doubt: the list of its segments is lost too */
 };
 void log_group_info(const struct log_group *g, struct log_group_info *out);
 /* Returns the reason why the group is in doubt: the damage and its place; "" if it is not in doubt. Static or owned

@@ -469,7 +469,7 @@ void log_group_info(const struct log_group *g, struct log_group_info *out)
 	struct segment_range lost = lost_range(g);
 	out->lost_from = lost.from;
 	out->lost_to = lost.to;
-	out->there_last = log_group_last_readable(g);
+	out->last_readable_index = log_group_last_readable(g);
 	out->seq_bound = g->doubt ? u64_max(g->seq_bound, g->last_seq) : g->last_seq;
 	out->state_lost = (g->doubt & DOUBT_STATE) != 0;
 	out->segments_lost = out->state_lost && g->checkpointed_index > 0 && g->segments.count == 0;

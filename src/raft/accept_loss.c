@@ -467,7 +467,7 @@ static void accept_loss_start(
 {
 	a->req = req;
 	a->from = info->first_index;
-	a->last = info->there_last;
+	a->last = info->last_readable_index;
 	a->is_from_nothing = info->state_lost;
 	a->generation = info->generation;
 	group_op_add(g, &a->op, accept_loss_destroy);

@@ -238,7 +238,7 @@ void log_group_info(const struct log_group *g, struct log_group_info *out)
 		.commit_index = m->commit,
 		.generation = m->generation,
 		.in_doubt = m->in_doubt,
-		.there_last = image_last(m),
+		.last_readable_index = image_last(m),
 	};
 	for (size_t i = m->count; i-- > 0;)
 		if (!m->cells[i]) {

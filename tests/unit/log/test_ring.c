@@ -59,7 +59,7 @@ static void other_groups_continue_beside_entries_after_a_gap(void **state)
 	struct fixture f;
 	struct owner b;
 	struct log_group_info info;
-	uint64_t there_last = 0;
+	uint64_t last_readable_index = 0;
 	fill_with_entries_after_a_gap(&f);
 	for (unsigned start = 0; start < 3; start++) {
 		fixture_open(&f);
@@ -67,11 +67,11 @@ static void other_groups_continue_beside_entries_after_a_gap(void **state)
 		assert_false(in_doubt(&f, 2));
 		assert_int_equal(last_of(&f, 2), 1 + 200 * start);
 		log_group_info(log_group_find(f.log, 1), &info);
-		if (start == 0) there_last = info.there_last;
-		assert_int_equal(info.there_last, there_last);
+		if (start == 0) last_readable_index = info.last_readable_index;
+		assert_int_equal(info.last_readable_index, last_readable_index);
 		assert_true(log_group_find(f.log, 1)->after_gap_bytes > f.options.slot_bytes);
 		struct owner a = { .f = &f, .g = log_group_find(f.log, 1) };
-		assert_int_equal(read_and_check(&a, 3, there_last), there_last - 2);
+		assert_int_equal(read_and_check(&a, 3, last_readable_index), last_readable_index - 2);
 		go_on(&f, &b);
 		assert_in_range(f.log->journal.slot_count, SLOTS + 1, 3 * SLOTS);
 		fixture_kill(&f);

@@ -22,13 +22,13 @@ struct accept_loss {
 	struct log_read_req read;
 	struct log_install_req put;
 	struct state_batch state;
-	size_t state_at;       /* how much of it the log has */
-	uint64_t from, last;   /* the next index to read; the last one in the log */
-	uint64_t term;         /* of the last entry read */
-	uint64_t lost;         /* missing or damaged entries */
-	bool is_past, is_dead; /* is_past: every applied entry was shown; is_dead: cancelled */
-	bool is_from_nothing;  /* the state is lost: a missing entry may have been unneeded */
-	bool is_busy;          /* a read, a write or a job is in progress */
+	size_t state_at;                /* how much of it the log has */
+	uint64_t from, last;            /* the next index to read; the last one in the log */
+	uint64_t term;                  /* of the last entry read */
+	uint64_t lost;                  /* missing or damaged entries */
+	bool is_index_rebuilt, is_dead; /* is_index_rebuilt: every applied entry was shown; is_dead: cancelled */
+	bool is_state_lost;             /* the state is lost: a missing entry may have been unneeded */
+	bool is_busy;                   /* a read, a write or a job is in progress */
 	/* for group_survey, without `log`; else NULL */
 	const struct group_survey_ops *survey;
 	void *survey_arg;
@@ -302,7 +302,7 @@ static void accept_loss_copy_state(struct accept_loss *a)
 	struct log_group_info info;
 	struct buf at = { 0 };
 	log_group_info(g->log, &info);
-	if (!a->is_past) g->ops->rebuilt(g->owner);
+	if (!a->is_index_rebuilt) g->ops->rebuilt(g->owner);
 	if (g->applied < a->last) a->lost += a->last - g->applied;
 	g->applied = u64_max(u64_max(g->applied, a->last), 1);
 	g->applied_term = u64_max(u64_max(a->term, g->applied_term), 1);
@@ -359,10 +359,10 @@ static bool accept_loss_copy_entry(struct accept_loss *a, const struct entry_hea
 		if (h->kind == ENTRY_COMMAND && g->ops->rebuild) g->ops->rebuild(g->owner, h->index, body);
 		return true;
 	}
-	if (!a->is_past) g->ops->rebuilt(g->owner);
-	a->is_past = true;
+	if (!a->is_index_rebuilt) g->ops->rebuilt(g->owner);
+	a->is_index_rebuilt = true;
 	if ((h->index > g->applied + 1 || a->read.is_partial) && g->ops->gap) g->ops->gap(g->owner);
-	if (!a->is_from_nothing) a->lost += h->index - g->applied - 1;
+	if (!a->is_state_lost) a->lost += h->index - g->applied - 1;
 	return apply_one(g, h->index, h->term, (enum entry_kind)h->kind, body);
 }
 
@@ -468,7 +468,7 @@ static void accept_loss_start(
 	a->req = req;
 	a->from = info->first_index;
 	a->last = info->last_readable_index;
-	a->is_from_nothing = info->state_lost;
+	a->is_state_lost = info->state_lost;
 	a->generation = info->generation;
 	group_op_add(g, &a->op, accept_loss_destroy);
 	g->accept = a;

@@ -85,7 +85,7 @@ void catalogue_stream_reset(
 void catalogue_stream_delete(
 	struct catalogue *catalogue, struct slice account, struct slice name, struct catalogue_req *r);
 
-/* ---- offline (log_look) ---- */
+/* ---- offline (log_visitor) ---- */
 
 /* Names the streams of groups, from the catalogue of a store that no server has open. */
 struct catalogue_names {
@@ -93,7 +93,7 @@ struct catalogue_names {
 };
 void catalogue_names_init(struct catalogue_names *names);
 void catalogue_names_deinit(struct catalogue_names *names);
-/* Callbacks for log_look of CATALOGUE_GROUP; arg is the struct. */
+/* Callbacks for log_visitor of CATALOGUE_GROUP; arg is the struct. */
 bool catalogue_names_value(void *arg, struct slice key, struct slice value);
 void catalogue_names_command(void *arg, struct slice body);
 /* Returns the stream's name, and its account; borrowed from `names`. NULL: the group is no stream, or its row is

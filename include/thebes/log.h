@@ -334,7 +334,7 @@ struct log_finding {
 typedef void log_finding_fn(void *arg, const struct log_finding *f);
 /* Selects a group whose contents log_check passes to the caller before it reports findings. `thebes check` reads
  * the names of all stations from the catalogue this way. */
-struct log_look {
+struct log_visitor {
 	uint64_t group;
 	state_each_fn *value;                          /* called for each value of its stored state; false stops */
 	void (*command)(void *arg, struct slice body); /* called for each command after the stored state, in order */
@@ -353,7 +353,7 @@ struct log_check_report {
  * ERR_NOT_FOUND, ERR_FORMAT (S20), ERR_ACCESS and ERR_IO.
  * Blocking; call it before the loop runs. `look` may be NULL. */
 must_check enum err log_check(struct io *io, const char *dir, const struct state_ops *state,
-	const struct log_look *look, log_finding_fn *each, void *arg, struct log_check_report *report, char *why,
+	const struct log_visitor *look, log_finding_fn *each, void *arg, struct log_check_report *report, char *why,
 	size_t why_bytes);
 
 #endif

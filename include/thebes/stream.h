@@ -413,13 +413,13 @@ struct stream_consumer_ops {
 	uint64_t (*hash)(void *arg);
 	uint64_t (*count)(void *arg);
 	/* Used after damage, when an operator accepts or examines the loss of records. `gap`: records
-	 * are missing before the next one; is_first: it is the first gap. `gap_look` reads the next record without
+	 * are missing before the next one; is_first: it is the first gap. `gap_inspect` reads the next record without
 	 * applying it, and calls `removed` for each message that the record removes. `gap_range` ends that: messages
 	 * between these sequences were delivered and may be delivered again (both 0: none). `gap_end`: everything is
 	 * applied; messages that may have been delivered, and whose ack may be lost, have to be delivered again. Set
 	 * all or none. */
 	void (*gap)(void *arg, bool is_first);
-	void (*gap_look)(
+	void (*gap_inspect)(
 		void *arg, struct slice body, void (*removed)(void *removed_arg, uint64_t seq), void *removed_arg);
 	void (*gap_range)(void *arg, uint64_t *first, uint64_t *last);
 	void (*gap_end)(void *arg);

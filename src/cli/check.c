@@ -144,7 +144,7 @@ int cli_check(struct nats_conn *conn, const struct options *o)
 	check_store_dir(&dir, o->args[0]);
 	struct checking c = { .o = o };
 	catalogue_names_init(&c.names);
-	const struct log_look look = { CATALOGUE_GROUP, catalogue_names_value, catalogue_names_command, &c.names };
+	const struct log_visitor look = { CATALOGUE_GROUP, catalogue_names_value, catalogue_names_command, &c.names };
 	enum err e = log_check(io, buf_str(&dir), &state_lmdb, &look, print_finding, &c, &report, why, sizeof why);
 	for (size_t i = 0; i < c.damaged_count && !why[0] && !o->json; i++) print_advice(&c, c.damaged[i]);
 	catalogue_names_deinit(&c.names);

@@ -272,14 +272,14 @@ static void print_help_tls(struct buf *out)
 /* Handles the words after the flags, and flags that are not settings. */
 static void command_decide(struct conf_command *cmd, const char *program, const char *version, const char *word)
 {
-	bool says_version = word && slice_eq_nocase(slice_of_str(word), SLICE("version"));
-	bool says_help = word && slice_eq_nocase(slice_of_str(word), SLICE("help"));
-	if (value_of(cmd, FLAG_VERSION) || says_version) {
+	bool is_version_word = word && slice_eq_nocase(slice_of_str(word), SLICE("version"));
+	bool is_help_word = word && slice_eq_nocase(slice_of_str(word), SLICE("help"));
+	if (value_of(cmd, FLAG_VERSION) || is_version_word) {
 		buf_printf(&cmd->out, "%s: v%s\n", program, version);
 		cmd->verdict = CONF_END;
 		return;
 	}
-	if (value_of(cmd, FLAG_HELP) || value_of(cmd, FLAG_HELP_TLS) || says_help) {
+	if (value_of(cmd, FLAG_HELP) || value_of(cmd, FLAG_HELP_TLS) || is_help_word) {
 		if (value_of(cmd, FLAG_HELP_TLS))
 			print_help_tls(&cmd->out);
 		else

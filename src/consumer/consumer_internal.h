@@ -306,7 +306,7 @@ void consumer_wake(struct consumer *c);       /* requests consumers_turn_end */
 void consumer_expire(struct consumer *c);     /* deletes a consumer that was inactive for too long */
 /* gap.c */
 void consumers_gap(void *arg, bool is_first);
-void consumers_gap_look(
+void consumers_gap_inspect(
 	void *arg, struct slice body, void (*removed)(void *removed_arg, uint64_t seq), void *removed_arg);
 /* Returns true if a lost record may contain the delivery of the message, so that it is delivered again. */
 bool gap_keeps(const struct consumer *c, uint64_t seq);

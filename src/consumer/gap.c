@@ -144,7 +144,7 @@ static void note_message(const struct consumers *consumers, struct gap *gap, con
 	if (m->is_acked) seq_set_remove(&gap->open, m->sseq);
 }
 
-void consumers_gap_look(
+void consumers_gap_inspect(
 	void *arg, struct slice body, void (*removed)(void *removed_arg, uint64_t seq), void *removed_arg)
 {
 	struct consumers *consumers = arg;
@@ -174,7 +174,7 @@ void consumers_gap_record(struct consumers *consumers, struct slice body)
 {
 	struct record_summary l;
 	record_summary(&l, body);
-	consumers_gap_look(consumers, body, NULL, NULL);
+	consumers_gap_inspect(consumers, body, NULL, NULL);
 	const struct gap *gap = gap_find(consumers, l.id);
 	struct consumer *c = gap ? consumer_by_id(consumers, l.id) : NULL;
 	if (c) c->rewinds_after_gap = gap->rewinds;

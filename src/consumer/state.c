@@ -186,14 +186,14 @@ static void consumer_apply_update(struct consumer *c, struct slice in)
 	struct consumer_config config;
 	if (!consumer_config_parse_stored(&config, in)) return;
 	config.pause_until_ns = c->config.pause_until_ns;
-	bool wants_less = false, is_redirected = c->config.deliver_subject && config.deliver_subject &&
-						 strcmp(c->config.deliver_subject, config.deliver_subject) != 0;
+	bool is_narrowed = false, is_redirected = c->config.deliver_subject && config.deliver_subject &&
+						  strcmp(c->config.deliver_subject, config.deliver_subject) != 0;
 	/* last_per_subject is valid for the old filters only: from now on all messages that match are delivered */
 	if (!has_filters_of(c, &config)) {
 		seq_set_deinit(&c->last_per_subject);
 		c->last_per_subject_bound = 0;
 		pending_mark_off_filter(c, u64_max(c->sent_sseq, c->delivered_sseq));
-		wants_less = true;
+		is_narrowed = true;
 	}
 	if (config.priority_policy != PRIORITY_PINNED) pin_end(c, NULL);
 	consumer_push_end(c);
@@ -206,7 +206,7 @@ static void consumer_apply_update(struct consumer *c, struct slice in)
 	}
 	consumer_mark_if_waiting(c);
 	consumer_restart_idle_timer(c);
-	if (wants_less) consumers_interest_shrank(c->set);
+	if (is_narrowed) consumers_interest_shrank(c->set);
 }
 
 static void deleted_consumer_add(struct consumers *consumers, const struct consumer *c)

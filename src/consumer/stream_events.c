@@ -224,7 +224,7 @@ const struct stream_consumer_ops consumer_stream_ops = {
 	.hash = consumers_on_hash,
 	.count = consumers_on_count,
 	.gap = consumers_gap,
-	.gap_look = consumers_gap_look,
+	.gap_inspect = consumers_gap_inspect,
 	.gap_range = consumers_gap_range,
 	.gap_end = consumers_gap_end,
 };

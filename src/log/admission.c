@@ -86,13 +86,13 @@ static bool admit_reserved(const struct log *l, uint64_t bytes)
 }
 
 /* Returns true if the journal has space for `bytes`. Space is kept for the entries that are not applied, because
- * they may have to move before their slot is reused (S12), and one whole slot is kept free. `goes` bytes of these
+ * they may have to move before their slot is reused (S12), and one whole slot is kept free. `removed_bytes` bytes of these
  * entries are not counted, because the append drops them. */
-static bool admit_ring(const struct log *l, enum log_admission what, uint64_t bytes, uint64_t goes)
+static bool admit_ring(const struct log *l, enum log_admission what, uint64_t bytes, uint64_t removed_bytes)
 {
 	if (what == LOG_ADMIT_RESERVED) return admit_reserved(l, bytes);
 	if (log_has_bug(l, FAULT_bug_s8_no_reserve)) return true;
-	return journal_has_space(l, bytes + l->unapplied_bytes - goes, 1) &&
+	return journal_has_space(l, bytes + l->unapplied_bytes - removed_bytes, 1) &&
 	       relocation_admits_growth(l, bytes + BLOCK_ALIGN);
 }
 

@@ -503,12 +503,12 @@ void log_group_record_doubt(struct log_group *g)
 	ASSERT(g->doubt);
 	if (log_has_bug(l, FAULT_bug_s7_doubt_forgotten) || l->is_dead) return;
 	struct segment_range lost = lost_range(g);
-	bool is_settled = !(g->doubt & DOUBT_STATE) && lost.to && lost.to <= g->checkpointed_index;
+	bool is_checkpointed = !(g->doubt & DOUBT_STATE) && lost.to && lost.to <= g->checkpointed_index;
 	struct entry_head h = {
 		.kind = ENTRY_DOUBT,
 		.group = g->id,
 		.index = g->doubt_from,
-		.term = (g->doubt & (DOUBT_VOTE | DOUBT_ENTRIES)) | (is_settled ? DOUBT_CHECKPOINTED : 0u) |
+		.term = (g->doubt & (DOUBT_VOTE | DOUBT_ENTRIES)) | (is_checkpointed ? DOUBT_CHECKPOINTED : 0u) |
 			(g->is_end_lost ? DOUBT_ENDLESS : 0u),
 		.commit = g->commit_index,
 		.seq_last = g->seq_bound = u64_max(g->seq_bound, g->last_seq),

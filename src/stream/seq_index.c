@@ -36,7 +36,7 @@ struct seq_block *seq_index_block(const struct seq_index *ix, uint64_t number)
 	return ix->blocks[ix->head + (size_t)(number - ix->base)];
 }
 
-static void make_room(struct seq_index *ix, size_t more)
+static void seq_index_reserve(struct seq_index *ix, size_t more)
 {
 	if (ix->head + ix->count + more <= ix->cap) return;
 	if (ix->head > ix->count + more) {
@@ -56,7 +56,7 @@ static struct seq_block *seq_block_new(struct seq_index *ix, uint64_t number)
 	}
 	ASSERT(number >= ix->base);
 	size_t more = (size_t)(number - ix->base) + 1 > ix->count ? (size_t)(number - ix->base) + 1 - ix->count : 0;
-	make_room(ix, more);
+	seq_index_reserve(ix, more);
 	for (size_t i = 0; i < more; i++) ix->blocks[ix->head + ix->count++] = NULL;
 	struct seq_block **at = &ix->blocks[ix->head + (size_t)(number - ix->base)];
 	if (!*at) {

@@ -224,7 +224,7 @@ void subjects_last_found(struct subjects *t, struct subject_entry *e, uint64_t s
 	e->last_seq = seq;
 }
 
-enum { BURY_AT_ONCE = 4096 };
+enum { FREES_PER_STEP = 4096 };
 
 /* Frees all ids: the next ones are assigned from 0 on. */
 void subjects_clear(struct subjects *t)
@@ -241,7 +241,7 @@ void subjects_clear(struct subjects *t)
 	t->by_name = empty;
 	t->by_id = NULL;
 	t->id_next = t->by_id_cap = t->free_count = 0;
-	(void)subjects_free_some(t, BURY_AT_ONCE);
+	(void)subjects_free_some(t, FREES_PER_STEP);
 }
 
 bool subjects_free_some(struct subjects *t, uint32_t most)

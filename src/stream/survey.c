@@ -75,7 +75,8 @@ static void look_at_drop(struct survey *v, struct slice in)
 static void look_at_consumer(struct survey *v, struct slice body)
 {
 	const struct machine *m = &v->stream->machine;
-	if (m->consumers && m->consumers->gap_look) m->consumers->gap_look(m->consumers_arg, body, message_finished, v);
+	if (m->consumers && m->consumers->gap_inspect)
+		m->consumers->gap_inspect(m->consumers_arg, body, message_finished, v);
 }
 
 static void look_behind_gap(struct survey *v, const struct record *r)

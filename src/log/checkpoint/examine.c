@@ -94,10 +94,10 @@ static void checkpoint_group_trim(struct checkpoint_group *rg, const struct log_
 	for (uint32_t i = 0; i < all->count; i++) {
 		const struct segment_info *s = &all->rows[i];
 		bool is_asked = kept.count == 0 || s->live_bytes == 0;
-		bool goes = s->last_index < g->trim_index || (is_asked && compact_is_dead(g, i));
-		segment_list_push(goes ? &rg->dropped : &kept, s);
-		if (goes) rg->meta.contiguous_from = u64_max(rg->meta.contiguous_from, s->last_index + 1);
-		rg->seals_tail = !goes && i + 1 == all->count && compact_is_sparse_tail(g, i);
+		bool is_dropped = s->last_index < g->trim_index || (is_asked && compact_is_dead(g, i));
+		segment_list_push(is_dropped ? &rg->dropped : &kept, s);
+		if (is_dropped) rg->meta.contiguous_from = u64_max(rg->meta.contiguous_from, s->last_index + 1);
+		rg->seals_tail = !is_dropped && i + 1 == all->count && compact_is_sparse_tail(g, i);
 	}
 	segment_list_deinit(all);
 	*all = kept;

@@ -9,7 +9,7 @@
  * removed. Files that remain after a crash are found by the next start. */
 #include "log_internal.h"
 
-enum { GRAVES_A_JOB = 64, CLOSING_MS_MAX = 2000 };
+enum { UNLINKS_PER_JOB = 64, CLOSING_MS_MAX = 2000 };
 
 struct unlink_job {
 	struct io_job job;
@@ -18,7 +18,7 @@ struct unlink_job {
 	uint64_t store;
 	struct pending_unlink
 		/* borrowed from the list; the loop does not change them during the job */
-		*pending_unlinks[GRAVES_A_JOB];
+		*pending_unlinks[UNLINKS_PER_JOB];
 	unsigned count;
 	bool syncs; /* syncs directories, so that unlinked names cannot return after the job */
 	enum err result;
@@ -150,7 +150,7 @@ void unlink_step(struct log *l)
 		if (!w) w = NEW(struct unlink_job);
 		v->is_busy = true;
 		w->pending_unlinks[w->count++] = v;
-		if (w->count == GRAVES_A_JOB) break;
+		if (w->count == UNLINKS_PER_JOB) break;
 	}
 	if (!w) return;
 	w->job = (struct io_job) { .run = unlink_run, .done = unlink_done };

@@ -30,8 +30,8 @@ struct check {
 	char *why;
 	size_t why_bytes;
 	struct log *log;
-	const struct log_look *look; /* borrowed, may be NULL */
-	struct diag diag;            /* logs nothing */
+	const struct log_visitor *look; /* borrowed, may be NULL */
+	struct diag diag;               /* logs nothing */
 	struct replay replay;
 	struct ring_moves moves; /* owned: slots that do not have their final names */
 	struct state_file states[STATE_FILES];
@@ -580,7 +580,7 @@ static struct log *log_to_throw_away(struct check *c)
 	return l;
 }
 
-enum err log_check(struct io *io, const char *dir, const struct state_ops *state, const struct log_look *look,
+enum err log_check(struct io *io, const char *dir, const struct state_ops *state, const struct log_visitor *look,
 	log_finding_fn *each, void *arg, struct log_check_report *report, char *why, size_t why_bytes)
 {
 	static enum err (*const steps[])(struct check * c) = { check_dir, check_identity, check_slots, check_state,

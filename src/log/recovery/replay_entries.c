@@ -215,8 +215,8 @@ static void apply_entry(
 {
 	uint64_t before = h->index - 1;
 	/* Checkpointed entries are here, even if their copies in the journal are lost. */
-	bool is_settled = before <= g->checkpointed_index && replay_continues_log(g, before, h->prev_term);
-	if (before > g->last_index && !is_settled) {
+	bool is_checkpointed = before <= g->checkpointed_index && replay_continues_log(g, before, h->prev_term);
+	if (before > g->last_index && !is_checkpointed) {
 		replay_extend(g, before);
 		replay_note_doubt(g, DOUBT_ENTRIES, "entries are missing");
 		note_mismatch(g, h);

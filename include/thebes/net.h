@@ -179,7 +179,7 @@ enum {
 /* For on_data when it leaves input because the turn has become long: the input is delivered again in the next turn,
  * first to the conns that were not served in this one. */
 void conn_yield(struct conn *c, bool was_served);
-/* For on_data when it has replied to all its input: writes the replies at once if the turn may not do so. */
+/* Writes pending replies now if this turn may skip its flush. For on_data, when all input is answered. */
 void conn_flush_replies(struct conn *c);
 
 /* ---- TLS ---- */

@@ -290,7 +290,7 @@ static enum sent send_msg(struct consumer *c, const struct stream_msg *m, struct
 	add_pin_id(c, &out, &header);
 	out.reply = slice_of(reply, reply_n);
 	consumer_spend(c, MSG_WORK + size / 8 * EIGHT_BYTES_WORK);
-	/* change the state before sending: the receiver may ack from inside */
+	/* change the state before sending: the receiver may ack before router_publish returns */
 	c->sent_cseq = cseq;
 	c->active_ns = io_wall_ns(c->set->io);
 	if (!p) {

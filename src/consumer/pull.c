@@ -51,7 +51,7 @@ void request_free(struct request *q)
 	if (c->waiting_count == 0) consumer_restart_idle_timer(c);
 }
 
-/* Removes the request before it sends the status, because the receiver may send another request from inside. */
+/* Removes the request before it sends the status, because the receiver may send the next request at once. */
 void request_end(struct request *q, const char *status, bool with_pending)
 {
 	struct consumer *c = q->consumer;

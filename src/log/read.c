@@ -416,7 +416,7 @@ static bool read_again(struct log_read *w)
 	if (bad_index.entry_count && !is_overtaken && w->log->is_started) index_rebuild(w->log, g, &bad_index);
 	if (is_damage) {
 		if (w->bad.from == 0) w->bad = (struct segment_range) { w->next, w->next };
-		log_group_damaged(g, w->bad, "damaged where it was read");
+		log_group_damaged(g, w->bad, "a read found a wrong checksum or a missing file");
 	}
 	if (w->result != OK || w->out.n) return false;
 	if (w->is_by_seq || !w->segments_count) return false;

@@ -26,7 +26,7 @@ struct accept_loss {
 	uint64_t from, last;            /* the next index to read; the last one in the log */
 	uint64_t term;                  /* of the last entry read */
 	uint64_t lost;                  /* missing or damaged entries */
-	bool is_index_rebuilt, is_dead; /* is_index_rebuilt: every applied entry was shown; is_dead: cancelled */
+	bool is_index_rebuilt, is_dead; /* is_dead: the recovery is cancelled */
 	bool is_state_lost;             /* the state is lost: a missing entry may have been unneeded */
 	bool is_busy;                   /* a read, a write or a job is in progress */
 	/* for group_survey, without `log`; else NULL */

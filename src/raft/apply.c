@@ -116,12 +116,12 @@ enum err log_tail_apply(struct group *g, struct slice entries, uint64_t commit, 
 	return e == ERR_EOF ? OK : e;
 }
 
-/* Entries behind a hole cannot be used (S7), and nothing can be appended in the place of the missing ones:
+/* Entries behind a gap cannot be used (S7), and nothing can be appended in the place of the missing ones:
  * everything must come from a peer. */
 static void gap_found(struct group *g, uint64_t contiguous_from)
 {
 	diag_line(g->set->diag, group_is_sole_voter(g) ? DIAG_DEBUG : DIAG_WARN,
-		"raft %s: entries from %llu to %llu are missing, presents its log up to there", log_group_label(g->log),
+		"raft %s: entries from %llu to %llu are missing; later entries are not used", log_group_label(g->log),
 		(unsigned long long)g->last + 1, (unsigned long long)contiguous_from - 1);
 	g->doubt.has_gap = true;
 	doubt_refresh(g);

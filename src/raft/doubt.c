@@ -78,7 +78,7 @@ void doubt_ended(struct group *g, uint64_t term, uint64_t leader)
 		accept_loss_ended(g);
 		return;
 	}
-	diag_line(g->set->diag, DIAG_INFO, "raft %s: is whole again, brought up by %llx in term %llu",
+	diag_line(g->set->diag, DIAG_INFO, "raft %s: has caught up with leader %llx in term %llu",
 		log_group_label(g->log), (unsigned long long)leader, (unsigned long long)term);
 }
 

@@ -168,7 +168,7 @@ struct group_clock {
 /* Of a replica in doubt (S7). */
 struct group_doubt {
 	bool is_ending, awaits_snapshot;
-	bool has_gap; /* entries are missing in the log: libraft has those before the hole, and must not append */
+	bool has_gap; /* entries are missing in the log: libraft has those before the gap, and must not append */
 	uint64_t frozen_until_ms;                   /* accepts no entries, so that a snapshot can overtake them */
 	uint64_t quiet_until_ms;                    /* sends no acknowledgements */
 	uint64_t leader_commit_term, leader_commit; /* as the leader sent it */

@@ -132,7 +132,7 @@ static struct publish *publish_make(struct station *s, struct reply_to to)
 	return p;
 }
 
-/* Reports a duplicate when the original is durable: an empty record behind it completes after it. */
+/* Reports a duplicate. Proposes an empty record, so that the reply waits until the original is durable. */
 static enum err answer_duplicate(struct station *s, struct reply_to to, uint64_t seq)
 {
 	if (to.subject.n == 0) return OK;

@@ -381,7 +381,7 @@ enum err stream_propose_jump(struct stream *s, uint64_t next, struct stream_req 
 
 void stream_propose_first_seq(struct stream *s)
 {
-	/* a sequence that cannot be reached by counting is as good as the highest that leaves room for messages */
+	/* limit first_seq, so that later sequences cannot overflow */
 	uint64_t first = u64_min(s->machine.config.first_seq, STREAM_SEQ_JUMP_MAX);
 	if (s->machine.config.is_restoring) return; /* the backup has the sequences */
 	if (s->inflight.last_seq == 0 && first > 1) (void)!stream_propose_jump(s, first, NULL);

@@ -86,7 +86,7 @@ static bool admit_reserved(const struct log *l, uint64_t bytes)
 }
 
 /* Returns true if the journal has space for `bytes`. Space is kept for the entries that are not applied, because
- * they may have to move before their slot is reused (S12), and one whole slot is kept free. `removed_bytes` bytes of these
+ * they may have to move before their slot is reused (S12), and one whole slot is kept free. `removed_bytes` of these
  * entries are not counted, because the append drops them. */
 static bool admit_ring(const struct log *l, enum log_admission what, uint64_t bytes, uint64_t removed_bytes)
 {

@@ -96,11 +96,11 @@ static inline void fake_stream_drain(struct fake_stream *s)
 static inline void fake_stream_feed(struct fake_stream *s, struct slice bytes)
 {
 	while (bytes.n && s->reads && !s->is_closed) {
-		size_t room = bytes.n;
-		uint8_t *to = s->base.ops->on_alloc(s->base.owner, &room);
-		size_t n = size_min(room, bytes.n);
-		memcpy(to, bytes.p, n);
-		s->base.ops->on_read(s->base.owner, to, n);
+		size_t capacity = bytes.n;
+		uint8_t *to = s->base.ops->on_alloc ? s->base.ops->on_alloc(s->base.owner, &capacity) : NULL;
+		size_t n = to ? size_min(capacity, bytes.n) : bytes.n;
+		if (to) memcpy(to, bytes.p, n);
+		s->base.ops->on_read(s->base.owner, to ? to : bytes.p, n);
 		bytes = slice_from(bytes, n);
 	}
 }

@@ -270,26 +270,29 @@ static enum sent send_msg(struct consumer *c, const struct stream_msg *m, struct
 	uint64_t left = consumer_num_pending(c), cseq = c->sent_cseq + 1;
 	if (!p && left) left--;
 	size_t reply_n = ack_reply(c, reply, sizeof reply, p ? p->count + 1 : 1, m, cseq, left);
-	uint64_t size = m->subject.n + reply_n + m->header.n + m->payload.n; /* the size as clients count it */
-	struct request *q = request_for(c, size);
-	if (!q) return NOBODY;
 	struct buf header = { 0 };
 	struct msg out = { .subject = m->subject,
-		.to = request_reply(q),
+		.reply = slice_of(reply, reply_n),
 		.header = m->header,
 		.payload = m->payload,
 		.from = consumer_push_sink(c),
-		.account = c->set->account,
-		.audience = q->audience };
+		.account = c->set->account };
 	if (c->config.headers_only) {
 		strip_body(m, &out, &header);
 	} else if (header_has_status(m->header)) { /* stored by an earlier version */
 		header.n = header_strip(buf_reserve(&header, m->header.n + 2), m->header, HEADER_EDGE_STORE);
 		out.header = buf_slice(&header);
 	}
+	uint64_t size = out.subject.n + reply_n + out.header.n + out.payload.n; /* the size as clients count it */
+	struct request *q = request_for(c, size);
+	if (!q) {
+		buf_deinit(&header);
+		return NOBODY;
+	}
+	out.to = request_reply(q);
+	out.audience = q->audience;
 	add_pin_id(c, &out, &header);
-	out.reply = slice_of(reply, reply_n);
-	consumer_spend(c, MSG_WORK + size / 8 * EIGHT_BYTES_WORK);
+	consumer_spend(c, MSG_WORK + u64_max(size, m->payload.n) / 8 * EIGHT_BYTES_WORK);
 	/* change the state before sending: the receiver may ack before router_publish returns */
 	c->sent_cseq = cseq;
 	c->active_ns = io_wall_ns(c->set->io);

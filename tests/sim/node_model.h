@@ -98,7 +98,8 @@ struct model_consumer {
 	/* The last confirmed pause; 0: none. It is unknown while other requests to pause are in flight or got no reply. */
 	uint64_t paused_from_ns, paused_until_ns;
 	unsigned pauses_unknown;
-	int filter; /* a subject, or -1: all */
+	uint64_t shortest_pause_end_ns; /* of the requests that overlap */
+	int filter;                     /* a subject, or -1: all */
 	int64_t ack_wait_ns, max_deliver;
 	uint64_t max_ack_pending;
 	int64_t backoff_ns[3];     /* 0: none */

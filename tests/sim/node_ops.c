@@ -251,9 +251,15 @@ static void paused(struct peer_call *c, const struct wire_op *op)
 	if (c->k != w->model.stream[care->index].generation) return;
 	care->acks--;
 	care->busy_ns = world_now(w);
-	if (!op || --k->pauses_unknown || !json_number(op->payload, "pause_remaining", &left)) return;
+	world_trace(w, "pause of %s, sent at %.6f: %.*s", k->name, (double)c->sent_ns / 1e9,
+		SLICE_FMT(op ? op->payload : SLICE("no reply")));
+	if (!op) return;
+	/* The replies to overlapping requests do not show which one was applied last. */
+	bool is_paused = json_number(op->payload, "pause_remaining", &left);
+	k->shortest_pause_end_ns = is_paused ? u64_min(k->shortest_pause_end_ns, c->sent_ns + left) : 0;
+	if (--k->pauses_unknown || !k->shortest_pause_end_ns) return;
 	k->paused_from_ns = world_now(w);
-	k->paused_until_ns = c->sent_ns + left;
+	k->paused_until_ns = k->shortest_pause_end_ns;
 	sim_count(w->s, "consumer paused");
 }
 
@@ -273,7 +279,7 @@ static void pause_consumer(struct world *w, struct peer *p, struct stream_care *
 	c->n = consumer;
 	c->k = s->generation;
 	s->consumer[consumer].paused_until_ns = 0;
-	s->consumer[consumer].pauses_unknown++;
+	if (s->consumer[consumer].pauses_unknown++ == 0) s->consumer[consumer].shortest_pause_end_ns = UINT64_MAX;
 	care->acks++;
 	buf_deinit(&subject);
 	buf_deinit(&body);

@@ -55,7 +55,7 @@ class Census:
 
     def __init__(self, store):
         self.messages = read_all(store)
-        self.settled = set().union(*(found for path, found in self.messages.items() if path.suffix == ".seg"))
+        self.checkpointed = set().union(*(found for path, found in self.messages.items() if path.suffix == ".seg"))
         self.kinds = {}
         newest = max((path for path in self.messages if path.parent.name == "journal"), key=use_of)
         for path in self.messages:
@@ -65,7 +65,7 @@ class Census:
     def kind(self, path):
         found = self.messages[path]
         if path.parent.name == "journal":
-            return "journal-needed" if found - self.settled else "journal-settled"
+            return "journal-needed" if found - self.checkpointed else "journal-checkpointed"
         if path.suffix == ".seg":
             if not found:
                 return "catalogue"
@@ -161,9 +161,9 @@ def inflict(census, kind, how, random, aside):
         damage.hit = {(s, n) for _, _, s, n in touched}
         damage.certain = {(s, n) for at, _, s, n in touched if at + HEAD_BYTES < damage.last}
         if kind.startswith("journal"):
-            damage.hit -= census.settled
-            damage.batches = batches_of(found, damage) - census.settled
+            damage.hit -= census.checkpointed
+            damage.batches = batches_of(found, damage) - census.checkpointed
             is_in_one = any(first <= damage.first and damage.last <= last for first, last, _, _ in touched)
-            damage.takes_records = kind != "journal-settled" and not is_in_one
+            damage.takes_records = kind != "journal-checkpointed" and not is_in_one
     apply(damage, random)
     return damage

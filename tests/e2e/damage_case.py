@@ -125,10 +125,10 @@ class Case:
     def look_into_what_was_deleted(self):
         """Updates the damage: a running server continues to write to a deleted file."""
         if self.how == "deleted" and self.damage.kept.is_file():
-            written = {(s, n) for _, s, n in messages_in(self.damage.kept.read_bytes())} - Census(self.server.store).settled
+            written = {(s, n) for _, s, n in messages_in(self.damage.kept.read_bytes())} - Census(self.server.store).checkpointed
             self.damage.hit |= written
             if self.kind.startswith("journal"):
-                self.damage.hit -= Census(self.server.store).settled
+                self.damage.hit -= Census(self.server.store).checkpointed
             self.damage.takes_records |= self.kind.startswith("journal") and bool(written)
 
     async def publish(self, nc):
@@ -167,10 +167,16 @@ class Case:
     def may_be_in_doubt(self, stream):
         return self.damage.takes_records or stream in {s for s, _ in self.damage.hit}
 
+    def is_catalogue_damaged(self):
+        return self.damage.takes_records and any("thebes catalogue recover" in line for line in self.alarms())
+
     def judge(self, seen):
         live, lost, in_doubt = self.content.messages(), self.lost(), seen.in_doubt()
         expected = set(self.content.last)
-        if missing := expected - set(seen.streams):
+        missing = expected - set(seen.streams)
+        # A stream in memory begins anew after each start, by a record of the catalogue.
+        waits = {"CACHE"} & missing if self.is_catalogue_damaged() else set()
+        if missing - waits:
             self.problem("stream", f"not listed: {sorted(missing)}")
         for how, what in (("absent", "lost"), ("refused", "hidden"), ("wrong", "wrong")):
             if found := (seen.those(how) & live) - lost - self.damage.batches:
@@ -185,12 +191,12 @@ class Case:
         for (stream, consumer), right in self.content.consumers.items():
             if stream in seen.streams and stream not in in_doubt and seen.consumers[stream, consumer] != right:
                 self.problem("consumer", f"{consumer} of {stream}: {seen.consumers[stream, consumer]}, not {right}")
-        self.judge_reports(seen, missing | in_doubt)
+        self.judge_reports(seen, missing | in_doubt, waits)
         for path, found in self.segments.items():
             if not path.exists() and (gone := (found & live) - seen.those("served")):
                 self.problem("deleted", f"{path.relative_to(self.server.store)} with {some(gone)}")
 
-    def judge_reports(self, seen, affected):
+    def judge_reports(self, seen, affected, waits):
         """Compares the reports for monitoring and operators with the actual state."""
         status, page = seen.health
         if (status == 200 and page.get("status") == "ok") != (not affected):
@@ -202,7 +208,7 @@ class Case:
         if not affected:
             if len(alarms) > 1 or any("[WRN]" not in line for line in alarms):
                 self.problem("log", f"nothing is lost: {alarms}")
-        elif unnamed := {stream for stream in affected if not any(stream in line for line in alarms)}:
+        elif unnamed := {stream for stream in affected - waits if not any(stream in line for line in alarms)}:
             self.problem("log", f"{sorted(unnamed)} not named: {alarms}")
 
     def alarms(self):
@@ -223,13 +229,19 @@ class Case:
 
     async def recover(self, nc, before):
         """Accepts the losses. Then all streams must be in service, with all messages outside of the damage."""
-        told = {}
+        told, is_catalogue_damaged = {}, self.is_catalogue_damaged()
         for stream in sorted(before.in_doubt()):
             code, out = await asyncio.to_thread(thebes, self.server, "station", "recover", stream, "--accept-loss", "-s", self.server.url())
             if code != 0:
                 self.problem("recover", f"{stream}: {out}")
             count = re.search(r"(\d+) messages?\b", out)
             told[stream] = (int(count[1]) if count else 0, out)
+        if is_catalogue_damaged:
+            code, out = await asyncio.to_thread(thebes, self.server, "catalogue", "recover", "--accept-loss", "-s", self.server.url())
+            if code != 0 or "restart the server" not in out:
+                self.problem("recover", f"the catalogue: {out}")
+            await self.end(nc)
+            nc = await self.start()
         seen = await look(self.server, nc, self.content)
         live, lost = self.content.messages(), self.lost()
         gone = live - seen.those("served")

@@ -2,6 +2,7 @@
 """A store with every kind of content, all of it known, and its state as clients, operators and monitoring see it."""
 import asyncio
 import json
+import resource
 import subprocess
 import urllib.error
 import urllib.request
@@ -13,13 +14,14 @@ import nats.errors
 import nats.js.errors
 
 import harness
-from damage import body
+from damage import body, use_of
 
 CONFIG = """
 max_payload: 100KB
 journal { slot_size: 1MB }
 http_port: -1
 """
+SLOT_BYTES = 1 << 20
 HOUR = 3600
 IN_DOUBT = 10077
 NOT_FOUND = 10037
@@ -160,6 +162,21 @@ async def build(server):
     content.consumers = await make.positions()
     await nc.close()
     return content
+
+
+async def fill_a_slot_without_checkpoint(server, content):
+    """Publishes until the journal begins its next slot. A limit on file sizes makes the checkpoint fail, so the full slot is still needed."""
+    def newest_use():
+        return max(use_of(slot) for slot in server.store.glob("**/journal/[0-9]*"))
+
+    resource.prlimit(server.process.pid, resource.RLIMIT_FSIZE, (SLOT_BYTES, SLOT_BYTES))
+    nc = await nats.connect(server.url())
+    make, use = Builder(nc.jetstream(timeout=20)), newest_use()
+    make.content = content
+    while newest_use() == use:
+        await make.publish({"ARCHIVE": 1})
+    content.consumers = await make.positions()
+    await nc.close()
 
 
 def http(server, page):

@@ -26,7 +26,7 @@ SEED = int(os.environ.get("THEBES_DAMAGE_SEED", 1))
 TIMES = int(os.environ.get("THEBES_DAMAGE_TIMES", 8 if "THEBES_TEST_FULL" in os.environ else 1))
 
 KINDS = ["identity", "state", "poison", "index", "catalogue", "segment-sealed", "segment-growing", "journal-newest", "journal-needed",
-         "journal-settled", "other"]
+         "journal-checkpointed", "other"]
 CASES = [(kind, how) for kind in KINDS for how in DAMAGES] + [("lock", "deleted"), ("directory", "deleted")]
 
 @pytest.fixture(scope="session")
@@ -42,13 +42,28 @@ def store(tmp_path_factory):
     shutil.rmtree(directory)
 
 
+@pytest.fixture(scope="session")
+def store_before_checkpoint(store, tmp_path_factory):
+    """The same store, killed while a full slot of the journal was not copied to segments yet."""
+    directory, content = tmp_path_factory.mktemp("store"), store[1].copy()
+    server = Server(directory, jetstream=True, config=damage_store.CONFIG)
+    shutil.copytree(store[0], server.store)
+    server.start()
+    try:
+        asyncio.run(damage_store.fill_a_slot_without_checkpoint(server, content))
+    finally:
+        server.kill()
+    yield server.store, content
+    shutil.rmtree(directory)
+
+
 @pytest.mark.parametrize("seed", range(SEED, SEED + TIMES))
 @pytest.mark.parametrize("kind, how", CASES, ids=lambda part: part)
-async def test_damage(store, tmp_path, kind, how, seed):
-    cases = [Case(*store, tmp_path / when, kind, how, when, seed) for when in ("stopped", "running")]
+async def test_damage(store, store_before_checkpoint, tmp_path, kind, how, seed):
+    base = store_before_checkpoint if kind == "journal-needed" else store
+    cases = [Case(*base, tmp_path / when, kind, how, when, seed) for when in ("stopped", "running")]
     was_damaged = await asyncio.gather(*(case.run() for case in cases))
-    if not any(was_damaged):
-        pytest.skip(f"the store has no {kind}")
+    assert any(was_damaged), f"the store has no {kind}"
     found = [f"{case.damage} while {case.when}: {what}: {details}" for case in cases for what, details in case.problems]
     assert not found, "\n".join([f"THEBES_DAMAGE_SEED={seed}", *found])
 

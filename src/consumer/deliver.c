@@ -311,7 +311,7 @@ static enum sent send_msg(struct consumer *c, const struct stream_msg *m, struct
 		consumer_push_sent(c, size);
 	} else if (q->left == 0 && q->bytes_left > 0) {
 		request_end(q, "409 Batch Completed", true);
-	} else if (q->left == 0) {
+	} else if (q->left == 0 || q->bytes_left == 0) { /* the client counts too, and expects no status */
 		request_free(q);
 	}
 	buf_deinit(&header);

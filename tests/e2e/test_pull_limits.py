@@ -40,3 +40,13 @@ async def test_headers_only_rate_limit_does_not_count_payloads(nc):
     await create(nc, headers_only=True, deliver_subject="to", rate_limit_bps=80_000)
     for _ in range(3):
         assert (await to.next_msg(timeout=2)).headers == {"Nats-Msg-Size": "1000000"}
+
+
+async def test_pull_ends_when_max_bytes_is_used_exactly(nc):
+    await create(nc)
+    await create(nc, "D")
+    await nc.request("a", b"x")
+    msg = await (await pull(nc, "D")).next_msg(timeout=5)
+    inbox = await pull(nc, batch=10, max_bytes=len(msg.subject) + len(msg.reply) + len(msg.data))
+    assert (await inbox.next_msg(timeout=5)).data == b"x"
+    assert (await ask(nc, "CONSUMER.INFO.S.C"))["num_waiting"] == 0

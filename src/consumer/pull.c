@@ -221,6 +221,8 @@ static const char *parse_pull(struct consumer *c, struct slice body, struct pull
 	return text[0] ? text : priority_check(c, &p->priority);
 }
 
+static const char too_many_waiting[] = "409 Exceeded MaxWaiting";
+
 static const char *check_waiting(struct consumer *c, const struct pull *p)
 {
 	if (p->no_wait) {
@@ -233,7 +235,7 @@ static const char *check_waiting(struct consumer *c, const struct pull *p)
 	}
 	if ((int64_t)c->waiting_count < c->config.max_waiting) return NULL;
 	consumer_drop_dead_requests(c);
-	return (int64_t)c->waiting_count < c->config.max_waiting ? NULL : "409 Exceeded MaxWaiting";
+	return (int64_t)c->waiting_count < c->config.max_waiting ? NULL : too_many_waiting;
 }
 
 void consumer_refuse(struct consumer *c, const char *why, struct slice reply, struct sink *from)
@@ -277,7 +279,9 @@ void consumer_pull(struct consumer *c, struct slice body, struct slice reply, st
 							  : parse_pull(c, body, &p, text, sizeof text);
 	if (!refused) refused = check_waiting(c, &p);
 	if (refused) {
-		send_status(c, to, refused, NULL);
+		/* Clients repeat a refused request at once. Without a status they wait until they miss heartbeats. */
+		bool is_silent = refused == too_many_waiting && p.heartbeat_ns > 0;
+		if (!is_silent) send_status(c, to, refused, NULL);
 		if (!c->deleting) consumer_restart_idle_timer(c);
 		pull_deinit(&p);
 		return;

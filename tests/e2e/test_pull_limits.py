@@ -50,3 +50,12 @@ async def test_pull_ends_when_max_bytes_is_used_exactly(nc):
     inbox = await pull(nc, batch=10, max_bytes=len(msg.subject) + len(msg.reply) + len(msg.data))
     assert (await inbox.next_msg(timeout=5)).data == b"x"
     assert (await ask(nc, "CONSUMER.INFO.S.C"))["num_waiting"] == 0
+
+
+async def test_pull_with_heartbeats_beyond_max_waiting_gets_no_status(nc):
+    await create(nc, max_waiting=1)
+    await pull(nc)
+    with_heartbeats = await pull(nc, idle_heartbeat=1_000_000_000)
+    without = await pull(nc)
+    assert (await without.next_msg(timeout=5)).headers["Description"] == "Exceeded MaxWaiting"
+    assert with_heartbeats.pending_msgs == 0

@@ -361,10 +361,8 @@ static void direct_get(struct api_account *a, struct slice rest, const struct ms
 	struct api_request *r = request_make(a, m);
 	r->is_direct = true;
 	r->stream = next_token(&rest);
-	if (rest.n)
-		r->tail = api_text(rest);
-	else
-		buf_append_slice(&r->body, m->payload);
+	if (rest.n) r->tail = api_text(rest);
+	buf_append_slice(&r->body, m->payload);
 	api_msg_get(r);
 }
 

@@ -17,6 +17,12 @@ struct api_account {
 	bool is_enabled;
 };
 
+/* A request for one message: by sequence, the last of a subject, or the next of a subject. */
+struct api_get {
+	struct slice subject; /* in api_request.tail; empty: by sequence */
+	bool is_last, no_header;
+};
+
 struct api_request {
 	struct list link, link_by_wait;
 	struct list link_by_change; /* in api.changes */
@@ -39,6 +45,7 @@ struct api_request {
 	struct num_pending_waiter num_pending_waiter;
 	struct stream_read read;
 	struct stream_subject_scan walk;
+	struct api_get get;
 	struct stream_survey survey;
 	struct stream_accept_loss accept;
 	struct group_accept_loss catalogue;
@@ -48,7 +55,7 @@ struct api_request {
 	int64_t pause_until_ns;
 	bool is_recovery; /* waits until its stream is in service again */
 	bool is_direct;   /* DIRECT.GET: the answer is the message itself, or a status */
-	bool did_create, no_header, no_erase;
+	bool did_create, no_erase;
 	/* The requester may publish to the subjects to which the requested stream republishes. */
 	bool may_republish;
 	bool in_catalogue, has_changed; /* the configuration is being written to the catalogue; it was written */

@@ -49,7 +49,8 @@ static void refuse_unreadable(struct api_request *r)
 	}
 }
 
-/* Sends the message as it was published, with headers for its stream, subject, sequence and time. */
+/* Sends the message as it was published, with headers for its stream, subject, sequence and time.
+ * With no_hdr it sends only the payload. */
 static void answer_direct(struct api_request *r, const struct stream_msg *m)
 {
 	struct buf header = { 0 }, number = { 0 }, time = { 0 };
@@ -61,7 +62,7 @@ static void answer_direct(struct api_request *r, const struct stream_msg *m)
 	(void)header_append(&header, SLICE("Nats-Sequence"), buf_slice(&number));
 	(void)header_append(&header, SLICE("Nats-Time-Stamp"), buf_slice(&time));
 	struct msg out = { .subject = api_reply(r),
-		.header = buf_slice(&header),
+		.header = r->get.no_header ? SLICE_NULL : buf_slice(&header),
 		.payload = m->payload,
 		.account = r->account,
 		.audience = r->audience };
@@ -106,7 +107,7 @@ static void msg_read_done(struct stream_read *q)
 	buf_append_str(&b, ",\"message\":{\"subject\":");
 	json_string_print(&b, m->subject);
 	buf_printf(&b, ",\"seq\":%llu", (unsigned long long)m->seq);
-	if (!r->no_header) print_base64(&b, "hdrs", m->header);
+	if (!r->get.no_header) print_base64(&b, "hdrs", m->header);
 	print_base64(&b, "data", m->payload);
 	buf_append_str(&b, ",\"time\":");
 	api_time_print(&b, m->time_ns);
@@ -156,39 +157,28 @@ static void last_scanned(struct stream_subject_scan *w)
 		api_refuse_err(r, w->result);
 }
 
-/* Copies the subject to r->tail, because reads and scans borrow it. */
-static void keep_filter(struct api_request *r, struct slice subject)
-{
-	char *tail = api_text(subject);
-	mem_free(r->tail);
-	r->tail = tail;
-	r->filter = slice_of(tail, subject.n);
-}
-
 static void get_synced(struct stream_req *sync);
 
 /* Gets the last message of a subject. The subject may have wildcards, so the subjects of the stream are scanned. */
-static void get_last(struct api_request *r, struct stream *s, struct slice subject)
+static void get_last(struct api_request *r, struct stream *s)
 {
 	const char *doubt = stream_doubt_about(s, 0);
 	if (doubt) { /* a newer message may be lost */
 		api_refuse(r, JS_STORE_FAILED, doubt);
 		return;
 	}
-	if (!stream_last_is_known(s, subject)) {
+	if (!stream_last_is_known(s, r->get.subject)) {
 		r->stream_req = (struct stream_req) { .done = get_synced };
-		stream_find_last(s, subject, &r->stream_req);
+		stream_find_last(s, r->get.subject, &r->stream_req);
 		return;
 	}
-	keep_filter(r, subject);
 	r->seq = 0;
 	r->walk = (struct stream_subject_scan) {
-		.filters = &r->filter, .filter_count = 1, .each = note_last_msg, .arg = r, .done = last_scanned
+		.filters = &r->get.subject, .filter_count = 1, .each = note_last_msg, .arg = r, .done = last_scanned
 	};
 	if (stream_subject_scan_start(s, &r->walk)) get_last_known(r);
 }
 
-/* Parses the request: by sequence, the last of a subject, or the next of a subject from a sequence on. */
 static void get_synced(struct stream_req *sync)
 {
 	struct api_request *r = CONTAINER_OF(sync, struct api_request, stream_req);
@@ -196,43 +186,49 @@ static void get_synced(struct stream_req *sync)
 	if (!s) return;
 	if (sync->result == ERR_CORRUPT) { /* damage was found in the search for the last message */
 		refuse_unreadable(r);
-		return;
-	}
-	if (sync->result != OK) {
+	} else if (sync->result != OK) {
 		api_refuse_err(r, sync->result);
-		return;
-	}
-	uint64_t seq = 0;
-	struct slice last = SLICE_NULL, next = SLICE_NULL;
-	const struct js_param params[] = { { "seq", JS_U64, &seq }, { "last_by_subj", JS_TEXT, &last },
-		{ "next_by_subj", JS_TEXT, &next }, { "no_hdr", JS_BOOL, &r->no_header } };
-	json_t *root; /* `last` and `next` may point into it */
-	if (!api_body(r, params, COUNT_OF(params), &root)) return;
-	if (r->is_direct && r->tail && r->body.n == 0) last = slice_of_str(r->tail);
-	if (!last.n && !next.n && seq == 0) {
-		r->body.n = 0; /* answered like an empty request */
-		api_refuse(r, JS_BAD_REQUEST, NULL);
-	} else if (last.n && (next.n || seq)) {
-		api_refuse(r, JS_BAD_REQUEST, NULL);
-	} else if (last.n) {
-		get_last(r, station_stream(s), last);
+	} else if (r->get.is_last) {
+		get_last(r, station_stream(s));
 	} else {
-		r->seq = seq;
-		if (next.n) keep_filter(r, next);
+		r->filter = r->get.subject;
 		get_read(r, s);
 	}
+}
+
+/* Copies the subject to r->tail, because reads and scans borrow it. */
+static void get_keep_subject(struct api_request *r, struct slice subject)
+{
+	char *tail = api_text(subject);
+	mem_free(r->tail);
+	r->tail = tail;
+	r->get.subject = slice_of(tail, subject.n);
+}
+
+/* Parses the request into r->seq and r->get. Returns false if it is invalid; the request is answered then. */
+static bool get_parse(struct api_request *r)
+{
+	struct slice last = SLICE_NULL, next = SLICE_NULL;
+	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "last_by_subj", JS_TEXT, &last },
+		{ "next_by_subj", JS_TEXT, &next }, { "no_hdr", JS_BOOL, &r->get.no_header } };
+	json_t *root; /* `last` and `next` point into it */
+	if (!api_body(r, params, COUNT_OF(params), &root)) return false;
+	/* The subject of a direct get may name the message. Permissions rely on it, so the body must name no other. */
+	bool wants_next = r->seq || next.n;
+	unsigned selections = (unsigned)wants_next + (last.n != 0) + (r->tail != NULL);
+	if (r->tail) last = slice_of_str(r->tail);
+	r->get.is_last = last.n != 0;
+	get_keep_subject(r, last.n ? last : next);
 	json_decref(root);
+	if (selections == 0) r->body.n = 0; /* answered like an empty request */
+	if (selections != 1) api_refuse(r, JS_BAD_REQUEST, NULL);
+	return selections == 1;
 }
 
 void api_msg_get(struct api_request *r)
 {
 	struct station *s = api_station(r);
-	if (!s) return;
-	if (r->body.n == 0 && !r->tail) {
-		api_refuse(r, JS_BAD_REQUEST, NULL);
-		return;
-	}
-	api_after_sync(r, s, get_synced);
+	if (s && get_parse(r)) api_after_sync(r, s, get_synced);
 }
 
 /* ---- delete ---- */

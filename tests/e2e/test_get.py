@@ -1,0 +1,33 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Requests for one message: STREAM.MSG.GET and DIRECT.GET. The same tests pass on the newest nats-server."""
+import json
+
+import pytest
+
+pytestmark = pytest.mark.jetstream
+
+
+async def ask(nc, subject, **body):
+    return json.loads((await nc.request(f"$JS.API.{subject}", json.dumps(body).encode() if body else b"", timeout=10)).data)
+
+
+async def direct(nc, tail="", **body):
+    return await nc.request(f"$JS.API.DIRECT.GET.S{tail}", json.dumps(body).encode() if body else b"", timeout=10)
+
+
+async def create(nc, **config):
+    assert "error" not in await ask(nc, "STREAM.CREATE.S", name="S", subjects=["k.*"], allow_direct=True, **config)
+
+
+async def test_direct_get_with_no_hdr_returns_only_the_payload(nc):
+    await create(nc)
+    await nc.request("k.a", b"1", headers={"K": "v"})
+    for got in await direct(nc, seq=1, no_hdr=True), await direct(nc, ".k.a", no_hdr=True):
+        assert (got.data, got.headers) == (b"1", None)
+
+
+async def test_direct_get_by_subject_refuses_a_body_that_names_a_message(nc):
+    await create(nc)
+    await nc.request("k.a", b"1")
+    for body in {"seq": 1}, {"last_by_subj": "k.b"}, {"next_by_subj": "k.a"}:
+        assert (await direct(nc, ".k.a", **body)).headers["Description"] == "Bad Request", body

@@ -20,6 +20,7 @@ struct api_account {
 /* A request for one message: by sequence, the last of a subject, or the next of a subject. */
 struct api_get {
 	struct slice subject; /* in api_request.tail; empty: by sequence */
+	unsigned searches;    /* for the last message, after the first one */
 	bool is_last, no_header;
 };
 

@@ -72,6 +72,28 @@ static void answer_direct(struct api_request *r, const struct stream_msg *m)
 	buf_deinit(&time);
 }
 
+static void get_read(struct api_request *r, struct station *s);
+static void get_last(struct api_request *r, struct stream *s);
+
+enum { SEARCHES_MAX = 16 }; /* each one needs another deletion during the request */
+
+/* Continues a request for the last message of a subject, if that message left the stream between search and read.
+ * The subject may never have been empty: a newer message replaces it, or else an older one is the last again. Returns
+ * false if the message is missing for another reason. */
+static bool get_last_again(struct api_request *r)
+{
+	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	if (!s || !r->get.is_last || is_live(r) || r->get.searches == SEARCHES_MAX) return false;
+	if (r->filter.n) { /* there is no newer one */
+		r->get.searches++;
+		get_last(r, station_stream(s));
+	} else {
+		r->filter = r->get.subject;
+		get_read(r, s);
+	}
+	return true;
+}
+
 static void msg_read_done(struct stream_read *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, read);
@@ -93,7 +115,7 @@ static void msg_read_done(struct stream_read *q)
 	}
 	if (e != OK || !exact) {
 		stream_read_release(q);
-		refuse_lost(r, is_live(r) ? "the message is lost" : NULL);
+		if (!get_last_again(r)) refuse_lost(r, is_live(r) ? "the message is lost" : NULL);
 		return;
 	}
 	const struct stream_msg *m = &q->msgs[0];

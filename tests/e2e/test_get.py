@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Requests for one message: STREAM.MSG.GET and DIRECT.GET. The same tests pass on the newest nats-server."""
+import asyncio
 import json
 
 import pytest
@@ -31,3 +32,14 @@ async def test_direct_get_by_subject_refuses_a_body_that_names_a_message(nc):
     await nc.request("k.a", b"1")
     for body in {"seq": 1}, {"last_by_subj": "k.b"}, {"next_by_subj": "k.a"}:
         assert (await direct(nc, ".k.a", **body)).headers["Description"] == "Bad Request", body
+
+
+async def test_last_message_is_found_while_it_is_replaced(nc):
+    """With many subjects the search takes several turns, in which the message that it found is replaced."""
+    await create(nc, max_msgs_per_subject=1)
+    for i in range(20_000):
+        await nc.publish(f"k.{i}", b"old")
+    await nc.request("k.0", b"new", timeout=10)
+    for _ in range(30):
+        got, _ = await asyncio.gather(direct(nc, ".k.*"), nc.request("k.0", b"new", timeout=10))
+        assert got.data == b"new", got.headers

@@ -66,12 +66,12 @@ void run_push(const struct options *o)
 
 /* ---- get ---- */
 
-/* Each client reads the last message of one subject again and again, one request at a time. */
+/* Each client reads the last messages of scattered keys, one request at a time. */
 void run_get(const struct options *o)
 {
 	struct link *links = calloc(o->clients, sizeof *links);
 	struct hist *h = calloc(1, sizeof *h);
-	uint64_t *sent_ns = calloc(o->clients, sizeof *sent_ns), got = 0;
+	uint64_t *sent_ns = calloc(o->clients, sizeof *sent_ns), got = 0, asked = 0;
 	if (!links || !h || !sent_ns) die("out of memory");
 	char request[256];
 	for (unsigned i = 0; i < o->clients; i++) {
@@ -92,8 +92,8 @@ void run_get(const struct options *o)
 			}
 			if (!is_ready) continue;
 			int n = snprintf(request, sizeof request,
-				"PUB $JS.API.DIRECT.GET.%s.%s.s.%u _INBOX.g%u 0\r\n\r\n", o->stream, o->stream, i % 4,
-				i);
+				"PUB $JS.API.DIRECT.GET.%s.%s.s.%06u _INBOX.g%u 0\r\n\r\n", o->stream, o->stream,
+				(unsigned)(asked++ * 7919 % o->keys), i);
 			link_put(&links[i], request, (size_t)n);
 			sent_ns[i] = now_ns();
 			link_flush(&links[i]);

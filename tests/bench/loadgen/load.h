@@ -29,6 +29,7 @@ struct options {
 	unsigned window;  /* publishes that wait for their ack, per publisher */
 	unsigned rate;    /* publish: messages per second of all publishers together; 0: as many as the windows allow */
 	unsigned batch;   /* messages per fetch */
+	unsigned keys;    /* publish, get: the stream is a key-value bucket with so many keys; 0: it is not */
 	int pid;          /* the server's process id, to measure its memory */
 	const char *stream;
 	bool last;   /* push: only the last message of each subject */

@@ -17,12 +17,13 @@ static const struct mode {
 	{ "publish",
 		"makes a stream (--stream) and publishes to it: --clients, each with --window unacknowledged "
 		"messages;\n"
-		"           with --rate as many a second, timed from the moment at which each message was due",
+		"           with --rate as many a second, timed from the moment at which each message was due;\n"
+		"           with --keys to as many subjects in turn, of which the stream keeps the last message",
 		run_publish },
 	{ "fetch", "reads that stream from its start: --clients fetch --batch messages and ack each", run_fetch },
 	{ "push", "reads that stream through a push consumer without acks; --last: one message of each subject",
 		run_push },
-	{ "get", "reads its last messages by subject: --clients, each one request at a time", run_get },
+	{ "get", "reads the last messages of its --keys: --clients, each one request at a time", run_get },
 	{ "idle", "opens --count connections and looks at the memory of --pid", run_idle },
 	{ "memory", "the memory of --pid", run_memory },
 	{ "start", "starts the command behind -- and waits until it accepts; with --stream until that stream is served",
@@ -36,7 +37,7 @@ static void usage(FILE *to)
 	fputs("usage: loadgen MODE [--host 127.0.0.1] [--port 4222] [--seconds 1] [--warmup 0.3] [--count N] [--size "
 	      "128] [--clients 4]\n"
 	      "               [--window 1000] [--rate N] [--batch 500] [--pid PID] [--stream load0] [--keep] [--last]\n"
-	      "               [-- COMMAND ...]\n\n",
+	      "               [--keys N] [-- COMMAND ...]\n\n",
 		to);
 	for (unsigned i = 0; i < MODES; i++) fprintf(to, "  %-8s %s\n", modes[i].name, modes[i].help);
 }
@@ -52,6 +53,7 @@ enum {
 	OPT_WINDOW,
 	OPT_RATE,
 	OPT_BATCH,
+	OPT_KEYS,
 	OPT_PID,
 	OPT_STREAM,
 	OPT_KEEP,
@@ -65,7 +67,7 @@ static const struct option option_table[] = { { "host", required_argument, NULL,
 	{ "window", required_argument, NULL, OPT_WINDOW }, { "rate", required_argument, NULL, OPT_RATE },
 	{ "batch", required_argument, NULL, OPT_BATCH }, { "pid", required_argument, NULL, OPT_PID },
 	{ "stream", required_argument, NULL, OPT_STREAM }, { "keep", no_argument, NULL, OPT_KEEP },
-	{ "last", no_argument, NULL, OPT_LAST }, { 0 } };
+	{ "last", no_argument, NULL, OPT_LAST }, { "keys", required_argument, NULL, OPT_KEYS }, { 0 } };
 
 /* Parses an integer of at most max, or exits. */
 static unsigned long number(const char *text, unsigned long max)
@@ -89,6 +91,7 @@ static void option_set(struct options *o, int option)
 	case OPT_WINDOW: o->window = (unsigned)number(optarg, 100000); break;
 	case OPT_RATE: o->rate = (unsigned)number(optarg, 10000000); break;
 	case OPT_BATCH: o->batch = (unsigned)number(optarg, 100000); break;
+	case OPT_KEYS: o->keys = (unsigned)number(optarg, 1000000); break;
 	case OPT_PID: o->pid = (int)number(optarg, 1 << 22); break;
 	case OPT_STREAM: o->stream = optarg; break;
 	case OPT_KEEP: o->keep = true; break;
@@ -124,6 +127,7 @@ int main(int argc, char **argv)
 	if (mode->run != run_start && !o.stream) o.stream = "load0";
 	if (!o.clients || !o.window || !o.batch || (mode->run == run_idle && !o.count))
 		die("--clients, --window, --batch and --count are at least 1");
+	if (mode->run == run_get && !o.keys) die("get needs --keys");
 	signal(SIGPIPE, SIG_IGN);
 	mode->run(&o);
 	return 0;

@@ -21,6 +21,8 @@ struct publisher {
 	unsigned *free_slots;
 	unsigned free_n;
 	double due_ns, interval_ns; /* with --rate: time of the next message, and from one to the next */
+	size_t key_at;              /* with --keys: offset of the key's six digits in a frame */
+	unsigned key, key_step, key_count;
 };
 
 void require_ok(const char *answer, const char *what)
@@ -29,18 +31,21 @@ void require_ok(const char *answer, const char *what)
 	if (strstr(answer, "\"error\"")) die("%s: %s", what, answer);
 }
 
-static void stream_create(struct link *l, const char *name)
+static void stream_create(struct link *l, const struct options *o)
 {
+	static const char bucket[] =
+		"\"discard\":\"new\",\"max_msgs_per_subject\":1,\"allow_rollup_hdrs\":true,\"deny_delete\":true";
+	const char *name = o->stream;
 	char subject[128], config[512];
 	snprintf(subject, sizeof subject, "$JS.API.STREAM.DELETE.%s", name);
 	link_request(l, subject, "", 10000); /* it may not exist */
 	snprintf(subject, sizeof subject, "$JS.API.STREAM.CREATE.%s", name);
 	snprintf(config, sizeof config,
-		"{\"name\":\"%s\",\"subjects\":[\"%s.s.*\"],\"retention\":\"limits\",\"storage\":\"file\",\"discard\":"
-		"\"old\",\"num_replicas\":1,"
+		"{\"name\":\"%s\",\"subjects\":[\"%s.s.*\"],\"retention\":\"limits\",\"storage\":\"file\",%s,"
+		"\"num_replicas\":1,"
 		"\"max_consumers\":-1,\"allow_direct\":true,\"max_msgs\":-1,\"max_bytes\":-1,\"max_age\":0,\"max_msg_"
 		"size\":-1}",
-		name, name);
+		name, name, o->keys ? bucket : "\"discard\":\"old\"");
 	require_ok(link_request(l, subject, config, 10000), "create the stream");
 }
 
@@ -58,15 +63,18 @@ uint64_t stream_messages(struct link *l, const char *name)
 static void publisher_open(struct publisher *p, struct link *l, unsigned index, const struct options *o)
 {
 	size_t cap = o->size + 256;
-	*p = (struct publisher) { .link = l, .free_n = o->window };
+	*p = (struct publisher) {
+		.link = l, .free_n = o->window, .key = index, .key_step = o->clients, .key_count = o->keys
+	};
+	p->key_at = strlen("PUB .s.") + strlen(o->stream);
 	p->frames = malloc(cap * o->window);
 	p->sent_ns = calloc(o->window, sizeof *p->sent_ns);
 	p->free_slots = calloc(o->window, sizeof *p->free_slots);
 	if (!p->frames || !p->sent_ns || !p->free_slots) die("out of memory");
 	for (unsigned slot = 0; slot < o->window; slot++) {
 		char *frame = p->frames + slot * cap;
-		int head = snprintf(
-			frame, 256, "PUB %s.s.%u _INBOX.p%u.%06u %u\r\n", o->stream, index, index, slot, o->size);
+		int head = snprintf(frame, 256, "PUB %s.s.%0*u _INBOX.p%u.%06u %u\r\n", o->stream, o->keys ? 6 : 1,
+			index, index, slot, o->size);
 		memset(frame + head, 'a' + (int)(slot % 26), o->size);
 		memcpy(frame + head + o->size, "\r\n", 2);
 		p->frame_n = (size_t)head + o->size + 2;
@@ -87,6 +95,17 @@ static void publisher_close(struct publisher *p)
 	free(p->free_slots);
 }
 
+static void publisher_put(struct publisher *p, unsigned slot)
+{
+	char *frame = p->frames + slot * p->frame_n;
+	if (p->key_count) {
+		for (unsigned i = 6, key = p->key % p->key_count; i-- > 0; key /= 10)
+			frame[p->key_at + i] = (char)('0' + key % 10);
+		p->key += p->key_step;
+	}
+	link_put(p->link, frame, p->frame_n);
+}
+
 /* Publishes on every free slot, at most `allowed` times. */
 static uint64_t publisher_send(struct publisher *p, uint64_t allowed)
 {
@@ -94,7 +113,7 @@ static uint64_t publisher_send(struct publisher *p, uint64_t allowed)
 	for (uint64_t at = now_ns(); p->free_n && n < allowed; n++) {
 		unsigned slot = p->free_slots[--p->free_n];
 		p->sent_ns[slot] = at;
-		link_put(p->link, p->frames + slot * p->frame_n, p->frame_n);
+		publisher_put(p, slot);
 	}
 	link_flush(p->link);
 	return n;
@@ -108,7 +127,7 @@ static uint64_t publisher_send_due(struct publisher *p, uint64_t allowed)
 		unsigned slot = p->free_slots[--p->free_n];
 		p->sent_ns[slot] = (uint64_t)p->due_ns;
 		p->due_ns += p->interval_ns;
-		link_put(p->link, p->frames + slot * p->frame_n, p->frame_n);
+		publisher_put(p, slot);
 	}
 	link_flush(p->link);
 	return n;
@@ -164,7 +183,7 @@ void run_publish(const struct options *o)
 	struct hist *h = calloc(1, sizeof *h);
 	if (!links || !pubs || !h) die("out of memory");
 	link_open(&control, o);
-	if (!o->keep) stream_create(&control, o->stream);
+	if (!o->keep) stream_create(&control, o);
 	for (unsigned i = 0; i < o->clients; i++) publisher_open(&pubs[i], &links[i], i, o);
 
 	uint64_t start = now_ns(), begin = 0, end = UINT64_MAX, sent = 0, acked = 0, first = 0;
@@ -201,7 +220,7 @@ void run_publish(const struct options *o)
 		}
 	}
 	if (acked < sent) die("%llu publishes were never acknowledged", (unsigned long long)(sent - acked));
-	if (control.jetstream && !o->keep && stream_messages(&control, o->stream) != sent)
+	if (control.jetstream && !o->keep && !o->keys && stream_messages(&control, o->stream) != sent)
 		die("%llu messages are acknowledged, the stream has %llu", (unsigned long long)acked,
 			(unsigned long long)stream_messages(&control, o->stream));
 	printf("{\"mode\":\"publish\",\"size\":%u,\"publishers\":%u,\"window\":%u,\"messages\":%llu,\"seconds\":%.3f,"

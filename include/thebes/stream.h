@@ -390,6 +390,19 @@ void stream_read_cancel(struct stream_read *r);
 /* Reads at once if everything needed is in memory; else ERR_AGAIN: use stream_read_start. */
 must_check enum err stream_read_now(struct stream *s, struct stream_read *r);
 
+struct stream_time_search {
+	int64_t time_ns; /* in */
+	void (*done)(struct stream_time_search *q);
+	enum err result; /* OK, or the error of a read */
+	uint64_t seq;    /* the first message that is not older than time_ns; without one, the next sequence */
+	/* private */
+	struct stream *stream;
+	struct stream_read read;
+	uint64_t low, high; /* messages below low are older, those from high on are not */
+};
+/* Returns true if the search ended at once; `done` is then not called. */
+must_check bool stream_time_search_start(struct stream *s, struct stream_time_search *q);
+
 /* ---- consumers ---- */
 
 /* The consumer module's part of the state machine. All functions are called while applying, capturing or restoring,

@@ -17,11 +17,13 @@ struct api_account {
 	bool is_enabled;
 };
 
-/* A request for one message: by sequence, the last of a subject, or the next of a subject. */
+/* A request for one message: by sequence, the last of a subject, or the next of a subject from a sequence or a
+ * time on. */
 struct api_get {
-	struct slice subject; /* in api_request.tail; empty: by sequence */
-	unsigned searches;    /* for the last message, after the first one */
-	bool is_last, no_header;
+	struct slice subject;                  /* in api_request.tail; empty: by sequence */
+	unsigned searches;                     /* for the last message, after the first one */
+	struct stream_time_search time_search; /* if has_start_time */
+	bool is_last, has_start_time, no_header;
 };
 
 struct api_request {

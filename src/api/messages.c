@@ -201,6 +201,25 @@ static void get_last(struct api_request *r, struct stream *s)
 	if (stream_subject_scan_start(s, &r->walk)) get_last_known(r);
 }
 
+static void get_time_found(struct stream_time_search *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, get.time_search);
+	if (q->result == ERR_CLOSED) {
+		api_drop(r);
+	} else if (q->result == ERR_CORRUPT) {
+		refuse_lost(r, "a message is damaged");
+	} else if (q->result != OK) {
+		refuse_unreadable(r);
+	} else {
+		struct station *s = api_station(r);
+		if (!s) return;
+		r->seq = q->seq;
+		r->filter =
+			r->get.subject.n ? r->get.subject : SLICE(">"); /* message q->seq may be removed meanwhile */
+		get_read(r, s);
+	}
+}
+
 static void get_synced(struct stream_req *sync)
 {
 	struct api_request *r = CONTAINER_OF(sync, struct api_request, stream_req);
@@ -212,6 +231,10 @@ static void get_synced(struct stream_req *sync)
 		api_refuse_err(r, sync->result);
 	} else if (r->get.is_last) {
 		get_last(r, station_stream(s));
+	} else if (r->get.has_start_time) {
+		r->get.time_search.done = get_time_found;
+		if (stream_time_search_start(station_stream(s), &r->get.time_search))
+			get_time_found(&r->get.time_search);
 	} else {
 		r->filter = r->get.subject;
 		get_read(r, s);
@@ -232,12 +255,14 @@ static bool get_parse(struct api_request *r)
 {
 	struct slice last = SLICE_NULL, next = SLICE_NULL;
 	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "last_by_subj", JS_TEXT, &last },
-		{ "next_by_subj", JS_TEXT, &next }, { "no_hdr", JS_BOOL, &r->get.no_header } };
+		{ "next_by_subj", JS_TEXT, &next }, { "no_hdr", JS_BOOL, &r->get.no_header },
+		{ "start_time", JS_TIME, &r->get.time_search.time_ns } };
 	json_t *root; /* `last` and `next` point into it */
 	if (!api_body(r, params, COUNT_OF(params), &root)) return false;
+	r->get.has_start_time = js_json_get(root, "start_time") != NULL;
 	/* The subject of a direct get may name the message. Permissions rely on it, so the body must name no other. */
-	bool wants_next = r->seq || next.n;
-	unsigned selections = (unsigned)wants_next + (last.n != 0) + (r->tail != NULL);
+	unsigned starts = (unsigned)(r->seq != 0) + r->get.has_start_time;
+	unsigned selections = (starts ? starts : next.n != 0) + (last.n != 0) + (r->tail != NULL);
 	if (r->tail) last = slice_of_str(r->tail);
 	r->get.is_last = last.n != 0;
 	get_keep_subject(r, last.n ? last : next);

@@ -5,14 +5,13 @@
 
 struct create {
 	struct stream_req stream_req;
-	struct stream_read read;
+	struct stream_time_search time_search;
 	struct consumers *set;
 	struct consumer_req *req;
 	struct create_request request;
 	uint64_t start, bound;
 	struct seq_set last_per_subject; /* the last message of each subject */
 	uint64_t newest;                 /* the highest of them */
-	uint64_t low, high;              /* start time: messages below low are older, those from high on are not */
 	uint32_t id;
 	bool is_in_flight;     /* valid, and no other request in progress creates this name */
 	struct slice *filters; /* owned slices over request.config.filters */
@@ -78,35 +77,14 @@ static void create_record(struct create *w)
 	create_propose(w, &b);
 }
 
-static void start_read(struct stream_read *r);
-
-/* Finds the first message from the start time on by binary search, because the time rises with the sequence. */
-static void start_search(struct create *w)
+static void start_time_found(struct stream_time_search *q)
 {
-	if (w->low >= w->high) {
+	struct create *w = CONTAINER_OF(q, struct create, time_search);
+	w->start = q->seq;
+	if (q->result == OK)
 		create_record(w);
-		return;
-	}
-	w->read = (struct stream_read) { .done = start_read, .from = w->low + (w->high - w->low) / 2, .max_msgs = 1 };
-	stream_read_start(w->set->stream, &w->read);
-}
-
-static void start_read(struct stream_read *r)
-{
-	struct create *w = CONTAINER_OF(r, struct create, read);
-	enum err e = r->result;
-	uint64_t seq = e == OK && r->msgs[0].seq < w->high ? r->msgs[0].seq : 0;
-	if (seq && r->msgs[0].time_ns < w->request.config.opt_start_time_ns) {
-		w->low = seq + 1;
-	} else {
-		w->high = r->from;
-		if (seq) w->start = seq;
-	}
-	stream_read_release(r);
-	if (e == OK || e == ERR_NOT_FOUND)
-		start_search(w);
 	else
-		create_end(w, e); /* an unreadable message may be the one that is searched */
+		create_end(w, q->result);
 }
 
 static bool add_last_seq(void *arg, struct slice subject, uint64_t count, uint64_t first_hint, uint64_t last_seq)
@@ -168,9 +146,9 @@ static void create_resolve(struct create *w)
 		w->start = u64_max(config->opt_start_seq, s.first_seq);
 		break; /* may be beyond the end of the stream */
 	case DELIVER_BY_START_TIME:
-		w->low = u64_max(s.first_seq, 1);
-		w->start = w->high = w->bound;
-		start_search(w);
+		w->time_search =
+			(struct stream_time_search) { .time_ns = config->opt_start_time_ns, .done = start_time_found };
+		if (stream_time_search_start(w->set->stream, &w->time_search)) start_time_found(&w->time_search);
 		return;
 	case DELIVER_LAST:
 	case DELIVER_LAST_PER_SUBJECT:

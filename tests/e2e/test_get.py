@@ -43,3 +43,18 @@ async def test_last_message_is_found_while_it_is_replaced(nc):
     for _ in range(30):
         got, _ = await asyncio.gather(direct(nc, ".k.*"), nc.request("k.0", b"new", timeout=10))
         assert got.data == b"new", got.headers
+
+
+async def test_get_by_start_time(nc):
+    await create(nc)
+    assert (await direct(nc, start_time="1970-01-01T00:00:00Z")).headers["Status"] == "404"
+    for subject in "k.a", "k.b", "k.b", "k.b", "k.a":
+        await nc.request(subject, b"x")
+    third = (await direct(nc, seq=3)).headers["Nats-Time-Stamp"]
+    assert (await ask(nc, "STREAM.MSG.DELETE.S", seq=3, no_erase=True))["success"]
+    for request, seq in ({"start_time": third}, 4), ({"start_time": third, "next_by_subj": "k.a"}, 5), ({"start_time": "1970-01-01T00:00:00Z"}, 1):
+        assert (await direct(nc, **request)).headers["Nats-Sequence"] == str(seq), request
+    assert (await ask(nc, "STREAM.MSG.GET.S", start_time=third, next_by_subj="k.a"))["message"]["seq"] == 5
+    assert (await direct(nc, start_time="2100-01-01T00:00:00Z", next_by_subj="k.a")).headers["Status"] == "404"
+    for other in {"seq": 1}, {"last_by_subj": "k.a"}:
+        assert (await direct(nc, start_time=third, **other)).headers["Description"] == "Bad Request", other

@@ -18,7 +18,7 @@ enum js_field_type {
 	JS_FIELD_COUNT,  /* int: negative numbers become -1, large ones JS_COUNT_MAX */
 	JS_FIELD_BOOL,   /* bool */
 	JS_FIELD_ENUM,   /* an enum, by `names` */
-	JS_FIELD_OBJECT, /* char *, owned: the compact text of an object; NULL if empty */
+	JS_FIELD_OBJECT, /* char *, owned: metadata, as js_metadata_text returns it */
 	JS_FIELD_OTHER,  /* by `ops` */
 };
 enum { JS_COUNT_MAX = 1000 };
@@ -49,6 +49,10 @@ must_check bool js_fields_parse(const struct js_fields *t, void *object, const s
 void js_fields_print(struct buf *b, const struct js_fields *t, const void *object);
 /* Returns true if both are printed alike. */
 bool js_fields_equal(const struct js_fields *t, const void *a, const void *b);
+/* Returns the compact text of a metadata object, owned by the caller; NULL if it is empty. Leaves out the version and
+ * API levels that nats-server adds. They arrive with backups and copied configurations, and would make a configuration
+ * differ from the one with which a program creates its stream or consumer at each start. */
+char *js_metadata_text(const struct json_t *metadata);
 /* Sets the error for a member of another type, and returns false. */
 bool js_fields_bad_type(struct js_error *e, const struct js_fields *t, const char *key, const char *expected);
 

@@ -30,6 +30,20 @@ static const char *js_field_parse_number(void *at, const struct js_field *f, con
 	return NULL;
 }
 
+char *js_metadata_text(const json_t *metadata)
+{
+	static const char *const of_nats_server[] = { "_nats.ver", "_nats.level", "_nats.req.level" };
+	json_t *own = json_deep_copy(metadata);
+	ASSERT(own != NULL);
+	for (size_t i = 0; i < COUNT_OF(of_nats_server); i++) (void)json_object_del(own, of_nats_server[i]);
+	char *text = json_dumps(own, JSON_COMPACT | JSON_SORT_KEYS);
+	ASSERT(text != NULL);
+	char *copy = json_object_size(own) ? mem_strdup(text) : NULL;
+	free(text);
+	json_decref(own);
+	return copy;
+}
+
 static const char *js_field_parse_text(char **at, const struct js_field *f, const json_t *v)
 {
 	if (f->type == JS_FIELD_TEXT && !json_is_string(v)) return "a string";
@@ -37,11 +51,7 @@ static const char *js_field_parse_text(char **at, const struct js_field *f, cons
 	mem_free(*at);
 	*at = NULL;
 	if (json_string_length(v)) *at = mem_strdup(json_string_value(v));
-	if (json_object_size(v) == 0) return NULL;
-	char *text = json_dumps(v, JSON_COMPACT | JSON_SORT_KEYS);
-	ASSERT(text != NULL);
-	*at = mem_strdup(text);
-	free(text);
+	if (json_is_object(v)) *at = js_metadata_text(v);
 	return NULL;
 }
 

@@ -57,12 +57,8 @@ static bool metadata_parse(void *config, json_t *v, struct js_error *e)
 	json_t *item;
 	json_object_foreach(v, key, item) if (!json_is_string(item)) return config_bad_type(
 		e, "metadata", "an object of strings");
-	if (json_object_size(v) == 0) return true;
-	char *text = json_dumps(v, JSON_COMPACT | JSON_SORT_KEYS);
-	ASSERT(text != NULL);
-	*out = mem_strdup(text);
-	free(text);
-	if (strlen(*out) > METADATA_MAX_BYTES)
+	*out = js_metadata_text(v);
+	if (*out && strlen(*out) > METADATA_MAX_BYTES)
 		return js_error_set(e, JS_STREAM_CONFIG, "stream metadata exceeds maximum size of 128 KiB");
 	return true;
 }

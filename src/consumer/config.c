@@ -398,10 +398,20 @@ static bool delivery_forms_cycle(const struct consumer_config *c, const struct s
 	return false;
 }
 
+/* Returns true for the subjects of the API, also that of a domain, and for those of acks and flow control. */
+static bool is_server_subject(struct slice subject)
+{
+	static const char *const patterns[] = { "$JS.API.>", "$JS.*.API.>", "$JS.ACK.>", "$JS.FC.>", "$JS.SNAPSHOT.>" };
+	for (size_t i = 0; i < COUNT_OF(patterns); i++)
+		if (subject_is_subset(subject, slice_of_str(patterns[i]))) return true;
+	return false;
+}
+
 static bool check_push(const struct consumer_config *c, const struct stream_config *s, struct js_error *e)
 {
 	struct slice to = slice_of_str(c->deliver_subject);
-	if (!subject_is_valid(to)) return js_error_set(e, JS_CONSUMER_DELIVER_SUBJECT, NULL);
+	/* the server does not take deliveries on its own subjects, so they would be lost */
+	if (!subject_is_valid(to) || is_server_subject(to)) return js_error_set(e, JS_CONSUMER_DELIVER_SUBJECT, NULL);
 	if (!subject_is_literal(to)) return js_error_set(e, JS_CONSUMER_DELIVER_WILDCARDS, NULL);
 	if (delivery_forms_cycle(c, s)) return js_error_set(e, JS_CONSUMER_DELIVER_CYCLE, NULL);
 	if (c->max_waiting) return js_error_set(e, JS_CONSUMER_PUSH_MAX_WAITING, NULL);

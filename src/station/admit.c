@@ -10,6 +10,7 @@ enum { HEADER_BYTES_MAX = UINT16_MAX };
 /* An invalid number never equals the last sequence. */
 static void parse_expected_seq(struct slice v, uint64_t *out, bool *has)
 {
+	if (*has) return;
 	if (slice_to_u64(v, out) != OK) *out = UINT64_MAX;
 	*has = true;
 }
@@ -37,25 +38,31 @@ static void read_feature_header(struct admission *a, struct slice key, struct sl
 			a->refused_feature = features[i].refusal;
 }
 
+static void set_first(struct slice *field, struct slice value)
+{
+	if (!field->n) *field = value;
+}
+
+/* Of several headers with one name the first counts, as in header_get, with which the stream reads Nats-TTL later. */
 static void read_header(struct admission *a, struct slice key, struct slice value)
 {
 	if (value.n == 0) return; /* an empty value requests nothing */
 	if (slice_eq(key, SLICE("Nats-Msg-Id")) || slice_eq(key, SLICE("msg-id"))) {
-		if (!a->msg_id.n) a->msg_id = value;
+		set_first(&a->msg_id, value);
 	} else if (slice_eq(key, SLICE("Nats-Expected-Stream"))) {
-		a->expected_stream = value;
+		set_first(&a->expected_stream, value);
 	} else if (slice_eq(key, SLICE("Nats-Expected-Last-Sequence"))) {
 		parse_expected_seq(value, &a->expected_last_seq, &a->has_last_seq);
 	} else if (slice_eq(key, SLICE("Nats-Expected-Last-Subject-Sequence"))) {
 		parse_expected_seq(value, &a->expected_last_subject_seq, &a->has_last_subject_seq);
 	} else if (slice_eq(key, SLICE("Nats-Expected-Last-Subject-Sequence-Subject"))) {
-		a->expected_last_subject = value;
+		set_first(&a->expected_last_subject, value);
 	} else if (slice_eq(key, SLICE("Nats-Expected-Last-Msg-Id"))) {
-		a->expected_last_msg_id = value;
+		set_first(&a->expected_last_msg_id, value);
 	} else if (slice_eq(key, SLICE("Nats-Rollup"))) {
-		a->rollup = value;
+		set_first(&a->rollup, value);
 	} else if (slice_eq(key, SLICE("Nats-TTL"))) {
-		a->ttl = value;
+		set_first(&a->ttl, value);
 	} else {
 		read_feature_header(a, key, value);
 	}

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Requests that create streams and consumers: repeated, and followed at once by others. The same tests pass on the newest nats-server."""
+"""Requests that create streams and consumers. The same tests pass on the newest nats-server."""
 import json
 
 import pytest

@@ -81,17 +81,27 @@ static int64_t storage_limit(const struct station_limits *l, enum stream_storage
 
 static bool is_over(uint64_t used, int64_t limit) { return limit >= 0 && used > (uint64_t)limit; }
 
+/* Returns the size of the messages that a message of this subject replaces because of a limit on their number. Where
+ * the index does not have it, the average size of the stream's messages stands for it. */
+static uint64_t replaced_bytes(const struct station *s, struct slice subject)
+{
+	const struct stream_config *c = stream_config(s->stream);
+	uint64_t count = 0, bytes = 0, msgs = stream_inflight_msgs(s->stream);
+	if (c->max_msgs_per_subject > 0) (void)stream_inflight_subject(s->stream, subject, &count);
+	bool is_subject_full = c->max_msgs_per_subject > 0 && count >= (uint64_t)c->max_msgs_per_subject;
+	bool is_stream_full = c->discard == STREAM_DISCARD_OLD && c->max_msgs > 0 && msgs >= (uint64_t)c->max_msgs;
+	if (is_subject_full && stream_inflight_evicted(s->stream, subject, &bytes)) return bytes;
+	return (is_subject_full || is_stream_full) && msgs ? stream_inflight_bytes(s->stream) / msgs : 0;
+}
+
 /* Returns by how many bytes the message enlarges its stream: less than its size if it replaces older messages. */
 static uint64_t stream_growth(const struct station *s, struct slice subject, uint64_t bytes)
 {
 	const struct stream_config *c = stream_config(s->stream);
-	uint64_t count = 0, there = stream_inflight_bytes(s->stream);
-	if (c->max_msgs_per_subject > 0) (void)stream_inflight_subject(s->stream, subject, &count);
-	if (c->max_msgs_per_subject > 0 && count >= (uint64_t)c->max_msgs_per_subject) return 0;
-	if (c->discard != STREAM_DISCARD_OLD) return bytes;
-	if (c->max_msgs > 0 && stream_inflight_msgs(s->stream) >= (uint64_t)c->max_msgs) return 0;
-	if (c->max_bytes <= 0 || there + bytes <= (uint64_t)c->max_bytes) return bytes;
-	return (uint64_t)c->max_bytes - u64_min((uint64_t)c->max_bytes, there);
+	uint64_t growth = bytes - u64_min(bytes, replaced_bytes(s, subject));
+	if (c->discard != STREAM_DISCARD_OLD || c->max_bytes <= 0) return growth;
+	uint64_t max = (uint64_t)c->max_bytes;
+	return u64_min(growth, max - u64_min(max, stream_inflight_bytes(s->stream)));
 }
 
 bool station_has_capacity(const struct station *s, struct slice subject, uint64_t bytes, enum js_error_id *id)

@@ -32,3 +32,15 @@ async def test_first_of_repeated_headers_counts(server, nc):
     assert "error" in await publish_raw(server, "Nats-TTL: soon", "Nats-TTL: 1h")
     assert (await publish_raw(server, "Nats-Rollup: sub", "Nats-Rollup: all"))["seq"] == 3
     assert (await ask(nc, "STREAM.INFO.S"))["state"]["first_seq"] == 1
+
+
+@pytest.mark.parametrize("limit", [{"max_msgs_per_subject": 1}, {"max_msgs": 2}])
+async def test_larger_replacement_counts_against_the_account(make_server, connect, tmp_path, limit):
+    """Beyond its limit an account can store nothing, not even the small message that deletes a key."""
+    account = "A { users: [{user: a, password: a}], jetstream { max_file: 10000 } }"
+    server = make_server(config=f'jetstream {{ store_dir: "{tmp_path}/store" }}\naccounts {{ {account} }}\n')
+    nc = await connect(server, user="a", password="a")
+    await ask(nc, "STREAM.CREATE.S", name="S", subjects=["a", "b"], **limit)
+    for subject, size, err_code in ("a", 1, None), ("b", 1, None), ("a", 8000, None), ("b", 8000, 10002), ("b", 1, None):
+        ack = json.loads((await nc.request(subject, b"x" * size, timeout=10)).data)
+        assert ack.get("error", {}).get("err_code") == err_code, (subject, size)

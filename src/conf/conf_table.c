@@ -237,8 +237,9 @@ bool conf_read_duration(struct conf_read *r, const struct conf_member *m, bool s
 static void store_duration(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *field)
 {
 	int64_t ns;
-	if (conf_read_duration(r, m, row->flags & CONF_SECONDS, &ns) && check_bounds(r, row, m, ns))
-		*(uint64_t *)field = (uint64_t)ns;
+	if (!conf_read_duration(r, m, row->flags & CONF_SECONDS, &ns)) return;
+	if (ns == 0 && (row->flags & CONF_SECONDS)) ASSERT(duration_parse(slice_of_str(row->fallback), &ns) == OK);
+	if (check_bounds(r, row, m, ns)) *(uint64_t *)field = (uint64_t)ns;
 }
 
 static const char *arena_copy(struct conf_read *r, const char *text)

@@ -33,7 +33,7 @@ enum conf_section {
 enum conf_row_flag {
 	CONF_RELOAD = 1,   /* can be reloaded */
 	CONF_SECRET = 2,   /* never printed */
-	CONF_SECONDS = 4,  /* a duration that may be a plain number of seconds */
+	CONF_SECONDS = 4,  /* a timeout: may be a plain number of seconds, and 0 means the default */
 	CONF_SPELLING = 8, /* alternative spelling of other rows, without a field of its own */
 	CONF_OURS = 16,    /* not a key of nats-server */
 	CONF_WARNS = 32,   /* for CONF_LATER: accepted with a warning */

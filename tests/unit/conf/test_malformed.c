@@ -200,7 +200,7 @@ static const struct {
 	{ "journal { slot_count: 65 }", "main.conf:1:11: slot_count: expected 4 to 64, found the number 65" },
 	{ "journal { slot_size: 1024 }",
 		"main.conf:1:11: slot_size: expected 32768 to 4294967296, found the number 1024" },
-	{ "authorization { timeout: 0 }", "main.conf:1:17: timeout: expected 1ms to 8784h0m0s, found the number 0" },
+	{ "authorization { timeout: -1 }", "main.conf:1:17: timeout: expected 1ms to 8784h0m0s, found the number -1" },
 	{ "accounts { A { limits { max_conn: -2 } } }",
 		"main.conf:1:25: max_conn: expected -1 to 2147483647, found the number -2" },
 	/* users, permissions, accounts; messages never contain secrets */

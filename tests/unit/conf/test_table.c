@@ -115,6 +115,8 @@ static void values_are_stored_by_their_rows(void **state)
 		{ "max_traced_msg_len: 10", "max_traced_msg_len = 10" },
 		{ "pidfile: p", "pid_file = p" },
 		{ "ports_file_dir: d", "ports_file_dir = d" },
+		{ "authorization { timeout: 0 }", "" },
+		{ "authorization { timeout: \"0s\" }", "" },
 		{ "authorization { timeout: 5 }", "authorization.timeout = 5s" },
 		{ "authorization { timeout: 0.5 }", "authorization.timeout = 500ms" },
 		{ "authorization { timeout: \"1m\" }", "authorization.timeout = 1m0s" },

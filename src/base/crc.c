@@ -3,7 +3,7 @@
  * 0x1edc6f41 (reflected 0x82f63b78). The value is inverted before and after, as in iSCSI (RFC 3720 B.4). */
 #include <string.h>
 #ifdef __SSE4_2__
-#include <nmmintrin.h>
+#include <immintrin.h>
 #endif
 
 #include "thebes/base/crc.h"
@@ -54,15 +54,50 @@ uint32_t crc32c_table(uint32_t crc, const void *p, size_t n)
 }
 
 #ifdef __SSE4_2__
+enum { LANE_BYTES = 128, ROUND_BYTES = 3 * LANE_BYTES };
+/* x^(8n - 33) modulo the polynomial, reflected, for n = LANE_BYTES and twice that. The product with it, reduced by the
+ * crc instruction, is a crc that is followed by n zero bytes. */
+static const uint32_t crc_past_one_lane = 0x0d3b6092, crc_past_two_lanes = 0xb9e02b86;
+
+static uint64_t crc_word(uint64_t crc, const uint8_t *p)
+{
+	uint64_t word;
+	memcpy(&word, p, sizeof word);
+	return _mm_crc32_u64(crc, word);
+}
+
+__attribute__((target("pclmul"))) static uint64_t crc_multiply(uint64_t crc, uint32_t factor)
+{
+	__m128i product = _mm_clmulepi64_si128(_mm_cvtsi64_si128((long long)crc), _mm_cvtsi64_si128(factor), 0);
+	return (uint64_t)_mm_cvtsi128_si64(product);
+}
+
+/* The instruction takes three cycles, but one can start in each. So three lanes are computed at once, and joined. */
+__attribute__((target("pclmul"))) static uint64_t crc_rounds(uint64_t crc, const uint8_t *p, size_t rounds)
+{
+	for (; rounds; rounds--, p += ROUND_BYTES) {
+		uint64_t second = 0, third = 0;
+		for (const uint8_t *at = p; at < p + LANE_BYTES; at += 8) {
+			crc = crc_word(crc, at);
+			second = crc_word(second, at + LANE_BYTES);
+			third = crc_word(third, at + ROUND_BYTES - LANE_BYTES);
+		}
+		uint64_t moved = crc_multiply(crc, crc_past_two_lanes) ^ crc_multiply(second, crc_past_one_lane);
+		crc = third ^ _mm_crc32_u64(0, moved);
+	}
+	return crc;
+}
+
 uint32_t crc32c(uint32_t crc, const void *p, size_t n)
 {
 	const uint8_t *b = p;
 	uint64_t c = ~crc;
-	for (; n >= 8; n -= 8, b += 8) {
-		uint64_t word;
-		memcpy(&word, b, sizeof word);
-		c = _mm_crc32_u64(c, word);
+	if (n >= ROUND_BYTES && __builtin_cpu_supports("pclmul")) {
+		c = crc_rounds(c, b, n / ROUND_BYTES);
+		b += n - n % ROUND_BYTES;
+		n %= ROUND_BYTES;
 	}
+	for (; n >= 8; n -= 8, b += 8) c = crc_word(c, b);
 	uint32_t rest = (uint32_t)c;
 	for (; n; n--, b++) rest = _mm_crc32_u8(rest, *b);
 	return ~rest;

@@ -32,7 +32,7 @@ static void known_vectors(void **state)
 static void the_two_agree_in_any_pieces(void **state)
 {
 	(void)state;
-	uint8_t bytes[300];
+	uint8_t bytes[2000];
 	struct prng r;
 	prng_init(&r, 1);
 	for (size_t i = 0; i < sizeof bytes; i++) bytes[i] = (uint8_t)prng_next(&r);

@@ -165,6 +165,8 @@ struct segment_reader {
 	struct io_file *seg, *idx; /* idx is NULL if the file is missing */
 	struct buf page;           /* owned: of the .idx */
 	uint32_t page_number;      /* from 1; 0: none */
+	struct buf entry;          /* owned: the entry that a row was last compared with, so that it is read once */
+	uint64_t entry_offset;
 };
 /* Opens a segment for reading. A segment that is too short can be opened, and its remaining entries can be read.
  * ERR_CORRUPT: the file belongs to another segment or cannot be opened. ERR_NOT_FOUND: the file is missing, which is

@@ -165,6 +165,7 @@ void segment_close(struct segment_reader *r)
 	io_file_close(r->seg);
 	io_file_close(r->idx);
 	buf_deinit(&r->page);
+	buf_deinit(&r->entry);
 	r->seg = r->idx = NULL;
 }
 
@@ -236,33 +237,32 @@ static bool row_is_possible(const struct segment_reader *r, const struct segment
 	       row->entry_bytes >= ENTRY_HEAD_BYTES && row->entry_bytes <= r->info.bytes - row->offset;
 }
 
-/* Compares the row with the whole entry: checksums, index, sequence, length. */
-static enum err row_judge(struct segment_reader *r, const struct segment_row *row, enum row_verdict *verdict)
+/* Compares the row with the first `bytes` of its entry: the head (index, sequence, length), or all of it. */
+static enum err row_compare(struct segment_reader *r, const struct segment_row *row, struct buf *entry, size_t bytes,
+	enum row_verdict *verdict)
 {
 	*verdict = ROW_LIES;
+	buf_clear(entry);
 	if (!row_is_possible(r, row)) return OK;
-	struct buf entry = { 0 };
-	enum err e = segment_file_read(r->seg, row->offset, buf_reserve(&entry, row->entry_bytes), row->entry_bytes);
-	if (e == OK) {
-		entry.n = row->entry_bytes;
-		struct entry_head h;
-		struct slice in = buf_slice(&entry), body;
-		e = entry_head_decode(in, &h);
-		if (e == OK) {
-			bool is_same = h.group == r->place.group && h.index == row->index &&
-				       h.seq_last == row->seq_last && (uint32_t)h.term == row->term &&
-				       entry_bytes(h.body_bytes) == row->entry_bytes;
-			*verdict = !is_same                           ? ROW_LIES
-				   : entry_next(&in, &h, &body) == OK ? ROW_AGREES
-								      : ROW_ENTRY_IS_BAD;
-		}
-	}
-	if (e == ERR_CORRUPT) {
-		*verdict = ROW_ENTRY_IS_BAD;
-		e = OK;
-	}
-	buf_deinit(&entry);
-	return e;
+	struct entry_head h;
+	enum err e = segment_file_read(r->seg, row->offset, buf_reserve(entry, bytes), bytes);
+	if (e == OK) entry->n = bytes;
+	if (e == OK) e = entry_head_decode(buf_slice(entry), &h);
+	if (e == ERR_CORRUPT) *verdict = ROW_ENTRY_IS_BAD;
+	if (e != OK) return e == ERR_CORRUPT ? OK : e;
+	if (h.group != r->place.group || h.index != row->index || h.seq_last != row->seq_last ||
+		(uint32_t)h.term != row->term || entry_bytes(h.body_bytes) != row->entry_bytes)
+		return OK;
+	struct slice in = buf_slice(entry), body;
+	*verdict = bytes < row->entry_bytes || entry_next(&in, &h, &body) == OK ? ROW_AGREES : ROW_ENTRY_IS_BAD;
+	return OK;
+}
+
+/* Compares the row with the whole entry, and verifies the entry's checksums. */
+static enum err row_judge(struct segment_reader *r, const struct segment_row *row, enum row_verdict *verdict)
+{
+	r->entry_offset = row->offset;
+	return row_compare(r, row, &r->entry, row->entry_bytes, verdict);
 }
 
 /* Sets *join if the entry at offset_b begins where the entry of row a ends, or behind the zeros at a checkpoint's
@@ -291,7 +291,9 @@ static enum err reader_prove(struct segment_reader *r, uint32_t k, const struct 
 	enum row_verdict verdict;
 	enum err e = segment_reader_row(r, k - 1, &before);
 	if (e == ERR_NOT_FOUND) return OK;
-	if (e == OK) e = row_judge(r, &before, &verdict);
+	struct buf head = { 0 };
+	if (e == OK) e = row_compare(r, &before, &head, ENTRY_HEAD_BYTES, &verdict);
+	buf_deinit(&head);
 	if (e != OK || verdict == ROW_LIES) return e;
 	if (before.index >= row->index || before.seq_last > row->seq_last) return OK;
 	return rows_join(r, &before, row->offset, is_proven);
@@ -416,6 +418,28 @@ static enum err reader_find(struct segment_reader *r, struct target t, struct fo
 
 /* ---- reading ---- */
 
+/* Moves a new scan to the entry that was found, and gives it the bytes that the search has read there. */
+static void scan_start_at(struct segment_scan *s, struct segment_reader *r, const struct found *at)
+{
+	s->at = at->offset;
+	if (r->entry_offset != at->offset) return;
+	s->window = r->entry;
+	s->window_at = at->offset;
+	r->entry = (struct buf) { 0 };
+}
+
+/* Appends the entry that the scan returned last. One that fills the scan's window is moved instead of copied. */
+static void scan_take_entry(struct segment_scan *s, struct slice entry, struct buf *out)
+{
+	if (out->n || entry.n != s->window.n) {
+		buf_append_slice(out, entry);
+		return;
+	}
+	buf_deinit(out);
+	*out = s->window;
+	s->window = (struct buf) { 0 };
+}
+
 enum err segment_read(struct segment_reader *r, uint64_t from, uint64_t to, uint64_t bytes_max, bool holes,
 	struct buf *out, uint64_t *next)
 {
@@ -430,7 +454,7 @@ enum err segment_read(struct segment_reader *r, uint64_t from, uint64_t to, uint
 	if (e != OK) return e;
 	segment_scan_init(&s, r->seg, &r->info, r->place.group,
 		from == to ? at.entry_bytes : size_min(size_max(at.entry_bytes, bytes_max), SEGMENT_CHUNK));
-	s.at = at.offset;
+	scan_start_at(&s, r, &at);
 	s.index_last = from - 1;
 
 	uint64_t appended = 0;
@@ -449,7 +473,7 @@ enum err segment_read(struct segment_reader *r, uint64_t from, uint64_t to, uint
 			break;
 		}
 		if (appended && appended + entry.n > bytes_max) break;
-		buf_append_slice(out, entry);
+		scan_take_entry(&s, entry, out);
 		appended += entry.n;
 		*next = h.index + 1;
 	}
@@ -472,10 +496,10 @@ enum err segment_read_seq(struct segment_reader *r, uint64_t seq, struct buf *ou
 	uint64_t offset;
 	bool head_is_good;
 	segment_scan_init(&s, r->seg, &r->info, r->place.group, at.entry_bytes);
-	s.at = at.offset;
+	scan_start_at(&s, r, &at);
 	s.index_last = at.index_before;
 	e = segment_scan_next(&s, &h, &entry, &offset, &head_is_good);
-	if (e == OK) buf_append_slice(out, entry);
+	if (e == OK) scan_take_entry(&s, entry, out);
 	if (e == ERR_CORRUPT || e == ERR_EOF) {
 		e = ERR_CORRUPT;
 		r->bad = (struct segment_range) { at.index_before + 1, r->info.last_index };

@@ -90,6 +90,16 @@ must_check enum err record_next(struct slice *in, struct record *out);
  * Looks at their heads only. */
 void records_skip(struct slice *in, uint64_t seq);
 
+/* The offsets of some records of a large batch, so that a message is found without a walk from its start. Zeroed when
+ * new; it belongs to one body. */
+struct record_table {
+	uint32_t *offsets; /* owned; NULL: not built */
+	uint32_t count;
+};
+/* Does batch_open and records_skip. The first call for a large batch builds the table, and later ones use it. */
+must_check enum err batch_seek(struct slice body, struct record_table *t, uint64_t seq, struct slice *records);
+void record_table_deinit(struct record_table *t);
+
 /* ---- undamaged records of a damaged entry ---- */
 
 /* Appends an entry with the undamaged records of a damaged entry whose head is known. This works because each

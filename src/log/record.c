@@ -208,6 +208,48 @@ void records_skip(struct slice *in, uint64_t seq)
 	while (in->n && le64_get(in->p + RECORD_AT_SEQ) < seq) *in = slice_from(*in, record_whole_bytes(*in));
 }
 
+enum { TABLE_STEP = 16 }; /* records from one offset of a table to the next */
+
+/* Only records with a sequence are entered, because the search compares sequences. */
+static void record_table_build(struct record_table *t, struct slice records, uint32_t record_count)
+{
+	uint32_t passed = 0;
+	t->offsets = mem_alloc(record_count / TABLE_STEP * sizeof *t->offsets);
+	for (struct slice in = records; in.n; in = slice_from(in, record_whole_bytes(in))) {
+		if (++passed < TABLE_STEP || le64_get(in.p + RECORD_AT_SEQ) == 0) continue;
+		t->offsets[t->count++] = (uint32_t)(in.p - records.p);
+		passed = 0;
+	}
+}
+
+void record_table_deinit(struct record_table *t)
+{
+	mem_free(t->offsets);
+	*t = (struct record_table) { 0 };
+}
+
+enum err batch_seek(struct slice body, struct record_table *t, uint64_t seq, struct slice *records)
+{
+	if (!t->offsets) {
+		struct batch_head head;
+		enum err e = batch_open(body, &head, records);
+		if (e != OK) return e;
+		if (head.record_count > 2 * TABLE_STEP) record_table_build(t, *records, head.record_count);
+	}
+	*records = slice_from(body, BATCH_HEAD_BYTES);
+	uint32_t low = 0, high = t->offsets ? t->count : 0;
+	while (low < high) {
+		uint32_t mid = low + (high - low) / 2;
+		if (le64_get(records->p + t->offsets[mid] + RECORD_AT_SEQ) < seq)
+			low = mid + 1;
+		else
+			high = mid;
+	}
+	if (low) *records = slice_from(*records, t->offsets[low - 1]);
+	records_skip(records, seq);
+	return OK;
+}
+
 /* ---- undamaged records of a damaged entry ---- */
 
 /* Returns true if `in` consists of whole records up to its end, judged by their lengths. */

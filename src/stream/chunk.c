@@ -1,20 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Chunks of older entries that were read from disk, cached for some seconds. A client that reads a stream from its
- * start finds the next messages in memory, instead of one read from disk for a few messages each. Each stream has a
- * few chunks; they are verified once. */
+ * start finds the next messages in memory, instead of one read from disk for a few messages each. Reads of single
+ * messages, as in a key-value bucket, find the entries that earlier ones have loaded.
+ *
+ * A stream may always have CHUNKS_MIN chunks. It keeps more only while the server has plenty of memory, and none that a
+ * scan has passed. */
 #include "stream_internal.h"
 
-enum { CHUNKS_MAX = 4, CHUNK_IDLE_S = 5 };
+enum { CHUNKS_MIN = 4, CHUNKS_MAX = 16 * 1024, CACHE_BYTES_MAX = 64 * 1024 * 1024, CHUNK_IDLE_S = 5 };
+enum { BUDGET_SHARE = 8 }; /* plenty: less than an eighth of the memory budget is in use */
 
 struct chunk_entry {
 	uint64_t seq_before, seq_last;
 	uint32_t offset; /* of the entry in `entries` */
+	struct record_table table;
 };
 struct chunk {
-	struct list link;         /* the stream's, last used at the back */
-	unsigned refs;            /* reads whose messages point into the chunk */
-	bool is_dropped;          /* freed with the last reference */
-	struct mem_quota *memory; /* borrowed; NULL: no accounting */
+	struct list link;          /* in by_use */
+	struct chunk_cache *cache; /* borrowed; NULL: dropped, and freed with the last reference */
+	unsigned refs;             /* reads whose messages point into the chunk */
+	bool is_passed;            /* a scan has continued behind it */
+	struct mem_quota *memory;  /* borrowed; NULL: no accounting */
 	size_t charged;
 	struct buf entries;
 	struct chunk_entry *at; /* owned */
@@ -24,17 +30,43 @@ struct chunk {
 
 static void entry_chunk_free(struct chunk *c)
 {
-	list_remove_if_linked(&c->link);
 	mem_quota_release(c->memory, c->charged);
+	for (uint32_t i = 0; i < c->count; i++) record_table_deinit(&c->at[i].table);
 	buf_deinit(&c->entries);
 	mem_free(c->at);
 	mem_free(c);
 }
 
+static uint64_t chunk_seq_last(const struct chunk *c) { return c->at[c->count - 1].seq_last; }
+
+/* Returns the position in by_seq of the first chunk that ends at seq or later. */
+static uint32_t cache_position(const struct chunk_cache *cache, uint64_t seq)
+{
+	uint32_t low = 0, high = cache->count;
+	while (low < high) {
+		uint32_t mid = (low + high) / 2;
+		if (chunk_seq_last(cache->by_seq[mid]) < seq)
+			low = mid + 1;
+		else
+			high = mid;
+	}
+	return low;
+}
+
+static struct chunk *cache_oldest(const struct chunk_cache *cache)
+{
+	return CONTAINER_OF(cache->by_use.next, struct chunk, link);
+}
+
 static void chunk_drop(struct chunk *c)
 {
+	struct chunk_cache *cache = c->cache;
+	uint32_t at = cache_position(cache, chunk_seq_last(c));
+	while (cache->by_seq[at] != c) at++;
+	memmove(cache->by_seq + at, cache->by_seq + at + 1, (--cache->count - at) * sizeof(struct chunk *));
+	cache->bytes -= c->charged;
 	list_remove(&c->link);
-	c->is_dropped = true;
+	c->cache = NULL;
 	if (c->refs == 0) entry_chunk_free(c);
 }
 
@@ -43,24 +75,28 @@ static bool is_short_of_memory(const struct chunk *c) { return c->memory && mem_
 
 static void chunks_idle_fire(struct io_timer *t)
 {
-	struct stream *s = CONTAINER_OF(t, struct stream, chunk_timer);
+	struct stream *s = CONTAINER_OF(t, struct stream, chunks.idle);
 	chunks_clear(s);
 }
 
 void chunks_init(struct stream *s)
 {
-	list_init(&s->chunks);
-	s->chunk_timer.fire = chunks_idle_fire;
+	list_init(&s->chunks.by_use);
+	s->chunks.idle.fire = chunks_idle_fire;
 }
 
 void chunks_clear(struct stream *s)
 {
-	while (!list_is_empty(&s->chunks)) chunk_drop(CONTAINER_OF(s->chunks.next, struct chunk, link));
+	struct chunk_cache *cache = &s->chunks;
+	while (cache->count) chunk_drop(cache->by_seq[cache->count - 1]);
+	mem_free(cache->by_seq);
+	cache->by_seq = NULL;
+	cache->cap = 0;
 }
 
 void chunks_deinit(struct stream *s)
 {
-	io_timer_stop(s->options.io, &s->chunk_timer);
+	io_timer_stop(s->options.io, &s->chunks.idle);
 	chunks_clear(s);
 }
 
@@ -85,8 +121,38 @@ static void note_entry(struct chunk *c, const struct entry_head *head, struct sl
 	uint64_t before = c->count                      ? c->at[c->count - 1].seq_last
 			  : head->kind == ENTRY_COMMAND ? seq_before(body, head->seq_last)
 							: head->seq_last;
-	c->at[c->count++] = (struct chunk_entry) { before, head->seq_last, offset };
+	c->at[c->count++] = (struct chunk_entry) { .seq_before = before, .seq_last = head->seq_last, .offset = offset };
 	c->index_next = head->index + 1;
+}
+
+static bool cache_has_space(const struct chunk_cache *cache, const struct chunk *c)
+{
+	if (cache->count < CHUNKS_MIN) return true;
+	const struct mem_quota *m = c->memory;
+	if (m && m->limit_bytes && m->used_bytes > m->limit_bytes / BUDGET_SHARE) return false;
+	return cache->count < CHUNKS_MAX && cache->bytes + c->charged <= CACHE_BYTES_MAX &&
+	       !cache_oldest(cache)->is_passed;
+}
+
+/* Adds the chunk in the place of those that have some of its sequences. */
+static void cache_insert(struct chunk_cache *cache, struct chunk *c)
+{
+	uint32_t at = cache_position(cache, c->at[0].seq_before + 1);
+	while (at < cache->count && cache->by_seq[at]->at[0].seq_before < chunk_seq_last(c))
+		chunk_drop(cache->by_seq[at]);
+	while (!cache_has_space(cache, c)) chunk_drop(cache_oldest(cache));
+	if (cache->count == cache->cap) {
+		cache->cap = cache->cap ? cache->cap * 2 : CHUNKS_MIN;
+		cache->by_seq = mem_realloc(cache->by_seq, cache->cap * sizeof(struct chunk *));
+	}
+	/* Chunks without messages follow the one with messages that ends at the same sequence. */
+	bool is_empty = c->at[0].seq_before == chunk_seq_last(c);
+	at = cache_position(cache, chunk_seq_last(c) + is_empty);
+	memmove(cache->by_seq + at + 1, cache->by_seq + at, (cache->count++ - at) * sizeof(struct chunk *));
+	cache->by_seq[at] = c;
+	cache->bytes += c->charged;
+	list_push_back(&cache->by_use, &c->link);
+	c->cache = cache;
 }
 
 enum err chunks_add(struct stream *s, struct buf *entries)
@@ -110,18 +176,12 @@ enum err chunks_add(struct stream *s, struct buf *entries)
 	}
 	c->charged = sizeof *c + c->entries.cap + c->cap * sizeof *c->at;
 	mem_quota_charge_unchecked(c->memory, c->charged);
-	uint32_t n = 0;
-	LIST_EACH (node, &s->chunks) n++;
-	if (is_short_of_memory(c)) {
-		chunks_clear(s);
-	} else if (n >= CHUNKS_MAX) {
-		chunk_drop(CONTAINER_OF(s->chunks.next, struct chunk, link));
-	}
-	list_push_back(&s->chunks, &c->link);
+	if (is_short_of_memory(c)) chunks_clear(s);
+	cache_insert(&s->chunks, c);
 	return OK;
 }
 
-static const struct chunk_entry *entry_of(const struct chunk *c, uint64_t seq)
+static struct chunk_entry *entry_of(struct chunk *c, uint64_t seq)
 {
 	uint32_t low = 0, high = c->count;
 	while (low < high) {
@@ -137,34 +197,29 @@ static const struct chunk_entry *entry_of(const struct chunk *c, uint64_t seq)
 	return NULL;
 }
 
-struct chunk *chunks_find(struct stream *s, uint64_t seq, struct slice *body)
+struct chunk *chunks_find(struct stream *s, uint64_t seq, struct entry_view *entry)
 {
-	for (struct list *node = s->chunks.prev; node != &s->chunks; node = node->prev) {
-		struct chunk *c = CONTAINER_OF(node, struct chunk, link);
-		const struct chunk_entry *at = entry_of(c, seq);
-		if (!at) continue;
-		const uint8_t *p = c->entries.p + at->offset;
-		/* body_bytes; verified when the chunk was added */
-		*body = slice_of(p + ENTRY_HEAD_BYTES, le32_get(p + 8));
-		list_remove(&c->link);
-		list_push_back(&s->chunks, &c->link);
-		io_timer_start(s->options.io, &s->chunk_timer, SECONDS(CHUNK_IDLE_S));
-		return c;
-	}
-	return NULL;
+	struct chunk_cache *cache = &s->chunks;
+	uint32_t position = cache_position(cache, seq);
+	struct chunk *c = position < cache->count ? cache->by_seq[position] : NULL;
+	struct chunk_entry *at = c ? entry_of(c, seq) : NULL;
+	if (!at) return NULL;
+	const uint8_t *p = c->entries.p + at->offset;
+	/* body_bytes; verified when the chunk was added */
+	*entry = (struct entry_view) { slice_of(p + ENTRY_HEAD_BYTES, le32_get(p + 8)), &at->table };
+	list_remove(&c->link);
+	list_push_back(&cache->by_use, &c->link);
+	io_timer_start(s->options.io, &cache->idle, SECONDS(CHUNK_IDLE_S));
+	return c;
 }
 
-uint64_t chunks_continue(const struct stream *s, uint64_t seq)
+uint64_t chunks_continue(struct stream *s, uint64_t seq, bool is_scan)
 {
-	uint64_t best_seq = 0, index = 0;
-	LIST_EACH (node, &s->chunks) {
-		const struct chunk *c = CONTAINER_OF(node, struct chunk, link);
-		uint64_t last = c->at[c->count - 1].seq_last;
-		if (last >= seq || seq - last > SEQ_BLOCK_SEQS || last < best_seq) continue;
-		best_seq = last;
-		index = c->index_next;
-	}
-	return index;
+	uint32_t position = cache_position(&s->chunks, seq);
+	struct chunk *c = position ? s->chunks.by_seq[position - 1] : NULL;
+	if (!c || seq - chunk_seq_last(c) > (is_scan ? SEQ_BLOCK_SEQS : BATCH_RECORDS_MAX)) return 0;
+	c->is_passed |= is_scan;
+	return c->index_next;
 }
 
 void chunk_ref(struct chunk *c) { c->refs++; }
@@ -173,7 +228,7 @@ void chunk_unref(struct chunk *c)
 {
 	ASSERT(c->refs > 0);
 	if (--c->refs > 0) return;
-	if (c->is_dropped) {
+	if (!c->cache) {
 		entry_chunk_free(c);
 	} else if (is_short_of_memory(c)) {
 		chunk_drop(c);

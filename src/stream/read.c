@@ -7,9 +7,10 @@
 #include "thebes/wire.h"
 
 enum {
-	COLD_BYTES = 256 * 1024, /* of one read from disk */
-	PINNED_MAX = 4,          /* chunks that the messages of one read may lie in */
-	ATTEMPTS_MAX = 64,       /* reads from disk for the same sequence */
+	COLD_BYTES = 256 * 1024,  /* of one read from disk */
+	SCAN_BYTES = 1024 * 1024, /* the same for a reader of many messages in a row */
+	PINNED_MAX = 4,           /* chunks that the messages of one read may lie in */
+	ATTEMPTS_MAX = 64,        /* reads from disk for the same sequence */
 };
 
 /* Budget of one step before other work continues: subjects of blocks, in about nanoseconds; entries. */
@@ -87,6 +88,18 @@ void reads_init(struct stream *s)
 	chunks_init(s);
 }
 
+static void recent_pop(struct stream *s)
+{
+	record_table_deinit(&s->recent.entries[s->recent.at].table);
+	s->recent.at = (s->recent.at + 1) % s->recent.cap;
+	s->recent.count--;
+}
+
+void reads_forget_entries(struct stream *s)
+{
+	while (s->recent.count) recent_pop(s);
+}
+
 void reads_note_entry(struct stream *s, uint64_t index, uint64_t seq_before, uint64_t seq_last)
 {
 	if (s->recent.count == s->recent.cap && s->recent.cap < RECENT_MAX) {
@@ -99,21 +112,18 @@ void reads_note_entry(struct stream *s, uint64_t index, uint64_t seq_before, uin
 		s->recent.cap = cap;
 		s->recent.at = 0;
 	}
-	if (s->recent.count == s->recent.cap) {
-		s->recent.at = (s->recent.at + 1) % s->recent.cap;
-		s->recent.count--;
-	}
+	if (s->recent.count == s->recent.cap) recent_pop(s);
 	s->recent.entries[(s->recent.at + s->recent.count++) % s->recent.cap] =
-		(struct recent_entry) { index, seq_before, seq_last };
+		(struct recent_entry) { .index = index, .seq_before = seq_before, .seq_last = seq_last };
 }
 
 /* Returns the recent entry with seq, or NULL. */
-static const struct recent_entry *recent_find(const struct stream *s, uint64_t seq)
+static struct recent_entry *recent_find(struct stream *s, uint64_t seq)
 {
 	uint32_t low = 0, high = s->recent.count;
 	while (low < high) {
 		uint32_t mid = (low + high) / 2;
-		const struct recent_entry *e = &s->recent.entries[(s->recent.at + mid) % s->recent.cap];
+		struct recent_entry *e = &s->recent.entries[(s->recent.at + mid) % s->recent.cap];
 		if (seq > e->seq_last) {
 			low = mid + 1;
 		} else if (seq <= e->seq_before) {
@@ -192,14 +202,12 @@ static bool gather_msg(struct stream_read *r, struct read_work *w, const struct 
 }
 
 /* Collects the matching messages of a command. ERR_CORRUPT: the log's checksums are right, but the records are not. */
-static enum err gather(struct stream *s, struct stream_read *r, struct slice body)
+static enum err gather(struct stream *s, struct stream_read *r, struct entry_view entry)
 {
 	struct read_work *w = r->work;
-	struct batch_head head;
 	struct slice records;
 	struct record m;
-	enum err e = batch_open(body, &head, &records);
-	if (e == OK) records_skip(&records, r->next);
+	enum err e = batch_seek(entry.body, entry.table, r->next, &records);
 	while (e == OK && !is_full(r, w) && (e = record_next(&records, &m)) == OK) {
 		if (m.seq == 0 || m.seq < r->next || (m.kind != RECORD_MSG && m.kind != RECORD_SKIP)) continue;
 		r->next = m.seq + 1;
@@ -224,19 +232,19 @@ static void unpin_chunks(struct read_work *w)
 	w->pinned_count = 0;
 }
 
-/* Returns the body of the entry with seq if it is in memory: a recent entry, or one in a chunk. Else ERR_AGAIN. */
-static enum err body_of(struct stream *s, struct read_work *w, uint64_t seq, struct slice *body)
+/* Finds the entry with seq if it is in memory: a recent entry, or one in a chunk. Else ERR_AGAIN. */
+static enum err entry_in_memory(struct stream *s, struct read_work *w, uint64_t seq, struct entry_view *view)
 {
-	const struct recent_entry *at = recent_find(s, seq);
+	struct recent_entry *at = recent_find(s, seq);
 	struct slice entry;
 	struct entry_head head;
 	if (at && log_view(group_log(s->group), at->index, &entry) == OK) {
 		if (entry_head_decode(entry, &head) != OK) return ERR_CORRUPT;
-		*body = slice_of(entry.p + ENTRY_HEAD_BYTES, head.body_bytes);
+		*view = (struct entry_view) { slice_of(entry.p + ENTRY_HEAD_BYTES, head.body_bytes), &at->table };
 		return OK;
 	}
 	if (w->pinned_count == PINNED_MAX) return ERR_AGAIN;
-	struct chunk *c = chunks_find(s, seq, body);
+	struct chunk *c = chunks_find(s, seq, view);
 	if (!c) return ERR_AGAIN;
 	pin_chunk(w, c);
 	return OK;
@@ -259,9 +267,9 @@ static enum err gather_hot(struct stream *s, struct stream_read *r)
 		}
 		r->next = seq;
 		if (work == 0 && seq > before) return ERR_BUSY;
-		struct slice body;
-		enum err e = body_of(s, w, seq, &body);
-		if (e == OK) e = gather(s, r, body);
+		struct entry_view entry;
+		enum err e = entry_in_memory(s, w, seq, &entry);
+		if (e == OK) e = gather(s, r, entry);
 		if (e != OK) return e == ERR_AGAIN ? e : ERR_CORRUPT;
 		if (r->next <= seq && !is_full(r, w))
 			return ERR_CORRUPT; /* the entry does not have the message that the index names */
@@ -324,11 +332,11 @@ static bool is_behind_gap(const struct stream *s, const struct stream_read *r)
 static void gather_behind_gap(struct stream *s, struct stream_read *r)
 {
 	struct read_work *w = r->work;
-	struct slice body, records;
-	struct batch_head head;
+	struct entry_view entry;
+	struct slice records;
 	struct record m;
-	struct chunk *c = chunks_find(s, r->from, &body);
-	if (!c || batch_open(body, &head, &records) != OK) return;
+	struct chunk *c = chunks_find(s, r->from, &entry);
+	if (!c || batch_seek(entry.body, entry.table, r->from, &records) != OK) return;
 	pin_chunk(w, c);
 	while (r->count == 0 && record_next(&records, &m) == OK)
 		if (m.kind == RECORD_MSG && m.seq == r->from) (void)!gather_msg(r, w, &m);
@@ -410,13 +418,14 @@ static void read_from_disk(struct read_work *w)
 		stream_read_finish(r, ERR_CORRUPT);
 		return;
 	}
+	bool is_scan = r->max_msgs > 1;
 	w->log = (struct log_read_req) { .done = chunk_read,
-		.bytes_max = COLD_BYTES,
+		.bytes_max = is_scan ? SCAN_BYTES : COLD_BYTES,
 		.holes = true,
 		.allows_partial = true,
 		.to = s->machine.index };
 	/* only the first time: if the entry is not right behind the chunk, it may be far away */
-	w->log.from = w->attempts ? 0 : chunks_continue(s, r->next);
+	w->log.from = w->attempts ? 0 : chunks_continue(s, r->next, is_scan);
 	w->continued = w->log.from && w->log.from <= w->log.to;
 	if (w->continued) {
 		log_read(group_log(s->group), &w->log);
@@ -512,4 +521,6 @@ void reads_deinit(struct stream *s)
 {
 	ASSERT(list_is_empty(&s->reads));
 	chunks_deinit(s);
+	reads_forget_entries(s);
+	mem_free(s->recent.entries);
 }

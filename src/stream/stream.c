@@ -64,7 +64,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	}
 	s->machine.consumers = consumers;
 	s->machine.consumers_arg = arg;
-	s->recent.count = 0;
+	reads_forget_entries(s);
 	if (t) restore_consumers(s, buf_slice(&t->consumers.ops));
 	if (diag_fault(s->options.diag, FAULT_bug_s15_list_forgotten)) erasures_deinit(&s->machine.erasures);
 	if (diag_fault(s->options.diag, FAULT_bug_ttl_forgotten)) expiries_deinit(&s->machine.expiries);
@@ -437,7 +437,6 @@ void stream_free(struct stream *s)
 	machine_deinit(&s->machine);
 	erasures_deinit(&s->erasing);
 	stream_config_deinit(&s->catalogue_config);
-	mem_free(s->recent.entries);
 	mem_quota_release(&s->memory, s->memory.used_bytes); /* after a simulated crash no request completes */
 	mem_free(s);
 }

@@ -47,6 +47,22 @@ struct stream_oldest {
 enum { RECENT_MAX = 1024 };
 struct recent_entry {
 	uint64_t index, seq_before, seq_last;
+	struct record_table table;
+};
+
+/* Entries that were read from disk (chunk.c). */
+struct chunk_cache {
+	struct list by_use;    /* of struct chunk, last used at the back */
+	struct chunk **by_seq; /* owned array: the same chunks, ascending; their sequences do not overlap */
+	uint32_t count, cap;
+	size_t bytes;
+	struct io_timer idle;
+};
+
+/* The body of an entry in memory, and the table of its records. Both are borrowed. */
+struct entry_view {
+	struct slice body;
+	struct record_table *table;
 };
 
 /* Messages in flight by subject and by message id. */
@@ -146,9 +162,8 @@ struct stream {
 		struct recent_entry *entries; /* owned ring, grows up to RECENT_MAX */
 		uint32_t at, count, cap;
 	} recent;
-	struct list reads;  /* of stream_read in progress */
-	struct list chunks; /* of struct chunk, last used at the back */
-	struct io_timer chunk_timer;
+	struct list reads; /* of stream_read in progress */
+	struct chunk_cache chunks;
 	struct stream_read first_read; /* reads the time of the first message when it is unknown */
 	bool first_reading;
 	struct list finds;          /* of struct find_last */
@@ -263,11 +278,12 @@ void chunks_deinit(struct stream *s);
 void chunks_clear(struct stream *s);
 /* Verifies concatenated entries and takes ownership of them. ERR_CORRUPT. */
 must_check enum err chunks_add(struct stream *s, struct buf *entries);
-/* Returns the chunk with seq, and the body of its entry; NULL: none. Borrowed until the end of the turn, or while
+/* Returns the chunk with seq, and its entry; NULL: none. Borrowed until the end of the turn, or while
  * referenced. */
-struct chunk *chunks_find(struct stream *s, uint64_t seq, struct slice *body);
-/* Returns the raft index at which a read soon reaches seq, because a chunk ends just before it; 0: none. */
-uint64_t chunks_continue(const struct stream *s, uint64_t seq);
+struct chunk *chunks_find(struct stream *s, uint64_t seq, struct entry_view *entry);
+/* Returns the raft index at which a read soon reaches seq, because a chunk ends just before it; 0: none. is_scan: the
+ * reader goes through the messages in order, and does not need that chunk again. */
+uint64_t chunks_continue(struct stream *s, uint64_t seq, bool is_scan);
 void chunk_ref(struct chunk *c);
 void chunk_unref(struct chunk *c);
 
@@ -290,6 +306,7 @@ static inline void spend(uint64_t *work, uint64_t cost) { *work -= u64_min(*work
 bool filters_match(const struct slice *filters, size_t count, struct slice subject); /* count 0: true */
 void reads_init(struct stream *s);
 void reads_deinit(struct stream *s);
+void reads_forget_entries(struct stream *s); /* those of reads_note_entry */
 /* The entry at `index` was applied; it has the sequences after seq_before, up to seq_last. */
 void reads_note_entry(struct stream *s, uint64_t index, uint64_t seq_before, uint64_t seq_last);
 /* Reads the time of the first message if a removal left it unknown. */

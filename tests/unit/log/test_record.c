@@ -77,6 +77,35 @@ static void batch_comes_back(void **state)
 	buf_deinit(&b);
 }
 
+/* Every third record has no sequence, and the sequences of the others are even. */
+static void seek_finds_each_record_with_and_without_a_table(void **state)
+{
+	(void)state;
+	static const uint32_t counts[] = { 1, 32, 33, 100, BATCH_RECORDS_MAX };
+	for (size_t k = 0; k < COUNT_OF(counts); k++) {
+		struct buf b = { 0 };
+		struct record_table table = { 0 };
+		uint64_t last = 0;
+		batch_begin(&b);
+		for (uint32_t i = 0; i < counts[k]; i++) {
+			if (i % 3 != 2) last += 2;
+			batch_add(&b, &(struct record) { .seq = i % 3 != 2 ? last : 0,
+					      .payload = slice_of("payload of any length", i % 20) });
+		}
+		batch_end(&b, last);
+		for (uint64_t seq = 1; seq <= last + 1; seq++) {
+			struct slice rest;
+			struct record r = { 0 };
+			assert_int_equal(batch_seek(buf_slice(&b), &table, seq, &rest), OK);
+			assert_int_equal(record_next(&rest, &r), seq <= last ? OK : ERR_EOF);
+			assert_int_equal(r.seq, seq <= last ? seq + seq % 2 : 0);
+		}
+		assert_int_equal(table.offsets != NULL, counts[k] > 32);
+		record_table_deinit(&table);
+		buf_deinit(&b);
+	}
+}
+
 static void empty_batch_is_a_batch(void **state)
 {
 	(void)state;
@@ -406,6 +435,7 @@ int main(void)
 		cmocka_unit_test(damage_to_a_record_leaves_the_others),
 		cmocka_unit_test(a_payload_is_no_record),
 		cmocka_unit_test(batch_comes_back),
+		cmocka_unit_test(seek_finds_each_record_with_and_without_a_table),
 		cmocka_unit_test(empty_batch_is_a_batch),
 		cmocka_unit_test(full_batch_is_a_batch),
 		cmocka_unit_test(record_damage_is_seen),

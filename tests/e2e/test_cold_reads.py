@@ -1,0 +1,45 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Messages that are only on disk: reading them in any order costs about one read for each batch, and little memory if memory is short."""
+import asyncio
+import random
+
+import pytest
+
+from damage_store import http
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+
+COUNT, SIZE = 1500, 4000  # about a hundred batches
+
+
+def value(number):
+    return (b"%d " % number).ljust(SIZE, b".")
+
+
+async def restarted_bucket(make_server, connect, config=""):
+    server = make_server(jetstream=True, config="http_port: -1\n" + config)
+    nc = await connect(server)
+    await nc.jetstream().create_key_value(bucket="B", direct=True)
+    for number in range(COUNT - 1):
+        await nc.publish(f"$KV.B.{number}", value(number))
+    await nc.jetstream(timeout=20).publish(f"$KV.B.{COUNT - 1}", value(COUNT - 1))
+    await nc.close()
+    assert server.stop() == 0
+    return server, await (await connect(server.start())).jetstream(timeout=20).key_value("B")
+
+
+async def read_all(bucket, seed):
+    for number in random.Random(seed).sample(range(COUNT), COUNT):
+        assert (await bucket.get(str(number))).value == value(number)
+
+
+async def test_scattered_keys_are_not_read_from_disk_each_time(make_server, connect):
+    server, bucket = await restarted_bucket(make_server, connect)
+    await read_all(bucket, 1)
+    assert 0 < http(server, "varz")[1]["thebes"]["counters"]["log_reads"] < COUNT / 3
+
+
+async def test_cache_stays_within_a_small_memory_budget(make_server, connect):
+    server, bucket = await restarted_bucket(make_server, connect, "memory_budget: 16MB")
+    await asyncio.gather(read_all(bucket, 1), read_all(bucket, 2))
+    assert http(server, "varz")[1]["thebes"]["memory_peak"] < COUNT * SIZE * 0.6

@@ -39,6 +39,8 @@ struct client_options {
 	int64_t max_closed;       /* ended sessions kept for monitoring */
 	bool no_stall;            /* do not slow down producers for a slow consumer */
 	bool no_headers;          /* neither announce nor accept headers */
+	bool tls_first;           /* the TLS handshake precedes INFO */
+	uint64_t tls_fallback_ns; /* with tls_first: a client that is silent for this long gets INFO first */
 	bool tls_verify;          /* INFO announces that client certificates are required */
 	bool allow_non_tls;       /* accept plain connections beside TLS */
 	bool tls_by_proxy;        /* INFO announces TLS, which a proxy in front of the server terminates */
@@ -85,9 +87,9 @@ void clients_init(struct clients *s, struct net *n, struct auth *a, const struct
 void clients_deinit(struct clients *s);
 /* Sets TLS for new connections; takes a reference. NULL: no TLS. */
 void clients_set_tls(struct clients *s, struct tls_context *t);
-/* Takes over a connection and sends INFO. Over max_connections: sends INFO and -ERR, then closes. */
+/* Takes over a connection and sends INFO, with tls_first after the handshake. Over max_connections: clients_refuse. */
 void clients_accept(struct clients *s, struct io_stream *stream);
-/* Sends INFO and the -ERR for too many connections, then closes. */
+/* Sends INFO, unless it must be encrypted, and the -ERR for too many connections, then closes. */
 void clients_refuse(struct clients *s, struct io_stream *stream);
 /* Sets new limits and, if `auth_changed`, checks every session again. A session that may no longer log in gets an
  * Authorization Violation; subscriptions that are no longer allowed are dropped with an -ERR. Clients are notified
@@ -130,6 +132,7 @@ struct client {
 	uint64_t start_ns, last_in_ns, rtt_ns, ping_sent_ns;
 	uint32_t pings_out;
 	bool is_tls_pending;    /* the TLS handshake is not complete */
+	bool needs_info;        /* the first INFO waits for the TLS handshake */
 	bool tls_open;          /* TLS or not is decided by the first byte */
 	bool is_login_required; /* only CONNECT is accepted before login */
 	bool is_filtered;       /* has or had a subscription that covers denied subjects: check each delivery */

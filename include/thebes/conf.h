@@ -105,6 +105,8 @@ struct conf_tls {
 	const char *cert_file, *key_file, *ca_file; /* PEM; ca_file may be NULL */
 	const char *min_version;                    /* "1.2" or "1.3" */
 	uint64_t timeout_ns;                        /* for the handshake */
+	bool is_first;                              /* the handshake precedes INFO */
+	uint64_t fallback_ns; /* with is_first: a client that is silent for this long gets INFO first; 0: never */
 };
 
 /* The address of another node. */

@@ -199,6 +199,7 @@ static bool client_detect_tls(struct client *c, uint8_t first)
 	enum { TLS_HANDSHAKE_RECORD = 0x16 };
 	c->tls_open = false;
 	c->is_tls_pending = c->clients->tls && (first == TLS_HANDSHAKE_RECORD || !c->clients->options.allow_non_tls);
+	if (c->needs_info && !c->is_tls_pending) client_send_info(c);
 	client_timer_arm_hello(c);
 	if (c->is_tls_pending) conn_secure(&c->conn, c->clients->tls);
 	return c->is_tls_pending;
@@ -254,6 +255,7 @@ static void client_on_secure(struct conn *conn)
 	struct client *c = CONTAINER_OF(conn, struct client, conn);
 	c->is_tls_pending = false;
 	client_line(c, DIAG_DEBUG, "TLS handshake complete");
+	if (c->needs_info) client_send_info(c);
 	client_timer_arm_hello(c);
 }
 
@@ -297,6 +299,7 @@ void client_send_info(struct client *c)
 	wire_info_append(line, &info);
 	conn_write(&c->conn, buf_slice(line));
 	c->info_version = c->clients->info_version;
+	c->needs_info = false;
 }
 
 static struct client *client_new(struct clients *s, struct io_stream *stream)
@@ -324,7 +327,8 @@ static struct client *client_greet(struct clients *s, struct io_stream *stream)
 	struct client *c = client_new(s, stream);
 	client_line(c, DIAG_DEBUG, "Client connection created");
 	client_parser_arm(c);
-	client_send_info(c);
+	c->needs_info = s->tls && s->options.tls_first;
+	if (!c->needs_info) client_send_info(c);
 	return c;
 }
 
@@ -335,17 +339,20 @@ void clients_refuse(struct clients *s, struct io_stream *stream)
 	client_error(c, WIRE_ERROR_CONNECTIONS, SLICE_NULL, SLICE_NULL);
 }
 
+void client_await_hello(struct client *c)
+{
+	const struct clients *s = c->clients;
+	c->tls_open = s->tls && (c->needs_info ? s->options.tls_fallback_ns > 0 : s->options.allow_non_tls);
+	c->is_tls_pending = s->tls && !c->tls_open;
+	if (c->is_tls_pending) conn_secure(&c->conn, s->tls);
+	client_timer_arm_hello(c);
+}
+
 void clients_accept(struct clients *s, struct io_stream *stream)
 {
 	if ((int64_t)s->open_count >= s->options.max_connections) {
 		clients_refuse(s, stream);
 		return;
 	}
-	struct client *c = client_greet(s, stream);
-	if (s->tls) {
-		c->tls_open = s->options.allow_non_tls;
-		c->is_tls_pending = !c->tls_open;
-		if (c->is_tls_pending) conn_secure(&c->conn, s->tls);
-	}
-	client_timer_arm_hello(c);
+	client_await_hello(client_greet(s, stream));
 }

@@ -16,6 +16,8 @@ void client_close_flushed(struct client *c, enum close_reason why);
 /* The login is complete: accepts operations and starts PINGs. */
 void client_opened(struct client *c);
 void client_send_info(struct client *c);
+/* Starts the TLS handshake, or leaves the decision to the first byte, and arms the timer. */
+void client_await_hello(struct client *c);
 /* Sets the verbs and sizes that the parser accepts, after a change of state, account or options. */
 void client_parser_arm(struct client *c);
 /* The user name for log lines; "N/A" without one. */

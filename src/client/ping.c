@@ -14,6 +14,7 @@ void client_timer_arm_hello(struct client *c)
 	const struct client_options *o = &c->clients->options;
 	c->is_login_required = auth_is_required(c->clients->auth);
 	client_timer_start(c, c->is_tls_pending      ? o->tls_timeout_ns
+			      : c->needs_info        ? o->tls_fallback_ns
 			      : c->is_login_required ? o->auth_timeout_ns
 						     : o->ping_interval_ns);
 }
@@ -51,6 +52,11 @@ void client_timer_fired(struct io_timer *t)
 	if (c->is_tls_pending) {
 		client_line(c, DIAG_ERROR, "TLS handshake timeout");
 		client_close(c, CLOSE_TLS_HANDSHAKE);
+		return;
+	}
+	if (c->needs_info) { /* the client has not started a handshake, so it waits for INFO */
+		client_send_info(c);
+		client_await_hello(c);
 		return;
 	}
 	if (c->is_login_required && c->state == CLIENT_HELLO) {

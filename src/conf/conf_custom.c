@@ -41,6 +41,39 @@ void conf_read_metadata(struct conf_read *r, const struct conf_row *row, const s
 	}
 }
 
+void conf_read_handshake_first(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)
+{
+	static const struct {
+		const char *word;
+		bool is_first;
+		uint64_t fallback_ns;
+	} words[] = {
+		{ "true", true, 0 },
+		{ "on", true, 0 },
+		{ "false", false, 0 },
+		{ "off", false, 0 },
+		{ "auto", true, MILLIS(50) },
+		{ "auto_fallback", true, MILLIS(50) },
+	};
+	struct conf_tls *tls = &((struct conf *)base)->tls;
+	const struct conf_value *v = m->value;
+	struct slice text = v->kind == CONF_KIND_STRING ? slice_of_str(v->text) : SLICE_NULL;
+	if (v->kind == CONF_KIND_BOOL) text = v->boolean ? SLICE("true") : SLICE("false");
+	for (size_t i = 0; i < COUNT_OF(words); i++) {
+		if (!slice_eq_nocase(text, slice_of_str(words[i].word))) continue;
+		tls->is_first = words[i].is_first;
+		tls->fallback_ns = words[i].fallback_ns;
+		return;
+	}
+	int64_t ns;
+	if (duration_parse(text, &ns) != OK || ns < 0 || ns > CONF_MAX_NS) {
+		conf_expected(r, m, row->expects);
+		return;
+	}
+	tls->is_first = true;
+	tls->fallback_ns = (uint64_t)ns;
+}
+
 /* ---- accounts' names ---- */
 
 void conf_read_no_auth_user(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)

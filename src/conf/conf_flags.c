@@ -261,12 +261,12 @@ static void signal_read(struct conf_command *cmd, const char *program, const cha
 
 static void print_help_tls(struct buf *out)
 {
-	buf_append_str(out,
-		"\nA certificate and its key, in PEM files, are all that TLS needs:\n"
-		"    --tlscert server.pem --tlskey key.pem\n"
-		"Clients are asked for certificates of their own with\n"
-		"    --tlsverify --tlscacert authorities.pem\n"
-		"In the configuration file: tls { cert_file, key_file, ca_file, verify, timeout, min_version }.\n");
+	buf_append_str(out, "\nA certificate and its key, in PEM files, are all that TLS needs:\n"
+			    "    --tlscert server.pem --tlskey key.pem\n"
+			    "Clients are asked for certificates of their own with\n"
+			    "    --tlsverify --tlscacert authorities.pem\n"
+			    "In the configuration file: tls { cert_file, key_file, ca_file, verify, timeout, "
+			    "min_version, handshake_first }.\n");
 }
 
 /* Handles the words after the flags, and flags that are not settings. */

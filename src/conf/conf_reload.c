@@ -115,6 +115,10 @@ static bool differ_no_system(const struct conf *a, const struct conf *b)
 {
 	return !a->system_account != !b->system_account;
 }
+static bool differ_handshake_first(const struct conf *a, const struct conf *b)
+{
+	return a->tls.is_first != b->tls.is_first || a->tls.fallback_ns != b->tls.fallback_ns;
+}
 static bool differ_store_dir(const struct conf *a, const struct conf *b)
 {
 	return !text_eq(a->jetstream.store_dir, b->jetstream.store_dir);
@@ -150,6 +154,7 @@ static const struct custom_row {
 	{ SECTION_TOP, "no_auth_user", differ_no_auth_user },
 	{ SECTION_TOP, "system_account", differ_system },
 	{ SECTION_TOP, "no_system_account", differ_no_system },
+	{ SECTION_TLS, "handshake_first", differ_handshake_first },
 	{ SECTION_AUTHORIZATION, "user", differ_auth_user },
 	{ SECTION_AUTHORIZATION, "password", differ_auth_password },
 	{ SECTION_AUTHORIZATION, "token", differ_auth_token },

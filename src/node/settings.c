@@ -53,6 +53,8 @@ struct client_options settings_client(const struct conf *c)
 		.max_closed = c->max_closed_clients,
 		.no_stall = c->no_fast_producer_stall,
 		.no_headers = c->no_header_support,
+		.tls_first = c->tls.is_first,
+		.tls_fallback_ns = c->tls.fallback_ns,
 		.tls_verify = c->tls.verify,
 		.allow_non_tls = c->allow_non_tls,
 		.tls_by_proxy = c->tls.is_by_proxy,

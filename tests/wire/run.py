@@ -63,8 +63,8 @@ def unescape(text):
 
 
 class Connection:
-    def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=ANSWER_SECONDS)
+    def __init__(self, port, wrap=lambda plain: plain):
+        self.socket = wrap(socket.create_connection(("127.0.0.1", port), timeout=ANSWER_SECONDS))
         self.pending = b""
         self.ended = False
         line = self.line()

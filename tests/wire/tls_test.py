@@ -48,6 +48,15 @@ class Secure(Connection):
         return dict(pair for part in self.socket.getpeercert()["subject"] for pair in part)["commonName"]
 
 
+class SecureFirst(Connection):
+    """Does the handshake, then reads INFO."""
+
+    def __init__(self, port):
+        context = ssl.create_default_context(cafile=pem("ca"))
+        context.verify_flags = ssl.VERIFY_DEFAULT
+        super().__init__(port, lambda plain: context.wrap_socket(plain, server_hostname="localhost"))
+
+
 class TlsTest(unittest.TestCase):
     def setUp(self):
         self.tmp = tempfile.TemporaryDirectory()
@@ -200,6 +209,35 @@ class TlsTest(unittest.TestCase):
             self.assertTrue(connection.info["tls_available"])
             self.assertNotIn("tls_required", connection.info)
             self.talk(connection)
+
+    def test_handshake_first_sends_nothing_unencrypted(self):
+        server = self.start(config(handshake_first="true", timeout="1") + "max_connections: 1\n")
+        with self.assertRaisesRegex(Mismatch, "not an INFO.*EOF"):
+            self.connect(Connection)
+        server.wait_line("TLS handshake timeout")
+        connection = self.connect(SecureFirst)
+        self.assertTrue(connection.info["tls_required"])
+        self.talk(connection)
+        with self.assertRaisesRegex(Mismatch, "not an INFO.*maximum connections exceeded"):
+            self.connect(Connection)
+
+    def test_handshake_first_falls_back_to_info_for_a_silent_client(self):
+        self.start(config(handshake_first='"1m"'))
+        self.talk(self.connect(SecureFirst))
+        self.reload(config(handshake_first='"auto"'))
+        self.talk(self.connect())
+        self.reload(config(handshake_first='"10ms"') + "allow_non_tls: true\n")
+        self.talk(self.connect())
+        self.talk(self.connect(Connection))
+
+    def test_handshake_first_answers_a_plain_client_that_does_not_wait(self):
+        self.start(config(handshake_first='"1m"') + "allow_non_tls: true\n")
+
+        def ping(plain):
+            plain.sendall(b"PING\r\n")
+            return plain
+
+        self.assertEqual(self.connect(Connection, wrap=ping).line(), "PONG")
 
     def test_a_proxy_before_the_server_speaks_tls(self):
         """Clients use TLS because INFO announces it, although the connection from the proxy to the server is plain."""

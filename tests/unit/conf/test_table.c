@@ -190,6 +190,8 @@ static void keys_without_effect_give_a_warning(void **state)
 		{ "tls { cert_file: x, verify_and_map: true }",
 			"main.conf:1:21: verify_and_map: not implemented yet, and ignoring it would not be harmless.",
 			true },
+		{ "tls { cert_file: x, key_file: y, handshake_first: soon }",
+			"main.conf:1:34: handshake_first: expected true, false, \"auto\" or a time", true },
 		{ "tls { cert_file: x }", "main.conf:1:1: tls: expected cert_file and key_file, found only cert_file",
 			true },
 		{ "tls { cert_file: x, key_file: y, min_version: \"1.1\" }",

@@ -67,8 +67,9 @@ struct cluster {
 	/* private */
 	const char *client_host; /* borrowed; "": the address of the route */
 	uint16_t client_port;
-	struct route *replay_to; /* borrowed: the only receiver of announced interest; NULL: all */
-	struct slice *urls;      /* owned, with the texts */
+	struct io_addr route_local; /* this node's end of a route, kept when it closes; no host: no route yet */
+	struct route *replay_to;    /* borrowed: the only receiver of announced interest; NULL: all */
+	struct slice *urls;         /* owned, with the texts */
 	size_t url_count;
 	struct io_addr own_addrs[4]; /* addresses in routes that turned out to be this node */
 	unsigned own_addr_count, resolving_count;

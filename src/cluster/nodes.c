@@ -48,12 +48,10 @@ static void urls_add(struct slice *urls, size_t *count, struct slice url)
 }
 
 /* This node's own address, as the other side of a route sees it if clients may use any. */
-static void urls_add_own(const struct cluster *c, const struct route *r, struct slice *urls, size_t *count)
+static void urls_add_own(const struct cluster *c, struct slice *urls, size_t *count)
 {
 	struct buf url = { 0 };
-	struct io_addr local = { .port = 0 };
-	if (*c->client_host == '\0') io_stream_local(r->conn.stream, &local);
-	cluster_url_print(&url, slice_of_str(*c->client_host ? c->client_host : local.host), c->client_port);
+	cluster_url_print(&url, slice_of_str(*c->client_host ? c->client_host : c->route_local.host), c->client_port);
 	urls_add(urls, count, buf_slice(&url));
 	buf_deinit(&url);
 }
@@ -66,15 +64,29 @@ static bool urls_eq(const struct slice *a, size_t a_count, const struct slice *b
 	return true;
 }
 
+static void nodes_record_local_addr(struct cluster *c)
+{
+	LIST_EACH (at, &c->routes) {
+		const struct route *r = CONTAINER_OF(at, struct route, link);
+		if (!is_member(r)) continue;
+		io_stream_local(r->conn.stream, &c->route_local);
+		return;
+	}
+}
+
+/* The node's own address stays in the list when the last route closes: clients ignore an empty list, and would keep the
+ * addresses of the nodes that left. */
 void nodes_update_urls(struct cluster *c)
 {
 	size_t max = 1, count = 0;
 	LIST_EACH (at, &c->routes) max++;
 	struct slice *urls = mem_zalloc(max * sizeof *urls);
+	bool is_hidden = c->host.conf->cluster.no_advertise;
+	nodes_record_local_addr(c);
+	if (*c->route_local.host && !is_hidden && !c->is_lame) urls_add_own(c, urls, &count);
 	LIST_EACH (at, &c->routes) {
 		const struct route *r = CONTAINER_OF(at, struct route, link);
-		if (!is_member(r) || c->host.conf->cluster.no_advertise) continue;
-		if (count == 0 && !c->is_lame) urls_add_own(c, r, urls, &count);
+		if (!is_member(r) || is_hidden) continue;
 		if (r->client_url && !r->is_lame) urls_add(urls, &count, slice_of_str(r->client_url));
 	}
 	if (urls_eq(urls, count, c->urls, c->url_count)) {

@@ -46,7 +46,7 @@ class Cluster:
     def wait(self, count, nodes=None):
         """Waits until clients of these nodes learn `count` addresses."""
         for node in nodes or self.nodes:
-            until(lambda: len(node.info().get("connect_urls", [])) == (count if count > 1 else 0), f"{count} nodes at {node.log_text()[-2000:]}")
+            until(lambda: len(node.info().get("connect_urls", [node.url()])) == count, f"{count} nodes at {node.log_text()[-2000:]}")
 
 
 @pytest.fixture
@@ -253,6 +253,12 @@ async def test_a_stopped_node_blocks_nobody(cluster, connect):
         assert "n2 reads too slowly" in three[0].log_text()
     finally:
         three[2].process.send_signal(signal.SIGCONT)
+
+
+def test_the_last_node_announces_itself_so_that_clients_forget_the_others(cluster):
+    first = cluster.add()
+    cluster.add().kill()
+    until(lambda: first.info().get("connect_urls") == [f"127.0.0.1:{first.port}"], "the address of the last node")
 
 
 def test_no_advertise_hides_a_node_from_the_clients_of_others(cluster):

@@ -50,6 +50,7 @@ struct auth_conf {
 	struct slice system_account;                             /* empty: $SYS */
 	const struct auth_permissions_conf *default_permissions; /* for users in $G */
 	bool is_open_to_global; /* connections without credentials join $G although users are configured */
+	bool maps_certificates; /* the client's certificate selects one of `users` (spec §1.9) */
 };
 
 /* ---- accounts ---- */
@@ -122,6 +123,8 @@ bool auth_is_open(const struct auth *a);
 
 struct auth_credentials {
 	struct slice user, pass, token; /* borrowed during auth_login */
+	/* The same: the names in a verified certificate, each followed by a NUL; the last is the subject. */
+	struct slice certificate;
 };
 /* How a session logged in: a reload checks it in the same way. */
 enum auth_how {
@@ -167,8 +170,8 @@ void auth_login_cancel(struct auth_login *l);
 void auth_session_close(struct auth_session *s);
 /* After a reload: moves the session to the new policy. Returns false if the user, its password or its account
  * changed; then the client must be closed with WIRE_ERROR_AUTHORIZATION. `c` has the credentials of the login, which
- * are checked only if they did not matter then (AUTH_BY_DEFAULT). The caller drops subscriptions that are no longer
- * allowed. */
+ * are checked only if they did not matter then (AUTH_BY_DEFAULT), or if certificates select the user before or after
+ * the reload. The caller drops subscriptions that are no longer allowed. */
 bool auth_session_renew(struct auth *a, struct auth_session *s, const struct auth_credentials *c);
 /* Returns the user's name for logs and monitoring, valid while the session is open; empty without a user. */
 struct slice auth_session_name(const struct auth_session *s);

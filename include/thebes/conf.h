@@ -97,9 +97,10 @@ struct conf_pair {
 
 /* TLS for one kind of connection (spec §1.9, §3.3). */
 struct conf_tls {
-	bool is_on;   /* certificate and key are set, and TLS is not switched off */
-	bool enabled; /* as configured; a tls map without `enabled` is on */
-	bool verify;  /* require client certificates */
+	bool is_on;          /* certificate and key are set, and TLS is not switched off */
+	bool enabled;        /* as configured; a tls map without `enabled` is on */
+	bool verify;         /* require client certificates */
+	bool verify_and_map; /* the certificate selects the user; sets `verify` */
 	/* An empty map with allow_non_tls: a proxy in front of the server terminates TLS, and INFO announces TLS. */
 	bool is_by_proxy;
 	const char *cert_file, *key_file, *ca_file; /* PEM; ca_file may be NULL */

@@ -207,6 +207,9 @@ void conn_secure(struct conn *c, struct tls_context *t);
 void conn_secure_as_client(struct conn *c, struct tls_context *t, const char *const *names, size_t count);
 bool conn_is_secure(const struct conn *c);        /* true once the handshake is complete */
 const char *conn_tls_error(const struct conn *c); /* reason of a failed handshake; borrowed */
+/* Returns the names in the peer's verified certificate, each followed by a NUL: e-mail addresses, DNS names, URIs, and
+ * last the subject (RFC 4514). Empty without such a certificate. Borrowed until on_closed. */
+struct slice conn_peer_names(const struct conn *c);
 
 /* Closes at once and drops pending output. on_closed follows. Idempotent. */
 void conn_close(struct conn *c);

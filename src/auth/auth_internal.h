@@ -59,6 +59,8 @@ struct auth_user {
 	struct account *account;          /* borrowed; set when the policy is applied */
 	struct permissions *permissions;  /* borrowed from the policy; NULL: all permissions */
 	bool needs_other_connection_type; /* logins are always denied */
+	struct slice subject_key;  /* borrowed from the policy's arena; empty unless the user is in policy.subjects */
+	bool is_subject_ambiguous; /* another user has the same subject_key */
 };
 struct auth_policy {
 	uint32_t refs;
@@ -66,6 +68,8 @@ struct auth_policy {
 	struct map users;                /* name -> struct auth_user (in the arena) */
 	struct map accounts;             /* name -> struct auth_account_conf, borrowed during policy_new */
 	struct permissions *permissions; /* in the arena: all of them, to free their caches */
+	struct map subjects;             /* certificate_subject_key -> struct auth_user; only with maps_certificates */
+	bool maps_certificates;
 	struct slice token;
 	const struct auth_user *no_auth_user; /* NULL: none */
 	bool is_open_to_global;               /* connections without credentials join $G (spec §2.1) */
@@ -78,6 +82,14 @@ void policy_unref(struct auth_policy *p); /* NULL allowed */
 const struct auth_user *policy_user(const struct auth_policy *p, struct slice name);
 /* Returns true if no login is required because there are no users. */
 bool policy_is_empty(const struct auth_policy *p);
+
+/* ---- certificate.c ---- */
+
+/* Appends a form of a distinguished name (RFC 4514) that does not depend on the order of its attributes, the case of
+ * their types, escapes, and spaces around separators. Returns false if the text is not a distinguished name. */
+bool certificate_subject_key(struct buf *key, struct slice subject);
+/* Returns the user that auth_credentials.certificate selects, or NULL. */
+const struct auth_user *certificate_user(const struct auth_policy *p, struct slice names);
 
 /* ---- replies.c ---- */
 

@@ -29,6 +29,11 @@ struct claim {
 	bool is_proven; /* no check is needed */
 };
 
+static const struct auth_user *claim_user(const struct auth_policy *p, const struct auth_credentials *c)
+{
+	return p->maps_certificates ? certificate_user(p, c->certificate) : policy_user(p, c->user);
+}
+
 static struct claim claim_of(const struct auth_policy *p, const struct auth_credentials *c)
 {
 	bool is_nobody = c->user.n == 0 && c->pass.n == 0 && c->token.n == 0;
@@ -36,7 +41,7 @@ static struct claim claim_of(const struct auth_policy *p, const struct auth_cred
 	if (is_nobody && (p->no_auth_user || p->is_open_to_global))
 		return (struct claim) { .how = AUTH_BY_DEFAULT, .user = p->no_auth_user, .is_proven = true };
 	if (p->token.n) return (struct claim) { .how = AUTH_BY_TOKEN, .given = c->token, .expected = p->token };
-	const struct auth_user *u = policy_user(p, c->user);
+	const struct auth_user *u = claim_user(p, c);
 	return (struct claim) {
 		.how = AUTH_BY_NAME, .user = u, .given = c->pass, .expected = u ? u->password : p->decoy
 	};
@@ -88,7 +93,7 @@ void auth_session_close(struct auth_session *s)
 
 static bool user_is_same(const struct auth_user *a, const struct auth_user *b)
 {
-	return a && b && a->account == b->account && slice_eq(a->password, b->password);
+	return a && b && slice_eq(a->name, b->name) && a->account == b->account && slice_eq(a->password, b->password);
 }
 
 /* Checks the credentials of a session that logged in when none were needed. bcrypt is too slow for this: such a
@@ -110,7 +115,11 @@ static bool session_claims_again(
 	switch (s->how) {
 	case AUTH_BY_NOTHING: return false;
 	case AUTH_BY_TOKEN: *user = NULL; return slice_eq(p->token, s->policy->token);
-	case AUTH_BY_NAME: *user = policy_user(p, s->user->name); return user_is_same(s->user, *user);
+	case AUTH_BY_NAME: {
+		bool may_name_another = p->maps_certificates || s->policy->maps_certificates;
+		*user = may_name_another ? claim_user(p, c) : policy_user(p, s->user->name);
+		return user_is_same(s->user, *user);
+	}
 	case AUTH_BY_DEFAULT: {
 		struct claim claim = claim_of(p, c);
 		if (!claim_holds(&claim) || (claim.user ? claim.user->account : a->global) != s->account) return false;

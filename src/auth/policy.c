@@ -6,6 +6,7 @@
 enum { RESPONSES_DEFAULT = 1, RESPONSES_EXPIRE_DEFAULT_S = 120 };
 
 static struct slice policy_user_key(const void *item) { return ((const struct auth_user *)item)->name; }
+static struct slice policy_subject_key(const void *item) { return ((const struct auth_user *)item)->subject_key; }
 static struct slice policy_account_key(const void *item) { return ((const struct auth_account_conf *)item)->name; }
 
 static void *policy_alloc(struct auth_policy *p, size_t n)
@@ -91,6 +92,17 @@ static bool account_is_known(const struct auth_policy *p, const struct auth_conf
 	       map_get(&p->accounts, name);
 }
 
+/* Indexes a user whose name is the subject of a certificate. */
+static void user_add_subject(struct auth_policy *p, struct auth_user *u)
+{
+	struct buf key = { 0 };
+	if (certificate_subject_key(&key, u->name)) {
+		u->subject_key = policy_copy(p, buf_slice(&key));
+		u->is_subject_ambiguous = map_put(&p->subjects, u) != NULL;
+	}
+	buf_deinit(&key);
+}
+
 static bool user_add(struct auth_policy *p, const struct auth_conf *c, const struct auth_user_conf *from,
 	struct permissions *fallback, uint64_t seed, struct buf *why)
 {
@@ -113,6 +125,7 @@ static bool user_add(struct auth_policy *p, const struct auth_conf *c, const str
 	if (!from->permissions) u->permissions = fallback;
 	if (auth_is_bcrypt(u->password)) p->decoy = u->password;
 	map_put(&p->users, u);
+	if (p->maps_certificates) user_add_subject(p, u);
 	return true;
 }
 
@@ -144,7 +157,7 @@ static bool users_add(struct auth_policy *p, const struct auth_conf *c, uint64_t
 			fallback = fallbacks[c->account_count];
 		if (!user_add(p, c, &c->users[i], fallback, seed, why)) return false;
 	}
-	p->is_open_to_global = c->is_open_to_global;
+	p->is_open_to_global = c->is_open_to_global && !p->maps_certificates;
 	return true;
 }
 
@@ -173,11 +186,12 @@ static bool accounts_add(struct auth_policy *p, const struct auth_conf *c, struc
 
 static bool policy_fill(struct auth_policy *p, const struct auth_conf *c, uint64_t seed, struct buf *why)
 {
+	p->maps_certificates = c->maps_certificates && c->user_count > 0;
 	if (!has_one_mode(c, why) || !accounts_add(p, c, why) || !users_add(p, c, seed, why)) return false;
 	const struct auth_user_conf single = { .user = c->user, .password = c->password };
 	if (c->user.n && !user_add(p, c, &single, NULL, seed, why)) return false;
 	p->token = policy_copy(p, c->token);
-	if (c->no_auth_user.n == 0) return true;
+	if (c->no_auth_user.n == 0 || p->maps_certificates) return true;
 	p->no_auth_user = policy_user(p, c->no_auth_user);
 	if (!p->no_auth_user) buf_printf(why, "no_auth_user \"%.*s\" is not a user", SLICE_FMT(c->no_auth_user));
 	return p->no_auth_user != NULL;
@@ -189,6 +203,7 @@ struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct 
 	p->refs = 1;
 	arena_init(&p->arena, 0);
 	map_init(&p->users, seed, policy_user_key);
+	map_init(&p->subjects, seed, policy_subject_key);
 	map_init(&p->accounts, seed, policy_account_key);
 	bool is_good = policy_fill(p, c, seed, why);
 	map_deinit(&p->accounts);
@@ -208,6 +223,7 @@ void policy_unref(struct auth_policy *p)
 	if (!p || --p->refs > 0) return;
 	for (struct permissions *each = p->permissions; each; each = each->next) mem_free(each->verdicts);
 	map_deinit(&p->users);
+	map_deinit(&p->subjects);
 	arena_deinit(&p->arena);
 	mem_free(p);
 }

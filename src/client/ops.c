@@ -48,6 +48,19 @@ static bool client_enter_account(struct client *c)
 	return false;
 }
 
+/* Lists the names in the client's certificate too, because they may have selected the user. */
+static void client_log_denial(struct client *c)
+{
+	struct buf who = { 0 };
+	if (c->connect.user.n) buf_printf(&who, " - User \"%.*s\"", SLICE_FMT(c->connect.user));
+	struct slice names = conn_peer_names(&c->conn);
+	if (names.n) buf_append_str(&who, " - Certificate");
+	for (size_t at = 0; at < names.n; at += strlen((const char *)names.p + at) + 1)
+		buf_printf(&who, " \"%s\"", (const char *)names.p + at);
+	client_line(c, DIAG_ERROR, "authentication error%s", buf_str(&who));
+	buf_deinit(&who);
+}
+
 static void client_login_decided(struct client *c, enum auth_verdict v)
 {
 	switch (v) {
@@ -58,8 +71,7 @@ static void client_login_decided(struct client *c, enum auth_verdict v)
 		conn_hold(&c->conn);
 		return;
 	case AUTH_DENIED:
-		client_line(c, DIAG_ERROR, "authentication error%s%.*s%s", c->connect.user.n ? " - User \"" : "",
-			SLICE_FMT(c->connect.user), c->connect.user.n ? "\"" : "");
+		client_log_denial(c);
 		client_error(c, WIRE_ERROR_AUTHORIZATION, SLICE_NULL, SLICE_NULL);
 		return;
 	case AUTH_ACCOUNT_FULL: client_error(c, WIRE_ERROR_ACCOUNT_CONNECTIONS, SLICE_NULL, SLICE_NULL); return;
@@ -80,6 +92,7 @@ struct auth_credentials client_credentials(const struct client *c)
 		.user = c->connect.user,
 		.pass = c->connect.pass,
 		.token = c->connect.auth_token,
+		.certificate = conn_peer_names(&c->conn),
 	};
 }
 

@@ -270,6 +270,7 @@ static void check_tls(struct conf_read *r)
 	for (size_t i = 0; !at.file && i < COUNT_OF(keys); i++) at = conf_place_of(r, SECTION_TLS, keys[i]);
 	c->tls.is_on = at.file && (c->tls.enabled || !is_set(r, SECTION_TLS, "enabled"));
 	if (!c->tls.is_on) return;
+	c->tls.verify |= c->tls.verify_and_map;
 	if (c->allow_non_tls && !c->tls.cert_file && !c->tls.key_file && !c->tls.ca_file && !c->tls.verify) {
 		c->tls.is_by_proxy = true;
 		c->tls.is_on = false;

@@ -265,8 +265,8 @@ static void print_help_tls(struct buf *out)
 			    "    --tlscert server.pem --tlskey key.pem\n"
 			    "Clients are asked for certificates of their own with\n"
 			    "    --tlsverify --tlscacert authorities.pem\n"
-			    "In the configuration file: tls { cert_file, key_file, ca_file, verify, timeout, "
-			    "min_version, handshake_first }.\n");
+			    "In the configuration file: tls { cert_file, key_file, ca_file, verify, verify_and_map,\n"
+			    "    timeout, min_version, handshake_first }.\n");
 }
 
 /* Handles the words after the flags, and flags that are not settings. */

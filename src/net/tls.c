@@ -19,7 +19,8 @@ struct tls {
 	struct tls_context *context; /* shared (ref) */
 	SSL *ssl;                    /* owned, with both BIOs */
 	BIO *from_peer, *to_peer;
-	size_t charged_bytes; /* to the conn */
+	size_t charged_bytes;  /* to the conn */
+	struct buf peer_names; /* see conn_peer_names */
 	bool is_done, has_failed, has_shut_down;
 	char error[160];
 };
@@ -198,6 +199,7 @@ void tls_free(struct tls *t)
 {
 	if (!t) return;
 	SSL_free(t->ssl);
+	buf_deinit(&t->peer_names);
 	tls_context_unref(t->context);
 	mem_free(t);
 }
@@ -206,6 +208,52 @@ size_t tls_charged_bytes(const struct tls *t) { return t->charged_bytes; }
 
 const char *conn_tls_error(const struct conn *c) { return c->tls ? c->tls->error : ""; }
 bool conn_is_secure(const struct conn *c) { return c->tls && c->tls->is_done; }
+
+struct slice conn_peer_names(const struct conn *c) { return c->tls ? buf_slice(&c->tls->peer_names) : SLICE_NULL; }
+
+/* Skips a name that contains a NUL, which would be read as two names. */
+static void names_append(struct buf *names, struct slice name)
+{
+	if (slice_find(name, '\0') >= 0) return;
+	buf_append_slice(names, name);
+	buf_append_byte(names, '\0');
+}
+
+static void names_append_alternatives(struct buf *names, const X509 *cert)
+{
+	static const int types[] = { GEN_EMAIL, GEN_DNS, GEN_URI };
+	GENERAL_NAMES *all = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+	for (size_t t = 0; all && t < COUNT_OF(types); t++) {
+		for (int i = 0; i < sk_GENERAL_NAME_num(all); i++) {
+			int type;
+			const ASN1_STRING *name = GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(all, i), &type);
+			if (type == types[t])
+				names_append(
+					names, slice_of(ASN1_STRING_get0_data(name), (size_t)ASN1_STRING_length(name)));
+		}
+	}
+	GENERAL_NAMES_free(all);
+}
+
+static void names_append_subject(struct buf *names, const X509 *cert)
+{
+	const unsigned long in_utf8 = XN_FLAG_RFC2253 & ~(unsigned long)ASN1_STRFLGS_ESC_MSB;
+	BIO *text = BIO_new(BIO_s_mem());
+	ASSERT(text);
+	BUF_MEM *printed = NULL;
+	bool is_printed = X509_NAME_print_ex(text, X509_get_subject_name(cert), 0, in_utf8) > 0;
+	BIO_get_mem_ptr(text, &printed);
+	names_append(names, is_printed ? slice_of(printed->data, printed->length) : SLICE(""));
+	BIO_free(text);
+}
+
+static void tls_record_peer_names(struct tls *t)
+{
+	const X509 *cert = SSL_get0_peer_certificate(t->ssl);
+	if (!cert || SSL_get_verify_result(t->ssl) != X509_V_OK) return;
+	names_append_alternatives(&t->peer_names, cert);
+	names_append_subject(&t->peer_names, cert);
+}
 
 /* Frees a BIO's large buffer: it never shrinks on its own, and an idle conn would keep it. */
 static void bio_trim(BIO *b)
@@ -246,6 +294,7 @@ static bool tls_handshake(struct conn *c)
 	int r = SSL_do_handshake(t->ssl);
 	if (r == 1) {
 		t->is_done = true;
+		tls_record_peer_names(t);
 		conn_mark_dirty(c);
 		if (c->ops->on_secure) c->ops->on_secure(c);
 		return c->state == CONN_OPEN;

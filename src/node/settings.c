@@ -187,6 +187,7 @@ bool settings_has_plain_passwords(const struct conf *c)
 		const struct conf_account *account = &c->accounts[a];
 		for (size_t u = 0; u < account->user_count; u++) {
 			const char *password = account->users[u].password;
+			if (!password && c->tls.verify_and_map) continue;
 			if (!password || !auth_is_bcrypt(slice_of_str(password))) return true;
 		}
 	}
@@ -274,6 +275,7 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 		.system_account = slice_of_str(c->system_account),
 		.default_permissions = auth_permissions(&a, c->default_permissions),
 		.is_open_to_global = c->is_open_to_global,
+		.maps_certificates = c->tls.verify_and_map,
 	};
 	for (size_t i = 0; i < c->account_count; i++) auth_add_account(&a, &c->accounts[i], &to, &accounts[i], users);
 	enum err e = auth_configure(auth, &to, why);

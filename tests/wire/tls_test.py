@@ -20,6 +20,7 @@ from server import Server
 
 BINARY = os.environ.get("THEBES", "build/dev/thebes")
 CERTS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "certs")
+DENIED = "-ERR 'Authorization Violation'"
 
 
 def pem(name):
@@ -187,6 +188,42 @@ class TlsTest(unittest.TestCase):
                 if refused.line() == "EOF":
                     raise Mismatch("EOF")
             server.wait_line("TLS handshake error", seen)
+
+    def login(self, connection, **credentials):
+        connection.send(b"CONNECT %s\r\n" % json.dumps(credentials).encode())
+        return connection.line()
+
+    def test_the_certificate_selects_the_user(self):
+        tls = config(ca_file=f"'{pem('ca')}'", verify_and_map="true")
+        self.start(tls + 'authorization { users: [{user: admin}, {user: "cn = client", permissions: {publish: foo}}] }\n')
+        connection = self.connect(certificate="client")
+        self.assertTrue(connection.info["tls_verify"])
+        self.assertEqual(self.login(connection, user="admin"), "+OK")
+        connection.send(b"PUB bar 0\r\n\r\n")
+        self.assertIn("Permissions Violation", connection.line())
+        self.reload(tls + 'authorization { users: [{user: localhost, password: pw}, {user: "CN=client"}] }\n')
+        self.assertEqual(self.login(self.connect(certificate="client")), DENIED)
+        self.assertEqual(self.login(self.connect(certificate="client"), **{"pass": "pw"}), "+OK")
+
+    def test_without_a_mapped_certificate_nobody_logs_in(self):
+        server = self.start(config(ca_file=f"'{pem('ca')}'", verify_and_map="true") +
+                            "allow_non_tls: true\nno_auth_user: admin\nauthorization { users: [{user: admin}] }\n")
+        self.assertEqual(self.login(self.connect(certificate="client")), DENIED)
+        server.wait_line('authentication error - Certificate "localhost" "CN=client"')
+        self.assertEqual(self.login(self.connect(Connection), user="admin"), DENIED)
+        silent = self.connect(Connection)
+        silent.send(b"PING\r\n")
+        self.assertEqual(silent.line(), DENIED)
+
+    def test_reload_closes_sessions_whose_certificate_selects_another_user(self):
+        users = "authorization { users: [{user: admin}, {user: localhost}] }\n"
+        self.start(config(ca_file=f"'{pem('ca')}'", verify="true") + users)
+        admin, mapped = self.connect(certificate="client"), self.connect(certificate="client")
+        self.assertEqual([self.login(admin, user="admin"), self.login(mapped, user="localhost")], ["+OK", "+OK"])
+        self.reload(config(ca_file=f"'{pem('ca')}'", verify_and_map="true") + users)
+        self.assertEqual(next(line for line in iter(admin.line, None) if line != "PING"), DENIED)
+        mapped.send(b"PING\r\n")
+        self.assertEqual(next(line for line in iter(mapped.line, None) if line != "PING"), "PONG")
 
     def test_an_issuing_authority_without_its_root_is_enough(self):
         self.start(config(ca_file=f"'{pem('issuing')}'", verify="true"))

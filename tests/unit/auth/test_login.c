@@ -21,7 +21,9 @@ static void visitor_done(struct auth_login *l, enum auth_verdict v)
 static enum auth_verdict visitor_login(
 	struct visitor *x, struct auth *a, const char *user, const char *pass, const char *token)
 {
-	const struct auth_credentials c = { slice_of_str(user), slice_of_str(pass), slice_of_str(token) };
+	const struct auth_credentials c = {
+		.user = slice_of_str(user), .pass = slice_of_str(pass), .token = slice_of_str(token)
+	};
 	x->login.done = visitor_done;
 	return auth_login(a, &x->login, &c, &x->session);
 }
@@ -282,8 +284,9 @@ static void sessions_move_to_the_new_policy(void **state)
 		struct visitor x = { 0 };
 		world_open(&w, cases[i].from);
 		assert_int_equal(visitor_login(&x, &w.auth, cases[i].user, cases[i].pass, cases[i].token), AUTH_PASS);
-		const struct auth_credentials who = { slice_of_str(cases[i].user), slice_of_str(cases[i].pass),
-			slice_of_str(cases[i].token) };
+		const struct auth_credentials who = { .user = slice_of_str(cases[i].user),
+			.pass = slice_of_str(cases[i].pass),
+			.token = slice_of_str(cases[i].token) };
 		assert_true(auth_session_renew(&w.auth, &x.session, &who));
 		configure(&w.auth, cases[i].to);
 		/* Until it is renewed, the session has the old permissions. */

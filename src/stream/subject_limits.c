@@ -46,6 +46,22 @@ static void remove_excess(struct stream *s, uint64_t limit, struct stream_req *r
 	sweep_step(w);
 }
 
+static bool has_filter_as_subject(struct sweep *w, const struct stream_msg *m)
+{
+	return slice_eq(m->subject, w->filter_slice);
+}
+
+/* Removes all but the newest `keep` messages of one subject. A stored subject may contain wildcards, and would match
+ * other subjects as the filter of a purge. */
+static void remove_oldest_of_subject(
+	struct stream *s, const struct subject_entry *e, uint64_t keep, struct stream_req *req)
+{
+	struct sweep *w = sweep_new(s, req, subject_name(e), s->machine.seqs.first_seq, s->machine.seqs.last_seq + 1);
+	w->left = e->count - keep;
+	w->selects = has_filter_as_subject;
+	sweep_step(w);
+}
+
 struct subject_over_limit {
 	struct list link;
 	uint32_t n;
@@ -82,7 +98,7 @@ static void subject_limit_next(struct stream *s)
 		if (e && keep && e->count > keep) {
 			s->subject_limit.is_running = true;
 			s->subject_limit.req = (struct stream_req) { .done = subject_limit_done };
-			stream_purge(s, name, 0, keep, &s->subject_limit.req);
+			remove_oldest_of_subject(s, e, keep, &s->subject_limit.req);
 		}
 		mem_free(t);
 	}

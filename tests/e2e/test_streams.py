@@ -138,6 +138,15 @@ async def test_a_limit_per_subject_set_on_a_full_stream_takes_nothing_of_others(
     assert (now.messages == 3) if "max_msgs" in full else now.bytes <= full["max_bytes"]
 
 
+@pytest.mark.thebes
+async def test_the_limit_of_a_subject_with_a_wildcard_takes_nothing_of_others(js):
+    await js.add_stream(name="W", subjects=["w.*"])
+    await burst(js, ["w.a", "w.b", "w.*"])
+    await js.update_stream(name="W", subjects=["w.*"], max_msgs_per_subject=1)
+    await js.publish("w.*", b"")
+    assert (await js.stream_info("W", subjects_filter=">")).state.subjects == {"w.a": 1, "w.b": 1, "w.*": 1}
+
+
 async def test_newest_of_a_subject_after_it_was_deleted(js):
     await js.add_stream(name="N", subjects=["n.*"])
     await burst(js, ["n.a", "n.b", "n.a", "n.b", "n.a"])

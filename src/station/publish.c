@@ -7,6 +7,8 @@
 
 #include "thebes/js_json.h"
 
+enum { PATTERN_ROLLUPS_MAX = 64 }; /* in flight for one station: each reads the stream */
+
 static void publish_send(struct station *s, struct reply_to to, struct slice body)
 {
 	if (to.subject.n == 0) return;
@@ -73,6 +75,8 @@ static void publish_free(struct stations *t, struct publish *p)
 {
 	list_remove_if_linked(&p->link);
 	mem_free(p->reply_long);
+	if (p->rollup_pattern.n) p->station->pattern_rollup_count--;
+	buf_deinit(&p->rollup_pattern);
 	republish_free(p->station, p->republish);
 	pool_put(&t->publishes, p);
 }
@@ -97,12 +101,12 @@ static void answer_without_leader(struct station *s, struct reply_to to)
 	send_error(s, to, &e);
 }
 
-static void publish_done(struct stream_req *r)
+/* Sends the PubAck or the error, and frees the publish. */
+static void publish_answer(struct publish *p)
 {
-	struct publish *p = CONTAINER_OF(r, struct publish, req);
+	const struct stream_req *r = &p->req;
 	struct station *s = p->station;
 	struct js_error e;
-	if (r->result == OK && p->republish) republish_send(s, p->republish, r->seq, r->time_ns);
 	if (r->result == OK && p->duplicate && !is_stored(s, p->duplicate_of)) {
 		(void)js_error_set(&e, JS_UNAVAILABLE, NULL);
 		send_error(s, publish_reply_to(p), &e);
@@ -117,6 +121,38 @@ static void publish_done(struct stream_req *r)
 		answer_without_leader(s, publish_reply_to(p));
 	}
 	publish_free(s->stations, p);
+}
+
+static void publish_rolled_up(struct stream_req *r)
+{
+	struct publish *p = CONTAINER_OF(r, struct publish, req);
+	r->seq = p->rollup_seq;
+	publish_answer(p);
+}
+
+/* Purges the older messages of all subjects that match the subject of a stored roll-up. The PubAck follows the purge. */
+static void publish_roll_up(struct publish *p)
+{
+	struct station *s = p->station;
+	if (s->is_closing || !stream_is_leader(s->stream)) {
+		p->req.result = ERR_UNKNOWN_OUTCOME;
+		publish_answer(p);
+		return;
+	}
+	p->rollup_seq = p->req.seq;
+	p->req = (struct stream_req) { .done = publish_rolled_up };
+	stream_purge(s->stream, buf_slice(&p->rollup_pattern), p->rollup_seq, 0, &p->req);
+	station_mark_dirty(s);
+}
+
+static void publish_done(struct stream_req *r)
+{
+	struct publish *p = CONTAINER_OF(r, struct publish, req);
+	if (r->result == OK && p->republish) republish_send(p->station, p->republish, r->seq, r->time_ns);
+	if (r->result == OK && p->rollup_pattern.n)
+		publish_roll_up(p);
+	else
+		publish_answer(p);
 }
 
 static struct publish *publish_make(struct station *s, struct reply_to to)
@@ -144,13 +180,26 @@ static enum err answer_duplicate(struct station *s, struct reply_to to, uint64_t
 	return e;
 }
 
-static enum err propose_publish(struct station *s, struct reply_to to, const struct stream_publish *publish)
+/* Returns true for a roll-up whose subject has wildcards: key-value clients purge several keys with it. */
+static bool is_pattern_rollup(const struct station *s, const struct stream_publish *m)
+{
+	return m->rollup == STREAM_ROLLUP_SUBJECT && subject_is_valid(m->subject) && !subject_is_literal(m->subject) &&
+	       stream_would_store(s->stream, m->subject);
+}
+
+static enum err propose_publish(
+	struct station *s, struct reply_to to, const struct stream_publish *publish, bool rolls_up_pattern)
 {
 	uint64_t seq;
+	if (rolls_up_pattern && s->pattern_rollup_count == PATTERN_ROLLUPS_MAX) return ERR_FULL;
 	struct republish *republish = republish_new(s, publish);
 	/* a message without reply subject needs no answer */
-	struct publish *p = to.subject.n || republish ? publish_make(s, to) : NULL;
+	struct publish *p = to.subject.n || republish || rolls_up_pattern ? publish_make(s, to) : NULL;
 	if (p) p->republish = republish;
+	if (rolls_up_pattern) {
+		buf_append_slice(&p->rollup_pattern, publish->subject);
+		s->pattern_rollup_count++;
+	}
 	enum err e = stream_propose_msg(s->stream, publish, p ? &p->req : NULL, &seq);
 	if (e == OK && diag_fault(s->stations->diag, FAULT_bug_ack_before_durable)) {
 		send_ack(s, to, seq, false);
@@ -200,7 +249,7 @@ bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	enum admit_verdict v = admit_with_space(s, &clean, &a, &duplicate_of, &e);
 	enum err result = OK;
 	if (v == ADMIT_PASS) {
-		result = propose_publish(s, to, &a.publish);
+		result = propose_publish(s, to, &a.publish, is_pattern_rollup(s, &a.publish));
 	} else if (v == ADMIT_DUPLICATE) {
 		diag_count(s->stations->diag, COUNTER_publishes_duplicate);
 		result = answer_duplicate(s, to, duplicate_of);
@@ -221,5 +270,5 @@ bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 
 enum err station_store_marker(void *station, const struct stream_publish *m)
 {
-	return propose_publish(station, (struct reply_to) { 0 }, m);
+	return propose_publish(station, (struct reply_to) { 0 }, m, false);
 }

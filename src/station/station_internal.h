@@ -18,6 +18,8 @@ struct publish {
 	bool duplicate;
 	uint64_t duplicate_of;
 	struct republish *republish; /* owned; NULL: the message is not republished */
+	struct buf rollup_pattern;   /* the subject of a roll-up that has wildcards; else empty */
+	uint64_t rollup_seq;         /* of that message, while `req` is its purge */
 	enum msg_audience audience;  /* of the answer */
 	char reply[REPLY_INLINE_MAX];
 };
@@ -40,9 +42,10 @@ struct station {
 	struct sink sink;
 	struct sub *subs; /* owned: one for each subject */
 	size_t sub_count;
-	struct list publishes; /* of struct publish in flight */
-	struct buf key;        /* account NUL name */
-	struct buf ack;        /* the beginning of each PubAck up to the sequence, made on first use */
+	struct list publishes;         /* of struct publish in flight */
+	unsigned pattern_rollup_count; /* publishes with a rollup_pattern */
+	struct buf key;                /* account NUL name */
+	struct buf ack;                /* the beginning of each PubAck up to the sequence, made on first use */
 	size_t account_n;
 	uint64_t group;
 	struct station_account *store_account; /* borrowed of stations */

@@ -107,6 +107,28 @@ async def test_a_rollup_holds_although_nobody_wants_the_message(js, rollup, left
     assert (await js.consumer_info("S", "c")).num_pending == left
 
 
+@pytest.mark.thebes  # and nats-server 2.10.29
+@pytest.mark.parametrize("pattern, left", [("k.a.*", {"k.b": 1, "k.a.1.x": 1}), ("k.>", {})])
+async def test_a_rollup_with_wildcards_removes_older_messages_of_matching_subjects(make_server, connect, pattern, left):
+    server = make_server(jetstream=True)
+    js = (await connect(server)).jetstream(timeout=10)
+    await js.add_stream(name="K", subjects=["k.>"], allow_rollup_hdrs=True)
+    await burst(js, ["k.b", "k.a.1.x", *(f"k.a.{i}" for i in range(600))])
+    rollup, _ = await asyncio.gather(js.publish(pattern, b"", headers={"Nats-Rollup": "sub"}), js.publish("k.a.1", b""))
+    assert rollup.seq == 603
+    js = (await connect(server.again())).jetstream(timeout=10)
+    assert (await js.stream_info("K", subjects_filter=">")).state.subjects == {**left, pattern: 1, "k.a.1": 1}
+
+
+@pytest.mark.thebes
+async def test_a_stream_can_be_deleted_during_rollups_with_wildcards(js, nc):
+    await js.add_stream(name="K", subjects=["k.>"], allow_rollup_hdrs=True)
+    await burst(js, [f"k.{i}" for i in range(5000)])
+    for _ in range(200):
+        await nc.publish("k.*", b"", headers={"Nats-Rollup": "sub"})
+    assert await js.delete_stream("K")
+
+
 async def test_limit_per_subject_set_later_removes_the_oldest(js, nc):
     await js.add_stream(name="L", subjects=["l.*"])
     await burst(js, [f"l.{i % 3}" for i in range(30)])

@@ -7,24 +7,26 @@
 #include <signal.h>
 #include <stdarg.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "thebes/cli.h"
 
 /* ---- messages ---- */
 
-static void print_sentence(const struct options *o, const char *fmt, va_list ap) __attribute__((format(printf, 2, 0)));
-static void print_sentence(const struct options *o, const char *fmt, va_list ap)
+static void print_sentence(const struct options *o, const char *key, const char *fmt, va_list ap)
+	__attribute__((format(printf, 3, 0)));
+static void print_sentence(const struct options *o, const char *key, const char *fmt, va_list ap)
 {
 	struct buf text = { 0 }, clean = { 0 };
 	buf_vprintf(&text, fmt, ap);
 	buf_append_clean(&clean, buf_slice(&text)); /* names and replies may contain control characters */
 	(void)fflush(stdout);
 	if (o->json) {
-		json_t *v = json_pack("{s:s%}", "error", clean.p, clean.n);
+		json_t *v = json_pack("{s:s%}", key, clean.p, clean.n);
 		if (!v) { /* not UTF-8 */
 			for (size_t i = 0; i < clean.n; i++)
 				if (clean.p[i] >= 0x80) clean.p[i] = '?';
-			v = json_pack("{s:s%}", "error", clean.p, clean.n);
+			v = json_pack("{s:s%}", key, clean.p, clean.n);
 		}
 		(void)json_dumpf(v, stderr, JSON_COMPACT);
 		(void)fputc('\n', stderr);
@@ -40,7 +42,7 @@ int cli_fail(const struct options *o, const char *fmt, ...)
 {
 	va_list ap;
 	va_start(ap, fmt);
-	print_sentence(o, fmt, ap);
+	print_sentence(o, "error", fmt, ap);
 	va_end(ap);
 	return EXIT_FAILED;
 }
@@ -49,35 +51,39 @@ int cli_usage_error(const struct options *o, const char *fmt, ...)
 {
 	va_list ap;
 	va_start(ap, fmt);
-	print_sentence(o, fmt, ap);
+	print_sentence(o, "error", fmt, ap);
 	va_end(ap);
 	return EXIT_USAGE;
 }
 
 int cli_fail_conn(const struct options *o, const struct nats_conn *conn) { return cli_fail(o, "%s", conn->why); }
 
-/* ---- values ---- */
-
-static bool parse_size(const char *text, uint64_t *out)
+void cli_warn(const struct options *o, const char *fmt, ...)
 {
-	struct slice s = slice_of_str(text);
-	uint64_t unit = 1;
-	static const struct {
-		const char *suffix;
-		uint64_t bytes;
-	} units[] = { { "KiB", KIB }, { "MiB", MIB }, { "GiB", GIB }, { "KB", 1000 }, { "MB", 1000000 },
-		{ "GB", 1000000000 }, { "B", 1 } };
-	for (size_t i = 0; i < COUNT_OF(units); i++) {
-		struct slice u = slice_of_str(units[i].suffix);
-		if (s.n <= u.n || !slice_eq_nocase(slice_from(s, s.n - u.n), u)) continue;
-		unit = units[i].bytes;
-		s.n -= u.n;
-		break;
-	}
-	if (slice_to_u64(s, out) != OK || *out > UINT64_MAX / unit) return false;
-	*out *= unit;
-	return true;
+	va_list ap;
+	va_start(ap, fmt);
+	print_sentence(o, "warning", fmt, ap);
+	va_end(ap);
 }
+
+bool cli_can_confirm(const struct options *o) { return o->yes || isatty(STDIN_FILENO); }
+
+bool cli_confirm(const struct options *o, const char *fmt, ...)
+{
+	struct buf question = { 0 };
+	char line[16] = "";
+	va_list ap;
+	if (o->yes) return true;
+	va_start(ap, fmt);
+	buf_vprintf(&question, fmt, ap);
+	va_end(ap);
+	(void)printf("%s [y/N] ", buf_str(&question));
+	(void)fflush(stdout);
+	buf_deinit(&question);
+	return fgets(line, sizeof line, stdin) && (line[0] == 'y' || line[0] == 'Y');
+}
+
+/* ---- values ---- */
 
 /* Returns true if the list, separated by |, contains the word. */
 static bool is_word_of(const char *list, struct slice word)
@@ -109,7 +115,6 @@ static bool option_parse(struct options *o, const struct option *d, const char *
 {
 	void *at = (char *)o + d->offset;
 	struct texts *list = at;
-	int64_t ns;
 	switch (d->kind) {
 	case FLAG: *(bool *)at = true; return true;
 	case TEXT: *(const char **)at = text; return true;
@@ -119,11 +124,8 @@ static bool option_parse(struct options *o, const struct option *d, const char *
 		list->at[list->count++] = text;
 		return true;
 	case NUMBER: return slice_to_u64(slice_of_str(text), at) == OK;
-	case SIZE: return parse_size(text, at);
-	case TIME:
-		if (duration_parse(slice_of_str(text), &ns) != OK || ns < 0) return false;
-		*(uint64_t *)at = (uint64_t)ns;
-		return true;
+	case SIZE: return value_parse_size(slice_of_str(text), at);
+	case TIME: return value_parse_duration(slice_of_str(text), at);
 	}
 	UNREACHABLE();
 }

@@ -52,6 +52,19 @@ struct options {
 	unsigned arg_count;
 	uint64_t given; /* bits of OPTION_*: set on the command line, not by the environment */
 };
+static inline bool option_is_given(const struct options *o, unsigned option) { return o->given >> option & 1; }
+
+/* ---- values.c: sizes, durations, points in time and lists ---- */
+
+/* Parses "512", "64KiB", "1G", "1.5 GB". */
+must_check bool value_parse_size(struct slice text, uint64_t *bytes);
+/* Parses a Go duration that is not negative, with the additional units d and w. */
+must_check bool value_parse_duration(struct slice text, uint64_t *ns);
+void value_print_duration(struct buf *to, uint64_t ns); /* appends "1d12h", "30s" */
+/* Parses a duration before now_ns, an RFC 3339 time, or a local date with an optional time. */
+must_check bool value_parse_time(const char *text, int64_t now_ns, int64_t *unix_ns);
+/* Takes the next item from a list that is separated by commas, without the blanks around it. */
+bool value_next_item(struct slice *list, struct slice *item);
 
 /* ---- channel.c: reads and writes a socket, plain or TLS, with deadlines (clock_ns) ---- */
 
@@ -94,6 +107,7 @@ struct nats_conn {
 	char inbox[32]; /* _INBOX.<random> */
 	uint64_t sid_next, request_next;
 	bool requests_open, is_broken;
+	bool is_denied;      /* the last error is a refused login or a missing permission */
 	char why[WHY_BYTES]; /* message of the last error */
 };
 /* Connects, sends CONNECT and waits for PONG; tries several servers in turn. On failure conn->why has the reason. */
@@ -114,6 +128,8 @@ void nats_conn_ping(struct nats_conn *conn);
 enum nats_next nats_conn_next_or_pong(struct nats_conn *conn, uint64_t timeout_ns, struct wire_op *op, bool *ponged);
 /* Waits until the server has processed everything sent so far. Returns false if it reported an error: conn->why. */
 must_check bool nats_conn_flush(struct nats_conn *conn);
+/* Forgets an error that left the connection usable, so that it does not explain a later one. */
+void nats_conn_forget_error(struct nats_conn *conn);
 /* Sends a request and waits for the reply; *op as in nats_conn_next. NATS_BROKEN also without responders; conn->why
  * has the reason. */
 enum nats_next nats_conn_request(struct nats_conn *conn, struct slice subject, struct slice header,
@@ -136,6 +152,11 @@ int cli_fail(const struct options *o, const char *fmt, ...) printf_like(2, 3);
 int cli_fail_conn(const struct options *o, const struct nats_conn *conn);
 /* The same for an invalid command line: EXIT_USAGE. */
 int cli_usage_error(const struct options *o, const char *fmt, ...) printf_like(2, 3);
+/* The same for something that does not end the command; with --json {"warning":"…"}. */
+void cli_warn(const struct options *o, const char *fmt, ...) printf_like(2, 3);
+bool cli_can_confirm(const struct options *o); /* -y is given, or standard input is a terminal */
+/* Asks the question unless -y is given. Returns true for yes. */
+must_check bool cli_confirm(const struct options *o, const char *fmt, ...) printf_like(2, 3);
 
 /* ---- table.c: the rows of commands.def and options.def ---- */
 
@@ -171,9 +192,30 @@ int help_print(const struct options *o, FILE *to, const char *const *words, unsi
 void help_suggest_word(struct buf *out, const char *noun /* NULL: suggest a first word */, const char *given);
 void help_suggest_option(struct buf *out, const char *given);
 
-/* ---- stations.c: JetStream requests ---- */
+/* ---- api.c: JetStream requests ---- */
 
-enum { API_CONSUMER_NOT_FOUND = 10014, API_STREAM_NOT_FOUND = 10059, PARTITIONS_MAX = 10000 };
+enum {
+	API_NO_REPLY = 1, /* timeout, broken connection, or no JetStream */
+	API_DENIED,       /* the user lacks the permission */
+	API_INVALID_REPLY,
+	API_UNAVAILABLE = 10008,
+	API_CONSUMER_NAME_IN_USE = 10013,
+	API_CONSUMER_NOT_FOUND = 10014,
+	API_NO_MESSAGE = 10037,
+	API_STREAM_EXISTS = 10058,
+	API_STREAM_NOT_FOUND = 10059,
+	API_CONSUMER_EXISTS = 10148,
+};
+struct api_failure {
+	unsigned code; /* 0: none; API_*, or another err_code of the server */
+	char text[2 * WHY_BYTES];
+};
+/* Sends a request to $JS.API.SUBJECT; body may be NULL (empty). Returns the reply, owned by the caller, or NULL. Sets
+ * *failure in both cases, and prints nothing. Other messages that arrive meanwhile are dropped. */
+json_t *api_try(struct nats_conn *conn, const struct options *o, json_t *body /* taken */, struct api_failure *failure,
+	const char *subject_fmt, ...) printf_like(5, 6);
+/* The same for all pages of a list. Returns {"consumers":[…]} of a stream, or for NULL {"streams":[…]}. */
+json_t *api_list(struct nats_conn *conn, const struct options *o, const char *stream, struct api_failure *failure);
 /* Sends a request to $JS.API.`subject`; body may be NULL (empty). Returns the reply as JSON, owned by the caller, or
  * NULL after an error message. For an API error with the `expected` code, it sets *was_expected and returns NULL
  * without a message. */
@@ -181,14 +223,36 @@ json_t *api_request(struct nats_conn *conn, const struct options *o, const char 
 	unsigned expected, bool *was_expected /* may be NULL */);
 /* Appends "DESCRIPTION (CODE): what to do about it" for the error in a reply. */
 void api_reason(struct buf *to, json_t *error);
+/* Fields of a reply (which may be NULL) by a path such as "state.messages". A missing field is NULL, 0 or "". */
+json_t *reply_field(json_t *reply, const char *path);
+long long reply_number(json_t *reply, const char *path);
+const char *reply_text(json_t *reply, const char *path);
+bool reply_is(json_t *reply, const char *path, const char *text);
+int64_t reply_time_ns(json_t *reply, const char *path);
+/* Returns the server's time in stream or consumer information; without one, that of this machine. */
+int64_t reply_now_ns(json_t *info);
+void reply_set(json_t *object, const char *key, json_t *value /* taken */);
+
+/* ---- delivery.c: metadata of a delivered message ---- */
+
+struct delivery {
+	struct slice stream; /* borrowed from the reply subject */
+	uint64_t count, seq; /* count: 1 for the first delivery */
+	int64_t time_ns;     /* when it was stored */
+	uint64_t pending;    /* messages after it that are not delivered yet; UINT64_MAX: unknown */
+};
+/* Returns false if the reply subject is not that of a delivery. */
+bool delivery_parse(struct delivery *d, struct slice reply);
 
 /* ---- find.c: which streams NAME means ---- */
 
 struct station_found {
 	char **streams; /* owned, also each string */
+	json_t *infos;  /* owned: an array with the information of each stream */
 	unsigned count;
-	bool is_station; /* else a single stream, created through the JetStream API */
-	char *name;      /* owned: the name of the station or stream on the server */
+	bool is_station;    /* else a single stream, created through the JetStream API */
+	char *name;         /* owned: the name of the station or stream on the server */
+	char *label, *word; /* owned: "station orders" or "stream ORDERS"; the name as a word of a shell command */
 };
 enum station_find_to {
 	STATION_FIND_TO_READ,
@@ -201,6 +265,10 @@ must_check bool station_find(
 void station_found_deinit(struct station_found *f);
 /* Appends "station orders (stream orders$1)" or "stream ORDERS". */
 void station_found_print(struct buf *to, const struct station_found *f, const char *stream);
+bool name_is_token(const char *name); /* a possible name of a stream or consumer: one token of a subject */
+unsigned stream_partition_number(const char *stream); /* 0 for a stream that is no partition */
+/* Returns true for a stream with retention ack and without groups: it drops every message. */
+bool stream_keeps_nothing(json_t *info);
 
 /* ---- output.c: payloads to standard output, and signals ---- */
 
@@ -213,7 +281,11 @@ int stop_signal(void); /* after stop_catch_signals: the signal's number, or 0 */
 must_check int output_write(const struct options *o, struct slice bytes);
 bool output_is_unread(void); /* the reader closed the pipe */
 /* Formats a message for --json, --raw, --null, or as a line; with_subject: "[subject] " before a line. */
-void output_message(struct buf *to, const struct options *o, const struct wire_op *op, bool with_subject);
+void output_message(struct buf *to, const struct options *o, const struct wire_op *op, bool with_subject,
+	const struct delivery *delivery /* NULL: not from a station */);
+/* Prints a line through stdio. Control characters are escaped, because other clients choose names. */
+void output_line(const char *fmt, ...) printf_like(1, 2);
+json_t *output_time(int64_t unix_ns); /* returns the time as an RFC 3339 string */
 /* Prints a line of JSON through stdio. Returns EXIT_DONE. */
 int output_json(const json_t *value);
 
@@ -234,9 +306,20 @@ struct lines {
 	size_t bytes_max;
 	struct buf in;
 	size_t at, scanned;
+	uint64_t count; /* of returned lines */
 	bool is_over;
+	bool cleans;             /* the lines are text: removes CR before LF, and byte order marks */
+	bool has_crlf, has_mark; /* one of them was removed */
+	bool has_only_cr;        /* the input has no LF, but CR, so it is one message */
 };
-enum line_next { LINE_IS, LINE_LATER, LINE_OVER, LINE_TOO_LONG, LINE_FAILED /* errno */ };
+enum line_next {
+	LINE_IS,
+	LINE_LATER,
+	LINE_OVER,
+	LINE_TOO_LONG,
+	LINE_NOT_UTF8 /* UTF-16 or UTF-32 */,
+	LINE_FAILED /* errno */
+};
 /* Returns the next line without waiting. LINE_LATER: call lines_fill after poll. The slice is valid until the next
  * lines_fill. */
 enum line_next lines_next(struct lines *s, struct slice *out);

@@ -4,102 +4,104 @@
  *
  * Each partition has at most one open pull request. Its batch grows while standard output is fast, because other
  * members cannot get messages that were pulled and not yet written. When the run ends for any reason (Ctrl-C, a
- * closed pipe, an error), such messages are returned with a NAK at once. */
-#include "cli_internal.h"
-
-#include "thebes/station.h"
+ * closed pipe, an error), such messages are returned with a NAK at once.
+ *
+ * A serial run fetches no message in advance: it asks one partition after the other for a single message, and waits on
+ * all of them only when all are empty. */
+#include "consume.h"
 
 #include <signal.h>
 
-enum { BATCH_MAX = 256, ACKS_MAX = 1000, SLICE_MS = 200, FAST_MS = 100, SLOW_MS = 1000 };
+enum { BATCH_MAX = 256, ACKS_MAX = 1000, FAST_MS = 100, SLOW_MS = 1000 };
 #define EXPIRES SECONDS(30) /* of a pull request that waits */
 
-struct partition {
-	char *stream; /* owned */
-	uint64_t sid;
-	uint64_t pull, left; /* number of the open pull request (0: none), and messages that it may still deliver */
-	uint64_t opened_ns, first_ns; /* when it was opened, and when its first message came (0: not yet) */
-	uint64_t batch, batch_max;
-	bool is_dry; /* no messages at the moment */
-};
-
-struct consume_run {
-	struct nats_conn *conn;  /* borrowed */
-	const struct options *o; /* borrowed */
-	struct partition *parts; /* owned */
-	unsigned count;
-	struct buf group, line;
-	uint64_t pulls, written_count, waiting; /* waiting: `left` of all partitions */
-	uint64_t ack_sid, acks_sent, acks_confirmed;
-	bool has_failed; /* an error message was printed */
-	bool is_unread;  /* the reader of standard output closed the pipe */
-};
-
-/* ---- the group ---- */
-
-static bool group_create(struct consume_run *t, const char *stream)
+void consume_fail(struct consume_run *t, const char *fmt, ...)
 {
-	struct buf subject = { 0 };
-	bool not_there;
-	buf_printf(&subject, "CONSUMER.INFO.%s.%s", stream, buf_str(&t->group));
-	/* an existing consumer is used unchanged */
-	json_t *answer = api_request(t->conn, t->o, buf_str(&subject), NULL, API_CONSUMER_NOT_FOUND, &not_there);
-	if (not_there) {
-		buf_clear(&subject);
-		buf_printf(&subject, "CONSUMER.DURABLE.CREATE.%s.%s", stream, buf_str(&t->group));
-		json_t *body = json_pack("{s:s,s:{s:s,s:s,s:s}}", "stream_name", stream, "config", "durable_name",
-			buf_str(&t->group), "deliver_policy", "all", "ack_policy", "explicit");
-		answer = api_request(t->conn, t->o, buf_str(&subject), body, 0, NULL);
-	}
-	buf_deinit(&subject);
-	json_decref(answer);
-	return answer != NULL;
+	struct buf text = { 0 };
+	va_list ap;
+	va_start(ap, fmt);
+	buf_vprintf(&text, fmt, ap);
+	va_end(ap);
+	if (!t->has_failed && !t->is_leaving) (void)cli_fail(t->o, "%s", buf_str(&text));
+	t->has_failed = true;
+	buf_deinit(&text);
 }
 
-static bool consume_begin(struct consume_run *t)
+static const char *consume_label(const struct consume_run *t)
 {
-	struct station_found f;
+	return t->is_temporary ? t->group.station.label : t->group.label;
+}
+
+static void rejoin_request(struct consume_run *t, enum rejoin why, const char *reason)
+{
+	if (why <= t->rejoin) return;
+	t->rejoin = why;
+	(void)snprintf(t->rejoin_reason, sizeof t->rejoin_reason, "%s", reason);
+}
+
+static void on_connection_lost(struct consume_run *t, const char *reason)
+{
+	if (consume_may_reconnect(t) && !t->conn->is_denied)
+		rejoin_request(t, REJOIN_CONNECT, reason);
+	else
+		consume_fail(t, "%s: %s", consume_label(t), reason);
+}
+
+/* ---- inboxes ---- */
+
+/* Subscribes to a new inbox, whose name contains the subscription's id. The server drops pull requests to an earlier
+ * inbox, because it has no subscriber. */
+static uint64_t inbox_subscribe(struct consume_run *t)
+{
 	char pattern[80];
-	bool good = station_find(&f, t->conn, t->o, STATION_FIND_TO_READ);
-	t->count = f.count;
-	t->parts = mem_zalloc((t->count + 1) * sizeof *t->parts);
-	station_name_internal(&t->group, slice_of_str(t->o->group), 0);
+	(void)snprintf(pattern, sizeof pattern, "%s.%llu.*", t->conn->inbox, (unsigned long long)t->conn->sid_next);
+	return nats_conn_subscribe(t->conn, slice_of_str(pattern), SLICE_NULL);
+}
+
+static struct slice inbox_subject(const struct consume_run *t, char text[80], uint64_t sid, uint64_t number)
+{
+	int n = snprintf(text, 80, "%s.%llu.%llu", t->conn->inbox, (unsigned long long)sid, (unsigned long long)number);
+	return slice_of(text, (size_t)n);
+}
+
+/* Starts without open pull requests and acknowledgements. */
+static void inboxes_open(struct consume_run *t)
+{
 	for (unsigned i = 0; i < t->count; i++) {
 		struct partition *p = &t->parts[i];
-		*p = (struct partition) { .stream = mem_strdup(f.streams[i]), .batch = 1, .batch_max = BATCH_MAX };
-		good = good && group_create(t, p->stream);
-		(void)snprintf(pattern, sizeof pattern, "%s.p.%u.*", t->conn->inbox, i);
-		p->sid = nats_conn_subscribe(t->conn, slice_of_str(pattern), SLICE_NULL);
+		*p = (struct partition) { .sid = inbox_subscribe(t),
+			.batch = 1,
+			.batch_max = t->is_serial ? 1 : BATCH_MAX,
+			.resume_seq = p->resume_seq,
+			.has_gap = p->has_gap };
 	}
-	(void)snprintf(pattern, sizeof pattern, "%s.k", t->conn->inbox);
-	t->ack_sid = nats_conn_subscribe(t->conn, slice_of_str(pattern), SLICE_NULL);
-	station_found_deinit(&f);
-	return good;
+	t->ack_sid = inbox_subscribe(t);
+	nats_conn_forget_error(t->conn);
+	t->waiting = t->acks_sent = t->acks_confirmed = 0;
 }
 
 /* ---- pulls ---- */
 
-static void pull_open(struct consume_run *t, unsigned index)
+static void pull_open(struct consume_run *t, unsigned index, bool waits)
 {
 	struct partition *p = &t->parts[index];
+	const struct group_partition *consumer = &t->group.parts[index];
 	struct buf subject = { 0 };
 	char body[96], inbox[80];
 	uint64_t batch = u64_min(p->batch, p->batch_max);
-	if (t->o->count)
-		batch = u64_min(batch, t->o->count - t->written_count); /* surplus messages are returned with a NAK */
-	int i = snprintf(inbox, sizeof inbox, "%s.p.%u.%llu", t->conn->inbox, index, (unsigned long long)++t->pulls);
-	int n = t->o->follow
-			? snprintf(body, sizeof body, "{\"batch\":%llu,\"expires\":%llu}", (unsigned long long)batch,
-				  (unsigned long long)EXPIRES)
-			: snprintf(body, sizeof body, "{\"batch\":%llu,\"no_wait\":true}", (unsigned long long)batch);
-	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s", p->stream, buf_str(&t->group));
-	nats_conn_publish(
-		t->conn, buf_slice(&subject), slice_of(inbox, (size_t)i), SLICE_NULL, slice_of(body, (size_t)n));
+	if (t->o->count) batch = u64_min(batch, t->o->count - t->taken_count); /* a surplus is returned with a NAK */
+	int n = waits ? snprintf(body, sizeof body, "{\"batch\":%llu,\"expires\":%llu}", (unsigned long long)batch,
+				(unsigned long long)EXPIRES)
+		      : snprintf(body, sizeof body, "{\"batch\":%llu,\"no_wait\":true}", (unsigned long long)batch);
+	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s", consumer->stream, reply_text(consumer->info, "name"));
+	p->pull = ++t->pulls;
+	nats_conn_publish(t->conn, buf_slice(&subject), inbox_subject(t, inbox, p->sid, p->pull), SLICE_NULL,
+		slice_of(body, (size_t)n));
 	buf_deinit(&subject);
-	p->pull = t->pulls;
 	p->left = batch;
 	p->opened_ns = clock_ns();
 	p->first_ns = 0;
+	p->is_waiting = waits;
 	t->waiting += batch;
 }
 
@@ -114,17 +116,47 @@ static void pull_close(struct consume_run *t, struct partition *p)
 	p->pull = 0;
 }
 
-static bool has_enough(const struct consume_run *t) { return t->o->count && t->written_count >= t->o->count; }
+/* Withdraws all pull requests of a serial run. Messages that are on their way still arrive. */
+static void pulls_cancel(struct consume_run *t)
+{
+	for (unsigned i = 0; i < t->count; i++) {
+		struct partition *p = &t->parts[i];
+		if (t->o->follow) p->is_dry = false; /* a busy partition must not starve the others */
+		if (!p->pull) continue;
+		pull_close(t, p);
+		nats_conn_unsubscribe(t->conn, p->sid);
+		p->sid = inbox_subscribe(t);
+	}
+}
+
+static bool has_enough(const struct consume_run *t) { return t->o->count && t->taken_count >= t->o->count; }
+
+/* Asks the next partition that may have a message. Returns false if all are dry. */
+static bool pull_next(struct consume_run *t)
+{
+	for (unsigned i = 0; i < t->count; i++)
+		if (t->parts[i].pull && !t->parts[i].is_waiting) return true;
+	for (unsigned i = 0; i < t->count; i++) {
+		unsigned index = (t->next_part + i) % t->count;
+		if (t->parts[index].is_dry) continue;
+		t->next_part = index + 1;
+		pull_open(t, index, false);
+		return true;
+	}
+	return false;
+}
 
 /* Opens pull requests where needed. Returns false if there is nothing left to wait for. */
 static bool pull_all(struct consume_run *t)
 {
 	bool any = false;
+	if (t->exec.child) return true;
 	if (has_enough(t)) return false;
+	if (!list_is_empty(&t->exec.held) || (t->is_serial && pull_next(t))) return true;
 	for (unsigned i = 0; i < t->count; i++) {
 		struct partition *p = &t->parts[i];
 		bool wanted = !p->pull && (t->o->follow || !p->is_dry);
-		if (wanted && t->acks_sent - t->acks_confirmed < ACKS_MAX) pull_open(t, i);
+		if (wanted && t->acks_sent - t->acks_confirmed < ACKS_MAX) pull_open(t, i, t->o->follow);
 		any = any || p->pull || wanted;
 	}
 	return any;
@@ -133,141 +165,192 @@ static bool pull_all(struct consume_run *t)
 /* Returns true if the server should have replied by now. */
 static bool pull_is_late(const struct consume_run *t)
 {
-	uint64_t wait_ns_max = t->o->timeout_ns + (t->o->follow ? EXPIRES : 0), now = clock_ns();
-	for (unsigned i = 0; i < t->count; i++)
-		if (t->parts[i].pull && now - u64_max(t->parts[i].opened_ns, t->parts[i].first_ns) > wait_ns_max)
-			return true;
+	uint64_t now = clock_ns();
+	for (unsigned i = 0; i < t->count; i++) {
+		const struct partition *p = &t->parts[i];
+		uint64_t wait_ns_max = t->o->timeout_ns + (p->is_waiting ? EXPIRES : 0);
+		if (p->pull && now - u64_max(p->opened_ns, p->first_ns) > wait_ns_max) return true;
+	}
 	return false;
 }
 
 /* ---- received messages ---- */
 
-static void consume_fail(struct consume_run *t, const char *what, struct slice detail)
-{
-	if (!t->has_failed) (void)cli_fail(t->o, "%s%.*s", what, SLICE_FMT(slice_first(detail, 200)));
-	t->has_failed = true;
-}
-
 static void on_status(struct consume_run *t, struct partition *p, const struct wire_op *op, unsigned status)
 {
-	char number[24];
-	struct slice text = SLICE_NULL, own;
+	char inbox[80];
+	struct slice text = SLICE_NULL;
 	(void)header_status(op->header, &text);
-	own = slice_of(number, (size_t)snprintf(number, sizeof number, ".%llu", (unsigned long long)p->pull));
-	bool is_current =
-		p->pull && op->subject.n > own.n && slice_eq(slice_from(op->subject, op->subject.n - own.n), own);
+	bool is_current = p->pull && slice_eq(op->subject, inbox_subject(t, inbox, p->sid, p->pull));
 	if (status == 100 || !is_current) return; /* a heartbeat, or the status of an earlier pull request */
 	pull_close(t, p);
-	switch (status) {
-	case 404:
-	case 408: p->is_dry = true; return;
-	case 409:
-		if (p->batch_max > 1 && slice_has_prefix(text, SLICE("Exceeded MaxRequestBatch"))) {
-			p->batch_max = 1;
-			return;
-		}
-		break;
-	case 503: text = SLICE("no reply: the station or the group may have been removed"); break;
+	if (status == 404 || status == 408) {
+		p->is_dry = true;
+	} else if (status == 503 || slice_has_prefix(text, SLICE("Consumer Deleted"))) {
+		rejoin_request(t, REJOIN_IF_CHANGED, "the server sends no more messages: see the server's log");
+	} else if (slice_has_prefix(text, SLICE("Server Shutdown"))) {
+		on_connection_lost(t, "the server shuts down");
+	} else if (p->batch_max > 1 && slice_has_prefix(text, SLICE("Exceeded MaxRequestBatch"))) {
+		p->batch_max = 1;
+	} else if (!slice_has_prefix(text, SLICE("Leadership Change"))) {
+		consume_fail(t, "%s: the server sends no more messages: %.*s", consume_label(t),
+			SLICE_FMT(slice_first(text, 200)));
 	}
-	consume_fail(t, "the server sends no more messages: ", text);
 }
 
-/* Returns the number of pending messages from the reply subject; UINT64_MAX if it has none. */
-static uint64_t pending_of(struct slice reply)
+void consume_reply(struct consume_run *t, struct slice reply, const char *verb)
 {
-	/* $JS.ACK.stream.group.n.n.n.time.pending, or with domain and account before the stream. */
-	enum { SHORT_TOKENS = 9, LONG_PENDING = 10 };
-	size_t tokens = subject_token_count(reply), at = 0;
-	struct slice token = SLICE_NULL;
-	uint64_t pending = UINT64_MAX;
-	size_t wanted = tokens > SHORT_TOKENS ? LONG_PENDING : SHORT_TOKENS - 1;
-	for (size_t i = 0; i <= wanted; i++)
-		if (!subject_next(reply, &at, &token)) return UINT64_MAX;
-	return slice_to_u64(token, &pending) == OK ? pending : UINT64_MAX;
+	if (reply.n) nats_conn_publish(t->conn, reply, SLICE_NULL, SLICE_NULL, slice_of_str(verb));
 }
 
-/* Returns a message that was not written, so that another member gets it before ack_wait ends. */
-static void message_nak(struct consume_run *t, struct slice reply)
+void consume_ack(struct consume_run *t, unsigned part, struct slice reply, uint64_t seq)
 {
-	if (reply.n) nats_conn_publish(t->conn, reply, SLICE_NULL, SLICE_NULL, SLICE("-NAK"));
-}
-
-static void message_ack(struct consume_run *t, struct slice reply)
-{
-	char inbox[48];
-	int n = snprintf(inbox, sizeof inbox, "%s.k", t->conn->inbox);
-	if (t->o->no_ack || reply.n == 0) return;
-	nats_conn_publish(t->conn, reply, slice_of(inbox, (size_t)n), SLICE_NULL, SLICE("+ACK"));
+	struct partition *p = &t->parts[part];
+	char inbox[80];
+	if (!p->has_gap) p->resume_seq = u64_max(p->resume_seq, seq + 1);
+	if ((t->o->no_ack && !t->is_temporary) || reply.n == 0) return;
+	nats_conn_publish(t->conn, reply, inbox_subject(t, inbox, t->ack_sid, 0), SLICE_NULL, SLICE("+ACK"));
 	t->acks_sent++;
+	t->ack_progress_ns = clock_ns();
 }
 
-static bool message_print(struct consume_run *t, const struct wire_op *op)
+static void on_ack_reply(struct consume_run *t, unsigned status)
 {
-	if (t->has_failed || t->is_unread || has_enough(t) || stop_signal()) return false;
+	t->acks_confirmed++;
+	t->ack_progress_ns = clock_ns();
+	if (status)
+		rejoin_request(t, REJOIN_IF_CHANGED,
+			"an acknowledgement was refused: check with `thebes station info` whether the station is in "
+			"doubt");
+}
+
+static bool message_print(struct consume_run *t, const struct wire_op *op, const struct delivery *d)
+{
 	buf_clear(&t->line);
-	output_message(&t->line, t->o, op, false);
+	output_message(&t->line, t->o, op, false, d);
 	int code = output_write(t->o, buf_slice(&t->line));
 	t->has_failed = code == EXIT_FAILED;
 	t->is_unread = code == EXIT_SIGNAL + SIGPIPE;
+	t->taken_count += code == EXIT_DONE;
 	return code == EXIT_DONE;
 }
 
-static void on_station_message(struct consume_run *t, struct partition *p, const struct wire_op *op)
+/* Prints a message or holds it for the command. Returns false if the run does not take it. */
+static bool message_take(struct consume_run *t, unsigned part, const struct wire_op *op, const struct delivery *d)
 {
-	if (!message_print(t, op)) {
-		message_nak(t, op->reply);
-		return;
+	if (t->has_failed || t->is_leaving || t->is_unread || has_enough(t) || stop_signal()) return false;
+	if (*t->o->exec) {
+		exec_hold(t, part, op);
+		return true;
 	}
-	message_ack(t, op->reply);
-	t->written_count++;
+	/* A reader that was slower than the ack wait gets messages again. */
+	bool is_printed = t->is_temporary && d->seq < t->parts[part].resume_seq;
+	if (!is_printed && !message_print(t, op, d)) return false;
+	consume_ack(t, part, op->reply, d->seq);
+	return true;
+}
+
+/* Counts a message for the open pull request. */
+static void pull_count(struct consume_run *t, struct partition *p, const struct delivery *d)
+{
 	if (p->left == 0) return; /* from an earlier pull request */
 	if (!p->first_ns) p->first_ns = clock_ns();
 	p->left--;
 	t->waiting--;
 	/* some servers send no status after fewer messages than requested */
-	if (p->left == 0 || (!t->o->follow && pending_of(op->reply) == 0)) pull_close(t, p);
+	if (p->left == 0 || (!p->is_waiting && d->pending == 0)) pull_close(t, p);
 }
 
 static void on_message(struct consume_run *t, const struct wire_op *op)
 {
 	uint64_t sid;
+	struct delivery d;
 	unsigned status = op->header.n ? header_status(op->header, NULL) : 0;
 	if (slice_to_u64(op->sid, &sid) != OK) return;
 	if (sid == t->ack_sid) {
-		t->acks_confirmed++;
-		if (status)
-			consume_fail(t,
-				"an acknowledgement was refused: check with `thebes station info` whether the station "
-				"was removed or is in doubt",
-				SLICE_NULL);
+		on_ack_reply(t, status);
 		return;
 	}
+	(void)delivery_parse(&d, op->reply);
 	for (unsigned i = 0; i < t->count; i++) {
-		if (t->parts[i].sid != sid) continue;
-		if (status)
-			on_status(t, &t->parts[i], op, status);
-		else
-			on_station_message(t, &t->parts[i], op);
+		struct partition *p = &t->parts[i];
+		/* the message of a withdrawn pull request has another sid */
+		if (p->sid != sid && !slice_eq_str(d.stream, t->group.parts[i].stream)) continue;
+		if (status) {
+			on_status(t, p, op, status);
+		} else if (message_take(t, i, op, &d)) {
+			if (p->sid == sid) pull_count(t, p, &d);
+			if (t->is_serial && t->rejoin == REJOIN_NO) pulls_cancel(t);
+		} else {
+			consume_reply(
+				t, op->reply, "-NAK"); /* so that another member gets it before the ack wait ends */
+		}
+		return;
 	}
 }
 
 /* ---- the run ---- */
 
-/* Runs until all requested messages are written and acknowledged, or something ends it. */
+/* Withdraws all pull requests, and handles the messages that are on their way. With `awaits_acks` it also waits for the
+ * confirmation of every acknowledgement. Returns false if the connection is broken, or after the timeout. */
+static bool consume_drain(struct consume_run *t, bool awaits_acks)
+{
+	uint64_t until = clock_ns() + t->o->timeout_ns;
+	struct wire_op op;
+	bool ponged, is_drained = false;
+	for (unsigned i = 0; i < t->count; i++) nats_conn_unsubscribe(t->conn, t->parts[i].sid);
+	nats_conn_ping(t->conn);
+	while (!is_drained || (awaits_acks && t->acks_confirmed < t->acks_sent)) {
+		enum nats_next r = nats_conn_next_or_pong(t->conn, MILLIS(CONSUME_POLL_MS), &op, &ponged);
+		if (r == NATS_BROKEN) return false;
+		if (r == NATS_MSG) on_message(t, &op);
+		is_drained = is_drained || ponged;
+		if (r == NATS_TIMEOUT && !ponged && clock_ns() >= until) {
+			(void)snprintf(
+				t->conn->why, sizeof t->conn->why, "timeout: no reply from the server (--timeout)");
+			return false;
+		}
+	}
+	return true;
+}
+
+/* Continues after a reset or a lost connection. The server answers the requests of consume_rejoin after it has applied
+ * earlier acknowledgements, so their confirmations are no longer needed. */
+static bool consume_resume(struct consume_run *t)
+{
+	if (t->rejoin != REJOIN_CONNECT && !consume_drain(t, false)) on_connection_lost(t, t->conn->why);
+	t->acks_sent = t->acks_confirmed = 0;
+	if (t->has_failed || t->is_unread || !consume_rejoin(t)) return false;
+	if (t->ack_sid) nats_conn_unsubscribe(t->conn, t->ack_sid);
+	inboxes_open(t);
+	return true;
+}
+
+static void on_idle(struct consume_run *t, bool waits)
+{
+	if (pull_is_late(t)) on_connection_lost(t, "timeout: no reply to a pull request (--timeout)");
+	if (t->acks_sent != t->acks_confirmed && clock_ns() - t->ack_progress_ns > t->o->timeout_ns)
+		rejoin_request(t, REJOIN_TO_CHECK, "");
+	if (t->exec.child)
+		exec_wait(t);
+	else if (!*t->o->exec)
+		t->is_unread = waits && t->o->follow && output_is_unread();
+}
+
+/* Runs until all requested messages are finished and acknowledged, or something ends it. */
 static void consume_loop(struct consume_run *t)
 {
 	struct wire_op op;
-	while (!t->has_failed && !t->is_unread && !stop_signal()) {
+	for (;;) {
+		if (t->rejoin != REJOIN_NO && !consume_resume(t)) return;
+		if (*t->o->exec) exec_advance(t, !has_enough(t) && !stop_signal());
+		if (t->has_failed || t->is_unread || (!t->exec.child && stop_signal())) return;
 		bool waits = pull_all(t);
 		if (!waits && t->acks_sent == t->acks_confirmed) return;
-		switch (nats_conn_next(t->conn, MILLIS(SLICE_MS), &op)) {
+		switch (nats_conn_next(t->conn, t->exec.child ? 0 : MILLIS(CONSUME_POLL_MS), &op)) {
 		case NATS_MSG: on_message(t, &op); break;
-		case NATS_TIMEOUT:
-			if (pull_is_late(t))
-				consume_fail(t, "timeout: no reply to a pull request (--timeout)", SLICE_NULL);
-			t->is_unread = waits && t->o->follow && output_is_unread();
-			break;
-		case NATS_BROKEN: consume_fail(t, t->conn->why, SLICE_NULL); break;
+		case NATS_TIMEOUT: on_idle(t, waits); break;
+		case NATS_BROKEN: on_connection_lost(t, t->conn->why); break;
 		}
 	}
 }
@@ -276,40 +359,85 @@ static void consume_loop(struct consume_run *t)
  * acknowledgement, or until the timeout. After a timeout, unconfirmed messages are delivered again after ack_wait. */
 static void consume_finish(struct consume_run *t)
 {
-	uint64_t until = clock_ns() + t->o->timeout_ns;
-	struct wire_op op;
-	bool ponged, is_nak_received = false;
-	t->has_failed = true; /* from here on on_station_message returns messages */
-	for (unsigned i = 0; i < t->count; i++) nats_conn_unsubscribe(t->conn, t->parts[i].sid);
-	nats_conn_ping(t->conn);
-	while (clock_ns() < until && !(is_nak_received && t->acks_sent == t->acks_confirmed)) {
-		enum nats_next r = nats_conn_next_or_pong(t->conn, MILLIS(SLICE_MS), &op, &ponged);
-		if (r == NATS_BROKEN) return;
-		if (r == NATS_MSG) on_message(t, &op);
-		is_nak_received = is_nak_received || ponged;
+	t->is_leaving = true;
+	if (t->rejoin == REJOIN_CONNECT) return;
+	bool awaits_acks = !t->conn->is_denied; /* a forbidden acknowledgement is never confirmed */
+	if (consume_drain(t, awaits_acks) && !nats_conn_flush(t->conn)) return; /* also waits for the last NAK */
+}
+
+/* Returns the exit code of a run that no signal has stopped. */
+static int consume_report(const struct consume_run *t)
+{
+	const struct consumer_group *g = &t->group;
+	size_t failed = json_object_size(t->exec.failed);
+	if (failed && t->is_temporary)
+		return cli_fail(t->o, "the command failed for %zu of the messages of %s", failed, g->station.label);
+	if (failed)
+		return cli_fail(t->o,
+			"the command failed for %zu of the messages, which %s has not acknowledged: see `thebes "
+			"group info %s`; --follow waits for retries",
+			failed, g->label, g->words);
+	if (t->taken_count || t->o->json) return EXIT_DONE;
+	if (t->is_temporary)
+		(void)fprintf(stderr, "nothing to consume from that position on (--follow waits for new messages)\n");
+	else
+		(void)fprintf(stderr,
+			"nothing to consume for group %s at the moment (--follow waits for new messages)\n",
+			t->o->group);
+	return EXIT_DONE;
+}
+
+static int consume_run(struct consume_run *t)
+{
+	const struct options *o = t->o;
+	stop_catch_signals();
+	bool is_joined = consume_join(t);
+	if (is_joined) {
+		/* A returned message has used up a delivery, so -n must not fetch a surplus if deliveries are limited. */
+		t->is_serial = *o->exec || (o->count && t->count > 1 &&
+						   reply_number(t->group.parts[0].info, "config.max_deliver") > 0);
+		inboxes_open(t);
+		if (!*o->exec || exec_open(t)) consume_loop(t);
+		if (*o->exec) exec_close(t);
 	}
-	if (!nats_conn_flush(t->conn)) return; /* also waits for the last NAK */
+	bool has_failed = t->has_failed;
+	int stopped_by = t->is_unread ? SIGPIPE : stop_signal();
+	if (is_joined && (t->waiting || t->is_serial || has_failed || stopped_by)) consume_finish(t);
+	consume_leave(t);
+	if (has_failed) return EXIT_FAILED;
+	return stopped_by ? EXIT_SIGNAL + stopped_by : consume_report(t);
+}
+
+static const char *consume_options_problem(const struct options *o)
+{
+	if (option_is_given(o, OPTION_exec) && !o->exec[strspn(o->exec, " \t\n")])
+		return "--exec wants a command; an empty one would acknowledge every message";
+	if (*o->exec && o->no_ack) return "--exec acknowledges a message when its command succeeds, so omit --no-ack";
+	if (*o->exec && (o->raw || o->null))
+		return "--exec gives each payload to the command unchanged, so omit --raw and --null";
+	return NULL;
 }
 
 int cli_consume(struct nats_conn *conn, const struct options *o)
 {
 	struct consume_run t = { .conn = conn, .o = o };
-	const char *problem = station_name_problem(slice_of_str(o->group));
-	if (problem) return cli_usage_error(o, "--group: %s", problem);
-	int code = EXIT_FAILED, stopped_by = 0;
-	if (consume_begin(&t)) {
-		stop_catch_signals();
-		consume_loop(&t);
-		code = t.has_failed ? EXIT_FAILED : EXIT_DONE;
-		stopped_by = t.is_unread ? SIGPIPE : stop_signal();
-		if (t.waiting || t.has_failed || stopped_by) consume_finish(&t);
+	const char *problem = consume_options_problem(o);
+	if (problem) return cli_usage_error(o, "%s", problem);
+	if (!consumer_group_check_name(o, "--group: ", o->group)) return EXIT_USAGE;
+	list_init(&t.exec.held);
+	t.is_temporary = position_is_given(o) && !option_is_given(o, OPTION_group);
+	int code = consumer_group_init(&t.group, conn, o, STATION_FIND_TO_READ) ? EXIT_DONE : EXIT_FAILED;
+	if (code == EXIT_DONE && !position_parse(&t.position, o, reply_now_ns(t.group.parts[0].stream_info)))
+		code = EXIT_USAGE;
+	if (code == EXIT_DONE) {
+		consumer_group_set_name(&t.group, o->group);
+		t.count = t.group.station.count;
+		t.parts = mem_zalloc(t.count * sizeof *t.parts);
+		code = consume_run(&t);
 	}
-	if (code == EXIT_DONE && t.written_count == 0 && !o->json && !stopped_by)
-		(void)fprintf(stderr,
-			"nothing to consume for group %s at the moment (--follow waits for new messages)\n", o->group);
-	for (unsigned i = 0; i < t.count; i++) mem_free(t.parts[i].stream);
+	json_decref(t.exec.failed);
 	mem_free(t.parts);
-	buf_deinit(&t.group);
 	buf_deinit(&t.line);
-	return code == EXIT_DONE && stopped_by ? EXIT_SIGNAL + stopped_by : code;
+	consumer_group_deinit(&t.group);
+	return code;
 }

@@ -6,41 +6,55 @@
 
 #include "thebes/station.h"
 
-/* Returns 1 if it exists, 0 if not, -1 after another error, which was printed. */
-static int has_stream(struct nats_conn *conn, const struct options *o, const char *stream)
+bool name_is_token(const char *name) { return subject_is_literal(slice_of_str(name)) && !strpbrk(name, ".*>"); }
+
+unsigned stream_partition_number(const char *stream)
 {
-	struct buf subject = { 0 };
-	bool not_there;
-	buf_printf(&subject, "STREAM.INFO.%s", stream);
-	json_t *info = api_request(conn, o, buf_str(&subject), NULL, API_STREAM_NOT_FOUND, &not_there);
-	buf_deinit(&subject);
-	json_decref(info);
-	return info ? 1 : not_there ? 0 : -1;
+	struct buf name = { 0 };
+	unsigned partition;
+	station_name_external(&name, slice_of_str(stream), &partition);
+	buf_deinit(&name);
+	return partition;
 }
 
-/* Returns true for a possible stream name: one token of a subject. */
-static bool is_token(const char *name) { return subject_is_literal(slice_of_str(name)) && !strpbrk(name, ".*>"); }
+bool stream_keeps_nothing(json_t *info)
+{
+	return reply_is(info, "config.retention", "interest") && reply_number(info, "state.consumer_count") == 0;
+}
 
-static void add_stream(struct station_found *f, const char *stream)
+/* Returns 1 with *info set if it exists, 0 if not, -1 after another error, which was printed. */
+static int has_stream(struct nats_conn *conn, const struct options *o, const char *stream, json_t **info)
+{
+	struct api_failure f;
+	*info = api_try(conn, o, NULL, &f, "STREAM.INFO.%s", stream);
+	if (*info || f.code == API_STREAM_NOT_FOUND) return *info != NULL;
+	(void)cli_fail(o, "%s", f.text);
+	return -1;
+}
+
+static void add_stream(struct station_found *f, const char *stream, json_t *info /* taken */)
 {
 	f->streams = mem_realloc(f->streams, (f->count + 1) * sizeof *f->streams);
 	f->streams[f->count++] = mem_strdup(stream);
+	(void)json_array_append_new(f->infos, info);
 }
 
 static void drop_streams(struct station_found *f)
 {
 	while (f->count > 0) mem_free(f->streams[--f->count]);
+	(void)json_array_clear(f->infos);
 }
 
 /* Adds the partitions of station NAME. Returns like has_stream. */
 static int find_partitions(struct station_found *f, struct nats_conn *conn, const struct options *o, const char *name)
 {
 	int there = station_name_problem(slice_of_str(name)) ? 0 : 1;
-	for (unsigned partition = 1; partition <= PARTITIONS_MAX && there == 1; partition++) {
+	for (unsigned partition = 1; partition <= STATION_PARTITIONS_MAX && there == 1; partition++) {
 		struct buf stream = { 0 };
+		json_t *info;
 		station_name_internal(&stream, slice_of_str(name), partition);
-		there = has_stream(conn, o, buf_str(&stream));
-		if (there == 1) add_stream(f, buf_str(&stream));
+		there = has_stream(conn, o, buf_str(&stream), &info);
+		if (there == 1) add_stream(f, buf_str(&stream), info);
 		buf_deinit(&stream);
 	}
 	return there < 0 ? -1 : f->count > 0;
@@ -75,15 +89,18 @@ static bool station_lookup(
 	if (is_station < 0) return false;
 	bool is_exact = is_station && is_exact_station_name(name);
 	/* For commands that change nothing, an exact station name needs no further check. */
-	int is_stream = is_token(name) && !(is_exact && to == STATION_FIND_TO_READ) ? has_stream(conn, o, name) : 0;
+	bool may_be_stream = name_is_token(name) && !(is_exact && to == STATION_FIND_TO_READ);
+	json_t *info = NULL;
+	int is_stream = may_be_stream ? has_stream(conn, o, name, &info) : 0;
 	if (is_stream < 0) return false;
 	if (is_stream && is_exact) {
+		json_decref(info);
 		refuse_two(o, f);
 		return false;
 	}
 	if (is_stream) {
 		drop_streams(f);
-		add_stream(f, name);
+		add_stream(f, name, info);
 	}
 	f->is_station = is_station && !is_stream;
 	if (f->is_station) {
@@ -103,19 +120,37 @@ static bool station_lookup(
 	return f->count > 0;
 }
 
+static void station_found_describe(struct station_found *f, const struct options *o)
+{
+	struct buf text = { 0 };
+	buf_printf(&text, "%s %s", f->is_station ? "station" : "stream", f->name);
+	f->label = mem_strdup(buf_str(&text));
+	buf_clear(&text);
+	if (o->exact) buf_append_str(&text, "--exact ");
+	buf_append_shell_word(&text, f->name);
+	f->word = mem_strdup(buf_str(&text));
+	buf_deinit(&text);
+}
+
 bool station_find(struct station_found *f, struct nats_conn *conn, const struct options *o, enum station_find_to to)
 {
-	*f = (struct station_found) { 0 };
-	if (station_lookup(f, conn, o, to)) return true;
-	drop_streams(f);
-	return false;
+	*f = (struct station_found) { .infos = json_array() };
+	bool good = station_lookup(f, conn, o, to);
+	if (good)
+		station_found_describe(f, o);
+	else
+		drop_streams(f);
+	return good;
 }
 
 void station_found_deinit(struct station_found *f)
 {
 	drop_streams(f);
+	json_decref(f->infos);
 	mem_free(f->streams);
 	mem_free(f->name);
+	mem_free(f->label);
+	mem_free(f->word);
 }
 
 void station_found_print(struct buf *to, const struct station_found *f, const char *stream)

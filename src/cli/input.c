@@ -89,23 +89,48 @@ int input_whole(const struct nats_conn *conn, const struct options *o, bool stan
 
 /* ---- many ---- */
 
+#define UTF8_MARK "\xef\xbb\xbf"
+enum { CLEANED_BYTES_MAX = sizeof UTF8_MARK - 1 + 1 }; /* a mark and a CR */
+
+static bool lines_are_wide(struct slice start)
+{
+	return slice_has_prefix(start, SLICE("\xff\xfe")) || slice_has_prefix(start, SLICE("\xfe\xff")) ||
+	       slice_has_prefix(start, SLICE("\0\0\xfe\xff"));
+}
+
+/* Removes what editors add to a line of text. A mark may begin any line, because files are concatenated. */
+static void line_clean(struct lines *s, struct slice *line, bool has_end)
+{
+	if (slice_has_prefix(*line, SLICE(UTF8_MARK))) {
+		*line = slice_from(*line, sizeof UTF8_MARK - 1);
+		s->has_mark = true;
+	}
+	if (line->n && line->p[line->n - 1] == '\r' && (has_end || s->has_crlf)) {
+		line->n--;
+		s->has_crlf = true;
+	}
+	s->has_only_cr = s->count == 0 && !has_end && slice_find(*line, '\r') >= 0;
+}
+
 enum line_next lines_next(struct lines *s, struct slice *out)
 {
 	struct slice left = slice_from(buf_slice(&s->in), s->at);
 	ptrdiff_t end = slice_find(slice_from(left, s->scanned), s->end);
+	if (s->cleans && s->count == 0 && lines_are_wide(left)) return LINE_NOT_UTF8;
 	if (end >= 0) {
 		*out = slice_first(left, s->scanned + (size_t)end);
 		s->at += out->n + 1;
-		s->scanned = 0;
 	} else {
 		s->scanned = left.n;
-		if (left.n > s->bytes_max) return LINE_TOO_LONG;
+		if (left.n - size_min(left.n, s->cleans ? CLEANED_BYTES_MAX : 0) > s->bytes_max) return LINE_TOO_LONG;
 		if (!s->is_over) return LINE_LATER;
-		if (left.n == 0) return LINE_OVER;
 		*out = left;
 		s->at = s->in.n;
-		s->scanned = 0;
 	}
+	s->scanned = 0;
+	if (s->cleans && out->n) line_clean(s, out, end >= 0);
+	if (end < 0 && out->n == 0) return LINE_OVER;
+	s->count++;
 	return out->n > s->bytes_max ? LINE_TOO_LONG : LINE_IS;
 }
 

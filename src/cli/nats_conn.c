@@ -144,6 +144,7 @@ static void explain_refusal(struct nats_conn *conn, struct slice text)
 {
 	static const struct slice violation = SLICE("Permissions Violation");
 	bool is_permission = text.n >= violation.n && slice_eq_nocase(slice_first(text, violation.n), violation);
+	conn->is_denied = is_permission;
 	(void)snprintf(conn->why, sizeof conn->why, "the server refuses: %.*s%s", SLICE_FMT(slice_first(text, 300)),
 		is_permission ? " (this user lacks the permission; --user selects another user)" : "");
 }
@@ -206,6 +207,7 @@ enum nats_next nats_conn_next(struct nats_conn *conn, uint64_t timeout_ns, struc
 /* Explains a refused login. */
 static void login_failed(struct nats_conn *conn, struct slice text)
 {
+	conn->is_denied = slice_eq_nocase(slice_first(text, sizeof "Authorization" - 1), SLICE("Authorization"));
 	(void)snprintf(conn->why, sizeof conn->why, "the server refuses: %.*s (see --user, --password, --token)",
 		SLICE_FMT(slice_first(text, 200)));
 }
@@ -224,16 +226,14 @@ static bool nats_conn_wait_for(struct nats_conn *conn, enum wire_verb verb, uint
 	}
 }
 
-static bool is_given(const struct options *o, unsigned option) { return o->given >> option & 1; }
-
 /* Precedence: command line, URL, environment. */
 static void choose_credentials(struct wire_connect *c, const struct options *o, const struct target *t)
 {
-	bool by_url = *t->user && !is_given(o, OPTION_user) && !is_given(o, OPTION_token);
+	bool by_url = *t->user && !option_is_given(o, OPTION_user) && !option_is_given(o, OPTION_token);
 	const char *user = by_url ? t->user : o->user, *password = by_url ? t->password : o->password;
 	const char *token = by_url ? "" : o->token;
-	if (is_given(o, OPTION_password)) password = o->password;
-	if (is_given(o, OPTION_user)) token = is_given(o, OPTION_token) ? token : "";
+	if (option_is_given(o, OPTION_password)) password = o->password;
+	if (option_is_given(o, OPTION_user)) token = option_is_given(o, OPTION_token) ? token : "";
 	if (!*token && *user && !*password) token = user;
 	c->auth_token = slice_of_str(token);
 	if (*token) return;
@@ -376,10 +376,17 @@ bool nats_conn_flush(struct nats_conn *conn)
 	}
 }
 
+void nats_conn_forget_error(struct nats_conn *conn)
+{
+	conn->is_denied = false;
+	if (!conn->is_broken) conn->why[0] = '\0';
+}
+
 enum nats_next nats_conn_request(struct nats_conn *conn, struct slice subject, struct slice header,
 	struct slice payload, uint64_t timeout_ns, struct wire_op *op)
 {
 	char reply[64], pattern[40];
+	nats_conn_forget_error(conn);
 	if (!conn->requests_open) {
 		(void)snprintf(pattern, sizeof pattern, "%s.*", conn->inbox);
 		(void)nats_conn_subscribe(conn, slice_of_str(pattern), SLICE_NULL);

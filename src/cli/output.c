@@ -62,8 +62,41 @@ int output_json(const json_t *value)
 	return EXIT_DONE;
 }
 
+void output_line(const char *fmt, ...)
+{
+	struct buf text = { 0 }, clean = { 0 };
+	va_list ap;
+	va_start(ap, fmt);
+	buf_vprintf(&text, fmt, ap);
+	va_end(ap);
+	buf_append_clean(&clean, buf_slice(&text));
+	(void)puts(buf_str(&clean));
+	buf_deinit(&text);
+	buf_deinit(&clean);
+}
+
+json_t *output_time(int64_t unix_ns)
+{
+	struct buf text = { 0 };
+	time_print(&text, unix_ns);
+	json_t *time = json_string(buf_str(&text));
+	buf_deinit(&text);
+	return time;
+}
+
+static void output_add_delivery(json_t *message, const struct delivery *d)
+{
+	struct buf stream = { 0 };
+	buf_append_slice(&stream, d->stream);
+	reply_set(message, "partition", json_integer(stream_partition_number(buf_str(&stream))));
+	reply_set(message, "seq", json_integer((json_int_t)d->seq));
+	reply_set(message, "time", output_time(d->time_ns));
+	reply_set(message, "delivery", json_integer((json_int_t)d->count));
+	buf_deinit(&stream);
+}
+
 /* Formats {"subject":…,"data":…}; binary data is in "data_hex". */
-static void print_json(struct buf *to, const struct wire_op *op)
+static void print_json(struct buf *to, const struct wire_op *op, const struct delivery *delivery)
 {
 	json_t *v = json_object(),
 	       *data = json_stringn(op->payload.n ? (const char *)op->payload.p : "", op->payload.n),
@@ -85,6 +118,7 @@ static void print_json(struct buf *to, const struct wire_op *op)
 		buf_deinit(&name);
 	}
 	if (json_object_size(headers)) (void)json_object_set(v, "headers", headers);
+	if (delivery && delivery->seq) output_add_delivery(v, delivery);
 	char *text = json_dumps(v, JSON_COMPACT);
 	buf_append_str(to, text);
 	free(text);
@@ -92,10 +126,11 @@ static void print_json(struct buf *to, const struct wire_op *op)
 	json_decref(v);
 }
 
-void output_message(struct buf *to, const struct options *o, const struct wire_op *op, bool with_subject)
+void output_message(struct buf *to, const struct options *o, const struct wire_op *op, bool with_subject,
+	const struct delivery *delivery)
 {
 	if (o->json) {
-		print_json(to, op);
+		print_json(to, op, delivery);
 	} else {
 		if (with_subject && !o->raw) buf_printf(to, "[%.*s] ", SLICE_FMT(op->subject));
 		buf_append_slice(to, op->payload);

@@ -30,7 +30,8 @@ struct producer {
 	struct buf whole, header;
 	struct lines lines;
 	bool is_drained, is_idle; /* end of the input; no input at the moment */
-	struct sent_msg *ring;    /* owned, `window` of them, by number % window */
+	bool has_warned;
+	struct sent_msg *ring; /* owned, `window` of them, by number % window */
 	uint64_t window, window_bytes;
 	uint64_t sent, answered_to, stored;    /* messages; answered_to: all up to this number are STORED or REFUSED */
 	uint64_t known;                        /* stored ones that an earlier run had stored, by their ids */
@@ -43,56 +44,43 @@ struct producer {
 
 /* ---- addresses ---- */
 
-/* Returns true for a stream with interest retention and without groups: it does not keep messages for later groups. */
-static bool keeps_nothing(json_t *info)
-{
-	const char *retention = json_string_value(json_object_get(json_object_get(info, "config"), "retention"));
-	json_t *groups = json_object_get(json_object_get(info, "state"), "consumer_count");
-	return retention && strcmp(retention, "interest") == 0 && json_integer_value(groups) == 0;
-}
-
 /* Finds the subject to publish to: `<stream>.final` for a station created by Thebes, else the first subject if it
  * has no wildcard. */
-static bool data_subject(
-	struct nats_conn *conn, const struct options *o, const char *stream, struct buf *out, bool *without_groups)
+static bool data_subject(const struct options *o, const char *stream, json_t *info, struct buf *out)
 {
-	struct buf request = { 0 }, native = { 0 };
-	buf_printf(&request, "STREAM.INFO.%s", stream);
-	json_t *info = api_request(conn, o, buf_str(&request), NULL, 0, NULL);
-	json_t *subjects = json_object_get(json_object_get(info, "config"), "subjects");
-	const char *first = json_string_value(json_array_get(subjects, 0));
+	struct buf native = { 0 };
+	const char *first = json_string_value(json_array_get(reply_field(info, "config.subjects"), 0));
 	buf_printf(&native, "%s.>", stream);
-	*without_groups = *without_groups || keeps_nothing(info);
 	if (first && slice_eq_str(buf_slice(&native), first)) {
 		buf_printf(out, "%s.final", stream);
 	} else if (first && subject_is_literal(slice_of_str(first))) {
 		buf_append_str(out, first);
-	} else if (info) {
+	} else {
 		(void)cli_fail(o,
 			"%s has no single subject to produce to: use `thebes pub` with a subject that it stores (%s)",
 			o->args[0], first ? first : "none");
 	}
-	buf_deinit(&request);
 	buf_deinit(&native);
-	json_decref(info);
 	return out->n > 0;
 }
 
 static bool find_subjects(struct producer *p)
 {
 	struct station_found f;
-	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_READ), without_groups = false;
+	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_READ);
 	p->subjects = mem_zalloc((f.count + 1) * sizeof *p->subjects);
-	for (unsigned i = 0; i < f.count; i++)
-		good = good && data_subject(p->conn, p->o, f.streams[i], &p->subjects[i], &without_groups);
 	p->subject_count = f.count;
+	for (unsigned i = 0; i < f.count && good; i++) {
+		json_t *info = json_array_get(f.infos, i);
+		good = data_subject(p->o, f.streams[i], info, &p->subjects[i]);
+		if (!good || !stream_keeps_nothing(info)) continue;
+		good = false; /* the server would acknowledge each message and drop it */
+		(void)cli_fail(p->o,
+			"nothing was stored: %s keeps messages only for its groups (retention ack), and has no group "
+			"yet%s: run `thebes group add %s NAME` first",
+			f.label, i ? " on some partitions" : "", f.word);
+	}
 	station_found_deinit(&f);
-	if (good && without_groups && !p->o->json)
-		(void)fprintf(stderr,
-			"%s keeps messages until every group has acknowledged them, and has no group yet, so these "
-			"messages are not kept "
-			"(thebes consume %s --group NAME makes one)\n",
-			p->o->args[0], p->o->args[0]);
 	return good;
 }
 
@@ -120,6 +108,7 @@ static int choose_source(struct producer *p)
 		p->source = FROM_LINES;
 		p->lines = (struct lines) { .fd = STDIN_FILENO,
 			.end = o->null ? '\0' : '\n',
+			.cleans = !o->null && !o->verbatim,
 			.bytes_max = p->conn->info.max_payload > 0 ? (size_t)p->conn->info.max_payload : SIZE_MAX };
 		if (isatty(STDIN_FILENO)) (void)fputs("one message per line; end with Ctrl-D\n", stderr);
 		return EXIT_DONE;
@@ -182,14 +171,35 @@ static void send_some(struct producer *p)
 	while (!p->is_drained && !p->is_idle && window_has_space(p)) {
 		enum line_next r = alone && p->sent == 0 ? next_only_message(p, &payload) : next_message(p, &payload);
 		p->is_idle = r == LINE_LATER;
-		p->is_drained = r == LINE_OVER || r == LINE_FAILED || r == LINE_TOO_LONG;
+		p->is_drained = r != LINE_IS && r != LINE_LATER;
 		if (r == LINE_IS) send_one(p, payload);
 		if (r == LINE_TOO_LONG)
 			(void)snprintf(p->problem, sizeof p->problem,
 				"line %llu is not stored: it is larger than the server's limit of %zu bytes "
 				"(max_payload)",
 				(unsigned long long)p->sent + 1, p->lines.bytes_max);
+		if (r == LINE_NOT_UTF8)
+			(void)snprintf(p->problem, sizeof p->problem,
+				"standard input begins with the byte order mark of UTF-16 or UTF-32: convert it, for "
+				"instance "
+				"with `iconv -f UTF-16 -t UTF-8`, or give --verbatim");
 	}
+}
+
+/* Reports once how the stored lines differ from the input, or why they may not be what the user expects. */
+static void warn_about_lines(struct producer *p)
+{
+	const struct lines *s = &p->lines;
+	if (p->has_warned || p->sent == 0 || !(s->has_crlf || s->has_mark || s->has_only_cr)) return;
+	p->has_warned = true;
+	if (s->has_only_cr)
+		cli_warn(p->o,
+			"standard input has CR but no LF, so it is one message: `tr '\\r' '\\n'` makes lines of it");
+	else
+		cli_warn(p->o, "standard input has %s; the messages are stored without (--verbatim keeps every byte)",
+			!s->has_mark  ? "CR LF line ends"
+			: s->has_crlf ? "a byte order mark and CR LF line ends"
+				      : "a byte order mark");
 }
 
 /* ---- acknowledgements ---- */
@@ -331,6 +341,7 @@ static int produce_loop(struct producer *p)
 	p->last_answer_ns = clock_ns();
 	for (;;) {
 		if (is_sending) send_some(p);
+		warn_about_lines(p);
 		if (!read_answers(p)) return report_partial(p, p->conn->why);
 		is_sending = !p->is_drained && !p->first_refused && !stopped_by;
 		if (!is_sending && p->answered_to == p->sent) return produce_finish(p, stopped_by);

@@ -50,7 +50,7 @@ int cli_sub(struct nats_conn *conn, const struct options *o)
 		if (r == NATS_TIMEOUT && output_is_unread()) code = EXIT_SIGNAL + SIGPIPE;
 		if (r != NATS_MSG) continue;
 		buf_clear(&line);
-		output_message(&line, o, &op, true);
+		output_message(&line, o, &op, true, NULL);
 		code = output_write(o, buf_slice(&line));
 		got++;
 	}
@@ -70,7 +70,7 @@ int cli_request(struct nats_conn *conn, const struct options *o)
 		code = cli_fail_conn(o, conn);
 	buf_clear(&body);
 	if (code == EXIT_DONE) {
-		output_message(&body, o, &op, false);
+		output_message(&body, o, &op, false, NULL);
 		stop_catch_signals();
 		code = output_write(o, buf_slice(&body));
 	}

@@ -30,6 +30,6 @@ const char *const cli_value_descriptions[] = {
 	[TEXT] = "a text",
 	[LIST] = "a text",
 	[NUMBER] = "a number",
-	[SIZE] = "a size such as 64KiB",
-	[TIME] = "a duration such as 30s or 1h",
+	[SIZE] = "a size such as 64KiB or 1G",
+	[TIME] = "a duration such as 30s, 1h or 7d",
 };

@@ -33,7 +33,7 @@ def test_a_first_run(run):
 
 
 def test_json_everywhere(run):
-    assert lines(run("station", "add", "j.s", "--json", "--partitions", "2")) == [{"station": "j.s", "partitions": 2}]
+    assert lines(run("station", "add", "j.s", "--json", "--partitions", "2")) == [{"station": "j.s", "partitions": 2, "retention": "age", "max_age": 3600 * 10**9, "groups": []}]
     assert [m["seq"] for m in lines(run("produce", "j.s", "--json", input="1\n2\n3\n"))] == [1, 1, 2]
     assert {(s["station"], s["partition"], s["state"]["messages"]) for s in lines(run("station", "ls", "-j"))} == {("j.s", 1, 2), ("j.s", 2, 1)}
     info = lines(run("station", "info", "j.s", "--json"))
@@ -50,15 +50,14 @@ def test_json_everywhere(run):
 
 
 def test_a_station_that_keeps_messages_for_its_groups(run):
-    """With retention ack, messages before the first group are not kept, and `produce` reports this."""
-    assert "thebes consume jobs --group" in good(run("station", "add", "jobs", "--retention", "ack"))
-    code, out, err = run("produce", "jobs", "lost")
-    assert code == 0 and "1 stored" in out and "has no group yet" in err
+    """With retention ack, messages before the first group would not be kept, so `produce` refuses them."""
+    assert "thebes group add jobs NAME" in good(run("station", "add", "jobs", "--retention", "ack"))
+    bad(run("produce", "jobs", "lost"), 1, "nothing was stored", "station jobs", "thebes group add jobs NAME")
     run("consume", "jobs", "--group", "g")
     code, out, err = run("produce", "jobs", "kept")
     assert code == 0 and "1 stored" in out and err == ""
     assert good(run("consume", "jobs", "--group", "g")) == "kept\n"
-    assert "0, the last had sequence 2" in good(run("station", "info", "jobs"))
+    assert "0, the last had sequence 1" in good(run("station", "info", "jobs"))
 
 
 def test_a_long_list_of_subjects(run):
@@ -82,8 +81,8 @@ def test_sentences_that_say_what_to_do(run):
     for words in (("station", "info", "none"), ("station", "rm", "none", "-y"), ("produce", "none", "x"), ("consume", "none")):
         bad(run(*words), 1, "no station none", "thebes station add none")
     bad(run("consume", "there", "--group", "b c"), 2, "--group", "Only alphanumeric")
-    bad(run("station"), 2, "add, ls, info, purge, rm")
-    bad(run("station", "drop", "x"), 2, "add, ls, info, purge, rm")
+    bad(run("station"), 2, "add, ls, info, set, purge, rm")
+    bad(run("station", "drop", "x"), 2, "add, ls, info, set, purge, rm")
     bad(run("bogus"), 2, "unknown command", "thebes help")
     bad(run("station", "add"), 2, "usage: thebes station add NAME")
     bad(run("station", "ls", "--bogus"), 2, "--bogus")
@@ -95,7 +94,7 @@ def test_sentences_that_say_what_to_do(run):
     assert "station add" in good(run("station", "add", "--help", url=False)) and "usage" in good(run("help", url=False))
 
 
-NOUNS = "server station produce consume pub sub request bench check help version".split()
+NOUNS = "server station group produce consume pub sub request bench check help version".split()
 
 
 def test_help_in_three_sizes(run):

@@ -1,0 +1,150 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Sizes, durations, points in time and lists, as users type and read them. */
+#include "cli_internal.h"
+
+#include <time.h>
+
+enum { HOURS_PER_DAY = 24, HOURS_PER_WEEK = 7 * 24, FRACTION_DIGITS_MAX = 6 };
+
+static bool value_is_numeral(uint8_t c) { return (c >= '0' && c <= '9') || c == '.'; }
+
+/* Returns the length of the number at the start of the text. */
+static size_t value_number_length(struct slice text)
+{
+	size_t n = 0;
+	while (n < text.n && value_is_numeral(text.p[n])) n++;
+	return n;
+}
+
+/* ---- sizes ---- */
+
+/* Returns the bytes of a unit: K and KB are 1000, Ki and KiB are 1024. Returns 0 for an unknown unit. */
+static uint64_t value_size_unit(struct slice unit)
+{
+	static const char letters[] = "kmgt";
+	if (unit.n && (unit.p[unit.n - 1] | 0x20) == 'b') unit.n--;
+	if (unit.n == 0) return 1;
+	const char *letter = strchr(letters, unit.p[0] | 0x20);
+	bool is_binary = slice_eq_nocase(slice_from(unit, 1), SLICE("i"));
+	if (!letter || (unit.n > 1 && !is_binary)) return 0;
+	uint64_t bytes = 1;
+	for (const char *at = letters; at <= letter; at++) bytes *= is_binary ? 1024 : 1000;
+	return bytes;
+}
+
+bool value_parse_size(struct slice text, uint64_t *bytes)
+{
+	struct slice number = slice_first(text, value_number_length(text)), rest = slice_from(text, number.n);
+	if (rest.n > 1 && rest.p[0] == ' ') rest = slice_from(rest, 1);
+	uint64_t unit = value_size_unit(rest), whole, fraction = 0, scale = 1;
+	ptrdiff_t dot = slice_find(number, '.');
+	if (dot >= 0) {
+		struct slice digits = slice_from(number, (size_t)dot + 1);
+		if (unit == 1 || digits.n > FRACTION_DIGITS_MAX || slice_to_u64(digits, &fraction) != OK) return false;
+		for (size_t i = 0; i < digits.n; i++) scale *= 10;
+		number.n = (size_t)dot;
+	}
+	if (unit == 0 || slice_to_u64(number, &whole) != OK) return false;
+	uint64_t part = fraction * unit / scale;
+	if (whole > (UINT64_MAX - part) / unit) return false;
+	*bytes = whole * unit + part;
+	return true;
+}
+
+/* ---- durations ---- */
+
+/* Parses one number with its unit. Days and weeks are parsed as hours, and multiplied. */
+static bool value_parse_term(struct slice number, struct slice unit, uint64_t *ns)
+{
+	uint64_t hours = slice_eq(unit, SLICE("d")) ? HOURS_PER_DAY : slice_eq(unit, SLICE("w")) ? HOURS_PER_WEEK : 0;
+	struct buf term = { 0 };
+	int64_t parsed = 0;
+	buf_append_slice(&term, number);
+	buf_append_slice(&term, hours ? SLICE("h") : unit);
+	bool good = number.n && unit.n && duration_parse(buf_slice(&term), &parsed) == OK;
+	buf_deinit(&term);
+	uint64_t factor = u64_max(hours, 1);
+	if (!good || (uint64_t)parsed > INT64_MAX / factor) return false;
+	*ns = (uint64_t)parsed * factor;
+	return true;
+}
+
+bool value_parse_duration(struct slice text, uint64_t *ns)
+{
+	int64_t plain;
+	if (duration_parse(text, &plain) == OK) {
+		*ns = (uint64_t)plain;
+		return plain >= 0;
+	}
+	*ns = 0;
+	do {
+		size_t number_end = value_number_length(text), end = number_end;
+		uint64_t term;
+		while (end < text.n && !value_is_numeral(text.p[end])) end++;
+		struct slice unit = slice_from(slice_first(text, end), number_end);
+		if (!value_parse_term(slice_first(text, number_end), unit, &term) || term > INT64_MAX - *ns)
+			return false;
+		*ns += term;
+		text = slice_from(text, end);
+	} while (text.n);
+	return true;
+}
+
+void value_print_duration(struct buf *to, uint64_t ns)
+{
+	static const struct {
+		char letter;
+		uint64_t seconds;
+	} units[] = { { 'd', 86400 }, { 'h', 3600 }, { 'm', 60 } };
+	size_t before = to->n;
+	for (size_t i = 0; i < COUNT_OF(units); i++) {
+		uint64_t count = ns / SECONDS(units[i].seconds);
+		if (count) buf_printf(to, "%llu%c", (unsigned long long)count, units[i].letter);
+		ns %= SECONDS(units[i].seconds);
+	}
+	if (ns || to->n == before) duration_print(to, (int64_t)ns);
+}
+
+/* ---- points in time ---- */
+
+/* Parses "2026-03-01", "2026-03-01 14:30" or "2026-03-01 14:30:15" in the local time zone. */
+static bool value_parse_local_time(const char *text, int64_t *unix_ns)
+{
+	static const char *const formats[] = { "%Y-%m-%d", "%Y-%m-%d %H:%M", "%Y-%m-%d %H:%M:%S", "%Y-%m-%dT%H:%M",
+		"%Y-%m-%dT%H:%M:%S" };
+	for (size_t i = 0; i < COUNT_OF(formats); i++) {
+		struct tm civil = { .tm_isdst = -1 };
+		const char *end = strptime(text, formats[i], &civil);
+		if (!end || *end) continue;
+		int day = civil.tm_mday;
+		int64_t seconds = mktime(&civil), seconds_max = INT64_MAX / (int64_t)NS_PER_S;
+		/* mktime turns February 30 into a day of March */
+		if (civil.tm_mday != day || seconds > seconds_max || seconds < -seconds_max) return false;
+		*unix_ns = seconds * (int64_t)NS_PER_S;
+		return true;
+	}
+	return false;
+}
+
+bool value_parse_time(const char *text, int64_t now_ns, int64_t *unix_ns)
+{
+	uint64_t ago_ns;
+	if (value_parse_duration(slice_of_str(text), &ago_ns)) {
+		*unix_ns = now_ns - (int64_t)ago_ns;
+		return true;
+	}
+	return time_parse(slice_of_str(text), unix_ns) == OK || value_parse_local_time(text, unix_ns);
+}
+
+/* ---- lists ---- */
+
+bool value_next_item(struct slice *list, struct slice *item)
+{
+	if (list->n == 0) return false;
+	ptrdiff_t comma = slice_find(*list, ',');
+	*item = comma < 0 ? *list : slice_first(*list, (size_t)comma);
+	*list = slice_from(*list, item->n + 1);
+	while (item->n && item->p[0] == ' ') *item = slice_from(*item, 1);
+	while (item->n && item->p[item->n - 1] == ' ') item->n--;
+	return true;
+}

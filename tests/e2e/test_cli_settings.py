@@ -1,0 +1,75 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`thebes station add`, `set` and `ls` for a new user, and lines from files of other systems."""
+import os
+import subprocess
+
+import pytest
+
+from cli_run import bad, good, lines
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+
+DAY = 86400 * 10**9
+
+
+def configs(run, station):
+    return [part["config"] for part in lines(run("station", "info", station, "--json"))]
+
+
+KEPT = [
+    ("", "it keeps messages for 1h:"), ("--max-age 1.5d", "it keeps messages for 1d12h:"), ("--retention messages --max-msgs 5 --partitions 2", "the newest 5 messages of each partition"),
+    ("--retention bytes --max-bytes 1G", "the newest 1000000000 bytes"), ("--retention ack --group A,b", "with the groups a, b; it keeps messages until every group has acknowledged them:")]
+
+
+def test_add_reports_how_long_messages_are_kept(run):
+    for number, (words, text) in enumerate(KEPT):
+        assert text in good(run("station", "add", f"s{number}", *words.split()))
+    bad(run("station", "add", "x", "--group", "a,b c"), 2, "--group", '"b c"')
+    bad(run("station", "add", "x", "--retention", "bytes", "--max-bytes", "10000000T"), 2, "too large")
+    assert "x" not in [s["station"] for s in lines(run("station", "ls", "-j"))]
+
+
+def test_set_changes_what_is_given_on_every_partition(run):
+    good(run("station", "add", "s", "--partitions", "2", "--subjects", "old", "--dedup", "10m"))
+    good(run("produce", "s", input="1\n2\n3\n4\n"))
+    before = configs(run, "s")
+    assert "it keeps messages for 7d" in good(run("station", "set", "s", "--max-age", "1w"))
+    assert configs(run, "s") == [{**config, "max_age": 7 * DAY} for config in before]
+    good(run("station", "set", "s", "--subjects", "a.>, b"))
+    assert [config["subjects"] for config in configs(run, "s")] == [["s$1.>", "a.>", "b"], ["s$2.>"]]
+    bad(run("station", "set", "s"), 2, "needs a setting")
+    bad(run("station", "set", "s", "--max-msgs", "1"), 2, "--retention messages")
+    bad(run("station", "set", "s", "--retention", "ack", "-y"), 1, "no group", "thebes group add s NAME")
+    bad(run("station", "set", "s", "--retention", "messages", "--max-msgs", "1"), 2, "remove stored messages of station s", "-y")
+    assert lines(run("station", "set", "s", "--retention", "messages", "--max-msgs", "1", "-y", "-j")) == [{"station": "s", "partitions": 2, "retention": "messages", "max_msgs": 1}]
+    good(run("group", "add", "s", "g"))
+    good(run("station", "set", "s", "--retention", "ack", "-y"))
+    assert {(config["retention"], config["max_age"], config["max_msgs"]) for config in configs(run, "s")} == {("interest", 0, -1)}
+    assert sorted(good(run("consume", "s", "-g", "g")).split()) == ["3", "4"]
+
+
+def test_lists_show_subjects_groups_and_lag(run):
+    good(run("station", "add", "s", "--subjects", "extra", "--group", "fast,slow"))
+    good(run("produce", "s", input="1\n2\n"))
+    good(run("consume", "s", "-g", "fast"))
+    wide = good(run("station", "ls", "--wide"))
+    assert wide.splitlines()[1].split()[4:] == ["2", "2", "fast,slow", "s$1.>,extra"]
+    assert len(good(run("station", "ls")).splitlines()[1].split()) == 5  # for scripts
+    screen, terminal = os.openpty()
+    with open(screen, "rb", 0) as shown, open(terminal, "wb", 0) as out, run.spawn("station", "ls", stdout=out, stdin=subprocess.DEVNULL):
+        assert [shown.readline().decode().strip() for _ in range(2)] == wide.splitlines()
+    (station,) = lines(run("station", "ls", "--json"))
+    assert station["lag"] == 2 and station["groups"] == [{"group": "fast", "lag": 0, "unacknowledged": 0}, {"group": "slow", "lag": 2, "unacknowledged": 0}]
+    assert "slow: lag 2, 0 unacknowledged" in good(run("station", "info", "s"))
+
+
+def test_lines_from_windows_are_cleaned(run):
+    good(run("station", "add", "s"))
+    windows = b"\xef\xbb\xbfa\r\nb\rc\r\n\r\nd"
+    code, out, err = run("produce", "s", input=windows, text=False)
+    assert code == 0 and err.count(b"\n") == 1 and b"a byte order mark and CR LF" in err and b"--verbatim" in err
+    assert run("produce", "s", "--verbatim", input=windows, text=False)[::2] == (0, b"")
+    code, out, err = run("produce", "s", input="a\r\n".encode("utf-16"), text=False)
+    assert code == 1 and b"UTF-16" in err and b"0 stored" in err
+    assert b"one message" in run("produce", "s", input=b"x\ry\r", text=False)[2]
+    assert good(run("consume", "s", text=False)) == b"a\nb\rc\n\nd\n" + windows + b"\nx\ry\r\n"

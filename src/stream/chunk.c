@@ -128,8 +128,8 @@ static void note_entry(struct chunk *c, const struct entry_head *head, struct sl
 static bool cache_has_space(const struct chunk_cache *cache, const struct chunk *c)
 {
 	if (cache->count < CHUNKS_MIN) return true;
-	const struct mem_quota *m = c->memory;
-	if (m && m->limit_bytes && m->used_bytes > m->limit_bytes / BUDGET_SHARE) return false;
+	for (const struct mem_quota *m = c->memory; m; m = m->parent)
+		if (m->limit_bytes && m->used_bytes > m->limit_bytes / BUDGET_SHARE) return false;
 	return cache->count < CHUNKS_MAX && cache->bytes + c->charged <= CACHE_BYTES_MAX &&
 	       !cache_oldest(cache)->is_passed;
 }

@@ -42,4 +42,4 @@ async def test_scattered_keys_are_not_read_from_disk_each_time(make_server, conn
 async def test_cache_stays_within_a_small_memory_budget(make_server, connect):
     server, bucket = await restarted_bucket(make_server, connect, "memory_budget: 16MB")
     await asyncio.gather(read_all(bucket, 1), read_all(bucket, 2))
-    assert http(server, "varz")[1]["thebes"]["memory_peak"] < COUNT * SIZE * 0.6
+    assert http(server, "varz")[1]["thebes"]["now"]["memory_peak"] < COUNT * SIZE * 0.6

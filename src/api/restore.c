@@ -223,7 +223,7 @@ static enum err take_msg(struct restore *w, struct station *s, const struct arch
 	const struct stream_msg *m = &item->msg;
 	struct stream *stream = station_stream(s);
 	enum js_error_id full;
-	if (!subject_is_literal(m->subject) || !subject_is_valid(m->subject)) return ERR_CORRUPT;
+	if (!subject_is_valid(m->subject)) return ERR_CORRUPT; /* a stored subject may have wildcards */
 	if (m->header.n && !header_is_valid(m->header)) return ERR_CORRUPT;
 	/* the older servers keep records of messages that they have replaced */
 	if (w->archive.format == ARCHIVE_IS_TAR && m->seq <= w->last_seq) return OK;

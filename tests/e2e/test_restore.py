@@ -130,6 +130,20 @@ async def test_a_purged_stream_keeps_its_sequences(serve, connect, tmp_path, sou
     assert (await nc.jetstream().publish("m", b"new")).seq == 11
 
 
+@pytest.mark.parametrize("source", ["thebes", "2.15"])
+async def test_subjects_with_wildcards_move(serve, connect, tmp_path, source):
+    """Key-value clients publish to such a subject to purge several keys."""
+    before, after = serve(source), serve("thebes")
+    nc = await connect(before)
+    await nc.jetstream().add_stream(name="MOVE", subjects=["m.>"])
+    for subject in ("m.a", "m.*", "m.a.>"):
+        await nc.jetstream().publish(subject, b"x")
+    backup(before, "MOVE", tmp_path / "backup")
+    restore(after, tmp_path / "backup")
+    js = (await connect(after)).jetstream()
+    assert [(await js.get_msg("MOVE", seq)).subject for seq in (1, 2, 3)] == ["m.a", "m.*", "m.a.>"]
+
+
 @pytest.mark.parametrize("source, target", [("thebes", "thebes"), ("thebes", "2.15"), ("2.15", "thebes")])
 async def test_a_compressed_stream_with_a_first_sequence_and_ttls_moves(serve, connect, tmp_path, source, target):
     before = serve(source)

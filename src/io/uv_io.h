@@ -16,6 +16,10 @@ enum {
 	UV_IO_SCRATCH_BYTES = 256 * 1024, /* one read of any stream without its own buffer */
 	UV_IO_RANDOM_BYTES = 256,         /* random bytes fetched from the kernel at once, for small requests */
 	UV_IO_LANE_THREADS_MAX = 2,
+	/* Multiples of the loop's window for polling: the journal's worker waits for a reply and the next request, and
+	 * the loop for a sync. */
+	UV_IO_WORKER_WINDOWS = 2,
+	UV_IO_SYNC_WINDOWS = 10,
 };
 
 /* A lane of workers. The fields above the line belong to the loop thread, those below are guarded by the mutex. */
@@ -26,9 +30,21 @@ struct uv_lane {
 	/* ---- */
 	pthread_mutex_t mutex;
 	pthread_cond_t has_work;
-	struct list queue; /* of io_job.link */
-	size_t queue_count, idle_count;
+	struct list queue;           /* of io_job.link */
+	_Atomic(size_t) queue_count; /* a worker that polls reads it without the mutex */
+	size_t idle_count;
 	bool is_stopping;
+};
+
+/* Polling around the jobs of the journal. A publisher that waits for each reply makes loop and worker wake each other
+ * for every message, which takes as long as the sync of a fast disk. So both poll while jobs are short and follow each
+ * other closely. They yield meanwhile, because the publisher may need the processor. */
+struct uv_journal_poll {
+	struct uv_spin spin; /* of the loop thread: a hit is a short job that was submitted soon after the last one */
+	const struct io_job *job; /* borrowed: submitted and not done; NULL: none */
+	uint64_t submitted_ns, done_ns;
+	uint64_t idle_ns;            /* from the end of the previous job to the submission */
+	_Atomic(uint64_t) worker_ns; /* how long the worker polls for its next job */
 };
 
 struct uv_io {
@@ -52,6 +68,7 @@ struct uv_io {
 	bool is_iterating; /* inside uv_run */
 
 	struct uv_lane lanes[IO_LANE_COUNT];
+	struct uv_journal_poll journal_poll;
 	size_t job_count;             /* submitted and not done */
 	struct io_timer thread_retry; /* retries after a lane could not start its first thread */
 	pthread_mutex_t done_mutex;
@@ -71,6 +88,8 @@ enum err uv_err(int code);
 void uv_work_init(struct uv_io *u);
 /* Joins the threads; no job may be running. */
 void uv_work_deinit(struct uv_io *u);
+/* Returns the time until which the loop should poll for the end of the journal's job, or 0. */
+uint64_t uv_work_poll_deadline(const struct uv_io *u);
 void uv_work_done(uv_async_t *async);
 void uv_work_submit(struct io *io, enum io_lane lane, struct io_job *j);
 

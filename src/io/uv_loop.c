@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netdb.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -209,9 +210,22 @@ static bool uv_loop_spin(struct uv_io *u)
 	return false;
 }
 
+/* Polls while the journal's job is expected to end soon. Returns true if there were events. */
+static bool uv_loop_poll_journal(struct uv_io *u)
+{
+	if (!u->journal_poll.spin.is_on) return false;
+	for (;;) {
+		uv_loop_iterate(u, UV_RUN_NOWAIT); /* ends the previous turn, which may submit the job */
+		if (uv_loop_has_turn(u)) return true;
+		if (uv_hrtime() >= uv_work_poll_deadline(u)) return false;
+		(void)sched_yield();
+	}
+}
+
 static void uv_loop_step(struct uv_io *u)
 {
 	struct uv_spin *s = &u->spin;
+	if (uv_loop_poll_journal(u)) return;
 	if (s->is_on) {
 		if (uv_loop_spin(u)) {
 			uv_spin_hit(s);
@@ -237,7 +251,11 @@ void io_uv_run(struct io *io)
 	u->is_stopped = false;
 }
 
-void io_uv_busy_poll(struct io *io, uint64_t window_ns) { uv_spin_init(&uv_io_of(io)->spin, window_ns); }
+void io_uv_busy_poll(struct io *io, uint64_t window_ns)
+{
+	uv_spin_init(&uv_io_of(io)->spin, window_ns);
+	uv_spin_init(&uv_io_of(io)->journal_poll.spin, window_ns);
+}
 
 void io_uv_stop(struct io *io)
 {

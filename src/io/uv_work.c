@@ -8,6 +8,7 @@
  * jobs; never both at once. Only these two mutexes synchronise the memory of a job. */
 #include <errno.h>
 #include <limits.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,6 +16,47 @@
 #include "uv_io.h"
 
 enum { WORKER_STACK_BYTES = 256 * 1024 };
+
+/* ---- polling around the journal's jobs ---- */
+
+static void journal_poll_submitted(struct uv_journal_poll *p, const struct io_job *j)
+{
+	if (!p->spin.window_ns) return;
+	p->job = j;
+	p->submitted_ns = uv_hrtime();
+	p->idle_ns = p->submitted_ns - p->done_ns;
+}
+
+static void journal_poll_done(struct uv_journal_poll *p)
+{
+	const uint64_t window = p->spin.window_ns;
+	p->job = NULL;
+	p->done_ns = uv_hrtime();
+	/* Without polling, the pause between two jobs includes the time to wake the loop and the publisher. */
+	const bool pays = p->idle_ns < window * UV_IO_WORKER_WINDOWS * (p->spin.is_on ? 1 : 2) &&
+			  p->done_ns - p->submitted_ns < window * UV_IO_SYNC_WINDOWS;
+	if (!p->spin.is_on)
+		uv_spin_slept(&p->spin, pays ? 0 : window);
+	else if (pays)
+		uv_spin_hit(&p->spin);
+	else
+		uv_spin_miss(&p->spin);
+	p->worker_ns = p->spin.is_on ? window * UV_IO_WORKER_WINDOWS : 0;
+}
+
+uint64_t uv_work_poll_deadline(const struct uv_io *u)
+{
+	const struct uv_journal_poll *p = &u->journal_poll;
+	return p->job && p->spin.is_on ? p->submitted_ns + p->spin.window_ns * UV_IO_SYNC_WINDOWS : 0;
+}
+
+static void lane_poll(const struct uv_lane *lane, uint64_t ns)
+{
+	for (const uint64_t end = ns ? uv_hrtime() + ns : 0; end && lane->queue_count == 0 && uv_hrtime() < end;)
+		(void)sched_yield();
+}
+
+/* ---- threads ---- */
 
 static struct io_job *lane_next_job(struct uv_lane *lane)
 {
@@ -40,6 +82,7 @@ static void *lane_run(void *arg)
 		list_push_back(&u->done, &j->link);
 		pthread_mutex_unlock(&u->done_mutex);
 		ASSERT(uv_async_send(&u->async) == 0);
+		if (lane == &u->lanes[IO_LANE_JOURNAL]) lane_poll(lane, u->journal_poll.worker_ns);
 	}
 	return NULL;
 }
@@ -82,6 +125,7 @@ void uv_work_submit(struct io *io, enum io_lane lane_id, struct io_job *j)
 	struct uv_io *u = uv_io_of(io);
 	struct uv_lane *lane = &u->lanes[lane_id];
 	if (u->job_count++ == 0) uv_ref((uv_handle_t *)&u->async);
+	if (lane_id == IO_LANE_JOURNAL) journal_poll_submitted(&u->journal_poll, j);
 	pthread_mutex_lock(&lane->mutex);
 	list_push_back(&lane->queue, &j->link);
 	/* A thread that was signalled for an earlier job counts as idle until it has taken that job. */
@@ -107,6 +151,7 @@ void uv_work_done(uv_async_t *async)
 		struct io_job *j = CONTAINER_OF(node, struct io_job, link);
 		ASSERT(u->job_count > 0);
 		if (--u->job_count == 0) uv_unref((uv_handle_t *)&u->async);
+		if (j == u->journal_poll.job) journal_poll_done(&u->journal_poll);
 		j->done(j);
 	}
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One connection. Input is read into the net's scratch buffer, behind the few bytes that an earlier read left
  * unfinished. Only unfinished input is saved, in a buffer of its own. Output is collected in chunks and written in one
- * call at the end of the turn, or as soon as 128 KiB are pending. While a write is pending, later output is collected
+ * call at the end of the turn, or as soon as much is pending. While a write is pending, later output is collected
  * behind it.
  *
  *   OPEN ──conn_close_flushed / EOF──> FLUSHING ──all written──> CLOSING ──on_close──> CLOSED     (stream: linger.c)
@@ -397,11 +397,17 @@ void conn_mark_dirty(struct conn *c)
 	if (!list_is_linked(&c->link_by_dirty)) list_push_back(&c->net->dirty, &c->link_by_dirty);
 }
 
+static size_t conn_flush_bytes(const struct conn *c)
+{
+	bool is_first = c->net->dirty.next == &c->link_by_dirty;
+	return size_min(is_first ? CONN_FLUSH_FIRST_BYTES : CONN_FLUSH_BYTES, c->net->flush_bytes_max);
+}
+
 void conn_commit_slow(struct conn *c)
 {
 	ASSERT(c->out_tail && c->out_at <= c->out_end);
 	conn_mark_dirty(c);
-	c->out_check_bytes = c->writing ? SIZE_MAX : CONN_FLUSH_BYTES;
+	c->out_check_bytes = c->writing ? SIZE_MAX : conn_flush_bytes(c);
 	if (c->out_bytes >= c->out_check_bytes) conn_flush(c);
 }
 

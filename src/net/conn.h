@@ -7,10 +7,13 @@
 
 enum {
 	NET_SCRATCH_HEAD = 64 * 1024,   /* free space in front of new input, for the rest of an earlier read */
-	NET_SCRATCH_BYTES = 256 * 1024, /* space for the new input of one read */
+	NET_SCRATCH_BYTES = 512 * 1024, /* space for the new input of one read */
 	NET_READ_BYTES_MIN = 16 * 1024, /* of one read while many conns yield */
 	CONN_FLUSH_BYTES = 128 * 1024,  /* pending output that is written before the end of the turn */
-	CONN_IN_BYTES_MIN = 256,        /* first size of a buffer for unfinished input */
+	/* The same for the first conn with output in a turn: each write may have to wake the receiver, which costs as
+	 * much as copying 100 KiB. The others have the lower limit, because a message may have many receivers. */
+	CONN_FLUSH_FIRST_BYTES = 512 * 1024,
+	CONN_IN_BYTES_MIN = 256,                    /* first size of a buffer for unfinished input */
 	NET_RECLAIM_OUTPUT_BYTES_MIN = 1024 * 1024, /* pending output for which a conn may be closed */
 	NET_RECLAIM_INPUT_BYTES_MIN = 4 * 1024,     /* unfinished input for which a conn may be closed */
 };

@@ -10,7 +10,9 @@ static void net_memory_timer_fired(struct io_timer *t);
 
 void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_deadline_ns)
 {
-	*n = (struct net) { .io = io, .diag = diag, .write_deadline_ns = write_deadline_ns };
+	*n = (struct net) {
+		.io = io, .diag = diag, .write_deadline_ns = write_deadline_ns, .flush_bytes_max = SIZE_MAX
+	};
 	list_init(&n->conns);
 	list_init(&n->dirty);
 	list_init(&n->blocked);
@@ -118,14 +120,16 @@ static struct conn *net_largest_memory_user(const struct net *n, enum conn_end *
 	return largest;
 }
 
+void net_limit_pending(struct net *n, uint64_t bytes) { n->flush_bytes_max = size_max(bytes / 4, 1); }
+
 void net_end_slowest(struct net *n)
 {
 	struct conn *slowest = NULL;
-	/* More than this is pending only if the kernel did not accept the previous write. */
 	size_t most = CONN_FLUSH_BYTES;
 	LIST_EACH (at, &n->conns) {
 		struct conn *c = CONTAINER_OF(at, struct conn, link_by_net);
-		if (c->state == CONN_CLOSING || c->delivering_input || conn_pending_bytes_max(c) <= most) continue;
+		if (c->state == CONN_CLOSING || c->delivering_input || !c->writing || conn_pending_bytes_max(c) <= most)
+			continue;
 		slowest = c;
 		most = conn_pending_bytes_max(c);
 	}

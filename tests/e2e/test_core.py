@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Core NATS through nats-py: publish, subscribe, request, queue groups, wildcards, headers, drain."""
 import asyncio
+import socket
 
 import nats.errors
 import pytest
@@ -239,3 +240,15 @@ async def test_ordinary_end(make_server):
     # nats-server 2.9 exits with 1 after SIGTERM, later releases with 0.
     assert code in (0, 1)
     assert "Server Exiting" in server.log_text()
+
+
+@pytest.mark.thebes
+async def test_a_burst_above_a_small_max_pending_reaches_a_subscriber_that_reads(make_server, connect):
+    server = make_server(config="max_pending: 32KB\nmax_payload: 4KB\n")
+    receiver = await connect(server)
+    sub = await receiver.subscribe("burst")
+    await receiver.flush()
+    with socket.create_connection(("127.0.0.1", server.port)) as sender:  # one write, and less than the kernel accepts
+        sender.sendall(b'CONNECT {"verbose":false}\r\n' + b"PUB burst 1000\r\n%s\r\n" % bytes(1000) * 50)
+        for _ in range(50):
+            await sub.next_msg(timeout=10)

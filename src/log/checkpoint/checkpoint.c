@@ -3,7 +3,7 @@
  * syncs the segments, and commits the state store, in this order (S13). It uses only the checkpoint and the files. */
 #include "checkpoint/checkpoint.h"
 
-enum { SINGLE_SYNCS_MAX = 8 };
+enum { SINGLE_SYNCS_MAX = 8, SYNC_BYTES_MAX = 4 * 1024 * 1024 };
 
 static void checkpoint_group_add_damage(struct checkpoint_group *rg, uint64_t from, uint64_t to)
 {
@@ -100,6 +100,8 @@ static enum err checkpoint_group_run(struct checkpoint *r, struct checkpoint_gro
 	uint64_t bytes_max = r->segment_bytes_max << u64_min(rg->meta.segments.count / 4096, 16);
 	segment_writer_init(&w, io, &rg->place, bytes_max, &rg->meta.segments);
 	w.defers_sync = r->syncs_tree;
+	/* Beside large blocks a longer sync is hardly noticed, and with fewer syncs the checkpoint keeps up with them. */
+	w.sync_bytes = u64_max(w.sync_bytes, u64_min(4 * r->block_bytes_mean, SYNC_BYTES_MAX));
 	if (rg->seals_tail) e = segment_writer_seal(&w);
 	if (e == OK && rg->copies.count) e = checkpoint_group_copy(r, rg, &w);
 	if (e == OK && rg->copies.count) e = segment_writer_sync(&w);

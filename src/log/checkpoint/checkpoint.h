@@ -67,7 +67,8 @@ struct checkpoint {
 	struct state *state;
 	struct state_copy *state_copy; /* borrowed from the log; during the job only the checkpoint lane uses it */
 	uint64_t segment_bytes_max;
-	uint64_t *drops; /* owned: groups whose state is deleted */
+	uint64_t block_bytes_mean; /* of the journal, when the checkpoint began */
+	uint64_t *drops;           /* owned: groups whose state is deleted */
 	uint32_t drops_count;
 	struct state_head head;
 	enum err result;

@@ -193,6 +193,7 @@ static void checkpoint_work(struct log *l)
 	r->state = l->state;
 	r->state_copy = &l->state_copy;
 	r->segment_bytes_max = l->options.segment_bytes_max;
+	r->block_bytes_mean = l->journal.block_bytes_mean;
 	r->job = (struct io_job) { .run = checkpoint_run, .done = checkpoint_done };
 	t->phase = CHECKPOINT_WORK;
 	log_job(l, IO_LANE_CHECKPOINT, &r->job);

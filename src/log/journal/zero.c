@@ -11,6 +11,7 @@ enum {
 	ZERO_MARGIN_MIN = 64 * 1024,      /* from the open block to the zeroes; grows with the journal */
 	ZERO_AHEAD_MIN = 2 * 1024 * 1024, /* length of the zeroes; grows with the journal */
 	ZERO_AHEAD = 32 * 1024 * 1024,
+	ZERO_BLOCK_MAX = 512 * 1024, /* for larger blocks, writing the zeroes takes longer than it saves */
 };
 
 /* ---- zeroes ahead of the journal: the first write to a part of a file is slower than later ones ---- */
@@ -64,6 +65,7 @@ static bool zero_ahead(struct log *l)
 	uint64_t first = journal_pos(l, 1, 0), ring = journal_pos(l, j->slot_count + 1, 0);
 	/* A store with almost no data starts faster without zeroes. */
 	if (journal_pos(l, j->use, j->next_at) < first + u64_min(ZERO_BEGIN, j->slot_bytes / 8)) return true;
+	if (j->in_flight && j->block_bytes_mean > ZERO_BLOCK_MAX) return true;
 	const struct block *b = j->open_block;
 	uint64_t end = journal_pos(l, j->use, b ? b->offset + b->n : j->next_at), written = end - first;
 	/* Leave a margin, so that the next block does not have to wait for the zeroes. The margin is small while little

@@ -111,6 +111,7 @@ struct segment_writer {
 	struct io *io;
 	struct segment_place place;
 	uint64_t bytes_max;
+	uint64_t sync_bytes;      /* written between two syncs; may be raised after _init */
 	bool defers_sync;         /* set after _init: the caller syncs everything at once, with io_tree_sync */
 	struct segment_list list; /* for the meta, once _sync has returned OK */
 	struct segment_range bad; /* damage found while writing: the segment is sealed anyway, the group is in doubt */

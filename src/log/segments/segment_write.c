@@ -138,7 +138,7 @@ enum err segment_index_rebuild(
 void segment_writer_init(struct segment_writer *w, struct io *io, const struct segment_place *place, uint64_t bytes_max,
 	const struct segment_list *from)
 {
-	*w = (struct segment_writer) { .io = io, .place = *place, .bytes_max = bytes_max };
+	*w = (struct segment_writer) { .io = io, .place = *place, .bytes_max = bytes_max, .sync_bytes = SYNC_BYTES };
 	segment_list_copy(&w->list, from);
 }
 
@@ -292,7 +292,7 @@ static enum err writer_flush(struct segment_writer *w, bool all)
 	buf_consume(&w->out, n);
 	buf_clear(&w->rows);
 	/* Syncs in small steps, because one large sync would delay the journal's writes. */
-	if (w->defers_sync || w->unsynced_bytes < SYNC_BYTES) return OK;
+	if (w->defers_sync || w->unsynced_bytes < w->sync_bytes) return OK;
 	w->unsynced_bytes = 0;
 	return io_file_sync(w->seg);
 }

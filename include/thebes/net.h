@@ -32,7 +32,7 @@ struct net {
 	struct io_timer timer;        /* for the first deadline in blocked and memory_blocked */
 	struct io_timer memory_timer; /* armed while memory_blocked is not empty: closes conns that hold much memory */
 	uint64_t write_deadline_ns;   /* a conn whose write is pending for longer is closed */
-	size_t flush_bytes_max;       /* see net_limit_pending */
+	size_t flush_bytes_max;       /* see net_limit_writes */
 	uint8_t *scratch;     /* owned: buffer for input; the free space in front is for the rest of an earlier read */
 	uint8_t *scratch_tls; /* owned: encrypted input of TLS conns; NULL until there is one */
 	struct chunk *free_small, *free_large; /* owned: spare output chunks */
@@ -54,9 +54,9 @@ struct net {
 	uint64_t files_logged_ns; /* last log line about refused connections */
 };
 void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_deadline_ns);
-/* Sets the pending output at which owners close a conn. Output is written long before, so that only a peer that does
- * not read can reach the limit. */
-void net_limit_pending(struct net *n, uint64_t bytes);
+/* Derives the output that is collected for one write from the memory budget, and from the pending output at which
+ * owners close a conn. */
+void net_limit_writes(struct net *n, uint64_t pending_bytes_max, const struct mem_quota *memory);
 /* Every conn must be closed, and no stream may linger. */
 void net_deinit(struct net *n);
 /* Writes the output of this turn, and resumes memory_blocked conns when there is memory. The node calls it last in

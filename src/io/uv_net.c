@@ -15,7 +15,7 @@ enum {
 	ACCEPT_BATCH = 64, /* accepted at once, before other events run */
 	/* Limit of unsent output in the kernel. Without it, the kernel keeps 4 MiB for a peer that does not read.
 	 * That memory counts against a container's limit, and the server can neither see nor free it. */
-	UNSENT_BYTES_MAX = 512 * 1024,
+	UNSENT_BYTES_MAX = 384 * 1024,
 };
 #define ACCEPT_PAUSE_NS MILLIS(100)
 

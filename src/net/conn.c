@@ -292,7 +292,9 @@ uint8_t *conn_read_buffer(struct conn *c, size_t *n)
 {
 	if (c->in_count <= NET_SCRATCH_HEAD) {
 		/* Input that waits for a later turn is saved, so many conns that yield may read less each. */
-		*n = size_max(NET_SCRATCH_BYTES / (1 + c->net->yielding_count), NET_READ_BYTES_MIN);
+		unsigned yielding = c->net->yielding_count;
+		*n = yielding ? size_max(NET_SCRATCH_BYTES / 2 / (1 + yielding), NET_READ_BYTES_MIN)
+			      : NET_SCRATCH_BYTES;
 		return c->net->scratch + NET_SCRATCH_HEAD;
 	}
 	size_t step =

@@ -11,7 +11,7 @@ static void net_memory_timer_fired(struct io_timer *t);
 void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_deadline_ns)
 {
 	*n = (struct net) {
-		.io = io, .diag = diag, .write_deadline_ns = write_deadline_ns, .flush_bytes_max = SIZE_MAX
+		.io = io, .diag = diag, .write_deadline_ns = write_deadline_ns, .flush_bytes_max = CONN_FLUSH_BYTES
 	};
 	list_init(&n->conns);
 	list_init(&n->dirty);
@@ -120,7 +120,12 @@ static struct conn *net_largest_memory_user(const struct net *n, enum conn_end *
 	return largest;
 }
 
-void net_limit_pending(struct net *n, uint64_t bytes) { n->flush_bytes_max = size_max(bytes / 4, 1); }
+void net_limit_writes(struct net *n, uint64_t pending_bytes_max, const struct mem_quota *memory)
+{
+	/* A write that is in flight keeps its memory even when its conn is closed. */
+	size_t by_memory = memory->limit_bytes ? size_max(memory->limit_bytes / 256, CONN_FLUSH_BYTES) : SIZE_MAX;
+	n->flush_bytes_max = size_min(size_max(pending_bytes_max / 4, 1), by_memory);
+}
 
 void net_end_slowest(struct net *n)
 {

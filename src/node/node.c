@@ -318,7 +318,7 @@ static void node_open_modules(struct node *n)
 		diag_line(&n->diag, DIAG_INFO, "Memory is limited to %llu MiB, of which up to %llu MiB hold messages",
 			(unsigned long long)(memory / MIB), (unsigned long long)(n->memory.limit_bytes / MIB));
 	net_init(&n->net, n->io, &n->diag, n->conf.write_deadline_ns);
-	net_limit_pending(&n->net, n->conf.max_pending_bytes);
+	net_limit_writes(&n->net, n->conf.max_pending_bytes, &n->memory);
 	if (n->host->files_left) {
 		n->net.files_left = n->host->files_left;
 		n->net.files_arg = n->host->arg;

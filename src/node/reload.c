@@ -166,7 +166,7 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	}
 	n->memory.limit_bytes = settings_memory_budget(&n->conf, r->memory_bytes);
 	n->net.write_deadline_ns = n->conf.write_deadline_ns;
-	net_limit_pending(&n->net, n->conf.max_pending_bytes);
+	net_limit_writes(&n->net, n->conf.max_pending_bytes, &n->memory);
 	char *old_host = n->info_host;
 	n->info_host = settings_info_host(&n->conf, n->http.view.client_addr.port, &n->clients.info.port);
 	n->clients.info.host = slice_of_str(n->info_host);

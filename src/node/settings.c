@@ -150,7 +150,7 @@ enum err settings_tls(
 }
 
 /* Returns half of the limit, and less in a small container: the rest of the process needs up to 64 MiB, and charges
- * may exceed the budget by an eighth (net_is_flooded). Each client that does not read costs another 512 KiB in the
+ * may exceed the budget by an eighth (net_is_flooded). Each client that does not read costs another 384 KiB in the
  * kernel. */
 uint64_t settings_memory_budget(const struct conf *c, uint64_t memory_bytes)
 {

@@ -21,6 +21,7 @@ struct bed {
 	struct client_options options;
 	struct listener listener;
 	struct io_turn_hook hook;
+	uint64_t work_sum, work_most; /* of the turns */
 	struct sim_client *peer[PEERS];
 	struct buf log;
 };
@@ -30,7 +31,13 @@ static inline void bed_on_accept(struct listener *l, struct io_stream *s)
 	clients_accept(&CONTAINER_OF(l, struct bed, listener)->clients, s);
 }
 
-static inline void bed_turn_end(struct io_turn_hook *h) { net_turn_end(&CONTAINER_OF(h, struct bed, hook)->net); }
+static inline void bed_turn_end(struct io_turn_hook *h)
+{
+	struct bed *b = CONTAINER_OF(h, struct bed, hook);
+	b->work_sum += b->net.work;
+	b->work_most = u64_max(b->work_most, b->net.work);
+	net_turn_end(&b->net);
+}
 
 static inline void bed_log(void *arg, enum diag_level level, const char *line, size_t n)
 {

@@ -257,13 +257,12 @@ static void every_operation_counts_as_work(void **state)
 	for (size_t i = 0; i < COUNT_OF(loads); i++) {
 		buf_clear(&text);
 		while (text.n < BYTES) buf_append_str(&text, loads[i].text);
-		struct meter m = METER(b);
-		io_turn_hook_add(b->io, &m.hook);
+		b->work_sum = b->work_most = 0;
 		say(b, 0, buf_str(&text));
 		sim_run_for(b->sim, SECONDS(5));
-		io_turn_hook_remove(b->io, &m.hook);
 		assert_int_equal(b->net.busy_turns, 0);
-		assert_true(m.busy_turns >= loads[i].turns);
+		assert_in_range(b->work_sum / NET_TURN_WORK_MAX, loads[i].turns, UINT32_MAX);
+		assert_in_range(b->work_most, 1, NET_TURN_WORK_MAX + 2 * NET_INPUT_WORK_MIN);
 	}
 	buf_deinit(&text);
 }

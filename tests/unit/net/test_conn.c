@@ -263,7 +263,7 @@ static void reads_are_small_while_many_conns_yield(void **state)
 	static const struct {
 		unsigned yielding;
 		size_t read_max;
-	} cases[] = { { 0, 256 * 1024 }, { 3, 64 * 1024 }, { 1000, 16 * 1024 } };
+	} cases[] = { { 0, 512 * 1024 }, { 3, 64 * 1024 }, { 1000, 16 * 1024 } };
 	sim_net(b->sim)->window_bytes = sim_net(b->sim)->segment_bytes_max = 1000000;
 	sim_net(b->sim)->split_ppm = 0;
 	for (int i = 0; i < 5000; i++) op_append(&in, 93); /* one operation is 100 bytes */

@@ -228,7 +228,7 @@ async def test_the_newest_of_a_subject_is_damaged(make_server, connect):
         await js.publish("q.a" if i in (100, 300) else "q.b", b"<Q-%d>" % i + b"." * 4000)
     sub = await js.pull_subscribe("q.a", "workers")
     await (await sub.fetch(2, timeout=5))[1].ack_sync(timeout=5)
-    held = max(use_of(path) for path in files_of(server, "journal/*") if b"<Q-100>" in path.read_bytes())
+    held = max((use_of(path) for path in files_of(server, "journal/*") if b"<Q-100>" in path.read_bytes()), default=None)
     while held in map(use_of, files_of(server, "journal/*")):
         await js.publish("q.b", b"x" * 100000)
     server.kill()
@@ -343,7 +343,7 @@ async def test_a_work_queue_is_taken_back(make_server, connect):
     pending = await sub.fetch(21, timeout=5)  # 151 to 170: delivered, not acknowledged
     assert pending[0].data.startswith(b"<Q-151>")
     await pending[20].ack_sync(timeout=5)  # and recorded, together with this
-    held = max(use_of(path) for path in files_of(server, "journal/*") if b"<Q-300>" in path.read_bytes())
+    held = max((use_of(path) for path in files_of(server, "journal/*") if b"<Q-300>" in path.read_bytes()), default=None)
     while held in map(use_of, files_of(server, "journal/*")):  # its content is in segments when it is overwritten
         await js.publish("B", b"x" * 100000)
     server.kill()

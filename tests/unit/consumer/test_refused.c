@@ -16,7 +16,7 @@ struct bed {
 	struct stream_req *proposed[BODIES_MAX], *synced;
 	struct buf bodies[BODIES_MAX];
 	struct stream_req *sweeping;
-	struct stream_read *reading;
+	struct stream_time_search *search;
 	unsigned body_count, published, woken, sweeps;
 	struct account account; /* last member: it has a flexible array */
 };
@@ -32,8 +32,7 @@ size_t __wrap_router_publish(struct router *r, const struct msg *m);
 void __wrap_stream_sweep_without_interest(struct stream *s, struct stream_req *r);
 bool __wrap_router_has_interest(struct router *r, struct slice subject, struct slice queue);
 void __wrap_stream_state(const struct stream *s, struct stream_state *out);
-void __wrap_stream_read_start(struct stream *s, struct stream_read *r);
-void __wrap_stream_read_release(struct stream_read *r);
+bool __wrap_stream_time_search_start(struct stream *s, struct stream_time_search *q);
 /* NOLINTEND(bugprone-reserved-identifier) */
 
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r)
@@ -80,8 +79,11 @@ void __wrap_stream_state(const struct stream *s, struct stream_state *out)
 	*out = (struct stream_state) { .msgs = 9, .first_seq = 1, .last_seq = 9 };
 }
 
-void __wrap_stream_read_start(struct stream *s, struct stream_read *r) { bed_of(s)->reading = r; }
-void __wrap_stream_read_release(struct stream_read *r) { (void)r; }
+bool __wrap_stream_time_search_start(struct stream *s, struct stream_time_search *q)
+{
+	bed_of(s)->search = q;
+	return false;
+}
 
 static struct slice name_of(const void *item) { return ((const struct consumer *)item)->name; }
 static void wake(void *arg) { ((struct bed *)arg)->woken++; }
@@ -212,8 +214,8 @@ static void unreadable_start_fails_the_request(void **state)
 		      "\"2024-01-01T00:00:00Z\"}}"),
 		&r);
 	complete(b.synced, OK);
-	b.reading->result = ERR_IO;
-	b.reading->done(b.reading);
+	b.search->result = ERR_IO;
+	b.search->done(b.search);
 	assert_int_equal(b.body_count, 0);
 	bed_end(&b);
 }

@@ -15,7 +15,7 @@ def pytest_collection_modifyitems(config, items):
         drop(config, items, "thebes", "the server under test is a nats-server")
     if not any(item.get_closest_marker("jetstream") for item in items):
         return
-    if harness.says_jetstream(harness.BUILD / "e2e-probe"):
+    if harness.says_jetstream():
         return
     if "jetstream" in os.environ.get("THEBES_E2E_REQUIRE", ""):
         raise pytest.UsageError(f"{harness.binary_under_test()} does not say jetstream:true in its INFO")

@@ -9,10 +9,10 @@ import asyncio
 import json
 import os
 import random
-import shutil
 import signal
 import socket
 import subprocess
+import tempfile
 import time
 from pathlib import Path
 from urllib.parse import urlparse
@@ -20,6 +20,7 @@ from urllib.parse import urlparse
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = ROOT / "build"
 START_SECONDS = 30
+PORTS = random.SystemRandom()
 
 
 def binary_under_test():
@@ -53,9 +54,11 @@ async def eventually(ask, is_so, what, seconds=START_SECONDS, pause=0.01):
 
 
 def free_port():
-    """Returns a port below those that the system gives to outgoing connections, so that a later start of the server can use it again."""
+    """Returns a port below those that the system gives to outgoing connections, so that a later start of the server can use it again.
+    Each of pytest's parallel processes has a range of its own."""
+    worker, workers = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))
     while True:
-        port = random.randrange(12_000, 32_000)
+        port = PORTS.choice(range(12_000 + worker, 32_000, workers))
         with socket.socket() as s:
             try:
                 s.bind(("127.0.0.1", port))
@@ -158,12 +161,11 @@ def run_client(argv, server, env=None, timeout=100, input=None):
     return done.stdout
 
 
-def says_jetstream(directory):
+def says_jetstream():
     """Returns whether the INFO of the server under test announces JetStream."""
-    shutil.rmtree(directory, ignore_errors=True)
-    Path(directory).mkdir(parents=True)
-    server = Server(directory, jetstream=True).start()
-    try:
-        return bool(server.info().get("jetstream"))
-    finally:
-        server.end()
+    with tempfile.TemporaryDirectory() as directory:
+        server = Server(directory, jetstream=True).start()
+        try:
+            return bool(server.info().get("jetstream"))
+        finally:
+            server.end()

@@ -13,7 +13,7 @@ import pytest
 
 import harness
 
-pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.timeout(600), pytest.mark.xdist_group("install")]
 
 CONF = "etc/thebes/thebes.conf"
 

@@ -456,10 +456,10 @@ void conf_read_map(struct conf_read *r, enum conf_section section, const struct 
 
 void conf_set_row(struct conf_read *r, const struct conf_row *row, const struct conf_member *m)
 {
-	bool group_has_bug = m->value->kind == CONF_KIND_BOOL && !m->value->boolean;
+	bool is_disabled = m->value->kind == CONF_KIND_BOOL && !m->value->boolean;
 	if (row->type != CONF_LATER && row->type != CONF_BLOCK)
 		conf_read_member(r, row, m, r->conf);
-	else if (!group_has_bug)
+	else if (!is_disabled)
 		conf_report_unimplemented(r, row, m);
 	r->places[row - rows] = m->place;
 }

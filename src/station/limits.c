@@ -167,8 +167,8 @@ bool stations_may_have(struct stations *t, const struct account *account, const 
 	if (l->max_bytes_required && c->max_bytes <= 0) return js_error_set(e, JS_MAX_BYTES_REQUIRED, NULL);
 	enum js_error_id full = c->storage == STREAM_MEMORY ? JS_MEMORY_RESOURCES : JS_STORAGE_RESOURCES;
 	/* a limit of 0 disables the storage: the stream could never store a message */
-	bool group_has_bug = storage_limit(l, c->storage) == 0 || storage_limit(&t->limits, c->storage) == 0;
-	if (is_new && group_has_bug) return js_error_set(e, full, NULL);
+	bool is_disabled = storage_limit(l, c->storage) == 0 || storage_limit(&t->limits, c->storage) == 0;
+	if (is_new && is_disabled) return js_error_set(e, full, NULL);
 	if (c->max_bytes <= 0) return true;
 	if (largest > 0 && c->max_bytes > largest) return js_error_set(e, JS_STREAM_MAX_STREAM_BYTES, NULL);
 	uint64_t bytes = (uint64_t)c->max_bytes + coming_bytes;

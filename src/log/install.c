@@ -275,6 +275,7 @@ static void install_switch(struct log_install *i)
 	checkpoints_forget_group(l, g);
 	g->generation = i->place.generation;
 	g->is_installed = true;
+	g->log->has_no_installed = false;
 	g->installed_state_bytes = i->state_bytes;
 	g->installed_state_crc = i->state_crc;
 	locations_deinit(&g->locations);

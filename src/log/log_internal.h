@@ -59,6 +59,7 @@ struct log {
 	struct index_job *index_job;                    /* owned, while an .idx file is rewritten */
 	struct list reads;                              /* of struct log_read.link: reads in progress */
 	struct list installs;                           /* of struct log_install.link */
+	bool has_no_installed;                          /* no group has is_installed set; false: unknown */
 	uint32_t jobs; /* running on workers; memory must not be freed before they are done */
 
 	bool lacks_groups; /* damage may have taken groups whose ids are not known */

@@ -19,10 +19,12 @@ static struct checkpoints *checkpoints_of(struct log *l) { return &l->checkpoint
 
 /* ---- which uses can be checkpointed, and how much at once ---- */
 
-static bool any_group_is_installed(const struct log *l)
+/* Is called in every turn, so the groups are searched only after a start or an install. */
+static bool any_group_is_installed(struct log *l)
 {
-	for (uint32_t i = 0; i < l->groups_count; i++)
+	for (uint32_t i = 0; !l->has_no_installed && i < l->groups_count; i++)
 		if (l->groups[i]->is_installed) return true;
+	l->has_no_installed = true;
 	return false;
 }
 

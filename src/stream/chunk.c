@@ -3,8 +3,8 @@
  * start finds the next messages in memory, instead of one read from disk for a few messages each. Reads of single
  * messages, as in a key-value bucket, find the entries that earlier ones have loaded.
  *
- * A stream may always have CHUNKS_MIN chunks. It keeps more only while the server has plenty of memory, and none that a
- * scan has passed. */
+ * A stream may always have CHUNKS_MIN chunks. It keeps more only while the server has plenty of memory, and only those that
+ * were used recently and that no scan has passed. */
 #include "stream_internal.h"
 
 enum { CHUNKS_MIN = 4, CHUNKS_MAX = 16 * 1024, CACHE_BYTES_MAX = 64 * 1024 * 1024, CHUNK_IDLE_S = 5 };
@@ -22,6 +22,7 @@ struct chunk {
 	bool is_passed;            /* a scan has continued behind it */
 	struct mem_quota *memory;  /* borrowed; NULL: no accounting */
 	size_t charged;
+	uint64_t used_ns;
 	struct buf entries;
 	struct chunk_entry *at; /* owned */
 	uint32_t count, cap;
@@ -130,8 +131,9 @@ static bool cache_has_space(const struct chunk_cache *cache, const struct chunk 
 	if (cache->count < CHUNKS_MIN) return true;
 	for (const struct mem_quota *m = c->memory; m; m = m->parent)
 		if (m->limit_bytes && m->used_bytes > m->limit_bytes / BUDGET_SHARE) return false;
-	return cache->count < CHUNKS_MAX && cache->bytes + c->charged <= CACHE_BYTES_MAX &&
-	       !cache_oldest(cache)->is_passed;
+	const struct chunk *oldest = cache_oldest(cache);
+	if (oldest->is_passed || c->used_ns - oldest->used_ns > SECONDS(CHUNK_IDLE_S)) return false;
+	return cache->count < CHUNKS_MAX && cache->bytes + c->charged <= CACHE_BYTES_MAX;
 }
 
 /* Adds the chunk in the place of those that have some of its sequences. */
@@ -159,6 +161,7 @@ enum err chunks_add(struct stream *s, struct buf *entries)
 {
 	struct chunk *c = NEW(struct chunk);
 	c->memory = s->options.memory;
+	c->used_ns = io_now_ns(s->options.io);
 	c->entries = *entries;
 	*entries = (struct buf) { 0 };
 	struct slice in = buf_slice(&c->entries), body;
@@ -177,6 +180,9 @@ enum err chunks_add(struct stream *s, struct buf *entries)
 	c->charged = sizeof *c + c->entries.cap + c->cap * sizeof *c->at;
 	mem_quota_charge_unchecked(c->memory, c->charged);
 	if (is_short_of_memory(c)) chunks_clear(s);
+	/* Retention reads the oldest messages before it removes them. */
+	while (s->chunks.count > CHUNKS_MIN && chunk_seq_last(s->chunks.by_seq[0]) < s->machine.seqs.first_seq)
+		chunk_drop(s->chunks.by_seq[0]);
 	cache_insert(&s->chunks, c);
 	return OK;
 }
@@ -207,6 +213,7 @@ struct chunk *chunks_find(struct stream *s, uint64_t seq, struct entry_view *ent
 	const uint8_t *p = c->entries.p + at->offset;
 	/* body_bytes; verified when the chunk was added */
 	*entry = (struct entry_view) { slice_of(p + ENTRY_HEAD_BYTES, le32_get(p + 8)), &at->table };
+	c->used_ns = io_now_ns(s->options.io);
 	list_remove(&c->link);
 	list_push_back(&cache->by_use, &c->link);
 	io_timer_start(s->options.io, &cache->idle, SECONDS(CHUNK_IDLE_S));

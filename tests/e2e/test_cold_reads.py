@@ -43,3 +43,13 @@ async def test_cache_stays_within_a_small_memory_budget(make_server, connect):
     server, bucket = await restarted_bucket(make_server, connect, "memory_budget: 16MB")
     await asyncio.gather(read_all(bucket, 1), read_all(bucket, 2))
     assert http(server, "varz")[1]["thebes"]["now"]["memory_peak"] < COUNT * SIZE * 0.6
+
+
+async def test_cache_keeps_no_removed_messages(make_server, connect):
+    """A full stream reads its oldest messages from disk to remove them."""
+    server = make_server(jetstream=True, config="http_port: -1\njournal { slot_size: 1MB, slot_count: 4 }")
+    js = (await connect(server)).jetstream(timeout=20)
+    await js.add_stream(name="S", subjects=["s"], max_bytes=8_000_000)
+    for _ in range(600):
+        await js.publish("s", bytes(60_000))
+    assert http(server, "varz")[1]["thebes"]["now"]["memory_used"] < 8_000_000

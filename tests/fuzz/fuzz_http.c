@@ -76,6 +76,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	}
 	check_output(buf_slice(&b->visitor.out));
 	fake_stream_end(&b->visitor);
+	fake_pass(&b->fake, 0);
 	ASSERT(b->http.count == 0);
 	http_deinit(&b->http);
 	clients_deinit(&b->clients);

@@ -35,10 +35,14 @@ void backfill_stop(struct follower *f)
 	backfill_destroy(&b->op);
 }
 
-/* Returns true if libraft can continue with the entries in its memory. */
+/* Returns true if libraft can continue with the entries in its memory. Until the first entry of the term is stored, G2
+ * hides the acknowledgement of the entry before it. If libraft's memory begins there, as after a start, libraft would
+ * never send that first entry, so the backfill has to. */
 static bool is_close_enough(const struct group *g, const struct follower *f)
 {
-	return f->acked && f->match >= g->raft.log.snapshot.last_index;
+	uint64_t needed = g->raft.log.snapshot.last_index;
+	if (g->raft.last_stored <= needed && g->raft.last_stored < g->role.noop_index) needed = g->role.noop_index;
+	return f->acked && f->match >= needed;
 }
 
 static void backfill_send_more(struct group *g, struct backfill *b);

@@ -78,6 +78,10 @@ uint64_t log_entry_bytes_max(const struct log *l);
 struct log_req;
 must_check enum err log_adopt_cluster(struct log *l, const uint8_t uuid[16], struct log_req *req);
 
+/* Returns the number of the last durable block of the journal. It never falls, also not in a restart, unless the store
+ * has lost blocks (S22). */
+uint64_t log_durable_block(const struct log *l);
+
 /* Submits the open block if none is in flight (S1), and starts other work that is due. Call it at the end of
  * every turn. */
 void log_turn_end(struct log *l);
@@ -107,6 +111,8 @@ bool log_can_hold_groups(const struct log *l, uint64_t count);
  * these groups. A group that is missing may then have existed before. While this is so, log_group_create creates
  * groups that are in doubt (S7). The condition survives restarts. */
 bool log_may_miss_groups(const struct log *l);
+/* Begins that condition, because the store is an older copy of itself (S22). Durable, then done. */
+void log_suspect_missing_groups(struct log *l, struct log_req *req);
 /* Ends the condition that log_may_miss_groups reports. Call it when all missing groups have been created again: groups
  * created later are new, and not in doubt. Durable, then done. */
 void log_groups_restored(struct log *l, struct log_req *req);
@@ -205,6 +211,8 @@ void log_group_info(const struct log_group *g, struct log_group_info *out);
 /* Returns the reason why the group is in doubt: the damage and its place; "" if it is not in doubt. Static or owned
  * by the group. The range is in log_group_info. */
 const char *log_group_doubt(const struct log_group *g);
+/* Puts the group in doubt, because it may have forgotten votes and acknowledgements (S22). The owner is not notified. */
+void log_doubt_begin(struct log_group *g, const char *why);
 /* Ends the doubt (S7). Call it when a leader of `term`, elected without this replica, has brought the replica to
  * that leader's commit index. The vote for that leader is recorded with it. Durable, then done. */
 void log_doubt_end(struct log_group *g, uint64_t term, uint64_t leader, struct log_req *req);

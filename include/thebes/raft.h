@@ -14,8 +14,8 @@
  *
  * libraft 0.15 has measured faults of safety and liveness. The guards G1-G16 around it are all in this module. A
  * failpoint bug_g… turns each of them off, so that a simulator can show the damage. The module also implements the
- * store's rules S7-S9, S11, S12, S14, S18 and S19, together with the log. Epochs and a hello after a start (S22)
- * belong to the links of a cluster: a node that must not vote yet opens its groups with `mute` set, and clears it
+ * store's rules S7-S9, S11, S12, S14, S18 and S19, together with the log. Comparing the store with what
+ * peers remember (S22) belongs to the peer module: a node that must not vote yet opens its groups with `mute` set, and clears it
  * with raft_unmute. */
 #ifndef THEBES_RAFT_H
 #define THEBES_RAFT_H
@@ -117,6 +117,11 @@ void raft_peer_up(struct raft_groups *r, uint64_t peer);
 void raft_peer_down(struct raft_groups *r, uint64_t peer);
 /* Lets groups vote and campaign (S22). */
 void raft_unmute(struct raft_groups *r);
+/* The store is an older copy of itself (S22): puts every replica in doubt that has other voters, also those that are
+ * not open or missing. `req` completes when that is durable. */
+void raft_doubt_all(struct raft_groups *r, const char *why, struct log_req *req);
+/* Wakes the group if it is here and quiesced, so that it notices a missing leader. */
+void raft_wake(struct raft_groups *r, uint64_t group);
 /* Returns the entry that is being applied right now, for the record that the node writes when the process crashes
  * (S11). Async-signal-safe. False: none. */
 bool raft_applying(const struct raft_groups *r, struct raft_index_of *out);
@@ -177,6 +182,10 @@ struct group_ops {
 	/* Appends the command that shows the loss to an operator, for log lines about damage. May be NULL. */
 	void (*remedy)(void *owner, struct buf *command);
 	void (*accepted)(void *owner, uint64_t index, uint64_t seq_bound, struct state_batch *batch);
+	/* Followers learn of each commit at once, not with the next entry or heartbeat. */
+	bool announces_commits;
+	/* A replica that is made without members begins with a snapshot, never with entry 1. */
+	bool joins_by_snapshot;
 };
 
 /* Results of group_survey: the entries of a damaged group in order of index. The functions must not change the
@@ -205,6 +214,9 @@ struct group_member {
  * Groups in doubt and quarantined groups open, too. A sole voter in doubt applies everything up to the first gap and
  * stays GROUP_READ_ONLY. */
 must_check enum err group_open(
+	struct raft_groups *r, uint64_t id, const struct group_ops *ops, void *owner, struct group **out);
+/* Does the same while the loop runs. A worker loads the state; the group is GROUP_OPENING until then. */
+must_check enum err group_open_late(
 	struct raft_groups *r, uint64_t id, const struct group_ops *ops, void *owner, struct group **out);
 /* Makes a new group with these first members, the same on each of them (none: a leader will add this replica). It
  * takes part when its MAKE record is durable. ERR_EXISTS, ERR_FULL, ERR_INVALID (duplicates, too many, no voter).
@@ -316,6 +328,7 @@ struct group_status {
 	bool is_quiesced;      /* gets no ticks until something happens */
 	bool in_doubt;         /* S7 */
 	bool installing;       /* receives a snapshot from a peer (S19) */
+	bool has_caught_up;    /* it has applied everything that was committed before it was opened */
 	uint64_t term, leader; /* leader 0: unknown */
 	uint64_t commit, applied, last, durable;
 	uint64_t stuck_at;           /* index, when quarantined */

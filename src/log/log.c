@@ -122,6 +122,25 @@ const struct log_identity *log_identity(const struct log *l) { return &l->identi
 
 struct state *log_state(struct log *l) { return l->state; }
 
+/* ---- a store that is an older copy of itself (S22) ---- */
+
+uint64_t log_durable_block(const struct log *l) { return l->journal.durable_number; }
+
+void log_suspect_missing_groups(struct log *l, struct log_req *req)
+{
+	ASSERT(!l->is_closing);
+	if (l->is_dead) return;
+	l->lacks_groups = true;
+	log_record_missing_groups(l);
+	journal_wait(l, req);
+}
+
+void log_doubt_begin(struct log_group *g, const char *why)
+{
+	log_group_set_in_doubt(g, DOUBT_VOTE, g->last_index + 1, "%s", why);
+	log_group_record_doubt(g);
+}
+
 /* ---- adopting a cluster uuid ---- */
 
 struct adopt_job {

@@ -32,6 +32,14 @@ void doubt_open(struct group *g)
 			log_group_label(g->log), log_group_doubt(g->log));
 }
 
+void group_end_own_doubt(struct group *g)
+{
+	struct log_write *w = log_write_new(g, WRITE_DOUBT_END);
+	w->seq = g->term;
+	w->last = g->set->options.self;
+	log_doubt_end(g->log, g->term, g->set->options.self, &w->req);
+}
+
 void group_set_read_only(struct group *g)
 {
 	struct log_group_info info;
@@ -54,9 +62,24 @@ bool group_may_vote(const struct group *g)
 	return !g->in_doubt || group_has_bug(g, FAULT_bug_s7_doubtful_vote);
 }
 
+/* A quiesced leader sends nothing, and a replica in doubt may not campaign to wake it. It sends a refused pre-vote
+ * instead, as if it had been asked in the first term; that has no other effect. */
+void doubt_tick(struct group *g)
+{
+	uint64_t now = set_now_ms(g->set);
+	if (!g->in_doubt || g->term == 0 || now < u64_max(g->doubt.ask_at_ms, g->doubt.quiet_until_ms)) return;
+	g->doubt.ask_at_ms = now + g->set->options.election_ms;
+	for (unsigned i = 0; i < g->raft.configuration.n; i++) {
+		uint64_t id = g->raft.configuration.servers[i].id;
+		const struct raft_request_vote_result refusal = { .term = 1, .pre_vote = raft_tribool_true };
+		if (id != g->set->options.self) (void)libraft_io_vote_result_send(g, id, &refusal);
+	}
+}
+
 bool doubt_refuses_append(struct group *g, const struct frame_append *a)
 {
 	if (!g->in_doubt) return false;
+	g->doubt.ask_at_ms = set_now_ms(g->set) + g->set->options.election_ms;
 	if (set_now_ms(g->set) < g->doubt.quiet_until_ms && !group_has_bug(g, FAULT_bug_s7_doubtful_vote)) return true;
 	if (a->term > g->doubt.leader_commit_term) g->doubt.leader_commit = 0;
 	g->doubt.leader_commit_term = u64_max(g->doubt.leader_commit_term, a->term);

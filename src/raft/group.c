@@ -424,18 +424,18 @@ static bool may_tick(struct group *g)
 	return log_admit(g->set->log, LOG_ADMIT_RESERVED, 4 * KIB) == OK;
 }
 
-static void schedule_early_elections(struct group *g, uint64_t now)
+/* Campaigns unless another replica has begun to. Repeats that with growing delays until there is a leader: other members
+ * of a new group may not have it yet, and on a slow disk the election of one rank overlaps with that of the next. */
+static void early_election_run(struct group *g)
 {
-	uint64_t leader = group_leader(g);
-	g->clock.early_election_at_ms = 0;
-	if (g->role.lib_is_leader || (leader && !set_peer_is_down(g->set, leader))) return;
-	g->clock.ahead_ms += 2 * (uint64_t)g->set->options.election_ms;
-	/* Other members of a new group may not have it yet: repeat with growing delays. */
-	if (g->last == 0)
-		schedule_early_election(
-			g, g->clock.early_election_step_ms =
-				   u64_min(2 * g->clock.early_election_step_ms + 50, g->set->options.election_ms));
-	(void)now;
+	struct group_clock *clock = &g->clock;
+	uint64_t leader = group_leader(g), election_ms = g->set->options.election_ms;
+	bool has_leader = g->role.lib_is_leader || (leader && !set_peer_is_down(g->set, leader));
+	clock->early_election_at_ms = 0;
+	if (has_leader && g->applied > 0) return;
+	if (!has_leader && g->term == clock->early_election_term) clock->ahead_ms += 2 * election_ms;
+	uint64_t delay_ms = u64_min(2 * clock->early_election_step_ms + 50, election_ms);
+	if (g->last == 0 || delay_ms < election_ms) schedule_early_election(g, delay_ms);
 }
 
 static bool group_is_idle(struct group *g)
@@ -451,6 +451,7 @@ static bool group_is_idle(struct group *g)
 		if (s->id == g->set->options.self) continue;
 		struct follower *f = follower_find(g, s->id);
 		if (s->role == RAFT_SPARE || !f || f->match != g->last || set_peer_is_down(g->set, s->id)) return false;
+		if (f->is_unheard || f->needs_snapshot) return false;
 	}
 	return true;
 }
@@ -503,13 +504,14 @@ void group_tick(struct group *g)
 		return;
 	}
 	uint64_t now = set_now_ms(g->set);
-	if (g->clock.early_election_at_ms && now >= g->clock.early_election_at_ms) schedule_early_elections(g, now);
+	if (g->clock.early_election_at_ms && now >= g->clock.early_election_at_ms) early_election_run(g);
 	if (may_tick(g)) {
 		g->lib.tick(&g->io);
 		group_poll_raft(g);
 	}
 	if (g->snapshot_receive) snapshot_receive_tick(g);
 	if (lib_is_running(g)) inbound_tick(g);
+	if (lib_is_running(g)) doubt_tick(g);
 	if (!lib_is_running(g) || !g->role.lib_is_leader) return;
 	LIST_EACH_SAFE (l, &g->role.followers) {
 		struct follower *f = CONTAINER_OF(l, struct follower, link);
@@ -558,6 +560,7 @@ void group_process(struct group *g)
 	lead_announce(g);
 	if (lib_is_running(g)) member_step(g);
 	if (lib_is_running(g)) doubt_step(g);
+	if (lib_is_running(g)) progress_step(g);
 	if (lib_is_running(g)) barriers_start(g);
 	propose_finish(g);
 	member_finish(g);
@@ -583,6 +586,23 @@ enum err owner_load_now(
 	return e;
 }
 
+struct group *group_restore(struct raft_groups *r, struct log_group *lg, const struct group_ops *ops, void *owner)
+{
+	struct log_group_info info;
+	log_group_info(lg, &info);
+	struct group *g = group_new(r, log_group_id(lg), ops, owner);
+	g->log = lg;
+	g->term = info.term;
+	g->vote = info.vote;
+	g->applied = g->reported = info.state_index;
+	g->applied_term = info.state_term;
+	g->committed = info.commit_index;
+	group_set_conf(g, info.conf, info.conf_index);
+	g->doubt.has_gap = ops->joins_by_snapshot && !r->options.alone && info.conf.n == 0 && info.last_index == 0;
+	doubt_open(g);
+	return g;
+}
+
 enum err group_open(struct raft_groups *r, uint64_t id, const struct group_ops *ops, void *owner, struct group **out)
 {
 	struct log_group *lg = log_group_find(r->log, id);
@@ -592,15 +612,7 @@ enum err group_open(struct raft_groups *r, uint64_t id, const struct group_ops *
 	log_group_info(lg, &info);
 	enum err e = owner_load_now(r, id, info.state_index, ops, owner);
 	if (e != OK) return e;
-	struct group *g = group_new(r, id, ops, owner);
-	g->log = lg;
-	g->term = info.term;
-	g->vote = info.vote;
-	g->applied = g->reported = info.state_index;
-	g->applied_term = info.state_term;
-	g->committed = info.commit_index;
-	group_set_conf(g, info.conf, info.conf_index);
-	doubt_open(g);
+	struct group *g = group_restore(r, lg, ops, owner);
 	e = log_tail_read_now(g, &info);
 	if (e != OK) return group_release(g), e;
 	group_log_attach(g);
@@ -613,12 +625,7 @@ enum err group_open(struct raft_groups *r, uint64_t id, const struct group_ops *
 	if (!g->in_doubt || !group_is_sole_voter(g)) {
 		instance_start(g);
 	} else if (info.doubt_votes_only && !g->doubt.has_gap) {
-		/* Its own votes were for itself, because there is no other voter. The instance starts when that is
-		 * recorded. */
-		struct log_write *w = log_write_new(g, WRITE_DOUBT_END);
-		w->seq = g->term;
-		w->last = r->options.self;
-		log_doubt_end(g->log, g->term, r->options.self, &w->req);
+		group_end_own_doubt(g); /* the instance starts when that is recorded */
 	} else {
 		group_set_read_only(g);
 	}
@@ -653,6 +660,7 @@ enum err group_make(struct raft_groups *r, uint64_t id, const struct group_membe
 		group_log_attach(g);
 		map_put(&r->by_id, g);
 		*out = g;
+		g->doubt.has_gap = ops->joins_by_snapshot && count == 0;
 		/* A store that lost records of groups puts new groups in doubt: this group may have existed here
 		 * before (S7, S18). */
 		doubt_open(g);

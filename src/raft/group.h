@@ -9,6 +9,8 @@
  *   member.c       changes of members, transfer            snapshot_receive.c  the receiving side
  *   doubt.c        replicas in doubt (S7)                  frame.c             messages between replicas as bytes
  *   accept_loss.c  an operator accepts a loss (S24)        members.c           configurations as bytes
+ *   open_late.c    opens a group while the loop runs       progress.c          how far the log is committed
+ *   restored.c     the store is an older copy (S22)
  *
  * Calls go one way at a time. libraft is only called from outside of it, never from one of its callbacks. The owner
  * is only called from group_process, which runs as a task after the event. So the owner may call every function. */
@@ -73,6 +75,8 @@ struct follower {
 	bool is_ack_deferred; /* G2: libraft has not seen its last acknowledgement yet */
 	bool needs_snapshot;  /* entries cannot repair it */
 	uint64_t deferred_ack_last;
+	bool is_unheard;      /* its link was made again, and it has not answered since: it may have lost entries */
+	uint64_t commit_sent; /* the last commit index that was announced to it */
 	struct backfill *backfill;           /* owned, NULL: none */
 	struct snapshot_send *snapshot_send; /* owned, NULL: none */
 };
@@ -160,6 +164,7 @@ struct group_clock {
 	uint64_t quiesced_at_ms, quiesced_ms, ahead_ms; /* the group's time: now - quiesced + ahead */
 	/* An early election, after the link to the leader was lost; 0: none. */
 	uint64_t early_election_at_ms, early_election_step_ms;
+	uint64_t early_election_term;        /* when it was scheduled */
 	uint64_t idle_since_ms;              /* 0: not idle */
 	uint64_t yield_until_ms, yield_term; /* G15: no campaign before; the term in which it last yielded */
 	unsigned silent_ticks;               /* G16: successive ticks without a message of a leader */
@@ -172,6 +177,13 @@ struct group_doubt {
 	uint64_t frozen_until_ms;                   /* accepts no entries, so that a snapshot can overtake them */
 	uint64_t quiet_until_ms;                    /* sends no acknowledgements */
 	uint64_t leader_commit_term, leader_commit; /* as the leader sent it */
+	uint64_t ask_at_ms;                         /* wakes the other members then, unless a leader sends something */
+};
+
+/* Whether the replica has reached the leader since it was opened. */
+struct group_progress {
+	uint64_t term, commit; /* of the first message of the newest leader */
+	bool has_caught_up;
 };
 
 struct group {
@@ -194,6 +206,7 @@ struct group {
 	struct group_barriers barriers;
 	struct group_member_change change;
 	struct group_clock clock;
+	struct group_progress progress;
 	bool in_doubt;
 	struct group_doubt doubt;
 
@@ -261,6 +274,10 @@ void budget_sub(struct group *g, size_t bytes);
 void group_poll_raft(struct group *g);
 void group_poll_raft_quiet(struct group *g); /* the same, from inside group_process */
 void group_log_attach(struct group *g);
+/* Returns a new group with the durable term, vote and configuration, and without the owner's state. */
+struct group *group_restore(struct raft_groups *r, struct log_group *lg, const struct group_ops *ops, void *owner);
+/* Ends the doubt of a sole voter that only misses votes: they were for itself. */
+void group_end_own_doubt(struct group *g);
 void group_quiesced(struct group *g, const struct frame_quiesce *s, uint64_t from);
 /* Calls the owner: applies entries, reports leadership, completes requests. May free the group. */
 void group_process(struct group *g);
@@ -319,6 +336,7 @@ void libraft_io_snapshots_complete(struct group *g);
 struct log_write *log_write_new(struct group *g, enum log_write_kind kind);
 void deferred_frames_free(struct group *g);
 void libraft_io_vote_grant(struct group *g, uint64_t to); /* in the current term; the caller has checked everything */
+bool libraft_io_vote_result_send(struct group *g, uint64_t to, const struct raft_request_vote_result *v);
 const struct raft_entry *libraft_io_entry(const struct group *g, uint64_t index); /* NULL: not in libraft's memory */
 void changes_truncate(struct group *g, uint64_t from);
 
@@ -355,6 +373,11 @@ void snapshot_receive_frame(struct group *g, const struct frame *f);
 void snapshot_receive_stop(struct group *g);
 void snapshot_receive_tick(struct group *g);
 
+/* ---- progress.c ---- */
+
+void progress_on_append(struct group *g, const struct frame_append *a);
+void progress_step(struct group *g);
+
 /* ---- propose.c, member.c, doubt.c ---- */
 
 void propose_finish(struct group *g); /* completes finished requests */
@@ -369,6 +392,7 @@ void group_set_read_only(struct group *g);
 void doubt_refresh(struct group *g); /* reads the log's state again */
 bool doubt_refuses_append(struct group *g, const struct frame_append *a);
 void doubt_step(struct group *g);
+void doubt_tick(struct group *g);
 void doubt_ended(struct group *g, uint64_t term, uint64_t leader);
 bool group_may_vote(const struct group *g);
 void accept_loss_stop(struct group *g);  /* the group closes or was deleted */

@@ -177,6 +177,8 @@ void schedule_early_election(struct group *g, uint64_t delay_ms)
 	for (unsigned i = 0; i < n; i++)
 		if (g->raft.configuration.servers[i].id == g->set->options.self) rank = (i + g->id) % n;
 	g->clock.early_election_at_ms = set_now_ms(g->set) + delay_ms + 20 + 40 * rank;
+	g->clock.early_election_step_ms = delay_ms;
+	g->clock.early_election_term = g->term;
 	io_timer_start(g->set->io, &g->set->timer, MILLIS(1)); /* computes the delay */
 }
 
@@ -270,6 +272,8 @@ void raft_peer_up(struct raft_groups *r, uint64_t peer)
 	}
 	LIST_EACH (l, &r->all) {
 		struct group *g = CONTAINER_OF(l, struct group, link_all);
+		struct follower *f = follower_find(g, peer);
+		if (f) f->is_unheard = true;
 		if (group_server(g, peer)) group_wake(g);
 	}
 }
@@ -291,6 +295,12 @@ void raft_peer_down(struct raft_groups *r, uint64_t peer)
 }
 
 void raft_unmute(struct raft_groups *r) { r->muted = false; }
+
+void raft_wake(struct raft_groups *r, uint64_t group)
+{
+	struct group *g = raft_group_find(r, group);
+	if (g) group_wake(g);
+}
 
 /* ---- frames ---- */
 

@@ -236,6 +236,7 @@ static void on_append(struct group *g, struct frame *f)
 		append_deliver(g, f);
 		return;
 	}
+	progress_on_append(g, a);
 	libraft_io_sends_complete(g, 0);
 	append_trim(g, a);
 	uint64_t conflict = append_conflict(g, a);
@@ -308,6 +309,7 @@ static void on_append_result(struct group *g, struct frame *f)
 	if (g->role.lib_is_leader && a->term == g->raft.current_term) {
 		if (!p) return; /* not a member, or no longer */
 		p->needs_snapshot = a->needs_snapshot;
+		p->is_unheard = false;
 		budget_received(g->set, p->id, a->capacity_bytes);
 		if (a->rejected == 0 && a->last_index > g->last) {
 			alarm(g, f, "an acknowledgement of entries that do not exist");

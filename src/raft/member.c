@@ -342,6 +342,7 @@ void group_status(const struct group *g, struct group_status *out)
 		.is_quiesced = g->clock.is_quiesced,
 		.in_doubt = g->in_doubt,
 		.installing = g->snapshot_receive != NULL,
+		.has_caught_up = g->progress.has_caught_up,
 		.term = g->term,
 		.commit = g->committed,
 		.applied = g->applied,

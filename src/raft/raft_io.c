@@ -502,7 +502,7 @@ static bool vote_send(struct group *g, uint64_t to, const struct raft_request_vo
 	return group_send(g, to, RAFT_LANE_FRAMES);
 }
 
-static bool vote_result_send(struct group *g, uint64_t to, const struct raft_request_vote_result *v)
+bool libraft_io_vote_result_send(struct group *g, uint64_t to, const struct raft_request_vote_result *v)
 {
 	/* G13: libraft answers a pre-vote with the candidate's own term. A candidate with an outdated term would ask
 	 * forever. */
@@ -523,7 +523,7 @@ void libraft_io_vote_grant(struct group *g, uint64_t to)
 	};
 	(void)vote_write(g, g->raft.current_term, to);
 	g->raft.voted_for = to;
-	(void)vote_result_send(g, to, &r);
+	(void)libraft_io_vote_result_send(g, to, &r);
 }
 
 static bool timeout_now_send(struct group *g, uint64_t to, const struct raft_timeout_now *t)
@@ -554,7 +554,9 @@ static int libraft_io_send(
 		break;
 	case RAFT_IO_APPEND_ENTRIES_RESULT: sent = sent && append_result_send(g, to, m->append_entries_result); break;
 	case RAFT_IO_REQUEST_VOTE: sent = vote_send(g, to, &m->request_vote); break;
-	case RAFT_IO_REQUEST_VOTE_RESULT: sent = sent && vote_result_send(g, to, &m->request_vote_result); break;
+	case RAFT_IO_REQUEST_VOTE_RESULT:
+		sent = sent && libraft_io_vote_result_send(g, to, &m->request_vote_result);
+		break;
 	case RAFT_IO_TIMEOUT_NOW: sent = timeout_now_send(g, to, &m->timeout_now); break;
 	case RAFT_IO_INSTALL_SNAPSHOT: {
 		struct follower *f = follower_get(g, to);

@@ -92,6 +92,25 @@ void log_free(struct log *l)
 }
 
 const struct log_identity *log_identity(const struct log *l) { return &l->identity; }
+
+/* S22 belongs to the peer module, which is linked with stations but never opened on this log. */
+uint64_t log_durable_block(const struct log *l)
+{
+	(void)l;
+	UNREACHABLE();
+}
+
+void log_suspect_missing_groups(struct log *l, struct log_req *req)
+{
+	(void)l, (void)req;
+	UNREACHABLE();
+}
+
+void log_doubt_begin(struct log_group *g, const char *why)
+{
+	(void)g, (void)why;
+	UNREACHABLE();
+}
 struct state *log_state(struct log *l) { return &l->state; }
 
 uint64_t mem_log_delay(struct log *l)

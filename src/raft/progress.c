@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* progress — how far the log is committed: a leader announces it to its followers, and a replica finds out when it has
+ * caught up after it was opened. */
+#include "group.h"
+
+void progress_on_append(struct group *g, const struct frame_append *a)
+{
+	if (a->term <= g->progress.term) return;
+	g->progress.term = a->term;
+	g->progress.commit = a->commit;
+}
+
+/* An entry of the current term follows everything that earlier leaders committed. */
+static bool progress_is_complete(const struct group *g)
+{
+	if (g->role.leader_announced) return true;
+	return g->progress.term == g->term && g->applied_term == g->term && g->term && g->applied >= g->progress.commit;
+}
+
+/* libraft sends its commit index with the next entries or heartbeat. This is a heartbeat that follows on an entry which
+ * the follower has acknowledged, so it is not rejected. */
+static void progress_announce(struct group *g, struct follower *f)
+{
+	uint64_t commit = u64_min(g->raft.commit_index, f->match), term = group_term_at(g, f->match);
+	if (!f->acked || commit <= f->commit_sent || term == 0 || f->backfill || f->snapshot_send) return;
+	struct frame_out *o = group_frame(g, FRAME_APPEND, f->id);
+	frame_append_begin(o, g->raft.current_term, f->match, term, g->raft.commit_index);
+	frame_end(o);
+	if (group_send(g, f->id, RAFT_LANE_FRAMES)) f->commit_sent = commit;
+}
+
+void progress_step(struct group *g)
+{
+	if (!g->progress.has_caught_up) g->progress.has_caught_up = progress_is_complete(g);
+	if (!g->ops->announces_commits || !g->role.leader_announced || !g->role.lib_is_leader) return;
+	LIST_EACH (l, &g->role.followers) progress_announce(g, CONTAINER_OF(l, struct follower, link));
+}

@@ -8,8 +8,8 @@
  * in order, so that a reply cannot overtake the interest in its inbox. A node that reads too slowly loses messages, as
  * a slow subscriber does, and delays nobody.
  *
- * A channel is a class of traffic with routes of its own, so that none delays another. Messages use the first one; the
- * others carry data that the owner sends (cluster_send).
+ * A channel is a class of traffic with routes of its own, so that none delays another. Messages use the first one. All
+ * of them carry data that the owner sends (cluster_send).
  *
  * Loop thread only. A reload changes `conf` first, then calls cluster_reload. */
 #ifndef THEBES_CLUSTER_H
@@ -45,6 +45,9 @@ struct cluster_host {
 	void (*on_urls)(struct cluster *c, const struct slice *urls, size_t count);
 	/* Data of another node on a channel; borrowed for the call. NULL: none is expected. */
 	void (*on_data)(struct cluster *c, struct slice node_id, enum cluster_channel channel, struct slice data);
+	/* A route has opened or closed. It may close inside any call that sends. May be NULL. */
+	void (*on_route)(struct cluster *c, struct slice node_id, struct slice node_name, enum cluster_channel channel,
+		bool is_open);
 };
 
 struct cluster_stats {
@@ -99,6 +102,9 @@ void cluster_deinit(struct cluster *c); /* also for a zeroed one */
  * more than `pending_max` bytes wait for it. */
 bool cluster_send(struct cluster *c, struct slice node_id, enum cluster_channel channel, const struct slice *parts,
 	unsigned count, size_t pending_max);
+
+/* Returns a host of `routes` at which neither this node nor a connected one was found, and its port; NULL: none. */
+const char *cluster_missing_route(const struct cluster *c, uint16_t *port);
 
 /* ---- for monitoring ---- */
 

@@ -84,6 +84,7 @@ struct sub {
 	struct sink *sink;
 	uint32_t weight; /* number of members behind a remote queue sub; 0 counts as 1 */
 	bool is_remote;  /* not announced to links; queue groups prefer local members */
+	bool is_private; /* not announced to links: every node has the same subscription of its own */
 	/* set by router_subscribe, valid until router_unsubscribe */
 	struct router *router;
 	struct slice subject, queue; /* the router's own copies */

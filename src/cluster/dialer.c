@@ -178,6 +178,19 @@ static bool addr_is_own(const struct cluster *c, const struct io_addr *a)
 	return false;
 }
 
+const char *cluster_missing_route(const struct cluster *c, uint16_t *port)
+{
+	LIST_EACH (at, &c->dialers) {
+		const struct dialer *d = CONTAINER_OF(at, struct dialer, link);
+		if (!d->is_configured || d->channel != CLUSTER_MESSAGES) continue;
+		bool is_found = d->node_id && route_find(c, slice_of_str(d->node_id), d->channel);
+		for (unsigned i = 0; i < d->addr_count && !is_found; i++) is_found = addr_is_own(c, &d->addrs[i]);
+		*port = d->port;
+		if (!is_found) return d->host;
+	}
+	return NULL;
+}
+
 void dialer_found_self(struct dialer *d)
 {
 	struct cluster *c = d->cluster;

@@ -111,7 +111,17 @@ static void forward_chosen(struct sink *sink, const struct msg *m)
 	if (net_is_flooded(c->host.memory)) net_end_slowest(c->host.net);
 }
 
-const struct sink_ops forward_sink_ops = { .deliver = forward_deliver, .chosen = forward_chosen };
+/* The permissions of a publisher on another node are unknown here, so no stream stores a reply to it. */
+static enum msg_audience forward_audience(struct sink *sink, struct slice reply)
+{
+	(void)sink;
+	(void)reply;
+	return MSG_FOR_CLIENTS;
+}
+
+const struct sink_ops forward_sink_ops = {
+	.deliver = forward_deliver, .chosen = forward_chosen, .audience = forward_audience
+};
 
 /* ---- from other nodes ---- */
 

@@ -92,8 +92,11 @@ static bool hello_is_acceptable(struct route *r, const struct route_hello *h, st
 	else if (same_name || slice_eq(h->node_name, c->host.info.server_name))
 		buf_printf(why, "the cluster has another node with the name \"%.*s\" (server_name)",
 			SLICE_FMT(h->node_name));
-	else if (h->channel >= c->host.channel_count)
+	else if (h->channel >= CLUSTER_CHANNELS)
 		buf_printf(why, "this version has no channel %u", h->channel);
+	else if (h->channel >= c->host.channel_count)
+		buf_printf(why, "JetStream is enabled on \"%.*s\", but not on \"%.*s\"", SLICE_FMT(h->node_name),
+			SLICE_FMT(c->host.info.server_name));
 	if (same_name) route_probe(same_name); /* the node may have been started again */
 	return why->n == 0;
 }

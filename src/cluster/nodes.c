@@ -103,9 +103,17 @@ void nodes_update_urls(struct cluster *c)
 
 /* ---- changes ---- */
 
+static void nodes_notify_owner(struct route *r, bool is_open)
+{
+	struct cluster *c = r->cluster;
+	if (c->host.on_route)
+		c->host.on_route(c, slice_of_str(r->node_id), slice_of_str(r->node_name), r->channel, is_open);
+}
+
 void nodes_route_opened(struct route *r)
 {
 	struct cluster *c = r->cluster;
+	nodes_notify_owner(r, true);
 	if (!is_member(r)) return;
 	diag_line(c->diag, DIAG_INFO, "Route to node %s is open (%s %s:%u)", r->node_name,
 		r->is_accepted ? "from" : "to", r->addr.host, r->addr.port);
@@ -122,5 +130,6 @@ void nodes_route_opened(struct route *r)
 void nodes_route_closed(struct route *r)
 {
 	if (r->channel == CLUSTER_MESSAGES) nodes_update_urls(r->cluster);
+	nodes_notify_owner(r, false);
 	dialers_wake(r->cluster);
 }

@@ -145,8 +145,7 @@ void route_write_body(struct route *r, enum route_frame_kind kind)
 static void route_on_data_frame(struct route *r, struct slice body)
 {
 	struct cluster *c = r->cluster;
-	if (r->channel != CLUSTER_MESSAGES && c->host.on_data)
-		c->host.on_data(c, slice_of_str(r->node_id), r->channel, body);
+	if (c->host.on_data) c->host.on_data(c, slice_of_str(r->node_id), r->channel, body);
 }
 
 static void route_on_refuse(struct route *r, struct slice body)

@@ -36,7 +36,7 @@ static struct members *sub_members(struct sub *s) { return s->group ? &s->group-
 static void local_changed(struct router *r, struct sub *s, bool came)
 {
 	uint32_t *count = s->group ? &s->group->local_count : &s->topic->plain_local_count;
-	if (s->is_remote) return;
+	if (s->is_remote || s->is_private) return;
 	*count = came ? *count + 1 : *count - 1;
 	if (s->group || *count == (came ? 1 : 0)) interest_changed(r, s->topic, s->group);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* catalogue — the streams of each account, with configuration and raft group. It is a state machine over a group of its
- * own (id CATALOGUE_GROUP), with one voter on a single node. A stream exists when its row is committed.
+ * own (id CATALOGUE_GROUP), with one voter on a single node. A stream exists when its row is committed. In a cluster the
+ * catalogue also lists the members, and each row names those that have a replica.
  *
  *   catalogue_stream_create ──> group_propose ──committed──> row ──> ops.added (makes the stream's group) ──> req.done
  *
@@ -14,16 +15,38 @@
 #include "thebes/raft.h"
 #include "thebes/stream.h"
 
-enum { CATALOGUE_GROUP = 1 };
+/* One more member than the maximum must fit into a group while it replaces another one. */
+enum { CATALOGUE_GROUP = 1, CATALOGUE_MEMBERS_MAX = GROUP_MEMBERS_MAX - 1, CATALOGUE_REPLICAS_MAX = 5 };
+enum { CATALOGUE_NAME_BYTES_MAX = 256 };
 
 struct catalogue;
+
+/* The nodes of a cluster, in the order in which they joined. A member keeps its number and name; it gets a new raft id
+ * when its disk is replaced (S21). */
+struct catalogue_members {
+	unsigned count; /* 0 on a single node */
+	struct catalogue_member {
+		uint64_t id;
+		char name[CATALOGUE_NAME_BYTES_MAX + 1];
+	} at[CATALOGUE_MEMBERS_MAX];
+};
+
+struct catalogue_placement {
+	uint16_t members;     /* a bit for the number of each member with a replica; 0: made by a single node */
+	unsigned first_count; /* raft ids of the first voters of the group; they never change */
+	uint64_t first[CATALOGUE_REPLICAS_MAX];
+};
+
+/* The streams of a single node stay on it when it founds a cluster: it is member 0. */
+static inline uint16_t catalogue_placed_on(const struct catalogue_placement *p) { return p->members ? p->members : 1; }
 
 /* A row of the catalogue; borrowed until the row changes or is removed. */
 struct catalogue_stream {
 	uint64_t group;
 	int64_t created_ns;
 	struct slice account, name;
-	struct slice config; /* JSON, as stream_config_print writes it */
+	struct slice config; /* JSON, as stream_config_encode writes it */
+	struct catalogue_placement placement;
 };
 
 struct catalogue_ops {
@@ -35,11 +58,16 @@ struct catalogue_ops {
 	/* The stream was reset: it has the new, empty group of the row. old_group is deleted. */
 	void (*reset)(void *arg, const struct catalogue_stream *row, uint64_t old_group);
 	void (*lead)(void *arg, bool leading);
+	void (*members)(void *arg);  /* the members have changed */
+	void (*replaced)(void *arg); /* a snapshot from a peer has replaced all rows and members */
 };
 /* Opens the catalogue: restores its group, or makes it in a new store, with `self` as the only voter. Blocking: call
- * it before the loop runs. catalogue_each then lists the rows; `ops` are called for later changes. */
+ * it before the loop runs. catalogue_each then lists the rows; `ops` are called for later changes. In a cluster `self` is 0, and a new
+ * store has no group until catalogue_make. */
 must_check enum err catalogue_open(struct raft_groups *groups, struct io *io, struct diag *diag, uint64_t self,
 	const struct catalogue_ops *ops, void *arg, struct catalogue **out);
+/* Makes the group: with `founder` as its only voter, or (0) empty, for the leader to add it. Errors of group_make. */
+must_check enum err catalogue_make(struct catalogue *catalogue, uint64_t founder);
 void catalogue_close(struct catalogue *catalogue, void (*closed)(void *arg), void *arg); /* call catalogue_free then */
 void catalogue_free(struct catalogue *catalogue);
 
@@ -62,6 +90,8 @@ void catalogue_each(const struct catalogue *catalogue, catalogue_each_fn *each, 
 /* NULL: none */
 const struct catalogue_stream *catalogue_find(
 	const struct catalogue *catalogue, struct slice account, struct slice name);
+const struct catalogue_members *catalogue_members(const struct catalogue *catalogue);
+uint64_t catalogue_index(const struct catalogue *catalogue); /* every change up to this entry is applied */
 uint64_t catalogue_hash(const struct catalogue *catalogue);
 uint64_t catalogue_next_group(const struct catalogue *catalogue); /* lower ids were assigned */
 
@@ -73,7 +103,11 @@ struct catalogue_req {
 	void (*done)(struct catalogue_req *r);
 	enum err result;
 	uint64_t group;
+	uint16_t members; /* in, to create or update a stream of a cluster: as in catalogue_placement */
 };
+/* Sets the member with this number, which is at most the number of members. */
+void catalogue_member_set(
+	struct catalogue *catalogue, unsigned number, uint64_t id, const char *name, struct catalogue_req *r);
 void catalogue_stream_create(
 	struct catalogue *catalogue, struct slice account, const struct stream_config *config, struct catalogue_req *r);
 void catalogue_stream_update(

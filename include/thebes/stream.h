@@ -71,9 +71,11 @@ struct stream_config {
 	struct stream_mapping republish; /* of messages after they are stored */
 	bool republish_headers_only;
 	char *metadata;       /* owned: JSON object text, or NULL */
-	char *placement;      /* owned: JSON object text, or NULL; kept and shown, there is one node */
+	char *placement;      /* owned: JSON object text, or NULL; kept and shown */
 	char *template_owner; /* owned, or NULL: set at creation only, and never by this server */
 	bool is_restoring;    /* a backup is being restored: clients do not see the stream yet */
+	/* In a cluster it rises with each update, so that a leader whose catalogue is behind undoes none. Else 0. */
+	uint64_t revision;
 };
 void stream_config_deinit(struct stream_config *c);
 void stream_config_copy(struct stream_config *to, const struct stream_config *from);
@@ -91,7 +93,9 @@ must_check bool stream_config_request(
 must_check bool ttl_parse(struct slice value, int64_t *seconds);
 /* Appends the JSON object in the form that clients receive (always-present fields first). */
 void stream_config_print(struct buf *b, const struct stream_config *c);
-bool stream_config_equal(const struct stream_config *a, const struct stream_config *b);
+/* Appends it as it is stored: with the revision. */
+void stream_config_encode(struct buf *b, const struct stream_config *c);
+bool stream_config_equal(const struct stream_config *a, const struct stream_config *b); /* ignores the revision */
 /* Returns true if an update may change `now` into `next`; else sets *e. */
 must_check bool stream_config_can_update(
 	const struct stream_config *now, const struct stream_config *next, struct js_error *e);
@@ -114,6 +118,12 @@ struct stream_state { /* the state of STREAM.INFO; counters as of the applied in
 /* Returns the size of a message as max_bytes and state.bytes count it (spec §9.2). */
 uint64_t stream_msg_bytes(const struct stream_config *c, size_t subject_n, size_t header_n, size_t payload_n);
 
+enum stream_replica {
+	STREAM_REPLICA_HERE, /* opened before the loop runs, or made */
+	STREAM_REPLICA_LATE, /* the group exists, and is opened while the loop runs */
+	STREAM_REPLICA_NONE, /* other nodes store the stream: it has only a configuration here, and no group */
+};
+
 struct stream_options {
 	struct io *io;
 	struct diag *diag;
@@ -122,6 +132,8 @@ struct stream_options {
 	/* First voters of a new group. NULL: the group exists, the log found it at start. */
 	const struct group_member *make_members;
 	unsigned make_member_count;
+	enum stream_replica replica;
+	bool config_is_logged; /* the first command of the group is a configuration, so that replicas begin alike */
 	int64_t created_ns;
 	bool keeps_config; /* keep the applied configuration where the catalogue has another one */
 	/* Borrowed. Accounts for proposals in flight and for cached reads. A proposal that grows the stream is
@@ -146,8 +158,9 @@ void stream_free(struct stream *s);
 const struct stream_config *stream_config(const struct stream *s);
 void stream_state(const struct stream *s, struct stream_state *out);
 int64_t stream_created_ns(const struct stream *s);
-struct group *stream_group(const struct stream *s);
-bool stream_is_leader(const struct stream *s); /* true only after the no-op of its own term is applied */
+struct group *stream_group(const struct stream *s);  /* NULL: STREAM_REPLICA_NONE */
+uint64_t stream_leader_term(const struct stream *s); /* 0: this replica does not lead */
+bool stream_is_leader(const struct stream *s);       /* true only after the no-op of its own term is applied */
 /* Returns the reason, one sentence with group and range, if the stream is read-only: no other replica has the
  * damaged data (S7), or none can apply the entry at which the group stopped (S11). Intact messages can be read,
  * nothing can be proposed. NULL: the stream is not read-only. */
@@ -158,6 +171,7 @@ uint64_t stream_hash(const struct stream *s); /* of the applied state */
 
 /* Records a new configuration of the catalogue; the leader proposes it to the group. */
 void stream_set_catalogue_config(struct stream *s, const struct stream_config *c);
+const struct stream_config *stream_catalogue_config(const struct stream *s); /* borrowed until the next one is set */
 /* Returns true if the catalogue's configuration is applied. */
 bool stream_config_is_applied(const struct stream *s);
 /* Returns true once after a configuration was applied. */

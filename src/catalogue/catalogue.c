@@ -3,48 +3,12 @@
  * decided when the records are applied: of two requests in flight for one name, the second gets ERR_EXISTS.
  *
  * State store: 'h' = version u32 | rows were lost u32 | next group u64 | hash u64; 'g' + group (8, big-endian) = a
- * row as in the record. */
-#include "row.h"
+ * row as in the record; 'm' + number (1) = a member as in the record. */
+#include "catalogue_internal.h"
 
 #include <stdlib.h>
 
 enum { CATALOGUE_VERSION = 1 };
-
-struct row {
-	struct catalogue_stream pub;
-	char *account, *name, *config; /* owned */
-	struct buf key;                /* account, NUL, name */
-	enum { ROW_NEW, ROW_CAPTURED, ROW_STORED } where;
-};
-
-struct catalogue {
-	struct raft_groups *groups;
-	struct io *io;
-	struct diag *diag;
-	const struct catalogue_ops *ops;
-	void *arg;
-	struct group *group;
-	struct map rows;      /* of owned struct row, by key */
-	struct list requests; /* of catalogue_call in flight */
-	uint64_t next_group, hash, index;
-	uint64_t *deleted_groups; /* owned: groups whose key must be deleted from the state store */
-	size_t deleted_count, deleted_cap, deleted_captured;
-	enum err applied_result; /* of the last applied record, for its request */
-	bool leading, serving;
-	bool is_rebuilt; /* the accepted loss is not durable yet: changes are not reported to `ops` */
-	bool lost_rows;  /* rows were lost: a group without a row may be a stream */
-	void (*closed)(void *arg);
-	void *closed_arg;
-};
-
-struct catalogue_call {
-	struct list link;
-	struct catalogue *catalogue;
-	struct proposal proposal;
-	struct catalogue_req *req;
-	enum err result;
-	struct io_task task;
-};
 
 static struct slice row_map_key(const void *item) { return buf_slice(&((const struct row *)item)->key); }
 
@@ -70,23 +34,6 @@ static char *row_dup_text(struct slice s)
 	memcpy(p, s.p, s.n);
 	p[s.n] = '\0';
 	return p;
-}
-
-/* ---- encoding of rows: row.h ---- */
-
-static void catalogue_row_encode(
-	struct buf *b, uint64_t group, int64_t created_ns, struct slice account, struct slice name, struct slice config)
-{
-	buf_append_le64(b, group);
-	buf_append_le64(b, (uint64_t)created_ns);
-	uint8_t *p = buf_reserve(b, 8);
-	le16_put(p, (uint16_t)account.n);
-	le16_put(p + 2, (uint16_t)name.n);
-	le32_put(p + 4, (uint32_t)config.n);
-	b->n += 8;
-	buf_append_slice(b, account);
-	buf_append_slice(b, name);
-	buf_append_slice(b, config);
 }
 
 static struct row *row_find(const struct map *rows, struct slice account, struct slice name)
@@ -144,6 +91,7 @@ static enum err catalogue_apply_update(struct catalogue *catalogue, const struct
 	mem_free(r->config);
 	r->config = row_dup_text(in->config);
 	r->pub.config = slice_of(r->config, in->config.n);
+	if (in->placement.members) r->pub.placement.members = in->placement.members;
 	r->where = ROW_NEW;
 	if (catalogue->serving) catalogue->ops->changed(catalogue->arg, &r->pub);
 	return OK;
@@ -177,6 +125,13 @@ static enum err catalogue_apply_reset(struct catalogue *catalogue, const struct 
 	return OK;
 }
 
+static enum err catalogue_apply_member(struct catalogue *catalogue, const struct catalogue_stream *in)
+{
+	enum err e = catalogue_members_put(&catalogue->members, in);
+	if (e == OK && catalogue->serving && catalogue->ops->members) catalogue->ops->members(catalogue->arg);
+	return e;
+}
+
 /* Returns false if the entry has an unknown record: then nothing of it may be applied (S11). */
 static bool records_are_known(struct slice records)
 {
@@ -189,6 +144,7 @@ static bool records_are_known(struct slice records)
 		case CATALOGUE_SET:
 		case CATALOGUE_UPDATE:
 		case CATALOGUE_RESET:
+		case CATALOGUE_MEMBER:
 		case CATALOGUE_DELETE: break;
 		default: return false;
 		}
@@ -213,6 +169,7 @@ static bool catalogue_on_apply(void *owner, uint64_t index, uint64_t term, struc
 		case CATALOGUE_UPDATE: catalogue->applied_result = catalogue_apply_update(catalogue, &in); break;
 		case CATALOGUE_RESET: catalogue->applied_result = catalogue_apply_reset(catalogue, &in); break;
 		case CATALOGUE_DELETE: catalogue->applied_result = catalogue_apply_delete(catalogue, &in); break;
+		case CATALOGUE_MEMBER: catalogue->applied_result = catalogue_apply_member(catalogue, &in); break;
 		default: return false;
 		}
 		catalogue->hash = hash_bytes(r.payload.p, r.payload.n, catalogue->hash ^ r.kind);
@@ -247,11 +204,17 @@ static void catalogue_on_capture(void *owner, struct state_batch *batch)
 	for (size_t i = 0; i < catalogue->deleted_count; i++)
 		state_batch_del(batch, row_state_key(key, catalogue->deleted_groups[i]));
 	catalogue->deleted_captured = catalogue->deleted_count;
+	for (unsigned i = 0; i < catalogue->members.count; i++) {
+		const uint8_t member_key[] = { 'm', (uint8_t)i };
+		buf_clear(&b);
+		catalogue_member_encode(&b, i, catalogue->members.at[i].id, catalogue->members.at[i].name);
+		state_batch_put(batch, slice_of(member_key, sizeof member_key), buf_slice(&b));
+	}
 	struct row *r;
 	for (size_t i = 0; (r = map_next(&catalogue->rows, &i)) != NULL;) {
 		if (r->where == ROW_STORED) continue;
 		buf_clear(&b);
-		catalogue_row_encode(&b, r->pub.group, r->pub.created_ns, r->pub.account, r->pub.name, r->pub.config);
+		catalogue_row_encode(&b, &r->pub);
 		state_batch_put(batch, row_state_key(key, r->pub.group), buf_slice(&b));
 		r->where = ROW_CAPTURED;
 	}
@@ -276,8 +239,9 @@ static void catalogue_on_checkpointed(void *owner, uint64_t index)
 
 struct rows_load {
 	struct map rows; /* of owned struct row */
+	struct catalogue_members members;
 	uint64_t next_group, hash;
-	bool lost_rows;
+	bool lost_rows, is_partial;
 	enum err result;
 };
 
@@ -294,6 +258,8 @@ static bool catalogue_load_value(void *arg, struct slice key, struct slice value
 		   !row_find(&r->rows, row.account, row.name)) {
 		row_put(&r->rows, &row)->where = ROW_STORED;
 		r->next_group = u64_max(r->next_group, row.group + 1);
+	} else if (key.n == 2 && key.p[0] == 'm' && catalogue_row_decode(value, &row) == OK) {
+		if (catalogue_members_put(&r->members, &row) != OK && !r->is_partial) r->result = ERR_CORRUPT;
 	} else {
 		r->result = ERR_CORRUPT;
 	}
@@ -310,7 +276,7 @@ static void rows_free(struct map *rows)
 static enum err catalogue_on_load(struct group_load *l)
 {
 	struct rows_load *r = NEW(struct rows_load);
-	*r = (struct rows_load) { .next_group = CATALOGUE_GROUP + 1 };
+	*r = (struct rows_load) { .next_group = CATALOGUE_GROUP + 1, .is_partial = l->is_partial };
 	map_init(&r->rows, l->seed, row_map_key);
 	l->loaded = r;
 	/* Rows do not depend on each other: those left in a damaged state are valid (S7). */
@@ -323,8 +289,11 @@ static enum err catalogue_on_take(void *owner, struct group_load *l)
 {
 	struct catalogue *catalogue = owner;
 	struct rows_load *r = l->loaded;
+	if (l->is_partial && catalogue->is_replicated) return OK; /* the peers have all rows, and entries may follow */
 	rows_free(&catalogue->rows);
 	catalogue->rows = r->rows;
+	catalogue->members = r->members;
+	catalogue->index = l->index;
 	catalogue->next_group = r->next_group;
 	catalogue->hash = r->hash;
 	catalogue->lost_rows = r->lost_rows;
@@ -333,6 +302,7 @@ static enum err catalogue_on_take(void *owner, struct group_load *l)
 	catalogue->is_rebuilt = false;
 	l->loaded = NULL;
 	mem_free(r);
+	if (catalogue->serving && catalogue->is_replicated) catalogue->ops->replaced(catalogue->arg);
 	return OK;
 }
 
@@ -417,9 +387,19 @@ static const struct group_ops catalogue_group_ops = {
 	.rebuilt = catalogue_on_rebuilt,
 	.accepted = catalogue_on_accepted,
 	.remedy = catalogue_on_remedy,
+	.announces_commits = true, /* clients use a new stream at any node as soon as they have the answer */
 };
 
 /* ---- open and close ---- */
+
+enum err catalogue_make(struct catalogue *catalogue, uint64_t founder)
+{
+	struct group_member only = { founder, GROUP_VOTER };
+	enum err e = group_make(catalogue->groups, CATALOGUE_GROUP, &only, founder ? 1 : 0, &catalogue_group_ops,
+		catalogue, &catalogue->group);
+	if (e == OK) log_group_set_name(group_log(catalogue->group), SLICE("the catalogue of streams"));
+	return e;
+}
 
 enum err catalogue_open(struct raft_groups *groups, struct io *io, struct diag *diag, uint64_t self,
 	const struct catalogue_ops *ops, void *arg, struct catalogue **out)
@@ -429,15 +409,14 @@ enum err catalogue_open(struct raft_groups *groups, struct io *io, struct diag *
 	map_init(&catalogue->rows, io_random_u64(io), row_map_key);
 	list_init(&catalogue->requests);
 	catalogue->next_group = CATALOGUE_GROUP + 1;
-	enum err e;
+	catalogue->is_replicated = self == 0;
+	enum err e = OK;
 	struct log_group *known = log_group_find(groups->log, CATALOGUE_GROUP);
-	if (known) log_group_set_name(known, SLICE("the catalogue of streams"));
 	if (known) {
+		log_group_set_name(known, SLICE("the catalogue of streams"));
 		e = group_open(groups, CATALOGUE_GROUP, &catalogue_group_ops, catalogue, &catalogue->group);
-	} else {
-		struct group_member only = { self, GROUP_VOTER };
-		e = group_make(groups, CATALOGUE_GROUP, &only, 1, &catalogue_group_ops, catalogue, &catalogue->group);
-		if (e == OK) log_group_set_name(group_log(catalogue->group), SLICE("the catalogue of streams"));
+	} else if (self) {
+		e = catalogue_make(catalogue, self);
 	}
 	if (e != OK) {
 		catalogue->group = NULL;
@@ -456,12 +435,18 @@ static void catalogue_group_closed(void *owner)
 	catalogue->closed(catalogue->closed_arg);
 }
 
+static void closed_task(struct io_task *t) { catalogue_group_closed(CONTAINER_OF(t, struct catalogue, closing)); }
+
 void catalogue_close(struct catalogue *catalogue, void (*closed)(void *arg), void *arg)
 {
 	catalogue->closed = closed;
 	catalogue->closed_arg = arg;
 	catalogue->serving = false;
-	group_close(catalogue->group, false, catalogue_group_closed);
+	catalogue->closing.run = closed_task;
+	if (catalogue->group)
+		group_close(catalogue->group, false, catalogue_group_closed);
+	else
+		io_defer(catalogue->io, &catalogue->closing);
 }
 
 void catalogue_free(struct catalogue *catalogue)
@@ -495,6 +480,8 @@ bool catalogue_is_stopped(const struct catalogue *catalogue)
 	return s.state == GROUP_QUARANTINED;
 }
 
+const struct catalogue_members *catalogue_members(const struct catalogue *catalogue) { return &catalogue->members; }
+uint64_t catalogue_index(const struct catalogue *catalogue) { return catalogue->index; }
 uint64_t catalogue_hash(const struct catalogue *catalogue) { return catalogue->hash ^ catalogue->next_group; }
 uint64_t catalogue_next_group(const struct catalogue *catalogue) { return catalogue->next_group; }
 
@@ -518,118 +505,4 @@ const struct catalogue_stream *catalogue_find(
 {
 	const struct row *r = row_find(&catalogue->rows, account, name);
 	return r ? &r->pub : NULL;
-}
-
-/* ---- requests ---- */
-
-static void call_end(struct catalogue_call *c)
-{
-	list_remove_if_linked(&c->link);
-	struct catalogue_req *req = c->req;
-	req->result = c->result;
-	mem_free(c);
-	req->done(req);
-}
-
-static void catalogue_proposal_done(struct proposal *p)
-{
-	struct catalogue_call *c = CONTAINER_OF(p, struct catalogue_call, proposal);
-	if (p->result != OK) c->result = p->result;
-	call_end(c);
-}
-
-static void refused_task(struct io_task *t) { call_end(CONTAINER_OF(t, struct catalogue_call, task)); }
-
-static void catalogue_propose(struct catalogue *catalogue, enum catalogue_record_kind kind, struct slice row,
-	struct catalogue_req *req, enum err refused)
-{
-	struct catalogue_call *c = NEW(struct catalogue_call);
-	if (refused == OK && catalogue_doubt(catalogue)) refused = ERR_DOUBT; /* permanent, so not ERR_NOT_LEADER */
-	*c = (struct catalogue_call) { .catalogue = catalogue, .req = req, .result = refused };
-	if (refused == OK) {
-		struct buf body = { 0 };
-		struct record r = { .kind = (uint8_t)kind, .time_ns = io_wall_ns(catalogue->io), .payload = row };
-		batch_begin(&body);
-		batch_add(&body, &r);
-		batch_end(&body, 0);
-		c->proposal.done = catalogue_proposal_done;
-		list_push_back(&catalogue->requests, &c->link);
-		c->result = group_propose(catalogue->group, &c->proposal, &body,
-			kind == CATALOGUE_DELETE ? LOG_ADMIT_FREES : LOG_ADMIT_GROWS);
-		if (c->result == OK) return;
-		buf_deinit(&body);
-	}
-	c->task = (struct io_task) { .run = refused_task };
-	io_defer(catalogue->io, &c->task);
-}
-
-static uint64_t next_group_id(const struct catalogue *catalogue)
-{
-	uint64_t id = catalogue->next_group;
-	LIST_EACH (node, &catalogue->requests) {
-		const struct catalogue_call *c = CONTAINER_OF(node, struct catalogue_call, link);
-		if (c->req->group >= id) id = c->req->group + 1;
-	}
-	return id;
-}
-
-/* Returns false if the log has no space for the group of a new stream: its row would keep the name without a stream.
- * Counts every request in flight, and groups of existing rows that may still wait for space. */
-static bool has_space_for_stream(const struct catalogue *catalogue)
-{
-	uint64_t count = 1 + catalogue->rows.count + 1; /* the catalogue's group, and the new one */
-	LIST_EACH (node, &catalogue->requests) count++;
-	return log_can_hold_groups(catalogue->groups->log, count);
-}
-
-void catalogue_stream_create(
-	struct catalogue *catalogue, struct slice account, const struct stream_config *config, struct catalogue_req *r)
-{
-	struct buf json = { 0 }, row = { 0 };
-	struct slice name = slice_of_str(config->name);
-	enum err refused = has_space_for_stream(catalogue) ? OK : ERR_FULL;
-	if (row_find(&catalogue->rows, account, name)) refused = ERR_EXISTS;
-	r->group = next_group_id(catalogue);
-	stream_config_print(&json, config);
-	catalogue_row_encode(&row, r->group, io_wall_ns(catalogue->io), account, name, buf_slice(&json));
-	catalogue_propose(catalogue, CATALOGUE_SET, buf_slice(&row), r, refused);
-	buf_deinit(&json);
-	buf_deinit(&row);
-}
-
-void catalogue_stream_update(
-	struct catalogue *catalogue, struct slice account, const struct stream_config *config, struct catalogue_req *r)
-{
-	struct buf json = { 0 }, bytes = { 0 };
-	const struct row *row = row_find(&catalogue->rows, account, slice_of_str(config->name));
-	r->group = row ? row->pub.group : 0;
-	stream_config_print(&json, config);
-	catalogue_row_encode(&bytes, r->group, 0, account, slice_of_str(config->name), buf_slice(&json));
-	catalogue_propose(catalogue, CATALOGUE_UPDATE, buf_slice(&bytes), r, row ? OK : ERR_NOT_FOUND);
-	buf_deinit(&json);
-	buf_deinit(&bytes);
-}
-
-void catalogue_stream_reset(
-	struct catalogue *catalogue, struct slice account, struct slice name, struct catalogue_req *r)
-{
-	struct buf bytes = { 0 };
-	uint8_t old[8];
-	const struct row *row = row_find(&catalogue->rows, account, name);
-	le64_put(old, row ? row->pub.group : 0);
-	r->group = next_group_id(catalogue);
-	catalogue_row_encode(&bytes, r->group, io_wall_ns(catalogue->io), account, name, slice_of(old, sizeof old));
-	catalogue_propose(catalogue, CATALOGUE_RESET, buf_slice(&bytes), r, row ? OK : ERR_NOT_FOUND);
-	buf_deinit(&bytes);
-}
-
-void catalogue_stream_delete(
-	struct catalogue *catalogue, struct slice account, struct slice name, struct catalogue_req *r)
-{
-	struct buf bytes = { 0 };
-	const struct row *row = row_find(&catalogue->rows, account, name);
-	r->group = row ? row->pub.group : 0;
-	catalogue_row_encode(&bytes, r->group, 0, account, name, SLICE_NULL);
-	catalogue_propose(catalogue, CATALOGUE_DELETE, buf_slice(&bytes), r, row ? OK : ERR_NOT_FOUND);
-	buf_deinit(&bytes);
 }

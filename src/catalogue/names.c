@@ -2,18 +2,6 @@
 /* Names the streams of groups in a store that no server has open (log_check). */
 #include "row.h"
 
-enum err catalogue_row_decode(struct slice in, struct catalogue_stream *out)
-{
-	if (in.n < ROW_HEAD_BYTES) return ERR_CORRUPT;
-	size_t account_n = le16_get(in.p + 16), name_n = le16_get(in.p + 18), config_n = le32_get(in.p + 20);
-	if (in.n != ROW_HEAD_BYTES + account_n + name_n + config_n) return ERR_CORRUPT;
-	*out = (struct catalogue_stream) { .group = le64_get(in.p), .created_ns = (int64_t)le64_get(in.p + 8) };
-	out->account = slice_of(in.p + ROW_HEAD_BYTES, account_n);
-	out->name = slice_of(in.p + ROW_HEAD_BYTES + account_n, name_n);
-	out->config = slice_of(in.p + ROW_HEAD_BYTES + account_n + name_n, config_n);
-	return OK;
-}
-
 struct name {
 	uint64_t group;
 	char *account, *stream; /* owned */
@@ -69,7 +57,7 @@ void catalogue_names_command(void *arg, struct slice body)
 	struct catalogue_stream row;
 	if (batch_open(body, &head, &records) != OK) return;
 	while (record_next(&records, &r) == OK)
-		if (catalogue_row_decode(r.payload, &row) == OK) name_set(arg, &row);
+		if (r.kind != CATALOGUE_MEMBER && catalogue_row_decode(r.payload, &row) == OK) name_set(arg, &row);
 }
 
 const char *catalogue_names_find(const struct catalogue_names *names, uint64_t group, const char **account)

@@ -523,14 +523,15 @@ void consumer_reschedule(struct consumer *c)
 	}
 }
 
-/* Ends the waiting requests with a status if the stream is read-only from now on. Else drops them: clients ask the
- * next leader. */
+/* Ends the waiting requests with a status if the stream is read-only from now on, or if another replica can serve
+ * them. Else drops them. */
 static void end_requests_without_leader(struct consumer *c)
 {
 	char status[512];
 	const char *doubt = c->waiting_count ? stream_doubt(c->set->stream) : NULL;
 	if (doubt) (void)snprintf(status, sizeof status, "409 %s", doubt);
 	if (doubt) consumer_end_requests(c, status);
+	if (stream_config(c->set->stream)->num_replicas > 1) consumer_end_requests(c, "409 Leadership Change");
 	while (!list_is_empty(&c->waiting)) request_free(CONTAINER_OF(c->waiting.next, struct request, link_by_turn));
 }
 

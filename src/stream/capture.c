@@ -65,7 +65,7 @@ void machine_capture(struct machine *m, struct state_batch *batch, bool all)
 	struct buf value = { 0 };
 	if (all) note_all(m);
 	if (m->config_dirty) {
-		stream_config_print(&value, &m->config);
+		stream_config_encode(&value, &m->config);
 		state_batch_put(batch, SLICE("c"), buf_slice(&value));
 		m->config_captured = true;
 	}

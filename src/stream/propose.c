@@ -390,7 +390,7 @@ void stream_propose_first_seq(struct stream *s)
 enum err stream_propose_config(struct stream *s, const struct stream_config *c, struct stream_req *req)
 {
 	struct buf json = { 0 };
-	stream_config_print(&json, c);
+	stream_config_encode(&json, c);
 	struct record r = { .kind = RECORD_CONFIG, .time_ns = stream_next_time(s), .payload = buf_slice(&json) };
 	enum err e = stream_add_record(s, &r, req, false);
 	buf_deinit(&json);

@@ -44,6 +44,15 @@ static void restore_consumers(struct stream *s, struct slice changes)
 		s->machine.consumers->restored(s->machine.consumers_arg, key, value);
 }
 
+/* Without a stored configuration, the machine begins with that of the catalogue, which differs from node to node while
+ * an update spreads. Resets the fields that the first logged configuration depends on. */
+static void forget_revision(struct stream *s)
+{
+	if (s->options.replica == STREAM_REPLICA_NONE) return;
+	s->machine.config.revision = 0;
+	if (s->options.config_is_logged) s->machine.config.retention = STREAM_LIMITS;
+}
+
 static enum err stream_on_take(void *owner, struct group_load *l)
 {
 	struct stream *s = owner;
@@ -62,6 +71,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 		stream_config_deinit(&s->machine.config);
 		stream_config_copy(&s->machine.config, &s->catalogue_config);
 	}
+	if (!t || !t->has_config) forget_revision(s);
 	s->machine.consumers = consumers;
 	s->machine.consumers_arg = arg;
 	reads_forget_entries(s);
@@ -72,6 +82,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	secure_erase_count(s);
 	if (diag_fault(s->options.diag, FAULT_bug_dedup_forgotten))
 		dedup_expire(&s->machine.dedup, INT64_MAX, SIZE_MAX);
+	if (s->group && s->applied) s->applied(s->applied_arg); /* while the loop runs: the turn requests erasures */
 	return OK;
 }
 
@@ -295,6 +306,7 @@ static const struct group_ops stream_group_ops = {
 	.gap = stream_on_gap,
 	.accepted = stream_on_accepted,
 	.remedy = stream_on_remedy,
+	.joins_by_snapshot = true, /* the log of a stream from a single node does not begin with its configuration */
 };
 
 /* ---- the catalogue's configuration, when it is newer than the group's ---- */
@@ -311,7 +323,7 @@ static void config_done(struct stream_req *r)
 static void propose_catalogue_config(struct stream *s)
 {
 	if (s->options.keeps_config) return;
-	if (s->config_proposed || stream_config_equal(&s->machine.config, &s->catalogue_config)) return;
+	if (s->config_proposed || stream_config_is_applied(s)) return;
 	s->config_req = (struct stream_req) { .done = config_done };
 	s->config_proposed = stream_propose_config(s, &s->catalogue_config, &s->config_req) == OK;
 }
@@ -322,10 +334,17 @@ void stream_set_catalogue_config(struct stream *s, const struct stream_config *c
 	stream_config_copy(&s->catalogue_config, c);
 	s->options.keeps_config = false;
 	if (s->leading) propose_catalogue_config(s);
+	if (s->options.replica != STREAM_REPLICA_NONE) return;
+	stream_config_deinit(&s->machine.config);
+	stream_config_copy(&s->machine.config, c);
 }
+
+const struct stream_config *stream_catalogue_config(const struct stream *s) { return &s->catalogue_config; }
 
 bool stream_config_is_applied(const struct stream *s)
 {
+	uint64_t applied = s->machine.config.revision, wanted = s->catalogue_config.revision;
+	if (applied || wanted) return applied >= wanted;
 	return stream_config_equal(&s->machine.config, &s->catalogue_config);
 }
 
@@ -369,6 +388,7 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	stream_config_copy(&s->catalogue_config, config);
 	mem_quota_init(&s->memory, o->memory, 0);
 	machine_init(&s->machine, config, io_random_u64(o->io));
+	forget_revision(s);
 	list_init(&s->inflight.batches);
 	map_init(&s->inflight.subjects, io_random_u64(o->io), inflight_subject_key);
 	map_init(&s->inflight.ids, io_random_u64(o->io), inflight_id_key);
@@ -383,10 +403,13 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	reads_init(s);
 	*out = s;
 	if (o->attach) o->attach(o->user, s);
+	if (o->replica == STREAM_REPLICA_NONE) return OK;
 	enum err e;
 	if (o->make_members) {
 		e = group_make(
 			o->groups, o->group, o->make_members, o->make_member_count, &stream_group_ops, s, &s->group);
+	} else if (o->replica == STREAM_REPLICA_LATE) {
+		e = group_open_late(o->groups, o->group, &stream_group_ops, s, &s->group);
 	} else {
 		e = group_open(o->groups, o->group, &stream_group_ops, s, &s->group);
 	}
@@ -405,6 +428,8 @@ static void stream_group_closed(void *owner)
 	if (s->closed) s->closed(s->closed_arg);
 }
 
+static void closed_fire(struct io_timer *t) { stream_group_closed(CONTAINER_OF(t, struct stream, free_timer)); }
+
 void stream_close(struct stream *s, bool is_deleted, void (*closed)(void *arg), void *arg)
 {
 	ASSERT(!s->closing);
@@ -416,7 +441,12 @@ void stream_close(struct stream *s, bool is_deleted, void (*closed)(void *arg), 
 	reads_cancel_all(s, ERR_CLOSED);
 	finds_cancel_all(s);
 	subject_scans_cancel_all(s);
-	group_close(s->group, is_deleted, stream_group_closed);
+	if (s->group) {
+		group_close(s->group, is_deleted, stream_group_closed);
+		return;
+	}
+	s->free_timer.fire = closed_fire;
+	io_timer_start(s->options.io, &s->free_timer, 0);
 }
 
 void stream_free(struct stream *s)
@@ -453,6 +483,7 @@ const struct stream_config *stream_config(const struct stream *s) { return &s->m
 int64_t stream_created_ns(const struct stream *s) { return s->options.created_ns; }
 struct group *stream_group(const struct stream *s) { return s->group; }
 bool stream_is_leader(const struct stream *s) { return s->leading; }
+uint64_t stream_leader_term(const struct stream *s) { return s->leading ? s->term : 0; }
 
 const char *stream_doubt(const struct stream *s)
 {
@@ -503,6 +534,8 @@ void stream_apply_remove(struct stream *s, uint64_t seq, struct slice subject, u
 
 void stream_turn_end(struct stream *s)
 {
+	if (s->options.replica == STREAM_REPLICA_NONE) return;
+	if (s->leading && s->catalogue_config.revision) propose_catalogue_config(s); /* the log may have refused it */
 	if (s->leading) limits_enforce(s);
 	expire_run(s);
 	subject_limit_enforce(s);

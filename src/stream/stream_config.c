@@ -180,6 +180,7 @@ static const struct js_field config_rows[] = {
 	{ "metadata", JS_FIELD_OTHER, false, 0, NULL, &metadata_ops },
 	{ "placement", JS_FIELD_OTHER, false, 0, NULL, &placement_ops },
 	{ "restoring", JS_FIELD_BOOL, false, offsetof(struct stream_config, is_restoring), NULL, NULL },
+	{ "thebes_revision", JS_FIELD_U64, false, offsetof(struct stream_config, revision), NULL, NULL },
 };
 static const struct js_fields config_fields = { "StreamConfig", config_rows, COUNT_OF(config_rows) };
 
@@ -411,7 +412,20 @@ static bool config_parse(struct stream_config *c, struct slice json, int64_t win
 
 /* ---- printing ---- */
 
+static struct stream_config config_without_revision(const struct stream_config *c)
+{
+	struct stream_config borrowed = *c;
+	borrowed.revision = 0;
+	return borrowed;
+}
+
 void stream_config_print(struct buf *b, const struct stream_config *c)
+{
+	struct stream_config shown = config_without_revision(c);
+	stream_config_encode(b, &shown);
+}
+
+void stream_config_encode(struct buf *b, const struct stream_config *c)
 {
 	js_fields_print(b, &config_fields, c);
 	buf_append_str(b, ",\"mirror_direct\":false}");
@@ -426,7 +440,8 @@ bool stream_config_request(struct stream_config *c, struct slice json, int64_t w
 {
 	struct buf b = { 0 };
 	if (!config_parse(c, json, window_max_ns, e)) return false;
-	c->is_restoring = false; /* clients cannot set it */
+	c->is_restoring = false; /* clients cannot set these */
+	c->revision = 0;
 	stream_config_print(&b, c);
 	bool fits = b.n <= CONFIG_MAX_BYTES;
 	buf_deinit(&b);
@@ -448,7 +463,8 @@ void stream_config_for_restore(struct stream_config *to, const struct stream_con
 
 bool stream_config_equal(const struct stream_config *a, const struct stream_config *b)
 {
-	return js_fields_equal(&config_fields, a, b);
+	struct stream_config x = config_without_revision(a), y = config_without_revision(b);
+	return js_fields_equal(&config_fields, &x, &y);
 }
 
 bool stream_config_can_update(const struct stream_config *now, const struct stream_config *next, struct js_error *e)

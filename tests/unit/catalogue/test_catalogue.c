@@ -9,9 +9,15 @@
 
 /* ---- rows as bytes ---- */
 
+static void encode_row(
+	struct buf *b, uint64_t group, int64_t created_ns, struct slice account, struct slice name, struct slice config)
+{
+	catalogue_row_encode(b, &(struct catalogue_stream) { group, created_ns, account, name, config, { 0 } });
+}
+
 static void encode_one(struct buf *b)
 {
-	catalogue_row_encode(b, 7, -5, SLICE("$G"), SLICE("ORDERS"), SLICE("{\"name\":\"ORDERS\"}"));
+	encode_row(b, 7, -5, SLICE("$G"), SLICE("ORDERS"), SLICE("{\"name\":\"ORDERS\"}"));
 }
 
 static void row_is_decoded_as_encoded(void **state)
@@ -27,6 +33,40 @@ static void row_is_decoded_as_encoded(void **state)
 	assert_true(slice_eq(r.name, SLICE("ORDERS")));
 	assert_true(slice_eq(r.config, SLICE("{\"name\":\"ORDERS\"}")));
 	buf_deinit(&b);
+}
+
+static void placement_follows_the_row(void **state)
+{
+	const struct catalogue_stream row = { .name = SLICE("S"), .placement = { 5, 2, { 11, 13 } } };
+	struct catalogue_stream r;
+	struct buf b = { 0 };
+	(void)state;
+	catalogue_row_encode(&b, &row);
+	assert_int_equal(catalogue_row_decode(buf_slice(&b), &r), OK);
+	assert_true(r.placement.members == 5 && r.placement.first_count == 2 && r.placement.first[1] == 13);
+	assert_int_equal(catalogue_row_decode(slice_first(buf_slice(&b), b.n - 1), &r), ERR_CORRUPT);
+	assert_int_equal(catalogue_row_decode(slice_first(buf_slice(&b), ROW_HEAD_BYTES + 1), &r), OK);
+	assert_int_equal(catalogue_placed_on(&r.placement), 1); /* of a single node: on the founder */
+	buf_deinit(&b);
+}
+
+static void members_have_no_gaps_and_no_common_id(void **state)
+{
+	static const struct {
+		int64_t number;
+		uint64_t id;
+		enum err result;
+	} steps[] = { { 1, 7, ERR_INVALID }, { 0, 7, OK }, { 1, 7, ERR_INVALID }, { 1, 0, ERR_INVALID }, { 1, 8, OK },
+		{ 0, 9, OK }, { -1, 10, ERR_INVALID } };
+	struct catalogue_members members = { 0 };
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(steps); i++) {
+		const struct catalogue_stream row = {
+			.group = steps[i].id, .created_ns = steps[i].number, .name = SLICE("n")
+		};
+		assert_int_equal(catalogue_members_put(&members, &row), steps[i].result);
+	}
+	assert_true(members.count == 2 && members.at[0].id == 9 && members.at[1].id == 8);
 }
 
 static void hostile_rows_are_refused(void **state)
@@ -73,7 +113,7 @@ static void names_come_from_rows_and_records(void **state)
 	assert_string_equal(account, "$G");
 
 	buf_clear(&row);
-	catalogue_row_encode(&row, 8, 1, SLICE("A"), SLICE("JOBS"), SLICE("{}"));
+	encode_row(&row, 8, 1, SLICE("A"), SLICE("JOBS"), SLICE("{}"));
 	command_with(&body, CATALOGUE_SET, buf_slice(&row));
 	catalogue_names_command(&names, SLICE("no batch"));
 	catalogue_names_command(&names, buf_slice(&body));
@@ -130,7 +170,7 @@ static void on_reset(void *arg, const struct catalogue_stream *row, uint64_t old
 	buf_printf(&((struct bed *)arg)->heard, "was%llu ", (unsigned long long)old);
 }
 static void on_led(void *arg, bool leading) { ((struct bed *)arg)->led = leading; }
-static const struct catalogue_ops ops = { on_added, on_changed, on_removed, on_reset, on_led };
+static const struct catalogue_ops ops = { on_added, on_changed, on_removed, on_reset, on_led, NULL, NULL };
 
 static bool is_led(void *arg) { return catalogue_is_leader(((struct bed *)arg)->catalogue); }
 static bool is_closed(void *arg) { return ((struct bed *)arg)->closed; }
@@ -439,16 +479,16 @@ static void hostile_entries_are_not_applied(void **state)
 	assert_false(apply(&b, CATALOGUE_SET, SLICE("short")));
 	assert_false(apply(&b, CATALOGUE_SET, slice_first(buf_slice(&row), row.n - 1)));
 	assert_false(apply(&b, 0, buf_slice(&row)));
-	assert_false(apply(&b, CATALOGUE_RESET + 1, buf_slice(&row)));
+	assert_false(apply(&b, CATALOGUE_MEMBER + 1, buf_slice(&row)));
 	assert_int_equal(catalogue_hash(b.catalogue), hash);
 	/* readable rows without a meaning change nothing: another group's id, an id that was assigned */
 	row.n = 0;
-	catalogue_row_encode(&row, 77, 0, SLICE("$G"), SLICE("A"), SLICE("{}"));
+	encode_row(&row, 77, 0, SLICE("$G"), SLICE("A"), SLICE("{}"));
 	assert_true(apply(&b, CATALOGUE_UPDATE, buf_slice(&row)));
 	assert_true(apply(&b, CATALOGUE_DELETE, buf_slice(&row)));
 	assert_true(apply(&b, CATALOGUE_RESET, buf_slice(&row)));
 	row.n = 0;
-	catalogue_row_encode(&row, 1, 0, SLICE("$G"), SLICE("B"), SLICE("{}"));
+	encode_row(&row, 1, 0, SLICE("$G"), SLICE("B"), SLICE("{}"));
 	assert_true(apply(&b, CATALOGUE_SET, buf_slice(&row)));
 	check_rows(&b, "$G/A:2 ");
 	CHECK_BUF(&b.heard, "+2 ");
@@ -496,6 +536,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(row_is_decoded_as_encoded),
+		cmocka_unit_test(placement_follows_the_row),
+		cmocka_unit_test(members_have_no_gaps_and_no_common_id),
 		cmocka_unit_test(hostile_rows_are_refused),
 		cmocka_unit_test(names_come_from_rows_and_records),
 		cmocka_unit_test(a_log_that_takes_no_more_groups_gets_no_more_rows),

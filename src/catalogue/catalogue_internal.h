@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* catalogue_internal — the state that catalogue.c applies, and the requests in flight of requests.c. */
+#ifndef THEBES_CATALOGUE_INTERNAL_H
+#define THEBES_CATALOGUE_INTERNAL_H
+
+#include "row.h"
+
+struct row {
+	struct catalogue_stream pub;
+	char *account, *name, *config; /* owned */
+	struct buf key;                /* account, NUL, name */
+	enum { ROW_NEW, ROW_CAPTURED, ROW_STORED } where;
+};
+
+struct catalogue {
+	struct raft_groups *groups;
+	struct io *io;
+	struct diag *diag;
+	const struct catalogue_ops *ops;
+	void *arg;
+	struct group *group;
+	struct map rows;      /* of owned struct row, by key */
+	struct list requests; /* of catalogue_call in flight */
+	struct catalogue_members members;
+	uint64_t next_group, hash, index;
+	uint64_t *deleted_groups; /* owned: groups whose key must be deleted from the state store */
+	size_t deleted_count, deleted_cap, deleted_captured;
+	enum err applied_result; /* of the last applied record, for its request */
+	bool leading, serving;
+	bool is_replicated;     /* part of a cluster */
+	struct io_task closing; /* without a group */
+	bool is_rebuilt;        /* the accepted loss is not durable yet: changes are not reported to `ops` */
+	bool lost_rows;         /* rows were lost: a group without a row may be a stream */
+	void (*closed)(void *arg);
+	void *closed_arg;
+};
+
+struct catalogue_call {
+	struct list link;
+	struct catalogue *catalogue;
+	struct proposal proposal;
+	struct catalogue_req *req;
+	enum err result;
+	struct io_task task;
+};
+
+#endif

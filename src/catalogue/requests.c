@@ -1,0 +1,145 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Requests to change the catalogue: each is proposed as a command with one record, and completes when it is applied. */
+#include "catalogue_internal.h"
+
+static void call_end(struct catalogue_call *c)
+{
+	list_remove_if_linked(&c->link);
+	struct catalogue_req *req = c->req;
+	req->result = c->result;
+	mem_free(c);
+	req->done(req);
+}
+
+static void catalogue_proposal_done(struct proposal *p)
+{
+	struct catalogue_call *c = CONTAINER_OF(p, struct catalogue_call, proposal);
+	if (p->result != OK) c->result = p->result;
+	call_end(c);
+}
+
+static void refused_task(struct io_task *t) { call_end(CONTAINER_OF(t, struct catalogue_call, task)); }
+
+static void catalogue_propose(struct catalogue *catalogue, enum catalogue_record_kind kind, struct slice row,
+	struct catalogue_req *req, enum err refused)
+{
+	struct catalogue_call *c = NEW(struct catalogue_call);
+	if (refused == OK && catalogue_doubt(catalogue)) refused = ERR_DOUBT; /* permanent, so not ERR_NOT_LEADER */
+	if (refused == OK && !catalogue->group) refused = ERR_NOT_LEADER;
+	*c = (struct catalogue_call) { .catalogue = catalogue, .req = req, .result = refused };
+	if (refused == OK) {
+		struct buf body = { 0 };
+		struct record r = { .kind = (uint8_t)kind, .time_ns = io_wall_ns(catalogue->io), .payload = row };
+		batch_begin(&body);
+		batch_add(&body, &r);
+		batch_end(&body, 0);
+		c->proposal.done = catalogue_proposal_done;
+		list_push_back(&catalogue->requests, &c->link);
+		c->result = group_propose(catalogue->group, &c->proposal, &body,
+			kind == CATALOGUE_DELETE || kind == CATALOGUE_MEMBER ? LOG_ADMIT_FREES : LOG_ADMIT_GROWS);
+		if (c->result == OK) return;
+		buf_deinit(&body);
+	}
+	c->task = (struct io_task) { .run = refused_task };
+	io_defer(catalogue->io, &c->task);
+}
+
+static uint64_t next_group_id(const struct catalogue *catalogue)
+{
+	uint64_t id = catalogue->next_group;
+	LIST_EACH (node, &catalogue->requests) {
+		const struct catalogue_call *c = CONTAINER_OF(node, struct catalogue_call, link);
+		if (c->req->group >= id) id = c->req->group + 1;
+	}
+	return id;
+}
+
+/* Returns false if the log has no space for the group of a new stream: its row would keep the name without a stream.
+ * Counts every request in flight, and groups of existing rows that may still wait for space. */
+static bool has_space_for_stream(const struct catalogue *catalogue)
+{
+	uint64_t count = 1 + catalogue->rows.count + 1; /* the catalogue's group, and the new one */
+	LIST_EACH (node, &catalogue->requests) count++;
+	return log_can_hold_groups(catalogue->groups->log, count);
+}
+
+static void row_propose(struct catalogue *catalogue, enum catalogue_record_kind kind,
+	const struct catalogue_stream *row, struct catalogue_req *req, enum err refused)
+{
+	struct buf bytes = { 0 };
+	catalogue_row_encode(&bytes, row);
+	catalogue_propose(catalogue, kind, buf_slice(&bytes), req, refused);
+	buf_deinit(&bytes);
+}
+
+/* An applied revision is at most the index of its entry, so the new one is higher. */
+static void config_encode(struct buf *json, const struct catalogue *catalogue, const struct stream_config *config)
+{
+	struct stream_config borrowed = *config;
+	borrowed.revision = catalogue->is_replicated ? catalogue->index + 1 : 0;
+	stream_config_encode(json, &borrowed);
+}
+
+void catalogue_stream_create(
+	struct catalogue *catalogue, struct slice account, const struct stream_config *config, struct catalogue_req *r)
+{
+	struct buf json = { 0 };
+	struct slice name = slice_of_str(config->name);
+	enum err refused = has_space_for_stream(catalogue) ? OK : ERR_FULL;
+	if (catalogue_find(catalogue, account, name)) refused = ERR_EXISTS;
+	r->group = next_group_id(catalogue);
+	config_encode(&json, catalogue, config);
+	struct catalogue_stream row = { r->group, io_wall_ns(catalogue->io), account, name, buf_slice(&json),
+		{ .members = r->members } };
+	for (unsigned i = 0; i < catalogue->members.count; i++) {
+		if (!(r->members >> i & 1)) continue;
+		ASSERT(row.placement.first_count < CATALOGUE_REPLICAS_MAX);
+		row.placement.first[row.placement.first_count++] = catalogue->members.at[i].id;
+	}
+	row_propose(catalogue, CATALOGUE_SET, &row, r, refused);
+	buf_deinit(&json);
+}
+
+void catalogue_stream_update(
+	struct catalogue *catalogue, struct slice account, const struct stream_config *config, struct catalogue_req *r)
+{
+	struct buf json = { 0 };
+	struct slice name = slice_of_str(config->name);
+	const struct catalogue_stream *old = catalogue_find(catalogue, account, name);
+	r->group = old ? old->group : 0;
+	config_encode(&json, catalogue, config);
+	struct catalogue_stream row = { r->group, 0, account, name, buf_slice(&json), { .members = r->members } };
+	row_propose(catalogue, CATALOGUE_UPDATE, &row, r, old ? OK : ERR_NOT_FOUND);
+	buf_deinit(&json);
+}
+
+void catalogue_stream_reset(
+	struct catalogue *catalogue, struct slice account, struct slice name, struct catalogue_req *r)
+{
+	uint8_t old_group[8];
+	const struct catalogue_stream *old = catalogue_find(catalogue, account, name);
+	le64_put(old_group, old ? old->group : 0);
+	r->group = next_group_id(catalogue);
+	struct catalogue_stream row = { r->group, io_wall_ns(catalogue->io), account, name,
+		slice_of(old_group, sizeof old_group), { 0 } };
+	row_propose(catalogue, CATALOGUE_RESET, &row, r, old ? OK : ERR_NOT_FOUND);
+}
+
+void catalogue_stream_delete(
+	struct catalogue *catalogue, struct slice account, struct slice name, struct catalogue_req *r)
+{
+	const struct catalogue_stream *old = catalogue_find(catalogue, account, name);
+	r->group = old ? old->group : 0;
+	struct catalogue_stream row = { .group = r->group, .account = account, .name = name };
+	row_propose(catalogue, CATALOGUE_DELETE, &row, r, old ? OK : ERR_NOT_FOUND);
+}
+
+void catalogue_member_set(
+	struct catalogue *catalogue, unsigned number, uint64_t id, const char *name, struct catalogue_req *r)
+{
+	struct buf bytes = { 0 };
+	r->group = 0;
+	catalogue_member_encode(&bytes, number, id, name);
+	catalogue_propose(catalogue, CATALOGUE_MEMBER, buf_slice(&bytes), r, OK);
+	buf_deinit(&bytes);
+}

@@ -1,0 +1,111 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* peer — the other nodes with a store, by raft id. Turns the routes of the cluster module into the links of the raft
+ * module, and lets raft frames pass only between stores of the same cluster.
+ *
+ *   route opens ─> STATUS in both directions ─> same cluster, own store checked (S22) ─> greeted: frames pass
+ *                                                                                          ├─ up
+ *                                                                                          └─ silent for 2.5 s: down
+ *
+ * Each pair of nodes exchanges a STATUS four times a second, however many groups it shares. It contains the number of
+ * the sender's last durable journal block. The receiver remembers that number, also on its disk, and returns it after
+ * the sender has restarted. A store that starts with a lower number is an older copy of itself: its replicas are put
+ * in doubt. Loop thread only; peers_open blocks. */
+#ifndef THEBES_PEER_H
+#define THEBES_PEER_H
+
+#include "thebes/cluster.h"
+#include "thebes/log.h"
+#include "thebes/raft.h"
+
+/* The first byte of the data on a route. */
+enum peer_frame_kind {
+	PEER_STATUS = 1,
+	PEER_LEADER,     /* of the relay module */
+	PEER_MESSAGE,    /* of the relay module */
+	PEER_RAFT = 'T', /* the first byte of every frame of the raft module */
+};
+
+/* What the owner of `struct peers` announces about its node. */
+struct peer_claims {
+	bool has_catalogue;       /* without a cluster: the store was used by a single node */
+	bool is_ready;            /* it votes, and its catalogue is current */
+	bool is_leaving;          /* it is about to stop */
+	uint64_t founders;        /* hash of the nodes with which it would found a cluster (S23); 0: none */
+	uint64_t catalogue_index; /* applied */
+};
+
+struct peer_node {
+	struct list link;     /* in peers.nodes */
+	char *node_id, *name; /* owned */
+	uint64_t id;          /* raft id; 0: no STATUS yet */
+	uint8_t cluster[16];  /* zero: it belongs to none */
+	struct peer_claims claims;
+	bool is_up; /* greeted, and not silent */
+	uint64_t heard_ns;
+	/* private */
+	bool has_checked_us, is_greeted, is_refused, is_closed;
+	unsigned silent_ticks;
+	uint64_t sent_block;
+};
+
+/* The receiver of PEER_LEADER and PEER_MESSAGE. */
+struct peers_listener {
+	void (*greeted)(void *arg, const struct peer_node *p);
+	void (*closed)(void *arg, const struct peer_node *p);
+	bool (*frame)(void *arg, const struct peer_node *p, struct slice frame); /* false: malformed */
+	void *arg;
+};
+
+struct witness;
+
+/* By value in its owner, zeroed before peers_open. */
+struct peers {
+	struct io *io;              /* borrowed */
+	struct diag *diag;          /* borrowed */
+	struct cluster *cluster;    /* borrowed; it may be opened later */
+	struct log *log;            /* borrowed */
+	struct raft_groups *groups; /* borrowed; they may be initialised later */
+	struct peers_listener listener;
+	struct list nodes; /* of struct peer_node (owned) */
+	uint64_t changes;  /* rises when a node comes or goes, or claims something new except for its index */
+	/* private */
+	struct peer_claims claims;
+	struct witness *witness; /* owned */
+	uint64_t run;            /* random: tells this process from earlier ones */
+	uint64_t start_block;
+	struct log_req doubt_req;
+	bool is_restored, is_recording_doubt, is_closing;
+	struct io_timer tick, reap;
+};
+
+/* Reads what this node remembers of its peers from the store's directory. */
+void peers_open(struct peers *peers, struct io *io, struct diag *diag, struct cluster *cluster, struct log *log,
+	struct raft_groups *groups, const char *dir);
+/* Passes no more frames, writes what it remembers, then calls closed(arg). */
+void peers_close(struct peers *peers, void (*closed)(void *arg), void *arg);
+void peers_deinit(struct peers *peers); /* also for a zeroed one */
+
+/* Events of the cluster module: see struct cluster_host. */
+void peers_on_route(
+	struct peers *peers, struct slice node_id, struct slice name, enum cluster_channel channel, bool is_open);
+void peers_on_data(struct peers *peers, struct slice node_id, struct slice data);
+/* raft_links.send; arg is the struct peers. */
+bool peers_send_raft(void *arg, uint64_t id, const struct slice *parts, unsigned count, enum raft_lane lane);
+
+/* Announces the claims at once if they have changed. */
+void peers_claim(struct peers *peers, const struct peer_claims *claims);
+/* The store has joined a cluster (log_adopt_cluster). */
+void peers_on_joined(struct peers *peers);
+
+/* Returns the greeted node with this raft id, or NULL. Borrowed until the turn ends. */
+const struct peer_node *peers_find(const struct peers *peers, uint64_t id);
+static inline bool peers_is_up(const struct peers *peers, uint64_t id)
+{
+	const struct peer_node *p = peers_find(peers, id);
+	return p && p->is_up;
+}
+/* Sends a frame to a greeted node. Returns false if there is no route, or more than `pending_max` bytes wait for it. */
+bool peers_send(struct peers *peers, uint64_t id, enum cluster_channel channel, const struct slice *parts,
+	unsigned count, size_t pending_max);
+
+#endif

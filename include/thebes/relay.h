@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* relay — carries publishes and requests from the node that received them to the leader of their group. Every leader
+ * announces itself to all nodes, also to those without a replica. The leader answers the client's inbox directly.
+ *
+ *   relay_send ─┬─ another node leads ──MESSAGE──> handler.deliver there
+ *               └─ no leader is known ─> held in order ─┬─ a leader appears ─> sent, or delivered here
+ *                                                       └─ time is over ─> handler.refuse
+ *
+ * Messages travel on the channel of core messages, behind the interest in their reply subject. The node of the client
+ * checks its permissions and sends the results along. Loop thread only. */
+#ifndef THEBES_RELAY_H
+#define THEBES_RELAY_H
+
+#include "thebes/auth.h"
+#include "thebes/peer.h"
+#include "thebes/router.h"
+
+enum relay_kind { RELAY_PUBLISH, RELAY_API, RELAY_KINDS };
+
+/* Everything is borrowed for the call. */
+struct relay_msg {
+	enum relay_kind kind;
+	uint8_t what, flags;        /* for the handler, like `number` */
+	uint8_t hops;               /* how often it was sent from one node to another */
+	enum msg_audience audience; /* of the reply */
+	bool may_republish;         /* the client may publish to the other subjects that its request names */
+	uint64_t group, number;
+	uint64_t term; /* set by the relay: of the leader that it was sent to */
+	uint64_t from; /* set by the relay: raft id of the sender; 0: this node */
+	struct slice account, stream, subject, reply, header, payload;
+};
+
+struct relay_handler {
+	/* Gets a message for a group that this node led when it was sent. */
+	void (*deliver)(void *arg, const struct relay_msg *m);
+	/* Gets a message that reached no leader. */
+	void (*refuse)(void *arg, const struct relay_msg *m);
+	void *arg;
+};
+
+/* By value in its owner. */
+struct relay {
+	struct peers *peers; /* borrowed */
+	struct auth *auth;   /* borrowed */
+	struct relay_handler handlers[RELAY_KINDS];
+	struct sink sink; /* the publisher of a message while it is delivered: it has the client's permissions */
+	uint64_t changes; /* rises when this node begins or ends to lead a group */
+	/* private */
+	struct map groups;   /* of struct relay_group (owned) */
+	struct list holding; /* groups with held messages */
+	size_t held_bytes;
+	const struct relay_msg *delivering; /* borrowed */
+	struct io_timer timer;
+	bool is_closing;
+};
+
+#define RELAY_HOLD_NS SECONDS(2)
+
+/* Becomes the listener of `peers`. */
+void relay_init(struct relay *relay, struct peers *peers, struct auth *auth);
+void relay_close(struct relay *relay);  /* drops held messages, and holds no more */
+void relay_deinit(struct relay *relay); /* also for a zeroed one */
+
+/* Announces that this node serves the group in `term`; 0: it does not. No effect if nothing changes. */
+void relay_lead(struct relay *relay, uint64_t group, uint64_t term);
+/* Returns true if this node serves the group, and no held message must go first. */
+bool relay_is_local(const struct relay *relay, uint64_t group);
+uint64_t relay_leader(const struct relay *relay, uint64_t group); /* raft id; 0: none is in reach */
+
+/* Sends the message to the leader of m->group, or holds it for up to hold_ns. May call `refuse` before it returns.
+ * Returns false if so much is held that the publisher should slow down. */
+bool relay_send(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns);
+/* Sends the message to a node, whatever it leads. Returns false if it is lost. */
+bool relay_send_to(struct relay *relay, uint64_t id, const struct relay_msg *m);
+/* Answers with the status "no responders": the message had no effect, and the client may send it again. */
+void relay_answer_no_responders(struct relay *relay, const struct relay_msg *m);
+
+#endif

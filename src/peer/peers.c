@@ -1,0 +1,319 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The nodes at the other end of the routes for raft: greets them, notices their silence, and passes frames. */
+#include "witness.h"
+
+#define TICK_NS MILLIS(250)
+/* Silence is counted in ticks, not in time: a process that was stopped has frames to read first. */
+enum { SILENT_TICKS_MAX = 10 };
+#define RAFT_PENDING_BYTES_MAX (32 * MIB)
+#define BULK_PENDING_BYTES_MAX (16 * MIB)
+
+static uint64_t peers_self(const struct peers *peers) { return log_identity(peers->log)->raft_id; }
+
+static char *peer_text_copy(struct slice s)
+{
+	char *text = mem_zalloc(s.n + 1);
+	memcpy(text, s.p, s.n);
+	return text;
+}
+
+/* ---- finding ---- */
+
+static struct peer_node *peer_by_node_id(const struct peers *peers, struct slice node_id)
+{
+	LIST_EACH (at, &peers->nodes) {
+		struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (!p->is_closed && slice_eq_str(node_id, p->node_id)) return p;
+	}
+	return NULL;
+}
+
+static struct peer_node *peer_by_id(const struct peers *peers, uint64_t id)
+{
+	LIST_EACH (at, &peers->nodes) {
+		struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->id == id && p->is_greeted && !p->is_closed) return p;
+	}
+	return NULL;
+}
+
+const struct peer_node *peers_find(const struct peers *peers, uint64_t id) { return peer_by_id(peers, id); }
+
+/* ---- sending ---- */
+
+/* The peer replaces the block that it remembers by the reported one. So none is reported before this node has compared
+ * its store with the remembered block, and has recorded the result. */
+static void peer_send_status(struct peers *peers, struct peer_node *p)
+{
+	uint8_t bytes[STATUS_BYTES];
+	p->sent_block = log_durable_block(peers->log);
+	struct peer_status s = {
+		.own = { peers_self(peers), peers->run,
+			p->is_greeted && !peers->is_recording_doubt ? p->sent_block : 0 },
+		.claims = peers->claims,
+	};
+	memcpy(s.cluster, log_identity(peers->log)->cluster_uuid, sizeof s.cluster);
+	if (p->id) s.remembered = witness_recall(peers->witness, p->id);
+	peer_status_encode(bytes, &s);
+	struct slice frame = slice_of(bytes, sizeof bytes);
+	(void)cluster_send(peers->cluster, slice_of_str(p->node_id), CLUSTER_RAFT, &frame, 1, SIZE_MAX);
+}
+
+static void peers_send_status_to_all(struct peers *peers)
+{
+	LIST_EACH (at, &peers->nodes) {
+		struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (!p->is_closed) peer_send_status(peers, p);
+	}
+}
+
+bool peers_send(struct peers *peers, uint64_t id, enum cluster_channel channel, const struct slice *parts,
+	unsigned count, size_t pending_max)
+{
+	const struct peer_node *p = peer_by_id(peers, id);
+	return p && cluster_send(peers->cluster, slice_of_str(p->node_id), channel, parts, count, pending_max);
+}
+
+bool peers_send_raft(void *arg, uint64_t id, const struct slice *parts, unsigned count, enum raft_lane lane)
+{
+	struct peers *peers = arg;
+	struct peer_node *p = peer_by_id(peers, id);
+	if (!p) return false;
+	/* S22: the peer learns of a block before it gets a vote or an acknowledgement that is stored in it. */
+	if (p->sent_block != log_durable_block(peers->log)) peer_send_status(peers, p);
+	bool is_bulk = lane == RAFT_LANE_BULK;
+	return cluster_send(peers->cluster, slice_of_str(p->node_id), is_bulk ? CLUSTER_BULK : CLUSTER_RAFT, parts,
+		count, is_bulk ? BULK_PENDING_BYTES_MAX : RAFT_PENDING_BYTES_MAX);
+}
+
+static bool peer_claims_differ(const struct peer_claims *a, const struct peer_claims *b)
+{
+	return a->has_catalogue != b->has_catalogue || a->is_ready != b->is_ready || a->is_leaving != b->is_leaving ||
+	       a->founders != b->founders;
+}
+
+void peers_claim(struct peers *peers, const struct peer_claims *claims)
+{
+	if (!peer_claims_differ(&peers->claims, claims) && peers->claims.catalogue_index == claims->catalogue_index)
+		return;
+	peers->claims = *claims;
+	peers_send_status_to_all(peers);
+}
+
+/* ---- up and down ---- */
+
+static void peer_refuse(struct peers *peers, struct peer_node *p, const char *why)
+{
+	if (!p->is_refused) diag_line(peers->diag, DIAG_ERROR, "JetStream: node %s is refused: %s", p->name, why);
+	p->is_refused = true;
+}
+
+static bool peer_is_in_our_cluster(struct peers *peers, struct peer_node *p)
+{
+	struct slice ours = slice_of(log_identity(peers->log)->cluster_uuid, 16), theirs = slice_of(p->cluster, 16);
+	if (slice_is_zero(ours) || slice_is_zero(theirs)) return false;
+	if (!slice_eq(ours, theirs))
+		peer_refuse(peers, p,
+			"its store belongs to another cluster than the store of this node. Start the node that is in "
+			"the "
+			"wrong place with an empty store");
+	return !p->is_refused;
+}
+
+static void peer_update(struct peers *peers, struct peer_node *p)
+{
+	if (!p->is_greeted && !p->is_closed && peer_is_in_our_cluster(peers, p) && p->has_checked_us) {
+		p->is_greeted = true;
+		peer_send_status(peers, p);
+		peers->listener.greeted(peers->listener.arg, p);
+	}
+	bool is_up = p->is_greeted && !p->is_closed && p->silent_ticks < SILENT_TICKS_MAX;
+	if (is_up == p->is_up) return;
+	p->is_up = is_up;
+	peers->changes++;
+	if (!is_up && !p->is_closed) diag_line(peers->diag, DIAG_WARN, "JetStream: node %s does not answer", p->name);
+	if (is_up)
+		raft_peer_up(peers->groups, p->id);
+	else
+		raft_peer_down(peers->groups, p->id);
+}
+
+void peers_on_joined(struct peers *peers)
+{
+	peers_send_status_to_all(peers);
+	LIST_EACH (at, &peers->nodes) peer_update(peers, CONTAINER_OF(at, struct peer_node, link));
+}
+
+static void peer_free(struct peer_node *p)
+{
+	list_remove(&p->link);
+	mem_free(p->node_id);
+	mem_free(p->name);
+	mem_free(p);
+}
+
+/* A route may close in the middle of a call of libraft, so the consequences follow later. */
+static void peers_reap(struct io_timer *t)
+{
+	struct peers *peers = CONTAINER_OF(t, struct peers, reap);
+	LIST_EACH_SAFE (at, &peers->nodes) {
+		struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (!p->is_closed) continue;
+		peer_update(peers, p);
+		if (p->id && !p->is_refused) peers->listener.closed(peers->listener.arg, p);
+		peers->changes++;
+		peer_free(p);
+	}
+}
+
+static void peers_tick(struct io_timer *t)
+{
+	struct peers *peers = CONTAINER_OF(t, struct peers, tick);
+	LIST_EACH (at, &peers->nodes) {
+		struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->silent_ticks < SILENT_TICKS_MAX) p->silent_ticks++;
+		peer_update(peers, p);
+	}
+	peers_send_status_to_all(peers);
+	io_timer_start(peers->io, t, TICK_NS);
+}
+
+void peers_on_route(
+	struct peers *peers, struct slice node_id, struct slice name, enum cluster_channel channel, bool is_open)
+{
+	if (peers->is_closing) return;
+	peers->changes++;
+	if (channel != CLUSTER_RAFT) return;
+	if (!is_open) {
+		struct peer_node *p = peer_by_node_id(peers, node_id);
+		if (p) p->is_closed = true;
+		io_timer_start(peers->io, &peers->reap, 0);
+		return;
+	}
+	peers_reap(&peers->reap); /* an earlier route to the same store ends first */
+	struct peer_node *p = NEW(struct peer_node);
+	p->node_id = peer_text_copy(node_id);
+	p->name = peer_text_copy(name);
+	list_push_back(&peers->nodes, &p->link);
+	peer_send_status(peers, p);
+}
+
+/* ---- receiving ---- */
+
+static void peers_doubt_recorded(struct log_req *req)
+{
+	CONTAINER_OF(req, struct peers, doubt_req)->is_recording_doubt = false;
+}
+
+/* S22 */
+static void peers_check_own_store(struct peers *peers, const struct peer_node *p, const struct store_mark *remembered)
+{
+	if (peers->is_restored || remembered->run == peers->run || remembered->block <= peers->start_block) return;
+	if (diag_fault(peers->diag, FAULT_bug_s22_restored_votes)) return;
+	diag_line(peers->diag, DIAG_ERROR,
+		"JetStream: the store of this node is an older copy, or has lost the end of its journal: it began with "
+		"block %llu, and node %s has seen block %llu. Its replicas do not vote until other nodes have brought "
+		"them up to date. Streams with one replica on this node lack what was stored after the copy",
+		(unsigned long long)peers->start_block, p->name, (unsigned long long)remembered->block);
+	peers->is_restored = peers->is_recording_doubt = true;
+	peers->doubt_req = (struct log_req) { .done = peers_doubt_recorded };
+	raft_doubt_all(peers->groups, "the store is an older copy", &peers->doubt_req);
+}
+
+static bool peers_have_store(const struct peers *peers, uint64_t id)
+{
+	LIST_EACH (at, &peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->id == id && !p->is_closed) return true;
+	}
+	return id == peers_self(peers);
+}
+
+static bool peer_on_status(struct peers *peers, struct peer_node *p, struct slice data)
+{
+	struct peer_status s;
+	if (!peer_status_decode(data, &s) || (p->id && p->id != s.own.id)) return false;
+	if (!p->id && peers_have_store(peers, s.own.id)) {
+		peer_refuse(peers, p, "its store is a copy of the store of another node. Start it with an empty store");
+		return true;
+	}
+	bool is_first = p->id == 0;
+	if (is_first || peer_claims_differ(&p->claims, &s.claims) ||
+		memcmp(p->cluster, s.cluster, sizeof s.cluster) != 0)
+		peers->changes++;
+	p->id = s.own.id;
+	p->claims = s.claims;
+	memcpy(p->cluster, s.cluster, sizeof s.cluster);
+	if (is_first) peer_send_status(peers, p); /* now with the block that this node remembers */
+	if (!p->has_checked_us && s.remembered.id == peers_self(peers)) {
+		peers_check_own_store(peers, p, &s.remembered);
+		p->has_checked_us = true;
+	}
+	peer_update(peers, p);
+	if (p->is_greeted && s.own.block) witness_note(peers->witness, &s.own);
+	return true;
+}
+
+static bool peer_on_frame(struct peers *peers, struct peer_node *p, struct slice data)
+{
+	if (data.n == 0) return false;
+	if (data.p[0] == PEER_STATUS) return peer_on_status(peers, p, data);
+	if (!p->is_greeted) return true; /* it overtook the STATUS on another channel */
+	if (!p->is_up) peer_update(peers, p);
+	if (data.p[0] != PEER_RAFT) return peers->listener.frame(peers->listener.arg, p, data);
+	enum err e = raft_frame_in(peers->groups, p->id, data);
+	(void)e; /* the raft module counts and logs bad frames */
+	return true;
+}
+
+void peers_on_data(struct peers *peers, struct slice node_id, struct slice data)
+{
+	struct peer_node *p = peers->is_closing ? NULL : peer_by_node_id(peers, node_id);
+	if (!p || p->is_refused) return;
+	p->silent_ticks = 0;
+	p->heard_ns = io_now_ns(peers->io);
+	if (peer_on_frame(peers, p, data)) return;
+	diag_count(peers->diag, COUNTER_peer_frames_refused);
+	diag_line(peers->diag, DIAG_DEBUG, "JetStream: node %s sent a malformed frame", p->name);
+}
+
+/* ---- life ---- */
+
+void peers_open(struct peers *peers, struct io *io, struct diag *diag, struct cluster *cluster, struct log *log,
+	struct raft_groups *groups, const char *dir)
+{
+	*peers = (struct peers) { .io = io,
+		.diag = diag,
+		.cluster = cluster,
+		.log = log,
+		.groups = groups,
+		.witness = witness_open(io, diag, dir),
+		.run = io_random_u64(io) | 1,
+		.start_block = log_durable_block(log),
+		.tick.fire = peers_tick,
+		.reap.fire = peers_reap };
+	list_init(&peers->nodes);
+	io_timer_start(io, &peers->tick, TICK_NS);
+}
+
+static void peers_stop(struct peers *peers)
+{
+	peers->is_closing = true;
+	io_timer_stop(peers->io, &peers->tick);
+	io_timer_stop(peers->io, &peers->reap);
+	LIST_EACH_SAFE (at, &peers->nodes) peer_free(CONTAINER_OF(at, struct peer_node, link));
+}
+
+void peers_close(struct peers *peers, void (*closed)(void *arg), void *arg)
+{
+	peers_stop(peers);
+	witness_close(peers->witness, closed, arg);
+}
+
+void peers_deinit(struct peers *peers)
+{
+	if (!peers->io) return;
+	peers_stop(peers);
+	witness_free(peers->witness);
+	*peers = (struct peers) { 0 };
+}

@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "status.h"
+
+enum { AT_FLAGS = 1, AT_OWN = 8, AT_CLUSTER = 32, AT_FOUNDERS = 48, AT_INDEX = 56, AT_REMEMBERED = 64 };
+enum { FLAG_CATALOGUE = 1, FLAG_READY = 2, FLAG_LEAVING = 4 };
+
+static void store_mark_put(uint8_t *to, const struct store_mark *m)
+{
+	le64_put(to, m->id);
+	le64_put(to + 8, m->run);
+	le64_put(to + 16, m->block);
+}
+
+static struct store_mark store_mark_get(const uint8_t *from)
+{
+	return (struct store_mark) { le64_get(from), le64_get(from + 8), le64_get(from + 16) };
+}
+
+void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
+{
+	const struct peer_claims *c = &s->claims;
+	memset(out, 0, AT_OWN);
+	out[0] = PEER_STATUS;
+	out[AT_FLAGS] = (uint8_t)((c->has_catalogue ? FLAG_CATALOGUE : 0) | (c->is_ready ? FLAG_READY : 0) |
+				  (c->is_leaving ? FLAG_LEAVING : 0));
+	store_mark_put(out + AT_OWN, &s->own);
+	memcpy(out + AT_CLUSTER, s->cluster, sizeof s->cluster);
+	le64_put(out + AT_FOUNDERS, c->founders);
+	le64_put(out + AT_INDEX, c->catalogue_index);
+	store_mark_put(out + AT_REMEMBERED, &s->remembered);
+}
+
+bool peer_status_decode(struct slice in, struct peer_status *out)
+{
+	if (in.n < STATUS_BYTES || in.p[0] != PEER_STATUS) return false;
+	*out = (struct peer_status) {
+		.own = store_mark_get(in.p + AT_OWN),
+		.claims = { .has_catalogue = in.p[AT_FLAGS] & FLAG_CATALOGUE,
+			.is_ready = in.p[AT_FLAGS] & FLAG_READY,
+			.is_leaving = in.p[AT_FLAGS] & FLAG_LEAVING,
+			.founders = le64_get(in.p + AT_FOUNDERS),
+			.catalogue_index = le64_get(in.p + AT_INDEX) },
+		.remembered = store_mark_get(in.p + AT_REMEMBERED),
+	};
+	memcpy(out->cluster, in.p + AT_CLUSTER, sizeof out->cluster);
+	return out->own.id != 0;
+}

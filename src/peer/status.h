@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* status — the heartbeat between two nodes as bytes. Pure functions; little-endian.
+ *
+ *    0 u8 PEER_STATUS, u8 flags, 6 × zero     8 u64 raft id    16 u64 run        24 u64 block    32 cluster (16)
+ *   48 u64 founders    56 u64 catalogue index    64 u64 id, 72 u64 run, 80 u64 block of the receiver
+ *
+ * A later version may append fields. */
+#ifndef THEBES_PEER_STATUS_H
+#define THEBES_PEER_STATUS_H
+
+#include "thebes/peer.h"
+
+enum { STATUS_BYTES = 88 };
+
+/* How far the journal of a store was durable, and in which of its processes. */
+struct store_mark {
+	uint64_t id, run;
+	uint64_t block; /* 0: unknown */
+};
+
+struct peer_status {
+	struct store_mark own;
+	uint8_t cluster[16];
+	struct peer_claims claims;
+	struct store_mark remembered; /* of the receiver; id 0: the sender does not know the receiver's id yet */
+};
+
+void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s);
+must_check bool peer_status_decode(struct slice in, struct peer_status *out);
+
+#endif

@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "witness.h"
+
+#define WRITE_INTERVAL_NS SECONDS(1)
+enum { TABLE_HEAD_BYTES = 16, MARK_BYTES = 24, COPIES = 2 };
+
+struct witness {
+	struct io *io;     /* borrowed */
+	struct diag *diag; /* borrowed */
+	char *dir, *path;  /* owned */
+	struct witness_table table;
+	bool has_changed, is_writing, has_failed;
+	struct io_timer timer;
+	void (*closed)(void *arg); /* set while it closes */
+	void *closed_arg;
+	/* for the job alone */
+	struct io_job job;
+	uint8_t bytes[WITNESS_COPY_BYTES];
+	uint64_t offset;
+	bool is_name_durable;
+	enum err result;
+};
+
+/* ---- a copy as bytes ---- */
+
+void witness_table_encode(uint8_t out[WITNESS_COPY_BYTES], const struct witness_table *t)
+{
+	memset(out, 0, WITNESS_COPY_BYTES);
+	le32_put(out + 4, t->count);
+	le64_put(out + 8, t->number);
+	for (size_t i = 0; i < t->count; i++) {
+		uint8_t *to = out + TABLE_HEAD_BYTES + i * MARK_BYTES;
+		le64_put(to, t->marks[i].id);
+		le64_put(to + 8, t->marks[i].run);
+		le64_put(to + 16, t->marks[i].block);
+	}
+	le32_put(out, crc32c(0, out + 4, WITNESS_COPY_BYTES - 4));
+}
+
+bool witness_table_decode(struct slice in, struct witness_table *out)
+{
+	if (in.n != WITNESS_COPY_BYTES || le32_get(in.p) != crc32c(0, in.p + 4, in.n - 4)) return false;
+	if (le32_get(in.p + 4) > WITNESS_MARKS_MAX) return false;
+	*out = (struct witness_table) { .count = le32_get(in.p + 4), .number = le64_get(in.p + 8) };
+	for (size_t i = 0; i < out->count; i++) {
+		const uint8_t *from = in.p + TABLE_HEAD_BYTES + i * MARK_BYTES;
+		out->marks[i] = (struct store_mark) { le64_get(from), le64_get(from + 8), le64_get(from + 16) };
+	}
+	return true;
+}
+
+/* ---- the file ---- */
+
+static void witness_read(struct witness *w)
+{
+	struct io_file *f = NULL;
+	if (io_file_open(w->io, w->path, IO_OPEN_READ, &f) != OK) return;
+	for (uint64_t copy = 0; copy < COPIES; copy++) {
+		struct witness_table t;
+		size_t got = 0;
+		if (io_file_read(f, copy * WITNESS_COPY_BYTES, w->bytes, sizeof w->bytes, &got) != OK) continue;
+		if (witness_table_decode(slice_of(w->bytes, got), &t) && t.number > w->table.number) w->table = t;
+	}
+	io_file_close(f);
+}
+
+static void witness_write_run(struct io_job *job)
+{
+	struct witness *w = CONTAINER_OF(job, struct witness, job);
+	struct slice bytes = slice_of(w->bytes, sizeof w->bytes);
+	struct io_file *f = NULL;
+	enum err e = io_file_open(job->io, w->path, IO_OPEN_WRITE | IO_OPEN_CREATE, &f);
+	if (e == OK) e = io_file_write(f, w->offset, &bytes, 1);
+	if (e == OK) e = io_file_sync(f);
+	io_file_close(f);
+	if (e == OK && !w->is_name_durable) e = io_dir_sync(job->io, w->dir);
+	w->is_name_durable = e == OK;
+	w->result = e;
+}
+
+static void witness_write_done(struct io_job *job)
+{
+	struct witness *w = CONTAINER_OF(job, struct witness, job);
+	w->is_writing = false;
+	if (w->result != OK && !w->has_failed)
+		diag_line(w->diag, DIAG_WARN,
+			"JetStream: %s cannot be written (%s): after a restart, this node may not notice that another "
+			"one was restored from an older copy",
+			w->path, err_text(w->result));
+	w->has_failed = w->result != OK;
+	if (w->has_changed || w->closed) io_timer_start(w->io, &w->timer, w->closed ? 0 : WRITE_INTERVAL_NS);
+}
+
+static void witness_timer_fired(struct io_timer *t)
+{
+	struct witness *w = CONTAINER_OF(t, struct witness, timer);
+	if (!w->has_changed) {
+		w->closed(w->closed_arg);
+		return;
+	}
+	w->has_changed = false;
+	w->is_writing = true;
+	w->offset = ++w->table.number % COPIES * WITNESS_COPY_BYTES;
+	witness_table_encode(w->bytes, &w->table);
+	w->job = (struct io_job) { .run = witness_write_run, .done = witness_write_done };
+	io_job_submit(w->io, IO_LANE_DISK, &w->job);
+}
+
+struct witness *witness_open(struct io *io, struct diag *diag, const char *dir)
+{
+	struct witness *w = NEW(struct witness);
+	struct buf path = { 0 };
+	buf_printf(&path, "%s/peers", dir);
+	w->io = io;
+	w->diag = diag;
+	w->dir = mem_strdup(dir);
+	w->path = mem_strdup(buf_str(&path));
+	w->timer.fire = witness_timer_fired;
+	buf_deinit(&path);
+	witness_read(w);
+	return w;
+}
+
+void witness_close(struct witness *w, void (*closed)(void *arg), void *arg)
+{
+	w->closed = closed;
+	w->closed_arg = arg;
+	if (!w->is_writing) io_timer_start(w->io, &w->timer, 0);
+}
+
+void witness_free(struct witness *w)
+{
+	if (!w) return;
+	io_timer_stop(w->io, &w->timer);
+	mem_free(w->dir);
+	mem_free(w->path);
+	mem_free(w);
+}
+
+/* ---- marks ---- */
+
+static unsigned witness_find(const struct witness_table *t, uint64_t id)
+{
+	unsigned at = 0;
+	while (at < t->count && t->marks[at].id != id) at++;
+	return at;
+}
+
+struct store_mark witness_recall(const struct witness *w, uint64_t id)
+{
+	unsigned at = witness_find(&w->table, id);
+	return at < w->table.count ? w->table.marks[at] : (struct store_mark) { .id = id };
+}
+
+void witness_note(struct witness *w, const struct store_mark *mark)
+{
+	struct witness_table *t = &w->table;
+	unsigned at = witness_find(t, mark->id);
+	if (at < t->count && t->marks[at].run == mark->run && t->marks[at].block >= mark->block) return;
+	if (at == WITNESS_MARKS_MAX) at = 0; /* the table is full: forgets the peer that was met longest ago */
+	if (at < t->count) memmove(&t->marks[at], &t->marks[at + 1], (--t->count - at) * sizeof *t->marks);
+	t->marks[t->count++] = *mark;
+	w->has_changed = true;
+	if (!w->is_writing && !io_timer_is_armed(&w->timer)) io_timer_start(w->io, &w->timer, WRITE_INTERVAL_NS);
+}

@@ -1,0 +1,309 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The leader of each group, and the messages that wait for one. */
+#include "envelope.h"
+
+#define RETRY_NS MILLIS(10)
+#define LINK_PENDING_BYTES_MAX (8 * MIB) /* above it messages are held */
+#define HELD_BYTES_SLOW (1 * MIB)
+#define HELD_BYTES_MAX (32 * MIB)
+
+/* Exists while a leader is known or messages are held. */
+struct relay_group {
+	uint64_t id;
+	uint64_t own_term;            /* 0: this node does not lead */
+	uint64_t leader, leader_term; /* the newest announcement of another node; 0: none */
+	struct list held;             /* of struct held_msg (owned) */
+	struct list link_by_holding;
+	bool is_releasing;
+};
+
+struct held_msg {
+	struct list link;
+	uint64_t until_ns;
+	size_t bytes;
+	uint8_t frame[];
+};
+
+/* ---- groups ---- */
+
+static struct slice relay_group_key(const void *item) { return map_key_u64(&((const struct relay_group *)item)->id); }
+
+static struct relay_group *relay_group_find(const struct relay *relay, uint64_t id)
+{
+	return map_get(&relay->groups, map_key_u64(&id));
+}
+
+static struct relay_group *relay_group_get(struct relay *relay, uint64_t id)
+{
+	struct relay_group *g = relay_group_find(relay, id);
+	if (g) return g;
+	g = NEW(struct relay_group);
+	g->id = id;
+	list_init(&g->held);
+	map_put(&relay->groups, g);
+	return g;
+}
+
+/* Releases the held messages in the next turn, or frees a group that is not needed any more. */
+static void relay_group_changed(struct relay *relay, struct relay_group *g)
+{
+	if (list_is_linked(&g->link_by_holding)) {
+		io_timer_start(relay->peers->io, &relay->timer, 0);
+	} else if (!g->own_term && !g->leader) {
+		(void)map_del(&relay->groups, relay_group_key(g));
+		mem_free(g);
+	}
+}
+
+static uint64_t relay_self(const struct relay *relay) { return relay->peers->groups->options.self; }
+
+/* A leader that was cut off may not know of its successor yet. */
+static uint64_t relay_group_leader(const struct relay *relay, const struct relay_group *g)
+{
+	if (g->own_term && g->own_term >= g->leader_term) return relay_self(relay);
+	return g->leader && peers_is_up(relay->peers, g->leader) ? g->leader : 0;
+}
+
+uint64_t relay_leader(const struct relay *relay, uint64_t group)
+{
+	const struct relay_group *g = relay_group_find(relay, group);
+	return g ? relay_group_leader(relay, g) : 0;
+}
+
+bool relay_is_local(const struct relay *relay, uint64_t group)
+{
+	const struct relay_group *g = relay_group_find(relay, group);
+	return g && g->own_term && g->own_term >= g->leader_term && (list_is_empty(&g->held) || g->is_releasing);
+}
+
+/* ---- announcing leaders ---- */
+
+static void relay_announce(struct relay *relay, const struct peer_node *p, const struct relay_group *g)
+{
+	uint8_t bytes[LEADER_FRAME_BYTES];
+	struct slice frame = slice_of(bytes, sizeof bytes);
+	leader_frame_encode(bytes, g->id, g->own_term);
+	(void)peers_send(relay->peers, p->id, CLUSTER_RAFT, &frame, 1, SIZE_MAX); /* else the greeting repeats it */
+}
+
+void relay_lead(struct relay *relay, uint64_t group, uint64_t term)
+{
+	struct relay_group *g = term ? relay_group_get(relay, group) : relay_group_find(relay, group);
+	if (!g || g->own_term == term) return;
+	g->own_term = term;
+	relay->changes++;
+	LIST_EACH (at, &relay->peers->nodes) relay_announce(relay, CONTAINER_OF(at, struct peer_node, link), g);
+	relay_group_changed(relay, g);
+}
+
+static void relay_on_greeted(void *arg, const struct peer_node *p)
+{
+	struct relay *relay = arg;
+	const struct relay_group *g;
+	for (size_t at = 0; (g = map_next(&relay->groups, &at)) != NULL;)
+		if (g->own_term) relay_announce(relay, p, g);
+}
+
+static void relay_on_leader(struct relay *relay, uint64_t from, uint64_t group, uint64_t term)
+{
+	struct relay_group *g = relay_group_get(relay, group);
+	if (term && (term >= g->leader_term || g->leader == from)) {
+		g->leader = from;
+		g->leader_term = term;
+	} else if (!term && g->leader == from) {
+		g->leader = g->leader_term = 0;
+		raft_wake(relay->peers->groups, group);
+	}
+	relay_group_changed(relay, g);
+}
+
+static void relay_on_closed(void *arg, const struct peer_node *p)
+{
+	struct relay *relay = arg;
+	const struct relay_group *g;
+	struct buf ids = { 0 };
+	for (size_t at = 0; (g = map_next(&relay->groups, &at)) != NULL;)
+		if (g->leader == p->id) buf_append_le64(&ids, g->id);
+	for (size_t at = 0; at < ids.n; at += 8) relay_on_leader(relay, p->id, le64_get(ids.p + at), 0);
+	buf_deinit(&ids);
+}
+
+/* ---- delivering ---- */
+
+static enum msg_audience relay_audience(struct sink *sink, struct slice subject)
+{
+	const struct relay_msg *m = CONTAINER_OF(sink, struct relay, sink)->delivering;
+	if (m && slice_eq(subject, m->reply)) return m->audience;
+	return m && m->may_republish ? MSG_FOR_ALL : MSG_FOR_NOBODY;
+}
+
+static void relay_deliver(struct relay *relay, const struct relay_msg *m)
+{
+	const struct relay_handler *h = &relay->handlers[m->kind];
+	relay->delivering = m;
+	h->deliver(h->arg, m);
+	relay->delivering = NULL;
+}
+
+static void relay_refuse(struct relay *relay, const struct relay_msg *m)
+{
+	const struct relay_handler *h = &relay->handlers[m->kind];
+	diag_count(relay->peers->diag, COUNTER_relay_refused);
+	h->refuse(h->arg, m);
+}
+
+enum { MESSAGE_WORK = 15 }; /* estimated cost of a delivery, in units of net.work */
+
+static bool relay_on_frame(void *arg, const struct peer_node *p, struct slice frame)
+{
+	struct relay *relay = arg;
+	struct relay_msg m;
+	if (leader_frame_decode(frame, &m.group, &m.term)) {
+		relay_on_leader(relay, p->id, m.group, m.term);
+		return true;
+	}
+	if (!envelope_decode(frame, &m)) return false;
+	m.from = p->id;
+	relay->peers->cluster->host.net->work += MESSAGE_WORK;
+	if (!relay->is_closing) relay_deliver(relay, &m);
+	return true;
+}
+
+void relay_answer_no_responders(struct relay *relay, const struct relay_msg *m)
+{
+	struct account *account = auth_account(relay->auth, m->account);
+	if (!account || m->reply.n == 0) return;
+	/* A status is for clients: no stream stores it. */
+	const struct msg status = { .subject = m->reply,
+		.header = SLICE("NATS/1.0 503\r\n\r\n"),
+		.account = account,
+		.audience = m->audience == MSG_FOR_NOBODY ? MSG_FOR_NOBODY : MSG_FOR_CLIENTS };
+	(void)router_publish(&account->router, &status);
+}
+
+/* ---- sending and holding ---- */
+
+static bool relay_transmit(
+	struct relay *relay, uint64_t id, uint64_t term, const struct relay_msg *m, size_t pending_max)
+{
+	struct relay_msg sent = *m;
+	struct envelope e;
+	sent.term = term;
+	sent.hops++;
+	envelope_encode(&e, &sent);
+	if (!peers_send(relay->peers, id, CLUSTER_MESSAGES, e.parts, ENVELOPE_PARTS, pending_max)) return false;
+	diag_count(relay->peers->diag, COUNTER_relay_sent);
+	return true;
+}
+
+bool relay_send_to(struct relay *relay, uint64_t id, const struct relay_msg *m)
+{
+	return relay_transmit(relay, id, 0, m, HELD_BYTES_MAX);
+}
+
+/* Returns true if another node leads, and the message is on its way there. */
+static bool relay_forward(struct relay *relay, const struct relay_group *g, const struct relay_msg *m)
+{
+	uint64_t leader = relay_group_leader(relay, g);
+	return leader && leader == g->leader &&
+	       relay_transmit(relay, leader, g->leader_term, m, LINK_PENDING_BYTES_MAX);
+}
+
+static void relay_hold(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns)
+{
+	struct envelope e;
+	size_t bytes = 0;
+	envelope_encode(&e, m);
+	for (size_t i = 0; i < ENVELOPE_PARTS; i++) bytes += e.parts[i].n;
+	struct held_msg *h = mem_alloc(sizeof *h + bytes);
+	*h = (struct held_msg) { .until_ns = io_now_ns(relay->peers->io) + hold_ns };
+	for (size_t i = 0; i < ENVELOPE_PARTS; h->bytes += e.parts[i++].n)
+		if (e.parts[i].n) memcpy(h->frame + h->bytes, e.parts[i].p, e.parts[i].n);
+	relay->held_bytes += sizeof *h + bytes;
+	struct relay_group *g = relay_group_get(relay, m->group);
+	list_push_back(&g->held, &h->link);
+	if (list_is_linked(&g->link_by_holding)) return;
+	list_push_back(&relay->holding, &g->link_by_holding);
+	raft_wake(relay->peers->groups, g->id);
+	if (!io_timer_is_armed(&relay->timer)) io_timer_start(relay->peers->io, &relay->timer, RETRY_NS);
+}
+
+bool relay_send(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns)
+{
+	const struct relay_group *g = relay_group_find(relay, m->group);
+	if (g && list_is_empty(&g->held) && relay_forward(relay, g, m)) return true;
+	if (relay->is_closing || relay->held_bytes >= HELD_BYTES_MAX)
+		relay_refuse(relay, m);
+	else
+		relay_hold(relay, m, hold_ns);
+	return relay->held_bytes < HELD_BYTES_SLOW;
+}
+
+/* Returns false if the oldest held message has to wait longer. */
+static bool relay_release_first(struct relay *relay, struct relay_group *g)
+{
+	struct held_msg *h = CONTAINER_OF(g->held.next, struct held_msg, link);
+	struct relay_msg m;
+	bool is_valid = envelope_decode(slice_of(h->frame, h->bytes), &m);
+	bool is_local = relay_is_local(relay, g->id);
+	bool is_sent = is_valid && !is_local && relay_forward(relay, g, &m);
+	if (!is_local && !is_sent && io_now_ns(relay->peers->io) < h->until_ns) return false;
+	list_remove(&h->link);
+	relay->held_bytes -= sizeof *h + h->bytes;
+	m.term = g->own_term;
+	if (is_valid && is_local)
+		relay_deliver(relay, &m);
+	else if (is_valid && !is_sent)
+		relay_refuse(relay, &m);
+	mem_free(h);
+	return true;
+}
+
+static void relay_timer_fired(struct io_timer *t)
+{
+	struct relay *relay = CONTAINER_OF(t, struct relay, timer);
+	LIST_EACH_SAFE (at, &relay->holding) {
+		struct relay_group *g = CONTAINER_OF(at, struct relay_group, link_by_holding);
+		g->is_releasing = true;
+		while (!list_is_empty(&g->held) && relay_release_first(relay, g)) continue;
+		g->is_releasing = false;
+		if (!list_is_empty(&g->held)) continue;
+		list_remove(&g->link_by_holding);
+		relay_group_changed(relay, g);
+	}
+	if (!list_is_empty(&relay->holding) && !io_timer_is_armed(t)) io_timer_start(relay->peers->io, t, RETRY_NS);
+}
+
+/* ---- life ---- */
+
+void relay_init(struct relay *relay, struct peers *peers, struct auth *auth)
+{
+	static const struct sink_ops sink_ops = { .audience = relay_audience };
+	*relay =
+		(struct relay) { .peers = peers, .auth = auth, .sink = { &sink_ops }, .timer.fire = relay_timer_fired };
+	map_init(&relay->groups, io_random_u64(peers->io), relay_group_key);
+	list_init(&relay->holding);
+	peers->listener = (struct peers_listener) { relay_on_greeted, relay_on_closed, relay_on_frame, relay };
+}
+
+void relay_close(struct relay *relay)
+{
+	relay->is_closing = true;
+	io_timer_stop(relay->peers->io, &relay->timer);
+	for (struct list *at; (at = list_pop_front(&relay->holding)) != NULL;) {
+		struct relay_group *g = CONTAINER_OF(at, struct relay_group, link_by_holding);
+		for (struct list *h; (h = list_pop_front(&g->held)) != NULL;)
+			mem_free(CONTAINER_OF(h, struct held_msg, link));
+	}
+	relay->held_bytes = 0;
+}
+
+void relay_deinit(struct relay *relay)
+{
+	struct relay_group *g;
+	if (!relay->peers) return;
+	relay_close(relay);
+	for (size_t at = 0; (g = map_next(&relay->groups, &at)) != NULL;) mem_free(g);
+	map_deinit(&relay->groups);
+	*relay = (struct relay) { 0 };
+}

@@ -4,7 +4,9 @@
  * codes and texts are those of spec §5.
  *
  *   router ──$JS.API.…──> api_deliver ─> row of api.def ─> handler ─> catalogue / stream / consumers ─…done─> answer
- *   router ──$JS.ACK.…──> api_deliver_ack ─> consumers_ack */
+ *   router ──$JS.ACK.…──> api_deliver_ack ─> consumers_ack
+ *
+ * In a cluster a request is relayed to the leader of its stream or of the catalogue, and handled there. */
 #ifndef THEBES_API_H
 #define THEBES_API_H
 
@@ -12,30 +14,36 @@
 #include "thebes/diag.h"
 #include "thebes/io.h"
 #include "thebes/catalogue.h"
+#include "thebes/membership.h"
 #include "thebes/station.h"
 
 struct api_account;
 
 struct api {
-	struct io *io;               /* borrowed */
-	struct diag *diag;           /* borrowed */
-	struct stations *stations;   /* borrowed */
-	struct catalogue *catalogue; /* borrowed */
-	const char *server_name;     /* borrowed; set after api_init, for advisories */
-	struct list accounts;        /* struct api_account */
-	struct map by_account;       /* struct api_account by name */
-	struct list waiting;         /* struct api_request: answered when their stream is ready */
-	struct list requests;        /* all requests in progress */
-	struct list snapshots;       /* struct snapshot: backups in progress */
-	struct list restores;        /* struct restore: backups that are being restored */
-	struct list changes;         /* the requests that create, update or delete a stream, by arrival */
-	struct list postponed;       /* requests that wait until one of `changes` is finished */
+	struct io *io;                 /* borrowed */
+	struct diag *diag;             /* borrowed */
+	struct stations *stations;     /* borrowed */
+	struct catalogue *catalogue;   /* borrowed */
+	const char *server_name;       /* borrowed; set after api_init, for advisories */
+	struct membership *membership; /* borrowed; NULL on a single node */
+	struct list accounts;          /* struct api_account */
+	struct map by_account;         /* struct api_account by name */
+	struct list waiting;           /* struct api_request: answered when their stream is ready */
+	struct list requests;          /* all requests in progress */
+	struct list snapshots;         /* struct snapshot: backups in progress */
+	struct list restores;          /* struct restore: backups that are being restored */
+	struct list changes;           /* the requests that create, update or delete a stream, by arrival */
+	struct list postponed;         /* requests that wait until one of `changes` is finished */
+	struct list gatherings;        /* struct gathering: requests that wait for the answers of other nodes */
 	uint64_t arrivals;
+	uint8_t hops; /* of the relayed request that is being handled */
 	struct io_timer timer;
 	uint64_t total, errors;
 	bool closing;
 };
 void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *stations, struct catalogue *catalogue);
+/* Makes the API that of a cluster. Call it after api_init. */
+void api_join(struct api *a, struct membership *membership);
 /* Subscribes the account to the API and ack subjects. If JetStream is not enabled for it, requests are answered with
  * 10039. If the account is open already, only is_enabled changes. */
 void api_open_account(struct api *a, struct account *account, bool is_enabled);

@@ -181,6 +181,7 @@ struct conf {
 		const char *user, *password;  /* NULL: not required */
 		struct conf_route *routes;    /* owned */
 		size_t route_count;
+		struct conf_strings members; /* names of the nodes that found the cluster; none: those in reach */
 		bool no_advertise, connect_backoff;
 		int64_t connect_retries, ping_max;
 		uint64_t ping_interval_ns, auth_timeout_ns;

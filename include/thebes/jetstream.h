@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* jetstream — opens and closes the modules of JetStream: log, raft, catalogue, stations and API. The node owns one by value.
+/* jetstream — opens and closes the modules of JetStream: log, raft, catalogue, stations and API, and in a cluster
+ * peers, relay and membership. The node owns one by value.
  *
  *   jetstream_open (blocks) ──> groups elect leaders ──> jetstream_is_ready ──> clients are accepted
  *   ──> jetstream_close ──> closed */
@@ -23,6 +24,10 @@ struct jetstream {
 	struct catalogue *catalogue; /* owned */
 	struct stations stations;
 	struct api api;
+	/* in a cluster; else zeroed */
+	struct peers peers;
+	struct relay relay;
+	struct membership *membership; /* owned */
 	uint64_t opened_ns;
 	enum { JETSTREAM_OFF, JETSTREAM_OPEN, JETSTREAM_CLOSING, JETSTREAM_CLOSED } state;
 	bool is_ready, is_cleaned_up;
@@ -35,16 +40,26 @@ struct jetstream {
 };
 /* Opens or creates the store in conf->jetstream.store_dir, and everything in it. Blocking: call it before the loop
  * runs. On failure `why` is one sentence for the log. Proposals in flight are charged to `memory`. `fatal` ends the
- * process (S17). state_ops: LMDB, or a simulated store. */
+ * process (S17). state_ops: LMDB, or a simulated store. `cluster` is borrowed, and started later; NULL on a single
+ * node. */
 must_check enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, struct auth *auth,
-	const struct conf *conf, const struct state_ops *state, struct mem_quota *memory,
+	const struct conf *conf, struct cluster *cluster, const struct state_ops *state, struct mem_quota *memory,
 	void (*fatal)(void *arg, const char *why), void *fatal_arg, char *why, size_t why_bytes);
 /* Applies a reloaded configuration: which accounts have JetStream, and the limits of accounts and server. */
 void jetstream_reload(struct jetstream *js, struct auth *auth, const struct conf *conf);
 /* Returns true when every group that can have a leader has one, or after ten seconds: stored messages are served from
- * then on. */
+ * then on. In a cluster at once: requests wait for their leaders. */
 bool jetstream_is_ready(struct jetstream *js);
 void jetstream_turn_end(struct jetstream *js);
+/* Moves the leaderships of this node to others, because it is about to stop. */
+static inline void jetstream_hand_over(struct jetstream *js)
+{
+	if (js->state == JETSTREAM_OPEN && js->membership) membership_leave(js->membership);
+}
+static inline bool jetstream_has_handed_over(const struct jetstream *js)
+{
+	return js->state != JETSTREAM_OPEN || !js->membership || membership_has_left(js->membership);
+}
 /* Starts to close. jetstream_is_closed returns true when everything is closed. */
 void jetstream_close(struct jetstream *js);
 static inline bool jetstream_is_closed(const struct jetstream *js)

@@ -91,6 +91,7 @@ struct node {
 	struct node_reload *reload; /* owned, NULL if none is in progress */
 	bool reload_again;          /* requested during another one, or before the node was serving */
 	bool http_is_closed;
+	bool is_handing_over; /* stopping: connections stay open until other nodes lead */
 	uint64_t lame_until_ns;
 	int exit_code;
 	int64_t start_wall_ns;

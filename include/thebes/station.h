@@ -6,7 +6,10 @@
  *   router ─deliver─> stages of admit.c ─> stream_propose_msg ─ … durable, applied … ─> PubAck to the reply subject
  *
  * A stream that was made through the JetStream API is a station too. A station of a Memphis SDK or of the CLI is a
- * stream with an internal name (`orders#eu$1`). Checks include messages in flight. Loop thread only. */
+ * stream with an internal name (`orders#eu$1`). Checks include messages in flight.
+ *
+ * In a cluster every node has a station for every stream, with or without a replica. It relays messages to the leader
+ * unless it is the leader. Loop thread only. */
 #ifndef THEBES_STATION_H
 #define THEBES_STATION_H
 
@@ -16,6 +19,7 @@
 #include "thebes/diag.h"
 #include "thebes/io.h"
 #include "thebes/catalogue.h"
+#include "thebes/relay.h"
 #include "thebes/stream.h"
 
 struct station;
@@ -34,15 +38,17 @@ extern const struct station_limits station_no_limits;
 
 /* All stations of a node. Its owner holds it by value, and zeroes it before stations_init. */
 struct stations {
-	struct io *io;              /* borrowed */
-	struct diag *diag;          /* borrowed */
-	struct auth *auth;          /* borrowed: accounts and their routers */
-	struct raft_groups *groups; /* borrowed */
-	struct mem_quota *memory;   /* borrowed: of the node, set before stations_add; NULL: no limit */
-	uint64_t self;              /* raft id of this node, the first voter of groups that are created here */
-	struct map by_name;         /* account NUL name -> struct station (owned) */
-	struct list all, dirty;     /* by age; and those with an open batch or messages to deliver */
-	struct io_timer next_turn;  /* fires at once: more is left to deliver than one turn allows */
+	struct io *io;                     /* borrowed */
+	struct diag *diag;                 /* borrowed */
+	struct auth *auth;                 /* borrowed: accounts and their routers */
+	struct raft_groups *groups;        /* borrowed */
+	struct mem_quota *memory;          /* borrowed: of the node, set before stations_add; NULL: no limit */
+	uint64_t self;                     /* raft id of this node, the first voter of groups that are created here */
+	struct relay *relay;               /* borrowed; NULL on a single node */
+	const struct catalogue *catalogue; /* borrowed; NULL on a single node */
+	struct map by_name;                /* account NUL name -> struct station (owned) */
+	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
+	struct io_timer next_turn;         /* fires at once: more is left to deliver than one turn allows */
 	struct pool publishes;
 	struct prng random;           /* for {{random(n)}} in subject transforms */
 	struct map accounts;          /* name -> struct station_account (owned) */
@@ -121,6 +127,28 @@ struct stream *station_stream(const struct station *s);
 struct consumers *station_consumers(const struct station *s);
 struct account *station_account(const struct station *s);
 struct slice station_stream_name(const struct station *s);
+
+/* ---- in a cluster ---- */
+
+/* Call it before the first station is added. */
+void stations_join(struct stations *t, struct relay *relay, const struct catalogue *catalogue);
+/* How this node takes part in a stream. */
+struct station_replica {
+	enum stream_replica kind;
+	const struct group_member *make_members; /* as in stream_options */
+	unsigned make_member_count;
+};
+enum err stations_add_replica(
+	struct stations *t, const struct catalogue_stream *row, const struct station_replica *how);
+/* While it is on, all nodes hold the stream's messages back, because leadership is about to move. */
+void station_yield(struct station *s, bool on);
+uint64_t station_group(const struct station *s);
+struct station *stations_find_group(const struct stations *t, uint64_t group); /* NULL; searches all stations */
+/* Returns the configuration that decides about subjects and updates: in a cluster that of the catalogue, because this
+ * node may have no current replica. */
+const struct stream_config *station_listed_config(const struct station *s);
+/* Appends `,"cluster":{…}` with leader and replicas; nothing on a single node. */
+void station_cluster_print(struct buf *b, const struct station *s);
 
 /* ---- names (spec memphis §2) ---- */
 

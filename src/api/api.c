@@ -195,11 +195,24 @@ bool api_body(struct api_request *r, const struct js_param *params, size_t count
 	return false;
 }
 
+static bool changes_catalogue(api_handler *handler)
+{
+	return handler == api_stream_create || handler == api_stream_update || handler == api_stream_delete ||
+	       handler == api_stream_restore;
+}
+
+/* In a cluster the leader may have changed while the request waited. */
+static bool is_for_another_node(const struct api_request *r, const struct stream *s)
+{
+	return r->api->membership && !changes_catalogue(r->handler) && !stream_is_leader(s) && !stream_doubt(s);
+}
+
 struct station *api_station(struct api_request *r)
 {
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
-	if (!s) api_refuse(r, JS_STREAM_NOT_FOUND, NULL);
-	return s;
+	if (s && !is_for_another_node(r, station_stream(s))) return s;
+	api_refuse(r, s ? JS_UNAVAILABLE : JS_STREAM_NOT_FOUND, NULL);
+	return NULL;
 }
 
 struct consumer *api_consumer(struct api_request *r, struct station **s)
@@ -234,8 +247,6 @@ void api_after_sync(struct api_request *r, struct station *s, void (*then)(struc
 	station_mark_dirty(s);
 }
 
-void api_needs_cluster(struct api_request *r) { api_refuse(r, JS_CLUSTER_REQUIRED, NULL); }
-
 /* ---- order of requests ---- */
 
 /* Returns true if an earlier request that changes the catalogue must finish first. This takes as long as a disk
@@ -262,9 +273,7 @@ static void dispatch(struct api_request *r, api_handler *handler)
 	r->arrival = a->arrivals++;
 	bool is_postponed = r->stream && must_wait(r);
 	if (is_postponed) list_push_back(&a->postponed, &r->link_by_wait);
-	if (handler == api_stream_create || handler == api_stream_update || handler == api_stream_delete ||
-		handler == api_stream_restore)
-		list_push_back(&a->changes, &r->link_by_change);
+	if (changes_catalogue(handler)) list_push_back(&a->changes, &r->link_by_change);
 	if (!is_postponed) handler(r);
 }
 
@@ -314,7 +323,14 @@ static const struct row *api_row_find(struct slice subject, struct slice *rest)
 	return has_tail && best->tail == END ? NULL : best;
 }
 
-static struct api_request *request_make(struct api_account *a, const struct msg *m)
+const char *api_response_type(struct slice subject)
+{
+	struct slice rest;
+	const struct row *row = api_row_find(subject, &rest);
+	return row ? row->type : "system_response";
+}
+
+struct api_request *api_request_new(struct api_account *a, const struct msg *m)
 {
 	struct api_request *r = NEW(struct api_request);
 	r->api = a->api;
@@ -358,7 +374,7 @@ static bool is_direct_disabled(struct api_account *a, struct slice rest)
 /* The tokens after the stream name are the subject whose last message is requested. */
 static void direct_get(struct api_account *a, struct slice rest, const struct msg *m)
 {
-	struct api_request *r = request_make(a, m);
+	struct api_request *r = api_request_new(a, m);
 	r->is_direct = true;
 	r->stream = next_token(&rest);
 	if (rest.n) r->tail = api_text(rest);
@@ -371,7 +387,7 @@ static bool refuse_disabled(struct api_account *a, const struct row *row, const 
 {
 	if (row && (row->handler == api_consumer_next || row->handler == api_direct_get)) return false;
 	if (m->reply.n == 0) return true;
-	struct api_request *r = request_make(a, m);
+	struct api_request *r = api_request_new(a, m);
 	if (row) r->type = row->type;
 	api_refuse(r, JS_NOT_ENABLED_FOR_ACCOUNT, NULL);
 	return true;
@@ -379,22 +395,41 @@ static bool refuse_disabled(struct api_account *a, const struct row *row, const 
 
 /* Returns true if a client published the message to this subject, so that its permissions were checked. Messages
  * that the server publishes or redirects (deliveries, statuses, answers) are not requests: they would run with the
- * server's rights. */
-static bool is_request(const struct msg *m) { return m->from && m->to.n == 0; }
+ * server's rights. A message from another node was offered to the API of that node. */
+static bool is_request(const struct msg *m) { return m->from && m->to.n == 0 && !(m->flags & MSG_FROM_PEER); }
 
 /* Estimated cost, in units of router_stats.work. */
-enum { REQUEST_WORK = 100, ACK_WORK = 10 };
+enum { REQUEST_WORK = 100 };
 
-static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
+static bool may_republish(const struct row *row, const struct msg *m)
 {
-	struct api_account *a = CONTAINER_OF(sink, struct api_account, api_sink);
-	if (!is_request(m)) return false;
+	if (row->handler == api_stream_restore) return api_may_restore(m->payload, m->from);
+	bool has_config = row->handler == api_stream_create || row->handler == api_stream_update;
+	return has_config && api_may_republish(m->payload, m->from);
+}
+
+/* Returns true if another node handles the request. */
+static bool request_relay(
+	struct api_account *a, const struct row *row, size_t prefix_n, struct slice names, const struct msg *m)
+{
+	if (!a->api->membership || !row || row->handler == api_cluster_info || m->reply.n == 0) return false;
+	bool is_read = row->handler == api_consumer_next || row->handler == api_direct_get;
+	ptrdiff_t dot = slice_find(names, '.');
+	struct api_route route = { .what = is_read ? API_RELAYED_READ : API_RELAYED_REQUEST,
+		.prefix_n = prefix_n,
+		.may_republish = may_republish(row, m) };
+	if (!changes_catalogue(row->handler)) route.stream = dot < 0 ? names : slice_first(names, (size_t)dot);
+	return api_relay(a, &route, m);
+}
+
+bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg *m)
+{
 	a->account->router.stats.work += REQUEST_WORK;
-	size_t prefix_n = sub->subject.n - 1; /* length of `$JS.API.` or `$JS.DOMAIN.API.` */
 	if (m->subject.n <= prefix_n) return false;
 	struct slice subject = slice_from(m->subject, prefix_n), rest = SLICE_NULL;
 	const struct row *row = api_row_find(subject, &rest);
 	if (!a->is_enabled) return refuse_disabled(a, row, m);
+	if (request_relay(a, row, prefix_n, rest, m)) return true;
 	if (row && row->handler == api_consumer_next) return pull(a, rest, m);
 	bool is_direct = row && row->handler == api_direct_get;
 	if (is_direct && is_direct_disabled(a, rest)) return false;
@@ -403,7 +438,7 @@ static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 		direct_get(a, rest, m);
 		return true;
 	}
-	struct api_request *r = request_make(a, m);
+	struct api_request *r = api_request_new(a, m);
 	if (!row) {
 		api_refuse(r, JS_BAD_REQUEST, NULL);
 		return true;
@@ -413,9 +448,7 @@ static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	r->consumer = row->names > 1 || rest.n ? next_token(&rest) : NULL;
 	if (rest.n) r->tail = api_text(rest);
 	buf_append_slice(&r->body, m->payload);
-	if (row->handler == api_stream_create || row->handler == api_stream_update)
-		r->may_republish = api_may_republish(m->payload, m->from); /* the client may be gone later */
-	if (row->handler == api_stream_restore) r->may_republish = api_may_restore(m->payload, m->from);
+	r->may_republish = may_republish(row, m); /* the client may be gone later */
 	if (row->body == EMPTY && m->payload.n) {
 		api_refuse(r, JS_NOT_EMPTY_REQUEST, NULL);
 	} else {
@@ -424,48 +457,26 @@ static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	return true;
 }
 
-/* api_deliver handles these requests without their row. */
+static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	size_t prefix_n = sub->subject.n - 1; /* length of `$JS.API.` or `$JS.DOMAIN.API.` */
+	return is_request(m) && api_handle_request(CONTAINER_OF(sink, struct api_account, api_sink), prefix_n, m);
+}
+
+/* api_handle_request handles these requests without their row. */
 void api_consumer_next(struct api_request *r) { api_drop(r); }
 void api_direct_get(struct api_request *r) { api_drop(r); }
 
 static bool api_deliver_ack(struct sink *sink, struct sub *sub, const struct msg *m)
 {
-	struct api_account *a = CONTAINER_OF(sink, struct api_account, ack_sink);
 	(void)sub;
-	if (!is_request(m)) return false;
-	a->account->router.stats.work += ACK_WORK;
-	struct slice rest = slice_from(m->subject, sizeof "$JS.ACK." - 1);
-	ptrdiff_t dot = slice_find(rest, '.');
-	if (dot < 0) return false;
-	struct slice stream = slice_first(rest, (size_t)dot);
-	rest = slice_from(rest, (size_t)dot + 1);
-	dot = slice_find(rest, '.');
-	if (dot < 0) return false;
-	struct slice consumer = slice_first(rest, (size_t)dot);
-	struct station *s = stations_find(a->api->stations, a->account->name, stream);
-	/* a stream in doubt cannot store acks: a double ack gets "no responders" at once */
-	return s && !stream_doubt(station_stream(s)) &&
-	       consumers_ack(station_consumers(s), consumer, slice_from(rest, (size_t)dot + 1), m->payload, m->reply,
-		       m->from);
+	return is_request(m) && api_handle_ack(CONTAINER_OF(sink, struct api_account, ack_sink), m);
 }
 
-/* `$JS.FC.<stream>.<consumer>.<id>`: a subscriber answers a request for flow control. */
 static bool api_deliver_flow_control(struct sink *sink, struct sub *sub, const struct msg *m)
 {
-	struct api_account *a = CONTAINER_OF(sink, struct api_account, flow_control_sink);
-	struct slice names[2], rest = m->subject;
 	(void)sub;
-	if (!is_request(m) || subject_token_count(rest) != 5) return false;
-	rest = slice_from(rest, sizeof "$JS.FC." - 1);
-	for (size_t i = 0; i < COUNT_OF(names); i++) {
-		size_t n = (size_t)slice_find(rest, '.');
-		names[i] = slice_first(rest, n);
-		rest = slice_from(rest, n + 1);
-	}
-	struct station *s = stations_find(a->api->stations, a->account->name, names[0]);
-	if (!s) return false;
-	consumers_flow_control(station_consumers(s), names[1], m->subject);
-	return true;
+	return is_request(m) && api_handle_flow_control(CONTAINER_OF(sink, struct api_account, flow_control_sink), m);
 }
 
 static const struct sink_ops api_sink_ops = { .deliver = api_deliver };
@@ -493,6 +504,7 @@ void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *
 	list_init(&a->restores);
 	list_init(&a->changes);
 	list_init(&a->postponed);
+	list_init(&a->gatherings);
 }
 
 static struct api_account *account_open(struct api *a, struct account *account)
@@ -506,6 +518,8 @@ static struct api_account *account_open(struct api *a, struct account *account)
 	x->api_sub.sink = x->domain_sub.sink = &x->api_sink;
 	x->ack_sub.sink = &x->ack_sink;
 	x->flow_control_sub.sink = &x->flow_control_sink;
+	x->api_sub.is_private = x->domain_sub.is_private = x->ack_sub.is_private = x->flow_control_sub.is_private =
+		true;
 	enum err e = router_subscribe(&account->router, &x->api_sub, SLICE("$JS.API.>"), SLICE_NULL);
 	ASSERT(e == OK);
 	if (a->stations->domain) {
@@ -568,6 +582,7 @@ uint64_t api_account_count(const struct api *a)
 void api_close(struct api *a)
 {
 	a->closing = true;
+	api_gatherings_end(a);
 	io_timer_stop(a->io, &a->timer);
 	for (struct list *node; (node = list_pop_front(&a->accounts)) != NULL;)
 		account_free(CONTAINER_OF(node, struct api_account, link));
@@ -578,6 +593,7 @@ void api_close(struct api *a)
 
 void api_deinit(struct api *a)
 {
+	api_gatherings_end(a);
 	api_restores_free(a);
 	while (!list_is_empty(&a->requests)) api_drop(CONTAINER_OF(a->requests.next, struct api_request, link));
 	map_deinit(&a->by_account);
@@ -597,7 +613,13 @@ void api_turn_end(struct api *a)
 {
 	LIST_EACH_SAFE (node, &a->waiting) {
 		struct api_request *r = CONTAINER_OF(node, struct api_request, link_by_wait);
-		if (api_stream_ready(r)) {
+		if (r->when_spread) {
+			if (!api_has_spread(r)) continue;
+			api_handler *then = r->when_spread;
+			r->when_spread = NULL;
+			list_remove(&r->link_by_wait);
+			then(r);
+		} else if (api_stream_ready(r)) {
 			list_remove(&r->link_by_wait);
 			api_stream_answer(r);
 		} else if (io_now_ns(a->io) > r->wait_until_ns) {

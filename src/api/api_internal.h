@@ -55,6 +55,9 @@ struct api_request {
 	struct stream_config config;
 	struct slice filter;
 	uint64_t seq, wait_until_ns;
+	uint64_t list_total, list_offset;           /* of a list that is being gathered */
+	uint64_t catalogue_index;                   /* in a cluster: the entry of the change that this request made */
+	void (*when_spread)(struct api_request *r); /* waits until the other nodes have applied that entry */
 	int64_t pause_until_ns;
 	bool is_recovery; /* waits until its stream is in service again */
 	bool is_direct;   /* DIRECT.GET: the answer is the message itself, or a status */
@@ -88,7 +91,7 @@ void api_stream_info_print(struct buf *b, struct station *s, const struct statio
 /* Returns true if `from` may publish to all subjects to which a stream with this configuration republishes. */
 bool api_may_republish(struct slice config, struct sink *from);
 struct slice api_reply(const struct api_request *r);
-struct station *api_station(struct api_request *r);                       /* NULL: not found, and answered (10059) */
+struct station *api_station(struct api_request *r);                       /* NULL: answered (10059, 10008) */
 struct consumer *api_consumer(struct api_request *r, struct station **s); /* NULL: not found, and answered */
 /* The next six functions end and free the request. `fields` is `,"k":v…`, appended after the type, and freed; NULL:
  * none. */
@@ -115,6 +118,57 @@ bool api_stream_ready(struct api_request *r);
 void api_stream_answer(struct api_request *r);
 /* Publishes an advisory. event: CREATED, UPDATED or DELETED. */
 void api_advise_stream(const struct api_request *r, const char *event, const char *action);
+/* ---- in a cluster: cluster.c, gather.c ---- */
+
+enum api_relayed {           /* relay_msg.what */
+	API_RELAYED_REQUEST, /* number: the length of `$JS.API.` or `$JS.DOMAIN.API.` */
+	API_RELAYED_READ,    /* the same for a pull or a direct get, which have statuses instead of errors */
+	API_RELAYED_ACK,
+	API_RELAYED_FLOW_CONTROL,
+	API_RELAYED_CHANGE, /* a stream was created or updated, and its leader answers; number: the catalogue's index */
+	API_RELAYED_QUESTION, /* gather.c; number: of the question */
+	API_RELAYED_ANSWER,
+};
+struct api_route {
+	enum api_relayed what;
+	size_t prefix_n;
+	struct slice stream; /* empty: for the leader of the catalogue */
+	bool may_republish;
+};
+/* Returns false if this node handles the message; else it is on its way to the leader. */
+bool api_relay(struct api_account *a, const struct api_route *route, const struct msg *m);
+/* Handle a message that has reached its leader, or relay it again. They return false for "no responders". */
+bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg *m);
+bool api_handle_ack(struct api_account *a, const struct msg *m);
+bool api_handle_flow_control(struct api_account *a, const struct msg *m);
+struct api_request *api_request_new(struct api_account *a, const struct msg *m);
+const char *api_response_type(struct slice subject); /* the subject after `$JS.API.` */
+/* Calls `then` when all nodes that are up have applied the catalogue as far as this one, or after a second. */
+void api_after_spread(struct api_request *r, api_handler *then);
+bool api_has_spread(const struct api_request *r);
+/* Lets the leader of the created or updated stream answer. */
+void api_answer_change(struct api_request *r);
+/* Chooses the members for the replicas of the stream in r->config, for r->catalogue_req. Returns false if the request
+ * is answered. */
+must_check bool api_place(struct api_request *r);
+uint16_t api_own_member(const struct api *a); /* as a bit; 0 on a single node */
+
+/* What the leaders of streams reported. */
+struct gathered {
+	struct api_usage usage;  /* of the account's streams; without the reserved bytes and the number of streams */
+	struct slice names;      /* as passed to api_gather */
+	const struct buf *infos; /* a StreamInfo without braces for each name; empty: its leader did not answer */
+};
+/* Asks all nodes about the streams of the account that they lead, then calls `done`. `names` is copied; each name ends
+ * with a newline. */
+void api_gather(
+	struct api_request *r, struct slice names, void (*done)(struct api_request *r, const struct gathered *g));
+void api_gather_on_question(struct api *a, const struct relay_msg *m);
+void api_gather_on_answer(struct api *a, const struct relay_msg *m);
+/* Adds the answer of a node to `usage` and to the `count` infos, as far as it is well-formed. */
+void api_gathered_parse(struct slice answer, struct api_usage *usage, struct buf *infos, size_t count);
+void api_gatherings_end(struct api *a); /* without answers */
+
 void api_time_print(struct buf *b, int64_t ns); /* in quotes; 0 is Go's zero time */
 char *api_text(struct slice s);                 /* a copy, owned by the caller */
 

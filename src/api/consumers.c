@@ -14,6 +14,8 @@ static void num_pending_counted(struct num_pending_waiter *w, struct consumer *c
 	}
 	buf_append_byte(&b, ',');
 	consumer_info_print(&b, c);
+	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	if (s) station_cluster_print(&b, s);
 	api_answer(r, &b);
 }
 
@@ -153,6 +155,7 @@ void api_consumer_info(struct api_request *r)
 
 struct listing {
 	struct buf b;
+	const struct station *station;
 	uint64_t offset, total, shown, limit;
 	bool names, is_exact;       /* is_exact: show the number as far as it is known */
 	struct slice waited_for;    /* the last consumer whose count was awaited; those after it are complete */
@@ -171,6 +174,7 @@ static bool consumer_list_one(void *arg, struct consumer *c)
 	} else {
 		buf_append_byte(&l->b, '{');
 		consumer_info_print(&l->b, c);
+		station_cluster_print(&l->b, l->station);
 		buf_append_byte(&l->b, '}');
 	}
 	return true;
@@ -200,6 +204,7 @@ static void list_consumers(struct api_request *r, bool names)
 	struct listing l = { .names = names, .limit = names ? NAMES_LIMIT : LIST_LIMIT };
 	struct station *s = api_station(r);
 	if (!s) return;
+	l.station = s;
 	l.is_exact = stream_doubt(station_stream(s)) != NULL;
 	if (r->consumer) l.waited_for = slice_of_str(r->consumer);
 	const struct js_param params[] = { { "offset", JS_OFFSET, &l.offset } };

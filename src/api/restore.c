@@ -408,8 +408,14 @@ static void restore_shown(struct catalogue_req *r)
 
 static void restore_show(struct restore *w)
 {
+	struct membership *cluster = w->api->membership;
+	uint16_t members = cluster ? membership_place(cluster, api_own_member(w->api), w->config.num_replicas) : 0;
+	if (cluster && !members) {
+		restore_fail(w, JS_NO_PEERS, NULL);
+		return;
+	}
 	w->in_progress = true;
-	w->catalogue_req = (struct catalogue_req) { .done = restore_shown };
+	w->catalogue_req = (struct catalogue_req) { .done = restore_shown, .members = members };
 	catalogue_stream_update(w->api->catalogue, w->account->name, &w->config, &w->catalogue_req);
 }
 
@@ -600,6 +606,7 @@ void api_stream_restore(struct api_request *r)
 		api_fail(r);
 		return;
 	}
+	if (!api_place(r)) return;
 	struct restore *w = NEW(struct restore);
 	*w = (struct restore) { .api = r->api,
 		.account = r->account,
@@ -608,7 +615,8 @@ void api_stream_restore(struct api_request *r)
 		.in_progress = true,
 		.step_timer = { .fire = restore_step },
 		.idle_timer = { .fire = restore_idle },
-		.catalogue_req = { .done = restore_created } };
+		/* It is filled on this node, and gets its other replicas when it is complete. */
+		.catalogue_req = { .done = restore_created, .members = api_own_member(r->api) } };
 	w->archive.stream = w->stream;
 	list_init(&w->acks);
 	list_init(&w->consumers);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* API requests about streams and accounts (spec §5.2, §5.3). */
+/* API requests about one stream (spec §5.3). */
 #include "api_internal.h"
 
 #include <jansson.h>
@@ -101,6 +101,7 @@ static void print_info(
 	buf_append_str(b, ",\"state\":");
 	print_state(b, station_stream(s), request);
 	print_doubt(b, station_stream(s));
+	station_cluster_print(b, s);
 	buf_append_str(b, ",\"ts\":");
 	api_time_print(b, io_wall_ns(stations->io));
 	if (!stations->domain) return;
@@ -118,7 +119,7 @@ void api_stream_info_print(struct buf *b, struct station *s, const struct statio
 bool api_stream_ready(struct api_request *r)
 {
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
-	if (!s) return false;
+	if (!s || catalogue_index(r->api->catalogue) < r->catalogue_index) return false;
 	if (r->is_recovery) return stream_is_leader(station_stream(s));
 	if (r->did_create && stream_doubt(station_stream(s))) return true;
 	return stream_is_leader(station_stream(s)) && (r->did_create || stream_config_is_applied(station_stream(s)));
@@ -160,7 +161,7 @@ void api_stream_answer(struct api_request *r)
 static bool exists_with_config(const struct api_request *r)
 {
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
-	return s && stream_config_equal(stream_config(station_stream(s)), &r->config);
+	return s && stream_config_equal(station_listed_config(s), &r->config);
 }
 
 static void meta_done(struct catalogue_req *q)
@@ -169,7 +170,7 @@ static void meta_done(struct catalogue_req *q)
 	r->in_catalogue = false;
 	r->has_changed = q->result == OK;
 	if (q->result == OK || (q->result == ERR_EXISTS && exists_with_config(r))) {
-		api_wait(r);
+		api_after_spread(r, api_answer_change);
 	} else if (q->result == ERR_EXISTS &&
 		   !stations_find(r->api->stations, r->account->name, slice_of_str(r->stream))) {
 		api_refuse(r, JS_UNAVAILABLE, NULL); /* in the catalogue, but not opened yet */
@@ -206,7 +207,7 @@ static bool republishes_alike(const struct stream_config *a, const struct stream
 static bool check_republish(struct api_request *r)
 {
 	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
-	if (!r->config.republish.compiled || (s && republishes_alike(stream_config(station_stream(s)), &r->config)))
+	if (!r->config.republish.compiled || (s && republishes_alike(station_listed_config(s), &r->config)))
 		return true;
 	if (!r->may_republish) {
 		api_refuse(r, JS_STREAM_CONFIG, "no permission to publish to the republish destination");
@@ -237,7 +238,7 @@ static bool parse_stream_config(struct api_request *r)
 		api_fail(r);
 		return false;
 	}
-	if (r->config.num_replicas > 1) {
+	if (r->config.num_replicas > 1 && !r->api->membership) {
 		api_refuse(r, JS_REPLICAS_STANDALONE, NULL);
 		return false;
 	}
@@ -312,7 +313,7 @@ void api_stream_create(struct api_request *r)
 {
 	if (!parse_stream_config(r)) return;
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
-	if (s && !stream_config_equal(stream_config(station_stream(s)), &r->config)) {
+	if (s && !stream_config_equal(station_listed_config(s), &r->config)) {
 		api_refuse(r, JS_STREAM_NAME_EXISTS, NULL);
 		return;
 	}
@@ -326,12 +327,13 @@ void api_stream_create(struct api_request *r)
 	}
 	r->did_create = true;
 	if (s) {
-		api_wait(r);
+		api_answer_change(r);
 		return;
 	}
 	if (is_name_confusable(r) || overlaps(r) || !may_have(r, true)) return;
-	r->in_catalogue = true;
 	r->catalogue_req = (struct catalogue_req) { .done = meta_done };
+	if (!api_place(r)) return;
+	r->in_catalogue = true;
 	catalogue_stream_create(r->api->catalogue, r->account->name, &r->config, &r->catalogue_req);
 }
 
@@ -340,7 +342,7 @@ void api_stream_update(struct api_request *r)
 	if (!parse_stream_config(r)) return;
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
-	if (!stream_config_can_update(stream_config(station_stream(s)), &r->config, &r->error)) {
+	if (!stream_config_can_update(station_listed_config(s), &r->config, &r->error)) {
 		api_fail(r);
 		return;
 	}
@@ -349,25 +351,31 @@ void api_stream_update(struct api_request *r)
 		api_fail(r);
 		return;
 	}
-	r->in_catalogue = true;
 	r->catalogue_req = (struct catalogue_req) { .done = meta_done };
+	if (!api_place(r)) return;
+	r->in_catalogue = true;
 	catalogue_stream_update(r->api->catalogue, r->account->name, &r->config, &r->catalogue_req);
 }
 
 /* ---- delete ---- */
 
+static void answer_deleted(struct api_request *r)
+{
+	struct buf b = { 0 };
+	buf_append_str(&b, ",\"success\":true");
+	api_advise_stream(r, "DELETED", "delete");
+	api_answer(r, &b);
+}
+
 static void api_stream_deleted(struct catalogue_req *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, catalogue_req);
-	struct buf b = { 0 };
 	if (q->result == ERR_NOT_FOUND) {
 		api_refuse(r, JS_STREAM_NOT_FOUND, NULL);
 	} else if (q->result != OK) {
 		api_refuse_err(r, q->result);
 	} else {
-		buf_append_str(&b, ",\"success\":true");
-		api_advise_stream(r, "DELETED", "delete");
-		api_answer(r, &b);
+		api_after_spread(r, answer_deleted);
 	}
 }
 
@@ -378,7 +386,7 @@ void api_stream_delete(struct api_request *r)
 	catalogue_stream_delete(r->api->catalogue, r->account->name, slice_of_str(r->stream), &r->catalogue_req);
 }
 
-/* ---- info, names, list ---- */
+/* ---- info ---- */
 
 static void info_answer(struct info_request *w)
 {
@@ -435,120 +443,6 @@ void api_stream_info(struct api_request *r)
 {
 	struct station *s = api_station(r);
 	if (s) api_after_sync(r, s, api_stream_info_synced);
-}
-
-struct listing {
-	struct buf b;
-	uint64_t offset, total, shown, limit;
-	struct slice subject;
-	const struct stations *stations;
-	bool names;
-};
-
-static bool stream_list_one(void *arg, struct station *s)
-{
-	struct listing *l = arg;
-	if (station_is_restoring(s)) return true;
-	if (l->subject.n && !stream_config_overlaps(stream_config(station_stream(s)), l->subject)) return true;
-	if (l->total++ < l->offset || l->shown >= l->limit) return true;
-	buf_append_byte(&l->b, l->shown++ ? ',' : '[');
-	if (l->names) {
-		json_string_print(&l->b, station_stream_name(s));
-	} else {
-		buf_append_byte(&l->b, '{');
-		print_info(&l->b, s, l->stations, &(struct info_request) { 0 });
-		buf_append_byte(&l->b, '}');
-	}
-	return true;
-}
-
-/* If the catalogue is in doubt, the list may be incomplete. */
-static void print_catalogue_doubt(struct buf *b, const struct catalogue *catalogue)
-{
-	const char *doubt = catalogue_doubt(catalogue);
-	if (!doubt) return;
-	buf_append_str(b, ",\"doubt\":{\"reason\":");
-	json_string_print(b, slice_of_str(doubt));
-	buf_append_byte(b, '}');
-}
-
-static void list_streams(struct api_request *r, bool names)
-{
-	struct listing l = { .names = names, .limit = names ? NAMES_LIMIT : LIST_LIMIT, .stations = r->api->stations };
-	const struct js_param params[] = { { "offset", JS_OFFSET, &l.offset }, { "subject", JS_TEXT, &l.subject } };
-	json_t *root;
-	if (!api_body(r, params, COUNT_OF(params), &root)) return;
-	stations_each(r->api->stations, r->account->name, stream_list_one, &l);
-	struct buf b = { 0 };
-	buf_printf(&b, ",\"total\":%llu,\"offset\":%llu,\"limit\":%llu,\"streams\":", (unsigned long long)l.total,
-		(unsigned long long)u64_min(l.offset, l.total), (unsigned long long)l.limit);
-	if (l.shown) {
-		buf_append_slice(&b, buf_slice(&l.b));
-		buf_append_byte(&b, ']');
-	} else {
-		buf_append_str(&b, names ? "null" : "[]");
-	}
-	print_catalogue_doubt(&b, r->api->catalogue);
-	buf_deinit(&l.b);
-	json_decref(root);
-	api_answer(r, &b);
-}
-
-void api_stream_names(struct api_request *r) { list_streams(r, true); }
-void api_stream_list(struct api_request *r) { list_streams(r, false); }
-
-/* ---- account ---- */
-
-static bool add_usage(void *arg, struct station *s)
-{
-	struct api_usage *u = arg;
-	struct stream_state st;
-	const struct stream_config *c = stream_config(station_stream(s));
-	stream_state(station_stream(s), &st);
-	u->streams++;
-	u->consumers += st.consumer_count;
-	*(c->storage == STREAM_MEMORY ? &u->memory : &u->storage) += st.bytes;
-	if (c->max_bytes > 0)
-		*(c->storage == STREAM_MEMORY ? &u->reserved_memory : &u->reserved_storage) += (uint64_t)c->max_bytes;
-	return true;
-}
-
-void api_usage(const struct api *a, struct slice account, struct api_usage *u)
-{
-	stations_each(a->stations, account, add_usage, u);
-}
-
-static void print_limits(struct buf *b, const struct station_limits *l)
-{
-	buf_printf(b,
-		",\"limits\":{\"max_memory\":%lld,\"max_storage\":%lld,\"max_streams\":%lld,\"max_consumers\":%lld",
-		(long long)l->max_memory, (long long)l->max_store, (long long)l->max_streams,
-		(long long)l->max_consumers);
-	buf_printf(b,
-		",\"max_ack_pending\":%lld,\"memory_max_stream_bytes\":%lld,\"storage_max_stream_bytes\":%lld,"
-		"\"max_bytes_required\":%s}",
-		(long long)l->max_ack_pending, (long long)l->memory_max_stream_bytes,
-		(long long)l->store_max_stream_bytes, l->max_bytes_required ? "true" : "false");
-}
-
-void api_account_info(struct api_request *r)
-{
-	struct api_usage u = { 0 };
-	struct buf b = { 0 };
-	api_usage(r->api, r->account->name, &u);
-	buf_printf(&b,
-		",\"memory\":%llu,\"storage\":%llu,\"reserved_memory\":%llu,\"reserved_storage\":%llu,\"streams\":%llu,"
-		"\"consumers\":%llu",
-		(unsigned long long)u.memory, (unsigned long long)u.storage, (unsigned long long)u.reserved_memory,
-		(unsigned long long)u.reserved_storage, (unsigned long long)u.streams, (unsigned long long)u.consumers);
-	print_limits(&b, stations_limits(r->api->stations, r->account));
-	if (r->api->stations->domain) {
-		buf_append_str(&b, ",\"domain\":");
-		json_string_print(&b, slice_of_str(r->api->stations->domain));
-	}
-	buf_printf(&b, ",\"api\":{\"total\":%llu,\"errors\":%llu}", (unsigned long long)r->home->total,
-		(unsigned long long)r->home->errors);
-	api_answer(r, &b);
 }
 
 /* ---- purge ---- */

@@ -2,7 +2,7 @@
 /* conf_cluster — addresses of nodes in the cluster block and its flags, and the checks of that block. */
 #include "conf_table.h"
 
-enum { CLUSTER_PORT = 6222 };
+enum { CLUSTER_PORT = 6222, FOUNDERS_MIN = 3, FOUNDERS_MAX = 15 };
 
 /* ---- addresses ---- */
 
@@ -142,6 +142,21 @@ static void check_cluster_tls(struct conf_read *r)
 	conf_check_tls(r, SECTION_CLUSTER_TLS, tls, at);
 }
 
+static void check_cluster_members(struct conf_read *r)
+{
+	const struct conf_strings *names = &r->conf->cluster.members;
+	struct conf_place at = cluster_place(r, "members");
+	if (names->count && (names->count < FOUNDERS_MIN || names->count > FOUNDERS_MAX))
+		conf_error(r->report, at, "cluster.members: expected %d to %d names, found %zu", FOUNDERS_MIN,
+			FOUNDERS_MAX, names->count);
+	for (size_t i = 0; i < names->count && names->count <= FOUNDERS_MAX; i++)
+		for (size_t k = 0; k < i; k++)
+			if (strcmp(names->at[i], names->at[k]) == 0)
+				conf_error(r->report, at,
+					"cluster.members: expected each name once, found \"%.40s\" twice",
+					names->at[i]);
+}
+
 void conf_check_cluster(struct conf_read *r)
 {
 	struct conf *c = r->conf;
@@ -159,10 +174,10 @@ void conf_check_cluster(struct conf_read *r)
 		conf_error(r->report, cluster_place(r, "authorization"),
 			"cluster.authorization: expected a user and a password, found only %s",
 			c->cluster.user ? "a user" : "a password");
-	if (c->jetstream.enabled)
+	if (c->jetstream.enabled && !c->server_name)
 		conf_error(r->report, cluster_place(r, "listen"),
-			"cluster: JetStream cannot be enabled together with a cluster yet, because streams are not "
-			"replicated. Remove jetstream (-js) to use core NATS across nodes, or cluster to store "
-			"messages on this node");
+			"cluster: expected server_name (or -n) with JetStream: the name identifies this node when its "
+			"disk is replaced");
+	check_cluster_members(r);
 	check_cluster_tls(r);
 }

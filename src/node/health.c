@@ -39,6 +39,8 @@ static bool search_row(void *arg, const struct catalogue_stream *row)
 	if (!is_in_scope(search, row->account, row->name)) return true;
 	const struct station *s = stations_find_any(&search->jetstream->stations, row->account, row->name);
 	const char *doubt = s ? stream_doubt(station_stream(s)) : NULL;
+	struct membership *cluster = search->jetstream->membership;
+	if (cluster && !doubt) doubt = membership_stream_trouble(cluster, row);
 	if (s && search->scope->consumer.n)
 		search->has_consumer = consumers_find(station_consumers(s), search->scope->consumer) != NULL;
 	if (doubt) {
@@ -90,6 +92,7 @@ void node_problems(void *arg, const struct http_scope *scope, http_problem_fn *e
 	const struct node *n = arg;
 	struct problem_search search = { &n->jetstream, &n->auth, scope, each, to, false, false, false };
 	const char *doubt = catalogue_doubt(n->jetstream.catalogue);
+	if (!doubt && n->jetstream.membership) doubt = membership_trouble(n->jetstream.membership);
 	if (doubt) each(to, &(struct http_problem) { .kind = HTTP_PROBLEM_JETSTREAM, .text = doubt });
 	if (log_state_files(n->jetstream.log) == 0)
 		each(to, &(struct http_problem) { .kind = HTTP_PROBLEM_JETSTREAM,

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "accounts.h"
 #include "poison.h"
 
 enum { READY_MAX_S = 10, READY_STEP_MS = 1, MAKE_AGAIN_S = 2, STORE_DELAY_S = 1, STORE_INTERVAL_S = 10 };
@@ -114,6 +115,49 @@ static void row_reset(void *arg, const struct catalogue_stream *row, uint64_t ol
 static const struct catalogue_ops catalogue_ops = {
 	.added = row_added, .changed = row_changed, .removed = row_removed, .reset = row_reset
 };
+
+/* ---- in a cluster, membership decides what a row means for this node ---- */
+
+static void placed_row_set(void *arg, const struct catalogue_stream *row)
+{
+	struct jetstream *js = arg;
+	store_catalogue_soon(js);
+	membership_on_row(js->membership, row);
+}
+
+static void placed_row_removed(void *arg, const struct catalogue_stream *row)
+{
+	struct jetstream *js = arg;
+	store_catalogue_soon(js);
+	membership_on_row_removed(js->membership, row);
+}
+
+static void placed_row_reset(void *arg, const struct catalogue_stream *row, uint64_t old_group)
+{
+	(void)old_group;
+	placed_row_set(arg, row);
+}
+
+static void members_changed(void *arg)
+{
+	struct jetstream *js = arg;
+	store_catalogue_soon(js);
+	membership_on_catalogue(js->membership);
+}
+
+static void catalogue_led(void *arg, bool leading)
+{
+	struct jetstream *js = arg;
+	if (leading && js->state == JETSTREAM_OPEN) api_delete_unfinished_restores(&js->api);
+}
+
+static const struct catalogue_ops cluster_catalogue_ops = { .added = placed_row_set,
+	.changed = placed_row_set,
+	.removed = placed_row_removed,
+	.reset = placed_row_reset,
+	.lead = catalogue_led,
+	.members = members_changed,
+	.replaced = members_changed };
 
 static bool open_row(void *arg, const struct catalogue_stream *row)
 {
@@ -231,7 +275,7 @@ static void startup_cleanup(struct jetstream *js)
 	js->is_cleaned_up = true;
 }
 
-/* ---- links to other nodes: not implemented yet ---- */
+/* ---- a single node has no links ---- */
 
 static bool send_to_no_peer(void *arg, uint64_t peer, const struct slice *parts, unsigned count, enum raft_lane lane)
 {
@@ -326,6 +370,26 @@ static enum err open_log(struct jetstream *js, const struct conf *conf, const st
 	return e;
 }
 
+/* Without its peers the store of a member could elect no leader, and its streams would look lost. */
+static enum err check_single(struct jetstream *js, char *why, size_t why_bytes)
+{
+	if (slice_is_zero(slice_of(log_identity(js->log)->cluster_uuid, 16))) return OK;
+	(void)snprintf(why, why_bytes,
+		"the store belongs to a member of a cluster: start the server with its cluster block, or with an empty "
+		"store");
+	log_free(js->log);
+	return ERR_INVALID;
+}
+
+static void open_peers(struct jetstream *js, struct auth *auth, const struct conf *conf, struct cluster *cluster)
+{
+	struct buf dir = { 0 };
+	store_dir(&dir, conf);
+	peers_open(&js->peers, js->io, js->diag, cluster, js->log, &js->groups, buf_str(&dir));
+	relay_init(&js->relay, &js->peers, auth);
+	buf_deinit(&dir);
+}
+
 /* ---- entries that ended the process before (S11) ---- */
 
 static struct poison *open_poison(struct jetstream *js, const struct conf *conf)
@@ -355,95 +419,15 @@ void jetstream_crashed(void *jetstream)
 	if (js->poison && raft_applying(&js->groups, &at)) poison_note(js->poison, &at);
 }
 
-static struct slice account_key(const void *item) { return slice_of_str(((const struct conf_account *)item)->name); }
-
-/* Returns the configured accounts by name. Free it with map_deinit. */
-static struct map accounts_by_name(const struct conf *conf)
-{
-	struct map m;
-	map_init(&m, 0, account_key);
-	for (size_t i = 0; i < conf->account_count; i++) map_put(&m, &conf->accounts[i]);
-	return m;
-}
-
-/* $G has JetStream by default only if no other account is configured (spec §5.1). */
-static bool global_has_jetstream(const struct conf *conf)
-{
-	for (size_t i = 0; i < conf->account_count; i++)
-		if (!conf->system_account || strcmp(conf->accounts[i].name, conf->system_account) != 0) return false;
-	return true;
-}
-
-/* Returns the lower limit. A limit that is not positive means unlimited. */
-static int64_t limit_min(int64_t a, int64_t b) { return a <= 0 || (b > 0 && b < a) ? b : a; }
-
-/* Returns the account's own limits, if any, combined with those for every account. */
-static struct station_limits account_limits(const struct conf *conf, const struct conf_account *account)
-{
-	struct station_limits l = station_no_limits;
-	if (account) {
-		const struct conf_account_jetstream *own = &account->jetstream;
-		l.max_memory = own->max_memory;
-		l.max_store = own->max_store;
-		l.max_streams = own->max_streams;
-		l.max_consumers = own->max_consumers;
-		l.max_ack_pending = own->max_ack_pending;
-		l.memory_max_stream_bytes = own->memory_max_stream_bytes;
-		l.store_max_stream_bytes = own->store_max_stream_bytes;
-		l.max_bytes_required = own->max_bytes_required;
-	}
-	l.max_ack_pending = limit_min(l.max_ack_pending, conf->jetstream.max_ack_pending);
-	l.max_request_batch = conf->jetstream.max_request_batch;
-	l.duplicate_window_ns = (int64_t)conf->jetstream.duplicate_window_ns;
-	return l;
-}
-
-static void set_limits(struct jetstream *js, struct auth *auth, const struct conf *conf)
-{
-	struct account *a;
-	struct map by_name = accounts_by_name(conf);
-	struct station_limits server = station_no_limits;
-	server.max_memory = conf->jetstream.max_memory;
-	server.max_store = conf->jetstream.max_store;
-	stations_limit(&js->stations, NULL, &server);
-	for (size_t i = 0; (a = map_next(&auth->accounts, &i)) != NULL;) {
-		struct station_limits l = account_limits(conf, map_get(&by_name, a->name));
-		stations_limit(&js->stations, a, &l);
-	}
-	map_deinit(&by_name);
-}
-
-static void open_accounts(struct jetstream *js, struct auth *auth, const struct conf *conf)
-{
-	struct map by_name = accounts_by_name(conf);
-	struct account *a;
-	for (size_t i = 0; (a = map_next(&auth->accounts, &i)) != NULL;) {
-		const struct conf_account *c = map_get(&by_name, a->name);
-		bool stores = c ? c->jetstream.enabled : a == auth->global && global_has_jetstream(conf);
-		stores = stores && !a->is_system;
-		stations_enable(&js->stations, a, stores);
-		if (a->is_system)
-			api_close_account(&js->api, a);
-		else
-			api_open_account(&js->api, a, stores);
-	}
-	map_deinit(&by_name);
-}
-
-void jetstream_reload(struct jetstream *js, struct auth *auth, const struct conf *conf)
-{
-	if (js->state != JETSTREAM_OPEN) return;
-	open_accounts(js, auth, conf);
-	set_limits(js, auth, conf);
-}
-
 static void ready_timer_fire(struct io_timer *t) { (void)t; /* the end of this turn calls jetstream_is_ready */ }
 
 /* Opens the catalogue, a station for each of its rows, and the accounts. */
 static enum err open_catalogue(
 	struct jetstream *js, struct auth *auth, const struct conf *conf, uint64_t self, char *why, size_t why_bytes)
 {
-	enum err e = catalogue_open(&js->groups, js->io, js->diag, self, &catalogue_ops, js, &js->catalogue);
+	bool is_single = js->groups.options.alone;
+	enum err e = catalogue_open(&js->groups, js->io, js->diag, is_single ? self : 0,
+		is_single ? &catalogue_ops : &cluster_catalogue_ops, js, &js->catalogue);
 	if (e != OK) {
 		(void)snprintf(why, why_bytes, "the catalogue of streams cannot be opened: %s", err_text(e));
 		if (e == ERR_NO_SPACE) add_advice(e, why, why_bytes);
@@ -455,11 +439,16 @@ static enum err open_catalogue(
 			"JetStream: the catalogue of streams is stopped, none can be made or deleted; those "
 			"that it names are served");
 	js->stations.config_may_be_old = doubt || catalogue_lost_rows(js->catalogue);
-	catalogue_each(js->catalogue, open_row, js);
+	const struct membership_parts parts = { conf, &js->relay, js->catalogue, &js->stations };
+	if (is_single)
+		catalogue_each(js->catalogue, open_row, js);
+	else
+		e = membership_open(&parts, &js->membership, why, why_bytes);
 	api_init(&js->api, js->io, js->diag, &js->stations, js->catalogue);
-	open_accounts(js, auth, conf);
+	if (js->membership) api_join(&js->api, js->membership);
+	jetstream_open_accounts(js, auth, conf);
 	poison_prune(js->poison, poison_place, js);
-	return OK;
+	return e;
 }
 
 enum { ENTRY_MORE_BYTES = 128 * 1024 }; /* subject and heads, in addition to the payload of the entry's one message */
@@ -478,7 +467,7 @@ static uint64_t entry_bytes_max(const struct jetstream *js, const struct conf *c
 }
 
 enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, struct auth *auth,
-	const struct conf *conf, const struct state_ops *state, struct mem_quota *memory,
+	const struct conf *conf, struct cluster *cluster, const struct state_ops *state, struct mem_quota *memory,
 	void (*fatal)(void *arg, const char *why), void *fatal_arg, char *why, size_t why_bytes)
 {
 	*js = (struct jetstream) { .io = io,
@@ -487,22 +476,26 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 		.make_timer = { .fire = make_fire },
 		.store_timer = { .fire = store_fire } };
 	enum err e = open_log(js, conf, state, fatal, fatal_arg, why, why_bytes);
+	if (e == OK && !cluster) e = check_single(js, why, why_bytes);
 	if (e != OK) {
 		js->io = NULL;
 		return e;
 	}
 	uint64_t self = log_identity(js->log)->raft_id;
 	js->poison = open_poison(js, conf);
-	struct raft_options options = { .self = self, .alone = true, .entry_bytes_max = entry_bytes_max(js, conf) };
+	struct raft_options options = {
+		.self = self, .alone = !cluster, .mute = cluster != NULL, .entry_bytes_max = entry_bytes_max(js, conf)
+	};
 	options.poison = poison_entries(js->poison, &options.poison_count);
-	struct raft_links links = { .send = send_to_no_peer };
+	struct raft_links links = { .send = cluster ? peers_send_raft : send_to_no_peer, .arg = &js->peers };
+	if (cluster) open_peers(js, auth, conf, cluster);
 	raft_groups_init(&js->groups, io, js->log, diag, &options, &links);
 	stations_init(&js->stations, io, diag, auth, &js->groups, self);
 	js->stations.memory = memory;
 	if (conf->jetstream.domain && *conf->jetstream.domain) js->stations.domain = mem_strdup(conf->jetstream.domain);
 	e = open_catalogue(js, auth, conf, self, why, why_bytes);
 	js->state = JETSTREAM_OPEN;
-	set_limits(js, auth, conf);
+	jetstream_set_limits(js, auth, conf);
 	js->opened_ns = io_now_ns(io);
 	if (e == OK && is_catalogue_unstored(js)) store_catalogue_soon(js);
 	diag_line(diag, DIAG_INFO, "Starting JetStream");
@@ -530,7 +523,7 @@ static bool station_is_leadership_final(void *arg, struct station *s)
 
 bool jetstream_is_ready(struct jetstream *js)
 {
-	if (js->is_ready || js->state == JETSTREAM_OFF) return true;
+	if (js->is_ready || js->state == JETSTREAM_OFF || js->membership) return true;
 	if (!js->is_cleaned_up && catalogue_is_leader(js->catalogue)) startup_cleanup(js);
 	bool all = (js->is_cleaned_up && js->resets_in_flight == 0) || catalogue_doubt(js->catalogue);
 	if (all) stations_each(&js->stations, SLICE_NULL, station_is_leadership_final, &all);
@@ -550,6 +543,7 @@ void jetstream_turn_end(struct jetstream *js)
 {
 	if (js->state != JETSTREAM_OPEN && js->state != JETSTREAM_CLOSING) return;
 	if (js->state == JETSTREAM_OPEN) {
+		if (js->membership) membership_turn_end(js->membership);
 		api_turn_end(&js->api);
 		stations_turn_end(&js->stations);
 	}
@@ -560,10 +554,19 @@ void jetstream_turn_end(struct jetstream *js)
 
 static void log_closed(void *arg) { ((struct jetstream *)arg)->state = JETSTREAM_CLOSED; }
 
-static void raft_closed(void *arg)
+static void peers_closed(void *arg)
 {
 	struct jetstream *js = arg;
 	log_close(js->log, log_closed, js);
+}
+
+static void raft_closed(void *arg)
+{
+	struct jetstream *js = arg;
+	if (js->membership)
+		peers_close(&js->peers, peers_closed, js);
+	else
+		peers_closed(js);
 }
 
 static void meta_closed(void *arg)
@@ -586,6 +589,10 @@ void jetstream_close(struct jetstream *js)
 	io_timer_stop(js->io, &js->timer);
 	io_timer_stop(js->io, &js->make_timer);
 	io_timer_stop(js->io, &js->store_timer);
+	if (js->membership) {
+		membership_close(js->membership);
+		relay_close(&js->relay);
+	}
 	api_close(&js->api);
 	stations_close(&js->stations, stations_closed, js);
 }
@@ -602,6 +609,9 @@ void jetstream_deinit(struct jetstream *js)
 	}
 	stations_deinit(&js->stations);
 	raft_groups_deinit(&js->groups);
+	membership_free(js->membership);
+	relay_deinit(&js->relay);
+	peers_deinit(&js->peers);
 	poison_free(js->poison);
 	log_free(js->log);
 	*js = (struct jetstream) { 0 };

@@ -148,6 +148,18 @@ static void node_on_urls(struct cluster *c, const struct slice *urls, size_t cou
 	clients_set_urls(&n->clients, urls, count, n->state == NODE_SERVING);
 }
 
+static void node_on_route(
+	struct cluster *c, struct slice node_id, struct slice node_name, enum cluster_channel channel, bool is_open)
+{
+	peers_on_route(&CONTAINER_OF(c, struct node, cluster)->jetstream.peers, node_id, node_name, channel, is_open);
+}
+
+static void node_on_data(struct cluster *c, struct slice node_id, enum cluster_channel channel, struct slice data)
+{
+	(void)channel;
+	peers_on_data(&CONTAINER_OF(c, struct node, cluster)->jetstream.peers, node_id, data);
+}
+
 static enum err node_open_cluster(struct node *n)
 {
 	const struct conf_listen *l = &n->conf.cluster.listen;
@@ -158,6 +170,7 @@ static enum err node_open_cluster(struct node *n)
 	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "%s", buf_str(&why));
 	buf_deinit(&why);
 	if (e != OK) return e;
+	bool stores = n->jetstream.membership != NULL;
 	const struct cluster_host host = {
 		.conf = &n->conf,
 		.net = &n->net,
@@ -171,10 +184,12 @@ static enum err node_open_cluster(struct node *n)
 			.proto = n->clients.info.proto,
 			.headers = n->clients.info.headers,
 			.max_payload = n->clients.info.max_payload },
-		.channel_count = 1,
+		.channel_count = stores ? CLUSTER_CHANNELS : 1,
 		.resolve = n->host->resolve,
 		.resolve_arg = n->host->arg,
 		.on_urls = node_on_urls,
+		.on_route = stores ? node_on_route : NULL,
+		.on_data = stores ? node_on_data : NULL,
 	};
 	cluster_init(&n->cluster, &host, t);
 	tls_context_unref(t);
@@ -378,8 +393,9 @@ static enum err node_open_jetstream(struct node *n)
 	ASSERT(n->host->die);
 	assert_note_set(jetstream_crashed, &n->jetstream); /* opening applies */
 	const struct state_ops *state = n->host->state ? n->host->state : &state_lmdb;
-	enum err e = jetstream_open(
-		&n->jetstream, n->io, &n->diag, &n->auth, &n->conf, state, &n->memory, node_fatal, n, why, sizeof why);
+	struct cluster *cluster = n->conf.cluster.listen.is_on ? &n->cluster : NULL;
+	enum err e = jetstream_open(&n->jetstream, n->io, &n->diag, &n->auth, &n->conf, cluster, state, &n->memory,
+		node_fatal, n, why, sizeof why);
 	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "Can't start JetStream: %s", why);
 	n->clients.info.jetstream = e == OK;
 	n->jetstream.api.server_name = n->server_name;

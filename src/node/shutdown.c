@@ -21,17 +21,27 @@ static void node_end_pulls(struct node *n, const struct sink *from)
 	if (n->jetstream.state == JETSTREAM_OPEN) stations_end_pulls(&n->jetstream.stations, from);
 }
 
-static void node_begin_stop(struct node *n)
+static void node_close_connections(struct node *n)
 {
-	n->state = NODE_STOPPING;
-	diag_line(&n->diag, DIAG_INFO, "Initiating Shutdown...");
-	node_close_listeners(n);
+	n->is_handing_over = false;
 	node_end_pulls(n, NULL);
 	clients_close_all(&n->clients, CLOSE_SERVER_SHUTDOWN);
 	cluster_close(&n->cluster);
 	n->http.on_closed = node_http_closed;
 	http_close(&n->http);
 	io_timer_start(n->io, &n->timer, STOP_WAIT_NS_MAX);
+}
+
+static void node_begin_stop(struct node *n)
+{
+	bool was_serving = n->state != NODE_STARTING;
+	n->state = NODE_STOPPING;
+	diag_line(&n->diag, DIAG_INFO, "Initiating Shutdown...");
+	node_close_listeners(n);
+	io_timer_stop(n->io, &n->timer);
+	if (was_serving) jetstream_hand_over(&n->jetstream);
+	n->is_handing_over = was_serving && !jetstream_has_handed_over(&n->jetstream);
+	if (!n->is_handing_over) node_close_connections(n);
 }
 
 void node_stop(struct node *n, bool at_once)
@@ -54,7 +64,8 @@ static void node_stop_flushing(struct node *n)
 void node_stop_step(struct node *n)
 {
 	if (n->state == NODE_LAME && n->clients.count == 0) node_begin_stop(n);
-	if (n->state != NODE_STOPPING) return;
+	if (n->is_handing_over && jetstream_has_handed_over(&n->jetstream)) node_close_connections(n);
+	if (n->state != NODE_STOPPING || n->is_handing_over) return;
 	if (n->clients.count == 0) jetstream_close(&n->jetstream); /* no more requests can come */
 	bool is_gone = n->clients.count == 0 && n->http_is_closed && !n->listener.inner && n->net.conn_count == 0;
 	if (!is_gone || !cluster_is_closed(&n->cluster) || !jetstream_is_closed(&n->jetstream) ||
@@ -80,6 +91,7 @@ void node_lame_duck(struct node *n)
 	node_close_listeners(n);
 	cluster_lame_duck(&n->cluster); /* before INFO, which contains the other nodes only */
 	clients_announce_ldm(&n->clients);
+	jetstream_hand_over(&n->jetstream);
 	uint64_t grace = u64_min(n->conf.lame_duck_grace_period_ns, n->conf.lame_duck_duration_ns);
 	n->lame_until_ns = io_now_ns(n->io) + n->conf.lame_duck_duration_ns;
 	io_timer_start(n->io, &n->timer, grace);

@@ -144,7 +144,7 @@ struct reserved {
 
 static void add_reserved(struct reserved *r, const struct station *s)
 {
-	const struct stream_config *c = stream_config(s->stream);
+	const struct stream_config *c = station_listed_config(s);
 	bool same_account = s->account == r->account;
 	if (same_account && slice_eq(station_stream_name(s), r->except)) return;
 	r->streams += same_account;

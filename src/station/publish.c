@@ -90,11 +90,13 @@ static bool is_stored(const struct station *s, uint64_t seq)
 	return seq <= st.last_seq;
 }
 
-/* Without a leader there is no answer, and the publisher retries. A stream in doubt answers with an error. */
-static void answer_without_leader(struct station *s, struct reply_to to)
+/* Without a leader there is no answer, and the publisher retries; in a cluster it need not wait for its time-out if the
+ * message was never proposed. A stream in doubt answers with an error. */
+static void answer_without_leader(struct station *s, struct reply_to to, bool is_unproposed)
 {
 	struct js_error e;
 	const char *doubt = stream_doubt(s->stream);
+	if (!doubt && is_unproposed && s->stations->relay) station_turn_away(s, to);
 	if (!doubt) return;
 	(void)js_error_set(&e, JS_STORE_FAILED, "%s", doubt);
 	diag_count(s->stations->diag, COUNTER_publishes_refused);
@@ -118,7 +120,7 @@ static void publish_answer(struct publish *p)
 	} else if (publish_error_set(s, r->result, &e)) {
 		send_error(s, publish_reply_to(p), &e);
 	} else {
-		answer_without_leader(s, publish_reply_to(p));
+		answer_without_leader(s, publish_reply_to(p), r->result == ERR_NOT_LEADER && !p->rollup_seq);
 	}
 	publish_free(s->stations, p);
 }
@@ -223,25 +225,15 @@ static enum admit_verdict admit_with_space(
 
 enum { PUBLISH_WORK = 15 }; /* estimated cost of a stored message, in units of router_stats.work */
 
-bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
+void station_accept(struct station *s, const struct msg *m, struct reply_to to)
 {
-	struct station *s = CONTAINER_OF(sink, struct station, sink);
-	(void)sub;
-	/* Deliveries to a client are not published messages. An answer to a user must not be stored with the rights
-	 * of the sender. */
-	if (m->to.n || m->audience != MSG_FOR_ALL) return false;
-	s->account->router.stats.work += PUBLISH_WORK;
-	struct reply_to to = { 0 };
-	if (m->reply.n && !stream_config(s->stream)->no_ack)
-		to = (struct reply_to) { m->reply, sink_audience(m->from, m->reply) };
 	struct admission a;
 	struct js_error e = { 0 };
 	uint64_t duplicate_of = 0;
 	if (!stream_is_leader(s->stream)) {
-		answer_without_leader(s, to);
-		return true;
+		answer_without_leader(s, to, true);
+		return;
 	}
-	if (to.subject.n > UINT16_MAX) return false;
 	struct buf subject = { 0 }, header = { 0 };
 	struct msg clean = *m;
 	clean.subject = station_transform(s, m->subject, &subject);
@@ -265,6 +257,25 @@ bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	buf_deinit(&header);
 	if (m->from && m->from->ops->slow && stream_is_behind(s->stream)) m->from->ops->slow(m->from);
 	station_mark_dirty(s);
+}
+
+bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	struct station *s = CONTAINER_OF(sink, struct station, sink);
+	const struct relay *relay = s->stations->relay;
+	(void)sub;
+	/* Deliveries to a client are not published messages. An answer to a user must not be stored with the rights
+	 * of the sender. A message from another node was offered to the station of that node. */
+	if (m->to.n || m->audience != MSG_FOR_ALL || m->flags & MSG_FROM_PEER) return false;
+	s->account->router.stats.work += PUBLISH_WORK;
+	struct reply_to to = { 0 };
+	if (m->reply.n && !station_listed_config(s)->no_ack)
+		to = (struct reply_to) { m->reply, sink_audience(m->from, m->reply) };
+	if (to.subject.n > UINT16_MAX) return false;
+	if (relay && !relay_is_local(relay, s->group))
+		station_relay(s, m, to);
+	else
+		station_accept(s, m, to);
 	return true;
 }
 

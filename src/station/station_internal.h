@@ -52,7 +52,9 @@ struct station {
 	uint64_t counted;                      /* its part of the `used` counts */
 	struct stream_req finish;              /* waits until the last deliveries are logged */
 	bool is_deleted, is_closing, is_subscribed;
-	bool awaits_consumer; /* set by station_await_consumer */
+	bool awaits_consumer;    /* set by station_await_consumer */
+	bool is_yielding;        /* set by station_yield */
+	uint64_t announced_term; /* in which other nodes send its messages here; 0: they do not */
 };
 
 /* admit.c: the checks in the order of spec §5.4 */
@@ -90,5 +92,15 @@ bool station_has_capacity(const struct station *s, struct slice subject, uint64_
 /* Stores a delete marker of the stream, like a message without a reply subject. For stream_on_marker. */
 enum err station_store_marker(void *station, const struct stream_publish *m);
 bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m);
+/* Admits and proposes a message that has reached the leader. */
+void station_accept(struct station *s, const struct msg *m, struct reply_to to);
+
+/* replicas.c */
+/* Sends the message to the stream's leader, or holds it until there is one. */
+void station_relay(struct station *s, const struct msg *m, struct reply_to to);
+/* Informs the publisher that the message was not stored, because this node does not lead any more. */
+void station_turn_away(struct station *s, struct reply_to to);
+/* Informs all nodes if this one has begun or ended to serve the stream. */
+void station_announce(struct station *s);
 
 #endif

@@ -22,6 +22,8 @@ static void station_make_key(struct buf *b, struct slice account, struct slice n
 
 static void next_turn_fire(struct io_timer *t) { (void)t; /* only starts a turn: stations_turn_end does the work */ }
 
+static void finish_fire(struct io_timer *t);
+
 void stations_init(struct stations *t, struct io *io, struct diag *diag, struct auth *auth, struct raft_groups *groups,
 	uint64_t self)
 {
@@ -32,6 +34,7 @@ void stations_init(struct stations *t, struct io *io, struct diag *diag, struct 
 	map_init(&t->accounts, 0, station_account_key);
 	t->limits = station_no_limits;
 	t->next_turn.fire = next_turn_fire;
+	t->finish_timer.fire = finish_fire;
 	pool_init(&t->publishes, sizeof(struct publish), 4096);
 	prng_init(&t->random, io_random_u64(io));
 }
@@ -44,18 +47,23 @@ static void unsubscribe(struct station *s)
 	s->sub_count = 0;
 }
 
-/* Without a leader the station does not subscribe, so that publishers get "no responders" at once and retry. */
-static bool can_answer(const struct station *s) { return stream_is_leader(s->stream) || stream_doubt(s->stream); }
+/* Without a leader a single node does not subscribe, so that publishers get "no responders" at once and retry. */
+static bool can_answer(const struct station *s)
+{
+	if (s->stations->relay) return !s->is_closing;
+	return stream_is_leader(s->stream) || stream_doubt(s->stream);
+}
 
 static void subscribe(struct station *s)
 {
-	const struct stream_config *c = stream_config(s->stream);
+	const struct stream_config *c = station_listed_config(s);
 	unsubscribe(s);
 	s->is_subscribed = can_answer(s);
 	if (s->store_account->is_disabled || !s->is_subscribed || c->is_restoring) return;
 	s->subs = mem_zalloc((c->subject_count + 1) * sizeof *s->subs);
 	for (size_t i = 0; i < c->subject_count; i++) {
 		s->subs[i].sink = &s->sink;
+		s->subs[i].is_private = true;
 		enum err e =
 			router_subscribe(&s->account->router, &s->subs[i], slice_of_str(c->subjects[i]), SLICE_NULL);
 		ASSERT(e == OK); /* the configuration was checked before */
@@ -129,9 +137,18 @@ static void name_group(struct stations *t, const struct catalogue_stream *row)
 
 enum err stations_add(struct stations *t, const struct catalogue_stream *row, bool make)
 {
+	struct group_member self = { t->self, GROUP_VOTER };
+	return stations_add_replica(
+		t, row, &(struct station_replica) { STREAM_REPLICA_HERE, make ? &self : NULL, make });
+}
+
+enum err stations_add_replica(struct stations *t, const struct catalogue_stream *row, const struct station_replica *how)
+{
 	struct stream_config config;
 	struct js_error why;
-	struct account *account = auth_account(t->auth, row->account);
+	/* A replica in a cluster votes whatever the configuration of its node says about the account. */
+	struct account *account =
+		t->relay ? auth_account_get(t->auth, row->account) : auth_account(t->auth, row->account);
 	if (!account || !stream_config_parse(&config, row->config, &why)) {
 		diag_line(t->diag, DIAG_ERROR, "stream %.*s is not served: %s", SLICE_FMT(row->name),
 			account ? "its configuration cannot be read" : "its account is no longer configured");
@@ -143,7 +160,6 @@ enum err stations_add(struct stations *t, const struct catalogue_stream *row, bo
 	s->store_account = stations_account(t, account);
 	station_make_key(&s->key, row->account, row->name);
 	s->account_n = row->account.n;
-	struct group_member self = { t->self, GROUP_VOTER };
 	struct stream_options o = { .io = t->io,
 		.diag = t->diag,
 		.groups = t->groups,
@@ -151,12 +167,12 @@ enum err stations_add(struct stations *t, const struct catalogue_stream *row, bo
 		.created_ns = row->created_ns,
 		.memory = &s->store_account->memory,
 		.user = s,
-		.keeps_config = t->config_may_be_old,
+		.keeps_config = t->config_may_be_old && config.revision == 0,
+		.make_members = how->make_members,
+		.make_member_count = how->make_member_count,
+		.replica = how->kind,
+		.config_is_logged = row->placement.first_count > 0,
 		.attach = station_attach };
-	if (make) {
-		o.make_members = &self;
-		o.make_member_count = 1;
-	}
 	t->open_count++;
 	name_group(t, row);
 	enum err e = stream_open(&o, &config, &s->stream);
@@ -173,6 +189,7 @@ enum err stations_add(struct stations *t, const struct catalogue_stream *row, bo
 	void *old = map_put(&t->by_name, s);
 	ASSERT(old == NULL);
 	list_push_back(&t->all, &s->link_by_age);
+	if (t->relay) station_mark_dirty(s); /* a stream that is read-only has to be announced */
 	return OK;
 }
 
@@ -184,6 +201,7 @@ void stations_change(struct stations *t, const struct catalogue_stream *row)
 	if (!s || !stream_config_parse(&config, row->config, &why)) return;
 	stream_set_catalogue_config(s->stream, &config);
 	stream_config_deinit(&config);
+	if (t->relay) subscribe(s);
 	station_mark_dirty(s);
 }
 
@@ -200,6 +218,7 @@ static void station_close(struct station *s, bool is_deleted)
 {
 	s->is_deleted = is_deleted;
 	s->is_closing = true;
+	station_announce(s);
 	station_count(s);
 	(void)map_del(&s->stations->by_name, station_key(s));
 	unsubscribe(s);
@@ -244,7 +263,6 @@ void stations_close(struct stations *t, void (*closed)(void *arg), void *arg)
 		stream_sync(s->stream, &s->finish);
 		stream_turn_end(s->stream);
 	}
-	t->finish_timer.fire = finish_fire;
 	io_timer_start(t->io, &t->finish_timer, t->finishing ? SECONDS(FINISH_MAX_S) : 0);
 }
 
@@ -289,6 +307,7 @@ void stations_turn_end(struct stations *t)
 		bool wants_more = !station_is_restoring(s) && consumers_turn_end(s->consumers, &work);
 		stream_turn_end(s->stream);
 		station_count(s);
+		if (t->relay) station_announce(s);
 		more |= wants_more;
 		if (!wants_more) continue;
 		if (is_served) {
@@ -351,7 +370,7 @@ const char *stations_overlap(const struct stations *t, struct slice account, str
 	const struct station *s;
 	for (size_t i = 0; (s = map_next(&t->by_name, &i)) != NULL;) {
 		if (!slice_eq(s->account->name, account) || slice_eq(station_stream_name(s), except)) continue;
-		if (stream_config_overlaps(stream_config(s->stream), pattern)) return stream_config(s->stream)->name;
+		if (stream_config_overlaps(station_listed_config(s), pattern)) return stream_config(s->stream)->name;
 	}
 	return NULL;
 }
@@ -368,6 +387,12 @@ void station_await_consumer(struct station *s)
 
 void station_stop_awaiting_consumer(struct station *s) { s->awaits_consumer = false; }
 
+const struct stream_config *station_listed_config(const struct station *s)
+{
+	return s->stations->relay ? stream_catalogue_config(s->stream) : stream_config(s->stream);
+}
+
+uint64_t station_group(const struct station *s) { return s->group; }
 struct stream *station_stream(const struct station *s) { return s->stream; }
 struct consumers *station_consumers(const struct station *s) { return s->consumers; }
 struct account *station_account(const struct station *s) { return s->account; }

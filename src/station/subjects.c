@@ -135,7 +135,7 @@ static bool is_visited(const struct republish_search *q, const struct station *s
 /* Returns true if the stream republishes messages with subjects that match the pattern. */
 static bool station_republishes(const struct republish_search *q, const struct station *s, struct slice pattern)
 {
-	const struct stream_config *c = stream_config(s->stream);
+	const struct stream_config *c = station_listed_config(s);
 	if (!c->republish.compiled || !slice_eq(s->account->name, q->account)) return false;
 	if (slice_eq_str(station_stream_name(s), q->target->name) || is_visited(q, s)) return false;
 	bool is_selected = c->transform.compiled || subject_overlaps(pattern, slice_of_str(c->republish.src));
@@ -152,7 +152,7 @@ static bool republish_reaches(struct republish_search *q, const struct subject_t
 	for (size_t i = 0; !reaches && (s = map_next(&q->stations->by_name, &i)) != NULL;) {
 		if (!station_republishes(q, s, buf_slice(&pattern))) continue;
 		buf_append(&q->visited, &s, sizeof s);
-		reaches = republish_reaches(q, stream_config(s->stream)->republish.compiled);
+		reaches = republish_reaches(q, station_listed_config(s)->republish.compiled);
 	}
 	buf_deinit(&pattern);
 	return reaches;

@@ -380,6 +380,6 @@ def test_a_node_without_a_good_certificate_is_refused(cluster, options):
     assert "connect_urls" not in first.info()
 
 
-def test_jetstream_with_a_cluster_is_refused(make_server):
-    with pytest.raises(RuntimeError, match="JetStream cannot be enabled together with a cluster yet"):
+def test_jetstream_in_a_cluster_needs_a_server_name(make_server):
+    with pytest.raises(RuntimeError, match="expected server_name"):
         make_server(jetstream=True, config='cluster { listen: "127.0.0.1:-1" }')

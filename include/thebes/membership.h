@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* membership — which nodes form the cluster, and which of them have a replica of each stream. The catalogue records
+ * both; this module makes the stations and the raft groups of its node follow the catalogue.
+ *
+ *   no cluster ──found or join (S23)──> member ──> the catalogue's leader records name and raft id (S21)
+ *   a row ──> a station on every node, a replica on those that the row names
+ *   the leader of each group ──> adds missing members, promotes them when they have caught up, removes replaced ones
+ *
+ * Loop thread only; membership_open blocks. */
+#ifndef THEBES_MEMBERSHIP_H
+#define THEBES_MEMBERSHIP_H
+
+#include "thebes/catalogue.h"
+#include "thebes/conf.h"
+#include "thebes/relay.h"
+#include "thebes/station.h"
+
+/* All borrowed. */
+struct membership_parts {
+	const struct conf *conf;
+	struct relay *relay;
+	struct catalogue *catalogue;
+	struct stations *stations;
+};
+
+struct membership;
+
+/* Opens a station for each row of the catalogue. ERR_INVALID with a sentence in `why`: the store is that of a member
+ * with another name; *out is set then, too. */
+must_check enum err membership_open(
+	const struct membership_parts *parts, struct membership **out, char *why, size_t why_bytes);
+/* Starts nothing more. Call membership_free when the groups and the log are closed. */
+void membership_close(struct membership *m);
+void membership_free(struct membership *m); /* NULL is allowed */
+/* Call it at the end of every turn, before stations_turn_end. */
+void membership_turn_end(struct membership *m);
+
+/* Events of the catalogue: see struct catalogue_ops. */
+void membership_on_row(struct membership *m, const struct catalogue_stream *row); /* added, changed or reset */
+void membership_on_row_removed(struct membership *m, const struct catalogue_stream *row);
+void membership_on_catalogue(struct membership *m); /* members changed, or everything was replaced */
+
+/* Chooses the members for a stream with so many replicas, as bits. `placed`: those that have one already, and keep it.
+ * Returns 0 if there are too few members, or no majority of the replicas would be up. */
+uint16_t membership_place(struct membership *m, uint16_t placed, unsigned replicas);
+
+/* Moves the leadership of a group that this node leads to another voter: the `preferred` one if it is
+ * ready (empty: any). ERR_NOT_FOUND: no other voter is ready. ERR_NOT_LEADER, ERR_BUSY. */
+must_check enum err membership_step_down(struct membership *m, uint64_t group, struct slice preferred);
+/* Does so for all groups, now and later, because the node is about to stop. */
+void membership_leave(struct membership *m);
+/* Returns true when no leadership is left that another node could take, or two seconds after membership_leave. */
+bool membership_has_left(const struct membership *m);
+
+/* Return the reason why the node, or its replica of a stream, is not ready; NULL if it is. Borrowed until the next
+ * call. */
+const char *membership_trouble(struct membership *m);
+const char *membership_stream_trouble(struct membership *m, const struct catalogue_stream *row);
+/* Appends `,"cluster":{…}` with the members as this node sees them. */
+void membership_print(struct buf *b, struct membership *m);
+
+#endif

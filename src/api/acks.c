@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Passes acks and answers to flow control on to their consumer. */
+#include "api_internal.h"
+
+enum { ACK_WORK = 10 }; /* estimated cost, in units of router_stats.work */
+
+bool api_handle_ack(struct api_account *a, const struct msg *m)
+{
+	a->account->router.stats.work += ACK_WORK;
+	struct slice rest = slice_from(m->subject, sizeof "$JS.ACK." - 1);
+	ptrdiff_t dot = slice_find(rest, '.');
+	if (dot < 0) return false;
+	struct slice stream = slice_first(rest, (size_t)dot);
+	rest = slice_from(rest, (size_t)dot + 1);
+	dot = slice_find(rest, '.');
+	if (dot < 0) return false;
+	struct slice consumer = slice_first(rest, (size_t)dot);
+	if (a->api->membership && api_relay(a, &(struct api_route) { .what = API_RELAYED_ACK, .stream = stream }, m))
+		return true;
+	struct station *s = stations_find(a->api->stations, a->account->name, stream);
+	/* a stream in doubt cannot store acks: a double ack gets "no responders" at once */
+	return s && !stream_doubt(station_stream(s)) &&
+	       consumers_ack(station_consumers(s), consumer, slice_from(rest, (size_t)dot + 1), m->payload, m->reply,
+		       m->from);
+}
+
+/* `$JS.FC.<stream>.<consumer>.<id>`: a subscriber answers a request for flow control. */
+bool api_handle_flow_control(struct api_account *a, const struct msg *m)
+{
+	struct slice names[2], rest = m->subject;
+	if (subject_token_count(rest) != 5) return false;
+	rest = slice_from(rest, sizeof "$JS.FC." - 1);
+	for (size_t i = 0; i < COUNT_OF(names); i++) {
+		size_t n = (size_t)slice_find(rest, '.');
+		names[i] = slice_first(rest, n);
+		rest = slice_from(rest, n + 1);
+	}
+	const struct api_route route = { .what = API_RELAYED_FLOW_CONTROL, .stream = names[0] };
+	if (a->api->membership && api_relay(a, &route, m)) return true;
+	struct station *s = stations_find(a->api->stations, a->account->name, names[0]);
+	if (!s) return false;
+	consumers_flow_control(station_consumers(s), names[1], m->subject);
+	return true;
+}

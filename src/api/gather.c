@@ -1,0 +1,160 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* gather — only its leader has the current state of a stream, so lists and usage ask all nodes. Each node answers for
+ * the streams that it leads:
+ *
+ *   question   the names of streams, each followed by a newline
+ *   answer     u64 memory, u64 storage, u64 consumers; then for each name u32 bytes, and its StreamInfo or nothing */
+#include "api_internal.h"
+
+#define GATHER_WAIT_NS SECONDS(1)
+enum { USAGE_BYTES = 24 };
+
+struct gathering {
+	struct list link; /* in api.gatherings */
+	struct api_request *request;
+	void (*done)(struct api_request *r, const struct gathered *g);
+	struct io_timer timer;
+	uint64_t number;
+	unsigned awaited; /* answers */
+	struct api_usage usage;
+	struct buf names;
+	size_t count;
+	struct buf infos[];
+};
+
+/* ---- answering ---- */
+
+static bool station_is_led_here(const struct api *a, const struct station *s)
+{
+	return relay_leader(a->stations->relay, station_group(s)) == a->stations->self;
+}
+
+struct led_usage {
+	const struct api *api;
+	struct api_usage usage;
+};
+
+static bool led_usage_add(void *arg, struct station *s)
+{
+	struct led_usage *u = arg;
+	struct stream_state st;
+	if (!station_is_led_here(u->api, s)) return true;
+	stream_state(station_stream(s), &st);
+	*(station_listed_config(s)->storage == STREAM_MEMORY ? &u->usage.memory : &u->usage.storage) += st.bytes;
+	u->usage.consumers += st.consumer_count;
+	return true;
+}
+
+static void gather_answer_make(struct buf *out, struct api *a, struct slice account, struct slice names)
+{
+	struct led_usage u = { .api = a };
+	if (account.n) stations_each(a->stations, account, led_usage_add, &u);
+	buf_append_le64(out, u.usage.memory);
+	buf_append_le64(out, u.usage.storage);
+	buf_append_le64(out, u.usage.consumers);
+	for (ptrdiff_t end; (end = slice_find(names, '\n')) >= 0; names = slice_from(names, (size_t)end + 1)) {
+		struct station *s = stations_find(a->stations, account, slice_first(names, (size_t)end));
+		size_t at = out->n;
+		buf_append_le32(out, 0);
+		if (s && station_is_led_here(a, s)) api_stream_info_print(out, s, a->stations);
+		le32_put(out->p + at, (uint32_t)(out->n - at - 4));
+	}
+}
+
+void api_gather_on_question(struct api *a, const struct relay_msg *m)
+{
+	struct buf answer = { 0 };
+	gather_answer_make(&answer, a, m->account, m->payload);
+	const struct relay_msg out = {
+		.kind = RELAY_API, .what = API_RELAYED_ANSWER, .number = m->number, .payload = buf_slice(&answer)
+	};
+	(void)relay_send_to(a->stations->relay, m->from, &out);
+	buf_deinit(&answer);
+}
+
+/* ---- asking ---- */
+
+void api_gathered_parse(struct slice in, struct api_usage *usage, struct buf *infos, size_t count)
+{
+	if (in.n < USAGE_BYTES) return;
+	usage->memory += le64_get(in.p);
+	usage->storage += le64_get(in.p + 8);
+	usage->consumers += le64_get(in.p + 16);
+	in = slice_from(in, USAGE_BYTES);
+	for (size_t i = 0; i < count && in.n >= 4 && le32_get(in.p) <= in.n - 4; i++) {
+		struct slice info = slice_of(in.p + 4, le32_get(in.p));
+		if (info.n && infos[i].n == 0) buf_append_slice(&infos[i], info);
+		in = slice_from(in, 4 + info.n);
+	}
+}
+
+static void gathering_free(struct api *a, struct gathering *g)
+{
+	io_timer_stop(a->io, &g->timer);
+	list_remove(&g->link);
+	for (size_t i = 0; i < g->count; i++) buf_deinit(&g->infos[i]);
+	buf_deinit(&g->names);
+	mem_free(g);
+}
+
+static void gathering_finish(struct io_timer *t)
+{
+	struct gathering *g = CONTAINER_OF(t, struct gathering, timer);
+	struct api *a = g->request->api;
+	if (map_get(&a->by_account, g->request->account->name) == g->request->home)
+		g->done(g->request, &(struct gathered) { g->usage, buf_slice(&g->names), g->infos });
+	else
+		api_drop(g->request); /* a reload has closed the account */
+	gathering_free(a, g);
+}
+
+void api_gather_on_answer(struct api *a, const struct relay_msg *m)
+{
+	LIST_EACH (at, &a->gatherings) {
+		struct gathering *g = CONTAINER_OF(at, struct gathering, link);
+		if (g->number != m->number) continue;
+		api_gathered_parse(m->payload, &g->usage, g->infos, g->count);
+		if (--g->awaited == 0) gathering_finish(&g->timer);
+		return;
+	}
+}
+
+void api_gather(
+	struct api_request *r, struct slice names, void (*done)(struct api_request *r, const struct gathered *g))
+{
+	struct api *a = r->api;
+	struct relay *relay = a->stations->relay;
+	struct buf own = { 0 };
+	size_t count = 0;
+	for (size_t i = 0; i < names.n; i++) count += names.p[i] == '\n';
+	struct gathering *g = mem_zalloc(sizeof *g + count * sizeof *g->infos);
+	*g = (struct gathering) { .request = r,
+		.done = done,
+		.timer.fire = gathering_finish,
+		.number = io_random_u64(a->io),
+		.count = count };
+	buf_append_slice(&g->names, names);
+	list_push_back(&a->gatherings, &g->link);
+	gather_answer_make(&own, a, r->account->name, names);
+	api_gathered_parse(buf_slice(&own), &g->usage, g->infos, count);
+	buf_deinit(&own);
+	const struct relay_msg question = { .kind = RELAY_API,
+		.what = API_RELAYED_QUESTION,
+		.number = g->number,
+		.account = r->account->name,
+		.payload = names };
+	LIST_EACH (at, &relay->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		g->awaited += p->is_up && relay_send_to(relay, p->id, &question);
+	}
+	io_timer_start(a->io, &g->timer, g->awaited ? GATHER_WAIT_NS : 0);
+}
+
+void api_gatherings_end(struct api *a)
+{
+	for (struct list *at; (at = list_first(&a->gatherings)) != NULL;) {
+		struct gathering *g = CONTAINER_OF(at, struct gathering, link);
+		api_drop(g->request);
+		gathering_free(a, g);
+	}
+}

@@ -1,0 +1,181 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* API requests about all streams of an account: their names, their list and their usage (spec §5.2, §5.3). */
+#include "api_internal.h"
+
+#include <jansson.h>
+
+/* ---- names and list ---- */
+
+struct listing {
+	struct buf b;
+	uint64_t offset, total, shown, limit;
+	struct slice subject;
+	const struct stations *stations;
+	bool names;
+	bool is_gathered; /* `b` gets the names for api_gather */
+};
+
+static bool stream_list_one(void *arg, struct station *s)
+{
+	struct listing *l = arg;
+	if (station_is_restoring(s)) return true;
+	if (l->subject.n && !stream_config_overlaps(station_listed_config(s), l->subject)) return true;
+	if (l->total++ < l->offset || l->shown >= l->limit) return true;
+	if (l->is_gathered) {
+		l->shown++;
+		buf_printf(&l->b, "%.*s\n", SLICE_FMT(station_stream_name(s)));
+		return true;
+	}
+	buf_append_byte(&l->b, l->shown++ ? ',' : '[');
+	if (l->names) {
+		json_string_print(&l->b, station_stream_name(s));
+	} else {
+		buf_append_byte(&l->b, '{');
+		api_stream_info_print(&l->b, s, l->stations);
+		buf_append_byte(&l->b, '}');
+	}
+	return true;
+}
+
+/* If the catalogue is in doubt, the list may be incomplete. */
+static void print_catalogue_doubt(struct buf *b, const struct catalogue *catalogue)
+{
+	const char *doubt = catalogue_doubt(catalogue);
+	if (!doubt) return;
+	buf_append_str(b, ",\"doubt\":{\"reason\":");
+	json_string_print(b, slice_of_str(doubt));
+	buf_append_byte(b, '}');
+}
+
+static void page_print(struct buf *b, uint64_t total, uint64_t offset, uint64_t limit)
+{
+	buf_printf(b, ",\"total\":%llu,\"offset\":%llu,\"limit\":%llu,\"streams\":", (unsigned long long)total,
+		(unsigned long long)u64_min(offset, total), (unsigned long long)limit);
+}
+
+/* A stream whose leader did not answer is listed as this node knows it, because clients count the entries to find the
+ * next page. */
+static void list_gathered(struct api_request *r, const struct gathered *g)
+{
+	struct buf b = { 0 }, missing = { 0 };
+	const struct buf *info = g->infos;
+	unsigned shown = 0;
+	page_print(&b, r->list_total, r->list_offset, LIST_LIMIT);
+	buf_append_byte(&b, '[');
+	for (struct slice rest = g->names; rest.n; info++) {
+		struct slice name = slice_first(rest, (size_t)slice_find(rest, '\n'));
+		struct station *s = stations_find(r->api->stations, r->account->name, name);
+		rest = slice_from(rest, name.n + 1);
+		if (!s) continue;
+		buf_append_str(&b, shown++ ? ",{" : "{");
+		buf_append_slice(&b, buf_slice(info));
+		if (info->n == 0) {
+			api_stream_info_print(&b, s, r->api->stations);
+			buf_append_str(&missing, missing.n ? "," : ",\"missing\":[");
+			json_string_print(&missing, name);
+		}
+		buf_append_byte(&b, '}');
+	}
+	buf_printf(&b, "]%.*s%s", SLICE_FMT(buf_slice(&missing)), missing.n ? "]" : "");
+	buf_deinit(&missing);
+	api_answer(r, &b);
+}
+
+static void list_streams(struct api_request *r, bool names)
+{
+	struct listing l = { .names = names, .limit = names ? NAMES_LIMIT : LIST_LIMIT, .stations = r->api->stations };
+	const struct js_param params[] = { { "offset", JS_OFFSET, &l.offset }, { "subject", JS_TEXT, &l.subject } };
+	json_t *root;
+	if (!api_body(r, params, COUNT_OF(params), &root)) return;
+	l.is_gathered = !names && r->api->membership;
+	stations_each(r->api->stations, r->account->name, stream_list_one, &l);
+	json_decref(root);
+	if (l.is_gathered) {
+		r->list_total = l.total;
+		r->list_offset = l.offset;
+		api_gather(r, buf_slice(&l.b), list_gathered);
+		buf_deinit(&l.b);
+		return;
+	}
+	struct buf b = { 0 };
+	page_print(&b, l.total, l.offset, l.limit);
+	if (l.shown) {
+		buf_append_slice(&b, buf_slice(&l.b));
+		buf_append_byte(&b, ']');
+	} else {
+		buf_append_str(&b, names ? "null" : "[]");
+	}
+	print_catalogue_doubt(&b, r->api->catalogue);
+	buf_deinit(&l.b);
+	api_answer(r, &b);
+}
+
+void api_stream_names(struct api_request *r) { list_streams(r, true); }
+void api_stream_list(struct api_request *r) { list_streams(r, false); }
+
+/* ---- account ---- */
+
+static bool add_usage(void *arg, struct station *s)
+{
+	struct api_usage *u = arg;
+	struct stream_state st;
+	const struct stream_config *c = station_listed_config(s);
+	stream_state(station_stream(s), &st);
+	u->streams++;
+	u->consumers += st.consumer_count;
+	*(c->storage == STREAM_MEMORY ? &u->memory : &u->storage) += st.bytes;
+	if (c->max_bytes > 0)
+		*(c->storage == STREAM_MEMORY ? &u->reserved_memory : &u->reserved_storage) += (uint64_t)c->max_bytes;
+	return true;
+}
+
+void api_usage(const struct api *a, struct slice account, struct api_usage *u)
+{
+	stations_each(a->stations, account, add_usage, u);
+}
+
+static void print_limits(struct buf *b, const struct station_limits *l)
+{
+	buf_printf(b,
+		",\"limits\":{\"max_memory\":%lld,\"max_storage\":%lld,\"max_streams\":%lld,\"max_consumers\":%lld",
+		(long long)l->max_memory, (long long)l->max_store, (long long)l->max_streams,
+		(long long)l->max_consumers);
+	buf_printf(b,
+		",\"max_ack_pending\":%lld,\"memory_max_stream_bytes\":%lld,\"storage_max_stream_bytes\":%lld,"
+		"\"max_bytes_required\":%s}",
+		(long long)l->max_ack_pending, (long long)l->memory_max_stream_bytes,
+		(long long)l->store_max_stream_bytes, l->max_bytes_required ? "true" : "false");
+}
+
+static void account_answer(struct api_request *r, const struct gathered *g)
+{
+	struct api_usage u = { 0 };
+	struct buf b = { 0 };
+	api_usage(r->api, r->account->name, &u);
+	if (g) {
+		u.memory = g->usage.memory;
+		u.storage = g->usage.storage;
+		u.consumers = g->usage.consumers;
+	}
+	buf_printf(&b,
+		",\"memory\":%llu,\"storage\":%llu,\"reserved_memory\":%llu,\"reserved_storage\":%llu,\"streams\":%llu,"
+		"\"consumers\":%llu",
+		(unsigned long long)u.memory, (unsigned long long)u.storage, (unsigned long long)u.reserved_memory,
+		(unsigned long long)u.reserved_storage, (unsigned long long)u.streams, (unsigned long long)u.consumers);
+	print_limits(&b, stations_limits(r->api->stations, r->account));
+	if (r->api->stations->domain) {
+		buf_append_str(&b, ",\"domain\":");
+		json_string_print(&b, slice_of_str(r->api->stations->domain));
+	}
+	buf_printf(&b, ",\"api\":{\"total\":%llu,\"errors\":%llu}", (unsigned long long)r->home->total,
+		(unsigned long long)r->home->errors);
+	api_answer(r, &b);
+}
+
+void api_account_info(struct api_request *r)
+{
+	if (r->api->membership)
+		api_gather(r, SLICE_NULL, account_answer);
+	else
+		account_answer(r, NULL);
+}

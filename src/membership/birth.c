@@ -1,0 +1,211 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* birth — a cluster is founded once (S23). A node without a cluster joins that of any node that has one. If none has,
+ * all founders must be connected and claim the same set of founders. Then one of them founds the cluster: the one whose
+ * store was used by a single node, else the one with the lowest raft id.
+ *
+ *   founder   makes the catalogue, itself the only voter ─> leads it ─> stores a new cluster id
+ *   others    store the cluster id of a peer ─> make an empty catalogue ─> its leader adds and promotes them
+ *
+ * A founder that crashes between its two steps looks like a single node, and is chosen again. */
+#include "membership_internal.h"
+
+#define LOG_DELAY_NS SECONDS(3)
+
+struct founders {
+	unsigned count, used_count; /* used: stores that have a catalogue */
+	uint64_t hash, lowest_id, used_id;
+};
+
+static bool birth_has_cluster(const struct membership *m)
+{
+	return !slice_is_zero(slice_of(log_identity(m->log)->cluster_uuid, 16));
+}
+
+static bool birth_has_catalogue(const struct membership *m)
+{
+	return raft_group_find(m->groups, CATALOGUE_GROUP) != NULL;
+}
+
+bool birth_is_over(const struct membership *m) { return birth_has_cluster(m) && birth_has_catalogue(m); }
+
+/* ---- storing the cluster id ---- */
+
+static void birth_make_catalogue(struct membership *m, uint64_t founder)
+{
+	enum err e = catalogue_make(m->catalogue, founder);
+	if (e != OK) buf_printf(&m->birth.waits, "the catalogue of streams cannot be made: %s", err_text(e));
+}
+
+static void birth_adopted(struct log_req *req)
+{
+	struct membership *m = CONTAINER_OF(req, struct membership, birth.adopt);
+	m->birth.is_adopting = false;
+	m->birth.founders = 0;
+	if (m->is_closing) return;
+	diag_line(m->diag, DIAG_INFO, "JetStream: this node has %s cluster %s",
+		birth_has_catalogue(m) ? "founded" : "joined", m->conf->cluster.name);
+	if (!birth_has_catalogue(m)) birth_make_catalogue(m, 0);
+	peers_on_joined(m->peers);
+	membership_step_soon(m);
+}
+
+static void birth_adopt(struct membership *m, const uint8_t uuid[16])
+{
+	m->birth.is_adopting = true;
+	m->birth.adopt = (struct log_req) { .done = birth_adopted };
+	enum err e = log_adopt_cluster(m->log, uuid, &m->birth.adopt);
+	ASSERT(e == OK); /* the store has no cluster */
+}
+
+/* ---- joining ---- */
+
+/* Returns false if no connected node belongs to a cluster. */
+static bool birth_join(struct membership *m)
+{
+	const struct peer_node *member = NULL;
+	LIST_EACH (at, &m->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (slice_is_zero(slice_of(p->cluster, sizeof p->cluster))) continue;
+		if (member && memcmp(member->cluster, p->cluster, sizeof p->cluster) != 0) {
+			buf_printf(
+				&m->birth.waits, "nodes %s and %s belong to different clusters", member->name, p->name);
+			return true;
+		}
+		member = p;
+	}
+	if (member && birth_has_catalogue(m))
+		buf_printf(&m->birth.waits,
+			"its store was used by a single node, and node %s belongs to a cluster already. To join it, "
+			"start this node with an empty store",
+			member->name);
+	else if (member)
+		birth_adopt(m, member->cluster);
+	return member != NULL;
+}
+
+/* ---- founding ---- */
+
+static void founders_add(struct founders *f, uint64_t id, bool is_used)
+{
+	f->hash += hash_bytes(&id, sizeof id, is_used); /* in any order */
+	f->lowest_id = f->count++ ? u64_min(f->lowest_id, id) : id;
+	f->used_count += is_used;
+	if (is_used) f->used_id = id;
+}
+
+static bool is_founder(const struct membership *m, const char *name)
+{
+	const struct conf_strings *names = &m->conf->cluster.members;
+	for (size_t i = 0; i < names->count; i++)
+		if (strcmp(names->at[i], name) == 0) return true;
+	return names->count == 0;
+}
+
+static bool birth_has_heard(const struct membership *m, struct slice name)
+{
+	LIST_EACH (at, &m->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->id && slice_eq_str(name, p->name)) return true;
+	}
+	return slice_eq_str(name, m->conf->server_name);
+}
+
+/* Returns true, with the reason, if a node has not answered that may belong to a cluster or is a founder. */
+static bool birth_misses_node(const struct membership *m, struct buf *why)
+{
+	const struct conf_strings *names = &m->conf->cluster.members;
+	const struct cluster *cluster = m->peers->cluster;
+	struct cluster_node node;
+	uint16_t port;
+	const char *host = names->count ? NULL : cluster_missing_route(cluster, &port);
+	if (host) buf_printf(why, "the node at %s:%u (cluster.routes) does not answer", host, port);
+	for (size_t i = 0; i < names->count && !why->n; i++)
+		if (!birth_has_heard(m, slice_of_str(names->at[i])))
+			buf_printf(why, "node %s (cluster.members) does not answer", names->at[i]);
+	for (const struct list *at = NULL; !why->n && cluster_next(cluster, &at, &node);)
+		if (!birth_has_heard(m, node.node_name))
+			buf_printf(
+				why, "node %.*s does not answer, or runs without JetStream", SLICE_FMT(node.node_name));
+	return why->n > 0;
+}
+
+/* Returns false, with the reason, if the connected nodes cannot found a cluster. */
+static bool founders_collect(const struct membership *m, struct founders *f, struct buf *why)
+{
+	if (birth_misses_node(m, why)) return false;
+	founders_add(f, m->self, birth_has_catalogue(m));
+	LIST_EACH (at, &m->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->id && is_founder(m, p->name)) founders_add(f, p->id, p->claims.has_catalogue);
+	}
+	if (!is_founder(m, m->conf->server_name))
+		buf_append_str(
+			why, "it is not in cluster.members, and waits until these nodes have founded the cluster");
+	else if (f->count < CLUSTER_NODES_MIN)
+		buf_printf(why, "a cluster needs %d nodes with JetStream, and %u %s connected", CLUSTER_NODES_MIN,
+			f->count, f->count == 1 ? "is" : "are");
+	else if (f->used_count > 1)
+		buf_printf(why,
+			"%u nodes have a store that was used by a single node, and only one may. Start the others with "
+			"empty stores",
+			f->used_count);
+	return why->n == 0;
+}
+
+static bool founders_agree(const struct membership *m, struct buf *why)
+{
+	LIST_EACH (at, &m->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (!is_founder(m, p->name) || p->claims.founders == m->birth.founders) continue;
+		buf_printf(why, "node %s sees other founders than this one; its log says which are missing", p->name);
+		return false;
+	}
+	return true;
+}
+
+static void birth_found(struct membership *m)
+{
+	struct founders f = { 0 };
+	struct buf *why = &m->birth.waits;
+	if (!founders_collect(m, &f, why)) return;
+	m->birth.founders = f.hash | 1;
+	if (!founders_agree(m, why)) return;
+	if ((f.used_count ? f.used_id : f.lowest_id) != m->self) {
+		buf_append_str(why, "another node founds the cluster");
+	} else if (!birth_has_catalogue(m)) {
+		birth_make_catalogue(m, m->self);
+	} else if (!catalogue_is_leader(m->catalogue)) {
+		buf_append_str(why, "the catalogue of its streams is not in service. If it is damaged, start this node "
+				    "without the cluster block and run: thebes catalogue recover");
+	} else {
+		uint8_t uuid[16];
+		io_random(m->io, uuid, sizeof uuid);
+		uuid[0] |= 1; /* not zero */
+		birth_adopt(m, uuid);
+	}
+}
+
+/* Nodes that start together wait for a moment, which is not worth a line. */
+static void birth_log(struct membership *m)
+{
+	struct birth *b = &m->birth;
+	uint64_t now = io_now_ns(m->io);
+	if (!b->log_at_ns) b->log_at_ns = now + LOG_DELAY_NS;
+	if (now < b->log_at_ns || b->waits.n == 0 || slice_eq(buf_slice(&b->waits), buf_slice(&b->logged))) return;
+	diag_line(m->diag, DIAG_WARN, "JetStream: this node belongs to no cluster yet: %s", buf_str(&b->waits));
+	b->log_at_ns = now + LOG_DELAY_NS;
+	buf_clear(&b->logged);
+	buf_append_slice(&b->logged, buf_slice(&b->waits));
+}
+
+void birth_step(struct membership *m)
+{
+	if (m->birth.is_adopting || !m->peers->cluster->is_open) return;
+	buf_clear(&m->birth.waits);
+	m->birth.founders = 0;
+	if (birth_has_cluster(m))
+		birth_make_catalogue(m, 0);
+	else if (!birth_join(m))
+		birth_found(m);
+	birth_log(m);
+}

@@ -1,0 +1,238 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Runs the steps of this module, records members in the catalogue, and decides when this node may vote. */
+#include <stdio.h>
+
+#include "membership_internal.h"
+
+#define STEP_SOON_NS MILLIS(5)
+#define STEP_BUSY_NS MILLIS(20)
+#define STEP_IDLE_NS MILLIS(250)
+#define VOTE_WAIT_NS SECONDS(10)
+#define LEAVE_WAIT_NS SECONDS(2)
+
+/* ---- members ---- */
+
+int member_by_id(const struct membership *m, uint64_t id)
+{
+	const struct catalogue_members *members = catalogue_members(m->catalogue);
+	for (unsigned i = 0; i < members->count; i++)
+		if (members->at[i].id == id) return (int)i;
+	return -1;
+}
+
+int member_by_name(const struct membership *m, const char *name)
+{
+	const struct catalogue_members *members = catalogue_members(m->catalogue);
+	for (unsigned i = 0; i < members->count; i++)
+		if (strcmp(members->at[i].name, name) == 0) return (int)i;
+	return -1;
+}
+
+bool membership_is_placed_here(const struct membership *m, const struct catalogue_stream *row)
+{
+	int number = member_by_id(m, m->self);
+	return number >= 0 && catalogue_placed_on(&row->placement) >> number & 1;
+}
+
+static void member_set_done(struct catalogue_req *r)
+{
+	struct membership *m = CONTAINER_OF(r, struct membership, member_req);
+	m->is_setting_member = false;
+	if (r->result == OK) membership_step_soon(m);
+}
+
+/* S21: a store with a new id under a known name takes the place of that member. The routes admit only one node of a name
+ * at a time, so the old store is not connected. Returns true if a change was proposed. */
+static bool member_record(struct membership *m, uint64_t id, const char *name)
+{
+	unsigned count = catalogue_members(m->catalogue)->count;
+	int number = member_by_name(m, name);
+	if (member_by_id(m, id) >= 0) return false;
+	if (number < 0 && count == CATALOGUE_MEMBERS_MAX) {
+		if (!m->has_logged_limit)
+			diag_line(m->diag, DIAG_ERROR,
+				"JetStream: node %s cannot join: a cluster has at most %d members", name,
+				CATALOGUE_MEMBERS_MAX);
+		m->has_logged_limit = true;
+		return false;
+	}
+	if (number >= 0)
+		diag_line(m->diag, DIAG_WARN,
+			"JetStream: node %s has another store than before: its replicas are refilled", name);
+	m->is_setting_member = true;
+	m->member_req = (struct catalogue_req) { .done = member_set_done };
+	catalogue_member_set(m->catalogue, number < 0 ? count : (unsigned)number, id, name, &m->member_req);
+	return true;
+}
+
+static void members_step(struct membership *m)
+{
+	if (!catalogue_is_leader(m->catalogue) || m->is_setting_member || m->is_leaving) return;
+	if (member_by_name(m, m->conf->server_name) < 0 && member_record(m, m->self, m->conf->server_name)) return;
+	LIST_EACH (at, &m->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->is_up && member_record(m, p->id, p->name)) return;
+	}
+}
+
+/* ---- permission to vote (S22) ---- */
+
+static bool member_has_answered(const struct membership *m, const char *name)
+{
+	LIST_EACH (at, &m->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->is_up && strcmp(p->name, name) == 0) return true;
+	}
+	return strcmp(name, m->conf->server_name) == 0;
+}
+
+/* Any member may be the one that remembers a newer state of this store. One that is down is not awaited for ever. */
+static void vote_step(struct membership *m)
+{
+	const struct catalogue_members *members = catalogue_members(m->catalogue);
+	uint64_t now = io_now_ns(m->io);
+	bool have_all_answered = members->count > 0;
+	for (unsigned i = 0; i < members->count; i++) have_all_answered &= member_has_answered(m, members->at[i].name);
+	LIST_EACH (at, &m->peers->nodes)
+		if (CONTAINER_OF(at, struct peer_node, link)->is_up && !m->first_answer_ns) m->first_answer_ns = now;
+	m->may_vote = have_all_answered || (m->first_answer_ns && now - m->first_answer_ns >= VOTE_WAIT_NS);
+	if (m->may_vote) raft_unmute(m->groups);
+}
+
+/* ---- steps ---- */
+
+void membership_step_soon(struct membership *m)
+{
+	m->needs_steering = true;
+	if (m->is_step_due || m->is_closing) return;
+	m->is_step_due = true;
+	io_timer_start(m->io, &m->timer, STEP_SOON_NS);
+}
+
+static void membership_step(struct io_timer *t)
+{
+	struct membership *m = CONTAINER_OF(t, struct membership, timer);
+	m->is_step_due = false;
+	if (!birth_is_over(m)) birth_step(m);
+	if (birth_is_over(m)) members_step(m);
+	if (!m->may_vote) vote_step(m);
+	if (m->needs_steering) m->needs_steering = steer_step(m);
+	if (m->is_leaving && io_now_ns(m->io) >= m->leave_until_ns) m->has_left = true;
+	if (!m->is_step_due) io_timer_start(m->io, t, m->moves.count ? STEP_BUSY_NS : STEP_IDLE_NS);
+}
+
+bool membership_catalogue_status(const struct membership *m, struct group_status *out)
+{
+	const struct group *g = raft_group_find(m->groups, CATALOGUE_GROUP);
+	if (g)
+		group_status(g, out);
+	else
+		*out = (struct group_status) { .state = GROUP_OPENING };
+	return g != NULL;
+}
+
+bool membership_is_ready(const struct membership *m)
+{
+	return m->is_current && m->may_vote && !log_may_miss_groups(m->log) && member_by_id(m, m->self) >= 0;
+}
+
+/* Until the catalogue has three voters, the loss of one disk would end the cluster: it takes no requests. */
+static uint64_t catalogue_serving_term(const struct membership *m, const struct group_status *s)
+{
+	unsigned voters = 0;
+	if (!s->leading || m->is_catalogue_yielding) return 0;
+	for (unsigned i = 0; i < s->member_count; i++) voters += s->member[i].role == GROUP_VOTER;
+	return voters >= CLUSTER_NODES_MIN ? s->term : 0;
+}
+
+void membership_turn_end(struct membership *m)
+{
+	struct group_status s;
+	bool has_catalogue = membership_catalogue_status(m, &s), was_current = m->is_current;
+	m->is_current = s.has_caught_up && s.state == GROUP_RUNNING && !s.in_doubt && !s.installing;
+	if (m->is_current && !was_current) membership_on_catalogue(m);
+	if (m->needs_resync && io_now_ns(m->io) >= m->resync_at_ns) rows_resync(m);
+	if (!s.leading) memset(m->promised, 0, sizeof m->promised);
+	relay_lead(m->relay, CATALOGUE_GROUP, catalogue_serving_term(m, &s));
+	peers_claim(m->peers, &(struct peer_claims) { .has_catalogue = has_catalogue,
+				      .is_ready = membership_is_ready(m),
+				      .is_leaving = m->is_leaving,
+				      .founders = m->birth.founders,
+				      .catalogue_index = catalogue_index(m->catalogue) });
+	/* A leader of the catalogue with too few voters announces nothing, and has work to do. */
+	uint64_t changes = m->peers->changes + m->relay->changes + (s.leading ? s.term : 0);
+	if (changes != m->changes_seen) membership_step_soon(m);
+	m->changes_seen = changes;
+}
+
+void membership_on_catalogue(struct membership *m)
+{
+	m->needs_resync = true;
+	m->resync_at_ns = 0;
+	membership_step_soon(m);
+}
+
+/* ---- leaving ---- */
+
+void membership_leave(struct membership *m)
+{
+	m->is_leaving = true;
+	m->has_left = false;
+	m->leave_until_ns = io_now_ns(m->io) + LEAVE_WAIT_NS;
+	membership_step_soon(m);
+}
+
+bool membership_has_left(const struct membership *m) { return m->has_left; }
+
+/* ---- life ---- */
+
+enum err membership_open(const struct membership_parts *parts, struct membership **out, char *why, size_t why_bytes)
+{
+	struct peers *peers = parts->relay->peers;
+	struct membership *m = *out = NEW(struct membership);
+	*m = (struct membership) { .io = peers->io,
+		.diag = peers->diag,
+		.conf = parts->conf,
+		.log = peers->log,
+		.groups = peers->groups,
+		.peers = peers,
+		.relay = parts->relay,
+		.catalogue = parts->catalogue,
+		.stations = parts->stations,
+		.self = log_identity(peers->log)->raft_id,
+		.timer.fire = membership_step };
+	steer_init(m);
+	stations_join(m->stations, m->relay, m->catalogue);
+	int number = member_by_id(m, m->self);
+	const char *name = number < 0 ? m->conf->server_name : catalogue_members(m->catalogue)->at[number].name;
+	if (strcmp(name, m->conf->server_name) != 0) {
+		(void)snprintf(why, why_bytes,
+			"the store belongs to node %.100s, and server_name is %.100s: correct the name, or use an "
+			"empty "
+			"store",
+			name, m->conf->server_name);
+		return ERR_INVALID;
+	}
+	m->is_opening = true;
+	rows_resync(m);
+	m->is_opening = false;
+	membership_step_soon(m);
+	return OK;
+}
+
+void membership_close(struct membership *m)
+{
+	m->is_closing = true;
+	io_timer_stop(m->io, &m->timer);
+}
+
+void membership_free(struct membership *m)
+{
+	if (!m) return;
+	membership_close(m);
+	steer_deinit(m);
+	buf_deinit(&m->birth.waits);
+	buf_deinit(&m->birth.logged);
+	buf_deinit(&m->trouble);
+	mem_free(m);
+}

@@ -1,0 +1,87 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* membership_internal — declarations shared by the files of this module.
+ *
+ *   membership.c  the end of a turn, members, permission to vote    rows.c    stations and replicas for rows
+ *   birth.c       founding or joining a cluster                     steer.c   members and leaders of groups
+ *   place.c       the members for a new stream                      report.c  readiness and status */
+#ifndef THEBES_MEMBERSHIP_INTERNAL_H
+#define THEBES_MEMBERSHIP_INTERNAL_H
+
+#include "thebes/membership.h"
+
+enum { CLUSTER_NODES_MIN = 3 };
+
+struct birth {
+	struct log_req adopt;
+	bool is_adopting;
+	uint64_t founders;        /* see struct peer_claims */
+	struct buf waits, logged; /* why the node belongs to no cluster yet; the last such line in the log */
+	uint64_t log_at_ns;
+};
+
+struct membership {
+	/* all borrowed */
+	struct io *io;
+	struct diag *diag;
+	const struct conf *conf;
+	struct log *log;
+	struct raft_groups *groups;
+	struct peers *peers;
+	struct relay *relay;
+	struct catalogue *catalogue;
+	struct stations *stations;
+
+	uint64_t self;
+	struct birth birth;
+	struct io_timer timer;
+	bool is_step_due;         /* the timer is set to fire soon */
+	uint64_t changes_seen;    /* of peers and relay */
+	uint64_t first_answer_ns; /* when a peer was up for the first time */
+	bool may_vote;
+
+	bool is_opening;   /* the loop does not run yet */
+	bool is_current;   /* the catalogue has everything that was committed before this process began */
+	bool needs_resync; /* stations may differ from rows */
+	uint64_t resync_at_ns;
+
+	struct catalogue_req member_req;
+	bool is_setting_member, has_logged_limit;
+	uint32_t promised[CATALOGUE_MEMBERS_MAX]; /* replicas of streams that are being created */
+
+	struct map moves; /* group id -> struct move (owned): changes in progress */
+	bool needs_steering, is_catalogue_yielding;
+	bool is_leaving, has_left, is_closing;
+	uint64_t leave_until_ns;
+	struct buf trouble;
+};
+
+/* ---- membership.c ---- */
+
+/* Returns the number of the member with this raft id or name, or -1. */
+int member_by_id(const struct membership *m, uint64_t id);
+int member_by_name(const struct membership *m, const char *name);
+bool membership_is_placed_here(const struct membership *m, const struct catalogue_stream *row);
+/* Returns false if this node has no replica of the catalogue yet. */
+bool membership_catalogue_status(const struct membership *m, struct group_status *out);
+/* Makes the leaders of this node compare their groups with the catalogue soon. */
+void membership_step_soon(struct membership *m);
+bool membership_is_ready(const struct membership *m);
+
+/* ---- birth.c ---- */
+
+bool birth_is_over(const struct membership *m); /* the store belongs to a cluster, and has the catalogue's group */
+void birth_step(struct membership *m);
+
+/* ---- rows.c ---- */
+
+/* Makes the stations and groups of this node equal to the rows, as far as the catalogue can be trusted. */
+void rows_resync(struct membership *m);
+
+/* ---- steer.c ---- */
+
+void steer_init(struct membership *m);
+void steer_deinit(struct membership *m);
+/* Starts the next change in each group that this node leads. Returns true if any is unfinished. */
+bool steer_step(struct membership *m);
+
+#endif

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* report — readiness for /healthz, and the members for `thebes cluster status`. A node is ready when another one may be
+ * stopped: each of its replicas has caught up and votes. */
+#include "membership_internal.h"
+
+#include "thebes/js_json.h"
+
+static bool status_has_voter(const struct group_status *s, uint64_t id)
+{
+	for (unsigned i = 0; i < s->member_count; i++)
+		if (s->member[i].id == id) return s->member[i].role == GROUP_VOTER;
+	return false;
+}
+
+/* Returns the end of a sentence about a replica of this node, NULL if it is ready. */
+static const char *replica_trouble(const struct membership *m, uint64_t group, bool should_vote)
+{
+	const struct group *g = raft_group_find(m->groups, group);
+	struct group_status s;
+	if (!g) return "has no replica on this node yet";
+	group_status(g, &s);
+	if (s.state == GROUP_QUARANTINED || s.state == GROUP_BROKEN)
+		return "is stopped on this node, see the server's log";
+	if (s.in_doubt) return "is damaged on this node, and waits for the data of the other replicas";
+	if (!relay_leader(m->relay, group)) return "has no leader in reach";
+	if (!s.has_caught_up || s.installing) return "is catching up on this node";
+	return should_vote && !status_has_voter(&s, m->self) ? "is being refilled on this node" : NULL;
+}
+
+const char *membership_trouble(struct membership *m)
+{
+	unsigned count = catalogue_members(m->catalogue)->count;
+	int number = member_by_id(m, m->self);
+	bool should_vote = number < (count >= CATALOGUE_REPLICAS_MAX ? CATALOGUE_REPLICAS_MAX : CLUSTER_NODES_MIN);
+	const char *trouble = replica_trouble(m, CATALOGUE_GROUP, should_vote);
+	buf_clear(&m->trouble);
+	if (!birth_is_over(m))
+		buf_printf(&m->trouble, "this node belongs to no cluster yet%s%s", m->birth.waits.n ? ": " : "",
+			buf_str(&m->birth.waits));
+	else if (trouble)
+		buf_printf(&m->trouble, "the catalogue of streams %s", trouble);
+	else if (!membership_is_ready(m))
+		buf_append_str(&m->trouble, "this node does not vote yet: it waits for all members to answer");
+	return m->trouble.n ? buf_str(&m->trouble) : NULL;
+}
+
+const char *membership_stream_trouble(struct membership *m, const struct catalogue_stream *row)
+{
+	const char *trouble = membership_is_placed_here(m, row) ? replica_trouble(m, row->group, true) : NULL;
+	const struct group *g = raft_group_find(m->groups, row->group);
+	struct group_status s = { 0 };
+	if (!trouble) return NULL;
+	if (g) group_status(g, &s);
+	bool is_only_replica = __builtin_popcount(catalogue_placed_on(&row->placement)) == 1;
+	if (is_only_replica && s.state == GROUP_RUNNING && s.member_count == 0)
+		trouble = "had its only replica on an earlier store of this node: bring that store back, or delete the "
+			  "stream";
+	buf_clear(&m->trouble);
+	buf_printf(&m->trouble, "stream %.*s %s", SLICE_FMT(row->name), trouble);
+	return buf_str(&m->trouble);
+}
+
+static void member_print(
+	struct buf *b, const struct membership *m, const struct catalogue_member *member, const struct group_status *s)
+{
+	const struct peer_node *p = peers_find(m->peers, member->id);
+	bool is_self = member->id == m->self, is_up = is_self || (p && p->is_up);
+	bool is_ready = is_self ? membership_is_ready(m) : is_up && p->claims.is_ready;
+	buf_append_str(b, "{\"name\":");
+	json_string_print(b, slice_of_str(member->name));
+	buf_printf(b, ",\"online\":%s,\"ready\":%s,\"voter\":%s}", is_up ? "true" : "false",
+		is_ready ? "true" : "false", status_has_voter(s, member->id) ? "true" : "false");
+}
+
+static void text_print(struct buf *b, const char *key, const char *text)
+{
+	buf_printf(b, ",\"%s\":", key);
+	json_string_print(b, slice_of_str(text));
+}
+
+void membership_print(struct buf *b, struct membership *m)
+{
+	const struct catalogue_members *members = catalogue_members(m->catalogue);
+	const char *trouble = membership_trouble(m);
+	int leader = member_by_id(m, relay_leader(m->relay, CATALOGUE_GROUP));
+	struct group_status s;
+	(void)membership_catalogue_status(m, &s);
+	buf_append_str(b, ",\"cluster\":{\"name\":");
+	json_string_print(b, slice_of_str(m->conf->cluster.name));
+	text_print(b, "node", m->conf->server_name);
+	if (leader >= 0) text_print(b, "leader", members->at[leader].name);
+	if (trouble) text_print(b, "trouble", trouble);
+	buf_append_str(b, ",\"members\":[");
+	for (unsigned i = 0; i < members->count; i++) {
+		if (i) buf_append_byte(b, ',');
+		member_print(b, m, &members->at[i], &s);
+	}
+	buf_append_str(b, "]}");
+}

@@ -1,0 +1,135 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* rows — gives each row of the catalogue a station, and a replica if this node has or should have one.
+ *
+ * After a start the catalogue may be behind the groups of the same store, because it is not known which of its entries
+ * are committed; after damage it may be empty. Until it is current, a missing row proves nothing, and a row may be that
+ * of a stream whose group was deleted here. So groups are opened at any time, but they are made, and deleted for the
+ * lack of a row, only while the catalogue is current. */
+#include <stdlib.h>
+
+#include "membership_internal.h"
+
+#define MAKE_AGAIN_NS SECONDS(2)
+
+/* A first voter begins with the first configuration, however late. Any other replica begins empty and waits for the
+ * leader (S21). */
+static unsigned row_first_members(
+	const struct membership *m, const struct catalogue_stream *row, struct group_member *out)
+{
+	bool is_first = false;
+	for (unsigned i = 0; i < row->placement.first_count; i++) {
+		out[i] = (struct group_member) { row->placement.first[i], GROUP_VOTER };
+		is_first |= out[i].id == m->self;
+	}
+	return is_first ? row->placement.first_count : 0;
+}
+
+static void row_add_station(struct membership *m, const struct catalogue_stream *row, bool has_group, bool makes_group)
+{
+	struct group_member first[CATALOGUE_REPLICAS_MAX];
+	struct station_replica how = { .kind = STREAM_REPLICA_HERE };
+	if (has_group && !m->is_opening) how.kind = STREAM_REPLICA_LATE;
+	if (makes_group) {
+		how.make_members = first;
+		how.make_member_count = row_first_members(m, row, first);
+	}
+	if ((has_group || makes_group) && stations_add_replica(m->stations, row, &how) == OK) return;
+	if (makes_group) { /* the journal or the disk is full */
+		m->needs_resync = true;
+		m->resync_at_ns = io_now_ns(m->io) + MAKE_AGAIN_NS;
+	}
+	(void)stations_add_replica(m->stations, row, &(struct station_replica) { .kind = STREAM_REPLICA_NONE });
+}
+
+static void row_sync(struct membership *m, const struct catalogue_stream *row)
+{
+	struct station *s = stations_find_any(m->stations, row->account, row->name);
+	if (s && station_group(s) > row->group) return; /* the row is of an earlier stream with this name */
+	bool has_group = log_group_find(m->log, row->group) != NULL;
+	bool makes_group = !has_group && m->is_current && membership_is_placed_here(m, row);
+	if (s && station_group(s) == row->group && !makes_group) {
+		stations_change(m->stations, row);
+		return;
+	}
+	if (s) stations_remove(m->stations, row);
+	row_add_station(m, row, has_group, makes_group);
+}
+
+void membership_on_row(struct membership *m, const struct catalogue_stream *row)
+{
+	if (m->is_closing) return;
+	for (unsigned i = 0; i < CATALOGUE_MEMBERS_MAX; i++)
+		if (row->placement.members >> i & 1 && m->promised[i]) m->promised[i]--;
+	row_sync(m, row);
+	membership_step_soon(m);
+}
+
+void membership_on_row_removed(struct membership *m, const struct catalogue_stream *row)
+{
+	const struct station *s = stations_find_any(m->stations, row->account, row->name);
+	if (m->is_closing || !s || station_group(s) != row->group) return;
+	if (!stream_group(station_stream(s)) && log_group_find(m->log, row->group)) m->needs_resync = true;
+	stations_remove(m->stations, row);
+}
+
+/* ---- all rows ---- */
+
+struct resync {
+	struct membership *membership;
+	struct buf groups; /* of uint64_t: those of the rows */
+};
+
+static bool resync_row(void *arg, const struct catalogue_stream *row)
+{
+	struct resync *r = arg;
+	buf_append(&r->groups, &row->group, sizeof row->group);
+	row_sync(r->membership, row);
+	return true;
+}
+
+static int group_id_compare(const void *a, const void *b)
+{
+	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+	return x < y ? -1 : x > y;
+}
+
+/* Returns true if the catalogue has assigned this id, and deleted its row. */
+static bool resync_is_deleted(const struct resync *r, uint64_t id)
+{
+	const struct catalogue *catalogue = r->membership->catalogue;
+	if (id == CATALOGUE_GROUP || id >= catalogue_next_group(catalogue)) return false;
+	return r->groups.n == 0 || !bsearch(&id, r->groups.p, r->groups.n / sizeof id, sizeof id, group_id_compare);
+}
+
+static bool resync_station(void *arg, struct station *s)
+{
+	const struct resync *r = arg;
+	const struct catalogue_stream row = { .account = station_account(s)->name, .name = station_stream_name(s) };
+	if (resync_is_deleted(r, station_group(s))) stations_remove(r->membership->stations, &row);
+	return true;
+}
+
+static void resync_delete(struct resync *r)
+{
+	struct membership *m = r->membership;
+	if (r->groups.n) qsort(r->groups.p, r->groups.n / sizeof(uint64_t), sizeof(uint64_t), group_id_compare);
+	stations_each(m->stations, SLICE_NULL, resync_station, r);
+	if (catalogue_lost_rows(m->catalogue)) return; /* a group without a row may be a stream of the founder */
+	for (struct log_group *g = log_group_after(m->log, 0); g;) {
+		uint64_t id = log_group_id(g);
+		if (resync_is_deleted(r, id) && !raft_group_find(m->groups, id)) log_group_delete(g, NULL);
+		g = log_group_after(m->log, id);
+	}
+}
+
+void rows_resync(struct membership *m)
+{
+	struct resync r = { .membership = m };
+	m->needs_resync = false;
+	catalogue_each(m->catalogue, resync_row, &r);
+	if (m->is_current) resync_delete(&r);
+	buf_deinit(&r.groups);
+	/* Every row has its group now. Missing groups were made in doubt; groups from now on are new. */
+	bool has_all_groups = m->is_current && !m->needs_resync && member_by_id(m, m->self) >= 0;
+	if (has_all_groups && log_may_miss_groups(m->log)) log_groups_restored(m->log, NULL);
+}

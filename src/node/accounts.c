@@ -1,0 +1,84 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "accounts.h"
+
+static struct slice account_key(const void *item) { return slice_of_str(((const struct conf_account *)item)->name); }
+
+/* Returns the configured accounts by name. Free it with map_deinit. */
+static struct map accounts_by_name(const struct conf *conf)
+{
+	struct map m;
+	map_init(&m, 0, account_key);
+	for (size_t i = 0; i < conf->account_count; i++) map_put(&m, &conf->accounts[i]);
+	return m;
+}
+
+/* $G has JetStream by default only if no other account is configured (spec §5.1). */
+static bool global_has_jetstream(const struct conf *conf)
+{
+	for (size_t i = 0; i < conf->account_count; i++)
+		if (!conf->system_account || strcmp(conf->accounts[i].name, conf->system_account) != 0) return false;
+	return true;
+}
+
+/* Returns the lower limit. A limit that is not positive means unlimited. */
+static int64_t limit_min(int64_t a, int64_t b) { return a <= 0 || (b > 0 && b < a) ? b : a; }
+
+/* Returns the account's own limits, if any, combined with those for every account. */
+static struct station_limits account_limits(const struct conf *conf, const struct conf_account *account)
+{
+	struct station_limits l = station_no_limits;
+	if (account) {
+		const struct conf_account_jetstream *own = &account->jetstream;
+		l.max_memory = own->max_memory;
+		l.max_store = own->max_store;
+		l.max_streams = own->max_streams;
+		l.max_consumers = own->max_consumers;
+		l.max_ack_pending = own->max_ack_pending;
+		l.memory_max_stream_bytes = own->memory_max_stream_bytes;
+		l.store_max_stream_bytes = own->store_max_stream_bytes;
+		l.max_bytes_required = own->max_bytes_required;
+	}
+	l.max_ack_pending = limit_min(l.max_ack_pending, conf->jetstream.max_ack_pending);
+	l.max_request_batch = conf->jetstream.max_request_batch;
+	l.duplicate_window_ns = (int64_t)conf->jetstream.duplicate_window_ns;
+	return l;
+}
+
+void jetstream_set_limits(struct jetstream *js, struct auth *auth, const struct conf *conf)
+{
+	struct account *a;
+	struct map by_name = accounts_by_name(conf);
+	struct station_limits server = station_no_limits;
+	server.max_memory = conf->jetstream.max_memory;
+	server.max_store = conf->jetstream.max_store;
+	stations_limit(&js->stations, NULL, &server);
+	for (size_t i = 0; (a = map_next(&auth->accounts, &i)) != NULL;) {
+		struct station_limits l = account_limits(conf, map_get(&by_name, a->name));
+		stations_limit(&js->stations, a, &l);
+	}
+	map_deinit(&by_name);
+}
+
+void jetstream_open_accounts(struct jetstream *js, struct auth *auth, const struct conf *conf)
+{
+	struct map by_name = accounts_by_name(conf);
+	struct account *a;
+	for (size_t i = 0; (a = map_next(&auth->accounts, &i)) != NULL;) {
+		const struct conf_account *c = map_get(&by_name, a->name);
+		bool stores = c ? c->jetstream.enabled : a == auth->global && global_has_jetstream(conf);
+		stores = stores && !a->is_system;
+		stations_enable(&js->stations, a, stores);
+		if (a->is_system)
+			api_close_account(&js->api, a);
+		else
+			api_open_account(&js->api, a, stores);
+	}
+	map_deinit(&by_name);
+}
+
+void jetstream_reload(struct jetstream *js, struct auth *auth, const struct conf *conf)
+{
+	if (js->state != JETSTREAM_OPEN) return;
+	jetstream_open_accounts(js, auth, conf);
+	jetstream_set_limits(js, auth, conf);
+}

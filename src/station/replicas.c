@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A station in a cluster: relays messages to the leader, announces its own leadership, and reports the replicas.
+ *
+ * A message is relayed once, to the leader of one term. If it were passed on to a later leader, it could arrive behind
+ * a later message of the same publisher. */
+#include "station_internal.h"
+
+#include "thebes/js_json.h"
+
+/* ---- messages ---- */
+
+void station_relay(struct station *s, const struct msg *m, struct reply_to to)
+{
+	const struct relay_msg out = { .kind = RELAY_PUBLISH,
+		.audience = to.audience,
+		.group = s->group,
+		.account = s->account->name,
+		.stream = station_stream_name(s),
+		.subject = m->subject,
+		.reply = to.subject,
+		.header = m->header,
+		.payload = m->payload };
+	bool may_go_on = relay_send(s->stations->relay, &out, RELAY_HOLD_NS);
+	if (!may_go_on && m->from && m->from->ops->slow) m->from->ops->slow(m->from);
+}
+
+static void stations_on_refused(void *arg, const struct relay_msg *m)
+{
+	struct stations *t = arg;
+	diag_count(t->diag, COUNTER_publishes_refused);
+	relay_answer_no_responders(t->relay, m);
+}
+
+void station_turn_away(struct station *s, struct reply_to to)
+{
+	const struct relay_msg m = { .account = s->account->name, .reply = to.subject, .audience = to.audience };
+	relay_answer_no_responders(s->stations->relay, &m);
+}
+
+/* Returns the term in which this node answers for the stream, or 0. A stream that is read-only has no leader and no
+ * other voter; it answers with its error. A leader serves only when its group has a configuration. */
+static uint64_t station_serving_term(const struct station *s)
+{
+	if (s->is_closing) return 0;
+	if (stream_doubt(s->stream)) return 1;
+	bool has_config = stream_config(s->stream)->revision || !stream_catalogue_config(s->stream)->revision;
+	return has_config ? stream_leader_term(s->stream) : 0;
+}
+
+static void stations_on_relayed(void *arg, const struct relay_msg *m)
+{
+	struct stations *t = arg;
+	struct station *s = stations_find(t, m->account, m->stream);
+	if (!s || s->group != m->group || m->term == 0 || m->term != station_serving_term(s) ||
+		m->reply.n > UINT16_MAX || m->subject.n == 0 || m->subject.n > UINT16_MAX) {
+		stations_on_refused(t, m);
+		return;
+	}
+	const struct msg in = { .subject = m->subject,
+		.reply = m->reply,
+		.header = m->header,
+		.payload = m->payload,
+		.account = s->account };
+	station_accept(s, &in, (struct reply_to) { m->reply, m->audience });
+}
+
+void stations_join(struct stations *t, struct relay *relay, const struct catalogue *catalogue)
+{
+	t->relay = relay;
+	t->catalogue = catalogue;
+	relay->handlers[RELAY_PUBLISH] = (struct relay_handler) { stations_on_relayed, stations_on_refused, t };
+}
+
+/* ---- leadership ---- */
+
+void station_announce(struct station *s)
+{
+	if (!s->stations->relay) return;
+	uint64_t term = s->is_yielding ? 0 : station_serving_term(s);
+	if (term == s->announced_term) return;
+	s->announced_term = term;
+	relay_lead(s->stations->relay, s->group, term);
+}
+
+struct station *stations_find_group(const struct stations *t, uint64_t group)
+{
+	LIST_EACH (at, &t->all) {
+		struct station *s = CONTAINER_OF(at, struct station, link_by_age);
+		if (s->group == group && !s->is_closing) return s;
+	}
+	return NULL;
+}
+
+void station_yield(struct station *s, bool on)
+{
+	s->is_yielding = on;
+	station_announce(s);
+}
+
+/* ---- the field `cluster` of answers (spec §5.3) ---- */
+
+/* `active` is the time since the node was heard; clients read 0 as never. */
+static void replica_print(
+	struct buf *b, const struct stations *t, const struct catalogue_member *member, const struct group_status *g)
+{
+	const struct peer_node *p = peers_find(t->relay->peers, member->id);
+	const struct group_member_status *state = NULL;
+	for (unsigned i = 0; i < g->member_count; i++)
+		if (g->member[i].id == member->id) state = &g->member[i];
+	uint64_t lag = g->commit - u64_min(g->commit, state ? state->match : 0);
+	bool is_up = member->id == t->self || (p && p->is_up);
+	bool is_current = g->leading && is_up && state && state->role == GROUP_VOTER && lag == 0;
+	buf_append_str(b, "{\"name\":");
+	json_string_print(b, slice_of_str(member->name));
+	buf_printf(b, ",\"current\":%s%s,\"active\":%llu", is_current ? "true" : "false",
+		is_up ? "" : ",\"offline\":true",
+		(unsigned long long)(p ? u64_max(io_now_ns(t->io) - p->heard_ns, 1) : 0));
+	if (lag) buf_printf(b, ",\"lag\":%llu", (unsigned long long)lag);
+	buf_append_byte(b, '}');
+}
+
+void station_cluster_print(struct buf *b, const struct station *s)
+{
+	const struct stations *t = s->stations;
+	if (!t->relay) return;
+	const struct catalogue_stream *row = catalogue_find(t->catalogue, s->account->name, station_stream_name(s));
+	const struct catalogue_members *members = catalogue_members(t->catalogue);
+	const struct conf *conf = t->relay->peers->cluster->host.conf;
+	struct group_status g = { 0 };
+	bool is_serving = station_serving_term(s) != 0;
+	if (is_serving) group_status(stream_group(s->stream), &g);
+	buf_append_str(b, ",\"cluster\":{\"name\":");
+	json_string_print(b, slice_of_str(conf->cluster.name));
+	if (is_serving) {
+		buf_append_str(b, ",\"leader\":");
+		json_string_print(b, slice_of_str(conf->server_name));
+	}
+	unsigned shown = 0;
+	for (unsigned i = 0; row && i < members->count; i++) {
+		if (!(catalogue_placed_on(&row->placement) >> i & 1) || (is_serving && members->at[i].id == t->self))
+			continue;
+		buf_append_str(b, shown++ ? "," : ",\"replicas\":[");
+		replica_print(b, t, &members->at[i], &g);
+	}
+	buf_append_str(b, shown ? "]}" : "}");
+}

@@ -1,0 +1,128 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The commands for a cluster: its members and the replicas of its stations, and moving a leader. */
+#include "cli_internal.h"
+
+static const char *member_text(const json_t *object, const char *key)
+{
+	const char *text = json_string_value(json_object_get(object, key));
+	return text ? text : "";
+}
+
+static bool member_is_true(const json_t *object, const char *key) { return json_is_true(json_object_get(object, key)); }
+
+/* ---- status ---- */
+
+/* Returns true if all members are ready. */
+static bool nodes_show(const struct options *o, const json_t *cluster)
+{
+	const char *trouble = member_text(cluster, "trouble");
+	bool is_healthy = *trouble == '\0';
+	json_t *node;
+	size_t i;
+	if (o->json) {
+		(void)output_json(cluster);
+	} else {
+		(void)printf(
+			"cluster %s, as node %s sees it\n", member_text(cluster, "name"), member_text(cluster, "node"));
+		if (*trouble) (void)printf("%s\n", trouble);
+		(void)printf("\n%-32s %-10s %s\n", "NODE", "STATE", "CATALOGUE");
+	}
+	json_array_foreach(json_object_get(cluster, "members"), i, node)
+	{
+		const char *name = member_text(node, "name");
+		const char *state = member_is_true(node, "online") ? "not ready" : "offline";
+		const char *role = member_is_true(node, "voter") ? "voter" : "learner";
+		if (strcmp(name, member_text(cluster, "leader")) == 0) role = "leader";
+		is_healthy &= member_is_true(node, "ready");
+		if (!o->json)
+			(void)printf("%-32s %-10s %s\n", name, member_is_true(node, "ready") ? "ready" : state, role);
+	}
+	return is_healthy;
+}
+
+/* Returns true if the stream has a leader, and all its replicas are online. */
+static bool replicas_show(const struct options *o, const json_t *info)
+{
+	json_t *cluster = json_object_get(info, "cluster"), *replica;
+	const char *name = member_text(json_object_get(info, "config"), "name"),
+		   *leader = member_text(cluster, "leader");
+	struct buf others = { 0 };
+	bool is_healthy = *leader != '\0';
+	size_t i;
+	json_array_foreach(json_object_get(cluster, "replicas"), i, replica)
+	{
+		long long lag = json_integer_value(json_object_get(replica, "lag"));
+		buf_printf(&others, "%s%s", i ? ", " : "", member_text(replica, "name"));
+		is_healthy &= !member_is_true(replica, "offline");
+		if (member_is_true(replica, "offline"))
+			buf_append_str(&others, " (offline)");
+		else if (lag)
+			buf_printf(&others, " (%lld entries behind)", lag);
+	}
+	json_t *line = o->json ? json_pack("{s:s,s:O?}", "stream", name, "cluster", cluster) : NULL;
+	if (line)
+		(void)output_json(line);
+	else
+		(void)printf("%-32s %-10s %s\n", name, *leader ? leader : "none", buf_str(&others));
+	json_decref(line);
+	buf_deinit(&others);
+	return is_healthy;
+}
+
+/* Returns false after an error message. */
+static bool streams_show(struct nats_conn *conn, const struct options *o, bool *is_healthy)
+{
+	for (size_t seen = 0, total = 1; seen < total;) {
+		json_t *page =
+			api_request(conn, o, "STREAM.LIST", json_pack("{s:I}", "offset", (json_int_t)seen), 0, NULL);
+		json_t *streams = json_object_get(page, "streams"), *info;
+		size_t i, count = json_array_size(streams);
+		if (!page) return false;
+		if (seen == 0 && count && !o->json)
+			(void)printf("\n%-32s %-10s %s\n", "STREAM", "LEADER", "OTHER REPLICAS");
+		json_array_foreach(streams, i, info) *is_healthy &= replicas_show(o, info);
+		seen += count;
+		total = count ? (size_t)json_integer_value(json_object_get(page, "total")) : seen;
+		json_decref(page);
+	}
+	return true;
+}
+
+int cli_cluster_status(struct nats_conn *conn, const struct options *o)
+{
+	json_t *answer = api_request(conn, o, "THEBES.CLUSTER.INFO", NULL, 0, NULL);
+	if (!answer) return EXIT_FAILED;
+	const json_t *cluster = json_object_get(answer, "cluster");
+	bool is_healthy = nodes_show(o, cluster), has_leader = *member_text(cluster, "leader") != '\0';
+	json_decref(answer);
+	if (has_leader && !streams_show(conn, o, &is_healthy)) return EXIT_FAILED;
+	(void)fflush(stdout);
+	return is_healthy ? EXIT_DONE
+			  : cli_fail(o, "not every node and stream is in service: see the logs of these nodes");
+}
+
+/* ---- step-down ---- */
+
+int cli_cluster_step_down(struct nats_conn *conn, const struct options *o)
+{
+	struct station_found f;
+	struct buf text = { 0 };
+	bool is_done = station_find(&f, conn, o, STATION_FIND_TO_CHANGE);
+	for (unsigned i = 0; is_done && i < f.count; i++) {
+		buf_clear(&text);
+		buf_printf(&text, "STREAM.LEADER.STEPDOWN.%s", f.streams[i]);
+		json_t *body = o->arg_count > 1 ? json_pack("{s:{s:s}}", "placement", "preferred", o->args[1]) : NULL;
+		json_t *answer = api_request(conn, o, buf_str(&text), body, 0, NULL);
+		is_done = answer != NULL;
+		buf_clear(&text);
+		station_found_print(&text, &f, f.streams[i]);
+		if (is_done && o->json)
+			(void)output_json(answer);
+		else if (is_done)
+			(void)printf("the leader of %s is handing over\n", buf_str(&text));
+		json_decref(answer);
+	}
+	buf_deinit(&text);
+	station_found_deinit(&f);
+	return is_done ? EXIT_DONE : EXIT_FAILED;
+}

@@ -80,7 +80,7 @@ static size_t rows_find(const struct rows *l, struct slice key)
 static void rows_remove(struct rows *l, size_t at, size_t count)
 {
 	for (size_t i = at; i < at + count; i++) row_unref(l->p[i]);
-	memmove(l->p + at, l->p + at + count, (l->count - at - count) * sizeof(struct row *));
+	if (count) memmove(l->p + at, l->p + at + count, (l->count - at - count) * sizeof(struct row *));
 	l->count -= count;
 }
 

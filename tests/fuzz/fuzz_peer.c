@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Bytes of a malicious node with JetStream, and of its files: heartbeats, relayed messages, gathered answers, rows of
+ * the catalogue and the file `peers`. What decodes is encoded again, with the same result. */
+#include "api_internal.h"
+#include "envelope.h"
+#include "row.h"
+#include "witness.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void check_status(struct slice in)
+{
+	struct peer_status s;
+	uint8_t again[STATUS_BYTES];
+	if (!peer_status_decode(in, &s)) return;
+	peer_status_encode(again, &s);
+	ASSERT(memcmp(again + 8, in.p + 8, STATUS_BYTES - 8) == 0);
+}
+
+static void check_relayed(struct slice in)
+{
+	struct relay_msg m;
+	struct envelope e;
+	struct buf b = { 0 };
+	(void)!leader_frame_decode(in, &m.group, &m.term);
+	if (!envelope_decode(in, &m)) return;
+	envelope_encode(&e, &m);
+	for (size_t i = 0; i < ENVELOPE_PARTS; i++) buf_append_slice(&b, e.parts[i]);
+	ASSERT(slice_eq(buf_slice(&b), in));
+	buf_deinit(&b);
+}
+
+static void check_gathered(struct slice in)
+{
+	struct api_usage usage = { 0 };
+	struct buf infos[3] = { { 0 } };
+	api_gathered_parse(in, &usage, infos, COUNT_OF(infos));
+	for (size_t i = 0; i < COUNT_OF(infos); i++) buf_deinit(&infos[i]);
+}
+
+static void check_row(struct slice in)
+{
+	struct catalogue_stream row;
+	struct catalogue_members members = { .count = 1, .at = { { .id = 1 } } };
+	struct buf b = { 0 };
+	if (catalogue_row_decode(in, &row) != OK) return;
+	catalogue_row_encode(&b, &row);
+	ASSERT(slice_eq(buf_slice(&b), in));
+	(void)!catalogue_members_put(&members, &row);
+	buf_deinit(&b);
+}
+
+/* With a correct checksum, so that the fields are reached. */
+static void check_witness(struct slice in)
+{
+	uint8_t bytes[WITNESS_COPY_BYTES] = { 0 };
+	struct witness_table t;
+	if (in.n) memcpy(bytes, in.p, size_min(in.n, sizeof bytes));
+	le32_put(bytes, crc32c(0, bytes + 4, sizeof bytes - 4));
+	if (witness_table_decode(slice_of(bytes, sizeof bytes), &t)) witness_table_encode(bytes, &t);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+	struct slice in = slice_of(data, size);
+	check_status(in);
+	check_relayed(in);
+	check_gathered(in);
+	check_row(in);
+	check_witness(in);
+	return 0;
+}

@@ -1,0 +1,387 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* cluster_sim — three or five complete nodes found a cluster, and store the messages of clients under faults. After the
+ * last fault it checks:
+ *
+ *   progress   every node is ready and every message acknowledged, in time
+ *   storage    each stream has exactly the acknowledged messages, under the sequences of their PubAcks
+ *   order      messages that one connection sent once are stored in the order in which it sent them
+ *   consumers  every message was delivered, none long after its confirmed ack, and the work queue is empty
+ *   replicas   all replicas of a stream, and of the catalogue, have the same state
+ *
+ * Options: sim_batch.h. */
+#include "sim/cluster_world.h"
+#include "sim/sim_batch.h"
+
+enum { ONLY_OLDER_COPY = 1 }; /* a variant for a planted bug */
+
+#define STEP_NS MILLIS(10)
+#define FAULTS_NS SECONDS(60)
+/* A stalled route is found by its PINGs within 6 s, a replica in doubt is silent for 5 s, and an election takes up to 5 s
+ * and may be repeated. */
+#define PROGRESS_NS SECONDS(30)
+
+void world_trace(const struct world *w, const char *fmt, ...)
+{
+	va_list ap;
+	if (!w->is_traced) return;
+	(void)printf("%11.6f ", (double)sim_now_ns(w->sim) / 1e9);
+	va_start(ap, fmt);
+	(void)vprintf(fmt, ap);
+	va_end(ap);
+	(void)printf("\n");
+}
+
+static void groups_trace(const struct world *w, const struct machine *m)
+{
+	const struct node *n = machine_node(m);
+	for (struct log_group *l = n ? log_group_after(n->jetstream.log, 0) : NULL; l;
+		l = log_group_after(n->jetstream.log, log_group_id(l))) {
+		const struct group *g = raft_group_find(&n->jetstream.groups, log_group_id(l));
+		struct group_status s = { 0 };
+		if (g) group_status(g, &s);
+		world_trace(w, "n%u %s: term %llu, applied %llu of %llu, %u members%s%s%s%s", sim_node_index(m->sim),
+			log_group_label(l), (unsigned long long)s.term, (unsigned long long)s.applied,
+			(unsigned long long)s.last, s.member_count, s.leading ? ", leads" : "",
+			s.is_quiesced ? ", quiesced" : "", s.in_doubt ? ", in doubt" : "",
+			s.installing ? ", installs" : "");
+	}
+}
+
+void world_violated(struct world *w, const char *fmt, ...)
+{
+	va_list ap;
+	if (w->violation[0]) return;
+	va_start(ap, fmt);
+	(void)vsnprintf(w->violation, sizeof w->violation, fmt, ap);
+	va_end(ap);
+	world_trace(w, "%s", w->violation);
+	for (unsigned i = 0; w->is_traced && i < w->machine_count; i++) groups_trace(w, &w->machines[i]);
+}
+
+static void world_step(struct world *w, bool with_load)
+{
+	machines_boot_due(w);
+	sim_run_for(w->sim, STEP_NS);
+	clients_step(w, with_load);
+}
+
+/* Runs until `lacks` returns false. Else the text that it appended is a violation. */
+static void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w, struct buf *what))
+{
+	struct buf what = { 0 };
+	uint64_t until = sim_now_ns(w->sim) + PROGRESS_NS;
+	while (!w->violation[0] && lacks(w, &what)) {
+		if (sim_now_ns(w->sim) > until) world_violated(w, "%s", buf_str(&what));
+		buf_clear(&what);
+		world_step(w, with_load);
+	}
+	buf_deinit(&what);
+}
+
+/* Repeats a request until its answer is no error; w->answer has it. */
+static void world_request(struct world *w, const char *subject, const char *body)
+{
+	uint64_t until = sim_now_ns(w->sim) + PROGRESS_NS;
+	do {
+		if (sim_now_ns(w->sim) > until) world_violated(w, "STUCK: %s: %s", subject, buf_str(&w->answer));
+		while (w->is_asking) world_step(w, false);
+		admin_ask(w, subject, body);
+		do world_step(w, false);
+		while (w->is_asking);
+	} while (!w->violation[0] && (w->answer.n == 0 || strstr(buf_str(&w->answer), "\"error\"")));
+}
+
+/* ---- conditions ---- */
+
+static bool lacks_readiness(struct world *w, struct buf *what)
+{
+	for (unsigned i = 0; i < w->machine_count && !what->n; i++) {
+		const char *trouble = machine_trouble(&w->machines[i]);
+		if (trouble) buf_printf(what, "STUCK: n%u is not ready: %s", i, trouble);
+	}
+	return what->n > 0;
+}
+
+static bool lacks_acks(struct world *w, struct buf *what)
+{
+	for (unsigned i = 0; i < PUBLISHERS && !what->n; i++)
+		if (w->publishers[i].oldest < w->publishers[i].next)
+			buf_printf(what, "STUCK: publisher %u gets no PubAck", i);
+	return what->n > 0;
+}
+
+static bool lacks_deliveries(struct world *w, struct buf *what)
+{
+	for (unsigned i = 0; i < STREAMS; i++)
+		for (uint64_t seq = 1; seq <= w->queues[i].acked_count && !what->n; seq++)
+			if (!w->queues[i].sequences[seq].is_delivered)
+				buf_printf(what, "SKIPPED: sequence %llu of %s is never delivered",
+					(unsigned long long)seq, w->queues[i].name);
+	return what->n > 0;
+}
+
+static struct stream *replica_of(const struct machine *m, const char *name)
+{
+	const struct node *n = machine_node(m);
+	const struct station *s = n ? stations_find(&n->jetstream.stations, SLICE("$G"), slice_of_str(name)) : NULL;
+	return s && stream_group(station_stream(s)) ? station_stream(s) : NULL;
+}
+
+static void replicas_compare(struct world *w, const struct queue *q, struct buf *what)
+{
+	uint64_t hash = 0, left = q->is_work_queue ? 0 : q->acked_count;
+	unsigned count = 0, wanted = 0;
+	for (unsigned i = 0; i < w->machine_count && !what->n; i++) {
+		const struct stream *s = replica_of(&w->machines[i], q->name);
+		struct stream_state st;
+		if (!s) continue;
+		stream_state(s, &st);
+		if (st.last_seq != q->acked_count || st.msgs != left)
+			buf_printf(what,
+				"%s: %s on n%u has %llu messages up to sequence %llu, and %llu were acknowledged",
+				st.last_seq > q->acked_count ? "DUPLICATED" : "LOST", q->name, i,
+				(unsigned long long)st.msgs, (unsigned long long)st.last_seq,
+				(unsigned long long)q->acked_count);
+		else if (count++ && stream_hash(s) != hash)
+			buf_printf(what, "DIVERGED: %s on n%u", q->name, i);
+		hash = stream_hash(s);
+		wanted = (unsigned)stream_catalogue_config(s)->num_replicas;
+	}
+	if (!what->n && count != wanted) buf_printf(what, "REPLICAS: %s has %u of %u", q->name, count, wanted);
+}
+
+static void scratch_compare(const struct world *w, unsigned number, struct buf *what)
+{
+	const char name[] = { 'X', (char)('0' + number), '\0' };
+	struct stream_state first = { 0 }, st;
+	uint64_t hash = 0;
+	unsigned count = 0;
+	for (unsigned i = 0; i < w->machine_count && !what->n; i++) {
+		const struct stream *s = replica_of(&w->machines[i], name);
+		if (!s) continue;
+		stream_state(s, &st);
+		if (count++ == 0) first = st, hash = stream_hash(s);
+		if (stream_hash(s) != hash || st.msgs != first.msgs || st.first_seq != first.first_seq ||
+			!stream_config_equal(stream_config(s), stream_catalogue_config(s)))
+			buf_printf(what, "DIVERGED: %s on n%u", name, i);
+	}
+}
+
+static bool lacks_equality(struct world *w, struct buf *what)
+{
+	if (lacks_readiness(w, what)) return true;
+	uint64_t hash = catalogue_hash(machine_node(&w->machines[0])->jetstream.catalogue);
+	for (unsigned i = 1; i < w->machine_count && !what->n; i++)
+		if (catalogue_hash(machine_node(&w->machines[i])->jetstream.catalogue) != hash)
+			buf_printf(what, "DIVERGED: the catalogue on n%u", i);
+	for (unsigned i = 0; i < STREAMS && !what->n; i++) replicas_compare(w, &w->queues[i], what);
+	for (unsigned i = 0; i < SCRATCH_STREAMS && !what->n; i++) scratch_compare(w, i, what);
+	return what->n > 0;
+}
+
+/* ---- the audit ---- */
+
+static void audit_order(struct world *w, const struct publisher *p)
+{
+	const struct message *before = NULL;
+	for (const struct message *m = p->messages; m < p->messages + p->next; m++) {
+		if (m->attempts > 1) continue;
+		if (before && before->connection == m->connection && before->seq > m->seq)
+			world_violated(w, "REORDERED: sequences %llu and %llu of %s", (unsigned long long)before->seq,
+				(unsigned long long)m->seq, w->queues[p->stream].name);
+		before = m;
+	}
+}
+
+struct audit_read {
+	struct stream_read read;
+	bool is_done;
+	struct io_timer start;
+	struct stream *stream;
+};
+
+static void audit_read_done(struct stream_read *r) { CONTAINER_OF(r, struct audit_read, read)->is_done = true; }
+static bool audit_read_is_done(void *arg) { return ((const struct audit_read *)arg)->is_done; }
+
+static void audit_read_start(struct io_timer *t)
+{
+	struct audit_read *a = CONTAINER_OF(t, struct audit_read, start);
+	stream_read_start(a->stream, &a->read);
+}
+
+/* Reads every message from this replica's own log. */
+static void audit_replica(struct world *w, struct machine *m, struct queue *q)
+{
+	struct stream *s = replica_of(m, q->name);
+	for (uint64_t seq = 1; s && !q->is_work_queue && seq <= q->acked_count && !w->violation[0];) {
+		struct audit_read a = {
+			.read = { .done = audit_read_done, .from = seq, .max_msgs = 256, .max_bytes = MIB },
+			.start.fire = audit_read_start,
+			.stream = s
+		};
+		io_timer_start(sim_node_io(m->sim), &a.start, 0);
+		bool is_done = sim_run_until(w->sim, audit_read_is_done, &a, PROGRESS_NS);
+		if (!is_done || a.read.result != OK || a.read.msgs[0].seq != seq) {
+			world_violated(w, "LOST: n%u cannot read sequence %llu of %s", sim_node_index(m->sim),
+				(unsigned long long)seq, q->name);
+			return;
+		}
+		for (uint32_t i = 0; i < a.read.count; i++) queue_saw(w, q, a.read.msgs[i].seq, a.read.msgs[i].payload);
+		seq += a.read.count;
+		stream_read_release(&a.read);
+		sim_count(w->sim, "replica read");
+	}
+}
+
+static void audit(struct world *w)
+{
+	faults_heal(w);
+	w->is_ending = true;
+	world_trace(w, "no more faults");
+	world_await(w, true, lacks_acks);
+	world_await(w, true, lacks_readiness);
+	world_await(w, true, lacks_deliveries);
+	world_await(w, true, lacks_equality);
+	for (unsigned i = 0; i < PUBLISHERS; i++) audit_order(w, &w->publishers[i]);
+	for (unsigned i = 0; i < w->machine_count; i++)
+		for (unsigned k = 0; k < STREAMS; k++) audit_replica(w, &w->machines[i], &w->queues[k]);
+}
+
+/* ---- a seed ---- */
+
+static void queue_create(struct world *w, unsigned index)
+{
+	struct queue *q = &w->queues[index];
+	struct buf subject = { 0 }, body = { 0 };
+	const unsigned replicas[STREAMS] = { w->machine_count, 3, 1 };
+	(void)snprintf(q->name, sizeof q->name, "Q%u", index);
+	q->replicas = replicas[index];
+	q->is_work_queue = index == 1;
+	buf_printf(&subject, "$JS.API.STREAM.CREATE.%s", q->name);
+	queue_config_print(&body, q, q->replicas);
+	world_request(w, buf_str(&subject), buf_str(&body));
+	buf_clear(&subject);
+	buf_clear(&body);
+	buf_printf(&subject, "$JS.API.CONSUMER.DURABLE.CREATE.%s.C", q->name);
+	buf_printf(&body,
+		"{\"stream_name\":\"%s\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
+		"\"ack_wait\":2000000000}}",
+		q->name);
+	world_request(w, buf_str(&subject), buf_str(&body));
+	buf_deinit(&subject);
+	buf_deinit(&body);
+}
+
+/* In some seeds a node crashes while the cluster is founded. */
+static void birth(struct world *w)
+{
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		w->machines[i] = (struct machine) { .world = w, .sim = sim_node_new(w->sim) };
+		w->machines[i].boot_at_ns = sim_below(w->sim, MILLIS(500));
+	}
+	clients_open(w);
+	for (uint64_t steps = sim_chance(w->sim, PPM / 2) ? 250 : 0; steps > 0; steps--) {
+		world_step(w, false);
+		struct machine *m = &w->machines[sim_below(w->sim, w->machine_count)];
+		if (sim_chance(w->sim, PPM / 100) && machine_node(m)) sim_node_crash(m->sim, SIM_POWER);
+	}
+	world_await(w, false, lacks_readiness);
+	for (unsigned i = 0; i < STREAMS; i++) queue_create(w, i);
+}
+
+static void world_run(struct world *w, uint64_t ns)
+{
+	for (uint64_t until = sim_now_ns(w->sim) + ns; sim_now_ns(w->sim) < until;) world_step(w, true);
+}
+
+static void machine_switch_off(struct machine *m)
+{
+	sim_node_crash(m->sim, SIM_POWER);
+	m->boot_at_ns = UINT64_MAX;
+	sim_run_for(m->world->sim, MILLIS(1));
+}
+
+/* S22: two of three nodes acknowledge messages. All stop, and one of the two comes back with an older copy of its disk.
+ * With the third node it would be a majority that lacks the messages. */
+static void older_copy_meets_lagging_node(struct world *w)
+{
+	unsigned first = machine_has_only_replica(&w->machines[0]) ? 1 : 0;
+	struct machine *restored = &w->machines[first], *lagging = &w->machines[first + 1];
+	machine_switch_off(restored);
+	struct sim_image *copy = sim_disk_save(restored->sim);
+	faults_heal(w);
+	world_await(w, true, lacks_readiness);
+	machine_switch_off(lagging);
+	world_run(w, SECONDS(6));
+	for (unsigned i = 0; i < w->machine_count; i++) machine_switch_off(&w->machines[i]);
+	sim_disk_restore(restored->sim, copy);
+	sim_image_free(copy);
+	faults_heal(w);
+	world_await(w, true, lacks_readiness);
+	sim_count(w->sim, "older copy met a lagging node");
+}
+
+static void count_installs(struct world *w)
+{
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		const struct node *n = machine_node(&w->machines[i]);
+		if (n && n->diag.counter[COUNTER_raft_installs]) sim_count(w->sim, "node with an install");
+		if (n && n->diag.counter[COUNTER_raft_doubts_ended]) sim_count(w->sim, "node with a repair");
+	}
+}
+
+static void batch_count(void *arg, const char *name, uint64_t count) { sim_batch_count(arg, name, count); }
+
+static bool seed_run(struct batch *b, uint64_t seed)
+{
+	struct world *w = NEW(struct world);
+	w->sim = sim_new(seed);
+	w->bug = b->bug;
+	w->is_traced = b->is_traced;
+	w->machine_count = seed % 4 == 3 ? 5 : 3;
+	birth(w);
+	if (w->machine_count == 3 && (seed % 4 == 1 || b->variant == ONLY_OLDER_COPY)) older_copy_meets_lagging_node(w);
+	for (uint64_t until = b->variant == ONLY_OLDER_COPY ? 0 : sim_now_ns(w->sim) + FAULTS_NS;
+		sim_now_ns(w->sim) < until && !w->violation[0];) {
+		world_step(w, true);
+		if (sim_chance(w->sim, PPM / 150)) fault_inject(w);
+		if (sim_chance(w->sim, PPM / 100)) admin_meddle(w);
+	}
+	audit(w);
+	count_installs(w);
+	sim_counts(w->sim, batch_count, b);
+	if (w->violation[0] && !b->is_hushed) (void)printf("seed %llu: %s\n", (unsigned long long)seed, w->violation);
+	return w->violation[0] != '\0';
+}
+
+static const struct batch_floor floors[] = {
+	{ "PubAck", 500 },
+	{ "duplicate recognised", 0.5 },
+	{ "publish without an answer", 5 },
+	{ "message delivered again", 1 },
+	{ "fault: crash", 1 },
+	{ "fault: power loss on all", 0.1 },
+	{ "fault: orderly stop", 0.5 },
+	{ "fault: node isolated", 0.5 },
+	{ "fault: disk full", 0.1 },
+	{ "fault: disk replaced", 0.1 },
+	{ "fault: disk restored", 0.1 },
+	{ "fault: file damaged", 0.1 },
+	{ "node with an install", 0.2 },
+	{ "replica read", 3 },
+};
+
+static const struct batch_bug bugs[] = {
+	{ "bug_ack_before_durable", 10, 0 },
+	{ "bug_s22_restored_votes", 20, ONLY_OLDER_COPY },
+};
+
+int main(int argc, char **argv)
+{
+	struct batch b = { .floors = floors,
+		.floor_count = COUNT_OF(floors),
+		.bugs = bugs,
+		.bug_count = COUNT_OF(bugs),
+		.run = seed_run };
+	return sim_batch_main(&b, argc, argv);
+}

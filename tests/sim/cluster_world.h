@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* cluster_world — the world of cluster_sim: three or five complete nodes, from the parser to the disk, and their clients.
+ *
+ *   cluster_sim.c      a seed: birth, load under faults, healing, audit     cluster_nodes.c   starts nodes; faults
+ *   cluster_clients.c  publishers, workers, an administrator; what they were promised */
+#ifndef THEBES_TESTS_SIM_CLUSTER_WORLD_H
+#define THEBES_TESTS_SIM_CLUSTER_WORLD_H
+
+#include "sim/node_peer.h"
+#include "thebes/node.h"
+
+enum { SCRATCH_STREAMS = 2 }; /* X0 and X1 come, change and go; only their replicas are compared */
+enum { MACHINES_MAX = 5, STREAMS = 3, PUBLISHERS = 6, WINDOW = 4, NUMBERS_MAX = 4096, SEQS_MAX = 2 * NUMBERS_MAX + 1 };
+
+struct machine {
+	struct world *world;
+	struct sim_node *sim;
+	struct node_host host;
+	struct io_timer nudge;
+	bool was_stopped;         /* the process ended in an orderly way */
+	uint64_t boot_at_ns;      /* while it is down */
+	struct sim_image *backup; /* owned; an earlier state of its disk, or NULL */
+};
+
+/* A message is the publisher's index and a number. */
+struct message {
+	uint64_t seq;        /* of its PubAck; 0: none yet */
+	unsigned attempts;   /* 0: not sent yet */
+	uint64_t connection; /* of the last attempt */
+	bool is_in_flight;
+};
+
+struct publisher {
+	struct peer peer;
+	unsigned stream, next; /* next: the first number that was never sent */
+	unsigned oldest;       /* the first number without a PubAck */
+	struct message messages[NUMBERS_MAX];
+};
+
+/* What is known about one sequence of a stream. */
+struct sequence {
+	uint32_t message;  /* publisher * NUMBERS_MAX + number + 1, from a PubAck or a delivery; 0: unknown */
+	bool is_delivered; /* to the worker */
+	uint64_t done_ns;  /* when the worker's ack was confirmed; 0: not yet */
+};
+
+/* A stream, and the worker that pulls from its durable consumer. */
+struct queue {
+	char name[8];
+	unsigned replicas; /* at first */
+	bool is_work_queue;
+	struct sequence sequences[SEQS_MAX];
+	uint64_t acked_count;
+	struct peer worker;
+	bool is_pulling;
+};
+
+struct world {
+	struct sim *sim;
+	const char *bug;
+	bool is_traced, is_ending; /* is_ending: no new messages */
+	char violation[600];
+	unsigned machine_count;
+	struct machine machines[MACHINES_MAX];
+	uint64_t unreliable_until_ns; /* a disk has lost data: no other one does before */
+	uint64_t calm_until_ns;       /* no fault before */
+	struct publisher publishers[PUBLISHERS];
+	struct queue queues[STREAMS];
+	struct peer admin;
+	struct buf answer;
+	bool is_asking;
+};
+
+void world_violated(struct world *w, const char *fmt, ...) printf_like(2, 3);
+void world_trace(const struct world *w, const char *fmt, ...) printf_like(2, 3);
+
+/* ---- cluster_nodes.c ---- */
+
+struct node *machine_node(const struct machine *m); /* NULL unless it serves */
+/* Returns the reason why the node is not ready, as /healthz does; NULL if it is. Borrowed until the next call. */
+const char *machine_trouble(const struct machine *m);
+bool machine_has_only_replica(const struct machine *m); /* of a stream; its disk must not lose data */
+void machine_stop(struct machine *m);
+void machines_boot_due(struct world *w);
+void fault_inject(struct world *w);
+void faults_heal(struct world *w);
+
+/* ---- cluster_clients.c ---- */
+
+void clients_open(struct world *w);
+void clients_step(struct world *w, bool with_load);
+/* Sends a request of the administrator; w->answer has the reply, if any, when w->is_asking is false again. */
+void admin_ask(struct world *w, const char *subject, const char *body);
+void admin_meddle(struct world *w); /* moves a leader, updates a stream, makes or deletes another one */
+void queue_config_print(struct buf *b, const struct queue *q, unsigned replicas);
+/* Checks a stored message against everything that the clients have seen, and records it. */
+void queue_saw(struct world *w, struct queue *q, uint64_t seq, struct slice payload);
+
+#endif

@@ -44,6 +44,22 @@ config:
     dir: /etc/nats-users
     key: users.conf
 
+  # Several pods with replicated streams (docs/kubernetes.md).
+  cluster:
+    enabled: false
+    replicas: 3 # pods; can be raised, but not lowered
+    port: 6222
+    name: ""          # <name of the StatefulSet>
+    noAdvertise: true # clients reconnect through the service, not to addresses of pods
+    tls:
+      enabled: false
+      secretName: "" # with a certificate of tlsCA for the names <pod>.<headless service>
+      dir: /etc/nats-certs/cluster
+      cert: tls.crt
+      key: tls.key
+    merge: {} # of the map `cluster` in the configuration
+    patch: []
+
   jetstream:
     enabled: true # stations and streams; the chart `nats` has false here
     fileStore:

@@ -24,14 +24,14 @@ def write_files(directory, files):
 
 
 class Pod:
-    """The first pod of the StatefulSet among the rendered `objects`. `secrets` has the files of each secret and ConfigMap that the user made."""
+    """A pod of the StatefulSet among the rendered `objects`. `secrets` has the files of each secret and ConfigMap that the user made."""
 
-    def __init__(self, directory, objects, secrets):
+    def __init__(self, directory, objects, secrets, index=0):
         self.directory = Path(directory)
         self.processes = {}
         self.files = {o["metadata"]["name"]: o["data"] for o in objects if o["kind"] == "ConfigMap"} | secrets
         (owner,) = [o for o in objects if o["kind"] == "StatefulSet"]
-        self.name = owner["metadata"]["name"] + "-0"
+        self.name = f"{owner['metadata']['name']}-{index}"
         self.spec = owner["spec"]["template"]["spec"]
         self.containers = {c["name"]: c for c in self.spec["containers"]}
         self.mounts = {m["mountPath"]: m["name"] for c in self.spec["containers"] for m in c["volumeMounts"]}

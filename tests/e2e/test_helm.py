@@ -17,6 +17,7 @@ import yaml
 
 from harness import BUILD, ROOT, eventually, free_port, until
 from kube_pod import Pod
+from replicas import publish
 
 pytestmark = [pytest.mark.chart, pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -122,8 +123,9 @@ def test_patch(patch, result):
 
 
 @pytest.mark.parametrize("values, messages", [
-    ({"config": {"cluster": {"enabled": True, "replicas": 3}, "websocket": {"enabled": True}}, "natsBox": {"enabled": True}},
-     ["config.cluster.enabled: nodes cannot be connected yet. Set it to false.", "config.websocket.enabled: ", "natsBox.enabled: "]),
+    ({"config": {"cluster": {"enabled": True, "replicas": 2}, "websocket": {"enabled": True}}, "natsBox": {"enabled": True}},
+     ["config.cluster.replicas: a cluster has at least 3 nodes.", "config.websocket.enabled: ", "natsBox.enabled: "]),
+    ({"config": {"cluster": {"enabled": True, "tls": {"enabled": True}, "routeURLs": {"user": "u"}}}}, ["cluster.tls.enabled: needs", "cluster.routeURLs"]),
     ({"promExporter": {"enabled": True}}, ["promExporter.enabled: read the monitoring page /varz instead"]),
     ({"config": {"monitor": {"tls": {"enabled": True}}}}, ["config.monitor.tls.enabled: "]),
     ({"config": {"nats": {"tls": {"enabled": True}}}}, ["config.nats.tls.enabled: needs config.nats.tls.secretName"]),
@@ -317,3 +319,33 @@ async def test_changed_configuration_runs(make_pod, connect):
 def test_large_volume_runs(make_pod):
     state = varz(make_pod(example=ROOT / "helm/examples/large.yaml"))
     assert (state["max_payload"], state["jetstream"]["config"]["max_storage"]) == (4 * 2**20, 1900 * 2**30)
+
+
+async def test_three_pods_become_ready_together_and_replicate(tmp_path, connect):
+    ports = [free_port() for _ in range(3)]
+    secrets = {"thebes-cluster": {"password": "secret"}, "nodes": {"tls.crt": pem("server"), "tls.key": pem("server-key")}, "ca": {"ca.crt": pem("ca")}}
+    pods = []
+    try:
+        for index, port in enumerate(ports):
+            cluster = {"port": port, "tls": {"enabled": True, "secretName": "nodes"}, "merge": {"host": "127.0.0.1"}}
+            merge = {"host": "127.0.0.1", "journal": {"slot_size": "<< 8MB >>"}}
+            values = {"config": {"nats": {"port": free_port()}, "monitor": {"port": free_port()}, "cluster": cluster, "merge": merge},
+                      "tlsCA": {"enabled": True, "secretName": "ca"}}
+            (tmp_path / "ports.yaml").write_text(json.dumps(values))
+            objects = render("-f", ROOT / "helm/examples/cluster.yaml", "-f", tmp_path / "ports.yaml")
+            assert one(objects, "StatefulSet")["spec"]["replicas"] == 3
+            files = one(objects, "ConfigMap")["data"]  # in the place of the cluster's DNS:
+            files["nats.conf"] = re.sub(r"x-thebes-(\d)\.x-thebes-headless:\d+", lambda found: f"127.0.0.1:{ports[int(found[1])]}", files["nats.conf"])
+            pods.append(Pod(tmp_path / f"pod{index}", objects, secrets, index))
+            pods[-1].start("nats")
+            until(lambda: pods[-1].probe("nats", "startupProbe"), "the startup probe")
+            assert index == 2 or not pods[-1].probe("nats", "readinessProbe")
+        until(lambda: all(pod.probe("nats", "readinessProbe") for pod in pods), "the readiness probes")
+        js = (await connect(pods[0])).jetstream(timeout=20)
+        await js.add_stream(name="ORDERS", subjects=["orders"], num_replicas=3)
+        await asyncio.to_thread(pods[1].terminate, "nats")
+        assert "Server Exiting" in pods[1].log("nats")
+        assert (await publish(js, "orders", "first order")).seq == 1
+    finally:
+        for pod in pods:
+            pod.end()

@@ -23,6 +23,10 @@ http_port: {{ $config.monitor.port }}
 tls:
   {{- include "thebes.changed" (list (include "thebes.configTls" .) $config.nats.tls) | nindent 2 }}
 {{- end }}
+{{- if include "thebes.clustered" . }}
+cluster:
+  {{- include "thebes.changed" (list (include "thebes.configCluster" .) $config.cluster) | nindent 2 }}
+{{- end }}
 {{- with $config.users }}
 {{- if .secretName }}
 users$include: {{ printf "%s/%s" .dir .key | quote }}
@@ -42,6 +46,27 @@ key_file: {{ printf "%s/%s" .dir .key | quote }}
 {{- with .Values.tlsCA }}
 {{- if .enabled }}
 ca_file: {{ printf "%s/%s" .dir .key | quote }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "thebes.configCluster" -}}
+{{- $cluster := .Values.config.cluster -}}
+{{- $set := include "thebes.objectName" (list . .Values.statefulSet "") -}}
+{{- $service := include "thebes.objectName" (list . .Values.headlessService "-headless") -}}
+name: {{ $cluster.name | default $set | quote }}
+port: {{ $cluster.port }}
+no_advertise: {{ $cluster.noAdvertise }}
+routes:
+  {{- range until (int $cluster.replicas) }}
+  - {{ printf "nats://%s-%d.%s:%d" $set . $service (int $cluster.port) | quote }}
+  {{- end }}
+{{- with $cluster.tls }}
+{{- if .enabled }}
+tls:
+  cert_file: {{ printf "%s/%s" .dir .cert | quote }}
+  key_file: {{ printf "%s/%s" .dir .key | quote }}
+  ca_file: {{ printf "%s/%s" $.Values.tlsCA.dir $.Values.tlsCA.key | quote }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -102,5 +127,6 @@ include {{ toRawJson $value }}
 {{- $jetstream = pick $jetstream "enabled" "enable" "store_dir" "storedir" "store" "sync" "sync_interval" "domain" -}}
 {{- end -}}
 {{- $_ := set $fixed "jetstream" $jetstream -}}
+{{- with $config.cluster }}{{ $_ := set $fixed "cluster" (omit . "routes" "no_advertise") }}{{ end -}}
 {{- toJson $fixed -}}
 {{- end }}

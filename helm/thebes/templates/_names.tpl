@@ -16,6 +16,11 @@
 {{ (index . 1).name | default (printf "%s%s" (include "thebes.fullname" (index . 0)) (index . 2)) }}
 {{- end }}
 
+{{- /* Not empty if the pods form a cluster. */}}
+{{- define "thebes.clustered" -}}
+{{- if (.Values.config.cluster | default dict).enabled }}true{{ end -}}
+{{- end }}
+
 {{- define "thebes.selectorLabels" -}}
 app.kubernetes.io/name: {{ include "thebes.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}

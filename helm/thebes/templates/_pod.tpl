@@ -42,6 +42,17 @@ spec:
     fsGroupChangePolicy: OnRootMismatch
     seccompProfile:
       type: RuntimeDefault
+  {{- if include "thebes.clustered" . }}
+  affinity:
+    podAntiAffinity:
+      preferredDuringSchedulingIgnoredDuringExecution:
+        - weight: 100
+          podAffinityTerm:
+            topologyKey: kubernetes.io/hostname
+            labelSelector:
+              matchLabels:
+                {{- include "thebes.selectorLabels" . | nindent 16 }}
+  {{- end }}
   {{- with .Values.podTemplate.topologySpreadConstraints }}
   topologySpreadConstraints:
     {{- range $key, $constraint := . }}
@@ -88,6 +99,9 @@ ports:
   {{- if $config.monitor.enabled }}
   - {{- merge (dict "name" "monitor" "containerPort" $config.monitor.port) .Values.container.ports.monitor | toYaml | nindent 4 }}
   {{- end }}
+  {{- if include "thebes.clustered" . }}
+  - {{- merge (dict "name" "cluster" "containerPort" $config.cluster.port) (.Values.container.ports.cluster | default dict) | toYaml | nindent 4 }}
+  {{- end }}
 env:
   - name: POD_NAME
     valueFrom:
@@ -108,7 +122,8 @@ lifecycle:
 {{- $running := $config.jetstream.enabled | ternary "js-enabled-only" "js-server-only" }}
 startupProbe: {{- include "thebes.probe" (list $running 2 450) | nindent 2 }}
 livenessProbe: {{- include "thebes.probe" (list $running 30 3) | nindent 2 }}
-readinessProbe: {{- include "thebes.probe" (list "js-server-only" 5 3) | nindent 2 }}
+{{- /* In a cluster the next pod may be stopped only when the replicas of this one have caught up. */}}
+readinessProbe: {{- include "thebes.probe" (list (include "thebes.clustered" . | empty | ternary "js-server-only" "details") 5 3) | nindent 2 }}
 {{- end }}
 volumeMounts:
   - name: config
@@ -200,6 +215,9 @@ securityContext:
 {{- $tls := .Values.config.nats.tls -}}
 {{- $list := list -}}
 {{- if and $tls.enabled $tls.secretName }}{{ $list = append $list (merge (dict "name" "nats-tls") $tls) }}{{ end -}}
+{{- if include "thebes.clustered" . -}}
+  {{- with .Values.config.cluster.tls }}{{ if .enabled }}{{ $list = append $list (merge (dict "name" "cluster-tls") .) }}{{ end }}{{ end -}}
+{{- end -}}
 {{- with .Values.tlsCA -}}
   {{- if and .enabled (or .secretName .configMapName) }}{{ $list = append $list (merge (dict "name" "tls-ca") .) }}{{ end -}}
 {{- end -}}

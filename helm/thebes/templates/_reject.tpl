@@ -5,8 +5,7 @@
 {{- $values := .Values -}}
 {{- $found := list -}}
 {{- $reasons := dict
-  "config.cluster" "nodes cannot be connected yet"
-  "config.gateway" "nodes cannot be connected yet"
+  "config.gateway" "clusters cannot be connected to each other"
   "config.leafnodes" "there are no leaf nodes yet"
   "config.websocket" "there is no websocket yet"
   "config.mqtt" "there is no MQTT"
@@ -32,6 +31,17 @@
 {{- with $values.config -}}
   {{- if and .nats.tls.enabled (not .nats.tls.secretName) (not $values.container.merge) (not $values.container.patch) -}}
     {{- $found = append $found "config.nats.tls.enabled: needs config.nats.tls.secretName, a secret with the certificate." -}}
+  {{- end -}}
+{{- end -}}
+{{- if include "thebes.clustered" . -}}
+  {{- with $values.config.cluster -}}
+    {{- if lt (int .replicas) 3 }}{{ $found = append $found "config.cluster.replicas: a cluster has at least 3 nodes." }}{{ end -}}
+    {{- if or .routeURLs .tls.merge .tls.patch -}}
+      {{- $found = append $found "config.cluster.routeURLs, tls.merge, tls.patch: set authorization, routes and tls in config.cluster.merge." -}}
+    {{- end -}}
+    {{- if and .tls.enabled (not (and .tls.secretName $values.tlsCA.enabled)) -}}
+      {{- $found = append $found "config.cluster.tls.enabled: needs config.cluster.tls.secretName, and tlsCA to verify the other nodes." -}}
+    {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- if $found }}{{ fail (printf "these values are not supported:\n  %s" (join "\n  " $found)) }}{{ end -}}

@@ -4,7 +4,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 {{ include "thebes.metadata" (list . (include "thebes.objectName" (list . .Values.statefulSet ""))) }}
 spec:
-  replicas: 1
+  replicas: {{ if include "thebes.clustered" . }}{{ .Values.config.cluster.replicas }}{{ else }}1{{ end }}
   serviceName: {{ include "thebes.objectName" (list . .Values.headlessService "-headless") | quote }}
   {{- /* Cannot be changed later. Nodes of a cluster have to start together. */}}
   podManagementPolicy: Parallel

@@ -40,6 +40,9 @@ void membership_on_row(struct membership *m, const struct catalogue_stream *row)
 void membership_on_row_removed(struct membership *m, const struct catalogue_stream *row);
 void membership_on_catalogue(struct membership *m); /* members changed, or everything was replaced */
 
+/* Returns true if the catalogue of this node has everything that was committed before the node started. */
+bool membership_is_current(const struct membership *m);
+
 /* Chooses the members for a stream with so many replicas, as bits. `placed`: those that have one already, and keep it.
  * Returns 0 if there are too few members, or no majority of the replicas would be up. */
 uint16_t membership_place(struct membership *m, uint16_t placed, unsigned replicas);

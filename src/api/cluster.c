@@ -68,8 +68,9 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 	struct relay *relay = api_relay_of(a->api);
 	const struct station *s =
 		route->stream.n ? stations_find(a->api->stations, a->account->name, route->stream) : NULL;
-	/* Only the leader of the catalogue answers "not found". "No responders" is not final, and needs no leader. */
-	if (!s && route->what != API_RELAYED_REQUEST) return false;
+	/* Only the leader of the catalogue answers "not found". "No responders" is not final: a current catalogue is
+	 * enough. */
+	if (!s && route->what != API_RELAYED_REQUEST && membership_is_current(a->api->membership)) return false;
 	uint64_t group = s ? station_group(s) : CATALOGUE_GROUP;
 	if (relay_is_local(relay, group)) return false;
 	const struct relay_msg out = { .kind = RELAY_API,

@@ -131,6 +131,8 @@ bool membership_catalogue_status(const struct membership *m, struct group_status
 	return g != NULL;
 }
 
+bool membership_is_current(const struct membership *m) { return m->is_current; }
+
 bool membership_is_ready(const struct membership *m)
 {
 	return m->is_current && m->may_vote && !log_may_miss_groups(m->log) && member_by_id(m, m->self) >= 0;

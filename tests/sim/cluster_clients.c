@@ -192,7 +192,7 @@ static void scratch_config_print(struct world *w, struct buf *b, unsigned scratc
 static void admin_publish(struct world *w)
 {
 	char subject[16];
-	unsigned n = (unsigned)sim_below(w->sim, SCRATCH_STREAMS * 4);
+	unsigned n = (unsigned)sim_below(w->sim, (uint64_t)SCRATCH_STREAMS * 4);
 	(void)snprintf(subject, sizeof subject, "X%u.%u", n % SCRATCH_STREAMS, n / SCRATCH_STREAMS);
 	if (w->admin.has_greeted) peer_publish(&w->admin, slice_of_str(subject), SLICE("x"));
 }

@@ -20,6 +20,7 @@ void doubt_refresh(struct group *g)
 
 void doubt_open(struct group *g)
 {
+	g->doubt.has_promises = false;
 	doubt_refresh(g);
 	if (!g->in_doubt) return;
 	/* This replica may have helped to depose a leader in a term that it forgot, and that leader may not know
@@ -60,6 +61,18 @@ bool group_may_vote(const struct group *g)
 {
 	if (g->set->muted) return false;
 	return !g->in_doubt || group_has_bug(g, FAULT_bug_s7_doubtful_vote);
+}
+
+/* Damage to checkpointed entries may go unnoticed until they are read, often to refill another replica. If it was found
+ * by this process, the vote and the end of the log are still in memory, so the replica can elect the one that is
+ * intact. */
+bool group_may_grant_vote(const struct group *g)
+{
+	if (group_may_vote(g)) return true;
+	struct log_group_info info;
+	log_group_info(g->log, &info);
+	return !g->set->muted && g->doubt.has_promises && !g->doubt.has_gap && !info.state_lost && info.lost_to != 0 &&
+	       info.lost_to <= info.state_index;
 }
 
 /* A quiesced leader sends nothing, and a replica in doubt may not campaign to wake it. It sends a refused pre-vote

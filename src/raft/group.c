@@ -138,6 +138,7 @@ bool group_is_sole_voter(const struct group *g)
 static void group_on_doubted(void *owner)
 {
 	struct group *g = owner;
+	if (!g->in_doubt) g->doubt.has_promises = lib_is_running(g);
 	doubt_refresh(g);
 	if (group_is_sole_voter(g)) {
 		group_set_read_only(g);

@@ -173,7 +173,8 @@ struct group_clock {
 /* Of a replica in doubt (S7). */
 struct group_doubt {
 	bool is_ending, awaits_snapshot;
-	bool has_gap; /* entries are missing in the log: libraft has those before the gap, and must not append */
+	bool has_promises; /* the doubt began while it ran: it has forgotten no vote and no acknowledgement */
+	bool has_gap;      /* entries are missing in the log: libraft has those before the gap, and must not append */
 	uint64_t frozen_until_ms;                   /* accepts no entries, so that a snapshot can overtake them */
 	uint64_t quiet_until_ms;                    /* sends no acknowledgements */
 	uint64_t leader_commit_term, leader_commit; /* as the leader sent it */
@@ -395,8 +396,9 @@ void doubt_step(struct group *g);
 void doubt_tick(struct group *g);
 void doubt_ended(struct group *g, uint64_t term, uint64_t leader);
 bool group_may_vote(const struct group *g);
-void accept_loss_stop(struct group *g);  /* the group closes or was deleted */
-void accept_loss_ended(struct group *g); /* the group is no longer in doubt, and that is durable */
+bool group_may_grant_vote(const struct group *g); /* also true for some replicas that may not campaign */
+void accept_loss_stop(struct group *g);           /* the group closes or was deleted */
+void accept_loss_ended(struct group *g);          /* the group is no longer in doubt, and that is durable */
 
 /* This module's key in the owner's state: index and configuration of the stored state. */
 extern const struct slice group_at_key;

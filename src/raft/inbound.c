@@ -376,7 +376,7 @@ static void yield_to_better_log(struct group *g, const struct frame_vote *v)
 static void on_vote(struct group *g, struct frame *f)
 {
 	const struct frame_vote *v = &f->vote;
-	if (!group_may_vote(g)) return;
+	if (!group_may_grant_vote(g)) return;
 	yield_to_better_log(g, v);
 	/* G4: the target of a leadership transfer gets no second vote in a term. */
 	bool voted_other = !v->pre_vote && v->term == g->term && g->vote != 0 && g->vote != f->from;

@@ -260,6 +260,27 @@ async def test_a_replica_with_damaged_segments_is_refilled(three, connect):
     await every_replica_has(three, nc, messages)
 
 
+async def test_a_leader_that_finds_old_damage_elects_the_only_other_replica(three, connect):
+    nc = await connect(three[1])
+    await add_stream(nc)
+    acks = [await nc.jetstream().publish("s.a", b"%-30000d" % i, timeout=20) for i in range(200)]
+    messages = {ack.seq: "%-30000d" % i for i, ack in enumerate(acks)}
+    await all_current(nc)
+    await lead_at(nc, "n2")
+    await all_current(nc)
+    three[0].kill()
+    for path in (three[2].store / "jetstream" / "groups").rglob("*.seg"):
+        if (at := path.read_bytes().find(b"%-30000d" % 50)) >= 0:
+            with open(path, "r+b") as file:
+                file.seek(at)
+                file.write(b"X")
+    await nc.publish("$JS.API.STREAM.MSG.GET.S", b'{"seq":51}', reply=nc.new_inbox())
+    await eventually(lambda: leader_of(nc), lambda leader: leader == "n1", "the intact replica as leader")
+    messages[(await publish(nc.jetstream(), "s.a", "afterwards")).seq] = "afterwards"
+    three.ready([three[2], three[0].start()])
+    await every_replica_has(three, nc, messages)
+
+
 def test_the_quickstart_loses_nothing_when_it_kills_a_leader(tmp_path):
     done = subprocess.run([ROOT / "scripts" / "quickstart-cluster", binary_under_test(), tmp_path / "nodes"], capture_output=True, text=True)
     assert done.returncode == 0 and "were consumed, each once" in done.stdout, done.stdout + done.stderr

@@ -6,6 +6,7 @@ THEBES_BIN names the binary. With the path of a nats-server the same tests run a
     THEBES_BIN=/usr/sbin/nats-server build/venv/bin/pytest tests/e2e
 """
 import asyncio
+import itertools
 import json
 import os
 import random
@@ -20,7 +21,6 @@ from urllib.parse import urlparse
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = ROOT / "build"
 START_SECONDS = 30
-PORTS = random.SystemRandom()
 
 
 def binary_under_test():
@@ -53,12 +53,22 @@ async def eventually(ask, is_so, what, seconds=START_SECONDS, pause=0.01):
     return answer
 
 
-def free_port():
-    """Returns a port below those that the system gives to outgoing connections, so that a later start of the server can use it again.
-    Each of pytest's parallel processes has a range of its own."""
+def own_ports():
+    """Returns all ports that this process may use, endlessly and in random order. They are below those that the system gives to outgoing connections,
+    and each of pytest's parallel processes has others."""
     worker, workers = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))
+    ports = list(range(12_000 + worker, 32_000, workers))
+    random.SystemRandom().shuffle(ports)
+    return itertools.cycle(ports)
+
+
+PORTS = own_ports()
+
+
+def free_port():
+    """Returns a port that no other test gets, so that a later start of the server can use it again."""
     while True:
-        port = PORTS.choice(range(12_000 + worker, 32_000, workers))
+        port = next(PORTS)
         with socket.socket() as s:
             try:
                 s.bind(("127.0.0.1", port))

@@ -457,7 +457,7 @@ static bool restore_chunk(struct sink *sink, struct sub *sub, const struct msg *
 {
 	struct restore *w = CONTAINER_OF(sink, struct restore, sink);
 	(void)sub;
-	if (!m->from || w->stage != RESTORE_RECEIVES || w->has_whole_input) return true;
+	if (!m->from || m->audience != MSG_FOR_ALL || w->stage != RESTORE_RECEIVES || w->has_whole_input) return true;
 	if (m->reply.n == 0) {
 		restore_fail(w, JS_STREAM_RESTORE, "a chunk has no reply subject");
 		return true;

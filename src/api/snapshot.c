@@ -265,7 +265,7 @@ static bool chunk_acked(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	struct snapshot *w = CONTAINER_OF(sink, struct snapshot, sink);
 	(void)sub;
-	if (!m->from || w->in_flight == 0) return true;
+	if (!m->from || m->audience != MSG_FOR_ALL || w->in_flight == 0) return true;
 	w->in_flight--;
 	io_timer_stop(w->api->io, &w->ack_timer);
 	if (!w->reading) io_timer_start(w->api->io, &w->resume_timer, 0);

@@ -531,7 +531,8 @@ static void end_requests_without_leader(struct consumer *c)
 	const char *doubt = c->waiting_count ? stream_doubt(c->set->stream) : NULL;
 	if (doubt) (void)snprintf(status, sizeof status, "409 %s", doubt);
 	if (doubt) consumer_end_requests(c, status);
-	if (stream_config(c->set->stream)->num_replicas > 1) consumer_end_requests(c, "409 Leadership Change");
+	if (c->waiting_count && stream_config(c->set->stream)->num_replicas > 1)
+		consumer_end_requests(c, "409 Leadership Change");
 	while (!list_is_empty(&c->waiting)) request_free(CONTAINER_OF(c->waiting.next, struct request, link_by_turn));
 }
 

@@ -97,6 +97,9 @@ void peers_claim(struct peers *peers, const struct peer_claims *claims);
 /* The store has joined a cluster (log_adopt_cluster). */
 void peers_on_joined(struct peers *peers);
 
+/* Returns true if a peer remembers a newer state of this store (S22). */
+static inline bool peers_found_store_older(const struct peers *peers) { return peers->is_restored; }
+
 /* Returns the greeted node with this raft id, or NULL. Borrowed until the turn ends. */
 const struct peer_node *peers_find(const struct peers *peers, uint64_t id);
 static inline bool peers_is_up(const struct peers *peers, uint64_t id)

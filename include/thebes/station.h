@@ -37,6 +37,14 @@ struct station_limits {
 extern const struct station_limits station_no_limits;
 
 /* All stations of a node. Its owner holds it by value, and zeroes it before stations_init. */
+/* A replica that is the only voter of its group needs no other node to lead. If the store is an old copy, the group may
+ * have got other voters since, so such a replica serves only as far as the store is trusted. */
+enum store_trust {
+	TRUST_NONE,         /* the store is no member yet, or the other nodes have not checked it */
+	TRUST_UNREPLICATED, /* it is an older copy: serves streams that have one replica in the current catalogue */
+	TRUST_ALL,
+};
+
 struct stations {
 	struct io *io;                     /* borrowed */
 	struct diag *diag;                 /* borrowed */
@@ -46,6 +54,7 @@ struct stations {
 	uint64_t self;                     /* raft id of this node, the first voter of groups that are created here */
 	struct relay *relay;               /* borrowed; NULL on a single node */
 	const struct catalogue *catalogue; /* borrowed; NULL on a single node */
+	enum store_trust trust;            /* in a cluster */
 	struct map by_name;                /* account NUL name -> struct station (owned) */
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
 	struct io_timer next_turn;         /* fires at once: more is left to deliver than one turn allows */
@@ -132,6 +141,7 @@ struct slice station_stream_name(const struct station *s);
 
 /* Call it before the first station is added. */
 void stations_join(struct stations *t, struct relay *relay, const struct catalogue *catalogue);
+void stations_set_trust(struct stations *t, enum store_trust trust);
 /* How this node takes part in a stream. */
 struct station_replica {
 	enum stream_replica kind;

@@ -147,6 +147,13 @@ static uint64_t catalogue_serving_term(const struct membership *m, const struct 
 	return voters >= CLUSTER_NODES_MIN ? s->term : 0;
 }
 
+static enum store_trust membership_trust(const struct membership *m)
+{
+	if (!birth_is_over(m) || !m->may_vote) return TRUST_NONE;
+	if (!peers_found_store_older(m->peers)) return TRUST_ALL;
+	return m->is_current ? TRUST_UNREPLICATED : TRUST_NONE;
+}
+
 void membership_turn_end(struct membership *m)
 {
 	struct group_status s;
@@ -154,6 +161,7 @@ void membership_turn_end(struct membership *m)
 	m->is_current = s.has_caught_up && s.state == GROUP_RUNNING && !s.in_doubt && !s.installing;
 	if (m->is_current && !was_current) membership_on_catalogue(m);
 	if (m->needs_resync && io_now_ns(m->io) >= m->resync_at_ns) rows_resync(m);
+	stations_set_trust(m->stations, membership_trust(m));
 	if (!s.leading) memset(m->promised, 0, sizeof m->promised);
 	relay_lead(m->relay, CATALOGUE_GROUP, catalogue_serving_term(m, &s));
 	peers_claim(m->peers, &(struct peer_claims) { .has_catalogue = has_catalogue,

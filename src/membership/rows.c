@@ -16,6 +16,9 @@
 static unsigned row_first_members(
 	const struct membership *m, const struct catalogue_stream *row, struct group_member *out)
 {
+	/* The only first voter may have lost its group. As a sole voter again it would never be refilled. */
+	uint16_t members = row->placement.members;
+	if (row->placement.first_count == 1 && members & (members - 1) && log_may_miss_groups(m->log)) return 0;
 	bool is_first = false;
 	for (unsigned i = 0; i < row->placement.first_count; i++) {
 		out[i] = (struct group_member) { row->placement.first[i], GROUP_VOTER };

@@ -37,11 +37,22 @@ void station_turn_away(struct station *s, struct reply_to to)
 	relay_answer_no_responders(s->stations->relay, &m);
 }
 
+static bool station_is_trusted(const struct station *s)
+{
+	const struct stations *t = s->stations;
+	if (t->trust == TRUST_ALL || !stream_group(s->stream)) return true;
+	struct group_status g;
+	unsigned voters = 0;
+	group_status(stream_group(s->stream), &g);
+	for (unsigned i = 0; i < g.member_count; i++) voters += g.member[i].role == GROUP_VOTER;
+	return voters > 1 || (t->trust == TRUST_UNREPLICATED && station_listed_config(s)->num_replicas <= 1);
+}
+
 /* Returns the term in which this node answers for the stream, or 0. A stream that is read-only has no leader and no
  * other voter; it answers with its error. A leader serves only when its group has a configuration. */
 static uint64_t station_serving_term(const struct station *s)
 {
-	if (s->is_closing) return 0;
+	if (s->is_closing || !station_is_trusted(s)) return 0;
 	if (stream_doubt(s->stream)) return 1;
 	bool has_config = stream_config(s->stream)->revision || !stream_catalogue_config(s->stream)->revision;
 	return has_config ? stream_leader_term(s->stream) : 0;
@@ -72,6 +83,13 @@ void stations_join(struct stations *t, struct relay *relay, const struct catalog
 }
 
 /* ---- leadership ---- */
+
+void stations_set_trust(struct stations *t, enum store_trust trust)
+{
+	if (t->trust == trust) return;
+	t->trust = trust;
+	LIST_EACH (at, &t->all) station_announce(CONTAINER_OF(at, struct station, link_by_age));
+}
 
 void station_announce(struct station *s)
 {

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Replicated streams on three processes, used through nats-py."""
 import asyncio
+import contextlib
 import json
 import shutil
 import signal
@@ -13,6 +14,7 @@ from nats.js.errors import APIError, NotFoundError
 from cli_run import thebes
 from harness import ROOT, binary_under_test, eventually, until
 from replicas import (
+    RETRIED,
     Load,
     Nodes,
     all_current,
@@ -242,6 +244,35 @@ async def test_a_single_node_founds_a_cluster_and_its_stream_gets_replicas(make_
     messages |= await fill(nc, 50, 50)
     await all_current(nc)
     await every_replica_has(three, nc, messages)
+
+
+@pytest.mark.parametrize("copied", ["single", "member"])
+async def test_a_copy_from_before_the_stream_was_replicated_acknowledges_nothing_alone(make_server, connect, tmp_path, copied):
+    three = Nodes(make_server)
+    first = make_server(config="journal { slot_size: 1MB, slot_count: 4 }", jetstream=True)
+    await add_stream(await connect(first), 1)
+    assert first.stop() == 0
+    shutil.copytree(first.store, tmp_path / "single")
+    (first.directory / "server.conf").write_text(three.text(0))
+    three.nodes.append(first.start())
+    three.start()
+    assert first.stop() == 0
+    shutil.copytree(first.store, tmp_path / "member")
+    three.ready([first.start()])
+    nc = await connect(three[2])
+    config = (await stream_info(nc))["config"]
+    assert "error" not in await request(nc, "STREAM.UPDATE.S", {**config, "num_replicas": 3}, timeout=20)
+    await all_current(nc)
+    messages = await fill(nc, 20)
+    await all_current(nc)
+    first.kill()
+    wipe(first)
+    shutil.copytree(tmp_path / copied, first.store)
+    js = (await connect(first.start())).jetstream()
+    for text in ("early", "late"):
+        with contextlib.suppress(*RETRIED):  # or it is relayed to the leader
+            ack = await js.publish("s.a", text.encode(), timeout=3)
+            assert ack.seq not in messages
 
 
 async def test_a_replica_with_damaged_segments_is_refilled(three, connect):

@@ -117,7 +117,7 @@ async def test_queue_group_gets_each_message_once_and_prefers_the_publishers_nod
     for i in range(200):
         await clients[0].publish("work", str(i).encode())
     await clients[0].flush()
-    await asyncio.sleep(0.3)
+    await eventually(lambda: asyncio.sleep(0, sum(s.pending_msgs for s in remote)), lambda count: count >= 200, "all messages")
     counts = [s.pending_msgs for s in remote]
     assert sum(counts) == 200 and min(counts) > 40, counts
     for s in remote:
@@ -187,7 +187,9 @@ async def test_permissions_apply_on_both_nodes(cluster, connect):
     limited = await connect(second, user="limited", password="a")
     sub = await subscribed(limited, "ok.*", a)
     everything = await a.subscribe(">")
-    await a.flush()
+    await a.publish("ok.0", b"")  # reaches the other node behind that subscription
+    await take(sub, 1)
+    await take(everything, 1)
     await limited.publish("other", b"denied")
     await limited.publish("ok.1", b"allowed")
     assert [m.data for m in await take(everything, 1)] == [b"allowed"]

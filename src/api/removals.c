@@ -25,6 +25,7 @@ enum err removals_add(struct removals *r, uint64_t first, uint64_t last)
 		r->cap = r->cap ? r->cap * 2 : 64;
 		r->ranges = mem_realloc(r->ranges, r->cap * sizeof *r->ranges);
 	}
+	ASSERT(r->ranges != NULL);
 	r->ranges[r->count++] = (struct stream_removed) { first, last };
 	return OK;
 }

@@ -276,14 +276,15 @@ enum err consumers_restore_backup(
 			append_backup_pending(&b, m);
 		else
 			seq_set_put(&given_up, m->sseq);
-		if (b.n < PENDING_CHUNK * PENDING_BYTES) continue;
+		if (b.n < (size_t)PENDING_CHUNK * PENDING_BYTES) continue;
 		propose_chunk(&w, chunk++, buf_slice(&b), NULL);
 		buf_clear(&b);
 	}
 	if (b.n) propose_chunk(&w, chunk, buf_slice(&b), NULL);
 	buf_clear(&b);
 	uint32_t part = 0;
-	for (size_t at = 0; seq_set_encode(&given_up, &b, &at, PENDING_CHUNK * PENDING_BYTES); part++, buf_clear(&b))
+	for (size_t at = 0; seq_set_encode(&given_up, &b, &at, (size_t)PENDING_CHUNK * PENDING_BYTES);
+		part++, buf_clear(&b))
 		propose_chunk(&w, GIVEN_UP | part, buf_slice(&b), NULL);
 	propose_chunk(&w, GIVEN_UP | part, SLICE_NULL, req); /* the last record */
 	seq_set_deinit(&given_up);

@@ -98,7 +98,7 @@ void consumers_pause(struct consumers *consumers, struct slice name, int64_t unt
 	r->error = (struct js_error) { 0 };
 	if (!c || c->deleting) (void)js_error_set(&r->error, JS_CONSUMER_NOT_FOUND, NULL);
 	if (r->error.id == JS_OK) {
-		record_pause(&b, c->id, until_ns);
+		record_pause(&b, p->id, until_ns);
 		enum err e = stream_propose_consumer(consumers->stream, buf_slice(&b), &p->stream_req);
 		if (e != OK)
 			(void)js_error_set(&r->error, e == ERR_NO_SPACE ? JS_STORAGE_RESOURCES : JS_UNAVAILABLE, NULL);

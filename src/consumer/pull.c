@@ -133,9 +133,7 @@ static void idle_timer_fire(struct io_timer *t)
 	consumer_drop_dead_requests(c);
 	if (c->waiting_count) {
 		consumer_restart_idle_timer(c);
-	} else if (c->push) {
-		consumer_expire(c);
-	} else if (end > now - u64_min(now, threshold)) {
+	} else if (!c->push && end > now - u64_min(now, threshold)) {
 		io_timer_start(c->set->io, &c->idle_timer, end > now ? end - now + threshold : threshold - (now - end));
 	} else {
 		consumer_expire(c);

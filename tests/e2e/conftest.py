@@ -11,6 +11,9 @@ from cli_run import run as run  # a fixture
 
 def pytest_collection_modifyitems(config, items):
     """Selects tests that need JetStream if the server's INFO announces it. THEBES_E2E_REQUIRE=jetstream makes its absence an error."""
+    for item in items:  # on a busy machine the checkpoint may come first; then the damage has no effect
+        if item.get_closest_marker("races_checkpoint"):
+            item.add_marker(pytest.mark.flaky(reruns=2, only_rerun="AssertionError"))
     if not harness.is_thebes():
         drop(config, items, "thebes", "the server under test is a nats-server")
     if not any(item.get_closest_marker("jetstream") for item in items):

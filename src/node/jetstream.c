@@ -37,6 +37,7 @@ static void store_catalogue_soon(struct jetstream *js)
 {
 	if (js->state != JETSTREAM_OPEN || io_timer_is_armed(&js->store_timer)) return;
 	uint64_t now = io_now_ns(js->io), next = js->stored_ns ? js->stored_ns + SECONDS(STORE_INTERVAL_S) : 0;
+	if (diag_fault(js->diag, FAULT_catalogue_stays_in_journal)) next = now + SECONDS(3600);
 	io_timer_start(js->io, &js->store_timer, u64_max(next, now + SECONDS(STORE_DELAY_S)) - now);
 }
 

@@ -11,9 +11,6 @@ from cli_run import run as run  # a fixture
 
 def pytest_collection_modifyitems(config, items):
     """Selects tests that need JetStream if the server's INFO announces it. THEBES_E2E_REQUIRE=jetstream makes its absence an error."""
-    for item in items:  # on a busy machine the checkpoint may come first; then the damage has no effect
-        if item.get_closest_marker("races_checkpoint"):
-            item.add_marker(pytest.mark.flaky(reruns=2, only_rerun="AssertionError"))
     if not harness.is_thebes():
         drop(config, items, "thebes", "the server under test is a nats-server")
     if not any(item.get_closest_marker("jetstream") for item in items):
@@ -41,13 +38,16 @@ def pytest_report_collectionfinish(config):
 
 
 @pytest.fixture
-def make_server(tmp_path):
+def make_server(tmp_path, request):
     """make_server(*flags, config=None, jetstream=False): starts servers, and stops them after the test. A sanitizer report in a log fails the test."""
     made = []
 
     def make(*flags, **options):
         directory = tmp_path / f"server{len(made)}"
         directory.mkdir(exist_ok=True)
+        if request.node.get_closest_marker("holds_checkpoint"):
+            options["config"] = f"failpoints: true\n{options.get('config') or ''}"
+            options["env"] = {"THEBES_FAILPOINT": "catalogue_stays_in_journal", **options.get("env", {})}
         server = harness.Server(directory, *flags, **options)
         made.append(server)
         return server.start()

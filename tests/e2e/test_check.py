@@ -48,7 +48,7 @@ async def test_check_tells_whole_from_damaged(make_server, connect, tmp_path):
 
 
 @pytest.mark.parametrize("is_settled", [False, True])
-@pytest.mark.races_checkpoint
+@pytest.mark.holds_checkpoint
 async def test_check_names_the_damaged_stream(make_server, connect, is_settled):
     """The stream is named whether the catalogue is read from the journal or from the state store."""
     server = make_server(jetstream=True, config="journal { slot_size: 1MB, slot_count: 4 }")

@@ -163,7 +163,7 @@ async def assert_recovered(server, connect, name, lost, last, next_seq):
     server.start()
 
 
-@pytest.mark.races_checkpoint
+@pytest.mark.holds_checkpoint
 async def test_a_bit_in_the_journal(make_server, connect):
     server = await filled(make_server, connect, ["A", "B"], 40)
     assert flip(server, "journal/*", b"<A-17>") == 1
@@ -187,7 +187,7 @@ async def test_a_bit_in_the_journal(make_server, connect):
     assert "doubt" not in (await ask(await connect(server), "STREAM.INFO.A"))
 
 
-@pytest.mark.races_checkpoint
+@pytest.mark.holds_checkpoint
 async def test_a_station_in_doubt_is_given_up(make_server, connect):
     server = await filled(make_server, connect, ["A", "B"], 20)
     assert flip(server, "journal/*", b"<A-7>") == 1
@@ -266,7 +266,7 @@ async def test_a_slot_that_is_gone(make_server, connect):
     await js.delete_stream("A")
 
 
-@pytest.mark.races_checkpoint
+@pytest.mark.holds_checkpoint
 async def test_a_bit_in_the_catalogue(make_server, connect):
     """Streams that the catalogue still lists are served. The others are there again after the loss was accepted."""
     server = await filled(make_server, connect, ["A", "B", "C"], 20)
@@ -291,7 +291,7 @@ async def test_a_bit_in_the_catalogue(make_server, connect):
     assert (await js.publish("N.k", b"")).seq == 1
 
 
-@pytest.mark.races_checkpoint
+@pytest.mark.holds_checkpoint
 async def test_a_catalogue_without_a_row(make_server, connect):
     """With a damaged catalogue the command does not report that there are no stations."""
     server = await filled(make_server, connect, ["A"], 1)

@@ -21,7 +21,7 @@ def health(server, query=""):
         return error.code, json.load(error)
 
 
-@pytest.mark.races_checkpoint
+@pytest.mark.holds_checkpoint
 async def test_streams_that_can_only_be_read_are_not_ok(make_server, connect):
     server = make_server("-m", "-1", jetstream=True)
     js = (await connect(server)).jetstream(timeout=5)

@@ -47,7 +47,7 @@ async def recover(server, stream):
     return after, text
 
 
-@pytest.mark.races_checkpoint
+@pytest.mark.holds_checkpoint
 async def test_messages_of_a_lost_block_are_counted_and_named(make_server, connect):
     server = make_server(jetstream=True)
     js = (await connect(server)).jetstream(timeout=5)
@@ -64,7 +64,7 @@ async def test_messages_of_a_lost_block_are_counted_and_named(make_server, conne
     assert (await ask(nc, "STREAM.INFO.A"))["state"]["messages"] == 17
 
 
-@pytest.mark.races_checkpoint
+@pytest.mark.holds_checkpoint
 async def test_what_was_finished_is_not_lost(make_server, connect):
     """A message in a damaged block that a later record removes is not reported as lost."""
     server = make_server(jetstream=True)
@@ -80,7 +80,7 @@ async def test_what_was_finished_is_not_lost(make_server, connect):
     assert answer["lost_ranges"] == [{"first": 9, "last": 9}] and answer["kept"] == 4 and "again" not in answer
 
 
-@pytest.mark.races_checkpoint
+@pytest.mark.holds_checkpoint
 async def test_a_lost_acknowledgement_comes_again(make_server, connect):
     """The consumer received more messages later. Messages that it acknowledged in the lost block must neither stay forever nor be skipped."""
     server = make_server(jetstream=True)
@@ -100,7 +100,7 @@ async def test_a_lost_acknowledgement_comes_again(make_server, connect):
     assert (await js.stream_info("Q")).state.messages == 0
 
 
-@pytest.mark.races_checkpoint
+@pytest.mark.holds_checkpoint
 async def test_the_newest_acknowledgements_are_lost(make_server, connect):
     """No later record gives the position of the consumer, so it may have finished all following messages."""
     server = make_server(jetstream=True)
@@ -129,7 +129,7 @@ async def take_of(js, stream, consumer, count, ack=True):
     return [m.metadata.sequence.stream for m in taken]
 
 
-@pytest.mark.races_checkpoint
+@pytest.mark.holds_checkpoint
 async def test_a_lost_delivery_keeps_the_message_for_its_consumer(make_server, connect):
     """Interest retention: b received message 4 in the lost block and has not acknowledged it. The ack of a must not remove it."""
     server = make_server(jetstream=True)
@@ -156,7 +156,7 @@ async def test_a_lost_delivery_keeps_the_message_for_its_consumer(make_server, c
     assert (await js.stream_info("E")).state.messages == 0
 
 
-@pytest.mark.races_checkpoint
+@pytest.mark.holds_checkpoint
 async def test_a_gap_before_a_lost_end(make_server, connect):
     """Both damaged messages are counted, also the last one: the heads of their entries are undamaged."""
     server = make_server(jetstream=True)

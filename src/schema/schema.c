@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The table of types, and the public functions, which check what all types have in common and call the type's row. */
+#include "schema_impl.h"
+
+static const char *const type_names[SCHEMA_TYPE_COUNT] = {
+	[SCHEMA_JSON] = "json",
+	[SCHEMA_AVRO] = "avro",
+	[SCHEMA_PROTOBUF] = "protobuf",
+	[SCHEMA_GRAPHQL] = "graphql",
+};
+
+/* A type without a row is not supported. */
+static const struct schema_ops *const type_ops[SCHEMA_TYPE_COUNT] = {
+	[SCHEMA_JSON] = NULL,
+};
+
+struct schema {
+	enum schema_type type;
+	void *program; /* owned */
+};
+
+struct schema_scratch {
+	void *of_type[SCHEMA_TYPE_COUNT]; /* owned, or NULL */
+	uint64_t work_used;
+};
+
+const char *schema_type_name(enum schema_type type)
+{
+	return (unsigned)type < SCHEMA_TYPE_COUNT ? type_names[type] : "unknown";
+}
+
+bool schema_type_parse(struct slice name, enum schema_type *type)
+{
+	for (int i = 0; i < SCHEMA_TYPE_COUNT; i++) {
+		if (!slice_eq_str(name, type_names[i])) continue;
+		*type = (enum schema_type)i;
+		return true;
+	}
+	return false;
+}
+
+struct schema *schema_compile(
+	enum schema_type type, struct slice text, struct slice message_name, struct schema_error *error)
+{
+	void *program = NULL;
+	schema_error_clear(error);
+	if ((unsigned)type >= SCHEMA_TYPE_COUNT || !type_ops[type])
+		schema_error_set(error, "unsupported schema type %s", schema_type_name(type));
+	else if (text.n == 0)
+		schema_error_set(error, "the schema is empty");
+	else if (text.n > SCHEMA_TEXT_BYTES_MAX)
+		schema_error_set(error, "the schema has %zu bytes; the limit is %d", text.n, SCHEMA_TEXT_BYTES_MAX);
+	else
+		program = type_ops[type]->compile(text, message_name, error);
+	if (!program) {
+		schema_error_clean(error);
+		return NULL;
+	}
+	struct schema *schema = NEW(struct schema);
+	schema->type = type;
+	schema->program = program;
+	return schema;
+}
+
+void schema_free(struct schema *schema)
+{
+	if (!schema) return;
+	type_ops[schema->type]->free(schema->program);
+	mem_free(schema);
+}
+
+enum schema_type schema_type_of(const struct schema *schema) { return schema->type; }
+
+struct schema_scratch *schema_scratch_new(void) { return NEW(struct schema_scratch); }
+
+void schema_scratch_free(struct schema_scratch *scratch)
+{
+	if (!scratch) return;
+	for (int i = 0; i < SCHEMA_TYPE_COUNT; i++)
+		if (scratch->of_type[i]) type_ops[i]->scratch_free(scratch->of_type[i]);
+	mem_free(scratch);
+}
+
+enum schema_result schema_validate(const struct schema *schema, struct schema_scratch *scratch, struct slice document,
+	uint64_t budget, struct schema_error *error)
+{
+	const struct schema_ops *ops = type_ops[schema->type];
+	void **of_type = &scratch->of_type[schema->type];
+	if (!*of_type && ops->scratch_new) *of_type = ops->scratch_new();
+
+	int64_t granted = (int64_t)u64_min(budget, INT64_MAX);
+	struct schema_budget work = { granted };
+	schema_error_clear(error);
+	bool is_valid = ops->validate(schema->program, *of_type, document, &work, error);
+	if (schema_budget_is_spent(&work)) {
+		scratch->work_used = (uint64_t)granted;
+		schema_error_clear(error);
+		schema_error_set(error, "the document needs more work to validate than the limit allows");
+		return SCHEMA_OUT_OF_BUDGET;
+	}
+	scratch->work_used = (uint64_t)(granted - work.left);
+	if (is_valid) return SCHEMA_VALID;
+	schema_error_clean(error);
+	return SCHEMA_INVALID;
+}
+
+uint64_t schema_work_used(const struct schema_scratch *scratch) { return scratch->work_used; }
+
+bool schema_is_compatible(const struct schema *older, const struct schema *newer, struct schema_error *error)
+{
+	schema_error_clear(error);
+	if (older->type != newer->type)
+		return schema_error_set(
+			error, "the type changes from %s to %s", type_names[older->type], type_names[newer->type]);
+	if (type_ops[older->type]->is_compatible(older->program, newer->program, error)) return true;
+	schema_error_clean(error);
+	return false;
+}
+
+bool schema_descriptor(const struct schema *schema, struct slice file_name, struct buf *out)
+{
+	const struct schema_ops *ops = type_ops[schema->type];
+	if (!ops->descriptor) return false;
+	ops->descriptor(schema->program, file_name, out);
+	return true;
+}

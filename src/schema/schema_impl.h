@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What a type of schema implements, and the helpers that all types share. */
+#ifndef THEBES_SCHEMA_IMPL_H
+#define THEBES_SCHEMA_IMPL_H
+
+#include "thebes/schema.h"
+
+/* The remaining units of one validation (include/thebes/schema.h); negative once they are used up. */
+struct schema_budget {
+	int64_t left;
+};
+
+/* Charges work before it is done. Returns false if the budget is used up; it then stays used up. */
+static inline bool schema_budget_spend(struct schema_budget *budget, uint64_t units /* below 2^48 */)
+{
+	if (budget->left >= 0) budget->left -= (int64_t)units;
+	return budget->left >= 0;
+}
+static inline bool schema_budget_is_spent(const struct schema_budget *budget) { return budget->left < 0; }
+
+/* One row of the table in schema.c. `program` is the type's own compiled form. `error` arrives empty. The contracts
+ * are those of the public functions. No function may use more than 512 KiB of stack. */
+struct schema_ops {
+	/* Returns NULL after schema_error_set. The text has at most SCHEMA_TEXT_BYTES_MAX bytes. */
+	void *(*compile)(struct slice text, struct slice message_name, struct schema_error *error);
+	void (*free)(void *program);
+	/* Optional: the type's working memory, which is made at its first use in a struct schema_scratch. */
+	void *(*scratch_new)(void);
+	void (*scratch_free)(void *scratch);
+	/* Returns true if the document is valid. If the budget is used up, result and error are ignored. */
+	bool (*validate)(const void *program, void *scratch, struct slice document, struct schema_budget *budget,
+		struct schema_error *error);
+	bool (*is_compatible)(const void *older, const void *newer, struct schema_error *error);
+	/* Optional. */
+	void (*descriptor)(const void *program, struct slice file_name, struct buf *out);
+};
+
+/* Sets the reason and keeps the path. Returns false, for `return schema_error_set(...)`. The public functions clean
+ * both texts, so the arguments may contain any bytes. */
+bool schema_error_set(struct schema_error *error, const char *format, ...) printf_like(2, 3);
+bool schema_error_vset(struct schema_error *error, const char *format, va_list arguments);
+/* Put "/name" (escaped as in a JSON pointer) or "/index" in front of the path, while a recursion returns. A path that
+ * is too long loses its end. Return false. */
+bool schema_error_prepend(struct schema_error *error, struct slice name);
+bool schema_error_prepend_index(struct schema_error *error, uint64_t index);
+static inline void schema_error_clear(struct schema_error *error) { error->path[0] = error->reason[0] = '\0'; }
+/* Replaces control characters and bytes that are not UTF-8 with '?'. */
+void schema_error_clean(struct schema_error *error);
+
+/* Returns the length of the well-formed UTF-8 sequence at the start of p[0 .. n), or 0. n > 0. */
+size_t schema_utf8_sequence(const uint8_t *p, size_t n);
+bool schema_is_utf8(struct slice text);
+
+#endif

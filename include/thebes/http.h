@@ -33,6 +33,8 @@ struct http_thebes {
 	uint64_t stations, stations_in_doubt;
 	unsigned state_files; /* see log_state_files */
 	unsigned journal_full_permille;
+	struct buf stages; /* owned: the counts of the publish pipeline, a JSON object with a member for each stage */
+	const struct histogram *stage_times; /* borrowed: one for each of these members, in their order */
 };
 /* A stream or consumer that does not work, or another problem of this node. */
 struct http_problem {

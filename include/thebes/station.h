@@ -3,7 +3,7 @@
  * is one of these partitions. It subscribes to the stream's subjects in the router of its account, checks each
  * published message, proposes it, and sends the PubAck when it is durable and applied.
  *
- *   router ─deliver─> stages of admit.c ─> stream_propose_msg ─ … durable, applied … ─> PubAck to the reply subject
+ *   router ─deliver─> stages of stages.def ─> stream_propose_msg ─ … durable, applied … ─> PubAck to the reply subject
  *
  * A stream that was made through the JetStream API is a station too. A station of a Memphis SDK or of the CLI is a
  * stream with an internal name (`orders#eu$1`). Checks include messages in flight.
@@ -23,6 +23,32 @@
 #include "thebes/stream.h"
 
 struct station;
+
+/* ---- the publish pipeline ---- */
+
+enum stage {
+#define STAGE(name) STAGE_##name,
+#include "thebes/stages.def"
+#undef STAGE
+	STAGE_COUNT
+};
+enum admit_verdict {
+	ADMIT_PASS,        /* on to the next stage; after the last one the message is stored */
+	ADMIT_DUPLICATE,   /* not stored; the PubAck names the first message */
+	ADMIT_REJECT,      /* not stored; the PubAck has an error */
+	ADMIT_DEAD_LETTER, /* like ADMIT_REJECT, and the message is kept as a dead letter */
+	ADMIT_VERDICT_COUNT
+};
+struct stage_counts { /* since the start of this node, of messages for which it was the leader */
+	uint64_t entered;
+	uint64_t stopped[STAGE_COUNT][ADMIT_VERDICT_COUNT];
+};
+const char *stage_name(enum stage stage);
+const struct stage_counts *station_stage_counts(const struct station *s);
+/* Appends a JSON object with a member for each stage. */
+void stage_counts_print(struct buf *b, const struct stage_counts *counts);
+
+/* ---- stations ---- */
 
 /* Limits of an account or of the server; -1: no limit. */
 struct station_limits {
@@ -59,11 +85,13 @@ struct stations {
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
 	struct io_timer next_turn;         /* fires at once: more is left to deliver than one turn allows */
 	struct pool publishes;
-	struct prng random;           /* for {{random(n)}} in subject transforms */
-	struct map accounts;          /* name -> struct station_account (owned) */
-	struct station_limits limits; /* of the server: only max_memory and max_store */
-	uint64_t used[2];             /* bytes by enum stream_storage */
-	char *domain;                 /* owned: the JetStream domain in answers (spec §5.1); NULL: none */
+	struct stage_counts stage_counts;          /* of all stations */
+	struct histogram stage_times[STAGE_COUNT]; /* ns, of a sample of the messages */
+	struct prng random;                        /* for {{random(n)}} in subject transforms */
+	struct map accounts;                       /* name -> struct station_account (owned) */
+	struct station_limits limits;              /* of the server: only max_memory and max_store */
+	uint64_t used[2];                          /* bytes by enum stream_storage */
+	char *domain;                              /* owned: the JetStream domain in answers (spec §5.1); NULL: none */
 	/* The catalogue is in doubt: the configuration that a stream has stored may be newer than its row, and is
 	 * kept. */
 	bool config_may_be_old;

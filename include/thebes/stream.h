@@ -50,6 +50,11 @@ struct stream_mapping {                     /* of subjects */
 	struct subject_transform *compiled; /* owned */
 };
 
+/* The keys `thebes.*` of the metadata (src/stream/config_stages.c). Plain values, which are copied with the struct. */
+struct stream_stages {
+	int64_t dedup_content_ns; /* window in which a payload is stored only once; 0: off */
+};
+
 struct stream_config {
 	char *name, *description; /* owned, never NULL */
 	char **subjects;          /* owned */
@@ -70,6 +75,7 @@ struct stream_config {
 	struct stream_mapping transform; /* subject_transform: of messages before they are stored */
 	struct stream_mapping republish; /* of messages after they are stored */
 	bool republish_headers_only;
+	struct stream_stages stages;
 	char *metadata;       /* owned: JSON object text, or NULL */
 	char *placement;      /* owned: JSON object text, or NULL; kept and shown */
 	char *template_owner; /* owned, or NULL: set at creation only, and never by this server */

@@ -10,7 +10,7 @@
 struct info_request {
 	struct api_request *r;
 	json_t *root; /* owned */
-	bool deleted_details, no_consumers;
+	bool deleted_details, no_consumers, with_stages;
 	struct slice subjects_filter; /* of root */
 	uint64_t offset, matched;     /* matched: subjects that match the filter */
 	uint64_t shown;
@@ -101,6 +101,10 @@ static void print_info(
 	buf_append_str(b, ",\"state\":");
 	print_state(b, station_stream(s), request);
 	print_doubt(b, station_stream(s));
+	if (request->with_stages) {
+		buf_append_str(b, ",\"stages\":");
+		stage_counts_print(b, station_stage_counts(s));
+	}
 	station_cluster_print(b, s);
 	buf_append_str(b, ",\"ts\":");
 	api_time_print(b, io_wall_ns(stations->io));
@@ -426,7 +430,8 @@ static void api_stream_info_synced(struct stream_req *q)
 	struct info_request *w = NEW(struct info_request);
 	w->r = r;
 	const struct js_param params[] = { { "deleted_details", JS_BOOL, &w->deleted_details },
-		{ "subjects_filter", JS_TEXT, &w->subjects_filter }, { "offset", JS_OFFSET, &w->offset } };
+		{ "subjects_filter", JS_TEXT, &w->subjects_filter }, { "offset", JS_OFFSET, &w->offset },
+		{ "stages", JS_BOOL, &w->with_stages } };
 	if (!api_body(r, params, COUNT_OF(params), &w->root)) {
 		mem_free(w);
 		return;

@@ -154,19 +154,17 @@ static json_t *varz_jetstream(const struct http_view *v)
 
 /* ---- fields of Thebes, under one key that nats-server does not use ---- */
 
-static json_t *thebes_gauges(const struct http_view *v)
+static json_t *thebes_gauges(const struct http_thebes *now)
 {
-	struct http_thebes now = { 0 };
 	json_t *o = json_object();
-	if (v->thebes) v->thebes(v->own_arg, &now);
-	put_u64(o, "memory_used", now.memory_used);
-	put_u64(o, "memory_peak", now.memory_peak);
-	put_u64(o, "memory_budget", now.memory_budget);
-	if (!now.stores) return o;
-	put_u64(o, "journal_full_permille", now.journal_full_permille);
-	put_u64(o, "stations", now.stations);
-	put_u64(o, "stations_in_doubt", now.stations_in_doubt);
-	put_u64(o, "state_files", now.state_files);
+	put_u64(o, "memory_used", now->memory_used);
+	put_u64(o, "memory_peak", now->memory_peak);
+	put_u64(o, "memory_budget", now->memory_budget);
+	if (!now->stores) return o;
+	put_u64(o, "journal_full_permille", now->journal_full_permille);
+	put_u64(o, "stations", now->stations);
+	put_u64(o, "stations_in_doubt", now->stations_in_doubt);
+	put_u64(o, "state_files", now->state_files);
 	return o;
 }
 
@@ -194,12 +192,23 @@ static json_t *thebes_histogram(const struct histogram *h, const char *unit)
 	return o;
 }
 
+static json_t *thebes_stages(const struct http_thebes *now)
+{
+	json_t *o = now->stages.n ? json_loadb((const char *)now->stages.p, now->stages.n, 0, NULL) : json_object();
+	const struct histogram *time = now->stage_times;
+	for (void *at = json_object_iter(o); at; at = json_object_iter_next(o, at))
+		json_object_set_new(json_object_iter_value(at), "time", thebes_histogram(time++, "ns"));
+	return o;
+}
+
 static json_t *varz_thebes(const struct http *h)
 {
 	const struct diag *d = h->net->diag;
 	json_t *o = json_object(), *histograms = json_object();
+	struct http_thebes now = { 0 };
+	if (h->view.thebes) h->view.thebes(h->view.own_arg, &now);
 	put_str(o, "version", h->view.own_version);
-	json_object_set_new(o, "now", thebes_gauges(&h->view));
+	json_object_set_new(o, "now", thebes_gauges(&now));
 	json_object_set_new(o, "counters", thebes_counters(d));
 	for (unsigned i = 0; i < HISTOGRAM_COUNT; i++) {
 		enum histogram_id id = (enum histogram_id)i;
@@ -207,6 +216,8 @@ static json_t *varz_thebes(const struct http *h)
 			thebes_histogram(d->histogram[i], diag_histogram_unit(id)));
 	}
 	json_object_set_new(o, "histograms", histograms);
+	json_object_set_new(o, "stages", thebes_stages(&now));
+	buf_deinit(&now.stages);
 	return o;
 }
 

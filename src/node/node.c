@@ -322,6 +322,8 @@ static void node_thebes_view(void *arg, struct http_thebes *out)
 	out->journal_full_permille = log_pressure_permille(n->jetstream.log);
 	out->state_files = log_state_files(n->jetstream.log);
 	stations_each(&n->jetstream.stations, SLICE_NULL, count_station, out);
+	stage_counts_print(&out->stages, &n->jetstream.stations.stage_counts);
+	out->stage_times = n->jetstream.stations.stage_times;
 }
 
 static void node_open_modules(struct node *n)

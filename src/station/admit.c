@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Admission of messages. Publishers can observe the order of the checks (spec §5.4), so it is a table of stages. A
- * stage sees the stream including messages in flight, and passes or rejects the message. */
+/* The stages of the publish pipeline that every JetStream server has. Publishers can observe the order of the checks
+ * (spec §5.4). A check sees the stream including messages in flight. */
 #include "station_internal.h"
 
 enum { HEADER_BYTES_MAX = UINT16_MAX };
@@ -77,10 +77,14 @@ static void read_headers(struct admission *a, struct slice block)
 	}
 }
 
-/* ---- stages ---- */
+void admission_init(struct admission *a, const struct msg *m)
+{
+	*a = (struct admission) { .publish = { .subject = m->subject, .header = m->header, .payload = m->payload } };
+	if (m->header.n) read_headers(a, m->header);
+	a->publish.msg_id = a->msg_id;
+}
 
-typedef enum admit_verdict stage_fn(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e);
+/* ---- checks ---- */
 
 static enum admit_verdict reject(bool is_false)
 {
@@ -88,22 +92,19 @@ static enum admit_verdict reject(bool is_false)
 	return ADMIT_REJECT;
 }
 
-static enum admit_verdict check_sealed(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+static enum admit_verdict check_sealed(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	(void)m;
 	(void)a;
-	(void)dup;
 	return stream_config(s->stream)->sealed ? reject(js_error_set(e, JS_STREAM_SEALED, NULL)) : ADMIT_PASS;
 }
 
 static enum admit_verdict check_consumer_awaited(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	struct stream_state st;
 	(void)m;
 	(void)a;
-	(void)dup;
 	if (!s->awaits_consumer) return ADMIT_PASS;
 	stream_state(s->stream, &st);
 	s->awaits_consumer = st.consumer_count == 0 && stream_config(s->stream)->retention == STREAM_INTEREST;
@@ -113,10 +114,9 @@ static enum admit_verdict check_consumer_awaited(
 }
 
 static enum admit_verdict check_features(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	(void)s;
-	(void)dup;
 	/* Clients that publish batches without waiting mark them in the reply subject, and expect other answers than
 	 * a PubAck. */
 	bool in_batch = m->reply.n > 4 && slice_eq(slice_from(m->reply, m->reply.n - 4), SLICE(".$FI"));
@@ -125,43 +125,29 @@ static enum admit_verdict check_features(
 }
 
 static enum admit_verdict check_ttl_allowed(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	(void)m;
-	(void)dup;
 	if (a->ttl.n == 0 || stream_config(s->stream)->allow_msg_ttl || slice_eq(a->ttl, SLICE("0"))) return ADMIT_PASS;
 	return reject(js_error_set(e, JS_MESSAGE_TTL_DISABLED, NULL));
 }
 
 static enum admit_verdict check_ttl_valid(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	int64_t seconds;
 	(void)m;
-	(void)dup;
 	if (a->ttl.n == 0 || !stream_config(s->stream)->allow_msg_ttl || ttl_parse(a->ttl, &seconds)) return ADMIT_PASS;
 	return reject(js_error_set(e, JS_MESSAGE_TTL_INVALID, NULL));
 }
 
 static enum admit_verdict check_expected_stream(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	(void)m;
-	(void)dup;
 	bool wrong = a->expected_stream.p && !diag_fault(s->stations->diag, FAULT_bug_expected_stream_ignored) &&
 		     !slice_eq_str(a->expected_stream, stream_config(s->stream)->name);
 	return wrong ? reject(js_error_set(e, JS_STREAM_NOT_MATCH, NULL)) : ADMIT_PASS;
-}
-
-static enum admit_verdict check_duplicate(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
-{
-	bool applied;
-	(void)m;
-	(void)e;
-	if (a->msg_id.n == 0) return ADMIT_PASS;
-	*dup = stream_inflight_msg_id(s->stream, a->msg_id, &applied);
-	return *dup ? ADMIT_DUPLICATE : ADMIT_PASS;
 }
 
 /* A wildcard pattern is compared with every stored subject. The cost counts as work of the client, which is
@@ -175,9 +161,8 @@ static void count_search(struct station *s, struct slice subject)
 }
 
 static enum admit_verdict check_last_subject_seq(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
-	(void)dup;
 	struct slice subject = a->expected_last_subject.n ? a->expected_last_subject : m->subject;
 	if (!a->has_last_subject_seq)
 		return a->expected_last_subject.n ? reject(js_error_set(e, JS_LAST_SUBJECT_SEQUENCE_MISSING, NULL))
@@ -194,31 +179,27 @@ static enum admit_verdict check_last_subject_seq(
 }
 
 static enum admit_verdict check_last_seq(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	(void)m;
-	(void)dup;
 	uint64_t last = stream_inflight_last_seq(s->stream);
 	if (!a->has_last_seq || last == a->expected_last_seq) return ADMIT_PASS;
 	return reject(js_error_set(e, JS_LAST_SEQUENCE_WRONG, "%llu", (unsigned long long)last));
 }
 
 static enum admit_verdict check_last_msg_id(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	(void)m;
-	(void)dup;
 	struct slice last = stream_inflight_last_msg_id(s->stream);
 	if (diag_fault(s->stations->diag, FAULT_bug_expected_id_ignored)) return ADMIT_PASS;
 	if (!a->expected_last_msg_id.p || slice_eq(last, a->expected_last_msg_id)) return ADMIT_PASS;
 	return reject(js_error_set(e, JS_LAST_MSG_ID_WRONG, "%.*s", SLICE_FMT(slice_first(last, 150))));
 }
 
-static enum admit_verdict check_rollup(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+static enum admit_verdict check_rollup(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	(void)m;
-	(void)dup;
 	if (!a->rollup.p) return ADMIT_PASS;
 	if (!stream_config(s->stream)->allow_rollup_hdrs)
 		return reject(js_error_set(e, JS_ROLLUP, "rollup not permitted"));
@@ -234,11 +215,10 @@ static enum admit_verdict check_rollup(
 }
 
 static enum admit_verdict check_msg_size(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	int64_t max = stream_config(s->stream)->max_msg_size;
 	(void)a;
-	(void)dup;
 	if (max >= 0 && (int64_t)(m->header.n + m->payload.n) > max)
 		return reject(js_error_set(e, JS_MESSAGE_TOO_LARGE, NULL));
 	if (m->header.n > HEADER_BYTES_MAX) return reject(js_error_set(e, JS_HEADER_TOO_LARGE, NULL));
@@ -247,10 +227,9 @@ static enum admit_verdict check_msg_size(
 
 /* Discard policy new: stored messages and those in flight count. */
 static enum admit_verdict check_discard_new(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	const struct stream_config *c = stream_config(s->stream);
-	(void)dup;
 	if (c->discard != STREAM_DISCARD_NEW || !stream_would_store(s->stream, m->subject)) return ADMIT_PASS;
 	uint64_t count = 0;
 	if (c->discard_new_per_subject) (void)stream_inflight_subject(s->stream, m->subject, &count);
@@ -274,32 +253,51 @@ static enum admit_verdict check_discard_new(
 
 /* Checks the storage limits of the account and the server. */
 static enum admit_verdict check_capacity(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *dup, struct js_error *e)
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	enum js_error_id id;
 	(void)a;
-	(void)dup;
 	uint64_t bytes = stream_msg_bytes(stream_config(s->stream), m->subject.n, m->header.n, m->payload.n);
 	bool fits = station_has_capacity(s, m->subject, bytes, &id) || !stream_would_store(s->stream, m->subject);
 	return fits ? ADMIT_PASS : reject(js_error_set(e, id, NULL));
 }
 
-static stage_fn *const stages[] = { check_sealed, check_features, check_consumer_awaited, check_expected_stream,
-	check_ttl_allowed, check_duplicate, check_last_subject_seq, check_last_seq, check_last_msg_id, check_rollup,
-	check_msg_size, check_capacity, check_ttl_valid, check_discard_new };
+/* ---- stages ---- */
 
-enum admit_verdict station_admit(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *duplicate_of, struct js_error *e)
+static inline enum admit_verdict checks_run(stage_fn *const *checks, size_t count, struct station *s,
+	const struct msg *m, struct admission *a, struct js_error *e)
 {
-	*a = (struct admission) { 0 };
-	if (m->header.n) read_headers(a, m->header);
-	for (size_t i = 0; i < COUNT_OF(stages); i++) {
-		enum admit_verdict v = stages[i](s, m, a, duplicate_of, e);
-		if (v != ADMIT_PASS) return v;
-	}
-	a->publish.subject = m->subject;
-	a->publish.header = m->header;
-	a->publish.payload = m->payload;
-	a->publish.msg_id = a->msg_id;
+	for (size_t i = 0; i < count; i++)
+		if (checks[i](s, m, a, e) != ADMIT_PASS) return ADMIT_REJECT;
 	return ADMIT_PASS;
+}
+
+enum admit_verdict stage_request(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
+{
+	static stage_fn *const checks[] = { check_sealed, check_features, check_consumer_awaited, check_expected_stream,
+		check_ttl_allowed };
+	return checks_run(checks, COUNT_OF(checks), s, m, a, e);
+}
+
+enum admit_verdict stage_duplicate_id(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
+{
+	bool applied;
+	(void)m;
+	(void)e;
+	if (a->msg_id.n == 0) return ADMIT_PASS;
+	a->duplicate_of = stream_inflight_msg_id(s->stream, a->msg_id, &applied);
+	return a->duplicate_of ? ADMIT_DUPLICATE : ADMIT_PASS;
+}
+
+enum admit_verdict stage_expectations(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
+{
+	static stage_fn *const checks[] = { check_last_subject_seq, check_last_seq, check_last_msg_id, check_rollup };
+	if (m->header.n == 0) return ADMIT_PASS;
+	return checks_run(checks, COUNT_OF(checks), s, m, a, e);
+}
+
+enum admit_verdict stage_limits(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
+{
+	static stage_fn *const checks[] = { check_msg_size, check_capacity, check_ttl_valid, check_discard_new };
+	return checks_run(checks, COUNT_OF(checks), s, m, a, e);
 }

@@ -214,11 +214,11 @@ static enum err propose_publish(
 
 /* Repeats the checks if making space made the log refuse earlier messages that the checks had counted. */
 static enum admit_verdict admit_with_space(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *duplicate_of, struct js_error *e)
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
 	for (;;) {
-		enum admit_verdict v = station_admit(s, m, a, duplicate_of, e);
-		if (v == ADMIT_REJECT) return v;
+		enum admit_verdict v = station_admit(s, m, a, e);
+		if (v == ADMIT_REJECT || v == ADMIT_DEAD_LETTER) return v;
 		if (stream_reserve_for_publish(s->stream, v == ADMIT_PASS ? &a->publish : NULL)) return v;
 	}
 }
@@ -229,7 +229,6 @@ void station_accept(struct station *s, const struct msg *m, struct reply_to to)
 {
 	struct admission a;
 	struct js_error e = { 0 };
-	uint64_t duplicate_of = 0;
 	if (!stream_is_leader(s->stream)) {
 		answer_without_leader(s, to, true);
 		return;
@@ -238,13 +237,14 @@ void station_accept(struct station *s, const struct msg *m, struct reply_to to)
 	struct msg clean = *m;
 	clean.subject = station_transform(s, m->subject, &subject);
 	clean.header = station_header(s, m->header, &header);
-	enum admit_verdict v = admit_with_space(s, &clean, &a, &duplicate_of, &e);
+	enum admit_verdict v = admit_with_space(s, &clean, &a, &e);
+	station_count_verdict(s, &a, v);
 	enum err result = OK;
 	if (v == ADMIT_PASS) {
 		result = propose_publish(s, to, &a.publish, is_pattern_rollup(s, &a.publish));
 	} else if (v == ADMIT_DUPLICATE) {
 		diag_count(s->stations->diag, COUNTER_publishes_duplicate);
-		result = answer_duplicate(s, to, duplicate_of);
+		result = answer_duplicate(s, to, a.duplicate_of);
 	} else {
 		diag_count(s->stations->diag, COUNTER_publishes_rejected);
 		send_error(s, to, &e);

@@ -51,23 +51,37 @@ struct station {
 	struct station_account *store_account; /* borrowed of stations */
 	uint64_t counted;                      /* its part of the `used` counts */
 	struct stream_req finish;              /* waits until the last deliveries are logged */
+	struct stage_counts stage_counts;
 	bool is_deleted, is_closing, is_subscribed;
 	bool awaits_consumer;    /* set by station_await_consumer */
 	bool is_yielding;        /* set by station_yield */
 	uint64_t announced_term; /* in which other nodes send its messages here; 0: they do not */
 };
 
-/* admit.c: the checks in the order of spec §5.4 */
-struct admission { /* requests in the headers */
+/* A message on its way through the stages. */
+struct admission {
+	/* requests in the headers */
 	struct slice msg_id, expected_stream, expected_last_msg_id, expected_last_subject, rollup, ttl;
 	uint64_t expected_last_seq, expected_last_subject_seq;
 	bool has_last_seq, has_last_subject_seq;
 	enum js_error_id refused_feature; /* JS_OK: none */
-	struct stream_publish publish;
+	struct stream_publish publish;    /* proposed if all stages pass */
+	enum stage stage;                 /* that runs, or that stopped the message */
+	uint64_t duplicate_of;            /* with ADMIT_DUPLICATE: the sequence of the first message */
 };
-enum admit_verdict { ADMIT_PASS, ADMIT_DUPLICATE, ADMIT_REJECT };
-enum admit_verdict station_admit(
-	struct station *s, const struct msg *m, struct admission *a, uint64_t *duplicate_of, struct js_error *e);
+/* Decides about a message. Sets *e with ADMIT_REJECT and ADMIT_DEAD_LETTER. A stage may run twice for one message, and
+ * a later stage may stop the message, so it stores nothing itself. */
+typedef enum admit_verdict stage_fn(struct station *s, const struct msg *m, struct admission *a, struct js_error *e);
+#define STAGE(name) stage_fn stage_##name;
+#include "thebes/stages.def"
+#undef STAGE
+/* admit.c */
+void admission_init(struct admission *a, const struct msg *m);
+/* pipeline.c */
+/* Runs the stages until one of them does not pass the message. */
+enum admit_verdict station_admit(struct station *s, const struct msg *m, struct admission *a, struct js_error *e);
+void station_count_verdict(
+	struct station *s, const struct admission *a, enum admit_verdict verdict); /* once a message */
 /* subjects.c */
 /* Returns the subject under which the stream stores the message: `subject`, or a new one in the empty `out`. */
 struct slice station_transform(struct station *s, struct slice subject, struct buf *out);

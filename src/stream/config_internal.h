@@ -14,6 +14,10 @@ void config_subjects_copy(struct stream_config *to, const struct stream_config *
 /* Checks and compiles both, after the subjects. `is_pedantic`: refuses where it would otherwise adjust a value. */
 must_check bool config_subjects_finish(struct stream_config *c, bool is_pedantic, struct js_error *e);
 
+/* config_stages.c: sets c->stages from c->metadata. Returns false with *e set if a key `thebes.*` is unknown or has an
+ * invalid value; the other keys are read nevertheless. */
+bool config_stages_parse(struct stream_config *c, struct js_error *e);
+
 /* Sets the error for a value that a pedantic request does not allow the server to adjust, and returns false. */
 static inline bool config_refuse_adjusting(struct js_error *e, const char *why)
 {

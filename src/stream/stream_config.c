@@ -433,13 +433,20 @@ void stream_config_encode(struct buf *b, const struct stream_config *c)
 
 bool stream_config_parse(struct stream_config *c, struct slice json, struct js_error *e)
 {
-	return config_parse(c, json, 0, e);
+	struct js_error ignored; /* a stored configuration may be older than the meaning of a key */
+	if (!config_parse(c, json, 0, e)) return false;
+	(void)config_stages_parse(c, &ignored);
+	return true;
 }
 
 bool stream_config_request(struct stream_config *c, struct slice json, int64_t window_max_ns, struct js_error *e)
 {
 	struct buf b = { 0 };
 	if (!config_parse(c, json, window_max_ns, e)) return false;
+	if (!config_stages_parse(c, e)) {
+		stream_config_deinit(c);
+		return false;
+	}
 	c->is_restoring = false; /* clients cannot set these */
 	c->revision = 0;
 	stream_config_print(&b, c);

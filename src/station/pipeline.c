@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The publish pipeline: runs the stages of stages.def on a message, counts their verdicts and samples their times. */
+#include "station_internal.h"
+
+/* Reading the clock costs more than most stages, so only every n-th message is timed. A prime does not fall into step
+ * with a publisher that sends in cycles. */
+enum { TIMED_EVERY = 251 };
+
+static const struct {
+	const char *name;
+	stage_fn *run;
+} stages[STAGE_COUNT] = {
+#define STAGE(name) { #name, stage_##name },
+#include "thebes/stages.def"
+#undef STAGE
+};
+
+const char *stage_name(enum stage stage) { return stages[stage].name; }
+
+static enum admit_verdict stage_run_timed(
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
+{
+	struct stations *t = s->stations;
+	uint64_t begin_ns = io_now_precise_ns(t->io);
+	enum admit_verdict verdict = stages[a->stage].run(s, m, a, e);
+	histogram_add(&t->stage_times[a->stage], io_now_precise_ns(t->io) - begin_ns);
+	return verdict;
+}
+
+enum admit_verdict station_admit(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
+{
+	bool is_timed = s->stations->stage_counts.entered % TIMED_EVERY == 0;
+	admission_init(a, m);
+	for (; a->stage < STAGE_COUNT; a->stage++) {
+		enum admit_verdict verdict = is_timed ? stage_run_timed(s, m, a, e) : stages[a->stage].run(s, m, a, e);
+		if (verdict != ADMIT_PASS) return verdict;
+	}
+	return ADMIT_PASS;
+}
+
+static void stage_counts_add(struct stage_counts *counts, enum stage stage, enum admit_verdict verdict)
+{
+	counts->entered++;
+	if (verdict != ADMIT_PASS) counts->stopped[stage][verdict]++;
+}
+
+void station_count_verdict(struct station *s, const struct admission *a, enum admit_verdict verdict)
+{
+	stage_counts_add(&s->stage_counts, a->stage, verdict);
+	stage_counts_add(&s->stations->stage_counts, a->stage, verdict);
+}
+
+const struct stage_counts *station_stage_counts(const struct station *s) { return &s->stage_counts; }
+
+void stage_counts_print(struct buf *b, const struct stage_counts *counts)
+{
+	uint64_t passed = counts->entered;
+	for (unsigned i = 0; i < STAGE_COUNT; i++) {
+		const uint64_t *stopped = counts->stopped[i];
+		passed -= stopped[ADMIT_DUPLICATE] + stopped[ADMIT_REJECT] + stopped[ADMIT_DEAD_LETTER];
+		buf_printf(b, "%c\"%s\":{\"passed\":%llu,\"duplicate\":%llu,\"rejected\":%llu,\"dead_letter\":%llu}",
+			i ? ',' : '{', stages[i].name, (unsigned long long)passed,
+			(unsigned long long)stopped[ADMIT_DUPLICATE], (unsigned long long)stopped[ADMIT_REJECT],
+			(unsigned long long)stopped[ADMIT_DEAD_LETTER]);
+	}
+	buf_append_byte(b, '}');
+}

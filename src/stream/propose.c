@@ -12,6 +12,8 @@ enum {
 };
 /* Memory of a record in flight besides its bytes: its request, its reply, its entries in inflight.c. */
 enum { RECORD_COST = 256 };
+/* Above this cost of records in flight, publishers wait: four full journal blocks keep any disk busy. */
+enum { INFLIGHT_BYTES_SLOW = 16 * 1024 * 1024 };
 
 struct stream_batch *stream_batch_open(struct stream *s)
 {
@@ -282,7 +284,11 @@ enum err stream_add_record(struct stream *s, struct record *r, struct stream_req
 	return OK;
 }
 
-bool stream_is_behind(const struct stream *s) { return s->is_journal_pressed || !list_is_empty(&s->inflight.deferred); }
+bool stream_is_behind(const struct stream *s)
+{
+	return s->is_journal_pressed || !list_is_empty(&s->inflight.deferred) ||
+	       s->memory.used_bytes > INFLIGHT_BYTES_SLOW;
+}
 
 /* ---- records on behalf of clients ---- */
 

@@ -17,10 +17,11 @@ RETRIED = (NoStreamResponseError, nats.errors.NoRespondersError, asyncio.Timeout
 class Nodes:
     """Nodes n0, n1, … that name each other in their routes."""
 
-    def __init__(self, make_server, count=3, config=""):
+    def __init__(self, make_server, count=3, config="", journal="slot_size: 1MB, slot_count: 4"):
         self.make_server = make_server
         self.ports = [free_port() for _ in range(count)]
         self.config = config
+        self.journal = journal
         self.nodes = []
 
     def __getitem__(self, key):
@@ -30,7 +31,7 @@ class Nodes:
         routes = ", ".join(f'"nats://127.0.0.1:{port}"' for port in self.ports)
         return f"""server_name: n{index}
             http: "127.0.0.1:-1"
-            journal {{ slot_size: 1MB, slot_count: 4 }}
+            journal {{ {self.journal} }}
             max_payload: 64KB
             cluster {{ name: c, listen: "127.0.0.1:{self.ports[index]}", routes: [{routes}] }}
             {self.config}"""

@@ -3,15 +3,20 @@
 
 With THEBES_TEST_FULL the test stores 10 million messages and checks the documented times and sizes. The default run stores little in a small journal."""
 import asyncio
+import contextlib
+import json
 import os
+import signal
 import socket
 import threading
 import time
+import urllib.request
 from pathlib import Path
 
 import pytest
 
 import harness
+from replicas import Nodes, leader_of
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -174,3 +179,23 @@ def test_who_does_not_read_costs_no_more_than_the_budget(make_server):
         assert peak.bytes < 96 * 2**20
     for s in subscribers:
         s.close()
+
+
+async def test_publishers_wait_while_nothing_is_committed(make_server, connect):
+    """The followers are paused, which is like a disk that does not answer. The leader stops reading long before its journal is full."""
+    nodes = Nodes(make_server, journal="slot_size: 16MB, slot_count: 6").start()
+    nc = await connect(nodes[0])
+    await nc.jetstream(timeout=30).add_stream(name="S", subjects=["s"], num_replicas=3)
+    leader = nodes[await leader_of(nc)]
+    for node in nodes.others(leader):
+        node.process.send_signal(signal.SIGSTOP)
+    try:
+        with socket.create_connection(("127.0.0.1", leader.port), timeout=0.5) as publisher, contextlib.suppress(TimeoutError):
+            publisher.sendall(b'CONNECT {"verbose":false}\r\n')
+            for _ in range(200):
+                publisher.sendall(b"PUB s 1\r\nx\r\n" * 5000)
+        with urllib.request.urlopen(f"{leader.monitoring}/varz", timeout=30) as answer:
+            assert json.load(answer)["thebes"]["now"]["memory_peak"] < 24 * 2**20
+    finally:
+        for node in nodes.others(leader):
+            node.process.send_signal(signal.SIGCONT)

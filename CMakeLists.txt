@@ -11,6 +11,7 @@ option(THEBES_SANITIZE "AddressSanitizer and UndefinedBehaviorSanitizer" OFF)
 option(THEBES_TSAN "ThreadSanitizer" OFF)
 option(THEBES_FUZZ "libFuzzer targets (clang only)" OFF)
 option(THEBES_TESTS "Build the tests" ON)
+option(THEBES_NEXT_LEVEL "Also build thebes-next-level, a binary of the next format level, to try upgrades" ${THEBES_SANITIZE})
 
 include(cmake/modules.cmake)
 
@@ -41,6 +42,14 @@ if(EXISTS ${CMAKE_SOURCE_DIR}/src/main.c)
 	target_link_libraries(thebes PRIVATE thebes_node thebes_cli thebes_warnings)
 	set_target_properties(thebes PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 	include(cmake/packaging.cmake)
+endif()
+
+if(THEBES_NEXT_LEVEL)
+	get_target_property(main_sources thebes SOURCES)
+	add_executable(thebes-next-level ${main_sources} src/log/format_level.c)
+	target_compile_definitions(thebes-next-level PRIVATE THEBES_LEVELS_AHEAD=1)
+	target_link_libraries(thebes-next-level PRIVATE thebes_node thebes_cli thebes_warnings)
+	set_target_properties(thebes-next-level PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 endif()
 
 if(THEBES_TESTS)

@@ -16,6 +16,7 @@
 #include "thebes/catalogue.h"
 #include "thebes/membership.h"
 #include "thebes/station.h"
+#include "thebes/upgrade.h"
 
 struct api_account;
 
@@ -26,6 +27,7 @@ struct api {
 	struct catalogue *catalogue;   /* borrowed */
 	const char *server_name;       /* borrowed; set after api_init, for advisories */
 	struct membership *membership; /* borrowed; NULL on a single node */
+	struct upgrade *upgrade;       /* borrowed; set after api_init */
 	struct list accounts;          /* struct api_account */
 	struct map by_account;         /* struct api_account by name */
 	struct list waiting;           /* struct api_request: answered when their stream is ready */

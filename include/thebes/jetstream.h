@@ -24,6 +24,7 @@ struct jetstream {
 	struct catalogue *catalogue; /* owned */
 	struct stations stations;
 	struct api api;
+	struct upgrade upgrade;
 	/* in a cluster; else zeroed */
 	struct peers peers;
 	struct relay relay;

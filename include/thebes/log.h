@@ -64,7 +64,17 @@ void log_close(struct log *l, void (*closed)(void *arg), void *arg);
 /* Frees the log without accessing the disk. Call it after log_close's callback, or for a machine that has crashed. */
 void log_free(struct log *l);
 
+/* The format level (S20) is the version of all that a store contains. It is a field of the store: nothing of a higher
+ * level is written, and a store above log_format_level_max is refused. A new store has LOG_FORMAT_LEVEL_MIN, and
+ * log_open raises an older one to it (docs/internals/decisions/0006-format-levels.md). */
+enum { LOG_FORMAT_LEVEL_MIN = 2 };
+unsigned log_format_level_max(void);
+/* Begins to store a higher level; log_identity has it when it is durable. No effect while the identity is being
+ * written: call it again. */
+void log_raise_format_level(struct log *l, unsigned level);
+
 struct log_identity {
+	unsigned format_level;
 	uint8_t cluster_uuid[16]; /* zero until adopted */
 	uint8_t store_uuid[16];
 	uint64_t raft_id; /* > 0, random at creation: a wiped node gets a new id (S21) */
@@ -74,7 +84,7 @@ const struct log_identity *log_identity(const struct log *l);
  * small for it. */
 uint64_t log_entry_bytes_max(const struct log *l);
 /* Stores the cluster uuid, once. `done` is called when both copies of the identity are durable. ERR_EXISTS: the
- * store has a different one. */
+ * store has a different one. ERR_BUSY: a format level is being stored. */
 struct log_req;
 must_check enum err log_adopt_cluster(struct log *l, const uint8_t uuid[16], struct log_req *req);
 

@@ -34,18 +34,25 @@ struct peer_claims {
 	uint64_t catalogue_index; /* applied */
 };
 
+/* Format levels (S20): that of a node's store, and the highest one that its binary can read. */
+struct peer_levels {
+	uint8_t store, binary;
+};
+
 struct peer_node {
 	struct list link;     /* in peers.nodes */
 	char *node_id, *name; /* owned */
 	uint64_t id;          /* raft id; 0: no STATUS yet */
 	uint8_t cluster[16];  /* zero: it belongs to none */
 	struct peer_claims claims;
+	struct peer_levels levels;
 	bool is_up; /* greeted, and not silent */
 	uint64_t heard_ns;
 	/* private */
 	bool has_checked_us, is_greeted, is_refused, is_closed;
 	unsigned silent_ticks;
 	uint64_t sent_block;
+	uint8_t sent_level;
 };
 
 /* The receiver of PEER_LEADER and PEER_MESSAGE. */

@@ -271,5 +271,6 @@ void api_cluster_info(struct api_request *r)
 	struct buf b = { 0 };
 	if (!api_is_clustered(r)) return;
 	membership_print(&b, r->api->membership);
+	upgrade_print(&b, r->api->upgrade);
 	api_answer(r, &b);
 }

@@ -40,6 +40,16 @@ static bool nodes_show(const struct options *o, const json_t *cluster)
 	return is_healthy;
 }
 
+static void upgrade_show(const json_t *format)
+{
+	long long level = json_integer_value(json_object_get(format, "level")),
+		  level_max = json_integer_value(json_object_get(format, "level_max"));
+	const char *why = member_text(format, "waits_because");
+	if (level < level_max)
+		(void)printf("\nthe upgrade from format level %lld to %lld is not finished: %s\n", level, level_max,
+			*why ? why : "run `thebes cluster finish-upgrade`, or wait 24 hours");
+}
+
 /* Returns true if the stream has a leader, and all its replicas are online. */
 static bool replicas_show(const struct options *o, const json_t *info)
 {
@@ -94,6 +104,7 @@ int cli_cluster_status(struct nats_conn *conn, const struct options *o)
 	if (!answer) return EXIT_FAILED;
 	const json_t *cluster = json_object_get(answer, "cluster");
 	bool is_healthy = nodes_show(o, cluster), has_leader = *member_text(cluster, "leader") != '\0';
+	if (!o->json) upgrade_show(json_object_get(answer, "format"));
 	json_decref(answer);
 	if (has_leader && !streams_show(conn, o, &is_healthy)) return EXIT_FAILED;
 	(void)fflush(stdout);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* identity — the ids and the journal's geometry of a store (docs/internals/STORAGE.md#identity). They are in two
- * copies of one small file, which are written when the store is created, when a cluster uuid is adopted and when
- * the journal grows. One undamaged copy is enough. The newer undamaged copy is used, and repairs the other. */
+ * copies of one small file, which are written when the store is created, when a cluster uuid is adopted, when the
+ * format level rises and when the journal grows. One undamaged copy is enough. The newer undamaged copy is used, and
+ * repairs the other. */
 #include <stdio.h>
 
 #include "identity.h"
@@ -27,7 +28,7 @@ _Static_assert(AT_ZERO_END + 4 == IDENTITY_BYTES, "docs/internals/STORAGE.md#ide
 void identity_encode(const struct identity *i, uint8_t out[IDENTITY_BYTES])
 {
 	le32_put(out + AT_MAGIC, IDENTITY_MAGIC);
-	le32_put(out + AT_LEVEL, LOG_FORMAT_LEVEL);
+	le32_put(out + AT_LEVEL, i->id.format_level);
 	le64_put(out + AT_COUNTER, i->counter);
 	le64_put(out + AT_SLOT_BYTES, i->slot_bytes);
 	le32_put(out + AT_SLOT_COUNT, i->slot_count);
@@ -44,11 +45,12 @@ enum err identity_decode(const uint8_t in[IDENTITY_BYTES], struct identity *out)
 {
 	if (le32_get(in + AT_MAGIC) != IDENTITY_MAGIC) return ERR_CORRUPT;
 	if (le32_get(in + AT_CRC) != crc32c(0, in, AT_CRC)) return ERR_CORRUPT;
-	if (le32_get(in + AT_LEVEL) > LOG_FORMAT_LEVEL) return ERR_FORMAT;
+	if (le32_get(in + AT_LEVEL) > log_format_level_max()) return ERR_FORMAT;
 	*out = (struct identity) {
 		.counter = le64_get(in + AT_COUNTER),
 		.slot_bytes = le64_get(in + AT_SLOT_BYTES),
 		.slot_count = le32_get(in + AT_SLOT_COUNT),
+		.id.format_level = le32_get(in + AT_LEVEL),
 		.id.raft_id = le64_get(in + AT_RAFT_ID),
 	};
 	memcpy(out->id.cluster_uuid, in + AT_CLUSTER, 16);

@@ -5,9 +5,6 @@
 
 #include "thebes/log.h"
 
-/* Version of all formats of the log (S20): identity, blocks, tables, segments. A store with a higher version is
- * refused. */
-enum { LOG_FORMAT_LEVEL = 1 };
 enum { LOG_SLOTS_MIN = 4, LOG_SLOTS_MAX = 64, LOG_SLOT_BYTES_MIN = 32 * 1024 };
 
 enum { IDENTITY_BYTES = 96, IDENTITY_FILE_BYTES = 4096 };

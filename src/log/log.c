@@ -141,7 +141,7 @@ void log_doubt_begin(struct log_group *g, const char *why)
 	log_group_record_doubt(g);
 }
 
-/* ---- adopting a cluster uuid ---- */
+/* ---- rewriting the identity: a cluster uuid, a higher format level ---- */
 
 struct adopt_job {
 	struct io_job job;
@@ -165,6 +165,9 @@ static void adopt_done(struct io_job *job)
 	l->adopting = NULL;
 	if (a->result != OK) log_fail_stop(l, "identity: could not be written: %s", err_text(a->result));
 	if (!l->is_dead) {
+		if (a->identity.id.format_level > l->identity.id.format_level)
+			diag_line(l->diag, DIAG_INFO, "log store %s has format level %u now", a->dir,
+				a->identity.id.format_level);
 		l->identity = a->identity;
 		for (struct list *node; (node = list_pop_front(&a->reqs)) != NULL;) {
 			struct log_req *req = CONTAINER_OF(node, struct log_req, link);
@@ -174,6 +177,29 @@ static void adopt_done(struct io_job *job)
 	mem_free(a->dir);
 	mem_free(a);
 	log_job_done(l);
+}
+
+static void identity_rewrite(struct log *l, const struct log_identity *id)
+{
+	struct adopt_job *a = NEW(struct adopt_job);
+	a->job = (struct io_job) { .run = adopt_run, .done = adopt_done };
+	a->log = l;
+	a->dir = mem_strdup(l->options.dir);
+	a->identity = l->identity;
+	a->identity.counter++;
+	a->identity.id = *id;
+	list_init(&a->reqs);
+	l->adopting = a;
+	log_job(l, IO_LANE_DISK, &a->job);
+}
+
+void log_raise_format_level(struct log *l, unsigned level)
+{
+	struct log_identity id = l->identity.id;
+	ASSERT(level <= log_format_level_max());
+	if (level <= id.format_level || l->adopting || l->is_closing || l->is_dead) return;
+	id.format_level = level;
+	identity_rewrite(l, &id);
 }
 
 enum err log_adopt_cluster(struct log *l, const uint8_t uuid[16], struct log_req *req)
@@ -187,17 +213,11 @@ enum err log_adopt_cluster(struct log *l, const uint8_t uuid[16], struct log_req
 		journal_wait(l, req);
 		return OK;
 	}
+	if (l->adopting && memcmp(have, uuid, 16) != 0) return ERR_BUSY;
 	if (!l->adopting) {
-		struct adopt_job *a = NEW(struct adopt_job);
-		a->job = (struct io_job) { .run = adopt_run, .done = adopt_done };
-		a->log = l;
-		a->dir = mem_strdup(l->options.dir);
-		a->identity = l->identity;
-		a->identity.counter++;
-		memcpy(a->identity.id.cluster_uuid, uuid, 16);
-		list_init(&a->reqs);
-		l->adopting = a;
-		log_job(l, IO_LANE_DISK, &a->job);
+		struct log_identity id = l->identity.id;
+		memcpy(id.cluster_uuid, uuid, 16);
+		identity_rewrite(l, &id);
 	}
 	if (waits) list_push_back(&l->adopting->reqs, &req->link);
 	return OK;

@@ -1,2 +1,2 @@
-thebes_module(membership SOURCES membership.c birth.c rows.c steer.c place.c report.c
+thebes_module(membership SOURCES upgrade.c membership.c birth.c rows.c steer.c place.c report.c
 	DEPS base io diag conf log cluster raft peer relay stream catalogue station)

@@ -51,10 +51,10 @@ static void birth_adopted(struct log_req *req)
 
 static void birth_adopt(struct membership *m, const uint8_t uuid[16])
 {
-	m->birth.is_adopting = true;
 	m->birth.adopt = (struct log_req) { .done = birth_adopted };
 	enum err e = log_adopt_cluster(m->log, uuid, &m->birth.adopt);
-	ASSERT(e == OK); /* the store has no cluster */
+	ASSERT(e == OK || e == ERR_BUSY); /* the store has no cluster */
+	m->birth.is_adopting = e == OK;
 }
 
 /* ---- joining ---- */

@@ -446,6 +446,8 @@ static enum err open_catalogue(
 	else
 		e = membership_open(&parts, &js->membership, why, why_bytes);
 	api_init(&js->api, js->io, js->diag, &js->stations, js->catalogue);
+	upgrade_init(&js->upgrade, js->io, js->diag, js->log, js->catalogue, is_single ? NULL : &js->peers);
+	js->api.upgrade = &js->upgrade;
 	if (js->membership) api_join(&js->api, js->membership);
 	jetstream_open_accounts(js, auth, conf);
 	poison_prune(js->poison, poison_place, js);
@@ -590,6 +592,7 @@ void jetstream_close(struct jetstream *js)
 	io_timer_stop(js->io, &js->timer);
 	io_timer_stop(js->io, &js->make_timer);
 	io_timer_stop(js->io, &js->store_timer);
+	upgrade_deinit(&js->upgrade);
 	if (js->membership) {
 		membership_close(js->membership);
 		relay_close(&js->relay);
@@ -604,6 +607,7 @@ void jetstream_deinit(struct jetstream *js)
 	io_timer_stop(js->io, &js->timer);
 	io_timer_stop(js->io, &js->make_timer);
 	io_timer_stop(js->io, &js->store_timer);
+	upgrade_deinit(&js->upgrade);
 	if (js->catalogue) {
 		api_deinit(&js->api);
 		catalogue_free(js->catalogue);

@@ -10,6 +10,8 @@ enum { SILENT_TICKS_MAX = 10 };
 
 static uint64_t peers_self(const struct peers *peers) { return log_identity(peers->log)->raft_id; }
 
+static uint8_t peers_level(const struct peers *peers) { return (uint8_t)log_identity(peers->log)->format_level; }
+
 static char *peer_text_copy(struct slice s)
 {
 	char *text = mem_zalloc(s.n + 1);
@@ -47,10 +49,12 @@ static void peer_send_status(struct peers *peers, struct peer_node *p)
 {
 	uint8_t bytes[STATUS_BYTES];
 	p->sent_block = log_durable_block(peers->log);
+	p->sent_level = peers_level(peers);
 	struct peer_status s = {
 		.own = { peers_self(peers), peers->run,
 			p->is_greeted && !peers->is_recording_doubt ? p->sent_block : 0 },
 		.claims = peers->claims,
+		.levels = { p->sent_level, (uint8_t)log_format_level_max() },
 	};
 	memcpy(s.cluster, log_identity(peers->log)->cluster_uuid, sizeof s.cluster);
 	if (p->id) s.remembered = witness_recall(peers->witness, p->id);
@@ -79,8 +83,10 @@ bool peers_send_raft(void *arg, uint64_t id, const struct slice *parts, unsigned
 	struct peers *peers = arg;
 	struct peer_node *p = peer_by_id(peers, id);
 	if (!p) return false;
-	/* S22: the peer learns of a block before it gets a vote or an acknowledgement that is stored in it. */
-	if (p->sent_block != log_durable_block(peers->log)) peer_send_status(peers, p);
+	/* S22: the peer learns of a block before it gets a vote or an acknowledgement that is stored in it.
+	 * S20: it learns of a format level before it gets entries of that level. */
+	if (p->sent_block != log_durable_block(peers->log) || p->sent_level != peers_level(peers))
+		peer_send_status(peers, p);
 	bool is_bulk = lane == RAFT_LANE_BULK;
 	return cluster_send(peers->cluster, slice_of_str(p->node_id), is_bulk ? CLUSTER_BULK : CLUSTER_RAFT, parts,
 		count, is_bulk ? BULK_PENDING_BYTES_MAX : RAFT_PENDING_BYTES_MAX);
@@ -229,6 +235,17 @@ static bool peers_have_store(const struct peers *peers, uint64_t id)
 	return id == peers_self(peers);
 }
 
+/* S20. Returns false after refusing the peer. */
+static bool peer_has_usable_level(struct peers *peers, struct peer_node *p)
+{
+	if (p->levels.store > log_format_level_max())
+		peer_refuse(
+			peers, p, "its store has a higher format level than this binary supports. Upgrade this node");
+	else if (p->levels.binary < peers_level(peers))
+		peer_refuse(peers, p, "its binary does not support the format level of this store. Upgrade that node");
+	return !p->is_refused;
+}
+
 static bool peer_on_status(struct peers *peers, struct peer_node *p, struct slice data)
 {
 	struct peer_status s;
@@ -237,6 +254,8 @@ static bool peer_on_status(struct peers *peers, struct peer_node *p, struct slic
 		peer_refuse(peers, p, "its store is a copy of the store of another node. Start it with an empty store");
 		return true;
 	}
+	p->levels = s.levels;
+	if (!peer_has_usable_level(peers, p)) return true;
 	bool is_first = p->id == 0;
 	if (is_first || peer_claims_differ(&p->claims, &s.claims) ||
 		memcmp(p->cluster, s.cluster, sizeof s.cluster) != 0)
@@ -250,6 +269,7 @@ static bool peer_on_status(struct peers *peers, struct peer_node *p, struct slic
 		p->has_checked_us = true;
 	}
 	peer_update(peers, p);
+	if (p->is_greeted) log_raise_format_level(peers->log, p->levels.store);
 	if (p->is_greeted && s.own.block) witness_note(peers->witness, &s.own);
 	return true;
 }
@@ -261,6 +281,7 @@ static bool peer_on_frame(struct peers *peers, struct peer_node *p, struct slice
 	if (!p->is_greeted) return true; /* it overtook the STATUS on another channel */
 	if (!p->is_up) peer_update(peers, p);
 	if (data.p[0] != PEER_RAFT) return peers->listener.frame(peers->listener.arg, p, data);
+	if (p->levels.store > peers_level(peers)) return true; /* raft repeats it when this store has the level */
 	enum err e = raft_frame_in(peers->groups, p->id, data);
 	(void)e; /* the raft module counts and logs bad frames */
 	return true;

@@ -2,6 +2,7 @@
 #include "status.h"
 
 enum { AT_FLAGS = 1, AT_OWN = 8, AT_CLUSTER = 32, AT_FOUNDERS = 48, AT_INDEX = 56, AT_REMEMBERED = 64 };
+enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3 };
 enum { FLAG_CATALOGUE = 1, FLAG_READY = 2, FLAG_LEAVING = 4 };
 
 static void store_mark_put(uint8_t *to, const struct store_mark *m)
@@ -23,6 +24,8 @@ void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
 	out[0] = PEER_STATUS;
 	out[AT_FLAGS] = (uint8_t)((c->has_catalogue ? FLAG_CATALOGUE : 0) | (c->is_ready ? FLAG_READY : 0) |
 				  (c->is_leaving ? FLAG_LEAVING : 0));
+	out[AT_STORE_LEVEL] = s->levels.store;
+	out[AT_BINARY_LEVEL] = s->levels.binary;
 	store_mark_put(out + AT_OWN, &s->own);
 	memcpy(out + AT_CLUSTER, s->cluster, sizeof s->cluster);
 	le64_put(out + AT_FOUNDERS, c->founders);
@@ -40,6 +43,7 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 			.is_leaving = in.p[AT_FLAGS] & FLAG_LEAVING,
 			.founders = le64_get(in.p + AT_FOUNDERS),
 			.catalogue_index = le64_get(in.p + AT_INDEX) },
+		.levels = { in.p[AT_STORE_LEVEL], in.p[AT_BINARY_LEVEL] },
 		.remembered = store_mark_get(in.p + AT_REMEMBERED),
 	};
 	memcpy(out->cluster, in.p + AT_CLUSTER, sizeof out->cluster);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* status — the heartbeat between two nodes as bytes. Pure functions; little-endian.
  *
- *    0 u8 PEER_STATUS, u8 flags, 6 × zero     8 u64 raft id    16 u64 run        24 u64 block    32 cluster (16)
+ *    0 u8 PEER_STATUS, u8 flags, u8 format level of the store, u8 of the binary, 4 × zero
+ *    8 u64 raft id     16 u64 run                24 u64 block    32 cluster (16)
  *   48 u64 founders    56 u64 catalogue index    64 u64 id, 72 u64 run, 80 u64 block of the receiver
  *
  * A later version may append fields. */
@@ -22,6 +23,7 @@ struct peer_status {
 	struct store_mark own;
 	uint8_t cluster[16];
 	struct peer_claims claims;
+	struct peer_levels levels;
 	struct store_mark remembered; /* of the receiver; id 0: the sender does not know the receiver's id yet */
 };
 

@@ -67,6 +67,7 @@ async def test_store_opens_with_all_messages_and_positions(archive, make_server,
             assert (await js.publish(f"{name}.new", b"")).seq == COUNT + 1 + added
         assert server.stop() == 0
         server.start()
+    assert server.log_text().count("format level 1 becomes 2") == 1
     assert "[ERR]" not in server.log_text() and "[WRN]" not in server.log_text()
 
 

@@ -16,7 +16,7 @@ static void block_take(uint8_t *p, size_t n)
 	if (n < BLOCK_HEAD_BYTES) return;
 	(void)block_head_use(p);
 	le32_put(p, 0x4b4c4254); /* "TBLK" */
-	le16_put(p + 4, LOG_FORMAT_LEVEL);
+	le16_put(p + 4, LOG_FORMAT_LEVEL_MIN);
 	le64_put(p + 8, key.use);
 	le64_put(p + 24, OFFSET);
 	le32_put(p + 60, crc32c(block_seed(&key, OFFSET), p, 60));

@@ -277,7 +277,7 @@ static void level_up(struct world *w)
 			sim_disk_read(w->node, w->newer_path, b->offset, bytes, sizeof bytes, true, &got) == OK &&
 			got == sizeof bytes && block_head_decode(&key, b->offset, bytes, &h) == OK;
 		if (is_there) {
-			h.level = LOG_FORMAT_LEVEL + 1;
+			h.level = (uint16_t)(log_format_level_max() + 1);
 			block_head_encode(&key, &h, bytes);
 			w->is_newer = head_change(w, w->newer_path, w->newer_at, bytes, w->newer_was) == OK;
 			note(w, "block %llu is of level %u", (unsigned long long)b->number, h.level);

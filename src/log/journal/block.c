@@ -83,7 +83,7 @@ enum err block_head_decode(
 	if (out->crc_head != crc32c(block_seed(k, offset), in, HEAD_AT_CRC_HEAD)) return ERR_CORRUPT;
 	/* The seeded checksum implies this already. With the planted bug S3 it is not checked at all. */
 	if (!k->is_unseeded && (out->use != k->use || out->offset != offset)) return ERR_CORRUPT;
-	if (out->level > LOG_FORMAT_LEVEL) return ERR_FORMAT;
+	if (out->level > log_format_level_max()) return ERR_FORMAT;
 	return OK;
 }
 

@@ -65,6 +65,7 @@ struct journal_job {
 	struct block *block;              /* used by the worker until done */
 	uint64_t chain_before, chain;
 	uint64_t started_ns;
+	uint16_t level;
 	bool is_unsynced; /* planted bug S1 */
 	enum err result;
 };

@@ -108,7 +108,7 @@ static void journal_run(struct io_job *job)
 	uint32_t seed = block_seed(&w->key, b->offset);
 	uint32_t lists = block_list_bytes(b->groups_count) + block_list_bytes(b->previous_count);
 	struct block_head h = {
-		.level = LOG_FORMAT_LEVEL,
+		.level = w->level,
 		.flags = b->flags,
 		.use = b->use,
 		.number = b->number,
@@ -156,6 +156,7 @@ static void block_write(struct log *l, struct block *b)
 		.file = journal_slot(l, b->use)->file,
 		.mark_file = j->mark_file,
 		.begins = b->offset == 0,
+		.level = (uint16_t)l->identity.id.format_level,
 		.block = b,
 		.chain_before = j->chain,
 		.started_ns = io_now_precise_ns(l->io),

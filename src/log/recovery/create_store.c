@@ -88,6 +88,7 @@ static void create_identity(struct log *l)
 	*i = (struct identity) {
 		.counter = 1, .slot_bytes = l->options.slot_bytes, .slot_count = l->options.slot_count
 	};
+	i->id.format_level = LOG_FORMAT_LEVEL_MIN;
 	io_random(l->io, i->id.store_uuid, sizeof i->id.store_uuid);
 	io_random(l->io, i->secret, sizeof i->secret);
 	while (i->id.raft_id == 0) i->id.raft_id = io_random_u64(l->io);
@@ -135,6 +136,20 @@ static enum err create_store(struct recovery *s)
 	return recovery_fail(s, e, "cannot be made: %s", err_text(e));
 }
 
+/* Raises the level before anything else is written, so that the older binary refuses the store instead of misreading
+ * it. */
+static enum err raise_old_level(struct recovery *s)
+{
+	struct identity *i = &s->log->identity;
+	diag_line(s->log->diag, DIAG_INFO,
+		"log store %s: format level %u becomes %u; the older version cannot open it any more", s->dir,
+		i->id.format_level, LOG_FORMAT_LEVEL_MIN);
+	i->counter++;
+	i->id.format_level = LOG_FORMAT_LEVEL_MIN;
+	enum err e = identity_store(s->io, s->dir, i);
+	return recovery_fail(s, e, "the identity cannot be written: %s", err_text(e));
+}
+
 enum err recover_identity(struct recovery *s)
 {
 	struct log *l = s->log;
@@ -161,13 +176,16 @@ enum err recover_identity(struct recovery *s)
 	if (e == ERR_NOT_FOUND)
 		return recovery_fail(s, ERR_INVALID,
 			"is not empty and has no identity: not a Thebes store, or one that was damaged");
-	if (e == ERR_FORMAT) return recovery_fail(s, e, "is of a higher format level than this binary supports");
+	if (e == ERR_FORMAT)
+		return recovery_fail(
+			s, e, "is of a higher format level than this binary supports: start a newer version");
 	if (e == ERR_CORRUPT)
 		return recovery_fail(s, e,
 			"both copies of the identity are damaged; restore them from a copy, or wipe the store and "
 			"let its peers refill it");
 	memcpy(l->key.secret, l->identity.secret, sizeof l->key.secret);
 	l->key.is_unseeded = log_has_bug(l, FAULT_bug_s3_unseeded);
+	if (e == OK && l->identity.id.format_level < LOG_FORMAT_LEVEL_MIN) return raise_old_level(s);
 	return recovery_fail(s, e, "the identity cannot be read: %s", err_text(e));
 }
 

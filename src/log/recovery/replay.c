@@ -88,7 +88,7 @@ static enum err head_at(struct replay *r, uint64_t use, uint64_t at, struct bloc
 	if (e == ERR_FORMAT) {
 		r->error = e;
 		(void)snprintf(r->why, sizeof r->why, "the journal is of format level %u, this binary knows %u",
-			h->level, LOG_FORMAT_LEVEL);
+			h->level, log_format_level_max());
 	}
 	if (e == OK && (h->use == 0 || block_bytes(h) > r->log->journal.slot_bytes - at)) e = ERR_CORRUPT;
 	return e;

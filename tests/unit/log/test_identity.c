@@ -55,7 +55,7 @@ static void a_higher_level_is_told_apart(void **state)
 	struct identity i = sample(), back;
 	uint8_t bytes[IDENTITY_BYTES];
 	identity_encode(&i, bytes);
-	le32_put(bytes + 4, 2);
+	le32_put(bytes + 4, log_format_level_max() + 1);
 	le32_put(bytes + 88, crc32c(0, bytes, 88));
 	assert_int_equal(identity_decode(bytes, &back), ERR_FORMAT);
 }

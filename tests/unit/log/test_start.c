@@ -117,7 +117,7 @@ static void a_higher_level_is_refused(void **state)
 	assert_non_null(file);
 	assert_int_equal(fread(head, sizeof head, 1, file), 1);
 	assert_int_equal(block_head_decode(&key, 0, head, &h), OK);
-	h.level = 2;
+	h.level = (uint16_t)(log_format_level_max() + 1);
 	block_head_encode(&key, &h, head);
 	rewind(file);
 	assert_int_equal(fwrite(head, sizeof head, 1, file), 1);

@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* THEBES.CLUSTER.FINISH_UPGRADE raises the format level (S20), also on a single node. The answer has the levels at that
+ * moment: the client asks again until they are equal. */
+#include "api_internal.h"
+
+void api_finish_upgrade(struct api_request *r)
+{
+	struct buf why = { 0 }, b = { 0 };
+	if (upgrade_finish(r->api->upgrade, &why)) {
+		upgrade_print(&b, r->api->upgrade);
+		api_answer(r, &b);
+	} else {
+		api_refuse(r, JS_BAD_REQUEST, buf_str(&why));
+	}
+	buf_deinit(&why);
+}

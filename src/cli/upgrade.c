@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes cluster finish-upgrade`: ends the time in which the older version can be started again. */
+#include "cli_internal.h"
+
+#include <poll.h>
+
+enum { ASK_COUNT_MAX = 600, ASK_PAUSE_MS = 50 };
+
+static long long format_number(const json_t *answer, const char *key)
+{
+	return json_integer_value(json_object_get(json_object_get(answer, "format"), key));
+}
+
+int cli_cluster_finish_upgrade(struct nats_conn *conn, const struct options *o)
+{
+	for (unsigned i = 0; i < ASK_COUNT_MAX; i++) {
+		json_t *answer = api_request(conn, o, "THEBES.CLUSTER.FINISH_UPGRADE", NULL, 0, NULL);
+		if (!answer) return EXIT_FAILED;
+		long long level = format_number(answer, "level");
+		bool is_finished = level == format_number(answer, "level_max");
+		if (is_finished && o->json)
+			(void)output_json(json_object_get(answer, "format"));
+		else if (is_finished)
+			(void)printf(
+				"format level %lld is in use; versions of a lower level cannot be started\n", level);
+		json_decref(answer);
+		if (is_finished) return EXIT_DONE;
+		(void)poll(NULL, 0, ASK_PAUSE_MS);
+	}
+	return cli_fail(o, "the server has not stored the new format level yet: see its log");
+}

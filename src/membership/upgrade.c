@@ -1,0 +1,110 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "thebes/upgrade.h"
+
+#include "thebes/js_json.h"
+
+#define ROLLBACK_TIME_NS SECONDS(24 * 3600)
+#define CHECK_INTERVAL_NS MILLIS(250)
+
+static unsigned upgrade_level(const struct upgrade *u) { return log_identity(u->log)->format_level; }
+
+/* Returns the highest level that this binary or that of a connected member can read. */
+static unsigned upgrade_target(const struct upgrade *u)
+{
+	unsigned target = log_format_level_max();
+	if (!u->peers) return target;
+	LIST_EACH (at, &u->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->is_up && p->levels.binary > target) target = p->levels.binary;
+	}
+	return target;
+}
+
+enum obstacle { OBSTACLE_NONE, OBSTACLE_DOWN, OBSTACLE_OLDER };
+
+/* Returns the worst obstacle to the target level, and appends a phrase for each one to `why`. */
+static enum obstacle upgrade_obstacles(const struct upgrade *u, struct buf *why)
+{
+	const struct catalogue_members *members = catalogue_members(u->catalogue);
+	enum obstacle worst = OBSTACLE_NONE;
+	if (!u->peers) return OBSTACLE_NONE;
+	if (members->count == 0) {
+		buf_append_str(why, "this node belongs to no cluster yet");
+		return OBSTACLE_DOWN;
+	}
+	for (unsigned i = 0; i < members->count; i++) {
+		const struct catalogue_member *member = &members->at[i];
+		const struct peer_node *p = peers_find(u->peers, member->id);
+		bool is_self = member->id == log_identity(u->log)->raft_id, is_up = is_self || (p && p->is_up);
+		if (is_up && (is_self ? log_format_level_max() : p->levels.binary) >= upgrade_target(u)) continue;
+		buf_printf(why, "%snode %s %s", why->n ? ", " : "", member->name,
+			is_up ? "runs an older version" : "is down");
+		if (worst != OBSTACLE_OLDER) worst = is_up ? OBSTACLE_OLDER : OBSTACLE_DOWN;
+	}
+	return worst;
+}
+
+bool upgrade_finish(struct upgrade *u, struct buf *why)
+{
+	if (upgrade_level(u) == upgrade_target(u)) return true;
+	if (upgrade_obstacles(u, why) != OBSTACLE_NONE) return false;
+	log_raise_format_level(u->log, log_format_level_max());
+	return true;
+}
+
+/* Returns the time from which on a rollback is no longer kept possible. A store that never had a stream is new, or has
+ * nothing to lose. */
+static uint64_t upgrade_deadline_ns(const struct upgrade *u)
+{
+	if (catalogue_next_group(u->catalogue) == CATALOGUE_GROUP + 1) return u->possible_since_ns;
+	return u->possible_since_ns + (diag_fault(u->diag, FAULT_rollback_time_short) ? SECONDS(1) : ROLLBACK_TIME_NS);
+}
+
+static void upgrade_check(struct io_timer *t)
+{
+	struct upgrade *u = CONTAINER_OF(t, struct upgrade, timer);
+	if (upgrade_level(u) == log_format_level_max()) return;
+	struct buf why = { 0 };
+	enum obstacle obstacle = upgrade_obstacles(u, &why);
+	uint64_t now = u64_max(io_now_ns(u->io), 1);
+	bool is_first = obstacle == OBSTACLE_NONE && !u->possible_since_ns;
+	buf_deinit(&why);
+	if (obstacle == OBSTACLE_OLDER) u->possible_since_ns = 0;
+	if (is_first) u->possible_since_ns = now;
+	/* Only the leader's catalogue is known to have all members and streams. */
+	bool decides = obstacle == OBSTACLE_NONE && catalogue_is_leader(u->catalogue);
+	if (decides && now >= upgrade_deadline_ns(u))
+		log_raise_format_level(u->log, log_format_level_max());
+	else if (is_first)
+		diag_line(u->diag, DIAG_INFO,
+			"JetStream: the store keeps format level %u for 24 hours, so that the older version can be "
+			"started again. To use level %u now, run `thebes cluster finish-upgrade`",
+			upgrade_level(u), log_format_level_max());
+	io_timer_start(u->io, t, CHECK_INTERVAL_NS);
+}
+
+void upgrade_print(struct buf *b, const struct upgrade *u)
+{
+	struct buf why = { 0 };
+	buf_printf(b, ",\"format\":{\"level\":%u,\"level_max\":%u", upgrade_level(u), upgrade_target(u));
+	if (upgrade_level(u) < upgrade_target(u) && upgrade_obstacles(u, &why) != OBSTACLE_NONE) {
+		buf_append_str(b, ",\"waits_because\":");
+		json_string_print(b, buf_slice(&why));
+	}
+	buf_append_byte(b, '}');
+	buf_deinit(&why);
+}
+
+void upgrade_init(struct upgrade *u, struct io *io, struct diag *diag, struct log *log,
+	const struct catalogue *catalogue, const struct peers *peers)
+{
+	*u = (struct upgrade) {
+		.io = io, .diag = diag, .log = log, .catalogue = catalogue, .peers = peers, .timer.fire = upgrade_check
+	};
+	if (upgrade_level(u) < log_format_level_max()) io_timer_start(io, &u->timer, 0);
+}
+
+void upgrade_deinit(struct upgrade *u)
+{
+	if (u->io) io_timer_stop(u->io, &u->timer);
+}

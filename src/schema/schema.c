@@ -12,6 +12,7 @@ static const char *const type_names[SCHEMA_TYPE_COUNT] = {
 /* A type without a row is not supported. */
 static const struct schema_ops *const type_ops[SCHEMA_TYPE_COUNT] = {
 	[SCHEMA_JSON] = NULL,
+	[SCHEMA_PROTOBUF] = &schema_protobuf_ops,
 };
 
 struct schema {

@@ -51,4 +51,6 @@ void schema_error_clean(struct schema_error *error);
 size_t schema_utf8_sequence(const uint8_t *p, size_t n);
 bool schema_is_utf8(struct slice text);
 
+extern const struct schema_ops schema_protobuf_ops;
+
 #endif

@@ -37,6 +37,7 @@ enum admit_verdict {
 	ADMIT_DUPLICATE,   /* not stored; the PubAck names the first message */
 	ADMIT_REJECT,      /* not stored; the PubAck has an error */
 	ADMIT_DEAD_LETTER, /* like ADMIT_REJECT, and the message is kept as a dead letter */
+	ADMIT_WAIT,        /* undecided: the message enters the stages again later, and is counted then */
 	ADMIT_VERDICT_COUNT
 };
 struct stage_counts { /* since the start of this node, of messages for which it was the leader */
@@ -85,6 +86,7 @@ struct stations {
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
 	struct io_timer next_turn;         /* fires at once: more is left to deliver than one turn allows */
 	struct pool publishes;
+	struct schema_cache *schemas;              /* owned */
 	struct stage_counts stage_counts;          /* of all stations */
 	struct histogram stage_times[STAGE_COUNT]; /* ns, of a sample of the messages */
 	struct prng random;                        /* for {{random(n)}} in subject transforms */

@@ -50,8 +50,21 @@ struct stream_mapping {                     /* of subjects */
 	struct subject_transform *compiled; /* owned */
 };
 
+enum { STREAM_SCHEMA_NAME_MAX = 128 };
+/* What happens to a message that does not match: it is rejected; rejected and kept as a dead letter; stored. */
+enum stream_schema_mode { STREAM_SCHEMA_ENFORCE, STREAM_SCHEMA_DEAD_LETTER, STREAM_SCHEMA_OBSERVE };
+extern const char *const stream_schema_mode_names[]; /* ends with NULL */
+must_check bool stream_schema_mode_parse(struct slice name, enum stream_schema_mode *mode);
+struct stream_schema {
+	char name[STREAM_SCHEMA_NAME_MAX + 1]; /* empty: none is attached */
+	int64_t version;                       /* the API sets it to the active one */
+	enum stream_schema_mode mode;
+};
+bool stream_schema_equal(const struct stream_schema *a, const struct stream_schema *b);
+
 /* The keys `thebes.*` of the metadata (src/stream/config_stages.c). Plain values, which are copied with the struct. */
 struct stream_stages {
+	struct stream_schema schema;
 	int64_t dedup_content_ns; /* window in which a payload is stored only once; 0: off */
 };
 
@@ -94,6 +107,9 @@ must_check bool stream_config_parse(struct stream_config *c, struct slice json, 
  * ns; 0: none). A request without duplicate_window gets at most the maximum. */
 must_check bool stream_config_request(
 	struct stream_config *c, struct slice json, int64_t duplicate_window_max_ns, struct js_error *e);
+/* Sets or removes the attachment in the metadata. Returns false with *e set if the metadata would be too large. */
+must_check bool stream_config_set_schema(
+	struct stream_config *c, const struct stream_schema *schema, struct js_error *e);
 /* Parses a value of the header Nats-TTL: seconds, a duration of Go, or `never` (*seconds is -1). Returns false if it is
  * invalid. */
 must_check bool ttl_parse(struct slice value, int64_t *seconds);

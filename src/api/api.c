@@ -30,6 +30,7 @@ void api_drop(struct api_request *r)
 	list_remove(&r->link);
 	list_remove_if_linked(&r->link_by_wait);
 	list_remove_if_linked(&r->link_by_change);
+	if (r->extension) r->extension->free(r->extension);
 	mem_free(r->reply);
 	mem_free(r->stream);
 	mem_free(r->consumer);
@@ -195,8 +196,15 @@ bool api_body(struct api_request *r, const struct js_param *params, size_t count
 	return false;
 }
 
+static bool changes_schemas(api_handler *handler)
+{
+	return handler == api_schema_add || handler == api_schema_activate || handler == api_schema_delete ||
+	       handler == api_schema_attach || handler == api_schema_detach;
+}
+
 static bool changes_catalogue(api_handler *handler)
 {
+	if (changes_schemas(handler)) return true;
 	return handler == api_stream_create || handler == api_stream_update || handler == api_stream_delete ||
 	       handler == api_stream_restore;
 }
@@ -260,6 +268,9 @@ static bool must_wait(const struct api_request *r)
 		const struct api_request *before = CONTAINER_OF(node, struct api_request, link_by_change);
 		if (before->arrival >= r->arrival) return false;
 		if (before->account != r->account) continue;
+		if (changes_catalogue(r->handler) && (changes_schemas(r->handler) || changes_schemas(before->handler)))
+			return true; /* schemas.h */
+		if (changes_schemas(before->handler)) continue;
 		if (strcmp(before->stream, r->stream) == 0) return true;
 		if (takes_subjects && before->handler == api_stream_delete) return true; /* it releases subjects */
 	}
@@ -418,7 +429,8 @@ static bool request_relay(
 	struct api_route route = { .what = is_read ? API_RELAYED_READ : API_RELAYED_REQUEST,
 		.prefix_n = prefix_n,
 		.may_republish = may_republish(row, m) };
-	if (!changes_catalogue(row->handler)) route.stream = dot < 0 ? names : slice_first(names, (size_t)dot);
+	if (!changes_catalogue(row->handler) && row->handler != api_schema_info)
+		route.stream = dot < 0 ? names : slice_first(names, (size_t)dot);
 	return api_relay(a, &route, m);
 }
 

@@ -26,6 +26,11 @@ struct api_get {
 	bool is_last, has_start_time, no_header;
 };
 
+/* The state of a handler that needs more than struct api_request has. It is freed with its request. */
+struct api_extension {
+	void (*free)(struct api_extension *x);
+};
+
 struct api_request {
 	struct list link, link_by_wait;
 	struct list link_by_change; /* in api.changes */
@@ -41,6 +46,7 @@ struct api_request {
 	char *audited; /* the request's subject if there are subscribers to API audits, else NULL */
 	struct buf body;
 	struct js_error error;
+	struct api_extension *extension; /* owned; may be NULL */
 	/* at most one of these is in progress */
 	struct catalogue_req catalogue_req;
 	struct stream_req stream_req;
@@ -86,6 +92,10 @@ bool api_may_restore(struct slice body, struct sink *from);
 /* Parses r->body, the configuration of a new stream, into r->config. Returns false if the request is answered, because
  * the stream exists or may not be created. */
 must_check bool api_check_new_stream(struct api_request *r);
+/* Sets the version of the schema that the configuration attaches to the active one. Returns false with *e set if there
+ * is no such schema. */
+must_check bool api_resolve_schema(
+	const struct api *a, const struct account *account, struct stream_config *c, struct js_error *e);
 /* Appends a StreamInfo, without its braces. */
 void api_stream_info_print(struct buf *b, struct station *s, const struct stations *stations);
 /* Returns true if `from` may publish to all subjects to which a stream with this configuration republishes. */

@@ -4,6 +4,8 @@
 
 #include <jansson.h>
 
+#include "thebes/station_schema.h"
+
 /* ---- StreamInfo ---- */
 
 /* An INFO request, until its subjects are collected. */
@@ -101,6 +103,7 @@ static void print_info(
 	buf_append_str(b, ",\"state\":");
 	print_state(b, station_stream(s), request);
 	print_doubt(b, station_stream(s));
+	station_schema_print(b, s);
 	if (request->with_stages) {
 		buf_append_str(b, ",\"stages\":");
 		stage_counts_print(b, station_stage_counts(s));
@@ -238,7 +241,8 @@ static bool parse_stream_config(struct api_request *r)
 		return false;
 	}
 	int64_t window = stations_limits(r->api->stations, r->account)->duplicate_window_ns;
-	if (!stream_config_request(&r->config, buf_slice(&r->body), window, &r->error)) {
+	if (!stream_config_request(&r->config, buf_slice(&r->body), window, &r->error) ||
+		!api_resolve_schema(r->api, r->account, &r->config, &r->error)) {
 		api_fail(r);
 		return false;
 	}

@@ -3,7 +3,7 @@
  * decided when the records are applied: of two requests in flight for one name, the second gets ERR_EXISTS.
  *
  * State store: 'h' = version u32 | rows were lost u32 | next group u64 | hash u64; 'g' + group (8, big-endian) = a
- * row as in the record; 'm' + number (1) = a member as in the record. */
+ * row as in the record; 'm' + number (1) = a member as in the record; 's' + id = a version of a schema (schemas.h). */
 #include "catalogue_internal.h"
 
 #include <stdlib.h>
@@ -132,6 +132,13 @@ static enum err catalogue_apply_member(struct catalogue *catalogue, const struct
 	return e;
 }
 
+static void catalogue_apply_schema(struct catalogue *catalogue, uint64_t index, const struct record *r)
+{
+	catalogue->applied_result = schema_table_apply(catalogue->schemas, index, r);
+	catalogue->hash = hash_bytes(r->payload.p, r->payload.n, catalogue->hash ^ r->kind);
+	if (catalogue->serving && catalogue->ops->schemas) catalogue->ops->schemas(catalogue->arg);
+}
+
 /* Returns false if the entry has an unknown record: then nothing of it may be applied (S11). */
 static bool records_are_known(struct slice records)
 {
@@ -139,6 +146,8 @@ static bool records_are_known(struct slice records)
 	struct catalogue_stream row;
 	enum err e;
 	while ((e = record_next(&records, &r)) == OK) {
+		struct schema_row schema;
+		if (is_schema_record(&r) && schema_row_decode(r.payload, &schema) == OK) continue;
 		if (catalogue_row_decode(r.payload, &row) != OK) return false;
 		switch ((enum catalogue_record_kind)r.kind) {
 		case CATALOGUE_SET:
@@ -163,6 +172,10 @@ static bool catalogue_on_apply(void *owner, uint64_t index, uint64_t term, struc
 	enum err e;
 	while ((e = record_next(&records, &r)) == OK) {
 		struct catalogue_stream in;
+		if (is_schema_record(&r)) {
+			catalogue_apply_schema(catalogue, index, &r);
+			continue;
+		}
 		if (catalogue_row_decode(r.payload, &in) != OK) return false;
 		switch ((enum catalogue_record_kind)r.kind) {
 		case CATALOGUE_SET: catalogue->applied_result = catalogue_apply_set(catalogue, &in); break;
@@ -218,6 +231,7 @@ static void catalogue_on_capture(void *owner, struct state_batch *batch)
 		state_batch_put(batch, row_state_key(key, r->pub.group), buf_slice(&b));
 		r->where = ROW_CAPTURED;
 	}
+	schema_table_capture(catalogue->schemas, batch);
 	buf_deinit(&b);
 }
 
@@ -225,6 +239,7 @@ static void catalogue_on_checkpointed(void *owner, uint64_t index)
 {
 	struct catalogue *catalogue = owner;
 	(void)index;
+	schema_table_checkpointed(catalogue->schemas);
 	catalogue->deleted_count -= catalogue->deleted_captured;
 	if (catalogue->deleted_captured)
 		memmove(catalogue->deleted_groups, catalogue->deleted_groups + catalogue->deleted_captured,
@@ -238,7 +253,8 @@ static void catalogue_on_checkpointed(void *owner, uint64_t index)
 /* ---- loading stored rows ---- */
 
 struct rows_load {
-	struct map rows; /* of owned struct row */
+	struct map rows;              /* of owned struct row */
+	struct schema_table *schemas; /* owned */
 	struct catalogue_members members;
 	uint64_t next_group, hash;
 	bool lost_rows, is_partial;
@@ -258,6 +274,8 @@ static bool catalogue_load_value(void *arg, struct slice key, struct slice value
 		   !row_find(&r->rows, row.account, row.name)) {
 		row_put(&r->rows, &row)->where = ROW_STORED;
 		r->next_group = u64_max(r->next_group, row.group + 1);
+	} else if (key.n == 9 && key.p[0] == SCHEMA_STATE_KEY) {
+		r->result = schema_table_load(r->schemas, value);
 	} else if (key.n == 2 && key.p[0] == 'm' && catalogue_row_decode(value, &row) == OK) {
 		if (catalogue_members_put(&r->members, &row) != OK && !r->is_partial) r->result = ERR_CORRUPT;
 	} else {
@@ -278,6 +296,7 @@ static enum err catalogue_on_load(struct group_load *l)
 	struct rows_load *r = NEW(struct rows_load);
 	*r = (struct rows_load) { .next_group = CATALOGUE_GROUP + 1, .is_partial = l->is_partial };
 	map_init(&r->rows, l->seed, row_map_key);
+	r->schemas = schema_table_new(l->seed);
 	l->loaded = r;
 	/* Rows do not depend on each other: those left in a damaged state are valid (S7). */
 	if (l->index == 0 && !l->is_partial) return OK;
@@ -292,6 +311,8 @@ static enum err catalogue_on_take(void *owner, struct group_load *l)
 	if (l->is_partial && catalogue->is_replicated) return OK; /* the peers have all rows, and entries may follow */
 	rows_free(&catalogue->rows);
 	catalogue->rows = r->rows;
+	schema_table_free(catalogue->schemas);
+	catalogue->schemas = r->schemas;
 	catalogue->members = r->members;
 	catalogue->index = l->index;
 	catalogue->next_group = r->next_group;
@@ -311,6 +332,7 @@ static void catalogue_on_drop(struct group_load *l)
 	struct rows_load *r = l->loaded;
 	if (!r) return;
 	rows_free(&r->rows);
+	schema_table_free(r->schemas);
 	mem_free(r);
 }
 
@@ -360,6 +382,7 @@ static void catalogue_on_accepted(void *owner, uint64_t index, uint64_t seq_boun
 	catalogue->next_group += ID_JUMP;
 	for (size_t i = 0; (r = map_next(&catalogue->rows, &i)) != NULL;) r->where = ROW_NEW;
 	catalogue->deleted_count = 0; /* the new state starts empty */
+	schema_table_forget_store(catalogue->schemas);
 	catalogue_on_capture(catalogue, batch);
 	catalogue->serving = true;
 	catalogue->is_rebuilt = false;
@@ -407,6 +430,7 @@ enum err catalogue_open(struct raft_groups *groups, struct io *io, struct diag *
 	struct catalogue *catalogue = NEW(struct catalogue);
 	*catalogue = (struct catalogue) { .groups = groups, .io = io, .diag = diag, .ops = ops, .arg = arg };
 	map_init(&catalogue->rows, io_random_u64(io), row_map_key);
+	catalogue->schemas = schema_table_new(catalogue->rows.seed);
 	list_init(&catalogue->requests);
 	catalogue->next_group = CATALOGUE_GROUP + 1;
 	catalogue->is_replicated = self == 0;
@@ -453,6 +477,7 @@ void catalogue_free(struct catalogue *catalogue)
 {
 	if (!catalogue) return;
 	rows_free(&catalogue->rows);
+	schema_table_free(catalogue->schemas);
 	mem_free(catalogue->deleted_groups);
 	mem_free(catalogue);
 }

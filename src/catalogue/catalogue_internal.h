@@ -4,6 +4,7 @@
 #define THEBES_CATALOGUE_INTERNAL_H
 
 #include "row.h"
+#include "schemas.h"
 
 struct row {
 	struct catalogue_stream pub;
@@ -22,6 +23,7 @@ struct catalogue {
 	struct map rows;      /* of owned struct row, by key */
 	struct list requests; /* of catalogue_call in flight */
 	struct catalogue_members members;
+	struct schema_table *schemas; /* owned */
 	uint64_t next_group, hash, index;
 	uint64_t *deleted_groups; /* owned: groups whose key must be deleted from the state store */
 	size_t deleted_count, deleted_cap, deleted_captured;
@@ -43,5 +45,12 @@ struct catalogue_call {
 	enum err result;
 	struct io_task task;
 };
+
+/* Proposes the records in `body`, which batch_begin has begun, and frees it. The result is that of the last record,
+ * or `refused` if that is not OK. `frees`: the entry is admitted even if the disk is nearly full. */
+void catalogue_propose_batch(
+	struct catalogue *catalogue, struct buf *body, bool frees, struct catalogue_req *req, enum err refused);
+/* Appends the configuration with a new revision. */
+void catalogue_config_encode(struct buf *json, const struct catalogue *catalogue, const struct stream_config *config);
 
 #endif

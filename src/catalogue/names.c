@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Names the streams of groups in a store that no server has open (log_check). */
 #include "row.h"
+#include "schemas.h"
 
 struct name {
 	uint64_t group;
@@ -57,7 +58,8 @@ void catalogue_names_command(void *arg, struct slice body)
 	struct catalogue_stream row;
 	if (batch_open(body, &head, &records) != OK) return;
 	while (record_next(&records, &r) == OK)
-		if (r.kind != CATALOGUE_MEMBER && catalogue_row_decode(r.payload, &row) == OK) name_set(arg, &row);
+		if (r.kind != CATALOGUE_MEMBER && !is_schema_record(&r) && catalogue_row_decode(r.payload, &row) == OK)
+			name_set(arg, &row);
 }
 
 const char *catalogue_names_find(const struct catalogue_names *names, uint64_t group, const char **account)

@@ -20,28 +20,34 @@ static void catalogue_proposal_done(struct proposal *p)
 
 static void refused_task(struct io_task *t) { call_end(CONTAINER_OF(t, struct catalogue_call, task)); }
 
-static void catalogue_propose(struct catalogue *catalogue, enum catalogue_record_kind kind, struct slice row,
-	struct catalogue_req *req, enum err refused)
+void catalogue_propose_batch(
+	struct catalogue *catalogue, struct buf *body, bool frees, struct catalogue_req *req, enum err refused)
 {
 	struct catalogue_call *c = NEW(struct catalogue_call);
 	if (refused == OK && catalogue_doubt(catalogue)) refused = ERR_DOUBT; /* permanent, so not ERR_NOT_LEADER */
 	if (refused == OK && !catalogue->group) refused = ERR_NOT_LEADER;
 	*c = (struct catalogue_call) { .catalogue = catalogue, .req = req, .result = refused };
 	if (refused == OK) {
-		struct buf body = { 0 };
-		struct record r = { .kind = (uint8_t)kind, .time_ns = io_wall_ns(catalogue->io), .payload = row };
-		batch_begin(&body);
-		batch_add(&body, &r);
-		batch_end(&body, 0);
+		batch_end(body, 0);
 		c->proposal.done = catalogue_proposal_done;
 		list_push_back(&catalogue->requests, &c->link);
-		c->result = group_propose(catalogue->group, &c->proposal, &body,
-			kind == CATALOGUE_DELETE || kind == CATALOGUE_MEMBER ? LOG_ADMIT_FREES : LOG_ADMIT_GROWS);
+		c->result =
+			group_propose(catalogue->group, &c->proposal, body, frees ? LOG_ADMIT_FREES : LOG_ADMIT_GROWS);
 		if (c->result == OK) return;
-		buf_deinit(&body);
 	}
+	buf_deinit(body);
 	c->task = (struct io_task) { .run = refused_task };
 	io_defer(catalogue->io, &c->task);
+}
+
+static void catalogue_propose(struct catalogue *catalogue, enum catalogue_record_kind kind, struct slice row,
+	struct catalogue_req *req, enum err refused)
+{
+	struct buf body = { 0 };
+	struct record r = { .kind = (uint8_t)kind, .time_ns = io_wall_ns(catalogue->io), .payload = row };
+	batch_begin(&body);
+	batch_add(&body, &r);
+	catalogue_propose_batch(catalogue, &body, kind == CATALOGUE_DELETE || kind == CATALOGUE_MEMBER, req, refused);
 }
 
 static uint64_t next_group_id(const struct catalogue *catalogue)
@@ -73,7 +79,7 @@ static void row_propose(struct catalogue *catalogue, enum catalogue_record_kind 
 }
 
 /* An applied revision is at most the index of its entry, so the new one is higher. */
-static void config_encode(struct buf *json, const struct catalogue *catalogue, const struct stream_config *config)
+void catalogue_config_encode(struct buf *json, const struct catalogue *catalogue, const struct stream_config *config)
 {
 	struct stream_config borrowed = *config;
 	borrowed.revision = catalogue->is_replicated ? catalogue->index + 1 : 0;
@@ -88,7 +94,7 @@ void catalogue_stream_create(
 	enum err refused = has_space_for_stream(catalogue) ? OK : ERR_FULL;
 	if (catalogue_find(catalogue, account, name)) refused = ERR_EXISTS;
 	r->group = next_group_id(catalogue);
-	config_encode(&json, catalogue, config);
+	catalogue_config_encode(&json, catalogue, config);
 	struct catalogue_stream row = { r->group, io_wall_ns(catalogue->io), account, name, buf_slice(&json),
 		{ .members = r->members } };
 	for (unsigned i = 0; i < catalogue->members.count; i++) {
@@ -107,7 +113,7 @@ void catalogue_stream_update(
 	struct slice name = slice_of_str(config->name);
 	const struct catalogue_stream *old = catalogue_find(catalogue, account, name);
 	r->group = old ? old->group : 0;
-	config_encode(&json, catalogue, config);
+	catalogue_config_encode(&json, catalogue, config);
 	struct catalogue_stream row = { r->group, 0, account, name, buf_slice(&json), { .members = r->members } };
 	row_propose(catalogue, CATALOGUE_UPDATE, &row, r, old ? OK : ERR_NOT_FOUND);
 	buf_deinit(&json);

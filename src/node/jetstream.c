@@ -8,6 +8,7 @@
 
 #include "accounts.h"
 #include "poison.h"
+#include "thebes/station_schema.h"
 
 enum { READY_MAX_S = 10, READY_STEP_MS = 1, MAKE_AGAIN_S = 2, STORE_DELAY_S = 1, STORE_INTERVAL_S = 10 };
 
@@ -113,9 +114,13 @@ static void row_reset(void *arg, const struct catalogue_stream *row, uint64_t ol
 	if (s) station_await_consumer(s);
 }
 
-static const struct catalogue_ops catalogue_ops = {
-	.added = row_added, .changed = row_changed, .removed = row_removed, .reset = row_reset
-};
+static void schemas_changed(void *arg) { store_catalogue_soon(arg); }
+
+static const struct catalogue_ops catalogue_ops = { .schemas = schemas_changed,
+	.added = row_added,
+	.changed = row_changed,
+	.removed = row_removed,
+	.reset = row_reset };
 
 /* ---- in a cluster, membership decides what a row means for this node ---- */
 
@@ -158,6 +163,7 @@ static const struct catalogue_ops cluster_catalogue_ops = { .added = placed_row_
 	.reset = placed_row_reset,
 	.lead = catalogue_led,
 	.members = members_changed,
+	.schemas = schemas_changed,
 	.replaced = members_changed };
 
 static bool open_row(void *arg, const struct catalogue_stream *row)
@@ -434,6 +440,7 @@ static enum err open_catalogue(
 		if (e == ERR_NO_SPACE) add_advice(e, why, why_bytes);
 		return e;
 	}
+	stations_use_schemas(&js->stations, js->catalogue);
 	const char *doubt = catalogue_doubt(js->catalogue);
 	if (doubt && catalogue_is_stopped(js->catalogue)) /* damage has been logged */
 		diag_line(js->diag, DIAG_ERROR,

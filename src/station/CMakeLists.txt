@@ -1,2 +1,3 @@
 thebes_module(station SOURCES stations.c limits.c pipeline.c admit.c publish.c subjects.c names.c replicas.c
-	DEPS base io diag wire auth router raft peer relay stream consumer catalogue)
+	schema_cache.c schema_stage.c schema_backlog.c
+	DEPS base schema io diag wire auth router raft peer relay stream consumer catalogue)

@@ -218,27 +218,43 @@ static enum admit_verdict admit_with_space(
 {
 	for (;;) {
 		enum admit_verdict v = station_admit(s, m, a, e);
-		if (v == ADMIT_REJECT || v == ADMIT_DEAD_LETTER) return v;
+		if (v == ADMIT_REJECT || v == ADMIT_DEAD_LETTER || v == ADMIT_WAIT) return v;
 		if (stream_reserve_for_publish(s->stream, v == ADMIT_PASS ? &a->publish : NULL)) return v;
 	}
 }
 
 enum { PUBLISH_WORK = 15 }; /* estimated cost of a stored message, in units of router_stats.work */
 
-void station_accept(struct station *s, const struct msg *m, struct reply_to to)
+void station_refuse(struct station *s, struct reply_to to, const struct js_error *e)
+{
+	if (!e) {
+		answer_without_leader(s, to, true);
+		return;
+	}
+	diag_count(s->stations->diag, COUNTER_publishes_refused);
+	send_error(s, to, e);
+}
+
+bool station_try_accept(struct station *s, const struct msg *m, struct reply_to to)
 {
 	struct admission a;
 	struct js_error e = { 0 };
 	if (!stream_is_leader(s->stream)) {
 		answer_without_leader(s, to, true);
-		return;
+		return true;
 	}
 	struct buf subject = { 0 }, header = { 0 };
 	struct msg clean = *m;
 	clean.subject = station_transform(s, m->subject, &subject);
 	clean.header = station_header(s, m->header, &header);
 	enum admit_verdict v = admit_with_space(s, &clean, &a, &e);
+	if (v == ADMIT_WAIT) {
+		buf_deinit(&subject);
+		buf_deinit(&header);
+		return false;
+	}
 	station_count_verdict(s, &a, v);
+	if (a.schema_check) station_schema_count(s, &a);
 	enum err result = OK;
 	if (v == ADMIT_PASS) {
 		result = propose_publish(s, to, &a.publish, is_pattern_rollup(s, &a.publish));
@@ -257,6 +273,12 @@ void station_accept(struct station *s, const struct msg *m, struct reply_to to)
 	buf_deinit(&header);
 	if (m->from && m->from->ops->slow && stream_is_behind(s->stream)) m->from->ops->slow(m->from);
 	station_mark_dirty(s);
+	return true;
+}
+
+void station_accept(struct station *s, const struct msg *m, struct reply_to to)
+{
+	if ((s->checks && station_has_backlog(s)) || !station_try_accept(s, m, to)) station_backlog_add(s, m, to);
 }
 
 bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)

@@ -52,6 +52,7 @@ struct station {
 	uint64_t counted;                      /* its part of the `used` counts */
 	struct stream_req finish;              /* waits until the last deliveries are logged */
 	struct stage_counts stage_counts;
+	struct station_checks *checks; /* owned; NULL: no schema was ever attached */
 	bool is_deleted, is_closing, is_subscribed;
 	bool awaits_consumer;    /* set by station_await_consumer */
 	bool is_yielding;        /* set by station_yield */
@@ -66,8 +67,9 @@ struct admission {
 	bool has_last_seq, has_last_subject_seq;
 	enum js_error_id refused_feature; /* JS_OK: none */
 	struct stream_publish publish;    /* proposed if all stages pass */
-	enum stage stage;                 /* that runs, or that stopped the message */
-	uint64_t duplicate_of;            /* with ADMIT_DUPLICATE: the sequence of the first message */
+	enum { SCHEMA_CHECK_NONE, SCHEMA_CHECK_PASSED, SCHEMA_CHECK_FAILED } schema_check;
+	enum stage stage;      /* that runs, or that stopped the message */
+	uint64_t duplicate_of; /* with ADMIT_DUPLICATE: the sequence of the first message */
 };
 /* Decides about a message. Sets *e with ADMIT_REJECT and ADMIT_DEAD_LETTER. A stage may run twice for one message, and
  * a later stage may stop the message, so it stores nothing itself. */
@@ -108,6 +110,25 @@ enum err station_store_marker(void *station, const struct stream_publish *m);
 bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m);
 /* Admits and proposes a message that has reached the leader. */
 void station_accept(struct station *s, const struct msg *m, struct reply_to to);
+/* The same without regard to the backlog. Returns false, and does nothing, if the message has to wait. */
+must_check bool station_try_accept(struct station *s, const struct msg *m, struct reply_to to);
+/* Answers a message that was never proposed. `e` NULL: because this node lost the leadership. */
+void station_refuse(struct station *s, struct reply_to to, const struct js_error *e);
+/* stations.c: completes stations_close when nothing is open any more */
+void stations_check_closed(struct stations *t);
+
+/* schema_cache.c */
+struct schema_cache *schema_cache_new(void);
+void schema_cache_free(struct schema_cache *cache); /* after the stations; NULL is allowed */
+void schema_cache_turn_end(struct schema_cache *cache);
+/* schema_stage.c */
+void station_schema_open(struct station *s);
+void station_schema_turn_end(struct station *s);
+void station_schema_close(struct station *s, bool answers); /* `answers`: the messages of the backlog get errors */
+void station_schema_count(struct station *s, const struct admission *a); /* once a message */
+/* schema_backlog.c */
+bool station_has_backlog(const struct station *s);
+void station_backlog_add(struct station *s, const struct msg *m, struct reply_to to); /* copies it, or refuses it */
 
 /* replicas.c */
 /* Sends the message to the stream's leader, or holds it until there is one. */

@@ -36,6 +36,7 @@ void stations_init(struct stations *t, struct io *io, struct diag *diag, struct 
 	t->next_turn.fire = next_turn_fire;
 	t->finish_timer.fire = finish_fire;
 	pool_init(&t->publishes, sizeof(struct publish), 4096);
+	t->schemas = schema_cache_new();
 	prng_init(&t->random, io_random_u64(io));
 }
 
@@ -93,6 +94,7 @@ static void station_free(struct station *s)
 	unsubscribe(s);
 	list_remove_if_linked(&s->link_by_dirty);
 	list_remove_if_linked(&s->link_by_age);
+	station_schema_close(s, false);
 	consumers_free(s->consumers);
 	stream_free(s->stream);
 	buf_deinit(&s->key);
@@ -101,7 +103,7 @@ static void station_free(struct station *s)
 	t->open_count--;
 }
 
-static void stations_check_closed(struct stations *t)
+void stations_check_closed(struct stations *t)
 {
 	if (t->closing && t->open_count == 0 && t->closed) {
 		void (*closed)(void *) = t->closed;
@@ -186,6 +188,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	name_group(t, row);
 	station_count(s);
 	subscribe(s);
+	station_schema_open(s);
 	void *old = map_put(&t->by_name, s);
 	ASSERT(old == NULL);
 	list_push_back(&t->all, &s->link_by_age);
@@ -222,6 +225,7 @@ static void station_close(struct station *s, bool is_deleted)
 	station_count(s);
 	(void)map_del(&s->stations->by_name, station_key(s));
 	unsubscribe(s);
+	station_schema_close(s, true);
 	consumers_stop(s->consumers, is_deleted);
 	stream_close(s->stream, is_deleted, station_stream_closed, s);
 }
@@ -280,6 +284,7 @@ void stations_deinit(struct stations *t)
 	io_timer_stop(t->io, &t->finish_timer);
 	LIST_EACH_SAFE (node, &t->all) station_free(CONTAINER_OF(node, struct station, link_by_age));
 	map_deinit(&t->by_name);
+	schema_cache_free(t->schemas);
 	stations_accounts_free(t);
 	pool_deinit(&t->publishes);
 	mem_free(t->domain);
@@ -307,6 +312,7 @@ void stations_turn_end(struct stations *t)
 		bool wants_more = !station_is_restoring(s) && consumers_turn_end(s->consumers, &work);
 		stream_turn_end(s->stream);
 		station_count(s);
+		station_schema_turn_end(s);
 		if (t->relay) station_announce(s);
 		more |= wants_more;
 		if (!wants_more) continue;
@@ -319,6 +325,7 @@ void stations_turn_end(struct stations *t)
 	}
 	list_splice_back(&unserved, &t->dirty);
 	list_splice_back(&t->dirty, &unserved);
+	schema_cache_turn_end(t->schemas);
 	if (more) io_timer_start(t->io, &t->next_turn, 0);
 }
 

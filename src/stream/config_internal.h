@@ -7,6 +7,8 @@
 #include "thebes/js_fields.h"
 #include "thebes/stream.h"
 
+enum { METADATA_MAX_BYTES = 128 * 1024 };
+
 /* config_subjects.c: subject_transform and republish */
 extern const struct js_field_ops config_transform_ops, config_republish_ops;
 void config_subjects_deinit(struct stream_config *c);

@@ -23,6 +23,12 @@ struct stage_key {
 
 #define FIELD(name) offsetof(struct stream_stages, name)
 static const struct stage_key stage_keys[] = {
+	{ "thebes.schema", STAGE_KEY_TEXT, FIELD(schema.name), 1, STREAM_SCHEMA_NAME_MAX, NULL,
+		"the name of a schema" },
+	{ "thebes.schema_mode", STAGE_KEY_CHOICE, FIELD(schema.mode), 0, 0, stream_schema_mode_names,
+		"enforce, dead-letter or observe" },
+	{ "thebes.schema_version", STAGE_KEY_NUMBER, FIELD(schema.version), 1, UINT32_MAX, NULL,
+		"a number; the server sets it to the active version" },
 	{ "thebes.dedup_content", STAGE_KEY_DURATION, FIELD(dedup_content_ns), MILLIS(100), SECONDS(366 * 86400), NULL,
 		"a duration from 100ms to 8784h, such as 10m, or 0" },
 };

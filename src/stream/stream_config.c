@@ -10,7 +10,7 @@
 #include "thebes/state.h"
 #include "thebes/wire.h"
 
-enum { NAME_MAX_BYTES = 255, DESCRIPTION_MAX_BYTES = 4096, METADATA_MAX_BYTES = 128 * 1024, REPLICAS_MAX = 5 };
+enum { NAME_MAX_BYTES = 255, DESCRIPTION_MAX_BYTES = 4096, REPLICAS_MAX = 5 };
 enum { CONFIG_MAX_BYTES = 768 * 1024 }; /* with the names around it, it is one value of the state store */
 _Static_assert((int)CONFIG_MAX_BYTES + 2 * UINT16_MAX < (int)STATE_VALUE_MAX, "a configuration is one value");
 
@@ -436,6 +436,7 @@ bool stream_config_parse(struct stream_config *c, struct slice json, struct js_e
 	struct js_error ignored; /* a stored configuration may be older than the meaning of a key */
 	if (!config_parse(c, json, 0, e)) return false;
 	(void)config_stages_parse(c, &ignored);
+	if (!c->stages.schema.name[0] || !c->stages.schema.version) c->stages.schema = (struct stream_schema) { 0 };
 	return true;
 }
 

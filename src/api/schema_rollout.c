@@ -1,0 +1,304 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Attaches, detaches and activates: writes the attachment into the configurations of streams, and answers when each of
+ * them has it in its own log. From then on no leader of these streams can store a message under the old one.
+ *
+ *   write the rows, some in each entry ─> all nodes have applied them ─> each stream's leader confirms ─> answer
+ *
+ * A request that ends half-way is completed by repeating it. */
+#include <jansson.h>
+
+#include "inbox.h"
+#include "schemas.h"
+
+#define CONFIRM_WAIT_NS SECONDS(8) /* since the last confirmation: longer than an election */
+#define ASK_AGAIN_NS SECONDS(2)
+#define CONFIRM_POLL_NS MILLIS(100)
+enum { ENTRY_STREAMS_MAX = 32, ENTRY_CONFIG_BYTES = 32 * 1024 }; /* bound the time to encode and apply an entry */
+enum { ASKED_MAX = 32 };
+
+struct rollout_stream {
+	char *name; /* owned */
+	uint64_t ask_at_ns;
+	bool needs_advisory, is_confirmed;
+};
+
+struct rollout {
+	struct api_extension extension; /* of its request, which owns it */
+	struct api_request *request;    /* borrowed */
+	struct stream_schema wanted;    /* the name is empty for a detach */
+	bool activates;                 /* each stream keeps its mode */
+	struct rollout_stream *streams; /* owned */
+	size_t stream_count;
+	size_t written, confirmed; /* so many at the beginning of `streams` */
+	uint64_t index;            /* of the catalogue, after the last entry */
+	uint64_t until_ns;
+	struct buf fields; /* of the answer */
+	struct api_inbox inbox;
+	struct io_timer timer;
+};
+
+static struct rollout *rollout_of(const struct api_request *r)
+{
+	return CONTAINER_OF(r->extension, struct rollout, extension);
+}
+
+static void rollout_free(struct api_extension *x)
+{
+	struct rollout *o = CONTAINER_OF(x, struct rollout, extension);
+	api_inbox_close(&o->inbox);
+	io_timer_stop(o->request->api->io, &o->timer);
+	for (size_t i = 0; i < o->stream_count; i++) mem_free(o->streams[i].name);
+	mem_free(o->streams);
+	buf_deinit(&o->fields);
+	mem_free(o);
+}
+
+static struct station *rollout_station(const struct rollout *o, size_t i)
+{
+	const struct api_request *r = o->request;
+	return stations_find(r->api->stations, r->account->name, slice_of_str(o->streams[i].name));
+}
+
+/* ---- confirmations ---- */
+
+static void rollout_answer(struct rollout *o)
+{
+	struct buf b = o->fields;
+	o->fields = (struct buf) { 0 };
+	buf_printf(&b, ",\"success\":true,\"stream_count\":%zu", o->stream_count);
+	if (o->wanted.name[0])
+		buf_printf(&b, ",\"name\":\"%s\",\"version\":%u,\"active_version\":%u", o->wanted.name,
+			(unsigned)o->wanted.version, (unsigned)o->wanted.version);
+	if (o->wanted.name[0] && !o->activates)
+		buf_printf(&b, ",\"mode\":\"%s\"", stream_schema_mode_names[o->wanted.mode]);
+	api_answer(o->request, &b);
+}
+
+/* The question is the end of a request to update the stream: its leader answers when it has applied the
+ * configuration that the catalogue had at this index, or a later one. */
+static void rollout_ask(struct rollout *o, size_t i)
+{
+	struct rollout_stream *stream = &o->streams[i];
+	struct buf reply = { 0 };
+	api_inbox_subject(&o->inbox, i, &reply);
+	const struct msg m = { .reply = buf_slice(&reply), .from = &o->inbox.sink };
+	struct api_request *question = api_request_new(o->request->home, &m);
+	buf_deinit(&reply);
+	mem_free(question->audited);
+	question->audited = NULL;
+	question->type = "stream_update_response";
+	question->stream = mem_strdup(stream->name);
+	question->has_changed = stream->needs_advisory;
+	question->catalogue_index = o->index;
+	stream->needs_advisory = false;
+	stream->ask_at_ns = io_now_ns(question->api->io) + ASK_AGAIN_NS;
+	api_answer_change(question);
+}
+
+static void rollout_on_answer(struct api_inbox *inbox, uint64_t number, struct slice body)
+{
+	struct rollout *o = CONTAINER_OF(inbox, struct rollout, inbox);
+	struct io *io = o->request->api->io;
+	if (number >= o->stream_count || o->streams[number].is_confirmed) return;
+	if (!slice_has_prefix(
+		    body, SLICE("{\"type\":\"io.nats.jetstream.api.v1.stream_update_response\",\"config\":"))) {
+		o->streams[number].ask_at_ns = io_now_ns(io) + CONFIRM_POLL_NS;
+		return;
+	}
+	o->streams[number].is_confirmed = true;
+	o->until_ns = io_now_ns(io) + CONFIRM_WAIT_NS;
+	io_timer_start(io, &o->timer, 0);
+}
+
+static void rollout_confirm(struct io_timer *t)
+{
+	struct rollout *o = CONTAINER_OF(t, struct rollout, timer);
+	struct api_request *r = o->request;
+	uint64_t now_ns = io_now_ns(r->api->io);
+	while (o->confirmed < o->stream_count &&
+		(o->streams[o->confirmed].is_confirmed || !rollout_station(o, o->confirmed))) /* or deleted meanwhile */
+		o->confirmed++;
+	if (r->api->closing || !map_get(&r->api->by_account, r->account->name)) {
+		api_drop(r);
+	} else if (o->confirmed == o->stream_count) {
+		rollout_answer(o);
+	} else if (now_ns >= o->until_ns) {
+		api_refuse(r, JS_SCHEMA_UNCONFIRMED, o->streams[o->confirmed].name);
+	} else {
+		io_timer_start(r->api->io, t, CONFIRM_POLL_NS);
+		for (size_t i = o->confirmed; i < o->stream_count && i < o->confirmed + ASKED_MAX; i++)
+			if (!o->streams[i].is_confirmed && now_ns >= o->streams[i].ask_at_ns) rollout_ask(o, i);
+	}
+}
+
+static void rollout_confirm_begin(struct api_request *r)
+{
+	struct rollout *o = rollout_of(r);
+	api_inbox_open(&o->inbox, r->api, r->account, rollout_on_answer);
+	o->until_ns = io_now_ns(r->api->io) + CONFIRM_WAIT_NS;
+	o->timer.fire = rollout_confirm;
+	io_timer_start(r->api->io, &o->timer, 0);
+}
+
+/* ---- writing ---- */
+
+static void rollout_write(struct rollout *o, uint32_t activate);
+
+static void rollout_written(struct catalogue_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, catalogue_req);
+	if (q->result == OK)
+		rollout_write(rollout_of(r), 0);
+	else
+		api_schema_refuse_err(r, q->result);
+}
+
+/* Fills `configs` for the next streams that need a change. Returns false with the request's error set. */
+static bool rollout_next_configs(struct rollout *o, struct stream_config *configs, size_t *count)
+{
+	size_t bytes = 0;
+	for (; o->written < o->stream_count && *count < ENTRY_STREAMS_MAX && bytes < ENTRY_CONFIG_BYTES; o->written++) {
+		struct api_request *r = o->request;
+		const struct station *s = rollout_station(o, o->written);
+		const struct catalogue_stream *row =
+			catalogue_find(r->api->catalogue, r->account->name, slice_of_str(o->streams[o->written].name));
+		if (!s || !row) continue;
+		struct stream_schema wanted = o->wanted;
+		if (o->activates) wanted.mode = api_attachment(s)->mode;
+		if (stream_schema_equal(api_attachment(s), &wanted)) continue;
+		struct stream_config *config = &configs[(*count)++];
+		stream_config_copy(config, stream_catalogue_config(station_stream(s)));
+		if (!stream_config_set_schema(config, &wanted, &r->error)) return false;
+		o->streams[o->written].needs_advisory = true;
+		bytes += row->config.n;
+	}
+	return true;
+}
+
+static void rollout_write(struct rollout *o, uint32_t activate)
+{
+	struct api_request *r = o->request;
+	struct stream_config *configs = mem_zalloc(ENTRY_STREAMS_MAX * sizeof *configs);
+	struct catalogue_schema_change change = { .account = r->account->name,
+		.name = slice_of_str(o->wanted.name),
+		.activate = activate,
+		.configs = configs };
+	if (r->api->closing) {
+		api_drop(r);
+	} else if (!rollout_next_configs(o, configs, &change.config_count)) {
+		api_fail(r);
+	} else if (activate || change.config_count) {
+		r->catalogue_req = (struct catalogue_req) { .done = rollout_written };
+		catalogue_schema_change(r->api->catalogue, &change, &r->catalogue_req);
+	} else {
+		o->index = catalogue_index(r->api->catalogue);
+		list_remove_if_linked(&r->link_by_change); /* later changes need not wait for the confirmations */
+		api_after_spread(r, rollout_confirm_begin);
+	}
+	for (size_t i = 0; i < change.config_count; i++) stream_config_deinit(&configs[i]);
+	mem_free(configs);
+}
+
+/* Takes the array. A restore writes the configuration of its stream at its end, and would undo the change. */
+static void rollout_start(struct rollout *o, struct station **stations, size_t count)
+{
+	const char *restoring = NULL;
+	o->streams = mem_zalloc((count + 1) * sizeof *o->streams);
+	o->stream_count = count;
+	for (size_t i = 0; i < count; i++) {
+		o->streams[i].name = api_text(station_stream_name(stations[i]));
+		if (station_is_restoring(stations[i]) ||
+			stream_catalogue_config(station_stream(stations[i]))->is_restoring)
+			restoring = o->streams[i].name;
+	}
+	mem_free(stations);
+	if (restoring) {
+		(void)js_error_set(&o->request->error, JS_UNAVAILABLE, "stream %s is being restored", restoring);
+		api_fail(o->request);
+		return;
+	}
+	rollout_write(o, o->activates ? (uint32_t)o->wanted.version : 0);
+}
+
+/* Replaces the extension of the request, to which `name` may belong. */
+static struct rollout *rollout_new(struct api_request *r, struct slice name, uint32_t version)
+{
+	struct rollout *o = NEW(struct rollout);
+	*o = (struct rollout) { .extension.free = rollout_free, .request = r, .wanted.version = version };
+	ASSERT(name.n <= STREAM_SCHEMA_NAME_MAX);
+	if (name.n) memcpy(o->wanted.name, name.p, name.n);
+	if (r->extension) r->extension->free(r->extension);
+	r->extension = &o->extension;
+	return o;
+}
+
+/* ---- requests ---- */
+
+void api_schema_roll_out(struct api_request *r, const char *name, uint32_t version, struct buf *fields)
+{
+	struct rollout *o = rollout_new(r, slice_of_str(name), version);
+	size_t count;
+	o->activates = true;
+	o->fields = *fields;
+	struct station **attached = api_attached_stations(r, o->wanted.name, &count);
+	rollout_start(o, attached, count);
+}
+
+struct partition_search {
+	struct slice station;
+	struct buf found; /* of struct station * */
+};
+
+static bool note_partition(void *arg, struct station *s)
+{
+	struct partition_search *search = arg;
+	struct slice name = station_stream_name(s), rest = slice_from(name, search->station.n);
+	uint64_t partition;
+	if (slice_has_prefix(name, search->station) && slice_has_prefix(rest, SLICE("$")) &&
+		slice_to_u64(slice_from(rest, 1), &partition) == OK && partition > 0 &&
+		partition <= STATION_PARTITIONS_MAX && !station_is_restoring(s))
+		buf_append(&search->found, &s, sizeof(struct station *));
+	return true;
+}
+
+/* The subject names a stream, or else a station with partitions. */
+static void rollout_start_for_station(struct rollout *o)
+{
+	struct api_request *r = o->request;
+	struct partition_search search = { .station = slice_of_str(r->stream) };
+	struct station *s = stations_find(r->api->stations, r->account->name, search.station);
+	if (s)
+		buf_append(&search.found, &s, sizeof(struct station *));
+	else
+		stations_each(r->api->stations, r->account->name, note_partition, &search);
+	if (search.found.n)
+		rollout_start(o, (struct station **)(void *)search.found.p, search.found.n / sizeof(struct station *));
+	else
+		api_refuse(r, JS_STREAM_NOT_FOUND, NULL);
+}
+
+void api_schema_attach(struct api_request *r)
+{
+	struct slice name = SLICE_NULL, mode_name = SLICE("enforce");
+	const struct js_param params[] = { { "schema", JS_TEXT, &name }, { "mode", JS_TEXT, &mode_name } };
+	enum stream_schema_mode mode;
+	json_t *root;
+	if (!api_body(r, params, COUNT_OF(params), &root)) return;
+	const char *problem = registry_name_problem(name);
+	const struct catalogue_schema *schema = catalogue_schema_find(r->api->catalogue, r->account->name, name);
+	if (problem) {
+		api_refuse(r, JS_SCHEMA_NAME, problem);
+	} else if (!stream_schema_mode_parse(mode_name, &mode)) {
+		api_refuse(r, JS_BAD_REQUEST, "mode must be enforce, dead-letter or observe");
+	} else if (!schema) {
+		(void)js_error_set(&r->error, JS_SCHEMA_NOT_FOUND, "%.*s", SLICE_FMT(name));
+		api_fail(r);
+	} else {
+		struct rollout *o = rollout_new(r, name, schema->active);
+		o->wanted.mode = mode;
+		rollout_start_for_station(o);
+	}
+	json_decref(root);
+}
+
+void api_schema_detach(struct api_request *r) { rollout_start_for_station(rollout_new(r, SLICE_NULL, 0)); }

@@ -1,0 +1,228 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The backlog of a station: messages that wait for the schema or for a worker, and all that arrive behind them. They
+ * enter the stages again in order of arrival, so nothing is reordered, and each sees the version that is attached
+ * then. */
+#include "schema_internal.h"
+
+#define SCHEMA_WAIT_NS SECONDS(4) /* for the catalogue and the compiler; clients commonly wait five seconds */
+#define WORKER_WAIT_NS SECONDS(30)
+#define POLL_NS MILLIS(2)
+#define BACKLOG_BYTES_SLOW (4 * MIB)
+#define BACKLOG_BYTES_MAX (64 * MIB)
+/* A job ends after the message that exceeds its work, so that other stations and logins get the workers too. */
+enum { JOB_MSGS_MAX = 1024, JOB_WORK = 20 * 1000 * 1000 };
+enum { RELEASE_WORK = 2000 }; /* about nanoseconds to admit a message, and one more for each byte */
+
+static void backlog_release(struct station_checks *checks);
+
+/* ---- messages ---- */
+
+static struct slice waiting_msg_copy(uint8_t **at, struct slice from)
+{
+	struct slice copy = slice_of(*at, from.n);
+	if (from.n) memcpy(*at, from.p, from.n);
+	*at += from.n;
+	return copy;
+}
+
+static struct waiting_msg *waiting_msg_new(struct station *s, const struct msg *m, struct reply_to to, size_t bytes)
+{
+	struct waiting_msg *w = mem_alloc(bytes);
+	uint8_t *at = w->text;
+	*w = (struct waiting_msg) { .msg.account = m->account,
+		.to.audience = to.audience,
+		.term = stream_leader_term(s->stream),
+		.arrival_ns = io_now_ns(s->stations->io),
+		.bytes = bytes };
+	w->msg.subject = waiting_msg_copy(&at, m->subject);
+	w->msg.reply = waiting_msg_copy(&at, m->reply);
+	w->msg.header = waiting_msg_copy(&at, m->header);
+	w->msg.payload = waiting_msg_copy(&at, m->payload);
+	w->to.subject = waiting_msg_copy(&at, to.subject);
+	return w;
+}
+
+static void waiting_msg_free(struct mem_quota *memory, struct waiting_msg *w)
+{
+	list_remove_if_linked(&w->link);
+	mem_quota_release(memory, w->bytes);
+	mem_free(w->error);
+	mem_free(w);
+}
+
+static struct waiting_msg *waiting_msg_first(const struct list *list)
+{
+	return list_is_empty(list) ? NULL : CONTAINER_OF(list->next, struct waiting_msg, link);
+}
+
+bool station_has_backlog(const struct station *s) { return s->checks && s->checks->waiting_bytes > 0; }
+
+void station_backlog_add(struct station *s, const struct msg *m, struct reply_to to)
+{
+	struct station_checks *checks = s->checks;
+	size_t bytes =
+		sizeof(struct waiting_msg) + m->subject.n + m->reply.n + m->header.n + m->payload.n + to.subject.n;
+	if (checks->waiting_bytes >= BACKLOG_BYTES_SLOW && m->from && m->from->ops->slow) m->from->ops->slow(m->from);
+	if (checks->waiting_bytes >= BACKLOG_BYTES_MAX || !mem_quota_charge(&s->store_account->memory, bytes)) {
+		struct js_error e;
+		(void)js_error_set(&e, JS_SCHEMA_UNAVAILABLE, "too many messages wait for the schema: send it again");
+		station_refuse(s, to, &e);
+		return;
+	}
+	list_push_back(&checks->waiting, &waiting_msg_new(s, m, to, bytes)->link);
+	checks->waiting_bytes += bytes;
+	diag_count(s->stations->diag, COUNTER_schema_waits);
+	if (!checks->job && !io_timer_is_armed(&checks->timer)) io_timer_start(s->stations->io, &checks->timer, 0);
+}
+
+/* ---- validating on a worker ---- */
+
+struct validation_job {
+	struct schema_job job;
+	struct station_checks *checks;    /* borrowed; NULL: the station is closed */
+	struct mem_quota *memory;         /* borrowed of the stations */
+	struct compiled_schema *compiled; /* shared (ref) */
+	struct list msgs;                 /* of struct waiting_msg (owned): the beginning of the backlog */
+};
+
+static void validation_job_run(struct schema_job *job)
+{
+	const struct validation_job *v = CONTAINER_OF(job, struct validation_job, job);
+	struct schema_scratch *scratch = schema_scratch_new();
+	uint64_t work = 0;
+	LIST_EACH (node, &v->msgs) {
+		struct waiting_msg *w = CONTAINER_OF(node, struct waiting_msg, link);
+		struct schema_error error;
+		if (work >= JOB_WORK) break;
+		if (w->checked_id == v->compiled->id) continue;
+		enum schema_result result =
+			schema_validate(v->compiled->schema, scratch, w->msg.payload, SCHEMA_BUDGET_WORKER, &error);
+		if (result == SCHEMA_OUT_OF_BUDGET)
+			error = (struct schema_error) { .reason =
+								"checking it exceeds the limit of work for a message" };
+		mem_free(w->error);
+		w->error = result == SCHEMA_VALID ? NULL : mem_dup(&error, sizeof error);
+		w->checked_id = v->compiled->id;
+		work += schema_work_used(scratch);
+	}
+	schema_scratch_free(scratch);
+}
+
+static void validation_job_done(struct schema_job *job)
+{
+	struct validation_job *v = CONTAINER_OF(job, struct validation_job, job);
+	struct station_checks *checks = v->checks;
+	if (!checks) return;
+	checks->job = NULL;
+	list_splice_back(&v->msgs, &checks->waiting);
+	list_splice_back(&checks->waiting, &v->msgs);
+	backlog_release(checks);
+}
+
+static void validation_job_free(struct schema_job *job)
+{
+	struct validation_job *v = CONTAINER_OF(job, struct validation_job, job);
+	LIST_EACH_SAFE (node, &v->msgs) waiting_msg_free(v->memory, CONTAINER_OF(node, struct waiting_msg, link));
+	compiled_schema_unref(job->stations, v->compiled);
+	mem_free(v);
+}
+
+static void validation_job_start(struct station_checks *checks, struct compiled_schema *compiled)
+{
+	struct station *s = checks->station;
+	struct validation_job *v = NEW(struct validation_job);
+	*v = (struct validation_job) { .checks = checks, .memory = &s->store_account->memory, .compiled = compiled };
+	v->job = (struct schema_job) {
+		.run = validation_job_run, .done = validation_job_done, .free = validation_job_free
+	};
+	compiled->refs++;
+	list_init(&v->msgs);
+	for (unsigned i = 0; i < JOB_MSGS_MAX && !list_is_empty(&checks->waiting); i++)
+		list_push_back(&v->msgs, list_pop_front(&checks->waiting));
+	checks->job = v;
+	schema_job_submit(s->stations, &v->job);
+}
+
+/* ---- releasing ---- */
+
+/* Continues with a message that the stage cannot decide on the loop. Returns true if it is refused, because it has
+ * waited too long. */
+static bool backlog_wait_or_refuse(struct station_checks *checks, const struct waiting_msg *w)
+{
+	struct station *s = checks->station;
+	struct compiled_schema *compiled = station_ready_schema(s);
+	struct js_error e;
+	if (io_now_ns(s->stations->io) - w->arrival_ns >= (compiled ? WORKER_WAIT_NS : SCHEMA_WAIT_NS)) {
+		(void)js_error_set(&e, JS_SCHEMA_UNAVAILABLE, "%s: send it again",
+			compiled ? "earlier messages took too long" : "this node has not loaded the schema yet");
+		station_refuse(s, w->to, &e);
+		return true;
+	}
+	if (compiled)
+		validation_job_start(checks, compiled);
+	else
+		io_timer_start(s->stations->io, &checks->timer, POLL_NS);
+	return false;
+}
+
+/* Returns false if the message waits on. A message of an earlier term is not stored: its publisher may have sent later
+ * ones to another leader. */
+static bool backlog_release_one(struct station_checks *checks, const struct waiting_msg *w)
+{
+	struct station *s = checks->station;
+	struct io *io = s->stations->io;
+	if (w->term != stream_leader_term(s->stream)) {
+		station_refuse(s, w->to, NULL);
+		return true;
+	}
+	if (stream_is_behind(s->stream) && io_now_ns(io) - w->arrival_ns < WORKER_WAIT_NS) {
+		io_timer_start(io, &checks->timer, POLL_NS);
+		return false;
+	}
+	checks->released = w;
+	bool is_decided = station_try_accept(s, &w->msg, w->to);
+	checks->released = NULL;
+	return is_decided || backlog_wait_or_refuse(checks, w);
+}
+
+/* The message stays in the list while it is in the stages: its answer may be a new message for this station. */
+static void backlog_release(struct station_checks *checks)
+{
+	struct station *s = checks->station;
+	struct schema_cache *cache = s->stations->schemas;
+	struct waiting_msg *w;
+	while (!checks->job && (w = waiting_msg_first(&checks->waiting)) != NULL && backlog_release_one(checks, w)) {
+		cache->turn_work += RELEASE_WORK + w->bytes;
+		checks->waiting_bytes -= w->bytes;
+		waiting_msg_free(&s->store_account->memory, w);
+		if (cache->turn_work < SCHEMA_TURN_WORK) continue;
+		io_timer_start(s->stations->io, &checks->timer, 0);
+		return;
+	}
+}
+
+static void backlog_timer_fire(struct io_timer *t) { backlog_release(CONTAINER_OF(t, struct station_checks, timer)); }
+
+void backlog_init(struct station_checks *checks)
+{
+	list_init(&checks->waiting);
+	checks->timer.fire = backlog_timer_fire;
+}
+
+static void backlog_answer_all(struct station *s, const struct list *msgs)
+{
+	struct js_error e;
+	(void)js_error_set(&e, s->is_deleted ? JS_STREAM_NOT_FOUND : JS_UNAVAILABLE, NULL);
+	LIST_EACH (node, msgs) station_refuse(s, CONTAINER_OF(node, struct waiting_msg, link)->to, &e);
+}
+
+void backlog_clear(struct station_checks *checks, bool answers)
+{
+	struct station *s = checks->station;
+	if (answers && checks->job) backlog_answer_all(s, &checks->job->msgs); /* the worker does not change `to` */
+	if (answers) backlog_answer_all(s, &checks->waiting);
+	if (checks->job) checks->job->checks = NULL;
+	LIST_EACH_SAFE (node, &checks->waiting)
+		waiting_msg_free(&s->store_account->memory, CONTAINER_OF(node, struct waiting_msg, link));
+	io_timer_stop(s->stations->io, &checks->timer);
+}

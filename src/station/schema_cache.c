@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Compiles each version of a schema once, on a worker, and keeps it while a station of this node uses it. */
+#include "schema_internal.h"
+
+/* ---- jobs ---- */
+
+static void schema_job_run(struct io_job *j)
+{
+	struct schema_job *job = CONTAINER_OF(j, struct schema_job, io_job);
+	job->run(job);
+}
+
+static void schema_job_done(struct io_job *j)
+{
+	struct schema_job *job = CONTAINER_OF(j, struct schema_job, io_job);
+	struct stations *t = job->stations;
+	list_remove(&job->link);
+	if (job->done) job->done(job);
+	job->free(job);
+	t->open_count--;
+	stations_check_closed(t);
+}
+
+void schema_job_submit(struct stations *t, struct schema_job *job)
+{
+	job->stations = t;
+	job->io_job = (struct io_job) { .run = schema_job_run, .done = schema_job_done };
+	list_push_back(&t->schemas->jobs, &job->link);
+	t->open_count++;
+	io_job_submit(t->io, IO_LANE_CPU, &job->io_job);
+}
+
+/* ---- compiled schemas ---- */
+
+struct compile_job {
+	struct schema_job job;
+	struct compiled_schema *compiled; /* shared (ref); the worker does not use it */
+	enum schema_type type;
+	struct buf text, message, label; /* copies: the version may be deleted meanwhile */
+	struct schema *schema;           /* owned */
+	struct schema_error error;
+};
+
+static void compile_job_run(struct schema_job *job)
+{
+	struct compile_job *c = CONTAINER_OF(job, struct compile_job, job);
+	c->schema = schema_compile(c->type, buf_slice(&c->text), buf_slice(&c->message), &c->error);
+}
+
+static void compile_job_done(struct schema_job *job)
+{
+	struct compile_job *c = CONTAINER_OF(job, struct compile_job, job);
+	if (!c->schema)
+		diag_line(job->stations->diag, DIAG_ERROR,
+			"%s cannot be compiled (%s), so its stations refuse messages: activate another version with "
+			"thebes schema activate",
+			buf_str(&c->label), c->error.reason);
+	c->compiled->state = c->schema ? COMPILED_READY : COMPILED_FAILED;
+	c->compiled->schema = c->schema;
+	c->compiled->error = c->error;
+	c->schema = NULL;
+}
+
+static void compile_job_free(struct schema_job *job)
+{
+	struct compile_job *c = CONTAINER_OF(job, struct compile_job, job);
+	compiled_schema_unref(job->stations, c->compiled);
+	schema_free(c->schema);
+	buf_deinit(&c->text);
+	buf_deinit(&c->message);
+	buf_deinit(&c->label);
+	mem_free(c);
+}
+
+struct compiled_schema *compiled_schema_get(
+	struct stations *t, const struct catalogue_schema *schema, const struct catalogue_schema_version *version)
+{
+	struct compiled_schema *compiled = map_get(&t->schemas->compiled, map_key_u64(&version->id));
+	if (compiled) {
+		compiled->refs++;
+		return compiled;
+	}
+	compiled = NEW(struct compiled_schema);
+	*compiled = (struct compiled_schema) { .id = version->id, .refs = 2 }; /* the caller's and the job's */
+	map_put(&t->schemas->compiled, compiled);
+	struct compile_job *c = NEW(struct compile_job);
+	c->job = (struct schema_job) { .run = compile_job_run, .done = compile_job_done, .free = compile_job_free };
+	c->compiled = compiled;
+	c->type = schema->type;
+	buf_append_slice(&c->text, version->text);
+	buf_append_slice(&c->message, version->message);
+	buf_printf(&c->label, "schema %.*s version %u", SLICE_FMT(schema->name), version->number);
+	schema_job_submit(t, &c->job);
+	return compiled;
+}
+
+void compiled_schema_unref(struct stations *t, struct compiled_schema *compiled)
+{
+	if (!compiled || --compiled->refs > 0) return;
+	(void)map_del(&t->schemas->compiled, map_key_u64(&compiled->id));
+	schema_free(compiled->schema);
+	mem_free(compiled);
+}
+
+/* ---- the cache ---- */
+
+static struct slice compiled_schema_key(const void *item)
+{
+	return map_key_u64(&((const struct compiled_schema *)item)->id);
+}
+
+struct schema_cache *schema_cache_new(void)
+{
+	struct schema_cache *cache = NEW(struct schema_cache);
+	map_init(&cache->compiled, 0, compiled_schema_key);
+	list_init(&cache->jobs);
+	return cache;
+}
+
+void schema_cache_free(struct schema_cache *cache)
+{
+	if (!cache) return;
+	for (struct list *node; (node = list_pop_front(&cache->jobs)) != NULL;) {
+		struct schema_job *job = CONTAINER_OF(node, struct schema_job, link);
+		job->free(job);
+	}
+	map_deinit(&cache->compiled);
+	schema_scratch_free(cache->scratch);
+	mem_free(cache);
+}
+
+void schema_cache_turn_end(struct schema_cache *cache) { cache->turn_work = 0; }
+
+void stations_use_schemas(struct stations *t, const struct catalogue *catalogue) { t->schemas->catalogue = catalogue; }
+
+void stations_watch_schemas(struct stations *t, void (*changed)(void *arg, struct station *s), void *arg)
+{
+	t->schemas->changed = changed;
+	t->schemas->changed_arg = arg;
+}

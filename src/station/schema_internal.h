@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* schema_internal — compiled schemas, the schema stage, and the messages that wait for it.
+ *
+ *   station_accept ─> stage_schema ─┬─ valid or invalid within the loop's budget ─> the verdict
+ *                          ^        └─ ADMIT_WAIT ─> backlog ─┬─ no schema yet ─> polls, or refuses
+ *                          └──────── in order of arrival ─────┴─ a worker validates */
+#ifndef THEBES_STATION_SCHEMA_INTERNAL_H
+#define THEBES_STATION_SCHEMA_INTERNAL_H
+
+#include "station_internal.h"
+#include "thebes/station_schema.h"
+
+/* The work on the loop in one turn, for validating and for releasing messages of backlogs, in about nanoseconds. */
+enum { SCHEMA_TURN_WORK = 5 * 1000 * 1000 };
+
+/* A version of a schema on this node. Stations and jobs share it. */
+struct compiled_schema {
+	uint64_t id; /* of the version in the catalogue */
+	unsigned refs;
+	enum { COMPILED_PENDING, COMPILED_READY, COMPILED_FAILED } state;
+	struct schema *schema;     /* owned, in COMPILED_READY */
+	struct schema_error error; /* in COMPILED_FAILED */
+};
+
+/* What all stations of a node share. */
+struct schema_cache {
+	const struct catalogue *catalogue; /* borrowed */
+	struct map compiled;               /* of struct compiled_schema by id, while it has references */
+	struct list jobs;                  /* of struct schema_job */
+	struct schema_scratch *scratch;    /* owned: the loop's; NULL before its first use */
+	uint64_t turn_work;
+	void (*changed)(void *arg, struct station *s);
+	void *changed_arg;
+};
+/* Returns a reference, and compiles the version on a worker unless it is known. */
+struct compiled_schema *compiled_schema_get(
+	struct stations *t, const struct catalogue_schema *schema, const struct catalogue_schema_version *version);
+void compiled_schema_unref(struct stations *t, struct compiled_schema *compiled); /* NULL is allowed */
+
+/* A copy of a message that waits for the schema stage, or behind one that does. */
+struct waiting_msg {
+	struct list link;
+	struct msg msg;
+	struct reply_to to;
+	uint64_t term, arrival_ns;
+	size_t bytes;               /* charged to the account */
+	uint64_t checked_id;        /* the version with which a worker has validated it; 0: none */
+	struct schema_error *error; /* owned; NULL if the message is valid */
+	uint8_t text[];
+};
+
+/* Exists from the first attachment of a station on. */
+struct station_checks {
+	struct station *station;          /* borrowed: its owner */
+	struct stream_schema notified;    /* the attachment that the watcher knows */
+	struct stream_schema resolved;    /* the attachment of `compiled` and of the counts */
+	uint64_t resolved_index;          /* of the catalogue, when `compiled` was looked up */
+	struct compiled_schema *compiled; /* shared (ref); NULL: not looked up, or missing */
+	uint64_t valid_count, invalid_count;
+	struct js_error last_violation;
+	/* the backlog */
+	struct list waiting;                /* of struct waiting_msg (owned), behind those of `job` */
+	size_t waiting_bytes;               /* with those of `job` */
+	struct validation_job *job;         /* borrowed; NULL: none */
+	const struct waiting_msg *released; /* borrowed: the one that is in the stages */
+	struct io_timer timer;
+};
+/* Returns the compiled schema with which the next message is checked; NULL if there is none yet. */
+struct compiled_schema *station_ready_schema(struct station *s);
+void backlog_init(struct station_checks *checks);
+/* Ends all waiting messages, with an answer if `answers`. */
+void backlog_clear(struct station_checks *checks, bool answers);
+
+#endif

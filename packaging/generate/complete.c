@@ -71,10 +71,10 @@ static void items_print(struct buf *out, const struct command *c, item_fn *print
 	const struct conf_flag *flags = conf_flags(&count);
 	for (size_t i = 0; i < count && is_server(c); i++) flag_print(out, c, &flags[i], print);
 	for (size_t i = 0; i < OPTION_COUNT; i++)
-		if (cli_options[i].uses != UINT32_MAX && (cli_options[i].uses & c->bit))
+		if (cli_options[i].uses != UINT64_MAX && (cli_options[i].uses & c->bit))
 			option_print(out, c, &cli_options[i], print);
 	for (size_t i = 0; i < OPTION_COUNT && c->run; i++)
-		if (cli_options[i].uses == UINT32_MAX && (c->connects || i == OPTION_json || i == OPTION_help))
+		if (cli_options[i].uses == UINT64_MAX && (c->connects || i == OPTION_json || i == OPTION_help))
 			option_print(out, c, &cli_options[i], print);
 }
 

@@ -22,10 +22,10 @@ static void print_option(struct buf *out, const struct option *d)
 	buf_deinit(&text);
 }
 
-static void print_options(struct buf *out, uint32_t bits, bool common)
+static void print_options(struct buf *out, uint64_t bits, bool common)
 {
 	for (size_t i = 0; i < OPTION_COUNT; i++)
-		if ((cli_options[i].uses == UINT32_MAX) == common && (cli_options[i].uses & bits))
+		if ((cli_options[i].uses == UINT64_MAX) == common && (cli_options[i].uses & bits))
 			print_option(out, &cli_options[i]);
 }
 
@@ -83,7 +83,7 @@ void man_print_commands(struct buf *out)
 			    ".SH COMMANDS\n");
 	for (size_t i = 0; i < cli_command_count; i++) print_command(out, &cli_commands[i]);
 	buf_append_str(out, ".SH OPTIONS OF EVERY COMMAND\n");
-	print_options(out, UINT32_MAX, true);
+	print_options(out, UINT64_MAX, true);
 	buf_append_str(out,
 		".SH FLAGS OF THE SERVER\n"
 		"They override the configuration file. Under the name \\fBnats\\-server\\fR the program behaves as "

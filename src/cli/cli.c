@@ -162,7 +162,7 @@ static bool options_set_defaults(struct options *o)
 	for (size_t i = 0; i < OPTION_COUNT; i++) {
 		const struct option *d = &cli_options[i];
 		bool found = false;
-		if (d->kind == FLAG || d->kind == LIST || (o->given >> i & 1)) continue;
+		if (d->kind == FLAG || d->kind == LIST || o->given[i]) continue;
 		if (d->env && !set_from_environment(o, d, &found)) return false;
 		if (found) continue;
 		bool good = option_parse(o, d, d->fallback);
@@ -217,7 +217,7 @@ static bool option_take_arg(struct options *o, int argc, char **argv, int *at)
 		buf_deinit(&expected);
 		return false;
 	}
-	o->given |= UINT64_C(1) << (d - cli_options);
+	o->given[d - cli_options] = true;
 	return option_set(o, d, value, "option --", d->name);
 }
 
@@ -306,7 +306,7 @@ static bool arguments_fit(const struct options *o, const struct command *c)
 		return false;
 	}
 	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		if (!(o->given >> i & 1) || (cli_options[i].uses & c->bit)) continue;
+		if (!o->given[i] || (cli_options[i].uses & c->bit)) continue;
 		(void)cli_usage_error(
 			o, "thebes %s has no option --%s: see thebes help %s", c->words, cli_options[i].name, c->words);
 		return false;

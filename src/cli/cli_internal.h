@@ -42,7 +42,7 @@ enum {
 #undef OPTION
 	OPTION_COUNT
 };
-static_assert(COMMAND_COUNT <= 32 && OPTION_COUNT <= 64, "masks of them have so many bits");
+static_assert(COMMAND_COUNT < 64, "masks of them have 64 bits");
 
 struct options {
 #define OPTION(name, letter, field, kind, value, fallback, env, uses, help) CLI_##kind field;
@@ -50,9 +50,9 @@ struct options {
 #undef OPTION
 	const char *args[16]; /* arguments without options; borrowed from argv */
 	unsigned arg_count;
-	uint64_t given; /* bits of OPTION_*: set on the command line, not by the environment */
+	bool given[OPTION_COUNT]; /* by OPTION_*: set on the command line, not by the environment */
 };
-static inline bool option_is_given(const struct options *o, unsigned option) { return o->given >> option & 1; }
+static inline bool option_is_given(const struct options *o, unsigned option) { return o->given[option]; }
 
 /* ---- values.c: sizes, durations, points in time and lists ---- */
 
@@ -167,7 +167,7 @@ struct option {
 	enum kind kind;
 	size_t offset;
 	const char *value, *fallback, *env;
-	uint32_t uses; /* bits of COMMAND_* */
+	uint64_t uses; /* bits of COMMAND_* */
 	const char *help;
 };
 struct command {
@@ -176,7 +176,7 @@ struct command {
 	command_fn *run; /* NULL: handled in main.c */
 	bool connects;
 	const char *section, *help, *examples;
-	uint32_t bit; /* 0: handled in main.c */
+	uint64_t bit; /* 0: handled in main.c */
 };
 extern const struct option cli_options[OPTION_COUNT];
 extern const struct command cli_commands[];

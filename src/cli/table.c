@@ -2,8 +2,8 @@
 /* The rows of commands.def and options.def as arrays. */
 #include "cli_internal.h"
 
-#define FOR(function) (UINT32_C(1) << COMMAND_##function)
-#define ANY UINT32_MAX
+#define FOR(function) (UINT64_C(1) << COMMAND_##function)
+#define ANY UINT64_MAX
 
 const struct option cli_options[OPTION_COUNT] = {
 #define OPTION(name, letter, field, kind, value, fallback, env, uses, help)                                            \

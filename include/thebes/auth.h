@@ -27,6 +27,10 @@ struct auth_permissions_conf {
 	bool allow_responses;
 	int64_t responses_max;        /* messages per reply subject; 0: the default 1; negative: no limit */
 	int64_t responses_expires_ns; /* 0: the default two minutes; negative: never */
+	/* Names of stations, with `*` for any characters. They add to the allow lists, which then count as set. */
+	const struct slice *read_stations, *write_stations;
+	size_t read_station_count, write_station_count;
+	bool has_station_rights;
 };
 struct auth_user_conf {
 	struct slice user, password;                     /* password plain or bcrypt; may be empty */
@@ -51,6 +55,8 @@ struct auth_conf {
 	const struct auth_permissions_conf *default_permissions; /* for users in $G */
 	bool is_open_to_global; /* connections without credentials join $G although users are configured */
 	bool maps_certificates; /* the client's certificate selects one of `users` (spec §1.9) */
+	/* `ann` and `ann$1` name the same user, and a token may be sent as `user::token` (spec memphis §1.1). */
+	bool has_memphis_logins;
 };
 
 /* ---- accounts ---- */
@@ -173,6 +179,10 @@ void auth_session_close(struct auth_session *s);
  * are checked only if they did not matter then (AUTH_BY_DEFAULT), or if certificates select the user before or after
  * the reload. The caller drops subscriptions that are no longer allowed. */
 bool auth_session_renew(struct auth *a, struct auth_session *s, const struct auth_credentials *c);
+/* Copies user and permissions, without allow_responses, for work that may outlive the session. The copy is not a
+ * connection of the account. Release it with auth_session_release. */
+void auth_session_copy(struct auth_session *to, const struct auth_session *from);
+void auth_session_release(struct auth_session *copy);
 /* Returns the user's name for logs and monitoring, valid while the session is open; empty without a user. */
 struct slice auth_session_name(const struct auth_session *s);
 

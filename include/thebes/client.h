@@ -152,6 +152,11 @@ struct client_sub {
 	uint8_t sid[];
 };
 
+/* Returns the client that owns the sink; NULL for another kind of sink. */
+struct client *client_of_sink(struct sink *sink);
+/* Removes a subscription without notifying the client. */
+void client_sub_drop(struct client *c, struct client_sub *cs);
+
 /* Monitoring data of an ended session. */
 struct client_closed {
 	struct list link;

@@ -44,6 +44,7 @@ struct conf_permissions {
 	bool allow_responses;
 	int64_t responses_max;        /* messages per reply subject; default 1; negative: no limit */
 	int64_t responses_expires_ns; /* default two minutes; negative: never */
+	struct conf_strings read_stations, write_stations; /* at is NULL if the key is not set */
 };
 
 /* Bits of allowed_connection_types. */
@@ -202,6 +203,10 @@ struct conf {
 		uint64_t slot_bytes;
 		int64_t slot_count;
 	} journal;
+	struct {
+		bool enabled;
+		struct conf_listen http;
+	} memphis;
 	/* Limit for message payload in memory, of all connections and queues; 0: half of the process's limit. */
 	uint64_t memory_budget_bytes;
 	uint64_t busy_poll_ns; /* how long the loop polls for the next event before it sleeps; 0: never */

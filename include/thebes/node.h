@@ -19,6 +19,7 @@
 #include "thebes/diag.h"
 #include "thebes/http.h"
 #include "thebes/io.h"
+#include "thebes/memphis.h"
 #include "thebes/net.h"
 #include "thebes/jetstream.h"
 
@@ -84,6 +85,7 @@ struct node {
 	struct http http;
 	struct cluster cluster; /* zeroed if the node is not part of one */
 	struct jetstream jetstream;
+	struct memphis *memphis;  /* owned; NULL unless it is configured */
 	struct listener listener; /* for clients */
 	struct io_turn_hook hook;
 	struct io_timer timer; /* lame duck: the next step */

@@ -40,16 +40,30 @@ struct verdict_entry {
 enum { VERDICT_ENTRIES = 128 };
 _Static_assert(sizeof(struct verdict_entry) == 64, "one cache line");
 
+struct station_globs {
+	struct slice *at; /* borrowed from the policy's arena */
+	size_t count;
+};
+
 struct permissions {
 	struct permissions *next;       /* borrowed: next in the policy's list */
 	struct verdict_entry *verdicts; /* owned: VERDICT_ENTRIES entries, allocated at the first publish */
 	uint64_t seed;
 	struct patterns publish_allow, publish_deny, subscribe_allow, subscribe_deny;
+	struct station_globs read_stations, write_stations;
+	bool has_station_rights;
 	bool allow_responses;
 	int64_t responses_max, responses_expires_ns; /* negative: no limit */
 };
 /* Checks the allow and deny lists for publishing, without responses. */
 bool permissions_allow_publish(struct permissions *p, struct slice subject);
+
+/* ---- station_rights.c ---- */
+
+bool station_glob_is_valid(struct slice glob);
+/* Return true if the rights on stations allow every subject that matches `subject`. */
+bool station_rights_allow_publish(const struct permissions *p, struct slice subject);
+bool station_rights_allow_subscribe(const struct permissions *p, struct slice subject);
 
 /* ---- policy.c ---- */
 
@@ -69,7 +83,7 @@ struct auth_policy {
 	struct map accounts;             /* name -> struct auth_account_conf, borrowed during policy_new */
 	struct permissions *permissions; /* in the arena: all of them, to free their caches */
 	struct map subjects;             /* certificate_subject_key -> struct auth_user; only with maps_certificates */
-	bool maps_certificates;
+	bool maps_certificates, has_memphis_logins;
 	struct slice token;
 	const struct auth_user *no_auth_user; /* NULL: none */
 	bool is_open_to_global;               /* connections without credentials join $G (spec §2.1) */

@@ -29,9 +29,31 @@ struct claim {
 	bool is_proven; /* no check is needed */
 };
 
+/* Finds the user by the other spelling of the name: Memphis SDKs append `$` and the id of the tenant, by default 1. */
+static const struct auth_user *first_tenant_user(const struct auth_policy *p, struct slice name)
+{
+	if (name.n > 2 && slice_eq(slice_from(name, name.n - 2), SLICE("$1")))
+		return policy_user(p, slice_first(name, name.n - 2));
+	struct buf longer = { 0 };
+	buf_append_slice(&longer, name);
+	buf_append_str(&longer, "$1");
+	const struct auth_user *u = policy_user(p, buf_slice(&longer));
+	buf_deinit(&longer);
+	return u;
+}
+
 static const struct auth_user *claim_user(const struct auth_policy *p, const struct auth_credentials *c)
 {
-	return p->maps_certificates ? certificate_user(p, c->certificate) : policy_user(p, c->user);
+	if (p->maps_certificates) return certificate_user(p, c->certificate);
+	const struct auth_user *u = policy_user(p, c->user);
+	return u || !p->has_memphis_logins ? u : first_tenant_user(p, c->user);
+}
+
+static struct slice claim_token(const struct auth_policy *p, struct slice given)
+{
+	if (!p->has_memphis_logins || given.n == 0 || memmem(p->token.p, p->token.n, "::", 2)) return given;
+	const uint8_t *colons = memmem(given.p, given.n, "::", 2);
+	return colons ? slice_from(given, (size_t)(colons - given.p) + 2) : given;
 }
 
 static struct claim claim_of(const struct auth_policy *p, const struct auth_credentials *c)
@@ -40,7 +62,8 @@ static struct claim claim_of(const struct auth_policy *p, const struct auth_cred
 	if (policy_is_empty(p)) return (struct claim) { .how = AUTH_BY_DEFAULT, .is_proven = true };
 	if (is_nobody && (p->no_auth_user || p->is_open_to_global))
 		return (struct claim) { .how = AUTH_BY_DEFAULT, .user = p->no_auth_user, .is_proven = true };
-	if (p->token.n) return (struct claim) { .how = AUTH_BY_TOKEN, .given = c->token, .expected = p->token };
+	if (p->token.n)
+		return (struct claim) { .how = AUTH_BY_TOKEN, .given = claim_token(p, c->token), .expected = p->token };
 	const struct auth_user *u = claim_user(p, c);
 	return (struct claim) {
 		.how = AUTH_BY_NAME, .user = u, .given = c->pass, .expected = u ? u->password : p->decoy
@@ -89,6 +112,19 @@ void auth_session_close(struct auth_session *s)
 	s->account->connection_count--;
 	s->auth->session_count--;
 	*s = (struct auth_session) { 0 };
+}
+
+void auth_session_copy(struct auth_session *to, const struct auth_session *from)
+{
+	*to = *from;
+	to->policy = policy_ref(from->policy);
+	to->replies = NULL;
+}
+
+void auth_session_release(struct auth_session *copy)
+{
+	session_unset(copy);
+	*copy = (struct auth_session) { 0 };
 }
 
 static bool user_is_same(const struct auth_user *a, const struct auth_user *b)

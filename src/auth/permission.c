@@ -19,7 +19,8 @@ static bool pattern_has_no_queue(void *arg, const struct pattern *p)
 
 static bool publish_look_up(const struct permissions *p, struct slice subject)
 {
-	bool allowed = !p->publish_allow.is_set || patterns_match(&p->publish_allow, subject, pattern_is_any, NULL);
+	bool allowed = !p->publish_allow.is_set || patterns_match(&p->publish_allow, subject, pattern_is_any, NULL) ||
+		       station_rights_allow_publish(p, subject);
 	return allowed && !patterns_match(&p->publish_deny, subject, pattern_is_any, NULL);
 }
 
@@ -76,13 +77,15 @@ bool auth_can_reply(struct slice reply)
 static bool subscribe_look_up(const struct permissions *p, struct slice subject)
 {
 	if (patterns_match(&p->subscribe_deny, subject, pattern_has_no_queue, NULL)) return false;
-	return !p->subscribe_allow.is_set || patterns_match(&p->subscribe_allow, subject, pattern_is_any, NULL);
+	return !p->subscribe_allow.is_set || patterns_match(&p->subscribe_allow, subject, pattern_is_any, NULL) ||
+	       station_rights_allow_subscribe(p, subject);
 }
 
 /* Returns true if publishing is allowed to every subject that matches the pattern. */
 static bool publish_look_up_all(const struct permissions *p, struct slice pattern)
 {
-	bool allowed = !p->publish_allow.is_set || patterns_cover(&p->publish_allow, pattern, pattern_is_any, NULL);
+	bool allowed = !p->publish_allow.is_set || patterns_cover(&p->publish_allow, pattern, pattern_is_any, NULL) ||
+		       station_rights_allow_publish(p, pattern);
 	return allowed && !patterns_overlap(&p->publish_deny, pattern);
 }
 
@@ -147,7 +150,7 @@ bool auth_can_subscribe(const struct auth_session *s, struct slice subject, stru
 	if (!s->account || slice_eq(queue, SLICE("_sys_"))) return false;
 	const struct permissions *p = s->permissions;
 	if (!p) return true;
-	if (p->subscribe_allow.is_set) {
+	if (p->subscribe_allow.is_set && !station_rights_allow_subscribe(p, subject)) {
 		struct coverage allow = coverage_of(&p->subscribe_allow, subject, queue);
 		/* If the subject is allowed for certain queues only, the queue must be one of them. */
 		if (allow.qualified ? !allow.with_queue : !allow.plain) return false;

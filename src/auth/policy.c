@@ -55,6 +55,20 @@ static bool patterns_parse(struct auth_policy *p, const struct slice *texts, siz
 	return true;
 }
 
+static bool globs_parse(
+	struct auth_policy *p, const struct slice *texts, size_t count, struct station_globs *out, struct buf *why)
+{
+	if (count) *out = (struct station_globs) { policy_alloc(p, count * sizeof *out->at), count };
+	for (size_t i = 0; i < count; i++) {
+		out->at[i] = policy_copy(p, texts[i]);
+		if (station_glob_is_valid(texts[i])) continue;
+		buf_printf(why, "permission for stations \"%.*s\": expected letters, digits, '_', '-', '.' and '*'",
+			SLICE_FMT(texts[i]));
+		return false;
+	}
+	return true;
+}
+
 /* Sets *out to NULL without conf. Returns false only for an error. */
 static bool permissions_make(struct auth_policy *p, const struct auth_permissions_conf *c, uint64_t seed,
 	struct permissions **out, struct buf *why)
@@ -65,8 +79,9 @@ static bool permissions_make(struct auth_policy *p, const struct auth_permission
 	made->next = p->permissions;
 	made->seed = seed;
 	p->permissions = *out = made;
-	made->publish_allow.is_set = c->publish.allow_is_set;
-	made->subscribe_allow.is_set = c->subscribe.allow_is_set;
+	made->publish_allow.is_set = c->publish.allow_is_set || c->has_station_rights;
+	made->subscribe_allow.is_set = c->subscribe.allow_is_set || c->has_station_rights;
+	made->has_station_rights = c->has_station_rights;
 	made->allow_responses = c->allow_responses;
 	made->responses_max = c->responses_max ? c->responses_max : RESPONSES_DEFAULT;
 	made->responses_expires_ns =
@@ -76,7 +91,9 @@ static bool permissions_make(struct auth_policy *p, const struct auth_permission
 	return patterns_parse(p, c->publish.allow, c->publish.allow_count, false, &made->publish_allow, why) &&
 	       patterns_parse(p, c->publish.deny, c->publish.deny_count, false, &made->publish_deny, why) &&
 	       patterns_parse(p, c->subscribe.allow, c->subscribe.allow_count, true, &made->subscribe_allow, why) &&
-	       patterns_parse(p, c->subscribe.deny, c->subscribe.deny_count, true, &made->subscribe_deny, why);
+	       patterns_parse(p, c->subscribe.deny, c->subscribe.deny_count, true, &made->subscribe_deny, why) &&
+	       globs_parse(p, c->read_stations, c->read_station_count, &made->read_stations, why) &&
+	       globs_parse(p, c->write_stations, c->write_station_count, &made->write_stations, why);
 }
 
 /* ---- users ---- */
@@ -187,6 +204,7 @@ static bool accounts_add(struct auth_policy *p, const struct auth_conf *c, struc
 static bool policy_fill(struct auth_policy *p, const struct auth_conf *c, uint64_t seed, struct buf *why)
 {
 	p->maps_certificates = c->maps_certificates && c->user_count > 0;
+	p->has_memphis_logins = c->has_memphis_logins;
 	if (!has_one_mode(c, why) || !accounts_add(p, c, why) || !users_add(p, c, seed, why)) return false;
 	const struct auth_user_conf single = { .user = c->user, .password = c->password };
 	if (c->user.n && !user_add(p, c, &single, NULL, seed, why)) return false;

@@ -39,7 +39,6 @@ extern const struct sink_ops client_sink_ops;
 map_key_fn client_sub_key;
 /* Subscribes with an unused sid. ERR_INVALID: bad subject. */
 must_check enum err client_sub_add(struct client *c, struct slice sid, struct slice subject, struct slice queue);
-void client_sub_drop(struct client *c, struct client_sub *cs);
 /* Stops reading for some milliseconds, because the client publishes faster than its consumers read. */
 void client_throttle(struct client *c);
 /* Closes the session as a slow consumer and returns false if more than max_pending is pending. */

@@ -218,6 +218,11 @@ const struct sink_ops client_sink_ops = {
 	.audience = client_audience,
 };
 
+struct client *client_of_sink(struct sink *sink)
+{
+	return sink && sink->ops == &client_sink_ops ? CONTAINER_OF(sink, struct client, sink) : NULL;
+}
+
 void client_send_no_responders(struct client *c, struct slice reply)
 {
 	struct sub *s = router_find(&c->session.account->router, &c->sink, reply);

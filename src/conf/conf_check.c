@@ -246,6 +246,18 @@ static void check_storage(struct conf_read *r)
 	c->accounts[0].jetstream.enabled = c->jetstream.enabled && !has_others;
 }
 
+static void check_memphis(struct conf_read *r)
+{
+	struct conf *c = r->conf;
+	if (!c->memphis.http.host) c->memphis.http.host = c->client.host;
+	if (c->memphis.enabled && !c->jetstream.enabled)
+		conf_error(r->report, place_of(r, SECTION_MEMPHIS, "enabled"),
+			"memphis.enabled: expected jetstream to be enabled too");
+	if (c->memphis.http.is_on && !c->memphis.enabled)
+		conf_error(r->report, place_of(r, SECTION_MEMPHIS, "http"),
+			"memphis.http: expected memphis.enabled to be true");
+}
+
 /* ---- TLS ---- */
 
 void conf_check_tls(struct conf_read *r, enum conf_section section, const struct conf_tls *tls, struct conf_place at)
@@ -298,6 +310,7 @@ void conf_check(struct conf_read *r)
 	check_base_path(r);
 	check_auth(r);
 	check_storage(r);
+	check_memphis(r);
 	conf_check_cluster(r);
 	check_tls_files(r, SECTION_TLS, &r->conf->tls);
 	check_tls_files(r, SECTION_CLUSTER_TLS, &r->conf->cluster.tls);

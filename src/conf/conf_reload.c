@@ -26,12 +26,18 @@ static bool subjects_eq(const struct conf_subjects *a, const struct conf_subject
 	return a->allow_is_set == b->allow_is_set && strings_eq(&a->allow, &b->allow) && strings_eq(&a->deny, &b->deny);
 }
 
+static bool stations_eq(const struct conf_strings *a, const struct conf_strings *b)
+{
+	return !a->at == !b->at && strings_eq(a, b);
+}
+
 static bool permissions_eq(const struct conf_permissions *a, const struct conf_permissions *b)
 {
 	if (!a || !b) return a == b;
 	return subjects_eq(&a->publish, &b->publish) && subjects_eq(&a->subscribe, &b->subscribe) &&
 	       a->allow_responses == b->allow_responses && a->responses_max == b->responses_max &&
-	       a->responses_expires_ns == b->responses_expires_ns;
+	       a->responses_expires_ns == b->responses_expires_ns &&
+	       stations_eq(&a->read_stations, &b->read_stations) && stations_eq(&a->write_stations, &b->write_stations);
 }
 
 static bool user_eq(const struct conf_user *a, const struct conf_user *b)

@@ -404,9 +404,19 @@ static enum err node_open_jetstream(struct node *n)
 	return e;
 }
 
+static enum err node_open_memphis(struct node *n)
+{
+	if (!n->conf.memphis.enabled) return OK;
+	const struct memphis_parts parts = { &n->conf, &n->clients, &n->jetstream.stations, n->jetstream.catalogue };
+	n->memphis = memphis_new(&parts);
+	diag_line(&n->diag, DIAG_INFO, "Serving Memphis SDKs");
+	return OK;
+}
+
 static enum err node_serve(struct node *n)
 {
 	enum err e = node_listen_clients(n);
+	if (e == OK) e = node_open_memphis(n);
 	if (e == OK) e = node_open_cluster(n);
 	if (e == OK) e = files_write_ports(n);
 	if (e != OK) return e;
@@ -478,6 +488,7 @@ void node_deinit(struct node *n)
 		io_turn_hook_remove(n->io, &n->hook);
 		io_timer_stop(n->io, &n->timer);
 		malloc_trim_end(n);
+		memphis_free(n->memphis);
 		jetstream_deinit(&n->jetstream);
 		http_deinit(&n->http);
 		cluster_deinit(&n->cluster);

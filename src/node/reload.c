@@ -177,6 +177,7 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	clients_set_tls(&n->clients, r->tls);
 	clients_reload(&n->clients, &o, true);
 	jetstream_reload(&n->jetstream, &n->auth, &n->conf);
+	if (n->memphis) memphis_open_accounts(n->memphis);
 	n->http.view.config_load_wall_ns = io_wall_ns(n->io);
 	reload_make_files(n, r, &old);
 	conf_deinit(&old);

@@ -224,6 +224,11 @@ static const struct auth_permissions_conf *auth_permissions(struct arena *a, con
 		.allow_responses = p->allow_responses,
 		.responses_max = p->responses_max,
 		.responses_expires_ns = p->responses_expires_ns,
+		.read_stations = auth_slices(a, &p->read_stations),
+		.write_stations = auth_slices(a, &p->write_stations),
+		.read_station_count = p->read_stations.count,
+		.write_station_count = p->write_stations.count,
+		.has_station_rights = p->read_stations.at || p->write_stations.at,
 	};
 	return out;
 }
@@ -276,6 +281,7 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 		.default_permissions = auth_permissions(&a, c->default_permissions),
 		.is_open_to_global = c->is_open_to_global,
 		.maps_certificates = c->tls.verify_and_map,
+		.has_memphis_logins = c->memphis.enabled,
 	};
 	for (size_t i = 0; i < c->account_count; i++) auth_add_account(&a, &c->accounts[i], &to, &accounts[i], users);
 	enum err e = auth_configure(auth, &to, why);

@@ -25,6 +25,7 @@ static void node_close_connections(struct node *n)
 {
 	n->is_handing_over = false;
 	node_end_pulls(n, NULL);
+	if (n->memphis) memphis_close(n->memphis);
 	clients_close_all(&n->clients, CLOSE_SERVER_SHUTDOWN);
 	cluster_close(&n->cluster);
 	n->http.on_closed = node_http_closed;

@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* memphis — the control protocol of the Memphis SDKs (spec memphis §1). SDKs produce and consume with plain JetStream;
+ * this module only translates their other requests into requests of the JetStream API.
+ *
+ *   client ──$memphis_…──> request ──permitted for this user?──> $JS.API.… ──> api ──relay──> leader
+ *   client <───reply────── request <──────────────────answer─────────────────────────────────────┘
+ *
+ * The node that the client is connected to serves the request. The module stores nothing of its own: stations are
+ * streams, groups are consumers, and members are subscriptions. Loop thread only. */
+#ifndef THEBES_MEMPHIS_H
+#define THEBES_MEMPHIS_H
+
+#include "thebes/client.h"
+#include "thebes/conf.h"
+#include "thebes/station.h"
+
+struct memphis;
+
+/* All borrowed until memphis_free. */
+struct memphis_parts {
+	const struct conf *conf;
+	struct clients *clients;
+	struct stations *stations;
+	const struct catalogue *catalogue;
+};
+/* Subscribes every account but the system account to the control subjects. */
+struct memphis *memphis_new(const struct memphis_parts *parts);
+/* Does the same for the accounts of a reloaded configuration. */
+void memphis_open_accounts(struct memphis *m);
+/* Unsubscribes, and ends the requests in progress without a reply. May be called again. */
+void memphis_close(struct memphis *m);
+void memphis_free(struct memphis *m); /* accepts NULL */
+
+#endif

@@ -1,0 +1,156 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* station_rights — the subjects that read_stations and write_stations add to a user's allow lists. A wildcard of NATS
+ * stands for a whole token, so it cannot express "all partitions of the stations that begin with a". The table is
+ * documented in docs/permissions.md. */
+#include "auth_internal.h"
+
+enum right { EVERYBODY, READ = 1, WRITE = 2, READ_OR_WRITE = READ | WRITE };
+
+/* In a form, `*` and `>` are the wildcards of NATS. A token may end with a placeholder:
+ *   %P  a partition of a station with the right: `orders#eu$2`
+ *   %S  such a station: `orders#eu`
+ *   %L  any literal token */
+struct rule {
+	enum right right;
+	const char *form;
+};
+
+static const struct rule publish_rules[] = {
+	{ WRITE, "%P.>" },
+	{ READ, "$JS.ACK.%P.>" },
+	{ READ, "$JS.API.CONSUMER.MSG.NEXT.%P.*" },
+	{ READ, "$JS.API.CONSUMER.INFO.%P.*" },
+	{ READ, "$JS.API.CONSUMER.DURABLE.CREATE.%P.*" },
+	{ READ, "$JS.API.CONSUMER.DELETE.%P.*" },
+	{ READ, "$JS.API.CONSUMER.LIST.%P" },
+	{ READ, "$JS.API.CONSUMER.NAMES.%P" },
+	{ READ, "$JS.API.STREAM.MSG.GET.%P" },
+	{ READ_OR_WRITE, "$JS.API.STREAM.INFO.%P" },
+	{ WRITE, "$JS.API.STREAM.CREATE.%P" },
+	{ WRITE, "$JS.API.STREAM.UPDATE.%P" },
+	{ WRITE, "$JS.API.STREAM.DELETE.%P" },
+	{ EVERYBODY, "$JS.API.INFO" },
+	{ EVERYBODY, "$JS.API.STREAM.NAMES" },
+	/* Each of these requests is checked again for its station. */
+	{ EVERYBODY, "$memphis_station_creations" },
+	{ EVERYBODY, "$memphis_station_destructions" },
+	{ EVERYBODY, "$memphis_producer_creations" },
+	{ EVERYBODY, "$memphis_producer_destructions" },
+	{ EVERYBODY, "$memphis_consumer_creations" },
+	{ EVERYBODY, "$memphis_consumer_destructions" },
+	{ EVERYBODY, "$memphis_schema_creations" },
+	{ EVERYBODY, "$memphis_schema_attachments" },
+	{ EVERYBODY, "$memphis_schema_detachments" },
+	{ EVERYBODY, "$memphis_schemaverse_dls" },
+	{ EVERYBODY, "$memphis_nacked_dls" },
+	{ EVERYBODY, "$memphis_pm_acks" },
+	{ EVERYBODY, "$memphis_notifications" },
+};
+
+static const struct rule subscribe_rules[] = {
+	/* Not `_INBOX.>`: that would receive the messages which are delivered to other users. */
+	{ EVERYBODY, "_INBOX.%L" },
+	{ EVERYBODY, "_INBOX.%L.>" },
+	{ EVERYBODY, "$memphis_sdk_clients_updates" },
+	{ READ_OR_WRITE, "$memphis_schema_updates_%S" },
+	{ READ_OR_WRITE, "$memphis_functions_updates_%S" },
+	{ READ, "$memphis_dls_%S.*" },
+};
+
+enum { NAME_BYTES_MAX = 128 };
+
+static uint8_t glob_byte(uint8_t c) { return c == '.' ? '#' : c >= 'A' && c <= 'Z' ? (uint8_t)(c + 32) : c; }
+
+static bool is_name_byte(uint8_t c)
+{
+	return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_' || c == '-' || c == '#';
+}
+
+bool station_glob_is_valid(struct slice glob)
+{
+	for (size_t i = 0; i < glob.n; i++)
+		if (glob.p[i] != '*' && !is_name_byte(glob_byte(glob.p[i]))) return false;
+	return glob.n > 0 && glob.n <= NAME_BYTES_MAX;
+}
+
+/* Matches the whole internal name. After a mismatch only the last `*` needs to take one more byte. */
+static bool glob_matches(struct slice glob, struct slice name)
+{
+	size_t g = 0, n = 0, after_star = 0, star_end = 0;
+	while (n < name.n) {
+		if (g < glob.n && glob.p[g] == '*') {
+			after_star = ++g;
+			star_end = n;
+		} else if (g < glob.n && glob_byte(glob.p[g]) == name.p[n]) {
+			g++;
+			n++;
+		} else if (after_star) {
+			g = after_star;
+			n = ++star_end;
+		} else {
+			return false;
+		}
+	}
+	while (g < glob.n && glob.p[g] == '*') g++;
+	return g == glob.n;
+}
+
+static bool globs_match(const struct station_globs *globs, struct slice name)
+{
+	for (size_t i = 0; i < globs->count; i++)
+		if (glob_matches(globs->at[i], name)) return true;
+	return false;
+}
+
+static bool has_right(const struct permissions *p, enum right right, struct slice name)
+{
+	if (name.n == 0 || name.n > NAME_BYTES_MAX) return false;
+	for (size_t i = 0; i < name.n; i++)
+		if (!is_name_byte(name.p[i])) return false;
+	return ((right & READ) && globs_match(&p->read_stations, name)) ||
+	       ((right & WRITE) && globs_match(&p->write_stations, name));
+}
+
+static bool rule_token_covers(const struct permissions *p, enum right right, struct slice form, struct slice token)
+{
+	if (token.n == 0 || slice_eq(token, SLICE(">"))) return false;
+	ptrdiff_t at = slice_find(form, '%');
+	if (at < 0) return slice_eq(form, SLICE("*")) || slice_eq(form, token);
+	if (!slice_has_prefix(token, slice_first(form, (size_t)at))) return false;
+	token = slice_from(token, (size_t)at);
+	if (form.p[at + 1] == 'L') return !slice_eq(token, SLICE("*"));
+	if (form.p[at + 1] == 'S') return has_right(p, right, token);
+	ptrdiff_t dollar = slice_find(token, '$');
+	uint64_t partition;
+	return dollar > 0 && slice_to_u64(slice_from(token, (size_t)dollar + 1), &partition) == OK &&
+	       has_right(p, right, slice_first(token, (size_t)dollar));
+}
+
+static bool rule_covers(const struct permissions *p, const struct rule *rule, struct slice subject)
+{
+	struct slice form = slice_of_str(rule->form), wanted, token;
+	size_t form_at = 0, subject_at = 0;
+	while (subject_next(form, &form_at, &wanted)) {
+		if (!subject_next(subject, &subject_at, &token)) return false;
+		if (slice_eq(wanted, SLICE(">"))) return true;
+		if (!rule_token_covers(p, rule->right, wanted, token)) return false;
+	}
+	return !subject_next(subject, &subject_at, &token);
+}
+
+static bool rules_cover(const struct permissions *p, const struct rule *rules, size_t count, struct slice subject)
+{
+	for (size_t i = 0; p->has_station_rights && i < count; i++)
+		if (rule_covers(p, &rules[i], subject)) return true;
+	return false;
+}
+
+bool station_rights_allow_publish(const struct permissions *p, struct slice subject)
+{
+	return rules_cover(p, publish_rules, COUNT_OF(publish_rules), subject);
+}
+
+bool station_rights_allow_subscribe(const struct permissions *p, struct slice subject)
+{
+	return rules_cover(p, subscribe_rules, COUNT_OF(subscribe_rules), subject);
+}

@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads the fields and names of a request, and words the errors that SDKs recognise (spec memphis §1.2, §2.1). */
+#include "memphis_internal.h"
+
+const char *sdk_text(struct sdk_request *r, const json_t *object, const char *key)
+{
+	const json_t *v = js_json_get(object, key);
+	if (json_is_string(v) && strlen(json_string_value(v)) == json_string_length(v)) return json_string_value(v);
+	if (v) sdk_fail(r, "%s must be a string without NUL", key);
+	return "";
+}
+
+int64_t sdk_number(struct sdk_request *r, const json_t *object, const char *key, int64_t absent)
+{
+	const json_t *v = js_json_get(object, key);
+	if (json_is_integer(v)) return json_integer_value(v);
+	if (v) sdk_fail(r, "%s must be an integer", key);
+	return absent;
+}
+
+bool sdk_flag(struct sdk_request *r, const json_t *object, const char *key, bool absent)
+{
+	const json_t *v = js_json_get(object, key);
+	if (json_is_boolean(v)) return json_is_true(v);
+	if (v) sdk_fail(r, "%s must be true or false", key);
+	return absent;
+}
+
+/* All kinds of names have the rules of stations. */
+bool sdk_name(struct sdk_request *r, const char *kind, const char *name, struct buf *internal)
+{
+	const char *problem = station_name_problem(slice_of_str(name));
+	const char *word = problem ? strstr(problem, "Station") : NULL;
+	if (word) sdk_fail(r, "%.*s%s%s", (int)(word - problem), problem, kind, word + strlen("Station"));
+	if (!problem && internal) station_name_internal(internal, slice_of_str(name), 0);
+	return !sdk_has_failed(r);
+}
+
+bool sdk_station_name(struct sdk_request *r, const char *key)
+{
+	struct buf name = { 0 };
+	for (const char *c = sdk_text(r, r->body, key); *c; c++) buf_append_byte(&name, *c == '#' ? '.' : (uint8_t)*c);
+	buf_clear(&r->station);
+	bool is_valid = sdk_name(r, "Station", buf_str(&name), &r->station);
+	buf_deinit(&name);
+	return is_valid;
+}
+
+struct slice sdk_user_name(const struct sdk_request *r)
+{
+	struct slice name = auth_session_name(&r->user);
+	ptrdiff_t dollar = slice_find(name, '$');
+	return dollar > 0 ? slice_first(name, (size_t)dollar) : name;
+}
+
+void sdk_deny(struct sdk_request *r, const char *action)
+{
+	if (sdk_has_failed(r)) return;
+	sdk_fail(r, "user %.*s is not allowed to %s station ", SLICE_FMT(sdk_user_name(r)), action);
+	station_name_external(&r->error, buf_slice(&r->station), NULL);
+}
+
+void sdk_station_missing(struct sdk_request *r)
+{
+	struct buf name = { 0 };
+	station_name_external(&name, buf_slice(&r->station), NULL);
+	sdk_fail(r, "Station %s does not exist", buf_str(&name));
+	buf_deinit(&name);
+}
+
+static int json_chunk_append(const char *p, size_t n, void *b)
+{
+	buf_append(b, p, n);
+	return 0;
+}
+
+void sdk_json_append(struct buf *b, json_t *value)
+{
+	(void)json_dump_callback(value, json_chunk_append, b, JSON_COMPACT | JSON_ENCODE_ANY);
+	json_decref(value);
+}
+
+void sdk_json_set(json_t *object, const char *key, json_t *value) { (void)json_object_set_new(object, key, value); }

@@ -1,0 +1,135 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Subscribes the accounts to the control subjects, and turns their messages into requests. */
+#include "memphis_internal.h"
+
+static void sdk_error_as_text(struct buf *out, struct slice error) { buf_append_slice(out, error); }
+
+static const struct control {
+	const char *subject;
+	sdk_step *first;
+	void (*print_error)(struct buf *out, struct slice error);
+	size_t bytes_max;
+} controls[] = {
+#define CONTROL(subject, step, error, kib) { "$memphis_" subject, step, sdk_error_as_##error, (size_t)(kib)*1024 },
+#include "controls.def"
+#undef CONTROL
+};
+_Static_assert(COUNT_OF(controls) <= SDK_CONTROLS_MAX, "every subject has its subscription");
+
+static void control_reply(struct sdk_request *r)
+{
+	const struct control *control = r->origin;
+	struct account *account = r->tenant->account;
+	if (sdk_has_failed(r)) {
+		diag_line(r->tenant->memphis->parts.clients->diag, DIAG_DEBUG, "%s failed: %s", control->subject,
+			buf_str(&r->error));
+		buf_clear(&r->answer);
+		control->print_error(&r->answer, buf_slice(&r->error));
+	}
+	const struct msg m = { .subject = buf_slice(&r->reply_subject),
+		.payload = buf_slice(&r->answer),
+		.account = account,
+		.audience = r->audience };
+	if (m.subject.n) (void)router_publish(&account->router, &m);
+}
+
+enum { CONTROL_WORK = 200 }; /* estimated cost, in units of router_stats.work */
+
+/* Only a message that a client of this node published is a request: any other has no user to check. */
+static bool control_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	struct tenant *t = CONTAINER_OF(sink, struct tenant, control_sink);
+	const struct client *c = client_of_sink(m->from);
+	if (!c || c->state != CLIENT_OPEN || m->to.n || t->account->is_system) return false;
+	const struct control *control = &controls[sub - t->controls];
+	struct sdk_request *r = sdk_request_new(t, &c->session, control_reply);
+	r->origin = control;
+	r->client_id = c->id;
+	buf_append_slice(&r->reply_subject, m->reply);
+	r->audience = m->reply.n ? sink_audience(m->from, m->reply) : MSG_FOR_NOBODY;
+	t->account->router.stats.work += CONTROL_WORK + m->payload.n / 4;
+	sdk_request_start(r, m->payload, control->bytes_max, control->first);
+	return true;
+}
+
+static const struct sink_ops control_sink_ops = { .deliver = control_deliver };
+
+static void tenant_subscribe(struct tenant *t, struct sub *sub, struct slice subject)
+{
+	enum err e = router_subscribe(&t->account->router, sub, subject, SLICE_NULL);
+	ASSERT(e == OK);
+}
+
+static void tenant_open(struct memphis *m, struct account *account)
+{
+	struct tenant *t = NEW(struct tenant);
+	struct buf inbox = { 0 };
+	*t = (struct tenant) { .memphis = m,
+		.account = account,
+		.control_sink = { &control_sink_ops },
+		.answer_sink = { &sdk_answer_sink_ops } };
+	list_push_back(&m->tenants, &t->link);
+	for (size_t i = 0; i < COUNT_OF(controls); i++) {
+		t->controls[i] = (struct sub) { .sink = &t->control_sink, .is_private = true };
+		tenant_subscribe(t, &t->controls[i], slice_of_str(controls[i].subject));
+	}
+	sdk_inbox_print(&inbox, m);
+	buf_append_byte(&inbox, '*');
+	t->answers.sink = &t->answer_sink;
+	tenant_subscribe(t, &t->answers, buf_slice(&inbox));
+	buf_deinit(&inbox);
+}
+
+struct tenant *tenant_find(const struct memphis *m, const struct account *account)
+{
+	LIST_EACH (at, &m->tenants) {
+		struct tenant *t = CONTAINER_OF(at, struct tenant, link);
+		if (t->account == account) return t;
+	}
+	return NULL;
+}
+
+void memphis_open_accounts(struct memphis *m)
+{
+	LIST_EACH (at, &m->parts.clients->auth->account_list) {
+		struct account *account = CONTAINER_OF(at, struct account, link);
+		if (!m->is_closed && account->is_configured && !account->is_system && !tenant_find(m, account))
+			tenant_open(m, account);
+	}
+}
+
+struct memphis *memphis_new(const struct memphis_parts *parts)
+{
+	struct memphis *m = NEW(struct memphis);
+	m->parts = *parts;
+	m->io = parts->clients->io;
+	m->inbox = io_random_u64(m->io);
+	list_init(&m->tenants);
+	list_init(&m->requests);
+	list_init(&m->attendances);
+	map_init(&m->calls, m->inbox, sdk_call_key);
+	memphis_open_accounts(m);
+	return m;
+}
+
+void memphis_close(struct memphis *m)
+{
+	m->is_closed = true;
+	for (struct list *at; (at = list_first(&m->requests)) != NULL;)
+		sdk_request_free(CONTAINER_OF(at, struct sdk_request, link));
+	sdk_members_free(m);
+	for (struct list *at; (at = list_pop_front(&m->tenants)) != NULL;) {
+		struct tenant *t = CONTAINER_OF(at, struct tenant, link);
+		for (size_t i = 0; i < COUNT_OF(controls); i++) router_unsubscribe(&t->controls[i]);
+		router_unsubscribe(&t->answers);
+		mem_free(t);
+	}
+}
+
+void memphis_free(struct memphis *m)
+{
+	if (!m) return;
+	memphis_close(m);
+	map_deinit(&m->calls);
+	mem_free(m);
+}

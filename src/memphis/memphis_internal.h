@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* memphis_internal — a request of an SDK, from its arrival to its reply.
+ *
+ * A request is a chain of steps. A step may start calls of the JetStream API and may name the next step, which runs
+ * when all calls are answered. The chain ends after a step that names no other, or with the first error. */
+#ifndef THEBES_MEMPHIS_INTERNAL_H
+#define THEBES_MEMPHIS_INTERNAL_H
+
+#include <jansson.h>
+
+#include "thebes/js_json.h"
+#include "thebes/memphis.h"
+
+enum {
+	SDK_CONTROLS_MAX = 16,
+	SDK_REQUESTS_MAX = 1024, /* in progress, of one account */
+};
+
+struct memphis {
+	struct memphis_parts parts;
+	struct io *io;           /* borrowed */
+	struct list tenants;     /* struct tenant (owned) */
+	struct list requests;    /* struct sdk_request (owned) */
+	struct map calls;        /* number -> struct sdk_call */
+	struct list attendances; /* members.c (owned), least recently used first */
+	size_t attendance_count;
+	uint64_t call_number, inbox; /* inbox: random, so that answers reach this process only */
+	bool is_closed;
+};
+
+/* An account, as Memphis names it. */
+struct tenant {
+	struct list link;
+	struct memphis *memphis;
+	struct account *account; /* borrowed */
+	struct sink control_sink, answer_sink;
+	struct sub controls[SDK_CONTROLS_MAX], answers;
+	size_t request_count;
+};
+struct tenant *tenant_find(const struct memphis *m, const struct account *account); /* NULL */
+
+/* ---- request.c ---- */
+
+struct sdk_request;
+typedef void sdk_step(struct sdk_request *r);
+typedef void sdk_item_step(struct sdk_request *r, unsigned item);
+/* `answer` is borrowed for the call, and may be an error of the API. */
+typedef void sdk_answer_fn(struct sdk_request *r, unsigned item, json_t *answer);
+
+struct sdk_request {
+	struct list link;
+	struct tenant *tenant;
+	struct auth_session user; /* a copy of the sender's */
+	struct sink sink;         /* the sender of its calls */
+	uint64_t client_id;
+	/* Sends `answer`, or `error` if that is not empty. Not called if the server stops. */
+	sdk_step *reply;
+	const void *origin; /* borrowed: for `reply` */
+	struct buf reply_subject;
+	enum msg_audience audience;
+	struct buf answer, error;
+	size_t charged_bytes;
+
+	json_t *body;         /* owned */
+	json_t *notes;        /* owned: an object in which steps keep their results */
+	struct buf station;   /* internal name */
+	struct buf group;     /* internal name */
+	unsigned partitions;  /* of the station; set by sdk_station_find */
+	sdk_step *next;       /* NULL: the chain ends */
+	sdk_step *on_station; /* for sdk_station_ensure */
+	sdk_step *undo;       /* runs after an error, which stays the reply; NULL: none */
+
+	/* private to request.c */
+	struct list calls;
+	unsigned call_count;
+	sdk_item_step *each;
+	unsigned each_next, each_last;
+	struct io_timer timer;
+	uint64_t wait_until_ns;
+	bool is_undoing;
+};
+
+/* Returns a request that the caller completes, and passes to sdk_request_start. */
+struct sdk_request *sdk_request_new(struct tenant *t, const struct auth_session *user, sdk_step *reply);
+/* Parses the body and runs the first step. The request may be freed when it returns. */
+void sdk_request_start(struct sdk_request *r, struct slice body, size_t bytes_max, sdk_step *first);
+void sdk_request_free(struct sdk_request *r);
+/* Sets the error, unless there is one. */
+void sdk_fail(struct sdk_request *r, const char *format, ...) printf_like(2, 3);
+static inline bool sdk_has_failed(const struct sdk_request *r) { return r->error.n > 0; }
+/* Runs `each` for the items `first` to `last` before the next step, with a limited number of calls in flight. */
+void sdk_each(struct sdk_request *r, unsigned first, unsigned last, sdk_item_step *each);
+/* Runs the step again soon, because this node has yet to apply a change. Fails the request if that takes too long. */
+void sdk_wait(struct sdk_request *r, sdk_step *step);
+
+/* Returns true if the sender may publish to the subject. */
+bool sdk_may(struct sdk_request *r, const char *format, ...) printf_like(2, 3);
+/* Sends a request to `$JS.API.` and the subject, and repeats it while there is no leader. Fails the request if its
+ * sender may not publish there. Takes over `body`, which may be NULL. `done` may be NULL: then any error fails the
+ * request. */
+void sdk_call(struct sdk_request *r, unsigned item, json_t *body, sdk_answer_fn *done, const char *format, ...)
+	printf_like(5, 6);
+bool sdk_answer_is(const json_t *answer, enum js_error_id id);
+/* Returns true if the answer is no error; otherwise fails the request with its description. */
+bool sdk_answer_check(struct sdk_request *r, const json_t *answer);
+/* Publishes a message of the server to the clients of the account. Streams do not store it. */
+size_t sdk_push(struct tenant *t, struct slice subject, struct slice header, struct slice payload);
+extern const struct sink_ops sdk_answer_sink_ops;
+map_key_fn sdk_call_key;
+void sdk_inbox_print(struct buf *b, const struct memphis *m);
+
+/* ---- fields.c: keys match in any case; a value of another type fails the request ---- */
+
+const char *sdk_text(struct sdk_request *r, const json_t *object, const char *key); /* "" if it is absent */
+int64_t sdk_number(struct sdk_request *r, const json_t *object, const char *key, int64_t absent);
+bool sdk_flag(struct sdk_request *r, const json_t *object, const char *key, bool absent);
+/* Appends the internal form of a name. Returns false, and fails the request, if it is not a valid name of a `kind`
+ * such as "Producer". */
+bool sdk_name(struct sdk_request *r, const char *kind, const char *name, struct buf *internal);
+/* Sets r->station from a field, which may have the external or the internal name. */
+bool sdk_station_name(struct sdk_request *r, const char *key);
+/* Returns the name of the login without the id of its tenant. The field `username` of a request is never used. */
+struct slice sdk_user_name(const struct sdk_request *r);
+/* Fails the request with "user U is not allowed to <action> station S". */
+void sdk_deny(struct sdk_request *r, const char *action);
+/* Fails the request with "Station S does not exist". */
+void sdk_station_missing(struct sdk_request *r);
+/* Appends the value as compact JSON, and releases it. */
+void sdk_json_append(struct buf *b, json_t *value);
+void sdk_json_set(json_t *object, const char *key, json_t *value); /* takes over the value */
+
+/* ---- stations.c ---- */
+
+/* Returns the configuration of a partition in this node's catalogue, or NULL. */
+const struct stream_config *sdk_partition(const struct tenant *t, struct slice station, unsigned partition);
+/* Sets r->partitions. Returns false if the station does not exist. */
+bool sdk_station_find(struct sdk_request *r);
+/* Runs `then` when all partitions exist. Creates a missing station with the default settings. */
+void sdk_station_ensure(struct sdk_request *r, sdk_step *then);
+/* Returns true if the sender may produce to some partition of r->station. */
+bool sdk_may_produce(struct sdk_request *r);
+/* Returns the object `partitions_update` of a reply. */
+json_t *sdk_partitions_update(const struct sdk_request *r);
+
+/* ---- members.c ---- */
+
+/* Records that the sender's connection has a consumer of this name in r->group. */
+void sdk_member_join(struct sdk_request *r, const char *name);
+enum sdk_departure { SDK_MEMBER_UNKNOWN, SDK_MEMBER_LEFT, SDK_MEMBER_WAS_LAST };
+/* Sets r->group, unless the consumer is unknown. */
+enum sdk_departure sdk_member_leave(struct sdk_request *r, const char *name);
+void sdk_members_free(struct memphis *m);
+
+/* ---- the first steps, and the forms of errors ---- */
+
+#define CONTROL(subject, step, error, kib) sdk_step step;
+#include "controls.def"
+#undef CONTROL
+void sdk_error_as_producer(struct buf *out, struct slice error);
+json_t *sdk_schema_none(void);
+
+#endif

@@ -1,0 +1,285 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Creates and removes stations (spec memphis §1.3, §1.4, §3.1).
+ *
+ * Partition 1 is created first and removed last, and its metadata has the number of partitions. So the first of two
+ * concurrent creations decides the settings, any later request completes an interrupted creation, and no producer ever
+ * maps its keys to a part of the partitions. */
+#include "memphis_internal.h"
+
+#define PARTITIONS_KEY "memphis.partitions"
+
+const struct stream_config *sdk_partition(const struct tenant *t, struct slice station, unsigned partition)
+{
+	struct buf name = { 0 };
+	buf_printf(&name, "%.*s$%u", SLICE_FMT(station), partition);
+	const struct station *s = stations_find(t->memphis->parts.stations, t->account->name, buf_slice(&name));
+	buf_deinit(&name);
+	return s ? station_listed_config(s) : NULL;
+}
+
+static const struct stream_config *partition_of(const struct sdk_request *r, unsigned partition)
+{
+	return sdk_partition(r->tenant, buf_slice(&r->station), partition);
+}
+
+static unsigned partitions_existing(const struct sdk_request *r)
+{
+	unsigned count = 0;
+	while (count < STATION_PARTITIONS_MAX && partition_of(r, count + 1)) count++;
+	return count;
+}
+
+/* A station of the command line has no number in its metadata. */
+bool sdk_station_find(struct sdk_request *r)
+{
+	const struct stream_config *first = partition_of(r, 1);
+	json_t *metadata = first && first->metadata ? json_loads(first->metadata, 0, NULL) : NULL;
+	uint64_t declared;
+	if (slice_to_u64(slice_of_str(json_string_value(json_object_get(metadata, PARTITIONS_KEY))), &declared) != OK ||
+		declared > STATION_PARTITIONS_MAX)
+		declared = 0;
+	json_decref(metadata);
+	r->partitions = (unsigned)u64_max(declared, partitions_existing(r));
+	return first != NULL;
+}
+
+bool sdk_may_produce(struct sdk_request *r)
+{
+	for (unsigned p = 1; p <= u64_max(r->partitions, 1); p++)
+		if (sdk_may(r, "%s$%u.final", buf_str(&r->station), p)) return true;
+	return false;
+}
+
+json_t *sdk_partitions_update(const struct sdk_request *r)
+{
+	json_t *list = json_array();
+	for (unsigned p = 1; p <= r->partitions; p++) (void)json_array_append_new(list, json_integer(p));
+	return json_pack("{s:o}", "partitions_list", list);
+}
+
+/* Returns true if the sender may send the request, such as "STREAM.CREATE", for all partitions. */
+static bool may_for_partitions(struct sdk_request *r, const char *request)
+{
+	for (unsigned p = 1; p <= u64_max(r->partitions, 1); p++)
+		if (!sdk_may(r, "$JS.API.%s.%s$%u", request, buf_str(&r->station), p)) return false;
+	return true;
+}
+
+/* ---- removal ---- */
+
+static void partition_deleted(struct sdk_request *r, unsigned partition, json_t *answer)
+{
+	(void)partition;
+	if (!sdk_answer_is(answer, JS_STREAM_NOT_FOUND)) (void)sdk_answer_check(r, answer);
+}
+
+static void partition_delete(struct sdk_request *r, unsigned partition)
+{
+	sdk_call(r, partition, NULL, partition_deleted, "STREAM.DELETE.%s$%u", buf_str(&r->station), partition);
+}
+
+static void station_announce_removal(struct sdk_request *r)
+{
+	struct buf body = { 0 };
+	sdk_json_append(&body,
+		json_pack("{s:s,s:s,s:n}", "station_name", buf_str(&r->station), "type", "remove_station", "update"));
+	(void)sdk_push(r->tenant, SLICE("$memphis_sdk_clients_updates"), SLICE_NULL, buf_slice(&body));
+	buf_deinit(&body);
+}
+
+static void station_delete_first(struct sdk_request *r)
+{
+	partition_delete(r, 1);
+	r->next = station_announce_removal;
+}
+
+static void station_delete(struct sdk_request *r)
+{
+	sdk_each(r, 2, r->partitions, partition_delete);
+	r->next = station_delete_first;
+}
+
+void sdk_station_destroy(struct sdk_request *r)
+{
+	if (!sdk_station_name(r, "station_name")) return;
+	bool exists = sdk_station_find(r);
+	if (!may_for_partitions(r, "STREAM.DELETE"))
+		sdk_deny(r, "remove");
+	else if (!exists)
+		sdk_station_missing(r);
+	else
+		station_delete(r);
+}
+
+/* ---- creation ---- */
+
+static json_t *config_as_json(const struct stream_config *c)
+{
+	struct buf text = { 0 };
+	stream_config_print(&text, c);
+	json_t *config = json_loads(buf_str(&text), 0, NULL);
+	buf_deinit(&text);
+	return config;
+}
+
+static void partition_created(struct sdk_request *r, unsigned partition, json_t *answer)
+{
+	(void)partition;
+	if (sdk_answer_is(answer, JS_REPLICAS_STANDALONE) || sdk_answer_is(answer, JS_NO_PEERS))
+		sdk_fail(
+			r, "station can not be created, probably since replicas count is larger than the cluster size");
+	else if (!sdk_answer_is(answer, JS_STREAM_NAME_EXISTS))
+		(void)sdk_answer_check(r, answer);
+}
+
+/* Creates a missing partition like the first. The JavaScript SDK counts partitions from 0 when it maps a key, so the
+ * last partition also takes the subject of partition 0. */
+static void partition_create(struct sdk_request *r, unsigned partition)
+{
+	const struct stream_config *first = partition_of(r, 1);
+	const char *name = buf_str(&r->station);
+	if (!first) sdk_station_missing(r);
+	if (!first || partition_of(r, partition)) return;
+	json_t *config = config_as_json(first), *subjects = json_pack("[o]", json_sprintf("%s$%u.>", name, partition));
+	if (partition == r->partitions) (void)json_array_append_new(subjects, json_sprintf("%s$0.final", name));
+	sdk_json_set(config, "name", json_sprintf("%s$%u", name, partition));
+	sdk_json_set(config, "subjects", subjects);
+	sdk_call(r, partition, config, partition_created, "STREAM.CREATE.%s$%u", name, partition);
+}
+
+static void station_await_all(struct sdk_request *r)
+{
+	r->undo = NULL;
+	if (partitions_existing(r) < r->partitions)
+		sdk_wait(r, station_await_all);
+	else
+		r->next = r->on_station;
+}
+
+static void station_complete(struct sdk_request *r)
+{
+	if (!sdk_station_find(r)) {
+		sdk_wait(r, station_complete);
+		return;
+	}
+	if (partitions_existing(r) < r->partitions) sdk_each(r, 2, r->partitions, partition_create);
+	r->next = station_await_all;
+}
+
+/* A station whose other partitions exceed a limit is useless. It is removed only if nobody has used it. */
+static void first_partition_created(struct sdk_request *r, unsigned partition, json_t *answer)
+{
+	const json_t *state = json_object_get(answer, "state");
+	partition_created(r, partition, answer);
+	if (state && json_integer_value(json_object_get(state, "last_seq")) == 0 &&
+		json_integer_value(json_object_get(state, "consumer_count")) == 0)
+		sdk_json_set(r->notes, "is_new", json_true());
+}
+
+static void station_undo(struct sdk_request *r)
+{
+	if (json_object_get(r->notes, "is_new") && partitions_existing(r) < r->partitions) station_delete(r);
+}
+
+/* Creates r->partitions partitions, and takes over `metadata`. */
+static void station_create(struct sdk_request *r, struct station_options *o, json_t *metadata)
+{
+	struct buf name = { 0 };
+	struct stream_config c;
+	struct js_error why;
+	station_name_external(&name, buf_slice(&r->station), NULL);
+	o->name = buf_slice(&name);
+	o->partition = 1;
+	sdk_json_set(metadata, PARTITIONS_KEY, json_sprintf("%u", r->partitions));
+	if (!may_for_partitions(r, "STREAM.CREATE")) {
+		sdk_deny(r, "create");
+	} else if (!station_config(&c, o, &why)) {
+		sdk_fail(r, "%s", why.text);
+	} else {
+		json_t *config = config_as_json(&c);
+		stream_config_deinit(&c);
+		sdk_json_set(config, "metadata", json_incref(metadata));
+		sdk_call(r, 1, config, first_partition_created, "STREAM.CREATE.%s$1", buf_str(&r->station));
+		r->next = station_complete;
+		r->undo = station_undo;
+	}
+	json_decref(metadata);
+	buf_deinit(&name);
+}
+
+void sdk_station_ensure(struct sdk_request *r, sdk_step *then)
+{
+	r->on_station = then;
+	if (sdk_station_find(r)) {
+		station_complete(r);
+		return;
+	}
+	r->partitions = 1;
+	station_create(r, &(struct station_options) { 0 }, json_object());
+}
+
+/* ---- the settings of a request ---- */
+
+static void retention_read(struct sdk_request *r, struct station_options *o)
+{
+	const char *type = sdk_text(r, r->body, "retention_type");
+	o->retention_value = sdk_number(r, r->body, "retention_value", 0);
+	if (strcmp(type, "messages") == 0)
+		o->retention = STATION_MESSAGES;
+	else if (strcmp(type, "bytes") == 0)
+		o->retention = STATION_BYTES;
+	else if (strcmp(type, "ack_based") == 0)
+		o->retention = STATION_ACK_BASED;
+	else if (*type && strcmp(type, "message_age_sec") != 0)
+		sdk_fail(r, "retention type can be one of the following message_age_sec/messages/bytes/ack_based");
+}
+
+static void station_options_read(struct sdk_request *r, struct station_options *o)
+{
+	const char *storage = sdk_text(r, r->body, "storage_type");
+	int64_t replicas = sdk_number(r, r->body, "replicas", 1);
+	int64_t window_ms = sdk_number(r, r->body, "idempotency_window_in_ms", 0);
+	retention_read(r, o);
+	o->replicas = replicas <= 1 ? 1 : replicas <= 4 ? 3 : 5;
+	o->idempotency_window_ms = window_ms;
+	o->storage = strcmp(storage, "memory") == 0 ? STREAM_MEMORY : STREAM_FILE;
+	if (*storage && o->storage == STREAM_FILE && strcmp(storage, "file") != 0)
+		sdk_fail(r, "storage type can be one of the following file/memory");
+	if (window_ms > 86400000)
+		sdk_fail(r, "idempotency window can not exceed 24 hours");
+	else if (o->retention == STATION_AGE && o->retention_value > 0 && window_ms > 0 &&
+		 (window_ms - 1) / 1000 >= o->retention_value)
+		sdk_fail(r, "idempotency window cannot be greater than the station retention");
+	if (sdk_flag(r, r->body, "tiered_storage_enabled", false))
+		sdk_fail(r, "tiered storage is not supported: create the station without it");
+}
+
+static void partitions_read(struct sdk_request *r)
+{
+	int64_t count = sdk_number(r, r->body, "partitions_number", 0);
+	if (count == 0)
+		sdk_fail(r, "you are using an old SDK, make sure to update your SDK");
+	else if (count < 0 || count > STATION_PARTITIONS_MAX)
+		sdk_fail(r, "cannot create station with %lld partitions (max:%d min:1)", (long long)count,
+			STATION_PARTITIONS_MAX);
+	else
+		r->partitions = (unsigned)count;
+}
+
+/* Applications declare their station at every start, also those that may only use it. */
+void sdk_station_create(struct sdk_request *r)
+{
+	struct station_options o = { 0 };
+	if (!sdk_station_name(r, "name")) return;
+	if (sdk_station_find(r)) {
+		if (sdk_may_produce(r) || may_for_partitions(r, "STREAM.INFO") ||
+			may_for_partitions(r, "STREAM.CREATE"))
+			station_complete(r);
+		else
+			sdk_deny(r, "create");
+		return;
+	}
+	partitions_read(r);
+	station_options_read(r, &o);
+	if (!sdk_has_failed(r)) station_create(r, &o, json_object());
+}

@@ -142,6 +142,12 @@ void consumer_refuse(struct consumer *c, const char *why, struct slice reply, st
 bool consumers_ack(struct consumers *consumers, struct slice consumer, struct slice tokens, struct slice payload,
 	struct slice reply, struct sink *from);
 
+/* Refuses a pending message like `+TERM reason`, or sets the reason if the message has failed already. Returns false if
+ * it does not become a dead letter: this node does not lead, dead letters are off, or the message is not pending. */
+bool consumer_refuse_message(struct consumer *c, uint64_t sseq, struct slice reason);
+/* Returns true if dead letters can be resent to the consumer: it acknowledges messages. */
+bool consumer_takes_resends(const struct consumer *c);
+
 /* Handles the answer of a push consumer's subscriber to a request for flow control. `subject` is the whole subject. */
 void consumers_flow_control(struct consumers *consumers, struct slice consumer, struct slice subject);
 

@@ -16,6 +16,7 @@
 #include "thebes/auth.h"
 #include "thebes/base.h"
 #include "thebes/consumer.h"
+#include "thebes/dead_letters.h"
 #include "thebes/diag.h"
 #include "thebes/io.h"
 #include "thebes/catalogue.h"
@@ -166,6 +167,37 @@ struct stream *station_stream(const struct station *s);
 struct consumers *station_consumers(const struct station *s);
 struct account *station_account(const struct station *s);
 struct slice station_stream_name(const struct station *s);
+
+/* ---- dead letters (thebes/dead_letters.h has list, get, drop, and resend to the group) ---- */
+
+/* Stores a message that violates the schema as a dead letter, whether or not the stream's setting is on. Leader only.
+ * r may be NULL; r->seq is the sequence that the message takes. Errors of stream_propose_msg, and ERR_NO_SPACE (a
+ * storage limit), ERR_TOO_LARGE, ERR_INVALID (the subject is invalid, or the stream is sealed). */
+must_check enum err station_store_dead_letter(
+	struct station *s, const struct stream_publish *m, struct slice reason, struct stream_req *r);
+/* Publishes the message of a dead letter to its station again, and removes the dead letter in the same entry. The
+ * message passes all stages, but is never a duplicate. The caller's memory, zeroed except for the first fields. */
+struct station_resend {
+	uint64_t id;
+	void (*done)(struct station_resend *q);     /* never from inside the call */
+	void (*proposed)(struct station_resend *q); /* may be NULL */
+	uint64_t job;                               /* number of the job that counts it; 0: none */
+	/* ERR_NOT_FOUND; ERR_BUSY: it is being resent; ERR_INVALID: a stage refused it with `error`; errors of reads
+	 * and proposals */
+	enum err result;
+	struct js_error error;
+	uint64_t seq; /* of the new message */
+	/* private */
+	struct station *station;
+	struct stream_read read;
+	struct stream_req req;
+};
+void station_resend(struct station *s, struct station_resend *q);
+/* Builds the headers with which a dead letter is published again, in the empty `out`: without conditions and roll-ups,
+ * and with the message id under another name. */
+void dead_letter_header(struct buf *out, struct slice original);
+/* Offers a message to this station alone, on any node. The caller has checked the permission for its subject. */
+void station_publish(struct station *s, const struct msg *m, struct reply_to to);
 
 /* ---- in a cluster ---- */
 

@@ -50,6 +50,11 @@ struct stream_mapping {                     /* of subjects */
 	struct subject_transform *compiled; /* owned */
 };
 
+struct dead_letters_config {                      /* thebes/dead_letters.h */
+	int is_on, ignores_expired;               /* booleans */
+	int64_t max_age_ns, max_count, max_bytes; /* 0: the default */
+};
+
 enum { STREAM_SCHEMA_NAME_MAX = 128 };
 /* What happens to a message that does not match: it is rejected; rejected and kept as a dead letter; stored. */
 enum stream_schema_mode { STREAM_SCHEMA_ENFORCE, STREAM_SCHEMA_DEAD_LETTER, STREAM_SCHEMA_OBSERVE };
@@ -65,6 +70,7 @@ bool stream_schema_equal(const struct stream_schema *a, const struct stream_sche
 /* The keys `thebes.*` of the metadata (src/stream/config_stages.c). Plain values, which are copied with the struct. */
 struct stream_stages {
 	struct stream_schema schema;
+	struct dead_letters_config dead_letters;
 	int64_t dedup_content_ns; /* window in which a payload is stored only once; 0: off */
 };
 
@@ -271,7 +277,8 @@ void stream_on_marker(struct stream *s, enum err (*store)(void *arg, const struc
  * NULL. */
 must_check enum err stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r);
 /* Deletes one message (MSG.DELETE), after reading it if necessary. ERR_NOT_FOUND if it does not exist. `erase`: its
- * bytes leave the disk of every replica some seconds later (S15); r does not wait for that. */
+ * bytes leave the disk of every replica some seconds later (S15); r does not wait for that. This also removes its dead
+ * letters, even if only they keep the message. */
 void stream_delete_msg(struct stream *s, uint64_t seq, bool erase, struct stream_req *r);
 /* Purges (ADR-10) messages below `seq` (0: no bound) that match `filter` (empty: all) except the newest `keep`.
  * r->seq is their number. A purge without filter and keep, up to a `seq` beyond the end of the stream, gives that
@@ -409,7 +416,8 @@ struct stream_read {
 	void (*done)(struct stream_read *r); /* never from inside stream_read_start */
 	uint64_t from;                       /* in */
 	bool has_from;                       /* in: the message `from` is live and matches, so nothing is searched */
-	const struct slice *filters;         /* in: patterns, borrowed until done; count 0 = all */
+	bool is_exact; /* in: only the message `from`, even if only a dead letter keeps it; max_msgs is 1 */
+	const struct slice *filters; /* in: patterns, borrowed until done; count 0 = all */
 	size_t filter_count;
 	uint32_t max_msgs; /* in: 1..256 */
 	uint64_t max_bytes;
@@ -441,6 +449,7 @@ must_check bool stream_time_search_start(struct stream *s, struct stream_time_se
 
 /* ---- consumers ---- */
 
+struct dead_letter;
 /* The consumer module's part of the state machine. All functions are called while applying, capturing or restoring,
  * on every replica. */
 struct stream_consumer_ops {
@@ -461,6 +470,11 @@ struct stream_consumer_ops {
 	void (*lead)(void *arg, bool leading);
 	uint64_t (*hash)(void *arg);
 	uint64_t (*count)(void *arg);
+	/* A limit or a time to live is about to remove the message: adds `l` for each consumer that still needs it. */
+	void (*expiring)(void *arg, const struct dead_letter *l);
+	/* The dead letter is about to be resent. Returns false if its group cannot receive it. */
+	bool (*resend)(void *arg, const struct dead_letter *l);
+	void (*resend_ended)(void *arg, const struct dead_letter *l); /* a resent one is about to be removed */
 	/* Used after damage, when an operator accepts or examines the loss of records. `gap`: records
 	 * are missing before the next one; is_first: it is the first gap. `gap_inspect` reads the next record without
 	 * applying it, and calls `removed` for each message that the record removes. `gap_range` ends that: messages

@@ -123,7 +123,8 @@ static bool add_usage(void *arg, struct station *s)
 	stream_state(station_stream(s), &st);
 	u->streams++;
 	u->consumers += st.consumer_count;
-	*(c->storage == STREAM_MEMORY ? &u->memory : &u->storage) += st.bytes;
+	*(c->storage == STREAM_MEMORY ? &u->memory : &u->storage) +=
+		st.bytes + dead_letters_state(stream_dead_letters(station_stream(s)))->bytes;
 	if (c->max_bytes > 0)
 		*(c->storage == STREAM_MEMORY ? &u->reserved_memory : &u->reserved_storage) += (uint64_t)c->max_bytes;
 	return true;

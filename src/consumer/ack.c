@@ -12,6 +12,7 @@ void consumer_end_pending(struct pending *p)
 	p->acking = true;
 	c->acking_count++;
 	consumer_unschedule(p);
+	pending_meta_from_dead_letter(p);
 	if (pending_lacks_msg_meta(p)) {
 		list_remove_if_linked(&p->link_by_log); /* it was in the list because of a delayed redelivery */
 		list_push_back(&c->awaiting_meta, &p->link_by_log);
@@ -113,9 +114,11 @@ static bool log_part(struct consumer *c)
 
 void consumer_log(struct consumer *c)
 {
-	if (!must_log(c) || c->deleting) return;
-	c->is_log_due = false; /* log_retry sets it again */
-	while (log_part(c)) continue;
+	if (must_log(c) && !c->deleting) {
+		c->is_log_due = false; /* log_retry sets it again */
+		while (log_part(c)) continue;
+	}
+	if (c->late_acks.n) consumer_log_late_acks(c);
 }
 
 /* ---- double acks ---- */
@@ -137,7 +140,9 @@ static void double_ack_done(struct stream_req *r)
 	const struct consumer *c = consumer_by_id(a->set, a->id);
 	const struct pending *p = c ? pending_find(c, a->sseq) : NULL;
 	bool leads = a->set->leading && a->lead == a->set->lead; /* else the ack was discarded when leadership ended */
-	if (leads && r->result == OK && !(p && p->acking)) {     /* still acking: its record was refused */
+	bool is_dead = c && a->is_ack && !p && consumer_dead_letter(c, a->sseq) &&
+		       !diag_fault(a->set->diag, FAULT_bug_dead_letter_outlives_ack);
+	if (leads && r->result == OK && !(p && p->acking) && !is_dead) { /* else its record was refused */
 		struct msg m = {
 			.subject = slice_of(a->reply, a->reply_n), .account = a->set->account, .audience = a->audience
 		};
@@ -148,18 +153,20 @@ static void double_ack_done(struct stream_req *r)
 	mem_free(a);
 }
 
-static void answer_when_applied(struct consumer *c, uint64_t sseq, struct slice reply, enum msg_audience audience)
+static void answer_when_applied(
+	struct consumer *c, uint64_t sseq, bool is_ack, struct slice reply, enum msg_audience audience)
 {
 	if (reply.n == 0) return;
 	/* Delivered before a restart, and not in a record: the message is delivered again, so its ack cannot be
 	 * confirmed. */
-	if (sseq > c->sent_sseq && stream_is_live(c->set->stream, sseq)) return;
+	if (sseq > c->sent_sseq && stream_is_live(c->set->stream, sseq) && !pending_find(c, sseq)) return;
 	struct ack_answer *a = mem_zalloc(sizeof *a + reply.n);
 	*a = (struct ack_answer) { .req = { .done = double_ack_done },
 		.set = c->set,
 		.lead = c->set->lead,
 		.sseq = sseq,
 		.id = c->id,
+		.is_ack = is_ack,
 		.audience = audience,
 		.reply_n = (uint32_t)reply.n };
 	memcpy(a->reply, reply.p, reply.n);
@@ -352,10 +359,13 @@ static void apply_kind(
 	bool open = p && !p->acking, ends = is_ack || is_term;
 	int64_t delivered_ns = p ? p->time_ns : 0;
 	bool is_nak = has_word(payload, "-NAK", &rest) && open;
+	bool is_positive = is_ack, has_failed = ends && consumer_has_failed(c, d->sseq);
+	if (has_failed && is_ack) consumer_ack_failed(c, d->sseq);
 	is_ack &= open;
 	is_term &= open;
-	if (is_ack || is_term) ack_one(c, p);                    /* with ack policy `all` also the messages before it */
-	if (ends && ack_after_max_deliver(c, d)) sseq = d->sseq; /* p may be an earlier one */
+	if (is_term && p->sseq == d->sseq) (void)pending_fail(p, DEAD_REFUSED, slice_trimmed(rest));
+	if (is_ack || is_term) ack_one(c, p); /* with ack policy `all` also the messages before it */
+	if (has_failed || (ends && ack_after_max_deliver(c, d))) sseq = d->sseq; /* p may be an earlier one */
 	if (is_nak) nak(c, p, rest);
 	if (open && slice_has_prefix(payload, SLICE("+WPI"))) {
 		consumer_schedule(p, 0);
@@ -365,7 +375,7 @@ static void apply_kind(
 	if (next) {
 		consumer_pull(c, slice_trimmed(rest), reply, from); /* the next message is the answer */
 	} else {
-		answer_when_applied(c, sseq, reply, sink_audience(from, reply));
+		answer_when_applied(c, sseq, is_positive, reply, sink_audience(from, reply));
 	}
 	if (is_ack) sample_ack(c, d, delivered_ns);
 	if (is_nak) advise_nak(c, d);

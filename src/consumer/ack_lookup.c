@@ -12,13 +12,13 @@ enum { META_READ_BYTES = 64 * 1024, AGAIN_MS = 1000 };
 bool pending_lacks_msg_meta(const struct pending *p)
 {
 	if (diag_fault(p->consumer->set->diag, FAULT_bug_ack_leaves_message)) return false;
-	return !p->subject && p->ending == ENDING_ACKED && consumers_need_msg_meta(p->consumer->set);
+	return !p->subject && p->ending == ENDING_ACKED && (p->failure || consumers_need_msg_meta(p->consumer->set));
 }
 
 void pending_set_msg_meta(struct pending *p, const struct stream_msg *m)
 {
 	struct consumer *c = p->consumer;
-	if (!consumers_need_msg_meta(c->set) || p->subject) return;
+	if ((!p->failure && !consumers_need_msg_meta(c->set)) || p->subject) return;
 	p->bytes = (uint32_t)stream_msg_bytes(stream_config(c->set->stream), m->subject.n, m->header.n, m->payload.n);
 	p->subject_n = (uint16_t)m->subject.n;
 	p->subject = mem_dup(m->subject.p, m->subject.n);

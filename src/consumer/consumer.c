@@ -64,6 +64,7 @@ void consumer_free(struct consumer *c)
 	seq_set_deinit(&c->last_per_subject);
 	seq_set_deinit(&c->given_up);
 	buf_deinit(&c->ack_prefix);
+	buf_deinit(&c->late_acks);
 	mem_free(c);
 }
 

@@ -6,6 +6,7 @@
 #define THEBES_CONSUMER_INTERNAL_H
 
 #include "thebes/consumer.h"
+#include "thebes/dead_letters.h"
 #include "thebes/js_json.h"
 #include "thebes/wire.h"
 #include "seq_set.h"
@@ -104,6 +105,11 @@ struct pending {
 	uint32_t bytes;
 	uint16_t subject_n;
 	uint8_t *subject; /* owned; only where an ack removes the message from the stream */
+	/* failures.c */
+	uint8_t *reason; /* owned */
+	uint16_t reason_n;
+	bool is_resent;          /* it began as a resent dead letter, so it is no position of the consumer */
+	enum dead_cause failure; /* with `acking`: its record adds a dead letter */
 };
 
 struct request {
@@ -227,6 +233,8 @@ struct consumer {
 	 * from the stream is checked against this consumer too. */
 	uint64_t off_filter_max_seq;
 	struct list link_by_off_filter;
+	uint64_t resent_from;   /* failures.c: resent dead letters below this sequence are pending */
+	struct buf late_acks;   /* failures.c: u64 sequences whose dead letters the next record removes */
 	bool rewinds_after_gap; /* gap.c: delivers the messages behind a gap again */
 };
 
@@ -236,6 +244,7 @@ struct ack_answer { /* a double ack that waits for its record */
 	uint64_t lead;              /* value of consumers.lead */
 	uint64_t sseq;              /* the acknowledged message */
 	uint32_t id;                /* of the consumer */
+	bool is_ack;                /* not a nak or term: it leaves no dead letter */
 	enum msg_audience audience; /* of the answer */
 	uint32_t reply_n;
 	uint8_t reply[];
@@ -249,6 +258,7 @@ struct consumers {
 	struct io *io;
 	struct diag *diag;
 	struct stream *stream;
+	struct dead_letters *dead_letters; /* borrowed of the stream; NULL: it has none */
 	struct account *account;
 	struct map by_name; /* struct consumer (owned) */
 	struct list by_id;
@@ -320,6 +330,29 @@ void gaps_deinit(struct consumers *consumers);
 void consumer_ack_floor(const struct consumer *c, uint64_t *cseq, uint64_t *sseq);
 /* stream_events.c */
 extern const struct stream_consumer_ops consumer_stream_ops;
+/* Returns true if the consumer has not finished this message of a matching subject, as of the applied records. */
+bool consumer_needs(const struct consumer *c, uint64_t seq);
+/* failures.c */
+const struct dead_letter *consumer_dead_letter(const struct consumer *c, uint64_t sseq); /* NULL */
+bool consumer_is_resent(const struct consumer *c, uint64_t sseq);
+/* Makes the end of the pending message a dead letter; call consumer_end_pending next. Returns false if the stream keeps
+ * no dead letters. */
+bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason);
+void pending_meta_from_dead_letter(struct pending *p);
+/* Returns true if the message is not being delivered, and is a dead letter or is about to become one. */
+bool consumer_has_failed(const struct consumer *c, uint64_t sseq);
+void consumer_ack_failed(struct consumer *c, uint64_t sseq); /* an ack for such a message has arrived */
+void consumer_log_late_acks(struct consumer *c);
+void consumer_apply_late_acks(struct consumer *c, struct slice acks);
+/* Applies the end of a delivery: adds the dead letter, or with DEAD_NONE removes it. */
+void consumer_apply_outcome(struct consumer *c, const struct dead_letter *outcome);
+const struct dead_letter *consumer_next_resent(struct consumer *c); /* that is not pending yet; NULL */
+struct pending *consumer_take_resent(struct consumer *c);           /* makes that one pending and due; NULL */
+void consumer_dead_letters_print(struct buf *b, const struct consumer *c);
+/* For struct stream_consumer_ops. */
+void consumers_on_expiring(void *arg, const struct dead_letter *l);
+bool consumers_on_resend(void *arg, const struct dead_letter *l);
+void consumers_on_resend_ended(void *arg, const struct dead_letter *l);
 /* state.c */
 /* Applies a record of the stream's group: the operation `apply` of struct stream_consumer_ops. */
 void consumers_apply(void *arg, uint64_t index, int64_t time_ns, struct slice body);
@@ -330,6 +363,7 @@ void record_update(struct buf *b, uint32_t id, const struct consumer_config *c);
 void record_delete(struct buf *b, uint32_t id);
 void record_pause(struct buf *b, uint32_t id, int64_t until_ns);
 void record_swept(struct buf *b, uint64_t interest_version);
+void record_late_acks(struct buf *b, uint32_t id, struct slice acks);
 /* Append the chunk's value next (capture.c). */
 void record_restore(struct buf *b, uint32_t id, uint32_t chunk, bool is_last);
 /* A summary of a record, for code that does not apply it. */

@@ -14,6 +14,7 @@ struct consumers *consumers_open(struct io *io, struct diag *diag, struct stream
 	*consumers = (struct consumers) { .io = io,
 		.diag = diag,
 		.stream = s,
+		.dead_letters = stream_dead_letters(s),
 		.account = account,
 		.wake = wake,
 		.wake_arg = wake_arg,
@@ -258,7 +259,7 @@ void consumer_ack_floor(const struct consumer *c, uint64_t *cseq, uint64_t *sseq
 	if (list_is_empty(&c->pending_by_seq)) return;
 	const struct pending *first = CONTAINER_OF(c->pending_by_seq.next, struct pending, link_by_seq);
 	*cseq = u64_max(c->floor_cseq, first->cseq - 1);
-	*sseq = u64_max(c->floor_sseq, first->sseq - 1);
+	*sseq = u64_max(c->floor_sseq, u64_min(first->sseq - 1, c->sent_sseq));
 }
 
 static void print_floor(struct buf *b, const struct consumer *c)
@@ -286,6 +287,7 @@ void consumer_info_print(struct buf *b, struct consumer *c)
 		(unsigned long long)(c->push ? 0 : c->waiting_count), (unsigned long long)consumer_num_pending(c));
 	if (consumer_push_is_bound(c)) buf_append_str(b, ",\"push_bound\":true");
 	consumer_pause_print(b, c);
+	consumer_dead_letters_print(b, c);
 	buf_append_str(b, ",\"ts\":");
 	js_json_time_print(b, io_wall_ns(c->set->io));
 	priority_print(b, c);

@@ -110,7 +110,7 @@ static void end_last_deliveries(struct consumer *c)
 	uint64_t now = io_now_ns(c->set->io);
 	while (can_give_up(c) && c->work && first_due(&c->last_deliveries) <= now) {
 		struct pending *p = CONTAINER_OF(heap_min(&c->last_deliveries), struct pending, link_by_due);
-		p->ending = ENDING_GIVEN_UP;
+		if (!pending_fail(p, DEAD_MAX_DELIVER, SLICE_NULL)) p->ending = ENDING_GIVEN_UP;
 		consumer_end_pending(p);
 		advise_max_deliveries(c, p);
 		consumer_spend(c, END_WORK);
@@ -128,7 +128,7 @@ static struct pending *next_due(struct consumer *c)
 bool consumer_has_due(struct consumer *c)
 {
 	c->work = CONSUMER_WORK;
-	return next_due(c) != NULL;
+	return next_due(c) != NULL || consumer_next_resent(c) != NULL;
 }
 
 /* ---- replay at the original interval ---- */
@@ -231,6 +231,7 @@ static struct request *request_for(struct consumer *c, uint64_t size)
 static void note_delivery(struct consumer *c, const struct stream_msg *m, struct pending *p)
 {
 	if (c->config.ack_policy == ACK_NONE && !consumers_need_msg_meta(c->set)) return;
+	if (!p && c->off_filter_max_seq >= m->seq) p = pending_find(c, m->seq); /* it was resent before its turn */
 	if (!p) {
 		p = pending_add(c, m->seq, c->sent_cseq, 1, c->active_ns);
 	} else {
@@ -356,7 +357,7 @@ static void deliver_read(struct consumer *c, struct stream_read *r, struct pendi
 static void delivery_read_done(struct stream_read *r)
 {
 	struct consumer *c = CONTAINER_OF(r, struct consumer, read);
-	uint64_t again_seq = r->max_msgs == 1 && r->from <= c->sent_sseq ? r->from : 0;
+	uint64_t again_seq = r->is_exact ? r->from : 0;
 	c->reading = false;
 	if (r->result == ERR_CLOSED) return;
 	struct pending *again = again_seq ? pending_find(c, again_seq) : NULL;
@@ -393,6 +394,7 @@ static bool deliver_from(struct consumer *c, struct pending *again, struct strea
 	struct stream_read *r = &c->read;
 	consumer_spend(c, READ_WORK);
 	*r = wanted;
+	r->is_exact = again != NULL;
 	r->done = delivery_read_done;
 	r->max_bytes = READ_BYTES;
 	if (!again && !diag_fault(c->set->diag, FAULT_bug_filter_ignored)) {
@@ -490,6 +492,7 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 	while (can_deliver(c) && c->work && has_more) {
 		has_more = consumer_has_turn(c);
 		struct pending *again = has_more ? next_due(c) : NULL;
+		if (!again && has_more && c->work && has_ack_capacity(c)) again = consumer_take_resent(c);
 		if (again) {
 			has_more = deliver_from(c, again, (struct stream_read) { .from = again->sseq, .max_msgs = 1 });
 		} else if (has_more && c->work) {
@@ -540,6 +543,8 @@ void consumer_lead(struct consumer *c, bool leading)
 {
 	struct io *io = c->set->io;
 	c->deleting = c->has_caught_up = false;
+	c->resent_from = 0;
+	buf_clear(&c->late_acks);
 	c->replay_sent_ns = 0;
 	c->replay_due_ns = 0;
 	if (!leading) {
@@ -558,6 +563,7 @@ void consumer_lead(struct consumer *c, bool leading)
 			if (p->acking) c->acking_count--;
 			p->acking = p->changed = false;
 			p->ending = ENDING_ACKED;
+			p->failure = DEAD_NONE;
 			if (!p->logged) pending_free(p);
 		}
 		c->sent_cseq = c->delivered_cseq;

@@ -13,6 +13,7 @@ struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, ui
 {
 	struct pending *p = NEW(struct pending);
 	*p = (struct pending) { .consumer = c, .sseq = sseq, .cseq = cseq, .count = count, .time_ns = time_ns };
+	p->is_resent = consumer_is_resent(c, sseq);
 	void *old = map_put(&c->pending, p);
 	ASSERT(old == NULL);
 	/* sequences ascend, so it nearly always goes to the back */
@@ -48,6 +49,7 @@ void pending_free(struct pending *p)
 	consumer_unschedule(p);
 	if (p->acking) c->acking_count--;
 	if (p->count > 1) c->redelivered_count--;
+	mem_free(p->reason);
 	mem_free(p->subject);
 	mem_free(p);
 }
@@ -57,7 +59,8 @@ void consumer_update_floor(struct consumer *c)
 	LIST_EACH (node, &c->pending_by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (!p->logged || diag_fault(c->set->diag, FAULT_bug_floor_ahead)) continue;
-		c->floor_sseq = u64_max(c->floor_sseq, p->sseq - 1);
+		c->floor_sseq =
+			u64_max(c->floor_sseq, u64_min(p->sseq - 1, c->delivered_sseq)); /* resent ones may be ahead */
 		c->floor_cseq = u64_max(c->floor_cseq, p->cseq - 1);
 		return;
 	}

@@ -11,14 +11,17 @@
  *   RESTORE u32 chunk | u32 is last | a value of the state store for this chunk (capture.c): a consumer of a backup
  *   STATE   u64 delivered cseq | u64 delivered sseq | u32 deliveries | u32 acks | delivery … | ack …
  *     delivery  u64 sseq | u64 cseq | u32 count | u32 redeliver_after_ms
- *     ack       u64 sseq | u32 bytes | u16 subject n | u8 ending | u8 0 | subject
+ *     ack       u64 sseq | u32 bytes | u16 subject n | u8 ending | u8 cause | subject | failure, if cause is not 0
+ *     failure   u32 deliveries | u16 reason n | reason: the message becomes a dead letter (enum dead_cause)
+ *   LATE_ACKS u64 sseq …: removes the dead letters of these messages
  *
  * redeliver_after_ms: delay of the redelivery after the record's time; 0: the ordinary ack wait. ending: enum
  * pending_ending. The format in the state store is in capture.c. */
 #include "consumer_internal.h"
 
-enum record_kind { CREATE = 1, UPDATE, DELETE, STATE, SWEPT, RESTORE, PAUSE };
+enum record_kind { CREATE = 1, UPDATE, DELETE, STATE, SWEPT, RESTORE, PAUSE, LATE_ACKS };
 enum { HEAD = 8, CREATE_HEAD = 32, STATE_HEAD = 24, DELIVERY_BYTES = 24, ACK_BYTES = 16, STATE_BYTES_MAX = 48 * 1024 };
+enum { FAILURE_BYTES = 6 };
 
 static void record_head(struct buf *b, enum record_kind kind, uint32_t id)
 {
@@ -63,6 +66,12 @@ void record_swept(struct buf *b, uint64_t interest_version)
 	buf_append_le64(b, interest_version);
 }
 
+void record_late_acks(struct buf *b, uint32_t id, struct slice acks)
+{
+	record_head(b, LATE_ACKS, id);
+	buf_append_slice(b, acks);
+}
+
 void record_restore(struct buf *b, uint32_t id, uint32_t chunk, bool is_last)
 {
 	record_head(b, RESTORE, id);
@@ -85,9 +94,33 @@ static void append_ack(struct buf *b, const struct pending *p)
 	uint8_t *at = buf_reserve(b, 4);
 	le16_put(at, p->subject_n);
 	at[2] = (uint8_t)p->ending;
-	at[3] = 0;
+	at[3] = (uint8_t)p->failure;
 	b->n += 4;
 	if (p->subject_n) buf_append(b, p->subject, p->subject_n);
+	if (!p->failure) return;
+	buf_append_le32(b, p->count);
+	le16_put(buf_reserve(b, 2), p->reason_n);
+	b->n += 2;
+	if (p->reason_n) buf_append(b, p->reason, p->reason_n);
+}
+
+/* Reads the next ack of a STATE record and advances *in. Returns false if it is invalid. */
+static bool ack_next(struct slice *in, enum pending_ending *ending, struct dead_letter *out)
+{
+	if (in->n < ACK_BYTES || in->n - ACK_BYTES < le16_get(in->p + 12) || in->p[15] >= DEAD_CAUSE_COUNT)
+		return false;
+	*ending = (enum pending_ending)in->p[14];
+	*out = (struct dead_letter) { .seq = le64_get(in->p),
+		.bytes = le32_get(in->p + 8),
+		.cause = (enum dead_cause)in->p[15],
+		.subject = slice_of(in->p + ACK_BYTES, le16_get(in->p + 12)) };
+	*in = slice_from(*in, ACK_BYTES + out->subject.n);
+	if (!out->cause) return true;
+	if (in->n < FAILURE_BYTES || in->n - FAILURE_BYTES < le16_get(in->p + 4)) return false;
+	out->deliveries = le32_get(in->p);
+	out->reason = slice_of(in->p + FAILURE_BYTES, le16_get(in->p + 4));
+	*in = slice_from(*in, FAILURE_BYTES + out->reason.n);
+	return true;
 }
 
 /* Appends as many unlogged deliveries and ends as fit into a record. New deliveries ascend in `unlogged`. So a
@@ -105,8 +138,9 @@ void record_state(struct buf *b, struct consumer *c)
 		struct list *node = list_pop_front(&c->unlogged);
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_log);
 		bytes += p->acking ? ACK_BYTES + p->subject_n : DELIVERY_BYTES;
+		if (p->failure) bytes += FAILURE_BYTES + (size_t)p->reason_n;
 		cseq = u64_max(cseq, p->cseq);
-		sseq = u64_max(sseq, p->sseq);
+		if (!p->is_resent) sseq = u64_max(sseq, p->sseq);
 		list_push_back(&part, node);
 	}
 	bool is_last = list_is_empty(&c->unlogged);
@@ -238,7 +272,7 @@ static void consumer_apply_delivery(struct consumer *c, const uint8_t *p, int64_
 	int64_t due_ns = pending_redeliver_at_ns(time_ns, le32_get(p + 20));
 	struct pending *old = pending_find(c, sseq);
 	if (!old) {
-		if (!stream_is_live(c->set->stream, sseq)) return;
+		if (!stream_is_live(c->set->stream, sseq) && !consumer_is_resent(c, sseq)) return;
 		old = pending_add(c, sseq, le64_get(p + 8), count, time_ns);
 		pending_mark_off_filter(c, sseq); /* it may have been delivered before an update, and logged after it */
 		old->due_ns = due_ns;
@@ -296,12 +330,14 @@ static void consumer_apply_state(struct consumer *c, struct slice in, int64_t ti
 	in = slice_from(in, STATE_HEAD);
 	for (; deliveries && in.n >= DELIVERY_BYTES; deliveries--, in = slice_from(in, DELIVERY_BYTES))
 		consumer_apply_delivery(c, in.p, time_ns);
-	for (; acks && in.n >= ACK_BYTES; acks--) {
-		size_t n = le16_get(in.p + 12);
-		if (in.n < ACK_BYTES + n) return;
-		consumer_apply_end(c, le64_get(in.p), le32_get(in.p + 8), slice_of(in.p + ACK_BYTES, n),
-			(enum pending_ending)in.p[14]);
-		in = slice_from(in, ACK_BYTES + n);
+	for (; acks; acks--) {
+		enum pending_ending ending;
+		struct dead_letter end;
+		if (!ack_next(&in, &ending, &end)) return;
+		end.group = c->name;
+		end.time_ns = time_ns;
+		if (ending == ENDING_ACKED) consumer_apply_outcome(c, &end);
+		consumer_apply_end(c, end.seq, end.bytes, end.subject, ending);
 	}
 	if (!c->rewinds_after_gap) seq_set_trim(&c->last_per_subject, c->delivered_sseq);
 	consumer_update_floor(c);
@@ -339,20 +375,18 @@ void record_summary(struct record_summary *l, struct slice body)
 
 bool record_summary_next(struct record_summary *l, struct record_message *out)
 {
-	size_t n = DELIVERY_BYTES;
-	if (!l->deliveries && !l->acks) return false;
-	if (!l->deliveries) n = l->rest.n < ACK_BYTES ? SIZE_MAX : ACK_BYTES + (size_t)le16_get(l->rest.p + 12);
-	if (l->rest.n < n) return false;
-	*out = (struct record_message) { .sseq = le64_get(l->rest.p) };
-	if (!l->deliveries) {
-		out->is_acked = (enum pending_ending)l->rest.p[14] == ENDING_ACKED;
-		out->subject = slice_of(l->rest.p + ACK_BYTES, n - ACK_BYTES);
-	}
-	if (l->deliveries)
+	enum pending_ending ending;
+	struct dead_letter end;
+	if (l->deliveries) {
+		if (l->rest.n < DELIVERY_BYTES) return false;
+		*out = (struct record_message) { .sseq = le64_get(l->rest.p) };
+		l->rest = slice_from(l->rest, DELIVERY_BYTES);
 		l->deliveries--;
-	else
-		l->acks--;
-	l->rest = slice_from(l->rest, n);
+		return true;
+	}
+	if (!l->acks || !ack_next(&l->rest, &ending, &end)) return false;
+	*out = (struct record_message) { .sseq = end.seq, .is_acked = ending == ENDING_ACKED, .subject = end.subject };
+	l->acks--;
 	return true;
 }
 
@@ -379,6 +413,7 @@ void consumers_apply(void *arg, uint64_t index, int64_t time_ns, struct slice bo
 	if (kind == UPDATE) consumer_apply_update(c, rest);
 	if (kind == DELETE) consumer_apply_delete(c);
 	if (kind == PAUSE && rest.n >= 8) consumer_apply_pause(c, (int64_t)le64_get(rest.p));
+	if (kind == LATE_ACKS) consumer_apply_late_acks(c, rest);
 	if (kind == STATE) {
 		consumer_apply_state(c, rest, time_ns);
 		if (consumers->leading) consumer_mark_dirty(c);

@@ -50,7 +50,7 @@ static void end_removed(struct consumer *c, uint64_t seq)
 	const struct pending *first = CONTAINER_OF(c->pending_by_seq.next, struct pending, link_by_seq);
 	/* avoids nearly all searches: removed messages are older than all pending ones */
 	struct pending *p = first->sseq <= seq ? pending_find(c, seq) : NULL;
-	if (!p) return;
+	if (!p || consumer_is_resent(c, seq)) return;
 	pending_free(p);
 	consumer_update_floor(c);
 	consumer_mark_changed(c);
@@ -126,7 +126,7 @@ static void consumers_on_purged(void *arg, uint64_t first_seq)
 		consumer_pending_changed(c);
 		LIST_EACH_SAFE (at, &c->pending_by_seq) {
 			struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
-			if (p->sseq < first_seq) pending_free(p);
+			if (p->sseq < first_seq && !consumer_is_resent(c, p->sseq)) pending_free(p);
 		}
 		if (c->delivered_sseq + 1 < first_seq) c->delivered_sseq = first_seq - 1;
 		if (c->sent_sseq + 1 < first_seq) c->sent_sseq = first_seq - 1;
@@ -138,16 +138,19 @@ static void consumers_on_purged(void *arg, uint64_t first_seq)
 	}
 }
 
+bool consumer_needs(const struct consumer *c, uint64_t seq)
+{
+	/* It reached max_deliver and is not acknowledged: the stream keeps it, so that the failure can be examined. */
+	if (seq_set_has(&c->given_up, seq) && !diag_fault(c->set->diag, FAULT_bug_max_deliver_loses)) return true;
+	if (c->rewinds_after_gap && gap_keeps(c, seq)) return true;
+	if (seq > c->delivered_sseq) return seq >= consumer_first_new_seq(c) || seq_set_has(&c->last_per_subject, seq);
+	const struct pending *p = pending_find(c, seq);
+	return p && p->logged && !diag_fault(c->set->diag, FAULT_bug_interest_early);
+}
+
 static bool has_no_need(struct consumer *c, void *arg)
 {
-	const struct stream_event *m = arg;
-	/* It reached max_deliver and is not acknowledged: the stream keeps it, so that the failure can be examined. */
-	if (seq_set_has(&c->given_up, m->seq) && !diag_fault(c->set->diag, FAULT_bug_max_deliver_loses)) return false;
-	if (c->rewinds_after_gap && gap_keeps(c, m->seq)) return false;
-	if (m->seq > c->delivered_sseq)
-		return m->seq < consumer_first_new_seq(c) && !seq_set_has(&c->last_per_subject, m->seq);
-	const struct pending *p = pending_find(c, m->seq);
-	return !p || !p->logged || diag_fault(c->set->diag, FAULT_bug_interest_early);
+	return !consumer_needs(c, ((const struct stream_event *)arg)->seq);
 }
 
 static bool consumers_on_has_interest(void *arg, uint64_t seq, struct slice subject)
@@ -223,6 +226,9 @@ const struct stream_consumer_ops consumer_stream_ops = {
 	.lead = consumers_on_lead,
 	.hash = consumers_on_hash,
 	.count = consumers_on_count,
+	.expiring = consumers_on_expiring,
+	.resend = consumers_on_resend,
+	.resend_ended = consumers_on_resend_ended,
 	.gap = consumers_gap,
 	.gap_inspect = consumers_gap_inspect,
 	.gap_range = consumers_gap_range,

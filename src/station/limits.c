@@ -67,7 +67,9 @@ static enum stream_storage storage_of(const struct station *s) { return stream_c
 
 void station_count(struct station *s)
 {
-	uint64_t now = s->is_closing ? 0 : stream_inflight_bytes(s->stream);
+	uint64_t dead_bytes =
+		dead_letters_state(stream_dead_letters(s->stream))->bytes + s->dead_letters.inflight_bytes;
+	uint64_t now = s->is_closing ? 0 : stream_inflight_bytes(s->stream) + dead_bytes;
 	uint64_t *of_account = &s->store_account->used[storage_of(s)], *of_all = &s->stations->used[storage_of(s)];
 	*of_account = *of_account - s->counted + now;
 	*of_all = *of_all - s->counted + now;
@@ -104,17 +106,24 @@ static uint64_t stream_growth(const struct station *s, struct slice subject, uin
 	return u64_min(growth, max - u64_min(max, stream_inflight_bytes(s->stream)));
 }
 
+bool station_can_grow(const struct station *s, uint64_t bytes, enum js_error_id *id)
+{
+	enum stream_storage storage = storage_of(s);
+	*id = JS_OK;
+	if (is_over(s->stations->used[storage] + bytes, storage_limit(&s->stations->limits, storage)))
+		*id = JS_INSUFFICIENT_RESOURCES;
+	if (is_over(s->store_account->used[storage] + bytes, storage_limit(&s->store_account->limits, storage)))
+		*id = JS_ACCOUNT_RESOURCES;
+	return *id == JS_OK;
+}
+
 bool station_has_capacity(const struct station *s, struct slice subject, uint64_t bytes, enum js_error_id *id)
 {
 	enum stream_storage storage = storage_of(s);
-	int64_t all = storage_limit(&s->stations->limits, storage),
-		own = storage_limit(&s->store_account->limits, storage);
 	*id = JS_OK;
-	if (all < 0 && own < 0) return true;
-	uint64_t more = stream_growth(s, subject, bytes);
-	if (is_over(s->stations->used[storage] + more, all)) *id = JS_INSUFFICIENT_RESOURCES;
-	if (is_over(s->store_account->used[storage] + more, own)) *id = JS_ACCOUNT_RESOURCES;
-	return *id == JS_OK;
+	if (storage_limit(&s->stations->limits, storage) < 0 && storage_limit(&s->store_account->limits, storage) < 0)
+		return true;
+	return station_can_grow(s, stream_growth(s, subject, bytes), id);
 }
 
 bool stations_can_store(struct stations *t, const struct account *account, enum stream_storage storage, uint64_t bytes,

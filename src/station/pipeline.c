@@ -38,6 +38,16 @@ enum admit_verdict station_admit(struct station *s, const struct msg *m, struct 
 	return ADMIT_PASS;
 }
 
+enum admit_verdict station_readmit(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
+{
+	admission_init(a, m);
+	for (; a->stage < STAGE_COUNT; a->stage++) {
+		enum admit_verdict verdict = stages[a->stage].run(s, m, a, e);
+		if (verdict != ADMIT_PASS && verdict != ADMIT_DUPLICATE) return verdict;
+	}
+	return ADMIT_PASS;
+}
+
 static void stage_counts_add(struct stage_counts *counts, enum stage stage, enum admit_verdict verdict)
 {
 	counts->entered++;

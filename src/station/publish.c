@@ -75,6 +75,7 @@ static void publish_free(struct stations *t, struct publish *p)
 {
 	list_remove_if_linked(&p->link);
 	mem_free(p->reply_long);
+	mem_free(p->rejection);
 	if (p->rollup_pattern.n) p->station->pattern_rollup_count--;
 	buf_deinit(&p->rollup_pattern);
 	republish_free(p->station, p->republish);
@@ -109,7 +110,9 @@ static void publish_answer(struct publish *p)
 	const struct stream_req *r = &p->req;
 	struct station *s = p->station;
 	struct js_error e;
-	if (r->result == OK && p->duplicate && !is_stored(s, p->duplicate_of)) {
+	if (r->result == OK && p->rejection) {
+		send_error(s, publish_reply_to(p), p->rejection);
+	} else if (r->result == OK && p->duplicate && !is_stored(s, p->duplicate_of)) {
 		(void)js_error_set(&e, JS_UNAVAILABLE, NULL);
 		send_error(s, publish_reply_to(p), &e);
 	} else if (r->result == OK) {
@@ -180,6 +183,18 @@ static enum err answer_duplicate(struct station *s, struct reply_to to, uint64_t
 	enum err e = stream_propose_consumer(s->stream, SLICE_NULL, &p->req);
 	if (e != OK) publish_free(s->stations, p);
 	return e;
+}
+
+/* Stores a rejected message as a dead letter. The publisher gets the stage's error when that is durable, or at once if
+ * the dead letter cannot be stored. */
+static void answer_dead_letter(
+	struct station *s, struct reply_to to, const struct stream_publish *m, const struct js_error *e)
+{
+	struct publish *p = publish_make(s, to);
+	p->rejection = mem_dup(e, sizeof *e);
+	if (station_store_dead_letter(s, m, slice_of_str(e->text), &p->req) == OK) return;
+	publish_free(s->stations, p);
+	send_error(s, to, e);
 }
 
 /* Returns true for a roll-up whose subject has wildcards: key-value clients purge several keys with it. */
@@ -261,6 +276,9 @@ bool station_try_accept(struct station *s, const struct msg *m, struct reply_to 
 	} else if (v == ADMIT_DUPLICATE) {
 		diag_count(s->stations->diag, COUNTER_publishes_duplicate);
 		result = answer_duplicate(s, to, a.duplicate_of);
+	} else if (v == ADMIT_DEAD_LETTER) {
+		diag_count(s->stations->diag, COUNTER_publishes_rejected);
+		answer_dead_letter(s, to, &a.publish, &e);
 	} else {
 		diag_count(s->stations->diag, COUNTER_publishes_rejected);
 		send_error(s, to, &e);

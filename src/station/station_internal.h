@@ -18,6 +18,7 @@ struct publish {
 	bool duplicate;
 	uint64_t duplicate_of;
 	struct republish *republish; /* owned; NULL: the message is not republished */
+	struct js_error *rejection;  /* owned: the answer, once the message is stored as a dead letter; or NULL */
 	struct buf rollup_pattern;   /* the subject of a roll-up that has wildcards; else empty */
 	uint64_t rollup_seq;         /* of that message, while `req` is its purge */
 	enum msg_audience audience;  /* of the answer */
@@ -31,6 +32,13 @@ struct station_account {
 	bool is_disabled;        /* its stations accept no messages */
 	uint64_t used[2];        /* bytes by enum stream_storage */
 	struct mem_quota memory; /* of its streams: messages in flight */
+};
+
+struct station_dead_letters {
+	uint64_t inflight_bytes; /* of rejected messages */
+	struct map moving;       /* of struct station_resend (borrowed) in flight, by id */
+	struct job_round *round; /* owned; NULL: none is in progress */
+	struct io_timer retry;   /* runs after a failed round */
 };
 
 struct station {
@@ -53,6 +61,7 @@ struct station {
 	struct stream_req finish;              /* waits until the last deliveries are logged */
 	struct stage_counts stage_counts;
 	struct station_checks *checks; /* owned; NULL: no schema was ever attached */
+	struct station_dead_letters dead_letters;
 	bool is_deleted, is_closing, is_subscribed;
 	bool awaits_consumer;    /* set by station_await_consumer */
 	bool is_yielding;        /* set by station_yield */
@@ -82,8 +91,14 @@ void admission_init(struct admission *a, const struct msg *m);
 /* pipeline.c */
 /* Runs the stages until one of them does not pass the message. */
 enum admit_verdict station_admit(struct station *s, const struct msg *m, struct admission *a, struct js_error *e);
+/* The same for a dead letter that is published again: it is no duplicate of its first copy. */
+enum admit_verdict station_readmit(struct station *s, const struct msg *m, struct admission *a, struct js_error *e);
 void station_count_verdict(
 	struct station *s, const struct admission *a, enum admit_verdict verdict); /* once a message */
+/* dead_letters.c */
+void station_dead_letters_init(struct station *s);
+void station_dead_letters_deinit(struct station *s);
+void station_dead_letters_turn_end(struct station *s); /* continues a job that resends to the station */
 /* subjects.c */
 /* Returns the subject under which the stream stores the message: `subject`, or a new one in the empty `out`. */
 struct slice station_transform(struct station *s, struct slice subject, struct buf *out);
@@ -104,6 +119,7 @@ void stations_accounts_free(struct stations *t);
 void station_count(struct station *s);
 /* Returns false if a limit does not allow the message. *id is the error, which depends on whose limit it is. */
 bool station_has_capacity(const struct station *s, struct slice subject, uint64_t bytes, enum js_error_id *id);
+bool station_can_grow(const struct station *s, uint64_t bytes, enum js_error_id *id); /* nothing is replaced */
 /* publish.c: implements sink_ops.deliver */
 /* Stores a delete marker of the stream, like a message without a reply subject. For stream_on_marker. */
 enum err station_store_marker(void *station, const struct stream_publish *m);

@@ -95,6 +95,7 @@ static void station_free(struct station *s)
 	list_remove_if_linked(&s->link_by_dirty);
 	list_remove_if_linked(&s->link_by_age);
 	station_schema_close(s, false);
+	station_dead_letters_deinit(s);
 	consumers_free(s->consumers);
 	stream_free(s->stream);
 	buf_deinit(&s->key);
@@ -159,6 +160,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	struct station *s = NEW(struct station);
 	*s = (struct station) { .stations = t, .account = account, .sink = { &station_sink_ops }, .group = row->group };
 	list_init(&s->publishes);
+	station_dead_letters_init(s);
 	s->store_account = stations_account(t, account);
 	station_make_key(&s->key, row->account, row->name);
 	s->account_n = row->account.n;
@@ -310,6 +312,7 @@ void stations_turn_end(struct stations *t)
 		if (has_changed || s->is_subscribed != can_answer(s)) subscribe(s);
 		if (has_changed) consumers_stream_changed(s->consumers);
 		bool wants_more = !station_is_restoring(s) && consumers_turn_end(s->consumers, &work);
+		station_dead_letters_turn_end(s);
 		stream_turn_end(s->stream);
 		station_count(s);
 		station_schema_turn_end(s);

@@ -14,6 +14,7 @@ void machine_rebuild_init(struct machine_rebuild *v, uint64_t seed)
 	seq_index_init(&v->seqs);
 	subjects_init(&v->subjects, seed);
 	v->expiries = (struct expiries) { 0 };
+	v->held = (struct sorted_map) { 0 };
 }
 
 void machine_rebuild_deinit(struct machine_rebuild *v)
@@ -21,10 +22,13 @@ void machine_rebuild_deinit(struct machine_rebuild *v)
 	seq_index_deinit(&v->seqs);
 	subjects_deinit(&v->subjects);
 	expiries_deinit(&v->expiries);
+	sorted_map_deinit(&v->held);
 }
 
 void machine_rebuild_msg(const struct machine *m, struct machine_rebuild *v, const struct record *r)
 {
+	if (record_takes_seq(r) && !(r->flags & RECORD_ERASED) && dead_letters_hold(&m->dead_letters, r->seq))
+		sorted_map_put(&v->held, r->seq, v);
 	if (r->kind != RECORD_MSG || r->flags & RECORD_ERASED || r->seq <= v->seqs.last_seq ||
 		!seq_index_is_live(&m->seqs, r->seq))
 		return;
@@ -39,6 +43,8 @@ void machine_rebuild_msg(const struct machine *m, struct machine_rebuild *v, con
 static uint64_t remove_lost(struct machine *m, const struct machine_rebuild *v)
 {
 	uint64_t lost = 0;
+	for (uint64_t seq = 0; (seq = dead_letters_next_seq(&m->dead_letters, seq + 1)) != 0;)
+		if (!sorted_map_get(&v->held, seq)) dead_letters_forget_message(m, seq);
 	for (uint64_t seq = 0; (seq = seq_index_next(&m->seqs, seq + 1, NULL, NULL)) != 0;) {
 		if (seq_index_is_live(&v->seqs, seq)) continue;
 		if (m->consumers) m->consumers->removed(m->consumers_arg, seq, SLICE_NULL);
@@ -58,6 +64,7 @@ uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v)
 	m->subjects = v->subjects;
 	m->expiries = v->expiries;
 	m->first_time_ns = 0;
+	sorted_map_deinit(&v->held);
 	*v = (struct machine_rebuild) { 0 };
 	machine_rebuild_init(v, 0);
 	return lost;
@@ -121,7 +128,7 @@ bool rebuild_apply_after_gap(struct stream *s, uint64_t index, struct slice body
 	uint64_t seq_before = m->seqs.last_seq;
 	enum err e;
 	while ((e = record_next(&records, &r)) == OK) {
-		bool is_seq = r.kind == RECORD_MSG || r.kind == RECORD_SKIP;
+		bool is_seq = record_takes_seq(&r);
 		if (is_seq && r.seq <= m->seqs.last_seq) continue;
 		if (is_seq) machine_skip_to(m, r.seq - 1);
 		if (r.flags & RECORD_ERASED) continue;

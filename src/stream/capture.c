@@ -77,6 +77,7 @@ void machine_capture(struct machine *m, struct state_batch *batch, bool all)
 	(void)buf_reserve(&batch->ops, blocks * BLOCK_BYTES + subjects * SUBJECT_BYTES);
 	dedup_begin_capture(&m->dedup, all);
 	(void)dirty_set_begin_capture(&m->expiries.dirty);
+	dead_letters_capture(&m->dead_letters, batch, all);
 	if (m->consumers) m->consumers->capture(m->consumers_arg, batch, all);
 }
 
@@ -134,13 +135,25 @@ static bool expiries_more(struct expiries *x, struct state_batch *batch, uint64_
 	return false;
 }
 
+static bool dead_letters_more(struct dead_letters *d, struct state_batch *batch, uint64_t *work)
+{
+	uint64_t id;
+	state_changes_join(batch, &d->dirty.early);
+	for (size_t before; *work; capture_spend(work, batch, before)) {
+		before = batch->ops.n;
+		if (!dirty_set_next(&d->dirty, &id)) return true;
+		dead_letters_write(d, id, batch);
+	}
+	return false;
+}
+
 bool machine_capture_more(struct machine *m, struct state_batch *batch, uint64_t *work)
 {
-	/* Call all four each time: items that were written early must join this slice, or they would miss the last
+	/* Call all of them each time: items that were written early must join this slice, or they would miss the last
 	 * one. */
 	bool blocks = blocks_more(&m->seqs, batch, work), subjects = subjects_more(&m->subjects, batch, work),
 	     ids = ids_more(&m->dedup, batch, work), expiries = expiries_more(&m->expiries, batch, work);
-	return blocks && subjects && ids && expiries;
+	return dead_letters_more(&m->dead_letters, batch, work) && blocks && subjects && ids && expiries;
 }
 
 void machine_checkpointed(struct machine *m)
@@ -151,10 +164,11 @@ void machine_checkpointed(struct machine *m)
 	dirty_set_captured(&m->seqs.dirty);
 	dirty_set_captured(&m->subjects.dirty);
 	dirty_set_captured(&m->expiries.dirty);
+	dirty_set_captured(&m->dead_letters.dirty);
 	dedup_captured(&m->dedup);
 }
 
-/* ---- restore: keys come in order of their bytes: b, c, d, e, h, k, s, t ---- */
+/* ---- restore: keys come in order of their bytes: b, c, d, e, h, j, k, l, s, t ---- */
 
 static enum err restore_header(struct machine *m, struct slice v)
 {
@@ -233,6 +247,9 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 	case 'd': return key.n == 9 ? restore_id(m, state_key_number(key), value) : ERR_CORRUPT;
 	case 'e': return key.n == 1 ? restore_erasures(m, value) : ERR_CORRUPT;
 	case 'h': return restore_header(m, value);
+	case 'j': return key.n == 1 ? dead_letters_restore_head(&m->dead_letters, value) : ERR_CORRUPT;
+	case 'l':
+		return key.n == 9 ? dead_letters_restore(&m->dead_letters, state_key_number(key), value) : ERR_CORRUPT;
 	case 'k': return OK; /* the consumer module's: stream.c passes them on */
 	case 's':
 		return key.n == 9 && state_key_number(key) < UINT32_MAX
@@ -247,6 +264,7 @@ enum err machine_restored(struct machine *m)
 {
 	m->config_dirty = m->config_captured = false;
 	dirty_set_deinit(&m->expiries.dirty);
+	dirty_set_deinit(&m->dead_letters.dirty);
 	subjects_restored(&m->subjects);
 	uint64_t counted = 0;
 	for (uint32_t i = 0; i < m->subjects.id_next; i++) {

@@ -109,7 +109,7 @@ static uint64_t seq_before(struct slice body, uint64_t seq_last)
 	struct record r;
 	if (batch_open(body, &head, &records) != OK) return seq_last;
 	while (record_next(&records, &r) == OK)
-		if (r.kind == RECORD_MSG || r.kind == RECORD_SKIP) return r.seq - 1;
+		if (record_takes_seq(&r)) return r.seq - 1;
 	return seq_last;
 }
 

@@ -88,7 +88,8 @@ static enum err expire_propose_drop(struct stream *s, struct expire_drop *d)
 	enum err e = ERR_FULL;
 	if (d->msgs == 0) return OK;
 	if (stream_reserve_for_drop(s, d->payload.n))
-		e = stream_propose_drop(s, buf_slice(&d->payload), false, d->msgs, d->bytes, NULL);
+		e = stream_propose_drop(
+			s, buf_slice(&d->payload), dead_letters_expiry_flag(s), d->msgs, d->bytes, NULL);
 	buf_clear(&d->payload);
 	drop_begin(&d->payload, 0);
 	d->msgs = d->bytes = 0;
@@ -104,9 +105,9 @@ static enum err expire_subject(struct stream *s, const struct expiry *msgs, size
 	struct buf subject = { 0 }; /* a proposal may apply records that free the entry */
 	enum err result = OK;
 	buf_append_slice(&subject, subject_name(e));
-	if (needs_marker(s, buf_slice(&subject), msgs, n)) {
-		result = marker_store(s, buf_slice(&subject));
-	} else {
+	bool has_marker = needs_marker(s, buf_slice(&subject), msgs, n);
+	if (!has_marker ||
+		dead_letters_expiry_flag(s)) { /* a marker removes the messages, but leaves no dead letters */
 		for (size_t i = 0; result == OK && i < n; i++) {
 			drop_add(&d->payload, msgs[i].seq, msgs[i].bytes, buf_slice(&subject));
 			d->msgs++;
@@ -114,6 +115,8 @@ static enum err expire_subject(struct stream *s, const struct expiry *msgs, size
 			if (d->payload.n > DROP_BYTES_MAX) result = expire_propose_drop(s, d);
 		}
 	}
+	if (has_marker && result == OK && dead_letters_expiry_flag(s)) result = expire_propose_drop(s, d);
+	if (has_marker && result == OK) result = marker_store(s, buf_slice(&subject));
 	buf_deinit(&subject);
 	return result;
 }

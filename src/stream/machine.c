@@ -15,6 +15,7 @@ void machine_init(struct machine *m, const struct stream_config *config, uint64_
 	seq_index_init(&m->seqs);
 	subjects_init(&m->subjects, seed);
 	dedup_init(&m->dedup, seed ^ 0x9e3779b97f4a7c15u);
+	dead_letters_init(&m->dead_letters, seed);
 	m->config_dirty = true;
 }
 
@@ -25,6 +26,7 @@ void machine_deinit(struct machine *m)
 	subjects_deinit(&m->subjects);
 	dedup_deinit(&m->dedup);
 	expiries_deinit(&m->expiries);
+	dead_letters_deinit(&m->dead_letters);
 	erasures_deinit(&m->erasures);
 	buf_deinit(&m->last_msg_id);
 }
@@ -205,6 +207,7 @@ static void subject_dropped(void *arg, uint32_t id, uint32_t count)
 static void erase_later(struct machine *m, uint64_t seq)
 {
 	if (seq == 0 || seq > m->seqs.last_seq) return;
+	dead_letters_forget_message(m, seq);
 	erasures_add(&m->erasures, seq, seq);
 	m->erasures_dirty = true;
 	m->erasures_captured = false;
@@ -213,8 +216,8 @@ static void erase_later(struct machine *m, uint64_t seq)
 uint64_t machine_erase_next(const struct machine *m, uint64_t from, uint64_t to)
 {
 	uint64_t seq = u64_max(from, 1);
-	while ((seq = erasures_next(&m->erasures, seq)) != 0 && seq <= to)
-		if (!seq_index_is_live(&m->seqs, seq++)) return seq - 1;
+	for (; (seq = erasures_next(&m->erasures, seq)) != 0 && seq <= to; seq++)
+		if (!seq_index_is_live(&m->seqs, seq) && !dead_letters_hold(&m->dead_letters, seq)) return seq;
 	return 0;
 }
 
@@ -225,8 +228,18 @@ void machine_erased(struct machine *m, const struct erasures *removed)
 	m->erasures_captured = false;
 }
 
-static enum err apply_drop(struct machine *m, struct slice in, bool erases, uint64_t *removed)
+static void note_expiring(struct machine *m, const struct dropped *msg, int64_t time_ns)
 {
+	if (!m->consumers || !seq_index_is_live(&m->seqs, msg->seq)) return;
+	const struct dead_letter l = {
+		.seq = msg->seq, .cause = DEAD_EXPIRED, .time_ns = time_ns, .bytes = msg->bytes, .subject = msg->subject
+	};
+	m->consumers->expiring(m->consumers_arg, &l);
+}
+
+static enum err apply_drop(struct machine *m, const struct record *r, uint64_t *removed)
+{
+	struct slice in = r->payload;
 	struct dropped msg;
 	if (in.n < DROP_HEAD_BYTES) return ERR_CORRUPT;
 	uint64_t live = m->seqs.live, number = le64_get(in.p);
@@ -240,8 +253,9 @@ static enum err apply_drop(struct machine *m, struct slice in, bool erases, uint
 	}
 	for (in = slice_from(in, DROP_HEAD_BYTES); in.n;) {
 		if (!drop_next(&in, &msg)) return ERR_CORRUPT;
+		if (r->flags & MACHINE_DROP_EXPIRES) note_expiring(m, &msg, r->time_ns);
 		machine_remove(m, msg.seq, msg.subject, msg.bytes);
-		if (erases) erase_later(m, msg.seq);
+		if (r->flags & MACHINE_DROP_ERASES) erase_later(m, msg.seq);
 	}
 	*removed = live - m->seqs.live;
 	return OK;
@@ -294,6 +308,12 @@ enum err machine_check(const struct record *r, uint64_t *last_seq)
 		good = r->seq == *last_seq + 1 && (r->kind == RECORD_SKIP || r->subject.n > 0) && payload_is_valid(r);
 		if (good) *last_seq = r->seq;
 		break;
+	case RECORD_REJECTED:
+		good = r->seq == *last_seq + 1 && r->subject.n > 0 && payload_is_valid(r) &&
+		       rejected_split(r->headers, &(struct slice) { 0 }, &(struct slice) { 0 });
+		if (good) *last_seq = r->seq;
+		break;
+	case RECORD_DEAD_LETTERS: good = dead_record_is_whole(r->payload); break;
 	case RECORD_DROP: good = drop_is_whole(r->payload, *last_seq); break;
 	case RECORD_CONFIG: good = config_is_whole(r->payload); break;
 	case RECORD_JUMP:
@@ -324,7 +344,14 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 		remember_id(m, r);
 		m->last_time_ns = r->time_ns;
 		break;
-	case RECORD_DROP: e = apply_drop(m, r->payload, (r->flags & MACHINE_DROP_ERASES) != 0, &ev->removed); break;
+	case RECORD_REJECTED:
+		if (r->seq != m->seqs.last_seq + 1) return ERR_CORRUPT;
+		seq_index_skip(&m->seqs, r->seq);
+		buf_clear(&m->last_msg_id);
+		dead_letters_apply_rejected(m, r);
+		break;
+	case RECORD_DEAD_LETTERS: dead_letters_apply(m, r); break;
+	case RECORD_DROP: e = apply_drop(m, r, &ev->removed); break;
 	case RECORD_CLEAR: apply_clear(m, m->seqs.last_seq, &ev->removed); break;
 	case RECORD_JUMP:
 		if (r->seq < m->seqs.last_seq || r->seq == UINT64_MAX) return ERR_CORRUPT;

@@ -4,11 +4,13 @@
  *
  * Keys in the state store (after the group): 'c' configuration · 'h' header · 'b' + block number (8, big-endian) ·
  * 's' + subject id (4) · 'd' + sequence (8): a message id of the duplicate window · 'e' messages to erase on this
- * replica · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's. */
+ * replica · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
+ * 'j', 'l' + id (8): dead letters. */
 #ifndef THEBES_STREAM_MACHINE_H
 #define THEBES_STREAM_MACHINE_H
 
 #include "thebes/stream.h"
+#include "dead_letters_internal.h"
 #include "expiries.h"
 #include "seq_index.h"
 
@@ -27,8 +29,14 @@ enum stream_record_kind {
 	RECORD_JUMP,
 	/* The sequences up to seq hold no message: removed before the backup that is being restored was made. */
 	RECORD_SKIP_TO,
+	RECORD_REJECTED,     /* a message that only a dead letter keeps; it takes a sequence (dead_letters_apply.c) */
+	RECORD_DEAD_LETTERS, /* payload: dead_letters_apply.c */
 	RECORD_KIND_END
 };
+static inline bool record_takes_seq(const struct record *r)
+{
+	return r->kind == RECORD_MSG || r->kind == RECORD_SKIP || r->kind == RECORD_REJECTED;
+}
 
 enum machine_msg_flags {            /* record.flags of RECORD_MSG; bits 0 and 1 are record.h's */
 	MACHINE_ROLLUP_SUBJECT = 4, /* removes older messages of its subject */
@@ -38,8 +46,9 @@ enum machine_msg_flags {            /* record.flags of RECORD_MSG; bits 0 and 1 
  * none. */
 struct slice machine_msg_id(struct slice headers);
 
-enum machine_drop_flags {        /* record.flags of RECORD_DROP */
-	MACHINE_DROP_ERASES = 4, /* erase the messages that it names (S15) */
+enum machine_drop_flags {         /* record.flags of RECORD_DROP */
+	MACHINE_DROP_ERASES = 4,  /* erase the messages that it names (S15) */
+	MACHINE_DROP_EXPIRES = 8, /* they become dead letters of the consumers that have not acknowledged them */
 };
 
 /* ---- subjects ---- */
@@ -167,6 +176,7 @@ struct machine {
 	struct subjects subjects;
 	struct dedup dedup;
 	struct expiries expiries;
+	struct dead_letters dead_letters;
 	struct erasures erasures; /* in the state store, not in the hash: each replica finishes at its own time */
 	bool erasures_dirty, erasures_captured;
 	struct buf last_msg_id;
@@ -212,6 +222,7 @@ struct machine_rebuild {
 	struct seq_index seqs;
 	struct subjects subjects;
 	struct expiries expiries;
+	struct sorted_map held; /* the readable messages that dead letters name */
 };
 void machine_rebuild_init(struct machine_rebuild *v, uint64_t seed);
 void machine_rebuild_deinit(struct machine_rebuild *v);

@@ -243,7 +243,7 @@ static void batch_reserve(struct stream *s, const struct record *r, bool grows)
 {
 	const struct stream_batch *b = s->open;
 	uint64_t most = u64_min(BATCH_BYTES_MAX, s->options.groups->options.entry_bytes_max);
-	if (b && (b->records == BATCH_RECORDS_MAX || b->body.n + record_bytes(r) > most)) stream_flush(s);
+	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + record_bytes(r) > most)) stream_flush(s);
 	if (s->is_out_of_space && s->open && s->open->grows != grows) stream_flush(s);
 }
 
@@ -356,10 +356,10 @@ enum err stream_propose_consumer(struct stream *s, struct slice body, struct str
 }
 
 enum err stream_propose_drop(
-	struct stream *s, struct slice drop, bool erases, uint64_t msgs, uint64_t bytes, struct stream_req *req)
+	struct stream *s, struct slice drop, uint8_t flags, uint64_t msgs, uint64_t bytes, struct stream_req *req)
 {
 	struct record r = { .kind = RECORD_DROP, .time_ns = stream_next_time(s), .payload = drop };
-	if (erases) r.flags |= MACHINE_DROP_ERASES;
+	r.flags = flags;
 	enum err e = stream_add_record(s, &r, req, false);
 	if (e == OK) inflight_add_drops(s, msgs, bytes);
 	return e;

@@ -11,7 +11,16 @@ void stream_delete_msg(struct stream *s, uint64_t seq, bool erase, struct stream
 	}
 	struct sweep *w = sweep_new(s, req, SLICE_NULL, seq, seq + 1);
 	w->left = 1;
+	const struct dead_entry *held = sorted_map_get(&s->machine.dead_letters.by_seq, seq);
 	w->erases = erase;
+	if (erase && held && !stream_is_live(s, seq)) {
+		drop_begin(&w->drop, 0);
+		drop_add(&w->drop, seq, held->letter.bytes, held->letter.subject);
+		w->removed = 1; /* not in `msgs`, which admission subtracts from the stream's messages */
+		w->next = w->end;
+		sweep_propose_first(w, false);
+		return;
+	}
 	sweep_step(w);
 }
 

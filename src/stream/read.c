@@ -201,6 +201,14 @@ static bool gather_msg(struct stream_read *r, struct read_work *w, const struct 
 	return true;
 }
 
+static enum err gather_exact(struct stream_read *r, struct record *m)
+{
+	struct slice reason;
+	if (m->seq != r->from || m->kind == RECORD_SKIP || m->flags & RECORD_ERASED) return ERR_CORRUPT;
+	if (m->kind == RECORD_REJECTED && !rejected_split(m->headers, &reason, &m->headers)) return ERR_CORRUPT;
+	return gather_msg(r, r->work, m) ? OK : ERR_CORRUPT;
+}
+
 /* Collects the matching messages of a command. ERR_CORRUPT: the log's checksums are right, but the records are not. */
 static enum err gather(struct stream *s, struct stream_read *r, struct entry_view entry)
 {
@@ -209,8 +217,9 @@ static enum err gather(struct stream *s, struct stream_read *r, struct entry_vie
 	struct record m;
 	enum err e = batch_seek(entry.body, entry.table, r->next, &records);
 	while (e == OK && !is_full(r, w) && (e = record_next(&records, &m)) == OK) {
-		if (m.seq == 0 || m.seq < r->next || (m.kind != RECORD_MSG && m.kind != RECORD_SKIP)) continue;
+		if (m.seq == 0 || m.seq < r->next || !record_takes_seq(&m)) continue;
 		r->next = m.seq + 1;
+		if (r->is_exact) return gather_exact(r, &m);
 		if (m.kind == RECORD_MSG && stream_is_live(s, m.seq) &&
 			filters_match(r->filters, r->filter_count, m.subject) && !gather_msg(r, w, &m))
 			return ERR_CORRUPT;
@@ -259,7 +268,11 @@ static enum err gather_hot(struct stream *s, struct stream_read *r)
 	for (unsigned entries = 0; !is_full(r, w); entries++) {
 		if (entries == STEP_ENTRIES) return ERR_BUSY;
 		uint64_t before = r->next, seq = before;
-		if (!r->has_from || before != r->from)
+		if (r->is_exact)
+			seq = stream_is_live(s, r->from) || dead_letters_hold(&s->machine.dead_letters, r->from)
+				      ? r->from
+				      : 0;
+		else if (!r->has_from || before != r->from)
 			seq = stream_next_candidate(s, r->filters, r->filter_count, before, &work);
 		if (seq == 0) {
 			r->next = s->machine.seqs.last_seq + 1;

@@ -178,11 +178,20 @@ static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct s
 	return true;
 }
 
+/* Returns the lowest sequence >= from whose message the log has to keep; 0: none. */
+static uint64_t stream_next_kept(const struct stream *s, uint64_t from)
+{
+	uint64_t live = seq_index_next(&s->machine.seqs, from, NULL, NULL);
+	uint64_t held = dead_letters_next_seq(&s->machine.dead_letters, from);
+	if (diag_fault(s->options.diag, FAULT_bug_dead_letter_compacted)) return live;
+	return live && held ? u64_min(live, held) : u64_max(live, held);
+}
+
 static bool stream_on_entry_is_dead(void *owner, const struct entry_head *e, uint64_t seq_before)
 {
 	struct stream *s = owner;
 	if (e->seq_last <= seq_before) return true; /* it has no message, and the state covers its other records */
-	uint64_t next = seq_index_next(&s->machine.seqs, seq_before + 1, NULL, NULL);
+	uint64_t next = stream_next_kept(s, seq_before + 1);
 	return next == 0 || next > e->seq_last;
 }
 
@@ -229,12 +238,20 @@ static void stream_on_live(void *owner, const struct log_span *span, struct log_
 	 * live. */
 	uint64_t rest = ix->first_seq <= span->seq_last ? span->seq_last - ix->first_seq + 1 : 0;
 	out->is_draining = ix->first_seq > span->seq_before && msgs >= rest / 2;
+	/* Dead letters count with their average size, also those whose message is live. */
+	const struct dead_letters *d = &s->machine.dead_letters;
+	uint64_t held = sorted_map_count_in(&d->by_seq, span->seq_before + 1, span->seq_last);
+	if (held == 0) return;
+	uint64_t share = span->bytes / (span->seq_last - span->seq_before) * held;
+	stored = u64_min(share, stored_bytes(span, held, held * (d->state.bytes / d->state.count)));
+	out->bytes = u64_min(out->bytes + u64_max(stored, 1), span->bytes);
+	out->is_draining &= msgs > 0;
 }
 
 static uint64_t stream_on_live_next(void *owner, uint64_t from, uint64_t to)
 {
 	const struct stream *s = owner;
-	uint64_t seq = seq_index_next(&s->machine.seqs, from, NULL, NULL);
+	uint64_t seq = stream_next_kept(s, from);
 	return seq <= to ? seq : 0;
 }
 
@@ -457,6 +474,7 @@ void stream_free(struct stream *s)
 	rebuild_free(s);
 	io_timer_stop(s->options.io, &s->inflight.deferred_timer);
 	io_timer_stop(s->options.io, &s->free_timer);
+	io_timer_stop(s->options.io, &s->dead_leader.timer);
 	limits_deinit(s);
 	expire_deinit(s);
 	reads_deinit(s);
@@ -503,7 +521,8 @@ const char *stream_doubt_about(const struct stream *s, uint64_t seq)
 uint64_t stream_hash(const struct stream *s)
 {
 	const struct machine *m = &s->machine;
-	return m->consumers ? m->hash ^ m->consumers->hash(m->consumers_arg) : m->hash;
+	uint64_t hash = m->hash ^ m->dead_letters.hash;
+	return m->consumers ? hash ^ m->consumers->hash(m->consumers_arg) : hash;
 }
 
 void stream_state(const struct stream *s, struct stream_state *out)
@@ -538,6 +557,7 @@ void stream_turn_end(struct stream *s)
 	if (s->leading && s->catalogue_config.revision) propose_catalogue_config(s); /* the log may have refused it */
 	if (s->leading) limits_enforce(s);
 	expire_run(s);
+	dead_letters_turn_end(s);
 	subject_limit_enforce(s);
 	syncs_run(s);
 	stream_propose_deferred(s);
@@ -546,5 +566,6 @@ void stream_turn_end(struct stream *s)
 	reads_first_time(s);
 	if (s->machine.erasures.count) group_erase(s->group);
 	/* At the end of the turn, not while applying: the log then gets one report for many entries. */
-	if (s->machine.seqs.live == 0) group_trim(s->group, s->machine.index);
+	if (s->machine.seqs.live == 0 && s->machine.dead_letters.state.count == 0)
+		group_trim(s->group, s->machine.index);
 }

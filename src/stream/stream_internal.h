@@ -152,6 +152,7 @@ struct stream {
 	struct stream_oldest oldest;
 	struct stream_subject_limit subject_limit;
 	struct stream_expire expire;
+	struct dead_letters_leader dead_leader;
 	enum err (*store_marker)(void *arg, const struct stream_publish *m); /* NULL: stream_propose_msg */
 	void *store_marker_arg;
 	struct stream_rebuild rebuild;
@@ -185,7 +186,7 @@ void stream_propose_deferred(struct stream *s);
  * way. */
 must_check bool stream_reserve_for_drop(struct stream *s, size_t bytes);
 must_check enum err stream_propose_drop(
-	struct stream *s, struct slice drop, bool erases, uint64_t msgs, uint64_t bytes, struct stream_req *req);
+	struct stream *s, struct slice drop, uint8_t flags, uint64_t msgs, uint64_t bytes, struct stream_req *req);
 /* Removes every message that exists when the record is applied. */
 must_check enum err stream_propose_clear(struct stream *s, struct stream_req *req);
 /* Removes everything, including messages in flight, and assigns `next` to the next message. `next` must be beyond

@@ -84,11 +84,12 @@ static void look_behind_gap(struct survey *v, const struct record *r)
 	switch ((enum stream_record_kind)r->kind) {
 	case RECORD_MSG:
 	case RECORD_SKIP:
+	case RECORD_REJECTED:
 		if (r->seq <= v->last_seq) return;
 		sequences_missing(v, r->seq - 1);
 		v->last_seq = r->seq;
 		if (r->flags & MACHINE_ROLLUP_ALL) messages_cleared(v, r->seq - 1);
-		if (r->kind == RECORD_SKIP || r->flags & RECORD_ERASED) message_finished(v, r->seq);
+		if (r->kind != RECORD_MSG || r->flags & RECORD_ERASED) message_finished(v, r->seq);
 		break;
 	case RECORD_DROP: look_at_drop(v, r->payload); break;
 	case RECORD_JUMP:
@@ -99,6 +100,7 @@ static void look_behind_gap(struct survey *v, const struct record *r)
 	case RECORD_CLEAR: messages_cleared(v, v->last_seq); break;
 	case RECORD_CONSUMER: look_at_consumer(v, r->payload); break;
 	case RECORD_CONFIG:
+	case RECORD_DEAD_LETTERS:
 	case RECORD_KIND_END: break;
 	}
 }

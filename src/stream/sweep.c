@@ -55,11 +55,11 @@ static void sweep_propose(struct sweep *w, bool clears)
 {
 	struct sweep_drop *d = NEW(struct sweep_drop);
 	*d = (struct sweep_drop) { .req.done = sweep_drop_done, .sweep = w, .msgs = w->msgs };
+	uint8_t flags = w->erases ? MACHINE_DROP_ERASES : 0;
 	w->drops_in_flight++;
-	enum err e =
-		w->jump_to ? stream_propose_jump(w->stream, w->jump_to, &d->req)
-		: clears   ? stream_propose_clear(w->stream, &d->req)
-			   : stream_propose_drop(w->stream, buf_slice(&w->drop), w->erases, w->msgs, w->bytes, &d->req);
+	enum err e = w->jump_to ? stream_propose_jump(w->stream, w->jump_to, &d->req)
+		     : clears   ? stream_propose_clear(w->stream, &d->req)
+			      : stream_propose_drop(w->stream, buf_slice(&w->drop), flags, w->msgs, w->bytes, &d->req);
 	w->msgs = w->bytes = 0;
 	buf_clear(&w->drop);
 	if (e == OK) return;

@@ -1,0 +1,124 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* dead_letters — the messages of a stream that failed (docs/dead-letters.md). A dead letter is part of the stream's
+ * replicated state and names its message by sequence. The log keeps that message, also when it has left the stream.
+ *
+ *   delivery limit, +TERM, expiry ─> dead ──resend to the group──> resent ──ack──> gone
+ *   schema violation ──────────────────^ ^────────fails again────────┘
+ *   any state ── late ack, drop, resend to the station, policy, secure erase ──> gone
+ *
+ * This header belongs to the module stream. Causes are in consumer.h and station.h. Loop thread only. */
+#ifndef THEBES_DEAD_LETTERS_H
+#define THEBES_DEAD_LETTERS_H
+
+#include "thebes/stream.h"
+
+enum dead_cause {         /* the values are stored */
+	DEAD_NONE,        /* in a filter: any cause */
+	DEAD_MAX_DELIVER, /* the last delivery was not acknowledged */
+	DEAD_REFUSED,     /* +TERM */
+	DEAD_SCHEMA,      /* the message never entered the stream */
+	DEAD_EXPIRED,     /* the stream's limits or a time to live removed the message before the ack */
+	DEAD_CAUSE_COUNT
+};
+const char *dead_cause_name(enum dead_cause cause);
+
+enum {
+	DEAD_REASON_BYTES_MAX = 512, /* a longer reason is cut */
+	DEAD_LETTER_IDS_MAX = 1024,  /* in one request */
+};
+
+/* Borrowed until the next record is applied. Read the message with stream_read.is_exact. */
+struct dead_letter {
+	uint64_t id;  /* from 1, not reused in a stream */
+	uint64_t seq; /* of the message */
+	enum dead_cause cause;
+	int64_t time_ns;   /* of the failure */
+	int64_t resent_ns; /* 0: it does not wait for the ack of its group */
+	uint32_t deliveries, resends;
+	uint32_t bytes;                      /* of the message, as stream_msg_bytes */
+	struct slice group, subject, reason; /* group: the consumer's name; empty with DEAD_SCHEMA */
+};
+
+struct dead_letter_filter { /* zeroed: all */
+	struct slice group;
+	enum dead_cause cause;
+};
+
+enum dead_job_action { DEAD_JOB_TO_GROUP, DEAD_JOB_TO_STATION, DEAD_JOB_DROP, DEAD_JOB_ACTION_COUNT };
+enum dead_job_state { DEAD_JOB_NONE, DEAD_JOB_RUNNING, DEAD_JOB_DONE, DEAD_JOB_CANCELLED, DEAD_JOB_STATE_COUNT };
+/* Resends or drops the dead letters that existed at its start. A stream has one job at a time, and keeps the last. */
+struct dead_job {
+	uint64_t number;
+	enum dead_job_state state;
+	enum dead_job_action action;
+	struct dead_letter_filter filter;
+	uint64_t next_id, last_id;
+	uint64_t total, done, skipped; /* skipped: they stay, because their group is missing or the station refused */
+	int64_t started_ns, ended_ns;
+};
+
+struct dead_letters_state {
+	uint64_t count, bytes;
+	uint64_t last_id;
+	uint64_t discarded; /* by the policy, ever */
+	struct dead_job job;
+};
+
+struct dead_letters_policy {
+	int64_t max_age_ns;
+	uint64_t max_count, max_bytes;
+};
+/* Returns the policy of a stream, with the defaults. */
+struct dead_letters_policy dead_letters_policy(const struct stream_config *c);
+
+/* ---- inspecting, on every replica ---- */
+
+struct dead_letters *stream_dead_letters(struct stream *s); /* borrowed for the life of the stream */
+const struct dead_letters_state *dead_letters_state(const struct dead_letters *d);
+uint64_t dead_letters_count(const struct dead_letters *d, const struct dead_letter_filter *f);
+uint64_t dead_letters_resent_count(const struct dead_letters *d, struct slice group);
+const struct dead_letter *dead_letters_get(const struct dead_letters *d, uint64_t id);                       /* NULL */
+const struct dead_letter *dead_letters_find(const struct dead_letters *d, struct slice group, uint64_t seq); /* NULL */
+bool dead_letters_hold(const struct dead_letters *d, uint64_t seq); /* a dead letter names this message */
+/* Passes up to `max` matching dead letters to `each`, by rising id from `from` on. Examines a limited number. Returns
+ * the id with which to continue; 0: there are no more. */
+typedef void dead_letter_fn(void *arg, const struct dead_letter *l);
+uint64_t dead_letters_list(const struct dead_letters *d, const struct dead_letter_filter *f, uint64_t from, size_t max,
+	dead_letter_fn *each, void *arg);
+
+/* ---- proposing, on the leader: errors and r (may be NULL) as with stream_propose_msg ---- */
+
+/* Both ignore ids that do not exist. A resend also ignores dead letters whose group does not exist. */
+must_check enum err dead_letters_drop(struct stream *s, const uint64_t *ids, size_t count, struct stream_req *r);
+must_check enum err dead_letters_resend(struct stream *s, const uint64_t *ids, size_t count, struct stream_req *r);
+/* Has no effect if a job is running by then. Otherwise the job's started_ns equals r->time_ns. */
+must_check enum err dead_job_start(
+	struct stream *s, enum dead_job_action action, const struct dead_letter_filter *f, struct stream_req *r);
+must_check enum err dead_job_cancel(struct stream *s, struct stream_req *r);
+
+/* ---- for the module station ---- */
+
+/* Stores a message only as a dead letter (DEAD_SCHEMA). It takes a sequence, r->seq, which consumers skip. */
+must_check enum err dead_letters_propose_rejected(
+	struct stream *s, const struct stream_publish *m, struct slice reason, struct stream_req *r);
+/* Reserves space for a message and for the removal of its dead letter. Result as of stream_reserve_for_publish. */
+must_check bool dead_letters_reserve_move(struct stream *s, const struct stream_publish *m);
+/* Removes a dead letter in the entry of the message that was just proposed. job: its number; 0: none. */
+void dead_letters_propose_moved(struct stream *s, uint64_t id, uint64_t job, struct stream_req *r);
+/* Advances a job with DEAD_JOB_TO_STATION to this id. */
+must_check enum err dead_job_advance(struct stream *s, uint64_t next_id, uint64_t skipped, struct stream_req *r);
+
+/* ---- for the module consumer ---- */
+
+/* Returns the resent dead letter of the group with the lowest sequence >= from, or NULL. */
+const struct dead_letter *dead_letters_next_resent(const struct dead_letters *d, struct slice group, uint64_t from);
+/* Replaces the reason of the group's dead letter for this message, if there is one by then. */
+must_check enum err dead_letters_propose_reason(
+	struct stream *s, struct slice group, uint64_t seq, struct slice reason);
+/* While a record is applied: adds a dead letter (ignores id, resent_ns and resends), or renews the one that the group
+ * has for this message. */
+void dead_letters_apply_failure(struct dead_letters *d, const struct dead_letter *l);
+/* While a record is applied: removes the group's dead letter for this message, if there is one. */
+void dead_letters_apply_ack(struct dead_letters *d, struct slice group, uint64_t seq);
+
+#endif

@@ -1,0 +1,463 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The requests $JS.API.DLS.* (docs/dead-letters.md). Each waits until everything in flight is applied, so it sees the
+ * effect of every ack that was confirmed before it. */
+#include "api_internal.h"
+
+#include <jansson.h>
+#include <stdio.h>
+
+enum { DLS_LIST_DEFAULT = 100, DLS_NAME_BYTES_MAX = 255 };
+
+static const char *const job_actions[DEAD_JOB_ACTION_COUNT] = { "resend_to_group", "resend_to_station", "drop" };
+static const char *const job_states[DEAD_JOB_STATE_COUNT] = { "", "running", "done", "cancelled" };
+
+/* ---- printing ---- */
+
+static void dls_print_number(struct buf *b, const char *key, uint64_t value)
+{
+	buf_printf(b, ",\"%s\":%llu", key, (unsigned long long)value);
+}
+
+static void dls_print_text(struct buf *b, const char *key, struct slice value)
+{
+	if (value.n == 0) return;
+	buf_printf(b, ",\"%s\":", key);
+	json_string_print(b, value);
+}
+
+static void dls_print_time(struct buf *b, const char *key, int64_t ns)
+{
+	if (ns == 0) return;
+	buf_printf(b, ",\"%s\":", key);
+	api_time_print(b, ns);
+}
+
+static void dls_print_letter(struct buf *b, const struct dead_letter *l)
+{
+	buf_printf(b, "{\"id\":%llu,\"cause\":\"%s\"", (unsigned long long)l->id, dead_cause_name(l->cause));
+	dls_print_text(b, "reason", l->reason);
+	dls_print_text(b, "group", l->group);
+	dls_print_time(b, "time", l->time_ns);
+	dls_print_text(b, "subject", l->subject);
+	dls_print_number(b, "seq", l->seq);
+	dls_print_number(b, "bytes", l->bytes);
+	dls_print_number(b, "deliveries", l->deliveries);
+	dls_print_number(b, "resends", l->resends);
+	dls_print_time(b, "resent", l->resent_ns);
+	buf_append_byte(b, '}');
+}
+
+static void dls_print_job(struct buf *b, const struct dead_job *job)
+{
+	if (job->state == DEAD_JOB_NONE) return;
+	buf_printf(b, ",\"job\":{\"action\":\"%s\",\"state\":\"%s\"", job_actions[job->action], job_states[job->state]);
+	dls_print_number(b, "number", job->number);
+	dls_print_text(b, "group", job->filter.group);
+	dls_print_text(b, "cause", slice_of_str(dead_cause_name(job->filter.cause)));
+	dls_print_number(b, "total", job->total);
+	dls_print_number(b, "done", job->done);
+	dls_print_number(b, "skipped", job->skipped);
+	dls_print_time(b, "started", job->started_ns);
+	dls_print_time(b, "ended", job->ended_ns);
+	buf_append_byte(b, '}');
+}
+
+void api_dead_letters_print(struct buf *b, struct stream *s)
+{
+	const struct dead_letters_state *state = dead_letters_state(stream_dead_letters(s));
+	if (state->count == 0) return;
+	dls_print_number(b, "num_dead_letters", state->count);
+	dls_print_number(b, "dead_letter_bytes", state->bytes);
+}
+
+/* ---- requests ---- */
+
+struct dls_body {
+	struct slice group, cause, to, subject;
+};
+
+/* Returns what is wrong with the request, or NULL. */
+static const char *dls_body_take(struct api_request *r, const struct dls_body *body)
+{
+	struct api_dls *q = &r->dls;
+	while (q->cause < DEAD_CAUSE_COUNT && !slice_eq_str(body->cause, dead_cause_name(q->cause))) q->cause++;
+	if (q->cause == DEAD_CAUSE_COUNT) return "cause must be max_deliver, refused, schema or expired";
+	q->is_to_station = slice_eq(body->to, SLICE("station"));
+	if (body->to.n && !q->is_to_station && !slice_eq(body->to, SLICE("group"))) return "to must be group or station";
+	if (body->group.n > DLS_NAME_BYTES_MAX || (body->group.n && slice_find(body->group, '\0') >= 0))
+		return "group is not the name of a consumer";
+	if (body->subject.n && (!subject_is_literal(body->subject) || body->subject.n > UINT16_MAX ||
+				       slice_find(body->subject, '\0') >= 0))
+		return "subject is invalid or has wildcards";
+	if (q->id && (q->is_all || q->cause || body->group.n)) return "id excludes all, group and cause";
+	r->consumer = api_text(body->group);
+	r->tail = api_text(body->subject);
+	return NULL;
+}
+
+/* Parses the body, which has the same members in all requests, and calls `then` when the stream is up to date. */
+static void dls_begin(struct api_request *r, bool changes, void (*then)(struct stream_req *q))
+{
+	struct dls_body body = { 0 };
+	const struct js_param params[] = { { "id", JS_U64, &r->dls.id }, { "all", JS_BOOL, &r->dls.is_all },
+		{ "from", JS_U64, &r->dls.from }, { "limit", JS_U64, &r->dls.limit }, { "group", JS_TEXT, &body.group },
+		{ "cause", JS_TEXT, &body.cause }, { "to", JS_TEXT, &body.to }, { "subject", JS_TEXT, &body.subject } };
+	json_t *root;
+	struct station *s = api_station(r);
+	if (!s || !api_body(r, params, COUNT_OF(params), &root)) return;
+	const char *problem = dls_body_take(r, &body);
+	json_decref(root);
+	if (problem)
+		api_refuse(r, JS_DEAD_LETTER_REQUEST, problem);
+	else if (!changes || api_may_change(r, s))
+		api_after_sync(r, s, then);
+}
+
+/* Returns the request and its station, or NULL if the request is answered. */
+static struct api_request *dls_resume(struct stream_req *q, struct station **s)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	if (q->result != OK) {
+		api_refuse_err(r, q->result);
+		return NULL;
+	}
+	*s = api_station(r);
+	return *s ? r : NULL;
+}
+
+static struct dead_letters *dls_of(const struct station *s) { return stream_dead_letters(station_stream(s)); }
+
+static struct dead_letter_filter dls_filter(const struct api_request *r)
+{
+	return (struct dead_letter_filter) { slice_of_str(r->consumer), r->dls.cause };
+}
+
+static void dls_refuse_missing(struct api_request *r)
+{
+	char id[U64_TEXT_MAX + 1];
+	(void)snprintf(id, sizeof id, "%llu", (unsigned long long)r->dls.id);
+	if (r->dls.id)
+		api_refuse(r, JS_DEAD_LETTER_NOT_FOUND, id);
+	else
+		api_refuse(r, JS_DEAD_LETTER_REQUEST, "the id is missing");
+}
+
+/* Returns the dead letter that the request names, or NULL if the request is answered. */
+static const struct dead_letter *dls_letter(struct api_request *r, const struct station *s)
+{
+	const struct dead_letter *l = dead_letters_get(dls_of(s), r->dls.id);
+	if (!l) dls_refuse_missing(r);
+	return l;
+}
+
+static void dls_proposed(struct api_request *r, struct station *s, enum err e)
+{
+	station_mark_dirty(s);
+	if (e != OK) api_refuse_err(r, e);
+}
+
+static void dls_succeeded(struct stream_req *q)
+{
+	struct station *s;
+	struct api_request *r = dls_resume(q, &s);
+	struct buf b = { 0 };
+	if (!r) return;
+	buf_append_str(&b, ",\"success\":true");
+	api_answer(r, &b);
+}
+
+/* ---- info and list ---- */
+
+static void dls_info_synced(struct stream_req *q)
+{
+	struct station *s;
+	struct api_request *r = dls_resume(q, &s);
+	struct buf b = { 0 };
+	if (!r) return;
+	const struct stream_config *config = stream_config(station_stream(s));
+	const struct dead_letters_state *state = dead_letters_state(dls_of(s));
+	const struct dead_letters_policy policy = dead_letters_policy(config);
+	buf_printf(&b, ",\"enabled\":%s", config->stages.dead_letters.is_on ? "true" : "false");
+	dls_print_number(&b, "count", state->count);
+	dls_print_number(&b, "bytes", state->bytes);
+	for (enum dead_cause cause = DEAD_NONE + 1; cause < DEAD_CAUSE_COUNT; cause++)
+		buf_printf(&b, "%s\"%s\":%llu", cause == DEAD_NONE + 1 ? ",\"causes\":{" : ",", dead_cause_name(cause),
+			(unsigned long long)dead_letters_count(dls_of(s), &(struct dead_letter_filter) { .cause = cause }));
+	buf_append_byte(&b, '}');
+	dls_print_number(&b, "discarded", state->discarded);
+	dls_print_number(&b, "max_age", (uint64_t)policy.max_age_ns);
+	dls_print_number(&b, "max_count", policy.max_count);
+	dls_print_number(&b, "max_bytes", policy.max_bytes);
+	dls_print_job(&b, &state->job);
+	api_answer(r, &b);
+}
+
+void api_dls_info(struct api_request *r) { dls_begin(r, false, dls_info_synced); }
+
+enum { DLS_PAGE_BYTES_MAX = 512 * 1024 };
+
+struct dls_page {
+	struct buf letters;
+	uint64_t next; /* the first one that did not fit */
+};
+
+static void dls_page_add(void *arg, const struct dead_letter *l)
+{
+	struct dls_page *page = arg;
+	if (page->letters.n > DLS_PAGE_BYTES_MAX) {
+		if (!page->next) page->next = l->id;
+		return;
+	}
+	if (page->letters.n) buf_append_byte(&page->letters, ',');
+	dls_print_letter(&page->letters, l);
+}
+
+static void dls_list_synced(struct stream_req *q)
+{
+	struct station *s;
+	struct api_request *r = dls_resume(q, &s);
+	struct dls_page page = { 0 };
+	struct buf b = { 0 };
+	if (!r) return;
+	const struct dead_letter_filter filter = dls_filter(r);
+	size_t limit = r->dls.limit ? (size_t)u64_min(r->dls.limit, DEAD_LETTER_IDS_MAX) : DLS_LIST_DEFAULT;
+	uint64_t next = dead_letters_list(dls_of(s), &filter, r->dls.from, limit, dls_page_add, &page);
+	dls_print_number(&b, "total", dead_letters_count(dls_of(s), &filter));
+	if (page.next || next) dls_print_number(&b, "next", page.next ? page.next : next);
+	buf_append_str(&b, ",\"dead_letters\":[");
+	buf_append_slice(&b, buf_slice(&page.letters));
+	buf_append_byte(&b, ']');
+	buf_deinit(&page.letters);
+	api_answer_message(r, &b);
+}
+
+void api_dls_list(struct api_request *r) { dls_begin(r, false, dls_list_synced); }
+
+/* ---- get and copy ---- */
+
+static void dls_answer_message(struct api_request *r, const struct dead_letter *l, const struct stream_msg *m)
+{
+	struct buf b = { 0 };
+	buf_append_str(&b, ",\"dead_letter\":");
+	dls_print_letter(&b, l);
+	api_message_print(&b, m, true);
+	api_answer_message(r, &b);
+}
+
+static void dls_header_append(struct buf *header, const char *key, struct slice value)
+{
+	struct buf clean = { 0 };
+	buf_append_clean(&clean, value);
+	if (value.n) (void)header_append(header, slice_of_str(key), buf_slice(&clean));
+	buf_deinit(&clean);
+}
+
+/* The message id makes it safe to repeat a copy whose answer was lost. */
+static void dls_copy_header(struct buf *header, const struct station *s, const struct dead_letter *l)
+{
+	struct buf text = { 0 };
+	buf_append_u64(&text, l->id);
+	dls_header_append(header, "Thebes-Dead-Letter-Id", buf_slice(&text));
+	dls_header_append(header, "Thebes-Dead-Letter-Stream", station_stream_name(s));
+	dls_header_append(header, "Thebes-Dead-Letter-Subject", l->subject);
+	dls_header_append(header, "Thebes-Dead-Letter-Cause", slice_of_str(dead_cause_name(l->cause)));
+	dls_header_append(header, "Thebes-Dead-Letter-Group", l->group);
+	dls_header_append(header, "Thebes-Dead-Letter-Reason", l->reason);
+	buf_printf(&text, ":%lld:%.*s", (long long)l->time_ns, SLICE_FMT(station_stream_name(s)));
+	dls_header_append(header, "Nats-Msg-Id", buf_slice(&text));
+	buf_deinit(&text);
+}
+
+/* The PubAck of the other station is the answer. */
+static void dls_copy_message(
+	struct api_request *r, const struct station *s, const struct dead_letter *l, const struct stream_msg *m)
+{
+	const struct stations *stations = r->api->stations;
+	struct slice subject = slice_of_str(r->tail);
+	const char *name = stations_overlap(stations, r->account->name, subject, SLICE_NULL);
+	struct station *target = name ? stations_find(stations, r->account->name, slice_of_str(name)) : NULL;
+	struct buf header = { 0 };
+	if (!target || target == s) {
+		api_refuse(r, JS_DEAD_LETTER_REQUEST, "no other stream stores this subject");
+		return;
+	}
+	dls_copy_header(&header, s, l);
+	dead_letter_header(&header, m->header);
+	const struct msg copy = {
+		.subject = subject, .header = buf_slice(&header), .payload = m->payload, .account = r->account
+	};
+	station_publish(target, &copy, (struct reply_to) { api_reply(r), r->audience });
+	buf_deinit(&header);
+	api_drop(r);
+}
+
+static void dls_read_done(struct stream_read *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, read);
+	struct stream_read read = *q; /* the answer frees the request */
+	const struct station *s = read.result == ERR_CLOSED ? NULL : api_station(r);
+	const struct dead_letter *l = s ? dls_letter(r, s) : NULL;
+	if (read.result == ERR_CLOSED)
+		api_drop(r);
+	else if (l && read.result != OK)
+		api_refuse(r, JS_STORE_FAILED, "the message of the dead letter cannot be read");
+	else if (l && r->handler == api_dls_copy)
+		dls_copy_message(r, s, l, &read.msgs[0]);
+	else if (l)
+		dls_answer_message(r, l, &read.msgs[0]);
+	stream_read_release(&read);
+}
+
+static void dls_read_synced(struct stream_req *q)
+{
+	struct station *s;
+	struct api_request *r = dls_resume(q, &s);
+	const struct dead_letter *l = r ? dls_letter(r, s) : NULL;
+	if (!l) return;
+	r->read = (struct stream_read) { .done = dls_read_done, .from = l->seq, .is_exact = true, .max_msgs = 1 };
+	stream_read_start(station_stream(s), &r->read);
+}
+
+void api_dls_get(struct api_request *r) { dls_begin(r, false, dls_read_synced); }
+
+static void dls_copy_synced(struct stream_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	if (!*r->tail)
+		api_refuse(r, JS_DEAD_LETTER_REQUEST, "the subject is missing");
+	else if (!r->may_republish)
+		api_refuse(r, JS_DEAD_LETTER_DENIED, "the subject of the copy");
+	else
+		dls_read_synced(q);
+}
+
+void api_dls_copy(struct api_request *r) { dls_begin(r, false, dls_copy_synced); }
+
+/* ---- jobs ---- */
+
+static void dls_job_applied(struct stream_req *q)
+{
+	struct station *s;
+	struct api_request *r = dls_resume(q, &s);
+	struct buf b = { 0 };
+	if (!r) return;
+	const struct dead_job *job = &dead_letters_state(dls_of(s))->job;
+	if (r->handler != api_dls_cancel && job->started_ns != q->time_ns) {
+		api_refuse(r, JS_DEAD_LETTER_BUSY, NULL);
+		return;
+	}
+	dls_print_job(&b, job);
+	api_answer(r, &b);
+}
+
+static void dls_job_start(struct api_request *r, struct station *s, enum dead_job_action action)
+{
+	const struct dead_letter_filter filter = dls_filter(r);
+	r->stream_req = (struct stream_req) { .done = dls_job_applied };
+	dls_proposed(r, s, dead_job_start(station_stream(s), action, &filter, &r->stream_req));
+}
+
+static void dls_cancel_synced(struct stream_req *q)
+{
+	struct station *s;
+	struct api_request *r = dls_resume(q, &s);
+	if (!r) return;
+	r->stream_req = (struct stream_req) { .done = dls_job_applied };
+	dls_proposed(r, s, dead_job_cancel(station_stream(s), &r->stream_req));
+}
+
+void api_dls_cancel(struct api_request *r) { dls_begin(r, true, dls_cancel_synced); }
+
+/* ---- drop ---- */
+
+static void dls_drop_synced(struct stream_req *q)
+{
+	struct station *s;
+	struct api_request *r = dls_resume(q, &s);
+	if (!r) return;
+	if (r->dls.is_all) {
+		dls_job_start(r, s, DEAD_JOB_DROP);
+	} else if (dls_letter(r, s)) {
+		r->stream_req = (struct stream_req) { .done = dls_succeeded };
+		dls_proposed(r, s, dead_letters_drop(station_stream(s), &r->dls.id, 1, &r->stream_req));
+	}
+}
+
+void api_dls_drop(struct api_request *r) { dls_begin(r, true, dls_drop_synced); }
+
+/* ---- resend ---- */
+
+static void dls_resent_to_station(struct station_resend *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, dls.resend);
+	struct buf b = { 0 };
+	if (q->result == OK) {
+		buf_append_str(&b, ",\"success\":true");
+		dls_print_number(&b, "seq", q->seq);
+		api_answer(r, &b);
+	} else if (q->result == ERR_INVALID) {
+		r->error = q->error;
+		api_fail(r);
+	} else if (q->result == ERR_NOT_FOUND) {
+		dls_refuse_missing(r);
+	} else if (q->result == ERR_BUSY) {
+		api_refuse(r, JS_DEAD_LETTER_UNSENT, "another request is resending it");
+	} else {
+		api_refuse_err(r, q->result);
+	}
+}
+
+static void dls_resend_one(struct api_request *r, struct station *s, const struct dead_letter *l)
+{
+	const struct consumer *c = l->group.n ? consumers_find(station_consumers(s), l->group) : NULL;
+	if (r->dls.is_to_station) {
+		r->dls.resend = (struct station_resend) { .id = l->id, .done = dls_resent_to_station };
+		station_resend(s, &r->dls.resend);
+	} else if (l->group.n == 0) {
+		api_refuse(r, JS_DEAD_LETTER_UNSENT, "it has no group, so it can only be resent to the station");
+	} else if (!c || !consumer_takes_resends(c)) {
+		api_refuse(r, JS_DEAD_LETTER_UNSENT, "its group does not exist, or does not acknowledge messages");
+	} else {
+		r->stream_req = (struct stream_req) { .done = dls_succeeded };
+		dls_proposed(r, s, dead_letters_resend(station_stream(s), &r->dls.id, 1, &r->stream_req));
+	}
+}
+
+static void dls_resend_synced(struct stream_req *q)
+{
+	struct station *s;
+	struct api_request *r = dls_resume(q, &s);
+	if (!r) return;
+	if (r->dls.is_to_station && !r->may_republish) {
+		api_refuse(r, JS_DEAD_LETTER_DENIED, "all subjects of the stream");
+	} else if (r->dls.is_all) {
+		dls_job_start(r, s, r->dls.is_to_station ? DEAD_JOB_TO_STATION : DEAD_JOB_TO_GROUP);
+	} else {
+		const struct dead_letter *l = dls_letter(r, s);
+		if (l) dls_resend_one(r, s, l);
+	}
+}
+
+void api_dls_resend(struct api_request *r) { dls_begin(r, true, dls_resend_synced); }
+
+/* ---- permissions, on the node of the client ---- */
+
+bool api_dls_may_copy(const struct msg *m)
+{
+	struct js_error e;
+	struct slice subject = SLICE_NULL;
+	json_t *root = js_json_load(m->payload, &e);
+	bool may = root && js_json_params(root, &(struct js_param) { "subject", JS_TEXT, &subject }, 1, &e) &&
+		   subject_is_literal(subject) && sink_audience(m->from, subject) == MSG_FOR_ALL;
+	json_decref(root);
+	return may;
+}
+
+bool api_dls_may_resend(const struct api_account *a, struct slice stream, const struct msg *m)
+{
+	const struct station *s = stations_find(a->api->stations, a->account->name, stream);
+	const struct stream_config *c = s ? station_listed_config(s) : NULL;
+	for (size_t i = 0; c && i < c->subject_count; i++)
+		if (sink_audience(m->from, slice_of_str(c->subjects[i])) != MSG_FOR_ALL) return false;
+	return c != NULL;
+}

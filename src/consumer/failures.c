@@ -1,0 +1,196 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The consumers' part of dead letters (thebes/dead_letters.h): failed deliveries, expired messages, and resends.
+ *
+ * A failure is an ack whose record also has cause and reason, so one record ends the delivery and adds the dead letter.
+ * For the stream's retention the consumer has finished the message then. An ordinary ack removes the dead letter.
+ *
+ * A resent dead letter becomes a pending message when a request has space for it. Its sequence may be anywhere, and its
+ * message need not be in the stream any more. */
+#include "consumer_internal.h"
+
+const struct dead_letter *consumer_dead_letter(const struct consumer *c, uint64_t sseq)
+{
+	return c->set->dead_letters ? dead_letters_find(c->set->dead_letters, c->name, sseq) : NULL;
+}
+
+bool consumer_is_resent(const struct consumer *c, uint64_t sseq)
+{
+	const struct dead_letter *l = consumer_dead_letter(c, sseq);
+	return l && l->resent_ns;
+}
+
+/* ---- failures ---- */
+
+static void pending_set_reason(struct pending *p, struct slice reason)
+{
+	reason = slice_first(reason, DEAD_REASON_BYTES_MAX + 1); /* the table cuts it between two characters */
+	mem_free(p->reason);
+	p->reason = reason.n ? mem_dup(reason.p, reason.n) : NULL;
+	p->reason_n = (uint16_t)reason.n;
+}
+
+bool pending_fail(struct pending *p, enum dead_cause cause, struct slice reason)
+{
+	const struct consumer *c = p->consumer;
+	if (!stream_config(c->set->stream)->stages.dead_letters.is_on && !consumer_dead_letter(c, p->sseq))
+		return false;
+	p->failure = cause;
+	pending_set_reason(p, reason);
+	return true;
+}
+
+void pending_meta_from_dead_letter(struct pending *p)
+{
+	const struct dead_letter *l = p->subject ? NULL : consumer_dead_letter(p->consumer, p->sseq);
+	if (!l) return;
+	p->bytes = l->bytes;
+	p->subject_n = (uint16_t)l->subject.n;
+	p->subject = mem_dup(l->subject.p, l->subject.n);
+}
+
+bool consumer_has_failed(const struct consumer *c, uint64_t sseq)
+{
+	const struct pending *p = pending_find(c, sseq);
+	return p ? p->acking && p->failure : consumer_dead_letter(c, sseq) != NULL;
+}
+
+void consumer_ack_failed(struct consumer *c, uint64_t sseq)
+{
+	struct pending *p = pending_find(c, sseq);
+	if (p) p->failure = DEAD_NONE; /* its record may be in flight, or be built later */
+	if (diag_fault(c->set->diag, FAULT_bug_dead_letter_outlives_ack)) return;
+	buf_append_le64(&c->late_acks, sseq);
+	consumer_mark_dirty(c);
+}
+
+enum { LATE_ACKS_BYTES_MAX = 8 * DEAD_LETTER_IDS_MAX }; /* in one record */
+
+void consumer_log_late_acks(struct consumer *c)
+{
+	struct buf acks = c->late_acks, record = { 0 };
+	c->late_acks = (struct buf) { 0 };
+	for (size_t at = 0; at < acks.n; at += LATE_ACKS_BYTES_MAX, buf_clear(&record)) {
+		record_late_acks(&record, c->id, slice_first(slice_from(buf_slice(&acks), at), LATE_ACKS_BYTES_MAX));
+		/* if the record is refused, the dead letters stay, and double acks of them are refused */
+		(void)!stream_propose_consumer(c->set->stream, buf_slice(&record), NULL);
+	}
+	buf_deinit(&record);
+	buf_deinit(&acks);
+}
+
+void consumer_apply_late_acks(struct consumer *c, struct slice acks)
+{
+	for (; acks.n >= 8; acks = slice_from(acks, 8)) {
+		const struct dead_letter *l = consumer_dead_letter(c, le64_get(acks.p));
+		if (l && l->resent_ns) consumers_on_resend_ended(c->set, l);
+		if (l) dead_letters_apply_ack(c->set->dead_letters, c->name, l->seq);
+	}
+}
+
+void consumer_apply_outcome(struct consumer *c, const struct dead_letter *outcome)
+{
+	struct dead_letters *d = c->set->dead_letters;
+	if (!d) return;
+	if (outcome->cause == DEAD_NONE) {
+		if (!diag_fault(c->set->diag, FAULT_bug_dead_letter_outlives_ack))
+			dead_letters_apply_ack(d, c->name, outcome->seq);
+		return;
+	}
+	bool is_kept = stream_is_live(c->set->stream, outcome->seq) || dead_letters_hold(d, outcome->seq);
+	if (!c->set->leading && diag_fault(c->set->diag, FAULT_bug_dead_letter_not_replayed)) return;
+	if (is_kept && outcome->subject.n) dead_letters_apply_failure(d, outcome);
+}
+
+bool consumer_refuse_message(struct consumer *c, uint64_t sseq, struct slice reason)
+{
+	struct pending *p = pending_find(c, sseq);
+	if (!c->set->leading || c->deleting) return false;
+	if (p && !p->acking) {
+		if (!pending_fail(p, DEAD_REFUSED, reason)) return false;
+		consumer_end_pending(p);
+	} else if (consumer_has_failed(c, sseq)) {
+		if (p) pending_set_reason(p, reason); /* for a record that is built later */
+		if (dead_letters_propose_reason(c->set->stream, c->name, sseq, reason) != OK) return false;
+	} else {
+		return false;
+	}
+	consumer_wake(c);
+	return true;
+}
+
+/* ---- expiry ---- */
+
+static bool consumer_on_expiring(struct consumer *c, void *arg)
+{
+	struct dead_letter l = *(const struct dead_letter *)arg;
+	if (!c->config.durable || c->config.ack_policy == ACK_NONE) return true;
+	if (!consumer_needs(c, l.seq) || consumer_dead_letter(c, l.seq)) return true;
+	const struct pending *p = pending_find(c, l.seq);
+	l.group = c->name;
+	dead_letters_apply_failure(c->set->dead_letters, &l);
+	/* The removal frees the pending message, and with it an ack that is in no record yet. */
+	if (p && p->acking && p->ending == ENDING_ACKED && !p->failure) consumer_ack_failed(c, l.seq);
+	return true;
+}
+
+void consumers_on_expiring(void *arg, const struct dead_letter *l)
+{
+	struct dead_letter copy = *l;
+	(void)interest_each(arg, l->subject, consumer_on_expiring, &copy);
+}
+
+/* ---- resends ---- */
+
+bool consumer_takes_resends(const struct consumer *c) { return c->config.ack_policy != ACK_NONE; }
+
+bool consumers_on_resend(void *arg, const struct dead_letter *l)
+{
+	struct consumer *c = consumers_find(arg, l->group);
+	if (!c || !consumer_takes_resends(c)) return false;
+	c->resent_from = u64_min(c->resent_from, l->seq);
+	consumer_mark_if_waiting(c);
+	return true;
+}
+
+/* While the stream has the message, a delivery that has begun continues as an ordinary one. */
+void consumers_on_resend_ended(void *arg, const struct dead_letter *l)
+{
+	struct consumer *c = consumers_find(arg, l->group);
+	struct pending *p = c ? pending_find(c, l->seq) : NULL;
+	if (!p || stream_is_live(c->set->stream, l->seq)) return;
+	bool was_logged = p->logged;
+	pending_free(p);
+	if (was_logged) consumer_update_floor(c);
+	consumer_mark_changed(c);
+	consumer_mark_if_waiting(c);
+}
+
+const struct dead_letter *consumer_next_resent(struct consumer *c)
+{
+	const struct dead_letter *l;
+	if (!c->set->dead_letters || !consumer_takes_resends(c)) return NULL;
+	while ((l = dead_letters_next_resent(c->set->dead_letters, c->name, c->resent_from)) && pending_find(c, l->seq))
+		c->resent_from = l->seq + 1;
+	return l;
+}
+
+struct pending *consumer_take_resent(struct consumer *c)
+{
+	const struct dead_letter *l = consumer_next_resent(c);
+	if (!l) return NULL;
+	/* This consumer sequence leaves the floor where it is. */
+	struct pending *p = pending_add(c, l->seq, c->floor_cseq + 1, 0, 0);
+	c->resent_from = l->seq + 1;
+	pending_mark_off_filter(c, p->sseq);
+	consumer_schedule(p, 1);
+	return p;
+}
+
+void consumer_dead_letters_print(struct buf *b, const struct consumer *c)
+{
+	const struct dead_letters *d = c->set->dead_letters;
+	uint64_t count = d ? dead_letters_count(d, &(struct dead_letter_filter) { .group = c->name }) : 0;
+	if (count == 0) return;
+	buf_printf(b, ",\"num_dead_letters\":%llu,\"num_resent\":%llu", (unsigned long long)count,
+		(unsigned long long)dead_letters_resent_count(d, c->name));
+}

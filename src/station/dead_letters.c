@@ -1,0 +1,270 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A station's part of dead letters: stores rejected messages, publishes dead letters again, and runs the job that does
+ * so for all of them.
+ *
+ *   station_resend ─read─> stages ─> new message and removal of the dead letter, in one entry ─> done
+ *   job: a round of resends ─all done─> dead_job_advance ─applied─> the next round */
+#include "station_internal.h"
+
+enum { JOB_ROUND_LETTERS = 64, JOB_ROUND_BYTES = 4 * 1024 * 1024, JOB_RETRY_MS = 1000 };
+
+/* ---- rejected messages ---- */
+
+struct rejected {
+	struct stream_req req;
+	struct stream_req *caller; /* borrowed; may be NULL */
+	struct station *station;
+	uint64_t bytes;
+};
+
+static void rejected_done(struct stream_req *r)
+{
+	struct rejected *q = CONTAINER_OF(r, struct rejected, req);
+	q->station->dead_letters.inflight_bytes -= q->bytes;
+	station_count(q->station);
+	if (q->caller) {
+		*q->caller = (struct stream_req) {
+			.done = q->caller->done, .result = r->result, .seq = r->seq, .time_ns = r->time_ns
+		};
+		q->caller->done(q->caller);
+	}
+	mem_free(q);
+}
+
+enum err station_store_dead_letter(
+	struct station *s, const struct stream_publish *m, struct slice reason, struct stream_req *r)
+{
+	const struct stream_config *c = stream_config(s->stream);
+	enum js_error_id id;
+	uint64_t bytes = stream_msg_bytes(c, m->subject.n, m->header.n, m->payload.n);
+	if (!subject_is_valid(m->subject) || c->sealed || c->is_restoring) return ERR_INVALID;
+	if (m->header.n > UINT16_MAX ||
+		(c->max_msg_size >= 0 && m->header.n + m->payload.n > (uint64_t)c->max_msg_size))
+		return ERR_TOO_LARGE;
+	if (!station_can_grow(s, bytes, &id)) return ERR_NO_SPACE;
+	struct rejected *q = NEW(struct rejected);
+	*q = (struct rejected) { .req.done = rejected_done, .caller = r, .station = s, .bytes = bytes };
+	enum err e = dead_letters_propose_rejected(s->stream, m, reason, &q->req);
+	if (e != OK) {
+		mem_free(q);
+		return e;
+	}
+	s->dead_letters.inflight_bytes += bytes;
+	station_count(s);
+	station_mark_dirty(s);
+	return OK;
+}
+
+/* ---- publishing a dead letter again ---- */
+
+void dead_letter_header(struct buf *out, struct slice original)
+{
+	struct slice key, value;
+	for (size_t at = 0; header_next(original, &at, &key, &value);) {
+		if (slice_has_prefix(key, SLICE("Nats-Expected-")) || slice_eq(key, SLICE("Nats-Rollup"))) continue;
+		if (slice_eq(key, SLICE("Nats-Msg-Id")) || slice_eq(key, SLICE("msg-id")))
+			key = SLICE("Thebes-Original-Msg-Id");
+		(void)header_append(out, key, value);
+	}
+}
+
+static struct slice resend_key(const void *item) { return map_key_u64(&((const struct station_resend *)item)->id); }
+
+static void resend_finish(struct station_resend *q, enum err result)
+{
+	struct map *moving = &q->station->dead_letters.moving;
+	if (map_get(moving, resend_key(q)) == q) (void)map_del(moving, resend_key(q));
+	q->result = result;
+	q->done(q);
+}
+
+static void resend_applied(struct stream_req *r)
+{
+	struct station_resend *q = CONTAINER_OF(r, struct station_resend, req);
+	q->seq = r->seq;
+	resend_finish(q, r->result);
+}
+
+/* Returns OK if the message is proposed, and ERR_INVALID with q->error set if a stage refuses it. */
+static enum err resend_propose(struct station_resend *q, const struct msg *m)
+{
+	struct station *s = q->station;
+	struct admission a;
+	if (!stream_would_store(s->stream, m->subject)) {
+		(void)js_error_set(&q->error, JS_STORE_FAILED, "no consumer is interested in its subject");
+		return ERR_INVALID;
+	}
+	do {
+		if (station_readmit(s, m, &a, &q->error) != ADMIT_PASS) return ERR_INVALID;
+	} while (!dead_letters_reserve_move(s->stream, &a.publish));
+	enum err e = station_store_marker(s, &a.publish);
+	if (e != OK) return e;
+	q->req = (struct stream_req) { .done = resend_applied };
+	dead_letters_propose_moved(s->stream, q->id, q->job, &q->req);
+	(void)map_put(&s->dead_letters.moving, q);
+	station_mark_dirty(s);
+	return OK;
+}
+
+static void resend_read_done(struct stream_read *r)
+{
+	struct station_resend *q = CONTAINER_OF(r, struct station_resend, read);
+	struct station *s = q->station;
+	struct buf header = { 0 };
+	enum err e = r->result;
+	if (e == OK && !stream_is_leader(s->stream)) e = ERR_NOT_LEADER;
+	if (e == OK && !dead_letters_get(stream_dead_letters(s->stream), q->id)) e = ERR_NOT_FOUND;
+	if (e == OK && map_get(&s->dead_letters.moving, resend_key(q))) e = ERR_BUSY;
+	if (e == OK) {
+		dead_letter_header(&header, r->msgs[0].header);
+		e = resend_propose(q, &(struct msg) { .subject = r->msgs[0].subject,
+					      .header = buf_slice(&header),
+					      .payload = r->msgs[0].payload,
+					      .account = s->account });
+	}
+	buf_deinit(&header);
+	stream_read_release(r);
+	if (e != OK)
+		resend_finish(q, e);
+	else if (q->proposed)
+		q->proposed(q);
+}
+
+void station_resend(struct station *s, struct station_resend *q)
+{
+	const struct dead_letter *l = dead_letters_get(stream_dead_letters(s->stream), q->id);
+	q->station = s;
+	q->error = (struct js_error) { 0 };
+	q->read = (struct stream_read) {
+		.done = resend_read_done, .from = l ? l->seq : 0, .is_exact = true, .max_msgs = 1
+	};
+	stream_read_start(s->stream, &q->read);
+}
+
+void station_publish(struct station *s, const struct msg *m, struct reply_to to)
+{
+	const struct relay *relay = s->stations->relay;
+	if (relay && !relay_is_local(relay, s->group))
+		station_relay(s, m, to);
+	else
+		station_accept(s, m, to);
+}
+
+/* ---- the job ---- */
+
+/* The resends of a round follow each other, so that the messages keep the order of their dead letters. */
+struct job_round {
+	struct station *station;
+	uint64_t job, next_id, skipped, bytes;
+	size_t count, unfinished;
+	bool has_failed;
+	struct stream_req advance;
+	struct job_resend {
+		struct station_resend resend;
+		struct job_round *round;
+	} resends[JOB_ROUND_LETTERS];
+	size_t started;
+};
+
+static void job_retry_fire(struct io_timer *t)
+{
+	station_mark_dirty(CONTAINER_OF(t, struct station, dead_letters.retry));
+}
+
+static void job_round_end(struct job_round *round, bool has_failed)
+{
+	struct station *s = round->station;
+	mem_free(round);
+	s->dead_letters.round = NULL;
+	if (s->is_closing) return;
+	if (has_failed) io_timer_start(s->stations->io, &s->dead_letters.retry, MILLIS(JOB_RETRY_MS));
+	station_mark_dirty(s);
+}
+
+static void job_round_advanced(struct stream_req *r)
+{
+	job_round_end(CONTAINER_OF(r, struct job_round, advance), r->result != OK);
+}
+
+static bool job_round_is_current(const struct job_round *round)
+{
+	const struct dead_job *job = &dead_letters_state(stream_dead_letters(round->station->stream))->job;
+	return !round->has_failed && stream_is_leader(round->station->stream) && job->state == DEAD_JOB_RUNNING &&
+	       job->number == round->job;
+}
+
+/* Starts the next resend, or ends the round when the last one is done. */
+static void job_round_continue(struct job_round *round)
+{
+	struct station *s = round->station;
+	bool is_current = job_round_is_current(round);
+	if (is_current && round->started < round->count) {
+		round->unfinished++;
+		station_resend(s, &round->resends[round->started++].resend);
+		return;
+	}
+	if (round->unfinished) return;
+	round->advance = (struct stream_req) { .done = job_round_advanced };
+	if (!is_current || dead_job_advance(s->stream, round->next_id, round->skipped, &round->advance) != OK)
+		job_round_end(round, round->has_failed);
+}
+
+static void job_resend_proposed(struct station_resend *q)
+{
+	job_round_continue(CONTAINER_OF(q, struct job_resend, resend)->round);
+}
+
+static void job_resend_done(struct station_resend *q)
+{
+	struct job_round *round = CONTAINER_OF(q, struct job_resend, resend)->round;
+	bool is_skipped = q->result == ERR_INVALID || q->result == ERR_CORRUPT || q->result == ERR_TOO_LARGE;
+	bool was_proposed = q->req.done != NULL;
+	round->skipped += is_skipped;
+	round->has_failed |= !is_skipped && q->result != OK && q->result != ERR_NOT_FOUND;
+	/* a resend that is still being read continues the round itself */
+	if (--round->unfinished == 0 || !was_proposed) job_round_continue(round);
+}
+
+static void job_round_add(void *arg, const struct dead_letter *l)
+{
+	struct job_round *round = arg;
+	const struct dead_job *job = &dead_letters_state(stream_dead_letters(round->station->stream))->job;
+	if (l->id > job->last_id || round->next_id) return;
+	if (round->bytes > JOB_ROUND_BYTES) {
+		round->next_id = l->id;
+		return;
+	}
+	round->bytes += l->bytes;
+	round->resends[round->count++] = (struct job_resend) {
+		{ .id = l->id, .job = job->number, .done = job_resend_done, .proposed = job_resend_proposed }, round
+	};
+}
+
+void station_dead_letters_turn_end(struct station *s)
+{
+	const struct dead_letters *d = stream_dead_letters(s->stream);
+	const struct dead_job *job = &dead_letters_state(d)->job;
+	if (job->state != DEAD_JOB_RUNNING || job->action != DEAD_JOB_TO_STATION) return;
+	if (!stream_is_leader(s->stream) || s->dead_letters.round || io_timer_is_armed(&s->dead_letters.retry)) return;
+	struct job_round *round = s->dead_letters.round = NEW(struct job_round);
+	round->station = s;
+	round->job = job->number;
+	uint64_t next_id = dead_letters_list(d, &job->filter, job->next_id, JOB_ROUND_LETTERS, job_round_add, round);
+	if (!round->next_id) round->next_id = next_id ? next_id : job->last_id + 1;
+	job_round_continue(round);
+}
+
+/* ---- life ---- */
+
+void station_dead_letters_init(struct station *s)
+{
+	map_init(&s->dead_letters.moving, 0, resend_key);
+	s->dead_letters.retry.fire = job_retry_fire;
+}
+
+void station_dead_letters_deinit(struct station *s)
+{
+	io_timer_stop(s->stations->io, &s->dead_letters.retry);
+	map_deinit(&s->dead_letters.moving);
+	mem_free(s->dead_letters.round); /* after a simulated crash no request completes */
+}

@@ -1,0 +1,249 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Applies the records about dead letters. None of them depends on the stream's configuration: the leader puts the
+ * policy into the record.
+ *
+ * RECORD_DEAD_LETTERS, payload: u32 operation | u32 count | u64 number × count | text
+ *   DROP, RESEND  ids
+ *   MOVED         id, job (0: none)              follows the new message, in the same entry
+ *   REASON        sequence, bytes of the group   text: group, reason
+ *   TRIM          oldest time to keep, max_count, max_bytes
+ *   JOB_START     action, cause                  text: group
+ *   JOB_STEP      job, next id, skipped          the last two only for DEAD_JOB_TO_STATION
+ *   JOB_CANCEL    job
+ *
+ * RECORD_REJECTED is a message whose headers begin with u16 reason n | reason. So a secure erase covers the reason. */
+#include "compress.h"
+#include "machine.h"
+
+enum { DEAD_RECORD_HEAD_BYTES = 8 };
+
+struct dead_record {
+	enum dead_op op;
+	const uint8_t *numbers;
+	uint32_t count;
+	struct slice text;
+	int64_t time_ns;
+};
+
+static uint64_t dead_record_number(const struct dead_record *r, size_t i) { return le64_get(r->numbers + 8 * i); }
+
+void dead_record_encode(struct buf *b, enum dead_op op, const uint64_t *numbers, size_t count, struct slice text)
+{
+	buf_append_le32(b, op);
+	buf_append_le32(b, (uint32_t)count);
+	for (size_t i = 0; i < count; i++) buf_append_le64(b, numbers[i]);
+	buf_append_slice(b, text);
+}
+
+/* ---- failures and acks ---- */
+
+void dead_letters_apply_failure(struct dead_letters *d, const struct dead_letter *l)
+{
+	const struct dead_entry *old = l->group.n ? dead_entry_find(d, l->group, l->seq) : NULL;
+	struct dead_letter next = *l;
+	next.id = old ? old->letter.id : ++d->state.last_id;
+	next.resends = old ? old->letter.resends : 0;
+	next.resent_ns = 0;
+	dead_letters_put(d, &next, ++d->last_order);
+}
+
+void dead_letters_apply_ack(struct dead_letters *d, struct slice group, uint64_t seq)
+{
+	struct dead_entry *e = dead_entry_find(d, group, seq);
+	if (e) dead_letters_remove(d, e);
+}
+
+bool rejected_split(struct slice headers, struct slice *reason, struct slice *original)
+{
+	if (headers.n < 2 || headers.n - 2 < le16_get(headers.p)) return false;
+	*reason = slice_of(headers.p + 2, le16_get(headers.p));
+	*original = slice_from(headers, 2 + reason->n);
+	return true;
+}
+
+void dead_letters_apply_rejected(struct machine *m, const struct record *r)
+{
+	struct dead_letter l = { .seq = r->seq, .cause = DEAD_SCHEMA, .time_ns = r->time_ns, .subject = r->subject };
+	struct slice headers;
+	if (!rejected_split(r->headers, &l.reason, &headers)) return;
+	l.bytes = (uint32_t)stream_msg_bytes(&m->config, r->subject.n, headers.n, payload_bytes(r));
+	dead_letters_apply_failure(&m->dead_letters, &l);
+}
+
+/* ---- one dead letter ---- */
+
+static void dead_entry_drop(struct machine *m, struct dead_entry *e)
+{
+	if (e->letter.resent_ns && m->consumers) m->consumers->resend_ended(m->consumers_arg, &e->letter);
+	dead_letters_remove(&m->dead_letters, e);
+}
+
+/* Returns false if its group cannot receive it. */
+static bool dead_entry_resend(struct machine *m, const struct dead_entry *e, int64_t time_ns)
+{
+	struct dead_letter l = e->letter;
+	if (l.group.n == 0 || !m->consumers || !m->consumers->resend(m->consumers_arg, &l)) return false;
+	if (l.resent_ns) return true;
+	l.resent_ns = time_ns;
+	l.resends++;
+	dead_letters_put(&m->dead_letters, &l, ++m->dead_letters.last_order);
+	return true;
+}
+
+void dead_letters_forget_message(struct machine *m, uint64_t seq)
+{
+	for (struct dead_entry *e; (e = sorted_map_get(&m->dead_letters.by_seq, seq)) != NULL;) dead_entry_drop(m, e);
+}
+
+/* ---- operations ---- */
+
+static void dead_op_ids(struct machine *m, const struct dead_record *r)
+{
+	for (uint32_t i = 0; i < r->count; i++) {
+		struct dead_entry *e = sorted_map_get(&m->dead_letters.by_id, dead_record_number(r, i));
+		if (e && r->op == DEAD_OP_DROP) dead_entry_drop(m, e);
+		if (e && r->op == DEAD_OP_RESEND) (void)dead_entry_resend(m, e, r->time_ns);
+	}
+}
+
+static void dead_op_moved(struct machine *m, const struct dead_record *r)
+{
+	struct dead_job *job = &m->dead_letters.state.job;
+	struct dead_entry *e = sorted_map_get(&m->dead_letters.by_id, dead_record_number(r, 0));
+	if (e) dead_entry_drop(m, e);
+	if (job->number && job->number == dead_record_number(r, 1)) job->done++;
+}
+
+static void dead_op_reason(struct machine *m, const struct dead_record *r)
+{
+	uint64_t group_n = dead_record_number(r, 1);
+	if (group_n > r->text.n) return;
+	const struct dead_entry *e =
+		dead_entry_find(&m->dead_letters, slice_first(r->text, group_n), dead_record_number(r, 0));
+	if (!e) return;
+	struct dead_letter l = e->letter;
+	l.reason = slice_from(r->text, group_n);
+	dead_letters_put(&m->dead_letters, &l, e->order);
+}
+
+/* Returns the next dead letter that the policy of a TRIM record discards, or NULL. */
+static struct dead_entry *dead_trim_next(const struct dead_letters *d, const struct dead_record *r)
+{
+	struct dead_entry *oldest = dead_letters_oldest(d);
+	if (!oldest || dead_letter_age_from_ns(&oldest->letter) < (int64_t)dead_record_number(r, 0)) return oldest;
+	if (d->state.count <= dead_record_number(r, 1) && d->state.bytes <= dead_record_number(r, 2)) return NULL;
+	struct dead_entry *expired = sorted_map_next(&d->by_order[RANK_EXPIRED], 0);
+	return expired ? expired : oldest;
+}
+
+static void dead_op_trim(struct machine *m, const struct dead_record *r)
+{
+	struct dead_entry *e;
+	for (unsigned i = 0; i < DEAD_STEP_MAX && (e = dead_trim_next(&m->dead_letters, r)) != NULL; i++) {
+		dead_entry_drop(m, e);
+		m->dead_letters.state.discarded++;
+	}
+}
+
+/* ---- the job ---- */
+
+static void dead_job_end(struct dead_job *job, enum dead_job_state state, int64_t time_ns)
+{
+	job->state = state;
+	job->ended_ns = time_ns;
+}
+
+static void dead_op_job_start(struct machine *m, const struct dead_record *r)
+{
+	struct dead_letters *d = &m->dead_letters;
+	struct dead_job *job = &d->state.job;
+	uint64_t action = dead_record_number(r, 0), cause = dead_record_number(r, 1);
+	if (job->state == DEAD_JOB_RUNNING || action >= DEAD_JOB_ACTION_COUNT || cause >= DEAD_CAUSE_COUNT) return;
+	buf_clear(&d->job_group);
+	buf_append_slice(&d->job_group, r->text);
+	*job = (struct dead_job) { .number = job->number + 1,
+		.state = DEAD_JOB_RUNNING,
+		.action = (enum dead_job_action)action,
+		.filter = { buf_slice(&d->job_group), (enum dead_cause)cause },
+		.next_id = 1,
+		.last_id = d->state.last_id,
+		.started_ns = r->time_ns };
+	job->total = dead_letters_count(d, &job->filter);
+	if (job->total == 0) dead_job_end(job, DEAD_JOB_DONE, r->time_ns);
+}
+
+/* Returns the next dead letter that the job has to examine, or NULL. */
+static struct dead_entry *dead_job_next(const struct dead_letters *d)
+{
+	struct dead_entry *e = sorted_map_next(&d->by_id, d->state.job.next_id);
+	return e && e->letter.id <= d->state.job.last_id ? e : NULL;
+}
+
+static void dead_job_step(struct machine *m, struct dead_job *job, int64_t time_ns)
+{
+	struct dead_entry *e;
+	for (unsigned i = 0; i < DEAD_STEP_MAX && (e = dead_job_next(&m->dead_letters)) != NULL; i++) {
+		job->next_id = e->letter.id + 1;
+		if (!dead_letter_matches(&e->letter, &job->filter)) continue;
+		if (job->action == DEAD_JOB_DROP) dead_entry_drop(m, e);
+		if (job->action == DEAD_JOB_DROP || dead_entry_resend(m, e, time_ns))
+			job->done++;
+		else
+			job->skipped++;
+	}
+}
+
+static void dead_op_job(struct machine *m, const struct dead_record *r)
+{
+	struct dead_job *job = &m->dead_letters.state.job;
+	if (job->state != DEAD_JOB_RUNNING || job->number != dead_record_number(r, 0)) return;
+	if (r->op == DEAD_OP_JOB_CANCEL) {
+		dead_job_end(job, DEAD_JOB_CANCELLED, r->time_ns);
+		return;
+	}
+	if (job->action != DEAD_JOB_TO_STATION) {
+		dead_job_step(m, job, r->time_ns);
+	} else if (dead_record_number(r, 1) > job->next_id) {
+		job->next_id = dead_record_number(r, 1);
+		job->skipped += dead_record_number(r, 2);
+	}
+	if (!dead_job_next(&m->dead_letters)) dead_job_end(job, DEAD_JOB_DONE, r->time_ns);
+}
+
+/* ---- records ---- */
+
+static const struct {
+	uint32_t numbers_min;
+	void (*apply)(struct machine *m, const struct dead_record *r);
+} dead_ops[DEAD_OP_END] = {
+	[DEAD_OP_DROP] = { 0, dead_op_ids },
+	[DEAD_OP_RESEND] = { 0, dead_op_ids },
+	[DEAD_OP_MOVED] = { 2, dead_op_moved },
+	[DEAD_OP_REASON] = { 2, dead_op_reason },
+	[DEAD_OP_TRIM] = { 3, dead_op_trim },
+	[DEAD_OP_JOB_START] = { 2, dead_op_job_start },
+	[DEAD_OP_JOB_STEP] = { 3, dead_op_job },
+	[DEAD_OP_JOB_CANCEL] = { 1, dead_op_job },
+};
+
+static bool dead_record_decode(struct slice payload, struct dead_record *r)
+{
+	if (payload.n < DEAD_RECORD_HEAD_BYTES) return false;
+	uint32_t op = le32_get(payload.p), count = le32_get(payload.p + 4);
+	struct slice rest = slice_from(payload, DEAD_RECORD_HEAD_BYTES);
+	if (op == 0 || op >= DEAD_OP_END || count < dead_ops[op].numbers_min || count > rest.n / 8) return false;
+	*r = (struct dead_record) {
+		.op = (enum dead_op)op, .numbers = rest.p, .count = count, .text = slice_from(rest, (size_t)count * 8)
+	};
+	return true;
+}
+
+bool dead_record_is_whole(struct slice payload) { return dead_record_decode(payload, &(struct dead_record) { 0 }); }
+
+void dead_letters_apply(struct machine *m, const struct record *r)
+{
+	struct dead_record decoded;
+	if (!dead_record_decode(r->payload, &decoded)) return;
+	decoded.time_ns = r->time_ns;
+	dead_ops[decoded.op].apply(m, &decoded);
+}

@@ -1,0 +1,214 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The leader's part of dead letters: proposes requests, enforces the policy, and continues the job. */
+#include "stream_internal.h"
+
+#define DEAD_MAX_AGE_DEFAULT_NS SECONDS(7 * 86400)
+enum { DEAD_MAX_COUNT_DEFAULT = 100 * 1000, DEAD_MAX_BYTES_DEFAULT = 1024 * 1024 * 1024 };
+enum {
+	DEAD_TRIMS_MAX = 16,           /* records in flight: they may be applied in one turn */
+	DEAD_EXCESS_MAX = 64 * 1024,   /* above max_count: no more rejected messages are stored */
+	DEAD_AGE_SLACK_MS = 100,       /* dead letters that age one by one share a disk write */
+	DEAD_RETRY_MS = 200,           /* after a refused record */
+	DEAD_TIMER_MAX_S = 600,        /* the wall clock may be set while the timer runs */
+	DEAD_MOVED_RECORD_BYTES = 128, /* at most */
+};
+
+struct dead_letters *stream_dead_letters(struct stream *s) { return &s->machine.dead_letters; }
+
+struct dead_letters_policy dead_letters_policy(const struct stream_config *c)
+{
+	const struct dead_letters_config *set = &c->stages.dead_letters;
+	return (struct dead_letters_policy) {
+		.max_age_ns = set->max_age_ns ? set->max_age_ns : (int64_t)DEAD_MAX_AGE_DEFAULT_NS,
+		.max_count = set->max_count ? (uint64_t)set->max_count : DEAD_MAX_COUNT_DEFAULT,
+		.max_bytes = set->max_bytes ? (uint64_t)set->max_bytes : DEAD_MAX_BYTES_DEFAULT,
+	};
+}
+
+uint8_t dead_letters_expiry_flag(const struct stream *s)
+{
+	const struct dead_letters_config *set = &s->machine.config.stages.dead_letters;
+	return set->is_on && !set->ignores_expired ? MACHINE_DROP_EXPIRES : 0;
+}
+
+/* ---- requests ---- */
+
+static enum err dead_op_propose(struct stream *s, enum dead_op op, const uint64_t *numbers, size_t count,
+	struct slice text, struct stream_req *req)
+{
+	struct buf payload = { 0 };
+	dead_record_encode(&payload, op, numbers, count, text);
+	struct record r = {
+		.kind = RECORD_DEAD_LETTERS, .time_ns = stream_next_time(s), .payload = buf_slice(&payload)
+	};
+	if (req) req->time_ns = r.time_ns;
+	enum err e = stream_add_record(s, &r, req, false);
+	buf_deinit(&payload);
+	return e;
+}
+
+enum err dead_letters_drop(struct stream *s, const uint64_t *ids, size_t count, struct stream_req *r)
+{
+	return count > DEAD_LETTER_IDS_MAX ? ERR_TOO_LARGE
+					   : dead_op_propose(s, DEAD_OP_DROP, ids, count, SLICE_NULL, r);
+}
+
+enum err dead_letters_resend(struct stream *s, const uint64_t *ids, size_t count, struct stream_req *r)
+{
+	if (count > DEAD_LETTER_IDS_MAX) return ERR_TOO_LARGE;
+	return dead_op_propose(s, DEAD_OP_RESEND, ids, count, SLICE_NULL, r);
+}
+
+enum err dead_letters_propose_reason(struct stream *s, struct slice group, uint64_t seq, struct slice reason)
+{
+	struct buf text = { 0 };
+	buf_append_slice(&text, group);
+	buf_append_slice(&text, dead_reason_cut(reason));
+	enum err e = dead_op_propose(s, DEAD_OP_REASON, (const uint64_t[]) { seq, group.n }, 2, buf_slice(&text), NULL);
+	buf_deinit(&text);
+	return e;
+}
+
+enum err dead_job_start(
+	struct stream *s, enum dead_job_action action, const struct dead_letter_filter *f, struct stream_req *r)
+{
+	if (f->group.n > UINT8_MAX) return ERR_TOO_LARGE;
+	return dead_op_propose(s, DEAD_OP_JOB_START, (const uint64_t[]) { action, f->cause }, 2, f->group, r);
+}
+
+enum err dead_job_cancel(struct stream *s, struct stream_req *r)
+{
+	return dead_op_propose(s, DEAD_OP_JOB_CANCEL, &s->machine.dead_letters.state.job.number, 1, SLICE_NULL, r);
+}
+
+enum err dead_job_advance(struct stream *s, uint64_t next_id, uint64_t skipped, struct stream_req *r)
+{
+	const uint64_t numbers[] = { s->machine.dead_letters.state.job.number, next_id, skipped };
+	return dead_op_propose(s, DEAD_OP_JOB_STEP, numbers, COUNT_OF(numbers), SLICE_NULL, r);
+}
+
+/* ---- messages ---- */
+
+enum err dead_letters_propose_rejected(
+	struct stream *s, const struct stream_publish *m, struct slice reason, struct stream_req *req)
+{
+	if (!s->leading) return ERR_NOT_LEADER;
+	if (m->subject.n == 0 || m->subject.n > UINT16_MAX) return ERR_TOO_LARGE;
+	if (s->machine.dead_letters.state.count > dead_letters_policy(&s->machine.config).max_count + DEAD_EXCESS_MAX)
+		return ERR_FULL;
+	stream_propose_first_seq(s);
+	struct buf headers = { 0 };
+	reason = dead_reason_cut(reason);
+	le16_put(buf_reserve(&headers, 2), (uint16_t)reason.n);
+	headers.n = 2;
+	buf_append_slice(&headers, reason);
+	buf_append_slice(&headers, m->header);
+	struct stream_publish stored = { .subject = m->subject, .header = buf_slice(&headers), .payload = m->payload };
+	(void)!stream_reserve_for_publish(s, &stored); /* before the sequence: a refused flush takes sequences back */
+	struct record r = { .kind = RECORD_REJECTED,
+		.seq = s->inflight.last_seq + 1,
+		.time_ns = stream_next_time(s),
+		.subject = stored.subject,
+		.headers = stored.header,
+		.payload = stored.payload };
+	enum err e = stream_add_record(s, &r, req, true);
+	buf_deinit(&headers);
+	if (e != OK) return e;
+	s->inflight.last_seq = s->open->seq_last = r.seq;
+	buf_clear(&s->inflight.last_id);
+	if (!req) return OK;
+	req->seq = r.seq;
+	req->time_ns = r.time_ns;
+	return OK;
+}
+
+bool dead_letters_reserve_move(struct stream *s, const struct stream_publish *m)
+{
+	uint64_t refusals = s->refusals;
+	struct stream_publish larger = *m;
+	larger.payload = (struct slice) { NULL, m->payload.n + DEAD_MOVED_RECORD_BYTES };
+	if (s->open && s->open->records + 2 > BATCH_RECORDS_MAX) stream_flush(s);
+	return stream_reserve_for_publish(s, &larger) && s->refusals == refusals;
+}
+
+/* Bypasses stream_add_record, which would start a new batch behind a large message. */
+void dead_letters_propose_moved(struct stream *s, uint64_t id, uint64_t job, struct stream_req *req)
+{
+	struct buf payload = { 0 };
+	ASSERT(s->open != NULL);
+	dead_record_encode(&payload, DEAD_OP_MOVED, (const uint64_t[]) { id, job }, 2, SLICE_NULL);
+	batch_add(&s->open->body,
+		&(struct record) {
+			.kind = RECORD_DEAD_LETTERS, .time_ns = stream_next_time(s), .payload = buf_slice(&payload) });
+	s->open->records++;
+	req->seq = s->open->seq_last;
+	list_push_back(&s->open->reqs, &req->link);
+	buf_deinit(&payload);
+}
+
+/* ---- the policy and the job ---- */
+
+static void dead_timer_fire(struct io_timer *t)
+{
+	struct stream *s = CONTAINER_OF(t, struct stream, dead_leader.timer);
+	if (s->applied) s->applied(s->applied_arg); /* the end of the turn calls dead_letters_turn_end */
+}
+
+static void dead_timer_start(struct stream *s, int64_t at_ns, uint64_t delay_ns)
+{
+	struct dead_letters_leader *l = &s->dead_leader;
+	if (io_timer_is_armed(&l->timer) && at_ns && l->timer_at_ns == at_ns) return;
+	l->timer.fire = dead_timer_fire;
+	l->timer_at_ns = at_ns;
+	io_timer_start(s->options.io, &l->timer, u64_min(delay_ns, SECONDS(DEAD_TIMER_MAX_S)));
+}
+
+static void dead_round_done(struct stream_req *r)
+{
+	struct stream *s = CONTAINER_OF(r, struct stream, dead_leader.req);
+	s->dead_leader.is_in_flight = false;
+	if (r->result != OK) s->dead_leader.not_before_ns = io_now_ns(s->options.io) + MILLIS(DEAD_RETRY_MS);
+	if (s->leading && s->applied) s->applied(s->applied_arg);
+}
+
+/* Returns about how many dead letters the policy discards now. Arms the timer if the age of the oldest is not over. */
+static uint64_t dead_letters_excess(struct stream *s, const struct dead_letters_policy *policy, int64_t now_ns)
+{
+	const struct dead_letters *d = &s->machine.dead_letters;
+	const struct dead_entry *oldest = dead_letters_oldest(d);
+	if (!oldest) return 0;
+	uint64_t excess = d->state.count - u64_min(d->state.count, policy->max_count);
+	if (d->state.bytes > policy->max_bytes)
+		excess = u64_max(
+			excess, (d->state.bytes - policy->max_bytes) / (d->state.bytes / d->state.count + 1) + 1);
+	int64_t at_ns = dead_letter_age_from_ns(&oldest->letter) + policy->max_age_ns;
+	if (at_ns < now_ns) return u64_max(excess, 1);
+	dead_timer_start(s, at_ns, (uint64_t)(at_ns - now_ns) + MILLIS(DEAD_AGE_SLACK_MS));
+	return excess;
+}
+
+void dead_letters_turn_end(struct stream *s)
+{
+	const struct dead_letters_state *state = &s->machine.dead_letters.state;
+	struct dead_letters_leader *l = &s->dead_leader;
+	bool has_step = state->job.state == DEAD_JOB_RUNNING && state->job.action != DEAD_JOB_TO_STATION;
+	if (!s->leading || l->is_in_flight || (state->count == 0 && !has_step)) return;
+	if (io_now_ns(s->options.io) < l->not_before_ns) {
+		dead_timer_start(s, 0, l->not_before_ns - io_now_ns(s->options.io));
+		return;
+	}
+	const struct dead_letters_policy policy = dead_letters_policy(&s->machine.config);
+	int64_t now_ns = io_wall_ns(s->options.io);
+	uint64_t excess = dead_letters_excess(s, &policy, now_ns);
+	uint64_t trims = u64_min((excess + DEAD_STEP_MAX - 1) / DEAD_STEP_MAX, DEAD_TRIMS_MAX);
+	if (trims == 0 && !has_step) return;
+	const uint64_t limits[] = { (uint64_t)(now_ns - policy.max_age_ns), policy.max_count, policy.max_bytes };
+	enum err e = OK;
+	l->req = (struct stream_req) { .done = dead_round_done };
+	for (; trims && e == OK; trims--) {
+		struct stream_req *last = trims == 1 && !has_step ? &l->req : NULL;
+		e = dead_op_propose(s, DEAD_OP_TRIM, limits, COUNT_OF(limits), SLICE_NULL, last);
+	}
+	if (has_step && e == OK) e = dead_job_advance(s, 0, 0, &l->req);
+	l->is_in_flight = e == OK;
+}

@@ -412,8 +412,10 @@ static bool is_request(const struct msg *m) { return m->from && m->to.n == 0 && 
 /* Estimated cost, in units of router_stats.work. */
 enum { REQUEST_WORK = 100 };
 
-static bool may_republish(const struct row *row, const struct msg *m)
+static bool may_republish(const struct api_account *a, const struct row *row, struct slice names, const struct msg *m)
 {
+	if (row->handler == api_dls_copy) return api_dls_may_copy(m);
+	if (row->handler == api_dls_resend) return api_dls_may_resend(a, names, m);
 	if (row->handler == api_stream_restore) return api_may_restore(m->payload, m->from);
 	bool has_config = row->handler == api_stream_create || row->handler == api_stream_update;
 	return has_config && api_may_republish(m->payload, m->from);
@@ -428,7 +430,7 @@ static bool request_relay(
 	ptrdiff_t dot = slice_find(names, '.');
 	struct api_route route = { .what = is_read ? API_RELAYED_READ : API_RELAYED_REQUEST,
 		.prefix_n = prefix_n,
-		.may_republish = may_republish(row, m) };
+		.may_republish = may_republish(a, row, names, m) };
 	if (!changes_catalogue(row->handler) && row->handler != api_schema_info)
 		route.stream = dot < 0 ? names : slice_first(names, (size_t)dot);
 	return api_relay(a, &route, m);
@@ -456,11 +458,11 @@ bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg
 		return true;
 	}
 	r->type = row->type;
+	r->may_republish = may_republish(a, row, rest, m); /* the client may be gone later */
 	r->stream = row->names > 0 ? next_token(&rest) : NULL;
 	r->consumer = row->names > 1 || rest.n ? next_token(&rest) : NULL;
 	if (rest.n) r->tail = api_text(rest);
 	buf_append_slice(&r->body, m->payload);
-	r->may_republish = may_republish(row, m); /* the client may be gone later */
 	if (row->body == EMPTY && m->payload.n) {
 		api_refuse(r, JS_NOT_EMPTY_REQUEST, NULL);
 	} else {

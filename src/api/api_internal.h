@@ -31,6 +31,14 @@ struct api_extension {
 	void (*free)(struct api_extension *x);
 };
 
+/* A request about dead letters. Its group is in api_request.consumer, the subject of a copy in api_request.tail. */
+struct api_dls {
+	uint64_t id, from, limit;
+	enum dead_cause cause;
+	bool is_all, is_to_station;
+	struct station_resend resend;
+};
+
 struct api_request {
 	struct list link, link_by_wait;
 	struct list link_by_change; /* in api.changes */
@@ -55,6 +63,7 @@ struct api_request {
 	struct stream_read read;
 	struct stream_subject_scan walk;
 	struct api_get get;
+	struct api_dls dls;
 	struct stream_survey survey;
 	struct stream_accept_loss accept;
 	struct group_accept_loss catalogue;
@@ -84,6 +93,13 @@ typedef void api_handler(struct api_request *r);
 void api_survey_print(struct buf *b, const struct stream_survey *v, uint64_t next_seq);
 /* Appends the state of a stream as a JSON object. */
 void api_state_print(struct buf *b, struct stream *s, bool with_consumers);
+/* Appends `,"message":{…}`. */
+void api_message_print(struct buf *b, const struct stream_msg *m, bool with_header);
+/* dead_letters.c */
+void api_dead_letters_print(struct buf *b, struct stream *s); /* fields of the stream's state, if it has any */
+/* Return true if the client may publish to the subject of its DLS.COPY, or to all subjects of the stream. */
+bool api_dls_may_copy(const struct msg *m);
+bool api_dls_may_resend(const struct api_account *a, struct slice stream, const struct msg *m);
 void api_snapshots_end(struct api *a, const struct account *account); /* ends the backups of the account */
 void api_restores_end(struct api *a, const struct account *account);  /* the same for restores */
 void api_restores_free(struct api *a);

@@ -83,7 +83,8 @@ static const char *dls_body_take(struct api_request *r, const struct dls_body *b
 	while (q->cause < DEAD_CAUSE_COUNT && !slice_eq_str(body->cause, dead_cause_name(q->cause))) q->cause++;
 	if (q->cause == DEAD_CAUSE_COUNT) return "cause must be max_deliver, refused, schema or expired";
 	q->is_to_station = slice_eq(body->to, SLICE("station"));
-	if (body->to.n && !q->is_to_station && !slice_eq(body->to, SLICE("group"))) return "to must be group or station";
+	if (body->to.n && !q->is_to_station && !slice_eq(body->to, SLICE("group")))
+		return "to must be group or station";
 	if (body->group.n > DLS_NAME_BYTES_MAX || (body->group.n && slice_find(body->group, '\0') >= 0))
 		return "group is not the name of a consumer";
 	if (body->subject.n && (!subject_is_literal(body->subject) || body->subject.n > UINT16_MAX ||
@@ -182,7 +183,8 @@ static void dls_info_synced(struct stream_req *q)
 	dls_print_number(&b, "bytes", state->bytes);
 	for (enum dead_cause cause = DEAD_NONE + 1; cause < DEAD_CAUSE_COUNT; cause++)
 		buf_printf(&b, "%s\"%s\":%llu", cause == DEAD_NONE + 1 ? ",\"causes\":{" : ",", dead_cause_name(cause),
-			(unsigned long long)dead_letters_count(dls_of(s), &(struct dead_letter_filter) { .cause = cause }));
+			(unsigned long long)dead_letters_count(
+				dls_of(s), &(struct dead_letter_filter) { .cause = cause }));
 	buf_append_byte(&b, '}');
 	dls_print_number(&b, "discarded", state->discarded);
 	dls_print_number(&b, "max_age", (uint64_t)policy.max_age_ns);

@@ -15,6 +15,18 @@ static void print_base64(struct buf *b, const char *key, struct slice v)
 	buf_append_byte(b, '"');
 }
 
+void api_message_print(struct buf *b, const struct stream_msg *m, bool with_header)
+{
+	buf_append_str(b, ",\"message\":{\"subject\":");
+	json_string_print(b, m->subject);
+	buf_printf(b, ",\"seq\":%llu", (unsigned long long)m->seq);
+	if (with_header) print_base64(b, "hdrs", m->header);
+	print_base64(b, "data", m->payload);
+	buf_append_str(b, ",\"time\":");
+	api_time_print(b, m->time_ns);
+	buf_append_byte(b, '}');
+}
+
 /* Refuses a request for a message that does not exist, with another error if damage removed it or may have removed
  * it. */
 static void refuse_lost(struct api_request *r, const char *damaged)
@@ -126,14 +138,7 @@ static void msg_read_done(struct stream_read *q)
 		return;
 	}
 	struct buf b = { 0 };
-	buf_append_str(&b, ",\"message\":{\"subject\":");
-	json_string_print(&b, m->subject);
-	buf_printf(&b, ",\"seq\":%llu", (unsigned long long)m->seq);
-	if (!r->get.no_header) print_base64(&b, "hdrs", m->header);
-	print_base64(&b, "data", m->payload);
-	buf_append_str(&b, ",\"time\":");
-	api_time_print(&b, m->time_ns);
-	buf_append_byte(&b, '}');
+	api_message_print(&b, m, !r->get.no_header);
 	stream_read_release(q);
 	api_answer_message(r, &b);
 }

@@ -62,6 +62,7 @@ static void print_state(struct buf *b, struct stream *s, const struct info_reque
 	api_time_print(b, st.last_time_ns);
 	if (st.subject_count) buf_printf(b, ",\"num_subjects\":%llu", (unsigned long long)st.subject_count);
 	if (st.deleted_count) buf_printf(b, ",\"num_deleted\":%llu", (unsigned long long)st.deleted_count);
+	api_dead_letters_print(b, s);
 	if (request->deleted_details) print_deleted(b, s, &st);
 	if (request->shown) {
 		buf_append_str(b, ",\"subjects\":");

@@ -2,7 +2,8 @@
 /* The consumers' part of dead letters (thebes/dead_letters.h): failed deliveries, expired messages, and resends.
  *
  * A failure is an ack whose record also has cause and reason, so one record ends the delivery and adds the dead letter.
- * For the stream's retention the consumer has finished the message then. An ordinary ack removes the dead letter.
+ * For the stream's retention the consumer has finished the message then, except after max_deliver on an interest
+ * stream. An ordinary ack removes the dead letter.
  *
  * A resent dead letter becomes a pending message when a request has space for it. Its sequence may be anywhere, and its
  * message need not be in the stream any more. */
@@ -80,11 +81,8 @@ void consumer_log_late_acks(struct consumer *c)
 
 void consumer_apply_late_acks(struct consumer *c, struct slice acks)
 {
-	for (; acks.n >= 8; acks = slice_from(acks, 8)) {
-		const struct dead_letter *l = consumer_dead_letter(c, le64_get(acks.p));
-		if (l && l->resent_ns) consumers_on_resend_ended(c->set, l);
-		if (l) dead_letters_apply_ack(c->set->dead_letters, c->name, l->seq);
-	}
+	for (; c->set->dead_letters && acks.n >= 8; acks = slice_from(acks, 8))
+		dead_letters_apply_ack(c->set->dead_letters, c->name, le64_get(acks.p));
 }
 
 void consumer_apply_outcome(struct consumer *c, const struct dead_letter *outcome)

@@ -142,6 +142,8 @@ bool consumer_needs(const struct consumer *c, uint64_t seq)
 {
 	/* It reached max_deliver and is not acknowledged: the stream keeps it, so that the failure can be examined. */
 	if (seq_set_has(&c->given_up, seq) && !diag_fault(c->set->diag, FAULT_bug_max_deliver_loses)) return true;
+	const struct dead_letter *l = consumer_dead_letter(c, seq);
+	if (l && l->cause == DEAD_MAX_DELIVER) return true;
 	if (c->rewinds_after_gap && gap_keeps(c, seq)) return true;
 	if (seq > c->delivered_sseq) return seq >= consumer_first_new_seq(c) || seq_set_has(&c->last_per_subject, seq);
 	const struct pending *p = pending_find(c, seq);

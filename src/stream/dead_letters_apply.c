@@ -35,7 +35,7 @@ void dead_record_encode(struct buf *b, enum dead_op op, const uint64_t *numbers,
 	buf_append_slice(b, text);
 }
 
-/* ---- failures and acks ---- */
+/* ---- failures ---- */
 
 void dead_letters_apply_failure(struct dead_letters *d, const struct dead_letter *l)
 {
@@ -45,12 +45,6 @@ void dead_letters_apply_failure(struct dead_letters *d, const struct dead_letter
 	next.resends = old ? old->letter.resends : 0;
 	next.resent_ns = 0;
 	dead_letters_put(d, &next, ++d->last_order);
-}
-
-void dead_letters_apply_ack(struct dead_letters *d, struct slice group, uint64_t seq)
-{
-	struct dead_entry *e = dead_entry_find(d, group, seq);
-	if (e) dead_letters_remove(d, e);
 }
 
 bool rejected_split(struct slice headers, struct slice *reason, struct slice *original)
@@ -72,10 +66,25 @@ void dead_letters_apply_rejected(struct machine *m, const struct record *r)
 
 /* ---- one dead letter ---- */
 
+/* An interest stream keeps a message that reached max_deliver for as long as its dead letter exists (consumer_needs). */
 static void dead_entry_drop(struct machine *m, struct dead_entry *e)
 {
+	const struct dead_letter l = e->letter;
+	struct buf subject = { 0 };
+	bool releases = l.cause == DEAD_MAX_DELIVER && m->config.retention == STREAM_INTEREST && m->consumers &&
+			seq_index_is_live(&m->seqs, l.seq);
+	if (releases) buf_append_slice(&subject, l.subject);
 	if (e->letter.resent_ns && m->consumers) m->consumers->resend_ended(m->consumers_arg, &e->letter);
 	dead_letters_remove(&m->dead_letters, e);
+	if (releases && !m->consumers->has_interest(m->consumers_arg, l.seq, buf_slice(&subject)))
+		machine_remove(m, l.seq, buf_slice(&subject), l.bytes);
+	buf_deinit(&subject);
+}
+
+void dead_letters_apply_ack(struct dead_letters *d, struct slice group, uint64_t seq)
+{
+	struct dead_entry *e = dead_entry_find(d, group, seq);
+	if (e) dead_entry_drop(CONTAINER_OF(d, struct machine, dead_letters), e);
 }
 
 /* Returns false if its group cannot receive it. */

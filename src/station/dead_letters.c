@@ -70,7 +70,7 @@ void dead_letter_header(struct buf *out, struct slice original)
 
 static struct slice resend_key(const void *item) { return map_key_u64(&((const struct station_resend *)item)->id); }
 
-static void resend_finish(struct station_resend *q, enum err result)
+void station_resend_finish(struct station_resend *q, enum err result)
 {
 	struct map *moving = &q->station->dead_letters.moving;
 	if (map_get(moving, resend_key(q)) == q) (void)map_del(moving, resend_key(q));
@@ -82,20 +82,25 @@ static void resend_applied(struct stream_req *r)
 {
 	struct station_resend *q = CONTAINER_OF(r, struct station_resend, req);
 	q->seq = r->seq;
-	resend_finish(q, r->result);
+	station_resend_finish(q, r->result);
 }
 
-/* Returns OK if the message is proposed, and ERR_INVALID with q->error set if a stage refuses it. */
+/* Returns OK if the message is proposed, ERR_AGAIN if it must wait for the schema, and ERR_INVALID with q->error set if a
+ * stage refuses it. */
 static enum err resend_propose(struct station_resend *q, const struct msg *m)
 {
 	struct station *s = q->station;
 	struct admission a;
+	if (!stream_is_leader(s->stream)) return ERR_NOT_LEADER;
+	if (!dead_letters_get(stream_dead_letters(s->stream), q->id)) return ERR_NOT_FOUND;
+	if (map_get(&s->dead_letters.moving, resend_key(q))) return ERR_BUSY;
 	if (!stream_would_store(s->stream, m->subject)) {
 		(void)js_error_set(&q->error, JS_STORE_FAILED, "no consumer is interested in its subject");
 		return ERR_INVALID;
 	}
 	do {
-		if (station_readmit(s, m, &a, &q->error) != ADMIT_PASS) return ERR_INVALID;
+		enum admit_verdict verdict = station_readmit(s, m, &a, &q->error);
+		if (verdict != ADMIT_PASS) return verdict == ADMIT_WAIT ? ERR_AGAIN : ERR_INVALID;
 	} while (!dead_letters_reserve_move(s->stream, &a.publish));
 	enum err e = station_store_marker(s, &a.publish);
 	if (e != OK) return e;
@@ -106,28 +111,34 @@ static enum err resend_propose(struct station_resend *q, const struct msg *m)
 	return OK;
 }
 
+bool station_try_resend(struct station_resend *q, const struct msg *m)
+{
+	enum err e = resend_propose(q, m);
+	if (e == ERR_AGAIN) return false;
+	if (e != OK)
+		station_resend_finish(q, e);
+	else if (q->proposed)
+		q->proposed(q);
+	return true;
+}
+
 static void resend_read_done(struct stream_read *r)
 {
 	struct station_resend *q = CONTAINER_OF(r, struct station_resend, read);
-	struct station *s = q->station;
+	struct stream_read read = *r; /* the completion may free q */
 	struct buf header = { 0 };
-	enum err e = r->result;
-	if (e == OK && !stream_is_leader(s->stream)) e = ERR_NOT_LEADER;
-	if (e == OK && !dead_letters_get(stream_dead_letters(s->stream), q->id)) e = ERR_NOT_FOUND;
-	if (e == OK && map_get(&s->dead_letters.moving, resend_key(q))) e = ERR_BUSY;
-	if (e == OK) {
-		dead_letter_header(&header, r->msgs[0].header);
-		e = resend_propose(q, &(struct msg) { .subject = r->msgs[0].subject,
-					      .header = buf_slice(&header),
-					      .payload = r->msgs[0].payload,
-					      .account = s->account });
+	if (read.result == OK) {
+		dead_letter_header(&header, read.msgs[0].header);
+		const struct msg m = { .subject = read.msgs[0].subject,
+			.header = buf_slice(&header),
+			.payload = read.msgs[0].payload,
+			.account = q->station->account };
+		if (!station_try_resend(q, &m)) station_backlog_add(q->station, &m, (struct reply_to) { 0 }, q);
+	} else {
+		station_resend_finish(q, read.result);
 	}
 	buf_deinit(&header);
-	stream_read_release(r);
-	if (e != OK)
-		resend_finish(q, e);
-	else if (q->proposed)
-		q->proposed(q);
+	stream_read_release(&read);
 }
 
 void station_resend(struct station *s, struct station_resend *q)

@@ -296,7 +296,7 @@ bool station_try_accept(struct station *s, const struct msg *m, struct reply_to 
 
 void station_accept(struct station *s, const struct msg *m, struct reply_to to)
 {
-	if ((s->checks && station_has_backlog(s)) || !station_try_accept(s, m, to)) station_backlog_add(s, m, to);
+	if ((s->checks && station_has_backlog(s)) || !station_try_accept(s, m, to)) station_backlog_add(s, m, to, NULL);
 }
 
 bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)

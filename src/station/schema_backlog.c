@@ -55,9 +55,18 @@ static struct waiting_msg *waiting_msg_first(const struct list *list)
 	return list_is_empty(list) ? NULL : CONTAINER_OF(list->next, struct waiting_msg, link);
 }
 
+/* e NULL: this node does not lead. */
+static void waiting_msg_refuse(struct station *s, const struct waiting_msg *w, const struct js_error *e)
+{
+	if (w->resend)
+		station_resend_finish(w->resend, e ? ERR_AGAIN : ERR_NOT_LEADER);
+	else
+		station_refuse(s, w->to, e);
+}
+
 bool station_has_backlog(const struct station *s) { return s->checks && s->checks->waiting_bytes > 0; }
 
-void station_backlog_add(struct station *s, const struct msg *m, struct reply_to to)
+void station_backlog_add(struct station *s, const struct msg *m, struct reply_to to, struct station_resend *resend)
 {
 	struct station_checks *checks = s->checks;
 	size_t bytes =
@@ -66,10 +75,12 @@ void station_backlog_add(struct station *s, const struct msg *m, struct reply_to
 	if (checks->waiting_bytes >= BACKLOG_BYTES_MAX || !mem_quota_charge(&s->store_account->memory, bytes)) {
 		struct js_error e;
 		(void)js_error_set(&e, JS_SCHEMA_UNAVAILABLE, "too many messages wait for the schema: send it again");
-		station_refuse(s, to, &e);
+		waiting_msg_refuse(s, &(struct waiting_msg) { .to = to, .resend = resend }, &e);
 		return;
 	}
-	list_push_back(&checks->waiting, &waiting_msg_new(s, m, to, bytes)->link);
+	struct waiting_msg *w = waiting_msg_new(s, m, to, bytes);
+	w->resend = resend;
+	list_push_back(&checks->waiting, &w->link);
 	checks->waiting_bytes += bytes;
 	diag_count(s->stations->diag, COUNTER_schema_waits);
 	if (!checks->job && !io_timer_is_armed(&checks->timer)) io_timer_start(s->stations->io, &checks->timer, 0);
@@ -155,7 +166,7 @@ static bool backlog_wait_or_refuse(struct station_checks *checks, const struct w
 	if (io_now_ns(s->stations->io) - w->arrival_ns >= (compiled ? WORKER_WAIT_NS : SCHEMA_WAIT_NS)) {
 		(void)js_error_set(&e, JS_SCHEMA_UNAVAILABLE, "%s: send it again",
 			compiled ? "earlier messages took too long" : "this node has not loaded the schema yet");
-		station_refuse(s, w->to, &e);
+		waiting_msg_refuse(s, w, &e);
 		return true;
 	}
 	if (compiled)
@@ -172,7 +183,7 @@ static bool backlog_release_one(struct station_checks *checks, const struct wait
 	struct station *s = checks->station;
 	struct io *io = s->stations->io;
 	if (w->term != stream_leader_term(s->stream)) {
-		station_refuse(s, w->to, NULL);
+		waiting_msg_refuse(s, w, NULL);
 		return true;
 	}
 	if (stream_is_behind(s->stream) && io_now_ns(io) - w->arrival_ns < WORKER_WAIT_NS) {
@@ -180,7 +191,7 @@ static bool backlog_release_one(struct station_checks *checks, const struct wait
 		return false;
 	}
 	checks->released = w;
-	bool is_decided = station_try_accept(s, &w->msg, w->to);
+	bool is_decided = w->resend ? station_try_resend(w->resend, &w->msg) : station_try_accept(s, &w->msg, w->to);
 	checks->released = NULL;
 	return is_decided || backlog_wait_or_refuse(checks, w);
 }
@@ -213,7 +224,7 @@ static void backlog_answer_all(struct station *s, const struct list *msgs)
 {
 	struct js_error e;
 	(void)js_error_set(&e, s->is_deleted ? JS_STREAM_NOT_FOUND : JS_UNAVAILABLE, NULL);
-	LIST_EACH (node, msgs) station_refuse(s, CONTAINER_OF(node, struct waiting_msg, link)->to, &e);
+	LIST_EACH (node, msgs) waiting_msg_refuse(s, CONTAINER_OF(node, struct waiting_msg, link), &e);
 }
 
 void backlog_clear(struct station_checks *checks, bool answers)

@@ -42,6 +42,7 @@ struct waiting_msg {
 	struct list link;
 	struct msg msg;
 	struct reply_to to;
+	struct station_resend *resend; /* borrowed: the message is a dead letter, and this is its request; or NULL */
 	uint64_t term, arrival_ns;
 	size_t bytes;               /* charged to the account */
 	uint64_t checked_id;        /* the version with which a worker has validated it; 0: none */

@@ -96,6 +96,9 @@ enum admit_verdict station_readmit(struct station *s, const struct msg *m, struc
 void station_count_verdict(
 	struct station *s, const struct admission *a, enum admit_verdict verdict); /* once a message */
 /* dead_letters.c */
+/* Admits and proposes the message of a dead letter, or completes q with an error. Returns false if it must wait. */
+must_check bool station_try_resend(struct station_resend *q, const struct msg *m);
+void station_resend_finish(struct station_resend *q, enum err result);
 void station_dead_letters_init(struct station *s);
 void station_dead_letters_deinit(struct station *s);
 void station_dead_letters_turn_end(struct station *s); /* continues a job that resends to the station */
@@ -144,7 +147,8 @@ void station_schema_close(struct station *s, bool answers); /* `answers`: the me
 void station_schema_count(struct station *s, const struct admission *a); /* once a message */
 /* schema_backlog.c */
 bool station_has_backlog(const struct station *s);
-void station_backlog_add(struct station *s, const struct msg *m, struct reply_to to); /* copies it, or refuses it */
+void station_backlog_add(struct station *s, const struct msg *m, struct reply_to to,
+	struct station_resend *resend); /* copies it, or refuses it */
 
 /* replicas.c */
 /* Sends the message to the stream's leader, or holds it until there is one. */

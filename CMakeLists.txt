@@ -27,6 +27,7 @@ pkg_check_modules(RAFT REQUIRED IMPORTED_TARGET raft)
 pkg_check_modules(LMDB REQUIRED IMPORTED_TARGET lmdb)
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4)
+pkg_check_modules(PCRE2 REQUIRED IMPORTED_TARGET libpcre2-8)
 pkg_check_modules(CRYPT REQUIRED IMPORTED_TARGET libcrypt)
 find_library(CMOCKA_LIBRARY cmocka REQUIRED)
 

@@ -11,7 +11,8 @@ static const char *const type_names[SCHEMA_TYPE_COUNT] = {
 
 /* A type without a row is not supported. */
 static const struct schema_ops *const type_ops[SCHEMA_TYPE_COUNT] = {
-	[SCHEMA_JSON] = NULL,
+	[SCHEMA_JSON] = &schema_json_ops,
+	[SCHEMA_AVRO] = &schema_avro_ops,
 	[SCHEMA_PROTOBUF] = &schema_protobuf_ops,
 };
 

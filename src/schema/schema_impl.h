@@ -51,6 +51,14 @@ void schema_error_clean(struct schema_error *error);
 size_t schema_utf8_sequence(const uint8_t *p, size_t n);
 bool schema_is_utf8(struct slice text);
 
+/* Returns the value of a hexadecimal digit, or -1. */
+static inline int schema_hex_digit(uint8_t c)
+{
+	if (c >= '0' && c <= '9') return c - '0';
+	return (c | 0x20) >= 'a' && (c | 0x20) <= 'f' ? (c | 0x20) - 'a' + 10 : -1;
+}
+
+extern const struct schema_ops schema_json_ops, schema_avro_ops;
 extern const struct schema_ops schema_protobuf_ops;
 
 #endif

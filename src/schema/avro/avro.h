@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The compiled form of an Avro schema: a graph of types. A document is one datum, in the binary encoding or as JSON
+ * text, which is what the Memphis SDKs send. */
+#ifndef THEBES_SCHEMA_AVRO_H
+#define THEBES_SCHEMA_AVRO_H
+
+#include "json/json.h"
+
+enum avro_kind {
+	AVRO_NULL,
+	AVRO_BOOLEAN,
+	AVRO_INT,
+	AVRO_LONG,
+	AVRO_FLOAT,
+	AVRO_DOUBLE,
+	AVRO_BYTES,
+	AVRO_STRING,
+	AVRO_ARRAY,
+	AVRO_MAP,
+	AVRO_RECORD, /* this and the next two have names */
+	AVRO_ENUM,
+	AVRO_FIXED,
+	AVRO_UNION,
+};
+
+/* The logical types that change what is accepted or compatible. */
+enum avro_logical { AVRO_PLAIN, AVRO_DECIMAL, AVRO_INSTANT /* dates and timestamps */, AVRO_TIME_OF_DAY };
+
+/* All pointers in a program are borrowed from its arena or its tape. */
+struct avro_field {
+	const struct json_value *name;
+	const struct json_value *aliases, *default_value; /* or NULL */
+	const struct avro_type *type;
+	bool is_optional; /* JSON text may omit it: it has a default or may be null */
+};
+
+struct avro_type {
+	enum avro_kind kind;
+	enum avro_logical logical;
+	struct slice name; /* the full name; for types without one, the name of the kind */
+	const struct json_value *source;
+	const struct json_value *aliases;  /* or NULL */
+	uint32_t count;                    /* fields, symbols, branches, or the bytes of a fixed */
+	uint32_t required_count;           /* fields that are not optional */
+	struct json_set names;             /* of the fields or symbols, in their order */
+	struct avro_field *fields;         /* records */
+	const struct avro_type **branches; /* unions */
+	const struct avro_type *element;   /* arrays and maps */
+	bool has_default_symbol;
+	int64_t precision, scale; /* decimals */
+};
+
+struct avro_schema {
+	const struct avro_type *root;
+	struct arena arena;
+	struct json_tape tape;
+};
+
+static inline bool avro_type_is_named(const struct avro_type *type)
+{
+	return type->kind >= AVRO_RECORD && type->kind <= AVRO_FIXED;
+}
+/* For "%.*s". */
+#define AVRO_NAME_FMT(type) SLICE_FMT(slice_first((type)->name, 80))
+/* Returns the part after the last dot. */
+struct slice avro_short_name(struct slice full_name);
+
+void *avro_compile(struct slice text, struct slice message_name, struct schema_error *error);
+void avro_free(void *program);
+bool avro_is_compatible(const void *older, const void *newer, struct schema_error *error);
+
+bool avro_check_binary(
+	const struct avro_type *type, struct slice document, struct schema_budget *budget, struct schema_error *error);
+/* The path of the error is relative to `value`. */
+bool avro_check_json(const struct avro_type *type, const struct json_value *value, struct schema_budget *budget,
+	struct schema_error *error);
+
+#endif

@@ -5,3 +5,7 @@ add_subdirectory(street)
 # Compares the log with a minimal journal.
 add_executable(bench_log bench_log.c)
 target_link_libraries(bench_log PRIVATE thebes_log thebes_io thebes_warnings)
+# Measures JSON Schema and Avro, with ordinary and with hostile input.
+add_executable(bench_schema bench_schema.c ../unit/schema/hostile.c)
+target_include_directories(bench_schema PRIVATE ${CMAKE_SOURCE_DIR}/tests)
+target_link_libraries(bench_schema PRIVATE thebes_schema thebes_warnings)

@@ -1,1 +1,7 @@
 thebes_test(unit_schema_protobuf SOURCES test_protobuf.c MODULES schema)
+foreach(part jsonschema avro)
+	thebes_test(unit_schema_${part} SOURCES test_${part}.c MODULES schema)
+endforeach()
+thebes_test(unit_schema_hostile SOURCES test_hostile.c hostile.c MODULES schema LIBS Threads::Threads TIMEOUT 1200)
+thebes_test(json_suite SOURCES json_suite.c MODULES schema PRIVATE_OF schema ARGS ${CMAKE_SOURCE_DIR}/../shared/json-schema-tests)
+set_tests_properties(json_suite PROPERTIES SKIP_RETURN_CODE 77)

@@ -59,16 +59,18 @@ must_check enum err entry_next(struct slice *in, struct entry_head *head, struct
 /* The stream defines the kinds of records (stream.h); the log never reads them. */
 enum { RECORD_COMPRESSED = 1 }; /* flag: the payload is compressed (src/stream/compress.h) */
 enum { RECORD_ERASED = 0x80 }; /* flag: subject, headers and payload are replaced with zeros of the same length (S15) */
+enum { RECORD_TRAILER_UNIT = 16, RECORD_TRAILER_MAX = 32 };
 struct record {
 	uint8_t kind, flags;           /* flags: bit 0 compressed, bit 1 encrypted (reserved), bit 7 RECORD_ERASED */
 	uint64_t seq;                  /* stream sequence, 0 if the record has none */
 	int64_t time_ns;               /* since 1970, set by the leader */
 	struct slice subject;          /* at most 65535 bytes */
 	struct slice headers, payload; /* each at most 2^32 - 1 */
+	struct slice trailer; /* of the stream, not part of the message: 0, 1 or 2 times RECORD_TRAILER_UNIT bytes */
 };
 static inline uint64_t record_bytes(const struct record *r)
 {
-	return round_up(RECORD_HEAD_BYTES + r->subject.n + r->headers.n + r->payload.n, 8);
+	return round_up(RECORD_HEAD_BYTES + r->subject.n + r->headers.n + r->payload.n + r->trailer.n, 8);
 }
 /* A batch is built in an empty buf: batch_begin, one batch_add for each record, batch_end. Then b contains the body
  * of a command. */

@@ -261,10 +261,15 @@ struct stream_req {
 	uint64_t seq;    /* of the message; after a purge or delete the number of removed messages */
 	int64_t time_ns; /* of the message */
 };
+struct fingerprint { /* of a message id or a payload (src/stream/fingerprint.h); zeroed: none */
+	uint64_t low, high;
+};
 struct stream_publish {
 	struct slice subject, header, payload; /* copied into the batch before the call returns */
 	struct slice msg_id;                   /* empty: none. Remembered for duplicate_window */
 	enum { STREAM_ROLLUP_NONE, STREAM_ROLLUP_SUBJECT, STREAM_ROLLUP_ALL } rollup;
+	/* Set by stream_duplicate_by_id and stream_duplicate_by_payload. Without the second the payload is not remembered. */
+	struct fingerprint id_fingerprint, payload_fingerprint;
 };
 /* Assigns the next sequence and a time to the message and adds it to the open batch; *seq is the sequence. With
  * discard old, records later in the same batch enforce the limits. */
@@ -332,9 +337,10 @@ bool stream_last_is_known(const struct stream *s, struct slice filter);
 /* The same without a scan of all subjects: false may mean that only a scan can tell. */
 bool stream_last_is_known_cached(const struct stream *s, struct slice filter);
 void stream_find_last(struct stream *s, struct slice filter, struct stream_req *r);
-/* Returns the sequence that was stored with the message id within the duplicate window; 0: none. *applied is false
- * while that message is in flight. */
-uint64_t stream_inflight_msg_id(const struct stream *s, struct slice id, bool *applied);
+/* Returns the sequence of the message, stored or in flight, that had m->msg_id within the duplicate window; 0: none. */
+uint64_t stream_duplicate_by_id(const struct stream *s, struct stream_publish *m);
+/* The same for m->payload within stream_stages.dedup_content_ns. An empty payload is never a duplicate. */
+uint64_t stream_duplicate_by_payload(struct stream *s, struct stream_publish *m);
 struct slice stream_inflight_last_msg_id(const struct stream *s); /* borrowed for the call */
 
 /* Returns true if proposals queue up in front of the log: publishers should slow down before they are refused

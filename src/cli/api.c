@@ -51,6 +51,20 @@ int64_t reply_now_ns(json_t *info)
 	return (int64_t)t.tv_sec * (int64_t)NS_PER_S + t.tv_nsec;
 }
 
+const char *config_metadata(json_t *config, const char *key)
+{
+	return json_string_value(json_object_get(json_object_get(config, "metadata"), key));
+}
+
+void config_set_metadata(json_t *config, const char *key, const char *value)
+{
+	if (value && !json_is_object(json_object_get(config, "metadata"))) reply_set(config, "metadata", json_object());
+	if (value)
+		reply_set(json_object_get(config, "metadata"), key, json_string(value));
+	else
+		(void)json_object_del(json_object_get(config, "metadata"), key);
+}
+
 void reply_set(json_t *object, const char *key, json_t *value) { (void)json_object_set_new(object, key, value); }
 
 /* ---- requests ---- */

@@ -54,6 +54,11 @@ struct options {
 };
 static inline bool option_is_given(const struct options *o, unsigned option) { return o->given[option]; }
 
+/* ---- partition.c ---- */
+
+/* Returns the partition of a key, from 0, as the Memphis SDKs for Go and Python choose it. */
+unsigned partition_of_key(struct slice key, unsigned partition_count);
+
 /* ---- values.c: sizes, durations, points in time and lists ---- */
 
 /* Parses "512", "64KiB", "1G", "1.5 GB". */
@@ -231,6 +236,9 @@ bool reply_is(json_t *reply, const char *path, const char *text);
 int64_t reply_time_ns(json_t *reply, const char *path);
 /* Returns the server's time in stream or consumer information; without one, that of this machine. */
 int64_t reply_now_ns(json_t *info);
+/* Returns the value of a key in the metadata of a stream's or consumer's configuration; NULL: there is none. */
+const char *config_metadata(json_t *config, const char *key);
+void config_set_metadata(json_t *config, const char *key, const char *value /* NULL removes the key */);
 void reply_set(json_t *object, const char *key, json_t *value /* taken */);
 
 /* ---- delivery.c: metadata of a delivered message ---- */

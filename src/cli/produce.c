@@ -26,6 +26,7 @@ struct producer {
 	const struct options *o; /* borrowed */
 	struct buf *subjects;    /* owned, one per partition */
 	unsigned subject_count;
+	bool dedups_content; /* the station has --dedup-content */
 	enum source source;
 	struct buf whole, header;
 	struct lines lines;
@@ -34,7 +35,7 @@ struct producer {
 	struct sent_msg *ring; /* owned, `window` of them, by number % window */
 	uint64_t window, window_bytes;
 	uint64_t sent, answered_to, stored;    /* messages; answered_to: all up to this number are STORED or REFUSED */
-	uint64_t known;                        /* stored ones that an earlier run had stored, by their ids */
+	uint64_t known;                        /* stored ones that an earlier run had stored, by id or payload */
 	uint64_t first_refused, stored_behind; /* numbers begin with 1; messages stored after a refused one */
 	uint64_t seq_last, last_answer_ns;     /* last reply of the server, or last time without an open message */
 	char inbox[48], reason[300];           /* of the first refused message */
@@ -72,6 +73,7 @@ static bool find_subjects(struct producer *p)
 	p->subject_count = f.count;
 	for (unsigned i = 0; i < f.count && good; i++) {
 		json_t *info = json_array_get(f.infos, i);
+		p->dedups_content = config_metadata(json_object_get(info, "config"), "thebes.dedup_content") != NULL;
 		good = data_subject(p->o, f.streams[i], info, &p->subjects[i]);
 		if (!good || !stream_keeps_nothing(info)) continue;
 		good = false; /* the server would acknowledge each message and drop it */
@@ -119,12 +121,20 @@ static int choose_source(struct producer *p)
 
 /* ---- sending ---- */
 
+/* A partition recognises only its own payloads, so equal ones must meet in one. */
+static unsigned choose_partition(const struct producer *p, uint64_t number, struct slice payload)
+{
+	if (p->subject_count == 1) return 0;
+	if (p->dedups_content && payload.n) return partition_of_key(payload, p->subject_count);
+	return (unsigned)((number - 1) % p->subject_count);
+}
+
 static void send_one(struct producer *p, struct slice payload)
 {
 	char reply[80];
 	uint64_t number = ++p->sent;
 	struct sent_msg *f = &p->ring[number % p->window];
-	struct buf *subject = &p->subjects[(number - 1) % p->subject_count];
+	struct buf *subject = &p->subjects[choose_partition(p, number, payload)];
 	int n = snprintf(reply, sizeof reply, "%s.%llu", p->inbox, (unsigned long long)number);
 	bool is_good = !*p->o->id_prefix || input_header(p->o, &p->header, number);
 	ASSERT(is_good); /* it was valid for number 1 */
@@ -298,7 +308,9 @@ static int report_partial(const struct producer *p, const char *problem)
 static void print_summary(const struct producer *p)
 {
 	(void)printf("%llu stored", (unsigned long long)(p->stored - p->known));
-	if (p->known) (void)printf(", %llu already stored (same id)", (unsigned long long)p->known);
+	if (p->known)
+		(void)printf(", %llu already stored (same id%s)", (unsigned long long)p->known,
+			p->dedups_content ? " or payload" : "");
 	if (p->stored) (void)printf(", last sequence %llu", (unsigned long long)p->seq_last);
 	(void)putchar('\n');
 }

@@ -5,6 +5,7 @@
 #include "thebes/station.h"
 
 enum { DEDUP_MS_MIN = 100, DEDUP_HOURS_MAX = 24 }; /* as in station_config */
+enum { DEDUP_CONTENT_DAYS_MAX = 366 };             /* as in src/stream/config_stages.c */
 
 /* ---- retention ---- */
 
@@ -125,6 +126,25 @@ static bool group_names_check(const struct options *o)
 	return good;
 }
 
+/* ---- duplicate content ---- */
+
+static bool dedup_content_check(const struct options *o)
+{
+	uint64_t ns = o->dedup_content_ns;
+	if (ns == 0 || (ns >= MILLIS(DEDUP_MS_MIN) && ns <= SECONDS(DEDUP_CONTENT_DAYS_MAX * 86400))) return true;
+	return cli_usage_error(o, "--dedup-content is %dms to %dd, or 0s for off", DEDUP_MS_MIN,
+		       DEDUP_CONTENT_DAYS_MAX) == EXIT_DONE;
+}
+
+static void station_set_dedup_content(json_t *config, const struct options *o)
+{
+	struct buf window = { 0 };
+	if (!option_is_given(o, OPTION_dedup_content_ns)) return;
+	duration_print(&window, (int64_t)o->dedup_content_ns);
+	config_set_metadata(config, "thebes.dedup_content", o->dedup_content_ns ? buf_str(&window) : NULL);
+	buf_deinit(&window);
+}
+
 /* ---- add ---- */
 
 /* Creates a stream, and replaces *info by its information. */
@@ -138,8 +158,9 @@ static int station_add_partition(
 	if (!station_config(&config, s, &e)) return cli_usage_error(o, "%s", e.text);
 	stream_config_print(&json, &config);
 	json_decref(*info);
-	*info = api_try(
-		conn, o, json_loadb((const char *)json.p, json.n, 0, NULL), &f, "STREAM.CREATE.%s", config.name);
+	json_t *body = json_loadb((const char *)json.p, json.n, 0, NULL);
+	station_set_dedup_content(body, o);
+	*info = api_try(conn, o, body, &f, "STREAM.CREATE.%s", config.name);
 	buf_deinit(&json);
 	stream_config_deinit(&config);
 	if (f.code == API_STREAM_EXISTS)
@@ -205,6 +226,7 @@ int cli_station_add(struct nats_conn *conn, const struct options *o)
 {
 	if (o->partitions < 1 || o->partitions > STATION_PARTITIONS_MAX)
 		return cli_usage_error(o, "--partitions is 1 to %d", STATION_PARTITIONS_MAX);
+	if (!dedup_content_check(o)) return EXIT_USAGE;
 	bool has_groups = option_is_given(o, OPTION_group);
 	if (!retention_check(o) || !subjects_check(o) || (has_groups && !group_names_check(o))) return EXIT_USAGE;
 	json_t *info = NULL, *groups = json_array();
@@ -279,6 +301,7 @@ static json_t *station_set_config(const struct options *o, const struct station_
 		return NULL;
 	}
 	station_set_dedup(config, o);
+	station_set_dedup_content(config, o);
 	if (option_is_given(o, OPTION_subjects) && part == 0) station_set_subjects(config, slice_of_str(o->subjects));
 	if (option_is_given(o, OPTION_replicas))
 		reply_set(config, "num_replicas", json_integer((json_int_t)u64_min(o->replicas, 100)));
@@ -357,7 +380,7 @@ static int station_set_apply(
 static bool station_set_check(const struct options *o)
 {
 	static const unsigned settings[] = { OPTION_retention, OPTION_max_age_ns, OPTION_max_msgs, OPTION_max_bytes,
-		OPTION_dedup_ns, OPTION_subjects, OPTION_replicas };
+		OPTION_dedup_ns, OPTION_dedup_content_ns, OPTION_subjects, OPTION_replicas };
 	bool any = false;
 	for (size_t i = 0; i < COUNT_OF(settings); i++) any = any || option_is_given(o, settings[i]);
 	if (!any)
@@ -366,7 +389,8 @@ static bool station_set_check(const struct options *o)
 		       EXIT_DONE;
 	if (o->dedup_ns > SECONDS(DEDUP_HOURS_MAX * 3600))
 		return cli_usage_error(o, "--dedup is at most %dh", DEDUP_HOURS_MAX) == EXIT_DONE;
-	return subjects_check(o) && (!option_is_given(o, OPTION_retention) || retention_check(o));
+	return dedup_content_check(o) && subjects_check(o) &&
+	       (!option_is_given(o, OPTION_retention) || retention_check(o));
 }
 
 int cli_station_set(struct nats_conn *conn, const struct options *o)

@@ -141,7 +141,22 @@ static void show_limits(json_t *config)
 		duration_print(&text, reply_number(config, "duplicate_window"));
 		(void)printf("  ids kept for %s\n", buf_str(&text));
 	}
+	const char *content_window = config_metadata(config, "thebes.dedup_content");
+	if (content_window) output_line("  payloads     stored only once within %s", content_window);
 	buf_deinit(&text);
+}
+
+/* Prints the stages of the publish pipeline that have stopped messages since the leader started. */
+static void show_stages(json_t *stages)
+{
+	const char *name;
+	json_t *stage;
+	json_object_foreach(stages, name, stage)
+	{
+		long long stopped = reply_number(stage, "duplicate") + reply_number(stage, "rejected") +
+				    reply_number(stage, "dead_letter");
+		if (stopped) output_line("  not stored   %lld by the stage %s", stopped, name);
+	}
 }
 
 static void show_groups(json_t *groups)
@@ -177,6 +192,7 @@ static void show_info(const struct options *o, json_t *info)
 		(void)printf("  kept until   %s\n",
 			strcmp(retention, "interest") == 0 ? "every group has acknowledged it" : "it is acknowledged");
 	show_limits(config);
+	show_stages(json_object_get(info, "stages"));
 	(void)printf("  messages     %lld", reply_number(state, "messages"));
 	if (reply_number(state, "messages") > 0)
 		(void)printf(
@@ -218,12 +234,24 @@ static int show_removed(const struct options *o, const struct station_found *f, 
 	return EXIT_DONE;
 }
 
+/* In a request of its own, because other servers may refuse the field. */
+static void stream_add_stages(struct nats_conn *conn, const struct options *o, json_t *info)
+{
+	struct api_failure f;
+	json_t *reply = api_try(
+		conn, o, json_pack("{s:b}", "stages", true), &f, "STREAM.INFO.%s", reply_text(info, "config.name"));
+	json_t *stages = json_object_get(reply, "stages");
+	if (stages) reply_set(info, "stages", json_incref(stages));
+	json_decref(reply);
+}
+
 int cli_station_info(struct nats_conn *conn, const struct options *o)
 {
 	struct station_found f;
 	bool good = station_find(&f, conn, o, STATION_FIND_TO_READ);
 	for (unsigned i = 0; i < f.count; i++) {
 		stream_add_groups(conn, o, json_array_get(f.infos, i));
+		stream_add_stages(conn, o, json_array_get(f.infos, i));
 		show_info(o, json_array_get(f.infos, i));
 	}
 	station_found_deinit(&f);

@@ -37,7 +37,7 @@ enum {
 	RECORD_AT_SEQ = 16,
 	RECORD_AT_TIME = 24,
 	RECORD_AT_PAYLOAD_BYTES = 32,
-	RECORD_AT_ZERO_32 = 36,
+	RECORD_AT_TRAILER_BYTES = 36,
 	RECORD_AT_ZERO_64 = 40,
 };
 
@@ -135,9 +135,10 @@ void batch_add(struct buf *b, const struct record *r)
 	le64_put(p + RECORD_AT_SEQ, r->seq);
 	le64_put(p + RECORD_AT_TIME, (uint64_t)r->time_ns);
 	le32_put(p + RECORD_AT_PAYLOAD_BYTES, (uint32_t)r->payload.n);
-	le32_put(p + RECORD_AT_ZERO_32, 0);
+	le32_put(p + RECORD_AT_TRAILER_BYTES, (uint32_t)r->trailer.n);
 	le64_put(p + RECORD_AT_ZERO_64, 0);
 	uint8_t *end = bytes_put(bytes_put(bytes_put(p + RECORD_HEAD_BYTES, r->subject), r->headers), r->payload);
+	end = bytes_put(end, r->trailer);
 	memset(end, 0, (size_t)(p + bytes - end));
 	le32_put(p + RECORD_AT_CRC, crc32c(0, p + RECORD_AT_LENGTH, bytes - RECORD_AT_LENGTH));
 
@@ -160,7 +161,8 @@ static uint64_t record_whole_bytes(struct slice in)
 	if (in.n < RECORD_HEAD_BYTES) return 0;
 	uint64_t bytes = le32_get(in.p + RECORD_AT_LENGTH);
 	uint64_t parts = (uint64_t)RECORD_HEAD_BYTES + le16_get(in.p + RECORD_AT_SUBJECT_BYTES) +
-			 le32_get(in.p + RECORD_AT_HEADERS_BYTES) + le32_get(in.p + RECORD_AT_PAYLOAD_BYTES);
+			 le32_get(in.p + RECORD_AT_HEADERS_BYTES) + le32_get(in.p + RECORD_AT_PAYLOAD_BYTES) +
+			 le32_get(in.p + RECORD_AT_TRAILER_BYTES);
 	return bytes <= in.n && round_up(parts, 8) == bytes ? bytes : 0;
 }
 
@@ -187,7 +189,9 @@ enum err record_next(struct slice *in, struct record *out)
 	const uint8_t *p = in->p;
 	if (le32_get(p + RECORD_AT_CRC) != crc32c(0, p + RECORD_AT_LENGTH, bytes - RECORD_AT_LENGTH))
 		return ERR_CORRUPT;
-	if (le32_get(p + RECORD_AT_ZERO_32) || le64_get(p + RECORD_AT_ZERO_64)) return ERR_CORRUPT;
+	uint32_t trailer_n = le32_get(p + RECORD_AT_TRAILER_BYTES);
+	if (trailer_n % RECORD_TRAILER_UNIT || trailer_n > RECORD_TRAILER_MAX || le64_get(p + RECORD_AT_ZERO_64))
+		return ERR_CORRUPT;
 	*out = (struct record) {
 		.kind = p[RECORD_AT_KIND],
 		.flags = p[RECORD_AT_FLAGS],
@@ -197,7 +201,8 @@ enum err record_next(struct slice *in, struct record *out)
 	out->subject = slice_of(p + RECORD_HEAD_BYTES, le16_get(p + RECORD_AT_SUBJECT_BYTES));
 	out->headers = slice_of(out->subject.p + out->subject.n, le32_get(p + RECORD_AT_HEADERS_BYTES));
 	out->payload = slice_of(out->headers.p + out->headers.n, le32_get(p + RECORD_AT_PAYLOAD_BYTES));
-	const uint8_t *end = out->payload.p + out->payload.n;
+	out->trailer = slice_of(out->payload.p + out->payload.n, trailer_n);
+	const uint8_t *end = out->trailer.p + trailer_n;
 	if (!slice_is_zero(slice_of(end, (size_t)(p + bytes - end)))) return ERR_CORRUPT;
 	*in = slice_from(*in, bytes);
 	return OK;

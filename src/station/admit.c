@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The stages of the publish pipeline that every JetStream server has. Publishers can observe the order of the checks
+/* The stages of the publish pipeline that need only the stream. Publishers can observe the order of the checks
  * (spec §5.4). A check sees the stream including messages in flight. */
 #include "station_internal.h"
 
@@ -281,11 +281,19 @@ enum admit_verdict stage_request(struct station *s, const struct msg *m, struct 
 
 enum admit_verdict stage_duplicate_id(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
-	bool applied;
 	(void)m;
 	(void)e;
 	if (a->msg_id.n == 0) return ADMIT_PASS;
-	a->duplicate_of = stream_inflight_msg_id(s->stream, a->msg_id, &applied);
+	a->duplicate_of = stream_duplicate_by_id(s->stream, &a->publish);
+	return a->duplicate_of ? ADMIT_DUPLICATE : ADMIT_PASS;
+}
+
+enum admit_verdict stage_duplicate_content(
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
+{
+	(void)m;
+	(void)e;
+	a->duplicate_of = stream_duplicate_by_payload(s->stream, &a->publish);
 	return a->duplicate_of ? ADMIT_DUPLICATE : ADMIT_PASS;
 }
 

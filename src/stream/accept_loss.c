@@ -53,10 +53,22 @@ static uint64_t remove_lost(struct machine *m, const struct machine_rebuild *v)
 	return lost;
 }
 
+struct index_pair {
+	const struct seq_index *before, *after;
+};
+
+static bool is_seq_lost(const void *arg, uint64_t seq)
+{
+	const struct index_pair *pair = arg;
+	return seq_index_is_live(pair->before, seq) && !seq_index_is_live(pair->after, seq);
+}
+
 uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v)
 {
 	seq_index_skip_to(&v->seqs, m->seqs.last_seq);
 	uint64_t lost = remove_lost(m, v);
+	/* a lost payload that is published again is no duplicate */
+	if (lost) dedup_forget(&m->payloads, is_seq_lost, &(struct index_pair) { &m->seqs, &v->seqs });
 	seq_index_deinit(&m->seqs);
 	subjects_deinit(&m->subjects);
 	expiries_deinit(&m->expiries);

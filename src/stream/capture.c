@@ -46,6 +46,20 @@ static void capture_erasures(struct machine *m, struct state_batch *batch, struc
 	m->erasures_captured = true;
 }
 
+static void capture_payload_key(const struct machine *m, struct state_batch *batch)
+{
+	uint8_t key[FINGERPRINT_BYTES];
+	fingerprint_put(key, m->payload_key);
+	if (fingerprint_is_set(m->payload_key)) state_batch_put(batch, SLICE("f"), slice_of(key, sizeof key));
+}
+
+/* Begins the capture of a duplicate window, and returns about its size. */
+static size_t fingerprints_begin_capture(struct dedup *d)
+{
+	size_t blocks = dirty_set_begin_capture(&d->dirty);
+	return u64_min(d->count, blocks * DEDUP_BLOCK_ENTRIES) * DEDUP_ENTRY_BYTES + blocks * 64;
+}
+
 /* Marks everything, for a snapshot. */
 static void note_all(struct machine *m)
 {
@@ -55,9 +69,11 @@ static void note_all(struct machine *m)
 	for (uint32_t i = 0; i < m->subjects.id_next; i++)
 		if (m->subjects.by_id[i]) (void)dirty_set_mark(&m->subjects.dirty, i);
 	expiries_mark_all(&m->expiries);
+	dedup_mark_all(&m->ids);
+	dedup_mark_all(&m->payloads);
 }
 
-enum { BLOCK_BYTES = 100, SUBJECT_BYTES = 100 }; /* a subject is counted in a block, too */
+enum { DELETION_BYTES = 16, BLOCK_BYTES = 100, SUBJECT_BYTES = 100 }; /* a subject is counted in a block, too */
 
 /* Small parts are written at once. */
 void machine_capture(struct machine *m, struct state_batch *batch, bool all)
@@ -70,12 +86,14 @@ void machine_capture(struct machine *m, struct state_batch *batch, bool all)
 		m->config_captured = true;
 	}
 	capture_header(m, batch);
+	capture_payload_key(m, batch);
 	capture_erasures(m, batch, &value);
 	buf_deinit(&value);
 	/* Reserve about the size of the batch: a batch that grows to many MiB would be copied each time it doubles. */
 	size_t blocks = dirty_set_begin_capture(&m->seqs.dirty), subjects = dirty_set_begin_capture(&m->subjects.dirty);
-	(void)buf_reserve(&batch->ops, blocks * BLOCK_BYTES + subjects * SUBJECT_BYTES);
-	dedup_begin_capture(&m->dedup, all);
+	size_t dedup_bytes = fingerprints_begin_capture(&m->ids) + fingerprints_begin_capture(&m->payloads) +
+			     dirty_set_begin_capture(&m->level1_ids) * DELETION_BYTES;
+	(void)buf_reserve(&batch->ops, blocks * BLOCK_BYTES + subjects * SUBJECT_BYTES + dedup_bytes);
 	(void)dirty_set_begin_capture(&m->expiries.dirty);
 	dead_letters_capture(&m->dead_letters, batch, all);
 	if (m->consumers) m->consumers->capture(m->consumers_arg, batch, all);
@@ -113,12 +131,25 @@ static bool subjects_more(struct subjects *t, struct state_batch *batch, uint64_
 	return false;
 }
 
-static bool ids_more(struct dedup *d, struct state_batch *batch, uint64_t *work)
+static bool fingerprints_more(struct dedup *d, struct state_batch *batch, uint64_t *work)
 {
-	state_changes_join(batch, &d->early);
+	uint64_t number;
+	state_changes_join(batch, &d->dirty.early);
 	for (size_t before; *work; capture_spend(work, batch, before)) {
 		before = batch->ops.n;
-		if (!dedup_next(d, batch)) return true;
+		if (!dirty_set_next(&d->dirty, &number)) return true;
+		dedup_write(d, number, batch);
+	}
+	return false;
+}
+
+static bool level1_ids_more(struct dirty_set *ids, struct state_batch *batch, uint64_t *work)
+{
+	uint64_t seq;
+	for (size_t before; *work; capture_spend(work, batch, before)) {
+		before = batch->ops.n;
+		if (!dirty_set_next(ids, &seq)) return true;
+		state_change_write(batch, 'd', seq, SLICE_NULL);
 	}
 	return false;
 }
@@ -152,8 +183,11 @@ bool machine_capture_more(struct machine *m, struct state_batch *batch, uint64_t
 	/* Call all of them each time: items that were written early must join this slice, or they would miss the last
 	 * one. */
 	bool blocks = blocks_more(&m->seqs, batch, work), subjects = subjects_more(&m->subjects, batch, work),
-	     ids = ids_more(&m->dedup, batch, work), expiries = expiries_more(&m->expiries, batch, work);
-	return dead_letters_more(&m->dead_letters, batch, work) && blocks && subjects && ids && expiries;
+	     ids = fingerprints_more(&m->ids, batch, work), payloads = fingerprints_more(&m->payloads, batch, work),
+	     level1_ids = level1_ids_more(&m->level1_ids, batch, work),
+	     expiries = expiries_more(&m->expiries, batch, work);
+	return dead_letters_more(&m->dead_letters, batch, work) && blocks && subjects && ids && payloads &&
+	       level1_ids && expiries;
 }
 
 void machine_checkpointed(struct machine *m)
@@ -165,10 +199,12 @@ void machine_checkpointed(struct machine *m)
 	dirty_set_captured(&m->subjects.dirty);
 	dirty_set_captured(&m->expiries.dirty);
 	dirty_set_captured(&m->dead_letters.dirty);
-	dedup_captured(&m->dedup);
+	dirty_set_captured(&m->ids.dirty);
+	dirty_set_captured(&m->payloads.dirty);
+	dirty_set_captured(&m->level1_ids);
 }
 
-/* ---- restore: keys come in order of their bytes: b, c, d, e, h, j, k, l, s, t ---- */
+/* ---- restore: keys come in order of their bytes: b, c, d, e, f, h, i, j, k, l, p, s, t ---- */
 
 static enum err restore_header(struct machine *m, struct slice v)
 {
@@ -204,10 +240,25 @@ static enum err restore_subject(struct machine *m, uint32_t id, struct slice v)
 	return OK;
 }
 
-static enum err restore_id(struct machine *m, uint64_t seq, struct slice v)
+/* time i64 | id */
+static enum err restore_level1_id(struct machine *m, uint64_t seq, struct slice v)
 {
 	if (v.n < 9) return ERR_CORRUPT;
-	dedup_restore(&m->dedup, slice_from(v, 8), seq, (int64_t)le64_get(v.p));
+	dedup_add(&m->ids, fingerprint_of_id(slice_from(v, 8)), seq, (int64_t)le64_get(v.p));
+	(void)dirty_set_mark(&m->level1_ids, seq);
+	return OK;
+}
+
+static enum err restore_fingerprints(struct dedup *d, struct slice key, struct slice v)
+{
+	bool has_level1_ids = d->generation_count > 0; /* one capture replaces them, so a state never has both */
+	return key.n == 9 && !has_level1_ids ? dedup_restore(d, state_key_number(key), v) : ERR_CORRUPT;
+}
+
+static enum err restore_payload_key(struct machine *m, struct slice v)
+{
+	if (v.n != FINGERPRINT_BYTES) return ERR_CORRUPT;
+	m->payload_key = fingerprint_get(v.p);
 	return OK;
 }
 
@@ -244,8 +295,11 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 	case 'c':
 		return machine_apply(m, 0, &(struct record) { .kind = RECORD_CONFIG, .payload = value },
 			&(struct machine_event) { 0 });
-	case 'd': return key.n == 9 ? restore_id(m, state_key_number(key), value) : ERR_CORRUPT;
+	case 'd': return key.n == 9 ? restore_level1_id(m, state_key_number(key), value) : ERR_CORRUPT;
 	case 'e': return key.n == 1 ? restore_erasures(m, value) : ERR_CORRUPT;
+	case 'f': return key.n == 1 ? restore_payload_key(m, value) : ERR_CORRUPT;
+	case 'i': return restore_fingerprints(&m->ids, key, value);
+	case 'p': return restore_fingerprints(&m->payloads, key, value);
 	case 'h': return restore_header(m, value);
 	case 'j': return key.n == 1 ? dead_letters_restore_head(&m->dead_letters, value) : ERR_CORRUPT;
 	case 'l':
@@ -266,6 +320,8 @@ enum err machine_restored(struct machine *m)
 	dirty_set_deinit(&m->expiries.dirty);
 	dirty_set_deinit(&m->dead_letters.dirty);
 	subjects_restored(&m->subjects);
+	dedup_index_build(&m->ids);
+	dedup_index_build(&m->payloads);
 	uint64_t counted = 0;
 	for (uint32_t i = 0; i < m->subjects.id_next; i++) {
 		const struct subject_entry *e = m->subjects.by_id[i];

@@ -1,129 +1,158 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The message ids of the duplicate window, by id and by time. */
-#include "machine.h"
+/* The blocks of a duplicate window: appends entries, expires blocks, writes and restores them. */
+#include "dedup.h"
 
-static struct slice msg_id_key(const void *item)
-{
-	const struct msg_id *m = item;
-	return slice_of(m->id, m->n);
-}
+enum { BLOCK_HEAD_BYTES = 24 };
+#define SEQ_DISTANCE_MAX (((uint64_t)1 << DEDUP_SEQ_BITS) - 1)
+#define TIME_DISTANCE_US_MAX (UINT64_MAX >> DEDUP_SEQ_BITS) /* 12 days */
 
-void dedup_init(struct dedup *d, uint64_t seed)
+void dedup_init(struct dedup *d, uint8_t key_kind, uint64_t seed)
 {
-	*d = (struct dedup) { 0 };
-	map_init(&d->by_id, seed, msg_id_key);
-	list_init(&d->by_time);
+	*d = (struct dedup) { .key_kind = key_kind, .seed = seed };
 }
 
 void dedup_deinit(struct dedup *d)
 {
-	LIST_EACH_SAFE (node, &d->by_time) {
-		list_remove(node);
-		mem_free(CONTAINER_OF(node, struct msg_id, link_by_time));
-	}
-	map_deinit(&d->by_id);
-	state_batch_deinit(&d->early);
-	mem_free(d->removed);
+	for (size_t i = 0; i < d->block_count; i++) mem_free(d->blocks[d->at + i].entries);
+	mem_free(d->blocks);
+	d->block_count = 0;
+	dedup_index_trim(d);
+	dirty_set_deinit(&d->dirty);
 	*d = (struct dedup) { 0 };
 }
 
-struct msg_id *dedup_find(const struct dedup *d, struct slice id) { return map_get(&d->by_id, id); }
-
-/* time i64 | id */
-static void id_write(const struct msg_id *m, struct state_batch *batch)
+/* Call it before the block changes. */
+static void dedup_mark(struct dedup *d, uint64_t number)
 {
+	if (dirty_set_mark(&d->dirty, number)) dedup_write(d, number, &d->dirty.early);
+}
+
+static struct dedup_block *dedup_block_append(struct dedup *d, struct dedup_block block)
+{
+	if (d->at + d->block_count == d->block_cap) {
+		if (d->at > d->block_count) {
+			memmove(d->blocks, d->blocks + d->at, d->block_count * sizeof *d->blocks);
+			d->at = 0;
+		} else {
+			d->block_cap = d->block_cap ? d->block_cap * 2 : 2;
+			d->blocks = mem_realloc(d->blocks, d->block_cap * sizeof *d->blocks);
+		}
+	}
+	struct dedup_block *b = &d->blocks[d->at + d->block_count++];
+	*b = block;
+	return b;
+}
+
+/* Times may fall in a restored backup; such an entry gets the first time of its block. */
+static uint64_t dedup_time_distance_us(const struct dedup_block *b, int64_t time_ns)
+{
+	return time_ns > b->first_time_ns ? ((uint64_t)time_ns - (uint64_t)b->first_time_ns) / NS_PER_US : 0;
+}
+
+static bool dedup_block_can_take(const struct dedup_block *b, uint64_t seq, int64_t time_ns)
+{
+	return b->count < DEDUP_BLOCK_ENTRIES && seq - b->first_seq <= SEQ_DISTANCE_MAX &&
+	       dedup_time_distance_us(b, time_ns) <= TIME_DISTANCE_US_MAX;
+}
+
+void dedup_add(struct dedup *d, struct fingerprint f, uint64_t seq, int64_t time_ns)
+{
+	uint64_t number = d->base + d->block_count - 1;
+	struct dedup_block *b = dedup_block_at(d, number);
+	bool is_new = !b || !dedup_block_can_take(b, seq, time_ns);
+	number += is_new;
+	dedup_mark(d, number);
+	if (is_new) b = dedup_block_append(d, (struct dedup_block) { seq, time_ns, time_ns, 0, 0, NULL });
+	if (b->count == b->cap) { /* begins small, because most streams have few entries */
+		b->cap = (uint32_t)u64_min(DEDUP_BLOCK_ENTRIES, 4 + 2 * d->count);
+		b->entries = mem_realloc(b->entries, (size_t)b->cap * DEDUP_ENTRY_BYTES);
+	}
+	uint8_t *entry = b->entries + (size_t)b->count * DEDUP_ENTRY_BYTES;
+	fingerprint_put(entry, f);
+	le64_put(
+		entry + FINGERPRINT_BYTES, dedup_time_distance_us(b, time_ns) << DEDUP_SEQ_BITS | (seq - b->first_seq));
+	if (time_ns > b->last_time_ns) b->last_time_ns = time_ns;
+	d->count++;
+	dedup_index_add(d, f, number << DEDUP_BLOCK_SHIFT | b->count++);
+}
+
+static uint64_t dedup_entry_seq(const struct dedup_block *b, const uint8_t *entry)
+{
+	return b->first_seq + (le64_get(entry + FINGERPRINT_BYTES) & SEQ_DISTANCE_MAX);
+}
+
+uint64_t dedup_find(const struct dedup *d, struct fingerprint f, int64_t since_ns)
+{
+	uint64_t position;
+	if (!dedup_index_find(d, f, &position)) return 0;
+	const struct dedup_block *b = dedup_block_at(d, position >> DEDUP_BLOCK_SHIFT);
+	const uint8_t *entry = dedup_entry_at(d, position);
+	ASSERT(b && entry);
+	bool is_recent = le64_get(entry + FINGERPRINT_BYTES) >> DEDUP_SEQ_BITS >= dedup_time_distance_us(b, since_ns);
+	return is_recent ? dedup_entry_seq(b, entry) : 0;
+}
+
+void dedup_expire(struct dedup *d, int64_t before_ns, size_t blocks_max)
+{
+	for (; blocks_max && d->block_count && d->blocks[d->at].last_time_ns < before_ns; blocks_max--) {
+		dedup_mark(d, d->base);
+		d->count -= d->blocks[d->at].count;
+		mem_free(d->blocks[d->at].entries);
+		d->at++;
+		d->base++;
+		d->block_count--;
+		dedup_index_trim(d);
+	}
+}
+
+void dedup_forget(struct dedup *d, bool (*is_lost)(const void *arg, uint64_t seq), const void *arg)
+{
+	for (size_t i = 0; i < d->block_count; i++) {
+		const struct dedup_block *b = &d->blocks[d->at + i];
+		for (size_t k = 0; k < b->count; k++) {
+			uint8_t *entry = b->entries + k * DEDUP_ENTRY_BYTES;
+			if (!is_lost(arg, dedup_entry_seq(b, entry))) continue;
+			dedup_mark(d, d->base + i);
+			memset(entry, 0, FINGERPRINT_BYTES);
+		}
+	}
+}
+
+/* ---- the state store ---- */
+
+void dedup_mark_all(struct dedup *d)
+{
+	for (size_t i = 0; i < d->block_count; i++) (void)dirty_set_mark(&d->dirty, d->base + i);
+}
+
+/* first sequence u64 | first time i64 | last time i64 | entries */
+void dedup_write(const struct dedup *d, uint64_t number, struct state_batch *batch)
+{
+	const struct dedup_block *b = dedup_block_at(d, number);
 	struct buf value = { 0 };
-	buf_append_le64(&value, (uint64_t)m->time_ns);
-	buf_append(&value, m->id, m->n);
-	state_change_write(batch, 'd', m->seq, buf_slice(&value));
+	if (b) {
+		buf_append_le64(&value, b->first_seq);
+		buf_append_le64(&value, (uint64_t)b->first_time_ns);
+		buf_append_le64(&value, (uint64_t)b->last_time_ns);
+		buf_append(&value, b->entries, (size_t)b->count * DEDUP_ENTRY_BYTES);
+	}
+	state_change_write(batch, d->key_kind, number, buf_slice(&value));
 	buf_deinit(&value);
 }
 
-/* Returns the next older id, or NULL if the state store has it. */
-static struct msg_id *older(const struct dedup *d, const struct list *node)
+enum err dedup_restore(struct dedup *d, uint64_t number, struct slice value)
 {
-	if (node->prev == &d->by_time) return NULL;
-	struct msg_id *m = CONTAINER_OF(node->prev, struct msg_id, link_by_time);
-	return m->seq > d->stored_to ? m : NULL;
-}
-
-static void note_deleted_id(struct dedup *d, uint64_t seq)
-{
-	if (d->removed_count == d->removed_cap) {
-		d->removed_cap = d->removed_cap ? d->removed_cap * 2 : 8;
-		d->removed = mem_realloc(d->removed, d->removed_cap * sizeof *d->removed);
-	}
-	d->removed[d->removed_count++] = seq;
-}
-
-static void forget(struct dedup *d, struct msg_id *m)
-{
-	if (m->seq <= d->captured_to) note_deleted_id(d, m->seq);
-	if (d->left && m->seq <= d->left->seq && m->seq > d->stored_to) id_write(m, &d->early);
-	if (m == d->left) d->left = older(d, &m->link_by_time);
-	(void)map_del(&d->by_id, msg_id_key(m));
-	list_remove(&m->link_by_time);
-	mem_free(m);
-}
-
-void dedup_add(struct dedup *d, struct slice id, uint64_t seq, int64_t time_ns)
-{
-	struct msg_id *old = map_get(&d->by_id, id);
-	if (old) forget(d, old);
-	struct msg_id *m = mem_zalloc(sizeof *m + id.n);
-	memcpy(m->id, id.p, id.n);
-	m->n = (uint32_t)id.n;
-	m->seq = seq;
-	m->time_ns = time_ns;
-	void *replaced = map_put(&d->by_id, m);
-	ASSERT(replaced == NULL);
-	list_push_back(&d->by_time, &m->link_by_time);
-}
-
-void dedup_expire(struct dedup *d, int64_t before_ns, size_t most)
-{
-	for (struct list *node; most && (node = list_first(&d->by_time)) != NULL; most--) {
-		struct msg_id *m = CONTAINER_OF(node, struct msg_id, link_by_time);
-		if (m->time_ns >= before_ns) return;
-		forget(d, m);
-	}
-}
-
-/* ---- capture ---- */
-
-void dedup_begin_capture(struct dedup *d, bool all)
-{
-	if (all) d->stored_to = 0;
-	state_batch_deinit(&d->early);
-	d->left = older(d, &d->by_time);
-	if (d->left) d->captured_to = d->left->seq;
-	d->removed_captured = d->removed_count;
-	d->removed_written = 0;
-}
-
-bool dedup_next(struct dedup *d, struct state_batch *batch)
-{
-	if (d->removed_written < d->removed_captured) {
-		state_change_write(batch, 'd', d->removed[d->removed_written++], SLICE_NULL);
-		return true;
-	}
-	if (!d->left) return false;
-	id_write(d->left, batch);
-	d->left = older(d, &d->left->link_by_time);
-	return true;
-}
-
-void dedup_captured(struct dedup *d)
-{
-	d->stored_to = d->captured_to;
-	d->removed_count -= d->removed_captured;
-	if (d->removed_captured)
-		memmove(d->removed, d->removed + d->removed_captured, d->removed_count * sizeof *d->removed);
-	d->removed_captured = d->removed_written = 0;
-}
-
-void dedup_restore(struct dedup *d, struct slice id, uint64_t seq, int64_t time_ns)
-{
-	dedup_add(d, id, seq, time_ns);
-	d->stored_to = d->captured_to = seq;
+	struct slice entries = slice_from(value, BLOCK_HEAD_BYTES);
+	size_t count = entries.n / DEDUP_ENTRY_BYTES;
+	if (count == 0 || count > DEDUP_BLOCK_ENTRIES || entries.n % DEDUP_ENTRY_BYTES) return ERR_CORRUPT;
+	if (d->block_count == 0) d->base = number;
+	if (number != d->base + d->block_count || number > UINT64_MAX >> (DEDUP_BLOCK_SHIFT + 1)) return ERR_CORRUPT;
+	(void)dedup_block_append(d, (struct dedup_block) { .first_seq = le64_get(value.p),
+					    .first_time_ns = (int64_t)le64_get(value.p + 8),
+					    .last_time_ns = (int64_t)le64_get(value.p + 16),
+					    .count = (uint32_t)count,
+					    .cap = (uint32_t)count,
+					    .entries = mem_dup(entries.p, entries.n) });
+	d->count += count;
+	return OK;
 }

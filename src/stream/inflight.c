@@ -24,20 +24,12 @@ static void inflight_subject_free(void *item)
 	mem_free(a);
 }
 
-static void inflight_id_free(void *item) { mem_free(item); }
-
 void inflight_clear(struct stream *s)
 {
 	inflight_map_clear(&s->inflight.subjects, inflight_subject_free);
-	inflight_map_clear(&s->inflight.ids, inflight_id_free);
+	dedup_inflight_clear(&s->inflight.ids);
+	dedup_inflight_clear(&s->inflight.payloads);
 	buf_clear(&s->inflight.last_id);
-}
-
-static void inflight_id_remove(struct stream *s, const struct record *r)
-{
-	struct slice id = s->inflight.ids.count ? machine_msg_id(r->headers) : SLICE_NULL;
-	struct inflight_id *d = id.n ? map_get(&s->inflight.ids, id) : NULL;
-	if (d && d->seq == r->seq) mem_free(map_del(&s->inflight.ids, id));
 }
 
 /* Removes the newest message of a subject. */
@@ -48,7 +40,6 @@ static void inflight_subject_pop(struct stream *s, const struct record *r)
 		a->evicted -= u64_min(a->evicted, a->msgs[a->at + a->count - 1].evicts);
 		if (--a->count == 0) inflight_subject_free(map_del(&s->inflight.subjects, r->subject));
 	}
-	inflight_id_remove(s, r);
 }
 
 /* Removes the messages of a batch that was not stored. */
@@ -62,16 +53,6 @@ void inflight_remove_batch(struct stream *s, struct stream_batch *b)
 	while ((e = record_next(&records, &r)) == OK)
 		if (r.kind == RECORD_MSG || r.kind == RECORD_SKIP) inflight_subject_pop(s, &r);
 	ASSERT(e == ERR_EOF);
-}
-
-/* Finds the id of the newest message in flight again; empty if it has none. */
-void inflight_last_id_find(struct stream *s)
-{
-	const struct inflight_id *a, *last = NULL;
-	for (size_t i = 0; (a = map_next(&s->inflight.ids, &i)) != NULL;)
-		if (a->seq == s->inflight.last_seq) last = a;
-	buf_clear(&s->inflight.last_id);
-	if (last) buf_append(&s->inflight.last_id, last->id, last->n);
 }
 
 /* The batch was applied or refused: its messages no longer count as in flight. */
@@ -165,16 +146,6 @@ void inflight_add_subject(struct stream *s, const struct stream_publish *m, uint
 	inflight_add_drops(s, out, out_bytes);
 }
 
-void inflight_add_id(struct stream *s, struct slice id, uint64_t seq)
-{
-	struct inflight_id *a = mem_zalloc(sizeof *a + id.n);
-	memcpy(a->id, id.p, id.n);
-	a->n = (uint32_t)id.n;
-	a->seq = seq;
-	mem_free(map_put(&s->inflight.ids, a));
-	buf_append_slice(&s->inflight.last_id, id);
-}
-
 void stream_inflight_record_applied(struct stream *s, const struct record *r)
 {
 	struct inflight_subject *a = r->kind == RECORD_MSG ? map_get(&s->inflight.subjects, r->subject) : NULL;
@@ -182,11 +153,11 @@ void stream_inflight_record_applied(struct stream *s, const struct record *r)
 		a->evicted -= u64_min(a->evicted, a->msgs[a->at++].evicts);
 		if (--a->count == 0) inflight_subject_free(map_del(&s->inflight.subjects, r->subject));
 	}
-	inflight_id_remove(s, r);
 }
 
 void stream_inflight_batch_applied(struct stream *s, uint64_t index)
 {
+	duplicates_release_idle(s);
 	LIST_EACH (node, &s->inflight.batches) {
 		struct stream_batch *b = CONTAINER_OF(node, struct stream_batch, link_by_inflight);
 		if (b->proposal.index != index) continue;
@@ -249,17 +220,6 @@ uint64_t stream_inflight_subject(const struct stream *s, struct slice subject, u
 uint64_t stream_inflight_evicted(const struct stream *s, struct slice subject, uint64_t *bytes)
 {
 	return inflight_evicts(s, subject, map_get(&s->inflight.subjects, subject), false, bytes);
-}
-
-uint64_t stream_inflight_msg_id(const struct stream *s, struct slice id, bool *applied)
-{
-	const struct inflight_id *a = map_get(&s->inflight.ids, id);
-	*applied = a == NULL;
-	if (a && diag_fault(s->options.diag, FAULT_bug_ids_in_flight_unseen)) a = NULL;
-	if (a) return a->seq;
-	const struct msg_id *m = dedup_find(&s->machine.dedup, id);
-	int64_t oldest = io_wall_ns(s->options.io) - s->machine.config.duplicate_window_ns;
-	return m && m->time_ns >= oldest ? m->seq : 0;
 }
 
 struct slice stream_inflight_last_msg_id(const struct stream *s)

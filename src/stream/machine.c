@@ -5,8 +5,9 @@
 #include "compress.h"
 #include "thebes/wire.h"
 
-/* Message ids to expire per record: a million may leave the window at once, and a turn applies thousands of records. */
-enum { IDS_EXPIRED_MAX = 16 };
+/* Blocks of fingerprints to expire per record: millions may leave the window at once, and a turn applies thousands of
+ * records. */
+enum { BLOCKS_EXPIRED_MAX = 1 };
 
 void machine_init(struct machine *m, const struct stream_config *config, uint64_t seed)
 {
@@ -14,7 +15,8 @@ void machine_init(struct machine *m, const struct stream_config *config, uint64_
 	stream_config_copy(&m->config, config);
 	seq_index_init(&m->seqs);
 	subjects_init(&m->subjects, seed);
-	dedup_init(&m->dedup, seed ^ 0x9e3779b97f4a7c15u);
+	dedup_init(&m->ids, 'i', seed ^ 0x9e3779b97f4a7c15u);
+	dedup_init(&m->payloads, 'p', seed ^ 0x9e3779b97f4a7c15u);
 	dead_letters_init(&m->dead_letters, seed);
 	m->config_dirty = true;
 }
@@ -24,24 +26,18 @@ void machine_deinit(struct machine *m)
 	stream_config_deinit(&m->config);
 	seq_index_deinit(&m->seqs);
 	subjects_deinit(&m->subjects);
-	dedup_deinit(&m->dedup);
+	dedup_deinit(&m->ids);
+	dedup_deinit(&m->payloads);
+	dirty_set_deinit(&m->level1_ids);
 	expiries_deinit(&m->expiries);
 	dead_letters_deinit(&m->dead_letters);
 	erasures_deinit(&m->erasures);
 	buf_deinit(&m->last_msg_id);
 }
 
-/* `to` is a copy of the list head `from`, to which the items still point. */
-static void list_moved(struct list *to, struct list *from)
-{
-	list_init(to);
-	list_splice_back(to, from);
-}
-
 void machine_move(struct machine *to, struct machine *from)
 {
 	*to = *from;
-	list_moved(&to->dedup.by_time, &from->dedup.by_time);
 	machine_init(from, &(struct stream_config) { 0 }, 0);
 }
 
@@ -101,8 +97,16 @@ static void remember_id(struct machine *m, const struct record *r)
 	struct slice id = machine_msg_id(r->headers);
 	buf_clear(&m->last_msg_id); /* the id of the last message, if it has one */
 	if (id.n == 0) return;
-	dedup_add(&m->dedup, id, r->seq, r->time_ns);
+	dedup_add(&m->ids, fingerprint_of_id(id), r->seq, r->time_ns);
 	buf_append_slice(&m->last_msg_id, id);
+}
+
+static void remember_payload(struct machine *m, const struct record *r)
+{
+	if (r->trailer.n == 0) return;
+	if (r->trailer.n > FINGERPRINT_BYTES && !fingerprint_is_set(m->payload_key))
+		m->payload_key = fingerprint_get(r->trailer.p + FINGERPRINT_BYTES);
+	dedup_add(&m->payloads, fingerprint_get(r->trailer.p), r->seq, r->time_ns);
 }
 
 uint64_t machine_msg_bytes(const struct machine *m, const struct record *r)
@@ -138,6 +142,7 @@ static enum err apply_msg(struct machine *m, const struct record *r, struct mach
 	m->last_time_ns = r->time_ns;
 	if (was_empty) m->first_time_ns = r->time_ns;
 	remember_id(m, r);
+	remember_payload(m, r);
 	if (m->consumers) m->consumers->stored(m->consumers_arg, r->seq, r->subject);
 	int64_t limit = m->config.max_msgs_per_subject;
 	if (r->flags & MACHINE_ROLLUP_SUBJECT) {
@@ -370,7 +375,8 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 	}
 	if (e != OK) return e;
 	if (r->time_ns > m->time_ns) m->time_ns = r->time_ns;
-	dedup_expire(&m->dedup, m->time_ns - m->config.duplicate_window_ns, IDS_EXPIRED_MAX);
+	dedup_expire(&m->ids, m->time_ns - m->config.duplicate_window_ns, BLOCKS_EXPIRED_MAX);
+	dedup_expire(&m->payloads, m->time_ns - m->config.stages.dedup_content_ns, BLOCKS_EXPIRED_MAX);
 	hash_step(m, r);
 	return OK;
 }

@@ -3,7 +3,8 @@
  * restore reads them. It uses no I/O, no clock and no raft: every function has the same result on every replica.
  *
  * Keys in the state store (after the group): 'c' configuration · 'h' header · 'b' + block number (8, big-endian) ·
- * 's' + subject id (4) · 'd' + sequence (8): a message id of the duplicate window · 'e' messages to erase on this
+ * 's' + subject id (4) · 'i', 'p' + block number (8): fingerprints of message ids, of payloads · 'f' the key of the
+ * latter · 'd' + sequence (8): a message id of format level 1, only read · 'e' messages to erase on this
  * replica · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
  * 'j', 'l' + id (8): dead letters. */
 #ifndef THEBES_STREAM_MACHINE_H
@@ -11,14 +12,17 @@
 
 #include "thebes/stream.h"
 #include "dead_letters_internal.h"
+#include "dedup.h"
 #include "expiries.h"
 #include "seq_index.h"
 
 /* ---- records (record.h: kind) ---- */
 
 enum stream_record_kind {
-	RECORD_MSG = 1, /* subject, headers (with the message id), payload; flags below */
-	RECORD_SKIP,    /* a sequence without a message (interest retention without a consumer) */
+	/* subject, headers (with the message id), payload; flags below. trailer: nothing | the payload's fingerprint |
+	 * that and its key */
+	RECORD_MSG = 1,
+	RECORD_SKIP, /* a sequence without a message (interest retention without a consumer) */
 	/* payload: u64 number: blocks below it are removed whole | then per message: u64 seq | u32 bytes | u16
 	 * subject n | subject */
 	RECORD_DROP,
@@ -110,42 +114,6 @@ void subjects_write(const struct subjects *t, uint32_t id, struct state_batch *b
 /* Returns true if the sizes of all its messages are in `kept`. */
 static inline bool subject_is_kept(const struct subject_entry *e) { return e->kept_count == e->count; }
 
-/* ---- message ids ---- */
-
-struct msg_id {
-	struct list link_by_time; /* oldest first */
-	uint64_t seq;
-	int64_t time_ns;
-	uint32_t n;
-	uint8_t id[]; /* n bytes */
-};
-/* The sequences in by_time rise. So one number is enough to tell which ids the state store has: those up to
- * stored_to for certain, those up to captured_to maybe. A capture writes from the newest to the oldest; an id that
- * is removed before its turn is written first (dirty_set.h). */
-struct dedup {
-	struct map by_id;
-	struct list by_time;
-	uint64_t stored_to, captured_to;
-	struct msg_id *left; /* the next one to write, followed by older ones; NULL: none */
-	struct state_batch early;
-	uint64_t *removed; /* owned: sequences whose key must be deleted from the state store */
-	size_t removed_count, removed_cap, removed_captured, removed_written;
-};
-void dedup_init(struct dedup *d, uint64_t seed);
-void dedup_deinit(struct dedup *d);
-struct msg_id *dedup_find(const struct dedup *d, struct slice id);
-void dedup_add(struct dedup *d, struct slice id, uint64_t seq, int64_t time_ns);
-/* Removes ids older than before_ns, the oldest first, at most so many. Expired ids may stay: a lookup checks the
- * time. */
-void dedup_expire(struct dedup *d, int64_t before_ns, size_t most);
-/* Begins a capture; `all`: also of ids that the state store has. */
-void dedup_begin_capture(struct dedup *d, bool all);
-/* Writes one more id; false: there is none. */
-must_check bool dedup_next(struct dedup *d, struct state_batch *batch);
-void dedup_captured(struct dedup *d);
-/* Adds an id from the state store. */
-void dedup_restore(struct dedup *d, struct slice id, uint64_t seq, int64_t time_ns);
-
 /* ---- messages to erase from the disk of this replica (S15; erasures.c) ---- */
 
 struct erasure { /* sequences first..last; live messages among them are not erased */
@@ -174,7 +142,10 @@ struct machine {
 	bool config_dirty, config_captured, config_changed;
 	struct seq_index seqs;
 	struct subjects subjects;
-	struct dedup dedup;
+	struct dedup ids, payloads;
+	struct fingerprint payload_key; /* zeroed until the first payload is remembered */
+	/* By sequence: keys 'd', which the next capture deletes. `ids` has their content. */
+	struct dirty_set level1_ids;
 	struct expiries expiries;
 	struct dead_letters dead_letters;
 	struct erasures erasures; /* in the state store, not in the hash: each replica finishes at its own time */

@@ -33,6 +33,7 @@ static void batch_free(struct stream_batch *b)
 {
 	mem_quota_release(&b->stream->memory, b->charged);
 	buf_deinit(&b->body);
+	buf_deinit(&b->last_id);
 	mem_free(b);
 }
 
@@ -173,6 +174,7 @@ void stream_flush(struct stream *s)
 	s->is_journal_pressed = log_pressure_permille(s->options.groups->log) >= PRESSURE_SLOW_PERMILLE;
 	s->open = NULL;
 	batch_end(&b->body, s->inflight.last_seq);
+	if (b->seq_last && s->inflight.last_id.n) buf_append_slice(&b->last_id, buf_slice(&s->inflight.last_id));
 	list_push_back(&s->inflight.batches, &b->link_by_inflight);
 	enum err e = list_is_empty(&s->inflight.deferred) && !limits_wait_for_read(s) ? batch_propose(s, b) : ERR_FULL;
 	if (e == ERR_FULL && batch_defer(s, b)) return;
@@ -219,7 +221,7 @@ static void batches_refuse(struct stream *s, struct list *refused, enum err e)
 		uint64_t seq = CONTAINER_OF(node, struct stream_batch, link_by_inflight)->seq_last;
 		if (seq > s->inflight.last_seq) s->inflight.last_seq = seq;
 	}
-	inflight_last_id_find(s);
+	duplicates_take_back(s);
 	limits_reset(s);
 	for (struct list *node; (node = list_pop_front(refused)) != NULL;) {
 		struct stream_batch *b = CONTAINER_OF(node, struct stream_batch, link_by_deferred);
@@ -263,6 +265,7 @@ bool stream_reserve_for_publish(struct stream *s, const struct stream_publish *m
 		r = (struct record) {
 			.kind = RECORD_MSG, .subject = m->subject, .headers = m->header, .payload = m->payload
 		};
+	if (m && fingerprint_is_set(m->payload_fingerprint)) r.trailer.n = RECORD_TRAILER_MAX;
 	batch_reserve(s, &r, m != NULL);
 	return s->refusals == refusals;
 }
@@ -321,6 +324,8 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 		};
 	if (stores && m->rollup == STREAM_ROLLUP_SUBJECT) r.flags |= MACHINE_ROLLUP_SUBJECT;
 	if (stores && m->rollup == STREAM_ROLLUP_ALL) r.flags |= MACHINE_ROLLUP_ALL;
+	uint8_t trailer[RECORD_TRAILER_MAX];
+	if (stores) r.trailer = duplicates_trailer(s, m, trailer);
 	stream_compress(s, &r);
 	batch_reserve(s, &r, true);
 	if (!s->leading) return ERR_NOT_LEADER;
@@ -335,8 +340,7 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 		req->seq = r.seq;
 		req->time_ns = r.time_ns;
 	}
-	buf_clear(&s->inflight.last_id);
-	if (m->msg_id.n) inflight_add_id(s, m->msg_id, r.seq);
+	duplicates_add_proposed(s, m, &r);
 	if (clears) return stream_propose_clear(s, req);
 	if (!stores) return OK;
 	uint64_t bytes = stream_msg_bytes(&k->config, m->subject.n, m->header.n, m->payload.n);

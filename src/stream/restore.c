@@ -17,7 +17,8 @@ static enum err add_in_order(struct stream *s, uint64_t last_seq, struct record 
 	uint64_t refusals = s->refusals;
 	enum err e = check_in_order(s, last_seq, refusals);
 	if (e != OK) return e;
-	const struct stream_publish m = { .subject = r->subject, .header = r->headers, .payload = r->payload };
+	struct stream_publish m = { .subject = r->subject, .header = r->headers, .payload = r->payload };
+	if (r->trailer.n) m.payload_fingerprint = fingerprint_get(r->trailer.p);
 	if (!stream_reserve_for_publish(s, &m)) return check_in_order(s, last_seq, refusals);
 	e = stream_add_record(s, r, req, true);
 	if (e == OK) s->inflight.last_seq = s->open->seq_last = r->seq;
@@ -50,12 +51,15 @@ enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct s
 		.subject = m->subject,
 		.headers = m->header,
 		.payload = m->payload };
+	struct stream_publish publish = { .subject = m->subject, .header = m->header, .payload = m->payload };
+	uint8_t trailer[RECORD_TRAILER_MAX];
+	duplicates_fingerprint_payload(s, &publish);
+	r.trailer = duplicates_trailer(s, &publish, trailer);
 	stream_compress(s, &r);
 	enum err e = add_in_order(s, *last_seq, &r, req);
 	if (e != OK) return e;
 	*last_seq = m->seq;
 	s->inflight.time_ns = s->inflight.time_ns > m->time_ns ? s->inflight.time_ns : m->time_ns;
-	const struct stream_publish publish = { .subject = m->subject, .header = m->header, .payload = m->payload };
 	uint64_t bytes = stream_msg_bytes(&s->machine.config, m->subject.n, m->header.n, m->payload.n);
 	s->open->msgs++;
 	s->open->msg_bytes += bytes;

@@ -80,8 +80,9 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	if (diag_fault(s->options.diag, FAULT_bug_ttl_forgotten)) expiries_deinit(&s->machine.expiries);
 	erasures_deinit(&s->erasing);
 	secure_erase_count(s);
-	if (diag_fault(s->options.diag, FAULT_bug_dedup_forgotten))
-		dedup_expire(&s->machine.dedup, INT64_MAX, SIZE_MAX);
+	if (diag_fault(s->options.diag, FAULT_bug_dedup_forgotten)) dedup_expire(&s->machine.ids, INT64_MAX, SIZE_MAX);
+	if (diag_fault(s->options.diag, FAULT_bug_payload_key_forgotten))
+		s->machine.payload_key = (struct fingerprint) { 0 };
 	if (s->group && s->applied) s->applied(s->applied_arg); /* while the loop runs: the turn requests erasures */
 	return OK;
 }
@@ -125,6 +126,7 @@ static bool entry_check(const struct stream *s, struct slice records, uint32_t c
 	for (uint32_t i = 0; i < count; i++) {
 		if (record_next(&records, &out[i]) != OK) return false;
 		if (!is_left_out(s, &out[i]) && machine_check(&out[i], &last_seq) != OK) return false;
+		if (out[i].trailer.n) dedup_index_prefetch(&s->machine.payloads, fingerprint_get(out[i].trailer.p));
 	}
 	return true;
 }
@@ -392,12 +394,6 @@ static struct slice inflight_subject_key(const void *item)
 	return slice_of(a->name, a->n);
 }
 
-static struct slice inflight_id_key(const void *item)
-{
-	const struct inflight_id *a = item;
-	return slice_of(a->id, a->n);
-}
-
 enum err stream_open(const struct stream_options *o, const struct stream_config *config, struct stream **out)
 {
 	struct stream *s = NEW(struct stream);
@@ -408,7 +404,7 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	forget_revision(s);
 	list_init(&s->inflight.batches);
 	map_init(&s->inflight.subjects, io_random_u64(o->io), inflight_subject_key);
-	map_init(&s->inflight.ids, io_random_u64(o->io), inflight_id_key);
+	s->inflight.ids.seed = s->inflight.payloads.seed = io_random_u64(o->io);
 	list_init(&s->finds);
 	list_init(&s->subject_scans);
 	list_init(&s->subject_limit.queue);
@@ -479,7 +475,7 @@ void stream_free(struct stream *s)
 	expire_deinit(s);
 	reads_deinit(s);
 	map_deinit(&s->inflight.subjects);
-	map_deinit(&s->inflight.ids);
+	payload_hasher_deinit(&s->hasher);
 	buf_deinit(&s->inflight.last_id);
 	buf_deinit(&s->compressed);
 	machine_deinit(&s->machine);

@@ -15,6 +15,7 @@ struct stream_batch {
 	struct list reqs; /* of stream_req, completed with the proposal */
 	uint32_t records;
 	uint64_t seq_last;          /* last sequence that it assigns; 0: none */
+	struct buf last_id;         /* the message id of that sequence, once the batch is closed */
 	uint64_t msgs, msg_bytes;   /* stored by it */
 	uint64_t drops, drop_bytes; /* removed by it */
 	uint64_t unweighed;         /* messages that evict older ones whose size the index does not have */
@@ -65,7 +66,7 @@ struct entry_view {
 	struct record_table *table;
 };
 
-/* Messages in flight by subject and by message id. */
+/* Messages in flight by subject. */
 struct inflight_msg {
 	uint64_t seq, bytes;
 	uint32_t evicts; /* number of older messages of its subject that it removes when it is applied */
@@ -76,11 +77,6 @@ struct inflight_subject {
 	uint32_t at, count, cap;
 	uint32_t n;
 	uint8_t name[];
-};
-struct inflight_id {
-	uint64_t seq;
-	uint32_t n;
-	uint8_t id[];
 };
 
 /* Proposals in flight, and the state as it will be when they are applied (inflight.c). */
@@ -94,7 +90,8 @@ struct stream_inflight {
 	uint64_t drops, drop_bytes; /* messages that the batches remove */
 	uint64_t unweighed;         /* messages that evict older ones whose size the index does not have */
 	int64_t time_ns;            /* of the last record */
-	struct map subjects, ids;   /* of owned struct inflight_subject, inflight_id */
+	struct map subjects;        /* of owned struct inflight_subject */
+	struct dedup_inflight ids, payloads;
 	struct buf last_id;
 };
 
@@ -146,6 +143,7 @@ struct stream {
 
 	struct stream_batch *open; /* being filled, or NULL */
 	struct buf compressed;     /* payload of the message that is being proposed */
+	struct payload_hasher hasher;
 	struct stream_inflight inflight;
 	struct stream_req config_req;
 
@@ -250,14 +248,23 @@ void subject_scans_cancel_all(struct stream *s);
 void inflight_clear(struct stream *s);
 /* Removes the messages of a batch that the log refused. Newest batch first. */
 void inflight_remove_batch(struct stream *s, struct stream_batch *b);
-/* Finds the message id of the newest message in flight again. */
-void inflight_last_id_find(struct stream *s);
 /* Takes the counts of a batch that is applied or refused out of the counts in flight. */
 void inflight_subtract(struct stream *s, const struct stream_batch *b);
 /* Counts messages that the open batch removes. */
 void inflight_add_drops(struct stream *s, uint64_t msgs, uint64_t bytes);
 void inflight_add_subject(struct stream *s, const struct stream_publish *m, uint64_t seq, uint64_t bytes);
-void inflight_add_id(struct stream *s, struct slice id, uint64_t seq);
+
+/* duplicates.c */
+/* Sets m->payload_fingerprint if the stream remembers payloads. */
+void duplicates_fingerprint_payload(struct stream *s, struct stream_publish *m);
+/* Returns the trailer for the record of the message, in `out`. */
+struct slice duplicates_trailer(
+	const struct stream *s, const struct stream_publish *m, uint8_t out[RECORD_TRAILER_MAX]);
+void duplicates_add_proposed(struct stream *s, const struct stream_publish *m, const struct record *r);
+/* Forgets the messages after inflight.last_seq, which the log has refused. */
+void duplicates_take_back(struct stream *s);
+/* Frees large tables when no message is in flight. */
+void duplicates_release_idle(struct stream *s);
 
 /* sync.c */
 void syncs_run(struct stream *s); /* completes waiting requests of stream_sync */

@@ -132,6 +132,9 @@ static void make(struct stream_care *c)
 		if (s->kind == MODEL_MAX_MSGS || s->kind == MODEL_DISCARD_NEW)
 			buf_printf(&b, ",\"max_msgs\":%llu", (unsigned long long)s->limit);
 		if (s->kind == MODEL_MAX_BYTES) buf_printf(&b, ",\"max_bytes\":%llu", (unsigned long long)s->limit);
+		if (s->dedups_content)
+			buf_printf(&b, ",\"metadata\":{\"thebes.dedup_content\":\"%lluns\"}",
+				(unsigned long long)s->window_ns);
 		if (c->index % 2) buf_append_str(&b, ",\"compression\":\"s2\"");
 		if (s->kind == MODEL_TTL) buf_append_str(&b, ",\"allow_msg_ttl\":true");
 		if (s->kind == MODEL_SUBJECT_NEW)

@@ -370,6 +370,7 @@ static const struct model_pub *choose_message(struct world *w)
 		if (covered) seq = covered;
 		const struct model_pub *p = s->slots[seq].pub;
 		if (!p || p->payload_bytes < 2 * NEEDLE_BYTES || model_presence(s, seq) != MODEL_LIVE) continue;
+		if (model_pub_is_ambiguous(p)) continue;
 		if (covered) sim_count(w->s, "fault in what the state covers");
 		return p;
 	}

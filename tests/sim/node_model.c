@@ -138,8 +138,19 @@ void model_pub_id(struct model *b, struct model_pub *p, uint64_t id)
 	b->by_id[id] = p;
 }
 
+void model_pub_repeat(struct model_pub *p, struct model_pub *earlier)
+{
+	p->twin = earlier;
+	earlier->twin = p;
+	p->payload_bytes = earlier->payload_bytes;
+	p->subject = (earlier->subject + 1) % MODEL_SUBJECTS;
+}
+
+bool model_pub_is_ambiguous(const struct model_pub *p) { return p->twin && p->twin->outcome != MODEL_DUPLICATE; }
+
 void model_payload(const struct model_pub *p, struct buf *out)
 {
+	if (p->twin && p->twin->number < p->number) p = p->twin;
 	size_t begin = out->n;
 	buf_printf(out, "%llu:", ull(p->number));
 	if (out->n - begin >= p->payload_bytes) return;
@@ -182,6 +193,26 @@ static void put_at(struct model *b, struct model_pub *p, uint64_t seq, const cha
 	if (seq > s->last) s->last = seq;
 }
 
+/* Returns the longest time that may lie between the storing of two messages. */
+static uint64_t apart_at_most_ns(const struct model_pub *first, const struct model_pub *then)
+{
+	if (first->time_ns && then->time_ns) return (uint64_t)(then->time_ns - first->time_ns);
+	return then->ended_ns - u64_min(first->sent_ns, then->ended_ns);
+}
+
+/* A payload may be stored again within the window only if damage has destroyed the first one. */
+static void check_payload(struct model *b, const struct model_pub *p)
+{
+	const struct model_stream *s = &b->stream[p->stream];
+	const struct model_pub *o = p->twin;
+	if (!o || o->outcome != MODEL_STORED || !o->ended_ns) return;
+	const struct model_pub *first = o->seq < p->seq ? o : p, *then = o->seq < p->seq ? p : o;
+	if (s->is_damaged || first->seq <= s->given_up) return;
+	if (apart_at_most_ns(first, then) + DUPLICATE_SLACK_NS < s->window_ns)
+		model_violated(b, "TWICE: %s stored one payload at %llu and at %llu, within the window of %.3f s",
+			s->name, ull(first->seq), ull(then->seq), (double)s->window_ns / 1e9);
+}
+
 /* Was the same id stored before, so recently that this must be a duplicate, or so long ago that it cannot be one? */
 static void check_id(struct model *b, const struct model_pub *p)
 {
@@ -190,8 +221,7 @@ static void check_id(struct model *b, const struct model_pub *p)
 		if (o == p || o->stream != p->stream || o->generation != p->generation || o->outcome != MODEL_STORED)
 			continue;
 		const struct model_pub *first = o->seq < p->seq ? o : p, *then = o->seq < p->seq ? p : o;
-		uint64_t at_most = then->ended_ns - u64_min(first->sent_ns, then->ended_ns);
-		if (first->time_ns && then->time_ns) at_most = (uint64_t)(then->time_ns - first->time_ns);
+		uint64_t at_most = apart_at_most_ns(first, then);
 		if (at_most + DUPLICATE_SLACK_NS < s->window_ns)
 			model_violated(b,
 				"TWICE: %s stored id %llu at %llu and at %llu, at most %.3f s apart, the window is "
@@ -207,7 +237,8 @@ static void acked_as_duplicate(struct model *b, struct model_pub *p, uint64_t se
 	const struct model_pub *o = seq < s->cap ? s->slots[seq].pub : NULL;
 	p->outcome = MODEL_DUPLICATE;
 	p->seq = seq;
-	if (!p->id || (o && o->id != p->id))
+	bool has_cause = o ? o == p->twin || (p->id && o->id == p->id) : p->id || p->twin;
+	if (!has_cause)
 		model_violated(b, "FALSE DUPLICATE: %s says that publish %llu (id %llu) is %llu, which has id %llu",
 			s->name, ull(p->number), ull(p->id), ull(seq), ull(o ? o->id : 0));
 	if (o && p->sent_ns > o->ended_ns && o->ended_ns && p->sent_ns - o->ended_ns > s->window_ns + SECONDS(1))
@@ -237,6 +268,7 @@ void model_pub_acked(struct model *b, struct model_pub *p, uint64_t seq, bool du
 			b, "EXPECTED last sequence %llu, stored at %llu in %s", ull(p->expected), ull(seq), s->name);
 	if (p->is_misdirected) model_violated(b, "EXPECTED another stream, stored at %llu in %s", ull(seq), s->name);
 	check_id(b, p);
+	check_payload(b, p);
 }
 
 void model_pub_refused(struct model *b, struct model_pub *p, uint64_t now_ns)
@@ -275,6 +307,7 @@ struct model_pub *model_seen(
 	bool good = colon > 0 && slice_to_u64(slice_first(payload, (size_t)colon), &number) == OK && number > 0 &&
 		    number <= b->pub_count;
 	struct model_pub *p = good ? b->pubs[number - 1] : NULL;
+	if (p && p->twin && subject.n && subject.p[subject.n - 1] == 'a' + p->twin->subject) p = p->twin;
 	if (p) model_subject(s, p->stream, p->subject, &name);
 	if (!p || p->stream != stream || p->generation != s->generation || !slice_eq(buf_slice(&name), subject) ||
 		!payload_is(p, payload)) {
@@ -302,6 +335,7 @@ struct model_pub *model_seen(
 	p->time_ns = time_ns;
 	if (p->outcome != MODEL_STORED) put_at(b, p, seq, "the stream");
 	if (is_new && p->ended_ns) check_id(b, p);
+	if (is_new && p->ended_ns) check_payload(b, p);
 	return p;
 }
 

@@ -30,6 +30,8 @@ struct model_pub {
 	uint32_t payload_bytes, header_bytes;
 	uint64_t id;               /* message id; 0: none */
 	struct model_pub *same_id; /* the previous publish with that id, borrowed */
+	/* The one other publish with the same payload, borrowed. It has another subject, which tells them apart. */
+	struct model_pub *twin;
 	bool expects_seq, expects_subject_seq, expects_id;
 	bool expires;        /* a second after it was stored */
 	bool is_misdirected; /* it expects another stream */
@@ -112,6 +114,7 @@ struct model_stream {
 	enum model_kind kind;
 	uint64_t limit;           /* messages, messages per subject, or bytes */
 	uint64_t window_ns;       /* of duplicates */
+	bool dedups_content;      /* within the same window */
 	unsigned generation;      /* incremented when the stream is deleted */
 	struct model_slot *slots; /* owned, by sequence from 1 */
 	uint64_t cap, last;       /* highest sequence that is known to be assigned */
@@ -139,7 +142,11 @@ void model_violated(struct model *b, const char *fmt, ...) printf_like(2, 3);
 struct model_pub *model_pub_new(struct model *b, unsigned stream, unsigned subject, uint64_t now_ns);
 /* Assigns a message id to the publish. */
 void model_pub_id(struct model *b, struct model_pub *p, uint64_t id);
-/* The payload is a function of the number and payload_bytes. */
+/* Gives the publish the payload of an earlier one that has no twin yet. */
+void model_pub_repeat(struct model_pub *p, struct model_pub *earlier);
+/* Returns true if the disk may have the payload also as part of another message. */
+bool model_pub_is_ambiguous(const struct model_pub *p);
+/* The payload is a function of payload_bytes and the number: of the earlier one of twins. */
 void model_payload(const struct model_pub *p, struct buf *out);
 void model_subject(const struct model_stream *s, unsigned stream, unsigned subject, struct buf *out);
 void model_pub_acked(struct model *b, struct model_pub *p, uint64_t seq, bool duplicate, uint64_t now_ns);

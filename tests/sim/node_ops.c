@@ -64,6 +64,7 @@ static void publish_answered(struct peer_call *c, const struct wire_op *op)
 	} else {
 		bool duplicate = memmem(op->payload.p, op->payload.n, "\"duplicate\"", 11) != NULL;
 		sim_count(w->s, duplicate ? "publish duplicate" : "publish acked");
+		if (duplicate && !p->id) sim_count(w->s, "publish duplicate by payload");
 		model_pub_acked(&w->model, p, seq, duplicate, now);
 	}
 	world_trace(w, "publish %llu id %llu on %s: %s %llu", (unsigned long long)p->number, (unsigned long long)p->id,
@@ -81,6 +82,17 @@ static void pick_id(struct world *w, struct stream_care *c, struct model_pub *p)
 	if (world_chance(w, 55)) return;
 	if (!*at || world_chance(w, 60)) *at = ++w->next_id;
 	model_pub_id(&w->model, p, *at);
+}
+
+/* Repeats the payload of the newest publish, which is often in flight, or of an older one. */
+static void pick_payload(struct world *w, struct stream_care *c, struct model_pub *p)
+{
+	struct model_pub **at = &c->repeatable[sim_below(w->s, COUNT_OF(c->repeatable))];
+	struct model_pub *earlier = world_chance(w, 30) ? c->repeatable[0] : *at;
+	if (earlier && !earlier->twin && earlier->generation == p->generation && world_chance(w, 20))
+		model_pub_repeat(p, earlier);
+	if (!*at || (*at)->twin || world_chance(w, 10)) *at = p;
+	c->repeatable[0] = p;
 }
 
 static void pick_expectation(struct world *w, const struct model_stream *s, struct model_pub *p)
@@ -138,6 +150,7 @@ static void publish(struct world *w, struct peer *p, struct stream_care *c, size
 	struct model_pub *pub =
 		model_pub_new(&w->model, c->index, (unsigned)sim_below(w->s, MODEL_SUBJECTS), world_now(w));
 	pub->payload_bytes = (uint32_t)world_between(w, 12, world_chance(w, 80) ? 200 : 12000);
+	if (s->dedups_content) pick_payload(w, c, pub);
 	pick_id(w, c, pub);
 	pub->expires = s->kind == MODEL_TTL && world_chance(w, 50);
 	pick_expectation(w, s, pub);

@@ -111,6 +111,8 @@ static void draw_streams(struct world *w)
 		if (s->kind == MODEL_PER_SUBJECT || s->kind == MODEL_SUBJECT_NEW) s->limit = world_between(w, 1, 6);
 		if (s->kind == MODEL_MAX_BYTES) s->limit = world_between(w, 14000, 90000);
 		s->window_ns = MILLIS(world_chance(w, 50) ? world_between(w, 300, 3000) : 120000);
+		/* interest retention acknowledges messages that it neither stores nor remembers */
+		s->dedups_content = s->kind != MODEL_INTEREST && world_chance(w, 50);
 		draw_consumers(w, s);
 		care_init(w, i);
 	}
@@ -274,7 +276,7 @@ struct erased_look {
 static void note_needle(struct erased_look *k, const struct model_pub *p)
 {
 	struct buf payload = { 0 };
-	if (!p->is_erased || p->payload_bytes < 2 * ERASE_NEEDLE) return;
+	if (!p->is_erased || p->payload_bytes < 2 * ERASE_NEEDLE || model_pub_is_ambiguous(p)) return;
 	if (p->generation != k->w->model.stream[p->stream].generation) return;
 	model_payload(p, &payload);
 	buf_append(&k->needles, payload.p + payload.n - ERASE_NEEDLE, ERASE_NEEDLE);
@@ -463,6 +465,7 @@ static bool seed_run(struct batch *st, uint64_t seed)
 static const struct batch_floor floors[] = {
 	{ "publish acked", 50 },
 	{ "publish duplicate", 1 },
+	{ "publish duplicate by payload", 0.5 },
 	{ "publish unknown", 1 },
 	{ "publish refused: expected sequence", 0.3 },
 	{ "publish refused: discard new", 0.3 },
@@ -521,6 +524,8 @@ static const struct batch_bug bugs[] = {
 	{ "bug_purge_not_replayed", 80, 0 },
 	{ "bug_acks_not_replayed", 80, 0 },
 	{ "bug_ids_in_flight_unseen", 80, 0 },
+	{ "bug_payloads_in_flight_unseen", 80, 0 },
+	{ "bug_payload_key_forgotten", 150, 0 },
 	{ "bug_last_in_flight_unseen", 80, 0 },
 	{ "bug_in_flight_uncounted", 80, 0 },
 	{ "bug_delete_not_logged", 80, 0 },

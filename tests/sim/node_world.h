@@ -72,6 +72,7 @@ struct stream_care {
 	uint64_t last_full;
 	/* recently used ids */
 	uint64_t ids[8];
+	struct model_pub *repeatable[8]; /* borrowed: the newest publish, and older ones */
 	/* consuming all messages at the end */
 	bool is_draining, is_drained[MODEL_CONSUMERS_MAX];
 	uint64_t drain_from_ns;

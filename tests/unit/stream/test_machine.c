@@ -159,13 +159,15 @@ static void publish(struct history *h, unsigned subject, size_t n, const char *h
 {
 	char name[16];
 	int len = snprintf(name, sizeof name, "s.%u", subject);
-	uint8_t note[2] = { (uint8_t)subject, (uint8_t)n };
+	uint8_t note[2] = { (uint8_t)subject, (uint8_t)n },
+		trailer[RECORD_TRAILER_MAX] = { note[0], note[1], [FINGERPRINT_BYTES] = 1 };
 	apply(h, (struct record) { .kind = RECORD_MSG,
 			 .flags = flags,
 			 .seq = h->m.seqs.last_seq + 1,
 			 .subject = slice_of(name, (size_t)len),
 			 .headers = headers ? slice_of_str(headers) : SLICE_NULL,
-			 .payload = slice_of(payload, n) });
+			 .payload = slice_of(payload, n),
+			 .trailer = slice_of(trailer, h->still ? n % 3 * RECORD_TRAILER_UNIT : 0) });
 	buf_append(&h->subject_of, note, 2);
 }
 
@@ -223,7 +225,7 @@ static void any_record(struct history *h)
 		char json[200];
 		(void)snprintf(json, sizeof json,
 			"{\"name\":\"S\",\"max_msgs_per_subject\":%d,\"allow_rollup_hdrs\":true,\"duplicate_window\":"
-			"60000000000,\"allow_msg_ttl\":true}",
+			"60000000000,\"allow_msg_ttl\":true,\"metadata\":{\"thebes.dedup_content\":\"5m\"}}",
 			(int)below(h, 60) - 10);
 		apply(h, (struct record) { .kind = RECORD_CONFIG, .payload = slice_of_str(json) });
 	}
@@ -243,6 +245,19 @@ static void check_expiries_equal(struct machine *a, struct machine *b)
 	}
 }
 
+static void check_fingerprints_equal(const struct dedup *a, const struct dedup *b)
+{
+	assert_int_equal(a->count, b->count);
+	for (size_t i = 0; i < a->block_count; i++) {
+		const struct dedup_block *block = &a->blocks[a->at + i];
+		for (size_t k = 0; k < block->count; k++) {
+			struct fingerprint f = fingerprint_get(block->entries + k * DEDUP_ENTRY_BYTES);
+			assert_int_not_equal(dedup_find(a, f, 0), 0);
+			assert_int_equal(dedup_find(a, f, 0), dedup_find(b, f, 0));
+		}
+	}
+}
+
 static void check_equal(struct machine *a, struct machine *b)
 {
 	assert_int_equal(a->hash, b->hash);
@@ -253,7 +268,9 @@ static void check_equal(struct machine *a, struct machine *b)
 	assert_int_equal(a->time_ns, b->time_ns);
 	assert_int_equal(a->last_time_ns, b->last_time_ns);
 	assert_int_equal(a->subjects.by_name.count, b->subjects.by_name.count);
-	assert_int_equal(a->dedup.by_id.count, b->dedup.by_id.count);
+	check_fingerprints_equal(&a->ids, &b->ids);
+	check_fingerprints_equal(&a->payloads, &b->payloads);
+	assert_true(fingerprint_eq(a->payload_key, b->payload_key));
 	assert_true(slice_eq(buf_slice(&a->last_msg_id), buf_slice(&b->last_msg_id)));
 	check_expiries_equal(a, b);
 	assert_true(stream_config_equal(&a->config, &b->config));
@@ -605,7 +622,7 @@ static void one_subject_has_most(void **state)
 /* Many message ids expire with the next message, maybe much later: no single record removes all of them. */
 static void ids_go_by_and_by(void **state)
 {
-	enum { IDS = 2000, A_RECORD_MAX = 20 };
+	enum { IDS = 5000, A_RECORD_MAX = DEDUP_BLOCK_ENTRIES };
 	struct stream_config c = config_of("{\"name\":\"S\",\"subjects\":[\"s\"],\"duplicate_window\":1000000000}");
 	(void)state;
 	struct machine m;
@@ -618,12 +635,12 @@ static void ids_go_by_and_by(void **state)
 		r.headers = slice_of_str(headers);
 		assert_int_equal(machine_apply(&m, r.seq, &r, &ev), OK);
 	}
-	assert_int_equal(m.dedup.by_id.count, IDS);
+	assert_int_equal(m.ids.count, IDS);
 	r.headers = SLICE_NULL;
-	for (r.time_ns += (int64_t)SECONDS(2); m.dedup.by_id.count; r.seq++, r.time_ns++) {
-		size_t before = m.dedup.by_id.count;
+	for (r.time_ns += (int64_t)SECONDS(2); m.ids.count; r.seq++, r.time_ns++) {
+		size_t before = m.ids.count;
 		assert_int_equal(machine_apply(&m, r.seq, &r, &ev), OK);
-		assert_in_range(before - m.dedup.by_id.count, 1, A_RECORD_MAX);
+		assert_in_range(before - m.ids.count, 1, A_RECORD_MAX);
 	}
 	machine_deinit(&m);
 	stream_config_deinit(&c);

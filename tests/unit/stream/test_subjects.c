@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The subjects of a stream, and the message ids of the duplicate window. */
+/* The subjects of a stream. */
 #include "check.h"
 
 #include "machine.h"
@@ -86,28 +86,6 @@ static void unkept_newest_stays_a_bound(void **state)
 	subjects_deinit(&t);
 }
 
-static void ids_expire_in_order(void **state)
-{
-	struct dedup d;
-	(void)state;
-	dedup_init(&d, 1);
-	dedup_add(&d, SLICE("one"), 1, 10);
-	dedup_add(&d, SLICE("two"), 2, 20);
-	dedup_add(&d, SLICE("one"), 3, 30); /* repeated after its window: the newer one counts */
-	assert_int_equal(dedup_find(&d, SLICE("one"))->seq, 3);
-	dedup_expire(&d, 20, SIZE_MAX);
-	assert_non_null(dedup_find(&d, SLICE("two")));
-	dedup_expire(&d, 21, SIZE_MAX);
-	assert_null(dedup_find(&d, SLICE("two")));
-	assert_int_equal(d.removed_count, 0); /* never written: nothing to delete */
-	dedup_begin_capture(&d, false);
-	dedup_captured(&d);
-	dedup_expire(&d, 31, SIZE_MAX);
-	assert_int_equal(d.removed_count, 1);
-	assert_int_equal(d.removed[0], 3);
-	dedup_deinit(&d);
-}
-
 static void many_are_freed_in_steps(void **state)
 {
 	enum { MANY = 20000, STEP = 1000 };
@@ -137,7 +115,6 @@ int main(void)
 		cmocka_unit_test(counts_and_ends),
 		cmocka_unit_test(ids_are_given_out_alike),
 		cmocka_unit_test(unkept_newest_stays_a_bound),
-		cmocka_unit_test(ids_expire_in_order),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

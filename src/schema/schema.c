@@ -14,6 +14,7 @@ static const struct schema_ops *const type_ops[SCHEMA_TYPE_COUNT] = {
 	[SCHEMA_JSON] = &schema_json_ops,
 	[SCHEMA_AVRO] = &schema_avro_ops,
 	[SCHEMA_PROTOBUF] = &schema_protobuf_ops,
+	[SCHEMA_GRAPHQL] = &schema_graphql_ops,
 };
 
 struct schema {

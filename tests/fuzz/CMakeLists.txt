@@ -22,6 +22,8 @@ add_custom_target(fuzz_targets)
 
 # Targets in the order of the modules.
 thebes_fuzz(fuzz_conf SOURCES fuzz_conf.c MODULES conf base)
+thebes_fuzz(fuzz_protobuf SOURCES fuzz_protobuf.c MODULES schema)
+thebes_fuzz(fuzz_graphql SOURCES fuzz_graphql.c MODULES schema)
 thebes_fuzz(fuzz_record SOURCES fuzz_record.c MODULES log)
 thebes_fuzz(fuzz_log_store SOURCES fuzz_log_store.c MODULES log PRIVATE_OF log)
 foreach(part wire headers connect_json)

@@ -14,6 +14,7 @@ enum {
 	PROTO_DECLS_MAX = 32768,
 	PROTO_NAME_BYTES_MAX = 512, /* of a full name */
 	PROTO_DEPTH_MAX = 100,      /* of messages below the top of a document, as in the C++ and Python libraries */
+	PROTO_DESCRIPTOR_BYTES_MAX = 1024 * 1024,
 	PROTO_NUMBER_MAX = (1 << 29) - 1,
 };
 
@@ -151,7 +152,6 @@ struct proto_program {
 	struct proto_position custom_option_position;
 };
 
-/* protobuf.c */
 void *proto_alloc(struct proto_program *program, size_t bytes); /* zeroed */
 struct slice proto_copy(struct proto_program *program, struct slice text);
 /* Appends a declaration to `parent`, which may be NULL. */
@@ -166,7 +166,7 @@ const struct proto_decl *proto_range_find(const struct proto_decl *owner, int64_
 /* Sets the error and returns false. */
 bool proto_fail(struct schema_error *error, struct proto_position position, const char *format, ...) printf_like(3, 4);
 
-/* proto_options.c: returns the standard option with this name, or NULL if `owner` does not set it. */
+/* Returns the standard option with this name, or NULL if `owner` does not set it. */
 const struct proto_decl *proto_option_find(const struct proto_decl *owner, const char *name);
 
 /* Returns the file, or NULL after an error. `text` must belong to the program. */

@@ -245,10 +245,8 @@ static bool proto_unescape_unicode(struct slice *rest, size_t digit_count, struc
 		code = 0x10000 + ((code & 0x3ff) << 10 | (low & 0x3ff));
 		*rest = after;
 	}
-	static const uint8_t leads[] = { 0, 0xc0, 0xe0, 0xf0 };
-	int trailing = (code >= 0x80) + (code >= 0x800) + (code >= 0x10000);
-	buf_append_byte(out, (uint8_t)(leads[trailing] | code >> 6 * trailing));
-	while (trailing-- > 0) buf_append_byte(out, (uint8_t)(0x80 | (code >> 6 * trailing & 0x3f)));
+	uint8_t bytes[4];
+	buf_append(out, bytes, schema_utf8_encode(bytes, code));
 	return true;
 }
 

@@ -28,7 +28,6 @@ struct proto_parser {
 	bool has_failed;
 };
 
-/* proto_lex.c */
 void proto_advance(struct proto_parser *parser);
 /* Records an error at the current token. */
 void proto_refuse(struct proto_parser *parser, const char *format, ...) printf_like(2, 3);
@@ -46,10 +45,10 @@ uint64_t proto_read_unsigned(struct proto_parser *parser, uint64_t max, const ch
 /* Reads an integer from -max - 1 to max. */
 int64_t proto_read_signed(struct proto_parser *parser, int64_t max, const char *expected);
 
-/* proto_parse.c: adds a declaration at the current token. */
+/* Adds a declaration at the current token. */
 struct proto_decl *proto_declare(struct proto_parser *parser, struct proto_decl *parent, enum proto_kind kind);
 
-/* proto_options.c */
+/* Parses "name = value". */
 void proto_parse_option(struct proto_parser *parser, struct proto_decl *owner);
 /* Parses "[name = value, ...]" if it is there. */
 void proto_parse_option_list(struct proto_parser *parser, struct proto_decl *owner);

@@ -132,6 +132,18 @@ static bool proto_root_select(struct proto_program *program, struct slice name, 
 	return schema_error_set(error, "the file defines no top-level message \"%.*s\"", SLICE_FMT(name));
 }
 
+/* A descriptor repeats full names, so it can be many times larger than the text. It is sent to each SDK client. */
+static bool proto_descriptor_check(const struct proto_program *program, struct schema_error *error)
+{
+	struct buf descriptor = { 0 };
+	proto_descriptor(program, SLICE_NULL, &descriptor);
+	size_t bytes = descriptor.n;
+	buf_deinit(&descriptor);
+	return bytes <= PROTO_DESCRIPTOR_BYTES_MAX ||
+	       schema_error_set(
+		       error, "the descriptor has %zu bytes; the limit is %d", bytes, PROTO_DESCRIPTOR_BYTES_MAX);
+}
+
 static struct slice proto_symbol_key(const void *item) { return ((const struct proto_decl *)item)->full_name; }
 
 static void proto_free(void *compiled)
@@ -150,7 +162,8 @@ static void *proto_compile(struct slice text, struct slice message_name, struct 
 	map_init(&program->symbols, hash_bytes(text.p, text.n, 0), proto_symbol_key);
 	program->file = proto_parse(program, proto_copy(program, text), false, error);
 	if (program->file && proto_imports_load(program, error) && proto_link(program, error) &&
-		proto_check(program, error) && proto_root_select(program, message_name, error))
+		proto_check(program, error) && proto_root_select(program, message_name, error) &&
+		proto_descriptor_check(program, error))
 		return program;
 	proto_free(program);
 	return NULL;

@@ -55,9 +55,4 @@ static inline void verdict_of_change(enum schema_type type, const char *before, 
 	schema_free(newer);
 }
 
-static inline void text_repeat(struct buf *text, const char *part, size_t count)
-{
-	while (count-- > 0) buf_append_str(text, part);
-}
-
 #endif

@@ -10,14 +10,17 @@
 #include <poll.h>
 #include <unistd.h>
 
+#include "thebes/js_error.h"
+
 enum { WINDOW_MAX = 65536, POLL_MS = 200 };
 #define WINDOW_BYTES (8 * MIB) /* limit for payload in flight; a single message may be larger */
 
-enum msg_state { SENT, STORED, REFUSED };
+/* INVALID: a line that does not match the schema. That says nothing about the other lines, so they are sent too. */
+enum msg_state { SENT, STORED, REFUSED, INVALID };
 struct sent_msg {
 	enum msg_state state;
 	uint64_t bytes;
-	json_t *ack; /* owned; for --json, until all earlier ones are printed */
+	json_t *ack; /* owned; for --json or INVALID, until all earlier ones are printed */
 };
 
 enum source { FROM_MEMORY, FROM_LINES };
@@ -36,6 +39,7 @@ struct producer {
 	uint64_t window, window_bytes;
 	uint64_t sent, answered_to, stored;    /* messages; answered_to: all up to this number are STORED or REFUSED */
 	uint64_t known;                        /* stored ones that an earlier run had stored, by id or payload */
+	uint64_t invalid_count;                /* lines that do not match the schema */
 	uint64_t first_refused, stored_behind; /* numbers begin with 1; messages stored after a refused one */
 	uint64_t seq_last, last_answer_ns;     /* last reply of the server, or last time without an open message */
 	char inbox[48], reason[300];           /* of the first refused message */
@@ -231,7 +235,10 @@ static void on_answer(struct producer *p, uint64_t number, const struct wire_op 
 	}
 	json_t *ack = json_loadb((const char *)op->payload.p, op->payload.n, 0, NULL);
 	json_t *error = json_object_get(ack, "error"), *seq = json_object_get(ack, "seq");
-	if (error) {
+	if (p->source == FROM_LINES && reply_number(error, "err_code") == js_error_code(JS_SCHEMA_VIOLATION)) {
+		f->state = INVALID;
+		f->ack = json_incref(ack);
+	} else if (error) {
 		struct buf reason = { 0 };
 		api_reason(&reason, error);
 		message_refused(p, number, buf_str(&reason));
@@ -247,6 +254,16 @@ static void on_answer(struct producer *p, uint64_t number, const struct wire_op 
 	json_decref(ack);
 }
 
+/* With --json the PubAck is printed too, so that line N of the output belongs to line N of the input. */
+static void report_invalid(struct producer *p, json_t *ack)
+{
+	p->invalid_count++;
+	reply_set(ack, "line", json_integer((json_int_t)p->answered_to));
+	if (!p->o->json)
+		cli_warn(p->o, "line %llu is not stored: %s", (unsigned long long)p->answered_to,
+			reply_text(ack, "error.description"));
+}
+
 /* Advances answered_to in order, and prints PubAcks with --json. */
 static void advance_answered(struct producer *p)
 {
@@ -260,7 +277,8 @@ static void advance_answered(struct producer *p)
 			if (p->first_refused && p->answered_to > p->first_refused) p->stored_behind++;
 		}
 		if (!f->ack) continue;
-		(void)output_json(f->ack);
+		if (f->state == INVALID) report_invalid(p, f->ack);
+		if (p->o->json) (void)output_json(f->ack);
 		json_decref(f->ack);
 		f->ack = NULL;
 	}
@@ -295,6 +313,10 @@ static int report_partial(const struct producer *p, const char *problem)
 	if (p->first_refused)
 		buf_printf(&text, "%s %llu is not stored: %s", what, (unsigned long long)p->first_refused, p->reason);
 	if (problem) buf_printf(&text, "%s%s", text.n ? "; " : "", problem);
+	if (p->invalid_count)
+		buf_printf(&text, "%s%llu of %llu lines %s not match the schema", text.n ? "; " : "",
+			(unsigned long long)p->invalid_count, (unsigned long long)p->answered_to,
+			p->invalid_count == 1 ? "does" : "do");
 	buf_printf(&text, "; %llu stored", (unsigned long long)p->stored);
 	if (p->stored_behind) buf_printf(&text, ", %llu of them behind it", (unsigned long long)p->stored_behind);
 	if (p->answered_to < p->sent) buf_printf(&text, ", %s %llu", what, (unsigned long long)open_from);
@@ -326,6 +348,7 @@ static int produce_finish(struct producer *p, int stopped_by)
 		(void)report_partial(p, text);
 		return EXIT_SIGNAL + stopped_by;
 	}
+	if (p->invalid_count) return report_partial(p, NULL);
 	if (!p->o->json) print_summary(p);
 	return EXIT_DONE;
 }

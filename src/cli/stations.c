@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes station ls`, `info`, `purge` and `rm`. */
 #include "consumer_group.h"
+#include "schemas.h"
 
 #include <unistd.h>
 
@@ -192,6 +193,7 @@ static void show_info(const struct options *o, json_t *info)
 		(void)printf("  kept until   %s\n",
 			strcmp(retention, "interest") == 0 ? "every group has acknowledged it" : "it is acknowledged");
 	show_limits(config);
+	schema_show_attachment(info);
 	show_stages(json_object_get(info, "stages"));
 	(void)printf("  messages     %lld", reply_number(state, "messages"));
 	if (reply_number(state, "messages") > 0)

@@ -22,7 +22,7 @@ must_check bool station_schema(const struct station *s, struct station_schema *o
  * mode has changed, also by a detach. It is not called for the attachment that a stream has when it is opened, nor when
  * the stream is deleted. There is one watcher; NULL removes it. */
 void stations_watch_schemas(struct stations *t, void (*changed)(void *arg, struct station *s), void *arg);
-/* Appends `,"schema":{…}` with the attachment and its counts; nothing if no schema is attached. */
+/* Appends `,"attached_schema":{…}` with the attachment and its counts; nothing if no schema is attached. */
 void station_schema_print(struct buf *b, const struct station *s);
 
 /* Work with schemas on the cpu lane. The stations close only when all jobs are done. */

@@ -86,6 +86,7 @@ static void rollout_ask(struct rollout *o, size_t i)
 	buf_deinit(&reply);
 	mem_free(question->audited);
 	question->audited = NULL;
+	question->handler = api_stream_update;
 	question->type = "stream_update_response";
 	question->stream = mem_strdup(stream->name);
 	question->has_changed = stream->needs_advisory;

@@ -318,11 +318,19 @@ bool api_check_new_stream(struct api_request *r)
 	return !is_name_confusable(r) && !overlaps(r) && may_have(r, true);
 }
 
+/* Applications create their streams at each start. That must not fail because an operator has attached a schema. */
+static bool keep_attachment(struct api_request *r, const struct station *s)
+{
+	const struct stream_schema *attached = &station_listed_config(s)->stages.schema;
+	if (!attached->name[0] || r->config.stages.schema.name[0]) return true;
+	return stream_config_set_schema(&r->config, attached, &r->error);
+}
+
 void api_stream_create(struct api_request *r)
 {
 	if (!parse_stream_config(r)) return;
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
-	if (s && !stream_config_equal(station_listed_config(s), &r->config)) {
+	if (s && !(keep_attachment(r, s) && stream_config_equal(station_listed_config(s), &r->config))) {
 		api_refuse(r, JS_STREAM_NAME_EXISTS, NULL);
 		return;
 	}

@@ -197,6 +197,21 @@ static void answer_dead_letter(
 	send_error(s, to, e);
 }
 
+/* A deposed leader may have checked the message against a version that is no longer active. So the rejection waits for
+ * an empty record, which only the current leader can commit. */
+static enum err answer_violation(struct station *s, struct reply_to to, const struct js_error *e)
+{
+	if (to.subject.n == 0 || stream_config(s->stream)->num_replicas <= 1) {
+		send_error(s, to, e);
+		return OK;
+	}
+	struct publish *p = publish_make(s, to);
+	p->rejection = mem_dup(e, sizeof *e);
+	enum err result = stream_propose_consumer(s->stream, SLICE_NULL, &p->req);
+	if (result != OK) publish_free(s->stations, p);
+	return result;
+}
+
 /* Returns true for a roll-up whose subject has wildcards: key-value clients purge several keys with it. */
 static bool is_pattern_rollup(const struct station *s, const struct stream_publish *m)
 {
@@ -279,6 +294,9 @@ bool station_try_accept(struct station *s, const struct msg *m, struct reply_to 
 	} else if (v == ADMIT_DEAD_LETTER) {
 		diag_count(s->stations->diag, COUNTER_publishes_rejected);
 		answer_dead_letter(s, to, &a.publish, &e);
+	} else if (e.id == JS_SCHEMA_VIOLATION) {
+		diag_count(s->stations->diag, COUNTER_publishes_rejected);
+		result = answer_violation(s, to, &e);
 	} else {
 		diag_count(s->stations->diag, COUNTER_publishes_rejected);
 		send_error(s, to, &e);

@@ -197,6 +197,7 @@ void station_schema_count(struct station *s, const struct admission *a)
 	diag_count(s->stations->diag, COUNTER_schema_violations);
 }
 
+/* The member is not called `schema`: the `nats` command fails on answers in which that is not a string. */
 void station_schema_print(struct buf *b, const struct station *s)
 {
 	const struct stream_schema *attached = &stream_config(s->stream)->stages.schema;
@@ -204,7 +205,7 @@ void station_schema_print(struct buf *b, const struct station *s)
 	struct station_schema found;
 	if (!attached->name[0]) return;
 	bool has_counts = checks && stream_schema_equal(&checks->resolved, attached);
-	buf_append_str(b, ",\"schema\":{\"name\":");
+	buf_append_str(b, ",\"attached_schema\":{\"name\":");
 	json_string_print(b, slice_of_str(attached->name));
 	if (attachment_find(s, attached, &found))
 		buf_printf(b, ",\"type\":\"%s\"", schema_type_name(found.schema->type));

@@ -18,7 +18,7 @@ struct publish {
 	bool duplicate;
 	uint64_t duplicate_of;
 	struct republish *republish; /* owned; NULL: the message is not republished */
-	struct js_error *rejection;  /* owned: the answer, once the message is stored as a dead letter; or NULL */
+	struct js_error *rejection;  /* owned: the answer once `req` is applied; NULL: a PubAck */
 	struct buf rollup_pattern;   /* the subject of a roll-up that has wildcards; else empty */
 	uint64_t rollup_seq;         /* of that message, while `req` is its purge */
 	enum msg_audience audience;  /* of the answer */

@@ -170,7 +170,9 @@ static void on_reset(void *arg, const struct catalogue_stream *row, uint64_t old
 	buf_printf(&((struct bed *)arg)->heard, "was%llu ", (unsigned long long)old);
 }
 static void on_led(void *arg, bool leading) { ((struct bed *)arg)->led = leading; }
-static const struct catalogue_ops ops = { on_added, on_changed, on_removed, on_reset, on_led, NULL, NULL };
+static const struct catalogue_ops ops = {
+	.added = on_added, .changed = on_changed, .removed = on_removed, .reset = on_reset, .lead = on_led
+};
 
 static bool is_led(void *arg) { return catalogue_is_leader(((struct bed *)arg)->catalogue); }
 static bool is_closed(void *arg) { return ((struct bed *)arg)->closed; }
@@ -532,6 +534,96 @@ static void hostile_state_is_refused(void **state)
 	close_bed(&b);
 }
 
+/* ---- schemas ---- */
+
+static enum err add_version(struct bed *b, const char *name, enum schema_type type, uint32_t number, struct slice text)
+{
+	const struct catalogue_schema_version v = { .number = number, .text = text };
+	struct ask a;
+	begin(&a);
+	catalogue_schema_add(b->catalogue, SLICE("$G"), slice_of_str(name), type, &v, &a.req);
+	return finish(b, &a);
+}
+
+static enum err activate(struct bed *b, const char *name, uint32_t number)
+{
+	const struct catalogue_schema_change change = {
+		.account = SLICE("$G"), .name = slice_of_str(name), .activate = number
+	};
+	struct ask a;
+	begin(&a);
+	catalogue_schema_change(b->catalogue, &change, &a.req);
+	return finish(b, &a);
+}
+
+static enum err delete_schema(struct bed *b, const char *name)
+{
+	struct ask a;
+	begin(&a);
+	catalogue_schema_delete(b->catalogue, SLICE("$G"), slice_of_str(name), &a.req);
+	return finish(b, &a);
+}
+
+/* Restarts, and compares the texts of all versions; the active ones have a star. */
+static void check_schemas_after_start(struct bed *b, const char *want)
+{
+	struct buf got = { 0 };
+	size_t count;
+	uint64_t hash = catalogue_hash(b->catalogue);
+	stop(b);
+	start(b);
+	const struct catalogue_schema **all = catalogue_schemas(b->catalogue, SLICE("$G"), &count);
+	for (size_t i = 0; i < count; i++)
+		for (uint32_t k = 0; k < all[i]->version_count; k++)
+			buf_printf(&got, "%.*s:%.*s%s ", SLICE_FMT(all[i]->name), SLICE_FMT(all[i]->versions[k]->text),
+				all[i]->versions[k]->number == all[i]->active ? "*" : "");
+	CHECK_BUF(&got, want);
+	assert_int_equal(catalogue_hash(b->catalogue), hash);
+	mem_free(all);
+	buf_deinit(&got);
+}
+
+static void schemas_are_found_again_whenever_checkpoints_run(void **state)
+{
+	(void)state;
+	for (uint64_t checkpoints_every = 0; checkpoints_every < 4; checkpoints_every++) {
+		struct bed b;
+		open_bed(&b, checkpoints_every);
+		assert_int_equal(add_version(&b, "b", SCHEMA_JSON, 1, SLICE("one")), OK);
+		assert_int_equal(add_version(&b, "b", SCHEMA_JSON, 2, SLICE("two")), OK);
+		assert_int_equal(add_version(&b, "a", SCHEMA_AVRO, 1, SLICE("old")), OK);
+		assert_int_equal(add_version(&b, "a", SCHEMA_AVRO, 2, SLICE("older")), OK);
+		check_schemas_after_start(&b, "a:old* a:older b:one* b:two ");
+		assert_int_equal(activate(&b, "b", 2), OK);
+		assert_int_equal(delete_schema(&b, "a"), OK);
+		assert_int_equal(add_version(&b, "a", SCHEMA_JSON, 1, SLICE("new")), OK);
+		check_schemas_after_start(&b, "a:new* b:one b:two* ");
+		assert_int_equal(activate(&b, "b", 1), OK);
+		check_schemas_after_start(&b, "a:new* b:one* b:two ");
+		close_bed(&b);
+	}
+}
+
+static void schema_records_that_do_not_fit_change_nothing(void **state)
+{
+	struct bed b;
+	uint8_t *large = mem_zalloc(STATE_VALUE_MAX);
+	(void)state;
+	open_bed(&b, 1);
+	assert_int_equal(add_version(&b, "a", SCHEMA_JSON, 2, SLICE("gap")), ERR_EXISTS);
+	assert_int_equal(add_version(&b, "a", SCHEMA_JSON, 1, SLICE("one")), OK);
+	assert_int_equal(add_version(&b, "a", SCHEMA_JSON, 1, SLICE("again")), ERR_EXISTS);
+	assert_int_equal(add_version(&b, "a", SCHEMA_AVRO, 2, SLICE("type")), ERR_EXISTS);
+	assert_int_equal(add_version(&b, "a", SCHEMA_JSON, 2, slice_of(large, STATE_VALUE_MAX)), ERR_TOO_LARGE);
+	assert_int_equal(activate(&b, "a", 2), ERR_NOT_FOUND);
+	assert_int_equal(activate(&b, "b", 1), ERR_NOT_FOUND);
+	assert_int_equal(delete_schema(&b, "b"), ERR_NOT_FOUND);
+	assert_null(catalogue_schema_find(b.catalogue, SLICE("other"), SLICE("a")));
+	check_schemas_after_start(&b, "a:one* ");
+	mem_free(large);
+	close_bed(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -548,6 +640,8 @@ int main(void)
 		cmocka_unit_test(renewing_changes_the_group),
 		cmocka_unit_test(hostile_entries_are_not_applied),
 		cmocka_unit_test(hostile_state_is_refused),
+		cmocka_unit_test(schemas_are_found_again_whenever_checkpoints_run),
+		cmocka_unit_test(schema_records_that_do_not_fit_change_nothing),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

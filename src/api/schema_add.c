@@ -142,12 +142,20 @@ static void addition_written(struct catalogue_req *q)
 		api_schema_refuse_err(r, q->result);
 }
 
+/* Editors add and remove a line end at the end of a file. */
+static struct slice text_without_blank_end(struct slice text)
+{
+	while (text.n && slice_find(SLICE(" \t\r\n"), text.p[text.n - 1]) >= 0) text.n--;
+	return text;
+}
+
 static const struct catalogue_schema_version *addition_find_equal(
 	const struct schema_addition *add, const struct catalogue_schema *schema)
 {
+	struct slice text = text_without_blank_end(buf_slice(&add->source.text));
 	for (uint32_t i = 0; schema && i < schema->version_count; i++) {
 		const struct catalogue_schema_version *v = schema->versions[i];
-		if (slice_eq(v->text, buf_slice(&add->source.text)) &&
+		if (slice_eq(text_without_blank_end(v->text), text) &&
 			slice_eq(v->message, buf_slice(&add->source.message)))
 			return v;
 	}

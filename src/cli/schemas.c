@@ -2,6 +2,8 @@
 /* `thebes schema add`, `ls`, `info`, `activate`, `attach`, `detach` and `rm`. */
 #include "schemas.h"
 
+#include <stdlib.h>
+
 #include "thebes/station.h"
 
 /* The server answers a change when the leaders of all streams have confirmed it, which may include an election. */
@@ -108,8 +110,22 @@ static json_t *addition_body(const struct options *o, struct slice text)
 		o->dry_run);
 }
 
-static int addition_fail(const struct options *o, const struct api_failure *failure)
+/* The server names a place in JSON by its offset. Returns the line of that place; 0 if the failure names none. */
+static size_t failure_line(const struct api_failure *failure, const char *content)
 {
+	static const char before[] = "invalid JSON at byte ";
+	const char *place = strstr(failure->text, before);
+	size_t line = 1;
+	if (!place) return 0;
+	for (size_t offset = strtoul(place + sizeof before - 1, NULL, 10); offset > 0 && *content; offset--)
+		line += *content++ == '\n';
+	return line;
+}
+
+static int addition_fail(const struct options *o, const struct api_failure *failure, const char *content)
+{
+	size_t line = failure_line(failure, content);
+	if (line) return cli_fail(o, "%s: see line %zu of the schema", failure->text, line);
 	if (strstr(failure->text, "schema_type must be"))
 		return cli_usage_error(o,
 			"the name %s does not tell the type: give --type json, protobuf, avro or graphql", o->args[1]);
@@ -130,7 +146,7 @@ static int addition_send(struct nats_conn *conn, const struct options *o, const 
 		reply = schema_try(conn, o, "ADD", token, json_incref(body), &second);
 		if (second.code != failure.code) failure = second;
 	}
-	return reply ? schema_finish(o, reply, show_added) : addition_fail(o, &failure);
+	return reply ? schema_finish(o, reply, show_added) : addition_fail(o, &failure, reply_text(body, "content"));
 }
 
 int cli_schema_add(struct nats_conn *conn, const struct options *o)

@@ -71,7 +71,7 @@ def test_a_file_is_the_same_version_however_it_was_saved(run, order):
         order.write_bytes(ORDER.replace("\n", end).encode(encoding))
         assert "has this content already, as version 1" in good(run("schema", "add", "order", order)), encoding
     for content, words in ((ORDER.encode("cp1252", "ignore"), ["line 2 of", "not UTF-8"]), (ORDER.encode("utf-16")[:-1], ["UTF-16"]),
-                           (b"\xef\xbb\xbf", ["is empty"]), (b" " * 600_000, ["512 KiB"]), (b'{"type": }', ["invalid schema"])):
+                           (b"\xef\xbb\xbf", ["is empty"]), (b" " * 600_000, ["512 KiB"]), (b'{\r\n"type": }', ["invalid schema", "line 2"])):
         order.write_bytes(content)
         bad(run("schema", "add", "order", order), 1, *words)
     bad(run("schema", "add", "order", order.parent), 1, "can not read")

@@ -5,11 +5,14 @@
  *   router_publish ──> remote subs ──one MESSAGE for each node──route──> router_publish (MSG_FROM_PEER) ──> clients
  *
  * Each node is connected to every other one, and a message takes one hop. Interest travels on the same route as messages,
- * in order, so that a reply cannot overtake the interest in its inbox. A node that reads too slowly loses messages, as
- * a slow subscriber does, and delays nobody.
+ * in order, so that a reply cannot overtake the interest in its inbox. A node that reads too slowly loses core
+ * messages, as a slow subscriber does, and delays nobody; consumers wait for it (sink_ops.is_congested).
  *
  * A channel is a class of traffic with routes of its own, so that none delays another. Messages use the first one. All
  * of them carry data that the owner sends (cluster_send).
+ *
+ * With all channels the owner must send something to each node on CLUSTER_RAFT four times a second. Two nodes that do
+ * not reach each other then get bridged routes, which a third node carries. To the owner they are like any other.
  *
  * Loop thread only. A reload changes `conf` first, then calls cluster_reload. */
 #ifndef THEBES_CLUSTER_H
@@ -82,6 +85,8 @@ struct cluster {
 	struct forward_pick *picks; /* owned: remote receivers of the messages being published, a stack */
 	size_t pick_count, pick_cap;
 	struct buf pick_queues; /* the names of their queues */
+	struct buf links;       /* the nodes that this one reaches directly, as last announced */
+	struct io_timer links_timer;
 };
 
 /* Does not listen: open `listener` with listener_open. */
@@ -116,6 +121,8 @@ struct cluster_node {
 	struct cluster_stats stats;
 	int64_t start_wall_ns;
 };
+/* Returns true if one of two nodes reports that it does not reach the other directly. Either may be this node. */
+bool cluster_link_is_broken(const struct cluster *c, struct slice node_id, struct slice other_id);
 size_t cluster_node_count(const struct cluster *c); /* connected nodes */
 /* Iterates over the connected nodes: `for (const struct list *at = NULL; cluster_next(c, &at, &node);)`. */
 bool cluster_next(const struct cluster *c, const struct list **at, struct cluster_node *out);

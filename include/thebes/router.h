@@ -25,6 +25,7 @@ struct match;
 
 enum msg_flags {
 	MSG_FROM_PEER = 1, /* received over a link: only for local subs, and for the queue groups in `queues` */
+	MSG_RECEIPT = 2,   /* a PubAck or a consumer's status: small, and never dropped for a slow link */
 };
 
 /* Who may receive a message that the server publishes on behalf of a requester. The server has all permissions; the
@@ -60,6 +61,8 @@ struct sink_ops {
 	/* A receiver cannot keep up with this publisher (msg.from), which should pause for some milliseconds. NULL:
 	 * not supported. */
 	void (*slow)(struct sink *sink);
+	/* Returns true if a publisher that can wait should send nothing now. NULL: never. */
+	bool (*is_congested)(struct sink *sink);
 	/* Returns who may receive the server's messages to `reply`, a subject or a pattern, that this sink requested.
 	 * NULL: all. */
 	enum msg_audience (*audience)(struct sink *sink, struct slice reply);
@@ -163,6 +166,9 @@ size_t router_publish(struct router *r, const struct msg *m);
 
 /* Returns true if a sub matches `subject`. With a queue, only members of that group count. */
 bool router_has_interest(struct router *r, struct slice subject, struct slice queue);
+/* Returns true if the subject has receivers, and all are congested. Subs whose pattern begins with a wildcard only
+ * observe, and do not count. */
+bool router_is_congested(struct router *r, struct slice subject);
 /* Returns true if there is a subscription to exactly this subject. */
 bool router_has_topic(const struct router *r, struct slice subject);
 /* Returns a matching plain sub of this sink or NULL. For the 503 of no responders (spec §1.6). */

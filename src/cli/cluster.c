@@ -12,6 +12,20 @@ static bool member_is_true(const json_t *object, const char *key) { return json_
 
 /* ---- status ---- */
 
+static void broken_links_show(const json_t *cluster)
+{
+	json_t *pair;
+	size_t i;
+	json_array_foreach(json_object_get(cluster, "broken_links"), i, pair)
+	{
+		const char *one = json_string_value(json_array_get(pair, 0)),
+			   *other = json_string_value(json_array_get(pair, 1));
+		if (one && other)
+			(void)printf("%s and %s do not reach each other directly: check the network between them\n",
+				one, other);
+	}
+}
+
 /* Returns true if all members are ready. */
 static bool nodes_show(const struct options *o, const json_t *cluster)
 {
@@ -25,6 +39,7 @@ static bool nodes_show(const struct options *o, const json_t *cluster)
 		(void)printf(
 			"cluster %s, as node %s sees it\n", member_text(cluster, "name"), member_text(cluster, "node"));
 		if (*trouble) (void)printf("%s\n", trouble);
+		broken_links_show(cluster);
 		(void)printf("\n%-32s %-10s %s\n", "NODE", "STATE", "CATALOGUE");
 	}
 	json_array_foreach(json_object_get(cluster, "members"), i, node)

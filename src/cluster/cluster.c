@@ -37,6 +37,7 @@ void cluster_deinit(struct cluster *c)
 	buf_deinit(&c->pick_queues);
 	buf_deinit(&c->body);
 	buf_deinit(&c->queues);
+	buf_deinit(&c->links);
 	*c = (struct cluster) { .io = NULL };
 }
 
@@ -93,6 +94,7 @@ void cluster_start(struct cluster *c, const char *client_host, uint16_t client_p
 	c->is_open = true;
 	interest_watch_accounts(c);
 	cluster_warn_open(c);
+	links_start(c);
 	cluster_add_configured(c);
 }
 
@@ -129,6 +131,7 @@ void cluster_close(struct cluster *c)
 {
 	if (!c->io) return;
 	c->is_open = false;
+	io_timer_stop(c->io, &c->links_timer);
 	listener_close(&c->listener);
 	for (struct list *at; (at = list_first(&c->dialers)) != NULL;)
 		dialer_drop(CONTAINER_OF(at, struct dialer, link));
@@ -152,7 +155,7 @@ bool cluster_send(struct cluster *c, struct slice node_id, enum cluster_channel 
 	unsigned count, size_t pending_max)
 {
 	struct route *r = route_find(c, node_id, channel);
-	if (!r || conn_pending_bytes(&r->conn) > pending_max) return false;
+	if (!r || route_pending_bytes(r) > pending_max) return false;
 	route_write(r, ROUTE_DATA, parts, count);
 	return true;
 }
@@ -171,7 +174,7 @@ bool cluster_next(const struct cluster *c, const struct list **at, struct cluste
 			.node_name = slice_of_str(r->node_name),
 			.addr = r->addr,
 			.is_accepted = r->is_accepted,
-			.pending_bytes = conn_pending_bytes(&r->conn),
+			.pending_bytes = route_pending_bytes(r),
 			.sub_count = r->subs.count,
 			.stats = r->stats,
 			.start_wall_ns = r->start_wall_ns,

@@ -75,6 +75,17 @@ enum route_state {
 	ROUTE_OPEN,
 	ROUTE_CLOSED,
 };
+/* What a bridged route has in the place of a connection. */
+struct bridge {
+	struct route *carrier; /* borrowed: the direct route to the third node; NULL once the route is closed */
+	uint64_t session;      /* random; 0: the route is direct */
+	uint64_t sent_bytes, confirmed_bytes, received_bytes, reported_bytes;
+};
+/* A node that the other side of a route reaches directly. */
+struct far_link {
+	char node_id[NODE_ID_BYTES_MAX + 1];
+	unsigned trouble_ticks; /* for how long this node has not reached it directly */
+};
 struct route {
 	struct cluster *cluster;
 	struct list link; /* in cluster.routes */
@@ -90,11 +101,17 @@ struct route {
 	struct io_timer timer; /* opening: the deadline; open: PING; closed: the next slice of remote_subs_drop */
 	bool has_input;        /* since the timer fired last */
 	unsigned pings_out;
+	unsigned silent_ticks; /* of links.c, since the last input */
+	struct bridge bridge;
 	/* the other node; texts owned */
 	char *node_id, *node_name;
 	char *client_url;       /* NULL: clients are not told */
 	struct io_addr listens; /* where other nodes can connect to it */
 	bool is_lame;
+	uint16_t version;
+	bool has_links;         /* CLUSTER_RAFT: it has sent ROUTE_LINKS */
+	struct far_link *links; /* owned */
+	size_t link_count;
 	int64_t start_wall_ns;
 	/* messages */
 	struct sink sink;
@@ -104,6 +121,9 @@ struct route {
 	struct cluster_stats stats;
 	uint64_t dropped_logged_ns;
 };
+static inline bool route_is_bridged(const struct route *r) { return r->bridge.session != 0; }
+/* Returns a route without a connection, which closes unless it opens in time. */
+struct route *route_new(struct cluster *c, enum route_state state);
 void route_accept(struct cluster *c, struct io_stream *s);
 /* Connects to an address of the dialer. Returns false if that failed at once; then dialer_route_ended is not called. */
 must_check bool route_connect(struct dialer *d, const struct io_addr *addr);
@@ -113,6 +133,11 @@ void route_close_flushed(struct route *r, const char *why); /* after pending out
 void route_probe(struct route *r);
 /* Returns the open route to a node, or NULL. */
 struct route *route_find(const struct cluster *c, struct slice node_id, enum cluster_channel channel);
+/* The same, but NULL if that route is bridged. */
+struct route *route_find_direct(const struct cluster *c, struct slice node_id, enum cluster_channel channel);
+/* Returns the bytes that wait to be sent; for a bridged route, all that the other side has not confirmed. */
+size_t route_pending_bytes(const struct route *r);
+void route_on_frame(struct route *r, const struct route_frame *f);
 /* Writes a frame; drops it if the route is not open. */
 void route_write(struct route *r, enum route_frame_kind kind, const struct slice *parts, unsigned count);
 /* The same with the body in cluster.body. */
@@ -134,6 +159,23 @@ void nodes_route_closed(struct route *r);
 void nodes_on_frame(struct route *r, struct slice body);
 /* Announces the addresses for clients again. */
 void nodes_update_urls(struct cluster *c);
+
+/* ---- bridge.c: a route that a third node carries ---- */
+
+/* Begins to open a route to a node, on the channel of the carrier. */
+void bridge_open(struct route *carrier, struct slice node_id);
+void bridge_write(struct route *r, enum route_frame_kind kind, const struct slice *parts, unsigned count);
+void bridge_on_frame(struct route *carrier, struct slice body);
+/* Notifies the other side of a bridged route, or closes the routes that a direct one carried. */
+void bridge_route_closed(struct route *r);
+
+/* ---- links.c: which nodes reach each other, and when a route is bridged ---- */
+
+void links_start(struct cluster *c);
+void links_route_opened(struct route *r);
+void links_on_frame(struct route *r, struct slice body);
+/* Returns true if heartbeats of the node arrive over a direct route. */
+bool links_is_heard(const struct cluster *c, struct slice node_id);
 
 /* ---- interest.c ---- */
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* dialer — connects to one address until the node there is connected, and again when that route ends. Nothing happens
- * while there is a route to the node, whichever side made it. */
+ * while there is a direct route to the node, whichever side made it. */
 #include <stdio.h>
 
 #include "cluster_internal.h"
@@ -244,7 +244,7 @@ static void dialer_timer_fired(struct io_timer *t)
 	struct dialer *d = CONTAINER_OF(t, struct dialer, timer);
 	struct cluster *c = d->cluster;
 	if (d->route || d->is_resolving || !c->is_open) return;
-	if (d->node_id && route_find(c, slice_of_str(d->node_id), d->channel)) return; /* dialers_wake follows */
+	if (d->node_id && route_find_direct(c, slice_of_str(d->node_id), d->channel)) return; /* dialers_wake follows */
 	if (c->host.resolve && !is_numeric(d->host)) {
 		d->is_resolving = true;
 		c->resolving_count++;

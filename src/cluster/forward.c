@@ -31,13 +31,22 @@ static void forward_count_dropped(struct route *r)
 		(unsigned long long)r->stats.dropped_msgs);
 }
 
+static bool forward_is_congested(struct sink *sink)
+{
+	const struct route *r = CONTAINER_OF(sink, struct route, sink);
+	uint64_t limit = r->cluster->host.conf->max_pending_bytes / 2;
+	if (r->state != ROUTE_OPEN) return true; /* its interest is about to be removed */
+	return (route_is_bridged(r) || conn_pending_bytes_max(&r->conn) > limit) && route_pending_bytes(r) > limit;
+}
+
 /* Returns true if the message may still be added. Publishers are slowed down as by a slow client, but not for a node
  * that reads nothing at all. */
 static bool forward_has_space(struct route *r, const struct msg *m, size_t bytes)
 {
 	uint64_t limit = r->cluster->host.conf->max_pending_bytes;
-	if (conn_pending_bytes_max(&r->conn) + bytes <= limit / 2) return true;
-	size_t pending = conn_pending_bytes(&r->conn) + bytes;
+	if (!route_is_bridged(r) && conn_pending_bytes_max(&r->conn) + bytes <= limit / 2) return true;
+	if (m->flags & MSG_RECEIPT || (m->to.n && !forward_is_congested(&r->sink))) return true;
+	size_t pending = route_pending_bytes(r) + bytes;
 	bool is_stalled = conn_blocked_ns(&r->conn) > STALLED_NS;
 	if (pending > limit / 4 * 3 && !is_stalled && m->from && m->from->ops->slow) m->from->ops->slow(m->from);
 	if (pending <= limit) return true;
@@ -119,9 +128,10 @@ static enum msg_audience forward_audience(struct sink *sink, struct slice reply)
 	return MSG_FOR_CLIENTS;
 }
 
-const struct sink_ops forward_sink_ops = {
-	.deliver = forward_deliver, .chosen = forward_chosen, .audience = forward_audience
-};
+const struct sink_ops forward_sink_ops = { .deliver = forward_deliver,
+	.chosen = forward_chosen,
+	.audience = forward_audience,
+	.is_congested = forward_is_congested };
 
 /* ---- from other nodes ---- */
 

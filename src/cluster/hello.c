@@ -2,7 +2,8 @@
 /* hello — both sides introduce themselves, and each decides whether the other may join.
  *
  * Two nodes often dial each other at the same time. A node keeps one route to each other node and refuses a second one
- * as a duplicate. While neither is open yet, the one that was dialed by the node with the lower id wins. */
+ * as a duplicate. While neither is open yet, the one that was dialed by the node with the lower id wins. A direct route
+ * replaces a bridged one, and a bridged route replaces a direct one that is silent. */
 #include "cluster_internal.h"
 
 void hello_write(struct route *r)
@@ -82,7 +83,8 @@ static bool hello_is_acceptable(struct route *r, const struct route_hello *h, st
 {
 	struct cluster *c = r->cluster;
 	const char *name = c->host.conf->cluster.name;
-	const char *access = r->is_accepted ? hello_access_error(r, h) : NULL;
+	const char *access =
+		r->is_accepted && !route_is_bridged(r) ? hello_access_error(r, h) : NULL; /* else by the carrier */
 	struct route *same_name = hello_same_name(c, h);
 	if (access)
 		buf_append_str(why, access);
@@ -109,17 +111,24 @@ static struct route *hello_own_attempt(const struct route *of, struct slice node
 	LIST_EACH (at, &of->cluster->routes) {
 		struct route *r = CONTAINER_OF(at, struct route, link);
 		if (r != of && !r->is_accepted && r->state == ROUTE_HELLO_WAIT && r->channel == of->channel &&
-			slice_eq_str(node_id, r->node_id))
+			route_is_bridged(r) == route_is_bridged(of) && slice_eq_str(node_id, r->node_id))
 			return r;
 	}
 	return NULL;
+}
+
+/* Only one side may notice the silence of a direct route, so the side that asks for a bridged one decides. */
+static bool hello_replaces(const struct route *r, const struct route *open)
+{
+	if (route_is_bridged(r) == route_is_bridged(open)) return false;
+	return !route_is_bridged(r) || r->is_accepted || !links_is_heard(r->cluster, slice_of_str(open->node_id));
 }
 
 /* Returns true if another route to the same node exists or will soon. */
 static bool hello_is_duplicate(struct route *r, const struct route_hello *h)
 {
 	struct route *open = route_find(r->cluster, h->node_id, r->channel);
-	if (open) {
+	if (open && !hello_replaces(r, open)) {
 		route_probe(open);
 		return true;
 	}
@@ -141,10 +150,11 @@ static void hello_keep(struct route *r, const struct route_hello *h)
 	mem_free(r->node_id);
 	r->node_id = text_copy(h->node_id);
 	r->node_name = text_copy(h->node_name);
+	r->version = h->version;
 	r->listens = (struct io_addr) { .port = h->port };
 	struct slice host = h->host.n ? h->host : slice_of_str(r->addr.host);
 	memcpy(r->listens.host, host.p, size_min(host.n, sizeof r->listens.host - 1));
-	if (h->client_port == 0) return;
+	if (h->client_port == 0 || (route_is_bridged(r) && !h->client_host.n)) return;
 	host = h->client_host.n ? h->client_host : slice_of_str(r->addr.host);
 	cluster_url_print(&url, host, h->client_port);
 	r->client_url = text_copy(buf_slice(&url));
@@ -157,11 +167,13 @@ void hello_on_frame(struct route *r, struct slice body)
 	struct route_hello h;
 	struct buf why = { 0 };
 	bool is_compatible;
-	if (!route_hello_decode(body, &h, &is_compatible)) {
+	if (!route_hello_decode(body, &h, &is_compatible) ||
+		(is_compatible && route_is_bridged(r) && !slice_eq_str(h.node_id, r->node_id))) {
 		route_refuse(r, REFUSED_OTHER, "malformed greeting");
 		return;
 	}
-	if (r->is_accepted && h.channel < CLUSTER_CHANNELS) r->channel = (enum cluster_channel)h.channel;
+	if (r->is_accepted && !route_is_bridged(r) && h.channel < CLUSTER_CHANNELS)
+		r->channel = (enum cluster_channel)h.channel;
 	if (!is_compatible) {
 		buf_printf(&why,
 			"incompatible versions: one node speaks %u to %u, the other %u to %u; upgrade the older one",
@@ -172,6 +184,8 @@ void hello_on_frame(struct route *r, struct slice body)
 	} else if (hello_is_duplicate(r, &h)) {
 		route_refuse(r, REFUSED_DUPLICATE, "the nodes are connected already");
 	} else {
+		struct route *old = route_find(c, h.node_id, r->channel);
+		if (old) route_close(old, route_is_bridged(r) ? "it is silent" : "a direct route replaces it");
 		hello_keep(r, &h);
 		if (r->is_accepted) hello_write(r);
 		r->state = ROUTE_OPEN;

@@ -98,7 +98,7 @@ void interest_on_frame(struct route *r, struct slice body)
 		return;
 	}
 	struct remote_sub *s = map_get(&r->subs, i.key);
-	r->conn.net->work += 1 + i.subject.n / 8; /* as for a client's subscription */
+	r->cluster->host.net->work += 1 + i.subject.n / 8; /* as for a client's subscription */
 	if (i.count == 0 && s) {
 		map_del(&r->subs, i.key);
 		remote_sub_free(s);

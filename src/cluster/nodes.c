@@ -10,6 +10,7 @@ static bool is_member(const struct route *r) { return r->state == ROUTE_OPEN && 
 static void node_announce(struct route *to, const struct route *about)
 {
 	struct buf *body = &to->cluster->body;
+	if (route_is_bridged(about)) return; /* its address is unknown */
 	buf_clear(body);
 	route_node_append(body, &(struct route_node) { .node_id = slice_of_str(about->node_id),
 					.host = slice_of_str(about->listens.host),
@@ -25,7 +26,7 @@ void nodes_on_frame(struct route *r, struct slice body)
 		route_close(r, "it sent a malformed frame");
 		return;
 	}
-	if (slice_eq(n.node_id, c->host.info.server_id) || route_find(c, n.node_id, CLUSTER_MESSAGES)) return;
+	if (slice_eq(n.node_id, c->host.info.server_id) || route_find_direct(c, n.node_id, CLUSTER_MESSAGES)) return;
 	char *host = text_copy(n.host);
 	const struct conf_route route = { .host = host, .port = n.port };
 	for (unsigned i = 0; i < c->host.channel_count; i++) dialer_add(c, &route, (enum cluster_channel)i, false);
@@ -68,7 +69,7 @@ static void nodes_record_local_addr(struct cluster *c)
 {
 	LIST_EACH (at, &c->routes) {
 		const struct route *r = CONTAINER_OF(at, struct route, link);
-		if (!is_member(r)) continue;
+		if (!is_member(r) || route_is_bridged(r)) continue;
 		io_stream_local(r->conn.stream, &c->route_local);
 		return;
 	}
@@ -114,9 +115,16 @@ void nodes_route_opened(struct route *r)
 {
 	struct cluster *c = r->cluster;
 	nodes_notify_owner(r, true);
+	links_route_opened(r);
 	if (!is_member(r)) return;
-	diag_line(c->diag, DIAG_INFO, "Route to node %s is open (%s %s:%u)", r->node_name,
-		r->is_accepted ? "from" : "to", r->addr.host, r->addr.port);
+	if (route_is_bridged(r))
+		diag_line(c->diag, DIAG_WARN,
+			"Node %s cannot be reached directly: node %s carries the route to it. Check the network "
+			"between the two",
+			r->node_name, r->bridge.carrier->node_name);
+	else
+		diag_line(c->diag, DIAG_INFO, "Route to node %s is open (%s %s:%u)", r->node_name,
+			r->is_accepted ? "from" : "to", r->addr.host, r->addr.port);
 	interest_send_all(r);
 	LIST_EACH (at, &c->routes) {
 		struct route *other = CONTAINER_OF(at, struct route, link);

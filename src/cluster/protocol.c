@@ -5,7 +5,7 @@
 
 /* ---- frames ---- */
 
-enum { FRAME_CRC_BYTES = 4, NODE_ID_BYTES_MAX = 64, NODE_NAME_BYTES_MAX = 256 };
+enum { FRAME_CRC_BYTES = 4, NODE_NAME_BYTES_MAX = 256 };
 
 enum frame_result route_frame_parse(struct slice in, size_t body_bytes_max, struct route_frame *out)
 {
@@ -91,6 +91,8 @@ static bool is_word(struct slice s)
 	return true;
 }
 
+static bool is_node_id(struct slice s) { return s.n && s.n <= NODE_ID_BYTES_MAX && slice_find(s, '\0') < 0; }
+
 /* ---- bodies ---- */
 
 void route_hello_append(struct buf *to, const struct route_hello *h)
@@ -126,7 +128,7 @@ bool route_hello_decode(struct slice body, struct route_hello *h, bool *is_compa
 	h->port = take_u16(&f);
 	h->client_host = take_text(&f);
 	h->client_port = take_u16(&f);
-	return fields_are_over(&f) && h->node_id.n && h->node_id.n <= NODE_ID_BYTES_MAX && h->node_name.n &&
+	return fields_are_over(&f) && is_node_id(h->node_id) && h->node_name.n &&
 	       h->node_name.n <= NODE_NAME_BYTES_MAX && is_word(h->host) && is_word(h->client_host);
 }
 
@@ -213,4 +215,50 @@ bool route_message_decode(struct slice body, struct route_message *m, struct buf
 	if (f.is_bad || audience.p[0] > MSG_FOR_NOBODY) return false;
 	m->audience = (enum msg_audience)audience.p[0];
 	return m->account.n && m->subject.n && is_word(m->subject) && is_word(m->to) && is_word(m->reply);
+}
+
+void route_link_append(struct buf *to, struct slice node_id) { put_text(to, node_id); }
+
+bool route_links_decode(struct slice body, struct slice node_ids[LINKS_MAX], size_t *count)
+{
+	struct fields f = { .left = body };
+	for (*count = 0; f.left.n && *count < LINKS_MAX; ++*count) {
+		node_ids[*count] = take_text(&f);
+		if (!is_node_id(node_ids[*count])) return false;
+	}
+	return fields_are_over(&f);
+}
+
+enum { BRIDGE_AT_SESSION = 3, BRIDGE_AT_OFFSET = 11, BRIDGE_AT_NODE = 19 };
+
+struct slice route_bridge_encode(uint8_t to[BRIDGE_HEAD_BYTES_MAX], const struct route_bridge *b)
+{
+	ASSERT(b->node_id.n && b->node_id.n <= NODE_ID_BYTES_MAX);
+	to[0] = (uint8_t)b->op;
+	to[1] = b->is_forwarded;
+	to[2] = (uint8_t)b->kind;
+	le64_put(to + BRIDGE_AT_SESSION, b->session);
+	le64_put(to + BRIDGE_AT_OFFSET, b->offset);
+	le16_put(to + BRIDGE_AT_NODE, (uint16_t)b->node_id.n);
+	memcpy(to + BRIDGE_AT_NODE + 2, b->node_id.p, b->node_id.n);
+	return slice_of(to, BRIDGE_AT_NODE + 2 + b->node_id.n);
+}
+
+bool route_bridge_decode(struct slice body, struct route_bridge *b)
+{
+	if (body.n < BRIDGE_AT_NODE) return false;
+	const uint8_t *p = body.p;
+	struct fields f = { .left = slice_from(body, BRIDGE_AT_NODE) };
+	bool is_known = p[0] == BRIDGE_FRAME || p[0] == BRIDGE_OPEN
+				? p[2] && p[2] < ROUTE_FRAME_KIND_END && p[2] != ROUTE_BRIDGE
+				: (p[0] == BRIDGE_RECEIVED || p[0] == BRIDGE_CLOSE) && p[2] == 0;
+	if (!is_known || p[1] > 1) return false;
+	*b = (struct route_bridge) { .op = (enum bridge_op)p[0],
+		.is_forwarded = p[1],
+		.kind = (enum route_frame_kind)p[2],
+		.session = le64_get(p + BRIDGE_AT_SESSION),
+		.offset = le64_get(p + BRIDGE_AT_OFFSET),
+		.node_id = take_text(&f) };
+	b->body = f.left;
+	return is_node_id(b->node_id);
 }

@@ -17,12 +17,15 @@
 #include "thebes/router.h"
 
 enum {
-	PROTOCOL_VERSION = 1,        /* of this program */
+	PROTOCOL_VERSION = 2,        /* of this program */
+	PROTOCOL_VERSION_BRIDGE = 2, /* the first one with ROUTE_LINKS and ROUTE_BRIDGE */
 	PROTOCOL_VERSION_OLDEST = 1, /* the oldest one that it can speak */
 	FRAME_HEADER_BYTES = 12,
 	FRAME_BODY_BYTES_MAX = INT32_MAX,
 	HELLO_BODY_BYTES_MAX = 16 * 1024, /* for frames before the route is open */
 	PREAMBLE_BYTES = 4,
+	NODE_ID_BYTES_MAX = 64,
+	LINKS_MAX = 64, /* nodes in a ROUTE_LINKS */
 };
 #define PROTOCOL_PREAMBLE ((struct slice) { (const uint8_t *)"\0TRT", PREAMBLE_BYTES })
 
@@ -35,7 +38,9 @@ enum route_frame_kind {
 	ROUTE_LAME_DUCK, /* the sender will shut down: clients should not connect to it */
 	ROUTE_INTEREST,
 	ROUTE_MESSAGE,
-	ROUTE_DATA, /* of the owner, see cluster_send */
+	ROUTE_DATA,   /* of the owner, see cluster_send */
+	ROUTE_LINKS,  /* the nodes that the sender reaches directly */
+	ROUTE_BRIDGE, /* part of a route between two nodes that a third one carries */
 	ROUTE_FRAME_KIND_END,
 };
 
@@ -106,5 +111,29 @@ struct route_message {
 void route_message_append(struct buf *to, const struct route_message *m);
 /* `queues` gets the array for m->queues. */
 must_check bool route_message_decode(struct slice body, struct route_message *m, struct buf *queues);
+
+/* The body of ROUTE_LINKS is a sequence of node ids. */
+void route_link_append(struct buf *to, struct slice node_id);
+must_check bool route_links_decode(struct slice body, struct slice node_ids[LINKS_MAX], size_t *count);
+
+/*   0 u8 op   1 u8 is_forwarded   2 u8 kind   3 u64 session   11 u64 offset   19 text node id, then the inner body */
+enum bridge_op {
+	BRIDGE_FRAME = 1, /* `offset` counts the bytes of the session's earlier frames in this direction */
+	BRIDGE_RECEIVED,  /* the sender has received everything before `offset` */
+	BRIDGE_CLOSE,
+	BRIDGE_OPEN, /* the first BRIDGE_FRAME of the side that chose the session */
+};
+enum { BRIDGE_HEAD_BYTES_MAX = 21 + NODE_ID_BYTES_MAX };
+struct route_bridge {
+	enum bridge_op op;
+	bool is_forwarded;    /* false: on the way to the carrier; true: from the carrier */
+	struct slice node_id; /* the receiver on the way to the carrier, then the sender */
+	uint64_t session, offset;
+	enum route_frame_kind kind; /* with `body`, for a frame, else 0; never ROUTE_BRIDGE */
+	struct slice body;
+};
+/* Writes everything but b->body, which must follow it. Returns the written bytes. */
+struct slice route_bridge_encode(uint8_t to[BRIDGE_HEAD_BYTES_MAX], const struct route_bridge *b);
+must_check bool route_bridge_decode(struct slice body, struct route_bridge *b);
 
 #endif

@@ -21,6 +21,7 @@ static void route_free(struct route *r)
 	mem_free(r->node_id);
 	mem_free(r->node_name);
 	mem_free(r->client_url);
+	mem_free(r->links);
 	mem_free(r);
 }
 
@@ -59,6 +60,7 @@ static void route_detach(struct route *r, const char *why)
 	route_log_end(r, was_open, why);
 	r->timer.fire = route_drop_subs_timer;
 	io_timer_start(r->cluster->io, &r->timer, 0);
+	bridge_route_closed(r);
 	if (d) dialer_route_ended(d, was_open, why);
 	if (was_open) nodes_route_closed(r);
 }
@@ -69,14 +71,14 @@ void route_close(struct route *r, const char *why)
 	route_detach(r, why);
 	if (r->stream)
 		io_stream_close(r->stream);
-	else
+	else if (!route_is_bridged(r))
 		conn_close(&r->conn);
 }
 
 void route_close_flushed(struct route *r, const char *why)
 {
 	if (r->state != ROUTE_CLOSED) route_detach(r, why);
-	conn_close_flushed(&r->conn);
+	if (!route_is_bridged(r)) conn_close_flushed(&r->conn);
 }
 
 static void route_on_end(struct conn *conn, enum conn_end why)
@@ -116,6 +118,7 @@ void route_write(struct route *r, enum route_frame_kind kind, const struct slice
 {
 	uint8_t header[FRAME_HEADER_BYTES];
 	size_t bytes = sizeof header;
+	if (r->bridge.carrier) bridge_write(r, kind, parts, count);
 	if (!conn_is_open(&r->conn)) return;
 	route_frame_header(header, kind, parts, count);
 	for (unsigned i = 0; i < count; i++) bytes += parts[i].n;
@@ -138,6 +141,11 @@ void route_write_body(struct route *r, enum route_frame_kind kind)
 {
 	struct slice body = buf_slice(&r->cluster->body);
 	route_write(r, kind, &body, 1);
+}
+
+size_t route_pending_bytes(const struct route *r)
+{
+	return route_is_bridged(r) ? r->bridge.sent_bytes - r->bridge.confirmed_bytes : conn_pending_bytes(&r->conn);
 }
 
 /* ---- input ---- */
@@ -166,7 +174,7 @@ static void route_on_refuse(struct route *r, struct slice body)
 	buf_deinit(&text);
 }
 
-static void route_on_frame(struct route *r, const struct route_frame *f)
+void route_on_frame(struct route *r, const struct route_frame *f)
 {
 	if (f->kind == ROUTE_REFUSE) {
 		route_on_refuse(r, f->body);
@@ -188,6 +196,8 @@ static void route_on_frame(struct route *r, const struct route_frame *f)
 	case ROUTE_INTEREST: interest_on_frame(r, f->body); return;
 	case ROUTE_MESSAGE: forward_on_frame(r, f->body); return;
 	case ROUTE_DATA: route_on_data_frame(r, f->body); return;
+	case ROUTE_LINKS: links_on_frame(r, f->body); return;
+	case ROUTE_BRIDGE: bridge_on_frame(r, f->body); return;
 	case ROUTE_REFUSE:
 	case ROUTE_FRAME_KIND_END: break;
 	}
@@ -277,7 +287,7 @@ static void route_on_greeting(struct route *r, const struct wire_info *info)
 	} else {
 		dialer_found(r->dialer, info->server_id);
 		struct dialer *d = r->dialer;
-		if (route_find(c, info->server_id, r->channel)) {
+		if (route_find_direct(c, info->server_id, r->channel)) {
 			r->dialer = NULL;
 			dialer_route_ended(d, false, NULL);
 			route_close(r, "the nodes are connected already");
@@ -318,6 +328,7 @@ static size_t route_on_data(struct conn *conn, const uint8_t *p, size_t n)
 	struct slice in = slice_of(p, n);
 	struct net *net = conn->net;
 	r->has_input = true;
+	r->silent_ticks = 0;
 	if (r->state == ROUTE_GREETED) return route_read_greeting(r, in);
 	if (r->has_yielded && net->work >= NET_TURN_WORK_MAX) {
 		conn_yield(conn, false);
@@ -377,7 +388,7 @@ static void route_timer_fired(struct io_timer *t)
 
 /* ---- opening ---- */
 
-static struct route *route_new(struct cluster *c, enum route_state state)
+struct route *route_new(struct cluster *c, enum route_state state)
 {
 	struct route *r = NEW(struct route);
 	r->cluster = c;
@@ -481,4 +492,10 @@ struct route *route_find(const struct cluster *c, struct slice node_id, enum clu
 		if (r->state == ROUTE_OPEN && r->channel == channel && slice_eq_str(node_id, r->node_id)) return r;
 	}
 	return NULL;
+}
+
+struct route *route_find_direct(const struct cluster *c, struct slice node_id, enum cluster_channel channel)
+{
+	struct route *r = route_find(c, node_id, channel);
+	return r && !route_is_bridged(r) ? r : NULL;
 }

@@ -218,6 +218,7 @@ struct consumer {
 	 * 0: not set */
 	int64_t replay_time_ns, replay_sent_ns;
 	uint64_t replay_due_ns;
+	bool is_congested;  /* a request was passed over, because the link to its node is full */
 	bool has_caught_up; /* since leadership began: no more replay */
 	/* num_pending.c: counting: reads the first block from disk; walking: counts in the index */
 	bool counting, walking;

@@ -8,6 +8,7 @@
 #include "thebes/advisory.h"
 
 enum { READ_MSGS = 256, READ_BYTES = 256 * 1024, RETRY_S = 5 };
+#define CONGESTED_NS MILLIS(10) /* until a full link is checked again */
 
 /* The work that a consumer may do in one turn, and its costs, in about nanoseconds: a read, a message, eight bytes
  * of it, and the end of a message that reached max_deliver. */
@@ -44,6 +45,7 @@ static void arm_due(struct consumer *c)
 	bool may_deliver = can_deliver(c) && consumer_has_turn(c);
 	if (may_deliver) at = u64_min(at, first_due(&c->due));
 	if (may_deliver && c->replay_due_ns) at = u64_min(at, c->replay_due_ns);
+	if (c->is_congested && can_deliver(c)) at = u64_min(at, now + CONGESTED_NS);
 	if (at == UINT64_MAX) {
 		io_timer_stop(c->set->io, &c->due_timer);
 		return;
@@ -488,6 +490,7 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 	uint64_t given = u64_min(*work, CONSUMER_WORK);
 	bool awaits_count = can_deliver(c) && consumer_awaits_count(c), has_more = !awaits_count;
 	c->work = given;
+	c->is_congested = false;
 	end_last_deliveries(c);
 	while (can_deliver(c) && c->work && has_more) {
 		has_more = consumer_has_turn(c);
@@ -501,7 +504,8 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 	}
 	bool more = can_deliver(c) && has_more;
 	/* requests wait if messages exist that cannot be sent yet */
-	bool is_withheld = awaits_count || c->replay_due_ns || (!has_ack_capacity(c) && consumer_num_pending(c) > 0);
+	bool is_withheld = awaits_count || c->replay_due_ns ||
+			   ((c->is_congested || !has_ack_capacity(c)) && consumer_num_pending(c) > 0);
 	if (!c->reading && !more && !is_withheld) end_no_wait_requests(c);
 	arm_due(c);
 	*work -= given - c->work;

@@ -144,6 +144,10 @@ static bool overflows(struct consumer *c, const struct request *q)
 enum priority_turn priority_turn_of(struct request *q)
 {
 	struct consumer *c = q->consumer;
+	if (router_is_congested(&c->set->account->router, request_reply(q))) {
+		c->is_congested = true;
+		return TURN_LATER;
+	}
 	if (c->config.priority_policy == PRIORITY_OVERFLOW) return overflows(c, q) ? TURN_NOW : TURN_LATER;
 	if (c->config.priority_policy != PRIORITY_PINNED) return TURN_NOW;
 	if (q->pin && (!has_pin(c) || q->pin != c->pin.number)) return TURN_NEVER;
@@ -152,7 +156,6 @@ enum priority_turn priority_turn_of(struct request *q)
 
 bool consumer_has_turn(const struct consumer *c)
 {
-	if (c->config.priority_policy == PRIORITY_NONE) return true;
 	LIST_EACH (node, &c->waiting)
 		if (priority_turn_of(CONTAINER_OF(node, struct request, link_by_turn)) != TURN_LATER) return true;
 	return false;

@@ -16,6 +16,7 @@ void consumer_send_status(struct consumer *c, struct reply_to to, struct slice r
 		.reply = reply,
 		.header = block,
 		.account = c->set->account,
+		.flags = MSG_RECEIPT,
 		.audience = to.audience };
 	(void)router_publish(&c->set->account->router, &m);
 }

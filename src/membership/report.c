@@ -78,6 +78,35 @@ static void text_print(struct buf *b, const char *key, const char *text)
 	json_string_print(b, slice_of_str(text));
 }
 
+/* Returns the id of a member's running process; empty if it is offline. */
+static struct slice member_node_id(const struct membership *m, const struct catalogue_member *member)
+{
+	const struct peer_node *p = peers_find(m->peers, member->id);
+	if (member->id == m->self) return m->peers->cluster->host.info.server_id;
+	return p && p->is_up ? slice_of_str(p->node_id) : SLICE_NULL;
+}
+
+/* Prints the pairs of online members that do not reach each other directly. */
+static void broken_links_print(struct buf *b, const struct membership *m)
+{
+	const struct catalogue_members *members = catalogue_members(m->catalogue);
+	unsigned count = 0;
+	buf_append_str(b, ",\"broken_links\":[");
+	for (unsigned i = 0; i < members->count; i++) {
+		for (unsigned k = i + 1; k < members->count; k++) {
+			struct slice one = member_node_id(m, &members->at[i]),
+				     other = member_node_id(m, &members->at[k]);
+			if (!one.n || !other.n || !cluster_link_is_broken(m->peers->cluster, one, other)) continue;
+			buf_append_str(b, count++ ? ",[" : "[");
+			json_string_print(b, slice_of_str(members->at[i].name));
+			buf_append_byte(b, ',');
+			json_string_print(b, slice_of_str(members->at[k].name));
+			buf_append_byte(b, ']');
+		}
+	}
+	buf_append_byte(b, ']');
+}
+
 void membership_print(struct buf *b, struct membership *m)
 {
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
@@ -90,6 +119,7 @@ void membership_print(struct buf *b, struct membership *m)
 	text_print(b, "node", m->conf->server_name);
 	if (leader >= 0) text_print(b, "leader", members->at[leader].name);
 	if (trouble) text_print(b, "trouble", trouble);
+	broken_links_print(b, m);
 	buf_append_str(b, ",\"members\":[");
 	for (unsigned i = 0; i < members->count; i++) {
 		if (i) buf_append_byte(b, ',');

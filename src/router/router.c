@@ -211,6 +211,20 @@ bool router_has_interest(struct router *r, struct slice subject, struct slice qu
 	return found;
 }
 
+bool router_is_congested(struct router *r, struct slice subject)
+{
+	struct match *match = match_pin(r, subject);
+	bool is_congested = false;
+	for (uint32_t i = 0; i < match->slot_count; i++) {
+		const struct sub *s = r->slots[match->slots[i]];
+		if (s->subject.p[0] == '*' || s->subject.p[0] == '>') continue;
+		is_congested = s->sink->ops->is_congested && s->sink->ops->is_congested(s->sink);
+		if (!is_congested) break;
+	}
+	match_unpin(r, match);
+	return is_congested;
+}
+
 bool router_has_topic(const struct router *r, struct slice subject) { return map_get(&r->topics, subject) != NULL; }
 
 struct sub *router_find(struct router *r, const struct sink *sink, struct slice subject)

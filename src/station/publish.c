@@ -12,7 +12,11 @@ enum { PATTERN_ROLLUPS_MAX = 64 }; /* in flight for one station: each reads the 
 static void publish_send(struct station *s, struct reply_to to, struct slice body)
 {
 	if (to.subject.n == 0) return;
-	struct msg m = { .subject = to.subject, .payload = body, .account = s->account, .audience = to.audience };
+	struct msg m = { .subject = to.subject,
+		.payload = body,
+		.account = s->account,
+		.flags = MSG_RECEIPT,
+		.audience = to.audience };
 	(void)router_publish(&s->account->router, &m);
 }
 

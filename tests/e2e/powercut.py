@@ -105,6 +105,8 @@ class Rig:
     def _revert_name(self, record):
         """Reverts one operation on names, if it happened: the process may have died between the record and the operation."""
         kept = self.shadow / str(record.ino)
+        if not os.path.isdir(os.path.dirname(record.path)):  # the removal of its directory is durable
+            return
         if record.kind == CREATE and os.path.exists(record.path):
             os.unlink(record.path)
         elif record.kind == UNLINK and not os.path.exists(record.path) and kept.exists():

@@ -43,6 +43,24 @@ static void check_others(struct slice body)
 	buf_deinit(&b);
 }
 
+static void check_bridge(struct slice body)
+{
+	struct route_bridge bridge;
+	struct slice node_ids[LINKS_MAX];
+	struct buf b = { 0 };
+	uint8_t bytes[BRIDGE_HEAD_BYTES_MAX];
+	size_t count;
+	if (route_bridge_decode(body, &bridge)) {
+		struct slice head = route_bridge_encode(bytes, &bridge);
+		ASSERT(slice_has_prefix(body, head) && head.n + bridge.body.n == body.n);
+	}
+	if (route_links_decode(body, node_ids, &count)) {
+		for (size_t i = 0; i < count; i++) route_link_append(&b, node_ids[i]);
+		ASSERT(slice_eq(buf_slice(&b), body));
+	}
+	buf_deinit(&b);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct slice body = slice_of(data, size);
@@ -54,6 +72,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	ASSERT(route_frame_parse(slice_of(frame, FRAME_HEADER_BYTES + size), size, &f) == FRAME_COMPLETE);
 	check_message(f.body);
 	check_others(f.body);
+	check_bridge(f.body);
 	mem_free(frame);
 	return 0;
 }

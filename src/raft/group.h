@@ -79,6 +79,7 @@ struct follower {
 	uint64_t commit_sent; /* the last commit index that was announced to it */
 	struct backfill *backfill;           /* owned, NULL: none */
 	struct snapshot_send *snapshot_send; /* owned, NULL: none */
+	uint64_t snapshot_after_ms;          /* no snapshot begins earlier */
 };
 
 struct raft_sent {

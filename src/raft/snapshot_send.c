@@ -146,6 +146,7 @@ static void snapshot_state_done(struct io_job *job)
 void snapshot_send_start(struct group *g, struct follower *p)
 {
 	if (p->snapshot_send || g->set->snapshot_send_count >= SNAPSHOTS_MAX) return;
+	if (set_now_ms(g->set) < p->snapshot_after_ms) return; /* the follower asks again with each heartbeat */
 	struct log_group_info info;
 	log_group_info(g->log, &info);
 	/* There is no checkpoint yet, or it does not reach the entries that a damaged follower has acknowledged. The
@@ -335,6 +336,9 @@ void snapshot_send_answer(struct follower *p, const struct frame_install_answer 
 		p->hint = a->index;
 		if (a->answer == FRAME_ANSWER_DONE) p->needs_snapshot = false;
 		bool whole = a->answer == FRAME_ANSWER_DONE;
+		/* It has given up, for example because its disk is full. */
+		if (!whole && f->state != SNAPSHOT_BEGUN)
+			p->snapshot_after_ms = f->received_ms + g->set->options.election_ms;
 		uint64_t keep_from_index = g->keep_from_index;
 		snapshot_send_stop(p);
 		catchup_start(g, p);

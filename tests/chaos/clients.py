@@ -121,6 +121,13 @@ async def leader_of(machine, stream):
         return (await request(nc, f"STREAM.INFO.{stream}"))["cluster"]["leader"]
 
 
+async def expect_broken_link(machine, pair):
+    async with connection(machine) as nc:
+        cluster = (await request(nc, "THEBES.CLUSTER.INFO"))["cluster"]
+    if [sorted(link) for link in cluster["broken_links"]] != [pair]:
+        raise OSError(f"{pair} is not the broken link of {cluster}")
+
+
 async def read_replica(machine, stream):
     """Returns {sequence: message id} from the store of this node, or raises one of FAILURES. Only a leader delivers, and its pull requests end with
     its leadership: so all messages of one request come from one replica."""

@@ -104,6 +104,13 @@ class Run:
         self.slowest = max(self.slowest, (time.monotonic() - began, after))
         self.trace(f"all publishers continue after {time.monotonic() - began:.1f} s")
 
+    async def await_bridge(self):
+        """While one link is broken, every node names the pair and serves its clients."""
+        pair = [self.machines[index].name for index in min(self.network.cuts)]
+        for machine in self.machines:
+            await self.retry(lambda: clients.expect_broken_link(machine, pair))
+        await self.await_progress("the break of a link")
+
     # ---- faults ----
 
     async def choose_victim(self):
@@ -122,9 +129,11 @@ class Run:
         await asyncio.sleep(self.options.hold * self.rng.uniform(0.2, 1) ** 2)
 
     async def round(self, name, secondary):
-        if name in DESTRUCTIVE:
+        if name in DESTRUCTIVE or name == "broken-link":
             await self.await_readiness()
         await self.inject(name, await self.choose_victim())
+        if name == "broken-link":
+            await self.await_bridge()
         if secondary and self.rng.random() < self.options.overlap:
             second = self.rng.choice(secondary)
             await self.inject(second, self.rng.choice(self.machines))

@@ -58,7 +58,7 @@ void world_violated(struct world *w, const char *fmt, ...)
 	for (unsigned i = 0; w->is_traced && i < w->machine_count; i++) groups_trace(w, &w->machines[i]);
 }
 
-static void world_step(struct world *w, bool with_load)
+void world_step(struct world *w, bool with_load)
 {
 	machines_boot_due(w);
 	sim_run_for(w->sim, STEP_NS);
@@ -66,7 +66,7 @@ static void world_step(struct world *w, bool with_load)
 }
 
 /* Runs until `lacks` returns false. Else the text that it appended is a violation. */
-static void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w, struct buf *what))
+void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w, struct buf *what))
 {
 	struct buf what = { 0 };
 	uint64_t until = sim_now_ns(w->sim) + PROGRESS_NS;
@@ -79,7 +79,7 @@ static void world_await(struct world *w, bool with_load, bool (*lacks)(struct wo
 }
 
 /* Repeats a request until its answer is no error; w->answer has it. */
-static void world_request(struct world *w, const char *subject, const char *body)
+void world_request(struct world *w, const char *subject, const char *body)
 {
 	uint64_t until = sim_now_ns(w->sim) + PROGRESS_NS;
 	do {
@@ -341,6 +341,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->machine_count = seed % 4 == 3 ? 5 : 3;
 	birth(w);
 	if (w->machine_count == 3 && (seed % 4 == 1 || b->variant == ONLY_OLDER_COPY)) older_copy_meets_lagging_node(w);
+	if (seed % 2 && !b->variant) links_break(w);
 	for (uint64_t until = b->variant == ONLY_OLDER_COPY ? 0 : sim_now_ns(w->sim) + FAULTS_NS;
 		sim_now_ns(w->sim) < until && !w->violation[0];) {
 		world_step(w, true);
@@ -369,6 +370,8 @@ static const struct batch_floor floors[] = {
 	{ "fault: file damaged", 0.1 },
 	{ "node with an install", 0.2 },
 	{ "replica read", 3 },
+	{ "link bridged", 0.2 },
+	{ "slow link", 0.2 },
 };
 
 static const struct batch_bug bugs[] = {

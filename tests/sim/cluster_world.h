@@ -73,6 +73,13 @@ struct world {
 
 void world_violated(struct world *w, const char *fmt, ...) printf_like(2, 3);
 void world_trace(const struct world *w, const char *fmt, ...) printf_like(2, 3);
+void world_step(struct world *w, bool with_load);
+void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w, struct buf *what));
+void world_request(struct world *w, const char *subject, const char *body);
+
+/* ---- cluster_links.c ---- */
+
+void links_break(struct world *w); /* slows a link down, breaks it, and checks that clients are served meanwhile */
 
 /* ---- cluster_nodes.c ---- */
 

@@ -350,6 +350,8 @@ bool stream_is_behind(const struct stream *s);
 /* Completes r when everything proposed before is applied, so that the state read next includes every acknowledged
  * message. */
 void stream_sync(struct stream *s, struct stream_req *r);
+/* Returns true on a leader for which stream_sync has nothing to wait for. */
+bool stream_is_synced(const struct stream *s);
 
 /* Ends the turn: enforces limits and proposes the open batch. Call it before log_turn_end. */
 void stream_turn_end(struct stream *s);

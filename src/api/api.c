@@ -36,6 +36,7 @@ void api_drop(struct api_request *r)
 	mem_free(r->consumer);
 	mem_free(r->tail);
 	mem_free(r->audited);
+	mem_free(r->replica_subject);
 	buf_deinit(&r->body);
 	stream_config_deinit(&r->config);
 	stream_survey_deinit(&r->survey);
@@ -125,7 +126,7 @@ static void fail_direct(struct api_request *r)
 void api_fail(struct api_request *r)
 {
 	if (r->is_direct) {
-		fail_direct(r);
+		if (!api_replica_get_pass_on(r)) fail_direct(r);
 		return;
 	}
 	struct buf b = { 0 };
@@ -212,7 +213,8 @@ static bool changes_catalogue(api_handler *handler)
 /* In a cluster the leader may have changed while the request waited. */
 static bool is_for_another_node(const struct api_request *r, const struct stream *s)
 {
-	return r->api->membership && !changes_catalogue(r->handler) && !stream_is_leader(s) && !stream_doubt(s);
+	return r->api->membership && !r->replica_subject && !changes_catalogue(r->handler) && !stream_is_leader(s) &&
+	       !stream_doubt(s);
 }
 
 struct station *api_station(struct api_request *r)
@@ -383,14 +385,14 @@ static bool is_direct_disabled(struct api_account *a, struct slice rest)
 }
 
 /* The tokens after the stream name are the subject whose last message is requested. */
-static void direct_get(struct api_account *a, struct slice rest, const struct msg *m)
+struct api_request *api_direct_request_new(struct api_account *a, struct slice names, const struct msg *m)
 {
 	struct api_request *r = api_request_new(a, m);
 	r->is_direct = true;
-	r->stream = next_token(&rest);
-	if (rest.n) r->tail = api_text(rest);
+	r->stream = next_token(&names);
+	if (names.n) r->tail = api_text(names);
 	buf_append_slice(&r->body, m->payload);
-	api_msg_get(r);
+	return r;
 }
 
 /* Answers a request of an account without JetStream. Pulls and direct gets get "no responders" instead. */
@@ -430,6 +432,7 @@ static bool request_relay(
 	ptrdiff_t dot = slice_find(names, '.');
 	struct api_route route = { .what = is_read ? API_RELAYED_READ : API_RELAYED_REQUEST,
 		.prefix_n = prefix_n,
+		.is_direct_get = row->handler == api_direct_get,
 		.may_republish = may_republish(a, row, names, m) };
 	if (!changes_catalogue(row->handler) && row->handler != api_schema_info)
 		route.stream = dot < 0 ? names : slice_first(names, (size_t)dot);
@@ -449,7 +452,7 @@ bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg
 	if (is_direct && is_direct_disabled(a, rest)) return false;
 	if (m->reply.n == 0) return true;
 	if (is_direct) {
-		direct_get(a, rest, m);
+		api_msg_get(api_direct_request_new(a, rest, m));
 		return true;
 	}
 	struct api_request *r = api_request_new(a, m);

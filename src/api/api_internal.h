@@ -74,8 +74,10 @@ struct api_request {
 	uint64_t catalogue_index;                   /* in a cluster: the entry of the change that this request made */
 	void (*when_spread)(struct api_request *r); /* waits until the other nodes have applied that entry */
 	int64_t pause_until_ns;
-	bool is_recovery; /* waits until its stream is in service again */
-	bool is_direct;   /* DIRECT.GET: the answer is the message itself, or a status */
+	bool is_recovery;        /* waits until its stream is in service again */
+	bool is_direct;          /* DIRECT.GET: the answer is the message itself, or a status */
+	char *replica_subject;   /* owned: the subject of a DIRECT.GET that a follower answers; else NULL */
+	size_t replica_prefix_n; /* the length of its `$JS.API.` */
 	bool did_create, no_erase;
 	/* The requester may publish to the subjects to which the requested stream republishes. */
 	bool may_republish;
@@ -154,12 +156,15 @@ enum api_relayed {           /* relay_msg.what */
 	API_RELAYED_CHANGE, /* a stream was created or updated, and its leader answers; number: the catalogue's index */
 	API_RELAYED_QUESTION, /* gather.c; number: of the question */
 	API_RELAYED_ANSWER,
+	API_RELAYED_GET_OFFER,  /* replica_get.c: like API_RELAYED_READ; header: the sender's applied index */
+	API_RELAYED_GET_RETURN, /* the same on its way back: the replica answers */
 };
 struct api_route {
 	enum api_relayed what;
 	size_t prefix_n;
 	struct slice stream; /* empty: for the leader of the catalogue */
 	bool may_republish;
+	bool is_direct_get;
 };
 /* Returns false if this node handles the message; else it is on its way to the leader. */
 bool api_relay(struct api_account *a, const struct api_route *route, const struct msg *m);
@@ -167,6 +172,15 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg *m);
 bool api_handle_ack(struct api_account *a, const struct msg *m);
 bool api_handle_flow_control(struct api_account *a, const struct msg *m);
+/* Returns a DIRECT.GET; `names` is the subject after these two tokens. */
+struct api_request *api_direct_request_new(struct api_account *a, struct slice names, const struct msg *m);
+/* replica_get.c: offers to answer `get` here, if this node has a replica. Returns false if it sent nothing. */
+bool api_replica_get_offer(struct api *a, const struct station *s, const struct relay_msg *get);
+/* Handle the two relayed messages. They return false if the request is left to the leader. */
+bool api_replica_get_on_offer(struct api_account *a, const struct relay_msg *m);
+bool api_replica_get_on_return(struct api_account *a, const struct relay_msg *m, const struct msg *get);
+/* Returns true if the failed request of a follower was passed on to the leader, and is freed. */
+bool api_replica_get_pass_on(struct api_request *r);
 struct api_request *api_request_new(struct api_account *a, const struct msg *m);
 const char *api_response_type(struct slice subject); /* the subject after `$JS.API.` */
 /* Calls `then` when all nodes that are up have applied the catalogue as far as this one, or after a second. */

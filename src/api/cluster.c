@@ -84,6 +84,7 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 		.subject = m->subject,
 		.reply = m->reply,
 		.payload = m->payload };
+	if (s && route->is_direct_get && api_replica_get_offer(a->api, s, &out)) return true;
 	api_relay_send(a->api, &out, RELAY_HOLD_NS);
 	return true;
 }
@@ -111,6 +112,9 @@ static bool api_handle_relayed(struct api_account *a, const struct relay_msg *m)
 	switch (m->what) {
 	case API_RELAYED_REQUEST:
 	case API_RELAYED_READ: return api_handle_request(a, m->number, &in);
+	case API_RELAYED_GET_OFFER: return api_replica_get_on_offer(a, m) || api_handle_request(a, m->number, &in);
+	case API_RELAYED_GET_RETURN:
+		return api_replica_get_on_return(a, m, &in) || api_handle_request(a, m->number, &in);
 	case API_RELAYED_ACK: return a->is_enabled && api_handle_ack(a, &in);
 	case API_RELAYED_FLOW_CONTROL:
 		return a->is_enabled && slice_has_prefix(m->subject, SLICE("$JS.FC.")) &&

@@ -195,6 +195,10 @@ static void get_last(struct api_request *r, struct stream *s)
 		return;
 	}
 	if (!stream_last_is_known(s, r->get.subject)) {
+		if (r->replica_subject) { /* only a leader searches */
+			api_refuse(r, JS_UNAVAILABLE, NULL);
+			return;
+		}
 		r->stream_req = (struct stream_req) { .done = get_synced };
 		stream_find_last(s, r->get.subject, &r->stream_req);
 		return;
@@ -280,7 +284,11 @@ static bool get_parse(struct api_request *r)
 void api_msg_get(struct api_request *r)
 {
 	struct station *s = api_station(r);
-	if (s && get_parse(r)) api_after_sync(r, s, get_synced);
+	if (!s || !get_parse(r)) return;
+	if (r->replica_subject)
+		get_synced(&r->stream_req); /* the leader has confirmed that this replica is current */
+	else
+		api_after_sync(r, s, get_synced);
 }
 
 /* ---- delete ---- */

@@ -31,6 +31,12 @@ void syncs_run(struct stream *s)
 		stream_sync_inflight(s, CONTAINER_OF(node, struct stream_req, link));
 }
 
+bool stream_is_synced(const struct stream *s)
+{
+	return s->leading && !s->open && list_is_empty(&s->inflight.batches) && all_limits_hold(s) &&
+	       !limits_are_exceeded(s);
+}
+
 void stream_sync(struct stream *s, struct stream_req *req)
 {
 	bool is_over = limits_are_exceeded(s); /* the end of this turn enforces them */

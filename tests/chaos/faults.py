@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The faults. Each function gets the run and a victim, begins its fault, and returns a description. Run.heal ends all of them."""
+import contextlib
 
 
 def others(run, victim):
@@ -68,6 +69,14 @@ def damage(run, victim):
     return f"{victim.name}: " + ", ".join(victim.damage_file(rng) for _ in range(rng.randint(1, 3)))
 
 
+def live_damage(run, victim):
+    victim = run.damaged = run.damaged or victim
+    rng = run.fork_rng()
+    while True:
+        with contextlib.suppress(FileNotFoundError):  # the node has removed the file meanwhile
+            return f"{victim.name}: {victim.damage_file(rng)}"
+
+
 def replaced_disk(run, victim):
     victim, run.damaged = run.damaged or victim, None
     victim.replace_disk()
@@ -75,6 +84,6 @@ def replaced_disk(run, victim):
 
 
 FAULTS = {fault.__name__.replace("_", "-"): fault for fault in (
-    kill, pause, partition, one_way, broken_link, packet_loss, power_loss, power_loss_all, disk_full, damage, replaced_disk)}
-DESTRUCTIVE = {"damage", "replaced-disk"}  # begin only when all nodes are ready
+    kill, pause, partition, one_way, broken_link, packet_loss, power_loss, power_loss_all, disk_full, damage, live_damage, replaced_disk)}
+DESTRUCTIVE = {"damage", "live-damage", "replaced-disk"}  # begin only when all nodes are ready
 SECONDARY = ["kill", "pause", "partition", "one-way", "broken-link", "packet-loss", "power-loss"]  # may join another fault

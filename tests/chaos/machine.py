@@ -134,7 +134,7 @@ class Machine:
         self.store.mkdir()
 
     def damage_file(self, rng):
-        """Damages a file of the stopped node, and returns a description. Each folder is equally likely."""
+        """Damages a file of the store, and returns a description. Each folder is equally likely."""
         files = sorted(path for path in self.store.rglob("*") if path.is_file() and path.stat().st_size)
         folder = rng.choice(sorted({path.parent for path in files}))
         path = rng.choice([path for path in files if path.parent == folder])

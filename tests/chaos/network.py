@@ -88,6 +88,11 @@ class Network:
         """Returns the words that run a program in a namespace, with the same process id."""
         return [shutil.which("nsenter") or "nsenter", f"--net=/run/netns/{name}"]
 
+    def with_names(self, name, hosts_file):
+        """The same for a program that resolves host names with this file."""
+        script = f'{shutil.which("mount")} --bind "$0" /etc/hosts && exec "$@"'
+        return [*self.inside(name), shutil.which("unshare"), "--mount", "/bin/sh", "-c", script, str(hosts_file)]
+
     def enter_router(self):
         """Moves the calling thread, and the threads and processes that it starts, into the router until the network is removed."""
         home = self.undo.enter_context(open("/proc/thread-self/ns/net"))

@@ -9,6 +9,8 @@ from pathlib import Path
 
 from harness import binary_under_test
 
+DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
 
 def write_files(directory, files):
     """Replaces the files of a ConfigMap or secret as the kubelet does: all at once, by a link to a new directory."""
@@ -26,7 +28,8 @@ def write_files(directory, files):
 class Pod:
     """A pod of the StatefulSet among the rendered `objects`. `secrets` has the files of each secret and ConfigMap that the user made."""
 
-    def __init__(self, directory, objects, secrets, index=0):
+    def __init__(self, directory, objects, secrets, index=0, address="127.0.0.1", enter=()):
+        self.address, self.enter = address, list(enter)  # the words that run a command in the pod's network
         self.directory = Path(directory)
         self.processes = {}
         self.files = {o["metadata"]["name"]: o["data"] for o in objects if o["kind"] == "ConfigMap"} | secrets
@@ -82,7 +85,7 @@ class Pod:
         container = self.containers[name]
         argv = [self.here(word) for word in container["command"] + container["args"]]
         with open(self.directory / f"{name}.log", "ab") as log:
-            self.processes[name] = subprocess.Popen(argv, env=self.environment(container), cwd="/", stdin=subprocess.DEVNULL,
+            self.processes[name] = subprocess.Popen(self.enter + argv, env=self.environment(container), cwd="/", stdin=subprocess.DEVNULL,
                                                     stdout=log, stderr=log, start_new_session=True)
         return self.processes[name]
 
@@ -94,14 +97,14 @@ class Pod:
         return port
 
     def url(self):
-        return f"nats://127.0.0.1:{self.port('nats')}"
+        return f"nats://{self.address}:{self.port('nats')}"
 
     def probe(self, name, which):
         """Returns whether an HTTP probe succeeds, as the kubelet decides it."""
         container = self.containers[name]
         get = container[which]["httpGet"]
         try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.port(get['port'])}{get['path']}", timeout=container[which]["timeoutSeconds"]) as answer:
+            with DIRECT.open(f"http://{self.address}:{self.port(get['port'])}{get['path']}", timeout=container[which]["timeoutSeconds"]) as answer:
                 return 200 <= answer.status < 400
         except (urllib.error.URLError, ConnectionError):
             return False
@@ -110,7 +113,7 @@ class Pod:
         """Stops a container as the kubelet does: preStop, SIGTERM, and SIGKILL after the grace period. Returns the exit code."""
         container = self.containers[name]
         command = [self.here(word) for word in container["lifecycle"]["preStop"]["exec"]["command"]]
-        subprocess.run(command, env=self.environment(container), check=True, timeout=self.spec["terminationGracePeriodSeconds"])
+        subprocess.run(self.enter + command, env=self.environment(container), check=True, timeout=self.spec["terminationGracePeriodSeconds"])
         self.processes[name].terminate()
         return self.processes[name].wait(self.spec["terminationGracePeriodSeconds"])
 

@@ -7,9 +7,7 @@ import sys
 import pytest
 
 from harness import BUILD, ROOT, binary_under_test
-
-sys.path.append(str(ROOT / "tests/chaos"))
-from history import History, Message, check  # noqa: E402
+from history import History, Message, check
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.durability, pytest.mark.timeout(1200)]
 full = pytest.mark.skipif(not os.environ.get("THEBES_TEST_FULL"), reason="only with THEBES_TEST_FULL")

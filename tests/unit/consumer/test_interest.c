@@ -59,6 +59,7 @@ const struct stream_config *__wrap_stream_config(const struct stream *s);
 void __wrap_stream_state(const struct stream *s, struct stream_state *out);
 size_t __wrap_router_publish(struct router *r, const struct msg *m);
 bool __wrap_router_has_interest(struct router *r, struct slice subject, struct slice queue);
+bool __wrap_router_is_congested(struct router *r, struct slice subject);
 enum err __wrap_stream_count_begin(const struct stream *s, struct stream_counter *c, const struct slice *filters,
 	size_t filter_count, uint64_t from);
 bool __wrap_stream_count_more(const struct stream *s, struct stream_counter *c, uint64_t *work);
@@ -113,6 +114,12 @@ size_t __wrap_router_publish(struct router *r, const struct msg *m)
 	b->sent[id] = seq;
 	b->deliveries++;
 	return 1;
+}
+
+bool __wrap_router_is_congested(struct router *r, struct slice subject)
+{
+	(void)r, (void)subject;
+	return false;
 }
 
 bool __wrap_router_has_interest(struct router *r, struct slice subject, struct slice queue)

@@ -56,6 +56,8 @@ static inline bool option_is_given(const struct options *o, unsigned option) { r
 
 /* ---- partition.c ---- */
 
+#define KEY_HEADER "Thebes-Key" /* of `produce --key` */
+
 /* Returns the partition of a key, from 0, as the Memphis SDKs for Go and Python choose it. */
 unsigned partition_of_key(struct slice key, unsigned partition_count);
 

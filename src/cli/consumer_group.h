@@ -7,6 +7,7 @@
 #include "cli_internal.h"
 
 /* A guard is the consumer that exists beside a group while it is reset (group_reset.c). No group has such a name. */
+#define ORDERED_BY_KEY "thebes.ordered_by" /* in the metadata of a consumer */
 #define GUARD_SUFFIX "~reset"
 #define GUARD_SETTINGS "thebes_settings" /* keys of its metadata */
 #define GUARD_POSITION "thebes_position"

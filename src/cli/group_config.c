@@ -98,6 +98,18 @@ static bool backoff_configure(json_t *config, const struct options *o)
 	return true;
 }
 
+/* The server checks the name of a header. */
+static bool order_option_configure(json_t *config, const struct options *o)
+{
+	const char *by = strcmp(o->ordered_by, "key") == 0 ? "header:" KEY_HEADER : o->ordered_by;
+	bool is_none = strcmp(by, "none") == 0;
+	if (!is_none && strcmp(by, "subject") != 0 && !slice_has_prefix(slice_of_str(by), SLICE("header:")))
+		return cli_usage_error(o, "option --ordered-by: \"%s\" is not key, subject, header:NAME or none", by) ==
+		       EXIT_DONE;
+	config_set_metadata(config, ORDERED_BY_KEY, is_none ? NULL : by);
+	return true;
+}
+
 static const char *group_settings_problem(const struct options *o)
 {
 	if (option_is_given(o, OPTION_ack_wait_ns) && *o->backoff)
@@ -118,6 +130,7 @@ bool consumer_group_configure(json_t *config, const struct options *o)
 	if (option_is_given(o, OPTION_max_deliveries))
 		reply_set(config, "max_deliver", json_integer(o->max_deliveries ? (json_int_t)o->max_deliveries : -1));
 	if (option_is_given(o, OPTION_backoff) && !backoff_configure(config, o)) return false;
+	if (option_is_given(o, OPTION_ordered_by) && !order_option_configure(config, o)) return false;
 	long long deliveries = reply_number(config, "max_deliver");
 	size_t delays = json_array_size(json_object_get(config, "backoff"));
 	if (deliveries <= 0 || (long long)delays <= deliveries) return true;

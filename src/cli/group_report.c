@@ -43,7 +43,10 @@ static json_t *report_oldest(struct nats_conn *conn, const struct options *o, js
 	struct api_failure f;
 	bool is_delivered = reply_number(info, "num_ack_pending") > 0;
 	if (!is_delivered && reply_number(info, "num_pending") == 0) return json_null();
-	long long seq = reply_number(info, is_delivered ? "ack_floor.stream_seq" : "delivered.stream_seq") + 1;
+	/* an ordered group has moved past the messages that it holds back */
+	bool is_ordered = config_metadata(json_object_get(info, "config"), ORDERED_BY_KEY) != NULL;
+	long long seq =
+		reply_number(info, is_delivered || is_ordered ? "ack_floor.stream_seq" : "delivered.stream_seq") + 1;
 	json_t *oldest = consumer_group_next_message(
 		conn, o, reply_text(info, "stream_name"), json_object_get(info, "config"), (uint64_t)seq, &f);
 	if (!oldest && !f.code) return json_null();
@@ -87,6 +90,8 @@ static void report_add_settings(json_t *report, json_t *info)
 	reply_set(report, "ack_wait", json_integer(reply_number(info, "config.ack_wait")));
 	reply_set(report, "max_deliveries", json_integer(deliveries > 0 ? deliveries : 0));
 	reply_set(report, "backoff", backoff ? json_incref(backoff) : json_array());
+	const char *ordered_by = config_metadata(json_object_get(info, "config"), ORDERED_BY_KEY);
+	if (ordered_by) reply_set(report, "ordered_by", json_string(ordered_by));
 	if (!reply_field(info, "config.durable_name")) reply_set(report, "temporary", json_true());
 	if (json_is_true(json_object_get(info, "paused"))) reply_set(report, "paused", json_true());
 }
@@ -261,6 +266,8 @@ static void report_print_settings(json_t *report)
 		output_line("  max deliveries         %lld", reply_number(report, "max_deliveries"));
 	else
 		output_line("  max deliveries         no limit");
+	if (reply_field(report, "ordered_by"))
+		output_line("  ordered by             %s", reply_text(report, "ordered_by"));
 	buf_deinit(&waits);
 }
 

@@ -16,7 +16,7 @@ static bool configs_agree(json_t *a, json_t *b, const char *const *keys)
 /* Returns an exit code: fails if the options contradict an existing consumer of the group. */
 static int group_add_compare(const struct consumer_group *g, json_t *config, const struct position *position)
 {
-	static const char *const settings[] = { "ack_wait", "max_deliver", "backoff", NULL };
+	static const char *const settings[] = { "ack_wait", "max_deliver", "backoff", "metadata", NULL };
 	static const char *const start[] = { "deliver_policy", "opt_start_seq", "opt_start_time", NULL };
 	json_t *wanted = json_deep_copy(config);
 	int code = consumer_group_configure(wanted, g->o) ? EXIT_DONE : EXIT_USAGE;
@@ -139,8 +139,9 @@ int cli_group_set(struct nats_conn *conn, const struct options *o)
 {
 	struct consumer_group g;
 	if (!option_is_given(o, OPTION_ack_wait_ns) && !option_is_given(o, OPTION_max_deliveries) &&
-		!option_is_given(o, OPTION_backoff))
-		return cli_usage_error(o, "thebes group set needs --ack-wait, --max-deliveries or --backoff");
+		!option_is_given(o, OPTION_backoff) && !option_is_given(o, OPTION_ordered_by))
+		return cli_usage_error(
+			o, "thebes group set needs --ack-wait, --max-deliveries, --backoff or --ordered-by");
 	int code = consumer_group_find(&g, conn, o, STATION_FIND_TO_CHANGE);
 	json_t *guard = code == EXIT_DONE ? consumer_group_first_guard(&g) : NULL;
 	if (guard) code = consumer_group_fail_reset(&g, guard);

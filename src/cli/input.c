@@ -30,11 +30,22 @@ static bool add_id(const struct options *o, struct buf *to, struct slice id)
 	return false;
 }
 
+static bool add_key(const struct options *o, struct buf *to)
+{
+	if (!to->n) header_start(to, 0, NULL);
+	size_t n = strlen(o->key); /* the server would ignore blanks around it, and the partition would not */
+	bool is_trimmed = n && !strchr(" \t", o->key[0]) && !strchr(" \t", o->key[n - 1]);
+	if (is_trimmed && header_append(to, SLICE(KEY_HEADER), slice_of(o->key, n))) return true;
+	(void)cli_usage_error(o, "--key must not be empty, contain line breaks, or begin or end with a blank");
+	return false;
+}
+
 bool input_header(const struct options *o, struct buf *to, uint64_t id_number)
 {
 	buf_clear(to);
 	for (unsigned i = 0; i < o->headers.count; i++)
 		if (!add_header(o, to, o->headers.at[i])) return false;
+	if (option_is_given(o, OPTION_key) && !add_key(o, to)) return false;
 	if (*o->id && !add_id(o, to, slice_of_str(o->id))) return false;
 	if (!*o->id_prefix || id_number == 0) return true;
 	struct buf id = { 0 };

@@ -125,10 +125,11 @@ static int choose_source(struct producer *p)
 
 /* ---- sending ---- */
 
-/* A partition recognises only its own payloads, so equal ones must meet in one. */
+/* A partition orders only its own messages and recognises only its own payloads, so equal ones must meet in one. */
 static unsigned choose_partition(const struct producer *p, uint64_t number, struct slice payload)
 {
 	if (p->subject_count == 1) return 0;
+	if (*p->o->key) return partition_of_key(slice_of_str(p->o->key), p->subject_count);
 	if (p->dedups_content && payload.n) return partition_of_key(payload, p->subject_count);
 	return (unsigned)((number - 1) % p->subject_count);
 }

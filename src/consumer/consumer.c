@@ -43,6 +43,7 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 	for (size_t i = 0; i < c->config.filter_count; i++) c->filters[i] = slice_of_str(c->config.filters[i]);
 	(void)map_put(&c->set->by_name, c);
 	interest_begin(c);
+	order_configure(c);
 }
 
 void consumer_free(struct consumer *c)
@@ -50,6 +51,7 @@ void consumer_free(struct consumer *c)
 	consumer_count_end(c, true);
 	consumer_lead(c, false);
 	consumer_stop_reading(c);
+	order_free(c);
 	while (!list_is_empty(&c->pending_by_seq))
 		pending_free(CONTAINER_OF(c->pending_by_seq.next, struct pending, link_by_seq));
 	map_deinit(&c->pending);

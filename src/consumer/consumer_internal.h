@@ -93,6 +93,8 @@ struct pending {
 	struct list link_by_seq;      /* pending messages of the consumer, by ascending sequence */
 	struct list link_by_log;      /* in unlogged: for the next record; or in awaiting_meta */
 	struct heap_node link_by_due; /* leader: the time of the next delivery */
+	struct list link_by_key;      /* order.c, leader: in the queue of `key`, or among those with an unread key */
+	struct order_key *key;
 	struct consumer *consumer;
 	uint64_t sseq, cseq;
 	int64_t time_ns; /* of the last delivery */
@@ -204,7 +206,8 @@ struct consumer {
 	struct pin pin;
 	struct list waiting;
 	size_t waiting_count;
-	struct push *push; /* owned; NULL for pull consumers */
+	struct push *push;   /* owned; NULL for pull consumers */
+	struct order *order; /* owned; NULL unless the messages of a key are delivered one at a time */
 	/* Matching messages above sent_sseq, when the filter set had counted this many stored and removed ones. */
 	uint64_t num_pending, stored_seen, removed_seen;
 	bool num_pending_known, reading, deleting;
@@ -434,6 +437,7 @@ void consumer_unschedule(struct pending *p);
 /* Schedules the redelivery of all pending messages: after their ack wait, counted from the last delivery, or at the
  * time that a client requested. Call it when leadership begins or the ack wait changes. */
 void consumer_reschedule(struct consumer *c);
+void pending_reschedule(struct pending *p); /* the same for one; a message that was never delivered is due at once */
 uint64_t consumer_ack_wait_ns(const struct consumer *c, uint32_t count); /* the wait after delivery number `count` */
 /* Returns true if a message is due for redelivery. */
 bool consumer_has_due(struct consumer *c);
@@ -489,6 +493,27 @@ void priority_taken(struct request *q);                 /* the request gets a me
 struct slice consumer_pin_id(const struct consumer *c); /* for the header of messages; SLICE_NULL: none */
 void pin_end(struct consumer *c, const char *reason);   /* reason NULL: without an advisory */
 void priority_print(struct buf *b, const struct consumer *c);
+/* order.c */
+must_check bool order_config_check(const struct consumer_config *c, struct js_error *e);
+void order_configure(struct consumer *c); /* sets c->order from the configuration; call consumer_reschedule next */
+void order_free(struct consumer *c);
+void order_lead(struct consumer *c, bool leading); /* forgets all keys; a leader reads them again */
+void order_add(struct pending *p);                 /* a new pending message; its key is unread */
+void order_remove(struct pending *p);              /* needs c->order; the next message of the key becomes due */
+bool order_is_unread(const struct pending *p);
+/* Returns a message that must be read before anything is delivered, or NULL. */
+struct pending *order_first_unread(const struct consumer *c);
+void order_place(struct pending *p, const struct stream_msg *m); /* reads the key of an unread message */
+bool order_is_held(const struct pending *p);                     /* behind another message of its key */
+/* Needs c->order. Returns true if the next new message must not be sent now: the consumer has then moved past it. */
+must_check bool order_hold_new(struct consumer *c, const struct stream_msg *m);
+bool order_has_capacity(const struct consumer *c); /* needs c->order; for a new message, sent or held */
+/* Returns true if a held message may become due without any action of a client. */
+bool order_may_deliver_soon(const struct consumer *c);
+/* Ends partly filled pull requests while messages are held: their clients may acknowledge only after the batch. */
+void order_end_blocked_requests(struct consumer *c);
+uint64_t order_held_count(const struct consumer *c);
+uint64_t order_undelivered_count(const struct consumer *c); /* pending without a delivery; visits all pending ones */
 /* pause.c */
 bool consumer_is_paused(const struct consumer *c);
 void consumer_advise_pause(const struct consumer *c);

@@ -42,7 +42,7 @@ static bool can_give_up(const struct consumer *c) { return c->set->leading && !c
 static void arm_due(struct consumer *c)
 {
 	uint64_t now = io_now_ns(c->set->io), at = can_give_up(c) ? first_due(&c->last_deliveries) : UINT64_MAX;
-	bool may_deliver = can_deliver(c) && consumer_has_turn(c);
+	bool may_deliver = can_deliver(c) && consumer_has_turn(c) && !order_first_unread(c);
 	if (may_deliver) at = u64_min(at, first_due(&c->due));
 	if (may_deliver && c->replay_due_ns) at = u64_min(at, c->replay_due_ns);
 	if (c->is_congested && can_deliver(c)) at = u64_min(at, now + CONGESTED_NS);
@@ -82,7 +82,7 @@ void consumer_unschedule(struct pending *p)
 void consumer_schedule(struct pending *p, uint64_t delay_ns)
 {
 	struct consumer *c = p->consumer;
-	if (p->acking) return;
+	if (p->acking || order_is_held(p)) return;
 	consumer_unschedule(p);
 	if (delay_ns == 0 && diag_fault(c->set->diag, FAULT_bug_ack_wait_ignored)) return;
 	p->is_last_delivery = has_reached_max_deliver(p);
@@ -130,7 +130,7 @@ static struct pending *next_due(struct consumer *c)
 bool consumer_has_due(struct consumer *c)
 {
 	c->work = CONSUMER_WORK;
-	return next_due(c) != NULL || consumer_next_resent(c) != NULL;
+	return next_due(c) != NULL || consumer_next_resent(c) != NULL || order_may_deliver_soon(c);
 }
 
 /* ---- replay at the original interval ---- */
@@ -201,6 +201,7 @@ static struct request *next_request(struct consumer *c)
 
 static bool has_ack_capacity(const struct consumer *c)
 {
+	if (c->order) return order_has_capacity(c);
 	return c->config.ack_policy == ACK_NONE || c->config.max_ack_pending < 0 ||
 	       diag_fault(c->set->diag, FAULT_bug_max_ack_pending_ignored) ||
 	       c->pending.count - c->acking_count < (uint64_t)c->config.max_ack_pending;
@@ -242,6 +243,7 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 		p->time_ns = c->active_ns;
 		p->due_ns = 0;
 	}
+	if (order_is_unread(p)) order_place(p, m);
 	p->changed = true;
 	pending_set_msg_meta(p, m);
 	if (!list_is_linked(&p->link_by_log)) list_push_back(&c->unlogged, &p->link_by_log);
@@ -272,7 +274,7 @@ static enum sent send_msg(struct consumer *c, const struct stream_msg *m, struct
 	char reply[700]; /* `$JS.ACK.`, two names of up to 255 bytes, five numbers */
 	uint64_t left = consumer_num_pending(c), cseq = c->sent_cseq + 1;
 	if (!p && left) left--;
-	size_t reply_n = ack_reply(c, reply, sizeof reply, p ? p->count + 1 : 1, m, cseq, left);
+	size_t reply_n = ack_reply(c, reply, sizeof reply, p ? p->count + 1 : 1, m, cseq, left + order_held_count(c));
 	struct buf header = { 0 };
 	struct msg out = { .subject = m->subject,
 		.reply = slice_of(reply, reply_n),
@@ -330,6 +332,7 @@ static uint64_t wanted_msgs(const struct consumer *c)
 		want += u64_min((uint64_t)CONTAINER_OF(node, struct request, link_by_turn)->left, READ_MSGS);
 		if (want >= READ_MSGS) break;
 	}
+	if (c->order) return order_held_count(c) ? READ_MSGS : u64_min(want, READ_MSGS); /* held ones take no request */
 	if (c->config.ack_policy != ACK_NONE && c->config.max_ack_pending >= 0 &&
 		!diag_fault(c->set->diag, FAULT_bug_max_ack_pending_ignored))
 		want = u64_min(want, (uint64_t)c->config.max_ack_pending - u64_min((uint64_t)c->config.max_ack_pending,
@@ -340,17 +343,21 @@ static uint64_t wanted_msgs(const struct consumer *c)
 static void deliver_read(struct consumer *c, struct stream_read *r, struct pending *again)
 {
 	if (again) {
-		if (r->count && r->msgs[0].seq == again->sseq) {
-			(void)send_msg(c, &r->msgs[0], again);
-		} else {
+		if (r->count == 0 || r->msgs[0].seq != again->sseq) {
 			pending_free(again); /* it left the stream */
+		} else if (order_is_unread(again)) {
+			order_place(again, &r->msgs[0]);
+		} else {
+			(void)send_msg(c, &r->msgs[0], again);
 		}
 		return;
 	}
 	for (uint32_t i = 0; i < r->count; i++) {
 		if (r->msgs[i].seq <= c->sent_sseq || !stream_is_live(c->set->stream, r->msgs[i].seq)) continue;
-		if (!has_ack_capacity(c) || must_wait_for_replay(c, &r->msgs[i]) ||
-			send_msg(c, &r->msgs[i], NULL) == NOBODY)
+		if (!has_ack_capacity(c) || must_wait_for_replay(c, &r->msgs[i])) return;
+		if (c->order && order_hold_new(c, &r->msgs[i]))
+			consumer_spend(c, MSG_WORK);
+		else if (send_msg(c, &r->msgs[i], NULL) == NOBODY)
 			return;
 	}
 	c->scanned_to = u64_max(c->scanned_to, r->next);
@@ -484,6 +491,15 @@ static bool has_waited_for_replay(struct consumer *c)
 	return true;
 }
 
+/* Reads the keys of pending messages. Returns true if all are known. */
+static bool read_keys(struct consumer *c)
+{
+	struct pending *p;
+	while ((p = order_first_unread(c)) != NULL && !p->acking && c->work && can_deliver(c))
+		(void)deliver_from(c, p, (struct stream_read) { .from = p->sseq, .max_msgs = 1 });
+	return p == NULL;
+}
+
 bool consumer_deliver(struct consumer *c, uint64_t *work)
 {
 	consumer_push_update(c);
@@ -493,6 +509,10 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 	c->is_congested = false;
 	end_last_deliveries(c);
 	while (can_deliver(c) && c->work && has_more) {
+		if (c->order && !read_keys(c)) {
+			has_more = c->work == 0;
+			break;
+		}
 		has_more = consumer_has_turn(c);
 		struct pending *again = has_more ? next_due(c) : NULL;
 		if (!again && has_more && c->work && has_ack_capacity(c)) again = consumer_take_resent(c);
@@ -506,7 +526,8 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 	/* requests wait if messages exist that cannot be sent yet */
 	bool is_withheld = awaits_count || c->replay_due_ns ||
 			   ((c->is_congested || !has_ack_capacity(c)) && consumer_num_pending(c) > 0);
-	if (!c->reading && !more && !is_withheld) end_no_wait_requests(c);
+	if (!c->reading && !more) order_end_blocked_requests(c);
+	if (!c->reading && !more && !is_withheld && !order_may_deliver_soon(c)) end_no_wait_requests(c);
 	arm_due(c);
 	*work -= given - c->work;
 	return more;
@@ -514,20 +535,26 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 
 /* ---- leadership ---- */
 
+void pending_reschedule(struct pending *p)
+{
+	struct consumer *c = p->consumer;
+	if (p->count == 0 && !p->acking) {
+		consumer_unschedule(p);
+		heap_insert(&c->due, &p->link_by_due, io_now_ns(c->set->io));
+		return;
+	}
+	if (p->due_ns && heap_is_linked(&p->link_by_due) && p->is_last_delivery == has_reached_max_deliver(p)) return;
+	/* avoids an overflow with the longest possible ack wait */
+	int64_t now = io_wall_ns(c->set->io);
+	uint64_t wait = consumer_ack_wait_ns(c, p->count), passed = now > p->time_ns ? (uint64_t)(now - p->time_ns) : 0;
+	uint64_t left = wait - u64_min(wait, passed);
+	if (p->due_ns) left = p->due_ns > now ? (uint64_t)(p->due_ns - now) : 0;
+	consumer_schedule(p, u64_max(left, 1));
+}
+
 void consumer_reschedule(struct consumer *c)
 {
-	int64_t now = io_wall_ns(c->set->io);
-	LIST_EACH (node, &c->pending_by_seq) {
-		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
-		if (p->due_ns && heap_is_linked(&p->link_by_due) && p->is_last_delivery == has_reached_max_deliver(p))
-			continue;
-		/* avoids an overflow with the longest possible ack wait */
-		uint64_t wait = consumer_ack_wait_ns(c, p->count),
-			 passed = now > p->time_ns ? (uint64_t)(now - p->time_ns) : 0;
-		uint64_t left = wait - u64_min(wait, passed);
-		if (p->due_ns) left = p->due_ns > now ? (uint64_t)(p->due_ns - now) : 0;
-		consumer_schedule(p, u64_max(left, 1));
-	}
+	LIST_EACH (node, &c->pending_by_seq) pending_reschedule(CONTAINER_OF(node, struct pending, link_by_seq));
 }
 
 /* Ends the waiting requests with a status if the stream is read-only from now on, or if another replica can serve
@@ -546,6 +573,7 @@ static void end_requests_without_leader(struct consumer *c)
 void consumer_lead(struct consumer *c, bool leading)
 {
 	struct io *io = c->set->io;
+	order_lead(c, leading);
 	c->deleting = c->has_caught_up = false;
 	c->resent_from = 0;
 	buf_clear(&c->late_acks);

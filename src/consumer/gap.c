@@ -91,9 +91,10 @@ void consumers_gap(void *arg, bool is_first)
 	}
 }
 
-static void gap_apply_state(struct gap *gap, const struct record_summary *l, uint64_t named)
+static void gap_apply_state(struct gap *gap, const struct record_summary *l, uint64_t named, bool is_ordered)
 {
 	bool is_missing = !gap->is_unlogged && l->cseq > gap->cseq && l->cseq - gap->cseq != named;
+	is_missing = is_missing || (is_ordered && l->sseq > gap->sseq); /* no record counts held messages (order.c) */
 	if (gap->is_open && is_missing && !gap->rewinds) {
 		gap->rewinds = true;
 		gap->rewind_to = gap->sseq;
@@ -165,7 +166,8 @@ void consumers_gap_inspect(
 		named += m.sseq > gap->sseq;
 		note_message(consumers, gap, &m);
 	}
-	if (gap) gap_apply_state(gap, &l, named);
+	const struct consumer *c = consumer_by_id(consumers, l.id);
+	if (gap) gap_apply_state(gap, &l, named, c && c->order);
 	while (removed && record_summary_next(&again, &m))
 		if (is_removed(consumers, &m)) removed(removed_arg, m.sseq);
 }

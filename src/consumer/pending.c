@@ -22,6 +22,7 @@ struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, ui
 		after = after->prev;
 	list_insert_before(after->next, &p->link_by_seq);
 	consumer_watch(c);
+	order_add(p);
 	return p;
 }
 
@@ -47,6 +48,7 @@ void pending_free(struct pending *p)
 	if (list_is_linked(&c->link_by_off_filter) && !has_off_filter(c)) list_remove(&c->link_by_off_filter);
 	list_remove_if_linked(&p->link_by_log);
 	consumer_unschedule(p);
+	if (c->order) order_remove(p);
 	if (p->acking) c->acking_count--;
 	if (p->count > 1) c->redelivered_count--;
 	mem_free(p->reason);

@@ -73,8 +73,8 @@ static struct dedup_generation *generation_begin(struct dedup *d, uint64_t first
 		.capacity = capacity,
 		.word_count = capacity / ENTRIES_PER_WORD,
 		.slot_count = capacity + capacity / 2 };
-	g.bloom = mem_zalloc(g.word_count * sizeof *g.bloom);
-	g.slots = mem_zalloc(g.slot_count * sizeof *g.slots);
+	g.bloom = mem_zalloc_table(g.word_count * sizeof *g.bloom);
+	g.slots = mem_zalloc_table(g.slot_count * sizeof *g.slots);
 	d->generations = mem_realloc(d->generations, (d->generation_count + 1) * sizeof g);
 	d->generations[d->generation_count] = g;
 	return &d->generations[d->generation_count++];
@@ -107,6 +107,7 @@ void dedup_index_prefetch(const struct dedup *d, struct fingerprint f)
 	struct probe p = probe_of(d, f);
 	__builtin_prefetch(generation_word(g, &p), 1);
 	__builtin_prefetch(&g->slots[probe_scale(&p, g->slot_count)], 1);
+	__asm__ volatile(""); /* else GCC takes the function for one without effect, and removes its calls */
 }
 
 void dedup_index_trim(struct dedup *d)

@@ -28,7 +28,7 @@ void dedup_inflight_keep(struct dedup_inflight *t, uint64_t applied_seq, uint64_
 		count += (size_t)(old.slots[i].seq > applied_seq) & (size_t)(old.slots[i].seq <= last_seq);
 	}
 	t->used = 0;
-	t->cap = size_max(SLOTS_MIN, old.cap / 2);
+	t->cap = size_max(SLOTS_MIN, old.cap); /* the next burst needs it again */
 	while (t->cap < 4 * count) t->cap *= 2;
 	t->slots = mem_zalloc(t->cap * sizeof *t->slots);
 	for (size_t i = 0; i < count; i++) dedup_inflight_put(t, old.slots[i], applied_seq);

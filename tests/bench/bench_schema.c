@@ -10,7 +10,7 @@
 static const char order[] =
 	"{\"id\":\"ord-20240501-000123\",\"customer\":{\"name\":\"Ada Lovelace\",\"email\":\"ada@example.com\"},"
 	"\"status\":\"paid\",\"items\":[{\"sku\":\"A-100\",\"count\":2,\"price\":19.99},{\"sku\":\"B-220\",\"count\":1,"
-	"\"price\":5.5}],\"total\":45.48,\"gift\":false,\"note\":\"leave at the front door\"}";
+	"\"price\":5.5}],\"total\":45.48,\"gift\":false,\"note\":\"leave at the entrance door\"}";
 
 static const char json_schema[] =
 	"{\"type\":\"object\",\"required\":[\"id\",\"customer\",\"status\",\"items\",\"total\"],"

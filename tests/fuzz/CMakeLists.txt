@@ -21,6 +21,7 @@ endfunction()
 add_custom_target(fuzz_targets)
 
 # Targets in the order of the modules.
+thebes_fuzz(fuzz_json_avro SOURCES fuzz_json_avro.c MODULES schema)
 thebes_fuzz(fuzz_conf SOURCES fuzz_conf.c MODULES conf base)
 thebes_fuzz(fuzz_protobuf SOURCES fuzz_protobuf.c MODULES schema)
 thebes_fuzz(fuzz_graphql SOURCES fuzz_graphql.c MODULES schema)

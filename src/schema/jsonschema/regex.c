@@ -17,7 +17,7 @@ enum {
 	COST_PATTERN_BYTE = 300,
 	COST_CODE_BYTE = 20,
 	COST_CASELESS_RANGE = 15 * 1000 * 1000, /* PCRE2 looks up the other case of each character in the range */
-	MATCHER_KEEP_WORK = 2000 * 1000,        /* a search with more work may have grown the matcher */
+	MATCHER_KEEP_BYTES = 20 * 1024,         /* the memory for backtracking that PCRE2 begins with */
 };
 
 /* An item of the pattern: a character, class or bracket, with its quantifier. */
@@ -40,7 +40,7 @@ struct regex_matcher {
 	/* The running search. */
 	const struct regex *regex;
 	struct schema_budget *budget;
-	bool is_ascii;
+	bool is_ascii, has_grown;
 	size_t position;
 	uint64_t byte_cost; /* of the previous item */
 };
@@ -87,10 +87,11 @@ static int regex_on_item(pcre2_callout_enumerate_block *block, void *arg)
 	return 0;
 }
 
-static pcre2_code *regex_compile(struct regex_translation *translation, struct schema_error *error)
+static pcre2_code *regex_compile_with(
+	struct regex_translation *translation, uint32_t options, struct schema_error *error)
 {
-	uint32_t options = PCRE2_UTF | PCRE2_DOLLAR_ENDONLY | PCRE2_MATCH_UNSET_BACKREF | PCRE2_ALLOW_EMPTY_CLASS |
-			   PCRE2_NEVER_BACKSLASH_C | PCRE2_AUTO_CALLOUT;
+	options |= PCRE2_UTF | PCRE2_DOLLAR_ENDONLY | PCRE2_MATCH_UNSET_BACKREF | PCRE2_ALLOW_EMPTY_CLASS |
+		   PCRE2_NEVER_BACKSLASH_C | PCRE2_AUTO_CALLOUT;
 	if (!translation->has_backreference) options |= PCRE2_NO_AUTO_CAPTURE;
 	pcre2_compile_context *context = pcre2_compile_context_create(NULL);
 	ASSERT(context);
@@ -108,6 +109,20 @@ static pcre2_code *regex_compile(struct regex_translation *translation, struct s
 	return NULL;
 }
 
+/* At each start, PCRE2 looks ahead for the last literal character of the pattern. If it may have two cases, that can
+ * scan the whole subject each time, without a step. Such patterns are compiled without this optimisation. */
+static pcre2_code *regex_compile(struct regex_translation *translation, struct schema_error *error)
+{
+	pcre2_code *code = regex_compile_with(translation, 0, error);
+	if (!code) return NULL;
+	uint32_t options = 0, last = 0;
+	pcre2_pattern_info(code, PCRE2_INFO_ALLOPTIONS, &options);
+	pcre2_pattern_info(code, PCRE2_INFO_LASTCODEUNIT, &last);
+	if (options & PCRE2_ANCHORED || last < 'A') return code;
+	pcre2_code_free(code);
+	return regex_compile_with(translation, PCRE2_NO_START_OPTIMIZE, error);
+}
+
 static struct regex *regex_of_code(pcre2_code *code, struct slice pattern, struct schema_budget *budget)
 {
 	size_t code_bytes = 0, frame_bytes = 0;
@@ -118,7 +133,7 @@ static struct regex *regex_of_code(pcre2_code *code, struct slice pattern, struc
 	struct regex *regex = NEW(struct regex);
 	regex->code = code;
 	regex->items = mem_zalloc((pattern.n + 1) * sizeof *regex->items);
-	regex->step_cost = COST_STEP + frame_bytes / 8 + 2 * (uint64_t)lookbehind;
+	regex->step_cost = COST_STEP + frame_bytes / 16 + 2 * (uint64_t)lookbehind;
 	struct regex_survey survey = { regex, pattern, 0 };
 	for (size_t i = 0; i < pattern.n; i++) survey.bar_count += pattern.p[i] == '|';
 	pcre2_callout_enumerate(code, regex_on_item, &survey);
@@ -171,12 +186,30 @@ static int regex_on_step(pcre2_callout_block *block, void *arg)
 	return 0;
 }
 
+/* Charges the memory that backtracking needs beyond the start: touching new pages takes time. */
+static void *regex_on_alloc(size_t bytes, void *arg)
+{
+	struct regex_matcher *matcher = arg;
+	if (bytes > MATCHER_KEEP_BYTES) {
+		matcher->has_grown = true;
+		if (!schema_budget_spend(matcher->budget, bytes)) return NULL;
+	}
+	return mem_alloc(bytes);
+}
+
+static void regex_on_free(void *memory, void *arg)
+{
+	(void)arg;
+	mem_free(memory);
+}
+
 static struct regex_matcher *regex_matcher_new(void)
 {
 	struct regex_matcher *matcher = NEW(struct regex_matcher);
-	matcher->data = pcre2_match_data_create(1, NULL);
-	matcher->context = pcre2_match_context_create(NULL);
-	ASSERT(matcher->data && matcher->context);
+	pcre2_general_context *allocator = pcre2_general_context_create(regex_on_alloc, regex_on_free, matcher);
+	matcher->data = pcre2_match_data_create(1, allocator);
+	matcher->context = pcre2_match_context_create(allocator);
+	pcre2_general_context_free(allocator);
 	pcre2_set_callout(matcher->context, regex_on_step, matcher);
 	pcre2_set_match_limit(matcher->context, UINT32_MAX);
 	pcre2_set_heap_limit(matcher->context, REGEX_MATCH_MEMORY_KIB_MAX);
@@ -194,7 +227,6 @@ void regex_matcher_free(struct regex_matcher *matcher)
 enum regex_result regex_search(const struct regex *regex, struct regex_matcher **matcher, struct slice subject,
 	bool is_ascii, struct schema_budget *budget)
 {
-	int64_t before = budget->left;
 	if (!schema_budget_spend(budget, COST_SEARCH + subject.n)) return REGEX_UNDECIDED;
 	if (!*matcher) *matcher = regex_matcher_new();
 	struct regex_matcher *search = *matcher;
@@ -205,7 +237,8 @@ enum regex_result regex_search(const struct regex *regex, struct regex_matcher *
 	search->byte_cost = 0;
 	int status =
 		pcre2_match(regex->code, subject.p, subject.n, 0, PCRE2_NO_UTF_CHECK, search->data, search->context);
-	if (before - budget->left > MATCHER_KEEP_WORK) {
+	/* Each search begins with the same memory, so that its work does not depend on earlier searches. */
+	if (search->has_grown) {
 		regex_matcher_free(search);
 		*matcher = NULL;
 	}

@@ -78,7 +78,7 @@ static void make_backtracking(struct maker *m)
 		"(a|aa)+$", "[a-z]+[0-9]", "^(\\\\w+\\\\s?)*$", "(.*)(.*)\\\\1\\\\2[bc]", "[a-zé]{2000}[bc]",
 		"(?=.*[bc]).", "(?<=a{200})[bc]", "^(?:(a)|(é)|(c)|(d))*\\\\1$",
 		"(?i)[\\\\p{Lu}\\\\p{Nd}\\\\p{Ll}]*[0-9]", "\\\\S*\\\\s", "((a{1,20}){1,20}){1,5}[bc]",
-		"(?:a?){30}a{30}[bc]" };
+		"(?:a?){30}a{30}[bc]", "(?i)\\\\w\\\\dA" };
 	buf_printf(m->schema, "{'pattern':'%s'}", PICK(m, patterns));
 	buf_append_byte(m->document, '\'');
 	repeat(m->document, prng_chance(&m->random, 1, 4) ? "é" : "a", maker_size(m, SIZE_MAX));

@@ -263,6 +263,19 @@ static void large_document_needs_the_larger_budget(void **state)
 	schema_free(schema);
 }
 
+static void pattern_without_memory_fails_even_under_not(void **state)
+{
+	(void)state;
+	struct schema *schema = verdict_compile(SCHEMA_JSON, "{\"not\":{\"pattern\":\"^(a|b)*$\"}}");
+	struct buf text = { 0 };
+	buf_append_byte(&text, '"');
+	text_repeat(&text, "a", 400000);
+	buf_append_byte(&text, '"');
+	verdict_of_document(schema, buf_slice(&text), SCHEMA_BUDGET_WORKER, "needs more than 64 MiB");
+	buf_deinit(&text);
+	schema_free(schema);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -275,6 +288,7 @@ int main(void)
 		cmocka_unit_test(new_version_must_accept_old_documents),
 		cmocka_unit_test(limits_are_exact),
 		cmocka_unit_test(large_document_needs_the_larger_budget),
+		cmocka_unit_test(pattern_without_memory_fails_even_under_not),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -28,6 +28,13 @@ class Probe:
         verdict, length = struct.unpack("<cI", head)
         return verdict == b"Y", self.process.stdout.read(length)
 
+    def compare(self, letter, older, newer):
+        """Returns whether the newer of two valid schemas is compatible, and the error."""
+        for request in [(letter, older), (b"K", b""), (letter, newer)]:
+            is_ok, reason = self.ask(*request)
+            assert is_ok, (reason, request)
+        return self.ask(b"C", b"")
+
 
 def kind_of(token):
     return "9" if token[0].isdigit() else "A" if token[0].isupper() else "a" if token[0].isalpha() else token[0]

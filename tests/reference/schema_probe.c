@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Answers requests on standard input, for probe.py. Requests and replies are a letter, a length of 32 bits and bytes.
  *
- *   'P', 'G': compile a protobuf or GraphQL schema     'V': validate a document against the last schema
+ *   'J', 'A', 'P', 'G': compile a JSON, Avro, protobuf or GraphQL schema
+ *   'V': validate a document against the last schema
  *   'C': check that the last schema is compatible with the one that the last 'K' kept
  *   reply 'Y' with the descriptor, if there is one, or 'N' with the error */
 #include <stdio.h>
@@ -50,7 +51,7 @@ int main(void)
 			is_ok = schema_is_compatible(kept, schema, &error);
 		} else {
 			schema_free(schema);
-			enum schema_type type = letter == 'P' ? SCHEMA_PROTOBUF : SCHEMA_GRAPHQL;
+			enum schema_type type = (enum schema_type)slice_find(SLICE("JAPG"), letter);
 			schema = schema_compile(type, buf_slice(&request), SLICE_NULL, &error);
 			is_ok = schema != NULL;
 			if (is_ok) schema_descriptor(schema, SLICE("test_1.proto"), &reply);

@@ -414,6 +414,17 @@ static bool implied_by_children(const struct implication *step)
 	return false;
 }
 
+/* Validates the old subschema's values against the rule alone; other old subschemas may imply the rules beside it. */
+static bool implied_by_values(const struct implication *step)
+{
+	struct subschema newer = *step->newer;
+	if (step->rule->op != RULE_UNEVALUATED) {
+		newer.rules += step->rule - newer.rules;
+		newer.rule_count = 1;
+	}
+	return comparison_values_give(step->check, step->older, &newer, step->kinds, true);
+}
+
 static bool rule_is_implied(struct implication step)
 {
 	struct comparison *check = step.check;
@@ -422,7 +433,7 @@ static bool rule_is_implied(struct implication step)
 	struct obstacle before = check->obstacle;
 	bool holds = step.kinds == 0;
 	if (!holds && subschema_values(step.older))
-		holds = comparison_values_give(check, step.older, step.newer, step.kinds, true);
+		holds = implied_by_values(&step);
 	else if (!holds)
 		holds = implied_by_children(&step) || implied_by_own_rules(&step);
 	if (holds) check->obstacle = before;

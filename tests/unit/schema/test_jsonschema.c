@@ -227,6 +227,8 @@ static void new_version_must_accept_old_documents(void **state)
 		{ "{'not':{'type':'integer'}}", "{'not':{'type':'number'}}", ": " },
 		{ "{'dependencies':{'a':['b','c']}}", "{'dependentRequired':{'a':['b']}}", NULL },
 		{ STRICT("'a':true,'b':true"), STRICT("'a':true"), "unevaluatedProperties" },
+		{ "{'anyOf':[{'enum':[1,2]},{'type':'null'}],'allOf':[{'minimum':2}]}",
+			"{'anyOf':[{'enum':[1,2]},{'type':'null'}],'allOf':[{'minimum':1.5}]}", NULL },
 		{ TREE, "true", "cannot be compared" },
 	};
 	RUN(QUOTED_VERSIONS, cases);

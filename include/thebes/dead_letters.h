@@ -61,6 +61,7 @@ struct dead_letters_state {
 	uint64_t count, bytes;
 	uint64_t last_id;
 	uint64_t discarded; /* by the policy, ever */
+	uint64_t copied_id; /* those up to this id were copied to the subject of copy_to */
 	struct dead_job job;
 };
 
@@ -105,6 +106,7 @@ must_check enum err dead_letters_propose_rejected(
 must_check bool dead_letters_reserve_move(struct stream *s, const struct stream_publish *m);
 /* Removes a dead letter in the entry of the message that was just proposed. job: its number; 0: none. */
 void dead_letters_propose_moved(struct stream *s, uint64_t id, uint64_t job, struct stream_req *r);
+must_check enum err dead_letters_propose_copied(struct stream *s, uint64_t id); /* raises copied_id */
 /* Advances a job with DEAD_JOB_TO_STATION to this id. */
 must_check enum err dead_job_advance(struct stream *s, uint64_t next_id, uint64_t skipped, struct stream_req *r);
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* http — the monitoring pages, as JSON. It reads the state of other modules and changes nothing.
+/* http — the monitoring pages, as JSON. It reads the state of other modules and changes nothing. With
+ * http.serve, another module answers the requests instead.
  *
  *   conn ──on_data──> header block ──llhttp──> routes.def ──> page ──> one response, keep-alive and pipelining kept
  *
@@ -78,6 +79,19 @@ struct http_view {
 
 enum { HTTP_ROUTES_MAX = 32 };
 
+/* A request for http.serve; borrowed for that call. */
+struct http_call {
+	struct slice method, path, query, authorization, body;
+};
+/* The response that is owed. Its connection reads no further request until then. */
+struct http_exchange;
+/* Sends a JSON response, inside `serve` or later, and ends the exchange. */
+void http_exchange_finish(struct http_exchange *x, unsigned status, struct slice body);
+/* `cancel` is called if the connection closes first, at the latest in http_close; that ends the exchange too. */
+void http_exchange_on_cancel(struct http_exchange *x, void (*cancel)(void *arg), void *arg);
+/* Decodes the first value of that name into `value` ("" if it has none). Returns false if the name is missing. */
+bool http_query_find(struct slice query, const char *name, struct buf *value);
+
 struct http {
 	struct net *net; /* borrowed */
 	struct http_view view;
@@ -88,6 +102,8 @@ struct http {
 	struct buf body;                    /* private: the page being built */
 	/* After http_close, when the last connection and the listener are closed. May be NULL. */
 	void (*on_closed)(struct http *h);
+	/* Replaces the monitoring pages; `view` is not read then. Set it before http_open. */
+	void (*serve)(struct http *h, struct http_exchange *x, const struct http_call *call);
 	bool is_closing;
 };
 void http_init(struct http *h, struct net *n);

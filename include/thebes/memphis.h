@@ -27,8 +27,12 @@ struct memphis_parts {
 struct memphis *memphis_new(const struct memphis_parts *parts);
 /* Does the same for the accounts of a reloaded configuration. */
 void memphis_open_accounts(struct memphis *m);
+/* Serves the HTTP API on a numeric address. Errors of listener_open. */
+must_check enum err memphis_listen(struct memphis *m, const char *host, uint16_t port);
+const struct io_addr *memphis_http_addr(const struct memphis *m); /* NULL if `m` is NULL or does not listen */
 /* Unsubscribes, and ends the requests in progress without a reply. May be called again. */
 void memphis_close(struct memphis *m);
-void memphis_free(struct memphis *m); /* accepts NULL */
+bool memphis_is_closed(const struct memphis *m); /* true for NULL */
+void memphis_free(struct memphis *m);            /* accepts NULL */
 
 #endif

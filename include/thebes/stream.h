@@ -53,6 +53,7 @@ struct stream_mapping {                     /* of subjects */
 struct dead_letters_config {                      /* thebes/dead_letters.h */
 	int is_on, ignores_expired;               /* booleans */
 	int64_t max_age_ns, max_count, max_bytes; /* 0: the default */
+	char copy_to[160];                        /* a subject of another stream, or empty */
 };
 
 enum { STREAM_SCHEMA_NAME_MAX = 128 };

@@ -416,7 +416,7 @@ enum { REQUEST_WORK = 100 };
 
 static bool may_republish(const struct api_account *a, const struct row *row, struct slice names, const struct msg *m)
 {
-	if (row->handler == api_dls_copy) return api_dls_may_copy(m);
+	if (row->handler == api_dls_copy || row->handler == api_dls_reject) return api_dls_may_copy(m);
 	if (row->handler == api_dls_resend) return api_dls_may_resend(a, names, m);
 	if (row->handler == api_stream_restore) return api_may_restore(m->payload, m->from);
 	bool has_config = row->handler == api_stream_create || row->handler == api_stream_update;

@@ -200,6 +200,8 @@ bool api_may_republish(struct slice config, struct sink *from)
 	if (!stream_config_parse(&c, config, &e)) return false; /* the request is refused anyway */
 	if (c.republish.compiled) subject_transform_pattern(c.republish.compiled, &pattern);
 	bool may = !c.republish.compiled || sink_audience(from, buf_slice(&pattern)) == MSG_FOR_ALL;
+	struct slice copy_to = slice_of_str(c.stages.dead_letters.copy_to);
+	may = may && (copy_to.n == 0 || (subject_is_literal(copy_to) && sink_audience(from, copy_to) == MSG_FOR_ALL));
 	stream_config_deinit(&c);
 	buf_deinit(&pattern);
 	return may;
@@ -215,6 +217,14 @@ static bool republishes_alike(const struct stream_config *a, const struct stream
 static bool check_republish(struct api_request *r)
 {
 	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	const char *copy_to = r->config.stages.dead_letters.copy_to;
+	if (*copy_to && !r->may_republish &&
+		(!s || strcmp(copy_to, station_listed_config(s)->stages.dead_letters.copy_to) != 0)) {
+		api_refuse(r, JS_STREAM_CONFIG,
+			"metadata thebes.dead_letters.copy_to must be a subject without wildcards to which the user "
+			"may publish");
+		return false;
+	}
 	if (!r->config.republish.compiled || (s && republishes_alike(station_listed_config(s), &r->config)))
 		return true;
 	if (!r->may_republish) {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* HTTP connections; each handles one request after the other. A header block is parsed when it is complete, so that
  * it can be checked for input that llhttp accepts and this server refuses: folded lines, a missing or duplicate
- * Host. Request bodies are read and dropped. Pending responses delay the next request. */
+ * Host. Request bodies are kept only for http.serve. Pending responses delay the next request. */
 #include <llhttp/llhttp.h>
 
 #include "page.h"
@@ -16,6 +16,12 @@ enum {
 #define HTTP_IDLE_NS SECONDS(60)    /* between two requests */
 #define HTTP_PAUSE_NS MILLIS(5)     /* while responses are pending */
 
+struct http_exchange {
+	void (*cancel)(void *arg);
+	void *arg;
+	bool is_open, holds_conn;
+};
+
 struct http_conn {
 	struct http *http; /* borrowed */
 	struct list link;
@@ -28,6 +34,10 @@ struct http_conn {
 	uint8_t host_count;
 	uint64_t body_bytes;
 	struct buf url;
+	/* for http.serve */
+	struct buf authorization, body;
+	bool in_authorization;
+	struct http_exchange exchange;
 };
 
 /* ---- responses ---- */
@@ -41,8 +51,10 @@ static const char *http_status_text(unsigned status)
 		{ 200, "OK" },
 		{ 301, "Moved Permanently" },
 		{ 400, "Bad Request" },
+		{ 401, "Unauthorized" },
 		{ 404, "Not Found" },
 		{ 405, "Method Not Allowed" },
+		{ 406, "Not Acceptable" },
 		{ 408, "Request Timeout" },
 		{ 413, "Content Too Large" },
 		{ 431, "Request Header Fields Too Large" },
@@ -57,9 +69,9 @@ static const char *http_status_text(unsigned status)
 static void http_respond(struct http_conn *hc, const struct http_response *r, bool is_head, bool keep)
 {
 	struct buf head = { 0 };
-	buf_printf(&head,
-		"HTTP/1.1 %u %s\r\nContent-Type: %s\r\nContent-Length: %zu\r\nAccess-Control-Allow-Origin: *\r\n",
-		r->status, http_status_text(r->status), r->type, r->body->n);
+	buf_printf(&head, "HTTP/1.1 %u %s\r\nContent-Type: %s\r\nContent-Length: %zu\r\n", r->status,
+		http_status_text(r->status), r->type, r->body->n);
+	if (!hc->http->serve) buf_append_str(&head, "Access-Control-Allow-Origin: *\r\n");
 	if (r->status == 405) buf_append_str(&head, "Allow: GET, HEAD\r\n");
 	if (r->location.n) buf_printf(&head, "Location: %.*s\r\n", SLICE_FMT(r->location));
 	buf_append_str(&head, "Date: ");
@@ -152,6 +164,15 @@ static int http_on_field(llhttp_t *p, const char *at, size_t n)
 {
 	struct http_conn *hc = p->data;
 	if (slice_eq_nocase(slice_of(at, n), SLICE("host")) && hc->host_count < UINT8_MAX) hc->host_count++;
+	hc->in_authorization =
+		hc->http->serve && !hc->in_body && slice_eq_nocase(slice_of(at, n), SLICE("authorization"));
+	return 0;
+}
+
+static int http_on_value(llhttp_t *p, const char *at, size_t n)
+{
+	struct http_conn *hc = p->data;
+	if (hc->in_authorization) buf_append(&hc->authorization, at, n);
 	return 0;
 }
 
@@ -166,9 +187,10 @@ static int http_on_headers_complete(llhttp_t *p)
 static int http_on_body(llhttp_t *p, const char *at, size_t n)
 {
 	struct http_conn *hc = p->data;
-	(void)at;
 	hc->body_bytes += n;
-	return hc->body_bytes > HTTP_BODY_BYTES_MAX ? HPE_USER : 0;
+	if (hc->body_bytes > HTTP_BODY_BYTES_MAX) return HPE_USER;
+	if (hc->http->serve) buf_append(&hc->body, at, n);
+	return 0;
 }
 
 static int http_on_complete(llhttp_t *p)
@@ -181,6 +203,7 @@ static int http_on_complete(llhttp_t *p)
 static const llhttp_settings_t http_settings = {
 	.on_url = http_on_url,
 	.on_header_field = http_on_field,
+	.on_header_value = http_on_value,
 	.on_headers_complete = http_on_headers_complete,
 	.on_body = http_on_body,
 	.on_message_complete = http_on_complete,
@@ -194,6 +217,8 @@ static void http_parser_begin(struct http_conn *hc)
 	hc->host_count = 0;
 	hc->body_bytes = 0;
 	buf_clear(&hc->url);
+	buf_clear(&hc->authorization);
+	buf_clear(&hc->body);
 }
 
 /* ---- input ---- */
@@ -265,6 +290,50 @@ static void http_conn_timer_start(struct http_conn *hc, uint64_t ns)
 	io_timer_start(hc->http->net->io, &hc->timer, ns);
 }
 
+/* ---- requests for http.serve ---- */
+
+static void http_exchange_begin(struct http_conn *hc)
+{
+	struct http_call call = { .method = slice_of_str(llhttp_method_name((llhttp_method_t)hc->parser.method)),
+		.authorization = buf_slice(&hc->authorization),
+		.body = buf_slice(&hc->body) };
+	http_target_split(buf_slice(&hc->url), &call.path, &call.query);
+	hc->exchange = (struct http_exchange) { .is_open = true };
+	io_timer_stop(hc->http->net->io, &hc->timer);
+	hc->http->serve(hc->http, &hc->exchange, &call);
+	hc->exchange.holds_conn = hc->exchange.is_open;
+	if (hc->exchange.holds_conn) conn_hold(&hc->conn);
+}
+
+void http_exchange_on_cancel(struct http_exchange *x, void (*cancel)(void *arg), void *arg)
+{
+	x->cancel = cancel;
+	x->arg = arg;
+}
+
+static void http_exchange_cancel(struct http_exchange *x)
+{
+	if (x->is_open && x->cancel) x->cancel(x->arg);
+	x->is_open = false;
+}
+
+void http_exchange_finish(struct http_exchange *x, unsigned status, struct slice body)
+{
+	struct http_conn *hc = CONTAINER_OF(x, struct http_conn, exchange);
+	struct buf copy = { 0 };
+	ASSERT(x->is_open);
+	x->is_open = false;
+	if (!conn_is_open(&hc->conn)) return;
+	buf_append_slice(&copy, body);
+	const struct http_response r = { .status = status, .type = HTTP_TYPE_JSON, .body = &copy };
+	http_respond(hc, &r, hc->parser.method == HTTP_HEAD, llhttp_should_keep_alive(&hc->parser));
+	buf_deinit(&copy);
+	http_parser_begin(hc);
+	if (!conn_is_open(&hc->conn)) return;
+	http_conn_timer_start(hc, HTTP_IDLE_NS);
+	if (x->holds_conn) conn_resume(&hc->conn);
+}
+
 static size_t http_on_data(struct conn *c, const uint8_t *p, size_t n)
 {
 	struct http_conn *hc = CONTAINER_OF(c, struct http_conn, conn);
@@ -278,6 +347,11 @@ static size_t http_on_data(struct conn *c, const uint8_t *p, size_t n)
 		size_t took = hc->in_body ? http_feed(hc, in) : http_read_head(hc, in);
 		used += took;
 		if (!conn_is_open(c)) break;
+		if (hc->is_complete && hc->http->serve) {
+			http_exchange_begin(hc);
+			if (used < n) conn_stall(c, 0);
+			return used;
+		}
 		if (hc->is_complete) {
 			http_answer(hc);
 			http_parser_begin(hc);
@@ -314,7 +388,10 @@ static void http_on_conn_closed(struct conn *c)
 	struct http *h = hc->http;
 	io_timer_stop(h->net->io, &hc->timer);
 	list_remove(&hc->link);
+	http_exchange_cancel(&hc->exchange);
 	buf_deinit(&hc->url);
+	buf_deinit(&hc->authorization);
+	buf_deinit(&hc->body);
 	mem_free(hc);
 	h->count--;
 	http_check_closed(h);
@@ -384,6 +461,7 @@ void http_close(struct http *h)
 {
 	h->is_closing = true;
 	listener_close(&h->listener);
+	LIST_EACH (at, &h->open) http_exchange_cancel(&CONTAINER_OF(at, struct http_conn, link)->exchange);
 	LIST_EACH_SAFE (at, &h->open) conn_close(&CONTAINER_OF(at, struct http_conn, link)->conn);
 	http_check_closed(h);
 }

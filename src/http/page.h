@@ -46,8 +46,6 @@ void page_print_json(struct buf *body, struct json_t *o);
 void http_target_split(struct slice target, struct slice *path, struct slice *query);
 /* Appends the path without "//", "." and ".."; keeps a slash at the end. */
 void http_path_clean(struct buf *out, struct slice path);
-/* Decodes the first value of that name into `value` ("" if it has none). Returns false if the name is missing. */
-bool http_query_find(struct slice query, const char *name, struct buf *value);
 
 /* "Sun, 22 Nov 2026 19:23:05 GMT" (RFC 9110 §5.6.7). Appends. */
 void http_date_print(struct buf *b, int64_t unix_ns);

@@ -2,6 +2,8 @@
 /* Reads the fields and names of a request, and words the errors that SDKs recognise (spec memphis §1.2, §2.1). */
 #include "memphis_internal.h"
 
+#include <openssl/evp.h>
+
 const char *sdk_text(struct sdk_request *r, const json_t *object, const char *key)
 {
 	const json_t *v = js_json_get(object, key);
@@ -46,12 +48,13 @@ bool sdk_station_name(struct sdk_request *r, const char *key)
 	return is_valid;
 }
 
-struct slice sdk_user_name(const struct sdk_request *r)
+struct slice sdk_name_without_tenant(struct slice user)
 {
-	struct slice name = auth_session_name(&r->user);
-	ptrdiff_t dollar = slice_find(name, '$');
-	return dollar > 0 ? slice_first(name, (size_t)dollar) : name;
+	ptrdiff_t dollar = slice_find(user, '$');
+	return dollar > 0 ? slice_first(user, (size_t)dollar) : user;
 }
+
+struct slice sdk_user_name(const struct sdk_request *r) { return sdk_name_without_tenant(auth_session_name(&r->user)); }
 
 void sdk_deny(struct sdk_request *r, const char *action)
 {
@@ -66,6 +69,33 @@ void sdk_station_missing(struct sdk_request *r)
 	station_name_external(&name, buf_slice(&r->station), NULL);
 	sdk_fail(r, "Station %s does not exist", buf_str(&name));
 	buf_deinit(&name);
+}
+
+json_t *sdk_json_text(struct slice text)
+{
+	json_t *value = json_stringn(text.n ? (const char *)text.p : "", text.n);
+	if (value) return value;
+	struct buf repaired = { 0 };
+	json_string_print(&repaired, text);
+	value = json_loads(buf_str(&repaired), JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
+	buf_deinit(&repaired);
+	return value;
+}
+
+json_t *sdk_json_base64(struct slice bytes)
+{
+	uint8_t *text = mem_zalloc((bytes.n + 2) / 3 * 4 + 1);
+	if (bytes.n) (void)EVP_EncodeBlock(text, bytes.p, (int)bytes.n);
+	json_t *value = json_string_nocheck((const char *)text);
+	mem_free(text);
+	return value;
+}
+
+void sdk_base64_decode(struct buf *out, struct slice text)
+{
+	if (text.n < 4) return;
+	int n = EVP_DecodeBlock(buf_reserve(out, text.n), text.p, (int)text.n);
+	if (n >= 3) out->n += (size_t)(n - (text.p[text.n - 1] == '=') - (text.p[text.n - 2] == '='));
 }
 
 static int json_chunk_append(const char *p, size_t n, void *b)

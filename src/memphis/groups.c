@@ -115,8 +115,9 @@ static void consumer_answer(struct sdk_request *r)
 	(void)sdk_name(r, "Consumer", sdk_text(r, r->body, "name"), &name);
 	sdk_member_join(r, buf_str(&name));
 	buf_deinit(&name);
-	sdk_json_append(&r->answer, json_pack("{s:o,s:o,s:s}", "schema_update", sdk_schema_none(), "partitions_update",
-					    sdk_partitions_update(r), "error", ""));
+	sdk_json_append(&r->answer,
+		json_pack("{s:o,s:o,s:s}", "schema_update", sdk_schema_update(r->tenant, buf_slice(&r->station)),
+			"partitions_update", sdk_partitions_update(r), "error", ""));
 }
 
 static void group_ensure(struct sdk_request *r)

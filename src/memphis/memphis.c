@@ -2,6 +2,8 @@
 /* Subscribes the accounts to the control subjects, and turns their messages into requests. */
 #include "memphis_internal.h"
 
+#include "thebes/station_schema.h"
+
 static void sdk_error_as_text(struct buf *out, struct slice error) { buf_append_slice(out, error); }
 
 static const struct control {
@@ -16,13 +18,28 @@ static const struct control {
 };
 _Static_assert(COUNT_OF(controls) <= SDK_CONTROLS_MAX, "every subject has its subscription");
 
+#define WARNING_INTERVAL_NS SECONDS(10)
+
+/* Without a reply subject the log is the only place for an error. */
+static void control_log_failure(struct sdk_request *r)
+{
+	struct memphis *m = r->tenant->memphis;
+	struct buf text = { 0 };
+	bool warns = r->reply_subject.n == 0 && io_now_ns(m->io) >= m->next_warning_ns;
+	if (warns) m->next_warning_ns = io_now_ns(m->io) + WARNING_INTERVAL_NS;
+	buf_append_clean(&text, buf_slice(&r->error));
+	diag_line(m->parts.clients->diag, warns ? DIAG_WARN : DIAG_DEBUG,
+		"Memphis request %s of user \"%.*s\" failed: %s", r->control->subject,
+		SLICE_FMT(auth_session_name(&r->user)), buf_str(&text));
+	buf_deinit(&text);
+}
+
 static void control_reply(struct sdk_request *r)
 {
-	const struct control *control = r->origin;
+	const struct control *control = r->control;
 	struct account *account = r->tenant->account;
 	if (sdk_has_failed(r)) {
-		diag_line(r->tenant->memphis->parts.clients->diag, DIAG_DEBUG, "%s failed: %s", control->subject,
-			buf_str(&r->error));
+		control_log_failure(r);
 		buf_clear(&r->answer);
 		control->print_error(&r->answer, buf_slice(&r->error));
 	}
@@ -43,11 +60,12 @@ static bool control_deliver(struct sink *sink, struct sub *sub, const struct msg
 	if (!c || c->state != CLIENT_OPEN || m->to.n || t->account->is_system) return false;
 	const struct control *control = &controls[sub - t->controls];
 	struct sdk_request *r = sdk_request_new(t, &c->session, control_reply);
-	r->origin = control;
+	r->control = control;
 	r->client_id = c->id;
 	buf_append_slice(&r->reply_subject, m->reply);
 	r->audience = m->reply.n ? sink_audience(m->from, m->reply) : MSG_FOR_NOBODY;
 	t->account->router.stats.work += CONTROL_WORK + m->payload.n / 4;
+	if (t->request_count > SDK_REQUESTS_SLOW) m->from->ops->slow(m->from); /* some requests have no reply */
 	sdk_request_start(r, m->payload, control->bytes_max, control->first);
 	return true;
 }
@@ -69,6 +87,7 @@ static void tenant_open(struct memphis *m, struct account *account)
 		.control_sink = { &control_sink_ops },
 		.answer_sink = { &sdk_answer_sink_ops } };
 	list_push_back(&m->tenants, &t->link);
+	sdk_schema_pushes_clear(t);
 	for (size_t i = 0; i < COUNT_OF(controls); i++) {
 		t->controls[i] = (struct sub) { .sink = &t->control_sink, .is_private = true };
 		tenant_subscribe(t, &t->controls[i], slice_of_str(controls[i].subject));
@@ -108,13 +127,33 @@ struct memphis *memphis_new(const struct memphis_parts *parts)
 	list_init(&m->requests);
 	list_init(&m->attendances);
 	map_init(&m->calls, m->inbox, sdk_call_key);
+	list_init(&m->logins);
+	http_init(&m->http, parts->clients->net);
+	m->http.serve = web_serve;
+	stations_watch_schemas(parts->stations, sdk_on_schema_changed, m);
 	memphis_open_accounts(m);
 	return m;
 }
 
+enum err memphis_listen(struct memphis *m, const char *host, uint16_t port) { return http_open(&m->http, host, port); }
+
+const struct io_addr *memphis_http_addr(const struct memphis *m)
+{
+	return m && listener_is_open(&m->http.listener) ? &m->http.view.http_addr : NULL;
+}
+
+bool memphis_is_closed(const struct memphis *m)
+{
+	return !m || (m->is_closed && m->http.count == 0 && !m->http.listener.inner);
+}
+
 void memphis_close(struct memphis *m)
 {
+	if (m->is_closed) return;
 	m->is_closed = true;
+	stations_watch_schemas(m->parts.stations, NULL, NULL);
+	http_close(&m->http);
+	web_logins_free(m);
 	for (struct list *at; (at = list_first(&m->requests)) != NULL;)
 		sdk_request_free(CONTAINER_OF(at, struct sdk_request, link));
 	sdk_members_free(m);
@@ -122,6 +161,7 @@ void memphis_close(struct memphis *m)
 		struct tenant *t = CONTAINER_OF(at, struct tenant, link);
 		for (size_t i = 0; i < COUNT_OF(controls); i++) router_unsubscribe(&t->controls[i]);
 		router_unsubscribe(&t->answers);
+		sdk_schema_pushes_clear(t);
 		mem_free(t);
 	}
 }
@@ -130,6 +170,7 @@ void memphis_free(struct memphis *m)
 {
 	if (!m) return;
 	memphis_close(m);
+	http_deinit(&m->http);
 	map_deinit(&m->calls);
 	mem_free(m);
 }

@@ -8,12 +8,14 @@
 
 #include <jansson.h>
 
+#include "thebes/http.h"
 #include "thebes/js_json.h"
 #include "thebes/memphis.h"
 
 enum {
 	SDK_CONTROLS_MAX = 16,
-	SDK_REQUESTS_MAX = 1024, /* in progress, of one account */
+	SDK_REQUESTS_MAX = 4096, /* in progress, of one account */
+	SDK_REQUESTS_SLOW = 256, /* beyond that, senders are slowed down */
 };
 
 struct memphis {
@@ -25,6 +27,11 @@ struct memphis {
 	struct list attendances; /* members.c (owned), least recently used first */
 	size_t attendance_count;
 	uint64_t call_number, inbox; /* inbox: random, so that answers reach this process only */
+	struct http http;
+	struct list logins; /* web.c (owned) */
+	size_t login_count;
+	uint64_t next_warning_ns;
+	uint64_t turn_ns, turn_answer_bytes; /* answers that were parsed in this turn */
 	bool is_closed;
 };
 
@@ -36,6 +43,8 @@ struct tenant {
 	struct sink control_sink, answer_sink;
 	struct sub controls[SDK_CONTROLS_MAX], answers;
 	size_t request_count;
+	struct map schema_pushes; /* schemas.c (owned) */
+	struct io_timer schema_timer;
 };
 struct tenant *tenant_find(const struct memphis *m, const struct account *account); /* NULL */
 
@@ -55,7 +64,8 @@ struct sdk_request {
 	uint64_t client_id;
 	/* Sends `answer`, or `error` if that is not empty. Not called if the server stops. */
 	sdk_step *reply;
-	const void *origin; /* borrowed: for `reply` */
+	const struct control *control;  /* borrowed: of a NATS message */
+	struct http_exchange *exchange; /* borrowed: of an HTTP request; NULL if its client is gone */
 	struct buf reply_subject;
 	enum msg_audience audience;
 	struct buf answer, error;
@@ -125,6 +135,10 @@ struct slice sdk_user_name(const struct sdk_request *r);
 void sdk_deny(struct sdk_request *r, const char *action);
 /* Fails the request with "Station S does not exist". */
 void sdk_station_missing(struct sdk_request *r);
+struct slice sdk_name_without_tenant(struct slice user);
+json_t *sdk_json_text(struct slice text); /* replaces invalid UTF-8 */
+json_t *sdk_json_base64(struct slice bytes);
+void sdk_base64_decode(struct buf *out, struct slice text); /* appends nothing if it is invalid */
 /* Appends the value as compact JSON, and releases it. */
 void sdk_json_append(struct buf *b, json_t *value);
 void sdk_json_set(json_t *object, const char *key, json_t *value); /* takes over the value */
@@ -133,6 +147,9 @@ void sdk_json_set(json_t *object, const char *key, json_t *value); /* takes over
 
 /* Returns the configuration of a partition in this node's catalogue, or NULL. */
 const struct stream_config *sdk_partition(const struct tenant *t, struct slice station, unsigned partition);
+const struct station *sdk_partition_station(const struct tenant *t, struct slice station, unsigned partition);
+/* Returns true if messages that violate the schema of r->station become dead letters. */
+bool sdk_keeps_violations(const struct sdk_request *r);
 /* Sets r->partitions. Returns false if the station does not exist. */
 bool sdk_station_find(struct sdk_request *r);
 /* Runs `then` when all partitions exist. Creates a missing station with the default settings. */
@@ -151,12 +168,35 @@ enum sdk_departure { SDK_MEMBER_UNKNOWN, SDK_MEMBER_LEFT, SDK_MEMBER_WAS_LAST };
 enum sdk_departure sdk_member_leave(struct sdk_request *r, const char *name);
 void sdk_members_free(struct memphis *m);
 
+/* ---- schemas.c ---- */
+
+struct station_schema;
+must_check bool sdk_schema_attached(const struct tenant *t, struct slice station, struct station_schema *out);
+/* Both return the object `schema_update` of a reply. */
+json_t *sdk_schema_update(const struct tenant *t, struct slice station);
+json_t *sdk_schema_none(void);
+/* Sets the notes `schema` and `schema_token`, its form in a subject, from a field. */
+bool sdk_schema_name(struct sdk_request *r, const char *key);
+const char *sdk_schema_mode(bool keeps_violations);
+sdk_step sdk_schema_attach_to_station; /* after sdk_schema_name */
+sdk_answer_fn sdk_schema_answered;
+void sdk_on_schema_changed(void *memphis, struct station *s);
+void sdk_schema_pushes_clear(struct tenant *t); /* also initialises */
+
+/* ---- web.c ---- */
+
+void web_serve(struct http *h, struct http_exchange *x, const struct http_call *call);
+void web_logins_free(struct memphis *m);
+
 /* ---- the first steps, and the forms of errors ---- */
 
 #define CONTROL(subject, step, error, kib) sdk_step step;
 #include "controls.def"
 #undef CONTROL
 void sdk_error_as_producer(struct buf *out, struct slice error);
-json_t *sdk_schema_none(void);
+void sdk_error_as_object(struct buf *out, struct slice error);
+#define ROUTE(method, path, step) sdk_step step;
+#include "routes.def"
+#undef ROUTE
 
 #endif

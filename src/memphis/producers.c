@@ -3,12 +3,6 @@
  * partitions, so the server keeps no state for it, and it continues after any reconnect. */
 #include "memphis_internal.h"
 
-json_t *sdk_schema_none(void)
-{
-	return json_pack("{s:s,s:{s:i,s:s,s:s,s:s},s:s}", "schema_name", "", "active_version", "version_number", 0,
-		"descriptor", "", "schema_content", "", "message_struct_name", "", "type", "");
-}
-
 /* SDKs read all of these keys without a default. */
 static json_t *producer_reply_new(json_t *schema, json_t *partitions, bool keeps_violations)
 {
@@ -20,14 +14,14 @@ static json_t *producer_reply_new(json_t *schema, json_t *partitions, bool keeps
 void sdk_error_as_producer(struct buf *out, struct slice error)
 {
 	json_t *reply = producer_reply_new(sdk_schema_none(), json_pack("{s:[]}", "partitions_list"), false);
-	json_t *text = json_stringn((const char *)error.p, error.n);
-	sdk_json_set(reply, "error", text ? text : json_string("the request failed"));
+	sdk_json_set(reply, "error", sdk_json_text(error));
 	sdk_json_append(out, reply);
 }
 
 static void producer_answer(struct sdk_request *r)
 {
-	sdk_json_append(&r->answer, producer_reply_new(sdk_schema_none(), sdk_partitions_update(r), false));
+	sdk_json_append(&r->answer, producer_reply_new(sdk_schema_update(r->tenant, buf_slice(&r->station)),
+					    sdk_partitions_update(r), sdk_keeps_violations(r)));
 }
 
 void sdk_producer_create(struct sdk_request *r)

@@ -7,7 +7,7 @@
 #define CALL_PAUSE_NS MILLIS(100)
 #define CALL_TOTAL_NS SECONDS(15) /* SDKs wait for 20 s */
 #define WAIT_STEP_NS MILLIS(10)
-enum { CALLS_IN_FLIGHT_MAX = 16, ITEMS_PER_TURN = 256 };
+enum { CALLS_IN_FLIGHT_MAX = 16, ITEMS_PER_TURN = 256, ANSWER_BYTES_PER_TURN = 128 * 1024 };
 
 struct sdk_call {
 	struct list link; /* in sdk_request.calls */
@@ -90,11 +90,25 @@ static json_t *call_take_answer(struct sdk_call *c)
 	return NULL;
 }
 
+/* Answers with messages or long lists take milliseconds to parse, and many may arrive together. */
+static bool turn_has_room(struct memphis *m, size_t answer_bytes)
+{
+	if (m->turn_ns != io_now_ns(m->io)) m->turn_answer_bytes = 0;
+	m->turn_ns = io_now_ns(m->io);
+	if (m->turn_answer_bytes >= ANSWER_BYTES_PER_TURN) return false;
+	m->turn_answer_bytes += answer_bytes;
+	return true;
+}
+
 static void call_fire(struct io_timer *t)
 {
 	struct sdk_call *c = CONTAINER_OF(t, struct sdk_call, timer);
 	struct sdk_request *r = c->request;
 	bool was_answered = c->is_answered;
+	if (was_answered && !turn_has_room(r->tenant->memphis, c->answer.n)) {
+		io_timer_start(request_io(r), t, MILLIS(1));
+		return;
+	}
 	json_t *answer = was_answered ? call_take_answer(c) : NULL;
 	if (!answer && io_now_ns(request_io(r)) < c->until_ns) {
 		if (was_answered)

@@ -7,13 +7,20 @@
 #include "memphis_internal.h"
 
 #define PARTITIONS_KEY "memphis.partitions"
+#define VIOLATIONS_KEY "memphis.schemaverse_to_dls"
 
-const struct stream_config *sdk_partition(const struct tenant *t, struct slice station, unsigned partition)
+const struct station *sdk_partition_station(const struct tenant *t, struct slice station, unsigned partition)
 {
 	struct buf name = { 0 };
 	buf_printf(&name, "%.*s$%u", SLICE_FMT(station), partition);
 	const struct station *s = stations_find(t->memphis->parts.stations, t->account->name, buf_slice(&name));
 	buf_deinit(&name);
+	return s;
+}
+
+const struct stream_config *sdk_partition(const struct tenant *t, struct slice station, unsigned partition)
+{
+	const struct station *s = sdk_partition_station(t, station, partition);
 	return s ? station_listed_config(s) : NULL;
 }
 
@@ -27,6 +34,17 @@ static unsigned partitions_existing(const struct sdk_request *r)
 	unsigned count = 0;
 	while (count < STATION_PARTITIONS_MAX && partition_of(r, count + 1)) count++;
 	return count;
+}
+
+/* The mode of an attached schema decides, because operators change it. */
+bool sdk_keeps_violations(const struct sdk_request *r)
+{
+	const struct stream_config *first = partition_of(r, 1);
+	if (first && first->stages.schema.name[0]) return first->stages.schema.mode != STREAM_SCHEMA_ENFORCE;
+	json_t *metadata = first && first->metadata ? json_loads(first->metadata, 0, NULL) : NULL;
+	bool is_off = slice_eq_str(SLICE("off"), json_string_value(json_object_get(metadata, VIOLATIONS_KEY)));
+	json_decref(metadata);
+	return !is_off;
 }
 
 /* A station of the command line has no number in its metadata. */
@@ -124,8 +142,11 @@ static json_t *config_as_json(const struct stream_config *c)
 
 static void partition_created(struct sdk_request *r, unsigned partition, json_t *answer)
 {
+	const char *text = json_string_value(json_object_get(json_object_get(answer, "error"), "description"));
 	(void)partition;
-	if (sdk_answer_is(answer, JS_REPLICAS_STANDALONE) || sdk_answer_is(answer, JS_NO_PEERS))
+	if (text && strstr(text, "thebes.schema names the schema"))
+		sdk_fail(r, "Schema %s does not exist", sdk_text(r, r->body, "schema_name"));
+	else if (sdk_answer_is(answer, JS_REPLICAS_STANDALONE) || sdk_answer_is(answer, JS_NO_PEERS))
 		sdk_fail(
 			r, "station can not be created, probably since replicas count is larger than the cluster size");
 	else if (!sdk_answer_is(answer, JS_STREAM_NAME_EXISTS))
@@ -150,6 +171,7 @@ static void partition_create(struct sdk_request *r, unsigned partition)
 static void station_await_all(struct sdk_request *r)
 {
 	r->undo = NULL;
+	(void)json_object_del(r->notes, "is_new");
 	if (partitions_existing(r) < r->partitions)
 		sdk_wait(r, station_await_all);
 	else
@@ -207,6 +229,13 @@ static void station_create(struct sdk_request *r, struct station_options *o, jso
 	buf_deinit(&name);
 }
 
+/* Memphis makes no dead letters of the messages that the retention removes. */
+static json_t *metadata_new(bool keeps_poison, bool keeps_violations)
+{
+	return json_pack("{s:s,s:s,s:s}", "thebes.dead_letters", keeps_poison ? "on" : "off",
+		"thebes.dead_letters.expired", "off", VIOLATIONS_KEY, keeps_violations ? "on" : "off");
+}
+
 void sdk_station_ensure(struct sdk_request *r, sdk_step *then)
 {
 	r->on_station = then;
@@ -215,7 +244,7 @@ void sdk_station_ensure(struct sdk_request *r, sdk_step *then)
 		return;
 	}
 	r->partitions = 1;
-	station_create(r, &(struct station_options) { 0 }, json_object());
+	station_create(r, &(struct station_options) { 0 }, metadata_new(true, true));
 }
 
 /* ---- the settings of a request ---- */
@@ -266,10 +295,64 @@ static void partitions_read(struct sdk_request *r)
 		r->partitions = (unsigned)count;
 }
 
+static void schema_read(struct sdk_request *r, json_t *metadata, bool keeps_violations)
+{
+	if (!*sdk_text(r, r->body, "schema_name") || !sdk_schema_name(r, "schema_name")) return;
+	sdk_json_set(metadata, "thebes.schema", json_incref(json_object_get(r->notes, "schema")));
+	sdk_json_set(metadata, "thebes.schema_mode", json_string(sdk_schema_mode(keeps_violations)));
+}
+
+static void dls_station_read(struct sdk_request *r, json_t *metadata)
+{
+	struct buf target = { 0 };
+	const char *name = sdk_text(r, r->body, "dls_station");
+	if (*name && sdk_name(r, "Station", name, &target)) {
+		if (slice_eq(buf_slice(&target), buf_slice(&r->station)))
+			sdk_fail(r, "a station cannot be its own dls_station");
+		sdk_json_set(metadata, "thebes.dead_letters.copy_to", json_sprintf("%s$1.final", buf_str(&target)));
+	}
+	buf_deinit(&target);
+}
+
+/* Reads the whole request, and returns the metadata of its station. */
+static json_t *station_request_read(struct sdk_request *r, struct station_options *o)
+{
+	const json_t *flags = js_json_get(r->body, "dls_configuration");
+	bool keeps_violations = sdk_flag(r, flags, "schemaverse", true);
+	json_t *metadata = metadata_new(sdk_flag(r, flags, "poison", true), keeps_violations);
+	(void)sdk_station_name(r, "name");
+	partitions_read(r);
+	station_options_read(r, o);
+	schema_read(r, metadata, keeps_violations);
+	dls_station_read(r, metadata);
+	return metadata;
+}
+
+static void station_create_requested(struct sdk_request *r)
+{
+	struct station_options o = { 0 };
+	json_t *metadata = station_request_read(r, &o);
+	r->on_station = NULL;
+	station_create(r, &o, metadata);
+}
+
+/* The station for copies of dead letters is created first, so that a repeated request never leaves it out. */
+static void station_create_with_target(struct sdk_request *r)
+{
+	json_decref(station_request_read(r, &(struct station_options) { 0 }));
+	if (!may_for_partitions(r, "STREAM.CREATE")) sdk_deny(r, "create");
+	if (sdk_has_failed(r)) return;
+	if (!*sdk_text(r, r->body, "dls_station"))
+		station_create_requested(r);
+	else if (sdk_station_name(r, "dls_station") && !sdk_may(r, "%s$1.final", buf_str(&r->station)))
+		sdk_deny(r, "access");
+	else
+		sdk_station_ensure(r, station_create_requested);
+}
+
 /* Applications declare their station at every start, also those that may only use it. */
 void sdk_station_create(struct sdk_request *r)
 {
-	struct station_options o = { 0 };
 	if (!sdk_station_name(r, "name")) return;
 	if (sdk_station_find(r)) {
 		if (sdk_may_produce(r) || may_for_partitions(r, "STREAM.INFO") ||
@@ -279,7 +362,5 @@ void sdk_station_create(struct sdk_request *r)
 			sdk_deny(r, "create");
 		return;
 	}
-	partitions_read(r);
-	station_options_read(r, &o);
-	if (!sdk_has_failed(r)) station_create(r, &o, json_object());
+	station_create_with_target(r);
 }

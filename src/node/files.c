@@ -77,6 +77,10 @@ void files_make_ports(struct node *n, struct node_file *file)
 		buf_append_byte(&file->text, ',');
 		ports_print(&file->text, "monitoring", "http", &n->http.view.http_addr);
 	}
+	if (memphis_http_addr(n->memphis)) {
+		buf_append_byte(&file->text, ',');
+		ports_print(&file->text, "memphis", "http", memphis_http_addr(n->memphis));
+	}
 	if (listener_is_open(&n->cluster.listener)) {
 		buf_append_byte(&file->text, ',');
 		listener_addr(&n->cluster.listener, &addr);

@@ -404,12 +404,22 @@ static enum err node_open_jetstream(struct node *n)
 	return e;
 }
 
+static enum err node_open_memphis_http(struct node *n, const char *host, uint16_t port)
+{
+	return memphis_listen(n->memphis, host, port);
+}
+
 static enum err node_open_memphis(struct node *n)
 {
 	if (!n->conf.memphis.enabled) return OK;
 	const struct memphis_parts parts = { &n->conf, &n->clients, &n->jetstream.stations, n->jetstream.catalogue };
 	n->memphis = memphis_new(&parts);
 	diag_line(&n->diag, DIAG_INFO, "Serving Memphis SDKs");
+	const struct conf_listen *l = &n->conf.memphis.http;
+	if (!l->is_on) return OK;
+	enum err e = node_listen(n, l, node_open_memphis_http);
+	if (e != OK) return node_listen_failed(n, "memphis.http", l, e);
+	node_log_listening(n, "Serving the HTTP API of Memphis on", l->host, memphis_http_addr(n->memphis)->port);
 	return OK;
 }
 

@@ -69,8 +69,9 @@ void node_stop_step(struct node *n)
 	if (n->state != NODE_STOPPING || n->is_handing_over) return;
 	if (n->clients.count == 0) jetstream_close(&n->jetstream); /* no more requests can come */
 	bool is_gone = n->clients.count == 0 && n->http_is_closed && !n->listener.inner && n->net.conn_count == 0;
-	if (!is_gone || !cluster_is_closed(&n->cluster) || !jetstream_is_closed(&n->jetstream) ||
-		!auth_is_idle(&n->auth) || n->reload || !log_sink_is_idle(n->log))
+	if (!is_gone || !memphis_is_closed(n->memphis) || !cluster_is_closed(&n->cluster) ||
+		!jetstream_is_closed(&n->jetstream) || !auth_is_idle(&n->auth) || n->reload ||
+		!log_sink_is_idle(n->log))
 		return;
 	if (n->net.lingering_count > 0) {
 		net_abort_lingering(&n->net);

@@ -35,10 +35,11 @@ struct station_account {
 };
 
 struct station_dead_letters {
-	uint64_t inflight_bytes; /* of rejected messages */
-	struct map moving;       /* of struct station_resend (borrowed) in flight, by id */
-	struct job_round *round; /* owned; NULL: none is in progress */
-	struct io_timer retry;   /* runs after a failed round */
+	uint64_t inflight_bytes;           /* of rejected messages */
+	struct map moving;                 /* of struct station_resend (borrowed) in flight, by id */
+	struct job_round *round;           /* owned; NULL: none is in progress */
+	struct io_timer retry;             /* runs after a failed round */
+	struct dead_letter_copier *copier; /* owned; NULL until it is needed */
 };
 
 struct station {
@@ -102,6 +103,9 @@ void station_resend_finish(struct station_resend *q, enum err result);
 void station_dead_letters_init(struct station *s);
 void station_dead_letters_deinit(struct station *s);
 void station_dead_letters_turn_end(struct station *s); /* continues a job that resends to the station */
+/* dead_letter_copies.c */
+void station_copies_turn_end(struct station *s);
+void station_copies_deinit(struct station *s);
 /* subjects.c */
 /* Returns the subject under which the stream stores the message: `subject`, or a new one in the empty `out`. */
 struct slice station_transform(struct station *s, struct slice subject, struct buf *out);

@@ -96,6 +96,7 @@ static void station_free(struct station *s)
 	list_remove_if_linked(&s->link_by_age);
 	station_schema_close(s, false);
 	station_dead_letters_deinit(s);
+	station_copies_deinit(s);
 	consumers_free(s->consumers);
 	stream_free(s->stream);
 	buf_deinit(&s->key);
@@ -313,6 +314,7 @@ void stations_turn_end(struct stations *t)
 		if (has_changed) consumers_stream_changed(s->consumers);
 		bool wants_more = !station_is_restoring(s) && consumers_turn_end(s->consumers, &work);
 		station_dead_letters_turn_end(s);
+		station_copies_turn_end(s);
 		stream_turn_end(s->stream);
 		station_count(s);
 		station_schema_turn_end(s);

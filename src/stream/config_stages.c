@@ -33,6 +33,8 @@ static const struct stage_key stage_keys[] = {
 		(const char *const[]) { "off", "on", NULL }, "on or off" },
 	{ "thebes.dead_letters.expired", STAGE_KEY_CHOICE, FIELD(dead_letters.ignores_expired), 0, 0,
 		(const char *const[]) { "on", "off", NULL }, "on or off" },
+	{ "thebes.dead_letters.copy_to", STAGE_KEY_TEXT, FIELD(dead_letters.copy_to), 1, 159, NULL,
+		"a subject of up to 159 bytes" },
 	{ "thebes.dead_letters.max_age", STAGE_KEY_DURATION, FIELD(dead_letters.max_age_ns), MILLIS(100),
 		SECONDS(3660 * 86400), NULL, "a duration from 100ms to 87840h, such as 72h" },
 	{ "thebes.dead_letters.max_count", STAGE_KEY_NUMBER, FIELD(dead_letters.max_count), 1, 1000000, NULL,

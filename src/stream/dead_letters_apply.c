@@ -10,6 +10,7 @@
  *   JOB_START     action, cause                  text: group
  *   JOB_STEP      job, next id, skipped          the last two only for DEAD_JOB_TO_STATION
  *   JOB_CANCEL    job
+ *   COPIED        id                             of the last dead letter that was copied to another stream
  *
  * RECORD_REJECTED is a message whose headers begin with u16 reason n | reason. So a secure erase covers the reason. */
 #include "compress.h"
@@ -135,6 +136,12 @@ static void dead_op_reason(struct machine *m, const struct dead_record *r)
 	dead_letters_put(&m->dead_letters, &l, e->order);
 }
 
+static void dead_op_copied(struct machine *m, const struct dead_record *r)
+{
+	struct dead_letters_state *state = &m->dead_letters.state;
+	state->copied_id = u64_max(state->copied_id, u64_min(dead_record_number(r, 0), state->last_id));
+}
+
 /* Returns the next dead letter that the policy of a TRIM record discards, or NULL. */
 static struct dead_entry *dead_trim_next(const struct dead_letters *d, const struct dead_record *r)
 {
@@ -233,6 +240,7 @@ static const struct {
 	[DEAD_OP_JOB_START] = { 2, dead_op_job_start },
 	[DEAD_OP_JOB_STEP] = { 3, dead_op_job },
 	[DEAD_OP_JOB_CANCEL] = { 1, dead_op_job },
+	[DEAD_OP_COPIED] = { 1, dead_op_copied },
 };
 
 static bool dead_record_decode(struct slice payload, struct dead_record *r)

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Dead letters in the state store. A stream that never had a dead letter or a job has none of these keys.
  *
- *   'j'           u64 × 14: last id, last order, discarded; of the job: number, state, action, cause, next id, last id,
- *                 total, done, skipped, start, end | its group
+ *   'j'           u64 × 15: last id, last order, discarded; of the job: number, state, action, cause, next id, last id,
+ *                 total, done, skipped, start, end; last copied id | the job's group
  *   'l' + id (8)  u64 sequence | u64 order | i64 time | i64 time of the resend | u32 deliveries | u32 resends |
  *                 u32 bytes | u32 cause | u32 group n | u32 subject n | group | subject | reason */
 #include "dead_letters_internal.h"
 
-enum { DEAD_HEAD_WORDS = 14, DEAD_HEAD_BYTES = DEAD_HEAD_WORDS * 8, DEAD_LETTER_BYTES = 56 };
+enum { DEAD_HEAD_WORDS = 15, DEAD_HEAD_BYTES = DEAD_HEAD_WORDS * 8, DEAD_LETTER_BYTES = 56 };
 
 static void dead_entry_encode(struct buf *b, const struct dead_entry *e)
 {
@@ -43,7 +43,7 @@ void dead_letters_capture(struct dead_letters *d, struct state_batch *batch, boo
 	if (d->state.last_id == 0 && job->number == 0) return;
 	const uint64_t words[DEAD_HEAD_WORDS] = { d->state.last_id, d->last_order, d->state.discarded, job->number,
 		job->state, job->action, job->filter.cause, job->next_id, job->last_id, job->total, job->done,
-		job->skipped, (uint64_t)job->started_ns, (uint64_t)job->ended_ns };
+		job->skipped, (uint64_t)job->started_ns, (uint64_t)job->ended_ns, d->state.copied_id };
 	struct buf value = { 0 };
 	for (size_t i = 0; i < COUNT_OF(words); i++) buf_append_le64(&value, words[i]);
 	buf_append_slice(&value, job->filter.group);
@@ -64,6 +64,7 @@ enum err dead_letters_restore_head(struct dead_letters *d, struct slice value)
 	d->state.last_id = w[0];
 	d->last_order = w[1];
 	d->state.discarded = w[2];
+	d->state.copied_id = u64_min(w[14], w[0]);
 	d->state.job = (struct dead_job) { .number = w[3],
 		.state = (enum dead_job_state)w[4],
 		.action = (enum dead_job_action)w[5],

@@ -69,6 +69,7 @@ enum dead_op { /* the values are stored */
 	DEAD_OP_JOB_START,
 	DEAD_OP_JOB_STEP,
 	DEAD_OP_JOB_CANCEL,
+	DEAD_OP_COPIED,
 	DEAD_OP_END
 };
 enum { DEAD_STEP_MAX = 1024 }; /* dead letters that one record examines */

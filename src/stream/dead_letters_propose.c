@@ -87,6 +87,11 @@ enum err dead_job_advance(struct stream *s, uint64_t next_id, uint64_t skipped, 
 	return dead_op_propose(s, DEAD_OP_JOB_STEP, numbers, COUNT_OF(numbers), SLICE_NULL, r);
 }
 
+enum err dead_letters_propose_copied(struct stream *s, uint64_t id)
+{
+	return dead_op_propose(s, DEAD_OP_COPIED, &id, 1, SLICE_NULL, NULL);
+}
+
 /* ---- messages ---- */
 
 enum err dead_letters_propose_rejected(

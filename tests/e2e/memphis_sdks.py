@@ -32,7 +32,7 @@ max_payload: 64KB
 http: "127.0.0.1:-1"
 """
 MEMPHIS = """
-memphis { enabled: true }
+memphis { enabled: true, http: "127.0.0.1:-1" }
 accounts {
   one { jetstream: enabled, users: [
     { user: root, password: memphis }

@@ -2,6 +2,8 @@
 """The control protocol of the Memphis SDKs on the wire: exact replies, old and invalid requests, rights, members of groups."""
 import asyncio
 import json
+import os
+import random
 
 import nats
 import pytest
@@ -61,10 +63,17 @@ async def test_settings_of_a_station_become_those_of_its_streams(broker, login):
     for _ in range(25):
         await root.publish("count$1.final")
     assert (await root.api("STREAM.INFO.count$1"))["state"]["messages"] == 10 and "count$2" not in await root.streams()
+    await root.consumer("acked")
+    await root.publish("acked$1.final")
     broker.again()
     root = await login(broker)
-    assert "partitions_update" in await root.consumer("acked")
-    assert "error" not in await root.publish("acked$1.final")
+    assert [(await root.api(f"STREAM.INFO.{stream}"))["state"]["messages"] for stream in ("count$1", "acked$1")] == [10, 0]
+    for name in ("first", "second"):
+        await root.consumer("acked", name)
+    await root.publish("acked$1.final")
+    for name, left in (("first", 1), ("second", 0)):
+        await (await root.pull("acked$1", name)).ack_sync(30)
+        assert (await root.api("STREAM.INFO.acked$1"))["state"]["messages"] == left
 
 
 async def test_invalid_requests_get_one_clear_error(broker, login):
@@ -100,6 +109,35 @@ async def test_invalid_requests_get_one_clear_error(broker, login):
     assert replies.pending_msgs == 5 * len(subjects)
 
 
+VALID = {
+    "station_creations": dict(name="s", retention_type="messages", retention_value=9, storage_type="file", replicas=1, idempotency_window_in_ms=100, schema_name="j",
+                              dls_configuration={"poison": True}, partitions_number=2, dls_station="d"),
+    "station_destructions": dict(station_name="s"),
+    "producer_creations": dict(name="p", station_name="s", req_version=4),
+    "producer_destructions": dict(name="p", station_name="s"),
+    "consumer_creations": dict(name="c", station_name="s", consumers_group="g", max_ack_time_ms=1, max_msg_deliveries=1, start_consume_from_sequence=1, last_messages=-1,
+                               req_version=4),
+    "consumer_destructions": dict(name="c", station_name="s"),
+    "schema_creations": dict(name="j", type="json", schema_content="{}", message_struct_name=""),
+    "schema_attachments": dict(name="j", station_name="s"),
+    "schema_detachments": dict(station_name="s"),
+    "nacked_dls": dict(station_name="s", partition=1, cg_name="g", seq=1, error="e"),
+    "schemaverse_dls": dict(station_name="s", partition_number=1, message={"data": "00", "headers": {"a": "b"}}, validation_error="e"),
+}
+ODD = [None, True, 0, -1, 3, 2**63 - 1, -2**63, 2**64, 0.5, "", "s", "d", "s$1", "a.>", "%s%n", "\ud800", "x" * 129, "é" * 300, [], [[]], {}, {"headers": {"\r\n": 1, "a": "\n"}}]
+
+
+async def test_concurrent_requests_with_odd_fields_are_all_answered(broker, login):
+    root, rng = await login(broker), random.Random(15)
+
+    def body(subject):
+        return {key: rng.choice(ODD) if rng.random() < 0.15 else value for key, value in VALID[subject].items()}
+    for _ in range(2000 if "THEBES_TEST_FULL" in os.environ else 60):
+        await asyncio.gather(*(root.ask(subject, body(subject)) for subject in rng.choices([name for name in VALID if name != "station_destructions"], k=8)))
+        await root.ask("station_destructions", body("station_destructions"))
+    assert await root.station("last") == "" and broker.stop() == 0
+
+
 async def test_replies_have_all_keys_in_every_version(broker, login):
     root = await login(broker)
     assert "a default station can not be created automatically" in (await root.producer("s", req_version=1))["error"]
@@ -123,6 +161,7 @@ async def test_a_removal_is_announced_to_its_tenant_only(broker, login):
     assert await next_json(of_two) == {"station_name": "a#b", "type": "remove_station", "update": None}
     assert await two.streams() == [] == await one.streams() and of_one.pending_msgs == 0
     assert await two.ask("station_destructions", {"station_name": "a.b"}) == "Station a.b does not exist"
+    assert (await two.api("CONSUMER.INFO.a#b$1.g"))["error"]["description"] == "stream not found"  # the ping of the SDKs looks for this text
 
 
 async def test_a_station_has_all_its_partitions_or_none(make_server, login):

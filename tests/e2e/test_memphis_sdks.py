@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The unmodified Memphis SDKs for Python, JavaScript and Go. Starting an SDK takes a second, so a test is a whole story; memphis/CHECKLIST.md names its parts."""
+import contextlib
 import json
+import subprocess
 import time
 import urllib.request
 
@@ -8,10 +10,14 @@ import pytest
 
 from harness import eventually, until
 from memphis_sdks import CONFIG, MEMPHIS, SdkError, texts
-from memphis_sdks import broker as broker, sdk as sdk  # fixtures
+from memphis_sdks import broker as broker  # fixtures
+from memphis_sdks import sdk as sdk
+from memphis_wire import Web
 from replicas import Nodes, all_current, leader_of, request
 
 pytestmark = [pytest.mark.other_client, pytest.mark.thebes, pytest.mark.jetstream]
+
+WITH_TOKEN = CONFIG + "memphis { enabled: true }\nauthorization { token: secret }\n"
 
 
 def numbers(count, first=1):
@@ -28,6 +34,7 @@ async def groups(nc, stream):
 
 async def settled(nc, stream, group):
     await eventually(lambda: request(nc, f"CONSUMER.INFO.{stream}.{group}"), lambda info: info.get("num_ack_pending") == 0, "all acks")
+    await request(nc, f"CONSUMER.INFO.{stream}.{group}")  # waits until the acks that the last answer counted are durable
 
 
 def connections(server):
@@ -35,24 +42,33 @@ def connections(server):
         return json.load(page)["connections"]
 
 
-def succeeds(action):
-    """Returns a function for `until`: an SDK reports errors while it reconnects."""
-    def attempt():
-        try:
-            return action() or True
-        except SdkError:
-            return False
-    return attempt
+def error_of(action):
+    """Returns the SDK's error, or an empty text: an SDK fails while it reconnects, or until it has a new schema."""
+    try:
+        action()
+        return ""
+    except SdkError as e:
+        return str(e) or "an error without a text"
 
 
 def check_logins(sdk, broker, make_server):
     for wrong in (dict(password="wrong"), dict(user="acme", account=1), dict(user="nobody")):
         with pytest.raises(SdkError, match="(?i)authorization violation"):
             sdk.connect(broker, **wrong)
-    with_token = make_server(config=CONFIG + "memphis { enabled: true }\nauthorization { token: secret }", jetstream=True)
+    with_token = make_server(config=WITH_TOKEN, jetstream=True)
     sdk.connect(with_token, user="anybody", password="", token="secret").producer(station="s").produce(values=["x"])
     with pytest.raises(SdkError, match="(?i)authorization violation"):
         sdk.connect(with_token, password="", token="wrong", reconnect=False)
+
+
+def check_mutual_tls(sdk, make_server):
+    cert, key = sdk.directory / "cert.pem", sdk.directory / "key.pem"
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=test",
+                    "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost", "-keyout", key, "-out", cert], check=True, capture_output=True)
+    server = make_server(config=WITH_TOKEN + f'tls {{ cert_file: "{cert}", key_file: "{key}", ca_file: "{cert}", verify: true, timeout: 30 }}', jetstream=True)
+    client = sdk.connect(server, password="", token="secret", cert=str(cert), cert_key=str(key), ca=str(cert))  # memphis-py fails with TLS and a password
+    client.producer(station="s").produce(values=["x"])
+    assert texts(client.consumer(station="s").take(1)) == ["x"]
 
 
 def check_tenants(sdk, broker):
@@ -83,6 +99,7 @@ def check_rights(sdk, broker):
 
 def test_logins_tenants_and_rights(sdk, broker, make_server):
     check_logins(sdk, broker, make_server)
+    check_mutual_tls(sdk, make_server)
     check_tenants(sdk, broker)
     check_rights(sdk, broker)
 
@@ -124,13 +141,15 @@ async def check_partitions(sdk, client, nc):
     assert texts(consumer.take(1, key=key)) == ["again"]
 
 
-async def check_groups(client, nc):
+async def check_groups(sdk, client, nc):
     client.producer(station="work").produce(values=numbers(10))
     first, second = (client.consumer(station="work", name=name, group="team") for name in ("first", "second"))
     assert texts(first.take(4) + second.take(6)) == numbers(10)
     assert texts(client.consumer(station="work", name="other").take(10)) == numbers(10)
     assert texts(client.consumer(station="work", name="late", start=5).take(6)) == numbers(6, 5)
     assert texts(client.consumer(station="work", name="tail", last=3).take(3)) == numbers(3, 8)
+    if sdk.language != "python":  # it would wait for 5 s
+        assert client.consumer(station="work", name="new", last=0, wait_ms=1000).fetch(batch=1) == []
     first.destroy()
     assert "team" in await groups(nc, "work$1")
     second.destroy()
@@ -156,8 +175,74 @@ async def test_stations_partitions_and_groups(sdk, broker, connect):
     nc, client = await connect(broker, user="root", password="memphis"), sdk.connect(broker)
     await check_producing(sdk, client, nc)
     await check_partitions(sdk, client, nc)
-    await check_groups(client, nc)
+    await check_groups(sdk, client, nc)
     await check_redelivery(client, nc)
+
+
+def check_dead_letters(sdk, client, web):
+    client.station(name="jobs", dls_station="failed.jobs")
+    client.producer(station="jobs").produce(values=["poison", "refused"], headers={"a": "b"})
+    worker = client.consumer(station="jobs", name="worker", deliveries=1, ack_ms=600_000)
+    poison, refused = worker.take(2)
+    poison.nack()
+    web.dead_letters("jobs", 1)
+    with pytest.raises(SdkError, match="not callable") if sdk.language == "python" else contextlib.nullcontext():  # after its +TERM, without the reason
+        refused.dead_letter(reason="why")
+    reasons = {b"poison".hex(): "", b"refused".hex(): "" if sdk.language == "python" else "why"}
+    letters = web.dead_letters("jobs", 2, so_that=lambda letter: letter["validation_error"] == reasons[letter["message"]["data"]])
+    assert [letter["poisoned_cgs"] for letter in letters] == [[{"cg_name": "worker"}]] * 2
+    assert texts(client.consumer(station="jobs", name="other").take(2)) == ["poison", "refused"]
+    copies = client.consumer(station="failed.jobs").take(2)
+    assert [(m.text, m.headers["station"], m.headers["type"], m.headers["a"]) for m in copies] == [(text, "jobs", "unacked", "b") for text in ("poison", "refused")]
+    for ids, text, left in (([letters[1]["id"]], "refused", 1), ([], "poison", 0)):
+        web.resend("jobs", ids)
+        [again] = worker.take(1)
+        assert (again.text, again.headers["a"]) == (text, "b")
+        again.ack()
+        web.dead_letters("jobs", left)
+
+
+SCHEMAS = {  # type: text, a valid message, an invalid one
+    "json": ('{"type":"object","required":["id"],"properties":{"id":{"type":"string"}}}', {"id": "x"}, '{"other":1}'),
+    "avro": ('{"type":"record","name":"Order","fields":[{"name":"id","type":"string"}]}', {"id": "x"}, '{"id":1}'),
+    "graphql": ("type Query { id: String }", "{ id }", "{ other }"),
+    "protobuf": ('syntax = "proto3"; message Order { string id = 1; }', {"id": "x"}, "\x1f"),
+}
+
+
+def create_schema(sdk, client, kind, text):
+    path = sdk.directory / f"schema.{kind}"
+    path.write_text(text)
+    client.schema(name=f"order.{kind}", type=kind, path=str(path))
+
+
+def check_schema(sdk, client, web, kind):
+    text, valid, invalid = SCHEMAS[kind]
+    producer = client.producer(station=kind)
+    producer.produce(values=[invalid])
+    create_schema(sdk, client, kind, text)
+    create_schema(sdk, client, kind, text)
+    client.attach(name=f"order.{kind}", station=kind)
+    by_server = sdk.language == "python" and kind != "protobuf"
+    until(lambda: ("does not match" if by_server else "Schema validation has failed") in error_of(lambda: producer.produce(values=[invalid])), "the new schema")
+    until(lambda: invalid.encode().hex() in [letter["message"]["data"] for letter in web.overview(kind)["schema_failed_messages"]], "a dead letter")
+    consumer = client.consumer(station=kind, last=0)
+    producer.produce(values=[valid])
+    assert consumer.take(1)[0].decode() == valid
+    return producer
+
+
+def test_dead_letters_and_schemas(sdk, broker):
+    client, web = sdk.connect(broker), Web(broker)
+    check_dead_letters(sdk, client, web)
+    producers = {kind: check_schema(sdk, client, web, kind) for kind in SCHEMAS}
+    create_schema(sdk, client, "protobuf", 'syntax = "proto3"; message Order { string id = 1; string note = 2; }')
+    web.call("PUT", "schemas/rollBackVersion", schema_name="order.protobuf", version_number=2)
+    consumer = client.consumer(station="protobuf", name="second", last=0)
+    newer = {"id": "x", "note": "new"}
+    until(lambda: not error_of(lambda: producers["protobuf"].produce(values=[newer])) and consumer.take(1)[0].decode() == newer, "version 2")
+    client.detach(station="json")
+    until(lambda: not error_of(lambda: producers["json"].produce(values=["anything"])), "the push of the detach")
 
 
 async def test_producers_and_consumers_continue_after_a_restart(sdk, broker, connect):
@@ -171,7 +256,7 @@ async def test_producers_and_consumers_continue_after_a_restart(sdk, broker, con
     broker.again()
     until(lambda: connections(broker) == 1, "a reconnect")
     nc = await connect(broker, user="root", password="memphis")
-    until(succeeds(lambda: producer.produce(values=["after"], id="after")), "a reconnect")
+    until(lambda: not error_of(lambda: producer.produce(values=["after"], id="after")), "a reconnect")
     assert texts(first.take(2)) == ["waiting", "after"]
     first.destroy()
     assert await groups(nc, "orders$1") == ["team"]
@@ -191,7 +276,7 @@ async def test_three_nodes_serve_after_the_loss_of_one(sdk, make_server, connect
     producer.produce(values=["before"], partition=1)
     lost.kill()
     other = sdk.connect(nodes.others(lost)[1]).consumer(station="orders", name="other", group="team")
-    until(succeeds(lambda: producer.produce(values=["after"], id="after", partition=1)), "a reconnect")
+    until(lambda: not error_of(lambda: producer.produce(values=["after"], id="after", partition=1)), "a reconnect")
     assert texts(consumer.take(1, partition=1) + other.take(1, partition=1)) == ["before", "after"]
     other.destroy()
     assert await groups(nc, "orders$2") == ["team"]

@@ -16,6 +16,7 @@ struct bed {
 	struct conf conf;
 	struct http http;
 	struct fake_stream visitor;
+	struct http_exchange *owed;
 };
 
 static void bed_open(struct bed *b)
@@ -42,6 +43,21 @@ static void bed_open(struct bed *b)
 	b->http.listener.on_accept(&b->http.listener, &b->visitor.base);
 }
 
+static void bed_on_cancel(void *arg) { ((struct bed *)arg)->owed = NULL; }
+
+/* As the HTTP API of Memphis: answers some requests at once, and others later. */
+static void bed_serve(struct http *h, struct http_exchange *x, const struct http_call *call)
+{
+	struct bed *b = CONTAINER_OF(h, struct bed, http);
+	ASSERT(!b->owed);
+	if ((hash_bytes(call->body.p, call->body.n, call->authorization.n) + call->path.n) % 2) {
+		http_exchange_finish(x, 200, SLICE("{}"));
+		return;
+	}
+	b->owed = x;
+	http_exchange_on_cancel(x, bed_on_cancel, b);
+}
+
 /* Checks that every response has a status line, a length, and a body of that length, except for HEAD. */
 static void check_output(struct slice left)
 {
@@ -66,16 +82,23 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct bed *b = NEW(struct bed);
 	struct slice in = slice_of(data, size);
 	bed_open(b);
+	if (size % 4 == 3) b->http.serve = bed_serve;
 	while (in.n) {
 		size_t n = size_min(in.p[0], in.n - 1);
 		if (n == 0) fake_pass(&b->fake, SECONDS(4));
 		fake_stream_feed(&b->visitor, slice_first(slice_from(in, 1), n));
 		fake_pass(&b->fake, MILLIS(6));
+		struct http_exchange *owed = n % 2 ? b->owed : NULL;
+		if (owed) b->owed = NULL;
+		if (owed) http_exchange_finish(owed, 406, SLICE("{}"));
 		net_turn_end(&b->net);
 		in = slice_from(in, n + 1);
 	}
 	check_output(buf_slice(&b->visitor.out));
-	fake_stream_end(&b->visitor);
+	if (b->http.serve)
+		http_close(&b->http); /* a conn that is held does not notice its end */
+	else
+		fake_stream_end(&b->visitor);
 	fake_pass(&b->fake, 0);
 	ASSERT(b->http.count == 0);
 	http_deinit(&b->http);

@@ -5,8 +5,9 @@ import json
 import sys
 
 from google.protobuf.json_format import MessageToDict
-from memphis import Headers, Memphis
 from memphis.types import Retention, Storage
+
+from memphis import Headers, Memphis
 
 things = []
 

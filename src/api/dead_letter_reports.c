@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The requests with which a client reports a failure that the server has not seen (docs/dead-letters.md): the reason of
+ * a refusal, and a message that the client's own validation has rejected. */
+#include "api_internal.h"
+
+#include <jansson.h>
+
+static void report_stored(struct stream_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	struct buf b = { 0 };
+	if (q->result != OK) {
+		api_refuse_err(r, q->result);
+		return;
+	}
+	buf_append_str(&b, ",\"success\":true");
+	api_answer(r, &b);
+}
+
+void api_dls_refuse(struct api_request *r)
+{
+	struct slice reason = SLICE_NULL;
+	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "reason", JS_TEXT, &reason } };
+	struct station *s;
+	struct consumer *c = api_consumer(r, &s);
+	json_t *root;
+	if (!c || !api_may_change(r, s) || !api_body(r, params, COUNT_OF(params), &root)) return;
+	if (consumer_refuse_message(c, r->seq, reason))
+		api_after_sync(r, s, report_stored);
+	else
+		api_refuse(r, JS_DEAD_LETTER_REQUEST, "dead letters are off, or the group does not hold this message");
+	json_decref(root);
+}
+
+static int hex_digit_value(uint8_t c)
+{
+	if (c >= '0' && c <= '9') return c - '0';
+	return (c | 32) >= 'a' && (c | 32) <= 'f' ? (c | 32) - 'a' + 10 : -1;
+}
+
+static bool report_payload_decode(struct buf *out, struct slice hex)
+{
+	for (size_t i = 0; i + 1 < hex.n; i += 2) {
+		int high = hex_digit_value(hex.p[i]), low = hex_digit_value(hex.p[i + 1]);
+		if (high < 0 || low < 0) return false;
+		buf_append_byte(out, (uint8_t)(high << 4 | low));
+	}
+	return hex.n % 2 == 0;
+}
+
+/* Leaves out the headers with a meaning for the server, and those that are no valid line. */
+static void report_header_encode(struct buf *out, json_t *headers)
+{
+	for (void *at = json_object_iter(headers); at; at = json_object_iter_next(headers, at)) {
+		struct slice key = slice_of_str(json_object_iter_key(at));
+		const char *value = json_string_value(json_object_iter_value(at));
+		if (value && !slice_has_prefix(key, SLICE("Nats-"))) (void)header_append(out, key, slice_of_str(value));
+	}
+}
+
+static void report_store(struct api_request *r, struct station *s, const struct stream_publish *m, struct slice reason)
+{
+	r->stream_req = (struct stream_req) { .done = report_stored };
+	enum err e = station_store_dead_letter(s, m, reason, &r->stream_req);
+	if (e == ERR_TOO_LARGE || e == ERR_INVALID)
+		api_refuse(r, JS_DEAD_LETTER_REQUEST, "the message is too large, or the stream is sealed");
+	else if (e != OK)
+		api_refuse_err(r, e);
+}
+
+void api_dls_reject(struct api_request *r)
+{
+	struct slice subject = SLICE_NULL, reason = SLICE_NULL, hex = SLICE_NULL;
+	const struct js_param params[] = { { "subject", JS_TEXT, &subject }, { "reason", JS_TEXT, &reason },
+		{ "data_hex", JS_TEXT, &hex } };
+	struct buf header = { 0 }, payload = { 0 };
+	struct station *s = api_station(r);
+	json_t *root;
+	if (!s || !api_may_change(r, s) || !api_body(r, params, COUNT_OF(params), &root)) return;
+	report_header_encode(&header, js_json_get(root, "headers"));
+	if (!subject_is_literal(subject) || !stream_config_overlaps(station_listed_config(s), subject))
+		api_refuse(r, JS_DEAD_LETTER_REQUEST, "subject is not a subject of the stream");
+	else if (!r->may_republish)
+		api_refuse(r, JS_DEAD_LETTER_DENIED, "the subject of the message");
+	else if (!report_payload_decode(&payload, hex))
+		api_refuse(r, JS_DEAD_LETTER_REQUEST, "data_hex must have two hexadecimal digits for each byte");
+	else
+		report_store(r, s,
+			&(struct stream_publish) {
+				.subject = subject, .header = buf_slice(&header), .payload = buf_slice(&payload) },
+			reason);
+	buf_deinit(&header);
+	buf_deinit(&payload);
+	json_decref(root);
+}

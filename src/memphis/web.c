@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The HTTP API of Memphis (spec memphis §7): logins, and the way from an HTTP request to a chain of steps. A login is
+ * that of a NATS client, with the same permissions. Its token is random, and valid on this node until it restarts. */
+#include "memphis_internal.h"
+
+#define LOGIN_LIFE_NS SECONDS(15 * 60)
+enum { LOGINS_MAX = 1024, TOKEN_BYTES = 48, BODY_BYTES_MAX = 64 * 1024, STATUS_SHOWABLE = 406 };
+
+static const struct route {
+	const char *method, *path;
+	sdk_step *first;
+} routes[] = {
+#define ROUTE(method, path, step) { method, "/api/" path, step },
+#include "routes.def"
+#undef ROUTE
+};
+
+struct web_login {
+	struct list link; /* in memphis.logins, oldest first */
+	char token[TOKEN_BYTES + 1];
+	struct auth_session user; /* a copy */
+	uint64_t until_ns;
+};
+
+/* Takes over `body`. */
+static void web_respond(struct http_exchange *x, unsigned status, json_t *body)
+{
+	struct buf text = { 0 };
+	sdk_json_append(&text, body);
+	http_exchange_finish(x, status, buf_slice(&text));
+	buf_deinit(&text);
+}
+
+static void web_refuse(struct http_exchange *x, unsigned status, struct slice message)
+{
+	web_respond(x, status, json_pack("{s:o}", "message", sdk_json_text(message)));
+}
+
+/* ---- logins ---- */
+
+static void login_free(struct memphis *m, struct web_login *l)
+{
+	list_remove(&l->link);
+	m->login_count--;
+	auth_session_release(&l->user);
+	mem_free(l);
+}
+
+static struct web_login *login_new(struct memphis *m, const struct auth_session *user)
+{
+	if (m->login_count == LOGINS_MAX) login_free(m, CONTAINER_OF(m->logins.next, struct web_login, link));
+	struct web_login *l = NEW(struct web_login);
+	io_random(m->io, l->token, TOKEN_BYTES);
+	for (size_t i = 0; i < TOKEN_BYTES; i++) l->token[i] = "0123456789abcdef"[l->token[i] & 15];
+	auth_session_copy(&l->user, user);
+	l->until_ns = io_now_ns(m->io) + LOGIN_LIFE_NS;
+	list_push_back(&m->logins, &l->link);
+	m->login_count++;
+	return l;
+}
+
+/* A reload applies to a login as to a connection: it has the new permissions, or ends with its password. */
+static struct web_login *login_find(struct memphis *m, struct slice authorization)
+{
+	static const struct auth_credentials nobody;
+	if (!slice_eq_nocase(slice_first(authorization, 7), SLICE("Bearer "))) return NULL;
+	struct slice token = slice_from(authorization, 7);
+	LIST_EACH (at, &m->logins) {
+		struct web_login *l = CONTAINER_OF(at, struct web_login, link);
+		if (token.n != TOKEN_BYTES || !auth_secret_equals(token, slice_of_str(l->token))) continue;
+		if (io_now_ns(m->io) < l->until_ns && auth_session_renew(m->parts.clients->auth, &l->user, &nobody))
+			return l;
+		login_free(m, l);
+		break;
+	}
+	return NULL;
+}
+
+struct login_attempt {
+	struct auth_login check;
+	struct auth_session session;
+	struct memphis *memphis;
+	struct http_exchange *exchange;
+};
+
+static void attempt_cancel(void *arg)
+{
+	struct login_attempt *a = arg;
+	auth_login_cancel(&a->check);
+	mem_free(a);
+}
+
+static void attempt_decided(struct auth_login *check, enum auth_verdict verdict)
+{
+	struct login_attempt *a = CONTAINER_OF(check, struct login_attempt, check);
+	if (verdict == AUTH_PASS && !a->session.account->is_system) {
+		const struct web_login *l = login_new(a->memphis, &a->session);
+		web_respond(a->exchange, 200,
+			json_pack("{s:s,s:I,s:o,s:s}", "jwt", l->token, "expires_in",
+				(json_int_t)(LOGIN_LIFE_NS / NS_PER_MS), "username",
+				sdk_json_text(sdk_name_without_tenant(auth_session_name(&l->user))), "user_type",
+				l->user.permissions ? "application" : "management"));
+	} else {
+		diag_line(
+			a->memphis->parts.clients->diag, DIAG_ERROR, "authentication error in the HTTP API of Memphis");
+		web_refuse(a->exchange, 401, SLICE("Unauthorized"));
+	}
+	auth_session_close(&a->session);
+	mem_free(a);
+}
+
+/* On a server with a token, the token is the password. */
+static void web_log_in(struct memphis *m, struct http_exchange *x, const struct http_call *call)
+{
+	struct auth_credentials who = { 0 };
+	const struct js_param params[] = { { "username", JS_TEXT, &who.user }, { "password", JS_TEXT, &who.pass } };
+	struct js_error why;
+	json_t *body = js_json_load(call->body, &why);
+	if (body && js_json_params(body, params, COUNT_OF(params), &why) && who.user.n) {
+		struct login_attempt *a = NEW(struct login_attempt);
+		*a = (struct login_attempt) { .check.done = attempt_decided, .memphis = m, .exchange = x };
+		http_exchange_on_cancel(x, attempt_cancel, a);
+		who.token = who.pass;
+		enum auth_verdict verdict = auth_login(m->parts.clients->auth, &a->check, &who, &a->session);
+		if (verdict != AUTH_LATER) attempt_decided(&a->check, verdict);
+	} else {
+		web_refuse(x, 400, SLICE("the body must be a JSON object with username and password"));
+	}
+	json_decref(body);
+}
+
+void web_logins_free(struct memphis *m)
+{
+	LIST_EACH_SAFE (at, &m->logins) login_free(m, CONTAINER_OF(at, struct web_login, link));
+}
+
+/* ---- requests ---- */
+
+/* A change that has begun is completed without its client. */
+static void web_request_cancel(void *arg) { ((struct sdk_request *)arg)->exchange = NULL; }
+
+static void web_request_reply(struct sdk_request *r)
+{
+	if (!r->exchange) return;
+	if (sdk_has_failed(r))
+		web_refuse(r->exchange, STATUS_SHOWABLE, buf_slice(&r->error));
+	else
+		http_exchange_finish(r->exchange, 200, r->answer.n ? buf_slice(&r->answer) : SLICE("{}"));
+}
+
+static void web_query_as_body(struct buf *body, struct slice query)
+{
+	static const struct {
+		const char *key;
+		bool is_number;
+	} keys[] = { { "station_name", false }, { "schema_name", false }, { "is_dls", false }, { "message_id", true },
+		{ "message_seq", true }, { "partition_number", true } };
+	json_t *object = json_object();
+	for (size_t i = 0; i < COUNT_OF(keys); i++) {
+		struct buf value = { 0 };
+		int64_t number;
+		if (http_query_find(query, keys[i].key, &value))
+			sdk_json_set(object, keys[i].key,
+				keys[i].is_number && slice_to_i64(buf_slice(&value), &number) == OK
+					? json_integer(number)
+					: sdk_json_text(buf_slice(&value)));
+		buf_deinit(&value);
+	}
+	sdk_json_append(body, object);
+}
+
+static void web_request_start(struct tenant *t, const struct web_login *l, struct http_exchange *x,
+	const struct http_call *call, sdk_step *first)
+{
+	struct buf query = { 0 };
+	struct sdk_request *r = sdk_request_new(t, &l->user, web_request_reply);
+	r->exchange = x;
+	http_exchange_on_cancel(x, web_request_cancel, r);
+	if (slice_eq(call->method, SLICE("GET"))) web_query_as_body(&query, call->query);
+	sdk_request_start(r, query.n ? buf_slice(&query) : call->body, BODY_BYTES_MAX, first);
+	buf_deinit(&query);
+}
+
+static bool web_call_is(const struct http_call *call, const char *method, const char *path)
+{
+	return slice_eq_str(call->method, method) && slice_eq_str(call->path, path);
+}
+
+void web_serve(struct http *h, struct http_exchange *x, const struct http_call *call)
+{
+	struct memphis *m = CONTAINER_OF(h, struct memphis, http);
+	if (web_call_is(call, "GET", "/api/status")) {
+		web_respond(x, 200, json_string("Ok"));
+		return;
+	}
+	if (web_call_is(call, "POST", "/api/usermgmt/login")) {
+		web_log_in(m, x, call);
+		return;
+	}
+	const struct web_login *l = login_find(m, call->authorization);
+	struct tenant *t = l && !l->user.account->is_system ? tenant_find(m, l->user.account) : NULL;
+	size_t i = 0;
+	while (i < COUNT_OF(routes) && !web_call_is(call, routes[i].method, routes[i].path)) i++;
+	if (i == COUNT_OF(routes))
+		web_refuse(x, 404, SLICE("Thebes does not have this call of Memphis; docs/memphis.md lists its calls"));
+	else if (!t)
+		web_refuse(x, 401, SLICE("Unauthorized"));
+	else
+		web_request_start(t, l, x, call, routes[i].first);
+}

@@ -1,0 +1,176 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Copies each new dead letter to another station (thebes.dead_letters.copy_to; `dls_station` of Memphis). The leader
+ * copies one at a time, in order, and logs its progress. A copy that is repeated after a crash has the same message id.
+ *
+ *   IDLE ──a dead letter──> READING ──> SENT ──PubAck──> IDLE
+ *                              └──────────┴──no answer, or the target is missing or full──> IDLE after a pause */
+#include "station_internal.h"
+
+#include "thebes/wire.h"
+
+#define COPY_RETRY_NS SECONDS(2)
+#define COPY_ID_HEADER "Thebes-Dead-Letter-Id"
+
+struct dead_letter_copier {
+	struct station *station;     /* borrowed */
+	uint64_t id;                 /* of the dead letter in progress */
+	uint64_t done_id, logged_id; /* may be ahead of the applied state */
+	bool is_reading, is_stuck;
+	struct stream_read read;
+	struct io_timer timer; /* armed while a PubAck is awaited, and during a pause */
+	struct sink sink;
+	struct sub answers;
+};
+
+static const char *copy_subject(const struct station *s)
+{
+	return stream_config(s->stream)->stages.dead_letters.copy_to;
+}
+
+static void copier_wake(struct dead_letter_copier *c)
+{
+	if (!c->station->is_closing) station_mark_dirty(c->station);
+}
+
+static void copier_fire(struct io_timer *t) { copier_wake(CONTAINER_OF(t, struct dead_letter_copier, timer)); }
+
+/* The timer starts the next turn, because a PubAck may arrive while the stations end theirs. */
+static void copier_advance(struct dead_letter_copier *c)
+{
+	c->done_id = c->id;
+	c->is_stuck = false;
+	io_timer_start(c->station->stations->io, &c->timer, 0);
+}
+
+static void copier_log(struct dead_letter_copier *c, const char *consequence, struct slice why)
+{
+	const struct station *s = c->station;
+	if (c->is_stuck) return;
+	c->is_stuck = true;
+	diag_line(s->stations->diag, DIAG_WARN, "stream %.*s: dead letter %llu %s %s: %.*s",
+		SLICE_FMT(station_stream_name(s)), (unsigned long long)c->id, consequence, copy_subject(s),
+		SLICE_FMT(why));
+}
+
+/* A copy that the target refuses for its content would hold back all later ones. */
+static bool copier_on_answer(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	struct dead_letter_copier *c = CONTAINER_OF(sink, struct dead_letter_copier, sink);
+	uint64_t id;
+	if (m->to.n || slice_to_u64(slice_from(m->subject, sub->subject.n - 1), &id) != OK) return false;
+	if (id != c->id || id <= c->done_id || c->is_reading || m->payload.n == 0) return true;
+	bool is_refused = slice_has_prefix(m->payload, SLICE("{\"error\":{\"code\":400,"));
+	bool has_failed = slice_has_prefix(m->payload, SLICE("{\"error\""));
+	if (has_failed) copier_log(c, is_refused ? "is not copied to" : "waits to be copied to", m->payload);
+	if (!has_failed || is_refused) copier_advance(c);
+	return true;
+}
+
+static const struct sink_ops copier_sink_ops = { .deliver = copier_on_answer };
+
+/* `station` and `type` are the headers of Memphis. */
+static void copy_header(struct buf *out, const struct station *s, const struct dead_letter *l, struct slice original)
+{
+	struct buf text = { 0 };
+	station_name_external(&text, station_stream_name(s), NULL);
+	(void)header_append(out, SLICE("station"), buf_slice(&text));
+	(void)header_append(out, SLICE("type"), l->cause == DEAD_SCHEMA ? SLICE("failed_schema") : SLICE("unacked"));
+	if (l->group.n) (void)header_append(out, SLICE("Thebes-Dead-Letter-Group"), l->group);
+	(void)header_append(out, SLICE("Thebes-Dead-Letter-Stream"), station_stream_name(s));
+	buf_clear(&text);
+	buf_append_u64(&text, l->id);
+	(void)header_append(out, SLICE(COPY_ID_HEADER), buf_slice(&text));
+	buf_printf(&text, ":%llu:%.*s", (unsigned long long)s->group, SLICE_FMT(station_stream_name(s)));
+	(void)header_append(out, SLICE("Nats-Msg-Id"), buf_slice(&text));
+	dead_letter_header(out, original);
+	buf_deinit(&text);
+}
+
+static void copier_send(struct dead_letter_copier *c, const struct dead_letter *l, const struct stream_msg *m)
+{
+	struct station *s = c->station;
+	struct slice subject = slice_of_str(copy_subject(s));
+	const char *name = subject_is_literal(subject)
+				   ? stations_overlap(s->stations, s->account->name, subject, station_stream_name(s))
+				   : NULL;
+	struct station *target = name ? stations_find(s->stations, s->account->name, slice_of_str(name)) : NULL;
+	if (!target) {
+		copier_log(c, "waits to be copied to", SLICE("no other stream stores this subject"));
+		return;
+	}
+	struct buf header = { 0 }, reply = { 0 };
+	copy_header(&header, s, l, m->header);
+	buf_append_slice(&reply, slice_first(c->answers.subject, c->answers.subject.n - 1));
+	buf_append_u64(&reply, c->id);
+	const struct msg copy = {
+		.subject = subject, .header = buf_slice(&header), .payload = m->payload, .account = s->account
+	};
+	station_publish(target, &copy, (struct reply_to) { buf_slice(&reply), MSG_FOR_CLIENTS });
+	buf_deinit(&header);
+	buf_deinit(&reply);
+}
+
+/* A copy that fails in its new station is not copied again: stations may name each other. */
+static void copier_read_done(struct stream_read *r)
+{
+	struct dead_letter_copier *c = CONTAINER_OF(r, struct dead_letter_copier, read);
+	struct station *s = c->station;
+	c->is_reading = false;
+	if (r->result != ERR_CLOSED && !s->is_closing) {
+		const struct dead_letter *l = dead_letters_get(stream_dead_letters(s->stream), c->id);
+		io_timer_start(s->stations->io, &c->timer, COPY_RETRY_NS);
+		if (!l || r->result == ERR_NOT_FOUND || r->result == ERR_CORRUPT ||
+			(r->result == OK && header_get(r->msgs[0].header, SLICE(COPY_ID_HEADER)).p))
+			copier_advance(c);
+		else if (r->result == OK)
+			copier_send(c, l, &r->msgs[0]);
+	}
+	stream_read_release(r);
+}
+
+/* Clients may not publish to `_GR_.`, so they cannot forge a PubAck. */
+static struct dead_letter_copier *copier_new(struct station *s)
+{
+	struct dead_letter_copier *c = NEW(struct dead_letter_copier);
+	struct buf inbox = { 0 };
+	*c = (struct dead_letter_copier) { .station = s, .timer.fire = copier_fire, .sink = { &copier_sink_ops } };
+	c->answers.sink = &c->sink;
+	buf_printf(&inbox, "_GR_.copies.%016llx.*", (unsigned long long)io_random_u64(s->stations->io));
+	enum err e = router_subscribe(&s->account->router, &c->answers, buf_slice(&inbox), SLICE_NULL);
+	ASSERT(e == OK);
+	buf_deinit(&inbox);
+	return c;
+}
+
+static void copier_take(void *arg, const struct dead_letter *l)
+{
+	struct dead_letter_copier *c = arg;
+	c->id = l->id;
+	c->is_reading = true;
+	c->read = (struct stream_read) { .done = copier_read_done, .from = l->seq, .is_exact = true, .max_msgs = 1 };
+	stream_read_start(c->station->stream, &c->read);
+}
+
+void station_copies_turn_end(struct station *s)
+{
+	if (!*copy_subject(s) || !stream_is_leader(s->stream) || s->is_closing) return;
+	const struct dead_letters *d = stream_dead_letters(s->stream);
+	if (!s->dead_letters.copier) s->dead_letters.copier = copier_new(s);
+	struct dead_letter_copier *c = s->dead_letters.copier;
+	if (c->is_reading || io_timer_is_armed(&c->timer)) return;
+	uint64_t applied_id = dead_letters_state(d)->copied_id;
+	if (c->done_id > u64_max(applied_id, c->logged_id) && dead_letters_propose_copied(s->stream, c->done_id) == OK)
+		c->logged_id = c->done_id;
+	(void)dead_letters_list(
+		d, &(struct dead_letter_filter) { 0 }, u64_max(c->done_id, applied_id) + 1, 1, copier_take, c);
+}
+
+void station_copies_deinit(struct station *s)
+{
+	struct dead_letter_copier *c = s->dead_letters.copier;
+	if (!c) return;
+	if (c->is_reading) stream_read_cancel(&c->read);
+	io_timer_stop(s->stations->io, &c->timer);
+	router_unsubscribe(&c->answers);
+	mem_free(c);
+}

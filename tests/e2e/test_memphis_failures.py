@@ -1,0 +1,244 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Schemas and dead letters in the protocol of the Memphis SDKs and in the HTTP API of Memphis."""
+import base64
+import json
+import socket
+from urllib.parse import urlparse
+
+import pytest
+
+from harness import eventually, until
+from memphis_sdks import CONFIG, MEMPHIS
+from memphis_sdks import broker as broker  # a fixture
+from memphis_wire import Web, next_json
+from memphis_wire import login as login  # a fixture
+from replicas import Nodes, all_current, leader_of
+
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+
+WITH_ID = '{"required":["id"]}'
+
+
+async def updates(wire, station):
+    sub = await wire.nc.subscribe(f"$memphis_schema_updates_{station}")
+    await wire.nc.flush(30)
+    return sub
+
+
+async def holds(wire, stream, count):
+    await eventually(lambda: wire.api(f"STREAM.INFO.{stream}"), lambda info: info.get("state", {}).get("messages") == count, f"{count} messages in {stream}")
+
+
+async def test_schema_requests_name_their_errors(broker, login):
+    root, writer = await login(broker), await login(broker, "writer")
+    assert await root.schema("order", "json", WITH_ID) == ""
+    assert "already exists" in await root.schema("order", "json", WITH_ID)
+    assert "has the type json" in await root.schema("order", "protobuf", "message A {}")
+    assert "invalid schema" in await root.schema("broken", "json", "{")
+    assert await root.attach("order", "s") == "Station s does not exist"
+    assert await root.station("s", schema_name="missing") == "Schema missing does not exist" and await root.streams() == []
+    assert await root.station("s", schema_name="order", partitions_number=2) == ""
+    assert await root.attach("missing", "s") == "Schema missing does not exist"
+    assert (await root.producer("s"))["schema_update"]["active_version"]["schema_content"] == WITH_ID
+    assert "Schema validation has failed" not in (await root.publish("s$2.final", b"{}"))["error"]["description"]  # memphis-dev would report it again
+    await writer.station("a1")
+    assert await writer.attach("order", "a1") == "" == await writer.schema("a.schema", "json", "{}")
+    assert "not allowed" in await writer.attach("order", "s") and "not allowed" in await writer.schema("order", "json", "{}")
+    assert "not allowed" in await writer.ask("schema_detachments", {"station_name": "s"})
+
+
+async def test_changes_of_a_schema_are_pushed_once_on_every_node(make_server, login):
+    nodes = Nodes(make_server, config=MEMPHIS).start()
+    wires, other_tenant = [await login(node) for node in nodes], await login(nodes[0], "root$2")
+    root, web = wires[0], Web(nodes[1])
+    await root.station("a.b", partitions_number=2, replicas=3)
+    subs, foreign = [await updates(wire, "a#b") for wire in wires], await updates(other_tenant, "a#b")
+    for text in ("message A { optional int32 a = 1; }", "message B { optional string a = 1; }"):
+        assert await root.schema("p", "protobuf", text) == ""
+    web.call("POST", "stations/useSchema", station_names=["a.b"], schema_name="p")
+    for version, message in ((1, "A"), (2, "B")):
+        details = web.call("PUT", "schemas/rollBackVersion", schema_name="p", version_number=version)
+        assert [v["version_number"] for v in details["versions"] if v["active"]] == [version] and details["used_stations"] == ["a.b"]
+        for sub in subs:
+            push = await next_json(sub)
+            active = push["init"]["active_version"]
+            assert (push["UpdateType"], active["version_number"], active["message_struct_name"]) == (1, version, message)
+            assert f"p_{version}.proto".encode() in base64.b64decode(active["descriptor"])
+    web.call("DELETE", "stations/removeSchemaFromStation", station_name="a.b")
+    for sub in subs:
+        push = await next_json(sub)
+        assert (push["UpdateType"], push["init"]["schema_name"], push["init"]["type"]) == (2, "", "")
+    assert foreign.pending_msgs == 0
+
+
+async def test_the_server_accepts_a_graphql_query_in_quotes_as_the_go_sdk_sends_it(broker, login):
+    root = await login(broker)
+    await root.schema("q", "graphql", "type Query { id: String }")
+    await root.station("s", schema_name="q")
+    assert "error" not in await root.publish("s$1.final", json.dumps("{ id }").encode())
+    assert "error" in await root.publish("s$1.final", json.dumps("{ other }").encode())
+
+
+async def test_reports_of_failures_need_a_valid_message_and_the_right(broker, login):
+    root, reader, writer, other_tenant = [await login(broker, user) for user in ("root", "reader", "writer", "root$2")]
+    await root.consumer("a1", group="g")
+    await root.publish("a1$1.final")
+    await root.pull("a1$1", "g")
+    refusal = dict(station_name="a1", partition=1, cg_name="g", seq=1, error="why")
+    violation = dict(station_name="a1", message={"data": "6162", "headers": {"k": "v", "$memphis_producedBy": "p"}}, validation_error="no id")
+    for wire, fields in ((root, dict(partition=0)), (root, dict(partition=9)), (root, dict(seq=2)), (root, dict(cg_name="h")), (writer, {}), (other_tenant, {})):
+        await wire.tell("nacked_dls", **{**refusal, **fields})
+    for wire, fields in ((root, dict(message={"data": "6"})), (root, dict(message={"data": "zz"})), (root, dict(message=3, station_name=4)), (reader, {})):
+        await wire.tell("schemaverse_dls", **{**violation, **fields})
+    await other_tenant.tell("pm_acks", id=100001, cg_name="g")
+    web = Web(broker)
+    assert web.overview("a1")["total_dls_messages"] == 0
+    await reader.tell("nacked_dls", **refusal)
+    await writer.tell("schemaverse_dls", **violation)
+    assert web.dead_letters("a1", 1)[0]["validation_error"] == "why"
+    [letter] = web.dead_letters("a1", 1, "schema_failed_messages")
+    details = web.call("GET", "stations/getMessageDetails", station_name="a1", is_dls="true", message_id=letter["id"])
+    assert (details["message"]["data"], details["message"]["headers"], details["producer"], details["validation_error"]) == ("6162", {"k": "v"}, {"name": "p"}, "no id")
+
+
+async def test_the_last_delivery_becomes_a_dead_letter_without_another_pull(broker, login):
+    root, web = await login(broker), Web(broker)
+    await root.consumer("s", max_ack_time_ms=50, max_msg_deliveries=1)
+    await root.publish("s$1.final")
+    await root.pull("s$1", "c")
+    assert web.dead_letters("s", 1)[0]["cause"] == "max_deliver"
+    assert await root.leave("s") == "" and await root.groups("s$1") == []
+    web.dead_letters("s", 1)
+
+
+async def test_a_station_can_keep_no_dead_letters(broker, login):
+    root = await login(broker)
+    await root.schema("order", "json", WITH_ID)
+    await root.station("s", dls_configuration={"poison": False, "Schemaverse": False})
+    await root.attach("order", "s")
+    assert (await root.producer("s"))["schemaverse_to_dls"] is False
+    await root.consumer("s")
+    await root.publish("s$1.final", b'{"id":1}')
+    assert "error" in await root.publish("s$1.final", b"{}")
+    await root.tell("schemaverse_dls", station_name="s", message={"data": "00"})
+    await root.refuse("s$1", "c")
+    assert Web(broker).overview("s")["total_dls_messages"] == 0
+
+
+async def test_dead_letters_are_resent_dropped_and_purged_over_http(broker, login):
+    root, web = await login(broker), Web(broker)
+    await root.station("a1", partitions_number=2)
+    await root.consumer("a1")
+    for partition in (1, 2, 2):
+        await root.publish(f"a1${partition}.final", b"y" * 100, **{"$memphis_producedBy": "p"})
+        await root.refuse(f"a1${partition}", "c")
+    letters = web.dead_letters("a1", 3)
+    assert sorted(letter["id"] for letter in letters) == [100001, 100002, 200002] and letters[0]["message"]["data"] == "79" * 40
+    live = web.call("GET", "stations/getMessageDetails", station_name="a1", is_dls="false", message_seq=2, partition_number=2)
+    assert (live["message"]["data"], live["producer"]["name"]) == ("79" * 100, "p")
+    for client, fields, text in ((Web(broker, "reader"), {}, "not allowed"), (Web(broker, "root$2"), {}, "does not exist"),
+                                 (web, dict(dls_message_ids=[100001, 100003]), "not the id"), (web, dict(dls_message_ids=None), "must be a list")):
+        assert text in client.call("POST", "stations/dropDlsMessages", 406, **{"station_name": "a1", "dls_message_ids": [100001], **fields})["message"]
+    web.resend("a1", [200002])
+    broker.again()  # a resend is durable, and waits for a member
+    root, web = await login(broker), Web(broker)
+    await (await root.pull("a1$2", "c")).ack_sync(30)
+    web.call("POST", "stations/dropDlsMessages", station_name="a1", dls_type="poison", dls_message_ids=[100001])
+    assert [letter["id"] for letter in web.dead_letters("a1", 1)] == [100002]
+    web.call("DELETE", "stations/purgeStation", station_name="a1", purge_dls=True, purge_station=True, partitions_list=[-1])
+    web.dead_letters("a1", 0)
+    assert web.overview("a1")["total_messages"] == 0
+
+
+async def test_a_dls_station_needs_the_right_and_gets_no_copy_of_a_copy(broker, login):
+    root, writer = await login(broker), await login(broker, "writer")
+    assert await root.station("s", dls_station="S") == "a station cannot be its own dls_station"
+    assert await root.station("left", dls_station="right") == ""
+    assert await writer.station("a1", dls_station="right") == "user writer is not allowed to access station right"
+    config = {"name": "a2$1", "metadata": {"thebes.dead_letters.copy_to": "right$1.final"}}
+    assert "may publish" in (await writer.api("STREAM.CREATE.a2$1", config))["error"]["description"]
+    config = (await root.api("STREAM.INFO.right$1"))["config"]
+    config["metadata"]["thebes.dead_letters.copy_to"] = "left$1.final"
+    assert "error" not in await root.api("STREAM.UPDATE.right$1", config)
+    for station in ("left", "right"):
+        await root.consumer(station)
+    await root.publish("left$1.final", b"first")
+    await root.refuse("left$1", "c")
+    assert (await root.refuse("right$1", "c")).data == b"first"
+    await root.publish("right$1.final", b"second")
+    await root.refuse("right$1", "c")
+    assert (await root.pull("left$1", "c")).data == b"second"
+
+
+async def test_copies_continue_at_their_position_after_a_restart(broker, login):
+    root = await login(broker)
+    await root.station("s", dls_station="d")
+    await root.consumer("s")
+    for text in (b"1", b"2"):
+        await root.publish("s$1.final", text)
+    await root.refuse("s$1", "c")
+    await holds(root, "d$1", 1)
+    await root.ask("station_destructions", {"station_name": "d"})  # with the message ids that would hide a second copy
+    await root.refuse("s$1", "c")
+    until(lambda: "dead letter 2 waits to be copied to d$1.final" in broker.log_text(), "the warning")
+    assert broker.stop() == 0
+    root = await login(broker.start())
+    await root.consumer("d")
+    assert (await root.pull("d$1", "c")).data == b"2"
+
+
+async def test_dead_letters_are_copied_and_resent_after_the_loss_of_the_leader(make_server, login):
+    nodes = Nodes(make_server, config=MEMPHIS).start()
+    root = await login(nodes[0])
+    await root.station("d", replicas=3)
+    await root.station("s", replicas=3, dls_station="d")
+    await root.consumer("s")
+    for stream in ("s$1", "d$1"):
+        await all_current(root.nc, stream)
+    for text in (b"1", b"2"):
+        await root.publish("s$1.final", text)
+    lost = nodes[await leader_of(root.nc, "s$1")]
+    root, web = await login(nodes.others(lost)[0]), Web(nodes.others(lost)[1])
+    await root.refuse("s$1", "c")
+    lost.kill()
+    web.resend("s", [web.dead_letters("s", 1)[0]["id"]])
+    assert sorted([(await root.refuse("s$1", "c")).data for _ in range(2)]) == [b"1", b"2"]
+    await root.tell("schemaverse_dls", station_name="s", message={"data": "33"})
+    await leader_of(root.nc, "d$1")
+    await holds(root, "d$1", 3)
+
+
+def test_the_http_api_needs_a_login_and_follows_a_reload(broker):
+    nobody, root, reader = Web(broker, None), Web(broker), Web(broker, "reader")
+    assert nobody.call("GET", "status") == "Ok"
+    nobody.call("GET", "usermgmt/getAllUsers", 401)
+    nobody.call("POST", "usermgmt/login", 401, username="root", password="wrong")
+    nobody.call("POST", "usermgmt/login", 400, username=1)
+    root.call("GET", "tags/getTags", 404)
+    users = root.call("GET", "usermgmt/getAllUsers")
+    assert users["management_users"] == [{"username": "root", "user_type": "management"}]
+    assert [(user["username"], user["permissions"]["allow_read_permissions"]) for user in users["application_users"]] == [("reader", ["a*"]), ("writer", [])]
+    assert root.call("GET", "usermgmt/getApplicationUsers") == users["application_users"]
+    reader.call("GET", "usermgmt/getAllUsers", 406)
+    assert "edit the configuration file" in root.call("POST", "usermgmt/addUser", 406, username="new", password="x", allow_read_permissions=[])["message"]
+    (broker.directory / "server.conf").write_text(CONFIG + MEMPHIS.replace("user: root, password: memphis", "user: root, password: other"))
+    broker.reload()
+    until(lambda: "Reloaded server configuration" in broker.log_text(), "the reload")
+    root.call("GET", "usermgmt/getAllUsers", 401)
+    reader.call("GET", "usermgmt/getAllUsers", 406)
+
+
+async def test_http_requests_are_answered_in_order_and_may_be_abandoned(broker, login):
+    await (await login(broker)).station("s")
+    token, address = Web(broker).token, urlparse(broker.memphis_http)
+    slow = f"GET /api/monitoring/getStationOverviewData?station_name=s HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer {token}\r\n\r\n".encode()
+    for _ in range(5):
+        with socket.create_connection((address.hostname, address.port), timeout=30) as abandoned:
+            abandoned.sendall(slow * 3)
+    with socket.create_connection((address.hostname, address.port), timeout=30) as s:
+        s.sendall(slow * 2 + b"GET /api/status HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
+        text = s.makefile("rb").read()
+    assert text.count(b"total_dls_messages") == 2 and text.endswith(b'"Ok"') and b"Access-Control" not in text
+    with socket.create_connection((address.hostname, address.port), timeout=30) as open_at_the_end:
+        open_at_the_end.sendall(slow * 50)
+        assert broker.stop() == 0

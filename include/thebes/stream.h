@@ -481,6 +481,7 @@ struct stream_consumer_ops {
 	uint64_t (*count)(void *arg);
 	/* A limit or a time to live is about to remove the message: adds `l` for each consumer that still needs it. */
 	void (*expiring)(void *arg, const struct dead_letter *l);
+	uint64_t (*expiring_count)(void *arg, uint64_t seq, struct slice subject); /* of these consumers */
 	/* The dead letter is about to be resent. Returns false if its group cannot receive it. */
 	bool (*resend)(void *arg, const struct dead_letter *l);
 	void (*resend_ended)(void *arg, const struct dead_letter *l); /* a resent one is about to be removed */

@@ -182,6 +182,7 @@ struct consumer {
 	uint64_t floor_cseq, floor_sseq;
 	struct map pending; /* sseq -> struct pending (owned) */
 	struct list pending_by_seq;
+	struct pending *last_inserted; /* borrowed: the last one that was not added at the back; or NULL */
 	/* Deliver policy last_per_subject: the messages below last_per_subject_bound that are delivered. All exist. */
 	struct seq_set last_per_subject;
 	uint64_t last_per_subject_bound; /* messages from here on are new */
@@ -237,9 +238,10 @@ struct consumer {
 	 * from the stream is checked against this consumer too. */
 	uint64_t off_filter_max_seq;
 	struct list link_by_off_filter;
-	uint64_t resent_from;   /* failures.c: resent dead letters below this sequence are pending */
-	struct buf late_acks;   /* failures.c: u64 sequences whose dead letters the next record removes */
-	bool rewinds_after_gap; /* gap.c: delivers the messages behind a gap again */
+	uint64_t resent_from;          /* failures.c: resent dead letters below this sequence are pending */
+	uint64_t resent_pending_count; /* pending messages with is_resent */
+	struct buf late_acks;          /* failures.c: u64 sequences whose dead letters the next record removes */
+	bool rewinds_after_gap;        /* gap.c: delivers the messages behind a gap again */
 };
 
 struct ack_answer { /* a double ack that waits for its record */
@@ -352,9 +354,11 @@ void consumer_apply_late_acks(struct consumer *c, struct slice acks);
 void consumer_apply_outcome(struct consumer *c, const struct dead_letter *outcome);
 const struct dead_letter *consumer_next_resent(struct consumer *c); /* that is not pending yet; NULL */
 struct pending *consumer_take_resent(struct consumer *c);           /* makes that one pending and due; NULL */
+uint64_t consumer_resent_waiting(const struct consumer *c);         /* number of those that are not pending yet */
 void consumer_dead_letters_print(struct buf *b, const struct consumer *c);
 /* For struct stream_consumer_ops. */
 void consumers_on_expiring(void *arg, const struct dead_letter *l);
+uint64_t consumers_expiring_count(void *arg, uint64_t seq, struct slice subject);
 bool consumers_on_resend(void *arg, const struct dead_letter *l);
 void consumers_on_resend_ended(void *arg, const struct dead_letter *l);
 /* state.c */

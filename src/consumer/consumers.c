@@ -286,7 +286,7 @@ void consumer_info_print(struct buf *b, struct consumer *c)
 	buf_printf(b, ",\"num_ack_pending\":%llu,\"num_redelivered\":%llu,\"num_waiting\":%llu,\"num_pending\":%llu",
 		(unsigned long long)(c->pending.count - c->acking_count - undelivered),
 		(unsigned long long)c->redelivered_count, (unsigned long long)(c->push ? 0 : c->waiting_count),
-		(unsigned long long)(consumer_num_pending(c) + undelivered));
+		(unsigned long long)(consumer_num_pending(c) + undelivered + consumer_resent_waiting(c)));
 	if (consumer_push_is_bound(c)) buf_append_str(b, ",\"push_bound\":true");
 	consumer_pause_print(b, c);
 	consumer_dead_letters_print(b, c);

@@ -274,7 +274,8 @@ static enum sent send_msg(struct consumer *c, const struct stream_msg *m, struct
 	char reply[700]; /* `$JS.ACK.`, two names of up to 255 bytes, five numbers */
 	uint64_t left = consumer_num_pending(c), cseq = c->sent_cseq + 1;
 	if (!p && left) left--;
-	size_t reply_n = ack_reply(c, reply, sizeof reply, p ? p->count + 1 : 1, m, cseq, left + order_held_count(c));
+	uint64_t waiting = left + order_held_count(c) + consumer_resent_waiting(c);
+	size_t reply_n = ack_reply(c, reply, sizeof reply, p ? p->count + 1 : 1, m, cseq, waiting);
 	struct buf header = { 0 };
 	struct msg out = { .subject = m->subject,
 		.reply = slice_of(reply, reply_n),

@@ -118,11 +118,35 @@ bool consumer_refuse_message(struct consumer *c, uint64_t sseq, struct slice rea
 
 /* ---- expiry ---- */
 
+/* Returns true if the message becomes a dead letter of the consumer when it expires. */
+static bool consumer_misses(const struct consumer *c, uint64_t seq)
+{
+	return c->config.durable && c->config.ack_policy != ACK_NONE && consumer_needs(c, seq) &&
+	       !consumer_dead_letter(c, seq);
+}
+
+struct miss_count {
+	uint64_t seq, count;
+};
+
+static bool consumer_count_miss(struct consumer *c, void *arg)
+{
+	struct miss_count *misses = arg;
+	misses->count += consumer_misses(c, misses->seq);
+	return true;
+}
+
+uint64_t consumers_expiring_count(void *arg, uint64_t seq, struct slice subject)
+{
+	struct miss_count misses = { .seq = seq };
+	(void)interest_each(arg, subject, consumer_count_miss, &misses);
+	return misses.count;
+}
+
 static bool consumer_on_expiring(struct consumer *c, void *arg)
 {
 	struct dead_letter l = *(const struct dead_letter *)arg;
-	if (!c->config.durable || c->config.ack_policy == ACK_NONE) return true;
-	if (!consumer_needs(c, l.seq) || consumer_dead_letter(c, l.seq)) return true;
+	if (!consumer_misses(c, l.seq)) return true;
 	const struct pending *p = pending_find(c, l.seq);
 	l.group = c->name;
 	dead_letters_apply_failure(c->set->dead_letters, &l);
@@ -182,6 +206,12 @@ struct pending *consumer_take_resent(struct consumer *c)
 	pending_mark_off_filter(c, p->sseq);
 	consumer_schedule(p, 1);
 	return p;
+}
+
+uint64_t consumer_resent_waiting(const struct consumer *c)
+{
+	uint64_t count = c->set->dead_letters ? dead_letters_resent_count(c->set->dead_letters, c->name) : 0;
+	return consumer_takes_resends(c) ? count - u64_min(count, c->resent_pending_count) : 0;
 }
 
 void consumer_dead_letters_print(struct buf *b, const struct consumer *c)

@@ -9,18 +9,33 @@ struct pending *pending_find(const struct consumer *c, uint64_t sseq)
 	return map_get(&c->pending, map_key_u64(&sseq));
 }
 
+static uint64_t pending_seq_at(struct list *node) { return CONTAINER_OF(node, struct pending, link_by_seq)->sseq; }
+
+/* Sequences ascend, so it nearly always goes to the back. Resent dead letters ascend too, but begin anywhere. */
+static void pending_insert(struct consumer *c, struct pending *p)
+{
+	struct list *head = &c->pending_by_seq, *before = head;
+	if (!list_is_empty(head) && pending_seq_at(head->prev) > p->sseq) {
+		if (c->last_inserted && c->last_inserted->sseq < p->sseq)
+			before = &c->last_inserted->link_by_seq;
+		else if (pending_seq_at(head->next) > p->sseq)
+			before = head->next;
+		while (before != head && pending_seq_at(before) < p->sseq) before = before->next;
+		while (before->prev != head && pending_seq_at(before->prev) > p->sseq) before = before->prev;
+		c->last_inserted = p;
+	}
+	list_insert_before(before, &p->link_by_seq);
+}
+
 struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, uint32_t count, int64_t time_ns)
 {
 	struct pending *p = NEW(struct pending);
 	*p = (struct pending) { .consumer = c, .sseq = sseq, .cseq = cseq, .count = count, .time_ns = time_ns };
 	p->is_resent = consumer_is_resent(c, sseq);
+	c->resent_pending_count += p->is_resent;
 	void *old = map_put(&c->pending, p);
 	ASSERT(old == NULL);
-	/* sequences ascend, so it nearly always goes to the back */
-	struct list *after = c->pending_by_seq.prev;
-	while (after != &c->pending_by_seq && CONTAINER_OF(after, struct pending, link_by_seq)->sseq > sseq)
-		after = after->prev;
-	list_insert_before(after->next, &p->link_by_seq);
+	pending_insert(c, p);
 	consumer_watch(c);
 	order_add(p);
 	return p;
@@ -44,6 +59,7 @@ void pending_free(struct pending *p)
 {
 	struct consumer *c = p->consumer;
 	(void)map_del(&c->pending, map_key_u64(&p->sseq));
+	if (c->last_inserted == p) c->last_inserted = NULL;
 	list_remove(&p->link_by_seq);
 	if (list_is_linked(&c->link_by_off_filter) && !has_off_filter(c)) list_remove(&c->link_by_off_filter);
 	list_remove_if_linked(&p->link_by_log);
@@ -51,6 +67,7 @@ void pending_free(struct pending *p)
 	if (c->order) order_remove(p);
 	if (p->acking) c->acking_count--;
 	if (p->count > 1) c->redelivered_count--;
+	c->resent_pending_count -= p->is_resent;
 	mem_free(p->reason);
 	mem_free(p->subject);
 	mem_free(p);

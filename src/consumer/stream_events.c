@@ -229,6 +229,7 @@ const struct stream_consumer_ops consumer_stream_ops = {
 	.hash = consumers_on_hash,
 	.count = consumers_on_count,
 	.expiring = consumers_on_expiring,
+	.expiring_count = consumers_expiring_count,
 	.resend = consumers_on_resend,
 	.resend_ended = consumers_on_resend_ended,
 	.gap = consumers_gap,

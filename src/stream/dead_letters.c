@@ -44,6 +44,7 @@ static struct dead_group *dead_group_get(struct dead_letters *d, struct slice na
 static void dead_group_free(struct dead_group *g)
 {
 	sorted_map_deinit(&g->resent);
+	sorted_map_deinit(&g->by_seq);
 	mem_free(g);
 }
 
@@ -91,6 +92,8 @@ static void dead_entry_link(struct dead_letters *d, struct dead_entry *e)
 {
 	const struct dead_letter *l = &e->letter;
 	e->next_of_seq = sorted_map_get(&d->by_seq, l->seq);
+	if (e->next_of_seq) e->next_of_seq->prev_of_seq = e;
+	sorted_map_put(&e->group->by_seq, l->seq, e);
 	sorted_map_put(&d->by_seq, l->seq, e);
 	sorted_map_put(&d->by_id, l->id, e);
 	sorted_map_put(dead_entry_rank(d, e), e->order, e);
@@ -104,11 +107,12 @@ static void dead_entry_link(struct dead_letters *d, struct dead_entry *e)
 
 static void dead_entry_unlink_seq(struct dead_letters *d, const struct dead_entry *e)
 {
-	struct dead_entry *first = sorted_map_get(&d->by_seq, e->letter.seq), **link = &first;
-	while (*link != e) link = &(*link)->next_of_seq;
-	*link = e->next_of_seq;
-	if (first)
-		sorted_map_put(&d->by_seq, e->letter.seq, first);
+	sorted_map_del(&e->group->by_seq, e->letter.seq);
+	if (e->next_of_seq) e->next_of_seq->prev_of_seq = e->prev_of_seq;
+	if (e->prev_of_seq)
+		e->prev_of_seq->next_of_seq = e->next_of_seq;
+	else if (e->next_of_seq)
+		sorted_map_put(&d->by_seq, e->letter.seq, e->next_of_seq);
 	else
 		sorted_map_del(&d->by_seq, e->letter.seq);
 }
@@ -162,7 +166,7 @@ uint64_t dead_letters_count(const struct dead_letters *d, const struct dead_lett
 
 uint64_t dead_letters_resent_count(const struct dead_letters *d, struct slice group)
 {
-	const struct dead_group *g = map_get(&d->groups, group);
+	const struct dead_group *g = d->state.count ? map_get(&d->groups, group) : NULL;
 	return g ? g->resent.count : 0;
 }
 
@@ -173,9 +177,8 @@ const struct dead_letter *dead_letters_get(const struct dead_letters *d, uint64_
 
 struct dead_entry *dead_entry_find(const struct dead_letters *d, struct slice group, uint64_t seq)
 {
-	struct dead_entry *e = d->state.count ? sorted_map_get(&d->by_seq, seq) : NULL;
-	while (e && !slice_eq(e->letter.group, group)) e = e->next_of_seq;
-	return e;
+	const struct dead_group *g = d->state.count ? map_get(&d->groups, group) : NULL;
+	return g ? sorted_map_get(&g->by_seq, seq) : NULL;
 }
 
 const struct dead_letter *dead_letters_find(const struct dead_letters *d, struct slice group, uint64_t seq)

@@ -14,7 +14,7 @@
 
 struct dead_group { /* exists while it has dead letters */
 	uint64_t count, by_cause[DEAD_CAUSE_COUNT];
-	struct sorted_map resent; /* of struct dead_entry, by sequence */
+	struct sorted_map by_seq, resent; /* of struct dead_entry, both by sequence */
 	size_t n;
 	uint8_t name[];
 };
@@ -23,7 +23,7 @@ struct dead_entry {
 	struct dead_letter letter; /* its slices point into `text` and into the group */
 	uint64_t order;            /* rises with the time of the last failure or resend */
 	struct dead_group *group;
-	struct dead_entry *next_of_seq; /* of another group */
+	struct dead_entry *next_of_seq, *prev_of_seq; /* of other groups */
 	uint8_t text[];
 };
 
@@ -98,6 +98,10 @@ struct dead_letters_leader {
 	uint64_t not_before_ns; /* after a refused record */
 };
 void dead_letters_turn_end(struct stream *s); /* enforces the policy and continues the job */
+/* One message may become a dead letter of each consumer. The leader counts them before it proposes a DROP, so that
+ * applying it does not take long. */
+enum { DEAD_EXPIRING_MAX = 8192 }; /* in flight */
+uint64_t dead_letters_expiring_count(const struct stream *s, uint64_t seq, struct slice subject);
 /* Returns the flag of a DROP record that turns unacknowledged messages into dead letters, or 0. */
 uint8_t dead_letters_expiry_flag(const struct stream *s);
 

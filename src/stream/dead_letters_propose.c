@@ -31,6 +31,14 @@ uint8_t dead_letters_expiry_flag(const struct stream *s)
 	return set->is_on && !set->ignores_expired ? MACHINE_DROP_EXPIRES : 0;
 }
 
+uint64_t dead_letters_expiring_count(const struct stream *s, uint64_t seq, struct slice subject)
+{
+	const struct machine *m = &s->machine;
+	return dead_letters_expiry_flag(s) && m->consumers
+		       ? m->consumers->expiring_count(m->consumers_arg, seq, subject)
+		       : 0;
+}
+
 /* ---- requests ---- */
 
 static enum err dead_op_propose(struct stream *s, enum dead_op op, const uint64_t *numbers, size_t count,

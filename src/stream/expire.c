@@ -81,6 +81,7 @@ static enum err marker_store(struct stream *s, struct slice subject)
 struct expire_drop {
 	struct buf payload;
 	uint64_t msgs, bytes;
+	uint64_t dead_letters; /* that the whole run adds */
 };
 
 static enum err expire_propose_drop(struct stream *s, struct expire_drop *d)
@@ -113,6 +114,10 @@ static enum err expire_subject(struct stream *s, const struct expiry *msgs, size
 			d->msgs++;
 			d->bytes += msgs[i].bytes;
 			if (d->payload.n > DROP_BYTES_MAX) result = expire_propose_drop(s, d);
+			d->dead_letters += dead_letters_expiring_count(s, msgs[i].seq, buf_slice(&subject));
+			if (d->dead_letters < DEAD_EXPIRING_MAX || i + 1 == n) continue;
+			(void)!expire_propose_drop(s, d);
+			result = ERR_FULL; /* a later run removes the rest */
 		}
 	}
 	if (has_marker && result == OK && dead_letters_expiry_flag(s)) result = expire_propose_drop(s, d);
@@ -134,11 +139,13 @@ void expire_propose(struct stream *s)
 	s->expire.not_before_ns = io_now_ns(s->options.io) + (count < RUN_MAX ? MILLIS(PAUSE_MS) : 0);
 	drop_begin(&d.payload, 0);
 	qsort(msgs, count, sizeof *msgs, by_subject_and_seq);
-	for (size_t from = 0, to; e == OK && from < count; from = to) {
+	size_t from = 0;
+	for (size_t to; e == OK && from < count && d.dead_letters < DEAD_EXPIRING_MAX; from = to) {
 		for (to = from + 1; to < count && msgs[to].subject == msgs[from].subject;) to++;
 		e = expire_subject(s, msgs + from, to - from, &d);
 	}
 	if (e == OK) e = expire_propose_drop(s, &d);
+	if (e == OK && from < count) e = ERR_FULL;
 	buf_deinit(&d.payload);
 	if (e != OK) { /* what was not proposed is still due */
 		s->expire.not_before_ns += SECONDS(1);

@@ -63,6 +63,13 @@ void inflight_subtract(struct stream *s, const struct stream_batch *b)
 	s->inflight.unweighed -= b->unweighed;
 	s->inflight.drops -= b->drops;
 	s->inflight.drop_bytes -= b->drop_bytes;
+	s->inflight.dead_letters -= b->dead_letters;
+}
+
+void inflight_add_dead_letters(struct stream *s, uint64_t count)
+{
+	s->open->dead_letters += count;
+	s->inflight.dead_letters += count;
 }
 
 /* Counts messages that the open batch removes when it is applied. */
@@ -162,7 +169,7 @@ void stream_inflight_batch_applied(struct stream *s, uint64_t index)
 		struct stream_batch *b = CONTAINER_OF(node, struct stream_batch, link_by_inflight);
 		if (b->proposal.index != index) continue;
 		inflight_subtract(s, b);
-		b->msgs = b->msg_bytes = b->unweighed = b->drops = b->drop_bytes = 0;
+		b->msgs = b->msg_bytes = b->unweighed = b->drops = b->drop_bytes = b->dead_letters = 0;
 		return;
 	}
 }

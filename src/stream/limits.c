@@ -8,7 +8,6 @@
 
 enum { OLDEST_MAX = 4096, OLDEST_LOW = 128, OLDEST_READ_MSGS = 256, DROP_BYTES_MAX = 48 * 1024 };
 enum { DROPS_IN_FLIGHT_MAX = 16 * 1024 }; /* a DROP is applied at once, and must not delay other work noticeably */
-enum { DROPS_IN_FLIGHT_MIN = 256 };
 
 static void age_fire(struct io_timer *t) { limits_enforce(CONTAINER_OF(t, struct stream, oldest.age_timer)); }
 
@@ -237,12 +236,10 @@ static enum aged age_out(struct stream *s, const struct oldest_msg *f)
 	return expire_add(s, &x) ? AGED_PASSED : AGED_WAIT;
 }
 
-/* A removed message may become a dead letter of each consumer, so fewer removals are in flight then. */
-static bool has_many_drops_in_flight(const struct stream *s)
+static bool has_many_drops_in_flight(const struct stream *s, uint64_t more_dead_letters)
 {
-	const struct machine *m = &s->machine;
-	uint64_t letters = dead_letters_expiry_flag(s) && m->consumers ? m->consumers->count(m->consumers_arg) : 0;
-	return s->inflight.drops >= u64_max(DROPS_IN_FLIGHT_MAX / (1 + letters), DROPS_IN_FLIGHT_MIN);
+	return s->inflight.drops >= DROPS_IN_FLIGHT_MAX ||
+	       s->inflight.dead_letters + more_dead_letters >= DEAD_EXPIRING_MAX;
 }
 
 void limits_enforce(struct stream *s)
@@ -250,8 +247,8 @@ void limits_enforce(struct stream *s)
 	if (!s->leading || !limits_are_set(&s->machine.config)) return;
 	int64_t now = io_wall_ns(s->options.io);
 	struct buf drop = { 0 };
-	uint64_t msgs = 0, bytes = 0;
-	bool full = has_many_drops_in_flight(s), waits = false;
+	uint64_t msgs = 0, bytes = 0, dead_letters = 0;
+	bool full = has_many_drops_in_flight(s, 0), waits = false;
 	if (s->oldest.has_passed && is_over_limits(s)) limits_reset(s); /* the other limits remove these, too */
 	drop_begin(&drop, 0);
 	while (!full && oldest_fill(s)) {
@@ -266,6 +263,7 @@ void limits_enforce(struct stream *s)
 				drop_add(&drop, f->seq, f->bytes, slice_of(f->subject, f->n));
 				msgs++;
 				bytes += f->bytes;
+				dead_letters += dead_letters_expiring_count(s, f->seq, slice_of(f->subject, f->n));
 				/* counted here so that the loop ends in time; the proposal counts them again */
 				s->inflight.drops++;
 				s->inflight.drop_bytes += f->bytes;
@@ -273,7 +271,7 @@ void limits_enforce(struct stream *s)
 		}
 		s->oldest.next_seq_to_drop = f->seq + 1;
 		oldest_pop(&s->oldest);
-		full = drop.n > DROP_BYTES_MAX || has_many_drops_in_flight(s);
+		full = drop.n > DROP_BYTES_MAX || has_many_drops_in_flight(s, dead_letters);
 	}
 	s->inflight.drops -= msgs;
 	s->inflight.drop_bytes -= bytes;
@@ -281,13 +279,15 @@ void limits_enforce(struct stream *s)
 	if (!holds || (msgs && stream_propose_drop(
 				       s, buf_slice(&drop), dead_letters_expiry_flag(s), msgs, bytes, NULL) != OK))
 		limits_reset(s);
+	else if (msgs)
+		inflight_add_dead_letters(s, dead_letters);
 	buf_deinit(&drop);
 	expire_propose(s);
 	if (s->leading) arm_age(s, full || waits ? NULL : oldest_front(&s->oldest), now);
 	s->oldest.has_more = full;
 	if (full && s->leading)
 		io_timer_start(s->options.io, &s->oldest.age_timer,
-			has_many_drops_in_flight(s) || stream_is_behind(s) ? NS_PER_MS : 0);
+			has_many_drops_in_flight(s, 0) || stream_is_behind(s) ? NS_PER_MS : 0);
 	if (s->leading && !full) read_ahead(s);
 }
 

@@ -52,11 +52,12 @@ void stream_inflight_reset(struct stream *s)
 	s->open = NULL;
 	s->inflight.last_seq = s->machine.seqs.last_seq;
 	s->inflight.time_ns = s->machine.time_ns;
+	s->inflight.dead_letters = 0;
 	s->inflight.msgs = s->inflight.msg_bytes = s->inflight.unweighed = s->inflight.drops = s->inflight.drop_bytes =
 		0;
 	LIST_EACH (node, &s->inflight.batches) {
 		struct stream_batch *f = CONTAINER_OF(node, struct stream_batch, link_by_inflight);
-		f->msgs = f->msg_bytes = f->unweighed = f->drops = f->drop_bytes = 0;
+		f->msgs = f->msg_bytes = f->unweighed = f->drops = f->drop_bytes = f->dead_letters = 0;
 	}
 	inflight_clear(s);
 	struct list deferred;

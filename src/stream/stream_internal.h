@@ -18,6 +18,7 @@ struct stream_batch {
 	struct buf last_id;         /* the message id of that sequence, once the batch is closed */
 	uint64_t msgs, msg_bytes;   /* stored by it */
 	uint64_t drops, drop_bytes; /* removed by it */
+	uint64_t dead_letters;      /* that these removals add */
 	uint64_t unweighed;         /* messages that evict older ones whose size the index does not have */
 	size_t charged;             /* to stream.memory */
 	bool grows;
@@ -88,6 +89,7 @@ struct stream_inflight {
 	uint64_t last_seq;
 	uint64_t msgs, msg_bytes;
 	uint64_t drops, drop_bytes; /* messages that the batches remove */
+	uint64_t dead_letters;      /* that these removals add */
 	uint64_t unweighed;         /* messages that evict older ones whose size the index does not have */
 	int64_t time_ns;            /* of the last record */
 	struct map subjects;        /* of owned struct inflight_subject */
@@ -252,6 +254,7 @@ void inflight_remove_batch(struct stream *s, struct stream_batch *b);
 void inflight_subtract(struct stream *s, const struct stream_batch *b);
 /* Counts messages that the open batch removes. */
 void inflight_add_drops(struct stream *s, uint64_t msgs, uint64_t bytes);
+void inflight_add_dead_letters(struct stream *s, uint64_t count);
 void inflight_add_subject(struct stream *s, const struct stream_publish *m, uint64_t seq, uint64_t bytes);
 
 /* duplicates.c */

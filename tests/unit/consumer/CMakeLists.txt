@@ -5,6 +5,7 @@ thebes_test(unit_consumer_pull SOURCES test_pull.c ${CMAKE_SOURCE_DIR}/tests/sim
 thebes_test(unit_consumer_push SOURCES test_push.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim)
 thebes_test(unit_consumer_again SOURCES test_again.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim)
 thebes_test(unit_consumer_given_up SOURCES test_given_up.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim)
+thebes_test(unit_consumer_failures SOURCES test_failures.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim)
 thebes_test(unit_consumer_record SOURCES test_record.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim)
 # The tests replace functions of the stream and the router.
 thebes_test(unit_consumer_refused SOURCES test_refused.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim

@@ -3,4 +3,5 @@ thebes_module(cli SOURCES cli.c table.c help.c values.c nats_conn.c channel.c se
 	consumer_group.c group_config.c group_report.c group_reset.c groups.c recover.c cluster.c produce.c partition.c consume.c consume_join.c consume_exec.c subjects.c bench.c check.c
 	schemas.c schema_file.c schema_check.c
 	upgrade.c
+	dead_letters.c dead_letter_changes.c dead_letter_settings.c
 	DEPS base schema io wire log station PRIVATE_DEPS PkgConfig::JANSSON PkgConfig::OPENSSL)

@@ -70,7 +70,7 @@ void position_print(struct buf *to, const struct position *p)
 /* ---- settings ---- */
 
 /* Two settings differ from those of Memphis. There is no filter `<stream>.final`, because it would hide the messages of
- * `station add --subjects`. Deliveries are unlimited, because no dead letter would record a message that is given up. */
+ * `station add --subjects`. Deliveries are unlimited, because a stream may keep no dead letters. */
 json_t *consumer_group_defaults(void)
 {
 	return json_pack("{s:s,s:s,s:i}", "deliver_policy", "all", "ack_policy", "explicit", "max_ack_pending", -1);

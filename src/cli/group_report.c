@@ -66,7 +66,8 @@ static json_t *report_oldest(struct nats_conn *conn, const struct options *o, js
 static const struct {
 	const char *key, *source;
 } report_counters[] = { { "lag", "num_pending" }, { "unacknowledged", "num_ack_pending" },
-	{ "deliveries", "delivered.consumer_seq" }, { "redelivered", "num_redelivered" } };
+	{ "deliveries", "delivered.consumer_seq" }, { "redelivered", "num_redelivered" },
+	{ "dead_letters", "num_dead_letters" } };
 
 static json_t *report_new(const char *station, struct slice consumer, unsigned partition_count)
 {
@@ -280,6 +281,7 @@ static void report_print(json_t *report)
 		reply_number(report, "redelivered"));
 	report_print_oldest(report);
 	output_line("  deliveries             %lld", reply_number(report, "deliveries"));
+	output_line("  dead letters           %lld", reply_number(report, "dead_letters"));
 	output_line("  members                %lld waiting for messages", reply_number(report, "members"));
 	report_print_settings(report);
 	report_print_remark(&text, report);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes station add` and `set`: options as the configuration of a station's streams. */
-#include "consumer_group.h"
+#include "dead_letters.h"
 
 #include "thebes/station.h"
 
@@ -147,6 +147,20 @@ static void station_set_dedup_content(json_t *config, const struct options *o)
 
 /* ---- add ---- */
 
+/* A new station has dead letters. An existing one without them has the same settings, unless the options name them. */
+static json_t *station_create(
+	struct nats_conn *conn, const struct options *o, json_t *config /* taken */, struct api_failure *f)
+{
+	json_t *with_default = json_deep_copy(config);
+	const char *name = reply_text(config, "name");
+	dls_settings_apply(with_default, o, true);
+	dls_settings_apply(config, o, false);
+	json_t *info = api_try(conn, o, with_default, f, "STREAM.CREATE.%s", name);
+	if (f->code == API_STREAM_EXISTS) info = api_try(conn, o, json_incref(config), f, "STREAM.CREATE.%s", name);
+	json_decref(config);
+	return info;
+}
+
 /* Creates a stream, and replaces *info by its information. */
 static int station_add_partition(
 	struct nats_conn *conn, const struct options *o, const struct station_options *s, json_t **info)
@@ -160,7 +174,7 @@ static int station_add_partition(
 	json_decref(*info);
 	json_t *body = json_loadb((const char *)json.p, json.n, 0, NULL);
 	station_set_dedup_content(body, o);
-	*info = api_try(conn, o, body, &f, "STREAM.CREATE.%s", config.name);
+	*info = station_create(conn, o, body, &f);
 	buf_deinit(&json);
 	stream_config_deinit(&config);
 	if (f.code == API_STREAM_EXISTS)
@@ -227,6 +241,7 @@ int cli_station_add(struct nats_conn *conn, const struct options *o)
 	if (o->partitions < 1 || o->partitions > STATION_PARTITIONS_MAX)
 		return cli_usage_error(o, "--partitions is 1 to %d", STATION_PARTITIONS_MAX);
 	if (!dedup_content_check(o)) return EXIT_USAGE;
+	if (!dls_settings_check(o)) return EXIT_USAGE;
 	bool has_groups = option_is_given(o, OPTION_group);
 	if (!retention_check(o) || !subjects_check(o) || (has_groups && !group_names_check(o))) return EXIT_USAGE;
 	json_t *info = NULL, *groups = json_array();
@@ -302,6 +317,7 @@ static json_t *station_set_config(const struct options *o, const struct station_
 	}
 	station_set_dedup(config, o);
 	station_set_dedup_content(config, o);
+	dls_settings_apply(config, o, false);
 	if (option_is_given(o, OPTION_subjects) && part == 0) station_set_subjects(config, slice_of_str(o->subjects));
 	if (option_is_given(o, OPTION_replicas))
 		reply_set(config, "num_replicas", json_integer((json_int_t)u64_min(o->replicas, 100)));
@@ -381,7 +397,7 @@ static bool station_set_check(const struct options *o)
 {
 	static const unsigned settings[] = { OPTION_retention, OPTION_max_age_ns, OPTION_max_msgs, OPTION_max_bytes,
 		OPTION_dedup_ns, OPTION_dedup_content_ns, OPTION_subjects, OPTION_replicas };
-	bool any = false;
+	bool any = dls_settings_are_given(o);
 	for (size_t i = 0; i < COUNT_OF(settings); i++) any = any || option_is_given(o, settings[i]);
 	if (!any)
 		return cli_usage_error(
@@ -396,7 +412,7 @@ static bool station_set_check(const struct options *o)
 int cli_station_set(struct nats_conn *conn, const struct options *o)
 {
 	struct station_found f;
-	if (!station_set_check(o)) return EXIT_USAGE;
+	if (!station_set_check(o) || !dls_settings_check(o)) return EXIT_USAGE;
 	json_t *configs = json_array();
 	int code = station_find(&f, conn, o, STATION_FIND_TO_CHANGE) ? station_set_plan(o, &f, configs) : EXIT_FAILED;
 	if (code == EXIT_DONE) code = station_set_apply(conn, o, &f, configs);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes station ls`, `info`, `purge` and `rm`. */
-#include "consumer_group.h"
+#include "dead_letters.h"
 #include "schemas.h"
 
 #include <unistd.h>
@@ -204,6 +204,7 @@ static void show_info(const struct options *o, json_t *info)
 	(void)printf("\n  bytes        %lld\n  groups       %lld\n", reply_number(state, "bytes"),
 		reply_number(state, "consumer_count"));
 	show_groups(json_object_get(info, "groups"));
+	dls_settings_show(info);
 	if (doubt) (void)printf("  damaged      %s\n", json_string_value(json_object_get(doubt, "reason")));
 	buf_deinit(&name);
 }

@@ -128,7 +128,7 @@ async def test_the_policy_discards_expired_messages_first_and_then_the_oldest(nc
 
 
 async def test_resending_to_the_station_stores_a_new_message_or_leaves_the_dead_letter(nc):
-    js = await add_stream(nc, max_msgs=1, discard="new")
+    js = await add_stream(nc, {**settings(), "thebes.dedup_content": "1h"}, max_msgs=1, discard="new")
     group = await add_group(js, "g")
     await js.publish("s.a", b"one", headers={"Nats-Msg-Id": "1", "Nats-Expected-Last-Sequence": "0"})
     await refuse(nc, await fetch(group, 1))
@@ -141,6 +141,25 @@ async def test_resending_to_the_station_stores_a_new_message_or_leaves_the_dead_
     assert [a["seq"] for a in answers if "error" not in a] == [2]
     (m,) = await fetch(group, 1)
     assert (m.data, m.headers, await letters(nc)) == (b"one", {"Thebes-Original-Msg-Id": "1"}, [])
+
+
+async def test_large_messages_that_violate_the_schema_are_kept_and_resent_when_a_new_version_allows_them(server, nc, connect):
+    async def add_version(kind):
+        body = {"schema_type": "json", "content": json.dumps({"items": {"type": kind}}), "activate": True}
+        assert "error" not in await request(nc, "SCHEMA.ADD.list", body, timeout=30)
+
+    await add_version("string")
+    js = await add_stream(nc, {"thebes.schema": "list", "thebes.schema_mode": "dead-letter"})
+    texts = [json.dumps([i] * (150_000 if i == 1 else 1)) for i in range(3)]  # one is checked by a worker
+    for text in texts:
+        with pytest.raises(APIError, match="does not match"):
+            await js.publish("s.a", text.encode())
+    nc = await connect(server.again())
+    assert (await payload(nc, 2), await read_all(nc)) == (texts[1].encode(), {})
+    await add_version(["string", "number"])
+    await done(nc, "RESEND", all=True, to="station")
+    assert (await finished_job(nc))["done"] == 3
+    assert await read_all(nc) == dict(enumerate(texts, 4))
 
 
 USERS = """authorization { users: [
@@ -188,7 +207,7 @@ async def test_invalid_requests_and_settings_are_refused(nc):
     assert len(await letters(nc)) == 1
 
 
-async def test_dead_letters_count_for_the_account_and_a_job_waits_for_no_other(make_server, connect):
+async def test_dead_letters_count_for_the_account_until_a_job_drops_them(make_server, connect):
     server = make_server(config="accounts { A { jetstream { max_file: 2500 }, users: [{user: a, password: a}] } }", jetstream=True)
     nc = await connect(server, user="a", password="a")
     js = await add_stream(nc, retention="workqueue")

@@ -6,7 +6,7 @@
 #define CALL_NS SECONDS(3)
 #define DEPOSED_NS SECONDS(15) /* so long a leader that was paused or cut off may go on delivering */
 
-static void client_step(struct world *w, struct peer *p)
+void client_step(struct world *w, struct peer *p)
 {
 	if (p->c && !peer_poll(p)) peer_close(p);
 	if (p->c && !p->has_greeted && sim_now_ns(w->sim) > p->open_ns + SECONDS(1)) peer_close(p);
@@ -106,7 +106,7 @@ static void worker_on_ack_answer(struct peer_call *c, const struct wire_op *op)
 	if (op && !op->header.n && !q->sequences[c->n].done_ns) q->sequences[c->n].done_ns = sim_now_ns(q->worker.s);
 }
 
-static uint64_t ack_subject_seq(struct slice reply)
+uint64_t ack_subject_seq(struct slice reply)
 {
 	enum { TOKENS_BEFORE = 5 }; /* $JS.ACK.stream.consumer.deliveries */
 	uint64_t seq = 0;

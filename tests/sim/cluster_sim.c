@@ -7,12 +7,13 @@
  *   order      messages that one connection sent once are stored in the order in which it sent them
  *   consumers  every message was delivered, none long after its confirmed ack, and the work queue is empty
  *   replicas   all replicas of a stream, and of the catalogue, have the same state
+ *   failures   in every fourth seed: no message is both acknowledged and a dead letter, or neither (cluster_dead_letters.c)
  *
  * Options: sim_batch.h. */
 #include "sim/cluster_world.h"
 #include "sim/sim_batch.h"
 
-enum { ONLY_OLDER_COPY = 1 }; /* a variant for a planted bug */
+enum { ONLY_OLDER_COPY = 1, WITH_DEAD_LETTERS }; /* variants for planted bugs */
 
 #define STEP_NS MILLIS(10)
 #define FAULTS_NS SECONDS(60)
@@ -62,6 +63,7 @@ void world_step(struct world *w, bool with_load)
 {
 	machines_boot_due(w);
 	sim_run_for(w->sim, STEP_NS);
+	if (with_load && w->dead) dead_world_step(w->dead);
 	clients_step(w, with_load);
 }
 
@@ -78,7 +80,6 @@ void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w,
 	buf_deinit(&what);
 }
 
-/* Repeats a request until its answer is no error; w->answer has it. */
 void world_request(struct world *w, const char *subject, const char *body)
 {
 	uint64_t until = sim_now_ns(w->sim) + PROGRESS_NS;
@@ -120,7 +121,7 @@ static bool lacks_deliveries(struct world *w, struct buf *what)
 	return what->n > 0;
 }
 
-static struct stream *replica_of(const struct machine *m, const char *name)
+struct stream *replica_of(const struct machine *m, const char *name)
 {
 	const struct node *n = machine_node(m);
 	const struct station *s = n ? stations_find(&n->jetstream.stations, SLICE("$G"), slice_of_str(name)) : NULL;
@@ -209,26 +210,30 @@ static void audit_read_start(struct io_timer *t)
 	stream_read_start(a->stream, &a->read);
 }
 
+bool replica_read(struct machine *m, struct stream *s, struct stream_read *read)
+{
+	struct audit_read a = { .read = *read, .start.fire = audit_read_start, .stream = s };
+	a.read.done = audit_read_done;
+	io_timer_start(sim_node_io(m->sim), &a.start, 0);
+	bool is_done = sim_run_until(m->world->sim, audit_read_is_done, &a, PROGRESS_NS);
+	*read = a.read;
+	return is_done && read->result == OK && read->msgs[0].seq == read->from;
+}
+
 /* Reads every message from this replica's own log. */
 static void audit_replica(struct world *w, struct machine *m, struct queue *q)
 {
 	struct stream *s = replica_of(m, q->name);
 	for (uint64_t seq = 1; s && !q->is_work_queue && seq <= q->acked_count && !w->violation[0];) {
-		struct audit_read a = {
-			.read = { .done = audit_read_done, .from = seq, .max_msgs = 256, .max_bytes = MIB },
-			.start.fire = audit_read_start,
-			.stream = s
-		};
-		io_timer_start(sim_node_io(m->sim), &a.start, 0);
-		bool is_done = sim_run_until(w->sim, audit_read_is_done, &a, PROGRESS_NS);
-		if (!is_done || a.read.result != OK || a.read.msgs[0].seq != seq) {
+		struct stream_read read = { .from = seq, .max_msgs = 256, .max_bytes = MIB };
+		if (!replica_read(m, s, &read)) {
 			world_violated(w, "LOST: n%u cannot read sequence %llu of %s", sim_node_index(m->sim),
 				(unsigned long long)seq, q->name);
 			return;
 		}
-		for (uint32_t i = 0; i < a.read.count; i++) queue_saw(w, q, a.read.msgs[i].seq, a.read.msgs[i].payload);
-		seq += a.read.count;
-		stream_read_release(&a.read);
+		for (uint32_t i = 0; i < read.count; i++) queue_saw(w, q, read.msgs[i].seq, read.msgs[i].payload);
+		seq += read.count;
+		stream_read_release(&read);
 		sim_count(w->sim, "replica read");
 	}
 }
@@ -242,6 +247,8 @@ static void audit(struct world *w)
 	world_await(w, true, lacks_readiness);
 	world_await(w, true, lacks_deliveries);
 	world_await(w, true, lacks_equality);
+	if (w->dead) world_await(w, true, dead_world_lacks);
+	if (w->dead && !w->violation[0]) dead_world_audit(w->dead);
 	for (unsigned i = 0; i < PUBLISHERS; i++) audit_order(w, &w->publishers[i]);
 	for (unsigned i = 0; i < w->machine_count; i++)
 		for (unsigned k = 0; k < STREAMS; k++) audit_replica(w, &w->machines[i], &w->queues[k]);
@@ -340,6 +347,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->is_traced = b->is_traced;
 	w->machine_count = seed % 4 == 3 ? 5 : 3;
 	birth(w);
+	if (seed % 4 == 2 || b->variant == WITH_DEAD_LETTERS) w->dead = dead_world_new(w);
 	if (w->machine_count == 3 && (seed % 4 == 1 || b->variant == ONLY_OLDER_COPY)) older_copy_meets_lagging_node(w);
 	if (seed % 2 && !b->variant) links_break(w);
 	for (uint64_t until = b->variant == ONLY_OLDER_COPY ? 0 : sim_now_ns(w->sim) + FAULTS_NS;
@@ -360,6 +368,11 @@ static const struct batch_floor floors[] = {
 	{ "duplicate recognised", 0.5 },
 	{ "publish without an answer", 5 },
 	{ "message delivered again", 1 },
+	{ "dead letters resent", 1 },
+	{ "dead letter: max_deliver", 1 },
+	{ "dead letter: refused", 1 },
+	{ "dead letter: schema", 1 },
+	{ "dead letter: expired", 1 },
 	{ "fault: crash", 1 },
 	{ "fault: power loss on all", 0.1 },
 	{ "fault: orderly stop", 0.5 },
@@ -377,6 +390,9 @@ static const struct batch_floor floors[] = {
 static const struct batch_bug bugs[] = {
 	{ "bug_ack_before_durable", 10, 0 },
 	{ "bug_s22_restored_votes", 20, ONLY_OLDER_COPY },
+	{ "bug_dead_letter_not_replayed", 5, WITH_DEAD_LETTERS },
+	{ "bug_dead_letter_outlives_ack", 5, WITH_DEAD_LETTERS },
+	{ "bug_dead_letter_compacted", 20, WITH_DEAD_LETTERS },
 };
 
 int main(int argc, char **argv)

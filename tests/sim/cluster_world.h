@@ -69,17 +69,30 @@ struct world {
 	struct peer admin;
 	struct buf answer;
 	bool is_asking;
+	struct dead_world *dead; /* owned; NULL in seeds without dead letters */
 };
 
 void world_violated(struct world *w, const char *fmt, ...) printf_like(2, 3);
 void world_trace(const struct world *w, const char *fmt, ...) printf_like(2, 3);
 void world_step(struct world *w, bool with_load);
 void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w, struct buf *what));
-void world_request(struct world *w, const char *subject, const char *body);
 
 /* ---- cluster_links.c ---- */
 
 void links_break(struct world *w); /* slows a link down, breaks it, and checks that clients are served meanwhile */
+
+/* Repeats a request until its answer is no error; w->answer has it. */
+void world_request(struct world *w, const char *subject, const char *body);
+struct stream *replica_of(const struct machine *m, const char *name); /* NULL */
+/* Reads from this replica's own log. Returns true if the first message is read->from; release `read` then. */
+bool replica_read(struct machine *m, struct stream *s, struct stream_read *read);
+
+/* ---- cluster_dead_letters.c ---- */
+
+struct dead_world *dead_world_new(struct world *w);
+void dead_world_step(struct dead_world *d);
+bool dead_world_lacks(struct world *w, struct buf *what); /* true until nothing is left to deliver */
+void dead_world_audit(struct dead_world *d);
 
 /* ---- cluster_nodes.c ---- */
 
@@ -94,10 +107,12 @@ void faults_heal(struct world *w);
 
 /* ---- cluster_clients.c ---- */
 
+void client_step(struct world *w, struct peer *p); /* reads, and reconnects to any node */
 void clients_open(struct world *w);
 void clients_step(struct world *w, bool with_load);
 /* Sends a request of the administrator; w->answer has the reply, if any, when w->is_asking is false again. */
 void admin_ask(struct world *w, const char *subject, const char *body);
+uint64_t ack_subject_seq(struct slice reply);
 void admin_meddle(struct world *w); /* moves a leader, updates a stream, makes or deletes another one */
 void queue_config_print(struct buf *b, const struct queue *q, unsigned replicas);
 /* Checks a stored message against everything that the clients have seen, and records it. */

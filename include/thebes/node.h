@@ -65,7 +65,7 @@ enum node_state { NODE_NEW, NODE_STARTING, NODE_SERVING, NODE_LAME, NODE_STOPPIN
 
 struct node_malloc_trim {
 	struct io_timer timer;
-	uint64_t turns_seen, turns_trimmed; /* turn counter when the timer was set, and when memory was last returned */
+	uint64_t work_seen, work_trimmed; /* when the timer was set, and when memory was last returned */
 };
 
 struct node_reload;

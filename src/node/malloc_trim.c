@@ -3,28 +3,34 @@
  * still in use, so a server would stay large after one burst. During work nothing is returned, because it would be
  * needed again at once.
  *
- *   many turns since the last time ──> a timer every second ──few turns in it──> host->malloc_trim */
+ *   much work since the last time ──> a timer every second ──little work in it──> host->malloc_trim */
 #include "node_internal.h"
 
-enum { TURNS_MANY = 1000, TURNS_FEW = 100 };
+enum { WORK_MUCH = 1000, WORK_LITTLE = 100 };
 #define CHECK_INTERVAL_NS SECONDS(1)
+
+/* Counts in turns. Stored bytes count too, because a busy machine serves a burst in few long turns. */
+static uint64_t malloc_trim_work(const struct node *n)
+{
+	return n->diag.counter[COUNTER_turns] + n->diag.counter[COUNTER_log_block_bytes] / (16 * KIB);
+}
 
 static void malloc_trim_check_later(struct node *n)
 {
 	struct node_malloc_trim *g = &n->malloc_trim;
-	g->turns_seen = n->diag.counter[COUNTER_turns];
+	g->work_seen = malloc_trim_work(n);
 	io_timer_start(n->io, &g->timer, CHECK_INTERVAL_NS);
 }
 
 static void malloc_trim_fired(struct io_timer *t)
 {
 	struct node *n = CONTAINER_OF(t, struct node, malloc_trim.timer);
-	uint64_t turns = n->diag.counter[COUNTER_turns];
-	if (turns - n->malloc_trim.turns_seen > TURNS_FEW) {
+	uint64_t work = malloc_trim_work(n);
+	if (work - n->malloc_trim.work_seen > WORK_LITTLE) {
 		malloc_trim_check_later(n);
 		return;
 	}
-	n->malloc_trim.turns_trimmed = turns;
+	n->malloc_trim.work_trimmed = work;
 	n->host->malloc_trim(n->host->arg);
 }
 
@@ -38,7 +44,7 @@ void malloc_trim_turn_end(struct node *n)
 {
 	struct node_malloc_trim *g = &n->malloc_trim;
 	if (!g->timer.fire || !n->host->malloc_trim) return;
-	if (n->diag.counter[COUNTER_turns] - g->turns_trimmed < TURNS_MANY || io_timer_is_armed(&g->timer)) return;
+	if (malloc_trim_work(n) - g->work_trimmed < WORK_MUCH || io_timer_is_armed(&g->timer)) return;
 	malloc_trim_check_later(n);
 }
 

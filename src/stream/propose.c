@@ -12,8 +12,8 @@ enum {
 };
 /* Memory of a record in flight besides its bytes: its request, its reply, its entries in inflight.c. */
 enum { RECORD_COST = 256 };
-/* Above this cost of records in flight, publishers wait: four full journal blocks keep any disk busy. */
-enum { INFLIGHT_BYTES_SLOW = 16 * 1024 * 1024 };
+/* Above this cost of records in flight, publishers wait: one journal block is written while the next one fills. */
+enum { INFLIGHT_BYTES_SLOW = 8 * 1024 * 1024 };
 
 struct stream_batch *stream_batch_open(struct stream *s)
 {

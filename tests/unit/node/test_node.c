@@ -399,6 +399,18 @@ static void memory_is_trimmed_after_a_busy_period(void **state)
 	assert_int_equal(b->given, 2);
 }
 
+static void memory_is_trimmed_after_a_burst_in_few_turns(void **state)
+{
+	struct bed *b = *state;
+	boot(b, "max_payload: 1000\n");
+	join(b, 1);
+	sim_run_for(b->sim, SECONDS(2));
+	diag_add(&b->node.diag, COUNTER_log_block_bytes, 32 * MIB);
+	sim_client_send(b->peer[0], SLICE("PING\r\n"));
+	sim_run_for(b->sim, SECONDS(3));
+	assert_int_equal(b->given, 2);
+}
+
 static void the_budget_follows_the_container(void **state)
 {
 	struct bed *b = *state;
@@ -458,6 +470,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_name_with_several_addresses_is_its_first_of_ipv4, setup, teardown),
 		cmocka_unit_test_setup_teardown(connections_leave_descriptors_to_the_store, setup, teardown),
 		cmocka_unit_test_setup_teardown(memory_is_trimmed_after_a_busy_period, setup, teardown),
+		cmocka_unit_test_setup_teardown(memory_is_trimmed_after_a_burst_in_few_turns, setup, teardown),
 		cmocka_unit_test_setup_teardown(the_budget_follows_the_container, setup, teardown),
 		cmocka_unit_test(a_small_container_has_memory_for_the_rest_of_the_process),
 		cmocka_unit_test_setup_teardown(simultaneous_reloads_are_merged, setup, teardown),

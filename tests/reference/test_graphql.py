@@ -199,7 +199,8 @@ def test_schemas_get_the_verdict_of_the_library():
             for text in [original] + [mutate_text(rng, original, EXTRA_TOKENS) for _ in range(19)]:
                 (schema, errors), (is_ok, reason) = build(text), probe.ask(b"G", text.encode())
                 counts["valid" if is_ok else "invalid"] += 1
-                if is_ok != (schema is not None):
+                # The library silently ignores a type with the name of a built-in one.
+                if is_ok != (schema is not None) and not reason.endswith(b"is a built-in type"):
                     differences.append((reason, errors[:1], text))
     conclude(counts, differences)
     assert min(counts.values()) > 200 * TIMES
@@ -222,7 +223,9 @@ def test_documents_get_the_verdict_of_the_library():
                         counts["no verdict"] += 1
                         continue
                     counts["valid" if is_valid else "conflict" if b"aliases" in reason else "invalid"] += 1
-                    if is_valid == bool(errors):
+                    if not errors and reason.endswith(b"non-null in a @oneOf input") and "Choice!" in schema_text:
+                        counts["oneOf"] += 1  # the library misses this rule where the input object is non-null
+                    elif is_valid == bool(errors):
                         differences.append((reason, errors[:1], text, schema_text))
     conclude(counts, differences)
     assert min(counts["valid"], counts["conflict"], counts["invalid"]) > 100 * TIMES

@@ -218,14 +218,27 @@ def parse(message_class, data):
         return None
 
 
+def messages_in(parsed):
+    yield parsed
+    for field, value in parsed.ListFields():
+        if field.message_type:
+            for child in value if field.is_repeated else [value]:
+                yield from messages_in(child)
+
+
 def has_mistyped_field(parsed):
     """The library keeps a known field of the wrong wire type as an unknown field."""
     known = {field.number for field in fields_of(parsed.DESCRIPTOR)}
-    if any(unknown.field_number in known for unknown in unknown_fields.UnknownFieldSet(parsed)):
-        return True
-    for field, value in parsed.ListFields():
-        if field.message_type:
-            if any(map(has_mistyped_field, value if field.is_repeated else [value])):
+    return any(unknown.field_number in known for unknown in unknown_fields.UnknownFieldSet(parsed))
+
+
+def has_discarded_entry(parsed):
+    """The library checks no required fields in a map entry that a later one replaces, or that has unknown fields."""
+    for field, entries in parsed.ListFields():
+        if field.message_type and field.message_type.name.endswith("Entry"):
+            if len({entry.key for entry in entries}) < len(entries):
+                return True
+            if any(len(unknown_fields.UnknownFieldSet(entry)) for entry in entries):
                 return True
     return False
 
@@ -266,10 +279,14 @@ def test_documents_get_the_verdict_of_the_library(tmp_path):
                         assert parse(ours, data) is not None, (text, data)
                     if is_valid == (parsed is not None):
                         counts["valid" if is_valid else "invalid"] += 1
-                    elif is_valid and parse(with_open_enums, data) is not None:
+                        continue
+                    parts = [] if is_valid else list(messages_in(complete.FromString(data)))
+                    if is_valid and parse(with_open_enums, data) is not None:
                         counts["unlisted enum value"] += 1
-                    elif b"wire type" in reason and has_mistyped_field(complete.FromString(data)):
+                    elif b"wire type" in reason and any(map(has_mistyped_field, parts)):
                         counts["wire type"] += 1
+                    elif b"/value/" in reason and b"required" in reason and any(map(has_discarded_entry, parts)):
+                        counts["discarded map entry"] += 1
                     else:
                         differences.append((reason, data.hex(), text))
     conclude(counts, differences)

@@ -56,7 +56,7 @@ static bool gql_check_implementation(
 	const struct gql_node *interface = name->definition;
 	if (interface->kind != GQL_INTERFACE || interface == type)
 		return gql_fail(context, name, "\"%.*s\" is not another interface", SLICE_FMT(name->name));
-	if (!gql_spend(context, GQL_COST_STEP * 2 * interface->interfaces.count)) return false;
+	if (!gql_spend(context, interface->interfaces.count * 2 * GQL_COST_STEP)) return false;
 	for (const struct gql_node *inherited = interface->interfaces.first; inherited; inherited = inherited->next)
 		if (!gql_list_find(&type->interfaces, inherited->name))
 			return gql_fail(context, name, "\"%.*s\" must also implement \"%.*s\"", SLICE_FMT(type->name),
@@ -66,7 +66,7 @@ static bool gql_check_implementation(
 		if (!field)
 			return gql_fail(context, name, "\"%.*s\" lacks the field \"%.*s\" of its interface",
 				SLICE_FMT(type->name), SLICE_FMT(promised->name));
-		if (!gql_spend(context, GQL_COST_STEP * 4 * (1 + field->arguments.count))) return false;
+		if (!gql_spend(context, (1 + field->arguments.count) * 4 * GQL_COST_STEP)) return false;
 		if (!gql_field_implements(field, promised))
 			return gql_fail(context, field,
 				"the type or the arguments of \"%.*s\" do not match interface \"%.*s\"",

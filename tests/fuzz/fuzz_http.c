@@ -95,10 +95,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		in = slice_from(in, n + 1);
 	}
 	check_output(buf_slice(&b->visitor.out));
-	if (b->http.serve)
-		http_close(&b->http); /* a conn that is held does not notice its end */
-	else
-		fake_stream_end(&b->visitor);
+	if (b->owed) http_close(&b->http); /* a conn that is held does not notice its end */
+	fake_stream_end(&b->visitor);
 	fake_pass(&b->fake, 0);
 	ASSERT(b->http.count == 0);
 	http_deinit(&b->http);

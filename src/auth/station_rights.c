@@ -26,6 +26,7 @@ static const struct rule publish_rules[] = {
 	{ READ, "$JS.API.CONSUMER.NAMES.%P" },
 	{ READ, "$JS.API.STREAM.MSG.GET.%P" },
 	{ READ_OR_WRITE, "$JS.API.STREAM.INFO.%P" },
+	{ READ_OR_WRITE, "$JS.API.STREAM.INFO.%S" }, /* the command line checks that a name is not ambiguous */
 	{ WRITE, "$JS.API.STREAM.CREATE.%P" },
 	{ WRITE, "$JS.API.STREAM.UPDATE.%P" },
 	{ WRITE, "$JS.API.STREAM.DELETE.%P" },
@@ -36,6 +37,7 @@ static const struct rule publish_rules[] = {
 	{ WRITE, "$JS.API.DLS.REJECT.%P" },
 	{ WRITE, "$JS.API.DLS.RESEND.%P" },
 	{ WRITE, "$JS.API.DLS.DROP.%P" },
+	{ WRITE, "$JS.API.DLS.CANCEL.%P" },
 	{ WRITE, "$JS.API.STREAM.PURGE.%P" },
 	{ WRITE, "$JS.API.SCHEMA.ATTACH.%S" },
 	{ WRITE, "$JS.API.SCHEMA.DETACH.%S" },

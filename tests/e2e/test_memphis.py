@@ -55,6 +55,7 @@ async def test_settings_of_a_station_become_those_of_its_streams(broker, login):
             ("Orders.EU", {}, dict(name="orders#eu$1", subjects=["orders#eu$1.>"], max_age=3600 * 10**9, duplicate_window=120 * 10**9, storage="file")),
             ("count", dict(Retention_Type="messages", RETENTION_VALUE=10), dict(max_msgs=10, max_age=0)),
             ("size", dict(retention_type="bytes", retention_value=4096, idempotency_window_in_ms=1), dict(max_bytes=4096, duplicate_window=10**8)),
+            ("volatile", dict(storage_type="memory"), dict(storage="memory")),
             ("acked", dict(retention_type="ack_based", storage_type="memory"), dict(retention="interest", storage="memory"))):
         assert await root.station(name, **fields) == ""
         config = (await root.api(f"STREAM.INFO.{expected.get('name', name + '$1')}"))["config"]
@@ -68,6 +69,7 @@ async def test_settings_of_a_station_become_those_of_its_streams(broker, login):
     broker.again()
     root = await login(broker)
     assert [(await root.api(f"STREAM.INFO.{stream}"))["state"]["messages"] for stream in ("count$1", "acked$1")] == [10, 0]
+    assert "error" not in await root.publish("volatile$1.final")
     for name in ("first", "second"):
         await root.consumer("acked", name)
     await root.publish("acked$1.final")

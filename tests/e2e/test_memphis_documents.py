@@ -56,6 +56,9 @@ def test_rights_on_stations_serve_the_command_line(make_server):
     assert good(thebes("consume", "orders.eu", "--group", "g", *billing)) == "one\n"
     bad(thebes("produce", "orders.eu", "two", *billing), 1, "Permissions Violation")
     bad(thebes("consume", "orders.eu", "--group", "g", *checkout), 1, "Permissions Violation")
+    good(thebes("dls", "ls", "orders.eu", *billing))
+    good(thebes("group", "reset", "orders.eu", "g", "--from", "first", "-y", *billing))
+    good(thebes("station", "rm", "orders.eu", "-y", *checkout))
     bad(thebes("produce", "payments", "one", *checkout), 1, "Permissions Violation")
 
 

@@ -228,6 +228,13 @@ def test_the_http_api_needs_a_login_and_follows_a_reload(broker):
     reader.call("GET", "usermgmt/getAllUsers", 406)
 
 
+def test_the_http_api_checks_a_hashed_password(make_server):
+    hashed = '{ user: bob, password: "$2a$04$mGGQqxOAYRUIu2aVZrnGkOrovoyAc2MziDu5b/eOXW1H/5Q5IkecG" }\n{ user: root,'
+    server = make_server(config=CONFIG + MEMPHIS.replace("{ user: root,", hashed), jetstream=True)
+    Web(server, "bob", "bobsecret").call("GET", "usermgmt/getAllUsers")
+    Web(server, None).call("POST", "usermgmt/login", 401, username="bob", password="secret")
+
+
 async def test_http_requests_are_answered_in_order_and_may_be_abandoned(broker, login):
     await (await login(broker)).station("s")
     token, address = Web(broker).token, urlparse(broker.memphis_http)

@@ -13,7 +13,7 @@ from memphis_sdks import CONFIG, MEMPHIS, SdkError, texts
 from memphis_sdks import broker as broker  # fixtures
 from memphis_sdks import sdk as sdk
 from memphis_wire import Web
-from replicas import Nodes, all_current, leader_of, request
+from replicas import RETRIED, Nodes, all_current, leader_of, request
 
 pytestmark = [pytest.mark.other_client, pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -30,6 +30,11 @@ async def stored(nc, stream):
 
 async def groups(nc, stream):
     return (await request(nc, f"CONSUMER.NAMES.{stream}"))["consumers"]
+
+
+async def stream_names(nc):
+    with contextlib.suppress(*RETRIED):
+        return (await request(nc, "STREAM.NAMES", timeout=3)).get("streams")
 
 
 async def settled(nc, stream, group):
@@ -274,8 +279,12 @@ async def test_three_nodes_serve_after_the_loss_of_one(sdk, make_server, connect
     nc, client = await connect(nodes.others(lost)[0], user="root", password="memphis"), sdk.connect(lost)
     producer, consumer = client.producer(station="orders"), client.consumer(station="orders", group="team")
     producer.produce(values=["before"], partition=1)
+    survivor = sdk.connect(nodes.others(lost)[1])
     lost.kill()
-    other = sdk.connect(nodes.others(lost)[1]).consumer(station="orders", name="other", group="team")
+    for stream in ("orders$1", "orders$2"):
+        await leader_of(nc, stream)
+    await eventually(lambda: stream_names(nc), bool, "a leader of the catalogue")
+    other = survivor.consumer(station="orders", name="other", group="team")
     until(lambda: not error_of(lambda: producer.produce(values=["after"], id="after", partition=1)), "a reconnect")
     assert texts(consumer.take(1, partition=1) + other.take(1, partition=1)) == ["before", "after"]
     other.destroy()

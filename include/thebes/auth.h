@@ -121,6 +121,9 @@ struct account *auth_account_get(struct auth *a, struct slice name);
 
 /* For INFO.auth_required: true if users are configured and there is no no_auth_user. */
 bool auth_is_required(const struct auth *a);
+/* Returns true if clients of the account may change the cluster as a whole: it is the system account, or the server has
+ * no users at all. */
+bool auth_is_operator(const struct auth *a, const struct account *account);
 /* Returns true if a connection may send operations before CONNECT: no users are configured, or there is a
  * no_auth_user. Then auth_login without credentials succeeds. */
 bool auth_is_open(const struct auth *a);

@@ -22,12 +22,13 @@ enum { CATALOGUE_NAME_BYTES_MAX = 256 };
 struct catalogue;
 
 /* The nodes of a cluster, in the order in which they joined. A member keeps its number and name; it gets a new raft id
- * when its disk is replaced (S21). */
+ * when its disk is replaced (S21). A removed member stays in the list until another node takes its number. */
 struct catalogue_members {
 	unsigned count; /* 0 on a single node */
 	struct catalogue_member {
 		uint64_t id;
 		char name[CATALOGUE_NAME_BYTES_MAX + 1];
+		bool is_removed;
 	} at[CATALOGUE_MEMBERS_MAX];
 };
 
@@ -98,7 +99,7 @@ uint64_t catalogue_next_group(const struct catalogue *catalogue); /* lower ids w
 
 /* The caller's memory until `done`, which is never called from inside the request. result: OK (committed and
  * applied), ERR_EXISTS, ERR_NOT_FOUND (both decided when the entry is applied), ERR_NOT_LEADER, ERR_DOUBT
- * (catalogue_doubt has the reason), ERR_FULL, ERR_NO_SPACE, ERR_UNKNOWN_OUTCOME. */
+ * (catalogue_doubt has the reason), ERR_BUSY (in a cluster, an update while the row is being changed), ERR_FULL, ERR_NO_SPACE, ERR_UNKNOWN_OUTCOME. */
 struct catalogue_req {
 	struct list link;
 	void (*done)(struct catalogue_req *r);
@@ -106,9 +107,14 @@ struct catalogue_req {
 	uint64_t group;
 	uint16_t members; /* in, to create or update a stream of a cluster: as in catalogue_placement */
 };
+/* Returns true if, in a cluster, a request about this group is in flight; for 0, one about members or several rows. An
+ * update replaces the whole row, so it must be made from the result of the one before. */
+bool catalogue_row_is_changing(const struct catalogue *catalogue, uint64_t group);
 /* Sets the member with this number, which is at most the number of members. */
 void catalogue_member_set(
-	struct catalogue *catalogue, unsigned number, uint64_t id, const char *name, struct catalogue_req *r);
+	struct catalogue *catalogue, unsigned number, const struct catalogue_member *member, struct catalogue_req *r);
+/* Forgets all members, and places every stream on the store with this raft id, which becomes a single node. */
+void catalogue_leave(struct catalogue *catalogue, uint64_t self, struct catalogue_req *r);
 void catalogue_stream_create(
 	struct catalogue *catalogue, struct slice account, const struct stream_config *config, struct catalogue_req *r);
 void catalogue_stream_update(

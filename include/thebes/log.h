@@ -88,6 +88,9 @@ uint64_t log_entry_bytes_max(const struct log *l);
 struct log_req;
 must_check enum err log_adopt_cluster(struct log *l, const uint8_t uuid[16], struct log_req *req);
 
+/* Replaces the cluster uuid, for a store that leaves its cluster. Blocking; no server may use the log. */
+must_check enum err log_replace_cluster(struct log *l, const uint8_t uuid[16]);
+
 /* Returns the number of the last durable block of the journal. It never falls, also not in a restart, unless the store
  * has lost blocks (S22). */
 uint64_t log_durable_block(const struct log *l);

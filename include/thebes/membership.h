@@ -4,7 +4,8 @@
  *
  *   no cluster ──found or join (S23)──> member ──> the catalogue's leader records name and raft id (S21)
  *   a row ──> a station on every node, a replica on those that the row names
- *   the leader of each group ──> adds missing members, promotes them when they have caught up, removes replaced ones
+ *   the leader of each group ──> adds missing members, promotes them when they have caught up, removes the others
+ *   a replica that its group has removed ──> vacant: its data is deleted (S21a)
  *
  * Loop thread only; membership_open blocks. */
 #ifndef THEBES_MEMBERSHIP_H
@@ -46,6 +47,14 @@ bool membership_is_current(const struct membership *m);
 /* Chooses the members for a stream with so many replicas, as bits. `placed`: those that have one already, and keep it.
  * Returns 0 if there are too few members, or no majority of the replicas would be up. */
 uint16_t membership_place(struct membership *m, uint16_t placed, unsigned replicas);
+
+/* Chooses the members that keep their replica when a stream gets fewer: its leader, then those that are ready. Returns 0
+ * if the stream has no leader in reach, because it is not known then which replicas have its messages. */
+uint16_t membership_keep(const struct membership *m, const struct catalogue_stream *row, unsigned replicas);
+/* Moves the replica of the named member to another one. Errors that are returned: ERR_NOT_FOUND (it has no replica),
+ * ERR_NOT_LEADER (the stream has no leader in reach), ERR_LIMIT (no other member can take it), ERR_BUSY. After OK, r completes. */
+must_check enum err membership_move_replica(
+	struct membership *m, const struct catalogue_stream *row, const char *name, struct catalogue_req *r);
 
 /* Moves the leadership of a group that this node leads to another voter: the `preferred` one if it is
  * ready (empty: any). ERR_NOT_FOUND: no other voter is ready. ERR_NOT_LEADER, ERR_BUSY. */

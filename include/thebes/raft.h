@@ -278,6 +278,27 @@ must_check enum err group_accept_loss(struct group *g, struct group_accept_loss 
 must_check enum err group_survey(
 	struct group *g, const struct group_survey_ops *ops, void *arg, struct group_accept_loss *a);
 
+/* An operator accepts that a majority of the voters is lost (S24). Like group_accept_loss, and this replica becomes the
+ * only member. Its index and its term jump, the latter beyond `term_seen`, so that every other replica is replaced by
+ * a snapshot. After a failure in `done` the group is GROUP_BROKEN until the next start. */
+must_check enum err group_recover_alone(struct group *g, uint64_t term_seen, struct group_accept_loss *a);
+
+/* What the leader of a group has confirmed with a barrier. */
+struct group_release {
+	uint64_t term, index; /* of its last committed entry */
+	/* False: the configuration at that entry lacks this replica. True: this replica is the sole voter of a history
+	 * that the group has left behind (S22). */
+	bool is_superseded;
+};
+/* Deletes the entries and the state of a replica, and keeps it *vacant* (S21a): it has the position of the release, its
+ * term and its vote, and only a snapshot from there on fills it again. For groups with joins_by_snapshot. The end shows
+ * in group_status. ERR_INVALID: the replica has later entries, so it may be a member again. ERR_BUSY, ERR_FULL. */
+must_check enum err group_vacate(struct group *g, const struct group_release *release);
+bool raft_is_vacant(const struct log_group *lg); /* the group need not be open */
+/* Makes this node the only member of a group that is not open, with all entries of its log. For a store that leaves its
+ * cluster. Durable, then done. Errors of log_admit. */
+must_check enum err raft_keep_alone(struct log *log, struct log_group *lg, struct log_req *req);
+
 /* The owner no longer needs entries below `index` (log_trim, delayed while a follower gets a snapshot from here). */
 void group_trim(struct group *g, uint64_t index);
 
@@ -324,11 +345,16 @@ enum group_state {
 };
 struct group_status {
 	enum group_state state;
-	bool leading;          /* owner.lead(true) holds */
-	bool is_quiesced;      /* gets no ticks until something happens */
-	bool in_doubt;         /* S7 */
-	bool installing;       /* receives a snapshot from a peer (S19) */
-	bool has_caught_up;    /* it has applied everything that was committed before it was opened */
+	bool leading;       /* owner.lead(true) holds */
+	bool is_quiesced;   /* gets no ticks until something happens */
+	bool in_doubt;      /* S7 */
+	bool installing;    /* receives a snapshot from a peer (S19) */
+	bool has_caught_up; /* it has applied everything that was committed before it was opened */
+	bool is_vacant;     /* see group_vacate */
+	bool is_sole_voter; /* in the committed or in the latest configuration */
+	bool can_grant_votes;
+	bool is_recovering, is_recovered; /* by group_recover_alone, since it was opened */
+	uint64_t last_term;
 	uint64_t term, leader; /* leader 0: unknown */
 	uint64_t commit, applied, last, durable;
 	uint64_t stuck_at;           /* index, when quarantined */
@@ -339,7 +365,8 @@ struct group_status {
 		enum group_role role;
 		uint64_t match;             /* leader only: highest index known to be durable on the member */
 		bool backfilled, installed; /* leader only: it gets entries from disk; it gets a snapshot */
-	} member[GROUP_MEMBERS_MAX];        /* of the latest configuration, committed or not */
+		bool is_sound;       /* leader only: its last answer on this link reported neither damage nor doubt */
+	} member[GROUP_MEMBERS_MAX]; /* of the latest configuration, committed or not */
 };
 void group_status(const struct group *g, struct group_status *out);
 /* Returns true if nothing can be proposed and applied data can be read: GROUP_READ_ONLY, or a sole voter that is

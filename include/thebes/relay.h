@@ -15,7 +15,7 @@
 #include "thebes/peer.h"
 #include "thebes/router.h"
 
-enum relay_kind { RELAY_PUBLISH, RELAY_API, RELAY_KINDS };
+enum relay_kind { RELAY_PUBLISH, RELAY_API, RELAY_MEMBERSHIP, RELAY_KINDS };
 
 /* Everything is borrowed for the call. */
 struct relay_msg {

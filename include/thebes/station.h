@@ -69,7 +69,7 @@ extern const struct station_limits station_no_limits;
  * have got other voters since, so such a replica serves only as far as the store is trusted. */
 enum store_trust {
 	TRUST_NONE,         /* the store is no member yet, or the other nodes have not checked it */
-	TRUST_UNREPLICATED, /* it is an older copy: serves streams that have one replica in the current catalogue */
+	TRUST_UNREPLICATED, /* it is an older copy: serves streams that the current catalogue places here alone */
 	TRUST_ALL,
 };
 
@@ -204,6 +204,10 @@ void station_publish(struct station *s, const struct msg *m, struct reply_to to)
 /* Call it before the first station is added. */
 void stations_join(struct stations *t, struct relay *relay, const struct catalogue *catalogue);
 void stations_set_trust(struct stations *t, enum store_trust trust);
+bool station_is_trusted(const struct station *s);
+bool station_is_only_here(const struct station *s); /* by the catalogue, and no other node leads it */
+/* Closes the station of the row like stations_remove, and leaves its group in the log. */
+void stations_drop(struct stations *t, const struct catalogue_stream *row);
 /* How this node takes part in a stream. */
 struct station_replica {
 	enum stream_replica kind;

@@ -207,7 +207,7 @@ static bool changes_catalogue(api_handler *handler)
 {
 	if (changes_schemas(handler)) return true;
 	return handler == api_stream_create || handler == api_stream_update || handler == api_stream_delete ||
-	       handler == api_stream_restore;
+	       handler == api_peer_remove || handler == api_stream_restore;
 }
 
 /* In a cluster the leader may have changed while the request waited. */
@@ -423,11 +423,17 @@ static bool may_republish(const struct api_account *a, const struct row *row, st
 	return has_config && api_may_republish(m->payload, m->from);
 }
 
+/* These requests work without a leader. */
+static bool is_for_any_node(api_handler *handler)
+{
+	return handler == api_cluster_info || handler == api_cluster_init || handler == api_cluster_recover;
+}
+
 /* Returns true if another node handles the request. */
 static bool request_relay(
 	struct api_account *a, const struct row *row, size_t prefix_n, struct slice names, const struct msg *m)
 {
-	if (!a->api->membership || !row || row->handler == api_cluster_info || m->reply.n == 0) return false;
+	if (!a->api->membership || !row || is_for_any_node(row->handler) || m->reply.n == 0) return false;
 	bool is_read = row->handler == api_consumer_next || row->handler == api_direct_get;
 	ptrdiff_t dot = slice_find(names, '.');
 	struct api_route route = { .what = is_read ? API_RELAYED_READ : API_RELAYED_REQUEST,
@@ -445,7 +451,7 @@ bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg
 	if (m->subject.n <= prefix_n) return false;
 	struct slice subject = slice_from(m->subject, prefix_n), rest = SLICE_NULL;
 	const struct row *row = api_row_find(subject, &rest);
-	if (!a->is_enabled) return refuse_disabled(a, row, m);
+	if (!a->is_enabled && !a->account->is_system) return refuse_disabled(a, row, m);
 	if (request_relay(a, row, prefix_n, rest, m)) return true;
 	if (row && row->handler == api_consumer_next) return pull(a, rest, m);
 	bool is_direct = row && row->handler == api_direct_get;
@@ -477,7 +483,8 @@ bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg
 static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	size_t prefix_n = sub->subject.n - 1; /* length of `$JS.API.` or `$JS.DOMAIN.API.` */
-	return is_request(m) && api_handle_request(CONTAINER_OF(sink, struct api_account, api_sink), prefix_n, m);
+	struct api_account *a = CONTAINER_OF(sink, struct api_account, api_sink);
+	return is_request(m) && api_handle_request(a, a->account->is_system ? strlen("$JS.API.") : prefix_n, m);
 }
 
 /* api_handle_request handles these requests without their row. */
@@ -537,9 +544,14 @@ static struct api_account *account_open(struct api *a, struct account *account)
 	x->flow_control_sub.sink = &x->flow_control_sink;
 	x->api_sub.is_private = x->domain_sub.is_private = x->ack_sub.is_private = x->flow_control_sub.is_private =
 		true;
-	enum err e = router_subscribe(&account->router, &x->api_sub, SLICE("$JS.API.>"), SLICE_NULL);
+	/* The system account has no streams, only the requests about the cluster. */
+	struct slice requests = account->is_system ? SLICE("$JS.API.THEBES.CLUSTER.*") : SLICE("$JS.API.>");
+	enum err e = router_subscribe(&account->router, &x->api_sub, requests, SLICE_NULL);
 	ASSERT(e == OK);
-	if (a->stations->domain) {
+	if (account->is_system) {
+		e = router_subscribe(&account->router, &x->domain_sub, SLICE("$JS.API.SERVER.REMOVE"), SLICE_NULL);
+		ASSERT(e == OK);
+	} else if (a->stations->domain) {
 		struct buf subject = { 0 };
 		buf_printf(&subject, "$JS.%s.API.>", a->stations->domain);
 		e = router_subscribe(&account->router, &x->domain_sub, buf_slice(&subject), SLICE_NULL);

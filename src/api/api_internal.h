@@ -5,6 +5,7 @@
 
 #include "thebes/api.h"
 #include "thebes/js_json.h"
+#include "thebes/operator.h"
 #include "thebes/wire.h"
 
 struct api_account {
@@ -67,6 +68,7 @@ struct api_request {
 	struct stream_survey survey;
 	struct stream_accept_loss accept;
 	struct group_accept_loss catalogue;
+	struct operator_req operator_req;
 	struct stream_config config;
 	struct slice filter;
 	uint64_t seq, wait_until_ns;
@@ -191,7 +193,8 @@ void api_answer_change(struct api_request *r);
 /* Chooses the members for the replicas of the stream in r->config, for r->catalogue_req. Returns false if the request
  * is answered. */
 must_check bool api_place(struct api_request *r);
-uint16_t api_own_member(const struct api *a); /* as a bit; 0 on a single node */
+must_check bool api_is_clustered(struct api_request *r); /* false: the request is answered */
+uint16_t api_own_member(const struct api *a);            /* as a bit; 0 on a single node */
 
 /* What the leaders of streams reported. */
 struct gathered {

@@ -219,21 +219,18 @@ bool api_place(struct api_request *r)
 		api_refuse(r, JS_STREAM_CONFIG, "placement by tags is not supported");
 		return false;
 	}
-	if (r->config.num_replicas < __builtin_popcount(placed)) {
-		api_refuse(r, JS_STREAM_CONFIG,
-			"the number of replicas cannot be lowered: back the stream up, and restore it with fewer");
-		return false;
-	}
-	r->catalogue_req.members = membership_place(r->api->membership, placed, (unsigned)r->config.num_replicas);
+	unsigned replicas = (unsigned)r->config.num_replicas;
+	bool is_lowered = replicas < (unsigned)__builtin_popcount(placed);
+	r->catalogue_req.members = is_lowered ? membership_keep(r->api->membership, row, replicas)
+					      : membership_place(r->api->membership, placed, replicas);
 	if (r->catalogue_req.members) return true;
-	api_refuse(r, JS_NO_PEERS, NULL);
+	api_refuse(r, is_lowered ? JS_UNAVAILABLE : JS_NO_PEERS, NULL);
 	return false;
 }
 
 /* ---- leaders and members ---- */
 
-/* Returns false if the request is answered. */
-static bool api_is_clustered(struct api_request *r)
+bool api_is_clustered(struct api_request *r)
 {
 	if (r->api->membership) return true;
 	api_refuse(r, JS_CLUSTER_REQUIRED, NULL);
@@ -260,14 +257,6 @@ void api_step_down(struct api_request *r)
 		buf_append_str(&b, ",\"success\":true");
 		api_answer(r, &b);
 	}
-}
-
-void api_peer_remove(struct api_request *r)
-{
-	if (!api_is_clustered(r)) return;
-	api_refuse(r, JS_BAD_REQUEST,
-		"replicas cannot be moved to another node: to replace a node, start one with its name and an empty "
-		"store");
 }
 
 void api_cluster_info(struct api_request *r)

@@ -15,8 +15,9 @@ static uint64_t replica_applied(const struct station *s)
 {
 	const struct group *g = s ? stream_group(station_stream(s)) : NULL;
 	struct group_status status;
-	if (!g) return 0;
+	if (!g || !station_is_trusted(s)) return 0;
 	group_status(g, &status);
+	if (status.is_vacant) return 0;
 	return status.state == GROUP_RUNNING && !status.in_doubt && !status.installing ? status.applied : 0;
 }
 

@@ -197,6 +197,11 @@ static void snapshot_read(struct snapshot *w)
 		snapshot_end(w, "500 the stream was deleted");
 		return;
 	}
+	struct group *g = stream_group(station_stream(s));
+	if (!g || raft_is_vacant(group_log(g))) {
+		snapshot_end(w, "500 the stream has moved to other nodes");
+		return;
+	}
 	w->read = (struct stream_read) {
 		.done = snapshot_read_done, .from = w->next, .max_msgs = READ_MSGS, .max_bytes = READ_BYTES
 	};

@@ -95,6 +95,11 @@ void auth_deinit(struct auth *a)
 
 bool auth_is_required(const struct auth *a) { return !policy_is_empty(a->policy) && !a->policy->no_auth_user; }
 
+bool auth_is_operator(const struct auth *a, const struct account *account)
+{
+	return account->is_system || policy_is_empty(a->policy);
+}
+
 bool auth_is_open(const struct auth *a)
 {
 	return policy_is_empty(a->policy) || a->policy->no_auth_user || a->policy->is_open_to_global;

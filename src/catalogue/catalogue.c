@@ -139,6 +139,19 @@ static void catalogue_apply_schema(struct catalogue *catalogue, uint64_t index, 
 	if (catalogue->serving && catalogue->ops->schemas) catalogue->ops->schemas(catalogue->arg);
 }
 
+static enum err catalogue_apply_leave(struct catalogue *catalogue, const struct catalogue_stream *in)
+{
+	struct row *r;
+	catalogue->members.count = 0;
+	catalogue->has_left = true;
+	for (size_t i = 0; (r = map_next(&catalogue->rows, &i)) != NULL;) {
+		struct catalogue_placement *p = &r->pub.placement;
+		if (p->members) *p = (struct catalogue_placement) { 1, p->first_count > 0, { in->group } };
+		r->where = ROW_NEW;
+	}
+	return OK;
+}
+
 /* Returns false if the entry has an unknown record: then nothing of it may be applied (S11). */
 static bool records_are_known(struct slice records)
 {
@@ -154,6 +167,7 @@ static bool records_are_known(struct slice records)
 		case CATALOGUE_UPDATE:
 		case CATALOGUE_RESET:
 		case CATALOGUE_MEMBER:
+		case CATALOGUE_LEAVE:
 		case CATALOGUE_DELETE: break;
 		default: return false;
 		}
@@ -182,6 +196,7 @@ static bool catalogue_on_apply(void *owner, uint64_t index, uint64_t term, struc
 		case CATALOGUE_UPDATE: catalogue->applied_result = catalogue_apply_update(catalogue, &in); break;
 		case CATALOGUE_RESET: catalogue->applied_result = catalogue_apply_reset(catalogue, &in); break;
 		case CATALOGUE_DELETE: catalogue->applied_result = catalogue_apply_delete(catalogue, &in); break;
+		case CATALOGUE_LEAVE: catalogue->applied_result = catalogue_apply_leave(catalogue, &in); break;
 		case CATALOGUE_MEMBER: catalogue->applied_result = catalogue_apply_member(catalogue, &in); break;
 		default: return false;
 		}
@@ -220,9 +235,11 @@ static void catalogue_on_capture(void *owner, struct state_batch *batch)
 	for (unsigned i = 0; i < catalogue->members.count; i++) {
 		const uint8_t member_key[] = { 'm', (uint8_t)i };
 		buf_clear(&b);
-		catalogue_member_encode(&b, i, catalogue->members.at[i].id, catalogue->members.at[i].name);
+		catalogue_member_encode(&b, i, &catalogue->members.at[i]);
 		state_batch_put(batch, slice_of(member_key, sizeof member_key), buf_slice(&b));
 	}
+	for (unsigned i = catalogue->members.count; catalogue->has_left && i < CATALOGUE_MEMBERS_MAX; i++)
+		state_batch_del(batch, slice_of((const uint8_t[]) { 'm', (uint8_t)i }, 2));
 	struct row *r;
 	for (size_t i = 0; (r = map_next(&catalogue->rows, &i)) != NULL;) {
 		if (r->where == ROW_STORED) continue;
@@ -383,6 +400,7 @@ static void catalogue_on_accepted(void *owner, uint64_t index, uint64_t seq_boun
 	for (size_t i = 0; (r = map_next(&catalogue->rows, &i)) != NULL;) r->where = ROW_NEW;
 	catalogue->deleted_count = 0; /* the new state starts empty */
 	schema_table_forget_store(catalogue->schemas);
+	catalogue->has_left = false;
 	catalogue_on_capture(catalogue, batch);
 	catalogue->serving = true;
 	catalogue->is_rebuilt = false;

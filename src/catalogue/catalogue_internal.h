@@ -33,6 +33,7 @@ struct catalogue {
 	struct io_task closing; /* without a group */
 	bool is_rebuilt;        /* the accepted loss is not durable yet: changes are not reported to `ops` */
 	bool lost_rows;         /* rows were lost: a group without a row may be a stream */
+	bool has_left;          /* the state store may still have members */
 	void (*closed)(void *arg);
 	void *closed_arg;
 };
@@ -51,6 +52,7 @@ struct catalogue_call {
 void catalogue_propose_batch(
 	struct catalogue *catalogue, struct buf *body, bool frees, struct catalogue_req *req, enum err refused);
 /* Appends the configuration with a new revision. */
-void catalogue_config_encode(struct buf *json, const struct catalogue *catalogue, const struct stream_config *config);
+void catalogue_config_encode(struct buf *json, const struct catalogue *catalogue, const struct stream_config *config,
+	const struct catalogue_stream *old);
 
 #endif

@@ -78,11 +78,13 @@ static void row_propose(struct catalogue *catalogue, enum catalogue_record_kind 
 	buf_deinit(&bytes);
 }
 
-/* An applied revision is at most the index of its entry, so the new one is higher. */
-void catalogue_config_encode(struct buf *json, const struct catalogue *catalogue, const struct stream_config *config)
+/* An applied revision is at most the index of its entry, so the new one is higher. A stream that was in a cluster
+ * keeps its revisions on a single node. */
+void catalogue_config_encode(struct buf *json, const struct catalogue *catalogue, const struct stream_config *config,
+	const struct catalogue_stream *old)
 {
 	struct stream_config borrowed = *config;
-	borrowed.revision = catalogue->is_replicated ? catalogue->index + 1 : 0;
+	borrowed.revision = catalogue->is_replicated || (old && old->placement.members) ? catalogue->index + 1 : 0;
 	stream_config_encode(json, &borrowed);
 }
 
@@ -94,7 +96,7 @@ void catalogue_stream_create(
 	enum err refused = has_space_for_stream(catalogue) ? OK : ERR_FULL;
 	if (catalogue_find(catalogue, account, name)) refused = ERR_EXISTS;
 	r->group = next_group_id(catalogue);
-	catalogue_config_encode(&json, catalogue, config);
+	catalogue_config_encode(&json, catalogue, config, NULL);
 	struct catalogue_stream row = { r->group, io_wall_ns(catalogue->io), account, name, buf_slice(&json),
 		{ .members = r->members } };
 	for (unsigned i = 0; i < catalogue->members.count; i++) {
@@ -106,6 +108,14 @@ void catalogue_stream_create(
 	buf_deinit(&json);
 }
 
+bool catalogue_row_is_changing(const struct catalogue *catalogue, uint64_t group)
+{
+	LIST_EACH (node, &catalogue->requests)
+		if (catalogue->is_replicated && CONTAINER_OF(node, struct catalogue_call, link)->req->group == group)
+			return true;
+	return false;
+}
+
 void catalogue_stream_update(
 	struct catalogue *catalogue, struct slice account, const struct stream_config *config, struct catalogue_req *r)
 {
@@ -113,9 +123,11 @@ void catalogue_stream_update(
 	struct slice name = slice_of_str(config->name);
 	const struct catalogue_stream *old = catalogue_find(catalogue, account, name);
 	r->group = old ? old->group : 0;
-	catalogue_config_encode(&json, catalogue, config);
+	catalogue_config_encode(&json, catalogue, config, old);
 	struct catalogue_stream row = { r->group, 0, account, name, buf_slice(&json), { .members = r->members } };
-	row_propose(catalogue, CATALOGUE_UPDATE, &row, r, old ? OK : ERR_NOT_FOUND);
+	enum err refused = old ? OK : ERR_NOT_FOUND;
+	if (old && catalogue_row_is_changing(catalogue, old->group)) refused = ERR_BUSY;
+	row_propose(catalogue, CATALOGUE_UPDATE, &row, r, refused);
 	buf_deinit(&json);
 }
 
@@ -141,11 +153,17 @@ void catalogue_stream_delete(
 }
 
 void catalogue_member_set(
-	struct catalogue *catalogue, unsigned number, uint64_t id, const char *name, struct catalogue_req *r)
+	struct catalogue *catalogue, unsigned number, const struct catalogue_member *member, struct catalogue_req *r)
 {
 	struct buf bytes = { 0 };
 	r->group = 0;
-	catalogue_member_encode(&bytes, number, id, name);
+	catalogue_member_encode(&bytes, number, member);
 	catalogue_propose(catalogue, CATALOGUE_MEMBER, buf_slice(&bytes), r, OK);
 	buf_deinit(&bytes);
+}
+
+void catalogue_leave(struct catalogue *catalogue, uint64_t self, struct catalogue_req *r)
+{
+	r->group = 0;
+	row_propose(catalogue, CATALOGUE_LEAVE, &(struct catalogue_stream) { .group = self }, r, OK);
 }

@@ -55,14 +55,16 @@ enum err catalogue_members_put(struct catalogue_members *members, const struct c
 	if (row->name.n == 0 || row->name.n > CATALOGUE_NAME_BYTES_MAX) return ERR_INVALID;
 	for (unsigned i = 0; i < members->count; i++)
 		if (i != number && members->at[i].id == row->group) return ERR_INVALID;
-	members->at[number] = (struct catalogue_member) { .id = row->group };
+	members->at[number] = (struct catalogue_member) { .id = row->group, .is_removed = row->config.n > 0 };
 	memcpy(members->at[number].name, row->name.p, row->name.n);
 	if (number == members->count) members->count++;
 	return OK;
 }
 
-void catalogue_member_encode(struct buf *b, unsigned number, uint64_t id, const char *name)
+void catalogue_member_encode(struct buf *b, unsigned number, const struct catalogue_member *member)
 {
-	catalogue_row_encode(
-		b, &(struct catalogue_stream) { .group = id, .created_ns = number, .name = slice_of_str(name) });
+	catalogue_row_encode(b, &(struct catalogue_stream) { .group = member->id,
+					.created_ns = number,
+					.name = slice_of_str(member->name),
+					.config = member->is_removed ? SLICE("r") : SLICE_NULL });
 }

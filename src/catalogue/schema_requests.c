@@ -47,7 +47,8 @@ static enum err update_record_add(
 	const struct catalogue_stream *old = catalogue_find(catalogue, account, slice_of_str(config->name));
 	struct buf json = { 0 }, bytes = { 0 };
 	if (!old) return ERR_NOT_FOUND;
-	catalogue_config_encode(&json, catalogue, config);
+	if (catalogue_row_is_changing(catalogue, old->group)) return ERR_BUSY;
+	catalogue_config_encode(&json, catalogue, config, old);
 	const struct catalogue_stream row = {
 		.group = old->group, .account = account, .name = old->name, .config = buf_slice(&json)
 	};

@@ -165,6 +165,12 @@ bool cli_can_confirm(const struct options *o); /* -y is given, or standard input
 /* Asks the question unless -y is given. Returns true for yes. */
 must_check bool cli_confirm(const struct options *o, const char *fmt, ...) printf_like(2, 3);
 
+/* ---- cluster_members.c ---- */
+
+/* Like api_request, and repeats the request while the cluster has no leader. */
+json_t *cluster_request(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body /* taken */);
+void cluster_pause(struct nats_conn *conn); /* between two requests for progress */
+
 /* ---- table.c: the rows of commands.def and options.def ---- */
 
 enum kind { FLAG, TEXT, WORD, LIST, NUMBER, SIZE, TIME };

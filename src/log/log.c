@@ -223,6 +223,14 @@ enum err log_adopt_cluster(struct log *l, const uint8_t uuid[16], struct log_req
 	return OK;
 }
 
+enum err log_replace_cluster(struct log *l, const uint8_t uuid[16])
+{
+	ASSERT(!l->adopting);
+	l->identity.counter++;
+	memcpy(l->identity.id.cluster_uuid, uuid, 16);
+	return identity_store(l->io, l->options.dir, &l->identity);
+}
+
 /* ---- end of a turn, closing ---- */
 
 void log_turn_end(struct log *l)

@@ -6,7 +6,8 @@
  *   founder   makes the catalogue, itself the only voter ─> leads it ─> stores a new cluster id
  *   others    store the cluster id of a peer ─> make an empty catalogue ─> its leader adds and promotes them
  *
- * A founder that crashes between its two steps looks like a single node, and is chosen again. */
+ * A founder that crashes between its two steps looks like a single node, and is chosen again. An operator may
+ * make a node found the cluster without the founders that do not answer. */
 #include "membership_internal.h"
 
 #define LOG_DELAY_NS SECONDS(3)
@@ -132,7 +133,7 @@ static bool birth_misses_node(const struct membership *m, struct buf *why)
 /* Returns false, with the reason, if the connected nodes cannot found a cluster. */
 static bool founders_collect(const struct membership *m, struct founders *f, struct buf *why)
 {
-	if (birth_misses_node(m, why)) return false;
+	if (!m->birth.is_forced && birth_misses_node(m, why)) return false;
 	founders_add(f, m->self, birth_has_catalogue(m));
 	LIST_EACH (at, &m->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
@@ -167,9 +168,13 @@ static void birth_found(struct membership *m)
 {
 	struct founders f = { 0 };
 	struct buf *why = &m->birth.waits;
-	if (!founders_collect(m, &f, why)) return;
-	m->birth.founders = f.hash | 1;
-	if (!founders_agree(m, why)) return;
+	if (!founders_collect(m, &f, why)) {
+		m->birth.is_forced = false;
+		return;
+	}
+	if (m->birth.is_forced) f.lowest_id = m->self;
+	m->birth.founders = m->birth.is_forced ? 0 : f.hash | 1;
+	if (!m->birth.is_forced && !founders_agree(m, why)) return;
 	if ((f.used_count ? f.used_id : f.lowest_id) != m->self) {
 		buf_append_str(why, "another node founds the cluster");
 	} else if (!birth_has_catalogue(m)) {
@@ -208,4 +213,39 @@ void birth_step(struct membership *m)
 	else if (!birth_join(m))
 		birth_found(m);
 	birth_log(m);
+}
+
+/* ---- founding by hand ---- */
+
+static const char *birth_cluster_peer(const struct membership *m)
+{
+	LIST_EACH (at, &m->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (!slice_is_zero(slice_of(p->cluster, sizeof p->cluster))) return p->name;
+	}
+	return NULL;
+}
+
+bool operator_init(struct membership *m, struct buf *why)
+{
+	struct founders f = { 0 };
+	const char *member = birth_cluster_peer(m);
+	if (m->birth.is_forced && !birth_has_cluster(m)) return true;
+	if (birth_has_cluster(m) || m->birth.is_adopting)
+		buf_append_str(why, "this node belongs to a cluster already");
+	else if (member)
+		buf_printf(why, "node %s belongs to a cluster already", member);
+	else if (m->birth.founders) /* it has agreed to a founding, which may be under way */
+		buf_append_str(why, "this node misses no founder: connect to a node whose log names a missing one");
+	if (why->n) return false;
+	m->birth.is_forced = true;
+	if (founders_collect(m, &f, why) && f.used_count && f.used_id != m->self)
+		buf_append_str(
+			why, "another node has streams: connect to that node, so that they become the cluster's");
+	m->birth.is_forced = why->n == 0;
+	if (!m->birth.is_forced) return false;
+	diag_line(
+		m->diag, DIAG_WARN, "JetStream: an operator founds the cluster with the %u nodes that answer", f.count);
+	membership_step_soon(m);
+	return true;
 }

@@ -2,7 +2,7 @@
 /* Runs the steps of this module, records members in the catalogue, and decides when this node may vote. */
 #include <stdio.h>
 
-#include "membership_internal.h"
+#include "survey.h"
 
 #define STEP_SOON_NS MILLIS(5)
 #define STEP_BUSY_NS MILLIS(20)
@@ -28,6 +28,32 @@ int member_by_name(const struct membership *m, const char *name)
 	return -1;
 }
 
+uint16_t members_removed(const struct membership *m)
+{
+	const struct catalogue_members *members = catalogue_members(m->catalogue);
+	unsigned removed = 0;
+	for (unsigned i = 0; i < members->count; i++) removed |= (unsigned)members->at[i].is_removed << i;
+	return (uint16_t)removed;
+}
+
+uint16_t members_voting(const struct membership *m)
+{
+	unsigned rest = ((1u << catalogue_members(m->catalogue)->count) - 1) & ~(unsigned)members_removed(m),
+		 voters = 0;
+	unsigned count =
+		__builtin_popcount(rest) >= CATALOGUE_REPLICAS_MAX ? CATALOGUE_REPLICAS_MAX : CLUSTER_NODES_MIN;
+	for (; count > 0; count--, rest &= rest - 1) voters |= rest & -rest;
+	return (uint16_t)voters;
+}
+
+bool member_is_up(const struct membership *m, uint64_t id) { return id == m->self || peers_is_up(m->peers, id); }
+
+bool membership_is_removed(const struct membership *m)
+{
+	int number = member_by_id(m, m->self);
+	return number >= 0 && members_removed(m) >> number & 1;
+}
+
 bool membership_is_placed_here(const struct membership *m, const struct catalogue_stream *row)
 {
 	int number = member_by_id(m, m->self);
@@ -48,6 +74,10 @@ static bool member_record(struct membership *m, uint64_t id, const char *name)
 	unsigned count = catalogue_members(m->catalogue)->count;
 	int number = member_by_name(m, name);
 	if (member_by_id(m, id) >= 0) return false;
+	if (number >= 0 && !(members_removed(m) >> number & 1))
+		diag_line(m->diag, DIAG_WARN,
+			"JetStream: node %s has another store than before: its replicas are refilled", name);
+	if (number < 0 && count == CATALOGUE_MEMBERS_MAX) number = __builtin_ffs(members_removed(m)) - 1;
 	if (number < 0 && count == CATALOGUE_MEMBERS_MAX) {
 		if (!m->has_logged_limit)
 			diag_line(m->diag, DIAG_ERROR,
@@ -56,12 +86,11 @@ static bool member_record(struct membership *m, uint64_t id, const char *name)
 		m->has_logged_limit = true;
 		return false;
 	}
-	if (number >= 0)
-		diag_line(m->diag, DIAG_WARN,
-			"JetStream: node %s has another store than before: its replicas are refilled", name);
+	struct catalogue_member member = { .id = id };
+	(void)snprintf(member.name, sizeof member.name, "%s", name);
 	m->is_setting_member = true;
 	m->member_req = (struct catalogue_req) { .done = member_set_done };
-	catalogue_member_set(m->catalogue, number < 0 ? count : (unsigned)number, id, name, &m->member_req);
+	catalogue_member_set(m->catalogue, number < 0 ? count : (unsigned)number, &member, &m->member_req);
 	return true;
 }
 
@@ -77,7 +106,7 @@ static void members_step(struct membership *m)
 
 /* ---- permission to vote (S22) ---- */
 
-static bool member_has_answered(const struct membership *m, const char *name)
+bool member_has_answered(const struct membership *m, const char *name)
 {
 	LIST_EACH (at, &m->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
@@ -92,7 +121,8 @@ static void vote_step(struct membership *m)
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
 	uint64_t now = io_now_ns(m->io);
 	bool have_all_answered = members->count > 0;
-	for (unsigned i = 0; i < members->count; i++) have_all_answered &= member_has_answered(m, members->at[i].name);
+	for (unsigned i = 0; i < members->count; i++)
+		have_all_answered &= members->at[i].is_removed || member_has_answered(m, members->at[i].name);
 	LIST_EACH (at, &m->peers->nodes)
 		if (CONTAINER_OF(at, struct peer_node, link)->is_up && !m->first_answer_ns) m->first_answer_ns = now;
 	m->may_vote = have_all_answered || (m->first_answer_ns && now - m->first_answer_ns >= VOTE_WAIT_NS);
@@ -116,7 +146,11 @@ static void membership_step(struct io_timer *t)
 	if (!birth_is_over(m)) birth_step(m);
 	if (birth_is_over(m)) members_step(m);
 	if (!m->may_vote) vote_step(m);
-	if (m->needs_steering) m->needs_steering = steer_step(m);
+	if (m->needs_steering) {
+		m->needs_steering = steer_step(m);
+		m->needs_steering |= release_step(m);
+		m->needs_steering |= remove_step(m);
+	}
 	if (m->is_leaving && io_now_ns(m->io) >= m->leave_until_ns) m->has_left = true;
 	if (!m->is_step_due) io_timer_start(m->io, t, m->moves.count ? STEP_BUSY_NS : STEP_IDLE_NS);
 }
@@ -135,7 +169,8 @@ bool membership_is_current(const struct membership *m) { return m->is_current; }
 
 bool membership_is_ready(const struct membership *m)
 {
-	return m->is_current && m->may_vote && !log_may_miss_groups(m->log) && member_by_id(m, m->self) >= 0;
+	return m->is_current && m->may_vote && !log_may_miss_groups(m->log) && member_by_id(m, m->self) >= 0 &&
+	       !membership_is_removed(m);
 }
 
 /* Until the catalogue has three voters, the loss of one disk would end the cluster: it takes no requests. */
@@ -150,7 +185,8 @@ static uint64_t catalogue_serving_term(const struct membership *m, const struct 
 static enum store_trust membership_trust(const struct membership *m)
 {
 	if (!birth_is_over(m) || !m->may_vote) return TRUST_NONE;
-	if (!peers_found_store_older(m->peers)) return TRUST_ALL;
+	bool is_forgotten = !peers_found_store_older(m->peers) && diag_fault(m->diag, FAULT_bug_s22_copy_forgotten);
+	if (!log_may_miss_groups(m->log) || is_forgotten) return TRUST_ALL; /* see rows_resync */
 	return m->is_current ? TRUST_UNREPLICATED : TRUST_NONE;
 }
 
@@ -158,10 +194,13 @@ void membership_turn_end(struct membership *m)
 {
 	struct group_status s;
 	bool has_catalogue = membership_catalogue_status(m, &s), was_current = m->is_current;
-	m->is_current = s.has_caught_up && s.state == GROUP_RUNNING && !s.in_doubt && !s.installing;
+	m->is_current = s.has_caught_up && s.state == GROUP_RUNNING && !s.in_doubt && !s.installing &&
+			!replica_may_be_superseded(m, NULL, &s);
 	if (m->is_current && !was_current) membership_on_catalogue(m);
 	if (m->needs_resync && io_now_ns(m->io) >= m->resync_at_ns) rows_resync(m);
-	stations_set_trust(m->stations, membership_trust(m));
+	enum store_trust trust = membership_trust(m);
+	if (trust != m->stations->trust) membership_step_soon(m);
+	stations_set_trust(m->stations, trust);
 	if (!s.leading) memset(m->promised, 0, sizeof m->promised);
 	relay_lead(m->relay, CATALOGUE_GROUP, catalogue_serving_term(m, &s));
 	peers_claim(m->peers, &(struct peer_claims) { .has_catalogue = has_catalogue,
@@ -194,7 +233,35 @@ void membership_leave(struct membership *m)
 
 bool membership_has_left(const struct membership *m) { return m->has_left; }
 
+/* ---- messages of other nodes ---- */
+
+static void membership_on_message(void *arg, const struct relay_msg *in)
+{
+	static void (*const handlers[MESSAGE_END])(struct membership * m, const struct relay_msg *in) = {
+		[MESSAGE_RELEASE_QUESTION] = release_on_question,
+		[MESSAGE_RELEASE] = release_on_answer,
+		[MESSAGE_SURVEY_QUESTION] = survey_on_question,
+		[MESSAGE_SURVEY_ANSWER] = survey_on_answer,
+		[MESSAGE_RECOVER] = recover_on_order,
+	};
+	if (in->what < MESSAGE_END) handlers[in->what](arg, in);
+}
+
 /* ---- life ---- */
+
+void *member_op_new(struct membership *m, size_t bytes)
+{
+	struct member_op *p = mem_zalloc(bytes);
+	p->membership = m;
+	list_push_back(&m->ops, &p->link);
+	return p;
+}
+
+void member_op_free(struct member_op *p)
+{
+	list_remove(&p->link);
+	mem_free(p);
+}
 
 enum err membership_open(const struct membership_parts *parts, struct membership **out, char *why, size_t why_bytes)
 {
@@ -212,6 +279,9 @@ enum err membership_open(const struct membership_parts *parts, struct membership
 		.self = log_identity(peers->log)->raft_id,
 		.timer.fire = membership_step };
 	steer_init(m);
+	list_init(&m->ops);
+	list_init(&m->surveys);
+	m->relay->handlers[RELAY_MEMBERSHIP] = (struct relay_handler) { .deliver = membership_on_message, .arg = m };
 	stations_join(m->stations, m->relay, m->catalogue);
 	int number = member_by_id(m, m->self);
 	const char *name = number < 0 ? m->conf->server_name : catalogue_members(m->catalogue)->at[number].name;
@@ -234,12 +304,15 @@ void membership_close(struct membership *m)
 {
 	m->is_closing = true;
 	io_timer_stop(m->io, &m->timer);
+	surveys_end(m);
 }
 
 void membership_free(struct membership *m)
 {
 	if (!m) return;
+	surveys_free(m);
 	membership_close(m);
+	LIST_EACH_SAFE (at, &m->ops) member_op_free(CONTAINER_OF(at, struct member_op, link));
 	steer_deinit(m);
 	buf_deinit(&m->birth.waits);
 	buf_deinit(&m->birth.logged);

@@ -3,15 +3,35 @@
  *
  *   membership.c  the end of a turn, members, permission to vote    rows.c    stations and replicas for rows
  *   birth.c       founding or joining a cluster                     steer.c   members and leaders of groups
- *   place.c       the members for a new stream                      report.c  readiness and status */
+ *   place.c       the members for a new stream                      report.c  readiness and status
+ *   release.c     replicas that leave their group (S21a)            survey.c  asks all nodes about their replicas
+ *   remove.c      removes a member, moves replicas                  recover.c groups without a majority (S24)
+ *   leave.c       a store becomes that of a single node */
 #ifndef THEBES_MEMBERSHIP_INTERNAL_H
 #define THEBES_MEMBERSHIP_INTERNAL_H
 
-#include "thebes/membership.h"
+#include "thebes/operator.h"
 
 enum { CLUSTER_NODES_MIN = 3 };
 
+/* relay_msg.what of RELAY_MEMBERSHIP. Numbers in payloads are little-endian u64. */
+enum member_message {
+	MESSAGE_RELEASE_QUESTION, /* flags: group_release.is_superseded */
+	MESSAGE_RELEASE,          /* the same flags; number: the index; payload: the term */
+	MESSAGE_SURVEY_QUESTION,  /* number: of the survey */
+	MESSAGE_SURVEY_ANSWER,    /* the same number; payload: survey.h */
+	MESSAGE_RECOVER,          /* number: the highest term of any replica */
+	MESSAGE_END,
+};
+
+/* Something in progress that membership_free releases: the first field of a block of the heap. */
+struct member_op {
+	struct list link; /* in membership.ops */
+	struct membership *membership;
+};
+
 struct birth {
+	bool is_forced; /* by operator_init */
 	struct log_req adopt;
 	bool is_adopting;
 	uint64_t founders;        /* see struct peer_claims */
@@ -53,6 +73,11 @@ struct membership {
 	bool is_leaving, has_left, is_closing;
 	uint64_t leave_until_ns;
 	struct buf trouble;
+
+	struct list ops;        /* of struct member_op (owned) */
+	struct list surveys;    /* of struct survey (owned) */
+	uint64_t release_at_ns; /* no question about a replica before */
+	unsigned moving_row_count;
 };
 
 /* ---- membership.c ---- */
@@ -60,6 +85,16 @@ struct membership {
 /* Returns the number of the member with this raft id or name, or -1. */
 int member_by_id(const struct membership *m, uint64_t id);
 int member_by_name(const struct membership *m, const char *name);
+/* These return members as bits. */
+uint16_t members_removed(const struct membership *m);
+uint16_t members_voting(
+	const struct membership *m); /* in the catalogue: the first three or five that are not removed */
+bool member_is_up(const struct membership *m, uint64_t id); /* true for this node */
+bool member_has_answered(const struct membership *m, const char *name);
+bool membership_is_removed(const struct membership *m);
+/* Returns zeroed memory that begins with a struct member_op. */
+void *member_op_new(struct membership *m, size_t bytes);
+void member_op_free(struct member_op *p);
 bool membership_is_placed_here(const struct membership *m, const struct catalogue_stream *row);
 /* Returns false if this node has no replica of the catalogue yet. */
 bool membership_catalogue_status(const struct membership *m, struct group_status *out);
@@ -76,6 +111,29 @@ void birth_step(struct membership *m);
 
 /* Makes the stations and groups of this node equal to the rows, as far as the catalogue can be trusted. */
 void rows_resync(struct membership *m);
+void row_sync(struct membership *m, const struct catalogue_stream *row);
+
+/* ---- place.c ---- */
+
+/* Like membership_place, and chooses none of the `excluded` members. */
+uint16_t place_without(struct membership *m, uint16_t placed, unsigned replicas, uint16_t excluded);
+
+/* ---- release.c ---- */
+
+/* Returns true if the store may be an older copy, in which the replica is still the sole voter of a group that has other
+ * replicas now (S22). `row` is NULL for the catalogue. */
+bool replica_may_be_superseded(
+	const struct membership *m, const struct catalogue_stream *row, const struct group_status *s);
+/* Vacates the replicas that this node should not have. Returns true if any is left. */
+bool release_step(struct membership *m);
+void release_on_question(struct membership *m, const struct relay_msg *in);
+void release_on_answer(struct membership *m, const struct relay_msg *in);
+
+/* ---- remove.c, recover.c ---- */
+
+/* On the leader of the catalogue: places the replicas of removed members elsewhere. Returns true if any is left. */
+bool remove_step(struct membership *m);
+void recover_on_order(struct membership *m, const struct relay_msg *in);
 
 /* ---- steer.c ---- */
 

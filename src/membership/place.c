@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* place — chooses the members for the replicas of a stream: those that are ready first, and among them those with the
- * fewest replicas. */
+ * fewest replicas. Removed members get none. */
 #include "membership_internal.h"
 
 static bool place_count_row(void *arg, const struct catalogue_stream *row)
@@ -19,7 +19,7 @@ static bool member_is_ready(const struct membership *m, uint64_t id)
 	return p && p->is_up && p->claims.is_ready && !p->claims.is_leaving;
 }
 
-uint16_t membership_place(struct membership *m, uint16_t placed, unsigned replicas)
+uint16_t place_without(struct membership *m, uint16_t placed, unsigned replicas, uint16_t excluded)
 {
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
 	const uint64_t penalty = UINT32_MAX;
@@ -27,21 +27,45 @@ uint16_t membership_place(struct membership *m, uint16_t placed, unsigned replic
 	uint16_t chosen = placed;
 	unsigned up_count = 0;
 	if ((unsigned)__builtin_popcount(placed) >= replicas) return placed;
-	if (replicas > members->count) return 0;
+	excluded |= members_removed(m);
 	catalogue_each(m->catalogue, place_count_row, cost);
 	for (unsigned i = 0; i < members->count; i++) {
 		uint64_t id = members->at[i].id;
 		cost[i] += m->promised[i] + (member_is_ready(m, id) ? 0 : penalty);
-		if (id != m->self && !peers_is_up(m->peers, id)) cost[i] += penalty;
+		if (!member_is_up(m, id)) cost[i] += penalty;
 	}
 	while ((unsigned)__builtin_popcount(chosen) < replicas) {
 		unsigned best = members->count;
 		for (unsigned i = 0; i < members->count; i++)
-			if (!(chosen >> i & 1) && (best == members->count || cost[i] < cost[best])) best = i;
+			if (!((chosen | excluded) >> i & 1) && (best == members->count || cost[i] < cost[best]))
+				best = i;
+		if (best == members->count) return 0;
 		chosen |= (uint16_t)(1u << best);
 	}
 	for (unsigned i = 0; i < members->count; i++) up_count += chosen >> i & 1 && cost[i] < 2 * penalty;
 	if (up_count <= replicas / 2) return 0;
 	for (unsigned i = 0; i < members->count; i++) m->promised[i] += chosen >> i & 1;
 	return chosen;
+}
+
+uint16_t membership_place(struct membership *m, uint16_t placed, unsigned replicas)
+{
+	return place_without(m, placed, replicas, 0);
+}
+
+uint16_t membership_keep(const struct membership *m, const struct catalogue_stream *row, unsigned replicas)
+{
+	enum { LEADS, IS_READY, IS_UP, IS_DOWN, RANKS };
+	const struct catalogue_members *members = catalogue_members(m->catalogue);
+	uint64_t leader = relay_leader(m->relay, row->group);
+	uint16_t kept = 0;
+	for (unsigned rank = 0; leader && rank < RANKS; rank++) {
+		for (unsigned i = 0; i < members->count && (unsigned)__builtin_popcount(kept) < replicas; i++) {
+			uint64_t id = members->at[i].id;
+			const bool has_rank[RANKS] = { id == leader, member_is_ready(m, id), member_is_up(m, id),
+				true };
+			if (has_rank[rank]) kept |= (uint16_t)(catalogue_placed_on(&row->placement) & 1u << i);
+		}
+	}
+	return kept;
 }

@@ -23,22 +23,26 @@ static const char *replica_trouble(const struct membership *m, uint64_t group, b
 		return "is stopped on this node, see the server's log";
 	if (s.in_doubt) return "is damaged on this node, and waits for the data of the other replicas";
 	if (!relay_leader(m->relay, group)) return "has no leader in reach";
-	if (!s.has_caught_up || s.installing) return "is catching up on this node";
+	if (!s.has_caught_up || s.installing || s.is_vacant) return "is catching up on this node";
 	return should_vote && !status_has_voter(&s, m->self) ? "is being refilled on this node" : NULL;
 }
 
 const char *membership_trouble(struct membership *m)
 {
-	unsigned count = catalogue_members(m->catalogue)->count;
 	int number = member_by_id(m, m->self);
-	bool should_vote = number < (count >= CATALOGUE_REPLICAS_MAX ? CATALOGUE_REPLICAS_MAX : CLUSTER_NODES_MIN);
+	bool should_vote = number < 0 || members_voting(m) >> number & 1;
 	const char *trouble = replica_trouble(m, CATALOGUE_GROUP, should_vote);
 	buf_clear(&m->trouble);
 	if (!birth_is_over(m))
 		buf_printf(&m->trouble, "this node belongs to no cluster yet%s%s", m->birth.waits.n ? ": " : "",
 			buf_str(&m->birth.waits));
+	else if (membership_is_removed(m))
+		buf_append_str(&m->trouble, "this node was removed from the cluster");
 	else if (trouble)
 		buf_printf(&m->trouble, "the catalogue of streams %s", trouble);
+	else if (m->may_vote && log_may_miss_groups(m->log))
+		buf_append_str(&m->trouble,
+			"the store of this node is an older copy or damaged, and waits for the leaders of its streams");
 	else if (!membership_is_ready(m))
 		buf_append_str(&m->trouble, "this node does not vote yet: it waits for all members to answer");
 	return m->trouble.n ? buf_str(&m->trouble) : NULL;
@@ -52,7 +56,7 @@ const char *membership_stream_trouble(struct membership *m, const struct catalog
 	if (!trouble) return NULL;
 	if (g) group_status(g, &s);
 	bool is_only_replica = __builtin_popcount(catalogue_placed_on(&row->placement)) == 1;
-	if (is_only_replica && s.state == GROUP_RUNNING && s.member_count == 0)
+	if (is_only_replica && s.state == GROUP_RUNNING && s.member_count == 0 && !relay_leader(m->relay, row->group))
 		trouble = "had its only replica on an earlier store of this node: bring that store back, or delete the "
 			  "stream";
 	buf_clear(&m->trouble);
@@ -121,8 +125,9 @@ void membership_print(struct buf *b, struct membership *m)
 	if (trouble) text_print(b, "trouble", trouble);
 	broken_links_print(b, m);
 	buf_append_str(b, ",\"members\":[");
-	for (unsigned i = 0; i < members->count; i++) {
-		if (i) buf_append_byte(b, ',');
+	for (unsigned i = 0, shown = 0; i < members->count; i++) {
+		if (members->at[i].is_removed) continue;
+		if (shown++) buf_append_byte(b, ',');
 		member_print(b, m, &members->at[i], &s);
 	}
 	buf_append_str(b, "]}");

@@ -4,12 +4,15 @@
  * After a start the catalogue may be behind the groups of the same store, because it is not known which of its entries
  * are committed; after damage it may be empty. Until it is current, a missing row proves nothing, and a row may be that
  * of a stream whose group was deleted here. So groups are opened at any time, but they are made, and deleted for the
- * lack of a row, only while the catalogue is current. */
+ * lack of a row, only while the catalogue is current.
+ *
+ * A group stays in the log as long as its stream exists. It is open unless it is vacant and placed elsewhere. */
 #include <stdlib.h>
 
 #include "membership_internal.h"
 
 #define MAKE_AGAIN_NS SECONDS(2)
+#define CHECK_AGAIN_NS MILLIS(250)
 
 /* A first voter begins with the first configuration, however late. Any other replica begins empty and waits for the
  * leader (S21). */
@@ -18,7 +21,8 @@ static unsigned row_first_members(
 {
 	/* The only first voter may have lost its group. As a sole voter again it would never be refilled. */
 	uint16_t members = row->placement.members;
-	if (row->placement.first_count == 1 && members & (members - 1) && log_may_miss_groups(m->log)) return 0;
+	bool has_others = members & (members - 1) || !membership_is_placed_here(m, row);
+	if (row->placement.first_count == 1 && has_others && log_may_miss_groups(m->log)) return 0;
 	bool is_first = false;
 	for (unsigned i = 0; i < row->placement.first_count; i++) {
 		out[i] = (struct group_member) { row->placement.first[i], GROUP_VOTER };
@@ -44,18 +48,41 @@ static void row_add_station(struct membership *m, const struct catalogue_stream 
 	(void)stations_add_replica(m->stations, row, &(struct station_replica) { .kind = STREAM_REPLICA_NONE });
 }
 
-static void row_sync(struct membership *m, const struct catalogue_stream *row)
+/* A group may need a first voter to elect its first leader, wherever the row places it by now. A store that may have lost
+ * groups makes them all, in doubt: later it could not tell which of them it has had (S21a). */
+static bool row_needs_group(const struct membership *m, const struct catalogue_stream *row)
+{
+	struct group_member first[CATALOGUE_REPLICAS_MAX];
+	return membership_is_placed_here(m, row) || log_may_miss_groups(m->log) || row_first_members(m, row, first);
+}
+
+static bool replica_is_unused(
+	const struct membership *m, const struct catalogue_stream *row, const struct log_group *lg)
+{
+	const struct group *g = raft_group_find(m->groups, row->group);
+	struct group_status s = { 0 };
+	if (membership_is_placed_here(m, row) || !raft_is_vacant(lg)) return false;
+	if (g) group_status(g, &s);
+	return !s.installing;
+}
+
+void row_sync(struct membership *m, const struct catalogue_stream *row)
 {
 	struct station *s = stations_find_any(m->stations, row->account, row->name);
 	if (s && station_group(s) > row->group) return; /* the row is of an earlier stream with this name */
-	bool has_group = log_group_find(m->log, row->group) != NULL;
-	bool makes_group = !has_group && m->is_current && membership_is_placed_here(m, row);
-	if (s && station_group(s) == row->group && !makes_group) {
+	const struct log_group *lg = log_group_find(m->log, row->group);
+	bool opens_group = lg && !replica_is_unused(m, row, lg);
+	bool makes_group = !lg && m->is_current && row_needs_group(m, row);
+	bool is_same_stream = s && station_group(s) == row->group;
+	if (is_same_stream && !makes_group && opens_group == (stream_group(station_stream(s)) != NULL)) {
 		stations_change(m->stations, row);
 		return;
 	}
-	if (s) stations_remove(m->stations, row);
-	row_add_station(m, row, has_group, makes_group);
+	if (is_same_stream)
+		stations_drop(m->stations, row);
+	else if (s)
+		stations_remove(m->stations, row);
+	row_add_station(m, row, opens_group, makes_group);
 }
 
 void membership_on_row(struct membership *m, const struct catalogue_stream *row)
@@ -79,7 +106,8 @@ void membership_on_row_removed(struct membership *m, const struct catalogue_stre
 
 struct resync {
 	struct membership *membership;
-	struct buf groups; /* of uint64_t: those of the rows */
+	struct buf groups;   /* of uint64_t: those of the rows */
+	bool has_superseded; /* a replica may be, or is not open yet */
 };
 
 static bool resync_row(void *arg, const struct catalogue_stream *row)
@@ -87,6 +115,11 @@ static bool resync_row(void *arg, const struct catalogue_stream *row)
 	struct resync *r = arg;
 	buf_append(&r->groups, &row->group, sizeof row->group);
 	row_sync(r->membership, row);
+	const struct group *g = raft_group_find(r->membership->groups, row->group);
+	if (!g || !log_may_miss_groups(r->membership->log)) return true;
+	struct group_status s;
+	group_status(g, &s);
+	r->has_superseded |= s.state == GROUP_OPENING || replica_may_be_superseded(r->membership, row, &s);
 	return true;
 }
 
@@ -108,7 +141,11 @@ static bool resync_station(void *arg, struct station *s)
 {
 	const struct resync *r = arg;
 	const struct catalogue_stream row = { .account = station_account(s)->name, .name = station_stream_name(s) };
-	if (resync_is_deleted(r, station_group(s))) stations_remove(r->membership->stations, &row);
+	if (!resync_is_deleted(r, station_group(s))) return true;
+	if (catalogue_lost_rows(r->membership->catalogue))
+		stations_drop(r->membership->stations, &row);
+	else
+		stations_remove(r->membership->stations, &row);
 	return true;
 }
 
@@ -132,7 +169,11 @@ void rows_resync(struct membership *m)
 	catalogue_each(m->catalogue, resync_row, &r);
 	if (m->is_current) resync_delete(&r);
 	buf_deinit(&r.groups);
-	/* Every row has its group now. Missing groups were made in doubt; groups from now on are new. */
 	bool has_all_groups = m->is_current && !m->needs_resync && member_by_id(m, m->self) >= 0;
-	if (has_all_groups && log_may_miss_groups(m->log)) log_groups_restored(m->log, NULL);
+	if (!has_all_groups || !log_may_miss_groups(m->log)) return;
+	/* This condition of the log is also the durable record that the store is an older copy (S22). So it lasts until no
+	 * sole voter of the copy is left that the cluster has superseded. Groups from then on are new. */
+	m->needs_resync = r.has_superseded;
+	m->resync_at_ns = io_now_ns(m->io) + CHECK_AGAIN_NS;
+	if (!r.has_superseded) log_groups_restored(m->log, NULL);
 }

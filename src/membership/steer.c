@@ -4,10 +4,12 @@
  *
  *   a new member        add as learner ─> it catches up ─> promote
  *   a replaced disk     add as learner ─> it catches up ─> remove the old member ─> promote
+ *   one too many        all that stay vote and are sound ─> remove it; a leader hands over first
  *   leadership          all nodes hold messages back ─> those in flight arrive ─> transfer
  *
  * The old member goes before the promotion, because with four voters of which one is lost, a second loss would leave
- * no majority for ever. A member that is connected is never removed: the catalogue of this node may be behind. */
+ * no majority for ever. The catalogue of this node may be behind. So a node that it does not list is never removed
+ * while it is connected, and a listed one only by the row whose configuration the group has applied. */
 #include "membership_internal.h"
 
 #define YIELD_NS MILLIS(15)
@@ -24,6 +26,7 @@ struct move {
 /* Who should be in a group, as bits of members. */
 struct target {
 	uint16_t members, voters;
+	bool is_newest; /* no leader of the group has followed a later one */
 };
 
 static struct slice move_key(const void *item) { return map_key_u64(&((const struct move *)item)->group); }
@@ -128,11 +131,46 @@ static void steer_start_transfers(struct membership *m)
 
 /* ---- members ---- */
 
-/* The differences between a group and its target. Each field is a raft id; 0: none. */
+/* The differences between a group and its target. Each uint64_t is a raft id; 0: none. */
 struct differences {
-	uint64_t to_add, to_promote, old_learner, old_voter;
+	uint64_t to_add, to_promote;
+	uint64_t old_learner, old_voter;     /* replaced stores */
+	uint64_t extra_learner, extra_voter; /* other members; of the voters the one that is furthest behind */
+	uint64_t extra_voter_rank;
+	bool is_self_extra;
 	bool is_incomplete; /* a voter of the target does not vote yet */
+	bool is_unsound;    /* a voter of the target is down, behind or damaged */
 };
+
+static bool member_is_sound(
+	const struct membership *m, const struct group_status *s, const struct group_member_status *is)
+{
+	return is->is_sound && is->match && is->match + CLOSE_BEHIND >= s->commit && member_is_up(m, is->id);
+}
+
+static void steer_compare_member(const struct membership *m, const struct group_status *s,
+	const struct group_member_status *is, struct target target, struct differences *d)
+{
+	int number = member_by_id(m, is->id);
+	bool is_voter = is->role == GROUP_VOTER, is_sound = member_is_sound(m, s, is);
+	if (number < 0) {
+		if (is->id != m->self && !peers_find(m->peers, is->id))
+			*(is_voter ? &d->old_voter : &d->old_learner) = is->id;
+	} else if (target.voters >> number & 1) {
+		d->is_incomplete |= !is_voter;
+		d->is_unsound |= !is_sound;
+		if (!is_voter && is_sound) d->to_promote = is->id;
+	} else if (is->id == m->self) {
+		d->is_self_extra = true;
+	} else if (is_voter) {
+		uint64_t rank = is_sound ? is->match : 0;
+		if (d->extra_voter && rank >= d->extra_voter_rank) return;
+		d->extra_voter = is->id;
+		d->extra_voter_rank = rank;
+	} else if (!(target.members >> number & 1)) {
+		d->extra_learner = is->id;
+	}
+}
 
 static struct differences steer_compare(const struct membership *m, const struct group_status *s, struct target target)
 {
@@ -140,17 +178,9 @@ static struct differences steer_compare(const struct membership *m, const struct
 	struct differences d = { 0 };
 	unsigned missing = target.members;
 	for (unsigned i = 0; i < s->member_count; i++) {
-		const struct group_member_status *is = &s->member[i];
-		int number = member_by_id(m, is->id);
-		bool is_voter = is->role == GROUP_VOTER;
-		if (number < 0 && is->id != m->self && !peers_find(m->peers, is->id))
-			*(is_voter ? &d.old_voter : &d.old_learner) = is->id;
-		if (number < 0) continue;
-		missing &= ~(1u << number);
-		if (is_voter || !(target.voters >> number & 1)) continue;
-		d.is_incomplete = true;
-		if (is->match && is->match + CLOSE_BEHIND >= s->commit && peers_is_up(m->peers, is->id))
-			d.to_promote = is->id;
+		int number = member_by_id(m, s->member[i].id);
+		if (number >= 0) missing &= ~(1u << number);
+		steer_compare_member(m, s, &s->member[i], target, &d);
 	}
 	for (unsigned i = 0; i < members->count; i++) {
 		if (!(missing >> i & 1)) continue;
@@ -158,6 +188,36 @@ static struct differences steer_compare(const struct membership *m, const struct
 		if (peers_is_up(m->peers, members->at[i].id)) d.to_add = members->at[i].id;
 	}
 	return d;
+}
+
+/* A voter that is up goes only when the target is complete; one that is down goes like a replaced store. The others must
+ * be able to commit that. A node that has just fallen silent still counts as up, but lacks the newest entry. */
+static bool steer_can_drop_voter(const struct membership *m, const struct group_status *s, const struct differences *d)
+{
+	unsigned others = 0, current = 0;
+	for (const struct group_member_status *is = s->member; is < s->member + s->member_count; is++) {
+		if (is->role != GROUP_VOTER || is->id == d->extra_voter) continue;
+		others++;
+		current += is->id == m->self || (member_is_sound(m, s, is) && is->match >= s->commit);
+	}
+	if (current <= others / 2) return false;
+	return member_is_up(m, d->extra_voter) ? !d->is_incomplete && !d->is_unsound
+					       : d->to_promote || !d->is_incomplete;
+}
+
+/* Returns the next change, NULL if none is possible now. */
+static struct move *steer_choose(struct membership *m, uint64_t id, const struct group_status *s,
+	const struct differences *d, struct target target)
+{
+	if (d->old_learner) return move_new(m, id, GROUP_REMOVE, d->old_learner);
+	if (d->extra_learner && target.is_newest) return move_new(m, id, GROUP_REMOVE, d->extra_learner);
+	if (d->to_add) return move_new(m, id, GROUP_ADD, d->to_add);
+	if (d->old_voter && (d->to_promote || !d->is_incomplete)) return move_new(m, id, GROUP_REMOVE, d->old_voter);
+	if (d->extra_voter && target.is_newest && steer_can_drop_voter(m, s, d)) {
+		bool stays = target.members >> member_by_id(m, d->extra_voter) & 1;
+		return move_new(m, id, stays ? GROUP_DEMOTE : GROUP_REMOVE, d->extra_voter);
+	}
+	return d->to_promote ? move_new(m, id, GROUP_PROMOTE, d->to_promote) : NULL;
 }
 
 /* Returns true if the group needs another step later. A member that is down causes one when it comes back. */
@@ -171,26 +231,33 @@ static bool steer_group(struct membership *m, uint64_t id, struct target target)
 	if (m->is_leaving) return membership_step_down(m, id, SLICE_NULL) == OK;
 	if (!m->is_current) return false;
 	struct differences d = steer_compare(m, &s, target);
-	struct move *move = NULL;
-	if (d.old_learner)
-		move = move_new(m, id, GROUP_REMOVE, d.old_learner);
-	else if (d.to_add)
-		move = move_new(m, id, GROUP_ADD, d.to_add);
-	else if (d.old_voter && (d.to_promote || !d.is_incomplete))
-		move = move_new(m, id, GROUP_REMOVE, d.old_voter);
-	else if (d.to_promote)
-		move = move_new(m, id, GROUP_PROMOTE, d.to_promote);
-	if (move) group_change(g, &move->change);
-	return move || d.is_incomplete;
+	struct move *move = steer_choose(m, id, &s, &d, target);
+	if (move)
+		group_change(g, &move->change);
+	else if (d.is_self_extra && target.is_newest && !d.extra_voter && !d.is_incomplete && !d.is_unsound)
+		return membership_step_down(m, id, SLICE_NULL) != ERR_NOT_LEADER;
+	return move || d.is_incomplete || d.extra_learner || d.extra_voter || d.is_self_extra;
 }
 
-/* Every member has a replica of the catalogue. The first three or five vote. */
+/* Every member has a replica of the catalogue. So has a removed one while it is up: it learns from it where its clients'
+ * streams are, and which replicas to give up. */
 static struct target catalogue_target(const struct membership *m)
 {
-	unsigned count = catalogue_members(m->catalogue)->count;
-	unsigned voters = count >= CATALOGUE_REPLICAS_MAX ? CATALOGUE_REPLICAS_MAX : CLUSTER_NODES_MIN;
-	uint16_t all = (uint16_t)((1u << count) - 1);
-	return (struct target) { all, (uint16_t)(all & ((1u << voters) - 1)) };
+	const struct catalogue_members *members = catalogue_members(m->catalogue);
+	struct target target = { .voters = members_voting(m), .is_newest = true };
+	for (unsigned i = 0; i < members->count; i++)
+		if (!members->at[i].is_removed || member_is_up(m, members->at[i].id))
+			target.members |= (uint16_t)(1u << i);
+	return target;
+}
+
+/* Each change of a row raises the revision of its configuration. A stream may have applied a revision that the catalogue
+ * has lost; the catalogue's index has jumped far beyond it then (group_recover_alone). */
+static bool row_is_newest(const struct membership *m, const struct station *s)
+{
+	uint64_t applied = stream_config(station_stream(s))->revision, listed = station_listed_config(s)->revision;
+	bool is_lost = applied > listed && applied + INT32_MAX < catalogue_index(m->catalogue);
+	return !m->needs_resync && (applied == listed || is_lost);
 }
 
 struct steering {
@@ -202,7 +269,10 @@ static bool steer_row(void *arg, const struct catalogue_stream *row)
 {
 	struct steering *all = arg;
 	uint16_t placed = catalogue_placed_on(&row->placement);
-	all->is_unfinished |= steer_group(all->membership, row->group, (struct target) { placed, placed });
+	struct membership *m = all->membership;
+	const struct station *s = stations_find_any(m->stations, row->account, row->name);
+	if (!s || station_group(s) != row->group || !station_is_trusted(s)) return true;
+	all->is_unfinished |= steer_group(m, row->group, (struct target) { placed, placed, row_is_newest(m, s) });
 	return true;
 }
 

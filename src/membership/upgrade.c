@@ -34,6 +34,7 @@ static enum obstacle upgrade_obstacles(const struct upgrade *u, struct buf *why)
 	}
 	for (unsigned i = 0; i < members->count; i++) {
 		const struct catalogue_member *member = &members->at[i];
+		if (member->is_removed) continue;
 		const struct peer_node *p = peers_find(u->peers, member->id);
 		bool is_self = member->id == log_identity(u->log)->raft_id, is_up = is_self || (p && p->is_up);
 		if (is_up && (is_self ? log_format_level_max() : p->levels.binary) >= upgrade_target(u)) continue;

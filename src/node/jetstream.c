@@ -8,6 +8,7 @@
 
 #include "accounts.h"
 #include "poison.h"
+#include "thebes/operator.h"
 #include "thebes/station_schema.h"
 
 enum { READY_MAX_S = 10, READY_STEP_MS = 1, MAKE_AGAIN_S = 2, STORE_DELAY_S = 1, STORE_INTERVAL_S = 10 };
@@ -383,7 +384,15 @@ static enum err check_single(struct jetstream *js, char *why, size_t why_bytes)
 	if (slice_is_zero(slice_of(log_identity(js->log)->cluster_uuid, 16))) return OK;
 	(void)snprintf(why, why_bytes,
 		"the store belongs to a member of a cluster: start the server with its cluster block, or with an empty "
-		"store");
+		"store. To use its streams without the cluster, see: thebes cluster leave --help");
+	log_free(js->log);
+	return ERR_INVALID;
+}
+
+static enum err check_left(struct jetstream *js, char *why, size_t why_bytes)
+{
+	if (!operator_leave_is_unfinished(js->log)) return OK;
+	(void)snprintf(why, why_bytes, "`thebes cluster leave` was interrupted: run it again");
 	log_free(js->log);
 	return ERR_INVALID;
 }
@@ -486,6 +495,7 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 		.make_timer = { .fire = make_fire },
 		.store_timer = { .fire = store_fire } };
 	enum err e = open_log(js, conf, state, fatal, fatal_arg, why, why_bytes);
+	if (e == OK) e = check_left(js, why, why_bytes);
 	if (e == OK && !cluster) e = check_single(js, why, why_bytes);
 	if (e != OK) {
 		js->io = NULL;

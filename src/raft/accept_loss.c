@@ -10,10 +10,14 @@
  * owner, because its state is ahead of the log. After a failure the owner is restored from the stored state and the
  * log, as when the group was opened; then the operator can try again.
  *
- * group_survey reads the same entries and changes nothing. */
+ * group_survey reads the same entries and changes nothing. group_recover_alone does the same as group_accept_loss for a
+ * replica whose group has lost its majority. */
 #include "group.h"
 
 enum { ACCEPT_READ_BYTES = 1 << 20 };
+/* After group_recover_alone the log is ahead of every replica that comes back with the old history. */
+enum { TERM_JUMP = 1024 };
+#define INDEX_JUMP (UINT64_C(1) << 32)
 
 struct accept_loss {
 	struct group_op op;
@@ -29,6 +33,7 @@ struct accept_loss {
 	bool is_index_rebuilt, is_dead; /* is_dead: the recovery is cancelled */
 	bool is_state_lost;             /* the state is lost: a missing entry may have been unneeded */
 	bool is_busy;                   /* a read, a write or a job is in progress */
+	uint64_t alone_term;            /* for group_recover_alone: the term of the new state; else 0 */
 	/* for group_survey, without `log`; else NULL */
 	const struct group_survey_ops *survey;
 	void *survey_arg;
@@ -203,6 +208,12 @@ static void accept_loss_fail(struct accept_loss *a, enum err e)
 	struct group *g = a->op.g;
 	struct log_group_info info;
 	log_group_info(g->log, &info);
+	if (a->alone_term) { /* the owner has applied entries that may not be committed */
+		group_stop(g, GROUP_BROKEN, "%s could not be recovered: %s. Restart the server, and try again",
+			log_group_label(g->log), err_text(e));
+		accept_loss_complete(a, e);
+		return;
+	}
 	diag_line(g->set->diag, DIAG_ERROR,
 		"%s could not be put back into service: %s; it can be read as before, and this may be tried again",
 		log_group_label(g->log), err_text(e));
@@ -252,7 +263,8 @@ static void accept_loss_committed(struct log_install_req *put)
 	buf_deinit(&g->tail);
 	g->state = GROUP_OPENING;
 	g->trouble[0] = '\0';
-	g->term++;
+	g->term = u64_max(g->term + 1, a->alone_term);
+	g->is_recovered |= a->alone_term != 0;
 	struct log_write *w = log_write_new(g, WRITE_DOUBT_END);
 	w->seq = g->term;
 	w->last = g->set->options.self;
@@ -306,6 +318,12 @@ static void accept_loss_copy_state(struct accept_loss *a)
 	if (g->applied < a->last) a->lost += a->last - g->applied;
 	g->applied = u64_max(u64_max(g->applied, a->last), 1);
 	g->applied_term = u64_max(u64_max(a->term, g->applied_term), 1);
+	if (a->alone_term) {
+		g->applied += INDEX_JUMP;
+		g->applied_term = a->alone_term;
+		g->conf_index = g->applied;
+		buf_clear(&g->conf);
+	}
 	if (g->conf.n == 0) {
 		struct members m = { .count = 1, .at = { { g->set->options.self, RAFT_VOTER } } };
 		members_encode(&m, &g->conf);
@@ -478,19 +496,41 @@ static void accept_loss_start(
 		accept_loss_read_more(a);
 }
 
+static enum err accept_loss_new(struct group *g, const struct log_group_info *info, struct accept_loss **out)
+{
+	struct log_install *install;
+	if (!log_has_space(g->set->log, info->stored_bytes)) return ERR_NO_SPACE;
+	enum err e = log_install_begin(g->log, &install);
+	if (e != OK) return e;
+	*out = NEW(struct accept_loss);
+	(*out)->log = install;
+	log_group_detach(g->log);
+	return OK;
+}
+
 enum err group_accept_loss(struct group *g, struct group_accept_loss *req)
 {
 	struct log_group_info info;
+	struct accept_loss *a;
 	enum err e = accept_loss_admit(g, &info);
-	if (e == OK && !log_has_space(g->set->log, info.stored_bytes)) e = ERR_NO_SPACE;
+	if (e == OK) e = accept_loss_new(g, &info, &a);
+	if (e == OK) accept_loss_start(g, a, &info, req);
+	return e;
+}
+
+enum err group_recover_alone(struct group *g, uint64_t term_seen, struct group_accept_loss *req)
+{
+	struct log_group_info info;
+	struct accept_loss *a;
+	if (!lib_is_running(g) && g->state != GROUP_READ_ONLY) return ERR_BUSY;
+	if (g->accept || g->accept_loss_failed || g->snapshot_receive || !list_is_empty(&g->writes)) return ERR_BUSY;
+	log_group_info(g->log, &info);
+	if (info.state_lost || conf_is_vacant(info.conf) || !g->ops->accepted) return ERR_UNSUPPORTED;
+	enum err e = accept_loss_new(g, &info, &a);
 	if (e != OK) return e;
-	struct accept_loss *a = NEW(struct accept_loss);
-	e = log_install_begin(g->log, &a->log);
-	if (e != OK) {
-		mem_free(a);
-		return e;
-	}
-	log_group_detach(g->log);
+	instance_stop(g);
+	g->state = GROUP_OPENING;
+	a->alone_term = u64_max(term_seen, g->term) + TERM_JUMP;
 	accept_loss_start(g, a, &info, req);
 	return OK;
 }

@@ -110,9 +110,10 @@ static const char *append_result_decode(struct reader *r, struct frame *f)
 	a->rejected = decode_u64(r);
 	a->last_index = decode_u64(r);
 	uint64_t flags = decode_u64(r);
-	a->needs_snapshot = flags == 1;
+	a->needs_snapshot = flags & 1;
+	a->is_in_doubt = flags & 2;
 	a->capacity_bytes = decode_u64(r);
-	if (flags > 1) return "unknown flags";
+	if (flags > 3) return "unknown flags";
 	if (a->capacity_bytes == 0 || !is_number(a->capacity_bytes)) return "its slots take nothing, or too much";
 	if (!is_number(a->rejected) || !is_number(a->last_index)) return "an index is absurd";
 	return NULL;

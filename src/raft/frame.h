@@ -38,7 +38,8 @@ struct frame_append {
 };
 struct frame_append_result {
 	uint64_t term, rejected, last_index;
-	bool needs_snapshot;     /* the replica has damage that entries cannot repair: send a snapshot */
+	bool needs_snapshot; /* the replica has damage that entries cannot repair: send a snapshot */
+	bool is_in_doubt;
 	uint64_t capacity_bytes; /* unapplied entries that its journal can take, alone or together; > 0 */
 };
 struct frame_vote {

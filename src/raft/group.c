@@ -452,7 +452,7 @@ static bool group_is_idle(struct group *g)
 		if (s->id == g->set->options.self) continue;
 		struct follower *f = follower_find(g, s->id);
 		if (s->role == RAFT_SPARE || !f || f->match != g->last || set_peer_is_down(g->set, s->id)) return false;
-		if (f->is_unheard || f->needs_snapshot) return false;
+		if (f->is_unheard || f->needs_snapshot || f->is_in_doubt) return false;
 	}
 	return true;
 }
@@ -572,18 +572,15 @@ void group_process(struct group *g)
 /* ---- open, make, close ---- */
 
 enum err owner_load_now(
-	const struct raft_groups *r, uint64_t group, uint64_t index, const struct group_ops *ops, void *owner)
+	const struct raft_groups *r, const struct log_group *lg, const struct group_ops *ops, void *owner)
 {
-	struct group_load l = { log_state(r->log), group, index, io_random_u64(r->io), NULL, false };
-	struct log_group_info info;
-	log_group_info(log_group_find(r->log, group), &info);
-	l.is_partial = info.state_lost;
+	struct group_load l = group_load_of(r, lg);
 	enum err e = ops->load(&l);
 	if (e == OK) e = ops->take(owner, &l);
 	ops->drop(&l);
 	if (e != OK)
 		diag_line(r->diag, DIAG_ERROR, "raft %s: the stored state of index %llu cannot be loaded: %s",
-			log_group_label(log_group_find(r->log, group)), (unsigned long long)index, err_text(e));
+			log_group_label(lg), (unsigned long long)l.index, err_text(e));
 	return e;
 }
 
@@ -600,6 +597,7 @@ struct group *group_restore(struct raft_groups *r, struct log_group *lg, const s
 	g->committed = info.commit_index;
 	group_set_conf(g, info.conf, info.conf_index);
 	g->doubt.has_gap = ops->joins_by_snapshot && !r->options.alone && info.conf.n == 0 && info.last_index == 0;
+	g->doubt.has_gap |= conf_is_vacant(info.conf);
 	doubt_open(g);
 	return g;
 }
@@ -611,7 +609,7 @@ enum err group_open(struct raft_groups *r, uint64_t id, const struct group_ops *
 	if (raft_group_find(r, id)) return ERR_EXISTS;
 	struct log_group_info info;
 	log_group_info(lg, &info);
-	enum err e = owner_load_now(r, id, info.state_index, ops, owner);
+	enum err e = owner_load_now(r, lg, ops, owner);
 	if (e != OK) return e;
 	struct group *g = group_restore(r, lg, ops, owner);
 	e = log_tail_read_now(g, &info);

@@ -10,7 +10,7 @@
  *   doubt.c        replicas in doubt (S7)                  frame.c             messages between replicas as bytes
  *   accept_loss.c  an operator accepts a loss (S24)        members.c           configurations as bytes
  *   open_late.c    opens a group while the loop runs       progress.c          how far the log is committed
- *   restored.c     the store is an older copy (S22)
+ *   restored.c     the store is an older copy (S22)        vacate.c            replicas that leave their group (S21a)
  *
  * Calls go one way at a time. libraft is only called from outside of it, never from one of its callbacks. The owner
  * is only called from group_process, which runs as a task after the event. So the owner may call every function. */
@@ -74,6 +74,7 @@ struct follower {
 	bool acked;           /* match is valid: it has answered in this term */
 	bool is_ack_deferred; /* G2: libraft has not seen its last acknowledgement yet */
 	bool needs_snapshot;  /* entries cannot repair it */
+	bool is_in_doubt;
 	uint64_t deferred_ack_last;
 	bool is_unheard;      /* its link was made again, and it has not answered since: it may have lost entries */
 	uint64_t commit_sent; /* the last commit index that was announced to it */
@@ -233,6 +234,7 @@ struct group {
 	struct snapshot_receive *snapshot_receive; /* owned, NULL: none */
 	struct accept_loss *accept;                /* owned; NULL: none */
 	bool accept_loss_failed;                   /* the owner could not be restored: its state belongs to no index */
+	bool is_recovered;                         /* by group_recover_alone */
 	uint64_t keep_from_index;                  /* keep entries above it while a follower gets a snapshot; 0: none */
 	bool erases_all;     /* since `erasing`, no erase request of the owner was kept from the log */
 	uint64_t trim_index; /* entries that the owner has released; the log may not know yet */
@@ -290,9 +292,9 @@ void lib_set_state(struct group *g, enum lib_state next);
 void instance_stop(struct group *g);
 /* Stops the instance and starts it again from the owner's state and the log. */
 void instance_reopen(struct group *g);
-/* Loads the stored state as of `index` into the owner. Blocks. */
+/* Loads the stored state into the owner. Blocks. */
 must_check enum err owner_load_now(
-	const struct raft_groups *r, uint64_t group, uint64_t index, const struct group_ops *ops, void *owner);
+	const struct raft_groups *r, const struct log_group *lg, const struct group_ops *ops, void *owner);
 /* Starts libraft with the entries in g->tail, which follow the owner's state. */
 void instance_start(struct group *g);
 void group_stop(struct group *g, enum group_state state, const char *fmt, ...) printf_like(3, 4);
@@ -355,6 +357,7 @@ uint64_t group_quorum_index(const struct group *g);
 struct follower *follower_get(struct group *g, uint64_t id); /* NULL: not a member */
 struct follower *follower_find(const struct group *g, uint64_t id);
 void followers_reset(struct group *g);
+void followers_prune(struct group *g); /* forgets those that are no members any more */
 
 /* ---- backfill.c, snapshot_send.c, snapshot_receive.c ---- */
 
@@ -374,6 +377,15 @@ void trim_step(struct group *g);
 void snapshot_receive_frame(struct group *g, const struct frame *f);
 void snapshot_receive_stop(struct group *g);
 void snapshot_receive_tick(struct group *g);
+/* Installs a snapshot without content. libraft is stopped; the group takes `install`. */
+void snapshot_receive_empty(
+	struct group *g, struct log_install *install, uint64_t index, uint64_t term, struct slice conf);
+
+/* ---- vacate.c ---- */
+
+bool conf_is_vacant(struct slice conf);
+/* Describes the stored state for the owner's `load`. A vacant replica has none. */
+struct group_load group_load_of(const struct raft_groups *r, const struct log_group *lg);
 
 /* ---- progress.c ---- */
 

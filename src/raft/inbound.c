@@ -56,6 +56,14 @@ void followers_reset(struct group *g)
 	LIST_EACH_SAFE (l, &g->role.followers) follower_drop(CONTAINER_OF(l, struct follower, link));
 }
 
+void followers_prune(struct group *g)
+{
+	LIST_EACH_SAFE (l, &g->role.followers) {
+		struct follower *f = CONTAINER_OF(l, struct follower, link);
+		if (!group_server(g, f->id)) follower_drop(f);
+	}
+}
+
 uint64_t group_quorum_index(const struct group *g)
 {
 	uint64_t acked[GROUP_MEMBERS_MAX];
@@ -309,6 +317,7 @@ static void on_append_result(struct group *g, struct frame *f)
 	if (g->role.lib_is_leader && a->term == g->raft.current_term) {
 		if (!p) return; /* not a member, or no longer */
 		p->needs_snapshot = a->needs_snapshot;
+		p->is_in_doubt = a->is_in_doubt;
 		p->is_unheard = false;
 		budget_received(g->set, p->id, a->capacity_bytes);
 		if (a->rejected == 0 && a->last_index > g->last) {
@@ -514,6 +523,14 @@ static bool is_late_answer(const struct group *g, const struct frame *f)
 	       a->term == g->raft.current_term && a->last_index >= g->last;
 }
 
+/* S22: a sole voter needs no other leader. If there is one, this store is an older copy, and the entries that it has
+ * committed since it started are not those of the group. */
+static bool is_of_another_history(const struct group *g, const struct frame *f)
+{
+	bool is_request = f->kind == FRAME_APPEND || f->kind == FRAME_VOTE || f->kind == FRAME_INSTALL_BEGIN;
+	return is_request && g->ops->joins_by_snapshot && group_voters(g) == 1 && group_is_sole_voter(g);
+}
+
 void inbound_frame(struct group *g, struct frame *f)
 {
 	if (!lib_is_running(g) && !handlers[f->kind].without_libraft) return;
@@ -521,7 +538,7 @@ void inbound_frame(struct group *g, struct frame *f)
 		alarm(g, f, "a term far from ours");
 		return;
 	}
-	if (is_late_answer(g, f)) return;
+	if (is_late_answer(g, f) || is_of_another_history(g, f)) return;
 	if (handlers[f->kind].wakes) group_wake(g);
 	handlers[f->kind].handle(g, f);
 }

@@ -188,6 +188,7 @@ static enum err remove_check(const struct group *g, const struct raft_server *s,
 static void remove_step(struct group *g, struct group_change *c)
 {
 	if (c->step++ > 0) {
+		followers_prune(g);
 		change_end(g, OK);
 		return;
 	}
@@ -330,8 +331,12 @@ static void member_status(const struct group *g, const struct raft_server *s, st
 		out->match = f->match;
 		out->backfilled = f->backfill != NULL;
 		out->installed = f->snapshot_send != NULL;
+		out->is_sound = f->acked && !f->is_unheard && !f->needs_snapshot && !f->is_in_doubt;
 	}
-	if (g->role.lib_is_leader && s->id == g->set->options.self) out->match = g->raft.last_stored;
+	if (g->role.lib_is_leader && s->id == g->set->options.self) {
+		out->match = g->raft.last_stored;
+		out->is_sound = true;
+	}
 }
 
 void group_status(const struct group *g, struct group_status *out)
@@ -343,6 +348,10 @@ void group_status(const struct group *g, struct group_status *out)
 		.in_doubt = g->in_doubt,
 		.installing = g->snapshot_receive != NULL,
 		.has_caught_up = g->progress.has_caught_up,
+		.is_vacant = conf_is_vacant(buf_slice(&g->conf)),
+		.is_sole_voter = group_is_sole_voter(g),
+		.is_recovering = g->accept && g->state == GROUP_OPENING,
+		.is_recovered = g->is_recovered,
 		.term = g->term,
 		.commit = g->committed,
 		.applied = g->applied,
@@ -353,12 +362,16 @@ void group_status(const struct group *g, struct group_status *out)
 		struct log_group_info info;
 		log_group_info(g->log, &info);
 		out->durable = info.durable_index;
+		out->last_term = info.last_term;
 		out->lost_from = info.lost_from;
 		out->lost_to = info.lost_to;
 	}
 	if (!lib_is_running(g)) return;
 	out->leader = group_leader(g);
-	out->member_count = g->raft.configuration.n;
+	out->can_grant_votes = group_may_grant_vote(g);
+	const struct raft_server *self = group_server(g, g->set->options.self);
+	out->is_sole_voter |= self && self->role == RAFT_VOTER && group_voters(g) == 1;
+	out->member_count = out->is_vacant ? 0 : g->raft.configuration.n;
 	for (unsigned i = 0; i < out->member_count; i++)
 		member_status(g, &g->raft.configuration.servers[i], &out->member[i]);
 }

@@ -62,17 +62,14 @@ enum err group_open_late(
 	struct raft_groups *r, uint64_t id, const struct group_ops *ops, void *owner, struct group **out)
 {
 	struct log_group *lg = log_group_find(r->log, id);
-	struct log_group_info info;
 	if (!lg) return ERR_NOT_FOUND;
 	if (raft_group_find(r, id)) return ERR_EXISTS;
-	log_group_info(lg, &info);
 	struct group *g = group_restore(r, lg, ops, owner);
 	g->last = g->applied;
 	map_put(&r->by_id, g);
 	struct late_open *o = NEW(struct late_open);
 	o->ops = ops;
-	o->load = (struct group_load) { log_state(r->log), id, info.state_index, io_random_u64(r->io), NULL,
-		info.state_lost };
+	o->load = group_load_of(r, lg);
 	o->job = (struct io_job) { .run = late_open_run, .done = late_open_done };
 	group_op_add(g, &o->op, late_open_destroy);
 	io_job_submit(r->io, IO_LANE_CHECKPOINT, &o->job);

@@ -485,7 +485,7 @@ static bool append_result_send(struct group *g, uint64_t to, struct raft_append_
 	frame_u64(f, r.term);
 	frame_u64(f, r.rejected);
 	frame_u64(f, last);
-	frame_u64(f, g->doubt.awaits_snapshot ? 1 : 0);
+	frame_u64(f, (g->doubt.awaits_snapshot ? 1u : 0u) | (g->in_doubt ? 2u : 0u));
 	frame_u64(f, log_entry_bytes_max(g->set->log));
 	frame_end(f);
 	return group_send(g, to, RAFT_LANE_FRAMES);

@@ -80,6 +80,7 @@ void snapshot_receive_stop(struct group *g)
 static void snapshot_receive_reply(struct group *g, uint64_t to, uint64_t term, uint64_t id, enum frame_answer what,
 	uint64_t seq, uint64_t index, uint64_t attempt)
 {
+	if (!to) return; /* snapshot_receive_empty */
 	struct frame_out *o = group_frame(g, FRAME_INSTALL_ANSWER, to);
 	frame_u64(o, term);
 	frame_u64(o, id);
@@ -207,9 +208,9 @@ static void load_done(struct io_job *job)
 		return;
 	}
 	group_log_attach(g);
-	g->doubt.has_gap = false;
+	g->doubt.has_gap = conf_is_vacant(buf_slice(&g->conf));
 	doubt_refresh(g);
-	diag_count(g->set->diag, COUNTER_raft_installs);
+	if (from) diag_count(g->set->diag, COUNTER_raft_installs);
 	/* Writes of the old generation may still be in progress. instance_reopen waits for them, and then loads the
 	 * log. */
 	instance_reopen(g);
@@ -228,7 +229,7 @@ static void snapshot_receive_committed(struct log_install_req *req)
 	}
 	if (req->result != OK) {
 		snapshot_receive_abort(i, err_text(req->result));
-		instance_reopen(g); /* from the old state */
+		if (g->state == GROUP_RUNNING) instance_reopen(g); /* from the old state */
 		return;
 	}
 	/* Until the owner has the new state, it cannot judge the entries in the log. */
@@ -238,6 +239,7 @@ static void snapshot_receive_committed(struct log_install_req *req)
 	i->ops = g->ops;
 	i->load =
 		(struct group_load) { log_state(g->set->log), g->id, i->index, io_random_u64(g->set->io), NULL, false };
+	if (conf_is_vacant(buf_slice(&i->conf))) i->load.index = 0;
 	i->job = (struct io_job) { .run = load_run, .done = load_done };
 	io_job_submit(g->set->io, IO_LANE_CHECKPOINT, &i->job);
 }
@@ -278,6 +280,23 @@ static void snapshot_receive_commit(struct snapshot_receive *i)
 	else
 		instance_stop(g);
 	log_install_commit(log, i->index, i->index_term, buf_slice(&i->conf), i->conf_index, i->index + 1, &i->req);
+}
+
+void snapshot_receive_empty(
+	struct group *g, struct log_install *install, uint64_t index, uint64_t term, struct slice conf)
+{
+	struct snapshot_receive *i = g->snapshot_receive = NEW(struct snapshot_receive);
+	*i = (struct snapshot_receive) { .log = install,
+		.state = RECEIVE_COMMITTING,
+		.index = index,
+		.index_term = term,
+		.conf_index = index,
+		.req.done = snapshot_receive_committed,
+		.busy = true };
+	buf_append_slice(&i->conf, conf);
+	list_init(&i->chunks);
+	group_op_add(g, &i->op, snapshot_receive_destroy);
+	log_install_commit(install, index, term, conf, index, index + 1, &i->req);
 }
 
 /* ---- frames ---- */

@@ -37,15 +37,26 @@ void station_turn_away(struct station *s, struct reply_to to)
 	relay_answer_no_responders(s->stations->relay, &m);
 }
 
-static bool station_is_trusted(const struct station *s)
+/* A stream may be on its way back to this node; then another one still leads it. */
+bool station_is_only_here(const struct station *s)
+{
+	const struct stations *t = s->stations;
+	uint64_t leader = relay_leader(t->relay, s->group);
+	if (leader && leader != t->self) return false;
+	const struct catalogue_stream *row = catalogue_find(t->catalogue, s->account->name, station_stream_name(s));
+	const struct catalogue_members *members = catalogue_members(t->catalogue);
+	for (unsigned i = 0; row && i < members->count; i++)
+		if (members->at[i].id == t->self) return catalogue_placed_on(&row->placement) == 1u << i;
+	return false;
+}
+
+bool station_is_trusted(const struct station *s)
 {
 	const struct stations *t = s->stations;
 	if (t->trust == TRUST_ALL || !stream_group(s->stream)) return true;
 	struct group_status g;
-	unsigned voters = 0;
 	group_status(stream_group(s->stream), &g);
-	for (unsigned i = 0; i < g.member_count; i++) voters += g.member[i].role == GROUP_VOTER;
-	return voters > 1 || (t->trust == TRUST_UNREPLICATED && station_listed_config(s)->num_replicas <= 1);
+	return !g.is_sole_voter || g.is_recovered || (t->trust == TRUST_UNREPLICATED && station_is_only_here(s));
 }
 
 /* Returns the term in which this node answers for the stream, or 0. A stream that is read-only has no leader and no

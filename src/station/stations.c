@@ -239,6 +239,12 @@ void stations_remove(struct stations *t, const struct catalogue_stream *row)
 	if (s) station_close(s, true);
 }
 
+void stations_drop(struct stations *t, const struct catalogue_stream *row)
+{
+	struct station *s = stations_find_any(t, row->account, row->name);
+	if (s) station_close(s, false);
+}
+
 static void close_all(struct stations *t)
 {
 	t->closing = true;

@@ -99,8 +99,11 @@ async def test_requests_that_cannot_be_met_are_refused_with_a_reason(three, conn
         ("STREAM.CREATE.T", {"name": "T", "num_replicas": 5}, "no suitable peers"),
         ("STREAM.CREATE.T", {"name": "T", "subjects": ["s.a"]}, "overlap"),
         ("STREAM.CREATE.T", {"name": "T", "placement": {"tags": ["ssd"]}}, "tags is not supported"),
-        ("STREAM.UPDATE.S", {"name": "S", "subjects": ["s.>"], "num_replicas": 1}, "cannot be lowered"),
-        ("STREAM.PEER.REMOVE.S", {"peer": "n1"}, "an empty store"),
+        ("STREAM.PEER.REMOVE.S", {"peer": "n1"}, "no other node can take the replica"),
+        ("STREAM.PEER.REMOVE.S", {"peer": "n7"}, "peer not a member"),
+        ("SERVER.REMOVE", {"peer": "n1"}, "a cluster needs 3 nodes"),
+        ("SERVER.REMOVE", {"peer": "n7"}, "not a member of the cluster"),
+        ("THEBES.CLUSTER.INIT", None, "belongs to a cluster already"),
     ]:
         assert text in (await request(nc, subject, body))["error"]["description"]
 
@@ -268,11 +271,20 @@ async def test_a_copy_from_before_the_stream_was_replicated_acknowledges_nothing
     first.kill()
     wipe(first)
     shutil.copytree(tmp_path / copied, first.store)
-    js = (await connect(first.start())).jetstream()
-    for text in ("early", "late"):
-        with contextlib.suppress(*RETRIED):  # or it is relayed to the leader
-            ack = await js.publish("s.a", text.encode(), timeout=3)
-            assert ack.seq not in messages
+    for start in ("first", "second"):
+        js = (await connect(first.start())).jetstream()
+        for text in ("early", "late"):
+            with contextlib.suppress(*RETRIED):  # or it is relayed to the leader
+                ack = await js.publish("s.a", f"{start} {text}".encode(), timeout=3)
+                assert ack.seq not in messages
+        if copied == "single":
+            return
+        if start == "first":
+            until(lambda: "is an older copy" in first.log_text(), "the finding")
+            assert first.stop() == 0
+    three.ready()
+    await lead_at(nc, "n0")
+    assert (await read_all(nc)).items() >= messages.items()
 
 
 async def test_a_replica_with_damaged_segments_is_refilled(three, connect):

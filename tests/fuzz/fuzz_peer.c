@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Bytes of a malicious node with JetStream, and of its files: heartbeats, relayed messages, gathered answers, rows of
- * the catalogue and the file `peers`. What decodes is encoded again, with the same result. */
+/* Bytes of a malicious node with JetStream, and of its files: heartbeats, relayed messages, gathered answers, surveys,
+ * rows of the catalogue and the file `peers`. What decodes is encoded again, with the same result. */
 #include "api_internal.h"
 #include "envelope.h"
 #include "row.h"
+#include "survey_answer.h"
 #include "witness.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -38,6 +39,17 @@ static void check_gathered(struct slice in)
 	for (size_t i = 0; i < COUNT_OF(infos); i++) buf_deinit(&infos[i]);
 }
 
+static void check_survey(struct slice in)
+{
+	struct slice rest = in;
+	struct replica_report r;
+	struct buf b = { 0 };
+	if (!replica_report_decode(&rest, &r)) return;
+	replica_report_encode(&b, &r);
+	ASSERT(slice_eq(buf_slice(&b), slice_first(in, in.n - rest.n)));
+	buf_deinit(&b);
+}
+
 static void check_row(struct slice in)
 {
 	struct catalogue_stream row;
@@ -66,6 +78,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	check_status(in);
 	check_relayed(in);
 	check_gathered(in);
+	check_survey(in);
 	check_row(in);
 	check_witness(in);
 	return 0;

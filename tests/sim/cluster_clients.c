@@ -202,13 +202,18 @@ void admin_meddle(struct world *w)
 	if (w->is_asking) return;
 	struct queue *q = &w->queues[sim_below(w->sim, STREAMS)];
 	struct buf subject = { 0 }, body = { 0 };
-	uint64_t scratch = sim_below(w->sim, SCRATCH_STREAMS), what = sim_below(w->sim, 10);
+	uint64_t scratch = sim_below(w->sim, SCRATCH_STREAMS), what = sim_below(w->sim, 12);
+	if (what >= 10 && sim_now_ns(w->sim) < w->unreliable_until_ns) return; /* a disk is being refilled */
 	if (what == 0) {
 		buf_printf(&subject, "$JS.API.STREAM.LEADER.STEPDOWN.%s", q->name);
-	} else if (what == 1) {
+	} else if (what == 10) {
+		const unsigned replicas[] = { 1, 2, 3, 3, 3, w->machine_count, w->machine_count };
 		buf_printf(&subject, "$JS.API.STREAM.UPDATE.%s", q->name);
-		queue_config_print(&body, q, sim_chance(w->sim, PPM / 3) ? w->machine_count : q->replicas);
-	} else if (what == 2) {
+		queue_config_print(&body, q, replicas[sim_below(w->sim, COUNT_OF(replicas))]);
+	} else if (what == 11) {
+		buf_printf(&subject, "$JS.API.STREAM.PEER.REMOVE.%s", q->name);
+		buf_printf(&body, "{\"peer\":\"n%u\"}", (unsigned)sim_below(w->sim, w->machine_count));
+	} else if (what <= 2) {
 		buf_append_str(&subject, "$JS.API.STREAM.LIST");
 	} else if (what == 3) {
 		buf_printf(&subject, "$JS.API.STREAM.DELETE.X%u", (unsigned)scratch);

@@ -152,11 +152,12 @@ struct dead_world *dead_world_new(struct world *w)
 		"\"thebes.schema_mode\":\"dead-letter\"}}",
 		retentions[sim_below(w->sim, COUNT_OF(retentions))]);
 	world_request(w, "$JS.API.SCHEMA.ADD.number",
-		"{\"schema_type\":\"json\",\"content\":\"{\\\"type\\\":\\\"number\\\"}\"}");
-	world_request(w, "$JS.API.STREAM.CREATE.D", buf_str(&body));
+		"{\"schema_type\":\"json\",\"content\":\"{\\\"type\\\":\\\"number\\\"}\"}", "type");
+	world_request(w, "$JS.API.STREAM.CREATE.D", buf_str(&body), "type");
 	world_request(w, "$JS.API.CONSUMER.DURABLE.CREATE.D.C",
 		"{\"stream_name\":\"D\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
-		"\"ack_wait\":500000000,\"max_deliver\":2}}");
+		"\"ack_wait\":500000000,\"max_deliver\":2}}",
+		"type");
 	buf_deinit(&body);
 	return d;
 }

@@ -72,10 +72,11 @@ static void link_overflow(struct world *w, struct machine *leader, struct machin
 /* Creates the stream L with one replica, and returns its node. */
 static struct machine *large_stream_create(struct world *w)
 {
-	world_request(w, "$JS.API.STREAM.CREATE.L", "{\"name\":\"L\",\"subjects\":[\"l.*\"]}");
+	world_request(w, "$JS.API.STREAM.CREATE.L", "{\"name\":\"L\",\"subjects\":[\"l.*\"]}", "config");
 	world_request(w, "$JS.API.CONSUMER.DURABLE.CREATE.L.C",
 		"{\"stream_name\":\"L\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"none\",\"filter_subject\":"
-		"\"l.large\"}}");
+		"\"l.large\"}}",
+		"config");
 	const char *leader = strstr(buf_str(&w->answer), "\"leader\":\"n");
 	return leader ? &w->machines[leader[strlen("\"leader\":\"n")] - '0'] : NULL;
 }
@@ -104,11 +105,6 @@ static void links_expect_broken(struct world *w, unsigned count)
 	}
 }
 
-static void load_run(struct world *w, uint64_t ns)
-{
-	for (uint64_t until = sim_now_ns(w->sim) + ns; sim_now_ns(w->sim) < until;) world_step(w, true);
-}
-
 /* Every publisher gets PubAcks for new messages, and these are delivered. */
 static void load_expect_progress(struct world *w)
 {
@@ -116,7 +112,7 @@ static void load_expect_progress(struct world *w)
 	uint64_t acked[STREAMS];
 	for (unsigned i = 0; i < PUBLISHERS; i++) next[i] = w->publishers[i].next;
 	for (unsigned i = 0; i < STREAMS; i++) acked[i] = w->queues[i].acked_count;
-	load_run(w, SECONDS(4));
+	world_run(w, SECONDS(4), false);
 	for (unsigned i = 0; i < PUBLISHERS; i++)
 		if (w->publishers[i].oldest <= next[i]) world_violated(w, "LINK: publisher %u gets no PubAck", i);
 	for (unsigned i = 0; i < STREAMS; i++)
@@ -133,18 +129,18 @@ void links_break(struct world *w)
 		&w->machines[(sim_node_index(a->sim) + 1 + sim_below(s, w->machine_count - 1)) % w->machine_count];
 	enum sim_cut cut = sim_chance(s, PPM / 2) ? SIM_CUT_STALL : SIM_CUT_RESET;
 	uint64_t directions = 1 + sim_below(s, 3);
-	load_run(w, SECONDS(2));
+	world_run(w, SECONDS(2), false);
 	link_overflow(w, a, b);
 	world_trace(w, "the link between n%u and n%u breaks", sim_node_index(a->sim), sim_node_index(b->sim));
 	if (directions & 1) sim_net_cut(s, a->sim, b->sim, cut);
 	if (directions & 2) sim_net_cut(s, b->sim, a->sim, cut);
-	load_run(w, SECONDS(8));
+	world_run(w, SECONDS(8), false);
 	links_expect_broken(w, 1);
 	load_expect_progress(w);
 	link_overflow(w, a, b);
 	sim_count(s, "link bridged");
 	sim_net_heal(s);
-	load_run(w, SECONDS(6));
+	world_run(w, SECONDS(6), false);
 	links_expect_broken(w, 0);
-	world_request(w, "$JS.API.STREAM.DELETE.L", "");
+	world_request(w, "$JS.API.STREAM.DELETE.L", "", "success");
 }

@@ -232,15 +232,40 @@ static bool fault_heal(struct world *w, struct machine *m)
 
 /* ---- disks that lose durable data ---- */
 
-bool machine_has_only_replica(const struct machine *m)
+static const struct station *machine_station(const struct machine *m, const struct queue *q)
 {
-	const struct world *w = m->world;
 	const struct node *n = machine_node(m);
-	for (unsigned i = 0; i < STREAMS; i++) {
-		const struct station *s =
-			stations_find(&n->jetstream.stations, SLICE("$G"), slice_of_str(w->queues[i].name));
-		if (w->queues[i].replicas == 1 && (!s || stream_group(station_stream(s)))) return true;
+	return n ? stations_find(&n->jetstream.stations, SLICE("$G"), slice_of_str(q->name)) : NULL;
+}
+
+bool machine_has_replica(const struct machine *m, const struct queue *q)
+{
+	const struct station *s = machine_station(m, q);
+	return !s || stream_group(station_stream(s));
+}
+
+/* Returns true if the stream has three replicas or more, and no change of them is under way. */
+static bool queue_is_redundant(const struct world *w, const struct queue *q)
+{
+	bool has_leader = false;
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		const struct station *s = machine_station(&w->machines[i], q);
+		struct group_status g;
+		if (!s || station_listed_config(s)->num_replicas < 3) return false;
+		if (!stream_is_leader(station_stream(s))) continue;
+		group_status(stream_group(station_stream(s)), &g);
+		if (g.member_count != (unsigned)station_listed_config(s)->num_replicas) return false;
+		for (unsigned k = 0; k < g.member_count; k++)
+			if (g.member[k].role != GROUP_VOTER) return false;
+		has_leader = true;
 	}
+	return has_leader;
+}
+
+bool machine_is_needed(const struct machine *m)
+{
+	for (const struct queue *q = m->world->queues; q < m->world->queues + STREAMS; q++)
+		if (machine_has_replica(m, q) && !queue_is_redundant(m->world, q)) return true;
 	return false;
 }
 
@@ -249,7 +274,7 @@ static bool disk_may_lose_data(struct world *w, struct machine *m)
 {
 	for (unsigned i = 0; i < w->machine_count; i++)
 		if (machine_trouble(&w->machines[i])) return false;
-	if (sim_now_ns(w->sim) < w->unreliable_until_ns || machine_has_only_replica(m)) return false;
+	if (sim_now_ns(w->sim) < w->unreliable_until_ns || w->is_asking || machine_is_needed(m)) return false;
 	machine_crash(m, SIM_POWER);
 	sim_run_for(w->sim, MILLIS(1));
 	w->unreliable_until_ns = sim_now_ns(w->sim) + SECONDS(15);

@@ -2,24 +2,23 @@
 /* cluster_sim — three or five complete nodes found a cluster, and store the messages of clients under faults. After the
  * last fault it checks:
  *
- *   progress   every node is ready and every message acknowledged, in time
+ *   progress   every message is acknowledged within 15 s, and every node is ready 30 s later
  *   storage    each stream has exactly the acknowledged messages, under the sequences of their PubAcks
  *   order      messages that one connection sent once are stored in the order in which it sent them
  *   consumers  every message was delivered, none long after its confirmed ack, and the work queue is empty
  *   replicas   all replicas of a stream, and of the catalogue, have the same state
+ *              and the nodes that the catalogue does not name have deleted theirs
  *   failures   in every fourth seed: no message is both acknowledged and a dead letter, or neither (cluster_dead_letters.c)
  *
- * Options: sim_batch.h. */
+ * A planted bug with a variant runs only that scenario. Options: sim_batch.h. */
 #include "sim/cluster_world.h"
 #include "sim/sim_batch.h"
 
-enum { ONLY_OLDER_COPY = 1, WITH_DEAD_LETTERS }; /* variants for planted bugs */
-
 #define STEP_NS MILLIS(10)
 #define FAULTS_NS SECONDS(60)
-/* A stalled route is found by its PINGs within 6 s, a replica in doubt is silent for 5 s, and an election takes up to 5 s
- * and may be repeated. */
-#define PROGRESS_NS SECONDS(30)
+#define PROGRESS_NS SECONDS(15) /* from the last fault until every message is acknowledged */
+/* For everything else. A replica in doubt is silent for 5 s, and each election that follows takes up to 5 s. */
+#define REPAIR_NS SECONDS(30)
 
 void world_trace(const struct world *w, const char *fmt, ...)
 {
@@ -67,11 +66,19 @@ void world_step(struct world *w, bool with_load)
 	clients_step(w, with_load);
 }
 
-/* Runs until `lacks` returns false. Else the text that it appended is a violation. */
+void world_run(struct world *w, uint64_t ns, bool with_faults)
+{
+	for (uint64_t until = sim_now_ns(w->sim) + ns; sim_now_ns(w->sim) < until && !w->violation[0];) {
+		world_step(w, true);
+		if (with_faults && sim_chance(w->sim, PPM / 150)) fault_inject(w);
+		if (with_faults && sim_chance(w->sim, PPM / 100)) admin_meddle(w);
+	}
+}
+
 void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w, struct buf *what))
 {
 	struct buf what = { 0 };
-	uint64_t until = sim_now_ns(w->sim) + PROGRESS_NS;
+	uint64_t until = sim_now_ns(w->sim) + (lacks == lacks_acks ? PROGRESS_NS : REPAIR_NS);
 	while (!w->violation[0] && lacks(w, &what)) {
 		if (sim_now_ns(w->sim) > until) world_violated(w, "%s", buf_str(&what));
 		buf_clear(&what);
@@ -80,21 +87,22 @@ void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w,
 	buf_deinit(&what);
 }
 
-void world_request(struct world *w, const char *subject, const char *body)
+void world_request(struct world *w, const char *subject, const char *body, const char *wanted)
 {
-	uint64_t until = sim_now_ns(w->sim) + PROGRESS_NS;
+	uint64_t until = sim_now_ns(w->sim) + REPAIR_NS;
 	do {
 		if (sim_now_ns(w->sim) > until) world_violated(w, "STUCK: %s: %s", subject, buf_str(&w->answer));
-		while (w->is_asking) world_step(w, false);
+		while (w->is_asking) world_step(w, w->has_load);
 		admin_ask(w, subject, body);
-		do world_step(w, false);
+		do world_step(w, w->has_load);
 		while (w->is_asking);
-	} while (!w->violation[0] && (w->answer.n == 0 || strstr(buf_str(&w->answer), "\"error\"")));
+	} while (
+		!w->violation[0] && (!strstr(buf_str(&w->answer), wanted) || strstr(buf_str(&w->answer), "\"error\"")));
 }
 
 /* ---- conditions ---- */
 
-static bool lacks_readiness(struct world *w, struct buf *what)
+bool lacks_readiness(struct world *w, struct buf *what)
 {
 	for (unsigned i = 0; i < w->machine_count && !what->n; i++) {
 		const char *trouble = machine_trouble(&w->machines[i]);
@@ -103,7 +111,7 @@ static bool lacks_readiness(struct world *w, struct buf *what)
 	return what->n > 0;
 }
 
-static bool lacks_acks(struct world *w, struct buf *what)
+bool lacks_acks(struct world *w, struct buf *what)
 {
 	for (unsigned i = 0; i < PUBLISHERS && !what->n; i++)
 		if (w->publishers[i].oldest < w->publishers[i].next)
@@ -168,7 +176,7 @@ static void scratch_compare(const struct world *w, unsigned number, struct buf *
 	}
 }
 
-static bool lacks_equality(struct world *w, struct buf *what)
+bool lacks_equality(struct world *w, struct buf *what)
 {
 	if (lacks_readiness(w, what)) return true;
 	uint64_t hash = catalogue_hash(machine_node(&w->machines[0])->jetstream.catalogue);
@@ -243,7 +251,9 @@ static void audit(struct world *w)
 	faults_heal(w);
 	w->is_ending = true;
 	world_trace(w, "no more faults");
+	uint64_t healed_ns = sim_now_ns(w->sim);
 	world_await(w, true, lacks_acks);
+	if (sim_now_ns(w->sim) > healed_ns + SECONDS(10)) sim_count(w->sim, "progress after more than 10 s");
 	world_await(w, true, lacks_readiness);
 	world_await(w, true, lacks_deliveries);
 	world_await(w, true, lacks_equality);
@@ -266,7 +276,7 @@ static void queue_create(struct world *w, unsigned index)
 	q->is_work_queue = index == 1;
 	buf_printf(&subject, "$JS.API.STREAM.CREATE.%s", q->name);
 	queue_config_print(&body, q, q->replicas);
-	world_request(w, buf_str(&subject), buf_str(&body));
+	world_request(w, buf_str(&subject), buf_str(&body), "config");
 	buf_clear(&subject);
 	buf_clear(&body);
 	buf_printf(&subject, "$JS.API.CONSUMER.DURABLE.CREATE.%s.C", q->name);
@@ -274,7 +284,7 @@ static void queue_create(struct world *w, unsigned index)
 		"{\"stream_name\":\"%s\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
 		"\"ack_wait\":2000000000}}",
 		q->name);
-	world_request(w, buf_str(&subject), buf_str(&body));
+	world_request(w, buf_str(&subject), buf_str(&body), "config");
 	buf_deinit(&subject);
 	buf_deinit(&body);
 }
@@ -294,38 +304,7 @@ static void birth(struct world *w)
 	}
 	world_await(w, false, lacks_readiness);
 	for (unsigned i = 0; i < STREAMS; i++) queue_create(w, i);
-}
-
-static void world_run(struct world *w, uint64_t ns)
-{
-	for (uint64_t until = sim_now_ns(w->sim) + ns; sim_now_ns(w->sim) < until;) world_step(w, true);
-}
-
-static void machine_switch_off(struct machine *m)
-{
-	sim_node_crash(m->sim, SIM_POWER);
-	m->boot_at_ns = UINT64_MAX;
-	sim_run_for(m->world->sim, MILLIS(1));
-}
-
-/* S22: two of three nodes acknowledge messages. All stop, and one of the two comes back with an older copy of its disk.
- * With the third node it would be a majority that lacks the messages. */
-static void older_copy_meets_lagging_node(struct world *w)
-{
-	unsigned first = machine_has_only_replica(&w->machines[0]) ? 1 : 0;
-	struct machine *restored = &w->machines[first], *lagging = &w->machines[first + 1];
-	machine_switch_off(restored);
-	struct sim_image *copy = sim_disk_save(restored->sim);
-	faults_heal(w);
-	world_await(w, true, lacks_readiness);
-	machine_switch_off(lagging);
-	world_run(w, SECONDS(6));
-	for (unsigned i = 0; i < w->machine_count; i++) machine_switch_off(&w->machines[i]);
-	sim_disk_restore(restored->sim, copy);
-	sim_image_free(copy);
-	faults_heal(w);
-	world_await(w, true, lacks_readiness);
-	sim_count(w->sim, "older copy met a lagging node");
+	w->has_load = true;
 }
 
 static void count_installs(struct world *w)
@@ -334,6 +313,9 @@ static void count_installs(struct world *w)
 		const struct node *n = machine_node(&w->machines[i]);
 		if (n && n->diag.counter[COUNTER_raft_installs]) sim_count(w->sim, "node with an install");
 		if (n && n->diag.counter[COUNTER_raft_doubts_ended]) sim_count(w->sim, "node with a repair");
+		for (struct log_group *l = n ? log_group_after(n->jetstream.log, 0) : NULL; l;
+			l = log_group_after(n->jetstream.log, log_group_id(l)))
+			if (raft_is_vacant(l)) sim_count(w->sim, "vacant replica");
 	}
 }
 
@@ -341,21 +323,20 @@ static void batch_count(void *arg, const char *name, uint64_t count) { sim_batch
 
 static bool seed_run(struct batch *b, uint64_t seed)
 {
+	/* Every fourth seed has five nodes. */
+	static const enum scenario scenarios[] = { SCENARIO_NONE, SCENARIO_OLDER_COPY, SCENARIO_OLDER_SOLE_VOTER,
+		SCENARIO_REMOVED, SCENARIO_LOWERED, SCENARIO_MAJORITY_LOST, SCENARIO_MOVED, SCENARIO_MAJORITY_LOST,
+		SCENARIO_NONE, SCENARIO_OLDER_COPY, SCENARIO_NONE, SCENARIO_NONE };
 	struct world *w = NEW(struct world);
 	w->sim = sim_new(seed);
 	w->bug = b->bug;
 	w->is_traced = b->is_traced;
 	w->machine_count = seed % 4 == 3 ? 5 : 3;
 	birth(w);
-	if (seed % 4 == 2 || b->variant == WITH_DEAD_LETTERS) w->dead = dead_world_new(w);
-	if (w->machine_count == 3 && (seed % 4 == 1 || b->variant == ONLY_OLDER_COPY)) older_copy_meets_lagging_node(w);
+	if (seed % 4 == 2 || b->variant == SCENARIO_DEAD_LETTERS) w->dead = dead_world_new(w);
 	if (seed % 2 && !b->variant) links_break(w);
-	for (uint64_t until = b->variant == ONLY_OLDER_COPY ? 0 : sim_now_ns(w->sim) + FAULTS_NS;
-		sim_now_ns(w->sim) < until && !w->violation[0];) {
-		world_step(w, true);
-		if (sim_chance(w->sim, PPM / 150)) fault_inject(w);
-		if (sim_chance(w->sim, PPM / 100)) admin_meddle(w);
-	}
+	scenario_run(w, b->variant ? (enum scenario)b->variant : scenarios[seed % COUNT_OF(scenarios)]);
+	if (!b->variant || b->variant == SCENARIO_DEAD_LETTERS) world_run(w, FAULTS_NS, true);
 	audit(w);
 	count_installs(w);
 	sim_counts(w->sim, batch_count, b);
@@ -382,6 +363,7 @@ static const struct batch_floor floors[] = {
 	{ "fault: disk restored", 0.1 },
 	{ "fault: file damaged", 0.1 },
 	{ "node with an install", 0.2 },
+	{ "vacant replica", 0.5 },
 	{ "replica read", 3 },
 	{ "link bridged", 0.2 },
 	{ "slow link", 0.2 },
@@ -389,10 +371,13 @@ static const struct batch_floor floors[] = {
 
 static const struct batch_bug bugs[] = {
 	{ "bug_ack_before_durable", 10, 0 },
-	{ "bug_s22_restored_votes", 20, ONLY_OLDER_COPY },
-	{ "bug_dead_letter_not_replayed", 5, WITH_DEAD_LETTERS },
-	{ "bug_dead_letter_outlives_ack", 5, WITH_DEAD_LETTERS },
-	{ "bug_dead_letter_compacted", 20, WITH_DEAD_LETTERS },
+	{ "bug_s22_restored_votes", 20, SCENARIO_OLDER_COPY },
+	{ "bug_s22_copy_forgotten", 20, SCENARIO_OLDER_SOLE_VOTER },
+	{ "bug_s21a_unconfirmed", 10, SCENARIO_MOVED },
+	{ "bug_s24_any_survivor", 10, SCENARIO_MAJORITY_LOST },
+	{ "bug_dead_letter_not_replayed", 5, SCENARIO_DEAD_LETTERS },
+	{ "bug_dead_letter_outlives_ack", 5, SCENARIO_DEAD_LETTERS },
+	{ "bug_dead_letter_compacted", 20, SCENARIO_DEAD_LETTERS },
 };
 
 int main(int argc, char **argv)

@@ -2,7 +2,8 @@
 /* cluster_world — the world of cluster_sim: three or five complete nodes, from the parser to the disk, and their clients.
  *
  *   cluster_sim.c      a seed: birth, load under faults, healing, audit     cluster_nodes.c   starts nodes; faults
- *   cluster_clients.c  publishers, workers, an administrator; what they were promised */
+ *   cluster_clients.c  publishers, workers, an administrator; what they were promised
+ *   cluster_scenarios.c  sequences of faults and commands that random seeds do not reach */
 #ifndef THEBES_TESTS_SIM_CLUSTER_WORLD_H
 #define THEBES_TESTS_SIM_CLUSTER_WORLD_H
 
@@ -58,6 +59,7 @@ struct queue {
 struct world {
 	struct sim *sim;
 	const char *bug;
+	bool has_load;             /* the streams exist */
 	bool is_traced, is_ending; /* is_ending: no new messages */
 	char violation[600];
 	unsigned machine_count;
@@ -75,14 +77,33 @@ struct world {
 void world_violated(struct world *w, const char *fmt, ...) printf_like(2, 3);
 void world_trace(const struct world *w, const char *fmt, ...) printf_like(2, 3);
 void world_step(struct world *w, bool with_load);
+void world_run(struct world *w, uint64_t ns, bool with_faults);
+/* Runs until `lacks` returns false. Else the text that it appended is a violation. */
 void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w, struct buf *what));
+bool lacks_readiness(struct world *w, struct buf *what);
+bool lacks_acks(struct world *w, struct buf *what);
+bool lacks_equality(struct world *w, struct buf *what);
+/* Repeats a request until its answer is no error, and contains `wanted`; w->answer has it. */
+void world_request(struct world *w, const char *subject, const char *body, const char *wanted);
+
+/* ---- cluster_scenarios.c ---- */
+
+enum scenario {
+	SCENARIO_NONE,
+	SCENARIO_DEAD_LETTERS, /* only random faults, with cluster_dead_letters.c */
+	SCENARIO_OLDER_COPY,
+	SCENARIO_OLDER_SOLE_VOTER,
+	SCENARIO_LOWERED,
+	SCENARIO_MOVED,
+	SCENARIO_REMOVED, /* needs five nodes */
+	SCENARIO_MAJORITY_LOST,
+};
+void scenario_run(struct world *w, enum scenario scenario);
 
 /* ---- cluster_links.c ---- */
 
 void links_break(struct world *w); /* slows a link down, breaks it, and checks that clients are served meanwhile */
 
-/* Repeats a request until its answer is no error; w->answer has it. */
-void world_request(struct world *w, const char *subject, const char *body);
 struct stream *replica_of(const struct machine *m, const char *name); /* NULL */
 /* Reads from this replica's own log. Returns true if the first message is read->from; release `read` then. */
 bool replica_read(struct machine *m, struct stream *s, struct stream_read *read);
@@ -99,7 +120,9 @@ void dead_world_audit(struct dead_world *d);
 struct node *machine_node(const struct machine *m); /* NULL unless it serves */
 /* Returns the reason why the node is not ready, as /healthz does; NULL if it is. Borrowed until the next call. */
 const char *machine_trouble(const struct machine *m);
-bool machine_has_only_replica(const struct machine *m); /* of a stream; its disk must not lose data */
+bool machine_has_replica(const struct machine *m, const struct queue *q);
+/* Returns true if it has a replica of a stream with fewer than three: its disk must not lose data. */
+bool machine_is_needed(const struct machine *m);
 void machine_stop(struct machine *m);
 void machines_boot_due(struct world *w);
 void fault_inject(struct world *w);
@@ -113,7 +136,7 @@ void clients_step(struct world *w, bool with_load);
 /* Sends a request of the administrator; w->answer has the reply, if any, when w->is_asking is false again. */
 void admin_ask(struct world *w, const char *subject, const char *body);
 uint64_t ack_subject_seq(struct slice reply);
-void admin_meddle(struct world *w); /* moves a leader, updates a stream, makes or deletes another one */
+void admin_meddle(struct world *w); /* moves a leader or a replica, updates a stream, makes or deletes another one */
 void queue_config_print(struct buf *b, const struct queue *q, unsigned replicas);
 /* Checks a stored message against everything that the clients have seen, and records it. */
 void queue_saw(struct world *w, struct queue *q, uint64_t seq, struct slice payload);

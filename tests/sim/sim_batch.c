@@ -143,20 +143,45 @@ static uint64_t floors_missed(const struct batch *b, const struct sim_tally *t, 
 	return missed;
 }
 
+/* Returns false if the file exists and has no seed. */
+static bool resume_read(struct batch *b)
+{
+	char line[32] = "";
+	FILE *f = b->resume_path ? fopen(b->resume_path, "r") : NULL;
+	if (!f) return !b->resume_path || errno == ENOENT;
+	bool has_line = fgets(line, sizeof line, f) != NULL;
+	(void)fclose(f);
+	return has_line && slice_to_u64(slice_of(line, strcspn(line, "\n")), &b->seed) == OK;
+}
+
+/* Replaces the file in one step, because the batch may be killed at any time. */
+static bool resume_write(const struct batch *b, uint64_t seed)
+{
+	struct buf temporary = { 0 };
+	buf_printf(&temporary, "%s.new", b->resume_path);
+	FILE *f = fopen(buf_str(&temporary), "w");
+	if (f) (void)fprintf(f, "%" PRIu64 "\n", seed);
+	bool is_written = f && fclose(f) == 0 && rename(buf_str(&temporary), b->resume_path) == 0;
+	if (!is_written) perror(b->resume_path);
+	buf_deinit(&temporary);
+	return is_written;
+}
+
 static int seeds_run(struct batch *b)
 {
 	struct sim_tally tally = { 0 };
 	uint64_t bad = 0, died = 0, done = 0, missed = 0;
 	double begin = real_s();
-	while (done < b->seeds && !(b->is_expected && bad)) {
+	while ((b->wanted_s ? real_s() - begin < (double)b->wanted_s : done < b->seeds) && !(b->is_expected && bad)) {
 		if (b->budget_s && real_s() - begin >= (double)b->budget_s) break;
 		const uint64_t seed = b->seed + done++;
 		const enum verdict v = seed_fork(b, seed, &tally);
 		died += v >= SEED_ASSERTED;
 		bad += b->bug ? is_found(b, seed, v) : v != SEED_CLEAN;
+		if (b->resume_path && !bad && !resume_write(b, seed + 1)) bad++;
 	}
 	/* A batch that was stopped before its last seed does not pass. */
-	const bool is_short = !b->is_expected && done < b->seeds;
+	const bool is_short = !b->is_expected && !b->wanted_s && done < b->seeds;
 	if (!b->is_expected) sim_tally_print(&tally, stdout);
 	if (!b->bug && done >= FLOORS_FROM_SEEDS) missed = floors_missed(b, &tally, done);
 	(void)printf("== %s%s seeds %llu from %llu, violations %llu, died %llu, floors missed %llu, %.1f s\n",
@@ -210,7 +235,8 @@ static int bugs_run(struct batch *b)
 static int usage(const char *name)
 {
 	(void)fprintf(stderr,
-		"usage: %s [--seeds N] [--seed S] [--trace] [--quiet] [--bug NAME] [--expect] [--bugs] [own options]\n",
+		"usage: %s [--seeds N | --seconds N] [--seed S] [--resume FILE] [--trace] [--quiet] [--bug NAME] "
+		"[--expect] [--bugs] [own options]\n",
 		name);
 	return 2;
 }
@@ -247,9 +273,15 @@ static bool value_take(struct batch *b, const char *arg, const char *value)
 		if (k) bug_plant(b, k);
 		return true;
 	}
+	if (strcmp(arg, "--resume") == 0) {
+		b->resume_path = value;
+		return true;
+	}
 	if (slice_to_u64(slice_of_str(value), &v) != OK) return false;
 	if (strcmp(arg, "--seeds") == 0)
 		b->seeds = v;
+	else if (strcmp(arg, "--seconds") == 0)
+		b->wanted_s = v;
 	else if (strcmp(arg, "--seed") == 0)
 		b->seed = v;
 	else
@@ -268,6 +300,7 @@ int sim_batch_main(struct batch *b, int argc, char **argv)
 		i++;
 	}
 	if (budget && slice_to_u64(slice_of_str(budget), &b->budget_s) != OK) return usage(argv[0]);
+	if (!resume_read(b)) return usage(argv[0]);
 	(void)setvbuf(stdout, NULL, _IOLBF, 0);
 	return b->with_bugs ? bugs_run(b) : seeds_run(b);
 }

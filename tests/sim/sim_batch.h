@@ -4,6 +4,9 @@
  * them fails.
  *
  *   --seeds N --seed S --quiet --trace   N seeds, starting at S
+ *   --seconds N                          instead of --seeds: as many seeds as begin within N seconds of real time
+ *   --resume FILE                        starts at the seed in FILE, if it exists, and keeps in it the first seed that has
+ *                                        not passed
  *   --bug NAME [--expect]                enables this failpoint; --expect: the bug must be found, and the batch ends with
  *                                        the first such seed. Only a violation that the oracle finds counts, on a seed
  *                                        that passes without the bug
@@ -40,7 +43,8 @@ struct batch {
 	/* Set from the command line and the table. */
 	uint64_t seeds, seed, budget_s;
 	bool is_quiet, is_traced, is_expected, with_bugs, is_hushed;
-	const char *bug;
+	uint64_t wanted_s; /* --seconds */
+	const char *bug, *resume_path;
 	unsigned variant;
 	int to; /* the parent, in a child */
 };

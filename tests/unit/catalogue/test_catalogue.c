@@ -481,7 +481,7 @@ static void hostile_entries_are_not_applied(void **state)
 	assert_false(apply(&b, CATALOGUE_SET, SLICE("short")));
 	assert_false(apply(&b, CATALOGUE_SET, slice_first(buf_slice(&row), row.n - 1)));
 	assert_false(apply(&b, 0, buf_slice(&row)));
-	assert_false(apply(&b, CATALOGUE_MEMBER + 1, buf_slice(&row)));
+	assert_false(apply(&b, CATALOGUE_LEAVE + 1, buf_slice(&row)));
 	assert_int_equal(catalogue_hash(b.catalogue), hash);
 	/* readable rows without a meaning change nothing: another group's id, an id that was assigned */
 	row.n = 0;

@@ -274,7 +274,7 @@ static const struct {
 	{ FRAME_APPEND_RESULT, BODY, 0, "the term is absurd" },
 	{ FRAME_APPEND_RESULT, BODY + 8, FAR_TOO_LARGE, "an index is absurd" },
 	{ FRAME_APPEND_RESULT, BODY + 16, FAR_TOO_LARGE, "an index is absurd" },
-	{ FRAME_APPEND_RESULT, BODY + 24, 2, "unknown flags" },
+	{ FRAME_APPEND_RESULT, BODY + 24, 4, "unknown flags" },
 	{ FRAME_APPEND_RESULT, BODY + 32, 0, "its slots take nothing, or too much" },
 	{ FRAME_APPEND_RESULT, BODY + 32, FAR_TOO_LARGE, "its slots take nothing, or too much" },
 	{ FRAME_VOTE, BODY, 0, "the last entry is of a later term than the message" },

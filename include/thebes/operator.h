@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* operator — the changes of a cluster that only an operator may decide. Part of the module membership.
+ *
+ *   init      founds a cluster although founders are missing (S23)
+ *   remove    takes a member out of the cluster; its replicas move to the others
+ *   recover   continues groups that have lost their majority, from the best replica that is left (S24)
+ *   leave     turns the store of a member into that of a single node; no server runs
+ *
+ * Loop thread only. */
+#ifndef THEBES_OPERATOR_H
+#define THEBES_OPERATOR_H
+
+#include "thebes/membership.h"
+
+/* Returns false, with the reason, if this node cannot found a cluster with the nodes that are connected. Else the
+ * founding has begun. */
+must_check bool operator_init(struct membership *m, struct buf *why);
+
+/* `done` is called once, possibly before the request has returned. With OK, `text` has JSON fields, each behind a comma.
+ * With ERR_INVALID it is a sentence with the reason. ERR_NOT_FOUND: no such member. After other errors the request can be
+ * repeated. The text is borrowed for the call. */
+struct operator_req {
+	void (*done)(struct operator_req *r, enum err e, struct buf *text);
+};
+/* On the leader of the catalogue. Repeat it until the field `remaining`, the groups that still have the member, is 0. */
+void operator_remove(struct membership *m, const char *name, struct operator_req *r);
+/* On any node. The field `groups` lists those that cannot elect a leader. With `accepts_loss` their recovery begins. */
+void operator_recover(struct membership *m, bool accepts_loss, struct operator_req *r);
+
+/* ---- offline ---- */
+
+struct leave_options {
+	const char *dir; /* of the store */
+	const struct state_ops *state;
+	bool accepts_loss; /* false: only reports */
+	/* Called for each stream. is_kept: this store has a replica, which ends with last_seq. */
+	void (*stream)(void *arg, const struct catalogue_stream *row, bool is_kept, uint64_t last_seq);
+	/* Called once, from a timer; the loop has nothing left to do then. `why` is empty after a success. */
+	void (*done)(void *arg, const char *why);
+	void *arg;
+};
+/* Opens the store, blocking, and continues when the loop runs. The options are borrowed until `done`. */
+void operator_leave(struct io *io, struct diag *diag, const struct leave_options *options);
+/* Returns true if operator_leave has begun to change the store, and did not finish. */
+bool operator_leave_is_unfinished(const struct log *log);
+
+#endif

@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Requests that change the members of a stream or of the cluster (docs/cluster.md).
+ *
+ *   STREAM.PEER.REMOVE.<stream>   {"peer":name}            for the stream's account
+ *   SERVER.REMOVE                 {"peer":name}            these three concern all accounts: see auth_is_operator
+ *   THEBES.CLUSTER.INIT
+ *   THEBES.CLUSTER.RECOVER        {"accept_loss":true}     without it, only reports */
+#include "api_internal.h"
+
+#include <jansson.h>
+
+static void answer_success(struct api_request *r)
+{
+	struct buf b = { 0 };
+	buf_append_str(&b, ",\"success\":true");
+	api_answer(r, &b);
+}
+
+/* Returns the name in the field `peer`, owned by the caller. NULL: the request is answered. */
+static char *request_peer(struct api_request *r)
+{
+	struct slice peer = SLICE_NULL;
+	const struct js_param params[] = { { "peer", JS_TEXT, &peer } };
+	json_t *root;
+	if (!api_body(r, params, COUNT_OF(params), &root)) return NULL;
+	char *name = peer.n ? api_text(peer) : NULL;
+	json_decref(root);
+	if (!name) api_refuse(r, JS_BAD_REQUEST, "peer must be the name of a node");
+	return name;
+}
+
+/* ---- a replica of a stream ---- */
+
+static void peer_removed(struct catalogue_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, catalogue_req);
+	if (q->result == OK)
+		api_after_spread(r, answer_success);
+	else
+		api_refuse_err(r, q->result);
+}
+
+/* As with nats-server, the answer means that the move has begun. */
+void api_peer_remove(struct api_request *r)
+{
+	char *name = api_is_clustered(r) && api_station(r) ? request_peer(r) : NULL;
+	if (!name) return;
+	const struct catalogue_stream *row =
+		catalogue_find(r->api->catalogue, r->account->name, slice_of_str(r->stream));
+	r->catalogue_req = (struct catalogue_req) { .done = peer_removed };
+	enum err e = row ? membership_move_replica(r->api->membership, row, name, &r->catalogue_req) : ERR_NOT_LEADER;
+	mem_free(name);
+	if (e == ERR_NOT_FOUND)
+		api_refuse(r, JS_PEER_NOT_MEMBER, NULL);
+	else if (e == ERR_LIMIT)
+		api_refuse(r, JS_PEER_REMAP, "no other node can take the replica: add a node, or lower the replicas");
+	else if (e != OK)
+		api_refuse(r, JS_UNAVAILABLE, NULL);
+}
+
+/* ---- the cluster ---- */
+
+/* Returns false if the request is answered. */
+static bool is_from_operator(struct api_request *r)
+{
+	if (!api_is_clustered(r)) return false;
+	if (auth_is_operator(r->api->stations->auth, r->account)) return true;
+	api_refuse(r, JS_BAD_REQUEST, "only users of the system account may change the cluster");
+	return false;
+}
+
+static void operator_done(struct operator_req *q, enum err e, struct buf *text)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, operator_req);
+	struct buf fields = { 0 };
+	if (e == OK) {
+		buf_append_slice(&fields, buf_slice(text));
+		api_answer(r, &fields);
+	} else if (e == ERR_INVALID) {
+		api_refuse(r, JS_BAD_REQUEST, buf_str(text));
+	} else if (e == ERR_NOT_FOUND) {
+		api_refuse(r, JS_SERVER_NOT_MEMBER, NULL);
+	} else {
+		api_refuse_err(r, e);
+	}
+}
+
+void api_server_remove(struct api_request *r)
+{
+	char *name = is_from_operator(r) ? request_peer(r) : NULL;
+	if (!name) return;
+	r->operator_req.done = operator_done;
+	operator_remove(r->api->membership, name, &r->operator_req);
+	mem_free(name);
+}
+
+void api_cluster_init(struct api_request *r)
+{
+	struct buf why = { 0 };
+	if (!is_from_operator(r)) return;
+	if (operator_init(r->api->membership, &why))
+		answer_success(r);
+	else
+		api_refuse(r, JS_BAD_REQUEST, buf_str(&why));
+	buf_deinit(&why);
+}
+
+void api_cluster_recover(struct api_request *r)
+{
+	bool accepts_loss = false;
+	const struct js_param params[] = { { "accept_loss", JS_BOOL, &accepts_loss } };
+	json_t *root;
+	if (!is_from_operator(r) || !api_body(r, params, COUNT_OF(params), &root)) return;
+	json_decref(root);
+	r->operator_req.done = operator_done;
+	operator_recover(r->api->membership, accepts_loss, &r->operator_req);
+}

@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes cluster leave DIR`: turns the store of a stopped member into that of a single node. Without --accept-loss it
+ * reports which streams the store has. */
+#include "cli_internal.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "thebes/io_uv.h"
+#include "thebes/operator.h"
+
+struct leaving {
+	const struct options *o;
+	struct io *io;
+	int code;
+};
+
+static void leaving_on_stream(void *arg, const struct catalogue_stream *row, bool is_kept, uint64_t last_seq)
+{
+	const struct leaving *l = arg;
+	if (l->o->json) {
+		json_t *line = json_pack("{s:s%,s:s%,s:b,s:I}", "account", row->account.p, row->account.n, "stream",
+			row->name.p, row->name.n, "kept", is_kept, "last_seq", (json_int_t)(is_kept ? last_seq : 0));
+		(void)output_json(line);
+		json_decref(line);
+		return;
+	}
+	(void)printf("stream %.*s", SLICE_FMT(row->name));
+	if (!slice_eq(row->account, AUTH_ACCOUNT_GLOBAL)) (void)printf(" of account %.*s", SLICE_FMT(row->account));
+	if (is_kept)
+		(void)printf(" is kept up to sequence %llu; later messages are only in the cluster\n",
+			(unsigned long long)last_seq);
+	else
+		(void)printf(" is dropped: this store has no replica of it\n");
+}
+
+static void leaving_done(void *arg, const char *why)
+{
+	struct leaving *l = arg;
+	(void)fflush(stdout);
+	if (*why)
+		l->code = cli_fail(l->o, "%s", why);
+	else if (!l->o->accept_loss)
+		l->code = cli_fail(l->o,
+			"the store is still a member. To accept this: thebes cluster leave %s --accept-loss",
+			l->o->args[0]);
+	else if (!l->o->json)
+		(void)printf("the store is that of a single node now: start the server without its cluster block\n");
+	io_uv_stop(l->io);
+}
+
+static void leaving_on_log_line(void *arg, enum diag_level level, const char *line, size_t n)
+{
+	const struct leaving *l = arg;
+	(void)level;
+	cli_warn(l->o, "%.*s", (int)n, line);
+}
+
+/* Accepts the configured directory and the store in it. Returns false if neither is a store: the log would create one. */
+static bool store_find(struct buf *dir, const char *named)
+{
+	static const char *const places[] = { "/jetstream", "" };
+	struct buf path = { 0 };
+	for (size_t i = 0; i < 2 * COUNT_OF(places) && !dir->n; i++) {
+		buf_clear(&path);
+		buf_printf(&path, "%s%s/identity.%zu", named, places[i / 2], i % 2);
+		if (access(buf_str(&path), F_OK) == 0) buf_printf(dir, "%s%s", named, places[i / 2]);
+	}
+	buf_deinit(&path);
+	return dir->n > 0;
+}
+
+int cli_cluster_leave(struct nats_conn *conn, const struct options *o)
+{
+	struct leaving l = { .o = o, .code = EXIT_DONE };
+	struct buf dir = { 0 };
+	struct diag diag;
+	(void)conn;
+	if (!store_find(&dir, o->args[0])) return cli_fail(o, "%s is not a store of Thebes", o->args[0]);
+	if (io_uv_new(&l.io) != OK) {
+		buf_deinit(&dir);
+		return cli_fail(o, "no event loop: %s", err_text(ERR_FILES));
+	}
+	const struct leave_options options = { buf_str(&dir), &state_lmdb, o->accept_loss, leaving_on_stream,
+		leaving_done, &l };
+	diag_init(&diag, DIAG_ERROR, leaving_on_log_line, &l);
+	operator_leave(l.io, &diag, &options);
+	io_uv_run(l.io);
+	io_uv_free(l.io);
+	diag_deinit(&diag);
+	buf_deinit(&dir);
+	return l.code;
+}

@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes cluster remove` and `thebes cluster init`. Both ask again until the cluster has done its work. */
+#include "cli_internal.h"
+
+#include <stdio.h>
+
+#define PAUSE_NS MILLIS(200)
+enum { FAILURES_MAX = 10, POLLS_PER_LINE = 50, FOUNDING_POLLS_MAX = 150 };
+enum { ERROR_UNAVAILABLE = 10008 };
+
+json_t *cluster_request(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
+{
+	struct api_failure failure = { 0 };
+	json_t *answer = NULL;
+	for (unsigned i = 0; !answer && i < FAILURES_MAX; i++) {
+		if (i) cluster_pause(conn);
+		answer = api_try(conn, o, json_incref(body), &failure, "%s", subject);
+		if (!answer && failure.code != ERROR_UNAVAILABLE && failure.code != API_NO_REPLY) break;
+	}
+	json_decref(body);
+	if (!answer) (void)cli_fail(o, "%s", failure.text);
+	return answer;
+}
+
+/* Answers the server's PINGs meanwhile. A late reply is dropped, and the next request notices a broken connection. */
+void cluster_pause(struct nats_conn *conn)
+{
+	struct wire_op op;
+	(void)nats_conn_next(conn, PAUSE_NS, &op);
+}
+
+static void removal_progress_print(const struct options *o, json_t *answer)
+{
+	const char *stream = reply_text(answer, "waits_for");
+	if (o->json) return;
+	(void)printf("replicas that still have to move: %lld%s%s\n", reply_number(answer, "remaining"),
+		*stream ? ", among them that of stream " : "", stream);
+	(void)fflush(stdout);
+}
+
+int cli_cluster_remove(struct nats_conn *conn, const struct options *o)
+{
+	const char *node = o->args[0];
+	if (!cli_can_confirm(o)) return cli_usage_error(o, "add -y to remove node %s without a question", node);
+	if (!cli_confirm(o, "remove node %s from the cluster?", node)) return EXIT_FAILED;
+	for (unsigned polls = 1;; polls++) {
+		json_t *answer = cluster_request(conn, o, "SERVER.REMOVE", json_pack("{s:s}", "peer", node));
+		if (!answer) return EXIT_FAILED;
+		bool is_done = reply_number(answer, "remaining") == 0;
+		if (is_done && o->json)
+			(void)output_json(answer);
+		else if (is_done)
+			(void)printf(
+				"node %s is removed, and no stream needs it: stop it, and delete its store\n", node);
+		else if (polls % POLLS_PER_LINE == 0)
+			removal_progress_print(o, answer);
+		json_decref(answer);
+		if (is_done) return EXIT_DONE;
+		cluster_pause(conn);
+	}
+}
+
+static int founding_await(struct nats_conn *conn, const struct options *o)
+{
+	for (unsigned polls = 0; polls < FOUNDING_POLLS_MAX; polls++) {
+		json_t *answer = cluster_request(conn, o, "THEBES.CLUSTER.INFO", NULL);
+		if (!answer) return EXIT_FAILED;
+		bool is_done = *reply_text(answer, "cluster.leader") != '\0';
+		if (is_done && o->json)
+			(void)output_json(reply_field(answer, "cluster"));
+		else if (is_done)
+			(void)printf("cluster %s is founded; the other nodes join when they start\n",
+				reply_text(answer, "cluster.name"));
+		json_decref(answer);
+		if (is_done) return EXIT_DONE;
+		cluster_pause(conn);
+	}
+	return cli_fail(o, "the cluster has no leader yet: see the logs of its nodes");
+}
+
+int cli_cluster_init(struct nats_conn *conn, const struct options *o)
+{
+	if (!cli_can_confirm(o)) return cli_usage_error(o, "add -y to found the cluster without a question");
+	if (!cli_confirm(o, "a node that belongs to an earlier cluster cannot join the new one. Found a new cluster?"))
+		return EXIT_FAILED;
+	json_t *answer = api_request(conn, o, "THEBES.CLUSTER.INIT", NULL, 0, NULL);
+	if (!answer) return EXIT_FAILED;
+	json_decref(answer);
+	return founding_await(conn, o);
+}

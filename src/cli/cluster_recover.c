@@ -1,0 +1,130 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes cluster recover`: continues the catalogue and the streams that have lost their majority. Without --accept-loss
+ * it reports what may be missing, and changes nothing. */
+#include "cli_internal.h"
+
+#include <stdio.h>
+
+enum { IDLE_POLLS_MAX = 100 }; /* without a recovery in progress */
+
+static json_t *groups_request(struct nats_conn *conn, const struct options *o, bool accepts_loss)
+{
+	json_t *answer =
+		cluster_request(conn, o, "THEBES.CLUSTER.RECOVER", json_pack("{s:b}", "accept_loss", accepts_loss));
+	json_t *groups = json_incref(json_object_get(answer, "groups"));
+	json_decref(answer);
+	return groups;
+}
+
+static size_t groups_count(json_t *groups, const char *state)
+{
+	json_t *group;
+	size_t i, count = 0;
+	json_array_foreach(groups, i, group) count += reply_is(group, "state", state);
+	return count;
+}
+
+static void loss_print(json_t *group)
+{
+	(void)printf("can continue from its replica on node %s.\n", reply_text(group, "node"));
+	if (reply_field(group, "catalogue"))
+		(void)printf("  Streams that were created, changed or deleted while that node was behind may be as "
+			     "before.\n");
+	else
+		(void)printf("  Messages after sequence %lld may be missing, and their sequences are used again. "
+			     "Consumers may get messages again.\n",
+			reply_number(group, "last_seq"));
+	if (reply_field(group, "damaged"))
+		(void)printf("  That replica is damaged: what cannot be read from it is lost too.\n");
+}
+
+static void stuck_group_print(const struct options *o, json_t *group)
+{
+	static const struct {
+		const char *state, *text;
+	} texts[] = {
+		{ "recovering", "is being recovered." },
+		{ "starting", "has a replica that is still starting: try again." },
+		{ "stopped", "has a replica that is stopped: see the logs of the nodes." },
+		{ "lost", "has no replica with data: bring a store back, or delete it." },
+	};
+	if (o->json) {
+		(void)output_json(group);
+		return;
+	}
+	if (reply_field(group, "catalogue"))
+		(void)printf("The catalogue of streams ");
+	else if (reply_is(group, "account", "$G"))
+		(void)printf("Stream %s ", reply_text(group, "stream"));
+	else
+		(void)printf("Stream %s of account %s ", reply_text(group, "stream"), reply_text(group, "account"));
+	if (reply_is(group, "state", "no_majority")) loss_print(group);
+	for (size_t i = 0; i < COUNT_OF(texts); i++)
+		if (reply_is(group, "state", texts[i].state)) (void)printf("%s\n", texts[i].text);
+}
+
+/* Prints the groups that are not in `shown` yet, and adds them. */
+static void groups_print(const struct options *o, json_t *groups, json_t *shown)
+{
+	struct buf key = { 0 };
+	json_t *group;
+	size_t i;
+	json_array_foreach(groups, i, group)
+	{
+		bool is_passing = reply_is(group, "state", "recovering") || reply_is(group, "state", "starting");
+		buf_clear(&key);
+		buf_printf(&key, "%s %s %s", reply_text(group, "state"), reply_text(group, "account"),
+			reply_text(group, "stream"));
+		if ((o->accept_loss && is_passing) || json_object_get(shown, buf_str(&key))) continue;
+		(void)json_object_set_new(shown, buf_str(&key), json_true());
+		stuck_group_print(o, group);
+	}
+	buf_deinit(&key);
+	(void)fflush(stdout);
+}
+
+/* A request starts a limited number of recoveries, so it is repeated until nothing is left that it could recover. */
+static int recover_all(struct nats_conn *conn, const struct options *o, json_t *shown)
+{
+	for (unsigned idle_polls = 0; idle_polls < IDLE_POLLS_MAX; cluster_pause(conn)) {
+		json_t *groups = groups_request(conn, o, true);
+		if (!groups) return EXIT_FAILED;
+		size_t count = json_array_size(groups),
+		       hopeless = groups_count(groups, "lost") + groups_count(groups, "stopped");
+		size_t shown_before = json_object_size(shown);
+		groups_print(o, groups, shown);
+		bool is_idle = !groups_count(groups, "recovering") && json_object_size(shown) == shown_before;
+		idle_polls = is_idle ? idle_polls + 1 : 0;
+		json_decref(groups);
+		if (count > hopeless) continue;
+		if (hopeless) return cli_fail(o, "not everything could be recovered");
+		if (!o->json)
+			(void)printf(json_object_size(shown)
+					     ? "recovered: the other replicas are being refilled\n"
+					     : "every stream has a majority: there is nothing to recover\n");
+		return EXIT_DONE;
+	}
+	return cli_fail(o, "the recovery makes no progress: see the logs of the nodes that are named above");
+}
+
+static int recover_report(struct nats_conn *conn, const struct options *o, json_t *shown)
+{
+	json_t *groups = groups_request(conn, o, false);
+	if (!groups) return EXIT_FAILED;
+	size_t count = json_array_size(groups), recoverable = groups_count(groups, "no_majority");
+	groups_print(o, groups, shown);
+	json_decref(groups);
+	if (recoverable)
+		return cli_fail(o, "nothing was changed. To accept the loss: thebes cluster recover --accept-loss");
+	if (count) return cli_fail(o, "nothing can be recovered now");
+	if (!o->json) (void)printf("every stream has a majority: there is nothing to recover\n");
+	return EXIT_DONE;
+}
+
+int cli_cluster_recover(struct nats_conn *conn, const struct options *o)
+{
+	json_t *shown = json_object();
+	int code = o->accept_loss ? recover_all(conn, o, shown) : recover_report(conn, o, shown);
+	json_decref(shown);
+	return code;
+}

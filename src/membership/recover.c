@@ -1,0 +1,187 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* recover — continues groups whose majority is lost or in doubt, when an operator accepts the loss (S24).
+ *
+ *   survey of all nodes ─> a group in which no majority can vote ─> its best replica becomes the only member
+ *                       ─> its leader adds the others again (steer.c), and each gets a snapshot
+ *
+ * Every member must answer, with its own store or an empty one. A member that is only cut off could otherwise be part of
+ * a majority that goes on, and the group would have two leaders. */
+#include "survey.h"
+
+#include "thebes/js_json.h"
+
+enum { RECOVERIES_MAX = 32 }; /* that one request starts */
+
+enum verdict {
+	GROUP_CAN_ELECT,
+	GROUP_LACKS_MAJORITY,
+	GROUP_IS_RECOVERING,
+	GROUP_IS_BUSY,
+	GROUP_IS_STOPPED,
+	GROUP_IS_LOST
+};
+
+static const char *const verdict_names[] = {
+	[GROUP_LACKS_MAJORITY] = "no_majority",
+	[GROUP_IS_RECOVERING] = "recovering",
+	[GROUP_IS_BUSY] = "starting",
+	[GROUP_IS_STOPPED] = "stopped",
+	[GROUP_IS_LOST] = "lost",
+};
+
+/* ---- judging a group ---- */
+
+/* A sole voter of an older copy raises its term with each start, so the end of its log proves nothing. Among the others,
+ * the log that would win an election has all committed entries that any of them has. */
+static bool replica_is_better(const struct replica_report *a, const struct replica_report *b)
+{
+	if ((a->flags ^ b->flags) & REPLICA_OLDER_COPY) return b->flags & REPLICA_OLDER_COPY;
+	if (a->last_seq != b->last_seq && (a->flags | b->flags) & REPLICA_DAMAGED) return a->last_seq > b->last_seq;
+	if ((a->flags ^ b->flags) & REPLICA_DAMAGED && a->group != CATALOGUE_GROUP) return b->flags & REPLICA_DAMAGED;
+	return a->last_term != b->last_term ? a->last_term > b->last_term : a->last_index > b->last_index;
+}
+
+/* Returns NULL if no replica has data. */
+static const struct replica_report *group_best_replica(const struct membership *m, struct surveyed_group group)
+{
+	const struct replica_report *best = NULL;
+	bool is_reversed = diag_fault(m->diag, FAULT_bug_s24_any_survivor);
+	for (const struct replica_report *r = group.at; r < group.at + group.count; r++)
+		if (r->flags & REPLICA_HAS_DATA && (!best || replica_is_better(r, best) != is_reversed)) best = r;
+	return best;
+}
+
+static bool group_has_majority(struct surveyed_group group, const struct replica_report *best)
+{
+	int votes = 0;
+	for (const struct replica_report *r = group.at; r < group.at + group.count; r++)
+		for (unsigned i = 0; i < best->member_count; i++)
+			votes += best->members[i] == r->node && best->voters >> i & 1 && r->flags & REPLICA_VOTES;
+	return votes > __builtin_popcountll(best->voters) / 2;
+}
+
+static enum verdict group_judge(struct surveyed_group group, const struct replica_report *best)
+{
+	uint64_t flags = 0;
+	for (size_t i = 0; i < group.count; i++) flags |= group.at[i].flags;
+	if (flags & REPLICA_RECOVERING) return GROUP_IS_RECOVERING;
+	if (flags & (REPLICA_LEADS | REPLICA_READ_ONLY))
+		return GROUP_CAN_ELECT; /* or `thebes station recover` applies */
+	if (best && group_has_majority(group, best)) return GROUP_CAN_ELECT;
+	if (flags & REPLICA_BUSY) return GROUP_IS_BUSY;
+	if (flags & REPLICA_STOPPED) return GROUP_IS_STOPPED;
+	return best ? GROUP_LACKS_MAJORITY : GROUP_IS_LOST;
+}
+
+/* ---- the survivor ---- */
+
+struct recovery {
+	struct member_op op;
+	struct group_accept_loss accept;
+	uint64_t group;
+};
+
+static void recovery_done(struct group_accept_loss *a)
+{
+	struct recovery *r = CONTAINER_OF(a, struct recovery, accept);
+	struct membership *m = r->op.membership;
+	const struct log_group *lg = log_group_find(m->log, r->group);
+	if (a->result == OK && lg)
+		diag_line(m->diag, DIAG_WARN,
+			"JetStream: %s continues from its replica on this node; the others are refilled",
+			log_group_label(lg));
+	membership_on_catalogue(m);
+	member_op_free(&r->op);
+}
+
+void recover_on_order(struct membership *m, const struct relay_msg *in)
+{
+	struct group *g = raft_group_find(m->groups, in->group);
+	if (!g || in->number > INT64_MAX || relay_leader(m->relay, in->group)) return;
+	struct group_status s;
+	group_status(g, &s);
+	if (s.is_recovering || (s.is_recovered && s.term > in->number && s.is_sole_voter))
+		return; /* a repeated order */
+	struct recovery *r = member_op_new(m, sizeof *r);
+	r->accept.done = recovery_done;
+	r->group = in->group;
+	enum err e = group_recover_alone(g, in->number, &r->accept);
+	if (e == OK) return;
+	diag_line(m->diag, e == ERR_BUSY ? DIAG_DEBUG : DIAG_ERROR, "JetStream: %s cannot be recovered: %s",
+		log_group_label(group_log(g)),
+		e == ERR_NO_SPACE ? "the disk has no space for a copy of it" : err_text(e));
+	member_op_free(&r->op);
+}
+
+/* ---- the request ---- */
+
+static void recover_order(struct membership *m, struct surveyed_group group, const struct replica_report *best)
+{
+	struct relay_msg order = { .kind = RELAY_MEMBERSHIP, .what = MESSAGE_RECOVER, .group = best->group };
+	for (size_t i = 0; i < group.count; i++) order.number = u64_max(order.number, group.at[i].term);
+	if (best->node == m->self)
+		recover_on_order(m, &order);
+	else
+		(void)relay_send_to(m->relay, best->node, &order);
+}
+
+static void verdict_print(struct buf *b, const struct membership *m, const struct replica_report *any,
+	const struct replica_report *best, enum verdict verdict)
+{
+	buf_printf(b, "{\"state\":\"%s\"", verdict_names[verdict]);
+	if (any->group == CATALOGUE_GROUP) {
+		buf_append_str(b, ",\"catalogue\":true");
+	} else {
+		buf_append_str(b, ",\"account\":");
+		json_string_print(b, any->account);
+		buf_append_str(b, ",\"stream\":");
+		json_string_print(b, any->stream);
+	}
+	if (verdict == GROUP_LACKS_MAJORITY) {
+		const struct peer_node *p = peers_find(m->peers, best->node);
+		buf_append_str(b, ",\"node\":");
+		json_string_print(b, slice_of_str(best->node == m->self ? m->conf->server_name : p ? p->name : ""));
+		if (any->group != CATALOGUE_GROUP)
+			buf_printf(b, ",\"last_seq\":%llu", (unsigned long long)best->last_seq);
+		if (best->flags & REPLICA_DAMAGED) buf_append_str(b, ",\"damaged\":true");
+	}
+	buf_append_byte(b, '}');
+}
+
+static enum err recover_conclude(const struct survey *s, struct buf *text)
+{
+	struct membership *m = s->membership;
+	struct surveyed_group group = { 0 };
+	unsigned listed = 0, started = 0;
+	if (s->offline.n) {
+		buf_printf(text,
+			"node %.*s does not answer, and may have later messages. Start it, or a node with its name and "
+			"an empty store",
+			SLICE_FMT(s->offline));
+		return ERR_INVALID;
+	}
+	buf_append_str(text, ",\"groups\":[");
+	while (survey_next(s, &group)) {
+		const struct replica_report *best = group_best_replica(m, group);
+		enum verdict verdict = group_judge(group, best);
+		if (verdict == GROUP_CAN_ELECT) continue;
+		if (listed++) buf_append_byte(text, ',');
+		verdict_print(text, m, group.at, best, verdict);
+		started += verdict == GROUP_IS_RECOVERING;
+		if (s->argument && verdict == GROUP_LACKS_MAJORITY && started++ < RECOVERIES_MAX)
+			recover_order(m, group, best);
+	}
+	buf_append_byte(text, ']');
+	return OK;
+}
+
+void operator_recover(struct membership *m, bool accepts_loss, struct operator_req *r)
+{
+	struct buf why = { 0 };
+	if (birth_is_over(m)) {
+		survey_start(m, recover_conclude, accepts_loss, r);
+		return;
+	}
+	buf_append_str(&why, "this node belongs to no cluster yet");
+	operator_answer(r, ERR_INVALID, &why);
+}

@@ -1,0 +1,215 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "survey.h"
+
+#include <stdlib.h>
+
+#define ANSWER_WAIT_NS SECONDS(3)
+
+/* ---- the answer of this node ---- */
+
+static uint64_t replica_flags(const struct membership *m, const struct catalogue_stream *row, const struct group *g,
+	const struct group_status *s)
+{
+	struct log_group_info info;
+	log_group_info(group_log(g), &info);
+	bool has_data = !s->is_vacant && !info.state_lost && (s->member_count || s->is_sole_voter);
+	bool is_older_copy = replica_may_be_superseded(m, row, s);
+	const struct {
+		enum replica_flag flag;
+		bool is_set;
+	} facts[] = {
+		{ REPLICA_LEADS, s->leading && !is_older_copy },
+		{ REPLICA_VOTES, s->can_grant_votes && !is_older_copy },
+		{ REPLICA_HAS_DATA, has_data },
+		{ REPLICA_DAMAGED, info.damaged_from != 0 || info.last_readable_index > info.last_index },
+		{ REPLICA_OLDER_COPY, is_older_copy },
+		{ REPLICA_READ_ONLY, s->state == GROUP_READ_ONLY && !is_older_copy },
+		{ REPLICA_BUSY, s->state == GROUP_OPENING || (has_data && !m->may_vote) },
+		{ REPLICA_STOPPED, s->state == GROUP_BROKEN || s->state == GROUP_QUARANTINED },
+		{ REPLICA_RECOVERING, s->is_recovering },
+	};
+	uint64_t flags = 0;
+	for (size_t i = 0; i < COUNT_OF(facts); i++) flags |= facts[i].is_set ? (uint64_t)facts[i].flag : 0;
+	return flags;
+}
+
+struct reporting {
+	const struct membership *membership;
+	struct buf *answer;
+};
+
+/* `row` is NULL for the catalogue. */
+static bool replica_report_add(void *arg, const struct catalogue_stream *row)
+{
+	const struct reporting *to = arg;
+	const struct membership *m = to->membership;
+	const struct group *g = raft_group_find(m->groups, row ? row->group : CATALOGUE_GROUP);
+	const struct station *station = row ? stations_find_any(m->stations, row->account, row->name) : NULL;
+	struct stream_state state = { 0 };
+	struct group_status s;
+	if (!g) return true;
+	group_status(g, &s);
+	if (station) stream_state(station_stream(station), &state);
+	struct replica_report r = { .group = group_id(g),
+		.flags = replica_flags(m, row, g, &s),
+		.term = s.term,
+		.last_term = s.last_term,
+		.last_index = s.last,
+		.last_seq = state.last_seq,
+		.member_count = s.member_count,
+		.account = row ? row->account : SLICE_NULL,
+		.stream = row ? row->name : SLICE_NULL };
+	for (unsigned i = 0; i < s.member_count; i++) {
+		r.members[i] = s.member[i].id;
+		r.voters |= (uint64_t)(s.member[i].role == GROUP_VOTER) << i;
+	}
+	replica_report_encode(to->answer, &r);
+	return true;
+}
+
+static void survey_answer_make(const struct membership *m, struct buf *answer)
+{
+	const struct catalogue_members *members = catalogue_members(m->catalogue);
+	struct reporting to = { m, answer };
+	struct slice offline = SLICE_NULL;
+	for (unsigned i = 0; i < members->count; i++)
+		if (!members->at[i].is_removed && !member_has_answered(m, members->at[i].name))
+			offline = slice_of_str(members->at[i].name);
+	survey_text_encode(answer, offline);
+	(void)replica_report_add(&to, NULL);
+	catalogue_each(m->catalogue, replica_report_add, &to);
+}
+
+void survey_on_question(struct membership *m, const struct relay_msg *in)
+{
+	struct buf answer = { 0 };
+	survey_answer_make(m, &answer);
+	(void)relay_send_to(m->relay, in->from,
+		&(struct relay_msg) { .kind = RELAY_MEMBERSHIP,
+			.what = MESSAGE_SURVEY_ANSWER,
+			.number = in->number,
+			.payload = buf_slice(&answer) });
+	buf_deinit(&answer);
+}
+
+/* ---- collecting ---- */
+
+void operator_answer(struct operator_req *req, enum err e, struct buf *text)
+{
+	req->done(req, e, text);
+	buf_deinit(text);
+}
+
+static void survey_free(struct survey *s)
+{
+	io_timer_stop(s->membership->io, &s->timer);
+	list_remove(&s->link);
+	for (unsigned i = 0; i < s->node_count; i++) buf_deinit(&s->nodes[i].answer);
+	buf_deinit(&s->reports);
+	mem_free(s);
+}
+
+static void survey_end(struct survey *s, enum err e)
+{
+	struct operator_req *req = s->req;
+	struct buf text = { 0 };
+	if (e == OK) e = s->conclude(s, &text);
+	survey_free(s);
+	operator_answer(req, e, &text);
+}
+
+static void survey_timed_out(struct io_timer *t) { survey_end(CONTAINER_OF(t, struct survey, timer), ERR_TIMEOUT); }
+
+static int replica_report_compare(const void *a, const void *b)
+{
+	const struct replica_report *x = a, *y = b;
+	if (x->group != y->group) return x->group < y->group ? -1 : 1;
+	return x->node < y->node ? -1 : x->node > y->node;
+}
+
+static enum err survey_decode(struct survey *s)
+{
+	struct replica_report r;
+	for (unsigned i = 0; i < s->node_count; i++) {
+		struct slice in = buf_slice(&s->nodes[i].answer), offline;
+		if (!survey_text_decode(&in, &offline)) return ERR_CORRUPT;
+		if (offline.n) s->offline = offline;
+		while (in.n) {
+			if (!replica_report_decode(&in, &r)) return ERR_CORRUPT;
+			r.node = s->nodes[i].id;
+			buf_append(&s->reports, &r, sizeof r);
+		}
+	}
+	if (s->reports.n) qsort(s->reports.p, s->reports.n / sizeof r, sizeof r, replica_report_compare);
+	return OK;
+}
+
+static void survey_check(struct survey *s)
+{
+	for (unsigned i = 0; i < s->node_count; i++)
+		if (s->nodes[i].answer.n == 0) return;
+	survey_end(s, survey_decode(s));
+}
+
+void survey_on_answer(struct membership *m, const struct relay_msg *in)
+{
+	LIST_EACH (at, &m->surveys) {
+		struct survey *s = CONTAINER_OF(at, struct survey, link);
+		if (s->number != in->number) continue;
+		for (unsigned i = 0; i < s->node_count; i++)
+			if (s->nodes[i].id == in->from && s->nodes[i].answer.n == 0)
+				buf_append_slice(&s->nodes[i].answer, in->payload);
+		survey_check(s);
+		return;
+	}
+}
+
+void survey_start(struct membership *m, survey_fn *conclude, uint64_t argument, struct operator_req *req)
+{
+	struct survey *s = NEW(struct survey);
+	*s = (struct survey) { .membership = m,
+		.req = req,
+		.conclude = conclude,
+		.argument = argument,
+		.number = io_random_u64(m->io),
+		.timer.fire = survey_timed_out,
+		.node_count = 1,
+		.nodes[0].id = m->self };
+	list_push_back(&m->surveys, &s->link);
+	survey_answer_make(m, &s->nodes[0].answer);
+	const struct relay_msg question = {
+		.kind = RELAY_MEMBERSHIP, .what = MESSAGE_SURVEY_QUESTION, .number = s->number
+	};
+	LIST_EACH (at, &m->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (!p->is_up) continue;
+		if (s->node_count == COUNT_OF(s->nodes)) {
+			survey_end(s, ERR_LIMIT);
+			return;
+		}
+		s->nodes[s->node_count++].id = p->id;
+		(void)relay_send_to(m->relay, p->id, &question);
+	}
+	io_timer_start(m->io, &s->timer, ANSWER_WAIT_NS);
+	survey_check(s);
+}
+
+bool survey_next(const struct survey *s, struct surveyed_group *group)
+{
+	const struct replica_report *all = (const void *)s->reports.p;
+	size_t count = s->reports.n / sizeof *all, from = group->at ? (size_t)(group->at - all) + group->count : 0;
+	if (from == count) return false;
+	*group = (struct surveyed_group) { all + from, 1 };
+	while (from + group->count < count && group->at[group->count].group == group->at->group) group->count++;
+	return true;
+}
+
+void surveys_end(struct membership *m)
+{
+	LIST_EACH_SAFE (at, &m->surveys) survey_end(CONTAINER_OF(at, struct survey, link), ERR_CLOSED);
+}
+
+void surveys_free(struct membership *m)
+{
+	LIST_EACH_SAFE (at, &m->surveys) survey_free(CONTAINER_OF(at, struct survey, link));
+}

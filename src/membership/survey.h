@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* survey — asks all nodes that are up about their replicas. It needs no leader. */
+#ifndef THEBES_MEMBERSHIP_SURVEY_H
+#define THEBES_MEMBERSHIP_SURVEY_H
+
+#include "membership_internal.h"
+#include "survey_answer.h"
+
+/* The reports about one group; at least one. */
+struct surveyed_group {
+	const struct replica_report *at;
+	size_t count;
+};
+
+struct survey;
+/* Gets the complete survey, and writes the text for operator_req.done. Returns its result. */
+typedef enum err survey_fn(const struct survey *s, struct buf *text);
+
+struct survey {
+	struct list link; /* in membership.surveys */
+	struct membership *membership;
+	struct operator_req *req; /* borrowed */
+	survey_fn *conclude;
+	uint64_t argument;    /* for `conclude` */
+	struct slice offline; /* the name of a member that one of the nodes does not reach; empty: none */
+	/* private */
+	uint64_t number;
+	struct io_timer timer;
+	unsigned node_count;
+	struct surveyed_node {
+		uint64_t id;
+		struct buf answer; /* empty: none yet */
+	} nodes[2 * GROUP_MEMBERS_MAX];
+	struct buf reports; /* of struct replica_report, by group */
+};
+
+/* Completes `req` with the result of `conclude`, or with ERR_TIMEOUT if a node does not answer. */
+void survey_start(struct membership *m, survey_fn *conclude, uint64_t argument, struct operator_req *req);
+/* Moves *group, zeroed at first, to the next group. Returns false at the end. */
+bool survey_next(const struct survey *s, struct surveyed_group *group);
+void survey_on_question(struct membership *m, const struct relay_msg *in);
+void survey_on_answer(struct membership *m, const struct relay_msg *in);
+void surveys_end(struct membership *m);  /* completes them with ERR_CLOSED */
+void surveys_free(struct membership *m); /* without completions */
+/* Completes the request, and frees the text. */
+void operator_answer(struct operator_req *req, enum err e, struct buf *text);
+
+#endif

@@ -92,6 +92,8 @@ void log_free(struct log *l)
 }
 
 const struct log_identity *log_identity(const struct log *l) { return &l->identity; }
+unsigned log_format_level_max(void) { return LOG_FORMAT_LEVEL_MIN; }
+void log_raise_format_level(struct log *l, unsigned level) { l->identity.format_level = level; }
 
 /* S22 belongs to the peer module, which is linked with stations but never opened on this log. */
 uint64_t log_durable_block(const struct log *l)

@@ -23,6 +23,7 @@ struct dead_world {
 	struct buf late_reply;            /* of an earlier delivery */
 	uint64_t late_seq, late_message;
 	bool is_pulling;
+	int64_t latest_wall_ns; /* of any node, while there were faults */
 };
 
 static uint64_t dead_message_of(struct slice payload)
@@ -128,6 +129,10 @@ void dead_world_step(struct dead_world *d)
 {
 	struct world *w = d->world;
 	client_step(w, &d->peer);
+	for (unsigned i = 0; i < w->machine_count && !w->is_ending; i++) {
+		int64_t wall_ns = machine_node(&w->machines[i]) ? io_wall_ns(sim_node_io(w->machines[i].sim)) : 0;
+		if (wall_ns > d->latest_wall_ns) d->latest_wall_ns = wall_ns;
+	}
 	if (!d->peer.has_greeted) return;
 	if (!d->is_pulling && sim_chance(w->sim, w->is_ending ? PPM : PPM / 40)) dead_pull(d);
 	if (w->is_ending) return;
@@ -176,7 +181,7 @@ static bool dead_consumer_is_idle(const struct machine *m)
 	return is_idle;
 }
 
-bool dead_world_lacks(struct world *w, struct buf *what)
+static bool dead_world_lacks(struct world *w, struct buf *what)
 {
 	uint64_t hash = 0;
 	unsigned count = 0, leaders = 0;
@@ -231,8 +236,20 @@ static void dead_audit_replica(struct dead_world *d, struct machine *m, struct s
 				i, sim_node_index(m->sim));
 }
 
+/* The time of a record never falls, so after a clock was set back, redeliveries are late by as much. */
+static void dead_world_await_clocks(struct dead_world *d)
+{
+	struct world *w = d->world;
+	for (unsigned i = 0; i < w->machine_count; i++)
+		while (machine_node(&w->machines[i]) && io_wall_ns(sim_node_io(w->machines[i].sim)) < d->latest_wall_ns)
+			world_step(w, true);
+}
+
 void dead_world_audit(struct dead_world *d)
 {
+	dead_world_await_clocks(d);
+	world_await(d->world, true, dead_world_lacks);
+	if (d->world->violation[0]) return;
 	for (unsigned i = 0; i < d->world->machine_count; i++) {
 		struct stream *s = replica_of(&d->world->machines[i], "D");
 		if (s) dead_audit_replica(d, &d->world->machines[i], s);

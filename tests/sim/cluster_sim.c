@@ -257,7 +257,6 @@ static void audit(struct world *w)
 	world_await(w, true, lacks_readiness);
 	world_await(w, true, lacks_deliveries);
 	world_await(w, true, lacks_equality);
-	if (w->dead) world_await(w, true, dead_world_lacks);
 	if (w->dead && !w->violation[0]) dead_world_audit(w->dead);
 	for (unsigned i = 0; i < PUBLISHERS; i++) audit_order(w, &w->publishers[i]);
 	for (unsigned i = 0; i < w->machine_count; i++)

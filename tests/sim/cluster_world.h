@@ -112,7 +112,6 @@ bool replica_read(struct machine *m, struct stream *s, struct stream_read *read)
 
 struct dead_world *dead_world_new(struct world *w);
 void dead_world_step(struct dead_world *d);
-bool dead_world_lacks(struct world *w, struct buf *what); /* true until nothing is left to deliver */
 void dead_world_audit(struct dead_world *d);
 
 /* ---- cluster_nodes.c ---- */

@@ -7,7 +7,21 @@ import json
 import pytest
 from nats.js.errors import APIError
 
-from dead_letters import add_group, add_stream, count_is, dls, done, error_of, fetch, fill, finished_job, letters, payload, refuse, settings
+from dead_letters import (
+    add_group,
+    add_stream,
+    count_is,
+    dls,
+    done,
+    error_of,
+    fetch,
+    fill,
+    finished_job,
+    letters,
+    payload,
+    refuse,
+    settings,
+)
 from harness import eventually
 from replicas import Nodes, all_current, lead_at, leader_of, read_all, request, wipe
 from test_erase import files_with, wait_gone

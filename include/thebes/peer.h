@@ -30,6 +30,7 @@ struct peer_claims {
 	bool has_catalogue;       /* without a cluster: the store was used by a single node */
 	bool is_ready;            /* it votes, and its catalogue is current */
 	bool is_leaving;          /* it is about to stop */
+	bool is_full;             /* its disk has no space for new messages */
 	uint64_t founders;        /* hash of the nodes with which it would found a cluster (S23); 0: none */
 	uint64_t catalogue_index; /* applied */
 };

@@ -203,9 +203,11 @@ void membership_turn_end(struct membership *m)
 	stations_set_trust(m->stations, trust);
 	if (!s.leading) memset(m->promised, 0, sizeof m->promised);
 	relay_lead(m->relay, CATALOGUE_GROUP, catalogue_serving_term(m, &s));
+	space_turn_end(m);
 	peers_claim(m->peers, &(struct peer_claims) { .has_catalogue = has_catalogue,
 				      .is_ready = membership_is_ready(m),
 				      .is_leaving = m->is_leaving,
+				      .is_full = m->is_full,
 				      .founders = m->birth.founders,
 				      .catalogue_index = catalogue_index(m->catalogue) });
 	/* A leader of the catalogue with too few voters announces nothing, and has work to do. */

@@ -72,6 +72,7 @@ struct membership {
 	bool needs_steering, is_catalogue_yielding;
 	bool is_leaving, has_left, is_closing;
 	uint64_t leave_until_ns;
+	bool is_full; /* the disk has no space for new messages */
 	struct buf trouble;
 
 	struct list ops;        /* of struct member_op (owned) */
@@ -141,5 +142,11 @@ void steer_init(struct membership *m);
 void steer_deinit(struct membership *m);
 /* Starts the next change in each group that this node leads. Returns true if any is unfinished. */
 bool steer_step(struct membership *m);
+
+/* ---- space.c ---- */
+
+void space_turn_end(struct membership *m);
+/* Returns true if this leader's disk is full, and it has begun to hand the group over. */
+bool space_hands_over(struct membership *m, uint64_t group, const struct group_status *s);
 
 #endif

@@ -229,6 +229,7 @@ static bool steer_group(struct membership *m, uint64_t id, struct target target)
 	if (!s.leading) return false;
 	if (map_get(&m->moves, map_key_u64(&id))) return true;
 	if (m->is_leaving) return membership_step_down(m, id, SLICE_NULL) == OK;
+	if (space_hands_over(m, id, &s)) return true;
 	if (!m->is_current) return false;
 	struct differences d = steer_compare(m, &s, target);
 	struct move *move = steer_choose(m, id, &s, &d, target);

@@ -95,7 +95,7 @@ bool peers_send_raft(void *arg, uint64_t id, const struct slice *parts, unsigned
 static bool peer_claims_differ(const struct peer_claims *a, const struct peer_claims *b)
 {
 	return a->has_catalogue != b->has_catalogue || a->is_ready != b->is_ready || a->is_leaving != b->is_leaving ||
-	       a->founders != b->founders;
+	       a->is_full != b->is_full || a->founders != b->founders;
 }
 
 void peers_claim(struct peers *peers, const struct peer_claims *claims)

@@ -129,11 +129,13 @@ class Run:
         await asyncio.sleep(self.options.hold * self.rng.uniform(0.2, 1) ** 2)
 
     async def round(self, name, secondary):
-        if name in DESTRUCTIVE or name == "broken-link":
+        if name in DESTRUCTIVE or name in ("broken-link", "disk-full"):
             await self.await_readiness()
         await self.inject(name, await self.choose_victim())
         if name == "broken-link":
             await self.await_bridge()
+        if name == "disk-full" and not self.damaged:  # the other two are a majority
+            await self.await_progress("the disk became full")
         if secondary and self.rng.random() < self.options.overlap:
             second = self.rng.choice(secondary)
             await self.inject(second, self.rng.choice(self.machines))

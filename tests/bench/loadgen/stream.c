@@ -63,6 +63,8 @@ uint64_t stream_messages(struct link *l, const char *name)
 static void publisher_open(struct publisher *p, struct link *l, unsigned index, const struct options *o)
 {
 	size_t cap = o->size + 256;
+	/* The number in the name of the stream keeps the inboxes of simultaneous runs apart. */
+	unsigned inbox = index + o->clients * (unsigned)strtoul(o->stream + strcspn(o->stream, "0123456789"), NULL, 10);
 	*p = (struct publisher) {
 		.link = l, .free_n = o->window, .key = index, .key_step = o->clients, .key_count = o->keys
 	};
@@ -74,7 +76,7 @@ static void publisher_open(struct publisher *p, struct link *l, unsigned index, 
 	for (unsigned slot = 0; slot < o->window; slot++) {
 		char *frame = p->frames + slot * cap;
 		int head = snprintf(frame, 256, "PUB %s.s.%0*u _INBOX.p%u.%06u %u\r\n", o->stream, o->keys ? 6 : 1,
-			index, index, slot, o->size);
+			index, inbox, slot, o->size);
 		memset(frame + head, 'a' + (int)(slot % 26), o->size);
 		memcpy(frame + head + o->size, "\r\n", 2);
 		p->frame_n = (size_t)head + o->size + 2;
@@ -83,7 +85,7 @@ static void publisher_open(struct publisher *p, struct link *l, unsigned index, 
 	for (unsigned slot = 0; slot < o->window; slot++)
 		memmove(p->frames + slot * p->frame_n, p->frames + slot * cap, p->frame_n);
 	link_open(l, o);
-	link_putf(l, "SUB _INBOX.p%u.* 1\r\n", index);
+	link_putf(l, "SUB _INBOX.p%u.* 1\r\n", inbox);
 	link_sync(l);
 }
 

@@ -92,7 +92,7 @@ bool json_value_to_i64(const struct json_value *value, int64_t *out)
 {
 	if (!json_value_is(value, KINDS_INTEGER)) return false;
 	struct json_decimal number = json_decimal_of(json_value_text(value));
-	if (number.exponent > JSON_HEAD_DIGITS) return false;
+	if (number.exponent < 0 || number.exponent > JSON_HEAD_DIGITS) return false;
 	uint64_t magnitude = number.head / powers_of_ten[JSON_HEAD_DIGITS - number.exponent];
 	if (magnitude > (uint64_t)INT64_MAX + (number.sign < 0)) return false;
 	*out = (int64_t)(number.sign < 0 ? 0 - magnitude : magnitude);

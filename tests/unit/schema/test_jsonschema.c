@@ -234,17 +234,22 @@ static void new_version_must_accept_old_documents(void **state)
 	RUN(QUOTED_VERSIONS, cases);
 }
 
+static void append_copies(struct buf *text, const char *part, size_t count)
+{
+	while (count-- > 0) buf_append_str(text, part);
+}
+
 static void limits_are_exact(void **state)
 {
 	(void)state;
 	struct schema *schema = verdict_compile(SCHEMA_JSON, "{\"items\":{\"$ref\":\"#\"}}");
 	for (size_t depth = 128; depth <= 129; depth++) {
 		struct buf text = { 0 };
-		text_repeat(&text, "[", depth);
-		text_repeat(&text, "]", depth);
+		append_copies(&text, "[", depth);
+		append_copies(&text, "]", depth);
 		verdict_of_document(schema, buf_slice(&text), SCHEMA_BUDGET_LOOP, depth == 128 ? NULL : "128 levels");
 		buf_clear(&text);
-		text_repeat(&text, "1", depth + 872);
+		append_copies(&text, "1", depth + 872);
 		verdict_of_document(
 			schema, buf_slice(&text), SCHEMA_BUDGET_LOOP, depth == 128 ? NULL : "1000 characters");
 		buf_deinit(&text);
@@ -271,7 +276,7 @@ static void pattern_without_memory_fails_even_under_not(void **state)
 	struct schema *schema = verdict_compile(SCHEMA_JSON, "{\"not\":{\"pattern\":\"^(a|b)*$\"}}");
 	struct buf text = { 0 };
 	buf_append_byte(&text, '"');
-	text_repeat(&text, "a", 400000);
+	append_copies(&text, "a", 400000);
 	buf_append_byte(&text, '"');
 	verdict_of_document(schema, buf_slice(&text), SCHEMA_BUDGET_WORKER, "needs more than 64 MiB");
 	buf_deinit(&text);

@@ -106,7 +106,7 @@ static void members_step(struct membership *m)
 
 /* ---- permission to vote (S22) ---- */
 
-bool member_has_answered(const struct membership *m, const char *name)
+static bool member_has_answered(const struct membership *m, const char *name)
 {
 	LIST_EACH (at, &m->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);

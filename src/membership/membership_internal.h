@@ -19,7 +19,7 @@ enum member_message {
 	MESSAGE_RELEASE_QUESTION, /* flags: group_release.is_superseded */
 	MESSAGE_RELEASE,          /* the same flags; number: the index; payload: the term */
 	MESSAGE_SURVEY_QUESTION,  /* number: of the survey */
-	MESSAGE_SURVEY_ANSWER,    /* the same number; payload: survey.h */
+	MESSAGE_SURVEY_ANSWER,    /* the same number; payloads: survey_answer.h */
 	MESSAGE_RECOVER,          /* number: the highest term of any replica */
 	MESSAGE_END,
 };
@@ -91,7 +91,6 @@ uint16_t members_removed(const struct membership *m);
 uint16_t members_voting(
 	const struct membership *m); /* in the catalogue: the first three or five that are not removed */
 bool member_is_up(const struct membership *m, uint64_t id); /* true for this node */
-bool member_has_answered(const struct membership *m, const char *name);
 bool membership_is_removed(const struct membership *m);
 /* Returns zeroed memory that begins with a struct member_op. */
 void *member_op_new(struct membership *m, size_t bytes);

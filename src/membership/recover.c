@@ -35,6 +35,9 @@ static const char *const verdict_names[] = {
  * the log that would win an election has all committed entries that any of them has. */
 static bool replica_is_better(const struct replica_report *a, const struct replica_report *b)
 {
+	/* An earlier recovery has made the index jump. */
+	if (u64_max(a->last_index, b->last_index) - u64_min(a->last_index, b->last_index) > INT32_MAX)
+		return a->last_index > b->last_index;
 	if ((a->flags ^ b->flags) & REPLICA_OLDER_COPY) return b->flags & REPLICA_OLDER_COPY;
 	if (a->last_seq != b->last_seq && (a->flags | b->flags) & REPLICA_DAMAGED) return a->last_seq > b->last_seq;
 	if ((a->flags ^ b->flags) & REPLICA_DAMAGED && a->group != CATALOGUE_GROUP) return b->flags & REPLICA_DAMAGED;

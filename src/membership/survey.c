@@ -67,23 +67,42 @@ static bool replica_report_add(void *arg, const struct catalogue_stream *row)
 	return true;
 }
 
-static void survey_answer_make(const struct membership *m, struct buf *answer)
+/* A group that the catalogue of this node does not list yet may be the best replica. */
+static void unopened_reports_add(const struct membership *m, struct buf *answer)
+{
+	for (struct log_group *lg = log_group_after(m->log, 0); lg; lg = log_group_after(m->log, log_group_id(lg)))
+		if (!raft_group_find(m->groups, log_group_id(lg)) && !raft_is_vacant(lg))
+			replica_report_encode(answer, &(struct replica_report) { .group = log_group_id(lg),
+							      .flags = REPLICA_BUSY | REPLICA_UNOPENED });
+}
+
+static bool names_contain(struct slice names, const char *name)
+{
+	for (struct slice one; survey_text_decode(&names, &one);)
+		if (slice_eq_str(one, name)) return true;
+	return false;
+}
+
+/* `asked` has the names of the nodes in the survey. The node that asks may know no members, and this one may still count
+ * a node as up that has just failed: so a member is missing unless it is among them. */
+static void survey_answer_make(const struct membership *m, struct slice asked, struct buf *answer)
 {
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
 	struct reporting to = { m, answer };
 	struct slice offline = SLICE_NULL;
 	for (unsigned i = 0; i < members->count; i++)
-		if (!members->at[i].is_removed && !member_has_answered(m, members->at[i].name))
+		if (!members->at[i].is_removed && !names_contain(asked, members->at[i].name))
 			offline = slice_of_str(members->at[i].name);
 	survey_text_encode(answer, offline);
 	(void)replica_report_add(&to, NULL);
 	catalogue_each(m->catalogue, replica_report_add, &to);
+	unopened_reports_add(m, answer);
 }
 
 void survey_on_question(struct membership *m, const struct relay_msg *in)
 {
 	struct buf answer = { 0 };
-	survey_answer_make(m, &answer);
+	survey_answer_make(m, in->payload, &answer);
 	(void)relay_send_to(m->relay, in->from,
 		&(struct relay_msg) { .kind = RELAY_MEMBERSHIP,
 			.what = MESSAGE_SURVEY_ANSWER,
@@ -124,6 +143,7 @@ static int replica_report_compare(const void *a, const void *b)
 {
 	const struct replica_report *x = a, *y = b;
 	if (x->group != y->group) return x->group < y->group ? -1 : 1;
+	if ((x->flags ^ y->flags) & REPLICA_UNOPENED) return x->flags & REPLICA_UNOPENED ? 1 : -1;
 	return x->node < y->node ? -1 : x->node > y->node;
 }
 
@@ -176,20 +196,21 @@ void survey_start(struct membership *m, survey_fn *conclude, uint64_t argument, 
 		.node_count = 1,
 		.nodes[0].id = m->self };
 	list_push_back(&m->surveys, &s->link);
-	survey_answer_make(m, &s->nodes[0].answer);
-	const struct relay_msg question = {
-		.kind = RELAY_MEMBERSHIP, .what = MESSAGE_SURVEY_QUESTION, .number = s->number
-	};
+	struct buf names = { 0 };
+	survey_text_encode(&names, slice_of_str(m->conf->server_name));
 	LIST_EACH (at, &m->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
-		if (!p->is_up) continue;
-		if (s->node_count == COUNT_OF(s->nodes)) {
-			survey_end(s, ERR_LIMIT);
-			return;
-		}
+		if (!p->is_up || s->node_count == COUNT_OF(s->nodes)) continue;
 		s->nodes[s->node_count++].id = p->id;
-		(void)relay_send_to(m->relay, p->id, &question);
+		survey_text_encode(&names, slice_of_str(p->name));
 	}
+	const struct relay_msg question = { .kind = RELAY_MEMBERSHIP,
+		.what = MESSAGE_SURVEY_QUESTION,
+		.number = s->number,
+		.payload = buf_slice(&names) };
+	for (unsigned i = 1; i < s->node_count; i++) (void)relay_send_to(m->relay, s->nodes[i].id, &question);
+	survey_answer_make(m, buf_slice(&names), &s->nodes[0].answer);
+	buf_deinit(&names);
 	io_timer_start(m->io, &s->timer, ANSWER_WAIT_NS);
 	survey_check(s);
 }
@@ -198,6 +219,7 @@ bool survey_next(const struct survey *s, struct surveyed_group *group)
 {
 	const struct replica_report *all = (const void *)s->reports.p;
 	size_t count = s->reports.n / sizeof *all, from = group->at ? (size_t)(group->at - all) + group->count : 0;
+	while (from < count && all[from].flags & REPLICA_UNOPENED) from++; /* no node lists the group */
 	if (from == count) return false;
 	*group = (struct surveyed_group) { all + from, 1 };
 	while (from + group->count < count && group->at[group->count].group == group->at->group) group->count++;

@@ -22,7 +22,7 @@ struct survey {
 	struct operator_req *req; /* borrowed */
 	survey_fn *conclude;
 	uint64_t argument;    /* for `conclude` */
-	struct slice offline; /* the name of a member that one of the nodes does not reach; empty: none */
+	struct slice offline; /* the name of a member that was not asked; empty: none */
 	/* private */
 	uint64_t number;
 	struct io_timer timer;

@@ -2,7 +2,8 @@
 /* survey_answer — what a node reports about its replicas, as bytes. Pure functions; numbers are little-endian u64, and a
  * text is its length and its bytes.
  *
- *   answer    text: a member that the node does not reach, or empty | replica…
+ *   question  text: the name of a node that is asked…
+ *   answer    text: a member that is not asked, or empty | replica…
  *   replica   group | flags | term | last term | last index | last sequence | voters as bits | count | count × raft id |
  *             text: account | text: stream */
 #ifndef THEBES_MEMBERSHIP_SURVEY_ANSWER_H
@@ -20,6 +21,7 @@ enum replica_flag {
 	REPLICA_BUSY = 1 << 6,       /* it is being opened or recovered, or its node does not vote yet */
 	REPLICA_STOPPED = 1 << 7,    /* broken or quarantined */
 	REPLICA_RECOVERING = 1 << 8,
+	REPLICA_UNOPENED = 1 << 9, /* nothing but the group is known */
 };
 
 struct replica_report {

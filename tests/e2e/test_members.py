@@ -10,7 +10,20 @@ import pytest
 
 from cli_run import thebes
 from harness import eventually, until
-from replicas import RETRIED, Load, Nodes, all_current, lead_at, leader_of, publish, read_all, request, stream_info, trouble, wipe
+from replicas import (
+    RETRIED,
+    Load,
+    Nodes,
+    all_current,
+    lead_at,
+    leader_of,
+    publish,
+    read_all,
+    request,
+    stream_info,
+    trouble,
+    wipe,
+)
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 long_run = pytest.mark.skipif(not os.environ.get("THEBES_TEST_FULL"), reason="only with THEBES_TEST_FULL")

@@ -192,8 +192,8 @@ static uint64_t dead_letters_excess(struct stream *s, const struct dead_letters_
 	if (!oldest) return 0;
 	uint64_t excess = d->state.count - u64_min(d->state.count, policy->max_count);
 	if (d->state.bytes > policy->max_bytes)
-		excess = u64_max(
-			excess, (d->state.bytes - policy->max_bytes) / (d->state.bytes / d->state.count + 1) + 1);
+		excess = u64_max(excess,
+			(d->state.bytes - policy->max_bytes) / (d->state.bytes / u64_max(d->state.count, 1) + 1) + 1);
 	int64_t at_ns = dead_letter_age_from_ns(&oldest->letter) + policy->max_age_ns;
 	if (at_ns < now_ns) return u64_max(excess, 1);
 	dead_timer_start(s, at_ns, (uint64_t)(at_ns - now_ns) + MILLIS(DEAD_AGE_SLACK_MS));

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Replicas and members that go: lowering, moving, `thebes cluster remove`, `recover`, `init` and `leave`."""
 import asyncio
+import contextlib
 import json
 import os
 import shutil
 import signal
+from pathlib import Path
 
 import pytest
 
@@ -63,12 +65,12 @@ async def cluster(node, *words):
 
 
 def segments_with(node, text):
+    """Files and directories may vanish meanwhile; os.walk skips such directories."""
     found = []
-    for path in node.store.rglob("*.seg"):
-        try:
-            found += [path] * (text.encode() in path.read_bytes())
-        except FileNotFoundError:
-            pass
+    for directory, _, names in os.walk(node.store):
+        for path in (Path(directory, name) for name in names if name.endswith(".seg")):
+            with contextlib.suppress(FileNotFoundError):
+                found += [path] * (text.encode() in path.read_bytes())
     return found
 
 

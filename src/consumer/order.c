@@ -121,7 +121,7 @@ void order_lead(struct consumer *c, bool leading)
 	LIST_EACH (node, &c->pending_by_seq) {
 		struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		order_unlink(c->order, p);
-		order_add(p);
+		if (!diag_fault(c->set->diag, FAULT_bug_order_keys_forgotten)) order_add(p);
 	}
 }
 

@@ -160,6 +160,7 @@ static void make(struct stream_care *c)
 			buf_printf(&b, ",\"backoff\":[%lld,%lld,%lld]", (long long)k->backoff_ns[0],
 				(long long)k->backoff_ns[1], (long long)k->backoff_ns[2]);
 		if (k->filter >= 0) buf_printf(&b, ",\"filter_subject\":\"s%u.%c\"", c->index, 'a' + k->filter);
+		if (k->is_ordered) buf_append_str(&b, ",\"metadata\":{\"thebes.ordered_by\":\"subject\"}");
 		if (k->headers_only) buf_append_str(&b, ",\"headers_only\":true");
 		if (k->is_push)
 			buf_printf(&b,

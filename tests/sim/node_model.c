@@ -82,6 +82,21 @@ void model_heard(struct model_consumer *k, uint64_t seq, uint64_t now_ns)
 {
 	k->heard_sseq = u64_max(k->heard_sseq, seq);
 	k->heard_ns = now_ns;
+	if (!model_delivery(k, seq)->first_heard_ns) model_delivery(k, seq)->first_heard_ns = now_ns;
+}
+
+void model_check_key_order(struct model *b, const struct model_pub *p, unsigned consumer, uint64_t asked_ns)
+{
+	const struct model_stream *s = &b->stream[p->stream];
+	const struct model_consumer *k = &s->consumer[consumer];
+	if (s->is_damaged || s->given_up) return; /* acks may be lost */
+	for (uint64_t seq = p->seq + 1; seq <= s->last && seq < k->cap; seq++) {
+		const struct model_pub *later = s->slots[seq].pub;
+		uint64_t heard_ns = k->at[seq].first_heard_ns;
+		if (later && later->subject == p->subject && heard_ns && heard_ns < asked_ns)
+			model_violated(b, "KEY ORDER: consumer %s/%s got %llu after %llu of the same subject", s->name,
+				k->name, ull(p->seq), ull(seq));
+	}
 }
 
 void model_may_forget(struct model_stream *s, uint64_t since_ns)
@@ -736,10 +751,12 @@ void model_consumer_audit(struct model *b, unsigned stream, unsigned consumer, c
 		open_max += seq <= info->delivered_sseq && !e->confirmed_ns;
 		open_min += seq <= info->delivered_sseq && !e->ack_tried && k->max_deliver < 0;
 	}
-	if (info->pending != above)
+	/* an ordered consumer counts the messages that it holds back as not delivered */
+	uint64_t held = k->is_ordered && info->pending > above ? info->pending - above : 0;
+	if (info->pending - held != above)
 		model_violated(b, "NUMBERS: consumer %s/%s says num_pending %llu behind %llu, there are %llu", s->name,
 			k->name, ull(info->pending), ull(info->delivered_sseq), ull(above));
-	if (info->ack_pending > open_max || info->ack_pending < open_min)
+	if (info->ack_pending + held > open_max || info->ack_pending + held < open_min)
 		model_violated(b, "NUMBERS: consumer %s/%s says num_ack_pending %llu, it is %llu to %llu", s->name,
 			k->name, ull(info->ack_pending), ull(open_min), ull(open_max));
 	if (info->delivered_sseq < k->heard_sseq)

@@ -67,6 +67,7 @@ struct model_slot {
 struct model_delivery { /* one message for one consumer */
 	bool is_before; /* the consumer starts after it, or skips it for a newer message of its subject */
 	uint32_t deliveries, count_max;
+	uint64_t first_heard_ns; /* 0: no client has received it */
 	bool ack_sent;
 	bool ack_tried;        /* the same, but counts again if the message is still in a work queue */
 	uint64_t confirmed_ns; /* its double ack succeeded; 0: not */
@@ -94,6 +95,7 @@ struct model_consumer {
 	enum model_start start;
 	uint64_t start_seq; /* for SEQ: the sequence; for TIME: the message whose time it is */
 	bool headers_only, is_push;
+	bool is_ordered; /* by subject */
 	/* The highest sequence that a client has received, and its time; 0: none, or a crash may have removed it from
 	 * the server. */
 	uint64_t heard_sseq, heard_ns;
@@ -164,6 +166,8 @@ uint64_t model_wait_ns(const struct model_consumer *k, uint64_t count);
 void model_ack_sent(struct model_consumer *k, uint64_t seq);
 /* Records a delivery. The server must remember it even if it is never acknowledged, unless model_may_forget. */
 void model_heard(struct model_consumer *k, uint64_t seq, uint64_t now_ns);
+/* Checks a delivery of an ordered consumer: no client had a later message of its subject when the pull was sent. */
+void model_check_key_order(struct model *b, const struct model_pub *p, unsigned consumer, uint64_t asked_ns);
 void model_may_forget(struct model_stream *s, uint64_t since_ns); /* sequences received since then */
 bool model_consumer_matches(const struct model_consumer *k, const struct model_pub *p);
 /* Resets a consumer that was created again with its `start`. No request for the stream may be in flight or unknown. */

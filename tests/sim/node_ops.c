@@ -386,7 +386,9 @@ static void delivered(struct peer_call *c, const struct wire_op *op)
 	if (k->max_deliver > 0 && v[0] > (uint64_t)k->max_deliver)
 		model_violated(&w->model, "MAX DELIVER: consumer %s/%s got %llu for the %lluth time", s->name, k->name,
 			(unsigned long long)seq, (unsigned long long)v[0]);
-	if (v[0] == 1 && seq <= c->m)
+	if (k->is_ordered) model_check_key_order(&w->model, pub, (unsigned)c->n, c->sent_ns);
+	if (k->is_ordered) sim_count(w->s, "delivery ordered by key");
+	if (v[0] == 1 && seq <= c->m && !k->is_ordered)
 		model_violated(&w->model, "ORDER: consumer %s/%s got %llu behind %llu", s->name, k->name,
 			(unsigned long long)seq, (unsigned long long)c->m);
 	if (v[0] == 1) c->m = seq;

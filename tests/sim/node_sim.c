@@ -92,6 +92,7 @@ static void draw_consumers(struct world *w, struct model_stream *s)
 		k->is_push = world_chance(w, 25);
 		if (s->kind < MODEL_WORKQUEUE && world_chance(w, 40))
 			k->acks = world_chance(w, 50) ? MODEL_ACK_ALL : MODEL_ACK_NONE;
+		k->is_ordered = k->acks == MODEL_ACK_EXPLICIT && world_chance(w, 15);
 		bool backs_off = k->acks != MODEL_ACK_NONE && world_chance(w, 25);
 		bool gives_up = k->acks == MODEL_ACK_EXPLICIT && world_chance(w, 25);
 		k->max_deliver = !gives_up ? -1 : backs_off ? 4 : 2; /* more than the number of steps */
@@ -476,6 +477,7 @@ static const struct batch_floor floors[] = {
 	{ "delivery that needs no ack", 3 },
 	{ "delivery to a consumer that acks all", 3 },
 	{ "delivery of headers", 3 },
+	{ "delivery ordered by key", 3 },
 	{ "delivery pushed", 3 },
 	{ "push heartbeat", 0.5 },
 	{ "consumer begins with what is new", 0.05 },
@@ -526,6 +528,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_ids_in_flight_unseen", 80, 0 },
 	{ "bug_payloads_in_flight_unseen", 80, 0 },
 	{ "bug_payload_key_forgotten", 150, 0 },
+	{ "bug_order_keys_forgotten", 150, 0 },
 	{ "bug_last_in_flight_unseen", 80, 0 },
 	{ "bug_in_flight_uncounted", 80, 0 },
 	{ "bug_delete_not_logged", 80, 0 },

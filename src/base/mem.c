@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 
 #include "thebes/base/mem.h"
 
@@ -29,15 +28,6 @@ void *mem_zalloc(size_t n)
 {
 	void *p = calloc(1, n ? n : 1);
 	if (!p) mem_abort(n);
-	return p;
-}
-
-void *mem_zalloc_table(size_t n)
-{
-	enum { HUGE_PAGE = 2 * 1024 * 1024 };
-	uint8_t *p = mem_zalloc(n);
-	size_t skipped = -(uintptr_t)p % HUGE_PAGE;
-	if (n >= skipped + HUGE_PAGE) (void)madvise(p + skipped, (n - skipped) / HUGE_PAGE * HUGE_PAGE, MADV_HUGEPAGE);
 	return p;
 }
 

@@ -73,8 +73,8 @@ static struct dedup_generation *generation_begin(struct dedup *d, uint64_t first
 		.capacity = capacity,
 		.word_count = capacity / ENTRIES_PER_WORD,
 		.slot_count = capacity + capacity / 2 };
-	g.bloom = mem_zalloc_table(g.word_count * sizeof *g.bloom);
-	g.slots = mem_zalloc_table(g.slot_count * sizeof *g.slots);
+	g.bloom = mem_zalloc(g.word_count * sizeof *g.bloom);
+	g.slots = mem_zalloc(g.slot_count * sizeof *g.slots);
 	d->generations = mem_realloc(d->generations, (d->generation_count + 1) * sizeof g);
 	d->generations[d->generation_count] = g;
 	return &d->generations[d->generation_count++];

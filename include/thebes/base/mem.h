@@ -15,8 +15,6 @@
 /* Returns n bytes, uninitialised; mem_zalloc zeroes them. Never NULL. Free with mem_free. */
 void *mem_alloc(size_t n) __attribute__((malloc, returns_nonnull));
 void *mem_zalloc(size_t n) __attribute__((malloc, returns_nonnull));
-/* Like mem_zalloc, for a table that is accessed at random: asks for huge pages if it is large. */
-void *mem_zalloc_table(size_t n) __attribute__((malloc, returns_nonnull));
 void *mem_realloc(void *p, size_t n) __attribute__((returns_nonnull));
 void *mem_dup(const void *p, size_t n) __attribute__((returns_nonnull));
 char *mem_strdup(const char *s) __attribute__((returns_nonnull));

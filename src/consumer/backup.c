@@ -5,6 +5,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+/* A message that was never delivered (order.c) has the time 0. */
 static void print_pending(struct buf *b, const struct consumer *c)
 {
 	bool any = false;
@@ -12,7 +13,7 @@ static void print_pending(struct buf *b, const struct consumer *c)
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (p->acking) continue;
 		buf_printf(b, "%s\"%llu\":{\"Sequence\":%llu,\"Timestamp\":%lld}", any ? "," : ",\"pending\":{",
-			(unsigned long long)p->sseq, (unsigned long long)p->cseq, (long long)p->time_ns);
+			(unsigned long long)p->sseq, (unsigned long long)p->cseq, p->count ? (long long)p->time_ns : 0);
 		any = true;
 	}
 	if (any) buf_append_byte(b, '}');

@@ -241,7 +241,7 @@ static void append_backup_pending(struct buf *b, const struct consumer_backup_ms
 	buf_append_le64(b, m->sseq);
 	buf_append_le64(b, m->cseq);
 	buf_append_le64(b, (uint64_t)m->time_ns);
-	buf_append_le32(b, m->redelivered + 1);
+	buf_append_le32(b, m->redelivered + (m->time_ns != 0)); /* time 0: it was never delivered */
 	buf_append_le32(b, 0);
 }
 

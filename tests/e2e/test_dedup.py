@@ -124,6 +124,16 @@ async def test_messages_that_were_not_stored_are_not_remembered(nc):
     assert [await verdict(js, b"a") for _ in range(2)] == [(2, False), (2, True)]
 
 
+async def test_a_dead_letter_that_is_resent_to_its_station_is_no_duplicate(nc):
+    js = nc.jetstream(timeout=30)
+    await js.add_stream(name="S", subjects=["s.>"], metadata={"thebes.dedup_content": "1h", "thebes.dead_letters": "on"})
+    await verdict(js, b"a")
+    message, = await (await js.pull_subscribe("s.a", "g")).fetch(1, timeout=30)
+    await nc.request(message.reply, b"+TERM", timeout=30)
+    assert (await request(nc, "DLS.RESEND.S", {"id": 1, "to": "station"}))["seq"] == 2
+    assert await verdict(js, b"a") == (2, True)
+
+
 async def test_the_window_ends_and_can_be_changed(nc):
     js = await add_stream(nc, "100ms")
     await verdict(js, b"a")

@@ -10,6 +10,8 @@ import pytest
 from cli_run import bad, good, lines
 from harness import eventually
 from replicas import Nodes, all_current, lead_at, publish, request
+from test_dedup import Publisher
+from test_restore import backup, restore
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -97,6 +99,41 @@ async def test_held_messages_do_not_count_against_max_ack_pending(nc):
     assert list(await pull(nc)) == ["a2"]
     await ack(got["b1"])
     assert list(await pull(nc)) == ["c1"]
+
+
+async def test_new_messages_wait_while_50000_are_held(server, nc):
+    js = await prepare(nc, "")
+    await asyncio.to_thread(Publisher(server).check, range(1, 50_002), 0)
+    await js.publish("s.b", b"b1")
+    got = await pull(nc)
+    assert [int(text) for text in got] == [1]
+    await ack(*got.values())
+    await expect(nc, f"{2:0128} b1")
+
+
+async def test_a_resent_dead_letter_waits_for_its_key_and_goes_before_held_messages(nc):
+    await prepare(nc, "a1 a2 a3", {"metadata": {"thebes.dead_letters": "on"}})
+    await ack((await expect(nc, "a1"))["a1"], b"+TERM")
+    second = (await expect(nc, "a2"))["a2"]
+    assert (await request(nc, "DLS.RESEND.S", {"id": 1}))["success"]
+    await expect(nc, "")
+    await ack(second)
+    await ack((await expect(nc, "a1"))["a1"])
+    await expect(nc, "a3")
+
+
+async def test_a_restored_backup_keeps_the_order_and_knows_its_payloads(server, nc, tmp_path):
+    js = await prepare(nc, "a1 a2 a3 b1", {"metadata": {"thebes.dedup_content": "1h"}})
+    got = await expect(nc, "a1 b1")
+    await ack(got["b1"])
+    await asyncio.to_thread(backup, server, "S", tmp_path / "backup")
+    await js.delete_stream("S")
+    await asyncio.to_thread(restore, server, tmp_path / "backup")
+    repeated = await js.publish("s.b", b"a2")
+    assert (repeated.seq, repeated.duplicate) == (2, True)
+    await expect(nc, "")
+    await ack(got["a1"])
+    await expect(nc, "a2")
 
 
 async def test_order_can_be_turned_on_and_off_for_a_running_group(nc):

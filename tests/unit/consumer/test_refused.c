@@ -26,6 +26,7 @@ static struct bed *bed_of(const void *stream) { return (struct bed *)(uintptr_t)
 /* NOLINTBEGIN(bugprone-reserved-identifier): the linker names them */
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r);
 void __wrap_stream_sync(struct stream *s, struct stream_req *r);
+const char *__wrap_stream_doubt(const struct stream *s);
 bool __wrap_stream_is_live(const struct stream *s, uint64_t seq);
 const struct stream_config *__wrap_stream_config(const struct stream *s);
 size_t __wrap_router_publish(struct router *r, const struct msg *m);
@@ -45,6 +46,12 @@ enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, str
 }
 
 void __wrap_stream_sync(struct stream *s, struct stream_req *r) { bed_of(s)->synced = r; }
+
+const char *__wrap_stream_doubt(const struct stream *s)
+{
+	(void)s;
+	return NULL;
+}
 
 bool __wrap_stream_is_live(const struct stream *s, uint64_t seq)
 {

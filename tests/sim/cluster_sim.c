@@ -9,6 +9,7 @@
  *   replicas   all replicas of a stream, and of the catalogue, have the same state
  *              and the nodes that the catalogue does not name have deleted theirs
  *   failures   in every fourth seed: no message is both acknowledged and a dead letter, or neither (cluster_dead_letters.c)
+ *   schemas    with --schemas 1: each message of the stream V is stored or rejected as its schema demands
  *
  * A planted bug with a variant runs only that scenario. Options: sim_batch.h. */
 #include "sim/cluster_world.h"
@@ -64,6 +65,7 @@ void world_step(struct world *w, bool with_load)
 	sim_run_for(w->sim, STEP_NS);
 	if (with_load && w->dead) dead_world_step(w->dead);
 	clients_step(w, with_load);
+	if (with_load && w->schemas) schema_world_step(w->schemas);
 }
 
 void world_run(struct world *w, uint64_t ns, bool with_faults)
@@ -256,6 +258,7 @@ static void audit(struct world *w)
 	if (sim_now_ns(w->sim) > healed_ns + SECONDS(10)) sim_count(w->sim, "progress after more than 10 s");
 	world_await(w, true, lacks_readiness);
 	world_await(w, true, lacks_deliveries);
+	if (w->schemas) world_await(w, true, schema_world_lacks);
 	world_await(w, true, lacks_equality);
 	if (w->dead && !w->violation[0]) dead_world_audit(w->dead);
 	for (unsigned i = 0; i < PUBLISHERS; i++) audit_order(w, &w->publishers[i]);
@@ -320,6 +323,14 @@ static void count_installs(struct world *w)
 
 static void batch_count(void *arg, const char *name, uint64_t count) { sim_batch_count(arg, name, count); }
 
+static void schemas_run(struct world *w)
+{
+	world_request(
+		w, "$JS.API.STREAM.CREATE.V", "{\"name\":\"V\",\"subjects\":[\"V.*\"],\"num_replicas\":3}", "config");
+	w->schemas = schema_world_new(w);
+	world_run(w, FAULTS_NS, true);
+}
+
 static bool seed_run(struct batch *b, uint64_t seed)
 {
 	/* Every fourth seed has five nodes. */
@@ -334,7 +345,10 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	birth(w);
 	if (seed % 4 == 2 || b->variant == SCENARIO_DEAD_LETTERS) w->dead = dead_world_new(w);
 	if (seed % 2 && !b->variant) links_break(w);
-	scenario_run(w, b->variant ? (enum scenario)b->variant : scenarios[seed % COUNT_OF(scenarios)]);
+	if (b->variant == SCENARIO_SCHEMAS)
+		schemas_run(w);
+	else
+		scenario_run(w, b->variant ? (enum scenario)b->variant : scenarios[seed % COUNT_OF(scenarios)]);
 	if (!b->variant || b->variant == SCENARIO_DEAD_LETTERS) world_run(w, FAULTS_NS, true);
 	audit(w);
 	count_installs(w);
@@ -377,7 +391,19 @@ static const struct batch_bug bugs[] = {
 	{ "bug_dead_letter_not_replayed", 5, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_outlives_ack", 5, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_compacted", 20, SCENARIO_DEAD_LETTERS },
+	{ "bug_schema_skipped_while_compiling", 40, SCENARIO_SCHEMAS },
 };
+
+static bool option_schemas(struct batch *b, const char *name, uint64_t value)
+{
+	static const struct batch_floor schema_floors[] = { { "schema changed", 5 }, { "schema deleted", 0.5 },
+		{ "checked message stored", 10 }, { "message rejected by its schema", 20 } };
+	if (strcmp(name, "--schemas") != 0 || value != 1) return false;
+	b->variant = SCENARIO_SCHEMAS;
+	b->floors = schema_floors;
+	b->floor_count = COUNT_OF(schema_floors);
+	return true;
+}
 
 int main(int argc, char **argv)
 {
@@ -385,6 +411,7 @@ int main(int argc, char **argv)
 		.floor_count = COUNT_OF(floors),
 		.bugs = bugs,
 		.bug_count = COUNT_OF(bugs),
+		.option = option_schemas,
 		.run = seed_run };
 	return sim_batch_main(&b, argc, argv);
 }

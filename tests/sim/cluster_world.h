@@ -68,6 +68,7 @@ struct world {
 	uint64_t calm_until_ns;       /* no fault before */
 	struct publisher publishers[PUBLISHERS];
 	struct queue queues[STREAMS];
+	struct schema_world *schemas; /* owned; NULL until the stream V exists */
 	struct peer admin;
 	struct buf answer;
 	bool is_asking;
@@ -91,6 +92,7 @@ void world_request(struct world *w, const char *subject, const char *body, const
 enum scenario {
 	SCENARIO_NONE,
 	SCENARIO_DEAD_LETTERS, /* only random faults, with cluster_dead_letters.c */
+	SCENARIO_SCHEMAS,      /* only random faults, with cluster_schemas.c */
 	SCENARIO_OLDER_COPY,
 	SCENARIO_OLDER_SOLE_VOTER,
 	SCENARIO_LOWERED,
@@ -139,5 +141,12 @@ void admin_meddle(struct world *w); /* moves a leader or a replica, updates a st
 void queue_config_print(struct buf *b, const struct queue *q, unsigned replicas);
 /* Checks a stored message against everything that the clients have seen, and records it. */
 void queue_saw(struct world *w, struct queue *q, uint64_t seq, struct slice payload);
+
+/* ---- cluster_schemas.c ---- */
+
+struct schema_world *schema_world_new(struct world *w);
+void schema_world_step(struct schema_world *sw);
+/* Returns true, and appends the reason, while requests are open or the nodes disagree with the model. */
+bool schema_world_lacks(struct world *w, struct buf *what);
 
 #endif

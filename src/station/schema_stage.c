@@ -52,7 +52,7 @@ static bool checks_resolve(struct station_checks *checks, const struct stream_co
 	const struct stream_schema *attached = &config->stages.schema;
 	if (!t->schemas->catalogue) return false;
 	uint64_t index = catalogue_index(t->schemas->catalogue);
-	if (index + 1 < config->revision && !diag_fault(t->diag, FAULT_bug_schema_of_old_catalogue)) return false;
+	if (index + 1 < config->revision) return false;
 	bool is_same = stream_schema_equal(&checks->resolved, attached);
 	if (is_same && checks->resolved_index == index) return true;
 	struct station_schema found;

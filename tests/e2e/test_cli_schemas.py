@@ -82,7 +82,8 @@ def test_a_file_is_the_same_version_however_it_was_saved(run, order):
 @pytest.mark.parametrize("file, content, valid, invalid", [
     ("a.proto", 'syntax = "proto3"; package shop; message Order { string id = 1; } message Other { int32 n = 1; }', b"\x0a\x01a", b"\x0a\x05a"),
     ("a.avsc", '{"type": "record", "name": "Order", "fields": [{"name": "id", "type": "string"}]}', b'{"id":"a"}', b'{"id":1}'),
-], ids=["protobuf", "avro"])
+    ("a.graphql", "type Query { id: String }", b"{ id }", b"{ name }"),
+], ids=["protobuf", "avro", "graphql"])
 def test_the_ending_of_the_file_selects_the_type(run, tmp_path, file, content, valid, invalid):
     (tmp_path / file).write_text(content)
     good(run("station", "add", "orders"))

@@ -61,12 +61,12 @@ async def put(nc, payload, subject="s.a", **options):
 async def put_until_decided(nc, payload):
     async def once():
         try:
-            return await put(nc, payload)
+            return await put(nc, payload, timeout=3)  # a message on its way to a dead leader gets no answer
         except RETRIED:
             return None
         except APIError as e:
             assert e.code == 503, e
-    return await eventually(once, lambda result: result is not None, "a verdict")
+    return await eventually(once, lambda result: result is not None, "a verdict", seconds=60)
 
 
 async def guarded_stream(nc, *maxima, mode="enforce", **config):

@@ -47,10 +47,9 @@ void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *
 /* Makes the API that of a cluster. Call it after api_init. */
 void api_join(struct api *a, struct membership *membership);
 /* Subscribes the account to the API and ack subjects. If JetStream is not enabled for it, requests are answered with
- * 10039. If the account is open already, only is_enabled changes. */
+ * 10039. If the account is open already, only is_enabled changes. The system account gets only the requests of
+ * operators. */
 void api_open_account(struct api *a, struct account *account, bool is_enabled);
-/* Unsubscribes the account, because it is the system account now. No effect if it is not open. */
-void api_close_account(struct api *a, const struct account *account);
 /* Unsubscribes all accounts. Requests in progress end without an answer when their modules complete them. */
 void api_close(struct api *a);
 void api_deinit(struct api *a);

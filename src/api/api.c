@@ -582,7 +582,12 @@ static void account_free(struct api_account *x)
 void api_open_account(struct api *a, struct account *account, bool is_enabled)
 {
 	struct api_account *x = map_get(&a->by_account, account->name);
+	if (x && x->is_system != account->is_system) { /* changed by a reload: it needs other subscriptions */
+		account_free(x);
+		x = NULL;
+	}
 	if (!x) x = account_open(a, account);
+	x->is_system = account->is_system;
 	if (is_enabled && !x->is_enabled) {
 		enum err e = router_subscribe(&account->router, &x->ack_sub, SLICE("$JS.ACK.>"), SLICE_NULL);
 		ASSERT(e == OK);
@@ -593,12 +598,6 @@ void api_open_account(struct api *a, struct account *account, bool is_enabled)
 		router_unsubscribe(&x->flow_control_sub);
 	}
 	x->is_enabled = is_enabled;
-}
-
-void api_close_account(struct api *a, const struct account *account)
-{
-	struct api_account *x = map_get(&a->by_account, account->name);
-	if (x) account_free(x);
 }
 
 uint64_t api_account_count(const struct api *a)

@@ -15,6 +15,7 @@ struct api_account {
 	struct sink api_sink, ack_sink, flow_control_sink;
 	struct sub api_sub, ack_sub, flow_control_sub, domain_sub;
 	uint64_t total, errors; /* answered requests */
+	bool is_system;         /* when it was subscribed */
 	bool is_enabled;
 };
 

@@ -6,7 +6,9 @@
 void api_finish_upgrade(struct api_request *r)
 {
 	struct buf why = { 0 }, b = { 0 };
-	if (upgrade_finish(r->api->upgrade, &why)) {
+	if (!auth_is_operator(r->api->stations->auth, r->account)) {
+		api_refuse(r, JS_BAD_REQUEST, "only users of the system account may finish an upgrade");
+	} else if (upgrade_finish(r->api->upgrade, &why)) {
 		upgrade_print(&b, r->api->upgrade);
 		api_answer(r, &b);
 	} else {

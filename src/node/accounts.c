@@ -68,10 +68,7 @@ void jetstream_open_accounts(struct jetstream *js, struct auth *auth, const stru
 		bool stores = c ? c->jetstream.enabled : a == auth->global && global_has_jetstream(conf);
 		stores = stores && !a->is_system;
 		stations_enable(&js->stations, a, stores);
-		if (a->is_system && !js->membership)
-			api_close_account(&js->api, a);
-		else
-			api_open_account(&js->api, a, stores);
+		api_open_account(&js->api, a, stores);
 	}
 	map_deinit(&by_name);
 }

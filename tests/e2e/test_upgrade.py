@@ -56,6 +56,15 @@ async def test_level_rises_when_the_time_for_a_rollback_is_over(make_server, con
     until(lambda: RAISED in server.log_text(), "the new level", seconds=30)
 
 
+def test_only_the_system_account_finishes_an_upgrade(make_server):
+    server = make_server(jetstream=True, config="""system_account: SYS
+        accounts { A { jetstream: enabled, users: [{user: a, password: p}] }, SYS { users: [{user: admin, password: p}] } }""")
+    code, _, err = finish(server, "--user", "a", "--password", "p")
+    assert code == 1 and "only users of the system account" in err
+    code, _, err = finish(server, "--user", "admin", "--password", "p")
+    assert code == 0, err
+
+
 def test_new_store_gets_the_level_of_its_binary(make_server):
     server = make_server(jetstream=True, binary=NEW)
     until(lambda: RAISED in server.log_text(), "the new level", seconds=30)

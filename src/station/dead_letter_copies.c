@@ -52,6 +52,23 @@ static void copier_log(struct dead_letter_copier *c, const char *consequence, st
 		SLICE_FMT(why));
 }
 
+/* Returns true if the PubAck has an error that the message causes, and not the state of the target or its account. */
+static bool copy_is_refused(struct slice answer)
+{
+	static const enum js_error_id refusals[] = { JS_MESSAGE_TOO_LARGE, JS_HEADER_TOO_LARGE, JS_SCHEMA_VIOLATION,
+		JS_MESSAGE_TTL_INVALID, JS_MESSAGE_TTL_DISABLED, JS_MESSAGE_COUNTER_DISABLED,
+		JS_ATOMIC_PUBLISH_DISABLED, JS_MESSAGE_SCHEDULES_DISABLED, JS_BATCH_PUBLISH_DISABLED };
+	struct buf start = { 0 };
+	bool is_refused = false;
+	for (size_t i = 0; i < COUNT_OF(refusals) && !is_refused; i++, buf_clear(&start)) {
+		buf_printf(&start, "{\"error\":{\"code\":%u,\"err_code\":%u,", js_error_http(refusals[i]),
+			js_error_code(refusals[i]));
+		is_refused = slice_has_prefix(answer, buf_slice(&start));
+	}
+	buf_deinit(&start);
+	return is_refused;
+}
+
 /* A copy that the target refuses for its content would hold back all later ones. */
 static bool copier_on_answer(struct sink *sink, struct sub *sub, const struct msg *m)
 {
@@ -59,8 +76,8 @@ static bool copier_on_answer(struct sink *sink, struct sub *sub, const struct ms
 	uint64_t id;
 	if (m->to.n || slice_to_u64(slice_from(m->subject, sub->subject.n - 1), &id) != OK) return false;
 	if (id != c->id || id <= c->done_id || c->is_reading || m->payload.n == 0) return true;
-	bool is_refused = slice_has_prefix(m->payload, SLICE("{\"error\":{\"code\":400,"));
 	bool has_failed = slice_has_prefix(m->payload, SLICE("{\"error\""));
+	bool is_refused = has_failed && copy_is_refused(m->payload);
 	if (has_failed) copier_log(c, is_refused ? "is not copied to" : "waits to be copied to", m->payload);
 	if (!has_failed || is_refused) copier_advance(c);
 	return true;

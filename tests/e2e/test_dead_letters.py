@@ -22,7 +22,7 @@ from dead_letters import (
     refuse,
     settings,
 )
-from harness import eventually
+from harness import eventually, until
 from replicas import Nodes, all_current, lead_at, leader_of, read_all, request, wipe
 from test_erase import files_with, wait_gone
 
@@ -236,6 +236,21 @@ async def test_dead_letters_count_for_the_account_until_a_job_drops_them(make_se
     assert first["job"]["total"] == 2 and (second.get("error", {}).get("err_code") == BUSY or second["job"]["total"] == 0)
     await count_is(nc, 0)
     await js.publish("s.a", bytes(1000))
+
+
+async def test_copies_wait_while_the_account_is_full_and_skip_what_is_too_large(make_server, connect):
+    server = make_server(config="accounts { A { jetstream { max_mem: 2500, max_file: 1MB }, users: [{user: a, password: a}] } }", jetstream=True)
+    nc = await connect(server, user="a", password="a")
+    await nc.jetstream(timeout=20).add_stream(name="T", subjects=["t.>"], storage="memory", max_msg_size=2000)
+    js = await add_stream(nc, settings(copy_to="t.a"))
+    group = await add_group(js, "g")
+    for subject, size in (("t.a", 1900), ("s.a", 3000), ("s.a", 1000)):
+        await js.publish(subject, bytes(size))
+    await refuse(nc, await fetch(group, 2))
+    await asyncio.to_thread(until, lambda: "dead letter 2 waits to be copied" in server.log_text(), "the wait", seconds=30)
+    await js.purge_stream("T")
+    await eventually(lambda: js.stream_info("T"), lambda info: info.state.messages == 1, "the copy")
+    assert (await js.get_msg("T", 2)).headers["Thebes-Dead-Letter-Id"] == "2"
 
 
 async def test_a_secure_delete_erases_a_message_that_only_a_dead_letter_keeps(server, nc, connect):

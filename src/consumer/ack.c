@@ -240,20 +240,24 @@ static struct list *first_to_end(const struct consumer *c, struct pending *p)
 	struct list *first = &p->link_by_seq;
 	for (; first->prev != &c->pending_by_seq; first = first->prev) {
 		const struct pending *before = CONTAINER_OF(first->prev, struct pending, link_by_seq);
-		if (before->acking && before->ending == ENDING_ACKED) break;
+		if (before->acking && before->ending == ENDING_ACKED && !consumer_is_resent(c, before->sseq)) break;
 	}
 	return first;
 }
 
+/* Resent dead letters are delivered out of sequence. So policy `all` does not apply to them: the ack of another message
+ * does not end one, and the ack of one ends no other message. */
 static void ack_one(struct consumer *c, struct pending *p)
 {
 	c->acked_ns = io_wall_ns(c->set->io);
-	if (c->config.ack_policy != ACK_ALL) {
+	if (c->config.ack_policy != ACK_ALL || consumer_is_resent(c, p->sseq)) {
 		consumer_end_pending(p);
 		return;
 	}
-	for (struct list *node = first_to_end(c, p), *end = p->link_by_seq.next; node != end; node = node->next)
-		consumer_end_pending(CONTAINER_OF(node, struct pending, link_by_seq));
+	for (struct list *node = first_to_end(c, p), *end = p->link_by_seq.next; node != end; node = node->next) {
+		struct pending *at = CONTAINER_OF(node, struct pending, link_by_seq);
+		if (!consumer_is_resent(c, at->sseq)) consumer_end_pending(at);
+	}
 }
 
 static struct slice slice_trimmed(struct slice s)
@@ -321,7 +325,7 @@ static struct pending *find_ended(const struct consumer *c, uint64_t sseq)
 	LIST_EACH (node, &c->pending_by_seq) {
 		struct pending *at = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (at->sseq > sseq) break;
-		p = at;
+		if (!consumer_is_resent(c, at->sseq)) p = at;
 	}
 	return p;
 }

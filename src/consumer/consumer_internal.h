@@ -301,7 +301,8 @@ void interest_deinit(struct consumers *consumers); /* call it when all consumers
 void interest_begin(struct consumer *c);           /* call it when the filters are set */
 void interest_end(struct consumer *c);
 typedef bool interest_fn(struct consumer *c, void *arg);
-/* Calls `each` for the consumers whose filters match. Stops and returns false when `each` returns false. */
+/* Calls `each` for the consumers whose filters match. Stops and returns false when `each` returns false. The order
+ * differs between replicas, so applied state must not depend on it. */
 bool interest_each(const struct consumers *consumers, struct slice subject, interest_fn *each, void *arg);
 /* The same for filter sets. */
 typedef bool filter_set_fn(struct filter_set *f, void *arg);

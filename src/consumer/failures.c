@@ -9,6 +9,8 @@
  * message need not be in the stream any more. */
 #include "consumer_internal.h"
 
+#include <stdlib.h>
+
 const struct dead_letter *consumer_dead_letter(const struct consumer *c, uint64_t sseq)
 {
 	return c->set->dead_letters ? dead_letters_find(c->set->dead_letters, c->name, sseq) : NULL;
@@ -143,22 +145,36 @@ uint64_t consumers_expiring_count(void *arg, uint64_t seq, struct slice subject)
 	return misses.count;
 }
 
-static bool consumer_on_expiring(struct consumer *c, void *arg)
+static void consumer_on_expiring(struct consumer *c, struct dead_letter l)
 {
-	struct dead_letter l = *(const struct dead_letter *)arg;
-	if (!consumer_misses(c, l.seq)) return true;
+	if (!consumer_misses(c, l.seq)) return;
 	const struct pending *p = pending_find(c, l.seq);
 	l.group = c->name;
 	dead_letters_apply_failure(c->set->dead_letters, &l);
 	/* The removal frees the pending message, and with it an ack that is in no record yet. */
 	if (p && p->acking && p->ending == ENDING_ACKED && !p->failure) consumer_ack_failed(c, l.seq);
+}
+
+static bool consumer_collect_id(struct consumer *c, void *ids)
+{
+	buf_append_le32(ids, c->id);
 	return true;
 }
 
+static int consumer_id_compare(const void *a, const void *b)
+{
+	return le32_get(a) < le32_get(b) ? -1 : le32_get(a) > le32_get(b);
+}
+
+/* Dead letters get their ids in the order of the consumers' ids, which is the same on all replicas. */
 void consumers_on_expiring(void *arg, const struct dead_letter *l)
 {
-	struct dead_letter copy = *l;
-	(void)interest_each(arg, l->subject, consumer_on_expiring, &copy);
+	struct buf ids = { 0 };
+	(void)interest_each(arg, l->subject, consumer_collect_id, &ids);
+	if (ids.n) qsort(ids.p, ids.n / sizeof(uint32_t), sizeof(uint32_t), consumer_id_compare);
+	for (size_t at = 0; at < ids.n; at += sizeof(uint32_t))
+		consumer_on_expiring(consumer_by_id(arg, le32_get(ids.p + at)), *l);
+	buf_deinit(&ids);
 }
 
 /* ---- resends ---- */

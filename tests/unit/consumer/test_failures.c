@@ -117,11 +117,63 @@ static void every_group_gets_every_expired_message(void **state)
 	}
 }
 
+static void ids_of_expired_messages_do_not_depend_on_updates_of_consumers(void **state)
+{
+	struct bed b;
+	(void)state;
+	bed_open(&b);
+	bed_make(&b, ON ",\"max_msgs\":1", "");
+	bed_ask_for(&b, "$JS.API.CONSUMER.DURABLE.CREATE.S.D",
+		"{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"D\",\"ack_policy\":\"explicit\"}}", "\"name\"");
+	bed_ask_for(&b, "$JS.API.CONSUMER.DURABLE.CREATE.S.C",
+		"{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\",\"max_deliver\":"
+		"9}}",
+		"\"name\"");
+	bed_publish(&b, "s.a");
+	bed_publish(&b, "s.a");
+	bed_restart(&b);
+	bed_publish(&b, "s.a");
+	bed_ask_for(&b, "$JS.API.DLS.GET.S", "{\"id\":1}", "\"group\":\"C\"");
+	bed_ask_for(&b, "$JS.API.DLS.GET.S", "{\"id\":3}", "\"group\":\"C\"");
+	bed_close(&b);
+}
+
+static void ack_policy_all_does_not_apply_to_resent_messages(void **state)
+{
+	struct bed b;
+	(void)state;
+	bed_open(&b);
+	bed_make(&b, ON ",\"allow_msg_ttl\":true", NULL);
+	bed_ask_for(&b, "$JS.API.CONSUMER.DURABLE.CREATE.S.C",
+		"{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"all\"}}", "\"name\"");
+	bed_publish(&b, "s.a");
+	for (unsigned i = 0; i < 2; i++)
+		(void)peer_call(&b.p, SLICE("s.a"), SLICE("NATS/1.0\r\nNats-TTL: 1\r\n\r\n"), SLICE("x"), SECONDS(1),
+			ignore_answer, 0);
+	bed_publish(&b, "s.a");
+	sim_run_for(b.w.s, SECONDS(3));
+	bed_ask_for(&b, "$JS.API.DLS.RESEND.S", "{\"id\":1}", "\"success\":true");
+	bed_ask_for(&b, "$JS.API.DLS.RESEND.S", "{\"id\":2}", "\"success\":true");
+	pull(&b, 4); /* 2 and 3, which are resent, then 1 and 4 */
+	bed_ask_for(&b, b.got[1].reply, "+ACK", "");
+	assert_int_equal(bed_number(&b, CONSUMER_INFO, "num_ack_pending"), 3);
+	for (unsigned i = 0; i < 2; i++) { /* the second ack finds no pending message of its sequence */
+		bed_ask_for(&b, b.got[3].reply, "+ACK", "");
+		assert_int_equal(bed_number(&b, CONSUMER_INFO, "num_ack_pending"), 1);
+		assert_int_equal(dead_count(&b), 1);
+	}
+	bed_ask_for(&b, b.got[0].reply, "+ACK", "");
+	assert_int_equal(dead_count(&b), 0);
+	bed_close(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(resent_delivery_survives_a_purge_and_a_restart),
 		cmocka_unit_test(new_consumer_of_the_name_has_one_pending_message_for_both_deliveries),
 		cmocka_unit_test(resent_message_ahead_of_the_consumer_skips_no_message),
+		cmocka_unit_test(ids_of_expired_messages_do_not_depend_on_updates_of_consumers),
+		cmocka_unit_test(ack_policy_all_does_not_apply_to_resent_messages),
 		cmocka_unit_test(every_group_gets_every_expired_message) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -36,6 +36,17 @@ static void loss_print(json_t *group)
 			reply_number(group, "last_seq"));
 	if (reply_field(group, "damaged"))
 		(void)printf("  That replica is damaged: what cannot be read from it is lost too.\n");
+	json_t *name;
+	size_t i;
+	json_array_foreach(json_object_get(group, "unreachable_removed"), i, name)
+	{
+		if (!json_is_string(name)) continue;
+		(void)printf(
+			"  The removed node %s does not answer. If it is only cut off, it may still be the leader, and "
+			"a recovery makes a second one. Reconnect it, or stop it for good, before you accept the "
+			"loss.\n",
+			json_string_value(name));
+	}
 }
 
 static void stuck_group_print(const struct options *o, json_t *group)

@@ -5,7 +5,8 @@
  *                       ─> its leader adds the others again (steer.c), and each gets a snapshot
  *
  * Every member must answer, with its own store or an empty one. A member that is only cut off could otherwise be part of
- * a majority that goes on, and the group would have two leaders. */
+ * a majority that goes on, and the group would have two leaders. A removed member need not answer, because it may be dead.
+ * Its removal may be unfinished, so the report names it, and the operator must make sure that it is stopped. */
 #include "survey.h"
 
 #include "thebes/js_json.h"
@@ -128,9 +129,21 @@ static void recover_order(struct membership *m, struct surveyed_group group, con
 		(void)relay_send_to(m->relay, best->node, &order);
 }
 
-static void verdict_print(struct buf *b, const struct membership *m, const struct replica_report *any,
+static void removed_names_print(struct buf *b, struct slice names)
+{
+	if (names.n == 0) return;
+	buf_append_str(b, ",\"unreachable_removed\":[");
+	for (struct slice name; survey_text_decode(&names, &name);) {
+		json_string_print(b, name);
+		if (names.n) buf_append_byte(b, ',');
+	}
+	buf_append_byte(b, ']');
+}
+
+static void verdict_print(struct buf *b, const struct survey *s, const struct replica_report *any,
 	const struct replica_report *best, enum verdict verdict)
 {
+	const struct membership *m = s->membership;
 	buf_printf(b, "{\"state\":\"%s\"", verdict_names[verdict]);
 	if (any->group == CATALOGUE_GROUP) {
 		buf_append_str(b, ",\"catalogue\":true");
@@ -147,6 +160,7 @@ static void verdict_print(struct buf *b, const struct membership *m, const struc
 		if (any->group != CATALOGUE_GROUP)
 			buf_printf(b, ",\"last_seq\":%llu", (unsigned long long)best->last_seq);
 		if (best->flags & REPLICA_DAMAGED) buf_append_str(b, ",\"damaged\":true");
+		removed_names_print(b, buf_slice(&s->removed));
 	}
 	buf_append_byte(b, '}');
 }
@@ -169,7 +183,7 @@ static enum err recover_conclude(const struct survey *s, struct buf *text)
 		enum verdict verdict = group_judge(group, best);
 		if (verdict == GROUP_CAN_ELECT) continue;
 		if (listed++) buf_append_byte(text, ',');
-		verdict_print(text, m, group.at, best, verdict);
+		verdict_print(text, s, group.at, best, verdict);
 		started += verdict == GROUP_IS_RECOVERING;
 		if (s->argument && verdict == GROUP_LACKS_MAJORITY && started++ < RECOVERIES_MAX)
 			recover_order(m, group, best);

@@ -76,10 +76,10 @@ static void unopened_reports_add(const struct membership *m, struct buf *answer)
 							      .flags = REPLICA_BUSY | REPLICA_UNOPENED });
 }
 
-static bool names_contain(struct slice names, const char *name)
+static bool names_contain(struct slice names, struct slice name)
 {
 	for (struct slice one; survey_text_decode(&names, &one);)
-		if (slice_eq_str(one, name)) return true;
+		if (slice_eq(one, name)) return true;
 	return false;
 }
 
@@ -90,10 +90,18 @@ static void survey_answer_make(const struct membership *m, struct slice asked, s
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
 	struct reporting to = { m, answer };
 	struct slice offline = SLICE_NULL;
-	for (unsigned i = 0; i < members->count; i++)
-		if (!members->at[i].is_removed && !names_contain(asked, members->at[i].name))
-			offline = slice_of_str(members->at[i].name);
+	struct buf removed = { 0 };
+	for (unsigned i = 0; i < members->count; i++) {
+		struct slice name = slice_of_str(members->at[i].name);
+		if (names_contain(asked, name)) continue;
+		if (members->at[i].is_removed)
+			survey_text_encode(&removed, name);
+		else
+			offline = name;
+	}
 	survey_text_encode(answer, offline);
+	survey_text_encode(answer, buf_slice(&removed));
+	buf_deinit(&removed);
 	(void)replica_report_add(&to, NULL);
 	catalogue_each(m->catalogue, replica_report_add, &to);
 	unopened_reports_add(m, answer);
@@ -124,6 +132,7 @@ static void survey_free(struct survey *s)
 	io_timer_stop(s->membership->io, &s->timer);
 	list_remove(&s->link);
 	for (unsigned i = 0; i < s->node_count; i++) buf_deinit(&s->nodes[i].answer);
+	buf_deinit(&s->removed);
 	buf_deinit(&s->reports);
 	mem_free(s);
 }
@@ -151,9 +160,11 @@ static enum err survey_decode(struct survey *s)
 {
 	struct replica_report r;
 	for (unsigned i = 0; i < s->node_count; i++) {
-		struct slice in = buf_slice(&s->nodes[i].answer), offline;
-		if (!survey_text_decode(&in, &offline)) return ERR_CORRUPT;
+		struct slice in = buf_slice(&s->nodes[i].answer), offline, removed;
+		if (!survey_text_decode(&in, &offline) || !survey_text_decode(&in, &removed)) return ERR_CORRUPT;
 		if (offline.n) s->offline = offline;
+		for (struct slice name; survey_text_decode(&removed, &name);)
+			if (!names_contain(buf_slice(&s->removed), name)) survey_text_encode(&s->removed, name);
 		while (in.n) {
 			if (!replica_report_decode(&in, &r)) return ERR_CORRUPT;
 			r.node = s->nodes[i].id;

@@ -23,6 +23,7 @@ struct survey {
 	survey_fn *conclude;
 	uint64_t argument;    /* for `conclude` */
 	struct slice offline; /* the name of a member that was not asked; empty: none */
+	struct buf removed;   /* the names of removed members that were not asked, as texts (survey_answer.h) */
 	/* private */
 	uint64_t number;
 	struct io_timer timer;

@@ -186,6 +186,28 @@ async def test_a_stream_with_two_replicas_is_recovered_after_one_disk_is_lost(ma
     assert await read_all(nc) == messages
 
 
+async def test_recovery_names_a_removed_node_that_does_not_answer(make_server, connect):
+    four = Nodes(make_server, count=4).start()
+    nc = await connect(four[0])
+    await add_stream(nc, 2)
+    messages = await fill(nc, ["a", "b"])
+    gone = await leader_of(nc)
+    kept, = await holders(nc) - {gone}
+    nc = await connect(four[kept])
+    four[gone].kill()
+
+    async def remove_and_report():
+        with contextlib.suppress(*RETRIED):
+            await request(nc, "SERVER.REMOVE", {"peer": gone}, timeout=3)
+        return (await cluster(four[kept], "recover"))[1]
+    await eventually(remove_and_report, lambda groups: [g.get("unreachable_removed") for g in groups] == [[gone]], "the report")
+    code, out, _ = await asyncio.to_thread(thebes, "-s", four[kept].url(), "cluster", "recover")
+    assert code == 1 and f"The removed node {gone} does not answer" in out
+    assert (await cluster(four[kept], "recover", "--accept-loss"))[0] == 0
+    four.ready(four.others(four[gone]))
+    assert await read_all(nc) == messages
+
+
 @long_run
 async def test_nodes_that_are_all_older_copies_are_recovered(make_server, connect, tmp_path):
     three = Nodes(make_server).start()

@@ -14,7 +14,8 @@ struct subject_transform;
 struct subject_transform *subject_transform_new(struct slice src, struct slice dest, struct buf *why);
 void subject_transform_free(struct subject_transform *t); /* NULL is allowed */
 /* Appends the new subject to `out` and returns true if the source pattern matches the literal subject. The result may be
- * invalid, because functions can return nothing: check it with subject_check. `random` is for {{random(n)}}. */
+ * invalid, because functions can return nothing: check it with subject_check. A result longer than
+ * SUBJECT_BYTES_MAX may be incomplete and must be refused. `random` is for {{random(n)}}. */
 bool subject_transform_apply(
 	const struct subject_transform *t, struct slice subject, struct prng *random, struct buf *out);
 /* Appends a pattern that matches every subject that the transform can return. */

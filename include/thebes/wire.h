@@ -229,6 +229,10 @@ void json_repair(struct buf *to, struct slice json);
 
 /* ---- subjects (spec §1.5) ---- */
 
+/* Records and messages between nodes have 16 bits for the length. No protocol line holds a longer subject, but a
+ * JSON field or a transform can. */
+enum { SUBJECT_BYTES_MAX = UINT16_MAX };
+
 enum subject_kind {
 	SUBJECT_BAD,
 	SUBJECT_LITERAL,

@@ -2,7 +2,7 @@
 /* Recognizes the format of an archive, and reads the one of nats-server 2.15. */
 #include "archive.h"
 
-enum { NAME_MAX_BYTES = 64 * 1024 };
+enum { NAME_MAX_BYTES = UINT16_MAX }; /* the name of a message is its subject */
 static const char magic[] = "NATSARC1";
 
 enum err uvarint_take(struct slice *in, uint64_t *out)

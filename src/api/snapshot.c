@@ -300,7 +300,7 @@ static uint64_t clamp_u64(uint64_t v, uint64_t least, uint64_t most) { return u6
 /* Refuses subjects that begin with $, because the server publishes with its own rights. */
 static bool may_deliver_to(struct slice subject)
 {
-	return subject_is_literal(subject) && subject_is_valid(subject) && subject.p[0] != '$';
+	return subject.n <= SUBJECT_BYTES_MAX && subject_is_literal(subject) && subject.p[0] != '$';
 }
 
 static void snapshot_begin(struct stream_req *q)

@@ -59,6 +59,9 @@ static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *
 	struct route *r = CONTAINER_OF(sink, struct route, sink);
 	struct cluster *c = r->cluster;
 	if (r->state != ROUTE_OPEN || m->audience == MSG_FOR_NOBODY) return false;
+	/* A stored consumer can have a deliver subject that is refused for a new one. */
+	if (m->subject.n > SUBJECT_BYTES_MAX || m->to.n > SUBJECT_BYTES_MAX || m->reply.n > SUBJECT_BYTES_MAX)
+		return false;
 	if (!forward_has_space(r, m, m->header.n + m->payload.n)) return false;
 	if (c->pick_count == c->pick_cap) {
 		c->pick_cap = c->pick_cap ? c->pick_cap * 2 : 16;

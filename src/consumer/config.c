@@ -412,6 +412,7 @@ static bool check_push(const struct consumer_config *c, const struct stream_conf
 	struct slice to = slice_of_str(c->deliver_subject);
 	/* the server does not take deliveries on its own subjects, so they would be lost */
 	if (!subject_is_valid(to) || is_server_subject(to)) return js_error_set(e, JS_CONSUMER_DELIVER_SUBJECT, NULL);
+	if (to.n > SUBJECT_BYTES_MAX) return js_error_set(e, JS_CONSUMER_DELIVER_SUBJECT, NULL);
 	if (!subject_is_literal(to)) return js_error_set(e, JS_CONSUMER_DELIVER_WILDCARDS, NULL);
 	if (delivery_forms_cycle(c, s)) return js_error_set(e, JS_CONSUMER_DELIVER_CYCLE, NULL);
 	if (c->max_waiting) return js_error_set(e, JS_CONSUMER_PUSH_MAX_WAITING, NULL);

@@ -99,6 +99,16 @@ static enum admit_verdict check_sealed(struct station *s, const struct msg *m, s
 	return stream_config(s->stream)->sealed ? reject(js_error_set(e, JS_STREAM_SEALED, NULL)) : ADMIT_PASS;
 }
 
+/* Only subject_transform can make a subject this long. */
+static enum admit_verdict check_subject_size(
+	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
+{
+	(void)s;
+	(void)a;
+	if (m->subject.n <= SUBJECT_BYTES_MAX) return ADMIT_PASS;
+	return reject(js_error_set(e, JS_TRANSFORM_DESTINATION, "the subject exceeds %d bytes", SUBJECT_BYTES_MAX));
+}
+
 static enum admit_verdict check_consumer_awaited(
 	struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
@@ -274,8 +284,8 @@ static inline enum admit_verdict checks_run(stage_fn *const *checks, size_t coun
 
 enum admit_verdict stage_request(struct station *s, const struct msg *m, struct admission *a, struct js_error *e)
 {
-	static stage_fn *const checks[] = { check_sealed, check_features, check_consumer_awaited, check_expected_stream,
-		check_ttl_allowed };
+	static stage_fn *const checks[] = { check_sealed, check_subject_size, check_features, check_consumer_awaited,
+		check_expected_stream, check_ttl_allowed };
 	return checks_run(checks, COUNT_OF(checks), s, m, a, e);
 }
 

@@ -73,7 +73,7 @@ struct republish *republish_new(struct station *s, const struct stream_publish *
 	struct buf to = { 0 };
 	if (!c->republish.compiled || !stream_would_store(s->stream, m->subject)) return NULL;
 	if (subject_transform_apply(c->republish.compiled, m->subject, &s->stations->random, &to) &&
-		subject_is_literal(buf_slice(&to))) {
+		to.n <= SUBJECT_BYTES_MAX && subject_is_literal(buf_slice(&to))) {
 		struct slice payload = c->republish_headers_only ? SLICE_NULL : m->payload;
 		size_t bytes = sizeof *r + m->subject.n + to.n + m->header.n + payload.n;
 		r = mem_alloc(bytes);

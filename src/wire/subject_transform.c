@@ -413,7 +413,7 @@ bool subject_transform_apply(
 	struct tokens tokens;
 	if (!subject_match(slice_of_str(t->src), subject)) return false;
 	tokens_init(&tokens, subject);
-	for (size_t i = 0; i < t->part_count; i++) {
+	for (size_t i = 0, start = out->n; i < t->part_count && out->n - start <= SUBJECT_BYTES_MAX; i++) {
 		if (i) buf_append_byte(out, '.');
 		append_part(out, t, &t->parts[i], &tokens, random);
 	}

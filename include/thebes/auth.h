@@ -72,8 +72,16 @@ struct account {
 	uint64_t connection_count;                               /* open sessions */
 	bool is_system;
 	bool is_configured; /* false after a reload without it: logins are refused */
+	bool serves_sdks;   /* Memphis SDKs are enabled */
 	uint8_t text[];
 };
+
+/* Returns true for subjects on which Memphis SDKs trust the server. Clients cannot have replies or deliveries sent
+ * there, because these are not checked against publish permissions. */
+static inline bool account_is_sdk_subject(const struct account *a, struct slice subject)
+{
+	return a->serves_sdks && slice_has_prefix(subject, SLICE("$memphis_"));
+}
 
 /* ---- accounts and users ---- */
 

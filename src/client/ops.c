@@ -159,7 +159,7 @@ static void client_publish(struct client *c, const struct wire_op *op, struct sl
 		client_error(c, WIRE_ERROR_PUBLISH_DENIED, op->subject, SLICE_NULL);
 		return;
 	}
-	if (op->reply.n && !auth_can_reply(op->reply)) {
+	if (op->reply.n && (!auth_can_reply(op->reply) || account_is_sdk_subject(c->session.account, op->reply))) {
 		client_line(c, DIAG_ERROR, "Publish Violation - User \"%.*s\", Reply \"%.*s\"",
 			SLICE_FMT(client_user(c)), SLICE_FMT(op->reply));
 		client_error(c, WIRE_ERROR_REPLY_DENIED, op->reply, SLICE_NULL);

@@ -360,6 +360,14 @@ static bool check_request_batch(const struct consumers *consumers, struct consum
 	return true;
 }
 
+static bool check_deliver_subject(
+	const struct consumers *consumers, const struct consumer_config *config, struct js_error *e)
+{
+	const char *to = config->deliver_subject;
+	return !to || !account_is_sdk_subject(consumers->account, slice_of_str(to)) ||
+	       js_error_set(e, JS_CONSUMER_DELIVER_SUBJECT, NULL);
+}
+
 /* Messages must not be redirected while a subscriber receives them. */
 static bool check_unbound(const struct consumer *old, const struct consumer_config *config, struct js_error *e)
 {
@@ -384,7 +392,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	bool good = create_request_parse(&w->request, json, e), requested = config->max_ack_pending != 0;
 	if (good && w->request.is_pedantic)
 		good = consumer_config_check_pedantic(config, stream_config(consumers->stream), e);
-	good = good && check_names(w, via, name, filter, e) &&
+	good = good && check_names(w, via, name, filter, e) && check_deliver_subject(consumers, config, e) &&
 	       consumer_config_check(config, stream_config(consumers->stream), e) &&
 	       check_ack_pending(consumers, config, requested, e) && check_request_batch(consumers, config, e);
 	struct consumer *old = good ? consumers_find(consumers, slice_of_str(config->name)) : NULL;

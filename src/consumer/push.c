@@ -52,9 +52,16 @@ static void push_wake(struct push *p)
 
 static void push_resume_fired(struct io_timer *t) { push_wake(CONTAINER_OF(t, struct push, resume_timer)); }
 
+/* A consumer can have a subject of the SDKs if it was restored, or created before they were enabled. */
+static bool push_has_receiver(const struct push *p)
+{
+	const struct consumer *c = p->consumer;
+	return p->watch.interested && !account_is_sdk_subject(c->set->account, slice_of_str(c->config.deliver_subject));
+}
+
 static bool push_is_open(const struct push *p)
 {
-	return p->watch.interested && (p->window == 0 || p->unconfirmed <= p->window);
+	return push_has_receiver(p) && (p->window == 0 || p->unconfirmed <= p->window);
 }
 
 void consumer_push_update(struct consumer *c)
@@ -112,7 +119,7 @@ static void push_heartbeat_fired(struct io_timer *t)
 	uint64_t now = io_now_ns(io), interval = (uint64_t)p->consumer->config.idle_heartbeat_ns;
 	if (now - p->active_ns >= interval) {
 		p->active_ns = now;
-		if (p->watch.interested) push_send_heartbeat(p);
+		if (push_has_receiver(p)) push_send_heartbeat(p);
 	}
 	io_timer_start(io, &p->heartbeat_timer, p->active_ns + interval - now);
 }

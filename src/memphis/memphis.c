@@ -87,6 +87,7 @@ static void tenant_open(struct memphis *m, struct account *account)
 		.control_sink = { &control_sink_ops },
 		.answer_sink = { &sdk_answer_sink_ops } };
 	list_push_back(&m->tenants, &t->link);
+	account->serves_sdks = true;
 	sdk_schema_pushes_clear(t);
 	for (size_t i = 0; i < COUNT_OF(controls); i++) {
 		t->controls[i] = (struct sub) { .sink = &t->control_sink, .is_private = true };

@@ -29,7 +29,6 @@ struct memphis {
 	uint64_t call_number, inbox; /* inbox: random, so that answers reach this process only */
 	struct http http;
 	struct list logins; /* web.c (owned) */
-	size_t login_count;
 	uint64_t next_warning_ns;
 	uint64_t turn_ns, turn_answer_bytes; /* answers that were parsed in this turn */
 	bool is_closed;

@@ -4,7 +4,7 @@
 #include "memphis_internal.h"
 
 #define LOGIN_LIFE_NS SECONDS(15 * 60)
-enum { LOGINS_MAX = 1024, TOKEN_BYTES = 48, BODY_BYTES_MAX = 64 * 1024, STATUS_SHOWABLE = 406 };
+enum { USER_LOGINS_MAX = 64, TOKEN_BYTES = 48, BODY_BYTES_MAX = 64 * 1024, STATUS_SHOWABLE = 406 };
 
 static const struct route {
 	const char *method, *path;
@@ -38,24 +38,40 @@ static void web_refuse(struct http_exchange *x, unsigned status, struct slice me
 
 /* ---- logins ---- */
 
-static void login_free(struct memphis *m, struct web_login *l)
+static void login_free(struct web_login *l)
 {
 	list_remove(&l->link);
-	m->login_count--;
 	auth_session_release(&l->user);
 	mem_free(l);
 }
 
+/* Frees expired logins, and the user's oldest one at the limit. Valid logins of other users stay. */
+static void logins_trim(struct memphis *m, const struct auth_session *user)
+{
+	struct web_login *oldest = NULL;
+	size_t count = 0;
+	uint64_t now_ns = io_now_ns(m->io);
+	LIST_EACH_SAFE (at, &m->logins) {
+		struct web_login *l = CONTAINER_OF(at, struct web_login, link);
+		if (now_ns >= l->until_ns) {
+			login_free(l);
+		} else if (slice_eq(auth_session_name(&l->user), auth_session_name(user))) {
+			if (!oldest) oldest = l;
+			count++;
+		}
+	}
+	if (count >= USER_LOGINS_MAX) login_free(oldest);
+}
+
 static struct web_login *login_new(struct memphis *m, const struct auth_session *user)
 {
-	if (m->login_count == LOGINS_MAX) login_free(m, CONTAINER_OF(m->logins.next, struct web_login, link));
+	logins_trim(m, user);
 	struct web_login *l = NEW(struct web_login);
 	io_random(m->io, l->token, TOKEN_BYTES);
 	for (size_t i = 0; i < TOKEN_BYTES; i++) l->token[i] = "0123456789abcdef"[l->token[i] & 15];
 	auth_session_copy(&l->user, user);
 	l->until_ns = io_now_ns(m->io) + LOGIN_LIFE_NS;
 	list_push_back(&m->logins, &l->link);
-	m->login_count++;
 	return l;
 }
 
@@ -70,7 +86,7 @@ static struct web_login *login_find(struct memphis *m, struct slice authorizatio
 		if (token.n != TOKEN_BYTES || !auth_secret_equals(token, slice_of_str(l->token))) continue;
 		if (io_now_ns(m->io) < l->until_ns && auth_session_renew(m->parts.clients->auth, &l->user, &nobody))
 			return l;
-		login_free(m, l);
+		login_free(l);
 		break;
 	}
 	return NULL;
@@ -131,7 +147,7 @@ static void web_log_in(struct memphis *m, struct http_exchange *x, const struct 
 
 void web_logins_free(struct memphis *m)
 {
-	LIST_EACH_SAFE (at, &m->logins) login_free(m, CONTAINER_OF(at, struct web_login, link));
+	LIST_EACH_SAFE (at, &m->logins) login_free(CONTAINER_OF(at, struct web_login, link));
 }
 
 /* ---- requests ---- */

@@ -249,3 +249,48 @@ async def test_http_requests_are_answered_in_order_and_may_be_abandoned(broker, 
     with socket.create_connection((address.hostname, address.port), timeout=30) as open_at_the_end:
         open_at_the_end.sendall(slow * 50)
         assert broker.stop() == 0
+
+
+def test_logins_of_one_user_end_only_that_users_oldest_token(broker):
+    root = Web(broker)
+    readers = [Web(broker, "reader") for _ in range(65)]
+    readers[0].call("GET", "usermgmt/getAllUsers", 401)
+    readers[1].call("GET", "usermgmt/getAllUsers", 406)
+    root.call("GET", "usermgmt/getAllUsers")
+
+
+async def test_replies_and_deliveries_cannot_go_to_subjects_of_the_sdks(broker, login):
+    errors = []
+
+    async def on_error(error):
+        errors.append(str(error))
+    root, reader = await login(broker), await login(broker, "reader", error_cb=on_error)
+    await root.station("a")
+    await root.consumer("a", "g")
+    await root.publish("a$1.final")
+    subjects = ("$memphis_dls_b.g", "$memphis_schema_updates_b", "$memphis_sdk_clients_updates")
+    subs = [await root.nc.subscribe(subject) for subject in subjects]
+    await root.nc.flush(30)
+    for subject in subjects:
+        answer = await reader.api("CONSUMER.DURABLE.CREATE.a$1.p", {"stream_name": "a$1", "config": {"durable_name": "p", "deliver_subject": subject}})
+        assert answer["error"]["err_code"] == 10112
+        await reader.nc.publish("$JS.API.CONSUMER.MSG.NEXT.a$1.g", b"1", reply=subject)
+    assert (await reader.pull("a$1", "g")).data == b"x"
+    await root.nc.flush(30)
+    assert len(errors) == 3 and all("publish with reply" in error.lower() for error in errors)
+    assert [sub.pending_msgs for sub in subs] == [0, 0, 0]
+
+
+async def test_a_consumer_stops_delivering_to_a_subject_of_the_sdks_when_they_are_enabled(make_server, login):
+    server = make_server(config=CONFIG + MEMPHIS.replace('enabled: true, http: "127.0.0.1:-1"', "enabled: false"), jetstream=True)
+    root = await login(server)
+    await root.api("STREAM.CREATE.S", {"name": "S"})
+    for name, subject in (("first", "$memphis_sdk_clients_updates"), ("second", "plain")):
+        assert "error" not in await root.api(f"CONSUMER.DURABLE.CREATE.S.{name}", {"stream_name": "S", "config": {"durable_name": name, "deliver_subject": subject}})
+    (server.directory / "server.conf").write_text(CONFIG + MEMPHIS)
+    server.again()
+    root = await login(server)
+    trusted, plain = await root.nc.subscribe("$memphis_sdk_clients_updates"), await root.nc.subscribe("plain")
+    await root.publish("S")
+    await plain.next_msg(timeout=30)
+    assert (await root.api("CONSUMER.INFO.S.first"))["num_pending"] == 1 and trusted.pending_msgs == 0

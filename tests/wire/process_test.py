@@ -810,7 +810,7 @@ class ProcessTest(unittest.TestCase):
         server, port = self.start_http("jetstream { store_dir: js }\n")
         a = self.connect(server, 'CONNECT {"verbose":false,"headers":true}\r\nSUB r 1')
         own = json.loads(get(port, "/varz")[2])["thebes"]
-        self.assertEqual(list(own), ["version", "now", "counters", "histograms"])
+        self.assertEqual(list(own), ["version", "now", "counters", "histograms", "stages"])
         self.assertEqual(own["counters"]["log_rounds_failed"], 0)
         before = own["histograms"]["log_commit"]["count"]
         config = b'{"name":"S","subjects":["s"]}'

@@ -61,7 +61,7 @@ static void a_higher_level_is_told_apart(void **state)
 	(void)state;
 	struct block_head h = sample(), back;
 	uint8_t bytes[BLOCK_HEAD_BYTES];
-	h.level = 2;
+	h.level = (uint16_t)(log_format_level_max() + 1);
 	block_head_encode(&key, &h, bytes);
 	assert_int_equal(block_head_decode(&key, 8192, bytes, &back), ERR_FORMAT);
 }

@@ -228,7 +228,8 @@ static void exec_retry(struct consume_run *t, const struct held_message *m, bool
 	char verb[48] = "-NAK";
 	if (m->is_stale) return;
 	if (limit > 0 && m->delivery.count >= (uint64_t)limit) {
-		buf_printf(text, "; that was its last delivery to group %s (`thebes group reset` delivers it again)",
+		buf_printf(text,
+			"; that was its last delivery to group %s (see `thebes dls ls`, or `thebes group reset`)",
 			t->group.name);
 	} else if (!at_once) {
 		(void)snprintf(verb, sizeof verb, "-NAK {\"delay\":%llu}", (unsigned long long)delay_ns);

@@ -79,7 +79,10 @@ bool world_is_violated(void *arg) { return ((struct world *)arg)->model.violatio
 
 /* ---- creating streams ---- */
 
-static void draw_consumers(struct world *w, struct model_stream *s)
+/* batch_bug.variant */
+enum variant { VARIANT_USUAL, VARIANT_GIVING_UP /* interest streams, whose first consumer has a delivery limit */ };
+
+static void draw_consumers(struct world *w, struct model_stream *s, enum variant variant)
 {
 	s->consumer_count = (unsigned)world_between(w, 1, s->kind == MODEL_WORKQUEUE ? 1 : MODEL_CONSUMERS_MAX);
 	for (unsigned i = 0; i < s->consumer_count; i++) {
@@ -95,26 +98,28 @@ static void draw_consumers(struct world *w, struct model_stream *s)
 		k->is_ordered = k->acks == MODEL_ACK_EXPLICIT && world_chance(w, 15);
 		bool backs_off = k->acks != MODEL_ACK_NONE && world_chance(w, 25);
 		bool gives_up = k->acks == MODEL_ACK_EXPLICIT && world_chance(w, 25);
+		gives_up |= variant == VARIANT_GIVING_UP && i == 0;
 		k->max_deliver = !gives_up ? -1 : backs_off ? 4 : 2; /* more than the number of steps */
 		for (size_t n = 0; backs_off && n < COUNT_OF(k->backoff_ns); n++)
 			k->backoff_ns[n] = (int64_t)MILLIS(world_between(w, 200, 1500));
 	}
 }
 
-static void draw_streams(struct world *w)
+static void draw_streams(struct world *w, enum variant variant)
 {
 	w->model.stream_count = (unsigned)world_between(w, 2, 4);
 	for (unsigned i = 0; i < w->model.stream_count; i++) {
 		struct model_stream *s = &w->model.stream[i];
 		(void)snprintf(s->name, sizeof s->name, "S%u", i);
 		s->kind = (enum model_kind)sim_below(w->s, MODEL_KINDS);
+		if (variant == VARIANT_GIVING_UP) s->kind = MODEL_INTEREST;
 		s->limit = world_between(w, 5, 120);
 		if (s->kind == MODEL_PER_SUBJECT || s->kind == MODEL_SUBJECT_NEW) s->limit = world_between(w, 1, 6);
 		if (s->kind == MODEL_MAX_BYTES) s->limit = world_between(w, 14000, 90000);
 		s->window_ns = MILLIS(world_chance(w, 50) ? world_between(w, 300, 3000) : 120000);
 		/* interest retention acknowledges messages that it neither stores nor remembers */
 		s->dedups_content = s->kind != MODEL_INTEREST && world_chance(w, 50);
-		draw_consumers(w, s);
+		draw_consumers(w, s, variant);
 		care_init(w, i);
 	}
 }
@@ -132,7 +137,7 @@ static void world_open(struct world *w, const struct batch *st, uint64_t seed)
 	w->checkpoints_permille = world_chance(w, 50) ? 0 : world_between(w, 1, 20);
 	w->next_fault_ns = MILLIS(world_between(w, 0, 2000));
 	sim_net(w->s)->spike_max_ns = MILLIS(20);
-	draw_streams(w);
+	draw_streams(w, (enum variant)st->variant);
 	for (unsigned i = 0; i < WORLD_PEERS; i++) peer_init(&w->peer[i], w->s, i, sim_node_host(w->n));
 	sim_after(w->s, 0, world_tick, w);
 }
@@ -536,7 +541,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_ttl_forgotten", 150, 0 },
 	{ "bug_ack_leaves_message", 500, 0 },
 	{ "bug_interest_early", 80, 0 },
-	{ "bug_max_deliver_loses", 200, 0 },
+	{ "bug_max_deliver_loses", 200, VARIANT_GIVING_UP },
 	{ "bug_workqueue_keeps", 80, 0 },
 	{ "bug_delivery_not_logged", 80, 0 },
 	{ "bug_delivered_behind", 80, 0 },

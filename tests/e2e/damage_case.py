@@ -78,6 +78,8 @@ class Case:
             await self.publish(nc)
             await self.end(nc)
             self.look_into_what_was_deleted()
+            if self.kind.startswith("journal"):  # a checkpoint that was under way may have read the messages before the damage
+                self.damage.certain -= Census(self.server.store).checkpointed
         elif not self.inflict():
             return False
         await self.check()

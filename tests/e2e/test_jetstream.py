@@ -521,7 +521,7 @@ async def test_two_fetchers_share_a_consumer(server, connect, js):
         while True:
             try:
                 messages = await sub.fetch(10, timeout=1)
-            except nats.errors.TimeoutError:
+            except asyncio.TimeoutError:  # a fetch of several messages may raise this base class
                 return got
             for msg in messages:
                 await msg.ack_sync()

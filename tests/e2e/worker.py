@@ -25,7 +25,7 @@ async def main():
     while True:
         try:
             messages = await sub.fetch(50, timeout=1)
-        except nats.errors.TimeoutError:
+        except asyncio.TimeoutError:  # a fetch of several messages may raise this base class
             continue
         await asyncio.gather(*(finish(m) for m in messages))
 

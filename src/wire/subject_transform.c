@@ -215,6 +215,21 @@ static bool has_valid_tokens(struct slice subject, bool *has_rest, size_t *wildc
 	return subject.n > 0;
 }
 
+/* Each reference may read the whole subject of each message, without adding to the length of the result. */
+enum { REFERENCES_MAX = 256 };
+
+static bool transform_check_references(const struct subject_transform *t, struct buf *why)
+{
+	size_t count = 0;
+	for (size_t i = 0; i < t->part_count; i++) {
+		const struct part *p = &t->parts[i];
+		count += p->function == PARTITION && p->token_count == 0 ? 1 : p->token_count;
+	}
+	if (count <= REFERENCES_MAX) return true;
+	buf_printf(why, "invalid mapping destination: more than %d references to the subject", REFERENCES_MAX);
+	return false;
+}
+
 static bool transform_compile(struct subject_transform *t, struct buf *why)
 {
 	struct slice src = slice_of_str(t->src), dest = slice_of_str(t->dest), token;
@@ -236,7 +251,7 @@ static bool transform_compile(struct subject_transform *t, struct buf *why)
 	for (size_t at = 0; good && subject_next(dest, &at, &c.token);)
 		good = parse_part(&c, &t->parts[t->part_count++]);
 	mem_free(wildcards);
-	return good;
+	return good && transform_check_references(t, why);
 }
 
 struct subject_transform *subject_transform_new(struct slice src, struct slice dest, struct buf *why)

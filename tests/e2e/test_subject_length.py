@@ -82,3 +82,13 @@ async def test_an_archive_with_a_subject_that_is_too_long_is_refused(nc):
     answer = await nc.request(subject, data, timeout=30)
     assert "error" in json.loads(answer.data or (await nc.request(subject, b"", timeout=30)).data)
     assert not (await api(nc, "STREAM.NAMES"))["streams"]
+
+
+@pytest.mark.parametrize("field, refusal", [("subject_transform", "more than 256 references"), ("republish", "republish with transform")])
+@pytest.mark.parametrize("repeat", [lambda n: "{{partition(3%s)}}" % (",1" * n), lambda n: ".".join(["{{partition(3)}}"] * n),
+                                    lambda n: ".".join(["{{split(1,y)}}"] * n)], ids=["arguments", "whole subject", "split"])
+async def test_a_destination_reads_the_subject_at_most_256_times(nc, field, refusal, repeat):
+    async def create(count):
+        return await api(nc, "STREAM.CREATE.S", name="S", subjects=["in.*"], **{field: {"src": "in.*", "dest": "out." + repeat(count)}})
+    assert refusal in (await create(257))["error"]["description"]
+    assert "error" not in await create(256)

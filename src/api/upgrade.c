@@ -12,6 +12,7 @@ void api_finish_upgrade(struct api_request *r)
 		upgrade_print(&b, r->api->upgrade);
 		api_answer(r, &b);
 	} else {
+		buf_append_str(&why, ": start the new version on every node, then finish the upgrade again");
 		api_refuse(r, JS_BAD_REQUEST, buf_str(&why));
 	}
 	buf_deinit(&why);

@@ -91,7 +91,7 @@ async def test_rolling_upgrade_and_rollback_lose_nothing(make_server, connect):
         until(lambda: f"is not finished: {delay}" in thebes("cluster", "status", "-s", node.url())[1], "the status", seconds=30)
     until(lambda: delay in finish(nodes[0])[2], "the name of the older node", seconds=30)
     assert nodes[2].stop() == 0
-    until(lambda: "node n2 is down" in finish(nodes[0])[2], "the name of the missing node", seconds=30)
+    until(lambda: "node n2 is down: start the new version on every node" in finish(nodes[0])[2], "the name of the missing node", seconds=30)
     assert not any(RAISED in node.log_text() for node in nodes)
 
     nodes[2].binary = NEW

@@ -5,7 +5,6 @@ import asyncio
 import os
 
 import nats
-import nats.errors
 
 
 async def end(*_):

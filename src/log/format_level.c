@@ -7,4 +7,4 @@
 #define THEBES_LEVELS_AHEAD 0
 #endif
 
-unsigned log_format_level_max(void) { return LOG_FORMAT_LEVEL_MIN + THEBES_LEVELS_AHEAD; }
+unsigned log_format_level_max(void) { return LOG_FORMAT_LEVEL + THEBES_LEVELS_AHEAD; }

@@ -164,6 +164,19 @@ static bool founders_agree(const struct membership *m, struct buf *why)
 	return true;
 }
 
+/* Gives a new cluster the highest format level that all connected nodes can read (S20). Returns true when this store
+ * has it. */
+static bool birth_raise_level(struct membership *m)
+{
+	uint64_t level = log_format_level_max();
+	LIST_EACH (at, &m->peers->nodes) {
+		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
+		if (p->id) level = u64_min(level, p->levels.binary);
+	}
+	log_raise_format_level(m->log, (unsigned)level);
+	return log_identity(m->log)->format_level >= level;
+}
+
 static void birth_found(struct membership *m)
 {
 	struct founders f = { 0 };
@@ -178,7 +191,7 @@ static void birth_found(struct membership *m)
 	if ((f.used_count ? f.used_id : f.lowest_id) != m->self) {
 		buf_append_str(why, "another node founds the cluster");
 	} else if (!birth_has_catalogue(m)) {
-		birth_make_catalogue(m, m->self);
+		if (birth_raise_level(m)) birth_make_catalogue(m, m->self);
 	} else if (!catalogue_is_leader(m->catalogue)) {
 		buf_append_str(why, "the catalogue of its streams is not in service. If it is damaged, start this node "
 				    "without the cluster block and run: thebes catalogue recover");

@@ -53,11 +53,9 @@ bool upgrade_finish(struct upgrade *u, struct buf *why)
 	return true;
 }
 
-/* Returns the time from which on a rollback is no longer kept possible. A store that never had a stream is new, or has
- * nothing to lose. */
+/* Returns the time from which on a rollback is no longer kept possible. */
 static uint64_t upgrade_deadline_ns(const struct upgrade *u)
 {
-	if (catalogue_next_group(u->catalogue) == CATALOGUE_GROUP + 1) return u->possible_since_ns;
 	return u->possible_since_ns + (diag_fault(u->diag, FAULT_rollback_time_short) ? SECONDS(1) : ROLLBACK_TIME_NS);
 }
 
@@ -72,7 +70,7 @@ static void upgrade_check(struct io_timer *t)
 	buf_deinit(&why);
 	if (obstacle == OBSTACLE_OLDER) u->possible_since_ns = 0;
 	if (is_first) u->possible_since_ns = now;
-	/* Only the leader's catalogue is known to have all members and streams. */
+	/* Only the leader's catalogue is known to have all members. */
 	bool decides = obstacle == OBSTACLE_NONE && catalogue_is_leader(u->catalogue);
 	if (decides && now >= upgrade_deadline_ns(u))
 		log_raise_format_level(u->log, log_format_level_max());

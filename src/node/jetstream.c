@@ -353,7 +353,8 @@ static void add_advice(enum err e, char *why, size_t why_bytes)
 		if (advice[i].e == e && n < why_bytes) (void)snprintf(why + n, why_bytes - n, " (%s)", advice[i].text);
 }
 
-static enum err open_log(struct jetstream *js, const struct conf *conf, const struct state_ops *state,
+/* A new store of a cluster gets its level from the other nodes, which may still allow a rollback. */
+static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_single, const struct state_ops *state,
 	void (*fatal)(void *, const char *), void *fatal_arg, char *why, size_t why_bytes)
 {
 	struct buf dir = { 0 };
@@ -362,6 +363,7 @@ static enum err open_log(struct jetstream *js, const struct conf *conf, const st
 		.dir = buf_str(&dir),
 		.slot_bytes = conf->journal.slot_bytes,
 		.slot_count = (uint32_t)conf->journal.slot_count,
+		.format_level = is_single ? log_format_level_max() : LOG_FORMAT_LEVEL_MIN,
 		.state = state,
 		.fatal = fatal,
 		.fatal_arg = fatal_arg,
@@ -494,7 +496,7 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 		.timer = { .fire = ready_timer_fire },
 		.make_timer = { .fire = make_fire },
 		.store_timer = { .fire = store_fire } };
-	enum err e = open_log(js, conf, state, fatal, fatal_arg, why, why_bytes);
+	enum err e = open_log(js, conf, !cluster, state, fatal, fatal_arg, why, why_bytes);
 	if (e == OK) e = check_left(js, why, why_bytes);
 	if (e == OK && !cluster) e = check_single(js, why, why_bytes);
 	if (e != OK) {

@@ -62,6 +62,7 @@ enum err log_open(struct io *io, struct diag *diag, const struct log_options *op
 	l->disk = *(struct mem_disk **)options->fatal_arg;
 	mem_disk_crash(l->disk);
 	l->identity.raft_id = l->disk->raft_id;
+	l->identity.format_level = LOG_FORMAT_LEVEL;
 	l->state.ops = &state_mem;
 	l->write_timer.fire = write_fire;
 	l->read_timer.fire = read_fire;
@@ -92,7 +93,7 @@ void log_free(struct log *l)
 }
 
 const struct log_identity *log_identity(const struct log *l) { return &l->identity; }
-unsigned log_format_level_max(void) { return LOG_FORMAT_LEVEL_MIN; }
+unsigned log_format_level_max(void) { return LOG_FORMAT_LEVEL; }
 void log_raise_format_level(struct log *l, unsigned level) { l->identity.format_level = level; }
 
 /* S22 belongs to the peer module, which is linked with stations but never opened on this log. */

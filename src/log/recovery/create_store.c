@@ -88,7 +88,7 @@ static void create_identity(struct log *l)
 	*i = (struct identity) {
 		.counter = 1, .slot_bytes = l->options.slot_bytes, .slot_count = l->options.slot_count
 	};
-	i->id.format_level = LOG_FORMAT_LEVEL_MIN;
+	i->id.format_level = (unsigned)u64_max(l->options.format_level, LOG_FORMAT_LEVEL_MIN);
 	io_random(l->io, i->id.store_uuid, sizeof i->id.store_uuid);
 	io_random(l->io, i->secret, sizeof i->secret);
 	while (i->id.raft_id == 0) i->id.raft_id = io_random_u64(l->io);

@@ -524,9 +524,9 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 		}
 	}
 	bool more = can_deliver(c) && has_more;
-	/* requests wait if messages exist that cannot be sent yet */
-	bool is_withheld = awaits_count || c->replay_due_ns ||
-			   ((c->is_congested || !has_ack_capacity(c)) && consumer_num_pending(c) > 0);
+	/* requests wait if messages exist that cannot be sent yet, but not for the retry of a held key */
+	bool is_blocked = c->is_congested || (!has_ack_capacity(c) && !order_is_full(c));
+	bool is_withheld = awaits_count || c->replay_due_ns || (is_blocked && consumer_num_pending(c) > 0);
 	if (!c->reading && !more) order_end_blocked_requests(c);
 	if (!c->reading && !more && !is_withheld && !order_may_deliver_soon(c)) end_no_wait_requests(c);
 	arm_due(c);

@@ -220,7 +220,7 @@ struct pending *consumer_take_resent(struct consumer *c)
 	struct pending *p = pending_add(c, l->seq, c->floor_cseq + 1, 0, 0);
 	c->resent_from = l->seq + 1;
 	pending_mark_off_filter(c, p->sseq);
-	consumer_schedule(p, 1);
+	pending_reschedule(p); /* due in this turn: an ordered group first reads only its key */
 	return p;
 }
 

@@ -215,11 +215,13 @@ struct pending *order_first_unread(const struct consumer *c)
 
 uint64_t order_held_count(const struct consumer *c) { return c->order ? c->order->held_count : 0; }
 
+bool order_is_full(const struct consumer *c) { return order_held_count(c) >= HELD_MAX; }
+
 /* An acknowledged message counts until it is freed, because the next one of its key then takes its place. */
 bool order_has_capacity(const struct consumer *c)
 {
 	uint64_t held = c->order->held_count;
-	if (order_first_unread(c) || held >= HELD_MAX) return false;
+	if (order_first_unread(c) || order_is_full(c)) return false;
 	return c->config.max_ack_pending < 0 || c->pending.count - held < (uint64_t)c->config.max_ack_pending;
 }
 

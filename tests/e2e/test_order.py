@@ -107,6 +107,7 @@ async def test_new_messages_wait_while_50000_are_held(server, nc):
     await js.publish("s.b", b"b1")
     got = await pull(nc)
     assert [int(text) for text in got] == [1]
+    assert await pull(nc) == {}  # a request that must not wait is answered
     await ack(*got.values())
     await expect(nc, f"{2:0128} b1")
 

@@ -6,14 +6,16 @@
  * members cannot get messages that were pulled and not yet written. When the run ends for any reason (Ctrl-C, a
  * closed pipe, an error), such messages are returned with a NAK at once.
  *
- * A serial run fetches no message in advance: it asks one partition after the other for a single message, and waits on
- * all of them only when all are empty. */
+ * A serial run fetches no message in advance: it asks one partition after the other for a single message. It cannot
+ * wait for a message on several partitions and withdraw the other requests, because a cluster drops a delivery that is
+ * on its way by then. So it waits with probes: requests for one byte, which end with a status when a message is ready. */
 #include "consume.h"
 
 #include <signal.h>
 
 enum { BATCH_MAX = 256, ACKS_MAX = 1000, FAST_MS = 100, SLOW_MS = 1000 };
-#define EXPIRES SECONDS(30) /* of a pull request that waits */
+#define EXPIRES SECONDS(4) /* of a pull request that waits; short, because a leader that crashes loses its requests */
+#define OVERDUE (EXPIRES + SECONDS(1))
 
 void consume_fail(struct consume_run *t, const char *fmt, ...)
 {
@@ -77,10 +79,12 @@ static void inboxes_open(struct consume_run *t)
 	}
 	t->ack_sid = inbox_subscribe(t);
 	nats_conn_forget_error(t->conn);
-	t->waiting = t->acks_sent = t->acks_confirmed = 0;
+	t->waiting = t->acks_sent = t->acks_confirmed = t->ping_ns = 0;
 }
 
 /* ---- pulls ---- */
+
+static bool waits_with_probes(const struct consume_run *t) { return t->is_serial && t->count > 1; }
 
 static void pull_open(struct consume_run *t, unsigned index, bool waits)
 {
@@ -90,8 +94,8 @@ static void pull_open(struct consume_run *t, unsigned index, bool waits)
 	char body[96], inbox[80];
 	uint64_t batch = u64_min(p->batch, p->batch_max);
 	if (t->o->count) batch = u64_min(batch, t->o->count - t->taken_count); /* a surplus is returned with a NAK */
-	int n = waits ? snprintf(body, sizeof body, "{\"batch\":%llu,\"expires\":%llu}", (unsigned long long)batch,
-				(unsigned long long)EXPIRES)
+	int n = waits ? snprintf(body, sizeof body, "{\"batch\":%llu,\"expires\":%llu%s}", (unsigned long long)batch,
+				(unsigned long long)EXPIRES, waits_with_probes(t) ? ",\"max_bytes\":1" : "")
 		      : snprintf(body, sizeof body, "{\"batch\":%llu,\"no_wait\":true}", (unsigned long long)batch);
 	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s", consumer->stream, reply_text(consumer->info, "name"));
 	p->pull = ++t->pulls;
@@ -116,19 +120,6 @@ static void pull_close(struct consume_run *t, struct partition *p)
 	p->pull = 0;
 }
 
-/* Withdraws all pull requests of a serial run. Messages that are on their way still arrive. */
-static void pulls_cancel(struct consume_run *t)
-{
-	for (unsigned i = 0; i < t->count; i++) {
-		struct partition *p = &t->parts[i];
-		if (t->o->follow) p->is_dry = false; /* a busy partition must not starve the others */
-		if (!p->pull) continue;
-		pull_close(t, p);
-		nats_conn_unsubscribe(t->conn, p->sid);
-		p->sid = inbox_subscribe(t);
-	}
-}
-
 static bool has_enough(const struct consume_run *t) { return t->o->count && t->taken_count >= t->o->count; }
 
 /* Asks the next partition that may have a message. Returns false if all are dry. */
@@ -138,7 +129,7 @@ static bool pull_next(struct consume_run *t)
 		if (t->parts[i].pull && !t->parts[i].is_waiting) return true;
 	for (unsigned i = 0; i < t->count; i++) {
 		unsigned index = (t->next_part + i) % t->count;
-		if (t->parts[index].is_dry) continue;
+		if (t->parts[index].is_dry || t->parts[index].pull) continue;
 		t->next_part = index + 1;
 		pull_open(t, index, false);
 		return true;
@@ -152,10 +143,11 @@ static bool pull_all(struct consume_run *t)
 	bool any = false;
 	if (t->exec.child) return true;
 	if (has_enough(t)) return false;
-	if (!list_is_empty(&t->exec.held) || (t->is_serial && pull_next(t))) return true;
+	if (!list_is_empty(&t->exec.held)) return true;
+	any = t->is_serial && pull_next(t);
 	for (unsigned i = 0; i < t->count; i++) {
 		struct partition *p = &t->parts[i];
-		bool wanted = !p->pull && (t->o->follow || !p->is_dry);
+		bool wanted = !p->pull && (t->is_serial ? t->o->follow && p->is_dry : t->o->follow || !p->is_dry);
 		if (wanted && t->acks_sent - t->acks_confirmed < ACKS_MAX) pull_open(t, i, t->o->follow);
 		any = any || p->pull || wanted;
 	}
@@ -168,10 +160,34 @@ static bool pull_is_late(const struct consume_run *t)
 	uint64_t now = clock_ns();
 	for (unsigned i = 0; i < t->count; i++) {
 		const struct partition *p = &t->parts[i];
-		uint64_t wait_ns_max = t->o->timeout_ns + (p->is_waiting ? EXPIRES : 0);
+		uint64_t wait_ns_max = t->o->timeout_ns + (p->is_waiting ? OVERDUE : 0);
 		if (p->pull && now - u64_max(p->opened_ns, p->first_ns) > wait_ns_max) return true;
 	}
 	return false;
+}
+
+static bool pull_is_overdue(const struct partition *p, uint64_t at_ns)
+{
+	return p->pull && p->is_waiting && p->opened_ns + OVERDUE < at_ns;
+}
+
+/* The end of an overdue request may be behind other messages that are not read yet. A PONG follows all of them. */
+static void pulls_ping_if_overdue(struct consume_run *t)
+{
+	uint64_t now = clock_ns();
+	for (unsigned i = 0; i < t->count && !t->ping_ns; i++) {
+		if (!pull_is_overdue(&t->parts[i], now)) continue;
+		t->ping_ns = now;
+		nats_conn_ping(t->conn);
+	}
+}
+
+/* Closes the requests that the server has lost, so that they are sent again. */
+static void on_pong(struct consume_run *t)
+{
+	for (unsigned i = 0; i < t->count; i++)
+		if (pull_is_overdue(&t->parts[i], t->ping_ns)) pull_close(t, &t->parts[i]);
+	t->ping_ns = 0;
 }
 
 /* ---- received messages ---- */
@@ -192,6 +208,8 @@ static void on_status(struct consume_run *t, struct partition *p, const struct w
 		rejoin_request(t, REJOIN_IF_CHANGED, "the server sends no more messages: see the server's log");
 	} else if (slice_has_prefix(text, SLICE("Server Shutdown"))) {
 		on_connection_lost(t, "the server shuts down");
+	} else if (waits_with_probes(t) && slice_has_prefix(text, SLICE("Message Size Exceeds MaxBytes"))) {
+		p->is_dry = false;
 	} else if (p->batch_max > 1 && slice_has_prefix(text, SLICE("Exceeded MaxRequestBatch"))) {
 		p->batch_max = 1;
 	} else if (!slice_has_prefix(text, SLICE("Leadership Change"))) {
@@ -276,13 +294,12 @@ static void on_message(struct consume_run *t, const struct wire_op *op)
 	(void)delivery_parse(&d, op->reply);
 	for (unsigned i = 0; i < t->count; i++) {
 		struct partition *p = &t->parts[i];
-		/* the message of a withdrawn pull request has another sid */
+		/* the message of a pull request from before a reset has another sid */
 		if (p->sid != sid && !slice_eq_str(d.stream, t->group.parts[i].stream)) continue;
 		if (status) {
 			on_status(t, p, op, status);
 		} else if (message_take(t, i, op, &d)) {
 			if (p->sid == sid) pull_count(t, p, &d);
-			if (t->is_serial && t->rejoin == REJOIN_NO) pulls_cancel(t);
 		} else {
 			consume_reply(
 				t, op->reply, "-NAK"); /* so that another member gets it before the ack wait ends */
@@ -306,7 +323,8 @@ static bool consume_drain(struct consume_run *t, bool awaits_acks)
 		enum nats_next r = nats_conn_next_or_pong(t->conn, MILLIS(CONSUME_POLL_MS), &op, &ponged);
 		if (r == NATS_BROKEN) return false;
 		if (r == NATS_MSG) on_message(t, &op);
-		is_drained = is_drained || ponged;
+		is_drained = is_drained || (ponged && !t->ping_ns);
+		if (ponged) t->ping_ns = 0;
 		if (r == NATS_TIMEOUT && !ponged && clock_ns() >= until) {
 			(void)snprintf(
 				t->conn->why, sizeof t->conn->why, "timeout: no reply from the server (--timeout)");
@@ -349,9 +367,14 @@ static void consume_loop(struct consume_run *t)
 		if (t->has_failed || t->is_unread || (!t->exec.child && stop_signal())) return;
 		bool waits = pull_all(t);
 		if (!waits && t->acks_sent == t->acks_confirmed) return;
-		switch (nats_conn_next(t->conn, t->exec.child ? 0 : MILLIS(CONSUME_POLL_MS), &op)) {
+		bool ponged;
+		pulls_ping_if_overdue(t);
+		switch (nats_conn_next_or_pong(t->conn, t->exec.child ? 0 : MILLIS(CONSUME_POLL_MS), &op, &ponged)) {
 		case NATS_MSG: on_message(t, &op); break;
-		case NATS_TIMEOUT: on_idle(t, waits); break;
+		case NATS_TIMEOUT:
+			if (ponged) on_pong(t);
+			on_idle(t, waits);
+			break;
 		case NATS_BROKEN: on_connection_lost(t, t->conn->why); break;
 		}
 	}

@@ -25,7 +25,7 @@ struct partition {
 enum rejoin {
 	REJOIN_NO,
 	REJOIN_TO_CHECK,   /* an acknowledgement is not confirmed, which also happens after a reset */
-	REJOIN_IF_CHANGED, /* a request was refused: an error, unless a reset explains it */
+	REJOIN_IF_CHANGED, /* a request was refused: an error, unless a reset or an election explains it */
 	REJOIN_CONNECT,    /* the connection is lost */
 };
 
@@ -47,7 +47,8 @@ struct consume_run {
 	struct buf line;
 	uint64_t pulls, taken_count, waiting; /* taken: printed, or given to the command; waiting: all `left` */
 	uint64_t ack_sid, acks_sent, acks_confirmed, ack_progress_ns;
-	uint64_t reset_noticed_ns;
+	uint64_t reset_noticed_ns, refusal_noticed_ns;
+	uint64_t ping_ns; /* when the unanswered PING for overdue pull requests was sent; 0: there is none */
 	enum rejoin rejoin;
 	char rejoin_reason[WHY_BYTES];
 	struct exec_state exec;

@@ -7,6 +7,8 @@
 
 enum { PAUSE_MS_MIN = 20, PAUSE_MS_MAX = 2000, RESET_PAUSE_MS = 50, RESET_NOTICE_S = 2, TEMPORARY_IDLE_S = 60 };
 
+enum { REFUSAL_REPEAT_S = 10 };
+
 enum join_result { JOINED, JOIN_FAILED /* after an error message or a signal */, JOIN_UNREACHABLE };
 struct join {
 	struct consume_run *run; /* borrowed */
@@ -220,6 +222,14 @@ static enum join_result join_reconnect(struct join *j, const char *reason)
 	return result;
 }
 
+/* A partition refuses requests while it has no leader. So a run that follows ends only if it is soon refused again. */
+static bool join_tolerates_refusal(struct consume_run *t)
+{
+	bool is_repeated = t->refusal_noticed_ns && clock_ns() - t->refusal_noticed_ns < SECONDS(REFUSAL_REPEAT_S);
+	t->refusal_noticed_ns = clock_ns();
+	return t->o->follow && !is_repeated;
+}
+
 bool consume_rejoin(struct consume_run *t)
 {
 	struct join j = { .run = t };
@@ -228,7 +238,7 @@ bool consume_rejoin(struct consume_run *t)
 	(void)snprintf(reason, sizeof reason, "%s", t->rejoin == REJOIN_CONNECT ? t->rejoin_reason : j.failure.text);
 	if (result == JOIN_UNREACHABLE) result = join_reconnect(&j, reason);
 	if (result != JOINED) return false;
-	if (t->rejoin == REJOIN_IF_CHANGED && !j.is_replaced) {
+	if (t->rejoin == REJOIN_IF_CHANGED && !j.is_replaced && !join_tolerates_refusal(t)) {
 		consume_fail(t, "%s: %s", t->group.label, t->rejoin_reason);
 		return false;
 	}

@@ -2,12 +2,14 @@
 """`thebes consume` with --since and --from, with --exec, and across restarts of the server."""
 import json
 import signal
+import socket
 import subprocess
 
 import pytest
 
 from cli_run import bad, good, lines, spawn, thebes
 from harness import until
+from replicas import Nodes
 from test_cli_groups import info, stored
 from test_cli_groups import started as started  # a fixture
 
@@ -175,3 +177,61 @@ def test_follow_ends_when_its_user_is_refused(make_server, started):
     server.flags[server.flags.index("old")] = "new"
     server.again()
     assert member.wait(60) == 1 and "cannot reconnect: the server refuses: Authorization Violation" in member.stderr.read()
+
+
+def test_follow_outlasts_one_refusal(run, server, started):
+    """A node without a leader for the partition answers a pull request with the status 503."""
+    good(run("station", "add", "s", "--group", "g"))
+    with socket.create_connection(("127.0.0.1", server.port), 60) as node, node.makefile("rb") as received:
+        def next_line(start):
+            return next(line for line in received if line.startswith(start)).split()
+
+        node.sendall(b'CONNECT {"verbose":false,"headers":true}\r\nSUB $JS.API.CONSUMER.MSG.NEXT.> 1\r\nPING\r\n')
+        next_line(b"PONG")
+        member = started(run.spawn("consume", "s", "-g", "g", "--follow"))
+        node.sendall(b"HPUB %s 16 16\r\nNATS/1.0 503\r\n\r\n\r\n" % next_line(b"MSG")[3])
+        next_line(b"MSG")
+    good(run("produce", "s", "x"))
+    assert member.stdout.readline() == "x\n"
+
+
+# ---- in a cluster ----
+
+
+def test_members_in_a_cluster_miss_no_delivery_and_outlast_a_leader(make_server, started):
+    nodes = Nodes(make_server).start()
+
+    def run(*words, **how):
+        return thebes(*words, "-s", nodes["n0"].url(), "--timeout", "30s", **how)
+
+    def follow(*words):
+        return started(spawn("consume", "s", *words, "--follow", "--timeout", "5m", "-s", nodes["n0"].url()))
+
+    def leads(stream, node):
+        code, out, _ = run("station", "info", stream, "-j")
+        return (code == 0 and json.loads(out)["cluster"].get("leader") == node) or run("cluster", "step-down", stream, node)[0] == 0
+
+    def deliver(station, texts):
+        """After a change of leader, earlier messages may come again."""
+        until(lambda: run("produce", station, "--id-prefix", texts[0], input="\n".join(texts))[0] == 0, "stored messages")
+        for member in members:
+            missing = set(texts)
+            while missing:
+                assert (line := member.stdout.readline())
+                missing.discard(line.strip())
+
+    good(run("station", "add", "s", "--partitions", "3", "--replicas", "3", "--group", "print"))
+    good(run("group", "add", "s", "exec", "--ack-wait", "1h"))
+    for partition in (1, 2, 3):
+        until(lambda: leads(f"s${partition}", f"n{partition - 1}"), "a leader on each node")
+    members = [follow("-g", "print"), follow("-g", "exec", "--exec", "cat; echo")]
+    for n in range(15):  # each time, three leaders have a message for a member that waits
+        deliver("s", [f"{n}{letter}" for letter in "abc"])
+
+    def waits(group):
+        code, out, _ = run("group", "info", "s", group, "-j")
+        return code == 0 and all(part["members"] and not part["unacknowledged"] for part in json.loads(out)["partitions"])
+
+    until(lambda: waits("print") and waits("exec"), "members that wait")
+    nodes["n1"].kill()
+    deliver("s$2", ["after"])

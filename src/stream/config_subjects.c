@@ -174,11 +174,16 @@ static bool republish_finish(struct stream_config *c, bool is_pedantic, struct j
 		mapping_set(m, slice_of_str(c->transform.dest), slice_of_str(c->transform.dest));
 	}
 	bool good = mapping_compile(m, &why);
-	buf_deinit(&why);
-	if (!good)
-		return js_error_set(e, JS_STREAM_CONFIG,
+	/* The words of nats-server have space for the cause only without the subjects. */
+	if (!good && text_of(m->dest).n > 150)
+		(void)js_error_set(e, JS_STREAM_CONFIG,
+			"stream configuration for republish with transform not valid: %.300s", buf_str(&why));
+	else if (!good)
+		(void)js_error_set(e, JS_STREAM_CONFIG,
 			"stream configuration for republish with transform from '%.150s' to '%.150s' not valid", m->src,
 			m->dest);
+	buf_deinit(&why);
+	if (!good) return false;
 	if (republishes_to_itself(c))
 		return js_error_set(
 			e, JS_STREAM_CONFIG, "stream configuration for republish destination forms a cycle");

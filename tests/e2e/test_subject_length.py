@@ -84,7 +84,7 @@ async def test_an_archive_with_a_subject_that_is_too_long_is_refused(nc):
     assert not (await api(nc, "STREAM.NAMES"))["streams"]
 
 
-@pytest.mark.parametrize("field, refusal", [("subject_transform", "more than 256 references"), ("republish", "republish with transform")])
+@pytest.mark.parametrize("field, refusal", [("subject_transform", "more than 256 references"), ("republish", "republish with transform not valid: invalid mapping destination: more than 256 references")])
 @pytest.mark.parametrize("repeat", [lambda n: "{{partition(3%s)}}" % (",1" * n), lambda n: ".".join(["{{partition(3)}}"] * n),
                                     lambda n: ".".join(["{{split(1,y)}}"] * n)], ids=["arguments", "whole subject", "split"])
 async def test_a_destination_reads_the_subject_at_most_256_times(nc, field, refusal, repeat):

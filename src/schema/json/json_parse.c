@@ -19,10 +19,25 @@ struct json_parser {
 	uint32_t open[JSON_DEPTH_MAX]; /* places on the tape of the arrays and objects that are not closed */
 };
 
+/* Returns the cause of a failure that an editor does not show as one, or NULL. */
+static const char *json_parser_hidden_cause(const struct json_parser *parser)
+{
+	struct slice text = slice_of(parser->start, (size_t)(parser->end - parser->start));
+	struct slice rest = slice_from(text, (size_t)(parser->p - parser->start));
+	if (rest.n == 0) return "the text ends too early";
+	if (slice_has_prefix(text, SLICE("\xff\xfe")) || slice_has_prefix(text, SLICE("\xfe\xff")))
+		return "the text is UTF-16 or UTF-32, not UTF-8";
+	if (slice_has_prefix(rest, SLICE("\xef\xbb\xbf"))) return "JSON does not allow a byte order mark";
+	if (slice_has_prefix(rest, SLICE("//")) || slice_has_prefix(rest, SLICE("/*")))
+		return "JSON does not allow comments";
+	return NULL;
+}
+
 static bool json_parser_fail(struct json_parser *parser, const char *problem)
 {
+	const char *cause = json_parser_hidden_cause(parser);
 	return schema_error_set(parser->error, "invalid JSON at byte %zu: %s", (size_t)(parser->p - parser->start),
-		parser->p == parser->end ? "the text ends too early" : problem);
+		cause ? cause : problem);
 }
 
 /* Skips white space. Returns the next byte, or 0 at the end. */

@@ -35,7 +35,10 @@ static void parser_accepts_exactly_json(void **state)
 		{ "true", "'\xed\xa0\x80'", "invalid UTF-8" },
 		{ "true", "'\xf4\x90\x80\x80'", "invalid UTF-8" },
 		{ "true", "'\xe2\x82", "invalid UTF-8" },
-		{ "true", "\xef\xbb\xbf{}", "byte 0" },
+		{ "true", "\xef\xbb\xbf{}", "byte 0: JSON does not allow a byte order mark" },
+		{ "true", "\xff\xfe{", "byte 0: the text is UTF-16" },
+		{ "true", "{'a':1, // why\n'b':2}", "byte 8: JSON does not allow comments" },
+		{ "true", "1 /* why */", "byte 2: JSON does not allow comments" },
 		{ "true", "{'a':1,'\\u0061':2}", "the key \"a\" twice" },
 		{ "true",
 			"{'a':0,'b':0,'c':0,'d':0,'e':0,'f':0,'g':0,'h':0,'i':0,'j':0,'k':0,'l':0,'m':0,'n':0,'o':0,'p'"

@@ -21,6 +21,8 @@ static const struct rule publish_rules[] = {
 	{ READ, "$JS.API.CONSUMER.MSG.NEXT.%P.*" },
 	{ READ, "$JS.API.CONSUMER.INFO.%P.*" },
 	{ READ, "$JS.API.CONSUMER.DURABLE.CREATE.%P.*" },
+	{ READ, "$JS.API.CONSUMER.CREATE.%P" },
+	{ READ, "$JS.API.CONSUMER.CREATE.%P.>" },
 	{ READ, "$JS.API.CONSUMER.DELETE.%P.*" },
 	{ READ, "$JS.API.CONSUMER.LIST.%P" },
 	{ READ, "$JS.API.CONSUMER.NAMES.%P" },
@@ -31,7 +33,7 @@ static const struct rule publish_rules[] = {
 	{ WRITE, "$JS.API.STREAM.UPDATE.%P" },
 	{ WRITE, "$JS.API.STREAM.DELETE.%P" },
 	{ READ, "$JS.API.DLS.REFUSE.%P.*" },
-	{ READ, "$JS.API.DLS.INFO.%P" },
+	{ READ_OR_WRITE, "$JS.API.DLS.INFO.%P" }, /* the progress of a job */
 	{ READ, "$JS.API.DLS.LIST.%P" },
 	{ READ, "$JS.API.DLS.GET.%P" },
 	{ WRITE, "$JS.API.DLS.REJECT.%P" },

@@ -137,14 +137,14 @@ json_t *api_request(struct nats_conn *conn, const struct options *o, const char 
 	return reply;
 }
 
-json_t *api_list(struct nats_conn *conn, const struct options *o, const char *stream, struct api_failure *failure)
+/* Returns all pages of $JS.API.`subject`, whose items are in the member `key`. */
+static json_t *api_list_pages(struct nats_conn *conn, const struct options *o, const char *subject, const char *key,
+	struct api_failure *failure)
 {
-	const char *key = stream ? "consumers" : "streams";
 	json_t *all = json_pack("{s:[]}", key), *items = json_object_get(all, key);
 	for (bool has_more = true; has_more;) {
 		json_t *body = json_pack("{s:I}", "offset", (json_int_t)json_array_size(items));
-		json_t *page = stream ? api_try(conn, o, body, failure, "CONSUMER.LIST.%s", stream)
-				      : api_try(conn, o, body, failure, "STREAM.LIST");
+		json_t *page = api_try(conn, o, body, failure, "%s", subject);
 		if (!page) {
 			json_decref(all);
 			return NULL;
@@ -156,4 +156,36 @@ json_t *api_list(struct nats_conn *conn, const struct options *o, const char *st
 		json_decref(page);
 	}
 	return all;
+}
+
+/* Lists the streams that a user without the permission for STREAM.LIST may see. *failure has that refusal, and keeps
+ * it if the names are denied too. */
+static json_t *api_list_permitted(struct nats_conn *conn, const struct options *o, struct api_failure *failure)
+{
+	struct api_failure f;
+	json_t *all = api_list_pages(conn, o, "STREAM.NAMES", "streams", &f), *infos = json_array();
+	json_t *names = json_object_get(all, "streams");
+	if (!all && f.code == API_DENIED) f = *failure;
+	for (size_t i = 0; i < json_array_size(names) && !f.code; i++) {
+		const char *name = json_string_value(json_array_get(names, i));
+		json_t *info = name ? api_try(conn, o, NULL, &f, "STREAM.INFO.%s", name) : NULL;
+		if (info) (void)json_array_append_new(infos, info);
+		if (f.code == API_DENIED || f.code == API_STREAM_NOT_FOUND) f.code = 0;
+	}
+	reply_set(all, "streams", infos);
+	reply_set(all, "restricted", json_true());
+	*failure = f;
+	if (!f.code) return all;
+	json_decref(all);
+	return NULL;
+}
+
+json_t *api_list(struct nats_conn *conn, const struct options *o, const char *stream, struct api_failure *failure)
+{
+	struct buf subject = { 0 };
+	if (stream) buf_printf(&subject, "CONSUMER.LIST.%s", stream);
+	json_t *all = stream ? api_list_pages(conn, o, buf_str(&subject), "consumers", failure)
+			     : api_list_pages(conn, o, "STREAM.LIST", "streams", failure);
+	buf_deinit(&subject);
+	return !stream && failure->code == API_DENIED ? api_list_permitted(conn, o, failure) : all;
 }

@@ -231,7 +231,8 @@ static bool options_parse(struct options *o, int argc, char **argv)
 		} else if (!only_args && arg[0] == '-' && arg[1] != '\0') {
 			if (!option_take_arg(o, argc, argv, &at)) return false;
 		} else if (o->arg_count == COUNT_OF(o->args)) {
-			(void)cli_usage_error(o, "too many arguments");
+			(void)cli_usage_error(
+				o, "too many arguments: give at most 1,000 ids, for instance with `xargs -n 1000`");
 			return false;
 		} else {
 			o->args[o->arg_count++] = arg;

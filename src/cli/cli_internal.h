@@ -48,7 +48,7 @@ struct options {
 #define OPTION(name, letter, field, kind, value, fallback, env, uses, help) CLI_##kind field;
 #include "options.def"
 #undef OPTION
-	const char *args[16]; /* arguments without options; borrowed from argv */
+	const char *args[1024]; /* arguments without options; borrowed from argv */
 	unsigned arg_count;
 	bool given[OPTION_COUNT]; /* by OPTION_*: set on the command line, not by the environment */
 };
@@ -227,7 +227,8 @@ struct api_failure {
  * *failure in both cases, and prints nothing. Other messages that arrive meanwhile are dropped. */
 json_t *api_try(struct nats_conn *conn, const struct options *o, json_t *body /* taken */, struct api_failure *failure,
 	const char *subject_fmt, ...) printf_like(5, 6);
-/* The same for all pages of a list. Returns {"consumers":[…]} of a stream, or for NULL {"streams":[…]}. */
+/* The same for all pages of a list. Returns {"consumers":[…]} of a stream, or for NULL {"streams":[…]}
+ * with the streams that the user may see, and "restricted":true if others may exist. */
 json_t *api_list(struct nats_conn *conn, const struct options *o, const char *stream, struct api_failure *failure);
 /* Sends a request to $JS.API.`subject`; body may be NULL (empty). Returns the reply as JSON, owned by the caller, or
  * NULL after an error message. For an API error with the `expected` code, it sets *was_expected and returns NULL

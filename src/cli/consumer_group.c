@@ -129,6 +129,7 @@ bool consumer_group_load(struct consumer_group *g)
 		p->guard = NULL;
 		p->info = consumer_group_get(g, i, g->consumer, &f);
 		if (p->info || f.code == API_CONSUMER_NOT_FOUND) p->guard = consumer_group_get(g, i, g->guard, &f);
+		if (p->info && f.code == API_DENIED && g->is_only_shown) continue; /* only a remark is missing */
 		if (f.code && f.code != API_CONSUMER_NOT_FOUND)
 			return cli_fail(g->o, "%s: %s", g->label, f.text) == EXIT_DONE;
 	}
@@ -153,6 +154,7 @@ int consumer_group_find(
 {
 	const char *name = o->args[1];
 	if (!consumer_group_init(g, conn, o, to)) return EXIT_FAILED;
+	g->is_only_shown = to == STATION_FIND_TO_READ;
 	if (consumer_has_exact_name(g, name))
 		consumer_group_set_consumer(g, name);
 	else if (consumer_group_check_name(o, "", name))

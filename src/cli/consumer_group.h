@@ -46,6 +46,7 @@ struct consumer_group {
 	struct group_partition *parts; /* owned, station.count of them */
 	char *name, *consumer, *guard; /* owned: the name that users see, and those on the server */
 	char *label, *words;           /* owned: "group billing of station orders"; "orders billing" for commands */
+	bool is_only_shown; /* the command changes nothing, so the user need not be allowed to see the guard */
 };
 /* Returns false after cli_usage_error. `where` begins the message. */
 must_check bool consumer_group_check_name(const struct options *o, const char *where, const char *name);

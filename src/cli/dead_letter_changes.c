@@ -141,11 +141,12 @@ int cli_dls_cancel(struct nats_conn *conn, const struct options *o)
 	for (unsigned part = 0; part < t.station.count && code == EXIT_DONE; part++) {
 		json_t *reply = dls_request(&t, part, "CANCEL", NULL), *job = json_object_get(reply, "job");
 		if (!reply) code = EXIT_FAILED;
-		if (job) dls_job_report(&t, part, job);
-		has_job = has_job || job;
+		bool is_shown = job && (o->json || !reply_is(job, "state", "done")); /* not one that had ended before */
+		if (is_shown) dls_job_report(&t, part, job);
+		has_job = has_job || is_shown;
 		json_decref(reply);
 	}
-	if (code == EXIT_DONE && !has_job && !o->json) output_line("%s has no job", t.station.label);
+	if (code == EXIT_DONE && !has_job && !o->json) output_line("%s has no job to cancel", t.station.label);
 	station_found_deinit(&t.station);
 	return code;
 }

@@ -324,6 +324,7 @@ struct group_list {
 	struct nats_conn *conn;  /* borrowed */
 	const struct options *o; /* borrowed */
 	size_t printed_count;
+	bool is_restricted; /* the user may list only some stations, and not the groups of each of them */
 };
 
 static void group_list_print(struct group_list *l, json_t *report)
@@ -381,6 +382,7 @@ static int group_list_station(struct group_list *l, const char *station, json_t 
 	}
 	if (!f.code) json_object_foreach(reports, name, report) group_list_print(l, report);
 	json_decref(reports);
+	if (f.code == API_DENIED && l->is_restricted) return EXIT_DONE;
 	return f.code ? cli_fail(l->o, "the groups of %s cannot be listed: %s", station, f.text) : EXIT_DONE;
 }
 
@@ -411,6 +413,7 @@ static int group_list_all(struct group_list *l)
 	struct api_failure f;
 	json_t *list = api_list(l->conn, l->o, NULL, &f), *streams;
 	if (!list) return cli_fail(l->o, "%s", f.text);
+	l->is_restricted = json_is_true(json_object_get(list, "restricted"));
 	json_t *stations = streams_by_station(json_object_get(list, "streams"));
 	const char *key;
 	int code = EXIT_DONE;

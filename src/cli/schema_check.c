@@ -84,6 +84,10 @@ static int checker_finish(const struct checker *c)
 {
 	const char *name = reply_text(c->info, "name");
 	long long version = reply_number(c->info, "version");
+	if (c->invalid_count && c->o->arg_count > 1 && access(c->o->args[1], F_OK) == 0)
+		return cli_fail(c->o,
+			"the text \"%s\" does not match schema %s version %lld: --file checks the file of that name",
+			c->o->args[1], name, version);
 	if (c->invalid_count && !c->reads_lines)
 		return cli_fail(c->o, "the message does not match schema %s version %lld", name, version);
 	if (c->invalid_count)

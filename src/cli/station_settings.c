@@ -185,6 +185,44 @@ static int station_add_partition(
 	return *info ? EXIT_DONE : cli_fail(o, "%s", f.text);
 }
 
+/* Counts the partitions that exist, as far as the user may see them. *is_used: one has had messages, or has a group or
+ * a schema. */
+static uint64_t station_count_partitions(struct nats_conn *conn, const struct options *o, bool *is_used)
+{
+	struct api_failure f = { 0 };
+	struct buf stream = { 0 };
+	uint64_t count = 0;
+	*is_used = false;
+	while (!f.code && count < STATION_PARTITIONS_MAX && !station_name_problem(slice_of_str(o->args[0]))) {
+		buf_clear(&stream);
+		station_name_internal(&stream, slice_of_str(o->args[0]), (unsigned)count + 1);
+		json_t *info = api_try(conn, o, NULL, &f, "STREAM.INFO.%s", buf_str(&stream));
+		count += info != NULL;
+		*is_used = *is_used || reply_number(info, "state.last_seq") ||
+			   reply_number(info, "state.consumer_count") ||
+			   config_metadata(json_object_get(info, "config"), "thebes.schema");
+		json_decref(info);
+	}
+	buf_deinit(&stream);
+	return f.code != API_STREAM_NOT_FOUND && count < o->partitions ? 0 : count;
+}
+
+/* Keeps the partitions of an existing station: new ones would lack its groups and its schema, and keys would move. Only
+ * an unused station gets more, which completes an interrupted creation. Returns false after an error message. */
+static bool station_settle_partitions(struct nats_conn *conn, struct options *o)
+{
+	bool is_used;
+	uint64_t count = station_count_partitions(conn, o, &is_used);
+	if (count && !option_is_given(o, OPTION_partitions)) o->partitions = count;
+	if (count == 0 || count == o->partitions || (count < o->partitions && !is_used)) return true;
+	(void)cli_fail(o,
+		"%s already exists with --partitions %llu, which cannot be changed: create another station, or remove "
+		"this "
+		"one with `thebes station rm %s`",
+		o->args[0], (unsigned long long)count, o->args[0]);
+	return false;
+}
+
 static int station_add_partitions(struct nats_conn *conn, const struct options *o, json_t **last_info)
 {
 	unsigned retention = retention_of_word(o->retention);
@@ -236,14 +274,16 @@ static void station_print_added(const struct options *o, json_t *info, json_t *g
 	buf_deinit(&text);
 }
 
-int cli_station_add(struct nats_conn *conn, const struct options *o)
+int cli_station_add(struct nats_conn *conn, const struct options *given)
 {
+	struct options settled = *given, *o = &settled;
 	if (o->partitions < 1 || o->partitions > STATION_PARTITIONS_MAX)
 		return cli_usage_error(o, "--partitions is 1 to %d", STATION_PARTITIONS_MAX);
 	if (!dedup_content_check(o)) return EXIT_USAGE;
 	if (!dls_settings_check(o)) return EXIT_USAGE;
 	bool has_groups = option_is_given(o, OPTION_group);
 	if (!retention_check(o) || !subjects_check(o) || (has_groups && !group_names_check(o))) return EXIT_USAGE;
+	if (!station_settle_partitions(conn, o)) return EXIT_FAILED;
 	json_t *info = NULL, *groups = json_array();
 	int code = station_add_partitions(conn, o, &info);
 	if (code == EXIT_DONE && has_groups) code = consumer_groups_add(conn, o, groups);

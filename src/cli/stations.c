@@ -106,20 +106,22 @@ int cli_station_ls(struct nats_conn *conn, const struct options *o)
 
 /* ---- info, purge, rm ---- */
 
+/* Begins with the last partition, so that the name still finds the rest of a station whose removal was interrupted. */
 static int each_stream(const struct station_found *f, struct nats_conn *conn, const struct options *o,
 	const char *request,
 	int (*show)(const struct options *, const struct station_found *, const char *stream, json_t *answer))
 {
-	int code = f->count ? EXIT_DONE : EXIT_FAILED;
-	for (unsigned i = 0; i < f->count && code == EXIT_DONE; i++) {
-		struct buf subject = { 0 };
-		buf_printf(&subject, "%s.%s", request, f->streams[i]);
-		json_t *answer = api_request(conn, o, buf_str(&subject), NULL, 0, NULL);
-		code = answer ? show(o, f, f->streams[i], answer) : EXIT_FAILED;
-		json_decref(answer);
-		buf_deinit(&subject);
+	json_t *answers = json_array();
+	struct api_failure failure = { 0 };
+	unsigned first = f->count;
+	for (; first > 0; first--) {
+		json_t *answer = api_try(conn, o, NULL, &failure, "%s.%s", request, f->streams[first - 1]);
+		if (!answer) break;
+		(void)json_array_insert_new(answers, 0, answer);
 	}
-	return code;
+	for (unsigned i = first; i < f->count; i++) (void)show(o, f, f->streams[i], json_array_get(answers, i - first));
+	json_decref(answers);
+	return failure.code ? cli_fail(o, "%s", failure.text) : EXIT_DONE;
 }
 
 /* Prints one line for each limit. */

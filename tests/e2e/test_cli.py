@@ -134,7 +134,7 @@ WRONG = [
     ("station add x --retention forever", "is not age, messages, bytes or ack"), ("station add x --storage disk", "is not file or memory"),
     ("station add x --max-bytes 1XB", "64KiB"), ("station add x --max-msgs 5", "--max-msgs goes with --retention messages"),
     ("station add x --retention ack --max-age 1h", "--max-age goes with --retention age"), ("station add x --partitions 0", "--partitions is 1 to"),
-    ("sub a..b", "not a subject"), ("request a.> x", "* and >"), ("pub a b --reply c.*", "--reply"), ("bench core --msgs 0", "--msgs"), ("a " * 17, "too many")]
+    ("sub a..b", "not a subject"), ("request a.> x", "* and >"), ("pub a b --reply c.*", "--reply"), ("bench core --msgs 0", "--msgs"), ("a " * 1025, "too many")]
 
 
 def test_a_wrong_command_line(run):

@@ -100,3 +100,15 @@ def test_the_documented_permissions_suffice(make_server):
     assert "is copied" in good(run_as("operator", "dls", "copy", "orders", "failed", "--all"))
     assert "1 of 1" in good(run_as("operator", "dls", "resend", "orders", "--all", "--to-station"))
     bad(run_as("operator", "dls", "rm", "orders", "2"), 1, "DLS.DROP")
+
+
+def test_an_ordered_group_gets_resent_messages_at_once(run):
+    good(run("station", "add", "s"))
+    good(run("group", "add", "s", "g", "--ordered-by", "key", "--max-deliveries", "1"))
+    good(run("produce", "s", "--key", "k", input="".join(f"{n}\n" for n in range(20))))
+    run("consume", "s", "-g", "g", "--exec", "false", "--follow", "-n", "20")
+    until(lambda: len(lines(run("dls", "ls", "s", "-j"))) == 20, "20 dead letters")
+    good(run("dls", "rm", "s", *range(1, 19)))
+    good(run("dls", "resend", "s", "--all"))
+    assert "has no job to cancel" in good(run("dls", "cancel", "s"))
+    assert good(run("consume", "s", "-g", "g")) == "18\n19\n"

@@ -61,6 +61,7 @@ def test_produce_and_check_name_each_line_that_does_not_match(run, order):
     code, out, _ = run("schema", "check", "order", '{"n":11}', "--json")
     assert code == 1 and (json.loads(out)["valid"], json.loads(out)["path"]) == (False, "/n")
     assert good(run("schema", "check", "order", "--raw", input='{\n"n": 1\n}')) == "1 valid for schema order version 1\n"
+    bad(run("schema", "check", "order", __file__), 1, "--file")
     bad(run("schema", "check", "order", "{}", "--schema-version", 2), 1, "has no version 2")
 
 

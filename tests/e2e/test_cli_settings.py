@@ -73,3 +73,12 @@ def test_lines_from_windows_are_cleaned(run):
     assert code == 1 and b"UTF-16" in err and b"0 stored" in err
     assert b"one message" in run("produce", "s", input=b"x\ry\r", text=False)[2]
     assert good(run("consume", "s", text=False)) == b"a\nb\rc\n\nd\n" + windows + b"\nx\ry\r\n"
+
+
+def test_add_keeps_the_partitions_of_a_station_in_use(run):
+    """A further partition would lack the groups and the schema."""
+    good(run("station", "add", "s"))
+    good(run("station", "add", "s", "--partitions", "2", "--group", "g"))  # as after an interrupted creation
+    for count in (1, 3):
+        bad(run("station", "add", "s", "--partitions", count), 1, "already exists with --partitions 2")
+    assert lines(run("station", "add", "s", "--json"))[0]["partitions"] == len(configs(run, "s")) == 2

@@ -1,0 +1,42 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The command line and nats-py for users with few permissions."""
+import nats
+import pytest
+
+from cli_run import bad, good, lines, thebes
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+
+CONFIG = """authorization { users: [
+    { user: admin, password: x }
+    { user: reader, password: x, permissions: { read_stations: "orders*", write_stations: secret } }
+    { user: writer, password: x, permissions: { write_stations: "orders*", publish: { deny: "$JS.API.STREAM.DELETE.orders$2" } } }
+    { user: member, password: x, permissions: { publish: ["$JS.API.STREAM.INFO.*", "$JS.API.CONSUMER.INFO.*.g"] } }
+] }"""
+
+
+async def test_rights_on_stations_cover_the_commands(make_server):
+    server = make_server(config=CONFIG, jetstream=True)
+
+    def run(user, *words, **how):
+        return thebes(*words, "-s", server.url(user, "x"), **how)
+
+    good(run("admin", "station", "add", "secret", "--group", "hidden"))
+    good(run("writer", "station", "add", "orders", "--partitions", "2"))
+    good(run("writer", "produce", "orders", "x"))
+    good(run("reader", "group", "add", "orders", "g", "--max-deliveries", "1"))
+    assert good(run("reader", "consume", "orders", "--since", "1h")) == "x\n"
+    assert [s["station"] for s in lines(run("writer", "station", "ls", "-j"))] == ["orders"] * 2
+    assert [g["group"] for g in lines(run("reader", "group", "ls", "-j"))] == ["g"]
+    assert lines(run("member", "group", "info", "orders", "g", "-j"))[0]["lag"] == 1
+    bad(run("member", "station", "ls"), 1, "STREAM.LIST")
+
+    nc = await nats.connect(server.url("reader", "x"))
+    group = await nc.jetstream(timeout=30).pull_subscribe("orders$1.final", durable="py", stream="orders$1")
+    (message,) = await group.fetch(1, timeout=30)
+    await nc.request(message.reply, b"+TERM", timeout=30)
+    await nc.close()
+    assert "1 of 1 dead letters resent" in good(run("writer", "dls", "resend", "orders", "--all"))
+
+    bad(run("writer", "station", "rm", "orders", "-y"), 1, "Permissions Violation")
+    assert good(run("admin", "station", "rm", "orders", "-y")).count("removed station orders") == 2

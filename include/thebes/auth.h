@@ -71,8 +71,9 @@ struct account {
 	int64_t max_connections, max_subscriptions, max_payload; /* negative: no limit */
 	uint64_t connection_count;                               /* open sessions */
 	bool is_system;
-	bool is_configured; /* false after a reload without it: logins are refused */
-	bool serves_sdks;   /* Memphis SDKs are enabled */
+	bool is_configured;    /* false after a reload without it: logins are refused */
+	bool serves_sdks;      /* Memphis SDKs are enabled */
+	struct sink *user_api; /* borrowed, may be NULL: see account_publish */
 	uint8_t text[];
 };
 
@@ -83,11 +84,25 @@ static inline bool account_is_sdk_subject(const struct account *a, struct slice 
 	return a->serves_sdks && slice_has_prefix(subject, SLICE("$memphis_"));
 }
 
+static inline bool subject_is_user_request(struct slice subject)
+{
+	return subject.n > 0 && subject.p[0] == '$' && slice_has_prefix(subject, SLICE("$JS.API.USER."));
+}
+
+/* Publishes a client's message, like router_publish. Requests about users carry passwords: only the API receives them,
+ * and no subscriber, stream or other node. */
+static inline size_t account_publish(struct account *a, const struct msg *m)
+{
+	if (!subject_is_user_request(m->subject)) return router_publish(&a->router, m);
+	return a->user_api && a->user_api->ops->deliver(a->user_api, NULL, m);
+}
+
 /* ---- accounts and users ---- */
 
 struct auth_policy;
 struct auth_user;
 struct permissions;
+struct stored_user;
 
 enum {
 	AUTH_JOBS_MAX = 2,       /* concurrent bcrypt checks on workers */
@@ -105,6 +120,16 @@ struct auth {
 	struct list waiting;             /* of struct auth_check.link, newest first */
 	size_t waiting_count, running_count;
 	size_t session_count;
+	/* Users of the catalogue (stored_user.h). */
+	struct {
+		/* Set after auth_init; NULL: the server stores nothing. The user is borrowed for this turn. */
+		const struct stored_user *(*find)(void *arg, struct slice name);
+		void *arg;
+		bool is_current, has_any;
+		struct list held; /* of struct auth_check.link, oldest first: logins that wait for is_current */
+		size_t held_count;
+		struct io_timer timer;
+	} stored;
 };
 /* Without a configuration, every client is in $G and has all permissions. */
 void auth_init(struct auth *a, struct io *io, uint64_t seed);
@@ -162,7 +187,7 @@ struct auth_session {
 	enum auth_how how;
 };
 
-enum auth_verdict { AUTH_PASS, AUTH_DENIED, AUTH_ACCOUNT_FULL, AUTH_GIVEN_UP, AUTH_LATER };
+enum auth_verdict { AUTH_PASS, AUTH_DENIED, AUTH_ACCOUNT_FULL, AUTH_GIVEN_UP, AUTH_UNAVAILABLE, AUTH_LATER };
 
 struct auth_check;
 struct auth_login;
@@ -177,15 +202,16 @@ struct auth_login {
 };
 /* Checks credentials. AUTH_PASS opens *session, which must be zeroed. AUTH_LATER: `done` follows unless cancelled.
  * The others are errors: AUTH_DENIED is WIRE_ERROR_AUTHORIZATION, AUTH_ACCOUNT_FULL is
- * WIRE_ERROR_ACCOUNT_CONNECTIONS, AUTH_GIVEN_UP (too many later logins) is WIRE_ERROR_AUTH_TIMEOUT. Plain secrets
- * are compared in constant time. */
+ * WIRE_ERROR_ACCOUNT_CONNECTIONS, AUTH_GIVEN_UP (too many later logins) is WIRE_ERROR_AUTH_TIMEOUT.
+ * AUTH_UNAVAILABLE (the stored users are not known yet) has no error line, because clients stop reconnecting after one.
+ * Plain secrets are compared in constant time. */
 enum auth_verdict auth_login(
 	struct auth *a, struct auth_login *l, const struct auth_credentials *c, struct auth_session *session);
 /* Cancels a login because the connection closed; does nothing if none is in progress. */
 void auth_login_cancel(struct auth_login *l);
 /* Leaves the account and zeroes the session. Does nothing for a zeroed one. */
 void auth_session_close(struct auth_session *s);
-/* After a reload: moves the session to the new policy. Returns false if the user, its password or its account
+/* After a reload or a change of stored users: moves the session to the new policy. Returns false if the user, its password or its account
  * changed; then the client must be closed with WIRE_ERROR_AUTHORIZATION. `c` has the credentials of the login, which
  * are checked only if they did not matter then (AUTH_BY_DEFAULT), or if certificates select the user before or after
  * the reload. The caller drops subscriptions that are no longer allowed. */

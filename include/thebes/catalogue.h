@@ -61,6 +61,7 @@ struct catalogue_ops {
 	void (*lead)(void *arg, bool leading);
 	void (*members)(void *arg);  /* the members have changed */
 	void (*schemas)(void *arg);  /* a schema has changed (catalogue_schemas.h) */
+	void (*users)(void *arg);    /* a user has changed (catalogue_users.h) */
 	void (*replaced)(void *arg); /* a snapshot from a peer has replaced all rows and members */
 };
 /* Opens the catalogue: restores its group, or makes it in a new store, with `self` as the only voter. Blocking: call

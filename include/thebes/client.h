@@ -95,6 +95,8 @@ void clients_refuse(struct clients *s, struct io_stream *stream);
  * Authorization Violation; subscriptions that are no longer allowed are dropped with an -ERR. Clients are notified
  * of a new max_payload. */
 void clients_reload(struct clients *s, const struct client_options *o, bool auth_changed);
+/* Closes the connections of stored users that are removed or have a new password. */
+void clients_check_stored_users(struct clients *s);
 /* Sets the addresses where clients can connect, borrowed until the next call. Sends INFO if `notify` is set. */
 void clients_set_urls(struct clients *s, const struct slice *urls, size_t count, bool notify);
 /* Sends INFO with ldm to every client that understands it: this server will shut down. */

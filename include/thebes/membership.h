@@ -43,6 +43,7 @@ void membership_on_catalogue(struct membership *m); /* members changed, or every
 
 /* Returns true if the catalogue of this node has everything that was committed before the node started. */
 bool membership_is_current(const struct membership *m);
+bool membership_is_removed(const struct membership *m); /* an operator has removed this node */
 
 /* Chooses the members for a stream with so many replicas, as bits. `placed`: those that have one already, and keep it.
  * Returns 0 if there are too few members, or no majority of the replicas would be up. */

@@ -95,6 +95,7 @@ struct node {
 	bool http_is_closed;
 	bool is_handing_over; /* stopping: connections stay open until other nodes lead */
 	uint64_t lame_until_ns;
+	uint64_t users_revision; /* of the catalogue, when the connections were last checked against it */
 	int exit_code;
 	int64_t start_wall_ns;
 	char server_id[57];

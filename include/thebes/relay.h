@@ -23,7 +23,7 @@ struct relay_msg {
 	uint8_t what, flags;        /* for the handler, like `number` */
 	uint8_t hops;               /* how often it was sent from one node to another */
 	enum msg_audience audience; /* of the reply */
-	bool may_republish;         /* the client may publish to the other subjects that its request names */
+	bool may_republish;         /* the client may publish to the subjects that its request names, or manage users */
 	uint64_t group, number;
 	uint64_t term; /* set by the relay: of the leader that it was sent to */
 	uint64_t from; /* set by the relay: raft id of the sender; 0: this node */

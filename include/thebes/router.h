@@ -66,6 +66,8 @@ struct sink_ops {
 	/* Returns who may receive the server's messages to `reply`, a subject or a pattern, that this sink requested.
 	 * NULL: all. */
 	enum msg_audience (*audience)(struct sink *sink, struct slice reply);
+	/* Returns true if this publisher may add, change and remove the users of its account. NULL: it may not. */
+	bool (*manages_users)(struct sink *sink);
 };
 /* Embedded in every receiver: client, link, consumer, API endpoint. */
 struct sink {

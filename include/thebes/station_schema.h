@@ -25,7 +25,7 @@ void stations_watch_schemas(struct stations *t, void (*changed)(void *arg, struc
 /* Appends `,"attached_schema":{…}` with the attachment and its counts; nothing if no schema is attached. */
 void station_schema_print(struct buf *b, const struct station *s);
 
-/* Work with schemas on the cpu lane. The stations close only when all jobs are done. */
+/* Work with schemas or passwords on the cpu lane. The stations close only when all jobs are done. */
 struct schema_job {
 	void (*run)(struct schema_job *job);  /* on a worker */
 	void (*done)(struct schema_job *job); /* on the loop; may be NULL */

@@ -203,9 +203,16 @@ static bool changes_schemas(api_handler *handler)
 	       handler == api_schema_attach || handler == api_schema_detach;
 }
 
+static bool changes_users(api_handler *handler)
+{
+	return handler == api_user_add || handler == api_user_password || handler == api_user_delete;
+}
+
+static bool is_about_users(api_handler *handler) { return changes_users(handler) || handler == api_user_list; }
+
 static bool changes_catalogue(api_handler *handler)
 {
-	if (changes_schemas(handler)) return true;
+	if (changes_schemas(handler) || changes_users(handler)) return true;
 	return handler == api_stream_create || handler == api_stream_update || handler == api_stream_delete ||
 	       handler == api_peer_remove || handler == api_stream_restore;
 }
@@ -269,7 +276,9 @@ static bool must_wait(const struct api_request *r)
 	LIST_EACH (node, &r->api->changes) {
 		const struct api_request *before = CONTAINER_OF(node, struct api_request, link_by_change);
 		if (before->arrival >= r->arrival) return false;
-		if (before->account != r->account) continue;
+		if (before->account != r->account || is_about_users(r->handler) != changes_users(before->handler))
+			continue;
+		if (is_about_users(r->handler)) return true;
 		if (changes_catalogue(r->handler) && (changes_schemas(r->handler) || changes_schemas(before->handler)))
 			return true; /* schemas.h */
 		if (changes_schemas(before->handler)) continue;
@@ -284,7 +293,7 @@ static void dispatch(struct api_request *r, api_handler *handler)
 	struct api *a = r->api;
 	r->handler = handler;
 	r->arrival = a->arrivals++;
-	bool is_postponed = r->stream && must_wait(r);
+	bool is_postponed = (r->stream || is_about_users(handler)) && must_wait(r);
 	if (is_postponed) list_push_back(&a->postponed, &r->link_by_wait);
 	if (changes_catalogue(handler)) list_push_back(&a->changes, &r->link_by_change);
 	if (!is_postponed) handler(r);
@@ -416,6 +425,7 @@ enum { REQUEST_WORK = 100 };
 
 static bool may_republish(const struct api_account *a, const struct row *row, struct slice names, const struct msg *m)
 {
+	if (is_about_users(row->handler)) return m->from->ops->manages_users && m->from->ops->manages_users(m->from);
 	if (row->handler == api_dls_copy || row->handler == api_dls_reject) return api_dls_may_copy(m);
 	if (row->handler == api_dls_resend) return api_dls_may_resend(a, names, m);
 	if (row->handler == api_stream_restore) return api_may_restore(m->payload, m->from);
@@ -434,6 +444,9 @@ static bool request_relay(
 	struct api_account *a, const struct row *row, size_t prefix_n, struct slice names, const struct msg *m)
 {
 	if (!a->api->membership || !row || is_for_any_node(row->handler) || m->reply.n == 0) return false;
+	/* This node refuses these itself: the leader may be of a version without stored users. */
+	if (is_about_users(row->handler) && (api_users_level_refusal(a->api) || !may_republish(a, row, names, m)))
+		return false;
 	bool is_read = row->handler == api_consumer_next || row->handler == api_direct_get;
 	ptrdiff_t dot = slice_find(names, '.');
 	struct api_route route = { .what = is_read ? API_RELAYED_READ : API_RELAYED_REQUEST,
@@ -484,7 +497,14 @@ static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	size_t prefix_n = sub->subject.n - 1; /* length of `$JS.API.` or `$JS.DOMAIN.API.` */
 	struct api_account *a = CONTAINER_OF(sink, struct api_account, api_sink);
+	if (slice_has_prefix(slice_from(m->subject, prefix_n), SLICE("USER."))) return false; /* see account_publish */
 	return is_request(m) && api_handle_request(a, a->account->is_system ? strlen("$JS.API.") : prefix_n, m);
+}
+
+static bool api_deliver_user_request(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	(void)sub;
+	return api_handle_request(CONTAINER_OF(sink, struct api_account, user_sink), strlen("$JS.API."), m);
 }
 
 /* api_handle_request handles these requests without their row. */
@@ -504,6 +524,7 @@ static bool api_deliver_flow_control(struct sink *sink, struct sub *sub, const s
 }
 
 static const struct sink_ops api_sink_ops = { .deliver = api_deliver };
+static const struct sink_ops user_sink_ops = { .deliver = api_deliver_user_request };
 static const struct sink_ops ack_sink_ops = { .deliver = api_deliver_ack };
 static const struct sink_ops flow_control_sink_ops = { .deliver = api_deliver_flow_control };
 
@@ -537,9 +558,11 @@ static struct api_account *account_open(struct api *a, struct account *account)
 	*x = (struct api_account) { .api = a,
 		.account = account,
 		.api_sink = { &api_sink_ops },
+		.user_sink = { &user_sink_ops },
 		.ack_sink = { &ack_sink_ops },
 		.flow_control_sink = { &flow_control_sink_ops } };
 	x->api_sub.sink = x->domain_sub.sink = &x->api_sink;
+	account->user_api = &x->user_sink;
 	x->ack_sub.sink = &x->ack_sink;
 	x->flow_control_sub.sink = &x->flow_control_sink;
 	x->api_sub.is_private = x->domain_sub.is_private = x->ack_sub.is_private = x->flow_control_sub.is_private =
@@ -570,6 +593,7 @@ static void account_free(struct api_account *x)
 {
 	list_remove_if_linked(&x->link);
 	map_del(&x->api->by_account, x->account->name);
+	x->account->user_api = NULL;
 	api_snapshots_end(x->api, x->account);
 	api_restores_end(x->api, x->account);
 	router_unsubscribe(&x->api_sub);

@@ -12,7 +12,7 @@ struct api_account {
 	struct list link;
 	struct api *api;
 	struct account *account;
-	struct sink api_sink, ack_sink, flow_control_sink;
+	struct sink api_sink, user_sink, ack_sink, flow_control_sink;
 	struct sub api_sub, ack_sub, flow_control_sub, domain_sub;
 	uint64_t total, errors; /* answered requests */
 	bool is_system;         /* when it was subscribed */
@@ -82,7 +82,7 @@ struct api_request {
 	char *replica_subject;   /* owned: the subject of a DIRECT.GET that a follower answers; else NULL */
 	size_t replica_prefix_n; /* the length of its `$JS.API.` */
 	bool did_create, no_erase;
-	/* The requester may publish to the subjects to which the requested stream republishes. */
+	/* The requester may publish to the subjects to which the requested stream republishes, or manage users. */
 	bool may_republish;
 	bool in_catalogue, has_changed; /* the configuration is being written to the catalogue; it was written */
 };
@@ -100,6 +100,8 @@ void api_survey_print(struct buf *b, const struct stream_survey *v, uint64_t nex
 void api_state_print(struct buf *b, struct stream *s, bool with_consumers);
 /* Appends `,"message":{…}`. */
 void api_message_print(struct buf *b, const struct stream_msg *m, bool with_header);
+/* users.c */
+const char *api_users_level_refusal(const struct api *a); /* NULL: the store can have users */
 /* dead_letters.c */
 void api_dead_letters_print(struct buf *b, struct stream *s); /* fields of the stream's state, if it has any */
 /* Return true if the client may publish to the subject of its DLS.COPY, or to all subjects of the stream. */

@@ -72,6 +72,7 @@ void auth_init(struct auth *a, struct io *io, uint64_t seed)
 	map_init(&a->accounts, seed, policy_account_key);
 	list_init(&a->account_list);
 	list_init(&a->waiting);
+	list_init(&a->stored.held);
 	struct buf why = { 0 };
 	enum err e = auth_configure(a, &nobody, &why);
 	ASSERT(e == OK);
@@ -82,7 +83,7 @@ bool auth_is_idle(const struct auth *a) { return a->running_count == 0; }
 
 void auth_deinit(struct auth *a)
 {
-	ASSERT(auth_is_idle(a) && a->waiting_count == 0 && a->session_count == 0);
+	ASSERT(auth_is_idle(a) && a->waiting_count == 0 && a->stored.held_count == 0 && a->session_count == 0);
 	map_deinit(&a->accounts);
 	for (struct list *node; (node = list_pop_front(&a->account_list)) != NULL;) {
 		struct account *account = CONTAINER_OF(node, struct account, link);

@@ -7,6 +7,7 @@
 #define THEBES_AUTH_INTERNAL_H
 
 #include "thebes/auth.h"
+#include "thebes/stored_user.h"
 #include "thebes/wire.h"
 
 /* ---- patterns.c ---- */
@@ -50,7 +51,7 @@ struct permissions {
 	struct verdict_entry *verdicts; /* owned: VERDICT_ENTRIES entries, allocated at the first publish */
 	uint64_t seed;
 	struct patterns publish_allow, publish_deny, subscribe_allow, subscribe_deny;
-	struct station_globs read_stations, write_stations;
+	struct station_globs stations[STATION_LISTS];
 	bool has_station_rights;
 	bool allow_responses;
 	int64_t responses_max, responses_expires_ns; /* negative: no limit */
@@ -60,7 +61,6 @@ bool permissions_allow_publish(struct permissions *p, struct slice subject);
 
 /* ---- station_rights.c ---- */
 
-bool station_glob_is_valid(struct slice glob);
 /* Return true if the rights on stations allow every subject that matches `subject`. */
 bool station_rights_allow_publish(const struct permissions *p, struct slice subject);
 bool station_rights_allow_subscribe(const struct permissions *p, struct slice subject);
@@ -75,10 +75,18 @@ struct auth_user {
 	bool needs_other_connection_type; /* logins are always denied */
 	struct slice subject_key;  /* borrowed from the policy's arena; empty unless the user is in policy.subjects */
 	bool is_subject_ambiguous; /* another user has the same subject_key */
+	bool is_application;       /* a stored user that may not manage users */
+};
+/* An account that has users in the file. */
+struct policy_home {
+	struct slice account;         /* borrowed from the policy's arena */
+	struct permissions *fallback; /* borrowed from the policy: the account's default permissions, or NULL */
 };
 struct auth_policy {
 	uint32_t refs;
+	struct auth_policy *file; /* shared (ref) by the policy of a stored user; else NULL */
 	struct arena arena;
+	struct map homes;                /* account -> struct policy_home (in the arena) */
 	struct map users;                /* name -> struct auth_user (in the arena) */
 	struct map accounts;             /* name -> struct auth_account_conf, borrowed during policy_new */
 	struct permissions *permissions; /* in the arena: all of them, to free their caches */
@@ -91,11 +99,23 @@ struct auth_policy {
 };
 /* Returns one reference, or NULL with the reason in `why`. */
 struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct buf *why);
+/* Returns one reference to a policy with only this user, whom stored_user_find returned. NULL: its globs are invalid. */
+struct auth_policy *policy_new_stored(
+	const struct auth *a, const struct stored_user *from, const struct auth_user **user);
 struct auth_policy *policy_ref(struct auth_policy *p);
 void policy_unref(struct auth_policy *p); /* NULL allowed */
 const struct auth_user *policy_user(const struct auth_policy *p, struct slice name);
+/* Finds the user by the other spelling of the name: Memphis SDKs append `$` and the id of the tenant, by default 1. */
+const struct auth_user *policy_first_tenant_user(const struct auth_policy *p, struct slice name);
 /* Returns true if no login is required because there are no users. */
 bool policy_is_empty(const struct auth_policy *p);
+
+/* ---- stored_users.c ---- */
+
+/* Returns false if these credentials are those of no stored user, whatever the catalogue has. */
+bool stored_user_may_exist(const struct auth *a, struct slice name, struct slice password);
+/* Returns the stored user of this name, if the configuration lets it log in; else NULL. */
+const struct stored_user *stored_user_find(const struct auth *a, struct slice name);
 
 /* ---- certificate.c ---- */
 
@@ -115,6 +135,9 @@ void replies_note(struct auth_replies *r, struct slice subject, uint64_t now_ns)
 bool replies_use(struct auth_replies *r, struct slice subject, uint64_t now_ns);
 
 /* ---- secret.c ---- */
+
+/* No password has this hash, whose cost is that of stored_user_hash. */
+#define SECRET_DECOY SLICE("$2b$10$.....................................................")
 
 /* Slow by design: for a worker. `hash` must pass auth_is_bcrypt. */
 bool secret_matches_bcrypt(struct slice given, struct slice hash);

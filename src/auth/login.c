@@ -6,9 +6,11 @@
  * user takes as long as a known one. */
 #include "auth_internal.h"
 
+#define HOLD_NS SECONDS(3) /* for the stored users: longer than an election */
+
 /* One bcrypt check, waiting or on a worker. It may outlive its login. */
 struct auth_check {
-	struct list link; /* in auth.waiting */
+	struct list link; /* in auth.waiting or auth.stored.held */
 	struct io_job job;
 	struct auth *auth;            /* borrowed */
 	struct auth_login *login;     /* borrowed; NULL: cancelled */
@@ -16,6 +18,7 @@ struct auth_check {
 	const struct auth_user *user; /* borrowed of policy */
 	enum auth_how how;
 	bool matches;             /* result of the worker */
+	uint64_t held_until_ns;   /* not 0: it waits for the stored users, and `hash` is the name of the user */
 	struct slice given, hash; /* into text */
 	size_t text_bytes;
 	uint8_t text[];
@@ -24,29 +27,17 @@ struct auth_check {
 /* The user that credentials name, and the secret to check. */
 struct claim {
 	enum auth_how how;
+	struct auth_policy *policy;   /* borrowed: that of a stored user; NULL: that of the file */
 	const struct auth_user *user; /* NULL with AUTH_BY_NAME: unknown user */
 	struct slice given, expected;
 	bool is_proven; /* no check is needed */
 };
 
-/* Finds the user by the other spelling of the name: Memphis SDKs append `$` and the id of the tenant, by default 1. */
-static const struct auth_user *first_tenant_user(const struct auth_policy *p, struct slice name)
-{
-	if (name.n > 2 && slice_eq(slice_from(name, name.n - 2), SLICE("$1")))
-		return policy_user(p, slice_first(name, name.n - 2));
-	struct buf longer = { 0 };
-	buf_append_slice(&longer, name);
-	buf_append_str(&longer, "$1");
-	const struct auth_user *u = policy_user(p, buf_slice(&longer));
-	buf_deinit(&longer);
-	return u;
-}
-
 static const struct auth_user *claim_user(const struct auth_policy *p, const struct auth_credentials *c)
 {
 	if (p->maps_certificates) return certificate_user(p, c->certificate);
 	const struct auth_user *u = policy_user(p, c->user);
-	return u || !p->has_memphis_logins ? u : first_tenant_user(p, c->user);
+	return u || !p->has_memphis_logins ? u : policy_first_tenant_user(p, c->user);
 }
 
 static struct slice claim_token(const struct auth_policy *p, struct slice given)
@@ -167,10 +158,27 @@ static bool session_claims_again(
 	UNREACHABLE();
 }
 
+/* A new password has a new salt, also for a user that was removed and added again. */
+static bool session_renew_stored(struct auth *a, struct auth_session *s)
+{
+	const struct stored_user *stored = stored_user_find(a, s->user->name);
+	if (!stored || !slice_eq(stored->hash, s->user->password) || !slice_eq(stored->account, s->account->name))
+		return false;
+	if (s->policy->file == a->policy) return true;
+	const struct auth_user *user;
+	struct auth_policy *p = policy_new_stored(a, stored, &user);
+	if (!p) return false;
+	session_unset(s);
+	session_set(s, p, user);
+	policy_unref(p);
+	return true;
+}
+
 bool auth_session_renew(struct auth *a, struct auth_session *s, const struct auth_credentials *c)
 {
 	const struct auth_user *user;
 	if (s->policy == a->policy) return true;
+	if (auth_session_is_stored(s) && !policy_is_empty(a->policy)) return session_renew_stored(a, s);
 	if (!session_claims_again(a, s, c, &user) || (user && user->needs_other_connection_type)) return false;
 	session_unset(s);
 	session_set(s, a->policy, user);
@@ -199,7 +207,7 @@ static enum auth_verdict check_verdict(struct auth_check *c)
 	struct auth_session *s = c->login->session;
 	if (!c->matches || (c->how == AUTH_BY_NAME && !c->user)) return AUTH_DENIED;
 	enum auth_verdict v = session_open(c->auth, c->policy, c->user, c->how, s);
-	/* The configuration may have changed during the check. */
+	/* The configuration or the stored user may have changed during the check. */
 	static const struct auth_credentials nobody;
 	if (v != AUTH_PASS || auth_session_renew(c->auth, s, &nobody)) return v;
 	auth_session_close(s);
@@ -239,14 +247,13 @@ static void checks_drop_oldest(struct auth *a)
 	oldest->done(oldest, AUTH_GIVEN_UP);
 }
 
-static enum auth_verdict check_submit(struct auth *a, struct auth_login *l, const struct claim *claim)
+static struct auth_check *check_new(struct auth *a, struct auth_login *l, const struct claim *claim)
 {
-	checks_drop_oldest(a);
 	size_t text_bytes = claim->given.n + claim->expected.n;
 	struct auth_check *c = mem_zalloc(sizeof *c + text_bytes);
 	c->auth = a;
 	c->login = l;
-	c->policy = policy_ref(a->policy);
+	c->policy = policy_ref(claim->policy ? claim->policy : a->policy);
 	c->user = claim->user;
 	c->how = claim->how;
 	c->text_bytes = text_bytes;
@@ -255,11 +262,71 @@ static enum auth_verdict check_submit(struct auth *a, struct auth_login *l, cons
 	c->given = slice_of(c->text, claim->given.n);
 	c->hash = slice_of(c->text + claim->given.n, claim->expected.n);
 	l->check = c;
-	list_push_front(&a->waiting, &c->link);
+	return c;
+}
+
+static enum auth_verdict check_submit(struct auth *a, struct auth_login *l, const struct claim *claim)
+{
+	checks_drop_oldest(a);
+	list_push_front(&a->waiting, &check_new(a, l, claim)->link);
 	a->waiting_count++;
 	checks_start(a);
 	return AUTH_LATER;
 }
+
+/* ---- stored users ---- */
+
+static enum auth_verdict stored_login(struct auth *a, struct auth_login *l, struct slice name, struct slice password)
+{
+	struct claim claim = { .how = AUTH_BY_NAME, .given = password, .expected = a->policy->decoy };
+	const struct stored_user *stored = stored_user_find(a, name);
+	if (stored) claim.policy = policy_new_stored(a, stored, &claim.user);
+	if (a->stored.has_any) claim.expected = SECRET_DECOY;
+	if (claim.policy) claim.expected = claim.user->password;
+	enum auth_verdict v = claim.expected.n ? check_submit(a, l, &claim) : AUTH_DENIED;
+	policy_unref(claim.policy);
+	return v;
+}
+
+static void held_logins_fire(struct io_timer *t)
+{
+	struct auth *a = CONTAINER_OF(t, struct auth, stored.timer);
+	for (struct list *first; (first = list_first(&a->stored.held)) != NULL;) {
+		struct auth_check *c = CONTAINER_OF(first, struct auth_check, link);
+		struct auth_login *l = c->login;
+		uint64_t now_ns = io_now_ns(a->io);
+		if (!a->stored.is_current && now_ns < c->held_until_ns) {
+			io_timer_start(a->io, t, c->held_until_ns - now_ns);
+			return;
+		}
+		list_remove(first);
+		a->stored.held_count--;
+		l->check = NULL;
+		enum auth_verdict v = a->stored.is_current ? stored_login(a, l, c->hash, c->given) : AUTH_UNAVAILABLE;
+		check_free(c);
+		if (v != AUTH_LATER) l->done(l, v);
+	}
+}
+
+static enum auth_verdict login_hold(struct auth *a, struct auth_login *l, struct slice name, struct slice password)
+{
+	if (a->stored.held_count >= AUTH_WAITING_MAX) return AUTH_UNAVAILABLE;
+	struct auth_check *c = check_new(a, l, &(struct claim) { .given = password, .expected = name });
+	c->held_until_ns = io_now_ns(a->io) + HOLD_NS;
+	list_push_back(&a->stored.held, &c->link);
+	a->stored.timer.fire = held_logins_fire;
+	if (a->stored.held_count++ == 0) io_timer_start(a->io, &a->stored.timer, HOLD_NS);
+	return AUTH_LATER;
+}
+
+void auth_stored_users_update(struct auth *a, bool is_current, size_t count)
+{
+	if (is_current && !a->stored.is_current && a->stored.held_count) io_timer_start(a->io, &a->stored.timer, 0);
+	a->stored.is_current = is_current;
+	a->stored.has_any = count > 0;
+}
+
+/* ---- logins ---- */
 
 enum auth_verdict auth_login(
 	struct auth *a, struct auth_login *l, const struct auth_credentials *c, struct auth_session *session)
@@ -267,6 +334,8 @@ enum auth_verdict auth_login(
 	ASSERT(!l->check && session->how == AUTH_BY_NOTHING);
 	struct claim claim = claim_of(a->policy, c);
 	l->session = session;
+	if (claim.how == AUTH_BY_NAME && !claim.user && stored_user_may_exist(a, c->user, c->pass))
+		return a->stored.is_current ? stored_login(a, l, c->user, c->pass) : login_hold(a, l, c->user, c->pass);
 	if (!claim.is_proven && auth_is_bcrypt(claim.expected)) return check_submit(a, l, &claim);
 	bool passes = claim.is_proven || auth_secret_equals(claim.given, claim.expected);
 	if (claim.how == AUTH_BY_NAME && !claim.user) passes = false;
@@ -281,6 +350,9 @@ void auth_login_cancel(struct auth_login *l)
 	c->login = NULL;
 	if (!list_is_linked(&c->link)) return; /* on a worker: check_done frees it */
 	list_remove(&c->link);
-	c->auth->waiting_count--;
+	if (!c->held_until_ns)
+		c->auth->waiting_count--;
+	else if (--c->auth->stored.held_count == 0)
+		io_timer_stop(c->auth->io, &c->auth->stored.timer);
 	check_free(c);
 }

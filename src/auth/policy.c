@@ -6,6 +6,7 @@
 enum { RESPONSES_DEFAULT = 1, RESPONSES_EXPIRE_DEFAULT_S = 120 };
 
 static struct slice policy_user_key(const void *item) { return ((const struct auth_user *)item)->name; }
+static struct slice policy_home_key(const void *item) { return ((const struct policy_home *)item)->account; }
 static struct slice policy_subject_key(const void *item) { return ((const struct auth_user *)item)->subject_key; }
 static struct slice policy_account_key(const void *item) { return ((const struct auth_account_conf *)item)->name; }
 
@@ -92,8 +93,8 @@ static bool permissions_make(struct auth_policy *p, const struct auth_permission
 	       patterns_parse(p, c->publish.deny, c->publish.deny_count, false, &made->publish_deny, why) &&
 	       patterns_parse(p, c->subscribe.allow, c->subscribe.allow_count, true, &made->subscribe_allow, why) &&
 	       patterns_parse(p, c->subscribe.deny, c->subscribe.deny_count, true, &made->subscribe_deny, why) &&
-	       globs_parse(p, c->read_stations, c->read_station_count, &made->read_stations, why) &&
-	       globs_parse(p, c->write_stations, c->write_station_count, &made->write_stations, why);
+	       globs_parse(p, c->read_stations, c->read_station_count, &made->stations[STATIONS_READ], why) &&
+	       globs_parse(p, c->write_stations, c->write_station_count, &made->stations[STATIONS_WRITE], why);
 }
 
 /* ---- users ---- */
@@ -120,6 +121,14 @@ static void user_add_subject(struct auth_policy *p, struct auth_user *u)
 	buf_deinit(&key);
 }
 
+static void home_add(struct auth_policy *p, struct slice account, struct permissions *fallback)
+{
+	if (map_get(&p->homes, account)) return;
+	struct policy_home *home = policy_alloc(p, sizeof *home);
+	*home = (struct policy_home) { account, fallback };
+	map_put(&p->homes, home);
+}
+
 static bool user_add(struct auth_policy *p, const struct auth_conf *c, const struct auth_user_conf *from,
 	struct permissions *fallback, uint64_t seed, struct buf *why)
 {
@@ -142,6 +151,7 @@ static bool user_add(struct auth_policy *p, const struct auth_conf *c, const str
 	if (!from->permissions) u->permissions = fallback;
 	if (auth_is_bcrypt(u->password)) p->decoy = u->password;
 	map_put(&p->users, u);
+	home_add(p, u->account_name, fallback);
 	if (p->maps_certificates) user_add_subject(p, u);
 	return true;
 }
@@ -215,13 +225,20 @@ static bool policy_fill(struct auth_policy *p, const struct auth_conf *c, uint64
 	return p->no_auth_user != NULL;
 }
 
-struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct buf *why)
+static struct auth_policy *policy_new_empty(uint64_t seed)
 {
 	struct auth_policy *p = NEW(struct auth_policy);
 	p->refs = 1;
 	arena_init(&p->arena, 0);
 	map_init(&p->users, seed, policy_user_key);
 	map_init(&p->subjects, seed, policy_subject_key);
+	map_init(&p->homes, seed, policy_home_key);
+	return p;
+}
+
+struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct buf *why)
+{
+	struct auth_policy *p = policy_new_empty(seed);
 	map_init(&p->accounts, seed, policy_account_key);
 	bool is_good = policy_fill(p, c, seed, why);
 	map_deinit(&p->accounts);
@@ -230,22 +247,78 @@ struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct 
 	return NULL;
 }
 
+static bool stored_permissions_make(
+	struct auth_policy *p, const struct stored_user *from, uint64_t seed, struct permissions **out)
+{
+	static const struct auth_permissions_conf only_stations = { .has_station_rights = true };
+	struct buf why = { 0 };
+	bool is_good = permissions_make(p, &only_stations, seed, out, &why);
+	for (size_t i = 0; is_good && i < STATION_LISTS; i++) {
+		struct slice globs[STORED_USER_GLOBS_MAX], list = from->stations[i];
+		size_t count = 0;
+		while (count < COUNT_OF(globs) && stored_user_next_glob(&list, &globs[count])) count++;
+		is_good = list.n == 0 && globs_parse(p, globs, count, &(*out)->stations[i], &why);
+	}
+	buf_deinit(&why);
+	return is_good;
+}
+
+struct auth_policy *policy_new_stored(
+	const struct auth *a, const struct stored_user *from, const struct auth_user **user)
+{
+	const struct policy_home *home = map_get(&a->policy->homes, from->account);
+	struct auth_policy *p = policy_new_empty(a->seed);
+	struct auth_user *u = policy_alloc(p, sizeof *u);
+	p->file = policy_ref(a->policy);
+	*u = (struct auth_user) { .name = policy_copy(p, from->name),
+		.password = policy_copy(p, from->hash),
+		.account_name = home->account,
+		.account = auth_account(a, home->account),
+		.permissions = home->fallback,
+		.is_application = from->is_application };
+	if (from->is_restricted && !stored_permissions_make(p, from, a->seed, &u->permissions)) {
+		policy_unref(p);
+		return NULL;
+	}
+	*user = u;
+	return p;
+}
+
 struct auth_policy *policy_ref(struct auth_policy *p)
 {
 	p->refs++;
 	return p;
 }
 
-void policy_unref(struct auth_policy *p)
+static void policy_free(struct auth_policy *p)
 {
-	if (!p || --p->refs > 0) return;
 	for (struct permissions *each = p->permissions; each; each = each->next) mem_free(each->verdicts);
 	map_deinit(&p->users);
 	map_deinit(&p->subjects);
+	map_deinit(&p->homes);
 	arena_deinit(&p->arena);
 	mem_free(p);
 }
 
+void policy_unref(struct auth_policy *p)
+{
+	if (!p || --p->refs > 0) return;
+	if (p->file && --p->file->refs == 0) policy_free(p->file);
+	policy_free(p);
+}
+
 const struct auth_user *policy_user(const struct auth_policy *p, struct slice name) { return map_get(&p->users, name); }
+
+const struct auth_user *policy_first_tenant_user(const struct auth_policy *p, struct slice name)
+{
+	if (name.n > 2 && slice_eq(slice_from(name, name.n - 2), SLICE("$1")))
+		return policy_user(p, slice_first(name, name.n - 2));
+	struct buf longer = { 0 };
+	buf_append_slice(&longer, name);
+	buf_append_str(&longer, "$1");
+	const struct auth_user *u = policy_user(p, buf_slice(&longer));
+	buf_deinit(&longer);
+	return u;
+}
 
 bool policy_is_empty(const struct auth_policy *p) { return p->users.count == 0 && p->token.n == 0; }

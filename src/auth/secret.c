@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* secret — comparison of passwords and tokens, plain or bcrypt. */
+/* secret — comparison of passwords and tokens, plain or bcrypt, and hashing. */
 #include <crypt.h>
 
 #include "auth_internal.h"
 
-enum { BCRYPT_BYTES = 60, BCRYPT_PREFIX_BYTES = 7, BCRYPT_PASSWORD_MAX = 72 };
+enum { BCRYPT_BYTES = 60, BCRYPT_PREFIX_BYTES = 7, BCRYPT_PASSWORD_MAX = 72, BCRYPT_COST = 10 };
 
 /* "$2b$11$" and 53 characters. */
 bool auth_is_bcrypt(struct slice s)
@@ -42,4 +42,22 @@ bool secret_matches_bcrypt(struct slice given, struct slice hash)
 	explicit_bzero(password, sizeof password);
 	mem_free(data);
 	return matches;
+}
+
+bool stored_user_hash(
+	struct slice password, const uint8_t salt[STORED_USER_SALT_BYTES], char hash[STORED_USER_HASH_BYTES + 1])
+{
+	char text[BCRYPT_PASSWORD_MAX + 1] = { 0 }, setting[CRYPT_GENSALT_OUTPUT_SIZE];
+	ASSERT(stored_user_password_is_valid(password));
+	if (!crypt_gensalt_rn("$2b$", BCRYPT_COST, (const char *)salt, STORED_USER_SALT_BYTES, setting, sizeof setting))
+		return false;
+	memcpy(text, password.p, password.n);
+	struct crypt_data *data = mem_zalloc(sizeof *data);
+	const char *got = crypt_r(text, setting, data);
+	bool is_good = got && strlen(got) == BCRYPT_BYTES;
+	if (is_good) memcpy(hash, got, BCRYPT_BYTES + 1);
+	explicit_bzero(data, sizeof *data);
+	explicit_bzero(text, sizeof text);
+	mem_free(data);
+	return is_good;
 }

@@ -125,8 +125,12 @@ static bool has_right(const struct permissions *p, enum right right, struct slic
 	if (name.n == 0 || name.n > NAME_BYTES_MAX) return false;
 	for (size_t i = 0; i < name.n; i++)
 		if (!is_name_byte(name.p[i])) return false;
-	return ((right & READ) && globs_match(&p->read_stations, name)) ||
-	       ((right & WRITE) && globs_match(&p->write_stations, name));
+	const struct station_globs *lists = p->stations;
+	if ((right & READ) && globs_match(&lists[STATIONS_READ], name) &&
+		!globs_match(&lists[STATIONS_DENY_READ], name))
+		return true;
+	return (right & WRITE) && globs_match(&lists[STATIONS_WRITE], name) &&
+	       !globs_match(&lists[STATIONS_DENY_WRITE], name);
 }
 
 static bool rule_token_covers(const struct permissions *p, enum right right, struct slice form, struct slice token)

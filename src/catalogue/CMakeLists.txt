@@ -1,1 +1,1 @@
-thebes_module(catalogue SOURCES catalogue.c requests.c row.c names.c schemas.c schema_requests.c DEPS base schema io diag raft stream)
+thebes_module(catalogue SOURCES catalogue.c requests.c row.c names.c schemas.c schema_requests.c users.c DEPS base schema io diag auth raft stream)

@@ -3,7 +3,8 @@
  * decided when the records are applied: of two requests in flight for one name, the second gets ERR_EXISTS.
  *
  * State store: 'h' = version u32 | rows were lost u32 | next group u64 | hash u64; 'g' + group (8, big-endian) = a
- * row as in the record; 'm' + number (1) = a member as in the record; 's' + id = a version of a schema (schemas.h). */
+ * row as in the record; 'm' + number (1) = a member as in the record; 's' + id = a version of a schema (schemas.h);
+ * 'u' + name = a user (users.h). */
 #include "catalogue_internal.h"
 
 #include <stdlib.h>
@@ -139,6 +140,14 @@ static void catalogue_apply_schema(struct catalogue *catalogue, uint64_t index, 
 	if (catalogue->serving && catalogue->ops->schemas) catalogue->ops->schemas(catalogue->arg);
 }
 
+static void catalogue_apply_user(struct catalogue *catalogue, const struct record *r)
+{
+	catalogue->applied_result = user_table_apply(catalogue->users, r);
+	catalogue->hash = hash_bytes(r->payload.p, r->payload.n, catalogue->hash ^ r->kind);
+	catalogue->users_revision++;
+	if (catalogue->serving && catalogue->ops->users) catalogue->ops->users(catalogue->arg);
+}
+
 static enum err catalogue_apply_leave(struct catalogue *catalogue, const struct catalogue_stream *in)
 {
 	struct row *r;
@@ -160,6 +169,8 @@ static bool records_are_known(struct slice records)
 	enum err e;
 	while ((e = record_next(&records, &r)) == OK) {
 		struct schema_row schema;
+		struct stored_user user;
+		if (is_user_record(&r) && user_row_decode(r.payload, &user) == OK) continue;
 		if (is_schema_record(&r) && schema_row_decode(r.payload, &schema) == OK) continue;
 		if (catalogue_row_decode(r.payload, &row) != OK) return false;
 		switch ((enum catalogue_record_kind)r.kind) {
@@ -186,10 +197,9 @@ static bool catalogue_on_apply(void *owner, uint64_t index, uint64_t term, struc
 	enum err e;
 	while ((e = record_next(&records, &r)) == OK) {
 		struct catalogue_stream in;
-		if (is_schema_record(&r)) {
-			catalogue_apply_schema(catalogue, index, &r);
-			continue;
-		}
+		if (is_schema_record(&r)) catalogue_apply_schema(catalogue, index, &r);
+		if (is_user_record(&r)) catalogue_apply_user(catalogue, &r);
+		if (is_schema_record(&r) || is_user_record(&r)) continue;
 		if (catalogue_row_decode(r.payload, &in) != OK) return false;
 		switch ((enum catalogue_record_kind)r.kind) {
 		case CATALOGUE_SET: catalogue->applied_result = catalogue_apply_set(catalogue, &in); break;
@@ -249,6 +259,7 @@ static void catalogue_on_capture(void *owner, struct state_batch *batch)
 		r->where = ROW_CAPTURED;
 	}
 	schema_table_capture(catalogue->schemas, batch);
+	user_table_capture(catalogue->users, batch);
 	buf_deinit(&b);
 }
 
@@ -257,6 +268,7 @@ static void catalogue_on_checkpointed(void *owner, uint64_t index)
 	struct catalogue *catalogue = owner;
 	(void)index;
 	schema_table_checkpointed(catalogue->schemas);
+	user_table_checkpointed(catalogue->users);
 	catalogue->deleted_count -= catalogue->deleted_captured;
 	if (catalogue->deleted_captured)
 		memmove(catalogue->deleted_groups, catalogue->deleted_groups + catalogue->deleted_captured,
@@ -272,6 +284,7 @@ static void catalogue_on_checkpointed(void *owner, uint64_t index)
 struct rows_load {
 	struct map rows;              /* of owned struct row */
 	struct schema_table *schemas; /* owned */
+	struct user_table *users;     /* owned */
 	struct catalogue_members members;
 	uint64_t next_group, hash;
 	bool lost_rows, is_partial;
@@ -293,6 +306,8 @@ static bool catalogue_load_value(void *arg, struct slice key, struct slice value
 		r->next_group = u64_max(r->next_group, row.group + 1);
 	} else if (key.n == 9 && key.p[0] == SCHEMA_STATE_KEY) {
 		r->result = schema_table_load(r->schemas, value);
+	} else if (key.n > 1 && key.p[0] == USER_STATE_KEY) {
+		r->result = user_table_load(r->users, key, value);
 	} else if (key.n == 2 && key.p[0] == 'm' && catalogue_row_decode(value, &row) == OK) {
 		if (catalogue_members_put(&r->members, &row) != OK && !r->is_partial) r->result = ERR_CORRUPT;
 	} else {
@@ -314,6 +329,7 @@ static enum err catalogue_on_load(struct group_load *l)
 	*r = (struct rows_load) { .next_group = CATALOGUE_GROUP + 1, .is_partial = l->is_partial };
 	map_init(&r->rows, l->seed, row_map_key);
 	r->schemas = schema_table_new(l->seed);
+	r->users = user_table_new(l->seed);
 	l->loaded = r;
 	/* Rows do not depend on each other: those left in a damaged state are valid (S7). */
 	if (l->index == 0 && !l->is_partial) return OK;
@@ -330,6 +346,9 @@ static enum err catalogue_on_take(void *owner, struct group_load *l)
 	catalogue->rows = r->rows;
 	schema_table_free(catalogue->schemas);
 	catalogue->schemas = r->schemas;
+	user_table_free(catalogue->users);
+	catalogue->users = r->users;
+	catalogue->users_revision++;
 	catalogue->members = r->members;
 	catalogue->index = l->index;
 	catalogue->next_group = r->next_group;
@@ -350,6 +369,7 @@ static void catalogue_on_drop(struct group_load *l)
 	if (!r) return;
 	rows_free(&r->rows);
 	schema_table_free(r->schemas);
+	user_table_free(r->users);
 	mem_free(r);
 }
 
@@ -400,6 +420,7 @@ static void catalogue_on_accepted(void *owner, uint64_t index, uint64_t seq_boun
 	for (size_t i = 0; (r = map_next(&catalogue->rows, &i)) != NULL;) r->where = ROW_NEW;
 	catalogue->deleted_count = 0; /* the new state starts empty */
 	schema_table_forget_store(catalogue->schemas);
+	user_table_forget_store(catalogue->users);
 	catalogue->has_left = false;
 	catalogue_on_capture(catalogue, batch);
 	catalogue->serving = true;
@@ -449,6 +470,7 @@ enum err catalogue_open(struct raft_groups *groups, struct io *io, struct diag *
 	*catalogue = (struct catalogue) { .groups = groups, .io = io, .diag = diag, .ops = ops, .arg = arg };
 	map_init(&catalogue->rows, io_random_u64(io), row_map_key);
 	catalogue->schemas = schema_table_new(catalogue->rows.seed);
+	catalogue->users = user_table_new(catalogue->rows.seed);
 	list_init(&catalogue->requests);
 	catalogue->next_group = CATALOGUE_GROUP + 1;
 	catalogue->is_replicated = self == 0;
@@ -496,6 +518,7 @@ void catalogue_free(struct catalogue *catalogue)
 	if (!catalogue) return;
 	rows_free(&catalogue->rows);
 	schema_table_free(catalogue->schemas);
+	user_table_free(catalogue->users);
 	mem_free(catalogue->deleted_groups);
 	mem_free(catalogue);
 }

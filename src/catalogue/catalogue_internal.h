@@ -5,6 +5,7 @@
 
 #include "row.h"
 #include "schemas.h"
+#include "users.h"
 
 struct row {
 	struct catalogue_stream pub;
@@ -24,6 +25,8 @@ struct catalogue {
 	struct list requests; /* of catalogue_call in flight */
 	struct catalogue_members members;
 	struct schema_table *schemas; /* owned */
+	struct user_table *users;     /* owned */
+	uint64_t users_revision;
 	uint64_t next_group, hash, index;
 	uint64_t *deleted_groups; /* owned: groups whose key must be deleted from the state store */
 	size_t deleted_count, deleted_cap, deleted_captured;

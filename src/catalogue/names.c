@@ -2,6 +2,7 @@
 /* Names the streams of groups in a store that no server has open (log_check). */
 #include "row.h"
 #include "schemas.h"
+#include "users.h"
 
 struct name {
 	uint64_t group;
@@ -58,7 +59,8 @@ void catalogue_names_command(void *arg, struct slice body)
 	struct catalogue_stream row;
 	if (batch_open(body, &head, &records) != OK) return;
 	while (record_next(&records, &r) == OK)
-		if (r.kind != CATALOGUE_MEMBER && !is_schema_record(&r) && catalogue_row_decode(r.payload, &row) == OK)
+		if (r.kind != CATALOGUE_MEMBER && !is_schema_record(&r) && !is_user_record(&r) &&
+			catalogue_row_decode(r.payload, &row) == OK)
 			name_set(arg, &row);
 }
 

@@ -4,6 +4,7 @@
 #define THEBES_CLIENT_INTERNAL_H
 
 #include "thebes/client.h"
+#include "thebes/stored_user.h"
 
 enum { PERMISSION_WORK = 5 }; /* cost of a permission check in units of net.work */
 

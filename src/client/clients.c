@@ -149,6 +149,17 @@ void clients_reload(struct clients *s, const struct client_options *o, bool auth
 	closed_clients_trim(s, o->max_closed > 0 ? (uint64_t)o->max_closed : 0);
 }
 
+void clients_check_stored_users(struct clients *s)
+{
+	LIST_EACH_SAFE (at, &s->open) {
+		struct client *c = CONTAINER_OF(at, struct client, link);
+		if (c->state != CLIENT_OPEN || !auth_session_is_stored(&c->session)) continue;
+		struct auth_credentials who = client_credentials(c);
+		if (!auth_session_renew(s->auth, &c->session, &who))
+			client_error(c, WIRE_ERROR_AUTHORIZATION, SLICE_NULL, SLICE_NULL);
+	}
+}
+
 void clients_announce_ldm(struct clients *s)
 {
 	s->info.ldm = true;

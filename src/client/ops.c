@@ -79,6 +79,12 @@ static void client_login_decided(struct client *c, enum auth_verdict v)
 		client_line(c, DIAG_ERROR, "authentication timeout");
 		client_error(c, WIRE_ERROR_AUTH_TIMEOUT, SLICE_NULL, SLICE_NULL);
 		return;
+	case AUTH_UNAVAILABLE:
+		client_line(c, DIAG_WARN,
+			"login of user \"%.*s\" is not checked: this node's catalogue is not in service, see /healthz",
+			SLICE_FMT(c->connect.user));
+		client_close_flushed(c, CLOSE_AUTH_TIMEOUT);
+		return;
 	case AUTH_PASS:
 		if (client_enter_account(c)) client_opened(c);
 		return;
@@ -183,7 +189,7 @@ static void client_publish(struct client *c, const struct wire_op *op, struct sl
 	struct router *r = &c->session.account->router;
 	uint64_t work = r->stats.work;
 	c->clients->should_stall = false; /* ignores slow consumers of earlier deliveries by streams */
-	size_t delivered = router_publish(r, &m);
+	size_t delivered = account_publish(c->session.account, &m);
 	if (delivered == 0 && op->reply.n && c->connect.no_responders && c->state == CLIENT_OPEN)
 		client_send_no_responders(c, op->reply);
 	c->conn.net->work += r->stats.work - work;

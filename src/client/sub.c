@@ -212,10 +212,16 @@ static enum msg_audience client_audience(struct sink *sink, struct slice reply)
 	return auth_audience(&c->session, reply, c->clients->now_ns);
 }
 
+static bool client_manages_users(struct sink *sink)
+{
+	return auth_session_manages_users(&CONTAINER_OF(sink, struct client, sink)->session);
+}
+
 const struct sink_ops client_sink_ops = {
 	.deliver = client_deliver,
 	.slow = client_slow,
 	.audience = client_audience,
+	.manages_users = client_manages_users,
 };
 
 struct client *client_of_sink(struct sink *sink)

@@ -26,6 +26,10 @@ static void trace_connect(struct client *c, struct slice json)
 static void trace_payload(struct client *c, const struct wire_op *op)
 {
 	const struct client_options *o = &c->clients->options;
+	if (subject_is_user_request(op->subject)) {
+		client_line(c, DIAG_TRACE, "<<- MSG_PAYLOAD: [REDACTED]");
+		return;
+	}
 	size_t shown = o->trace_headers && op->header_bytes ? op->header_bytes : op->total_bytes;
 	bool is_cut = o->traced_bytes_max > 0 && shown > (uint64_t)o->traced_bytes_max;
 	if (is_cut) shown = (size_t)o->traced_bytes_max;

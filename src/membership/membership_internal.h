@@ -91,7 +91,6 @@ uint16_t members_removed(const struct membership *m);
 uint16_t members_voting(
 	const struct membership *m); /* in the catalogue: the first three or five that are not removed */
 bool member_is_up(const struct membership *m, uint64_t id); /* true for this node */
-bool membership_is_removed(const struct membership *m);
 /* Returns zeroed memory that begins with a struct member_op. */
 void *member_op_new(struct membership *m, size_t bytes);
 void member_op_free(struct member_op *p);

@@ -11,6 +11,7 @@
 #include "thebes/http.h"
 #include "thebes/js_json.h"
 #include "thebes/memphis.h"
+#include "thebes/stored_user.h"
 
 enum {
 	SDK_CONTROLS_MAX = 16,

@@ -59,7 +59,7 @@ static void call_send(struct sdk_call *c)
 		.from = &r->sink,
 		.account = r->tenant->account };
 	io_timer_start(request_io(r), &c->timer, CALL_ATTEMPT_NS);
-	(void)router_publish(&r->tenant->account->router, &m);
+	(void)account_publish(r->tenant->account, &m);
 	buf_deinit(&reply);
 }
 
@@ -260,7 +260,13 @@ static enum msg_audience request_audience(struct sink *sink, struct slice reply)
 	return auth_audience(&r->user, reply, io_now_ns(request_io(r)));
 }
 
-static const struct sink_ops request_sink_ops = { .audience = request_audience };
+static bool request_manages_users(struct sink *sink)
+{
+	return auth_session_manages_users(&CONTAINER_OF(sink, struct sdk_request, sink)->user);
+}
+
+static const struct sink_ops request_sink_ops = { .audience = request_audience,
+	.manages_users = request_manages_users };
 
 struct sdk_request *sdk_request_new(struct tenant *t, const struct auth_session *user, sdk_step *reply)
 {

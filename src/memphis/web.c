@@ -75,7 +75,7 @@ static struct web_login *login_new(struct memphis *m, const struct auth_session 
 	return l;
 }
 
-/* A reload applies to a login as to a connection: it has the new permissions, or ends with its password. */
+/* A reload or a change of its user applies to a login as to a connection: it has the new permissions, or ends with its password. */
 static struct web_login *login_find(struct memphis *m, struct slice authorization)
 {
 	static const struct auth_credentials nobody;
@@ -115,7 +115,9 @@ static void attempt_decided(struct auth_login *check, enum auth_verdict verdict)
 			json_pack("{s:s,s:I,s:o,s:s}", "jwt", l->token, "expires_in",
 				(json_int_t)(LOGIN_LIFE_NS / NS_PER_MS), "username",
 				sdk_json_text(sdk_name_without_tenant(auth_session_name(&l->user))), "user_type",
-				l->user.permissions ? "application" : "management"));
+				auth_session_is_management(&l->user) ? "management" : "application"));
+	} else if (verdict == AUTH_UNAVAILABLE) {
+		web_refuse(a->exchange, 503, SLICE("this node cannot check the login yet: try again"));
 	} else {
 		diag_line(
 			a->memphis->parts.clients->diag, DIAG_ERROR, "authentication error in the HTTP API of Memphis");

@@ -115,9 +115,10 @@ static void row_reset(void *arg, const struct catalogue_stream *row, uint64_t ol
 	if (s) station_await_consumer(s);
 }
 
-static void schemas_changed(void *arg) { store_catalogue_soon(arg); }
+static void table_changed(void *arg) { store_catalogue_soon(arg); }
 
-static const struct catalogue_ops catalogue_ops = { .schemas = schemas_changed,
+static const struct catalogue_ops catalogue_ops = { .schemas = table_changed,
+	.users = table_changed,
 	.added = row_added,
 	.changed = row_changed,
 	.removed = row_removed,
@@ -164,7 +165,8 @@ static const struct catalogue_ops cluster_catalogue_ops = { .added = placed_row_
 	.reset = placed_row_reset,
 	.lead = catalogue_led,
 	.members = members_changed,
-	.schemas = schemas_changed,
+	.schemas = table_changed,
+	.users = table_changed,
 	.replaced = members_changed };
 
 static bool open_row(void *arg, const struct catalogue_stream *row)

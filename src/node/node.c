@@ -24,6 +24,7 @@ static void node_turn_end(struct io_turn_hook *h)
 	assert_note_set(jetstream_crashed, &n->jetstream);
 	if (n->state == NODE_STARTING) node_begin_serving(n);
 	jetstream_turn_end(&n->jetstream);
+	node_users_turn_end(n);
 	net_turn_end(&n->net);
 	log_sink_turn_end(n->log);
 	diag_count(&n->diag, COUNTER_turns);
@@ -399,6 +400,7 @@ static enum err node_open_jetstream(struct node *n)
 	enum err e = jetstream_open(&n->jetstream, n->io, &n->diag, &n->auth, &n->conf, cluster, state, &n->memory,
 		node_fatal, n, why, sizeof why);
 	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "Can't start JetStream: %s", why);
+	if (e == OK) node_users_open(n);
 	n->clients.info.jetstream = e == OK;
 	n->jetstream.api.server_name = n->server_name;
 	return e;

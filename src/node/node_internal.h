@@ -59,6 +59,11 @@ void node_reload_free(struct node_reload *r);
 /* Starts a delayed reload. */
 void node_reload_if_requested(struct node *n);
 
+/* ---- users.c ---- */
+
+void node_users_open(struct node *n); /* after jetstream_open */
+void node_users_turn_end(struct node *n);
+
 /* ---- shutdown.c ---- */
 
 /* Called at the end of every turn during shutdown: continues when the last client or everything is closed. */

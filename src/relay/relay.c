@@ -137,6 +137,12 @@ static enum msg_audience relay_audience(struct sink *sink, struct slice subject)
 	return m && m->may_republish ? MSG_FOR_ALL : MSG_FOR_NOBODY;
 }
 
+static bool relay_manages_users(struct sink *sink)
+{
+	const struct relay_msg *m = CONTAINER_OF(sink, struct relay, sink)->delivering;
+	return m && m->may_republish;
+}
+
 static void relay_deliver(struct relay *relay, const struct relay_msg *m)
 {
 	const struct relay_handler *h = &relay->handlers[m->kind];
@@ -278,7 +284,7 @@ static void relay_timer_fired(struct io_timer *t)
 
 void relay_init(struct relay *relay, struct peers *peers, struct auth *auth)
 {
-	static const struct sink_ops sink_ops = { .audience = relay_audience };
+	static const struct sink_ops sink_ops = { .audience = relay_audience, .manages_users = relay_manages_users };
 	*relay =
 		(struct relay) { .peers = peers, .auth = auth, .sink = { &sink_ops }, .timer.fire = relay_timer_fired };
 	map_init(&relay->groups, io_random_u64(peers->io), relay_group_key);

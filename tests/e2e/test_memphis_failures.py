@@ -220,7 +220,7 @@ def test_the_http_api_needs_a_login_and_follows_a_reload(broker):
     assert [(user["username"], user["permissions"]["allow_read_permissions"]) for user in users["application_users"]] == [("reader", ["a*"]), ("writer", [])]
     assert root.call("GET", "usermgmt/getApplicationUsers") == users["application_users"]
     reader.call("GET", "usermgmt/getAllUsers", 406)
-    assert "edit the configuration file" in root.call("POST", "usermgmt/addUser", 406, username="new", password="x", allow_read_permissions=[])["message"]
+    assert "configuration file" in root.call("DELETE", "usermgmt/removeUser", 406, username="reader")["message"]
     (broker.directory / "server.conf").write_text(CONFIG + MEMPHIS.replace("user: root, password: memphis", "user: root, password: other"))
     broker.reload()
     until(lambda: "Reloaded server configuration" in broker.log_text(), "the reload")

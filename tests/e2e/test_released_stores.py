@@ -8,22 +8,59 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 import nats
 import pytest
 
 import harness
+from cli_run import bad, good, thebes
+from dead_letters import add_group, add_stream, fetch, letters, payload, refuse, settings
+from replicas import request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 CONFIG = "max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }\n"
 COUNT, FETCHED, ACKED, DELETED = 500, 100, 90, 200
 STREAMS = {"LOG": "limits", "QUEUE": "workqueue"}
+LEVELS = {"5715a45.tar.xz": 1, "c4ab2bd8.tar.xz": 2}
+USERS = "authorization { users: [{user: root, password: p}] }\naccounts { SYS { users: [{user: admin, password: p}] } }\nsystem_account: SYS"
 
 
 def body(number):
     return (b"%d" % number).ljust(3000, b".")
+
+
+async def add_features_of_level_2(nc):
+    """The stream S has a schema, a dead letter, fingerprints, a push consumer and a message that expires in 100 years."""
+    await request(nc, "SCHEMA.ADD.number", {"schema_type": "json", "content": '{"type": "number"}'})
+    js = await add_stream(nc, {**settings(max_age="87840h"), "thebes.schema": "number", "thebes.dedup_content": "8784h"}, allow_msg_ttl=True)
+    await js.add_consumer("S", durable_name="push", deliver_subject="pushed", ack_policy="explicit")
+    await js.publish("s.a", b"1")
+    await js.publish("s.a", b"2", headers={"Nats-TTL": "876000h"})
+    await refuse(nc, await fetch(await add_group(js, "g"), 1))
+    pushed = await nc.subscribe("pushed")
+    await (await pushed.next_msg(timeout=30)).ack_sync()
+
+
+async def check_features_of_level_2(nc):
+    js = nc.jetstream(timeout=30)
+    age = abs(datetime.now(timezone.utc) - (await js.get_msg("S", 2)).time)
+    if age < timedelta(days=3650):  # the longest time for which dead letters are kept
+        assert [letter["id"] for letter in await letters(nc)] == [1] and await payload(nc, 1) == b"1"
+    if age < timedelta(days=365):  # the longest duplicate window
+        assert (await js.publish("s.a", b"2")).duplicate
+    with pytest.raises(nats.js.errors.APIError, match="does not match schema number"):
+        await js.publish("s.a", b'"text"')
+    assert (await js.get_msg("S", 2)).headers == {"Nats-TTL": "876000h"}
+    push = await js.consumer_info("S", "push")
+    assert (push.config.deliver_subject, push.ack_floor.stream_seq) == ("pushed", 1)
+
+
+def unpack(archive, tmp_path):
+    (tmp_path / "server0").mkdir()
+    subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", tmp_path / "server0"], check=True)
 
 
 async def write_store(binary, archive):
@@ -32,6 +69,8 @@ async def write_store(binary, archive):
         server = harness.Server(directory, jetstream=True, config=CONFIG, binary=binary).start()
         nc = await nats.connect(server.url())
         js = nc.jetstream()
+        if LEVELS[Path(archive).name] >= 2:
+            await add_features_of_level_2(nc)
         for name, retention in STREAMS.items():
             await js.add_stream(name=name, subjects=[f"{name}.*"], retention=retention)
             for number in range(1, COUNT + 1):
@@ -51,12 +90,14 @@ async def write_store(binary, archive):
 
 @pytest.mark.parametrize("archive", sorted((Path(__file__).parent / "stores").glob("*.tar.xz")), ids=lambda path: path.name)
 async def test_store_opens_with_all_messages_and_positions(archive, make_server, connect, tmp_path):
-    (tmp_path / "server0").mkdir()
-    subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", tmp_path / "server0"], check=True)
+    unpack(archive, tmp_path)
     server = make_server(jetstream=True, config=CONFIG)
     live = {"LOG": set(range(1, COUNT + 1)) - {DELETED}, "QUEUE": set(range(ACKED + 1, COUNT + 1))}
     for added in (0, 1):
-        js = (await connect(server)).jetstream(timeout=20)
+        nc = await connect(server)
+        js = nc.jetstream(timeout=20)
+        if LEVELS[archive.name] >= 2:
+            await check_features_of_level_2(nc)
         for name, numbers in live.items():
             assert (await js.stream_info(name)).state.messages == len(numbers) + added
             for number in numbers:
@@ -67,8 +108,18 @@ async def test_store_opens_with_all_messages_and_positions(archive, make_server,
             assert (await js.publish(f"{name}.new", b"")).seq == COUNT + 1 + added
         assert server.stop() == 0
         server.start()
-    assert server.log_text().count("format level 1 becomes 2") == 1
+    assert server.log_text().count("format level 1 becomes 2") == (LEVELS[archive.name] == 1)
+    assert "has format level 3" not in server.log_text()
     assert "[ERR]" not in server.log_text() and "[WRN]" not in server.log_text()
+
+
+def test_store_of_level_2_gets_users_when_the_upgrade_is_finished(make_server, tmp_path):
+    unpack(Path(__file__).parent / "stores" / "c4ab2bd8.tar.xz", tmp_path)
+    server = make_server(jetstream=True, config=CONFIG + USERS)
+    add = ("user", "add", "ann", "--timeout", "30s", "--server", server.url("root", "p"))
+    bad(thebes(*add, input="open sesame"), 1, "thebes cluster finish-upgrade")
+    good(thebes("cluster", "finish-upgrade", "--timeout", "30s", "--server", server.url("admin", "p")))
+    good(thebes(*add, input="open sesame"))
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@
  *              and the nodes that the catalogue does not name have deleted theirs
  *   failures   in every fourth seed: no message is both acknowledged and a dead letter, or neither (cluster_dead_letters.c)
  *   schemas    with --schemas 1: each message of the stream V is stored or rejected as its schema demands
+ *   users      in the same seeds: all nodes agree about stored users, and none checks logins with outdated ones
  *
  * A planted bug with a variant runs only that scenario. Options: sim_batch.h. */
 #include "sim/cluster_world.h"
@@ -66,6 +67,7 @@ void world_step(struct world *w, bool with_load)
 	if (with_load && w->dead) dead_world_step(w->dead);
 	clients_step(w, with_load);
 	if (with_load && w->schemas) schema_world_step(w->schemas);
+	if (w->users) user_world_step(w->users);
 }
 
 void world_run(struct world *w, uint64_t ns, bool with_faults)
@@ -328,6 +330,7 @@ static void schemas_run(struct world *w)
 	world_request(
 		w, "$JS.API.STREAM.CREATE.V", "{\"name\":\"V\",\"subjects\":[\"V.*\"],\"num_replicas\":3}", "config");
 	w->schemas = schema_world_new(w);
+	if (!w->bug) w->users = user_world_new(w);
 	world_run(w, FAULTS_NS, true);
 }
 
@@ -397,7 +400,7 @@ static const struct batch_bug bugs[] = {
 static bool option_schemas(struct batch *b, const char *name, uint64_t value)
 {
 	static const struct batch_floor schema_floors[] = { { "schema changed", 5 }, { "schema deleted", 0.5 },
-		{ "checked message stored", 10 }, { "message rejected by its schema", 20 } };
+		{ "checked message stored", 10 }, { "message rejected by its schema", 20 }, { "user changed", 5 } };
 	if (strcmp(name, "--schemas") != 0 || value != 1) return false;
 	b->variant = SCENARIO_SCHEMAS;
 	b->floors = schema_floors;

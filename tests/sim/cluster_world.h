@@ -69,6 +69,7 @@ struct world {
 	struct publisher publishers[PUBLISHERS];
 	struct queue queues[STREAMS];
 	struct schema_world *schemas; /* owned; NULL until the stream V exists */
+	struct user_world *users;     /* owned; NULL in seeds without stored users */
 	struct peer admin;
 	struct buf answer;
 	bool is_asking;
@@ -141,6 +142,11 @@ void admin_meddle(struct world *w); /* moves a leader or a replica, updates a st
 void queue_config_print(struct buf *b, const struct queue *q, unsigned replicas);
 /* Checks a stored message against everything that the clients have seen, and records it. */
 void queue_saw(struct world *w, struct queue *q, uint64_t seq, struct slice payload);
+
+/* ---- cluster_users.c ---- */
+
+struct user_world *user_world_new(struct world *w);
+void user_world_step(struct user_world *uw);
 
 /* ---- cluster_schemas.c ---- */
 

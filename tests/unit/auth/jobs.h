@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* jobs — workers for a test: jobs of auth wait until the test runs them. */
+/* jobs — workers for a test: jobs and the timer of auth wait until the test runs them. */
 #ifndef THEBES_TESTS_AUTH_JOBS_H
 #define THEBES_TESTS_AUTH_JOBS_H
 
@@ -9,7 +9,30 @@
 struct io {
 	struct list jobs;
 	size_t submitted;
+	struct io_timer *timer; /* NULL: it is not armed */
+	uint64_t now_ns, due_ns;
 };
+
+uint64_t io_now_ns(struct io *io) { return io->now_ns; }
+
+void io_timer_start(struct io *io, struct io_timer *t, uint64_t delay_ns)
+{
+	io->timer = t;
+	io->due_ns = io->now_ns + delay_ns;
+}
+
+void io_timer_stop(struct io *io, struct io_timer *t)
+{
+	if (io->timer == t) io->timer = NULL;
+}
+
+static inline void timer_run(struct io *io)
+{
+	struct io_timer *t = io->timer;
+	io->timer = NULL;
+	io->now_ns = io->due_ns;
+	t->fire(t);
+}
 
 void io_job_submit(struct io *io, enum io_lane lane, struct io_job *j)
 {

@@ -8,9 +8,9 @@ static void subjects_need_the_right_on_their_station(void **state)
 {
 	(void)state;
 	struct slice read[] = { SLICE("a*"), SLICE("Orders.EU") }, write[] = { SLICE("w*x") };
-	const struct permissions p = {
-		.read_stations = { read, 2 }, .write_stations = { write, 1 }, .has_station_rights = true
-	};
+	const struct permissions p = { .stations[STATIONS_READ] = { read, 2 },
+		.stations[STATIONS_WRITE] = { write, 1 },
+		.has_station_rights = true };
 	static const struct {
 		const char *subject;
 		bool publish, subscribe;
@@ -73,7 +73,7 @@ static void globs_match_as_those_of_the_shell(void **state)
 		random_word(&random, glob, "ab*");
 		random_word(&random, name, "ab");
 		struct slice write = slice_of_str(glob);
-		const struct permissions p = { .write_stations = { &write, 1 }, .has_station_rights = true };
+		const struct permissions p = { .stations[STATIONS_WRITE] = { &write, 1 }, .has_station_rights = true };
 		buf_clear(&subject);
 		buf_printf(&subject, "%s$1.final", name);
 		if (station_rights_allow_publish(&p, buf_slice(&subject)) != (fnmatch(glob, name, 0) == 0))

@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* catalogue_users — the catalogue's table of stored users. Its records belong to format level 3: the caller checks the
+ * level before it makes a request. Loop thread only. */
+#ifndef THEBES_CATALOGUE_USERS_H
+#define THEBES_CATALOGUE_USERS_H
+
+#include "thebes/catalogue.h"
+#include "thebes/stored_user.h"
+
+enum { CATALOGUE_USERS_FORMAT_LEVEL = 3 };
+
+/* Users are borrowed until the catalogue changes. NULL: there is none. */
+const struct stored_user *catalogue_user_find(const struct catalogue *catalogue, struct slice name);
+/* Returns the users of the account in order of name. The caller frees the array. */
+const struct stored_user **catalogue_users(const struct catalogue *catalogue, struct slice account, size_t *count);
+size_t catalogue_user_count(const struct catalogue *catalogue); /* of all accounts */
+/* Returns a number that rises when a user changes on this node. */
+uint64_t catalogue_users_revision(const struct catalogue *catalogue);
+
+enum catalogue_user_change {
+	CATALOGUE_USER_ADD = 48, /* ERR_EXISTS: some account has a user of that name */
+	CATALOGUE_USER_PASSWORD, /* takes name, account and hash. ERR_NOT_FOUND: the account has no such user */
+	CATALOGUE_USER_DELETE,   /* takes name and account. ERR_NOT_FOUND likewise */
+};
+/* Other results: those of struct catalogue_req, and ERR_TOO_LARGE. */
+void catalogue_user_change(struct catalogue *catalogue, enum catalogue_user_change change,
+	const struct stored_user *user, struct catalogue_req *r);
+
+#endif

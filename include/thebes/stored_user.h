@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* stored_user — users that are kept in the catalogue, not in the configuration file (docs/permissions.md). Part of the
+ * auth module, which looks a stored user up at each login and decides whether that user may log in:
+ *
+ *   a name in the file ─> the user of the file
+ *   another name ──the catalogue is current──> the stored user, if the file has a user of its account
+ *                └─it is not──> the login waits, and ends with AUTH_UNAVAILABLE after some seconds
+ *
+ * Names are unique on the whole server, as in the file. Loop thread only, except for stored_user_hash. */
+#ifndef THEBES_STORED_USER_H
+#define THEBES_STORED_USER_H
+
+#include "thebes/auth.h"
+
+enum {
+	STORED_USERS_MAX = 1000,         /* of one account */
+	STORED_USER_NAME_BYTES_MAX = 60, /* without the tenant */
+	STORED_USER_TENANT_BYTES_MAX = 11,
+	STORED_USER_PASSWORD_BYTES_MIN = 8,
+	STORED_USER_PASSWORD_BYTES_MAX = 72, /* bcrypt ignores the rest */
+	STORED_USER_GLOBS_MAX = 64,          /* in all lists of one user */
+	STORED_USER_GLOBS_BYTES_MAX = 4096,
+	STORED_USER_SALT_BYTES = 16,
+	STORED_USER_HASH_BYTES = 60,
+};
+
+enum station_list { STATIONS_READ, STATIONS_WRITE, STATIONS_DENY_READ, STATIONS_DENY_WRITE, STATION_LISTS };
+
+/* The slices are borrowed. */
+struct stored_user {
+	struct slice name; /* with `$` and the id of its tenant, unless that is 1 */
+	struct slice account, hash;
+	struct slice stations[STATION_LISTS]; /* globs; a comma follows each */
+	bool is_restricted;                   /* to `stations`; else it has the account's default permissions */
+	bool is_application;                  /* it may not manage users */
+	int64_t created_ns;
+	uint64_t request_id; /* of the request that added it; 0: none */
+};
+
+/* Takes the next glob from one of stored_user.stations. */
+static inline bool stored_user_next_glob(struct slice *list, struct slice *glob)
+{
+	ptrdiff_t comma = slice_find(*list, ',');
+	if (comma < 0) return false;
+	*glob = slice_first(*list, (size_t)comma);
+	*list = slice_from(*list, (size_t)comma + 1);
+	return true;
+}
+
+/* ---- names and passwords ---- */
+
+/* Returns the end of a name that is `$` and a number; empty for tenant 1 and for a name without one. */
+struct slice stored_user_tenant(struct slice name);
+/* Returns the name without `$1`. */
+struct slice stored_user_name(struct slice name);
+bool stored_user_name_is_valid(struct slice name);
+bool stored_user_password_is_valid(struct slice password);
+bool station_glob_is_valid(struct slice glob);
+/* Slow by design: for a worker. Returns false if libcrypt fails. */
+must_check bool stored_user_hash(
+	struct slice password, const uint8_t salt[STORED_USER_SALT_BYTES], char hash[STORED_USER_HASH_BYTES + 1]);
+
+/* ---- the users of the file ---- */
+
+/* Returns the account of the file's user with this name, with or without `$1`; NULL if there is none. */
+const struct account *auth_file_user_account(const struct auth *a, struct slice name);
+/* Returns true if a user of the file in this account has the tenant. Else *other is that of any of these users. */
+bool auth_account_has_tenant(
+	const struct auth *a, const struct account *account, struct slice tenant, struct slice *other);
+
+/* ---- logins ---- */
+
+/* Call it in every turn. While the table is not current, it may lack users, or have removed ones. */
+void auth_stored_users_update(struct auth *a, bool is_current, size_t count);
+bool auth_session_is_stored(const struct auth_session *s);
+/* Returns true if the session has no restrictions and is not that of an application user. */
+bool auth_session_is_management(const struct auth_session *s);
+/* The same, if it also logged in by name and password, outside the system account. */
+bool auth_session_manages_users(const struct auth_session *s);
+
+#endif

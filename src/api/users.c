@@ -1,0 +1,340 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The requests under $JS.API.USER. They bypass the router, because they carry passwords (account_publish). The client's
+ * node decides whether the client may manage users. The leader of the catalogue handles them, one change of an account
+ * at a time:
+ *
+ *   parse ─> check against the file and the table ─> a worker hashes ─> catalogue ─> all nodes have applied it */
+#include "api_internal.h"
+
+#include <jansson.h>
+
+#include "thebes/catalogue_users.h"
+#include "thebes/station_schema.h"
+
+enum { USERS_PAGE_MAX = 100, USER_BODY_BYTES_MAX = 16 * 1024 };
+
+static const char *const list_keys[STATION_LISTS] = { [STATIONS_READ] = "read_stations",
+	[STATIONS_WRITE] = "write_stations",
+	[STATIONS_DENY_READ] = "deny_read_stations",
+	[STATIONS_DENY_WRITE] = "deny_write_stations" };
+
+struct user_change {
+	struct api_extension extension; /* of its request, which owns it */
+	struct schema_job job;
+	struct api_request *request; /* borrowed */
+	enum catalogue_user_change kind;
+	struct stored_user user; /* borrows from the fields below */
+	struct buf name, password, stations[STATION_LISTS];
+	uint8_t salt[STORED_USER_SALT_BYTES];
+	char hash[STORED_USER_HASH_BYTES + 1]; /* result of the worker; empty: it failed */
+	unsigned refs;                         /* the request and the job */
+};
+
+static void secret_deinit(struct buf *b)
+{
+	if (b->n) explicit_bzero(b->p, b->n);
+	buf_deinit(b);
+}
+
+static void change_unref(struct user_change *c)
+{
+	if (--c->refs > 0) return;
+	buf_deinit(&c->name);
+	secret_deinit(&c->password);
+	for (size_t i = 0; i < STATION_LISTS; i++) buf_deinit(&c->stations[i]);
+	mem_free(c);
+}
+
+static void change_free(struct api_extension *x) { change_unref(CONTAINER_OF(x, struct user_change, extension)); }
+static void change_job_free(struct schema_job *job) { change_unref(CONTAINER_OF(job, struct user_change, job)); }
+
+static struct user_change *change_of(const struct api_request *r)
+{
+	return CONTAINER_OF(r->extension, struct user_change, extension);
+}
+
+/* ---- all requests ---- */
+
+const char *api_users_level_refusal(const struct api *a)
+{
+	return log_format_level_refusal(a->upgrade->log, CATALOGUE_USERS_FORMAT_LEVEL);
+}
+
+/* Returns the body, which the caller releases; NULL if the request is answered. Neither an audit advisory nor the
+ * parser's error may repeat the body. */
+static json_t *user_request_open(struct api_request *r)
+{
+	const char *refusal = api_users_level_refusal(r->api);
+	struct slice text = r->body.n ? buf_slice(&r->body) : SLICE("{}");
+	bool is_parsed = r->may_republish && !refusal && text.n <= USER_BODY_BYTES_MAX;
+	json_t *root = is_parsed ? json_loadb((const char *)text.p, text.n, JSON_REJECT_DUPLICATES, NULL) : NULL;
+	secret_deinit(&r->body);
+	if (json_is_object(root)) return root;
+	json_decref(root);
+	if (!r->may_republish)
+		api_refuse(r, JS_USER_DENIED, NULL);
+	else if (refusal)
+		api_refuse(r, JS_USER_FORMAT_LEVEL, refusal);
+	else
+		api_refuse(r, JS_USER_REQUEST, "the request must be a JSON object of at most 16 KiB");
+	return NULL;
+}
+
+static void user_print(struct buf *b, const struct api_request *r, const struct stored_user *user)
+{
+	buf_append_str(b, "\"name\":");
+	json_string_print(b, user->name);
+	buf_printf(b, ",\"user_type\":\"%s\",\"created\":", user->is_application ? "application" : "management");
+	api_time_print(b, user->created_ns);
+	if (auth_file_user_account(r->api->stations->auth, user->name)) buf_append_str(b, ",\"is_overridden\":true");
+	for (size_t i = 0; user->is_restricted && i < STATION_LISTS; i++) {
+		struct slice list = user->stations[i], glob;
+		buf_printf(b, ",\"%s\":[", list_keys[i]);
+		for (size_t count = 0; stored_user_next_glob(&list, &glob); count++) {
+			if (count) buf_append_byte(b, ',');
+			json_string_print(b, glob);
+		}
+		buf_append_byte(b, ']');
+	}
+}
+
+void api_user_list(struct api_request *r)
+{
+	uint64_t offset = 0;
+	const struct js_param params[] = { { "offset", JS_OFFSET, &offset } };
+	json_t *root = user_request_open(r);
+	if (!root) return;
+	bool is_good = js_json_params(root, params, COUNT_OF(params), &r->error);
+	json_decref(root);
+	if (!is_good) {
+		api_fail(r);
+		return;
+	}
+	size_t count;
+	const struct stored_user **users = catalogue_users(r->api->catalogue, r->account->name, &count);
+	struct buf b = { 0 };
+	offset = u64_min(offset, count);
+	buf_printf(&b, ",\"total\":%zu,\"offset\":%zu,\"limit\":%d,\"users\":[", count, (size_t)offset, USERS_PAGE_MAX);
+	for (size_t i = offset; i < count && i - offset < USERS_PAGE_MAX; i++) {
+		buf_append_str(&b, i > offset ? ",{" : "{");
+		user_print(&b, r, users[i]);
+		buf_append_byte(&b, '}');
+	}
+	buf_append_byte(&b, ']');
+	mem_free(users);
+	api_answer(r, &b);
+}
+
+/* ---- parsing a change ---- */
+
+static bool change_parse_list(struct buf *to, const json_t *list, const char *key, size_t *count, struct js_error *e)
+{
+	if (!json_is_array(list)) return js_error_set(e, JS_USER_REQUEST, "%s must be a list of station names", key);
+	for (size_t i = 0; i < json_array_size(list); i++) {
+		struct slice glob = slice_of_str(json_string_value(json_array_get(list, i)));
+		if (!station_glob_is_valid(glob))
+			return js_error_set(e, JS_USER_REQUEST,
+				"a name of stations has 1 to 128 letters, digits, '_', '-', '.' and '*'");
+		buf_append_slice(to, glob);
+		buf_append_byte(to, ',');
+	}
+	*count += json_array_size(list);
+	return true;
+}
+
+/* A user with only lists that deny has the rights on all other stations. */
+static bool change_parse_stations(struct user_change *c, const json_t *root, struct js_error *e)
+{
+	size_t count = 0, bytes = 0;
+	bool has_allowed = false;
+	for (size_t i = 0; i < STATION_LISTS; i++) {
+		const json_t *list = js_json_get(root, list_keys[i]);
+		if (list && !change_parse_list(&c->stations[i], list, list_keys[i], &count, e)) return false;
+		c->user.is_restricted |= list != NULL;
+		has_allowed |= list && i <= STATIONS_WRITE;
+		bytes += c->stations[i].n;
+	}
+	if (count > STORED_USER_GLOBS_MAX || bytes - count > STORED_USER_GLOBS_BYTES_MAX)
+		return js_error_set(e, JS_USER_REQUEST, "a user has at most %d names of stations, with %d bytes in all",
+			STORED_USER_GLOBS_MAX, STORED_USER_GLOBS_BYTES_MAX);
+	for (size_t i = 0; i < STATION_LISTS; i++) {
+		if (c->user.is_restricted && !has_allowed && i <= STATIONS_WRITE) buf_append_str(&c->stations[i], "*,");
+		c->user.stations[i] = buf_slice(&c->stations[i]);
+	}
+	return true;
+}
+
+/* A misspelt restriction must not give a user without restrictions. */
+static bool change_has_known_keys(json_t *root, struct js_error *e)
+{
+	static const char *const keys[] = { "name", "password", "user_type", "request_id" };
+	for (void *at = json_object_iter(root); at; at = json_object_iter_next(root, at)) {
+		const char *key = json_object_iter_key(at);
+		bool is_known = false;
+		for (size_t i = 0; i < COUNT_OF(keys); i++) is_known |= strcmp(key, keys[i]) == 0;
+		for (size_t i = 0; i < STATION_LISTS; i++) is_known |= strcmp(key, list_keys[i]) == 0;
+		if (!is_known) return js_error_set(e, JS_USER_REQUEST, "unknown field %.40s", key);
+	}
+	return true;
+}
+
+static bool change_parse_rights(struct user_change *c, json_t *root, struct js_error *e)
+{
+	struct slice type = SLICE("application");
+	const struct js_param params[] = { { "user_type", JS_TEXT, &type },
+		{ "request_id", JS_U64, &c->user.request_id } };
+	if (!change_has_known_keys(root, e) || !js_json_params(root, params, COUNT_OF(params), e)) return false;
+	if (!change_parse_stations(c, root, e)) return false;
+	c->user.is_application = slice_eq(type, SLICE("application"));
+	if (c->user.is_application) return true;
+	if (!slice_eq(type, SLICE("management")))
+		return js_error_set(e, JS_USER_REQUEST, "user_type must be application or management");
+	return !c->user.is_restricted ||
+	       js_error_set(e, JS_USER_REQUEST, "only an application user can be restricted to stations");
+}
+
+static bool change_parse(struct user_change *c, json_t *root, struct js_error *e)
+{
+	struct slice name = slice_of_str(json_string_value(js_json_get(root, "name")));
+	struct slice password = slice_of_str(json_string_value(js_json_get(root, "password")));
+	if (!stored_user_name_is_valid(name))
+		return js_error_set(e, JS_USER_REQUEST,
+			"a name has 1 to %d lower-case letters, digits, '_', '-' and '.'", STORED_USER_NAME_BYTES_MAX);
+	buf_append_slice(&c->name, stored_user_name(name));
+	c->user.name = slice_of_str(buf_str(&c->name));
+	if (c->kind == CATALOGUE_USER_DELETE) return true;
+	if (!stored_user_password_is_valid(password))
+		return js_error_set(e, JS_USER_REQUEST, "a password has %d to %d bytes", STORED_USER_PASSWORD_BYTES_MIN,
+			STORED_USER_PASSWORD_BYTES_MAX);
+	buf_append_slice(&c->password, password);
+	return c->kind != CATALOGUE_USER_ADD || change_parse_rights(c, root, e);
+}
+
+/* ---- checking a change ---- */
+
+/* Returns the user of that name in the request's account, or NULL. */
+static const struct stored_user *change_target(const struct user_change *c)
+{
+	const struct stored_user *user = catalogue_user_find(c->request->api->catalogue, c->user.name);
+	return user && slice_eq(user->account, c->user.account) ? user : NULL;
+}
+
+static bool change_is_repeated(const struct user_change *c)
+{
+	const struct stored_user *user = change_target(c);
+	return user && c->user.request_id && user->request_id == c->user.request_id;
+}
+
+static bool change_may_add(struct user_change *c, struct js_error *e)
+{
+	const struct api_request *r = c->request;
+	const struct auth *auth = r->api->stations->auth;
+	struct slice tenant;
+	size_t count;
+	if (!auth_account_has_tenant(auth, r->account, stored_user_tenant(c->user.name), &tenant))
+		return js_error_set(e, JS_USER_REQUEST, "the names of this account's users end with %s%.*s",
+			tenant.n ? "" : "$1, or with no tenant", SLICE_FMT(tenant));
+	if (auth_file_user_account(auth, c->user.name) || catalogue_user_find(r->api->catalogue, c->user.name))
+		return js_error_set(e, JS_USER_EXISTS, "%s", buf_str(&c->name));
+	mem_free(catalogue_users(r->api->catalogue, r->account->name, &count));
+	return count < STORED_USERS_MAX || js_error_set(e, JS_USER_LIMIT, "%d", STORED_USERS_MAX);
+}
+
+/* A stored user that a user of the file overrides can only be removed. */
+static bool change_is_possible(struct user_change *c, struct js_error *e)
+{
+	const struct api_request *r = c->request;
+	if (c->kind == CATALOGUE_USER_ADD) return change_may_add(c, e);
+	const struct account *in_file = auth_file_user_account(r->api->stations->auth, c->user.name);
+	if (change_target(c) && (c->kind == CATALOGUE_USER_DELETE || !in_file)) return true;
+	return js_error_set(e, in_file == r->account ? JS_USER_IN_FILE : JS_USER_NOT_FOUND, "%s", buf_str(&c->name));
+}
+
+/* ---- making a change ---- */
+
+static void change_answer(struct api_request *r)
+{
+	const struct user_change *c = change_of(r);
+	const struct stored_user *user = change_target(c);
+	struct buf b = { 0 };
+	buf_append_str(&b, ",\"success\":true,");
+	if (user)
+		user_print(&b, r, user);
+	else
+		buf_printf(&b, "\"name\":\"%.*s\"", SLICE_FMT(c->user.name));
+	api_answer(r, &b);
+}
+
+static void change_written(struct catalogue_req *q)
+{
+	static const char *const verbs[] = { "is added", "has a new password", "is removed" };
+	struct api_request *r = CONTAINER_OF(q, struct api_request, catalogue_req);
+	struct user_change *c = change_of(r);
+	if (q->result == OK)
+		diag_line(r->api->diag, DIAG_INFO, "User \"%s\" of account %.*s %s", buf_str(&c->name),
+			SLICE_FMT(r->account->name), verbs[c->kind - CATALOGUE_USER_ADD]);
+	if (q->result == OK || (q->result == ERR_EXISTS && change_is_repeated(c)))
+		api_after_spread(r, change_answer);
+	else if (q->result == ERR_EXISTS || q->result == ERR_NOT_FOUND)
+		api_refuse(r, q->result == ERR_EXISTS ? JS_USER_EXISTS : JS_USER_NOT_FOUND, buf_str(&c->name));
+	else
+		api_refuse_err(r, q->result);
+}
+
+static void change_write(struct user_change *c)
+{
+	struct api_request *r = c->request;
+	c->user.hash = slice_of_str(c->hash);
+	r->catalogue_req = (struct catalogue_req) { .done = change_written };
+	catalogue_user_change(r->api->catalogue, c->kind, &c->user, &r->catalogue_req);
+}
+
+static void change_job_run(struct schema_job *job)
+{
+	struct user_change *c = CONTAINER_OF(job, struct user_change, job);
+	if (!stored_user_hash(buf_slice(&c->password), c->salt, c->hash)) c->hash[0] = '\0';
+}
+
+static void change_job_done(struct schema_job *job)
+{
+	struct user_change *c = CONTAINER_OF(job, struct user_change, job);
+	if (c->request->api->closing)
+		api_drop(c->request);
+	else if (c->hash[0])
+		change_write(c);
+	else
+		api_refuse(c->request, JS_USER_REQUEST, "the libcrypt of this server cannot make a bcrypt hash");
+}
+
+static void change_hash(struct user_change *c)
+{
+	io_random(c->request->api->io, c->salt, sizeof c->salt);
+	c->job = (struct schema_job) { .run = change_job_run, .done = change_job_done, .free = change_job_free };
+	c->refs++;
+	schema_job_submit(c->request->api->stations, &c->job);
+}
+
+static void change_start(struct api_request *r, enum catalogue_user_change kind)
+{
+	json_t *root = user_request_open(r);
+	if (!root) return;
+	struct user_change *c = NEW(struct user_change);
+	*c = (struct user_change) {
+		.extension.free = change_free, .request = r, .kind = kind, .user.account = r->account->name, .refs = 1
+	};
+	r->extension = &c->extension;
+	bool is_good = change_parse(c, root, &r->error);
+	json_decref(root);
+	if (is_good && change_is_repeated(c))
+		api_after_spread(r, change_answer);
+	else if (!is_good || !change_is_possible(c, &r->error))
+		api_fail(r);
+	else if (kind == CATALOGUE_USER_DELETE)
+		change_write(c);
+	else
+		change_hash(c);
+}
+
+void api_user_add(struct api_request *r) { change_start(r, CATALOGUE_USER_ADD); }
+void api_user_password(struct api_request *r) { change_start(r, CATALOGUE_USER_PASSWORD); }
+void api_user_delete(struct api_request *r) { change_start(r, CATALOGUE_USER_DELETE); }

@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* stored_users — names of stored users, and the rules by which the configuration file takes precedence over them. */
+#include "auth_internal.h"
+
+/* Returns the length of `$` and the number at the end of the name; 0 if it has none. */
+static size_t name_tenant_bytes(struct slice name)
+{
+	size_t digits = 0;
+	while (digits < name.n && name.p[name.n - 1 - digits] >= '0' && name.p[name.n - 1 - digits] <= '9') digits++;
+	return digits > 0 && digits < name.n && name.p[name.n - 1 - digits] == '$' ? digits + 1 : 0;
+}
+
+struct slice stored_user_name(struct slice name)
+{
+	return name_tenant_bytes(name) == 2 && name.p[name.n - 1] == '1' ? slice_first(name, name.n - 2) : name;
+}
+
+struct slice stored_user_tenant(struct slice name)
+{
+	return stored_user_name(name).n < name.n ? SLICE_NULL : slice_from(name, name.n - name_tenant_bytes(name));
+}
+
+bool stored_user_name_is_valid(struct slice name)
+{
+	size_t tenant_n = name_tenant_bytes(name), n = name.n - tenant_n;
+	if (n == 0 || n > STORED_USER_NAME_BYTES_MAX || tenant_n > STORED_USER_TENANT_BYTES_MAX) return false;
+	for (size_t i = 0; i < n; i++) {
+		uint8_t c = name.p[i];
+		if (!(c >= 'a' && c <= 'z') && !(c >= '0' && c <= '9') && c != '_' && c != '-' && c != '.')
+			return false;
+	}
+	return true;
+}
+
+bool stored_user_password_is_valid(struct slice password)
+{
+	return password.n >= STORED_USER_PASSWORD_BYTES_MIN && password.n <= STORED_USER_PASSWORD_BYTES_MAX &&
+	       slice_find(password, 0) < 0;
+}
+
+const struct account *auth_file_user_account(const struct auth *a, struct slice name)
+{
+	const struct auth_user *u = policy_user(a->policy, name);
+	if (!u) u = policy_first_tenant_user(a->policy, name);
+	return u ? u->account : NULL;
+}
+
+bool auth_account_has_tenant(
+	const struct auth *a, const struct account *account, struct slice tenant, struct slice *other)
+{
+	const struct auth_user *u;
+	*other = SLICE_NULL;
+	for (size_t i = 0; (u = map_next(&a->policy->users, &i)) != NULL;) {
+		if (u->account != account) continue;
+		*other = stored_user_tenant(u->name);
+		if (slice_eq(*other, tenant)) return true;
+	}
+	return false;
+}
+
+bool stored_user_may_exist(const struct auth *a, struct slice name, struct slice password)
+{
+	return a->stored.find && !a->policy->maps_certificates && stored_user_name_is_valid(name) &&
+	       stored_user_password_is_valid(password);
+}
+
+const struct stored_user *stored_user_find(const struct auth *a, struct slice name)
+{
+	const struct auth_policy *file = a->policy;
+	if (file->maps_certificates || auth_file_user_account(a, name)) return NULL;
+	const struct stored_user *u =
+		a->stored.find(a->stored.arg, file->has_memphis_logins ? stored_user_name(name) : name);
+	if (!u || !map_get(&file->homes, u->account) || !auth_is_bcrypt(u->hash)) return NULL;
+	return auth_account(a, u->account)->is_system ? NULL : u;
+}
+
+bool auth_session_is_stored(const struct auth_session *s) { return s->policy && s->policy->file; }
+
+bool auth_session_is_management(const struct auth_session *s)
+{
+	return !s->permissions && !(s->user && s->user->is_application);
+}
+
+bool auth_session_manages_users(const struct auth_session *s)
+{
+	return s->how == AUTH_BY_NAME && auth_session_is_management(s) && !s->account->is_system &&
+	       !s->policy->maps_certificates;
+}

@@ -1,0 +1,216 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The table of users: its format, applying its records, its part of the state store, lookups and requests. */
+#include <stdlib.h>
+
+#include "catalogue_internal.h"
+
+enum { USER_FIELDS = 3 + STATION_LISTS, AT_LENGTHS = 18, USER_ROW_HEAD_BYTES = AT_LENGTHS + 2 * USER_FIELDS };
+
+struct user_entry {
+	struct stored_user pub; /* into row */
+	struct buf row;
+	struct list link; /* in user_table.unstored or .captured, or in neither */
+	bool is_deleted;
+};
+
+/* ---- format ---- */
+
+static struct slice *user_field(struct stored_user *user, size_t i)
+{
+	return i == 0 ? &user->name : i == 1 ? &user->account : i == 2 ? &user->hash : &user->stations[i - 3];
+}
+
+enum err user_row_decode(struct slice in, struct stored_user *out)
+{
+	if (in.n < USER_ROW_HEAD_BYTES || in.n > UINT16_MAX || in.p[16] > 1 || in.p[17] > 1) return ERR_CORRUPT;
+	*out = (struct stored_user) { .created_ns = (int64_t)le64_get(in.p),
+		.request_id = le64_get(in.p + 8),
+		.is_restricted = in.p[16],
+		.is_application = in.p[17] };
+	struct slice rest = slice_from(in, USER_ROW_HEAD_BYTES);
+	for (size_t i = 0; i < USER_FIELDS; i++) {
+		size_t n = le16_get(in.p + AT_LENGTHS + 2 * i);
+		if (n > rest.n) return ERR_CORRUPT;
+		*user_field(out, i) = slice_first(rest, n);
+		rest = slice_from(rest, n);
+	}
+	bool has_name = out->name.n > 0 && out->name.n <= STORED_USER_NAME_BYTES_MAX + STORED_USER_TENANT_BYTES_MAX;
+	return rest.n == 0 && has_name && out->hash.n <= STORED_USER_HASH_BYTES ? OK : ERR_CORRUPT;
+}
+
+void user_row_encode(struct buf *b, const struct stored_user *user)
+{
+	struct stored_user fields = *user;
+	uint8_t head[USER_ROW_HEAD_BYTES];
+	le64_put(head, (uint64_t)user->created_ns);
+	le64_put(head + 8, user->request_id);
+	head[16] = user->is_restricted;
+	head[17] = user->is_application;
+	for (size_t i = 0; i < USER_FIELDS; i++)
+		le16_put(head + AT_LENGTHS + 2 * i, (uint16_t)user_field(&fields, i)->n);
+	buf_append(b, head, sizeof head);
+	for (size_t i = 0; i < USER_FIELDS; i++) buf_append_slice(b, *user_field(&fields, i));
+}
+
+/* ---- the table ---- */
+
+static struct slice user_entry_key(const void *item) { return ((const struct user_entry *)item)->pub.name; }
+
+static void user_entry_free(struct user_entry *entry)
+{
+	list_remove_if_linked(&entry->link);
+	buf_deinit(&entry->row);
+	mem_free(entry);
+}
+
+struct user_table *user_table_new(uint64_t seed)
+{
+	struct user_table *table = NEW(struct user_table);
+	map_init(&table->by_name, seed, user_entry_key);
+	list_init(&table->unstored);
+	list_init(&table->captured);
+	return table;
+}
+
+void user_table_free(struct user_table *table)
+{
+	struct user_entry *entry;
+	if (!table) return;
+	for (size_t i = 0; (entry = map_next(&table->by_name, &i)) != NULL;) user_entry_free(entry);
+	map_deinit(&table->by_name);
+	mem_free(table);
+}
+
+const struct stored_user *user_table_find(const struct user_table *table, struct slice name)
+{
+	const struct user_entry *entry = map_get(&table->by_name, name);
+	return entry && !entry->is_deleted ? &entry->pub : NULL;
+}
+
+/* Replaces the entry of that name, from which `user` may borrow. Returns NULL if the row would be too large. */
+static struct user_entry *user_table_put(struct user_table *table, const struct stored_user *user, bool is_deleted)
+{
+	struct user_entry *entry = NEW(struct user_entry);
+	entry->is_deleted = is_deleted;
+	user_row_encode(&entry->row, user);
+	if (user_row_decode(buf_slice(&entry->row), &entry->pub) != OK) {
+		user_entry_free(entry);
+		return NULL;
+	}
+	struct user_entry *old = map_put(&table->by_name, entry);
+	table->count += !is_deleted;
+	table->count -= old && !old->is_deleted;
+	if (old) user_entry_free(old);
+	return entry;
+}
+
+enum err user_table_apply(struct user_table *table, const struct record *r)
+{
+	struct stored_user user;
+	enum err e = user_row_decode(r->payload, &user);
+	if (e != OK) return e;
+	const struct stored_user *old = user_table_find(table, user.name);
+	if (r->kind == CATALOGUE_USER_ADD) {
+		if (old) return ERR_EXISTS;
+		user.created_ns = r->time_ns;
+	} else {
+		struct slice hash = user.hash;
+		if (!old || !slice_eq(old->account, user.account)) return ERR_NOT_FOUND;
+		user = *old;
+		user.hash = hash;
+	}
+	struct user_entry *entry = user_table_put(table, &user, r->kind == CATALOGUE_USER_DELETE);
+	if (entry) list_push_back(&table->unstored, &entry->link);
+	return entry ? OK : ERR_TOO_LARGE;
+}
+
+/* ---- state ---- */
+
+void user_table_forget_store(struct user_table *table)
+{
+	struct user_entry *entry;
+	for (size_t i = 0; (entry = map_next(&table->by_name, &i)) != NULL;) {
+		list_remove_if_linked(&entry->link);
+		list_push_back(&table->unstored, &entry->link);
+	}
+}
+
+void user_table_capture(struct user_table *table, struct state_batch *batch)
+{
+	struct buf key = { 0 };
+	list_splice_back(&table->captured, &table->unstored); /* those of a failed checkpoint are captured again */
+	LIST_EACH (node, &table->captured) {
+		const struct user_entry *entry = CONTAINER_OF(node, struct user_entry, link);
+		buf_clear(&key);
+		buf_append_byte(&key, USER_STATE_KEY);
+		buf_append_slice(&key, entry->pub.name);
+		if (entry->is_deleted)
+			state_batch_del(batch, buf_slice(&key));
+		else
+			state_batch_put(batch, buf_slice(&key), buf_slice(&entry->row));
+	}
+	buf_deinit(&key);
+}
+
+void user_table_checkpointed(struct user_table *table)
+{
+	for (struct list *node; (node = list_pop_front(&table->captured)) != NULL;) {
+		struct user_entry *entry = CONTAINER_OF(node, struct user_entry, link);
+		if (!entry->is_deleted) continue;
+		(void)map_del(&table->by_name, entry->pub.name);
+		user_entry_free(entry);
+	}
+}
+
+enum err user_table_load(struct user_table *table, struct slice key, struct slice value)
+{
+	struct stored_user user;
+	if (user_row_decode(value, &user) != OK || !slice_eq(slice_from(key, 1), user.name)) return ERR_CORRUPT;
+	return user_table_put(table, &user, false) ? OK : ERR_CORRUPT;
+}
+
+/* ---- lookups ---- */
+
+const struct stored_user *catalogue_user_find(const struct catalogue *catalogue, struct slice name)
+{
+	return user_table_find(catalogue->users, name);
+}
+
+size_t catalogue_user_count(const struct catalogue *catalogue) { return catalogue->users->count; }
+uint64_t catalogue_users_revision(const struct catalogue *catalogue) { return catalogue->users_revision; }
+
+static int users_by_name(const void *a, const void *b)
+{
+	return slice_cmp((*(const struct stored_user *const *)a)->name, (*(const struct stored_user *const *)b)->name);
+}
+
+const struct stored_user **catalogue_users(const struct catalogue *catalogue, struct slice account, size_t *count)
+{
+	const struct stored_user **sorted = mem_alloc((catalogue->users->count + 1) * sizeof(struct stored_user *));
+	const struct user_entry *entry;
+	*count = 0;
+	for (size_t i = 0; (entry = map_next(&catalogue->users->by_name, &i)) != NULL;)
+		if (!entry->is_deleted && slice_eq(entry->pub.account, account)) sorted[(*count)++] = &entry->pub;
+	qsort(sorted, *count, sizeof(struct stored_user *), users_by_name);
+	return sorted;
+}
+
+/* ---- requests ---- */
+
+/* Access can be taken away on a full disk too. */
+void catalogue_user_change(struct catalogue *catalogue, enum catalogue_user_change change,
+	const struct stored_user *user, struct catalogue_req *r)
+{
+	struct buf body = { 0 }, row = { 0 };
+	struct stored_user decoded;
+	user_row_encode(&row, user);
+	enum err refused = user_row_decode(buf_slice(&row), &decoded) == OK ? OK : ERR_TOO_LARGE;
+	const struct record record = {
+		.kind = (uint8_t)change, .time_ns = io_wall_ns(catalogue->io), .payload = buf_slice(&row)
+	};
+	batch_begin(&body);
+	batch_add(&body, &record);
+	buf_deinit(&row);
+	r->group = 0;
+	catalogue_propose_batch(catalogue, &body, change != CATALOGUE_USER_ADD, r, refused);
+}

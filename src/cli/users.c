@@ -1,0 +1,217 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes user add`, `ls`, `passwd` and `rm`. A new password is never an argument, which other users could see. */
+#include "cli_internal.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <termios.h>
+#include <unistd.h>
+
+enum { PASSWORD_READ_BYTES_MAX = 1024, CTRL_C = 3 };
+
+/* ---- the new password ---- */
+
+/* Reads the first line, without its end. Returns false with errno set. */
+static bool password_read_line(int fd, struct buf *to)
+{
+	for (uint8_t c; to->n < PASSWORD_READ_BYTES_MAX;) {
+		ssize_t n = read(fd, &c, 1);
+		if (n < 0 && errno == EINTR) continue;
+		if (n < 0) return false;
+		if (n == 0 || c == '\n') break;
+		if (c == CTRL_C) {
+			errno = ECANCELED;
+			return false;
+		}
+		buf_append_byte(to, c);
+	}
+	if (to->n && to->p[to->n - 1] == '\r') to->n--;
+	return true;
+}
+
+/* Ctrl-C ends the line instead of the process, so that the terminal gets its echo back. */
+static bool password_ask(const char *prompt, struct buf *to)
+{
+	struct termios before, hidden;
+	if (tcgetattr(STDIN_FILENO, &before) != 0) return false;
+	hidden = before;
+	hidden.c_lflag &= ~(tcflag_t)(ECHO | ISIG);
+	hidden.c_cc[VEOL] = CTRL_C;
+	if (tcsetattr(STDIN_FILENO, TCSANOW, &hidden) != 0) return false;
+	(void)fputs(prompt, stderr);
+	bool is_read = password_read_line(STDIN_FILENO, to);
+	int error = errno;
+	(void)tcsetattr(STDIN_FILENO, TCSANOW, &before);
+	(void)fputc('\n', stderr);
+	errno = error;
+	return is_read;
+}
+
+/* Returns EXIT_DONE, or the exit code after an error message. */
+static int password_get(const struct options *o, struct buf *to)
+{
+	const char *file = o->new_password_file;
+	if (*file && strcmp(file, "-") != 0) {
+		int fd = open(file, O_RDONLY | O_CLOEXEC);
+		bool is_read = fd >= 0 && password_read_line(fd, to);
+		int code = is_read ? EXIT_DONE : cli_fail(o, "%s cannot be read: %s", file, strerror(errno));
+		if (fd >= 0) (void)close(fd);
+		return code;
+	}
+	struct buf again = { 0 };
+	bool asks = isatty(STDIN_FILENO);
+	bool is_read = asks ? password_ask("New password: ", to) && password_ask("Repeat it: ", &again)
+			    : password_read_line(STDIN_FILENO, to);
+	int code = is_read ? EXIT_DONE : cli_fail(o, "the password cannot be read: %s", strerror(errno));
+	if (is_read && asks && !slice_eq(buf_slice(to), buf_slice(&again)))
+		code = cli_fail(o, "the passwords differ: nothing was changed");
+	buf_deinit(&again);
+	return code;
+}
+
+/* Returns a request with the name and the new password, or NULL after an error message. */
+static json_t *user_body_with_password(const struct options *o)
+{
+	struct buf password = { 0 };
+	json_t *body = NULL;
+	if (password_get(o, &password) == EXIT_DONE) {
+		body = json_pack("{s:s,s:s%}", "name", o->args[0], "password", buf_str(&password), password.n);
+		if (!body || slice_find(buf_slice(&password), 0) >= 0) {
+			(void)cli_fail(o, "the name and the password must be UTF-8 text");
+			json_decref(body);
+			body = NULL;
+		}
+	}
+	buf_deinit(&password);
+	return body;
+}
+
+/* ---- changes ---- */
+
+/* Takes the reply, which is NULL after an error. */
+static int user_finish(const struct options *o, json_t *reply, const char *what)
+{
+	if (!reply) return EXIT_FAILED;
+	(void)json_object_del(reply, "type");
+	(void)json_object_del(reply, "success");
+	if (o->json)
+		(void)output_json(reply);
+	else
+		output_line("%s user %s", what, reply_text(reply, "name"));
+	json_decref(reply);
+	return EXIT_DONE;
+}
+
+static void user_set_list(json_t *body, const char *key, bool is_given, const char *text)
+{
+	if (!is_given) return;
+	json_t *globs = json_array();
+	for (struct slice list = slice_of_str(text), item; value_next_item(&list, &item);) {
+		json_t *glob = json_stringn((const char *)item.p, item.n);
+		(void)json_array_append_new(globs, glob ? glob : json_null()); /* the server refuses null */
+	}
+	reply_set(body, key, globs);
+}
+
+int cli_user_add(struct nats_conn *conn, const struct options *o)
+{
+	json_t *body = user_body_with_password(o);
+	if (!body) return EXIT_FAILED;
+	reply_set(body, "user_type", json_string(o->management ? "management" : "application"));
+	user_set_list(body, "read_stations", option_is_given(o, OPTION_read), o->read);
+	user_set_list(body, "write_stations", option_is_given(o, OPTION_write), o->write);
+	user_set_list(body, "deny_read_stations", option_is_given(o, OPTION_deny_read), o->deny_read);
+	user_set_list(body, "deny_write_stations", option_is_given(o, OPTION_deny_write), o->deny_write);
+	return user_finish(o, api_request(conn, o, "USER.ADD", body, 0, NULL), "added");
+}
+
+static bool login_was_ended(const struct nats_conn *conn)
+{
+	return strstr(conn->why, "Authorization Violation") != NULL;
+}
+
+/* Changing one's own password ends the connection, in a cluster before the reply. A login shows that it is changed. */
+static bool password_logs_in(const struct options *o, const char *password)
+{
+	struct options with_new = *o;
+	struct nats_conn second = { 0 };
+	with_new.password = password;
+	with_new.given[OPTION_password] = true;
+	bool is_open = nats_conn_open(&second, &with_new);
+	nats_conn_close(&second);
+	return is_open;
+}
+
+int cli_user_passwd(struct nats_conn *conn, const struct options *o)
+{
+	struct api_failure failure;
+	json_t *body = user_body_with_password(o);
+	if (!body) return EXIT_FAILED;
+	json_t *reply = api_try(conn, o, json_incref(body), &failure, "USER.PASSWORD");
+	if (!reply && login_was_ended(conn) && password_logs_in(o, reply_text(body, "password")))
+		reply = json_pack("{s:s}", "name", o->args[0]);
+	if (!reply) (void)cli_fail(o, "%s", failure.text);
+	json_decref(body);
+	return user_finish(o, reply, "changed the password of");
+}
+
+int cli_user_rm(struct nats_conn *conn, const struct options *o)
+{
+	if (!cli_can_confirm(o))
+		return cli_usage_error(o, "to remove user %s, give -y: standard input is not a terminal", o->args[0]);
+	if (!cli_confirm(o, "remove user %s and close its connections?", o->args[0])) return EXIT_FAILED;
+	struct api_failure failure;
+	json_t *reply = api_try(conn, o, json_pack("{s:s}", "name", o->args[0]), &failure, "USER.DELETE");
+	if (!reply && login_was_ended(conn))
+		return cli_fail(o, "your login has ended, as when you remove your own user: check `thebes user ls` as "
+				   "another user");
+	if (!reply) (void)cli_fail(o, "%s", failure.text);
+	return user_finish(o, reply, "removed");
+}
+
+/* ---- ls ---- */
+
+static void user_show(json_t *user)
+{
+	static const struct {
+		const char *key, *word;
+	} lists[] = { { "read_stations", "read" }, { "write_stations", "write" }, { "deny_read_stations", "deny-read" },
+		{ "deny_write_stations", "deny-write" } };
+	struct buf rights = { 0 };
+	for (size_t i = 0; i < COUNT_OF(lists); i++) {
+		json_t *globs = json_object_get(user, lists[i].key);
+		if (json_array_size(globs)) buf_printf(&rights, "%s%s ", rights.n ? "; " : "", lists[i].word);
+		for (size_t k = 0; k < json_array_size(globs); k++)
+			buf_printf(&rights, "%s%.*s", k ? "," : "",
+				SLICE_FMT(slice_of_str(json_string_value(json_array_get(globs, k)))));
+	}
+	if (!rights.n) buf_append_str(&rights, json_object_get(user, "read_stations") ? "none" : "all");
+	if (json_object_get(user, "is_overridden")) buf_append_str(&rights, " (overridden by the configuration file)");
+	output_line("%-24s %-12s %-11.10s %s", reply_text(user, "name"), reply_text(user, "user_type"),
+		reply_text(user, "created"), buf_str(&rights));
+	buf_deinit(&rights);
+}
+
+int cli_user_ls(struct nats_conn *conn, const struct options *o)
+{
+	for (json_int_t offset = 0, total = 1; offset < total;) {
+		json_t *reply = api_request(conn, o, "USER.LIST", json_pack("{s:I}", "offset", offset), 0, NULL);
+		json_t *users = json_object_get(reply, "users");
+		size_t count = json_array_size(users);
+		if (!reply) return EXIT_FAILED;
+		if (!o->json && offset == 0 && count)
+			output_line("%-24s %-12s %-11s %s", "USER", "TYPE", "CREATED", "STATIONS");
+		else if (!o->json && offset == 0)
+			output_line("no stored users yet: thebes user add NAME");
+		for (size_t i = 0; i < count; i++) {
+			if (o->json)
+				(void)output_json(json_array_get(users, i));
+			else
+				user_show(json_array_get(users, i));
+		}
+		offset += (json_int_t)count;
+		total = count ? reply_number(reply, "total") : 0;
+		json_decref(reply);
+	}
+	return EXIT_DONE;
+}

@@ -74,10 +74,11 @@ struct clients {
 	struct list closed;        /* of client_closed.link, newest first */
 	uint64_t closed_count;
 	/* private */
-	uint64_t now_ns;   /* time of the last input of any client */
-	bool should_stall; /* the message being published reached a consumer that is too slow */
-	struct buf line;   /* scratch: protocol lines */
-	struct buf header; /* scratch: a header block without internal headers */
+	uint64_t now_ns;                      /* time of the last input of any client */
+	const struct stream_preview *preview; /* of the message being published; may be NULL */
+	bool should_stall;                    /* the message being published reached a consumer that is too slow */
+	struct buf line;                      /* scratch: protocol lines */
+	struct buf header;                    /* scratch: a header block without internal headers */
 };
 /* Copies `info`. Fill all fields but client_id, client_ip, max_payload, headers and auth_required, which this module
  * sets. */
@@ -141,7 +142,8 @@ struct client {
 	uint32_t info_version;  /* of the last INFO that it got */
 	bool pong_seen;         /* the first PING was answered: the client can handle an INFO at any time */
 	uint64_t in_msgs, in_bytes, out_msgs, out_bytes, stalls;
-	bool has_yielded; /* left input to the next turn, because the turn had become long */
+	bool needs_previews; /* its last publishes had a receiver that uses router_preview */
+	bool has_yielded;    /* left input to the next turn, because the turn had become long */
 };
 /* Closes a session at once and logs a debug line. */
 void client_close(struct client *c, enum close_reason why);

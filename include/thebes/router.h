@@ -18,6 +18,7 @@
 
 struct account;
 struct sink;
+struct stream_preview;
 struct sub;
 struct topic;
 struct queue_group;
@@ -49,7 +50,17 @@ struct msg {
 	size_t queue_count;
 	uint32_t flags; /* enum msg_flags */
 	enum msg_audience audience;
+	const struct stream_preview *preview; /* from router_preview, or NULL; opaque here */
 };
+
+/* A message that is published soon. Its slices stay unchanged until then. */
+struct msg_ahead {
+	struct slice subject, header, payload;
+	/* set by router_preview */
+	struct sink *sink;                    /* the receiver that previews it; NULL: none */
+	const struct stream_preview *preview; /* for msg.preview; valid until the next router_preview */
+};
+enum { MSG_PREVIEWS_MAX = 32 };
 
 struct sink_ops {
 	/* Delivers one copy of m to s (s->sink is the sink). Returns false if it was not accepted (no echo, closed,
@@ -68,6 +79,10 @@ struct sink_ops {
 	enum msg_audience (*audience)(struct sink *sink, struct slice reply);
 	/* Returns true if this publisher may add, change and remove the users of its account. NULL: it may not. */
 	bool (*manages_users)(struct sink *sink);
+	/* Prepares for those messages whose `sink` it is, and may set their `preview`. NULL: not needed. */
+	void (*preview)(struct sink *sink, struct msg_ahead *msgs, size_t count);
+	/* A receiver would be faster if this publisher (msg.from) called router_preview. NULL: not supported. */
+	void (*request_previews)(struct sink *sink);
 };
 /* Embedded in every receiver: client, link, consumer, API endpoint. */
 struct sink {
@@ -165,6 +180,9 @@ void router_weight_set(struct sub *s, uint32_t weight);
  * accepts (spec §1.6). Returns the number of deliveries: 0 means "no responders" if the message has a reply subject.
  * A subject with an empty token matches nothing. */
 size_t router_publish(struct router *r, const struct msg *m);
+/* Shows up to MSG_PREVIEWS_MAX messages to their receivers, before any is published. Changes nothing that a client could
+ * observe. Returns true if one of them got a preview. */
+bool router_preview(struct router *r, struct msg_ahead *msgs, size_t count);
 
 /* Returns true if a sub matches `subject`. With a queue, only members of that group count. */
 bool router_has_interest(struct router *r, struct slice subject, struct slice queue);

@@ -87,14 +87,15 @@ struct stations {
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
 	struct io_timer next_turn;         /* fires at once: more is left to deliver than one turn allows */
 	struct pool publishes;
-	struct schema_cache *schemas;              /* owned */
-	struct stage_counts stage_counts;          /* of all stations */
-	struct histogram stage_times[STAGE_COUNT]; /* ns, of a sample of the messages */
-	struct prng random;                        /* for {{random(n)}} in subject transforms */
-	struct map accounts;                       /* name -> struct station_account (owned) */
-	struct station_limits limits;              /* of the server: only max_memory and max_store */
-	uint64_t used[2];                          /* bytes by enum stream_storage */
-	char *domain;                              /* owned: the JetStream domain in answers (spec §5.1); NULL: none */
+	struct stream_preview previews[MSG_PREVIEWS_MAX]; /* by the message's index in router_preview */
+	struct schema_cache *schemas;                     /* owned */
+	struct stage_counts stage_counts;                 /* of all stations */
+	struct histogram stage_times[STAGE_COUNT];        /* ns, of a sample of the messages */
+	struct prng random;                               /* for {{random(n)}} in subject transforms */
+	struct map accounts;                              /* name -> struct station_account (owned) */
+	struct station_limits limits;                     /* of the server: only max_memory and max_store */
+	uint64_t used[2];                                 /* bytes by enum stream_storage */
+	char *domain; /* owned: the JetStream domain in answers (spec §5.1); NULL: none */
 	/* The catalogue is in doubt: the configuration that a stream has stored may be newer than its row, and is
 	 * kept. */
 	bool config_may_be_old;

@@ -265,12 +265,18 @@ struct stream_req {
 struct fingerprint { /* of a message id or a payload (src/stream/fingerprint.h); zeroed: none */
 	uint64_t low, high;
 };
+/* The fingerprints of a message that arrives soon, with what they were computed from. They are used only for the same. */
+struct stream_preview {
+	struct slice msg_id, payload; /* borrowed until the message is admitted; empty: no fingerprint */
+	struct fingerprint id_fingerprint, payload_fingerprint, key;
+};
 struct stream_publish {
 	struct slice subject, header, payload; /* copied into the batch before the call returns */
 	struct slice msg_id;                   /* empty: none. Remembered for duplicate_window */
 	enum { STREAM_ROLLUP_NONE, STREAM_ROLLUP_SUBJECT, STREAM_ROLLUP_ALL } rollup;
 	/* Set by stream_duplicate_by_id and stream_duplicate_by_payload. Without the second the payload is not remembered. */
 	struct fingerprint id_fingerprint, payload_fingerprint;
+	const struct stream_preview *preview; /* borrowed; may be NULL */
 };
 /* Assigns the next sequence and a time to the message and adds it to the open batch; *seq is the sequence. With
  * discard old, records later in the same batch enforce the limits. */
@@ -342,6 +348,10 @@ void stream_find_last(struct stream *s, struct slice filter, struct stream_req *
 uint64_t stream_duplicate_by_id(const struct stream *s, struct stream_publish *m);
 /* The same for m->payload within stream_stages.dedup_content_ns. An empty payload is never a duplicate. */
 uint64_t stream_duplicate_by_payload(struct stream *s, struct stream_publish *m);
+/* Computes the fingerprints of each msg_id and payload, and loads the memory that these two searches will read. Returns
+ * false if the stream needs none. */
+enum { STREAM_PREVIEWS_MAX = 32 };
+bool stream_preview(struct stream *s, struct stream_preview *const *previews, size_t count);
 struct slice stream_inflight_last_msg_id(const struct stream *s); /* borrowed for the call */
 
 /* Returns true if proposals queue up in front of the log: publishers should slow down before they are refused

@@ -211,12 +211,13 @@ static size_t client_run(struct client *c, const uint8_t *p, size_t n, uint64_t 
 	struct conn *conn = &c->conn;
 	size_t used = 0;
 	struct wire_op op;
-	while (used < n && conn->net->work < work_max && !(conn->paused & (CONN_PAUSE_HELD | CONN_PAUSE_STALL))) {
+	while (used < n && client_can_run(c, work_max)) {
 		switch (wire_parse(&c->parser, slice_of(p + used, n - used), &op)) {
 		case WIRE_OP:
 			client_op_run(c, &op);
-			if (c->state == CLIENT_CLOSED) return n;
 			used += op.used;
+			if (c->needs_previews) used += client_run_previewed(c, slice_of(p + used, n - used), work_max);
+			if (c->state == CLIENT_CLOSED) return n;
 			continue;
 		case WIRE_BODY: conn_expect(conn, op.used + op.total_bytes + 2); return used;
 		case WIRE_MORE: return used;

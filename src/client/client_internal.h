@@ -25,6 +25,18 @@ void client_parser_arm(struct client *c);
 struct slice client_user(const struct client *c);
 void client_line(struct client *c, enum diag_level level, const char *fmt, ...) printf_like(3, 4);
 
+static inline bool client_can_run(const struct client *c, uint64_t work_max)
+{
+	return c->conn.net->work < work_max && !(c->conn.paused & (CONN_PAUSE_HELD | CONN_PAUSE_STALL));
+}
+
+/* ---- preview.c ---- */
+
+/* Runs the publishes at the start of `in` as long as previews help, and returns the bytes consumed. Call it only after
+ * a complete operation. */
+size_t client_run_previewed(struct client *c, struct slice in, uint64_t work_max);
+void client_request_previews(struct sink *sink); /* implements sink_ops.request_previews */
+
 /* ---- ops.c ---- */
 
 void client_op_run(struct client *c, const struct wire_op *op);

@@ -186,6 +186,7 @@ static void client_publish(struct client *c, const struct wire_op *op, struct sl
 	m.queue_count = 0;
 	m.flags = 0;
 	m.audience = MSG_FOR_ALL;
+	m.preview = c->clients->preview;
 	struct router *r = &c->session.account->router;
 	uint64_t work = r->stats.work;
 	c->clients->should_stall = false; /* ignores slow consumers of earlier deliveries by streams */

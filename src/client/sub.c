@@ -222,6 +222,7 @@ const struct sink_ops client_sink_ops = {
 	.slow = client_slow,
 	.audience = client_audience,
 	.manages_users = client_manages_users,
+	.request_previews = client_request_previews,
 };
 
 struct client *client_of_sink(struct sink *sink)

@@ -82,6 +82,14 @@ void admission_init(struct admission *a, const struct msg *m)
 	*a = (struct admission) { .publish = { .subject = m->subject, .header = m->header, .payload = m->payload } };
 	if (m->header.n) read_headers(a, m->header);
 	a->publish.msg_id = a->msg_id;
+	a->publish.preview = m->preview;
+}
+
+struct slice admission_msg_id(struct slice header)
+{
+	struct admission a = { 0 };
+	read_headers(&a, header);
+	return a.msg_id;
 }
 
 /* ---- checks ---- */

@@ -288,6 +288,7 @@ bool station_try_accept(struct station *s, const struct msg *m, struct reply_to 
 		return false;
 	}
 	station_count_verdict(s, &a, v);
+	station_request_previews(m, &a.publish);
 	if (a.schema_check) station_schema_count(s, &a);
 	enum err result = OK;
 	if (v == ADMIT_PASS) {

@@ -89,6 +89,7 @@ typedef enum admit_verdict stage_fn(struct station *s, const struct msg *m, stru
 #undef STAGE
 /* admit.c */
 void admission_init(struct admission *a, const struct msg *m);
+struct slice admission_msg_id(struct slice header); /* empty: none */
 /* pipeline.c */
 /* Runs the stages until one of them does not pass the message. */
 enum admit_verdict station_admit(struct station *s, const struct msg *m, struct admission *a, struct js_error *e);
@@ -127,6 +128,11 @@ void station_count(struct station *s);
 /* Returns false if a limit does not allow the message. *id is the error, which depends on whose limit it is. */
 bool station_has_capacity(const struct station *s, struct slice subject, uint64_t bytes, enum js_error_id *id);
 bool station_can_grow(const struct station *s, uint64_t bytes, enum js_error_id *id); /* nothing is replaced */
+/* preview.c: implements sink_ops.preview */
+void station_preview(struct sink *sink, struct msg_ahead *msgs, size_t count);
+/* Requests previews from the publisher of an admitted message, if one would have helped. */
+void station_request_previews(const struct msg *m, const struct stream_publish *p);
+
 /* publish.c: implements sink_ops.deliver */
 /* Stores a delete marker of the stream, like a message without a reply subject. For stream_on_marker. */
 enum err station_store_marker(void *station, const struct stream_publish *m);

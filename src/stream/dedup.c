@@ -6,6 +6,40 @@ enum { BLOCK_HEAD_BYTES = 24 };
 #define SEQ_DISTANCE_MAX (((uint64_t)1 << DEDUP_SEQ_BITS) - 1)
 #define TIME_DISTANCE_US_MAX (UINT64_MAX >> DEDUP_SEQ_BITS) /* 12 days */
 
+/* The blocks of a large window are allocated together. One by one, they would lie between short-lived buffers and
+ * fragment the heap, which makes every allocation slow. */
+enum { SLAB_BLOCKS = 32, SLAB_WINDOW_MIN = 2 * SLAB_BLOCKS * DEDUP_BLOCK_ENTRIES };
+struct dedup_slab {
+	uint32_t used, refs;
+	uint8_t blocks[SLAB_BLOCKS][DEDUP_BLOCK_ENTRIES * DEDUP_ENTRY_BYTES];
+};
+
+/* Makes space for another entry in the newest block. It begins small, because most streams have few entries. */
+static void dedup_block_grow(const struct dedup *d, struct dedup_block *b)
+{
+	if (b->count || d->count < SLAB_WINDOW_MIN) {
+		b->cap = (uint32_t)u64_min(DEDUP_BLOCK_ENTRIES, 4 + 2 * d->count);
+		b->entries = mem_realloc(b->entries, (size_t)b->cap * DEDUP_ENTRY_BYTES);
+		return;
+	}
+	b->slab = b[-1].slab;
+	if (!b->slab || b->slab->used == SLAB_BLOCKS) {
+		b->slab = mem_alloc(sizeof *b->slab);
+		b->slab->used = b->slab->refs = 0;
+	}
+	b->slab->refs++;
+	b->cap = DEDUP_BLOCK_ENTRIES;
+	b->entries = b->slab->blocks[b->slab->used++];
+}
+
+static void dedup_block_deinit(const struct dedup_block *b)
+{
+	if (!b->slab)
+		mem_free(b->entries);
+	else if (--b->slab->refs == 0)
+		mem_free(b->slab);
+}
+
 void dedup_init(struct dedup *d, uint8_t key_kind, uint64_t seed)
 {
 	*d = (struct dedup) { .key_kind = key_kind, .seed = seed };
@@ -13,7 +47,7 @@ void dedup_init(struct dedup *d, uint8_t key_kind, uint64_t seed)
 
 void dedup_deinit(struct dedup *d)
 {
-	for (size_t i = 0; i < d->block_count; i++) mem_free(d->blocks[d->at + i].entries);
+	for (size_t i = 0; i < d->block_count; i++) dedup_block_deinit(&d->blocks[d->at + i]);
 	mem_free(d->blocks);
 	d->block_count = 0;
 	dedup_index_trim(d);
@@ -62,11 +96,8 @@ void dedup_add(struct dedup *d, struct fingerprint f, uint64_t seq, int64_t time
 	bool is_new = !b || !dedup_block_can_take(b, seq, time_ns);
 	number += is_new;
 	dedup_mark(d, number);
-	if (is_new) b = dedup_block_append(d, (struct dedup_block) { seq, time_ns, time_ns, 0, 0, NULL });
-	if (b->count == b->cap) { /* begins small, because most streams have few entries */
-		b->cap = (uint32_t)u64_min(DEDUP_BLOCK_ENTRIES, 4 + 2 * d->count);
-		b->entries = mem_realloc(b->entries, (size_t)b->cap * DEDUP_ENTRY_BYTES);
-	}
+	if (is_new) b = dedup_block_append(d, (struct dedup_block) { seq, time_ns, time_ns, 0, 0, NULL, NULL });
+	if (b->count == b->cap) dedup_block_grow(d, b);
 	uint8_t *entry = b->entries + (size_t)b->count * DEDUP_ENTRY_BYTES;
 	fingerprint_put(entry, f);
 	le64_put(
@@ -97,7 +128,7 @@ void dedup_expire(struct dedup *d, int64_t before_ns, size_t blocks_max)
 	for (; blocks_max && d->block_count && d->blocks[d->at].last_time_ns < before_ns; blocks_max--) {
 		dedup_mark(d, d->base);
 		d->count -= d->blocks[d->at].count;
-		mem_free(d->blocks[d->at].entries);
+		dedup_block_deinit(&d->blocks[d->at]);
 		d->at++;
 		d->base++;
 		d->block_count--;

@@ -3,10 +3,10 @@
  * window for message ids and one for payloads.
  *
  *   blocks        [ 7 ][ 8 ][ 9 ][ 10 ][ 11 ][ 12   ]     in order of sequence; the state store has one value for each
- *   generations   [ bloom, slots ][ bloom, slots      ]   in memory only; each finds the entries of a run of blocks
+ *   generations   [ buckets      ][ buckets           ]   in memory only; each finds the entries of a run of blocks
  *
  * Entries are only appended, and expire with their whole block. A generation has a fixed size and is freed with its
- * last block, so no table is ever rehashed and no bloom filter has to forget. */
+ * last block, so no large table is ever rehashed and no bloom filter has to forget. */
 #ifndef THEBES_STREAM_DEDUP_H
 #define THEBES_STREAM_DEDUP_H
 
@@ -22,15 +22,16 @@ struct dedup_block {
 	uint64_t first_seq;
 	int64_t first_time_ns, last_time_ns;
 	uint32_t count, cap;
-	uint8_t *entries; /* owned */
+	uint8_t *entries;        /* in the slab; owned if there is none */
+	struct dedup_slab *slab; /* shared (ref) */
 };
 
 struct dedup_generation {
 	uint64_t first, last; /* positions */
 	uint32_t count, capacity;
-	uint32_t word_count, slot_count;
-	uint64_t *bloom; /* owned; all bits of a fingerprint are in one word */
-	uint32_t *slots; /* owned: 8 bits of the hash, never 0, above the position - first; 0: free */
+	uint32_t bucket_count;
+	struct dedup_bucket *buckets; /* in `memory`, aligned */
+	uint8_t *memory;              /* owned */
 };
 
 struct dedup {
@@ -73,14 +74,22 @@ static inline const uint8_t *dedup_entry_at(const struct dedup *d, uint64_t posi
 	const struct dedup_block *b = dedup_block_at(d, position >> DEDUP_BLOCK_SHIFT);
 	return b ? b->entries + position % (1u << DEDUP_BLOCK_SHIFT) * DEDUP_ENTRY_BYTES : NULL;
 }
+static inline void dedup_prefetch(const void *p)
+{
+	__builtin_prefetch(p);
+	__asm__ volatile(""); /* else GCC takes the caller for a function without effect, and removes its calls */
+}
 
 /* ---- dedup_index.c ---- */
 
+/* Indexes the entry that was appended last. */
 void dedup_index_add(struct dedup *d, struct fingerprint f, uint64_t position);
 /* Finds the newest entry with the fingerprint. */
 must_check bool dedup_index_find(const struct dedup *d, struct fingerprint f, uint64_t *position);
+/* Loads the memory that dedup_find will read for these fingerprints, all at the same time. */
+void dedup_index_prefetch_find(const struct dedup *d, const struct fingerprint *f, size_t count);
 /* Starts to load the memory that dedup_add will need for the fingerprint. */
-void dedup_index_prefetch(const struct dedup *d, struct fingerprint f);
+void dedup_index_prefetch_add(const struct dedup *d, struct fingerprint f);
 /* Frees the generations whose blocks are all removed. */
 void dedup_index_trim(struct dedup *d);
 /* Indexes all entries, after a restore. */
@@ -88,20 +97,25 @@ void dedup_index_build(struct dedup *d);
 
 /* ---- dedup_inflight.c: the fingerprints of messages that are proposed and not applied ---- */
 
-struct dedup_inflight_slot {
+struct dedup_inflight_entry {
 	struct fingerprint fingerprint;
-	uint64_t seq; /* 0: free */
+	uint64_t seq;
+	uint64_t older; /* the number of the next entry in its chain */
 };
-/* Applying removes nothing from it: slots up to the applied sequence are stale, and are used again. */
+/* Entries are numbered from 1. The ring has those above `removed`, up to `last`. */
 struct dedup_inflight {
-	struct dedup_inflight_slot *slots; /* owned */
-	size_t used, cap;
+	struct dedup_inflight_entry *ring; /* owned */
+	uint64_t *heads;                   /* owned; by hash: the number of the newest entry */
+	size_t cap;                        /* of the ring; a power of two */
+	uint64_t removed, last;
 	uint64_t seed;
 };
 void dedup_inflight_clear(struct dedup_inflight *t); /* also frees it */
+/* Sequences must rise. Removes those up to applied_seq. */
 void dedup_inflight_add(struct dedup_inflight *t, struct fingerprint f, uint64_t seq, uint64_t applied_seq);
 uint64_t dedup_inflight_find(const struct dedup_inflight *t, struct fingerprint f, uint64_t applied_seq); /* 0: none */
-/* Keeps only the sequences above applied_seq and up to last_seq. */
-void dedup_inflight_keep(struct dedup_inflight *t, uint64_t applied_seq, uint64_t last_seq);
+void dedup_inflight_prefetch(const struct dedup_inflight *t, struct fingerprint f);
+/* Removes the sequences above last_seq. */
+void dedup_inflight_take_back(struct dedup_inflight *t, uint64_t last_seq);
 
 #endif

@@ -5,19 +5,22 @@
  * A later leader has applied all committed records before it admits a message, so it finds that key, or none. */
 #include "stream_internal.h"
 
-enum { IDLE_SLOTS_MAX = 32 * 1024 };
+enum { IDLE_ENTRIES_MAX = 8 * 1024 };
 
 static uint64_t duplicate_find(const struct stream *s, const struct dedup_inflight *inflight,
 	const struct dedup *applied, struct fingerprint f, int64_t window_ns)
 {
-	uint64_t seq = dedup_find(applied, f, io_wall_ns(s->options.io) - window_ns);
+	uint64_t position, seq = 0;
+	if (dedup_index_find(applied, f, &position)) /* rare, and reading the clock costs as much as the search */
+		seq = dedup_find(applied, f, io_wall_ns(s->options.io) - window_ns);
 	return seq || !inflight ? seq : dedup_inflight_find(inflight, f, s->machine.seqs.last_seq);
 }
 
 uint64_t stream_duplicate_by_id(const struct stream *s, struct stream_publish *m)
 {
 	bool is_blind = diag_fault(s->options.diag, FAULT_bug_ids_in_flight_unseen);
-	m->id_fingerprint = fingerprint_of_id(m->msg_id);
+	bool is_known = m->preview && m->preview->msg_id.n && slice_eq(m->preview->msg_id, m->msg_id);
+	m->id_fingerprint = is_known ? m->preview->id_fingerprint : fingerprint_of_id(m->msg_id);
 	return duplicate_find(s, is_blind ? NULL : &s->inflight.ids, &s->machine.ids, m->id_fingerprint,
 		s->machine.config.duplicate_window_ns);
 }
@@ -33,7 +36,38 @@ static struct fingerprint duplicates_payload_key(struct stream *s)
 void duplicates_fingerprint_payload(struct stream *s, struct stream_publish *m)
 {
 	if (s->machine.config.stages.dedup_content_ns == 0 || m->payload.n == 0) return;
-	m->payload_fingerprint = fingerprint_of_payload(&s->hasher, duplicates_payload_key(s), m->payload);
+	struct fingerprint key = duplicates_payload_key(s);
+	const struct stream_preview *p = m->preview;
+	bool is_known =
+		p && p->payload.p == m->payload.p && p->payload.n == m->payload.n && fingerprint_eq(p->key, key);
+	m->payload_fingerprint =
+		is_known ? p->payload_fingerprint : fingerprint_of_payload(&s->hasher, key, m->payload);
+}
+
+static void duplicates_prefetch(
+	const struct dedup_inflight *inflight, const struct dedup *applied, const struct fingerprint *f, size_t count)
+{
+	for (size_t i = 0; i < count; i++) dedup_inflight_prefetch(inflight, f[i]);
+	dedup_index_prefetch_find(applied, f, count);
+}
+
+bool stream_preview(struct stream *s, struct stream_preview *const *previews, size_t count)
+{
+	struct fingerprint ids[STREAM_PREVIEWS_MAX], payloads[STREAM_PREVIEWS_MAX];
+	size_t id_count = 0, payload_count = 0;
+	ASSERT(count <= STREAM_PREVIEWS_MAX);
+	for (size_t i = 0; i < count; i++) {
+		struct stream_preview *p = previews[i];
+		if (p->msg_id.n) ids[id_count++] = p->id_fingerprint = fingerprint_of_id(p->msg_id);
+		if (s->machine.config.stages.dedup_content_ns == 0) p->payload = SLICE_NULL;
+		if (p->payload.n == 0) continue;
+		p->key = duplicates_payload_key(s);
+		payloads[payload_count++] = p->payload_fingerprint =
+			fingerprint_of_payload(&s->hasher, p->key, p->payload);
+	}
+	if (id_count) duplicates_prefetch(&s->inflight.ids, &s->machine.ids, ids, id_count);
+	if (payload_count) duplicates_prefetch(&s->inflight.payloads, &s->machine.payloads, payloads, payload_count);
+	return id_count || payload_count;
 }
 
 uint64_t stream_duplicate_by_payload(struct stream *s, struct stream_publish *m)
@@ -67,8 +101,8 @@ void duplicates_add_proposed(struct stream *s, const struct stream_publish *m, c
 
 void duplicates_take_back(struct stream *s)
 {
-	dedup_inflight_keep(&s->inflight.ids, s->machine.seqs.last_seq, s->inflight.last_seq);
-	dedup_inflight_keep(&s->inflight.payloads, s->machine.seqs.last_seq, s->inflight.last_seq);
+	dedup_inflight_take_back(&s->inflight.ids, s->inflight.last_seq);
+	dedup_inflight_take_back(&s->inflight.payloads, s->inflight.last_seq);
 	buf_clear(&s->inflight.last_id);
 	LIST_EACH (node, &s->inflight.batches) {
 		const struct stream_batch *b = CONTAINER_OF(node, struct stream_batch, link_by_inflight);
@@ -79,6 +113,6 @@ void duplicates_take_back(struct stream *s)
 void duplicates_release_idle(struct stream *s)
 {
 	if (s->inflight.last_seq > s->machine.seqs.last_seq) return;
-	if (s->inflight.ids.cap > IDLE_SLOTS_MAX) dedup_inflight_clear(&s->inflight.ids);
-	if (s->inflight.payloads.cap > IDLE_SLOTS_MAX) dedup_inflight_clear(&s->inflight.payloads);
+	if (s->inflight.ids.cap > IDLE_ENTRIES_MAX) dedup_inflight_clear(&s->inflight.ids);
+	if (s->inflight.payloads.cap > IDLE_ENTRIES_MAX) dedup_inflight_clear(&s->inflight.payloads);
 }

@@ -110,7 +110,7 @@ static bool is_left_out(const struct stream *s, const struct record *r)
 	return false;
 }
 
-enum { RECORDS_FEW = 16, FREE_SUBJECTS_PER_TURN = 8192 };
+enum { RECORDS_FEW = 16, PREFETCHED_RECORDS = 64, FREE_SUBJECTS_PER_TURN = 8192 };
 
 static void free_fire(struct io_timer *t)
 {
@@ -126,7 +126,6 @@ static bool entry_check(const struct stream *s, struct slice records, uint32_t c
 	for (uint32_t i = 0; i < count; i++) {
 		if (record_next(&records, &out[i]) != OK) return false;
 		if (!is_left_out(s, &out[i]) && machine_check(&out[i], &last_seq) != OK) return false;
-		if (out[i].trailer.n) dedup_index_prefetch(&s->machine.payloads, fingerprint_get(out[i].trailer.p));
 	}
 	return true;
 }
@@ -156,6 +155,13 @@ static void apply_record(struct stream *s, uint64_t index, const struct record *
 	if (ev.kind == RECORD_CONFIG) subject_limit_check_all(s);
 }
 
+/* Loads memory for several records at the same time. */
+static void records_prefetch(const struct stream *s, const struct record *r, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+		if (r[i].trailer.n) dedup_index_prefetch_add(&s->machine.payloads, fingerprint_get(r[i].trailer.p));
+}
+
 static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct slice body)
 {
 	struct stream *s = owner;
@@ -168,7 +174,11 @@ static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct s
 	struct record few[RECORDS_FEW], *r = few;
 	if (head.record_count > RECORDS_FEW) r = mem_alloc(head.record_count * sizeof *r);
 	bool good = entry_check(s, records, head.record_count, r);
-	for (uint32_t i = 0; good && i < head.record_count; i++) apply_record(s, index, &r[i]);
+	for (uint32_t i = 0; good && i < head.record_count; i++) {
+		if (i % PREFETCHED_RECORDS == 0)
+			records_prefetch(s, r + i, size_min(PREFETCHED_RECORDS, head.record_count - i));
+		apply_record(s, index, &r[i]);
+	}
 	if (r != few) mem_free(r);
 	if (!good) return false;
 	s->machine.index = index;

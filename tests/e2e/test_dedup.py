@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Duplicate payloads and message ids, and the counts of the publish pipeline. THEBES_TEST_FULL runs 10 million messages and checks speed.
+"""Duplicate payloads and message ids, and the counts of the publish pipeline. THEBES_TEST_FULL runs 10 million messages. tests/bench/compare measures the rate.
 
 The store with ids of format level 1 was written by the commit in its name:
 
@@ -115,6 +115,37 @@ async def test_a_repeated_payload_gets_the_first_sequence(nc):
     assert await verdict(js, b"a") == (1, True)
 
 
+async def test_a_mixed_burst_gets_the_verdicts_of_single_publishes(make_server, connect):
+    """The server looks ahead in a burst. Streams, sizes, ids and other operations change within the messages that it sees together."""
+    server = make_server(jetstream=True)
+    js = (await connect(server)).jetstream(timeout=30)
+    for name in "ABC":
+        await js.add_stream(name=name, duplicate_window=3600, metadata={"thebes.dedup_content": "1h"} if name != "C" else None)
+    chance, burst, expected, seen, last = random.Random(1), [], {}, {}, dict.fromkeys("ABC", 0)
+    for number in range(5000):
+        name, payload = chance.choice("AAABC"), b"%0*d" % (chance.choices((8, 5000), (50, 1))[0], chance.randrange(2000))
+        header = b"NATS/1.0\r\nNats-Msg-Id: %d\r\n\r\n" % chance.randrange(1000) if chance.random() < 0.3 else b""
+        sizes = b"%d %d" % (len(header), len(header + payload)) if header else b"%d" % len(payload)
+        burst.append(b"%s %s r.%d %s\r\n%s\r\n" % (b"HPUB" if header else b"PUB", name.encode(), number, sizes, header + payload))
+        burst.append(chance.choices((b"", b"PING\r\n", b"PUB nobody 1\r\nx\r\n"), (100, 1, 5))[0])
+        keys = [(name, key) for key in (header, payload if name != "C" else b"") if key]
+        earlier = next((seen[key] for key in keys if key in seen), None)
+        if not earlier:
+            last[name] += 1
+            seen.update(dict.fromkeys(keys, last[name]))
+        expected[number] = (name, earlier or last[name], bool(earlier))
+    reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+    writer.write(b'CONNECT {"verbose":false,"headers":true}\r\nSUB r.* 1\r\n' + b"".join(burst))
+    verdicts = {}
+    while len(verdicts) < len(expected):
+        line = await reader.readuntil(b"\n")
+        if line.startswith(b"MSG r."):
+            ack = json.loads(await reader.readline())
+            verdicts[int(line.split()[1][2:])] = (ack["stream"], ack["seq"], ack.get("duplicate", False))
+    writer.close()
+    assert verdicts == expected
+
+
 async def test_messages_that_were_not_stored_are_not_remembered(nc):
     js = await add_stream(nc, retention="interest")
     assert await verdict(js, b"a") == (1, False)  # no consumer needs it
@@ -192,27 +223,6 @@ async def test_duplicates_from_the_whole_window_are_refused_after_a_crash(make_s
     print(f"\n{stored} by {by}: serves {seconds:.2f} s after the start, {cpu_seconds(server):.2f} s of processor, {anonymous_mib(server)} MiB")
     Publisher(server, by == "id").check(with_duplicates(chance, stored, step // 10) + chance.sample(range(1, stored + 1), step), stored)
     assert not FULL or seconds < 3
-
-
-@pytest.mark.timeout(1800)
-@pytest.mark.skipif(not FULL, reason="measures speed: THEBES_TEST_FULL")
-async def test_remembering_payloads_costs_at_most_a_tenth_of_the_rate(make_server, connect):
-    """Two servers get the same messages in turns. The rate is messages for each second of the server's processor time."""
-    servers = [make_server(jetstream=True) for _ in range(2)]
-    for server, window in zip(servers, (None, "1h")):
-        nc = await connect(server)
-        await add_stream(nc, window)
-        await nc.close()
-    plain, checked = map(Publisher, servers)
-    chance, stored = random.Random(1), 0
-    for _ in range(100):
-        numbers = with_duplicates(chance, stored, 100_000)
-        stored = checked.check(numbers, stored)
-        for at in range(0, len(numbers), 2000):
-            plain.send(numbers[at:at + 2000])
-    without, with_stage = map(cpu_seconds, servers)
-    print(f"\n10 million messages: {without:.2f} s of processor without the stage, {with_stage:.2f} s with it")
-    assert without / with_stage >= 0.9
 
 
 async def publish_until_acknowledged(js, number):

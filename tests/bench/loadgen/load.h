@@ -30,7 +30,9 @@ struct options {
 	unsigned rate;    /* publish: messages per second of all publishers together; 0: as many as the windows allow */
 	unsigned batch;   /* messages per fetch */
 	unsigned keys;    /* publish, get: the stream is a key-value bucket with so many keys; 0: it is not */
-	int pid;          /* the server's process id, to measure its memory */
+	unsigned
+		repeats; /* publish: payloads are numbered, and so many percent repeat any earlier one; 0: not numbered */
+	int pid;         /* the server's process id, to measure its memory */
 	const char *stream;
 	bool last;   /* push: only the last message of each subject */
 	bool keep;   /* publish: use the existing stream; start: leave the server running */

@@ -37,7 +37,7 @@ static void usage(FILE *to)
 	fputs("usage: loadgen MODE [--host 127.0.0.1] [--port 4222] [--seconds 1] [--warmup 0.3] [--count N] [--size "
 	      "128] [--clients 4]\n"
 	      "               [--window 1000] [--rate N] [--batch 500] [--pid PID] [--stream load0] [--keep] [--last]\n"
-	      "               [--keys N] [-- COMMAND ...]\n\n",
+	      "               [--keys N] [--repeats PERCENT] [-- COMMAND ...]\n\n",
 		to);
 	for (unsigned i = 0; i < MODES; i++) fprintf(to, "  %-8s %s\n", modes[i].name, modes[i].help);
 }
@@ -54,6 +54,7 @@ enum {
 	OPT_RATE,
 	OPT_BATCH,
 	OPT_KEYS,
+	OPT_REPEATS,
 	OPT_PID,
 	OPT_STREAM,
 	OPT_KEEP,
@@ -67,7 +68,8 @@ static const struct option option_table[] = { { "host", required_argument, NULL,
 	{ "window", required_argument, NULL, OPT_WINDOW }, { "rate", required_argument, NULL, OPT_RATE },
 	{ "batch", required_argument, NULL, OPT_BATCH }, { "pid", required_argument, NULL, OPT_PID },
 	{ "stream", required_argument, NULL, OPT_STREAM }, { "keep", no_argument, NULL, OPT_KEEP },
-	{ "last", no_argument, NULL, OPT_LAST }, { "keys", required_argument, NULL, OPT_KEYS }, { 0 } };
+	{ "last", no_argument, NULL, OPT_LAST }, { "keys", required_argument, NULL, OPT_KEYS },
+	{ "repeats", required_argument, NULL, OPT_REPEATS }, { 0 } };
 
 /* Parses an integer of at most max, or exits. */
 static unsigned long number(const char *text, unsigned long max)
@@ -92,6 +94,7 @@ static void option_set(struct options *o, int option)
 	case OPT_RATE: o->rate = (unsigned)number(optarg, 10000000); break;
 	case OPT_BATCH: o->batch = (unsigned)number(optarg, 100000); break;
 	case OPT_KEYS: o->keys = (unsigned)number(optarg, 1000000); break;
+	case OPT_REPEATS: o->repeats = (unsigned)number(optarg, 99); break;
 	case OPT_PID: o->pid = (int)number(optarg, 1 << 22); break;
 	case OPT_STREAM: o->stream = optarg; break;
 	case OPT_KEEP: o->keep = true; break;
@@ -128,6 +131,7 @@ int main(int argc, char **argv)
 	if (!o.clients || !o.window || !o.batch || (mode->run == run_idle && !o.count))
 		die("--clients, --window, --batch and --count are at least 1");
 	if (mode->run == run_get && !o.keys) die("get needs --keys");
+	if (o.repeats && o.size < sizeof(uint64_t)) die("--repeats needs a --size of at least 8");
 	signal(SIGPIPE, SIG_IGN);
 	mode->run(&o);
 	return 0;

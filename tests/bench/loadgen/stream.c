@@ -13,7 +13,15 @@
 #include <string.h>
 #include <sys/prctl.h>
 
+/* With --repeats: the payloads of all publishers. */
+struct numbering {
+	unsigned repeats, size;
+	uint64_t sent, distinct, random;
+	uint64_t duplicates; /* acknowledged as such */
+};
+
 struct publisher {
+	struct numbering *numbering;
 	struct link *link;
 	char *frames; /* one prepared publish per slot, frame_n bytes each */
 	size_t frame_n;
@@ -77,7 +85,7 @@ static void publisher_open(struct publisher *p, struct link *l, unsigned index, 
 		char *frame = p->frames + slot * cap;
 		int head = snprintf(frame, 256, "PUB %s.s.%0*u _INBOX.p%u.%06u %u\r\n", o->stream, o->keys ? 6 : 1,
 			index, inbox, slot, o->size);
-		memset(frame + head, 'a' + (int)(slot % 26), o->size);
+		memset(frame + head, 'a' + (o->repeats ? 0 : (int)(slot % 26)), o->size);
 		memcpy(frame + head + o->size, "\r\n", 2);
 		p->frame_n = (size_t)head + o->size + 2;
 		p->free_slots[slot] = o->window - 1 - slot;
@@ -97,6 +105,13 @@ static void publisher_close(struct publisher *p)
 	free(p->free_slots);
 }
 
+static uint64_t numbering_next(struct numbering *n)
+{
+	if (++n->sent * n->repeats / 100 == (n->sent - 1) * n->repeats / 100) return n->distinct++;
+	n->random = n->random * 6364136223846793005u + 1442695040888963407u;
+	return (n->random >> 24) % n->distinct;
+}
+
 static void publisher_put(struct publisher *p, unsigned slot)
 {
 	char *frame = p->frames + slot * p->frame_n;
@@ -104,6 +119,10 @@ static void publisher_put(struct publisher *p, unsigned slot)
 		for (unsigned i = 6, key = p->key % p->key_count; i-- > 0; key /= 10)
 			frame[p->key_at + i] = (char)('0' + key % 10);
 		p->key += p->key_step;
+	}
+	if (p->numbering->repeats) {
+		uint64_t number = numbering_next(p->numbering);
+		memcpy(frame + p->frame_n - 2 - p->numbering->size, &number, sizeof number);
 	}
 	link_put(p->link, frame, p->frame_n);
 }
@@ -170,6 +189,8 @@ static uint64_t publisher_receive(struct publisher *p, unsigned window, struct h
 			die("not an acknowledgement: %.*s %.*s", (int)m.subject_n, m.subject, (int)m.payload_n,
 				m.payload);
 		if (memmem(m.payload, m.payload_n, "\"error\"", 7)) die("refused: %.*s", (int)m.payload_n, m.payload);
+		if (p->numbering->repeats && memmem(m.payload, m.payload_n, "\"duplicate\"", 11))
+			p->numbering->duplicates++;
 		hist_add(h, at - p->sent_ns[slot]);
 		p->sent_ns[slot] = 0;
 		p->free_slots[p->free_n++] = slot;
@@ -186,7 +207,11 @@ void run_publish(const struct options *o)
 	if (!links || !pubs || !h) die("out of memory");
 	link_open(&control, o);
 	if (!o->keep) stream_create(&control, o);
-	for (unsigned i = 0; i < o->clients; i++) publisher_open(&pubs[i], &links[i], i, o);
+	struct numbering numbering = { .repeats = o->repeats, .size = o->size };
+	for (unsigned i = 0; i < o->clients; i++) {
+		publisher_open(&pubs[i], &links[i], i, o);
+		pubs[i].numbering = &numbering;
+	}
 
 	uint64_t start = now_ns(), begin = 0, end = UINT64_MAX, sent = 0, acked = 0, first = 0;
 	uint64_t warm = o->count ? start : start + (uint64_t)(o->warmup * 1e9),
@@ -227,9 +252,11 @@ void run_publish(const struct options *o)
 			(unsigned long long)stream_messages(&control, o->stream));
 	printf("{\"mode\":\"publish\",\"size\":%u,\"publishers\":%u,\"window\":%u,\"messages\":%llu,\"seconds\":%.3f,"
 	       "\"rate\":%.0f,"
-	       "\"mb_per_s\":%.1f,\"p50_us\":%.0f,\"p99_us\":%.0f,\"p999_us\":%.0f,\"max_us\":%.0f}\n",
+	       "\"mb_per_s\":%.1f,\"p50_us\":%.0f,\"p99_us\":%.0f,\"p999_us\":%.0f,\"max_us\":%.0f,"
+	       "\"duplicates\":%llu}\n",
 		o->size, o->clients, o->window, (unsigned long long)counted, elapsed, rate, rate * o->size / 1e6,
-		hist_us(timed, 0.5), hist_us(timed, 0.99), hist_us(timed, 0.999), (double)timed->max / 1000);
+		hist_us(timed, 0.5), hist_us(timed, 0.99), hist_us(timed, 0.999), (double)timed->max / 1000,
+		(unsigned long long)numbering.duplicates);
 	for (unsigned i = 0; i < o->clients; i++) publisher_close(&pubs[i]);
 	link_close(&control);
 	free(links);

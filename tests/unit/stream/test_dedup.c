@@ -89,6 +89,30 @@ static void window_agrees_with_an_array(void **state)
 	mem_free(newest);
 }
 
+/* Such a window has several generations, and its blocks lie in slabs. */
+static void large_window_finds_all_its_entries_while_it_moves(void **state)
+{
+	enum { WINDOW = 150 * 1000, STEPS = 5 * WINDOW };
+	struct dedup d;
+	size_t generations_max = 0;
+	(void)state;
+	dedup_init(&d, 'p', 3);
+	for (uint64_t seq = 1; seq <= STEPS; seq++) {
+		int64_t now_ns = (int64_t)MILLIS(seq), since_ns = now_ns - (int64_t)MILLIS(WINDOW);
+		uint64_t earlier = 1 + seq * 7919 % 1000003 % seq;
+		struct fingerprint f[] = { { seq, seq }, { earlier, earlier } };
+		dedup_index_prefetch_find(&d, f, COUNT_OF(f));
+		assert_int_equal(dedup_find(&d, f[0], since_ns), 0);
+		dedup_add(&d, f[0], seq, now_ns);
+		dedup_expire(&d, since_ns, 1);
+		assert_int_equal(dedup_find(&d, f[1], since_ns), earlier + WINDOW >= seq ? earlier : 0);
+		generations_max = size_max(generations_max, d.generation_count);
+	}
+	assert_int_equal(generations_max, 2);
+	assert_non_null(d.blocks[d.at].slab);
+	dedup_deinit(&d);
+}
+
 /* These have the same bits in the bloom filter and the same slot, in every generation. */
 static void false_positive_of_the_filter_is_no_duplicate(void **state)
 {
@@ -148,10 +172,17 @@ static void in_flight_are_those_neither_applied_nor_refused(void **state)
 		assert_int_equal(dedup_inflight_find(&t, print_of(applied + 1), applied), applied + 1);
 		assert_int_equal(dedup_inflight_find(&t, print_of(applied), applied), 0);
 	}
-	assert_in_range(t.cap, 2 * AHEAD, 8 * AHEAD);
-	dedup_inflight_keep(&t, COUNT - AHEAD, COUNT - 10);
+	assert_in_range(t.cap, AHEAD, 2 * AHEAD);
+	dedup_inflight_take_back(&t, COUNT - 10);
 	assert_int_equal(dedup_inflight_find(&t, print_of(COUNT - 10), COUNT - AHEAD), COUNT - 10);
 	assert_int_equal(dedup_inflight_find(&t, print_of(COUNT - 9), COUNT - AHEAD), 0);
+	for (uint64_t seq = COUNT - 9; seq <= COUNT; seq++) /* other messages get the sequences */
+		dedup_inflight_add(&t, print_of(COUNT + seq), seq, COUNT - AHEAD);
+	for (uint64_t seq = COUNT - AHEAD + 1; seq <= COUNT; seq++) {
+		bool is_replaced = seq > COUNT - 10;
+		assert_int_equal(dedup_inflight_find(&t, print_of(seq), COUNT - AHEAD), is_replaced ? 0 : seq);
+		assert_int_equal(dedup_inflight_find(&t, print_of(COUNT + seq), COUNT - AHEAD), is_replaced ? seq : 0);
+	}
 	dedup_inflight_clear(&t);
 }
 
@@ -160,6 +191,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(fingerprints_are_sha256_and_ghash),
 		cmocka_unit_test(window_agrees_with_an_array),
+		cmocka_unit_test(large_window_finds_all_its_entries_while_it_moves),
 		cmocka_unit_test(false_positive_of_the_filter_is_no_duplicate),
 		cmocka_unit_test(lost_messages_are_forgotten),
 		cmocka_unit_test(malformed_blocks_are_refused),

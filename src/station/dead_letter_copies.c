@@ -123,6 +123,7 @@ static void copier_send(struct dead_letter_copier *c, const struct dead_letter *
 		.subject = subject, .header = buf_slice(&header), .payload = m->payload, .account = s->account
 	};
 	station_publish(target, &copy, (struct reply_to) { buf_slice(&reply), MSG_FOR_CLIENTS });
+	if (diag_fault(s->stations->diag, FAULT_bug_dead_letter_copy_unconfirmed)) copier_advance(c);
 	buf_deinit(&header);
 	buf_deinit(&reply);
 }

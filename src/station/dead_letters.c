@@ -94,6 +94,8 @@ static enum err resend_propose(struct station_resend *q, const struct msg *m)
 	if (!stream_is_leader(s->stream)) return ERR_NOT_LEADER;
 	if (!dead_letters_get(stream_dead_letters(s->stream), q->id)) return ERR_NOT_FOUND;
 	if (map_get(&s->dead_letters.moving, resend_key(q))) return ERR_BUSY;
+	if (diag_fault(s->stations->diag, FAULT_bug_dead_letter_moved_early))
+		(void)!dead_letters_drop(s->stream, &q->id, 1, NULL);
 	if (!stream_would_store(s->stream, m->subject)) {
 		(void)js_error_set(&q->error, JS_STORE_FAILED, "no consumer is interested in its subject");
 		return ERR_INVALID;

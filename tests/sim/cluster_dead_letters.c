@@ -5,7 +5,9 @@
  *
  *   BOTH       no message with a confirmed ack is a dead letter
  *   VANISHED   each message that got an answer was acknowledged, or can be read as a dead letter
- *   DIVERGED   the replicas have the same state */
+ *   DIVERGED   the replicas have the same state
+ *   UNCOPIED   the stream F, which copy_to of D names, has the message of each dead letter
+ *   RECOPIED   and has no dead letter twice */
 #include "sim/cluster_world.h"
 
 #define CALL_NS SECONDS(3)
@@ -23,7 +25,8 @@ struct dead_world {
 	struct buf late_reply;            /* of an earlier delivery */
 	uint64_t late_seq, late_message;
 	bool is_pulling;
-	int64_t latest_wall_ns; /* of any node, while there were faults */
+	uint16_t copies[DEAD_SEQS_MAX]; /* by the id of a dead letter: 1 + the message in F; 0: none */
+	int64_t latest_wall_ns;         /* of any node, while there were faults */
 };
 
 static uint64_t dead_message_of(struct slice payload)
@@ -154,10 +157,13 @@ struct dead_world *dead_world_new(struct world *w)
 	buf_printf(&body,
 		"{\"name\":\"D\",\"subjects\":[\"D.*\"],\"num_replicas\":3,\"retention\":\"%s\",\"max_msgs\":30,"
 		"\"metadata\":{\"thebes.dead_letters\":\"on\",\"thebes.schema\":\"number\","
-		"\"thebes.schema_mode\":\"dead-letter\"}}",
+		"\"thebes.schema_mode\":\"dead-letter\",\"thebes.dead_letters.copy_to\":\"F.a\"}}",
 		retentions[sim_below(w->sim, COUNT_OF(retentions))]);
 	world_request(w, "$JS.API.SCHEMA.ADD.number",
 		"{\"schema_type\":\"json\",\"content\":\"{\\\"type\\\":\\\"number\\\"}\"}", "type");
+	world_request(w, "$JS.API.STREAM.CREATE.F",
+		"{\"name\":\"F\",\"subjects\":[\"F.*\"],\"num_replicas\":3,\"duplicate_window\":86400000000000}",
+		"type");
 	world_request(w, "$JS.API.STREAM.CREATE.D", buf_str(&body), "type");
 	world_request(w, "$JS.API.CONSUMER.DURABLE.CREATE.D.C",
 		"{\"stream_name\":\"D\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
@@ -181,6 +187,26 @@ static bool dead_consumer_is_idle(const struct machine *m)
 	return is_idle;
 }
 
+static void dead_note_letter(void *arg, const struct dead_letter *l) { *(struct dead_letter *)arg = *l; }
+
+static bool dead_letters_await_copy(const struct dead_letters *letters)
+{
+	struct dead_letter l = { 0 };
+	(void)dead_letters_list(letters, &(struct dead_letter_filter) { 0 }, dead_letters_state(letters)->copied_id + 1,
+		1, dead_note_letter, &l);
+	return l.id != 0;
+}
+
+/* Returns the machine that leads the stream F, or NULL. */
+static struct machine *dead_copies_leader(struct world *w)
+{
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		const struct stream *s = replica_of(&w->machines[i], "F");
+		if (s && stream_is_leader(s)) return &w->machines[i];
+	}
+	return NULL;
+}
+
 static bool dead_world_lacks(struct world *w, struct buf *what)
 {
 	uint64_t hash = 0;
@@ -195,16 +221,49 @@ static bool dead_world_lacks(struct world *w, struct buf *what)
 			buf_append_str(what, "STUCK: resent dead letters of D are not delivered");
 		else if (stream_is_leader(s) && !dead_consumer_is_idle(&w->machines[i]))
 			buf_append_str(what, "STUCK: the consumer of D does not finish");
+		else if (dead_letters_await_copy(letters))
+			buf_append_str(what, "STUCK: dead letters of D are not copied");
 		else if (count++ && stream_hash(s) != hash)
 			buf_printf(what, "DIVERGED: D on n%u", i);
 		hash = stream_hash(s);
 		leaders += stream_is_leader(s);
 	}
 	if (!what->n && (count != 3 || leaders != 1)) buf_printf(what, "REPLICAS: D has %u, %u lead", count, leaders);
+	if (!what->n && !dead_copies_leader(w)) buf_append_str(what, "STUCK: F has no leader");
 	return what->n > 0;
 }
 
-static void dead_note_letter(void *arg, const struct dead_letter *l) { *(struct dead_letter *)arg = *l; }
+static void dead_note_copy(struct dead_world *d, const struct stream_msg *m)
+{
+	uint64_t id = 0;
+	if (slice_to_u64(header_get(m->header, SLICE("Thebes-Dead-Letter-Id")), &id) != OK || id >= DEAD_SEQS_MAX) {
+		world_violated(
+			d->world, "UNCOPIED: sequence %llu of F names no dead letter", (unsigned long long)m->seq);
+		return;
+	}
+	if (d->copies[id]) world_violated(d->world, "RECOPIED: F has dead letter %llu twice", (unsigned long long)id);
+	d->copies[id] = (uint16_t)(1 + dead_message_of(m->payload));
+	sim_count(d->world->sim, "dead letter copied");
+}
+
+static void dead_read_copies(struct dead_world *d)
+{
+	struct machine *m = dead_copies_leader(d->world);
+	struct stream *s = replica_of(m, "F");
+	struct stream_state st;
+	stream_state(s, &st);
+	for (uint64_t seq = 1; seq <= st.last_seq;) {
+		struct stream_read read = { .from = seq, .max_msgs = 256, .max_bytes = MIB };
+		if (!replica_read(m, s, &read)) {
+			world_violated(
+				d->world, "UNCOPIED: sequence %llu of F cannot be read", (unsigned long long)seq);
+			return;
+		}
+		for (uint32_t i = 0; i < read.count; i++) dead_note_copy(d, &read.msgs[i]);
+		seq += read.count;
+		stream_read_release(&read);
+	}
+}
 
 static void dead_audit_replica(struct dead_world *d, struct machine *m, struct stream *s)
 {
@@ -224,7 +283,10 @@ static void dead_audit_replica(struct dead_world *d, struct machine *m, struct s
 				(unsigned long long)l.id);
 			return;
 		}
-		is_dead[dead_message_of(read.msgs[0].payload)] = true;
+		uint64_t message = dead_message_of(read.msgs[0].payload);
+		is_dead[message] = true;
+		if (l.id >= DEAD_SEQS_MAX || d->copies[l.id] != 1 + message)
+			world_violated(w, "UNCOPIED: F lacks dead letter %llu", (unsigned long long)l.id);
 		stream_read_release(&read);
 		static const char *const counted[DEAD_CAUSE_COUNT] = { "", "dead letter: max_deliver",
 			"dead letter: refused", "dead letter: schema", "dead letter: expired" };
@@ -250,6 +312,7 @@ void dead_world_audit(struct dead_world *d)
 	dead_world_await_clocks(d);
 	world_await(d->world, true, dead_world_lacks);
 	if (d->world->violation[0]) return;
+	dead_read_copies(d);
 	for (unsigned i = 0; i < d->world->machine_count; i++) {
 		struct stream *s = replica_of(&d->world->machines[i], "D");
 		if (s) dead_audit_replica(d, &d->world->machines[i], s);

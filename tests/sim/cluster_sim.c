@@ -8,7 +8,8 @@
  *   consumers  every message was delivered, none long after its confirmed ack, and the work queue is empty
  *   replicas   all replicas of a stream, and of the catalogue, have the same state
  *              and the nodes that the catalogue does not name have deleted theirs
- *   failures   in every fourth seed: no message is both acknowledged and a dead letter, or neither (cluster_dead_letters.c)
+ *   failures   in every fourth seed: no message is both acknowledged and a dead letter, or neither, and each
+ *              dead letter is copied to another stream once (cluster_dead_letters.c)
  *   schemas    with --schemas 1: each message of the stream V is stored or rejected as its schema demands
  *   users      in the same seeds: all nodes agree about stored users, and none checks logins with outdated ones
  *
@@ -334,6 +335,20 @@ static void schemas_run(struct world *w)
 	world_run(w, FAULTS_NS, true);
 }
 
+/* Returns false if the planted bug is there to prove one check, and another check has reported it. */
+static bool violation_counts(const struct world *w)
+{
+	static const struct {
+		const char *bug, *violation;
+	} proofs[] = { { "bug_dead_letter_outlives_ack", "BOTH: " },
+		{ "bug_dead_letter_moved_early", "VANISHED: message " },
+		{ "bug_dead_letter_copy_unconfirmed", "UNCOPIED: F lacks " } };
+	for (size_t i = 0; w->bug && i < COUNT_OF(proofs); i++)
+		if (strcmp(w->bug, proofs[i].bug) == 0)
+			return slice_has_prefix(slice_of_str(w->violation), slice_of_str(proofs[i].violation));
+	return w->violation[0] != '\0';
+}
+
 static bool seed_run(struct batch *b, uint64_t seed)
 {
 	/* Every fourth seed has five nodes. */
@@ -357,7 +372,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	count_installs(w);
 	sim_counts(w->sim, batch_count, b);
 	if (w->violation[0] && !b->is_hushed) (void)printf("seed %llu: %s\n", (unsigned long long)seed, w->violation);
-	return w->violation[0] != '\0';
+	return violation_counts(w);
 }
 
 static const struct batch_floor floors[] = {
@@ -370,6 +385,7 @@ static const struct batch_floor floors[] = {
 	{ "dead letter: refused", 1 },
 	{ "dead letter: schema", 1 },
 	{ "dead letter: expired", 1 },
+	{ "dead letter copied", 10 },
 	{ "fault: crash", 1 },
 	{ "fault: power loss on all", 0.1 },
 	{ "fault: orderly stop", 0.5 },
@@ -394,6 +410,8 @@ static const struct batch_bug bugs[] = {
 	{ "bug_dead_letter_not_replayed", 5, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_outlives_ack", 5, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_compacted", 20, SCENARIO_DEAD_LETTERS },
+	{ "bug_dead_letter_moved_early", 5, SCENARIO_DEAD_LETTERS },
+	{ "bug_dead_letter_copy_unconfirmed", 5, SCENARIO_DEAD_LETTERS },
 	{ "bug_schema_skipped_while_compiling", 40, SCENARIO_SCHEMAS },
 };
 

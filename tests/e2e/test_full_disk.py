@@ -1,0 +1,86 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Dead letters and schemas on a full disk. The store is on a tmpfs in a private mount namespace, whose size the test changes."""
+import shutil
+import subprocess
+
+import pytest
+from nats.js.errors import APIError
+
+from dead_letters import add_group, add_stream, done, error_of, fetch, letters, payload, refuse, settings
+from harness import Server, eventually
+from replicas import request
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+NO_SPACE = 10047
+MIB = 1 << 20
+
+
+class ServerOnTmpfs(Server):
+    """The namespace belongs to a process that ends with its standard input, so the store outlives kill -9 of the server."""
+
+    def __init__(self, directory, holder):
+        super().__init__(directory, config="journal { slot_size: 1MB, slot_count: 4 }", jetstream=True)
+        self.holder = holder
+        self.inside = ["nsenter", "--target", str(holder.pid), "--user", "--mount", "--preserve-credentials", "--wd"]
+
+    def argv(self):
+        return self.inside + super().argv()
+
+    def leave_free(self, size):
+        used = shutil.disk_usage(f"/proc/{self.holder.pid}/root{self.store}").used
+        subprocess.run([*self.inside, "mount", "--options-mode", "ignore", "-o", f"remount,size={used + size}", self.store], check=True)
+
+
+@pytest.fixture
+def on_tmpfs(tmp_path):
+    (tmp_path / "store").mkdir()
+    script = 'mount -t tmpfs -o size=1G,mode=700 store "$0" && echo mounted && exec cat'
+    with subprocess.Popen(["unshare", "--map-root-user", "--mount", "sh", "-c", script, tmp_path / "store"],
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as holder:
+        if (line := holder.stdout.readline()) != "mounted\n":
+            pytest.skip(f"no mount namespace: {line}")
+        server = ServerOnTmpfs(tmp_path, holder)
+        try:
+            yield server.start()
+        finally:
+            server.end()
+    assert "Sanitizer" not in server.log_text() and "runtime error" not in server.log_text(), server.log_text()
+
+
+async def publish_error(js, data):
+    try:
+        await js.publish("s.a", data)
+    except APIError as e:
+        return e.err_code
+
+
+async def test_failures_become_dead_letters_while_everything_that_needs_space_is_refused(on_tmpfs, connect):
+    nc = await connect(on_tmpfs)
+    await request(nc, "SCHEMA.ADD.number", {"schema_type": "json", "content": '{"type": "number"}'})
+    js = await add_stream(nc, {**settings(), "thebes.schema": "number", "thebes.schema_mode": "dead-letter"}, retention="workqueue")
+    group = await add_group(js, "g")
+    assert [await publish_error(js, data) for data in (b"1", b"2", b"3", b'"four"')] == [None, None, None, 15100]
+    first, second, third = await fetch(group, 3)
+    await refuse(nc, [first], "before")
+
+    on_tmpfs.leave_free(128 * MIB)  # between the two thresholds of docs/operations.md
+    await eventually(lambda: publish_error(js, b"0"), lambda code: code == NO_SPACE, "a full disk")
+    assert await publish_error(js, b'"five"') == NO_SPACE  # not 15100, which would promise a dead letter
+    assert (await request(nc, "SCHEMA.ADD.other", {"schema_type": "json", "content": "{}"}))["error"]["err_code"] == NO_SPACE
+    assert (await request(nc, "SCHEMA.DETACH.S"))["error"]["err_code"] == NO_SPACE
+    assert await error_of(nc, "RESEND", id=2, to="station") == NO_SPACE
+    await refuse(nc, [second, third], "when full")
+    await done(nc, "DROP", id=4)
+    before = await letters(nc)
+    assert [(x["id"], x["seq"], x["cause"]) for x in before] == [(1, 4, "schema"), (2, 1, "refused"), (3, 2, "refused")]
+
+    nc = await connect(on_tmpfs.again())
+    js = nc.jetstream(timeout=20)
+    assert await letters(nc) == before and [await payload(nc, number) for number in (1, 2, 3)] == [b'"four"', b"1", b"2"]
+    assert await error_of(nc, "RESEND", id=2, to="station") == NO_SPACE
+
+    on_tmpfs.leave_free(1024 * MIB)
+    await eventually(lambda: publish_error(js, b"0"), lambda code: code is None, "space")
+    assert (await js.get_msg("S", (await done(nc, "RESEND", id=2, to="station"))["seq"])).data == b"1"
+    assert await publish_error(js, b'"six"') == 15100
+    assert [x["id"] for x in await letters(nc)] == [1, 3, 5]

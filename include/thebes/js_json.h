@@ -26,6 +26,10 @@ void js_json_time_print(struct buf *b, int64_t ns);
 /* Returns the value, borrowed from `object` (which may be NULL); NULL if the key is absent or null. */
 struct json_t *js_json_get(const struct json_t *object, const char *key);
 
+/* The member of a request to update a stream or a consumer with the configuration from which the new one was made. The
+ * request is refused with JS_CONFIG_CHANGED if that is not the current one. */
+#define JS_EXPECTED_CONFIG "thebes_expected_config"
+
 /* A member that requests a feature that this server does not have. */
 struct js_refused {
 	const char *key, *inside; /* inside: the member of the object where key is; NULL: of the request's own */

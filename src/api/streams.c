@@ -3,6 +3,7 @@
 #include "api_internal.h"
 
 #include <jansson.h>
+#include <stdlib.h>
 
 #include "thebes/station_schema.h"
 
@@ -364,9 +365,31 @@ void api_stream_create(struct api_request *r)
 	catalogue_stream_create(r->api->catalogue, r->account->name, &r->config, &r->catalogue_req);
 }
 
+/* Returns false if the request is answered. Earlier changes of the stream are in the catalogue by now (must_wait). */
+static bool check_expected_config(struct api_request *r)
+{
+	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	json_t *root;
+	if (!api_body(r, NULL, 0, &root)) return false;
+	const json_t *member = js_json_get(root, JS_EXPECTED_CONFIG);
+	char *text = s && member ? json_dumps(member, JSON_COMPACT | JSON_ENCODE_ANY) : NULL;
+	json_decref(root);
+	if (!text) return true;
+	struct stream_config expected;
+	bool is_parsed = stream_config_parse(&expected, slice_of_str(text), &r->error);
+	bool is_current = is_parsed && stream_config_equal(stream_catalogue_config(station_stream(s)), &expected);
+	free(text);
+	if (is_parsed) stream_config_deinit(&expected);
+	if (!is_parsed)
+		api_fail(r);
+	else if (!is_current)
+		api_refuse(r, JS_CONFIG_CHANGED, NULL);
+	return is_current;
+}
+
 void api_stream_update(struct api_request *r)
 {
-	if (!parse_stream_config(r)) return;
+	if (!check_expected_config(r) || !parse_stream_config(r)) return;
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
 	if (!stream_config_can_update(station_listed_config(s), &r->config, &r->error)) {

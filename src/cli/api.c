@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "thebes/js_json.h"
+
 static const struct {
 	long long code;
 	const char *text;
@@ -76,6 +78,11 @@ void api_reason(struct buf *to, json_t *error)
 	buf_printf(to, "%s (%lld)", text ? text : "no reason given", code);
 	for (size_t i = 0; i < COUNT_OF(hints); i++)
 		if (hints[i].code == code) buf_printf(to, ": %s", hints[i].text);
+}
+
+void api_expect_config(const struct nats_conn *conn, json_t *body, json_t *expected)
+{
+	if (conn->info.thebes.n) reply_set(body, JS_EXPECTED_CONFIG, json_incref(expected));
 }
 
 /* Returns the reply, or NULL with *failure set. */

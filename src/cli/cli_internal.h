@@ -218,11 +218,16 @@ enum {
 	API_STREAM_EXISTS = 10058,
 	API_STREAM_NOT_FOUND = 10059,
 	API_CONSUMER_EXISTS = 10148,
+	API_CONFIG_CHANGED = 15000,
 };
 struct api_failure {
 	unsigned code; /* 0: none; API_*, or another err_code of the server */
 	char text[2 * WHY_BYTES];
 };
+/* Makes an update fail with API_CONFIG_CHANGED unless `expected` (borrowed) is still the configuration. Other servers
+ * than Thebes have no such condition. */
+void api_expect_config(const struct nats_conn *conn, json_t *body, json_t *expected);
+enum { API_UPDATE_ATTEMPTS = 10 };
 /* Sends a request to $JS.API.SUBJECT; body may be NULL (empty). Returns the reply, owned by the caller, or NULL. Sets
  * *failure in both cases, and prints nothing. Other messages that arrive meanwhile are dropped. */
 json_t *api_try(struct nats_conn *conn, const struct options *o, json_t *body /* taken */, struct api_failure *failure,

@@ -67,14 +67,28 @@ json_t *consumer_group_get(const struct consumer_group *g, unsigned part, const 
 	return api_try(g->conn, g->o, NULL, f, "CONSUMER.INFO.%s.%s", g->parts[part].stream, consumer);
 }
 
+static json_t *consumer_group_body(const char *stream, const char *consumer, json_t *config, const char *action)
+{
+	json_t *named = json_copy(config), *body = json_pack("{s:s,s:o}", "stream_name", stream, "config", named);
+	reply_set(named, "durable_name", json_string(consumer));
+	if (*action) reply_set(body, "action", json_string(action));
+	return body;
+}
+
 json_t *consumer_group_put(const struct consumer_group *g, unsigned part, const char *consumer, json_t *config,
 	const char *action, struct api_failure *f)
 {
 	const char *stream = g->parts[part].stream;
-	json_t *named = json_copy(config), *body = json_pack("{s:s,s:o}", "stream_name", stream, "config", named);
-	reply_set(named, "durable_name", json_string(consumer));
-	if (*action) reply_set(body, "action", json_string(action));
+	json_t *body = consumer_group_body(stream, consumer, config, action);
 	return api_try(g->conn, g->o, body, f, "CONSUMER.DURABLE.CREATE.%s.%s", stream, consumer);
+}
+
+json_t *consumer_group_update(const struct consumer_group *g, unsigned part, json_t *config, struct api_failure *f)
+{
+	const char *stream = g->parts[part].stream;
+	json_t *body = consumer_group_body(stream, g->consumer, config, "update");
+	api_expect_config(g->conn, body, json_object_get(g->parts[part].info, "config"));
+	return api_try(g->conn, g->o, body, f, "CONSUMER.DURABLE.CREATE.%s.%s", stream, g->consumer);
 }
 
 bool consumer_group_delete(const struct consumer_group *g, unsigned part, const char *consumer, struct api_failure *f)

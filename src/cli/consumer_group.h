@@ -75,7 +75,9 @@ must_check bool consumer_group_check_position(const struct consumer_group *g, co
 
 /* Requests about one consumer of a partition. They return like api_try. */
 json_t *consumer_group_get(const struct consumer_group *g, unsigned part, const char *consumer, struct api_failure *f);
-/* action: "create", "update", or "" for either. */
+/* Fails with API_CONFIG_CHANGED if the group's configuration is no longer that of the partition's `info`. */
+json_t *consumer_group_update(const struct consumer_group *g, unsigned part, json_t *config, struct api_failure *f);
+/* action: "create", or "" to create or update. */
 json_t *consumer_group_put(const struct consumer_group *g, unsigned part, const char *consumer,
 	json_t *config /* borrowed */, const char *action, struct api_failure *f);
 /* Returns true also if the consumer is missing. */

@@ -169,10 +169,29 @@ static bool reset_replace(struct reset *r, unsigned part)
 	return info != NULL;
 }
 
+/* The settings were read before the question to the user. From here on the guards keep `group set` out. */
+static int reset_check_unchanged(struct reset *r)
+{
+	const struct consumer_group *g = &r->group;
+	for (unsigned i = 0; i < g->station.count; i++) {
+		if (g->parts[i].guard || !g->parts[i].info) continue;
+		json_t *info = consumer_group_get(g, i, g->consumer, &r->failure);
+		bool is_changed =
+			info && !json_equal(reply_field(info, "config"), reply_field(g->parts[i].info, "config"));
+		json_decref(info);
+		if (!is_changed) continue; /* the next request reports a failure */
+		guards_roll_back(g, g->station.count);
+		return cli_fail(g->o,
+			"%s was not reset, because its settings were changed meanwhile: repeat the command", g->label);
+	}
+	return EXIT_DONE;
+}
+
 static int reset_run(struct reset *r)
 {
 	struct consumer_group *g = &r->group;
 	int code = guards_acquire(r);
+	if (code == EXIT_DONE) code = reset_check_unchanged(r);
 	if (code != EXIT_DONE) return code;
 	bool good = true;
 	for (unsigned i = 0; i < g->station.count && good; i++) good = reset_replace(r, i);

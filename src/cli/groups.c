@@ -119,20 +119,27 @@ int cli_group_add(struct nats_conn *conn, const struct options *o)
 
 /* ---- set ---- */
 
+/* Reads the group again, and repeats the change, if another request has changed it meanwhile. */
 static int group_set_partition(struct consumer_group *g, unsigned part)
 {
 	struct group_partition *p = &g->parts[part];
 	struct api_failure f;
-	json_t *config = json_object_get(p->info, "config");
-	if (!json_object_get(config, "durable_name")) return consumer_group_fail_temporary(g);
-	if (!consumer_group_configure(config, g->o)) return EXIT_USAGE;
-	json_t *info = consumer_group_put(g, part, g->consumer, config, "update", &f);
-	if (!info)
-		return cli_fail(g->o, "%s was not changed%s: %s", g->label,
-			part ? " on every partition (repeat the command)" : "", f.text);
-	json_decref(p->info);
-	p->info = info;
-	return EXIT_DONE;
+	for (unsigned attempt = 1;; attempt++) {
+		if (!reply_field(p->info, "config.durable_name")) return consumer_group_fail_temporary(g);
+		json_t *config = json_deep_copy(json_object_get(p->info, "config"));
+		bool is_valid = consumer_group_configure(config, g->o);
+		json_t *info = is_valid ? consumer_group_update(g, part, config, &f) : NULL;
+		json_decref(config);
+		if (!is_valid) return EXIT_USAGE;
+		bool repeats = f.code == API_CONFIG_CHANGED && attempt < API_UPDATE_ATTEMPTS;
+		if (repeats) info = consumer_group_get(g, part, g->consumer, &f);
+		if (!info)
+			return cli_fail(g->o, "%s was not changed%s: %s", g->label,
+				part ? " on every partition (repeat the command)" : "", f.text);
+		json_decref(p->info);
+		p->info = info;
+		if (!repeats) return EXIT_DONE;
+	}
 }
 
 int cli_group_set(struct nats_conn *conn, const struct options *o)

@@ -410,13 +410,18 @@ static int station_set_plan(const struct options *o, const struct station_found 
 		       : EXIT_FAILED;
 }
 
-static int station_set_apply(
-	struct nats_conn *conn, const struct options *o, const struct station_found *f, json_t *configs)
+enum { STATION_SET_AGAIN = -1 };
+
+/* Returns an exit code, or with `may_repeat` STATION_SET_AGAIN if a partition was changed since it was read. */
+static int station_set_apply(struct nats_conn *conn, const struct options *o, const struct station_found *f,
+	json_t *configs, bool may_repeat)
 {
 	struct api_failure failure;
 	for (unsigned i = 0; i < f->count; i++) {
-		json_t *config = json_incref(json_array_get(configs, i));
+		json_t *config = json_copy(json_array_get(configs, i));
+		api_expect_config(conn, config, reply_field(json_array_get(f->infos, i), "config"));
 		json_decref(api_try(conn, o, config, &failure, "STREAM.UPDATE.%s", f->streams[i]));
+		if (failure.code == API_CONFIG_CHANGED && may_repeat) return STATION_SET_AGAIN;
 		if (failure.code)
 			return cli_fail(o, "%s was not changed%s: %s", f->label,
 				i ? " on every partition (repeat the command)" : "", failure.text);
@@ -449,14 +454,23 @@ static bool station_set_check(const struct options *o)
 	       (!option_is_given(o, OPTION_retention) || retention_check(o));
 }
 
-int cli_station_set(struct nats_conn *conn, const struct options *o)
+static int station_set_try(struct nats_conn *conn, const struct options *o, bool may_repeat)
 {
 	struct station_found f;
-	if (!station_set_check(o) || !dls_settings_check(o)) return EXIT_USAGE;
 	json_t *configs = json_array();
 	int code = station_find(&f, conn, o, STATION_FIND_TO_CHANGE) ? station_set_plan(o, &f, configs) : EXIT_FAILED;
-	if (code == EXIT_DONE) code = station_set_apply(conn, o, &f, configs);
+	if (code == EXIT_DONE) code = station_set_apply(conn, o, &f, configs, may_repeat);
 	json_decref(configs);
 	station_found_deinit(&f);
 	return code;
+}
+
+int cli_station_set(struct nats_conn *conn, const struct options *o)
+{
+	if (!station_set_check(o) || !dls_settings_check(o)) return EXIT_USAGE;
+	for (unsigned attempt = 1;; attempt++) {
+		int code = station_set_try(conn, o, attempt < API_UPDATE_ATTEMPTS);
+		if (code != STATION_SET_AGAIN) return code;
+		cluster_pause(conn); /* the stream shows a change a little after the catalogue has it */
+	}
 }

@@ -228,6 +228,7 @@ bool create_request_parse(struct create_request *w, struct slice json, struct js
 	const struct js_param params[] = { { "stream_name", JS_TEXT, &stream }, { "action", JS_TEXT, &action },
 		{ "pedantic", JS_BOOL, &w->is_pedantic } };
 	bool good = js_json_params(root, params, COUNT_OF(params), e);
+	w->is_conditional = js_json_get(root, JS_EXPECTED_CONFIG) != NULL;
 	w->action = slice_eq(action, SLICE("create"))   ? ACTION_CREATE
 		    : slice_eq(action, SLICE("update")) ? ACTION_UPDATE
 							: ACTION_ANY;
@@ -243,6 +244,18 @@ bool create_request_parse(struct create_request *w, struct slice json, struct js
 		mem_free(w->stream_name);
 		w->stream_name = NULL;
 	}
+	return good;
+}
+
+bool create_request_expects(struct slice json, const struct consumer_config *now, struct js_error *e)
+{
+	struct consumer_config expected = { 0 };
+	json_t *root = js_json_load(json, e);
+	bool good = root && parse_config(&expected, js_json_get(root, JS_EXPECTED_CONFIG), e);
+	expected.pause_until_ns = now->pause_until_ns; /* an update does not change it */
+	good = good && (consumer_config_equal(&expected, now) || js_error_set(e, JS_CONFIG_CHANGED, NULL));
+	consumer_config_deinit(&expected);
+	json_decref(root);
 	return good;
 }
 

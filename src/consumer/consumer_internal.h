@@ -55,12 +55,15 @@ struct create_request { /* a request to create or update a consumer */
 	struct consumer_config config;
 	char *stream_name; /* owned */
 	enum consumer_action action;
-	bool is_pedantic; /* refuses values that the server would adjust */
+	bool is_pedantic;    /* refuses values that the server would adjust */
+	bool is_conditional; /* it has the member JS_EXPECTED_CONFIG */
 };
 void consumer_config_deinit(struct consumer_config *c); /* leaves an empty configuration */
 void consumer_config_copy(struct consumer_config *to, const struct consumer_config *from);
 /* Returns false with *e set if the request is invalid; nothing has to be freed then. */
 must_check bool create_request_parse(struct create_request *w, struct slice json, struct js_error *e);
+/* Returns false with *e set unless the conditional request `json` expects this configuration. */
+must_check bool create_request_expects(struct slice json, const struct consumer_config *now, struct js_error *e);
 /* Returns false with *e set if consumer_config_check would adjust a value of the request. */
 must_check bool consumer_config_check_pedantic(
 	const struct consumer_config *c, const struct stream_config *s, struct js_error *e);

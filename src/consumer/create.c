@@ -13,6 +13,7 @@ struct create {
 	struct seq_set last_per_subject; /* the last message of each subject */
 	uint64_t newest;                 /* the highest of them */
 	uint32_t id;
+	uint32_t updated_id;   /* of the consumer whose update is proposed; 0: none */
 	bool is_in_flight;     /* valid, and no other request in progress creates this name */
 	struct slice *filters; /* owned slices over request.config.filters */
 	struct stream_subject_scan walk;
@@ -293,6 +294,17 @@ static bool is_create_in_flight(const struct consumers *consumers, const char *n
 	return false;
 }
 
+/* An update in flight is applied before this one, so it counts as a change. */
+static bool check_expected(const struct create *w, const struct consumer *old, struct slice json, struct js_error *e)
+{
+	if (!old) return js_error_set(e, JS_CONFIG_CHANGED, NULL);
+	LIST_EACH (node, &w->set->creates) {
+		const struct create *other = CONTAINER_OF(node, struct consumer_req, link)->work;
+		if (other != w && other->updated_id == old->id) return js_error_set(e, JS_CONFIG_CHANGED, NULL);
+	}
+	return create_request_expects(json, &old->config, e);
+}
+
 static bool check_limits(const struct consumers *consumers, const struct consumer_config *config, struct js_error *e)
 {
 	const struct consumer_config *in_flight;
@@ -399,6 +411,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	if (old && old->deleting) old = NULL; /* its deletion is applied before the record of this request */
 	if (old) config->pause_until_ns = old->config.pause_until_ns; /* only CONSUMER.PAUSE changes it */
 	if (good && !old && w->request.action == ACTION_UPDATE) good = js_error_set(e, JS_CONSUMER_MISSING, NULL);
+	if (good && w->request.is_conditional) good = check_expected(w, old, json, e);
 	good = good && (old || check_limits(consumers, config, e)) && check_unique(consumers, config, e);
 	if (good && old && w->request.action == ACTION_CREATE && !consumer_config_equal(&old->config, config))
 		good = js_error_set(e, JS_CONSUMER_EXISTS, NULL);
@@ -408,6 +421,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 		create_fail(w); /* an error, or nothing to do: answered when everything in flight is applied */
 	} else if (old) {
 		struct buf b = { 0 };
+		w->updated_id = old->id;
 		record_update(&b, old->id, config);
 		create_propose(w, &b);
 	} else {

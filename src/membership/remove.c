@@ -18,6 +18,7 @@ static enum err row_move(
 	uint16_t placed = catalogue_placed_on(&row->placement);
 	struct stream_config config;
 	struct js_error why;
+	/* The update has the whole configuration, and would undo an attachment of a schema that is in flight. */
 	if (catalogue_row_is_changing(m->catalogue, 0)) return ERR_BUSY;
 	if (!stream_config_parse(&config, row->config, &why)) return ERR_CORRUPT;
 	r->members = config.is_restoring ? 0

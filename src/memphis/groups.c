@@ -42,20 +42,24 @@ static bool group_may(struct sdk_request *r, const char *request, unsigned parti
 	return sdk_may(r, "$JS.API.CONSUMER.%s.%s$%u.%s", request, buf_str(&r->station), partition, buf_str(&r->group));
 }
 
+/* If another request has created or changed the group meanwhile, the member joins it as it is. */
 static void group_written(struct sdk_request *r, unsigned partition, json_t *answer)
 {
 	(void)partition;
-	if (!sdk_answer_is(answer, JS_CONSUMER_EXISTS)) (void)sdk_answer_check(r, answer);
+	if (sdk_answer_is(answer, JS_CONSUMER_EXISTS) || sdk_answer_is(answer, JS_CONFIG_CHANGED)) return;
+	(void)sdk_answer_check(r, answer);
 }
 
 /* Takes over `config`. */
 static void group_write(struct sdk_request *r, unsigned partition, const char *action, json_t *config)
 {
 	const char *station = buf_str(&r->station);
+	json_t *expected = strcmp(action, "update") == 0 ? json_copy(config) : NULL;
 	sdk_json_set(config, "ack_wait", json_integer(group_ack_wait_ns(r)));
 	sdk_json_set(config, "max_deliver", json_integer(group_deliveries(r)));
 	json_t *body = json_pack("{s:o,s:s,s:o}", "stream_name", json_sprintf("%s$%u", station, partition), "action",
 		action, "config", config);
+	if (expected) sdk_json_set(body, JS_EXPECTED_CONFIG, expected);
 	sdk_call(r, partition, body, group_written, "CONSUMER.DURABLE.CREATE.%s$%u.%s", station, partition,
 		buf_str(&r->group));
 }

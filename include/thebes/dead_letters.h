@@ -27,6 +27,13 @@ enum {
 	DEAD_LETTER_IDS_MAX = 1024,  /* in one request */
 };
 
+enum { DEAD_RESTORE_LEVEL = 3, DEAD_COPY_LEVEL = 3 }; /* format levels (log.h) of the two kinds of records */
+
+/* Where the last requested copy of a dead letter was stored. */
+struct dead_copy {
+	uint64_t group, seq; /* group: of the other stream; 0: there is no copy */
+};
+
 /* Borrowed until the next record is applied. Read the message with stream_read.is_exact. */
 struct dead_letter {
 	uint64_t id;  /* from 1, not reused in a stream */
@@ -37,6 +44,7 @@ struct dead_letter {
 	uint32_t deliveries, resends;
 	uint32_t bytes;                      /* of the message, as stream_msg_bytes */
 	struct slice group, subject, reason; /* group: the consumer's name; empty with DEAD_SCHEMA */
+	struct dead_copy copy;
 };
 
 struct dead_letter_filter { /* zeroed: all */
@@ -96,6 +104,22 @@ must_check enum err dead_letters_resend(struct stream *s, const uint64_t *ids, s
 must_check enum err dead_job_start(
 	struct stream *s, enum dead_job_action action, const struct dead_letter_filter *f, struct stream_req *r);
 must_check enum err dead_job_cancel(struct stream *s, struct stream_req *r);
+
+/* Sets l->copy, unless the dead letter is gone or has failed again by then. Needs DEAD_COPY_LEVEL. */
+must_check enum err dead_letters_propose_copy(struct stream *s, const struct dead_letter *l, struct stream_req *r);
+
+/* ---- backups; errors as with stream_restore_msg; restoring needs DEAD_RESTORE_LEVEL ---- */
+
+/* Passes each dead letter of a message to `each`. order: its place in the order in which the policy discards. */
+typedef void dead_backup_fn(void *arg, const struct dead_letter *l, uint64_t order);
+void dead_letters_each_of_message(const struct dead_letters *d, uint64_t seq, dead_backup_fn *each, void *arg);
+/* Restores last_id, discarded and copied_id. */
+must_check enum err dead_letters_restore_counters(struct stream *s, const struct dead_letters_state *state);
+/* Restores a dead letter. Call it before its message is restored. */
+must_check enum err dead_letters_restore_letter(struct stream *s, const struct dead_letter *l, uint64_t order);
+/* As stream_restore_msg, for a message that only its dead letters keep. */
+must_check enum err dead_letters_restore_message(
+	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *r);
 
 /* ---- for the module station ---- */
 

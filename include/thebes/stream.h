@@ -435,7 +435,8 @@ struct stream_read {
 	void (*done)(struct stream_read *r); /* never from inside stream_read_start */
 	uint64_t from;                       /* in */
 	bool has_from;                       /* in: the message `from` is live and matches, so nothing is searched */
-	bool is_exact; /* in: only the message `from`, even if only a dead letter keeps it; max_msgs is 1 */
+	bool is_exact;  /* in: only the message `from`, even if only a dead letter keeps it; max_msgs is 1 */
+	bool with_dead; /* in: also messages that only a dead letter keeps; there are no filters */
 	const struct slice *filters; /* in: patterns, borrowed until done; count 0 = all */
 	size_t filter_count;
 	uint32_t max_msgs; /* in: 1..256 */

@@ -37,7 +37,7 @@ struct api_extension {
 struct api_dls {
 	uint64_t id, from, limit;
 	enum dead_cause cause;
-	bool is_all, is_to_station;
+	bool is_all, is_to_station, is_once;
 	struct station_resend resend;
 };
 
@@ -104,6 +104,9 @@ void api_message_print(struct buf *b, const struct stream_msg *m, bool with_head
 const char *api_users_level_refusal(const struct api *a); /* NULL: the store can have users */
 /* dead_letters.c */
 void api_dead_letters_print(struct buf *b, struct stream *s); /* fields of the stream's state, if it has any */
+/* dead_letter_copy.c: stores a copy of the message under the subject r->tail, and answers. */
+void api_dls_copy_message(
+	struct api_request *r, const struct station *s, const struct dead_letter *l, const struct stream_msg *m);
 /* Return true if the client may publish to the subject of its DLS.COPY, or to all subjects of the stream. */
 bool api_dls_may_copy(const struct msg *m);
 bool api_dls_may_resend(const struct api_account *a, struct slice stream, const struct msg *m);

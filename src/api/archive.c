@@ -5,6 +5,12 @@
 enum { NAME_MAX_BYTES = UINT16_MAX }; /* the name of a message is its subject */
 static const char magic[] = "NATSARC1";
 
+void uvarint_append(struct buf *b, uint64_t v)
+{
+	for (; v >= 0x80; v >>= 7) buf_append_byte(b, (uint8_t)(v | 0x80));
+	buf_append_byte(b, (uint8_t)v);
+}
+
 enum err uvarint_take(struct slice *in, uint64_t *out)
 {
 	*out = 0;
@@ -41,6 +47,10 @@ static void item_of_entry(struct archive_item *out, struct slice name, struct sl
 		out->kind = ARCHIVE_END;
 	} else if (slice_eq(name, SLICE("state.json"))) {
 		out->kind = ARCHIVE_STATE;
+	} else if (slice_eq(name, SLICE(ARCHIVE_DEAD_COUNTERS_NAME))) {
+		out->kind = ARCHIVE_DEAD_COUNTERS;
+	} else if (slice_eq(name, SLICE(ARCHIVE_DEAD_LETTER_NAME))) {
+		out->kind = ARCHIVE_DEAD_LETTER;
 	} else if (slice_has_prefix(name, consumers)) {
 		out->kind = ARCHIVE_CONSUMER;
 		out->name = slice_from(name, consumers.n);

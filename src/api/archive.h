@@ -5,7 +5,7 @@
 #define THEBES_API_ARCHIVE_H
 
 #include "thebes/base.h"
-#include "thebes/stream.h"
+#include "thebes/dead_letters.h"
 
 /* Bounds of the memory that one item needs. */
 enum { ARCHIVE_TEXT_MAX = 16 * 1024 * 1024, ARCHIVE_MSG_MAX = 64 * 1024 * 1024 };
@@ -17,6 +17,8 @@ enum archive_kind {
 	ARCHIVE_CONSUMER_CONFIG, /* name, text: only the configuration, as JSON */
 	ARCHIVE_CONSUMER_STATE,  /* name, text: the state, as the older servers encode it */
 	ARCHIVE_MSG,
+	ARCHIVE_DEAD_COUNTERS, /* text: what archive_dead_counters_decode reads */
+	ARCHIVE_DEAD_LETTER,   /* text: what archive_dead_letter_take reads */
 	/* Sequences that hold no message, although the archive may contain it: */
 	ARCHIVE_REMOVED,        /* from `first` to `last`; they were assigned */
 	ARCHIVE_REMOVED_BEFORE, /* from `first` to `last`, as far as they were assigned */
@@ -58,6 +60,21 @@ must_check enum err archive_next(struct archive *a, struct slice *in, struct arc
 struct consumer_backup;
 must_check bool archive_consumer_state(struct slice text, struct consumer_backup *out);
 
+/* archive_dead_letters.c: the texts of the two entries about dead letters */
+#define ARCHIVE_DEAD_COUNTERS_NAME "thebes/dead-letters"
+#define ARCHIVE_DEAD_LETTER_NAME "thebes/dead-letter"
+struct archive_dead_letter {
+	struct dead_letter letter; /* without subject, bytes and copy */
+	uint64_t order;
+	bool is_message_live;
+};
+void archive_dead_counters_encode(struct buf *b, const struct dead_letters_state *state);
+must_check bool archive_dead_counters_decode(struct slice text, struct dead_letters_state *out);
+void archive_dead_letter_encode(struct buf *b, const struct archive_dead_letter *a);
+/* Reads one and advances *in past it; its slices are borrowed from *in. Returns false if it is invalid. */
+must_check bool archive_dead_letter_take(struct slice *in, struct archive_dead_letter *out);
+
+void uvarint_append(struct buf *b, uint64_t v);
 /* For the files of archive.c. */
 must_check enum err archive_tar_next(struct archive *a, struct slice *in, struct archive_item *out);
 /* Read Go's variable-length integers. ERR_AGAIN, ERR_CORRUPT. */

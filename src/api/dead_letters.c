@@ -102,7 +102,8 @@ static void dls_begin(struct api_request *r, bool changes, void (*then)(struct s
 	struct dls_body body = { 0 };
 	const struct js_param params[] = { { "id", JS_U64, &r->dls.id }, { "all", JS_BOOL, &r->dls.is_all },
 		{ "from", JS_U64, &r->dls.from }, { "limit", JS_U64, &r->dls.limit }, { "group", JS_TEXT, &body.group },
-		{ "cause", JS_TEXT, &body.cause }, { "to", JS_TEXT, &body.to }, { "subject", JS_TEXT, &body.subject } };
+		{ "cause", JS_TEXT, &body.cause }, { "to", JS_TEXT, &body.to }, { "subject", JS_TEXT, &body.subject },
+		{ "once", JS_BOOL, &r->dls.is_once } };
 	json_t *root;
 	struct station *s = api_station(r);
 	if (!s || !api_body(r, params, COUNT_OF(params), &root)) return;
@@ -246,53 +247,6 @@ static void dls_answer_message(struct api_request *r, const struct dead_letter *
 	api_answer_message(r, &b);
 }
 
-static void dls_header_append(struct buf *header, const char *key, struct slice value)
-{
-	struct buf clean = { 0 };
-	buf_append_clean(&clean, value);
-	if (value.n) (void)header_append(header, slice_of_str(key), buf_slice(&clean));
-	buf_deinit(&clean);
-}
-
-/* The message id makes it safe to repeat a copy whose answer was lost. */
-static void dls_copy_header(struct buf *header, const struct station *s, const struct dead_letter *l)
-{
-	struct buf text = { 0 };
-	buf_append_u64(&text, l->id);
-	dls_header_append(header, "Thebes-Dead-Letter-Id", buf_slice(&text));
-	dls_header_append(header, "Thebes-Dead-Letter-Stream", station_stream_name(s));
-	dls_header_append(header, "Thebes-Dead-Letter-Subject", l->subject);
-	dls_header_append(header, "Thebes-Dead-Letter-Cause", slice_of_str(dead_cause_name(l->cause)));
-	dls_header_append(header, "Thebes-Dead-Letter-Group", l->group);
-	dls_header_append(header, "Thebes-Dead-Letter-Reason", l->reason);
-	buf_printf(&text, ":%lld:%.*s", (long long)l->time_ns, SLICE_FMT(station_stream_name(s)));
-	dls_header_append(header, "Nats-Msg-Id", buf_slice(&text));
-	buf_deinit(&text);
-}
-
-/* The PubAck of the other station is the answer. */
-static void dls_copy_message(
-	struct api_request *r, const struct station *s, const struct dead_letter *l, const struct stream_msg *m)
-{
-	const struct stations *stations = r->api->stations;
-	struct slice subject = slice_of_str(r->tail);
-	const char *name = stations_overlap(stations, r->account->name, subject, SLICE_NULL);
-	struct station *target = name ? stations_find(stations, r->account->name, slice_of_str(name)) : NULL;
-	struct buf header = { 0 };
-	if (!target || target == s) {
-		api_refuse(r, JS_DEAD_LETTER_REQUEST, "no other stream stores this subject");
-		return;
-	}
-	dls_copy_header(&header, s, l);
-	dead_letter_header(&header, m->header);
-	const struct msg copy = {
-		.subject = subject, .header = buf_slice(&header), .payload = m->payload, .account = r->account
-	};
-	station_publish(target, &copy, (struct reply_to) { api_reply(r), r->audience });
-	buf_deinit(&header);
-	api_drop(r);
-}
-
 static void dls_read_done(struct stream_read *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, read);
@@ -304,7 +258,7 @@ static void dls_read_done(struct stream_read *q)
 	else if (l && read.result != OK)
 		api_refuse(r, JS_STORE_FAILED, "the message of the dead letter cannot be read");
 	else if (l && r->handler == api_dls_copy)
-		dls_copy_message(r, s, l, &read.msgs[0]);
+		api_dls_copy_message(r, s, l, &read.msgs[0]);
 	else if (l)
 		dls_answer_message(r, l, &read.msgs[0]);
 	stream_read_release(&read);

@@ -62,6 +62,7 @@ static void restore_free(struct restore *w)
 	list_remove(&w->link);
 	stream_config_deinit(&w->config);
 	removals_deinit(&w->removals);
+	buf_deinit(&w->dead.waiting);
 	buf_deinit(&w->in);
 	buf_deinit(&w->raw);
 	mem_free(w->stream);
@@ -232,10 +233,14 @@ static enum err take_msg(struct restore *w, struct station *s, const struct arch
 		restore_fail(w, full, NULL);
 		return ERR_CLOSED;
 	}
+	enum err e = w->dead.seq ? restore_propose_dead_letters(w, stream, m) : OK;
+	if (e != OK) return e;
 	w->step_bytes += bytes;
-	bool is_last = w->step_bytes >= STEP_BYTES;
-	enum err e = stream_restore_msg(stream, &w->last_seq, m, is_last ? &w->stream_req : NULL);
-	w->in_progress = e == OK && is_last;
+	struct stream_req *req = w->step_bytes >= STEP_BYTES ? &w->stream_req : NULL;
+	e = w->dead.seq && !w->dead.is_message_live ? dead_letters_restore_message(stream, &w->last_seq, m, req)
+						    : stream_restore_msg(stream, &w->last_seq, m, req);
+	if (e == OK) w->dead.seq = 0;
+	w->in_progress = e == OK && req;
 	return e;
 }
 
@@ -248,13 +253,15 @@ static enum err take_item(struct restore *w, struct station *s, const struct arc
 	case ARCHIVE_CONSUMER_CONFIG:
 	case ARCHIVE_CONSUMER_STATE: return take_consumer(w, item);
 	case ARCHIVE_MSG: return take_msg(w, s, item);
+	case ARCHIVE_DEAD_COUNTERS: return restore_take_dead_counters(w, station_stream(s), item->text);
+	case ARCHIVE_DEAD_LETTER: return restore_take_dead_letter(w, item->text);
 	case ARCHIVE_REMOVED: w->end_seq = u64_max(w->end_seq, item->last); /* fall through */
 	case ARCHIVE_REMOVED_BEFORE: return removals_add(&w->removals, item->first, u64_min(item->last, w->last_seq));
 	case ARCHIVE_REMOVED_BITS: return removals_add_bits(&w->removals, item->first, item->text, w->last_seq);
 	case ARCHIVE_ERROR:
 		restore_fail(w, JS_STREAM_RESTORE, "the backup is incomplete: its server could not read the stream");
 		return ERR_CLOSED;
-	case ARCHIVE_END: w->has_end = true; return OK;
+	case ARCHIVE_END: w->has_end = !w->dead.seq; return w->has_end ? OK : ERR_CORRUPT;
 	}
 	UNREACHABLE();
 }
@@ -371,6 +378,10 @@ static void restore_remove(struct restore *w, struct station *s)
 {
 	size_t count;
 	const struct stream_removed *ranges = removals_finish(&w->removals, &count);
+	if (!restore_has_dead_letters_applied(w, station_stream(s))) {
+		restore_fail_err(w, ERR_CORRUPT);
+		return;
+	}
 	if (count == 0) {
 		restore_next_stage(w);
 		return;

@@ -19,6 +19,15 @@ must_check enum err removals_add_bits(struct removals *r, uint64_t first, struct
 /* Sorts and joins the ranges. The result is borrowed. */
 const struct stream_removed *removals_finish(struct removals *r, size_t *count);
 
+/* The dead letters of a message precede it in the archive. They wait for it, because it has their subject and size. */
+struct restore_dead_letters {
+	struct buf waiting;    /* texts of ARCHIVE_DEAD_LETTER */
+	size_t proposed_bytes; /* of `waiting` */
+	uint64_t seq;          /* of their message; 0: none wait */
+	bool is_message_live;
+	uint64_t count, by_cause[DEAD_CAUSE_COUNT]; /* of the whole archive */
+};
+
 struct restore {
 	struct list link;
 	struct api *api;
@@ -46,6 +55,7 @@ struct restore {
 	struct archive archive;
 	uint64_t last_seq, end_seq; /* proposed; last sequence that was ever assigned */
 	struct removals removals;
+	struct restore_dead_letters dead;
 	struct list consumers;   /* of struct consumer_backup */
 	char consumer_name[256]; /* of the last one */
 	size_t consumer_bytes, step_bytes;
@@ -58,5 +68,13 @@ struct restore {
 };
 /* Deletes the stream and answers with the error. */
 void restore_fail(struct restore *w, enum js_error_id id, const char *text);
+
+/* restore_dead_letters.c; errors as with stream_restore_msg. ERR_CLOSED also if they have called restore_fail. */
+must_check enum err restore_take_dead_counters(struct restore *w, struct stream *s, struct slice text);
+must_check enum err restore_take_dead_letter(struct restore *w, struct slice text);
+/* Proposes the dead letters that wait for this message. After ERR_FULL, call it again for the rest. */
+must_check enum err restore_propose_dead_letters(struct restore *w, struct stream *s, const struct stream_msg *m);
+/* Returns true if the stream has applied exactly the dead letters of the archive. */
+bool restore_has_dead_letters_applied(const struct restore *w, struct stream *s);
 
 #endif

@@ -147,7 +147,7 @@ enum err s2_next(struct slice *in, struct buf *out)
 {
 	if (in->n == 0) return ERR_EOF;
 	if (in->n < FRAME_HEAD) return ERR_AGAIN;
-	uint8_t kind = in->p[0];
+	uint8_t kind = in->p[0] == S2_FRAME_PRIVATE ? FRAME_PLAIN : in->p[0];
 	size_t n = le_get(in->p + 1, 3);
 	if (kind < FRAME_SKIPPABLE && (kind > FRAME_PLAIN || n > ENCODED_MAX)) return ERR_CORRUPT;
 	if (kind == FRAME_PLAIN && n > S2_BLOCK_MAX + CRC_BYTES) return ERR_CORRUPT;

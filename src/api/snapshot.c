@@ -12,14 +12,20 @@
  * without a name at the end.
  *
  * The archive is in the framing format of Snappy and S2, without compression: u8 kind | u24 n | masked crc32c |
- * bytes. */
+ * bytes.
+ *
+ * Whole entries that only Thebes knows are in frames of the kind S2_FRAME_PRIVATE, which nats-server skips: the counters
+ * of the dead letters, before each message its dead letters, and the messages that only dead letters keep. None may
+ * follow the last entry, because nats-server stops reading there. */
 #include "api_internal.h"
+#include "archive.h"
+#include "s2.h"
 
 #include <jansson.h>
 
 enum { CHUNK_BYTES = 128 * 1024, CHUNK_BYTES_MIN = 1024, CHUNK_BYTES_MAX = 1024 * 1024 };
 enum { WINDOW_BYTES = 8 * 1024 * 1024, WINDOW_BYTES_MAX = 32 * 1024 * 1024 };
-enum { FRAME_BYTES = 64 * 1024, READ_MSGS = 256, READ_BYTES = 256 * 1024 };
+enum { FRAME_BYTES = 64 * 1024, READ_MSGS = 256, READ_BYTES = 256 * 1024, STEP_BYTES = 2 * READ_BYTES };
 enum { SUBSCRIBER_MAX_MS = 2000, SUBSCRIBER_STEP_MS = 5, ACK_MAX_S = 10 };
 
 struct snapshot {
@@ -41,6 +47,7 @@ struct snapshot {
 	struct io_timer resume_timer, ack_timer;
 	bool has_subscriber; /* there is a subscriber, or the wait for it ended */
 	bool is_complete;    /* the archive has its last entry */
+	bool is_private;     /* `raw` is for frames that nats-server skips */
 };
 
 static void snapshot_free(struct snapshot *w)
@@ -91,35 +98,29 @@ static void snapshot_end(struct snapshot *w, const char *status)
 
 /* ---- the archive ---- */
 
-static void append_uvarint(struct buf *b, uint64_t v)
-{
-	for (; v >= 0x80; v >>= 7) buf_append_byte(b, (uint8_t)(v | 0x80));
-	buf_append_byte(b, (uint8_t)v);
-}
-
 static void append_entry(
 	struct buf *b, struct slice name, int64_t time_ns, uint64_t seq, struct slice header, struct slice payload)
 {
-	append_uvarint(b, name.n);
-	append_uvarint(b, (uint64_t)time_ns << 1 ^ (uint64_t)(time_ns >> 63));
-	append_uvarint(b, seq);
-	append_uvarint(b, header.n);
-	append_uvarint(b, payload.n);
+	uvarint_append(b, name.n);
+	uvarint_append(b, (uint64_t)time_ns << 1 ^ (uint64_t)(time_ns >> 63));
+	uvarint_append(b, seq);
+	uvarint_append(b, header.n);
+	uvarint_append(b, payload.n);
 	buf_append_slice(b, name);
 	buf_append_slice(b, header);
 	buf_append_slice(b, payload);
 }
 
-static void append_frame(struct buf *to, struct slice bytes)
+static void append_frame(struct buf *to, struct slice bytes, bool is_private)
 {
 	uint32_t crc = crc32c(0, bytes.p, bytes.n), masked = (crc >> 15 | crc << 17) + 0xa282ead8u;
-	buf_append_le32(to, 1 | (uint32_t)(bytes.n + 4) << 8);
+	buf_append_le32(to, (is_private ? S2_FRAME_PRIVATE : 1u) | (uint32_t)(bytes.n + 4) << 8);
 	buf_append_le32(to, masked);
 	buf_append_slice(to, bytes);
 }
 
-/* Moves complete frames from `raw` to `frames`; at the end of the archive also the last, shorter one. */
-static void frame_raw(struct snapshot *w)
+/* Moves complete frames from `raw` to `frames`; with `flushes` also the last, shorter one. */
+static void frame_raw(struct snapshot *w, bool flushes)
 {
 	struct slice rest = buf_slice(&w->raw);
 	if (w->at) { /* sent */
@@ -127,13 +128,56 @@ static void frame_raw(struct snapshot *w)
 		memmove(w->frames.p, w->frames.p + w->at, w->frames.n);
 		w->at = 0;
 	}
-	while (rest.n >= FRAME_BYTES || (w->is_complete && rest.n)) {
+	while (rest.n >= FRAME_BYTES || (flushes && rest.n)) {
 		struct slice one = slice_first(rest, size_min(rest.n, FRAME_BYTES));
-		append_frame(&w->frames, one);
+		append_frame(&w->frames, one, w->is_private);
 		rest = slice_from(rest, one.n);
 	}
 	if (rest.n) memmove(w->raw.p, rest.p, rest.n);
 	w->raw.n = rest.n;
+}
+
+/* Returns the buffer for the next entry. */
+static struct buf *snapshot_raw(struct snapshot *w, bool is_private)
+{
+	if (w->is_private != is_private) frame_raw(w, true);
+	w->is_private = is_private;
+	return &w->raw;
+}
+
+static void append_private(struct snapshot *w, struct slice name, struct buf *text /* freed */)
+{
+	append_entry(snapshot_raw(w, true), name, 0, 0, SLICE_NULL, buf_slice(text));
+	buf_deinit(text);
+}
+
+static void append_dead_counters(struct snapshot *w, const struct dead_letters_state *state)
+{
+	struct buf text = { 0 };
+	if (state->last_id == 0) return;
+	archive_dead_counters_encode(&text, state);
+	append_private(w, SLICE(ARCHIVE_DEAD_COUNTERS_NAME), &text);
+}
+
+struct message_entry {
+	struct snapshot *w;
+	bool is_live;
+};
+
+static void append_dead_letter(void *arg, const struct dead_letter *l, uint64_t order)
+{
+	const struct message_entry *to = arg;
+	struct buf text = { 0 };
+	archive_dead_letter_encode(&text, &(struct archive_dead_letter) { *l, order, to->is_live });
+	append_private(to->w, SLICE(ARCHIVE_DEAD_LETTER_NAME), &text);
+}
+
+static void append_message(struct snapshot *w, struct stream *s, const struct stream_msg *m)
+{
+	struct message_entry to = { w, stream_is_live(s, m->seq) };
+	if (!to.is_live && !dead_letters_hold(stream_dead_letters(s), m->seq)) return; /* removed during the read */
+	dead_letters_each_of_message(stream_dead_letters(s), m->seq, append_dead_letter, &to);
+	append_entry(snapshot_raw(w, !to.is_live), m->subject, m->time_ns, m->seq, m->header, m->payload);
 }
 
 struct consumers_entry {
@@ -174,19 +218,25 @@ static void snapshot_read_done(struct stream_read *r)
 {
 	struct snapshot *w = CONTAINER_OF(r, struct snapshot, read);
 	enum err e = r->result;
-	w->reading = NULL;
-	for (uint32_t i = 0; e == OK && i < r->count && r->msgs[i].seq <= w->last; i++)
-		append_entry(&w->raw, r->msgs[i].subject, r->msgs[i].time_ns, r->msgs[i].seq, r->msgs[i].header,
-			r->msgs[i].payload);
+	frame_raw(w, false); /* discards what is sent */
+	size_t before = w->frames.n + w->raw.n;
 	w->next = r->next;
+	for (uint32_t i = 0; e == OK && i < r->count && r->msgs[i].seq <= w->last; i++) {
+		if (w->frames.n + w->raw.n - before > STEP_BYTES) { /* each message may have many dead letters */
+			w->next = r->msgs[i].seq;
+			break;
+		}
+		append_message(w, w->reading, &r->msgs[i]);
+	}
+	w->reading = NULL;
 	stream_read_release(r);
 	if (e != OK && e != ERR_NOT_FOUND) {
 		snapshot_end(w, e == ERR_CLOSED ? "500 the stream was deleted" : "500 a message can not be read");
 		return;
 	}
 	w->is_complete = e == ERR_NOT_FOUND || w->next > w->last;
-	if (w->is_complete) append_entry(&w->raw, SLICE_NULL, 0, 0, SLICE_NULL, SLICE_NULL);
-	frame_raw(w);
+	if (w->is_complete) append_entry(snapshot_raw(w, false), SLICE_NULL, 0, 0, SLICE_NULL, SLICE_NULL);
+	frame_raw(w, w->is_complete);
 	snapshot_step(w);
 }
 
@@ -202,9 +252,11 @@ static void snapshot_read(struct snapshot *w)
 		snapshot_end(w, "500 the stream has moved to other nodes");
 		return;
 	}
-	w->read = (struct stream_read) {
-		.done = snapshot_read_done, .from = w->next, .max_msgs = READ_MSGS, .max_bytes = READ_BYTES
-	};
+	w->read = (struct stream_read) { .done = snapshot_read_done,
+		.from = w->next,
+		.with_dead = true,
+		.max_msgs = READ_MSGS,
+		.max_bytes = READ_BYTES };
 	w->reading = station_stream(s);
 	stream_read_start(w->reading, &w->read);
 }
@@ -333,7 +385,7 @@ static void snapshot_begin(struct stream_req *q)
 		.stream = mem_strdup(r->stream),
 		.deliver = api_text(deliver),
 		.created_ns = stream_created_ns(station_stream(s)),
-		.next = u64_max(st.first_seq, 1),
+		.next = 1,
 		.last = st.last_seq,
 		.chunk_bytes = clamp_u64(chunk ? chunk : CHUNK_BYTES, CHUNK_BYTES_MIN, CHUNK_BYTES_MAX),
 		.waits_until_ns = io_now_ns(r->api->io) + MILLIS(SUBSCRIBER_MAX_MS),
@@ -347,6 +399,7 @@ static void snapshot_begin(struct stream_req *q)
 	struct buf state = { 0 }, fields = { 0 };
 	api_state_print(&state, station_stream(s), !no_consumers);
 	append_begin(w, buf_slice(&state), no_consumers ? NULL : station_consumers(s));
+	append_dead_counters(w, dead_letters_state(stream_dead_letters(station_stream(s))));
 	buf_append_str(&fields, ",\"config\":");
 	stream_config_print(&fields, stream_config(station_stream(s)));
 	buf_append_str(&fields, ",\"state\":");

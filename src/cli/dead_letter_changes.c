@@ -189,6 +189,7 @@ static int dls_copy_one(const struct dls_run *t, struct dls_id id, json_t *lette
 		buf_printf(&subject, "%s%.*s", subject.n ? "." : "", SLICE_FMT(is_wildcard ? SLICE("final") : token));
 	}
 	reply_set(body, "subject", json_string(buf_str(&subject)));
+	if (t->o->all && !t->o->again) reply_set(body, "once", json_true());
 	buf_deinit(&subject);
 	json_t *reply = dls_request(t, id.part, "COPY", body);
 	return dls_report(t, id, reply, json_object_get(reply, "duplicate") ? "was copied before" : "is copied");

@@ -75,7 +75,8 @@ static uint64_t dead_entry_hash(const struct dead_entry *e)
 	const struct dead_letter *l = &e->letter;
 	const uint64_t words[] = { l->id, l->seq, e->order, l->cause, (uint64_t)l->time_ns, (uint64_t)l->resent_ns,
 		l->deliveries, l->resends };
-	return hash_bytes(words, sizeof words, hash_bytes(l->group.p, l->group.n, l->reason.n));
+	return hash_bytes(words, sizeof words, hash_bytes(l->group.p, l->group.n, l->reason.n)) + l->copy.group +
+	       l->copy.seq;
 }
 
 static struct sorted_map *dead_entry_rank(struct dead_letters *d, const struct dead_entry *e)
@@ -187,6 +188,12 @@ const struct dead_letter *dead_letters_find(const struct dead_letters *d, struct
 }
 
 bool dead_letters_hold(const struct dead_letters *d, uint64_t seq) { return sorted_map_get(&d->by_seq, seq) != NULL; }
+
+void dead_letters_each_of_message(const struct dead_letters *d, uint64_t seq, dead_backup_fn *each, void *arg)
+{
+	for (const struct dead_entry *e = sorted_map_get(&d->by_seq, seq); e; e = e->next_of_seq)
+		each(arg, &e->letter, e->order);
+}
 
 uint64_t dead_letters_next_seq(const struct dead_letters *d, uint64_t from)
 {

@@ -11,8 +11,12 @@
  *   JOB_STEP      job, next id, skipped          the last two only for DEAD_JOB_TO_STATION
  *   JOB_CANCEL    job
  *   COPIED        id                             of the last dead letter that was copied to another stream
+ *   RESTORE       id, order                      text: its value in the state store; precedes its message
+ *   RESTORE_COUNTERS  last id, discarded, last copied id
+ *   COPY_STORED   id, time of the failure, group and sequence of the copy
  *
- * RECORD_REJECTED is a message whose headers begin with u16 reason n | reason. So a secure erase covers the reason. */
+ * RECORD_REJECTED is a message whose headers begin with u16 reason n | reason. So a secure erase covers the reason. It
+ * adds no dead letter if a RESTORE has added one. */
 #include "compress.h"
 #include "machine.h"
 
@@ -60,7 +64,7 @@ void dead_letters_apply_rejected(struct machine *m, const struct record *r)
 {
 	struct dead_letter l = { .seq = r->seq, .cause = DEAD_SCHEMA, .time_ns = r->time_ns, .subject = r->subject };
 	struct slice headers;
-	if (!rejected_split(r->headers, &l.reason, &headers)) return;
+	if (dead_letters_hold(&m->dead_letters, r->seq) || !rejected_split(r->headers, &l.reason, &headers)) return;
 	l.bytes = (uint32_t)stream_msg_bytes(&m->config, r->subject.n, headers.n, payload_bytes(r));
 	dead_letters_apply_failure(&m->dead_letters, &l);
 }
@@ -140,6 +144,35 @@ static void dead_op_copied(struct machine *m, const struct dead_record *r)
 {
 	struct dead_letters_state *state = &m->dead_letters.state;
 	state->copied_id = u64_max(state->copied_id, u64_min(dead_record_number(r, 0), state->last_id));
+}
+
+static void dead_op_copy_stored(struct machine *m, const struct dead_record *r)
+{
+	const struct dead_entry *e = sorted_map_get(&m->dead_letters.by_id, dead_record_number(r, 0));
+	if (!e || e->letter.time_ns != (int64_t)dead_record_number(r, 1) || dead_record_number(r, 2) == 0) return;
+	struct dead_letter l = e->letter;
+	l.copy = (struct dead_copy) { dead_record_number(r, 2), dead_record_number(r, 3) };
+	dead_letters_put(&m->dead_letters, &l, e->order);
+}
+
+/* The restore notices a dead letter that is ignored here, because it compares the counts at its end. */
+static void dead_op_restore(struct machine *m, const struct dead_record *r)
+{
+	struct dead_letters *d = &m->dead_letters;
+	uint64_t id = dead_record_number(r, 0), order = dead_record_number(r, 1);
+	if (id > DEAD_RESTORED_ID_MAX || order > DEAD_RESTORED_ID_MAX || dead_letters_get(d, id)) return;
+	d->state.last_id = u64_max(d->state.last_id, id);
+	d->last_order = u64_max(d->last_order, order);
+	(void)!dead_letters_restore(d, id, r->text);
+}
+
+static void dead_op_restore_counters(struct machine *m, const struct dead_record *r)
+{
+	struct dead_letters_state *state = &m->dead_letters.state;
+	if (dead_record_number(r, 0) > DEAD_RESTORED_ID_MAX) return;
+	state->last_id = u64_max(state->last_id, dead_record_number(r, 0));
+	state->discarded = dead_record_number(r, 1);
+	state->copied_id = u64_min(dead_record_number(r, 2), state->last_id);
 }
 
 /* Returns the next dead letter that the policy of a TRIM record discards, or NULL. */
@@ -241,6 +274,9 @@ static const struct {
 	[DEAD_OP_JOB_STEP] = { 3, dead_op_job },
 	[DEAD_OP_JOB_CANCEL] = { 1, dead_op_job },
 	[DEAD_OP_COPIED] = { 1, dead_op_copied },
+	[DEAD_OP_RESTORE] = { 2, dead_op_restore },
+	[DEAD_OP_RESTORE_COUNTERS] = { 3, dead_op_restore_counters },
+	[DEAD_OP_COPY_STORED] = { 4, dead_op_copy_stored },
 };
 
 static bool dead_record_decode(struct slice payload, struct dead_record *r)

@@ -4,19 +4,25 @@
  *   'j'           u64 × 15: last id, last order, discarded; of the job: number, state, action, cause, next id, last id,
  *                 total, done, skipped, start, end; last copied id | the job's group
  *   'l' + id (8)  u64 sequence | u64 order | i64 time | i64 time of the resend | u32 deliveries | u32 resends |
- *                 u32 bytes | u32 cause | u32 group n | u32 subject n | group | subject | reason */
+ *                 u32 bytes | u32 cause | u32 group n | u32 subject n | group | subject | reason
+ *                 If the cause has the bit DEAD_HAS_COPY, u64 group | u64 sequence of the copy precede the texts. */
 #include "dead_letters_internal.h"
 
 enum { DEAD_HEAD_WORDS = 15, DEAD_HEAD_BYTES = DEAD_HEAD_WORDS * 8, DEAD_LETTER_BYTES = 56 };
+enum { DEAD_HAS_COPY = 0x100, DEAD_COPY_BYTES = 16 }; /* format level 3 */
 
-static void dead_entry_encode(struct buf *b, const struct dead_entry *e)
+void dead_letter_encode(struct buf *b, const struct dead_letter *l, uint64_t order)
 {
-	const struct dead_letter *l = &e->letter;
-	const uint64_t words[] = { l->seq, e->order, (uint64_t)l->time_ns, (uint64_t)l->resent_ns };
-	const uint32_t halves[] = { l->deliveries, l->resends, l->bytes, l->cause, (uint32_t)l->group.n,
+	uint32_t cause = l->cause | (l->copy.group ? DEAD_HAS_COPY : 0u);
+	const uint64_t words[] = { l->seq, order, (uint64_t)l->time_ns, (uint64_t)l->resent_ns };
+	const uint32_t halves[] = { l->deliveries, l->resends, l->bytes, cause, (uint32_t)l->group.n,
 		(uint32_t)l->subject.n };
 	for (size_t i = 0; i < COUNT_OF(words); i++) buf_append_le64(b, words[i]);
 	for (size_t i = 0; i < COUNT_OF(halves); i++) buf_append_le32(b, halves[i]);
+	if (l->copy.group) {
+		buf_append_le64(b, l->copy.group);
+		buf_append_le64(b, l->copy.seq);
+	}
 	buf_append_slice(b, l->group);
 	buf_append_slice(b, l->subject);
 	buf_append_slice(b, l->reason);
@@ -26,7 +32,7 @@ void dead_letters_write(const struct dead_letters *d, uint64_t id, struct state_
 {
 	const struct dead_entry *e = sorted_map_get(&d->by_id, id);
 	struct buf value = { 0 };
-	if (e) dead_entry_encode(&value, e);
+	if (e) dead_letter_encode(&value, &e->letter, e->order);
 	state_change_write(batch, 'l', id, e ? buf_slice(&value) : SLICE_NULL);
 	buf_deinit(&value);
 }
@@ -92,6 +98,13 @@ enum err dead_letters_restore(struct dead_letters *d, uint64_t id, struct slice 
 	uint64_t order = le64_get(p + 8), group_n = le32_get(p + 48), subject_n = le32_get(p + 52);
 	uint32_t cause = le32_get(p + 44);
 	struct slice text = slice_from(value, DEAD_LETTER_BYTES);
+	struct dead_copy copy = { 0 };
+	if (cause & DEAD_HAS_COPY) {
+		if (text.n < DEAD_COPY_BYTES || le64_get(text.p) == 0) return ERR_CORRUPT;
+		copy = (struct dead_copy) { le64_get(text.p), le64_get(text.p + 8) };
+		text = slice_from(text, DEAD_COPY_BYTES);
+		cause -= DEAD_HAS_COPY;
+	}
 	if (cause == DEAD_NONE || cause >= DEAD_CAUSE_COUNT || group_n + subject_n > text.n) return ERR_CORRUPT;
 	const struct dead_letter l = { .id = id,
 		.seq = le64_get(p),
@@ -103,7 +116,8 @@ enum err dead_letters_restore(struct dead_letters *d, uint64_t id, struct slice 
 		.bytes = le32_get(p + 40),
 		.group = slice_first(text, group_n),
 		.subject = slice_of(text.p + group_n, subject_n),
-		.reason = slice_from(text, group_n + subject_n) };
+		.reason = slice_from(text, group_n + subject_n),
+		.copy = copy };
 	if (l.seq == 0 || l.seq == UINT64_MAX || !dead_order_is_free(d, order) || dead_entry_find(d, l.group, l.seq))
 		return ERR_CORRUPT;
 	dead_letters_put(d, &l, order);

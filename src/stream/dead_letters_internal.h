@@ -70,9 +70,13 @@ enum dead_op { /* the values are stored */
 	DEAD_OP_JOB_STEP,
 	DEAD_OP_JOB_CANCEL,
 	DEAD_OP_COPIED,
+	DEAD_OP_RESTORE, /* from here on: format level 3 */
+	DEAD_OP_RESTORE_COUNTERS,
+	DEAD_OP_COPY_STORED,
 	DEAD_OP_END
 };
-enum { DEAD_STEP_MAX = 1024 }; /* dead letters that one record examines */
+#define DEAD_RESTORED_ID_MAX ((uint64_t)1 << 62) /* also of an order */
+enum { DEAD_STEP_MAX = 1024 };                   /* dead letters that one record examines */
 /* Builds the payload of a RECORD_DEAD_LETTERS. */
 void dead_record_encode(struct buf *b, enum dead_op op, const uint64_t *numbers, size_t count, struct slice text);
 bool dead_record_is_whole(struct slice payload);
@@ -84,6 +88,7 @@ void dead_letters_apply_rejected(struct machine *m, const struct record *r);
 void dead_letters_forget_message(struct machine *m, uint64_t seq);
 
 /* dead_letters_capture.c */
+void dead_letter_encode(struct buf *b, const struct dead_letter *l, uint64_t order);           /* its value */
 void dead_letters_write(const struct dead_letters *d, uint64_t id, struct state_batch *batch); /* also if it is gone */
 void dead_letters_capture(struct dead_letters *d, struct state_batch *batch, bool all);
 must_check enum err dead_letters_restore_head(struct dead_letters *d, struct slice value);

@@ -100,6 +100,12 @@ enum err dead_letters_propose_copied(struct stream *s, uint64_t id)
 	return dead_op_propose(s, DEAD_OP_COPIED, &id, 1, SLICE_NULL, NULL);
 }
 
+enum err dead_letters_propose_copy(struct stream *s, const struct dead_letter *l, struct stream_req *r)
+{
+	const uint64_t numbers[] = { l->id, (uint64_t)l->time_ns, l->copy.group, l->copy.seq };
+	return dead_op_propose(s, DEAD_OP_COPY_STORED, numbers, COUNT_OF(numbers), SLICE_NULL, r);
+}
+
 /* ---- messages ---- */
 
 enum err dead_letters_propose_rejected(
@@ -206,6 +212,7 @@ void dead_letters_turn_end(struct stream *s)
 	struct dead_letters_leader *l = &s->dead_leader;
 	bool has_step = state->job.state == DEAD_JOB_RUNNING && state->job.action != DEAD_JOB_TO_STATION;
 	if (!s->leading || l->is_in_flight || (state->count == 0 && !has_step)) return;
+	if (s->machine.config.is_restoring) return; /* a dead letter may still wait for its message */
 	if (io_now_ns(s->options.io) < l->not_before_ns) {
 		dead_timer_start(s, 0, l->not_before_ns - io_now_ns(s->options.io));
 		return;

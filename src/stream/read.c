@@ -201,10 +201,11 @@ static bool gather_msg(struct stream_read *r, struct read_work *w, const struct 
 	return true;
 }
 
-static enum err gather_exact(struct stream_read *r, struct record *m)
+/* Collects a message whether or not it is live. */
+static enum err gather_kept(struct stream_read *r, struct record *m)
 {
 	struct slice reason;
-	if (m->seq != r->from || m->kind == RECORD_SKIP || m->flags & RECORD_ERASED) return ERR_CORRUPT;
+	if (m->kind == RECORD_SKIP || m->flags & RECORD_ERASED) return ERR_CORRUPT;
 	if (m->kind == RECORD_REJECTED && !rejected_split(m->headers, &reason, &m->headers)) return ERR_CORRUPT;
 	return gather_msg(r, r->work, m) ? OK : ERR_CORRUPT;
 }
@@ -219,9 +220,11 @@ static enum err gather(struct stream *s, struct stream_read *r, struct entry_vie
 	while (e == OK && !is_full(r, w) && (e = record_next(&records, &m)) == OK) {
 		if (m.seq == 0 || m.seq < r->next || !record_takes_seq(&m)) continue;
 		r->next = m.seq + 1;
-		if (r->is_exact) return gather_exact(r, &m);
-		if (m.kind == RECORD_MSG && stream_is_live(s, m.seq) &&
-			filters_match(r->filters, r->filter_count, m.subject) && !gather_msg(r, w, &m))
+		if (r->is_exact) return m.seq == r->from ? gather_kept(r, &m) : ERR_CORRUPT;
+		if (r->with_dead && dead_letters_hold(&s->machine.dead_letters, m.seq))
+			e = gather_kept(r, &m);
+		else if (m.kind == RECORD_MSG && stream_is_live(s, m.seq) &&
+			 filters_match(r->filters, r->filter_count, m.subject) && !gather_msg(r, w, &m))
 			return ERR_CORRUPT;
 	}
 	return e == ERR_EOF ? OK : e;
@@ -274,6 +277,8 @@ static enum err gather_hot(struct stream *s, struct stream_read *r)
 				      : 0;
 		else if (!r->has_from || before != r->from)
 			seq = stream_next_candidate(s, r->filters, r->filter_count, before, &work);
+		uint64_t held = r->with_dead ? dead_letters_next_seq(&s->machine.dead_letters, before) : 0;
+		if (held && (seq == 0 || held < seq)) seq = held;
 		if (seq == 0) {
 			r->next = s->machine.seqs.last_seq + 1;
 			return OK;

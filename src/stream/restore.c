@@ -37,14 +37,20 @@ enum err stream_restore_skip(struct stream *s, uint64_t *last_seq, uint64_t to, 
 /* The end of the year 2199, in nanoseconds. Later messages must get higher times, without an overflow. */
 #define TIME_MAX_NS 7258118400000000000
 
-enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *req)
+static bool is_restorable_time(int64_t ns) { return ns >= 0 && ns <= TIME_MAX_NS; }
+
+/* Checks the message, and skips the sequences before it. */
+static enum err restore_prepare(struct stream *s, uint64_t *last_seq, const struct stream_msg *m)
 {
 	if (m->seq <= *last_seq || m->seq == UINT64_MAX || m->subject.n == 0) return ERR_INVALID;
-	if (m->time_ns < 0 || m->time_ns > TIME_MAX_NS) return ERR_INVALID;
-	if (m->seq > *last_seq + 1) {
-		enum err e = stream_restore_skip(s, last_seq, m->seq - 1, NULL);
-		if (e != OK) return e;
-	}
+	if (!is_restorable_time(m->time_ns)) return ERR_INVALID;
+	return m->seq > *last_seq + 1 ? stream_restore_skip(s, last_seq, m->seq - 1, NULL) : OK;
+}
+
+enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *req)
+{
+	enum err e = restore_prepare(s, last_seq, m);
+	if (e != OK) return e;
 	struct record r = { .kind = RECORD_MSG,
 		.seq = m->seq,
 		.time_ns = m->time_ns,
@@ -56,7 +62,7 @@ enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct s
 	duplicates_fingerprint_payload(s, &publish);
 	r.trailer = duplicates_trailer(s, &publish, trailer);
 	stream_compress(s, &r);
-	enum err e = add_in_order(s, *last_seq, &r, req);
+	e = add_in_order(s, *last_seq, &r, req);
 	if (e != OK) return e;
 	*last_seq = m->seq;
 	s->inflight.time_ns = s->inflight.time_ns > m->time_ns ? s->inflight.time_ns : m->time_ns;
@@ -67,6 +73,59 @@ enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct s
 	s->inflight.msg_bytes += bytes;
 	inflight_add_subject(s, &publish, m->seq, bytes);
 	limits_add_proposed(s, m->seq, bytes, m->time_ns, &publish);
+	return OK;
+}
+
+/* ---- dead letters ---- */
+
+static enum err dead_restore_propose(
+	struct stream *s, enum dead_op op, const uint64_t *numbers, size_t count, struct slice text)
+{
+	struct buf payload = { 0 };
+	dead_record_encode(&payload, op, numbers, count, text);
+	struct record r = { .kind = RECORD_DEAD_LETTERS, .payload = buf_slice(&payload) };
+	enum err e = stream_add_record(s, &r, NULL, true);
+	buf_deinit(&payload);
+	return e;
+}
+
+enum err dead_letters_restore_counters(struct stream *s, const struct dead_letters_state *state)
+{
+	const uint64_t numbers[] = { state->last_id, state->discarded, state->copied_id };
+	if (state->last_id > DEAD_RESTORED_ID_MAX) return ERR_CORRUPT;
+	return dead_restore_propose(s, DEAD_OP_RESTORE_COUNTERS, numbers, COUNT_OF(numbers), SLICE_NULL);
+}
+
+enum err dead_letters_restore_letter(struct stream *s, const struct dead_letter *l, uint64_t order)
+{
+	struct buf value = { 0 };
+	if (!is_restorable_time(l->time_ns) || !is_restorable_time(l->resent_ns)) return ERR_INVALID;
+	dead_letter_encode(&value, l, order);
+	enum err e =
+		dead_restore_propose(s, DEAD_OP_RESTORE, (const uint64_t[]) { l->id, order }, 2, buf_slice(&value));
+	buf_deinit(&value);
+	return e;
+}
+
+enum err dead_letters_restore_message(
+	struct stream *s, uint64_t *last_seq, const struct stream_msg *m, struct stream_req *req)
+{
+	struct buf headers = { 0 };
+	enum err e = restore_prepare(s, last_seq, m);
+	if (e != OK) return e;
+	buf_append(&headers, (const uint8_t[2]) { 0 }, 2); /* no reason: the dead letters have it */
+	buf_append_slice(&headers, m->header);
+	struct record r = { .kind = RECORD_REJECTED,
+		.seq = m->seq,
+		.time_ns = m->time_ns,
+		.subject = m->subject,
+		.headers = buf_slice(&headers),
+		.payload = m->payload };
+	e = add_in_order(s, *last_seq, &r, req);
+	buf_deinit(&headers);
+	if (e != OK) return e;
+	*last_seq = m->seq;
+	if (m->time_ns > s->inflight.time_ns) s->inflight.time_ns = m->time_ns;
 	return OK;
 }
 

@@ -112,3 +112,41 @@ def test_an_ordered_group_gets_resent_messages_at_once(run):
     good(run("dls", "resend", "s", "--all"))
     assert "has no job to cancel" in good(run("dls", "cancel", "s"))
     assert good(run("consume", "s", "-g", "g")) == "18\n19\n"
+
+
+def test_an_interrupted_copy_is_completed_without_duplicates_however_late(run, server):
+    """The target forgets message ids after 100 ms. Its schema stops the first copy half-way."""
+    texts = [str(i) for i in range(6)]
+    good(run("station", "add", "orders", "--dead-letters", "all", "--retention", "messages", "--max-msgs", "1", "--group", "g"))
+    good(run("station", "add", "failed", "--dedup", "100ms"))
+    good(run("produce", "orders", input="\n".join([*texts, "stays"])))
+    good(run("schema", "add", "small", "-", "--type", "json", input='{"maximum": 2}'))
+    good(run("schema", "attach", "small", "failed"))
+    code, out, _ = run("dls", "copy", "orders", "failed", "--all")
+    assert (code, out.count("is copied")) == (1, 3)
+    good(run("schema", "detach", "failed"))
+
+    def forget_ids():
+        good(run("produce", "failed", "mark", "--id", "mark"))
+        before = lines(run("station", "info", "failed", "-j"))[0]["state"]["last_seq"]
+        until(lambda: good(run("produce", "failed", "mark", "--id", "mark")) is not None
+              and lines(run("station", "info", "failed", "-j"))[0]["state"]["last_seq"] > before, "the end of the duplicate window")
+
+    def copies():
+        return [text for text in good(run("consume", "failed", "--from", "first")).split() if text != "mark"]
+
+    server.again()
+    forget_ids()
+    report = lines(run("dls", "copy", "orders", "failed", "--all", "-j"))
+    assert [(x["id"], x["seq"]) for x in report if x.get("duplicate")] == [(1, 1), (2, 2), (3, 3)]
+    assert server.stop() == 0
+    server.start()
+    forget_ids()
+    assert good(run("dls", "copy", "orders", "failed", "--all")).count("was copied before") == 6
+    assert copies() == texts
+    good(run("dls", "copy", "orders", "failed", "--all", "--again"))
+    assert copies() == texts * 2
+    good(run("station", "rm", "failed", "-y"))
+    good(run("station", "add", "failed"))
+    good(run("dls", "copy", "orders", "failed", "--all"))
+    assert copies() == texts

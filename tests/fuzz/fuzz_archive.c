@@ -21,6 +21,22 @@ static void read_state(struct slice text)
 	consumer_backup_deinit(&b);
 }
 
+static void read_dead_letter(struct slice text)
+{
+	struct archive_dead_letter a, again;
+	struct buf encoded = { 0 };
+	struct slice rest = text;
+	(void)!archive_dead_counters_decode(text, &(struct dead_letters_state) { 0 });
+	if (!archive_dead_letter_take(&rest, &a)) return;
+	check_inside(a.letter.group, text);
+	check_inside(a.letter.reason, text);
+	archive_dead_letter_encode(&encoded, &a);
+	rest = buf_slice(&encoded);
+	bool is_valid = archive_dead_letter_take(&rest, &again);
+	ASSERT(is_valid && rest.n == 0 && again.letter.id == a.letter.id && again.order == a.order);
+	buf_deinit(&encoded);
+}
+
 static void read_items(struct slice in)
 {
 	struct archive a = { .stream = "S" };
@@ -32,6 +48,7 @@ static void read_items(struct slice in)
 		check_inside(item.msg.header, in);
 		check_inside(item.msg.payload, in);
 		if (item.kind == ARCHIVE_CONSUMER_STATE) read_state(item.text);
+		if (item.kind == ARCHIVE_DEAD_LETTER) read_dead_letter(item.text);
 		if (item.kind == ARCHIVE_END) break;
 	}
 }
@@ -58,6 +75,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	} else {
 		read_items(in);
 		read_state(in);
+		read_dead_letter(in);
 	}
 	buf_deinit(&raw);
 	mem_free(copy);

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Dead letters in cluster_sim. A client publishes to the stream D, which has a small limit and a schema. It
- * acknowledges, refuses or ignores deliveries, acknowledges some late, and resends dead letters. In the end it refuses
+ * acknowledges, refuses or ignores deliveries, acknowledges some late, and resends and copies dead letters. In the end it refuses
  * everything, and each replica is checked:
  *
  *   BOTH       no message with a confirmed ack is a dead letter
  *   VANISHED   each message that got an answer was acknowledged, or can be read as a dead letter
  *   DIVERGED   the replicas have the same state
- *   UNCOPIED   the stream F, which copy_to of D names, has the message of each dead letter
+ *   UNCOPIED   the stream F, which copy_to of D names, has the message of each dead letter, and each copy that a
+ *              dead letter records
  *   RECOPIED   and has no dead letter twice */
 #include "sim/cluster_world.h"
 
@@ -25,8 +26,9 @@ struct dead_world {
 	struct buf late_reply;            /* of an earlier delivery */
 	uint64_t late_seq, late_message;
 	bool is_pulling;
-	uint16_t copies[DEAD_SEQS_MAX]; /* by the id of a dead letter: 1 + the message in F; 0: none */
-	int64_t latest_wall_ns;         /* of any node, while there were faults */
+	uint16_t copies[DEAD_SEQS_MAX];       /* by the id of a dead letter: 1 + the message in F; 0: none */
+	uint16_t asked_copies[DEAD_SEQS_MAX]; /* by the sequence in F: the id of a DLS.COPY; 0: none */
+	int64_t latest_wall_ns;               /* of any node, while there were faults */
 };
 
 static uint64_t dead_message_of(struct slice payload)
@@ -128,6 +130,18 @@ static void dead_resend(struct dead_world *d)
 	buf_deinit(&body);
 }
 
+static void dead_on_copy_answer(struct peer_call *c, const struct wire_op *op) { (void)c, (void)op; }
+
+static void dead_copy(struct dead_world *d)
+{
+	struct buf body = { 0 };
+	buf_printf(&body, "{\"subject\":\"F.asked\",\"once\":true,\"id\":%u}",
+		1 + (unsigned)sim_below(d->world->sim, d->message_count + 1));
+	(void)peer_call(
+		&d->peer, SLICE("$JS.API.DLS.COPY.D"), SLICE_NULL, buf_slice(&body), CALL_NS, dead_on_copy_answer, 0);
+	buf_deinit(&body);
+}
+
 void dead_world_step(struct dead_world *d)
 {
 	struct world *w = d->world;
@@ -142,6 +156,7 @@ void dead_world_step(struct dead_world *d)
 	if (d->in_flight < DEAD_WINDOW && d->message_count < DEAD_MSGS_MAX && sim_chance(w->sim, PPM / 8))
 		dead_publish(d);
 	if (sim_chance(w->sim, PPM / 80)) dead_resend(d);
+	if (sim_chance(w->sim, PPM / 80)) dead_copy(d);
 	if (!d->late_reply.n || !sim_chance(w->sim, PPM / 100)) return;
 	dead_ack(d, buf_slice(&d->late_reply), d->late_seq, d->late_message);
 	buf_clear(&d->late_reply);
@@ -197,11 +212,11 @@ static bool dead_letters_await_copy(const struct dead_letters *letters)
 	return l.id != 0;
 }
 
-/* Returns the machine that leads the stream F, or NULL. */
-static struct machine *dead_copies_leader(struct world *w)
+/* Returns the machine that leads the stream, or NULL. */
+static struct machine *dead_leader_of(struct world *w, const char *name)
 {
 	for (unsigned i = 0; i < w->machine_count; i++) {
-		const struct stream *s = replica_of(&w->machines[i], "F");
+		const struct stream *s = replica_of(&w->machines[i], name);
 		if (s && stream_is_leader(s)) return &w->machines[i];
 	}
 	return NULL;
@@ -229,7 +244,7 @@ static bool dead_world_lacks(struct world *w, struct buf *what)
 		leaders += stream_is_leader(s);
 	}
 	if (!what->n && (count != 3 || leaders != 1)) buf_printf(what, "REPLICAS: D has %u, %u lead", count, leaders);
-	if (!what->n && !dead_copies_leader(w)) buf_append_str(what, "STUCK: F has no leader");
+	if (!what->n && !dead_leader_of(w, "F")) buf_append_str(what, "STUCK: F has no leader");
 	return what->n > 0;
 }
 
@@ -241,6 +256,10 @@ static void dead_note_copy(struct dead_world *d, const struct stream_msg *m)
 			d->world, "UNCOPIED: sequence %llu of F names no dead letter", (unsigned long long)m->seq);
 		return;
 	}
+	if (slice_eq(m->subject, SLICE("F.asked"))) {
+		d->asked_copies[m->seq % DEAD_SEQS_MAX] = (uint16_t)id;
+		return;
+	}
 	if (d->copies[id]) world_violated(d->world, "RECOPIED: F has dead letter %llu twice", (unsigned long long)id);
 	d->copies[id] = (uint16_t)(1 + dead_message_of(m->payload));
 	sim_count(d->world->sim, "dead letter copied");
@@ -248,7 +267,7 @@ static void dead_note_copy(struct dead_world *d, const struct stream_msg *m)
 
 static void dead_read_copies(struct dead_world *d)
 {
-	struct machine *m = dead_copies_leader(d->world);
+	struct machine *m = dead_leader_of(d->world, "F");
 	struct stream *s = replica_of(m, "F");
 	struct stream_state st;
 	stream_state(s, &st);
@@ -265,19 +284,26 @@ static void dead_read_copies(struct dead_world *d)
 	}
 }
 
+static void dead_audit_acks(struct dead_world *d, const struct machine *m)
+{
+	const struct dead_letters *letters = stream_dead_letters(replica_of(m, "D"));
+	for (uint64_t seq = 1; seq < DEAD_SEQS_MAX; seq++)
+		if (d->is_confirmed[seq] && dead_letters_hold(letters, seq))
+			world_violated(d->world, "BOTH: sequence %llu of D is acknowledged and a dead letter",
+				(unsigned long long)seq);
+}
+
 static void dead_audit_replica(struct dead_world *d, struct machine *m, struct stream *s)
 {
 	struct world *w = d->world;
 	bool is_dead[DEAD_MSGS_MAX] = { false };
+	dead_audit_acks(d, m);
 	for (uint64_t from = 1; from && !w->violation[0];) {
 		struct dead_letter l = { 0 };
 		from = dead_letters_list(
 			stream_dead_letters(s), &(struct dead_letter_filter) { 0 }, from, 1, dead_note_letter, &l);
 		struct stream_read read = { .from = l.seq, .is_exact = true, .max_msgs = 1 };
 		if (!l.id) break;
-		if (l.seq < DEAD_SEQS_MAX && d->is_confirmed[l.seq])
-			world_violated(w, "BOTH: sequence %llu of D is acknowledged and a dead letter",
-				(unsigned long long)l.seq);
 		if (!replica_read(m, s, &read)) {
 			world_violated(w, "VANISHED: n%u cannot read dead letter %llu", sim_node_index(m->sim),
 				(unsigned long long)l.id);
@@ -287,6 +313,10 @@ static void dead_audit_replica(struct dead_world *d, struct machine *m, struct s
 		is_dead[message] = true;
 		if (l.id >= DEAD_SEQS_MAX || d->copies[l.id] != 1 + message)
 			world_violated(w, "UNCOPIED: F lacks dead letter %llu", (unsigned long long)l.id);
+		if (l.copy.group && d->asked_copies[l.copy.seq % DEAD_SEQS_MAX] != l.id)
+			world_violated(
+				w, "UNCOPIED: dead letter %llu records a copy that F lacks", (unsigned long long)l.id);
+		if (l.copy.group) sim_count(w->sim, "dead letter with a recorded copy");
 		stream_read_release(&read);
 		static const char *const counted[DEAD_CAUSE_COUNT] = { "", "dead letter: max_deliver",
 			"dead letter: refused", "dead letter: schema", "dead letter: expired" };
@@ -310,6 +340,8 @@ static void dead_world_await_clocks(struct dead_world *d)
 void dead_world_audit(struct dead_world *d)
 {
 	dead_world_await_clocks(d);
+	const struct machine *leader = dead_leader_of(d->world, "D");
+	if (leader) dead_audit_acks(d, leader); /* early too: such a dead letter may keep the consumer from finishing */
 	world_await(d->world, true, dead_world_lacks);
 	if (d->world->violation[0]) return;
 	dead_read_copies(d);

@@ -386,6 +386,7 @@ static const struct batch_floor floors[] = {
 	{ "dead letter: schema", 1 },
 	{ "dead letter: expired", 1 },
 	{ "dead letter copied", 10 },
+	{ "dead letter with a recorded copy", 1 },
 	{ "fault: crash", 1 },
 	{ "fault: power loss on all", 0.1 },
 	{ "fault: orderly stop", 0.5 },
@@ -408,10 +409,10 @@ static const struct batch_bug bugs[] = {
 	{ "bug_s21a_unconfirmed", 10, SCENARIO_MOVED },
 	{ "bug_s24_any_survivor", 10, SCENARIO_MAJORITY_LOST },
 	{ "bug_dead_letter_not_replayed", 5, SCENARIO_DEAD_LETTERS },
-	{ "bug_dead_letter_outlives_ack", 5, SCENARIO_DEAD_LETTERS },
+	{ "bug_dead_letter_outlives_ack", 10, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_compacted", 20, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_moved_early", 5, SCENARIO_DEAD_LETTERS },
-	{ "bug_dead_letter_copy_unconfirmed", 5, SCENARIO_DEAD_LETTERS },
+	{ "bug_dead_letter_copy_unconfirmed", 10, SCENARIO_DEAD_LETTERS },
 	{ "bug_schema_skipped_while_compiling", 40, SCENARIO_SCHEMAS },
 };
 

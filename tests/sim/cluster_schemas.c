@@ -175,7 +175,9 @@ void schema_world_step(struct schema_world *sw)
 	owner_step(sw);
 	for (struct schema_producer *p = sw->producers; p < sw->producers + PRODUCERS; p++) {
 		client_step(w, &p->peer);
-		if (w->is_ending || !p->peer.has_greeted || !sim_chance(w->sim, PPM / 20)) continue;
+		bool is_activating = sw->is_asking && sw->fact < CLASSES; /* so that messages meet the compilation */
+		if (w->is_ending || !p->peer.has_greeted || !sim_chance(w->sim, is_activating ? PPM : PPM / 20))
+			continue;
 		for (uint64_t burst = 1 + sim_below(w->sim, 3); burst > 0 && p->in_flight < IN_FLIGHT_MAX; burst--)
 			producer_send(sw, p);
 	}

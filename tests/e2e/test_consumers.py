@@ -293,7 +293,8 @@ async def test_retention_becomes_interest_and_limits_again(nc):
 @pytest.mark.thebes  # and nats-server from 2.10 on
 async def test_acks_on_their_way_while_the_retention_changes(nc):
     for _ in range(10):
-        await stream(nc, 200)
+        await stream(nc, 0)
+        await asyncio.gather(*(nc.request("s.a", b"", timeout=30) for _ in range(200)))  # they share their syncs
         await consumer(nc)
         sub = await pull(nc, batch=200)
         got = [await sub.next_msg(timeout=5) for _ in range(200)]

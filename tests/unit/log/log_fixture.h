@@ -155,7 +155,8 @@ static inline void fixture_kill(struct fixture *f)
 {
 	io_turn_hook_remove(f->io, &f->hook);
 	f->log->is_dead = true;
-	io_uv_run(f->io); /* until the workers are done */
+	io_timer_stop(f->io, &f->log->checkpoints.compact.rest); /* as the next turn would: the loop waits for timers */
+	io_uv_run(f->io);                                        /* until the workers are done */
 	assert_int_equal(f->log->jobs, 0);
 	log_free(f->log);
 	f->log = NULL;

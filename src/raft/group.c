@@ -453,6 +453,7 @@ static bool group_is_idle(struct group *g)
 		struct follower *f = follower_find(g, s->id);
 		if (s->role == RAFT_SPARE || !f || f->match != g->last || set_peer_is_down(g->set, s->id)) return false;
 		if (f->is_unheard || f->needs_snapshot || f->is_in_doubt) return false;
+		if (f->snapshot_send) return false; /* only ticks end it, and other groups wait for its place */
 	}
 	return true;
 }

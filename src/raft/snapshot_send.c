@@ -341,7 +341,8 @@ void snapshot_send_answer(struct follower *p, const struct frame_install_answer 
 			p->snapshot_after_ms = f->received_ms + g->set->options.election_ms;
 		uint64_t keep_from_index = g->keep_from_index;
 		snapshot_send_stop(p);
-		catchup_start(g, p);
+		/* A follower that has every entry would refuse the next snapshot too, without end. */
+		if (p->needs_snapshot || !p->acked || p->match < g->last) catchup_start(g, p);
 		/* Until the follower acknowledges an entry, keep the old limit: the new one is not known. */
 		if (whole && p->backfill && (!g->keep_from_index || keep_from_index < g->keep_from_index))
 			g->keep_from_index = keep_from_index;

@@ -275,6 +275,61 @@ static void test_trim_while_applying(void **state)
 	shut(&x); /* mem_log asserts it */
 }
 
+static bool drop_begin(struct fixture *f, const struct frame *frame, unsigned from, unsigned to)
+{
+	(void)f, (void)from, (void)to;
+	return frame->kind == FRAME_INSTALL_BEGIN;
+}
+
+/* Entries have brought the follower up to date, and the BEGIN of its snapshot is lost. A node sends only a few snapshots
+ * at a time, so one that never ends would keep other groups from being refilled. */
+static void test_needless_snapshot_ends_before_quiescing(void **state)
+{
+	struct scene x;
+	struct raft_options quiescing = small;
+	(void)state;
+	quiescing.quiesce_heartbeats = 2;
+	open(&x, &quiescing, true, 300);
+	fixture_start(&x.f, x.late->index);
+	assert_true(fixture_until(&x.f, fixture_all_applied, 20000));
+	struct group *g = x.leader->chain.group;
+	x.f.drop = drop_begin;
+	snapshot_send_start(g, follower_find(g, replica_id(x.late)));
+	fixture_fill(&x.f, x.leader, 1);
+	fixture_run(&x.f, 100);
+	assert_int_equal(x.leader->groups.snapshot_send_count, 1);
+	x.f.drop = NULL;
+	fixture_run(&x.f, 20000);
+	assert_true(g->clock.is_quiesced);
+	assert_int_equal(x.leader->groups.snapshot_send_count, 0);
+	shut(&x);
+}
+
+/* The follower refuses the snapshot because it has every entry, and the leader's log has dropped them all. */
+static void test_refused_snapshot_is_not_repeated(void **state)
+{
+	struct scene x;
+	(void)state;
+	open(&x, &small, true, 300);
+	fixture_start(&x.f, x.late->index);
+	assert_true(fixture_until(&x.f, fixture_all_applied, 20000));
+	struct group *g = x.leader->chain.group;
+	fixture_fill(&x.f, x.leader, 1);
+	assert_true(fixture_until(&x.f, fixture_all_applied, 2000));
+	group_trim(g, g->last + 1);
+	log_checkpoint_now(x.leader->log, NULL);
+	log_vote(g->log, g->term, g->vote, NULL); /* the simulated log begins a checkpoint after a write */
+	fixture_run(&x.f, 2000);
+	struct log_group_info info;
+	log_group_info(g->log, &info);
+	assert_true(info.first_index > g->last);
+	uint64_t before = x.leader->diag.counter[COUNTER_raft_refills];
+	snapshot_send_start(g, follower_find(g, replica_id(x.late)));
+	fixture_run(&x.f, 2000);
+	assert_int_equal(x.leader->diag.counter[COUNTER_raft_refills], before + 1);
+	shut(&x);
+}
+
 int main(void)
 {
 	static const struct CMUnitTest tests[] = {
@@ -287,6 +342,8 @@ int main(void)
 		cmocka_unit_test(test_install_interrupted),
 		cmocka_unit_test(test_stale_answer),
 		cmocka_unit_test(test_trim_while_applying),
+		cmocka_unit_test(test_refused_snapshot_is_not_repeated),
+		cmocka_unit_test(test_needless_snapshot_ends_before_quiescing),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -26,8 +26,10 @@ struct io_file;
 
 /* ---- clock and randomness (loop thread; the clocks also from workers) ---- */
 
-uint64_t io_now_ns(struct io *io);                /* monotonic; on the loop read once a turn */
-uint64_t io_now_precise_ns(struct io *io);        /* monotonic, read at each call: for measurements */
+uint64_t io_now_ns(struct io *io);         /* monotonic; on the loop read once a turn */
+uint64_t io_now_precise_ns(struct io *io); /* monotonic, read at each call: for measurements */
+/* Returns the time at which this turn began. Unlike io_now_ns, it stays the same when timers fire. Loop thread only. */
+uint64_t io_turn_start_ns(struct io *io);
 int64_t io_wall_ns(struct io *io);                /* since 1970; may jump in either direction */
 void io_random(struct io *io, void *p, size_t n); /* unpredictable in production, seeded in the simulator */
 uint64_t io_random_u64(struct io *io);

@@ -62,6 +62,7 @@ struct io {
 	struct list tasks;      /* of io_task.link */
 	struct list hooks;      /* of io_turn_hook.link */
 	struct list *hook_next; /* borrowed while hooks run: the next hook */
+	uint64_t turn_start_ns; /* 0 if the clock stands still during a turn */
 	bool is_in_turn;        /* set by the implementation while events are handled */
 	bool is_dead;           /* the simulated process has died: nothing can be armed or deferred */
 };

@@ -118,6 +118,7 @@ void io_kill(struct io *io)
 
 uint64_t io_now_ns(struct io *io) { return io->ops->now_ns(io); }
 uint64_t io_now_precise_ns(struct io *io) { return io->ops->now_precise_ns(io); }
+uint64_t io_turn_start_ns(struct io *io) { return io->turn_start_ns ? io->turn_start_ns : io_now_ns(io); }
 int64_t io_wall_ns(struct io *io) { return io->ops->wall_ns(io); }
 void io_random(struct io *io, void *p, size_t n) { io->ops->random(io, p, n); }
 

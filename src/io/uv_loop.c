@@ -140,7 +140,7 @@ void uv_io_enter(struct uv_io *u)
 {
 	if (u->io.is_in_turn) return;
 	u->io.is_in_turn = true;
-	u->now_ns = uv_hrtime();
+	u->io.turn_start_ns = u->now_ns = uv_hrtime();
 }
 
 static void uv_loop_on_timer(uv_timer_t *timer)

@@ -29,7 +29,7 @@ static void node_turn_end(struct io_turn_hook *h)
 	log_sink_turn_end(n->log);
 	diag_count(&n->diag, COUNTER_turns);
 	malloc_trim_turn_end(n);
-	diag_measure(&n->diag, HISTOGRAM_loop_lag, io_now_precise_ns(n->io) - n->diag.now_ns);
+	diag_measure(&n->diag, HISTOGRAM_loop_lag, io_now_precise_ns(n->io) - io_turn_start_ns(n->io));
 	if (n->state >= NODE_LAME) node_stop_step(n);
 }
 

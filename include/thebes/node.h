@@ -49,7 +49,7 @@ struct node_host {
 	enum err (*resolve)(
 		void *arg, const char *host, uint16_t port, struct io_addr *out, unsigned max, unsigned *count);
 	void (*usage)(void *arg, struct http_usage *out);
-	/* Returns freed memory to the kernel. Called after a busy period. */
+	/* Returns freed memory to the kernel. Called on a worker, after a busy period. */
 	void (*malloc_trim)(void *arg);
 	void (*ready)(void *arg);                  /* clients can connect from now on */
 	void (*stopped)(void *arg, int exit_code); /* required; the node's last call */
@@ -65,6 +65,8 @@ enum node_state { NODE_NEW, NODE_STARTING, NODE_SERVING, NODE_LAME, NODE_STOPPIN
 
 struct node_malloc_trim {
 	struct io_timer timer;
+	struct io_job job;
+	bool is_running;                  /* the job */
 	uint64_t work_seen, work_trimmed; /* when the timer was set, and when memory was last returned */
 };
 

@@ -3,7 +3,10 @@
  * still in use, so a server would stay large after one burst. During work nothing is returned, because it would be
  * needed again at once.
  *
- *   much work since the last time ──> a timer every second ──little work in it──> host->malloc_trim */
+ *   much work since the last time ──> a timer every second ──little work in it──> host->malloc_trim
+ *
+ * That takes tens of milliseconds for some hundred MiB, so a worker calls it. The loop then waits at most for the part
+ * that concerns its own arena. */
 #include "node_internal.h"
 
 enum { WORK_MUCH = 1000, WORK_LITTLE = 100 };
@@ -22,16 +25,30 @@ static void malloc_trim_check_later(struct node *n)
 	io_timer_start(n->io, &g->timer, CHECK_INTERVAL_NS);
 }
 
+static void malloc_trim_run(struct io_job *job)
+{
+	const struct node_host *host = CONTAINER_OF(job, struct node, malloc_trim.job)->host;
+	host->malloc_trim(host->arg);
+}
+
+static void malloc_trim_done(struct io_job *job)
+{
+	CONTAINER_OF(job, struct node_malloc_trim, job)->is_running = false;
+}
+
 static void malloc_trim_fired(struct io_timer *t)
 {
 	struct node *n = CONTAINER_OF(t, struct node, malloc_trim.timer);
 	uint64_t work = malloc_trim_work(n);
-	if (work - n->malloc_trim.work_seen > WORK_LITTLE) {
+	if (n->state >= NODE_STOPPING) return;
+	if (work - n->malloc_trim.work_seen > WORK_LITTLE || n->malloc_trim.is_running) {
 		malloc_trim_check_later(n);
 		return;
 	}
 	n->malloc_trim.work_trimmed = work;
-	n->host->malloc_trim(n->host->arg);
+	n->malloc_trim.is_running = true;
+	n->malloc_trim.job = (struct io_job) { .run = malloc_trim_run, .done = malloc_trim_done };
+	io_job_submit(n->io, IO_LANE_CPU, &n->malloc_trim.job);
 }
 
 void malloc_trim_begin(struct node *n)

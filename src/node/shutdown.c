@@ -71,7 +71,7 @@ void node_stop_step(struct node *n)
 	bool is_gone = n->clients.count == 0 && n->http_is_closed && !n->listener.inner && n->net.conn_count == 0;
 	if (!is_gone || !memphis_is_closed(n->memphis) || !cluster_is_closed(&n->cluster) ||
 		!jetstream_is_closed(&n->jetstream) || !auth_is_idle(&n->auth) || n->reload ||
-		!log_sink_is_idle(n->log))
+		n->malloc_trim.is_running || !log_sink_is_idle(n->log))
 		return;
 	if (n->net.lingering_count > 0) {
 		net_abort_lingering(&n->net);

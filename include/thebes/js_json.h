@@ -14,8 +14,15 @@
 
 struct json_t; /* jansson's */
 
+enum { JS_JSON_SMALL_BYTES = 16 * 1024 }; /* takes less than 0.5 ms to parse, whatever it contains */
+
 /* Returns the object in `text`; the caller releases it. Returns NULL with *e set to 10025 if there is none. */
 must_check struct json_t *js_json_load(struct slice text, struct js_error *e);
+/* The same for a request that may carry a schema or a message. Beyond JS_JSON_SMALL_BYTES it may have at most 4,096
+ * values, so that its time depends only on the length of its strings. */
+must_check struct json_t *js_json_load_with_text(struct slice text, struct js_error *e);
+/* Returns the value in a reply of the API, whose strings may contain NUL; the caller releases it. NULL if it is invalid. */
+must_check struct json_t *js_json_load_reply(struct slice text);
 /* Reads an integer from 0 to 2^64 - 1. Returns false if the value is anything else. */
 must_check bool js_json_u64(const struct json_t *v, uint64_t *out);
 /* Reads an RFC 3339 time as nanoseconds since 1970. Times that do not fit, such as the smallest and largest times of .NET

@@ -223,6 +223,9 @@ bool header_append(struct buf *b, struct slice key, struct slice value);
 
 /* Appends the text as a JSON string. Each invalid UTF-8 byte becomes U+FFFD, as in Go's encoder. */
 void json_string_print(struct buf *to, struct slice text);
+/* Appends the text of the JSON string whose quote is the first byte of *in, repaired as by json_repair, and moves *in
+ * behind the string. Returns false if the string is invalid. */
+must_check bool json_string_parse(struct slice *in, struct buf *to);
 /* Appends the JSON with U+FFFD in place of each invalid UTF-8 byte and each \uXXXX that is half of a surrogate pair, as
  * Go's decoder does. jansson would reject the whole JSON. */
 void json_repair(struct buf *to, struct slice json);

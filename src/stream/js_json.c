@@ -5,6 +5,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "js_json_large.h"
 #include "thebes/wire.h"
 
 /* ---- integers from 2^63 on: jansson has none, so they are a pair of halves here; nothing else is a pair where a
@@ -92,6 +93,25 @@ static json_t *load_repaired(struct slice text, json_error_t *where)
 }
 
 /* ---- requests ---- */
+
+enum { VALUES_WITH_TEXT_MAX = 4096 };
+
+json_t *js_json_load_with_text(struct slice text, struct js_error *e)
+{
+	if (text.n <= JS_JSON_SMALL_BYTES) return js_json_load(text, e);
+	json_t *root = js_json_parse_large(text, (struct js_json_rules) { .values_max = VALUES_WITH_TEXT_MAX }, e);
+	if (!root || json_is_object(root)) return root;
+	json_decref(root);
+	(void)js_error_set(e, JS_INVALID_JSON, "an object is expected");
+	return NULL;
+}
+
+json_t *js_json_load_reply(struct slice text)
+{
+	struct js_error ignored;
+	return js_json_parse_large(
+		text, (struct js_json_rules) { .values_max = SIZE_MAX, .allows_nul = true }, &ignored);
+}
 
 json_t *js_json_load(struct slice text, struct js_error *e)
 {

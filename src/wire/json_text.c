@@ -5,52 +5,148 @@
 
 static const char replacement[] = "\xef\xbf\xbd"; /* U+FFFD */
 
-/* ---- printing ---- */
+/* Texts are converted in pieces, so that the space for the longest possible result can be reserved at once. */
+enum { PIECE_BYTES = 4096, ESCAPE_BYTES_MAX = 6 };
 
-static bool is_plain(struct slice s)
+static bool is_hex(uint8_t c) { return (c >= '0' && c <= '9') || ((c | 0x20) >= 'a' && (c | 0x20) <= 'f'); }
+static bool is_plain(uint8_t c) { return c >= 0x20 && c < 0x80 && c != '"' && c != '\\'; }
+
+/* Returns true if all eight bytes are plain. A byte that is too small, or 0 after the xor, borrows its highest bit. */
+static inline bool is_plain_word(uint64_t word)
 {
-	for (size_t i = 0; i < s.n; i++)
-		if (s.p[i] < 0x20 || s.p[i] > 0x7e || s.p[i] == '"' || s.p[i] == '\\') return false;
-	return true;
+	const uint64_t ones = UINT64_MAX / 255;
+	uint64_t borrows = (word - ones * 0x20) | ((word ^ ones * '"') - ones) | ((word ^ ones * '\\') - ones);
+	return ((word | borrows) & ones * 0x80) == 0;
 }
 
-static void rune_print(struct buf *to, uint32_t rune, struct slice bytes)
+/* Copies the plain bytes at *in, and advances both pointers. */
+static inline void plain_copy(uint8_t **out, const uint8_t **in, const uint8_t *end)
 {
-	if (rune == '"' || rune == '\\') buf_append_byte(to, '\\');
-	if (rune == '\n')
-		buf_append_str(to, "\\n");
-	else if (rune == '\r')
-		buf_append_str(to, "\\r");
-	else if (rune == '\t')
-		buf_append_str(to, "\\t");
-	else if (rune < 0x20)
-		buf_printf(to, "\\u%04x", rune);
-	else
-		buf_append_slice(to, bytes);
+	for (; end - *in >= 8 && is_plain_word(le64_get(*in)); *in += 8, *out += 8) memcpy(*out, *in, 8);
+	while (*in < end && is_plain(**in)) *(*out)++ = *(*in)++;
+}
+
+/* Copies the character at *in, which is not ASCII, and advances both pointers. */
+static inline void rune_copy(uint8_t **out, const uint8_t **in, const uint8_t *end)
+{
+	uint32_t rune;
+	size_t n = utf8_next(slice_of(*in, (size_t)(end - *in)), &rune);
+	const uint8_t *from = n ? *in : (const uint8_t *)replacement;
+	*in += n ? n : 1;
+	for (n = n ? n : sizeof replacement - 1; n > 0; n--) *(*out)++ = *from++;
+}
+
+/* ---- printing ---- */
+
+static uint8_t *escape_print(uint8_t *out, uint8_t c)
+{
+	static const uint8_t letters[128] = { ['"'] = '"', ['\\'] = '\\', ['\n'] = 'n', ['\r'] = 'r', ['\t'] = 't' };
+	*out++ = '\\';
+	*out++ = letters[c] ? letters[c] : 'u';
+	if (letters[c]) return out;
+	*out++ = '0';
+	*out++ = '0';
+	*out++ = (uint8_t)('0' + (c >> 4));
+	*out++ = (uint8_t) "0123456789abcdef"[c & 15];
+	return out;
 }
 
 void json_string_print(struct buf *to, struct slice text)
 {
 	buf_append_byte(to, '"');
-	if (is_plain(text)) { /* nearly always true; a reply may have a hundred thousand texts */
-		buf_append_slice(to, text);
-		text = SLICE_NULL;
-	}
-	for (size_t at = 0; at < text.n;) {
-		uint32_t rune;
-		size_t n = utf8_next(slice_from(text, at), &rune);
-		if (n)
-			rune_print(to, rune, slice_of(text.p + at, n));
-		else
-			buf_append_str(to, replacement);
-		at += n ? n : 1;
+	while (text.n) {
+		size_t piece = size_min(text.n, PIECE_BYTES);
+		const uint8_t *in = text.p;
+		uint8_t *out = buf_reserve(to, piece * ESCAPE_BYTES_MAX);
+		while (in < text.p + piece) {
+			if (is_plain(*in))
+				plain_copy(&out, &in, text.p + piece);
+			else if (*in < 0x80)
+				out = escape_print(out, *in++);
+			else
+				rune_copy(&out, &in, text.p + text.n);
+		}
+		to->n = (size_t)(out - to->p);
+		text = slice_from(text, (size_t)(in - text.p));
 	}
 	buf_append_byte(to, '"');
 }
 
-/* ---- repairing ---- */
+/* ---- parsing ---- */
 
-static bool is_hex(uint8_t c) { return (c >= '0' && c <= '9') || ((c | 0x20) >= 'a' && (c | 0x20) <= 'f'); }
+/* Returns the number of the \uXXXX at p, or -1. */
+static int32_t code_unit_parse(const uint8_t *p, const uint8_t *end)
+{
+	int32_t unit = 0;
+	if (end - p < 6 || p[0] != '\\' || p[1] != 'u') return -1;
+	for (int i = 2; i < 6; i++) {
+		if (!is_hex(p[i])) return -1;
+		unit = unit << 4 | (p[i] <= '9' ? p[i] - '0' : (p[i] | 0x20) - 'a' + 10);
+	}
+	return unit;
+}
+
+static uint8_t *rune_encode(uint8_t *out, uint32_t rune)
+{
+	static const uint8_t leads[] = { 0, 0xc0, 0xe0, 0xf0 };
+	int more = (rune >= 0x80) + (rune >= 0x800) + (rune >= 0x10000);
+	*out++ = (uint8_t)(leads[more] | rune >> 6 * more);
+	while (more-- > 0) *out++ = (uint8_t)(0x80 | (rune >> 6 * more & 0x3f));
+	return out;
+}
+
+/* Decodes the escape at *in, and advances both pointers. Returns false if it is invalid. */
+static inline bool escape_parse(uint8_t **out, const uint8_t **in, const uint8_t *end)
+{
+	static const uint8_t bytes[256] = { ['"'] = '"',
+		['\\'] = '\\',
+		['/'] = '/',
+		['b'] = '\b',
+		['f'] = '\f',
+		['n'] = '\n',
+		['r'] = '\r',
+		['t'] = '\t' };
+	if (end - *in >= 2 && bytes[(*in)[1]]) {
+		*(*out)++ = bytes[(*in)[1]];
+		*in += 2;
+		return true;
+	}
+	int32_t rune = code_unit_parse(*in, end);
+	if (rune < 0) return false;
+	*in += 6;
+	int32_t second = (rune & 0xfc00) == 0xd800 ? code_unit_parse(*in, end) : -1;
+	if (second >= 0xdc00 && second <= 0xdfff) {
+		rune = 0x10000 + ((rune & 0x3ff) << 10 | (second & 0x3ff));
+		*in += 6;
+	} else if ((rune & 0xf800) == 0xd800) {
+		rune = 0xfffd;
+	}
+	*out = rune_encode(*out, (uint32_t)rune);
+	return true;
+}
+
+bool json_string_parse(struct slice *text, struct buf *to)
+{
+	const uint8_t *in = text->p + 1, *end = text->p + text->n;
+	while (in < end && *in != '"') {
+		size_t piece = size_min((size_t)(end - in), PIECE_BYTES);
+		uint8_t *out = buf_reserve(to, piece * ESCAPE_BYTES_MAX);
+		for (const uint8_t *piece_end = in + piece; in < piece_end && *in != '"';) {
+			if (is_plain(*in))
+				plain_copy(&out, &in, piece_end);
+			else if (*in >= 0x80)
+				rune_copy(&out, &in, end);
+			else if (*in != '\\' || !escape_parse(&out, &in, end))
+				return false;
+		}
+		to->n = (size_t)(out - to->p);
+	}
+	if (in == end) return false;
+	*text = slice_from(*text, (size_t)(in + 1 - text->p));
+	return true;
+}
+
+/* ---- repairing ---- */
 
 /* Returns which half of a surrogate pair the \uXXXX at p is: 1 the first, 2 the second, 0 neither. */
 static unsigned surrogate_half(const uint8_t *p, size_t n)

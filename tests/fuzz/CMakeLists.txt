@@ -42,4 +42,6 @@ thebes_fuzz(fuzz_http SOURCES fuzz_http.c MODULES http)
 if(THEBES_FUZZ)
 	thebes_fuzz(fuzz_raft_frame SOURCES fuzz_raft_frame.c MODULES raft PRIVATE_OF raft)
 	target_link_libraries(fuzz_raft_frame PRIVATE PkgConfig::RAFT) # members.h
+	thebes_fuzz(fuzz_js_json SOURCES fuzz_js_json.c MODULES stream PRIVATE_OF stream)
+	target_link_libraries(fuzz_js_json PRIVATE PkgConfig::JANSSON)
 endif()

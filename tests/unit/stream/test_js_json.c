@@ -80,8 +80,57 @@ static void what_is_refused(void **state)
 	assert_null(js_json_get(NULL, "seq"));
 }
 
+/* Pads the JSON beyond the size up to which jansson parses it. */
+static json_t *load_padded(const char *json, struct js_error *e)
+{
+	struct buf text = { 0 };
+	buf_printf(&text, "%*s%s", JS_JSON_SMALL_BYTES, " ", json);
+	json_t *root = js_json_load_with_text(buf_slice(&text), e);
+	buf_deinit(&text);
+	return root;
+}
+
+static void large_requests_are_read_like_small_ones(void **state)
+{
+	static const char *const cases[] = { "{}", " { \"a\" : [ 1 , -2, 0.5e3, true, null, {}, [] ] }\r\n",
+		"{\"a\":{\"b\":\"c\",\"\":\"\"},\"a\":18446744073709551615}",
+		"{\"\\u00e9\":\"plain text\\\"\\\\\\/\\b\\f\\n\\r\\t\\u0001\\u20ac\\ud83d\\ude00é\"}",
+		"{\"a\":\"\xff.\xc3(\\ud83d\\ud83d.\\uDE00\"}", "", "[]", "{", "{\"a\"}", "{\"a\":}", "{\"a\":1,}",
+		"{\"a\":[1,]}", "{\"a\":01}", "{\"a\":tru}", "{\"a\":1e999}", "{\"a\":\"\\x\"}", "{\"a\":\"\\u12\"}",
+		"{\"a\":\"\n\"}", "{\"a\":\"\\u0000\"}", "{\"a\":\"b", "{\"a\":\"b\\", "{} x" };
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct js_error e;
+		json_t *small = js_json_load(slice_of_str(cases[i]), &e), *large = load_padded(cases[i], &e);
+		if (small ? !json_equal(small, large) : large != NULL) fail_msg("differs: %s", cases[i]);
+		assert_true((small != NULL) == (i < 5));
+		if (!large) assert_int_equal(js_error_code(e.id), 10025);
+		json_decref(small);
+		json_decref(large);
+	}
+}
+
+static void large_requests_have_few_values_and_levels(void **state)
+{
+	static const struct {
+		const char *part, *problem;
+	} cases[] = { { "0,", "too many values" }, { "[", "nested too deeply" } };
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct buf text = { 0 };
+		struct js_error e;
+		buf_append_str(&text, "{\"content\":[");
+		for (int n = 0; n < 5000; n++) buf_append_str(&text, cases[i].part);
+		assert_null(load_padded(buf_str(&text), &e));
+		assert_non_null(strstr(e.text, cases[i].problem));
+		buf_deinit(&text);
+	}
+}
+
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(what_is_taken), cmocka_unit_test(what_is_refused) };
+	const struct CMUnitTest tests[] = { cmocka_unit_test(what_is_taken), cmocka_unit_test(what_is_refused),
+		cmocka_unit_test(large_requests_are_read_like_small_ones),
+		cmocka_unit_test(large_requests_have_few_values_and_levels) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

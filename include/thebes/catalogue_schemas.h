@@ -30,6 +30,9 @@ struct catalogue_schema {
 const struct catalogue_schema *catalogue_schema_find(
 	const struct catalogue *catalogue, struct slice account, struct slice name);
 const struct catalogue_schema_version *catalogue_schema_version(const struct catalogue_schema *schema, uint32_t number);
+/* Keeps a version that the catalogue returned, also after its deletion. Workers may read it. Loop thread only. */
+void catalogue_schema_version_ref(const struct catalogue_schema_version *version);
+void catalogue_schema_version_unref(const struct catalogue_schema_version *version);
 uint32_t catalogue_schema_next_number(const struct catalogue_schema *schema); /* 1 for NULL */
 /* Returns the schemas of the account in order of name. The caller frees the array. */
 const struct catalogue_schema **catalogue_schemas(

@@ -263,6 +263,11 @@ static void catalogue_on_capture(void *owner, struct state_batch *batch)
 	buf_deinit(&b);
 }
 
+static bool catalogue_on_capture_more(void *owner, struct state_batch *batch)
+{
+	return schema_table_capture_more(((struct catalogue *)owner)->schemas, batch);
+}
+
 static void catalogue_on_checkpointed(void *owner, uint64_t index)
 {
 	struct catalogue *catalogue = owner;
@@ -423,6 +428,7 @@ static void catalogue_on_accepted(void *owner, uint64_t index, uint64_t seq_boun
 	user_table_forget_store(catalogue->users);
 	catalogue->has_left = false;
 	catalogue_on_capture(catalogue, batch);
+	while (!catalogue_on_capture_more(catalogue, batch)) continue;
 	catalogue->serving = true;
 	catalogue->is_rebuilt = false;
 }
@@ -442,6 +448,7 @@ static const struct group_ops catalogue_group_ops = {
 	.apply = catalogue_on_apply,
 	.entry_is_dead = catalogue_on_entry_is_dead,
 	.capture = catalogue_on_capture,
+	.capture_more = catalogue_on_capture_more,
 	.checkpointed = catalogue_on_checkpointed,
 	.live = catalogue_on_live,
 	.lead = catalogue_on_lead,

@@ -4,7 +4,7 @@
 
 #include "catalogue_internal.h"
 
-enum { SCHEMA_ROW_HEAD_BYTES = 36 };
+enum { SCHEMA_ROW_HEAD_BYTES = 36, CAPTURE_BYTES_PER_TURN = 1024 * 1024 };
 
 struct stored_schema {
 	struct catalogue_schema pub;
@@ -15,7 +15,16 @@ struct stored_version {
 	struct catalogue_schema_version pub;
 	struct stored_schema *schema; /* borrowed: its owner */
 	struct list link;             /* in schema_table.unstored or .captured, or in neither */
+	unsigned refs;                /* its schema, a captured_version, and jobs that compile it */
 	uint8_t bytes[];
+};
+
+/* A version at the index of a capture. Its schema may be deleted, or activate another one, before it is written. */
+struct captured_version {
+	struct list link;
+	struct stored_version *version; /* shared (ref) */
+	struct schema_row row;          /* borrows from `version` and `key` */
+	uint8_t key[];
 };
 
 /* ---- format ---- */
@@ -99,12 +108,42 @@ static struct stored_version *stored_version_at(const struct stored_schema *sche
 	return CONTAINER_OF(schema->pub.versions[i], struct stored_version, pub);
 }
 
+/* Other modules get const pointers, so that they cannot change a version. */
+static struct stored_version *stored_version_of(const struct catalogue_schema_version *version)
+{
+	return CONTAINER_OF((void *)(uintptr_t)version, struct stored_version, pub);
+}
+
+void catalogue_schema_version_ref(const struct catalogue_schema_version *version)
+{
+	stored_version_of(version)->refs++;
+}
+
+void catalogue_schema_version_unref(const struct catalogue_schema_version *version)
+{
+	struct stored_version *v = stored_version_of(version);
+	if (--v->refs == 0) mem_free(v);
+}
+
+static void captured_version_free(struct captured_version *c)
+{
+	list_remove(&c->link);
+	catalogue_schema_version_unref(&c->version->pub);
+	mem_free(c);
+}
+
+static void schema_table_drop_unwritten(struct schema_table *table)
+{
+	LIST_EACH_SAFE (node, &table->unwritten)
+		captured_version_free(CONTAINER_OF(node, struct captured_version, link));
+}
+
 static void stored_schema_free(struct stored_schema *schema)
 {
 	for (uint32_t i = 0; i < schema->pub.version_count; i++) {
 		struct stored_version *v = stored_version_at(schema, i);
 		list_remove_if_linked(&v->link);
-		mem_free(v);
+		catalogue_schema_version_unref(&v->pub);
 	}
 	mem_free(schema->pub.versions);
 	buf_deinit(&schema->key);
@@ -117,6 +156,7 @@ struct schema_table *schema_table_new(uint64_t seed)
 	map_init(&table->by_name, seed, stored_schema_key);
 	list_init(&table->unstored);
 	list_init(&table->captured);
+	list_init(&table->unwritten);
 	return table;
 }
 
@@ -124,6 +164,7 @@ void schema_table_free(struct schema_table *table)
 {
 	struct stored_schema *schema;
 	if (!table) return;
+	schema_table_drop_unwritten(table);
 	for (size_t i = 0; (schema = map_next(&table->by_name, &i)) != NULL;) stored_schema_free(schema);
 	map_deinit(&table->by_name);
 	buf_deinit(&table->deleted);
@@ -156,7 +197,7 @@ static struct stored_version *stored_version_append(
 	struct catalogue_schema *pub = &schema->pub;
 	struct stored_version *v = mem_alloc(sizeof *v + from->message.n + from->text.n + from->descriptor.n);
 	uint8_t *at = v->bytes;
-	*v = (struct stored_version) { .pub = *from, .schema = schema };
+	*v = (struct stored_version) { .pub = *from, .schema = schema, .refs = 1 };
 	v->pub.message = stored_version_copy(&at, from->message);
 	v->pub.text = stored_version_copy(&at, from->text);
 	v->pub.descriptor = stored_version_copy(&at, from->descriptor);
@@ -237,24 +278,50 @@ void schema_table_forget_store(struct schema_table *table)
 			stored_version_changed(table, stored_version_at(schema, i));
 }
 
+static struct captured_version *captured_version_new(struct stored_version *v)
+{
+	const struct catalogue_schema *schema = &v->schema->pub;
+	struct captured_version *c = mem_alloc(sizeof *c + schema->account.n + schema->name.n);
+	uint8_t *at = c->key;
+	*c = (struct captured_version) { .version = v,
+		.row = { .type = schema->type, .is_active = v->pub.number == schema->active, .version = v->pub } };
+	c->row.account = stored_version_copy(&at, schema->account);
+	c->row.name = stored_version_copy(&at, schema->name);
+	catalogue_schema_version_ref(&v->pub);
+	return c;
+}
+
 void schema_table_capture(struct schema_table *table, struct state_batch *batch)
 {
-	struct buf value = { 0 };
+	size_t bytes = 0;
 	uint8_t key[9];
 	for (size_t at = 0; at < table->deleted.n; at += 8)
 		state_batch_del(batch, schema_state_key(key, le64_get(table->deleted.p + at)));
 	table->deleted_captured = table->deleted.n;
 	list_splice_back(&table->captured, &table->unstored); /* those of a failed checkpoint are captured again */
+	schema_table_drop_unwritten(table);
 	LIST_EACH (node, &table->captured) {
-		const struct stored_version *v = CONTAINER_OF(node, struct stored_version, link);
-		const struct catalogue_schema *schema = &v->schema->pub;
-		const struct schema_row row = { schema->account, schema->name, schema->type,
-			v->pub.number == schema->active, v->pub };
+		struct captured_version *c = captured_version_new(CONTAINER_OF(node, struct stored_version, link));
+		list_push_back(&table->unwritten, &c->link);
+		bytes += c->row.version.text.n + c->row.version.descriptor.n;
+	}
+	if (bytes) (void)buf_reserve(&batch->ops, 2 * bytes); /* growing would copy the batch within one turn */
+}
+
+bool schema_table_capture_more(struct schema_table *table, struct state_batch *batch)
+{
+	struct buf value = { 0 };
+	uint8_t key[9];
+	size_t end = batch->ops.n + CAPTURE_BYTES_PER_TURN;
+	while (batch->ops.n < end && !list_is_empty(&table->unwritten)) {
+		struct captured_version *c = CONTAINER_OF(table->unwritten.next, struct captured_version, link);
 		buf_clear(&value);
-		schema_row_encode(&value, &row);
-		state_batch_put(batch, schema_state_key(key, v->pub.id), buf_slice(&value));
+		schema_row_encode(&value, &c->row);
+		state_batch_put(batch, schema_state_key(key, c->row.version.id), buf_slice(&value));
+		captured_version_free(c);
 	}
 	buf_deinit(&value);
+	return list_is_empty(&table->unwritten);
 }
 
 void schema_table_checkpointed(struct schema_table *table)

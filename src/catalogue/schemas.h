@@ -34,6 +34,7 @@ struct schema_table {
 	struct map by_name;      /* of owned struct stored_schema */
 	struct list unstored;    /* versions that differ from the state store */
 	struct list captured;    /* versions that the checkpoint in flight stores */
+	struct list unwritten;   /* of owned struct captured_version: not in the batch of that checkpoint yet */
 	struct buf deleted;      /* ids (8 bytes each) whose keys must be deleted from the state store */
 	size_t deleted_captured; /* bytes at its beginning */
 };
@@ -42,7 +43,10 @@ void schema_table_free(struct schema_table *table); /* NULL is allowed */
 /* Applies a record that schema_row_decode accepts. Returns the result for its request. */
 enum err schema_table_apply(struct schema_table *table, uint64_t index, const struct record *r);
 void schema_table_forget_store(struct schema_table *table); /* the next capture is for an empty state */
+/* Begins a capture. schema_table_capture_more writes the versions as they are now, about 1 MiB in each call, and returns
+ * true when the capture is complete. */
 void schema_table_capture(struct schema_table *table, struct state_batch *batch);
+must_check bool schema_table_capture_more(struct schema_table *table, struct state_batch *batch);
 void schema_table_checkpointed(struct schema_table *table);
 /* Adds a value of the state store; they come in order of key. ERR_CORRUPT. */
 must_check enum err schema_table_load(struct schema_table *table, struct slice value);

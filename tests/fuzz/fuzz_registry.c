@@ -28,6 +28,7 @@ static void fuzz_records(struct slice in)
 		(void)!schema_table_load(loaded, r.payload);
 		if (in.p[0] & 0x10) schema_table_forget_store(table);
 		if (in.p[0] & 0x30) schema_table_capture(table, &batch);
+		while (!(in.p[0] & 0x80) && !schema_table_capture_more(table, &batch)) continue;
 		if (in.p[0] & 0x40) schema_table_checkpointed(table);
 		table_load_batch(loaded, buf_slice(&batch.ops));
 		state_batch_deinit(&batch);

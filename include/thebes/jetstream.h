@@ -32,9 +32,10 @@ struct jetstream {
 	uint64_t opened_ns;
 	enum { JETSTREAM_OFF, JETSTREAM_OPEN, JETSTREAM_CLOSING, JETSTREAM_CLOSED } state;
 	bool is_ready, is_cleaned_up;
-	size_t resets_in_flight;    /* streams in memory that are being reset */
-	struct io_timer timer;      /* calls jetstream_is_ready again until it returns true */
-	struct io_timer make_timer; /* tries again to make groups that the journal had no space for */
+	bool serves_sdks, are_stations_purged; /* memory_stations.c */
+	size_t resets_in_flight;               /* streams in memory that are being reset */
+	struct io_timer timer;                 /* calls jetstream_is_ready again until it returns true */
+	struct io_timer make_timer;            /* tries again to make groups that the journal had no space for */
 	/* After a change: copies the catalogue from the journal to the state store. */
 	struct io_timer store_timer;
 	uint64_t stored_ns; /* the time of the last such copy */

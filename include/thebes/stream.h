@@ -352,6 +352,8 @@ uint64_t stream_duplicate_by_payload(struct stream *s, struct stream_publish *m)
  * false if the stream needs none. */
 enum { STREAM_PREVIEWS_MAX = 32 };
 bool stream_preview(struct stream *s, struct stream_preview *const *previews, size_t count);
+/* Makes both ignore the messages that are stored now, until the stream is closed. Not replicated: for a single node. */
+void stream_forget_duplicates(struct stream *s);
 struct slice stream_inflight_last_msg_id(const struct stream *s); /* borrowed for the call */
 
 /* Returns true if proposals queue up in front of the log: publishers should slow down before they are refused

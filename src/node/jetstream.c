@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "accounts.h"
+#include "memory_stations.h"
 #include "poison.h"
 #include "thebes/operator.h"
 #include "thebes/station_schema.h"
@@ -15,8 +16,9 @@ enum { READY_MAX_S = 10, READY_STEP_MS = 1, MAKE_AGAIN_S = 2, STORE_DELAY_S = 1,
 
 /* ---- the catalogue's rows become stations ---- */
 
-static bool is_in_memory(const struct catalogue_stream *row)
+static bool is_reset_at_start(const struct jetstream *js, const struct catalogue_stream *row)
 {
+	if (memory_station_keeps_groups(js, row->name)) return false;
 	struct stream_config config;
 	struct js_error why;
 	bool good = stream_config_parse(&config, row->config, &why);
@@ -30,7 +32,7 @@ static bool is_in_memory(const struct catalogue_stream *row)
 static bool awaits_reset(const struct jetstream *js, const struct catalogue_stream *row, bool is_there)
 {
 	bool is_starting = !js->is_cleaned_up && !js->is_ready;
-	return (is_there || is_starting) && is_in_memory(row);
+	return (is_there || is_starting) && is_reset_at_start(js, row);
 }
 
 /* While the catalogue is only in the journal, one damaged page can hide streams whose messages are undamaged. The state
@@ -209,7 +211,7 @@ static bool note_row(void *arg, const struct catalogue_stream *row)
 	struct jetstream *js = rows->jetstream;
 	rows->groups = mem_realloc(rows->groups, (rows->group_count + 1) * sizeof *rows->groups);
 	rows->groups[rows->group_count++] = row->group;
-	if (stations_find_any(&js->stations, row->account, row->name) || !is_in_memory(row)) return true;
+	if (stations_find_any(&js->stations, row->account, row->name) || !is_reset_at_start(js, row)) return true;
 	struct stream_reset *w = mem_zalloc(sizeof *w + row->account.n + row->name.n);
 	*w = (struct stream_reset) { .req.done = stream_reset_done, .jetstream = js };
 	memcpy(w->text, row->account.p, row->account.n);
@@ -495,6 +497,7 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 {
 	*js = (struct jetstream) { .io = io,
 		.diag = diag,
+		.serves_sdks = conf->memphis.enabled,
 		.timer = { .fire = ready_timer_fire },
 		.make_timer = { .fire = make_fire },
 		.store_timer = { .fire = store_fire } };
@@ -552,6 +555,10 @@ bool jetstream_is_ready(struct jetstream *js)
 	bool all = (js->is_cleaned_up && js->resets_in_flight == 0) || catalogue_doubt(js->catalogue);
 	if (all) stations_each(&js->stations, SLICE_NULL, station_is_leadership_final, &all);
 	bool late = io_now_ns(js->io) > js->opened_ns + SECONDS(READY_MAX_S);
+	if ((all || late) && !js->are_stations_purged) {
+		memory_stations_purge(js);
+		all = all && js->resets_in_flight == 0;
+	}
 	if (late && !all)
 		diag_line(js->diag, DIAG_WARN,
 			"JetStream: not every stream has a leader after %d s, clients are accepted anyway",

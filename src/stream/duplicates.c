@@ -13,6 +13,7 @@ static uint64_t duplicate_find(const struct stream *s, const struct dedup_inflig
 	uint64_t position, seq = 0;
 	if (dedup_index_find(applied, f, &position)) /* rare, and reading the clock costs as much as the search */
 		seq = dedup_find(applied, f, io_wall_ns(s->options.io) - window_ns);
+	if (seq <= s->forgotten_seq) seq = 0;
 	return seq || !inflight ? seq : dedup_inflight_find(inflight, f, s->machine.seqs.last_seq);
 }
 
@@ -109,6 +110,8 @@ void duplicates_take_back(struct stream *s)
 		if (b->seq_last == s->inflight.last_seq) buf_append_slice(&s->inflight.last_id, buf_slice(&b->last_id));
 	}
 }
+
+void stream_forget_duplicates(struct stream *s) { s->forgotten_seq = s->machine.seqs.last_seq; }
 
 void duplicates_release_idle(struct stream *s)
 {

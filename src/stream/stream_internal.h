@@ -148,6 +148,7 @@ struct stream {
 	struct payload_hasher hasher;
 	struct stream_inflight inflight;
 	struct stream_req config_req;
+	uint64_t forgotten_seq; /* no message is a duplicate of one up to this sequence */
 
 	struct stream_oldest oldest;
 	struct stream_subject_limit subject_limit;

@@ -12,8 +12,8 @@ from cli_run import good, thebes
 from harness import eventually
 from memphis_sdks import CONFIG, MEMPHIS
 from memphis_sdks import broker as broker  # a fixture
+from memphis_wire import Web, next_json
 from memphis_wire import login as login  # a fixture
-from memphis_wire import next_json
 from replicas import Nodes
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -70,12 +70,49 @@ async def test_settings_of_a_station_become_those_of_its_streams(broker, login):
     root = await login(broker)
     assert [(await root.api(f"STREAM.INFO.{stream}"))["state"]["messages"] for stream in ("count$1", "acked$1")] == [10, 0]
     assert "error" not in await root.publish("volatile$1.final")
-    for name in ("first", "second"):
-        await root.consumer("acked", name)
+    await root.consumer("acked", "second")
     await root.publish("acked$1.final")
-    for name, left in (("first", 1), ("second", 0)):
+    for name, left in (("c", 1), ("second", 0)):
         await (await root.pull("acked$1", name)).ack_sync(30)
         assert (await root.api("STREAM.INFO.acked$1"))["state"]["messages"] == left
+
+
+@pytest.mark.parametrize("how", ["kill", "stop"])
+async def test_a_restart_empties_a_station_in_memory_and_keeps_its_groups(broker, login, how):
+    root = await login(broker)
+    await root.station("s", storage_type="memory", retention_type="ack_based")
+    await root.consumer("s", max_ack_time_ms=600_000, max_msg_deliveries=3)
+    await root.api("STREAM.CREATE.PLAIN", {"name": "PLAIN", "storage": "memory"})
+    await root.api("CONSUMER.DURABLE.CREATE.PLAIN.c", {"stream_name": "PLAIN", "config": {"durable_name": "c", "ack_policy": "explicit"}})
+    for text in ("refused", "delivered", "waiting"):
+        await root.publish("s$1.final", text.encode(), **{"msg-id": text})
+    await root.refuse("s$1", "c")
+    delivered = await root.pull("s$1", "c")
+    getattr(broker, how)()
+    root = await login(broker.start())
+    info = await root.api("CONSUMER.INFO.s$1.c")
+    assert (info["config"]["ack_wait"], info["config"]["max_deliver"], info["num_pending"], info["num_ack_pending"]) == (600 * 10**9, 3, 0, 0)
+    assert (await root.api("STREAM.INFO.s$1"))["state"]["messages"] == 0 and await root.groups("PLAIN") == []
+    acks = [await root.publish("s$1.final", b"again", **{"msg-id": "waiting"}) for _ in range(2)]
+    assert [(ack["seq"], ack.get("duplicate", False)) for ack in acks] == [(4, False), (4, True)]
+    await root.nc.publish(delivered.reply, b"+ACK")  # was buffered during the reconnect
+    assert (await root.pull("s$1", "c")).data == b"again"
+    assert Web(broker).dead_letters("s", 1)[0]["message"]["data"] == b"refused".hex()
+
+
+async def test_both_headers_of_message_ids_count_in_each_partition(broker, login):
+    root = await login(broker)
+    await root.station("s", partitions_number=2)
+    sent = ((1, "msg-id"), (1, "Nats-Msg-Id"), (2, "Nats-Msg-Id"), (2, "msg-id"))
+    assert [(await root.publish(f"s${n}.final", **{header: "a"})).get("duplicate", False) for n, header in sent] == [False, True, False, True]
+    assert [(await root.publish("s$1.final"))["seq"] for _ in range(2)] == [2, 3]  # equal payloads without an id
+
+
+async def test_an_account_without_jetstream_gets_errors_instead_of_no_responders(make_server, login):
+    """memphis.go panics if a request has no responder."""
+    root = await login(make_server(config=CONFIG + MEMPHIS.replace("two { jetstream: enabled,", "two {"), jetstream=True), "root$2")
+    replies = {subject: await root.ask(subject, body) for subject, body in VALID.items()}
+    assert all("not enabled" in replies[f"{thing}_creations"] for thing in ("station", "producer", "consumer", "schema")), replies
 
 
 async def test_invalid_requests_get_one_clear_error(broker, login):
@@ -148,7 +185,8 @@ async def test_replies_have_all_keys_in_every_version(broker, login):
         assert isinstance(reply.pop("schemaverse_to_dls"), bool)
         assert reply == {"schema_update": NO_SCHEMA, "partitions_update": {"partitions_list": [1]}, "send_notification": False, "station_version": 2,
                          "station_partitions_first_functions": {}, "error": ""}
-    assert (await root.producer("s", req_version=None))["error"] == "to produce to this station please upgrade your SDK version"
+    assert await root.producer("s", req_version=None) == {**reply, "partitions_update": {"partitions_list": []}, "schemaverse_to_dls": False,
+                                                          "error": "to produce to this station please upgrade your SDK version"}
     assert await root.consumer("s") == {"schema_update": NO_SCHEMA, "partitions_update": {"partitions_list": [1]}, "error": ""}
     assert await root.ask("producer_destructions", {"name": "unknown", "station_name": "s"}) == ""
     assert await root.leave("s", "unknown") == "Consumer unknown at station s does not exist"

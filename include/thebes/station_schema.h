@@ -25,6 +25,12 @@ void stations_watch_schemas(struct stations *t, void (*changed)(void *arg, struc
 /* Appends `,"attached_schema":{…}` with the attachment and its counts; nothing if no schema is attached. */
 void station_schema_print(struct buf *b, const struct station *s);
 
+/* The budget of one turn for parsing and printing JSON that contains schemas or documents. A module begins such work
+ * only if there is room, and otherwise tries again in a millisecond. */
+enum schema_text_user { SCHEMA_TEXT_API, SCHEMA_TEXT_SDK };
+bool schema_texts_have_room(struct stations *t, enum schema_text_user user);
+void schema_texts_charge(struct stations *t, enum schema_text_user user, size_t bytes);
+
 /* Work with schemas or passwords on the cpu lane. The stations close only when all jobs are done. */
 struct schema_job {
 	void (*run)(struct schema_job *job);  /* on a worker */

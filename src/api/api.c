@@ -5,6 +5,7 @@
 #include <jansson.h>
 
 #include "thebes/advisory.h"
+#include "thebes/station_schema.h"
 
 enum body_rule { ANY, EMPTY };
 enum tail_rule { END, MORE };
@@ -186,21 +187,23 @@ void api_time_print(struct buf *b, int64_t ns)
 
 /* ---- lookups for handlers ---- */
 
+static bool changes_schemas(api_handler *handler)
+{
+	return handler == api_schema_add || handler == api_schema_activate || handler == api_schema_delete ||
+	       handler == api_schema_attach || handler == api_schema_detach;
+}
+
 bool api_body(struct api_request *r, const struct js_param *params, size_t count, json_t **root)
 {
-	*root = r->body.n ? js_json_load(buf_slice(&r->body), &r->error) : NULL;
+	bool has_text = changes_schemas(r->handler) || r->handler == api_schema_info || r->handler == api_dls_reject;
+	if (has_text) schema_texts_charge(r->api->stations, SCHEMA_TEXT_API, r->body.n);
+	*root = r->body.n ? (has_text ? js_json_load_with_text : js_json_load)(buf_slice(&r->body), &r->error) : NULL;
 	bool good = r->body.n == 0 || (*root && js_json_params(*root, params, count, &r->error));
 	if (good) return true;
 	json_decref(*root);
 	*root = NULL;
 	api_fail(r);
 	return false;
-}
-
-static bool changes_schemas(api_handler *handler)
-{
-	return handler == api_schema_add || handler == api_schema_activate || handler == api_schema_delete ||
-	       handler == api_schema_attach || handler == api_schema_detach;
 }
 
 static bool changes_users(api_handler *handler)
@@ -288,12 +291,22 @@ static bool must_wait(const struct api_request *r)
 	return false;
 }
 
+/* Returns true if the request has or returns a schema, and this turn has parsed and printed enough of those. */
+static bool must_wait_for_turn(const struct api_request *r)
+{
+	struct api *a = r->api;
+	if (r->handler != api_schema_add && r->handler != api_schema_info) return false;
+	if (schema_texts_have_room(a->stations, SCHEMA_TEXT_API)) return false;
+	io_timer_start(a->io, &a->timer, MILLIS(1));
+	return true;
+}
+
 static void dispatch(struct api_request *r, api_handler *handler)
 {
 	struct api *a = r->api;
 	r->handler = handler;
 	r->arrival = a->arrivals++;
-	bool is_postponed = (r->stream || is_about_users(handler)) && must_wait(r);
+	bool is_postponed = (r->stream || is_about_users(handler)) && (must_wait(r) || must_wait_for_turn(r));
 	if (is_postponed) list_push_back(&a->postponed, &r->link_by_wait);
 	if (changes_catalogue(handler)) list_push_back(&a->changes, &r->link_by_change);
 	if (!is_postponed) handler(r);
@@ -303,7 +316,7 @@ static void dispatch_postponed(struct api *a)
 {
 	LIST_EACH_SAFE (node, &a->postponed) {
 		struct api_request *r = CONTAINER_OF(node, struct api_request, link_by_wait);
-		if (must_wait(r)) continue;
+		if (must_wait(r) || must_wait_for_turn(r)) continue;
 		list_remove(&r->link_by_wait);
 		r->handler(r);
 	}
@@ -460,7 +473,7 @@ static bool request_relay(
 
 bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg *m)
 {
-	a->account->router.stats.work += REQUEST_WORK;
+	a->account->router.stats.work += REQUEST_WORK + m->payload.n / 8;
 	if (m->subject.n <= prefix_n) return false;
 	struct slice subject = slice_from(m->subject, prefix_n), rest = SLICE_NULL;
 	const struct row *row = api_row_find(subject, &rest);

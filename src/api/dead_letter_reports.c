@@ -40,11 +40,13 @@ static int hex_digit_value(uint8_t c)
 
 static bool report_payload_decode(struct buf *out, struct slice hex)
 {
+	uint8_t *bytes = buf_reserve(out, hex.n / 2);
 	for (size_t i = 0; i + 1 < hex.n; i += 2) {
 		int high = hex_digit_value(hex.p[i]), low = hex_digit_value(hex.p[i + 1]);
 		if (high < 0 || low < 0) return false;
-		buf_append_byte(out, (uint8_t)(high << 4 | low));
+		bytes[i / 2] = (uint8_t)(high << 4 | low);
 	}
+	out->n += hex.n / 2;
 	return hex.n % 2 == 0;
 }
 

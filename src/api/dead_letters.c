@@ -402,7 +402,7 @@ bool api_dls_may_copy(const struct msg *m)
 {
 	struct js_error e;
 	struct slice subject = SLICE_NULL;
-	json_t *root = js_json_load(m->payload, &e);
+	json_t *root = js_json_load_with_text(m->payload, &e);
 	bool may = root && js_json_params(root, &(struct js_param) { "subject", JS_TEXT, &subject }, 1, &e) &&
 		   subject_is_literal(subject) && sink_audience(m->from, subject) == MSG_FOR_ALL;
 	json_decref(root);

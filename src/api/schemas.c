@@ -190,6 +190,7 @@ void api_schema_info(struct api_request *r)
 	}
 	buf_append_str(&b, ",\"content\":");
 	json_string_print(&b, v->text);
+	schema_texts_charge(r->api->stations, SCHEMA_TEXT_API, b.n);
 	api_answer(r, &b);
 }
 

@@ -23,14 +23,15 @@ void sdk_dead_letter_invalid(struct sdk_request *r)
 	const json_t *message = js_json_get(r->body, "message");
 	int64_t number = sdk_number(r, r->body, "partition_number", 0);
 	unsigned partition = number >= 1 && number <= STATION_PARTITIONS_MAX ? (unsigned)number : 1;
-	const char *data = sdk_text(r, message, "data"), *reason = sdk_text(r, r->body, "validation_error");
+	const char *reason = sdk_text(r, r->body, "validation_error");
+	(void)sdk_text(r, message, "data"); /* checked here, and passed on without a copy */
 	if (!sdk_station_name(r, "station_name") || !sdk_keeps_violations(r)) return;
 	const char *station = buf_str(&r->station);
 	if (!sdk_may(r, "%s$%u.final", station, partition)) {
 		sdk_deny(r, "access");
 		return;
 	}
-	json_t *body = json_pack("{s:o,s:s,s:s,s:O*}", "subject", json_sprintf("%s$%u.final", station, partition),
-		"reason", reason, "data_hex", data, "headers", js_json_get(message, "headers"));
+	json_t *body = json_pack("{s:o,s:s,s:O*,s:O*}", "subject", json_sprintf("%s$%u.final", station, partition),
+		"reason", reason, "data_hex", js_json_get(message, "data"), "headers", js_json_get(message, "headers"));
 	sdk_call(r, 0, body, NULL, "DLS.REJECT.%s$%u", station, partition);
 }

@@ -71,16 +71,8 @@ void sdk_station_missing(struct sdk_request *r)
 	buf_deinit(&name);
 }
 
-json_t *sdk_json_text(struct slice text)
-{
-	json_t *value = json_stringn(text.n ? (const char *)text.p : "", text.n);
-	if (value) return value;
-	struct buf repaired = { 0 };
-	json_string_print(&repaired, text);
-	value = json_loads(buf_str(&repaired), JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
-	buf_deinit(&repaired);
-	return value;
-}
+/* sdk_json_append repairs the text. */
+json_t *sdk_json_text(struct slice text) { return json_stringn_nocheck(text.n ? (const char *)text.p : "", text.n); }
 
 json_t *sdk_json_base64(struct slice bytes)
 {
@@ -104,9 +96,35 @@ static int json_chunk_append(const char *p, size_t n, void *b)
 	return 0;
 }
 
+/* jansson prints long strings several times more slowly. */
+static void sdk_json_print(struct buf *b, json_t *value)
+{
+	if (json_is_string(value)) {
+		json_string_print(b, slice_of(json_string_value(value), json_string_length(value)));
+	} else if (json_is_array(value)) {
+		buf_append_byte(b, '[');
+		for (size_t i = 0; i < json_array_size(value); i++) {
+			if (i) buf_append_byte(b, ',');
+			sdk_json_print(b, json_array_get(value, i));
+		}
+		buf_append_byte(b, ']');
+	} else if (json_is_object(value)) {
+		buf_append_byte(b, '{');
+		for (void *at = json_object_iter(value); at; at = json_object_iter_next(value, at)) {
+			if (at != json_object_iter(value)) buf_append_byte(b, ',');
+			json_string_print(b, slice_of_str(json_object_iter_key(at)));
+			buf_append_byte(b, ':');
+			sdk_json_print(b, json_object_iter_value(at));
+		}
+		buf_append_byte(b, '}');
+	} else {
+		(void)json_dump_callback(value, json_chunk_append, b, JSON_ENCODE_ANY);
+	}
+}
+
 void sdk_json_append(struct buf *b, json_t *value)
 {
-	(void)json_dump_callback(value, json_chunk_append, b, JSON_COMPACT | JSON_ENCODE_ANY);
+	sdk_json_print(b, value);
 	json_decref(value);
 }
 

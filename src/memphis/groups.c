@@ -116,6 +116,7 @@ static void group_find(struct sdk_request *r, unsigned partition)
 static void consumer_answer(struct sdk_request *r)
 {
 	struct buf name = { 0 };
+	if (sdk_schema_yield(r, consumer_answer)) return;
 	(void)sdk_name(r, "Consumer", sdk_text(r, r->body, "name"), &name);
 	sdk_member_join(r, buf_str(&name));
 	buf_deinit(&name);

@@ -50,7 +50,8 @@ static void control_reply(struct sdk_request *r)
 	if (m.subject.n) (void)router_publish(&account->router, &m);
 }
 
-enum { CONTROL_WORK = 200 }; /* estimated cost, in units of router_stats.work */
+/* Estimated cost, in units of router_stats.work: that of creating a station, with its completion in a later turn. */
+enum { CONTROL_WORK = 3000 };
 
 /* Only a message that a client of this node published is a request: any other has no user to check. */
 static bool control_deliver(struct sink *sink, struct sub *sub, const struct msg *m)

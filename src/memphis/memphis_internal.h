@@ -31,7 +31,6 @@ struct memphis {
 	struct http http;
 	struct list logins; /* web.c (owned) */
 	uint64_t next_warning_ns;
-	uint64_t turn_ns, turn_answer_bytes; /* answers that were parsed in this turn */
 	bool is_closed;
 };
 
@@ -43,7 +42,8 @@ struct tenant {
 	struct sink control_sink, answer_sink;
 	struct sub controls[SDK_CONTROLS_MAX], answers;
 	size_t request_count;
-	struct map schema_pushes; /* schemas.c (owned) */
+	struct map schema_pushes;          /* schemas.c (owned): stations whose schema has changed */
+	struct schema_round *schema_round; /* schemas.c (owned): the pushes that are being sent, or NULL */
 	struct io_timer schema_timer;
 };
 struct tenant *tenant_find(const struct memphis *m, const struct account *account); /* NULL */
@@ -81,6 +81,8 @@ struct sdk_request {
 	sdk_step *undo;       /* runs after an error, which stays the reply; NULL: none */
 
 	/* private to request.c */
+	struct buf unparsed; /* a large body, until a turn has room for it */
+	sdk_step *first;     /* runs after that body is parsed */
 	struct list calls;
 	unsigned call_count;
 	sdk_item_step *each;
@@ -102,6 +104,11 @@ static inline bool sdk_has_failed(const struct sdk_request *r) { return r->error
 void sdk_each(struct sdk_request *r, unsigned first, unsigned last, sdk_item_step *each);
 /* Runs the step again soon, because this node has yet to apply a change. Fails the request if that takes too long. */
 void sdk_wait(struct sdk_request *r, sdk_step *step);
+
+/* Returns true if this turn has no room for parsing or printing a large text. Then the step runs again soon. */
+bool sdk_yield(struct sdk_request *r, sdk_step *step);
+/* Counts bytes of JSON that are parsed or printed in this turn. */
+void sdk_text_charge(const struct memphis *m, size_t bytes);
 
 /* Returns true if the sender may publish to the subject. */
 bool sdk_may(struct sdk_request *r, const char *format, ...) printf_like(2, 3);
@@ -148,7 +155,9 @@ void sdk_json_set(json_t *object, const char *key, json_t *value); /* takes over
 /* Returns the configuration of a partition in this node's catalogue, or NULL. */
 const struct stream_config *sdk_partition(const struct tenant *t, struct slice station, unsigned partition);
 const struct station *sdk_partition_station(const struct tenant *t, struct slice station, unsigned partition);
-/* Returns true if messages that violate the schema of r->station become dead letters. */
+#define SDK_VIOLATIONS_KEY "memphis.schemaverse_to_dls" /* in the metadata: "on" or "off" */
+/* Both return true if messages that violate the schema of the station become dead letters. */
+bool sdk_station_keeps_violations(const struct tenant *t, struct slice station);
 bool sdk_keeps_violations(const struct sdk_request *r);
 /* Sets r->partitions. Returns false if the station does not exist. */
 bool sdk_station_find(struct sdk_request *r);
@@ -172,6 +181,8 @@ void sdk_members_free(struct memphis *m);
 
 struct station_schema;
 must_check bool sdk_schema_attached(const struct tenant *t, struct slice station, struct station_schema *out);
+/* Returns true if r->station has a schema, and sdk_yield has put off the step that prints it. */
+bool sdk_schema_yield(struct sdk_request *r, sdk_step *step);
 /* Both return the object `schema_update` of a reply. */
 json_t *sdk_schema_update(const struct tenant *t, struct slice station);
 json_t *sdk_schema_none(void);
@@ -187,6 +198,11 @@ void sdk_schema_pushes_clear(struct tenant *t); /* also initialises */
 
 void web_serve(struct http *h, struct http_exchange *x, const struct http_call *call);
 void web_logins_free(struct memphis *m);
+
+/* ---- web_dead_letters.c ---- */
+
+/* Finds the station `station_name`. Fails the request unless the sender may send `request`, such as "DLS.LIST". */
+bool web_station_open(struct sdk_request *r, const char *request);
 
 /* ---- the first steps, and the forms of errors ---- */
 

@@ -20,6 +20,7 @@ void sdk_error_as_producer(struct buf *out, struct slice error)
 
 static void producer_answer(struct sdk_request *r)
 {
+	if (sdk_schema_yield(r, producer_answer)) return;
 	sdk_json_append(&r->answer, producer_reply_new(sdk_schema_update(r->tenant, buf_slice(&r->station)),
 					    sdk_partitions_update(r), sdk_keeps_violations(r)));
 }

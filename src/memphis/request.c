@@ -3,11 +3,14 @@
  * permissions of the request's sender, so an SDK can do exactly what its user could do with a NATS client. */
 #include "memphis_internal.h"
 
+#include "thebes/station_schema.h"
+
 #define CALL_ATTEMPT_NS SECONDS(4) /* a request whose outcome is unknown gets no answer */
 #define CALL_PAUSE_NS MILLIS(100)
 #define CALL_TOTAL_NS SECONDS(15) /* SDKs wait for 20 s */
 #define WAIT_STEP_NS MILLIS(10)
-enum { CALLS_IN_FLIGHT_MAX = 16, ITEMS_PER_TURN = 256, ANSWER_BYTES_PER_TURN = 128 * 1024 };
+#define YIELD_NS MILLIS(1)
+enum { CALLS_IN_FLIGHT_MAX = 16, ITEMS_PER_TURN = 256 };
 
 struct sdk_call {
 	struct list link; /* in sdk_request.calls */
@@ -24,6 +27,17 @@ struct sdk_call {
 static void request_run(struct sdk_request *r);
 
 static struct io *request_io(const struct sdk_request *r) { return r->tenant->memphis->io; }
+
+/* Schemas, messages and long lists take milliseconds to parse and to print, and many may be ready together. */
+static bool turn_has_room(const struct memphis *m)
+{
+	return schema_texts_have_room(m->parts.stations, SCHEMA_TEXT_SDK);
+}
+
+void sdk_text_charge(const struct memphis *m, size_t bytes)
+{
+	schema_texts_charge(m->parts.stations, SCHEMA_TEXT_SDK, bytes);
+}
 
 /* ---- calls ---- */
 
@@ -47,6 +61,9 @@ static void call_free(struct sdk_call *c)
 	mem_free(c);
 }
 
+/* The API parses the body while it is sent, so a large one is sent by the timer, in a turn with room. */
+static bool call_is_large(const struct sdk_call *c) { return c->body.n > JS_JSON_SMALL_BYTES; }
+
 static void call_send(struct sdk_call *c)
 {
 	struct sdk_request *r = c->request;
@@ -59,6 +76,7 @@ static void call_send(struct sdk_call *c)
 		.from = &r->sink,
 		.account = r->tenant->account };
 	io_timer_start(request_io(r), &c->timer, CALL_ATTEMPT_NS);
+	if (call_is_large(c)) sdk_text_charge(r->tenant->memphis, c->body.n);
 	(void)account_publish(r->tenant->account, &m);
 	buf_deinit(&reply);
 }
@@ -82,7 +100,8 @@ const struct sink_ops sdk_answer_sink_ops = { .deliver = answer_deliver };
 /* Returns NULL if the call must be repeated. */
 static json_t *call_take_answer(struct sdk_call *c)
 {
-	json_t *answer = json_loadb(buf_str(&c->answer), c->answer.n, JSON_ALLOW_NUL, NULL);
+	json_t *answer = js_json_load_reply(buf_slice(&c->answer));
+	sdk_text_charge(c->request->tenant->memphis, c->answer.n);
 	c->is_answered = false;
 	buf_clear(&c->answer);
 	if (!sdk_answer_is(answer, JS_UNAVAILABLE)) return answer;
@@ -90,23 +109,13 @@ static json_t *call_take_answer(struct sdk_call *c)
 	return NULL;
 }
 
-/* Answers with messages or long lists take milliseconds to parse, and many may arrive together. */
-static bool turn_has_room(struct memphis *m, size_t answer_bytes)
-{
-	if (m->turn_ns != io_now_ns(m->io)) m->turn_answer_bytes = 0;
-	m->turn_ns = io_now_ns(m->io);
-	if (m->turn_answer_bytes >= ANSWER_BYTES_PER_TURN) return false;
-	m->turn_answer_bytes += answer_bytes;
-	return true;
-}
-
 static void call_fire(struct io_timer *t)
 {
 	struct sdk_call *c = CONTAINER_OF(t, struct sdk_call, timer);
 	struct sdk_request *r = c->request;
 	bool was_answered = c->is_answered;
-	if (was_answered && !turn_has_room(r->tenant->memphis, c->answer.n)) {
-		io_timer_start(request_io(r), t, MILLIS(1));
+	if ((was_answered || call_is_large(c)) && !turn_has_room(r->tenant->memphis)) {
+		io_timer_start(request_io(r), t, YIELD_NS);
 		return;
 	}
 	json_t *answer = was_answered ? call_take_answer(c) : NULL;
@@ -161,7 +170,12 @@ void sdk_call(struct sdk_request *r, unsigned item, json_t *body, sdk_answer_fn 
 	r->call_count++;
 	map_put(&m->calls, c);
 	if (sdk_may(r, "%s", buf_str(&c->subject))) {
-		call_send(c);
+		if (call_is_large(c)) {
+			sdk_text_charge(m, c->body.n);
+			io_timer_start(m->io, &c->timer, YIELD_NS);
+		} else {
+			call_send(c);
+		}
 		return;
 	}
 	sdk_fail(r, "user %.*s is not allowed to publish to %s", SLICE_FMT(sdk_user_name(r)), buf_str(&c->subject));
@@ -218,6 +232,14 @@ void sdk_wait(struct sdk_request *r, sdk_step *step)
 		io_timer_start(request_io(r), &r->timer, WAIT_STEP_NS);
 	else
 		sdk_fail(r, "this node is behind the others, or the station was removed meanwhile: try again");
+}
+
+bool sdk_yield(struct sdk_request *r, sdk_step *step)
+{
+	if (turn_has_room(r->tenant->memphis)) return false;
+	r->next = step;
+	io_timer_start(request_io(r), &r->timer, YIELD_NS);
+	return true;
 }
 
 /* Returns the step that follows, or NULL. */
@@ -283,21 +305,41 @@ struct sdk_request *sdk_request_new(struct tenant *t, const struct auth_session 
 	return r;
 }
 
-void sdk_request_start(struct sdk_request *r, struct slice body, size_t bytes_max, sdk_step *first)
+/* The lists of ids in HTTP calls may have any length. */
+static void request_parse(struct sdk_request *r, struct slice body)
 {
 	struct js_error why;
+	r->body = r->control ? js_json_load_with_text(body, &why) : js_json_load(body, &why);
+	if (!r->body) sdk_fail(r, "the request is not a JSON object");
+}
+
+static void request_parse_large(struct sdk_request *r)
+{
+	if (sdk_yield(r, request_parse_large)) return;
+	request_parse(r, buf_slice(&r->unparsed));
+	sdk_text_charge(r->tenant->memphis, r->unparsed.n);
+	buf_deinit(&r->unparsed);
+	if (!sdk_yield(r, r->first)) r->next = r->first;
+}
+
+void sdk_request_start(struct sdk_request *r, struct slice body, size_t bytes_max, sdk_step *first)
+{
+	r->next = r->first = first;
 	size_t bytes = 3 * body.n; /* the parsed body, and a call with its content */
 	if (body.n > bytes_max) {
 		sdk_fail(r, "the request is larger than %zu bytes", bytes_max);
 	} else if (r->tenant->request_count > SDK_REQUESTS_MAX ||
 		   !mem_quota_charge(r->tenant->memphis->parts.clients->mem_quota, bytes)) {
 		sdk_fail(r, "too many requests are in progress: try again");
+	} else if (body.n > JS_JSON_SMALL_BYTES) { /* by the timer, so that it cannot overtake those that wait */
+		r->charged_bytes = bytes;
+		buf_append_slice(&r->unparsed, body);
+		r->next = request_parse_large;
+		io_timer_start(request_io(r), &r->timer, YIELD_NS);
 	} else {
 		r->charged_bytes = bytes;
-		r->body = js_json_load(body, &why);
-		if (!r->body) sdk_fail(r, "the request is not a JSON object");
+		request_parse(r, body);
 	}
-	r->next = first;
 	request_run(r);
 }
 
@@ -311,7 +353,7 @@ void sdk_request_free(struct sdk_request *r)
 	auth_session_release(&r->user);
 	json_decref(r->body);
 	json_decref(r->notes);
-	struct buf *texts[] = { &r->reply_subject, &r->answer, &r->error, &r->station, &r->group };
+	struct buf *texts[] = { &r->reply_subject, &r->answer, &r->error, &r->station, &r->group, &r->unparsed };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) buf_deinit(texts[i]);
 	mem_free(r);
 }

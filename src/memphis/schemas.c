@@ -21,10 +21,17 @@ bool sdk_schema_attached(const struct tenant *t, struct slice station, struct st
 	return s && station_schema(s, out);
 }
 
+bool sdk_schema_yield(struct sdk_request *r, sdk_step *step)
+{
+	struct station_schema a;
+	return sdk_schema_attached(r->tenant, buf_slice(&r->station), &a) && sdk_yield(r, step);
+}
+
 json_t *sdk_schema_update(const struct tenant *t, struct slice station)
 {
 	struct station_schema a;
 	if (!sdk_schema_attached(t, station, &a)) return sdk_schema_none();
+	sdk_text_charge(t->memphis, a.version->text.n + a.version->descriptor.n);
 	return schema_update_new(a.schema->name, schema_type_name(a.schema->type), a.version);
 }
 
@@ -34,6 +41,15 @@ json_t *sdk_schema_update(const struct tenant *t, struct slice station)
 
 struct schema_push { /* of one station */
 	struct buf subject, body, body_for_python;
+};
+
+/* The pushes for the changes up to one moment. Sending them may take many turns. */
+struct schema_round {
+	struct map pushes;    /* of struct schema_push (owned) */
+	struct buf receivers; /* `u64 client | u16 n | sid` for each subscription that gets a push */
+	size_t sent_bytes;    /* of `receivers` */
+	size_t flags_at;      /* in `pushes`. A producer has the flag before the schema that makes it reject messages */
+	bool are_flags_sent;
 };
 
 static struct slice schema_push_key(const void *item)
@@ -49,28 +65,43 @@ static void schema_push_print(struct buf *body, json_t *update)
 
 /* memphis-py compiles a pushed schema only if it is protobuf, and then fails on every message. So it gets a detach for
  * the other types, and the server alone checks its messages. */
-static void schema_push_fill(struct schema_push *push, const struct tenant *t)
+static void schema_push_fill(struct buf *body, const struct tenant *t, struct slice station, bool is_python)
 {
-	json_t *update = sdk_schema_update(t, slice_from(buf_slice(&push->subject), strlen(UPDATES_PREFIX)));
-	bool is_protobuf = slice_eq_str(SLICE("protobuf"), json_string_value(json_object_get(update, "type")));
-	schema_push_print(&push->body_for_python, is_protobuf ? json_incref(update) : sdk_schema_none());
-	schema_push_print(&push->body, update);
+	struct station_schema a;
+	bool is_hidden = is_python && sdk_schema_attached(t, station, &a) && a.schema->type != SCHEMA_PROTOBUF;
+	schema_push_print(body, is_hidden ? sdk_schema_none() : sdk_schema_update(t, station));
+}
+
+/* A running producer reports invalid messages only if it was told to. Every node runs this, for its own clients. */
+static void violations_flag_push(struct tenant *t, struct slice station)
+{
+	struct buf body = { 0 };
+	sdk_json_append(&body, json_pack("{s:o,s:s,s:b}", "station_name", sdk_json_text(station), "type",
+				       "schemaverse_to_dls", "update", sdk_station_keeps_violations(t, station)));
+	const struct msg m = { .subject = SLICE("$memphis_sdk_clients_updates"),
+		.payload = buf_slice(&body),
+		.account = t->account,
+		.flags = MSG_FROM_PEER,
+		.audience = MSG_FOR_CLIENTS };
+	sdk_text_charge(t->memphis, body.n * (1 + router_publish(&t->account->router, &m)));
+	buf_deinit(&body);
 }
 
 static void schema_push_deliver(struct tenant *t, struct client *c, struct client_sub *cs)
 {
-	struct schema_push *push = map_get(&t->schema_pushes, cs->sub.subject);
+	struct schema_push *push = map_get(&t->schema_round->pushes, cs->sub.subject);
 	if (!push) return;
-	if (push->body.n == 0) schema_push_fill(push, t);
 	bool is_python = slice_has_prefix(c->connect.lang, SLICE("python"));
+	struct buf *body = is_python ? &push->body_for_python : &push->body;
+	if (body->n == 0) schema_push_fill(body, t, slice_from(cs->sub.subject, strlen(UPDATES_PREFIX)), is_python);
+	sdk_text_charge(t->memphis, body->n / 4); /* copying is cheaper than printing */
 	const struct msg m = { .subject = buf_slice(&push->subject),
-		.payload = buf_slice(is_python ? &push->body_for_python : &push->body),
+		.payload = buf_slice(body),
 		.account = t->account,
 		.audience = MSG_FOR_CLIENTS };
 	(void)c->sink.ops->deliver(&c->sink, &cs->sub, &m);
 }
 
-/* Appends `u64 client | u16 n | sid` for each subscription that gets a push. */
 static void schema_receivers_find(const struct tenant *t, struct buf *found)
 {
 	LIST_EACH (at, &t->memphis->parts.clients->open) {
@@ -87,17 +118,39 @@ static void schema_receivers_find(const struct tenant *t, struct buf *found)
 	}
 }
 
-void sdk_schema_pushes_clear(struct tenant *t)
+static void schema_pushes_free(struct map *pushes)
 {
 	struct schema_push *push;
-	for (size_t i = 0; (push = map_next(&t->schema_pushes, &i)) != NULL;) {
+	for (size_t i = 0; (push = map_next(pushes, &i)) != NULL;) {
 		buf_deinit(&push->subject);
 		buf_deinit(&push->body);
 		buf_deinit(&push->body_for_python);
 		mem_free(push);
 	}
+	map_deinit(pushes);
+}
+
+static void schema_round_begin(struct tenant *t)
+{
+	t->schema_round = NEW(struct schema_round);
+	schema_receivers_find(t, &t->schema_round->receivers);
+	t->schema_round->pushes = t->schema_pushes;
+	map_init(&t->schema_pushes, t->memphis->inbox, schema_push_key);
+}
+
+static void schema_round_end(struct tenant *t)
+{
+	schema_pushes_free(&t->schema_round->pushes);
+	buf_deinit(&t->schema_round->receivers);
+	mem_free(t->schema_round);
+	t->schema_round = NULL;
+}
+
+void sdk_schema_pushes_clear(struct tenant *t)
+{
+	if (t->schema_round) schema_round_end(t);
 	io_timer_stop(t->memphis->io, &t->schema_timer);
-	map_deinit(&t->schema_pushes);
+	schema_pushes_free(&t->schema_pushes);
 	map_init(&t->schema_pushes, t->memphis->inbox, schema_push_key);
 }
 
@@ -105,19 +158,27 @@ void sdk_schema_pushes_clear(struct tenant *t)
 static void schema_pushes_send(struct io_timer *timer)
 {
 	struct tenant *t = CONTAINER_OF(timer, struct tenant, schema_timer);
-	struct buf found = { 0 };
-	schema_receivers_find(t, &found);
-	for (struct slice left = buf_slice(&found); left.n;) {
-		uint16_t sid_bytes;
-		memcpy(&sid_bytes, left.p + 8, sizeof sid_bytes);
-		struct client *c = clients_find(t->memphis->parts.clients, le64_get(left.p));
-		struct client_sub *cs =
-			c && c->state == CLIENT_OPEN ? map_get(&c->subs, slice_of(left.p + 10, sid_bytes)) : NULL;
-		if (cs) schema_push_deliver(t, c, cs);
-		left = slice_from(left, 10 + (size_t)sid_bytes);
+	struct memphis *m = t->memphis;
+	if (!t->schema_round) schema_round_begin(t);
+	struct schema_round *round = t->schema_round;
+	while (!round->are_flags_sent && schema_texts_have_room(m->parts.stations, SCHEMA_TEXT_SDK)) {
+		const struct schema_push *push = map_next(&round->pushes, &round->flags_at);
+		if (push) violations_flag_push(t, slice_from(buf_slice(&push->subject), strlen(UPDATES_PREFIX)));
+		round->are_flags_sent = !push;
 	}
-	buf_deinit(&found);
-	sdk_schema_pushes_clear(t);
+	while (round->are_flags_sent && round->sent_bytes < round->receivers.n &&
+		schema_texts_have_room(m->parts.stations, SCHEMA_TEXT_SDK)) {
+		const uint8_t *receiver = round->receivers.p + round->sent_bytes;
+		uint16_t sid_bytes;
+		memcpy(&sid_bytes, receiver + 8, sizeof sid_bytes);
+		struct client *c = clients_find(m->parts.clients, le64_get(receiver));
+		struct client_sub *cs =
+			c && c->state == CLIENT_OPEN ? map_get(&c->subs, slice_of(receiver + 10, sid_bytes)) : NULL;
+		if (cs) schema_push_deliver(t, c, cs);
+		round->sent_bytes += 10 + (size_t)sid_bytes;
+	}
+	if (round->are_flags_sent && round->sent_bytes == round->receivers.n) schema_round_end(t);
+	if (t->schema_round || t->schema_pushes.count) io_timer_start(m->io, timer, MILLIS(1));
 }
 
 void sdk_on_schema_changed(void *memphis, struct station *s)
@@ -205,10 +266,11 @@ static void schema_added(struct sdk_request *r, unsigned item, json_t *answer)
 /* A further version is not active, so it need not be compatible. */
 void sdk_schema_create(struct sdk_request *r)
 {
-	const char *type = sdk_text(r, r->body, "type"), *content = sdk_text(r, r->body, "schema_content");
+	const char *type = sdk_text(r, r->body, "type");
 	const char *message = sdk_text(r, r->body, "message_struct_name");
+	(void)sdk_text(r, r->body, "schema_content"); /* checked here, and passed on without a copy */
 	if (!sdk_schema_name(r, "name")) return;
-	json_t *body = json_pack("{s:s,s:s,s:s,s:b}", "schema_type", type, "content", content, "message", message,
-		"skip_compatibility", true);
+	json_t *body = json_pack("{s:s,s:O*,s:s,s:b}", "schema_type", type, "content",
+		js_json_get(r->body, "schema_content"), "message", message, "skip_compatibility", true);
 	sdk_call(r, 0, body, schema_added, "SCHEMA.ADD.%s", sdk_text(r, r->notes, "schema_token"));
 }

@@ -6,8 +6,9 @@
  * maps its keys to a part of the partitions. */
 #include "memphis_internal.h"
 
+#include "thebes/station_schema.h"
+
 #define PARTITIONS_KEY "memphis.partitions"
-#define VIOLATIONS_KEY "memphis.schemaverse_to_dls"
 
 const struct station *sdk_partition_station(const struct tenant *t, struct slice station, unsigned partition)
 {
@@ -37,14 +38,20 @@ static unsigned partitions_existing(const struct sdk_request *r)
 }
 
 /* The mode of an attached schema decides, because operators change it. */
-bool sdk_keeps_violations(const struct sdk_request *r)
+bool sdk_station_keeps_violations(const struct tenant *t, struct slice station)
 {
-	const struct stream_config *first = partition_of(r, 1);
-	if (first && first->stages.schema.name[0]) return first->stages.schema.mode != STREAM_SCHEMA_ENFORCE;
+	const struct stream_config *first = sdk_partition(t, station, 1);
+	struct station_schema attached;
+	if (sdk_schema_attached(t, station, &attached)) return attached.mode != STREAM_SCHEMA_ENFORCE;
 	json_t *metadata = first && first->metadata ? json_loads(first->metadata, 0, NULL) : NULL;
-	bool is_off = slice_eq_str(SLICE("off"), json_string_value(json_object_get(metadata, VIOLATIONS_KEY)));
+	bool is_off = slice_eq_str(SLICE("off"), json_string_value(json_object_get(metadata, SDK_VIOLATIONS_KEY)));
 	json_decref(metadata);
 	return !is_off;
+}
+
+bool sdk_keeps_violations(const struct sdk_request *r)
+{
+	return sdk_station_keeps_violations(r->tenant, buf_slice(&r->station));
 }
 
 /* A station of the command line has no number in its metadata. */
@@ -233,7 +240,7 @@ static void station_create(struct sdk_request *r, struct station_options *o, jso
 static json_t *metadata_new(bool keeps_poison, bool keeps_violations)
 {
 	return json_pack("{s:s,s:s,s:s}", "thebes.dead_letters", keeps_poison ? "on" : "off",
-		"thebes.dead_letters.expired", "off", VIOLATIONS_KEY, keeps_violations ? "on" : "off");
+		"thebes.dead_letters.expired", "off", SDK_VIOLATIONS_KEY, keeps_violations ? "on" : "off");
 }
 
 void sdk_station_ensure(struct sdk_request *r, sdk_step *then)

@@ -24,7 +24,7 @@ static void note_add(struct sdk_request *r, const char *key, json_int_t n)
 }
 
 /* A user without rights learns nothing about the station, not even that it is missing. */
-static bool station_open(struct sdk_request *r, const char *request)
+bool web_station_open(struct sdk_request *r, const char *request)
 {
 	if (!sdk_station_name(r, "station_name")) return false;
 	if (!sdk_may(r, "$JS.API.%s.%s$1", request, buf_str(&r->station)))
@@ -115,7 +115,7 @@ static void details_found(struct sdk_request *r, unsigned partition, json_t *ans
 void web_message_details(struct sdk_request *r)
 {
 	bool is_dead = strcmp(sdk_text(r, r->body, "is_dls"), "true") == 0;
-	if (!station_open(r, is_dead ? "DLS.GET" : "STREAM.MSG.GET")) return;
+	if (!web_station_open(r, is_dead ? "DLS.GET" : "STREAM.MSG.GET")) return;
 	if (is_dead) {
 		json_int_t id = sdk_number(r, r->body, "message_id", 0);
 		if (id_is_valid(r, id)) letter_call(r, "GET", id, (unsigned)(id % ID_FACTOR), details_found);
@@ -209,7 +209,7 @@ static void overview_add_previews(struct sdk_request *r)
 void web_station_overview(struct sdk_request *r)
 {
 	int64_t partition = sdk_number(r, r->body, "partition_number", -1);
-	if (!station_open(r, "DLS.LIST")) return;
+	if (!web_station_open(r, "DLS.LIST")) return;
 	sdk_json_set(r->notes, "letters", json_array());
 	if (partition == -1)
 		sdk_each(r, 1, r->partitions, overview_ask);
@@ -257,7 +257,7 @@ static void resend_all(struct sdk_request *r, unsigned partition)
 
 void web_dead_letters_resend(struct sdk_request *r)
 {
-	if (!station_open(r, "DLS.RESEND")) return;
+	if (!web_station_open(r, "DLS.RESEND")) return;
 	unsigned count = ids_read(r, "poison_message_ids");
 	sdk_each(r, 1, count ? count : r->partitions, count ? resend_one : resend_all);
 }
@@ -269,7 +269,7 @@ static void drop_one(struct sdk_request *r, unsigned item)
 
 void web_dead_letters_drop(struct sdk_request *r)
 {
-	if (station_open(r, "DLS.DROP")) sdk_each(r, 1, ids_read(r, "dls_message_ids"), drop_one);
+	if (web_station_open(r, "DLS.DROP")) sdk_each(r, 1, ids_read(r, "dls_message_ids"), drop_one);
 }
 
 static bool purge_includes(const struct sdk_request *r, unsigned partition)
@@ -295,6 +295,6 @@ static void purge_partition(struct sdk_request *r, unsigned partition)
 void web_station_purge(struct sdk_request *r)
 {
 	(void)sdk_flag(r, r->body, "purge_dls", false);
-	if (station_open(r, sdk_flag(r, r->body, "purge_station", false) ? "STREAM.PURGE" : "DLS.DROP"))
+	if (web_station_open(r, sdk_flag(r, r->body, "purge_station", false) ? "STREAM.PURGE" : "DLS.DROP"))
 		sdk_each(r, 1, r->partitions, purge_partition);
 }

@@ -32,19 +32,22 @@ void schema_job_submit(struct stations *t, struct schema_job *job)
 
 /* ---- compiled schemas ---- */
 
+enum { LARGE_TEXT_BYTES = 16 * 1024 };
+
 struct compile_job {
 	struct schema_job job;
 	struct compiled_schema *compiled; /* shared (ref); the worker does not use it */
 	enum schema_type type;
-	struct buf text, message, label; /* copies: the version may be deleted meanwhile */
-	struct schema *schema;           /* owned */
+	const struct catalogue_schema_version *version; /* shared (ref) */
+	struct buf label;
+	struct schema *schema; /* owned */
 	struct schema_error error;
 };
 
 static void compile_job_run(struct schema_job *job)
 {
 	struct compile_job *c = CONTAINER_OF(job, struct compile_job, job);
-	c->schema = schema_compile(c->type, buf_slice(&c->text), buf_slice(&c->message), &c->error);
+	c->schema = schema_compile(c->type, c->version->text, c->version->message, &c->error);
 }
 
 static void compile_job_done(struct schema_job *job)
@@ -66,8 +69,7 @@ static void compile_job_free(struct schema_job *job)
 	struct compile_job *c = CONTAINER_OF(job, struct compile_job, job);
 	compiled_schema_unref(job->stations, c->compiled);
 	schema_free(c->schema);
-	buf_deinit(&c->text);
-	buf_deinit(&c->message);
+	catalogue_schema_version_unref(c->version);
 	buf_deinit(&c->label);
 	mem_free(c);
 }
@@ -82,23 +84,52 @@ struct compiled_schema *compiled_schema_get(
 	}
 	compiled = NEW(struct compiled_schema);
 	*compiled = (struct compiled_schema) { .id = version->id, .refs = 2 }; /* the caller's and the job's */
+	compiled->is_large = version->text.n > LARGE_TEXT_BYTES;
 	map_put(&t->schemas->compiled, compiled);
 	struct compile_job *c = NEW(struct compile_job);
 	c->job = (struct schema_job) { .run = compile_job_run, .done = compile_job_done, .free = compile_job_free };
 	c->compiled = compiled;
 	c->type = schema->type;
-	buf_append_slice(&c->text, version->text);
-	buf_append_slice(&c->message, version->message);
+	c->version = version;
+	catalogue_schema_version_ref(version);
 	buf_printf(&c->label, "schema %.*s version %u", SLICE_FMT(schema->name), version->number);
 	schema_job_submit(t, &c->job);
 	return compiled;
+}
+
+struct disposal_job {
+	struct schema_job job;
+	struct schema *schema; /* owned; NULL when the worker has freed it */
+};
+
+static void disposal_job_run(struct schema_job *job)
+{
+	struct disposal_job *d = CONTAINER_OF(job, struct disposal_job, job);
+	schema_free(d->schema);
+	d->schema = NULL;
+}
+
+static void disposal_job_free(struct schema_job *job)
+{
+	disposal_job_run(job);
+	mem_free(CONTAINER_OF(job, struct disposal_job, job));
+}
+
+static void disposal_job_start(struct stations *t, struct schema *schema)
+{
+	struct disposal_job *d = NEW(struct disposal_job);
+	*d = (struct disposal_job) { .job = { .run = disposal_job_run, .free = disposal_job_free }, .schema = schema };
+	schema_job_submit(t, &d->job);
 }
 
 void compiled_schema_unref(struct stations *t, struct compiled_schema *compiled)
 {
 	if (!compiled || --compiled->refs > 0) return;
 	(void)map_del(&t->schemas->compiled, map_key_u64(&compiled->id));
-	schema_free(compiled->schema);
+	if (compiled->is_large && compiled->schema && !t->closing)
+		disposal_job_start(t, compiled->schema);
+	else
+		schema_free(compiled->schema);
 	mem_free(compiled);
 }
 

@@ -17,9 +17,16 @@ enum { SCHEMA_TURN_WORK = 5 * 1000 * 1000 };
 struct compiled_schema {
 	uint64_t id; /* of the version in the catalogue */
 	unsigned refs;
+	bool is_large; /* freeing it may take milliseconds */
 	enum { COMPILED_PENDING, COMPILED_READY, COMPILED_FAILED } state;
 	struct schema *schema;     /* owned, in COMPILED_READY */
 	struct schema_error error; /* in COMPILED_FAILED */
+};
+
+struct schema_text_budget {
+	uint64_t turn_ns, bytes;
+	enum schema_text_user last_user; /* the last one that used up a turn's budget */
+	uint64_t claimed_until_ns[2];    /* by user: it is waiting for room */
 };
 
 /* What all stations of a node share. */
@@ -29,6 +36,7 @@ struct schema_cache {
 	struct list jobs;                  /* of struct schema_job */
 	struct schema_scratch *scratch;    /* owned: the loop's; NULL before its first use */
 	uint64_t turn_work;
+	struct schema_text_budget texts;
 	void (*changed)(void *arg, struct station *s);
 	void *changed_arg;
 };

@@ -289,6 +289,7 @@ void stations_end_pulls(struct stations *t, const struct sink *from)
 
 void stations_deinit(struct stations *t)
 {
+	t->closing = true; /* also after a simulated crash: no job may start */
 	io_timer_stop(t->io, &t->next_turn);
 	io_timer_stop(t->io, &t->finish_timer);
 	LIST_EACH_SAFE (node, &t->all) station_free(CONTAINER_OF(node, struct station, link_by_age));

@@ -67,7 +67,8 @@ async def test_changes_of_a_schema_are_pushed_once_on_every_node(make_server, lo
     web.call("DELETE", "stations/removeSchemaFromStation", station_name="a.b")
     for sub in subs:
         push = await next_json(sub)
-        assert (push["UpdateType"], push["init"]["schema_name"], push["init"]["type"]) == (2, "", "")
+        active = {"version_number": 0, "descriptor": "", "schema_content": "", "message_struct_name": ""}
+        assert push == {"UpdateType": 2, "init": {"schema_name": "", "active_version": active, "type": ""}}
     assert foreign.pending_msgs == 0
 
 
@@ -123,6 +124,56 @@ async def test_a_station_can_keep_no_dead_letters(broker, login):
     await root.tell("schemaverse_dls", station_name="s", message={"data": "00"})
     await root.refuse("s$1", "c")
     assert Web(broker).overview("s")["total_dls_messages"] == 0
+
+
+async def test_the_switches_of_dead_letters_change_all_partitions_and_reach_the_producers_of_the_tenant(broker, login):
+    acme, other_tenant, web = await login(broker, "acme$2"), await login(broker), Web(broker, "acme$2")
+    await acme.schema("order", "json", WITH_ID)
+    await acme.station("a.b", partitions_number=2, schema_name="order", dls_configuration={"poison": False, "schemaverse": False})
+    flags, foreign = [await wire.nc.subscribe("$memphis_sdk_clients_updates") for wire in (acme, other_tenant)]
+    await updates(acme, "a#b")
+    await acme.consumer("a.b")
+    for is_on in (True, False):
+        assert web.call("PUT", "stations/updateDlsConfig", station_name="a.b", poison=is_on, schemaverse=is_on) == {"poison": is_on, "schemaverse": is_on}
+        assert await next_json(flags) == {"station_name": "a#b", "type": "schemaverse_to_dls", "update": is_on}
+        assert (await acme.producer("a.b"))["schemaverse_to_dls"] is is_on
+        assert "error" in await acme.publish("a#b$2.final", b"{}")
+        await acme.publish("a#b$2.final", b'{"id":1}')
+        await acme.refuse("a#b$2", "c")
+        for kind in ("poison_messages", "schema_failed_messages"):
+            web.dead_letters("a.b", 1, kind)
+    await acme.api("SCHEMA.ATTACH.a#b", {"schema": "order", "mode": "dead-letter"})  # as `thebes schema attach` does
+    assert (await next_json(flags))["update"] is True and foreign.pending_msgs == 0
+    await other_tenant.station("a1")
+    assert "not allowed" in Web(broker, "reader").call("PUT", "stations/updateDlsConfig", 406, station_name="a1", poison=False)["message"]
+    assert "does not exist" in web.call("PUT", "stations/updateDlsConfig", 406, station_name="a1", poison=False)["message"]
+
+
+async def test_a_dls_station_with_several_partitions_gets_each_copy_once(broker, login):
+    root = await login(broker)
+    await root.station("d", partitions_number=3)
+    await root.station("s", partitions_number=2, dls_station="d")
+    await root.consumer("s")
+    for partition in (1, 2):
+        await root.publish(f"s${partition}.final")
+        await root.refuse(f"s${partition}", "c")
+    await holds(root, "d$1", 2)
+    assert Web(broker).overview("d")["total_messages"] == 2
+
+
+async def test_a_large_schema_is_pushed_to_every_station_and_client(make_server, login):
+    """The pushes take several turns."""
+    server = make_server(config=CONFIG.replace("64KB", "128KB") + MEMPHIS, jetstream=True)
+    wires, stations = [await login(server) for _ in range(2)], ["a", "b", "c", "d"]
+    texts = [f"message M {{}} // {letter * 100_000}" for letter in "xy"]
+    for text in texts:
+        assert await wires[0].schema("p", "protobuf", text) == ""
+    for station in stations:
+        await wires[0].station(station, schema_name="p")
+    subs = [await updates(wire, station) for wire in wires for station in stations]
+    for version in (2, 1):
+        await wires[0].api("SCHEMA.ACTIVATE.p", {"version": version})
+        assert [(await next_json(sub))["init"]["active_version"]["schema_content"] == texts[version - 1] for sub in subs] == [True] * 8
 
 
 async def test_dead_letters_are_resent_dropped_and_purged_over_http(broker, login):

@@ -2,6 +2,7 @@
 """The unmodified Memphis SDKs for Python, JavaScript and Go. Starting an SDK takes a second, so a test is a whole story; memphis/CHECKLIST.md names its parts."""
 import contextlib
 import json
+import os
 import subprocess
 import time
 import urllib.request
@@ -9,11 +10,11 @@ import urllib.request
 import pytest
 
 from harness import eventually, until
-from memphis_sdks import CONFIG, MEMPHIS, SdkError, texts
+from memphis_sdks import CONFIG, DRIVERS, MEMPHIS, SdkError, texts
 from memphis_sdks import broker as broker  # fixtures
 from memphis_sdks import sdk as sdk
 from memphis_wire import Web
-from replicas import RETRIED, Nodes, all_current, leader_of, request
+from replicas import RETRIED, Nodes, all_current, lead_at, leader_of, request
 
 pytestmark = [pytest.mark.other_client, pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -237,9 +238,7 @@ def check_schema(sdk, client, web, kind):
     return producer
 
 
-def test_dead_letters_and_schemas(sdk, broker):
-    client, web = sdk.connect(broker), Web(broker)
-    check_dead_letters(sdk, client, web)
+def check_schema_versions(sdk, client, web):
     producers = {kind: check_schema(sdk, client, web, kind) for kind in SCHEMAS}
     create_schema(sdk, client, "protobuf", 'syntax = "proto3"; message Order { string id = 1; string note = 2; }')
     web.call("PUT", "schemas/rollBackVersion", schema_name="order.protobuf", version_number=2)
@@ -250,6 +249,29 @@ def test_dead_letters_and_schemas(sdk, broker):
     until(lambda: not error_of(lambda: producers["json"].produce(values=["anything"])), "the push of the detach")
 
 
+def test_dead_letters_and_schemas(sdk, broker):
+    client, web = sdk.connect(broker), Web(broker)
+    check_dead_letters(sdk, client, web)
+    check_schema_versions(sdk, client, web)
+
+
+@pytest.mark.parametrize("sdk", DRIVERS if os.environ.get("THEBES_TEST_FULL") else ["go"], indirect=True)
+async def test_dead_letters_and_schemas_with_three_replicas(sdk, make_server, connect):
+    """The node of the SDK leads neither the catalogue nor a station, and a third node serves the HTTP API."""
+    nodes = Nodes(make_server, config=MEMPHIS).start()
+    nc = await connect(nodes[0], user="root", password="memphis")
+    leader = (await eventually(lambda: request(nc, "THEBES.CLUSTER.INFO"), lambda info: info["cluster"].get("leader"), "a leader"))["cluster"]["leader"]
+    of_sdk, of_web = nodes.others(nodes[leader])
+    client, web = sdk.connect(of_sdk), Web(of_web)
+    for name in ("failed.jobs", "jobs", *SCHEMAS):
+        client.station(name=name, replicas=3, dls_station="failed.jobs" if name == "jobs" else "")
+        stream = name.replace(".", "#") + "$1"
+        await all_current(nc, stream)
+        await lead_at(nc, leader, stream)
+    check_dead_letters(sdk, client, web)
+    check_schema_versions(sdk, client, web)
+
+
 async def test_producers_and_consumers_continue_after_a_restart(sdk, broker, connect):
     nc, client = await connect(broker, user="root", password="memphis"), sdk.connect(broker)
     producer = client.producer(station="orders")
@@ -257,12 +279,25 @@ async def test_producers_and_consumers_continue_after_a_restart(sdk, broker, con
     producer.produce(values=["before", "waiting"])
     first.take(1)[0].ack()
     await settled(nc, "orders$1", "team")
+    in_memory = {}
+    for retention in ("message_age_sec", "ack_based"):
+        client.station(name=retention, storage="memory", retention=retention)
+        consumer, sender = in_memory[retention] = client.consumer(station=retention), client.producer(station=retention)
+        sender.produce(values=["taken", "lost"])
+        assert texts(consumer.take(1)) == ["taken"]
     await nc.close()
     broker.again()
     until(lambda: connections(broker) == 1, "a reconnect")
     nc = await connect(broker, user="root", password="memphis")
     until(lambda: not error_of(lambda: producer.produce(values=["after"], id="after")), "a reconnect")
     assert texts(first.take(2)) == ["waiting", "after"]
+    for retention, (consumer, sender) in in_memory.items():
+        sender.produce(values=["new"])
+        [message] = consumer.take(1)
+        assert message.text == "new"
+        message.ack()
+        await settled(nc, f"{retention}$1", "c")
+    assert [await stored(nc, f"{retention}$1") for retention in in_memory] == [1, 0]
     first.destroy()
     assert await groups(nc, "orders$1") == ["team"]
     second.destroy()

@@ -201,6 +201,117 @@ static void make_avro_doubling(struct maker *m)
 	append_varint(m->document, 2 * count);
 }
 
+/* ---- protobuf and GraphQL ---- */
+
+/* The text `head`, n times `open`, `middle`, n times `close`, `tail`. '%' stands for the number of the repetition (in
+ * `middle` for n), and '^' for the next number. */
+struct text_pattern {
+	const char *head, *open, *middle, *close, *tail;
+	size_t count_max;
+};
+
+static void pattern_append_part(struct buf *text, const char *part, size_t number)
+{
+	for (; *part; part++) {
+		if (*part == '%' || *part == '^')
+			buf_append_u64(text, number + (*part == '^'));
+		else
+			buf_append_byte(text, (uint8_t)*part);
+	}
+}
+
+static void pattern_append(struct maker *m, struct buf *text, struct text_pattern t)
+{
+	size_t count = maker_size(m, t.count_max);
+	buf_append_str(text, t.head);
+	for (size_t i = 0; i < count; i++) pattern_append_part(text, t.open, i);
+	pattern_append_part(text, t.middle, count);
+	for (size_t i = 0; i < count; i++) pattern_append_part(text, t.close, i);
+	buf_append_str(text, t.tail);
+}
+
+static void make_protobuf_files(struct maker *m)
+{
+	static const struct text_pattern files[] = {
+		{ "", "message M {", "", "}", "", 40 },
+		{ "message M {", "oneof o{group G=1{", "", "}}", "}", 40 },
+		{ "message M {", "reserved ^;", "", "", "}", 30000 },
+		{ "package a", ".a", "", "", "; message M {}", 300 },
+		{ "syntax = 'proto3'; message M {", "optional M f% = ^;", "", "", "}", 16000 },
+		{ "syntax = 'proto3'; message M {", "map<string, M> m% = ^;", "", "", "}", 6000 },
+		{ "", "message M% { required M^ m = 1; }", "message M% {}", "", "", 10000 },
+		{ "", "message M% { optional M^ m = 1; }", "message M% { optional M0 m = 1; }", "", "", 10000 },
+		{ "message M { optional E e = 1; } enum E {", "V% = %;", "", "", "}", 30000 },
+		{ "import 'google/protobuf/descriptor.proto'; option (o) = ", "{", "", "}", "; message M {}", 200000 },
+	};
+	pattern_append(m, m->schema, PICK(m, files));
+	repeat(m->document, prng_chance(&m->random, 1, 2) ? "\x08\x01" : "\x0a\x02\x08\x01", maker_size(m, SIZE_MAX));
+}
+
+static void make_protobuf_data(struct maker *m)
+{
+	static const struct text_pattern documents[] = {
+		{ "\x08\x01", "\x7b", "", "\x7c", "", SIZE_MAX },
+		{ "", "\x08\x01", "", "", "", SIZE_MAX },
+		{ "\x08\x01", "\x1a\x02\x08\x01", "", "", "", SIZE_MAX },
+		{ "\x08\x01", "\x1a\x04\x08\x01\x22\x7f", "", "", "", SIZE_MAX },
+		{ "\x08\x01\x22\xff\xff\xff\xff\x07", "é", "", "", "", SIZE_MAX },
+		{ "\x08", "\xff", "", "", "\x01", SIZE_MAX },
+	};
+	buf_append_str(m->schema, "message M { required int32 a = 1; repeated M b = 3; optional string c = 4; }");
+	pattern_append(m, m->document, PICK(m, documents));
+}
+
+static void make_graphql_types(struct maker *m)
+{
+	static const struct text_pattern schemas[] = {
+		{ "type Query { a0: ", "[", "Int", "]!", "}", 200 },
+		{ "scalar J type Query { a0(b: J = ", "{a:", "1", "}", "): Int }", 200 },
+		{ "type Query { a0: Int }", "input I% { a: I^! b: I^! }", "scalar I%", "", "", 15000 },
+		{ "type Query {", "a% : Query ", "", "", "}", 30000 },
+		{ "directive @a repeatable on OBJECT type Query ", "@a", "", "", "{ a0: Int }", 200000 },
+		{ "type Query { a0(b: [I] = [", "{}", "]): Int } input I {", "a% : ID ", "}", 20000 },
+		{ "type Query { a0: I } interface I { a: I }", "type T% implements I { a: T% }", "", "", "", 12000 },
+	};
+	pattern_append(m, m->schema, PICK(m, schemas));
+	pattern_append(m, m->document, (struct text_pattern) { "{", "b%: a0 ", "", "", "}", SIZE_MAX });
+}
+
+static void make_graphql_queries(struct maker *m)
+{
+	static const struct text_pattern queries[] = {
+		{ "{", "q{", "n", "}", "}", SIZE_MAX },
+		{ "{ n(j:", "[", "", "]", ")}", SIZE_MAX },
+		{ "{", "q{n} ", "", "", "}", SIZE_MAX },
+		{ "{...F0}", "fragment F% on Query{...F^ ...F^}", "fragment F% on Query{n}", "", "", 200 },
+		{ "{...F0}", "fragment F% on Query{a:q{...F^} a:q{...F^} b:q{...F^} b:q{...F^}}",
+			"fragment F% on Query{n}", "", "", 60 },
+		{ "{", "a%:q{...F}", "} fragment F on Query{", "b%:n ", "}", 20000 },
+		{ "", "query Q%($v:J){...F}", "fragment F on Query{n(j:[", "$v ", "])}", 20000 },
+	};
+	buf_append_str(m->schema, "type Query { q: Query n(j: J): Int } scalar J");
+	pattern_append(m, m->document, PICK(m, queries));
+}
+
+/* A schema of any type that is cheap to compile, and expensive to quote in a request or a reply. */
+static void make_long_comments(struct maker *m)
+{
+	static const char *const frames[SCHEMA_TYPE_COUNT][2] = {
+		[SCHEMA_JSON] = { "{'type':'null','title':'", "'}" },
+		[SCHEMA_AVRO] = { "{'type':'null','doc':'", "'}" },
+		[SCHEMA_PROTOBUF] = { "message M { required int32 a = 1; } /*", "*/" },
+		[SCHEMA_GRAPHQL] = { "type Query { a: Int } #", "" },
+	};
+	static const char *const units[] = { "a", "é", "a😀", "\\n", "\\\\", "\t", "\x01", "a\\'" };
+	const char *unit = PICK(m, units);
+	m->out->type = (enum schema_type)prng_below(&m->random, SCHEMA_TYPE_COUNT);
+	size_t bytes = size_min((size_t)4 << m->size_bits, SCHEMA_TEXT_BYTES_MAX - 100) >> prng_below(&m->random, 3);
+	buf_append_str(m->schema, frames[m->out->type][0]);
+	repeat(m->schema, unit, bytes / strlen(unit));
+	buf_append_str(m->schema, frames[m->out->type][1]);
+	repeat(m->document, unit, maker_size(m, SIZE_MAX));
+}
+
 static const struct {
 	const char *name;
 	enum schema_type type;
@@ -218,6 +329,11 @@ static const struct {
 	{ "avro counts", SCHEMA_AVRO, make_avro_counts },
 	{ "avro recursion", SCHEMA_AVRO, make_avro_recursion },
 	{ "avro doubling", SCHEMA_AVRO, make_avro_doubling },
+	{ "protobuf files", SCHEMA_PROTOBUF, make_protobuf_files },
+	{ "protobuf data", SCHEMA_PROTOBUF, make_protobuf_data },
+	{ "graphql types", SCHEMA_GRAPHQL, make_graphql_types },
+	{ "graphql queries", SCHEMA_GRAPHQL, make_graphql_queries },
+	{ "long comments", SCHEMA_JSON, make_long_comments },
 };
 
 size_t hostile_family_count(void) { return COUNT_OF(families); }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* hostile — makes JSON and Avro schemas, each with a document, that try to exhaust time, stack or memory. */
+/* hostile — makes schemas of all types, each with a document, that try to exhaust time, stack or memory. */
 #ifndef THEBES_TESTS_SCHEMA_HOSTILE_H
 #define THEBES_TESTS_SCHEMA_HOSTILE_H
 

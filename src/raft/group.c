@@ -487,6 +487,8 @@ static void quiesce_step(struct group *g, uint64_t now)
 		frame_u64(f, g->last);
 		frame_end(f);
 		(void)group_send(g, id, RAFT_LANE_FRAMES);
+		/* The follower has everything. Without ticks, a snapshot for it would never make room for others. */
+		snapshot_send_stop(follower_find(g, id));
 	}
 	group_quiesce(g);
 }

@@ -260,6 +260,35 @@ static void test_stale_answer(void **state)
 	shut(&x);
 }
 
+static bool drops_begin(struct fixture *f, const struct frame *frame, unsigned from, unsigned to)
+{
+	(void)f, (void)from, (void)to;
+	return frame->kind == FRAME_INSTALL_BEGIN;
+}
+
+static bool leader_is_quiesced(struct fixture *f) { return fixture_status(fixture_leader(f)).is_quiesced; }
+
+/* A second snapshot may begin before the follower has acknowledged the end of the first. A node sends only four at a time,
+ * and a quiesced group has no ticks to end one. */
+static void test_quiescing_ends_a_needless_snapshot(void **state)
+{
+	struct scene x;
+	struct raft_options o = small;
+	(void)state;
+	o.quiesce_heartbeats = 3;
+	open(&x, &o, true, 300);
+	fixture_start(&x.f, x.late->index);
+	assert_true(fixture_until(&x.f, fixture_all_applied, 20000));
+	fixture_fill(&x.f, x.leader, 1);
+	x.f.drop = drops_begin;
+	struct group *g = raft_group_find(&x.leader->groups, 1);
+	snapshot_send_start(g, follower_find(g, replica_id(x.late)));
+	assert_int_equal(x.leader->groups.snapshot_send_count, 1);
+	assert_true(fixture_until(&x.f, leader_is_quiesced, 20000));
+	assert_int_equal(x.leader->groups.snapshot_send_count, 0);
+	shut(&x);
+}
+
 /* ---- applying ---- */
 
 /* Entries are applied in one batch and released from inside: the log is trimmed only after it has the new applied
@@ -341,6 +370,7 @@ int main(void)
 		cmocka_unit_test(test_install_closed_while_loading),
 		cmocka_unit_test(test_install_interrupted),
 		cmocka_unit_test(test_stale_answer),
+		cmocka_unit_test(test_quiescing_ends_a_needless_snapshot),
 		cmocka_unit_test(test_trim_while_applying),
 		cmocka_unit_test(test_refused_snapshot_is_not_repeated),
 		cmocka_unit_test(test_needless_snapshot_ends_before_quiescing),

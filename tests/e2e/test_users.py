@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Stored users: the HTTP calls of Memphis, $JS.API.USER and `thebes user`."""
+import asyncio
 import json
 import os
 import pty
@@ -325,3 +326,13 @@ async def test_an_sdk_reconnects_after_its_node_started_without_a_majority(sdk, 
     until(lambda: connections(home) + connections(other) == 2, "a reconnect", seconds=60)
     producer.produce(values=["after"])
     assert texts(client.consumer(station="orders").take(2)) == ["before", "after"]
+
+
+@pytest.mark.skipif(not FULL, reason="hashes 1,000 passwords")
+@pytest.mark.timeout(600)
+async def test_an_account_has_at_most_1000_users(broker, connect):
+    nc = await connect(broker, user="root", password="memphis")
+    answers = await asyncio.gather(*(request(nc, "USER.ADD", {"name": f"u{i:04}", "password": SECRET}, timeout=500) for i in range(1001)))
+    assert [answer.get("error", {}).get("err_code") for answer in answers] == [None] * 1000 + [15305]
+    add(Web(broker, "acme$2"), "ann")
+    assert [user["name"] for user in lines(user_command(broker.again(), "ls", "--json"))] == [f"u{i:04}" for i in range(1000)]

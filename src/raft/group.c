@@ -490,6 +490,8 @@ static void quiesce_step(struct group *g, uint64_t now)
 		/* The follower has everything. Without ticks, a snapshot for it would never make room for others. */
 		snapshot_send_stop(follower_find(g, id));
 	}
+	/* Every follower has all entries. Without ticks, a snapshot that gets no answer would never free its slot. */
+	LIST_EACH (l, &g->role.followers) snapshot_send_stop(CONTAINER_OF(l, struct follower, link));
 	group_quiesce(g);
 }
 

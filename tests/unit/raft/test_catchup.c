@@ -95,6 +95,38 @@ static void test_install(void **state)
 	shut(&x);
 }
 
+static bool drops_install_answers(struct fixture *f, const struct frame *frame, unsigned from, unsigned to)
+{
+	(void)f;
+	(void)from;
+	(void)to;
+	return frame->kind == FRAME_INSTALL_ANSWER;
+}
+
+static bool is_leader_quiesced(struct fixture *f)
+{
+	return fixture_leader(f) && fixture_status(fixture_leader(f)).is_quiesced;
+}
+
+/* A node sends only a few snapshots at a time, so one that nobody needs must not stay. */
+static void test_quiesced_group_keeps_no_snapshot(void **state)
+{
+	struct scene x;
+	struct raft_options o = small;
+	(void)state;
+	o.quiesce_heartbeats = 3;
+	open(&x, &o, true, 300);
+	fixture_start(&x.f, x.late->index);
+	assert_true(fixture_until(&x.f, fixture_all_applied, 20000));
+	fixture_fill(&x.f, x.leader, 1);
+	x.f.drop = drops_install_answers;
+	snapshot_send_start(x.leader->chain.group, follower_find(x.leader->chain.group, replica_id(x.late)));
+	assert_int_equal(x.leader->groups.snapshot_send_count, 1);
+	assert_true(fixture_until(&x.f, is_leader_quiesced, 20000));
+	assert_int_equal(x.leader->groups.snapshot_send_count, 0);
+	shut(&x);
+}
+
 /* A worker loads the new state. Meanwhile the owner has the old one and can be read; then it has the new one at
  * once. */
 static struct {
@@ -366,6 +398,7 @@ int main(void)
 		cmocka_unit_test(test_backfill_breaks),
 		cmocka_unit_test(test_memory),
 		cmocka_unit_test(test_install),
+		cmocka_unit_test(test_quiesced_group_keeps_no_snapshot),
 		cmocka_unit_test(test_install_loads_apart),
 		cmocka_unit_test(test_install_closed_while_loading),
 		cmocka_unit_test(test_install_interrupted),

@@ -453,7 +453,6 @@ static bool group_is_idle(struct group *g)
 		struct follower *f = follower_find(g, s->id);
 		if (s->role == RAFT_SPARE || !f || f->match != g->last || set_peer_is_down(g->set, s->id)) return false;
 		if (f->is_unheard || f->needs_snapshot || f->is_in_doubt) return false;
-		if (f->snapshot_send) return false; /* only ticks end it, and other groups wait for its place */
 	}
 	return true;
 }
@@ -487,8 +486,6 @@ static void quiesce_step(struct group *g, uint64_t now)
 		frame_u64(f, g->last);
 		frame_end(f);
 		(void)group_send(g, id, RAFT_LANE_FRAMES);
-		/* The follower has everything. Without ticks, a snapshot for it would never make room for others. */
-		snapshot_send_stop(follower_find(g, id));
 	}
 	/* Every follower has all entries. Without ticks, a snapshot that gets no answer would never free its slot. */
 	LIST_EACH (l, &g->role.followers) snapshot_send_stop(CONTAINER_OF(l, struct follower, link));

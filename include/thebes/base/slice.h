@@ -98,13 +98,13 @@ static inline void le16_put(void *p, uint16_t v)
 }
 static inline void le32_put(void *p, uint32_t v)
 {
-	uint8_t *b = p;
-	for (int i = 0; i < 4; i++) b[i] = (uint8_t)(v >> (8 * i));
+	if (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__) v = __builtin_bswap32(v);
+	memcpy(p, &v, sizeof v);
 }
 static inline void le64_put(void *p, uint64_t v)
 {
-	uint8_t *b = p;
-	for (int i = 0; i < 8; i++) b[i] = (uint8_t)(v >> (8 * i));
+	if (__BYTE_ORDER__ == __ORDER_BIG_ENDIAN__) v = __builtin_bswap64(v);
+	memcpy(p, &v, sizeof v);
 }
 static inline uint16_t le16_get(const void *p)
 {

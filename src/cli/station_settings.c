@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes station add` and `set`: options as the configuration of a station's streams. */
 #include "dead_letters.h"
+#include "station_growth.h"
 
 #include "thebes/station.h"
 
@@ -185,45 +186,8 @@ static int station_add_partition(
 	return *info ? EXIT_DONE : cli_fail(o, "%s", f.text);
 }
 
-/* Counts the partitions that exist, as far as the user may see them. *is_used: one has had messages, or has a group or
- * a schema. */
-static uint64_t station_count_partitions(struct nats_conn *conn, const struct options *o, bool *is_used)
-{
-	struct api_failure f = { 0 };
-	struct buf stream = { 0 };
-	uint64_t count = 0;
-	*is_used = false;
-	while (!f.code && count < STATION_PARTITIONS_MAX && !station_name_problem(slice_of_str(o->args[0]))) {
-		buf_clear(&stream);
-		station_name_internal(&stream, slice_of_str(o->args[0]), (unsigned)count + 1);
-		json_t *info = api_try(conn, o, NULL, &f, "STREAM.INFO.%s", buf_str(&stream));
-		count += info != NULL;
-		*is_used = *is_used || reply_number(info, "state.last_seq") ||
-			   reply_number(info, "state.consumer_count") ||
-			   config_metadata(json_object_get(info, "config"), "thebes.schema");
-		json_decref(info);
-	}
-	buf_deinit(&stream);
-	return f.code != API_STREAM_NOT_FOUND && count < o->partitions ? 0 : count;
-}
-
-/* Keeps the partitions of an existing station: new ones would lack its groups and its schema, and keys would move. Only
- * an unused station gets more, which completes an interrupted creation. Returns false after an error message. */
-static bool station_settle_partitions(struct nats_conn *conn, struct options *o)
-{
-	bool is_used;
-	uint64_t count = station_count_partitions(conn, o, &is_used);
-	if (count && !option_is_given(o, OPTION_partitions)) o->partitions = count;
-	if (count == 0 || count == o->partitions || (count < o->partitions && !is_used)) return true;
-	(void)cli_fail(o,
-		"%s already exists with --partitions %llu, which cannot be changed: create another station, or remove "
-		"this "
-		"one with `thebes station rm %s`",
-		o->args[0], (unsigned long long)count, o->args[0]);
-	return false;
-}
-
-static int station_add_partitions(struct nats_conn *conn, const struct options *o, json_t **last_info)
+/* Creates the first `count` partitions, or compares them with the options. */
+static int station_add_partitions(struct nats_conn *conn, const struct options *o, uint64_t count, json_t **last_info)
 {
 	unsigned retention = retention_of_word(o->retention);
 	uint64_t value = retention == STATION_ACK_BASED ? 0 : limit_value(o, retention);
@@ -238,7 +202,7 @@ static int station_add_partitions(struct nats_conn *conn, const struct options *
 	for (struct slice list = slice_of_str(o->subjects); value_next_item(&list, &subjects[s.subject_count]);)
 		s.subject_count++;
 	int code = EXIT_DONE;
-	for (s.partition = 1; s.partition <= o->partitions && code == EXIT_DONE; s.partition++) {
+	for (s.partition = 1; s.partition <= count && code == EXIT_DONE; s.partition++) {
 		code = station_add_partition(conn, o, &s, last_info);
 		s.subject_count = 0; /* only one stream may have a subject: the first partition's */
 	}
@@ -274,6 +238,33 @@ static void station_print_added(const struct options *o, json_t *info, json_t *g
 	buf_deinit(&text);
 }
 
+/* Returns true if an option that `add` and `set` have in common is given. */
+static bool station_settings_are_given(const struct options *o)
+{
+	static const unsigned settings[] = { OPTION_retention, OPTION_max_age_ns, OPTION_max_msgs, OPTION_max_bytes,
+		OPTION_dedup_ns, OPTION_dedup_content_ns, OPTION_subjects, OPTION_replicas };
+	bool any = dls_settings_are_given(o);
+	for (size_t i = 0; i < COUNT_OF(settings); i++) any = any || option_is_given(o, settings[i]);
+	return any;
+}
+
+/* Gives the station at least o->partitions partitions, and sets that to their number. */
+static int station_provide(struct nats_conn *conn, struct options *o, json_t **info)
+{
+	struct station_extent found = station_extent_find(conn, o);
+	bool grows = found.count > 0 && found.count < o->partitions;
+	int code = EXIT_DONE;
+	if (!grows || station_settings_are_given(o) || option_is_given(o, OPTION_storage))
+		code = station_add_partitions(conn, o, grows ? found.count : o->partitions, info);
+	if (code == EXIT_DONE && grows) code = station_grow(conn, o, &found, info);
+	if (code == EXIT_DONE && found.count > o->partitions && option_is_given(o, OPTION_partitions))
+		cli_warn(o, "%s keeps its %llu partitions: their number cannot be lowered", o->args[0],
+			(unsigned long long)found.count);
+	o->partitions = u64_max(o->partitions, found.count);
+	json_decref(found.first);
+	return code;
+}
+
 int cli_station_add(struct nats_conn *conn, const struct options *given)
 {
 	struct options settled = *given, *o = &settled;
@@ -283,9 +274,8 @@ int cli_station_add(struct nats_conn *conn, const struct options *given)
 	if (!dls_settings_check(o)) return EXIT_USAGE;
 	bool has_groups = option_is_given(o, OPTION_group);
 	if (!retention_check(o) || !subjects_check(o) || (has_groups && !group_names_check(o))) return EXIT_USAGE;
-	if (!station_settle_partitions(conn, o)) return EXIT_FAILED;
 	json_t *info = NULL, *groups = json_array();
-	int code = station_add_partitions(conn, o, &info);
+	int code = station_provide(conn, o, &info);
 	if (code == EXIT_DONE && has_groups) code = consumer_groups_add(conn, o, groups);
 	if (code == EXIT_DONE) station_print_added(o, info, groups);
 	json_decref(info);
@@ -440,11 +430,7 @@ static int station_set_apply(struct nats_conn *conn, const struct options *o, co
 
 static bool station_set_check(const struct options *o)
 {
-	static const unsigned settings[] = { OPTION_retention, OPTION_max_age_ns, OPTION_max_msgs, OPTION_max_bytes,
-		OPTION_dedup_ns, OPTION_dedup_content_ns, OPTION_subjects, OPTION_replicas };
-	bool any = dls_settings_are_given(o);
-	for (size_t i = 0; i < COUNT_OF(settings); i++) any = any || option_is_given(o, settings[i]);
-	if (!any)
+	if (!station_settings_are_given(o))
 		return cli_usage_error(
 			       o, "thebes station set needs a setting to change: see thebes help station set") ==
 		       EXIT_DONE;

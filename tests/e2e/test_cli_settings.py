@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """`thebes station add`, `set` and `ls` for a new user, and lines from files of other systems."""
+import json
 import os
 import subprocess
 
@@ -75,10 +76,33 @@ def test_lines_from_windows_are_cleaned(run):
     assert good(run("consume", "s", text=False)) == b"a\nb\rc\n\nd\n" + windows + b"\nx\ry\r\n"
 
 
-def test_add_keeps_the_partitions_of_a_station_in_use(run):
-    """A further partition would lack the groups and the schema."""
+def test_add_with_fewer_partitions_changes_nothing(run):
     good(run("station", "add", "s"))
-    good(run("station", "add", "s", "--partitions", "2", "--group", "g"))  # as after an interrupted creation
-    for count in (1, 3):
-        bad(run("station", "add", "s", "--partitions", count), 1, "already exists with --partitions 2")
-    assert lines(run("station", "add", "s", "--json"))[0]["partitions"] == len(configs(run, "s")) == 2
+    good(run("station", "add", "s", "--partitions", "3"))  # as after an interrupted creation
+    code, out, err = run("station", "add", "s", "--partitions", "1", "--json")
+    assert code == 0 and json.loads(out)["partitions"] == 3 and "keeps its 3 partitions" in err
+    assert lines(run("station", "add", "s", "--json"))[0]["partitions"] == len(configs(run, "s")) == 3
+
+
+async def test_add_gives_new_partitions_the_settings_the_schema_and_the_groups(run, nc, tmp_path):
+    settings = ["--retention", "ack", "--dead-letters", "all", "--subjects", "extra"]
+    good(run("station", "add", "s", *settings))
+    good(run("group", "add", "s", "g", "--ack-wait", "7s", "--from", "new"))
+    js = nc.jetstream(timeout=30)
+    await js.add_consumer("s$1", durable_name="sdk", filter_subject="s$1.final")
+    await js.add_consumer("s$1", durable_name="only-first", filter_subject="extra")
+    (tmp_path / "n.json").write_text('{"type": "number"}')
+    good(run("schema", "add", "n", tmp_path / "n.json"))
+    good(run("schema", "attach", "n", "s"))
+    good(run("produce", "s", "1"))
+    bad(run("station", "add", "s", "--partitions", "2", "--max-age", "2h"), 1, "already exists with other settings")
+    for words in (["--partitions", "2", *settings], ["--partitions", "3"]):
+        code, _, err = run("station", "add", "s", *words)
+        assert code == 0 and "keys map to other partitions" in err, err
+    first, *added = configs(run, "s")
+    assert first["metadata"]["thebes.schema"] == "n"
+    assert added == [{**first, "name": name, "subjects": [f"{name}.>"]} for name in ("s$2", "s$3")]
+    groups = {info.name: info.config for info in await js.consumers_info("s$3")}
+    assert (set(groups), groups["g"].ack_wait, groups["sdk"].filter_subject) == ({"g", "sdk"}, 7, "s$3.final")
+    await js.publish("s$3.final", b"3")
+    assert sorted(good(run("consume", "s", "--group", "g")).split()) == ["1", "3"]

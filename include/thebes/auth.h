@@ -84,9 +84,16 @@ static inline bool account_is_sdk_subject(const struct account *a, struct slice 
 	return a->serves_sdks && slice_has_prefix(subject, SLICE("$memphis_"));
 }
 
+/* Returns true for `$JS.API.USER.>`, and for the two requests with a password under any JetStream domain. */
 static inline bool subject_is_user_request(struct slice subject)
 {
-	return subject.n > 0 && subject.p[0] == '$' && slice_has_prefix(subject, SLICE("$JS.API.USER."));
+	if (subject.n == 0 || subject.p[0] != '$' || !slice_has_prefix(subject, SLICE("$JS."))) return false;
+	struct slice rest = slice_from(subject, strlen("$JS."));
+	if (slice_has_prefix(rest, SLICE("API.USER."))) return true;
+	ptrdiff_t dot = slice_find(rest, '.');
+	if (dot < 0) return false;
+	rest = slice_from(rest, (size_t)dot);
+	return slice_eq(rest, SLICE(".API.USER.ADD")) || slice_eq(rest, SLICE(".API.USER.PASSWORD"));
 }
 
 /* Publishes a client's message, like router_publish. Requests about users carry passwords: only the API receives them,
@@ -109,6 +116,12 @@ enum {
 	AUTH_WAITING_MAX = 1024, /* waiting logins; beyond that the oldest is given up */
 };
 
+enum stored_users_state {
+	STORED_USERS_UNKNOWN, /* the table may lack users, or have removed ones: their logins wait */
+	STORED_USERS_CURRENT,
+	STORED_USERS_NONE, /* there are none, or waiting cannot make the table current: their logins are refused */
+};
+
 struct auth {
 	struct io *io;            /* borrowed */
 	struct mem_quota *memory; /* borrowed, may be NULL; set after auth_init. Charged for noted reply subjects */
@@ -125,8 +138,9 @@ struct auth {
 		/* Set after auth_init; NULL: the server stores nothing. The user is borrowed for this turn. */
 		const struct stored_user *(*find)(void *arg, struct slice name);
 		void *arg;
-		bool is_current, has_any;
-		struct list held; /* of struct auth_check.link, oldest first: logins that wait for is_current */
+		enum stored_users_state state;
+		bool has_any;
+		struct list held; /* of struct auth_check.link, oldest first: logins that wait while unknown */
 		size_t held_count;
 		struct io_timer timer;
 	} stored;
@@ -185,6 +199,7 @@ struct auth_session {
 	struct permissions *permissions; /* borrowed from policy; NULL: all permissions */
 	struct auth_replies *replies;    /* owned: reply subjects that may be used (allow_responses); NULL without it */
 	enum auth_how how;
+	bool is_password_empty; /* the user's bcrypt hash is that of the empty password */
 };
 
 enum auth_verdict { AUTH_PASS, AUTH_DENIED, AUTH_ACCOUNT_FULL, AUTH_GIVEN_UP, AUTH_UNAVAILABLE, AUTH_LATER };

@@ -62,6 +62,11 @@ struct msg_ahead {
 };
 enum { MSG_PREVIEWS_MAX = 32 };
 
+/* The stored user as whom a publisher logged in; empty for a user of the configuration file. Borrowed for the call. */
+struct sink_user {
+	struct slice name, version;
+};
+
 struct sink_ops {
 	/* Delivers one copy of m to s (s->sink is the sink). Returns false if it was not accepted (no echo, closed,
 	 * denied); a queue group then tries its next member. */
@@ -77,8 +82,9 @@ struct sink_ops {
 	/* Returns who may receive the server's messages to `reply`, a subject or a pattern, that this sink requested.
 	 * NULL: all. */
 	enum msg_audience (*audience)(struct sink *sink, struct slice reply);
-	/* Returns true if this publisher may add, change and remove the users of its account. NULL: it may not. */
-	bool (*manages_users)(struct sink *sink);
+	/* Returns true if this publisher may add, change and remove the users of its account, and then sets
+	 * *user. NULL: it may not. */
+	bool (*manages_users)(struct sink *sink, struct sink_user *user);
 	/* Prepares for those messages whose `sink` it is, and may set their `preview`. NULL: not needed. */
 	void (*preview)(struct sink *sink, struct msg_ahead *msgs, size_t count);
 	/* A receiver would be faster if this publisher (msg.from) called router_preview. NULL: not supported. */

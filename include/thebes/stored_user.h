@@ -4,7 +4,8 @@
  *
  *   a name in the file ─> the user of the file
  *   another name ──the catalogue is current──> the stored user, if the file has a user of its account
- *                └─it is not──> the login waits, and ends with AUTH_UNAVAILABLE after some seconds
+ *                ├─no stored user can match──> refused
+ *                └─not known yet──> the login waits, and ends with AUTH_UNAVAILABLE after some seconds
  *
  * Names are unique on the whole server, as in the file. Loop thread only, except for stored_user_hash. */
 #ifndef THEBES_STORED_USER_H
@@ -70,12 +71,15 @@ bool auth_account_has_tenant(
 
 /* ---- logins ---- */
 
-/* Call it in every turn. While the table is not current, it may lack users, or have removed ones. */
-void auth_stored_users_update(struct auth *a, bool is_current, size_t count);
+/* Call it in every turn. */
+void auth_stored_users_update(struct auth *a, enum stored_users_state state, size_t count);
 bool auth_session_is_stored(const struct auth_session *s);
+/* Returns the session's stored user. Its version changes with each new password, and when it is added again. */
+struct sink_user auth_session_stored_user(const struct auth_session *s);
+struct slice stored_user_version(struct slice hash);
 /* Returns true if the session has no restrictions and is not that of an application user. */
 bool auth_session_is_management(const struct auth_session *s);
-/* The same, if it also logged in by name and password, outside the system account. */
+/* The same, if it also logged in by name and a password that is not empty, outside the system account. */
 bool auth_session_manages_users(const struct auth_session *s);
 
 #endif

@@ -39,6 +39,8 @@ void api_drop(struct api_request *r)
 	mem_free(r->audited);
 	mem_free(r->replica_subject);
 	buf_deinit(&r->body);
+	buf_deinit(&r->sender);
+	buf_deinit(&r->sender_version);
 	stream_config_deinit(&r->config);
 	stream_survey_deinit(&r->survey);
 	mem_free(r);
@@ -436,14 +438,23 @@ static bool is_request(const struct msg *m) { return m->from && m->to.n == 0 && 
 /* Estimated cost, in units of router_stats.work. */
 enum { REQUEST_WORK = 100 };
 
-static bool may_republish(const struct api_account *a, const struct row *row, struct slice names, const struct msg *m)
+static struct api_rights request_rights(
+	const struct api_account *a, const struct row *row, size_t prefix_n, struct slice names, const struct msg *m)
 {
-	if (is_about_users(row->handler)) return m->from->ops->manages_users && m->from->ops->manages_users(m->from);
-	if (row->handler == api_dls_copy || row->handler == api_dls_reject) return api_dls_may_copy(m);
-	if (row->handler == api_dls_resend) return api_dls_may_resend(a, names, m);
-	if (row->handler == api_stream_restore) return api_may_restore(m->payload, m->from);
-	bool has_config = row->handler == api_stream_create || row->handler == api_stream_update;
-	return has_config && api_may_republish(m->payload, m->from);
+	struct api_rights rights = { 0 };
+	api_handler *h = row->handler;
+	if (is_about_users(h)) {
+		rights.may_republish =
+			m->from->ops->manages_users && m->from->ops->manages_users(m->from, &rights.sender);
+	} else if (h == api_dls_copy || h == api_dls_reject) {
+		rights.may_republish = api_dls_may_copy(m);
+	} else if (h == api_dls_resend) {
+		rights.may_republish = api_dls_may_resend(a, names, m);
+	} else if (h == api_stream_create || h == api_stream_update || h == api_stream_restore) {
+		bool may_publish = (h == api_stream_restore ? api_may_restore : api_may_republish)(m->payload, m->from);
+		rights = api_stream_rights(a->api, m, prefix_n, names, may_publish);
+	}
+	return rights;
 }
 
 /* These requests work without a leader. */
@@ -457,15 +468,15 @@ static bool request_relay(
 	struct api_account *a, const struct row *row, size_t prefix_n, struct slice names, const struct msg *m)
 {
 	if (!a->api->membership || !row || is_for_any_node(row->handler) || m->reply.n == 0) return false;
+	const struct api_rights rights = request_rights(a, row, prefix_n, names, m);
 	/* This node refuses these itself: the leader may be of a version without stored users. */
-	if (is_about_users(row->handler) && (api_users_level_refusal(a->api) || !may_republish(a, row, names, m)))
-		return false;
+	if (is_about_users(row->handler) && (api_users_level_refusal(a->api) || !rights.may_republish)) return false;
 	bool is_read = row->handler == api_consumer_next || row->handler == api_direct_get;
 	ptrdiff_t dot = slice_find(names, '.');
 	struct api_route route = { .what = is_read ? API_RELAYED_READ : API_RELAYED_REQUEST,
 		.prefix_n = prefix_n,
 		.is_direct_get = row->handler == api_direct_get,
-		.may_republish = may_republish(a, row, names, m) };
+		.rights = rights };
 	if (!changes_catalogue(row->handler) && row->handler != api_schema_info)
 		route.stream = dot < 0 ? names : slice_first(names, (size_t)dot);
 	return api_relay(a, &route, m);
@@ -493,7 +504,11 @@ bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg
 		return true;
 	}
 	r->type = row->type;
-	r->may_republish = may_republish(a, row, rest, m); /* the client may be gone later */
+	const struct api_rights rights = request_rights(a, row, prefix_n, rest, m); /* the client may be gone later */
+	r->may_republish = rights.may_republish;
+	r->is_read_denied = rights.is_read_denied;
+	buf_append_slice(&r->sender, rights.sender.name);
+	buf_append_slice(&r->sender_version, rights.sender.version);
 	r->stream = row->names > 0 ? next_token(&rest) : NULL;
 	r->consumer = row->names > 1 || rest.n ? next_token(&rest) : NULL;
 	if (rest.n) r->tail = api_text(rest);
@@ -517,6 +532,7 @@ static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 static bool api_deliver_user_request(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	(void)sub;
+	if (!slice_has_prefix(m->subject, SLICE("$JS.API.USER."))) return false; /* not served under a domain */
 	return api_handle_request(CONTAINER_OF(sink, struct api_account, user_sink), strlen("$JS.API."), m);
 }
 

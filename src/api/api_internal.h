@@ -84,7 +84,9 @@ struct api_request {
 	bool did_create, no_erase;
 	/* The requester may publish to the subjects to which the requested stream republishes, or manage users. */
 	bool may_republish;
-	bool in_catalogue, has_changed; /* the configuration is being written to the catalogue; it was written */
+	bool is_read_denied; /* may_republish is false, because the requester may not read the requested stream */
+	struct buf sender, sender_version; /* of a request about users: struct sink_user */
+	bool in_catalogue, has_changed;    /* the configuration is being written to the catalogue; it was written */
 };
 
 enum { LIST_LIMIT = 256, NAMES_LIMIT = 1024, SUBJECTS_LIMIT = 100000 };
@@ -167,11 +169,20 @@ enum api_relayed {           /* relay_msg.what */
 	API_RELAYED_GET_OFFER,  /* replica_get.c: like API_RELAYED_READ; header: the sender's applied index */
 	API_RELAYED_GET_RETURN, /* the same on its way back: the replica answers */
 };
+enum { API_REQUEST_READ_DENIED = 1 }; /* flag of API_RELAYED_REQUEST */
+/* What the node of the client has found out about its permissions: see struct api_request. */
+struct api_rights {
+	bool may_republish, is_read_denied;
+	struct sink_user sender;
+};
+/* Returns the rights for a request that configures the stream. may_publish: the result of api_may_republish. */
+struct api_rights api_stream_rights(
+	const struct api *a, const struct msg *m, size_t prefix_n, struct slice stream, bool may_publish);
 struct api_route {
 	enum api_relayed what;
 	size_t prefix_n;
 	struct slice stream; /* empty: for the leader of the catalogue */
-	bool may_republish;
+	struct api_rights rights;
 	bool is_direct_get;
 };
 /* Returns false if this node handles the message; else it is on its way to the leader. */

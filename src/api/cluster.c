@@ -77,12 +77,15 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 		.what = (uint8_t)route->what,
 		.hops = m->from == &relay->sink ? a->api->hops : 0,
 		.audience = m->reply.n ? sink_audience(m->from, m->reply) : MSG_FOR_NOBODY,
-		.may_republish = route->may_republish,
+		.flags = route->rights.is_read_denied ? API_REQUEST_READ_DENIED : 0,
+		.may_republish = route->rights.may_republish,
 		.group = group,
 		.number = route->prefix_n,
 		.account = a->account->name,
+		.stream = route->rights.sender.name,
 		.subject = m->subject,
 		.reply = m->reply,
+		.header = route->rights.sender.version,
 		.payload = m->payload };
 	if (s && route->is_direct_get && api_replica_get_offer(a->api, s, &out)) return true;
 	api_relay_send(a->api, &out, RELAY_HOLD_NS);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The requests under $JS.API.USER. They bypass the router, because they carry passwords (account_publish). The client's
- * node decides whether the client may manage users. The leader of the catalogue handles them, one change of an account
- * at a time:
+ * node decides whether the client may manage users. The leader of the catalogue checks that the sender still exists,
+ * and handles one change of an account at a time:
  *
  *   parse ─> check against the file and the table ─> a worker hashes ─> catalogue ─> all nodes have applied it */
 #include "api_internal.h"
@@ -60,18 +60,27 @@ const char *api_users_level_refusal(const struct api *a)
 	return log_format_level_refusal(a->upgrade->log, CATALOGUE_USERS_FORMAT_LEVEL);
 }
 
+/* The sender may have been removed, or given a new password, while its request waited or was relayed. All earlier
+ * changes of the account's users are applied by now (must_wait in api.c). */
+static bool sender_may_manage(const struct api_request *r)
+{
+	if (!r->may_republish || r->sender.n == 0) return r->may_republish;
+	const struct stored_user *user = catalogue_user_find(r->api->catalogue, buf_slice(&r->sender));
+	return user && slice_eq(stored_user_version(user->hash), buf_slice(&r->sender_version));
+}
+
 /* Returns the body, which the caller releases; NULL if the request is answered. Neither an audit advisory nor the
  * parser's error may repeat the body. */
 static json_t *user_request_open(struct api_request *r)
 {
 	const char *refusal = api_users_level_refusal(r->api);
 	struct slice text = r->body.n ? buf_slice(&r->body) : SLICE("{}");
-	bool is_parsed = r->may_republish && !refusal && text.n <= USER_BODY_BYTES_MAX;
+	bool is_allowed = sender_may_manage(r), is_parsed = is_allowed && !refusal && text.n <= USER_BODY_BYTES_MAX;
 	json_t *root = is_parsed ? json_loadb((const char *)text.p, text.n, JSON_REJECT_DUPLICATES, NULL) : NULL;
 	secret_deinit(&r->body);
 	if (json_is_object(root)) return root;
 	json_decref(root);
-	if (!r->may_republish)
+	if (!is_allowed)
 		api_refuse(r, JS_USER_DENIED, NULL);
 	else if (refusal)
 		api_refuse(r, JS_USER_FORMAT_LEVEL, refusal);
@@ -148,7 +157,7 @@ static bool change_parse_stations(struct user_change *c, const json_t *root, str
 	size_t count = 0, bytes = 0;
 	bool has_allowed = false;
 	for (size_t i = 0; i < STATION_LISTS; i++) {
-		const json_t *list = js_json_get(root, list_keys[i]);
+		const json_t *list = json_object_get(root, list_keys[i]); /* null must not lift a restriction */
 		if (list && !change_parse_list(&c->stations[i], list, list_keys[i], &count, e)) return false;
 		c->user.is_restricted |= list != NULL;
 		has_allowed |= list && i <= STATIONS_WRITE;
@@ -284,6 +293,10 @@ static void change_written(struct catalogue_req *q)
 static void change_write(struct user_change *c)
 {
 	struct api_request *r = c->request;
+	if (!sender_may_manage(r)) { /* another node may have led while the worker ran */
+		api_refuse(r, JS_USER_DENIED, NULL);
+		return;
+	}
 	c->user.hash = slice_of_str(c->hash);
 	r->catalogue_req = (struct catalogue_req) { .done = change_written };
 	catalogue_user_change(r->api->catalogue, c->kind, &c->user, &r->catalogue_req);

@@ -207,6 +207,7 @@ static enum auth_verdict check_verdict(struct auth_check *c)
 	struct auth_session *s = c->login->session;
 	if (!c->matches || (c->how == AUTH_BY_NAME && !c->user)) return AUTH_DENIED;
 	enum auth_verdict v = session_open(c->auth, c->policy, c->user, c->how, s);
+	if (v == AUTH_PASS) s->is_password_empty = c->given.n == 0;
 	/* The configuration or the stored user may have changed during the check. */
 	static const struct auth_credentials nobody;
 	if (v != AUTH_PASS || auth_session_renew(c->auth, s, &nobody)) return v;
@@ -279,7 +280,7 @@ static enum auth_verdict check_submit(struct auth *a, struct auth_login *l, cons
 static enum auth_verdict stored_login(struct auth *a, struct auth_login *l, struct slice name, struct slice password)
 {
 	struct claim claim = { .how = AUTH_BY_NAME, .given = password, .expected = a->policy->decoy };
-	const struct stored_user *stored = stored_user_find(a, name);
+	const struct stored_user *stored = a->stored.state == STORED_USERS_CURRENT ? stored_user_find(a, name) : NULL;
 	if (stored) claim.policy = policy_new_stored(a, stored, &claim.user);
 	if (a->stored.has_any) claim.expected = SECRET_DECOY;
 	if (claim.policy) claim.expected = claim.user->password;
@@ -295,14 +296,15 @@ static void held_logins_fire(struct io_timer *t)
 		struct auth_check *c = CONTAINER_OF(first, struct auth_check, link);
 		struct auth_login *l = c->login;
 		uint64_t now_ns = io_now_ns(a->io);
-		if (!a->stored.is_current && now_ns < c->held_until_ns) {
+		bool is_known = a->stored.state != STORED_USERS_UNKNOWN;
+		if (!is_known && now_ns < c->held_until_ns) {
 			io_timer_start(a->io, t, c->held_until_ns - now_ns);
 			return;
 		}
 		list_remove(first);
 		a->stored.held_count--;
 		l->check = NULL;
-		enum auth_verdict v = a->stored.is_current ? stored_login(a, l, c->hash, c->given) : AUTH_UNAVAILABLE;
+		enum auth_verdict v = is_known ? stored_login(a, l, c->hash, c->given) : AUTH_UNAVAILABLE;
 		check_free(c);
 		if (v != AUTH_LATER) l->done(l, v);
 	}
@@ -319,10 +321,10 @@ static enum auth_verdict login_hold(struct auth *a, struct auth_login *l, struct
 	return AUTH_LATER;
 }
 
-void auth_stored_users_update(struct auth *a, bool is_current, size_t count)
+void auth_stored_users_update(struct auth *a, enum stored_users_state state, size_t count)
 {
-	if (is_current && !a->stored.is_current && a->stored.held_count) io_timer_start(a->io, &a->stored.timer, 0);
-	a->stored.is_current = is_current;
+	if (state != a->stored.state && a->stored.held_count) io_timer_start(a->io, &a->stored.timer, 0);
+	a->stored.state = state;
 	a->stored.has_any = count > 0;
 }
 
@@ -335,7 +337,7 @@ enum auth_verdict auth_login(
 	struct claim claim = claim_of(a->policy, c);
 	l->session = session;
 	if (claim.how == AUTH_BY_NAME && !claim.user && stored_user_may_exist(a, c->user, c->pass))
-		return a->stored.is_current ? stored_login(a, l, c->user, c->pass) : login_hold(a, l, c->user, c->pass);
+		return (a->stored.state == STORED_USERS_UNKNOWN ? login_hold : stored_login)(a, l, c->user, c->pass);
 	if (!claim.is_proven && auth_is_bcrypt(claim.expected)) return check_submit(a, l, &claim);
 	bool passes = claim.is_proven || auth_secret_equals(claim.given, claim.expected);
 	if (claim.how == AUTH_BY_NAME && !claim.user) passes = false;

@@ -58,10 +58,19 @@ bool auth_account_has_tenant(
 	return false;
 }
 
+/* Returns true if the file has a user outside the system account, without which no stored user logs in. */
+static bool file_has_home(const struct auth *a)
+{
+	const struct policy_home *home;
+	for (size_t i = 0; (home = map_next(&a->policy->homes, &i)) != NULL;)
+		if (!auth_account(a, home->account)->is_system) return true;
+	return false;
+}
+
 bool stored_user_may_exist(const struct auth *a, struct slice name, struct slice password)
 {
 	return a->stored.find && !a->policy->maps_certificates && stored_user_name_is_valid(name) &&
-	       stored_user_password_is_valid(password);
+	       stored_user_password_is_valid(password) && file_has_home(a);
 }
 
 const struct stored_user *stored_user_find(const struct auth *a, struct slice name)
@@ -76,6 +85,19 @@ const struct stored_user *stored_user_find(const struct auth *a, struct slice na
 
 bool auth_session_is_stored(const struct auth_session *s) { return s->policy && s->policy->file; }
 
+/* The version is the start of the hash up to the end of its random salt, which reveals nothing of the password. */
+struct slice stored_user_version(struct slice hash)
+{
+	enum { HEAD_AND_SALT_BYTES = 29 };
+	return slice_first(hash, u64_min(hash.n, HEAD_AND_SALT_BYTES));
+}
+
+struct sink_user auth_session_stored_user(const struct auth_session *s)
+{
+	if (!auth_session_is_stored(s)) return (struct sink_user) { 0 };
+	return (struct sink_user) { .name = s->user->name, .version = stored_user_version(s->user->password) };
+}
+
 bool auth_session_is_management(const struct auth_session *s)
 {
 	return !s->permissions && !(s->user && s->user->is_application);
@@ -83,6 +105,6 @@ bool auth_session_is_management(const struct auth_session *s)
 
 bool auth_session_manages_users(const struct auth_session *s)
 {
-	return s->how == AUTH_BY_NAME && auth_session_is_management(s) && !s->account->is_system &&
-	       !s->policy->maps_certificates;
+	if (s->how != AUTH_BY_NAME || s->user->password.n == 0 || s->is_password_empty) return false;
+	return auth_session_is_management(s) && !s->account->is_system && !s->policy->maps_certificates;
 }

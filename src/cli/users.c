@@ -69,12 +69,30 @@ static int password_get(const struct options *o, struct buf *to)
 	return code;
 }
 
+/* A server without this API would pass a request with a password to its subscribers and streams. Returns false after an
+ * error message. */
+static bool server_manages_users(struct nats_conn *conn, const struct options *o)
+{
+	enum { USER_ERROR_FIRST = 15300, USER_ERROR_LAST = 15399 };
+	struct api_failure f;
+	json_t *reply = api_try(conn, o, json_object(), &f, "USER.LIST");
+	bool does = reply_is(reply, "type", "io.nats.jetstream.api.v1.user_list_response");
+	json_decref(reply);
+	if (does) return true;
+	if (f.code == API_DENIED || (f.code >= USER_ERROR_FIRST && f.code <= USER_ERROR_LAST))
+		(void)cli_fail(o, "%s", f.text);
+	else
+		(void)cli_fail(o, "the password was not sent, because the server does not list stored users: %s",
+			f.code ? f.text : "invalid reply");
+	return false;
+}
+
 /* Returns a request with the name and the new password, or NULL after an error message. */
-static json_t *user_body_with_password(const struct options *o)
+static json_t *user_body_with_password(struct nats_conn *conn, const struct options *o)
 {
 	struct buf password = { 0 };
 	json_t *body = NULL;
-	if (password_get(o, &password) == EXIT_DONE) {
+	if (server_manages_users(conn, o) && password_get(o, &password) == EXIT_DONE) {
 		body = json_pack("{s:s,s:s%}", "name", o->args[0], "password", buf_str(&password), password.n);
 		if (!body || slice_find(buf_slice(&password), 0) >= 0) {
 			(void)cli_fail(o, "the name and the password must be UTF-8 text");
@@ -115,7 +133,7 @@ static void user_set_list(json_t *body, const char *key, bool is_given, const ch
 
 int cli_user_add(struct nats_conn *conn, const struct options *o)
 {
-	json_t *body = user_body_with_password(o);
+	json_t *body = user_body_with_password(conn, o);
 	if (!body) return EXIT_FAILED;
 	reply_set(body, "user_type", json_string(o->management ? "management" : "application"));
 	user_set_list(body, "read_stations", option_is_given(o, OPTION_read), o->read);
@@ -145,7 +163,7 @@ static bool password_logs_in(const struct options *o, const char *password)
 int cli_user_passwd(struct nats_conn *conn, const struct options *o)
 {
 	struct api_failure failure;
-	json_t *body = user_body_with_password(o);
+	json_t *body = user_body_with_password(conn, o);
 	if (!body) return EXIT_FAILED;
 	json_t *reply = api_try(conn, o, json_incref(body), &failure, "USER.PASSWORD");
 	if (!reply && login_was_ended(conn) && password_logs_in(o, reply_text(body, "password")))

@@ -212,9 +212,11 @@ static enum msg_audience client_audience(struct sink *sink, struct slice reply)
 	return auth_audience(&c->session, reply, c->clients->now_ns);
 }
 
-static bool client_manages_users(struct sink *sink)
+static bool client_manages_users(struct sink *sink, struct sink_user *user)
 {
-	return auth_session_manages_users(&CONTAINER_OF(sink, struct client, sink)->session);
+	const struct auth_session *session = &CONTAINER_OF(sink, struct client, sink)->session;
+	*user = auth_session_stored_user(session);
+	return auth_session_manages_users(session);
 }
 
 const struct sink_ops client_sink_ops = {

@@ -282,9 +282,11 @@ static enum msg_audience request_audience(struct sink *sink, struct slice reply)
 	return auth_audience(&r->user, reply, io_now_ns(request_io(r)));
 }
 
-static bool request_manages_users(struct sink *sink)
+static bool request_manages_users(struct sink *sink, struct sink_user *user)
 {
-	return auth_session_manages_users(&CONTAINER_OF(sink, struct sdk_request, sink)->user);
+	const struct auth_session *session = &CONTAINER_OF(sink, struct sdk_request, sink)->user;
+	*user = auth_session_stored_user(session);
+	return auth_session_manages_users(session);
 }
 
 static const struct sink_ops request_sink_ops = { .audience = request_audience,

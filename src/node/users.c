@@ -11,19 +11,33 @@ void node_users_open(struct node *n)
 	n->auth.stored.arg = n->jetstream.catalogue;
 }
 
-/* A damaged catalogue may have lost a removal, and that of a removed member receives none. */
-static bool node_has_current_users(const struct jetstream *js)
+/* A new or replaced disk has the lowest level too, but takes on that of the cluster before it receives the catalogue. */
+static bool node_knows_format_level(const struct jetstream *js)
 {
-	if (catalogue_doubt(js->catalogue)) return false;
-	if (!js->membership) return catalogue_is_leader(js->catalogue);
-	return membership_is_current(js->membership) && !membership_is_removed(js->membership);
+	const struct catalogue_members *members = catalogue_members(js->catalogue);
+	for (unsigned i = 0; i < members->count; i++)
+		if (members->at[i].id == log_identity(js->log)->raft_id) return true;
+	return !js->membership;
+}
+
+/* A damaged catalogue may have lost a removal, and that of a removed member receives none. In a cluster, the client can
+ * still log in at another node. */
+static enum stored_users_state node_users_state(const struct jetstream *js)
+{
+	if (log_identity(js->log)->format_level < CATALOGUE_USERS_FORMAT_LEVEL && node_knows_format_level(js))
+		return STORED_USERS_NONE;
+	if (catalogue_doubt(js->catalogue)) return js->membership ? STORED_USERS_UNKNOWN : STORED_USERS_NONE;
+	bool is_current = js->membership
+				  ? membership_is_current(js->membership) && !membership_is_removed(js->membership)
+				  : catalogue_is_leader(js->catalogue);
+	return is_current ? STORED_USERS_CURRENT : STORED_USERS_UNKNOWN;
 }
 
 void node_users_turn_end(struct node *n)
 {
 	const struct jetstream *js = &n->jetstream;
 	if (js->state != JETSTREAM_OPEN || !n->auth.stored.find) return;
-	auth_stored_users_update(&n->auth, node_has_current_users(js), catalogue_user_count(js->catalogue));
+	auth_stored_users_update(&n->auth, node_users_state(js), catalogue_user_count(js->catalogue));
 	if (n->users_revision == catalogue_users_revision(js->catalogue)) return;
 	n->users_revision = catalogue_users_revision(js->catalogue);
 	clients_check_stored_users(&n->clients);

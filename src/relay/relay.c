@@ -137,9 +137,10 @@ static enum msg_audience relay_audience(struct sink *sink, struct slice subject)
 	return m && m->may_republish ? MSG_FOR_ALL : MSG_FOR_NOBODY;
 }
 
-static bool relay_manages_users(struct sink *sink)
+static bool relay_manages_users(struct sink *sink, struct sink_user *user)
 {
 	const struct relay_msg *m = CONTAINER_OF(sink, struct relay, sink)->delivering;
+	if (m) *user = (struct sink_user) { .name = m->stream, .version = m->header };
 	return m && m->may_republish;
 }
 

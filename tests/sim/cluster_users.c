@@ -102,9 +102,10 @@ static void user_call_start(struct user_world *uw, struct catalogue *catalogue)
 static void user_node_check(struct user_world *uw, unsigned machine, const struct node *n)
 {
 	const struct catalogue *catalogue = n->jetstream.catalogue;
-	if (n->auth.stored.is_current && catalogue_index(catalogue) < uw->owed_index[machine])
+	bool is_current = n->auth.stored.state == STORED_USERS_CURRENT;
+	if (is_current && catalogue_index(catalogue) < uw->owed_index[machine])
 		world_violated(uw->world, "USERS: n%u checks logins without a change from before its start", machine);
-	for (unsigned i = 0; i < NAMES && n->auth.stored.is_current && catalogue_index(catalogue) >= uw->index; i++) {
+	for (unsigned i = 0; i < NAMES && is_current && catalogue_index(catalogue) >= uw->index; i++) {
 		bool is_open = uw->is_unknown[i] || (uw->current && uw->current->name == i);
 		if (!is_open && user_states_differ(user_state_at(catalogue, i), uw->states[i]))
 			world_violated(uw->world, "USERS: n%u differs from the model in user %u", machine, i);

@@ -79,7 +79,7 @@ static void login_waits_until_the_table_is_current(void **state)
 		assert_int_equal(log_in(&w, "ann", PASSWORD), AUTH_LATER);
 		assert_int_equal(w.io.submitted, 0);
 		w.has_ann = !is_removed;
-		auth_stored_users_update(&w.auth, true, w.has_ann);
+		auth_stored_users_update(&w.auth, STORED_USERS_CURRENT, w.has_ann);
 		timer_run(&w.io);
 		jobs_run_all(&w.io);
 		assert_int_equal(w.verdict, is_removed ? AUTH_DENIED : AUTH_PASS);
@@ -103,12 +103,26 @@ static void waiting_login_ends_without_a_verdict_or_is_cancelled(void **state)
 	world_close(&w);
 }
 
+static void login_is_denied_when_no_stored_user_can_match(void **state)
+{
+	(void)state;
+	struct world w;
+	world_open(&w, false);
+	assert_int_equal(log_in(&w, "ann", PASSWORD), AUTH_LATER);
+	auth_stored_users_update(&w.auth, STORED_USERS_NONE, 0);
+	timer_run(&w.io);
+	assert_int_equal(w.verdict, AUTH_DENIED);
+	assert_int_equal(w.io.now_ns, 0);
+	assert_int_equal(log_in(&w, "ann", PASSWORD), AUTH_DENIED);
+	world_close(&w);
+}
+
 static void user_that_is_removed_during_the_check_is_denied(void **state)
 {
 	(void)state;
 	struct world w;
 	world_open(&w, false);
-	auth_stored_users_update(&w.auth, true, 1);
+	auth_stored_users_update(&w.auth, STORED_USERS_CURRENT, 1);
 	assert_int_equal(log_in(&w, "ann", PASSWORD), AUTH_LATER);
 	w.has_ann = false;
 	jobs_run_all(&w.io);
@@ -121,7 +135,7 @@ static void unknown_name_costs_a_check_like_a_known_one(void **state)
 	(void)state;
 	struct world w;
 	world_open(&w, false);
-	auth_stored_users_update(&w.auth, true, 1);
+	auth_stored_users_update(&w.auth, STORED_USERS_CURRENT, 1);
 	assert_int_equal(log_in(&w, "bob", PASSWORD), AUTH_LATER);
 	jobs_run_all(&w.io);
 	assert_int_equal(w.verdict, AUTH_DENIED);
@@ -135,7 +149,7 @@ static void password_is_no_substitute_for_a_certificate(void **state)
 	(void)state;
 	struct world w;
 	world_open(&w, true);
-	auth_stored_users_update(&w.auth, true, 1);
+	auth_stored_users_update(&w.auth, STORED_USERS_CURRENT, 1);
 	assert_int_equal(log_in(&w, "ann", PASSWORD), AUTH_DENIED);
 	world_close(&w);
 }
@@ -146,6 +160,7 @@ int main(void)
 		cmocka_unit_test(names_have_a_tenant_or_none),
 		cmocka_unit_test(login_waits_until_the_table_is_current),
 		cmocka_unit_test(waiting_login_ends_without_a_verdict_or_is_cancelled),
+		cmocka_unit_test(login_is_denied_when_no_stored_user_can_match),
 		cmocka_unit_test(user_that_is_removed_during_the_check_is_denied),
 		cmocka_unit_test(unknown_name_costs_a_check_like_a_known_one),
 		cmocka_unit_test(password_is_no_substitute_for_a_certificate),

@@ -64,8 +64,9 @@ static size_t fingerprints_begin_capture(struct dedup *d)
 static void note_all(struct machine *m)
 {
 	m->config_dirty = m->erasures_dirty = true;
-	for (uint64_t i = m->seqs.base; i < m->seqs.base + m->seqs.count; i++)
-		if (seq_index_block(&m->seqs, i)) (void)dirty_set_mark(&m->seqs.dirty, i);
+	const struct seq_block *k;
+	for (uint64_t from = 0; (k = seq_index_block_from(&m->seqs, from)) != NULL; from = k->number + 1)
+		(void)dirty_set_mark(&m->seqs.dirty, k->number);
 	for (uint32_t i = 0; i < m->subjects.id_next; i++)
 		if (m->subjects.by_id[i]) (void)dirty_set_mark(&m->subjects.dirty, i);
 	expiries_mark_all(&m->expiries);
@@ -330,9 +331,9 @@ enum err machine_restored(struct machine *m)
 		/* a newest message that was unknown when it was captured is unknown again */
 		m->subjects.last_removed_count += !seq_index_is_live(&m->seqs, e->last_seq);
 	}
-	for (uint64_t i = m->seqs.base; i < m->seqs.base + m->seqs.count; i++) {
-		struct seq_block *k = seq_index_block(&m->seqs, i);
-		for (uint32_t s = 0; k && s < k->subject_count; s++)
+	const struct seq_block *k;
+	for (uint64_t from = 0; (k = seq_index_block_from(&m->seqs, from)) != NULL; from = k->number + 1) {
+		for (uint32_t s = 0; s < k->subject_count; s++)
 			if (!subjects_by_id(&m->subjects, k->subjects[s].id)) return ERR_CORRUPT;
 	}
 	return counted == m->seqs.live ? OK : ERR_CORRUPT;

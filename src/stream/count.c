@@ -107,13 +107,13 @@ bool stream_count_more(const struct stream *s, struct stream_counter *c, uint64_
 {
 	const struct seq_index *ix = &s->machine.seqs;
 	if (c->is_done) return true;
-	uint64_t end = c->by_subject ? s->machine.subjects.id_next : ix->base + ix->count;
-	if (!c->by_subject) c->next = u64_max(c->next, ix->base);
-	for (; c->next < end; c->next++) {
+	for (; c->by_subject && c->next < s->machine.subjects.id_next; c->next++) {
 		if (*work == 0) return false;
-		const struct seq_block *k = c->by_subject ? NULL : seq_index_block(ix, c->next);
-		if (c->by_subject) step_subject(s, c, work);
-		if (!k) continue;
+		step_subject(s, c, work);
+	}
+	for (const struct seq_block *k; !c->by_subject && (k = seq_index_block_from(ix, c->next)) != NULL; c->next++) {
+		c->next = k->number;
+		if (*work == 0) return false;
 		spend(work, LOOK_WORK);
 		c->n += count_block(s, c, k, work);
 	}

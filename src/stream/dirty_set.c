@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "dirty_set.h"
 
-enum { WORD_BITS = 64, NEAR = 4096 };
+enum { WORD_BITS = 64, PAGE_WORDS = 256 };
 
 void dirty_set_deinit(struct dirty_set *c)
 {
 	state_batch_deinit(&c->early);
-	mem_free(c->words);
+	for (size_t i = 0; i < c->page_count; i++) mem_free(c->pages[i].words);
+	mem_free(c->pages);
 	*c = (struct dirty_set) { 0 };
 }
 
@@ -20,17 +21,49 @@ void state_change_write(struct state_batch *batch, uint8_t kind, uint64_t n, str
 		state_batch_del(batch, slice_of(key, sizeof key));
 }
 
-/* Returns the index of the word, or the index at which to insert it. */
-static size_t word_find(const struct dirty_set *c, uint64_t number)
+/* Returns the index of the last page that begins at or below the word, or 0. */
+static size_t dirty_page_find(const struct dirty_set *c, uint64_t number)
 {
-	size_t low = 0, high = c->count;
-	if (high && number >= c->words[0].number) { /* without gaps the index follows from the number */
-		uint64_t guess = number - c->words[0].number;
-		if (guess < high && c->words[guess].number == number) return (size_t)guess;
+	size_t low = 0, high = c->page_count;
+	while (low + 1 < high) {
+		size_t mid = low + (high - low) / 2;
+		if (c->pages[mid].words[0].number <= number)
+			low = mid;
+		else
+			high = mid;
+	}
+	return low;
+}
+
+static struct dirty_page *dirty_page_insert(struct dirty_set *c, size_t at, size_t cap)
+{
+	if (c->page_count == c->page_cap) {
+		c->page_cap = size_max(1, c->page_cap * 2);
+		c->pages = mem_realloc(c->pages, c->page_cap * sizeof *c->pages);
+	}
+	memmove(c->pages + at + 1, c->pages + at, (c->page_count++ - at) * sizeof *c->pages);
+	c->pages[at] = (struct dirty_page) { .words = mem_alloc(cap * sizeof(struct dirty_word)), .cap = cap };
+	return &c->pages[at];
+}
+
+static void dirty_page_split(struct dirty_set *c, size_t at)
+{
+	struct dirty_page *high = dirty_page_insert(c, at + 1, PAGE_WORDS / 2), *low = high - 1;
+	low->count = high->count = PAGE_WORDS / 2;
+	memcpy(high->words, low->words + low->count, high->count * sizeof *high->words);
+}
+
+/* Returns the index of the word, or the index at which to insert it. */
+static size_t word_find(const struct dirty_page *page, uint64_t number)
+{
+	size_t low = 0, high = page->count;
+	if (high && number >= page->words[0].number) { /* without gaps the index follows from the number */
+		uint64_t guess = number - page->words[0].number;
+		if (guess < high && page->words[guess].number == number) return (size_t)guess;
 	}
 	while (low < high) {
 		size_t mid = low + (high - low) / 2;
-		if (c->words[mid].number < number)
+		if (page->words[mid].number < number)
 			low = mid + 1;
 		else
 			high = mid;
@@ -38,31 +71,28 @@ static size_t word_find(const struct dirty_set *c, uint64_t number)
 	return low;
 }
 
-/* Inserts `more` empty words from `number` on, before the word at `at`. */
-static void word_insert(struct dirty_set *c, size_t at, uint64_t number, size_t more)
+static struct dirty_word *word_insert(struct dirty_page *page, size_t at, uint64_t number)
 {
-	if (c->count + more > c->cap) {
-		c->cap = size_max(8, (c->count + more) * 2);
-		c->words = mem_realloc(c->words, c->cap * sizeof *c->words);
+	if (page->count == page->cap) {
+		page->cap *= 2;
+		page->words = mem_realloc(page->words, page->cap * sizeof *page->words);
 	}
-	memmove(c->words + at + more, c->words + at, (c->count - at) * sizeof *c->words);
-	for (size_t i = 0; i < more; i++) c->words[at + i] = (struct dirty_word) { .number = number + i };
-	c->count += more;
-	if (at <= c->at) c->at += more;
+	memmove(page->words + at + 1, page->words + at, (page->count++ - at) * sizeof *page->words);
+	page->words[at] = (struct dirty_word) { .number = number };
+	return &page->words[at];
 }
 
 static struct dirty_word *word_of(struct dirty_set *c, uint64_t number)
 {
-	size_t at = word_find(c, number);
-	if (at < c->count && c->words[at].number == number) return &c->words[at];
-	uint64_t behind = at ? c->words[at - 1].number + 1 : number;
-	uint64_t before = at < c->count ? c->words[at].number : number + 1;
-	if (number - behind < NEAR) { /* fill a small gap: the next items are likely to be in it */
-		word_insert(c, at, behind, (size_t)(number - behind) + 1);
-		return &c->words[at + (size_t)(number - behind)];
-	}
-	word_insert(c, at, number, before - number < NEAR ? (size_t)(before - number) : 1);
-	return &c->words[at];
+	if (c->page_count == 0) return word_insert(dirty_page_insert(c, 0, 8), 0, number);
+	size_t index = dirty_page_find(c, number);
+	struct dirty_page *page = &c->pages[index];
+	size_t at = word_find(page, number);
+	if (at < page->count && page->words[at].number == number) return &page->words[at];
+	if (page->count < PAGE_WORDS) return word_insert(page, at, number);
+	dirty_page_split(c, index);
+	bool is_high = at > PAGE_WORDS / 2;
+	return word_insert(&c->pages[index + is_high], is_high ? at - PAGE_WORDS / 2 : at, number);
 }
 
 bool dirty_set_mark(struct dirty_set *c, uint64_t n)
@@ -80,36 +110,54 @@ size_t dirty_set_begin_capture(struct dirty_set *c)
 	size_t n = 0;
 	buf_clear(&c->early.ops); /* of an aborted capture */
 	c->early.count = 0;
-	c->at = 0;
-	for (size_t i = 0; i < c->count; i++) {
-		struct dirty_word *w = &c->words[i];
-		w->left = w->taken |= w->changed;
-		w->changed = 0;
-		n += (size_t)__builtin_popcountll(w->left);
+	c->page_at = c->word_at = 0;
+	for (size_t i = 0; i < c->page_count; i++) {
+		for (size_t k = 0; k < c->pages[i].count; k++) {
+			struct dirty_word *w = &c->pages[i].words[k];
+			w->left = w->taken |= w->changed;
+			w->changed = 0;
+			n += (size_t)__builtin_popcountll(w->left);
+		}
 	}
 	return n;
 }
 
 bool dirty_set_next(struct dirty_set *c, uint64_t *n)
 {
-	while (c->at < c->count && !c->words[c->at].left) c->at++;
-	if (c->at >= c->count) return false;
-	struct dirty_word *w = &c->words[c->at];
-	*n = w->number * WORD_BITS + (uint64_t)__builtin_ctzll(w->left);
-	w->left &= w->left - 1;
-	return true;
+	for (; c->page_at < c->page_count; c->page_at++, c->word_at = 0) {
+		for (struct dirty_page *page = &c->pages[c->page_at]; c->word_at < page->count; c->word_at++) {
+			struct dirty_word *w = &page->words[c->word_at];
+			if (!w->left) continue;
+			*n = w->number * WORD_BITS + (uint64_t)__builtin_ctzll(w->left);
+			w->left &= w->left - 1;
+			return true;
+		}
+	}
+	return false;
+}
+
+static void dirty_page_keep_changed(struct dirty_page *page)
+{
+	size_t kept = 0;
+	for (size_t i = 0; i < page->count; i++) {
+		page->words[i].taken = 0;
+		if (page->words[i].changed) page->words[kept++] = page->words[i];
+	}
+	page->count = kept;
 }
 
 void dirty_set_captured(struct dirty_set *c)
 {
-	size_t idle = 0;
-	for (size_t i = 0; i < c->count; i++) c->words[i].taken = 0;
-	while (idle < c->count && !c->words[idle].changed) idle++;
-	if (idle == 0) return;
-	/* numbers rise forever: free the empty words at the start */
-	c->count -= idle;
-	c->at -= size_min(c->at, idle);
-	memmove(c->words, c->words + idle, c->count * sizeof *c->words);
+	size_t kept = 0;
+	for (size_t i = 0; i < c->page_count; i++) {
+		dirty_page_keep_changed(&c->pages[i]);
+		if (c->pages[i].count)
+			c->pages[kept++] = c->pages[i];
+		else
+			mem_free(c->pages[i].words);
+	}
+	c->page_count = kept;
+	c->page_at = c->word_at = 0;
 }
 
 void state_changes_join(struct state_batch *batch, struct state_batch *early)

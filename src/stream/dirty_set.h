@@ -15,9 +15,17 @@ struct dirty_word {
 	uint64_t number; /* of 64 items */
 	uint64_t changed, taken, left;
 };
+struct dirty_page {
+	struct dirty_word *words; /* owned, in rising order; only words with a marked item */
+	size_t count, cap;        /* count is never 0 */
+};
+/* Memory depends on the number of marked items, not on their distance, and a mark moves at most one page and the
+ * array of pages: a backup chooses the numbers and their order. */
 struct dirty_set {
-	struct dirty_word *words; /* owned, in rising order; there are gaps */
-	size_t count, cap, at;    /* at: every item that is still to be written is there or behind it */
+	struct dirty_page *pages; /* owned, in rising order */
+	size_t page_count, page_cap;
+	/* Every item that is still to be written is there or behind it. An insertion only moves words up. */
+	size_t page_at, word_at;
 	struct state_batch early;
 };
 void dirty_set_deinit(struct dirty_set *c);

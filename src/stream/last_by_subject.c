@@ -111,11 +111,12 @@ static enum found newest_block_of(struct find_last *f)
 {
 	const struct seq_index *ix = &f->stream->machine.seqs;
 	for (;; f->block--) {
-		if (f->block < ix->base || ix->count == 0) return FOUND_NONE;
-		const struct seq_block *k = f->block < ix->base + ix->count ? seq_index_block(ix, f->block) : NULL;
-		if (k && f->budget < k->subject_count) return FOUND_NOT_YET;
-		f->budget -= k ? k->subject_count : 0;
-		for (uint32_t i = 0; k && i < k->subject_count; i++)
+		const struct seq_block *k = seq_index_block_until(ix, f->block);
+		if (!k) return FOUND_NONE;
+		f->block = k->number;
+		if (f->budget < k->subject_count) return FOUND_NOT_YET;
+		f->budget -= k->subject_count;
+		for (uint32_t i = 0; i < k->subject_count; i++)
 			if (k->subjects[i].id == f->id) return FOUND;
 		if (f->block == 0) return FOUND_NONE;
 	}
@@ -147,7 +148,7 @@ static enum found find_last_next(struct find_last *f)
 		if (!e) return f->id_next < s->machine.subjects.id_next ? FOUND_NOT_YET : FOUND_NONE;
 		f->id = e->id;
 		f->id_next = e->id + 1;
-		f->block = ix->base + ix->count;
+		f->block = ix->last_seq >> SEQ_BLOCK_SHIFT;
 	}
 	return newest_block_of(f);
 }

@@ -31,10 +31,12 @@ static uint64_t first_seq_to_keep(const struct stream *s, uint64_t keep)
 	if (keep >= ix->live) return ix->first_seq;
 	uint64_t go = ix->live - keep, seq = ix->first_seq;
 	while (go) { /* whole blocks first */
-		const struct seq_block *k = seq_index_block(ix, seq >> SEQ_BLOCK_SHIFT);
+		const struct seq_block *k = seq_index_block_from(ix, seq >> SEQ_BLOCK_SHIFT);
+		ASSERT(k != NULL); /* `go` messages follow */
+		seq = u64_max(seq, k->number << SEQ_BLOCK_SHIFT);
 		bool at_start = (seq & (SEQ_BLOCK_SEQS - 1)) == 0 || seq == ix->first_seq;
-		if (at_start && (!k || k->live <= go)) {
-			go -= k ? k->live : 0;
+		if (at_start && k->live <= go) {
+			go -= k->live;
 			seq = ((seq >> SEQ_BLOCK_SHIFT) + 1) << SEQ_BLOCK_SHIFT;
 			continue;
 		}

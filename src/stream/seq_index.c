@@ -18,8 +18,8 @@ static void seq_block_free(struct seq_block *k)
 
 void seq_index_deinit(struct seq_index *ix)
 {
-	for (size_t i = 0; i < ix->count; i++) seq_block_free(ix->blocks[ix->head + i]);
-	mem_free(ix->blocks);
+	for (size_t i = 0; i < ix->count; i++) seq_block_free(ix->rows[ix->head + i].block);
+	mem_free(ix->rows);
 	dirty_set_deinit(&ix->dirty);
 	*ix = (struct seq_index) { 0 };
 }
@@ -30,40 +30,82 @@ static void seq_block_touch(struct seq_index *ix, uint64_t number)
 	if (dirty_set_mark(&ix->dirty, number)) seq_index_write(ix, number, &ix->dirty.early);
 }
 
+static struct seq_index_row *seq_index_row(const struct seq_index *ix, size_t at) { return &ix->rows[ix->head + at]; }
+
+/* Returns the position of the first row with at least this number, or ix->count. */
+static size_t seq_index_find(const struct seq_index *ix, uint64_t number)
+{
+	size_t low = 0, high = ix->count;
+	if (high == 0 || number <= ix->base) return 0;
+	uint64_t last = seq_index_row(ix, high - 1)->number;
+	if (number > last) return high;
+	/* without gaps behind it, the position follows from the number */
+	if (last - number < high) low = high - 1 - (size_t)(last - number);
+	if (seq_index_row(ix, low)->number == number) return low;
+	while (low < high) {
+		size_t mid = low + (high - low) / 2;
+		if (seq_index_row(ix, mid)->number < number)
+			low = mid + 1;
+		else
+			high = mid;
+	}
+	return low;
+}
+
 struct seq_block *seq_index_block(const struct seq_index *ix, uint64_t number)
 {
-	if (number < ix->base || number - ix->base >= ix->count) return NULL;
-	return ix->blocks[ix->head + (size_t)(number - ix->base)];
+	size_t at = seq_index_find(ix, number);
+	return at < ix->count && seq_index_row(ix, at)->number == number ? seq_index_row(ix, at)->block : NULL;
 }
 
-static void seq_index_reserve(struct seq_index *ix, size_t more)
+struct seq_block *seq_index_block_from(const struct seq_index *ix, uint64_t number)
 {
-	if (ix->head + ix->count + more <= ix->cap) return;
-	if (ix->head > ix->count + more) {
-		memmove(ix->blocks, ix->blocks + ix->head, ix->count * sizeof(struct seq_block *));
-		ix->head = 0;
-		return;
-	}
-	ix->cap = (ix->head + ix->count + more) * 2;
-	ix->blocks = mem_realloc(ix->blocks, ix->cap * sizeof(struct seq_block *));
+	for (size_t at = seq_index_find(ix, number); at < ix->count; at++)
+		if (seq_index_row(ix, at)->block) return seq_index_row(ix, at)->block;
+	return NULL;
 }
 
-static struct seq_block *seq_block_new(struct seq_index *ix, uint64_t number)
+struct seq_block *seq_index_block_until(const struct seq_index *ix, uint64_t number)
+{
+	for (size_t at = seq_index_find(ix, number + 1); at-- > 0;)
+		if (seq_index_row(ix, at)->block) return seq_index_row(ix, at)->block;
+	return NULL;
+}
+
+static void seq_index_append_row(struct seq_index *ix, uint64_t number)
 {
 	if (ix->count == 0) {
 		ix->base = number;
 		ix->head = 0;
 	}
-	ASSERT(number >= ix->base);
-	size_t more = (size_t)(number - ix->base) + 1 > ix->count ? (size_t)(number - ix->base) + 1 - ix->count : 0;
-	seq_index_reserve(ix, more);
-	for (size_t i = 0; i < more; i++) ix->blocks[ix->head + ix->count++] = NULL;
-	struct seq_block **at = &ix->blocks[ix->head + (size_t)(number - ix->base)];
-	if (!*at) {
-		*at = NEW(struct seq_block);
-		(*at)->number = number;
+	if (ix->head + ix->count == ix->cap && ix->head > ix->count) {
+		memmove(ix->rows, ix->rows + ix->head, ix->count * sizeof *ix->rows);
+		ix->head = 0;
+	} else if (ix->head + ix->count == ix->cap) {
+		ix->cap = (ix->cap + 1) * 2;
+		ix->rows = mem_realloc(ix->rows, ix->cap * sizeof *ix->rows);
 	}
-	return *at;
+	*seq_index_row(ix, ix->count++) = (struct seq_index_row) { .number = number };
+}
+
+static void seq_index_pop_row(struct seq_index *ix)
+{
+	ix->base = ix->count > 1 ? seq_index_row(ix, 1)->number : ix->base + 1;
+	ix->head++;
+	ix->count--;
+}
+
+static struct seq_block *seq_block_new(struct seq_index *ix, uint64_t number)
+{
+	size_t at = seq_index_find(ix, number);
+	if (at == ix->count) seq_index_append_row(ix, number);
+	struct seq_index_row *row = seq_index_row(ix, at);
+	ASSERT(row->number == number);
+	if (!row->block) {
+		row->block = NEW(struct seq_block);
+		row->block->number = number;
+	}
+	return row->block;
 }
 
 static void block_add_subject(struct seq_block *k, uint32_t subject)
@@ -98,6 +140,17 @@ static void set_deleted(struct seq_block *k, uint32_t slot)
 	k->deleted[slot / 64] |= (uint64_t)1 << (slot % 64);
 }
 
+/* Marks the slots [from, to). */
+static void set_deleted_range(struct seq_block *k, uint32_t from, uint32_t to)
+{
+	while (from < to) {
+		set_deleted(k, from);
+		bool is_word = from % 64 == 0 && to - from >= 64;
+		if (is_word) k->deleted[from / 64] = UINT64_MAX;
+		from += is_word ? 64 : 1;
+	}
+}
+
 static bool is_deleted(const struct seq_block *k, uint32_t slot)
 {
 	return k->deleted && (k->deleted[slot / 64] >> (slot % 64) & 1);
@@ -112,13 +165,9 @@ static bool is_whole(const struct seq_index *ix, const struct seq_block *k)
 static void free_if_empty(struct seq_index *ix, struct seq_block *k)
 {
 	if (k->live || !is_whole(ix, k)) return;
-	ix->blocks[ix->head + (size_t)(k->number - ix->base)] = NULL;
+	seq_index_row(ix, seq_index_find(ix, k->number))->block = NULL;
 	seq_block_free(k);
-	while (ix->count && !ix->blocks[ix->head]) {
-		ix->head++;
-		ix->base++;
-		ix->count--;
-	}
+	while (ix->count && !seq_index_row(ix, 0)->block) seq_index_pop_row(ix);
 }
 
 static void extend(struct seq_index *ix, uint64_t seq)
@@ -152,14 +201,25 @@ void seq_index_skip(struct seq_index *ix, uint64_t seq)
 	free_if_empty(ix, k);
 }
 
+/* Skips the next sequences up to `last`, which are in one block. */
+static void seq_index_skip_in_block(struct seq_index *ix, uint64_t last)
+{
+	seq_block_touch(ix, number_of(last));
+	struct seq_block *k = seq_block_new(ix, number_of(last));
+	k->assigned = seq_block_slot(last) + 1;
+	set_deleted_range(k, seq_block_slot(ix->last_seq + 1), k->assigned);
+	ix->last_seq = last;
+	free_if_empty(ix, k);
+}
+
 void seq_index_skip_to(struct seq_index *ix, uint64_t seq)
 {
 	while (ix->live && ix->last_seq < seq) {
-		bool is_block = seq_block_slot(ix->last_seq + 1) == 0 && seq - ix->last_seq >= SEQ_BLOCK_SEQS;
-		if (is_block) /* the block never existed */
-			ix->last_seq += SEQ_BLOCK_SEQS;
+		uint64_t next = ix->last_seq + 1, whole_blocks = (seq - ix->last_seq) >> SEQ_BLOCK_SHIFT;
+		if (seq_block_slot(next) == 0 && whole_blocks) /* they never exist */
+			ix->last_seq += whole_blocks << SEQ_BLOCK_SHIFT;
 		else
-			seq_index_skip(ix, ix->last_seq + 1);
+			seq_index_skip_in_block(ix, u64_min(seq, next | (SEQ_BLOCK_SEQS - 1)));
 	}
 	if (ix->last_seq >= seq) return;
 	seq_index_clear(ix);
@@ -211,7 +271,7 @@ void seq_index_remove(struct seq_index *ix, uint64_t seq, uint32_t subject, uint
 void seq_index_drop_blocks(struct seq_index *ix, uint64_t number, seq_block_each_fn *each, void *arg)
 {
 	while (ix->count && ix->base < number) {
-		struct seq_block *k = ix->blocks[ix->head];
+		struct seq_block *k = seq_index_row(ix, 0)->block;
 		if (k) {
 			seq_block_touch(ix, k->number);
 			for (uint32_t i = 0; i < k->subject_count; i++)
@@ -220,9 +280,7 @@ void seq_index_drop_blocks(struct seq_index *ix, uint64_t number, seq_block_each
 			ix->bytes -= k->bytes;
 			seq_block_free(k);
 		}
-		ix->head++;
-		ix->base++;
-		ix->count--;
+		seq_index_pop_row(ix);
 	}
 	uint64_t least = number << SEQ_BLOCK_SHIFT;
 	if (ix->first_seq < least) ix->first_seq = least <= ix->last_seq ? least : ix->last_seq + 1;
@@ -232,7 +290,7 @@ void seq_index_drop_blocks(struct seq_index *ix, uint64_t number, seq_block_each
 void seq_index_clear(struct seq_index *ix)
 {
 	for (size_t i = 0; i < ix->count; i++) {
-		struct seq_block *k = ix->blocks[ix->head + i];
+		struct seq_block *k = seq_index_row(ix, i)->block;
 		if (!k) continue;
 		seq_block_touch(ix, k->number);
 		seq_block_free(k);
@@ -245,7 +303,7 @@ void seq_index_clear(struct seq_index *ix)
 	seq_block_touch(ix, number_of(ix->last_seq));
 	struct seq_block *k = seq_block_new(ix, number_of(ix->last_seq));
 	k->assigned = seq_block_slot(ix->last_seq) + 1;
-	for (uint32_t i = 0; i < k->assigned; i++) set_deleted(k, i);
+	set_deleted_range(k, 0, k->assigned);
 }
 
 static bool seq_block_has(const struct seq_block *k, seq_match_fn *matches, void *arg)
@@ -272,15 +330,10 @@ uint64_t seq_index_next(const struct seq_index *ix, uint64_t seq, seq_match_fn *
 {
 	if (seq < ix->first_seq) seq = ix->first_seq;
 	if (ix->live == 0 || seq == 0) return 0;
-	uint64_t number = number_of(seq), end = ix->base + ix->count;
-	if (number < ix->base) {
-		number = ix->base;
-		seq = number << SEQ_BLOCK_SHIFT;
-	}
-	for (; number < end; number++, seq = number << SEQ_BLOCK_SHIFT) {
-		const struct seq_block *k = ix->blocks[ix->head + (size_t)(number - ix->base)];
+	for (size_t at = seq_index_find(ix, number_of(seq)); at < ix->count; at++) {
+		const struct seq_block *k = seq_index_row(ix, at)->block;
 		if (!k || !seq_block_has(k, matches, arg)) continue;
-		uint64_t found = next_in_block(k, seq_block_slot(seq));
+		uint64_t found = next_in_block(k, k->number == number_of(seq) ? seq_block_slot(seq) : 0);
 		if (found) return found;
 	}
 	return 0;
@@ -289,8 +342,8 @@ uint64_t seq_index_next(const struct seq_index *ix, uint64_t seq, seq_match_fn *
 uint64_t seq_index_count(const struct seq_index *ix, uint64_t number, seq_match_fn *matches, void *arg)
 {
 	uint64_t n = 0;
-	for (uint64_t at = u64_max(number, ix->base); at < ix->base + ix->count; at++) {
-		const struct seq_block *k = ix->blocks[ix->head + (size_t)(at - ix->base)];
+	for (size_t at = seq_index_find(ix, number); at < ix->count; at++) {
+		const struct seq_block *k = seq_index_row(ix, at)->block;
 		if (!k) continue;
 		if (!matches) n += k->live;
 		for (uint32_t i = 0; matches && i < k->subject_count; i++)
@@ -320,11 +373,12 @@ uint64_t seq_index_live_in(const struct seq_index *ix, uint64_t before, uint64_t
 	uint64_t from = u64_max(before + 1, ix->first_seq), to = u64_min(last, ix->last_seq), n = 0;
 	*bytes = 0;
 	if (ix->live == 0 || from > to) return 0;
-	for (uint64_t at = u64_max(number_of(from), ix->base); at <= number_of(to) && at < ix->base + ix->count; at++) {
-		const struct seq_block *k = ix->blocks[ix->head + (size_t)(at - ix->base)];
+	size_t end = seq_index_find(ix, number_of(to) + 1);
+	for (size_t at = seq_index_find(ix, number_of(from)); at < end; at++) {
+		const struct seq_block *k = seq_index_row(ix, at)->block;
 		if (!k || k->live == 0) continue;
-		uint32_t live = live_in_block(k, at == number_of(from) ? seq_block_slot(from) : 0,
-			at == number_of(to) ? seq_block_slot(to) + 1 : SEQ_BLOCK_SEQS);
+		uint32_t live = live_in_block(k, k->number == number_of(from) ? seq_block_slot(from) : 0,
+			k->number == number_of(to) ? seq_block_slot(to) + 1 : SEQ_BLOCK_SEQS);
 		n += live;
 		*bytes += k->bytes * live / k->live;
 	}
@@ -369,14 +423,14 @@ void seq_index_write(const struct seq_index *ix, uint64_t number, struct state_b
 enum err seq_index_decode_block(struct seq_index *ix, uint64_t number, struct slice bytes)
 {
 	const uint8_t *p = bytes.p;
-	if (bytes.n < 24) return ERR_CORRUPT;
+	if (bytes.n < 24 || number > number_of(UINT64_MAX)) return ERR_CORRUPT;
 	uint32_t live = le32_get(p), assigned = le32_get(p + 4), subjects = le32_get(p + 16),
 		 has_bitmap = le32_get(p + 20);
 	uint64_t want = 24 + (uint64_t)subjects * 8 + (has_bitmap ? SEQ_BLOCK_WORDS * 8 : 0);
 	if (assigned == 0 || assigned > SEQ_BLOCK_SEQS || live > assigned || subjects > live || has_bitmap > 1 ||
 		want != bytes.n)
 		return ERR_CORRUPT;
-	if (ix->count && number < ix->base + ix->count) return ERR_CORRUPT; /* keys come in order */
+	if (seq_index_find(ix, number) < ix->count) return ERR_CORRUPT; /* keys come in order */
 	struct seq_block *k = seq_block_new(ix, number);
 	k->live = live;
 	k->assigned = assigned;

@@ -23,10 +23,14 @@ struct seq_block {
 	struct seq_block_subject *subjects; /* owned, in order of first appearance */
 	uint64_t *deleted;                  /* owned: bitmap of sequences that are not live, or NULL */
 };
+struct seq_index_row {
+	uint64_t number;
+	struct seq_block *block; /* owned; NULL: the block has become empty */
+};
 struct seq_index {
-	struct seq_block **blocks; /* owned: [0] is block number `base`; NULL: the block is empty */
-	size_t count, cap, head;   /* blocks[head .. head + count) */
-	uint64_t base;
+	struct seq_index_row *rows;   /* owned, in rising order; a block that never existed has none */
+	size_t count, cap, head;      /* rows[head .. head + count) */
+	uint64_t base;                /* no block has a lower number */
 	uint64_t first_seq, last_seq; /* first == last + 1 if nothing is live; both 0 if nothing was ever stored */
 	uint64_t live, bytes;
 	struct dirty_set dirty; /* by block number */
@@ -55,6 +59,9 @@ void seq_index_clear(struct seq_index *ix);
 typedef bool seq_match_fn(void *arg, uint32_t subject);
 uint64_t seq_index_next(const struct seq_index *ix, uint64_t seq, seq_match_fn *matches, void *arg);
 struct seq_block *seq_index_block(const struct seq_index *ix, uint64_t number); /* NULL: the block is empty */
+/* Return the nearest block whose number is at least, or at most, `number`; NULL: none. */
+struct seq_block *seq_index_block_from(const struct seq_index *ix, uint64_t number);
+struct seq_block *seq_index_block_until(const struct seq_index *ix, uint64_t number);
 /* Returns the number of live messages with a matching subject in blocks >= number. */
 uint64_t seq_index_count(const struct seq_index *ix, uint64_t number, seq_match_fn *matches, void *arg);
 /* Returns the exact number of live sequences in (before, last]; *bytes is about the size of their messages. */

@@ -574,7 +574,7 @@ static void subjects_that_went_cost_nothing(void **state)
 		assert_int_equal(both[i]->by_name.count, KEPT);
 		assert_true(both[i]->id_next <= KEPT + 1);
 		assert_true(both[i]->by_id_cap <= 4 * KEPT && both[i]->free_cap <= 4 * KEPT);
-		assert_true(both[i]->dirty.cap <= KEPT);
+		assert_true(both[i]->dirty.page_cap <= 1);
 	}
 	assert_true(store.count <= KEPT + 10);
 	buf_deinit(&drop);

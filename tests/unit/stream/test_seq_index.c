@@ -84,9 +84,9 @@ static void reload(struct seq_index *ix)
 	struct seq_index again;
 	struct buf b = { 0 };
 	seq_index_init(&again);
-	for (uint64_t n = ix->base; n < ix->base + ix->count; n++) {
-		const struct seq_block *k = seq_index_block(ix, n);
-		if (!k) continue;
+	const struct seq_block *k;
+	for (uint64_t n = 0; (k = seq_index_block_from(ix, n)) != NULL; n++) {
+		n = k->number;
 		buf_clear(&b);
 		seq_block_encode(&b, k);
 		assert_int_equal(seq_index_decode_block(&again, n, buf_slice(&b)), OK);
@@ -214,12 +214,42 @@ static void lost_sequences_are_skipped(void **state)
 	seq_index_deinit(&ix);
 }
 
+static void gaps_take_no_memory_and_no_time(void **state)
+{
+	enum { COUNT = 100 };
+	const uint64_t gap = ((uint64_t)1 << 50) + 77;
+	struct seq_index ix;
+	uint64_t bytes;
+	(void)state;
+	seq_index_init(&ix);
+	for (uint64_t i = 1; i <= COUNT; i++) {
+		seq_index_skip_to(&ix, i * gap - 1);
+		seq_index_store(&ix, i * gap, 1, 10);
+	}
+	assert_true(ix.cap <= (size_t)4 * COUNT);
+	reload(&ix);
+	for (uint64_t i = 2; i <= COUNT; i++) {
+		uint64_t between = (i * gap - gap / 2) >> SEQ_BLOCK_SHIFT;
+		assert_int_equal(seq_index_next(&ix, (i - 1) * gap + 1, NULL, NULL), i * gap);
+		assert_int_equal(seq_index_live_in(&ix, gap, i * gap, &bytes), i - 1);
+		assert_int_equal(seq_index_count(&ix, between, NULL, NULL), COUNT - i + 1);
+		assert_null(seq_index_block(&ix, between));
+		assert_int_equal(seq_index_block_from(&ix, between)->number, i * gap >> SEQ_BLOCK_SHIFT);
+		assert_int_equal(seq_index_block_until(&ix, between)->number, (i - 1) * gap >> SEQ_BLOCK_SHIFT);
+	}
+	seq_index_remove(&ix, 2 * gap, 1, 10);
+	seq_index_remove(&ix, gap, 1, 10);
+	assert_int_equal(ix.first_seq, 3 * gap);
+	seq_index_deinit(&ix);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(behaves_like_an_array),
 		cmocka_unit_test(damaged_blocks_are_refused),
 		cmocka_unit_test(lost_sequences_are_skipped),
+		cmocka_unit_test(gaps_take_no_memory_and_no_time),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

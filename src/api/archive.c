@@ -57,7 +57,7 @@ static void item_of_entry(struct archive_item *out, struct slice name, struct sl
 	}
 }
 
-static enum err archive_entry_next(struct slice *in, struct archive_item *out)
+static enum err archive_entry_next(const struct archive *a, struct slice *in, struct archive_item *out)
 {
 	struct slice rest = *in;
 	uint64_t name_n, header_n, payload_n;
@@ -68,7 +68,7 @@ static enum err archive_entry_next(struct slice *in, struct archive_item *out)
 	if (e == OK) e = uvarint_take(&rest, &header_n);
 	if (e == OK) e = uvarint_take(&rest, &payload_n);
 	if (e != OK) return e;
-	uint64_t most = out->msg.seq ? ARCHIVE_MSG_MAX : ARCHIVE_TEXT_MAX;
+	uint64_t most = out->msg.seq ? u64_max(ARCHIVE_MSG_MAX, a->entry_bytes_max) : ARCHIVE_TEXT_MAX;
 	if (name_n > NAME_MAX_BYTES || header_n > most || payload_n > most) return ERR_TOO_LARGE;
 	if (rest.n < name_n + header_n + payload_n) return ERR_AGAIN;
 	struct slice name = slice_first(rest, name_n), header = slice_first(slice_from(rest, name_n), header_n);
@@ -86,5 +86,5 @@ enum err archive_next(struct archive *a, struct slice *in, struct archive_item *
 		a->format = has_entries ? ARCHIVE_HAS_ENTRIES : ARCHIVE_IS_TAR;
 		if (has_entries) *in = slice_from(*in, n);
 	}
-	return a->format == ARCHIVE_IS_TAR ? archive_tar_next(a, in, out) : archive_entry_next(in, out);
+	return a->format == ARCHIVE_IS_TAR ? archive_tar_next(a, in, out) : archive_entry_next(a, in, out);
 }

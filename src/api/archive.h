@@ -49,7 +49,8 @@ struct archive_tar { /* archive_tar.c */
 };
 
 struct archive {
-	const char *stream; /* borrowed: name of the stream */
+	const char *stream;       /* borrowed: name of the stream */
+	uint64_t entry_bytes_max; /* of the log; raises ARCHIVE_MSG_MAX if it is higher */
 	enum { ARCHIVE_IS_NEW, ARCHIVE_HAS_ENTRIES, ARCHIVE_IS_TAR } format;
 	struct archive_tar tar;
 };

@@ -64,7 +64,7 @@ static enum err block_record_next(const struct archive *a, struct slice *in, str
 	if (in->n < RECORD_HEAD) return ERR_AGAIN;
 	uint32_t word = le32_get(in->p), n = word & ~HAS_HEADER;
 	if (n < RECORD_HEAD + HASH_BYTES + (uint32_t)le16_get(in->p + 20)) return ERR_CORRUPT;
-	if (n > ARCHIVE_MSG_MAX) return ERR_TOO_LARGE;
+	if (n > u64_max(ARCHIVE_MSG_MAX, a->entry_bytes_max)) return ERR_TOO_LARGE;
 	if (in->n < n) return ERR_AGAIN;
 	enum err e = block_record_item(a, slice_first(*in, n), (word & HAS_HEADER) != 0, out);
 	if (e == OK) *in = slice_from(*in, n);

@@ -65,6 +65,7 @@ static void restore_free(struct restore *w)
 	buf_deinit(&w->dead.waiting);
 	buf_deinit(&w->in);
 	buf_deinit(&w->raw);
+	buf_deinit(&w->header);
 	mem_free(w->stream);
 	mem_free(w);
 }
@@ -194,7 +195,7 @@ static enum err take_consumer(struct restore *w, const struct archive_item *item
 	} else if (good) {
 		good = consumer_backup_parse(b, item->name, item->text, &w->config, &why);
 	}
-	w->consumer_bytes += b ? b->msg_count * sizeof *b->msgs + item->text.n : 0;
+	w->consumer_bytes += b ? restore_consumer_bytes(b) + item->text.n : 0;
 	if (good && w->consumer_bytes <= INPUT_BYTES_MAX) return OK;
 	struct buf text = { 0 };
 	buf_printf(&text, "consumer %.*s: %s", SLICE_FMT(slice_first(item->name, 100)),
@@ -221,11 +222,11 @@ static enum err take_state(struct restore *w, struct slice text)
 
 static enum err take_msg(struct restore *w, struct station *s, const struct archive_item *item)
 {
-	const struct stream_msg *m = &item->msg;
+	struct stream_msg checked = item->msg, *m = &checked;
 	struct stream *stream = station_stream(s);
 	enum js_error_id full;
-	if (!subject_is_valid(m->subject)) return ERR_CORRUPT; /* a stored subject may have wildcards */
-	if (m->header.n && !header_is_valid(m->header)) return ERR_CORRUPT;
+	enum err e = restore_check_msg(w, m);
+	if (e != OK) return e;
 	/* the older servers keep records of messages that they have replaced */
 	if (w->archive.format == ARCHIVE_IS_TAR && m->seq <= w->last_seq) return OK;
 	uint64_t bytes = stream_msg_bytes(&w->config, m->subject.n, m->header.n, m->payload.n);
@@ -233,7 +234,7 @@ static enum err take_msg(struct restore *w, struct station *s, const struct arch
 		restore_fail(w, full, NULL);
 		return ERR_CLOSED;
 	}
-	enum err e = w->dead.seq ? restore_propose_dead_letters(w, stream, m) : OK;
+	e = w->dead.seq ? restore_propose_dead_letters(w, stream, m) : OK;
 	if (e != OK) return e;
 	w->step_bytes += bytes;
 	struct stream_req *req = w->step_bytes >= STEP_BYTES ? &w->stream_req : NULL;
@@ -358,7 +359,8 @@ static void restore_stage_done(struct stream_req *r)
 static void restore_finish_messages(struct restore *w, struct station *s)
 {
 	struct stream *stream = station_stream(s);
-	enum err e = OK;
+	enum err e = restore_check_span(w, w->end_seq);
+	if (e != OK) return;
 	if (w->end_seq > w->last_seq) e = stream_restore_skip(stream, &w->last_seq, w->end_seq, NULL);
 	if (e == ERR_FULL) {
 		restore_step_soon(w, MILLIS(STEP_MS));
@@ -629,6 +631,7 @@ void api_stream_restore(struct api_request *r)
 		/* It is filled on this node, and gets its other replicas when it is complete. */
 		.catalogue_req = { .done = restore_created, .members = api_own_member(r->api) } };
 	w->archive.stream = w->stream;
+	w->archive.entry_bytes_max = log_entry_bytes_max(r->api->stations->groups->log);
 	list_init(&w->acks);
 	list_init(&w->consumers);
 	list_push_back(&r->api->restores, &w->link);
@@ -638,60 +641,4 @@ void api_stream_restore(struct api_request *r)
 	r->in_catalogue = true;
 	catalogue_stream_create(r->api->catalogue, r->account->name, &config, &w->catalogue_req);
 	stream_config_deinit(&config);
-}
-
-/* ---- after a start ---- */
-
-struct unfinished { /* a stream to delete */
-	struct list link;
-	struct catalogue_req req;
-	char *account, *stream; /* owned */
-};
-
-static void unfinished_deleted(struct catalogue_req *r)
-{
-	struct unfinished *u = CONTAINER_OF(r, struct unfinished, req);
-	mem_free(u->account);
-	mem_free(u->stream);
-	mem_free(u);
-}
-
-struct unfinished_search {
-	struct api *api;
-	struct list found;
-};
-
-static bool note_unfinished(void *arg, const struct catalogue_stream *row)
-{
-	struct unfinished_search *search = arg;
-	struct stream_config config;
-	struct js_error e;
-	if (!stream_config_parse(&config, row->config, &e)) return true;
-	bool is_unfinished = config.is_restoring;
-	stream_config_deinit(&config);
-	LIST_EACH (node, &search->api->restores) {
-		const struct restore *w = CONTAINER_OF(node, struct restore, link);
-		if (slice_eq_str(row->name, w->stream) && slice_eq(row->account, w->account->name)) return true;
-	}
-	if (!is_unfinished) return true;
-	struct unfinished *u = NEW(struct unfinished);
-	*u = (struct unfinished) {
-		.req = { .done = unfinished_deleted }, .account = api_text(row->account), .stream = api_text(row->name)
-	};
-	list_push_back(&search->found, &u->link);
-	return true;
-}
-
-void api_delete_unfinished_restores(struct api *a)
-{
-	struct unfinished_search search = { .api = a };
-	list_init(&search.found);
-	catalogue_each(a->catalogue, note_unfinished, &search);
-	for (struct list *node; (node = list_pop_front(&search.found)) != NULL;) {
-		struct unfinished *u = CONTAINER_OF(node, struct unfinished, link);
-		diag_line(a->diag, DIAG_WARN,
-			"the restore of stream %s was not finished: the stream is deleted, restore it again",
-			u->stream);
-		catalogue_stream_delete(a->catalogue, slice_of_str(u->account), slice_of_str(u->stream), &u->req);
-	}
 }

@@ -53,6 +53,8 @@ struct restore {
 	bool has_whole_input; /* the empty chunk has arrived */
 	bool has_end;         /* of the archive */
 	struct archive archive;
+	struct buf header;          /* of the current message, if its status was removed */
+	uint64_t first_seq;         /* of the first message; 0: none yet */
 	uint64_t last_seq, end_seq; /* proposed; last sequence that was ever assigned */
 	struct removals removals;
 	struct restore_dead_letters dead;
@@ -68,6 +70,12 @@ struct restore {
 };
 /* Deletes the stream and answers with the error. */
 void restore_fail(struct restore *w, enum js_error_id id, const char *text);
+
+/* restore_checks.c; ERR_CORRUPT, or ERR_CLOSED if they have called restore_fail */
+must_check enum err restore_check_msg(struct restore *w, struct stream_msg *m); /* may replace m->header */
+must_check enum err restore_check_span(struct restore *w, uint64_t seq);
+/* Returns about the memory that the state of the consumer takes. */
+size_t restore_consumer_bytes(const struct consumer_backup *b);
 
 /* restore_dead_letters.c; errors as with stream_restore_msg. ERR_CLOSED also if they have called restore_fail. */
 must_check enum err restore_take_dead_counters(struct restore *w, struct stream *s, struct slice text);

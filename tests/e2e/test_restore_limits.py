@@ -1,0 +1,146 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Whatever a publish stores is restored, and the numbers in an archive do not decide how much memory it takes."""
+import asyncio
+import base64
+import json
+import os
+import time
+from pathlib import Path
+
+import pytest
+
+from dead_letters import add_group, add_stream, count_is, done, fetch, letters, settings
+from harness import eventually
+from replicas import request
+from test_backup import backup as snapshot
+from test_backup_dead_letters import send_archive
+from test_restore import backup, restore
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+full = pytest.mark.skipif(not os.environ.get("THEBES_TEST_FULL"), reason="only with THEBES_TEST_FULL")
+
+CONFIG = {"name": "S", "subjects": ["s.>"], "metadata": settings()}
+NOW = time.time_ns()
+
+
+def crc_of_byte(crc):
+    for _ in range(8):
+        crc = crc >> 1 ^ (0x82f63b78 if crc & 1 else 0)
+    return crc
+
+
+CRC = [crc_of_byte(byte) for byte in range(256)]
+
+
+def numbers(*values):
+    out = bytearray()
+    for value in values:
+        while value >= 0x80:
+            out.append(value & 0x7f | 0x80)
+            value >>= 7
+        out.append(value)
+    return bytes(out)
+
+
+def entry(name, seq=0, header=b"", payload=b""):
+    return numbers(len(name), NOW * 2, seq, len(header), len(payload)) + name + header + payload
+
+
+def archive(*entries, last_seq=0):
+    data = b"".join([b"NATSARC1", entry(b"state.json", payload=json.dumps({"last_seq": last_seq}).encode()), *entries, entry(b"")])
+    crc = 0xffffffff
+    for byte in data:
+        crc = CRC[(crc ^ byte) & 0xff] ^ crc >> 8
+    crc ^= 0xffffffff
+    masked = ((crc >> 15 | crc << 17) + 0xa282ead8) & 0xffffffff
+    return b"\xff\x06\x00\x00S2sTwO\x01" + (len(data) + 4).to_bytes(3, "little") + masked.to_bytes(4, "little") + data
+
+
+def dead_letters(ids):
+    """Returns refused messages of the group g that have left the stream."""
+    return [entry(b"thebes/dead-letter", payload=numbers(number, seq, seq, 2, NOW, 0, 1, 0, 0, 1, 0) + b"g") + entry(b"s.a", seq)
+            for seq, number in enumerate(ids, 1)]
+
+
+async def stored(nc, **which):
+    message = (await request(nc, "STREAM.MSG.GET.S", which))["message"]
+    return message["seq"], message["subject"], base64.b64decode(message.get("hdrs", ""))
+
+
+def peak_mib(server):
+    return int(Path(f"/proc/{server.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) // 1024
+
+
+@pytest.mark.parametrize("subject, header", [
+    ("s.a", b"NATS/1.0\r\nMy Key: v\r\n\r\n"), ("s.a", b"NATS/1.0\nno colon\n\nPING\r\n"), ("s.a", b"\0\xff"),
+    ("s.>.a", b""), ("s.a\fb", b""),
+], ids=["blank in key", "bare lines", "no block", "inner wildcard", "form feed"])
+async def test_what_a_publish_stores_is_restored(nc, server, subject, header):
+    js = await add_stream(nc, max_msgs=1)
+    await add_group(js, "g")
+    _, writer = await asyncio.open_connection("127.0.0.1", server.port)
+    publish = b"HPUB %s %d %d\r\n%sx\r\n" % (subject.encode(), len(header), len(header) + 1, header)
+    writer.write(b'CONNECT {"headers":true,"verbose":false}\r\n' + publish * 2)  # the first one expires
+    await count_is(nc, 1)
+    writer.close()
+    dead = await done(nc, "GET", id=1)
+    answer, chunks, _ = await snapshot(nc, "S")
+    await js.delete_stream("S")
+    assert "error" not in await send_archive(nc, answer["config"], b"".join(chunks))
+    assert (await stored(nc, seq=2), await done(nc, "GET", id=1)) == ((2, subject, header), dead)
+
+
+async def test_an_archive_cannot_forge_lines_or_a_status_for_subscribers(nc):
+    for subject in (b"s.a b", b"s.a\tb", b"s.a\rb", b"s.a\nb", b"s..a", b"s.", b""):
+        assert "damaged" in (await send_archive(nc, CONFIG, archive(entry(subject, 1))))["error"]["description"], subject
+    await send_archive(nc, CONFIG, archive(entry(b"s.a", 1, b"NATS/1.0 409 Consumer Deleted\r\nA: b\n\n")))
+    assert await stored(nc, seq=1) == (1, "s.a", b"NATS/1.0\r\nA: b\n\n")
+
+
+async def test_sparse_ids_of_dead_letters_are_restored(nc, server, connect):
+    ids = [i * 262080 for i in range(600, 0, -1)] + [2**62]
+    assert "error" not in await send_archive(nc, CONFIG, archive(*dead_letters(ids)))
+    assert server.stop() == 0
+    assert [letter["id"] for letter in await letters(await connect(server.start()))] == sorted(ids)
+
+
+async def test_sparse_sequences_are_restored(nc, server, connect):
+    seqs = [1, 2**20, 2**35, 2**36]
+    answer = await send_archive(nc, CONFIG, archive(*(entry(b"s.a", seq) for seq in seqs)))
+    assert answer["state"]["messages"] == 4
+    assert server.stop() == 0
+    nc = await connect(server.start())
+    js = nc.jetstream(timeout=20)
+    await eventually(lambda: request(nc, "STREAM.INFO.S"), lambda info: "state" in info, "the stream")
+    group = await add_group(js, "g", deliver_policy="by_start_sequence", opt_start_seq=2, filter_subject="s.a")
+    assert [(m.metadata.sequence.stream, m.metadata.num_pending) for m in await fetch(group, 3)] == list(zip(seqs[1:], (2, 1, 0), strict=True))
+    await js.delete_msg("S", seqs[3])
+    assert (await stored(nc, last_by_subj="s.a"))[0] == seqs[2]
+    await js.purge_stream("S", keep=1)
+    assert (await js.stream_info("S")).state.first_seq == seqs[2]
+
+
+async def test_sequences_that_span_too_much_are_refused(nc):
+    for data in (archive(entry(b"s.a", 1), entry(b"s.a", 2**36 + 2)), archive(entry(b"s.a", 1), last_seq=2**62)):
+        assert "more than 2^36" in (await send_archive(nc, CONFIG, data))["error"]["description"]
+    assert (await send_archive(nc, CONFIG, archive(entry(b"s.a", 2**62))))["state"]["first_seq"] == 2**62
+
+
+@full
+@pytest.mark.parametrize("entries", [dead_letters(i * 262080 for i in range(1, 1001)), [entry(b"s.a", 1), entry(b"s.a", 2**34)]], ids=["ids", "sequences"])
+async def test_gaps_take_no_memory(nc, server, entries):
+    before = peak_mib(server)
+    assert "error" not in await send_archive(nc, CONFIG, archive(*entries))
+    assert peak_mib(server) - before < 40
+
+
+@full
+async def test_a_message_over_64_mib_is_restored(make_server, connect, tmp_path):
+    server = make_server(jetstream=True, config="max_payload: 70MB\nmax_pending: 200MB\njournal { slot_size: 300MB }")
+    nc = await connect(server)
+    js = await add_stream(nc)
+    await js.publish("s.a", bytes(65 << 20))
+    await asyncio.to_thread(backup, server, "S", tmp_path / "backup")
+    await js.delete_stream("S")
+    await asyncio.to_thread(restore, server, tmp_path / "backup")
+    assert (await js.stream_info("S")).state.bytes > 65 << 20

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Schemas and dead letters in the protocol of the Memphis SDKs and in the HTTP API of Memphis."""
+import asyncio
 import base64
 import json
 import socket
@@ -147,6 +148,17 @@ async def test_the_switches_of_dead_letters_change_all_partitions_and_reach_the_
     await other_tenant.station("a1")
     assert "not allowed" in Web(broker, "reader").call("PUT", "stations/updateDlsConfig", 406, station_name="a1", poison=False)["message"]
     assert "does not exist" in web.call("PUT", "stations/updateDlsConfig", 406, station_name="a1", poison=False)["message"]
+
+
+async def test_switches_of_dead_letters_that_change_at_once_do_not_undo_each_other(broker, login):
+    root, web, partitions = await login(broker), Web(broker), 16
+    await root.station("s", partitions_number=partitions)
+    for value in ("on", "off", "on", "off"):
+        await asyncio.gather(*(asyncio.to_thread(web.call, "PUT", "stations/updateDlsConfig", station_name="s", **{switch: value == "on"})
+                               for switch in ("poison", "schemaverse")))
+        for partition in range(1, partitions + 1):
+            metadata = (await root.api(f"STREAM.INFO.s${partition}"))["config"]["metadata"]
+            assert (metadata["thebes.dead_letters"], metadata["memphis.schemaverse_to_dls"]) == (value, value)
 
 
 async def test_a_dls_station_with_several_partitions_gets_each_copy_once(broker, login):

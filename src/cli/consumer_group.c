@@ -133,6 +133,15 @@ void consumer_group_deinit(struct consumer_group *g)
 	station_found_deinit(&g->station);
 }
 
+int consumer_group_fail_denied(const struct consumer_group *g, const struct api_failure *f)
+{
+	return cli_fail(g->o,
+		"%s exists, but adding a group needs the right to read it (read_stations), so run `thebes group add "
+		"%s` "
+		"as a user who has it: %s",
+		g->station.label, g->words, f->text);
+}
+
 bool consumer_group_load(struct consumer_group *g)
 {
 	struct api_failure f;
@@ -144,6 +153,8 @@ bool consumer_group_load(struct consumer_group *g)
 		p->info = consumer_group_get(g, i, g->consumer, &f);
 		if (p->info || f.code == API_CONSUMER_NOT_FOUND) p->guard = consumer_group_get(g, i, g->guard, &f);
 		if (p->info && f.code == API_DENIED && g->is_only_shown) continue; /* only a remark is missing */
+		if (f.code == API_DENIED && g->is_of_added_station)
+			return consumer_group_fail_denied(g, &f) == EXIT_DONE;
 		if (f.code && f.code != API_CONSUMER_NOT_FOUND)
 			return cli_fail(g->o, "%s: %s", g->label, f.text) == EXIT_DONE;
 	}

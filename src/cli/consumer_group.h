@@ -46,6 +46,7 @@ struct consumer_group {
 	struct group_partition *parts; /* owned, station.count of them */
 	char *name, *consumer, *guard; /* owned: the name that users see, and those on the server */
 	char *label, *words;           /* owned: "group billing of station orders"; "orders billing" for commands */
+	bool is_of_added_station;      /* `station add` has created the station, or found it */
 	bool is_only_shown; /* the command changes nothing, so the user need not be allowed to see the guard */
 };
 /* Returns false after cli_usage_error. `where` begins the message. */
@@ -75,6 +76,8 @@ must_check bool consumer_group_check_position(const struct consumer_group *g, co
 
 /* Requests about one consumer of a partition. They return like api_try. */
 json_t *consumer_group_get(const struct consumer_group *g, unsigned part, const char *consumer, struct api_failure *f);
+/* Reports that `station add` was denied a request for the group. Returns an exit code. */
+int consumer_group_fail_denied(const struct consumer_group *g, const struct api_failure *f);
 /* Fails with API_CONFIG_CHANGED if the group's configuration is no longer that of the partition's `info`. */
 json_t *consumer_group_update(const struct consumer_group *g, unsigned part, json_t *config, struct api_failure *f);
 /* action: "create", or "" to create or update. */

@@ -39,6 +39,8 @@ static int group_add_missing(struct consumer_group *g, json_t *config)
 	struct api_failure f;
 	for (unsigned i = 0; i < g->station.count; i++) {
 		if (!g->parts[i].info) g->parts[i].info = consumer_group_create(g, i, config, &f);
+		if (!g->parts[i].info && f.code == API_DENIED && g->is_of_added_station)
+			return consumer_group_fail_denied(g, &f);
 		if (!g->parts[i].info)
 			return cli_fail(g->o, "%s was not created%s: %s", g->label,
 				i ? " on every partition (repeat the command)" : "", f.text);
@@ -76,6 +78,7 @@ int consumer_groups_add(struct nats_conn *conn, const struct options *o, json_t 
 	struct buf name = { 0 };
 	bool is_new;
 	int code = consumer_group_init(&g, conn, o, STATION_FIND_TO_READ) ? EXIT_DONE : EXIT_FAILED;
+	g.is_of_added_station = true;
 	while (code == EXIT_DONE && value_next_item(&list, &item)) {
 		buf_clear(&name);
 		buf_append_slice(&name, item);

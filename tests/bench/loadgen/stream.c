@@ -107,7 +107,8 @@ static void publisher_close(struct publisher *p)
 
 static uint64_t numbering_next(struct numbering *n)
 {
-	if (++n->sent * n->repeats / 100 == (n->sent - 1) * n->repeats / 100) return n->distinct++;
+	n->sent++;
+	if (n->sent * n->repeats / 100 == (n->sent - 1) * n->repeats / 100) return n->distinct++;
 	n->random = n->random * 6364136223846793005u + 1442695040888963407u;
 	return (n->random >> 24) % n->distinct;
 }

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Duplicate payloads and message ids, and the counts of the publish pipeline. THEBES_TEST_FULL runs 10 million messages. tests/bench/compare measures the rate.
+"""Duplicate payloads and message ids, and the counts of the publish pipeline. THEBES_TEST_FULL runs 10 million messages and checks speed.
 
 The store with ids of format level 1 was written by the commit in its name:
 
@@ -223,6 +223,27 @@ async def test_duplicates_from_the_whole_window_are_refused_after_a_crash(make_s
     print(f"\n{stored} by {by}: serves {seconds:.2f} s after the start, {cpu_seconds(server):.2f} s of processor, {anonymous_mib(server)} MiB")
     Publisher(server, by == "id").check(with_duplicates(chance, stored, step // 10) + chance.sample(range(1, stored + 1), step), stored)
     assert not FULL or seconds < 3
+
+
+@pytest.mark.timeout(1800)
+@pytest.mark.skipif(not FULL, reason="measures speed: THEBES_TEST_FULL")
+async def test_remembering_payloads_costs_at_most_a_tenth_of_the_rate(make_server, connect):
+    """Two servers get the same messages in turns. The rate is messages for each second of the server's processor time."""
+    servers = [make_server(jetstream=True) for _ in range(2)]
+    for server, window in zip(servers, (None, "1h")):
+        nc = await connect(server)
+        await add_stream(nc, window)
+        await nc.close()
+    plain, checked = map(Publisher, servers)
+    chance, stored = random.Random(1), 0
+    for _ in range(100):
+        numbers = with_duplicates(chance, stored, 100_000)
+        stored = checked.check(numbers, stored)
+        for at in range(0, len(numbers), 2000):
+            plain.send(numbers[at:at + 2000])
+    without, with_stage = map(cpu_seconds, servers)
+    print(f"\n10 million messages: {without:.2f} s of processor without the stage, {with_stage:.2f} s with it")
+    assert without / with_stage >= 0.9
 
 
 async def publish_until_acknowledged(js, number):

@@ -2,6 +2,7 @@
 /* Reads schema files as editors and shells save them. Equal schemas give equal texts, so that a file that was checked
  * out on Windows is no new version. */
 #include "schemas.h"
+#include "thebes/base/utf8.h"
 
 #include <errno.h>
 #include <strings.h>
@@ -49,14 +50,6 @@ static const struct encoding *encoding_detect(struct slice bytes)
 	return NULL;
 }
 
-static void code_point_append(struct buf *to, uint32_t c)
-{
-	static const uint8_t first_bits[] = { 0, 0xc0, 0xe0, 0xf0 };
-	unsigned more = (unsigned)(c >= 0x80) + (c >= 0x800) + (c >= 0x10000);
-	buf_append_byte(to, (uint8_t)(first_bits[more] | c >> (6 * more)));
-	while (more-- > 0) buf_append_byte(to, (uint8_t)(0x80 | (c >> (6 * more) & 0x3f)));
-}
-
 static bool encoding_convert(const struct encoding *e, struct slice bytes, struct buf *to)
 {
 	if (bytes.n % e->unit_bytes) return false;
@@ -68,7 +61,8 @@ static bool encoding_convert(const struct encoding *e, struct slice bytes, struc
 			at += 2;
 		}
 		if (c > 0x10ffff || (c >= 0xd800 && c <= 0xdfff)) return false;
-		code_point_append(to, c);
+		uint8_t encoded[UTF8_BYTES_MAX];
+		buf_append(to, encoded, utf8_encode(encoded, c));
 	}
 	return true;
 }

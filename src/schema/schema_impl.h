@@ -50,8 +50,6 @@ void schema_error_clean(struct schema_error *error);
 /* Returns the length of the well-formed UTF-8 sequence at the start of p[0 .. n), or 0. n > 0. */
 size_t schema_utf8_sequence(const uint8_t *p, size_t n);
 bool schema_is_utf8(struct slice text);
-/* Writes a code point of at most U+10FFFF and returns its length: 1 to 4. */
-size_t schema_utf8_encode(uint8_t *out, uint32_t code);
 
 /* Returns the value of a hexadecimal digit, or -1. */
 static inline int schema_hex_digit(uint8_t c)

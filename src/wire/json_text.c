@@ -2,6 +2,7 @@
 /* Texts of JSON from and for clients. They may contain any bytes, and replies must be valid UTF-8. */
 #include "thebes/wire.h"
 #include "utf8.h"
+#include "thebes/base/utf8.h"
 
 static const char replacement[] = "\xef\xbf\xbd"; /* U+FFFD */
 
@@ -86,15 +87,6 @@ static int32_t code_unit_parse(const uint8_t *p, const uint8_t *end)
 	return unit;
 }
 
-static uint8_t *rune_encode(uint8_t *out, uint32_t rune)
-{
-	static const uint8_t leads[] = { 0, 0xc0, 0xe0, 0xf0 };
-	int more = (rune >= 0x80) + (rune >= 0x800) + (rune >= 0x10000);
-	*out++ = (uint8_t)(leads[more] | rune >> 6 * more);
-	while (more-- > 0) *out++ = (uint8_t)(0x80 | (rune >> 6 * more & 0x3f));
-	return out;
-}
-
 /* Decodes the escape at *in, and advances both pointers. Returns false if it is invalid. */
 static inline bool escape_parse(uint8_t **out, const uint8_t **in, const uint8_t *end)
 {
@@ -121,7 +113,7 @@ static inline bool escape_parse(uint8_t **out, const uint8_t **in, const uint8_t
 	} else if ((rune & 0xf800) == 0xd800) {
 		rune = 0xfffd;
 	}
-	*out = rune_encode(*out, (uint32_t)rune);
+	*out += utf8_encode(*out, (uint32_t)rune);
 	return true;
 }
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "gql_parser.h"
+#include "thebes/base/utf8.h"
 
 enum { GQL_END_OF_TEXT = -1 };
 
@@ -74,7 +75,7 @@ struct slice gql_string_decode(struct gql_context *context, struct slice token)
 		uint32_t code;
 		rest = slice_from(rest, 1);
 		if (c == '\\' && gql_take_escape(&rest, &code))
-			n += schema_utf8_encode(out + n, code);
+			n += utf8_encode(out + n, code);
 		else
 			out[n++] = c;
 	}

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The JSON parser: one pass, no recursion, no allocation per value. */
 #include "json/json.h"
+#include "thebes/base/utf8.h"
 
 enum {
 	COST_BYTE = 2,
@@ -104,14 +105,6 @@ static bool json_parser_code_unit(struct json_parser *parser, uint32_t *unit)
 	return true;
 }
 
-static void json_append_utf8(struct buf *out, uint32_t code)
-{
-	static const uint8_t leads[] = { 0, 0xc0, 0xe0, 0xf0 };
-	int more = (code >= 0x80) + (code >= 0x800) + (code >= 0x10000);
-	out->p[out->n++] = (uint8_t)(leads[more] | code >> (6 * more));
-	while (more-- > 0) out->p[out->n++] = (uint8_t)(0x80 | ((code >> (6 * more)) & 0x3f));
-}
-
 static bool json_parser_escape(struct json_parser *parser, struct json_value *value)
 {
 	static const uint8_t escapes[128] = { ['"'] = '"',
@@ -134,7 +127,8 @@ static bool json_parser_escape(struct json_parser *parser, struct json_value *va
 		code = 0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00);
 	}
 	if (code >= 0x80) value->is_ascii = false;
-	json_append_utf8(&parser->tape->strings, code);
+	struct buf *strings = &parser->tape->strings;
+	strings->n += utf8_encode(strings->p + strings->n, code);
 	return true;
 }
 

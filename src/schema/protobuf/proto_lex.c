@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "proto_parser.h"
+#include "thebes/base/utf8.h"
 
 void proto_refuse(struct proto_parser *parser, const char *format, ...)
 {
@@ -246,7 +247,7 @@ static bool proto_unescape_unicode(struct slice *rest, size_t digit_count, struc
 		*rest = after;
 	}
 	uint8_t bytes[4];
-	buf_append(out, bytes, schema_utf8_encode(bytes, code));
+	buf_append(out, bytes, utf8_encode(bytes, code));
 	return true;
 }
 

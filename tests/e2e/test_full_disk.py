@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Dead letters and schemas on a full disk. The store is on a tmpfs in a private mount namespace, whose size the test changes."""
+"""Dead letters, schemas and stored users on a full disk. The store is on a tmpfs in a private mount namespace, whose size the test changes."""
 import shutil
 import subprocess
 
@@ -84,3 +84,18 @@ async def test_failures_become_dead_letters_while_everything_that_needs_space_is
     assert (await js.get_msg("S", (await done(nc, "RESEND", id=2, to="station"))["seq"])).data == b"1"
     assert await publish_error(js, b'"six"') == 15100
     assert [x["id"] for x in await letters(nc)] == [1, 3, 5]
+
+
+async def test_a_user_is_not_added_but_can_be_removed(on_tmpfs, connect):
+    with open(on_tmpfs.directory / "server.conf", "a") as config:
+        config.write("\nauthorization { users: [ { user: root, password: secret } ] }\n")
+    nc = await connect(on_tmpfs.again(), user="root", password="secret")
+    js = await add_stream(nc, settings())
+    assert (await request(nc, "USER.ADD", {"name": "ann", "password": "long enough"}))["name"] == "ann"
+
+    on_tmpfs.leave_free(128 * MIB)
+    await eventually(lambda: publish_error(js, b"0"), lambda code: code == NO_SPACE, "a full disk")
+    assert (await request(nc, "USER.ADD", {"name": "bob", "password": "long enough"}))["error"]["err_code"] == NO_SPACE
+    assert (await request(nc, "USER.DELETE", {"name": "ann"}))["success"]
+    nc = await connect(on_tmpfs.again(), user="root", password="secret")
+    assert (await request(nc, "USER.LIST"))["total"] == 0

@@ -166,6 +166,8 @@ static uint64_t record_whole_bytes(struct slice in)
 	return bytes <= in.n && round_up(parts, 8) == bytes ? bytes : 0;
 }
 
+enum { RECORDS_AHEAD = 16 };
+
 enum err batch_open(struct slice body, struct batch_head *head, struct slice *records)
 {
 	if (body.n < BATCH_HEAD_BYTES) return ERR_CORRUPT;
@@ -176,6 +178,11 @@ enum err batch_open(struct slice body, struct batch_head *head, struct slice *re
 	for (uint32_t i = 0; i < head->record_count; i++) {
 		uint64_t bytes = record_whole_bytes(rest);
 		if (bytes == 0) return ERR_CORRUPT;
+		/* Each length leads to the next record, so the processor cannot load ahead. Records are often equal in size. */
+		if (bytes * RECORDS_AHEAD + RECORD_HEAD_BYTES <= rest.n) {
+			__builtin_prefetch(rest.p + bytes * RECORDS_AHEAD);
+			__builtin_prefetch(rest.p + bytes * RECORDS_AHEAD + RECORD_HEAD_BYTES - 1);
+		}
 		rest = slice_from(rest, bytes);
 	}
 	return rest.n == 0 ? OK : ERR_CORRUPT;

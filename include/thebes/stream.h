@@ -285,6 +285,8 @@ must_check enum err stream_propose_msg(
 /* When the last message of a subject expires, a stream with subject_delete_marker_ttl stores a marker in its place.
  * `store` does so with stream_propose_msg. */
 void stream_on_marker(struct stream *s, enum err (*store)(void *arg, const struct stream_publish *m), void *arg);
+/* Completes r when the open batch is applied. Opens one with an empty record if there is none. */
+must_check enum err stream_propose_barrier(struct stream *s, struct stream_req *r);
 /* Proposes a record of the consumer module. Its body is copied, and passed to stream_consumer_ops.apply. r may be
  * NULL. */
 must_check enum err stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r);

@@ -177,14 +177,14 @@ static struct publish *publish_make(struct station *s, struct reply_to to)
 	return p;
 }
 
-/* Reports a duplicate. Proposes an empty record, so that the reply waits until the original is durable. */
+/* Reports a duplicate. The reply waits until the original is durable. */
 static enum err answer_duplicate(struct station *s, struct reply_to to, uint64_t seq)
 {
 	if (to.subject.n == 0) return OK;
 	struct publish *p = publish_make(s, to);
 	p->duplicate = true;
 	p->duplicate_of = seq;
-	enum err e = stream_propose_consumer(s->stream, SLICE_NULL, &p->req);
+	enum err e = stream_propose_barrier(s->stream, &p->req);
 	if (e != OK) publish_free(s->stations, p);
 	return e;
 }
@@ -202,7 +202,7 @@ static void answer_dead_letter(
 }
 
 /* A deposed leader may have checked the message against a version that is no longer active. So the rejection waits for
- * an empty record, which only the current leader can commit. */
+ * a barrier, which only the current leader can commit. */
 static enum err answer_violation(struct station *s, struct reply_to to, const struct js_error *e)
 {
 	if (to.subject.n == 0 || stream_config(s->stream)->num_replicas <= 1) {
@@ -211,7 +211,7 @@ static enum err answer_violation(struct station *s, struct reply_to to, const st
 	}
 	struct publish *p = publish_make(s, to);
 	p->rejection = mem_dup(e, sizeof *e);
-	enum err result = stream_propose_consumer(s->stream, SLICE_NULL, &p->req);
+	enum err result = stream_propose_barrier(s->stream, &p->req);
 	if (result != OK) publish_free(s->stations, p);
 	return result;
 }

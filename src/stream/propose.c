@@ -360,6 +360,18 @@ enum err stream_propose_consumer(struct stream *s, struct slice body, struct str
 	return stream_add_record(s, &r, req, false);
 }
 
+enum err stream_propose_barrier(struct stream *s, struct stream_req *req)
+{
+	struct stream_batch *b = s->open;
+	/* Without space, the open batch may be one that the log refuses. */
+	if (!s->leading || !b || b->records == 0 || s->is_out_of_space)
+		return stream_propose_consumer(s, SLICE_NULL, req);
+	mem_quota_charge_unchecked(&s->memory, RECORD_COST);
+	b->charged += RECORD_COST;
+	list_push_back(&b->reqs, &req->link);
+	return OK;
+}
+
 enum err stream_propose_drop(
 	struct stream *s, struct slice drop, uint8_t flags, uint64_t msgs, uint64_t bytes, struct stream_req *req)
 {

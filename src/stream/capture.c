@@ -252,7 +252,8 @@ static enum err restore_level1_id(struct machine *m, uint64_t seq, struct slice 
 
 static enum err restore_fingerprints(struct dedup *d, struct slice key, struct slice v)
 {
-	bool has_level1_ids = d->generation_count > 0; /* one capture replaces them, so a state never has both */
+	bool has_level1_ids =
+		!dedup_table_is_empty(&d->table); /* one capture replaces them, so a state never has both */
 	return key.n == 9 && !has_level1_ids ? dedup_restore(d, state_key_number(key), v) : ERR_CORRUPT;
 }
 

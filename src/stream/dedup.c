@@ -3,6 +3,7 @@
 #include "dedup.h"
 
 enum { BLOCK_HEAD_BYTES = 24 };
+#define BLOCK_NUMBER_MAX (UINT64_MAX >> 11)
 #define SEQ_DISTANCE_MAX (((uint64_t)1 << DEDUP_SEQ_BITS) - 1)
 #define TIME_DISTANCE_US_MAX (UINT64_MAX >> DEDUP_SEQ_BITS) /* 12 days */
 
@@ -18,7 +19,7 @@ struct dedup_slab {
 static void dedup_block_grow(const struct dedup *d, struct dedup_block *b)
 {
 	if (b->count || d->count < SLAB_WINDOW_MIN) {
-		b->cap = (uint32_t)u64_min(DEDUP_BLOCK_ENTRIES, 4 + 2 * d->count);
+		b->cap = (uint16_t)u64_min(DEDUP_BLOCK_ENTRIES, 4 + 2 * d->count);
 		b->entries = mem_realloc(b->entries, (size_t)b->cap * DEDUP_ENTRY_BYTES);
 		return;
 	}
@@ -49,8 +50,8 @@ void dedup_deinit(struct dedup *d)
 {
 	for (size_t i = 0; i < d->block_count; i++) dedup_block_deinit(&d->blocks[d->at + i]);
 	mem_free(d->blocks);
-	d->block_count = 0;
-	dedup_index_trim(d);
+	mem_free(d->inflight.ring);
+	dedup_table_clear(&d->table);
 	dirty_set_deinit(&d->dirty);
 	*d = (struct dedup) { 0 };
 }
@@ -74,6 +75,7 @@ static struct dedup_block *dedup_block_append(struct dedup *d, struct dedup_bloc
 	}
 	struct dedup_block *b = &d->blocks[d->at + d->block_count++];
 	*b = block;
+	b->first_number = d->first_number + (uint32_t)d->count;
 	return b;
 }
 
@@ -91,12 +93,13 @@ static bool dedup_block_can_take(const struct dedup_block *b, uint64_t seq, int6
 
 void dedup_add(struct dedup *d, struct fingerprint f, uint64_t seq, int64_t time_ns)
 {
+	bool is_indexed = dedup_inflight_apply(d, f, seq);
 	uint64_t number = d->base + d->block_count - 1;
 	struct dedup_block *b = dedup_block_at(d, number);
 	bool is_new = !b || !dedup_block_can_take(b, seq, time_ns);
 	number += is_new;
 	dedup_mark(d, number);
-	if (is_new) b = dedup_block_append(d, (struct dedup_block) { seq, time_ns, time_ns, 0, 0, NULL, NULL });
+	if (is_new) b = dedup_block_append(d, (struct dedup_block) { seq, time_ns, time_ns, 0, 0, 0, NULL, NULL });
 	if (b->count == b->cap) dedup_block_grow(d, b);
 	uint8_t *entry = b->entries + (size_t)b->count * DEDUP_ENTRY_BYTES;
 	fingerprint_put(entry, f);
@@ -104,7 +107,8 @@ void dedup_add(struct dedup *d, struct fingerprint f, uint64_t seq, int64_t time
 		entry + FINGERPRINT_BYTES, dedup_time_distance_us(b, time_ns) << DEDUP_SEQ_BITS | (seq - b->first_seq));
 	if (time_ns > b->last_time_ns) b->last_time_ns = time_ns;
 	d->count++;
-	dedup_index_add(d, f, number << DEDUP_BLOCK_SHIFT | b->count++);
+	b->count++;
+	if (!is_indexed) (void)dedup_index_put(d, f, b->first_number + b->count - 1);
 }
 
 static uint64_t dedup_entry_seq(const struct dedup_block *b, const uint8_t *entry)
@@ -112,22 +116,46 @@ static uint64_t dedup_entry_seq(const struct dedup_block *b, const uint8_t *entr
 	return b->first_seq + (le64_get(entry + FINGERPRINT_BYTES) & SEQ_DISTANCE_MAX);
 }
 
+/* Nearly all blocks are full, so the first guess is usually right. */
+const uint8_t *dedup_entry_by_number(const struct dedup *d, uint32_t number, const struct dedup_block **block)
+{
+	const struct dedup_block *blocks = d->blocks + d->at;
+	uint32_t age = number - d->first_number;
+	size_t low = (size_t)(dedup_block_guess(d, number) - blocks), high = d->block_count;
+	ASSERT(age < d->count);
+	while (number - blocks[low].first_number >= blocks[low].count) {
+		size_t mid = low + (high - low) / 2;
+		if (blocks[mid].first_number - d->first_number <= age)
+			low = mid;
+		else
+			high = mid;
+	}
+	*block = &blocks[low];
+	return blocks[low].entries + (size_t)(number - blocks[low].first_number) * DEDUP_ENTRY_BYTES;
+}
+
 uint64_t dedup_find(const struct dedup *d, struct fingerprint f, int64_t since_ns)
 {
-	uint64_t position;
-	if (!dedup_index_find(d, f, &position)) return 0;
-	const struct dedup_block *b = dedup_block_at(d, position >> DEDUP_BLOCK_SHIFT);
-	const uint8_t *entry = dedup_entry_at(d, position);
-	ASSERT(b && entry);
+	uint32_t number;
+	return dedup_index_find(d, f, &number) ? dedup_seq_by_number(d, number, since_ns) : 0;
+}
+
+uint64_t dedup_seq_by_number(const struct dedup *d, uint32_t number, int64_t since_ns)
+{
+	if (number - d->first_number >= d->count) return dedup_inflight_at(d, number)->seq;
+	const struct dedup_block *b;
+	const uint8_t *entry = dedup_entry_by_number(d, number, &b);
 	bool is_recent = le64_get(entry + FINGERPRINT_BYTES) >> DEDUP_SEQ_BITS >= dedup_time_distance_us(b, since_ns);
 	return is_recent ? dedup_entry_seq(b, entry) : 0;
 }
 
 void dedup_expire(struct dedup *d, int64_t before_ns, size_t blocks_max)
 {
-	for (; blocks_max && d->block_count && d->blocks[d->at].last_time_ns < before_ns; blocks_max--) {
+	for (; blocks_max && d->block_count; blocks_max--) {
+		if (d->blocks[d->at].last_time_ns >= before_ns && d->count <= DEDUP_ENTRIES_MAX) break;
 		dedup_mark(d, d->base);
 		d->count -= d->blocks[d->at].count;
+		d->first_number += d->blocks[d->at].count;
 		dedup_block_deinit(&d->blocks[d->at]);
 		d->at++;
 		d->base++;
@@ -160,15 +188,17 @@ void dedup_mark_all(struct dedup *d)
 void dedup_write(const struct dedup *d, uint64_t number, struct state_batch *batch)
 {
 	const struct dedup_block *b = dedup_block_at(d, number);
-	struct buf value = { 0 };
-	if (b) {
-		buf_append_le64(&value, b->first_seq);
-		buf_append_le64(&value, (uint64_t)b->first_time_ns);
-		buf_append_le64(&value, (uint64_t)b->last_time_ns);
-		buf_append(&value, b->entries, (size_t)b->count * DEDUP_ENTRY_BYTES);
+	uint8_t value[BLOCK_HEAD_BYTES + DEDUP_BLOCK_ENTRIES * DEDUP_ENTRY_BYTES];
+	if (!b) {
+		state_change_write(batch, d->key_kind, number, SLICE_NULL);
+		return;
 	}
-	state_change_write(batch, d->key_kind, number, buf_slice(&value));
-	buf_deinit(&value);
+	size_t entry_bytes = (size_t)b->count * DEDUP_ENTRY_BYTES;
+	le64_put(value, b->first_seq);
+	le64_put(value + 8, (uint64_t)b->first_time_ns);
+	le64_put(value + 16, (uint64_t)b->last_time_ns);
+	memcpy(value + BLOCK_HEAD_BYTES, b->entries, entry_bytes);
+	state_change_write(batch, d->key_kind, number, slice_of(value, BLOCK_HEAD_BYTES + entry_bytes));
 }
 
 enum err dedup_restore(struct dedup *d, uint64_t number, struct slice value)
@@ -177,12 +207,12 @@ enum err dedup_restore(struct dedup *d, uint64_t number, struct slice value)
 	size_t count = entries.n / DEDUP_ENTRY_BYTES;
 	if (count == 0 || count > DEDUP_BLOCK_ENTRIES || entries.n % DEDUP_ENTRY_BYTES) return ERR_CORRUPT;
 	if (d->block_count == 0) d->base = number;
-	if (number != d->base + d->block_count || number > UINT64_MAX >> (DEDUP_BLOCK_SHIFT + 1)) return ERR_CORRUPT;
+	if (number != d->base + d->block_count || number > BLOCK_NUMBER_MAX) return ERR_CORRUPT;
 	(void)dedup_block_append(d, (struct dedup_block) { .first_seq = le64_get(value.p),
 					    .first_time_ns = (int64_t)le64_get(value.p + 8),
 					    .last_time_ns = (int64_t)le64_get(value.p + 16),
-					    .count = (uint32_t)count,
-					    .cap = (uint32_t)count,
+					    .count = (uint16_t)count,
+					    .cap = (uint16_t)count,
 					    .entries = mem_dup(entries.p, entries.n) });
 	d->count += count;
 	return OK;

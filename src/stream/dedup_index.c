@@ -1,202 +1,121 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds a fingerprint among the entries of a duplicate window. A generation is a hash table whose buckets fill one cache
- * line each, because a read from main memory costs more than all the rest. A bucket begins with a bloom filter, which
- * recognises 95 % of new fingerprints when the generation is full. The tags in its slots leave 1 in 500. For these, the
- * 128 bits of the entry decide. A full bucket overflows into the next one. */
+/* Finds a fingerprint among the entries of a duplicate window and those in flight. The table has one slot for each
+ * fingerprint, which names its newest entry. The bloom filter recognises about 98 % of new fingerprints, and the hashes in
+ * the slots nearly all others. The 128 bits of the entry decide. */
 #include "dedup.h"
 
-#include <assert.h>
-
-enum {
-	OFFSET_BITS = 24,
-	CAPACITY_MIN = 64,
-	CAPACITY_MAX = 1 << OFFSET_BITS,
-	BUCKET_BYTES = 64,
-	BUCKET_SLOTS = 13,
-	BUCKET_ENTRIES_MEAN = 9,
-	BLOOM_BITS_SET = 4,
-	MERGED_WINDOW = 100 * 1000, /* entries that are indexed again within 2 ms */
-	SMALL_WINDOW = 1 << 20,     /* entries */
-	PREFETCH_AHEAD = 16,
-};
-
-struct dedup_bucket {
-	uint64_t bloom; /* of the fingerprints that belong here, also of those that overflowed */
-	uint32_t count;
-	uint32_t slots[BUCKET_SLOTS]; /* a tag of 8 bits, above the position - the generation's first */
-};
-static_assert(sizeof(struct dedup_bucket) == BUCKET_BYTES, "a bucket is one cache line");
-
-/* The places of a fingerprint in any generation. */
-struct probe {
-	struct fingerprint fingerprint;
-	uint64_t hash, bloom_bits;
-	uint32_t tag; /* the upper bits of its slot */
-};
-
-static inline struct probe probe_of(const struct dedup *d, struct fingerprint f)
+static inline struct dedup_probe index_probe(const struct dedup *d, struct fingerprint f)
 {
-	uint64_t hash = fingerprint_hash(f, d->seed), bits = 0;
-	for (unsigned i = 0; i < BLOOM_BITS_SET; i++) bits |= (uint64_t)1 << (hash >> 6 * i & 63);
-	return (struct probe) { f, hash, bits, (uint32_t)hash >> OFFSET_BITS << OFFSET_BITS };
+	return dedup_table_probe(&d->table, (uint32_t)(fingerprint_hash(f, d->seed) >> 32));
 }
 
-static struct dedup_bucket *generation_bucket(const struct dedup_generation *g, uint64_t hash)
+static inline struct dedup_range index_live(const struct dedup *d)
 {
-	return &g->buckets[(hash >> 32) * g->bucket_count >> 32];
+	return (struct dedup_range) { d->first_number, (uint32_t)(d->count + d->inflight.count) };
 }
 
-static struct dedup_bucket *bucket_next(const struct dedup_generation *g, struct dedup_bucket *b)
+/* Returns the first byte of the entry with this number, which begins with its fingerprint; NULL: the number is stale. */
+static const uint8_t *index_entry(const struct dedup *d, uint32_t number)
 {
-	return b + 1 < g->buckets + g->bucket_count ? b + 1 : g->buckets;
+	uint32_t age = number - d->first_number;
+	const struct dedup_block *block;
+	if (age < d->count) return dedup_entry_by_number(d, number, &block);
+	return age - d->count < d->inflight.count ? dedup_inflight_at(d, number)->fingerprint : NULL;
 }
 
-/* Returns the slot of the fingerprint, or NULL. */
-static inline uint32_t *generation_find(const struct dedup *d, const struct dedup_generation *g, const struct probe *p)
+static uint32_t *index_search(const struct dedup *d, struct fingerprint f)
 {
-	struct dedup_bucket *b = generation_bucket(g, p->hash);
-	if ((b->bloom & p->bloom_bits) != p->bloom_bits) return NULL;
-	for (;; b = bucket_next(g, b)) {
-		for (uint32_t i = 0; i < b->count; i++) {
-			uint32_t offset = b->slots[i] ^ p->tag;
-			const uint8_t *entry = offset < CAPACITY_MAX ? dedup_entry_at(d, g->first + offset) : NULL;
-			if (entry && fingerprint_eq(fingerprint_get(entry), p->fingerprint)) return &b->slots[i];
-		}
-		if (b->count < BUCKET_SLOTS) return NULL;
+	struct dedup_probe p = index_probe(d, f);
+	for (uint32_t *slot; (slot = dedup_probe_next(&p)) != NULL;) {
+		const uint8_t *entry = index_entry(d, *slot);
+		if (entry && fingerprint_eq(fingerprint_get(entry), f)) return slot;
 	}
+	return NULL;
 }
 
-bool dedup_index_find(const struct dedup *d, struct fingerprint f, uint64_t *position)
+bool dedup_index_find(const struct dedup *d, struct fingerprint f, uint32_t *number)
 {
-	struct probe p = probe_of(d, f);
-	for (size_t i = d->generation_count; i-- > 0;) {
-		const uint32_t *slot = generation_find(d, &d->generations[i], &p);
-		if (!slot) continue;
-		*position = d->generations[i].first + (*slot ^ p.tag);
-		return true;
+	if (dedup_table_is_empty(&d->table)) return false;
+	const struct dedup_probe p = index_probe(d, f);
+	const uint32_t *slot = dedup_probe_can_match(&p) ? index_search(d, f) : NULL;
+	if (slot) *number = *slot;
+	return slot != NULL;
+}
+
+uint32_t dedup_index_put(struct dedup *d, struct fingerprint f, uint32_t number)
+{
+	if (dedup_table_is_empty(&d->table)) dedup_table_reserve(&d->table, 1);
+	const struct dedup_probe p = index_probe(d, f);
+	uint32_t *slot = dedup_probe_can_match(&p) ? index_search(d, f) : NULL;
+	uint32_t older = slot ? *slot : d->first_number - 1;
+	if (slot)
+		*slot = number;
+	else
+		dedup_table_add(&d->table, &p, number, index_live(d));
+	return older;
+}
+
+void dedup_index_take_back(struct dedup *d, struct fingerprint f, uint32_t older)
+{
+	uint32_t *slot = index_search(d, f);
+	ASSERT(slot != NULL);
+	*slot = older;
+}
+
+void dedup_index_trim(struct dedup *d) { dedup_table_shrink(&d->table, index_live(d)); }
+
+/* A prefetch that misses the TLB holds up all but the next few hundred instructions. So the loop does nothing else. */
+static inline void prefetch_all(const void *const *places, size_t count)
+{
+	for (size_t i = 0; i < count; i++) __builtin_prefetch(places[i]);
+	__asm__ volatile(""); /* else GCC takes the caller for a function without effect, and removes its calls */
+}
+
+/* Each step finds its addresses in the memory of the step before: buckets, blocks, entries. */
+void dedup_index_prefetch(const struct dedup *d, const struct fingerprint *f, size_t count)
+{
+	const void *places[DEDUP_PREFETCH_MAX];
+	uint64_t bloom_bits[DEDUP_PREFETCH_MAX];
+	uint32_t numbers[DEDUP_PREFETCH_MAX];
+	size_t found = 0;
+	ASSERT(count <= DEDUP_PREFETCH_MAX);
+	if (dedup_table_is_empty(&d->table)) return;
+	for (size_t i = 0; i < count; i++) {
+		const struct dedup_probe p = index_probe(d, f[i]);
+		places[i] = p.home;
+		bloom_bits[i] = p.bloom_bits;
 	}
-	return false;
-}
-
-static void generation_prefetch_entries(const struct dedup *d, const struct dedup_generation *g, const struct probe *p)
-{
-	const struct dedup_bucket *b = generation_bucket(g, p->hash);
-	if ((b->bloom & p->bloom_bits) != p->bloom_bits) return;
-	for (uint32_t i = 0; i < b->count; i++) {
-		uint32_t offset = b->slots[i] ^ p->tag;
-		if (offset < CAPACITY_MAX) dedup_prefetch(dedup_entry_at(d, g->first + offset));
+	prefetch_all(places, count);
+	for (size_t i = 0; i < count; i++) {
+		const struct dedup_bucket *b = places[i];
+		__builtin_prefetch(b + (dedup_bucket_used(b) == DEDUP_BUCKET_SLOTS)); /* a full one overflows */
+		if ((b->head & bloom_bits[i]) != bloom_bits[i]) continue;
+		struct dedup_probe p = index_probe(d, f[i]);
+		const uint32_t *slot = dedup_probe_next(&p);
+		if (slot && *slot - d->first_number < d->count) numbers[found++] = *slot;
 	}
+	for (size_t i = 0; i < found; i++) places[i] = dedup_block_guess(d, numbers[i]);
+	prefetch_all(places, found);
+	for (size_t i = 0; i < found; i++) places[i] = index_entry(d, numbers[i]);
+	prefetch_all(places, found);
 }
 
-/* The first loop does little else, so that the processor has many of its loads in flight. */
-void dedup_index_prefetch_find(const struct dedup *d, const struct fingerprint *f, size_t count)
+static void index_put_block(struct dedup *d, const struct dedup_block *b)
 {
-	struct probe probes[STREAM_PREVIEWS_MAX];
-	ASSERT(count <= STREAM_PREVIEWS_MAX);
-	for (size_t k = 0; k < count; k++) probes[k] = probe_of(d, f[k]);
-	for (size_t i = 0; i < d->generation_count; i++)
-		for (size_t k = 0; k < count; k++)
-			dedup_prefetch(generation_bucket(&d->generations[i], probes[k].hash));
-	for (size_t i = 0; i < d->generation_count; i++)
-		for (size_t k = 0; k < count; k++) generation_prefetch_entries(d, &d->generations[i], &probes[k]);
-}
-
-/* ---- adding ---- */
-
-static struct dedup_generation *generation_newest(const struct dedup *d)
-{
-	return d->generation_count ? &d->generations[d->generation_count - 1] : NULL;
-}
-
-void dedup_index_prefetch_add(const struct dedup *d, struct fingerprint f)
-{
-	const struct dedup_generation *g = generation_newest(d);
-	if (g) dedup_prefetch(generation_bucket(g, fingerprint_hash(f, d->seed)));
-}
-
-/* Large allocations are zeroed by the kernel, page by page at their first use. */
-static struct dedup_generation *generation_begin(struct dedup *d, uint64_t first, uint64_t entries)
-{
-	uint32_t capacity = (uint32_t)u64_min(u64_max(entries, CAPACITY_MIN), CAPACITY_MAX);
-	struct dedup_generation g = {
-		.first = first, .capacity = capacity, .bucket_count = capacity / BUCKET_ENTRIES_MEAN
-	};
-	g.memory = mem_zalloc(((size_t)g.bucket_count + 1) * BUCKET_BYTES);
-	g.buckets = (void *)(g.memory + (BUCKET_BYTES - (uintptr_t)g.memory % BUCKET_BYTES));
-	d->generations = mem_realloc(d->generations, (d->generation_count + 1) * sizeof g);
-	d->generations[d->generation_count] = g;
-	return &d->generations[d->generation_count++];
-}
-
-/* A generation also ends when the window has become much smaller than it, so that its memory is freed soon. */
-static bool generation_can_take(const struct dedup *d, const struct dedup_generation *g, uint64_t position)
-{
-	return g && g->count < g->capacity && position - g->first < CAPACITY_MAX &&
-	       g->capacity <= 16 * (d->count + DEDUP_BLOCK_ENTRIES);
-}
-
-/* Replaces an older entry with the same fingerprint. */
-static void generation_add(const struct dedup *d, struct dedup_generation *g, struct fingerprint f, uint64_t position)
-{
-	struct probe p = probe_of(d, f);
-	uint32_t *slot = generation_find(d, g, &p);
-	if (!slot) {
-		struct dedup_bucket *b = generation_bucket(g, p.hash);
-		b->bloom |= p.bloom_bits;
-		while (b->count == BUCKET_SLOTS) b = bucket_next(g, b);
-		slot = &b->slots[b->count++];
+	for (uint32_t at = 0, count; at < b->count; at += count) {
+		struct fingerprint f[DEDUP_PREFETCH_MAX];
+		count = (uint32_t)u64_min(DEDUP_PREFETCH_MAX, b->count - at);
+		for (uint32_t i = 0; i < count; i++)
+			f[i] = fingerprint_get(b->entries + (size_t)(at + i) * DEDUP_ENTRY_BYTES);
+		dedup_index_prefetch(d, f, count);
+		for (uint32_t i = 0; i < count; i++) (void)dedup_index_put(d, f[i], b->first_number + at + i);
 	}
-	*slot = p.tag | (uint32_t)(position - g->first);
-	g->last = position;
-	g->count++;
-}
-
-/* A lookup visits every generation, so a small window grows in large steps. A large one of steady size has two. */
-static struct dedup_generation *generation_for(struct dedup *d, uint64_t position)
-{
-	struct dedup_generation *g = generation_newest(d);
-	if (generation_can_take(d, g, position)) return g;
-	return generation_begin(d, position, d->count < SMALL_WINDOW ? 4 * d->count : d->count);
-}
-
-static void generations_free_oldest(struct dedup *d)
-{
-	mem_free(d->generations[0].memory);
-	memmove(d->generations, d->generations + 1, --d->generation_count * sizeof *d->generations);
-}
-
-void dedup_index_add(struct dedup *d, struct fingerprint f, uint64_t position)
-{
-	if (d->count > MERGED_WINDOW || generation_can_take(d, generation_newest(d), position)) {
-		generation_add(d, generation_for(d, position), f, position);
-		return;
-	}
-	while (d->generation_count) generations_free_oldest(d);
-	dedup_index_build(d);
-}
-
-void dedup_index_trim(struct dedup *d)
-{
-	while (d->generation_count && !dedup_block_at(d, d->generations[0].last >> DEDUP_BLOCK_SHIFT))
-		generations_free_oldest(d);
-	if (d->generation_count) return;
-	mem_free(d->generations);
-	d->generations = NULL;
 }
 
 void dedup_index_build(struct dedup *d)
 {
-	if (d->generation_count || d->count == 0) return;
-	(void)generation_begin(d, d->base << DEDUP_BLOCK_SHIFT, d->count <= MERGED_WINDOW ? 4 * d->count : d->count);
-	for (size_t i = 0; i < d->block_count; i++) {
-		const struct dedup_block *b = &d->blocks[d->at + i];
-		uint64_t first = (d->base + i) << DEDUP_BLOCK_SHIFT;
-		for (size_t k = 0; k < b->count; k++) {
-			const uint8_t *entry = b->entries + k * DEDUP_ENTRY_BYTES;
-			if (k + PREFETCH_AHEAD < b->count)
-				dedup_index_prefetch_add(
-					d, fingerprint_get(entry + (size_t)PREFETCH_AHEAD * DEDUP_ENTRY_BYTES));
-			generation_add(d, generation_for(d, first + k), fingerprint_get(entry), first + k);
-		}
-	}
+	dedup_table_clear(&d->table);
+	if (d->count == 0) return;
+	dedup_table_reserve(&d->table, d->count);
+	for (size_t i = 0; i < d->block_count; i++) index_put_block(d, &d->blocks[d->at + i]);
 }

@@ -1,74 +1,57 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The fingerprints of messages in flight: a ring in order of sequence, with hash chains that lead from newer entries to
- * older ones. A chain ends at the first entry that has left the ring, so applying a message unlinks nothing. */
+/* The fingerprints of messages that are proposed and not applied. Each is indexed at once, under the number that its entry
+ * will get. Its bucket is then still in the processor's cache from the search, and applying it needs no bucket. */
 #include "dedup.h"
 
-enum { RING_MIN = 16, HEADS_PER_ENTRY = 4 };
+enum { RING_MIN = 16, RING_IDLE_MAX = 8 * 1024 };
 
-static struct dedup_inflight_entry *inflight_entry(const struct dedup_inflight *t, uint64_t number)
+static uint32_t inflight_first_number(const struct dedup *d) { return d->first_number + (uint32_t)d->count; }
+
+static void inflight_grow(struct dedup *d)
 {
-	return &t->ring[number & (t->cap - 1)];
+	struct dedup_inflight old = d->inflight;
+	d->inflight.cap = old.cap ? 2 * old.cap : RING_MIN;
+	d->inflight.ring = mem_alloc(d->inflight.cap * sizeof *old.ring);
+	for (uint32_t i = 0, number = inflight_first_number(d); i < old.count; i++, number++)
+		*dedup_inflight_at(d, number) = old.ring[number & (old.cap - 1)];
+	mem_free(old.ring);
 }
 
-static uint64_t *inflight_head(const struct dedup_inflight *t, struct fingerprint f)
+void dedup_inflight_add(struct dedup *d, struct fingerprint f, uint64_t seq)
 {
-	return &t->heads[fingerprint_hash(f, t->seed) & (HEADS_PER_ENTRY * t->cap - 1)];
+	if (d->inflight.count == d->inflight.cap) inflight_grow(d);
+	uint32_t number = inflight_first_number(d) + d->inflight.count++;
+	struct dedup_inflight_entry *e = dedup_inflight_at(d, number);
+	fingerprint_put(e->fingerprint, f);
+	e->seq = seq;
+	e->older = dedup_index_put(d, f, number);
 }
 
-void dedup_inflight_clear(struct dedup_inflight *t)
+void dedup_inflight_take_back(struct dedup *d, uint64_t last_seq)
 {
-	mem_free(t->ring);
-	mem_free(t->heads);
-	*t = (struct dedup_inflight) { .seed = t->seed };
-}
-
-static void dedup_inflight_append(struct dedup_inflight *t, struct fingerprint f, uint64_t seq)
-{
-	uint64_t *head = inflight_head(t, f);
-	*inflight_entry(t, ++t->last) = (struct dedup_inflight_entry) { f, seq, *head };
-	*head = t->last;
-}
-
-static void dedup_inflight_grow(struct dedup_inflight *t)
-{
-	struct dedup_inflight old = *t;
-	*t = (struct dedup_inflight) { .cap = size_max(RING_MIN, 2 * old.cap), .seed = old.seed };
-	t->ring = mem_alloc(t->cap * sizeof *t->ring);
-	t->heads = mem_zalloc(HEADS_PER_ENTRY * t->cap * sizeof *t->heads);
-	for (uint64_t number = old.removed + 1; number <= old.last; number++) {
-		const struct dedup_inflight_entry *e = inflight_entry(&old, number);
-		dedup_inflight_append(t, e->fingerprint, e->seq);
+	for (; d->inflight.count; d->inflight.count--) {
+		const struct dedup_inflight_entry *e =
+			dedup_inflight_at(d, inflight_first_number(d) + d->inflight.count - 1);
+		if (e->seq <= last_seq) break;
+		dedup_index_take_back(d, fingerprint_get(e->fingerprint), e->older);
 	}
-	dedup_inflight_clear(&old);
 }
 
-void dedup_inflight_add(struct dedup_inflight *t, struct fingerprint f, uint64_t seq, uint64_t applied_seq)
+bool dedup_inflight_apply(struct dedup *d, struct fingerprint f, uint64_t seq)
 {
-	while (t->removed < t->last && inflight_entry(t, t->removed + 1)->seq <= applied_seq) t->removed++;
-	if (t->last - t->removed == t->cap) dedup_inflight_grow(t);
-	dedup_inflight_append(t, f, seq);
-}
-
-uint64_t dedup_inflight_find(const struct dedup_inflight *t, struct fingerprint f, uint64_t applied_seq)
-{
-	if (t->cap == 0) return 0;
-	for (uint64_t number = *inflight_head(t, f); number > t->removed;) {
-		const struct dedup_inflight_entry *e = inflight_entry(t, number);
-		if (fingerprint_eq(e->fingerprint, f)) return e->seq > applied_seq ? e->seq : 0;
-		number = e->older;
+	if (d->inflight.count == 0) return false;
+	const struct dedup_inflight_entry *e = dedup_inflight_at(d, inflight_first_number(d));
+	if (e->seq != seq || !fingerprint_eq(fingerprint_get(e->fingerprint), f)) {
+		dedup_inflight_take_back(d, 0); /* another leader has replaced these messages */
+		return false;
 	}
-	return 0;
+	d->inflight.count--;
+	return true;
 }
 
-void dedup_inflight_prefetch(const struct dedup_inflight *t, struct fingerprint f)
+void dedup_inflight_release(struct dedup *d)
 {
-	if (t->cap) dedup_prefetch(inflight_head(t, f));
-}
-
-void dedup_inflight_take_back(struct dedup_inflight *t, uint64_t last_seq)
-{
-	for (; t->last > t->removed && inflight_entry(t, t->last)->seq > last_seq; t->last--) {
-		const struct dedup_inflight_entry *e = inflight_entry(t, t->last);
-		*inflight_head(t, e->fingerprint) = e->older;
-	}
+	if (d->inflight.count || d->inflight.cap <= RING_IDLE_MAX) return;
+	mem_free(d->inflight.ring);
+	d->inflight = (struct dedup_inflight) { 0 };
 }

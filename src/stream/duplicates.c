@@ -5,51 +5,45 @@
  * A later leader has applied all committed records before it admits a message, so it finds that key, or none. */
 #include "stream_internal.h"
 
-enum { IDLE_ENTRIES_MAX = 8 * 1024 };
-
-static uint64_t duplicate_find(const struct stream *s, const struct dedup_inflight *inflight,
-	const struct dedup *applied, struct fingerprint f, int64_t window_ns)
+static uint64_t duplicate_find(
+	const struct stream *s, const struct dedup *d, struct fingerprint f, int64_t window_ns, enum fault blindness)
 {
-	uint64_t position, seq = 0;
-	if (dedup_index_find(applied, f, &position)) /* rare, and reading the clock costs as much as the search */
-		seq = dedup_find(applied, f, io_wall_ns(s->options.io) - window_ns);
-	if (seq <= s->forgotten_seq) seq = 0;
-	return seq || !inflight ? seq : dedup_inflight_find(inflight, f, s->machine.seqs.last_seq);
+	uint32_t number;
+	if (!dedup_index_find(d, f, &number)) return 0; /* usual, and reading the clock costs as much as the search */
+	uint64_t seq = dedup_seq_by_number(d, number, io_wall_ns(s->options.io) - window_ns);
+	if (seq > s->machine.seqs.last_seq && diag_fault(s->options.diag, blindness)) return 0;
+	return seq > s->forgotten_seq ? seq : 0;
 }
 
 uint64_t stream_duplicate_by_id(const struct stream *s, struct stream_publish *m)
 {
-	bool is_blind = diag_fault(s->options.diag, FAULT_bug_ids_in_flight_unseen);
 	bool is_known = m->preview && m->preview->msg_id.n && slice_eq(m->preview->msg_id, m->msg_id);
 	m->id_fingerprint = is_known ? m->preview->id_fingerprint : fingerprint_of_id(m->msg_id);
-	return duplicate_find(s, is_blind ? NULL : &s->inflight.ids, &s->machine.ids, m->id_fingerprint,
-		s->machine.config.duplicate_window_ns);
+	return duplicate_find(s, &s->machine.ids, m->id_fingerprint, s->machine.config.duplicate_window_ns,
+		FAULT_bug_ids_in_flight_unseen);
 }
 
-static struct fingerprint duplicates_payload_key(struct stream *s)
+/* Gives the hasher the stream's key, or a new one if the stream has none. */
+static void duplicates_choose_key(struct stream *s)
 {
-	if (fingerprint_is_set(s->machine.payload_key)) return s->machine.payload_key;
-	if (!fingerprint_is_set(s->hasher.key)) io_random(s->options.io, &s->hasher.key, sizeof s->hasher.key);
-	return s->hasher.key;
+	struct fingerprint key = s->machine.payload_key;
+	if (s->hasher.ghash && (fingerprint_eq(key, s->hasher.key) || !fingerprint_is_set(key))) return;
+	if (!fingerprint_is_set(key)) io_random(s->options.io, &key, sizeof key);
+	payload_hasher_set_key(&s->hasher, key);
 }
 
 /* Messages without a payload differ only in their headers, as the delete markers of buckets do. */
 void duplicates_fingerprint_payload(struct stream *s, struct stream_publish *m)
 {
 	if (s->machine.config.stages.dedup_content_ns == 0 || m->payload.n == 0) return;
-	struct fingerprint key = duplicates_payload_key(s);
 	const struct stream_preview *p = m->preview;
-	bool is_known =
-		p && p->payload.p == m->payload.p && p->payload.n == m->payload.n && fingerprint_eq(p->key, key);
-	m->payload_fingerprint =
-		is_known ? p->payload_fingerprint : fingerprint_of_payload(&s->hasher, key, m->payload);
-}
-
-static void duplicates_prefetch(
-	const struct dedup_inflight *inflight, const struct dedup *applied, const struct fingerprint *f, size_t count)
-{
-	for (size_t i = 0; i < count; i++) dedup_inflight_prefetch(inflight, f[i]);
-	dedup_index_prefetch_find(applied, f, count);
+	if (p && p->payload.p == m->payload.p && p->payload.n == m->payload.n &&
+		fingerprint_eq(p->key, s->machine.payload_key)) {
+		m->payload_fingerprint = p->payload_fingerprint;
+		return;
+	}
+	duplicates_choose_key(s);
+	m->payload_fingerprint = fingerprint_of_payload(&s->hasher, m->payload);
 }
 
 bool stream_preview(struct stream *s, struct stream_preview *const *previews, size_t count)
@@ -57,17 +51,17 @@ bool stream_preview(struct stream *s, struct stream_preview *const *previews, si
 	struct fingerprint ids[STREAM_PREVIEWS_MAX], payloads[STREAM_PREVIEWS_MAX];
 	size_t id_count = 0, payload_count = 0;
 	ASSERT(count <= STREAM_PREVIEWS_MAX);
+	if (s->machine.config.stages.dedup_content_ns) duplicates_choose_key(s);
 	for (size_t i = 0; i < count; i++) {
 		struct stream_preview *p = previews[i];
 		if (p->msg_id.n) ids[id_count++] = p->id_fingerprint = fingerprint_of_id(p->msg_id);
 		if (s->machine.config.stages.dedup_content_ns == 0) p->payload = SLICE_NULL;
 		if (p->payload.n == 0) continue;
-		p->key = duplicates_payload_key(s);
-		payloads[payload_count++] = p->payload_fingerprint =
-			fingerprint_of_payload(&s->hasher, p->key, p->payload);
+		p->key = s->hasher.key;
+		payloads[payload_count++] = p->payload_fingerprint = fingerprint_of_payload(&s->hasher, p->payload);
 	}
-	if (id_count) duplicates_prefetch(&s->inflight.ids, &s->machine.ids, ids, id_count);
-	if (payload_count) duplicates_prefetch(&s->inflight.payloads, &s->machine.payloads, payloads, payload_count);
+	if (id_count) dedup_index_prefetch(&s->machine.ids, ids, id_count);
+	if (payload_count) dedup_index_prefetch(&s->machine.payloads, payloads, payload_count);
 	return id_count || payload_count;
 }
 
@@ -75,9 +69,8 @@ uint64_t stream_duplicate_by_payload(struct stream *s, struct stream_publish *m)
 {
 	duplicates_fingerprint_payload(s, m);
 	if (!fingerprint_is_set(m->payload_fingerprint)) return 0;
-	bool is_blind = diag_fault(s->options.diag, FAULT_bug_payloads_in_flight_unseen);
-	return duplicate_find(s, is_blind ? NULL : &s->inflight.payloads, &s->machine.payloads, m->payload_fingerprint,
-		s->machine.config.stages.dedup_content_ns);
+	return duplicate_find(s, &s->machine.payloads, m->payload_fingerprint,
+		s->machine.config.stages.dedup_content_ns, FAULT_bug_payloads_in_flight_unseen);
 }
 
 struct slice duplicates_trailer(const struct stream *s, const struct stream_publish *m, uint8_t out[RECORD_TRAILER_MAX])
@@ -89,21 +82,22 @@ struct slice duplicates_trailer(const struct stream *s, const struct stream_publ
 	return slice_of(out, RECORD_TRAILER_MAX);
 }
 
+/* Takes the id from the record, as applying it will. */
 void duplicates_add_proposed(struct stream *s, const struct stream_publish *m, const struct record *r)
 {
-	uint64_t applied_seq = s->machine.seqs.last_seq;
-	if (r->trailer.n) dedup_inflight_add(&s->inflight.payloads, m->payload_fingerprint, r->seq, applied_seq);
+	if (r->trailer.n) dedup_inflight_add(&s->machine.payloads, m->payload_fingerprint, r->seq);
 	buf_clear(&s->inflight.last_id);
-	if (m->msg_id.n == 0) return;
-	struct fingerprint f = fingerprint_is_set(m->id_fingerprint) ? m->id_fingerprint : fingerprint_of_id(m->msg_id);
-	dedup_inflight_add(&s->inflight.ids, f, r->seq, applied_seq);
-	buf_append_slice(&s->inflight.last_id, m->msg_id);
+	struct slice id = machine_msg_id(r->headers);
+	if (id.n == 0) return;
+	bool is_known = fingerprint_is_set(m->id_fingerprint) && slice_eq(id, m->msg_id);
+	dedup_inflight_add(&s->machine.ids, is_known ? m->id_fingerprint : fingerprint_of_id(id), r->seq);
+	buf_append_slice(&s->inflight.last_id, id);
 }
 
 void duplicates_take_back(struct stream *s)
 {
-	dedup_inflight_take_back(&s->inflight.ids, s->inflight.last_seq);
-	dedup_inflight_take_back(&s->inflight.payloads, s->inflight.last_seq);
+	dedup_inflight_take_back(&s->machine.ids, s->inflight.last_seq);
+	dedup_inflight_take_back(&s->machine.payloads, s->inflight.last_seq);
 	buf_clear(&s->inflight.last_id);
 	LIST_EACH (node, &s->inflight.batches) {
 		const struct stream_batch *b = CONTAINER_OF(node, struct stream_batch, link_by_inflight);
@@ -115,7 +109,6 @@ void stream_forget_duplicates(struct stream *s) { s->forgotten_seq = s->machine.
 
 void duplicates_release_idle(struct stream *s)
 {
-	if (s->inflight.last_seq > s->machine.seqs.last_seq) return;
-	if (s->inflight.ids.cap > IDLE_ENTRIES_MAX) dedup_inflight_clear(&s->inflight.ids);
-	if (s->inflight.payloads.cap > IDLE_ENTRIES_MAX) dedup_inflight_clear(&s->inflight.payloads);
+	dedup_inflight_release(&s->machine.ids);
+	dedup_inflight_release(&s->machine.payloads);
 }

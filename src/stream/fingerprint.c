@@ -3,7 +3,6 @@
 #define OPENSSL_SUPPRESS_DEPRECATED
 #include "fingerprint.h"
 
-#include <openssl/modes.h>
 #include <openssl/sha.h>
 
 struct fingerprint fingerprint_of_id(struct slice id)
@@ -15,33 +14,23 @@ struct fingerprint fingerprint_of_id(struct slice id)
 	return fingerprint_get(digest);
 }
 
-/* Takes the place of GCM's cipher. GCM derives the key of GHASH from a block of zeros, and a mask for the result from
- * a counter block. The key is random already, and a result that stays secret needs no mask. */
-static void ghash_key_block(const unsigned char in[16], unsigned char out[16], const void *key)
+void payload_hasher_set_key(struct payload_hasher *h, struct fingerprint key)
 {
-	bool is_counter = in[15] != 0;
-	fingerprint_put(out, is_counter ? (struct fingerprint) { 0 } : *(const struct fingerprint *)key);
+	uint8_t bytes[FINGERPRINT_BYTES];
+	ghash_free(h->ghash);
+	fingerprint_put(bytes, key);
+	*h = (struct payload_hasher) { ghash_new(bytes, GHASH_FASTEST), key };
 }
 
-struct fingerprint fingerprint_of_payload(struct payload_hasher *h, struct fingerprint key, struct slice payload)
+struct fingerprint fingerprint_of_payload(const struct payload_hasher *h, struct slice payload)
 {
-	static const uint8_t nonce[12] = { 0 };
-	uint8_t tag[FINGERPRINT_BYTES];
-	if (!h->ghash || !fingerprint_eq(h->key, key)) {
-		payload_hasher_deinit(h);
-		h->key = key;
-		h->ghash = CRYPTO_gcm128_new(&h->key, ghash_key_block);
-		ASSERT(h->ghash != NULL);
-	}
-	CRYPTO_gcm128_setiv(h->ghash, nonce, sizeof nonce);
-	int failed = CRYPTO_gcm128_aad(h->ghash, payload.p, payload.n);
-	ASSERT(!failed);
-	CRYPTO_gcm128_tag(h->ghash, tag, sizeof tag);
-	return fingerprint_get(tag);
+	uint8_t bytes[FINGERPRINT_BYTES];
+	ghash_compute(h->ghash, payload, bytes);
+	return fingerprint_get(bytes);
 }
 
 void payload_hasher_deinit(struct payload_hasher *h)
 {
-	if (h->ghash) CRYPTO_gcm128_release(h->ghash);
+	ghash_free(h->ghash);
 	*h = (struct payload_hasher) { 0 };
 }

@@ -10,6 +10,7 @@
 #ifndef THEBES_STREAM_FINGERPRINT_H
 #define THEBES_STREAM_FINGERPRINT_H
 
+#include "ghash.h"
 #include "thebes/stream.h"
 
 enum { FINGERPRINT_BYTES = 16 };
@@ -26,6 +27,7 @@ static inline struct fingerprint fingerprint_get(const uint8_t *p)
 static inline void fingerprint_put(uint8_t *p, struct fingerprint f)
 {
 	le64_put(p, f.low);
+	__asm__("" ::: "memory"); /* else GCC joins the halves on the stack, and that load waits for both stores */
 	le64_put(p + 8, f.high);
 }
 /* Returns a hash for tables in memory. The seed keeps a publisher from choosing the places of its ids. */
@@ -38,11 +40,12 @@ static inline uint64_t fingerprint_hash(struct fingerprint f, uint64_t seed)
 
 struct fingerprint fingerprint_of_id(struct slice id);
 
-struct payload_hasher {               /* zeroed when new */
-	struct gcm128_context *ghash; /* owned; NULL until the first use */
+struct payload_hasher {      /* zeroed when new */
+	struct ghash *ghash; /* owned; NULL: there is no key yet */
 	struct fingerprint key;
 };
-struct fingerprint fingerprint_of_payload(struct payload_hasher *h, struct fingerprint key, struct slice payload);
+void payload_hasher_set_key(struct payload_hasher *h, struct fingerprint key);
+struct fingerprint fingerprint_of_payload(const struct payload_hasher *h, struct slice payload);
 void payload_hasher_deinit(struct payload_hasher *h);
 
 #endif

@@ -27,8 +27,9 @@ static void inflight_subject_free(void *item)
 void inflight_clear(struct stream *s)
 {
 	inflight_map_clear(&s->inflight.subjects, inflight_subject_free);
-	dedup_inflight_clear(&s->inflight.ids);
-	dedup_inflight_clear(&s->inflight.payloads);
+	dedup_inflight_take_back(&s->machine.ids, 0);
+	dedup_inflight_take_back(&s->machine.payloads, 0);
+	duplicates_release_idle(s);
 	buf_clear(&s->inflight.last_id);
 }
 

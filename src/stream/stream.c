@@ -110,7 +110,7 @@ static bool is_left_out(const struct stream *s, const struct record *r)
 	return false;
 }
 
-enum { RECORDS_FEW = 16, PREFETCHED_RECORDS = 64, FREE_SUBJECTS_PER_TURN = 8192 };
+enum { RECORDS_FEW = 16, PREFETCHED_RECORDS = DEDUP_PREFETCH_MAX, FREE_SUBJECTS_PER_TURN = 8192 };
 
 static void free_fire(struct io_timer *t)
 {
@@ -158,8 +158,12 @@ static void apply_record(struct stream *s, uint64_t index, const struct record *
 /* Loads memory for several records at the same time. */
 static void records_prefetch(const struct stream *s, const struct record *r, size_t count)
 {
+	struct fingerprint f[DEDUP_PREFETCH_MAX];
+	size_t found = 0;
+	if (s->machine.payloads.inflight.count) return; /* they are indexed already */
 	for (size_t i = 0; i < count; i++)
-		if (r[i].trailer.n) dedup_index_prefetch_add(&s->machine.payloads, fingerprint_get(r[i].trailer.p));
+		if (r[i].trailer.n) f[found++] = fingerprint_get(r[i].trailer.p);
+	if (found) dedup_index_prefetch(&s->machine.payloads, f, found);
 }
 
 static bool stream_on_apply(void *owner, uint64_t index, uint64_t term, struct slice body)
@@ -414,7 +418,6 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	forget_revision(s);
 	list_init(&s->inflight.batches);
 	map_init(&s->inflight.subjects, io_random_u64(o->io), inflight_subject_key);
-	s->inflight.ids.seed = s->inflight.payloads.seed = io_random_u64(o->io);
 	list_init(&s->finds);
 	list_init(&s->subject_scans);
 	list_init(&s->subject_limit.queue);

@@ -93,7 +93,6 @@ struct stream_inflight {
 	uint64_t unweighed;         /* messages that evict older ones whose size the index does not have */
 	int64_t time_ns;            /* of the last record */
 	struct map subjects;        /* of owned struct inflight_subject */
-	struct dedup_inflight ids, payloads;
 	struct buf last_id;
 };
 

@@ -25,29 +25,46 @@ static void field_multiply(uint8_t x[16], const uint8_t y[16])
 	memcpy(x, z, 16);
 }
 
-/* Stores contain fingerprints, so no version of Thebes or OpenSSL may change them. */
+static void ghash_by_definition(const uint8_t key[16], struct slice data, uint8_t sum[16])
+{
+	memset(sum, 0, 16);
+	for (size_t i = 0; i < data.n; i++) {
+		sum[i % 16] ^= data.p[i];
+		if (i % 16 == 15 || i == data.n - 1) field_multiply(sum, key);
+	}
+	for (unsigned i = 0; i < 8; i++) sum[7 - i] ^= (uint8_t)((uint64_t)data.n * 8 >> 8 * i);
+	field_multiply(sum, key);
+}
+
+/* Stores contain fingerprints, so no version of Thebes or OpenSSL and no processor may change them. */
 static void fingerprints_are_sha256_and_ghash(void **state)
 {
 	struct payload_hasher hasher = { 0 };
-	uint8_t payload[600], key[16];
+	uint8_t key[16], expected[16], sum[16];
 	(void)state;
 	assert_fingerprint(
 		fingerprint_of_id(SLICE("abc")), "\xba\x78\x16\xbf\x8f\x01\xcf\xea\x41\x41\x40\xde\x5d\xae\x22\x23");
-	for (size_t i = 0; i < sizeof payload; i++) payload[i] = (uint8_t)print_of(i).low;
-	for (size_t n = 1; n <= sizeof payload; n += 1 + n / 40) {
-		uint8_t sum[16] = { 0 };
-		fingerprint_put(key, print_of(n / 10));
-		for (size_t i = 0; i < n; i++) {
-			sum[i % 16] ^= payload[i];
-			if (i % 16 == 15 || i == n - 1) field_multiply(sum, key);
-		}
-		sum[6] ^= (uint8_t)(n * 8 >> 8);
-		sum[7] ^= (uint8_t)(n * 8);
-		field_multiply(sum, key);
-		assert_fingerprint(
-			fingerprint_of_payload(&hasher, fingerprint_get(key), slice_of(payload, n)), (const char *)sum);
+	for (size_t n = 0; n <= 70000; n += n < 1100 ? 1 : n) {
+		uint8_t *payload = mem_alloc(n);
+		for (size_t i = 0; i < n; i++) payload[i] = (uint8_t)(print_of(i / 8 + n).low >> i % 8 * 8);
+		fingerprint_put(key, print_of(n));
+		ghash_by_definition(key, slice_of(payload, n), expected);
+		payload_hasher_set_key(&hasher, print_of(n));
+		assert_fingerprint(fingerprint_of_payload(&hasher, slice_of(payload, n)), (const char *)expected);
+		struct ghash *portable = ghash_new(key, GHASH_OPENSSL);
+		ghash_compute(portable, slice_of(payload, n), sum);
+		assert_memory_equal(sum, expected, sizeof sum);
+		ghash_free(portable);
+		mem_free(payload);
 	}
 	payload_hasher_deinit(&hasher);
+}
+
+static uint64_t table_slots(const struct dedup *d)
+{
+	const struct dedup_chunks *new = &d->table.new, *old = &d->table.old;
+	return ((uint64_t) new->count *new->bucket_count + (uint64_t)old->count * old->bucket_count) *
+	       DEDUP_BUCKET_SLOTS;
 }
 
 /* The window grows, holds its size and shrinks; sequences and times jump beyond what a block can store. */
@@ -82,38 +99,60 @@ static void window_agrees_with_an_array(void **state)
 	}
 	assert_in_range(found, STEPS / 10, STEPS);
 	assert_in_range(d.count, 100, 100 + DEDUP_BLOCK_ENTRIES);
-	assert_in_range(d.generation_count, 1, 3);
+	assert_in_range(table_slots(&d), d.count, 12 * d.count);
 	dedup_expire(&d, INT64_MAX, SIZE_MAX);
-	assert_int_equal(d.count + d.generation_count, 0);
+	assert_int_equal(d.count + table_slots(&d), 0);
 	dedup_deinit(&d);
 	mem_free(newest);
 }
 
-/* Such a window has several generations, and its blocks lie in slabs. */
+/* Its table has several chunks, and its blocks lie in slabs. The numbers of its entries pass 2^32. In the end one message
+ * arrives where there were ten, then a hundred, and the table shrinks. */
 static void large_window_finds_all_its_entries_while_it_moves(void **state)
 {
-	enum { WINDOW = 150 * 1000, STEPS = 5 * WINDOW };
+	enum { WINDOW = 150 * 1000, FAST = 4 * WINDOW, SLOW = FAST + WINDOW / 10, STEPS = SLOW + WINDOW / 50 };
+	int64_t *time_ns = mem_zalloc((STEPS + 1) * sizeof *time_ns);
 	struct dedup d;
-	size_t generations_max = 0;
+	uint64_t slots_max = 0, steps_with_two_tables = 0;
 	(void)state;
 	dedup_init(&d, 'p', 3);
+	d.first_number = UINT32_MAX - 2 * WINDOW;
 	for (uint64_t seq = 1; seq <= STEPS; seq++) {
-		int64_t now_ns = (int64_t)MILLIS(seq), since_ns = now_ns - (int64_t)MILLIS(WINDOW);
-		uint64_t earlier = 1 + seq * 7919 % 1000003 % seq;
+		time_ns[seq] = time_ns[seq - 1] + (int64_t)MILLIS(seq <= FAST ? 1 : seq <= SLOW ? 10 : 100);
+		int64_t since_ns = time_ns[seq] - (int64_t)MILLIS(WINDOW);
+		uint64_t earlier = seq - seq * 7919 % 1000003 % u64_min(seq, seq <= FAST ? 2 * WINDOW : WINDOW / 20);
 		struct fingerprint f[] = { { seq, seq }, { earlier, earlier } };
-		dedup_index_prefetch_find(&d, f, COUNT_OF(f));
+		dedup_index_prefetch(&d, f, COUNT_OF(f));
 		assert_int_equal(dedup_find(&d, f[0], since_ns), 0);
-		dedup_add(&d, f[0], seq, now_ns);
+		dedup_add(&d, f[0], seq, time_ns[seq]);
 		dedup_expire(&d, since_ns, 1);
-		assert_int_equal(dedup_find(&d, f[1], since_ns), earlier + WINDOW >= seq ? earlier : 0);
-		generations_max = size_max(generations_max, d.generation_count);
+		assert_int_equal(dedup_find(&d, f[1], since_ns), time_ns[earlier] >= since_ns ? earlier : 0);
+		slots_max = u64_max(slots_max, table_slots(&d));
+		steps_with_two_tables += d.table.old.count > 0;
+		if (seq == FAST) assert_non_null(d.blocks[d.at].slab);
 	}
-	assert_int_equal(generations_max, 2);
-	assert_non_null(d.blocks[d.at].slab);
+	assert_in_range(slots_max, WINDOW, 6 * WINDOW);
+	assert_in_range(steps_with_two_tables, 1000, STEPS / 2);
+	assert_in_range(table_slots(&d), d.count, WINDOW / 3);
+	dedup_deinit(&d);
+	mem_free(time_ns);
+}
+
+/* Dead letters that are resent to their station can all have one payload. */
+static void repeated_fingerprint_takes_one_slot(void **state)
+{
+	struct dedup d;
+	(void)state;
+	dedup_init(&d, 'p', 1);
+	for (uint64_t seq = 1; seq <= 50000; seq++) dedup_add(&d, print_of(7), seq, 10);
+	assert_int_equal(d.table.used, 1);
+	dedup_index_build(&d);
+	assert_int_equal(d.table.used, 1);
+	assert_int_equal(dedup_find(&d, print_of(7), 0), 50000);
 	dedup_deinit(&d);
 }
 
-/* These have the same bits in the bloom filter and the same slot, in every generation. */
+/* These have the same bits in the bloom filter and the same slot. */
 static void false_positive_of_the_filter_is_no_duplicate(void **state)
 {
 	struct dedup d;
@@ -161,29 +200,43 @@ static void malformed_blocks_are_refused(void **state)
 	dedup_deinit(&d);
 }
 
-static void in_flight_are_those_neither_applied_nor_refused(void **state)
+/* Messages are proposed, applied, refused, or replaced by those of another leader; fingerprints repeat, and expire. */
+static void messages_in_flight_agree_with_a_search_of_the_log(void **state)
 {
-	enum { COUNT = 5000, AHEAD = 300 };
-	struct dedup_inflight t = { .seed = 1 };
+	enum { KEYS = 3000, STEPS = 40000, WINDOW = 2500 };
+	uint64_t *keys = mem_alloc((STEPS + 1) * sizeof *keys), applied = 0, last = 0, found_in_flight = 0;
+	struct dedup d;
+	struct prng random;
 	(void)state;
-	for (uint64_t seq = 1; seq <= COUNT; seq++) {
-		uint64_t applied = seq - u64_min(seq, AHEAD);
-		dedup_inflight_add(&t, print_of(seq), seq, applied);
-		assert_int_equal(dedup_inflight_find(&t, print_of(applied + 1), applied), applied + 1);
-		assert_int_equal(dedup_inflight_find(&t, print_of(applied), applied), 0);
+	prng_init(&random, 2);
+	dedup_init(&d, 'p', 5);
+	for (unsigned step = 0; step < STEPS; step++) {
+		uint64_t key = prng_below(&random, KEYS), oldest = applied - u64_min(applied, WINDOW), newest = last;
+		while (newest > oldest && keys[newest] != key) newest--;
+		assert_int_equal(
+			dedup_find(&d, print_of(key), (int64_t)MILLIS(oldest + 1)), newest > oldest ? newest : 0);
+		found_in_flight += newest > applied;
+		if (prng_chance(&random, 1, 2000)) {
+			last = applied + prng_below(&random, last - applied + 1);
+			dedup_inflight_take_back(&d, last);
+		} else if (prng_chance(&random, 1, 4000)) {
+			last = ++applied;
+			keys[last] = KEYS + step;
+			dedup_add(&d, print_of(keys[last]), last, (int64_t)MILLIS(last));
+		} else {
+			keys[++last] = key;
+			dedup_inflight_add(&d, print_of(key), last);
+		}
+		for (uint64_t n = prng_chance(&random, 1, 100) ? 100 : 0; n && applied < last; n--) {
+			applied++;
+			dedup_add(&d, print_of(keys[applied]), applied, (int64_t)MILLIS(applied));
+			dedup_expire(&d, (int64_t)MILLIS(applied - u64_min(applied, WINDOW)), 1);
+		}
+		assert_int_equal(d.inflight.count, last - applied);
 	}
-	assert_in_range(t.cap, AHEAD, 2 * AHEAD);
-	dedup_inflight_take_back(&t, COUNT - 10);
-	assert_int_equal(dedup_inflight_find(&t, print_of(COUNT - 10), COUNT - AHEAD), COUNT - 10);
-	assert_int_equal(dedup_inflight_find(&t, print_of(COUNT - 9), COUNT - AHEAD), 0);
-	for (uint64_t seq = COUNT - 9; seq <= COUNT; seq++) /* other messages get the sequences */
-		dedup_inflight_add(&t, print_of(COUNT + seq), seq, COUNT - AHEAD);
-	for (uint64_t seq = COUNT - AHEAD + 1; seq <= COUNT; seq++) {
-		bool is_replaced = seq > COUNT - 10;
-		assert_int_equal(dedup_inflight_find(&t, print_of(seq), COUNT - AHEAD), is_replaced ? 0 : seq);
-		assert_int_equal(dedup_inflight_find(&t, print_of(COUNT + seq), COUNT - AHEAD), is_replaced ? seq : 0);
-	}
-	dedup_inflight_clear(&t);
+	assert_in_range(found_in_flight, STEPS / 100, STEPS);
+	dedup_deinit(&d);
+	mem_free(keys);
 }
 
 int main(void)
@@ -192,10 +245,11 @@ int main(void)
 		cmocka_unit_test(fingerprints_are_sha256_and_ghash),
 		cmocka_unit_test(window_agrees_with_an_array),
 		cmocka_unit_test(large_window_finds_all_its_entries_while_it_moves),
+		cmocka_unit_test(repeated_fingerprint_takes_one_slot),
 		cmocka_unit_test(false_positive_of_the_filter_is_no_duplicate),
 		cmocka_unit_test(lost_messages_are_forgotten),
 		cmocka_unit_test(malformed_blocks_are_refused),
-		cmocka_unit_test(in_flight_are_those_neither_applied_nor_refused),
+		cmocka_unit_test(messages_in_flight_agree_with_a_search_of_the_log),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

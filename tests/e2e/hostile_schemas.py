@@ -55,7 +55,7 @@ class Generator:
 class TurnMeter:
     """Reads the results of turn_meter.c. Start the server with `env`."""
 
-    WORDS = 1 + 32
+    WORDS = 2 + 32
 
     def __init__(self, directory):
         path = directory / "turns"
@@ -69,6 +69,10 @@ class TurnMeter:
         longest, self.words[0] = self.words[0], 0
         return longest / 1e6
 
+    def longest_unqueued_ms(self):
+        """Returns the longest turn by the clock, without the time in which the loop waited for a core."""
+        return self.words[1] / 1e6
+
     def counts(self):
         """Returns the numbers of turns by their whole milliseconds."""
-        return {ms: count for ms, count in enumerate(self.words[1:]) if count}
+        return {ms: count for ms, count in enumerate(self.words[2:]) if count}

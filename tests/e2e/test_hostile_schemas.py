@@ -73,6 +73,7 @@ class Bench:
                 print(f"{ms:6.1f} ms  {name}, {case}")
             longest = max(self.longest.values())[0]
             print(f"longest turn: {longest:.1f} ms of processor time; turns by whole ms: {self.meter.counts()}")
+            print(f"longest turn: {self.meter.longest_unqueued_ms():.1f} ms by the clock, without waiting for a core")
             assert 0 < longest <= TURN_MS_MAX
 
 

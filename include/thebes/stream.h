@@ -270,6 +270,8 @@ struct stream_preview {
 	struct slice msg_id, payload; /* borrowed until the message is admitted; empty: no fingerprint */
 	struct fingerprint id_fingerprint, payload_fingerprint, key;
 };
+/* Returns the value of the first header Nats-Msg-Id, or else of the first msg-id. Empty: the message has no id. */
+struct slice stream_msg_id(struct slice headers);
 struct stream_publish {
 	struct slice subject, header, payload; /* copied into the batch before the call returns */
 	struct slice msg_id;                   /* empty: none. Remembered for duplicate_window */
@@ -285,7 +287,7 @@ must_check enum err stream_propose_msg(
 /* When the last message of a subject expires, a stream with subject_delete_marker_ttl stores a marker in its place.
  * `store` does so with stream_propose_msg. */
 void stream_on_marker(struct stream *s, enum err (*store)(void *arg, const struct stream_publish *m), void *arg);
-/* Completes r when the open batch is applied. Opens one with an empty record if there is none. */
+/* Completes r when the open batch is applied. Proposes an empty record if r cannot join that batch. */
 must_check enum err stream_propose_barrier(struct stream *s, struct stream_req *r);
 /* Proposes a record of the consumer module. Its body is copied, and passed to stream_consumer_ops.apply. r may be
  * NULL. */

@@ -48,7 +48,7 @@ static void read_header(struct admission *a, struct slice key, struct slice valu
 {
 	if (value.n == 0) return; /* an empty value requests nothing */
 	if (slice_eq(key, SLICE("Nats-Msg-Id")) || slice_eq(key, SLICE("msg-id"))) {
-		set_first(&a->msg_id, value);
+		a->has_id_header = true;
 	} else if (slice_eq(key, SLICE("Nats-Expected-Stream"))) {
 		set_first(&a->expected_stream, value);
 	} else if (slice_eq(key, SLICE("Nats-Expected-Last-Sequence"))) {
@@ -81,15 +81,8 @@ void admission_init(struct admission *a, const struct msg *m)
 {
 	*a = (struct admission) { .publish = { .subject = m->subject, .header = m->header, .payload = m->payload } };
 	if (m->header.n) read_headers(a, m->header);
-	a->publish.msg_id = a->msg_id;
+	if (a->has_id_header) a->publish.msg_id = stream_msg_id(m->header);
 	a->publish.preview = m->preview;
-}
-
-struct slice admission_msg_id(struct slice header)
-{
-	struct admission a = { 0 };
-	read_headers(&a, header);
-	return a.msg_id;
 }
 
 /* ---- checks ---- */
@@ -301,7 +294,7 @@ enum admit_verdict stage_duplicate_id(struct station *s, const struct msg *m, st
 {
 	(void)m;
 	(void)e;
-	if (a->msg_id.n == 0) return ADMIT_PASS;
+	if (a->publish.msg_id.n == 0) return ADMIT_PASS;
 	a->duplicate_of = stream_duplicate_by_id(s->stream, &a->publish);
 	return a->duplicate_of ? ADMIT_DUPLICATE : ADMIT_PASS;
 }

@@ -18,7 +18,7 @@ void station_preview(struct sink *sink, struct msg_ahead *msgs, size_t count)
 	for (size_t i = 0; i < count; i++) {
 		const struct msg_ahead *m = &msgs[i];
 		if (m->sink != sink || m->header.n + m->payload.n > PREVIEW_BYTES_MAX) continue;
-		all[i].msg_id = m->header.n ? admission_msg_id(m->header) : SLICE_NULL;
+		all[i].msg_id = stream_msg_id(m->header);
 		all[i].payload = m->payload;
 		own[own_count++] = &all[i];
 	}

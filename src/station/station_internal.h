@@ -72,7 +72,8 @@ struct station {
 /* A message on its way through the stages. */
 struct admission {
 	/* requests in the headers */
-	struct slice msg_id, expected_stream, expected_last_msg_id, expected_last_subject, rollup, ttl;
+	bool has_id_header;
+	struct slice expected_stream, expected_last_msg_id, expected_last_subject, rollup, ttl;
 	uint64_t expected_last_seq, expected_last_subject_seq;
 	bool has_last_seq, has_last_subject_seq;
 	enum js_error_id refused_feature; /* JS_OK: none */
@@ -89,7 +90,6 @@ typedef enum admit_verdict stage_fn(struct station *s, const struct msg *m, stru
 #undef STAGE
 /* admit.c */
 void admission_init(struct admission *a, const struct msg *m);
-struct slice admission_msg_id(struct slice header); /* empty: none */
 /* pipeline.c */
 /* Runs the stages until one of them does not pass the message. */
 enum admit_verdict station_admit(struct station *s, const struct msg *m, struct admission *a, struct js_error *e);

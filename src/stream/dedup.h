@@ -18,7 +18,7 @@
 /* entry: fingerprint | u64: sequence - first_seq in the low 24 bits, microseconds since first_time_ns above them
  * A full block fills six pages of the state store. */
 enum { DEDUP_ENTRY_BYTES = 24, DEDUP_BLOCK_ENTRIES = 1020, DEDUP_SEQ_BITS = 24 };
-/* A window with more entries loses its oldest ones early. They would need 80 GB. */
+/* A window with more entries loses its oldest ones early. So many entries need 80 GB. */
 enum { DEDUP_ENTRIES_MAX = 2000 * 1000 * 1000 };
 
 struct dedup_block {
@@ -62,7 +62,7 @@ void dedup_add(struct dedup *d, struct fingerprint f, uint64_t seq, int64_t time
 /* Returns the sequence of the newest message with the fingerprint; 0: there is none, or it is older than since_ns. A
  * message in flight is never too old. */
 uint64_t dedup_find(const struct dedup *d, struct fingerprint f, int64_t since_ns);
-/* The same for a number from dedup_index_find. */
+/* Returns that sequence for a number from dedup_index_find. */
 uint64_t dedup_seq_by_number(const struct dedup *d, uint32_t number, int64_t since_ns);
 /* Returns the applied entry with this number, and its block. */
 const uint8_t *dedup_entry_by_number(const struct dedup *d, uint32_t number, const struct dedup_block **block);
@@ -88,7 +88,7 @@ static inline const struct dedup_block *dedup_block_guess(const struct dedup *d,
 
 /* ---- dedup_index.c ---- */
 
-/* Makes the entry with this number the newest with its fingerprint. Returns the number of the one before, or a stale one. */
+/* Makes the entry with this number the newest with its fingerprint. Returns the number that its slot had, which may be stale. */
 uint32_t dedup_index_put(struct dedup *d, struct fingerprint f, uint32_t number);
 /* Undoes the last dedup_index_put of the fingerprint, which returned `older`. */
 void dedup_index_take_back(struct dedup *d, struct fingerprint f, uint32_t older);
@@ -107,7 +107,7 @@ void dedup_index_build(struct dedup *d);
 void dedup_inflight_add(struct dedup *d, struct fingerprint f, uint64_t seq);
 /* Removes the sequences above last_seq. */
 void dedup_inflight_take_back(struct dedup *d, uint64_t last_seq);
-/* For dedup_add. Returns true if the message was the oldest in flight, and is therefore indexed. */
+/* Returns true and removes the message if it is the oldest in flight: dedup_add need not index it. Else removes all. */
 must_check bool dedup_inflight_apply(struct dedup *d, struct fingerprint f, uint64_t seq);
 /* Frees a large ring if it is empty. */
 void dedup_inflight_release(struct dedup *d);

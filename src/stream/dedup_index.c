@@ -42,11 +42,22 @@ bool dedup_index_find(const struct dedup *d, struct fingerprint f, uint32_t *num
 	return slot != NULL;
 }
 
+/* Returns the slot of the fingerprint, or else a stale one with its hash, or NULL. Without that reuse, a message that is
+ * refused and sent again would take a slot each time, until its chunk is full. */
+static uint32_t *index_search_to_replace(const struct dedup *d, struct fingerprint f)
+{
+	struct dedup_probe p = index_probe(d, f);
+	uint32_t *slot = index_search(d, f);
+	if (slot) return slot;
+	while ((slot = dedup_probe_next(&p)) != NULL && index_entry(d, *slot)) {}
+	return slot;
+}
+
 uint32_t dedup_index_put(struct dedup *d, struct fingerprint f, uint32_t number)
 {
 	if (dedup_table_is_empty(&d->table)) dedup_table_reserve(&d->table, 1);
 	const struct dedup_probe p = index_probe(d, f);
-	uint32_t *slot = dedup_probe_can_match(&p) ? index_search(d, f) : NULL;
+	uint32_t *slot = dedup_probe_can_match(&p) ? index_search_to_replace(d, f) : NULL;
 	uint32_t older = slot ? *slot : d->first_number - 1;
 	if (slot)
 		*slot = number;

@@ -7,7 +7,7 @@ enum {
 	CHUNK_BUCKETS_MIN = 4,
 	CHUNK_BUCKETS = 2048, /* moving them takes 0.1 ms */
 	ADDS_PER_MOVE = 512,
-	/* Shares of the used slots. The hash has a secret seed, so the slots spread evenly and no chunk gets full. */
+	/* Shares of the used slots. No chunk gets full: the hash has a secret seed, and a fingerprint has one slot. */
 	LOAD_NEW_PERCENT = 40,
 	LOAD_RESERVED_PERCENT = 60,
 	LOAD_MAX_PERCENT = 80,
@@ -23,11 +23,14 @@ static inline struct dedup_bucket *probe_bucket_after(const struct dedup_probe *
 
 uint32_t *dedup_probe_next(struct dedup_probe *p)
 {
-	for (;; p->bucket = probe_bucket_after(p, p->bucket), p->slot = 0) {
+	for (;;) {
 		uint32_t used = dedup_bucket_used(p->bucket);
 		while (p->slot < used)
 			if (p->bucket->hashes[p->slot++] == p->hash) return &p->bucket->numbers[p->slot - 1];
 		if (used < DEDUP_BUCKET_SLOTS) return NULL;
+		p->bucket = probe_bucket_after(p, p->bucket);
+		p->slot = 0;
+		ASSERT(p->bucket != p->home);
 	}
 }
 
@@ -61,23 +64,24 @@ static void chunks_deinit(struct dedup_chunks *c)
 static void table_begin_new(struct dedup_table *t, uint64_t count, unsigned load_percent)
 {
 	uint64_t buckets = u64_max(CHUNK_BUCKETS_MIN, count * 100 / load_percent / DEDUP_BUCKET_SLOTS);
-	t->new.count = (uint32_t)((buckets + CHUNK_BUCKETS - 1) / CHUNK_BUCKETS);
-	t->new.bucket_count = (uint32_t)u64_min(buckets, CHUNK_BUCKETS);
-	t->new.memory = mem_zalloc(t->new.count * sizeof *t->new.memory);
+	t->current.count = (uint32_t)((buckets + CHUNK_BUCKETS - 1) / CHUNK_BUCKETS);
+	t->current.bucket_count = (uint32_t)u64_min(buckets, CHUNK_BUCKETS);
+	t->current.memory = mem_zalloc(t->current.count * sizeof *t->current.memory);
 	t->used = 0;
-	t->used_max = (uint64_t)t->new.count * t->new.bucket_count *DEDUP_BUCKET_SLOTS *LOAD_MAX_PERCENT / 100;
+	t->used_max =
+		(uint64_t)t->current.count * t->current.bucket_count * DEDUP_BUCKET_SLOTS * LOAD_MAX_PERCENT / 100;
 }
 
 static void table_move_chunk(struct dedup_table *t, struct dedup_range live)
 {
-	const struct dedup_chunks new = t->new;
+	const struct dedup_chunks current = t->current;
 	const struct dedup_bucket *b = dedup_chunks_at(&t->old, t->moved), *end = b + t->old.bucket_count;
 	uint64_t last_hash = ((((uint64_t)t->moved + 1) << 32) - 1) / t->old.count, used = t->used;
-	chunks_allocate(&new, dedup_chunks_index(&new, (uint32_t)last_hash));
+	chunks_allocate(&current, dedup_chunks_index(&current, (uint32_t)last_hash));
 	for (; b < end; b++) {
 		for (uint32_t i = 0, count = dedup_bucket_used(b); i < count; i++) {
 			if (b->numbers[i] - live.first >= live.count) continue;
-			struct dedup_probe p = dedup_chunks_probe(&new, b->hashes[i]);
+			struct dedup_probe p = dedup_chunks_probe(&current, b->hashes[i]);
 			probe_put(&p, b->numbers[i]);
 			used++;
 		}
@@ -92,7 +96,7 @@ static void table_move_chunk(struct dedup_table *t, struct dedup_range live)
 /* The new table also takes the slots that are added until the last chunk is moved. */
 static void table_begin_move(struct dedup_table *t, struct dedup_range live)
 {
-	t->old = t->new;
+	t->old = t->current;
 	t->moved = 0;
 	table_begin_new(t, u64_max(live.count, (uint64_t)2 * (t->old.count - 1) * ADDS_PER_MOVE), LOAD_NEW_PERCENT);
 	table_move_chunk(t, live);
@@ -102,12 +106,12 @@ void dedup_table_reserve(struct dedup_table *t, uint64_t count)
 {
 	ASSERT(dedup_table_is_empty(t));
 	table_begin_new(t, count, LOAD_RESERVED_PERCENT);
-	chunks_allocate(&t->new, t->new.count - 1);
+	chunks_allocate(&t->current, t->current.count - 1);
 }
 
 void dedup_table_clear(struct dedup_table *t)
 {
-	chunks_deinit(&t->new);
+	chunks_deinit(&t->current);
 	chunks_deinit(&t->old);
 	*t = (struct dedup_table) { 0 };
 }

@@ -29,10 +29,10 @@ struct dedup_chunks {
 };
 
 struct dedup_table { /* zeroed when empty */
-	struct dedup_chunks new, old;
+	struct dedup_chunks current, old;
 	uint32_t moved;          /* chunks of `old` */
 	uint32_t adds_left;      /* until the next chunk is moved */
-	uint64_t used, used_max; /* slots of `new`, also stale ones */
+	uint64_t used, used_max; /* slots of `current`, also stale ones */
 };
 
 /* The live numbers are first .. first + count - 1, modulo 2^32. */
@@ -55,12 +55,12 @@ void dedup_table_reserve(struct dedup_table *t, uint64_t count);
 void dedup_table_clear(struct dedup_table *t); /* also frees it */
 /* Adds a slot for the hash of the probe. `live` includes its number. */
 void dedup_table_add(struct dedup_table *t, const struct dedup_probe *p, uint32_t number, struct dedup_range live);
-/* Takes a step towards a smaller table if few slots are live. Call it for every thousand that become stale. */
+/* Takes a step towards a smaller table if few slots are live. Call it for each expired block of entries. */
 void dedup_table_shrink(struct dedup_table *t, struct dedup_range live);
 /* Returns the number in the next slot with the hash, which the caller may change; NULL: there is none. */
 uint32_t *dedup_probe_next(struct dedup_probe *p);
 
-static inline bool dedup_table_is_empty(const struct dedup_table *t) { return t->new.count == 0; }
+static inline bool dedup_table_is_empty(const struct dedup_table *t) { return t->current.count == 0; }
 static inline uint32_t dedup_bucket_used(const struct dedup_bucket *b) { return b->head & DEDUP_COUNT_MASK; }
 
 static inline uint32_t dedup_chunks_index(const struct dedup_chunks *c, uint32_t hash)
@@ -91,7 +91,7 @@ static inline struct dedup_probe dedup_chunks_probe(const struct dedup_chunks *c
 static inline struct dedup_probe dedup_table_probe(const struct dedup_table *t, uint32_t hash)
 {
 	bool is_in_old = t->old.count && dedup_chunks_index(&t->old, hash) >= t->moved;
-	struct dedup_probe p = dedup_chunks_probe(is_in_old ? &t->old : &t->new, hash);
+	struct dedup_probe p = dedup_chunks_probe(is_in_old ? &t->old : &t->current, hash);
 	p.is_in_old = is_in_old;
 	return p;
 }

@@ -5,13 +5,17 @@
  * A later leader has applied all committed records before it admits a message, so it finds that key, or none. */
 #include "stream_internal.h"
 
+#include <assert.h>
+
+static_assert((int)STREAM_PREVIEWS_MAX <= (int)DEDUP_PREFETCH_MAX, "the previews of a group are loaded together");
+
 static uint64_t duplicate_find(
-	const struct stream *s, const struct dedup *d, struct fingerprint f, int64_t window_ns, enum fault blindness)
+	const struct stream *s, const struct dedup *d, struct fingerprint f, int64_t window_ns, enum fault fault)
 {
 	uint32_t number;
 	if (!dedup_index_find(d, f, &number)) return 0; /* usual, and reading the clock costs as much as the search */
 	uint64_t seq = dedup_seq_by_number(d, number, io_wall_ns(s->options.io) - window_ns);
-	if (seq > s->machine.seqs.last_seq && diag_fault(s->options.diag, blindness)) return 0;
+	if (seq > s->machine.seqs.last_seq && diag_fault(s->options.diag, fault)) return 0;
 	return seq > s->forgotten_seq ? seq : 0;
 }
 
@@ -87,7 +91,7 @@ void duplicates_add_proposed(struct stream *s, const struct stream_publish *m, c
 {
 	if (r->trailer.n) dedup_inflight_add(&s->machine.payloads, m->payload_fingerprint, r->seq);
 	buf_clear(&s->inflight.last_id);
-	struct slice id = machine_msg_id(r->headers);
+	struct slice id = stream_msg_id(r->headers);
 	if (id.n == 0) return;
 	bool is_known = fingerprint_is_set(m->id_fingerprint) && slice_eq(id, m->msg_id);
 	dedup_inflight_add(&s->machine.ids, is_known ? m->id_fingerprint : fingerprint_of_id(id), r->seq);

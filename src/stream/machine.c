@@ -63,7 +63,7 @@ bool machine_keeps(const struct machine *m)
 	return m->config.max_msgs_per_subject > 0 || m->config.allow_rollup_hdrs;
 }
 
-struct slice machine_msg_id(struct slice headers)
+struct slice stream_msg_id(struct slice headers)
 {
 	if (headers.n == 0) return SLICE_NULL;
 	struct slice id = header_get(headers, SLICE("Nats-Msg-Id"));
@@ -94,7 +94,7 @@ static void apply_clear(struct machine *m, uint64_t to, uint64_t *removed)
 
 static void remember_id(struct machine *m, const struct record *r)
 {
-	struct slice id = machine_msg_id(r->headers);
+	struct slice id = stream_msg_id(r->headers);
 	buf_clear(&m->last_msg_id); /* the id of the last message, if it has one */
 	if (id.n == 0) return;
 	dedup_add(&m->ids, fingerprint_of_id(id), r->seq, r->time_ns);

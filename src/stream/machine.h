@@ -46,9 +46,6 @@ enum machine_msg_flags {            /* record.flags of RECORD_MSG; bits 0 and 1 
 	MACHINE_ROLLUP_SUBJECT = 4, /* removes older messages of its subject */
 	MACHINE_ROLLUP_ALL = 8,     /* removes everything before it */
 };
-/* Returns the message id for the duplicate window: the header Nats-Msg-Id, or msg-id of the Memphis SDKs; p NULL:
- * none. */
-struct slice machine_msg_id(struct slice headers);
 
 enum machine_drop_flags {         /* record.flags of RECORD_DROP */
 	MACHINE_DROP_ERASES = 4,  /* erase the messages that it names (S15) */

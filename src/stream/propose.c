@@ -360,12 +360,13 @@ enum err stream_propose_consumer(struct stream *s, struct slice body, struct str
 	return stream_add_record(s, &r, req, false);
 }
 
+/* A batch has no more barriers than records, so the limits of batches also bound the requests that wait. */
 enum err stream_propose_barrier(struct stream *s, struct stream_req *req)
 {
+	if (s->leading) batch_reserve(s, &(struct record) { .kind = RECORD_CONSUMER }, false);
 	struct stream_batch *b = s->open;
-	/* Without space, the open batch may be one that the log refuses. */
-	if (!s->leading || !b || b->records == 0 || s->is_out_of_space)
-		return stream_propose_consumer(s, SLICE_NULL, req);
+	if (!s->leading || !b || b->barriers >= b->records) return stream_propose_consumer(s, SLICE_NULL, req);
+	b->barriers++;
 	mem_quota_charge_unchecked(&s->memory, RECORD_COST);
 	b->charged += RECORD_COST;
 	list_push_back(&b->reqs, &req->link);

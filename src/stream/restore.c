@@ -65,6 +65,7 @@ enum err stream_restore_msg(struct stream *s, uint64_t *last_seq, const struct s
 	e = add_in_order(s, *last_seq, &r, req);
 	if (e != OK) return e;
 	*last_seq = m->seq;
+	duplicates_add_proposed(s, &publish, &r);
 	s->inflight.time_ns = s->inflight.time_ns > m->time_ns ? s->inflight.time_ns : m->time_ns;
 	uint64_t bytes = stream_msg_bytes(&s->machine.config, m->subject.n, m->header.n, m->payload.n);
 	s->open->msgs++;

@@ -14,6 +14,7 @@ struct stream_batch {
 	struct buf body;
 	struct list reqs; /* of stream_req, completed with the proposal */
 	uint32_t records;
+	uint32_t barriers;          /* requests without a record of their own */
 	uint64_t seq_last;          /* last sequence that it assigns; 0: none */
 	struct buf last_id;         /* the message id of that sequence, once the batch is closed */
 	uint64_t msgs, msg_bytes;   /* stored by it */

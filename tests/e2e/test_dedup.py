@@ -115,6 +115,13 @@ async def test_a_repeated_payload_gets_the_first_sequence(nc):
     assert await verdict(js, b"a") == (1, True)
 
 
+async def test_of_two_id_headers_that_of_nats_counts_in_any_order(nc):
+    js = await add_stream(nc, None)
+    for headers, expected in (({"msg-id": "a", "Nats-Msg-Id": "b"}, (1, False)), ({"msg-id": "a", "Nats-Msg-Id": "b"}, (1, True)),
+                              ({"Nats-Msg-Id": "b", "msg-id": "c"}, (1, True)), ({"msg-id": "b", "Nats-Msg-Id": "d"}, (2, False)), ({"msg-id": "d"}, (2, True))):
+        assert await verdict(js, b"x", **headers) == expected
+
+
 async def test_a_mixed_burst_gets_the_verdicts_of_single_publishes(make_server, connect):
     """The server looks ahead in a burst. Streams, sizes, ids and other operations change within the messages that it sees together."""
     server = make_server(jetstream=True)

@@ -62,8 +62,8 @@ static void fingerprints_are_sha256_and_ghash(void **state)
 
 static uint64_t table_slots(const struct dedup *d)
 {
-	const struct dedup_chunks *new = &d->table.new, *old = &d->table.old;
-	return ((uint64_t) new->count *new->bucket_count + (uint64_t)old->count * old->bucket_count) *
+	const struct dedup_chunks *current = &d->table.current, *old = &d->table.old;
+	return ((uint64_t)current->count * current->bucket_count + (uint64_t)old->count * old->bucket_count) *
 	       DEDUP_BUCKET_SLOTS;
 }
 
@@ -149,6 +149,25 @@ static void repeated_fingerprint_takes_one_slot(void **state)
 	dedup_index_build(&d);
 	assert_int_equal(d.table.used, 1);
 	assert_int_equal(dedup_find(&d, print_of(7), 0), 50000);
+	dedup_deinit(&d);
+}
+
+/* A publisher retries one message while the disk is full. */
+static void refused_fingerprint_takes_one_slot_however_often_it_returns(void **state)
+{
+	enum { STORED = 50000 };
+	struct dedup d;
+	(void)state;
+	dedup_init(&d, 'i', 1);
+	for (uint64_t seq = 1; seq <= STORED; seq++) dedup_add(&d, print_of(seq), seq, 10);
+	dedup_index_build(&d);
+	for (unsigned retry = 0; retry < 20000; retry++) {
+		assert_int_equal(dedup_find(&d, print_of(0), 0), 0);
+		dedup_inflight_add(&d, print_of(0), STORED + 1);
+		assert_int_equal(dedup_find(&d, print_of(0), 0), STORED + 1);
+		dedup_inflight_take_back(&d, STORED);
+		assert_int_equal(d.table.used, STORED + 1);
+	}
 	dedup_deinit(&d);
 }
 
@@ -246,6 +265,7 @@ int main(void)
 		cmocka_unit_test(window_agrees_with_an_array),
 		cmocka_unit_test(large_window_finds_all_its_entries_while_it_moves),
 		cmocka_unit_test(repeated_fingerprint_takes_one_slot),
+		cmocka_unit_test(refused_fingerprint_takes_one_slot_however_often_it_returns),
 		cmocka_unit_test(false_positive_of_the_filter_is_no_duplicate),
 		cmocka_unit_test(lost_messages_are_forgotten),
 		cmocka_unit_test(malformed_blocks_are_refused),

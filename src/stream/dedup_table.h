@@ -5,8 +5,8 @@
  * Nothing is deleted. A slot is stale when its number is outside the live range. When the table is full or much too
  * large, its live slots move to a new one, one chunk at a time and in the order of their hashes:
  *
- *   old   [ freed ][ freed ][ chunk ][ chunk ]              `moved` chunks are gone, so each hash is in one of the two
- *   new   [ chunk ][ chunk ][ chunk ][ chunk ][ - ][ - ][ - ][ - ] */
+ *   old       [ freed ][ freed ][ chunk ][ chunk ]         `moved` chunks are gone, so each hash is in one of the two
+ *   current   [ chunk ][ chunk ][ chunk ][ chunk ][ - ][ - ][ - ][ - ] */
 #ifndef THEBES_STREAM_DEDUP_TABLE_H
 #define THEBES_STREAM_DEDUP_TABLE_H
 

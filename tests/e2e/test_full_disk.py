@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Dead letters, schemas and stored users on a full disk. The store is on a tmpfs in a private mount namespace, whose size the test changes."""
+"""Dead letters, schemas, duplicates and stored users on a full disk. The store is on a tmpfs in a private mount namespace, whose size the test changes."""
+import asyncio
 import shutil
 import subprocess
 
@@ -84,6 +85,27 @@ async def test_failures_become_dead_letters_while_everything_that_needs_space_is
     assert (await js.get_msg("S", (await done(nc, "RESEND", id=2, to="station"))["seq"])).data == b"1"
     assert await publish_error(js, b'"six"') == 15100
     assert [x["id"] for x in await letters(nc)] == [1, 3, 5]
+
+
+async def test_a_refused_payload_can_be_retried_for_long_and_is_then_stored_once(on_tmpfs, connect):
+    nc = await connect(on_tmpfs)
+    js = await add_stream(nc, {"thebes.dedup_content": "1h"})
+    for first in range(0, 20_000, 1000):
+        await asyncio.gather(*(js.publish("s.a", b"%d" % number) for number in range(first, first + 1000)))
+    js = (await connect(on_tmpfs.again())).jetstream(timeout=10)  # its index has several chunks, and is far from its next move
+
+    on_tmpfs.leave_free(128 * MIB)
+    probes = iter(range(10**6))
+    await eventually(lambda: publish_error(js, b"probe %d" % next(probes)), lambda code: code == NO_SPACE, "a full disk")
+    assert {await publish_error(js, b"retried") for _ in range(14_000)} == {NO_SPACE}
+    refused, known = await asyncio.gather(publish_error(js, b"retried"), js.publish("s.a", b"0"))
+    assert (refused, known.seq, known.duplicate) == (NO_SPACE, 1, True)
+
+    last = (await js.stream_info("S")).state.last_seq
+    on_tmpfs.leave_free(1024 * MIB)
+    await eventually(lambda: publish_error(js, b"retried"), lambda code: code is None, "space")
+    again = await js.publish("s.a", b"retried")
+    assert (again.seq, again.duplicate) == (last + 1, True)
 
 
 async def test_a_user_is_not_added_but_can_be_removed(on_tmpfs, connect):

@@ -224,6 +224,7 @@ static void messages_in_flight_agree_with_a_search_of_the_log(void **state)
 {
 	enum { KEYS = 3000, STEPS = 40000, WINDOW = 2500 };
 	uint64_t *keys = mem_alloc((STEPS + 1) * sizeof *keys), applied = 0, last = 0, found_in_flight = 0;
+	uint64_t in_flight_max = 0;
 	struct dedup d;
 	struct prng random;
 	(void)state;
@@ -245,6 +246,7 @@ static void messages_in_flight_agree_with_a_search_of_the_log(void **state)
 		} else {
 			keys[++last] = key;
 			dedup_inflight_add(&d, print_of(key), last);
+			in_flight_max = u64_max(in_flight_max, last - applied);
 		}
 		for (uint64_t n = prng_chance(&random, 1, 100) ? 100 : 0; n && applied < last; n--) {
 			applied++;
@@ -253,6 +255,7 @@ static void messages_in_flight_agree_with_a_search_of_the_log(void **state)
 		}
 		assert_int_equal(d.inflight.count, last - applied);
 	}
+	assert_in_range(d.inflight.cap, in_flight_max, 2 * in_flight_max);
 	assert_in_range(found_in_flight, STEPS / 100, STEPS);
 	dedup_deinit(&d);
 	mem_free(keys);

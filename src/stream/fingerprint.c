@@ -19,7 +19,7 @@ void payload_hasher_set_key(struct payload_hasher *h, struct fingerprint key)
 	uint8_t bytes[FINGERPRINT_BYTES];
 	ghash_free(h->ghash);
 	fingerprint_put(bytes, key);
-	*h = (struct payload_hasher) { ghash_new(bytes, GHASH_FASTEST), key };
+	*h = (struct payload_hasher) { ghash_new(bytes, ghash_fastest_method()), key };
 }
 
 struct fingerprint fingerprint_of_payload(const struct payload_hasher *h, struct slice payload)

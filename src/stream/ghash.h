@@ -7,10 +7,10 @@
 
 enum { GHASH_BYTES = 16 };
 
-enum ghash_method {
-	GHASH_FASTEST, /* AVX-512 if the processor has it; the calls of OpenSSL cost more than hashing a small message */
-	GHASH_OPENSSL,
-};
+/* From slow to fast: the calls of OpenSSL cost more than hashing a small message. All give the same result. */
+enum ghash_method { GHASH_OPENSSL, GHASH_AVX2, GHASH_AVX512 };
+/* The processor also has all slower methods. */
+enum ghash_method ghash_fastest_method(void);
 
 struct ghash;
 struct ghash *ghash_new(const uint8_t key[GHASH_BYTES], enum ghash_method method);

@@ -51,10 +51,12 @@ static void fingerprints_are_sha256_and_ghash(void **state)
 		ghash_by_definition(key, slice_of(payload, n), expected);
 		payload_hasher_set_key(&hasher, print_of(n));
 		assert_fingerprint(fingerprint_of_payload(&hasher, slice_of(payload, n)), (const char *)expected);
-		struct ghash *portable = ghash_new(key, GHASH_OPENSSL);
-		ghash_compute(portable, slice_of(payload, n), sum);
-		assert_memory_equal(sum, expected, sizeof sum);
-		ghash_free(portable);
+		for (enum ghash_method method = GHASH_OPENSSL; method <= ghash_fastest_method(); method++) {
+			struct ghash *g = ghash_new(key, method);
+			ghash_compute(g, slice_of(payload, n), sum);
+			assert_memory_equal(sum, expected, sizeof sum);
+			ghash_free(g);
+		}
 		mem_free(payload);
 	}
 	payload_hasher_deinit(&hasher);

@@ -7,6 +7,7 @@
 #include "thebes/base/assert.h"
 #include "thebes/base/err.h"
 #include "thebes/base/mem.h"
+#include "thebes/base/extent.h"
 #include "thebes/base/slice.h"
 #include "thebes/base/list.h"
 #include "thebes/base/heap.h"

@@ -11,7 +11,7 @@
 
 /* ---- the allocator ---- */
 
-static _Noreturn void mem_abort(size_t n)
+_Noreturn void mem_abort(size_t n)
 {
 	(void)fprintf(stderr, "out of memory: %zu bytes of bookkeeping refused by the allocator\n", n);
 	abort();
@@ -29,6 +29,13 @@ void *mem_zalloc(size_t n)
 	void *p = calloc(1, n ? n : 1);
 	if (!p) mem_abort(n);
 	return p;
+}
+
+void *mem_zalloc_aligned(size_t n, size_t alignment)
+{
+	void *p = aligned_alloc(alignment, n);
+	if (!p) mem_abort(n);
+	return memset(p, 0, n);
 }
 
 void *mem_realloc(void *p, size_t n)

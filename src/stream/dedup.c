@@ -9,7 +9,7 @@ enum { BLOCK_HEAD_BYTES = 24 };
 
 /* The blocks of a large window are allocated together. One by one, they would lie between short-lived buffers and
  * fragment the heap, which makes every allocation slow. */
-enum { SLAB_BLOCKS = 32, SLAB_WINDOW_MIN = 2 * SLAB_BLOCKS * DEDUP_BLOCK_ENTRIES };
+enum { SLAB_BLOCKS = 85, SLAB_WINDOW_MIN = 2 * SLAB_BLOCKS * DEDUP_BLOCK_ENTRIES };
 struct dedup_slab {
 	uint32_t used, refs;
 	uint8_t blocks[SLAB_BLOCKS][DEDUP_BLOCK_ENTRIES * DEDUP_ENTRY_BYTES];
@@ -24,10 +24,7 @@ static void dedup_block_grow(const struct dedup *d, struct dedup_block *b)
 		return;
 	}
 	b->slab = b[-1].slab;
-	if (!b->slab || b->slab->used == SLAB_BLOCKS) {
-		b->slab = mem_alloc(sizeof *b->slab);
-		b->slab->used = b->slab->refs = 0;
-	}
+	if (!b->slab || b->slab->used == SLAB_BLOCKS) { b->slab = extent_alloc(); }
 	b->slab->refs++;
 	b->cap = DEDUP_BLOCK_ENTRIES;
 	b->entries = b->slab->blocks[b->slab->used++];
@@ -38,7 +35,7 @@ static void dedup_block_deinit(const struct dedup_block *b)
 	if (!b->slab)
 		mem_free(b->entries);
 	else if (--b->slab->refs == 0)
-		mem_free(b->slab);
+		extent_free(b->slab);
 }
 
 void dedup_init(struct dedup *d, uint8_t key_kind, uint64_t seed)

@@ -4,8 +4,7 @@
 #include <assert.h>
 
 enum {
-	CHUNK_BUCKETS_MIN = 4,
-	CHUNK_BUCKETS = 2048, /* moving them takes 0.1 ms */
+	BUCKETS_MIN = 4,
 	ADDS_PER_MOVE = 512,
 	/* Shares of the used slots. No chunk gets full: the hash has a secret seed, and a fingerprint has one slot. */
 	LOAD_NEW_PERCENT = 40,
@@ -15,10 +14,17 @@ enum {
 };
 static_assert(sizeof(struct dedup_bucket) == DEDUP_BUCKET_BYTES, "a bucket is one cache line");
 static_assert(DEDUP_BUCKET_SLOTS <= DEDUP_COUNT_MASK, "the head of a bucket counts its slots");
+static_assert(DEDUP_PART_BUCKETS % DEDUP_CHUNK_BUCKETS == 0, "a chunk lies in one part");
+
+static inline uint32_t chunk_buckets(uint32_t bucket_count)
+{
+	return (uint32_t)u64_min(bucket_count, DEDUP_CHUNK_BUCKETS);
+}
 
 static inline struct dedup_bucket *probe_bucket_after(const struct dedup_probe *p, struct dedup_bucket *b)
 {
-	return b + 1 < p->chunk_end ? b + 1 : p->chunk;
+	struct dedup_bucket *chunk = p->home - p->home_index % DEDUP_CHUNK_BUCKETS;
+	return b + 1 < chunk + chunk_buckets(p->bucket_count) ? b + 1 : chunk;
 }
 
 uint32_t *dedup_probe_next(struct dedup_probe *p)
@@ -47,50 +53,69 @@ static inline void probe_put(const struct dedup_probe *p, uint32_t number)
 	b->head++;
 }
 
-/* Allocates the chunks up to this index. They are allocated in rising order. */
-static void chunks_allocate(const struct dedup_chunks *c, uint32_t last)
+static uint32_t buckets_part_count(const struct dedup_buckets *b)
 {
-	for (uint32_t i = last + 1; i-- > 0 && !c->memory[i];)
-		c->memory[i] = mem_zalloc(((size_t)c->bucket_count + 1) * DEDUP_BUCKET_BYTES);
+	return (b->count + DEDUP_PART_BUCKETS - 1) / DEDUP_PART_BUCKETS;
 }
 
-static void chunks_deinit(struct dedup_chunks *c)
+static bool buckets_part_is_extent(const struct dedup_buckets *b, uint32_t part)
 {
-	for (uint32_t i = 0; i < c->count; i++) mem_free(c->memory[i]);
-	mem_free(c->memory);
-	*c = (struct dedup_chunks) { 0 };
+	return part < b->count / DEDUP_PART_BUCKETS;
+}
+
+/* Allocates the parts up to this bucket. They are allocated in rising order. */
+static void buckets_allocate(const struct dedup_buckets *b, uint32_t last)
+{
+	size_t rest_bytes = (size_t)(b->count % DEDUP_PART_BUCKETS) * DEDUP_BUCKET_BYTES;
+	for (uint32_t i = last / DEDUP_PART_BUCKETS + 1; i-- > 0 && !b->parts[i];)
+		b->parts[i] = buckets_part_is_extent(b, i) ? extent_alloc()
+							   : mem_zalloc_aligned(rest_bytes, DEDUP_BUCKET_BYTES);
+}
+
+static void buckets_free_part(const struct dedup_buckets *b, uint32_t part)
+{
+	if (buckets_part_is_extent(b, part))
+		extent_free(b->parts[part]);
+	else
+		mem_free(b->parts[part]);
+	b->parts[part] = NULL;
+}
+
+static void buckets_deinit(struct dedup_buckets *b)
+{
+	for (uint32_t i = 0; i < buckets_part_count(b); i++) buckets_free_part(b, i);
+	mem_free(b->parts);
+	*b = (struct dedup_buckets) { 0 };
 }
 
 static void table_begin_new(struct dedup_table *t, uint64_t count, unsigned load_percent)
 {
-	uint64_t buckets = u64_max(CHUNK_BUCKETS_MIN, count * 100 / load_percent / DEDUP_BUCKET_SLOTS);
-	t->current.count = (uint32_t)((buckets + CHUNK_BUCKETS - 1) / CHUNK_BUCKETS);
-	t->current.bucket_count = (uint32_t)u64_min(buckets, CHUNK_BUCKETS);
-	t->current.memory = mem_zalloc(t->current.count * sizeof *t->current.memory);
+	uint64_t buckets = u64_max(BUCKETS_MIN, count * 100 / load_percent / DEDUP_BUCKET_SLOTS);
+	t->current.count = (uint32_t)(buckets < DEDUP_CHUNK_BUCKETS ? buckets : round_up(buckets, DEDUP_CHUNK_BUCKETS));
+	t->current.parts = mem_zalloc(buckets_part_count(&t->current) * sizeof(struct dedup_bucket *));
 	t->used = 0;
-	t->used_max =
-		(uint64_t)t->current.count * t->current.bucket_count * DEDUP_BUCKET_SLOTS * LOAD_MAX_PERCENT / 100;
+	t->used_max = (uint64_t)t->current.count * DEDUP_BUCKET_SLOTS * LOAD_MAX_PERCENT / 100;
 }
 
 static void table_move_chunk(struct dedup_table *t, struct dedup_range live)
 {
-	const struct dedup_chunks current = t->current;
-	const struct dedup_bucket *b = dedup_chunks_at(&t->old, t->moved), *end = b + t->old.bucket_count;
-	uint64_t last_hash = ((((uint64_t)t->moved + 1) << 32) - 1) / t->old.count, used = t->used;
-	chunks_allocate(&current, dedup_chunks_index(&current, (uint32_t)last_hash));
+	const struct dedup_buckets current = t->current;
+	const struct dedup_bucket *b = dedup_buckets_at(&t->old, t->moved), *end = b + chunk_buckets(t->old.count);
+	t->moved += chunk_buckets(t->old.count);
+	uint64_t last_hash = (((uint64_t)t->moved << 32) - 1) / t->old.count, used = t->used;
+	buckets_allocate(&current, dedup_buckets_index(&current, (uint32_t)last_hash));
 	for (; b < end; b++) {
 		for (uint32_t i = 0, count = dedup_bucket_used(b); i < count; i++) {
 			if (b->numbers[i] - live.first >= live.count) continue;
-			struct dedup_probe p = dedup_chunks_probe(&current, b->hashes[i]);
+			struct dedup_probe p = dedup_buckets_probe(&current, b->hashes[i]);
 			probe_put(&p, b->numbers[i]);
 			used++;
 		}
 	}
 	t->used = used;
 	t->adds_left = ADDS_PER_MOVE;
-	mem_free(t->old.memory[t->moved]);
-	t->old.memory[t->moved++] = NULL;
-	if (t->moved == t->old.count) chunks_deinit(&t->old);
+	if (t->moved % DEDUP_PART_BUCKETS == 0) buckets_free_part(&t->old, t->moved / DEDUP_PART_BUCKETS - 1);
+	if (t->moved == t->old.count) buckets_deinit(&t->old);
 }
 
 /* The new table also takes the slots that are added until the last chunk is moved. */
@@ -98,7 +123,8 @@ static void table_begin_move(struct dedup_table *t, struct dedup_range live)
 {
 	t->old = t->current;
 	t->moved = 0;
-	table_begin_new(t, u64_max(live.count, (uint64_t)2 * (t->old.count - 1) * ADDS_PER_MOVE), LOAD_NEW_PERCENT);
+	uint64_t adds = (uint64_t)((t->old.count - 1) / DEDUP_CHUNK_BUCKETS) * ADDS_PER_MOVE;
+	table_begin_new(t, u64_max(live.count, 2 * adds), LOAD_NEW_PERCENT);
 	table_move_chunk(t, live);
 }
 
@@ -106,13 +132,13 @@ void dedup_table_reserve(struct dedup_table *t, uint64_t count)
 {
 	ASSERT(dedup_table_is_empty(t));
 	table_begin_new(t, count, LOAD_RESERVED_PERCENT);
-	chunks_allocate(&t->current, t->current.count - 1);
+	buckets_allocate(&t->current, t->current.count - 1);
 }
 
 void dedup_table_clear(struct dedup_table *t)
 {
-	chunks_deinit(&t->current);
-	chunks_deinit(&t->old);
+	buckets_deinit(&t->current);
+	buckets_deinit(&t->old);
 	*t = (struct dedup_table) { 0 };
 }
 

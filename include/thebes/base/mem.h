@@ -15,10 +15,13 @@
 /* Returns n bytes, uninitialised; mem_zalloc zeroes them. Never NULL. Free with mem_free. */
 void *mem_alloc(size_t n) __attribute__((malloc, returns_nonnull));
 void *mem_zalloc(size_t n) __attribute__((malloc, returns_nonnull));
+void *mem_zalloc_aligned(size_t n, size_t alignment) __attribute__((malloc, returns_nonnull)); /* it divides n */
 void *mem_realloc(void *p, size_t n) __attribute__((returns_nonnull));
 void *mem_dup(const void *p, size_t n) __attribute__((returns_nonnull));
 char *mem_strdup(const char *s) __attribute__((returns_nonnull));
 void mem_free(void *p);
+/* Reports that the system has refused n bytes, and aborts. */
+_Noreturn void mem_abort(size_t n);
 
 #define NEW(type) ((type *)mem_zalloc(sizeof(type)))
 

@@ -64,9 +64,7 @@ static void fingerprints_are_sha256_and_ghash(void **state)
 
 static uint64_t table_slots(const struct dedup *d)
 {
-	const struct dedup_chunks *current = &d->table.current, *old = &d->table.old;
-	return ((uint64_t)current->count * current->bucket_count + (uint64_t)old->count * old->bucket_count) *
-	       DEDUP_BUCKET_SLOTS;
+	return ((uint64_t)d->table.current.count + d->table.old.count) * DEDUP_BUCKET_SLOTS;
 }
 
 /* The window grows, holds its size and shrinks; sequences and times jump beyond what a block can store. */
@@ -108,11 +106,11 @@ static void window_agrees_with_an_array(void **state)
 	mem_free(newest);
 }
 
-/* Its table has several chunks, and its blocks lie in slabs. The numbers of its entries pass 2^32. In the end one message
+/* Its table has several parts, and its blocks lie in slabs. The numbers of its entries pass 2^32. In the end one message
  * arrives where there were ten, then a hundred, and the table shrinks. */
 static void large_window_finds_all_its_entries_while_it_moves(void **state)
 {
-	enum { WINDOW = 150 * 1000, FAST = 4 * WINDOW, SLOW = FAST + WINDOW / 10, STEPS = SLOW + WINDOW / 50 };
+	enum { WINDOW = 300 * 1000, FAST = 4 * WINDOW, SLOW = FAST + WINDOW / 10, STEPS = SLOW + WINDOW / 50 };
 	int64_t *time_ns = mem_zalloc((STEPS + 1) * sizeof *time_ns);
 	struct dedup d;
 	uint64_t slots_max = 0, steps_with_two_tables = 0;

@@ -53,11 +53,12 @@ static void capture_payload_key(const struct machine *m, struct state_batch *bat
 	if (fingerprint_is_set(m->payload_key)) state_batch_put(batch, SLICE("f"), slice_of(key, sizeof key));
 }
 
-/* Begins the capture of a duplicate window, and returns about its size. */
-static size_t fingerprints_begin_capture(struct dedup *d)
+/* Begins the capture of a duplicate window, and returns about its largest size. */
+static size_t fingerprints_begin_capture(struct dedup *d, unsigned format_level)
 {
 	size_t blocks = dirty_set_begin_capture(&d->dirty);
-	return u64_min(d->count, blocks * DEDUP_BLOCK_ENTRIES) * DEDUP_ENTRY_BYTES + blocks * 64;
+	d->format_level = format_level;
+	return u64_min(d->count, blocks * DEDUP_BLOCK_ENTRIES) * (FINGERPRINT_BYTES + 8) + blocks * 64;
 }
 
 /* Marks everything, for a snapshot. */
@@ -77,7 +78,7 @@ static void note_all(struct machine *m)
 enum { DELETION_BYTES = 16, BLOCK_BYTES = 100, SUBJECT_BYTES = 100 }; /* a subject is counted in a block, too */
 
 /* Small parts are written at once. */
-void machine_capture(struct machine *m, struct state_batch *batch, bool all)
+void machine_capture(struct machine *m, struct state_batch *batch, bool all, unsigned format_level)
 {
 	struct buf value = { 0 };
 	if (all) note_all(m);
@@ -92,7 +93,8 @@ void machine_capture(struct machine *m, struct state_batch *batch, bool all)
 	buf_deinit(&value);
 	/* Reserve about the size of the batch: a batch that grows to many MiB would be copied each time it doubles. */
 	size_t blocks = dirty_set_begin_capture(&m->seqs.dirty), subjects = dirty_set_begin_capture(&m->subjects.dirty);
-	size_t dedup_bytes = fingerprints_begin_capture(&m->ids) + fingerprints_begin_capture(&m->payloads) +
+	size_t dedup_bytes = fingerprints_begin_capture(&m->ids, format_level) +
+			     fingerprints_begin_capture(&m->payloads, format_level) +
 			     dirty_set_begin_capture(&m->level1_ids) * DELETION_BYTES;
 	(void)buf_reserve(&batch->ops, blocks * BLOCK_BYTES + subjects * SUBJECT_BYTES + dedup_bytes);
 	(void)dirty_set_begin_capture(&m->expiries.dirty);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds a fingerprint among the entries of a duplicate window and those in flight. The table has one slot for each
+/* Finds a fingerprint among the entries of a duplicate window. The table has one slot for each
  * fingerprint, which names its newest entry. The bloom filter recognises about 98 % of new fingerprints, and the hashes in
  * the slots nearly all others. The 128 bits of the entry decide. */
 #include "dedup.h"
@@ -11,16 +11,16 @@ static inline struct dedup_probe index_probe(const struct dedup *d, struct finge
 
 static inline struct dedup_range index_live(const struct dedup *d)
 {
-	return (struct dedup_range) { d->first_number, (uint32_t)(d->count + d->inflight.count) };
+	return (struct dedup_range) { dedup_entry_number(d->base, 0), (uint32_t)d->block_count << DEDUP_INDEX_BITS,
+		(uint32_t)d->count };
 }
 
-/* Returns the first byte of the entry with this number, which begins with its fingerprint; NULL: the number is stale. */
-static const uint8_t *index_entry(const struct dedup *d, uint32_t number)
+/* Returns the fingerprint of the entry with this number; NULL: the number is stale. */
+static inline const uint8_t *index_entry(const struct dedup *d, uint32_t number)
 {
-	uint32_t age = number - d->first_number;
-	const struct dedup_block *block;
-	if (age < d->count) return dedup_entry_by_number(d, number, &block);
-	return age - d->count < d->inflight.count ? dedup_inflight_at(d, number)->fingerprint : NULL;
+	const struct dedup_block *b = dedup_entry_block(d, number);
+	uint32_t index = dedup_entry_index(number);
+	return b && index < b->count ? dedup_block_fingerprint(b, index) : NULL;
 }
 
 static uint32_t *index_search(const struct dedup *d, struct fingerprint f)
@@ -58,7 +58,7 @@ uint32_t dedup_index_put(struct dedup *d, struct fingerprint f, uint32_t number)
 	if (dedup_table_is_empty(&d->table)) dedup_table_reserve(&d->table, 1);
 	const struct dedup_probe p = index_probe(d, f);
 	uint32_t *slot = dedup_probe_can_match(&p) ? index_search_to_replace(d, f) : NULL;
-	uint32_t older = slot ? *slot : d->first_number - 1;
+	uint32_t older = slot ? *slot : dedup_entry_number(d->base, 0) - 1;
 	if (slot)
 		*slot = number;
 	else
@@ -99,27 +99,30 @@ void dedup_index_prefetch(const struct dedup *d, const struct fingerprint *f, si
 	prefetch_all(places, count);
 	for (size_t i = 0; i < count; i++) {
 		const struct dedup_bucket *b = places[i];
-		__builtin_prefetch(b + (dedup_bucket_used(b) == DEDUP_BUCKET_SLOTS)); /* a full one overflows */
+		size_t is_full =
+			dedup_bucket_used(b) == DEDUP_BUCKET_SLOTS; /* then it overflows, often by more than one */
+		__builtin_prefetch(b + is_full);
+		__builtin_prefetch(b + 2 * is_full);
 		if ((b->head & bloom_bits[i]) != bloom_bits[i]) continue;
 		struct dedup_probe p = index_probe(d, f[i]);
 		const uint32_t *slot = dedup_probe_next(&p);
-		if (slot && *slot - d->first_number < d->count) numbers[found++] = *slot;
+		if (slot && dedup_entry_block(d, *slot)) numbers[found++] = *slot;
 	}
-	for (size_t i = 0; i < found; i++) places[i] = dedup_block_guess(d, numbers[i]);
+	for (size_t i = 0; i < found; i++) places[i] = dedup_entry_block(d, numbers[i]);
 	prefetch_all(places, found);
 	for (size_t i = 0; i < found; i++) places[i] = index_entry(d, numbers[i]);
 	prefetch_all(places, found);
 }
 
-static void index_put_block(struct dedup *d, const struct dedup_block *b)
+static void index_put_block(struct dedup *d, uint64_t number)
 {
+	const struct dedup_block *b = dedup_block_at(d, number);
 	for (uint32_t at = 0, count; at < b->count; at += count) {
 		struct fingerprint f[DEDUP_PREFETCH_MAX];
 		count = (uint32_t)u64_min(DEDUP_PREFETCH_MAX, b->count - at);
-		for (uint32_t i = 0; i < count; i++)
-			f[i] = fingerprint_get(b->entries + (size_t)(at + i) * DEDUP_ENTRY_BYTES);
+		for (uint32_t i = 0; i < count; i++) f[i] = fingerprint_get(dedup_block_fingerprint(b, at + i));
 		dedup_index_prefetch(d, f, count);
-		for (uint32_t i = 0; i < count; i++) (void)dedup_index_put(d, f[i], b->first_number + at + i);
+		for (uint32_t i = 0; i < count; i++) (void)dedup_index_put(d, f[i], dedup_entry_number(number, at + i));
 	}
 }
 
@@ -128,5 +131,5 @@ void dedup_index_build(struct dedup *d)
 	dedup_table_clear(&d->table);
 	if (d->count == 0) return;
 	dedup_table_reserve(&d->table, d->count);
-	for (size_t i = 0; i < d->block_count; i++) index_put_block(d, &d->blocks[d->at + i]);
+	for (size_t i = 0; i < d->block_count; i++) index_put_block(d, d->base + i);
 }

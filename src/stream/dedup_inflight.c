@@ -1,57 +1,61 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The fingerprints of messages that are proposed and not applied. Each is indexed at once, under the number that its entry
- * will get. Its bucket is then still in the processor's cache from the search, and applying it needs no bucket. */
+/* The entries of messages that are proposed and not applied. Each is appended and indexed at once, while its bucket is still
+ * in the processor's cache from the search. */
 #include "dedup.h"
 
 enum { RING_MIN = 16, RING_IDLE_MAX = 8 * 1024 };
 
-static uint32_t inflight_first_number(const struct dedup *d) { return d->first_number + (uint32_t)d->count; }
-
-static void inflight_grow(struct dedup *d)
+static uint32_t *inflight_older(const struct dedup_inflight *in, uint32_t age)
 {
-	struct dedup_inflight old = d->inflight;
-	d->inflight.cap = old.cap ? 2 * old.cap : RING_MIN;
-	d->inflight.ring = mem_alloc(d->inflight.cap * sizeof *old.ring);
-	for (uint32_t i = 0, number = inflight_first_number(d); i < old.count; i++, number++)
-		*dedup_inflight_at(d, number) = old.ring[number & (old.cap - 1)];
-	mem_free(old.ring);
+	return &in->older[(in->first + age) & (in->cap - 1)];
 }
 
-void dedup_inflight_add(struct dedup *d, struct fingerprint f, uint64_t seq)
+static void inflight_grow(struct dedup_inflight *in)
 {
-	if (d->inflight.count == d->inflight.cap) inflight_grow(d);
-	uint32_t number = inflight_first_number(d) + d->inflight.count++;
-	struct dedup_inflight_entry *e = dedup_inflight_at(d, number);
-	fingerprint_put(e->fingerprint, f);
-	e->seq = seq;
-	e->older = dedup_index_put(d, f, number);
+	struct dedup_inflight old = *in;
+	in->cap = old.cap ? 2 * old.cap : RING_MIN;
+	in->older = mem_alloc(in->cap * sizeof *old.older);
+	for (uint32_t i = 0; i < old.count; i++) *inflight_older(in, i) = *inflight_older(&old, i);
+	mem_free(old.older);
+}
+
+void dedup_inflight_add(struct dedup *d, struct fingerprint f, uint64_t seq, int64_t time_ns)
+{
+	struct dedup_inflight *in = &d->inflight;
+	if (in->count == in->cap) inflight_grow(in);
+	*inflight_older(in, in->count) = dedup_append(d, f, seq, time_ns);
+	if (in->count++ == 0) in->block = dedup_newest_block(d);
 }
 
 void dedup_inflight_take_back(struct dedup *d, uint64_t last_seq)
 {
-	for (; d->inflight.count; d->inflight.count--) {
-		const struct dedup_inflight_entry *e =
-			dedup_inflight_at(d, inflight_first_number(d) + d->inflight.count - 1);
-		if (e->seq <= last_seq) break;
-		dedup_index_take_back(d, fingerprint_get(e->fingerprint), e->older);
+	for (struct dedup_inflight *in = &d->inflight; in->count; in->count--) {
+		const struct dedup_block *b = dedup_block_at(d, dedup_newest_block(d));
+		if (dedup_block_seq(b, b->count - 1u) <= last_seq) break;
+		dedup_remove_last(d, *inflight_older(in, in->count - 1));
 	}
 }
 
-bool dedup_inflight_apply(struct dedup *d, struct fingerprint f, uint64_t seq)
+bool dedup_inflight_apply(struct dedup *d, struct fingerprint f, uint64_t seq, uint64_t *block)
 {
-	if (d->inflight.count == 0) return false;
-	const struct dedup_inflight_entry *e = dedup_inflight_at(d, inflight_first_number(d));
-	if (e->seq != seq || !fingerprint_eq(fingerprint_get(e->fingerprint), f)) {
+	struct dedup_inflight *in = &d->inflight;
+	if (in->count == 0) return false;
+	const struct dedup_block *b = dedup_block_at(d, in->block);
+	if (dedup_block_seq(b, b->applied) != seq ||
+		!fingerprint_eq(fingerprint_get(dedup_block_fingerprint(b, b->applied)), f)) {
 		dedup_inflight_take_back(d, 0); /* another leader has replaced these messages */
 		return false;
 	}
-	d->inflight.count--;
+	*block = in->block;
+	in->block += b->applied + 1 == b->count;
+	in->first++;
+	in->count--;
 	return true;
 }
 
 void dedup_inflight_release(struct dedup *d)
 {
 	if (d->inflight.count || d->inflight.cap <= RING_IDLE_MAX) return;
-	mem_free(d->inflight.ring);
+	mem_free(d->inflight.older);
 	d->inflight = (struct dedup_inflight) { 0 };
 }

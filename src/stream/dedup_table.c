@@ -106,7 +106,7 @@ static void table_move_chunk(struct dedup_table *t, struct dedup_range live)
 	buckets_allocate(&current, dedup_buckets_index(&current, (uint32_t)last_hash));
 	for (; b < end; b++) {
 		for (uint32_t i = 0, count = dedup_bucket_used(b); i < count; i++) {
-			if (b->numbers[i] - live.first >= live.count) continue;
+			if (b->numbers[i] - live.first >= live.span) continue;
 			struct dedup_probe p = dedup_buckets_probe(&current, b->hashes[i]);
 			probe_put(&p, b->numbers[i]);
 			used++;

@@ -39,9 +39,9 @@ struct dedup_table { /* zeroed when empty */
 	uint64_t used, used_max; /* slots of `current`, also stale ones */
 };
 
-/* The live numbers are first .. first + count - 1, modulo 2^32. */
+/* The live numbers are among first .. first + span - 1, modulo 2^32. There are `count` of them. */
 struct dedup_range {
-	uint32_t first, count;
+	uint32_t first, span, count;
 };
 
 /* A search for the slots of one hash; valid until the table changes. */

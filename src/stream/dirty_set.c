@@ -97,6 +97,9 @@ static struct dirty_word *word_of(struct dirty_set *c, uint64_t number)
 
 bool dirty_set_mark(struct dirty_set *c, uint64_t n)
 {
+	if (c->has_last_marked && c->last_marked == n) return false;
+	c->last_marked = n;
+	c->has_last_marked = true;
 	uint64_t bit = (uint64_t)1 << n % WORD_BITS;
 	struct dirty_word *w = word_of(c, n / WORD_BITS);
 	bool is_left = (w->left & bit) != 0;
@@ -110,6 +113,7 @@ size_t dirty_set_begin_capture(struct dirty_set *c)
 	size_t n = 0;
 	buf_clear(&c->early.ops); /* of an aborted capture */
 	c->early.count = 0;
+	c->has_last_marked = false;
 	c->page_at = c->word_at = 0;
 	for (size_t i = 0; i < c->page_count; i++) {
 		for (size_t k = 0; k < c->pages[i].count; k++) {

@@ -89,12 +89,12 @@ struct slice duplicates_trailer(const struct stream *s, const struct stream_publ
 /* Takes the id from the record, as applying it will. */
 void duplicates_add_proposed(struct stream *s, const struct stream_publish *m, const struct record *r)
 {
-	if (r->trailer.n) dedup_inflight_add(&s->machine.payloads, m->payload_fingerprint, r->seq);
+	if (r->trailer.n) dedup_inflight_add(&s->machine.payloads, m->payload_fingerprint, r->seq, r->time_ns);
 	buf_clear(&s->inflight.last_id);
 	struct slice id = stream_msg_id(r->headers);
 	if (id.n == 0) return;
 	bool is_known = fingerprint_is_set(m->id_fingerprint) && slice_eq(id, m->msg_id);
-	dedup_inflight_add(&s->machine.ids, is_known ? m->id_fingerprint : fingerprint_of_id(id), r->seq);
+	dedup_inflight_add(&s->machine.ids, is_known ? m->id_fingerprint : fingerprint_of_id(id), r->seq, r->time_ns);
 	buf_append_slice(&s->inflight.last_id, id);
 }
 

@@ -202,8 +202,8 @@ uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v);
 void machine_skip_to(struct machine *m, uint64_t seq);
 
 /* Begins a capture of the current state: of all changes since the last durable capture, or of everything. Records
- * may be applied before it is complete. */
-void machine_capture(struct machine *m, struct state_batch *batch, bool all);
+ * may be applied before it is complete. Its values need no higher format level than the given one. */
+void machine_capture(struct machine *m, struct state_batch *batch, bool all, unsigned format_level);
 /* Continues the capture within the budget *work (about nanoseconds), and subtracts its cost. Returns true if the
  * batch is complete. */
 must_check bool machine_capture_more(struct machine *m, struct state_batch *batch, uint64_t *work);

@@ -314,6 +314,11 @@ void rebuild_gap(struct stream *s); /* entries are missing before the next one *
 enum { LOOK_WORK = 60, PATTERN_WORK = 60 };
 static inline void spend(uint64_t *work, uint64_t cost) { *work -= u64_min(*work, cost); }
 
+static inline unsigned stream_format_level(const struct stream *s)
+{
+	return log_identity(s->options.groups->log)->format_level;
+}
+
 /* read.c */
 bool filters_match(const struct slice *filters, size_t count, struct slice subject); /* count 0: true */
 void reads_init(struct stream *s);

@@ -4,6 +4,8 @@
 
 #include "machine.h"
 
+#define TICKS(n) ((uint64_t)(n)*DEDUP_TICK_NS) /* a window keeps such times exactly */
+
 static struct fingerprint print_of(uint64_t n) { return fingerprint_of_id(slice_of(&n, sizeof n)); }
 
 static void assert_fingerprint(struct fingerprint f, const char *bytes)
@@ -71,7 +73,7 @@ static uint64_t table_slots(const struct dedup *d)
 static void window_agrees_with_an_array(void **state)
 {
 	enum { KEYS = 30000, STEPS = 120000 };
-	const int64_t window_ns = (int64_t)SECONDS(10);
+	const int64_t window_ns = (int64_t)TICKS(10000);
 	struct {
 		uint64_t seq;
 		int64_t time_ns;
@@ -85,8 +87,8 @@ static void window_agrees_with_an_array(void **state)
 	dedup_init(&d, 'i', 7);
 	for (unsigned step = 0; step < STEPS; step++) {
 		uint64_t key = prng_below(&random, KEYS);
-		now_ns += (int64_t)MILLIS(step < STEPS * 3 / 4 ? prng_below(&random, 2) : 100);
-		if (step == STEPS / 4) now_ns += (int64_t)SECONDS(20 * 86400);
+		now_ns += (int64_t)TICKS(step < STEPS * 3 / 4 ? prng_below(&random, 2) : 100);
+		if (step == STEPS / 4) now_ns += (int64_t)TICKS(1u << 31);
 		seq += prng_chance(&random, 1, 3000) ? 1u << 25 : 1;
 		uint64_t expected = newest[key].time_ns >= now_ns - window_ns ? newest[key].seq : 0;
 		assert_int_equal(dedup_find(&d, print_of(key), now_ns - window_ns), expected);
@@ -116,10 +118,10 @@ static void large_window_finds_all_its_entries_while_it_moves(void **state)
 	uint64_t slots_max = 0, steps_with_two_tables = 0;
 	(void)state;
 	dedup_init(&d, 'p', 3);
-	d.first_number = UINT32_MAX - 2 * WINDOW;
+	d.base = (UINT32_MAX - 2 * WINDOW) >> DEDUP_INDEX_BITS;
 	for (uint64_t seq = 1; seq <= STEPS; seq++) {
-		time_ns[seq] = time_ns[seq - 1] + (int64_t)MILLIS(seq <= FAST ? 1 : seq <= SLOW ? 10 : 100);
-		int64_t since_ns = time_ns[seq] - (int64_t)MILLIS(WINDOW);
+		time_ns[seq] = time_ns[seq - 1] + (int64_t)TICKS(seq <= FAST ? 1 : seq <= SLOW ? 10 : 100);
+		int64_t since_ns = time_ns[seq] - (int64_t)TICKS(WINDOW);
 		uint64_t earlier = seq - seq * 7919 % 1000003 % u64_min(seq, seq <= FAST ? 2 * WINDOW : WINDOW / 20);
 		struct fingerprint f[] = { { seq, seq }, { earlier, earlier } };
 		dedup_index_prefetch(&d, f, COUNT_OF(f));
@@ -129,7 +131,7 @@ static void large_window_finds_all_its_entries_while_it_moves(void **state)
 		assert_int_equal(dedup_find(&d, f[1], since_ns), time_ns[earlier] >= since_ns ? earlier : 0);
 		slots_max = u64_max(slots_max, table_slots(&d));
 		steps_with_two_tables += d.table.old.count > 0;
-		if (seq == FAST) assert_non_null(d.blocks[d.at].slab);
+		if (seq == FAST) assert_true(d.blocks[d.at].is_in_slab);
 	}
 	assert_in_range(slots_max, WINDOW, 6 * WINDOW);
 	assert_in_range(steps_with_two_tables, 1000, STEPS / 2);
@@ -163,7 +165,7 @@ static void refused_fingerprint_takes_one_slot_however_often_it_returns(void **s
 	dedup_index_build(&d);
 	for (unsigned retry = 0; retry < 20000; retry++) {
 		assert_int_equal(dedup_find(&d, print_of(0), 0), 0);
-		dedup_inflight_add(&d, print_of(0), STORED + 1);
+		dedup_inflight_add(&d, print_of(0), STORED + 1, 10);
 		assert_int_equal(dedup_find(&d, print_of(0), 0), STORED + 1);
 		dedup_inflight_take_back(&d, STORED);
 		assert_int_equal(d.table.used, STORED + 1);
@@ -204,19 +206,44 @@ static void lost_messages_are_forgotten(void **state)
 	dedup_deinit(&d);
 }
 
-static void malformed_blocks_are_refused(void **state)
+static void blocks_are_restored_only_in_order(void **state)
 {
-	static const uint8_t zeros[(DEDUP_BLOCK_ENTRIES + 2) * DEDUP_ENTRY_BYTES];
-	static const size_t sizes[] = { 0, 23, 24, 47, 49, sizeof zeros };
+	static const uint8_t value[48] = { 1 };
 	struct dedup d;
 	(void)state;
 	dedup_init(&d, 'p', 1);
-	for (size_t i = 0; i < COUNT_OF(sizes); i++)
-		assert_int_equal(dedup_restore(&d, 5, slice_of(zeros, sizes[i])), ERR_CORRUPT);
-	assert_int_equal(dedup_restore(&d, UINT64_MAX, slice_of(zeros, 48)), ERR_CORRUPT);
-	assert_int_equal(dedup_restore(&d, 5, slice_of(zeros, 48)), OK);
-	assert_int_equal(dedup_restore(&d, 7, slice_of(zeros, 48)), ERR_CORRUPT);
+	assert_int_equal(dedup_restore(&d, UINT64_MAX, slice_of(value, sizeof value)), ERR_CORRUPT);
+	assert_int_equal(dedup_restore(&d, 4, slice_of(value, sizeof value - 1)), ERR_CORRUPT);
+	assert_int_equal(dedup_restore(&d, 5, slice_of(value, sizeof value)), OK);
+	assert_int_equal(dedup_restore(&d, 7, slice_of(value, sizeof value)), ERR_CORRUPT);
+	assert_int_equal(d.count, 1);
 	dedup_deinit(&d);
+}
+
+/* Restores a capture of the window, which must have the applied messages from `oldest` on and none in flight. */
+static void assert_capture_has_applied(
+	struct dedup *d, const uint64_t *keys, uint64_t oldest, uint64_t applied, uint64_t last)
+{
+	struct state_batch batch = { 0 };
+	struct slice key, value;
+	struct dedup again;
+	bool is_put;
+	dedup_init(&again, 'p', 6);
+	dedup_mark_all(d);
+	(void)dirty_set_begin_capture(&d->dirty);
+	for (uint64_t number; dirty_set_next(&d->dirty, &number);) dedup_write(d, number, &batch);
+	dirty_set_captured(&d->dirty);
+	for (struct slice ops = buf_slice(&batch.ops); state_batch_next(&ops, &is_put, &key, &value) == OK;)
+		if (is_put) assert_int_equal(dedup_restore(&again, again.block_count, value), OK);
+	dedup_index_build(&again);
+	assert_int_equal(again.count, d->count - (last - applied));
+	for (uint64_t seq = oldest; seq <= last; seq++) {
+		uint64_t found = dedup_find(&again, print_of(keys[seq]), 0);
+		assert_in_range(found, seq <= applied ? seq : 0, applied);
+		assert_true(found == 0 || keys[found] == keys[seq]);
+	}
+	dedup_deinit(&again);
+	state_batch_deinit(&batch);
 }
 
 /* Messages are proposed, applied, refused, or replaced by those of another leader; fingerprints repeat, and expire. */
@@ -234,7 +261,7 @@ static void messages_in_flight_agree_with_a_search_of_the_log(void **state)
 		uint64_t key = prng_below(&random, KEYS), oldest = applied - u64_min(applied, WINDOW), newest = last;
 		while (newest > oldest && keys[newest] != key) newest--;
 		assert_int_equal(
-			dedup_find(&d, print_of(key), (int64_t)MILLIS(oldest + 1)), newest > oldest ? newest : 0);
+			dedup_find(&d, print_of(key), (int64_t)TICKS(oldest + 1)), newest > oldest ? newest : 0);
 		found_in_flight += newest > applied;
 		if (prng_chance(&random, 1, 2000)) {
 			last = applied + prng_below(&random, last - applied + 1);
@@ -242,18 +269,21 @@ static void messages_in_flight_agree_with_a_search_of_the_log(void **state)
 		} else if (prng_chance(&random, 1, 4000)) {
 			last = ++applied;
 			keys[last] = KEYS + step;
-			dedup_add(&d, print_of(keys[last]), last, (int64_t)MILLIS(last));
+			dedup_add(&d, print_of(keys[last]), last, (int64_t)TICKS(last));
 		} else {
 			keys[++last] = key;
-			dedup_inflight_add(&d, print_of(key), last);
+			dedup_inflight_add(&d, print_of(key), last, (int64_t)TICKS(last));
 			in_flight_max = u64_max(in_flight_max, last - applied);
 		}
 		for (uint64_t n = prng_chance(&random, 1, 100) ? 100 : 0; n && applied < last; n--) {
 			applied++;
-			dedup_add(&d, print_of(keys[applied]), applied, (int64_t)MILLIS(applied));
-			dedup_expire(&d, (int64_t)MILLIS(applied - u64_min(applied, WINDOW)), 1);
+			dedup_add(&d, print_of(keys[applied]), applied, (int64_t)TICKS(applied));
+			dedup_expire(&d, (int64_t)TICKS(applied - u64_min(applied, WINDOW)), 1);
 		}
 		assert_int_equal(d.inflight.count, last - applied);
+		d.format_level = LOG_FORMAT_LEVEL - step / 1000 % 2;
+		if (step % 1000 == 999)
+			assert_capture_has_applied(&d, keys, applied - u64_min(applied, WINDOW) + 1, applied, last);
 	}
 	assert_in_range(d.inflight.cap, in_flight_max, 2 * in_flight_max);
 	assert_in_range(found_in_flight, STEPS / 100, STEPS);
@@ -271,7 +301,7 @@ int main(void)
 		cmocka_unit_test(refused_fingerprint_takes_one_slot_however_often_it_returns),
 		cmocka_unit_test(false_positive_of_the_filter_is_no_duplicate),
 		cmocka_unit_test(lost_messages_are_forgotten),
-		cmocka_unit_test(malformed_blocks_are_refused),
+		cmocka_unit_test(blocks_are_restored_only_in_order),
 		cmocka_unit_test(messages_in_flight_agree_with_a_search_of_the_log),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -250,8 +250,8 @@ static void check_fingerprints_equal(const struct dedup *a, const struct dedup *
 	assert_int_equal(a->count, b->count);
 	for (size_t i = 0; i < a->block_count; i++) {
 		const struct dedup_block *block = &a->blocks[a->at + i];
-		for (size_t k = 0; k < block->count; k++) {
-			struct fingerprint f = fingerprint_get(block->entries + k * DEDUP_ENTRY_BYTES);
+		for (uint32_t k = 0; k < block->count; k++) {
+			struct fingerprint f = fingerprint_get(dedup_block_fingerprint(block, k));
 			assert_int_not_equal(dedup_find(a, f, 0), 0);
 			assert_int_equal(dedup_find(a, f, 0), dedup_find(b, f, 0));
 		}
@@ -292,7 +292,7 @@ static void check_equal(struct machine *a, struct machine *b)
 static void capture_whole(struct machine *m, struct state_batch *batch, bool all)
 {
 	uint64_t work = UINT64_MAX;
-	machine_capture(m, batch, all);
+	machine_capture(m, batch, all, LOG_FORMAT_LEVEL);
 	assert_true(machine_capture_more(m, batch, &work));
 }
 
@@ -310,7 +310,7 @@ static unsigned capture_slowly(struct history *h)
 {
 	struct state_batch batch = { 0 };
 	unsigned slices = 0;
-	machine_capture(&h->m, &batch, false);
+	machine_capture(&h->m, &batch, false, LOG_FORMAT_LEVEL - (unsigned)below(h, 2));
 	h->is_capturing = true;
 	for (bool is_whole = false; !is_whole; slices++) {
 		uint64_t work = below(h, 1500);
@@ -319,7 +319,7 @@ static unsigned capture_slowly(struct history *h)
 		if (is_whole || below(h, 100)) continue;
 		state_batch_deinit(&batch);
 		catch_up(h);
-		machine_capture(&h->m, &batch, false);
+		machine_capture(&h->m, &batch, false, LOG_FORMAT_LEVEL - (unsigned)below(h, 2));
 		h->is_capturing = true;
 	}
 	store_take(&h->store, &batch);

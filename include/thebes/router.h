@@ -60,7 +60,7 @@ struct msg_ahead {
 	struct sink *sink;                    /* the receiver that previews it; NULL: none */
 	const struct stream_preview *preview; /* for msg.preview; valid until the next router_preview */
 };
-enum { MSG_PREVIEWS_MAX = 32 };
+enum { MSG_PREVIEWS_MAX = 64 };
 
 /* The stored user as whom a publisher logged in; empty for a user of the configuration file. Borrowed for the call. */
 struct sink_user {

@@ -354,7 +354,7 @@ uint64_t stream_duplicate_by_id(const struct stream *s, struct stream_publish *m
 uint64_t stream_duplicate_by_payload(struct stream *s, struct stream_publish *m);
 /* Computes the fingerprints of each msg_id and payload, and loads the memory that these two searches will read. Returns
  * false if the stream needs none. */
-enum { STREAM_PREVIEWS_MAX = 32 };
+enum { STREAM_PREVIEWS_MAX = 64 };
 bool stream_preview(struct stream *s, struct stream_preview *const *previews, size_t count);
 /* Makes both ignore the messages that are stored now, until the stream is closed. Not replicated: for a single node. */
 void stream_forget_duplicates(struct stream *s);

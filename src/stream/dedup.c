@@ -88,7 +88,7 @@ uint64_t dedup_seq_by_number(const struct dedup *d, uint32_t number, int64_t sin
 	return index < b->applied && dedup_block_is_older(b, index, since_ns) ? 0 : dedup_block_seq(b, index);
 }
 
-static void dedup_remove_oldest_block(struct dedup *d)
+void dedup_remove_oldest_block(struct dedup *d)
 {
 	dedup_mark(d, d->base);
 	d->count -= d->blocks[d->at].count;
@@ -97,16 +97,6 @@ static void dedup_remove_oldest_block(struct dedup *d)
 	d->base++;
 	d->block_count--;
 	dedup_index_trim(d);
-}
-
-void dedup_expire(struct dedup *d, int64_t before_ns, size_t blocks_max)
-{
-	for (; blocks_max && d->block_count; blocks_max--) {
-		const struct dedup_block *b = &d->blocks[d->at];
-		bool has_ended = d->block_count > DEDUP_BLOCKS_MAX || dedup_block_is_older(b, b->count - 1u, before_ns);
-		if (!has_ended || b->applied < b->count) break;
-		dedup_remove_oldest_block(d);
-	}
 }
 
 void dedup_forget(struct dedup *d, bool (*is_lost)(const void *arg, uint64_t seq), const void *arg)

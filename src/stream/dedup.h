@@ -52,8 +52,7 @@ void dedup_remove_last(struct dedup *d, uint32_t older);
 uint64_t dedup_find(const struct dedup *d, struct fingerprint f, int64_t since_ns);
 /* Returns that sequence for a number from dedup_index_find. */
 uint64_t dedup_seq_by_number(const struct dedup *d, uint32_t number, int64_t since_ns);
-/* Removes blocks whose entries are all applied and older than before_ns, the oldest first, at most so many. */
-void dedup_expire(struct dedup *d, int64_t before_ns, size_t blocks_max);
+void dedup_remove_oldest_block(struct dedup *d); /* it must have no entry in flight */
 /* Forgets the fingerprints of the applied messages for which `is_lost` returns true. Visits every entry. */
 void dedup_forget(struct dedup *d, bool (*is_lost)(const void *arg, uint64_t seq), const void *arg);
 void dedup_mark_all(struct dedup *d); /* for a capture of everything */
@@ -77,6 +76,18 @@ static inline uint32_t dedup_entry_index(uint32_t number) { return number & ((1u
 static inline struct dedup_block *dedup_entry_block(const struct dedup *d, uint32_t number)
 {
 	return dedup_block_at(d, d->base + ((number - dedup_entry_number(d->base, 0)) >> DEDUP_INDEX_BITS));
+}
+
+/* Removes blocks whose entries are all applied and older than before_ns, the oldest first, at most so many. Inline,
+ * because it is called for each record and rarely finds one. */
+static inline void dedup_expire(struct dedup *d, int64_t before_ns, size_t blocks_max)
+{
+	for (; blocks_max && d->block_count; blocks_max--) {
+		const struct dedup_block *b = &d->blocks[d->at];
+		bool has_ended = d->block_count > DEDUP_BLOCKS_MAX || dedup_block_is_older(b, b->count - 1u, before_ns);
+		if (!has_ended || b->applied < b->count) break;
+		dedup_remove_oldest_block(d);
+	}
 }
 
 /* ---- dedup_index.c ---- */

@@ -117,16 +117,14 @@ void dedup_block_remove_last(struct dedup_block *b)
 	if (run_index(b->runs[b->run_count - 1]) == b->count) b->run_count--;
 }
 
-/* This and the next function read the runs only if they must: those of an old block are not in the processor's cache. */
-uint64_t dedup_block_seq(const struct dedup_block *b, uint32_t index)
+uint64_t dedup_block_skipped(const struct dedup_block *b, uint32_t index)
 {
-	return b->first_seq + index + (b->has_gaps ? run_skipped(b->runs[block_find_run(b, index)]) : 0);
+	return run_skipped(b->runs[block_find_run(b, index)]);
 }
 
-bool dedup_block_is_older(const struct dedup_block *b, uint32_t index, int64_t time_ns)
+uint64_t dedup_block_ticks(const struct dedup_block *b, uint32_t index)
 {
-	return b->first_time_ns < time_ns &&
-	       run_ticks(b->runs[block_find_run(b, index)]) * DEDUP_TICK_NS < block_ns_until(b, time_ns);
+	return run_ticks(b->runs[block_find_run(b, index)]);
 }
 
 /* ---- the state store (docs/internals/STORAGE.md) ---- */

@@ -47,8 +47,20 @@ static inline uint8_t *dedup_block_fingerprint(const struct dedup_block *b, uint
 {
 	return b->fingerprints + (size_t)index * FINGERPRINT_BYTES;
 }
-uint64_t dedup_block_seq(const struct dedup_block *b, uint32_t index);
-bool dedup_block_is_older(const struct dedup_block *b, uint32_t index, int64_t time_ns);
+/* Since the block's first entry: the sequences without an entry, and the ticks. */
+uint64_t dedup_block_skipped(const struct dedup_block *b, uint32_t index);
+uint64_t dedup_block_ticks(const struct dedup_block *b, uint32_t index);
+
+/* These two read the runs only if they must: those of an old block are not in the processor's cache. */
+static inline uint64_t dedup_block_seq(const struct dedup_block *b, uint32_t index)
+{
+	return b->first_seq + index + (b->has_gaps ? dedup_block_skipped(b, index) : 0);
+}
+static inline bool dedup_block_is_older(const struct dedup_block *b, uint32_t index, int64_t time_ns)
+{
+	return b->first_time_ns < time_ns &&
+	       dedup_block_ticks(b, index) * DEDUP_TICK_NS < (uint64_t)time_ns - (uint64_t)b->first_time_ns;
+}
 
 /* Writes the applied entries as a value of the state store, and returns it. There must be some. */
 struct slice dedup_block_encode(const struct dedup_block *b, unsigned format_level, uint8_t out[DEDUP_VALUE_BYTES_MAX]);

@@ -88,7 +88,7 @@ void dedup_index_prefetch(const struct dedup *d, const struct fingerprint *f, si
 	const void *places[DEDUP_PREFETCH_MAX];
 	uint64_t bloom_bits[DEDUP_PREFETCH_MAX];
 	uint32_t numbers[DEDUP_PREFETCH_MAX];
-	size_t found = 0;
+	size_t candidates = 0, found = 0;
 	ASSERT(count <= DEDUP_PREFETCH_MAX);
 	if (dedup_table_is_empty(&d->table)) return;
 	for (size_t i = 0; i < count; i++) {
@@ -97,14 +97,16 @@ void dedup_index_prefetch(const struct dedup *d, const struct fingerprint *f, si
 		bloom_bits[i] = p.bloom_bits;
 	}
 	prefetch_all(places, count);
-	for (size_t i = 0; i < count; i++) {
+	for (uint32_t i = 0; i < count; i++) { /* without branches: a wrong guess would discard the loads after it */
 		const struct dedup_bucket *b = places[i];
-		size_t is_full =
-			dedup_bucket_used(b) == DEDUP_BUCKET_SLOTS; /* then it overflows, often by more than one */
+		size_t is_full = dedup_bucket_used(b) == DEDUP_BUCKET_SLOTS; /* it overflows, perhaps twice */
 		__builtin_prefetch(b + is_full);
 		__builtin_prefetch(b + 2 * is_full);
-		if ((b->head & bloom_bits[i]) != bloom_bits[i]) continue;
-		struct dedup_probe p = index_probe(d, f[i]);
+		numbers[candidates] = i;
+		candidates += (b->head & bloom_bits[i]) == bloom_bits[i];
+	}
+	for (size_t i = 0; i < candidates; i++) {
+		struct dedup_probe p = index_probe(d, f[numbers[i]]);
 		const uint32_t *slot = dedup_probe_next(&p);
 		if (slot && dedup_entry_block(d, *slot)) numbers[found++] = *slot;
 	}

@@ -7,9 +7,9 @@ enum {
 	BUCKETS_MIN = 4,
 	ADDS_PER_MOVE = 512,
 	/* Shares of the used slots. No chunk gets full: the hash has a secret seed, and a fingerprint has one slot. */
-	LOAD_NEW_PERCENT = 40,
+	LOAD_NEW_PERCENT = 36,
 	LOAD_RESERVED_PERCENT = 60,
-	LOAD_MAX_PERCENT = 80,
+	LOAD_MAX_PERCENT = 72,
 	SHRINK_FACTOR = 8,
 };
 static_assert(sizeof(struct dedup_bucket) == DEDUP_BUCKET_BYTES, "a bucket is one cache line");

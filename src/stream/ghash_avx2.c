@@ -75,14 +75,16 @@ WITH_VECTORS static inline void products_add_data(
 WITH_VECTORS void ghash_avx2(const struct ghash_powers *key, struct slice data, uint8_t out[GHASH_BYTES])
 {
 	const uint8_t *powers = (const uint8_t *)key->of, *first_power = powers + (size_t)GHASH_ROUND_BYTES;
-	__m256i hash = _mm256_setzero_si256(), length = _mm256_set_epi64x(0, 0, (long long)data.n * 8, 0);
+	__m256i hash = _mm256_setzero_si256();
+	const __m256i length = _mm256_set_epi64x(0, 0, 0, (long long)data.n * 8), key_itself = vector_load(first_power);
 	for (; data.n > GHASH_ROUND_BYTES; data = slice_from(data, GHASH_ROUND_BYTES)) {
 		struct products sum = { 0 };
 		products_add_data(&sum, hash, slice_of(data.p, GHASH_ROUND_BYTES), powers + GHASH_BYTES);
 		hash = products_reduce(&sum);
 	}
-	struct products sum = { 0 };
-	products_add(&sum, length, first_power);
+	/* The block with the length has only an upper half. */
+	struct products sum = { .middle = _mm256_clmulepi64_epi128(length, key_itself, 0x00),
+		.high = _mm256_clmulepi64_epi128(length, key_itself, 0x10) };
 	products_add_data(&sum, hash, data, first_power - round_up(data.n, GHASH_BYTES));
 	_mm_storeu_si128((void *)out, _mm256_castsi256_si128(vector_reverse_blocks(products_reduce(&sum))));
 }

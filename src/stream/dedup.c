@@ -10,6 +10,8 @@ void dedup_init(struct dedup *d, uint8_t key_kind, uint64_t seed)
 	*d = (struct dedup) { .key_kind = key_kind, .seed = seed };
 }
 
+void dedup_use_supply(struct dedup *d, struct extent_supply *extents) { d->table.extents = extents; }
+
 void dedup_deinit(struct dedup *d)
 {
 	for (size_t i = 0; i < d->block_count; i++) dedup_block_deinit(&d->blocks[d->at + i]);
@@ -39,7 +41,7 @@ static struct dedup_block *dedup_begin_block(struct dedup *d, uint64_t first_seq
 	}
 	struct dedup_block *b = &d->blocks[d->at + d->block_count++];
 	*b = (struct dedup_block) { .first_seq = first_seq, .first_time_ns = first_time_ns };
-	if (d->count >= SLAB_WINDOW_MIN) dedup_block_use_slab(b, b - 1);
+	if (d->count >= SLAB_WINDOW_MIN) dedup_block_use_slab(b, b - 1, d->table.extents);
 	return b;
 }
 

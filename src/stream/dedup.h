@@ -40,6 +40,8 @@ struct dedup {
 /* ---- dedup.c ---- */
 
 void dedup_init(struct dedup *d, uint8_t key_kind, uint64_t seed);
+/* From now on the window is used on the loop, and takes its extents from there. */
+void dedup_use_supply(struct dedup *d, struct extent_supply *extents);
 void dedup_deinit(struct dedup *d);
 /* Applies a message. Sequences must rise. */
 void dedup_add(struct dedup *d, struct fingerprint f, uint64_t seq, int64_t time_ns);

@@ -17,10 +17,10 @@ static struct slab *slab_of(const struct dedup_block *b)
 	return (void *)(b->fingerprints - (uintptr_t)b->fingerprints % EXTENT_BYTES);
 }
 
-void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before)
+void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before, struct extent_supply *extents)
 {
 	bool has_space = before->is_in_slab && before->fingerprints != slab_of(before)->blocks[SLAB_BLOCKS - 1];
-	b->fingerprints = has_space ? before->fingerprints + SLAB_BLOCK_BYTES : extent_alloc();
+	b->fingerprints = has_space ? before->fingerprints + SLAB_BLOCK_BYTES : extent_supply_take(extents);
 	b->cap = DEDUP_BLOCK_ENTRIES_MAX;
 	b->is_in_slab = true;
 	slab_of(b)->refs++;

@@ -10,6 +10,7 @@
 #define THEBES_STREAM_DEDUP_BLOCK_H
 
 #include "fingerprint.h"
+#include "thebes/extent_supply.h"
 
 enum {
 	DEDUP_BLOCK_ENTRIES = 1000,     /* with up to 41 runs they fill four pages of the state store */
@@ -34,7 +35,7 @@ struct dedup_block {
 
 /* Gives a block without entries its memory in a slab: after that of the block before it, if there is space. The blocks
  * of a large window are allocated so. One by one, they would fragment the heap, which makes every allocation slow. */
-void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before);
+void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before, struct extent_supply *extents);
 void dedup_block_deinit(const struct dedup_block *b);
 
 /* Returns false if the block is full, or the message is too far from its first one. */

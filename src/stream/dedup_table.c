@@ -64,11 +64,12 @@ static bool buckets_part_is_extent(const struct dedup_buckets *b, uint32_t part)
 }
 
 /* Allocates the parts up to this bucket. They are allocated in rising order. */
-static void buckets_allocate(const struct dedup_buckets *b, uint32_t last)
+static void table_allocate(const struct dedup_table *t, uint32_t last)
 {
+	const struct dedup_buckets *b = &t->current;
 	size_t rest_bytes = (size_t)(b->count % DEDUP_PART_BUCKETS) * DEDUP_BUCKET_BYTES;
 	for (uint32_t i = last / DEDUP_PART_BUCKETS + 1; i-- > 0 && !b->parts[i];)
-		b->parts[i] = buckets_part_is_extent(b, i) ? extent_alloc()
+		b->parts[i] = buckets_part_is_extent(b, i) ? extent_supply_take(t->extents)
 							   : mem_zalloc_aligned(rest_bytes, DEDUP_BUCKET_BYTES);
 }
 
@@ -103,7 +104,7 @@ static void table_move_chunk(struct dedup_table *t, struct dedup_range live)
 	const struct dedup_bucket *b = dedup_buckets_at(&t->old, t->moved), *end = b + chunk_buckets(t->old.count);
 	t->moved += chunk_buckets(t->old.count);
 	uint64_t last_hash = (((uint64_t)t->moved << 32) - 1) / t->old.count, used = t->used;
-	buckets_allocate(&current, dedup_buckets_index(&current, (uint32_t)last_hash));
+	table_allocate(t, dedup_buckets_index(&current, (uint32_t)last_hash));
 	for (; b < end; b++) {
 		for (uint32_t i = 0, count = dedup_bucket_used(b); i < count; i++) {
 			if (b->numbers[i] - live.first >= live.span) continue;
@@ -132,14 +133,14 @@ void dedup_table_reserve(struct dedup_table *t, uint64_t count)
 {
 	ASSERT(dedup_table_is_empty(t));
 	table_begin_new(t, count, LOAD_RESERVED_PERCENT);
-	buckets_allocate(&t->current, t->current.count - 1);
+	table_allocate(t, t->current.count - 1);
 }
 
 void dedup_table_clear(struct dedup_table *t)
 {
 	buckets_deinit(&t->current);
 	buckets_deinit(&t->old);
-	*t = (struct dedup_table) { 0 };
+	*t = (struct dedup_table) { .extents = t->extents };
 }
 
 void dedup_table_add(struct dedup_table *t, const struct dedup_probe *p, uint32_t number, struct dedup_range live)

@@ -9,6 +9,12 @@
 
 static_assert((int)STREAM_PREVIEWS_MAX <= (int)DEDUP_PREFETCH_MAX, "the previews of a group are loaded together");
 
+void duplicates_init(struct stream *s)
+{
+	dedup_use_supply(&s->machine.ids, s->options.extents);
+	dedup_use_supply(&s->machine.payloads, s->options.extents);
+}
+
 static uint64_t duplicate_find(
 	const struct stream *s, const struct dedup *d, struct fingerprint f, int64_t window_ns, enum fault fault)
 {

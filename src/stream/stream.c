@@ -74,6 +74,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	if (!t || !t->has_config) forget_revision(s);
 	s->machine.consumers = consumers;
 	s->machine.consumers_arg = arg;
+	duplicates_init(s);
 	reads_forget_entries(s);
 	if (t) restore_consumers(s, buf_slice(&t->consumers.ops));
 	if (diag_fault(s->options.diag, FAULT_bug_s15_list_forgotten)) erasures_deinit(&s->machine.erasures);
@@ -426,6 +427,7 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	stream_deferred_init(s);
 	limits_init(s);
 	expire_init(s);
+	duplicates_init(s);
 	reads_init(s);
 	*out = s;
 	if (o->attach) o->attach(o->user, s);

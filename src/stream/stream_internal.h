@@ -259,6 +259,7 @@ void inflight_add_dead_letters(struct stream *s, uint64_t count);
 void inflight_add_subject(struct stream *s, const struct stream_publish *m, uint64_t seq, uint64_t bytes);
 
 /* duplicates.c */
+void duplicates_init(struct stream *s); /* for each new machine */
 /* Sets m->payload_fingerprint if the stream remembers payloads. */
 void duplicates_fingerprint_payload(struct stream *s, struct stream_publish *m);
 /* Returns the trailer for the record of the message, in `out`. */

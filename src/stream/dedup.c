@@ -14,7 +14,7 @@ void dedup_use_supply(struct dedup *d, struct extent_supply *extents) { d->table
 
 void dedup_deinit(struct dedup *d)
 {
-	for (size_t i = 0; i < d->block_count; i++) dedup_block_deinit(&d->blocks[d->at + i]);
+	for (size_t i = 0; i < d->block_count; i++) dedup_block_deinit(&d->blocks[d->at + i], d->table.extents);
 	mem_free(d->blocks);
 	mem_free(d->inflight.older);
 	dedup_table_clear(&d->table);
@@ -45,7 +45,10 @@ static struct dedup_block *dedup_begin_block(struct dedup *d, uint64_t first_seq
 	return b;
 }
 
-static void dedup_remove_newest_block(struct dedup *d) { dedup_block_deinit(&d->blocks[d->at + --d->block_count]); }
+static void dedup_remove_newest_block(struct dedup *d)
+{
+	dedup_block_deinit(&d->blocks[d->at + --d->block_count], d->table.extents);
+}
 
 uint32_t dedup_append(struct dedup *d, struct fingerprint f, uint64_t seq, int64_t time_ns)
 {
@@ -94,7 +97,7 @@ void dedup_remove_oldest_block(struct dedup *d)
 {
 	dedup_mark(d, d->base);
 	d->count -= d->blocks[d->at].count;
-	dedup_block_deinit(&d->blocks[d->at]);
+	dedup_block_deinit(&d->blocks[d->at], d->table.extents);
 	d->at++;
 	d->base++;
 	d->block_count--;

@@ -26,13 +26,13 @@ void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *befor
 	slab_of(b)->refs++;
 }
 
-void dedup_block_deinit(const struct dedup_block *b)
+void dedup_block_deinit(const struct dedup_block *b, struct extent_supply *extents)
 {
 	mem_free(b->runs);
 	if (!b->is_in_slab)
 		mem_free(b->fingerprints);
 	else if (--slab_of(b)->refs == 0)
-		extent_free(slab_of(b));
+		extent_supply_return(extents, slab_of(b));
 }
 
 static void block_reserve(struct dedup_block *b, size_t count)

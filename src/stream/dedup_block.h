@@ -36,7 +36,7 @@ struct dedup_block {
 /* Gives a block without entries its memory in a slab: after that of the block before it, if there is space. The blocks
  * of a large window are allocated so. One by one, they would fragment the heap, which makes every allocation slow. */
 void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before, struct extent_supply *extents);
-void dedup_block_deinit(const struct dedup_block *b);
+void dedup_block_deinit(const struct dedup_block *b, struct extent_supply *extents);
 
 /* Returns false if the block is full, or the message is too far from its first one. */
 bool dedup_block_can_take(const struct dedup_block *b, uint64_t seq, int64_t time_ns);

@@ -73,18 +73,18 @@ static void table_allocate(const struct dedup_table *t, uint32_t last)
 							   : mem_zalloc_aligned(rest_bytes, DEDUP_BUCKET_BYTES);
 }
 
-static void buckets_free_part(const struct dedup_buckets *b, uint32_t part)
+static void buckets_free_part(const struct dedup_buckets *b, uint32_t part, struct extent_supply *extents)
 {
 	if (buckets_part_is_extent(b, part))
-		extent_free(b->parts[part]);
+		extent_supply_return(extents, b->parts[part]);
 	else
 		mem_free(b->parts[part]);
 	b->parts[part] = NULL;
 }
 
-static void buckets_deinit(struct dedup_buckets *b)
+static void buckets_deinit(struct dedup_buckets *b, struct extent_supply *extents)
 {
-	for (uint32_t i = 0; i < buckets_part_count(b); i++) buckets_free_part(b, i);
+	for (uint32_t i = 0; i < buckets_part_count(b); i++) buckets_free_part(b, i, extents);
 	mem_free(b->parts);
 	*b = (struct dedup_buckets) { 0 };
 }
@@ -115,8 +115,9 @@ static void table_move_chunk(struct dedup_table *t, struct dedup_range live)
 	}
 	t->used = used;
 	t->adds_left = ADDS_PER_MOVE;
-	if (t->moved % DEDUP_PART_BUCKETS == 0) buckets_free_part(&t->old, t->moved / DEDUP_PART_BUCKETS - 1);
-	if (t->moved == t->old.count) buckets_deinit(&t->old);
+	if (t->moved % DEDUP_PART_BUCKETS == 0)
+		buckets_free_part(&t->old, t->moved / DEDUP_PART_BUCKETS - 1, t->extents);
+	if (t->moved == t->old.count) buckets_deinit(&t->old, t->extents);
 }
 
 /* The new table also takes the slots that are added until the last chunk is moved. */
@@ -138,8 +139,8 @@ void dedup_table_reserve(struct dedup_table *t, uint64_t count)
 
 void dedup_table_clear(struct dedup_table *t)
 {
-	buckets_deinit(&t->current);
-	buckets_deinit(&t->old);
+	buckets_deinit(&t->current, t->extents);
+	buckets_deinit(&t->old, t->extents);
 	*t = (struct dedup_table) { .extents = t->extents };
 }
 

@@ -5,12 +5,12 @@
 
 #include "thebes/extent_supply.h"
 
-static void use_and_free(uint8_t *extent)
+static void use_and_return(struct extent_supply *s, uint8_t *extent)
 {
 	assert_int_equal((uintptr_t)extent % EXTENT_BYTES, 0);
 	assert_true(slice_is_zero(slice_of(extent, EXTENT_BYTES)));
 	memset(extent, 1, EXTENT_BYTES);
-	extent_free(extent);
+	extent_supply_return(s, extent);
 }
 
 static void supply_fills_after_the_first_use_and_empties_when_idle(void **state)
@@ -24,20 +24,21 @@ static void supply_fills_after_the_first_use_and_empties_when_idle(void **state)
 	sim_run_for(sim, SECONDS(1));
 	assert_int_equal(s.ready_count, 0);
 	for (unsigned burst = 1; burst <= 2 * EXTENT_SUPPLY_MAX; burst++) {
-		for (unsigned i = 0; i < burst; i++) use_and_free(extent_supply_take(&s));
+		for (unsigned i = 0; i < burst; i++) use_and_return(&s, extent_supply_take(&s));
 		assert_false(extent_supply_is_idle(&s));
 		sim_run_for(sim, SECONDS(EXTENT_SUPPLY_IDLE_S / 2));
 		assert_true(extent_supply_is_idle(&s));
 		assert_in_range(s.ready_count, 1, EXTENT_SUPPLY_MAX);
 		void *prepared = s.ready[s.ready_count - 1];
 		assert_ptr_equal(extent_supply_take(&s), prepared);
-		use_and_free(prepared);
+		use_and_return(&s, prepared);
 		sim_run_for(sim, SECONDS(EXTENT_SUPPLY_IDLE_S / 2));
 		assert_int_equal(s.ready_count, EXTENT_SUPPLY_MAX);
+		assert_in_range(s.returned_count, 1, EXTENT_SUPPLY_MAX);
 	}
 	sim_run_for(sim, SECONDS(EXTENT_SUPPLY_IDLE_S));
-	assert_int_equal(s.ready_count, 0);
-	use_and_free(extent_supply_take(NULL));
+	use_and_return(&s, extent_supply_take(NULL));
+	assert_int_equal(s.ready_count + s.returned_count, 0);
 	extent_supply_deinit(&s);
 	sim_free(sim);
 }

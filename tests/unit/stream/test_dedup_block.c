@@ -26,7 +26,7 @@ static void assert_value_has_entries(struct slice value, const struct entry *ent
 	struct dedup_block b = { 0 };
 	assert_int_equal(dedup_block_decode(&b, value), OK);
 	assert_entries(&b, entries, count);
-	dedup_block_deinit(&b);
+	dedup_block_deinit(&b, NULL);
 }
 
 static void entries_survive_appends_removals_and_both_formats(void **state)
@@ -53,7 +53,7 @@ static void entries_survive_appends_removals_and_both_formats(void **state)
 		assert_entries(&b, entries, b.count);
 		for (unsigned level = 2; level <= DEDUP_RUNS_FORMAT_LEVEL; level++)
 			assert_value_has_entries(dedup_block_encode(&b, level, value), entries, b.applied);
-		dedup_block_deinit(&b);
+		dedup_block_deinit(&b, NULL);
 	}
 }
 
@@ -68,7 +68,7 @@ static void busy_block_fits_into_four_pages(void **state)
 			&b, (struct fingerprint) { 0 }, 1 + b.count, (int64_t)SECONDS(b.count) / MESSAGES_PER_S);
 	assert_in_range(dedup_block_encode(&b, DEDUP_RUNS_FORMAT_LEVEL, value).n, 3 * PAGE_BYTES,
 		4 * PAGE_BYTES - PAGE_HEAD_AND_CRC_BYTES);
-	dedup_block_deinit(&b);
+	dedup_block_deinit(&b, NULL);
 }
 
 static void falling_time_is_that_of_the_entry_before(void **state)
@@ -80,7 +80,7 @@ static void falling_time_is_that_of_the_entry_before(void **state)
 		dedup_block_append(&b, (struct fingerprint) { 0 }, 1 + 2 * i, (int64_t)MILLIS(times_ms[i]));
 	for (uint32_t i = 0; i < COUNT_OF(times_ms); i++)
 		assert_int_equal(dedup_block_is_older(&b, i, (int64_t)MILLIS(9000)), i == 0);
-	dedup_block_deinit(&b);
+	dedup_block_deinit(&b, NULL);
 }
 
 static struct slice value_of_words(uint8_t *out, const uint64_t *words, size_t count)
@@ -108,7 +108,7 @@ static void formats_are_as_documented(void **state)
 		assert_entries(&b, three, COUNT_OF(three));
 		assert_true(slice_eq(dedup_block_encode(&b, 3, written), values[0]));
 		assert_true(slice_eq(dedup_block_encode(&b, 4, written), values[1]));
-		dedup_block_deinit(&b);
+		dedup_block_deinit(&b, NULL);
 	}
 }
 
@@ -116,7 +116,7 @@ static void assert_refused(struct slice value)
 {
 	struct dedup_block b = { 0 };
 	assert_int_equal(dedup_block_decode(&b, value), ERR_CORRUPT);
-	dedup_block_deinit(&b);
+	dedup_block_deinit(&b, NULL);
 }
 
 static void malformed_values_are_refused(void **state)

@@ -449,11 +449,12 @@ static void node_begin_serving(struct node *n)
 	node_stop(n, true);
 }
 
-/* Open listeners can only be closed by turns of the loop: the node then stops as after serving, with exit code 1. */
+/* Listeners and JetStream can only be closed by turns of the loop: the node then stops as after serving, with exit code 1. */
 static enum err node_start_failed(struct node *n, enum err e)
 {
 	if (!n->jetstream.catalogue) jetstream_deinit(&n->jetstream); /* half open: no turn may use it */
-	if (!listener_is_open(&n->http.listener) && !listener_is_open(&n->listener)) return e;
+	if (!n->jetstream.catalogue && !listener_is_open(&n->http.listener) && !listener_is_open(&n->listener))
+		return e;
 	n->exit_code = 1;
 	n->state = NODE_STARTING;
 	node_stop(n, true);

@@ -304,6 +304,15 @@ def test_a_start_that_fails_closes_what_it_opened(server):
         assert "Server Exiting" in done.stderr and "ssertion" not in done.stderr and "Sanitizer" not in done.stderr, done.stderr
 
 
+@pytest.mark.parametrize("flags", [(), ("-js",), ("-js", "-m", "-1"), ("-js", "-n", "a", "--cluster_name", "c", "--cluster", "nats://127.0.0.1:-1")], ids=" ".join)
+@pytest.mark.parametrize("option", ["--pid", "--ports_file_dir"])
+def test_a_file_that_the_server_cannot_write_ends_it_with_1(tmp_path, flags, option):
+    argv = [binary_under_test(), "server", "-a", "127.0.0.1", "-p", "-1", "-sd", tmp_path / "store", *flags, option, tmp_path / "missing/file"]
+    for _ in ("a new store", "an old store"):
+        done = subprocess.run(argv, capture_output=True, text=True, timeout=15)
+        assert done.returncode == 1 and "missing/file" in done.stderr, done.stderr
+
+
 def stream_messages(run, name):
     return {s["config"]["name"]: s["state"]["messages"] for s in lines(run("station", "ls", "--json"))}.get(name)
 

@@ -9,7 +9,7 @@
 
 static_assert((int)STREAM_PREVIEWS_MAX <= (int)DEDUP_PREFETCH_MAX, "the previews of a group are loaded together");
 
-void duplicates_init(struct stream *s)
+void duplicates_use_supply(struct stream *s)
 {
 	dedup_use_supply(&s->machine.ids, s->options.extents);
 	dedup_use_supply(&s->machine.payloads, s->options.extents);

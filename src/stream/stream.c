@@ -74,7 +74,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	if (!t || !t->has_config) forget_revision(s);
 	s->machine.consumers = consumers;
 	s->machine.consumers_arg = arg;
-	duplicates_init(s);
+	if (s->group) duplicates_use_supply(s);
 	reads_forget_entries(s);
 	if (t) restore_consumers(s, buf_slice(&t->consumers.ops));
 	if (diag_fault(s->options.diag, FAULT_bug_s15_list_forgotten)) erasures_deinit(&s->machine.erasures);
@@ -427,7 +427,6 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	stream_deferred_init(s);
 	limits_init(s);
 	expire_init(s);
-	duplicates_init(s);
 	reads_init(s);
 	*out = s;
 	if (o->attach) o->attach(o->user, s);
@@ -441,6 +440,7 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	} else {
 		e = group_open(o->groups, o->group, &stream_group_ops, s, &s->group);
 	}
+	duplicates_use_supply(s);
 	if (e != OK) {
 		s->group = NULL;
 		stream_free(s);

@@ -11,6 +11,7 @@ import os
 import random
 import re
 import socket
+import struct
 import subprocess
 import sys
 import tarfile
@@ -24,7 +25,7 @@ import pytest
 from nats.js.errors import APIError, ServiceUnavailableError
 
 import harness
-from cli_run import bad, good, lines
+from cli_run import bad, good, lines, thebes
 from replicas import RETRIED, Nodes, all_current, lead_at, request, wipe
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -230,6 +231,48 @@ async def test_duplicates_from_the_whole_window_are_refused_after_a_crash(make_s
     print(f"\n{stored} by {by}: serves {seconds:.2f} s after the start, {cpu_seconds(server):.2f} s of processor, {anonymous_mib(server)} MiB")
     Publisher(server, by == "id").check(with_duplicates(chance, stored, step // 10) + chance.sample(range(1, stored + 1), step), stored)
     assert not FULL or seconds < 3
+
+
+@pytest.mark.timeout(300)
+async def test_a_large_window_survives_a_failed_start_and_a_stop(make_server, connect):
+    """A worker prepares its memory, and must have finished when the process ends."""
+    server = make_server(jetstream=True)
+    nc = await connect(server)
+    await add_stream(nc)
+    await nc.close()
+    chance = random.Random(1)
+    stored = Publisher(server).check(with_duplicates(chance, 0, 320_000), 0)
+    server.kill()
+    failed = subprocess.run([*server.argv(), "-P", server.directory / "missing/pid"], capture_output=True, text=True, timeout=120)
+    assert failed.returncode == 1 and "missing/pid" in failed.stderr, failed.stderr
+    for _ in range(2):
+        stored = Publisher(server.start()).check(with_duplicates(chance, stored, 20_000) + chance.sample(range(1, stored + 1), 10_000), stored)
+        assert server.stop() == 0
+
+
+def has_block_with_runs(server, first_seq):
+    """Searches the state store for the head of a full block of format level 4."""
+    head = re.escape(struct.pack("<QQ", 0, first_seq)) + b".{8}" + re.escape(struct.pack("<Q", 1000))
+    return bool(re.search(head, next(Path(server.store).rglob("state.lmdb")).read_bytes(), re.DOTALL))
+
+
+async def test_a_store_of_level_3_gets_the_new_blocks_only_after_its_upgrade(make_server, connect, tmp_path):
+    (tmp_path / "server0").mkdir()
+    subprocess.run(["tar", "--no-same-owner", "-xf", Path(__file__).parent / "stores/0f997898.tar.xz", "-C", tmp_path / "server0"], check=True)
+    server = make_server(jetstream=True, config=SMALL_JOURNAL)
+    nc = await connect(server)
+    await nc.jetstream(timeout=30).delete_stream("S")
+    await add_stream(nc)
+    await nc.close()
+    chance, stored = random.Random(1), 0
+    for is_upgraded in (False, True):
+        if is_upgraded:
+            good(thebes("cluster", "finish-upgrade", "--timeout", "30s", "--server", server.url()))
+        first_seq = stored + 1001
+        stored = Publisher(server).check(with_duplicates(chance, stored, 40_000), stored)  # more than the journal holds
+        server.kill()
+        assert (has_block_with_runs(server, 1001), has_block_with_runs(server, first_seq)) == (False, is_upgraded)
+        Publisher(server.start()).check(range(1, stored + 1), stored)
 
 
 @pytest.mark.timeout(1800)

@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 CONFIG = "max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }\n"
 COUNT, FETCHED, ACKED, DELETED = 500, 100, 90, 200
 STREAMS = {"LOG": "limits", "QUEUE": "workqueue"}
-LEVELS = {"5715a45.tar.xz": 1, "c4ab2bd8.tar.xz": 2}
+LEVELS = {"5715a45.tar.xz": 1, "c4ab2bd8.tar.xz": 2, "0f997898.tar.xz": 3}
 USERS = "authorization { users: [{user: root, password: p}] }\naccounts { SYS { users: [{user: admin, password: p}] } }\nsystem_account: SYS"
 
 
@@ -109,7 +109,7 @@ async def test_store_opens_with_all_messages_and_positions(archive, make_server,
         assert server.stop() == 0
         server.start()
     assert server.log_text().count("format level 1 becomes 2") == (LEVELS[archive.name] == 1)
-    assert "has format level 3" not in server.log_text()
+    assert "has format level 4" not in server.log_text()
     assert "[ERR]" not in server.log_text() and "[WRN]" not in server.log_text()
 
 

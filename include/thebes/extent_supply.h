@@ -20,7 +20,7 @@ struct extent_supply {
 };
 
 void extent_supply_init(struct extent_supply *s, struct io *io);
-/* Wait until it is idle, except after a simulated crash. */
+/* Call it only when the supply is idle, except after a simulated crash. */
 void extent_supply_deinit(struct extent_supply *s);
 static inline bool extent_supply_is_idle(const struct extent_supply *s) { return s->ordered_count == 0; }
 /* Returns a zeroed extent. s NULL: the caller is not the loop, and can wait. */

@@ -29,7 +29,7 @@ void *extent_alloc(void)
 	return extent;
 }
 
-/* Where one small page exists, a fault does not try to get a huge one. */
+/* Touches a page before madvise: that keeps later faults from waiting for a huge page. */
 void *extent_alloc_lazily(void)
 {
 	uint8_t *extent = extent_map();

@@ -50,7 +50,7 @@ void *extent_supply_take(struct extent_supply *s)
 	return extent;
 }
 
-/* The timer is armed while the supply is in use. */
+/* Keeps the extent only if the timer will free it in case nobody needs it. */
 void extent_supply_return(struct extent_supply *s, void *extent)
 {
 	if (s && extent && s->returned_count < EXTENT_SUPPLY_MAX && io_timer_is_armed(&s->idle_timer))

@@ -53,7 +53,7 @@ static void capture_payload_key(const struct machine *m, struct state_batch *bat
 	if (fingerprint_is_set(m->payload_key)) state_batch_put(batch, SLICE("f"), slice_of(key, sizeof key));
 }
 
-/* Begins the capture of a duplicate window, and returns about its largest size. */
+/* Begins the capture of a duplicate window, and returns an upper estimate of its size. */
 static size_t fingerprints_begin_capture(struct dedup *d, unsigned format_level)
 {
 	size_t blocks = dirty_set_begin_capture(&d->dirty);

@@ -6,8 +6,8 @@
  *                               applied : in flight       a leader appends an entry when it proposes the message
  *   table    finds an entry by its fingerprint            in memory only
  *
- * Entries are only appended, and expire with their whole block. The number of an entry is that of its block, followed by
- * DEDUP_INDEX_BITS for its index, modulo 2^32. Replicas have the same entries, but may divide them into other blocks. */
+ * Applied entries expire with their whole block. The number of an entry is that of its block, followed by
+ * DEDUP_INDEX_BITS for its index, modulo 2^32. Replicas may divide the same messages into different blocks. */
 #ifndef THEBES_STREAM_DEDUP_H
 #define THEBES_STREAM_DEDUP_H
 
@@ -40,7 +40,7 @@ struct dedup {
 /* ---- dedup.c ---- */
 
 void dedup_init(struct dedup *d, uint8_t key_kind, uint64_t seed);
-/* From now on the window is used on the loop, and takes its extents from there. */
+/* Makes the window take its extents from the supply. From then on only the loop may use it. */
 void dedup_use_supply(struct dedup *d, struct extent_supply *extents);
 void dedup_deinit(struct dedup *d);
 /* Applies a message. Sequences must rise. */
@@ -86,7 +86,7 @@ static inline void dedup_expire(struct dedup *d, int64_t before_ns, size_t block
 {
 	for (; blocks_max && d->block_count; blocks_max--) {
 		const struct dedup_block *b = &d->blocks[d->at];
-		bool has_ended = d->block_count > DEDUP_BLOCKS_MAX || dedup_block_is_older(b, b->count - 1u, before_ns);
+		bool has_ended = d->block_count > DEDUP_BLOCKS_MAX || dedup_block_has_ended(b, before_ns);
 		if (!has_ended || b->applied < b->count) break;
 		dedup_remove_oldest_block(d);
 	}
@@ -109,12 +109,12 @@ void dedup_index_build(struct dedup *d);
 
 /* ---- dedup_inflight.c ---- */
 
-/* Announces a dedup_add. Announce every one, in their order. */
+/* Appends the entry of a proposed message. Call it for every later dedup_add, in the same order. */
 void dedup_inflight_add(struct dedup *d, struct fingerprint f, uint64_t seq, int64_t time_ns);
 /* Removes the sequences above last_seq. */
 void dedup_inflight_take_back(struct dedup *d, uint64_t last_seq);
 /* Returns true and the number of its block if the message is the oldest in flight; dedup_add then applies its entry. Else
- * removes all. */
+ * takes back all entries in flight. */
 must_check bool dedup_inflight_apply(struct dedup *d, struct fingerprint f, uint64_t seq, uint64_t *block);
 /* Frees a large ring if it is empty. */
 void dedup_inflight_release(struct dedup *d);

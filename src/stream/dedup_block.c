@@ -78,13 +78,13 @@ static uint64_t block_ns_until(const struct dedup_block *b, int64_t time_ns)
 	return time_ns > b->first_time_ns ? (uint64_t)time_ns - (uint64_t)b->first_time_ns : 0;
 }
 
-static void block_begin_run(struct dedup_block *b, uint64_t seq_distance, uint64_t ticks)
+static void block_add_run(struct dedup_block *b, uint64_t run)
 {
 	if (b->run_count == b->run_cap)
 		block_reserve_runs(b, size_min(DEDUP_BLOCK_ENTRIES_MAX, 5 + 2 * (size_t)b->run_cap));
-	b->runs[b->run_count++] =
-		u64_min(ticks, TICKS_MAX) << TICKS_SHIFT | seq_distance << DEDUP_INDEX_BITS | b->count;
-	b->has_gaps |= seq_distance != b->count;
+	b->runs[b->run_count++] = run;
+	b->ticks_max = (uint32_t)u64_max(b->ticks_max, run_ticks(run));
+	b->has_gaps |= run_skipped(run) != 0;
 }
 
 /* ---- entries ---- */
@@ -98,8 +98,11 @@ bool dedup_block_can_take(const struct dedup_block *b, uint64_t seq, int64_t tim
 static inline void block_append(struct dedup_block *b, struct fingerprint f, uint64_t seq_distance, uint64_t ns)
 {
 	uint64_t last = b->count ? b->runs[b->run_count - 1] : 0;
-	if (b->count == 0 || seq_distance - b->count != run_skipped(last) || ns > run_ticks(last) * DEDUP_TICK_NS)
-		block_begin_run(b, seq_distance, u64_max(run_ticks(last), (ns + DEDUP_TICK_NS - 1) / DEDUP_TICK_NS));
+	bool has_same_tick = run_ticks(last) * DEDUP_TICK_NS - ns < DEDUP_TICK_NS;
+	if (b->count == 0 || seq_distance - b->count != run_skipped(last) || !has_same_tick) {
+		uint64_t ticks = u64_min((ns + DEDUP_TICK_NS - 1) / DEDUP_TICK_NS, TICKS_MAX);
+		block_add_run(b, ticks << TICKS_SHIFT | seq_distance << DEDUP_INDEX_BITS | b->count);
+	}
 	fingerprint_put(dedup_block_fingerprint(b, b->count++), f);
 }
 
@@ -129,7 +132,8 @@ uint64_t dedup_block_ticks(const struct dedup_block *b, uint32_t index)
 
 /* ---- the state store (docs/internals/STORAGE.md) ---- */
 
-/* zero u64 | first sequence u64 | first time i64 | entries u64 | fingerprints | runs */
+/* zero u64 | first sequence u64 | first time i64 | entries u64 | fingerprints | runs
+ * The zero tells it from the older format: no message has sequence 0. */
 enum { HEAD_BYTES = 32, RUN_BYTES = 8 };
 
 static size_t block_encode_runs(const struct dedup_block *b, uint8_t *out)
@@ -149,8 +153,7 @@ static bool block_can_restore_run(const struct dedup_block *b, uint64_t run)
 {
 	if (b->run_count == 0) return run_index(run) == 0;
 	uint64_t last = b->runs[b->run_count - 1];
-	return run_index(run) > run_index(last) && run_ticks(run) >= run_ticks(last) &&
-	       run_index(run) - 1 + run_skipped(last) <= SEQ_DISTANCE_MAX;
+	return run_index(run) > run_index(last) && run_index(run) - 1 + run_skipped(last) <= SEQ_DISTANCE_MAX;
 }
 
 static enum err block_decode_runs(struct dedup_block *b, struct slice value)
@@ -163,8 +166,7 @@ static enum err block_decode_runs(struct dedup_block *b, struct slice value)
 	for (; runs.n; runs = slice_from(runs, RUN_BYTES)) {
 		uint64_t run = le64_get(runs.p);
 		if (!block_can_restore_run(b, run) || run_index(run) >= count) return ERR_CORRUPT;
-		b->runs[b->run_count++] = run;
-		b->has_gaps |= run_skipped(run) != 0;
+		block_add_run(b, run);
 	}
 	if (count - 1 + run_skipped(b->runs[b->run_count - 1]) > SEQ_DISTANCE_MAX) return ERR_CORRUPT;
 	block_reserve(b, count);
@@ -175,7 +177,8 @@ static enum err block_decode_runs(struct dedup_block *b, struct slice value)
 	return OK;
 }
 
-/* first sequence u64 | first time i64 | last time i64 | { fingerprint | u64: microseconds << 24 | sequence distance }… */
+/* Levels 2 and 3:
+ * first sequence u64 | first time i64 | last time i64 | { fingerprint | u64: microseconds << 24 | sequence distance }… */
 enum { LEVEL2_HEAD_BYTES = 24, LEVEL2_ENTRY_BYTES = FINGERPRINT_BYTES + 8 };
 
 static size_t block_encode_level2(const struct dedup_block *b, uint8_t *out)
@@ -190,7 +193,7 @@ static size_t block_encode_level2(const struct dedup_block *b, uint8_t *out)
 	}
 	le64_put(out, b->first_seq);
 	le64_put(out + 8, (uint64_t)b->first_time_ns);
-	le64_put(out + 16, (uint64_t)b->first_time_ns + run_ticks(*run) * DEDUP_TICK_NS);
+	le64_put(out + 16, (uint64_t)b->first_time_ns + (uint64_t)b->ticks_max * DEDUP_TICK_NS);
 	return (size_t)(entry - out);
 }
 

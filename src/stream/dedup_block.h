@@ -13,7 +13,7 @@
 #include "thebes/extent_supply.h"
 
 enum {
-	DEDUP_BLOCK_ENTRIES = 1000,     /* with up to 41 runs they fill four pages of the state store */
+	DEDUP_BLOCK_ENTRIES = 1000,     /* with up to 41 runs, a block fits into four pages of the state store */
 	DEDUP_BLOCK_ENTRIES_MAX = 1020, /* in blocks that older versions wrote */
 	DEDUP_INDEX_BITS = 10,
 	DEDUP_TICK_NS = 1024 * 1000,
@@ -26,6 +26,7 @@ struct dedup_block {
 	int64_t first_time_ns;
 	uint8_t *fingerprints; /* owned, or a part of a slab */
 	uint64_t *runs;        /* owned */
+	uint32_t ticks_max;    /* of all entries that it has or had */
 	uint16_t count, cap;
 	uint16_t applied; /* the other entries are in flight */
 	uint16_t run_count, run_cap;
@@ -40,7 +41,7 @@ void dedup_block_deinit(const struct dedup_block *b, struct extent_supply *exten
 
 /* Returns false if the block is full, or the message is too far from its first one. */
 bool dedup_block_can_take(const struct dedup_block *b, uint64_t seq, int64_t time_ns);
-/* Times may fall in a restored backup; such an entry gets the time of the one before it. */
+/* Times may fall in a restored backup; an entry before the block's first one gets the time of that. */
 void dedup_block_append(struct dedup_block *b, struct fingerprint f, uint64_t seq, int64_t time_ns);
 void dedup_block_remove_last(struct dedup_block *b);
 
@@ -48,8 +49,9 @@ static inline uint8_t *dedup_block_fingerprint(const struct dedup_block *b, uint
 {
 	return b->fingerprints + (size_t)index * FINGERPRINT_BYTES;
 }
-/* Since the block's first entry: the sequences without an entry, and the ticks. */
+/* Returns how many sequences between the first entry and this one have no entry. */
 uint64_t dedup_block_skipped(const struct dedup_block *b, uint32_t index);
+/* Returns the time from the first entry to this one. */
 uint64_t dedup_block_ticks(const struct dedup_block *b, uint32_t index);
 
 /* These two read the runs only if they must: those of an old block are not in the processor's cache. */
@@ -63,7 +65,14 @@ static inline bool dedup_block_is_older(const struct dedup_block *b, uint32_t in
 	       dedup_block_ticks(b, index) * DEDUP_TICK_NS < (uint64_t)time_ns - (uint64_t)b->first_time_ns;
 }
 
-/* Writes the applied entries as a value of the state store, and returns it. There must be some. */
+/* Returns true if all entries are older. */
+static inline bool dedup_block_has_ended(const struct dedup_block *b, int64_t time_ns)
+{
+	return b->first_time_ns < time_ns &&
+	       (uint64_t)b->ticks_max * DEDUP_TICK_NS < (uint64_t)time_ns - (uint64_t)b->first_time_ns;
+}
+
+/* Writes the applied entries as a value of the state store, and returns it. The block must have one. */
 struct slice dedup_block_encode(const struct dedup_block *b, unsigned format_level, uint8_t out[DEDUP_VALUE_BYTES_MAX]);
 /* Fills a block without entries from a value of any level. ERR_CORRUPT; call dedup_block_deinit then, too. */
 must_check enum err dedup_block_decode(struct dedup_block *b, struct slice value);

@@ -27,8 +27,8 @@ struct dedup_bucket {
 };
 
 struct dedup_buckets {
-	struct dedup_bucket *
-		*parts; /* owned: extents, then perhaps a smaller part; NULL: not allocated yet, or freed */
+	/* Owned: extents, then perhaps a smaller part. NULL: not allocated yet, or freed. */
+	struct dedup_bucket **parts;
 	uint32_t count; /* whole chunks, or less than one */
 };
 

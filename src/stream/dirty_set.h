@@ -27,7 +27,8 @@ struct dirty_set {
 	/* Every item that is still to be written is there or behind it. An insertion only moves words up. */
 	size_t page_at, word_at;
 	struct state_batch early;
-	uint64_t last_marked; /* since the last capture began; most marks repeat it */
+	/* Most marks repeat the last one. That has no effect until a capture begins, which alone clears `changed`. */
+	uint64_t last_marked;
 	bool has_last_marked;
 };
 void dirty_set_deinit(struct dirty_set *c);

@@ -10,9 +10,9 @@
 
 enum { GHASH_ROUND_BYTES = 512, GHASH_POWERS = GHASH_ROUND_BYTES / GHASH_BYTES + 1 };
 
+/* They fall to the first power; zeros follow, to the end of the widest vector. */
 struct ghash_powers {
-	uint8_t of[GHASH_POWERS + 3]
-		  [GHASH_BYTES]; /* falling to the first; then zeros, to the end of the widest vector */
+	uint8_t of[GHASH_POWERS + 3][GHASH_BYTES];
 };
 
 /* These need AVX2 and VPCLMULQDQ; the last one also AVX-512 BW and BMI2. */

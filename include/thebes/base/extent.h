@@ -6,9 +6,9 @@
 
 enum { EXTENT_BYTES = 2 * 1024 * 1024 };
 
-/* Both abort like mem_alloc. The first one may take many milliseconds, while the kernel makes space for a huge page. The
- * second one returns at once, with small pages that the kernel may join later. */
+/* Aborts like mem_alloc. May take many milliseconds, while the kernel makes space for a huge page. */
 void *extent_alloc(void) __attribute__((returns_nonnull));
+/* The same without that wait: the extent has small pages, which the kernel may join later. */
 void *extent_alloc_lazily(void) __attribute__((returns_nonnull));
 void extent_free(void *extent); /* NULL allowed */
 

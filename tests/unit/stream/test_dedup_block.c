@@ -71,15 +71,24 @@ static void busy_block_fits_into_four_pages(void **state)
 	dedup_block_deinit(&b, NULL);
 }
 
-static void falling_time_is_that_of_the_entry_before(void **state)
+/* A backup may have one message from a wrong clock. */
+static void times_may_fall(void **state)
 {
-	static const int64_t times_ms[] = { 5000, 9000, 1000, 7000 };
-	struct dedup_block b = { .first_seq = 1, .first_time_ns = (int64_t)MILLIS(times_ms[0]) };
+	const int64_t second = (int64_t)SECONDS(1), late = 86400 * second;
+	const struct entry entries[] = { { 1, second }, { 2, late }, { 3, 2 * second }, { 4, 3 * second } };
+	struct dedup_block b = { .first_seq = 1, .first_time_ns = second };
+	uint8_t value[DEDUP_VALUE_BYTES_MAX];
 	(void)state;
-	for (uint32_t i = 0; i < COUNT_OF(times_ms); i++)
-		dedup_block_append(&b, (struct fingerprint) { 0 }, 1 + 2 * i, (int64_t)MILLIS(times_ms[i]));
-	for (uint32_t i = 0; i < COUNT_OF(times_ms); i++)
-		assert_int_equal(dedup_block_is_older(&b, i, (int64_t)MILLIS(9000)), i == 0);
+	for (const struct entry *e = entries; b.applied < COUNT_OF(entries); e++, b.applied++)
+		dedup_block_append(&b, (struct fingerprint) { e->seq, 1 }, e->seq, e->time_ns);
+	for (unsigned level = 3; level <= DEDUP_RUNS_FORMAT_LEVEL; level++) {
+		struct dedup_block again = { 0 };
+		assert_int_equal(dedup_block_decode(&again, dedup_block_encode(&b, level, value)), OK);
+		assert_entries(&again, entries, COUNT_OF(entries));
+		assert_false(dedup_block_has_ended(&again, late));
+		assert_true(dedup_block_has_ended(&again, late + DEDUP_TICK_NS));
+		dedup_block_deinit(&again, NULL);
+	}
 	dedup_block_deinit(&b, NULL);
 }
 
@@ -127,7 +136,7 @@ static void malformed_values_are_refused(void **state)
 		size_t at;
 		uint64_t word;
 	} changes[] = { { 3, 0 }, { 3, 1 }, { 3, 4 }, { 3, (uint64_t)1 << 60 | 3 }, { 10, 1 << 10 | 1 }, { 11, 0 },
-		{ 11, 3 << 10 | 3 }, { 10, (uint64_t)3 << 34 }, { 1, 0 } };
+		{ 11, 3 << 10 | 3 }, { 1, 0 } };
 	uint8_t value[8 * WORDS];
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(sizes); i++) assert_refused(slice_of(level2, sizes[i]));
@@ -145,7 +154,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(entries_survive_appends_removals_and_both_formats),
 		cmocka_unit_test(busy_block_fits_into_four_pages),
-		cmocka_unit_test(falling_time_is_that_of_the_entry_before),
+		cmocka_unit_test(times_may_fall),
 		cmocka_unit_test(formats_are_as_documented),
 		cmocka_unit_test(malformed_values_are_refused),
 	};

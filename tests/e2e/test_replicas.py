@@ -113,6 +113,7 @@ async def test_requests_that_cannot_be_met_are_refused_with_a_reason(three, conn
         (node.directory / "server.conf").write_text(config)
         with pytest.raises(RuntimeError, match=text):
             node.start()
+        assert node.process.returncode == 1
 
 
 async def test_permissions_of_a_client_hold_at_the_leader(make_server, connect):

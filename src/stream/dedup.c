@@ -30,8 +30,8 @@ static void dedup_mark(struct dedup *d, uint64_t number)
 
 static struct dedup_block *dedup_begin_block(struct dedup *d, uint64_t first_seq, int64_t first_time_ns)
 {
-	if (d->at + d->block_count == d->block_cap) {
-		if (d->at > d->block_count) {
+	if (!d->blocks || d->at + d->block_count == d->block_cap) {
+		if (d->blocks && d->at > d->block_count) {
 			memmove(d->blocks, d->blocks + d->at, d->block_count * sizeof *d->blocks);
 			d->at = 0;
 		} else {

@@ -87,7 +87,7 @@ void dedup_index_prefetch(const struct dedup *d, const struct fingerprint *f, si
 {
 	const void *places[DEDUP_PREFETCH_MAX];
 	uint64_t bloom_bits[DEDUP_PREFETCH_MAX];
-	uint32_t numbers[DEDUP_PREFETCH_MAX];
+	uint32_t numbers[DEDUP_PREFETCH_MAX] = { 0 };
 	size_t candidates = 0, found = 0;
 	ASSERT(count <= DEDUP_PREFETCH_MAX);
 	if (dedup_table_is_empty(&d->table)) return;

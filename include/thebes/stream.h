@@ -32,7 +32,7 @@
 
 #include "thebes/base.h"
 #include "thebes/diag.h"
-#include "thebes/extent_supply.h"
+#include "thebes/extent_pool.h"
 #include "thebes/io.h"
 #include "thebes/js_error.h"
 #include "thebes/raft.h"
@@ -169,8 +169,8 @@ struct stream_options {
 	/* Borrowed. Accounts for proposals in flight and for cached reads. A proposal that grows the stream is
 	 * refused (ERR_FULL) when the quota is used up. NULL: no accounting. */
 	struct mem_quota *memory;
-	struct extent_supply *extents; /* borrowed; for large duplicate windows. May be NULL */
-	void *user;                    /* argument of attach */
+	struct extent_pool *extents; /* borrowed; for large duplicate windows. May be NULL */
+	void *user;                  /* argument of attach */
 	/* Called once the stream exists, before anything is restored or applied: call stream_consumers_set here. May
 	 * be NULL. */
 	void (*attach)(void *user, struct stream *s);

@@ -36,7 +36,7 @@ void stations_init(struct stations *t, struct io *io, struct diag *diag, struct 
 	t->next_turn.fire = next_turn_fire;
 	t->finish_timer.fire = finish_fire;
 	pool_init(&t->publishes, sizeof(struct publish), 4096);
-	extent_supply_init(&t->extents, io);
+	extent_pool_init(&t->extents, io);
 	t->schemas = schema_cache_new();
 	prng_init(&t->random, io_random_u64(io));
 }
@@ -299,7 +299,7 @@ void stations_deinit(struct stations *t)
 	schema_cache_free(t->schemas);
 	stations_accounts_free(t);
 	pool_deinit(&t->publishes);
-	extent_supply_deinit(&t->extents);
+	extent_pool_deinit(&t->extents);
 	mem_free(t->domain);
 }
 

@@ -10,7 +10,7 @@ void dedup_init(struct dedup *d, uint8_t key_kind, uint64_t seed)
 	*d = (struct dedup) { .key_kind = key_kind, .seed = seed };
 }
 
-void dedup_use_supply(struct dedup *d, struct extent_supply *extents) { d->table.extents = extents; }
+void dedup_use_extent_pool(struct dedup *d, struct extent_pool *extents) { d->table.extents = extents; }
 
 void dedup_deinit(struct dedup *d)
 {

@@ -17,22 +17,22 @@ static struct slab *slab_of(const struct dedup_block *b)
 	return (void *)(b->fingerprints - (uintptr_t)b->fingerprints % EXTENT_BYTES);
 }
 
-void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before, struct extent_supply *extents)
+void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before, struct extent_pool *extents)
 {
 	bool has_space = before->is_in_slab && before->fingerprints != slab_of(before)->blocks[SLAB_BLOCKS - 1];
-	b->fingerprints = has_space ? before->fingerprints + SLAB_BLOCK_BYTES : extent_supply_take(extents);
+	b->fingerprints = has_space ? before->fingerprints + SLAB_BLOCK_BYTES : extent_pool_get(extents);
 	b->cap = DEDUP_BLOCK_ENTRIES_MAX;
 	b->is_in_slab = true;
 	slab_of(b)->refs++;
 }
 
-void dedup_block_deinit(const struct dedup_block *b, struct extent_supply *extents)
+void dedup_block_deinit(const struct dedup_block *b, struct extent_pool *extents)
 {
 	mem_free(b->runs);
 	if (!b->is_in_slab)
 		mem_free(b->fingerprints);
 	else if (--slab_of(b)->refs == 0)
-		extent_supply_return(extents, slab_of(b));
+		extent_pool_put(extents, slab_of(b));
 }
 
 static void block_reserve(struct dedup_block *b, size_t count)
@@ -73,11 +73,6 @@ static uint32_t block_find_run(const struct dedup_block *b, uint32_t index)
 	return low;
 }
 
-static uint64_t block_ns_until(const struct dedup_block *b, int64_t time_ns)
-{
-	return time_ns > b->first_time_ns ? (uint64_t)time_ns - (uint64_t)b->first_time_ns : 0;
-}
-
 static void block_add_run(struct dedup_block *b, uint64_t run)
 {
 	if (b->run_count == b->run_cap)
@@ -92,7 +87,7 @@ static void block_add_run(struct dedup_block *b, uint64_t run)
 bool dedup_block_can_take(const struct dedup_block *b, uint64_t seq, int64_t time_ns)
 {
 	return b->count < DEDUP_BLOCK_ENTRIES && seq - b->first_seq <= SEQ_DISTANCE_MAX &&
-	       block_ns_until(b, time_ns) <= TICKS_MAX * DEDUP_TICK_NS;
+	       dedup_block_ns_until(b, time_ns) <= TICKS_MAX * DEDUP_TICK_NS;
 }
 
 static inline void block_append(struct dedup_block *b, struct fingerprint f, uint64_t seq_distance, uint64_t ns)
@@ -110,7 +105,7 @@ static inline void block_append(struct dedup_block *b, struct fingerprint f, uin
 void dedup_block_append(struct dedup_block *b, struct fingerprint f, uint64_t seq, int64_t time_ns)
 {
 	if (b->count == b->cap) block_reserve(b, size_min(DEDUP_BLOCK_ENTRIES, 4 + 3 * (size_t)b->cap));
-	block_append(b, f, seq - b->first_seq, block_ns_until(b, time_ns));
+	block_append(b, f, seq - b->first_seq, dedup_block_ns_until(b, time_ns));
 }
 
 void dedup_block_remove_last(struct dedup_block *b)

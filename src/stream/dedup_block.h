@@ -10,7 +10,7 @@
 #define THEBES_STREAM_DEDUP_BLOCK_H
 
 #include "fingerprint.h"
-#include "thebes/extent_supply.h"
+#include "thebes/extent_pool.h"
 
 enum {
 	DEDUP_BLOCK_ENTRIES = 1000,     /* with up to 41 runs, a block fits into four pages of the state store */
@@ -36,12 +36,12 @@ struct dedup_block {
 
 /* Gives a block without entries its memory in a slab: after that of the block before it, if there is space. The blocks
  * of a large window are allocated so. One by one, they would fragment the heap, which makes every allocation slow. */
-void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before, struct extent_supply *extents);
-void dedup_block_deinit(const struct dedup_block *b, struct extent_supply *extents);
+void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before, struct extent_pool *extents);
+void dedup_block_deinit(const struct dedup_block *b, struct extent_pool *extents);
 
 /* Returns false if the block is full, or the message is too far from its first one. */
 bool dedup_block_can_take(const struct dedup_block *b, uint64_t seq, int64_t time_ns);
-/* Times may fall in a restored backup; an entry before the block's first one gets the time of that. */
+/* Times may fall in a restored backup; a time before first_time_ns counts as first_time_ns. */
 void dedup_block_append(struct dedup_block *b, struct fingerprint f, uint64_t seq, int64_t time_ns);
 void dedup_block_remove_last(struct dedup_block *b);
 
@@ -54,6 +54,12 @@ uint64_t dedup_block_skipped(const struct dedup_block *b, uint32_t index);
 /* Returns the time from the first entry to this one. */
 uint64_t dedup_block_ticks(const struct dedup_block *b, uint32_t index);
 
+/* Returns the time from the first entry to time_ns; 0: that is not later. */
+static inline uint64_t dedup_block_ns_until(const struct dedup_block *b, int64_t time_ns)
+{
+	return time_ns > b->first_time_ns ? (uint64_t)time_ns - (uint64_t)b->first_time_ns : 0;
+}
+
 /* These two read the runs only if they must: those of an old block are not in the processor's cache. */
 static inline uint64_t dedup_block_seq(const struct dedup_block *b, uint32_t index)
 {
@@ -61,18 +67,17 @@ static inline uint64_t dedup_block_seq(const struct dedup_block *b, uint32_t ind
 }
 static inline bool dedup_block_is_older(const struct dedup_block *b, uint32_t index, int64_t time_ns)
 {
-	return b->first_time_ns < time_ns &&
-	       dedup_block_ticks(b, index) * DEDUP_TICK_NS < (uint64_t)time_ns - (uint64_t)b->first_time_ns;
+	uint64_t ns = dedup_block_ns_until(b, time_ns);
+	return ns && dedup_block_ticks(b, index) * DEDUP_TICK_NS < ns;
 }
 
 /* Returns true if all entries are older. */
 static inline bool dedup_block_has_ended(const struct dedup_block *b, int64_t time_ns)
 {
-	return b->first_time_ns < time_ns &&
-	       (uint64_t)b->ticks_max * DEDUP_TICK_NS < (uint64_t)time_ns - (uint64_t)b->first_time_ns;
+	return (uint64_t)b->ticks_max * DEDUP_TICK_NS < dedup_block_ns_until(b, time_ns);
 }
 
-/* Writes the applied entries as a value of the state store, and returns it. The block must have one. */
+/* Writes the applied entries as a value of the state store, and returns it. At least one must be applied. */
 struct slice dedup_block_encode(const struct dedup_block *b, unsigned format_level, uint8_t out[DEDUP_VALUE_BYTES_MAX]);
 /* Fills a block without entries from a value of any level. ERR_CORRUPT; call dedup_block_deinit then, too. */
 must_check enum err dedup_block_decode(struct dedup_block *b, struct slice value);

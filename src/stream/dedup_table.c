@@ -69,20 +69,20 @@ static void table_allocate(const struct dedup_table *t, uint32_t last)
 	const struct dedup_buckets *b = &t->current;
 	size_t rest_bytes = (size_t)(b->count % DEDUP_PART_BUCKETS) * DEDUP_BUCKET_BYTES;
 	for (uint32_t i = last / DEDUP_PART_BUCKETS + 1; i-- > 0 && !b->parts[i];)
-		b->parts[i] = buckets_part_is_extent(b, i) ? extent_supply_take(t->extents)
+		b->parts[i] = buckets_part_is_extent(b, i) ? extent_pool_get(t->extents)
 							   : mem_zalloc_aligned(rest_bytes, DEDUP_BUCKET_BYTES);
 }
 
-static void buckets_free_part(const struct dedup_buckets *b, uint32_t part, struct extent_supply *extents)
+static void buckets_free_part(const struct dedup_buckets *b, uint32_t part, struct extent_pool *extents)
 {
 	if (buckets_part_is_extent(b, part))
-		extent_supply_return(extents, b->parts[part]);
+		extent_pool_put(extents, b->parts[part]);
 	else
 		mem_free(b->parts[part]);
 	b->parts[part] = NULL;
 }
 
-static void buckets_deinit(struct dedup_buckets *b, struct extent_supply *extents)
+static void buckets_deinit(struct dedup_buckets *b, struct extent_pool *extents)
 {
 	for (uint32_t i = 0; i < buckets_part_count(b); i++) buckets_free_part(b, i, extents);
 	mem_free(b->parts);

@@ -11,7 +11,7 @@
 #ifndef THEBES_STREAM_DEDUP_TABLE_H
 #define THEBES_STREAM_DEDUP_TABLE_H
 
-#include "thebes/extent_supply.h"
+#include "thebes/extent_pool.h"
 
 enum { DEDUP_BUCKET_BYTES = 64, DEDUP_BUCKET_SLOTS = 7, DEDUP_COUNT_MASK = 7, DEDUP_PREFETCH_MAX = 64 };
 
@@ -32,8 +32,8 @@ struct dedup_buckets {
 	uint32_t count; /* whole chunks, or less than one */
 };
 
-struct dedup_table {                   /* zeroed when empty, except for `extents` */
-	struct extent_supply *extents; /* borrowed; may be NULL */
+struct dedup_table {                 /* zeroed when empty, except for `extents` */
+	struct extent_pool *extents; /* borrowed; may be NULL */
 	struct dedup_buckets current, old;
 	uint32_t moved;          /* buckets of `old` */
 	uint32_t adds_left;      /* until the next chunk is moved */

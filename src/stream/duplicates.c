@@ -9,10 +9,10 @@
 
 static_assert((int)STREAM_PREVIEWS_MAX <= (int)DEDUP_PREFETCH_MAX, "the previews of a group are loaded together");
 
-void duplicates_use_supply(struct stream *s)
+void duplicates_use_extent_pool(struct stream *s)
 {
-	dedup_use_supply(&s->machine.ids, s->options.extents);
-	dedup_use_supply(&s->machine.payloads, s->options.extents);
+	dedup_use_extent_pool(&s->machine.ids, s->options.extents);
+	dedup_use_extent_pool(&s->machine.payloads, s->options.extents);
 }
 
 static uint64_t duplicate_find(

@@ -74,7 +74,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	if (!t || !t->has_config) forget_revision(s);
 	s->machine.consumers = consumers;
 	s->machine.consumers_arg = arg;
-	if (s->group) duplicates_use_supply(s);
+	if (s->group) duplicates_use_extent_pool(s);
 	reads_forget_entries(s);
 	if (t) restore_consumers(s, buf_slice(&t->consumers.ops));
 	if (diag_fault(s->options.diag, FAULT_bug_s15_list_forgotten)) erasures_deinit(&s->machine.erasures);
@@ -440,7 +440,7 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	} else {
 		e = group_open(o->groups, o->group, &stream_group_ops, s, &s->group);
 	}
-	duplicates_use_supply(s);
+	duplicates_use_extent_pool(s);
 	if (e != OK) {
 		s->group = NULL;
 		stream_free(s);

@@ -296,13 +296,16 @@ async def test_remembering_payloads_costs_at_most_a_tenth_of_the_rate(make_serve
     assert without / with_stage >= 0.9
 
 
-async def publish_until_acknowledged(js, number):
+async def publish_until_acknowledged(js, payload):
+    """A number stands for a payload of 30,000 bytes."""
+    data = payload if isinstance(payload, bytes) else b"%030000d" % payload
+
     async def attempt():
         try:
-            return await verdict(js, b"%030000d" % number)
+            return await verdict(js, data)
         except (*RETRIED, ServiceUnavailableError):
             return None
-    return await harness.eventually(attempt, bool, f"a PubAck for payload {number}", seconds=90)
+    return await harness.eventually(attempt, bool, f"a PubAck for the payload that ends in {data[-8:]}", seconds=90)
 
 
 async def test_every_replica_knows_the_payloads_also_after_an_install(make_server, connect):
@@ -322,6 +325,28 @@ async def test_every_replica_knows_the_payloads_also_after_an_install(make_serve
         assert (await publish_until_acknowledged(js, new))[0] == new
         for number in (1, 100, *range(198, new + 1)):
             assert await publish_until_acknowledged(js, number) == (number, True)
+
+
+@pytest.mark.timeout(600)
+async def test_a_large_window_is_installed_and_survives_the_crash_of_its_leader(make_server, connect):
+    """Above 256,000 entries a window lies in extents."""
+    three = Nodes(make_server, journal="slot_size: 4MB, slot_count: 4").start()
+    nc = await connect(three[1])
+    await add_stream(nc, num_replicas=3)
+    await lead_at(nc, "n0")
+    three[2].kill()
+    wipe(three[2])
+    chance = random.Random(1)
+    stored = Publisher(three[0]).check(with_duplicates(chance, 0, 320_000), 0)
+    three.ready([three[2].start()])
+    await all_current(nc)
+    assert varz(three[2])["counters"]["raft_installs"] > 0
+    three[0].kill()
+    assert await publish_until_acknowledged(nc.jetstream(timeout=5), b"%0128d" % stored) == (stored, True)
+    for name in ("n2", "n1"):
+        await lead_at(nc, name)
+        assert await publish_until_acknowledged(nc.jetstream(timeout=5), b"%0128d" % 1) == (1, True)
+        stored = Publisher(three[name]).check(with_duplicates(chance, stored, 20_000) + chance.sample(range(1, stored + 1), 10_000), stored)
 
 
 def test_the_command_line_sets_the_window_and_sends_equal_payloads_to_one_partition(run):

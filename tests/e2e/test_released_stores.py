@@ -4,6 +4,7 @@
     build/venv/bin/python tests/e2e/test_released_stores.py PATH/TO/thebes tests/e2e/stores/COMMIT.tar.xz
 """
 import asyncio
+import re
 import subprocess
 import sys
 import tarfile
@@ -109,7 +110,8 @@ async def test_store_opens_with_all_messages_and_positions(archive, make_server,
         assert server.stop() == 0
         server.start()
     assert server.log_text().count("format level 1 becomes 2") == (LEVELS[archive.name] == 1)
-    assert "has format level 4" not in server.log_text()
+    assert not re.search(r"has format level \d+ now", server.log_text())
+    assert all(int(level) <= max(2, LEVELS[archive.name]) for level in re.findall(r"has format level (\d+)", server.log_text()))
     assert "[ERR]" not in server.log_text() and "[WRN]" not in server.log_text()
 
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* extent — 2 MiB of zeroed memory, in one huge page if the system has one. For large tables that are read at random: with
- * small pages, finding the page costs as much as reading from it. The loop takes its extents from an extent_supply. */
+ * small pages, finding the page costs as much as reading from it. The loop takes its extents from an extent_pool. */
 #ifndef THEBES_BASE_EXTENT_H
 #define THEBES_BASE_EXTENT_H
 

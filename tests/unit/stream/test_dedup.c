@@ -173,6 +173,29 @@ static void refused_fingerprint_takes_one_slot_however_often_it_returns(void **s
 	dedup_deinit(&d);
 }
 
+/* A full disk refuses batches that end in other blocks and slabs than they began in. */
+static void large_window_takes_back_across_blocks_and_slabs(void **state)
+{
+	enum { STORED = 420 * 1000, STEP = 700, REFUSED = 2500 };
+	struct dedup d;
+	(void)state;
+	dedup_init(&d, 'p', 1);
+	for (uint64_t seq = 1; seq <= STORED; seq++) {
+		dedup_add(&d, (struct fingerprint) { seq, 1 }, seq, 10);
+		if (seq % STEP || seq < STORED / 2) continue;
+		for (uint64_t i = 1; i <= REFUSED; i++)
+			dedup_inflight_add(&d, (struct fingerprint) { i, 2 }, seq + i, 10);
+		assert_int_equal(dedup_find(&d, (struct fingerprint) { REFUSED, 2 }, 0), seq + REFUSED);
+		dedup_inflight_take_back(&d, seq);
+		assert_int_equal(dedup_find(&d, (struct fingerprint) { 1, 2 }, 0), 0);
+		assert_int_equal(d.count, seq);
+	}
+	assert_true(dedup_block_at(&d, dedup_newest_block(&d))->is_in_slab);
+	for (uint64_t seq = 1; seq <= STORED; seq++)
+		assert_int_equal(dedup_find(&d, (struct fingerprint) { seq, 1 }, 0), seq);
+	dedup_deinit(&d);
+}
+
 /* These have the same bits in the bloom filter and the same slot. */
 static void false_positive_of_the_filter_is_no_duplicate(void **state)
 {
@@ -299,6 +322,7 @@ int main(void)
 		cmocka_unit_test(large_window_finds_all_its_entries_while_it_moves),
 		cmocka_unit_test(repeated_fingerprint_takes_one_slot),
 		cmocka_unit_test(refused_fingerprint_takes_one_slot_however_often_it_returns),
+		cmocka_unit_test(large_window_takes_back_across_blocks_and_slabs),
 		cmocka_unit_test(false_positive_of_the_filter_is_no_duplicate),
 		cmocka_unit_test(lost_messages_are_forgotten),
 		cmocka_unit_test(blocks_are_restored_only_in_order),

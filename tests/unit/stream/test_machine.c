@@ -310,7 +310,7 @@ static unsigned capture_slowly(struct history *h)
 {
 	struct state_batch batch = { 0 };
 	unsigned slices = 0;
-	machine_capture(&h->m, &batch, false, LOG_FORMAT_LEVEL - (unsigned)below(h, 2));
+	machine_capture(&h->m, &batch, false, DEDUP_RUNS_FORMAT_LEVEL - (unsigned)below(h, 2));
 	h->is_capturing = true;
 	for (bool is_whole = false; !is_whole; slices++) {
 		uint64_t work = below(h, 1500);
@@ -319,7 +319,7 @@ static unsigned capture_slowly(struct history *h)
 		if (is_whole || below(h, 100)) continue;
 		state_batch_deinit(&batch);
 		catch_up(h);
-		machine_capture(&h->m, &batch, false, LOG_FORMAT_LEVEL - (unsigned)below(h, 2));
+		machine_capture(&h->m, &batch, false, DEDUP_RUNS_FORMAT_LEVEL - (unsigned)below(h, 2));
 		h->is_capturing = true;
 	}
 	store_take(&h->store, &batch);

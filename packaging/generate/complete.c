@@ -38,7 +38,7 @@ static void option_print(struct buf *out, const struct command *c, const struct 
 {
 	struct item item = { .value = value_of(d->value), .value_name = d->value, .help = d->help };
 	struct buf names = { 0 }, words = { 0 };
-	item.is_repeated = d->kind == LIST;
+	item.is_repeated = d->kind == LIST || d->kind == ITEMS;
 	if (d->letter) buf_printf(&names, "-%c ", d->letter);
 	buf_printf(&names, "--%s", d->name);
 	if (d->kind == WORD) {
@@ -70,9 +70,10 @@ static void items_print(struct buf *out, const struct command *c, item_fn *print
 	size_t count;
 	const struct conf_flag *flags = conf_flags(&count);
 	for (size_t i = 0; i < count && is_server(c); i++) flag_print(out, c, &flags[i], print);
-	for (size_t i = 0; i < OPTION_COUNT; i++)
-		if (cli_options[i].uses != UINT64_MAX && (cli_options[i].uses & c->bit))
-			option_print(out, c, &cli_options[i], print);
+	for (size_t i = 0; i < OPTION_COUNT; i++) {
+		const struct option d = cli_option_of_command(i, c->bit);
+		if (d.uses != UINT64_MAX && (d.uses & c->bit)) option_print(out, c, &d, print);
+	}
 	for (size_t i = 0; i < OPTION_COUNT && c->run; i++)
 		if (cli_options[i].uses == UINT64_MAX && (c->connects || i == OPTION_json || i == OPTION_help))
 			option_print(out, c, &cli_options[i], print);

@@ -24,9 +24,10 @@ static void print_option(struct buf *out, const struct option *d)
 
 static void print_options(struct buf *out, uint64_t bits, bool common)
 {
-	for (size_t i = 0; i < OPTION_COUNT; i++)
-		if ((cli_options[i].uses == UINT64_MAX) == common && (cli_options[i].uses & bits))
-			print_option(out, &cli_options[i]);
+	for (size_t i = 0; i < OPTION_COUNT; i++) {
+		const struct option d = cli_option_of_command(i, bits);
+		if ((d.uses == UINT64_MAX) == common && (d.uses & bits)) print_option(out, &d);
+	}
 }
 
 static void print_command(struct buf *out, const struct command *c)

@@ -95,6 +95,7 @@ static json_t *api_parse_reply(const struct wire_op *op, struct slice subject, s
 		struct buf reason = { 0 };
 		api_reason(&reason, error);
 		failure->code = (unsigned)reply_number(error, "err_code");
+		failure->later_partition = (unsigned)reply_number(reply, "later_partition");
 		(void)snprintf(failure->text, sizeof failure->text, "the server refuses: %s", buf_str(&reason));
 		buf_deinit(&reason);
 	} else {

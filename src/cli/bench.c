@@ -56,7 +56,7 @@ int cli_bench_core(struct nats_conn *conn, const struct options *o)
 	enum { STEP = 1000 };
 	uint64_t *latency = mem_alloc((o->msgs / STEP + 1) * sizeof *latency), samples = 0;
 	uint8_t *payload = mem_zalloc(o->size + 1);
-	(void)snprintf(subject, sizeof subject, "bench.%s", conn->inbox + 7);
+	(void)snprintf(subject, sizeof subject, "bench.%s", conn->id);
 	bool good = nats_conn_open(&sub, o);
 	if (!good) (void)cli_fail_conn(o, &sub);
 	if (good) {
@@ -97,7 +97,7 @@ int cli_bench_core(struct nats_conn *conn, const struct options *o)
 
 static void lane_send(struct lane *a, const struct options *o, struct slice subject, struct slice payload)
 {
-	char reply[64];
+	char reply[INBOX_SUBJECT_BYTES];
 	while (a->sent < a->wanted && a->sent - a->acked < o->window) {
 		int n = snprintf(reply, sizeof reply, "%s.b.%llu", a->conn.inbox, (unsigned long long)a->sent);
 		a->sent_ns[a->sent % o->window] = clock_ns();
@@ -155,13 +155,13 @@ int cli_bench_station(struct nats_conn *conn, const struct options *o)
 	struct lane *lanes = mem_zalloc(n * sizeof *lanes);
 	uint64_t *latency = mem_alloc((o->msgs + 1) * sizeof *latency), count = 0, errors = 0;
 	uint8_t *payload = mem_zalloc(o->size + 1);
-	(void)snprintf(stream, sizeof stream, "bench-%s", conn->inbox + 7);
+	(void)snprintf(stream, sizeof stream, "bench-%s", conn->id);
 	(void)snprintf(subject, sizeof subject, "STREAM.CREATE.%s", stream);
 	json_t *body = json_pack("{s:s,s:[s]}", "name", stream, "subjects", stream),
 	       *made = api_request(conn, o, subject, body, 0, NULL);
 	bool good = made != NULL;
 	for (unsigned i = 0; i < n && good; i++) {
-		char pattern[64];
+		char pattern[INBOX_SUBJECT_BYTES];
 		lanes[i].conn.channel.fd = -1;
 		good = nats_conn_open(&lanes[i].conn, o);
 		if (!good) {

@@ -117,6 +117,7 @@ static bool option_parse(struct options *o, const struct option *d, const char *
 	struct texts *list = at;
 	switch (d->kind) {
 	case FLAG: *(bool *)at = true; return true;
+	case ITEMS:
 	case TEXT: *(const char **)at = text; return true;
 	case WORD: *(const char **)at = text; return is_word_of(d->value, slice_of_str(text));
 	case LIST:
@@ -173,6 +174,40 @@ static bool options_set_defaults(struct options *o)
 
 /* ---- the command line ---- */
 
+/* The values of each option, for those that are given more than once. */
+struct repeats {
+	struct buf joined[OPTION_COUNT]; /* by commas */
+	const char *last[OPTION_COUNT];  /* borrowed from argv */
+	bool differ[OPTION_COUNT];
+};
+
+/* A later server is tried first, so that it takes precedence over one in a shell alias. */
+static void repeats_add(struct repeats *r, size_t option, const char *value)
+{
+	struct buf joined = { 0 };
+	const char *before = buf_str(&r->joined[option]), *comma = *before && *value ? "," : "";
+	bool is_reversed = option == OPTION_server;
+	buf_printf(&joined, "%s%s%s", is_reversed ? value : before, comma, is_reversed ? before : value);
+	buf_deinit(&r->joined[option]);
+	r->joined[option] = joined;
+	r->differ[option] |= r->last[option] && strcmp(r->last[option], value) != 0;
+	r->last[option] = value;
+}
+
+/* Lists add up. Of other options the last value applies: silently for those of every command, which aliases set. */
+static void repeats_apply(struct repeats *r, struct options *o, const struct command *c)
+{
+	for (size_t i = 0; i < OPTION_COUNT; i++) {
+		const struct option d = cli_option_of_command(i, c->bit);
+		if (!r->differ[i] || d.kind == LIST) continue;
+		if (d.kind == ITEMS)
+			*(const char **)((char *)o + d.offset) = buf_str(&r->joined[i]);
+		else if (d.uses != UINT64_MAX)
+			cli_warn(o, "option --%s takes one value: only the last one, \"%s\", is used", d.name,
+				r->last[i]);
+	}
+}
+
 /* Finds the option for "--name", "--name=value", "-n", "-nvalue"; *value is NULL if it is not part of the word. */
 static const struct option *find_option(const char *arg, const char **value)
 {
@@ -201,7 +236,7 @@ static bool unknown_option(const struct options *o, const char *arg)
 	return false;
 }
 
-static bool option_take_arg(struct options *o, int argc, char **argv, int *at)
+static bool option_take_arg(struct options *o, struct repeats *repeats, int argc, char **argv, int *at)
 {
 	const char *value;
 	const struct option *d = find_option(argv[*at], &value);
@@ -218,10 +253,11 @@ static bool option_take_arg(struct options *o, int argc, char **argv, int *at)
 		return false;
 	}
 	o->given[d - cli_options] = true;
+	if (value) repeats_add(repeats, (size_t)(d - cli_options), value);
 	return option_set(o, d, value, "option --", d->name);
 }
 
-static bool options_parse(struct options *o, int argc, char **argv)
+static bool options_parse(struct options *o, struct repeats *repeats, int argc, char **argv)
 {
 	bool only_args = false;
 	for (int at = 1; at < argc; at++) {
@@ -229,7 +265,7 @@ static bool options_parse(struct options *o, int argc, char **argv)
 		if (!only_args && strcmp(arg, "--") == 0) {
 			only_args = true;
 		} else if (!only_args && arg[0] == '-' && arg[1] != '\0') {
-			if (!option_take_arg(o, argc, argv, &at)) return false;
+			if (!option_take_arg(o, repeats, argc, argv, &at)) return false;
 		} else if (o->arg_count == COUNT_OF(o->args)) {
 			(void)cli_usage_error(
 				o, "too many arguments: give at most 1,000 ids, for instance with `xargs -n 1000`");
@@ -347,19 +383,43 @@ static void keep_standard_files(void)
 	}
 }
 
+/* Returns false after an error message. */
+static bool inbox_prefix_check(const struct options *o)
+{
+	struct slice prefix = slice_of_str(o->inbox_prefix);
+	if (prefix.n <= INBOX_PREFIX_BYTES_MAX && subject_is_literal(prefix)) return true;
+	(void)cli_usage_error(o, "--inbox-prefix: \"%s\" is not a subject of at most %d bytes without wildcards",
+		o->inbox_prefix, INBOX_PREFIX_BYTES_MAX);
+	return false;
+}
+
+static int command_line_run(struct options *o, struct repeats *repeats, int argc, char **argv)
+{
+	if (!options_parse(o, repeats, argc, argv)) return EXIT_USAGE;
+	bool is_help = o->arg_count > 0 && strcmp(o->args[0], "help") == 0;
+	if (is_help || o->help) return help_print(o, stdout, o->args + is_help, o->arg_count - is_help);
+	if (o->arg_count == 0) {
+		(void)help_print(o, stderr, NULL, 0);
+		return EXIT_USAGE;
+	}
+	const struct command *c = find_command(o);
+	if (!c) return unknown_command(o);
+	if (!arguments_fit(o, c) || !options_set_defaults(o) || !inbox_prefix_check(o)) return EXIT_USAGE;
+	repeats_apply(repeats, o, c);
+	return command_run(c, o);
+}
+
 int cli_main(int argc, char **argv)
 {
 	keep_standard_files();
-	struct options o = { .json = has_json_flag(argc, argv) };
-	if (!options_parse(&o, argc, argv)) return EXIT_USAGE;
-	bool is_help = o.arg_count > 0 && strcmp(o.args[0], "help") == 0;
-	if (is_help || o.help) return help_print(&o, stdout, o.args + is_help, o.arg_count - is_help);
-	if (o.arg_count == 0) {
-		(void)help_print(&o, stderr, NULL, 0);
-		return EXIT_USAGE;
-	}
-	const struct command *c = find_command(&o);
-	if (!c) return unknown_command(&o);
-	if (!arguments_fit(&o, c) || !options_set_defaults(&o)) return EXIT_USAGE;
-	return raise_signal(command_run(c, &o));
+	struct options o = { .json = has_json_flag(argc, argv), .is_terminal = isatty(STDOUT_FILENO) };
+	struct repeats repeats = { 0 };
+	struct terminal out, err;
+	terminal_open(&out, &stdout, o.json);
+	terminal_open(&err, &stderr, o.json);
+	int code = command_line_run(&o, &repeats, argc, argv);
+	terminal_close(&err);
+	terminal_close(&out);
+	for (size_t i = 0; i < OPTION_COUNT; i++) buf_deinit(&repeats.joined[i]);
+	return raise_signal(code);
 }

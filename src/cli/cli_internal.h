@@ -20,6 +20,7 @@ struct texts { /* borrowed from argv */
 #define CLI_FLAG bool
 #define CLI_TEXT const char *
 #define CLI_WORD const char *
+#define CLI_ITEMS const char *
 #define CLI_LIST struct texts
 #define CLI_NUMBER uint64_t
 #define CLI_SIZE uint64_t
@@ -50,6 +51,7 @@ struct options {
 #undef OPTION
 	const char *args[1024]; /* arguments without options; borrowed from argv */
 	unsigned arg_count;
+	bool is_terminal;         /* standard output is one */
 	bool given[OPTION_COUNT]; /* by OPTION_*: set on the command line, not by the environment */
 };
 static inline bool option_is_given(const struct options *o, unsigned option) { return o->given[option]; }
@@ -104,6 +106,10 @@ void secure_explain(struct ssl_st *ssl, const char *host, char *why);
 
 /* ---- nats_conn.c: a NATS client ---- */
 
+enum {
+	INBOX_PREFIX_BYTES_MAX = 64,
+	INBOX_SUBJECT_BYTES = INBOX_PREFIX_BYTES_MAX + 96, /* for nats_conn.inbox and the tokens that a command adds */
+};
 struct nats_conn {
 	struct channel channel;
 	struct buf in, out;
@@ -111,7 +117,8 @@ struct nats_conn {
 	struct wire_parser parser;
 	struct wire_info info;
 	uint64_t timeout_ns;
-	char inbox[32]; /* _INBOX.<random> */
+	char id[17];                             /* random */
+	char inbox[INBOX_PREFIX_BYTES_MAX + 18]; /* <--inbox-prefix>.<id> */
 	uint64_t sid_next, request_next;
 	bool requests_open, is_broken;
 	bool is_denied;      /* the last error is a refused login or a missing permission */
@@ -173,7 +180,7 @@ void cluster_pause(struct nats_conn *conn); /* between two requests for progress
 
 /* ---- table.c: the rows of commands.def and options.def ---- */
 
-enum kind { FLAG, TEXT, WORD, LIST, NUMBER, SIZE, TIME };
+enum kind { FLAG, TEXT, WORD, LIST, ITEMS, NUMBER, SIZE, TIME };
 struct option {
 	const char *name;
 	char letter;
@@ -192,6 +199,8 @@ struct command {
 	uint64_t bit; /* 0: handled in main.c */
 };
 extern const struct option cli_options[OPTION_COUNT];
+/* Returns the row of OPTION_* with the kind, help and default that it has for the command. */
+struct option cli_option_of_command(size_t option, uint64_t command_bit);
 extern const struct command cli_commands[];
 extern const size_t cli_command_count;
 /* Descriptions of the kinds of values, for messages. */
@@ -221,7 +230,8 @@ enum {
 	API_CONFIG_CHANGED = 15000,
 };
 struct api_failure {
-	unsigned code; /* 0: none; API_*, or another err_code of the server */
+	unsigned code;            /* 0: none; API_*, or another err_code of the server */
+	unsigned later_partition; /* with API_STREAM_NOT_FOUND: the station's next partition that exists; 0: none */
 	char text[2 * WHY_BYTES];
 };
 /* Makes an update fail with API_CONFIG_CHANGED unless `expected` (borrowed) is still the configuration. Other servers
@@ -272,6 +282,7 @@ struct station_found {
 	char **streams; /* owned, also each string */
 	json_t *infos;  /* owned: an array with the information of each stream */
 	unsigned count;
+	unsigned missing;   /* the first partition that is missing before an existing one; 0: none */
 	bool is_station;    /* else a single stream, created through the JetStream API */
 	char *name;         /* owned: the name of the station or stream on the server */
 	char *label, *word; /* owned: "station orders" or "stream ORDERS"; the name as a word of a shell command */
@@ -291,6 +302,23 @@ bool name_is_token(const char *name); /* a possible name of a stream or consumer
 unsigned stream_partition_number(const char *stream); /* 0 for a stream that is no partition */
 /* Returns true for a stream with retention ack and without groups: it drops every message. */
 bool stream_keeps_nothing(json_t *info);
+
+/* ---- terminal.c: shows control characters as text ---- */
+
+/* Replaces stdout or stderr by a stream that escapes control characters, if it is a terminal. */
+struct terminal {
+	FILE **stream, *original; /* borrowed; NULL: it is no terminal */
+	int fd;
+	bool is_json;
+	struct buf held; /* the start of a character whose other bytes follow */
+};
+void terminal_open(struct terminal *t, FILE **stream, bool is_json);
+void terminal_close(struct terminal *t);
+/* Appends the text with \xNN, in JSON \u00NN, for invalid UTF-8 and for control characters other than tabs and line
+ * ends. Returns the number of bytes taken: with `has_more`, an incomplete character at the end is left. */
+size_t terminal_escape(struct buf *to, struct slice text, bool is_json, bool has_more);
+/* Clears the current line of standard error, which is a terminal, and writes the text there. */
+void terminal_replace_line(struct slice text);
 
 /* ---- output.c: payloads to standard output, and signals ---- */
 

@@ -55,14 +55,16 @@ static void on_connection_lost(struct consume_run *t, const char *reason)
  * inbox, because it has no subscriber. */
 static uint64_t inbox_subscribe(struct consume_run *t)
 {
-	char pattern[80];
+	char pattern[INBOX_SUBJECT_BYTES];
 	(void)snprintf(pattern, sizeof pattern, "%s.%llu.*", t->conn->inbox, (unsigned long long)t->conn->sid_next);
 	return nats_conn_subscribe(t->conn, slice_of_str(pattern), SLICE_NULL);
 }
 
-static struct slice inbox_subject(const struct consume_run *t, char text[80], uint64_t sid, uint64_t number)
+static struct slice inbox_subject(
+	const struct consume_run *t, char text[INBOX_SUBJECT_BYTES], uint64_t sid, uint64_t number)
 {
-	int n = snprintf(text, 80, "%s.%llu.%llu", t->conn->inbox, (unsigned long long)sid, (unsigned long long)number);
+	int n = snprintf(text, INBOX_SUBJECT_BYTES, "%s.%llu.%llu", t->conn->inbox, (unsigned long long)sid,
+		(unsigned long long)number);
 	return slice_of(text, (size_t)n);
 }
 
@@ -91,7 +93,7 @@ static void pull_open(struct consume_run *t, unsigned index, bool waits)
 	struct partition *p = &t->parts[index];
 	const struct group_partition *consumer = &t->group.parts[index];
 	struct buf subject = { 0 };
-	char body[96], inbox[80];
+	char body[96], inbox[INBOX_SUBJECT_BYTES];
 	uint64_t batch = u64_min(p->batch, p->batch_max);
 	if (t->o->count) batch = u64_min(batch, t->o->count - t->taken_count); /* a surplus is returned with a NAK */
 	int n = waits ? snprintf(body, sizeof body, "{\"batch\":%llu,\"expires\":%llu%s}", (unsigned long long)batch,
@@ -194,7 +196,7 @@ static void on_pong(struct consume_run *t)
 
 static void on_status(struct consume_run *t, struct partition *p, const struct wire_op *op, unsigned status)
 {
-	char inbox[80];
+	char inbox[INBOX_SUBJECT_BYTES];
 	struct slice text = SLICE_NULL;
 	(void)header_status(op->header, &text);
 	bool is_current = p->pull && slice_eq(op->subject, inbox_subject(t, inbox, p->sid, p->pull));
@@ -226,7 +228,7 @@ void consume_reply(struct consume_run *t, struct slice reply, const char *verb)
 void consume_ack(struct consume_run *t, unsigned part, struct slice reply, uint64_t seq)
 {
 	struct partition *p = &t->parts[part];
-	char inbox[80];
+	char inbox[INBOX_SUBJECT_BYTES];
 	if (!p->has_gap) p->resume_seq = u64_max(p->resume_seq, seq + 1);
 	if ((t->o->no_ack && !t->is_temporary) || reply.n == 0) return;
 	nats_conn_publish(t->conn, reply, inbox_subject(t, inbox, t->ack_sid, 0), SLICE_NULL, SLICE("+ACK"));
@@ -460,6 +462,9 @@ int cli_consume(struct nats_conn *conn, const struct options *o)
 		t.parts = mem_zalloc(t.count * sizeof *t.parts);
 		code = consume_run(&t);
 	}
+	if (code == EXIT_DONE && t.group.station.missing)
+		code = cli_fail(o, "%s was read without its missing partition %u", t.group.station.label,
+			t.group.station.missing);
 	json_decref(t.exec.failed);
 	mem_free(t.parts);
 	buf_deinit(&t.line);

@@ -53,7 +53,7 @@ static void held_free(struct held_message *m)
 static void held_print(struct buf *to, const struct consume_run *t, const struct held_message *m)
 {
 	buf_printf(to, "message %llu of ", (unsigned long long)m->delivery.seq);
-	if (t->count > 1) buf_printf(to, "partition %u of ", m->part + 1);
+	if (t->count > 1) buf_printf(to, "partition %u of ", stream_partition_number(t->group.parts[m->part].stream));
 	buf_append_str(to, t->group.station.label);
 }
 

@@ -52,8 +52,7 @@ static json_t *temporary_create(struct join *j, unsigned part)
 	struct api_failure ignored;
 	struct position resume = { .kind = POSITION_SEQUENCE, .seq = t->parts[part].resume_seq };
 	char name[64];
-	(void)snprintf(name, sizeof name, "_reader-%s-%llu", strchr(t->conn->inbox, '.') + 1,
-		(unsigned long long)t->conn->request_next);
+	(void)snprintf(name, sizeof name, "_reader-%s-%llu", t->conn->id, (unsigned long long)t->conn->request_next);
 	json_t *config = consumer_group_defaults();
 	position_apply(j->is_first ? &t->position : &resume, config);
 	reply_set(config, "name", json_string(name));

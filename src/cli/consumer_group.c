@@ -210,7 +210,8 @@ bool consumer_group_check_position(const struct consumer_group *g, const struct 
 				"messages: each partition has its own sequences, so use --since, or name one partition "
 				"as "
 				"'%s'",
-				i + 1, g->station.label, last, g->name, g->parts[i].stream);
+				stream_partition_number(g->parts[i].stream), g->station.label, last, g->name,
+				g->parts[i].stream);
 		return false;
 	}
 	return true;

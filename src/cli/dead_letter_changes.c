@@ -78,7 +78,7 @@ static void dls_job_show_progress(const struct options *o, json_t *job /* NULL c
 	struct buf text = { 0 };
 	if (o->json || !isatty(STDERR_FILENO)) return;
 	if (job) dls_job_print(&text, job);
-	(void)fprintf(stderr, "\r\033[K%s", buf_str(&text));
+	terminal_replace_line(buf_slice(&text));
 	buf_deinit(&text);
 }
 

@@ -45,19 +45,28 @@ static void drop_streams(struct station_found *f)
 	(void)json_array_clear(f->infos);
 }
 
-/* Adds the partitions of station NAME. Returns like has_stream. */
+/* Adds the partitions of station NAME, also those behind a missing one. Returns like has_stream. */
 static int find_partitions(struct station_found *f, struct nats_conn *conn, const struct options *o, const char *name)
 {
-	int there = station_name_problem(slice_of_str(name)) ? 0 : 1;
-	for (unsigned partition = 1; partition <= STATION_PARTITIONS_MAX && there == 1; partition++) {
-		struct buf stream = { 0 };
-		json_t *info;
+	struct api_failure failure = { 0 };
+	struct buf stream = { 0 };
+	if (station_name_problem(slice_of_str(name))) return 0;
+	for (unsigned partition = 1; partition <= STATION_PARTITIONS_MAX; partition++) {
+		buf_clear(&stream);
 		station_name_internal(&stream, slice_of_str(name), partition);
-		there = has_stream(conn, o, buf_str(&stream), &info);
-		if (there == 1) add_stream(f, buf_str(&stream), info);
-		buf_deinit(&stream);
+		json_t *info = api_try(conn, o, NULL, &failure, "STREAM.INFO.%s", buf_str(&stream));
+		if (info) {
+			add_stream(f, buf_str(&stream), info);
+			continue;
+		}
+		if (failure.code != API_STREAM_NOT_FOUND || failure.later_partition <= partition) break;
+		if (!f->missing) f->missing = partition;
+		partition = failure.later_partition - 1;
 	}
-	return there < 0 ? -1 : f->count > 0;
+	buf_deinit(&stream);
+	if (!failure.code || failure.code == API_STREAM_NOT_FOUND) return f->count > 0;
+	(void)cli_fail(o, "%s", failure.text);
+	return -1;
 }
 
 /* Returns true if NAME is in lower case, the form in which stations are shown. */
@@ -99,6 +108,7 @@ static bool station_lookup(
 		return false;
 	}
 	if (is_stream) {
+		f->missing = 0;
 		drop_streams(f);
 		add_stream(f, name, info);
 	}
@@ -140,6 +150,12 @@ bool station_find(struct station_found *f, struct nats_conn *conn, const struct 
 		station_found_describe(f, o);
 	else
 		drop_streams(f);
+	if (good && f->missing)
+		cli_warn(o,
+			"partition %u of %s is missing: restore it from a backup, or create it empty with `thebes "
+			"station "
+			"add %s --partitions %u`",
+			f->missing, f->label, f->word, stream_partition_number(f->streams[f->count - 1]));
 	return good;
 }
 

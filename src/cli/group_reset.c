@@ -20,7 +20,7 @@ struct reset {
 	struct position position;
 	struct buf options; /* those that repeat this reset */
 	json_t *configs;    /* owned: the new configuration for each partition */
-	char inbox[48];
+	char inbox[INBOX_SUBJECT_BYTES];
 	struct api_failure failure;
 };
 

@@ -51,11 +51,11 @@ static void print_options(FILE *to, uint64_t bits, bool common)
 {
 	bool any = false;
 	for (size_t i = 0; i < OPTION_COUNT; i++) {
-		const struct option *d = &cli_options[i];
-		if ((d->uses == UINT64_MAX) != common || !(d->uses & bits)) continue;
+		const struct option d = cli_option_of_command(i, bits);
+		if ((d.uses == UINT64_MAX) != common || !(d.uses & bits)) continue;
 		if (!any) (void)fprintf(to, common ? "\nOptions of every command\n" : "\nOptions\n");
 		any = true;
-		print_option(to, d);
+		print_option(to, &d);
 	}
 }
 

@@ -142,9 +142,20 @@ static enum nats_next next_op(struct nats_conn *conn, uint64_t until_ns, struct 
 
 static void explain_refusal(struct nats_conn *conn, struct slice text)
 {
-	static const struct slice violation = SLICE("Permissions Violation");
+	static const struct slice violation = SLICE("Permissions Violation"), missing = SLICE("\" (missing right: ");
 	bool is_permission = text.n >= violation.n && slice_eq_nocase(slice_first(text, violation.n), violation);
 	conn->is_denied = is_permission;
+	/* Thebes names the right of a user with rights on stations, who did not choose the subject. */
+	const uint8_t *right = is_permission ? memmem(text.p, text.n, missing.p, missing.n) : NULL;
+	if (right) {
+		struct slice name = slice_from(text, (size_t)(right - text.p) + missing.n);
+		ptrdiff_t end = slice_find(name, ')');
+		(void)snprintf(conn->why, sizeof conn->why,
+			"the server refuses: Permissions Violation: this user lacks the right to %.*s (--user selects "
+			"another user)",
+			SLICE_FMT(slice_first(name, end < 0 ? 0 : (size_t)end)));
+		return;
+	}
 	(void)snprintf(conn->why, sizeof conn->why, "the server refuses: %.*s%s", SLICE_FMT(slice_first(text, 300)),
 		is_permission ? " (this user lacks the permission; --user selects another user)" : "");
 }
@@ -295,7 +306,8 @@ static bool try_target(struct nats_conn *conn, const struct options *o, const st
 		.control_line_max = 1 << 20,
 		.payload_max = UINT32_MAX };
 	if (getrandom(&random, sizeof random, 0) != (ssize_t)sizeof random) random = clock_ns();
-	(void)snprintf(conn->inbox, sizeof conn->inbox, "_INBOX.%016llx", (unsigned long long)random);
+	(void)snprintf(conn->id, sizeof conn->id, "%016llx", (unsigned long long)random);
+	(void)snprintf(conn->inbox, sizeof conn->inbox, "%s.%016llx", o->inbox_prefix, (unsigned long long)random);
 	return channel_dial(&conn->channel, t, until, conn->why) && nats_conn_login(conn, o, t, until);
 }
 
@@ -385,7 +397,7 @@ void nats_conn_forget_error(struct nats_conn *conn)
 enum nats_next nats_conn_request(struct nats_conn *conn, struct slice subject, struct slice header,
 	struct slice payload, uint64_t timeout_ns, struct wire_op *op)
 {
-	char reply[64], pattern[40];
+	char reply[INBOX_SUBJECT_BYTES], pattern[INBOX_SUBJECT_BYTES];
 	nats_conn_forget_error(conn);
 	if (!conn->requests_open) {
 		(void)snprintf(pattern, sizeof pattern, "%s.*", conn->inbox);

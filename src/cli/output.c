@@ -36,7 +36,7 @@ bool output_is_unread(void)
 	return poll(&p, 1, 0) > 0 && (p.revents & (POLLERR | POLLHUP));
 }
 
-int output_write(const struct options *o, struct slice bytes)
+static int output_write_all(const struct options *o, struct slice bytes)
 {
 	(void)fflush(stdout);
 	while (bytes.n > 0) {
@@ -53,6 +53,16 @@ int output_write(const struct options *o, struct slice bytes)
 		if (bytes.n > 0 && stop_signal()) return EXIT_SIGNAL + stop_signal();
 	}
 	return EXIT_DONE;
+}
+
+int output_write(const struct options *o, struct slice bytes)
+{
+	if (!o->is_terminal) return output_write_all(o, bytes);
+	struct buf shown = { 0 };
+	(void)terminal_escape(&shown, bytes, o->json, false);
+	int code = output_write_all(o, buf_slice(&shown));
+	buf_deinit(&shown);
+	return code;
 }
 
 int output_json(const json_t *value)

@@ -42,8 +42,9 @@ struct producer {
 	uint64_t invalid_count;                /* lines that do not match the schema */
 	uint64_t first_refused, stored_behind; /* numbers begin with 1; messages stored after a refused one */
 	uint64_t seq_last, last_answer_ns;     /* last reply of the server, or last time without an open message */
-	char inbox[48], reason[300];           /* of the first refused message */
-	char problem[200];                     /* error that stopped the input, other than a refusal */
+	char inbox[INBOX_PREFIX_BYTES_MAX + 24];
+	char reason[300];  /* of the first refused message */
+	char problem[200]; /* error that stopped the input, other than a refusal */
 	int problem_code;
 };
 
@@ -73,6 +74,12 @@ static bool find_subjects(struct producer *p)
 {
 	struct station_found f;
 	bool good = station_find(&f, p->conn, p->o, STATION_FIND_TO_READ);
+	if (good && f.missing) {
+		good = false;
+		(void)cli_fail(p->o,
+			"nothing was stored: without partition %u, keys would choose other partitions of %s", f.missing,
+			f.label);
+	}
 	p->subjects = mem_zalloc((f.count + 1) * sizeof *p->subjects);
 	p->subject_count = f.count;
 	for (unsigned i = 0; i < f.count && good; i++) {
@@ -136,7 +143,7 @@ static unsigned choose_partition(const struct producer *p, uint64_t number, stru
 
 static void send_one(struct producer *p, struct slice payload)
 {
-	char reply[80];
+	char reply[INBOX_SUBJECT_BYTES];
 	uint64_t number = ++p->sent;
 	struct sent_msg *f = &p->ring[number % p->window];
 	struct buf *subject = &p->subjects[choose_partition(p, number, payload)];
@@ -395,7 +402,7 @@ int cli_produce(struct nats_conn *conn, const struct options *o)
 	int code = choose_source(&p);
 	if (code == EXIT_DONE && !input_header(o, &p.header, 1)) code = EXIT_USAGE;
 	if (code == EXIT_DONE) {
-		char pattern[64];
+		char pattern[INBOX_SUBJECT_BYTES];
 		code = EXIT_FAILED;
 		p.ring = mem_zalloc(p.window * sizeof *p.ring);
 		(void)snprintf(p.inbox, sizeof p.inbox, "%s.p", conn->inbox);

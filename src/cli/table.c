@@ -25,10 +25,36 @@ const struct command cli_commands[] = {
 };
 const size_t cli_command_count = COUNT_OF(cli_commands);
 
+struct option cli_option_of_command(size_t option, uint64_t command_bit)
+{
+	static const struct {
+		size_t option;
+		uint64_t uses;
+		enum kind kind;
+		const char *value, *help;
+	} variants[] = {
+#define VARIANT(field, uses, kind, value, help) { OPTION_##field, uses, kind, value, help },
+#include "option_variants.def"
+#undef VARIANT
+	};
+	const uint64_t keep_settings = FOR(station_set) | FOR(group_set);
+	struct option d = cli_options[option];
+	if (d.uses != ANY && (command_bit & keep_settings)) d.fallback = "";
+	for (size_t i = 0; i < COUNT_OF(variants); i++) {
+		if (variants[i].option != option || !(variants[i].uses & command_bit)) continue;
+		d.kind = variants[i].kind;
+		d.value = variants[i].value;
+		d.help = variants[i].help;
+		d.fallback = "";
+	}
+	return d;
+}
+
 const char *const cli_value_descriptions[] = {
 	[FLAG] = "nothing",
 	[TEXT] = "a text",
 	[LIST] = "a text",
+	[ITEMS] = "a list, separated by commas",
 	[NUMBER] = "a number",
 	[SIZE] = "a size such as 64KiB or 1G",
 	[TIME] = "a duration such as 30s, 1h or 7d",

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `thebes user add`, `ls`, `passwd` and `rm`. A new password is never an argument, which other users could see. */
+/* `thebes user add`, `ls`, `set`, `passwd` and `rm`. A new password is never an argument, which other users could see. */
 #include "cli_internal.h"
 
 #include <errno.h>
@@ -131,15 +131,20 @@ static void user_set_list(json_t *body, const char *key, bool is_given, const ch
 	reply_set(body, key, globs);
 }
 
+static void user_set_lists(json_t *body, const struct options *o)
+{
+	user_set_list(body, "read_stations", option_is_given(o, OPTION_read), o->read);
+	user_set_list(body, "write_stations", option_is_given(o, OPTION_write), o->write);
+	user_set_list(body, "deny_read_stations", option_is_given(o, OPTION_deny_read), o->deny_read);
+	user_set_list(body, "deny_write_stations", option_is_given(o, OPTION_deny_write), o->deny_write);
+}
+
 int cli_user_add(struct nats_conn *conn, const struct options *o)
 {
 	json_t *body = user_body_with_password(conn, o);
 	if (!body) return EXIT_FAILED;
 	reply_set(body, "user_type", json_string(o->management ? "management" : "application"));
-	user_set_list(body, "read_stations", option_is_given(o, OPTION_read), o->read);
-	user_set_list(body, "write_stations", option_is_given(o, OPTION_write), o->write);
-	user_set_list(body, "deny_read_stations", option_is_given(o, OPTION_deny_read), o->deny_read);
-	user_set_list(body, "deny_write_stations", option_is_given(o, OPTION_deny_write), o->deny_write);
+	user_set_lists(body, o);
 	return user_finish(o, api_request(conn, o, "USER.ADD", body, 0, NULL), "added");
 }
 
@@ -187,9 +192,9 @@ int cli_user_rm(struct nats_conn *conn, const struct options *o)
 	return user_finish(o, reply, "removed");
 }
 
-/* ---- ls ---- */
+/* ---- ls and set ---- */
 
-static void user_show(json_t *user)
+static void user_print_rights(struct buf *to, json_t *user)
 {
 	static const struct {
 		const char *key, *word;
@@ -205,6 +210,49 @@ static void user_show(json_t *user)
 	}
 	if (!rights.n) buf_append_str(&rights, json_object_get(user, "read_stations") ? "none" : "all");
 	if (json_object_get(user, "is_overridden")) buf_append_str(&rights, " (overridden by the configuration file)");
+	buf_append_slice(to, buf_slice(&rights));
+	buf_deinit(&rights);
+}
+
+/* Prints all rights of the changed user, because those that were not given are kept. */
+static void user_show_changed(const struct options *o, json_t *user)
+{
+	struct buf rights = { 0 };
+	(void)json_object_del(user, "type");
+	(void)json_object_del(user, "success");
+	user_print_rights(&rights, user);
+	if (o->json)
+		(void)output_json(user);
+	else
+		output_line("changed %s user %s; stations: %s", reply_text(user, "user_type"), reply_text(user, "name"),
+			buf_str(&rights));
+	buf_deinit(&rights);
+}
+
+int cli_user_set(struct nats_conn *conn, const struct options *o)
+{
+	if (o->management && o->application) return cli_usage_error(o, "give --management or --application, not both");
+	json_t *body = json_object();
+	if (o->management || o->application)
+		reply_set(body, "user_type", json_string(o->management ? "management" : "application"));
+	if (o->all_stations) reply_set(body, "all_stations", json_true());
+	user_set_lists(body, o);
+	if (json_object_size(body) == 0) {
+		json_decref(body);
+		return cli_usage_error(o, "nothing to change: `thebes help user set` lists the options");
+	}
+	reply_set(body, "name", json_string(o->args[0]));
+	json_t *user = api_request(conn, o, "USER.UPDATE", body, 0, NULL);
+	if (!user) return EXIT_FAILED;
+	user_show_changed(o, user);
+	json_decref(user);
+	return EXIT_DONE;
+}
+
+static void user_show(json_t *user)
+{
+	struct buf rights = { 0 };
+	user_print_rights(&rights, user);
 	output_line("%-24s %-12s %-11.10s %s", reply_text(user, "name"), reply_text(user, "user_type"),
 		reply_text(user, "created"), buf_str(&rights));
 	buf_deinit(&rights);

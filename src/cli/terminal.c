@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A terminal executes control characters, and other clients choose subjects, headers, names and payloads. The filter
+ * lies below stdio, so that it covers the output of every command. Pipes and files get the bytes unchanged. */
+#include "cli_internal.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <unistd.h>
+
+enum { CHARACTER_INVALID = 0, CHARACTER_INCOMPLETE = -1 };
+
+/* Returns the length of the UTF-8 character at the start, or CHARACTER_*. Overlong forms and surrogates are invalid. */
+static int character_length(struct slice s)
+{
+	uint8_t lead = s.p[0];
+	if (lead < 0x80) return 1;
+	if (lead < 0xc2 || lead > 0xf4) return CHARACTER_INVALID;
+	size_t n = lead < 0xe0 ? 2 : lead < 0xf0 ? 3 : 4;
+	uint8_t low = lead == 0xe0 ? 0xa0 : lead == 0xf0 ? 0x90 : 0x80;
+	uint8_t high = lead == 0xed ? 0x9f : lead == 0xf4 ? 0x8f : 0xbf;
+	for (size_t i = 1; i < n; i++, low = 0x80, high = 0xbf) {
+		if (i == s.n) return CHARACTER_INCOMPLETE;
+		if (s.p[i] < low || s.p[i] > high) return CHARACTER_INVALID;
+	}
+	return (int)n;
+}
+
+/* The text begins with a valid character. A CR that is not part of a line end lets later text overwrite the line. */
+static bool character_is_control(struct slice s)
+{
+	uint8_t c = s.p[0];
+	if (c == '\n' || c == '\t' || slice_has_prefix(s, SLICE("\r\n"))) return false;
+	return c < 0x20 || c == 0x7f || (c == 0xc2 && s.p[1] < 0xa0);
+}
+
+size_t terminal_escape(struct buf *to, struct slice text, bool is_json, bool has_more)
+{
+	size_t at = 0;
+	while (at < text.n) {
+		struct slice rest = slice_from(text, at);
+		int length = character_length(rest);
+		if (length == CHARACTER_INCOMPLETE && has_more) break;
+		size_t n = length > 0 ? (size_t)length : 1;
+		if (length > 0 && !character_is_control(rest))
+			buf_append(to, rest.p, n);
+		else if (is_json)
+			buf_printf(to, "\\u%04x", rest.p[n - 1]);
+		else
+			for (size_t i = 0; i < n; i++) buf_printf(to, "\\x%02x", rest.p[i]);
+		at += n;
+	}
+	return at;
+}
+
+/* Returns false with errno set. */
+static bool terminal_write_all(int fd, struct slice bytes)
+{
+	while (bytes.n > 0) {
+		ssize_t n = write(fd, bytes.p, bytes.n);
+		if (n >= 0)
+			bytes = slice_from(bytes, (size_t)n);
+		else if (errno == EAGAIN) /* another process made it non-blocking */
+			(void)poll(&(struct pollfd) { .fd = fd, .events = POLLOUT }, 1, -1);
+		else if (errno != EINTR)
+			return false;
+	}
+	return true;
+}
+
+static bool terminal_flush(struct terminal *t, bool has_more)
+{
+	struct buf shown = { 0 };
+	buf_consume(&t->held, terminal_escape(&shown, buf_slice(&t->held), t->is_json, has_more));
+	bool is_written = terminal_write_all(t->fd, buf_slice(&shown));
+	buf_deinit(&shown);
+	return is_written;
+}
+
+static ssize_t terminal_on_write(void *arg, const char *bytes, size_t n)
+{
+	struct terminal *t = arg;
+	buf_append(&t->held, bytes, n);
+	return terminal_flush(t, true) ? (ssize_t)n : 0;
+}
+
+void terminal_open(struct terminal *t, FILE **stream, bool is_json)
+{
+	*t = (struct terminal) { .fd = fileno(*stream), .is_json = is_json };
+	if (!isatty(t->fd)) return;
+	FILE *filter = fopencookie(t, "w", (cookie_io_functions_t) { .write = terminal_on_write });
+	ASSERT(filter);
+	(void)setvbuf(filter, NULL, t->fd == STDERR_FILENO ? _IONBF : _IOLBF, BUFSIZ);
+	t->stream = stream;
+	t->original = *stream;
+	*stream = filter;
+}
+
+void terminal_close(struct terminal *t)
+{
+	if (!t->stream) return;
+	FILE *filter = *t->stream;
+	*t->stream = t->original;
+	(void)fclose(filter);
+	(void)terminal_flush(t, false);
+	buf_deinit(&t->held);
+}
+
+void terminal_replace_line(struct slice text)
+{
+	struct buf line = { 0 };
+	buf_append_str(&line, "\r\033[K");
+	(void)terminal_escape(&line, text, false, false);
+	(void)terminal_write_all(STDERR_FILENO, buf_slice(&line));
+	buf_deinit(&line);
+}

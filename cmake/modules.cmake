@@ -7,7 +7,7 @@ if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64")
 	# SSE4.2 (2008) for CRC-32C. No newer instructions are needed.
 	target_compile_options(thebes_warnings INTERFACE -msse4.2)
 endif()
-target_compile_definitions(thebes_warnings INTERFACE _GNU_SOURCE THEBES_VERSION="${PROJECT_VERSION}")
+target_compile_definitions(thebes_warnings INTERFACE _GNU_SOURCE THEBES_VERSION="${THEBES_VERSION}")
 if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
 	# With CMake's default flags for LTO the linker uses a single core.
 	set(CMAKE_C_COMPILE_OPTIONS_IPO -flto=auto -fno-fat-lto-objects)

@@ -23,7 +23,8 @@ install(SCRIPT packaging/install.cmake)
 
 set(CPACK_GENERATOR DEB)
 set(CPACK_PACKAGE_NAME thebes)
-set(CPACK_PACKAGE_VERSION ${PROJECT_VERSION})
+# For dpkg 0.2.0~dev precedes 0.2.0, and 0.2.0-dev would follow it.
+string(REPLACE - ~ CPACK_PACKAGE_VERSION ${THEBES_VERSION})
 set(CPACK_PACKAGE_DIRECTORY ${CMAKE_BINARY_DIR})
 set(CPACK_PACKAGING_INSTALL_PREFIX /usr)
 set(CPACK_INSTALL_PREFIX /usr)

@@ -55,6 +55,7 @@ typedef void http_problem_fn(void *to, const struct http_problem *p);
 struct http_scope { /* the objects to check; empty: all */
 	struct slice account, stream, consumer;
 	bool is_meta_only; /* only the catalogue of streams */
+	bool is_readiness; /* only what keeps this node from serving clients, or ends if one waits for it */
 };
 /* Data for the pages. The node fills it before http_open and keeps it current. All borrowed. */
 struct http_view {

@@ -69,6 +69,9 @@ bool membership_has_left(const struct membership *m);
  * call. */
 const char *membership_trouble(struct membership *m);
 const char *membership_stream_trouble(struct membership *m, const struct catalogue_stream *row);
+/* Returns true if this node's replica of the stream is behind, and will catch up without an operator or another node's
+ * return. membership_stream_trouble describes it then. */
+bool membership_stream_is_catching_up(const struct membership *m, const struct catalogue_stream *row);
 /* Appends `,"cluster":{…}` with the members as this node sees them. */
 void membership_print(struct buf *b, struct membership *m);
 

@@ -2,13 +2,13 @@
 /* health — /healthz: whether this node works. Parameters, replies and status codes are those of nats-server (spec §4).
  *
  *   accepts clients? ─> (js-server-only ends here) ─> JetStream is on?
- *     ─> (js-enabled-only ends here) ─> all streams work? */
+ *     ─> (js-enabled-only ends here) ─> all streams work? With our own parameter `ready`: no replica is catching up? */
 #include <jansson.h>
 
 #include "page.h"
 
 struct question {
-	bool is_enabled_old, is_enabled_only, is_server_only, is_meta_only, has_details;
+	bool is_enabled_old, is_enabled_only, is_server_only, is_meta_only, is_readiness, has_details;
 	struct buf account, stream, consumer; /* owned; empty: all */
 };
 
@@ -36,7 +36,7 @@ static bool question_parse(const struct http_request *q, struct question *out, s
 		bool *to;
 	} flags[] = { { "js-enabled", &out->is_enabled_old }, { "js-enabled-only", &out->is_enabled_only },
 		{ "js-server-only", &out->is_server_only }, { "js-meta-only", &out->is_meta_only },
-		{ "details", &out->has_details } };
+		{ "ready", &out->is_readiness }, { "details", &out->has_details } };
 	struct buf value = { 0 };
 	bool good = true;
 	for (size_t i = 0; good && i < COUNT_OF(flags); i++) {
@@ -143,8 +143,8 @@ static void check_health(const struct http_view *v, const struct question *q, st
 	}
 	if (q->is_enabled_only || q->is_enabled_old || !v->problems) return;
 	v->problems(v->problems_arg,
-		&(struct http_scope) {
-			buf_slice(&q->account), buf_slice(&q->stream), buf_slice(&q->consumer), q->is_meta_only },
+		&(struct http_scope) { buf_slice(&q->account), buf_slice(&q->stream), buf_slice(&q->consumer),
+			q->is_meta_only, q->is_readiness },
 		add_problem, a);
 }
 

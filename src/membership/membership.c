@@ -204,6 +204,10 @@ void membership_turn_end(struct membership *m)
 	if (!s.leading) memset(m->promised, 0, sizeof m->promised);
 	relay_lead(m->relay, CATALOGUE_GROUP, catalogue_serving_term(m, &s));
 	space_turn_end(m);
+	if (!membership_is_ready(m))
+		m->ready_ns = 0;
+	else if (!m->ready_ns)
+		m->ready_ns = io_now_ns(m->io);
 	peers_claim(m->peers, &(struct peer_claims) { .has_catalogue = has_catalogue,
 				      .is_ready = membership_is_ready(m),
 				      .is_leaving = m->is_leaving,

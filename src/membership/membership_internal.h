@@ -57,6 +57,7 @@ struct membership {
 	bool is_step_due;         /* the timer is set to fire soon */
 	uint64_t changes_seen;    /* of peers and relay */
 	uint64_t first_answer_ns; /* when a peer was up for the first time */
+	uint64_t ready_ns;        /* since when membership_is_ready holds; 0: it does not */
 	bool may_vote;
 
 	bool is_opening;   /* the loop does not run yet */

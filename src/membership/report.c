@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* report — readiness for /healthz, and the members for `thebes cluster status`. A node is ready when another one may be
- * stopped: each of its replicas has caught up and votes. */
+ * stopped: each of its replicas that can catch up has done so, and votes. */
 #include "membership_internal.h"
 
 #include "thebes/js_json.h"
+
+/* Many times the duration of an election. A stream that has no leader by then has lost the data of a majority. */
+#define ELECTION_WAIT_NS SECONDS(10)
 
 static bool status_has_voter(const struct group_status *s, uint64_t id)
 {
@@ -62,6 +65,31 @@ const char *membership_stream_trouble(struct membership *m, const struct catalog
 	buf_clear(&m->trouble);
 	buf_printf(&m->trouble, "stream %.*s %s", SLICE_FMT(row->name), trouble);
 	return buf_str(&m->trouble);
+}
+
+/* Returns true while a stream without a leader may be about to elect one, after this node has started. */
+static bool stream_awaits_election(const struct membership *m, const struct catalogue_stream *row)
+{
+	const struct catalogue_members *members = catalogue_members(m->catalogue);
+	unsigned placed = catalogue_placed_on(&row->placement), up = 0;
+	if (m->ready_ns && io_now_ns(m->io) - m->ready_ns > ELECTION_WAIT_NS) return false;
+	for (unsigned i = 0; i < members->count; i++) up += (placed >> i & 1) && member_is_up(m, members->at[i].id);
+	return 2 * up > (unsigned)__builtin_popcount(placed);
+}
+
+bool membership_stream_is_catching_up(const struct membership *m, const struct catalogue_stream *row)
+{
+	if (!membership_is_placed_here(m, row) || !replica_trouble(m, row->group, true)) return false;
+	const struct group *g = raft_group_find(m->groups, row->group);
+	struct group_status s = { 0 };
+	if (g) group_status(g, &s);
+	if (g && (s.state == GROUP_QUARANTINED || s.state == GROUP_BROKEN)) return false;
+	uint64_t leader = relay_leader(m->relay, row->group);
+	if (leader) return leader != m->self;
+	bool is_behind = !s.has_caught_up || s.in_doubt || s.installing || !status_has_voter(&s, m->self);
+	bool is_only_replica = __builtin_popcount(catalogue_placed_on(&row->placement)) == 1;
+	if (is_only_replica && g && (s.in_doubt || (s.state == GROUP_RUNNING && s.member_count == 0))) return false;
+	return is_behind && stream_awaits_election(m, row);
 }
 
 static void member_print(

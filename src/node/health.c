@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* health — problems of JetStream for /healthz: streams that are missing or read-only, and a damaged catalogue. */
+/* health — problems of JetStream for /healthz: streams that are missing or read-only, and a damaged catalogue.
+ * Readiness leaves out the problems that waiting cannot end, because they would keep clients from all other streams. */
 #include <stdio.h>
 
 #include "thebes/node.h"
@@ -58,6 +59,28 @@ static bool search_row(void *arg, const struct catalogue_stream *row)
 	return true;
 }
 
+static bool search_row_for_readiness(void *arg, const struct catalogue_stream *row)
+{
+	struct problem_search *search = arg;
+	struct membership *cluster = search->jetstream->membership;
+	if (!is_in_scope(search, row->account, row->name) || !auth_account(search->auth, row->account)) return true;
+	if (membership_stream_is_catching_up(cluster, row))
+		report_stream(search, row, membership_stream_trouble(cluster, row));
+	return true;
+}
+
+/* A single node has nothing to wait for. */
+static void report_readiness(struct problem_search *search)
+{
+	struct membership *cluster = search->jetstream->membership;
+	if (!cluster) return;
+	const char *trouble = membership_trouble(cluster);
+	if (trouble)
+		search->each(search->to, &(struct http_problem) { .kind = HTTP_PROBLEM_JETSTREAM, .text = trouble });
+	if (!search->scope->is_meta_only)
+		catalogue_each(search->jetstream->catalogue, search_row_for_readiness, search);
+}
+
 static void report_unknown(const struct problem_search *search)
 {
 	const struct http_scope *s = search->scope;
@@ -91,6 +114,10 @@ void node_problems(void *arg, const struct http_scope *scope, http_problem_fn *e
 {
 	const struct node *n = arg;
 	struct problem_search search = { &n->jetstream, &n->auth, scope, each, to, false, false, false };
+	if (scope->is_readiness) {
+		report_readiness(&search);
+		return;
+	}
 	const char *doubt = catalogue_doubt(n->jetstream.catalogue);
 	if (!doubt && n->jetstream.membership) doubt = membership_trouble(n->jetstream.membership);
 	if (doubt) each(to, &(struct http_problem) { .kind = HTTP_PROBLEM_JETSTREAM, .text = doubt });

@@ -122,8 +122,9 @@ lifecycle:
 {{- $running := $config.jetstream.enabled | ternary "js-enabled-only" "js-server-only" }}
 startupProbe: {{- include "thebes.probe" (list $running 2 450) | nindent 2 }}
 livenessProbe: {{- include "thebes.probe" (list $running 30 3) | nindent 2 }}
-{{- /* In a cluster the next pod may be stopped only when the replicas of this one have caught up. */}}
-readinessProbe: {{- include "thebes.probe" (list (include "thebes.clustered" . | empty | ternary "js-server-only" "details") 5 3) | nindent 2 }}
+{{- /* In a cluster the next pod may be stopped only when the replicas of this one have caught up. Streams that cannot, such as one without
+       a leader, do not count: they would take all pods out of the service. */}}
+readinessProbe: {{- include "thebes.probe" (list (include "thebes.clustered" . | empty | ternary "js-server-only" "ready") 5 3) | nindent 2 }}
 {{- end }}
 volumeMounts:
   - name: config

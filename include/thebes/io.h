@@ -137,7 +137,8 @@ enum io_lane {
 	IO_LANE_JOURNAL,    /* one thread, first in first out: the journal's writes and syncs, nothing else */
 	IO_LANE_CHECKPOINT, /* one thread, first in first out: checkpoints and the state store */
 	IO_LANE_DISK,       /* two threads: cold reads, opens, unlinks, preallocation */
-	IO_LANE_CPU,        /* two threads: bcrypt, name resolution, and other slow work without our disk */
+	IO_LANE_CPU,        /* two threads: bcrypt, and other slow work without our disk */
+	IO_LANE_NAMES,      /* up to 32 threads: name resolution, which waits for seconds if a name server is silent */
 	IO_LANE_COUNT
 };
 struct io_job {

@@ -249,7 +249,7 @@ static void dialer_timer_fired(struct io_timer *t)
 		d->is_resolving = true;
 		c->resolving_count++;
 		d->job = (struct io_job) { .run = dialer_resolve, .done = dialer_resolved };
-		io_job_submit(c->io, IO_LANE_CPU, &d->job);
+		io_job_submit(c->io, IO_LANE_NAMES, &d->job);
 		return;
 	}
 	d->addr_count = 1;

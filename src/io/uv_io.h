@@ -15,7 +15,7 @@
 enum {
 	UV_IO_SCRATCH_BYTES = 256 * 1024, /* one read of any stream without its own buffer */
 	UV_IO_RANDOM_BYTES = 256,         /* random bytes fetched from the kernel at once, for small requests */
-	UV_IO_LANE_THREADS_MAX = 2,
+	UV_IO_LANE_THREADS_MAX = 32,
 	/* Multiples of the loop's window for polling: the journal's worker waits for a reply and the next request, and
 	 * the loop for a sync. */
 	UV_IO_WORKER_WINDOWS = 2,

@@ -302,21 +302,42 @@ enum err io_uv_on_signal(struct io *io, int signum, io_uv_signal_fn *on_signal, 
 
 /* ---- names ---- */
 
+/* Returns true if the machine has an address of the same family. AI_ADDRCONFIG does not count loopback, but 0.0.0.0 and
+ * 127.0.0.1 also work on a host with IPv6 only. */
+static bool host_is_usable(const char *numeric)
+{
+	if (strcmp(numeric, "0.0.0.0") == 0 || strncmp(numeric, "127.", 4) == 0) return true;
+	const struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICHOST | AI_ADDRCONFIG };
+	struct addrinfo *found = NULL;
+	if (getaddrinfo(numeric, NULL, &hints, &found) != 0) return false;
+	freeaddrinfo(found);
+	return true;
+}
+
+static unsigned addrs_copy(
+	const struct addrinfo *ai, bool is_usable_only, uint16_t port, struct io_addr *out, unsigned max)
+{
+	unsigned count = 0;
+	for (; ai && count < max; ai = ai->ai_next) {
+		struct io_addr *a = &out[count];
+		if (getnameinfo(ai->ai_addr, ai->ai_addrlen, a->host, sizeof a->host, NULL, 0, NI_NUMERICHOST) != 0)
+			continue;
+		a->port = port;
+		count += !is_usable_only || host_is_usable(a->host);
+	}
+	return count;
+}
+
 enum err io_uv_resolve(const char *host, uint16_t port, struct io_addr *out, unsigned max, unsigned *count)
 {
 	*count = 0;
-	const struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_ADDRCONFIG };
+	const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
 	struct addrinfo *found = NULL;
 	int r = getaddrinfo(host, NULL, &hints, &found);
 	if (r == EAI_MEMORY) return ERR_NO_MEMORY;
 	if (r != 0) return ERR_RESOLVE;
-	for (const struct addrinfo *ai = found; ai && *count < max; ai = ai->ai_next) {
-		struct io_addr *a = &out[*count];
-		if (getnameinfo(ai->ai_addr, ai->ai_addrlen, a->host, sizeof a->host, NULL, 0, NI_NUMERICHOST) != 0)
-			continue;
-		a->port = port;
-		(*count)++;
-	}
+	*count = addrs_copy(found, true, port, out, max);
+	if (*count == 0) *count = addrs_copy(found, false, port, out, max);
 	freeaddrinfo(found);
 	return *count > 0 ? OK : ERR_RESOLVE;
 }

@@ -163,6 +163,8 @@ void uv_work_init(struct uv_io *u)
 		[IO_LANE_CHECKPOINT] = 1,
 		[IO_LANE_DISK] = 2,
 		[IO_LANE_CPU] = 2,
+		/* One for each channel to each node, so that a name without an answer delays no other name. */
+		[IO_LANE_NAMES] = 32,
 	};
 	for (unsigned i = 0; i < IO_LANE_COUNT; i++) {
 		struct uv_lane *lane = &u->lanes[i];

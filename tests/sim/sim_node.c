@@ -25,6 +25,7 @@ static const unsigned lane_width[IO_LANE_COUNT] = {
 	[IO_LANE_CHECKPOINT] = 1,
 	[IO_LANE_DISK] = 2,
 	[IO_LANE_CPU] = 2,
+	[IO_LANE_NAMES] = 32,
 };
 
 /* ---- clock and random numbers ---- */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "auth_internal.h"
+#include "thebes/auth_certificate.h"
 
 enum { DN_ATTRIBUTES_MAX = 64 };
 
@@ -96,6 +97,21 @@ bool certificate_subject_key(struct buf *key, struct slice subject)
 	for (size_t i = 0; i < count; i++) buf_append(key, sorted[i].p, sorted[i].n + 1);
 	buf_deinit(&attributes);
 	return count > 0;
+}
+
+bool certificate_names_user(struct slice names, struct slice user)
+{
+	struct slice name = SLICE_NULL;
+	while (names.n) {
+		name = names_pop(&names);
+		if (name.n && slice_eq(name, user)) return true;
+	}
+	struct buf has = { 0 }, wanted = { 0 };
+	bool is_same = certificate_subject_key(&has, name) && certificate_subject_key(&wanted, user) &&
+		       slice_eq(buf_slice(&has), buf_slice(&wanted));
+	buf_deinit(&has);
+	buf_deinit(&wanted);
+	return is_same;
 }
 
 const struct auth_user *certificate_user(const struct auth_policy *p, struct slice names)

@@ -8,6 +8,7 @@
 #include <arpa/inet.h>
 
 #include "cli_internal.h"
+#include "thebes/tls_verify.h"
 
 /* ---- making a session ---- */
 
@@ -57,6 +58,7 @@ static int remember_refused(int is_good, X509_STORE_CTX *chain)
 {
 	SSL *ssl = X509_STORE_CTX_get_ex_data(chain, SSL_get_ex_data_X509_STORE_CTX_idx());
 	X509 *cert = X509_STORE_CTX_get_current_cert(chain);
+	is_good = tls_verify_wildcards(is_good, chain);
 	if (!is_good && cert && !SSL_get_app_data(ssl) && X509_up_ref(cert) == 1) SSL_set_app_data(ssl, cert);
 	return is_good;
 }

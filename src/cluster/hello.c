@@ -6,6 +6,8 @@
  * replaces a bridged one, and a bridged route replaces a direct one that is silent. */
 #include "cluster_internal.h"
 
+#include "thebes/auth_certificate.h"
+
 void hello_write(struct route *r)
 {
 	struct cluster *c = r->cluster;
@@ -50,11 +52,17 @@ static bool addr_is_loopback(const struct io_addr *a)
 	return strncmp(a->host, "127.", 4) == 0 || strcmp(a->host, "::1") == 0;
 }
 
-/* Returns the reason why a node that connected may not join, or NULL. */
+/* Returns the reason why the other node may not join, or NULL. A certificate counts whichever side has dialed. */
 static const char *hello_access_error(const struct route *r, const struct route_hello *h)
 {
 	const struct cluster *c = r->cluster;
 	const struct conf *conf = c->host.conf;
+	if (route_is_bridged(r)) return NULL; /* the carrier has checked both nodes */
+	if (conf->cluster.user && !conf->cluster.password)
+		return certificate_names_user(conn_peer_names(&r->conn), slice_of_str(conf->cluster.user))
+			       ? NULL
+			       : "the certificate does not name the user of cluster.authorization (verify_and_map)";
+	if (!r->is_accepted) return NULL;
 	if (conf->cluster.user) {
 		bool is_user = auth_secret_equals(h->user, slice_of_str(conf->cluster.user));
 		bool is_password = auth_secret_equals(h->password, slice_of_str(conf->cluster.password));
@@ -83,8 +91,7 @@ static bool hello_is_acceptable(struct route *r, const struct route_hello *h, st
 {
 	struct cluster *c = r->cluster;
 	const char *name = c->host.conf->cluster.name;
-	const char *access =
-		r->is_accepted && !route_is_bridged(r) ? hello_access_error(r, h) : NULL; /* else by the carrier */
+	const char *access = hello_access_error(r, h);
 	struct route *same_name = hello_same_name(c, h);
 	if (access)
 		buf_append_str(why, access);

@@ -142,6 +142,15 @@ static void check_cluster_tls(struct conf_read *r)
 	conf_check_tls(r, SECTION_CLUSTER_TLS, tls, at);
 }
 
+static void check_cluster_authorization(struct conf_read *r)
+{
+	const struct conf *c = r->conf;
+	if (!c->cluster.user == !c->cluster.password || (c->cluster.user && c->cluster.tls.verify_and_map)) return;
+	conf_error(r->report, cluster_place(r, "authorization"),
+		"cluster.authorization: expected a user and a password, found only %s",
+		c->cluster.user ? "a user; without a password it needs cluster.tls.verify_and_map" : "a password");
+}
+
 static void check_cluster_members(struct conf_read *r)
 {
 	const struct conf_strings *names = &r->conf->cluster.members;
@@ -170,10 +179,7 @@ void conf_check_cluster(struct conf_read *r)
 	if (*c->cluster.name == '\0' || strpbrk(c->cluster.name, " \t\r\n"))
 		conf_error(r->report, cluster_place(r, "name"),
 			"cluster.name: expected a name without spaces, found \"%.40s\"", c->cluster.name);
-	if (!c->cluster.user != !c->cluster.password)
-		conf_error(r->report, cluster_place(r, "authorization"),
-			"cluster.authorization: expected a user and a password, found only %s",
-			c->cluster.user ? "a user" : "a password");
+	check_cluster_authorization(r);
 	if (c->jetstream.enabled && !c->server_name)
 		conf_error(r->report, cluster_place(r, "listen"),
 			"cluster: expected server_name (or -n) with JetStream: the name identifies this node when its "

@@ -5,9 +5,11 @@
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
+#include <strings.h>
 
 #include "chunk.h"
 #include "conn.h"
+#include "thebes/tls_verify.h"
 #include "tls.h"
 
 struct tls_context {
@@ -161,11 +163,47 @@ static void tls_charge(struct conn *c)
 	mem_quota_charge_unchecked(&c->mem_quota, t->charged_bytes);
 }
 
+/* Returns true for "*.DOMAIN" and a host with one label before DOMAIN. */
+static bool wildcard_matches(struct slice pattern, const char *host)
+{
+	const char *domain = strchr(host, '.');
+	if (!domain || domain == host || pattern.n < 3 || pattern.p[0] != '*') return false;
+	return strlen(domain) == pattern.n - 1 && strncasecmp(domain, (const char *)pattern.p + 1, pattern.n - 1) == 0;
+}
+
+static bool certificate_has_wildcard_for(const X509 *cert, const char *host)
+{
+	GENERAL_NAMES *all = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
+	bool is_found = false;
+	for (int i = 0; all && i < sk_GENERAL_NAME_num(all) && !is_found; i++) {
+		int type;
+		const ASN1_STRING *name = GENERAL_NAME_get0_value(sk_GENERAL_NAME_value(all, i), &type);
+		is_found =
+			type == GEN_DNS &&
+			wildcard_matches(slice_of(ASN1_STRING_get0_data(name), (size_t)ASN1_STRING_length(name)), host);
+	}
+	GENERAL_NAMES_free(all);
+	return is_found;
+}
+
+int tls_verify_wildcards(int is_valid, X509_STORE_CTX *check)
+{
+	if (is_valid || X509_STORE_CTX_get_error(check) != X509_V_ERR_HOSTNAME_MISMATCH) return is_valid;
+	const char *host;
+	for (int i = 0; (host = X509_VERIFY_PARAM_get0_host(X509_STORE_CTX_get0_param(check), i)) != NULL; i++) {
+		if (!certificate_has_wildcard_for(X509_STORE_CTX_get0_cert(check), host)) continue;
+		X509_STORE_CTX_set_error(check, X509_V_OK);
+		return 1;
+	}
+	return 0;
+}
+
 /* Accepts a certificate for any of the names; a numeric address must be alone. */
 static void tls_expect_names(SSL *ssl, const char *const *names, size_t count)
 {
 	X509_VERIFY_PARAM *p = SSL_get0_param(ssl);
 	if (count == 1 && X509_VERIFY_PARAM_set1_ip_asc(p, names[0]) == 1) return;
+	SSL_set_verify(ssl, SSL_get_verify_mode(ssl), tls_verify_wildcards);
 	X509_VERIFY_PARAM_set_hostflags(p, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
 	for (size_t i = 0; i < count; i++) {
 		int ok = X509_VERIFY_PARAM_add1_host(p, names[i], 0);

@@ -21,6 +21,8 @@ RUN apt-get update && apt-get install -y --no-install-recommends \
  && install -d -o thebes -g thebes -m 0700 /data
 COPY --from=build /src/build/release/thebes /usr/bin/thebes
 USER 10001:10001
+# Without store_dir the store is a folder of the working directory, as after `docker run thebes -js`.
+WORKDIR /data
 VOLUME /data
 EXPOSE 4222 8222
 # Checks that clients can connect, without credentials: requests the monitoring page with bash only.

@@ -103,6 +103,12 @@ static unsigned pids_of_target(const char *target, pid_t *pids)
 int main_signal_send(const char *prefix, const char *name, const char *target)
 {
 	pid_t pids[SIGNAL_PIDS_MAX];
+	/* An unset variable, such as systemd's MAINPID after a crash, does not mean "any server". */
+	if (target && *target == '\0') {
+		(void)fprintf(
+			stderr, "%s: no signal was sent: expected a pid or a pid file after \"%s=\"\n", prefix, name);
+		return 1;
+	}
 	int signum = signal_number(name);
 	unsigned count = signum ? pids_of_target(target, pids) : 0;
 	if (count == 0) {

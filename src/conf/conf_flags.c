@@ -250,7 +250,7 @@ static void signal_read(struct conf_command *cmd, const char *program, const cha
 	struct slice s = slice_of_str(text);
 	ptrdiff_t equals = slice_find(s, '=');
 	struct slice name = equals < 0 ? s : slice_first(s, (size_t)equals);
-	cmd->signal_target = equals < 0 || text[equals + 1] == '\0' ? NULL : text + equals + 1;
+	cmd->signal_target = equals < 0 ? NULL : text + equals + 1;
 	for (size_t i = 0; i < COUNT_OF(signal_names); i++)
 		if (slice_eq_str(name, signal_names[i])) cmd->signal_name = signal_names[i];
 	if (cmd->signal_name)

@@ -216,7 +216,7 @@ static void signals_have_a_name_and_an_optional_target(void **state)
 	} cases[] = {
 		{ "stop", "stop", NULL },
 		{ "quit=12", "quit", "12" },
-		{ "term=", "term", NULL },
+		{ "term=", "term", "" },
 		{ "reopen=12*", "reopen", "12*" },
 		{ "ldm=/run/x=y.pid", "ldm", "/run/x=y.pid" },
 	};

@@ -53,7 +53,7 @@ config:
     noAdvertise: true # clients reconnect through the service, not to addresses of pods
     tls:
       enabled: false
-      secretName: "" # with a certificate of tlsCA for the names <pod>.<headless service>
+      secretName: "" # with a certificate of tlsCA for the names <pod>.<headless service>, or for *.<headless service>
       dir: /etc/nats-certs/cluster
       cert: tls.crt
       key: tls.key

@@ -15,7 +15,7 @@ import nats
 import pytest
 import yaml
 
-from harness import BUILD, ROOT, eventually, free_port, until
+from harness import BUILD, ROOT, binary_under_test, eventually, free_port, until
 from kube_pod import Pod
 from replicas import publish
 
@@ -75,8 +75,9 @@ def test_the_check_notices_a_wrong_field():
 
 
 def test_version_is_that_of_the_project():
-    (version,) = re.findall(r"^project\(thebes VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text(), re.M)
-    assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == version
+    version = subprocess.run([binary_under_test(), "version"], capture_output=True, text=True, check=True).stdout.split()[1].removeprefix("v")
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    assert chart["appVersion"] == chart["version"] == version
 
 
 @pytest.mark.parametrize("values, image", [
@@ -134,6 +135,9 @@ def test_patch(patch, result):
     ({"extraResources": [{"kind": "Secret"}]}, ["extraResources: "]),
     ({"service": {"merge": {"metadata": {"$tplYaml": "a: b"}}}}, ["$tplYaml"]),
     ({"replicaCount": 3}, ["replicaCount"]),
+    ({"config": {"cluster": {"enable": True, "replica": 5, "tls": {"enabld": True}}}}, ["enable", "replica", "enabld"]),
+    ({"config": {"jetstream": {"fileStore": {"pvc": {"size": "10GB"}}}}}, ["fileStore.pvc.size: expected a quantity"]),
+    ({"config": {"jetstream": {"memoryStore": {"enabled": True, "maxSize": "1 Gi"}}}}, ["memoryStore.maxSize: expected a size"]),
     ({"config": {"jetstream": {"fileStore": {"size": "1Gi"}}}}, ["size", "config"]),
     ({"config": {"nats": {"port": "4222"}}}, ["port", "integer"]),
     ({"statefulSet": {"patch": [{"op": "move", "from": "/a", "path": "/b"}]}}, ["statefulSet", "op"]),
@@ -321,6 +325,13 @@ def test_large_volume_runs(make_pod):
     assert (state["max_payload"], state["jetstream"]["config"]["max_storage"]) == (4 * 2**20, 1900 * 2**30)
 
 
+@pytest.mark.parametrize("size, count", [("1.5Gi", 3 * 2**29), ("2.5G", 25 * 10**8), ("12e9", 12 * 10**9), (2**34, 2**34)])
+def test_each_spelling_of_a_size_runs(make_pod, size, count):
+    jetstream = {"fileStore": {"pvc": {"size": size}}, "memoryStore": {"enabled": True, "maxSize": size}}
+    limits = varz(make_pod({"config": {"jetstream": jetstream, "merge": {"journal": {"slot_size": "<< 8MB >>"}}}}))["jetstream"]["config"]
+    assert (limits["max_storage"], limits["max_memory"]) == (count, count)
+
+
 async def test_three_pods_become_ready_together_and_replicate(tmp_path, connect):
     ports = [free_port() for _ in range(3)]
     secrets = {"thebes-cluster": {"password": "secret"}, "nodes": {"tls.crt": pem("server"), "tls.key": pem("server-key")}, "ca": {"ca.crt": pem("ca")}}
@@ -346,6 +357,7 @@ async def test_three_pods_become_ready_together_and_replicate(tmp_path, connect)
         await asyncio.to_thread(pods[1].terminate, "nats")
         assert "Server Exiting" in pods[1].log("nats")
         assert (await publish(js, "orders", "first order")).seq == 1
+        assert pods[0].containers["nats"]["readinessProbe"]["httpGet"]["path"] == "/healthz?ready=true"  # see test_readiness.py
     finally:
         for pod in pods:
             pod.end()

@@ -76,11 +76,37 @@ tls:
 store_dir: {{ .fileStore.dir | quote }}
 {{- if not .fileStore.enabled }}
 max_file_store: 0
-{{- else if or .fileStore.maxSize .fileStore.pvc.enabled }}
-max_file_store: << {{ .fileStore.maxSize | default .fileStore.pvc.size }} >>
+{{- else if .fileStore.maxSize }}
+max_file_store: << {{ include "thebes.size" (list "fileStore.maxSize" .fileStore.maxSize) }} >>
+{{- else if .fileStore.pvc.enabled }}
+max_file_store: << {{ include "thebes.size" (list "fileStore.pvc.size" .fileStore.pvc.size) }} >>
 {{- end }}
-max_memory_store: {{ if .memoryStore.enabled }}<< {{ .memoryStore.maxSize }} >>{{ else }}0{{ end }}
+max_memory_store: {{ if .memoryStore.enabled }}<< {{ include "thebes.size" (list "memoryStore.maxSize" .memoryStore.maxSize) }} >>{{ else }}0{{ end }}
 {{- end }}
+{{- end }}
+
+{{- /* A value as text. Helm reads numbers as floats, which it would print with an exponent. */}}
+{{- define "thebes.text" -}}
+{{ if kindIs "float64" . }}{{ int64 . }}{{ else }}{{ toString . }}{{ end }}
+{{- end }}
+
+{{- /* A size for the configuration file, which has no fractions and exponents as Kubernetes has (1.5Gi, 2e9): these become bytes. Gets a list: name of
+       the value below config.jetstream, the value. */}}
+{{- define "thebes.size" -}}
+{{- $text := include "thebes.text" (index . 1) -}}
+{{- $number := regexFind "^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([eE][+-]?[0-9]+)?" $text -}}
+{{- $unit := trimPrefix $number $text | lower -}}
+{{- if regexMatch "^(?i)(-1|[0-9]+([kmgtpe](i|b|ib)?)?|[$][a-z0-9_]+)$" $text -}}
+  {{- $text -}}
+{{- else if and $number (regexMatch "^([kmgtpe](i|b|ib)?)?$" $unit) -}}
+  {{- $bytes := float64 $number -}}
+  {{- range until (get (dict "" 0 "k" 1 "m" 2 "g" 3 "t" 4 "p" 5 "e" 6) (trunc 1 $unit)) -}}
+    {{- $bytes = mulf $bytes (gt (len $unit) 1 | ternary 1024 1000) -}}
+  {{- end -}}
+  {{- int64 $bytes -}}
+{{- else -}}
+  {{- fail (printf "config.jetstream.%s: expected a size such as 10Gi or 1.5Gi, found %q" (index . 0) $text) -}}
+{{- end -}}
 {{- end }}
 
 {{- /* Writes the members of a map in the syntax of the configuration file. Gets a list: the map, the indentation. */}}

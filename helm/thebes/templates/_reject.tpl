@@ -29,6 +29,11 @@
   {{- $found = append $found "$tplYaml, $tplYamlSpread: values are not templates here; write the result." -}}
 {{- end -}}
 {{- with $values.config -}}
+  {{- $size := include "thebes.text" .jetstream.fileStore.pvc.size -}}
+  {{- $isQuantity := regexMatch "^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[kMGTPE]|[eE][+-]?[0-9]+)?$" $size -}}
+  {{- if and .jetstream.enabled .jetstream.fileStore.pvc.enabled (not $isQuantity) -}}
+    {{- $found = append $found (printf "config.jetstream.fileStore.pvc.size: expected a quantity of Kubernetes such as 10Gi, found %q." $size) -}}
+  {{- end -}}
   {{- if and .nats.tls.enabled (not .nats.tls.secretName) (not $values.container.merge) (not $values.container.patch) -}}
     {{- $found = append $found "config.nats.tls.enabled: needs config.nats.tls.secretName, a secret with the certificate." -}}
   {{- end -}}

@@ -29,7 +29,7 @@ spec:
   {{- with .Values.config.jetstream.fileStore.pvc }}
   resources:
     requests:
-      storage: {{ .size | quote }}
+      storage: {{ include "thebes.text" .size | quote }}
   {{- with .storageClassName }}
   storageClassName: {{ . | quote }}
   {{- end }}

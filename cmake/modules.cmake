@@ -55,7 +55,7 @@ function(thebes_test name)
 	target_link_libraries(${name} PRIVATE ${TEST_LIBS} ${CMOCKA_LIBRARY} thebes_warnings)
 	add_test(NAME ${name} COMMAND ${name} ${TEST_ARGS})
 	if(NOT TEST_TIMEOUT)
-		set(TEST_TIMEOUT 120)
+		set(TEST_TIMEOUT 900) # ends a test that hangs, not one on a slow machine
 	endif()
 	if(THEBES_TSAN)
 		# Tests run many times slower, especially if they start processes: each process sets up its shadow memory.

@@ -72,7 +72,7 @@ async def connect():
 
     async def make(server, **options):
         options.setdefault("allow_reconnect", False)
-        options.setdefault("connect_timeout", 5)
+        options.setdefault("connect_timeout", 30)
         client = await nats.connect(options.pop("url", server.url()), **options)
         made.append(client)
         return client

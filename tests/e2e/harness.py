@@ -20,7 +20,7 @@ from urllib.parse import urlparse
 
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = ROOT / "build"
-START_SECONDS = 30
+START_SECONDS = 60
 
 
 def binary_under_test():

@@ -117,7 +117,7 @@ async def read_all(nc, name="S"):
     count = (await stream_info(nc, name))["state"]["messages"]
     inbox = nc.new_inbox()
     sub = await nc.subscribe(inbox)
-    config = {"deliver_subject": inbox, "ack_policy": "none", "inactive_threshold": 1_000_000_000}
+    config = {"deliver_subject": inbox, "ack_policy": "none", "inactive_threshold": 5_000_000_000}
     assert "error" not in await request(nc, f"CONSUMER.CREATE.{name}", {"stream_name": name, "config": config})
     messages = [await sub.next_msg(timeout=20) for _ in range(count)]
     await sub.unsubscribe()

@@ -25,7 +25,7 @@ async def publish_raw(server, *lines):
 
 async def test_first_of_repeated_headers_counts(server, nc):
     await ask(nc, "STREAM.CREATE.S", name="S", subjects=["a", "b"], allow_msg_ttl=True, allow_rollup_hdrs=True)
-    await nc.request("b", b"kept")
+    await nc.request("b", b"kept", timeout=30)
     assert (await publish_raw(server, "Nats-Expected-Last-Sequence: 1", "Nats-Expected-Last-Sequence: 7"))["seq"] == 2
     assert "error" in await publish_raw(server, "Nats-Expected-Last-Subject-Sequence: 7", "Nats-Expected-Last-Subject-Sequence: 2")
     assert "error" in await publish_raw(server, "Nats-Expected-Stream: OTHER", "Nats-Expected-Stream: S")

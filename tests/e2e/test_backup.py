@@ -74,7 +74,7 @@ async def test_an_archive_holds_the_stream(nc, js):
     acks = await asyncio.gather(*[js.publish(f"b.{i % 3}", b"%d" % i * 50, headers={"K": str(i)} if i % 2 else None) for i in range(3000)])
     assert len(acks) == 3000
     await js.delete_msg("B", 7)
-    await (await (await js.pull_subscribe_bind("c", "B")).fetch(2))[0].ack_sync()
+    await (await (await js.pull_subscribe_bind("c", "B")).fetch(2))[0].ack_sync(timeout=30)
     answer, chunks, status = await backup(nc, "B", chunk_size=10000)
     assert status == "204" and {len(c) for c in chunks[:-1]} == {10000}
     assert answer["config"]["name"] == "B" and answer["state"]["messages"] == 2999

@@ -37,7 +37,7 @@ async def stream_with_every_cause(nc, **config):
             continue
         await js.publish(f"s.{i}", b"%d" % i + b" " * 20000, headers={"Trace": str(i)})
         (m,) = await fetch(b, 1)
-        await (refuse(nc, [m], f"reason {i}") if i in (1, 5, 8, 12) else m.nak() if i in (2, 10) else m.ack_sync())
+        await (refuse(nc, [m], f"reason {i}") if i in (1, 5, 8, 12) else m.nak() if i in (2, 10) else m.ack_sync(timeout=30))
     await count_is(nc, 13)
     for letter in await letters(nc, group="b"):
         if letter["seq"] in (1, 12):
@@ -70,7 +70,7 @@ async def test_dead_letters_of_every_cause_are_restored_and_nats_server_skips_th
     b = await js.pull_subscribe_bind("b", "S")
     (resent,) = await fetch(b, 1)
     assert resent.metadata.sequence.stream == 1
-    await resent.ack_sync()
+    await resent.ack_sync(timeout=30)
     assert (await js.publish("s.a", b"13", headers={"Nats-Msg-Id": "id9"})).seq == 13  # the id of a rejected message is free
     await refuse(nc, await fetch(b, 1))
     assert [x["id"] for x in await letters(nc) if x["seq"] in (1, 13) and x["group"] == "b"] == [15]  # 14 is the expiry of sequence 7

@@ -125,7 +125,7 @@ def test_a_server_that_dies_leaves_lines_in_doubt(run, server):
 
 def test_no_acknowledgement_in_time(run, server):
     good(run("station", "add", "late"))
-    producer = produce_and_stop(run, server, "late", "1s", "1\n", "2\n")
+    producer = produce_and_stop(run, server, "late", "3s", "1\n", "2\n")
     err = producer.communicate(timeout=60)[1]
     server.process.send_signal(signal.SIGCONT)
     assert producer.returncode == 1 and "no acknowledgement in time" in err and "line 2 may be stored or not" in err

@@ -80,10 +80,10 @@ async def test_a_pull_that_waits_gets_what_an_update_of_the_filter_lets_in(nc):
 
 async def test_an_update_of_the_time_to_ack_holds_for_what_is_delivered(nc):
     await stream(nc, 2)
-    await consumer(nc, ack_wait=60 * SECOND)
+    await consumer(nc, ack_wait=600 * SECOND, max_deliver=2)
     assert await take(await pull(nc, batch=2), 2) == [(1, 1), (2, 1)]
-    await consumer(nc, ack_wait=SECOND // 10)
-    assert await take(await pull(nc, batch=2), 2) == [(1, 2), (2, 2)]
+    await consumer(nc, ack_wait=SECOND // 10, max_deliver=2)
+    assert sorted(await take(await pull(nc, batch=2), 2)) == [(1, 2), (2, 2)]  # both are due at once
 
 
 async def test_ack_all_of_a_message_that_has_left_ends_those_before_it(nc):
@@ -149,7 +149,7 @@ async def test_what_was_published_while_the_last_interest_went_does_not_stay(nc)
     await asyncio.sleep(0)  # it goes first
     await asyncio.gather(*(nc.request("s.a", b"", timeout=10) for _ in range(20)))
     assert (await gone)["success"]
-    await eventually(lambda: ask(nc, "STREAM.INFO.S"), lambda i: i["state"]["messages"] == 0, "nobody wants them", seconds=5)
+    await eventually(lambda: ask(nc, "STREAM.INFO.S"), lambda i: i["state"]["messages"] == 0, "nobody wants them")
 
 
 async def test_updates_at_once_all_hold_one_after_the_other(nc):
@@ -170,10 +170,10 @@ async def test_replay_as_it_was_published(nc):
     waits = await pull(nc, batch=4, expires=60 * SECOND)
     assert await take(waits, 3) == [(1, 1), (2, 1), (3, 1)]
     assert loop.time() - began > 0.9
-    began = loop.time()
     await nc.request("s.a", b"", timeout=10)  # it has caught up: new messages are delivered at once
+    await ask(nc, "STREAM.INFO.S")
+    assert (await ask(nc, "CONSUMER.INFO.S.c"))["delivered"]["stream_seq"] == 4
     assert await take(waits, 1) == [(4, 1)]
-    assert loop.time() - began < 0.4
 
 
 async def test_a_list_tells_num_pending_exactly_after_a_restart(server, connect):
@@ -192,7 +192,7 @@ async def test_a_list_tells_num_pending_exactly_after_a_restart(server, connect)
 async def test_who_asks_while_the_stream_goes_is_answered(nc):
     await stream(nc, 0)
     await consumer(nc)
-    asked = [asyncio.create_task(nc.request(subject, b"", timeout=3)) for subject in ("s.a", "s.a", "$JS.API.CONSUMER.DELETE.S.c")]
+    asked = [asyncio.create_task(nc.request(subject, b"", timeout=30)) for subject in ("s.a", "s.a", "$JS.API.CONSUMER.DELETE.S.c")]
     await asyncio.sleep(0)  # they go first
     assert (await ask(nc, "STREAM.DELETE.S"))["success"]
     for answer in await asyncio.gather(*asked):  # late replies would be "no responders"
@@ -268,15 +268,20 @@ async def test_retention_becomes_interest_and_limits_again(nc):
     await retain(nc, "interest")
     assert await messages(nc) == 5  # without consumers nothing is removed
     await retain(nc, "limits")
-    await consumer(nc, filter_subject="s.a", max_deliver=1, ack_wait=SECOND // 4)
+    await consumer(nc, filter_subject="s.a", max_deliver=1)
     sub = await pull(nc, batch=3)
     for i in range(3):
         m = await sub.next_msg(timeout=5)
         if i:
             await nc.request(m.reply, b"", timeout=5)
-    assert (await (await pull(nc, batch=2, expires=SECOND)).next_msg(timeout=5)).reply.split(".")[5] == "4"
-    await asyncio.sleep(0.5)
-    await (await pull(nc, batch=1, no_wait=True)).next_msg(timeout=5)
+    assert await take(await pull(nc, batch=1), 1) == [(4, 1)]
+    await consumer(nc, filter_subject="s.a", max_deliver=1, ack_wait=SECOND // 10)
+
+    async def open_count():
+        await (await pull(nc, batch=1, no_wait=True)).next_msg(timeout=30)
+        return (await ask(nc, "CONSUMER.INFO.S.c"))["num_ack_pending"]
+
+    await eventually(open_count, lambda count: count == 0, "the end of the time to ack")
     assert await messages(nc) == 5
     await retain(nc, "interest")
     assert await messages(nc) == 3  # 1 and 4 were given up; 5 matches no consumer

@@ -22,14 +22,14 @@ async def create(nc, **config):
 
 async def test_direct_get_with_no_hdr_returns_only_the_payload(nc):
     await create(nc)
-    await nc.request("k.a", b"1", headers={"K": "v"})
+    await nc.request("k.a", b"1", headers={"K": "v"}, timeout=30)
     for got in await direct(nc, seq=1, no_hdr=True), await direct(nc, ".k.a", no_hdr=True):
         assert (got.data, got.headers) == (b"1", None)
 
 
 async def test_direct_get_by_subject_refuses_a_body_that_names_a_message(nc):
     await create(nc)
-    await nc.request("k.a", b"1")
+    await nc.request("k.a", b"1", timeout=30)
     for body in {"seq": 1}, {"last_by_subj": "k.b"}, {"next_by_subj": "k.a"}:
         assert (await direct(nc, ".k.a", **body)).headers["Description"] == "Bad Request", body
 
@@ -49,7 +49,7 @@ async def test_get_by_start_time(nc):
     await create(nc)
     assert (await direct(nc, start_time="1970-01-01T00:00:00Z")).headers["Status"] == "404"
     for subject in "k.a", "k.b", "k.b", "k.b", "k.a":
-        await nc.request(subject, b"x")
+        await nc.request(subject, b"x", timeout=30)
     third = (await direct(nc, seq=3)).headers["Nats-Time-Stamp"]
     assert (await ask(nc, "STREAM.MSG.DELETE.S", seq=3, no_erase=True))["success"]
     for request, seq in ({"start_time": third}, 4), ({"start_time": third, "next_by_subj": "k.a"}, 5), ({"start_time": "1970-01-01T00:00:00Z"}, 1):

@@ -222,7 +222,7 @@ async def test_work_queue(js):
     await fill(js, "S", 5, retention="workqueue")
     sub = await js.pull_subscribe("S.n", "w")
     for msg in await sub.fetch(5, timeout=5):
-        await msg.ack_sync()
+        await msg.ack_sync(timeout=30)
     assert (await js.stream_info("S")).state.messages == 0
     await refused(js.add_consumer("S", durable_name="second", ack_policy="explicit"), 10099)
 
@@ -233,9 +233,9 @@ async def test_interest(js):
     assert (await js.stream_info("S")).state.messages == 0
     one, two = await js.pull_subscribe("S.a", "one"), await js.pull_subscribe("S.a", "two")
     await js.publish("S.a", b"both care")
-    await (await one.fetch(1, timeout=5))[0].ack_sync()
+    await (await one.fetch(1, timeout=5))[0].ack_sync(timeout=30)
     assert (await js.stream_info("S")).state.messages == 1
-    await (await two.fetch(1, timeout=5))[0].ack_sync()
+    await (await two.fetch(1, timeout=5))[0].ack_sync(timeout=30)
     assert (await js.stream_info("S")).state.messages == 0
 
 
@@ -302,7 +302,7 @@ async def test_fetch_and_ack(js):
             meta = msg.metadata
             assert (meta.sequence.stream, meta.sequence.consumer, meta.num_delivered) == (len(got), len(got), 1)
             assert meta.num_pending == 25 - len(got) and (meta.stream, meta.consumer) == ("S", "c")
-            await msg.ack_sync()
+            await msg.ack_sync(timeout=30)
     assert got == list(range(25))
     info = await js.consumer_info("S", "c")
     assert (info.num_pending, info.num_ack_pending, info.num_redelivered) == (0, 0, 0)
@@ -313,11 +313,11 @@ async def test_nak_brings_it_back_at_once(js):
     await fill(js, "S", 2)
     sub = await js.pull_subscribe("S.n", "c", config=api.ConsumerConfig(ack_wait=60))
     first, second = await sub.fetch(2, timeout=5)
-    await second.ack_sync()
+    await second.ack_sync(timeout=30)
     await first.nak()
     (again,) = await sub.fetch(1, timeout=5)
     assert again.data == first.data and again.metadata.num_delivered == 2
-    await again.ack_sync()
+    await again.ack_sync(timeout=30)
 
 
 async def test_nak_with_delay(js):
@@ -332,9 +332,10 @@ async def test_nak_with_delay(js):
 
 async def test_term_ends_it(js):
     await fill(js, "S", 1)
-    sub = await js.pull_subscribe("S.n", "c", config=api.ConsumerConfig(ack_wait=0.3))
+    sub = await js.pull_subscribe("S.n", "c", config=api.ConsumerConfig(ack_wait=600))
     (msg,) = await sub.fetch(1, timeout=5)
     await msg.term()
+    await js.add_consumer("S", (await sub.consumer_info()).config, ack_wait=0.1)
     with pytest.raises(nats.errors.TimeoutError):
         await sub.fetch(1, timeout=1)
     assert (await js.consumer_info("S", "c")).num_ack_pending == 0
@@ -343,19 +344,25 @@ async def test_term_ends_it(js):
 async def test_in_progress_extends_the_time_to_ack(js):
     await fill(js, "S", 1)
     sub = await js.pull_subscribe("S.n", "c", config=api.ConsumerConfig(ack_wait=1))
+    times = [time.monotonic()]  # each report is made after one of them, and has taken effect before the next
     (msg,) = await sub.fetch(1, timeout=5)
     waiting = asyncio.ensure_future(sub.fetch(1, timeout=2))
     while not waiting.done():
+        times.append(time.monotonic())
         await msg.in_progress()
-        await asyncio.wait([waiting], timeout=0.2)
+        await sub.consumer_info()
+        await asyncio.wait([waiting], timeout=0.1)
+    times.append(time.monotonic())
+    if any(later - earlier >= 1 for earlier, later in zip(times, times[2:])):
+        pytest.skip(f"the machine paused for longer than the time to ack: {waiting.exception()!r}")
     assert isinstance(waiting.exception(), nats.errors.TimeoutError), "it came again although it was in progress"
-    await msg.ack_sync()
+    await msg.ack_sync(timeout=30)
     assert (await js.consumer_info("S", "c")).num_redelivered == 0
 
 
 async def test_unacked_messages_come_again(js):
     await fill(js, "S", 3)
-    sub = await js.pull_subscribe("S.n", "c", config=api.ConsumerConfig(ack_wait=0.5))
+    sub = await js.pull_subscribe("S.n", "c", config=api.ConsumerConfig(ack_wait=0.5, max_deliver=2))
     assert len(await sub.fetch(3, timeout=5)) == 3
     again = []
     while len(again) < 3:
@@ -373,14 +380,18 @@ async def test_max_deliver(js):
         await sub.fetch(1, timeout=1)
 
 
-async def test_max_ack_pending(js):
+async def test_max_ack_pending(nc, js):
     await fill(js, "S", 10)
     sub = await js.pull_subscribe("S.n", "c", config=api.ConsumerConfig(max_ack_pending=4, ack_wait=60))
-    held = await sub.fetch(10, timeout=1)
-    assert len(held) == 4
-    for msg in held:
-        await msg.ack_sync()
-    assert len(await sub.fetch(10, timeout=1)) == 4
+    for first in (0, 4):
+        inbox = await nc.subscribe(nc.new_inbox())
+        await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.c", b"10", reply=inbox.subject)
+        held = [await inbox.next_msg(timeout=30) for _ in range(4)]
+        assert [int(msg.data) for msg in held] == list(range(first, first + 4))
+        assert ((await sub.consumer_info()).num_ack_pending, inbox.pending_msgs) == (4, 0)
+        await inbox.unsubscribe()
+        for msg in held:
+            await msg.ack_sync(timeout=30)
 
 
 async def test_acks_let_a_pull_go_on_that_does_not_wait(nc, js):
@@ -420,7 +431,7 @@ async def test_ack_all(js):
     await fill(js, "S", 10)
     sub = await js.pull_subscribe("S.n", "c", config=api.ConsumerConfig(ack_policy=api.AckPolicy.ALL, ack_wait=60))
     messages = await sub.fetch(10, timeout=5)
-    await messages[6].ack_sync()
+    await messages[6].ack_sync(timeout=30)
     info = await js.consumer_info("S", "c")
     assert info.ack_floor.stream_seq == 7 and info.num_ack_pending == 3
 
@@ -476,13 +487,16 @@ async def test_statuses_of_a_pull(nc, js):
     assert got == [b"0", b"1", b"2"] and status == "408"
     assert await pull(nc, {"batch": 5, "no_wait": True}) == ([], "404")
     assert await pull(nc, {"batch": 1, "expires": 300_000_000}) == ([], "408")
-    got, status = await pull(nc, {"batch": 1, "expires": 1_000_000_000, "idle_heartbeat": 300_000_000})
-    assert status == "408" and got.count("heartbeat") >= 2
-    waiting = asyncio.ensure_future(pull(nc, {"batch": 1, "expires": 10_000_000_000}))
-    while (await js.consumer_info("S", "c")).num_waiting != 1:
-        pass
+    assert (await pull(nc, {"batch": 1, "expires": 300_000_000, "idle_heartbeat": 100_000_000}))[1] == "408"
+    waiting = await nc.subscribe(nc.new_inbox())
+    await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.c", b'{"expires": 600000000000, "idle_heartbeat": 100000000}', reply=waiting.subject)
+
+    async def next_status():
+        return (await waiting.next_msg(timeout=30)).headers["Status"]
+
+    assert [await next_status() for _ in range(2)] == ["100", "100"]
     await js.delete_consumer("S", "c")
-    assert (await waiting)[1] == "409"
+    assert await eventually(next_status, lambda status: status != "100", "the end of the pull") == "409"
 
 
 async def test_max_bytes_of_a_pull(nc, js):
@@ -490,14 +504,14 @@ async def test_max_bytes_of_a_pull(nc, js):
     for _ in range(10):
         await js.publish("s", bytes(1000))
     await js.add_consumer("S", durable_name="c", ack_policy="explicit")
-    got, status = await pull(nc, {"batch": 10, "max_bytes": 3500, "expires": 500_000_000})
+    got, status = await pull(nc, {"batch": 10, "max_bytes": 3500, "expires": 60_000_000_000})
     assert status == "409" and 2 <= len(got) <= 3
 
 
 async def test_ephemeral_goes_away(js):
     await fill(js, "S", 1)
     info = await js.add_consumer("S", ack_policy="explicit", inactive_threshold=0.5)
-    assert info.name and (await js.stream_info("S")).state.consumer_count == 1
+    assert info.name and info.config.durable_name is None
     await eventually(lambda: js.stream_info("S"), lambda i: not i.state.consumer_count, "an idle ephemeral consumer stays", seconds=20)
 
 
@@ -518,17 +532,14 @@ async def test_two_fetchers_share_a_consumer(server, connect, js):
         other = (await connect(server)).jetstream()
         sub = await other.pull_subscribe_bind("c", "S")
         got = []
-        while True:
-            try:
-                messages = await sub.fetch(10, timeout=1)
-            except asyncio.TimeoutError:  # a fetch of several messages may raise this base class
-                return got
-            for msg in messages:
-                await msg.ack_sync()
+        while len(got) < 100:
+            for msg in await sub.fetch(min(10, 100 - len(got)), timeout=30):
+                await msg.ack_sync(timeout=30)
                 got.append(int(msg.data))
+        return got
 
     one, two = await asyncio.gather(work(), work())
-    assert one and two and sorted(one + two) == list(range(200))
+    assert sorted(one + two) == list(range(200))
 
 
 async def test_a_start_beyond_the_end_is_waited_for(js):
@@ -558,7 +569,7 @@ async def test_when_it_was_acked_last(nc, js):
     await js.add_consumer("S", durable_name="c", ack_policy="explicit")
     sub = await js.pull_subscribe_bind("c", "S")
     (msg,) = await sub.fetch(1, timeout=5)
-    await msg.ack_sync()
+    await msg.ack_sync(timeout=30)
     info = json.loads((await nc.request("$JS.API.CONSUMER.INFO.S.c", b"", timeout=5)).data)
     assert info["ack_floor"]["last_active"] >= info["delivered"]["last_active"]
 
@@ -568,7 +579,7 @@ async def test_term_with_ack_all_ends_those_before_it(js):
     sub = await js.pull_subscribe("S.n", "c", config=api.ConsumerConfig(ack_policy=api.AckPolicy.ALL, ack_wait=60))
     messages = await sub.fetch(5, timeout=5)
     await messages[3].term()
-    await eventually(lambda: js.consumer_info("S", "c"), lambda i: i.num_ack_pending == 1, "those before it ended", seconds=5)
+    await eventually(lambda: js.consumer_info("S", "c"), lambda i: i.num_ack_pending == 1, "those before it ended")
 
 
 async def test_an_ack_that_says_nothing_known_is_confirmed_and_does_nothing(nc, js):
@@ -590,7 +601,7 @@ async def test_pulls_of_who_went_do_not_wait(server, connect, js):
     await other.flush()
     assert (await js.consumer_info("S", "c")).num_waiting == 1
     await other.close()
-    await eventually(lambda: js.consumer_info("S", "c"), lambda i: not i.num_waiting, "the pull is still there", seconds=5)
+    await eventually(lambda: js.consumer_info("S", "c"), lambda i: not i.num_waiting, "the pull is still there")
 
 
 async def test_an_update_takes_the_limit_of_inactivity_away(js):

@@ -150,7 +150,7 @@ async def test_jetstream_of_an_account_is_switched_by_a_reload(make_server, conn
         return f"jetstream {{ store_dir: {tmp_path}/js }}\naccounts {{\n{blocks}\n}}\n"
 
     async def becomes(nc, code):
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             while True:
                 try:
                     answer = json.loads((await nc.request("$JS.API.INFO", b"", timeout=1)).data)

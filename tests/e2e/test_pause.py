@@ -29,25 +29,28 @@ async def create(nc, name="C", **config):
 async def stream(nc):
     assert "error" not in await ask(nc, "STREAM.CREATE.S", name="S", subjects=["a"])
     for i in range(3):
-        await nc.request("a", str(i).encode())
+        await nc.request("a", str(i).encode(), timeout=30)
     return "S"
+
+
+async def expect_heartbeats_until_the_pause_ends(nc, sub):
+    assert [(await sub.next_msg(timeout=30)).headers["Status"] for _ in range(2)] == ["100", "100"]
+    await ask(nc, "CONSUMER.PAUSE.S.C", pause_until=(until := time_in(0.5)))
+    while (msg := await sub.next_msg(timeout=30)).headers:
+        assert msg.headers["Status"] == "100"
+    assert msg.data == b"0" and time_in(0) >= until
 
 
 async def test_paused_pull_consumer_delivers_after_the_pause(nc, stream):
     await create(nc)
-    answer = await ask(nc, "CONSUMER.PAUSE.S.C", pause_until=(until := time_in(1)))
+    answer = await ask(nc, "CONSUMER.PAUSE.S.C", pause_until=(until := time_in(600)))
     assert answer["type"] == "io.nats.jetstream.api.v1.consumer_pause_response"
-    assert answer["paused"] and answer["pause_until"][:23] == until[:23] and 0 < answer["pause_remaining"] <= 1e9
+    assert answer["paused"] and answer["pause_until"][:23] == until[:23] and 0 < answer["pause_remaining"] <= 600e9
     info = await ask(nc, "CONSUMER.INFO.S.C")
-    assert info["paused"] and 0 < info["pause_remaining"] <= 1e9 and info["config"]["pause_until"][:23] == until[:23]
+    assert info["paused"] and 0 < info["pause_remaining"] <= 600e9 and info["config"]["pause_until"][:23] == until[:23]
     inbox = await nc.subscribe("inbox")
-    await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.C", json.dumps({"batch": 1, "expires": 5_000_000_000, "idle_heartbeat": 200_000_000}).encode(), "inbox")
-    heartbeats = 0
-    while (msg := await inbox.next_msg(timeout=5)).headers:
-        assert msg.headers["Status"] == "100"
-        heartbeats += 1
-    assert msg.data == b"0" and heartbeats >= 2
-    assert datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ") >= until
+    await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.C", json.dumps({"batch": 1, "expires": 600_000_000_000, "idle_heartbeat": 200_000_000}).encode(), "inbox")
+    await expect_heartbeats_until_the_pause_ends(nc, inbox)
     info = await ask(nc, "CONSUMER.INFO.S.C")
     assert "paused" not in info and "pause_remaining" not in info
 
@@ -56,7 +59,7 @@ async def test_resume_and_advisories(nc, stream):
     advisories = await nc.subscribe("$JS.EVENT.ADVISORY.CONSUMER.PAUSE.S.C")
     await create(nc, pause_until=(until := time_in(60)))
     inbox = await nc.subscribe("inbox")
-    await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.C", json.dumps({"batch": 1, "expires": 5_000_000_000}).encode(), "inbox")
+    await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.C", json.dumps({"batch": 1, "expires": 600_000_000_000}).encode(), "inbox")
     with pytest.raises(asyncio.TimeoutError):
         await inbox.next_msg(timeout=0.3)
     answer = await ask(nc, "CONSUMER.PAUSE.S.C")
@@ -70,12 +73,8 @@ async def test_resume_and_advisories(nc, stream):
 
 
 async def test_paused_push_consumer_sends_heartbeats(nc, stream):
-    await create(nc, pause_until=time_in(1), deliver_subject="to", idle_heartbeat=200_000_000)
-    to = await nc.subscribe("to")
-    received = [await to.next_msg(timeout=5)]
-    while received[-1].headers:
-        received.append(await to.next_msg(timeout=5))
-    assert len(received) >= 4 and all(m.headers["Status"] == "100" for m in received[:-1]) and received[-1].data == b"0"
+    await create(nc, pause_until=time_in(600), deliver_subject="to", idle_heartbeat=200_000_000)
+    await expect_heartbeats_until_the_pause_ends(nc, await nc.subscribe("to"))
 
 
 async def test_update_keeps_the_pause(nc, stream):
@@ -91,15 +90,16 @@ async def test_requests_that_do_not_wait_end_during_a_pause(nc, stream):
 
 
 async def test_redeliveries_wait_for_the_end_of_the_pause(nc, stream):
-    await create(nc, ack_wait=100_000_000)
+    await create(nc, ack_wait=100_000_000, max_deliver=2)
     inbox = await nc.subscribe("inbox")
     await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.C", b"3", "inbox")
     for _ in range(3):
         await inbox.next_msg(timeout=5)
-    await ask(nc, "CONSUMER.PAUSE.S.C", pause_until=time_in(0.7))
+    await ask(nc, "CONSUMER.PAUSE.S.C", pause_until=time_in(600))
     await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.C", b"3", "inbox")
     with pytest.raises(asyncio.TimeoutError):
         await inbox.next_msg(timeout=0.4)
+    await ask(nc, "CONSUMER.PAUSE.S.C", pause_until=time_in(0.1))
     assert {(await inbox.next_msg(timeout=5)).data for _ in range(3)} == {b"0", b"1", b"2"}
 
 
@@ -107,17 +107,16 @@ async def test_pause_survives_a_crash(make_server, connect):
     server = make_server(jetstream=True)
     nc = await connect(server)
     await ask(nc, "STREAM.CREATE.S", name="S", subjects=["a"])
-    await nc.request("a", b"0")
+    await nc.request("a", b"0", timeout=30)
     await create(nc)
-    await ask(nc, "CONSUMER.PAUSE.S.C", pause_until=time_in(3))
-    server.again()
-    nc = await connect(server)
+    await ask(nc, "CONSUMER.PAUSE.S.C", pause_until=time_in(600))
+    nc = await connect(server.again())
     assert (await ask(nc, "CONSUMER.INFO.S.C"))["paused"]
+    await ask(nc, "CONSUMER.PAUSE.S.C", pause_until=(until := time_in(1.5)))
+    nc = await connect(server.again())
     inbox = await nc.subscribe("inbox")
-    await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.C", b'{"expires": 10000000000}', "inbox")
-    with pytest.raises(asyncio.TimeoutError):
-        await inbox.next_msg(timeout=0.3)
-    assert (await inbox.next_msg(timeout=5)).data == b"0"
+    await nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.C", b'{"expires": 60000000000}', "inbox")
+    assert (await inbox.next_msg(timeout=30)).data == b"0" and time_in(0) >= until
 
 
 async def test_pause_refusals(nc, stream):

@@ -2,6 +2,7 @@
 """Priority groups of pull consumers. The same tests pass on nats-server."""
 import asyncio
 import json
+import time
 
 import pytest
 
@@ -21,7 +22,7 @@ async def create(nc, **config):
 
 async def publish(nc, *payloads):
     for payload in payloads:
-        await nc.request("a", payload)
+        await nc.request("a", payload, timeout=30)
 
 
 class Puller:
@@ -31,7 +32,7 @@ class Puller:
         self.nc, self.sub = nc, sub
 
     async def pull(self, batch=1, **options):
-        body = {"batch": batch, "expires": 10 * SECOND, "group": "g"} | options
+        body = {"batch": batch, "expires": 60 * SECOND, "group": "g"} | options
         await self.nc.publish("$JS.API.CONSUMER.MSG.NEXT.S.C", json.dumps(body).encode(), self.sub.subject)
 
     async def next(self):
@@ -114,11 +115,12 @@ async def test_pin_ends_without_requests(nc, pullers):
     unpinned = await nc.subscribe("$JS.EVENT.ADVISORY.CONSUMER.UNPINNED.S.C")
     await create(nc, priority_groups=["g"], priority_policy="pinned_client", priority_timeout=SECOND)
     await publish(nc, b"0", b"1")
+    began = time.monotonic()
     await first.pull()
     pin = (await first.next()).headers["Nats-Pin-Id"]
     await second.pull()
-    await second.nothing()
     msg = await second.next()
+    assert time.monotonic() - began > 0.95
     assert msg.data == b"1" and msg.headers["Nats-Pin-Id"] != pin
     assert json.loads((await unpinned.next_msg(timeout=5)).data)["reason"] == "timeout"
 

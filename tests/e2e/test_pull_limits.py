@@ -17,7 +17,7 @@ async def create(nc, name="C", **config):
 
 async def pull(nc, name="C", **request):
     inbox = await nc.subscribe(nc.new_inbox())
-    await nc.publish(f"$JS.API.CONSUMER.MSG.NEXT.S.{name}", json.dumps({"expires": 5_000_000_000} | request).encode(), inbox.subject)
+    await nc.publish(f"$JS.API.CONSUMER.MSG.NEXT.S.{name}", json.dumps({"expires": 60_000_000_000} | request).encode(), inbox.subject)
     return inbox
 
 
@@ -28,24 +28,24 @@ async def stream(nc):
 
 async def test_headers_only_pull_does_not_count_payloads(nc):
     await create(nc, headers_only=True)
-    await nc.request("a", b"x" * 5000)
+    await nc.request("a", b"x" * 5000, timeout=30)
     inbox = await pull(nc, max_bytes=1000)
     assert (await inbox.next_msg(timeout=5)).headers == {"Nats-Msg-Size": "5000"}
 
 
 async def test_headers_only_rate_limit_does_not_count_payloads(nc):
     for _ in range(3):
-        await nc.request("a", b"x" * 1_000_000)
+        await nc.request("a", b"x" * 1_000_000, timeout=30)
     to = await nc.subscribe("to")
     await create(nc, headers_only=True, deliver_subject="to", rate_limit_bps=80_000)
     for _ in range(3):
-        assert (await to.next_msg(timeout=2)).headers == {"Nats-Msg-Size": "1000000"}
+        assert (await to.next_msg(timeout=30)).headers == {"Nats-Msg-Size": "1000000"}
 
 
 async def test_pull_ends_when_max_bytes_is_used_exactly(nc):
     await create(nc)
     await create(nc, "D")
-    await nc.request("a", b"x")
+    await nc.request("a", b"x", timeout=30)
     msg = await (await pull(nc, "D")).next_msg(timeout=5)
     inbox = await pull(nc, batch=10, max_bytes=len(msg.subject) + len(msg.reply) + len(msg.data))
     assert (await inbox.next_msg(timeout=5)).data == b"x"

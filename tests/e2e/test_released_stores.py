@@ -42,7 +42,7 @@ async def add_features_of_level_2(nc):
     await js.publish("s.a", b"2", headers={"Nats-TTL": "876000h"})
     await refuse(nc, await fetch(await add_group(js, "g"), 1))
     pushed = await nc.subscribe("pushed")
-    await (await pushed.next_msg(timeout=30)).ack_sync()
+    await (await pushed.next_msg(timeout=30)).ack_sync(timeout=30)
 
 
 async def check_features_of_level_2(nc):
@@ -81,7 +81,7 @@ async def write_store(binary, archive):
             while len(messages) < FETCHED:
                 messages += await reader.fetch(FETCHED - len(messages))
             for message in messages[:ACKED]:
-                await message.ack_sync()
+                await message.ack_sync(timeout=30)
         await js.delete_msg("LOG", DELETED)
         await nc.close()
         server.kill()

@@ -89,7 +89,7 @@ async def test_streams_consumers_and_buckets_work_at_every_node(three, connect):
         with pytest.raises(NotFoundError):
             await j.stream_info("S")
         with pytest.raises(nats.errors.NoRespondersError):
-            await nc.request("more", b"")
+            await nc.request("more", b"", timeout=30)
 
 
 async def test_requests_that_cannot_be_met_are_refused_with_a_reason(three, connect):

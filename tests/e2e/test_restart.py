@@ -53,7 +53,7 @@ async def test_answered_acks_survive_kill(make_server, connect):
         await js.publish("s", b"%d" % i)
     sub = await js.pull_subscribe("s", "c")
     for msg in await sub.fetch(30, timeout=5):
-        await msg.ack_sync()
+        await msg.ack_sync(timeout=30)
     js = (await connect(server.again())).jetstream(timeout=10)
     info = await js.consumer_info("S", "c")
     assert (info.ack_floor.stream_seq, info.num_pending) == (30, 70)

@@ -91,7 +91,7 @@ async def fill(nc, count=3000):
     sub = await js.pull_subscribe_bind("some", "MOVE")
     msgs = await sub.fetch(20)
     for i in (0, 1, 4, 5, 9):
-        await msgs[i].ack_sync()
+        await msgs[i].ack_sync(timeout=30)
     await msgs[7].nak()
     while (await sub.fetch(1))[0].metadata.num_delivered == 1:
         pass
@@ -302,7 +302,7 @@ async def test_acknowledged_messages_stay_away(serve, connect, tmp_path, source,
     sub = await js.pull_subscribe_bind("c", "MOVE")
     for i, msg in enumerate(await sub.fetch(150)):
         if i % 3:
-            await msg.ack_sync()
+            await msg.ack_sync(timeout=30)
     before = await states(nc, "MOVE")
     backup(a, "MOVE", tmp_path / "backup")
     restore(b, tmp_path / "backup")
@@ -311,7 +311,7 @@ async def test_acknowledged_messages_stay_away(serve, connect, tmp_path, source,
     rest = await (await nc.jetstream().pull_subscribe_bind("c", "MOVE")).fetch(200)
     assert {int(m.data) for m in rest} >= set(range(200, 300))
     for msg in rest:
-        await msg.ack_sync()
+        await msg.ack_sync(timeout=30)
 
 
 async def test_a_setting_without_support_is_left_out_on_request(serve, connect, tmp_path):

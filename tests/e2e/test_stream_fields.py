@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import subprocess
+import time
 
 import pytest
 from nats.js import api
@@ -88,10 +89,7 @@ async def test_republish_into_another_stream(nc):
     await create(nc, "A", subjects=["a"], republish={"src": "a", "dest": "b"})
     await create(nc, "B", subjects=["b"])
     await publish(nc, "a", b"x")
-    for _ in range(100):
-        if (await ask(nc, "STREAM.INFO.B"))["state"]["messages"]:
-            break
-        await asyncio.sleep(0.01)
+    await harness.eventually(lambda: messages(nc, "B"), bool, "the copy")
     assert (await stored(nc, "B", 1))["subject"] == "b"
 
 
@@ -182,9 +180,9 @@ async def messages(nc, stream):
     return (await ask(nc, f"STREAM.INFO.{stream}"))["state"]["messages"]
 
 
-async def gone(nc, stream, count, seconds=10):
+async def gone(nc, stream, count):
     """Waits until the stream has so many messages."""
-    await harness.eventually(lambda: messages(nc, stream), lambda n: n == count, f"{count} messages in {stream}", seconds)
+    await harness.eventually(lambda: messages(nc, stream), lambda n: n == count, f"{count} messages in {stream}")
 
 
 async def test_ttl_values(nc):
@@ -199,15 +197,15 @@ async def test_ttl_values(nc):
 
 async def test_messages_expire_after_their_ttl(nc):
     await create(nc, "S", subjects=["a.*"], allow_msg_ttl=True)
+    began = time.monotonic()
     await publish(nc, "a.1", b"x", Nats_TTL="1")
     await publish(nc, "a.2", b"x")
     await publish(nc, "a.3", b"x", Nats_TTL="2s")
     await publish(nc, "a.4", b"x", Nats_TTL="1h")
-    await asyncio.sleep(0.5)
-    assert await messages(nc, "S") == 4
-    await gone(nc, "S", 3)
-    assert await messages(nc, "S") == 3
+    await harness.eventually(lambda: messages(nc, "S"), lambda count: count < 4, "the end of the first message")
+    assert time.monotonic() - began > 0.95
     await gone(nc, "S", 2)
+    assert time.monotonic() - began > 1.95
     assert (await stored(nc, "S", 4))["hdrs"]
 
 
@@ -216,7 +214,7 @@ async def test_many_messages_expire_together(nc):
     for _ in range(50_000):
         await nc.publish("a", b"x", headers={"Nats-TTL": "2"})
     await publish(nc, "a", b"x", Nats_TTL="2")
-    await gone(nc, "S", 0, seconds=4)
+    await gone(nc, "S", 0)
 
 
 async def test_ttl_never_outlives_max_age(nc):
@@ -238,8 +236,7 @@ async def test_expired_subjects_leave_markers(nc, limits):
     sub = await nc.subscribe("seen.>")
     assert "error" not in await ask(nc, "STREAM.UPDATE.S", **(config | {"republish": {"src": ">", "dest": "seen.>"}}))
     ttl = {} if limits else {"Nats_TTL": "1s"}
-    await publish(nc, "a.1", b"one", **ttl)
-    await publish(nc, "a.1", b"two", **ttl)
+    await asyncio.gather(publish(nc, "a.1", b"one", **ttl), publish(nc, "a.1", b"two", **ttl))  # else the first may expire alone
     await publish(nc, "a.2", b"purged", KV_Operation="PURGE", **ttl)
     markers = [m for m in [await sub.next_msg(timeout=10) for _ in range(4)] if "Nats-Marker-Reason" in m.headers]
     assert [(m.headers["Nats-Subject"], m.data) for m in markers] == [("a.1", b"")]
@@ -249,10 +246,10 @@ async def test_expired_subjects_leave_markers(nc, limits):
 
 
 async def test_short_ttl_is_raised_to_that_of_markers(nc):
-    await create(nc, "S", subjects=["a"], subject_delete_marker_ttl=5 * SECOND, max_msgs_per_subject=2)
+    await create(nc, "S", subjects=["a"], subject_delete_marker_ttl=500 * SECOND, max_msgs_per_subject=2)
     await publish(nc, "a", b"x", Nats_TTL="1", Own="x")
     headers = base64.b64decode((await stored(nc, "S", 1))["hdrs"])
-    assert headers == b"NATS/1.0\r\nOwn: x\r\nNats-TTL: 5\r\n\r\n"
+    assert headers == b"NATS/1.0\r\nOwn: x\r\nNats-TTL: 500\r\n\r\n"
 
 
 async def test_ttl_survives_a_restart(server, connect):

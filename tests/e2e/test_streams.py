@@ -4,6 +4,7 @@ import asyncio
 import json
 import socket
 import threading
+import time
 
 import nats.errors
 import nats.js.errors
@@ -272,11 +273,10 @@ async def test_large_messages_up_to_max_payload(js, nc):
 
 async def test_memory_storage_and_max_age(js):
     await js.add_stream(name="M", subjects=["m"], storage="memory", max_age=0.3)
+    began = time.monotonic()
     await burst(js, ["m"] * 10)
-    assert (await state(js, "M")).messages == 10
-
-    now = await harness.eventually(lambda: state(js, "M"), lambda s: not s.messages, "messages outlived their max_age", seconds=5)
-    assert now.first_seq == 11
+    now = await harness.eventually(lambda: state(js, "M"), lambda s: not s.messages, "messages outlived their max_age")
+    assert now.first_seq == 11 and time.monotonic() - began > 0.25
 
 
 async def test_settled_state_survives_kills(make_server, connect):
@@ -298,7 +298,7 @@ async def test_settled_state_survives_kills(make_server, connect):
             if i % 10:
                 await m.ack()
         for m in await work.fetch(5, timeout=10):
-            await m.ack_sync()
+            await m.ack_sync(timeout=30)
         if n % 4 == 3:
             await (await js.pull_subscribe_bind("c", "S")).consumer_info()
             js = (await connect(server.again())).jetstream(timeout=10)
@@ -317,7 +317,7 @@ async def test_settled_state_survives_kills(make_server, connect):
         batch = await work.fetch(60 - len(left), timeout=10)
         left += [int(m.data) for m in batch]
         for m in batch:
-            await m.ack_sync()
+            await m.ack_sync(timeout=30)
     assert sorted(left) == [n * 10 + i for n in range(12) for i in range(10)][60:]
     assert (await state(js, "W")).messages == 0
 
@@ -453,7 +453,7 @@ async def test_who_publishes_while_the_stream_is_made_is_answered(nc):
 
     async def publish(subject):
         try:
-            told.append((await nc.request(subject, b"", timeout=4)).data[:10])
+            told.append((await nc.request(subject, b"", timeout=30)).data[:10])
         except nats.errors.NoRespondersError:
             told.append(b"nobody")
 

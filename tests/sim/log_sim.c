@@ -5,7 +5,7 @@
  *   log_sim [sim_batch's arguments] [--time SECONDS] [--ops N] */
 #include <inttypes.h>
 #include <stdio.h>
-#include <unistd.h>
+#include <sys/time.h>
 
 #include "log_sim.h"
 #include "sim/sim_batch.h"
@@ -34,7 +34,9 @@ enum { BUG_SECONDS = 2, SEED_SECONDS = 60 };
 
 static bool seed_run(struct batch *b, uint64_t seed)
 {
-	(void)alarm(b->bug ? BUG_SECONDS : SEED_SECONDS); /* one that spins dies, and is shown or does not count */
+	/* A seed that spins dies, and is shown or does not count. Only processor time counts, not the wait for a core. */
+	const struct itimerval limit = { .it_value.tv_sec = b->bug ? BUG_SECONDS : SEED_SECONDS };
+	(void)setitimer(ITIMER_PROF, &limit, NULL);
 	struct world *w = seed_world(b, seed, b->bug);
 	bool is_bad = w->verdict != VERDICT_NONE;
 	sim_counts(w->sim, count_tell, b);

@@ -23,7 +23,7 @@ from server import Server, wait_for_file
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BINARY = os.environ.get("THEBES", "build/dev/thebes")
-SECONDS = 10
+SECONDS = 60
 
 
 def http(port, data, count=1):

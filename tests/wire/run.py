@@ -19,7 +19,7 @@ A file contains transcripts. Each starts with a line "== title". Lines of a tran
     X: EOF            the client closes the connection
 
 INFO is read when a connection opens. At the end the transcript must have read all output: the script sends a PING on every open connection, and its
-PONG must be the next line. The timeout for each reply is five seconds.
+PONG must be the next line. The timeout for each reply is 30 seconds.
 """
 import argparse
 import json
@@ -32,7 +32,7 @@ import time
 
 from server import Server
 
-ANSWER_SECONDS = 5
+ANSWER_SECONDS = 30
 
 
 class Mismatch(Exception):

@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 import threading
 
-LINE_SECONDS = 10
+LINE_SECONDS = 60
 
 
 def wait_for_file(directory, suffix):

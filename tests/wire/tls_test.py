@@ -234,6 +234,8 @@ class TlsTest(unittest.TestCase):
         connection = self.connect()
         self.assertTrue(connection.info["auth_required"])
         self.assertEqual(connection.line(), "-ERR 'Authentication Timeout'")
+        self.assertEqual(self.server.stop(), 0)
+        self.start(config() + "authorization { user: a, password: b, timeout: 60 }\n")
         connection = self.connect()
         connection.send(b'CONNECT {"user":"a","pass":"b"}\r\n')
         self.assertEqual(connection.line(), "+OK")
@@ -248,7 +250,7 @@ class TlsTest(unittest.TestCase):
             self.talk(connection)
 
     def test_handshake_first_sends_nothing_unencrypted(self):
-        server = self.start(config(handshake_first="true", timeout="1") + "max_connections: 1\n")
+        server = self.start(config(handshake_first="true", timeout="3") + "max_connections: 1\n")
         with self.assertRaisesRegex(Mismatch, "not an INFO.*EOF"):
             self.connect(Connection)
         server.wait_line("TLS handshake timeout")

@@ -20,12 +20,12 @@ from cli_run import bad, good, thebes
 from dead_letters import add_group, add_stream, fetch, letters, payload, refuse, settings
 from replicas import request
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release]
 
 CONFIG = "max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }\n"
 COUNT, FETCHED, ACKED, DELETED = 500, 100, 90, 200
 STREAMS = {"LOG": "limits", "QUEUE": "workqueue"}
-LEVELS = {"5715a45.tar.xz": 1, "c4ab2bd8.tar.xz": 2, "0f997898.tar.xz": 3}
+LEVELS = {"5715a45.tar.xz": 1, "c4ab2bd8.tar.xz": 2, "0f997898.tar.xz": 3, "5ba8b3bb.tar.xz": 4}
 USERS = "authorization { users: [{user: root, password: p}] }\naccounts { SYS { users: [{user: admin, password: p}] } }\nsystem_account: SYS"
 
 

@@ -1,0 +1,139 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A cluster of the previous release is upgraded node by node under load. THEBES_PREVIOUS_BIN names the binary of that release; `scripts/test --full`
+builds it from the history of the repository."""
+import asyncio
+import contextlib
+import json
+import os
+import random
+from pathlib import Path
+
+import pytest
+from nats.js.errors import APIError
+
+from cli_run import thebes
+from harness import binary_under_test, eventually, until
+from replicas import RETRIED, Load, Nodes, all_current, lead_at, read_all
+
+PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.release,
+              pytest.mark.skipif(not PREVIOUS, reason="needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")]
+
+
+@contextlib.contextmanager
+def unless_unavailable():
+    try:
+        yield
+    except RETRIED:
+        pass
+    except APIError as e:
+        assert e.code == 503, e
+
+
+class Readers:
+    """On each connection a member of the consumer `g`, and gets of acknowledged messages."""
+
+    def __init__(self, clients, load):
+        self.load = load
+        self.consumed = {}
+        self.counts = {(kind, nc): 0 for nc in clients for kind in ("consume", "get", "direct get")}
+        self.is_over = False
+        self.tasks = [asyncio.create_task(self.repeat(kind, nc)) for kind, nc in self.counts]
+
+    async def repeat(self, kind, nc):
+        js = nc.jetstream(timeout=1)
+        sub = await js.pull_subscribe_bind("g", "S") if kind == "consume" else None
+        while not self.is_over:
+            with unless_unavailable():
+                await (self.consume(sub) if sub else self.get(js, direct=kind == "direct get"))
+                self.counts[kind, nc] += 1
+            await asyncio.sleep(0.005)
+
+    async def consume(self, sub):
+        for message in await sub.fetch(1, timeout=1):
+            seq, text = message.metadata.sequence.stream, message.data.decode()
+            assert self.consumed.setdefault(seq, text) == text, "two messages have one sequence"
+            await message.ack_sync(timeout=1)
+
+    async def get(self, js, direct):
+        if not self.load.acked:
+            raise asyncio.TimeoutError
+        seq = random.choice(list(self.load.acked))
+        try:
+            assert (await js.get_msg("S", seq, direct=direct)).data.decode() == self.load.acked[seq]
+        except APIError as e:
+            if not (direct and e.code in (None, 404)):  # any replica may answer a direct get, also one that is behind
+                raise
+            raise asyncio.TimeoutError from e
+
+    async def advance(self):
+        async def counts():
+            for task in self.tasks:
+                if task.done():
+                    task.result()
+            return dict(self.counts)
+        before = await counts()
+        await eventually(counts, lambda now: all(now[key] >= before[key] + 3 for key in before), "progress of each reader")
+
+    async def end(self):
+        self.is_over = True
+        await asyncio.gather(*self.tasks)
+
+
+async def test_cluster_of_the_previous_release_is_upgraded_under_load(make_server, connect):
+    old, new = Path(PREVIOUS), binary_under_test()
+    nodes = Nodes(lambda **options: make_server(binary=old, **options), journal="slot_size: 4MB, slot_count: 4").start()
+    clients = [await connect(node, allow_reconnect=True, max_reconnect_attempts=-1, reconnect_time_wait=0.05) for node in nodes]
+    js = clients[0].jetstream(timeout=30)
+    await js.add_stream(name="S", subjects=["s.>"], num_replicas=3, allow_direct=True, duplicate_window=3600)
+    await js.add_consumer("S", durable_name="g", ack_policy="explicit", ack_wait=2)
+    load = Load(clients, each=1)
+    readers = Readers(clients, load)
+
+    async def all_advance():
+        await load.advances(20)
+        await readers.advance()
+
+    def restart(node, binary):
+        assert node.stop() == 0
+        node.binary = binary
+        node.start()
+        nodes.ready()
+
+    async def roll(node, binary):
+        """Both versions lead in turn, with followers of the other."""
+        await asyncio.to_thread(restart, node, binary)
+        await all_advance()
+        await all_current(clients[0])
+        with unless_unavailable():
+            await lead_at(clients[0], f"n{nodes.nodes.index(node)}")
+        await all_advance()
+
+    def finish():
+        return thebes("cluster", "finish-upgrade", "--json", "--timeout", "30s", "-s", nodes[0].url())
+
+    await all_advance()
+    for node in nodes:
+        await roll(node, new)
+    await roll(nodes[1], old)
+    await asyncio.to_thread(until, lambda: "node n1 runs an older version" in finish()[2], "the refusal to finish")
+    await roll(nodes[1], new)
+
+    levels = json.loads(await asyncio.to_thread(until, lambda: (done := finish())[0] == 0 and done[1], "the end of the upgrade"))
+    assert levels["level"] == levels["level_max"]
+    raised = f"has format level {levels['level']} now"
+    await asyncio.to_thread(until, lambda: all(raised in node.log_text() for node in nodes), "the new level on all nodes")
+    with pytest.raises(RuntimeError, match="higher format level than this binary supports"):
+        await asyncio.to_thread(restart, nodes[2], old)
+    nodes[2].binary = new
+    await asyncio.to_thread(nodes[2].start)
+    await all_advance()
+
+    acked = await load.end()
+    await eventually(lambda: asyncio.sleep(0, len(readers.consumed)), lambda count: count >= len(acked), "all messages at the consumer", seconds=120)
+    await readers.end()
+    assert readers.consumed == acked
+    for name in ("n0", "n1", "n2"):
+        await all_current(clients[0])
+        await lead_at(clients[0], name)
+        assert await read_all(clients[0]) == acked

@@ -24,6 +24,7 @@ NATS_SERVER_VERSIONS=(2.10.29 2.14.5 2.15.3)
 HELM_VERSION=${HELM_VERSION:-v3.22.2}
 KUBECONFORM_VERSION=${KUBECONFORM_VERSION:-v0.8.0}
 KUBERNETES_VERSION=${KUBERNETES_VERSION:-v1.35.0} # whose objects the Helm chart is checked against
+PREVIOUS_RELEASE=5ba8b3bb # the commit from which tests/e2e/test_released_cluster.py upgrades
 GO_VERSION_MIN=1.21 # the first that fetches the toolchain a module asks for
 
 STEP_NUMBER=0
@@ -128,6 +129,17 @@ preset_build() {
 	if has_command ccache; then launcher=(-DCMAKE_C_COMPILER_LAUNCHER=ccache); fi
 	cmake --preset "$preset" "${launcher[@]}" || return 1
 	cmake --build "$BUILD/$preset" --parallel "$(cores)" ${1:+--target "$@"}
+}
+
+has_previous_release() { git cat-file -e "$PREVIOUS_RELEASE^{commit}" 2>/dev/null; }
+
+# previous_release_build BINARY: builds the previous release from the history of the repository, unless that file exists.
+previous_release_build() {
+	local binary=$1 source=$BUILD/previous/source
+	if [ -x "$binary" ]; then say "up to date"; return 0; fi
+	rm -rf "$source" && mkdir -p "$source" "$(dirname "$binary")" && git archive "$PREVIOUS_RELEASE" | tar -x -C "$source" || return 1
+	(cd "$source" && BUILD=$source/build CCACHE_BASEDIR=$source preset_build release thebes) || return 1
+	mv "$source/build/release/thebes" "$binary" && rm -rf "$source"
 }
 
 # ---- tools for the tests, from their registries ----

@@ -71,6 +71,7 @@ def server_has_read(server, sockets):
 
 
 @pytest.mark.thebes
+@pytest.mark.release
 def test_ten_thousand_half_lines_cost_little(many_files, sockets, make_server):
     server = make_server()
     if is_sanitized(server):

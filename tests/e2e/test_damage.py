@@ -27,7 +27,10 @@ TIMES = int(os.environ.get("THEBES_DAMAGE_TIMES", 8 if "THEBES_TEST_FULL" in os.
 
 KINDS = ["identity", "state", "poison", "index", "catalogue", "segment-sealed", "segment-growing", "journal-newest", "journal-needed",
          "journal-checkpointed", "other"]
-CASES = [(kind, how) for kind in KINDS for how in DAMAGES] + [("lock", "deleted"), ("directory", "deleted")]
+# Without the bulk, each kind of file gets two of the five damages, in turns.
+CASES = [pytest.param(kind, how, marks=[] if (h - k) % len(DAMAGES) in (0, 2) else [pytest.mark.bulk])
+         for k, kind in enumerate(KINDS) for h, how in enumerate(DAMAGES)] + [("lock", "deleted"), ("directory", "deleted")]
+
 
 @pytest.fixture(scope="session")
 def store(tmp_path_factory):

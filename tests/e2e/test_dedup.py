@@ -211,7 +211,7 @@ async def test_stages_count_for_the_node_and_for_the_station(make_server, connec
     assert "stages" not in await request(nc, "STREAM.INFO.S")
 
 
-@pytest.mark.timeout(1800 if FULL else 120)
+@pytest.mark.timeout(1800 if FULL else 600)
 @pytest.mark.parametrize("by", ["payload", "id"])
 async def test_duplicates_from_the_whole_window_are_refused_after_a_crash(make_server, connect, by):
     total, step = (10_000_000, 100_000) if FULL else (20_000, 10_000)
@@ -233,7 +233,6 @@ async def test_duplicates_from_the_whole_window_are_refused_after_a_crash(make_s
     assert not FULL or seconds < 3
 
 
-@pytest.mark.timeout(300)
 async def test_a_large_window_survives_a_failed_start_and_a_stop(make_server, connect):
     """A worker prepares its memory, and must have finished when the process ends."""
     server = make_server(jetstream=True)

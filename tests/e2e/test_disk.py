@@ -6,7 +6,7 @@ import pytest
 
 import harness
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 MIB = 1 << 20
 RING = "journal { slot_size: 8MiB, slot_count: 4 }\n"

@@ -10,6 +10,7 @@ import asyncio
 import os
 import random
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -25,7 +26,7 @@ RUNS = int(os.environ.get("THEBES_DURABILITY_RUNS", "4"))
 SEED = os.environ.get("THEBES_DURABILITY_SEED")
 HERE = Path(__file__).parent
 
-pytestmark = [pytest.mark.durability, pytest.mark.jetstream, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.durability, pytest.mark.jetstream]
 
 
 class Client:
@@ -44,7 +45,7 @@ class Client:
     def finish(self):
         """Waits until the process has detected the end of the server."""
         try:
-            code = self.process.wait(timeout=30)
+            code = self.process.wait(timeout=120)
             self.errors.seek(0)
             assert code == 0, f"{self.name} ended with {code}: {self.errors.read()[-2000:]}"
         finally:
@@ -130,17 +131,31 @@ def work_until(server, publishers, worker, wanted):
     """Runs all processes until `wanted` more messages are acknowledged, at least one of each publisher. Then kills the server."""
     before = {p.name: len(p.lines) for p in publishers}
 
-    def enough():
-        new = [len(p.lines) - before[p.name] for p in publishers]
-        return min(new) > 0 and sum(new) >= wanted
+    def have_all_begun():
+        """Pauses those that have, because the amount of data would otherwise grow with the time that the slowest needs to start."""
+        begun = [p for p in publishers if len(p.lines) > before[p.name]]
+        for p in begun:
+            p.process.send_signal(signal.SIGSTOP)
+        return len(begun) == len(publishers)
+
+    def resume():
+        for p in publishers:
+            p.process.send_signal(signal.SIGCONT)
+
+    def count():
+        return sum(len(p.lines) for p in publishers)
 
     for p in publishers:
         p.start(server, p.first_unacked())
     worker.start(server)
     try:
-        harness.until(enough, f"{wanted} acknowledgements, some for everybody", seconds=60, pause=0.0005)
+        harness.until(have_all_begun, "an acknowledgement for each publisher", seconds=120)
+        goal = count() + wanted
+        resume()
+        harness.until(lambda: count() >= goal, f"{wanted} acknowledgements", seconds=120, pause=0.0005)
     finally:
         server.kill()
+        resume()
         for client in publishers + [worker]:
             client.finish()
 

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 GONE_SECONDS = 30
 

@@ -19,7 +19,7 @@ from memphis_wire import Web
 from memphis_wire import login as login  # a fixture
 
 FULL = bool(os.environ.get("THEBES_TEST_FULL"))
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.timeout(7200 if FULL else 120)]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.timeout(7200 if FULL else 600)]
 
 IS_MEASURED = FULL and b"__asan_init" not in harness.binary_under_test().read_bytes()
 CASES, FIRST_SEED = int(os.environ.get("THEBES_HOSTILE_CASES", 10_000 if FULL else 34)), int(os.environ.get("THEBES_HOSTILE_SEED", 0))

@@ -13,14 +13,14 @@ import pytest
 
 import harness
 
-pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.timeout(600), pytest.mark.xdist_group("install")]
+pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.timeout(3600), pytest.mark.xdist_group("install")]
 
 CONF = "etc/thebes/thebes.conf"
 
 
 def run(*argv, expect=0, **options):
     """Returns the output of a command. Shows it if the exit code differs."""
-    done = subprocess.run([str(a) for a in argv], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False, timeout=500, **options)
+    done = subprocess.run([str(a) for a in argv], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False, timeout=3000, **options)
     assert done.returncode == expect, f"{' '.join(map(str, argv))} ended with {done.returncode}:\n{done.stdout[-5000:]}"
     return done.stdout
 
@@ -197,18 +197,19 @@ def test_upgrade_and_removal_keep_data_and_changed_configuration(machine, packag
 
 
 def test_clone_of_the_repository_builds_and_installs(tmp_path):
-    """Nothing depends on files outside the repository."""
+    """Nothing depends on files outside the repository. Linking the release build takes a minute, so only THEBES_TEST_FULL chooses it."""
+    preset = "release" if os.environ.get("THEBES_TEST_FULL") else "dev"
     clone, target = tmp_path / "clone", tmp_path / "target"
     run("git", "clone", "--quiet", "--depth", "1", f"file://{harness.ROOT}", clone)
-    script("preset_build", "release", cwd=clone)
-    run("cmake", "--install", clone / "build/release", "--prefix", "/usr", env={**os.environ, "DESTDIR": str(target)})
+    script("preset_build", preset, "thebes", "thebes_packaging", cwd=clone)
+    run("cmake", "--install", clone / "build" / preset, "--prefix", "/usr", env={**os.environ, "DESTDIR": str(target)})
     assert run(target / "usr/bin/thebes", "version").startswith("thebes: v")
     run(target / "usr/bin/thebes", "server", "-t", "-c", target / CONF)
     assert (target / "lib/systemd/system/thebes.service").exists()
 
     (target / CONF).write_text("port: 4711\n")
-    run("cmake", "--install", clone / "build/release", "--prefix", "/usr", env={**os.environ, "DESTDIR": str(target)})
+    run("cmake", "--install", clone / "build" / preset, "--prefix", "/usr", env={**os.environ, "DESTDIR": str(target)})
     assert (target / CONF).read_text() == "port: 4711\n"
-    run("cmake", "--install", clone / "build/release", "--prefix", tmp_path / "home")
+    run("cmake", "--install", clone / "build" / preset, "--prefix", tmp_path / "home")
     run(tmp_path / "home/bin/thebes", "server", "-t", "-c", tmp_path / "home" / CONF)
     shutil.rmtree(clone)

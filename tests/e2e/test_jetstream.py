@@ -11,7 +11,7 @@ from nats.js import api
 
 from harness import eventually
 
-pytestmark = pytest.mark.jetstream
+pytestmark = [pytest.mark.jetstream, pytest.mark.release]
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ import pytest
 import harness
 from replicas import Nodes, leader_of
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release]
 
 FULL = bool(os.environ.get("THEBES_TEST_FULL"))
 MESSAGES = 10_000_000 if FULL else 250_000

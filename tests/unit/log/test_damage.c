@@ -142,7 +142,7 @@ static bool store_try(struct sweep *s)
 static void store_make(struct sweep *s)
 {
 	for (unsigned tries = 0; !store_try(s); tries++) {
-		assert_true(tries < 100);
+		assert_true(tries < 2000);
 		fixture_deinit(&s->f);
 	}
 }

@@ -11,6 +11,7 @@
 #define THEBES_MEMPHIS_H
 
 #include "thebes/client.h"
+#include "thebes/cluster.h"
 #include "thebes/conf.h"
 #include "thebes/station.h"
 
@@ -22,6 +23,7 @@ struct memphis_parts {
 	struct clients *clients;
 	struct stations *stations;
 	const struct catalogue *catalogue;
+	const struct cluster *cluster; /* it may be opened later, or never */
 };
 /* Subscribes every account but the system account to the control subjects. */
 struct memphis *memphis_new(const struct memphis_parts *parts);

@@ -127,6 +127,11 @@ static void consumer_answer(struct sdk_request *r)
 
 static void group_ensure(struct sdk_request *r)
 {
+	r->is_joining = true;
+	if (sdk_group_is_held(r)) {
+		sdk_wait(r, group_ensure);
+		return;
+	}
 	sdk_each(r, 1, r->partitions, group_find);
 	r->next = consumer_answer;
 }
@@ -151,19 +156,6 @@ void sdk_consumer_create(struct sdk_request *r)
 
 /* ---- destruction ---- */
 
-static void group_deleted(struct sdk_request *r, unsigned partition, json_t *answer)
-{
-	(void)partition;
-	if (!sdk_answer_is(answer, JS_CONSUMER_NOT_FOUND) && !sdk_answer_is(answer, JS_STREAM_NOT_FOUND))
-		(void)sdk_answer_check(r, answer);
-}
-
-static void group_delete(struct sdk_request *r, unsigned partition)
-{
-	sdk_call(r, partition, NULL, group_deleted, "CONSUMER.DELETE.%s$%u.%s", buf_str(&r->station), partition,
-		buf_str(&r->group));
-}
-
 /* The group outlives a last member that may not delete it. */
 static bool group_may_delete(struct sdk_request *r)
 {
@@ -181,8 +173,8 @@ void sdk_consumer_destroy(struct sdk_request *r)
 		if (departure == SDK_MEMBER_UNKNOWN)
 			sdk_fail(r, "Consumer %s at station %s does not exist", given,
 				sdk_text(r, r->body, "station_name"));
-		if (departure == SDK_MEMBER_WAS_LAST && sdk_station_find(r) && group_may_delete(r))
-			sdk_each(r, 1, r->partitions, group_delete);
+		if (departure == SDK_MEMBER_MAY_BE_LAST && sdk_station_find(r) && group_may_delete(r))
+			r->next = sdk_group_remove;
 	}
 	buf_deinit(&name);
 }

@@ -7,8 +7,13 @@
  *
  *   - A request to destroy has the consumer's name, but not its group. If the name is unknown, after a restart or on
  *     another node, it belongs to the connection's only group on that station. If there are several, all are kept.
- *   - SDKs do not unsubscribe. The server removes the subscriptions when the connection's last member has left. */
+ *   - SDKs do not unsubscribe. The server removes the subscriptions when the connection's last member has left.
+ *
+ * A member has no subscription for a moment after it has joined, and while it reconnects. Only the node at which it
+ * joined can tell, so group_removal.c asks all nodes. */
 #include "memphis_internal.h"
+
+#define MEMBERS_PREFIX "$memphis_dls_"
 
 enum {
 	ATTENDANCES_MAX = 16384,  /* beyond that, the least recently used is forgotten, as in a restart */
@@ -23,6 +28,7 @@ struct attendance {
 	struct buf connection;   /* the id that the SDK keeps for its lifetime */
 	struct buf subject;      /* of the group's subscriptions */
 	uint64_t client_id;      /* of the latest request */
+	uint64_t missed_ns;      /* when that client was first found to be gone; 0: not yet */
 	json_t *names;           /* owned: consumer -> true, or false when it is destroyed */
 	size_t present, unnamed; /* members with and without an entry in `names` */
 };
@@ -59,7 +65,7 @@ static struct visit visit_begin(const struct sdk_request *r)
 		buf_printf(&v.connection, "%.*s:%.*s", (int)colon, (const char *)name.p, SLICE_FMT(sdk_user_name(r)));
 	else
 		buf_append_u64(&v.connection, r->client_id);
-	buf_printf(&v.prefix, "$memphis_dls_%.*s.", SLICE_FMT(buf_slice(&r->station)));
+	buf_printf(&v.prefix, MEMBERS_PREFIX "%.*s.", SLICE_FMT(buf_slice(&r->station)));
 	return v;
 }
 
@@ -117,6 +123,7 @@ static struct attendance *attendance_get(const struct visit *v, struct slice sub
 	list_remove_if_linked(&a->link);
 	list_push_back(&m->attendances, &a->link);
 	a->client_id = v->client->id;
+	a->missed_ns = 0;
 	return a;
 }
 
@@ -201,16 +208,44 @@ static void member_subs_drop(struct client *c, struct slice subject)
 	buf_deinit(&sids);
 }
 
-/* A consumer that was just created has not subscribed yet. */
-static bool group_has_members(const struct visit *v, struct slice subject)
+void sdk_group_subject_print(struct buf *b, const struct sdk_request *r)
 {
-	LIST_EACH (at, &v->memphis->attendances) {
-		const struct attendance *a = attendance_at(at);
-		if (a->present && a->tenant == v->tenant && slice_eq(buf_slice(&a->subject), subject) &&
-			clients_find(v->memphis->parts.clients, a->client_id))
-			return true;
+	buf_printf(b, MEMBERS_PREFIX "%.*s.%.*s", SLICE_FMT(buf_slice(&r->station)), SLICE_FMT(buf_slice(&r->group)));
+}
+
+bool sdk_group_has_subject(const struct sdk_request *r, struct slice subject)
+{
+	struct buf own = { 0 };
+	sdk_group_subject_print(&own, r);
+	bool is_equal = slice_eq(buf_slice(&own), subject);
+	buf_deinit(&own);
+	return is_equal;
+}
+
+/* A member whose connection has closed may have ended without a request, or may be reconnecting. */
+static enum sdk_presence attendance_presence(struct memphis *m, struct attendance *a)
+{
+	if (a->present + a->unnamed == 0) return SDK_ABSENT;
+	if (clients_find(m->parts.clients, a->client_id)) return SDK_PRESENT;
+	if (!a->missed_ns) a->missed_ns = io_now_ns(m->io);
+	return io_now_ns(m->io) - a->missed_ns < SDK_RECONNECT_NS ? SDK_RECONNECTING : SDK_ABSENT;
+}
+
+enum sdk_presence sdk_presence(const struct tenant *t, struct slice subject, struct slice leaver)
+{
+	enum sdk_presence highest = SDK_ABSENT;
+	LIST_EACH (at, &t->memphis->requests) {
+		const struct sdk_request *r = CONTAINER_OF(at, struct sdk_request, link);
+		if (r->is_joining && r->tenant == t && sdk_group_has_subject(r, subject)) return SDK_PRESENT;
 	}
-	return router_has_topic(&v->tenant->account->router, subject);
+	LIST_EACH (at, &t->memphis->attendances) {
+		struct attendance *a = attendance_at(at);
+		if (a->tenant != t || !slice_eq(buf_slice(&a->subject), subject)) continue;
+		enum sdk_presence presence = attendance_presence(t->memphis, a);
+		if (presence == SDK_RECONNECTING && slice_eq(buf_slice(&a->connection), leaver)) continue;
+		if (presence > highest) highest = presence;
+	}
+	return highest;
 }
 
 enum sdk_departure sdk_member_leave(struct sdk_request *r, const char *name)
@@ -221,7 +256,9 @@ enum sdk_departure sdk_member_leave(struct sdk_request *r, const char *name)
 	if (a) buf_append_slice(&r->group, slice_from(buf_slice(&a->subject), v.prefix.n));
 	if (a && a->present + a->unnamed == 0) {
 		member_subs_drop(v.client, buf_slice(&a->subject));
-		if (!group_has_members(&v, buf_slice(&a->subject))) departure = SDK_MEMBER_WAS_LAST;
+		buf_append_slice(&r->connection, buf_slice(&v.connection));
+		if (!router_has_topic(&v.tenant->account->router, buf_slice(&a->subject)))
+			departure = SDK_MEMBER_MAY_BE_LAST;
 	}
 	visit_end(&v);
 	return departure;

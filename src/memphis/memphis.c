@@ -86,7 +86,8 @@ static void tenant_open(struct memphis *m, struct account *account)
 	*t = (struct tenant) { .memphis = m,
 		.account = account,
 		.control_sink = { &control_sink_ops },
-		.answer_sink = { &sdk_answer_sink_ops } };
+		.answer_sink = { &sdk_answer_sink_ops },
+		.roll_sink = { &sdk_roll_sink_ops } };
 	list_push_back(&m->tenants, &t->link);
 	account->serves_sdks = true;
 	sdk_schema_pushes_clear(t);
@@ -98,6 +99,10 @@ static void tenant_open(struct memphis *m, struct account *account)
 	buf_append_byte(&inbox, '*');
 	t->answers.sink = &t->answer_sink;
 	tenant_subscribe(t, &t->answers, buf_slice(&inbox));
+	buf_clear(&inbox);
+	sdk_roll_subject_print(&inbox, m->parts.clients->info.server_id);
+	t->roll.sink = &t->roll_sink;
+	tenant_subscribe(t, &t->roll, buf_slice(&inbox));
 	buf_deinit(&inbox);
 }
 
@@ -128,6 +133,8 @@ struct memphis *memphis_new(const struct memphis_parts *parts)
 	list_init(&m->tenants);
 	list_init(&m->requests);
 	list_init(&m->attendances);
+	list_init(&m->holds);
+	m->start_wall_ns = io_wall_ns(m->io);
 	map_init(&m->calls, m->inbox, sdk_call_key);
 	list_init(&m->logins);
 	http_init(&m->http, parts->clients->net);
@@ -159,10 +166,12 @@ void memphis_close(struct memphis *m)
 	for (struct list *at; (at = list_first(&m->requests)) != NULL;)
 		sdk_request_free(CONTAINER_OF(at, struct sdk_request, link));
 	sdk_members_free(m);
+	sdk_holds_free(m);
 	for (struct list *at; (at = list_pop_front(&m->tenants)) != NULL;) {
 		struct tenant *t = CONTAINER_OF(at, struct tenant, link);
 		for (size_t i = 0; i < COUNT_OF(controls); i++) router_unsubscribe(&t->controls[i]);
 		router_unsubscribe(&t->answers);
+		router_unsubscribe(&t->roll);
 		sdk_schema_pushes_clear(t);
 		mem_free(t);
 	}

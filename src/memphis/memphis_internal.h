@@ -19,6 +19,8 @@ enum {
 	SDK_REQUESTS_SLOW = 256, /* beyond that, senders are slowed down */
 };
 
+#define SDK_RECONNECT_NS SECONDS(5) /* SDKs try to reconnect every 1 to 2 s */
+
 struct memphis {
 	struct memphis_parts parts;
 	struct io *io;           /* borrowed */
@@ -27,6 +29,8 @@ struct memphis {
 	struct map calls;        /* number -> struct sdk_call */
 	struct list attendances; /* members.c (owned), least recently used first */
 	size_t attendance_count;
+	struct list holds; /* roll_call.c (owned) */
+	int64_t start_wall_ns;
 	uint64_t call_number, inbox; /* inbox: random, so that answers reach this process only */
 	struct http http;
 	struct list logins; /* web.c (owned) */
@@ -39,8 +43,8 @@ struct tenant {
 	struct list link;
 	struct memphis *memphis;
 	struct account *account; /* borrowed */
-	struct sink control_sink, answer_sink;
-	struct sub controls[SDK_CONTROLS_MAX], answers;
+	struct sink control_sink, answer_sink, roll_sink;
+	struct sub controls[SDK_CONTROLS_MAX], answers, roll;
 	size_t request_count;
 	struct map schema_pushes;          /* schemas.c (owned): stations whose schema has changed */
 	struct schema_round *schema_round; /* schemas.c (owned): the pushes that are being sent, or NULL */
@@ -55,6 +59,15 @@ typedef void sdk_step(struct sdk_request *r);
 typedef void sdk_item_step(struct sdk_request *r, unsigned item);
 /* `answer` is borrowed for the call, and may be an error of the API. */
 typedef void sdk_answer_fn(struct sdk_request *r, unsigned item, json_t *answer);
+
+/* Of the members of a group; the highest value of all nodes counts. Roll calls carry these numbers. */
+enum sdk_presence { SDK_ABSENT = 0, SDK_RECONNECTING = 1, SDK_PRESENT = 2 };
+
+struct roll_call {
+	uint64_t number;        /* 0: none is in progress */
+	unsigned awaited_count; /* nodes that have not answered */
+	enum sdk_presence presence;
+};
 
 struct sdk_request {
 	struct list link;
@@ -80,6 +93,10 @@ struct sdk_request {
 	sdk_step *on_station; /* for sdk_station_ensure */
 	sdk_step *undo;       /* runs after an error, which stays the reply; NULL: none */
 
+	bool is_joining;       /* it creates a member of `group` */
+	struct buf connection; /* of the member that it destroys */
+	struct roll_call roll_call;
+
 	/* private to request.c */
 	struct buf unparsed; /* a large body, until a turn has room for it */
 	sdk_step *first;     /* runs after that body is parsed */
@@ -104,6 +121,10 @@ static inline bool sdk_has_failed(const struct sdk_request *r) { return r->error
 void sdk_each(struct sdk_request *r, unsigned first, unsigned last, sdk_item_step *each);
 /* Runs the step again soon, because this node has yet to apply a change. Fails the request if that takes too long. */
 void sdk_wait(struct sdk_request *r, sdk_step *step);
+
+/* Runs the step after this time, or earlier after sdk_resume. */
+void sdk_pause(struct sdk_request *r, uint64_t time_ns, sdk_step *step);
+void sdk_resume(struct sdk_request *r);
 
 /* Returns true if this turn has no room for parsing or printing a large text. Then the step runs again soon. */
 bool sdk_yield(struct sdk_request *r, sdk_step *step);
@@ -172,10 +193,33 @@ json_t *sdk_partitions_update(const struct sdk_request *r);
 
 /* Records that the sender's connection has a consumer of this name in r->group. */
 void sdk_member_join(struct sdk_request *r, const char *name);
-enum sdk_departure { SDK_MEMBER_UNKNOWN, SDK_MEMBER_LEFT, SDK_MEMBER_WAS_LAST };
-/* Sets r->group, unless the consumer is unknown. */
+enum sdk_departure { SDK_MEMBER_UNKNOWN, SDK_MEMBER_LEFT, SDK_MEMBER_MAY_BE_LAST };
+/* Sets r->group and r->connection, unless the consumer is unknown. */
 enum sdk_departure sdk_member_leave(struct sdk_request *r, const char *name);
+/* Returns whether a group has members that joined or are joining at this node. `leaver` is a connection that is known
+ * to have left, perhaps at another node. */
+enum sdk_presence sdk_presence(const struct tenant *t, struct slice subject, struct slice leaver);
+/* Both are about the subject to which the members of r->group subscribe. */
+void sdk_group_subject_print(struct buf *b, const struct sdk_request *r);
+bool sdk_group_has_subject(const struct sdk_request *r, struct slice subject);
 void sdk_members_free(struct memphis *m);
+
+/* ---- roll_call.c ---- */
+
+/* Holds r->group on all nodes until sdk_roll_call_end, and calls sdk_resume when r->roll_call has all answers. */
+void sdk_roll_call_begin(struct sdk_request *r, struct slice subject, struct slice connection);
+void sdk_roll_call_end(struct sdk_request *r); /* also if none is in progress */
+/* Returns true if some node may be removing r->group. */
+bool sdk_group_is_held(const struct sdk_request *r);
+void sdk_roll_subject_print(struct buf *b, struct slice node_id);
+extern const struct sink_ops sdk_roll_sink_ops;
+void sdk_holds_free(struct memphis *m);
+
+/* ---- group_removal.c ---- */
+
+sdk_step sdk_group_remove; /* unless it has a member; needs r->partitions */
+/* As cluster_next, also on a single node. */
+bool sdk_node_next(const struct memphis *m, const struct list **at, struct cluster_node *out);
 
 /* ---- schemas.c ---- */
 

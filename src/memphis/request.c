@@ -234,6 +234,17 @@ void sdk_wait(struct sdk_request *r, sdk_step *step)
 		sdk_fail(r, "this node is behind the others, or the station was removed meanwhile: try again");
 }
 
+void sdk_pause(struct sdk_request *r, uint64_t time_ns, sdk_step *step)
+{
+	r->next = step;
+	io_timer_start(request_io(r), &r->timer, time_ns);
+}
+
+void sdk_resume(struct sdk_request *r)
+{
+	if (io_timer_is_armed(&r->timer)) io_timer_start(request_io(r), &r->timer, 0);
+}
+
 bool sdk_yield(struct sdk_request *r, sdk_step *step)
 {
 	if (turn_has_room(r->tenant->memphis)) return false;
@@ -347,6 +358,7 @@ void sdk_request_start(struct sdk_request *r, struct slice body, size_t bytes_ma
 
 void sdk_request_free(struct sdk_request *r)
 {
+	sdk_roll_call_end(r);
 	LIST_EACH_SAFE (at, &r->calls) call_free(CONTAINER_OF(at, struct sdk_call, link));
 	io_timer_stop(request_io(r), &r->timer);
 	list_remove(&r->link);
@@ -355,7 +367,8 @@ void sdk_request_free(struct sdk_request *r)
 	auth_session_release(&r->user);
 	json_decref(r->body);
 	json_decref(r->notes);
-	struct buf *texts[] = { &r->reply_subject, &r->answer, &r->error, &r->station, &r->group, &r->unparsed };
+	struct buf *texts[] = { &r->reply_subject, &r->answer, &r->error, &r->station, &r->group, &r->unparsed,
+		&r->connection };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) buf_deinit(texts[i]);
 	mem_free(r);
 }

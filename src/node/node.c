@@ -414,7 +414,8 @@ static enum err node_open_memphis_http(struct node *n, const char *host, uint16_
 static enum err node_open_memphis(struct node *n)
 {
 	if (!n->conf.memphis.enabled) return OK;
-	const struct memphis_parts parts = { &n->conf, &n->clients, &n->jetstream.stations, n->jetstream.catalogue };
+	const struct memphis_parts parts = { &n->conf, &n->clients, &n->jetstream.stations, n->jetstream.catalogue,
+		&n->cluster };
 	n->memphis = memphis_new(&parts);
 	diag_line(&n->diag, DIAG_INFO, "Serving Memphis SDKs");
 	const struct conf_listen *l = &n->conf.memphis.http;

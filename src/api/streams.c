@@ -5,6 +5,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "thebes/js_settings.h"
 #include "thebes/station_schema.h"
 
 /* ---- StreamInfo ---- */
@@ -99,7 +100,7 @@ static void print_info(
 	struct buf *b, struct station *s, const struct stations *stations, const struct info_request *request)
 {
 	buf_append_str(b, "\"config\":");
-	stream_config_print(b, stream_config(station_stream(s)));
+	stream_config_print_marked(b, stream_config(station_stream(s)));
 	buf_append_str(b, ",\"created\":");
 	api_time_print(b, stream_created_ns(station_stream(s)));
 	buf_append_str(b, ",\"state\":");
@@ -290,7 +291,10 @@ static bool parse_stream_config(struct api_request *r)
 		return false;
 	}
 	int64_t window = stations_limits(r->api->stations, r->account)->duplicate_window_ns;
+	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
 	if (!stream_config_request(&r->config, buf_slice(&r->body), window, &r->error) ||
+		!stream_config_keep_settings(
+			&r->config, s ? station_listed_config(s) : NULL, buf_slice(&r->body), &r->error) ||
 		!api_resolve_schema(r->api, r->account, &r->config, &r->error)) {
 		api_fail(r);
 		return false;
@@ -366,19 +370,11 @@ bool api_check_new_stream(struct api_request *r)
 	return !is_name_confusable(r) && !overlaps(r) && may_have(r, true);
 }
 
-/* Applications create their streams at each start. That must not fail because an operator has attached a schema. */
-static bool keep_attachment(struct api_request *r, const struct station *s)
-{
-	const struct stream_schema *attached = &station_listed_config(s)->stages.schema;
-	if (!attached->name[0] || r->config.stages.schema.name[0]) return true;
-	return stream_config_set_schema(&r->config, attached, &r->error);
-}
-
 void api_stream_create(struct api_request *r)
 {
 	if (!parse_stream_config(r)) return;
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
-	if (s && !(keep_attachment(r, s) && stream_config_equal(station_listed_config(s), &r->config))) {
+	if (s && !stream_config_equal(station_listed_config(s), &r->config)) {
 		api_refuse(r, JS_STREAM_NAME_EXISTS, NULL);
 		return;
 	}
@@ -424,6 +420,16 @@ static bool check_expected_config(struct api_request *r)
 	return is_current;
 }
 
+static void log_changed_settings(const struct api_request *r, const struct station *s)
+{
+	struct buf changes = { 0 };
+	js_settings_changes_print(&changes, station_listed_config(s)->metadata, r->config.metadata);
+	if (changes.n)
+		diag_line(r->api->diag, DIAG_INFO, "an update changes settings of stream %s: %s", r->stream,
+			buf_str(&changes));
+	buf_deinit(&changes);
+}
+
 void api_stream_update(struct api_request *r)
 {
 	if (!check_expected_config(r) || !parse_stream_config(r)) return;
@@ -441,6 +447,7 @@ void api_stream_update(struct api_request *r)
 	r->catalogue_req = (struct catalogue_req) { .done = meta_done };
 	if (!api_place(r)) return;
 	r->in_catalogue = true;
+	log_changed_settings(r, s);
 	catalogue_stream_update(r->api->catalogue, r->account->name, &r->config, &r->catalogue_req);
 }
 

@@ -3,6 +3,7 @@
 #include "dead_letters.h"
 #include "station_growth.h"
 
+#include "thebes/js_settings.h"
 #include "thebes/station.h"
 
 enum { DEDUP_MS_MIN = 100, DEDUP_HOURS_MAX = 24 }; /* as in station_config */
@@ -148,10 +149,22 @@ static void station_set_dedup_content(json_t *config, const struct options *o)
 
 /* ---- add ---- */
 
+/* The server keeps the settings that a request leaves out, unless the marker lists them. */
+static void station_mark_given(json_t *config, const struct options *o)
+{
+	struct buf keys = { 0 };
+	if (option_is_given(o, OPTION_dead_letters))
+		buf_append_str(&keys, "thebes.dead_letters thebes.dead_letters.expired ");
+	if (option_is_given(o, OPTION_dedup_content_ns)) buf_append_str(&keys, "thebes.dedup_content");
+	if (keys.n) config_set_metadata(config, JS_SETTINGS_MARKER, buf_str(&keys));
+	buf_deinit(&keys);
+}
+
 /* A new station has dead letters. An existing one without them has the same settings, unless the options name them. */
 static json_t *station_create(
 	struct nats_conn *conn, const struct options *o, json_t *config /* taken */, struct api_failure *f)
 {
+	station_mark_given(config, o);
 	json_t *with_default = json_deep_copy(config);
 	const char *name = reply_text(config, "name");
 	dls_settings_apply(with_default, o, true);

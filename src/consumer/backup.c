@@ -43,7 +43,8 @@ void consumer_backup_print(struct buf *b, const struct consumer *c)
 	uint64_t cseq, sseq;
 	consumer_ack_floor(c, &cseq, &sseq);
 	buf_append_str(b, "{\"config\":");
-	consumer_config_print(b, &c->config);
+	const struct consumer_config config = consumer_config_in_effect(c);
+	consumer_config_print(b, &config);
 	buf_printf(b,
 		",\"state\":{\"delivered\":{\"consumer_seq\":%llu,\"stream_seq\":%llu},\"ack_floor\":{\"consumer_seq\":"
 		"%llu,\"stream_seq\":%llu}",
@@ -77,6 +78,7 @@ bool consumer_backup_set_config(struct consumer_backup *b, struct slice name, st
 		mem_free(w.config.name);
 		w.config.name = mem_zalloc(name.n + 1);
 		memcpy(w.config.name, name.p, name.n);
+		if (w.config.num_replicas > s->num_replicas) w.config.num_replicas = s->num_replicas;
 		good = consumer_config_check(&w.config, s, e);
 		consumer_config_print(&text, &w.config);
 		mem_free(b->config);

@@ -547,6 +547,14 @@ void consumer_config_print(struct buf *b, const struct consumer_config *c)
 	buf_append_byte(b, '}');
 }
 
+struct consumer_config consumer_config_in_effect(const struct consumer *c)
+{
+	struct consumer_config config = c->config;
+	int replicas = stream_config(c->set->stream)->num_replicas;
+	if (config.num_replicas > replicas) config.num_replicas = replicas;
+	return config;
+}
+
 bool consumer_config_equal(const struct consumer_config *a, const struct consumer_config *b)
 {
 	return js_fields_equal(&config_fields, a, b);

@@ -77,6 +77,8 @@ must_check bool consumer_config_can_update(
 unsigned consumer_config_sampled(const struct consumer_config *c); /* sample_freq as a percentage; 0: none */
 bool consumer_config_equal(const struct consumer_config *a, const struct consumer_config *b);
 void consumer_config_print(struct buf *b, const struct consumer_config *c);
+/* Returns the configuration with no more replicas than the stream has now. Its pointers are borrowed. */
+struct consumer_config consumer_config_in_effect(const struct consumer *c);
 
 /* config_priority.c */
 extern const struct js_field_ops priority_groups_ops;

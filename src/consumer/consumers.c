@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* All consumers of a stream: finds and deletes them, and visits them at the end of a turn. */
 #include "consumer_internal.h"
+
+#include "thebes/js_settings.h"
 #include "thebes/advisory.h"
 
 #include <stdlib.h>
@@ -269,6 +271,15 @@ static void print_floor(struct buf *b, const struct consumer *c)
 	print_position(b, "ack_floor", cseq, sseq, c->acked_ns);
 }
 
+static void print_config(struct buf *b, const struct consumer *c)
+{
+	struct consumer_config shown = consumer_config_in_effect(c);
+	char *marked = js_settings_mark(shown.metadata);
+	if (marked) shown.metadata = marked;
+	consumer_config_print(b, &shown);
+	mem_free(marked);
+}
+
 void consumer_info_print(struct buf *b, struct consumer *c)
 {
 	if (c->set->leading) consumer_drop_dead_requests(c);
@@ -279,7 +290,7 @@ void consumer_info_print(struct buf *b, struct consumer *c)
 	buf_append_str(b, ",\"created\":\"");
 	time_print(b, c->created_ns);
 	buf_append_str(b, "\",\"config\":");
-	consumer_config_print(b, &c->config);
+	print_config(b, c);
 	print_position(b, "delivered", c->sent_cseq, c->sent_sseq, c->active_ns);
 	print_floor(b, c);
 	uint64_t undelivered = order_undelivered_count(c);

@@ -3,6 +3,8 @@
  * deliver, and proposes the record. */
 #include "consumer_internal.h"
 
+#include "thebes/js_settings.h"
+
 struct create {
 	struct stream_req stream_req;
 	struct stream_time_search time_search;
@@ -214,28 +216,20 @@ static bool check_names(
 	if (via == CONSUMER_VIA_DURABLE && !config->durable) return js_error_set(e, JS_CONSUMER_DURABLE_NOT_SET, NULL);
 	if (via == CONSUMER_VIA_DURABLE && !slice_eq_str(name, config->durable))
 		return js_error_set(e, JS_CONSUMER_DURABLE_MISMATCH, NULL);
-	if (via == CONSUMER_VIA_DURABLE) { /* replaces any other name in the request */
+	if (via != CONSUMER_VIA_EPHEMERAL) { /* the name in the subject replaces any other */
 		mem_free(config->name);
-		config->name = mem_strdup(config->durable);
+		config->name = mem_zalloc(name.n + 1);
+		memcpy(config->name, name.p, name.n);
 	}
 	if (via == CONSUMER_VIA_EPHEMERAL && config->durable)
 		return js_error_set(e, JS_CONSUMER_EPHEMERAL_DURABLE_IN_REQUEST, NULL);
 	if (via == CONSUMER_VIA_NAMED && config->durable && !slice_eq_str(name, config->durable))
 		return js_error_set(e, JS_CONSUMER_DURABLE_MISMATCH, NULL);
-	if (config->durable && config->name && strcmp(config->durable, config->name) != 0)
-		return js_error_set(e, JS_CONSUMER_NAMES_DIFFER, NULL);
 	if (via == CONSUMER_VIA_NAMED && filter.n && config->filters_is_list)
 		return js_error_set(e, JS_CONSUMER_FILTERS_SUBJECT_API, NULL);
 	if (via == CONSUMER_VIA_NAMED && filter.n &&
 		(config->filter_count != 1 || !slice_eq_str(filter, config->filters[0])))
 		return js_error_set(e, JS_CONSUMER_FILTER_MISMATCH, NULL);
-	if (!config->name && config->durable) config->name = mem_strdup(config->durable);
-	if (via == CONSUMER_VIA_NAMED && !config->name) {
-		config->name = mem_zalloc(name.n + 1);
-		memcpy(config->name, name.p, name.n);
-	}
-	if (via == CONSUMER_VIA_NAMED && !slice_eq_str(name, config->name))
-		return js_error_set(e, JS_CONSUMER_DURABLE_MISMATCH, NULL);
 	if (!config->name) {
 		config->name = mem_zalloc(9);
 		consumer_random_name(w->set->io, config->name, 9);
@@ -302,7 +296,8 @@ static bool check_expected(const struct create *w, const struct consumer *old, s
 		const struct create *other = CONTAINER_OF(node, struct consumer_req, link)->work;
 		if (other != w && other->updated_id == old->id) return js_error_set(e, JS_CONFIG_CHANGED, NULL);
 	}
-	return create_request_expects(json, &old->config, e);
+	const struct consumer_config now = consumer_config_in_effect(old);
+	return create_request_expects(json, &now, e);
 }
 
 static bool check_limits(const struct consumers *consumers, const struct consumer_config *config, struct js_error *e)
@@ -389,6 +384,22 @@ static bool check_unbound(const struct consumer *old, const struct consumer_conf
 	       js_error_set(e, JS_CONSUMER_NAME_EXISTS, NULL);
 }
 
+static bool is_unchanged(const struct consumer *old, const struct consumer_config *config)
+{
+	const struct consumer_config now = consumer_config_in_effect(old);
+	return consumer_config_equal(&now, config);
+}
+
+static void consumer_log_changed_settings(const struct consumer *old, const struct consumer_config *config)
+{
+	struct buf changes = { 0 };
+	js_settings_changes_print(&changes, old->config.metadata, config->metadata);
+	if (changes.n)
+		diag_line(old->set->diag, DIAG_INFO, "an update changes settings of consumer %s of stream %s: %s",
+			config->name, stream_config(old->set->stream)->name, buf_str(&changes));
+	buf_deinit(&changes);
+}
+
 void consumers_create(struct consumers *consumers, enum consumer_via via, struct slice name, struct slice filter,
 	struct slice json, struct consumer_req *r)
 {
@@ -404,16 +415,18 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	bool good = create_request_parse(&w->request, json, e), requested = config->max_ack_pending != 0;
 	if (good && w->request.is_pedantic)
 		good = consumer_config_check_pedantic(config, stream_config(consumers->stream), e);
-	good = good && check_names(w, via, name, filter, e) && check_deliver_subject(consumers, config, e) &&
-	       consumer_config_check(config, stream_config(consumers->stream), e) &&
-	       check_ack_pending(consumers, config, requested, e) && check_request_batch(consumers, config, e);
+	good = good && check_names(w, via, name, filter, e);
 	struct consumer *old = good ? consumers_find(consumers, slice_of_str(config->name)) : NULL;
 	if (old && old->deleting) old = NULL; /* its deletion is applied before the record of this request */
+	if (good) js_settings_keep(&config->metadata, old ? old->config.metadata : NULL, json, "config");
+	good = good && check_deliver_subject(consumers, config, e) &&
+	       consumer_config_check(config, stream_config(consumers->stream), e) &&
+	       check_ack_pending(consumers, config, requested, e) && check_request_batch(consumers, config, e);
 	if (old) config->pause_until_ns = old->config.pause_until_ns; /* only CONSUMER.PAUSE changes it */
 	if (good && !old && w->request.action == ACTION_UPDATE) good = js_error_set(e, JS_CONSUMER_MISSING, NULL);
 	if (good && w->request.is_conditional) good = check_expected(w, old, json, e);
 	good = good && (old || check_limits(consumers, config, e)) && check_unique(consumers, config, e);
-	if (good && old && w->request.action == ACTION_CREATE && !consumer_config_equal(&old->config, config))
+	if (good && old && w->request.action == ACTION_CREATE && !is_unchanged(old, config))
 		good = js_error_set(e, JS_CONSUMER_EXISTS, NULL);
 	if (good && old) good = consumer_config_can_update(&old->config, config, e) && check_unbound(old, config, e);
 	w->is_in_flight = good && !is_create_in_flight(consumers, config->name);
@@ -421,6 +434,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 		create_fail(w); /* an error, or nothing to do: answered when everything in flight is applied */
 	} else if (old) {
 		struct buf b = { 0 };
+		consumer_log_changed_settings(old, config);
 		w->updated_id = old->id;
 		record_update(&b, old->id, config);
 		create_propose(w, &b);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The settings of a stream that only Thebes has. They are keys `thebes.*` of its metadata, because every NATS client
- * can set these and keeps them in an update. The metadata stays as it is; stream_config.stages is derived from it. */
+ * can set these. js_settings.c keeps them in an update. The metadata stays as it is; stream_config.stages is derived from it. */
 #include "config_internal.h"
 
 #include <jansson.h>
@@ -86,7 +86,7 @@ static bool stage_key_read(struct stream_stages *stages, const char *key, struct
 	for (size_t i = 0; i < COUNT_OF(stage_keys); i++) {
 		const struct stage_key *row = &stage_keys[i];
 		if (strcmp(key, row->key) != 0) continue;
-		return stage_key_parse(row, value, stages) ||
+		return value.n == 0 /* removes the setting */ || stage_key_parse(row, value, stages) ||
 		       js_error_set(e, JS_STREAM_CONFIG, "metadata %s must be %s", key, row->expected);
 	}
 	return js_error_set(e, JS_STREAM_CONFIG,

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* js_settings — the settings in the metadata of streams and consumers survive requests that do not mention them.
+ *
+ * Applications declare their streams at each start, and know nothing of what an operator has switched on. A request
+ * removes a setting only on purpose:
+ *
+ *   - it gives the key an empty value; or
+ *   - it was made from a configuration that had the key. Replies list their settings in the marker, and programs that
+ *     change a configuration send the marker back, or the whole configuration as JS_EXPECTED_CONFIG. */
+#ifndef THEBES_JS_SETTINGS_H
+#define THEBES_JS_SETTINGS_H
+
+#include "thebes/js_error.h"
+
+struct stream_config;
+
+/* A key that nats-server sets by itself. So tools leave it out of comparisons, and no version of this server stores it. */
+#define JS_SETTINGS_MARKER "_nats.ver"
+
+/* Returns the metadata with the marker, owned by the caller; NULL if it has no setting. Accepts NULL. */
+char *js_settings_mark(const char *metadata);
+/* Completes the parsed `*metadata` (owned, may be NULL) of the JSON `request` with the settings of `current` (may be
+ * NULL), and removes empty settings. The configuration is the request's member `member`, or with NULL the request. */
+void js_settings_keep(char **metadata, const char *current, struct slice request, const char *member);
+/* Appends the settings of `before` that `after` removes or changes, for the log. Both may be NULL. */
+void js_settings_changes_print(struct buf *b, const char *before, const char *after);
+
+/* Does js_settings_keep for a stream, and derives `c->stages` again. `current` is NULL for a new stream. Returns false
+ * with *e set if the metadata becomes too large. */
+must_check bool stream_config_keep_settings(
+	struct stream_config *c, const struct stream_config *current, struct slice request, struct js_error *e);
+/* Appends the configuration as stream_config_print does, with the marker. */
+void stream_config_print_marked(struct buf *b, const struct stream_config *c);
+
+#endif

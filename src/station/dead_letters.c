@@ -57,14 +57,41 @@ enum err station_store_dead_letter(
 
 /* ---- publishing a dead letter again ---- */
 
+/* The headers that instruct a server. They were meant for the first publication, and would make a stream refuse the
+ * dead letter, take it for a duplicate, let it expire, or remove other messages. */
+static const struct {
+	const char *key;
+	bool is_prefix;
+	const char *renamed; /* NULL: it is left out */
+} instructions[] = {
+	{ "Nats-Msg-Id", false, "Thebes-Original-Msg-Id" },
+	{ "msg-id", false, "Thebes-Original-Msg-Id" },
+	{ "Nats-TTL", false, "Thebes-Original-TTL" },
+	{ "Nats-Incr", false, "Thebes-Original-Incr" },
+	{ "Nats-Expected-", true, NULL },
+	{ "Nats-Rollup", false, NULL },
+	{ "Nats-Marker-Reason", false, NULL },
+	{ "Nats-Batch-", true, NULL },
+	{ "Nats-Schedule", true, NULL },
+};
+
+/* Returns the key under which a header is published again; empty: it is left out. */
+static struct slice dead_letter_header_key(struct slice key)
+{
+	for (size_t i = 0; i < COUNT_OF(instructions); i++) {
+		struct slice known = slice_of_str(instructions[i].key);
+		if (instructions[i].is_prefix ? slice_has_prefix(key, known) : slice_eq(key, known))
+			return instructions[i].renamed ? slice_of_str(instructions[i].renamed) : SLICE_NULL;
+	}
+	return key;
+}
+
 void dead_letter_header(struct buf *out, struct slice original)
 {
 	struct slice key, value;
 	for (size_t at = 0; header_next(original, &at, &key, &value);) {
-		if (slice_has_prefix(key, SLICE("Nats-Expected-")) || slice_eq(key, SLICE("Nats-Rollup"))) continue;
-		if (slice_eq(key, SLICE("Nats-Msg-Id")) || slice_eq(key, SLICE("msg-id")))
-			key = SLICE("Thebes-Original-Msg-Id");
-		(void)header_append(out, key, value);
+		key = dead_letter_header_key(key);
+		if (key.n) (void)header_append(out, key, value);
 	}
 }
 

@@ -23,6 +23,7 @@ enum archive_kind {
 	ARCHIVE_REMOVED,        /* from `first` to `last`; they were assigned */
 	ARCHIVE_REMOVED_BEFORE, /* from `first` to `last`, as far as they were assigned */
 	ARCHIVE_REMOVED_BITS,   /* those with a bit in `text`; bit 0 is `first` */
+	ARCHIVE_REMOVED_AHEAD,  /* as ARCHIVE_REMOVED, but their messages may follow */
 	ARCHIVE_ERROR,          /* text: the reason why the server that made the backup could not finish it */
 	ARCHIVE_END,
 };
@@ -33,10 +34,11 @@ struct archive_item { /* slices are borrowed from the input */
 	uint64_t first, last;
 };
 
-struct archive_index { /* the file index.db of a tar archive */
+struct archive_index { /* the file index.db of a tar archive, or one N.idx */
 	enum { INDEX_HEAD, INDEX_SUBJECTS, INDEX_BLOCKS, INDEX_REST } at;
-	uint64_t version, left;  /* left: subjects or blocks */
+	uint64_t version, left;  /* left: subjects or blocks; in N.idx removed sequences */
 	uint64_t next;           /* sequence behind the last block */
+	uint64_t first, last;    /* in N.idx: the sequences of the block */
 	uint64_t nodes, buckets; /* of the removed sequences in a block */
 };
 struct archive_tar { /* archive_tar.c */
@@ -45,6 +47,7 @@ struct archive_tar { /* archive_tar.c */
 	char next_name[600];    /* of the next file, from an extended header; or empty */
 	uint8_t hash_key[32];   /* of the message block */
 	unsigned empty_blocks;  /* at the end of the archive */
+	uint64_t last_seq;      /* the highest one in the blocks so far */
 	struct archive_index index;
 };
 

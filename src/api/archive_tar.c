@@ -4,10 +4,11 @@
  *   meta.inf …            configuration; the request to restore has it, too
  *   msgs/N.blk            message blocks, never compressed or encrypted here
  *   msgs/index.db         the sequences that are live in each block
+ *   msgs/N.idx            the same for one block, up to nats-server 2.9; it precedes its block
  *   obs/NAME/meta.inf …   configuration of a consumer
  *   obs/NAME/o.dat        its state
  *
- * Blocks still have messages that were removed. Removals are in a later record (a tombstone) or only in index.db.
+ * Blocks still have messages that were removed. Removals are in a later record (a tombstone) or only in an index.
  *
  * Record of a block: u32 n, with HAS_HEADER | u64 seq, with ERASED or TOMBSTONE | i64 time | u16 subject n | subject |
  * [u32 header n | header] | payload | HighwayHash-64 of everything but the lengths. */
@@ -59,7 +60,7 @@ static enum err block_record_item(const struct archive *a, struct slice r, bool 
 	return OK;
 }
 
-static enum err block_record_next(const struct archive *a, struct slice *in, struct archive_item *out)
+static enum err block_record_next(struct archive *a, struct slice *in, struct archive_item *out)
 {
 	if (in->n < RECORD_HEAD) return ERR_AGAIN;
 	uint32_t word = le32_get(in->p), n = word & ~HAS_HEADER;
@@ -67,8 +68,10 @@ static enum err block_record_next(const struct archive *a, struct slice *in, str
 	if (n > u64_max(ARCHIVE_MSG_MAX, a->entry_bytes_max)) return ERR_TOO_LARGE;
 	if (in->n < n) return ERR_AGAIN;
 	enum err e = block_record_item(a, slice_first(*in, n), (word & HAS_HEADER) != 0, out);
-	if (e == OK) *in = slice_from(*in, n);
-	return e;
+	if (e != OK) return e;
+	*in = slice_from(*in, n);
+	a->tar.last_seq = u64_max(a->tar.last_seq, out->last);
+	return OK;
 }
 
 /* ---- index.db ----
@@ -178,6 +181,50 @@ static enum err index_next(struct archive_tar *t, struct slice *in, struct archi
 	UNREACHABLE();
 }
 
+/* ---- N.idx ----
+ *
+ * u8 magic | u8 version | messages, bytes, first sequence, time, last sequence, time, removed count |
+ * hash of the last record | per removed sequence, in any order: its distance from the first sequence
+ *
+ * Nothing else records these removals, so a file that cannot be read fails the restore. */
+
+enum { BLOCK_INDEX_MAGIC = 22, BLOCK_INDEX_VERSION = 1 };
+
+static enum err block_index_head(struct archive_tar *t, struct slice *in, struct archive_item *out)
+{
+	uint64_t words[7] = { 0 };
+	if (in->n < 2) return ERR_AGAIN;
+	if (in->p[0] != BLOCK_INDEX_MAGIC || in->p[1] != BLOCK_INDEX_VERSION) return ERR_CORRUPT;
+	struct slice rest = slice_from(*in, 2);
+	enum err e = take_all(&rest, words, COUNT_OF(words), 1 << 3 | 1 << 5);
+	if (e != OK || rest.n < HASH_BYTES) return e == OK ? ERR_AGAIN : e;
+	if (words[2] >= TOMBSTONE || words[4] >= TOMBSTONE) return ERR_CORRUPT;
+	*in = slice_from(rest, HASH_BYTES);
+	t->index = (struct archive_index) { .at = INDEX_BLOCKS, .left = words[6], .first = words[2], .last = words[4] };
+	if (t->index.first > t->last_seq + 1)
+		*out = (struct archive_item) {
+			.kind = ARCHIVE_REMOVED_AHEAD, .first = t->last_seq + 1, .last = t->index.first - 1
+		};
+	return OK;
+}
+
+static enum err block_index_next(struct archive_tar *t, struct slice *in, struct archive_item *out)
+{
+	uint64_t distance;
+	if (t->index.at == INDEX_HEAD) return block_index_head(t, in, out);
+	if (t->index.left == 0) { /* the rest of a longer, earlier content */
+		*in = slice_from(*in, in->n);
+		return OK;
+	}
+	enum err e = uvarint_take(in, &distance);
+	if (e != OK) return e;
+	t->index.left--;
+	if (distance >= TOMBSTONE || t->index.first + distance > t->index.last) return OK;
+	uint64_t seq = t->index.first + distance;
+	*out = (struct archive_item) { .kind = ARCHIVE_REMOVED_AHEAD, .first = seq, .last = seq };
+	return OK;
+}
+
 /* ---- files ---- */
 
 static bool has_suffix(struct slice s, struct slice end)
@@ -200,6 +247,8 @@ static enum err file_next(struct archive *a, struct slice *in, struct archive_it
 	struct archive_tar *t = &a->tar;
 	const struct slice name = slice_of_str(t->name), consumers = SLICE("obs/");
 	if (has_suffix(name, SLICE(".blk"))) return block_record_next(a, in, out);
+	if (slice_has_prefix(name, SLICE("msgs/")) && has_suffix(name, SLICE(".idx")))
+		return block_index_next(t, in, out);
 	if (slice_eq(name, SLICE("msgs/index.db"))) {
 		struct archive_index before = t->index;
 		enum err e = index_next(t, in, out);

@@ -258,6 +258,9 @@ static enum err take_item(struct restore *w, struct station *s, const struct arc
 	case ARCHIVE_DEAD_LETTER: return restore_take_dead_letter(w, item->text);
 	case ARCHIVE_REMOVED: w->end_seq = u64_max(w->end_seq, item->last); /* fall through */
 	case ARCHIVE_REMOVED_BEFORE: return removals_add(&w->removals, item->first, u64_min(item->last, w->last_seq));
+	case ARCHIVE_REMOVED_AHEAD:
+		w->end_seq = u64_max(w->end_seq, item->last);
+		return removals_add(&w->removals, item->first, item->last);
 	case ARCHIVE_REMOVED_BITS: return removals_add_bits(&w->removals, item->first, item->text, w->last_seq);
 	case ARCHIVE_ERROR:
 		restore_fail(w, JS_STREAM_RESTORE, "the backup is incomplete: its server could not read the stream");

@@ -50,6 +50,22 @@ must_check struct schema *schema_compile(
 void schema_free(struct schema *schema);
 enum schema_type schema_type_of(const struct schema *schema);
 
+/* An Avro message does not name the version that wrote it, and that version alone can decode it. So such a schema also
+ * accepts the messages of earlier versions that it can read, within these limits. */
+enum { SCHEMA_EARLIER_MAX = 64, SCHEMA_EARLIER_BYTES_MAX = 2 * 1024 * 1024 };
+bool schema_type_accepts_earlier(enum schema_type type);
+/* Offers the text of an earlier version: the latest first, and before the schema is shared. Keeps no pointer to it.
+ * Returns false if no further one is needed. Call it on a worker. */
+bool schema_accept_earlier(struct schema *schema, struct slice text);
+
+enum schema_usefulness {
+	SCHEMA_CHECKS,
+	SCHEMA_CHECKS_NOTHING, /* beyond the encoding; that may be intended */
+	SCHEMA_MISTAKEN,       /* the same, and the text is evidently something else than a schema */
+};
+/* Sets the reason of `error` unless the result is SCHEMA_CHECKS. */
+enum schema_usefulness schema_usefulness(const struct schema *schema, struct schema_error *error);
+
 struct schema_scratch *schema_scratch_new(void) __attribute__((returns_nonnull));
 void schema_scratch_free(struct schema_scratch *scratch); /* accepts NULL */
 

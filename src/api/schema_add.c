@@ -23,7 +23,7 @@ struct schema_addition {
 	bool activate, skip_compatibility, is_dry_run, did_create;
 	/* results of the worker */
 	enum { ADDITION_GOOD, ADDITION_INVALID, ADDITION_INCOMPATIBLE } verdict;
-	struct schema_error error;
+	struct schema_error error, warning;
 	struct buf descriptor;
 	unsigned refs; /* the request and the job */
 };
@@ -105,7 +105,10 @@ static void addition_job_run(struct schema_job *job)
 		return;
 	}
 	addition_describe(add, compiled);
-	if (add->active_number) {
+	if (schema_usefulness(compiled, &add->warning) == SCHEMA_MISTAKEN) {
+		add->error = add->warning;
+		add->verdict = ADDITION_INVALID;
+	} else if (add->active_number) {
 		struct schema *active = source_compile(add->type, &add->active, &add->error);
 		if (!active || !schema_is_compatible(active, compiled, &add->error))
 			add->verdict = ADDITION_INCOMPATIBLE;
@@ -123,6 +126,10 @@ static void addition_answer(struct api_request *r)
 	struct buf b = { 0 };
 	buf_printf(&b, ",\"schema_type\":\"%s\",\"did_create\":%s", schema_type_name(add->type),
 		add->did_create ? "true" : "false");
+	if (add->warning.reason[0]) {
+		buf_append_str(&b, ",\"warning\":");
+		json_string_print(&b, slice_of_str(add->warning.reason));
+	}
 	if (add->activate && !add->is_dry_run) {
 		api_schema_roll_out(r, add->name, add->number, &b);
 		return;

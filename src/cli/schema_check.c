@@ -113,6 +113,19 @@ static bool checker_compile(struct checker *c)
 	return c->schema != NULL;
 }
 
+/* Returns false after an error message. */
+static bool checker_fetch_earlier(struct checker *c, struct nats_conn *conn)
+{
+	bool needs_more = schema_type_accepts_earlier(schema_type_of(c->schema));
+	for (long long version = reply_number(c->info, "version") - 1; needs_more && version > 0; version--) {
+		json_t *info = schema_fetch(conn, c->o, c->o->args[0], (uint64_t)version);
+		if (!info) return false;
+		needs_more = schema_accept_earlier(c->schema, slice_of_str(reply_text(info, "content")));
+		json_decref(info);
+	}
+	return true;
+}
+
 int cli_schema_check(struct nats_conn *conn, const struct options *o)
 {
 	struct checker c = { .o = o, .reads_lines = o->arg_count == 1 && !*o->file && !o->raw };
@@ -121,7 +134,7 @@ int cli_schema_check(struct nats_conn *conn, const struct options *o)
 		return cli_usage_error(o, "give the messages in one way: as TEXT, with --file, --raw or --null");
 	c.info = schema_fetch(conn, o, o->args[0], o->schema_version);
 	c.scratch = schema_scratch_new();
-	if (c.info && checker_compile(&c))
+	if (c.info && checker_compile(&c) && checker_fetch_earlier(&c, conn))
 		code = c.reads_lines ? checker_read_lines(&c, conn) : checker_read_whole(&c, conn);
 	if (code == EXIT_DONE) code = checker_finish(&c);
 	schema_scratch_free(c.scratch);

@@ -9,7 +9,9 @@
 
 #include "thebes/schema.h"
 
-enum { FILE_BYTES_MAX = 8 * SCHEMA_TEXT_BYTES_MAX }; /* UTF-32 with CR LF */
+enum {
+	FILE_BYTES_MAX = 8 * SCHEMA_TEXT_BYTES_MAX
+}; /* UTF-32 with CR LF; also the limit of a file that is referred to */
 
 const char *schema_file_type(const char *path)
 {
@@ -92,7 +94,7 @@ static size_t text_first_bad_line(struct slice text)
 	return 0;
 }
 
-bool schema_text_decode(struct slice bytes, const char *name, struct buf *text, struct buf *problem)
+static bool text_decode(struct slice bytes, const char *name, size_t bytes_max, struct buf *text, struct buf *problem)
 {
 	const struct encoding *encoding = encoding_detect(bytes);
 	struct buf converted = { 0 };
@@ -100,9 +102,8 @@ bool schema_text_decode(struct slice bytes, const char *name, struct buf *text, 
 	text_append_with_lf(text, encoding ? buf_slice(&converted) : bytes);
 	buf_deinit(&converted);
 	size_t line = text_first_bad_line(buf_slice(text));
-	if (bytes.n > FILE_BYTES_MAX || text->n > SCHEMA_TEXT_BYTES_MAX)
-		buf_printf(problem, "%s is larger than the limit of %d KiB for a schema", name,
-			SCHEMA_TEXT_BYTES_MAX / 1024);
+	if (bytes.n > FILE_BYTES_MAX || text->n > bytes_max)
+		buf_printf(problem, "%s is larger than the limit of %zu KiB for a schema", name, bytes_max / 1024);
 	else if (!is_converted)
 		buf_printf(problem, "%s begins as %s, but is not valid in that encoding: save the file as UTF-8", name,
 			encoding->name);
@@ -111,32 +112,50 @@ bool schema_text_decode(struct slice bytes, const char *name, struct buf *text, 
 			"line %zu of %s is not UTF-8 text: save the file as UTF-8, or convert it, for instance with "
 			"`iconv -f WINDOWS-1252 -t UTF-8`",
 			line, name);
-	else if (text->n == 0)
+	return problem->n == 0;
+}
+
+bool schema_text_decode(struct slice bytes, const char *name, struct buf *text, struct buf *problem)
+{
+	if (text_decode(bytes, name, SCHEMA_TEXT_BYTES_MAX, text, problem) && text->n == 0)
 		buf_printf(problem, "%s is empty", name);
 	return problem->n == 0;
 }
 
 /* ---- files ---- */
 
-static bool file_read_whole(const struct options *o, const char *path, const char *name, struct buf *bytes)
+static bool file_read_whole(const char *path, const char *name, struct buf *bytes, struct buf *problem)
 {
+	enum { STEP_BYTES = 64 * 1024 };
 	FILE *f = strcmp(path, "-") == 0 ? stdin : fopen(path, "rbe");
-	if (!f) return cli_fail(o, "can not open %s (%s)", name, strerror(errno)) == EXIT_DONE;
-	bytes->n = fread(buf_reserve(bytes, FILE_BYTES_MAX + 1), 1, FILE_BYTES_MAX + 1, f);
-	bool has_failed = ferror(f);
-	if (has_failed) (void)cli_fail(o, "can not read %s (%s)", name, strerror(errno));
+	if (!f) {
+		buf_printf(problem, "can not open %s (%s)", name, strerror(errno));
+		return false;
+	}
+	for (size_t n = STEP_BYTES; n == STEP_BYTES && bytes->n <= FILE_BYTES_MAX; bytes->n += n)
+		n = fread(buf_reserve(bytes, STEP_BYTES), 1, STEP_BYTES, f);
+	if (ferror(f)) buf_printf(problem, "can not read %s (%s)", name, strerror(errno));
 	if (f != stdin) (void)fclose(f);
-	return !has_failed;
+	return problem->n == 0;
 }
 
 bool schema_file_read(const struct options *o, const char *path, struct buf *text)
 {
 	const char *name = strcmp(path, "-") == 0 ? "standard input" : path;
 	struct buf bytes = { 0 }, problem = { 0 };
-	bool is_read =
-		file_read_whole(o, path, name, &bytes) && schema_text_decode(buf_slice(&bytes), name, text, &problem);
+	bool is_read = file_read_whole(path, name, &bytes, &problem) &&
+		       schema_text_decode(buf_slice(&bytes), name, text, &problem);
 	if (problem.n) (void)cli_fail(o, "%s", buf_str(&problem));
 	buf_deinit(&bytes);
 	buf_deinit(&problem);
+	return is_read;
+}
+
+bool schema_file_load(const char *path, struct buf *text, struct buf *problem)
+{
+	struct buf bytes = { 0 };
+	bool is_read = file_read_whole(path, path, &bytes, problem) &&
+		       text_decode(buf_slice(&bytes), path, FILE_BYTES_MAX, text, problem);
+	buf_deinit(&bytes);
 	return is_read;
 }

@@ -102,9 +102,25 @@ static void show_added(json_t *reply)
 		output_line("; version %lld stays active until: thebes schema activate %s %lld", active, name, version);
 }
 
+/* Returns NULL if the server must take the type of the existing schema. */
+static const char *addition_type(const struct options *o)
+{
+	return option_is_given(o, OPTION_schema_type) ? o->schema_type : schema_file_type(o->args[1]);
+}
+
+/* Without a type the first character decides. A text of any other type stays as it is. */
+static bool addition_bundle(const struct options *o, struct buf *text)
+{
+	const char *name = addition_type(o);
+	enum schema_type type;
+	if (!name || !schema_type_parse(slice_of_str(name), &type))
+		type = buf_str(text)[strspn(buf_str(text), " \t\n")] == '{' ? SCHEMA_JSON : SCHEMA_PROTOBUF;
+	return schema_text_bundle(o, type, o->args[1], text);
+}
+
 static json_t *addition_body(const struct options *o, struct slice text)
 {
-	const char *type = option_is_given(o, OPTION_schema_type) ? o->schema_type : schema_file_type(o->args[1]);
+	const char *type = addition_type(o);
 	return json_pack("{s:s*,s:s%,s:s,s:b,s:b,s:b}", "schema_type", type, "content", (const char *)text.p, text.n,
 		"message", o->message, "activate", o->activate, "skip_compatibility", o->skip_compatibility, "dry_run",
 		o->dry_run);
@@ -146,6 +162,7 @@ static int addition_send(struct nats_conn *conn, const struct options *o, const 
 		reply = schema_try(conn, o, "ADD", token, json_incref(body), &second);
 		if (second.code != failure.code) failure = second;
 	}
+	if (json_object_get(reply, "warning")) cli_warn(o, "%s", reply_text(reply, "warning"));
 	return reply ? schema_finish(o, reply, show_added) : addition_fail(o, &failure, reply_text(body, "content"));
 }
 
@@ -153,7 +170,8 @@ int cli_schema_add(struct nats_conn *conn, const struct options *o)
 {
 	struct buf text = { 0 }, token = { 0 };
 	int code = EXIT_FAILED;
-	if (schema_token(o, o->args[0], &token) && schema_file_read(o, o->args[1], &text)) {
+	if (schema_token(o, o->args[0], &token) && schema_file_read(o, o->args[1], &text) &&
+		addition_bundle(o, &text)) {
 		json_t *body = addition_body(o, buf_slice(&text));
 		code = body ? addition_send(conn, o, buf_str(&token), body)
 			    : cli_usage_error(o, "--message is not UTF-8");

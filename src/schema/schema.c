@@ -127,3 +127,49 @@ bool schema_descriptor(const struct schema *schema, struct slice file_name, stru
 	ops->descriptor(schema->program, file_name, out);
 	return true;
 }
+
+bool schema_type_accepts_earlier(enum schema_type type) { return type_ops[type]->accept_earlier != NULL; }
+
+bool schema_accept_earlier(struct schema *schema, struct slice text)
+{
+	return schema_type_accepts_earlier(schema->type) &&
+	       type_ops[schema->type]->accept_earlier(schema->program, text);
+}
+
+enum schema_usefulness schema_usefulness(const struct schema *schema, struct schema_error *error)
+{
+	const struct schema_ops *ops = type_ops[schema->type];
+	schema_error_clear(error);
+	enum schema_usefulness usefulness = ops->usefulness ? ops->usefulness(schema->program, error) : SCHEMA_CHECKS;
+	schema_error_clean(error);
+	return usefulness;
+}
+
+/* ---- bundles ---- */
+
+bool schema_bundle_fail_size(struct buf *message)
+{
+	buf_printf(message, "a schema may consist of at most %d files with %d MiB in all", SCHEMA_BUNDLE_FILES_MAX,
+		SCHEMA_BUNDLE_BYTES_MAX >> 20);
+	return false;
+}
+
+bool schema_bundle_fail_result_size(struct buf *message)
+{
+	buf_printf(message, "with the parts that it uses of other files, the schema is larger than the limit of %d KiB",
+		SCHEMA_TEXT_BYTES_MAX / 1024);
+	return false;
+}
+
+enum schema_bundle_result schema_bundle(
+	enum schema_type type, const struct schema_file *root, struct schema_files *files, struct buf *out)
+{
+	struct schema_error error;
+	if (!type_ops[type]->bundle || root->text.n == 0 || root->text.n > SCHEMA_TEXT_BYTES_MAX)
+		return SCHEMA_BUNDLE_SINGLE;
+	struct schema *alone = schema_compile(type, root->text, SLICE_NULL, &error);
+	enum schema_bundle_result result = alone ? SCHEMA_BUNDLE_SINGLE : type_ops[type]->bundle(root, files, out);
+	schema_free(alone);
+	if (result == SCHEMA_BUNDLE_SINGLE) buf_clear(out);
+	return result;
+}

@@ -4,6 +4,7 @@
 #define THEBES_SCHEMA_IMPL_H
 
 #include "thebes/schema.h"
+#include "thebes/schema_bundle.h"
 
 /* The remaining units of one validation (include/thebes/schema.h); negative once they are used up. */
 struct schema_budget {
@@ -33,7 +34,16 @@ struct schema_ops {
 	bool (*is_compatible)(const void *older, const void *newer, struct schema_error *error);
 	/* Optional. */
 	void (*descriptor)(const void *program, struct slice file_name, struct buf *out);
+	bool (*accept_earlier)(void *program, struct slice text);
+	enum schema_usefulness (*usefulness)(const void *program, struct schema_error *error);
+	/* Called for a text that does not compile. `out` is ignored with SCHEMA_BUNDLE_SINGLE. */
+	enum schema_bundle_result (*bundle)(
+		const struct schema_file *root, struct schema_files *files, struct buf *out);
 };
+
+/* Append the message for too many or too large files, and for too large a result. Return false. */
+bool schema_bundle_fail_size(struct buf *message);
+bool schema_bundle_fail_result_size(struct buf *message);
 
 /* Sets the reason and keeps the path. Returns false, for `return schema_error_set(...)`. The public functions clean
  * both texts, so the arguments may contain any bytes. */

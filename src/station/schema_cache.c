@@ -38,7 +38,9 @@ struct compile_job {
 	struct schema_job job;
 	struct compiled_schema *compiled; /* shared (ref); the worker does not use it */
 	enum schema_type type;
-	const struct catalogue_schema_version *version; /* shared (ref) */
+	const struct catalogue_schema_version *version;                     /* shared (ref) */
+	const struct catalogue_schema_version *earlier[SCHEMA_EARLIER_MAX]; /* shared (ref); the latest first */
+	size_t earlier_count;
 	struct buf label;
 	struct schema *schema; /* owned */
 	struct schema_error error;
@@ -48,6 +50,8 @@ static void compile_job_run(struct schema_job *job)
 {
 	struct compile_job *c = CONTAINER_OF(job, struct compile_job, job);
 	c->schema = schema_compile(c->type, c->version->text, c->version->message, &c->error);
+	for (size_t i = 0; c->schema && i < c->earlier_count; i++)
+		if (!schema_accept_earlier(c->schema, c->earlier[i]->text)) break;
 }
 
 static void compile_job_done(struct schema_job *job)
@@ -70,8 +74,20 @@ static void compile_job_free(struct schema_job *job)
 	compiled_schema_unref(job->stations, c->compiled);
 	schema_free(c->schema);
 	catalogue_schema_version_unref(c->version);
+	for (size_t i = 0; i < c->earlier_count; i++) catalogue_schema_version_unref(c->earlier[i]);
 	buf_deinit(&c->label);
 	mem_free(c);
+}
+
+static void compile_job_add_earlier(struct compile_job *c, const struct catalogue_schema *schema)
+{
+	for (uint32_t i = schema->version_count; i-- > 0 && c->earlier_count < SCHEMA_EARLIER_MAX;) {
+		const struct catalogue_schema_version *v = schema->versions[i];
+		if (v->number >= c->version->number) continue;
+		catalogue_schema_version_ref(v);
+		c->earlier[c->earlier_count++] = v;
+		c->compiled->is_large = true;
+	}
 }
 
 struct compiled_schema *compiled_schema_get(
@@ -92,6 +108,7 @@ struct compiled_schema *compiled_schema_get(
 	c->type = schema->type;
 	c->version = version;
 	catalogue_schema_version_ref(version);
+	if (schema_type_accepts_earlier(schema->type)) compile_job_add_earlier(c, schema);
 	buf_printf(&c->label, "schema %.*s version %u", SLICE_FMT(schema->name), version->number);
 	schema_job_submit(t, &c->job);
 	return compiled;

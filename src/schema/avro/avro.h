@@ -54,6 +54,11 @@ struct avro_schema {
 	const struct avro_type *root;
 	struct arena arena;
 	struct json_tape tape;
+	/* The earlier versions whose messages are valid too. */
+	struct avro_schema *earlier[SCHEMA_EARLIER_MAX]; /* owned; the latest first */
+	size_t earlier_count, offered_count, offered_bytes;
+	struct schema_budget earlier_budget; /* for comparing them */
+	struct json_set names;               /* of all fields and types; only with earlier versions */
 };
 
 static inline bool avro_type_is_named(const struct avro_type *type)
@@ -68,11 +73,17 @@ struct slice avro_short_name(struct slice full_name);
 void *avro_compile(struct slice text, struct slice message_name, struct schema_error *error);
 void avro_free(void *program);
 bool avro_is_compatible(const void *older, const void *newer, struct schema_error *error);
+/* The same within a budget, and without an error. */
+bool avro_can_read(const struct avro_schema *reader, const struct avro_schema *writer, struct schema_budget *budget);
 
 bool avro_check_binary(
 	const struct avro_type *type, struct slice document, struct schema_budget *budget, struct schema_error *error);
 /* The path of the error is relative to `value`. */
 bool avro_check_json(const struct avro_type *type, const struct json_value *value, struct schema_budget *budget,
 	struct schema_error *error);
+/* Checks the value against an earlier version of `program`. A member that the earlier version ignores must be unknown to
+ * `program` too: otherwise no field that was added would ever be checked. */
+bool avro_check_json_as_earlier(const struct avro_schema *program, const struct avro_schema *earlier,
+	const struct json_value *value, struct schema_budget *budget);
 
 #endif

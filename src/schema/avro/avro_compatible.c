@@ -134,6 +134,17 @@ static bool avro_resolve(struct avro_resolution *check, const struct avro_type *
 	return is_readable;
 }
 
+bool avro_can_read(const struct avro_schema *reader, const struct avro_schema *writer, struct schema_budget *budget)
+{
+	struct schema_error ignored = { 0 };
+	struct avro_resolution check = { .budget = *budget, .error = &ignored };
+	pair_set_init(&check.pairs);
+	bool is_readable = avro_resolve(&check, writer->root, reader->root);
+	pair_set_deinit(&check.pairs);
+	*budget = check.budget;
+	return is_readable && !schema_budget_is_spent(budget);
+}
+
 bool avro_is_compatible(const void *older, const void *newer, struct schema_error *error)
 {
 	const struct avro_schema *writer = older, *reader = newer;

@@ -344,6 +344,7 @@ void *avro_compile(struct slice text, struct slice message_name, struct schema_e
 void avro_free(void *compiled)
 {
 	struct avro_schema *program = compiled;
+	for (size_t i = 0; i < program->earlier_count; i++) avro_free(program->earlier[i]);
 	json_tape_deinit(&program->tape);
 	arena_deinit(&program->arena);
 	mem_free(program);

@@ -10,8 +10,9 @@ enum { COST_VALUE = 12, COST_BRANCH = 6 };
 struct avro_checker {
 	struct schema_budget *budget;
 	struct schema_error *error;
-	const struct json_value *failed; /* the place of the error */
-	unsigned quiet_depth;            /* above 0, a failure is no error: another branch of a union may match */
+	const struct json_value *failed;    /* the place of the error */
+	const struct json_set *later_names; /* see avro_check_json_as_earlier; or NULL */
+	unsigned quiet_depth;               /* above 0, a failure is no error: another branch of a union may match */
 };
 
 static bool avro_json_check(struct avro_checker *checker, const struct avro_type *type, const struct json_value *value);
@@ -123,6 +124,8 @@ static bool avro_json_check_record(
 	JSON_EACH_KEY (key, object) {
 		if (!schema_budget_spend(checker->budget, COST_BRANCH)) return false;
 		const struct json_set_slot *slot = json_set_find(&type->names, key, checker->budget);
+		if (!slot && checker->later_names && json_set_find(checker->later_names, key, checker->budget))
+			return false;
 		if (!slot) continue;
 		const struct avro_field *field = &type->fields[slot->position];
 		if (!avro_json_check(checker, field->type, key + 1)) return false;
@@ -135,14 +138,47 @@ static bool avro_json_check_record(
 	return false;
 }
 
-/* Returns true if the value has the form {"branch": datum}. Go appends the logical type: "long.timestamp-millis". */
-static bool avro_json_is_wrapped(const struct avro_type *branch, const struct json_value *value)
+/* Returns true if the key is that of the form {"branch": datum}. Go appends the logical type: "long.timestamp-millis". */
+static bool avro_json_names_branch(const struct avro_type *branch, struct slice key)
 {
-	if (value->kind != KIND_OBJECT || value->size != 1) return false;
-	struct slice key = json_value_text(value + 1);
 	if (slice_eq(key, branch->name)) return true;
 	if (avro_type_is_named(branch)) return slice_eq(key, avro_short_name(branch->name));
 	return slice_has_prefix(key, branch->name) && key.p[branch->name.n] == '.';
+}
+
+static bool avro_json_is_wrapped(const struct avro_type *branch, const struct json_value *value)
+{
+	return value->kind == KIND_OBJECT && value->size == 1 &&
+	       avro_json_names_branch(branch, json_value_text(value + 1));
+}
+
+/* Returns true if the key names a type, whether or not the union has it. No field has a dot in its name. */
+static bool avro_json_names_type(struct avro_checker *checker, const struct avro_type *type, struct slice key)
+{
+	static const char *const unnamed[] = { "null", "boolean", "int", "long", "float", "double", "bytes", "string",
+		"array", "map" };
+	if (!schema_budget_spend(checker->budget, (COUNT_OF(unnamed) + type->count) * (COST_BRANCH + (uint64_t)key.n)))
+		return false;
+	for (size_t i = 0; i < COUNT_OF(unnamed); i++)
+		if (slice_eq_str(key, unnamed[i])) return true;
+	for (uint32_t i = 0; i < type->count; i++)
+		if (avro_json_names_branch(type->branches[i], key)) return true;
+	return slice_find(key, '.') >= 0;
+}
+
+/* A record ignores unknown members. So one whose fields are all optional would accept any wrapped value, unchecked.
+ * Returns true if the branch is a record, and the value is such a wrapper with none of its fields. */
+static bool avro_json_is_only_wrapper(struct avro_checker *checker, const struct avro_type *type,
+	const struct avro_type *branch, const struct json_value *value)
+{
+	if (branch->kind != AVRO_RECORD || value->kind != KIND_OBJECT) return false;
+	JSON_EACH_KEY (key, value)
+		if (!schema_budget_spend(checker->budget, COST_BRANCH) ||
+			json_set_find(&branch->names, key, checker->budget))
+			return false;
+	JSON_EACH_KEY (key, value)
+		if (avro_json_names_type(checker, type, json_value_text(key))) return true;
+	return false;
 }
 
 static bool avro_json_try(struct avro_checker *checker, const struct avro_type *type, const struct json_value *value)
@@ -164,13 +200,17 @@ static bool avro_json_check_union(
 		if (avro_json_is_wrapped(branch, value) &&
 			(!wrapped || slice_eq(json_value_text(value + 1), branch->name)))
 			wrapped = branch;
-		if (!json_value_is(value, avro_json_kinds(branch))) continue;
+		if (!json_value_is(value, avro_json_kinds(branch)) ||
+			avro_json_is_only_wrapper(checker, type, branch, value))
+			continue;
 		plain = branch;
 		plain_count++;
 	}
 	if (!wrapped && plain_count == 1) return avro_json_check(checker, plain, value);
 	for (uint32_t i = 0; i < type->count; i++)
-		if (avro_json_try(checker, type->branches[i], value)) return true;
+		if (!avro_json_is_only_wrapper(checker, type, type->branches[i], value) &&
+			avro_json_try(checker, type->branches[i], value))
+			return true;
 	if (wrapped) return avro_json_check(checker, wrapped, value + 2);
 	return avro_json_fail(checker, value, "the %s matches no branch of the union", json_kind_name(value->kind));
 }
@@ -210,4 +250,11 @@ bool avro_check_json(const struct avro_type *type, const struct json_value *valu
 	if (avro_json_check(&checker, type, value)) return true;
 	if (checker.failed) json_value_locate(value, checker.failed, error);
 	return false;
+}
+
+bool avro_check_json_as_earlier(const struct avro_schema *program, const struct avro_schema *earlier,
+	const struct json_value *value, struct schema_budget *budget)
+{
+	struct avro_checker checker = { .budget = budget, .later_names = &program->names, .quiet_depth = 1 };
+	return avro_json_check(&checker, earlier->root, value);
 }

@@ -88,6 +88,11 @@ bool json_value_equals(const struct json_value *a, const struct json_value *b, s
 /* Equal values have equal hashes, of 28 bits and never 0. */
 uint32_t json_value_hash(const struct json_value *value, struct schema_budget *budget);
 uint32_t json_text_hash(struct slice text);
+/* Takes the first step off a JSON pointer, and returns it unescaped in `step`. */
+struct slice json_pointer_take(struct slice *pointer, struct buf *step);
+/* Returns the member or item that such a step names, or NULL. */
+const struct json_value *json_value_step(
+	const struct json_value *value, struct slice step, struct schema_budget *budget);
 /* Sets the path of `error` to the JSON pointer of `target`, a value or key inside `root`. */
 void json_value_locate(const struct json_value *root, const struct json_value *target, struct schema_error *error);
 

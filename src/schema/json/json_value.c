@@ -180,3 +180,30 @@ const struct json_set_slot *json_set_find(
 	const struct json_set_slot *slot = set_probe(set, value, json_value_hash(value, budget), budget);
 	return slot && slot->value ? slot : NULL;
 }
+
+struct slice json_pointer_take(struct slice *pointer, struct buf *step)
+{
+	buf_clear(step);
+	size_t at = 1;
+	for (; at < pointer->n && pointer->p[at] != '/'; at++) {
+		uint8_t c = pointer->p[at], next = at + 1 < pointer->n ? pointer->p[at + 1] : 0;
+		if (c == '~' && (next == '0' || next == '1')) {
+			c = next == '0' ? '~' : '/';
+			at++;
+		}
+		buf_append_byte(step, c);
+	}
+	*pointer = slice_from(*pointer, at);
+	return buf_slice(step);
+}
+
+const struct json_value *json_value_step(
+	const struct json_value *value, struct slice step, struct schema_budget *budget)
+{
+	if (value->kind == KIND_OBJECT) return json_value_member(value, step, budget);
+	uint64_t index;
+	if (value->kind != KIND_ARRAY || slice_to_u64(step, &index) != OK || index >= value->size) return NULL;
+	if (!schema_budget_spend(budget, 4 * index)) return NULL;
+	for (value++; index > 0; index--) value = json_value_end(value);
+	return value;
+}

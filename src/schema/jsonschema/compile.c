@@ -194,41 +194,13 @@ static struct subschema *subschema_scan(struct jsonschema_compiler *compiler, co
 
 /* ---- references ---- */
 
-/* Takes the first step off a JSON pointer, and returns it unescaped in compiler->uri. */
-static struct slice compiler_take_step(struct jsonschema_compiler *compiler, struct slice *pointer)
-{
-	buf_clear(&compiler->uri);
-	size_t at = 1;
-	for (; at < pointer->n && pointer->p[at] != '/'; at++) {
-		uint8_t c = pointer->p[at], next = at + 1 < pointer->n ? pointer->p[at + 1] : 0;
-		if (c == '~' && (next == '0' || next == '1')) {
-			c = next == '0' ? '~' : '/';
-			at++;
-		}
-		buf_append_byte(&compiler->uri, c);
-	}
-	*pointer = slice_from(*pointer, at);
-	return buf_slice(&compiler->uri);
-}
-
-static const struct json_value *compiler_follow_step(
-	struct jsonschema_compiler *compiler, const struct json_value *value, struct slice step)
-{
-	if (value->kind == KIND_OBJECT) return json_value_member(value, step, &compiler->budget);
-	uint64_t index;
-	if (value->kind != KIND_ARRAY || slice_to_u64(step, &index) != OK || index >= value->size) return NULL;
-	if (!schema_budget_spend(&compiler->budget, 4 * index)) return NULL;
-	for (value++; index > 0; index--) value = json_value_end(value);
-	return value;
-}
-
 /* Returns the subschema at the JSON pointer in compiler->fragment. It may be inside an unknown keyword. */
 static const struct subschema *compiler_follow_pointer(
 	struct jsonschema_compiler *compiler, const struct subschema *parent)
 {
 	const struct json_value *value = parent->source;
 	for (struct slice pointer = buf_slice(&compiler->fragment); pointer.n > 0;) {
-		value = compiler_follow_step(compiler, value, compiler_take_step(compiler, &pointer));
+		value = json_value_step(value, json_pointer_take(&pointer, &compiler->uri), &compiler->budget);
 		if (!value) return NULL;
 		if (*subschema_slot(compiler, value)) parent = *subschema_slot(compiler, value);
 	}
@@ -241,7 +213,8 @@ static bool rule_resolve_outside(struct jsonschema_compiler *compiler, struct ru
 	rule->min = draft_of_uri(buf_slice(&compiler->uri));
 	if (rule->min && compiler->fragment.n == 0) return true;
 	return jsonschema_compiler_fail(compiler, rule->source,
-		"\"%.*s\" is not part of this schema, and other documents are never fetched; copy it into $defs",
+		"\"%.*s\" is not part of this schema, and other documents are never fetched; copy it into $defs, or "
+		"add the schema with thebes schema add",
 		JSON_FMT(rule->source));
 }
 

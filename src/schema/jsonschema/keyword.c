@@ -49,6 +49,19 @@ enum draft draft_of_uri(struct slice uri)
 	return 0;
 }
 
+const char *draft_uri(enum draft draft)
+{
+	switch (draft) {
+	case DRAFT_4: return "http://json-schema.org/draft-04/schema#";
+	case DRAFT_6: return "http://json-schema.org/draft-06/schema#";
+	case DRAFT_7: return "http://json-schema.org/draft-07/schema#";
+	case DRAFT_2019: return "https://json-schema.org/draft/2019-09/schema";
+	case DRAFT_2020: return "https://json-schema.org/draft/2020-12/schema";
+	case DRAFT_UNNAMED: return "http://json-schema.org/schema#";
+	}
+	UNREACHABLE();
+}
+
 static unsigned keyword_named_kinds(const struct json_value *name)
 {
 	if (name->kind != KIND_STRING) return 0;

@@ -51,5 +51,6 @@ const struct json_value *keyword_next_schema(
 unsigned keyword_type_kinds(const struct json_value *type);
 /* Returns the draft whose metaschema has this URI, or 0. */
 enum draft draft_of_uri(struct slice uri);
+const char *draft_uri(enum draft draft);
 
 #endif

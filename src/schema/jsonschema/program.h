@@ -134,6 +134,9 @@ struct jsonschema_scratch {
 void *jsonschema_compile(struct slice text, struct slice message_name, struct schema_error *error);
 void jsonschema_free(void *program);
 bool jsonschema_is_compatible(const void *older, const void *newer, struct schema_error *error);
+enum schema_usefulness jsonschema_usefulness(const void *compiled, struct schema_error *error);
+enum schema_bundle_result jsonschema_bundle(
+	const struct schema_file *root, struct schema_files *files, struct buf *out);
 void jsonschema_scratch_deinit(struct jsonschema_scratch *scratch);
 
 /* Returns true if the value is valid under the subschema, which reaches no $dynamicRef. Uses up the budget if a limit

@@ -76,6 +76,27 @@ void uri_resolve(struct slice base, struct slice reference, struct buf *out)
 	buf_deinit(&path);
 }
 
+bool uri_is_relative(struct slice reference)
+{
+	struct uri_parts parts = uri_split(reference);
+	return parts.scheme.n == 0 && parts.authority.n == 0;
+}
+
+bool uri_make_relative(struct slice base, struct slice uri, struct buf *out)
+{
+	struct uri_parts from = uri_split(base), to = uri_split(uri);
+	if (!slice_eq(from.scheme, to.scheme) || !slice_eq(from.authority, to.authority) || to.query.n ||
+		!slice_has_prefix(from.path, SLICE("/")) || !slice_has_prefix(to.path, SLICE("/")))
+		return false;
+	size_t common = 0; /* the length of the folders that both are in */
+	for (size_t i = 0; i < from.path.n && i < to.path.n && from.path.p[i] == to.path.p[i]; i++)
+		if (from.path.p[i] == '/') common = i + 1;
+	for (size_t i = common; i < from.path.n; i++)
+		if (from.path.p[i] == '/') buf_append_str(out, "../");
+	buf_append_slice(out, slice_from(to.path, common));
+	return true;
+}
+
 void uri_decode(struct slice text, struct buf *out)
 {
 	for (size_t i = 0; i < text.n; i++) {

@@ -260,4 +260,6 @@ const struct schema_ops schema_json_ops = {
 	.scratch_free = jsonschema_scratch_free,
 	.validate = jsonschema_validate,
 	.is_compatible = jsonschema_is_compatible,
+	.usefulness = jsonschema_usefulness,
+	.bundle = jsonschema_bundle,
 };

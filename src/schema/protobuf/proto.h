@@ -18,6 +18,10 @@ enum {
 	PROTO_NUMBER_MAX = (1 << 29) - 1,
 };
 
+/* Directly before a field of proto2, it requires its strings to be UTF-8. Bundles of mixed syntax have it. */
+#define PROTO_UTF8_COMMENT "/* thebes: UTF-8 */ "
+#define PROTO_WELL_KNOWN_HEAD "syntax = 'proto3'; package google.protobuf;"
+
 enum proto_wire {
 	PROTO_WIRE_VARINT,
 	PROTO_WIRE_FIXED64,
@@ -123,6 +127,7 @@ struct proto_index {
 struct proto_decl {
 	enum proto_kind kind;
 	bool is_proto3, is_imported;
+	bool is_used, contains_used; /* in a bundle */
 	struct proto_position position;
 	struct slice name, full_name; /* the full name of a file is its package */
 	int64_t number;               /* of a field, enum value or option; the start of a range; the index of a oneof */
@@ -152,6 +157,8 @@ struct proto_program {
 	struct proto_position custom_option_position;
 };
 
+struct proto_program *proto_program_new(struct slice text); /* empty; the text only seeds its table */
+void proto_program_free(void *compiled);
 void *proto_alloc(struct proto_program *program, size_t bytes); /* zeroed */
 struct slice proto_copy(struct proto_program *program, struct slice text);
 /* Appends a declaration to `parent`, which may be NULL. */
@@ -174,10 +181,19 @@ struct proto_decl *proto_parse(
 	struct proto_program *program, struct slice text, bool is_imported, struct schema_error *error);
 /* Parses the well-known types that the program's file imports. */
 must_check bool proto_imports_load(struct proto_program *program, struct schema_error *error);
+/* Returns true for the name of a well-known file, and sets *text to its definitions; NULL: it only allows options. */
+bool proto_import_is_well_known(struct slice name, const char **text);
+/* Parts of proto_link. */
+must_check bool proto_file_define(struct proto_program *program, struct proto_decl *file, struct schema_error *error);
+must_check bool proto_field_resolve(struct proto_program *program, struct proto_decl *decl, struct schema_error *error);
+struct proto_decl *proto_lookup(
+	const struct proto_program *program, struct slice scope, struct slice name, bool is_type_only);
 must_check bool proto_link(struct proto_program *program, struct schema_error *error);
 must_check bool proto_check(struct proto_program *program, struct schema_error *error);
 /* Returns the name without underscores and with a capital letter after each: the default JSON name. */
 struct slice proto_camel_case(struct proto_program *program, struct slice name, bool is_first_capital);
+/* Appends the bytes as the content of a string literal. */
+void proto_bytes_escape(struct slice bytes, struct buf *out);
 /* Returns the symbol `scope`.`name`, or NULL. */
 struct proto_decl *proto_symbol_find(const struct proto_program *program, struct slice scope, struct slice name);
 
@@ -186,5 +202,6 @@ void proto_descriptor(const void *compiled, struct slice file_name, struct buf *
 bool proto_validate(const void *compiled, void *scratch, struct slice document, struct schema_budget *budget,
 	struct schema_error *error);
 bool proto_is_compatible(const void *older, const void *newer, struct schema_error *error);
+enum schema_bundle_result proto_bundle(const struct schema_file *root, struct schema_files *files, struct buf *out);
 
 #endif

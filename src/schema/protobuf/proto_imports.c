@@ -27,6 +27,16 @@ static const struct proto_import {
 		"message BytesValue { bytes value = 1; }" },
 };
 
+bool proto_import_is_well_known(struct slice name, const char **text)
+{
+	for (size_t i = 0; i < COUNT_OF(imports); i++) {
+		if (!slice_eq_str(name, imports[i].name)) continue;
+		*text = imports[i].text;
+		return true;
+	}
+	return false;
+}
+
 static bool proto_imports_collect(struct proto_program *program, struct buf *text, struct schema_error *error)
 {
 	bool is_imported[COUNT_OF(imports)] = { false };
@@ -37,7 +47,7 @@ static bool proto_imports_collect(struct proto_program *program, struct buf *tex
 		if (i == COUNT_OF(imports))
 			return proto_fail(error, decl->position,
 				"cannot import \"%.*s\": a schema is one file, and can import only the well-known "
-				"types",
+				"types; thebes schema add makes one of several files",
 				SLICE_FMT(slice_first(decl->name, 100)));
 		if (is_imported[i])
 			return proto_fail(error, decl->position, "\"%s\" is imported twice", imports[i].name);
@@ -46,7 +56,7 @@ static bool proto_imports_collect(struct proto_program *program, struct buf *tex
 			program->can_define_options = true;
 			continue;
 		}
-		if (text->n == 0) buf_append_str(text, "syntax = 'proto3'; package google.protobuf;");
+		if (text->n == 0) buf_append_str(text, PROTO_WELL_KNOWN_HEAD);
 		buf_append_str(text, imports[i].text);
 	}
 	if (program->has_custom_options && !program->can_define_options)

@@ -80,7 +80,7 @@ static bool proto_oneofs_complete(struct proto_program *program, struct proto_de
 	return true;
 }
 
-static bool proto_file_define(struct proto_program *program, struct proto_decl *file, struct schema_error *error)
+bool proto_file_define(struct proto_program *program, struct proto_decl *file, struct schema_error *error)
 {
 	if (!proto_package_add(program, file, error)) return false;
 	for (struct proto_decl *decl = file; decl; decl = proto_decl_next(decl))
@@ -95,7 +95,7 @@ static bool proto_file_define(struct proto_program *program, struct proto_decl *
 /* ---- references ---- */
 
 /* Searches from the innermost scope outwards. The first word of a dotted name alone selects the scope. */
-static struct proto_decl *proto_lookup(
+struct proto_decl *proto_lookup(
 	const struct proto_program *program, struct slice scope, struct slice name, bool is_type_only)
 {
 	if (name.p[0] == '.') return proto_symbol_find(program, SLICE_NULL, slice_from(name, 1));
@@ -131,7 +131,7 @@ static bool proto_is_options_message(struct slice name)
 	       slice_eq_str(slice_from(name, name.n - 7), "Options");
 }
 
-static bool proto_field_resolve(struct proto_program *program, struct proto_decl *decl, struct schema_error *error)
+bool proto_field_resolve(struct proto_program *program, struct proto_decl *decl, struct schema_error *error)
 {
 	struct proto_field *field = &decl->field;
 	if (!field->has_json_name) field->json_name = proto_camel_case(program, decl->name, false);

@@ -97,7 +97,7 @@ static void proto_default_real(struct proto_parser *parser, bool is_float, struc
 	buf_append_str(out, text);
 }
 
-static void proto_default_bytes(struct slice bytes, struct buf *out)
+void proto_bytes_escape(struct slice bytes, struct buf *out)
 {
 	static const char special[] = "\n\r\t\"'\\", letters[] = "nrt\"'\\";
 	for (size_t i = 0; i < bytes.n; i++) {
@@ -130,7 +130,7 @@ static void proto_parse_default(struct proto_parser *parser, struct proto_field 
 	} else if (field->type == PROTO_TYPE_STRING) {
 		buf_append_slice(&text, proto_read_string(parser, "a string"));
 	} else if (field->type == PROTO_TYPE_BYTES) {
-		proto_default_bytes(proto_read_string(parser, "a string"), &text);
+		proto_bytes_escape(proto_read_string(parser, "a string"), &text);
 	} else {
 		buf_append_slice(&text, proto_read_word(parser, "the name of an enum value"));
 	}
@@ -216,6 +216,8 @@ void proto_parse_option(struct proto_parser *parser, struct proto_decl *owner)
 		proto_begin_option(parser, owner->field.has_json_name);
 		owner->field.has_json_name = true;
 		owner->field.json_name = proto_read_string(parser, "a string");
+	} else if (parser->token == PROTO_TOKEN_WORD && owner->is_imported) {
+		proto_skip_custom_option(parser); /* of a later protoc; a bundle leaves it out */
 	} else if (parser->token == PROTO_TOKEN_WORD) {
 		proto_refuse(parser, "the option %.*s is unknown or not supported here", SLICE_FMT(parser->token_text));
 	} else {

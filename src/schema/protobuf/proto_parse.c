@@ -121,11 +121,28 @@ static void proto_parse_label(struct proto_parser *parser, struct proto_decl *de
 	proto_advance(parser);
 }
 
+static bool proto_is_after_utf8_comment(const struct proto_parser *parser)
+{
+	const struct slice comment = SLICE(PROTO_UTF8_COMMENT);
+	if (parser->token != PROTO_TOKEN_WORD) return false;
+	size_t start = parser->at - parser->token_text.n;
+	return start >= comment.n && slice_has_prefix(slice_from(parser->text, start - comment.n), comment);
+}
+
+static void proto_field_require_utf8(struct proto_decl *decl)
+{
+	if (decl->field.type == PROTO_TYPE_STRING) decl->is_proto3 = true;
+	if (!decl->field.is_map) return;
+	for (struct proto_decl *member = decl->field.target->first_child; member; member = member->next)
+		proto_field_require_utf8(member);
+}
+
 static struct proto_decl *proto_parse_field(
 	struct proto_parser *parser, struct proto_decl *scope, enum proto_kind kind, struct proto_decl *oneof)
 {
 	struct proto_decl *decl = proto_declare(parser, scope, kind);
 	struct proto_field *field = &decl->field;
+	bool requires_utf8 = proto_is_after_utf8_comment(parser);
 	field->oneof = oneof;
 	proto_parse_label(parser, decl);
 	if (proto_is_at_map(parser)) {
@@ -144,6 +161,7 @@ static struct proto_decl *proto_parse_field(
 		proto_parse_group(parser, decl);
 	else
 		proto_expect(parser, ";");
+	if (requires_utf8) proto_field_require_utf8(decl);
 	return decl;
 }
 

@@ -146,7 +146,7 @@ static bool proto_descriptor_check(const struct proto_program *program, struct s
 
 static struct slice proto_symbol_key(const void *item) { return ((const struct proto_decl *)item)->full_name; }
 
-static void proto_free(void *compiled)
+void proto_program_free(void *compiled)
 {
 	struct proto_program *program = compiled;
 	map_deinit(&program->symbols);
@@ -154,19 +154,34 @@ static void proto_free(void *compiled)
 	mem_free(program);
 }
 
-static void *proto_compile(struct slice text, struct slice message_name, struct schema_error *error)
+struct proto_program *proto_program_new(struct slice text)
 {
 	struct proto_program *program = NEW(struct proto_program);
 	arena_init(&program->arena, 0);
 	/* The seed changes with every name in the text, so an author cannot choose names that collide. */
 	map_init(&program->symbols, hash_bytes(text.p, text.n, 0), proto_symbol_key);
+	return program;
+}
+
+static void *proto_compile(struct slice text, struct slice message_name, struct schema_error *error)
+{
+	struct proto_program *program = proto_program_new(text);
 	program->file = proto_parse(program, proto_copy(program, text), false, error);
 	if (program->file && proto_imports_load(program, error) && proto_link(program, error) &&
 		proto_check(program, error) && proto_root_select(program, message_name, error) &&
 		proto_descriptor_check(program, error))
 		return program;
-	proto_free(program);
+	proto_program_free(program);
 	return NULL;
+}
+
+static enum schema_usefulness proto_usefulness(const void *compiled, struct schema_error *error)
+{
+	const struct proto_decl *root = ((const struct proto_program *)compiled)->root;
+	if (root->index.members.count > 0) return SCHEMA_CHECKS;
+	schema_error_set(error, "the message %.*s has no fields, so it accepts any protobuf message",
+		SLICE_FMT(slice_first(root->name, 100)));
+	return SCHEMA_CHECKS_NOTHING;
 }
 
 static void *proto_scratch_new(void) { return NEW(struct buf); }
@@ -179,10 +194,12 @@ static void proto_scratch_free(void *scratch)
 
 const struct schema_ops schema_protobuf_ops = {
 	.compile = proto_compile,
-	.free = proto_free,
+	.free = proto_program_free,
 	.scratch_new = proto_scratch_new,
 	.scratch_free = proto_scratch_free,
 	.validate = proto_validate,
 	.is_compatible = proto_is_compatible,
 	.descriptor = proto_descriptor,
+	.usefulness = proto_usefulness,
+	.bundle = proto_bundle,
 };

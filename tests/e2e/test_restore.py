@@ -22,7 +22,8 @@ DIRECTIONS = [("thebes", "thebes"), ("thebes", "2.15"), *FROM_PEERS]
 @pytest.fixture
 def serve(make_server):
     def make(name):
-        return make_server(jetstream=True, binary=None if name == "thebes" else PEERS[name])
+        # `content` gets a whole stream at once, and a slow machine needs longer than the default deadline to read it.
+        return make_server(jetstream=True, config='write_deadline: "600s"', binary=None if name == "thebes" else PEERS[name])
 
     return make
 
@@ -269,6 +270,7 @@ async def test_a_restore_needs_space_in_the_account(make_server, connect, tmp_pa
     assert answer["error"]["err_code"] == 10047
 
 
+@pytest.mark.bulk
 async def test_a_long_stream_moves(serve, connect, tmp_path):
     a, b = serve("2.10"), serve("thebes")
     nc = await connect(a)

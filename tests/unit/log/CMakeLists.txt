@@ -11,6 +11,3 @@ foreach(part log identity block meta entry_locations start ring torn vanished st
 endforeach()
 # With THEBES_TEST_FULL every byte of a whole store, some of them with a child process each.
 thebes_test(unit_log_damage SOURCES test_damage.c MODULES log io PRIVATE_OF log TIMEOUT 7200)
-
-# Its store must be as the test thinks: a loaded machine lets other rounds come.
-set_tests_properties(unit_log_damage PROPERTIES RUN_SERIAL ON)

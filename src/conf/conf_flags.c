@@ -350,9 +350,15 @@ static void flag_set(struct conf_read *r, const struct conf_flag_value *v, const
 
 void conf_flags_apply(struct conf_read *r, const struct conf_command *cmd)
 {
+	struct buf routes = { 0 };
 	for (size_t i = 0; i < cmd->value_count; i++) {
-		const struct conf_flag_value *v = &cmd->values[i];
-		for (size_t k = 0; k < FLAG_KEYS_MAX && v->flag->act == FLAG_SETS; k++)
-			if (v->flag->keys[k]) flag_set(r, v, v->flag->keys[k]);
+		struct conf_flag_value v = cmd->values[i];
+		if (strcmp(v.flag->names, "routes") == 0 && *v.text) { /* a list: its values add up */
+			buf_printf(&routes, "%s%s", routes.n ? "," : "", v.text);
+			v.text = arena_strndup(r->arena, routes.p, routes.n);
+		}
+		for (size_t k = 0; k < FLAG_KEYS_MAX && v.flag->act == FLAG_SETS; k++)
+			if (v.flag->keys[k]) flag_set(r, &v, v.flag->keys[k]);
 	}
+	buf_deinit(&routes);
 }

@@ -61,6 +61,9 @@ void api_usage(const struct api *a, struct slice account, struct api_usage *u);
 uint64_t api_account_count(const struct api *a); /* accounts with JetStream enabled */
 /* Deletes the streams that an earlier leader of the catalogue has not finished to restore. */
 void api_delete_unfinished_restores(struct api *a);
+/* Ends the pulls and backups, and suspends the push consumers, whose owners have lost the right to them. Call it after
+ * each change of users. */
+void api_check_owners(struct api *a);
 /* Answers requests whose stream is ready now. Call it at the end of the turn, before stations_turn_end. */
 void api_turn_end(struct api *a);
 

@@ -57,6 +57,7 @@ struct auth_conf {
 	bool maps_certificates; /* the client's certificate selects one of `users` (spec §1.9) */
 	/* `ann` and `ann$1` name the same user, and a token may be sent as `user::token` (spec memphis §1.1). */
 	bool has_memphis_logins;
+	struct slice domain; /* of JetStream; empty: none */
 };
 
 /* ---- accounts ---- */
@@ -65,6 +66,7 @@ struct auth_conf {
 #define AUTH_ACCOUNT_SYSTEM SLICE("$SYS")
 
 struct account {
+	struct auth *auth; /* borrowed */
 	struct slice name; /* into text */
 	struct list link;  /* in auth.account_list, oldest first */
 	struct router router;
@@ -122,6 +124,10 @@ enum stored_users_state {
 	STORED_USERS_NONE, /* there are none, or waiting cannot make the table current: their logins are refused */
 };
 
+/* Returns true if the schema is attached to a stream of the session's account for which auth_has_station is true. The
+ * name is a token of a subject. */
+typedef bool auth_schema_fn(void *arg, const struct auth_session *s, struct slice schema);
+
 struct auth {
 	struct io *io;            /* borrowed */
 	struct mem_quota *memory; /* borrowed, may be NULL; set after auth_init. Charged for noted reply subjects */
@@ -133,6 +139,8 @@ struct auth {
 	struct list waiting;             /* of struct auth_check.link, newest first */
 	size_t waiting_count, running_count;
 	size_t session_count;
+	auth_schema_fn *uses_schema; /* set after auth_init; NULL: the server stores nothing */
+	void *uses_schema_arg;
 	/* Users of the catalogue (stored_user.h). */
 	struct {
 		/* Set after auth_init; NULL: the server stores nothing. The user is borrowed for this turn. */

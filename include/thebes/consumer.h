@@ -53,7 +53,8 @@ struct consumer_req {
 	enum err result;
 	struct js_error error;
 	struct consumer *consumer;
-	bool deleted; /* of a delete: the consumer existed */
+	struct slice owner; /* of a create, borrowed for the call: the user whose rights a push consumer needs */
+	bool deleted;       /* of a delete: the consumer existed */
 	struct list link;
 	void *work; /* private to src/consumer */
 };
@@ -134,6 +135,9 @@ void consumer_pull(struct consumer *c, struct slice body, struct slice reply, st
 /* Ends the waiting requests of a connection (NULL: of all) with 409 Server Shutdown, so that clients need not wait
  * for their time-out. */
 void consumers_end_pulls(struct consumers *consumers, const struct sink *from);
+/* Ends the waiting requests, and suspends the push consumers, whose owners have lost the right to them. A push consumer
+ * resumes when its owner has the right again. */
+void consumers_check_owners(struct consumers *consumers);
 /* Answers a pull request with status 409 and a reason, because the stream cannot deliver. */
 void consumer_refuse(struct consumer *c, const char *why, struct slice reply, struct sink *from);
 /* Handles an ack. `tokens` follow `$JS.ACK.<stream>.<consumer>.` (delivered, sseq, cseq, ts, pending); `reply` is

@@ -27,7 +27,8 @@ struct relay_msg {
 	uint64_t group, number;
 	uint64_t term; /* set by the relay: of the leader that it was sent to */
 	uint64_t from; /* set by the relay: raft id of the sender; 0: this node */
-	/* In a request about users, `stream` and `header` are the name and the version of struct sink_user. */
+	/* In a request about users, `stream` and `header` are the name and the version of struct sink_user. In a
+	 * request that starts a pull, a push consumer or a backup, `stream` is the user who owns that. */
 	struct slice account, stream, subject, reply, header, payload;
 };
 

@@ -17,6 +17,7 @@
 #include "thebes/base.h"
 
 struct account;
+struct auth_session;
 struct sink;
 struct stream_preview;
 struct sub;
@@ -67,6 +68,12 @@ struct sink_user {
 	struct slice name, version;
 };
 
+/* The user on whose behalf a message is published. Borrowed for the call. */
+struct sink_origin {
+	struct slice user;                  /* empty: there is none, or it is not known */
+	const struct auth_session *session; /* NULL: another node has checked the permissions */
+};
+
 struct sink_ops {
 	/* Delivers one copy of m to s (s->sink is the sink). Returns false if it was not accepted (no echo, closed,
 	 * denied); a queue group then tries its next member. */
@@ -85,6 +92,7 @@ struct sink_ops {
 	/* Returns true if this publisher may add, change and remove the users of its account, and then sets
 	 * *user. NULL: it may not. */
 	bool (*manages_users)(struct sink *sink, struct sink_user *user);
+	struct sink_origin (*origin)(struct sink *sink); /* NULL: the server itself */
 	/* Prepares for those messages whose `sink` it is, and may set their `preview`. NULL: not needed. */
 	void (*preview)(struct sink *sink, struct msg_ahead *msgs, size_t count);
 	/* A receiver would be faster if this publisher (msg.from) called router_preview. NULL: not supported. */
@@ -97,6 +105,10 @@ struct sink {
 static inline enum msg_audience sink_audience(struct sink *from, struct slice reply)
 {
 	return from && from->ops->audience ? from->ops->audience(from, reply) : MSG_FOR_ALL;
+}
+static inline struct sink_origin sink_origin(struct sink *from)
+{
+	return from && from->ops->origin ? from->ops->origin(from) : (struct sink_origin) { 0 };
 }
 /* The destination of a reply of the server. */
 struct reply_to {

@@ -139,6 +139,7 @@ void api_fail(struct api_request *r)
 		js_error_code(r->error.id));
 	json_string_print(&b, slice_of_str(r->error.text));
 	buf_append_byte(&b, '}');
+	if (r->handler == api_stream_info && r->error.id == JS_STREAM_NOT_FOUND) api_later_partition_print(&b, r);
 	api_answer(r, &b);
 }
 
@@ -210,7 +211,8 @@ bool api_body(struct api_request *r, const struct js_param *params, size_t count
 
 static bool changes_users(api_handler *handler)
 {
-	return handler == api_user_add || handler == api_user_password || handler == api_user_delete;
+	return handler == api_user_add || handler == api_user_update || handler == api_user_password ||
+	       handler == api_user_delete;
 }
 
 static bool is_about_users(api_handler *handler) { return changes_users(handler) || handler == api_user_list; }
@@ -453,6 +455,8 @@ static struct api_rights request_rights(
 	} else if (h == api_stream_create || h == api_stream_update || h == api_stream_restore) {
 		bool may_publish = (h == api_stream_restore ? api_may_restore : api_may_republish)(m->payload, m->from);
 		rights = api_stream_rights(a->api, m, prefix_n, names, may_publish);
+	} else {
+		rights.sender.name = api_request_owner(h, m);
 	}
 	return rights;
 }
@@ -470,7 +474,8 @@ static bool request_relay(
 	if (!a->api->membership || !row || is_for_any_node(row->handler) || m->reply.n == 0) return false;
 	const struct api_rights rights = request_rights(a, row, prefix_n, names, m);
 	/* This node refuses these itself: the leader may be of a version without stored users. */
-	if (is_about_users(row->handler) && (api_users_level_refusal(a->api) || !rights.may_republish)) return false;
+	if (is_about_users(row->handler) && (api_users_level_refusal(a->api, row->handler) || !rights.may_republish))
+		return false;
 	bool is_read = row->handler == api_consumer_next || row->handler == api_direct_get;
 	ptrdiff_t dot = slice_find(names, '.');
 	struct api_route route = { .what = is_read ? API_RELAYED_READ : API_RELAYED_REQUEST,
@@ -482,6 +487,19 @@ static bool request_relay(
 	return api_relay(a, &route, m);
 }
 
+/* Returns true if the request is refused. */
+static bool refuse_forbidden(struct api_account *a, const struct row *row, struct slice names, const struct msg *m)
+{
+	struct js_error e;
+	if (!row || m->reply.n == 0 || api_body_is_allowed(a, row->handler, names, m, &e)) return false;
+	struct api_request *r = api_request_new(a, m);
+	r->type = row->type;
+	r->error = e;
+	buf_append_slice(&r->body, m->payload);
+	api_fail(r);
+	return true;
+}
+
 bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg *m)
 {
 	a->account->router.stats.work += REQUEST_WORK + m->payload.n / 8;
@@ -489,7 +507,7 @@ bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg
 	struct slice subject = slice_from(m->subject, prefix_n), rest = SLICE_NULL;
 	const struct row *row = api_row_find(subject, &rest);
 	if (!a->is_enabled && !a->account->is_system) return refuse_disabled(a, row, m);
-	if (request_relay(a, row, prefix_n, rest, m)) return true;
+	if (refuse_forbidden(a, row, rest, m) || request_relay(a, row, prefix_n, rest, m)) return true;
 	if (row && row->handler == api_consumer_next) return pull(a, rest, m);
 	bool is_direct = row && row->handler == api_direct_get;
 	if (is_direct && is_direct_disabled(a, rest)) return false;
@@ -543,7 +561,13 @@ void api_direct_get(struct api_request *r) { api_drop(r); }
 static bool api_deliver_ack(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	(void)sub;
-	return is_request(m) && api_handle_ack(CONTAINER_OF(sink, struct api_account, ack_sink), m);
+	struct api_account *a = CONTAINER_OF(sink, struct api_account, ack_sink);
+	if (!is_request(m)) return false;
+	if (!api_ack_is_denied_pull(m)) return api_handle_ack(a, m);
+	const struct msg ack = {
+		.subject = m->subject, .payload = SLICE("+ACK"), .from = m->from, .account = m->account
+	};
+	return api_handle_ack(a, &ack);
 }
 
 static bool api_deliver_flow_control(struct sink *sink, struct sub *sub, const struct msg *m)

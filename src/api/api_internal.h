@@ -85,7 +85,7 @@ struct api_request {
 	/* The requester may publish to the subjects to which the requested stream republishes, or manage users. */
 	bool may_republish;
 	bool is_read_denied; /* may_republish is false, because the requester may not read the requested stream */
-	struct buf sender, sender_version; /* of a request about users: struct sink_user */
+	struct buf sender, sender_version; /* about users: struct sink_user; else api_request_owner */
 	bool in_catalogue, has_changed;    /* the configuration is being written to the catalogue; it was written */
 };
 
@@ -102,8 +102,20 @@ void api_survey_print(struct buf *b, const struct stream_survey *v, uint64_t nex
 void api_state_print(struct buf *b, struct stream *s, bool with_consumers);
 /* Appends `,"message":{…}`. */
 void api_message_print(struct buf *b, const struct stream_msg *m, bool with_header);
+/* rights.c. Returns false with *e set if the body asks for more than the sender may do. `names` is the subject after
+ * the request's name. */
+must_check bool api_body_is_allowed(
+	const struct api_account *a, api_handler *handler, struct slice names, const struct msg *m, struct js_error *e);
+bool api_ack_is_denied_pull(const struct msg *m); /* `+NXT` of a user who is denied pull requests */
+/* Returns the user with whose rights the pull, backup or push consumer of a request ends; empty: none. */
+struct slice api_request_owner(api_handler *handler, const struct msg *m);
+struct slice api_stored_owner(const struct api_request *r); /* the same, if the store's format can keep it */
+void api_snapshots_check_owners(struct api *a);
+/* partitions.c: appends `,"later_partition":N` if the requested stream is a missing partition before another one. */
+void api_later_partition_print(struct buf *b, const struct api_request *r);
 /* users.c */
-const char *api_users_level_refusal(const struct api *a); /* NULL: the store can have users */
+/* Returns NULL if the format of the store allows this request about users. */
+const char *api_users_level_refusal(const struct api *a, api_handler *handler);
 /* dead_letters.c */
 void api_dead_letters_print(struct buf *b, struct stream *s); /* fields of the stream's state, if it has any */
 /* dead_letter_copy.c: stores a copy of the message under the subject r->tail, and answers. */

@@ -73,6 +73,7 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 	if (!s && route->what != API_RELAYED_REQUEST && membership_is_current(a->api->membership)) return false;
 	uint64_t group = s ? station_group(s) : CATALOGUE_GROUP;
 	if (relay_is_local(relay, group)) return false;
+	bool is_pull = route->what == API_RELAYED_ACK && slice_has_prefix(m->payload, SLICE("+NXT"));
 	const struct relay_msg out = { .kind = RELAY_API,
 		.what = (uint8_t)route->what,
 		.hops = m->from == &relay->sink ? a->api->hops : 0,
@@ -82,7 +83,7 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 		.group = group,
 		.number = route->prefix_n,
 		.account = a->account->name,
-		.stream = route->rights.sender.name,
+		.stream = is_pull ? sink_origin(m->from).user : route->rights.sender.name,
 		.subject = m->subject,
 		.reply = m->reply,
 		.header = route->rights.sender.version,

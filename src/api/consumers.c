@@ -49,7 +49,7 @@ static void create_consumer(struct api_request *r, enum consumer_via via)
 {
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
-	r->consumer_req = (struct consumer_req) { .done = consumer_created };
+	r->consumer_req = (struct consumer_req) { .done = consumer_created, .owner = api_stored_owner(r) };
 	consumers_create(station_consumers(s), via, slice_of_str(r->consumer), slice_of_str(r->tail),
 		buf_slice(&r->body), &r->consumer_req);
 	station_mark_dirty(s);

@@ -23,6 +23,8 @@
 
 #include <jansson.h>
 
+#include "thebes/auth_requests.h"
+
 enum { CHUNK_BYTES = 128 * 1024, CHUNK_BYTES_MIN = 1024, CHUNK_BYTES_MAX = 1024 * 1024 };
 enum { WINDOW_BYTES = 8 * 1024 * 1024, WINDOW_BYTES_MAX = 32 * 1024 * 1024 };
 enum { FRAME_BYTES = 64 * 1024, READ_MSGS = 256, READ_BYTES = 256 * 1024, STEP_BYTES = 2 * READ_BYTES };
@@ -33,6 +35,7 @@ struct snapshot {
 	struct api *api;
 	struct account *account; /* borrowed */
 	char *stream, *deliver;  /* owned */
+	char *owner;             /* owned: the user who requested it; may be empty */
 	struct sink sink;
 	struct sub acks;
 	struct buf ack_prefix; /* `$JS.SNAPSHOT.ACK.STREAM.ID` */
@@ -59,6 +62,7 @@ static void snapshot_free(struct snapshot *w)
 	list_remove(&w->link);
 	mem_free(w->stream);
 	mem_free(w->deliver);
+	mem_free(w->owner);
 	buf_deinit(&w->ack_prefix);
 	buf_deinit(&w->raw);
 	buf_deinit(&w->frames);
@@ -94,6 +98,15 @@ static void snapshot_end(struct snapshot *w, const char *status)
 	diag_line(w->api->diag, is_good ? DIAG_INFO : DIAG_WARN, "backup of stream %s %s%s", w->stream,
 		is_good ? "is complete" : "failed: ", is_good ? "" : status + 4);
 	snapshot_free(w);
+}
+
+void api_snapshots_check_owners(struct api *a)
+{
+	LIST_EACH_SAFE (node, &a->snapshots) {
+		struct snapshot *w = CONTAINER_OF(node, struct snapshot, link);
+		if (*w->owner && !auth_user_may_back_up(w->account, slice_of_str(w->owner), slice_of_str(w->stream)))
+			snapshot_end(w, "409 Permission Revoked");
+	}
 }
 
 /* ---- the archive ---- */
@@ -384,6 +397,7 @@ static void snapshot_begin(struct stream_req *q)
 		.account = r->account,
 		.stream = mem_strdup(r->stream),
 		.deliver = api_text(deliver),
+		.owner = api_text(buf_slice(&r->sender)),
 		.created_ns = stream_created_ns(station_stream(s)),
 		.next = 1,
 		.last = st.last_seq,

@@ -55,25 +55,27 @@ static struct user_change *change_of(const struct api_request *r)
 
 /* ---- all requests ---- */
 
-const char *api_users_level_refusal(const struct api *a)
+const char *api_users_level_refusal(const struct api *a, api_handler *handler)
 {
-	return log_format_level_refusal(a->upgrade->log, CATALOGUE_USERS_FORMAT_LEVEL);
+	return log_format_level_refusal(a->upgrade->log,
+		handler == api_user_update ? CATALOGUE_USER_RIGHTS_FORMAT_LEVEL : CATALOGUE_USERS_FORMAT_LEVEL);
 }
 
-/* The sender may have been removed, or given a new password, while its request waited or was relayed. All earlier
+/* The sender may have been removed, or given a new password or type, while its request waited or was relayed. All earlier
  * changes of the account's users are applied by now (must_wait in api.c). */
 static bool sender_may_manage(const struct api_request *r)
 {
 	if (!r->may_republish || r->sender.n == 0) return r->may_republish;
 	const struct stored_user *user = catalogue_user_find(r->api->catalogue, buf_slice(&r->sender));
-	return user && slice_eq(stored_user_version(user->hash), buf_slice(&r->sender_version));
+	return user && !user->is_application &&
+	       slice_eq(stored_user_version(user->hash), buf_slice(&r->sender_version));
 }
 
 /* Returns the body, which the caller releases; NULL if the request is answered. Neither an audit advisory nor the
  * parser's error may repeat the body. */
 static json_t *user_request_open(struct api_request *r)
 {
-	const char *refusal = api_users_level_refusal(r->api);
+	const char *refusal = api_users_level_refusal(r->api, r->handler);
 	struct slice text = r->body.n ? buf_slice(&r->body) : SLICE("{}");
 	bool is_allowed = sender_may_manage(r), is_parsed = is_allowed && !refusal && text.n <= USER_BODY_BYTES_MAX;
 	json_t *root = is_parsed ? json_loadb((const char *)text.p, text.n, JSON_REJECT_DUPLICATES, NULL) : NULL;
@@ -136,7 +138,7 @@ void api_user_list(struct api_request *r)
 
 /* ---- parsing a change ---- */
 
-static bool change_parse_list(struct buf *to, const json_t *list, const char *key, size_t *count, struct js_error *e)
+static bool change_parse_list(struct buf *to, const json_t *list, const char *key, struct js_error *e)
 {
 	if (!json_is_array(list)) return js_error_set(e, JS_USER_REQUEST, "%s must be a list of station names", key);
 	for (size_t i = 0; i < json_array_size(list); i++) {
@@ -147,23 +149,27 @@ static bool change_parse_list(struct buf *to, const json_t *list, const char *ke
 		buf_append_slice(to, glob);
 		buf_append_byte(to, ',');
 	}
-	*count += json_array_size(list);
 	return true;
 }
 
-/* A user with only lists that deny has the rights on all other stations. */
-static bool change_parse_stations(struct user_change *c, const json_t *root, struct js_error *e)
+/* Lists that are not given are those of `kept`, a restricted user or NULL. Without one, a user with only lists that
+ * deny has the rights on all other stations. */
+static bool change_parse_stations(
+	struct user_change *c, const json_t *root, const struct stored_user *kept, struct js_error *e)
 {
 	size_t count = 0, bytes = 0;
-	bool has_allowed = false;
+	bool has_allowed = c->user.is_restricted = kept != NULL;
 	for (size_t i = 0; i < STATION_LISTS; i++) {
 		const json_t *list = json_object_get(root, list_keys[i]); /* null must not lift a restriction */
-		if (list && !change_parse_list(&c->stations[i], list, list_keys[i], &count, e)) return false;
+		if (list && !change_parse_list(&c->stations[i], list, list_keys[i], e)) return false;
+		if (!list && kept) buf_append_slice(&c->stations[i], kept->stations[i]);
 		c->user.is_restricted |= list != NULL;
 		has_allowed |= list && i <= STATIONS_WRITE;
-		bytes += c->stations[i].n;
+		if (!list && slice_eq(buf_slice(&c->stations[i]), SLICE("*,"))) continue; /* may have been implied */
+		for (struct slice left = buf_slice(&c->stations[i]), glob; stored_user_next_glob(&left, &glob); count++)
+			bytes += glob.n;
 	}
-	if (count > STORED_USER_GLOBS_MAX || bytes - count > STORED_USER_GLOBS_BYTES_MAX)
+	if (count > STORED_USER_GLOBS_MAX || bytes > STORED_USER_GLOBS_BYTES_MAX)
 		return js_error_set(e, JS_USER_REQUEST, "a user has at most %d names of stations, with %d bytes in all",
 			STORED_USER_GLOBS_MAX, STORED_USER_GLOBS_BYTES_MAX);
 	for (size_t i = 0; i < STATION_LISTS; i++) {
@@ -174,32 +180,44 @@ static bool change_parse_stations(struct user_change *c, const json_t *root, str
 }
 
 /* A misspelt restriction must not give a user without restrictions. */
-static bool change_has_known_keys(json_t *root, struct js_error *e)
+static bool change_has_known_keys(const struct user_change *c, json_t *root, struct js_error *e)
 {
-	static const char *const keys[] = { "name", "password", "user_type", "request_id" };
+	static const char *const of_add[] = { "name", "user_type", "password", "request_id", NULL };
+	static const char *const of_update[] = { "name", "user_type", "all_stations", NULL };
+	const char *const *keys = c->kind == CATALOGUE_USER_ADD ? of_add : of_update;
 	for (void *at = json_object_iter(root); at; at = json_object_iter_next(root, at)) {
 		const char *key = json_object_iter_key(at);
 		bool is_known = false;
-		for (size_t i = 0; i < COUNT_OF(keys); i++) is_known |= strcmp(key, keys[i]) == 0;
+		for (size_t i = 0; keys[i]; i++) is_known |= strcmp(key, keys[i]) == 0;
 		for (size_t i = 0; i < STATION_LISTS; i++) is_known |= strcmp(key, list_keys[i]) == 0;
 		if (!is_known) return js_error_set(e, JS_USER_REQUEST, "unknown field %.40s", key);
 	}
 	return true;
 }
 
-static bool change_parse_rights(struct user_change *c, json_t *root, struct js_error *e)
+/* `old` has the rights that stay unless the request names them; NULL for a new user. */
+static bool change_parse_rights(struct user_change *c, json_t *root, const struct stored_user *old, struct js_error *e)
 {
-	struct slice type = SLICE("application");
+	struct slice type = old && !old->is_application ? SLICE("management") : SLICE("application");
+	bool has_all_stations = false;
 	const struct js_param params[] = { { "user_type", JS_TEXT, &type },
-		{ "request_id", JS_U64, &c->user.request_id } };
-	if (!change_has_known_keys(root, e) || !js_json_params(root, params, COUNT_OF(params), e)) return false;
-	if (!change_parse_stations(c, root, e)) return false;
+		{ "request_id", JS_U64, &c->user.request_id }, { "all_stations", JS_BOOL, &has_all_stations } };
+	if (!change_has_known_keys(c, root, e) || !js_json_params(root, params, COUNT_OF(params), e)) return false;
 	c->user.is_application = slice_eq(type, SLICE("application"));
+	bool keeps_lists = old && old->is_restricted && c->user.is_application && !has_all_stations;
+	if (!change_parse_stations(c, root, keeps_lists ? old : NULL, e)) return false;
 	if (c->user.is_application) return true;
 	if (!slice_eq(type, SLICE("management")))
 		return js_error_set(e, JS_USER_REQUEST, "user_type must be application or management");
 	return !c->user.is_restricted ||
 	       js_error_set(e, JS_USER_REQUEST, "only an application user can be restricted to stations");
+}
+
+/* Returns the user of that name in the request's account, or NULL. */
+static const struct stored_user *change_target(const struct user_change *c)
+{
+	const struct stored_user *user = catalogue_user_find(c->request->api->catalogue, c->user.name);
+	return user && slice_eq(user->account, c->user.account) ? user : NULL;
 }
 
 static bool change_parse(struct user_change *c, json_t *root, struct js_error *e)
@@ -212,21 +230,15 @@ static bool change_parse(struct user_change *c, json_t *root, struct js_error *e
 	buf_append_slice(&c->name, stored_user_name(name));
 	c->user.name = slice_of_str(buf_str(&c->name));
 	if (c->kind == CATALOGUE_USER_DELETE) return true;
+	if (c->kind == CATALOGUE_USER_RIGHTS) return change_parse_rights(c, root, change_target(c), e);
 	if (!stored_user_password_is_valid(password))
 		return js_error_set(e, JS_USER_REQUEST, "a password has %d to %d bytes", STORED_USER_PASSWORD_BYTES_MIN,
 			STORED_USER_PASSWORD_BYTES_MAX);
 	buf_append_slice(&c->password, password);
-	return c->kind != CATALOGUE_USER_ADD || change_parse_rights(c, root, e);
+	return c->kind != CATALOGUE_USER_ADD || change_parse_rights(c, root, NULL, e);
 }
 
 /* ---- checking a change ---- */
-
-/* Returns the user of that name in the request's account, or NULL. */
-static const struct stored_user *change_target(const struct user_change *c)
-{
-	const struct stored_user *user = catalogue_user_find(c->request->api->catalogue, c->user.name);
-	return user && slice_eq(user->account, c->user.account) ? user : NULL;
-}
 
 static bool change_is_repeated(const struct user_change *c)
 {
@@ -276,7 +288,7 @@ static void change_answer(struct api_request *r)
 
 static void change_written(struct catalogue_req *q)
 {
-	static const char *const verbs[] = { "is added", "has a new password", "is removed" };
+	static const char *const verbs[] = { "is added", "has a new password", "is removed", "has new rights" };
 	struct api_request *r = CONTAINER_OF(q, struct api_request, catalogue_req);
 	struct user_change *c = change_of(r);
 	if (q->result == OK)
@@ -342,12 +354,13 @@ static void change_start(struct api_request *r, enum catalogue_user_change kind)
 		api_after_spread(r, change_answer);
 	else if (!is_good || !change_is_possible(c, &r->error))
 		api_fail(r);
-	else if (kind == CATALOGUE_USER_DELETE)
+	else if (kind == CATALOGUE_USER_DELETE || kind == CATALOGUE_USER_RIGHTS)
 		change_write(c);
 	else
 		change_hash(c);
 }
 
 void api_user_add(struct api_request *r) { change_start(r, CATALOGUE_USER_ADD); }
+void api_user_update(struct api_request *r) { change_start(r, CATALOGUE_USER_RIGHTS); }
 void api_user_password(struct api_request *r) { change_start(r, CATALOGUE_USER_PASSWORD); }
 void api_user_delete(struct api_request *r) { change_start(r, CATALOGUE_USER_DELETE); }

@@ -11,6 +11,7 @@ struct account *auth_account_get(struct auth *a, struct slice name)
 	if (account) return account;
 	account = mem_zalloc(sizeof *account + name.n);
 	memcpy(account->text, name.p, name.n);
+	account->auth = a;
 	account->name = slice_of(account->text, name.n);
 	/* Its own seed, so that timing in one account tells nothing about another. */
 	router_init(&account->router, hash_bytes(name.p, name.n, a->seed));

@@ -7,6 +7,7 @@
 #define THEBES_AUTH_INTERNAL_H
 
 #include "thebes/auth.h"
+#include "thebes/auth_requests.h"
 #include "thebes/stored_user.h"
 #include "thebes/wire.h"
 
@@ -30,6 +31,16 @@ bool patterns_cover(const struct patterns *p, struct slice subject, pattern_fn *
 /* Returns true if a pattern and a valid subject can match the same literal subject. */
 bool patterns_overlap(const struct patterns *p, struct slice subject);
 
+/* ---- domain.c ---- */
+
+#define API_PREFIX SLICE("$JS.API.")
+
+/* Appends the pattern that matches under to_prefix what `pattern` matches under from_prefix. Returns false if that is
+ * nothing. Prefixes end with a dot. */
+bool domain_respell(struct slice from_prefix, struct slice to_prefix, struct slice pattern, struct buf *out);
+/* Removes the prefix, which may be empty, before `$KV.`. */
+struct slice domain_strip_bucket(struct slice domain_prefix, struct slice subject);
+
 /* ---- permission.c ---- */
 
 struct verdict_entry {
@@ -52,6 +63,7 @@ struct permissions {
 	uint64_t seed;
 	struct patterns publish_allow, publish_deny, subscribe_allow, subscribe_deny;
 	struct station_globs stations[STATION_LISTS];
+	struct slice domain_prefix; /* that of the policy */
 	bool has_station_rights;
 	bool allow_responses;
 	int64_t responses_max, responses_expires_ns; /* negative: no limit */
@@ -64,6 +76,18 @@ bool permissions_allow_publish(struct permissions *p, struct slice subject);
 /* Return true if the rights on stations allow every subject that matches `subject`. */
 bool station_rights_allow_publish(const struct permissions *p, struct slice subject);
 bool station_rights_allow_subscribe(const struct permissions *p, struct slice subject);
+/* Returns true if the stream is a partition of a station that may be read; without needs_read, also written. */
+bool station_rights_cover_stream(const struct permissions *p, struct slice stream, bool needs_read);
+/* See auth_missing_right. */
+bool station_rights_print_missing(const struct permissions *p, struct slice subject, struct buf *to);
+/* Returns the last token of `SCHEMA.INFO.<schema>`; empty for other subjects, and without rights on stations. */
+struct slice station_rights_schema_read(const struct permissions *p, struct slice subject);
+
+/* ---- login.c ---- */
+
+/* Makes a session like auth_session_copy, with the current rights of a user. Returns false if the account has no such
+ * user. */
+must_check bool session_of_user(struct auth_session *s, struct account *account, struct slice name);
 
 /* ---- policy.c ---- */
 
@@ -93,6 +117,8 @@ struct auth_policy {
 	struct map subjects;             /* certificate_subject_key -> struct auth_user; only with maps_certificates */
 	bool maps_certificates, has_memphis_logins;
 	struct slice token;
+	struct slice domain_prefix; /* `$JS.DOMAIN.API.` in the arena of the file's policy; empty: no domain */
+	struct stored_user stored;  /* of a stored user's policy: only its rights, in the arena */
 	const struct auth_user *no_auth_user; /* NULL: none */
 	bool is_open_to_global;               /* connections without credentials join $G (spec §2.1) */
 	struct slice decoy; /* a bcrypt hash to check for unknown users, so that they take as long as known ones */
@@ -102,6 +128,7 @@ struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct 
 /* Returns one reference to a policy with only this user, whom stored_user_find returned. NULL: its globs are invalid. */
 struct auth_policy *policy_new_stored(
 	const struct auth *a, const struct stored_user *from, const struct auth_user **user);
+bool policy_has_rights_of(const struct auth_policy *p, const struct stored_user *user);
 struct auth_policy *policy_ref(struct auth_policy *p);
 void policy_unref(struct auth_policy *p); /* NULL allowed */
 const struct auth_user *policy_user(const struct auth_policy *p, struct slice name);

@@ -118,6 +118,25 @@ void auth_session_release(struct auth_session *copy)
 	*copy = (struct auth_session) { 0 };
 }
 
+bool session_of_user(struct auth_session *s, struct account *account, struct slice name)
+{
+	struct auth *a = account->auth;
+	const struct auth_user *user = policy_user(a->policy, name);
+	const struct stored_user *stored = !user && a->stored.find ? stored_user_find(a, name) : NULL;
+	struct auth_policy *p = stored ? policy_new_stored(a, stored, &user) : policy_ref(a->policy);
+	if (!p || (user ? user->account != account : !policy_is_empty(p))) {
+		policy_unref(p);
+		return false;
+	}
+	*s = (struct auth_session) { .auth = a,
+		.account = account,
+		.policy = p,
+		.user = user,
+		.permissions = user ? user->permissions : NULL,
+		.how = user ? AUTH_BY_NAME : AUTH_BY_DEFAULT };
+	return true;
+}
+
 static bool user_is_same(const struct auth_user *a, const struct auth_user *b)
 {
 	return a && b && slice_eq(a->name, b->name) && a->account == b->account && slice_eq(a->password, b->password);
@@ -164,7 +183,7 @@ static bool session_renew_stored(struct auth *a, struct auth_session *s)
 	const struct stored_user *stored = stored_user_find(a, s->user->name);
 	if (!stored || !slice_eq(stored->hash, s->user->password) || !slice_eq(stored->account, s->account->name))
 		return false;
-	if (s->policy->file == a->policy) return true;
+	if (s->policy->file == a->policy && policy_has_rights_of(s->policy, stored)) return true;
 	const struct auth_user *user;
 	struct auth_policy *p = policy_new_stored(a, stored, &user);
 	if (!p) return false;

@@ -59,11 +59,20 @@ static bool subject_is_reserved(const struct auth_session *s, struct slice subje
 	return subject_is_gateway(subject) || (!s->account->is_system && slice_has_prefix(subject, SLICE("$NRG.")));
 }
 
+/* A right on a station includes reading its schema. Attachments change, so this result is not cached. */
+static bool is_about_own_schema(const struct auth_session *s, struct slice subject)
+{
+	struct slice schema = station_rights_schema_read(s->permissions, subject);
+	return schema.n && s->auth->uses_schema &&
+	       !patterns_match(&s->permissions->publish_deny, subject, pattern_is_any, NULL) &&
+	       s->auth->uses_schema(s->auth->uses_schema_arg, s, schema);
+}
+
 bool auth_can_publish(struct auth_session *s, struct slice subject, uint64_t now_ns)
 {
 	if (!s->account || subject_is_reserved(s, subject)) return false;
 	if (!s->permissions || permissions_allow_publish(s->permissions, subject)) return true;
-	return s->replies && replies_use(s->replies, subject, now_ns);
+	return is_about_own_schema(s, subject) || (s->replies && replies_use(s->replies, subject, now_ns));
 }
 
 bool auth_can_reply(struct slice reply)

@@ -41,17 +41,33 @@ static bool pattern_parse(
 		buf_printf(why, "permission subject \"%.*s\" is not a valid subject", SLICE_FMT(text));
 		return false;
 	}
-	*out = (struct pattern) { policy_copy(p, word[0]), policy_copy(p, word[1]) };
+	*out = (struct pattern) { policy_copy(p, domain_strip_bucket(p->domain_prefix, word[0])),
+		policy_copy(p, word[1]) };
 	return true;
+}
+
+/* Adds the other spelling of an entry, if it has one. */
+static void patterns_respell(
+	struct auth_policy *p, struct patterns *list, struct pattern entry, struct slice from, struct slice to)
+{
+	struct buf other = { 0 };
+	if (domain_respell(from, to, entry.subject, &other))
+		list->at[list->count++] = (struct pattern) { policy_copy(p, buf_slice(&other)), entry.queue };
+	buf_deinit(&other);
 }
 
 static bool patterns_parse(struct auth_policy *p, const struct slice *texts, size_t count, bool with_queue,
 	struct patterns *out, struct buf *why)
 {
 	if (count == 0) return true;
-	*out = (struct patterns) { policy_alloc(p, count * sizeof *out->at), count, true };
+	size_t spellings = p->domain_prefix.n ? 3 : 1; /* wildcards can match both prefixes */
+	*out = (struct patterns) { policy_alloc(p, spellings * count * sizeof *out->at), count, true };
 	for (size_t i = 0; i < count; i++)
 		if (!pattern_parse(p, texts[i], with_queue, &out->at[i], why)) return false;
+	for (size_t i = 0; i < count && p->domain_prefix.n; i++) {
+		patterns_respell(p, out, out->at[i], API_PREFIX, p->domain_prefix);
+		patterns_respell(p, out, out->at[i], p->domain_prefix, API_PREFIX);
+	}
 	patterns_sort(out);
 	return true;
 }
@@ -79,6 +95,7 @@ static bool permissions_make(struct auth_policy *p, const struct auth_permission
 	struct permissions *made = policy_alloc(p, sizeof *made);
 	made->next = p->permissions;
 	made->seed = seed;
+	made->domain_prefix = p->domain_prefix;
 	p->permissions = *out = made;
 	made->publish_allow.is_set = c->publish.allow_is_set || c->has_station_rights;
 	made->subscribe_allow.is_set = c->subscribe.allow_is_set || c->has_station_rights;
@@ -211,10 +228,19 @@ static bool accounts_add(struct auth_policy *p, const struct auth_conf *c, struc
 	return true;
 }
 
+static void policy_set_domain(struct auth_policy *p, struct slice domain)
+{
+	struct buf prefix = { 0 };
+	if (domain.n) buf_printf(&prefix, "$JS.%.*s.API.", SLICE_FMT(domain));
+	p->domain_prefix = policy_copy(p, buf_slice(&prefix));
+	buf_deinit(&prefix);
+}
+
 static bool policy_fill(struct auth_policy *p, const struct auth_conf *c, uint64_t seed, struct buf *why)
 {
 	p->maps_certificates = c->maps_certificates && c->user_count > 0;
 	p->has_memphis_logins = c->has_memphis_logins;
+	policy_set_domain(p, c->domain);
 	if (!has_one_mode(c, why) || !accounts_add(p, c, why) || !users_add(p, c, seed, why)) return false;
 	const struct auth_user_conf single = { .user = c->user, .password = c->password };
 	if (c->user.n && !user_add(p, c, &single, NULL, seed, why)) return false;
@@ -270,6 +296,10 @@ struct auth_policy *policy_new_stored(
 	struct auth_policy *p = policy_new_empty(a->seed);
 	struct auth_user *u = policy_alloc(p, sizeof *u);
 	p->file = policy_ref(a->policy);
+	p->domain_prefix = p->file->domain_prefix;
+	p->stored.is_restricted = from->is_restricted;
+	p->stored.is_application = from->is_application;
+	for (size_t i = 0; i < STATION_LISTS; i++) p->stored.stations[i] = policy_copy(p, from->stations[i]);
 	*u = (struct auth_user) { .name = policy_copy(p, from->name),
 		.password = policy_copy(p, from->hash),
 		.account_name = home->account,
@@ -282,6 +312,13 @@ struct auth_policy *policy_new_stored(
 	}
 	*user = u;
 	return p;
+}
+
+bool policy_has_rights_of(const struct auth_policy *p, const struct stored_user *user)
+{
+	for (size_t i = 0; i < STATION_LISTS; i++)
+		if (!slice_eq(p->stored.stations[i], user->stations[i])) return false;
+	return p->stored.is_restricted == user->is_restricted && p->stored.is_application == user->is_application;
 }
 
 struct auth_policy *policy_ref(struct auth_policy *p)

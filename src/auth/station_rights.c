@@ -18,6 +18,7 @@ struct rule {
 static const struct rule publish_rules[] = {
 	{ WRITE, "%P.>" },
 	{ READ, "$JS.ACK.%P.>" },
+	{ READ, "$JS.FC.%P.>" },
 	{ READ, "$JS.API.CONSUMER.MSG.NEXT.%P.*" },
 	{ READ, "$JS.API.CONSUMER.INFO.%P.*" },
 	{ READ, "$JS.API.CONSUMER.DURABLE.CREATE.%P.*" },
@@ -120,11 +121,15 @@ static bool globs_match(const struct station_globs *globs, struct slice name)
 	return false;
 }
 
-static bool has_right(const struct permissions *p, enum right right, struct slice name)
+static bool name_is_valid(struct slice name)
 {
-	if (name.n == 0 || name.n > NAME_BYTES_MAX) return false;
 	for (size_t i = 0; i < name.n; i++)
 		if (!is_name_byte(name.p[i])) return false;
+	return name.n > 0 && name.n <= NAME_BYTES_MAX;
+}
+
+static bool has_right(const struct permissions *p, enum right right, struct slice name)
+{
 	const struct station_globs *lists = p->stations;
 	if ((right & READ) && globs_match(&lists[STATIONS_READ], name) &&
 		!globs_match(&lists[STATIONS_DENY_READ], name))
@@ -133,7 +138,17 @@ static bool has_right(const struct permissions *p, enum right right, struct slic
 	       !globs_match(&lists[STATIONS_DENY_WRITE], name);
 }
 
-static bool rule_token_covers(const struct permissions *p, enum right right, struct slice form, struct slice token)
+/* Returns the station of `orders#eu$2`; empty if the token is no partition. */
+static struct slice partition_station(struct slice token)
+{
+	ptrdiff_t dollar = slice_find(token, '$');
+	uint64_t partition;
+	bool is_partition = dollar > 0 && slice_to_u64(slice_from(token, (size_t)dollar + 1), &partition) == OK;
+	return is_partition ? slice_first(token, (size_t)dollar) : SLICE_NULL;
+}
+
+/* Sets *name if the form has a placeholder for one. */
+static bool form_token_covers(struct slice form, struct slice token, struct slice *name)
 {
 	if (token.n == 0 || slice_eq(token, SLICE(">"))) return false;
 	ptrdiff_t at = slice_find(form, '%');
@@ -141,29 +156,42 @@ static bool rule_token_covers(const struct permissions *p, enum right right, str
 	if (!slice_has_prefix(token, slice_first(form, (size_t)at))) return false;
 	token = slice_from(token, (size_t)at);
 	if (form.p[at + 1] == 'L') return !slice_eq(token, SLICE("*"));
-	if (form.p[at + 1] == 'S') return has_right(p, right, token);
-	ptrdiff_t dollar = slice_find(token, '$');
-	uint64_t partition;
-	return dollar > 0 && slice_to_u64(slice_from(token, (size_t)dollar + 1), &partition) == OK &&
-	       has_right(p, right, slice_first(token, (size_t)dollar));
+	*name = form.p[at + 1] == 'S' ? token : partition_station(token);
+	return name_is_valid(*name);
 }
 
-static bool rule_covers(const struct permissions *p, const struct rule *rule, struct slice subject)
+/* Returns what follows `$JS.API.` or `$JS.DOMAIN.API.`; empty for other subjects. */
+static struct slice request_of(const struct permissions *p, struct slice subject)
+{
+	if (p->domain_prefix.n && slice_has_prefix(subject, p->domain_prefix))
+		return slice_from(subject, p->domain_prefix.n);
+	return slice_has_prefix(subject, API_PREFIX) ? slice_from(subject, API_PREFIX.n) : SLICE_NULL;
+}
+
+/* Returns true if the subject has the rule's form, whatever the rights on the station *name are. */
+static bool rule_applies(const struct permissions *p, const struct rule *rule, struct slice subject, struct slice *name)
 {
 	struct slice form = slice_of_str(rule->form), wanted, token;
 	size_t form_at = 0, subject_at = 0;
+	if (slice_has_prefix(form, API_PREFIX)) {
+		form = slice_from(form, API_PREFIX.n);
+		subject = request_of(p, subject);
+	}
 	while (subject_next(form, &form_at, &wanted)) {
-		if (!subject_next(subject, &subject_at, &token)) return false;
+		if (subject.n == 0 || !subject_next(subject, &subject_at, &token)) return false;
 		if (slice_eq(wanted, SLICE(">"))) return true;
-		if (!rule_token_covers(p, rule->right, wanted, token)) return false;
+		if (!form_token_covers(wanted, token, name)) return false;
 	}
 	return !subject_next(subject, &subject_at, &token);
 }
 
 static bool rules_cover(const struct permissions *p, const struct rule *rules, size_t count, struct slice subject)
 {
-	for (size_t i = 0; p->has_station_rights && i < count; i++)
-		if (rule_covers(p, &rules[i], subject)) return true;
+	for (size_t i = 0; p->has_station_rights && i < count; i++) {
+		struct slice name = SLICE_NULL;
+		if (!rule_applies(p, &rules[i], subject, &name)) continue;
+		if (rules[i].right == EVERYBODY || has_right(p, rules[i].right, name)) return true;
+	}
 	return false;
 }
 
@@ -175,4 +203,48 @@ bool station_rights_allow_publish(const struct permissions *p, struct slice subj
 bool station_rights_allow_subscribe(const struct permissions *p, struct slice subject)
 {
 	return rules_cover(p, subscribe_rules, COUNT_OF(subscribe_rules), subject);
+}
+
+bool station_rights_cover_stream(const struct permissions *p, struct slice stream, bool needs_read)
+{
+	struct slice station = partition_station(stream);
+	if (needs_read) return name_is_valid(station) && has_right(p, READ, station);
+	if (station.n == 0) station = stream; /* schemas are attached to plain streams too */
+	return name_is_valid(station) && has_right(p, READ_OR_WRITE, station);
+}
+
+struct slice station_rights_schema_read(const struct permissions *p, struct slice subject)
+{
+	static const struct rule read = { EVERYBODY, "$JS.API.SCHEMA.INFO.%S" };
+	struct slice name;
+	return p->has_station_rights && rule_applies(p, &read, subject, &name) ? name : SLICE_NULL;
+}
+
+static void right_print(struct buf *to, enum right right, struct slice request, struct slice name)
+{
+	static const char *const verbs[] = { [READ] = "read", [WRITE] = "write", [READ_OR_WRITE] = "read or write" };
+	if (slice_has_prefix(request, SLICE("SCHEMA.INFO.")))
+		buf_append_str(to, "read or write a station with the schema ");
+	else if (slice_has_prefix(request, SLICE("SCHEMA.ADD.")) ||
+		 slice_has_prefix(request, SLICE("SCHEMA.ACTIVATE.")))
+		buf_append_str(to, "write the schema ");
+	else
+		buf_printf(to, "%s station ", verbs[right]);
+	for (size_t i = 0; i < name.n; i++) buf_append_byte(to, name.p[i] == '#' ? '.' : name.p[i]);
+}
+
+bool station_rights_print_missing(const struct permissions *p, struct slice subject, struct buf *to)
+{
+	struct slice request = request_of(p, subject);
+	for (size_t i = 0; i < COUNT_OF(publish_rules); i++) {
+		struct slice name = SLICE_NULL;
+		if (publish_rules[i].right == EVERYBODY || !rule_applies(p, &publish_rules[i], subject, &name))
+			continue;
+		right_print(to, publish_rules[i].right, request, name);
+		return true;
+	}
+	if (request.n == 0) return false;
+	bool is_about_users = slice_has_prefix(request, SLICE("USER."));
+	buf_append_str(to, is_about_users ? "manage users" : "use the whole account, beyond its stations");
+	return true;
 }

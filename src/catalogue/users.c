@@ -114,10 +114,12 @@ enum err user_table_apply(struct user_table *table, const struct record *r)
 		if (old) return ERR_EXISTS;
 		user.created_ns = r->time_ns;
 	} else {
-		struct slice hash = user.hash;
 		if (!old || !slice_eq(old->account, user.account)) return ERR_NOT_FOUND;
-		user = *old;
+		struct slice hash = r->kind == CATALOGUE_USER_RIGHTS ? old->hash : user.hash;
+		if (r->kind != CATALOGUE_USER_RIGHTS) user = *old;
 		user.hash = hash;
+		user.created_ns = old->created_ns;
+		user.request_id = old->request_id;
 	}
 	struct user_entry *entry = user_table_put(table, &user, r->kind == CATALOGUE_USER_DELETE);
 	if (entry) list_push_back(&table->unstored, &entry->link);

@@ -15,7 +15,7 @@ enum { USER_STATE_KEY = 'u' };
 
 static inline bool is_user_record(const struct record *r)
 {
-	return r->kind >= CATALOGUE_USER_ADD && r->kind <= CATALOGUE_USER_DELETE;
+	return r->kind >= CATALOGUE_USER_ADD && r->kind <= CATALOGUE_USER_RIGHTS;
 }
 
 /* Slices are borrowed from `in`. ERR_CORRUPT. */

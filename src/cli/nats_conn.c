@@ -142,14 +142,16 @@ static enum nats_next next_op(struct nats_conn *conn, uint64_t until_ns, struct 
 
 static void explain_refusal(struct nats_conn *conn, struct slice text)
 {
-	static const struct slice violation = SLICE("Permissions Violation"), missing = SLICE("\" (missing right: ");
+	static const struct slice violation = SLICE("Permissions Violation"), missing = SLICE("\" (missing right: \"");
 	bool is_permission = text.n >= violation.n && slice_eq_nocase(slice_first(text, violation.n), violation);
 	conn->is_denied = is_permission;
+	bool is_about_inbox = is_permission && memmem(text.p, text.n, conn->inbox, strlen(conn->inbox));
+	if (is_about_inbox) conn->requests_open = false; /* else the next request would wait for a reply in vain */
 	/* Thebes names the right of a user with rights on stations, who did not choose the subject. */
 	const uint8_t *right = is_permission ? memmem(text.p, text.n, missing.p, missing.n) : NULL;
 	if (right) {
 		struct slice name = slice_from(text, (size_t)(right - text.p) + missing.n);
-		ptrdiff_t end = slice_find(name, ')');
+		ptrdiff_t end = slice_find(name, '"');
 		(void)snprintf(conn->why, sizeof conn->why,
 			"the server refuses: Permissions Violation: this user lacks the right to %.*s (--user selects "
 			"another user)",
@@ -157,7 +159,9 @@ static void explain_refusal(struct nats_conn *conn, struct slice text)
 		return;
 	}
 	(void)snprintf(conn->why, sizeof conn->why, "the server refuses: %.*s%s", SLICE_FMT(slice_first(text, 300)),
-		is_permission ? " (this user lacks the permission; --user selects another user)" : "");
+		is_about_inbox  ? " (this user may not receive replies there; --inbox-prefix selects other subjects)"
+		: is_permission ? " (this user lacks the permission; --user selects another user)"
+				: "");
 }
 
 /* If the server closed the connection during a write, it has often sent the reason before, which is a better

@@ -155,8 +155,11 @@ void clients_check_stored_users(struct clients *s)
 		struct client *c = CONTAINER_OF(at, struct client, link);
 		if (c->state != CLIENT_OPEN || !auth_session_is_stored(&c->session)) continue;
 		struct auth_credentials who = client_credentials(c);
+		uintptr_t address = (uintptr_t)c->session.policy; /* a successor is made before this one is freed */
 		if (!auth_session_renew(s->auth, &c->session, &who))
 			client_error(c, WIRE_ERROR_AUTHORIZATION, SLICE_NULL, SLICE_NULL);
+		else if ((uintptr_t)c->session.policy != address)
+			client_subs_recheck(c);
 	}
 }
 

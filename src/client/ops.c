@@ -3,6 +3,8 @@
  * and passes it on. */
 #include "client_internal.h"
 
+#include "thebes/auth_requests.h"
+
 static void client_ok(struct client *c)
 {
 	if (c->connect.verbose) conn_write(&c->conn, WIRE_OK_LINE);
@@ -151,6 +153,19 @@ static void client_op_connect(struct client *c, const struct wire_op *op)
 
 /* ---- PUB, HPUB ---- */
 
+/* A user with rights on stations has not chosen the subject, so the error also names the right. */
+static void client_deny_publish(struct client *c, struct slice subject)
+{
+	struct buf right = { 0 };
+	client_line(c, DIAG_ERROR, "Publish Violation - User \"%.*s\", Subject \"%.*s\"", SLICE_FMT(client_user(c)),
+		SLICE_FMT(subject));
+	if (auth_missing_right(&c->session, subject, &right))
+		client_error(c, WIRE_ERROR_RIGHT_MISSING, subject, buf_slice(&right));
+	else
+		client_error(c, WIRE_ERROR_PUBLISH_DENIED, subject, SLICE_NULL);
+	buf_deinit(&right);
+}
+
 /* `tail` is empty if the header differs from the received one. */
 static void client_publish(struct client *c, const struct wire_op *op, struct slice header, struct slice tail)
 {
@@ -159,10 +174,9 @@ static void client_publish(struct client *c, const struct wire_op *op, struct sl
 	if (c->connect.pedantic && !subject_is_literal(op->subject))
 		client_error(c, WIRE_ERROR_PUBLISH_SUBJECT, SLICE_NULL, SLICE_NULL);
 	if (c->session.permissions) c->conn.net->work += PERMISSION_WORK;
-	if (!auth_can_publish(&c->session, op->subject, c->clients->now_ns)) {
-		client_line(c, DIAG_ERROR, "Publish Violation - User \"%.*s\", Subject \"%.*s\"",
-			SLICE_FMT(client_user(c)), SLICE_FMT(op->subject));
-		client_error(c, WIRE_ERROR_PUBLISH_DENIED, op->subject, SLICE_NULL);
+	struct slice subject = op->subject.p[0] == '$' ? auth_subject_meant(&c->session, op->subject) : op->subject;
+	if (!auth_can_publish(&c->session, subject, c->clients->now_ns)) {
+		client_deny_publish(c, op->subject);
 		return;
 	}
 	if (op->reply.n && (!auth_can_reply(op->reply) || account_is_sdk_subject(c->session.account, op->reply))) {
@@ -174,7 +188,7 @@ static void client_publish(struct client *c, const struct wire_op *op, struct sl
 	client_ok(c);
 	/* Set one by one, because an initializer would clear the whole struct first, for every message. */
 	struct msg m;
-	m.subject = op->subject;
+	m.subject = subject;
 	m.to = SLICE_NULL;
 	m.reply = op->reply;
 	m.header = header;

@@ -3,6 +3,8 @@
  * conn's output. The checks here run for every copy of a message, so the common case is a few loads. */
 #include "client_internal.h"
 
+#include "thebes/auth_requests.h"
+
 static struct slice client_sub_sid(const struct client_sub *cs) { return slice_of(cs->sid, cs->sid_bytes); }
 
 struct slice client_sub_key(const void *item) { return client_sub_sid(item); }
@@ -167,6 +169,7 @@ static bool client_accepts(struct client *c, struct client_sub *cs, const struct
 	if (c->state != CLIENT_OPEN) return false;
 	if (m->from == &c->sink && !c->connect.echo) return false;
 	if (m->audience == MSG_FOR_NOBODY) return false;
+	if (m->to.n && c->session.permissions && !auth_can_receive(&c->session, m)) return false;
 	return !c->is_filtered || client_may_see(c, cs, m);
 }
 
@@ -219,11 +222,18 @@ static bool client_manages_users(struct sink *sink, struct sink_user *user)
 	return auth_session_manages_users(session);
 }
 
+static struct sink_origin client_origin(struct sink *sink)
+{
+	const struct auth_session *session = &CONTAINER_OF(sink, struct client, sink)->session;
+	return (struct sink_origin) { auth_session_name(session), session };
+}
+
 const struct sink_ops client_sink_ops = {
 	.deliver = client_deliver,
 	.slow = client_slow,
 	.audience = client_audience,
 	.manages_users = client_manages_users,
+	.origin = client_origin,
 	.request_previews = client_request_previews,
 };
 

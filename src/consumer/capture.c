@@ -76,7 +76,7 @@ static void capture_one(struct consumer *c, struct state_batch *batch)
 	uint8_t key[KEY_BYTES];
 	uint32_t pendings = logged_count(c), chunk = 1;
 	struct list *at = c->pending_by_seq.next;
-	consumer_config_print(&json, &c->config);
+	consumer_config_print_stored(&json, &c->config);
 	const uint64_t words[6] = { (uint64_t)c->created_ns, c->delivered_cseq, c->delivered_sseq, c->floor_cseq,
 		c->floor_sseq, c->last_per_subject_bound };
 	for (size_t i = 0; i < COUNT_OF(words); i++) buf_append_le64(&b, words[i]);

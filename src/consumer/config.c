@@ -6,6 +6,8 @@
 
 #include "thebes/js_fields.h"
 
+#define OWNER_KEY "thebes_owner"
+
 /* ---- members with a type of their own ---- */
 
 static const struct js_fields config_fields;
@@ -185,12 +187,15 @@ void consumer_config_deinit(struct consumer_config *c)
 	mem_free(c->metadata);
 	mem_free(c->deliver_subject);
 	mem_free(c->deliver_group);
+	mem_free(c->owner);
 	for (size_t i = 0; i < c->filter_count; i++) mem_free(c->filters[i]);
 	mem_free(c->filters);
 	mem_free(c->backoff_ns);
 	priority_config_deinit(c);
 	*c = (struct consumer_config) { 0 };
 }
+
+char *consumer_text(struct slice s) { return memcpy(mem_zalloc(s.n + 1), s.p, s.n); }
 
 static char *consumer_strdup(const char *s) { return s ? mem_strdup(s) : NULL; }
 
@@ -204,6 +209,7 @@ void consumer_config_copy(struct consumer_config *to, const struct consumer_conf
 	to->metadata = consumer_strdup(from->metadata);
 	to->deliver_subject = consumer_strdup(from->deliver_subject);
 	to->deliver_group = consumer_strdup(from->deliver_group);
+	to->owner = consumer_strdup(from->owner);
 	to->filters = mem_zalloc((from->filter_count + 1) * sizeof *to->filters);
 	for (size_t i = 0; i < from->filter_count; i++) to->filters[i] = mem_strdup(from->filters[i]);
 	to->backoff_ns = mem_alloc((from->backoff_count + 1) * sizeof *to->backoff_ns);
@@ -265,6 +271,7 @@ bool consumer_config_parse_stored(struct consumer_config *c, struct slice json)
 	*c = (struct consumer_config) { 0 };
 	json_t *root = js_json_load(json, &e);
 	bool good = root && parse_config(c, root, &e);
+	if (good) c->owner = consumer_strdup(json_string_value(json_object_get(root, OWNER_KEY)));
 	json_decref(root);
 	if (!good) consumer_config_deinit(c);
 	return good;
@@ -553,6 +560,16 @@ struct consumer_config consumer_config_in_effect(const struct consumer *c)
 	int replicas = stream_config(c->set->stream)->num_replicas;
 	if (config.num_replicas > replicas) config.num_replicas = replicas;
 	return config;
+}
+
+void consumer_config_print_stored(struct buf *b, const struct consumer_config *c)
+{
+	consumer_config_print(b, c);
+	if (!c->owner) return;
+	b->n--; /* the closing brace */
+	buf_append_str(b, ",\"" OWNER_KEY "\":");
+	json_string_print(b, slice_of_str(c->owner));
+	buf_append_byte(b, '}');
 }
 
 bool consumer_config_equal(const struct consumer_config *a, const struct consumer_config *b)

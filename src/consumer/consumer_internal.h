@@ -27,7 +27,8 @@ enum priority_policy { PRIORITY_NONE, PRIORITY_OVERFLOW, PRIORITY_PINNED, PRIORI
 struct consumer_config {
 	char *name, *durable, *description, *sample_freq, *metadata; /* owned, NULL when absent */
 	char *deliver_subject, *deliver_group;                       /* owned; a push consumer has a deliver subject */
-	char **filters;                                              /* owned */
+	char *owner;    /* owned: the user of a push consumer, or NULL. Stored, but neither shown nor compared */
+	char **filters; /* owned */
 	size_t filter_count;
 	bool filters_is_list; /* written as filter_subjects */
 	enum deliver_policy deliver_policy;
@@ -58,6 +59,7 @@ struct create_request { /* a request to create or update a consumer */
 	bool is_pedantic;    /* refuses values that the server would adjust */
 	bool is_conditional; /* it has the member JS_EXPECTED_CONFIG */
 };
+char *consumer_text(struct slice s);                    /* returns a copy with a NUL, owned by the caller */
 void consumer_config_deinit(struct consumer_config *c); /* leaves an empty configuration */
 void consumer_config_copy(struct consumer_config *to, const struct consumer_config *from);
 /* Returns false with *e set if the request is invalid; nothing has to be freed then. */
@@ -67,7 +69,8 @@ must_check bool create_request_expects(struct slice json, const struct consumer_
 /* Returns false with *e set if consumer_config_check would adjust a value of the request. */
 must_check bool consumer_config_check_pedantic(
 	const struct consumer_config *c, const struct stream_config *s, struct js_error *e);
-/* Parses the output of consumer_config_print: no request around it, no defaults. Returns false if it is invalid. */
+void consumer_config_print_stored(struct buf *b, const struct consumer_config *c); /* with its owner */
+/* Parses the output of that function: no request around it, no defaults. Returns false if it is invalid. */
 must_check bool consumer_config_parse_stored(struct consumer_config *c, struct slice json);
 /* Sets defaults and checks everything that does not depend on other consumers. */
 must_check bool consumer_config_check(struct consumer_config *c, const struct stream_config *s, struct js_error *e);
@@ -131,6 +134,7 @@ struct request {
 	int priority; /* the lowest is first */
 	int64_t min_pending, min_ack_pending;
 	uint64_t pin;               /* number of the pin whose id the request has; 0: it has none */
+	char *owner;                /* owned: the user who sent it; may be NULL */
 	const struct sink *from;    /* compared only: the connection may be closed */
 	enum msg_audience audience; /* of messages to `reply` */
 	uint32_t reply_n;
@@ -480,7 +484,9 @@ void consumer_push_sent(struct consumer *c, uint64_t size);
 bool consumer_push_is_bound(const struct consumer *c);     /* the deliver subject has a subscriber */
 struct sink *consumer_push_sink(const struct consumer *c); /* the publisher of its messages; NULL for pull consumers */
 void consumer_push_request_freed(struct consumer *c, const struct request *q);
-void consumer_redeliver_all(struct consumer *c); /* all pending messages, at once */
+void consumer_push_check_owner(struct consumer *c);
+bool consumer_push_is_suspended(const struct consumer *c); /* its owner has lost the right to it */
+void consumer_redeliver_all(struct consumer *c);           /* all pending messages, at once */
 /* priority.c */
 struct priority_request { /* the members of a pull request about its priority */
 	bool is_object;   /* the request is a JSON object */

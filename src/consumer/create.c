@@ -430,7 +430,9 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 		good = js_error_set(e, JS_CONSUMER_EXISTS, NULL);
 	if (good && old) good = consumer_config_can_update(&old->config, config, e) && check_unbound(old, config, e);
 	w->is_in_flight = good && !is_create_in_flight(consumers, config->name);
-	if (!good || (old && consumer_config_equal(&old->config, config))) {
+	if (good && config->deliver_subject && r->owner.n) config->owner = consumer_text(r->owner);
+	/* Creating a suspended push consumer again gives it a new owner. */
+	if (!good || (old && consumer_config_equal(&old->config, config) && !consumer_push_is_suspended(old))) {
 		create_fail(w); /* an error, or nothing to do: answered when everything in flight is applied */
 	} else if (old) {
 		struct buf b = { 0 };

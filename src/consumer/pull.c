@@ -6,6 +6,7 @@
 #include <jansson.h>
 #include <stdio.h>
 
+#include "thebes/auth_requests.h"
 #include "thebes/js_fields.h"
 
 /* ---- statuses ---- */
@@ -48,6 +49,7 @@ void request_free(struct request *q)
 	io_timer_stop(c->set->io, &q->heartbeat);
 	c->waiting_count--;
 	consumer_push_request_freed(c, q);
+	mem_free(q->owner);
 	mem_free(q);
 	if (c->waiting_count == 0) consumer_restart_idle_timer(c);
 }
@@ -74,6 +76,21 @@ void consumers_end_pulls(struct consumers *consumers, const struct sink *from)
 		LIST_EACH_SAFE (at, &c->waiting) {
 			struct request *q = CONTAINER_OF(at, struct request, link_by_turn);
 			if (!from || q->from == from) request_end(q, "409 Server Shutdown", true);
+		}
+	}
+}
+
+void consumers_check_owners(struct consumers *consumers)
+{
+	struct slice stream = slice_of_str(stream_config(consumers->stream)->name);
+	LIST_EACH (node, &consumers->by_id) {
+		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		consumer_push_check_owner(c);
+		LIST_EACH_SAFE (at, &c->waiting) {
+			struct request *q = CONTAINER_OF(at, struct request, link_by_turn);
+			if (q->owner && !auth_user_may_pull(
+						consumers->account, slice_of_str(q->owner), stream, consumer_name(c)))
+				request_end(q, "409 Permission Revoked", true);
 		}
 	}
 }
@@ -293,6 +310,8 @@ void consumer_pull(struct consumer *c, struct slice body, struct slice reply, st
 	q->heartbeat_ns = (uint64_t)p.heartbeat_ns;
 	q->no_wait = p.no_wait;
 	q->from = from;
+	struct slice owner = sink_origin(from).user;
+	if (owner.n) q->owner = consumer_text(owner);
 	q->audience = to.audience;
 	consumer_restart_idle_timer(c);
 	if (p.expires_ns < 0) {

@@ -9,6 +9,8 @@
  * when the window is full. Each answer doubles the window. */
 #include "consumer_internal.h"
 
+#include "thebes/auth_requests.h"
+
 enum { WINDOW_BYTES = 2 * 1024 * 1024, WINDOW_BYTES_MAX = 32 * 1024 * 1024 };
 /* Sending may be ahead of the rate limit by this time, because timers are not exact. */
 #define RATE_AHEAD_NS MILLIS(10)
@@ -27,6 +29,7 @@ struct push {
 	uint64_t slow_ns;   /* pause after the last message; 0: the subscriber kept up */
 	bool is_slow;       /* reported since the last message */
 	uint64_t rate_ns;   /* the rate limit allows everything that was sent by then */
+	bool is_suspended;  /* its owner has lost the right to it: it behaves as without a subscriber */
 	/* flow control */
 	uint64_t window, unconfirmed; /* bytes; window 0: no flow control */
 	uint64_t asked;               /* bytes that the next answer confirms */
@@ -35,7 +38,12 @@ struct push {
 
 /* ---- state ---- */
 
-bool consumer_push_is_bound(const struct consumer *c) { return c->push && c->push->watch.interested; }
+bool consumer_push_is_bound(const struct consumer *c)
+{
+	return c->push && c->push->watch.interested && !c->push->is_suspended;
+}
+
+bool consumer_push_is_suspended(const struct consumer *c) { return c->push && c->push->is_suspended; }
 
 struct sink *consumer_push_sink(const struct consumer *c) { return c->push ? &c->push->sink : NULL; }
 
@@ -56,7 +64,8 @@ static void push_resume_fired(struct io_timer *t) { push_wake(CONTAINER_OF(t, st
 static bool push_has_receiver(const struct push *p)
 {
 	const struct consumer *c = p->consumer;
-	return p->watch.interested && !account_is_sdk_subject(c->set->account, slice_of_str(c->config.deliver_subject));
+	return consumer_push_is_bound(c) &&
+	       !account_is_sdk_subject(c->set->account, slice_of_str(c->config.deliver_subject));
 }
 
 static bool push_is_open(const struct push *p)
@@ -94,6 +103,35 @@ static void push_interest_changed(struct router_watch *w, bool interested)
 	if (interested) push_forget_window(p); /* a new subscriber does not know earlier requests */
 	consumer_restart_idle_timer(p->consumer);
 	push_wake(p);
+}
+
+/* ---- the owner ---- */
+
+static bool push_is_allowed(const struct consumer *c)
+{
+	const struct consumer_config *config = &c->config;
+	const struct auth_consumer asked = { .stream = slice_of_str(stream_config(c->set->stream)->name),
+		.name = consumer_name(c),
+		.filter = config->filter_count == 1 ? slice_of_str(config->filters[0]) : SLICE_NULL,
+		.deliver_subject = slice_of_str(config->deliver_subject),
+		.is_durable = config->durable != NULL };
+	return !config->owner || auth_user_may_push(c->set->account, slice_of_str(config->owner), &asked);
+}
+
+/* The consumer is kept: it may be the only holder of unacknowledged messages, and the right may return. */
+void consumer_push_check_owner(struct consumer *c)
+{
+	struct push *p = c->push;
+	if (!p || p->is_suspended != push_is_allowed(c)) return;
+	p->is_suspended = !p->is_suspended;
+	diag_line(c->set->diag, p->is_suspended ? DIAG_WARN : DIAG_INFO,
+		p->is_suspended
+			? "push consumer %s of stream %s is suspended, because user \"%s\" has lost the right to "
+			  "it: remove it, or create it again as another user"
+			: "push consumer %s of stream %s delivers again, because user \"%s\" has the right to it",
+		c->config.name, stream_config(c->set->stream)->name, c->config.owner);
+	consumer_push_update(c);
+	push_interest_changed(&p->watch, consumer_push_is_bound(c));
 }
 
 /* ---- heartbeats ---- */
@@ -205,6 +243,7 @@ void consumer_push_begin(struct consumer *c)
 		slice_of_str(c->config.deliver_group ? c->config.deliver_group : ""));
 	if (c->config.idle_heartbeat_ns)
 		io_timer_start(c->set->io, &p->heartbeat_timer, (uint64_t)c->config.idle_heartbeat_ns);
+	consumer_push_check_owner(c);
 	push_wake(p);
 }
 

@@ -34,7 +34,7 @@ void record_create(struct buf *b, uint32_t id, int64_t created_ns, uint64_t star
 {
 	size_t at = 0;
 	struct buf json = { 0 };
-	consumer_config_print(&json, c);
+	consumer_config_print_stored(&json, c);
 	record_head(b, CREATE, id);
 	buf_append_le64(b, (uint64_t)created_ns);
 	buf_append_le64(b, start_sseq);
@@ -49,7 +49,7 @@ void record_create(struct buf *b, uint32_t id, int64_t created_ns, uint64_t star
 void record_update(struct buf *b, uint32_t id, const struct consumer_config *c)
 {
 	record_head(b, UPDATE, id);
-	consumer_config_print(b, c);
+	consumer_config_print_stored(b, c);
 }
 
 void record_delete(struct buf *b, uint32_t id) { record_head(b, DELETE, id); }

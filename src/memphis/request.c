@@ -3,6 +3,7 @@
  * permissions of the request's sender, so an SDK can do exactly what its user could do with a NATS client. */
 #include "memphis_internal.h"
 
+#include "thebes/auth_requests.h"
 #include "thebes/station_schema.h"
 
 #define CALL_ATTEMPT_NS SECONDS(4) /* a request whose outcome is unknown gets no answer */
@@ -150,6 +151,16 @@ bool sdk_may(struct sdk_request *r, const char *format, ...)
 	return may;
 }
 
+static void request_fail_denied(struct sdk_request *r, struct buf *subject)
+{
+	struct buf right = { 0 };
+	if (auth_missing_right(&r->user, buf_slice(subject), &right))
+		sdk_fail(r, "user %.*s is not allowed to %s", SLICE_FMT(sdk_user_name(r)), buf_str(&right));
+	else
+		sdk_fail(r, "user %.*s is not allowed to publish to %s", SLICE_FMT(sdk_user_name(r)), buf_str(subject));
+	buf_deinit(&right);
+}
+
 void sdk_call(struct sdk_request *r, unsigned item, json_t *body, sdk_answer_fn *done, const char *format, ...)
 {
 	struct memphis *m = r->tenant->memphis;
@@ -178,7 +189,7 @@ void sdk_call(struct sdk_request *r, unsigned item, json_t *body, sdk_answer_fn 
 		}
 		return;
 	}
-	sdk_fail(r, "user %.*s is not allowed to publish to %s", SLICE_FMT(sdk_user_name(r)), buf_str(&c->subject));
+	request_fail_denied(r, &c->subject);
 	call_free(c);
 }
 
@@ -300,8 +311,15 @@ static bool request_manages_users(struct sink *sink, struct sink_user *user)
 	return auth_session_manages_users(session);
 }
 
-static const struct sink_ops request_sink_ops = { .audience = request_audience,
-	.manages_users = request_manages_users };
+static struct sink_origin request_origin(struct sink *sink)
+{
+	const struct auth_session *session = &CONTAINER_OF(sink, struct sdk_request, sink)->user;
+	return (struct sink_origin) { auth_session_name(session), session };
+}
+
+static const struct sink_ops request_sink_ops = {
+	.audience = request_audience, .origin = request_origin, .manages_users = request_manages_users
+};
 
 struct sdk_request *sdk_request_new(struct tenant *t, const struct auth_session *user, sdk_step *reply)
 {

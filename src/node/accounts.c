@@ -78,4 +78,5 @@ void jetstream_reload(struct jetstream *js, struct auth *auth, const struct conf
 	if (js->state != JETSTREAM_OPEN) return;
 	jetstream_open_accounts(js, auth, conf);
 	jetstream_set_limits(js, auth, conf);
+	api_check_owners(&js->api);
 }

@@ -282,6 +282,7 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 		.is_open_to_global = c->is_open_to_global,
 		.maps_certificates = c->tls.verify_and_map,
 		.has_memphis_logins = c->memphis.enabled,
+		.domain = slice_of_str(c->jetstream.domain),
 	};
 	for (size_t i = 0; i < c->account_count; i++) auth_add_account(&a, &c->accounts[i], &to, &accounts[i], users);
 	enum err e = auth_configure(auth, &to, why);

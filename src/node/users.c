@@ -1,14 +1,33 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Connects the catalogue's stored users with logins and open connections. */
 #include "node_internal.h"
+#include "thebes/auth_requests.h"
 #include "thebes/catalogue_users.h"
 
 static const struct stored_user *node_find_user(void *arg, struct slice name) { return catalogue_user_find(arg, name); }
+
+static bool node_uses_schema(void *arg, const struct auth_session *session, struct slice schema)
+{
+	const struct stations *stations = arg;
+	const struct station *s;
+	struct buf name = { 0 };
+	bool is_used = false;
+	station_name_external(&name, schema, NULL);
+	session->account->router.stats.work += stations->by_name.count / 4;
+	for (size_t at = 0; !is_used && (s = map_next(&stations->by_name, &at)) != NULL;)
+		is_used = slice_eq_str(buf_slice(&name), station_listed_config(s)->stages.schema.name) &&
+			  auth_has_station(session, station_stream_name(s)) &&
+			  stations_find(stations, session->account->name, station_stream_name(s)) == s;
+	buf_deinit(&name);
+	return is_used;
+}
 
 void node_users_open(struct node *n)
 {
 	n->auth.stored.find = node_find_user;
 	n->auth.stored.arg = n->jetstream.catalogue;
+	n->auth.uses_schema = node_uses_schema;
+	n->auth.uses_schema_arg = &n->jetstream.stations;
 }
 
 /* A new or replaced disk has the lowest level too, but takes on that of the cluster before it receives the catalogue. */
@@ -41,4 +60,5 @@ void node_users_turn_end(struct node *n)
 	if (n->users_revision == catalogue_users_revision(js->catalogue)) return;
 	n->users_revision = catalogue_users_revision(js->catalogue);
 	clients_check_stored_users(&n->clients);
+	api_check_owners(&n->jetstream.api);
 }

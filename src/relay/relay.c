@@ -144,6 +144,12 @@ static bool relay_manages_users(struct sink *sink, struct sink_user *user)
 	return m && m->may_republish;
 }
 
+static struct sink_origin relay_origin(struct sink *sink)
+{
+	const struct relay_msg *m = CONTAINER_OF(sink, struct relay, sink)->delivering;
+	return (struct sink_origin) { .user = m && m->kind == RELAY_API ? m->stream : SLICE_NULL };
+}
+
 static void relay_deliver(struct relay *relay, const struct relay_msg *m)
 {
 	const struct relay_handler *h = &relay->handlers[m->kind];
@@ -285,7 +291,9 @@ static void relay_timer_fired(struct io_timer *t)
 
 void relay_init(struct relay *relay, struct peers *peers, struct auth *auth)
 {
-	static const struct sink_ops sink_ops = { .audience = relay_audience, .manages_users = relay_manages_users };
+	static const struct sink_ops sink_ops = {
+		.audience = relay_audience, .manages_users = relay_manages_users, .origin = relay_origin
+	};
 	*relay =
 		(struct relay) { .peers = peers, .auth = auth, .sink = { &sink_ops }, .timer.fire = relay_timer_fired };
 	map_init(&relay->groups, io_random_u64(peers->io), relay_group_key);

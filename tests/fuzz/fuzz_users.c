@@ -48,7 +48,7 @@ static void fuzz_changes(struct slice in)
 		};
 		struct buf row = { 0 };
 		user_row_encode(&row, &user);
-		const struct record r = { .kind = (uint8_t)(CATALOGUE_USER_ADD + in.p[1] % 3),
+		const struct record r = { .kind = (uint8_t)(CATALOGUE_USER_ADD + in.p[1] % 4),
 			.payload = buf_slice(&row) };
 		(void)user_table_apply(table, &r);
 		buf_deinit(&row);

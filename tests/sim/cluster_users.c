@@ -12,6 +12,7 @@ struct user_state {
 	uint64_t password; /* 0: there is no such user */
 	uint64_t added_by; /* stored_user.request_id */
 	unsigned account;
+	uint64_t rights; /* the number of the change that set them */
 };
 
 struct user_call {
@@ -41,12 +42,13 @@ static struct user_state user_state_at(const struct catalogue *catalogue, unsign
 {
 	const struct stored_user *u = catalogue_user_find(catalogue, user_name(name));
 	if (!u) return (struct user_state) { 0 };
-	return (struct user_state) { le64_get(u->hash.p), u->request_id, slice_eq(u->account, account_name(1)) };
+	return (struct user_state) { le64_get(u->hash.p), u->request_id, slice_eq(u->account, account_name(1)),
+		u->is_restricted ? le64_get(u->stations[STATIONS_READ].p) : 0 };
 }
 
 static bool user_states_differ(struct user_state a, struct user_state b)
 {
-	return a.password != b.password || a.added_by != b.added_by || a.account != b.account;
+	return a.password != b.password || a.added_by != b.added_by || a.account != b.account || a.rights != b.rights;
 }
 
 static enum err user_model_apply(struct user_state *state, const struct user_call *c)
@@ -56,6 +58,8 @@ static enum err user_model_apply(struct user_state *state, const struct user_cal
 		return ERR_NOT_FOUND;
 	if (c->kind == CATALOGUE_USER_PASSWORD)
 		state->password = c->wanted.password;
+	else if (c->kind == CATALOGUE_USER_RIGHTS)
+		state->rights = c->wanted.rights;
 	else
 		*state = c->kind == CATALOGUE_USER_ADD ? c->wanted : (struct user_state) { 0 };
 	return OK;
@@ -87,13 +91,15 @@ static void user_call_start(struct user_world *uw, struct catalogue *catalogue)
 	struct user_call *c = uw->current = &uw->calls[uw->call_count++];
 	uint8_t hash[8];
 	*c = (struct user_call) { .req.done = user_call_done, .users = uw, .catalogue = catalogue };
-	c->kind = (enum catalogue_user_change)(CATALOGUE_USER_ADD + sim_below(sim, 3));
+	c->kind = (enum catalogue_user_change)(CATALOGUE_USER_ADD + sim_below(sim, 4));
 	c->name = (unsigned)sim_below(sim, NAMES);
-	c->wanted = (struct user_state) { uw->call_count, uw->call_count, sim_chance(sim, PPM / 4) };
+	c->wanted = (struct user_state) { uw->call_count, uw->call_count, sim_chance(sim, PPM / 4), uw->call_count };
 	le64_put(hash, c->wanted.password);
 	const struct stored_user user = { .name = user_name(c->name),
 		.account = account_name(c->wanted.account),
 		.hash = slice_of(hash, sizeof hash),
+		.stations[STATIONS_READ] = slice_of(hash, sizeof hash),
+		.is_restricted = true,
 		.request_id = c->wanted.added_by };
 	uw->until_ns = sim_now_ns(sim) + CHANGE_NS;
 	catalogue_user_change(catalogue, c->kind, &user, &c->req);

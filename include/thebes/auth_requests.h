@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* auth_requests — permissions for what a JetStream request means, beyond its subject (docs/permissions.md). Part of the
+ * auth module. A request is confined if only rights on stations allow it: it must not make the server read or write
+ * outside the user's stations. Names of streams and consumers are tokens of a subject. Loop thread only. */
+#ifndef THEBES_AUTH_REQUESTS_H
+#define THEBES_AUTH_REQUESTS_H
+
+#include "thebes/auth.h"
+
+/* ---- a request, on the node of its client ---- */
+
+/* Returns `$KV.…` for `$JS.DOMAIN.API.$KV.…`, under which clients of a domain write to buckets; else the subject. */
+struct slice auth_subject_meant(const struct auth_session *s, struct slice subject);
+/* Returns true if the user has rights on stations, and its `publish` list does not allow the subject. */
+bool auth_is_confined(const struct auth_session *s, struct slice subject);
+/* Returns true if a confined user may make the stream store the messages of a pattern: these are the stream's own, or
+ * the user's `subscribe` list allows all of them. */
+bool auth_may_record(const struct auth_session *s, struct slice stream, struct slice pattern);
+/* Returns true if a confined user may have a push consumer deliver to the subject. */
+bool auth_may_deliver_to(const struct auth_session *s, struct slice subject);
+/* Returns true if a deny entry matches the pull requests of the consumer. */
+bool auth_denies_pull(const struct auth_session *s, struct slice stream, struct slice consumer);
+
+struct auth_consumer {
+	struct slice stream, name; /* name: empty if the server chooses it */
+	struct slice filter;       /* empty: none, or several */
+	struct slice deliver_subject;
+	bool is_durable;
+};
+/* Returns true, and appends the denied subject, if a deny entry matches another subject that creates the same consumer.
+ * An allow entry that names the form of `subject` takes precedence: forms are how filters are enforced. */
+bool auth_denies_consumer(
+	const struct auth_session *s, struct slice subject, const struct auth_consumer *c, struct buf *denied);
+
+/* Returns true if the user has a right on the station of this stream. */
+bool auth_has_station(const struct auth_session *s, struct slice stream);
+/* Appends the right that a user with rights on stations lacks for a refused publish, such as "read station orders".
+ * Returns false if the subject explains the refusal better. */
+bool auth_missing_right(const struct auth_session *s, struct slice subject, struct buf *to);
+/* Returns false for a consumer's delivery to an inbox, if the receiver has only rights on stations, and may not read
+ * that stream. Such a user can subscribe to any inbox whose name it has learned. */
+bool auth_can_receive(const struct auth_session *s, const struct msg *delivery);
+
+/* ---- work that outlives its request, on the node that does it ---- */
+
+/* These look the user up by name, and return false if the account has no such user any more. */
+bool auth_user_may_pull(struct account *a, struct slice user, struct slice stream, struct slice consumer);
+bool auth_user_may_push(struct account *a, struct slice user, const struct auth_consumer *c);
+bool auth_user_may_back_up(struct account *a, struct slice user, struct slice stream);
+
+#endif

@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Checks what the body of a request asks for against the permissions of its sender. The client's node does this before
+ * it relays the request, because only that node has the session. Also ends the work of users who have lost a right. */
+#include "api_internal.h"
+
+#include <jansson.h>
+
+#include "thebes/auth_requests.h"
+#include "thebes/stored_user.h"
+
+enum { OWNERS_FORMAT_LEVEL = 5 };
+
+static bool creates_consumer(api_handler *handler)
+{
+	return handler == api_consumer_create || handler == api_consumer_durable_create;
+}
+
+/* Returns the token with this number, from 0; empty if there is none. */
+static struct slice names_token(struct slice names, unsigned number)
+{
+	struct slice token = SLICE_NULL;
+	size_t at = 0;
+	for (unsigned i = 0; i <= number; i++)
+		if (names.n == 0 || !subject_next(names, &at, &token)) return SLICE_NULL;
+	return token;
+}
+
+/* ---- streams ---- */
+
+static bool config_has_subject(const struct stream_config *c, const char *subject)
+{
+	for (size_t i = 0; c && i < c->subject_count; i++)
+		if (strcmp(c->subjects[i], subject) == 0) return true;
+	return false;
+}
+
+static bool mappings_are_equal(const struct stream_mapping *a, const struct stream_mapping *b)
+{
+	return slice_eq(slice_of_str(a->src), slice_of_str(b->src)) &&
+	       slice_eq(slice_of_str(a->dest), slice_of_str(b->dest));
+}
+
+/* A user may keep what another one has configured: `old`, which is NULL for a new stream. */
+static bool stream_stays_inside(const struct auth_session *session, struct slice name, const struct stream_config *old,
+	const struct stream_config *c, const struct msg *m, struct js_error *e)
+{
+	for (size_t i = 0; i < c->subject_count; i++) {
+		if (config_has_subject(old, c->subjects[i]) ||
+			auth_may_record(session, name, slice_of_str(c->subjects[i])))
+			continue;
+		return js_error_set(e, JS_STREAM_CONFIG,
+			"the subject %.150s is outside the station, and the user lacks the permission to subscribe to "
+			"it",
+			c->subjects[i]);
+	}
+	/* The transformed subject chooses the destination of a republished message. */
+	bool redirects = old && c->republish.compiled && !mappings_are_equal(&old->transform, &c->transform);
+	return !redirects || api_may_republish(m->payload, m->from) ||
+	       js_error_set(e, JS_STREAM_CONFIG, "no permission to publish to the republish destination");
+}
+
+static bool stream_request_check(const struct api_account *a, const struct auth_session *session, struct slice name,
+	const struct msg *m, struct js_error *e)
+{
+	struct stream_config c;
+	int64_t window_ns = stations_limits(a->api->stations, a->account)->duplicate_window_ns;
+	if (!stream_config_request(&c, m->payload, window_ns, e)) return false;
+	const struct station *s = stations_find(a->api->stations, a->account->name, name);
+	bool is_allowed = stream_stays_inside(session, name, s ? station_listed_config(s) : NULL, &c, m, e);
+	stream_config_deinit(&c);
+	return is_allowed;
+}
+
+/* ---- consumers ---- */
+
+static struct slice member_text(const json_t *object, const char *key)
+{
+	return slice_of_str(json_string_value(js_json_get(object, key)));
+}
+
+/* Borrows from `config`, whose errors the consumer reports later. */
+static struct auth_consumer consumer_of_request(struct slice names, const json_t *config)
+{
+	const json_t *filters = js_json_get(config, "filter_subjects");
+	struct slice durable = member_text(config, "durable_name");
+	struct auth_consumer c = { .stream = names_token(names, 0),
+		.name = names_token(names, 1),
+		.filter = member_text(config, "filter_subject"),
+		.deliver_subject = member_text(config, "deliver_subject"),
+		.is_durable = durable.n > 0 };
+	if (c.name.n == 0) c.name = durable.n ? durable : member_text(config, "name");
+	if (json_array_size(filters) == 1) c.filter = slice_of_str(json_string_value(json_array_get(filters, 0)));
+	return c;
+}
+
+static bool consumer_request_check(
+	const struct auth_session *session, struct slice names, const struct msg *m, struct js_error *e)
+{
+	struct js_error ignored;
+	struct buf denied = { 0 };
+	json_t *root = js_json_load(m->payload, &ignored);
+	const struct auth_consumer c = consumer_of_request(names, js_json_get(root, "config"));
+	bool is_allowed = true;
+	if (auth_denies_consumer(session, m->subject, &c, &denied))
+		is_allowed = js_error_set(e, JS_CONSUMER_CREATE,
+			"permissions violation: the request means the same as %.300s, which is denied",
+			buf_str(&denied));
+	else if (c.deliver_subject.n && auth_is_confined(session, m->subject) &&
+		 !auth_may_deliver_to(session, c.deliver_subject))
+		is_allowed = js_error_set(e, JS_CONSUMER_DELIVER_SUBJECT,
+			"it is no inbox, and the user lacks the permission to publish or subscribe to it");
+	buf_deinit(&denied);
+	json_decref(root);
+	return is_allowed;
+}
+
+/* ---- requests ---- */
+
+bool api_body_is_allowed(
+	const struct api_account *a, api_handler *handler, struct slice names, const struct msg *m, struct js_error *e)
+{
+	const struct auth_session *session = sink_origin(m->from).session;
+	if (!session || !session->permissions) return true;
+	if (creates_consumer(handler)) return consumer_request_check(session, names, m, e);
+	bool configures = handler == api_stream_create || handler == api_stream_update;
+	return !configures || !auth_is_confined(session, m->subject) || stream_request_check(a, session, names, m, e);
+}
+
+bool api_ack_is_denied_pull(const struct msg *m)
+{
+	if (!slice_has_prefix(m->payload, SLICE("+NXT"))) return false;
+	const struct auth_session *session = sink_origin(m->from).session;
+	return session && auth_denies_pull(session, names_token(m->subject, 2), names_token(m->subject, 3));
+}
+
+/* ---- owners ---- */
+
+/* A push consumer of a management user belongs to the account, and outlives that user. */
+struct slice api_request_owner(api_handler *handler, const struct msg *m)
+{
+	const struct sink_origin origin = sink_origin(m->from);
+	if (handler == api_consumer_next || handler == api_stream_snapshot) return origin.user;
+	bool is_management = origin.session && auth_session_is_management(origin.session);
+	return creates_consumer(handler) && !is_management ? origin.user : SLICE_NULL;
+}
+
+struct slice api_stored_owner(const struct api_request *r)
+{
+	bool can_store = !log_format_level_refusal(r->api->upgrade->log, OWNERS_FORMAT_LEVEL);
+	return can_store ? buf_slice(&r->sender) : SLICE_NULL;
+}
+
+static bool station_check_owners(void *arg, struct station *s)
+{
+	(void)arg;
+	consumers_check_owners(station_consumers(s));
+	return true;
+}
+
+void api_check_owners(struct api *a)
+{
+	stations_each(a->stations, SLICE_NULL, station_check_owners, NULL);
+	api_snapshots_check_owners(a);
+}

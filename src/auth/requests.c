@@ -1,0 +1,174 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* requests — permissions for the meaning of JetStream requests, and for the work that they leave running. */
+#include "auth_internal.h"
+
+static bool pattern_is_found(void *arg, const struct pattern *p)
+{
+	(void)arg;
+	(void)p;
+	return true;
+}
+
+static bool list_matches(const struct patterns *list, struct slice subject)
+{
+	return patterns_match(list, subject, pattern_is_found, NULL);
+}
+
+/* Replaces the content of `b` by `$JS.API.REQUEST.STREAM[.CONSUMER]`, and returns it. */
+static struct slice request_subject(struct buf *b, const char *request, struct slice stream, struct slice consumer)
+{
+	buf_clear(b);
+	buf_printf(b, "$JS.API.%s.%.*s%s%.*s", request, SLICE_FMT(stream), consumer.n ? "." : "", SLICE_FMT(consumer));
+	return buf_slice(b);
+}
+
+struct slice auth_subject_meant(const struct auth_session *s, struct slice subject)
+{
+	return s->auth ? domain_strip_bucket(s->auth->policy->domain_prefix, subject) : subject;
+}
+
+/* ---- staying inside stations ---- */
+
+bool auth_is_confined(const struct auth_session *s, struct slice subject)
+{
+	const struct permissions *p = s->permissions;
+	return p && p->has_station_rights && !list_matches(&p->publish_allow, subject);
+}
+
+static bool pattern_is_for_all_queues(void *arg, const struct pattern *p)
+{
+	(void)arg;
+	return p->queue.n == 0;
+}
+
+bool auth_may_record(const struct auth_session *s, struct slice stream, struct slice pattern)
+{
+	const struct permissions *p = s->permissions;
+	if (slice_has_prefix(pattern, stream) && (pattern.n == stream.n || pattern.p[stream.n] == '.')) return true;
+	return subject_is_valid(pattern) &&
+	       patterns_cover(&p->subscribe_allow, pattern, pattern_is_for_all_queues, NULL) &&
+	       !patterns_overlap(&p->subscribe_deny, pattern);
+}
+
+bool auth_may_deliver_to(const struct auth_session *s, struct slice subject)
+{
+	struct auth_session without_responses = *s; /* these allow one message, not a consumer */
+	without_responses.replies = NULL;
+	return auth_audience(&without_responses, subject, 0) != MSG_FOR_NOBODY;
+}
+
+bool auth_has_station(const struct auth_session *s, struct slice stream)
+{
+	return s->permissions && station_rights_cover_stream(s->permissions, stream, false);
+}
+
+bool auth_can_receive(const struct auth_session *s, const struct msg *delivery)
+{
+	static const struct slice acks = SLICE("$JS.ACK.");
+	const struct permissions *p = s->permissions;
+	if (!p || !p->has_station_rights || !slice_has_prefix(delivery->reply, acks)) return true;
+	struct slice stream;
+	size_t at = acks.n;
+	if (!subject_next(delivery->reply, &at, &stream) || station_rights_cover_stream(p, stream, true)) return true;
+	return list_matches(&p->subscribe_allow, delivery->to) || list_matches(&p->publish_allow, delivery->reply) ||
+	       patterns_overlap(&p->publish_allow, SLICE("$JS.API.CONSUMER.>"));
+}
+
+bool auth_missing_right(const struct auth_session *s, struct slice subject, struct buf *to)
+{
+	const struct permissions *p = s->permissions;
+	return p && p->has_station_rights && !list_matches(&p->publish_deny, subject) &&
+	       station_rights_print_missing(p, subject, to);
+}
+
+/* ---- the forms of a request ---- */
+
+bool auth_denies_pull(const struct auth_session *s, struct slice stream, struct slice consumer)
+{
+	struct buf b = { 0 };
+	bool is_denied = s->permissions && list_matches(&s->permissions->publish_deny,
+						   request_subject(&b, "CONSUMER.MSG.NEXT", stream, consumer));
+	buf_deinit(&b);
+	return is_denied;
+}
+
+enum consumer_form { FORM_OLD, FORM_NAMED, FORM_FILTERED, FORM_COUNT };
+
+/* Replaces the content of `b` by a subject that creates the consumer, and returns it. */
+static struct slice consumer_subject(struct buf *b, const struct auth_consumer *c, enum consumer_form form)
+{
+	if (form == FORM_OLD && c->is_durable) return request_subject(b, "CONSUMER.DURABLE.CREATE", c->stream, c->name);
+	if (form == FORM_OLD) return request_subject(b, "CONSUMER.CREATE", c->stream, SLICE_NULL);
+	/* Only entries with a wildcard match the name `*`, and they would match any name that the server chooses. */
+	(void)request_subject(b, "CONSUMER.CREATE", c->stream, c->name.n ? c->name : SLICE("*"));
+	if (form == FORM_FILTERED && c->filter.n) buf_printf(b, ".%.*s", SLICE_FMT(c->filter));
+	return buf_slice(b);
+}
+
+static bool pattern_names_form(void *arg, const struct pattern *p)
+{
+	(void)arg;
+	return memmem(p->subject.p, p->subject.n, ".CONSUMER.CREATE.", strlen(".CONSUMER.CREATE.")) ||
+	       memmem(p->subject.p, p->subject.n, ".CONSUMER.DURABLE.", strlen(".CONSUMER.DURABLE."));
+}
+
+bool auth_denies_consumer(
+	const struct auth_session *s, struct slice subject, const struct auth_consumer *c, struct buf *denied)
+{
+	const struct permissions *p = s->permissions;
+	if (!p || !p->publish_deny.count || patterns_match(&p->publish_allow, subject, pattern_names_form, NULL))
+		return false;
+	struct buf b = { 0 };
+	bool is_denied = false;
+	for (enum consumer_form form = 0; form < FORM_COUNT && !is_denied; form++)
+		is_denied = list_matches(&p->publish_deny, consumer_subject(&b, c, form));
+	if (is_denied) buf_append_slice(denied, buf_slice(&b));
+	buf_deinit(&b);
+	return is_denied;
+}
+
+/* ---- work that outlives its request ---- */
+
+static bool session_may_request(const struct auth_session *s, struct slice subject)
+{
+	return !s->permissions || permissions_allow_publish(s->permissions, subject);
+}
+
+static bool user_may_request(
+	struct account *a, struct slice user, const char *request, struct slice stream, struct slice consumer)
+{
+	struct auth_session s;
+	struct buf b = { 0 };
+	if (!session_of_user(&s, a, user)) return false;
+	bool may = session_may_request(&s, request_subject(&b, request, stream, consumer));
+	buf_deinit(&b);
+	auth_session_release(&s);
+	return may;
+}
+
+bool auth_user_may_pull(struct account *a, struct slice user, struct slice stream, struct slice consumer)
+{
+	return user_may_request(a, user, "CONSUMER.MSG.NEXT", stream, consumer);
+}
+
+bool auth_user_may_back_up(struct account *a, struct slice user, struct slice stream)
+{
+	return user_may_request(a, user, "STREAM.SNAPSHOT", stream, SLICE_NULL);
+}
+
+bool auth_user_may_push(struct account *a, struct slice user, const struct auth_consumer *c)
+{
+	struct auth_session s;
+	struct buf b = { 0 }, denied = { 0 };
+	bool may = false;
+	if (!session_of_user(&s, a, user)) return false;
+	for (enum consumer_form form = 0; form < FORM_COUNT && !may; form++) {
+		struct slice subject = consumer_subject(&b, c, form);
+		may = session_may_request(&s, subject) && !auth_denies_consumer(&s, subject, c, &denied) &&
+		      (!auth_is_confined(&s, subject) || auth_may_deliver_to(&s, c->deliver_subject));
+	}
+	buf_deinit(&b);
+	buf_deinit(&denied);
+	auth_session_release(&s);
+	return may;
+}

@@ -1,0 +1,347 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Permissions apply to what a request means, keep users inside their stations, and end what runs under a lost right."""
+import asyncio
+import json
+
+import pytest
+from nats.errors import TimeoutError as NoAnswer
+
+from cli_run import bad, good, lines, thebes
+from harness import eventually, until
+from memphis_sdks import CONFIG
+from replicas import Nodes, all_current, lead_at
+
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+
+PASSWORD = "password1"
+PLAIN, HUB = "$JS.API.", "$JS.hub.API."
+
+
+def users(**permissions):
+    rows = [f"{{user: {name}, password: {PASSWORD}, permissions: {{ {text} }} }}" for name, text in permissions.items()]
+    return f"authorization {{ users: [{{user: root, password: {PASSWORD}}}, {', '.join(rows)}] }}\n"
+
+
+def command(server, *words, user="root", **how):
+    return thebes(*words, "--server", server.url(user, PASSWORD), "--timeout", "30s", **how)
+
+
+async def reload(server, text):
+    before = server.log_text().count("Reloaded")
+    (server.directory / "server.conf").write_text(text)
+    server.reload()
+    await asyncio.to_thread(until, lambda: server.log_text().count("Reloaded") > before, "the reload")
+
+
+class User:
+    """A connection whose requests return the answer, or {"denied": the server's error line}."""
+
+    @classmethod
+    async def connect(cls, connect, server, name):
+        self = cls()
+        self.errors = asyncio.Queue()
+        self.nc = await connect(server, user=name, password=PASSWORD, error_cb=self.errors.put)
+        return self
+
+    async def ask(self, subject, body=None):
+        answer = asyncio.ensure_future(self.nc.request(subject, json.dumps(body).encode() if body else b"", timeout=30))
+        error = asyncio.ensure_future(self.errors.get())
+        done, pending = await asyncio.wait([answer, error], return_when=asyncio.FIRST_COMPLETED)
+        for task in pending:
+            task.cancel()
+        return json.loads(answer.result().data) if answer in done else {"denied": str(error.result())}
+
+    async def refusal(self, subject, body=None):
+        answer = await self.ask(subject, body)
+        return answer.get("denied") or answer.get("error", {}).get("description", "")
+
+    async def stream(self, name, verb="CREATE", **config):
+        return await self.refusal(f"{PLAIN}STREAM.{verb}.{name}", {"name": name, **config})
+
+    async def consumer(self, stream, form, **config):
+        return await self.refusal(f"{PLAIN}CONSUMER.{form}", {"stream_name": stream, "config": {"ack_policy": "explicit", **config}})
+
+    async def push(self, stream, name, to):
+        return await self.consumer(stream, f"CREATE.{stream}.{name}", durable_name=name, deliver_subject=to, ack_policy="none")
+
+    async def listen(self, subject):
+        sub = await self.nc.subscribe(subject)
+        await self.nc.flush()
+        return sub
+
+
+@pytest.fixture
+def login(connect):
+    return lambda server, name: User.connect(connect, server, name)
+
+
+# ---- spellings ----
+
+async def test_rules_hold_with_and_without_the_domain(make_server, login):
+    server = make_server(jetstream=True, config=CONFIG + "jetstream { domain: hub }\n" + users(
+        deny_plain='publish: {deny: "$JS.API.STREAM.DELETE.*"}', deny_hub='publish: {deny: "$JS.hub.API.STREAM.DELETE.*"}',
+        deny_any='publish: {deny: "$JS.*.API.STREAM.DELETE.>"}', allow_plain='publish: "$JS.API.STREAM.INFO.*"',
+        allow_hub='publish: "$JS.hub.API.STREAM.INFO.*"', reader="read_stations: pay", blind='subscribe: {deny: "$JS.API.>"}'))
+    root, blind = await login(server, "root"), await login(server, "blind")
+    assert await root.stream("pay$1") == ""
+    seen = await blind.listen("$JS.>")
+    for name in ("deny_plain", "deny_hub", "deny_any", "allow_plain", "allow_hub", "reader"):
+        user = await login(server, name)
+        for prefix in (PLAIN, HUB):
+            assert await user.refusal(f"{prefix}STREAM.INFO.pay$1") == "", (name, prefix)
+            assert "permissions violation" in await user.refusal(f"{prefix}STREAM.DELETE.pay$1"), (name, prefix)
+    await root.nc.publish("$JS.last")
+    while (subject := (await seen.next_msg(30)).subject) != "$JS.last":
+        assert subject.startswith("$JS.EVENT."), subject
+
+
+async def test_a_bucket_is_written_through_the_domain_under_its_own_rules(make_server, login):
+    server = make_server(jetstream=True, config=CONFIG + "jetstream { domain: hub }\n" + users(
+        plain='publish: {deny: "$KV.b.secret"}', hub='publish: "$JS.hub.API.$KV.b.open"', api='publish: "$JS.hub.API.>"'))
+    root = await login(server, "root")
+    assert await root.stream("KV_b", subjects=["$KV.b.>"]) == ""
+    for name in ("plain", "hub"):
+        user = await login(server, name)
+        for prefix in ("", HUB):
+            assert (await user.ask(f"{prefix}$KV.b.open"))["stream"] == "KV_b"
+            assert "denied" in await user.ask(f"{prefix}$KV.b.secret")
+    assert "denied" in await (await login(server, "api")).ask(f"{HUB}$KV.b.open")
+
+
+async def test_a_deny_rule_holds_for_every_form_of_a_consumer_request(make_server, login):
+    server = make_server(jetstream=True, config=CONFIG + users(
+        old='publish: {deny: "$JS.API.CONSUMER.DURABLE.CREATE.S.*"}', new='publish: {deny: "$JS.API.CONSUMER.CREATE.S.c"}',
+        filtered='publish: {allow: "$JS.API.CONSUMER.CREATE.S.*.s.a", deny: "$JS.API.CONSUMER.CREATE.S.*"}',
+        acker='publish: {deny: "$JS.API.CONSUMER.MSG.NEXT.>"}'))
+    root, old, new, filtered, acker = [await login(server, name) for name in ("root", "old", "new", "filtered", "acker")]
+    assert await root.stream("S", subjects=["s.*"]) == ""
+    for user in (old, new):
+        for form in ("DURABLE.CREATE.S.c", "CREATE.S.c", "CREATE.S.c.s.a"):
+            assert "permissions violation" in await user.consumer("S", form, durable_name="c", filter_subject="s.a"), form
+    assert "permissions violation" in await new.consumer("S", "CREATE.S", name="c")
+    assert await old.consumer("S", "CREATE.S.temporary") == ""
+    assert await filtered.consumer("S", "CREATE.S.c.s.a", durable_name="c", filter_subject="s.a") == ""
+
+    for _ in range(2):
+        await root.ask("s.a")
+    [first] = await (await root.nc.jetstream().pull_subscribe_bind("c", "S")).fetch(1, timeout=30)
+    await acker.listen("_INBOX.next")
+    await acker.nc.publish(first.reply, b"+NXT", reply="_INBOX.next")
+    info = await eventually(lambda: root.ask(f"{PLAIN}CONSUMER.INFO.S.c"), lambda i: i["ack_floor"]["stream_seq"] == 1, "the ack")
+    assert info["delivered"]["stream_seq"] == 1
+
+
+# ---- staying inside stations ----
+
+CONFINED = users(app="read_stations: app, write_stations: app", mixed='write_stations: mixed, subscribe: "shop.>"',
+                 subjects='publish: ["$JS.API.STREAM.CREATE.own", "$JS.API.CONSUMER.CREATE.own.*"], subscribe: "_INBOX.>"')
+
+
+async def check_users_stay_inside(root, app, mixed, subjects):
+    outside = ["_INBOX.>", "_INBOX.abc.*", "*.final", "bank.transfer", "payroll$1.>", "app$2.>", "app$10.>", "$JS.EVENT.>", "$KV.b.>", "$memphis_dls_x.*"]
+    for verb in ("CREATE", "UPDATE"):
+        for subject in outside:
+            assert "outside the station" in await app.stream("app$1", verb, subjects=["app$1.own", subject], no_ack=True), subject
+        assert await app.stream("app$1", verb, subjects=["app$1.>"]) == ""
+    assert await root.stream("app$1", "UPDATE", subjects=["app$1.>", "given.>"]) == ""
+    assert await app.stream("app$1", "UPDATE", subjects=["app$1.>", "given.>"], max_msgs=9) == ""
+    assert "outside the station" in await mixed.stream("mixed$1", subjects=["other.>"])
+    assert await mixed.stream("mixed$1", subjects=["shop.orders.*"]) == ""
+
+    republish = {"subjects": ["app$1.>"], "republish": {"src": "app$1.>", "dest": "service.>"}, "subject_transform": {"src": "app$1.>", "dest": "app$1.a.>"}}
+    assert await root.stream("app$1", "UPDATE", **republish) == ""
+    assert "republish" in await app.stream("app$1", "UPDATE", **{**republish, "subject_transform": {"src": "app$1.>", "dest": "app$1.b.>"}})
+
+    for form, name in (("CREATE.app$1", {}), ("CREATE.app$1.p", {}), ("DURABLE.CREATE.app$1.p", {"durable_name": "p"})):
+        assert "deliver subject" in await app.consumer("app$1", form, deliver_subject="bank.transfer", **name)
+    assert await app.push("app$1", "p", "_INBOX.mine") == ""
+    assert "deliver subject" in await app.push("app$1", "p", "bank.transfer")
+
+    assert await subjects.stream("own", subjects=["anything.>"]) == ""
+    assert await subjects.push("own", "p", "bank.transfer") == ""
+
+
+async def test_rights_on_stations_keep_a_user_inside_them(make_server, login):
+    server = make_server(jetstream=True, config=CONFIG + CONFINED)
+    root, app, mixed, subjects = [await login(server, name) for name in ("root", "app", "mixed", "subjects")]
+    await check_users_stay_inside(root, app, mixed, subjects)
+
+    service = await root.listen("bank.transfer")
+    assert await app.consumer("app$1", "CREATE.app$1.pull", durable_name="pull") == ""
+    await app.nc.publish("app$1.final", b"pay", reply="bank.transfer")
+    for subject in ("CONSUMER.MSG.NEXT.app$1.pull", "STREAM.INFO.app$1"):
+        await app.nc.publish(PLAIN + subject, reply="bank.transfer")
+    await eventually(lambda: app.ask(f"{PLAIN}CONSUMER.INFO.app$1.pull"), lambda i: i["delivered"]["stream_seq"] == 1, "the delivery")
+    await root.nc.publish("bank.transfer", b"last")
+    assert (await service.next_msg(30)).data == b"last"
+
+    assert await root.stream("payroll$1") == ""
+    assert await root.push("payroll$1", "p", "_INBOX.known") == ""
+    own, overheard = await root.listen("_INBOX.known"), await app.listen("_INBOX.known")
+    await root.ask("payroll$1")
+    await own.next_msg(30)
+    await root.nc.publish("_INBOX.known", b"last")
+    assert (await overheard.next_msg(30)).data == b"last"
+
+
+# ---- losing a right ----
+
+class Work:
+    """A push consumer to an inbox that root watches, and a waiting pull, both of one user."""
+
+    @classmethod
+    async def start(cls, root, user, name):
+        self = cls()
+        self.root, self.name = root, name
+        self.pushed, self.pulled = await root.listen(f"_INBOX.push{name}"), await user.listen(f"_INBOX.pull{name}")
+        assert await user.push("s$1", f"push{name}", f"_INBOX.push{name}") == ""
+        assert await user.consumer("s$1", f"CREATE.s$1.pull{name}", durable_name=f"pull{name}", deliver_policy="new") == ""
+        await user.nc.publish(f"{PLAIN}CONSUMER.MSG.NEXT.s$1.pull{name}", b'{"batch":100}', reply=f"_INBOX.pull{name}")
+        await eventually(lambda: self.info("pull"), lambda info: info["num_waiting"] == 1, "the pull")
+        return self
+
+    def info(self, kind):
+        return self.root.ask(f"{PLAIN}CONSUMER.INFO.s$1.{kind}{self.name}")
+
+    async def receives(self, data):
+        for sub in (self.pushed, self.pulled):
+            assert (await sub.next_msg(30)).data == data
+
+    async def is_suspended(self, pending):
+        await eventually(lambda: self.info("push"), lambda info: "config" in info and not info.get("push_bound"), "the suspension")
+        assert (await self.info("push"))["num_pending"] == pending and self.pushed.pending_msgs == 0
+
+    async def is_revoked(self):
+        assert (await self.pulled.next_msg(30)).headers["Description"] == "Permission Revoked"
+
+
+async def store(root, data):
+    assert "seq" in json.loads((await root.nc.request("s$1.final", data, timeout=30)).data)
+
+
+SUBJECTS = 'publish: "$JS.API.>"'
+BEFORE = users(reader="read_stations: s", subjects=SUBJECTS, gone="read_stations: s", stays="read_stations: s")
+AFTER = users(reader="read_stations: other", subjects='publish: "$JS.API.INFO"', stays="read_stations: s")
+
+
+async def test_a_reload_ends_what_runs_under_a_lost_right(make_server, login):
+    server = make_server(jetstream=True, config=CONFIG + BEFORE)
+    root = await login(server, "root")
+    assert await root.stream("s$1", subjects=["s$1.>"]) == await root.stream("big") == ""
+    clients = {name: await login(server, name) for name in ("reader", "subjects", "gone", "stays")}
+    work = {name: await Work.start(root, user, name) for name, user in clients.items()}
+    await store(root, b"one")
+    for each in work.values():
+        await each.receives(b"one")
+    await root.nc.request("big", bytes(range(256)) * 200, timeout=30)
+    backup = await clients["subjects"].listen("_INBOX.backup")
+    assert await clients["subjects"].refusal(f"{PLAIN}STREAM.SNAPSHOT.big", {"deliver_subject": "_INBOX.backup", "chunk_size": 1024, "window_size": 1024}) == ""
+    assert (await backup.next_msg(30)).data
+
+    await reload(server, CONFIG + AFTER)
+    assert (await backup.next_msg(30)).headers["Description"] == "Permission Revoked"
+    await store(root, b"two")
+    await work["stays"].receives(b"two")
+    for name in ("reader", "subjects"):
+        await work[name].is_revoked()
+    for name in ("reader", "subjects", "gone"):
+        await work[name].is_suspended(pending=1)
+    assert "thebes_owner" not in json.dumps(await work["gone"].info("push"))
+
+    assert server.stop() == 0
+    root = await login(server.start(), "root")
+    pushed = {name: await root.listen(f"_INBOX.push{name}") for name in ("reader", "gone")}
+    assert (await root.ask(f"{PLAIN}CONSUMER.INFO.s$1.pushreader")).get("push_bound") is None
+    assert await root.push("s$1", "pushgone", "_INBOX.pushgone") == ""
+    assert (await pushed["gone"].next_msg(30)).data == b"two" and pushed["reader"].pending_msgs == 0
+    await reload(server, CONFIG + BEFORE)
+    assert (await pushed["reader"].next_msg(30)).data == b"two"
+
+
+async def test_rights_hold_and_end_on_every_node(make_server, login):
+    nodes = await asyncio.to_thread(Nodes(make_server, config=CONFINED).start)
+    root = await login(nodes[0], "root")
+    await check_users_stay_inside(root, *[await login(nodes[i], name) for i, name in enumerate(("app", "mixed", "subjects"))])
+
+    assert await root.stream("s$1", subjects=["s$1.>"], num_replicas=3) == ""
+    await all_current(root.nc, "s$1")
+    await lead_at(root.nc, "n0", "s$1")
+    for name in ("ann", "bob"):
+        good(command(nodes[0], "user", "add", name, "--read", "s", input=PASSWORD))
+    ann, bob = await login(nodes[1], "ann"), await login(nodes[2], "bob")
+    await ann.listen("$memphis_dls_s.g")
+    changed, removed = await Work.start(root, ann, "ann"), await Work.start(root, bob, "bob")
+    await store(root, b"one")
+    await changed.receives(b"one")
+    await removed.receives(b"one")
+
+    good(command(nodes[2], "user", "set", "ann", "--read", "other"))
+    good(command(nodes[1], "user", "rm", "bob", "-y"))
+    await changed.is_revoked()
+    assert "$memphis_dls_s.g" in str(await asyncio.wait_for(ann.errors.get(), 30))
+    assert "read station s" in await ann.refusal(f"{PLAIN}CONSUMER.INFO.s$1.pullann")
+    await lead_at(root.nc, "n1", "s$1")
+    await store(root, b"two")
+    await changed.is_suspended(pending=1)
+    await removed.is_suspended(pending=1)
+    good(command(nodes[2], "user", "set", "ann", "--read", "s"))
+    assert (await changed.pushed.next_msg(30)).data == b"two"
+    with pytest.raises(NoAnswer):
+        await removed.pushed.next_msg(0.05)
+
+
+# ---- the command line ----
+
+def test_user_set_changes_the_given_rights_and_keeps_the_others(make_server):
+    server = make_server(jetstream=True, config=CONFIG + users(file="read_stations: a"))
+
+    def rights(*words):
+        [user] = lines(command(server, "user", "set", "ann", *words, "--json"))
+        return [user["user_type"], *(user.get(f"{kind}_stations") for kind in ("read", "write", "deny_read", "deny_write"))]
+
+    good(command(server, "user", "add", "ann", "--deny-read", "payroll", "--deny-read", "hr", input=PASSWORD))
+    assert rights("--write", "a", "--write", "b,c") == ["application", ["*"], ["a", "b", "c"], ["payroll", "hr"], []]
+    assert rights("--deny-read", "") == ["application", ["*"], ["a", "b", "c"], [], []]
+    assert rights("--all-stations") == ["application", None, None, None, None]
+    assert rights("--read", "a") == ["application", ["a"], [], [], []]
+    assert rights("--management") == ["management", None, None, None, None]
+    good(command(server, "user", "ls", user="ann"))
+    bad(command(server, "user", "set", "ann", "--read", "a"), 1, "only an application user")
+    assert "stations: read b" in good(command(server, "user", "set", "ann", "--application", "--read", "b"))
+    server.again()
+    bad(command(server, "user", "set", "ann", "--management", user="ann"), 1, "lacks the right to manage users")
+    assert lines(command(server, "user", "ls", "--json"))[0]["read_stations"] == ["b"]
+    bad(command(server, "user", "set", "ann"), 2, "nothing to change")
+    bad(command(server, "user", "set", "ann", "--management", "--application"), 2, "not both")
+    bad(command(server, "user", "set", "nobody", "--read", "a"), 1, "does not exist")
+    bad(command(server, "user", "set", "file", "--read", "a"), 1, "configuration file")
+
+
+def test_errors_name_the_missing_right_and_a_station_includes_its_schema(make_server, tmp_path):
+    server = make_server(jetstream=True, config=CONFIG + users(reader='read_stations: "orders.eu"', writer='write_stations: "orders.eu"',
+                                                             own='publish: ">", subscribe: "_INBOX_own.>"'))
+    (tmp_path / "s.json").write_text('{"type": "object"}')
+    for station, schema in (("orders.eu", "order.v1"), ("payroll", "salary")):
+        good(command(server, "station", "add", station))
+        good(command(server, "schema", "add", schema, tmp_path / "s.json"))
+        good(command(server, "schema", "attach", schema, station))
+    for user, words, right in (("reader", ("produce", "orders.eu", "{}"), "write station orders.eu"), ("writer", ("consume", "orders.eu"), "read station orders.eu"),
+                               ("reader", ("station", "info", "payroll"), "read or write station payroll"), ("reader", ("schema", "ls"), "use the whole account"),
+                               ("reader", ("schema", "info", "salary"), "read or write a station with the schema salary")):
+        result = command(server, *words, user=user)
+        bad(result, 1, f"lacks the right to {right}")
+        assert "$JS" not in result[2]
+    for user in ("reader", "writer"):
+        good(command(server, "schema", "info", "order.v1", user=user))
+        good(command(server, "schema", "check", "order.v1", "{}", user=user))
+    good(command(server, "schema", "detach", "orders.eu"))
+    bad(command(server, "schema", "info", "order.v1", user="reader"), 1, "lacks the right")
+
+    prefix = ("--inbox-prefix", "_INBOX_own." + "x" * 53)
+    bad(command(server, "station", "ls", user="own"), 1, "Permissions Violation", "--inbox-prefix")
+    good(command(server, "produce", "orders.eu", "one", *prefix, user="own"))
+    for how in (("--group", "g"), ("--from", "first")):
+        assert good(command(server, "consume", "orders.eu", *how, *prefix, user="own")) == "one\n"
+    good(command(server, "group", "reset", "orders.eu", "g", "--from", "first", "-y", user="own", env={"THEBES_INBOX_PREFIX": prefix[1]}))
+    for wrong in ("a.*", "", "x" * 65):
+        bad(command(server, "station", "ls", "--inbox-prefix", wrong), 2, "--inbox-prefix")

@@ -227,6 +227,10 @@ struct log_group_info {
 	uint64_t seq_bound;           /* in doubt: no higher stream sequence can have been acknowledged */
 	bool state_lost;              /* in doubt: its checkpointed state is lost */
 	bool segments_lost;           /* in doubt: the list of its segments is lost too */
+	/* in doubt: nothing but applied entries is damaged. No vote and no end of the log is lost */
+	bool is_only_applied_damaged;
+	uint64_t checkpointed_index; /* entries up to here are in segments, or were left out */
+	uint64_t applied_seq;        /* the last sequence of the applied entries */
 };
 void log_group_info(const struct log_group *g, struct log_group_info *out);
 /* Returns the reason why the group is in doubt: the damage and its place; "" if it is not in doubt. Static or owned
@@ -264,6 +268,8 @@ bool log_has_space(const struct log *l, uint64_t bytes);
 /* Returns true if the disk is full and the journal waits for space. Until there is some, nothing becomes durable
  * and the log cannot close. */
 bool log_is_stalled(const struct log *l);
+/* Returns NULL unless a sync, a read or a checkpoint has not returned for seconds; else a static sentence about it. */
+const char *log_disk_hang(const struct log *l);
 /* Returns how full the journal is, 0..1000. Producers are slowed from 700 on. */
 unsigned log_pressure_permille(const struct log *l);
 
@@ -322,6 +328,21 @@ must_check enum err log_read_now(struct log_group *g, struct log_read_req *r);
 /* Reads the first entry whose records reach stream sequence `seq` or a higher one. Asynchronous like log_read; the
  * result contains only that entry. ERR_NOT_FOUND: there is none. */
 void log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req *r);
+
+/* ---- repair (S26): replaces a damaged segment by its live messages, which come from any replica ---- */
+
+/* Returns the checkpointed entries that are repaired together with `index`: one segment, and the holes before it or, at
+ * the end, behind it. `entries` and `bytes` are not set. */
+struct log_span log_repair_span(const struct log_group *g, uint64_t index);
+/* Begins to replace everything in the span by `entries`: concatenated, in order, with every live message of the span. The
+ * log takes their memory. */
+void log_repair_begin(struct log_group *g, const struct log_span *span, struct buf *entries);
+bool log_repair_can_begin(const struct log_group *g); /* false while another segment is being rewritten */
+/* Returns the result of the last log_repair_begin. ERR_BUSY: it is in progress. ERR_AGAIN: nothing was changed, for
+ * example because the segment has grown or the disk is full. */
+enum err log_repair_result(const struct log_group *g);
+/* Forgets the damaged range, because all of it is repaired. The doubt stays until log_doubt_end. */
+void log_repaired(struct log_group *g);
 
 /* ---- install (S19): replaces the state and log of a group, by a peer's or by the readable part ---- */
 

@@ -31,6 +31,7 @@ struct peer_claims {
 	bool is_ready;            /* it votes, and its catalogue is current */
 	bool is_leaving;          /* it is about to stop */
 	bool is_full;             /* its disk has no space for new messages */
+	bool is_hanging;          /* its disk does not answer */
 	uint64_t founders;        /* hash of the nodes with which it would found a cluster (S23); 0: none */
 	uint64_t catalogue_index; /* applied */
 };
@@ -99,6 +100,8 @@ void peers_on_route(
 void peers_on_data(struct peers *peers, struct slice node_id, struct slice data);
 /* raft_links.send; arg is the struct peers. */
 bool peers_send_raft(void *arg, uint64_t id, const struct slice *parts, unsigned count, enum raft_lane lane);
+/* raft_links.has_level */
+bool peers_have_level(void *arg, uint64_t id, unsigned level);
 
 /* Announces the claims at once if they have changed. */
 void peers_claim(struct peers *peers, const struct peer_claims *claims);

@@ -14,7 +14,7 @@
  *
  * libraft 0.15 has measured faults of safety and liveness. The guards G1-G16 around it are all in this module. A
  * failpoint bug_g… turns each of them off, so that a simulator can show the damage. The module also implements the
- * store's rules S7-S9, S11, S12, S14, S18 and S19, together with the log. Comparing the store with what
+ * store's rules S7-S9, S11, S12, S14, S18, S19 and S26, together with the log. Comparing the store with what
  * peers remember (S22) belongs to the peer module: a node that must not vote yet opens its groups with `mute` set, and clears it
  * with raft_unmute. */
 #ifndef THEBES_RAFT_H
@@ -42,6 +42,8 @@ struct raft_links {
 	 * after the link broke, not at all. Never calls back. */
 	bool (*send)(void *arg, uint64_t peer, const struct slice *parts, unsigned count, enum raft_lane lane);
 	void *arg;
+	/* Returns true if there is a link to the peer, and its binary has this format level. NULL: all have it. */
+	bool (*has_level)(void *arg, uint64_t peer, unsigned level);
 };
 
 struct raft_index_of {
@@ -81,6 +83,8 @@ struct raft_groups {
 	struct map by_id;             /* struct group */
 	struct list all;              /* of groups */
 	struct list awake, dirty;     /* of groups: those that get ticks; those with something to deliver */
+	struct list unconfirmed;      /* of groups that the next round of confirmations includes */
+	uint64_t confirm_round;       /* the number of that round */
 	struct list peers_down;       /* of peers whose link was lost */
 	struct list budgets;          /* capacity of the peers' journals, and the bytes sent to them */
 	struct frame_out *out;        /* owned: the frame being built */
@@ -91,7 +95,7 @@ struct raft_groups {
 	struct raft_index_of applying; /* the entry being applied; group 0: none */
 	size_t in_flight_bytes;
 	uint64_t refused_frame_logged_ms;
-	unsigned group_count, snapshot_send_count;
+	unsigned group_count, snapshot_send_count, salvage_count;
 	bool muted, closing, dead;
 	void (*closed)(void *arg);
 	void *closed_arg;
@@ -160,7 +164,8 @@ struct group_ops {
 	bool (*capture_more)(void *owner, struct state_batch *batch); /* may be NULL */
 	void (*checkpointed)(void *owner, uint64_t index);
 	void (*live)(void *owner, const struct log_span *span, struct log_live *out);
-	uint64_t (*live_next)(void *owner, uint64_t from, uint64_t to); /* may be NULL */
+	/* May be NULL: then damaged entries are not repaired one by one (S26). */
+	uint64_t (*live_next)(void *owner, uint64_t from, uint64_t to);
 	/* As in log_group_ops, all three or none (S15). */
 	uint64_t (*erase_next)(void *owner, uint64_t from, uint64_t to);
 	void (*erasing)(void *owner);
@@ -259,6 +264,41 @@ struct group_barrier {
 };
 void group_barrier(struct group *g, struct group_barrier *b);
 
+/* Does the same as a barrier, without the disk and without waking the group: a majority of the voters confirms the
+ * leader's term, in a round that begins after the call. The commit of a later entry counts as such a round. Confirmations
+ * of a group complete in order. Result: OK, ERR_NOT_LEADER, ERR_FULL. */
+struct group_confirmation {
+	void (*done)(struct group_confirmation *c);
+	enum err result;
+	struct list link; /* private, like the rest; zero before the first use */
+	uint64_t round, index, term, since_ms;
+};
+void group_confirm(struct group *g, struct group_confirmation *c);
+static inline bool group_confirmation_is_waiting(const struct group_confirmation *c)
+{
+	return list_is_linked(&c->link);
+}
+/* `done` is not called. No effect if it does not wait. */
+static inline void group_confirmation_cancel(struct group_confirmation *c) { list_remove_if_linked(&c->link); }
+/* Returns false if this replica leads as the only voter, so that no other leader can exist. */
+bool group_needs_confirmation(const struct group *g);
+
+/* The live messages that no replica in reach has whole. */
+enum { GROUP_LOSS_RANGES_MAX = 32 };
+struct group_loss {
+	uint64_t count;
+	uint64_t last_seq; /* the last sequence that was found */
+	unsigned range_count;
+	struct group_seqs {
+		uint64_t first, last;
+	} ranges[GROUP_LOSS_RANGES_MAX]; /* if there are more, the last one covers the rest */
+};
+/* Appends the sequences, for example "7, 100 to 120". */
+void group_loss_print(struct buf *b, const struct group_loss *loss);
+/* Begins to read what group_recover_alone would read, and changes nothing. group_status.loss has the result. No effect
+ * while that is in progress or current, or while the node inspects too many other groups: call it again. */
+void group_inspect(struct group *g);
+
 /* An operator accepts that the damaged data of a sole voter is lost (S24). Every readable entry is verified and
  * written again, as a snapshot (S19). One record makes it valid; until then nothing changes on the disk. Then the
  * group is no longer in doubt and leads again. It can be read all the time. */
@@ -271,6 +311,7 @@ struct group_accept_loss {
 	 * server restarts. */
 	enum err result;
 	uint64_t index, entries_lost; /* out: the state's new index; known entries that are lost */
+	struct group_loss loss;       /* out, of group_recover_alone */
 };
 must_check enum err group_accept_loss(struct group *g, struct group_accept_loss *a);
 /* Reads the same entries as group_accept_loss and changes nothing. Calls `ops` with `arg` until `done`. Result and
@@ -279,7 +320,7 @@ must_check enum err group_survey(
 	struct group *g, const struct group_survey_ops *ops, void *arg, struct group_accept_loss *a);
 
 /* An operator accepts that a majority of the voters is lost (S24). Like group_accept_loss, and this replica becomes the
- * only member. Its index and its term jump, the latter beyond `term_seen`, so that every other replica is replaced by
+ * only member. Messages that are damaged here come from the other replicas (S26). Its index and its term jump, the latter beyond `term_seen`, so that every other replica is replaced by
  * a snapshot. After a failure in `done` the group is GROUP_BROKEN until the next start. */
 must_check enum err group_recover_alone(struct group *g, uint64_t term_seen, struct group_accept_loss *a);
 
@@ -352,7 +393,11 @@ struct group_status {
 	bool has_caught_up; /* it has applied everything that was committed before it was opened */
 	bool is_vacant;     /* see group_vacate */
 	bool is_sole_voter; /* in the committed or in the latest configuration */
-	bool can_grant_votes;
+	bool can_grant_votes, can_campaign;
+	bool is_damaged;   /* applied entries are, or may be */
+	bool is_repairing; /* … and no attempt to repair them has failed yet (S26) */
+	bool can_inspect;
+	const struct group_loss *loss;    /* result of group_inspect; NULL: none. Borrowed until the turn ends */
 	bool is_recovering, is_recovered; /* by group_recover_alone, since it was opened */
 	uint64_t last_term;
 	uint64_t term, leader; /* leader 0: unknown */

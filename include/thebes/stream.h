@@ -369,6 +369,9 @@ bool stream_is_behind(const struct stream *s);
 /* Completes r when everything proposed before is applied, so that the state read next includes every acknowledged
  * message. */
 void stream_sync(struct stream *s, struct stream_req *r);
+/* Does the same when a majority has confirmed that this replica still leads: the state read next also includes everything
+ * that any other leader has acknowledged. ERR_FULL: too many requests wait for that. */
+void stream_sync_confirmed(struct stream *s, struct stream_req *r);
 /* Returns true on a leader for which stream_sync has nothing to wait for. */
 bool stream_is_synced(const struct stream *s);
 

@@ -267,7 +267,7 @@ void api_after_sync(struct api_request *r, struct station *s, void (*then)(struc
 		return;
 	}
 	r->stream_req = (struct stream_req) { .done = then };
-	stream_sync(station_stream(s), &r->stream_req);
+	stream_sync_confirmed(station_stream(s), &r->stream_req);
 	station_mark_dirty(s);
 }
 

@@ -149,8 +149,8 @@ static void consumer_info_synced(struct stream_req *q)
 
 void api_consumer_info(struct api_request *r)
 {
-	struct station *s;
-	if (api_consumer(r, &s)) api_after_sync(r, s, consumer_info_synced);
+	struct station *s = api_station(r);
+	if (s) api_after_sync(r, s, consumer_info_synced);
 }
 
 struct listing {

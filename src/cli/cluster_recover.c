@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 enum { IDLE_POLLS_MAX = 100 }; /* without a recovery in progress */
+enum { NOTICE_POLLS = 20 };
 
 static json_t *groups_request(struct nats_conn *conn, const struct options *o, bool accepts_loss)
 {
@@ -24,6 +25,38 @@ static size_t groups_count(json_t *groups, const char *state)
 	return count;
 }
 
+/* Returns true while a node reads the replicas of a stream, to repair it or to find out what is lost. */
+static bool groups_are_being_checked(json_t *groups)
+{
+	json_t *group;
+	size_t i;
+	json_array_foreach(groups, i, group) if (reply_field(group, "checking")) return true;
+	return false;
+}
+
+static void damage_print(json_t *group)
+{
+	json_t *range;
+	size_t i;
+	if (reply_number(group, "lost") == 0) {
+		if (reply_field(group, "damaged"))
+			(void)printf(reply_field(group, "lost")
+					     ? "  That replica is damaged, and the other replicas have the messages "
+					       "that it lacks.\n"
+					     : "  That replica is damaged: what cannot be read from it is lost too.\n");
+		return;
+	}
+	(void)printf("  Lost, because they are damaged on every replica: %lld message%s, sequence",
+		reply_number(group, "lost"), reply_number(group, "lost") == 1 ? "" : "s");
+	json_array_foreach(json_object_get(group, "lost_ranges"), i, range)
+	{
+		(void)printf("%s %lld", i ? "," : "", reply_number(range, "first"));
+		if (reply_number(range, "last") > reply_number(range, "first"))
+			(void)printf(" to %lld", reply_number(range, "last"));
+	}
+	(void)printf(".\n");
+}
+
 static void loss_print(json_t *group)
 {
 	(void)printf("can continue from its replica on node %s.\n", reply_text(group, "node"));
@@ -34,8 +67,7 @@ static void loss_print(json_t *group)
 		(void)printf("  Messages after sequence %lld may be missing, and their sequences are used again. "
 			     "Consumers may get messages again.\n",
 			reply_number(group, "last_seq"));
-	if (reply_field(group, "damaged"))
-		(void)printf("  That replica is damaged: what cannot be read from it is lost too.\n");
+	damage_print(group);
 	json_t *name;
 	size_t i;
 	json_array_foreach(json_object_get(group, "unreachable_removed"), i, name)
@@ -82,7 +114,8 @@ static void groups_print(const struct options *o, json_t *groups, json_t *shown)
 	size_t i;
 	json_array_foreach(groups, i, group)
 	{
-		bool is_passing = reply_is(group, "state", "recovering") || reply_is(group, "state", "starting");
+		bool is_passing = reply_is(group, "state", "recovering") || reply_is(group, "state", "starting") ||
+				  reply_field(group, "checking");
 		buf_clear(&key);
 		buf_printf(&key, "%s %s %s", reply_text(group, "state"), reply_text(group, "account"),
 			reply_text(group, "stream"));
@@ -104,7 +137,8 @@ static int recover_all(struct nats_conn *conn, const struct options *o, json_t *
 		       hopeless = groups_count(groups, "lost") + groups_count(groups, "stopped");
 		size_t shown_before = json_object_size(shown);
 		groups_print(o, groups, shown);
-		bool is_idle = !groups_count(groups, "recovering") && json_object_size(shown) == shown_before;
+		bool is_idle = !groups_count(groups, "recovering") && !groups_are_being_checked(groups) &&
+			       json_object_size(shown) == shown_before;
 		idle_polls = is_idle ? idle_polls + 1 : 0;
 		json_decref(groups);
 		if (count > hopeless) continue;
@@ -120,7 +154,13 @@ static int recover_all(struct nats_conn *conn, const struct options *o, json_t *
 
 static int recover_report(struct nats_conn *conn, const struct options *o, json_t *shown)
 {
-	json_t *groups = groups_request(conn, o, false);
+	json_t *groups;
+	for (unsigned polls = 1; (groups = groups_request(conn, o, false)) && groups_are_being_checked(groups);
+		polls++) {
+		if (polls == NOTICE_POLLS) (void)fprintf(stderr, "reading the replicas to find out what is lost\n");
+		json_decref(groups);
+		cluster_pause(conn);
+	}
 	if (!groups) return EXIT_FAILED;
 	size_t count = json_array_size(groups), recoverable = groups_count(groups, "no_majority");
 	groups_print(o, groups, shown);

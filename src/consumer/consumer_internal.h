@@ -122,6 +122,12 @@ struct pending {
 	enum dead_cause failure; /* with `acking`: its record adds a dead letter */
 };
 
+/* Of the leader's term (confirm.c). */
+struct confirmation {
+	struct group_confirmation group;
+	uint64_t asked_ns;
+};
+
 struct request {
 	struct list link_by_turn; /* waiting requests of the consumer, next first */
 	struct io_timer expiry, heartbeat;
@@ -129,6 +135,7 @@ struct request {
 	int64_t left, bytes_left; /* bytes_left -1: no limit */
 	uint64_t heartbeat_ns;
 	bool no_wait, delivered_any;
+	struct confirmation confirmation; /* it gets nothing before */
 	/* priority.c */
 	bool has_group;
 	int priority; /* the lowest is first */
@@ -233,6 +240,10 @@ struct consumer {
 	uint64_t replay_due_ns;
 	bool is_congested;  /* a request was passed over, because the link to its node is full */
 	bool has_caught_up; /* since leadership began: no more replay */
+	/* confirm.c */
+	struct confirmation confirmation;
+	uint64_t confirmed_ns; /* this replica still led at that time */
+	bool was_blocked;      /* new messages had to wait, and no confirmation has followed */
 	/* num_pending.c: counting: reads the first block from disk; walking: counts in the index */
 	bool counting, walking;
 	bool is_first_count; /* of this leader: deliveries wait for it */
@@ -303,6 +314,14 @@ struct consumers {
 	int64_t max_consumers, max_ack_pending, max_request_batch; /* of the account; <= 0: no limit */
 	bool leading, stopped;
 };
+
+/* confirm.c */
+void request_confirm(struct request *q);
+static inline bool is_confirming(const struct confirmation *c) { return group_confirmation_is_waiting(&c->group); }
+bool consumer_needs_confirmation(const struct consumer *c);
+/* These return false, and wake the consumer later, if the delivery has to wait for a confirmation. */
+bool consumer_may_redeliver(struct consumer *c, uint64_t due_ns);
+bool consumer_may_deliver_new(struct consumer *c);
 
 /* interest.c */
 void interest_init(struct consumers *consumers, uint64_t seed);
@@ -444,6 +463,7 @@ struct consumer *consumers_restore_chunk(struct consumers *consumers, uint32_t i
 void consumer_lead(struct consumer *c, bool leading);
 /* Delivers messages and subtracts the cost from *work. Returns true if more could be delivered. */
 bool consumer_deliver(struct consumer *c, uint64_t *work);
+void consumer_retry_later(struct consumer *c);  /* delivers again in a few seconds */
 void consumer_stop_reading(struct consumer *c); /* the read borrows the filters */
 /* Schedules the redelivery after delay_ns; 0: after the ack wait. */
 void consumer_schedule(struct pending *p, uint64_t delay_ns);

@@ -24,6 +24,12 @@ static void due_fire(struct io_timer *t)
 	consumer_wake(CONTAINER_OF(t, struct consumer, due_timer));
 }
 
+void consumer_retry_later(struct consumer *c)
+{
+	c->due_timer.fire = due_fire;
+	io_timer_start(c->set->io, &c->due_timer, SECONDS(RETRY_S));
+}
+
 static bool can_deliver(const struct consumer *c)
 {
 	return c->set->leading && !c->deleting && !c->reading && c->waiting_count > 0 && !consumer_is_paused(c);
@@ -43,6 +49,7 @@ static void arm_due(struct consumer *c)
 {
 	uint64_t now = io_now_ns(c->set->io), at = can_give_up(c) ? first_due(&c->last_deliveries) : UINT64_MAX;
 	bool may_deliver = can_deliver(c) && consumer_has_turn(c) && !order_first_unread(c);
+	may_deliver &= !is_confirming(&c->confirmation); /* its end wakes the consumer */
 	if (may_deliver) at = u64_min(at, first_due(&c->due));
 	if (may_deliver && c->replay_due_ns) at = u64_min(at, c->replay_due_ns);
 	if (c->is_congested && can_deliver(c)) at = u64_min(at, now + CONGESTED_NS);
@@ -386,8 +393,7 @@ static void delivery_read_done(struct stream_read *r)
 	diag_line(c->set->diag, DIAG_ERROR,
 		"consumer %s of stream %s: messages from sequence %llu on cannot be read (%s), next attempt in %d s",
 		c->config.name, stream_config(c->set->stream)->name, (unsigned long long)r->from, err_text(e), RETRY_S);
-	c->due_timer.fire = due_fire;
-	io_timer_start(c->set->io, &c->due_timer, SECONDS(RETRY_S));
+	consumer_retry_later(c);
 }
 
 void consumer_stop_reading(struct consumer *c)
@@ -439,6 +445,7 @@ static void end_no_wait_requests(struct consumer *c)
 {
 	LIST_EACH_SAFE (node, &c->waiting) {
 		struct request *q = CONTAINER_OF(node, struct request, link_by_turn);
+		if (is_confirming(&q->confirmation)) continue;
 		if (q->no_wait && q->delivered_any)
 			request_end(q, "408 Request Timeout", true);
 		else if (q->no_wait && !io_timer_is_armed(&q->expiry))
@@ -516,19 +523,24 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 		}
 		has_more = consumer_has_turn(c);
 		struct pending *again = has_more ? next_due(c) : NULL;
+		if (again && !consumer_may_redeliver(c, again->link_by_due.key)) again = NULL;
 		if (!again && has_more && c->work && has_ack_capacity(c)) again = consumer_take_resent(c);
 		if (again) {
 			has_more = deliver_from(c, again, (struct stream_read) { .from = again->sseq, .max_msgs = 1 });
 		} else if (has_more && c->work) {
-			has_more = has_ack_capacity(c) && has_waited_for_replay(c) && deliver_new(c);
+			has_more = has_ack_capacity(c) && has_waited_for_replay(c) && consumer_may_deliver_new(c) &&
+				   deliver_new(c);
 		}
 	}
 	bool more = can_deliver(c) && has_more;
 	/* requests wait if messages exist that cannot be sent yet, but not for the retry of a held key */
 	bool is_blocked = c->is_congested || (!has_ack_capacity(c) && !order_is_full(c));
 	bool is_withheld = awaits_count || c->replay_due_ns || (is_blocked && consumer_num_pending(c) > 0);
-	if (!c->reading && !more) order_end_blocked_requests(c);
-	if (!c->reading && !more && !is_withheld && !order_may_deliver_soon(c)) end_no_wait_requests(c);
+	bool has_ended = !c->reading && !more && !is_confirming(&c->confirmation);
+	if (has_ended)
+		c->was_blocked = !can_deliver(c) || !has_ack_capacity(c) || c->replay_due_ns || !consumer_has_turn(c);
+	if (has_ended) order_end_blocked_requests(c);
+	if (has_ended && !is_withheld && !order_may_deliver_soon(c)) end_no_wait_requests(c);
 	arm_due(c);
 	*work -= given - c->work;
 	return more;
@@ -581,6 +593,7 @@ void consumer_lead(struct consumer *c, bool leading)
 	c->replay_sent_ns = 0;
 	c->replay_due_ns = 0;
 	if (!leading) {
+		group_confirmation_cancel(&c->confirmation.group);
 		consumer_push_end(c);
 		end_requests_without_leader(c);
 		io_timer_stop(io, &c->due_timer);

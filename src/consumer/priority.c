@@ -144,6 +144,7 @@ static bool overflows(struct consumer *c, const struct request *q)
 enum priority_turn priority_turn_of(struct request *q)
 {
 	struct consumer *c = q->consumer;
+	if (is_confirming(&q->confirmation)) return TURN_LATER;
 	if (router_is_congested(&c->set->account->router, request_reply(q))) {
 		c->is_congested = true;
 		return TURN_LATER;

@@ -45,6 +45,7 @@ void request_free(struct request *q)
 {
 	struct consumer *c = q->consumer;
 	list_remove_if_linked(&q->link_by_turn);
+	group_confirmation_cancel(&q->confirmation.group);
 	io_timer_stop(c->set->io, &q->expiry);
 	io_timer_stop(c->set->io, &q->heartbeat);
 	c->waiting_count--;
@@ -243,7 +244,7 @@ static const char *check_waiting(struct consumer *c, const struct pull *p)
 {
 	if (p->no_wait) {
 		uint64_t there = consumer_num_pending(c) + consumer_has_due(c), requested = 0;
-		if (there == 0 && p->expires_ns == 0) return "404 No Messages";
+		if (there == 0 && p->expires_ns == 0 && !consumer_needs_confirmation(c)) return "404 No Messages";
 		if (there > 0) consumer_drop_dead_requests(c);
 		LIST_EACH (node, &c->waiting)
 			requested += (uint64_t)CONTAINER_OF(node, struct request, link_by_turn)->left;
@@ -320,6 +321,7 @@ void consumer_pull(struct consumer *c, struct slice body, struct slice reply, st
 	}
 	if (p.expires_ns) io_timer_start(c->set->io, &q->expiry, (uint64_t)p.expires_ns);
 	if (p.heartbeat_ns) io_timer_start(c->set->io, &q->heartbeat, q->heartbeat_ns);
+	request_confirm(q);
 	consumer_mark_dirty(c);
 	consumer_wake(c);
 }

@@ -11,6 +11,7 @@
 void log_job(struct log *l, enum io_lane lane, struct io_job *j)
 {
 	l->jobs++;
+	disk_watch_start(l);
 	io_job_submit(l->io, lane, j);
 }
 
@@ -260,6 +261,7 @@ static void log_close_step(struct log *l)
 	if (journal_close_tail(l)) return;
 	if (l->jobs || list_is_linked(&l->closed_task.link)) return;
 	io_timer_stop(l->io, &l->journal.idle);
+	disk_watch_stop(l);
 	l->closed_task.run = log_close_done;
 	io_defer(l->io, &l->closed_task);
 }
@@ -278,6 +280,7 @@ void log_close(struct log *l, void (*closed)(void *arg), void *arg)
 void log_free(struct log *l)
 {
 	if (!l) return;
+	disk_watch_stop(l);
 	install_deinit(l);
 	read_deinit(l);
 	checkpoints_deinit(l);

@@ -369,7 +369,7 @@ void log_doubt_end(struct log_group *g, uint64_t term, uint64_t leader, struct l
 	g->vote = leader;
 	g->doubt = 0;
 	g->doubt_from = g->seq_bound = 0;
-	g->is_end_lost = false;
+	g->is_end_lost = g->is_only_applied_damaged = false;
 	g->recorded_doubt_to = 0;
 	mem_free(g->doubt_reason);
 	g->doubt_reason = NULL;
@@ -442,6 +442,16 @@ static struct segment_range lost_range(const struct log_group *g)
 	return lost;
 }
 
+static bool is_only_applied_damaged(const struct log_group *g)
+{
+	return g->doubt && g->is_only_applied_damaged && !(g->doubt & DOUBT_STATE);
+}
+
+bool log_group_records_applied_only(const struct log_group *g)
+{
+	return is_only_applied_damaged(g) && g->log->identity.id.format_level >= DOUBT_APPLIED_FORMAT_LEVEL;
+}
+
 void log_group_info(const struct log_group *g, struct log_group_info *out)
 {
 	uint64_t first = log_group_first_index(g), stored = g->uncheckpointed_bytes;
@@ -465,6 +475,9 @@ void log_group_info(const struct log_group *g, struct log_group_info *out)
 		.doubt_votes_only = g->doubt && !(g->doubt & DOUBT_ENTRIES),
 		.damaged_from = g->damaged.from,
 		.damaged_to = g->damaged.to,
+		.is_only_applied_damaged = is_only_applied_damaged(g),
+		.checkpointed_index = g->checkpointed_index,
+		.applied_seq = log_group_seq_at(g, u64_min(g->applied_index, g->last_index)),
 	};
 	struct segment_range lost = lost_range(g);
 	out->lost_from = lost.from;
@@ -493,6 +506,7 @@ void log_group_set_in_doubt(struct log_group *g, unsigned why, uint64_t from, co
 		g->doubt_reason = mem_strdup(buf_str(&text));
 	}
 	g->doubt |= why;
+	g->is_only_applied_damaged = false;
 	g->doubt_from = u64_min(g->doubt_from, from);
 	buf_deinit(&text);
 }
@@ -509,7 +523,8 @@ void log_group_record_doubt(struct log_group *g)
 		.group = g->id,
 		.index = g->doubt_from,
 		.term = (g->doubt & (DOUBT_VOTE | DOUBT_ENTRIES)) | (is_checkpointed ? DOUBT_CHECKPOINTED : 0u) |
-			(g->is_end_lost ? DOUBT_ENDLESS : 0u),
+			(g->is_end_lost ? DOUBT_ENDLESS : 0u) |
+			(log_group_records_applied_only(g) ? DOUBT_APPLIED_ONLY : 0u),
 		.commit = g->commit_index,
 		.seq_last = g->seq_bound = u64_max(g->seq_bound, g->last_seq),
 	};
@@ -519,6 +534,7 @@ void log_group_record_doubt(struct log_group *g)
 
 bool log_group_has_unrecorded_doubt(const struct log_group *g)
 {
+	if (g->replay.is_recorded_applied_only && !is_only_applied_damaged(g)) return true;
 	return !(g->doubt & DOUBT_RECORDED) || (g->recorded_doubt_to && lost_range(g).to == 0);
 }
 
@@ -568,6 +584,7 @@ void log_group_damaged(struct log_group *g, struct segment_range bad, const char
 	diag_count(l->diag, COUNTER_log_reads_damaged);
 	if (l->is_started && damage_is_harmless(g, bad)) return;
 	bool was_in_doubt = log_group_is_in_doubt(g);
+	bool is_only_applied = (!was_in_doubt || g->is_only_applied_damaged) && bad.to <= g->applied_index;
 	struct segment_range before = lost_range(g);
 	g->is_end_lost |= before.from && !before.to;
 	g->damaged.from = g->damaged.from ? u64_min(g->damaged.from, bad.from) : bad.from;
@@ -579,6 +596,7 @@ void log_group_damaged(struct log_group *g, struct segment_range bad, const char
 	else
 		log_group_set_in_doubt(g, DOUBT_ENTRIES, bad.from, "entries %llu..%llu: %s",
 			(unsigned long long)bad.from, (unsigned long long)bad.to, what);
+	g->is_only_applied_damaged = is_only_applied;
 	if (was_in_doubt) return;
 	log_group_record_doubt(g);
 	/* While the log is being opened, the result of log_read_now reports the damage. */

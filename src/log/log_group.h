@@ -14,7 +14,10 @@ enum {                           /* reasons why a group is in doubt (S7) */
 	DOUBT_STATE = 8,         /* its applied state is lost */
 	DOUBT_CHECKPOINTED = 16, /* only in a DOUBT record: all entries in doubt were checkpointed then */
 	DOUBT_ENDLESS = 32,      /* only in a DOUBT record: the end of the log may be lost too */
+	DOUBT_APPLIED_ONLY = 64, /* only in a DOUBT record: see is_only_applied_damaged */
 };
+
+enum { DOUBT_APPLIED_FORMAT_LEVEL = 5 }; /* of DOUBT_APPLIED_ONLY and TABLE_APPLIED_ONLY */
 
 /* Facts about a group that only the replay of the journal uses, at start (recovery/replay_entries.c). */
 struct group_replay {
@@ -34,7 +37,9 @@ struct group_replay {
 	/* the part of these that an earlier start, which recorded the doubt, counted as missing. It judged them by the
 	 * state that it had */
 	struct segment_range recorded_missing;
-	bool is_last_seq_unknown; /* the entries lost last may have had any sequences */
+	bool is_last_seq_unknown;      /* the entries lost last may have had any sequences */
+	bool is_recorded_applied_only; /* the last record or table about its doubt says so */
+	bool has_unrecorded_cause;     /* this start itself has found a reason for doubt */
 };
 
 struct log_group {
@@ -81,6 +86,9 @@ struct log_group {
 	uint64_t recorded_doubt_to;
 	uint64_t seq_bound; /* in doubt: no higher sequence can have been acknowledged */
 	char *doubt_reason; /* owned, NULL if not in doubt */
+	/* in doubt: nothing but applied entries is damaged, so the replica has forgotten no promise */
+	bool is_only_applied_damaged;
+	bool is_repair_stored; /* a checkpoint has stored the last log_repair_begin */
 
 	struct segment_range damaged; /* checkpointed entries that are known to be damaged or missing */
 
@@ -108,6 +116,8 @@ void log_group_record_doubt(struct log_group *g);
 /* Returns true if the doubt is not recorded yet, or if its record covers only checkpointed entries and more is in
  * doubt. */
 bool log_group_has_unrecorded_doubt(const struct log_group *g);
+/* Returns true if records and tables may say that only applied entries of the group are damaged. */
+bool log_group_records_applied_only(const struct log_group *g);
 /* Records that groups with unknown ids may be missing (log_may_miss_groups). */
 void log_record_missing_groups(struct log *l);
 /* Puts the group in doubt after a read or a copy found that checkpointed entries are damaged. */

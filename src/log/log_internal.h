@@ -35,6 +35,20 @@ bool space_is_low(const struct log *l);
 /* Returns the free space on the disk, less the size of the entries that wait in the journal. */
 uint64_t space_left(const struct log *l);
 
+/* ---- a disk that hangs (disk_watch.c) ---- */
+
+enum disk_wait { DISK_WAIT_SYNC, DISK_WAIT_READ, DISK_WAIT_CHECKPOINT, DISK_WAIT_END };
+struct disk_watch {
+	struct io_timer timer;
+	uint64_t position[DISK_WAIT_END]; /* at the last tick */
+	unsigned ticks[DISK_WAIT_END];    /* without progress */
+	uint64_t reads_done;
+	const char *hang; /* static; NULL: none */
+	uint64_t hang_ns; /* when it was noticed */
+};
+void disk_watch_start(struct log *l); /* a job was submitted */
+void disk_watch_stop(struct log *l);
+
 /* ---- the whole ---- */
 
 struct log {
@@ -53,6 +67,7 @@ struct log {
 	struct journal journal;
 	struct checkpoints checkpoints;
 	struct space space;
+	struct disk_watch disk_watch;
 	struct erase erase;
 	uint64_t unapplied_bytes, uncheckpointed_bytes; /* of all groups */
 	struct adopt_job *adopting;                     /* owned, while the identity is rewritten */

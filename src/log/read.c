@@ -445,6 +445,7 @@ static void read_done(struct io_job *job)
 {
 	struct log_read *w = CONTAINER_OF(job, struct log_read, job);
 	struct log *l = w->log;
+	l->disk_watch.reads_done++;
 	if (!l->is_dead) {
 		if (read_again(w) || read_seq_again(w)) {
 			read_submit(w);

@@ -212,6 +212,7 @@ void membership_turn_end(struct membership *m)
 				      .is_ready = membership_is_ready(m),
 				      .is_leaving = m->is_leaving,
 				      .is_full = m->is_full,
+				      .is_hanging = m->is_hanging,
 				      .founders = m->birth.founders,
 				      .catalogue_index = catalogue_index(m->catalogue) });
 	/* A leader of the catalogue with too few voters announces nothing, and has work to do. */
@@ -249,6 +250,7 @@ static void membership_on_message(void *arg, const struct relay_msg *in)
 		[MESSAGE_SURVEY_QUESTION] = survey_on_question,
 		[MESSAGE_SURVEY_ANSWER] = survey_on_answer,
 		[MESSAGE_RECOVER] = recover_on_order,
+		[MESSAGE_INSPECT] = recover_on_inspect,
 	};
 	if (in->what < MESSAGE_END) handlers[in->what](arg, in);
 }

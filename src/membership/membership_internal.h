@@ -21,6 +21,7 @@ enum member_message {
 	MESSAGE_SURVEY_QUESTION,  /* number: of the survey */
 	MESSAGE_SURVEY_ANSWER,    /* the same number; payloads: survey_answer.h */
 	MESSAGE_RECOVER,          /* number: the highest term of any replica */
+	MESSAGE_INSPECT,          /* only for a replica with REPLICA_UNINSPECTED */
 	MESSAGE_END,
 };
 
@@ -73,7 +74,8 @@ struct membership {
 	bool needs_steering, is_catalogue_yielding;
 	bool is_leaving, has_left, is_closing;
 	uint64_t leave_until_ns;
-	bool is_full; /* the disk has no space for new messages */
+	bool is_full;    /* the disk has no space for new messages */
+	bool is_hanging; /* the disk does not answer */
 	struct buf trouble;
 
 	struct list ops;        /* of struct member_op (owned) */
@@ -134,6 +136,7 @@ void release_on_answer(struct membership *m, const struct relay_msg *in);
 /* On the leader of the catalogue: places the replicas of removed members elsewhere. Returns true if any is left. */
 bool remove_step(struct membership *m);
 void recover_on_order(struct membership *m, const struct relay_msg *in);
+void recover_on_inspect(struct membership *m, const struct relay_msg *in);
 
 /* ---- steer.c ---- */
 

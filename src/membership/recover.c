@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* recover — continues groups whose majority is lost or in doubt, when an operator accepts the loss (S24).
  *
- *   survey of all nodes ─> a group in which no majority can vote ─> its best replica becomes the only member
+ *   survey of all nodes ─> a group that can elect nobody ─> its best replica finds out which messages no replica has
+ *                       ─> it becomes the only member, with the messages of all replicas
  *                       ─> its leader adds the others again (steer.c), and each gets a snapshot
  *
  * Every member must answer, with its own store or an empty one. A member that is only cut off could otherwise be part of
@@ -17,6 +18,7 @@ enum verdict {
 	GROUP_CAN_ELECT,
 	GROUP_LACKS_MAJORITY,
 	GROUP_IS_RECOVERING,
+	GROUP_IS_REPAIRING,
 	GROUP_IS_BUSY,
 	GROUP_IS_STOPPED,
 	GROUP_IS_LOST
@@ -25,12 +27,18 @@ enum verdict {
 static const char *const verdict_names[] = {
 	[GROUP_LACKS_MAJORITY] = "no_majority",
 	[GROUP_IS_RECOVERING] = "recovering",
+	[GROUP_IS_REPAIRING] = "recovering",
 	[GROUP_IS_BUSY] = "starting",
 	[GROUP_IS_STOPPED] = "stopped",
 	[GROUP_IS_LOST] = "lost",
 };
 
 /* ---- judging a group ---- */
+
+static bool log_is_ahead(const struct replica_report *a, const struct replica_report *b)
+{
+	return a->last_term != b->last_term ? a->last_term > b->last_term : a->last_index > b->last_index;
+}
 
 /* A sole voter of an older copy raises its term with each start, so the end of its log proves nothing. Among the others,
  * the log that would win an election has all committed entries that any of them has. */
@@ -42,7 +50,7 @@ static bool replica_is_better(const struct replica_report *a, const struct repli
 	if ((a->flags ^ b->flags) & REPLICA_OLDER_COPY) return b->flags & REPLICA_OLDER_COPY;
 	if (a->last_seq != b->last_seq && (a->flags | b->flags) & REPLICA_DAMAGED) return a->last_seq > b->last_seq;
 	if ((a->flags ^ b->flags) & REPLICA_DAMAGED && a->group != CATALOGUE_GROUP) return b->flags & REPLICA_DAMAGED;
-	return a->last_term != b->last_term ? a->last_term > b->last_term : a->last_index > b->last_index;
+	return log_is_ahead(a, b);
 }
 
 /* Returns NULL if no replica has data. */
@@ -55,13 +63,36 @@ static const struct replica_report *group_best_replica(const struct membership *
 	return best;
 }
 
-static bool group_has_majority(struct surveyed_group group, const struct replica_report *best)
+/* Returns true if a majority of the voters of `best` can vote; with a candidate, if it would vote for that one. */
+static bool group_has_majority(
+	struct surveyed_group group, const struct replica_report *best, const struct replica_report *candidate)
 {
 	int votes = 0;
-	for (const struct replica_report *r = group.at; r < group.at + group.count; r++)
+	for (const struct replica_report *r = group.at; r < group.at + group.count; r++) {
+		if (!(r->flags & REPLICA_VOTES) || (candidate && log_is_ahead(r, candidate))) continue;
 		for (unsigned i = 0; i < best->member_count; i++)
-			votes += best->members[i] == r->node && best->voters >> i & 1 && r->flags & REPLICA_VOTES;
+			votes += best->members[i] == r->node && best->voters >> i & 1;
+	}
 	return votes > __builtin_popcountll(best->voters) / 2;
+}
+
+static bool replica_is_voter(const struct replica_report *r)
+{
+	for (unsigned i = 0; i < r->member_count; i++)
+		if (r->members[i] == r->node) return r->voters >> i & 1;
+	return false;
+}
+
+/* A damaged replica may grant votes, but it does not campaign. */
+static bool group_can_elect(struct surveyed_group group, const struct replica_report *best, uint64_t all_flags)
+{
+	const uint64_t unfit = REPLICA_DAMAGED | REPLICA_NO_CANDIDATE;
+	if (!(all_flags & REPLICA_DAMAGED)) return group_has_majority(group, best, NULL);
+	for (const struct replica_report *r = group.at; r < group.at + group.count; r++)
+		if (r->flags & REPLICA_VOTES && !(r->flags & unfit) && replica_is_voter(r) &&
+			group_has_majority(group, r, r))
+			return true;
+	return false;
 }
 
 static enum verdict group_judge(struct surveyed_group group, const struct replica_report *best)
@@ -71,9 +102,10 @@ static enum verdict group_judge(struct surveyed_group group, const struct replic
 	if (flags & REPLICA_RECOVERING) return GROUP_IS_RECOVERING;
 	if (flags & (REPLICA_LEADS | REPLICA_READ_ONLY))
 		return GROUP_CAN_ELECT; /* or `thebes station recover` applies */
-	if (best && group_has_majority(group, best)) return GROUP_CAN_ELECT;
+	if (best && group_can_elect(group, best, flags)) return GROUP_CAN_ELECT;
 	if (flags & REPLICA_BUSY) return GROUP_IS_BUSY;
 	if (flags & REPLICA_STOPPED) return GROUP_IS_STOPPED;
+	if (flags & REPLICA_REPAIRING) return GROUP_IS_REPAIRING;
 	return best ? GROUP_LACKS_MAJORITY : GROUP_IS_LOST;
 }
 
@@ -94,8 +126,21 @@ static void recovery_done(struct group_accept_loss *a)
 		diag_line(m->diag, DIAG_WARN,
 			"JetStream: %s continues from its replica on this node; the others are refilled",
 			log_group_label(lg));
+	if (a->result == OK && lg && a->loss.count) {
+		struct buf seqs = { 0 };
+		group_loss_print(&seqs, &a->loss);
+		diag_line(m->diag, DIAG_WARN, "JetStream: %s has lost the messages with the sequences %s",
+			log_group_label(lg), buf_str(&seqs));
+		buf_deinit(&seqs);
+	}
 	membership_on_catalogue(m);
 	member_op_free(&r->op);
+}
+
+void recover_on_inspect(struct membership *m, const struct relay_msg *in)
+{
+	struct group *g = raft_group_find(m->groups, in->group);
+	if (g) group_inspect(g);
 }
 
 void recover_on_order(struct membership *m, const struct relay_msg *in)
@@ -129,6 +174,29 @@ static void recover_order(struct membership *m, struct surveyed_group group, con
 		(void)relay_send_to(m->relay, best->node, &order);
 }
 
+static void inspect_order(struct membership *m, const struct replica_report *best)
+{
+	const struct relay_msg order = { .kind = RELAY_MEMBERSHIP, .what = MESSAGE_INSPECT, .group = best->group };
+	if (best->node == m->self)
+		recover_on_inspect(m, &order);
+	else
+		(void)relay_send_to(m->relay, best->node, &order);
+}
+
+static void loss_print(struct buf *b, const struct replica_report *best)
+{
+	struct group_loss loss = { 0 };
+	bool is_known = best->flags & REPLICA_INSPECTED && survey_loss_decode(best->loss, &loss);
+	buf_printf(b, ",\"last_seq\":%llu", (unsigned long long)u64_max(best->last_seq, loss.last_seq));
+	if (best->flags & REPLICA_UNINSPECTED) buf_append_str(b, ",\"checking\":true");
+	if (!is_known || !(loss.count || best->flags & REPLICA_DAMAGED)) return;
+	buf_printf(b, ",\"lost\":%llu,\"lost_ranges\":[", (unsigned long long)loss.count);
+	for (unsigned i = 0; i < loss.range_count; i++)
+		buf_printf(b, "%s{\"first\":%llu,\"last\":%llu}", i ? "," : "",
+			(unsigned long long)loss.ranges[i].first, (unsigned long long)loss.ranges[i].last);
+	buf_append_byte(b, ']');
+}
+
 static void removed_names_print(struct buf *b, struct slice names)
 {
 	if (names.n == 0) return;
@@ -153,12 +221,12 @@ static void verdict_print(struct buf *b, const struct survey *s, const struct re
 		buf_append_str(b, ",\"stream\":");
 		json_string_print(b, any->stream);
 	}
+	if (verdict == GROUP_IS_REPAIRING) buf_append_str(b, ",\"checking\":true");
 	if (verdict == GROUP_LACKS_MAJORITY) {
 		const struct peer_node *p = peers_find(m->peers, best->node);
 		buf_append_str(b, ",\"node\":");
 		json_string_print(b, slice_of_str(best->node == m->self ? m->conf->server_name : p ? p->name : ""));
-		if (any->group != CATALOGUE_GROUP)
-			buf_printf(b, ",\"last_seq\":%llu", (unsigned long long)best->last_seq);
+		if (any->group != CATALOGUE_GROUP) loss_print(b, best);
 		if (best->flags & REPLICA_DAMAGED) buf_append_str(b, ",\"damaged\":true");
 		removed_names_print(b, buf_slice(&s->removed));
 	}
@@ -185,7 +253,10 @@ static enum err recover_conclude(const struct survey *s, struct buf *text)
 		if (listed++) buf_append_byte(text, ',');
 		verdict_print(text, s, group.at, best, verdict);
 		started += verdict == GROUP_IS_RECOVERING;
-		if (s->argument && verdict == GROUP_LACKS_MAJORITY && started++ < RECOVERIES_MAX)
+		if (verdict != GROUP_LACKS_MAJORITY) continue;
+		if (best->flags & REPLICA_UNINSPECTED)
+			inspect_order(m, best);
+		else if (s->argument && started++ < RECOVERIES_MAX)
 			recover_order(m, group, best);
 	}
 	buf_append_byte(text, ']');

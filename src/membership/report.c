@@ -24,6 +24,7 @@ static const char *replica_trouble(const struct membership *m, uint64_t group, b
 	group_status(g, &s);
 	if (s.state == GROUP_QUARANTINED || s.state == GROUP_BROKEN)
 		return "is stopped on this node, see the server's log";
+	if (s.is_repairing) return "is damaged on this node, and is being repaired";
 	if (s.in_doubt) return "is damaged on this node, and waits for the data of the other replicas";
 	if (!relay_leader(m->relay, group)) return "has no leader in reach";
 	if (!s.has_caught_up || s.installing || s.is_vacant) return "is catching up on this node";

@@ -86,6 +86,7 @@ static uint64_t steer_successor(
 		const struct peer_node *p = peers_find(m->peers, other->id);
 		if (other->role != GROUP_VOTER || !p || !p->is_up || !p->claims.is_ready || p->claims.is_leaving)
 			continue;
+		if (p->claims.is_hanging) continue;
 		if (slice_eq_str(preferred, p->name)) return other->id;
 		if (other->match <= best_match) continue;
 		best = other->id;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #define ANSWER_WAIT_NS SECONDS(3)
+enum { INSPECTION_FORMAT_LEVEL = 5 };
 
 /* ---- the answer of this node ---- */
 
@@ -21,12 +22,15 @@ static uint64_t replica_flags(const struct membership *m, const struct catalogue
 		{ REPLICA_LEADS, s->leading && !is_older_copy },
 		{ REPLICA_VOTES, s->can_grant_votes && !is_older_copy },
 		{ REPLICA_HAS_DATA, has_data },
-		{ REPLICA_DAMAGED, info.damaged_from != 0 || info.last_readable_index > info.last_index },
+		{ REPLICA_DAMAGED, s->is_damaged || info.last_readable_index > info.last_index },
 		{ REPLICA_OLDER_COPY, is_older_copy },
 		{ REPLICA_READ_ONLY, s->state == GROUP_READ_ONLY && !is_older_copy },
 		{ REPLICA_BUSY, s->state == GROUP_OPENING || (has_data && !m->may_vote) },
 		{ REPLICA_STOPPED, s->state == GROUP_BROKEN || s->state == GROUP_QUARANTINED },
 		{ REPLICA_RECOVERING, s->is_recovering },
+		{ REPLICA_NO_CANDIDATE, !s->can_campaign },
+		{ REPLICA_REPAIRING, s->is_repairing },
+		{ REPLICA_UNINSPECTED, s->can_inspect && !s->loss },
 	};
 	uint64_t flags = 0;
 	for (size_t i = 0; i < COUNT_OF(facts); i++) flags |= facts[i].is_set ? (uint64_t)facts[i].flag : 0;
@@ -36,6 +40,7 @@ static uint64_t replica_flags(const struct membership *m, const struct catalogue
 struct reporting {
 	const struct membership *membership;
 	struct buf *answer;
+	bool names_losses; /* the node that asks can read them */
 };
 
 /* `row` is NULL for the catalogue. */
@@ -63,7 +68,14 @@ static bool replica_report_add(void *arg, const struct catalogue_stream *row)
 		r.members[i] = s.member[i].id;
 		r.voters |= (uint64_t)(s.member[i].role == GROUP_VOTER) << i;
 	}
+	struct buf loss = { 0 };
+	if (s.loss && to->names_losses) {
+		survey_loss_encode(&loss, s.loss);
+		r.flags |= REPLICA_INSPECTED;
+		r.loss = buf_slice(&loss);
+	}
 	replica_report_encode(to->answer, &r);
+	buf_deinit(&loss);
 	return true;
 }
 
@@ -85,10 +97,11 @@ static bool names_contain(struct slice names, struct slice name)
 
 /* `asked` has the names of the nodes in the survey. The node that asks may know no members, and this one may still count
  * a node as up that has just failed: so a member is missing unless it is among them. */
-static void survey_answer_make(const struct membership *m, struct slice asked, struct buf *answer)
+static void survey_answer_make(const struct membership *m, uint64_t asker, struct slice asked, struct buf *answer)
 {
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
-	struct reporting to = { m, answer };
+	struct reporting to = { m, answer,
+		asker == m->self || peers_have_level(m->peers, asker, INSPECTION_FORMAT_LEVEL) };
 	struct slice offline = SLICE_NULL;
 	struct buf removed = { 0 };
 	for (unsigned i = 0; i < members->count; i++) {
@@ -110,7 +123,7 @@ static void survey_answer_make(const struct membership *m, struct slice asked, s
 void survey_on_question(struct membership *m, const struct relay_msg *in)
 {
 	struct buf answer = { 0 };
-	survey_answer_make(m, in->payload, &answer);
+	survey_answer_make(m, in->from, in->payload, &answer);
 	(void)relay_send_to(m->relay, in->from,
 		&(struct relay_msg) { .kind = RELAY_MEMBERSHIP,
 			.what = MESSAGE_SURVEY_ANSWER,
@@ -220,7 +233,7 @@ void survey_start(struct membership *m, survey_fn *conclude, uint64_t argument, 
 		.number = s->number,
 		.payload = buf_slice(&names) };
 	for (unsigned i = 1; i < s->node_count; i++) (void)relay_send_to(m->relay, s->nodes[i].id, &question);
-	survey_answer_make(m, buf_slice(&names), &s->nodes[0].answer);
+	survey_answer_make(m, m->self, buf_slice(&names), &s->nodes[0].answer);
 	buf_deinit(&names);
 	io_timer_start(m->io, &s->timer, ANSWER_WAIT_NS);
 	survey_check(s);

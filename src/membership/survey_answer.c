@@ -15,6 +15,18 @@ void replica_report_encode(struct buf *out, const struct replica_report *r)
 	for (size_t i = 0; i < r->member_count; i++) buf_append_le64(out, r->members[i]);
 	survey_text_encode(out, r->account);
 	survey_text_encode(out, r->stream);
+	if (r->flags & REPLICA_INSPECTED) survey_text_encode(out, r->loss);
+}
+
+void survey_loss_encode(struct buf *out, const struct group_loss *loss)
+{
+	buf_append_le64(out, loss->count);
+	buf_append_le64(out, loss->last_seq);
+	buf_append_le64(out, loss->range_count);
+	for (unsigned i = 0; i < loss->range_count; i++) {
+		buf_append_le64(out, loss->ranges[i].first);
+		buf_append_le64(out, loss->ranges[i].last);
+	}
 }
 
 static bool survey_number_decode(struct slice *in, uint64_t *out)
@@ -44,5 +56,20 @@ bool replica_report_decode(struct slice *in, struct replica_report *out)
 	if (out->member_count > GROUP_MEMBERS_MAX || out->voters >> out->member_count) return false;
 	for (size_t i = 0; i < out->member_count; i++)
 		if (!survey_number_decode(in, &out->members[i])) return false;
-	return survey_text_decode(in, &out->account) && survey_text_decode(in, &out->stream);
+	if (!survey_text_decode(in, &out->account) || !survey_text_decode(in, &out->stream)) return false;
+	struct group_loss loss;
+	return !(out->flags & REPLICA_INSPECTED) ||
+	       (survey_text_decode(in, &out->loss) && survey_loss_decode(out->loss, &loss));
+}
+
+bool survey_loss_decode(struct slice in, struct group_loss *out)
+{
+	uint64_t count;
+	*out = (struct group_loss) { 0 };
+	if (!survey_number_decode(&in, &out->count) || !survey_number_decode(&in, &out->last_seq)) return false;
+	if (!survey_number_decode(&in, &count) || count > GROUP_LOSS_RANGES_MAX) return false;
+	out->range_count = (unsigned)count;
+	for (struct group_seqs *range = out->ranges; range < out->ranges + count; range++)
+		if (!survey_number_decode(&in, &range->first) || !survey_number_decode(&in, &range->last)) return false;
+	return true;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* health — problems of JetStream for /healthz: streams that are missing or read-only, and a damaged catalogue.
+/* health — problems of JetStream for /healthz: streams that are missing or read-only, a damaged catalogue, a disk that hangs.
  * Readiness leaves out the problems that waiting cannot end, because they would keep clients from all other streams. */
 #include <stdio.h>
 
@@ -114,6 +114,8 @@ void node_problems(void *arg, const struct http_scope *scope, http_problem_fn *e
 {
 	const struct node *n = arg;
 	struct problem_search search = { &n->jetstream, &n->auth, scope, each, to, false, false, false };
+	const char *hang = log_disk_hang(n->jetstream.log);
+	if (hang) each(to, &(struct http_problem) { .kind = HTTP_PROBLEM_JETSTREAM, .text = hang });
 	if (scope->is_readiness) {
 		report_readiness(&search);
 		return;

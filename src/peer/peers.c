@@ -92,10 +92,16 @@ bool peers_send_raft(void *arg, uint64_t id, const struct slice *parts, unsigned
 		count, is_bulk ? BULK_PENDING_BYTES_MAX : RAFT_PENDING_BYTES_MAX);
 }
 
+bool peers_have_level(void *arg, uint64_t id, unsigned level)
+{
+	const struct peer_node *p = peer_by_id(arg, id);
+	return p && p->levels.binary >= level;
+}
+
 static bool peer_claims_differ(const struct peer_claims *a, const struct peer_claims *b)
 {
 	return a->has_catalogue != b->has_catalogue || a->is_ready != b->is_ready || a->is_leaving != b->is_leaving ||
-	       a->is_full != b->is_full || a->founders != b->founders;
+	       a->is_full != b->is_full || a->is_hanging != b->is_hanging || a->founders != b->founders;
 }
 
 void peers_claim(struct peers *peers, const struct peer_claims *claims)

@@ -4,7 +4,7 @@
 enum { AT_FLAGS = 1, AT_OWN = 8, AT_CLUSTER = 32, AT_FOUNDERS = 48, AT_INDEX = 56, AT_REMEMBERED = 64 };
 enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3 };
 enum { FLAG_CATALOGUE = 1, FLAG_READY = 2, FLAG_LEAVING = 4 };
-enum { FLAG_FULL = 128 };
+enum { FLAG_HANGING = 64, FLAG_FULL = 128 };
 
 static void store_mark_put(uint8_t *to, const struct store_mark *m)
 {
@@ -28,6 +28,7 @@ void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
 	out[AT_STORE_LEVEL] = s->levels.store;
 	out[AT_BINARY_LEVEL] = s->levels.binary;
 	if (c->is_full) out[AT_FLAGS] |= FLAG_FULL;
+	if (c->is_hanging) out[AT_FLAGS] |= FLAG_HANGING;
 	store_mark_put(out + AT_OWN, &s->own);
 	memcpy(out + AT_CLUSTER, s->cluster, sizeof s->cluster);
 	le64_put(out + AT_FOUNDERS, c->founders);
@@ -44,6 +45,7 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 			.is_ready = in.p[AT_FLAGS] & FLAG_READY,
 			.is_leaving = in.p[AT_FLAGS] & FLAG_LEAVING,
 			.is_full = in.p[AT_FLAGS] & FLAG_FULL,
+			.is_hanging = in.p[AT_FLAGS] & FLAG_HANGING,
 			.founders = le64_get(in.p + AT_FOUNDERS),
 			.catalogue_index = le64_get(in.p + AT_INDEX) },
 		.levels = { in.p[AT_STORE_LEVEL], in.p[AT_BINARY_LEVEL] },

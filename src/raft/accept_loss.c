@@ -11,8 +11,8 @@
  * log, as when the group was opened; then the operator can try again.
  *
  * group_survey reads the same entries and changes nothing. group_recover_alone does the same as group_accept_loss for a
- * replica whose group has lost its majority. */
-#include "group.h"
+ * replica whose group has lost its majority, and takes what is damaged here from the other replicas (salvage.h). */
+#include "salvage.h"
 
 enum { ACCEPT_READ_BYTES = 1 << 20 };
 /* After group_recover_alone the log is ahead of every replica that comes back with the old history. */
@@ -34,6 +34,7 @@ struct accept_loss {
 	bool is_state_lost;             /* the state is lost: a missing entry may have been unneeded */
 	bool is_busy;                   /* a read, a write or a job is in progress */
 	uint64_t alone_term;            /* for group_recover_alone: the term of the new state; else 0 */
+	struct salvage *salvage;        /* owned; for group_recover_alone, instead of `read`; may be NULL */
 	/* for group_survey, without `log`; else NULL */
 	const struct group_survey_ops *survey;
 	void *survey_arg;
@@ -62,6 +63,8 @@ static void accept_loss_end(struct accept_loss *a)
 {
 	a->op.g->accept = NULL;
 	a->is_dead = true;
+	salvage_stop(a->salvage);
+	a->salvage = NULL;
 	if (a->is_busy) return;
 	if (a->log) log_install_abort(a->log);
 	a->log = NULL;
@@ -76,6 +79,7 @@ static void accept_loss_complete(struct accept_loss *a, enum err e)
 	req->result = e;
 	req->index = a->op.g->applied;
 	req->entries_lost = a->lost;
+	req->loss = a->salvage ? *salvage_loss(a->salvage) : (struct group_loss) { 0 };
 	accept_loss_end(a);
 	req->done(req);
 }
@@ -260,6 +264,7 @@ static void accept_loss_committed(struct log_install_req *put)
 	group_log_attach(g);
 	g->reported = g->committed = g->last = g->applied;
 	g->doubt.has_gap = false;
+	g->repair.unchecked_from = 0;
 	buf_deinit(&g->tail);
 	g->state = GROUP_OPENING;
 	g->trouble[0] = '\0';
@@ -404,6 +409,20 @@ static void accept_loss_read_failed(struct accept_loss *a, enum err e)
 		accept_loss_fail(a, e);
 }
 
+static void accept_loss_take(struct accept_loss *a, struct slice entries)
+{
+	enum err e = accept_loss_copy_entries(a, entries);
+	if (e != OK) {
+		accept_loss_read_failed(a, e);
+	} else if (entries.n == 0 || a->survey) {
+		accept_loss_read_more(a);
+	} else {
+		a->is_busy = true;
+		a->put = (struct log_install_req) { .done = entries_stored };
+		log_install_entries(a->log, entries, &a->put);
+	}
+}
+
 static void accept_loss_read_done(struct log_read_req *r);
 
 static void accept_loss_read_next(struct accept_loss *a)
@@ -442,21 +461,26 @@ static void accept_loss_read_done(struct log_read_req *r)
 		return;
 	}
 	a->from = u64_max(a->from, r->next);
-	e = accept_loss_copy_entries(a, buf_slice(&r->entries));
-	if (e != OK) {
-		accept_loss_read_failed(a, e);
-	} else if (r->entries.n == 0 || a->survey) {
-		accept_loss_read_more(a);
-	} else {
-		a->is_busy = true;
-		a->put = (struct log_install_req) { .done = entries_stored };
-		log_install_entries(a->log, buf_slice(&r->entries), &a->put);
-	}
+	accept_loss_take(a, buf_slice(&r->entries));
+}
+
+static void accept_loss_salvaged(void *arg, const struct salvaged *found)
+{
+	struct accept_loss *a = arg;
+	a->read.is_partial = found->is_partial;
+	if (found->entries.n)
+		accept_loss_take(a, found->entries);
+	else
+		accept_loss_copy_state(a);
 }
 
 static void accept_loss_read_more(struct accept_loss *a)
 {
 	buf_deinit(&a->read.entries);
+	if (a->salvage) {
+		salvage_next(a->salvage);
+		return;
+	}
 	if (a->from > a->last && a->survey) {
 		if (a->last > a->survey_at) a->survey->gap(a->survey_arg);
 		accept_loss_complete(a, OK);
@@ -514,6 +538,7 @@ enum err group_accept_loss(struct group *g, struct group_accept_loss *req)
 	struct accept_loss *a;
 	enum err e = accept_loss_admit(g, &info);
 	if (e == OK) e = accept_loss_new(g, &info, &a);
+	if (e == OK) repair_stop(g);
 	if (e == OK) accept_loss_start(g, a, &info, req);
 	return e;
 }
@@ -528,6 +553,12 @@ enum err group_recover_alone(struct group *g, uint64_t term_seen, struct group_a
 	if (info.state_lost || conf_is_vacant(info.conf) || !g->ops->accepted) return ERR_UNSUPPORTED;
 	enum err e = accept_loss_new(g, &info, &a);
 	if (e != OK) return e;
+	repair_stop(g);
+	if (g->ops->live_next || !g->ops->rebuild) {
+		a->salvage = salvage_new(g, accept_loss_salvaged, a);
+		salvage_await_donors(a->salvage);
+		salvage_select_all(a->salvage);
+	}
 	instance_stop(g);
 	g->state = GROUP_OPENING;
 	a->alone_term = u64_max(term_seen, g->term) + TERM_JUMP;

@@ -9,13 +9,16 @@
 
 #include "group.h"
 
-/* Damaged entries that were checkpointed can only come back with a snapshot from a peer. */
+/* Damaged entries that were applied come back with a repair, or else with a snapshot from the leader. */
 void doubt_refresh(struct group *g)
 {
 	struct log_group_info info;
 	log_group_info(g->log, &info);
 	g->in_doubt = info.in_doubt;
-	g->doubt.awaits_snapshot = g->doubt.has_gap || (info.in_doubt && info.damaged_from != 0);
+	bool is_repairing = repair_is_possible(g, &info) && !g->repair.has_failed;
+	g->doubt.is_damaged = repair_is_needed(g, &info);
+	g->doubt.awaits_snapshot = g->doubt.has_gap || (g->doubt.is_damaged && !is_repairing);
+	if (!g->doubt.is_damaged) g->repair.has_failed = false;
 }
 
 void doubt_open(struct group *g)
@@ -63,16 +66,16 @@ bool group_may_vote(const struct group *g)
 	return !g->in_doubt || group_has_bug(g, FAULT_bug_s7_doubtful_vote);
 }
 
-/* Damage to checkpointed entries may go unnoticed until they are read, often to refill another replica. If it was found
- * by this process, the vote and the end of the log are still in memory, so the replica can elect the one that is
- * intact. */
+/* Damage to checkpointed entries may go unnoticed until they are read, often to refill another replica. The replica has
+ * forgotten no vote and no acknowledgement then, so it can elect one that is intact. */
 bool group_may_grant_vote(const struct group *g)
 {
 	if (group_may_vote(g)) return true;
 	struct log_group_info info;
 	log_group_info(g->log, &info);
-	return !g->set->muted && g->doubt.has_promises && !g->doubt.has_gap && !info.state_lost && info.lost_to != 0 &&
-	       info.lost_to <= info.state_index;
+	if (g->set->muted || g->doubt.has_gap || info.state_lost) return false;
+	return info.is_only_applied_damaged ||
+	       (g->doubt.has_promises && info.lost_to != 0 && info.lost_to <= info.state_index);
 }
 
 /* A quiesced leader sends nothing, and a replica in doubt may not campaign to wake it. It sends a refused pre-vote
@@ -120,8 +123,8 @@ void doubt_ended(struct group *g, uint64_t term, uint64_t leader)
 
 void doubt_step(struct group *g)
 {
-	if (!g->in_doubt || g->doubt.is_ending || g->doubt.awaits_snapshot || raft_state(&g->raft) != RAFT_FOLLOWER)
-		return;
+	if (!g->in_doubt || g->doubt.is_ending || raft_state(&g->raft) != RAFT_FOLLOWER) return;
+	if (g->doubt.awaits_snapshot || g->doubt.is_damaged) return;
 	uint64_t leader = group_leader(g);
 	if (!leader || g->doubt.leader_commit_term != g->raft.current_term || g->doubt.leader_commit == 0) return;
 	if (g->raft.commit_index < g->doubt.leader_commit || g->applied < g->doubt.leader_commit) return;

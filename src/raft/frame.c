@@ -217,19 +217,55 @@ static const char *install_answer_decode(struct reader *r, struct frame *f)
 	return NULL;
 }
 
+static const char *confirm_decode(struct reader *r, struct frame *f)
+{
+	f->confirm.round = decode_u64(r);
+	f->confirm.rows = decode_bytes(r, r->rest.n);
+	if (f->group != 0) return "a round belongs to one group";
+	return f->confirm.rows.n % FRAME_CONFIRM_ROW_BYTES ? cut : NULL;
+}
+
+static const char *fetch_decode(struct reader *r, struct frame *f)
+{
+	struct frame_fetch *q = &f->fetch;
+	q->id = decode_u64(r);
+	q->seq = decode_u64(r);
+	q->from = decode_u64(r);
+	q->to = decode_u64(r);
+	if (!is_number(q->from) || !is_number(q->to)) return "an index is absurd";
+	return (q->seq == 0) == (q->from == 0) ? "it begins at a sequence and an index, or at neither" : NULL;
+}
+
+static const char *fetch_result_decode(struct reader *r, struct frame *f)
+{
+	struct frame_fetch_result *a = &f->fetch_result;
+	a->id = decode_u64(r);
+	a->applied = decode_u64(r);
+	uint64_t what = decode_u64(r);
+	a->entries = decode_bytes(r, r->rest.n);
+	if (what < FRAME_FETCHED_WHOLE || what > FRAME_FETCHED_LATER) return "an unknown answer";
+	a->what = (enum frame_fetched)what;
+	return what > FRAME_FETCHED_PARTIAL && a->entries.n ? "entries in a refusal" : NULL;
+}
+
 static const struct {
 	const char *(*decode)(struct reader *r, struct frame *f);
+	bool has_no_term;
 } kinds[FRAME_KIND_END] = {
-	[FRAME_APPEND] = { append_decode },
-	[FRAME_APPEND_RESULT] = { append_result_decode },
-	[FRAME_VOTE] = { vote_decode },
-	[FRAME_VOTE_RESULT] = { vote_result_decode },
-	[FRAME_TIMEOUT_NOW] = { timeout_now_decode },
-	[FRAME_QUIESCE] = { quiesce_decode },
-	[FRAME_INSTALL_BEGIN] = { install_begin_decode },
-	[FRAME_INSTALL_CHUNK] = { install_chunk_decode },
-	[FRAME_INSTALL_COMMIT] = { install_commit_decode },
-	[FRAME_INSTALL_ANSWER] = { install_answer_decode },
+	[FRAME_APPEND] = { .decode = append_decode },
+	[FRAME_APPEND_RESULT] = { .decode = append_result_decode },
+	[FRAME_VOTE] = { .decode = vote_decode },
+	[FRAME_VOTE_RESULT] = { .decode = vote_result_decode },
+	[FRAME_TIMEOUT_NOW] = { .decode = timeout_now_decode },
+	[FRAME_QUIESCE] = { .decode = quiesce_decode },
+	[FRAME_INSTALL_BEGIN] = { .decode = install_begin_decode },
+	[FRAME_INSTALL_CHUNK] = { .decode = install_chunk_decode },
+	[FRAME_INSTALL_COMMIT] = { .decode = install_commit_decode },
+	[FRAME_INSTALL_ANSWER] = { .decode = install_answer_decode },
+	[FRAME_CONFIRM] = { .decode = confirm_decode, .has_no_term = true },
+	[FRAME_CONFIRM_RESULT] = { .decode = confirm_decode, .has_no_term = true },
+	[FRAME_FETCH] = { .decode = fetch_decode, .has_no_term = true },
+	[FRAME_FETCH_RESULT] = { .decode = fetch_result_decode, .has_no_term = true },
 };
 
 static enum err frame_error(const char **why, const char *text, enum err e)
@@ -261,6 +297,7 @@ enum err frame_decode(struct slice in, struct frame *out, const char **why)
 	if (broken) return frame_error(why, broken, ERR_DENIED);
 	if (r.rest.n != 0) return frame_error(why, "bytes behind the body", ERR_DENIED);
 	if (out->from == 0 || out->to == 0) return frame_error(why, "from or to nobody", ERR_DENIED);
+	if (kinds[kind].has_no_term) return OK;
 	if (out->term == 0 || !is_number(out->term)) return frame_error(why, "the term is absurd", ERR_DENIED);
 	return OK;
 }

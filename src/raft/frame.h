@@ -22,10 +22,15 @@ enum frame_kind {
 	FRAME_INSTALL_CHUNK,
 	FRAME_INSTALL_COMMIT,
 	FRAME_INSTALL_ANSWER,
+	/* The rest needs a binary of FRAME_FORMAT_LEVEL, and has no term of the sender. */
+	FRAME_CONFIRM, /* about many groups: its own group is 0 */
+	FRAME_CONFIRM_RESULT,
+	FRAME_FETCH, /* entries for a damaged replica (S26) */
+	FRAME_FETCH_RESULT,
 	FRAME_KIND_END,
 };
 
-enum { FRAME_HEAD_BYTES = 40, FRAME_VERSION = 1, FRAME_ENTRY_BYTES = 16 };
+enum { FRAME_HEAD_BYTES = 40, FRAME_VERSION = 1, FRAME_ENTRY_BYTES = 16, FRAME_FORMAT_LEVEL = 5 };
 #define FRAME_BYTES_MAX (64 * MIB)
 /* No index or term comes near this; above it, arithmetic on them could wrap. */
 #define FRAME_NUMBER_MAX ((uint64_t)1 << 62)
@@ -81,6 +86,30 @@ struct frame_install_answer {
 	enum frame_answer answer;
 };
 
+enum { FRAME_CONFIRM_ROW_BYTES = 16 };
+struct frame_confirm {
+	uint64_t round;
+	/* { u64 group, u64 term }: the leader's term; in a result that of the replica, or 0 if it cannot tell */
+	struct slice rows;
+};
+struct frame_fetch {
+	uint64_t id;
+	uint64_t seq;      /* begin at the entry with this message; 0: at `from` */
+	uint64_t from, to; /* indexes */
+};
+enum frame_fetched {
+	FRAME_FETCHED_WHOLE = 1,
+	FRAME_FETCHED_PARTIAL, /* one entry, without its damaged records */
+	FRAME_FETCHED_DAMAGE,  /* the first entry cannot be read */
+	FRAME_FETCHED_NOTHING, /* nor is there a later one */
+	FRAME_FETCHED_LATER,   /* ask again */
+};
+struct frame_fetch_result {
+	uint64_t id, applied;
+	enum frame_fetched what;
+	struct slice entries; /* concatenated as in the log; not checked yet */
+};
+
 struct frame {
 	enum frame_kind kind;
 	uint64_t group, from, to, term;
@@ -95,6 +124,9 @@ struct frame {
 		struct frame_install_chunk install_chunk;
 		struct frame_install_commit install_commit;
 		struct frame_install_answer install_answer;
+		struct frame_confirm confirm;
+		struct frame_fetch fetch;
+		struct frame_fetch_result fetch_result;
 	};
 };
 

@@ -184,6 +184,8 @@ static struct group *group_new(struct raft_groups *r, uint64_t id, const struct 
 	list_init(&g->barriers.waiting);
 	list_init(&g->barriers.reading);
 	list_init(&g->barriers.finished);
+	list_init(&g->confirmations.waiting);
+	list_init(&g->repair.salvages);
 	list_init(&g->change.finished);
 	list_push_back(&r->all, &g->link_all);
 	r->group_count++;
@@ -194,6 +196,7 @@ void group_release(struct group *g)
 {
 	struct list *l;
 	followers_reset(g);
+	confirm_release(g);
 	while ((l = list_first(&g->ops_in_progress))) {
 		struct group_op *a = CONTAINER_OF(l, struct group_op, link);
 		list_remove(l);
@@ -299,6 +302,7 @@ void group_stop(struct group *g, enum group_state state, const char *fmt, ...)
 	va_end(ap);
 	diag_line(g->set->diag, DIAG_ERROR, "%s", g->trouble);
 	g->state = state;
+	repair_stop(g);
 	instance_stop(g);
 	lib_set_state(g, LIB_STOPPED);
 	group_dirty(g);
@@ -415,7 +419,7 @@ void group_step_down(struct group *g)
 static bool may_tick(struct group *g)
 {
 	if (raft_state(&g->raft) == RAFT_LEADER) return true;
-	if (!group_may_vote(g)) return false;
+	if (!group_may_vote(g) || log_disk_hang(g->set->log)) return false;
 	if (raft_state(&g->raft) == RAFT_CANDIDATE && set_now_ms(g->set) < g->clock.yield_until_ms)
 		return false; /* G15 */
 	/* G5: a candidate loses appends and configurations that are still being written. */
@@ -500,6 +504,23 @@ void group_quiesced(struct group *g, const struct frame_quiesce *s, uint64_t fro
 	if (s->last_index == g->last && g->applied == g->last) group_quiesce(g);
 }
 
+/* The node hands its leaderships over when its disk hangs. That cannot succeed during a change of members, or before the
+ * first entry of the term is durable. Then the leader falls silent, if a voter has stored everything that it sent. */
+static void hang_step(struct group *g)
+{
+	const struct raft_options *o = &g->set->options;
+	g->clock.hang_ticks = log_disk_hang(g->set->log) ? g->clock.hang_ticks + 1 : 0;
+	if (g->clock.hang_ticks < o->election_ms / o->tick_ms || list_is_empty(&g->writes)) return;
+	LIST_EACH (l, &g->role.followers) {
+		const struct follower *f = CONTAINER_OF(l, struct follower, link);
+		const struct raft_server *s = group_server(g, f->id);
+		if (!s || s->role != RAFT_VOTER || f->match < g->last || f->is_in_doubt) continue;
+		g->clock.hang_ticks = 0;
+		group_step_down(g);
+		return;
+	}
+}
+
 void group_tick(struct group *g)
 {
 	if (!lib_is_running(g)) {
@@ -515,13 +536,15 @@ void group_tick(struct group *g)
 	if (g->snapshot_receive) snapshot_receive_tick(g);
 	if (lib_is_running(g)) inbound_tick(g);
 	if (lib_is_running(g)) doubt_tick(g);
+	if (lib_is_running(g)) repair_tick(g);
+	if (lib_is_running(g) && g->role.lib_is_leader) hang_step(g);
 	if (!lib_is_running(g) || !g->role.lib_is_leader) return;
 	LIST_EACH_SAFE (l, &g->role.followers) {
 		struct follower *f = CONTAINER_OF(l, struct follower, link);
 		backfill_tick(g, f);
 		snapshot_send_tick(g, f);
 	}
-	if (g->change.current) group_dirty(g);
+	if (g->change.current || !list_is_empty(&g->confirmations.waiting)) group_dirty(g);
 	quiesce_step(g, now);
 }
 
@@ -546,6 +569,7 @@ static void lead_announce(struct group *g)
 static void close_step(struct group *g)
 {
 	if (!list_is_empty(&g->writes) || !list_is_empty(&g->ops_in_progress)) return;
+	if (!list_is_empty(&g->confirmations.waiting) || g->confirmations.has_barrier) return;
 	void (*closed)(void *owner) = g->closed;
 	void *owner = g->owner;
 	group_release(g);
@@ -566,6 +590,7 @@ void group_process(struct group *g)
 	if (lib_is_running(g)) progress_step(g);
 	if (lib_is_running(g)) barriers_start(g);
 	propose_finish(g);
+	confirm_step(g);
 	member_finish(g);
 	reopen_step(g);
 	if (g->state == GROUP_CLOSING) close_step(g);
@@ -600,6 +625,7 @@ struct group *group_restore(struct raft_groups *r, struct log_group *lg, const s
 	group_set_conf(g, info.conf, info.conf_index);
 	g->doubt.has_gap = ops->joins_by_snapshot && !r->options.alone && info.conf.n == 0 && info.last_index == 0;
 	g->doubt.has_gap |= conf_is_vacant(info.conf);
+	repair_open(g);
 	doubt_open(g);
 	return g;
 }
@@ -682,6 +708,7 @@ void group_close(struct group *g, bool is_deleted, void (*closed)(void *owner))
 	instance_stop(g);
 	lib_set_state(g, LIB_STOPPED);
 	snapshot_receive_stop(g);
+	repair_stop(g);
 	accept_loss_stop(g);
 	map_del(&g->set->by_id, map_key_u64(&g->id));
 	log_group_detach(g->log);

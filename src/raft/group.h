@@ -11,6 +11,9 @@
  *   accept_loss.c  an operator accepts a loss (S24)        members.c           configurations as bytes
  *   open_late.c    opens a group while the loop runs       progress.c          how far the log is committed
  *   restored.c     the store is an older copy (S22)        vacate.c            replicas that leave their group (S21a)
+ *   confirm.c      confirms the leader's term for reads    fetch.c             reads entries for a damaged replica
+ *   salvage.c      collects messages from all replicas     repair.c            repairs damaged segments (S26)
+ *   inspect.c      names what a recovery would lose
  *
  * Calls go one way at a time. libraft is only called from outside of it, never from one of its callbacks. The owner
  * is only called from group_process, which runs as a task after the event. So the owner may call every function. */
@@ -64,6 +67,8 @@ struct backfill;
 struct snapshot_send;
 struct snapshot_receive;
 struct accept_loss;
+struct repair;
+struct inspection;
 
 /* The leader's view of another member. */
 struct follower {
@@ -81,6 +86,8 @@ struct follower {
 	struct backfill *backfill;           /* owned, NULL: none */
 	struct snapshot_send *snapshot_send; /* owned, NULL: none */
 	uint64_t snapshot_after_ms;          /* no snapshot begins earlier */
+	uint64_t confirmed_round;            /* the last round in which it has confirmed this term */
+	bool is_unasked, has_declined;       /* in the last round: it was out of reach; it could not tell */
 };
 
 struct raft_sent {
@@ -150,6 +157,14 @@ struct group_barriers {
 	bool is_reading;
 };
 
+struct group_confirmations {
+	struct list waiting;          /* of struct group_confirmation, in order */
+	struct list link_unconfirmed; /* in raft_groups.unconfirmed */
+	struct group_barrier barrier; /* replaces a round that gets no majority */
+	bool has_barrier;
+	enum err barrier_result;
+};
+
 /* A change of members or leadership. */
 struct group_member_change {
 	struct group_change *current; /* in progress; NULL: none */
@@ -170,17 +185,31 @@ struct group_clock {
 	uint64_t idle_since_ms;              /* 0: not idle */
 	uint64_t yield_until_ms, yield_term; /* G15: no campaign before; the term in which it last yielded */
 	unsigned silent_ticks;               /* G16: successive ticks without a message of a leader */
+	unsigned hang_ticks;                 /* successive ticks as a leader whose disk hangs */
 };
 
 /* Of a replica in doubt (S7). */
 struct group_doubt {
 	bool is_ending, awaits_snapshot;
+	bool is_damaged;   /* applied entries are, or may be */
 	bool has_promises; /* the doubt began while it ran: it has forgotten no vote and no acknowledgement */
 	bool has_gap;      /* entries are missing in the log: libraft has those before the gap, and must not append */
 	uint64_t frozen_until_ms;                   /* accepts no entries, so that a snapshot can overtake them */
 	uint64_t quiet_until_ms;                    /* sends no acknowledgements */
 	uint64_t leader_commit_term, leader_commit; /* as the leader sent it */
 	uint64_t ask_at_ms;                         /* wakes the other members then, unless a leader sends something */
+};
+
+/* S26 */
+struct group_repair {
+	struct repair *pass; /* owned; NULL: none */
+	/* An earlier process may have found damage in these entries; from 0: none. */
+	uint64_t unchecked_from, unchecked_to;
+	bool has_failed; /* the last pass did not find everything: a snapshot is welcome too */
+	uint64_t retry_at_ms, retry_step_ms;
+	struct inspection *inspection; /* owned; NULL: none */
+	unsigned fetch_count;          /* reads for other replicas */
+	struct list salvages;          /* of struct salvage */
 };
 
 /* Whether the replica has reached the leader since it was opened. */
@@ -207,20 +236,23 @@ struct group {
 	struct group_leadership role;
 	struct group_proposals proposals;
 	struct group_barriers barriers;
+	struct group_confirmations confirmations;
 	struct group_member_change change;
 	struct group_clock clock;
 	struct group_progress progress;
 	bool in_doubt;
 	struct group_doubt doubt;
+	struct group_repair repair;
 
 	/* durable, or being written */
 	uint64_t term, vote, vote_seq, vote_durable;
 	struct list writes;          /* of struct log_write */
 	unsigned appending;          /* appends that libraft waits for */
 	struct list deferred_frames; /* of struct deferred_frame */
-	struct buf tail;             /* entries behind `applied`, for libraft to load */
-	uint64_t last;               /* index of the last entry in the log, durable or not */
-	uint64_t base, base_term;    /* start of libraft's log */
+	unsigned deferred_frame_count;
+	struct buf tail;          /* entries behind `applied`, for libraft to load */
+	uint64_t last;            /* index of the last entry in the log, durable or not */
+	uint64_t base, base_term; /* start of libraft's log */
 
 	/* applying */
 	uint64_t applied, applied_term; /* of the owner's state */
@@ -259,6 +291,8 @@ static inline uint64_t set_now_ms(const struct raft_groups *r) { return io_now_n
 void group_dirty(struct group *g);
 void group_wake(struct group *g);
 bool set_peer_is_down(const struct raft_groups *r, uint64_t peer);
+/* Returns true if the peer is up, and knows the frames of FRAME_FORMAT_LEVEL. */
+bool set_peer_is_in_reach(const struct raft_groups *r, uint64_t peer);
 struct frame_out *group_frame(struct group *g, enum frame_kind kind, uint64_t to);
 /* Sends the frame just built, or defers it until the vote before it is durable. Returns false if it is lost. */
 bool group_send(struct group *g, uint64_t to, enum raft_lane lane);
@@ -380,6 +414,26 @@ void snapshot_receive_tick(struct group *g);
 /* Installs a snapshot without content. libraft is stopped; the group takes `install`. */
 void snapshot_receive_empty(
 	struct group *g, struct log_install *install, uint64_t index, uint64_t term, struct slice conf);
+
+/* ---- confirm.c ---- */
+
+void confirm_round_begin(struct raft_groups *r); /* if a group waits for one */
+void confirm_on_frame(struct raft_groups *r, const struct frame *f);
+void confirm_step(struct group *g); /* completes confirmations */
+void confirm_release(struct group *g);
+
+/* ---- repair.c, inspect.c ---- */
+
+void repair_open(struct group *g);
+bool repair_is_needed(const struct group *g, const struct log_group_info *info);
+bool repair_is_possible(const struct group *g, const struct log_group_info *info);
+void repair_tick(struct group *g);
+void repair_peer_up(struct group *g);
+/* Ends a repair and an inspection, because the log is about to be replaced or closed. */
+void repair_stop(struct group *g);
+bool inspection_is_possible(const struct group *g);
+const struct group_loss *inspection_result(const struct group *g); /* NULL: none, or outdated */
+void inspection_stop(struct group *g);
 
 /* ---- vacate.c ---- */
 

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* All groups of a node: one timer for those that are awake, frames from peers, links that come up and go down. Calls
  * to owners are delivered after the event that caused them. */
-#include "group.h"
+#include "salvage.h"
 
 enum { LOG_EVERY_MS = 10000 };
+enum { DEFERRED_FRAMES_MAX = 1024 }; /* of a group whose vote does not become durable */
 
 /* A peer whose link was lost. A peer without a link so far counts as reachable. */
 struct peer_down {
@@ -63,6 +64,8 @@ void raft_groups_init(struct raft_groups *r, struct io *io, struct log *log, str
 	list_init(&r->all);
 	list_init(&r->awake);
 	list_init(&r->dirty);
+	list_init(&r->unconfirmed);
+	r->confirm_round = 1 + (io_random_u64(io) >> 8); /* an answer to an earlier process confirms nothing */
 	list_init(&r->peers_down);
 	list_init(&r->budgets);
 	r->out = NEW(struct frame_out);
@@ -129,6 +132,7 @@ static void groups_on_task(struct io_task *t)
 	list_init(&now);
 	list_splice_back(&now, &r->dirty);
 	while ((l = list_pop_front(&now))) group_process(CONTAINER_OF(l, struct group, link_dirty));
+	confirm_round_begin(r);
 	if (r->closing && list_is_empty(&r->all) && r->closed) {
 		void (*closed)(void *arg) = r->closed;
 		r->closed = NULL;
@@ -263,6 +267,12 @@ static struct peer_down *peer_down_find(const struct raft_groups *r, uint64_t pe
 
 bool set_peer_is_down(const struct raft_groups *r, uint64_t peer) { return peer_down_find(r, peer) != NULL; }
 
+bool set_peer_is_in_reach(const struct raft_groups *r, uint64_t peer)
+{
+	if (set_peer_is_down(r, peer)) return false;
+	return !r->links.has_level || r->links.has_level(r->links.arg, peer, FRAME_FORMAT_LEVEL);
+}
+
 void raft_peer_up(struct raft_groups *r, uint64_t peer)
 {
 	struct peer_down *p = peer_down_find(r, peer);
@@ -274,7 +284,9 @@ void raft_peer_up(struct raft_groups *r, uint64_t peer)
 		struct group *g = CONTAINER_OF(l, struct group, link_all);
 		struct follower *f = follower_find(g, peer);
 		if (f) f->is_unheard = true;
-		if (group_server(g, peer)) group_wake(g);
+		if (!group_server(g, peer)) continue;
+		group_wake(g);
+		repair_peer_up(g);
 	}
 }
 
@@ -315,6 +327,8 @@ bool group_send(struct group *g, uint64_t to, enum raft_lane lane)
 	const struct frame_out *f = g->set->out;
 	if (g->vote_durable == g->vote_seq && list_is_empty(&g->deferred_frames))
 		return g->set->links.send(g->set->links.arg, to, f->parts, f->count, lane);
+	if (g->deferred_frame_count == DEFERRED_FRAMES_MAX) return false;
+	g->deferred_frame_count++;
 	struct deferred_frame *h = NEW(struct deferred_frame);
 	h->peer = to;
 	h->lane = lane;
@@ -344,6 +358,8 @@ enum err raft_frame_in(struct raft_groups *r, uint64_t from, struct slice bytes)
 	if (e == OK && (f.from == r->options.self || f.to != r->options.self))
 		e = ERR_DENIED, why = "not for this replica";
 	if (e != OK) return frame_refused(r, from, e, why);
+	if (f.kind == FRAME_CONFIRM || f.kind == FRAME_CONFIRM_RESULT) return confirm_on_frame(r, &f), OK;
+	if (f.kind == FRAME_FETCH) return fetch_on_frame(r, &f), OK;
 	struct group *g = raft_group_find(r, f.group);
 	if (!g) return ERR_NOT_FOUND; /* S18: a frame never creates a group */
 	inbound_frame(g, &f);

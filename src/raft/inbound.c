@@ -5,7 +5,7 @@
  * Each message goes through the checks of its kind. They reject messages that no correct peer sends to this replica
  * now, change messages that libraft would handle wrongly (G8-G10), and defer messages that come too early for it (G2,
  * G6). Then inbound_message passes the message to libraft. */
-#include "group.h"
+#include "salvage.h"
 
 /* A peer that was away for a long time may be this far ahead. A higher term is an attack or damage, and would stall
  * the group forever. */
@@ -475,7 +475,7 @@ void inbound_tick(struct group *g)
 
 static void on_timeout_now(struct group *g, struct frame *f)
 {
-	if (!group_may_vote(g)) return;
+	if (!group_may_vote(g) || log_disk_hang(g->set->log)) return;
 	if (g->appending && !group_has_bug(g, FAULT_bug_g5_busy_candidate)) return; /* G5 */
 	if (log_admit(g->set->log, LOG_ADMIT_RESERVED, 4 * KIB) != OK) return;
 	char address[MEMBER_ADDRESS_BYTES];
@@ -513,6 +513,7 @@ static const struct {
 	[FRAME_INSTALL_CHUNK] = { on_install, true, true },
 	[FRAME_INSTALL_COMMIT] = { on_install, true, true },
 	[FRAME_INSTALL_ANSWER] = { on_install_answer, false, true },
+	[FRAME_FETCH_RESULT] = { salvage_on_frame, true, false },
 };
 
 /* Returns true for a late answer to the last heartbeat before the group quiesced: it has no news. */

@@ -365,10 +365,15 @@ void group_status(const struct group *g, struct group_status *out)
 		out->last_term = info.last_term;
 		out->lost_from = info.lost_from;
 		out->lost_to = info.lost_to;
+		out->is_damaged = repair_is_needed(g, &info);
+		out->is_repairing = out->is_damaged && repair_is_possible(g, &info) && !g->repair.has_failed;
+		out->can_inspect = inspection_is_possible(g);
+		out->loss = inspection_result(g);
 	}
 	if (!lib_is_running(g)) return;
 	out->leader = group_leader(g);
 	out->can_grant_votes = group_may_grant_vote(g);
+	out->can_campaign = group_may_vote(g);
 	const struct raft_server *self = group_server(g, g->set->options.self);
 	out->is_sole_voter |= self && self->role == RAFT_VOTER && group_voters(g) == 1;
 	out->member_count = out->is_vacant ? 0 : g->raft.configuration.n;

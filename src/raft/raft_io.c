@@ -26,6 +26,7 @@ static void vote_durable(struct group *g, uint64_t seq)
 	while (g->vote_durable == g->vote_seq && (l = list_pop_front(&g->deferred_frames))) {
 		struct deferred_frame *h = CONTAINER_OF(l, struct deferred_frame, link);
 		struct slice bytes = buf_slice(&h->bytes);
+		g->deferred_frame_count--;
 		(void)g->set->links.send(g->set->links.arg, h->peer, &bytes, 1, h->lane);
 		buf_deinit(&h->bytes);
 		mem_free(h);

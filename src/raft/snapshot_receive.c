@@ -209,6 +209,7 @@ static void load_done(struct io_job *job)
 	}
 	group_log_attach(g);
 	g->doubt.has_gap = conf_is_vacant(buf_slice(&g->conf));
+	g->repair.unchecked_from = 0;
 	doubt_refresh(g);
 	if (from) diag_count(g->set->diag, COUNTER_raft_installs);
 	/* Writes of the old generation may still be in progress. instance_reopen waits for them, and then loads the
@@ -285,6 +286,7 @@ static void snapshot_receive_commit(struct snapshot_receive *i)
 void snapshot_receive_empty(
 	struct group *g, struct log_install *install, uint64_t index, uint64_t term, struct slice conf)
 {
+	repair_stop(g);
 	struct snapshot_receive *i = g->snapshot_receive = NEW(struct snapshot_receive);
 	*i = (struct snapshot_receive) { .log = install,
 		.state = RECEIVE_COMMITTING,
@@ -336,6 +338,7 @@ static void on_begin(struct group *g, const struct frame *f)
 		mem_free(i);
 		return; /* an earlier one is still being freed: the leader tries again */
 	}
+	repair_stop(g);
 	i->from = f->from;
 	i->term = f->term;
 	i->id = b->snapshot_id;

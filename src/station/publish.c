@@ -216,6 +216,18 @@ static enum err answer_violation(struct station *s, struct reply_to to, const st
 	return result;
 }
 
+/* A failed expectation reports the state of the stream, so it is a read. */
+static void answer_unexpected(struct station *s, struct reply_to to, const struct js_error *e)
+{
+	if (to.subject.n == 0 || !group_needs_confirmation(stream_group(s->stream))) {
+		send_error(s, to, e);
+		return;
+	}
+	struct publish *p = publish_make(s, to);
+	p->rejection = mem_dup(e, sizeof *e);
+	stream_sync_confirmed(s->stream, &p->req);
+}
+
 /* Returns true for a roll-up whose subject has wildcards: key-value clients purge several keys with it. */
 static bool is_pattern_rollup(const struct station *s, const struct stream_publish *m)
 {
@@ -302,6 +314,9 @@ bool station_try_accept(struct station *s, const struct msg *m, struct reply_to 
 	} else if (e.id == JS_SCHEMA_VIOLATION) {
 		diag_count(s->stations->diag, COUNTER_publishes_rejected);
 		result = answer_violation(s, to, &e);
+	} else if (e.id == JS_LAST_SEQUENCE_WRONG || e.id == JS_LAST_MSG_ID_WRONG) {
+		diag_count(s->stations->diag, COUNTER_publishes_rejected);
+		answer_unexpected(s, to, &e);
 	} else {
 		diag_count(s->stations->diag, COUNTER_publishes_rejected);
 		send_error(s, to, &e);

@@ -388,6 +388,15 @@ static void read_behind_gap(struct stream *s, struct stream_read *r)
 
 static void read_from_disk(struct read_work *w);
 
+/* Returns true if this replica is damaged, and not the only one. What it cannot read is not lost then, so a reader must
+ * not pass over it, nor report it as missing. */
+static bool is_mended_by_others(const struct stream *s)
+{
+	struct group_status status;
+	group_status(s->group, &status);
+	return status.in_doubt && !group_is_read_only(s->group) && !status.is_sole_voter;
+}
+
 static void chunk_read(struct log_read_req *q)
 {
 	struct read_work *w = CONTAINER_OF(q, struct read_work, log);
@@ -396,6 +405,7 @@ static void chunk_read(struct log_read_req *q)
 		work_free(w);
 		return;
 	}
+	if ((q->result != OK || q->is_partial) && is_mended_by_others(s)) q->result = ERR_IO;
 	enum err e = q->result == OK ? chunks_add(s, &q->entries) : q->result;
 	buf_deinit(&q->entries);
 	bool was_continued = w->continued;
@@ -433,7 +443,7 @@ static void read_from_disk(struct read_work *w)
 	w->attempts = w->attempted_seq == r->next ? w->attempts + 1 : 0;
 	w->attempted_seq = r->next;
 	if (w->attempts > ATTEMPTS_MAX) { /* the entries on disk never have the message that the index names */
-		stream_read_finish(r, ERR_CORRUPT);
+		stream_read_finish(r, is_mended_by_others(s) ? ERR_IO : ERR_CORRUPT);
 		return;
 	}
 	bool is_scan = r->max_msgs > 1;

@@ -423,6 +423,7 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	list_init(&s->subject_scans);
 	list_init(&s->subject_limit.queue);
 	list_init(&s->syncs);
+	list_init(&s->unconfirmed);
 	s->free_timer.fire = free_fire;
 	stream_deferred_init(s);
 	limits_init(s);
@@ -482,6 +483,7 @@ void stream_free(struct stream *s)
 	if (!s) return;
 	stream_inflight_reset(s);
 	subject_limit_reset(s);
+	syncs_deinit(s);
 	rebuild_free(s);
 	io_timer_stop(s->options.io, &s->inflight.deferred_timer);
 	io_timer_stop(s->options.io, &s->free_timer);

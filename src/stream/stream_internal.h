@@ -159,6 +159,8 @@ struct stream {
 	struct stream_rebuild rebuild;
 	struct list syncs;       /* of stream_req: they wait until the limits hold */
 	unsigned awaited_sweeps; /* interest sweeps over few messages: stream_sync waits for them */
+	struct list unconfirmed; /* of struct unconfirmed_sync (owned) */
+	size_t unconfirmed_count;
 
 	struct {
 		struct recent_entry *entries; /* owned ring, grows up to RECENT_MAX */
@@ -274,6 +276,7 @@ void duplicates_release_idle(struct stream *s);
 
 /* sync.c */
 void syncs_run(struct stream *s); /* completes waiting requests of stream_sync */
+void syncs_deinit(struct stream *s);
 /* Completes the request when everything in flight is applied. */
 void stream_sync_inflight(struct stream *s, struct stream_req *req);
 

@@ -48,3 +48,60 @@ void stream_sync(struct stream *s, struct stream_req *req)
 	list_push_back(&s->syncs, &req->link);
 	if (is_over && s->applied) s->applied(s->applied_arg);
 }
+
+/* ---- linearizable reads ---- */
+
+enum { UNCONFIRMED_MAX = 64 * 1024 }; /* of a leader that is cut off, and has not noticed yet */
+
+struct unconfirmed_sync {
+	struct list link; /* in stream.unconfirmed */
+	struct group_confirmation confirmation;
+	struct stream *stream;
+	struct stream_req *req; /* borrowed */
+};
+
+static void unconfirmed_free(struct unconfirmed_sync *u)
+{
+	group_confirmation_cancel(&u->confirmation);
+	list_remove(&u->link);
+	u->stream->unconfirmed_count--;
+	mem_free(u);
+}
+
+static void sync_confirmed(struct group_confirmation *c)
+{
+	struct unconfirmed_sync *u = CONTAINER_OF(c, struct unconfirmed_sync, confirmation);
+	struct stream *s = u->stream;
+	struct stream_req *req = u->req;
+	enum err e = s->leading ? c->result : ERR_NOT_LEADER;
+	unconfirmed_free(u);
+	if (e != OK) {
+		req->result = e;
+		req->done(req);
+		return;
+	}
+	stream_sync(s, req);
+	if (s->open && s->applied) s->applied(s->applied_arg); /* the end of the turn proposes it */
+}
+
+void stream_sync_confirmed(struct stream *s, struct stream_req *req)
+{
+	if (!s->leading || !group_needs_confirmation(s->group)) {
+		stream_sync(s, req);
+		return;
+	}
+	if (s->unconfirmed_count == UNCONFIRMED_MAX) {
+		sweep_complete_later(s, req, ERR_FULL);
+		return;
+	}
+	struct unconfirmed_sync *u = NEW(struct unconfirmed_sync);
+	*u = (struct unconfirmed_sync) { .confirmation.done = sync_confirmed, .stream = s, .req = req };
+	list_push_back(&s->unconfirmed, &u->link);
+	s->unconfirmed_count++;
+	group_confirm(s->group, &u->confirmation);
+}
+
+void syncs_deinit(struct stream *s)
+{
+	LIST_EACH_SAFE (node, &s->unconfirmed) unconfirmed_free(CONTAINER_OF(node, struct unconfirmed_sync, link));
+}

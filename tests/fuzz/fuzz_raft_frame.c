@@ -61,7 +61,9 @@ static void frame_take(struct slice in)
 		ASSERT(why && why[0]);
 		return;
 	}
-	ASSERT(f.term > 0 && f.term < FRAME_NUMBER_MAX && f.from && f.to);
+	ASSERT((f.term > 0) == (f.kind < FRAME_CONFIRM) && f.term < FRAME_NUMBER_MAX && f.from && f.to);
+	if (f.kind == FRAME_CONFIRM) ASSERT(f.confirm.rows.n % FRAME_CONFIRM_ROW_BYTES == 0);
+	if (f.kind == FRAME_FETCH) ASSERT((f.fetch.seq == 0) != (f.fetch.from == 0));
 	if (f.kind == FRAME_APPEND) append_check(&f, in);
 	if (f.kind == FRAME_INSTALL_BEGIN) ASSERT(f.install_begin.index > 0 && f.install_begin.index_term <= f.term);
 }

@@ -489,3 +489,24 @@ void log_read(struct log_group *g, struct log_read_req *r)
 	list_push_back(&g->l->reads, &o->link);
 	if (!io_timer_is_armed(&g->l->read_timer)) io_timer_start(g->l->io, &g->l->read_timer, mem_log_delay(g->l));
 }
+
+/* The owners of these tests have no messages with sequences, so nothing is repaired. */
+void log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req *r)
+{
+	(void)g, (void)seq, (void)r;
+	UNREACHABLE();
+}
+struct log_span log_repair_span(const struct log_group *g, uint64_t index)
+{
+	(void)g, (void)index;
+	UNREACHABLE();
+}
+bool log_repair_can_begin(const struct log_group *g) { return (void)g, false; }
+void log_repair_begin(struct log_group *g, const struct log_span *span, struct buf *entries)
+{
+	(void)g, (void)span, (void)entries;
+	UNREACHABLE();
+}
+enum err log_repair_result(const struct log_group *g) { return (void)g, ERR_AGAIN; }
+void log_repaired(struct log_group *g) { (void)g; }
+const char *log_disk_hang(const struct log *l) { return (void)l, NULL; }

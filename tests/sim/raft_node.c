@@ -239,7 +239,8 @@ static enum err node_start(void *arg, struct sim_node *sn, struct io *io, void *
 		o.self = m->raft_id = log_identity(n->log)->raft_id;
 		/* A quarter of a slot, but no more than a slow link carries in a moment. */
 		o.node_bytes_max = o.group_bytes_max = m->slot_bytes ? (size_t)(m->slot_bytes / 4) : 64 * KIB;
-		raft_groups_init(&n->groups, io, n->log, &n->diag, &o, &(struct raft_links) { node_send, n });
+		raft_groups_init(
+			&n->groups, io, n->log, &n->diag, &o, &(struct raft_links) { .send = node_send, .arg = n });
 		e = groups_open(n);
 	} else if (e != ERR_CRASHED) {
 		(void)printf("node %u does not open: %s (%s)\n", m->index + 1, why, err_name(e));

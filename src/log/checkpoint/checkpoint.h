@@ -123,8 +123,16 @@ struct rewrite_plan {
 	struct seq_set erase; /* owned */
 	uint32_t erase_count; /* rows that contain such records */
 	struct buf entry;     /* owned: used only by the worker */
+	/* S26: the plan replaces `span` by `repaired`, and reads no segment. `from` is set when a checkpoint takes it */
+	bool repairs;
+	struct log_span span;
+	struct buf repaired; /* owned */
 };
 void rewrite_plan_free(struct rewrite_plan *p);
+/* Returns a plan for `count` segments from position `at`, owned by the caller. */
+struct rewrite_plan *rewrite_plan_new(struct log *l, struct log_group *g, uint32_t at, uint32_t count);
+/* repair.c: sets p->from to the segments in p->span. Returns false if one of them reaches beyond it. */
+bool repair_find_segments(struct rewrite_plan *p, const struct segment_list *list);
 /* Returns the plan for this group, now owned by the caller. Returns NULL if no plan is complete or its segments are
  * no longer in the list. */
 struct rewrite_plan *rewrite_take(struct log *l, const struct log_group *g, const struct segment_list *list);

@@ -24,6 +24,7 @@ void rewrite_plan_free(struct rewrite_plan *p)
 	mem_free(p->live.p);
 	segment_list_deinit(&p->from);
 	buf_deinit(&p->entry);
+	buf_deinit(&p->repaired);
 	mem_free(p);
 }
 
@@ -84,7 +85,7 @@ static void plan_done(struct io_job *job)
 	log_job_done(l);
 }
 
-static struct rewrite_plan *plan_new(struct log *l, struct log_group *g, uint32_t at, uint32_t count)
+struct rewrite_plan *rewrite_plan_new(struct log *l, struct log_group *g, uint32_t at, uint32_t count)
 {
 	struct rewrite_plan *p = NEW(struct rewrite_plan);
 	p->job = (struct io_job) { .run = plan_run, .done = plan_done };
@@ -108,7 +109,7 @@ static void plan_begin(struct log *l, struct rewrite_plan *p)
 bool rewrite_erase(struct log *l, struct log_group *g, uint32_t at)
 {
 	if (l->checkpoints.rewrite || l->is_closing || l->is_dead) return false;
-	struct rewrite_plan *p = plan_new(l, g, at, 1);
+	struct rewrite_plan *p = rewrite_plan_new(l, g, at, 1);
 	p->erases = true;
 	seq_set_add_erasable(&p->erase, g, p->seq_before, g->segments.rows[at].seq_last);
 	plan_begin(l, p);
@@ -117,7 +118,7 @@ bool rewrite_erase(struct log *l, struct log_group *g, uint32_t at)
 
 void rewrite_begin(struct log *l, struct log_group *g, uint32_t at, uint32_t count)
 {
-	plan_begin(l, plan_new(l, g, at, count));
+	plan_begin(l, rewrite_plan_new(l, g, at, count));
 }
 
 /* Records which messages of a batch are alive, unless all are. Returns the cost for the budget of the slice. */
@@ -191,14 +192,20 @@ bool rewrite_is_ready(const struct log *l, const struct log_group *g)
 	return p && p->is_ready && p->g && (!g || p->g == g);
 }
 
+/* Returns the position of the plan's segments in the list. */
+static uint32_t plan_position(const struct rewrite_plan *p, const struct segment_list *list)
+{
+	return segment_list_find(list, p->repairs ? p->span.first : p->from.rows[0].first_index);
+}
+
 struct rewrite_plan *rewrite_take(struct log *l, const struct log_group *g, const struct segment_list *list)
 {
 	struct rewrite_plan *p = l->checkpoints.rewrite;
 	if (!rewrite_is_ready(l, g)) return NULL;
 	l->checkpoints.rewrite = NULL;
 	/* A segment may have been dropped since, or replaced with its generation. The last one may have grown. */
-	bool is_there = p->place.generation == g->generation;
-	uint32_t at = segment_list_find(list, p->from.rows[0].first_index);
+	bool is_there = p->place.generation == g->generation && (!p->repairs || repair_find_segments(p, list));
+	uint32_t at = plan_position(p, list);
 	for (uint32_t i = 0; is_there && i < p->from.count; i++) {
 		const struct segment_info *was = &p->from.rows[i],
 					  *now = at + i < list->count ? &list->rows[at + i] : NULL;
@@ -212,6 +219,7 @@ struct rewrite_plan *rewrite_take(struct log *l, const struct log_group *g, cons
 
 uint64_t rewrite_hole_to(const struct rewrite_plan *p)
 {
+	if (p->repairs) return p->span.last + 1;
 	for (uint32_t i = p->count; i-- > 0;)
 		if (p->rows[i].is_dead || p->rows[i].is_thinned || p->rows[i].is_erased) return p->rows[i].index + 1;
 	return 0;
@@ -229,6 +237,7 @@ void rewrite_deinit(struct log *l) { plan_drop(l); }
 
 void rewrite_outcome(struct log *l, const struct rewrite_plan *p)
 {
+	if (p->repairs) p->g->is_repair_stored = p->result == OK;
 	if (!p->erases) return;
 	l->erase.is_passed = p->result == OK;
 	l->erase.is_failed = p->result != OK;
@@ -251,20 +260,29 @@ static bool plan_keep(void *arg, struct entry_head *h, struct slice *entry)
 	return true;
 }
 
+/* Replaces the plan's segments in the list by the one that was written, if there is one. */
+static void plan_replace(const struct rewrite_plan *p, struct segment_list *list)
+{
+	struct segment_list next = { 0 };
+	uint32_t at = plan_position(p, list), end = at + p->from.count;
+	ASSERT(end <= list->count && (at == end || list->rows[at].rewrite == p->from.rows[0].rewrite));
+	for (uint32_t i = 0; i < at; i++) segment_list_push(&next, &list->rows[i]);
+	if (p->written.entry_count) segment_list_push(&next, &p->written);
+	for (uint32_t i = end; i < list->count; i++) segment_list_push(&next, &list->rows[i]);
+	segment_list_deinit(list);
+	*list = next;
+}
+
 enum err rewrite_apply(struct io *io, struct rewrite_plan *p, struct segment_list *list)
 {
+	const struct segment_list *old = &p->from;
 	p->at = 0;
-	p->result = segment_rewrite(io, &p->place, p->from.rows, p->from.count, plan_keep, p, &p->written, &p->bad);
+	if (p->repairs)
+		p->result = segment_replace(io, &p->place, old->rows, old->count, buf_slice(&p->repaired), &p->written);
+	else
+		p->result = segment_rewrite(io, &p->place, old->rows, old->count, plan_keep, p, &p->written, &p->bad);
 	if (p->result == ERR_CORRUPT)
 		return OK; /* the old segments stay, and checkpoint_group_done reports the damage */
-	if (p->result != OK) return p->result;
-	uint32_t at = segment_list_find(list, p->from.rows[0].first_index), count = p->from.count;
-	ASSERT(at + count <= list->count && list->rows[at].rewrite == p->from.rows[0].rewrite);
-	if (p->written.entry_count) {
-		list->rows[at++] = p->written;
-		count--;
-	}
-	memmove(list->rows + at, list->rows + at + count, (list->count - at - count) * sizeof *list->rows);
-	list->count -= count;
-	return OK;
+	if (p->result == OK) plan_replace(p, list);
+	return p->result;
 }

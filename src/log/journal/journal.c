@@ -71,7 +71,8 @@ static void table_row_of(const struct log_group *g, struct table_row *row)
 		.checkpointed_index = g->checkpointed_index,
 		.conf_index = g->applied_conf_index,
 		.seq_last = g->doubt ? u64_max(g->seq_bound, g->last_seq) : g->last_seq,
-		.flags = (g->doubt ? TABLE_IN_DOUBT : 0u) | (g->doubt && g->is_end_lost ? TABLE_ENDLESS : 0u),
+		.flags = (g->doubt ? TABLE_IN_DOUBT : 0u) | (g->doubt && g->is_end_lost ? TABLE_ENDLESS : 0u) |
+			 (log_group_records_applied_only(g) ? TABLE_APPLIED_ONLY : 0u),
 		.doubt_from = g->doubt_from,
 	};
 }

@@ -51,6 +51,7 @@ static void recover_lost_segment(void *arg, const struct segment_info *info, con
 	g->damaged.from = g->damaged.from ? u64_min(g->damaged.from, info->first_index) : info->first_index;
 	g->damaged.to = u64_max(g->damaged.to, info->last_index);
 	g->contiguous_from = u64_max(g->contiguous_from, info->last_index + 1);
+	g->is_only_applied_damaged |= !g->doubt;
 	if (!g->doubt) g->doubt_from = info->first_index;
 	g->doubt |= DOUBT_ENTRIES;
 	if (g->doubt_reason) return;

@@ -20,7 +20,7 @@
 
 /* ---- doubt ---- */
 
-static void replay_note_doubt(struct log_group *g, unsigned why, const char *what)
+static void replay_add_doubt(struct log_group *g, unsigned why, const char *what)
 {
 	if (!g->doubt_reason) g->doubt_reason = mem_strdup(what);
 	if (!g->doubt || g->doubt_from > g->last_index + 1) g->doubt_from = g->last_index + 1;
@@ -34,6 +34,13 @@ static void replay_note_doubt(struct log_group *g, unsigned why, const char *wha
 	g->replay.maybe_replaced.from =
 		g->replay.maybe_replaced.to ? u64_min(g->replay.maybe_replaced.from, from) : from;
 	g->replay.maybe_replaced.to = u64_max(g->replay.maybe_replaced.to, g->last_index);
+}
+
+/* Notes a doubt that no record or table contains. */
+static void replay_note_doubt(struct log_group *g, unsigned why, const char *what)
+{
+	g->replay.has_unrecorded_cause = true;
+	replay_add_doubt(g, why, what);
 }
 
 static void replay_clear_doubt(struct log_group *g, unsigned what)
@@ -395,6 +402,7 @@ static void apply_install(const struct applied *a)
 	g->last_seq = g->checkpointed_seq;
 	g->replay.mismatch = g->replay.mismatch_next = 0;
 	g->replay.recorded_doubt_from = 0;
+	g->replay.is_recorded_applied_only = false;
 	if (a->proves) replay_clear_doubt(g, DOUBT_ENTRIES);
 }
 
@@ -413,6 +421,7 @@ static void apply_doubt_end(const struct applied *a)
 	}
 	struct log_group *g = applied_group(a);
 	take_vote(g, a->h->term, a->h->index);
+	g->replay.is_recorded_applied_only = false;
 	if (!a->proves) return;
 	/* The record contains the last entry of the log at the end of the doubt. Entries that the damage took after
 	 * it are no longer missing. */
@@ -459,7 +468,8 @@ static void apply_doubt(const struct applied *a)
 	bool has_new_doubt = g->replay.has_new_doubt;
 	g->commit_index = u64_min(g->commit_index, a->h->commit);
 	(void)snprintf(what, sizeof what, "%.*s", SLICE_FMT(slice_first(a->body, sizeof what - 1)));
-	replay_note_doubt(g, DOUBT_RECORDED | ((unsigned)a->h->term & (DOUBT_VOTE | DOUBT_ENTRIES)), what);
+	replay_add_doubt(g, DOUBT_RECORDED | ((unsigned)a->h->term & (DOUBT_VOTE | DOUBT_ENTRIES)), what);
+	g->replay.is_recorded_applied_only = (a->h->term & DOUBT_APPLIED_ONLY) != 0;
 	g->replay.maybe_replaced = maybe_replaced;
 	g->replay.has_new_doubt = has_new_doubt;
 	keep_recorded_missing(g, a->h->commit);
@@ -542,13 +552,14 @@ static void apply_row(const struct applied *a, const struct table_row *row)
 	if (a->proves) replay_clear_doubt(g, DOUBT_VOTE | (has_ended ? DOUBT_RECORDED : 0));
 	if (row->flags & TABLE_IN_DOUBT && !(g->doubt & DOUBT_RECORDED)) {
 		bool has_new_doubt = g->replay.has_new_doubt;
-		replay_note_doubt(g, DOUBT_RECORDED | DOUBT_VOTE | DOUBT_ENTRIES, "it was damaged before");
+		replay_add_doubt(g, DOUBT_RECORDED | DOUBT_VOTE | DOUBT_ENTRIES, "it was damaged before");
 		g->replay.has_new_doubt = has_new_doubt;
 		g->doubt_from = row->doubt_from;
 		note_recorded_doubt(g, row->doubt_from);
 		g->recorded_doubt_to = 0;
 		g->is_end_lost |= (row->flags & TABLE_ENDLESS) != 0;
 	}
+	g->replay.is_recorded_applied_only = (row->flags & TABLE_APPLIED_ONLY) != 0;
 	if (a->proves && has_ended) g->replay.recorded_doubt_from = 0;
 	g->seq_bound = u64_max(g->seq_bound, row->seq_last);
 	if (a->proves) g->replay.is_last_seq_unknown = false;
@@ -729,6 +740,7 @@ static void finish_group(struct log_group *g)
 		replay_note_doubt(g, DOUBT_ENTRIES, "entries that were committed are missing");
 	finish_recorded_doubt(g);
 	if (g->replay.has_new_doubt) g->recorded_doubt_to = 0;
+	g->is_only_applied_damaged = g->replay.is_recorded_applied_only && !g->replay.has_unrecorded_cause;
 	finish_bound(g, is_last_seq_unknown);
 	g->commit_index = u64_max(u64_min(g->commit_index, commit_sure), g->state_index);
 	g->commit_index = u64_min(g->commit_index, g->last_index);

@@ -147,6 +147,10 @@ typedef bool segment_keep_fn(void *arg, struct entry_head *h, struct slice *entr
 must_check enum err segment_rewrite(struct io *io, const struct segment_place *p, const struct segment_info *s,
 	uint32_t count, segment_keep_fn *keep, void *arg, struct segment_info *out, struct segment_range *bad);
 
+/* Does the same with other content, and reads nothing: `entries` are concatenated and in order. `count` may be 0. */
+must_check enum err segment_replace(struct io *io, const struct segment_place *p, const struct segment_info *s,
+	uint32_t count, struct slice entries, struct segment_info *out);
+
 /* Scans the segment, writes a new .idx, syncs it and replaces the old one atomically. ERR_CORRUPT: *bad has the
  * damaged range, and the old .idx stays. */
 must_check enum err segment_index_rebuild(

@@ -432,28 +432,58 @@ static enum err rewrite_one(struct io *io, const struct segment_place *p, const 
 	return e;
 }
 
+/* Returns the number in the name of the segment that replaces these. */
+static uint32_t rewrite_number(const struct segment_info *s, uint32_t count)
+{
+	uint32_t number = 1;
+	for (uint32_t i = 0; i < count; i++) number = (uint32_t)u64_max(number, s[i].rewrite + 1);
+	return number;
+}
+
+/* Seals the new segment and frees the writer. `e` is the result so far. */
+static enum err rewrite_end(struct segment_writer *w, enum err e, struct segment_info *out, struct segment_range *bad)
+{
+	*out = (struct segment_info) { 0 };
+	if (e == OK) e = segment_writer_sync(w);
+	if (e == OK) e = segment_writer_seal(w);
+	if (e == OK && w->bad.from) {
+		*bad = w->bad;
+		e = ERR_CORRUPT;
+	}
+	if (w->list.count && e == OK) *out = w->list.rows[0];
+	if (w->list.count && e == ERR_CORRUPT) {
+		enum err gone = segment_unlink(w->io, &w->place, &w->list.rows[0]);
+		if (gone != OK) e = gone;
+	}
+	segment_writer_deinit(w);
+	return e;
+}
+
 enum err segment_rewrite(struct io *io, const struct segment_place *p, const struct segment_info *s, uint32_t count,
 	segment_keep_fn *keep, void *arg, struct segment_info *out, struct segment_range *bad)
 {
 	struct segment_writer w;
-	struct rewrite r = { .w = &w, .keep = keep, .arg = arg, .result = OK };
+	struct rewrite r = { .w = &w, .number = rewrite_number(s, count), .keep = keep, .arg = arg, .result = OK };
 	enum err e = OK;
-	*out = (struct segment_info) { 0 };
 	*bad = (struct segment_range) { 0 };
-	for (uint32_t i = 0; i < count; i++) r.number = (uint32_t)u64_max(r.number, s[i].rewrite + 1);
 	segment_writer_init(&w, io, p, UINT64_MAX, &(struct segment_list) { 0 });
 	for (uint32_t i = 0; e == OK && i < count; i++) e = rewrite_one(io, p, &s[i], &r, bad);
-	if (e == OK) e = segment_writer_sync(&w);
-	if (e == OK) e = segment_writer_seal(&w);
-	if (e == OK && w.bad.from) {
-		*bad = w.bad;
-		e = ERR_CORRUPT;
+	return rewrite_end(&w, e, out, bad);
+}
+
+enum err segment_replace(struct io *io, const struct segment_place *p, const struct segment_info *s, uint32_t count,
+	struct slice entries, struct segment_info *out)
+{
+	struct segment_writer w;
+	struct segment_range bad;
+	enum err e = segment_dir_make(io, p); /* damage may have taken it too */
+	segment_writer_init(&w, io, p, UINT64_MAX, &(struct segment_list) { 0 });
+	while (e == OK && entries.n) {
+		struct entry_head h;
+		struct slice body, entry = entries;
+		e = entry_next(&entries, &h, &body) == OK ? OK : ERR_CORRUPT;
+		if (e == OK && w.list.count == 0) e = writer_create(&w, h.index, rewrite_number(s, count));
+		if (e == OK) e = writer_take(&w, &h, slice_first(entry, entry_bytes(h.body_bytes)));
 	}
-	if (w.list.count && e == OK) *out = w.list.rows[0];
-	if (w.list.count && e == ERR_CORRUPT) {
-		enum err gone = segment_unlink(io, p, &w.list.rows[0]);
-		if (gone != OK) e = gone;
-	}
-	segment_writer_deinit(&w);
-	return e;
+	return rewrite_end(&w, e, out, &bad);
 }

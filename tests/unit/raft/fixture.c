@@ -63,7 +63,7 @@ static void replica_boot(struct replica *r)
 	struct fixture *f = r->f;
 	char why[100];
 	struct log_options lo = { .fatal_arg = &r->disk };
-	struct raft_links links = { links_send, r };
+	struct raft_links links = { .send = links_send, .arg = r };
 	struct raft_options o = f->options;
 	sim_node_boot(r->n, NULL, NULL);
 	r->io = sim_node_io(r->n);

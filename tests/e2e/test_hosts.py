@@ -53,13 +53,17 @@ def test_the_example_with_mutual_tls_serves_each_user_within_its_permissions(net
     def client(*words):
         return subprocess.run([*network.with_names(network.router, hosts), *words], cwd=made, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
-    def status(name):
-        return client(binary, "-s", f"tls://{name}:4222", "--tlscacert", "admin/ca.pem", "--tlscert", "admin/cert.pem", "--tlskey", "admin/key.pem",
-                      "cluster", "status")
+    def command(user, *words, node="node1"):
+        return client(binary, "-s", f"tls://{node}:4222", "--tlscacert", f"{user}/ca.pem", "--tlscert", f"{user}/cert.pem", "--tlskey", f"{user}/key.pem",
+                      "--timeout", "30s", *words)
 
     for name in names:
-        until(lambda: status(name).returncode == 0, f"the cluster at {name}", seconds=60, pause=0.2)
+        until(lambda: command("admin", "cluster", "status", node=name).returncode == 0, f"the cluster at {name}", seconds=60, pause=0.2)
     assert client(SECURED).stdout == "10 messages, 3 replicas, 10 acknowledged\n"
+    assert '"seq":11' in command("shop", "--inbox-prefix", "_INBOX_shop", "request", "orders.new", "by hand").stdout
+    assert command("billing", "--inbox-prefix", "_INBOX_billing", "consume", "ORDERS", "--group", "billing").stdout == "by hand\n"
+    assert command("operator", "cluster", "recover").returncode == 0
+    assert "system account" in command("admin", "cluster", "recover", "--accept-loss").stdout
 
     user = ssl.create_default_context(cafile=made / "shop/ca.pem")
     user.load_cert_chain(made / "shop/cert.pem", made / "shop/key.pem")

@@ -5,7 +5,7 @@
 
 #include "thebes/js_json.h"
 
-/* Many times the duration of an election. A stream that has no leader by then has lost the data of a majority. */
+/* Long enough for a few elections. A stream that has no leader by then has lost the data of a majority. */
 #define ELECTION_WAIT_NS SECONDS(10)
 
 static bool status_has_voter(const struct group_status *s, uint64_t id)

@@ -6,7 +6,7 @@ import urllib.request
 
 import pytest
 
-from harness import eventually, until
+from harness import until
 from replicas import Nodes, all_current, publish, stream_info, trouble, wipe
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -40,7 +40,7 @@ async def test_only_replicas_that_can_catch_up_delay_readiness(make_server, conn
     nodes.ready()
 
     nodes[0].kill()
-    await asyncio.gather(*(publish(js, "s", f"{number}", timeout=5) for number in range(200)))
+    await asyncio.gather(*(publish(js, "s", f"{number}") for number in range(200)))
     until(lambda: any(f"stream {pair} has no leader" in (trouble(node) or "") for node in nodes.others(nodes[0])), "a stream without a leader", pause=0.05)
     until(lambda: is_ok(nodes[1]) and is_ok(nodes[2]), "readiness of the two others", pause=0.05)
 
@@ -48,7 +48,7 @@ async def test_only_replicas_that_can_catch_up_delay_readiness(make_server, conn
     until(lambda: is_ok(nodes[0]), "readiness after a restart", seconds=60)
     assert is_ok(nodes[0], "account=$G&stream=S")
 
-    await eventually(lambda: js.delete_stream(pair), bool, "the deletion")
+    await js.delete_stream(pair)
     nodes[0].kill()
     wipe(nodes[0])
     nodes[0].start()

@@ -12,7 +12,7 @@ import pytest
 
 from cli_run import bad, good, lines, spawn, thebes
 from cli_run import run as run  # fixture
-from harness import free_port
+from harness import free_port, until
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
@@ -106,3 +106,11 @@ def test_a_missing_partition_does_not_hide_the_others(run, missing):
     good(run("station", "rm", "p", "-y"))
     assert good(run("station", "ls", "--json")) == ""
     bad(run("consume", "p"), 1, "there is no station p")
+
+
+def test_the_routes_of_a_server_add_up(make_server):
+    ports = [free_port(), free_port()]
+    others = [make_server("--cluster", f"nats://127.0.0.1:{port}", "--cluster_name", "c") for port in ports]
+    make_server("--cluster", f"nats://127.0.0.1:{free_port()}", "--cluster_name", "c", *(f"--routes=nats://127.0.0.1:{port}" for port in ports))
+    for other in others:
+        until(lambda: len(other.info().get("connect_urls", [])) > 1, "a route")

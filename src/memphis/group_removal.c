@@ -100,7 +100,7 @@ static void removal_ask(struct sdk_request *r)
 {
 	struct buf subject = { 0 };
 	if (!nodes_are_connected(r->tenant->memphis)) {
-		removal_give_up(r, "a node is not connected");
+		if (removal_presence(r) != SDK_PRESENT) removal_give_up(r, "a node is not connected");
 		return;
 	}
 	sdk_group_subject_print(&subject, r);

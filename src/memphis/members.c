@@ -257,7 +257,8 @@ enum sdk_departure sdk_member_leave(struct sdk_request *r, const char *name)
 	if (a && a->present + a->unnamed == 0) {
 		member_subs_drop(v.client, buf_slice(&a->subject));
 		buf_append_slice(&r->connection, buf_slice(&v.connection));
-		if (!router_has_topic(&v.tenant->account->router, buf_slice(&a->subject)))
+		/* Subscriptions of other nodes prove nothing yet: their members may be leaving at the same time. */
+		if (sdk_presence(v.tenant, buf_slice(&a->subject), buf_slice(&v.connection)) != SDK_PRESENT)
 			departure = SDK_MEMBER_MAY_BE_LAST;
 	}
 	visit_end(&v);

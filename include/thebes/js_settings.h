@@ -4,7 +4,8 @@
  * Applications declare their streams at each start, and know nothing of what an operator has switched on. A request
  * removes a setting only on purpose:
  *
- *   - it gives the key an empty value; or
+ *   - it gives an empty value to a key that has no value for "off"; or
+ *   - it is about a consumer, and has an empty object as metadata; or
  *   - it was made from a configuration that had the key. Replies list their settings in the marker, and programs that
  *     change a configuration send the marker back, or the whole configuration as JS_EXPECTED_CONFIG. */
 #ifndef THEBES_JS_SETTINGS_H
@@ -20,7 +21,7 @@ struct stream_config;
 /* Returns the metadata with the marker, owned by the caller; NULL if it has no setting. Accepts NULL. */
 char *js_settings_mark(const char *metadata);
 /* Completes the parsed `*metadata` (owned, may be NULL) of the JSON `request` with the settings of `current` (may be
- * NULL), and removes empty settings. The configuration is the request's member `member`, or with NULL the request. */
+ * NULL), and removes empty settings. `member` of the request is a consumer's configuration; NULL: it is a stream's. */
 void js_settings_keep(char **metadata, const char *current, struct slice request, const char *member);
 /* Appends the settings of `before` that `after` removes or changes, for the log. Both may be NULL. */
 void js_settings_changes_print(struct buf *b, const char *before, const char *after);

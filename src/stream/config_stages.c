@@ -86,7 +86,8 @@ static bool stage_key_read(struct stream_stages *stages, const char *key, struct
 	for (size_t i = 0; i < COUNT_OF(stage_keys); i++) {
 		const struct stage_key *row = &stage_keys[i];
 		if (strcmp(key, row->key) != 0) continue;
-		return value.n == 0 /* removes the setting */ || stage_key_parse(row, value, stages) ||
+		bool is_switched_off = row->type == STAGE_KEY_TEXT && value.n == 0;
+		return is_switched_off || stage_key_parse(row, value, stages) ||
 		       js_error_set(e, JS_STREAM_CONFIG, "metadata %s must be %s", key, row->expected);
 	}
 	return js_error_set(e, JS_STREAM_CONFIG,

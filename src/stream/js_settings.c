@@ -65,8 +65,10 @@ void js_settings_keep(char **metadata, const char *current, struct slice request
 	if (!*metadata && !current) return;
 	json_t *root = js_json_load(request, &(struct js_error) { 0 });
 	const json_t *config = member ? js_json_get(root, member) : root;
-	const json_t *marker = json_object_get(js_json_get(config, "metadata"), JS_SETTINGS_MARKER);
-	json_t *before = metadata_load(js_json_get(root, JS_EXPECTED_CONFIG) ? NULL : current);
+	const json_t *sent = js_json_get(config, "metadata"), *marker = json_object_get(sent, JS_SETTINGS_MARKER);
+	bool is_complete = js_json_get(root, JS_EXPECTED_CONFIG) ||
+			   (member && json_is_object(sent) && json_object_size(sent) == 0);
+	json_t *before = metadata_load(is_complete ? NULL : current);
 	json_t *requested = metadata_load(*metadata), *after = json_object(), *value;
 	const char *key;
 	json_object_foreach(requested, key, value)

@@ -158,7 +158,8 @@ async def test_metadata_attaches_and_an_old_configuration_does_not_roll_back(nc)
     await refused(nc, "STREAM.CREATE.S", 10052, "order, which does not exist", **config)
     await done(nc, "SCHEMA.ADD.order", schema_type="json", content=up_to(10))
     old = (await done(nc, "STREAM.CREATE.S", **config))["config"]
-    assert old["metadata"] == {"team": "a", "thebes.schema": "order", "thebes.schema_version": "1", "thebes.schema_mode": "enforce"}
+    assert old["metadata"] == {"team": "a", "thebes.schema": "order", "thebes.schema_version": "1", "thebes.schema_mode": "enforce",
+                               "_nats.ver": "thebes.schema thebes.schema_mode thebes.schema_version"}
     await done(nc, "SCHEMA.ADD.order", content=up_to(20), activate=True)
     await done(nc, "STREAM.CREATE.S", **config)
     assert (await done(nc, "STREAM.UPDATE.S", **{**old, "max_msgs": 9}))["config"]["metadata"]["thebes.schema_version"] == "2"

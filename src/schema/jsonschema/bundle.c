@@ -2,7 +2,7 @@
 /* Resolves the references of a JSON Schema across files. The definitions of another file are followed only as far as
  * they are used. A URI is looked up in this order:
  *
- *   an $id in the same file ─> a relative reference: the file at that path ─> an $id in a file that is loaded
+ *   an $id inside the same file ─> a relative reference: the file at that path ─> an $id in a file that is loaded
  *   ─> an $id at the root of a listed file ─> the file at the path that leads from the file's own $id to the URI */
 #include "jsonschema/bundle.h"
 
@@ -220,10 +220,11 @@ static struct bundle_node *resource_find(
 {
 	const struct bundle_node *own_root = from->document->nodes[0];
 	const struct bundle_name *name = map_get(&from->document->names, uri);
-	if (name) return name->node;
+	if (name && name->node != own_root) return name->node; /* a copied file may have the $id of its neighbour */
 	bool is_path = uri_is_relative(reference) && from->resource == own_root;
 	const struct schema_file *file =
 		is_path && reference.p[0] != '/' ? file_open(b, from->document, reference) : NULL;
+	if (name && !file) return name->node;
 	for (const struct bundle_document *d = b->bundle.root; d && !file; d = d->next)
 		if ((name = map_get(&d->names, uri)) != NULL) return name->node;
 	if (!file && !b->is_listed) files_list_ids(b);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A .proto file with all that it imports: proto_bundle.c loads and links the files, proto_print.c prints them as one. */
+/* A .proto file with all that it imports: proto_bundle loads and links the files, and they are printed as one. */
 #ifndef THEBES_SCHEMA_PROTO_BUNDLE_H
 #define THEBES_SCHEMA_PROTO_BUNDLE_H
 

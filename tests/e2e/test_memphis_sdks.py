@@ -9,6 +9,7 @@ import urllib.request
 
 import pytest
 
+from cli_run import good, thebes
 from harness import eventually, until
 from memphis_sdks import CONFIG, DRIVERS, MEMPHIS, SdkError, texts
 from memphis_sdks import broker as broker  # fixtures
@@ -247,6 +248,31 @@ def check_schema_versions(sdk, client, web):
     until(lambda: not error_of(lambda: producers["protobuf"].produce(values=[newer])) and consumer.take(1)[0].decode() == newer, "version 2")
     client.detach(station="json")
     until(lambda: not error_of(lambda: producers["json"].produce(values=["anything"])), "the push of the detach")
+
+
+SEVERAL_FILES = {
+    "order.proto": 'syntax = "proto3"; package shop; import "lib/money.proto"; import "google/protobuf/timestamp.proto";'
+                   "message Order { string id = 1; acme.type.Money price = 2; google.protobuf.Timestamp at = 3; }",
+    "lib/money.proto": 'syntax = "proto2"; package acme.type; message Money { required string currency = 1; }',
+    "order.json": '{"$schema": "http://json-schema.org/draft-07/schema#", "$id": "https://example.com/order.json", "type": "object",'
+                  '"properties": {"price": {"$ref": "lib/money.json#/definitions/money"}}}',
+    "lib/money.json": '{"$id": "https://example.com/lib/money.json", "definitions": {"money": {"type": "object", "required": ["currency"]}}}',
+}
+
+
+@pytest.mark.parametrize("ending", ["proto", "json"])
+def test_a_schema_of_several_files(sdk, broker, tmp_path, ending):
+    (tmp_path / "lib").mkdir()
+    for name, text in SEVERAL_FILES.items():
+        (tmp_path / name).write_text(text)
+    good(thebes("schema", "add", "order", tmp_path / f"order.{ending}", "--server", broker.url("root", "memphis")))
+    client = sdk.connect(broker)
+    client.station(name="orders", schema="order")
+    producer, consumer = client.producer(station="orders"), client.consumer(station="orders")
+    assert error_of(lambda: producer.produce(values=[{"id": "x", "price": {}}]))
+    order = {"id": "x", "price": {"currency": "EUR"}}
+    producer.produce(values=[order])
+    assert consumer.take(1)[0].decode() == order
 
 
 def test_dead_letters_and_schemas(sdk, broker):

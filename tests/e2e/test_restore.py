@@ -6,6 +6,7 @@ import hashlib
 import json
 import random
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -15,6 +16,7 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 NATS = harness.BUILD / "tools" / "bin" / "nats"
 PEERS = {name: harness.BUILD / "tools" / "bin" / f"nats-server-{name}" for name in ("2.10", "2.14", "2.15")}
+PEERS["2.9"] = Path("/usr/sbin/nats-server")  # Debian 12's
 FROM_PEERS = [(name, "thebes") for name in PEERS]
 DIRECTIONS = [("thebes", "thebes"), ("thebes", "2.15"), *FROM_PEERS]
 

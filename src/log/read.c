@@ -325,6 +325,10 @@ static void index_done(struct io_job *job)
 	bool is_same = g && g->generation == w->place.generation;
 	if (!l->is_dead && w->result == ERR_CORRUPT && is_same && w->bad.from)
 		log_group_damaged(g, w->bad, "damaged in a segment");
+	if (!l->is_dead && w->result == OK && is_same)
+		diag_line(l->diag, DIAG_WARN,
+			"log %s: the index file of the segment at %llu was damaged and is rebuilt, nothing is lost",
+			g->label, (unsigned long long)w->segment.first_index);
 	if (is_same) g->epoch++; /* reads that began before the rebuild do not request another one */
 	mem_free(w->dir);
 	mem_free(w);
@@ -334,8 +338,9 @@ static void index_done(struct io_job *job)
 static void index_rebuild(struct log *l, const struct log_group *g, const struct segment_info *s)
 {
 	/* One index is rebuilt at a time; the next read of another damaged one requests its rebuild. The index of a
-	 * segment that still grows is not rebuilt. */
+	 * segment that still grows, or that is known to be damaged, is not rebuilt. */
 	if (l->index_job || l->is_closing || !(s->flags & SEGMENT_SEALED)) return;
+	if (g->damaged.from >= s->first_index && g->damaged.from <= s->last_index) return;
 	struct index_job *w = NEW(struct index_job);
 	w->job = (struct io_job) { .run = index_run, .done = index_done };
 	w->log = l;
@@ -344,9 +349,6 @@ static void index_rebuild(struct log *l, const struct log_group *g, const struct
 	w->place.dir = w->dir;
 	w->segment = *s;
 	l->index_job = w;
-	diag_line(l->diag, DIAG_WARN,
-		"log %s: the index file of the segment at %llu was damaged and is rebuilt, nothing is lost", g->label,
-		(unsigned long long)s->first_index);
 	log_job(l, IO_LANE_CHECKPOINT, &w->job);
 }
 

@@ -394,7 +394,7 @@ static bool is_mended_by_others(const struct stream *s)
 {
 	struct group_status status;
 	group_status(s->group, &status);
-	return status.in_doubt && !group_is_read_only(s->group) && !status.is_sole_voter;
+	return (status.in_doubt || status.is_recovering) && !group_is_read_only(s->group);
 }
 
 static void chunk_read(struct log_read_req *q)

@@ -76,6 +76,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	s->machine.consumers_arg = arg;
 	if (s->group) duplicates_use_extent_pool(s);
 	reads_forget_entries(s);
+	chunks_clear(s); /* after a recovery, sequences may belong to other messages */
 	if (t) restore_consumers(s, buf_slice(&t->consumers.ops));
 	if (diag_fault(s->options.diag, FAULT_bug_s15_list_forgotten)) erasures_deinit(&s->machine.erasures);
 	if (diag_fault(s->options.diag, FAULT_bug_ttl_forgotten)) expiries_deinit(&s->machine.expiries);

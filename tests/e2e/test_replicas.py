@@ -304,7 +304,7 @@ async def test_a_replica_with_damaged_segments_is_refilled(three, connect):
     await every_replica_has(three, nc, messages)
 
 
-async def test_a_leader_that_finds_old_damage_elects_the_only_other_replica(three, connect):
+async def test_a_leader_that_finds_old_damage_goes_on_with_the_only_other_replica(three, connect):
     nc = await connect(three[1])
     await add_stream(nc)
     acks = [await nc.jetstream().publish("s.a", b"%-30000d" % i, timeout=20) for i in range(200)]
@@ -319,7 +319,7 @@ async def test_a_leader_that_finds_old_damage_elects_the_only_other_replica(thre
                 file.seek(at)
                 file.write(b"X")
     await nc.publish("$JS.API.STREAM.MSG.GET.S", b'{"seq":51}', reply=nc.new_inbox())
-    await eventually(lambda: leader_of(nc), lambda leader: leader == "n1", "the intact replica as leader")
+    await asyncio.to_thread(until, lambda: "stream S: is repaired" in three[2].log_text(), "the repair")
     messages[(await publish(nc.jetstream(), "s.a", "afterwards")).seq] = "afterwards"
     three.ready([three[2], three[0].start()])
     await every_replica_has(three, nc, messages)

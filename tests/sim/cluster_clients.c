@@ -4,7 +4,6 @@
 #include "sim/cluster_world.h"
 
 #define CALL_NS SECONDS(3)
-#define DEPOSED_NS SECONDS(15) /* so long a leader that was paused or cut off may go on delivering */
 
 void client_step(struct world *w, struct peer *p)
 {
@@ -32,6 +31,7 @@ static void queue_note(struct world *w, struct queue *q, uint64_t seq, uint32_t 
 		world_violated(w, "LOST: sequence %llu of %s was message %u, and is now %u", (unsigned long long)seq,
 			q->name, *known, message);
 	*known = message;
+	q->seen_seq = u64_max(q->seen_seq, seq);
 }
 
 void queue_saw(struct world *w, struct queue *q, uint64_t seq, struct slice payload)
@@ -122,7 +122,7 @@ static void worker_on_delivery(struct peer_call *c, const struct wire_op *op)
 	if (seq) queue_saw(w, q, seq, op->payload);
 	if (seq && seq < SEQS_MAX) {
 		if (q->sequences[seq].is_delivered) sim_count(w->sim, "message delivered again");
-		if (q->sequences[seq].done_ns && c->sent_ns > q->sequences[seq].done_ns + DEPOSED_NS)
+		if (q->sequences[seq].done_ns && c->sent_ns > q->sequences[seq].done_ns)
 			world_violated(w, "FORGOTTEN: sequence %llu of %s is delivered after its confirmed ack",
 				(unsigned long long)seq, q->name);
 		q->sequences[seq].is_delivered = true;
@@ -175,7 +175,7 @@ void queue_config_print(struct buf *b, const struct queue *q, unsigned replicas)
 {
 	buf_printf(b,
 		"{\"name\":\"%s\",\"subjects\":[\"%s.*\"],\"num_replicas\":%u,\"duplicate_window\":3600000000000,"
-		"\"retention\":\"%s\"}",
+		"\"allow_direct\":true,\"retention\":\"%s\"}",
 		q->name, q->name, replicas, q->is_work_queue ? "workqueue" : "limits");
 }
 
@@ -236,11 +236,13 @@ void clients_open(struct world *w)
 	}
 	for (unsigned i = 0; i < STREAMS; i++) peer_init(&w->queues[i].worker, w->sim, PUBLISHERS + i, NULL);
 	peer_init(&w->admin, w->sim, PUBLISHERS + STREAMS, NULL);
+	readers_open(w);
 }
 
 void clients_step(struct world *w, bool with_load)
 {
 	client_step(w, &w->admin);
+	if (with_load) readers_step(w);
 	if (with_load && !w->is_ending && sim_chance(w->sim, PPM / 10)) admin_publish(w);
 	for (unsigned i = 0; with_load && i < PUBLISHERS; i++) {
 		client_step(w, &w->publishers[i].peer);

@@ -5,7 +5,7 @@
 
 enum { SINGLE = 2 }; /* the stream that begins with one replica */
 
-static void machine_switch_off(struct machine *m)
+void machine_switch_off(struct machine *m)
 {
 	sim_node_crash(m->sim, SIM_POWER);
 	m->boot_at_ns = UINT64_MAX;
@@ -26,9 +26,18 @@ static struct machine *machine_find(struct world *w, const struct queue *q, bool
 	return &w->machines[i];
 }
 
-static struct machine *machine_after(struct world *w, const struct machine *m)
+struct machine *machine_after(struct world *w, const struct machine *m)
 {
 	return &w->machines[(sim_node_index(m->sim) + 1) % w->machine_count];
+}
+
+struct machine *queue_leader(struct world *w, const struct queue *q)
+{
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		const struct stream *s = replica_of(&w->machines[i], q->name);
+		if (s && stream_is_leader(s)) return &w->machines[i];
+	}
+	return NULL;
 }
 
 /* Returns a copy of the machine's disk, owned by the caller. */
@@ -47,7 +56,7 @@ static void machine_restore_copy(struct machine *m, struct sim_image *copy)
 	sim_image_free(copy);
 }
 
-static void queue_set_replicas(struct world *w, const struct queue *q, unsigned replicas)
+void queue_set_replicas(struct world *w, const struct queue *q, unsigned replicas)
 {
 	struct buf subject = { 0 }, body = { 0 };
 	buf_printf(&subject, "$JS.API.STREAM.UPDATE.%s", q->name);
@@ -173,6 +182,9 @@ void scenario_run(struct world *w, enum scenario scenario)
 		[SCENARIO_MOVED] = { "scenario: only replica moved", only_replica_is_moved },
 		[SCENARIO_REMOVED] = { "scenario: node removed", node_is_removed },
 		[SCENARIO_MAJORITY_LOST] = { "scenario: majority lost", majority_is_lost },
+		[SCENARIO_LEADER_CUT_OFF] = { "scenario: leader cut off", leader_is_cut_off },
+		[SCENARIO_DISK_HANGS] = { "scenario: disk hangs", disk_of_leader_hangs },
+		[SCENARIO_SCATTERED_DAMAGE] = { "scenario: scattered damage", damage_is_scattered },
 	};
 	if (!scenarios[scenario].run) return;
 	world_trace(w, "%s", scenarios[scenario].name);

@@ -5,7 +5,8 @@
  *   progress   every message is acknowledged within 15 s, and every node is ready 30 s later
  *   storage    each stream has exactly the acknowledged messages, under the sequences of their PubAcks
  *   order      messages that one connection sent once are stored in the order in which it sent them
- *   consumers  every message was delivered, none long after its confirmed ack, and the work queue is empty
+ *   reads      no get and no info is older than anything that a client was told before it was sent (cluster_reads.c)
+ *   consumers  every message was delivered, none to a pull sent after its confirmed ack, and the work queue is empty
  *   replicas   all replicas of a stream, and of the catalogue, have the same state
  *              and the nodes that the catalogue does not name have deleted theirs
  *   failures   in every fourth seed: no message is both acknowledged and a dead letter, or neither, and each
@@ -318,6 +319,8 @@ static void count_installs(struct world *w)
 		const struct node *n = machine_node(&w->machines[i]);
 		if (n && n->diag.counter[COUNTER_raft_installs]) sim_count(w->sim, "node with an install");
 		if (n && n->diag.counter[COUNTER_raft_doubts_ended]) sim_count(w->sim, "node with a repair");
+		if (n && n->diag.counter[COUNTER_raft_segments_repaired])
+			sim_count(w->sim, "node with a repaired segment");
 		for (struct log_group *l = n ? log_group_after(n->jetstream.log, 0) : NULL; l;
 			l = log_group_after(n->jetstream.log, log_group_id(l)))
 			if (raft_is_vacant(l)) sim_count(w->sim, "vacant replica");
@@ -354,7 +357,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	/* Every fourth seed has five nodes. */
 	static const enum scenario scenarios[] = { SCENARIO_NONE, SCENARIO_OLDER_COPY, SCENARIO_OLDER_SOLE_VOTER,
 		SCENARIO_REMOVED, SCENARIO_LOWERED, SCENARIO_MAJORITY_LOST, SCENARIO_MOVED, SCENARIO_MAJORITY_LOST,
-		SCENARIO_NONE, SCENARIO_OLDER_COPY, SCENARIO_NONE, SCENARIO_NONE };
+		SCENARIO_SCATTERED_DAMAGE, SCENARIO_OLDER_COPY, SCENARIO_DISK_HANGS, SCENARIO_LEADER_CUT_OFF };
 	struct world *w = NEW(struct world);
 	w->sim = sim_new(seed);
 	w->bug = b->bug;
@@ -398,6 +401,7 @@ static const struct batch_floor floors[] = {
 	{ "node with an install", 0.2 },
 	{ "vacant replica", 0.5 },
 	{ "replica read", 3 },
+	{ "read answered", 200 },
 	{ "link bridged", 0.2 },
 	{ "slow link", 0.2 },
 };
@@ -408,6 +412,8 @@ static const struct batch_bug bugs[] = {
 	{ "bug_s22_copy_forgotten", 20, SCENARIO_OLDER_SOLE_VOTER },
 	{ "bug_s21a_unconfirmed", 10, SCENARIO_MOVED },
 	{ "bug_s24_any_survivor", 10, SCENARIO_MAJORITY_LOST },
+	{ "bug_s26_no_donors", 5, SCENARIO_SCATTERED_DAMAGE },
+	{ "bug_reads_unconfirmed", 5, SCENARIO_LEADER_CUT_OFF },
 	{ "bug_dead_letter_not_replayed", 5, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_outlives_ack", 10, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_compacted", 20, SCENARIO_DEAD_LETTERS },
@@ -416,10 +422,15 @@ static const struct batch_bug bugs[] = {
 	{ "bug_schema_skipped_while_compiling", 40, SCENARIO_SCHEMAS },
 };
 
-static bool option_schemas(struct batch *b, const char *name, uint64_t value)
+static bool option_variant(struct batch *b, const char *name, uint64_t value)
 {
 	static const struct batch_floor schema_floors[] = { { "schema changed", 5 }, { "schema deleted", 0.5 },
 		{ "checked message stored", 10 }, { "message rejected by its schema", 20 }, { "user changed", 5 } };
+	if (strcmp(name, "--scenario") == 0 && value <= SCENARIO_SCATTERED_DAMAGE) { /* alone, by its number */
+		b->variant = (unsigned)value;
+		b->floor_count = 0;
+		return true;
+	}
 	if (strcmp(name, "--schemas") != 0 || value != 1) return false;
 	b->variant = SCENARIO_SCHEMAS;
 	b->floors = schema_floors;
@@ -433,7 +444,7 @@ int main(int argc, char **argv)
 		.floor_count = COUNT_OF(floors),
 		.bugs = bugs,
 		.bug_count = COUNT_OF(bugs),
-		.option = option_schemas,
+		.option = option_variant,
 		.run = seed_run };
 	return sim_batch_main(&b, argc, argv);
 }

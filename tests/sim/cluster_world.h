@@ -3,6 +3,7 @@
  *
  *   cluster_sim.c      a seed: birth, load under faults, healing, audit     cluster_nodes.c   starts nodes; faults
  *   cluster_clients.c  publishers, workers, an administrator; what they were promised
+ *   cluster_reads.c    a reader at each node                                cluster_disks.c   disks that hang or decay
  *   cluster_scenarios.c  sequences of faults and commands that random seeds do not reach */
 #ifndef THEBES_TESTS_SIM_CLUSTER_WORLD_H
 #define THEBES_TESTS_SIM_CLUSTER_WORLD_H
@@ -52,6 +53,7 @@ struct queue {
 	bool is_work_queue;
 	struct sequence sequences[SEQS_MAX];
 	uint64_t acked_count;
+	uint64_t seen_seq; /* the highest sequence that any client was told about */
 	struct peer worker;
 	bool is_pulling;
 };
@@ -71,6 +73,7 @@ struct world {
 	struct schema_world *schemas; /* owned; NULL until the stream V exists */
 	struct user_world *users;     /* owned; NULL in seeds without stored users */
 	struct peer admin;
+	struct peer readers[MACHINES_MAX];
 	struct buf answer;
 	bool is_asking;
 	struct dead_world *dead; /* owned; NULL in seeds without dead letters */
@@ -100,8 +103,26 @@ enum scenario {
 	SCENARIO_MOVED,
 	SCENARIO_REMOVED, /* needs five nodes */
 	SCENARIO_MAJORITY_LOST,
+	SCENARIO_LEADER_CUT_OFF,
+	SCENARIO_DISK_HANGS,
+	SCENARIO_SCATTERED_DAMAGE, /* needs three nodes */
 };
 void scenario_run(struct world *w, enum scenario scenario);
+void machine_switch_off(struct machine *m); /* until faults_heal */
+struct machine *machine_after(struct world *w, const struct machine *m);
+struct machine *queue_leader(struct world *w, const struct queue *q); /* NULL: none */
+void queue_set_replicas(struct world *w, const struct queue *q, unsigned replicas);
+
+/* ---- cluster_reads.c ---- */
+
+void readers_open(struct world *w);
+void readers_step(struct world *w);
+void leader_is_cut_off(struct world *w);
+
+/* ---- cluster_disks.c ---- */
+
+void disk_of_leader_hangs(struct world *w);
+void damage_is_scattered(struct world *w);
 
 /* ---- cluster_links.c ---- */
 

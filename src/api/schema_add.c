@@ -19,7 +19,10 @@ struct schema_addition {
 	char name[STREAM_SCHEMA_NAME_MAX + 1];
 	enum schema_type type;
 	struct schema_source source, active; /* active: empty if compatibility is not checked */
+	const struct catalogue_schema_version *earlier[SCHEMA_EARLIER_MAX]; /* shared (ref): also compared */
+	size_t earlier_count;
 	uint32_t number, active_number;
+	uint32_t contradicted_number; /* of the version with which it is not compatible */
 	bool activate, skip_compatibility, is_dry_run, did_create;
 	/* results of the worker */
 	enum { ADDITION_GOOD, ADDITION_INVALID, ADDITION_INCOMPATIBLE } verdict;
@@ -36,6 +39,7 @@ static void addition_unref(struct schema_addition *add)
 	buf_deinit(&add->active.text);
 	buf_deinit(&add->active.message);
 	buf_deinit(&add->descriptor);
+	for (size_t i = 0; i < add->earlier_count; i++) catalogue_schema_version_unref(add->earlier[i]);
 	mem_free(add);
 }
 
@@ -96,6 +100,21 @@ static struct schema *source_compile(enum schema_type type, const struct schema_
 	return schema_compile(type, buf_slice(&s->text), buf_slice(&s->message), error);
 }
 
+static bool addition_is_compatible(
+	struct schema_addition *add, const struct schema *active, const struct schema *compiled)
+{
+	bool is_compatible = schema_is_compatible(active, compiled, &add->error);
+	for (size_t i = 0; i < add->earlier_count && is_compatible; i++) {
+		const struct catalogue_schema_version *v = add->earlier[i];
+		struct schema *earlier = schema_compile(add->type, v->text, v->message, &add->error);
+		if (earlier && schema_is_compatible(earlier, active, &add->error))
+			is_compatible = schema_is_compatible(earlier, compiled, &add->error);
+		if (!is_compatible) add->contradicted_number = v->number;
+		schema_free(earlier);
+	}
+	return is_compatible;
+}
+
 static void addition_job_run(struct schema_job *job)
 {
 	struct schema_addition *add = CONTAINER_OF(job, struct schema_addition, job);
@@ -110,8 +129,7 @@ static void addition_job_run(struct schema_job *job)
 		add->verdict = ADDITION_INVALID;
 	} else if (add->active_number) {
 		struct schema *active = source_compile(add->type, &add->active, &add->error);
-		if (!active || !schema_is_compatible(active, compiled, &add->error))
-			add->verdict = ADDITION_INCOMPATIBLE;
+		if (!active || !addition_is_compatible(add, active, compiled)) add->verdict = ADDITION_INCOMPATIBLE;
 		schema_free(active);
 	}
 	schema_free(compiled);
@@ -199,6 +217,8 @@ static void addition_refuse(const struct schema_addition *add)
 {
 	struct buf text = { 0 };
 	if (add->verdict == ADDITION_INCOMPATIBLE) buf_printf(&text, "%u: ", add->active_number);
+	if (add->contradicted_number)
+		buf_printf(&text, "it accepts the messages of version %u: ", add->contradicted_number);
 	append_cut(&text, add->error.path, 110);
 	if (add->error.path[0]) buf_append_str(&text, ": ");
 	append_cut(&text, add->error.reason, 300 - text.n);
@@ -287,6 +307,20 @@ static bool addition_parse(struct schema_addition *add, const struct catalogue_s
 	return is_good;
 }
 
+/* A protobuf version accepts the fields that it has removed, as unknown ones. Only the earlier versions have their types. */
+static void addition_set_earlier(struct schema_addition *add, const struct catalogue_schema *schema)
+{
+	size_t bytes = 0;
+	for (uint32_t i = schema->version_count; i-- > 0 && add->earlier_count < SCHEMA_EARLIER_MAX;) {
+		const struct catalogue_schema_version *v = schema->versions[i];
+		if (v->number >= schema->active) continue;
+		bytes += v->text.n;
+		if (bytes > SCHEMA_EARLIER_BYTES_MAX) return;
+		catalogue_schema_version_ref(v);
+		add->earlier[add->earlier_count++] = v;
+	}
+}
+
 void api_schema_add(struct api_request *r)
 {
 	struct schema_addition *add = NEW(struct schema_addition);
@@ -301,6 +335,7 @@ void api_schema_add(struct api_request *r)
 		add->active_number = active->number;
 		buf_append_slice(&add->active.text, active->text);
 		buf_append_slice(&add->active.message, active->message);
+		if (add->type == SCHEMA_PROTOBUF) addition_set_earlier(add, schema);
 	}
 	add->job =
 		(struct schema_job) { .run = addition_job_run, .done = addition_job_done, .free = addition_job_free };

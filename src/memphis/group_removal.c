@@ -122,7 +122,8 @@ void sdk_group_remove(struct sdk_request *r)
 {
 	const struct memphis *m = r->tenant->memphis;
 	const char *station = buf_str(&r->station), *group = buf_str(&r->group);
-	sdk_json_set(r->notes, "until_ns", json_integer((json_int_t)(io_now_ns(m->io) + REMOVAL_WAIT_NS)));
+	uint64_t until_ns = io_now_ns(m->io) + REMOVAL_WAIT_NS;
+	sdk_json_set(r->notes, "until_ns", json_integer((json_int_t)until_ns));
 	if (nodes_recent_start_ns(m) && nodes_are_connected(m) &&
 		sdk_may(r, "$JS.API.CONSUMER.INFO.%s$1.%s", station, group))
 		sdk_call(r, 1, NULL, removal_note_age, "CONSUMER.INFO.%s$1.%s", station, group);

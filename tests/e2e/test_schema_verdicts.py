@@ -56,6 +56,17 @@ async def test_producers_of_earlier_avro_versions_continue(make_server, connect)
     assert not any([await is_stored(m) for m in valid])
 
 
+def test_the_number_of_a_removed_protobuf_field_does_not_return_with_another_type(run):
+    def add(second, *more):
+        return run("schema", "add", "order", "-", "--type", "protobuf", "--activate", *more, input=f'syntax = "proto3"; message Order {{ string id = 1; {second} }}')
+    good(add("int32 count = 2;"))
+    good(add(""))
+    bad(add("string note = 2;"), 1, "messages of version 1", "from int32 to string")
+    good(add("int64 count = 2;"))
+    good(add("string note = 2;", "--skip-compatibility"))
+    good(add("string note = 2; bool paid = 3;"))
+
+
 def test_a_file_that_is_no_schema_is_refused_and_one_that_checks_nothing_gets_a_warning(run):
     for text in ('{"subject":"orders-value","schema":"{}"}', '{"openapi":"3.0.0","components":{"schemas":{"A":{"type":"object"}}}}',
                  '{"swagger":"2.0","definitions":{"A":{"type":"object"}}}', '{"id":7,"title":"an order","items":[{"sku":"a"}]}'):

@@ -24,7 +24,7 @@ NATS_SERVER_VERSIONS=(2.10.29 2.14.5 2.15.3)
 HELM_VERSION=${HELM_VERSION:-v3.22.2}
 KUBECONFORM_VERSION=${KUBECONFORM_VERSION:-v0.8.0}
 KUBERNETES_VERSION=${KUBERNETES_VERSION:-v1.35.0} # whose objects the Helm chart is checked against
-PREVIOUS_RELEASE=5ba8b3bb # the commit from which tests/e2e/test_released_cluster.py upgrades
+PREVIOUS_RELEASE=5ba8b3bb # the commit from which tests/e2e/cluster/test_released_cluster.py upgrades
 GO_VERSION_MIN=1.21 # the first that fetches the toolchain a module asks for
 
 STEP_NUMBER=0

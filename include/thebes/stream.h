@@ -69,7 +69,7 @@ struct stream_schema {
 };
 bool stream_schema_equal(const struct stream_schema *a, const struct stream_schema *b);
 
-/* The keys `thebes.*` of the metadata (src/stream/config_stages.c). Plain values, which are copied with the struct. */
+/* The keys `thebes.*` of the metadata (src/stream/config/config_stages.c). Plain values, which are copied with the struct. */
 struct stream_stages {
 	struct stream_schema schema;
 	struct dead_letters_config dead_letters;
@@ -264,7 +264,7 @@ struct stream_req {
 	uint64_t seq;    /* of the message; after a purge or delete the number of removed messages */
 	int64_t time_ns; /* of the message */
 };
-struct fingerprint { /* of a message id or a payload (src/stream/fingerprint.h); zeroed: none */
+struct fingerprint { /* of a message id or a payload (src/stream/dedup/fingerprint.h); zeroed: none */
 	uint64_t low, high;
 };
 /* The fingerprints of a message that arrives soon, with what they were computed from. They are used only for the same. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Collects the removed messages of an archive as ranges of sequences. They arrive mostly in order. */
-#include "restore.h"
+#include "backup/restore.h"
 
 #include <stdlib.h>
 

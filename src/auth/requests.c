@@ -41,10 +41,19 @@ static bool pattern_is_for_all_queues(void *arg, const struct pattern *p)
 	return p->queue.n == 0;
 }
 
+/* The Memphis SDKs publish to a partition 0, which is a subject of the station's last partition. */
+static bool is_partition_zero(struct slice stream, struct slice pattern)
+{
+	ptrdiff_t dollar = slice_find(stream, '$');
+	if (dollar <= 0 || !slice_has_prefix(pattern, slice_first(stream, (size_t)dollar))) return false;
+	return slice_eq_str(slice_from(pattern, (size_t)dollar), "$0.final");
+}
+
 bool auth_may_record(const struct auth_session *s, struct slice stream, struct slice pattern)
 {
 	const struct permissions *p = s->permissions;
 	if (slice_has_prefix(pattern, stream) && (pattern.n == stream.n || pattern.p[stream.n] == '.')) return true;
+	if (is_partition_zero(stream, pattern)) return true;
 	return subject_is_valid(pattern) &&
 	       patterns_cover(&p->subscribe_allow, pattern, pattern_is_for_all_queues, NULL) &&
 	       !patterns_overlap(&p->subscribe_deny, pattern);

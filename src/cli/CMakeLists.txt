@@ -1,7 +1,7 @@
 # The command line, an ordinary client. It uses only names and configurations of station, the offline check of log, and the offline part of membership.
-thebes_module(cli SOURCES cli.c table.c help.c values.c nats_conn.c channel.c secure.c api.c delivery.c input.c output.c terminal.c find.c stations.c station_settings.c station_growth.c
-	consumer_group.c group_config.c group_report.c group_reset.c groups.c recover.c cluster.c produce.c partition.c consume.c consume_join.c consume_exec.c subjects.c bench.c check.c
-	schemas.c schema_file.c schema_search.c schema_check.c users.c
-	upgrade.c cluster_members.c cluster_recover.c cluster_leave.c
-	dead_letters.c dead_letter_changes.c dead_letter_settings.c
+thebes_module(cli SOURCES cli.c table.c help.c values.c connection/nats_conn.c connection/channel.c connection/secure.c connection/api.c messages/delivery.c messages/input.c output.c terminal.c stations/find.c stations/stations.c stations/station_settings.c stations/station_growth.c
+	groups/consumer_group.c groups/group_config.c groups/group_report.c groups/group_reset.c groups/groups.c stations/recover.c cluster/cluster.c messages/produce.c stations/partition.c messages/consume.c messages/consume_join.c messages/consume_exec.c stations/subjects.c messages/bench.c check.c
+	schemas/schemas.c schemas/schema_file.c schemas/schema_search.c schemas/schema_check.c users.c
+	cluster/upgrade.c cluster/cluster_members.c cluster/cluster_recover.c cluster/cluster_leave.c
+	dead_letters/dead_letters.c dead_letters/dead_letter_changes.c dead_letters/dead_letter_settings.c
 	DEPS base schema io wire log station membership PRIVATE_DEPS PkgConfig::JANSSON PkgConfig::OPENSSL)

@@ -11,8 +11,8 @@
 #define THEBES_STREAM_MACHINE_H
 
 #include "thebes/stream.h"
-#include "dead_letters_internal.h"
-#include "dedup.h"
+#include "dead_letters/dead_letters_internal.h"
+#include "dedup/dedup.h"
 #include "expiries.h"
 #include "seq_index.h"
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Arbitrary backups: the first byte selects whether the rest is compressed. For any input, decoding ends, and the parts of an item are inside
  * the input. */
-#include "archive.h"
-#include "s2.h"
+#include "thebes/archive.h"
+#include "thebes/s2.h"
 #include "thebes/consumer.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

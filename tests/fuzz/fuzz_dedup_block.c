@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Stored blocks of a duplicate window. One that is accepted can be searched, continued, and written at every level. */
-#include "dedup_block.h"
+#include "dedup/dedup_block.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -2,7 +2,7 @@
 /* The parser of large requests agrees with jansson, and any text that is printed as a JSON string is parsed again. */
 #include <jansson.h>
 
-#include "js_json_large.h"
+#include "config/js_json_large.h"
 #include "thebes/wire.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

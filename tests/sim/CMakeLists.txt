@@ -4,8 +4,8 @@ target_include_directories(thebes_sim PUBLIC ${CMAKE_SOURCE_DIR}/tests ${CMAKE_S
 target_link_libraries(thebes_sim PUBLIC thebes_io thebes_base PRIVATE thebes_warnings)
 
 # log.h without a disk. An object library, so that its definitions take precedence over src/log in a test that links both.
-add_library(thebes_mem_log OBJECT mem_log.c mem_disk.c mem_image.c mem_install.c)
-target_include_directories(thebes_mem_log PRIVATE ${CMAKE_SOURCE_DIR}/include)
+add_library(thebes_mem_log OBJECT mem/mem_log.c mem/mem_disk.c mem/mem_image.c mem/mem_install.c)
+target_include_directories(thebes_mem_log PRIVATE ${CMAKE_SOURCE_DIR}/tests ${CMAKE_SOURCE_DIR}/include)
 target_link_libraries(thebes_mem_log PRIVATE thebes_warnings)
 
 thebes_test(sim_disk SOURCES test_sim_disk.c LIBS thebes_sim)
@@ -14,30 +14,30 @@ thebes_test(sim_node SOURCES test_sim_node.c LIBS thebes_sim)
 thebes_test(sim_net SOURCES test_sim_net.c LIBS thebes_sim)
 
 # The log alone: random histories against a reference model.
-add_library(thebes_log_sim STATIC sim_state.c log_model.c log_world.c log_actor.c log_owner.c log_machine.c log_raft.c log_catalogue.c
-	log_reader.c log_refill.c log_oracle.c log_damage.c log_ends.c)
+add_library(thebes_log_sim STATIC sim_state.c log/log_model.c log/log_world.c log/log_actor.c log/log_owner.c log/log_machine.c log/log_raft.c log/log_catalogue.c
+	log/log_reader.c log/log_refill.c log/log_oracle.c log/log_damage.c log/log_ends.c)
 target_include_directories(thebes_log_sim PUBLIC ${CMAKE_SOURCE_DIR}/src/log)
 target_link_libraries(thebes_log_sim PUBLIC thebes_sim thebes_log PRIVATE thebes_warnings)
-add_executable(log_sim log_sim.c sim_batch.c)
+add_executable(log_sim log/log_sim.c sim_batch.c)
 target_link_libraries(log_sim PRIVATE thebes_log_sim thebes_warnings)
 
 # The whole node: clients, crashes and damage, compared with a reference model.
-add_library(thebes_node_sim STATIC node_faults.c node_audit.c node_ops.c node_server.c node_peer.c node_model.c sim_state.c)
+add_library(thebes_node_sim STATIC node/node_faults.c node/node_audit.c node/node_ops.c node/node_server.c node/node_peer.c node/node_model.c sim_state.c)
 target_include_directories(thebes_node_sim PUBLIC ${CMAKE_SOURCE_DIR}/src/log)
 target_link_libraries(thebes_node_sim PUBLIC thebes_sim thebes_node PRIVATE thebes_warnings)
-add_executable(node_sim node_sim.c node_recover.c sim_batch.c)
+add_executable(node_sim node/node_sim.c node/node_recover.c sim_batch.c)
 target_link_libraries(node_sim PRIVATE thebes_node_sim thebes_warnings)
-thebes_test(sim_node_stories SOURCES test_node.c node_fixture.c LIBS thebes_node_sim)
+thebes_test(sim_node_stories SOURCES test_node.c node/node_fixture.c LIBS thebes_node_sim)
 
 thebes_test(sim_cluster SOURCES test_cluster.c LIBS thebes_sim thebes_node)
 
 # Groups of replicas over the log itself, on the simulated disk and network.
-add_executable(raft_sim raft_sim.c sim_batch.c raft_scenarios.c raft_node.c raft_chain.c raft_links.c raft_disk_log.c sim_state.c)
+add_executable(raft_sim raft/raft_sim.c sim_batch.c raft/raft_scenarios.c raft/raft_node.c raft/raft_chain.c raft/raft_links.c raft/raft_disk_log.c sim_state.c)
 target_include_directories(raft_sim PRIVATE ${CMAKE_SOURCE_DIR}/src/raft)
 target_link_libraries(raft_sim PRIVATE thebes_sim thebes_raft thebes_log thebes_warnings)
 
 # Three or five whole nodes with replicated streams, and their clients.
-add_executable(cluster_sim cluster_sim.c cluster_nodes.c cluster_clients.c cluster_links.c cluster_scenarios.c
-	cluster_reads.c cluster_disks.c cluster_dead_letters.c cluster_schemas.c cluster_users.c node_peer.c sim_batch.c sim_state.c)
+add_executable(cluster_sim cluster/cluster_sim.c cluster/cluster_nodes.c cluster/cluster_clients.c cluster/cluster_links.c cluster/cluster_scenarios.c
+	cluster/cluster_reads.c cluster/cluster_disks.c cluster/cluster_dead_letters.c cluster/cluster_schemas.c cluster/cluster_users.c node/node_peer.c sim_batch.c sim_state.c)
 target_include_directories(cluster_sim PRIVATE ${CMAKE_SOURCE_DIR}/src/log)
 target_link_libraries(cluster_sim PRIVATE thebes_sim thebes_node thebes_warnings)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Failures that node_sim has found once, as short tests. */
-#include "sim/node_fixture.h"
+#include "sim/node/node_fixture.h"
 
 /* ---- tests ---- */
 

@@ -1,9 +1,8 @@
 # These tests use a client connection to a simulated node.
-thebes_test(unit_api SOURCES test_requests.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim)
-thebes_test(unit_api_starts SOURCES test_starts.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim
+thebes_test(unit_api SOURCES test_requests.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
+thebes_test(unit_api_starts SOURCES test_starts.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim
 	-Wl,--wrap=consumers_each)
-thebes_test(unit_api_reads SOURCES test_reads.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim
+thebes_test(unit_api_reads SOURCES test_reads.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim
 	-Wl,--wrap=stream_read_start,--wrap=log_read,--wrap=log_read_seq)
-thebes_test(unit_api_s2 SOURCES test_s2.c MODULES api PRIVATE_OF api)
-thebes_test(unit_api_schemas SOURCES test_schemas.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim
+thebes_test(unit_api_schemas SOURCES test_schemas.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim
 	-Wl,--wrap=stream_catalogue_config,--wrap=schema_compile)

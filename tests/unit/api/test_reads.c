@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The number of reads for an answer must not grow with the length of the stream or the number of concurrent
  * requests. */
-#include "sim/node_fixture.h"
+#include "sim/node/node_fixture.h"
 #include "thebes/log.h"
 #include "thebes/stream.h"
 

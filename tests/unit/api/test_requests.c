@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Invalid and valid requests to all subjects of $JS.API: invalid JSON, wrong types, unknown fields, names that do
  * not match, missing objects. Codes and texts are those of the specification (spec §5.2, §5.13). */
-#include "sim/node_fixture.h"
+#include "sim/node/node_fixture.h"
 
 struct request {
 	const char *subject; /* after $JS.API. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The schema stage when its schema is not at hand, the limits of the registry, and its interface for other modules. */
-#include "sim/node_fixture.h"
+#include "sim/node/node_fixture.h"
 #include "thebes/registry.h"
 
 static uint64_t config_revision; /* 0: that of the stream */

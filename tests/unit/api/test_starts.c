@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Answers of the API directly after a restart. */
-#include "sim/node_fixture.h"
+#include "sim/node/node_fixture.h"
 #include "thebes/consumer.h"
 
 /* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */

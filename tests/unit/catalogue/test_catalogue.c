@@ -4,7 +4,7 @@
 #include "check.h"
 
 #include "catalogue.c"
-#include "sim/mem_log.h"
+#include "sim/mem/mem_log.h"
 #include "sim/sim.h"
 
 /* ---- rows as bytes ---- */

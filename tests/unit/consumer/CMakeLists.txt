@@ -1,11 +1,11 @@
 thebes_test(unit_consumer_config SOURCES test_config.c MODULES consumer PRIVATE_OF consumer)
 thebes_test(unit_consumer_seq_set SOURCES test_seq_set.c MODULES consumer PRIVATE_OF consumer)
 # These tests use a client connection to a simulated node, whose time is exact except for the network.
-thebes_test(unit_consumer_pull SOURCES test_pull.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim)
-thebes_test(unit_consumer_push SOURCES test_push.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim)
-thebes_test(unit_consumer_again SOURCES test_again.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim)
-thebes_test(unit_consumer_given_up SOURCES test_given_up.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim)
-thebes_test(unit_consumer_failures SOURCES test_failures.c ${CMAKE_SOURCE_DIR}/tests/sim/node_fixture.c LIBS thebes_node_sim)
+thebes_test(unit_consumer_pull SOURCES test_pull.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
+thebes_test(unit_consumer_push SOURCES test_push.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
+thebes_test(unit_consumer_again SOURCES test_again.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
+thebes_test(unit_consumer_given_up SOURCES test_given_up.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
+thebes_test(unit_consumer_failures SOURCES test_failures.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(unit_consumer_record SOURCES test_record.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim)
 # The tests replace functions of the stream and the router.
 thebes_test(unit_consumer_refused SOURCES test_refused.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim
@@ -13,7 +13,9 @@ thebes_test(unit_consumer_refused SOURCES test_refused.c MODULES consumer PRIVAT
 	-Wl,--wrap=stream_sweep_without_interest,--wrap=router_has_interest,--wrap=stream_state,--wrap=stream_time_search_start)
 thebes_test(unit_consumer_work SOURCES test_work.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim
 	-Wl,--wrap=stream_propose_consumer,--wrap=stream_is_live,--wrap=stream_config,--wrap=stream_doubt,--wrap=router_publish
-	-Wl,--wrap=router_has_interest,--wrap=router_is_congested,--wrap=stream_state,--wrap=stream_count_begin,--wrap=stream_count_more,--wrap=stream_count_is_past,--wrap=stream_next_candidate,--wrap=stream_read_now,--wrap=stream_read_release)
+	-Wl,--wrap=router_has_interest,--wrap=router_is_congested,--wrap=stream_state,--wrap=stream_count_begin,--wrap=stream_count_more,--wrap=stream_count_is_past,--wrap=stream_next_candidate,--wrap=stream_read_now,--wrap=stream_read_release
+	-Wl,--wrap=group_needs_confirmation)
 thebes_test(unit_consumer_interest SOURCES test_interest.c MODULES consumer PRIVATE_OF consumer LIBS thebes_sim
 	-Wl,--wrap=stream_propose_consumer,--wrap=stream_is_live,--wrap=stream_config,--wrap=stream_doubt,--wrap=router_publish
-	-Wl,--wrap=router_has_interest,--wrap=router_is_congested,--wrap=stream_state,--wrap=stream_count_begin,--wrap=stream_count_more,--wrap=stream_count_is_past,--wrap=stream_next_candidate,--wrap=stream_read_now,--wrap=stream_read_release)
+	-Wl,--wrap=router_has_interest,--wrap=router_is_congested,--wrap=stream_state,--wrap=stream_count_begin,--wrap=stream_count_more,--wrap=stream_count_is_past,--wrap=stream_next_candidate,--wrap=stream_read_now,--wrap=stream_read_release
+	-Wl,--wrap=group_needs_confirmation)

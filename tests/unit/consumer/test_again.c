@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Deliveries without acks after a restart: an ordinary shutdown preserves all of them, a killed process loses those
  * of the last moment. */
-#include "sim/node_fixture.h"
+#include "sim/node/node_fixture.h"
 
 enum { MESSAGES = 20, FETCHED = 10 };
 

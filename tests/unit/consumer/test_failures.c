@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Dead letters where the order of events matters: resent messages outside the consumer's position, and expiry. */
-#include "sim/node_fixture.h"
+#include "sim/node/node_fixture.h"
 
 /* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
 /* Memory of a killed process is not freed (node_server.c). */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* An interest stream keeps a message that reached max_deliver, whatever other consumers do, so that the failure can
  * be examined. It is removed when it is acknowledged late or deleted, or when the consumer is deleted. */
-#include "sim/node_fixture.h"
+#include "sim/node/node_fixture.h"
 
 /* NOLINTBEGIN(bugprone-reserved-identifier): the sanitizer names it */
 /* Memory of a killed process is not freed (node_server.c). */

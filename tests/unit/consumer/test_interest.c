@@ -55,6 +55,7 @@ static uint64_t scan_count(const struct bed *b, const struct slice *filters, siz
 /* NOLINTBEGIN(bugprone-reserved-identifier): the linker names them */
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r);
 const char *__wrap_stream_doubt(const struct stream *s);
+bool __wrap_group_needs_confirmation(const struct group *g);
 bool __wrap_stream_is_live(const struct stream *s, uint64_t seq);
 const struct stream_config *__wrap_stream_config(const struct stream *s);
 void __wrap_stream_state(const struct stream *s, struct stream_state *out);
@@ -80,6 +81,8 @@ enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, str
 	r->done(r);
 	return OK;
 }
+
+bool __wrap_group_needs_confirmation(const struct group *g) { return (void)g, false; }
 
 const char *__wrap_stream_doubt(const struct stream *s)
 {

@@ -2,7 +2,7 @@
 /* Timing of pull requests and acks (spec §5.9, §5.10): the end of requests, heartbeats, redelivery, deletion of
  * ephemeral consumers. The simulation controls the time, so bounds are exact. Only network messages may be late, by
  * up to SLACK. */
-#include "sim/node_fixture.h"
+#include "sim/node/node_fixture.h"
 
 #define SLACK MILLIS(60) /* for the network */
 

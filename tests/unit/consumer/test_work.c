@@ -32,6 +32,7 @@ static struct bed *bed_of(const void *stream) { return (struct bed *)(uintptr_t)
 /* NOLINTBEGIN(bugprone-reserved-identifier): the linker names them */
 enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r);
 const char *__wrap_stream_doubt(const struct stream *s);
+bool __wrap_group_needs_confirmation(const struct group *g);
 bool __wrap_stream_is_live(const struct stream *s, uint64_t seq);
 const struct stream_config *__wrap_stream_config(const struct stream *s);
 void __wrap_stream_state(const struct stream *s, struct stream_state *out);
@@ -56,6 +57,8 @@ enum err __wrap_stream_propose_consumer(struct stream *s, struct slice body, str
 	r->done(r); /* applied at once */
 	return OK;
 }
+
+bool __wrap_group_needs_confirmation(const struct group *g) { return (void)g, false; }
 
 const char *__wrap_stream_doubt(const struct stream *s)
 {

@@ -8,8 +8,8 @@
 
 #include "check.h"
 #include "group.h"
-#include "sim/mem_log.h"
-#include "sim/raft_chain.h"
+#include "sim/mem/mem_log.h"
+#include "sim/raft/raft_chain.h"
 #include "sim/sim.h"
 
 enum { FIXTURE_NODES_MAX = 5, FIXTURE_ASKED_MAX = 2048 };

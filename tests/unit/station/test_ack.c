@@ -4,7 +4,7 @@
 #include "check.h"
 
 #include "group.h"
-#include "sim/mem_log.h"
+#include "sim/mem/mem_log.h"
 #include "sim/sim.h"
 #include "thebes/auth.h"
 #include "thebes/station.h"
@@ -15,12 +15,6 @@ enum err log_view(struct log_group *g, uint64_t index, struct slice *entry)
 {
 	(void)g, (void)index, (void)entry;
 	return ERR_AGAIN;
-}
-
-void log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req *r)
-{
-	(void)g, (void)r;
-	fail_msg("sequence %llu is read", (unsigned long long)seq);
 }
 
 /* Wraps the function that passes committed entries to the owners of groups, so that a test can stop it. */

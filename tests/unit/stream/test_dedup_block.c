@@ -2,7 +2,7 @@
 /* A block of a duplicate window, and its two formats in the state store. */
 #include "check.h"
 
-#include "dedup_block.h"
+#include "dedup/dedup_block.h"
 
 struct entry {
 	uint64_t seq;

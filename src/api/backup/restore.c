@@ -1,0 +1,647 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* STREAM.RESTORE creates a stream from a backup. The client sends the archive in chunks, and each chunk is acknowledged
+ * when its content is proposed.
+ *
+ *   request ─> [create] ─> answer (deliver subject) ─> chunk ─> frames ─> items ─> records … last chunk (empty)
+ *           ─> [remove] removed messages ─> [consumers] ─> [show] the stream ─> answer (StreamInfo)
+ *
+ * Until the last step the catalogue marks the stream as being restored. Clients do not see it, and a start deletes it
+ * (api_delete_unfinished_restores), so a part of a stream never looks like the whole one. Any error deletes it, too. */
+#include "thebes/archive.h"
+#include "backup/restore.h"
+#include "thebes/s2.h"
+
+#include <jansson.h>
+
+enum { IDLE_MAX_S = 5, LEADER_MAX_S = 5, STEP_MS = 2 };
+enum { STEP_BYTES = 1024 * 1024, STEP_ITEMS = 4096, INPUT_BYTES_MAX = 64 * 1024 * 1024 };
+
+/* ---- answers ---- */
+
+struct chunk_ack { /* the answer that a chunk waits for */
+	struct list link;
+	enum msg_audience audience;
+	char reply[];
+};
+
+static void restore_reply(struct restore *w, const struct chunk_ack *to, struct slice payload)
+{
+	struct msg m = {
+		.subject = slice_of_str(to->reply), .payload = payload, .account = w->account, .audience = to->audience
+	};
+	if (!w->api->closing) (void)router_publish(&w->account->router, &m);
+}
+
+/* Answers all chunks that wait. `payload` is empty for an acknowledgement. */
+static void restore_reply_all(struct restore *w, struct slice payload)
+{
+	struct list acks;
+	list_init(&acks);
+	list_splice_back(&acks, &w->acks);
+	for (struct list *node; (node = list_pop_front(&acks)) != NULL;) {
+		struct chunk_ack *ack = CONTAINER_OF(node, struct chunk_ack, link);
+		restore_reply(w, ack, payload);
+		mem_free(ack);
+	}
+}
+
+/* ---- the end ---- */
+
+static void restore_free(struct restore *w)
+{
+	io_timer_stop(w->api->io, &w->step_timer);
+	io_timer_stop(w->api->io, &w->idle_timer);
+	if (sub_is_active(&w->chunks)) router_unsubscribe(&w->chunks);
+	for (struct list *node; (node = list_pop_front(&w->acks)) != NULL;)
+		mem_free(CONTAINER_OF(node, struct chunk_ack, link));
+	for (struct list *node; (node = list_pop_front(&w->consumers)) != NULL;) {
+		struct consumer_backup *b = CONTAINER_OF(node, struct consumer_backup, link);
+		consumer_backup_deinit(b);
+		mem_free(b);
+	}
+	list_remove(&w->link);
+	stream_config_deinit(&w->config);
+	removals_deinit(&w->removals);
+	buf_deinit(&w->dead.waiting);
+	buf_deinit(&w->in);
+	buf_deinit(&w->raw);
+	buf_deinit(&w->header);
+	mem_free(w->stream);
+	mem_free(w);
+}
+
+void api_restores_free(struct api *a)
+{
+	while (!list_is_empty(&a->restores)) restore_free(CONTAINER_OF(a->restores.next, struct restore, link));
+}
+
+/* The next start deletes the stream if this process ends before. */
+void api_restores_end(struct api *a, const struct account *account)
+{
+	LIST_EACH_SAFE (node, &a->restores) {
+		struct restore *w = CONTAINER_OF(node, struct restore, link);
+		if (w->account == account) restore_fail(w, JS_UNAVAILABLE, NULL);
+	}
+}
+
+static void restore_answer_error(struct restore *w)
+{
+	struct buf b = { 0 };
+	if (w->request) {
+		w->request->error = w->error;
+		api_fail(w->request);
+		w->request = NULL;
+		return;
+	}
+	buf_printf(&b,
+		"{\"type\":\"io.nats.jetstream.api.v1.stream_create_response\",\"error\":{\"code\":%u,\"err_code\":%u,"
+		"\"description\":",
+		js_error_http(w->error.id), js_error_code(w->error.id));
+	json_string_print(&b, slice_of_str(w->error.text));
+	buf_append_str(&b, "}}");
+	restore_reply_all(w, buf_slice(&b));
+	buf_deinit(&b);
+}
+
+static void restore_deleted(struct catalogue_req *r)
+{
+	struct restore *w = CONTAINER_OF(r, struct restore, catalogue_req);
+	if (r->result != OK && r->result != ERR_NOT_FOUND)
+		diag_line(w->api->diag, DIAG_WARN,
+			"the unfinished stream %s cannot be deleted (%s): the next start deletes it", w->stream,
+			err_text(r->result));
+	restore_answer_error(w);
+	restore_free(w);
+}
+
+/* Deletes what is restored, and answers when it is gone. Waits for the request in progress. */
+static void restore_delete(struct restore *w)
+{
+	w->stage = RESTORE_DELETES;
+	if (w->in_progress) return;
+	w->in_progress = true;
+	w->catalogue_req = (struct catalogue_req) { .done = restore_deleted };
+	catalogue_stream_delete(w->api->catalogue, w->account->name, slice_of_str(w->stream), &w->catalogue_req);
+}
+
+void restore_fail(struct restore *w, enum js_error_id id, const char *text)
+{
+	if (w->stage == RESTORE_DELETES) return;
+	(void)(text ? js_error_set(&w->error, id, "%s", text) : js_error_set(&w->error, id, NULL));
+	io_timer_stop(w->api->io, &w->step_timer);
+	io_timer_stop(w->api->io, &w->idle_timer);
+	if (sub_is_active(&w->chunks)) router_unsubscribe(&w->chunks);
+	diag_line(w->api->diag, DIAG_WARN, "restore of stream %s failed, nothing of it remains: %s", w->stream,
+		w->error.text);
+	restore_delete(w);
+}
+
+static void restore_fail_err(struct restore *w, enum err e)
+{
+	restore_fail(w, JS_STREAM_RESTORE,
+		e == ERR_NO_SPACE    ? "the disk is almost full"
+		: e == ERR_INVALID   ? "the archive is damaged: a message has an invalid sequence or time"
+		: e == ERR_TOO_LARGE ? "a message or a consumer is too large"
+		: e == ERR_CORRUPT   ? "the archive is damaged"
+				     : err_text(e));
+}
+
+/* Returns false if the restore has failed meanwhile: then nothing must follow the request that ended. */
+static bool restore_continues(struct restore *w)
+{
+	w->in_progress = false;
+	if (w->stage != RESTORE_DELETES) return true;
+	restore_delete(w);
+	return false;
+}
+
+static void restore_step_soon(struct restore *w, uint64_t delay_ns)
+{
+	io_timer_start(w->api->io, &w->step_timer, delay_ns);
+}
+
+static struct station *restore_station(const struct restore *w)
+{
+	struct station *s = stations_find_any(w->api->stations, w->account->name, slice_of_str(w->stream));
+	return s && stream_is_leader(station_stream(s)) ? s : NULL;
+}
+
+/* ---- items of the archive ---- */
+
+static struct consumer_backup *consumer_of(struct restore *w, struct slice name)
+{
+	struct consumer_backup *b =
+		list_is_empty(&w->consumers) ? NULL : CONTAINER_OF(w->consumers.prev, struct consumer_backup, link);
+	if (b && slice_eq_str(name, w->consumer_name)) return b; /* its files follow each other */
+	if (name.n == 0 || name.n >= sizeof w->consumer_name) return NULL;
+	b = NEW(struct consumer_backup);
+	b->created_ns = io_wall_ns(w->api->io);
+	list_push_back(&w->consumers, &b->link);
+	memcpy(w->consumer_name, name.p, name.n);
+	w->consumer_name[name.n] = '\0';
+	return b;
+}
+
+static enum err take_consumer(struct restore *w, const struct archive_item *item)
+{
+	struct js_error why = { 0 };
+	struct consumer_backup *b = consumer_of(w, item->name);
+	bool good = b != NULL;
+	if (good && item->kind == ARCHIVE_CONSUMER_STATE) {
+		good = archive_consumer_state(item->text, b);
+		consumer_backup_finish(b);
+	} else if (good && item->kind == ARCHIVE_CONSUMER_CONFIG) {
+		good = consumer_backup_set_config(b, item->name, item->text, &w->config, &why);
+	} else if (good) {
+		good = consumer_backup_parse(b, item->name, item->text, &w->config, &why);
+	}
+	w->consumer_bytes += b ? restore_consumer_bytes(b) + item->text.n : 0;
+	if (good && w->consumer_bytes <= INPUT_BYTES_MAX) return OK;
+	struct buf text = { 0 };
+	buf_printf(&text, "consumer %.*s: %s", SLICE_FMT(slice_first(item->name, 100)),
+		good          ? "the backup has too many pending messages"
+		: why.text[0] ? why.text
+			      : "its state is damaged");
+	restore_fail(w, JS_STREAM_RESTORE, buf_str(&text));
+	buf_deinit(&text);
+	return ERR_CLOSED;
+}
+
+/* Reads the last sequence of a StreamState, which removed messages may have. */
+static enum err take_state(struct restore *w, struct slice text)
+{
+	struct js_error e;
+	uint64_t last = 0;
+	const struct js_param params[] = { { "last_seq", JS_U64, &last } };
+	json_t *root = js_json_load(text, &e);
+	bool good = root && js_json_params(root, params, COUNT_OF(params), &e);
+	json_decref(root);
+	w->end_seq = u64_max(w->end_seq, last);
+	return good ? OK : ERR_CORRUPT;
+}
+
+static enum err take_msg(struct restore *w, struct station *s, const struct archive_item *item)
+{
+	struct stream_msg checked = item->msg, *m = &checked;
+	struct stream *stream = station_stream(s);
+	enum js_error_id full;
+	enum err e = restore_check_msg(w, m);
+	if (e != OK) return e;
+	/* the older servers keep records of messages that they have replaced */
+	if (w->archive.format == ARCHIVE_IS_TAR && m->seq <= w->last_seq) return OK;
+	uint64_t bytes = stream_msg_bytes(&w->config, m->subject.n, m->header.n, m->payload.n);
+	if (!station_can_store(s, bytes, &full)) {
+		restore_fail(w, full, NULL);
+		return ERR_CLOSED;
+	}
+	e = w->dead.seq ? restore_propose_dead_letters(w, stream, m) : OK;
+	if (e != OK) return e;
+	w->step_bytes += bytes;
+	struct stream_req *req = w->step_bytes >= STEP_BYTES ? &w->stream_req : NULL;
+	e = w->dead.seq && !w->dead.is_message_live ? dead_letters_restore_message(stream, &w->last_seq, m, req)
+						    : stream_restore_msg(stream, &w->last_seq, m, req);
+	if (e == OK) w->dead.seq = 0;
+	w->in_progress = e == OK && req;
+	return e;
+}
+
+static enum err take_item(struct restore *w, struct station *s, const struct archive_item *item)
+{
+	switch (item->kind) {
+	case ARCHIVE_NOTHING: return OK;
+	case ARCHIVE_STATE: return take_state(w, item->text);
+	case ARCHIVE_CONSUMER:
+	case ARCHIVE_CONSUMER_CONFIG:
+	case ARCHIVE_CONSUMER_STATE: return take_consumer(w, item);
+	case ARCHIVE_MSG: return take_msg(w, s, item);
+	case ARCHIVE_DEAD_COUNTERS: return restore_take_dead_counters(w, station_stream(s), item->text);
+	case ARCHIVE_DEAD_LETTER: return restore_take_dead_letter(w, item->text);
+	case ARCHIVE_REMOVED: w->end_seq = u64_max(w->end_seq, item->last); /* fall through */
+	case ARCHIVE_REMOVED_BEFORE: return removals_add(&w->removals, item->first, u64_min(item->last, w->last_seq));
+	case ARCHIVE_REMOVED_AHEAD:
+		w->end_seq = u64_max(w->end_seq, item->last);
+		return removals_add(&w->removals, item->first, item->last);
+	case ARCHIVE_REMOVED_BITS: return removals_add_bits(&w->removals, item->first, item->text, w->last_seq);
+	case ARCHIVE_ERROR:
+		restore_fail(w, JS_STREAM_RESTORE, "the backup is incomplete: its server could not read the stream");
+		return ERR_CLOSED;
+	case ARCHIVE_END: w->has_end = !w->dead.seq; return w->has_end ? OK : ERR_CORRUPT;
+	}
+	UNREACHABLE();
+}
+
+/* Decodes the next frame. ERR_AGAIN: it has not arrived completely. */
+static enum err decode_more(struct restore *w)
+{
+	struct slice in = slice_from(buf_slice(&w->in), w->in_at);
+	buf_consume(&w->raw, w->raw_at);
+	w->raw_at = 0;
+	enum err e = s2_next(&in, &w->raw);
+	w->in_at = w->in.n - in.n;
+	if (e == ERR_EOF) {
+		buf_clear(&w->in);
+		w->in_at = 0;
+	}
+	return e == ERR_EOF ? ERR_AGAIN : e;
+}
+
+static void restore_input_used(struct restore *w);
+
+/* Proposes records for the next part of the input. */
+static void restore_take_input(struct restore *w, struct station *s)
+{
+	enum err e = OK;
+	w->step_bytes = 0;
+	for (int i = 0; e == OK && i < STEP_ITEMS && !w->in_progress && !w->has_end; i++) {
+		struct archive_item item;
+		struct slice raw = slice_from(buf_slice(&w->raw), w->raw_at);
+		e = archive_next(&w->archive, &raw, &item);
+		if (e == ERR_AGAIN) {
+			e = decode_more(w);
+			if (e == ERR_AGAIN) break;
+			w->step_bytes += w->raw.n / 4; /* decoding takes time */
+			if (w->step_bytes >= STEP_BYTES) break;
+			continue;
+		}
+		if (e == OK) e = take_item(w, s, &item);
+		if (e == OK) w->raw_at = w->raw.n - raw.n;
+	}
+	station_mark_dirty(s);
+	if (w->stage == RESTORE_DELETES) return;
+	if (w->has_end || e == ERR_AGAIN)
+		restore_input_used(w);
+	else if (e != OK && e != ERR_FULL)
+		restore_fail_err(w, e);
+	else if (!w->in_progress)
+		restore_step_soon(w, e == ERR_FULL ? MILLIS(STEP_MS) : 0);
+}
+
+static void restore_records_applied(struct stream_req *r)
+{
+	struct restore *w = CONTAINER_OF(r, struct restore, stream_req);
+	if (!restore_continues(w)) return;
+	if (r->result != OK)
+		restore_fail_err(w, r->result);
+	else
+		restore_step_soon(w, 0);
+}
+
+/* ---- after the messages ---- */
+
+static void restore_next_stage(struct restore *w)
+{
+	w->stage++;
+	restore_step_soon(w, 0);
+}
+
+/* Everything that has arrived is used. */
+static void restore_input_used(struct restore *w)
+{
+	if (w->has_end && w->has_whole_input) {
+		io_timer_stop(w->api->io, &w->idle_timer);
+		restore_next_stage(w);
+	} else if (w->has_whole_input) {
+		restore_fail(w, JS_STREAM_RESTORE, "the archive is cut off");
+	} else {
+		if (w->has_end) w->in.n = w->in_at = 0; /* bytes behind the end */
+		restore_reply_all(w, SLICE_NULL);
+	}
+}
+
+static void restore_stage_done(struct stream_req *r)
+{
+	struct restore *w = CONTAINER_OF(r, struct restore, stream_req);
+	if (!restore_continues(w)) return;
+	if (r->result != OK)
+		restore_fail_err(w, r->result);
+	else
+		restore_next_stage(w);
+}
+
+/* Assigns the sequences behind the last message, and waits until everything is applied. */
+static void restore_finish_messages(struct restore *w, struct station *s)
+{
+	struct stream *stream = station_stream(s);
+	enum err e = restore_check_span(w, w->end_seq);
+	if (e != OK) return;
+	if (w->end_seq > w->last_seq) e = stream_restore_skip(stream, &w->last_seq, w->end_seq, NULL);
+	if (e == ERR_FULL) {
+		restore_step_soon(w, MILLIS(STEP_MS));
+		return;
+	}
+	if (e == OK && stream_inflight_last_seq(stream) != w->last_seq) e = ERR_CLOSED;
+	if (e != OK) {
+		restore_fail_err(w, e);
+		return;
+	}
+	w->in_progress = true;
+	w->stream_req = (struct stream_req) { .done = restore_stage_done };
+	stream_sync(stream, &w->stream_req);
+}
+
+static void restore_remove(struct restore *w, struct station *s)
+{
+	size_t count;
+	const struct stream_removed *ranges = removals_finish(&w->removals, &count);
+	if (!restore_has_dead_letters_applied(w, station_stream(s))) {
+		restore_fail_err(w, ERR_CORRUPT);
+		return;
+	}
+	if (count == 0) {
+		restore_next_stage(w);
+		return;
+	}
+	w->in_progress = true;
+	w->stream_req = (struct stream_req) { .done = restore_stage_done };
+	stream_restore_remove(station_stream(s), ranges, count, &w->stream_req);
+}
+
+static void restore_consumer(struct restore *w, struct station *s)
+{
+	struct list *node = list_pop_front(&w->consumers);
+	if (!node) {
+		restore_next_stage(w);
+		return;
+	}
+	struct consumer_backup *b = CONTAINER_OF(node, struct consumer_backup, link);
+	w->stream_req = (struct stream_req) { .done = restore_records_applied };
+	enum err e = b->config ? consumers_restore_backup(station_consumers(s), b, &w->stream_req) : ERR_CORRUPT;
+	consumer_backup_deinit(b);
+	mem_free(b);
+	w->in_progress = e == OK;
+	if (e != OK) restore_fail_err(w, e);
+}
+
+static void restore_shown(struct catalogue_req *r)
+{
+	struct restore *w = CONTAINER_OF(r, struct restore, catalogue_req);
+	if (!restore_continues(w)) return;
+	if (r->result != OK)
+		restore_fail_err(w, r->result);
+	else
+		restore_next_stage(w);
+}
+
+static void restore_show(struct restore *w)
+{
+	struct membership *cluster = w->api->membership;
+	uint16_t members = cluster ? membership_place(cluster, api_own_member(w->api), w->config.num_replicas) : 0;
+	if (cluster && !members) {
+		restore_fail(w, JS_NO_PEERS, NULL);
+		return;
+	}
+	w->in_progress = true;
+	w->catalogue_req = (struct catalogue_req) { .done = restore_shown, .members = members };
+	catalogue_stream_update(w->api->catalogue, w->account->name, &w->config, &w->catalogue_req);
+}
+
+static void restore_answer(struct stream_req *r)
+{
+	struct restore *w = CONTAINER_OF(r, struct restore, stream_req);
+	struct station *s = stations_find(w->api->stations, w->account->name, slice_of_str(w->stream));
+	struct buf b = { 0 };
+	struct stream_state st;
+	if (s) {
+		stream_state(station_stream(s), &st);
+		buf_append_str(&b, "{\"type\":\"io.nats.jetstream.api.v1.stream_create_response\",");
+		api_stream_info_print(&b, s, w->api->stations);
+		buf_append_byte(&b, '}');
+		restore_reply_all(w, buf_slice(&b));
+		buf_deinit(&b);
+		diag_line(w->api->diag, DIAG_INFO, "stream %s is restored: %llu messages", w->stream,
+			(unsigned long long)st.msgs);
+	}
+	restore_free(w);
+}
+
+/* The stream exists. Waits until its own configuration, with its limits, is applied. */
+static void restore_wait_for_limits(struct restore *w, struct station *s)
+{
+	if (!stream_config_is_applied(station_stream(s))) {
+		restore_step_soon(w, MILLIS(STEP_MS));
+		return;
+	}
+	w->in_progress = true;
+	w->stream_req = (struct stream_req) { .done = restore_answer };
+	stream_sync(station_stream(s), &w->stream_req);
+	station_mark_dirty(s);
+}
+
+/* ---- chunks ---- */
+
+static bool restore_chunk(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	struct restore *w = CONTAINER_OF(sink, struct restore, sink);
+	(void)sub;
+	if (!m->from || m->audience != MSG_FOR_ALL || w->stage != RESTORE_RECEIVES || w->has_whole_input) return true;
+	if (m->reply.n == 0) {
+		restore_fail(w, JS_STREAM_RESTORE, "a chunk has no reply subject");
+		return true;
+	}
+	struct chunk_ack *ack = mem_zalloc(sizeof *ack + m->reply.n + 1);
+	memcpy(ack->reply, m->reply.p, m->reply.n);
+	ack->audience = sink_audience(m->from, m->reply);
+	list_push_back(&w->acks, &ack->link);
+	io_timer_start(w->api->io, &w->idle_timer, SECONDS(IDLE_MAX_S));
+	w->has_whole_input = m->payload.n == 0;
+	if (w->has_whole_input) io_timer_stop(w->api->io, &w->idle_timer);
+	buf_consume(&w->in, w->in_at);
+	w->in_at = 0;
+	buf_append_slice(&w->in, m->payload);
+	if (w->in.n > INPUT_BYTES_MAX) {
+		restore_fail(
+			w, JS_STREAM_RESTORE, "too many chunks were sent without waiting for their acknowledgement");
+	} else if (!w->in_progress && !io_timer_is_armed(&w->step_timer)) {
+		restore_step_soon(w, 0);
+	}
+	return true;
+}
+
+static const struct sink_ops chunk_ops = { .deliver = restore_chunk };
+
+static void restore_idle(struct io_timer *t)
+{
+	struct restore *w = CONTAINER_OF(t, struct restore, idle_timer);
+	if (!list_is_empty(&w->acks)) /* the client waits for the server */
+		io_timer_start(w->api->io, t, SECONDS(IDLE_MAX_S));
+	else
+		restore_fail(w, JS_STREAM_RESTORE, "no chunk arrived for 5 seconds");
+}
+
+/* ---- the request ---- */
+
+/* The stream has a leader: the client can begin. */
+static void restore_begin(struct restore *w)
+{
+	struct buf subject = { 0 }, fields = { 0 };
+	buf_printf(
+		&subject, "$JS.SNAPSHOT.RESTORE.%s.%016llX", w->stream, (unsigned long long)io_random_u64(w->api->io));
+	w->sink = (struct sink) { &chunk_ops };
+	w->chunks.sink = &w->sink;
+	enum err e = router_subscribe(&w->account->router, &w->chunks, buf_slice(&subject), SLICE_NULL);
+	ASSERT(e == OK); /* a stream name is a valid token */
+	buf_append_str(&fields, ",\"deliver_subject\":");
+	json_string_print(&fields, buf_slice(&subject));
+	buf_deinit(&subject);
+	w->stage = RESTORE_RECEIVES;
+	w->stream_req = (struct stream_req) { .done = restore_records_applied };
+	io_timer_start(w->api->io, &w->idle_timer, SECONDS(IDLE_MAX_S));
+	diag_line(w->api->diag, DIAG_INFO, "restore of stream %s begins", w->stream);
+	struct api_request *r = w->request;
+	w->request = NULL;
+	api_answer(r, &fields);
+}
+
+static void restore_step(struct io_timer *t)
+{
+	struct restore *w = CONTAINER_OF(t, struct restore, step_timer);
+	struct station *s = restore_station(w);
+	if (!s && w->stage == RESTORE_CREATES && io_now_ns(w->api->io) < w->leader_until_ns) {
+		restore_step_soon(w, MILLIS(STEP_MS));
+		return;
+	}
+	if (!s) {
+		restore_fail(w, JS_UNAVAILABLE, NULL);
+		return;
+	}
+	switch (w->stage) {
+	case RESTORE_CREATES: restore_begin(w); break;
+	case RESTORE_RECEIVES:
+		w->stream_req = (struct stream_req) { .done = restore_records_applied };
+		restore_take_input(w, s);
+		break;
+	case RESTORE_SYNCS: restore_finish_messages(w, s); break;
+	case RESTORE_REMOVES: restore_remove(w, s); break;
+	case RESTORE_ADDS_CONSUMERS: restore_consumer(w, s); break;
+	case RESTORE_SHOWS: restore_show(w); break;
+	case RESTORE_ANSWERS: restore_wait_for_limits(w, s); break;
+	case RESTORE_DELETES: break;
+	}
+	station_mark_dirty(s);
+}
+
+static void restore_created(struct catalogue_req *r)
+{
+	struct restore *w = CONTAINER_OF(r, struct restore, catalogue_req);
+	w->request->in_catalogue = false;
+	if (r->result == OK) {
+		w->leader_until_ns = io_now_ns(w->api->io) + SECONDS(LEADER_MAX_S);
+		if (restore_continues(w)) restore_step_soon(w, 0);
+		return;
+	}
+	struct api_request *request = w->request;
+	if (r->result == ERR_EXISTS)
+		api_refuse(request, JS_STREAM_NAME_EXISTS_RESTORE, NULL);
+	else
+		api_refuse_err(request, r->result);
+	restore_free(w); /* nothing was created */
+}
+
+/* Replaces the body of the request by the configuration in it. */
+static bool take_config(struct api_request *r, uint64_t *bytes, uint64_t *last_seq)
+{
+	json_t *root, *config;
+	if (r->body.n == 0) {
+		api_refuse(r, JS_BAD_REQUEST, NULL);
+		return false;
+	}
+	if (!api_body(r, NULL, 0, &root)) return false;
+	const struct js_param params[] = { { "bytes", JS_U64, bytes }, { "last_seq", JS_U64, last_seq } };
+	config = js_json_get(root, "config");
+	bool good = js_json_params(js_json_get(root, "state"), params, COUNT_OF(params), &r->error);
+	char *text = json_is_object(config) ? json_dumps(config, JSON_COMPACT) : NULL;
+	json_decref(root);
+	if (!good) {
+		api_fail(r);
+	} else if (!text) {
+		api_refuse(r, JS_STREAM_NAME_MISMATCH, NULL);
+	} else {
+		buf_clear(&r->body);
+		buf_append_str(&r->body, text);
+	}
+	free(text);
+	return good && text;
+}
+
+bool api_may_restore(struct slice body, struct sink *from)
+{
+	struct js_error e;
+	json_t *root = js_json_load(body, &e), *config = js_json_get(root, "config");
+	char *text = config ? json_dumps(config, JSON_COMPACT) : NULL;
+	bool may = text && api_may_republish(slice_of_str(text), from);
+	free(text);
+	json_decref(root);
+	return may;
+}
+
+void api_stream_restore(struct api_request *r)
+{
+	uint64_t bytes = 0, last_seq = 0;
+	if (!take_config(r, &bytes, &last_seq) || !api_check_new_stream(r)) return;
+	if (!stations_can_store(r->api->stations, r->account, r->config.storage, bytes, &r->error)) {
+		api_fail(r);
+		return;
+	}
+	if (!api_place(r)) return;
+	struct restore *w = NEW(struct restore);
+	*w = (struct restore) { .api = r->api,
+		.account = r->account,
+		.request = r,
+		.stream = mem_strdup(r->stream),
+		.in_progress = true,
+		.step_timer = { .fire = restore_step },
+		.idle_timer = { .fire = restore_idle },
+		/* It is filled on this node, and gets its other replicas when it is complete. */
+		.catalogue_req = { .done = restore_created, .members = api_own_member(r->api) } };
+	w->archive.stream = w->stream;
+	w->archive.entry_bytes_max = log_entry_bytes_max(r->api->stations->groups->log);
+	list_init(&w->acks);
+	list_init(&w->consumers);
+	list_push_back(&r->api->restores, &w->link);
+	stream_config_copy(&w->config, &r->config);
+	struct stream_config config;
+	stream_config_for_restore(&config, &r->config);
+	r->in_catalogue = true;
+	catalogue_stream_create(r->api->catalogue, r->account->name, &config, &w->catalogue_req);
+	stream_config_deinit(&config);
+}

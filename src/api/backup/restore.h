@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* restore — a backup that is being restored, from the request to the last answer. */
+#ifndef THEBES_API_RESTORE_H
+#define THEBES_API_RESTORE_H
+
+#include "api_internal.h"
+#include "thebes/archive.h"
+
+/* Removed messages that the archive contains. removals_add and removals_add_bits return ERR_TOO_LARGE if there are too
+ * many ranges. */
+struct removals {
+	struct stream_removed *ranges; /* owned */
+	size_t count, cap;
+};
+void removals_deinit(struct removals *r);
+must_check enum err removals_add(struct removals *r, uint64_t first, uint64_t last); /* none if last < first */
+/* Adds the sequences up to `last` whose bit is set; bit 0 is `first`. */
+must_check enum err removals_add_bits(struct removals *r, uint64_t first, struct slice bits, uint64_t last);
+/* Sorts and joins the ranges. The result is borrowed. */
+const struct stream_removed *removals_finish(struct removals *r, size_t *count);
+
+/* The dead letters of a message precede it in the archive. They wait for it, because it has their subject and size. */
+struct restore_dead_letters {
+	struct buf waiting;    /* texts of ARCHIVE_DEAD_LETTER */
+	size_t proposed_bytes; /* of `waiting` */
+	uint64_t seq;          /* of their message; 0: none wait */
+	bool is_message_live;
+	uint64_t count, by_cause[DEAD_CAUSE_COUNT]; /* of the whole archive */
+};
+
+struct restore {
+	struct list link;
+	struct api *api;
+	struct account *account;     /* borrowed */
+	struct api_request *request; /* until it is answered */
+	char *stream;                /* owned: its name */
+	struct stream_config config; /* as requested */
+	enum {
+		RESTORE_CREATES,
+		RESTORE_RECEIVES,
+		RESTORE_SYNCS,
+		RESTORE_REMOVES,
+		RESTORE_ADDS_CONSUMERS,
+		RESTORE_SHOWS,
+		RESTORE_ANSWERS,
+		RESTORE_DELETES, /* after an error */
+	} stage;
+	struct sink sink;
+	struct sub chunks;
+	struct list acks;     /* of struct chunk_ack */
+	struct buf in, raw;   /* chunks; decoded bytes */
+	size_t in_at, raw_at; /* bytes that are used */
+	bool has_whole_input; /* the empty chunk has arrived */
+	bool has_end;         /* of the archive */
+	struct archive archive;
+	struct buf header;          /* of the current message, if its status was removed */
+	uint64_t first_seq;         /* of the first message; 0: none yet */
+	uint64_t last_seq, end_seq; /* proposed; last sequence that was ever assigned */
+	struct removals removals;
+	struct restore_dead_letters dead;
+	struct list consumers;   /* of struct consumer_backup */
+	char consumer_name[256]; /* of the last one */
+	size_t consumer_bytes, step_bytes;
+	bool in_progress; /* catalogue_req or stream_req */
+	struct catalogue_req catalogue_req;
+	struct stream_req stream_req;
+	struct io_timer step_timer, idle_timer;
+	uint64_t leader_until_ns;
+	struct js_error error;
+};
+/* Deletes the stream and answers with the error. */
+void restore_fail(struct restore *w, enum js_error_id id, const char *text);
+
+/* restore_checks.c; ERR_CORRUPT, or ERR_CLOSED if they have called restore_fail */
+must_check enum err restore_check_msg(struct restore *w, struct stream_msg *m); /* may replace m->header */
+must_check enum err restore_check_span(struct restore *w, uint64_t seq);
+/* Returns about the memory that the state of the consumer takes. */
+size_t restore_consumer_bytes(const struct consumer_backup *b);
+
+/* restore_dead_letters.c; errors as with stream_restore_msg. ERR_CLOSED also if they have called restore_fail. */
+must_check enum err restore_take_dead_counters(struct restore *w, struct stream *s, struct slice text);
+must_check enum err restore_take_dead_letter(struct restore *w, struct slice text);
+/* Proposes the dead letters that wait for this message. After ERR_FULL, call it again for the rest. */
+must_check enum err restore_propose_dead_letters(struct restore *w, struct stream *s, const struct stream_msg *m);
+/* Returns true if the stream has applied exactly the dead letters of the archive. */
+bool restore_has_dead_letters_applied(const struct restore *w, struct stream *s);
+
+#endif

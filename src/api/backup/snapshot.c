@@ -1,0 +1,437 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* STREAM.SNAPSHOT sends a backup of a stream and its consumers, an archive that nats-server restores from version
+ * 2.15 on. It is sent in chunks to a subject of the client's choice. The client acknowledges each chunk, which
+ * limits the chunks in flight to a window.
+ *
+ *   request ─> answer (config, state) ─> [deliver subject has a subscriber] ─> read ─> archive ─> frames ─> chunk ─> … 204
+ *                                                                               ^──────── ack ────────────┘
+ *
+ * Archive: "NATSARC1", then entries:
+ *   name n uvarint | time varint | seq uvarint | header n, payload n uvarint | name | header | payload
+ * The entries are state.json, consumers/NAME …, the messages by sequence with their subject as name, and an entry
+ * without a name at the end.
+ *
+ * The archive is in the framing format of Snappy and S2, without compression: u8 kind | u24 n | masked crc32c |
+ * bytes.
+ *
+ * Whole entries that only Thebes knows are in frames of the kind S2_FRAME_PRIVATE, which nats-server skips: the counters
+ * of the dead letters, before each message its dead letters, and the messages that only dead letters keep. None may
+ * follow the last entry, because nats-server stops reading there. */
+#include "api_internal.h"
+#include "thebes/archive.h"
+#include "thebes/s2.h"
+
+#include <jansson.h>
+
+#include "thebes/auth_requests.h"
+
+enum { CHUNK_BYTES = 128 * 1024, CHUNK_BYTES_MIN = 1024, CHUNK_BYTES_MAX = 1024 * 1024 };
+enum { WINDOW_BYTES = 8 * 1024 * 1024, WINDOW_BYTES_MAX = 32 * 1024 * 1024 };
+enum { FRAME_BYTES = 64 * 1024, READ_MSGS = 256, READ_BYTES = 256 * 1024, STEP_BYTES = 2 * READ_BYTES };
+enum { SUBSCRIBER_MAX_MS = 2000, SUBSCRIBER_STEP_MS = 5, ACK_MAX_S = 10 };
+
+struct snapshot {
+	struct list link;
+	struct api *api;
+	struct account *account; /* borrowed */
+	char *stream, *deliver;  /* owned */
+	char *owner;             /* owned: the user who requested it; may be empty */
+	struct sink sink;
+	struct sub acks;
+	struct buf ack_prefix; /* `$JS.SNAPSHOT.ACK.STREAM.ID` */
+	int64_t created_ns;    /* of the stream: identifies it if its name is used again */
+	uint64_t next, last;   /* sequences that are left to read */
+	struct stream_read read;
+	struct stream *reading; /* borrowed during a read */
+	struct buf raw, frames; /* the archive; its frames, of which those from `at` on are not sent yet */
+	size_t at, chunk_bytes;
+	uint64_t chunks, in_flight, in_flight_max;
+	uint64_t waits_until_ns; /* for a subscriber */
+	struct io_timer resume_timer, ack_timer;
+	bool has_subscriber; /* there is a subscriber, or the wait for it ended */
+	bool is_complete;    /* the archive has its last entry */
+	bool is_private;     /* `raw` is for frames that nats-server skips */
+};
+
+static void snapshot_free(struct snapshot *w)
+{
+	if (w->reading) stream_read_cancel(&w->read);
+	io_timer_stop(w->api->io, &w->resume_timer);
+	io_timer_stop(w->api->io, &w->ack_timer);
+	router_unsubscribe(&w->acks);
+	list_remove(&w->link);
+	mem_free(w->stream);
+	mem_free(w->deliver);
+	mem_free(w->owner);
+	buf_deinit(&w->ack_prefix);
+	buf_deinit(&w->raw);
+	buf_deinit(&w->frames);
+	mem_free(w);
+}
+
+void api_snapshots_end(struct api *a, const struct account *account)
+{
+	LIST_EACH_SAFE (node, &a->snapshots) {
+		struct snapshot *w = CONTAINER_OF(node, struct snapshot, link);
+		if (w->account == account) snapshot_free(w);
+	}
+}
+
+static void snapshot_send(struct snapshot *w, struct slice header, struct slice payload, struct slice reply)
+{
+	struct msg m = { .subject = slice_of_str(w->deliver),
+		.header = header,
+		.payload = payload,
+		.reply = reply,
+		.account = w->account,
+		.audience = MSG_FOR_CLIENTS };
+	(void)router_publish(&w->account->router, &m);
+}
+
+static void snapshot_end(struct snapshot *w, const char *status)
+{
+	struct buf header = { 0 };
+	bool is_good = strncmp(status, "204", 3) == 0;
+	buf_printf(&header, "NATS/1.0 %s\r\n\r\n", status);
+	snapshot_send(w, buf_slice(&header), SLICE_NULL, SLICE_NULL);
+	buf_deinit(&header);
+	diag_line(w->api->diag, is_good ? DIAG_INFO : DIAG_WARN, "backup of stream %s %s%s", w->stream,
+		is_good ? "is complete" : "failed: ", is_good ? "" : status + 4);
+	snapshot_free(w);
+}
+
+void api_snapshots_check_owners(struct api *a)
+{
+	LIST_EACH_SAFE (node, &a->snapshots) {
+		struct snapshot *w = CONTAINER_OF(node, struct snapshot, link);
+		if (*w->owner && !auth_user_may_back_up(w->account, slice_of_str(w->owner), slice_of_str(w->stream)))
+			snapshot_end(w, "409 Permission Revoked");
+	}
+}
+
+/* ---- the archive ---- */
+
+static void append_entry(
+	struct buf *b, struct slice name, int64_t time_ns, uint64_t seq, struct slice header, struct slice payload)
+{
+	uvarint_append(b, name.n);
+	uvarint_append(b, (uint64_t)time_ns << 1 ^ (uint64_t)(time_ns >> 63));
+	uvarint_append(b, seq);
+	uvarint_append(b, header.n);
+	uvarint_append(b, payload.n);
+	buf_append_slice(b, name);
+	buf_append_slice(b, header);
+	buf_append_slice(b, payload);
+}
+
+static void append_frame(struct buf *to, struct slice bytes, bool is_private)
+{
+	uint32_t crc = crc32c(0, bytes.p, bytes.n), masked = (crc >> 15 | crc << 17) + 0xa282ead8u;
+	buf_append_le32(to, (is_private ? S2_FRAME_PRIVATE : 1u) | (uint32_t)(bytes.n + 4) << 8);
+	buf_append_le32(to, masked);
+	buf_append_slice(to, bytes);
+}
+
+/* Moves complete frames from `raw` to `frames`; with `flushes` also the last, shorter one. */
+static void frame_raw(struct snapshot *w, bool flushes)
+{
+	struct slice rest = buf_slice(&w->raw);
+	if (w->at) { /* sent */
+		w->frames.n -= w->at;
+		memmove(w->frames.p, w->frames.p + w->at, w->frames.n);
+		w->at = 0;
+	}
+	while (rest.n >= FRAME_BYTES || (flushes && rest.n)) {
+		struct slice one = slice_first(rest, size_min(rest.n, FRAME_BYTES));
+		append_frame(&w->frames, one, w->is_private);
+		rest = slice_from(rest, one.n);
+	}
+	if (rest.n) memmove(w->raw.p, rest.p, rest.n);
+	w->raw.n = rest.n;
+}
+
+/* Returns the buffer for the next entry. */
+static struct buf *snapshot_raw(struct snapshot *w, bool is_private)
+{
+	if (w->is_private != is_private) frame_raw(w, true);
+	w->is_private = is_private;
+	return &w->raw;
+}
+
+static void append_private(struct snapshot *w, struct slice name, struct buf *text /* freed */)
+{
+	append_entry(snapshot_raw(w, true), name, 0, 0, SLICE_NULL, buf_slice(text));
+	buf_deinit(text);
+}
+
+static void append_dead_counters(struct snapshot *w, const struct dead_letters_state *state)
+{
+	struct buf text = { 0 };
+	if (state->last_id == 0) return;
+	archive_dead_counters_encode(&text, state);
+	append_private(w, SLICE(ARCHIVE_DEAD_COUNTERS_NAME), &text);
+}
+
+struct message_entry {
+	struct snapshot *w;
+	bool is_live;
+};
+
+static void append_dead_letter(void *arg, const struct dead_letter *l, uint64_t order)
+{
+	const struct message_entry *to = arg;
+	struct buf text = { 0 };
+	archive_dead_letter_encode(&text, &(struct archive_dead_letter) { *l, order, to->is_live });
+	append_private(to->w, SLICE(ARCHIVE_DEAD_LETTER_NAME), &text);
+}
+
+static void append_message(struct snapshot *w, struct stream *s, const struct stream_msg *m)
+{
+	struct message_entry to = { w, stream_is_live(s, m->seq) };
+	if (!to.is_live && !dead_letters_hold(stream_dead_letters(s), m->seq)) return; /* removed during the read */
+	dead_letters_each_of_message(stream_dead_letters(s), m->seq, append_dead_letter, &to);
+	append_entry(snapshot_raw(w, !to.is_live), m->subject, m->time_ns, m->seq, m->header, m->payload);
+}
+
+struct consumers_entry {
+	struct snapshot *w;
+	int64_t now_ns;
+};
+
+static bool append_consumer(void *arg, struct consumer *c)
+{
+	const struct consumers_entry *to = arg;
+	struct buf name = { 0 }, json = { 0 };
+	buf_append_str(&name, "consumers/");
+	buf_append_slice(&name, consumer_name(c));
+	consumer_backup_print(&json, c);
+	append_entry(&to->w->raw, buf_slice(&name), to->now_ns, 0, SLICE_NULL, buf_slice(&json));
+	buf_deinit(&name);
+	buf_deinit(&json);
+	return true;
+}
+
+static void append_begin(struct snapshot *w, struct slice state, const struct consumers *consumers)
+{
+	struct consumers_entry to = { w, io_wall_ns(w->api->io) };
+	buf_append_str(&w->frames, "\xff\x06");
+	buf_append_byte(&w->frames, 0);
+	buf_append_byte(&w->frames, 0);
+	buf_append_str(&w->frames, "S2sTwO");
+	buf_append_str(&w->raw, "NATSARC1");
+	append_entry(&w->raw, SLICE("state.json"), to.now_ns, 0, SLICE_NULL, state);
+	if (consumers) consumers_each(consumers, append_consumer, &to);
+}
+
+/* ---- reading and sending ---- */
+
+static void snapshot_step(struct snapshot *w);
+
+static void snapshot_read_done(struct stream_read *r)
+{
+	struct snapshot *w = CONTAINER_OF(r, struct snapshot, read);
+	enum err e = r->result;
+	frame_raw(w, false); /* discards what is sent */
+	size_t before = w->frames.n + w->raw.n;
+	w->next = r->next;
+	for (uint32_t i = 0; e == OK && i < r->count && r->msgs[i].seq <= w->last; i++) {
+		if (w->frames.n + w->raw.n - before > STEP_BYTES) { /* each message may have many dead letters */
+			w->next = r->msgs[i].seq;
+			break;
+		}
+		append_message(w, w->reading, &r->msgs[i]);
+	}
+	w->reading = NULL;
+	stream_read_release(r);
+	if (e != OK && e != ERR_NOT_FOUND) {
+		snapshot_end(w, e == ERR_CLOSED ? "500 the stream was deleted" : "500 a message can not be read");
+		return;
+	}
+	w->is_complete = e == ERR_NOT_FOUND || w->next > w->last;
+	if (w->is_complete) append_entry(snapshot_raw(w, false), SLICE_NULL, 0, 0, SLICE_NULL, SLICE_NULL);
+	frame_raw(w, w->is_complete);
+	snapshot_step(w);
+}
+
+static void snapshot_read(struct snapshot *w)
+{
+	struct station *s = stations_find(w->api->stations, w->account->name, slice_of_str(w->stream));
+	if (!s || stream_created_ns(station_stream(s)) != w->created_ns) {
+		snapshot_end(w, "500 the stream was deleted");
+		return;
+	}
+	struct group *g = stream_group(station_stream(s));
+	if (!g || raft_is_vacant(group_log(g))) {
+		snapshot_end(w, "500 the stream has moved to other nodes");
+		return;
+	}
+	w->read = (struct stream_read) { .done = snapshot_read_done,
+		.from = w->next,
+		.with_dead = true,
+		.max_msgs = READ_MSGS,
+		.max_bytes = READ_BYTES };
+	w->reading = station_stream(s);
+	stream_read_start(w->reading, &w->read);
+}
+
+static void send_chunk(struct snapshot *w, size_t n)
+{
+	struct buf reply = { 0 };
+	w->chunks++;
+	w->in_flight++;
+	buf_append_slice(&reply, buf_slice(&w->ack_prefix));
+	buf_printf(&reply, ".%zu.%llu", n, (unsigned long long)w->chunks);
+	snapshot_send(w, SLICE_NULL, slice_of(w->frames.p + w->at, n), buf_slice(&reply));
+	w->at += n;
+	buf_deinit(&reply);
+}
+
+/* Sends the chunks that the window allows. An ack or a read continues. */
+static void snapshot_step(struct snapshot *w)
+{
+	while (w->in_flight < w->in_flight_max) {
+		size_t there = w->frames.n - w->at;
+		if (there < w->chunk_bytes && !w->is_complete) {
+			if (!w->reading) snapshot_read(w);
+			return;
+		}
+		if (there == 0) {
+			snapshot_end(w, "204");
+			return;
+		}
+		send_chunk(w, size_min(there, w->chunk_bytes));
+	}
+	io_timer_start(w->api->io, &w->ack_timer, SECONDS(ACK_MAX_S));
+}
+
+static void ack_timer_fire(struct io_timer *t)
+{
+	snapshot_end(CONTAINER_OF(t, struct snapshot, ack_timer), "408 No Flow Response");
+}
+
+/* Returns true if the client has subscribed to the deliver subject. It does so after it has read the answer. Before
+ * that the subject may match the client's subscription for all answers, where a chunk would be lost. */
+static bool is_subscribed(struct snapshot *w)
+{
+	struct slice deliver = slice_of_str(w->deliver);
+	w->has_subscriber |=
+		router_has_topic(&w->account->router, deliver) || io_now_ns(w->api->io) > w->waits_until_ns;
+	return w->has_subscriber && router_has_interest(&w->account->router, deliver, SLICE_NULL);
+}
+
+static void snapshot_resume(struct io_timer *t)
+{
+	struct snapshot *w = CONTAINER_OF(t, struct snapshot, resume_timer);
+	if (is_subscribed(w)) {
+		snapshot_step(w);
+	} else if (w->has_subscriber) {
+		snapshot_end(w, "408 No Interest");
+	} else {
+		io_timer_start(w->api->io, &w->resume_timer, MILLIS(SUBSCRIBER_STEP_MS));
+	}
+}
+
+static bool chunk_acked(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	struct snapshot *w = CONTAINER_OF(sink, struct snapshot, sink);
+	(void)sub;
+	if (!m->from || m->audience != MSG_FOR_ALL || w->in_flight == 0) return true;
+	w->in_flight--;
+	io_timer_stop(w->api->io, &w->ack_timer);
+	if (!w->reading) io_timer_start(w->api->io, &w->resume_timer, 0);
+	return true;
+}
+
+static const struct sink_ops ack_ops = { .deliver = chunk_acked };
+
+/* ---- the request ---- */
+
+static void subscribe_acks(struct snapshot *w)
+{
+	struct buf subject = { 0 };
+	buf_printf(&w->ack_prefix, "$JS.SNAPSHOT.ACK.%s.%016llX", w->stream,
+		(unsigned long long)io_random_u64(w->api->io));
+	buf_append_slice(&subject, buf_slice(&w->ack_prefix));
+	buf_append_str(&subject, ".>");
+	w->sink = (struct sink) { &ack_ops };
+	w->acks.sink = &w->sink;
+	enum err e = router_subscribe(&w->account->router, &w->acks, buf_slice(&subject), SLICE_NULL);
+	ASSERT(e == OK); /* a stream name is a valid token */
+	buf_deinit(&subject);
+}
+
+static uint64_t clamp_u64(uint64_t v, uint64_t least, uint64_t most) { return u64_min(u64_max(v, least), most); }
+
+/* Refuses subjects that begin with $, because the server publishes with its own rights. */
+static bool may_deliver_to(struct slice subject)
+{
+	return subject.n <= SUBJECT_BYTES_MAX && subject_is_literal(subject) && subject.p[0] != '$';
+}
+
+static void snapshot_begin(struct stream_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	if (q->result != OK) {
+		api_refuse_err(r, q->result);
+		return;
+	}
+	struct station *s = api_station(r);
+	if (!s) return;
+	struct slice deliver = SLICE_NULL;
+	uint64_t chunk = 0, window = 0;
+	bool no_consumers = false;
+	const struct js_param params[] = { { "deliver_subject", JS_TEXT, &deliver },
+		{ "no_consumers", JS_BOOL, &no_consumers }, { "chunk_size", JS_U64, &chunk },
+		{ "window_size", JS_U64, &window } };
+	json_t *root;
+	if (!api_body(r, params, COUNT_OF(params), &root)) return;
+	if (!may_deliver_to(deliver)) {
+		json_decref(root);
+		api_refuse(r, JS_SNAPSHOT_DELIVER_SUBJECT, NULL);
+		return;
+	}
+	struct stream_state st;
+	stream_state(station_stream(s), &st);
+	struct snapshot *w = NEW(struct snapshot);
+	*w = (struct snapshot) { .api = r->api,
+		.account = r->account,
+		.stream = mem_strdup(r->stream),
+		.deliver = api_text(deliver),
+		.owner = api_text(buf_slice(&r->sender)),
+		.created_ns = stream_created_ns(station_stream(s)),
+		.next = 1,
+		.last = st.last_seq,
+		.chunk_bytes = clamp_u64(chunk ? chunk : CHUNK_BYTES, CHUNK_BYTES_MIN, CHUNK_BYTES_MAX),
+		.waits_until_ns = io_now_ns(r->api->io) + MILLIS(SUBSCRIBER_MAX_MS),
+		.resume_timer = { .fire = snapshot_resume },
+		.ack_timer = { .fire = ack_timer_fire } };
+	json_decref(root);
+	window = clamp_u64(window ? window : WINDOW_BYTES, w->chunk_bytes, WINDOW_BYTES_MAX);
+	w->in_flight_max = window / w->chunk_bytes;
+	list_push_back(&w->api->snapshots, &w->link);
+	subscribe_acks(w);
+	struct buf state = { 0 }, fields = { 0 };
+	api_state_print(&state, station_stream(s), !no_consumers);
+	append_begin(w, buf_slice(&state), no_consumers ? NULL : station_consumers(s));
+	append_dead_counters(w, dead_letters_state(stream_dead_letters(station_stream(s))));
+	buf_append_str(&fields, ",\"config\":");
+	stream_config_print(&fields, stream_config(station_stream(s)));
+	buf_append_str(&fields, ",\"state\":");
+	buf_append_slice(&fields, buf_slice(&state));
+	buf_deinit(&state);
+	diag_line(w->api->diag, DIAG_INFO, "backup of stream %s begins: %llu messages", w->stream,
+		(unsigned long long)st.msgs);
+	io_timer_start(w->api->io, &w->resume_timer, 0);
+	api_answer(r, &fields);
+}
+
+void api_stream_snapshot(struct api_request *r)
+{
+	struct station *s = api_station(r);
+	if (!s) return;
+	if (r->body.n == 0) {
+		api_refuse(r, JS_BAD_REQUEST, NULL);
+		return;
+	}
+	api_after_sync(r, s, snapshot_begin);
+}

@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Recognizes the format of an archive, and reads the one of nats-server 2.15. */
+#include "thebes/archive.h"
+
+enum { NAME_MAX_BYTES = UINT16_MAX }; /* the name of a message is its subject */
+static const char magic[] = "NATSARC1";
+
+void uvarint_append(struct buf *b, uint64_t v)
+{
+	for (; v >= 0x80; v >>= 7) buf_append_byte(b, (uint8_t)(v | 0x80));
+	buf_append_byte(b, (uint8_t)v);
+}
+
+enum err uvarint_take(struct slice *in, uint64_t *out)
+{
+	*out = 0;
+	for (unsigned i = 0; i < 10; i++) {
+		if (i == in->n) return ERR_AGAIN;
+		uint8_t byte = in->p[i];
+		if (i == 9 && byte > 1) return ERR_CORRUPT;
+		*out |= (uint64_t)(byte & 0x7f) << (7 * i);
+		if (byte >= 0x80) continue;
+		*in = slice_from(*in, i + 1);
+		return OK;
+	}
+	return ERR_CORRUPT;
+}
+
+enum err varint_take(struct slice *in, int64_t *out)
+{
+	uint64_t v;
+	enum err e = uvarint_take(in, &v);
+	*out = (int64_t)(v >> 1 ^ -(v & 1));
+	return e;
+}
+
+static void item_of_entry(struct archive_item *out, struct slice name, struct slice header, struct slice payload)
+{
+	const struct slice consumers = SLICE("consumers/");
+	out->text = payload;
+	if (out->msg.seq) {
+		out->kind = ARCHIVE_MSG;
+		out->msg.subject = name;
+		out->msg.header = header;
+		out->msg.payload = payload;
+	} else if (name.n == 0) {
+		out->kind = ARCHIVE_END;
+	} else if (slice_eq(name, SLICE("state.json"))) {
+		out->kind = ARCHIVE_STATE;
+	} else if (slice_eq(name, SLICE(ARCHIVE_DEAD_COUNTERS_NAME))) {
+		out->kind = ARCHIVE_DEAD_COUNTERS;
+	} else if (slice_eq(name, SLICE(ARCHIVE_DEAD_LETTER_NAME))) {
+		out->kind = ARCHIVE_DEAD_LETTER;
+	} else if (slice_has_prefix(name, consumers)) {
+		out->kind = ARCHIVE_CONSUMER;
+		out->name = slice_from(name, consumers.n);
+	}
+}
+
+static enum err archive_entry_next(const struct archive *a, struct slice *in, struct archive_item *out)
+{
+	struct slice rest = *in;
+	uint64_t name_n, header_n, payload_n;
+	*out = (struct archive_item) { 0 };
+	enum err e = uvarint_take(&rest, &name_n);
+	if (e == OK) e = varint_take(&rest, &out->msg.time_ns);
+	if (e == OK) e = uvarint_take(&rest, &out->msg.seq);
+	if (e == OK) e = uvarint_take(&rest, &header_n);
+	if (e == OK) e = uvarint_take(&rest, &payload_n);
+	if (e != OK) return e;
+	uint64_t most = out->msg.seq ? u64_max(ARCHIVE_MSG_MAX, a->entry_bytes_max) : ARCHIVE_TEXT_MAX;
+	if (name_n > NAME_MAX_BYTES || header_n > most || payload_n > most) return ERR_TOO_LARGE;
+	if (rest.n < name_n + header_n + payload_n) return ERR_AGAIN;
+	struct slice name = slice_first(rest, name_n), header = slice_first(slice_from(rest, name_n), header_n);
+	item_of_entry(out, name, header, slice_first(slice_from(rest, name_n + header_n), payload_n));
+	*in = slice_from(rest, name_n + header_n + payload_n);
+	return out->kind == ARCHIVE_NOTHING ? ERR_CORRUPT : OK;
+}
+
+enum err archive_next(struct archive *a, struct slice *in, struct archive_item *out)
+{
+	const size_t n = sizeof magic - 1;
+	if (a->format == ARCHIVE_IS_NEW) {
+		if (in->n < n) return ERR_AGAIN;
+		bool has_entries = memcmp(in->p, magic, n) == 0;
+		a->format = has_entries ? ARCHIVE_HAS_ENTRIES : ARCHIVE_IS_TAR;
+		if (has_entries) *in = slice_from(*in, n);
+	}
+	return a->format == ARCHIVE_IS_TAR ? archive_tar_next(a, in, out) : archive_entry_next(a, in, out);
+}

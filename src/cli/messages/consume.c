@@ -1,0 +1,473 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes consume`: writes messages of a station to standard output, as a member of a consumer group. A message is
+ * acknowledged once it is written.
+ *
+ * Each partition has at most one open pull request. Its batch grows while standard output is fast, because other
+ * members cannot get messages that were pulled and not yet written. When the run ends for any reason (Ctrl-C, a
+ * closed pipe, an error), such messages are returned with a NAK at once.
+ *
+ * A serial run fetches no message in advance: it asks one partition after the other for a single message. It cannot
+ * wait for a message on several partitions and withdraw the other requests, because a cluster drops a delivery that is
+ * on its way by then. So it waits with probes: requests for one byte, which end with a status when a message is ready. */
+#include "messages/consume.h"
+
+#include <signal.h>
+
+enum { BATCH_MAX = 256, ACKS_MAX = 1000, FAST_MS = 100, SLOW_MS = 1000 };
+#define EXPIRES SECONDS(4) /* of a pull request that waits; short, because a leader that crashes loses its requests */
+#define OVERDUE (EXPIRES + SECONDS(1))
+
+void consume_fail(struct consume_run *t, const char *fmt, ...)
+{
+	struct buf text = { 0 };
+	va_list ap;
+	va_start(ap, fmt);
+	buf_vprintf(&text, fmt, ap);
+	va_end(ap);
+	if (!t->has_failed && !t->is_leaving) (void)cli_fail(t->o, "%s", buf_str(&text));
+	t->has_failed = true;
+	buf_deinit(&text);
+}
+
+static const char *consume_label(const struct consume_run *t)
+{
+	return t->is_temporary ? t->group.station.label : t->group.label;
+}
+
+static void rejoin_request(struct consume_run *t, enum rejoin why, const char *reason)
+{
+	if (why <= t->rejoin) return;
+	t->rejoin = why;
+	(void)snprintf(t->rejoin_reason, sizeof t->rejoin_reason, "%s", reason);
+}
+
+static void on_connection_lost(struct consume_run *t, const char *reason)
+{
+	if (consume_may_reconnect(t) && !t->conn->is_denied)
+		rejoin_request(t, REJOIN_CONNECT, reason);
+	else
+		consume_fail(t, "%s: %s", consume_label(t), reason);
+}
+
+/* ---- inboxes ---- */
+
+/* Subscribes to a new inbox, whose name contains the subscription's id. The server drops pull requests to an earlier
+ * inbox, because it has no subscriber. */
+static uint64_t inbox_subscribe(struct consume_run *t)
+{
+	char pattern[INBOX_SUBJECT_BYTES];
+	(void)snprintf(pattern, sizeof pattern, "%s.%llu.*", t->conn->inbox, (unsigned long long)t->conn->sid_next);
+	return nats_conn_subscribe(t->conn, slice_of_str(pattern), SLICE_NULL);
+}
+
+static struct slice inbox_subject(
+	const struct consume_run *t, char text[INBOX_SUBJECT_BYTES], uint64_t sid, uint64_t number)
+{
+	int n = snprintf(text, INBOX_SUBJECT_BYTES, "%s.%llu.%llu", t->conn->inbox, (unsigned long long)sid,
+		(unsigned long long)number);
+	return slice_of(text, (size_t)n);
+}
+
+/* Starts without open pull requests and acknowledgements. */
+static void inboxes_open(struct consume_run *t)
+{
+	for (unsigned i = 0; i < t->count; i++) {
+		struct partition *p = &t->parts[i];
+		*p = (struct partition) { .sid = inbox_subscribe(t),
+			.batch = 1,
+			.batch_max = t->is_serial ? 1 : BATCH_MAX,
+			.resume_seq = p->resume_seq,
+			.has_gap = p->has_gap };
+	}
+	t->ack_sid = inbox_subscribe(t);
+	nats_conn_forget_error(t->conn);
+	t->waiting = t->acks_sent = t->acks_confirmed = t->ping_ns = 0;
+}
+
+/* ---- pulls ---- */
+
+static bool waits_with_probes(const struct consume_run *t) { return t->is_serial && t->count > 1; }
+
+static void pull_open(struct consume_run *t, unsigned index, bool waits)
+{
+	struct partition *p = &t->parts[index];
+	const struct group_partition *consumer = &t->group.parts[index];
+	struct buf subject = { 0 };
+	char body[96], inbox[INBOX_SUBJECT_BYTES];
+	uint64_t batch = u64_min(p->batch, p->batch_max);
+	if (t->o->count) batch = u64_min(batch, t->o->count - t->taken_count); /* a surplus is returned with a NAK */
+	int n = waits ? snprintf(body, sizeof body, "{\"batch\":%llu,\"expires\":%llu%s}", (unsigned long long)batch,
+				(unsigned long long)EXPIRES, waits_with_probes(t) ? ",\"max_bytes\":1" : "")
+		      : snprintf(body, sizeof body, "{\"batch\":%llu,\"no_wait\":true}", (unsigned long long)batch);
+	buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s", consumer->stream, reply_text(consumer->info, "name"));
+	p->pull = ++t->pulls;
+	nats_conn_publish(t->conn, buf_slice(&subject), inbox_subject(t, inbox, p->sid, p->pull), SLICE_NULL,
+		slice_of(body, (size_t)n));
+	buf_deinit(&subject);
+	p->left = batch;
+	p->opened_ns = clock_ns();
+	p->first_ns = 0;
+	p->is_waiting = waits;
+	t->waiting += batch;
+}
+
+/* Ends a pull request and adapts the size of the next batch: larger after a fast one, smaller after a slow one. */
+static void pull_close(struct consume_run *t, struct partition *p)
+{
+	uint64_t took_ns = p->first_ns ? clock_ns() - p->first_ns : 0;
+	if (p->left == 0 && took_ns < MILLIS(FAST_MS)) p->batch = u64_min(2 * p->batch, BATCH_MAX);
+	if (took_ns > MILLIS(SLOW_MS)) p->batch = u64_max(p->batch / 2, 1);
+	t->waiting -= p->left;
+	p->left = 0;
+	p->pull = 0;
+}
+
+static bool has_enough(const struct consume_run *t) { return t->o->count && t->taken_count >= t->o->count; }
+
+/* Asks the next partition that may have a message. Returns false if all are dry. */
+static bool pull_next(struct consume_run *t)
+{
+	for (unsigned i = 0; i < t->count; i++)
+		if (t->parts[i].pull && !t->parts[i].is_waiting) return true;
+	for (unsigned i = 0; i < t->count; i++) {
+		unsigned index = (t->next_part + i) % t->count;
+		if (t->parts[index].is_dry || t->parts[index].pull) continue;
+		t->next_part = index + 1;
+		pull_open(t, index, false);
+		return true;
+	}
+	return false;
+}
+
+/* Opens pull requests where needed. Returns false if there is nothing left to wait for. */
+static bool pull_all(struct consume_run *t)
+{
+	bool any = false;
+	if (t->exec.child) return true;
+	if (has_enough(t)) return false;
+	if (!list_is_empty(&t->exec.held)) return true;
+	any = t->is_serial && pull_next(t);
+	for (unsigned i = 0; i < t->count; i++) {
+		struct partition *p = &t->parts[i];
+		bool wanted = !p->pull && (t->is_serial ? t->o->follow && p->is_dry : t->o->follow || !p->is_dry);
+		if (wanted && t->acks_sent - t->acks_confirmed < ACKS_MAX) pull_open(t, i, t->o->follow);
+		any = any || p->pull || wanted;
+	}
+	return any;
+}
+
+/* Returns true if the server should have replied by now. */
+static bool pull_is_late(const struct consume_run *t)
+{
+	uint64_t now = clock_ns();
+	for (unsigned i = 0; i < t->count; i++) {
+		const struct partition *p = &t->parts[i];
+		uint64_t wait_ns_max = t->o->timeout_ns + (p->is_waiting ? OVERDUE : 0);
+		if (p->pull && now - u64_max(p->opened_ns, p->first_ns) > wait_ns_max) return true;
+	}
+	return false;
+}
+
+static bool pull_is_overdue(const struct partition *p, uint64_t at_ns)
+{
+	return p->pull && p->is_waiting && p->opened_ns + OVERDUE < at_ns;
+}
+
+/* The end of an overdue request may be behind other messages that are not read yet. A PONG follows all of them. */
+static void pulls_ping_if_overdue(struct consume_run *t)
+{
+	uint64_t now = clock_ns();
+	for (unsigned i = 0; i < t->count && !t->ping_ns; i++) {
+		if (!pull_is_overdue(&t->parts[i], now)) continue;
+		t->ping_ns = now;
+		nats_conn_ping(t->conn);
+	}
+}
+
+/* Closes the requests that the server has lost, so that they are sent again. */
+static void on_pong(struct consume_run *t)
+{
+	for (unsigned i = 0; i < t->count; i++)
+		if (pull_is_overdue(&t->parts[i], t->ping_ns)) pull_close(t, &t->parts[i]);
+	t->ping_ns = 0;
+}
+
+/* ---- received messages ---- */
+
+static void on_status(struct consume_run *t, struct partition *p, const struct wire_op *op, unsigned status)
+{
+	char inbox[INBOX_SUBJECT_BYTES];
+	struct slice text = SLICE_NULL;
+	(void)header_status(op->header, &text);
+	bool is_current = p->pull && slice_eq(op->subject, inbox_subject(t, inbox, p->sid, p->pull));
+	if (status == 100 || !is_current) return; /* a heartbeat, or the status of an earlier pull request */
+	pull_close(t, p);
+	if (status == 404 || status == 408) {
+		/* in an ordered group, the acks of this batch release more messages */
+		json_t *config = json_object_get(t->group.parts[p - t->parts].info, "config");
+		p->is_dry = !p->first_ns || !config_metadata(config, ORDERED_BY_KEY);
+	} else if (status == 503 || slice_has_prefix(text, SLICE("Consumer Deleted"))) {
+		rejoin_request(t, REJOIN_IF_CHANGED, "the server sends no more messages: see the server's log");
+	} else if (slice_has_prefix(text, SLICE("Server Shutdown"))) {
+		on_connection_lost(t, "the server shuts down");
+	} else if (waits_with_probes(t) && slice_has_prefix(text, SLICE("Message Size Exceeds MaxBytes"))) {
+		p->is_dry = false;
+	} else if (p->batch_max > 1 && slice_has_prefix(text, SLICE("Exceeded MaxRequestBatch"))) {
+		p->batch_max = 1;
+	} else if (!slice_has_prefix(text, SLICE("Leadership Change"))) {
+		consume_fail(t, "%s: the server sends no more messages: %.*s", consume_label(t),
+			SLICE_FMT(slice_first(text, 200)));
+	}
+}
+
+void consume_reply(struct consume_run *t, struct slice reply, const char *verb)
+{
+	if (reply.n) nats_conn_publish(t->conn, reply, SLICE_NULL, SLICE_NULL, slice_of_str(verb));
+}
+
+void consume_ack(struct consume_run *t, unsigned part, struct slice reply, uint64_t seq)
+{
+	struct partition *p = &t->parts[part];
+	char inbox[INBOX_SUBJECT_BYTES];
+	if (!p->has_gap) p->resume_seq = u64_max(p->resume_seq, seq + 1);
+	if ((t->o->no_ack && !t->is_temporary) || reply.n == 0) return;
+	nats_conn_publish(t->conn, reply, inbox_subject(t, inbox, t->ack_sid, 0), SLICE_NULL, SLICE("+ACK"));
+	t->acks_sent++;
+	t->ack_progress_ns = clock_ns();
+}
+
+static void on_ack_reply(struct consume_run *t, unsigned status)
+{
+	t->acks_confirmed++;
+	t->ack_progress_ns = clock_ns();
+	if (status)
+		rejoin_request(t, REJOIN_IF_CHANGED,
+			"an acknowledgement was refused: check with `thebes station info` whether the station is in "
+			"doubt");
+}
+
+static bool message_print(struct consume_run *t, const struct wire_op *op, const struct delivery *d)
+{
+	buf_clear(&t->line);
+	output_message(&t->line, t->o, op, false, d);
+	int code = output_write(t->o, buf_slice(&t->line));
+	t->has_failed = code == EXIT_FAILED;
+	t->is_unread = code == EXIT_SIGNAL + SIGPIPE;
+	t->taken_count += code == EXIT_DONE;
+	return code == EXIT_DONE;
+}
+
+/* Prints a message or holds it for the command. Returns false if the run does not take it. */
+static bool message_take(struct consume_run *t, unsigned part, const struct wire_op *op, const struct delivery *d)
+{
+	if (t->has_failed || t->is_leaving || t->is_unread || has_enough(t) || stop_signal()) return false;
+	if (*t->o->exec) {
+		exec_hold(t, part, op);
+		return true;
+	}
+	/* A reader that was slower than the ack wait gets messages again. */
+	bool is_printed = t->is_temporary && d->seq < t->parts[part].resume_seq;
+	if (!is_printed && !message_print(t, op, d)) return false;
+	consume_ack(t, part, op->reply, d->seq);
+	return true;
+}
+
+/* Counts a message for the open pull request. */
+static void pull_count(struct consume_run *t, struct partition *p, const struct delivery *d)
+{
+	if (p->left == 0) return; /* from an earlier pull request */
+	if (!p->first_ns) p->first_ns = clock_ns();
+	p->left--;
+	t->waiting--;
+	/* some servers send no status after fewer messages than requested */
+	if (p->left == 0 || (!p->is_waiting && d->pending == 0)) pull_close(t, p);
+}
+
+static void on_message(struct consume_run *t, const struct wire_op *op)
+{
+	uint64_t sid;
+	struct delivery d;
+	unsigned status = op->header.n ? header_status(op->header, NULL) : 0;
+	if (slice_to_u64(op->sid, &sid) != OK) return;
+	if (sid == t->ack_sid) {
+		on_ack_reply(t, status);
+		return;
+	}
+	(void)delivery_parse(&d, op->reply);
+	for (unsigned i = 0; i < t->count; i++) {
+		struct partition *p = &t->parts[i];
+		/* the message of a pull request from before a reset has another sid */
+		if (p->sid != sid && !slice_eq_str(d.stream, t->group.parts[i].stream)) continue;
+		if (status) {
+			on_status(t, p, op, status);
+		} else if (message_take(t, i, op, &d)) {
+			if (p->sid == sid) pull_count(t, p, &d);
+		} else {
+			consume_reply(
+				t, op->reply, "-NAK"); /* so that another member gets it before the ack wait ends */
+		}
+		return;
+	}
+}
+
+/* ---- the run ---- */
+
+/* Withdraws all pull requests, and handles the messages that are on their way. With `awaits_acks` it also waits for the
+ * confirmation of every acknowledgement. Returns false if the connection is broken, or after the timeout. */
+static bool consume_drain(struct consume_run *t, bool awaits_acks)
+{
+	uint64_t until = clock_ns() + t->o->timeout_ns;
+	struct wire_op op;
+	bool ponged, is_drained = false;
+	for (unsigned i = 0; i < t->count; i++) nats_conn_unsubscribe(t->conn, t->parts[i].sid);
+	nats_conn_ping(t->conn);
+	while (!is_drained || (awaits_acks && t->acks_confirmed < t->acks_sent)) {
+		enum nats_next r = nats_conn_next_or_pong(t->conn, MILLIS(CONSUME_POLL_MS), &op, &ponged);
+		if (r == NATS_BROKEN) return false;
+		if (r == NATS_MSG) on_message(t, &op);
+		is_drained = is_drained || (ponged && !t->ping_ns);
+		if (ponged) t->ping_ns = 0;
+		if (r == NATS_TIMEOUT && !ponged && clock_ns() >= until) {
+			(void)snprintf(
+				t->conn->why, sizeof t->conn->why, "timeout: no reply from the server (--timeout)");
+			return false;
+		}
+	}
+	return true;
+}
+
+/* Continues after a reset or a lost connection. The server answers the requests of consume_rejoin after it has applied
+ * earlier acknowledgements, so their confirmations are no longer needed. */
+static bool consume_resume(struct consume_run *t)
+{
+	if (t->rejoin != REJOIN_CONNECT && !consume_drain(t, false)) on_connection_lost(t, t->conn->why);
+	t->acks_sent = t->acks_confirmed = 0;
+	if (t->has_failed || t->is_unread || !consume_rejoin(t)) return false;
+	if (t->ack_sid) nats_conn_unsubscribe(t->conn, t->ack_sid);
+	inboxes_open(t);
+	return true;
+}
+
+static void on_idle(struct consume_run *t, bool waits)
+{
+	if (pull_is_late(t)) on_connection_lost(t, "timeout: no reply to a pull request (--timeout)");
+	if (t->acks_sent != t->acks_confirmed && clock_ns() - t->ack_progress_ns > t->o->timeout_ns)
+		rejoin_request(t, REJOIN_TO_CHECK, "");
+	if (t->exec.child)
+		exec_wait(t);
+	else if (!*t->o->exec)
+		t->is_unread = waits && t->o->follow && output_is_unread();
+}
+
+/* Runs until all requested messages are finished and acknowledged, or something ends it. */
+static void consume_loop(struct consume_run *t)
+{
+	struct wire_op op;
+	for (;;) {
+		if (t->rejoin != REJOIN_NO && !consume_resume(t)) return;
+		if (*t->o->exec) exec_advance(t, !has_enough(t) && !stop_signal());
+		if (t->has_failed || t->is_unread || (!t->exec.child && stop_signal())) return;
+		bool waits = pull_all(t);
+		if (!waits && t->acks_sent == t->acks_confirmed) return;
+		bool ponged;
+		pulls_ping_if_overdue(t);
+		switch (nats_conn_next_or_pong(t->conn, t->exec.child ? 0 : MILLIS(CONSUME_POLL_MS), &op, &ponged)) {
+		case NATS_MSG: on_message(t, &op); break;
+		case NATS_TIMEOUT:
+			if (ponged) on_pong(t);
+			on_idle(t, waits);
+			break;
+		case NATS_BROKEN: on_connection_lost(t, t->conn->why); break;
+		}
+	}
+}
+
+/* Returns all messages that still arrive, then waits until the server has received that and confirmed every
+ * acknowledgement, or until the timeout. After a timeout, unconfirmed messages are delivered again after ack_wait. */
+static void consume_finish(struct consume_run *t)
+{
+	t->is_leaving = true;
+	if (t->rejoin == REJOIN_CONNECT) return;
+	bool awaits_acks = !t->conn->is_denied; /* a forbidden acknowledgement is never confirmed */
+	if (consume_drain(t, awaits_acks) && !nats_conn_flush(t->conn)) return; /* also waits for the last NAK */
+}
+
+/* Returns the exit code of a run that no signal has stopped. */
+static int consume_report(const struct consume_run *t)
+{
+	const struct consumer_group *g = &t->group;
+	size_t failed = json_object_size(t->exec.failed);
+	if (failed && t->is_temporary)
+		return cli_fail(t->o, "the command failed for %zu of the messages of %s", failed, g->station.label);
+	if (failed)
+		return cli_fail(t->o,
+			"the command failed for %zu of the messages, which %s has not acknowledged: see `thebes "
+			"group info %s`; --follow waits for retries",
+			failed, g->label, g->words);
+	if (t->taken_count || t->o->json) return EXIT_DONE;
+	if (t->is_temporary)
+		(void)fprintf(stderr, "nothing to consume from that position on (--follow waits for new messages)\n");
+	else
+		(void)fprintf(stderr,
+			"nothing to consume for group %s at the moment (--follow waits for new messages)\n",
+			t->o->group);
+	return EXIT_DONE;
+}
+
+static int consume_run(struct consume_run *t)
+{
+	const struct options *o = t->o;
+	stop_catch_signals();
+	bool is_joined = consume_join(t);
+	if (is_joined) {
+		/* A returned message has used up a delivery, so -n must not fetch a surplus if deliveries are limited. */
+		t->is_serial = *o->exec || (o->count && t->count > 1 &&
+						   reply_number(t->group.parts[0].info, "config.max_deliver") > 0);
+		inboxes_open(t);
+		if (!*o->exec || exec_open(t)) consume_loop(t);
+		if (*o->exec) exec_close(t);
+	}
+	bool has_failed = t->has_failed;
+	int stopped_by = t->is_unread ? SIGPIPE : stop_signal();
+	if (is_joined && (t->waiting || t->is_serial || has_failed || stopped_by)) consume_finish(t);
+	consume_leave(t);
+	if (has_failed) return EXIT_FAILED;
+	return stopped_by ? EXIT_SIGNAL + stopped_by : consume_report(t);
+}
+
+static const char *consume_options_problem(const struct options *o)
+{
+	if (option_is_given(o, OPTION_exec) && !o->exec[strspn(o->exec, " \t\n")])
+		return "--exec wants a command; an empty one would acknowledge every message";
+	if (*o->exec && o->no_ack) return "--exec acknowledges a message when its command succeeds, so omit --no-ack";
+	if (*o->exec && (o->raw || o->null))
+		return "--exec gives each payload to the command unchanged, so omit --raw and --null";
+	return NULL;
+}
+
+int cli_consume(struct nats_conn *conn, const struct options *o)
+{
+	struct consume_run t = { .conn = conn, .o = o };
+	const char *problem = consume_options_problem(o);
+	if (problem) return cli_usage_error(o, "%s", problem);
+	if (!consumer_group_check_name(o, "--group: ", o->group)) return EXIT_USAGE;
+	list_init(&t.exec.held);
+	t.is_temporary = position_is_given(o) && !option_is_given(o, OPTION_group);
+	int code = consumer_group_init(&t.group, conn, o, STATION_FIND_TO_READ) ? EXIT_DONE : EXIT_FAILED;
+	if (code == EXIT_DONE && !position_parse(&t.position, o, reply_now_ns(t.group.parts[0].stream_info)))
+		code = EXIT_USAGE;
+	if (code == EXIT_DONE) {
+		consumer_group_set_name(&t.group, o->group);
+		t.count = t.group.station.count;
+		t.parts = mem_zalloc(t.count * sizeof *t.parts);
+		code = consume_run(&t);
+	}
+	if (code == EXIT_DONE && t.group.station.missing)
+		code = cli_fail(o, "%s was read without its missing partition %u", t.group.station.label,
+			t.group.station.missing);
+	json_decref(t.exec.failed);
+	mem_free(t.parts);
+	buf_deinit(&t.line);
+	consumer_group_deinit(&t.group);
+	return code;
+}

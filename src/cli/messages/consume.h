@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* consume — the state of `thebes consume`, shared by its three parts: consume.c pulls and prints messages, consume_join.c
+ * joins the group and reconnects, consume_exec.c runs the command of --exec. */
+#ifndef THEBES_CLI_CONSUME_H
+#define THEBES_CLI_CONSUME_H
+
+#include <sys/types.h>
+
+#include "groups/consumer_group.h"
+
+enum { CONSUME_POLL_MS = 200 }; /* the longest wait before signals and deadlines are checked */
+
+struct partition {
+	uint64_t sid;
+	uint64_t pull, left; /* number of the open pull request (0: none), and messages that it may still deliver */
+	uint64_t opened_ns, first_ns; /* when it was opened, and when its first message came (0: not yet) */
+	uint64_t batch, batch_max;
+	uint64_t resume_seq; /* without a group: every message before this one is finished */
+	bool has_gap;        /* the command failed for resume_seq, so later messages do not advance it */
+	bool is_waiting;     /* the open pull request waits for new messages */
+	bool is_dry;         /* no messages at the moment */
+};
+
+/* Why the consumers must be looked up again, in ascending order of what is needed. */
+enum rejoin {
+	REJOIN_NO,
+	REJOIN_TO_CHECK,   /* an acknowledgement is not confirmed, which also happens after a reset */
+	REJOIN_IF_CHANGED, /* a request was refused: an error, unless a reset or an election explains it */
+	REJOIN_CONNECT,    /* the connection is lost */
+};
+
+struct exec_state {
+	struct list held; /* struct held_message (owned); the command runs for the first one */
+	pid_t child;      /* 0: none */
+	int signal_fd;    /* readable after SIGCHLD */
+	json_t *failed;   /* owned: its keys name the messages whose last command failed; NULL in an endless run */
+	bool has_succeeded, is_stop_announced;
+};
+
+struct consume_run {
+	struct nats_conn *conn;  /* borrowed */
+	const struct options *o; /* borrowed */
+	struct consumer_group group;
+	struct position position;
+	struct partition *parts; /* owned, one for each of group.parts */
+	unsigned count, next_part;
+	struct buf line;
+	uint64_t pulls, taken_count, waiting; /* taken: printed, or given to the command; waiting: all `left` */
+	uint64_t ack_sid, acks_sent, acks_confirmed, ack_progress_ns;
+	uint64_t reset_noticed_ns, refusal_noticed_ns;
+	uint64_t ping_ns; /* when the unanswered PING for overdue pull requests was sent; 0: there is none */
+	enum rejoin rejoin;
+	char rejoin_reason[WHY_BYTES];
+	struct exec_state exec;
+	bool is_temporary; /* --from or --since without --group: consumers of this run only */
+	bool is_serial;    /* fetches one message at a time */
+	bool is_leaving;   /* messages that still arrive are returned */
+	bool has_failed;   /* an error message was printed */
+	bool is_unread;    /* the reader of standard output closed the pipe */
+};
+
+/* ---- consume.c ---- */
+
+/* Prints the first error of the run, and ends the run. */
+void consume_fail(struct consume_run *t, const char *fmt, ...) printf_like(2, 3);
+/* Acknowledges a message, and records that it is finished. */
+void consume_ack(struct consume_run *t, unsigned part, struct slice reply, uint64_t seq);
+/* Sends "-NAK", "+WPI" or the like, without a confirmation. */
+void consume_reply(struct consume_run *t, struct slice reply, const char *verb);
+
+/* ---- consume_join.c ---- */
+
+/* Finds or creates the consumers. Returns false after an error message, or after a signal. */
+must_check bool consume_join(struct consume_run *t);
+/* Finds the consumers again, after connecting if t->rejoin requires it. Returns like consume_join. */
+must_check bool consume_rejoin(struct consume_run *t);
+bool consume_may_reconnect(const struct consume_run *t);
+void consume_leave(struct consume_run *t); /* deletes temporary consumers */
+
+/* ---- consume_exec.c ---- */
+
+must_check bool exec_open(struct consume_run *t); /* returns false after an error message */
+/* Waits for the running command, returns the other messages, and frees everything but `failed`. */
+void exec_close(struct consume_run *t);
+void exec_hold(struct consume_run *t, unsigned part, const struct wire_op *op);
+/* Forgets the messages of a partition whose consumer was replaced. A running command continues. */
+void exec_forget(struct consume_run *t, unsigned part);
+/* Handles the end of the command, starts the next one if `may_start`, and keeps the held messages in progress. */
+void exec_advance(struct consume_run *t, bool may_start);
+/* Waits until the command ends, the server sends data, or exec_advance has work. */
+void exec_wait(struct consume_run *t);
+
+#endif

@@ -1,0 +1,252 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds the consumers that `thebes consume` pulls from: at the start, after a reset of the group, and after a lost
+ * connection. A missing group is created at the start only, because later it means that somebody removed it. */
+#include "messages/consume.h"
+
+#include <poll.h>
+
+enum { PAUSE_MS_MIN = 20, PAUSE_MS_MAX = 2000, RESET_PAUSE_MS = 50, RESET_NOTICE_S = 2, TEMPORARY_IDLE_S = 60 };
+
+enum { REFUSAL_REPEAT_S = 10 };
+
+enum join_result { JOINED, JOIN_FAILED /* after an error message or a signal */, JOIN_UNREACHABLE };
+struct join {
+	struct consume_run *run; /* borrowed */
+	struct api_failure failure;
+	bool is_first, has_reconnected;
+	bool has_created, is_replaced; /* on any partition */
+};
+
+bool consume_may_reconnect(const struct consume_run *t) { return t->o->follow && !t->o->no_reconnect; }
+
+/* Returns false if a signal has stopped the run, or nobody reads its output. */
+static bool join_pause(struct consume_run *t, uint64_t ms)
+{
+	uint64_t until = clock_ns() + MILLIS(ms);
+	while (!stop_signal() && !t->is_unread && clock_ns() < until) {
+		(void)poll(NULL, 0, (int)u64_min(ms, CONSUME_POLL_MS));
+		t->is_unread = !*t->o->exec && output_is_unread();
+	}
+	return !stop_signal() && !t->is_unread;
+}
+
+/* ---- without a group ---- */
+
+/* Refuses a stream from which a temporary consumer would remove messages. */
+static bool temporary_check(struct consume_run *t, json_t *stream)
+{
+	const struct station_found *s = &t->group.station;
+	bool is_queue = reply_is(stream, "config.retention", "workqueue");
+	if (!is_queue && !stream_keeps_nothing(stream)) return true;
+	consume_fail(t, "%s %s, so reading would remove its messages: use `thebes consume %s --group NAME`", s->label,
+		is_queue ? "is a work queue" : "has retention ack and no group", s->word);
+	return false;
+}
+
+/* Creates a consumer for this run, which replaces that of an earlier connection. The server removes it if the process is
+ * killed. */
+static json_t *temporary_create(struct join *j, unsigned part)
+{
+	struct consume_run *t = j->run;
+	const struct group_partition *p = &t->group.parts[part];
+	struct api_failure ignored;
+	struct position resume = { .kind = POSITION_SEQUENCE, .seq = t->parts[part].resume_seq };
+	char name[64];
+	(void)snprintf(name, sizeof name, "_reader-%s-%llu", t->conn->id, (unsigned long long)t->conn->request_next);
+	json_t *config = consumer_group_defaults();
+	position_apply(j->is_first ? &t->position : &resume, config);
+	reply_set(config, "name", json_string(name));
+	if (!reply_number(p->stream_info, "config.consumer_limits.inactive_threshold"))
+		reply_set(config, "inactive_threshold", json_integer((json_int_t)SECONDS(TEMPORARY_IDLE_S)));
+	json_t *body = json_pack("{s:s,s:o}", "stream_name", p->stream, "config", config);
+	json_t *info = api_try(t->conn, t->o, body, &j->failure, "CONSUMER.CREATE.%s.%s", p->stream, name);
+	if (!info) return NULL;
+	if (j->is_first) t->parts[part].resume_seq = (uint64_t)reply_number(info, "delivered.stream_seq") + 1;
+	t->parts[part].has_gap = false;
+	if (p->info) (void)!consumer_group_delete(&t->group, part, reply_text(p->info, "name"), &ignored);
+	return info;
+}
+
+void consume_leave(struct consume_run *t)
+{
+	struct api_failure f;
+	for (unsigned i = 0; i < t->count && t->is_temporary && t->rejoin != REJOIN_CONNECT; i++) {
+		json_t *info = t->group.parts[i].info;
+		if (info && !consumer_group_delete(&t->group, i, reply_text(info, "name"), &f)) return;
+	}
+}
+
+/* ---- a group ---- */
+
+/* Returns the group's consumer, and waits while a reset replaces it. Without a consumer it returns NULL with
+ * API_CONSUMER_NOT_FOUND, or after an error message if its reset does not end. */
+static json_t *join_await(struct join *j, unsigned part)
+{
+	struct consume_run *t = j->run;
+	const struct consumer_group *g = &t->group;
+	uint64_t until = clock_ns() + t->o->timeout_ns;
+	bool is_denied = false;
+	for (;;) {
+		json_t *info = consumer_group_get(g, part, g->consumer, &j->failure);
+		if (j->failure.code != API_CONSUMER_NOT_FOUND) return info;
+		json_t *guard = is_denied ? NULL : consumer_group_get(g, part, g->guard, &j->failure);
+		is_denied = is_denied || j->failure.code == API_DENIED;
+		if (!guard && !is_denied && j->failure.code != API_CONSUMER_NOT_FOUND) return NULL;
+		/* A user who may not see the guard waits in case there is one. */
+		bool is_in_time = clock_ns() < until, is_running = json_is_true(json_object_get(guard, "push_bound"));
+		bool waits = is_running ? t->o->follow || is_in_time : is_denied && !j->is_first && is_in_time;
+		if (!waits) {
+			info = consumer_group_get(
+				g, part, g->consumer, &j->failure); /* a reset may have ended meanwhile */
+			if (guard && j->failure.code == API_CONSUMER_NOT_FOUND)
+				t->has_failed = consumer_group_fail_reset(g, guard) != EXIT_DONE;
+		}
+		json_decref(guard);
+		if (!waits || !join_pause(t, RESET_PAUSE_MS)) return info;
+	}
+}
+
+/* Creates the consumer that a partition lacks, with the settings that the group has elsewhere or had before. */
+static json_t *join_create(struct join *j, unsigned part)
+{
+	struct consume_run *t = j->run;
+	const struct consumer_group *g = &t->group;
+	json_t *model = json_object_get(g->parts[j->is_first ? 0 : part].info, "config");
+	if (j->is_first && !consumer_group_check_position(g, &t->position)) {
+		t->has_failed = true;
+		return NULL;
+	}
+	json_t *config = model ? json_deep_copy(model) : consumer_group_defaults();
+	if (j->is_first) (void)json_object_del(config, "filter_subject"); /* it names another partition */
+	/* The server's limit ends a run whose messages would otherwise come again and again. */
+	if (t->o->no_ack && !model) (void)json_object_del(config, "max_ack_pending");
+	position_apply(j->is_first ? &t->position : &(struct position) { .kind = POSITION_FIRST }, config);
+	json_t *info = consumer_group_create(g, part, config, &j->failure);
+	json_decref(config);
+	j->has_created = true;
+	return info;
+}
+
+static json_t *join_group(struct join *j, unsigned part)
+{
+	struct consume_run *t = j->run;
+	json_t *info = join_await(j, part);
+	if (j->failure.code != API_CONSUMER_NOT_FOUND || t->has_failed || t->is_unread || stop_signal()) return info;
+	/* a station in memory loses its groups in a restart */
+	bool was_in_memory = reply_is(t->group.parts[part].stream_info, "config.storage", "memory");
+	return j->is_first || (j->has_reconnected && was_in_memory) ? join_create(j, part) : NULL;
+}
+
+/* ---- all partitions ---- */
+
+static enum join_result join_explain(struct join *j)
+{
+	struct consume_run *t = j->run;
+	const struct consumer_group *g = &t->group;
+	unsigned code = j->failure.code;
+	if (t->has_failed || t->is_unread || stop_signal()) return JOIN_FAILED;
+	if (!j->is_first && consume_may_reconnect(t) && (code == API_NO_REPLY || code == API_UNAVAILABLE))
+		return JOIN_UNREACHABLE;
+	if (code == API_STREAM_NOT_FOUND)
+		consume_fail(t,
+			"the server sends no more messages: %s was removed (`thebes station ls` lists the others)",
+			g->station.label);
+	else if (code == API_CONSUMER_NOT_FOUND)
+		consume_fail(t,
+			"the server sends no more messages: %s was removed, or its reset was interrupted; see `thebes "
+			"group "
+			"ls %s`",
+			g->label, g->station.word);
+	else
+		consume_fail(t, "%s: %s", t->is_temporary ? g->station.label : g->label, j->failure.text);
+	return JOIN_FAILED;
+}
+
+static enum join_result join_partitions(struct join *j)
+{
+	struct consume_run *t = j->run;
+	for (unsigned i = 0; i < t->count; i++) {
+		struct group_partition *p = &t->group.parts[i];
+		json_t *info = t->is_temporary ? temporary_create(j, i) : join_group(j, i);
+		if (!info) return join_explain(j);
+		if (p->info && (t->is_temporary || !reply_is(info, "created", reply_text(p->info, "created")))) {
+			j->is_replaced = true;
+			exec_forget(t, i);
+		}
+		json_decref(p->info);
+		p->info = info;
+	}
+	return JOINED;
+}
+
+bool consume_join(struct consume_run *t)
+{
+	const struct consumer_group *g = &t->group;
+	struct join j = { .run = t, .is_first = true };
+	for (unsigned i = 0; i < t->count && t->is_temporary; i++)
+		if (!temporary_check(t, g->parts[i].stream_info)) return false;
+	if (join_partitions(&j) != JOINED) return false;
+	if (!t->is_temporary && !j.has_created && position_is_given(t->o)) {
+		struct buf position = { 0 };
+		position_print(&position, &t->position);
+		cli_warn(t->o, "%s exists, so it continues where it stopped; `thebes group reset %s %s` moves it",
+			g->label, g->words, buf_str(&position));
+		buf_deinit(&position);
+	}
+	return true;
+}
+
+/* Connects and joins until that succeeds. Gives up only if the server refuses the user or the group is gone. */
+static enum join_result join_reconnect(struct join *j, const char *reason)
+{
+	struct consume_run *t = j->run;
+	const char *label = t->is_temporary ? t->group.station.label : t->group.label;
+	enum join_result result = JOIN_UNREACHABLE;
+	cli_warn(t->o, "%s: %s; reconnecting until Ctrl-C", label, reason);
+	t->rejoin = REJOIN_CONNECT;
+	t->ack_sid = 0; /* subscriptions end with their connection */
+	j->has_reconnected = true;
+	for (uint64_t ms = PAUSE_MS_MIN; result == JOIN_UNREACHABLE; ms = u64_min(2 * ms, PAUSE_MS_MAX)) {
+		t->conn->is_broken = true; /* nothing more is sent on it */
+		nats_conn_close(t->conn);
+		if (!join_pause(t, ms)) return JOIN_FAILED;
+		if (nats_conn_open(t->conn, t->o)) {
+			result = join_partitions(j);
+		} else if (t->conn->is_denied) {
+			consume_fail(t, "%s: cannot reconnect: %s", label, t->conn->why);
+			return JOIN_FAILED;
+		}
+	}
+	if (result == JOINED) cli_warn(t->o, "%s: reconnected", label);
+	return result;
+}
+
+/* A partition refuses requests while it has no leader. So a run that follows ends only if it is soon refused again. */
+static bool join_tolerates_refusal(struct consume_run *t)
+{
+	bool is_repeated = t->refusal_noticed_ns && clock_ns() - t->refusal_noticed_ns < SECONDS(REFUSAL_REPEAT_S);
+	t->refusal_noticed_ns = clock_ns();
+	return t->o->follow && !is_repeated;
+}
+
+bool consume_rejoin(struct consume_run *t)
+{
+	struct join j = { .run = t };
+	char reason[sizeof j.failure.text];
+	enum join_result result = t->rejoin == REJOIN_CONNECT ? JOIN_UNREACHABLE : join_partitions(&j);
+	(void)snprintf(reason, sizeof reason, "%s", t->rejoin == REJOIN_CONNECT ? t->rejoin_reason : j.failure.text);
+	if (result == JOIN_UNREACHABLE) result = join_reconnect(&j, reason);
+	if (result != JOINED) return false;
+	if (t->rejoin == REJOIN_IF_CHANGED && !j.is_replaced && !join_tolerates_refusal(t)) {
+		consume_fail(t, "%s: %s", t->group.label, t->rejoin_reason);
+		return false;
+	}
+	/* one reset may be noticed once for each partition */
+	bool is_news = !t->reset_noticed_ns || clock_ns() - t->reset_noticed_ns > SECONDS(RESET_NOTICE_S);
+	if (j.is_replaced && !j.has_created && !t->is_temporary) {
+		if (is_news) cli_warn(t->o, "%s was reset; continuing at its new position", t->group.label);
+		t->reset_noticed_ns = clock_ns();
+	}
+	t->rejoin = REJOIN_NO;
+	return true;
+}

@@ -1,0 +1,450 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* cluster_sim — three or five complete nodes found a cluster, and store the messages of clients under faults. After the
+ * last fault it checks:
+ *
+ *   progress   every message is acknowledged within 15 s, and every node is ready 30 s later
+ *   storage    each stream has exactly the acknowledged messages, under the sequences of their PubAcks
+ *   order      messages that one connection sent once are stored in the order in which it sent them
+ *   reads      no get and no info is older than anything that a client was told before it was sent (cluster_reads.c)
+ *   consumers  every message was delivered, none to a pull sent after its confirmed ack, and the work queue is empty
+ *   replicas   all replicas of a stream, and of the catalogue, have the same state
+ *              and the nodes that the catalogue does not name have deleted theirs
+ *   failures   in every fourth seed: no message is both acknowledged and a dead letter, or neither, and each
+ *              dead letter is copied to another stream once (cluster_dead_letters.c)
+ *   schemas    with --schemas 1: each message of the stream V is stored or rejected as its schema demands
+ *   users      in the same seeds: all nodes agree about stored users, and none checks logins with outdated ones
+ *
+ * A planted bug with a variant runs only that scenario. Options: sim_batch.h. */
+#include "sim/cluster/cluster_world.h"
+#include "sim/sim_batch.h"
+
+#define STEP_NS MILLIS(10)
+#define FAULTS_NS SECONDS(60)
+#define PROGRESS_NS SECONDS(15) /* from the last fault until every message is acknowledged */
+/* For everything else. A replica in doubt is silent for 5 s, and each election that follows takes up to 5 s. */
+#define REPAIR_NS SECONDS(30)
+
+void world_trace(const struct world *w, const char *fmt, ...)
+{
+	va_list ap;
+	if (!w->is_traced) return;
+	(void)printf("%11.6f ", (double)sim_now_ns(w->sim) / 1e9);
+	va_start(ap, fmt);
+	(void)vprintf(fmt, ap);
+	va_end(ap);
+	(void)printf("\n");
+}
+
+static void groups_trace(const struct world *w, const struct machine *m)
+{
+	const struct node *n = machine_node(m);
+	for (struct log_group *l = n ? log_group_after(n->jetstream.log, 0) : NULL; l;
+		l = log_group_after(n->jetstream.log, log_group_id(l))) {
+		const struct group *g = raft_group_find(&n->jetstream.groups, log_group_id(l));
+		struct group_status s = { 0 };
+		if (g) group_status(g, &s);
+		world_trace(w, "n%u %s: term %llu, applied %llu of %llu, %u members%s%s%s%s", sim_node_index(m->sim),
+			log_group_label(l), (unsigned long long)s.term, (unsigned long long)s.applied,
+			(unsigned long long)s.last, s.member_count, s.leading ? ", leads" : "",
+			s.is_quiesced ? ", quiesced" : "", s.in_doubt ? ", in doubt" : "",
+			s.installing ? ", installs" : "");
+	}
+}
+
+void world_violated(struct world *w, const char *fmt, ...)
+{
+	va_list ap;
+	if (w->violation[0]) return;
+	va_start(ap, fmt);
+	(void)vsnprintf(w->violation, sizeof w->violation, fmt, ap);
+	va_end(ap);
+	world_trace(w, "%s", w->violation);
+	for (unsigned i = 0; w->is_traced && i < w->machine_count; i++) groups_trace(w, &w->machines[i]);
+}
+
+void world_step(struct world *w, bool with_load)
+{
+	machines_boot_due(w);
+	sim_run_for(w->sim, STEP_NS);
+	if (with_load && w->dead) dead_world_step(w->dead);
+	clients_step(w, with_load);
+	if (with_load && w->schemas) schema_world_step(w->schemas);
+	if (w->users) user_world_step(w->users);
+}
+
+void world_run(struct world *w, uint64_t ns, bool with_faults)
+{
+	for (uint64_t until = sim_now_ns(w->sim) + ns; sim_now_ns(w->sim) < until && !w->violation[0];) {
+		world_step(w, true);
+		if (with_faults && sim_chance(w->sim, PPM / 150)) fault_inject(w);
+		if (with_faults && sim_chance(w->sim, PPM / 100)) admin_meddle(w);
+	}
+}
+
+void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w, struct buf *what))
+{
+	struct buf what = { 0 };
+	uint64_t until = sim_now_ns(w->sim) + (lacks == lacks_acks ? PROGRESS_NS : REPAIR_NS);
+	while (!w->violation[0] && lacks(w, &what)) {
+		if (sim_now_ns(w->sim) > until) world_violated(w, "%s", buf_str(&what));
+		buf_clear(&what);
+		world_step(w, with_load);
+	}
+	buf_deinit(&what);
+}
+
+void world_request(struct world *w, const char *subject, const char *body, const char *wanted)
+{
+	uint64_t until = sim_now_ns(w->sim) + REPAIR_NS;
+	do {
+		if (sim_now_ns(w->sim) > until) world_violated(w, "STUCK: %s: %s", subject, buf_str(&w->answer));
+		while (w->is_asking) world_step(w, w->has_load);
+		admin_ask(w, subject, body);
+		do world_step(w, w->has_load);
+		while (w->is_asking);
+	} while (
+		!w->violation[0] && (!strstr(buf_str(&w->answer), wanted) || strstr(buf_str(&w->answer), "\"error\"")));
+}
+
+/* ---- conditions ---- */
+
+bool lacks_readiness(struct world *w, struct buf *what)
+{
+	for (unsigned i = 0; i < w->machine_count && !what->n; i++) {
+		const char *trouble = machine_trouble(&w->machines[i]);
+		if (trouble) buf_printf(what, "STUCK: n%u is not ready: %s", i, trouble);
+	}
+	return what->n > 0;
+}
+
+bool lacks_acks(struct world *w, struct buf *what)
+{
+	for (unsigned i = 0; i < PUBLISHERS && !what->n; i++)
+		if (w->publishers[i].oldest < w->publishers[i].next)
+			buf_printf(what, "STUCK: publisher %u gets no PubAck", i);
+	return what->n > 0;
+}
+
+static bool lacks_deliveries(struct world *w, struct buf *what)
+{
+	for (unsigned i = 0; i < STREAMS; i++)
+		for (uint64_t seq = 1; seq <= w->queues[i].acked_count && !what->n; seq++)
+			if (!w->queues[i].sequences[seq].is_delivered)
+				buf_printf(what, "SKIPPED: sequence %llu of %s is never delivered",
+					(unsigned long long)seq, w->queues[i].name);
+	return what->n > 0;
+}
+
+struct stream *replica_of(const struct machine *m, const char *name)
+{
+	const struct node *n = machine_node(m);
+	const struct station *s = n ? stations_find(&n->jetstream.stations, SLICE("$G"), slice_of_str(name)) : NULL;
+	return s && stream_group(station_stream(s)) ? station_stream(s) : NULL;
+}
+
+static void replicas_compare(struct world *w, const struct queue *q, struct buf *what)
+{
+	uint64_t hash = 0, left = q->is_work_queue ? 0 : q->acked_count;
+	unsigned count = 0, wanted = 0;
+	for (unsigned i = 0; i < w->machine_count && !what->n; i++) {
+		const struct stream *s = replica_of(&w->machines[i], q->name);
+		struct stream_state st;
+		if (!s) continue;
+		stream_state(s, &st);
+		if (st.last_seq != q->acked_count || st.msgs != left)
+			buf_printf(what,
+				"%s: %s on n%u has %llu messages up to sequence %llu, and %llu were acknowledged",
+				st.last_seq > q->acked_count ? "DUPLICATED" : "LOST", q->name, i,
+				(unsigned long long)st.msgs, (unsigned long long)st.last_seq,
+				(unsigned long long)q->acked_count);
+		else if (count++ && stream_hash(s) != hash)
+			buf_printf(what, "DIVERGED: %s on n%u", q->name, i);
+		hash = stream_hash(s);
+		wanted = (unsigned)stream_catalogue_config(s)->num_replicas;
+	}
+	if (!what->n && count != wanted) buf_printf(what, "REPLICAS: %s has %u of %u", q->name, count, wanted);
+}
+
+static void scratch_compare(const struct world *w, unsigned number, struct buf *what)
+{
+	const char name[] = { 'X', (char)('0' + number), '\0' };
+	struct stream_state first = { 0 }, st;
+	uint64_t hash = 0;
+	unsigned count = 0;
+	for (unsigned i = 0; i < w->machine_count && !what->n; i++) {
+		const struct stream *s = replica_of(&w->machines[i], name);
+		if (!s) continue;
+		stream_state(s, &st);
+		if (count++ == 0) first = st, hash = stream_hash(s);
+		if (stream_hash(s) != hash || st.msgs != first.msgs || st.first_seq != first.first_seq ||
+			!stream_config_equal(stream_config(s), stream_catalogue_config(s)))
+			buf_printf(what, "DIVERGED: %s on n%u", name, i);
+	}
+}
+
+bool lacks_equality(struct world *w, struct buf *what)
+{
+	if (lacks_readiness(w, what)) return true;
+	uint64_t hash = catalogue_hash(machine_node(&w->machines[0])->jetstream.catalogue);
+	for (unsigned i = 1; i < w->machine_count && !what->n; i++)
+		if (catalogue_hash(machine_node(&w->machines[i])->jetstream.catalogue) != hash)
+			buf_printf(what, "DIVERGED: the catalogue on n%u", i);
+	for (unsigned i = 0; i < STREAMS && !what->n; i++) replicas_compare(w, &w->queues[i], what);
+	for (unsigned i = 0; i < SCRATCH_STREAMS && !what->n; i++) scratch_compare(w, i, what);
+	return what->n > 0;
+}
+
+/* ---- the audit ---- */
+
+static void audit_order(struct world *w, const struct publisher *p)
+{
+	const struct message *before = NULL;
+	for (const struct message *m = p->messages; m < p->messages + p->next; m++) {
+		if (m->attempts > 1) continue;
+		if (before && before->connection == m->connection && before->seq > m->seq)
+			world_violated(w, "REORDERED: sequences %llu and %llu of %s", (unsigned long long)before->seq,
+				(unsigned long long)m->seq, w->queues[p->stream].name);
+		before = m;
+	}
+}
+
+struct audit_read {
+	struct stream_read read;
+	bool is_done;
+	struct io_timer start;
+	struct stream *stream;
+};
+
+static void audit_read_done(struct stream_read *r) { CONTAINER_OF(r, struct audit_read, read)->is_done = true; }
+static bool audit_read_is_done(void *arg) { return ((const struct audit_read *)arg)->is_done; }
+
+static void audit_read_start(struct io_timer *t)
+{
+	struct audit_read *a = CONTAINER_OF(t, struct audit_read, start);
+	stream_read_start(a->stream, &a->read);
+}
+
+bool replica_read(struct machine *m, struct stream *s, struct stream_read *read)
+{
+	struct audit_read a = { .read = *read, .start.fire = audit_read_start, .stream = s };
+	a.read.done = audit_read_done;
+	io_timer_start(sim_node_io(m->sim), &a.start, 0);
+	bool is_done = sim_run_until(m->world->sim, audit_read_is_done, &a, PROGRESS_NS);
+	*read = a.read;
+	return is_done && read->result == OK && read->msgs[0].seq == read->from;
+}
+
+/* Reads every message from this replica's own log. */
+static void audit_replica(struct world *w, struct machine *m, struct queue *q)
+{
+	struct stream *s = replica_of(m, q->name);
+	for (uint64_t seq = 1; s && !q->is_work_queue && seq <= q->acked_count && !w->violation[0];) {
+		struct stream_read read = { .from = seq, .max_msgs = 256, .max_bytes = MIB };
+		if (!replica_read(m, s, &read)) {
+			world_violated(w, "LOST: n%u cannot read sequence %llu of %s", sim_node_index(m->sim),
+				(unsigned long long)seq, q->name);
+			return;
+		}
+		for (uint32_t i = 0; i < read.count; i++) queue_saw(w, q, read.msgs[i].seq, read.msgs[i].payload);
+		seq += read.count;
+		stream_read_release(&read);
+		sim_count(w->sim, "replica read");
+	}
+}
+
+static void audit(struct world *w)
+{
+	faults_heal(w);
+	w->is_ending = true;
+	world_trace(w, "no more faults");
+	uint64_t healed_ns = sim_now_ns(w->sim);
+	world_await(w, true, lacks_acks);
+	if (sim_now_ns(w->sim) > healed_ns + SECONDS(10)) sim_count(w->sim, "progress after more than 10 s");
+	world_await(w, true, lacks_readiness);
+	world_await(w, true, lacks_deliveries);
+	if (w->schemas) world_await(w, true, schema_world_lacks);
+	world_await(w, true, lacks_equality);
+	if (w->dead && !w->violation[0]) dead_world_audit(w->dead);
+	for (unsigned i = 0; i < PUBLISHERS; i++) audit_order(w, &w->publishers[i]);
+	for (unsigned i = 0; i < w->machine_count; i++)
+		for (unsigned k = 0; k < STREAMS; k++) audit_replica(w, &w->machines[i], &w->queues[k]);
+}
+
+/* ---- a seed ---- */
+
+static void queue_create(struct world *w, unsigned index)
+{
+	struct queue *q = &w->queues[index];
+	struct buf subject = { 0 }, body = { 0 };
+	const unsigned replicas[STREAMS] = { w->machine_count, 3, 1 };
+	(void)snprintf(q->name, sizeof q->name, "Q%u", index);
+	q->replicas = replicas[index];
+	q->is_work_queue = index == 1;
+	buf_printf(&subject, "$JS.API.STREAM.CREATE.%s", q->name);
+	queue_config_print(&body, q, q->replicas);
+	world_request(w, buf_str(&subject), buf_str(&body), "config");
+	buf_clear(&subject);
+	buf_clear(&body);
+	buf_printf(&subject, "$JS.API.CONSUMER.DURABLE.CREATE.%s.C", q->name);
+	buf_printf(&body,
+		"{\"stream_name\":\"%s\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
+		"\"ack_wait\":2000000000}}",
+		q->name);
+	world_request(w, buf_str(&subject), buf_str(&body), "config");
+	buf_deinit(&subject);
+	buf_deinit(&body);
+}
+
+/* In some seeds a node crashes while the cluster is founded. */
+static void birth(struct world *w)
+{
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		w->machines[i] = (struct machine) { .world = w, .sim = sim_node_new(w->sim) };
+		w->machines[i].boot_at_ns = sim_below(w->sim, MILLIS(500));
+	}
+	clients_open(w);
+	for (uint64_t steps = sim_chance(w->sim, PPM / 2) ? 250 : 0; steps > 0; steps--) {
+		world_step(w, false);
+		struct machine *m = &w->machines[sim_below(w->sim, w->machine_count)];
+		if (sim_chance(w->sim, PPM / 100) && machine_node(m)) sim_node_crash(m->sim, SIM_POWER);
+	}
+	world_await(w, false, lacks_readiness);
+	for (unsigned i = 0; i < STREAMS; i++) queue_create(w, i);
+	w->has_load = true;
+}
+
+static void count_installs(struct world *w)
+{
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		const struct node *n = machine_node(&w->machines[i]);
+		if (n && n->diag.counter[COUNTER_raft_installs]) sim_count(w->sim, "node with an install");
+		if (n && n->diag.counter[COUNTER_raft_doubts_ended]) sim_count(w->sim, "node with a repair");
+		if (n && n->diag.counter[COUNTER_raft_segments_repaired])
+			sim_count(w->sim, "node with a repaired segment");
+		for (struct log_group *l = n ? log_group_after(n->jetstream.log, 0) : NULL; l;
+			l = log_group_after(n->jetstream.log, log_group_id(l)))
+			if (raft_is_vacant(l)) sim_count(w->sim, "vacant replica");
+	}
+}
+
+static void batch_count(void *arg, const char *name, uint64_t count) { sim_batch_count(arg, name, count); }
+
+static void schemas_run(struct world *w)
+{
+	world_request(
+		w, "$JS.API.STREAM.CREATE.V", "{\"name\":\"V\",\"subjects\":[\"V.*\"],\"num_replicas\":3}", "config");
+	w->schemas = schema_world_new(w);
+	if (!w->bug) w->users = user_world_new(w);
+	world_run(w, FAULTS_NS, true);
+}
+
+/* Returns false if the planted bug is there to prove one check, and another check has reported it. */
+static bool violation_counts(const struct world *w)
+{
+	static const struct {
+		const char *bug, *violation;
+	} proofs[] = { { "bug_dead_letter_outlives_ack", "BOTH: " },
+		{ "bug_dead_letter_moved_early", "VANISHED: message " },
+		{ "bug_dead_letter_copy_unconfirmed", "UNCOPIED: F lacks " } };
+	for (size_t i = 0; w->bug && i < COUNT_OF(proofs); i++)
+		if (strcmp(w->bug, proofs[i].bug) == 0)
+			return slice_has_prefix(slice_of_str(w->violation), slice_of_str(proofs[i].violation));
+	return w->violation[0] != '\0';
+}
+
+static bool seed_run(struct batch *b, uint64_t seed)
+{
+	/* Every fourth seed has five nodes. */
+	static const enum scenario scenarios[] = { SCENARIO_NONE, SCENARIO_OLDER_COPY, SCENARIO_OLDER_SOLE_VOTER,
+		SCENARIO_REMOVED, SCENARIO_LOWERED, SCENARIO_MAJORITY_LOST, SCENARIO_MOVED, SCENARIO_MAJORITY_LOST,
+		SCENARIO_SCATTERED_DAMAGE, SCENARIO_OLDER_COPY, SCENARIO_DISK_HANGS, SCENARIO_LEADER_CUT_OFF };
+	struct world *w = NEW(struct world);
+	w->sim = sim_new(seed);
+	w->bug = b->bug;
+	w->is_traced = b->is_traced;
+	w->machine_count = seed % 4 == 3 ? 5 : 3;
+	birth(w);
+	if (seed % 4 == 2 || b->variant == SCENARIO_DEAD_LETTERS) w->dead = dead_world_new(w);
+	if (seed % 2 && !b->variant) links_break(w);
+	if (b->variant == SCENARIO_SCHEMAS)
+		schemas_run(w);
+	else
+		scenario_run(w, b->variant ? (enum scenario)b->variant : scenarios[seed % COUNT_OF(scenarios)]);
+	if (!b->variant || b->variant == SCENARIO_DEAD_LETTERS) world_run(w, FAULTS_NS, true);
+	audit(w);
+	count_installs(w);
+	sim_counts(w->sim, batch_count, b);
+	if (w->violation[0] && !b->is_hushed) (void)printf("seed %llu: %s\n", (unsigned long long)seed, w->violation);
+	return violation_counts(w);
+}
+
+static const struct batch_floor floors[] = {
+	{ "PubAck", 500 },
+	{ "duplicate recognised", 0.5 },
+	{ "publish without an answer", 5 },
+	{ "message delivered again", 1 },
+	{ "dead letters resent", 1 },
+	{ "dead letter: max_deliver", 1 },
+	{ "dead letter: refused", 1 },
+	{ "dead letter: schema", 1 },
+	{ "dead letter: expired", 1 },
+	{ "dead letter copied", 10 },
+	{ "dead letter with a recorded copy", 1 },
+	{ "fault: crash", 1 },
+	{ "fault: power loss on all", 0.1 },
+	{ "fault: orderly stop", 0.5 },
+	{ "fault: node isolated", 0.5 },
+	{ "fault: disk full", 0.1 },
+	{ "fault: disk replaced", 0.1 },
+	{ "fault: disk restored", 0.1 },
+	{ "fault: file damaged", 0.1 },
+	{ "node with an install", 0.2 },
+	{ "vacant replica", 0.5 },
+	{ "replica read", 3 },
+	{ "read answered", 200 },
+	{ "link bridged", 0.2 },
+	{ "slow link", 0.2 },
+};
+
+static const struct batch_bug bugs[] = {
+	{ "bug_ack_before_durable", 10, 0 },
+	{ "bug_s22_restored_votes", 20, SCENARIO_OLDER_COPY },
+	{ "bug_s22_copy_forgotten", 20, SCENARIO_OLDER_SOLE_VOTER },
+	{ "bug_s21a_unconfirmed", 10, SCENARIO_MOVED },
+	{ "bug_s24_any_survivor", 10, SCENARIO_MAJORITY_LOST },
+	{ "bug_s26_no_donors", 5, SCENARIO_SCATTERED_DAMAGE },
+	{ "bug_reads_unconfirmed", 5, SCENARIO_LEADER_CUT_OFF },
+	{ "bug_dead_letter_not_replayed", 5, SCENARIO_DEAD_LETTERS },
+	{ "bug_dead_letter_outlives_ack", 10, SCENARIO_DEAD_LETTERS },
+	{ "bug_dead_letter_compacted", 20, SCENARIO_DEAD_LETTERS },
+	{ "bug_dead_letter_moved_early", 5, SCENARIO_DEAD_LETTERS },
+	{ "bug_dead_letter_copy_unconfirmed", 10, SCENARIO_DEAD_LETTERS },
+	{ "bug_schema_skipped_while_compiling", 40, SCENARIO_SCHEMAS },
+};
+
+static bool option_variant(struct batch *b, const char *name, uint64_t value)
+{
+	static const struct batch_floor schema_floors[] = { { "schema changed", 5 }, { "schema deleted", 0.5 },
+		{ "checked message stored", 10 }, { "message rejected by its schema", 20 }, { "user changed", 5 } };
+	if (strcmp(name, "--scenario") == 0 && value <= SCENARIO_SCATTERED_DAMAGE) { /* alone, by its number */
+		b->variant = (unsigned)value;
+		b->floor_count = 0;
+		return true;
+	}
+	if (strcmp(name, "--schemas") != 0 || value != 1) return false;
+	b->variant = SCENARIO_SCHEMAS;
+	b->floors = schema_floors;
+	b->floor_count = COUNT_OF(schema_floors);
+	return true;
+}
+
+int main(int argc, char **argv)
+{
+	struct batch b = { .floors = floors,
+		.floor_count = COUNT_OF(floors),
+		.bugs = bugs,
+		.bug_count = COUNT_OF(bugs),
+		.option = option_variant,
+		.run = seed_run };
+	return sim_batch_main(&b, argc, argv);
+}

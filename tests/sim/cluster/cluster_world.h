@@ -1,0 +1,179 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* cluster_world — the world of cluster_sim: three or five complete nodes, from the parser to the disk, and their clients.
+ *
+ *   cluster_sim.c      a seed: birth, load under faults, healing, audit     cluster_nodes.c   starts nodes; faults
+ *   cluster_clients.c  publishers, workers, an administrator; what they were promised
+ *   cluster_reads.c    a reader at each node                                cluster_disks.c   disks that hang or decay
+ *   cluster_scenarios.c  sequences of faults and commands that random seeds do not reach */
+#ifndef THEBES_TESTS_SIM_CLUSTER_WORLD_H
+#define THEBES_TESTS_SIM_CLUSTER_WORLD_H
+
+#include "sim/node/node_peer.h"
+#include "thebes/node.h"
+
+enum { SCRATCH_STREAMS = 2 }; /* X0 and X1 come, change and go; only their replicas are compared */
+enum { MACHINES_MAX = 5, STREAMS = 3, PUBLISHERS = 6, WINDOW = 4, NUMBERS_MAX = 4096, SEQS_MAX = 2 * NUMBERS_MAX + 1 };
+
+struct machine {
+	struct world *world;
+	struct sim_node *sim;
+	struct node_host host;
+	struct io_timer nudge;
+	bool was_stopped;         /* the process ended in an orderly way */
+	uint64_t boot_at_ns;      /* while it is down */
+	struct sim_image *backup; /* owned; an earlier state of its disk, or NULL */
+};
+
+/* A message is the publisher's index and a number. */
+struct message {
+	uint64_t seq;        /* of its PubAck; 0: none yet */
+	unsigned attempts;   /* 0: not sent yet */
+	uint64_t connection; /* of the last attempt */
+	bool is_in_flight;
+};
+
+struct publisher {
+	struct peer peer;
+	unsigned stream, next; /* next: the first number that was never sent */
+	unsigned oldest;       /* the first number without a PubAck */
+	struct message messages[NUMBERS_MAX];
+};
+
+/* What is known about one sequence of a stream. */
+struct sequence {
+	uint32_t message;  /* publisher * NUMBERS_MAX + number + 1, from a PubAck or a delivery; 0: unknown */
+	bool is_delivered; /* to the worker */
+	uint64_t done_ns;  /* when the worker's ack was confirmed; 0: not yet */
+};
+
+/* A stream, and the worker that pulls from its durable consumer. */
+struct queue {
+	char name[8];
+	unsigned replicas; /* at first */
+	bool is_work_queue;
+	struct sequence sequences[SEQS_MAX];
+	uint64_t acked_count;
+	uint64_t seen_seq; /* the highest sequence that any client was told about */
+	struct peer worker;
+	bool is_pulling;
+};
+
+struct world {
+	struct sim *sim;
+	const char *bug;
+	bool has_load;             /* the streams exist */
+	bool is_traced, is_ending; /* is_ending: no new messages */
+	char violation[600];
+	unsigned machine_count;
+	struct machine machines[MACHINES_MAX];
+	uint64_t unreliable_until_ns; /* a disk has lost data: no other one does before */
+	uint64_t calm_until_ns;       /* no fault before */
+	struct publisher publishers[PUBLISHERS];
+	struct queue queues[STREAMS];
+	struct schema_world *schemas; /* owned; NULL until the stream V exists */
+	struct user_world *users;     /* owned; NULL in seeds without stored users */
+	struct peer admin;
+	struct peer readers[MACHINES_MAX];
+	struct buf answer;
+	bool is_asking;
+	struct dead_world *dead; /* owned; NULL in seeds without dead letters */
+};
+
+void world_violated(struct world *w, const char *fmt, ...) printf_like(2, 3);
+void world_trace(const struct world *w, const char *fmt, ...) printf_like(2, 3);
+void world_step(struct world *w, bool with_load);
+void world_run(struct world *w, uint64_t ns, bool with_faults);
+/* Runs until `lacks` returns false. Else the text that it appended is a violation. */
+void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w, struct buf *what));
+bool lacks_readiness(struct world *w, struct buf *what);
+bool lacks_acks(struct world *w, struct buf *what);
+bool lacks_equality(struct world *w, struct buf *what);
+/* Repeats a request until its answer is no error, and contains `wanted`; w->answer has it. */
+void world_request(struct world *w, const char *subject, const char *body, const char *wanted);
+
+/* ---- cluster_scenarios.c ---- */
+
+enum scenario {
+	SCENARIO_NONE,
+	SCENARIO_DEAD_LETTERS, /* only random faults, with cluster_dead_letters.c */
+	SCENARIO_SCHEMAS,      /* only random faults, with cluster_schemas.c */
+	SCENARIO_OLDER_COPY,
+	SCENARIO_OLDER_SOLE_VOTER,
+	SCENARIO_LOWERED,
+	SCENARIO_MOVED,
+	SCENARIO_REMOVED, /* needs five nodes */
+	SCENARIO_MAJORITY_LOST,
+	SCENARIO_LEADER_CUT_OFF,
+	SCENARIO_DISK_HANGS,
+	SCENARIO_SCATTERED_DAMAGE, /* needs three nodes */
+};
+void scenario_run(struct world *w, enum scenario scenario);
+void machine_switch_off(struct machine *m); /* until faults_heal */
+struct machine *machine_after(struct world *w, const struct machine *m);
+struct machine *queue_leader(struct world *w, const struct queue *q); /* NULL: none */
+void queue_set_replicas(struct world *w, const struct queue *q, unsigned replicas);
+
+/* ---- cluster_reads.c ---- */
+
+void readers_open(struct world *w);
+void readers_step(struct world *w);
+void leader_is_cut_off(struct world *w);
+
+/* ---- cluster_disks.c ---- */
+
+void disk_of_leader_hangs(struct world *w);
+void damage_is_scattered(struct world *w);
+
+/* ---- cluster_links.c ---- */
+
+void links_break(struct world *w); /* slows a link down, breaks it, and checks that clients are served meanwhile */
+
+struct stream *replica_of(const struct machine *m, const char *name); /* NULL */
+/* Reads from this replica's own log. Returns true if the first message is read->from; release `read` then. */
+bool replica_read(struct machine *m, struct stream *s, struct stream_read *read);
+
+/* ---- cluster_dead_letters.c ---- */
+
+struct dead_world *dead_world_new(struct world *w);
+void dead_world_step(struct dead_world *d);
+void dead_world_audit(struct dead_world *d);
+
+/* ---- cluster_nodes.c ---- */
+
+struct node *machine_node(const struct machine *m); /* NULL unless it serves */
+/* Returns the reason why the node is not ready, as /healthz does; NULL if it is. Borrowed until the next call. */
+const char *machine_trouble(const struct machine *m);
+bool machine_has_replica(const struct machine *m, const struct queue *q);
+/* Returns true if it has a replica of a stream with fewer than three: its disk must not lose data. */
+bool machine_is_needed(const struct machine *m);
+void machine_stop(struct machine *m);
+void machines_boot_due(struct world *w);
+void fault_inject(struct world *w);
+void faults_heal(struct world *w);
+
+/* ---- cluster_clients.c ---- */
+
+void client_step(struct world *w, struct peer *p); /* reads, and reconnects to any node */
+void clients_open(struct world *w);
+void clients_step(struct world *w, bool with_load);
+/* Sends a request of the administrator; w->answer has the reply, if any, when w->is_asking is false again. */
+void admin_ask(struct world *w, const char *subject, const char *body);
+uint64_t ack_subject_seq(struct slice reply);
+void admin_meddle(struct world *w); /* moves a leader or a replica, updates a stream, makes or deletes another one */
+void queue_config_print(struct buf *b, const struct queue *q, unsigned replicas);
+/* Checks a stored message against everything that the clients have seen, and records it. */
+void queue_saw(struct world *w, struct queue *q, uint64_t seq, struct slice payload);
+
+/* ---- cluster_users.c ---- */
+
+struct user_world *user_world_new(struct world *w);
+void user_world_step(struct user_world *uw);
+
+/* ---- cluster_schemas.c ---- */
+
+struct schema_world *schema_world_new(struct world *w);
+void schema_world_step(struct schema_world *sw);
+/* Returns true, and appends the reason, while requests are open or the nodes disagree with the model. */
+bool schema_world_lacks(struct world *w, struct buf *what);
+
+#endif

@@ -137,18 +137,10 @@ struct memphis *memphis_new(const struct memphis_parts *parts)
 	m->start_wall_ns = io_wall_ns(m->io);
 	map_init(&m->calls, m->inbox, sdk_call_key);
 	list_init(&m->logins);
-	http_init(&m->http, parts->clients->net);
-	m->http.serve = web_serve;
+	web_init(m);
 	stations_watch_schemas(parts->stations, sdk_on_schema_changed, m);
 	memphis_open_accounts(m);
 	return m;
-}
-
-enum err memphis_listen(struct memphis *m, const char *host, uint16_t port) { return http_open(&m->http, host, port); }
-
-const struct io_addr *memphis_http_addr(const struct memphis *m)
-{
-	return m && listener_is_open(&m->http.listener) ? &m->http.view.http_addr : NULL;
 }
 
 bool memphis_is_closed(const struct memphis *m)

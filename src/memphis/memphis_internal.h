@@ -240,7 +240,7 @@ void sdk_schema_pushes_clear(struct tenant *t); /* also initialises */
 
 /* ---- web.c ---- */
 
-void web_serve(struct http *h, struct http_exchange *x, const struct http_call *call);
+void web_init(struct memphis *m);
 void web_logins_free(struct memphis *m);
 
 /* ---- web_dead_letters.c ---- */

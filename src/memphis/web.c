@@ -204,7 +204,7 @@ static bool web_call_is(const struct http_call *call, const char *method, const 
 	return slice_eq_str(call->method, method) && slice_eq_str(call->path, path);
 }
 
-void web_serve(struct http *h, struct http_exchange *x, const struct http_call *call)
+static void web_serve(struct http *h, struct http_exchange *x, const struct http_call *call)
 {
 	struct memphis *m = CONTAINER_OF(h, struct memphis, http);
 	if (web_call_is(call, "GET", "/api/status")) {
@@ -225,4 +225,17 @@ void web_serve(struct http *h, struct http_exchange *x, const struct http_call *
 		web_refuse(x, 401, SLICE("Unauthorized"));
 	else
 		web_request_start(t, l, x, call, routes[i].first);
+}
+
+void web_init(struct memphis *m)
+{
+	http_init(&m->http, m->parts.clients->net);
+	m->http.serve = web_serve;
+}
+
+enum err memphis_listen(struct memphis *m, const char *host, uint16_t port) { return http_open(&m->http, host, port); }
+
+const struct io_addr *memphis_http_addr(const struct memphis *m)
+{
+	return m && listener_is_open(&m->http.listener) ? &m->http.view.http_addr : NULL;
 }

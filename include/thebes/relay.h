@@ -17,18 +17,27 @@
 
 enum relay_kind { RELAY_PUBLISH, RELAY_API, RELAY_MEMBERSHIP, RELAY_KINDS };
 
+/* What the node of a client has found out about the client's permissions. */
+enum relay_right {
+	RELAY_READ_DENIED = 1,      /* RELAY_MAY_PUBLISH is withheld, because it may not read the stream */
+	RELAY_MAY_PUBLISH = 2,      /* to the subjects to which its request makes the server publish */
+	RELAY_MAY_MANAGE_USERS = 4, /* of its account */
+};
+/* A message of RELAY_API whose `what` is lower than this is a client's. It has `rights` and `sender` in the place of
+ * `flags`, `stream` and `header`. */
+enum { RELAY_API_FORWARDED_COUNT = 3 };
+
 /* Everything is borrowed for the call. */
 struct relay_msg {
 	enum relay_kind kind;
 	uint8_t what, flags;        /* for the handler, like `number` */
 	uint8_t hops;               /* how often it was sent from one node to another */
 	enum msg_audience audience; /* of the reply */
-	bool may_republish;         /* the client may publish to the subjects that its request names, or manage users */
+	uint8_t rights;             /* enum relay_right */
+	struct sink_user sender;    /* the user, if the request needs one */
 	uint64_t group, number;
 	uint64_t term; /* set by the relay: of the leader that it was sent to */
 	uint64_t from; /* set by the relay: raft id of the sender; 0: this node */
-	/* In a request about users, `stream` and `header` are the name and the version of struct sink_user. In a
-	 * request that starts a pull, a push consumer or a backup, `stream` is the user who owns that. */
 	struct slice account, stream, subject, reply, header, payload;
 };
 

@@ -7,21 +7,6 @@
 #include "thebes/advisory.h"
 #include "thebes/station_schema.h"
 
-enum body_rule { ANY, EMPTY };
-enum tail_rule { END, MORE };
-
-static const struct row {
-	const char *subject, *type;
-	unsigned names;
-	enum tail_rule tail;
-	enum body_rule body;
-	api_handler *handler;
-} rows[] = {
-#define API(subject, type, names, tail, body, handler) { subject, type, names, tail, body, api_##handler },
-#include "api.def"
-#undef API
-};
-
 /* ---- answers ---- */
 
 struct slice api_reply(const struct api_request *r) { return slice_of_str(r->reply); }
@@ -139,7 +124,7 @@ void api_fail(struct api_request *r)
 		js_error_code(r->error.id));
 	json_string_print(&b, slice_of_str(r->error.text));
 	buf_append_byte(&b, '}');
-	if (r->handler == api_stream_info && r->error.id == JS_STREAM_NOT_FOUND) api_later_partition_print(&b, r);
+	if (r->reports_later_partition && r->error.id == JS_STREAM_NOT_FOUND) api_later_partition_print(&b, r);
 	api_answer(r, &b);
 }
 
@@ -190,15 +175,9 @@ void api_time_print(struct buf *b, int64_t ns)
 
 /* ---- lookups for handlers ---- */
 
-static bool changes_schemas(api_handler *handler)
-{
-	return handler == api_schema_add || handler == api_schema_activate || handler == api_schema_delete ||
-	       handler == api_schema_attach || handler == api_schema_detach;
-}
-
 bool api_body(struct api_request *r, const struct js_param *params, size_t count, json_t **root)
 {
-	bool has_text = changes_schemas(r->handler) || r->handler == api_schema_info || r->handler == api_dls_reject;
+	bool has_text = r->row->body == API_BODY_TEXT || r->row->body == API_BODY_SCHEMA;
 	if (has_text) schema_texts_charge(r->api->stations, SCHEMA_TEXT_API, r->body.n);
 	*root = r->body.n ? (has_text ? js_json_load_with_text : js_json_load)(buf_slice(&r->body), &r->error) : NULL;
 	bool good = r->body.n == 0 || (*root && js_json_params(*root, params, count, &r->error));
@@ -209,26 +188,11 @@ bool api_body(struct api_request *r, const struct js_param *params, size_t count
 	return false;
 }
 
-static bool changes_users(api_handler *handler)
-{
-	return handler == api_user_add || handler == api_user_update || handler == api_user_password ||
-	       handler == api_user_delete;
-}
-
-static bool is_about_users(api_handler *handler) { return changes_users(handler) || handler == api_user_list; }
-
-static bool changes_catalogue(api_handler *handler)
-{
-	if (changes_schemas(handler) || changes_users(handler)) return true;
-	return handler == api_stream_create || handler == api_stream_update || handler == api_stream_delete ||
-	       handler == api_peer_remove || handler == api_stream_restore;
-}
-
 /* In a cluster the leader may have changed while the request waited. */
 static bool is_for_another_node(const struct api_request *r, const struct stream *s)
 {
-	return r->api->membership && !r->replica_subject && !changes_catalogue(r->handler) && !stream_is_leader(s) &&
-	       !stream_doubt(s);
+	return r->api->membership && !r->replica_subject && !api_row_changes_catalogue(r->row) &&
+	       !stream_is_leader(s) && !stream_doubt(s);
 }
 
 struct station *api_station(struct api_request *r)
@@ -278,19 +242,12 @@ void api_after_sync(struct api_request *r, struct station *s, void (*then)(struc
  * while the old one is being deleted remains. */
 static bool must_wait(const struct api_request *r)
 {
-	bool takes_subjects =
-		r->handler == api_stream_create || r->handler == api_stream_update || r->handler == api_stream_restore;
 	LIST_EACH (node, &r->api->changes) {
 		const struct api_request *before = CONTAINER_OF(node, struct api_request, link_by_change);
 		if (before->arrival >= r->arrival) return false;
-		if (before->account != r->account || is_about_users(r->handler) != changes_users(before->handler))
-			continue;
-		if (is_about_users(r->handler)) return true;
-		if (changes_catalogue(r->handler) && (changes_schemas(r->handler) || changes_schemas(before->handler)))
-			return true; /* schemas.h */
-		if (changes_schemas(before->handler)) continue;
-		if (strcmp(before->stream, r->stream) == 0) return true;
-		if (takes_subjects && before->handler == api_stream_delete) return true; /* it releases subjects */
+		bool is_same_stream = r->stream && before->stream && strcmp(before->stream, r->stream) == 0;
+		if (before->account == r->account && api_row_waits_for(r->row, before->row, is_same_stream))
+			return true;
 	}
 	return false;
 }
@@ -299,21 +256,20 @@ static bool must_wait(const struct api_request *r)
 static bool must_wait_for_turn(const struct api_request *r)
 {
 	struct api *a = r->api;
-	if (r->handler != api_schema_add && r->handler != api_schema_info) return false;
+	if (r->row->body != API_BODY_SCHEMA) return false;
 	if (schema_texts_have_room(a->stations, SCHEMA_TEXT_API)) return false;
 	io_timer_start(a->io, &a->timer, MILLIS(1));
 	return true;
 }
 
-static void dispatch(struct api_request *r, api_handler *handler)
+static void dispatch(struct api_request *r)
 {
 	struct api *a = r->api;
-	r->handler = handler;
 	r->arrival = a->arrivals++;
-	bool is_postponed = (r->stream || is_about_users(handler)) && (must_wait(r) || must_wait_for_turn(r));
+	bool is_postponed = must_wait(r) || must_wait_for_turn(r);
 	if (is_postponed) list_push_back(&a->postponed, &r->link_by_wait);
-	if (changes_catalogue(handler)) list_push_back(&a->changes, &r->link_by_change);
-	if (!is_postponed) handler(r);
+	if (api_row_changes_catalogue(r->row)) list_push_back(&a->changes, &r->link_by_change);
+	if (!is_postponed) r->row->handler(r);
 }
 
 static void dispatch_postponed(struct api *a)
@@ -322,7 +278,7 @@ static void dispatch_postponed(struct api *a)
 		struct api_request *r = CONTAINER_OF(node, struct api_request, link_by_wait);
 		if (must_wait(r) || must_wait_for_turn(r)) continue;
 		list_remove(&r->link_by_wait);
-		r->handler(r);
+		r->row->handler(r);
 	}
 }
 
@@ -343,32 +299,6 @@ static char *next_token(struct slice *rest)
 	return api_text(token);
 }
 
-/* Finds the row with the longest matching subject. *rest is the part after it. */
-static const struct row *api_row_find(struct slice subject, struct slice *rest)
-{
-	const struct row *best = NULL;
-	size_t best_n = 0;
-	for (size_t i = 0; i < COUNT_OF(rows); i++) {
-		struct slice s = slice_of_str(rows[i].subject);
-		bool whole = subject.n == s.n || (subject.n > s.n && subject.p[s.n] == '.');
-		if (!whole || !slice_has_prefix(subject, s) || s.n < best_n) continue;
-		if ((subject.n > s.n) != (rows[i].names > 0)) continue;
-		best = &rows[i];
-		best_n = s.n;
-	}
-	if (!best) return NULL;
-	*rest = subject.n > best_n ? slice_from(subject, best_n + 1) : SLICE_NULL;
-	bool has_tail = rest->n && subject_token_count(*rest) > best->names;
-	return has_tail && best->tail == END ? NULL : best;
-}
-
-const char *api_response_type(struct slice subject)
-{
-	struct slice rest;
-	const struct row *row = api_row_find(subject, &rest);
-	return row ? row->type : "system_response";
-}
-
 struct api_request *api_request_new(struct api_account *a, const struct msg *m)
 {
 	struct api_request *r = NEW(struct api_request);
@@ -377,17 +307,20 @@ struct api_request *api_request_new(struct api_account *a, const struct msg *m)
 	r->home = a;
 	r->reply = api_text(m->reply);
 	r->audience = sink_audience(m->from, m->reply);
-	r->type = "system_response";
+	r->row = &api_row_unknown;
+	r->type = r->row->type;
 	if (router_has_interest(&a->account->router, SLICE("$JS.EVENT.ADVISORY.API"), SLICE_NULL))
 		r->audited = api_text(m->subject);
 	list_push_back(&a->api->requests, &r->link);
 	return r;
 }
 
-/* Handles CONSUMER.MSG.NEXT.<stream>.<consumer>. Returns false if the consumer does not exist: the client gets "no
- * responders". */
-static bool pull(struct api_account *a, struct slice rest, const struct msg *m)
+/* A client whose consumer does not exist gets "no responders". */
+bool api_consumer_next(const struct api_arrival *q)
 {
+	const struct api_account *a = q->home;
+	const struct msg *m = q->msg;
+	struct slice rest = q->names;
 	ptrdiff_t dot = slice_find(rest, '.');
 	struct station *s =
 		dot < 0 ? NULL : stations_find(a->api->stations, a->account->name, slice_first(rest, (size_t)dot));
@@ -401,13 +334,19 @@ static bool pull(struct api_account *a, struct slice rest, const struct msg *m)
 	return true;
 }
 
-/* Returns true if the stream does not allow direct gets: the client gets "no responders". */
-static bool is_direct_disabled(struct api_account *a, struct slice rest)
+static struct slice first_token(struct slice names)
 {
-	ptrdiff_t dot = slice_find(rest, '.');
-	struct slice name = dot < 0 ? rest : slice_first(rest, (size_t)dot);
-	struct station *s = stations_find(a->api->stations, a->account->name, name);
-	return !s || !stream_config(station_stream(s))->allow_direct;
+	ptrdiff_t dot = slice_find(names, '.');
+	return dot < 0 ? names : slice_first(names, (size_t)dot);
+}
+
+/* A client whose stream does not allow direct gets receives "no responders". */
+bool api_direct_get(const struct api_arrival *q)
+{
+	const struct station *s = stations_find(q->home->api->stations, q->home->account->name, first_token(q->names));
+	if (!s || !stream_config(station_stream(s))->allow_direct) return false;
+	if (q->msg->reply.n) api_msg_get(api_direct_request_new(q->home, q->names, q->msg));
+	return true;
 }
 
 /* The tokens after the stream name are the subject whose last message is requested. */
@@ -422,12 +361,12 @@ struct api_request *api_direct_request_new(struct api_account *a, struct slice n
 }
 
 /* Answers a request of an account without JetStream. Pulls and direct gets get "no responders" instead. */
-static bool refuse_disabled(struct api_account *a, const struct row *row, const struct msg *m)
+static bool refuse_disabled(struct api_account *a, const struct api_row *row, const struct msg *m)
 {
-	if (row && (row->handler == api_consumer_next || row->handler == api_direct_get)) return false;
+	if (row->receiver) return false;
 	if (m->reply.n == 0) return true;
 	struct api_request *r = api_request_new(a, m);
-	if (row) r->type = row->type;
+	r->type = row->type;
 	api_refuse(r, JS_NOT_ENABLED_FOR_ACCOUNT, NULL);
 	return true;
 }
@@ -440,102 +379,62 @@ static bool is_request(const struct msg *m) { return m->from && m->to.n == 0 && 
 /* Estimated cost, in units of router_stats.work. */
 enum { REQUEST_WORK = 100 };
 
-static struct api_rights request_rights(
-	const struct api_account *a, const struct row *row, size_t prefix_n, struct slice names, const struct msg *m)
+/* Returns false if the request is refused. */
+static bool request_check_rights(const struct api_row *row, const struct api_arrival *q, struct api_rights *rights)
 {
-	struct api_rights rights = { 0 };
-	api_handler *h = row->handler;
-	if (is_about_users(h)) {
-		rights.may_republish =
-			m->from->ops->manages_users && m->from->ops->manages_users(m->from, &rights.sender);
-	} else if (h == api_dls_copy || h == api_dls_reject) {
-		rights.may_republish = api_dls_may_copy(m);
-	} else if (h == api_dls_resend) {
-		rights.may_republish = api_dls_may_resend(a, names, m);
-	} else if (h == api_stream_create || h == api_stream_update || h == api_stream_restore) {
-		bool may_publish = (h == api_stream_restore ? api_may_restore : api_may_republish)(m->payload, m->from);
-		rights = api_stream_rights(a->api, m, prefix_n, names, may_publish);
-	} else {
-		rights.sender.name = api_request_owner(h, m);
-	}
-	return rights;
-}
-
-/* These requests work without a leader. */
-static bool is_for_any_node(api_handler *handler)
-{
-	return handler == api_cluster_info || handler == api_cluster_init || handler == api_cluster_recover;
+	struct js_error e;
+	if (api_relayed_rights(q->home->api, q->msg, rights) || row->rights(q, rights, &e)) return true;
+	struct api_request *r = api_request_new(q->home, q->msg);
+	r->type = row->type;
+	r->error = e;
+	buf_append_slice(&r->body, q->msg->payload);
+	api_fail(r);
+	return false;
 }
 
 /* Returns true if another node handles the request. */
-static bool request_relay(
-	struct api_account *a, const struct row *row, size_t prefix_n, struct slice names, const struct msg *m)
+static bool request_relay(const struct api_row *row, const struct api_arrival *q, const struct api_rights *rights)
 {
-	if (!a->api->membership || !row || is_for_any_node(row->handler) || m->reply.n == 0) return false;
-	const struct api_rights rights = request_rights(a, row, prefix_n, names, m);
-	/* This node refuses these itself: the leader may be of a version without stored users. */
-	if (is_about_users(row->handler) && (api_users_level_refusal(a->api, row->handler) || !rights.may_republish))
-		return false;
-	bool is_read = row->handler == api_consumer_next || row->handler == api_direct_get;
-	ptrdiff_t dot = slice_find(names, '.');
-	struct api_route route = { .what = is_read ? API_RELAYED_READ : API_RELAYED_REQUEST,
-		.prefix_n = prefix_n,
-		.is_direct_get = row->handler == api_direct_get,
-		.rights = rights };
-	if (!changes_catalogue(row->handler) && row->handler != api_schema_info)
-		route.stream = dot < 0 ? names : slice_first(names, (size_t)dot);
-	return api_relay(a, &route, m);
+	if (!q->home->api->membership || row->runs_on == API_ON_ANY_NODE || rights->is_refused_here) return false;
+	const struct api_route route = { .what = row->receiver ? API_RELAYED_READ : API_RELAYED_REQUEST,
+		.prefix_n = q->prefix_n,
+		.stream = row->runs_on == API_ON_CATALOGUE ? SLICE_NULL : first_token(q->names),
+		.rights = *rights,
+		.may_use_replica = row->runs_on == API_ON_REPLICA };
+	return api_relay(q->home, &route, q->msg);
 }
 
-/* Returns true if the request is refused. */
-static bool refuse_forbidden(struct api_account *a, const struct row *row, struct slice names, const struct msg *m)
+static void request_start(const struct api_row *row, const struct api_arrival *q, const struct api_rights *rights)
 {
-	struct js_error e;
-	if (!row || m->reply.n == 0 || api_body_is_allowed(a, row->handler, names, m, &e)) return false;
-	struct api_request *r = api_request_new(a, m);
+	struct api_request *r = api_request_new(q->home, q->msg);
+	struct slice rest = q->names;
+	r->row = row;
 	r->type = row->type;
-	r->error = e;
-	buf_append_slice(&r->body, m->payload);
-	api_fail(r);
-	return true;
+	r->rights = rights->granted;
+	buf_append_slice(&r->sender, rights->sender.name);
+	buf_append_slice(&r->sender_version, rights->sender.version);
+	r->stream = row->names > 0 ? next_token(&rest) : NULL;
+	r->consumer = row->names > 1 || rest.n ? next_token(&rest) : NULL;
+	if (rest.n) r->tail = api_text(rest);
+	/* An audit must not repeat the body of a misspelt request, which may have a password. */
+	if (row != &api_row_unknown) buf_append_slice(&r->body, q->msg->payload);
+	if (row->body == API_BODY_EMPTY && r->body.n)
+		api_refuse(r, JS_NOT_EMPTY_REQUEST, NULL);
+	else
+		dispatch(r);
 }
 
 bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg *m)
 {
 	a->account->router.stats.work += REQUEST_WORK + m->payload.n / 8;
 	if (m->subject.n <= prefix_n) return false;
-	struct slice subject = slice_from(m->subject, prefix_n), rest = SLICE_NULL;
-	const struct row *row = api_row_find(subject, &rest);
+	struct api_arrival q = { .home = a, .msg = m, .prefix_n = prefix_n };
+	struct api_rights rights = { 0 };
+	const struct api_row *row = api_row_find(slice_from(m->subject, prefix_n), &q.names);
 	if (!a->is_enabled && !a->account->is_system) return refuse_disabled(a, row, m);
-	if (refuse_forbidden(a, row, rest, m) || request_relay(a, row, prefix_n, rest, m)) return true;
-	if (row && row->handler == api_consumer_next) return pull(a, rest, m);
-	bool is_direct = row && row->handler == api_direct_get;
-	if (is_direct && is_direct_disabled(a, rest)) return false;
-	if (m->reply.n == 0) return true;
-	if (is_direct) {
-		api_msg_get(api_direct_request_new(a, rest, m));
-		return true;
-	}
-	struct api_request *r = api_request_new(a, m);
-	if (!row) {
-		api_refuse(r, JS_BAD_REQUEST, NULL);
-		return true;
-	}
-	r->type = row->type;
-	const struct api_rights rights = request_rights(a, row, prefix_n, rest, m); /* the client may be gone later */
-	r->may_republish = rights.may_republish;
-	r->is_read_denied = rights.is_read_denied;
-	buf_append_slice(&r->sender, rights.sender.name);
-	buf_append_slice(&r->sender_version, rights.sender.version);
-	r->stream = row->names > 0 ? next_token(&rest) : NULL;
-	r->consumer = row->names > 1 || rest.n ? next_token(&rest) : NULL;
-	if (rest.n) r->tail = api_text(rest);
-	buf_append_slice(&r->body, m->payload);
-	if (row->body == EMPTY && m->payload.n) {
-		api_refuse(r, JS_NOT_EMPTY_REQUEST, NULL);
-	} else {
-		dispatch(r, row->handler);
-	}
+	if (m->reply.n && (!request_check_rights(row, &q, &rights) || request_relay(row, &q, &rights))) return true;
+	if (row->receiver) return row->receiver(&q);
+	if (m->reply.n) request_start(row, &q, &rights);
 	return true;
 }
 
@@ -553,10 +452,6 @@ static bool api_deliver_user_request(struct sink *sink, struct sub *sub, const s
 	if (!slice_has_prefix(m->subject, SLICE("$JS.API.USER."))) return false; /* not served under a domain */
 	return api_handle_request(CONTAINER_OF(sink, struct api_account, user_sink), strlen("$JS.API."), m);
 }
-
-/* api_handle_request handles these requests without their row. */
-void api_consumer_next(struct api_request *r) { api_drop(r); }
-void api_direct_get(struct api_request *r) { api_drop(r); }
 
 static bool api_deliver_ack(struct sink *sink, struct sub *sub, const struct msg *m)
 {

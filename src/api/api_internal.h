@@ -3,6 +3,7 @@
 #ifndef THEBES_API_INTERNAL_H
 #define THEBES_API_INTERNAL_H
 
+#include "api_table.h"
 #include "thebes/api.h"
 #include "thebes/js_json.h"
 #include "thebes/operator.h"
@@ -37,7 +38,7 @@ struct api_extension {
 struct api_dls {
 	uint64_t id, from, limit;
 	enum dead_cause cause;
-	bool is_all, is_to_station, is_once;
+	bool is_all, is_to_station, is_once, is_copy, is_cancel;
 	struct station_resend resend;
 };
 
@@ -45,7 +46,7 @@ struct api_request {
 	struct list link, link_by_wait;
 	struct list link_by_change; /* in api.changes */
 	uint64_t arrival;           /* number of the request */
-	void (*handler)(struct api_request *r);
+	const struct api_row *row;
 	struct api *api;
 	struct account *account;
 	struct api_account *home;   /* of the account; invalid when the api is closing */
@@ -82,19 +83,13 @@ struct api_request {
 	char *replica_subject;   /* owned: the subject of a DIRECT.GET that a follower answers; else NULL */
 	size_t replica_prefix_n; /* the length of its `$JS.API.` */
 	bool did_create, no_erase;
-	/* The requester may publish to the subjects to which the requested stream republishes, or manage users. */
-	bool may_republish;
-	bool is_read_denied; /* may_republish is false, because the requester may not read the requested stream */
-	struct buf sender, sender_version; /* about users: struct sink_user; else api_request_owner */
+	bool reports_later_partition;      /* with the error "stream not found" */
+	uint8_t rights;                    /* enum relay_right, as the row's function has granted them */
+	struct buf sender, sender_version; /* struct sink_user, if that function has set it */
 	bool in_catalogue, has_changed;    /* the configuration is being written to the catalogue; it was written */
 };
 
 enum { LIST_LIMIT = 256, NAMES_LIMIT = 1024, SUBJECTS_LIMIT = 100000 };
-
-typedef void api_handler(struct api_request *r);
-#define API(subject, type, names, tail, body, handler) api_handler api_##handler;
-#include "api.def"
-#undef API
 
 /* Appends `,"lost":…` and the other fields about accepted loss. next_seq: sequence of the next message; 0: left out. */
 void api_survey_print(struct buf *b, const struct stream_survey *v, uint64_t next_seq);
@@ -102,32 +97,22 @@ void api_survey_print(struct buf *b, const struct stream_survey *v, uint64_t nex
 void api_state_print(struct buf *b, struct stream *s, bool with_consumers);
 /* Appends `,"message":{…}`. */
 void api_message_print(struct buf *b, const struct stream_msg *m, bool with_header);
-/* rights.c. Returns false with *e set if the body asks for more than the sender may do. `names` is the subject after
- * the request's name. */
-must_check bool api_body_is_allowed(
-	const struct api_account *a, api_handler *handler, struct slice names, const struct msg *m, struct js_error *e);
+/* rights.c */
 bool api_ack_is_denied_pull(const struct msg *m); /* `+NXT` of a user who is denied pull requests */
-/* Returns the user with whose rights the pull, backup or push consumer of a request ends; empty: none. */
-struct slice api_request_owner(api_handler *handler, const struct msg *m);
-struct slice api_stored_owner(const struct api_request *r); /* the same, if the store's format can keep it */
+/* Returns the user with whose rights the push consumer of a request ends, if the store's format can keep it. */
+struct slice api_stored_owner(const struct api_request *r);
 void api_snapshots_check_owners(struct api *a);
 /* partitions.c: appends `,"later_partition":N` if the requested stream is a missing partition before another one. */
 void api_later_partition_print(struct buf *b, const struct api_request *r);
-/* users.c */
-/* Returns NULL if the format of the store allows this request about users. */
-const char *api_users_level_refusal(const struct api *a, api_handler *handler);
 /* dead_letters.c */
 void api_dead_letters_print(struct buf *b, struct stream *s); /* fields of the stream's state, if it has any */
 /* dead_letter_copy.c: stores a copy of the message under the subject r->tail, and answers. */
 void api_dls_copy_message(
 	struct api_request *r, const struct station *s, const struct dead_letter *l, const struct stream_msg *m);
-/* Return true if the client may publish to the subject of its DLS.COPY, or to all subjects of the stream. */
-bool api_dls_may_copy(const struct msg *m);
-bool api_dls_may_resend(const struct api_account *a, struct slice stream, const struct msg *m);
 void api_snapshots_end(struct api *a, const struct account *account); /* ends the backups of the account */
 void api_restores_end(struct api *a, const struct account *account);  /* the same for restores */
 void api_restores_free(struct api *a);
-/* api_may_republish for the configuration in a request to restore a stream. */
+/* Returns true if `from` may publish to all subjects to which the stream in a request to restore republishes. */
 bool api_may_restore(struct slice body, struct sink *from);
 /* Parses r->body, the configuration of a new stream, into r->config. Returns false if the request is answered, because
  * the stream exists or may not be created. */
@@ -181,21 +166,15 @@ enum api_relayed {           /* relay_msg.what */
 	API_RELAYED_GET_OFFER,  /* replica_get.c: like API_RELAYED_READ; header: the sender's applied index */
 	API_RELAYED_GET_RETURN, /* the same on its way back: the replica answers */
 };
-enum { API_REQUEST_READ_DENIED = 1 }; /* flag of API_RELAYED_REQUEST */
-/* What the node of the client has found out about its permissions: see struct api_request. */
-struct api_rights {
-	bool may_republish, is_read_denied;
-	struct sink_user sender;
-};
-/* Returns the rights for a request that configures the stream. may_publish: the result of api_may_republish. */
-struct api_rights api_stream_rights(
-	const struct api *a, const struct msg *m, size_t prefix_n, struct slice stream, bool may_publish);
+_Static_assert(API_RELAYED_ACK + 1 == RELAY_API_FORWARDED_COUNT, "the first three have rights and a sender");
+/* Returns false unless the relay delivers the message; then *rights is what the node of its client has found. */
+bool api_relayed_rights(const struct api *a, const struct msg *m, struct api_rights *rights);
 struct api_route {
 	enum api_relayed what;
 	size_t prefix_n;
 	struct slice stream; /* empty: for the leader of the catalogue */
 	struct api_rights rights;
-	bool is_direct_get;
+	bool may_use_replica;
 };
 /* Returns false if this node handles the message; else it is on its way to the leader. */
 bool api_relay(struct api_account *a, const struct api_route *route, const struct msg *m);
@@ -213,7 +192,6 @@ bool api_replica_get_on_return(struct api_account *a, const struct relay_msg *m,
 /* Returns true if the failed request of a follower was passed on to the leader, and is freed. */
 bool api_replica_get_pass_on(struct api_request *r);
 struct api_request *api_request_new(struct api_account *a, const struct msg *m);
-const char *api_response_type(struct slice subject); /* the subject after `$JS.API.` */
 /* Calls `then` when all nodes that are up have applied the catalogue as far as this one, or after a second. */
 void api_after_spread(struct api_request *r, api_handler *then);
 bool api_has_spread(const struct api_request *r);

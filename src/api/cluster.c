@@ -49,8 +49,9 @@ static void api_on_refused(void *arg, const struct relay_msg *m)
 		return;
 	}
 	struct api_request *r = relayed_request_new(a, m);
+	struct slice names;
 	r->type = m->what == API_RELAYED_CHANGE ? change_response_type(m)
-						: api_response_type(slice_from(m->subject, m->number));
+						: api_row_find(slice_from(m->subject, m->number), &names)->type;
 	api_refuse(r, JS_UNAVAILABLE, NULL);
 }
 
@@ -61,6 +62,14 @@ static void api_relay_send(struct api *a, const struct relay_msg *m, uint64_t ho
 		(void)relay_send(api_relay_of(a), m, hold_ns);
 	else
 		api_on_refused(a, m);
+}
+
+bool api_relayed_rights(const struct api *a, const struct msg *m, struct api_rights *rights)
+{
+	const struct relay *relay = api_relay_of(a);
+	if (!a->membership || m->from != &relay->sink) return false;
+	*rights = (struct api_rights) { .granted = relay->delivering->rights, .sender = relay->delivering->sender };
+	return true;
 }
 
 bool api_relay(struct api_account *a, const struct api_route *route, const struct msg *m)
@@ -78,17 +87,15 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 		.what = (uint8_t)route->what,
 		.hops = m->from == &relay->sink ? a->api->hops : 0,
 		.audience = m->reply.n ? sink_audience(m->from, m->reply) : MSG_FOR_NOBODY,
-		.flags = route->rights.is_read_denied ? API_REQUEST_READ_DENIED : 0,
-		.may_republish = route->rights.may_republish,
+		.rights = route->rights.granted,
+		.sender = is_pull ? (struct sink_user) { .name = sink_origin(m->from).user } : route->rights.sender,
 		.group = group,
 		.number = route->prefix_n,
 		.account = a->account->name,
-		.stream = is_pull ? sink_origin(m->from).user : route->rights.sender.name,
 		.subject = m->subject,
 		.reply = m->reply,
-		.header = route->rights.sender.version,
 		.payload = m->payload };
-	if (s && route->is_direct_get && api_replica_get_offer(a->api, s, &out)) return true;
+	if (s && route->may_use_replica && api_replica_get_offer(a->api, s, &out)) return true;
 	api_relay_send(a->api, &out, RELAY_HOLD_NS);
 	return true;
 }

@@ -82,7 +82,7 @@ void api_dls_reject(struct api_request *r)
 	report_header_encode(&header, js_json_get(root, "headers"));
 	if (!subject_is_literal(subject) || !stream_config_overlaps(station_listed_config(s), subject))
 		api_refuse(r, JS_DEAD_LETTER_REQUEST, "subject is not a subject of the stream");
-	else if (!r->may_republish)
+	else if (!(r->rights & RELAY_MAY_PUBLISH))
 		api_refuse(r, JS_DEAD_LETTER_DENIED, "the subject of the message");
 	else if (!report_payload_decode(&payload, hex))
 		api_refuse(r, JS_DEAD_LETTER_REQUEST, "data_hex must have two hexadecimal digits for each byte");

@@ -257,7 +257,7 @@ static void dls_read_done(struct stream_read *q)
 		api_drop(r);
 	else if (l && read.result != OK)
 		api_refuse(r, JS_STORE_FAILED, "the message of the dead letter cannot be read");
-	else if (l && r->handler == api_dls_copy)
+	else if (l && r->dls.is_copy)
 		api_dls_copy_message(r, s, l, &read.msgs[0]);
 	else if (l)
 		dls_answer_message(r, l, &read.msgs[0]);
@@ -279,9 +279,10 @@ void api_dls_get(struct api_request *r) { dls_begin(r, false, dls_read_synced); 
 static void dls_copy_synced(struct stream_req *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	r->dls.is_copy = true;
 	if (!*r->tail)
 		api_refuse(r, JS_DEAD_LETTER_REQUEST, "the subject is missing");
-	else if (!r->may_republish)
+	else if (!(r->rights & RELAY_MAY_PUBLISH))
 		api_refuse(r, JS_DEAD_LETTER_DENIED, "the subject of the copy");
 	else
 		dls_read_synced(q);
@@ -298,7 +299,7 @@ static void dls_job_applied(struct stream_req *q)
 	struct buf b = { 0 };
 	if (!r) return;
 	const struct dead_job *job = &dead_letters_state(dls_of(s))->job;
-	if (r->handler != api_dls_cancel && job->started_ns != q->time_ns) {
+	if (!r->dls.is_cancel && job->started_ns != q->time_ns) {
 		api_refuse(r, JS_DEAD_LETTER_BUSY, NULL);
 		return;
 	}
@@ -322,7 +323,11 @@ static void dls_cancel_synced(struct stream_req *q)
 	dls_proposed(r, s, dead_job_cancel(station_stream(s), &r->stream_req));
 }
 
-void api_dls_cancel(struct api_request *r) { dls_begin(r, true, dls_cancel_synced); }
+void api_dls_cancel(struct api_request *r)
+{
+	r->dls.is_cancel = true;
+	dls_begin(r, true, dls_cancel_synced);
+}
 
 /* ---- drop ---- */
 
@@ -384,7 +389,7 @@ static void dls_resend_synced(struct stream_req *q)
 	struct station *s;
 	struct api_request *r = dls_resume(q, &s);
 	if (!r) return;
-	if (r->dls.is_to_station && !r->may_republish) {
+	if (r->dls.is_to_station && !(r->rights & RELAY_MAY_PUBLISH)) {
 		api_refuse(r, JS_DEAD_LETTER_DENIED, "all subjects of the stream");
 	} else if (r->dls.is_all) {
 		dls_job_start(r, s, r->dls.is_to_station ? DEAD_JOB_TO_STATION : DEAD_JOB_TO_GROUP);
@@ -398,22 +403,27 @@ void api_dls_resend(struct api_request *r) { dls_begin(r, true, dls_resend_synce
 
 /* ---- permissions, on the node of the client ---- */
 
-bool api_dls_may_copy(const struct msg *m)
+/* Grants publishing to the subject of the copy. */
+bool api_rights_copy(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
-	struct js_error e;
 	struct slice subject = SLICE_NULL;
-	json_t *root = js_json_load_with_text(m->payload, &e);
-	bool may = root && js_json_params(root, &(struct js_param) { "subject", JS_TEXT, &subject }, 1, &e) &&
-		   subject_is_literal(subject) && sink_audience(m->from, subject) == MSG_FOR_ALL;
+	json_t *root = js_json_load_with_text(q->msg->payload, e); /* the handler reports errors */
+	if (root && js_json_params(root, &(struct js_param) { "subject", JS_TEXT, &subject }, 1, e) &&
+		subject_is_literal(subject) && sink_audience(q->msg->from, subject) == MSG_FOR_ALL)
+		rights->granted = RELAY_MAY_PUBLISH;
 	json_decref(root);
-	return may;
+	return true;
 }
 
-bool api_dls_may_resend(const struct api_account *a, struct slice stream, const struct msg *m)
+/* Grants publishing to all subjects of the stream. */
+bool api_rights_resend(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
-	const struct station *s = stations_find(a->api->stations, a->account->name, stream);
+	(void)e;
+	const struct station *s = stations_find(q->home->api->stations, q->home->account->name, q->names);
 	const struct stream_config *c = s ? station_listed_config(s) : NULL;
-	for (size_t i = 0; c && i < c->subject_count; i++)
-		if (sink_audience(m->from, slice_of_str(c->subjects[i])) != MSG_FOR_ALL) return false;
-	return c != NULL;
+	bool may = c != NULL;
+	for (size_t i = 0; may && i < c->subject_count; i++)
+		may = sink_audience(q->msg->from, slice_of_str(c->subjects[i])) == MSG_FOR_ALL;
+	rights->granted = may ? RELAY_MAY_PUBLISH : 0;
+	return true;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks what the body of a request asks for against the permissions of its sender. The client's node does this before
- * it relays the request, because only that node has the session. Also ends the work of users who have lost a right. */
+/* The column `rights` of api.def: checks what a request asks for against the permissions of its sender. The client's
+ * node does this before it relays the request. Also ends the work of users who have lost a right. */
 #include "api_internal.h"
 
 #include <jansson.h>
@@ -9,11 +9,6 @@
 #include "thebes/stored_user.h"
 
 enum { OWNERS_FORMAT_LEVEL = 5 };
-
-static bool creates_consumer(api_handler *handler)
-{
-	return handler == api_consumer_create || handler == api_consumer_durable_create;
-}
 
 /* Returns the token with this number, from 0; empty if there is none. */
 static struct slice names_token(struct slice names, unsigned number)
@@ -71,6 +66,47 @@ static bool stream_request_check(const struct api_account *a, const struct auth_
 	return is_allowed;
 }
 
+/* Each of these requests gives all messages of a stream. */
+static bool sender_may_read(const struct msg *m, size_t prefix_n, struct slice stream)
+{
+	static const char *const reads[] = { "STREAM.MSG.GET", "DIRECT.GET", "CONSUMER.CREATE" };
+	struct buf subject = { 0 };
+	bool may = false;
+	for (size_t i = 0; i < COUNT_OF(reads) && !may; i++) {
+		buf_clear(&subject);
+		buf_printf(&subject, "%.*s%s.%.*s", (int)prefix_n, (const char *)m->subject.p, reads[i],
+			SLICE_FMT(stream));
+		may = sink_audience(m->from, buf_slice(&subject)) == MSG_FOR_ALL;
+	}
+	buf_deinit(&subject);
+	return may;
+}
+
+/* A stream that republishes or copies shows its messages to others, so its maker must be allowed to read it. */
+static void grant_publish(const struct api_arrival *q, struct api_rights *rights, bool may_publish)
+{
+	if (may_publish)
+		rights->granted =
+			sender_may_read(q->msg, q->prefix_n, q->names) ? RELAY_MAY_PUBLISH : RELAY_READ_DENIED;
+}
+
+bool api_rights_configure(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	const struct msg *m = q->msg;
+	const struct auth_session *session = sink_origin(m->from).session;
+	bool is_confined = session && session->permissions && auth_is_confined(session, m->subject);
+	if (is_confined && !stream_request_check(q->home, session, q->names, m, e)) return false;
+	grant_publish(q, rights, api_may_republish(m->payload, m->from));
+	return true;
+}
+
+bool api_rights_restore(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	(void)e;
+	grant_publish(q, rights, api_may_restore(q->msg->payload, q->msg->from));
+	return true;
+}
+
 /* ---- consumers ---- */
 
 static struct slice member_text(const json_t *object, const char *key)
@@ -114,16 +150,31 @@ static bool consumer_request_check(
 	return is_allowed;
 }
 
-/* ---- requests ---- */
-
-bool api_body_is_allowed(
-	const struct api_account *a, api_handler *handler, struct slice names, const struct msg *m, struct js_error *e)
+/* A push consumer of a management user belongs to the account, and outlives that user. */
+bool api_rights_consumer(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
-	const struct auth_session *session = sink_origin(m->from).session;
-	if (!session || !session->permissions) return true;
-	if (creates_consumer(handler)) return consumer_request_check(session, names, m, e);
-	bool configures = handler == api_stream_create || handler == api_stream_update;
-	return !configures || !auth_is_confined(session, m->subject) || stream_request_check(a, session, names, m, e);
+	const struct sink_origin origin = sink_origin(q->msg->from);
+	if (!origin.session || !auth_session_is_management(origin.session)) rights->sender.name = origin.user;
+	return !origin.session || !origin.session->permissions ||
+	       consumer_request_check(origin.session, q->names, q->msg, e);
+}
+
+/* ---- other requests ---- */
+
+bool api_rights_none(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	(void)q;
+	(void)rights;
+	(void)e;
+	return true;
+}
+
+/* Names the user, for work that ends with that user's rights. */
+bool api_rights_sender(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	(void)e;
+	rights->sender.name = sink_origin(q->msg->from).user;
+	return true;
 }
 
 bool api_ack_is_denied_pull(const struct msg *m)
@@ -134,15 +185,6 @@ bool api_ack_is_denied_pull(const struct msg *m)
 }
 
 /* ---- owners ---- */
-
-/* A push consumer of a management user belongs to the account, and outlives that user. */
-struct slice api_request_owner(api_handler *handler, const struct msg *m)
-{
-	const struct sink_origin origin = sink_origin(m->from);
-	if (handler == api_consumer_next || handler == api_stream_snapshot) return origin.user;
-	bool is_management = origin.session && auth_session_is_management(origin.session);
-	return creates_consumer(handler) && !is_management ? origin.user : SLICE_NULL;
-}
 
 struct slice api_stored_owner(const struct api_request *r)
 {

@@ -86,8 +86,9 @@ static void rollout_ask(struct rollout *o, size_t i)
 	buf_deinit(&reply);
 	mem_free(question->audited);
 	question->audited = NULL;
-	question->handler = api_stream_update;
-	question->type = "stream_update_response";
+	struct slice names;
+	question->row = api_row_find(SLICE("STREAM.UPDATE.stream"), &names);
+	question->type = question->row->type;
 	question->stream = mem_strdup(stream->name);
 	question->has_changed = stream->needs_advisory;
 	question->catalogue_index = o->index;
@@ -285,7 +286,7 @@ void api_schema_attach(struct api_request *r)
 	enum stream_schema_mode mode;
 	json_t *root;
 	if (!api_body(r, params, COUNT_OF(params), &root)) return;
-	const char *problem = registry_name_problem(name);
+	const char *problem = api_schema_name_problem(name);
 	const struct catalogue_schema *schema = catalogue_schema_find(r->api->catalogue, r->account->name, name);
 	if (problem) {
 		api_refuse(r, JS_SCHEMA_NAME, problem);

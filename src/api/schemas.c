@@ -9,11 +9,24 @@ enum { STREAMS_SHOWN_MAX = 1000 };
 
 /* ---- lookups ---- */
 
+static bool is_lower_alnum(uint8_t c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9'); }
+
+const char *api_schema_name_problem(struct slice name)
+{
+	if (name.n == 0 || name.n > STREAM_SCHEMA_NAME_MAX) return "a schema name has 1 to 128 characters";
+	for (size_t i = 0; i < name.n; i++)
+		if (!is_lower_alnum(name.p[i]) && name.p[i] != '_' && name.p[i] != '-' && name.p[i] != '.')
+			return "a schema name has only lower-case letters, digits, '_', '-' and '.'";
+	if (!is_lower_alnum(name.p[0]) || !is_lower_alnum(name.p[name.n - 1]))
+		return "a schema name begins and ends with a letter or a digit";
+	return NULL;
+}
+
 bool api_schema_name(struct api_request *r, char name[STREAM_SCHEMA_NAME_MAX + 1])
 {
 	struct buf external = { 0 };
 	for (const char *c = r->stream; *c; c++) buf_append_byte(&external, *c == '#' ? '.' : (uint8_t)*c);
-	const char *problem = registry_name_problem(buf_slice(&external));
+	const char *problem = api_schema_name_problem(buf_slice(&external));
 	if (!problem) memcpy(name, buf_str(&external), external.n + 1);
 	buf_deinit(&external);
 	if (problem) api_refuse(r, JS_SCHEMA_NAME, problem);

@@ -6,9 +6,17 @@
 #define THEBES_API_SCHEMAS_H
 
 #include "api_internal.h"
-#include "thebes/registry.h"
+#include "thebes/station_schema.h"
+
+enum {
+	REGISTRY_SCHEMAS_MAX = 1000,           /* of an account */
+	REGISTRY_VERSIONS_MAX = 1000,          /* of a schema */
+	REGISTRY_BYTES_MAX = 32 * 1024 * 1024, /* texts and descriptors of an account */
+};
 
 /* schemas.c */
+/* Returns NULL if the name is valid for a schema, else the rule that it breaks. Names are in lower case. */
+const char *api_schema_name_problem(struct slice name);
 /* Sets `name` to the name in the request's subject, where '#' stands for '.'. Returns false if the request is
  * answered. */
 must_check bool api_schema_name(struct api_request *r, char name[STREAM_SCHEMA_NAME_MAX + 1]);

@@ -209,34 +209,6 @@ bool api_may_republish(struct slice config, struct sink *from)
 	return may;
 }
 
-/* Each of these requests gives all messages of a stream. */
-static bool sender_may_read(const struct msg *m, size_t prefix_n, struct slice stream)
-{
-	static const char *const reads[] = { "STREAM.MSG.GET", "DIRECT.GET", "CONSUMER.CREATE" };
-	struct buf subject = { 0 };
-	bool may = false;
-	for (size_t i = 0; i < COUNT_OF(reads) && !may; i++) {
-		buf_clear(&subject);
-		buf_printf(&subject, "%.*s%s.%.*s", (int)prefix_n, (const char *)m->subject.p, reads[i],
-			SLICE_FMT(stream));
-		may = sink_audience(m->from, buf_slice(&subject)) == MSG_FOR_ALL;
-	}
-	buf_deinit(&subject);
-	return may;
-}
-
-/* The node of the client has checked a relayed request: may_publish then includes the right to read. */
-struct api_rights api_stream_rights(
-	const struct api *a, const struct msg *m, size_t prefix_n, struct slice stream, bool may_publish)
-{
-	const struct relay *relay = a->stations->relay;
-	bool is_relayed = a->membership && m->from == &relay->sink;
-	bool is_read_denied = is_relayed ? (relay->delivering->flags & API_REQUEST_READ_DENIED) != 0
-					 : may_publish && !sender_may_read(m, prefix_n, stream);
-	return (struct api_rights) { .may_republish = may_publish && !is_read_denied,
-		.is_read_denied = is_read_denied };
-}
-
 static bool republishes_alike(const struct stream_config *a, const struct stream_config *b)
 {
 	return a->republish.dest && b->republish.dest && strcmp(a->republish.dest, b->republish.dest) == 0 &&
@@ -253,20 +225,20 @@ static bool check_republish(struct api_request *r)
 		*copy_to && (!s || strcmp(copy_to, station_listed_config(s)->stages.dead_letters.copy_to) != 0);
 	bool sets_republish =
 		r->config.republish.compiled && !(s && republishes_alike(station_listed_config(s), &r->config));
-	if ((sets_copy || sets_republish) && r->is_read_denied) {
+	if ((sets_copy || sets_republish) && (r->rights & RELAY_READ_DENIED)) {
 		api_refuse(r, JS_STREAM_CONFIG,
 			sets_copy ? "metadata thebes.dead_letters.copy_to needs the permission to read the stream"
 				  : "republish needs the permission to read the stream");
 		return false;
 	}
-	if (sets_copy && !r->may_republish) {
+	if (sets_copy && !(r->rights & RELAY_MAY_PUBLISH)) {
 		api_refuse(r, JS_STREAM_CONFIG,
 			"metadata thebes.dead_letters.copy_to must be a subject without wildcards to which the user "
 			"may publish");
 		return false;
 	}
 	if (!sets_republish) return true;
-	if (!r->may_republish) {
+	if (!(r->rights & RELAY_MAY_PUBLISH)) {
 		api_refuse(r, JS_STREAM_CONFIG, "no permission to publish to the republish destination");
 	} else if (stations_republish_in_circles(r->api->stations, r->account->name, &r->config)) {
 		api_refuse(r, JS_STREAM_CONFIG,
@@ -536,6 +508,7 @@ static void api_stream_info_synced(struct stream_req *q)
 
 void api_stream_info(struct api_request *r)
 {
+	r->reports_later_partition = true;
 	struct station *s = api_station(r);
 	if (s) api_after_sync(r, s, api_stream_info_synced);
 }

@@ -55,17 +55,35 @@ static struct user_change *change_of(const struct api_request *r)
 
 /* ---- all requests ---- */
 
-const char *api_users_level_refusal(const struct api *a, api_handler *handler)
+/* The client's node refuses a request itself, because the leader may be of a version without stored users. */
+static void users_grant(const struct api_arrival *q, struct api_rights *rights, unsigned format_level)
 {
-	return log_format_level_refusal(a->upgrade->log,
-		handler == api_user_update ? CATALOGUE_USER_RIGHTS_FORMAT_LEVEL : CATALOGUE_USERS_FORMAT_LEVEL);
+	struct sink *from = q->msg->from;
+	bool may = from->ops->manages_users && from->ops->manages_users(from, &rights->sender);
+	rights->granted = may ? RELAY_MAY_MANAGE_USERS : 0;
+	rights->is_refused_here = !may || log_format_level_refusal(q->home->api->upgrade->log, format_level);
+}
+
+bool api_rights_users(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	(void)e;
+	users_grant(q, rights, CATALOGUE_USERS_FORMAT_LEVEL);
+	return true;
+}
+
+bool api_rights_user_rights(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	(void)e;
+	users_grant(q, rights, CATALOGUE_USER_RIGHTS_FORMAT_LEVEL);
+	return true;
 }
 
 /* The sender may have been removed, or given a new password or type, while its request waited or was relayed. All earlier
  * changes of the account's users are applied by now (must_wait in api.c). */
 static bool sender_may_manage(const struct api_request *r)
 {
-	if (!r->may_republish || r->sender.n == 0) return r->may_republish;
+	if (!(r->rights & RELAY_MAY_MANAGE_USERS)) return false;
+	if (r->sender.n == 0) return true;
 	const struct stored_user *user = catalogue_user_find(r->api->catalogue, buf_slice(&r->sender));
 	return user && !user->is_application &&
 	       slice_eq(stored_user_version(user->hash), buf_slice(&r->sender_version));
@@ -73,9 +91,9 @@ static bool sender_may_manage(const struct api_request *r)
 
 /* Returns the body, which the caller releases; NULL if the request is answered. Neither an audit advisory nor the
  * parser's error may repeat the body. */
-static json_t *user_request_open(struct api_request *r)
+static json_t *user_request_open(struct api_request *r, unsigned format_level)
 {
-	const char *refusal = api_users_level_refusal(r->api, r->handler);
+	const char *refusal = log_format_level_refusal(r->api->upgrade->log, format_level);
 	struct slice text = r->body.n ? buf_slice(&r->body) : SLICE("{}");
 	bool is_allowed = sender_may_manage(r), is_parsed = is_allowed && !refusal && text.n <= USER_BODY_BYTES_MAX;
 	json_t *root = is_parsed ? json_loadb((const char *)text.p, text.n, JSON_REJECT_DUPLICATES, NULL) : NULL;
@@ -113,7 +131,7 @@ void api_user_list(struct api_request *r)
 {
 	uint64_t offset = 0;
 	const struct js_param params[] = { { "offset", JS_OFFSET, &offset } };
-	json_t *root = user_request_open(r);
+	json_t *root = user_request_open(r, CATALOGUE_USERS_FORMAT_LEVEL);
 	if (!root) return;
 	bool is_good = js_json_params(root, params, COUNT_OF(params), &r->error);
 	json_decref(root);
@@ -341,7 +359,8 @@ static void change_hash(struct user_change *c)
 
 static void change_start(struct api_request *r, enum catalogue_user_change kind)
 {
-	json_t *root = user_request_open(r);
+	json_t *root = user_request_open(
+		r, kind == CATALOGUE_USER_RIGHTS ? CATALOGUE_USER_RIGHTS_FORMAT_LEVEL : CATALOGUE_USERS_FORMAT_LEVEL);
 	if (!root) return;
 	struct user_change *c = NEW(struct user_change);
 	*c = (struct user_change) {

@@ -18,11 +18,21 @@ bool leader_frame_decode(struct slice in, uint64_t *group, uint64_t *term)
 	return true;
 }
 
+enum { RIGHTS_GRANTED = RELAY_MAY_PUBLISH | RELAY_MAY_MANAGE_USERS };
+
+static bool envelope_is_forwarded(const struct relay_msg *m)
+{
+	return m->kind == RELAY_API && m->what < RELAY_API_FORWARDED_COUNT;
+}
+
 void envelope_encode(struct envelope *out, const struct relay_msg *m)
 {
-	const struct slice texts[] = { m->account, m->stream, m->subject, m->reply, m->header, m->payload };
-	const uint8_t bytes[] = { PEER_MESSAGE, (uint8_t)m->kind, m->what, m->flags, m->hops, (uint8_t)m->audience,
-		m->may_republish, 0 };
+	bool is_forwarded = envelope_is_forwarded(m);
+	ASSERT(is_forwarded ? !m->flags && !m->stream.n && !m->header.n : !m->rights && !m->sender.name.n);
+	const struct slice texts[] = { m->account, is_forwarded ? m->sender.name : m->stream, m->subject, m->reply,
+		is_forwarded ? m->sender.version : m->header, m->payload };
+	const uint8_t bytes[] = { PEER_MESSAGE, (uint8_t)m->kind, m->what, is_forwarded ? m->rights : m->flags, m->hops,
+		(uint8_t)m->audience, (m->rights & RIGHTS_GRANTED) != 0, 0 };
 	memcpy(out->head, bytes, sizeof bytes);
 	le64_put(out->head + AT_GROUP, m->group);
 	le64_put(out->head + AT_TERM, m->term);
@@ -49,15 +59,19 @@ bool envelope_decode(struct slice in, struct relay_msg *out)
 	if (p[1] >= RELAY_KINDS || p[5] > MSG_FOR_NOBODY || p[6] > 1 || p[7] != 0) return false;
 	*out = (struct relay_msg) { .kind = (enum relay_kind)p[1],
 		.what = p[2],
-		.flags = p[3],
 		.hops = p[4],
 		.audience = (enum msg_audience)p[5],
-		.may_republish = p[6],
 		.group = le64_get(p + AT_GROUP),
 		.term = le64_get(p + AT_TERM),
 		.number = le64_get(p + AT_NUMBER) };
-	struct slice *const texts[] = { &out->account, &out->stream, &out->subject, &out->reply, &out->header,
-		&out->payload };
+	bool is_forwarded = envelope_is_forwarded(out);
+	if (is_forwarded)
+		out->rights = p[6] && !(p[3] & RIGHTS_GRANTED) ? p[3] | RIGHTS_GRANTED : p[3];
+	else
+		out->flags = p[3];
+	if (p[6] != ((out->rights & RIGHTS_GRANTED) != 0)) return false;
+	struct slice *const texts[] = { &out->account, is_forwarded ? &out->sender.name : &out->stream, &out->subject,
+		&out->reply, is_forwarded ? &out->sender.version : &out->header, &out->payload };
 	struct slice rest = slice_from(in, ENVELOPE_HEAD_BYTES);
 	for (size_t i = 0; i < COUNT_OF(texts); i++) {
 		size_t n = le32_get(p + AT_LENGTHS + 4 * i);

@@ -2,8 +2,12 @@
 /* envelope — the frames of the relay as bytes. Pure functions; little-endian.
  *
  *   LEADER    0 u8 PEER_LEADER, 7 × zero    8 u64 group    16 u64 term (0: the sender leads no longer)
- *   MESSAGE   0 u8 PEER_MESSAGE, kind, what, flags, hops, audience, may_republish, zero    8 u64 group    16 u64 term
- *            24 u64 number    32 6 × u32 bytes of account, stream, subject, reply, header, payload    56 these six */
+ *   MESSAGE   0 u8 PEER_MESSAGE, kind, what, flags, hops, audience, has_right, zero    8 u64 group    16 u64 term
+ *            24 u64 number    32 6 × u32 bytes of account, stream, subject, reply, header, payload    56 these six
+ *
+ * A client's message to the API has its rights as `flags`, and the name and version of its sender as `stream` and
+ * `header`. has_right is 1 if it has any RELAY_MAY_…: nodes of format level 4 read and send only that byte and
+ * RELAY_READ_DENIED. They set it for the one right that the request needs, so without named rights it means all. */
 #ifndef THEBES_RELAY_ENVELOPE_H
 #define THEBES_RELAY_ENVELOPE_H
 

@@ -134,20 +134,13 @@ static enum msg_audience relay_audience(struct sink *sink, struct slice subject)
 {
 	const struct relay_msg *m = CONTAINER_OF(sink, struct relay, sink)->delivering;
 	if (m && slice_eq(subject, m->reply)) return m->audience;
-	return m && m->may_republish ? MSG_FOR_ALL : MSG_FOR_NOBODY;
-}
-
-static bool relay_manages_users(struct sink *sink, struct sink_user *user)
-{
-	const struct relay_msg *m = CONTAINER_OF(sink, struct relay, sink)->delivering;
-	if (m) *user = (struct sink_user) { .name = m->stream, .version = m->header };
-	return m && m->may_republish;
+	return m && (m->rights & RELAY_MAY_PUBLISH) ? MSG_FOR_ALL : MSG_FOR_NOBODY;
 }
 
 static struct sink_origin relay_origin(struct sink *sink)
 {
 	const struct relay_msg *m = CONTAINER_OF(sink, struct relay, sink)->delivering;
-	return (struct sink_origin) { .user = m && m->kind == RELAY_API ? m->stream : SLICE_NULL };
+	return (struct sink_origin) { .user = m ? m->sender.name : SLICE_NULL };
 }
 
 static void relay_deliver(struct relay *relay, const struct relay_msg *m)
@@ -291,9 +284,7 @@ static void relay_timer_fired(struct io_timer *t)
 
 void relay_init(struct relay *relay, struct peers *peers, struct auth *auth)
 {
-	static const struct sink_ops sink_ops = {
-		.audience = relay_audience, .manages_users = relay_manages_users, .origin = relay_origin
-	};
+	static const struct sink_ops sink_ops = { .audience = relay_audience, .origin = relay_origin };
 	*relay =
 		(struct relay) { .peers = peers, .auth = auth, .sink = { &sink_ops }, .timer.fire = relay_timer_fired };
 	map_init(&relay->groups, io_random_u64(peers->io), relay_group_key);

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The schema stage when its schema is not at hand, the limits of the registry, and its interface for other modules. */
+/* The schema stage when its schema is not at hand, the limits of the registry, and watching attachments. */
 #include "sim/node/node_fixture.h"
-#include "thebes/registry.h"
+#include "thebes/station_schema.h"
+
+enum { REGISTRY_SCHEMAS_MAX = 1000, REGISTRY_VERSIONS_MAX = 1000 }; /* as documented */
 
 static uint64_t config_revision; /* 0: that of the stream */
 static bool compiler_fails;
@@ -119,17 +121,9 @@ static void schemas_and_versions_are_limited(void **state)
 	bed_close(&b);
 }
 
-struct module { /* that uses the registry */
-	struct registry_call call;
-	struct io_timer turn;
+struct module { /* that watches attachments */
 	struct buf events;
 };
-
-static void module_on_done(struct registry_call *call)
-{
-	buf_printf(&CONTAINER_OF(call, struct module, call)->events, "done:%u,%u ", js_error_code(call->error.id),
-		call->version);
-}
 
 static void module_on_changed(void *arg, struct station *s)
 {
@@ -142,39 +136,20 @@ static void module_on_changed(void *arg, struct station *s)
 		buf_append_str(&m->events, "none ");
 }
 
-static void module_on_turn(struct io_timer *t) { (void)t; }
-
-static void module_expect(struct bed *b, struct module *m, const char *events)
-{
-	assert_int_equal(m->events.n, 0); /* never from inside the call */
-	io_timer_start(sim_node_io(b->w.n), &m->turn, 0);
-	bed_run(b, SECONDS(1));
-	CHECK_BUF(&m->events, events);
-}
-
-static void other_modules_change_and_watch_schemas(void **state)
+static void other_modules_watch_attachments(void **state)
 {
 	struct bed b;
-	struct module m = { .call.done = module_on_done, .turn.fire = module_on_turn };
-	const struct registry_version any = { .name = SLICE("n"), .text = SLICE("{}"), .type = SCHEMA_JSON };
+	struct module m = { 0 };
 	(void)state;
 	bed_open_with_schema(&b);
-	struct api *api = &bed_jetstream(&b)->api;
-	struct account *account = station_account(stations_find(api->stations, SLICE("$G"), SLICE("S")));
-	stations_watch_schemas(api->stations, module_on_changed, &m);
-	registry_add(api, account, &any, &m.call);
-	module_expect(&b, &m, "done:0,2 ");
-	registry_activate(api, account, any.name, 2, &m.call);
-	module_expect(&b, &m, "n:{} done:0,2 ");
-	registry_delete(api, account, any.name, &m.call);
-	module_expect(&b, &m, "done:15108,0 ");
-	registry_attach(api, account, SLICE("S"), SLICE("a b"), STREAM_SCHEMA_OBSERVE, &m.call);
-	module_expect(&b, &m, "done:15104,0 ");
-	registry_detach(api, account, SLICE("S"), &m.call);
-	registry_call_cancel(&m.call);
-	module_expect(&b, &m, "none ");
-	registry_add(api, account, &any, &m.call); /* the node stops while a worker compiles */
-	registry_call_cancel(&m.call);
+	stations_watch_schemas(&bed_jetstream(&b)->stations, module_on_changed, &m);
+	bed_ask_for(&b, "$JS.API.SCHEMA.ADD.n", "{\"schema_type\":\"json\",\"content\":\"{}\"}", "\"version\":2");
+	bed_ask_for(&b, "$JS.API.SCHEMA.ACTIVATE.n", "{\"version\":2}", "\"success\":true");
+	bed_run(&b, SECONDS(1));
+	CHECK_BUF(&m.events, "n:{} ");
+	bed_ask_for(&b, "$JS.API.SCHEMA.DETACH.S", "", "\"success\":true");
+	bed_run(&b, SECONDS(1));
+	CHECK_BUF(&m.events, "none ");
 	bed_close(&b);
 	buf_deinit(&m.events);
 }
@@ -185,7 +160,7 @@ int main(void)
 		cmocka_unit_test(messages_wait_for_a_catalogue_that_is_behind_and_not_for_ever),
 		cmocka_unit_test(a_version_that_does_not_compile_refuses_messages_until_it_is_detached),
 		cmocka_unit_test(schemas_and_versions_are_limited),
-		cmocka_unit_test(other_modules_change_and_watch_schemas),
+		cmocka_unit_test(other_modules_watch_attachments),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

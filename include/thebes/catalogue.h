@@ -106,7 +106,8 @@ struct catalogue_req {
 	void (*done)(struct catalogue_req *r);
 	enum err result;
 	uint64_t group;
-	uint16_t members; /* in, to create or update a stream of a cluster: as in catalogue_placement */
+	uint64_t revision; /* of the object after a request about one (objects.h) */
+	uint16_t members;  /* in, to create or update a stream of a cluster: as in catalogue_placement */
 };
 /* Returns true if, in a cluster, a request about this group is in flight; for 0, one about members or several rows. An
  * update replaces the whole row, so it must be made from the result of the one before. */

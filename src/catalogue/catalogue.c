@@ -4,7 +4,7 @@
  *
  * State store: 'h' = version u32 | rows were lost u32 | next group u64 | hash u64; 'g' + group (8, big-endian) = a
  * row as in the record; 'm' + number (1) = a member as in the record; 's' + id = a version of a schema (schemas.h);
- * 'u' + name = a user (users.h). */
+ * 'u' + name = a user (users.h); 'o' + … = an object (object_table.h). */
 #include "catalogue_internal.h"
 
 #include <stdlib.h>
@@ -148,6 +148,13 @@ static void catalogue_apply_user(struct catalogue *catalogue, const struct recor
 	if (catalogue->serving && catalogue->ops->users) catalogue->ops->users(catalogue->arg);
 }
 
+static void catalogue_apply_object(struct catalogue *catalogue, uint64_t index, const struct record *r)
+{
+	struct catalogue_objects *t = &catalogue->objects;
+	catalogue->applied_result = object_table_apply(t->table, index, r, &t->watches, &catalogue->applied_revision);
+	catalogue->hash = hash_bytes(r->payload.p, r->payload.n, catalogue->hash ^ r->kind);
+}
+
 static enum err catalogue_apply_leave(struct catalogue *catalogue, const struct catalogue_stream *in)
 {
 	struct row *r;
@@ -170,6 +177,8 @@ static bool records_are_known(struct slice records)
 	while ((e = record_next(&records, &r)) == OK) {
 		struct schema_row schema;
 		struct stored_user user;
+		struct object object;
+		if (is_object_record(&r) && object_row_decode(r.payload, &object) == OK) continue;
 		if (is_user_record(&r) && user_row_decode(r.payload, &user) == OK) continue;
 		if (is_schema_record(&r) && schema_row_decode(r.payload, &schema) == OK) continue;
 		if (catalogue_row_decode(r.payload, &row) != OK) return false;
@@ -199,7 +208,8 @@ static bool catalogue_on_apply(void *owner, uint64_t index, uint64_t term, struc
 		struct catalogue_stream in;
 		if (is_schema_record(&r)) catalogue_apply_schema(catalogue, index, &r);
 		if (is_user_record(&r)) catalogue_apply_user(catalogue, &r);
-		if (is_schema_record(&r) || is_user_record(&r)) continue;
+		if (is_object_record(&r)) catalogue_apply_object(catalogue, index, &r);
+		if (is_schema_record(&r) || is_user_record(&r) || is_object_record(&r)) continue;
 		if (catalogue_row_decode(r.payload, &in) != OK) return false;
 		switch ((enum catalogue_record_kind)r.kind) {
 		case CATALOGUE_SET: catalogue->applied_result = catalogue_apply_set(catalogue, &in); break;
@@ -215,7 +225,9 @@ static bool catalogue_on_apply(void *owner, uint64_t index, uint64_t term, struc
 	catalogue->index = index;
 	LIST_EACH (node, &catalogue->requests) {
 		struct catalogue_call *c = CONTAINER_OF(node, struct catalogue_call, link);
-		if (c->proposal.index == index) c->result = catalogue->applied_result;
+		if (c->proposal.index != index) continue;
+		c->result = catalogue->applied_result;
+		c->req->revision = catalogue->applied_revision;
 	}
 	return e == ERR_EOF;
 }
@@ -260,6 +272,7 @@ static void catalogue_on_capture(void *owner, struct state_batch *batch)
 	}
 	schema_table_capture(catalogue->schemas, batch);
 	user_table_capture(catalogue->users, batch);
+	object_table_capture(catalogue->objects.table, batch);
 	buf_deinit(&b);
 }
 
@@ -274,6 +287,7 @@ static void catalogue_on_checkpointed(void *owner, uint64_t index)
 	(void)index;
 	schema_table_checkpointed(catalogue->schemas);
 	user_table_checkpointed(catalogue->users);
+	object_table_checkpointed(catalogue->objects.table);
 	catalogue->deleted_count -= catalogue->deleted_captured;
 	if (catalogue->deleted_captured)
 		memmove(catalogue->deleted_groups, catalogue->deleted_groups + catalogue->deleted_captured,
@@ -290,6 +304,7 @@ struct rows_load {
 	struct map rows;              /* of owned struct row */
 	struct schema_table *schemas; /* owned */
 	struct user_table *users;     /* owned */
+	struct object_table *objects; /* owned */
 	struct catalogue_members members;
 	uint64_t next_group, hash;
 	bool lost_rows, is_partial;
@@ -313,6 +328,8 @@ static bool catalogue_load_value(void *arg, struct slice key, struct slice value
 		r->result = schema_table_load(r->schemas, value);
 	} else if (key.n > 1 && key.p[0] == USER_STATE_KEY) {
 		r->result = user_table_load(r->users, key, value);
+	} else if (key.n > 1 && key.p[0] == OBJECT_STATE_KEY) {
+		r->result = object_table_load(r->objects, key, value);
 	} else if (key.n == 2 && key.p[0] == 'm' && catalogue_row_decode(value, &row) == OK) {
 		if (catalogue_members_put(&r->members, &row) != OK && !r->is_partial) r->result = ERR_CORRUPT;
 	} else {
@@ -335,6 +352,7 @@ static enum err catalogue_on_load(struct group_load *l)
 	map_init(&r->rows, l->seed, row_map_key);
 	r->schemas = schema_table_new(l->seed);
 	r->users = user_table_new(l->seed);
+	r->objects = object_table_new(l->seed);
 	l->loaded = r;
 	/* Rows do not depend on each other: those left in a damaged state are valid (S7). */
 	if (l->index == 0 && !l->is_partial) return OK;
@@ -354,6 +372,8 @@ static enum err catalogue_on_take(void *owner, struct group_load *l)
 	user_table_free(catalogue->users);
 	catalogue->users = r->users;
 	catalogue->users_revision++;
+	struct object_table *old_objects = catalogue->objects.table;
+	catalogue->objects.table = r->objects;
 	catalogue->members = r->members;
 	catalogue->index = l->index;
 	catalogue->next_group = r->next_group;
@@ -365,6 +385,8 @@ static enum err catalogue_on_take(void *owner, struct group_load *l)
 	l->loaded = NULL;
 	mem_free(r);
 	if (catalogue->serving && catalogue->is_replicated) catalogue->ops->replaced(catalogue->arg);
+	object_tables_compare(old_objects, catalogue->objects.table, &catalogue->objects.watches);
+	object_table_free(old_objects);
 	return OK;
 }
 
@@ -375,6 +397,7 @@ static void catalogue_on_drop(struct group_load *l)
 	rows_free(&r->rows);
 	schema_table_free(r->schemas);
 	user_table_free(r->users);
+	object_table_free(r->objects);
 	mem_free(r);
 }
 
@@ -426,6 +449,7 @@ static void catalogue_on_accepted(void *owner, uint64_t index, uint64_t seq_boun
 	catalogue->deleted_count = 0; /* the new state starts empty */
 	schema_table_forget_store(catalogue->schemas);
 	user_table_forget_store(catalogue->users);
+	object_table_forget_store(catalogue->objects.table);
 	catalogue->has_left = false;
 	catalogue_on_capture(catalogue, batch);
 	while (!catalogue_on_capture_more(catalogue, batch)) continue;
@@ -478,6 +502,8 @@ enum err catalogue_open(struct raft_groups *groups, struct io *io, struct diag *
 	map_init(&catalogue->rows, io_random_u64(io), row_map_key);
 	catalogue->schemas = schema_table_new(catalogue->rows.seed);
 	catalogue->users = user_table_new(catalogue->rows.seed);
+	catalogue->objects.table = object_table_new(catalogue->rows.seed);
+	list_init(&catalogue->objects.watches);
 	list_init(&catalogue->requests);
 	catalogue->next_group = CATALOGUE_GROUP + 1;
 	catalogue->is_replicated = self == 0;
@@ -526,6 +552,8 @@ void catalogue_free(struct catalogue *catalogue)
 	rows_free(&catalogue->rows);
 	schema_table_free(catalogue->schemas);
 	user_table_free(catalogue->users);
+	object_table_free(catalogue->objects.table);
+	while (list_pop_front(&catalogue->objects.watches)) continue;
 	mem_free(catalogue->deleted_groups);
 	mem_free(catalogue);
 }

@@ -3,6 +3,7 @@
 #ifndef THEBES_CATALOGUE_INTERNAL_H
 #define THEBES_CATALOGUE_INTERNAL_H
 
+#include "object_table.h"
 #include "row.h"
 #include "schemas.h"
 #include "users.h"
@@ -12,6 +13,16 @@ struct row {
 	char *account, *name, *config; /* owned */
 	struct buf key;                /* account, NUL, name */
 	enum { ROW_NEW, ROW_CAPTURED, ROW_STORED } where;
+};
+
+enum { OBJECT_KINDS_MAX = 64 };
+
+struct catalogue_objects {
+	struct object_table *table;                        /* owned */
+	const struct object_kind *kinds[OBJECT_KINDS_MAX]; /* borrowed */
+	size_t kind_count;
+	struct list watches;                   /* of struct object_watch (borrowed) */
+	size_t inflight_count, inflight_bytes; /* that the puts in flight add */
 };
 
 struct catalogue {
@@ -26,11 +37,13 @@ struct catalogue {
 	struct catalogue_members members;
 	struct schema_table *schemas; /* owned */
 	struct user_table *users;     /* owned */
+	struct catalogue_objects objects;
 	uint64_t users_revision;
 	uint64_t next_group, hash, index;
 	uint64_t *deleted_groups; /* owned: groups whose key must be deleted from the state store */
 	size_t deleted_count, deleted_cap, deleted_captured;
-	enum err applied_result; /* of the last applied record, for its request */
+	enum err applied_result;   /* of the last applied record, for its request */
+	uint64_t applied_revision; /* likewise, of an object */
 	bool leading, serving;
 	bool is_replicated;     /* part of a cluster */
 	struct io_task closing; /* without a group */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Names the streams of groups in a store that no server has open (log_check). */
+#include "object_table.h"
 #include "row.h"
 #include "schemas.h"
 #include "users.h"
@@ -60,7 +61,7 @@ void catalogue_names_command(void *arg, struct slice body)
 	if (batch_open(body, &head, &records) != OK) return;
 	while (record_next(&records, &r) == OK)
 		if (r.kind != CATALOGUE_MEMBER && !is_schema_record(&r) && !is_user_record(&r) &&
-			catalogue_row_decode(r.payload, &row) == OK)
+			!is_object_record(&r) && catalogue_row_decode(r.payload, &row) == OK)
 			name_set(arg, &row);
 }
 

@@ -8,6 +8,7 @@
 
 #include "accounts.h"
 #include "memory_stations.h"
+#include "object_kinds.h"
 #include "poison.h"
 #include "thebes/operator.h"
 #include "thebes/station_schema.h"
@@ -455,6 +456,7 @@ static enum err open_catalogue(
 		if (e == ERR_NO_SPACE) add_advice(e, why, why_bytes);
 		return e;
 	}
+	node_object_kinds_add(js->catalogue);
 	stations_use_schemas(&js->stations, js->catalogue);
 	const char *doubt = catalogue_doubt(js->catalogue);
 	if (doubt && catalogue_is_stopped(js->catalogue)) /* damage has been logged */

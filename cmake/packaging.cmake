@@ -2,7 +2,7 @@
 
 add_executable(thebes_generate EXCLUDE_FROM_ALL
 	packaging/generate/main.c packaging/generate/roff.c packaging/generate/man_commands.c packaging/generate/man_settings.c
-	packaging/generate/complete.c packaging/generate/functions.c src/cli/table.c)
+	packaging/generate/complete.c packaging/generate/functions.c packaging/generate/reference.c src/cli/table.c)
 target_include_directories(thebes_generate PRIVATE src/cli src/conf)
 target_link_libraries(thebes_generate PRIVATE thebes_conf thebes_wire PkgConfig::JANSSON thebes_warnings)
 
@@ -16,6 +16,19 @@ foreach(file thebes.1 thebes.conf.5 thebes.conf thebes.bash thebes.zsh thebes.fi
 	list(APPEND THEBES_GENERATED ${CMAKE_BINARY_DIR}/packaging/${file})
 endforeach()
 add_custom_target(thebes_packaging ALL DEPENDS ${THEBES_GENERATED})
+
+# The reference pages are checked in. `generate` writes them, and a test for each fails if it is outdated.
+foreach(page commands metrics errors limits)
+	set(print $<TARGET_FILE:thebes_generate> ${page}.md)
+	if(page STREQUAL limits)
+		set(print ${CMAKE_SOURCE_DIR}/scripts/generate-limits)
+	endif()
+	set(run ${CMAKE_SOURCE_DIR}/packaging/generate/page)
+	add_custom_target(generate_${page} COMMAND ${run} write ${CMAKE_SOURCE_DIR}/docs/${page}.md ${print} VERBATIM)
+	add_dependencies(generate_${page} thebes_generate)
+	add_dependencies(generate generate_${page})
+	add_test(NAME reference_${page} COMMAND ${run} check ${CMAKE_SOURCE_DIR}/docs/${page}.md ${print})
+endforeach()
 
 install(TARGETS thebes RUNTIME DESTINATION bin)
 install(CODE "set(SOURCE \"${CMAKE_SOURCE_DIR}\")\nset(GENERATED \"${CMAKE_BINARY_DIR}/packaging\")")

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* generate — man pages and shell completion from the tables of the program: commands and options (src/cli), flags
- * and settings (src/conf). Not part of the server. */
+/* generate — man pages, reference pages of the manual and shell completion, from the tables of the program. Not part of
+ * the server. */
 #ifndef THEBES_GENERATE_H
 #define THEBES_GENERATE_H
 
@@ -10,6 +10,12 @@
 
 void man_print_commands(struct buf *out); /* thebes(1) */
 void man_print_settings(struct buf *out); /* thebes.conf(5) */
+
+/* ---- the manual ---- */
+
+void reference_print_commands(struct buf *out); /* docs/commands.md */
+void reference_print_metrics(struct buf *out);  /* docs/metrics.md */
+void reference_print_errors(struct buf *out);   /* docs/errors.md */
 
 /* ---- shell completion ---- */
 

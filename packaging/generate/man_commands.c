@@ -97,7 +97,7 @@ void man_print_commands(struct buf *out)
 		".SH FILES\n"
 		".TP\n\\fI@THEBES_CONF_DIR@/thebes.conf\\fR\nthe configuration of the service\n"
 		".TP\n\\fI@THEBES_STATE_DIR@\\fR\nits stored messages\n"
-		".TP\n\\fI@THEBES_DOC_DIR@\\fR\noperations.md, cli.md, groups.md, config.md, performance.md: the "
-		"documentation for users and operators\n"
+		".TP\n\\fI@THEBES_DOC_DIR@\\fR\nthe manual for users and operators; "
+		"README.md is its index\n"
 		".SH SEE ALSO\n.BR thebes.conf (5)\n");
 }

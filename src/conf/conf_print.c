@@ -62,7 +62,22 @@ void conf_row_print_default(struct buf *out, const struct conf_row *row)
 	buf_printf(out, is_text ? "\"%s\"" : "%s", row->fallback);
 }
 
+/* Wraps text at `width` columns, each line after `prefix`. */
+static void print_wrapped(struct buf *out, const char *prefix, const char *text, size_t width)
+{
+	struct slice rest = slice_of_str(text);
+	while (rest.n) {
+		size_t n = size_min(rest.n, width);
+		while (n < rest.n && n > 0 && rest.p[n] != ' ') n--;
+		if (n == 0) n = rest.n;
+		buf_printf(out, "%s%.*s\n", prefix, (int)n, (const char *)rest.p);
+		rest = slice_from(rest, n < rest.n ? n + 1 : n);
+	}
+}
+
 /* ---- docs/config.md ---- */
+
+enum { DOCS_WIDTH = 120 };
 
 static void docs_row(struct buf *out, const struct conf_row *row)
 {
@@ -96,7 +111,9 @@ static void docs_section(struct buf *out, enum conf_section section)
 		buf_printf(out, "\n## `%s`\n", s->title);
 	else
 		buf_append_str(out, "\n## Top level\n");
-	buf_printf(out, "\n%s\n\n| key | value | default | bounds | reload | |\n|---|---|---|---|---|---|\n", s->text);
+	buf_append_byte(out, '\n');
+	print_wrapped(out, "", s->text, DOCS_WIDTH);
+	buf_append_str(out, "\n| key | value | default | bounds | reload | |\n|---|---|---|---|---|---|\n");
 	for (size_t i = 0; i < count; i++) {
 		bool is_later = rows[i].type == CONF_LATER || (rows[i].flags & (CONF_WARNS | CONF_REFUSES));
 		if (rows[i].section == section && !is_later) docs_row(out, &rows[i]);
@@ -110,9 +127,12 @@ static void docs_later(struct buf *out, unsigned flag, const char *title, const 
 	buf_printf(out, "\n### %s\n\n%s\n\n", title, text);
 	for (size_t i = 0; i < count; i++) {
 		if (!(rows[i].flags & flag)) continue;
-		buf_append_str(out, "- `");
-		conf_row_path(out, &rows[i]);
-		buf_printf(out, "`: %s\n", rows[i].text);
+		struct buf item = { 0 };
+		buf_append_str(&item, "- `");
+		conf_row_path(&item, &rows[i]);
+		buf_printf(&item, "`: %s", rows[i].text);
+		print_wrapped(out, "", buf_str(&item), DOCS_WIDTH);
+		buf_deinit(&item);
 	}
 }
 
@@ -120,21 +140,23 @@ void conf_print_syntax(struct buf *out)
 {
 	buf_append_str(out,
 		"The syntax is that of nats-server's configuration file: `key: value`, `key = value`, `key value` or "
-		"`key { … }`, one per line or\n"
-		"separated by `,` or `;`. Arrays are written in `[ ]`. Comments start with `#` or `//`. Keys are not "
-		"case-sensitive.\n"
-		"`include \"file\"` reads another file, relative to this one. `$NAME` is replaced by the value of a "
-		"key defined above, or of an environment variable.\n\n"
+		"`key { … }`, one per\n"
+		"line or separated by `,` or `;`. Arrays are written in `[ ]`. Comments start with `#` or `//`. Keys "
+		"are not\n"
+		"case-sensitive. `include \"file\"` reads another file, relative to this one. `$NAME` is replaced by "
+		"the value of a key\n"
+		"defined above, or of an environment variable.\n\n"
 		"- **size**: a number with an optional unit: `k m g t p e` are powers of 1000, `kb mb …`, `kib mib …` "
 		"of 1024.\n"
 		"- **duration**: `\"2m\"`, `\"1h30m\"`, `\"500ms\"`. Use quotes, because `2m` without quotes is the "
-		"number 2,000,000. A plain number means\n"
-		"  seconds, with a warning.\n"
+		"number 2,000,000. A plain\n"
+		"  number means seconds, with a warning.\n"
 		"- **reload**: a running server applies a change of this key on SIGHUP. If another key has changed, it "
-		"rejects the whole file.\n\n"
+		"rejects the whole\n"
+		"  file.\n\n"
 		"An unknown key, a value of the wrong type or a value outside its bounds is an error that names file, "
-		"line, column and key.\n"
-		"`-t` checks a file and exits; it treats a warning as a failure.\n");
+		"line, column and\n"
+		"key. `-t` checks a file and exits; it treats a warning as a failure.\n");
 }
 
 void conf_print_docs(struct buf *out)
@@ -161,7 +183,7 @@ void conf_print_docs(struct buf *out)
 
 /* ---- conf/thebes.conf ---- */
 
-enum { INDENT = 4 };
+enum { INDENT = 4, COMMENT_WIDTH = 110 };
 
 /* The settings of the installed service that are not defaults. The installation inserts the directory. */
 static const struct {
@@ -194,19 +216,6 @@ static bool is_in_service(enum conf_section section)
 	return false;
 }
 
-/* Wraps text at 110 columns, each line after `prefix`. */
-static void example_text(struct buf *out, const char *prefix, const char *text)
-{
-	struct slice rest = slice_of_str(text);
-	while (rest.n) {
-		size_t n = size_min(rest.n, 110);
-		while (n < rest.n && n > 0 && rest.p[n] != ' ') n--;
-		if (n == 0) n = rest.n;
-		buf_printf(out, "%s%.*s\n", prefix, (int)n, (const char *)rest.p);
-		rest = slice_from(rest, n < rest.n ? n + 1 : n);
-	}
-}
-
 static void example_row(struct buf *out, const struct conf_row *row, unsigned depth, bool for_service)
 {
 	int indent = (int)(INDENT * depth);
@@ -214,9 +223,9 @@ static void example_row(struct buf *out, const struct conf_row *row, unsigned de
 	struct buf prefix = { 0 };
 	buf_printf(&prefix, "%*s# ", indent, "");
 	buf_append_byte(out, '\n');
-	example_text(out, buf_str(&prefix), row->text);
+	print_wrapped(out, buf_str(&prefix), row->text, COMMENT_WIDTH);
 	if (setting < COUNT_OF(service_settings) && service_settings[setting].reason)
-		example_text(out, buf_str(&prefix), service_settings[setting].reason);
+		print_wrapped(out, buf_str(&prefix), service_settings[setting].reason, COMMENT_WIDTH);
 	buf_deinit(&prefix);
 	if (setting < COUNT_OF(service_settings)) {
 		buf_printf(out, "%*s%s: %s\n", indent, "", row->name, service_settings[setting].value);
@@ -250,7 +259,7 @@ static void example_block(
 	struct buf prefix = { 0 };
 	buf_printf(&prefix, "%*s# ", (int)(INDENT * depth), "");
 	buf_append_byte(out, '\n');
-	example_text(out, buf_str(&prefix), conf_section_of(section)->text);
+	print_wrapped(out, buf_str(&prefix), conf_section_of(section)->text, COMMENT_WIDTH);
 	buf_deinit(&prefix);
 	const char *mark = for_service && is_in_service(section) ? "" : "#";
 	buf_printf(out, "%*s%s%s {\n", (int)(INDENT * depth), "", mark, name);

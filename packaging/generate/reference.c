@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* reference — the pages of the manual that list commands, metrics and errors. */
+#include "cli_internal.h"
+#include "generate.h"
+
+#include <stdlib.h>
+
+static void print_title(struct buf *out, const char *title, const char *tables)
+{
+	buf_printf(out, "# %s\n\nThe CMake target `generate` makes this page from %s.\n", title, tables);
+}
+
+/* Appends text so that Markdown shows it unchanged, also in a table. */
+static void print_text(struct buf *out, const char *text)
+{
+	for (; *text; text++) {
+		if (strchr("|*<\\", *text)) buf_append_byte(out, '\\');
+		buf_append_byte(out, (uint8_t)*text);
+	}
+}
+
+/* ---- commands ---- */
+
+static void print_option(struct buf *out, const struct option *d)
+{
+	buf_append_str(out, "| `");
+	if (d->letter) buf_printf(out, "-%c, ", d->letter);
+	buf_printf(out, "--%s%s", d->name, *d->value ? " " : "");
+	for (const char *c = d->value; *c; c++) buf_printf(out, "%s%c", *c == '|' ? "\\" : "", *c);
+	buf_append_str(out, "` | ");
+	print_text(out, d->help);
+	if (*d->fallback && strcmp(d->fallback, "0") != 0) buf_printf(out, " (default: `%s`)", d->fallback);
+	if (d->env) buf_printf(out, "; environment: `%s`", d->env);
+	buf_append_str(out, " |\n");
+}
+
+static void print_options(struct buf *out, uint64_t bits, bool common)
+{
+	const char *head = "\n| option | meaning |\n|---|---|\n";
+	for (size_t i = 0; i < OPTION_COUNT; i++) {
+		const struct option d = cli_option_of_command(i, bits);
+		if ((d.uses == UINT64_MAX) != common || !(d.uses & bits)) continue;
+		buf_append_str(out, head);
+		head = "";
+		print_option(out, &d);
+	}
+}
+
+void reference_print_commands(struct buf *out)
+{
+	print_title(out, "Commands", "`src/cli/commands.def` and `src/cli/options.def`");
+	buf_append_str(out, "\n`thebes help COMMAND` adds examples. [The command line](cli.md) describes exit codes "
+			    "and values, and\n"
+			    "[Configuration](config.md#command-line) the flags of the server.\n\n"
+			    "## Options of every command\n");
+	print_options(out, UINT64_MAX, true);
+	for (size_t i = 0; i < cli_command_count; i++) {
+		const struct command *c = &cli_commands[i];
+		if (*c->section) buf_printf(out, "\n## %.*s\n", (int)strcspn(c->section, ":"), c->section);
+		buf_printf(out, "\n### %s\n\n`thebes %s%s%s`:\n", c->words, c->words, *c->arguments ? " " : "",
+			c->arguments);
+		print_text(out, c->help);
+		buf_append_byte(out, '\n');
+		print_options(out, c->bit, false);
+	}
+}
+
+/* ---- metrics ---- */
+
+void reference_print_metrics(struct buf *out)
+{
+#define PLACE_TRAFFIC "Top level"
+#define PLACE_JETSTREAM "`jetstream.stats`"
+#define PLACE_API "`jetstream.stats.api`, without the prefix `api_`"
+#define PLACE_NODE "`thebes.now`"
+#define PLACE_STORE PLACE_NODE
+#define PLACE_STAGES "`thebes.stages`"
+#define PLACE_COUNTERS "`thebes.counters`"
+#define PLACE_HISTOGRAMS "`thebes.histograms`"
+#define TYPE_COUNTER "counter"
+#define TYPE_GAUGE "gauge"
+#define TYPE_HISTOGRAM "histogram"
+	static const struct {
+		const char *name, *type, *place, *help;
+	} metrics[] = {
+#define METRIC(name, type, labels, group, reader, help) { #name, TYPE_##type, PLACE_##group, help },
+#include "thebes/metrics.def"
+#undef METRIC
+	};
+	print_title(out, "Metrics", "`include/thebes/metrics.def`");
+	buf_append_str(out, "\nEach heading is a place in the JSON of `/varz`. [Monitoring](monitoring.md) says which "
+			    "values need an "
+			    "alarm.\n\n"
+			    "Counters start at 0 with the process. A histogram has `count`, and in nanoseconds `mean`, "
+			    "`p50`, `p90`, "
+			    "`p99`, `p999`\nand `max`; its values are at most 12.5 % too high.\n");
+	for (size_t i = 0; i < COUNT_OF(metrics); i++) {
+		if (i == 0 || strcmp(metrics[i].place, metrics[i - 1].place) != 0)
+			buf_printf(out, "\n## %s\n\n| name | type | meaning |\n|---|---|---|\n", metrics[i].place);
+		buf_printf(out, "| `%s` | %s | ", metrics[i].name, metrics[i].type);
+		print_text(out, metrics[i].help);
+		buf_append_str(out, " |\n");
+	}
+}
+
+/* ---- errors ---- */
+
+struct api_error {
+	unsigned code, status;
+	const char *name, *text;
+};
+
+static int api_error_compare(const void *left, const void *right)
+{
+	const struct api_error *a = left, *b = right;
+	return a->code != b->code ? (int)a->code - (int)b->code : strcmp(a->name, b->name);
+}
+
+static void print_api_errors(struct buf *out)
+{
+	struct api_error errors[] = {
+#define JS_ERROR(name, code, status, text) { code, status, #name, text },
+#include "thebes/js_error.def"
+#undef JS_ERROR
+	};
+	qsort(errors, COUNT_OF(errors), sizeof errors[0], api_error_compare);
+	buf_append_str(out,
+		"\n## JetStream API\n\n"
+		"Test `err_code`: it never changes. Codes from 15000 on exist only in Thebes, the others also in "
+		"nats-server.\nThe server replaces words in braces.\n\n"
+		"| `err_code` | `code` | `description` |\n|---|---|---|\n");
+	for (size_t i = 0; i < COUNT_OF(errors); i++) {
+		buf_printf(out, "| %u | %u | ", errors[i].code, errors[i].status);
+		print_text(out, errors[i].text);
+		if (strchr(errors[i].text, '{') &&
+			strlen(errors[i].text) < sizeof "schema {err} ") /* says too little */
+			buf_printf(out, " (`%s`)", errors[i].name);
+		buf_append_str(out, " |\n");
+	}
+}
+
+static void print_wire_errors(struct buf *out)
+{
+	static const struct {
+		bool closes;
+		const char *text;
+	} errors[] = {
+#define WIRE_ERROR(name, closes, text) { closes, text },
+#include "thebes/wire_errors.def"
+#undef WIRE_ERROR
+	};
+	buf_append_str(out, "\n## Client protocol\n\n`%q` stands for a quoted value.\n\n"
+			    "| `-ERR` | closes the connection |\n|---|---|\n");
+	for (size_t i = 0; i < COUNT_OF(errors); i++)
+		if (*errors[i].text)
+			buf_printf(out, "| `%s` | %s |\n", errors[i].text, errors[i].closes ? "yes" : "no");
+}
+
+void reference_print_errors(struct buf *out)
+{
+	print_title(out, "Error codes", "`include/thebes/js_error.def` and `wire_errors.def`");
+	print_api_errors(out);
+	print_wire_errors(out);
+}

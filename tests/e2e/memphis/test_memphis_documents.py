@@ -129,7 +129,7 @@ async def test_the_sdks_need_exactly_the_documented_subjects(sdk, make_server, c
 
 
 def test_the_checklist_names_existing_tests():
-    code = "".join(path.read_text() for path in (ROOT / "tests" / "e2e").glob("test_*.py"))
+    code = "".join(path.read_text() for path in (ROOT / "tests" / "e2e").rglob("test_*.py"))
     checklist = (ROOT / "tests" / "e2e" / "memphis" / "CHECKLIST.md").read_text()
     assert [name for name in re.findall(r"`((?:test|check)_\w+)`", checklist) if f"def {name}(" not in code] == []
     rows = ", ".join(re.findall(r"^\| ([\d, ]+) \|", checklist, re.M))

@@ -41,7 +41,37 @@ bool auth_missing_right(const struct auth_session *s, struct slice subject, stru
  * that stream. Such a user can subscribe to any inbox whose name it has learned. */
 bool auth_can_receive(const struct auth_session *s, const struct msg *delivery);
 
+/* ---- the checks of each message, for connections and local clients alike ---- */
+
+enum auth_publish_verdict { AUTH_PUBLISH_ALLOWED, AUTH_PUBLISH_SUBJECT_DENIED, AUTH_PUBLISH_REPLY_DENIED };
+
+/* Replaces *subject, which is not empty, with the subject to publish. */
+static inline enum auth_publish_verdict auth_check_publish(
+	struct auth_session *s, struct slice *subject, struct slice reply, uint64_t now_ns)
+{
+	if (subject->p[0] == '$') *subject = auth_subject_meant(s, *subject);
+	if (!auth_can_publish(s, *subject, now_ns)) return AUTH_PUBLISH_SUBJECT_DENIED;
+	bool is_denied = reply.n && (!auth_can_reply(reply) || account_is_sdk_subject(s->account, reply));
+	return is_denied ? AUTH_PUBLISH_REPLY_DENIED : AUTH_PUBLISH_ALLOWED;
+}
+
+/* Returns true if the session may receive the message by a subscription with this queue. is_filtered: see
+ * auth_can_subscribe. A consumer delivers a message of one subject to an inbox with another: both must be allowed. */
+static inline bool auth_accepts(struct auth_session *s, const struct msg *m, struct slice queue, bool is_filtered)
+{
+	if (m->audience == MSG_FOR_NOBODY) return false;
+	if (m->to.n && s->permissions && !auth_can_receive(s, m)) return false;
+	return !is_filtered ||
+	       (auth_can_deliver(s, m->subject, queue) && (m->to.n == 0 || auth_can_deliver(s, m->to, queue)));
+}
+
 /* ---- work that outlives its request, on the node that does it ---- */
+
+/* Makes a session like auth_session_copy, with the current rights of a user; an empty name is a login without a user.
+ * Returns false if the account has no such user or login. */
+must_check bool auth_session_of_user(struct auth_session *s, struct account *account, struct slice name);
+/* auth_session_renew for a copy, which has no credentials. */
+bool auth_session_renew_copy(struct auth_session *copy);
 
 /* These look the user up by name, and return false if the account has no such user any more. */
 bool auth_user_may_pull(struct account *a, struct slice user, struct slice stream, struct slice consumer);

@@ -22,6 +22,7 @@
 #include "thebes/memphis.h"
 #include "thebes/net.h"
 #include "thebes/jetstream.h"
+#include "thebes/local.h"
 
 /* The NATS version that this server reports: not higher than the implemented features. */
 #define NODE_NATS_VERSION "2.10.29"
@@ -84,6 +85,7 @@ struct node {
 	struct net net;
 	struct auth auth;
 	struct clients clients;
+	struct local_clients locals;
 	struct http http;
 	struct cluster cluster; /* zeroed if the node is not part of one */
 	struct jetstream jetstream;

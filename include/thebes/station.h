@@ -23,6 +23,7 @@
 #include "thebes/relay.h"
 #include "thebes/stream.h"
 
+struct local_clients;
 struct station;
 
 /* ---- the publish pipeline ---- */
@@ -79,6 +80,7 @@ struct stations {
 	struct auth *auth;                 /* borrowed: accounts and their routers */
 	struct raft_groups *groups;        /* borrowed */
 	struct mem_quota *memory;          /* borrowed: of the node, set before stations_add; NULL: no limit */
+	struct local_clients *locals;      /* borrowed: of the node, set before the first turn ends */
 	uint64_t self;                     /* raft id of this node, the first voter of groups that are created here */
 	struct relay *relay;               /* borrowed; NULL on a single node */
 	const struct catalogue *catalogue; /* borrowed; NULL on a single node */

@@ -6,7 +6,8 @@
  *   publish ─PubAck─> record the copy ─applied─> answer with the PubAck */
 #include <jansson.h>
 
-#include "inbox.h"
+#include "api_internal.h"
+#include "thebes/local.h"
 
 #define PUBACK_WAIT_NS SECONDS(30)
 
@@ -15,16 +16,15 @@ struct copying {
 	struct api_request *request;    /* borrowed */
 	struct dead_letter letter;      /* only id, time and copy */
 	uint64_t source_group;
-	struct api_inbox inbox;
-	struct buf puback;     /* empty: none has arrived */
-	struct io_timer timer; /* ends the wait for the PubAck, or leaves the call that delivered it */
+	struct local_client client;
+	struct local_call call;
+	struct buf puback;
 };
 
 static void copying_free(struct api_extension *x)
 {
 	struct copying *c = CONTAINER_OF(x, struct copying, extension);
-	api_inbox_close(&c->inbox);
-	io_timer_stop(c->request->api->io, &c->timer);
+	local_close(&c->client);
 	buf_deinit(&c->puback);
 	mem_free(c);
 }
@@ -55,18 +55,19 @@ static uint64_t puback_seq(struct slice puback)
 	return seq;
 }
 
-static void copying_continue(struct io_timer *t)
+static void copying_done(struct local_call *q, enum err result, const struct local_msg *answer)
 {
-	struct copying *c = CONTAINER_OF(t, struct copying, timer);
+	struct copying *c = CONTAINER_OF(q, struct copying, call);
 	struct api_request *r = c->request;
 	if (r->api->closing || !map_get(&r->api->by_account, r->account->name)) {
 		api_drop(r);
 		return;
 	}
-	if (c->puback.n == 0) {
+	if (result != OK || answer->payload.n == 0) {
 		api_refuse(r, JS_UNAVAILABLE, NULL);
 		return;
 	}
+	buf_append_slice(&c->puback, answer->payload);
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
 	c->letter.copy.seq = puback_seq(buf_slice(&c->puback));
 	r->stream_req = (struct stream_req) { .done = copying_recorded };
@@ -78,22 +79,14 @@ static void copying_continue(struct io_timer *t)
 		copy_answer(r, buf_slice(&c->puback));
 }
 
-static void copying_on_puback(struct api_inbox *inbox, uint64_t number, struct slice body)
-{
-	struct copying *c = CONTAINER_OF(inbox, struct copying, inbox);
-	(void)number;
-	if (c->puback.n) return;
-	buf_append_slice(&c->puback, body);
-	io_timer_start(c->request->api->io, &c->timer, 0);
-}
-
 static struct copying *copying_new(struct api_request *r)
 {
 	struct copying *c = NEW(struct copying);
-	*c = (struct copying) { .extension.free = copying_free, .request = r, .timer.fire = copying_continue };
+	*c = (struct copying) { .extension.free = copying_free,
+		.request = r,
+		.call = { .done = copying_done, .timeout_ns = PUBACK_WAIT_NS } };
 	r->extension = &c->extension;
-	api_inbox_open(&c->inbox, r->api, r->account, copying_on_puback);
-	io_timer_start(r->api->io, &c->timer, PUBACK_WAIT_NS);
+	local_open_as_server(&c->client, r->api->stations->locals, r->account);
 	return c;
 }
 
@@ -146,17 +139,15 @@ void api_dls_copy_message(
 		copy_answer_duplicate(r, target, l->copy.seq);
 		return;
 	}
-	struct buf header = { 0 }, reply = { 0 };
+	struct buf header = { 0 };
 	struct copying *c = copying_new(r);
 	c->letter = (struct dead_letter) { .id = l->id, .time_ns = l->time_ns, .copy.group = station_group(target) };
 	c->source_group = station_group(s);
 	dls_copy_header(&header, s, l);
 	dead_letter_header(&header, m->header);
-	api_inbox_subject(&c->inbox, 0, &reply);
 	const struct msg copy = {
 		.subject = subject, .header = buf_slice(&header), .payload = m->payload, .account = r->account
 	};
-	station_publish(target, &copy, (struct reply_to) { buf_slice(&reply), MSG_FOR_CLIENTS });
+	station_publish(target, &copy, local_expect(&c->client, &c->call));
 	buf_deinit(&header);
-	buf_deinit(&reply);
 }

@@ -7,17 +7,20 @@
  * A request that ends half-way is completed by repeating it. */
 #include <jansson.h>
 
-#include "inbox.h"
 #include "schemas.h"
+#include "thebes/local.h"
 
 #define CONFIRM_WAIT_NS SECONDS(8) /* since the last confirmation: longer than an election */
-#define ASK_AGAIN_NS SECONDS(2)
+#define ASK_AGAIN_NS SECONDS(2)    /* the answer to an earlier question still counts */
 #define CONFIRM_POLL_NS MILLIS(100)
 enum { ENTRY_STREAMS_MAX = 32, ENTRY_CONFIG_BYTES = 32 * 1024 }; /* bound the time to encode and apply an entry */
 enum { ASKED_MAX = 32 };
 
 struct rollout_stream {
-	char *name; /* owned */
+	struct rollout *rollout; /* borrowed */
+	char *name;              /* owned */
+	struct local_call question;
+	struct reply_to reply; /* while the question is pending */
 	uint64_t ask_at_ns;
 	bool needs_advisory, is_confirmed;
 };
@@ -33,7 +36,7 @@ struct rollout {
 	uint64_t index;            /* of the catalogue, after the last entry */
 	uint64_t until_ns;
 	struct buf fields; /* of the answer */
-	struct api_inbox inbox;
+	struct local_client client;
 	struct io_timer timer;
 };
 
@@ -45,7 +48,7 @@ static struct rollout *rollout_of(const struct api_request *r)
 static void rollout_free(struct api_extension *x)
 {
 	struct rollout *o = CONTAINER_OF(x, struct rollout, extension);
-	api_inbox_close(&o->inbox);
+	local_close(&o->client);
 	io_timer_stop(o->request->api->io, &o->timer);
 	for (size_t i = 0; i < o->stream_count; i++) mem_free(o->streams[i].name);
 	mem_free(o->streams);
@@ -74,16 +77,35 @@ static void rollout_answer(struct rollout *o)
 	api_answer(o->request, &b);
 }
 
+static void rollout_on_answer(struct local_call *q, enum err result, const struct local_msg *answer)
+{
+	static const struct slice success =
+		SLICE("{\"type\":\"io.nats.jetstream.api.v1.stream_update_response\",\"config\":");
+	struct rollout_stream *stream = CONTAINER_OF(q, struct rollout_stream, question);
+	struct rollout *o = stream->rollout;
+	struct io *io = o->request->api->io;
+	if (result != OK || !slice_has_prefix(answer->payload, success)) {
+		stream->ask_at_ns = io_now_ns(io) + CONFIRM_POLL_NS;
+		return;
+	}
+	stream->is_confirmed = true;
+	o->until_ns = io_now_ns(io) + CONFIRM_WAIT_NS;
+	io_timer_start(io, &o->timer, 0);
+}
+
 /* The question is the end of a request to update the stream: its leader answers when it has applied the
  * configuration that the catalogue had at this index, or a later one. */
 static void rollout_ask(struct rollout *o, size_t i)
 {
 	struct rollout_stream *stream = &o->streams[i];
-	struct buf reply = { 0 };
-	api_inbox_subject(&o->inbox, i, &reply);
-	const struct msg m = { .reply = buf_slice(&reply), .from = &o->inbox.sink };
-	struct api_request *question = api_request_new(o->request->home, &m);
-	buf_deinit(&reply);
+	if (!local_call_is_pending(&stream->question)) {
+		stream->rollout = o;
+		stream->question = (struct local_call) { .done = rollout_on_answer, .timeout_ns = CONFIRM_WAIT_NS };
+		stream->reply = local_expect(&o->client, &stream->question);
+	}
+	struct api_request *question =
+		api_request_new(o->request->home, &(struct msg) { .reply = stream->reply.subject });
+	question->audience = stream->reply.audience;
 	mem_free(question->audited);
 	question->audited = NULL;
 	struct slice names;
@@ -95,21 +117,6 @@ static void rollout_ask(struct rollout *o, size_t i)
 	stream->needs_advisory = false;
 	stream->ask_at_ns = io_now_ns(question->api->io) + ASK_AGAIN_NS;
 	api_answer_change(question);
-}
-
-static void rollout_on_answer(struct api_inbox *inbox, uint64_t number, struct slice body)
-{
-	struct rollout *o = CONTAINER_OF(inbox, struct rollout, inbox);
-	struct io *io = o->request->api->io;
-	if (number >= o->stream_count || o->streams[number].is_confirmed) return;
-	if (!slice_has_prefix(
-		    body, SLICE("{\"type\":\"io.nats.jetstream.api.v1.stream_update_response\",\"config\":"))) {
-		o->streams[number].ask_at_ns = io_now_ns(io) + CONFIRM_POLL_NS;
-		return;
-	}
-	o->streams[number].is_confirmed = true;
-	o->until_ns = io_now_ns(io) + CONFIRM_WAIT_NS;
-	io_timer_start(io, &o->timer, 0);
 }
 
 static void rollout_confirm(struct io_timer *t)
@@ -136,7 +143,7 @@ static void rollout_confirm(struct io_timer *t)
 static void rollout_confirm_begin(struct api_request *r)
 {
 	struct rollout *o = rollout_of(r);
-	api_inbox_open(&o->inbox, r->api, r->account, rollout_on_answer);
+	local_open_as_server(&o->client, r->api->stations->locals, r->account);
 	o->until_ns = io_now_ns(r->api->io) + CONFIRM_WAIT_NS;
 	o->timer.fire = rollout_confirm;
 	io_timer_start(r->api->io, &o->timer, 0);

@@ -83,12 +83,6 @@ bool station_rights_print_missing(const struct permissions *p, struct slice subj
 /* Returns the last token of `SCHEMA.INFO.<schema>`; empty for other subjects, and without rights on stations. */
 struct slice station_rights_schema_read(const struct permissions *p, struct slice subject);
 
-/* ---- login.c ---- */
-
-/* Makes a session like auth_session_copy, with the current rights of a user. Returns false if the account has no such
- * user. */
-must_check bool session_of_user(struct auth_session *s, struct account *account, struct slice name);
-
 /* ---- policy.c ---- */
 
 struct auth_user {

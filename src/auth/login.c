@@ -6,6 +6,8 @@
  * user takes as long as a known one. */
 #include "auth_internal.h"
 
+#include "thebes/auth_requests.h"
+
 #define HOLD_NS SECONDS(3) /* for the stored users: longer than an election */
 
 /* One bcrypt check, waiting or on a worker. It may outlive its login. */
@@ -118,13 +120,16 @@ void auth_session_release(struct auth_session *copy)
 	*copy = (struct auth_session) { 0 };
 }
 
-bool session_of_user(struct auth_session *s, struct account *account, struct slice name)
+bool auth_session_of_user(struct auth_session *s, struct account *account, struct slice name)
 {
 	struct auth *a = account->auth;
 	const struct auth_user *user = policy_user(a->policy, name);
 	const struct stored_user *stored = !user && a->stored.find ? stored_user_find(a, name) : NULL;
 	struct auth_policy *p = stored ? policy_new_stored(a, stored, &user) : policy_ref(a->policy);
-	if (!p || (user ? user->account != account : !policy_is_empty(p))) {
+	bool needs_no_user =
+		p &&
+		(policy_is_empty(p) || (name.n == 0 && account == a->global && (p->token.n || p->is_open_to_global)));
+	if (!p || (user ? user->account != account : !needs_no_user)) {
 		policy_unref(p);
 		return false;
 	}
@@ -201,6 +206,19 @@ bool auth_session_renew(struct auth *a, struct auth_session *s, const struct aut
 	if (!session_claims_again(a, s, c, &user) || (user && user->needs_other_connection_type)) return false;
 	session_unset(s);
 	session_set(s, a->policy, user);
+	return true;
+}
+
+/* The certificate that selected a user is not at hand, so the user's name stands for it. */
+bool auth_session_renew_copy(struct auth_session *copy)
+{
+	struct auth_policy *p = copy->auth->policy;
+	const struct auth_user *user = copy->how == AUTH_BY_NAME ? policy_user(p, copy->user->name) : NULL;
+	if (copy->policy == p || auth_session_is_stored(copy) || !user_is_same(copy->user, user))
+		return auth_session_renew(copy->auth, copy, &(struct auth_credentials) { 0 });
+	if (user->needs_other_connection_type) return false;
+	session_unset(copy);
+	session_set(copy, p, user);
 	return true;
 }
 

@@ -148,7 +148,7 @@ static bool user_may_request(
 {
 	struct auth_session s;
 	struct buf b = { 0 };
-	if (!session_of_user(&s, a, user)) return false;
+	if (!auth_session_of_user(&s, a, user)) return false;
 	bool may = session_may_request(&s, request_subject(&b, request, stream, consumer));
 	buf_deinit(&b);
 	auth_session_release(&s);
@@ -170,7 +170,7 @@ bool auth_user_may_push(struct account *a, struct slice user, const struct auth_
 	struct auth_session s;
 	struct buf b = { 0 }, denied = { 0 };
 	bool may = false;
-	if (!session_of_user(&s, a, user)) return false;
+	if (!auth_session_of_user(&s, a, user)) return false;
 	for (enum consumer_form form = 0; form < FORM_COUNT && !may; form++) {
 		struct slice subject = consumer_subject(&b, c, form);
 		may = session_may_request(&s, subject) && !auth_denies_consumer(&s, subject, c, &denied) &&

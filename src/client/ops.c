@@ -174,12 +174,13 @@ static void client_publish(struct client *c, const struct wire_op *op, struct sl
 	if (c->connect.pedantic && !subject_is_literal(op->subject))
 		client_error(c, WIRE_ERROR_PUBLISH_SUBJECT, SLICE_NULL, SLICE_NULL);
 	if (c->session.permissions) c->conn.net->work += PERMISSION_WORK;
-	struct slice subject = op->subject.p[0] == '$' ? auth_subject_meant(&c->session, op->subject) : op->subject;
-	if (!auth_can_publish(&c->session, subject, c->clients->now_ns)) {
+	struct slice subject = op->subject;
+	enum auth_publish_verdict verdict = auth_check_publish(&c->session, &subject, op->reply, c->clients->now_ns);
+	if (verdict == AUTH_PUBLISH_SUBJECT_DENIED) {
 		client_deny_publish(c, op->subject);
 		return;
 	}
-	if (op->reply.n && (!auth_can_reply(op->reply) || account_is_sdk_subject(c->session.account, op->reply))) {
+	if (verdict == AUTH_PUBLISH_REPLY_DENIED) {
 		client_line(c, DIAG_ERROR, "Publish Violation - User \"%.*s\", Reply \"%.*s\"",
 			SLICE_FMT(client_user(c)), SLICE_FMT(op->reply));
 		client_error(c, WIRE_ERROR_REPLY_DENIED, op->reply, SLICE_NULL);

@@ -156,21 +156,12 @@ static void client_send(struct client *c, const struct wire_msg *m)
 	conn_write(&c->conn, WIRE_CRLF);
 }
 
-/* A consumer delivers a message of one subject to an inbox with another subject: both must be allowed. */
-static bool client_may_see(struct client *c, const struct client_sub *cs, const struct msg *m)
-{
-	c->conn.net->work += PERMISSION_WORK;
-	return auth_can_deliver(&c->session, m->subject, cs->sub.queue) &&
-	       (m->to.n == 0 || auth_can_deliver(&c->session, m->to, cs->sub.queue));
-}
-
 static bool client_accepts(struct client *c, struct client_sub *cs, const struct msg *m)
 {
 	if (c->state != CLIENT_OPEN) return false;
 	if (m->from == &c->sink && !c->connect.echo) return false;
-	if (m->audience == MSG_FOR_NOBODY) return false;
-	if (m->to.n && c->session.permissions && !auth_can_receive(&c->session, m)) return false;
-	return !c->is_filtered || client_may_see(c, cs, m);
+	if (c->is_filtered) c->conn.net->work += PERMISSION_WORK;
+	return auth_accepts(&c->session, m, cs->sub.queue, c->is_filtered);
 }
 
 static bool client_deliver(struct sink *sink, struct sub *s, const struct msg *m)

@@ -54,7 +54,10 @@ struct slice sdk_name_without_tenant(struct slice user)
 	return dollar > 0 ? slice_first(user, (size_t)dollar) : user;
 }
 
-struct slice sdk_user_name(const struct sdk_request *r) { return sdk_name_without_tenant(auth_session_name(&r->user)); }
+struct slice sdk_user_name(const struct sdk_request *r)
+{
+	return sdk_name_without_tenant(auth_session_name(&r->client.session));
+}
 
 void sdk_deny(struct sdk_request *r, const char *action)
 {

@@ -30,7 +30,7 @@ static void control_log_failure(struct sdk_request *r)
 	buf_append_clean(&text, buf_slice(&r->error));
 	diag_line(m->parts.clients->diag, warns ? DIAG_WARN : DIAG_DEBUG,
 		"Memphis request %s of user \"%.*s\" failed: %s", r->control->subject,
-		SLICE_FMT(auth_session_name(&r->user)), buf_str(&text));
+		SLICE_FMT(auth_session_name(&r->client.session)), buf_str(&text));
 	buf_deinit(&text);
 }
 
@@ -86,7 +86,6 @@ static void tenant_open(struct memphis *m, struct account *account)
 	*t = (struct tenant) { .memphis = m,
 		.account = account,
 		.control_sink = { &control_sink_ops },
-		.answer_sink = { &sdk_answer_sink_ops },
 		.roll_sink = { &sdk_roll_sink_ops } };
 	list_push_back(&m->tenants, &t->link);
 	account->serves_sdks = true;
@@ -95,11 +94,6 @@ static void tenant_open(struct memphis *m, struct account *account)
 		t->controls[i] = (struct sub) { .sink = &t->control_sink, .is_private = true };
 		tenant_subscribe(t, &t->controls[i], slice_of_str(controls[i].subject));
 	}
-	sdk_inbox_print(&inbox, m);
-	buf_append_byte(&inbox, '*');
-	t->answers.sink = &t->answer_sink;
-	tenant_subscribe(t, &t->answers, buf_slice(&inbox));
-	buf_clear(&inbox);
 	sdk_roll_subject_print(&inbox, m->parts.clients->info.server_id);
 	t->roll.sink = &t->roll_sink;
 	tenant_subscribe(t, &t->roll, buf_slice(&inbox));
@@ -129,13 +123,12 @@ struct memphis *memphis_new(const struct memphis_parts *parts)
 	struct memphis *m = NEW(struct memphis);
 	m->parts = *parts;
 	m->io = parts->clients->io;
-	m->inbox = io_random_u64(m->io);
+	m->seed = io_random_u64(m->io);
 	list_init(&m->tenants);
 	list_init(&m->requests);
 	list_init(&m->attendances);
 	list_init(&m->holds);
 	m->start_wall_ns = io_wall_ns(m->io);
-	map_init(&m->calls, m->inbox, sdk_call_key);
 	list_init(&m->logins);
 	web_init(m);
 	stations_watch_schemas(parts->stations, sdk_on_schema_changed, m);
@@ -162,7 +155,6 @@ void memphis_close(struct memphis *m)
 	for (struct list *at; (at = list_pop_front(&m->tenants)) != NULL;) {
 		struct tenant *t = CONTAINER_OF(at, struct tenant, link);
 		for (size_t i = 0; i < COUNT_OF(controls); i++) router_unsubscribe(&t->controls[i]);
-		router_unsubscribe(&t->answers);
 		router_unsubscribe(&t->roll);
 		sdk_schema_pushes_clear(t);
 		mem_free(t);
@@ -174,6 +166,5 @@ void memphis_free(struct memphis *m)
 	if (!m) return;
 	memphis_close(m);
 	http_deinit(&m->http);
-	map_deinit(&m->calls);
 	mem_free(m);
 }

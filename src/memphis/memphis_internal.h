@@ -10,6 +10,7 @@
 
 #include "thebes/http.h"
 #include "thebes/js_json.h"
+#include "thebes/local.h"
 #include "thebes/memphis.h"
 #include "thebes/stored_user.h"
 
@@ -26,12 +27,12 @@ struct memphis {
 	struct io *io;           /* borrowed */
 	struct list tenants;     /* struct tenant (owned) */
 	struct list requests;    /* struct sdk_request (owned) */
-	struct map calls;        /* number -> struct sdk_call */
 	struct list attendances; /* members.c (owned), least recently used first */
 	size_t attendance_count;
 	struct list holds; /* roll_call.c (owned) */
 	int64_t start_wall_ns;
-	uint64_t call_number, inbox; /* inbox: random, so that answers reach this process only */
+	uint64_t call_number; /* of the last roll call */
+	uint64_t seed;
 	struct http http;
 	struct list logins; /* web.c (owned) */
 	uint64_t next_warning_ns;
@@ -43,8 +44,8 @@ struct tenant {
 	struct list link;
 	struct memphis *memphis;
 	struct account *account; /* borrowed */
-	struct sink control_sink, answer_sink, roll_sink;
-	struct sub controls[SDK_CONTROLS_MAX], answers, roll;
+	struct sink control_sink, roll_sink;
+	struct sub controls[SDK_CONTROLS_MAX], roll;
 	size_t request_count;
 	struct map schema_pushes;          /* schemas.c (owned): stations whose schema has changed */
 	struct schema_round *schema_round; /* schemas.c (owned): the pushes that are being sent, or NULL */
@@ -72,8 +73,7 @@ struct roll_call {
 struct sdk_request {
 	struct list link;
 	struct tenant *tenant;
-	struct auth_session user; /* a copy of the sender's */
-	struct sink sink;         /* the sender of its calls */
+	struct local_client client; /* has the sender's session */
 	uint64_t client_id;
 	/* Sends `answer`, or `error` if that is not empty. Not called if the server stops. */
 	sdk_step *reply;
@@ -143,9 +143,6 @@ bool sdk_answer_is(const json_t *answer, enum js_error_id id);
 bool sdk_answer_check(struct sdk_request *r, const json_t *answer);
 /* Publishes a message of the server to the clients of the account. Streams do not store it. */
 size_t sdk_push(struct tenant *t, struct slice subject, struct slice header, struct slice payload);
-extern const struct sink_ops sdk_answer_sink_ops;
-map_key_fn sdk_call_key;
-void sdk_inbox_print(struct buf *b, const struct memphis *m);
 
 /* ---- fields.c: keys match in any case; a value of another type fails the request ---- */
 

@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs the steps of a request, and its calls of the JetStream API. A call is an ordinary message, checked against the
- * permissions of the request's sender, so an SDK can do exactly what its user could do with a NATS client. */
+/* Runs the steps of a request, and its calls of the JetStream API. They go through a local client with the
+ * session of the request's sender, so an SDK can do exactly what its user could do with a NATS client. */
 #include "memphis_internal.h"
 
-#include "thebes/auth_requests.h"
 #include "thebes/station_schema.h"
 
 #define CALL_ATTEMPT_NS SECONDS(4) /* a request whose outcome is unknown gets no answer */
-#define CALL_PAUSE_NS MILLIS(100)
-#define CALL_TOTAL_NS SECONDS(15) /* SDKs wait for 20 s */
+#define CALL_TOTAL_NS SECONDS(15)  /* SDKs wait for 20 s */
 #define WAIT_STEP_NS MILLIS(10)
 #define YIELD_NS MILLIS(1)
 enum { CALLS_IN_FLIGHT_MAX = 16, ITEMS_PER_TURN = 256 };
@@ -16,13 +14,10 @@ enum { CALLS_IN_FLIGHT_MAX = 16, ITEMS_PER_TURN = 256 };
 struct sdk_call {
 	struct list link; /* in sdk_request.calls */
 	struct sdk_request *request;
-	uint64_t number;
 	unsigned item;
 	sdk_answer_fn *done;
-	struct buf subject, body, answer;
-	struct io_timer timer;
-	uint64_t until_ns;
-	bool is_answered;
+	struct buf subject;
+	struct local_call call;
 };
 
 static void request_run(struct sdk_request *r);
@@ -42,92 +37,41 @@ void sdk_text_charge(const struct memphis *m, size_t bytes)
 
 /* ---- calls ---- */
 
-struct slice sdk_call_key(const void *item) { return map_key_u64(&((const struct sdk_call *)item)->number); }
-
-/* Clients may use `_GR_.` neither as a subject nor as a reply subject, so they cannot forge an answer. */
-void sdk_inbox_print(struct buf *b, const struct memphis *m)
-{
-	buf_printf(b, "_GR_.memphis.%016llx.", (unsigned long long)m->inbox);
-}
-
 static void call_free(struct sdk_call *c)
 {
-	io_timer_stop(request_io(c->request), &c->timer);
-	map_del(&c->request->tenant->memphis->calls, sdk_call_key(c));
+	local_call_cancel(&c->call);
 	list_remove(&c->link);
 	c->request->call_count--;
 	buf_deinit(&c->subject);
-	buf_deinit(&c->body);
-	buf_deinit(&c->answer);
 	mem_free(c);
 }
 
-/* The API parses the body while it is sent, so a large one is sent by the timer, in a turn with room. */
-static bool call_is_large(const struct sdk_call *c) { return c->body.n > JS_JSON_SMALL_BYTES; }
-
-static void call_send(struct sdk_call *c)
+/* The API parses a body while it is sent, and call_done parses the answer. */
+static bool call_has_room(struct local_client *client, size_t bytes)
 {
-	struct sdk_request *r = c->request;
-	struct buf reply = { 0 };
-	sdk_inbox_print(&reply, r->tenant->memphis);
-	buf_append_u64(&reply, c->number);
-	const struct msg m = { .subject = buf_slice(&c->subject),
-		.reply = buf_slice(&reply),
-		.payload = buf_slice(&c->body),
-		.from = &r->sink,
-		.account = r->tenant->account };
-	io_timer_start(request_io(r), &c->timer, CALL_ATTEMPT_NS);
-	if (call_is_large(c)) sdk_text_charge(r->tenant->memphis, c->body.n);
-	(void)account_publish(r->tenant->account, &m);
-	buf_deinit(&reply);
-}
-
-/* The answer may arrive inside a function of the API, which must not be entered again: the timer continues. */
-static bool answer_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
-{
-	struct tenant *t = CONTAINER_OF(sink, struct tenant, answer_sink);
-	uint64_t number;
-	if (m->to.n || slice_to_u64(slice_from(m->subject, sub->subject.n - 1), &number) != OK) return false;
-	struct sdk_call *c = map_get(&t->memphis->calls, map_key_u64(&number));
-	if (!c || c->request->tenant != t || c->is_answered) return false;
-	c->is_answered = true;
-	buf_append_slice(&c->answer, m->payload);
-	io_timer_start(t->memphis->io, &c->timer, 0);
+	const struct memphis *m = CONTAINER_OF(client, struct sdk_request, client)->tenant->memphis;
+	if (!turn_has_room(m)) return false;
+	sdk_text_charge(m, bytes);
 	return true;
 }
 
-const struct sink_ops sdk_answer_sink_ops = { .deliver = answer_deliver };
-
-/* Returns NULL if the call must be repeated. */
-static json_t *call_take_answer(struct sdk_call *c)
+static void call_fail_denied(struct sdk_call *c)
 {
-	json_t *answer = js_json_load_reply(buf_slice(&c->answer));
-	sdk_text_charge(c->request->tenant->memphis, c->answer.n);
-	c->is_answered = false;
-	buf_clear(&c->answer);
-	if (!sdk_answer_is(answer, JS_UNAVAILABLE)) return answer;
-	json_decref(answer);
-	return NULL;
+	struct sdk_request *r = c->request;
+	struct buf why = { 0 };
+	local_denial_print(&why, &r->client, buf_slice(&c->subject));
+	sdk_fail(r, "user %.*s %s", SLICE_FMT(sdk_user_name(r)), buf_str(&why));
+	buf_deinit(&why);
 }
 
-static void call_fire(struct io_timer *t)
+static void call_done(struct local_call *q, enum err result, const struct local_msg *m)
 {
-	struct sdk_call *c = CONTAINER_OF(t, struct sdk_call, timer);
+	struct sdk_call *c = CONTAINER_OF(q, struct sdk_call, call);
 	struct sdk_request *r = c->request;
-	bool was_answered = c->is_answered;
-	if ((was_answered || call_is_large(c)) && !turn_has_room(r->tenant->memphis)) {
-		io_timer_start(request_io(r), t, YIELD_NS);
-		return;
-	}
-	json_t *answer = was_answered ? call_take_answer(c) : NULL;
-	if (!answer && io_now_ns(request_io(r)) < c->until_ns) {
-		if (was_answered)
-			io_timer_start(request_io(r), t, CALL_PAUSE_NS);
-		else
-			call_send(c);
-		return;
-	}
-	if (!answer)
+	json_t *answer = m ? js_json_load_reply(m->payload) : NULL;
+	if (result == ERR_DENIED)
+		call_fail_denied(c);
+	else if (!answer)
 		sdk_fail(r, "no leader answered %s: try again when a majority of the nodes runs", buf_str(&c->subject));
 	else if (c->done)
 		c->done(r, c->item, answer);
@@ -145,52 +89,34 @@ bool sdk_may(struct sdk_request *r, const char *format, ...)
 	va_start(ap, format);
 	buf_vprintf(&subject, format, ap);
 	va_end(ap);
-	bool may = subject_is_literal(buf_slice(&subject)) &&
-		   auth_can_publish(&r->user, buf_slice(&subject), io_now_ns(request_io(r)));
+	bool may = local_may_publish(&r->client, buf_slice(&subject));
 	buf_deinit(&subject);
 	return may;
 }
 
-static void request_fail_denied(struct sdk_request *r, struct buf *subject)
-{
-	struct buf right = { 0 };
-	if (auth_missing_right(&r->user, buf_slice(subject), &right))
-		sdk_fail(r, "user %.*s is not allowed to %s", SLICE_FMT(sdk_user_name(r)), buf_str(&right));
-	else
-		sdk_fail(r, "user %.*s is not allowed to publish to %s", SLICE_FMT(sdk_user_name(r)), buf_str(subject));
-	buf_deinit(&right);
-}
-
 void sdk_call(struct sdk_request *r, unsigned item, json_t *body, sdk_answer_fn *done, const char *format, ...)
 {
-	struct memphis *m = r->tenant->memphis;
+	struct buf text = { 0 };
 	struct sdk_call *c = NEW(struct sdk_call);
 	*c = (struct sdk_call) { .request = r,
-		.number = ++m->call_number,
 		.item = item,
 		.done = done,
-		.timer.fire = call_fire,
-		.until_ns = io_now_ns(m->io) + CALL_TOTAL_NS };
+		.call = { .done = call_done, .timeout_ns = CALL_ATTEMPT_NS, .repeat_for_ns = CALL_TOTAL_NS } };
 	va_list ap;
 	va_start(ap, format);
 	buf_append_str(&c->subject, "$JS.API.");
 	buf_vprintf(&c->subject, format, ap);
 	va_end(ap);
-	if (body) sdk_json_append(&c->body, body);
+	if (body) sdk_json_append(&text, body);
+	if (text.n > JS_JSON_SMALL_BYTES) sdk_text_charge(r->tenant->memphis, text.n);
 	list_push_back(&r->calls, &c->link);
 	r->call_count++;
-	map_put(&m->calls, c);
-	if (sdk_may(r, "%s", buf_str(&c->subject))) {
-		if (call_is_large(c)) {
-			sdk_text_charge(m, c->body.n);
-			io_timer_start(m->io, &c->timer, YIELD_NS);
-		} else {
-			call_send(c);
-		}
-		return;
+	const struct local_msg m = { .subject = buf_slice(&c->subject), .payload = buf_slice(&text) };
+	if (local_request(&r->client, &c->call, &m) != OK) {
+		call_fail_denied(c);
+		call_free(c);
 	}
-	request_fail_denied(r, &c->subject);
-	call_free(c);
+	buf_deinit(&text);
 }
 
 bool sdk_answer_is(const json_t *answer, enum js_error_id id)
@@ -297,39 +223,16 @@ static void request_run(struct sdk_request *r)
 
 static void request_fire(struct io_timer *t) { request_run(CONTAINER_OF(t, struct sdk_request, timer)); }
 
-static enum msg_audience request_audience(struct sink *sink, struct slice reply)
-{
-	struct sdk_request *r = CONTAINER_OF(sink, struct sdk_request, sink);
-	if (subject_match(r->tenant->answers.subject, reply)) return MSG_FOR_CLIENTS;
-	return auth_audience(&r->user, reply, io_now_ns(request_io(r)));
-}
-
-static bool request_manages_users(struct sink *sink, struct sink_user *user)
-{
-	const struct auth_session *session = &CONTAINER_OF(sink, struct sdk_request, sink)->user;
-	*user = auth_session_stored_user(session);
-	return auth_session_manages_users(session);
-}
-
-static struct sink_origin request_origin(struct sink *sink)
-{
-	const struct auth_session *session = &CONTAINER_OF(sink, struct sdk_request, sink)->user;
-	return (struct sink_origin) { auth_session_name(session), session };
-}
-
-static const struct sink_ops request_sink_ops = {
-	.audience = request_audience, .origin = request_origin, .manages_users = request_manages_users
-};
-
 struct sdk_request *sdk_request_new(struct tenant *t, const struct auth_session *user, sdk_step *reply)
 {
 	struct sdk_request *r = NEW(struct sdk_request);
 	r->tenant = t;
-	r->sink.ops = &request_sink_ops;
 	r->reply = reply;
 	r->notes = json_object();
 	r->timer.fire = request_fire;
-	auth_session_copy(&r->user, user);
+	r->client.has_room = call_has_room;
+	r->client.large_bytes = JS_JSON_SMALL_BYTES;
+	local_open(&r->client, t->memphis->parts.stations->locals, user);
 	list_init(&r->calls);
 	list_push_back(&t->memphis->requests, &r->link);
 	t->request_count++;
@@ -382,7 +285,7 @@ void sdk_request_free(struct sdk_request *r)
 	list_remove(&r->link);
 	r->tenant->request_count--;
 	mem_quota_release(r->tenant->memphis->parts.clients->mem_quota, r->charged_bytes);
-	auth_session_release(&r->user);
+	local_close(&r->client);
 	json_decref(r->body);
 	json_decref(r->notes);
 	struct buf *texts[] = { &r->reply_subject, &r->answer, &r->error, &r->station, &r->group, &r->unparsed,

@@ -135,7 +135,7 @@ static void schema_round_begin(struct tenant *t)
 	t->schema_round = NEW(struct schema_round);
 	schema_receivers_find(t, &t->schema_round->receivers);
 	t->schema_round->pushes = t->schema_pushes;
-	map_init(&t->schema_pushes, t->memphis->inbox, schema_push_key);
+	map_init(&t->schema_pushes, t->memphis->seed, schema_push_key);
 }
 
 static void schema_round_end(struct tenant *t)
@@ -151,7 +151,7 @@ void sdk_schema_pushes_clear(struct tenant *t)
 	if (t->schema_round) schema_round_end(t);
 	io_timer_stop(t->memphis->io, &t->schema_timer);
 	schema_pushes_free(&t->schema_pushes);
-	map_init(&t->schema_pushes, t->memphis->inbox, schema_push_key);
+	map_init(&t->schema_pushes, t->memphis->seed, schema_push_key);
 }
 
 /* A delivery may close any client, so each receiver is looked up again. */

@@ -69,8 +69,8 @@ static json_t *users_list(struct sdk_request *r, bool are_restricted)
 {
 	const struct conf *conf = r->tenant->memphis->parts.conf;
 	json_t *list = json_array();
-	if (r->user.permissions) sdk_fail(r, "only a user without restricted permissions may list users");
-	if (!auth_session_is_management(&r->user)) sdk_fail(r, "only a management user may list users");
+	if (r->client.session.permissions) sdk_fail(r, "only a user without restricted permissions may list users");
+	if (!auth_session_is_management(&r->client.session)) sdk_fail(r, "only a management user may list users");
 	if (conf->auth_user && !are_restricted) user_add_to(list, conf->auth_user, NULL);
 	for (size_t a = 0; a < conf->account_count; a++) {
 		const struct conf_account *account = &conf->accounts[a];
@@ -83,7 +83,7 @@ static json_t *users_list(struct sdk_request *r, bool are_restricted)
 			if ((p != NULL) == are_restricted) user_add_to(list, user->name, p);
 		}
 	}
-	if (auth_session_manages_users(&r->user)) stored_users_add_to(list, r->tenant, are_restricted);
+	if (auth_session_manages_users(&r->client.session)) stored_users_add_to(list, r->tenant, are_restricted);
 	return list;
 }
 
@@ -107,14 +107,14 @@ static void text_append_lower(struct buf *b, const char *text)
 static json_t *user_call_body(struct sdk_request *r)
 {
 	struct buf name = { 0 };
-	if (!auth_session_manages_users(&r->user)) {
+	if (!auth_session_manages_users(&r->client.session)) {
 		struct js_error denied;
 		(void)js_error_set(&denied, JS_USER_DENIED, NULL);
 		sdk_fail(r, "%s", denied.text);
 	}
 	text_append_lower(&name, sdk_text(r, r->body, "username"));
 	if (slice_find(buf_slice(&name), '$') >= 0) sdk_fail(r, "username must not contain the id of a tenant");
-	buf_append_slice(&name, stored_user_tenant(auth_session_name(&r->user)));
+	buf_append_slice(&name, stored_user_tenant(auth_session_name(&r->client.session)));
 	sdk_json_set(r->notes, "name", sdk_json_text(buf_slice(&name)));
 	buf_deinit(&name);
 	const char *password = sdk_text(r, r->body, "password");
@@ -174,7 +174,8 @@ void web_user_remove(struct sdk_request *r)
 	json_t *body = user_call_body(r);
 	if (!body) return;
 	const struct stored_user *user = user_of_request(r);
-	if (user && auth_session_is_stored(&r->user) && slice_eq(user->name, auth_session_name(&r->user))) {
+	if (user && auth_session_is_stored(&r->client.session) &&
+		slice_eq(user->name, auth_session_name(&r->client.session))) {
 		sdk_fail(r, "you cannot remove your own user");
 		json_decref(body);
 		return;

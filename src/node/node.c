@@ -332,6 +332,7 @@ static void node_open_modules(struct node *n)
 	uint64_t memory = memory_limit_read(n->io, n->host->system_root, n->host->memory_bytes);
 	mem_quota_init(&n->memory, NULL, settings_memory_budget(&n->conf, memory));
 	n->auth.memory = &n->memory;
+	local_clients_init(&n->locals, &n->auth);
 	if (memory < n->host->memory_bytes)
 		diag_line(&n->diag, DIAG_INFO, "Memory is limited to %llu MiB, of which up to %llu MiB hold messages",
 			(unsigned long long)(memory / MIB), (unsigned long long)(n->memory.limit_bytes / MIB));
@@ -400,6 +401,7 @@ static enum err node_open_jetstream(struct node *n)
 	enum err e = jetstream_open(&n->jetstream, n->io, &n->diag, &n->auth, &n->conf, cluster, state, &n->memory,
 		node_fatal, n, why, sizeof why);
 	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "Can't start JetStream: %s", why);
+	n->jetstream.stations.locals = &n->locals;
 	if (e == OK) node_users_open(n);
 	n->clients.info.jetstream = e == OK;
 	n->jetstream.api.server_name = n->server_name;
@@ -506,6 +508,7 @@ void node_deinit(struct node *n)
 		jetstream_deinit(&n->jetstream);
 		http_deinit(&n->http);
 		cluster_deinit(&n->cluster);
+		local_clients_deinit(&n->locals);
 		clients_deinit(&n->clients);
 		net_deinit(&n->net);
 		mem_quota_deinit(&n->memory);

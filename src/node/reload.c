@@ -176,6 +176,7 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	struct client_options o = settings_client(&n->conf);
 	clients_set_tls(&n->clients, r->tls);
 	clients_reload(&n->clients, &o, true);
+	local_clients_check_users(&n->locals);
 	jetstream_reload(&n->jetstream, &n->auth, &n->conf);
 	if (n->memphis) memphis_open_accounts(n->memphis);
 	n->http.view.config_load_wall_ns = io_wall_ns(n->io);

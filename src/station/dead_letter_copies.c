@@ -6,9 +6,11 @@
  *                              └──────────┴──no answer, or the target is missing or full──> IDLE after a pause */
 #include "station_internal.h"
 
+#include "thebes/local.h"
 #include "thebes/wire.h"
 
 #define COPY_RETRY_NS SECONDS(2)
+#define PUBACK_WAIT_NS SECONDS(30)
 #define COPY_ID_HEADER "Thebes-Dead-Letter-Id"
 
 struct dead_letter_copier {
@@ -18,8 +20,9 @@ struct dead_letter_copier {
 	bool is_reading, is_stuck;
 	struct stream_read read;
 	struct io_timer timer; /* armed while a PubAck is awaited, and during a pause */
-	struct sink sink;
-	struct sub answers;
+	struct local_client client;
+	struct local_call call; /* pending until the PubAck of any attempt arrives */
+	struct reply_to reply;  /* of that call */
 };
 
 static const char *copy_subject(const struct station *s)
@@ -34,11 +37,11 @@ static void copier_wake(struct dead_letter_copier *c)
 
 static void copier_fire(struct io_timer *t) { copier_wake(CONTAINER_OF(t, struct dead_letter_copier, timer)); }
 
-/* The timer starts the next turn, because a PubAck may arrive while the stations end theirs. */
 static void copier_advance(struct dead_letter_copier *c)
 {
 	c->done_id = c->id;
 	c->is_stuck = false;
+	local_call_cancel(&c->call);
 	io_timer_start(c->station->stations->io, &c->timer, 0);
 }
 
@@ -70,20 +73,15 @@ static bool copy_is_refused(struct slice answer)
 }
 
 /* A copy that the target refuses for its content would hold back all later ones. */
-static bool copier_on_answer(struct sink *sink, struct sub *sub, const struct msg *m)
+static void copier_on_answer(struct local_call *q, enum err result, const struct local_msg *m)
 {
-	struct dead_letter_copier *c = CONTAINER_OF(sink, struct dead_letter_copier, sink);
-	uint64_t id;
-	if (m->to.n || slice_to_u64(slice_from(m->subject, sub->subject.n - 1), &id) != OK) return false;
-	if (id != c->id || id <= c->done_id || c->is_reading || m->payload.n == 0) return true;
+	struct dead_letter_copier *c = CONTAINER_OF(q, struct dead_letter_copier, call);
+	if (result != OK || c->is_reading || m->payload.n == 0) return;
 	bool has_failed = slice_has_prefix(m->payload, SLICE("{\"error\""));
 	bool is_refused = has_failed && copy_is_refused(m->payload);
 	if (has_failed) copier_log(c, is_refused ? "is not copied to" : "waits to be copied to", m->payload);
 	if (!has_failed || is_refused) copier_advance(c);
-	return true;
 }
-
-static const struct sink_ops copier_sink_ops = { .deliver = copier_on_answer };
 
 /* `station` and `type` are the headers of Memphis. */
 static void copy_header(struct buf *out, const struct station *s, const struct dead_letter *l, struct slice original)
@@ -115,17 +113,15 @@ static void copier_send(struct dead_letter_copier *c, const struct dead_letter *
 		copier_log(c, "waits to be copied to", SLICE("no other stream stores this subject"));
 		return;
 	}
-	struct buf header = { 0 }, reply = { 0 };
+	struct buf header = { 0 };
 	copy_header(&header, s, l, m->header);
-	buf_append_slice(&reply, slice_first(c->answers.subject, c->answers.subject.n - 1));
-	buf_append_u64(&reply, c->id);
+	if (!local_call_is_pending(&c->call)) c->reply = local_expect(&c->client, &c->call);
 	const struct msg copy = {
 		.subject = subject, .header = buf_slice(&header), .payload = m->payload, .account = s->account
 	};
-	station_publish(target, &copy, (struct reply_to) { buf_slice(&reply), MSG_FOR_CLIENTS });
+	station_publish(target, &copy, c->reply);
 	if (diag_fault(s->stations->diag, FAULT_bug_dead_letter_copy_unconfirmed)) copier_advance(c);
 	buf_deinit(&header);
-	buf_deinit(&reply);
 }
 
 /* A copy that fails in its new station is not copied again: stations may name each other. */
@@ -146,23 +142,21 @@ static void copier_read_done(struct stream_read *r)
 	stream_read_release(r);
 }
 
-/* Clients may not publish to `_GR_.`, so they cannot forge a PubAck. */
+/* The user who set copy_to had the permissions for it. */
 static struct dead_letter_copier *copier_new(struct station *s)
 {
 	struct dead_letter_copier *c = NEW(struct dead_letter_copier);
-	struct buf inbox = { 0 };
-	*c = (struct dead_letter_copier) { .station = s, .timer.fire = copier_fire, .sink = { &copier_sink_ops } };
-	c->answers.sink = &c->sink;
-	buf_printf(&inbox, "_GR_.copies.%016llx.*", (unsigned long long)io_random_u64(s->stations->io));
-	enum err e = router_subscribe(&s->account->router, &c->answers, buf_slice(&inbox), SLICE_NULL);
-	ASSERT(e == OK);
-	buf_deinit(&inbox);
+	*c = (struct dead_letter_copier) { .station = s,
+		.timer.fire = copier_fire,
+		.call = { .done = copier_on_answer, .timeout_ns = PUBACK_WAIT_NS } };
+	local_open_as_server(&c->client, s->stations->locals, s->account);
 	return c;
 }
 
 static void copier_take(void *arg, const struct dead_letter *l)
 {
 	struct dead_letter_copier *c = arg;
+	if (c->id != l->id) local_call_cancel(&c->call);
 	c->id = l->id;
 	c->is_reading = true;
 	c->read = (struct stream_read) { .done = copier_read_done, .from = l->seq, .is_exact = true, .max_msgs = 1 };
@@ -190,6 +184,6 @@ void station_copies_deinit(struct station *s)
 	if (!c) return;
 	if (c->is_reading) stream_read_cancel(&c->read);
 	io_timer_stop(s->stations->io, &c->timer);
-	router_unsubscribe(&c->answers);
+	local_close(&c->client);
 	mem_free(c);
 }

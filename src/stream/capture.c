@@ -90,6 +90,7 @@ void machine_capture(struct machine *m, struct state_batch *batch, bool all, uns
 	capture_header(m, batch);
 	capture_payload_key(m, batch);
 	capture_erasures(m, batch, &value);
+	origin_table_capture(&m->origins, batch, all);
 	buf_deinit(&value);
 	/* Reserve about the size of the batch: a batch that grows to many MiB would be copied each time it doubles. */
 	size_t blocks = dirty_set_begin_capture(&m->seqs.dirty), subjects = dirty_set_begin_capture(&m->subjects.dirty);
@@ -198,6 +199,7 @@ void machine_checkpointed(struct machine *m)
 	if (m->consumers) m->consumers->checkpointed(m->consumers_arg);
 	if (m->config_captured) m->config_dirty = m->config_captured = false;
 	if (m->erasures_captured) m->erasures_dirty = m->erasures_captured = false;
+	origin_table_checkpointed(&m->origins);
 	dirty_set_captured(&m->seqs.dirty);
 	dirty_set_captured(&m->subjects.dirty);
 	dirty_set_captured(&m->expiries.dirty);
@@ -207,7 +209,7 @@ void machine_checkpointed(struct machine *m)
 	dirty_set_captured(&m->level1_ids);
 }
 
-/* ---- restore: keys come in order of their bytes: b, c, d, e, f, h, i, j, k, l, p, s, t ---- */
+/* ---- restore: keys come in order of their bytes: b, c, d, e, f, h, i, j, k, l, o, p, s, t ---- */
 
 static enum err restore_header(struct machine *m, struct slice v)
 {
@@ -308,6 +310,7 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 	case 'j': return key.n == 1 ? dead_letters_restore_head(&m->dead_letters, value) : ERR_CORRUPT;
 	case 'l':
 		return key.n == 9 ? dead_letters_restore(&m->dead_letters, state_key_number(key), value) : ERR_CORRUPT;
+	case 'o': return key.n == 1 ? origin_table_restore(&m->origins, value) : ERR_CORRUPT;
 	case 'k': return OK; /* the consumer module's: stream.c passes them on */
 	case 's':
 		return key.n == 9 && state_key_number(key) < UINT32_MAX

@@ -31,6 +31,7 @@ void machine_deinit(struct machine *m)
 	dirty_set_deinit(&m->level1_ids);
 	expiries_deinit(&m->expiries);
 	dead_letters_deinit(&m->dead_letters);
+	origin_table_deinit(&m->origins);
 	erasures_deinit(&m->erasures);
 	buf_deinit(&m->last_msg_id);
 }
@@ -319,6 +320,7 @@ enum err machine_check(const struct record *r, uint64_t *last_seq)
 		if (good) *last_seq = r->seq;
 		break;
 	case RECORD_DEAD_LETTERS: good = dead_record_is_whole(r->payload); break;
+	case RECORD_ORIGIN: good = origin_record_is_whole(r->payload); break;
 	case RECORD_DROP: good = drop_is_whole(r->payload, *last_seq); break;
 	case RECORD_CONFIG: good = config_is_whole(r->payload); break;
 	case RECORD_JUMP:
@@ -356,6 +358,7 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 		dead_letters_apply_rejected(m, r);
 		break;
 	case RECORD_DEAD_LETTERS: dead_letters_apply(m, r); break;
+	case RECORD_ORIGIN: origin_table_apply(&m->origins, r->payload); break;
 	case RECORD_DROP: e = apply_drop(m, r, &ev->removed); break;
 	case RECORD_CLEAR: apply_clear(m, m->seqs.last_seq, &ev->removed); break;
 	case RECORD_JUMP:

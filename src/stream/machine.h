@@ -6,7 +6,7 @@
  * 's' + subject id (4) · 'i', 'p' + block number (8): fingerprints of message ids, of payloads · 'f' the key of the
  * latter · 'd' + sequence (8): a message id of format level 1, only read · 'e' messages to erase on this
  * replica · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
- * 'j', 'l' + id (8): dead letters. */
+ * 'j', 'l' + id (8): dead letters · 'o' positions of origins. */
 #ifndef THEBES_STREAM_MACHINE_H
 #define THEBES_STREAM_MACHINE_H
 
@@ -14,6 +14,7 @@
 #include "dead_letters/dead_letters_internal.h"
 #include "dedup/dedup.h"
 #include "expiries.h"
+#include "origin_table.h"
 #include "seq_index.h"
 
 /* ---- records (record.h: kind) ---- */
@@ -35,6 +36,7 @@ enum stream_record_kind {
 	RECORD_SKIP_TO,
 	RECORD_REJECTED,     /* a message that only a dead letter keeps; it takes a sequence (dead_letters_apply.c) */
 	RECORD_DEAD_LETTERS, /* payload: dead_letters_apply.c */
+	RECORD_ORIGIN,       /* payload: origin_table.h. It follows the messages that were written with it */
 	RECORD_KIND_END
 };
 static inline bool record_takes_seq(const struct record *r)
@@ -145,6 +147,7 @@ struct machine {
 	struct dirty_set level1_ids;
 	struct expiries expiries;
 	struct dead_letters dead_letters;
+	struct origin_table origins;
 	struct erasures erasures; /* in the state store, not in the hash: each replica finishes at its own time */
 	bool erasures_dirty, erasures_captured;
 	struct buf last_msg_id;

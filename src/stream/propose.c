@@ -34,6 +34,7 @@ static void batch_free(struct stream_batch *b)
 	mem_quota_release(&b->stream->memory, b->charged);
 	buf_deinit(&b->body);
 	buf_deinit(&b->last_id);
+	buf_deinit(&b->origins);
 	mem_free(b);
 }
 
@@ -58,6 +59,8 @@ void stream_inflight_reset(struct stream *s)
 	LIST_EACH (node, &s->inflight.batches) {
 		struct stream_batch *f = CONTAINER_OF(node, struct stream_batch, link_by_inflight);
 		f->msgs = f->msg_bytes = f->unweighed = f->drops = f->drop_bytes = f->dead_letters = 0;
+		f->new_origins = 0;
+		buf_clear(&f->origins);
 	}
 	inflight_clear(s);
 	struct list deferred;
@@ -172,6 +175,7 @@ void stream_flush(struct stream *s)
 {
 	struct stream_batch *b = s->open;
 	if (!b) return;
+	ASSERT(!s->is_batch_held);
 	s->is_journal_pressed = log_pressure_permille(s->options.groups->log) >= PRESSURE_SLOW_PERMILLE;
 	s->open = NULL;
 	batch_end(&b->body, s->inflight.last_seq);
@@ -244,6 +248,7 @@ int64_t stream_next_time(struct stream *s)
  * slots the log takes less than a full batch at once. */
 static void batch_reserve(struct stream *s, const struct record *r, bool grows)
 {
+	if (s->is_batch_held) return;
 	const struct stream_batch *b = s->open;
 	uint64_t most = u64_min(BATCH_BYTES_MAX, s->options.groups->options.entry_bytes_max);
 	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + record_bytes(r) > most)) stream_flush(s);
@@ -277,8 +282,10 @@ enum err stream_add_record(struct stream *s, struct record *r, struct stream_req
 	batch_reserve(s, r, grows);
 	if (!s->leading) return ERR_NOT_LEADER;
 	size_t cost = RECORD_COST + record_bytes(r) + 2 * r->subject.n;
-	if (grows && !mem_quota_charge(&s->memory, cost)) return ERR_FULL;
-	if (!grows) mem_quota_charge_unchecked(&s->memory, cost); /* it frees more than it takes */
+	if (!grows || s->is_batch_held)
+		mem_quota_charge_unchecked(&s->memory, cost); /* it frees more than it takes, or was admitted before */
+	else if (!mem_quota_charge(&s->memory, cost))
+		return ERR_FULL;
 	struct stream_batch *b = stream_batch_open(s);
 	b->charged += cost;
 	batch_add(&b->body, r);

@@ -80,6 +80,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	if (t) restore_consumers(s, buf_slice(&t->consumers.ops));
 	if (diag_fault(s->options.diag, FAULT_bug_s15_list_forgotten)) erasures_deinit(&s->machine.erasures);
 	if (diag_fault(s->options.diag, FAULT_bug_ttl_forgotten)) expiries_deinit(&s->machine.expiries);
+	if (diag_fault(s->options.diag, FAULT_bug_origins_forgotten)) origin_table_deinit(&s->machine.origins);
 	erasures_deinit(&s->erasing);
 	secure_erase_count(s);
 	if (diag_fault(s->options.diag, FAULT_bug_dedup_forgotten)) dedup_expire(&s->machine.ids, INT64_MAX, SIZE_MAX);

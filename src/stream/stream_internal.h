@@ -21,6 +21,8 @@ struct stream_batch {
 	uint64_t drops, drop_bytes; /* removed by it */
 	uint64_t dead_letters;      /* that these removals add */
 	uint64_t unweighed;         /* messages that evict older ones whose size the index does not have */
+	struct buf origins;         /* rows of origin_table.h: the positions that it stores */
+	uint32_t new_origins;       /* of which the stream had none */
 	size_t charged;             /* to stream.memory */
 	bool grows;
 };
@@ -134,6 +136,7 @@ struct stream {
 	struct group *group;
 	uint64_t term;
 	bool leading, closing, config_proposed;
+	bool is_batch_held;              /* the next records join the open batch, whatever its size (origins.c) */
 	bool is_journal_pressed;         /* the journal was filling up when the last batch was proposed */
 	bool is_out_of_space;            /* the log refuses growth: records that free space get batches of their own */
 	uint64_t out_of_space_logged_ns; /* last log line about it; 0: never */

@@ -101,6 +101,7 @@ static void look_behind_gap(struct survey *v, const struct record *r)
 	case RECORD_CONSUMER: look_at_consumer(v, r->payload); break;
 	case RECORD_CONFIG:
 	case RECORD_DEAD_LETTERS:
+	case RECORD_ORIGIN:
 	case RECORD_KIND_END: break;
 	}
 }

@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* origins — exactly-once writes into a stream, for work inside the server. For each origin a stream stores how far its
+ * input has been written. A write names its predecessor, and the stream refuses any other.
+ *
+ *   station_origin_send ─relay─> leader: predecessor? ─> stages ─> [ outputs, position ] in one entry ─> answer
+ *                                          └─ no: the answer has the stored position
+ *
+ * A writer reads the position, continues behind it, and may have many writes in flight. Without an answer it reads or
+ * writes again. No operation of the client protocol leads here. Positions survive a purge; a backup does not have them.
+ * Loop thread only. */
+#ifndef THEBES_ORIGINS_H
+#define THEBES_ORIGINS_H
+
+#include "thebes/stream.h"
+
+enum { ORIGINS_FORMAT_LEVEL = 5, ORIGIN_NAME_BYTES_MAX = 200, ORIGIN_OUTPUTS_MAX = 100, STREAM_ORIGINS_MAX = 1024 };
+
+struct origin {
+	struct slice name; /* of the flow or mirror. Input that is numbered separately needs a name of its own */
+	uint64_t source;   /* id of the source stream: a recreated one is another origin */
+};
+struct origin_position {
+	uint64_t generation; /* from 1; 0: the stream has no such origin */
+	uint64_t position;   /* of the last input that was written, from 1 */
+};
+struct origin_output {
+	struct slice subject, header, payload;
+};
+
+enum origin_op {
+	ORIGIN_WRITE,
+	ORIGIN_READ,   /* linearizable: it includes every write that was answered or that this leader has accepted */
+	ORIGIN_FORGET, /* removes the origin unless it has a higher generation. Its writers must have ended */
+};
+/* Everything is borrowed for the call. */
+struct origin_request {
+	enum origin_op op;
+	struct origin origin;
+	struct origin_position to; /* ORIGIN_FORGET takes only the generation */
+	/* The stored position, which is lower than to.position. 0 for the first write of a generation, which ends all
+	 * lower generations. */
+	uint64_t predecessor;
+	/* All are stored, or none; duplicates by id or content are left out. Together they must fit into one entry,
+	 * which is a little more than max_payload. Without outputs only the position moves. */
+	const struct origin_output *outputs;
+	size_t output_count;
+};
+
+/* ---- for writers (src/station/origins.c) ---- */
+
+struct sink;
+struct station;
+
+/* Sends the request to the leader of the station, from any node. `from` is the writer's local client: it needs the
+ * permission to publish each output, whose subject must be one of the stream. The answer is a message to `reply`, or the status "no responders" if the request
+ * had no effect; it may be published before the call returns. Returns false with *e set if nothing is sent. */
+must_check bool station_origin_send(struct station *s, struct sink *from, const struct origin_request *request,
+	struct slice reply, struct js_error *e);
+
+struct origin_answer {
+	/* JS_OK. JS_ORIGIN_POSITION: `stored` is not the predecessor. Else an error as in a PubAck. */
+	struct js_error error;
+	struct origin_position stored; /* with these two */
+	int refused_output;            /* the index of the output that a stage has refused; -1: none */
+};
+/* Parses the payload of an answer. Returns false if it is none. */
+must_check bool origin_answer_parse(struct slice payload, struct origin_answer *out);
+
+/* ---- for the station (src/stream/origins.c) ---- */
+
+struct origin_position stream_origin(const struct stream *s, struct origin origin); /* as applied on this replica */
+/* Checks a write or a removal against the state including everything in flight. ERR_EXISTS: the stream has another
+ * position. ERR_LIMIT: it has too many origins. */
+must_check enum err stream_origin_check(const struct stream *s, const struct origin_request *request);
+/* Begins an entry with space for messages of `bytes` in all (subjects, headers and payloads): stream_propose_msg cannot
+ * fail for them. ERR_AGAIN: the log refused earlier proposals, so repeat all checks. ERR_TOO_LARGE, ERR_FULL,
+ * ERR_NOT_LEADER. */
+must_check enum err stream_origin_begin(struct stream *s, size_t count, uint64_t bytes);
+/* Adds the new position to that entry. */
+void stream_origin_end(struct stream *s, const struct origin_request *request, struct stream_req *r);
+
+#endif

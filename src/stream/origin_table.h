@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* origin_table — the positions of a stream's origins as plain data. The payload of a RECORD_ORIGIN is one row, and the
+ * value 'o' of the state store is all rows in order:
+ *
+ *   source u64 | generation u64 | position u64 | name bytes u8 | name         generation 0 removes the origin */
+#ifndef THEBES_STREAM_ORIGIN_TABLE_H
+#define THEBES_STREAM_ORIGIN_TABLE_H
+
+#include "thebes/origins.h"
+#include "thebes/state.h"
+
+enum { ORIGIN_ROW_HEAD_BYTES = 25 };
+
+void origin_row_append(struct buf *b, struct origin origin, struct origin_position at);
+/* Reads the next row and advances *in. The name is borrowed. Returns false if there is no whole row. */
+must_check bool origin_row_next(struct slice *in, struct origin *origin, struct origin_position *at);
+bool origin_record_is_whole(struct slice payload);
+int origin_cmp(struct origin a, struct origin b);
+
+/* Zeroed when empty. */
+struct origin_table {
+	struct origin_entry *entries; /* owned, in the order of origin_cmp */
+	uint32_t count, cap;
+	bool is_dirty, is_captured;
+};
+void origin_table_deinit(struct origin_table *t);
+struct origin_position origin_table_get(const struct origin_table *t, struct origin origin);
+/* Applies a whole record. The leader has compared the predecessor, so a record behind a gap of the log counts too. */
+void origin_table_apply(struct origin_table *t, struct slice payload);
+/* Writes nothing for a stream that never had an origin, whose state thus needs no higher format level. */
+void origin_table_capture(struct origin_table *t, struct state_batch *batch, bool all);
+void origin_table_checkpointed(struct origin_table *t);
+must_check enum err origin_table_restore(struct origin_table *t, struct slice value); /* ERR_CORRUPT */
+
+#endif

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The leader's part of origin positions: compares a write with the position in flight, and keeps its outputs and its
+ * record in one batch. Each batch lists its own positions, so they stop counting when the log refuses it. */
+#include "stream_internal.h"
+
+/* A roll-up without interest takes two records. */
+enum { OUTPUT_RECORDS_MAX = 2, OUTPUT_MORE_BYTES = OUTPUT_RECORDS_MAX * RECORD_HEAD_BYTES + RECORD_TRAILER_MAX + 8 };
+enum { ORIGIN_RECORD_BYTES_MAX = RECORD_HEAD_BYTES + ORIGIN_ROW_HEAD_BYTES + ORIGIN_NAME_BYTES_MAX + 8 };
+_Static_assert(ORIGIN_OUTPUTS_MAX < BATCH_RECORDS_MAX / OUTPUT_RECORDS_MAX, "a write fits into one batch");
+
+struct origin_position stream_origin(const struct stream *s, struct origin origin)
+{
+	return origin_table_get(&s->machine.origins, origin);
+}
+
+/* Returns true, and sets *out, if the batch has a position of the origin. */
+static bool batch_find_origin(const struct stream_batch *b, struct origin wanted, struct origin_position *out)
+{
+	struct origin origin;
+	struct origin_position at;
+	bool is_found = false;
+	for (struct slice rows = buf_slice(&b->origins); origin_row_next(&rows, &origin, &at);) {
+		if (origin_cmp(origin, wanted) != 0) continue;
+		*out = at;
+		is_found = true;
+	}
+	return is_found;
+}
+
+static struct origin_position origin_inflight(const struct stream *s, struct origin origin)
+{
+	struct origin_position at = { 0 };
+	if (s->open && batch_find_origin(s->open, origin, &at)) return at;
+	for (struct list *node = s->inflight.batches.prev; node != &s->inflight.batches; node = node->prev)
+		if (batch_find_origin(CONTAINER_OF(node, struct stream_batch, link_by_inflight), origin, &at))
+			return at;
+	return stream_origin(s, origin);
+}
+
+static uint64_t origins_inflight_count(const struct stream *s)
+{
+	uint64_t count = s->machine.origins.count + (s->open ? s->open->new_origins : 0);
+	LIST_EACH (node, &s->inflight.batches)
+		count += CONTAINER_OF(node, struct stream_batch, link_by_inflight)->new_origins;
+	return count;
+}
+
+enum err stream_origin_check(const struct stream *s, const struct origin_request *request)
+{
+	ASSERT(request->op != ORIGIN_READ && request->to.generation > 0);
+	struct origin_position at = origin_inflight(s, request->origin);
+	if (request->to.generation < at.generation) return ERR_EXISTS;
+	if (request->op == ORIGIN_FORGET) return OK;
+	uint64_t position = request->to.generation == at.generation ? at.position : 0;
+	if (request->predecessor > position && diag_fault(s->options.diag, FAULT_bug_origin_gap_accepted)) return OK;
+	if (request->predecessor != position) return ERR_EXISTS;
+	return at.generation == 0 && origins_inflight_count(s) >= STREAM_ORIGINS_MAX ? ERR_LIMIT : OK;
+}
+
+enum err stream_origin_begin(struct stream *s, size_t count, uint64_t bytes)
+{
+	ASSERT(!s->is_batch_held && count <= ORIGIN_OUTPUTS_MAX);
+	uint64_t refusals = s->refusals, entry_bytes_max = s->options.groups->options.entry_bytes_max;
+	bytes += count * OUTPUT_MORE_BYTES + ORIGIN_RECORD_BYTES_MAX;
+	if (!s->leading) return ERR_NOT_LEADER;
+	if (BATCH_HEAD_BYTES + bytes > entry_bytes_max) return ERR_TOO_LARGE;
+	stream_propose_first_seq(s);
+	const struct stream_batch *b = s->open;
+	if (b && (b->records + count * OUTPUT_RECORDS_MAX + 1 > BATCH_RECORDS_MAX ||
+			 b->body.n + bytes > u64_min(BATCH_BYTES_MAX, entry_bytes_max) ||
+			 (s->is_out_of_space && !b->grows)))
+		stream_flush(s);
+	if (!s->leading) return ERR_NOT_LEADER;
+	if (s->refusals != refusals) return ERR_AGAIN;
+	if (!mem_quota_charge(&s->memory, bytes)) return ERR_FULL;
+	mem_quota_release(&s->memory, bytes); /* each record is charged when it is added */
+	s->is_batch_held = true;
+	return OK;
+}
+
+void stream_origin_end(struct stream *s, const struct origin_request *request, struct stream_req *r)
+{
+	ASSERT(s->is_batch_held);
+	bool is_write = request->op == ORIGIN_WRITE;
+	struct stream_batch *b = stream_batch_open(s);
+	size_t row_at = b->origins.n;
+	b->new_origins += is_write && origin_inflight(s, request->origin).generation == 0;
+	origin_row_append(&b->origins, request->origin, is_write ? request->to : (struct origin_position) { 0 });
+	struct record record = { .kind = RECORD_ORIGIN,
+		.time_ns = stream_next_time(s),
+		.payload = slice_from(buf_slice(&b->origins), row_at) };
+	enum err e = stream_add_record(s, &record, r, true);
+	ASSERT(e == OK && s->open == b);
+	s->is_batch_held = false;
+}

@@ -9,12 +9,12 @@
 
 /* ---- kinds ---- */
 
+/* Kinds and names are tokens of subjects. */
 static bool object_name_is_valid(struct slice name, size_t bytes_max)
 {
 	for (size_t i = 0; i < name.n; i++) {
 		uint8_t c = name.p[i], lower = c | 0x20;
-		if (!(lower >= 'a' && lower <= 'z') && !(c >= '0' && c <= '9') && c != '_' && c != '-' && c != '.')
-			return false;
+		if (!(lower >= 'a' && lower <= 'z') && !(c >= '0' && c <= '9') && c != '_' && c != '-') return false;
 	}
 	return name.n > 0 && name.n <= bytes_max;
 }
@@ -23,7 +23,7 @@ void object_kind_add(struct catalogue *catalogue, const struct object_kind *kind
 {
 	struct catalogue_objects *t = &catalogue->objects;
 	struct slice name = slice_of_str(kind->name);
-	ASSERT(object_name_is_valid(name, OBJECT_KIND_BYTES_MAX) && slice_find(name, '.') < 0); /* it is a token */
+	ASSERT(object_name_is_valid(name, OBJECT_KIND_BYTES_MAX));
 	ASSERT(kind->check && !object_kind_find(catalogue, name) && t->kind_count < COUNT_OF(t->kinds));
 	t->kinds[t->kind_count++] = kind;
 }
@@ -189,8 +189,8 @@ static bool object_change_check(const struct catalogue *catalogue, const struct 
 	if (!object_kind_find(catalogue, c->kind))
 		return js_error_set(e, JS_OBJECT_KIND, "%.*s", SLICE_FMT(slice_first(c->kind, OBJECT_KIND_BYTES_MAX)));
 	return object_name_is_valid(c->name, OBJECT_NAME_BYTES_MAX) ||
-	       js_error_set(e, JS_OBJECT_INVALID, "a name has 1 to %d letters, digits, '_', '-' and '.'",
-		       OBJECT_NAME_BYTES_MAX);
+	       js_error_set(
+		       e, JS_OBJECT_INVALID, "a name has 1 to %d letters, digits, '_' and '-'", OBJECT_NAME_BYTES_MAX);
 }
 
 static bool object_size_check(size_t bytes, struct js_error *e)

@@ -131,7 +131,7 @@ static enum err resend_propose(struct station_resend *q, const struct msg *m)
 		enum admit_verdict verdict = station_readmit(s, m, &a, &q->error);
 		if (verdict != ADMIT_PASS) return verdict == ADMIT_WAIT ? ERR_AGAIN : ERR_INVALID;
 	} while (!dead_letters_reserve_move(s->stream, &a.publish));
-	enum err e = station_store_marker(s, &a.publish);
+	enum err e = station_store_unanswered(s, &a.publish);
 	if (e != OK) return e;
 	q->req = (struct stream_req) { .done = resend_applied };
 	dead_letters_propose_moved(s->stream, q->id, q->job, &q->req);

@@ -9,7 +9,7 @@
 
 enum { PATTERN_ROLLUPS_MAX = 64 }; /* in flight for one station: each reads the stream */
 
-static void publish_send(struct station *s, struct reply_to to, struct slice body)
+void station_reply(struct station *s, struct reply_to to, struct slice body)
 {
 	if (to.subject.n == 0) return;
 	struct msg m = { .subject = to.subject,
@@ -39,7 +39,7 @@ static void send_ack(struct station *s, struct reply_to to, uint64_t seq, bool d
 	}
 	buf_append_u64(&s->ack, seq);
 	buf_append_str(&s->ack, duplicate ? ",\"duplicate\": true}" : "}");
-	publish_send(s, to, buf_slice(&s->ack));
+	station_reply(s, to, buf_slice(&s->ack));
 	s->ack.n = prefix_n;
 }
 
@@ -55,7 +55,7 @@ static void send_error(struct station *s, struct reply_to to, const struct js_er
 	buf_append_str(&b, "\"},\"stream\":");
 	json_string_print(&b, slice_of_str(stream_config(s->stream)->name));
 	buf_append_str(&b, ",\"seq\":0}");
-	publish_send(s, to, buf_slice(&b));
+	station_reply(s, to, buf_slice(&b));
 	buf_deinit(&b);
 }
 
@@ -108,6 +108,19 @@ static void answer_without_leader(struct station *s, struct reply_to to, bool is
 	send_error(s, to, &e);
 }
 
+void station_reply_failure(struct station *s, struct reply_to to, enum err result, bool is_unproposed)
+{
+	struct js_error e;
+	if (s->is_deleted) { /* even if it may be stored */
+		(void)js_error_set(&e, JS_STREAM_NOT_FOUND, NULL);
+		send_error(s, to, &e);
+	} else if (publish_error_set(s, result, &e)) {
+		send_error(s, to, &e);
+	} else {
+		answer_without_leader(s, to, is_unproposed);
+	}
+}
+
 /* Sends the PubAck or the error, and frees the publish. */
 static void publish_answer(struct publish *p)
 {
@@ -121,13 +134,8 @@ static void publish_answer(struct publish *p)
 		send_error(s, publish_reply_to(p), &e);
 	} else if (r->result == OK) {
 		send_ack(s, publish_reply_to(p), p->duplicate ? p->duplicate_of : r->seq, p->duplicate);
-	} else if (s->is_deleted) { /* even if it may be stored */
-		(void)js_error_set(&e, JS_STREAM_NOT_FOUND, NULL);
-		send_error(s, publish_reply_to(p), &e);
-	} else if (publish_error_set(s, r->result, &e)) {
-		send_error(s, publish_reply_to(p), &e);
 	} else {
-		answer_without_leader(s, publish_reply_to(p), r->result == ERR_NOT_LEADER && !p->rollup_seq);
+		station_reply_failure(s, publish_reply_to(p), r->result, r->result == ERR_NOT_LEADER && !p->rollup_seq);
 	}
 	publish_free(s->stations, p);
 }
@@ -357,7 +365,7 @@ bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	return true;
 }
 
-enum err station_store_marker(void *station, const struct stream_publish *m)
+enum err station_store_unanswered(void *station, const struct stream_publish *m)
 {
 	return propose_publish(station, (struct reply_to) { 0 }, m, false);
 }

@@ -9,9 +9,13 @@
 
 /* ---- messages ---- */
 
-void station_relay(struct station *s, const struct msg *m, struct reply_to to)
+/* relay_msg.what. A request about an origin has only a payload, and is sent from format level 5 on. */
+enum { RELAYED_MESSAGE, RELAYED_ORIGIN };
+
+static void station_relay_as(struct station *s, uint8_t what, const struct msg *m, struct reply_to to)
 {
 	const struct relay_msg out = { .kind = RELAY_PUBLISH,
+		.what = what,
 		.audience = to.audience,
 		.group = s->group,
 		.account = s->account->name,
@@ -22,6 +26,16 @@ void station_relay(struct station *s, const struct msg *m, struct reply_to to)
 		.payload = m->payload };
 	bool may_go_on = relay_send(s->stations->relay, &out, RELAY_HOLD_NS);
 	if (!may_go_on && m->from && m->from->ops->slow) m->from->ops->slow(m->from);
+}
+
+void station_relay(struct station *s, const struct msg *m, struct reply_to to)
+{
+	station_relay_as(s, RELAYED_MESSAGE, m, to);
+}
+
+void station_relay_origin(struct station *s, struct slice encoded, struct reply_to to)
+{
+	station_relay_as(s, RELAYED_ORIGIN, &(struct msg) { .payload = encoded }, to);
 }
 
 static void stations_on_refused(void *arg, const struct relay_msg *m)
@@ -74,8 +88,13 @@ static void stations_on_relayed(void *arg, const struct relay_msg *m)
 	struct stations *t = arg;
 	struct station *s = stations_find(t, m->account, m->stream);
 	if (!s || s->group != m->group || m->term == 0 || m->term != station_serving_term(s) ||
-		m->reply.n > UINT16_MAX || m->subject.n == 0 || m->subject.n > UINT16_MAX) {
+		m->reply.n > UINT16_MAX || (m->subject.n == 0) != (m->what == RELAYED_ORIGIN) ||
+		m->subject.n > UINT16_MAX) {
 		stations_on_refused(t, m);
+		return;
+	}
+	if (m->what == RELAYED_ORIGIN) {
+		station_accept_origin(s, m->payload, (struct reply_to) { m->reply, m->audience });
 		return;
 	}
 	const struct msg in = { .subject = m->subject,

@@ -2,6 +2,7 @@
 /* The backlog of a station: messages that wait for the schema or for a worker, and all that arrive behind them. They
  * enter the stages again in order of arrival, so nothing is reordered, and each sees the version that is attached
  * then. */
+#include "origin_request.h"
 #include "schema_internal.h"
 
 #define SCHEMA_WAIT_NS SECONDS(4) /* for the catalogue and the compiler; clients commonly wait five seconds */
@@ -47,6 +48,8 @@ static void waiting_msg_free(struct mem_quota *memory, struct waiting_msg *w)
 	list_remove_if_linked(&w->link);
 	mem_quota_release(memory, w->bytes);
 	mem_free(w->error);
+	for (size_t i = 0; w->output_errors && i < ORIGIN_OUTPUTS_MAX; i++) mem_free(w->output_errors[i]);
+	mem_free(w->output_errors);
 	mem_free(w);
 }
 
@@ -66,7 +69,8 @@ static void waiting_msg_refuse(struct station *s, const struct waiting_msg *w, c
 
 bool station_has_backlog(const struct station *s) { return s->checks && s->checks->waiting_bytes > 0; }
 
-void station_backlog_add(struct station *s, const struct msg *m, struct reply_to to, struct station_resend *resend)
+static void backlog_add(
+	struct station *s, const struct msg *m, struct reply_to to, struct station_resend *resend, bool is_origin)
 {
 	struct station_checks *checks = s->checks;
 	size_t bytes =
@@ -80,10 +84,21 @@ void station_backlog_add(struct station *s, const struct msg *m, struct reply_to
 	}
 	struct waiting_msg *w = waiting_msg_new(s, m, to, bytes);
 	w->resend = resend;
+	w->is_origin = is_origin;
 	list_push_back(&checks->waiting, &w->link);
 	checks->waiting_bytes += bytes;
 	diag_count(s->stations->diag, COUNTER_schema_waits);
 	if (!checks->job && !io_timer_is_armed(&checks->timer)) io_timer_start(s->stations->io, &checks->timer, 0);
+}
+
+void station_backlog_add(struct station *s, const struct msg *m, struct reply_to to, struct station_resend *resend)
+{
+	backlog_add(s, m, to, resend, false);
+}
+
+void station_backlog_add_origin(struct station *s, struct slice encoded, struct reply_to to)
+{
+	backlog_add(s, &(struct msg) { .payload = encoded, .account = s->account }, to, NULL, true);
 }
 
 /* ---- validating on a worker ---- */
@@ -96,6 +111,30 @@ struct validation_job {
 	struct list msgs;                 /* of struct waiting_msg (owned): the beginning of the backlog */
 };
 
+/* Replaces *out, and returns the work. */
+static uint64_t payload_validate(
+	const struct schema *schema, struct schema_scratch *scratch, struct slice payload, struct schema_error **out)
+{
+	struct schema_error error;
+	enum schema_result result = schema_validate(schema, scratch, payload, SCHEMA_BUDGET_WORKER, &error);
+	if (result == SCHEMA_OUT_OF_BUDGET)
+		error = (struct schema_error) { .reason = "checking it exceeds the limit of work for a message" };
+	mem_free(*out);
+	*out = result == SCHEMA_VALID ? NULL : mem_dup(&error, sizeof error);
+	return schema_work_used(scratch);
+}
+
+static uint64_t outputs_validate(const struct schema *schema, struct schema_scratch *scratch, struct waiting_msg *w)
+{
+	struct origin_decoded in;
+	uint64_t work = 0;
+	if (!origin_request_decode(w->msg.payload, &in)) return 0; /* it is refused when it is released */
+	if (!w->output_errors) w->output_errors = mem_zalloc(ORIGIN_OUTPUTS_MAX * sizeof(struct schema_error *));
+	for (size_t i = 0; i < in.request.output_count; i++)
+		work += payload_validate(schema, scratch, in.outputs[i].payload, &w->output_errors[i]);
+	return work;
+}
+
 static void validation_job_run(struct schema_job *job)
 {
 	const struct validation_job *v = CONTAINER_OF(job, struct validation_job, job);
@@ -103,18 +142,12 @@ static void validation_job_run(struct schema_job *job)
 	uint64_t work = 0;
 	LIST_EACH (node, &v->msgs) {
 		struct waiting_msg *w = CONTAINER_OF(node, struct waiting_msg, link);
-		struct schema_error error;
+		const struct schema *schema = v->compiled->schema;
 		if (work >= JOB_WORK) break;
 		if (w->checked_id == v->compiled->id) continue;
-		enum schema_result result =
-			schema_validate(v->compiled->schema, scratch, w->msg.payload, SCHEMA_BUDGET_WORKER, &error);
-		if (result == SCHEMA_OUT_OF_BUDGET)
-			error = (struct schema_error) { .reason =
-								"checking it exceeds the limit of work for a message" };
-		mem_free(w->error);
-		w->error = result == SCHEMA_VALID ? NULL : mem_dup(&error, sizeof error);
+		work += w->is_origin ? outputs_validate(schema, scratch, w)
+				     : payload_validate(schema, scratch, w->msg.payload, &w->error);
 		w->checked_id = v->compiled->id;
-		work += schema_work_used(scratch);
 	}
 	schema_scratch_free(scratch);
 }
@@ -191,7 +224,9 @@ static bool backlog_release_one(struct station_checks *checks, const struct wait
 		return false;
 	}
 	checks->released = w;
-	bool is_decided = w->resend ? station_try_resend(w->resend, &w->msg) : station_try_accept(s, &w->msg, w->to);
+	bool is_decided = w->is_origin ? station_try_origin(s, w->msg.payload, w->to)
+			  : w->resend  ? station_try_resend(w->resend, &w->msg)
+				       : station_try_accept(s, &w->msg, w->to);
 	checks->released = NULL;
 	return is_decided || backlog_wait_or_refuse(checks, w);
 }

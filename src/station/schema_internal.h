@@ -52,9 +52,11 @@ struct waiting_msg {
 	struct reply_to to;
 	struct station_resend *resend; /* borrowed: the message is a dead letter, and this is its request; or NULL */
 	uint64_t term, arrival_ns;
-	size_t bytes;               /* charged to the account */
-	uint64_t checked_id;        /* the version with which a worker has validated it; 0: none */
-	struct schema_error *error; /* owned; NULL if the message is valid */
+	size_t bytes;                        /* charged to the account */
+	uint64_t checked_id;                 /* the version with which a worker has validated it; 0: none */
+	struct schema_error *error;          /* owned; NULL if the message is valid */
+	bool is_origin;                      /* msg.payload is a request about an origin, with several messages */
+	struct schema_error **output_errors; /* owned: `error` for each of them; NULL until a worker has run */
 	uint8_t text[];
 };
 

@@ -134,8 +134,8 @@ void station_preview(struct sink *sink, struct msg_ahead *msgs, size_t count);
 void station_request_previews(const struct msg *m, const struct stream_publish *p);
 
 /* publish.c: implements sink_ops.deliver */
-/* Stores a delete marker of the stream, like a message without a reply subject. For stream_on_marker. */
-enum err station_store_marker(void *station, const struct stream_publish *m);
+/* Stores an admitted message, or a delete marker (stream_on_marker), like a message without a reply subject. */
+enum err station_store_unanswered(void *station, const struct stream_publish *m);
 bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m);
 /* Admits and proposes a message that has reached the leader. */
 void station_accept(struct station *s, const struct msg *m, struct reply_to to);
@@ -143,6 +143,12 @@ void station_accept(struct station *s, const struct msg *m, struct reply_to to);
 must_check bool station_try_accept(struct station *s, const struct msg *m, struct reply_to to);
 /* Answers a message that was never proposed. `e` NULL: because this node lost the leadership. */
 void station_refuse(struct station *s, struct reply_to to, const struct js_error *e);
+void station_reply(struct station *s, struct reply_to to, struct slice body);
+/* Answers a request that the stream did not complete; not at all if the outcome is unknown. */
+void station_reply_failure(struct station *s, struct reply_to to, enum err result, bool is_unproposed);
+/* origins.c: station_accept and station_try_accept for an encoded request (origin_request.h) */
+void station_accept_origin(struct station *s, struct slice encoded, struct reply_to to);
+must_check bool station_try_origin(struct station *s, struct slice encoded, struct reply_to to);
 /* stations.c: completes stations_close when nothing is open any more */
 void stations_check_closed(struct stations *t);
 
@@ -159,10 +165,12 @@ void station_schema_count(struct station *s, const struct admission *a); /* once
 bool station_has_backlog(const struct station *s);
 void station_backlog_add(struct station *s, const struct msg *m, struct reply_to to,
 	struct station_resend *resend); /* copies it, or refuses it */
+void station_backlog_add_origin(struct station *s, struct slice encoded, struct reply_to to);
 
 /* replicas.c */
 /* Sends the message to the stream's leader, or holds it until there is one. */
 void station_relay(struct station *s, const struct msg *m, struct reply_to to);
+void station_relay_origin(struct station *s, struct slice encoded, struct reply_to to);
 /* Informs the publisher that the message was not stored, because this node does not lead any more. */
 void station_turn_away(struct station *s, struct reply_to to);
 /* Informs all nodes if this one has begun or ended to serve the stream. */

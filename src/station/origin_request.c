@@ -1,0 +1,136 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The formats of a request about an origin and of its answer. */
+#include "origin_request.h"
+
+#include <jansson.h>
+#include <stdio.h>
+
+#include "thebes/js_json.h"
+#include "thebes/wire.h"
+
+enum { REQUEST_HEAD_BYTES = 40, OUTPUT_HEAD_BYTES = 12 };
+
+/* Consumers receive the header as it is stored, in front of the payload. */
+static bool output_header_is_whole(struct slice header)
+{
+	return header.n == 0 || (slice_has_prefix(header, SLICE("NATS/1.0")) &&
+					slice_eq(slice_from(header, header.n - 4), SLICE("\r\n\r\n")));
+}
+
+const char *origin_request_problem(const struct origin_request *request)
+{
+	bool is_write = request->op == ORIGIN_WRITE;
+	if (request->origin.name.n == 0 || request->origin.name.n > ORIGIN_NAME_BYTES_MAX)
+		return "the name of the origin is empty or too long";
+	if (request->op != ORIGIN_READ && request->to.generation == 0) return "generations begin at 1";
+	if (is_write && request->to.position <= request->predecessor) return "the position must rise";
+	if (request->output_count > (is_write ? ORIGIN_OUTPUTS_MAX : 0)) return "there are too many outputs";
+	for (size_t i = 0; i < request->output_count; i++) {
+		struct slice subject = request->outputs[i].subject;
+		if (subject.n > SUBJECT_BYTES_MAX || !subject_is_valid(subject) || !subject_is_literal(subject))
+			return "an output has an invalid subject, or one with wildcards";
+		if (!output_header_is_whole(request->outputs[i].header)) return "an output has an invalid header";
+	}
+	return NULL;
+}
+
+uint64_t origin_request_bytes(const struct origin_request *request)
+{
+	uint64_t bytes = 0;
+	for (size_t i = 0; i < request->output_count; i++)
+		bytes += request->outputs[i].subject.n + request->outputs[i].header.n + request->outputs[i].payload.n;
+	return bytes;
+}
+
+void origin_request_encode(struct buf *b, const struct origin_request *request)
+{
+	const uint8_t head[8] = { (uint8_t)request->op, (uint8_t)request->origin.name.n,
+		(uint8_t)request->output_count };
+	buf_append(b, head, sizeof head);
+	buf_append_le64(b, request->origin.source);
+	buf_append_le64(b, request->to.generation);
+	buf_append_le64(b, request->to.position);
+	buf_append_le64(b, request->predecessor);
+	buf_append_slice(b, request->origin.name);
+	for (size_t i = 0; i < request->output_count; i++) {
+		const struct origin_output *o = &request->outputs[i];
+		const struct slice parts[] = { o->subject, o->header, o->payload };
+		for (size_t k = 0; k < COUNT_OF(parts); k++) buf_append_le32(b, (uint32_t)parts[k].n);
+		for (size_t k = 0; k < COUNT_OF(parts); k++) buf_append_slice(b, parts[k]);
+	}
+}
+
+static bool origin_bytes_take(struct slice *in, size_t n, struct slice *out)
+{
+	*out = slice_first(*in, n);
+	*in = slice_from(*in, n);
+	return out->n == n;
+}
+
+bool origin_request_decode(struct slice in, struct origin_decoded *out)
+{
+	struct slice head;
+	struct origin_request *r = &out->request;
+	if (!origin_bytes_take(&in, REQUEST_HEAD_BYTES, &head)) return false;
+	if (head.p[0] > ORIGIN_FORGET || head.p[2] > ORIGIN_OUTPUTS_MAX || !slice_is_zero(slice_of(head.p + 3, 5)))
+		return false;
+	*r = (struct origin_request) { .op = (enum origin_op)head.p[0],
+		.origin.source = le64_get(head.p + 8),
+		.to = { le64_get(head.p + 16), le64_get(head.p + 24) },
+		.predecessor = le64_get(head.p + 32),
+		.outputs = out->outputs,
+		.output_count = head.p[2] };
+	if (!origin_bytes_take(&in, head.p[1], &r->origin.name)) return false;
+	for (struct origin_output *o = out->outputs; o < out->outputs + r->output_count; o++)
+		if (!origin_bytes_take(&in, OUTPUT_HEAD_BYTES, &head) ||
+			!origin_bytes_take(&in, le32_get(head.p), &o->subject) ||
+			!origin_bytes_take(&in, le32_get(head.p + 4), &o->header) ||
+			!origin_bytes_take(&in, le32_get(head.p + 8), &o->payload))
+			return false;
+	return in.n == 0 && origin_request_problem(r) == NULL;
+}
+
+/* ---- answers ---- */
+
+void origin_answer_print(struct buf *b, const struct origin_answer *answer)
+{
+	buf_printf(b, "{\"generation\":%llu,\"position\":%llu", (unsigned long long)answer->stored.generation,
+		(unsigned long long)answer->stored.position);
+	if (answer->refused_output >= 0) buf_printf(b, ",\"output\":%d", answer->refused_output);
+	if (answer->error.id != JS_OK) {
+		buf_printf(b,
+			",\"error\":{\"code\":%u,\"err_code\":%u,\"description\":", js_error_http(answer->error.id),
+			js_error_code(answer->error.id));
+		json_string_print(b, slice_of_str(answer->error.text));
+		buf_append_byte(b, '}');
+	}
+	buf_append_byte(b, '}');
+}
+
+/* The code of a newer leader may be unknown here. */
+static bool origin_error_parse(const json_t *error, struct js_error *out)
+{
+	uint64_t code;
+	const char *text = json_string_value(json_object_get(error, "description"));
+	if (!text || !js_json_u64(json_object_get(error, "err_code"), &code)) return false;
+	out->id = JS_STORE_FAILED;
+	for (int id = JS_ERROR_COUNT - 1; id > JS_OK; id--)
+		if (js_error_code((enum js_error_id)id) == code) out->id = (enum js_error_id)id;
+	(void)snprintf(out->text, sizeof out->text, "%s", text);
+	return true;
+}
+
+bool origin_answer_parse(struct slice payload, struct origin_answer *out)
+{
+	uint64_t output;
+	*out = (struct origin_answer) { .refused_output = -1 };
+	json_t *root = js_json_load(payload, &(struct js_error) { 0 });
+	const json_t *error = json_object_get(root, "error");
+	bool has_position = js_json_u64(json_object_get(root, "generation"), &out->stored.generation) &&
+			    js_json_u64(json_object_get(root, "position"), &out->stored.position);
+	bool is_answer = error ? origin_error_parse(error, &out->error) : has_position;
+	if (js_json_u64(json_object_get(root, "output"), &output) && output < ORIGIN_OUTPUTS_MAX)
+		out->refused_output = (int)output;
+	json_decref(root);
+	return is_answer;
+}

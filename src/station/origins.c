@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Requests about origins: the checks on the writer's node, and the admission on the leader. All outputs of a write pass
+ * the stages before the first one is proposed. */
+#include "origin_request.h"
+#include "schema_internal.h"
+
+/* ---- answers ---- */
+
+/* A request between its admission and its answer. */
+struct origin_call {
+	struct stream_req req;
+	struct station *station; /* borrowed: its stream completes `req` before it closes */
+	struct origin origin;    /* into text, like `to` */
+	struct reply_to to;
+	struct origin_answer answer;
+	bool is_proposed; /* else the answer has the position that is stored when `req` is done */
+	uint8_t text[];
+};
+
+static void origin_call_done(struct stream_req *r)
+{
+	struct origin_call *c = CONTAINER_OF(r, struct origin_call, req);
+	struct buf b = { 0 };
+	if (r->result == OK) {
+		if (!c->is_proposed) c->answer.stored = stream_origin(c->station->stream, c->origin);
+		origin_answer_print(&b, &c->answer);
+		station_reply(c->station, c->to, buf_slice(&b));
+	} else {
+		station_reply_failure(c->station, c->to, r->result, !c->is_proposed || r->result == ERR_NOT_LEADER);
+	}
+	buf_deinit(&b);
+	mem_free(c);
+}
+
+static struct origin_call *origin_call_new(struct station *s, struct origin origin, struct reply_to to)
+{
+	struct origin_call *c = mem_alloc(sizeof *c + origin.name.n + to.subject.n);
+	*c = (struct origin_call) { .req.done = origin_call_done,
+		.station = s,
+		.origin = { slice_of(c->text, origin.name.n), origin.source },
+		.to = { slice_of(c->text + origin.name.n, to.subject.n), to.audience },
+		.answer.refused_output = -1 };
+	memcpy(c->text, origin.name.p, origin.name.n);
+	if (to.subject.n) memcpy(c->text + origin.name.n, to.subject.p, to.subject.n);
+	return c;
+}
+
+/* ---- admission ---- */
+
+struct admitted_output {
+	struct msg msg;
+	struct buf subject, header; /* if the station changes them */
+	struct admission admission;
+	enum admit_verdict verdict;
+};
+
+/* If a worker has validated the request, the schema stage gets the result for this output. */
+static enum admit_verdict output_admit(struct station *s, const struct origin_output *in, size_t index,
+	struct admitted_output *out, struct js_error *e)
+{
+	const struct waiting_msg *released = s->checks ? s->checks->released : NULL;
+	struct waiting_msg checked = { 0 };
+	out->msg = (struct msg) { .subject = station_transform(s, in->subject, &out->subject),
+		.header = station_header(s, in->header, &out->header),
+		.payload = in->payload,
+		.account = s->account };
+	if (released) {
+		checked.checked_id = released->checked_id;
+		checked.error = released->output_errors ? released->output_errors[index] : NULL;
+		s->checks->released = &checked;
+	}
+	out->verdict = station_admit(s, &out->msg, &out->admission, e);
+	if (released) s->checks->released = released;
+	return out->verdict;
+}
+
+/* The stages have seen each output without the others. With discard new, the stream must not remove old messages for
+ * their sum either. This counts an output that replaces a message as a further one. */
+static bool outputs_fit(
+	const struct station *s, const struct admitted_output *outputs, size_t count, struct js_error *e)
+{
+	const struct stream_config *c = stream_config(s->stream);
+	uint64_t msgs = stream_inflight_msgs(s->stream), bytes = stream_inflight_bytes(s->stream), passed = 0;
+	if (c->discard != STREAM_DISCARD_NEW) return true;
+	for (size_t i = 0; i < count; i++) {
+		const struct msg *m = &outputs[i].msg;
+		uint64_t of_subject = 0;
+		if (outputs[i].verdict != ADMIT_PASS) continue;
+		passed++;
+		bytes += stream_msg_bytes(c, m->subject.n, m->header.n, m->payload.n);
+		if (!c->discard_new_per_subject || outputs[i].admission.publish.rollup != STREAM_ROLLUP_NONE) continue;
+		(void)stream_inflight_subject(s->stream, m->subject, &of_subject);
+		for (size_t k = 0; k < i; k++)
+			of_subject += outputs[k].verdict == ADMIT_PASS && slice_eq(outputs[k].msg.subject, m->subject);
+		if (of_subject >= (uint64_t)c->max_msgs_per_subject)
+			return js_error_set(e, JS_STORE_FAILED, "maximum messages per subject exceeded");
+	}
+	if (passed < 2) return true;
+	if (c->max_msgs > 0 && msgs + passed > (uint64_t)c->max_msgs)
+		return js_error_set(e, JS_STORE_FAILED, "maximum messages exceeded");
+	return c->max_bytes <= 0 || bytes <= (uint64_t)c->max_bytes ||
+	       js_error_set(e, JS_STORE_FAILED, "maximum bytes exceeded");
+}
+
+/* Returns ADMIT_PASS, ADMIT_WAIT, or ADMIT_REJECT with the answer's error set. An output that the schema would make a
+ * dead letter is rejected too: the writer still has its input. */
+static enum admit_verdict origin_admit(struct station *s, const struct origin_request *request,
+	struct admitted_output *outputs, struct origin_answer *answer)
+{
+	enum err e = stream_origin_check(s->stream, request);
+	if (e == ERR_LIMIT) (void)js_error_set(&answer->error, JS_ORIGIN_LIMIT, "%d", STREAM_ORIGINS_MAX);
+	if (e == ERR_EXISTS) (void)js_error_set(&answer->error, JS_ORIGIN_POSITION, NULL);
+	if (e != OK) return ADMIT_REJECT;
+	for (size_t i = 0; i < request->output_count; i++) {
+		struct js_error why = { 0 };
+		enum admit_verdict v = output_admit(s, &request->outputs[i], i, &outputs[i], &why);
+		if (v == ADMIT_PASS || v == ADMIT_DUPLICATE) continue;
+		if (v == ADMIT_WAIT) return v;
+		station_count_verdict(s, &outputs[i].admission, ADMIT_REJECT);
+		station_schema_count(s, &outputs[i].admission);
+		diag_count(s->stations->diag, COUNTER_publishes_rejected);
+		answer->error = why;
+		answer->refused_output = (int)i;
+		return ADMIT_REJECT;
+	}
+	return outputs_fit(s, outputs, request->output_count, &answer->error) ? ADMIT_PASS : ADMIT_REJECT;
+}
+
+/* An output may be a duplicate of an earlier one of the same write. */
+static void output_propose(struct station *s, struct admitted_output *o, bool is_first)
+{
+	struct admission *a = &o->admission;
+	if (o->verdict == ADMIT_PASS && !is_first) {
+		a->stage = STAGE_duplicate_id;
+		o->verdict = stage_duplicate_id(s, &o->msg, a, NULL);
+	}
+	if (o->verdict == ADMIT_PASS && !is_first) {
+		a->stage = STAGE_duplicate_content;
+		o->verdict = stage_duplicate_content(s, &o->msg, a, NULL);
+	}
+	station_count_verdict(s, a, o->verdict);
+	station_schema_count(s, a);
+	if (o->verdict == ADMIT_DUPLICATE) {
+		diag_count(s->stations->diag, COUNTER_publishes_duplicate);
+		return;
+	}
+	enum err e = station_store_unanswered(s, &a->publish);
+	ASSERT(e == OK); /* stream_origin_begin has made space */
+}
+
+static enum err origin_propose(
+	const struct origin_request *request, struct admitted_output *outputs, struct origin_call *c)
+{
+	struct station *s = c->station;
+	uint64_t bytes = 0;
+	for (size_t i = 0; i < request->output_count; i++)
+		bytes += outputs[i].msg.subject.n + outputs[i].msg.header.n + outputs[i].msg.payload.n;
+	enum err e = stream_origin_begin(s->stream, request->output_count, bytes);
+	if (e != OK) return e;
+	for (size_t i = 0; i < request->output_count; i++) output_propose(s, &outputs[i], i == 0);
+	c->is_proposed = true;
+	if (request->op == ORIGIN_WRITE) c->answer.stored = request->to;
+	stream_origin_end(s->stream, request, &c->req);
+	return OK;
+}
+
+/* Returns OK if the call is in flight, ERR_BUSY if the request has to wait, or an error of stream_origin_begin. A
+ * refusal reports the state of the stream, so it is a read. */
+static enum err origin_change(const struct origin_request *request, struct origin_call *c)
+{
+	struct admitted_output *outputs = mem_zalloc((request->output_count + 1) * sizeof *outputs);
+	enum admit_verdict v = origin_admit(c->station, request, outputs, &c->answer);
+	enum err e = v == ADMIT_WAIT ? ERR_BUSY : OK;
+	if (v == ADMIT_PASS) e = origin_propose(request, outputs, c);
+	if (v == ADMIT_REJECT) stream_sync_confirmed(c->station->stream, &c->req);
+	for (size_t i = 0; i < request->output_count; i++) {
+		buf_deinit(&outputs[i].subject);
+		buf_deinit(&outputs[i].header);
+	}
+	mem_free(outputs);
+	return e;
+}
+
+static bool station_takes_origins(const struct station *s, struct js_error *e)
+{
+	const char *refusal = log_format_level_refusal(s->stations->groups->log, ORIGINS_FORMAT_LEVEL);
+	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	return (!s->store_account->is_disabled && !station_is_restoring(s)) ||
+	       js_error_set(e, JS_STREAM_NOT_FOUND, NULL);
+}
+
+bool station_try_origin(struct station *s, struct slice encoded, struct reply_to to)
+{
+	struct origin_decoded in;
+	struct js_error why = { 0 };
+	if (!origin_request_decode(encoded, &in)) (void)js_error_set(&why, JS_ORIGIN_INVALID, "it is malformed");
+	if (why.id != JS_OK || !station_takes_origins(s, &why) || !stream_is_leader(s->stream)) {
+		station_refuse(s, to, why.id == JS_OK ? NULL : &why);
+		return true;
+	}
+	struct origin_call *c = origin_call_new(s, in.request.origin, to);
+	enum err e = in.request.op == ORIGIN_READ ? OK : ERR_AGAIN;
+	if (e == OK) stream_sync_confirmed(s->stream, &c->req);
+	while (e == ERR_AGAIN) e = origin_change(&in.request, c);
+	if (e != OK) mem_free(c);
+	if (e != OK && e != ERR_BUSY) station_reply_failure(s, to, e, true);
+	station_mark_dirty(s);
+	return e != ERR_BUSY;
+}
+
+void station_accept_origin(struct station *s, struct slice encoded, struct reply_to to)
+{
+	if (station_has_backlog(s) || !station_try_origin(s, encoded, to)) station_backlog_add_origin(s, encoded, to);
+}
+
+/* ---- on the writer's node ---- */
+
+static bool origin_request_is_allowed(
+	const struct station *s, struct sink *from, const struct origin_request *request, struct js_error *e)
+{
+	const char *problem = origin_request_problem(request);
+	if (problem) return js_error_set(e, JS_ORIGIN_INVALID, "%s", problem);
+	if (origin_request_bytes(request) > s->stations->groups->options.entry_bytes_max)
+		return js_error_set(e, JS_MESSAGE_TOO_LARGE, NULL);
+	for (size_t i = 0; i < request->output_count; i++) {
+		struct slice subject = request->outputs[i].subject;
+		if (sink_audience(from, subject) != MSG_FOR_ALL)
+			return js_error_set(e, JS_ORIGIN_DENIED, "%.*s", SLICE_FMT(subject));
+		if (!stream_config_overlaps(station_listed_config(s), subject)) /* permissions name subjects */
+			return js_error_set(
+				e, JS_ORIGIN_INVALID, "the stream does not have the subject %.*s", SLICE_FMT(subject));
+	}
+	return true;
+}
+
+bool station_origin_send(struct station *s, struct sink *from, const struct origin_request *request, struct slice reply,
+	struct js_error *e)
+{
+	struct buf encoded = { 0 };
+	ASSERT(from && reply.n > 0 && reply.n <= SUBJECT_BYTES_MAX);
+	if (!station_takes_origins(s, e) || !origin_request_is_allowed(s, from, request, e)) return false;
+	const struct reply_to to = { reply, MSG_FOR_CLIENTS };
+	const struct relay *relay = s->stations->relay;
+	origin_request_encode(&encoded, request);
+	if (relay && !relay_is_local(relay, s->group))
+		station_relay_origin(s, buf_slice(&encoded), to);
+	else
+		station_accept_origin(s, buf_slice(&encoded), to);
+	buf_deinit(&encoded);
+	return true;
+}

@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Requests about origins and their answers as they come from another node, and a stream's records and stored value. */
+#include "origin_request.h"
+#include "origin_table.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void fuzz_request(struct slice in)
+{
+	struct origin_decoded decoded;
+	struct buf again = { 0 };
+	if (!origin_request_decode(in, &decoded)) return;
+	origin_request_encode(&again, &decoded.request);
+	ASSERT(slice_eq(in, buf_slice(&again)));
+	buf_deinit(&again);
+}
+
+static void fuzz_answer(struct slice in)
+{
+	struct origin_answer answer, again;
+	struct buf text = { 0 };
+	if (!origin_answer_parse(in, &answer)) return;
+	origin_answer_print(&text, &answer);
+	bool is_answer = origin_answer_parse(buf_slice(&text), &again);
+	ASSERT(is_answer && again.error.id == answer.error.id && again.stored.position == answer.stored.position);
+	buf_deinit(&text);
+}
+
+/* Applies each row as a record. A capture for an empty state, as after an accepted loss, must restore the same table. */
+static void fuzz_records(struct slice in)
+{
+	struct origin_table table = { 0 }, restored = { 0 };
+	struct state_batch first = { 0 }, all = { 0 };
+	struct origin origin;
+	struct origin_position at;
+	struct slice key, value;
+	bool is_put;
+	for (struct slice rest = in, row = in; origin_row_next(&rest, &origin, &at); row = rest) {
+		ASSERT(origin_record_is_whole(slice_first(row, row.n - rest.n)));
+		origin_table_apply(&table, slice_first(row, row.n - rest.n));
+		ASSERT(origin_table_get(&table, origin).position == (at.generation ? at.position : 0));
+	}
+	origin_table_capture(&table, &first, false);
+	origin_table_checkpointed(&table);
+	origin_table_capture(&table, &all, true);
+	struct slice ops = buf_slice(&all.ops);
+	enum err e = state_batch_next(&ops, &is_put, &key, &value) == OK ? origin_table_restore(&restored, value) : OK;
+	ASSERT(e == OK && restored.count == table.count);
+	while (origin_row_next(&in, &origin, &at))
+		ASSERT(origin_table_get(&restored, origin).position == origin_table_get(&table, origin).position);
+	state_batch_deinit(&first);
+	state_batch_deinit(&all);
+	origin_table_deinit(&table);
+	origin_table_deinit(&restored);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+	const struct slice in = slice_of(data, size);
+	struct origin_table table = { 0 };
+	(void)!origin_table_restore(&table, in);
+	origin_table_deinit(&table);
+	fuzz_request(in);
+	fuzz_answer(in);
+	fuzz_records(in);
+	return 0;
+}

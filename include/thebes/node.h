@@ -89,6 +89,7 @@ struct node {
 	struct http http;
 	struct cluster cluster; /* zeroed if the node is not part of one */
 	struct jetstream jetstream;
+	struct tasks *tasks;      /* owned; NULL unless JetStream is open */
 	struct memphis *memphis;  /* owned; NULL unless it is configured */
 	struct listener listener; /* for clients */
 	struct io_turn_hook hook;

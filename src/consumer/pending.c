@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Pending messages of a consumer: delivered, and not acknowledged yet. */
 #include "consumer_internal.h"
+#include "thebes/consumer_pending.h"
 
 struct slice pending_key(const void *item) { return map_key_u64(&((const struct pending *)item)->sseq); }
 
@@ -8,6 +9,9 @@ struct pending *pending_find(const struct consumer *c, uint64_t sseq)
 {
 	return map_get(&c->pending, map_key_u64(&sseq));
 }
+
+size_t consumer_pending_count(const struct consumer *c) { return c->pending.count; }
+bool consumer_is_pending(const struct consumer *c, uint64_t seq) { return pending_find(c, seq) != NULL; }
 
 static uint64_t pending_seq_at(struct list *node) { return CONTAINER_OF(node, struct pending, link_by_seq)->sseq; }
 

@@ -2,6 +2,7 @@
 /* Start of a server, and the end of each turn. The order of the start is that of nats-server: log, monitoring,
  * clients last. Test harnesses wait for the line "Server is ready". */
 #include "node_internal.h"
+#include "task_kinds.h"
 
 void node_addr_print(struct buf *b, const char *host, unsigned port)
 {
@@ -403,6 +404,7 @@ static enum err node_open_jetstream(struct node *n)
 	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "Can't start JetStream: %s", why);
 	n->jetstream.stations.locals = &n->locals;
 	if (e == OK) node_users_open(n);
+	if (e == OK) node_tasks_open(n);
 	n->clients.info.jetstream = e == OK;
 	n->jetstream.api.server_name = n->server_name;
 	return e;
@@ -505,6 +507,7 @@ void node_deinit(struct node *n)
 		io_timer_stop(n->io, &n->timer);
 		malloc_trim_end(n);
 		memphis_free(n->memphis);
+		node_tasks_close(n);
 		jetstream_deinit(&n->jetstream);
 		http_deinit(&n->http);
 		cluster_deinit(&n->cluster);

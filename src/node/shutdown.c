@@ -3,6 +3,7 @@
  * Lame duck: accepts no new clients, asks clients to reconnect elsewhere, and closes them one by one over the lame
  * duck duration, so that they do not all reach the other servers at once (spec §1.7). */
 #include "node_internal.h"
+#include "task_kinds.h"
 
 #define STOP_WAIT_NS_MAX SECONDS(2) /* maximum time to write pending output */
 #define LAME_STEP_NS_MAX SECONDS(1)
@@ -24,6 +25,7 @@ static void node_end_pulls(struct node *n, const struct sink *from)
 static void node_close_connections(struct node *n)
 {
 	n->is_handing_over = false;
+	node_tasks_close(n);
 	node_end_pulls(n, NULL);
 	if (n->memphis) memphis_close(n->memphis);
 	clients_close_all(&n->clients, CLOSE_SERVER_SHUTDOWN);

@@ -6,6 +6,7 @@
  *                              └──────────┴──no answer, or the target is missing or full──> IDLE after a pause */
 #include "station_internal.h"
 
+#include "thebes/js_refusals.h"
 #include "thebes/local.h"
 #include "thebes/wire.h"
 
@@ -55,21 +56,17 @@ static void copier_log(struct dead_letter_copier *c, const char *consequence, st
 		SLICE_FMT(why));
 }
 
-/* Returns true if the PubAck has an error that the message causes, and not the state of the target or its account. */
+/* The PubAck begins with `{"error":{"code":N,"err_code":N,`. */
 static bool copy_is_refused(struct slice answer)
 {
-	static const enum js_error_id refusals[] = { JS_MESSAGE_TOO_LARGE, JS_HEADER_TOO_LARGE, JS_SCHEMA_VIOLATION,
-		JS_MESSAGE_TTL_INVALID, JS_MESSAGE_TTL_DISABLED, JS_MESSAGE_COUNTER_DISABLED,
-		JS_ATOMIC_PUBLISH_DISABLED, JS_MESSAGE_SCHEDULES_DISABLED, JS_BATCH_PUBLISH_DISABLED };
-	struct buf start = { 0 };
-	bool is_refused = false;
-	for (size_t i = 0; i < COUNT_OF(refusals) && !is_refused; i++, buf_clear(&start)) {
-		buf_printf(&start, "{\"error\":{\"code\":%u,\"err_code\":%u,", js_error_http(refusals[i]),
-			js_error_code(refusals[i]));
-		is_refused = slice_has_prefix(answer, buf_slice(&start));
-	}
-	buf_deinit(&start);
-	return is_refused;
+	struct slice key = SLICE(",\"err_code\":");
+	ptrdiff_t comma = slice_find(answer, ',');
+	if (comma < 0 || !slice_has_prefix(slice_from(answer, (size_t)comma), key)) return false;
+	struct slice rest = slice_from(answer, (size_t)comma + key.n);
+	uint64_t code;
+	comma = slice_find(rest, ',');
+	return comma >= 0 && slice_to_u64(slice_first(rest, (size_t)comma), &code) == OK &&
+	       js_code_refuses_message(code);
 }
 
 /* A copy that the target refuses for its content would hold back all later ones. */

@@ -13,6 +13,7 @@
  *              dead letter is copied to another stream once (cluster_dead_letters.c)
  *   schemas    with --schemas 1: each message of the stream V is stored or rejected as its schema demands
  *   users      in the same seeds: all nodes agree about stored users, and none checks logins with outdated ones
+ *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
  *
  * A planted bug with a variant runs only that scenario. Options: sim_batch.h. */
 #include "sim/cluster/cluster_world.h"
@@ -70,6 +71,7 @@ void world_step(struct world *w, bool with_load)
 	clients_step(w, with_load);
 	if (with_load && w->schemas) schema_world_step(w->schemas);
 	if (w->users) user_world_step(w->users);
+	if (w->pump) pump_world_step(w->pump);
 }
 
 void world_run(struct world *w, uint64_t ns, bool with_faults)
@@ -263,6 +265,7 @@ static void audit(struct world *w)
 	world_await(w, true, lacks_readiness);
 	world_await(w, true, lacks_deliveries);
 	if (w->schemas) world_await(w, true, schema_world_lacks);
+	if (w->pump) pump_world_audit(w->pump);
 	world_await(w, true, lacks_equality);
 	if (w->dead && !w->violation[0]) dead_world_audit(w->dead);
 	for (unsigned i = 0; i < PUBLISHERS; i++) audit_order(w, &w->publishers[i]);
@@ -344,7 +347,7 @@ static bool violation_counts(const struct world *w)
 	static const struct {
 		const char *bug, *violation;
 	} proofs[] = { { "bug_dead_letter_outlives_ack", "BOTH: " },
-		{ "bug_dead_letter_moved_early", "VANISHED: message " },
+		{ "bug_dead_letter_moved_early", "VANISHED: message " }, { "bug_pump_overtakes", "PUMP: " },
 		{ "bug_dead_letter_copy_unconfirmed", "UNCOPIED: F lacks " } };
 	for (size_t i = 0; w->bug && i < COUNT_OF(proofs); i++)
 		if (strcmp(w->bug, proofs[i].bug) == 0)
@@ -363,14 +366,17 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->bug = b->bug;
 	w->is_traced = b->is_traced;
 	w->machine_count = seed % 4 == 3 ? 5 : 3;
+	w->has_tasks = b->variant == SCENARIO_PUMP;
 	birth(w);
 	if (seed % 4 == 2 || b->variant == SCENARIO_DEAD_LETTERS) w->dead = dead_world_new(w);
 	if (seed % 2 && !b->variant) links_break(w);
 	if (b->variant == SCENARIO_SCHEMAS)
 		schemas_run(w);
+	else if (w->has_tasks)
+		w->pump = pump_world_new(w);
 	else
 		scenario_run(w, b->variant ? (enum scenario)b->variant : scenarios[seed % COUNT_OF(scenarios)]);
-	if (!b->variant || b->variant == SCENARIO_DEAD_LETTERS) world_run(w, FAULTS_NS, true);
+	if (!b->variant || b->variant == SCENARIO_DEAD_LETTERS || w->pump) world_run(w, FAULTS_NS, true);
 	audit(w);
 	count_installs(w);
 	sim_counts(w->sim, batch_count, b);
@@ -420,6 +426,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_dead_letter_moved_early", 5, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_copy_unconfirmed", 10, SCENARIO_DEAD_LETTERS },
 	{ "bug_schema_skipped_while_compiling", 40, SCENARIO_SCHEMAS },
+	{ "bug_pump_overtakes", 10, SCENARIO_PUMP },
 };
 
 static bool option_variant(struct batch *b, const char *name, uint64_t value)
@@ -429,6 +436,14 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 	if (strcmp(name, "--scenario") == 0 && value <= SCENARIO_SCATTERED_DAMAGE) { /* alone, by its number */
 		b->variant = (unsigned)value;
 		b->floor_count = 0;
+		return true;
+	}
+	if (strcmp(name, "--pump") == 0 && value == 1) {
+		static const struct batch_floor pump_floors[] = { { "output of the pump", 200 },
+			{ "object of the pump changed", 1 } };
+		b->variant = SCENARIO_PUMP;
+		b->floors = pump_floors;
+		b->floor_count = COUNT_OF(pump_floors);
 		return true;
 	}
 	if (strcmp(name, "--schemas") != 0 || value != 1) return false;

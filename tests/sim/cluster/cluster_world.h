@@ -72,6 +72,8 @@ struct world {
 	struct queue queues[STREAMS];
 	struct schema_world *schemas; /* owned; NULL until the stream V exists */
 	struct user_world *users;     /* owned; NULL in seeds without stored users */
+	bool has_tasks;               /* its nodes know the task of cluster_pump.c */
+	struct pump_world *pump;      /* owned; NULL until the stream P exists */
 	struct peer admin;
 	struct peer readers[MACHINES_MAX];
 	struct buf answer;
@@ -106,6 +108,7 @@ enum scenario {
 	SCENARIO_LEADER_CUT_OFF,
 	SCENARIO_DISK_HANGS,
 	SCENARIO_SCATTERED_DAMAGE, /* needs three nodes */
+	SCENARIO_PUMP,             /* only random faults, with cluster_pump.c */
 };
 void scenario_run(struct world *w, enum scenario scenario);
 void machine_switch_off(struct machine *m); /* until faults_heal */
@@ -163,6 +166,13 @@ void admin_meddle(struct world *w); /* moves a leader or a replica, updates a st
 void queue_config_print(struct buf *b, const struct queue *q, unsigned replicas);
 /* Checks a stored message against everything that the clients have seen, and records it. */
 void queue_saw(struct world *w, struct queue *q, uint64_t seq, struct slice payload);
+
+/* ---- cluster_pump.c ---- */
+
+void pump_world_install(struct node *n); /* at each start of a node */
+struct pump_world *pump_world_new(struct world *w);
+void pump_world_step(struct pump_world *pw);
+void pump_world_audit(struct pump_world *pw);
 
 /* ---- cluster_users.c ---- */
 

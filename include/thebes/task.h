@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* task — work that runs on the leader of a stream, or of the catalogue, while an object exists. It acts through a local
+ * client as the user who changed the object last.
+ *
+ *   IDLE ──this node leads──> RUNNING ──task_pause, or the user is gone──> PAUSED ──a second later──> IDLE
+ *     └──<──another node leads, or the object changes──┴──<──────────────────┘
+ *
+ * A former leader stops its task a moment after the new one may have started. So an effect must be safe to repeat, or be
+ * fenced, as by origin positions. Loop thread only. */
+#ifndef THEBES_TASK_H
+#define THEBES_TASK_H
+
+#include "thebes/local.h"
+#include "thebes/objects.h"
+#include "thebes/station.h"
+
+struct membership;
+struct task;
+struct tasks;
+
+/* A row of src/node/tasks.def. */
+struct task_kind {
+	const char *object_kind;
+	/* Appends the streams on whose leaders the object has a task, each followed by a newline. It is asked again after
+	 * each change of the catalogue. NULL: one task, on the catalogue's leader. */
+	void (*streams)(const struct stations *stations, const struct object *object, struct buf *names);
+	size_t state_bytes; /* of task.state */
+	/* The object is borrowed for the call. It may call task_pause. */
+	void (*start)(struct task *t, const struct object *object);
+	/* Follows each start once: stops timers and frees what the state owns. The client is closed already. */
+	void (*stop)(struct task *t);
+};
+
+enum task_phase { TASK_IDLE, TASK_RUNNING, TASK_PAUSED };
+
+/* Read only for others than its module. It lives at least until the callback that stops it has returned. */
+struct task {
+	const struct task_kind *kind;
+	struct stations *stations;          /* borrowed; also gives io and diag */
+	struct slice account, name, stream; /* into `key`: of the object; `stream` is empty for the catalogue */
+	struct local_client client;         /* open while it runs */
+	void *state;                        /* owned: zeroed before each start */
+	enum task_phase phase;
+	struct buf trouble; /* the reason of the last pause; empty after task_note_progress */
+	/* private */
+	struct tasks *tasks; /* borrowed */
+	struct buf key;
+	uint64_t revision, group, term, resume_at_ns;
+	bool is_wanted;
+};
+
+/* Stops the task, which starts again in a second. The reason is logged unless it is that of the last pause. The caller
+ * must not use the client or the state afterwards. Does nothing unless the task runs. */
+void task_pause(struct task *t, const char *format, ...) printf_like(2, 3);
+void task_pause_denied(struct task *t, struct slice subject); /* because its user may not publish there */
+void task_note_progress(struct task *t);                      /* ends the trouble, and logs that */
+/* Returns the station of a running task; NULL if this node has not led it without a break since the start. */
+struct station *task_station(const struct task *t);
+
+/* ---- all tasks of a node ---- */
+
+/* Everything is borrowed; `membership` is NULL on a single node. */
+struct tasks *tasks_new(struct stations *stations, struct catalogue *catalogue, const struct membership *membership);
+void tasks_add_kind(struct tasks *tasks, const struct task_kind *kind);
+void tasks_free(struct tasks *tasks); /* stops all tasks; call it before stations and catalogue close. NULL allowed */
+/* Returns the task on this node, whether or not it runs here; NULL if there is none. */
+const struct task *tasks_find(const struct tasks *tasks, const char *object_kind, struct slice account,
+	struct slice name, struct slice stream);
+
+#endif

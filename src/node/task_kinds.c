@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Starts and stops the node's tasks, with the kinds of tasks.def. The table is here because they belong to modules above
+ * the task module. */
+#include "task_kinds.h"
+
+#include "thebes/task.h"
+
+#define TASK(name) extern const struct task_kind name;
+#include "tasks.def"
+#undef TASK
+
+void node_tasks_open(struct node *n)
+{
+	struct jetstream *js = &n->jetstream;
+	n->tasks = tasks_new(&js->stations, js->catalogue, js->membership);
+#define TASK(name) tasks_add_kind(n->tasks, &(name));
+#include "tasks.def"
+#undef TASK
+}
+
+void node_tasks_close(struct node *n)
+{
+	tasks_free(n->tasks);
+	n->tasks = NULL;
+}

@@ -1,0 +1,3 @@
+thebes_module(task SOURCES tasks.c pump.c pump_write.c
+	DEPS base io diag wire auth local stream consumer catalogue station membership
+	PRIVATE_DEPS PkgConfig::JANSSON)

@@ -69,7 +69,8 @@ static void items_print(struct buf *out, const struct command *c, item_fn *print
 {
 	size_t count;
 	const struct conf_flag *flags = conf_flags(&count);
-	for (size_t i = 0; i < count && is_server(c); i++) flag_print(out, c, &flags[i], print);
+	for (size_t i = 0; i < count && is_server(c); i++)
+		if (conf_flag_is_offered(&flags[i])) flag_print(out, c, &flags[i], print);
 	for (size_t i = 0; i < OPTION_COUNT; i++) {
 		const struct option d = cli_option_of_command(i, c->bit);
 		if (d.uses != UINT64_MAX && (d.uses & c->bit)) option_print(out, c, &d, print);

@@ -50,6 +50,7 @@ static void print_flags(struct buf *out)
 	const char *group = "";
 	for (size_t i = 0; i < count; i++) {
 		struct buf name = { 0 };
+		if (!conf_flag_is_offered(&flags[i])) continue;
 		if (strcmp(group, flags[i].group) != 0) buf_printf(out, ".SS \"%s\"\n", flags[i].group);
 		group = flags[i].group;
 		conf_flag_print_names(&name, &flags[i], ", ");

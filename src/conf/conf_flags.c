@@ -100,6 +100,12 @@ const char *const *conf_signal_names(size_t *count)
 
 /* ---- usage ---- */
 
+bool conf_flag_is_offered(const struct conf_flag *f)
+{
+	const struct conf_row *row = f->keys[0] ? conf_row_find(f->section, f->keys[0]) : NULL;
+	return !row || row->type != CONF_LATER;
+}
+
 void conf_flag_print_names(struct buf *out, const struct conf_flag *f, const char *separator)
 {
 	for (struct slice rest = slice_of_str(f->names); rest.n;) {
@@ -119,6 +125,7 @@ void conf_print_usage(struct buf *out, const char *name)
 	for (size_t i = 0; i < COUNT_OF(flags); i++) {
 		const struct conf_flag *f = &flags[i];
 		struct buf left = { 0 };
+		if (!conf_flag_is_offered(f)) continue;
 		if (strcmp(group, f->group) != 0) buf_printf(out, "\n%s:\n", f->group);
 		group = f->group;
 		conf_flag_print_names(&left, f, ", ");

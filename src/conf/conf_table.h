@@ -142,6 +142,8 @@ struct conf_flag {
 	const char *text;
 };
 const struct conf_flag *conf_flags(size_t *count);
+/* Returns false for a flag of nats-server that is refused or ignored here. Help and completion leave it out. */
+bool conf_flag_is_offered(const struct conf_flag *f);
 /* Appends the flag's names with their dashes: "-a, --addr". */
 void conf_flag_print_names(struct buf *out, const struct conf_flag *f, const char *separator);
 /* Returns the names that --signal accepts. */

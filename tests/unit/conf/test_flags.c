@@ -232,16 +232,18 @@ static void signals_have_a_name_and_an_optional_target(void **state)
 	}
 }
 
-static void the_usage_names_every_flag(void **state)
+static void the_usage_names_the_flags_that_work(void **state)
 {
 	(void)state;
 	static const char *const want[] = { "-a, --addr, --net <host>", "-p, --port <port>", "-c, --config <file>",
 		"-sl, --signal <signal[=pid]>", "-js, --jetstream ", "-sd, --store_dir <directory>", "-DVV ",
 		"--cluster, --cluster_listen <url>", "--help_tls " };
+	static const char *const unsupported[] = { "--remote_syslog", "--profile" };
 	struct buf usage = { 0 };
 	conf_print_usage(&usage, "nats-server");
 	for (size_t i = 0; i < COUNT_OF(want); i++)
 		if (!strstr(buf_str(&usage), want[i])) fail_msg("%s", want[i]);
+	for (size_t i = 0; i < COUNT_OF(unsupported); i++) assert_null(strstr(buf_str(&usage), unsupported[i]));
 	buf_deinit(&usage);
 }
 
@@ -253,7 +255,7 @@ int main(void)
 		cmocka_unit_test(wrong_values_of_flags_are_reported),
 		cmocka_unit_test(actions_and_exit_codes),
 		cmocka_unit_test(signals_have_a_name_and_an_optional_target),
-		cmocka_unit_test(the_usage_names_every_flag),
+		cmocka_unit_test(the_usage_names_the_flags_that_work),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

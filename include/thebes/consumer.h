@@ -76,6 +76,10 @@ void consumers_limit(
 must_check bool consumers_fit_limits(
 	const struct consumers *consumers, const struct stream_config *next, struct js_error *e);
 void consumers_delete(struct consumers *consumers, struct slice name, struct consumer_req *r);
+/* Replaces a consumer by one with the same settings and no progress, in one entry of the log. `json` has the new
+ * deliver_policy (all, new, by_start_sequence, by_start_time), and opt_start_seq or opt_start_time. Fails with
+ * JS_CONFIG_CHANGED while another change of the consumer is in flight. */
+void consumers_reset(struct consumers *consumers, struct slice name, struct slice json, struct consumer_req *r);
 /* Pauses deliveries until then; 0 or a past time resumes them. */
 void consumers_pause(struct consumers *consumers, struct slice name, int64_t until_ns, struct consumer_req *r);
 /* Ends the pin of a client, so that the next request gets it. Returns false if the consumer has no such group. */

@@ -294,6 +294,9 @@ must_check enum err stream_propose_barrier(struct stream *s, struct stream_req *
 /* Proposes a record of the consumer module. Its body is copied, and passed to stream_consumer_ops.apply. r may be
  * NULL. */
 must_check enum err stream_propose_consumer(struct stream *s, struct slice body, struct stream_req *r);
+/* Proposes the open batch. Returns true if the next two records of the consumer module, whose bodies have `bytes`
+ * together, then share one entry, so that every replica applies both or none. Earlier requests may fail in the call. */
+must_check bool stream_reserve_for_pair(struct stream *s, size_t bytes);
 /* Deletes one message (MSG.DELETE), after reading it if necessary. ERR_NOT_FOUND if it does not exist. `erase`: its
  * bytes leave the disk of every replica some seconds later (S15); r does not wait for that. This also removes its dead
  * letters, even if only they keep the message. */

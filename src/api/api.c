@@ -267,6 +267,7 @@ static void dispatch(struct api_request *r)
 	struct api *a = r->api;
 	r->arrival = a->arrivals++;
 	bool is_postponed = must_wait(r) || must_wait_for_turn(r);
+	if (is_postponed) r->session = NULL;
 	if (is_postponed) list_push_back(&a->postponed, &r->link_by_wait);
 	if (api_row_changes_catalogue(r->row)) list_push_back(&a->changes, &r->link_by_change);
 	if (!is_postponed) r->row->handler(r);
@@ -411,6 +412,7 @@ static void request_start(const struct api_row *row, const struct api_arrival *q
 	r->row = row;
 	r->type = row->type;
 	r->rights = rights->granted;
+	r->session = sink_origin(q->msg->from).session;
 	buf_append_slice(&r->sender, rights->sender.name);
 	buf_append_slice(&r->sender_version, rights->sender.version);
 	r->stream = row->names > 0 ? next_token(&rest) : NULL;
@@ -509,6 +511,7 @@ static struct api_account *account_open(struct api *a, struct account *account)
 		.user_sink = { &user_sink_ops },
 		.ack_sink = { &ack_sink_ops },
 		.flow_control_sink = { &flow_control_sink_ops } };
+	list_init(&x->station_runs);
 	x->api_sub.sink = x->domain_sub.sink = &x->api_sink;
 	account->user_api = &x->user_sink;
 	x->ack_sub.sink = &x->ack_sink;
@@ -542,6 +545,7 @@ static void account_free(struct api_account *x)
 	list_remove_if_linked(&x->link);
 	map_del(&x->api->by_account, x->account->name);
 	x->account->user_api = NULL;
+	api_station_runs_end(x);
 	api_snapshots_end(x->api, x->account);
 	api_restores_end(x->api, x->account);
 	router_unsubscribe(&x->api_sub);

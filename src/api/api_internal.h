@@ -15,8 +15,9 @@ struct api_account {
 	struct account *account;
 	struct sink api_sink, user_sink, ack_sink, flow_control_sink;
 	struct sub api_sub, ack_sub, flow_control_sub, domain_sub;
-	uint64_t total, errors; /* answered requests */
-	bool is_system;         /* when it was subscribed */
+	struct list station_runs; /* stations.c: its requests about stations and groups */
+	uint64_t total, errors;   /* answered requests */
+	bool is_system;           /* when it was subscribed */
 	bool is_enabled;
 };
 
@@ -49,6 +50,8 @@ struct api_request {
 	const struct api_row *row;
 	struct api *api;
 	struct account *account;
+	const struct auth_session
+		*session;           /* borrowed for the call of the handler; NULL on other nodes, and after a wait */
 	struct api_account *home;   /* of the account; invalid when the api is closing */
 	const char *type;           /* response type */
 	char *reply;                /* owned, as all strings here */
@@ -111,6 +114,7 @@ void api_dls_copy_message(
 	struct api_request *r, const struct station *s, const struct dead_letter *l, const struct stream_msg *m);
 void api_snapshots_end(struct api *a, const struct account *account); /* ends the backups of the account */
 void api_restores_end(struct api *a, const struct account *account);  /* the same for restores */
+void api_station_runs_end(struct api_account *a);                     /* without answers */
 void api_restores_free(struct api *a);
 /* Returns true if `from` may publish to all subjects to which the stream in a request to restore republishes. */
 bool api_may_restore(struct slice body, struct sink *from);

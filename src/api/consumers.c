@@ -61,6 +61,15 @@ void api_consumer_create(struct api_request *r)
 }
 void api_consumer_durable_create(struct api_request *r) { create_consumer(r, CONSUMER_VIA_DURABLE); }
 
+void api_consumer_reset(struct api_request *r)
+{
+	struct station *s = api_station(r);
+	if (!s || !api_may_change(r, s)) return;
+	r->consumer_req = (struct consumer_req) { .done = consumer_created };
+	consumers_reset(station_consumers(s), slice_of_str(r->consumer), buf_slice(&r->body), &r->consumer_req);
+	station_mark_dirty(s);
+}
+
 static void consumer_deleted(struct consumer_req *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, consumer_req);

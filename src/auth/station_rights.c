@@ -25,6 +25,7 @@ static const struct rule publish_rules[] = {
 	{ READ, "$JS.API.CONSUMER.CREATE.%P" },
 	{ READ, "$JS.API.CONSUMER.CREATE.%P.>" },
 	{ READ, "$JS.API.CONSUMER.DELETE.%P.*" },
+	{ READ, "$JS.API.THEBES.CONSUMER.RESET.%P.*" },
 	{ READ, "$JS.API.CONSUMER.LIST.%P" },
 	{ READ, "$JS.API.CONSUMER.NAMES.%P" },
 	{ READ, "$JS.API.STREAM.MSG.GET.%P" },
@@ -51,6 +52,8 @@ static const struct rule publish_rules[] = {
 	{ EVERYBODY, "$JS.API.INFO" },
 	{ EVERYBODY, "$JS.API.STREAM.NAMES" },
 	/* Each of these requests is checked again for its station. */
+	{ EVERYBODY, "$JS.API.THEBES.STATION.%L" },
+	{ EVERYBODY, "$JS.API.THEBES.GROUP.%L" },
 	{ EVERYBODY, "$memphis_station_creations" },
 	{ EVERYBODY, "$memphis_station_destructions" },
 	{ EVERYBODY, "$memphis_producer_creations" },

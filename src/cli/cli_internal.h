@@ -8,6 +8,8 @@
 #include <stdio.h>
 
 #include "thebes/base.h"
+#include "thebes/js_json.h"
+#include "thebes/station_requests.h"
 #include "thebes/wire.h"
 
 /* ---- options ---- */
@@ -121,6 +123,7 @@ struct nats_conn {
 	char inbox[INBOX_PREFIX_BYTES_MAX + 18]; /* <--inbox-prefix>.<id> */
 	uint64_t sid_next, request_next;
 	bool requests_open, is_broken;
+	bool is_patient;     /* a request outlasts its timeout while the server answers PINGs */
 	bool is_denied;      /* the last error is a refused login or a missing permission */
 	char why[WHY_BYTES]; /* message of the last error */
 };
@@ -142,6 +145,8 @@ void nats_conn_ping(struct nats_conn *conn);
 enum nats_next nats_conn_next_or_pong(struct nats_conn *conn, uint64_t timeout_ns, struct wire_op *op, bool *ponged);
 /* Waits until the server has processed everything sent so far. Returns false if it reported an error: conn->why. */
 must_check bool nats_conn_flush(struct nats_conn *conn);
+/* Sets conn->why and conn->is_denied from the text of an -ERR. */
+void nats_conn_explain_refusal(struct nats_conn *conn, struct slice text);
 /* Forgets an error that left the connection usable, so that it does not explain a later one. */
 void nats_conn_forget_error(struct nats_conn *conn);
 /* Sends a request and waits for the reply; *op as in nats_conn_next. NATS_BROKEN also without responders; conn->why
@@ -223,28 +228,21 @@ enum {
 	API_UNAVAILABLE = 10008,
 	API_CONSUMER_NAME_IN_USE = 10013,
 	API_CONSUMER_NOT_FOUND = 10014,
-	API_NO_MESSAGE = 10037,
-	API_STREAM_EXISTS = 10058,
 	API_STREAM_NOT_FOUND = 10059,
 	API_CONSUMER_EXISTS = 10148,
-	API_CONFIG_CHANGED = 15000,
 };
 struct api_failure {
-	unsigned code;            /* 0: none; API_*, or another err_code of the server */
-	unsigned later_partition; /* with API_STREAM_NOT_FOUND: the station's next partition that exists; 0: none */
+	unsigned code; /* 0: none; API_*, or another err_code of the server */
 	char text[2 * WHY_BYTES];
 };
-/* Makes an update fail with API_CONFIG_CHANGED unless `expected` (borrowed) is still the configuration. Other servers
- * than Thebes have no such condition. */
-void api_expect_config(const struct nats_conn *conn, json_t *body, json_t *expected);
-enum { API_UPDATE_ATTEMPTS = 10 };
+void api_failure_of(struct api_failure *failure, json_t *error /* of a reply; NULL: none */);
+/* Like api_try, but a reply with an error is returned too, and is no failure. */
+json_t *api_exchange(struct nats_conn *conn, const struct options *o, json_t *body /* taken */,
+	struct api_failure *failure, const char *subject);
 /* Sends a request to $JS.API.SUBJECT; body may be NULL (empty). Returns the reply, owned by the caller, or NULL. Sets
  * *failure in both cases, and prints nothing. Other messages that arrive meanwhile are dropped. */
 json_t *api_try(struct nats_conn *conn, const struct options *o, json_t *body /* taken */, struct api_failure *failure,
 	const char *subject_fmt, ...) printf_like(5, 6);
-/* The same for all pages of a list. Returns {"consumers":[…]} of a stream, or for NULL {"streams":[…]}
- * with the streams that the user may see, and "restricted":true if others may exist. */
-json_t *api_list(struct nats_conn *conn, const struct options *o, const char *stream, struct api_failure *failure);
 /* Sends a request to $JS.API.`subject`; body may be NULL (empty). Returns the reply as JSON, owned by the caller, or
  * NULL after an error message. For an API error with the `expected` code, it sets *was_expected and returns NULL
  * without a message. */
@@ -252,18 +250,8 @@ json_t *api_request(struct nats_conn *conn, const struct options *o, const char 
 	unsigned expected, bool *was_expected /* may be NULL */);
 /* Appends "DESCRIPTION (CODE): what to do about it" for the error in a reply. */
 void api_reason(struct buf *to, json_t *error);
-/* Fields of a reply (which may be NULL) by a path such as "state.messages". A missing field is NULL, 0 or "". */
-json_t *reply_field(json_t *reply, const char *path);
-long long reply_number(json_t *reply, const char *path);
-const char *reply_text(json_t *reply, const char *path);
-bool reply_is(json_t *reply, const char *path, const char *text);
-int64_t reply_time_ns(json_t *reply, const char *path);
 /* Returns the server's time in stream or consumer information; without one, that of this machine. */
 int64_t reply_now_ns(json_t *info);
-/* Returns the value of a key in the metadata of a stream's or consumer's configuration; NULL: there is none. */
-const char *config_metadata(json_t *config, const char *key);
-void config_set_metadata(json_t *config, const char *key, const char *value /* NULL removes the key */);
-void reply_set(json_t *object, const char *key, json_t *value /* taken */);
 
 /* ---- delivery.c: metadata of a delivered message ---- */
 
@@ -275,6 +263,20 @@ struct delivery {
 };
 /* Returns false if the reply subject is not that of a delivery. */
 bool delivery_parse(struct delivery *d, struct slice reply);
+
+/* ---- request.c: requests about stations and groups (station_requests.h) ---- */
+
+json_t *station_body(const struct options *o); /* returns a body that names the station of the first argument */
+/* Makes a merge patch remove a key of the metadata, unless it sets the key. */
+void changes_remove_unset(json_t *changes, const char *key);
+/* Returns the result, owned by the caller, also after a failure. Sets *failure in both cases, and prints nothing. */
+json_t *station_request(struct nats_conn *conn, const struct options *o, enum station_request request,
+	json_t *body /* taken */, struct api_failure *failure);
+/* The same without asking the server to run it. */
+json_t *station_request_here(struct nats_conn *conn, const struct options *o, enum station_request request,
+	json_t *body /* taken */, struct api_failure *failure);
+/* Sets *f from the member "error" of a result, or of a part of it. */
+void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failure *f);
 
 /* ---- find.c: which streams NAME means ---- */
 
@@ -295,11 +297,12 @@ enum station_find_to {
  * in both cases. */
 must_check bool station_find(
 	struct station_found *f, struct nats_conn *conn, const struct options *o, enum station_find_to to);
+/* The same from the result (taken) of a STATION.INFO. */
+must_check bool station_found_init(
+	struct station_found *f, const struct options *o, json_t *result, const struct api_failure *failure);
 void station_found_deinit(struct station_found *f);
 /* Appends "station orders (stream orders$1)" or "stream ORDERS". */
 void station_found_print(struct buf *to, const struct station_found *f, const char *stream);
-bool name_is_token(const char *name); /* a possible name of a stream or consumer: one token of a subject */
-unsigned stream_partition_number(const char *stream); /* 0 for a stream that is no partition */
 /* Returns true for a stream with retention ack and without groups: it drops every message. */
 bool stream_keeps_nothing(json_t *info);
 

@@ -390,6 +390,10 @@ void consumers_on_expiring(void *arg, const struct dead_letter *l);
 uint64_t consumers_expiring_count(void *arg, uint64_t seq, struct slice subject);
 bool consumers_on_resend(void *arg, const struct dead_letter *l);
 void consumers_on_resend_ended(void *arg, const struct dead_letter *l);
+/* create.c: returns true while the records that replace this consumer (NULL: any) are in flight. */
+bool consumers_are_resetting(const struct consumers *consumers, const struct consumer *c);
+/* consumers.c: proposes the record that deletes the consumer. Returns false if it was refused. */
+bool consumer_propose_delete(struct consumer *c);
 /* state.c */
 /* Applies a record of the stream's group: the operation `apply` of struct stream_consumer_ops. */
 void consumers_apply(void *arg, uint64_t index, int64_t time_ns, struct slice body);

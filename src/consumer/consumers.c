@@ -230,7 +230,17 @@ void consumers_delete(struct consumers *consumers, struct slice name, struct con
 	r->error = (struct js_error) { 0 };
 	r->deleted = c != NULL;
 	if (!c) (void)js_error_set(&r->error, JS_CONSUMER_NOT_FOUND, NULL);
+	if (c && consumers_are_resetting(consumers, c)) { /* its successor would remain */
+		(void)js_error_set(&r->error, JS_CONFIG_CHANGED, NULL);
+		c = NULL;
+	}
 	delete_propose(consumers, c, r);
+}
+
+bool consumer_propose_delete(struct consumer *c)
+{
+	delete_propose(c->set, c, NULL);
+	return c->deleting;
 }
 
 void consumer_expire(struct consumer *c)

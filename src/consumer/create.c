@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests to create or update a consumer: checks the configuration, finds the first sequence to
+/* Requests to create, update or reset a consumer: checks the configuration, finds the first sequence to
  * deliver, and proposes the record. */
 #include "consumer_internal.h"
+
+#include <jansson.h>
 
 #include "thebes/js_settings.h"
 
@@ -16,6 +18,7 @@ struct create {
 	uint64_t newest;                 /* the highest of them */
 	uint32_t id;
 	uint32_t updated_id;   /* of the consumer whose update is proposed; 0: none */
+	uint32_t replaced_id;  /* of the consumer that is reset; 0: none */
 	bool is_in_flight;     /* valid, and no other request in progress creates this name */
 	struct slice *filters; /* owned slices over request.config.filters */
 	struct stream_subject_scan walk;
@@ -42,6 +45,7 @@ static void create_end(struct create *w, enum err result)
 	seq_set_deinit(&w->last_per_subject);
 	mem_free(w->filters);
 	list_remove(&r->link);
+	if (w->replaced_id) consumers_sweep(consumers);
 	mem_free(w);
 	r->work = NULL;
 	r->done(r);
@@ -71,12 +75,66 @@ static void create_fail(struct create *w)
 	stream_sync(w->set->stream, &w->stream_req); /* NOLINT(clang-analyzer-core.NullDereference) */
 }
 
+static bool consumer_is_being_updated(const struct consumer *c, const struct create *except)
+{
+	LIST_EACH (node, &c->set->creates) {
+		const struct create *other = CONTAINER_OF(node, struct consumer_req, link)->work;
+		if (other != except && other->updated_id == c->id) return true;
+	}
+	return false;
+}
+
+bool consumers_are_resetting(const struct consumers *consumers, const struct consumer *c)
+{
+	LIST_EACH (node, &consumers->creates) {
+		const struct create *w = CONTAINER_OF(node, struct consumer_req, link)->work;
+		if (w->id && w->replaced_id && (!c || c->id == w->replaced_id)) return true;
+	}
+	return false;
+}
+
+static void config_copy_start(struct consumer_config *to, const struct consumer_config *from)
+{
+	to->deliver_policy = from->deliver_policy;
+	to->opt_start_seq = from->opt_start_seq;
+	to->opt_start_time_ns = from->opt_start_time_ns;
+}
+
+/* Returns true if the consumer has the settings that the reset has copied, whatever its start is. */
+static bool reset_is_current(const struct create *w, const struct consumer *old)
+{
+	if (!old || old->deleting || consumer_is_being_updated(old, w)) return false;
+	struct consumer_config now = old->config;
+	config_copy_start(&now, &w->request.config);
+	return now.pause_until_ns == w->request.config.pause_until_ns &&
+	       consumer_config_equal(&now, &w->request.config);
+}
+
+/* Proposes the deletion of the old consumer, in the entry that takes the next record too. Returns false with the
+ * request's error set. */
+static bool reset_propose_delete(struct create *w, size_t create_bytes)
+{
+	enum { DELETE_BYTES = 8 };
+	struct js_error *e = &w->req->error;
+	if (!stream_reserve_for_pair(w->set->stream, create_bytes + DELETE_BYTES))
+		return js_error_set(e, w->set->leading ? JS_BAD_REQUEST : JS_UNAVAILABLE, NULL);
+	struct consumer *old = consumer_by_id(w->set, w->replaced_id);
+	if (!reset_is_current(w, old)) return js_error_set(e, JS_CONFIG_CHANGED, NULL);
+	return consumer_propose_delete(old) || js_error_set(e, JS_UNAVAILABLE, NULL);
+}
+
 static void create_record(struct create *w)
 {
 	struct buf b = { 0 };
 	int64_t now = io_wall_ns(w->set->io);
-	w->id = w->set->id_next++;
-	record_create(&b, w->id, now, w->start, &w->request.config, &w->last_per_subject, w->bound);
+	uint32_t id = w->set->id_next++;
+	record_create(&b, id, now, w->start, &w->request.config, &w->last_per_subject, w->bound);
+	if (w->replaced_id && !reset_propose_delete(w, b.n)) {
+		buf_deinit(&b);
+		create_fail(w);
+		return;
+	}
+	w->id = id;
 	create_propose(w, &b);
 }
 
@@ -291,11 +349,7 @@ static bool is_create_in_flight(const struct consumers *consumers, const char *n
 /* An update in flight is applied before this one, so it counts as a change. */
 static bool check_expected(const struct create *w, const struct consumer *old, struct slice json, struct js_error *e)
 {
-	if (!old) return js_error_set(e, JS_CONFIG_CHANGED, NULL);
-	LIST_EACH (node, &w->set->creates) {
-		const struct create *other = CONTAINER_OF(node, struct consumer_req, link)->work;
-		if (other != w && other->updated_id == old->id) return js_error_set(e, JS_CONFIG_CHANGED, NULL);
-	}
+	if (!old || consumer_is_being_updated(old, w)) return js_error_set(e, JS_CONFIG_CHANGED, NULL);
 	const struct consumer_config now = consumer_config_in_effect(old);
 	return create_request_expects(json, &now, e);
 }
@@ -400,8 +454,7 @@ static void consumer_log_changed_settings(const struct consumer *old, const stru
 	buf_deinit(&changes);
 }
 
-void consumers_create(struct consumers *consumers, enum consumer_via via, struct slice name, struct slice filter,
-	struct slice json, struct consumer_req *r)
+static struct create *create_new(struct consumers *consumers, struct consumer_req *r)
 {
 	struct create *w = NEW(struct create);
 	w->set = consumers;
@@ -410,6 +463,13 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	r->consumer = NULL;
 	r->error = (struct js_error) { 0 };
 	list_push_back(&consumers->creates, &r->link);
+	return w;
+}
+
+void consumers_create(struct consumers *consumers, enum consumer_via via, struct slice name, struct slice filter,
+	struct slice json, struct consumer_req *r)
+{
+	struct create *w = create_new(consumers, r);
 	struct js_error *e = &r->error;
 	struct consumer_config *config = &w->request.config;
 	bool good = create_request_parse(&w->request, json, e), requested = config->max_ack_pending != 0;
@@ -417,6 +477,8 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 		good = consumer_config_check_pedantic(config, stream_config(consumers->stream), e);
 	good = good && check_names(w, via, name, filter, e);
 	struct consumer *old = good ? consumers_find(consumers, slice_of_str(config->name)) : NULL;
+	if (old && w->request.is_conditional && consumers_are_resetting(consumers, old))
+		good = js_error_set(e, JS_CONFIG_CHANGED, NULL);
 	if (old && old->deleting) old = NULL; /* its deletion is applied before the record of this request */
 	if (good) js_settings_keep(&config->metadata, old ? old->config.metadata : NULL, json, "config");
 	good = good && check_deliver_subject(consumers, config, e) &&
@@ -443,4 +505,46 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	} else {
 		create_begin(w);
 	}
+}
+
+/* ---- reset ---- */
+
+static bool reset_parse_start(struct consumer_config *config, struct slice json, struct js_error *e)
+{
+	static const char *const policies[] = { [DELIVER_ALL] = "all",
+		[DELIVER_NEW] = "new",
+		[DELIVER_BY_START_SEQ] = "by_start_sequence",
+		[DELIVER_BY_START_TIME] = "by_start_time" };
+	struct consumer_config start = { .deliver_policy = DELIVER_LAST };
+	struct slice policy = SLICE_NULL;
+	const struct js_param params[] = { { "deliver_policy", JS_TEXT, &policy },
+		{ "opt_start_seq", JS_U64, &start.opt_start_seq },
+		{ "opt_start_time", JS_TIME, &start.opt_start_time_ns } };
+	json_t *root = js_json_load(json, e);
+	bool good = root && js_json_params(root, params, COUNT_OF(params), e);
+	for (size_t i = 0; i < COUNT_OF(policies); i++)
+		if (policies[i] && slice_eq_str(policy, policies[i])) start.deliver_policy = (enum deliver_policy)i;
+	json_decref(root);
+	config_copy_start(config, &start);
+	return good && (start.deliver_policy != DELIVER_LAST ||
+			       js_error_set(e, JS_INVALID_JSON,
+				       "deliver_policy must be all, new, by_start_sequence or by_start_time"));
+}
+
+void consumers_reset(struct consumers *consumers, struct slice name, struct slice json, struct consumer_req *r)
+{
+	struct create *w = create_new(consumers, r);
+	const struct consumer *old = consumers_find(consumers, name);
+	struct consumer_config *config = &w->request.config;
+	if (old) {
+		consumer_config_copy(config, &old->config);
+		w->replaced_id = old->id;
+	}
+	bool good = (old || js_error_set(&r->error, JS_CONSUMER_NOT_FOUND, NULL)) &&
+		    reset_parse_start(config, json, &r->error) &&
+		    consumer_config_check(config, stream_config(consumers->stream), &r->error);
+	if (good)
+		create_begin(w);
+	else
+		create_fail(w);
 }

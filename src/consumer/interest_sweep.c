@@ -58,6 +58,7 @@ void consumers_sweep(struct consumers *consumers)
 	if (!consumers->leading || consumers->sweep != SWEEP_NONE ||
 		consumers->interest_version == consumers->interest_swept || io_timer_is_armed(&consumers->sweep_timer))
 		return;
+	if (consumers_are_resetting(consumers, NULL)) return; /* between its two records the consumer is missing */
 	consumers->sweep = SWEEP_RUNNING;
 	consumers->sweep_version = consumers->interest_version;
 	consumers->sweep_req = (struct stream_req) { .done = sweep_done };

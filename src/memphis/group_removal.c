@@ -57,19 +57,6 @@ static int64_t nodes_recent_start_ns(const struct memphis *m)
 
 /* ---- steps ---- */
 
-static void partition_group_deleted(struct sdk_request *r, unsigned partition, json_t *answer)
-{
-	(void)partition;
-	if (!sdk_answer_is(answer, JS_CONSUMER_NOT_FOUND) && !sdk_answer_is(answer, JS_STREAM_NOT_FOUND))
-		(void)sdk_answer_check(r, answer);
-}
-
-static void partition_group_delete(struct sdk_request *r, unsigned partition)
-{
-	sdk_call(r, partition, NULL, partition_group_deleted, "CONSUMER.DELETE.%s$%u.%s", buf_str(&r->station),
-		partition, buf_str(&r->group));
-}
-
 static enum sdk_presence removal_presence(const struct sdk_request *r)
 {
 	struct buf subject = { 0 };
@@ -87,7 +74,7 @@ static void removal_decide(struct sdk_request *r)
 	bool is_older_than_a_node = nodes_recent_start_ns(m) > sdk_number(r, r->notes, "created_ns", 0);
 	if (presence == SDK_PRESENT) return;
 	if (presence == SDK_ABSENT && !is_older_than_a_node && r->roll_call.awaited_count == 0) {
-		sdk_each(r, 1, r->partitions, partition_group_delete);
+		sdk_job(r, REQUEST_GROUP_DELETE, json_object(), NULL);
 	} else if (io_now_ns(m->io) < (uint64_t)sdk_number(r, r->notes, "until_ns", 0)) {
 		sdk_roll_call_end(r);
 		sdk_pause(r, RETRY_NS, removal_ask);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates and destroys the consumers of SDKs (spec memphis §1.7, §1.8, §3.4). Their group is a durable pull consumer of
+/* Creates and destroys the consumers of SDKs. Their group is a durable pull consumer of
  * the same name on each partition, as with `thebes group`. */
 #include "memphis_internal.h"
 
@@ -35,80 +35,29 @@ static bool group_settings_check(struct sdk_request *r)
 	return !sdk_has_failed(r);
 }
 
-/* ---- one partition ---- */
+/* ---- the group ---- */
 
 static bool group_may(struct sdk_request *r, const char *request, unsigned partition)
 {
 	return sdk_may(r, "$JS.API.CONSUMER.%s.%s$%u.%s", request, buf_str(&r->station), partition, buf_str(&r->group));
 }
 
-/* If another request has created or changed the group meanwhile, the member joins it as it is. */
-static void group_written(struct sdk_request *r, unsigned partition, json_t *answer)
-{
-	(void)partition;
-	if (sdk_answer_is(answer, JS_CONSUMER_EXISTS) || sdk_answer_is(answer, JS_CONFIG_CHANGED)) return;
-	(void)sdk_answer_check(r, answer);
-}
-
-/* Takes over `config`. */
-static void group_write(struct sdk_request *r, unsigned partition, const char *action, json_t *config)
-{
-	const char *station = buf_str(&r->station);
-	json_t *expected = strcmp(action, "update") == 0 ? json_copy(config) : NULL;
-	sdk_json_set(config, "ack_wait", json_integer(group_ack_wait_ns(r)));
-	sdk_json_set(config, "max_deliver", json_integer(group_deliveries(r)));
-	json_t *body = json_pack("{s:o,s:s,s:o}", "stream_name", json_sprintf("%s$%u", station, partition), "action",
-		action, "config", config);
-	if (expected) sdk_json_set(body, JS_EXPECTED_CONFIG, expected);
-	sdk_call(r, partition, body, group_written, "CONSUMER.DURABLE.CREATE.%s$%u.%s", station, partition,
-		buf_str(&r->group));
-}
-
-/* `start` is a sequence, or 0 for new messages only. Without a limit of the account, any number of messages may be
- * unacknowledged, as in Memphis. */
-static void group_create(struct sdk_request *r, unsigned partition, int64_t start)
+/* Without a limit of the account, any number of messages may be unacknowledged, as in Memphis. */
+static void group_join(struct sdk_request *r)
 {
 	const struct station_limits *limits = stations_limits(r->tenant->memphis->parts.stations, r->tenant->account);
-	const char *policy = start == 0 ? "new" : start == 1 ? "all" : "by_start_sequence";
-	json_t *config = json_pack("{s:s,s:s,s:s,s:I}", "durable_name", buf_str(&r->group), "ack_policy", "explicit",
-		"deliver_policy", policy, "max_ack_pending",
-		(json_int_t)(limits->max_ack_pending > 0 ? limits->max_ack_pending : -1));
-	if (start > 1) sdk_json_set(config, "opt_start_seq", json_integer(start));
-	group_write(r, partition, "create", config);
-}
-
-static void group_create_near_end(struct sdk_request *r, unsigned partition, json_t *answer)
-{
-	int64_t last_seq = json_integer_value(json_object_get(json_object_get(answer, "state"), "last_seq"));
-	if (sdk_answer_check(r, answer))
-		group_create(r, partition, last_seq > group_last(r) ? last_seq - group_last(r) + 1 : 1);
-}
-
-/* A member that may not change the group joins it as it is. Retry delays of an operator are kept too. */
-static void group_update(struct sdk_request *r, unsigned partition, json_t *config)
-{
-	bool is_same = json_integer_value(json_object_get(config, "ack_wait")) == group_ack_wait_ns(r) &&
-		       json_integer_value(json_object_get(config, "max_deliver")) == group_deliveries(r);
-	if (!is_same && !json_object_get(config, "backoff") && group_may(r, "DURABLE.CREATE", partition))
-		group_write(r, partition, "update", json_incref(config));
-}
-
-static void group_found(struct sdk_request *r, unsigned partition, json_t *answer)
-{
-	if (!sdk_answer_is(answer, JS_CONSUMER_NOT_FOUND)) {
-		if (sdk_answer_check(r, answer)) group_update(r, partition, json_object_get(answer, "config"));
-	} else if (group_last(r) > 0) {
-		sdk_call(r, partition, NULL, group_create_near_end, "STREAM.INFO.%s$%u", buf_str(&r->station),
-			partition);
-	} else {
-		group_create(r, partition, group_last(r) == 0 ? 0 : group_start(r));
-	}
-}
-
-static void group_find(struct sdk_request *r, unsigned partition)
-{
-	sdk_call(r, partition, NULL, group_found, "CONSUMER.INFO.%s$%u.%s", buf_str(&r->station), partition,
-		buf_str(&r->group));
+	json_t *body = json_pack("{s:{s:I},s:{s:I,s:I}}", "config", "max_ack_pending",
+		(json_int_t)(limits->max_ack_pending > 0 ? limits->max_ack_pending : -1), "changes", "ack_wait",
+		(json_int_t)group_ack_wait_ns(r), "max_deliver", (json_int_t)group_deliveries(r));
+	if (group_last(r) > 0)
+		sdk_json_set(body, "last_messages", json_integer(group_last(r)));
+	else if (group_last(r) == 0)
+		sdk_json_set(body, "start", json_pack("{s:s}", "deliver_policy", "new"));
+	else if (group_start(r) > 1)
+		sdk_json_set(body, "start",
+			json_pack("{s:s,s:I}", "deliver_policy", "by_start_sequence", "opt_start_seq",
+				(json_int_t)group_start(r)));
+	sdk_job(r, REQUEST_GROUP_JOIN, body, NULL);
 }
 
 /* ---- creation ---- */
@@ -132,7 +81,7 @@ static void group_ensure(struct sdk_request *r)
 		sdk_wait(r, group_ensure);
 		return;
 	}
-	sdk_each(r, 1, r->partitions, group_find);
+	group_join(r);
 	r->next = consumer_answer;
 }
 

@@ -17,6 +17,7 @@ struct sdk_call {
 	unsigned item;
 	sdk_answer_fn *done;
 	struct buf subject;
+	struct station_call *of_job; /* borrowed from request->job, which gets the answer; NULL: `done` does */
 	struct local_call call;
 };
 
@@ -55,30 +56,40 @@ static bool call_has_room(struct local_client *client, size_t bytes)
 	return true;
 }
 
-static void call_fail_denied(struct sdk_call *c)
+/* Takes over `answer`, which is NULL unless the result is OK. */
+static void call_end(struct sdk_call *c, enum err result, json_t *answer)
 {
 	struct sdk_request *r = c->request;
 	struct buf why = { 0 };
-	local_denial_print(&why, &r->client, buf_slice(&c->subject));
-	sdk_fail(r, "user %.*s %s", SLICE_FMT(sdk_user_name(r)), buf_str(&why));
+	if (result == ERR_DENIED) {
+		buf_printf(&why, "user %.*s ", SLICE_FMT(sdk_user_name(r)));
+		local_denial_print(&why, &r->client, buf_slice(&c->subject));
+	} else if (!answer) {
+		buf_printf(&why, "no leader answered %s: try again when a majority of the nodes runs",
+			buf_str(&c->subject));
+	}
+	if (c->of_job && why.n) {
+		answer = station_error_new(result == ERR_DENIED ? JS_STATION_DENIED : JS_STATION_NO_ANSWER, "");
+		sdk_json_set(json_object_get(answer, "error"), "description", sdk_json_text(buf_slice(&why)));
+	}
+	if (c->of_job)
+		station_job_answer(r->job, c->of_job, json_incref(answer));
+	else if (why.n)
+		sdk_fail(r, "%s", buf_str(&why));
+	else if (c->done)
+		c->done(r, c->item, answer);
+	else
+		(void)sdk_answer_check(r, answer);
 	buf_deinit(&why);
+	json_decref(answer);
+	call_free(c);
 }
 
 static void call_done(struct local_call *q, enum err result, const struct local_msg *m)
 {
 	struct sdk_call *c = CONTAINER_OF(q, struct sdk_call, call);
 	struct sdk_request *r = c->request;
-	json_t *answer = m ? js_json_load_reply(m->payload) : NULL;
-	if (result == ERR_DENIED)
-		call_fail_denied(c);
-	else if (!answer)
-		sdk_fail(r, "no leader answered %s: try again when a majority of the nodes runs", buf_str(&c->subject));
-	else if (c->done)
-		c->done(r, c->item, answer);
-	else
-		(void)sdk_answer_check(r, answer);
-	json_decref(answer);
-	call_free(c);
+	call_end(c, result, m ? js_json_load_reply(m->payload) : NULL);
 	request_run(r);
 }
 
@@ -94,29 +105,85 @@ bool sdk_may(struct sdk_request *r, const char *format, ...)
 	return may;
 }
 
-void sdk_call(struct sdk_request *r, unsigned item, json_t *body, sdk_answer_fn *done, const char *format, ...)
+static struct sdk_call *call_new(struct sdk_request *r)
 {
-	struct buf text = { 0 };
 	struct sdk_call *c = NEW(struct sdk_call);
-	*c = (struct sdk_call) { .request = r,
-		.item = item,
-		.done = done,
-		.call = { .done = call_done, .timeout_ns = CALL_ATTEMPT_NS, .repeat_for_ns = CALL_TOTAL_NS } };
-	va_list ap;
-	va_start(ap, format);
+	c->request = r;
+	c->call = (struct local_call) {
+		.done = call_done, .timeout_ns = CALL_ATTEMPT_NS, .repeat_for_ns = CALL_TOTAL_NS
+	};
 	buf_append_str(&c->subject, "$JS.API.");
-	buf_vprintf(&c->subject, format, ap);
-	va_end(ap);
-	if (body) sdk_json_append(&text, body);
-	if (text.n > JS_JSON_SMALL_BYTES) sdk_text_charge(r->tenant->memphis, text.n);
 	list_push_back(&r->calls, &c->link);
 	r->call_count++;
+	return c;
+}
+
+/* Takes over `body`, which may be NULL. */
+static void call_send(struct sdk_call *c, json_t *body)
+{
+	struct buf text = { 0 };
+	if (body) sdk_json_append(&text, body);
+	if (text.n > JS_JSON_SMALL_BYTES) sdk_text_charge(c->request->tenant->memphis, text.n);
 	const struct local_msg m = { .subject = buf_slice(&c->subject), .payload = buf_slice(&text) };
-	if (local_request(&r->client, &c->call, &m) != OK) {
-		call_fail_denied(c);
-		call_free(c);
-	}
+	if (local_request(&c->request->client, &c->call, &m) != OK) call_end(c, ERR_DENIED, NULL);
 	buf_deinit(&text);
+}
+
+void sdk_call(struct sdk_request *r, unsigned item, json_t *body, sdk_answer_fn *done, const char *format, ...)
+{
+	struct sdk_call *c = call_new(r);
+	c->item = item;
+	c->done = done;
+	va_list ap;
+	va_start(ap, format);
+	buf_vprintf(&c->subject, format, ap);
+	va_end(ap);
+	call_send(c, body);
+}
+
+static json_t *name_as_external(const struct buf *internal)
+{
+	struct buf name = { 0 };
+	station_name_external(&name, buf_slice(internal), NULL);
+	json_t *text = sdk_json_text(buf_slice(&name));
+	buf_deinit(&name);
+	return text;
+}
+
+void sdk_job(struct sdk_request *r, enum station_request request, json_t *body, sdk_answer_fn *done)
+{
+	ASSERT(!r->job && r->partitions > 0);
+	sdk_json_set(body, "station", name_as_external(&r->station));
+	if (r->group.n) sdk_json_set(body, "group", name_as_external(&r->group));
+	if (!json_object_get(body, "known_partitions"))
+		sdk_json_set(body, "known_partitions", json_integer(r->partitions));
+	r->job_done = done;
+	if (!sdk_has_failed(r) || r->is_undoing)
+		r->job = station_job_new(request, body);
+	else
+		json_decref(body);
+}
+
+/* Sends the next call of the job, or ends the job. Returns false if the job waits for answers. */
+static bool request_continue_job(struct sdk_request *r)
+{
+	struct station_job *job = r->job;
+	struct station_call *call = station_job_next(job);
+	json_t *result = station_job_result(job);
+	if (call) {
+		struct sdk_call *c = call_new(r);
+		c->of_job = call;
+		buf_append_slice(&c->subject, buf_slice(&call->subject));
+		call_send(c, json_incref(call->body));
+	} else if (result) {
+		r->job = NULL;
+		if (r->job_done)
+			r->job_done(r, 0, result);
+		else
+			(void)sdk_answer_check(r, result);
+		station_job_free(job);
+	}
+	return call || result;
 }
 
 bool sdk_answer_is(const json_t *answer, enum js_error_id id)
@@ -204,6 +271,7 @@ static sdk_step *request_take_step(struct sdk_request *r)
 static void request_run(struct sdk_request *r)
 {
 	for (unsigned items = 0; !io_timer_is_armed(&r->timer);) {
+		if (r->job && r->call_count < CALLS_IN_FLIGHT_MAX && request_continue_job(r)) continue;
 		bool has_item = r->each && r->each_next <= r->each_last && (!sdk_has_failed(r) || r->is_undoing);
 		if (has_item && r->call_count < CALLS_IN_FLIGHT_MAX) {
 			r->each(r, r->each_next++);
@@ -281,6 +349,7 @@ void sdk_request_free(struct sdk_request *r)
 {
 	sdk_roll_call_end(r);
 	LIST_EACH_SAFE (at, &r->calls) call_free(CONTAINER_OF(at, struct sdk_call, link));
+	station_job_free(r->job);
 	io_timer_stop(request_io(r), &r->timer);
 	list_remove(&r->link);
 	r->tenant->request_count--;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates and removes stations (spec memphis §1.3, §1.4, §3.1).
+/* Creates and removes stations.
  *
  * Partition 1 is created first and removed last, and its metadata has the number of partitions. So the first of two
  * concurrent creations decides the settings, any later request completes an interrupted creation, and no producer ever
@@ -92,17 +92,6 @@ static bool may_for_partitions(struct sdk_request *r, const char *request)
 
 /* ---- removal ---- */
 
-static void partition_deleted(struct sdk_request *r, unsigned partition, json_t *answer)
-{
-	(void)partition;
-	if (!sdk_answer_is(answer, JS_STREAM_NOT_FOUND)) (void)sdk_answer_check(r, answer);
-}
-
-static void partition_delete(struct sdk_request *r, unsigned partition)
-{
-	sdk_call(r, partition, NULL, partition_deleted, "STREAM.DELETE.%s$%u", buf_str(&r->station), partition);
-}
-
 static void station_announce_removal(struct sdk_request *r)
 {
 	struct buf body = { 0 };
@@ -112,16 +101,10 @@ static void station_announce_removal(struct sdk_request *r)
 	buf_deinit(&body);
 }
 
-static void station_delete_first(struct sdk_request *r)
-{
-	partition_delete(r, 1);
-	r->next = station_announce_removal;
-}
-
 static void station_delete(struct sdk_request *r)
 {
-	sdk_each(r, 2, r->partitions, partition_delete);
-	r->next = station_delete_first;
+	sdk_job(r, REQUEST_STATION_DELETE, json_object(), NULL);
+	r->next = station_announce_removal;
 }
 
 void sdk_station_destroy(struct sdk_request *r)
@@ -160,19 +143,14 @@ static void partition_created(struct sdk_request *r, unsigned partition, json_t 
 		(void)sdk_answer_check(r, answer);
 }
 
-/* Creates a missing partition like the first. The JavaScript SDK counts partitions from 0 when it maps a key, so the
+/* Creates the missing partitions like the first. The JavaScript SDK counts partitions from 0 when it maps a key, so the
  * last partition also takes the subject of partition 0. */
-static void partition_create(struct sdk_request *r, unsigned partition)
+static void station_grow(struct sdk_request *r)
 {
-	const struct stream_config *first = partition_of(r, 1);
-	const char *name = buf_str(&r->station);
-	if (!first) sdk_station_missing(r);
-	if (!first || partition_of(r, partition)) return;
-	json_t *config = config_as_json(first), *subjects = json_pack("[o]", json_sprintf("%s$%u.>", name, partition));
-	if (partition == r->partitions) (void)json_array_append_new(subjects, json_sprintf("%s$0.final", name));
-	sdk_json_set(config, "name", json_sprintf("%s$%u", name, partition));
-	sdk_json_set(config, "subjects", subjects);
-	sdk_call(r, partition, config, partition_created, "STREAM.CREATE.%s$%u", name, partition);
+	json_t *body = json_pack("{s:i,s:i,s:o,s:[o]}", "known_partitions", (int)partitions_existing(r), "partitions",
+		(int)r->partitions, "config", config_as_json(partition_of(r, 1)), "subjects",
+		json_sprintf("%s$0.final", buf_str(&r->station)));
+	sdk_job(r, REQUEST_STATION_GROW, body, partition_created);
 }
 
 static void station_await_all(struct sdk_request *r)
@@ -191,7 +169,7 @@ static void station_complete(struct sdk_request *r)
 		sdk_wait(r, station_complete);
 		return;
 	}
-	if (partitions_existing(r) < r->partitions) sdk_each(r, 2, r->partitions, partition_create);
+	if (partitions_existing(r) < r->partitions) station_grow(r);
 	r->next = station_await_all;
 }
 

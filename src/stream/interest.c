@@ -29,3 +29,12 @@ void stream_sweep_without_interest(struct stream *s, struct stream_req *req)
 	w->waits_for_inflight = s->inflight.last_seq > s->machine.seqs.last_seq;
 	sweep_step(w);
 }
+
+bool stream_reserve_for_pair(struct stream *s, size_t bytes)
+{
+	const struct record empty = { .kind = RECORD_CONSUMER };
+	stream_flush(s);
+	uint64_t most = u64_min(BATCH_BYTES_MAX, s->options.groups->options.entry_bytes_max);
+	return s->leading && !s->open &&
+	       bytes + 2 * record_bytes(&empty) <= most - most / 8; /* the batch has a header */
+}

@@ -140,7 +140,7 @@ static enum nats_next next_op(struct nats_conn *conn, uint64_t until_ns, struct 
 	}
 }
 
-static void explain_refusal(struct nats_conn *conn, struct slice text)
+void nats_conn_explain_refusal(struct nats_conn *conn, struct slice text)
 {
 	static const struct slice violation = SLICE("Permissions Violation"), missing = SLICE("\" (missing right: \"");
 	bool is_permission = text.n >= violation.n && slice_eq_nocase(slice_first(text, violation.n), violation);
@@ -175,7 +175,7 @@ static bool flush_or_explain(struct nats_conn *conn)
 	conn->why[0] = '\0';
 	while (next_op(conn, 0, &op) == NATS_MSG) {
 		if (op.verb != WIRE_ERR) continue;
-		explain_refusal(conn, op.args);
+		nats_conn_explain_refusal(conn, op.args);
 		return false;
 	}
 	if (!conn->why[0]) memcpy(conn->why, sentence, sizeof sentence);
@@ -200,7 +200,7 @@ enum nats_next nats_conn_next_or_pong(struct nats_conn *conn, uint64_t timeout_n
 			if (!nats_conn_write(conn)) return NATS_BROKEN;
 		}
 		if (op->verb == WIRE_ERR) {
-			explain_refusal(conn, op->args);
+			nats_conn_explain_refusal(conn, op->args);
 			return NATS_BROKEN;
 		}
 	}
@@ -398,6 +398,23 @@ void nats_conn_forget_error(struct nats_conn *conn)
 	if (!conn->is_broken) conn->why[0] = '\0';
 }
 
+enum { PATIENT_WAITS_MAX = 1000 };
+
+/* Returns the next message. A patient connection waits again each time that the server has answered a PING. */
+static enum nats_next reply_next(struct nats_conn *conn, uint64_t timeout_ns, uint64_t *until_ns, struct wire_op *op)
+{
+	for (unsigned waits = 1;; waits++) {
+		uint64_t now = clock_ns();
+		enum nats_next r = nats_conn_next(conn, *until_ns > now ? *until_ns - now : 0, op);
+		if (r != NATS_TIMEOUT || !conn->is_patient || waits == PATIENT_WAITS_MAX) return r;
+		bool ponged;
+		nats_conn_ping(conn);
+		r = nats_conn_next_or_pong(conn, timeout_ns, op, &ponged);
+		if (r != NATS_TIMEOUT || !ponged) return r;
+		*until_ns = deadline(timeout_ns);
+	}
+}
+
 enum nats_next nats_conn_request(struct nats_conn *conn, struct slice subject, struct slice header,
 	struct slice payload, uint64_t timeout_ns, struct wire_op *op)
 {
@@ -412,8 +429,7 @@ enum nats_next nats_conn_request(struct nats_conn *conn, struct slice subject, s
 	nats_conn_publish(conn, subject, slice_of(reply, (size_t)n), header, payload);
 	uint64_t until = deadline(timeout_ns);
 	for (;;) {
-		uint64_t now = clock_ns();
-		enum nats_next r = nats_conn_next(conn, until > now ? until - now : 0, op);
+		enum nats_next r = reply_next(conn, timeout_ns, &until, op);
 		if (r == NATS_TIMEOUT)
 			(void)snprintf(conn->why, sizeof conn->why, "timeout: no reply on %.*s (--timeout)",
 				SLICE_FMT(slice_first(subject, 120)));

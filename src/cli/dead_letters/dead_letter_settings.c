@@ -28,10 +28,10 @@ static void dls_set_number(json_t *config, const char *key, uint64_t value)
 	config_set_metadata(config, key, text);
 }
 
-void dls_settings_apply(json_t *config, const struct options *o, bool with_default)
+void dls_settings_apply(json_t *config, const struct options *o)
 {
 	struct buf age = { 0 };
-	if (with_default || option_is_given(o, OPTION_dead_letters)) {
+	if (option_is_given(o, OPTION_dead_letters)) {
 		bool is_on = strcmp(o->dead_letters, "off") != 0, is_failed = strcmp(o->dead_letters, "failed") == 0;
 		config_set_metadata(config, "thebes.dead_letters", is_on ? "on" : NULL);
 		config_set_metadata(config, "thebes.dead_letters.expired", is_failed ? "off" : NULL);

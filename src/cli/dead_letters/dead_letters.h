@@ -36,8 +36,8 @@ void dls_job_print(struct buf *to, json_t *job);
 /* dead_letter_settings.c: for `station add`, `set` and `info` */
 bool dls_settings_are_given(const struct options *o);
 must_check bool dls_settings_check(const struct options *o); /* false after cli_usage_error */
-/* Sets what the options give; with_default: also the default of --dead-letters. */
-void dls_settings_apply(json_t *config, const struct options *o, bool with_default);
+/* Sets what the options give. */
+void dls_settings_apply(json_t *config, const struct options *o);
 void dls_settings_show(json_t *stream_info);
 
 #endif

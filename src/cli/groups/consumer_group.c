@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds, creates and deletes the consumers of one group. */
+/* The names of one group, requests about it and its consumers, and the messages for their failures. */
 #include "groups/consumer_group.h"
 
 #include "thebes/station.h"
@@ -14,17 +14,6 @@ bool consumer_group_check_name(const struct options *o, const char *where, const
 		"'.'; at most %d",
 		where, name, STATION_NAME_MAX);
 	return false;
-}
-
-void consumer_group_print_name(struct buf *to, struct slice consumer)
-{
-	struct buf external = { 0 }, internal = { 0 };
-	station_name_external(&external, consumer, NULL);
-	station_name_internal(&internal, buf_slice(&external), 0);
-	bool is_ours = !station_name_problem(buf_slice(&external)) && slice_eq(buf_slice(&internal), consumer);
-	buf_append_slice(to, is_ours ? buf_slice(&external) : consumer);
-	buf_deinit(&external);
-	buf_deinit(&internal);
 }
 
 /* Moves the text of the buffer to *owned. */
@@ -67,28 +56,14 @@ json_t *consumer_group_get(const struct consumer_group *g, unsigned part, const 
 	return api_try(g->conn, g->o, NULL, f, "CONSUMER.INFO.%s.%s", g->parts[part].stream, consumer);
 }
 
-static json_t *consumer_group_body(const char *stream, const char *consumer, json_t *config, const char *action)
-{
-	json_t *named = json_copy(config), *body = json_pack("{s:s,s:o}", "stream_name", stream, "config", named);
-	reply_set(named, "durable_name", json_string(consumer));
-	if (*action) reply_set(body, "action", json_string(action));
-	return body;
-}
-
 json_t *consumer_group_put(const struct consumer_group *g, unsigned part, const char *consumer, json_t *config,
 	const char *action, struct api_failure *f)
 {
 	const char *stream = g->parts[part].stream;
-	json_t *body = consumer_group_body(stream, consumer, config, action);
+	json_t *named = json_copy(config), *body = json_pack("{s:s,s:o}", "stream_name", stream, "config", named);
+	reply_set(named, "durable_name", json_string(consumer));
+	if (*action) reply_set(body, "action", json_string(action));
 	return api_try(g->conn, g->o, body, f, "CONSUMER.DURABLE.CREATE.%s.%s", stream, consumer);
-}
-
-json_t *consumer_group_update(const struct consumer_group *g, unsigned part, json_t *config, struct api_failure *f)
-{
-	const char *stream = g->parts[part].stream;
-	json_t *body = consumer_group_body(stream, g->consumer, config, "update");
-	api_expect_config(g->conn, body, json_object_get(g->parts[part].info, "config"));
-	return api_try(g->conn, g->o, body, f, "CONSUMER.DURABLE.CREATE.%s.%s", stream, g->consumer);
 }
 
 bool consumer_group_delete(const struct consumer_group *g, unsigned part, const char *consumer, struct api_failure *f)
@@ -133,121 +108,127 @@ void consumer_group_deinit(struct consumer_group *g)
 	station_found_deinit(&g->station);
 }
 
-int consumer_group_fail_denied(const struct consumer_group *g, const struct api_failure *f)
+json_t *consumer_group_body(const struct consumer_group *g, const char *name, const struct position *position)
 {
+	json_t *body = station_body(g->o);
+	reply_set(body, "group", json_string(name));
+	if (position) reply_set(body, "start", json_object());
+	if (position) position_apply(position, json_object_get(body, "start"));
+	return body;
+}
+
+json_t *consumer_group_request(
+	struct consumer_group *g, enum station_request request, json_t *body, struct api_failure *f)
+{
+	json_t *result = station_request(g->conn, g->o, request, body, f);
+	if (reply_field(result, "consumer")) consumer_group_set_consumer(g, reply_text(result, "consumer"));
+	return result;
+}
+
+/* ---- failures ---- */
+
+static int consumer_group_fail_start(const struct consumer_group *g, const char *stream, long long last_seq)
+{
+	if (g->station.count == 1)
+		return cli_fail(g->o,
+			"%s ends at sequence %lld, so group %s would skip future messages: use --from new, or a lower "
+			"sequence",
+			g->station.label, last_seq, g->name);
 	return cli_fail(g->o,
-		"%s exists, but adding a group needs the right to read it (read_stations), so run `thebes group add "
-		"%s` "
-		"as a user who has it: %s",
-		g->station.label, g->words, f->text);
-}
-
-bool consumer_group_load(struct consumer_group *g)
-{
-	struct api_failure f;
-	for (unsigned i = 0; i < g->station.count; i++) {
-		struct group_partition *p = &g->parts[i];
-		json_decref(p->info);
-		json_decref(p->guard);
-		p->guard = NULL;
-		p->info = consumer_group_get(g, i, g->consumer, &f);
-		if (p->info || f.code == API_CONSUMER_NOT_FOUND) p->guard = consumer_group_get(g, i, g->guard, &f);
-		if (p->info && f.code == API_DENIED && g->is_only_shown) continue; /* only a remark is missing */
-		if (f.code == API_DENIED && g->is_of_added_station)
-			return consumer_group_fail_denied(g, &f) == EXIT_DONE;
-		if (f.code && f.code != API_CONSUMER_NOT_FOUND)
-			return cli_fail(g->o, "%s: %s", g->label, f.text) == EXIT_DONE;
-	}
-	return true;
-}
-
-/* Returns true if a consumer has exactly this name, or had it before an interrupted reset. NATS clients may use names
- * that a group cannot have, such as `Billing`. */
-static bool consumer_has_exact_name(const struct consumer_group *g, const char *name)
-{
-	struct api_failure f;
-	if (!name_is_token(name) || strstr(name, GUARD_SUFFIX)) return false;
-	json_decref(consumer_group_get(g, 0, name, &f));
-	if (f.code == API_CONSUMER_NOT_FOUND)
-		json_decref(
-			api_try(g->conn, g->o, NULL, &f, "CONSUMER.INFO.%s.%s" GUARD_SUFFIX, g->parts[0].stream, name));
-	return f.code == 0;
-}
-
-int consumer_group_find(
-	struct consumer_group *g, struct nats_conn *conn, const struct options *o, enum station_find_to to)
-{
-	const char *name = o->args[1];
-	if (!consumer_group_init(g, conn, o, to)) return EXIT_FAILED;
-	g->is_only_shown = to == STATION_FIND_TO_READ;
-	if (consumer_has_exact_name(g, name))
-		consumer_group_set_consumer(g, name);
-	else if (consumer_group_check_name(o, "", name))
-		consumer_group_set_name(g, name);
-	else
-		return EXIT_USAGE;
-	if (!consumer_group_load(g)) return EXIT_FAILED;
-	for (unsigned i = 0; i < g->station.count; i++)
-		if (g->parts[i].info || g->parts[i].guard) return EXIT_DONE;
-	return cli_fail(o,
-		"%s has no group %s: `thebes group ls %s` lists its groups, `thebes group add %s` creates it",
-		g->station.label, g->name, g->station.word, g->words);
+		"partition %u of %s ends at sequence %lld, so group %s would skip future messages: each partition has "
+		"its "
+		"own sequences, so use --since, or name one partition as '%s'",
+		stream_partition_number(stream), g->station.label, last_seq, g->name, stream);
 }
 
 bool consumer_group_check_position(const struct consumer_group *g, const struct position *p)
 {
 	for (unsigned i = 0; i < g->station.count && p->kind == POSITION_SEQUENCE; i++) {
 		long long last = reply_number(g->parts[i].stream_info, "state.last_seq");
-		if (p->seq <= (uint64_t)last + 1) continue;
-		if (g->station.count == 1)
-			(void)cli_fail(g->o,
-				"%s ends at sequence %lld, so group %s would skip future messages: use "
-				"--from new, or a lower sequence",
-				g->station.label, last, g->name);
-		else
-			(void)cli_fail(g->o,
-				"partition %u of %s ends at sequence %lld, so group %s would skip future "
-				"messages: each partition has its own sequences, so use --since, or name one partition "
-				"as "
-				"'%s'",
-				stream_partition_number(g->parts[i].stream), g->station.label, last, g->name,
-				g->parts[i].stream);
-		return false;
+		if (p->seq > (uint64_t)last + 1)
+			return consumer_group_fail_start(g, g->parts[i].stream, last) == EXIT_DONE;
 	}
 	return true;
 }
 
-int consumer_group_fail_temporary(const struct consumer_group *g)
+void consumer_group_print_reset(struct buf *to, const char *words, bool is_running, const char *position)
 {
-	return cli_fail(g->o,
-		"%s is a temporary consumer, which belongs to its client: `thebes group add %s NAME` creates a group",
-		g->label, g->station.word);
-}
-
-/* ---- resets ---- */
-
-json_t *consumer_group_first_guard(const struct consumer_group *g)
-{
-	for (unsigned i = 0; i < g->station.count; i++)
-		if (g->parts[i].guard) return g->parts[i].guard;
-	return NULL;
-}
-
-void consumer_group_print_reset(struct buf *to, const char *words, json_t *guard)
-{
-	if (json_is_true(json_object_get(guard, "push_bound")))
+	if (is_running)
 		buf_append_str(to, "a reset is running");
 	else
-		buf_printf(to, "a reset was interrupted; complete it with `thebes group reset %s %s`", words,
-			reply_text(guard, "config.metadata." GUARD_POSITION));
+		buf_printf(to, "a reset was interrupted; complete it with `thebes group reset %s %s`", words, position);
+}
+
+static int consumer_group_fail_guarded(const struct consumer_group *g, bool is_running, const char *position)
+{
+	struct buf text = { 0 };
+	consumer_group_print_reset(&text, g->words, is_running, position);
+	if (is_running) buf_append_str(&text, ": try again when it has ended");
+	(void)cli_fail(g->o, "%s: %s", g->label, buf_str(&text));
+	buf_deinit(&text);
+	return EXIT_FAILED;
 }
 
 int consumer_group_fail_reset(const struct consumer_group *g, json_t *guard)
 {
-	struct buf text = { 0 };
-	consumer_group_print_reset(&text, g->words, guard);
-	if (json_is_true(json_object_get(guard, "push_bound"))) buf_append_str(&text, ": try again when it has ended");
-	(void)cli_fail(g->o, "%s: %s", g->label, buf_str(&text));
-	buf_deinit(&text);
-	return EXIT_FAILED;
+	return consumer_group_fail_guarded(
+		g, reply_flag(guard, "push_bound"), reply_text(guard, "config.metadata." GUARD_POSITION));
+}
+
+static int consumer_group_fail_call(
+	const struct consumer_group *g, const char *verb, json_t *result, const struct api_failure *f)
+{
+	if (f->code == API_DENIED && g->is_of_added_station)
+		return cli_fail(g->o,
+			"%s exists, but adding a group needs the right to read it (read_stations), so run `thebes "
+			"group add "
+			"%s` as a user who has it: %s",
+			g->station.label, g->words, f->text);
+	if (!verb || reply_is(result, "failed_step", "load")) return cli_fail(g->o, "%s: %s", g->label, f->text);
+	const char *where = strcmp(verb, "removed") == 0 ? " from" : " on";
+	if (reply_number(result, "changed_partitions"))
+		return cli_fail(g->o, "%s was not %s%s every partition (repeat the command): %s", g->label, verb, where,
+			f->text);
+	return cli_fail(g->o, "%s was not %s: %s", g->label, verb, f->text);
+}
+
+int consumer_group_fail(const struct consumer_group *g, const char *verb, json_t *result, const struct api_failure *f)
+{
+	const struct options *o = g->o;
+	if (reply_is_error(result, JS_GROUP_NAME) && !consumer_group_check_name(o, "", o->args[1])) return EXIT_USAGE;
+	if (!g->label) return cli_fail(o, "%s", f->text);
+	if (reply_is_error(result, JS_GROUP_NOT_FOUND))
+		return cli_fail(o,
+			"%s has no group %s: `thebes group ls %s` lists its groups, `thebes group add %s` creates it",
+			g->station.label, g->name, g->station.word, g->words);
+	if (reply_is_error(result, JS_GROUP_EXISTS))
+		return cli_fail(o,
+			"%s already exists with other settings: `thebes group info %s` shows them, `thebes group set "
+			"%s` "
+			"changes them",
+			g->label, g->words, g->words);
+	if (reply_is_error(result, JS_GROUP_OTHER_START))
+		return cli_fail(o, "%s already exists with another start: `thebes group reset %s` moves it", g->label,
+			g->words);
+	if (reply_is_error(result, JS_GROUP_START))
+		return consumer_group_fail_start(g, reply_text(result, "stream"), reply_number(result, "last_seq"));
+	if (reply_is_error(result, JS_GROUP_BACKOFF))
+		return cli_usage_error(o,
+			"--backoff has %lld delays, more than the %lld deliveries of --max-deliveries",
+			reply_number(result, "delays"), reply_number(result, "max_deliveries"));
+	if (reply_is_error(result, JS_GROUP_TEMPORARY))
+		return cli_fail(o,
+			"%s is a temporary consumer, which belongs to its client: `thebes group add %s NAME` creates a "
+			"group",
+			g->label, g->station.word);
+	if (reply_is_error(result, JS_GROUP_WORK_QUEUE))
+		return cli_fail(o,
+			"%s cannot be reset: a work queue always delivers all of its messages; `thebes station purge "
+			"%s` "
+			"removes them",
+			g->label, g->station.word);
+	if (reply_is_error(result, JS_GROUP_GUARDED))
+		return consumer_group_fail_guarded(
+			g, reply_flag(result, "reset.running"), reply_text(result, "reset.position"));
+	return consumer_group_fail_call(g, verb, result, f);
 }

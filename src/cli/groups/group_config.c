@@ -69,13 +69,6 @@ void position_print(struct buf *to, const struct position *p)
 
 /* ---- settings ---- */
 
-/* Two settings differ from those of Memphis. There is no filter `<stream>.final`, because it would hide the messages of
- * `station add --subjects`. Deliveries are unlimited, because a stream may keep no dead letters. */
-json_t *consumer_group_defaults(void)
-{
-	return json_pack("{s:s,s:s,s:i}", "deliver_policy", "all", "ack_policy", "explicit", "max_ack_pending", -1);
-}
-
 static bool backoff_configure(json_t *config, const struct options *o)
 {
 	struct slice list = slice_of_str(o->backoff), item;
@@ -94,7 +87,7 @@ static bool backoff_configure(json_t *config, const struct options *o)
 	if (json_array_size(delays))
 		(void)json_object_set(config, "ack_wait", json_array_get(delays, 0));
 	else
-		(void)json_object_del(config, "backoff");
+		reply_set(config, "backoff", json_null());
 	return true;
 }
 
@@ -106,7 +99,8 @@ static bool order_option_configure(json_t *config, const struct options *o)
 	if (!is_none && strcmp(by, "subject") != 0 && !slice_has_prefix(slice_of_str(by), SLICE("header:")))
 		return cli_usage_error(o, "option --ordered-by: \"%s\" is not key, subject, header:NAME or none", by) ==
 		       EXIT_DONE;
-	config_set_metadata(config, ORDERED_BY_KEY, is_none ? NULL : by);
+	config_set_metadata(config, GROUP_ORDERED_BY_KEY, is_none ? NULL : by);
+	changes_remove_unset(config, GROUP_ORDERED_BY_KEY);
 	return true;
 }
 
@@ -119,24 +113,26 @@ static const char *group_settings_problem(const struct options *o)
 	return NULL;
 }
 
-bool consumer_group_configure(json_t *config, const struct options *o)
+static bool changes_configure(json_t *config, const struct options *o)
 {
 	const char *problem = group_settings_problem(o);
 	if (problem) return cli_usage_error(o, "%s", problem) == EXIT_DONE;
 	if (option_is_given(o, OPTION_ack_wait_ns)) {
 		reply_set(config, "ack_wait", json_integer((json_int_t)o->ack_wait_ns));
-		(void)json_object_del(config, "backoff"); /* it would override the ack wait */
+		reply_set(config, "backoff", json_null()); /* it would override the ack wait */
 	}
 	if (option_is_given(o, OPTION_max_deliveries))
 		reply_set(config, "max_deliver", json_integer(o->max_deliveries ? (json_int_t)o->max_deliveries : -1));
 	if (option_is_given(o, OPTION_backoff) && !backoff_configure(config, o)) return false;
-	if (option_is_given(o, OPTION_ordered_by) && !order_option_configure(config, o)) return false;
-	long long deliveries = reply_number(config, "max_deliver");
-	size_t delays = json_array_size(json_object_get(config, "backoff"));
-	if (deliveries <= 0 || (long long)delays <= deliveries) return true;
-	(void)cli_usage_error(
-		o, "--backoff has %zu delays, more than the %lld deliveries of --max-deliveries", delays, deliveries);
-	return false;
+	return !option_is_given(o, OPTION_ordered_by) || order_option_configure(config, o);
+}
+
+json_t *consumer_group_changes(const struct options *o)
+{
+	json_t *changes = json_object();
+	if (changes_configure(changes, o)) return changes;
+	json_decref(changes);
+	return NULL;
 }
 
 uint64_t consumer_group_wait_ns(json_t *config, uint64_t count)

@@ -205,7 +205,7 @@ static void on_status(struct consume_run *t, struct partition *p, const struct w
 	if (status == 404 || status == 408) {
 		/* in an ordered group, the acks of this batch release more messages */
 		json_t *config = json_object_get(t->group.parts[p - t->parts].info, "config");
-		p->is_dry = !p->first_ns || !config_metadata(config, ORDERED_BY_KEY);
+		p->is_dry = !p->first_ns || !config_metadata(config, GROUP_ORDERED_BY_KEY);
 	} else if (status == 503 || slice_has_prefix(text, SLICE("Consumer Deleted"))) {
 		rejoin_request(t, REJOIN_IF_CHANGED, "the server sends no more messages: see the server's log");
 	} else if (slice_has_prefix(text, SLICE("Server Shutdown"))) {

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes station add` and `set`: options as the configuration of a station's streams. */
 #include "dead_letters/dead_letters.h"
-#include "stations/station_growth.h"
 
 #include "thebes/js_settings.h"
 #include "thebes/station.h"
@@ -114,6 +113,15 @@ static bool subjects_check(const struct options *o)
 	return true;
 }
 
+static json_t *subjects_as_json(const struct options *o)
+{
+	json_t *subjects = json_array();
+	struct slice list = slice_of_str(o->subjects), item;
+	while (value_next_item(&list, &item))
+		(void)json_array_append_new(subjects, json_stringn((const char *)item.p, item.n));
+	return subjects;
+}
+
 static bool group_names_check(const struct options *o)
 {
 	struct slice list = slice_of_str(o->group), item;
@@ -160,52 +168,14 @@ static void station_mark_given(json_t *config, const struct options *o)
 	buf_deinit(&keys);
 }
 
-/* A new station has dead letters. An existing one without them has the same settings, unless the options name them. */
-static json_t *station_create(
-	struct nats_conn *conn, const struct options *o, json_t *config /* taken */, struct api_failure *f)
-{
-	station_mark_given(config, o);
-	json_t *with_default = json_deep_copy(config);
-	const char *name = reply_text(config, "name");
-	dls_settings_apply(with_default, o, true);
-	dls_settings_apply(config, o, false);
-	json_t *info = api_try(conn, o, with_default, f, "STREAM.CREATE.%s", name);
-	if (f->code == API_STREAM_EXISTS) info = api_try(conn, o, json_incref(config), f, "STREAM.CREATE.%s", name);
-	json_decref(config);
-	return info;
-}
-
-/* Creates a stream, and replaces *info by its information. */
-static int station_add_partition(
-	struct nats_conn *conn, const struct options *o, const struct station_options *s, json_t **info)
-{
-	struct stream_config config;
-	struct js_error e;
-	struct api_failure f;
-	struct buf json = { 0 };
-	if (!station_config(&config, s, &e)) return cli_usage_error(o, "%s", e.text);
-	stream_config_print(&json, &config);
-	json_decref(*info);
-	json_t *body = json_loadb((const char *)json.p, json.n, 0, NULL);
-	station_set_dedup_content(body, o);
-	*info = station_create(conn, o, body, &f);
-	buf_deinit(&json);
-	stream_config_deinit(&config);
-	if (f.code == API_STREAM_EXISTS)
-		return cli_fail(o,
-			"%s already exists with other settings: `thebes station info %s` shows them, `thebes "
-			"station set %s` changes them",
-			o->args[0], o->args[0], o->args[0]);
-	return *info ? EXIT_DONE : cli_fail(o, "%s", f.text);
-}
-
-/* Creates the first `count` partitions, or compares them with the options. */
-static int station_add_partitions(struct nats_conn *conn, const struct options *o, uint64_t count, json_t **last_info)
+/* Returns the configuration of partition 1, or NULL after cli_usage_error. */
+static json_t *station_new_config(const struct options *o)
 {
 	unsigned retention = retention_of_word(o->retention);
 	uint64_t value = retention == STATION_ACK_BASED ? 0 : limit_value(o, retention);
 	struct slice *subjects = mem_alloc((strlen(o->subjects) + 1) * sizeof *subjects);
 	struct station_options s = { .name = slice_of_str(o->args[0]),
+		.partition = 1,
 		.retention = retention,
 		.retention_value = (int64_t)(retention == STATION_AGE ? value / NS_PER_S : value),
 		.idempotency_window_ms = (int64_t)(o->dedup_ns / NS_PER_MS),
@@ -214,13 +184,23 @@ static int station_add_partitions(struct nats_conn *conn, const struct options *
 		.subjects = subjects };
 	for (struct slice list = slice_of_str(o->subjects); value_next_item(&list, &subjects[s.subject_count]);)
 		s.subject_count++;
-	int code = EXIT_DONE;
-	for (s.partition = 1; s.partition <= count && code == EXIT_DONE; s.partition++) {
-		code = station_add_partition(conn, o, &s, last_info);
-		s.subject_count = 0; /* only one stream may have a subject: the first partition's */
-	}
+	struct stream_config c;
+	struct js_error e;
+	struct buf text = { 0 };
+	bool good = station_config(&c, &s, &e);
 	mem_free(subjects);
-	return code;
+	if (!good) {
+		(void)cli_usage_error(o, "%s", e.text);
+		return NULL;
+	}
+	stream_config_print(&text, &c);
+	json_t *config = json_loadb((const char *)text.p, text.n, 0, NULL);
+	buf_deinit(&text);
+	stream_config_deinit(&c);
+	station_set_dedup_content(config, o);
+	station_mark_given(config, o);
+	dls_settings_apply(config, o);
+	return config;
 }
 
 static void station_print_added(const struct options *o, json_t *info, json_t *groups)
@@ -261,20 +241,74 @@ static bool station_settings_are_given(const struct options *o)
 	return any;
 }
 
+/* Reports the groups that new partitions lack. A user who may only write has added the partitions, and gets warnings. */
+static void station_print_lacking(struct nats_conn *conn, const struct options *o, json_t *lacking)
+{
+	for (size_t i = 0; i < json_array_size(lacking); i++) {
+		json_t *one = json_array_get(lacking, i);
+		struct api_failure f;
+		struct buf text = { 0 };
+		station_failure_of(conn, one, &f);
+		buf_printf(&text, "the partition %s lacks a group, which `thebes group add %s ",
+			reply_text(one, "stream"), o->args[0]);
+		consumer_group_print_name(&text, slice_of_str(reply_text(one, "consumer")));
+		buf_printf(&text, "` completes: %s", f.text);
+		if (f.code == API_DENIED)
+			cli_warn(o, "%s", buf_str(&text));
+		else
+			(void)cli_fail(o, "%s", buf_str(&text));
+		buf_deinit(&text);
+	}
+}
+
+static int station_add_fail(const struct options *o, json_t *result, const struct api_failure *f)
+{
+	const char *name = o->args[0];
+	if (reply_is(result, "failed_step", "groups")) return EXIT_FAILED; /* station_print_lacking */
+	if (reply_is(result, "failed_step", "list")) return cli_fail(o, "%s was not changed: %s", name, f->text);
+	if (reply_is(result, "failed_step", "grow"))
+		return cli_fail(o, "the partition %s was not added: %s", reply_text(result, "stream"), f->text);
+	if (!reply_is_error(result, JS_STREAM_NAME_EXISTS)) return cli_fail(o, "%s", f->text);
+	return cli_fail(o,
+		"%s already exists with other settings: `thebes station info %s` shows them, `thebes station set %s` "
+		"changes them",
+		name, name, name);
+}
+
+static void station_add_warn(const struct options *o, json_t *result)
+{
+	const char *name = o->args[0];
+	unsigned long long before = (unsigned long long)reply_number(result, "previous_partitions");
+	if (reply_flag(result, "groups_denied"))
+		cli_warn(o,
+			"the new partitions lack the groups of %s, which this user may not list: `thebes group add %s "
+			"NAME` completes a group",
+			name, name);
+	if (before > 0 && before < o->partitions && reply_flag(result, "was_used"))
+		cli_warn(o,
+			"%s has %llu partitions instead of %llu, so keys map to other partitions now: restart its "
+			"producers and consumers",
+			name, (unsigned long long)o->partitions, before);
+	if (before > o->partitions && option_is_given(o, OPTION_partitions))
+		cli_warn(o, "%s keeps its %llu partitions: their number cannot be lowered", name, before);
+}
+
 /* Gives the station at least o->partitions partitions, and sets that to their number. */
 static int station_provide(struct nats_conn *conn, struct options *o, json_t **info)
 {
-	struct station_extent found = station_extent_find(conn, o);
-	bool grows = found.count > 0 && found.count < o->partitions;
-	int code = EXIT_DONE;
-	if (!grows || station_settings_are_given(o) || option_is_given(o, OPTION_storage))
-		code = station_add_partitions(conn, o, grows ? found.count : o->partitions, info);
-	if (code == EXIT_DONE && grows) code = station_grow(conn, o, &found, info);
-	if (code == EXIT_DONE && found.count > o->partitions && option_is_given(o, OPTION_partitions))
-		cli_warn(o, "%s keeps its %llu partitions: their number cannot be lowered", o->args[0],
-			(unsigned long long)found.count);
-	o->partitions = u64_max(o->partitions, found.count);
-	json_decref(found.first);
+	struct api_failure f;
+	json_t *config = station_new_config(o);
+	if (!config) return EXIT_USAGE;
+	json_t *body = json_pack("{s:s,s:I,s:o,s:o,s:b}", "station", o->args[0], "partitions",
+		(json_int_t)o->partitions, "config", config, "subjects", subjects_as_json(o), "compare",
+		station_settings_are_given(o) || option_is_given(o, OPTION_storage));
+	json_t *result = station_request(conn, o, REQUEST_STATION_CREATE, body, &f);
+	station_print_lacking(conn, o, json_object_get(result, "lacking_groups"));
+	int code = f.code ? station_add_fail(o, result, &f) : EXIT_DONE;
+	if (code == EXIT_DONE) station_add_warn(o, result);
+	o->partitions = (uint64_t)reply_number(result, "partitions");
+	*info = json_incref(json_object_get(result, "last_partition"));
+	json_decref(result);
 	return code;
 }
 
@@ -305,7 +339,9 @@ static bool station_set_limits(json_t *config, const struct options *o, const st
 	for (unsigned i = 0; i < COUNT_OF(limits); i++) {
 		if (!option_is_given(o, limits[i].option)) continue;
 		if (!limit_check(o, i)) return false;
-		if (f->is_station && reply_number(config, limits[i].key) <= 0) {
+		for (unsigned part = 0; part < f->count && f->is_station; part++) {
+			if (reply_number(reply_field(json_array_get(f->infos, part), "config"), limits[i].key) > 0)
+				continue;
 			(void)cli_usage_error(o,
 				"--%s goes with --retention %s, which %s does not have: give both to change it",
 				cli_options[limits[i].option].name, limits[i].retention, f->label);
@@ -326,83 +362,33 @@ static void station_set_retention(json_t *config, const struct options *o)
 	}
 }
 
-/* Replaces the subjects, except the one that `produce` and the Memphis SDKs use. */
-static void station_set_subjects(json_t *config, struct slice list)
+/* Returns the changes of each partition's configuration as a merge patch, or NULL after cli_usage_error. */
+static json_t *station_set_changes(const struct options *o, const struct station_found *f)
 {
-	json_t *own = json_sprintf("%s.>", reply_text(config, "name")), *subjects = json_array();
-	struct slice item;
-	if (json_equal(own, json_array_get(json_object_get(config, "subjects"), 0)))
-		(void)json_array_append(subjects, own);
-	while (value_next_item(&list, &item))
-		(void)json_array_append_new(subjects, json_stringn((const char *)item.p, item.n));
-	reply_set(config, "subjects", subjects);
-	json_decref(own);
-}
-
-static void station_set_dedup(json_t *config, const struct options *o)
-{
-	uint64_t window_ns = (uint64_t)reply_number(config, "duplicate_window");
-	uint64_t age_ns = (uint64_t)reply_number(config, "max_age");
-	if (option_is_given(o, OPTION_dedup_ns)) window_ns = u64_max(o->dedup_ns, MILLIS(DEDUP_MS_MIN));
-	if (age_ns) window_ns = u64_min(window_ns, age_ns); /* ids are kept no longer than messages */
-	reply_set(config, "duplicate_window", json_integer((json_int_t)window_ns));
-}
-
-/* Returns the changed configuration of a partition, or NULL after cli_usage_error. */
-static json_t *station_set_config(const struct options *o, const struct station_found *f, unsigned part)
-{
-	json_t *config = json_deep_copy(reply_field(json_array_get(f->infos, part), "config"));
+	json_t *changes = json_pack("{s:{}}", "metadata");
 	if (option_is_given(o, OPTION_retention)) {
-		station_set_retention(config, o);
-	} else if (!station_set_limits(config, o, f)) {
-		json_decref(config);
+		station_set_retention(changes, o);
+	} else if (!station_set_limits(changes, o, f)) {
+		json_decref(changes);
 		return NULL;
 	}
-	station_set_dedup(config, o);
-	station_set_dedup_content(config, o);
-	dls_settings_apply(config, o, false);
-	if (option_is_given(o, OPTION_subjects) && part == 0) station_set_subjects(config, slice_of_str(o->subjects));
+	if (option_is_given(o, OPTION_dedup_ns))
+		reply_set(changes, "duplicate_window",
+			json_integer((json_int_t)u64_max(o->dedup_ns, MILLIS(DEDUP_MS_MIN))));
+	station_set_dedup_content(changes, o);
+	dls_settings_apply(changes, o);
+	if (option_is_given(o, OPTION_dedup_content_ns)) changes_remove_unset(changes, "thebes.dedup_content");
+	if (option_is_given(o, OPTION_dead_letters)) {
+		changes_remove_unset(changes, "thebes.dead_letters");
+		changes_remove_unset(changes, "thebes.dead_letters.expired");
+	}
 	if (option_is_given(o, OPTION_replicas))
-		reply_set(config, "num_replicas", json_integer((json_int_t)u64_min(o->replicas, 100)));
-	return config;
+		reply_set(changes, "num_replicas", json_integer((json_int_t)u64_min(o->replicas, 100)));
+	return changes;
 }
 
-static bool station_turns_to_ack(json_t *info, json_t *config)
+static int station_set_confirm(const struct options *o, const struct station_found *f)
 {
-	return reply_is(config, "retention", "interest") && !reply_is(info, "config.retention", "interest");
-}
-
-/* Returns true if the stream would remove stored messages as soon as it has this configuration. */
-static bool station_set_removes(json_t *info, json_t *config)
-{
-	const long long used[] = { [STATION_AGE] = reply_now_ns(info) - reply_time_ns(info, "state.first_ts"),
-		[STATION_MESSAGES] = reply_number(info, "state.messages"),
-		[STATION_BYTES] = reply_number(info, "state.bytes") };
-	if (used[STATION_MESSAGES] == 0) return false;
-	for (unsigned i = 0; i < COUNT_OF(limits); i++) {
-		long long limit = reply_number(config, limits[i].key);
-		bool is_changed = limit != reply_number(json_object_get(info, "config"), limits[i].key);
-		if (is_changed && limit > 0 && used[i] > limit) return true;
-	}
-	return station_turns_to_ack(info, config);
-}
-
-/* Appends the new configuration of every partition, and asks before messages are removed. Returns an exit code. */
-static int station_set_plan(const struct options *o, const struct station_found *f, json_t *configs)
-{
-	bool removes = false;
-	for (unsigned i = 0; i < f->count; i++) {
-		json_t *info = json_array_get(f->infos, i), *config = station_set_config(o, f, i);
-		if (!config) return EXIT_USAGE;
-		(void)json_array_append_new(configs, config);
-		if (station_turns_to_ack(info, config) && reply_number(info, "state.consumer_count") == 0)
-			return cli_fail(o,
-				"%s has no group, so it would keep nothing with --retention ack: run `thebes group "
-				"add %s NAME` first",
-				f->label, f->word);
-		removes = removes || station_set_removes(info, config);
-	}
-	if (!removes) return EXIT_DONE;
 	if (!cli_can_confirm(o))
 		return cli_usage_error(o,
 			"these settings remove stored messages of %s for good, so give -y: standard input is "
@@ -413,23 +399,19 @@ static int station_set_plan(const struct options *o, const struct station_found 
 		       : EXIT_FAILED;
 }
 
-enum { STATION_SET_AGAIN = -1 };
-
-/* Returns an exit code, or with `may_repeat` STATION_SET_AGAIN if a partition was changed since it was read. */
-static int station_set_apply(struct nats_conn *conn, const struct options *o, const struct station_found *f,
-	json_t *configs, bool may_repeat)
+static int station_set_print(
+	const struct options *o, const struct station_found *f, json_t *answer, const struct api_failure *failure)
 {
-	struct api_failure failure;
-	for (unsigned i = 0; i < f->count; i++) {
-		json_t *config = json_copy(json_array_get(configs, i));
-		api_expect_config(conn, config, reply_field(json_array_get(f->infos, i), "config"));
-		json_decref(api_try(conn, o, config, &failure, "STREAM.UPDATE.%s", f->streams[i]));
-		if (failure.code == API_CONFIG_CHANGED && may_repeat) return STATION_SET_AGAIN;
-		if (failure.code)
-			return cli_fail(o, "%s was not changed%s: %s", f->label,
-				i ? " on every partition (repeat the command)" : "", failure.text);
-	}
-	json_t *first = json_array_get(configs, 0), *result = station_result(f->name, f->count, first);
+	if (reply_is_error(answer, JS_STATION_NO_GROUP))
+		return cli_fail(o,
+			"%s has no group, so it would keep nothing with --retention ack: run `thebes group add %s "
+			"NAME` first",
+			f->label, f->word);
+	if (failure->code)
+		return cli_fail(o, "%s was not changed%s: %s", f->label,
+			reply_number(answer, "changed_partitions") ? " on every partition (repeat the command)" : "",
+			failure->text);
+	json_t *first = json_object_get(answer, "config"), *result = station_result(f->name, f->count, first);
 	struct buf kept = { 0 };
 	retention_print(&kept, first, f->count);
 	if (o->json)
@@ -439,6 +421,29 @@ static int station_set_apply(struct nats_conn *conn, const struct options *o, co
 	buf_deinit(&kept);
 	json_decref(result);
 	return EXIT_DONE;
+}
+
+/* Asks before messages are removed. */
+static int station_set_run(
+	struct nats_conn *conn, const struct options *o, const struct station_found *f, json_t *changes)
+{
+	struct api_failure failure;
+	json_t *body = station_body(o);
+	int code = EXIT_DONE;
+	reply_set(body, "changes", json_incref(changes));
+	if (option_is_given(o, OPTION_subjects)) reply_set(body, "subjects", subjects_as_json(o));
+	json_t *answer = station_request(conn, o, REQUEST_STATION_UPDATE, json_incref(body), &failure);
+	bool removes = reply_is_error(answer, JS_STATION_LOSS);
+	if (removes) code = station_set_confirm(o, f);
+	if (removes && code == EXIT_DONE) {
+		json_decref(answer);
+		reply_set(body, "accept_loss", json_true());
+		answer = station_request(conn, o, REQUEST_STATION_UPDATE, json_incref(body), &failure);
+	}
+	if (code == EXIT_DONE) code = station_set_print(o, f, answer, &failure);
+	json_decref(answer);
+	json_decref(body);
+	return code;
 }
 
 static bool station_set_check(const struct options *o)
@@ -453,23 +458,14 @@ static bool station_set_check(const struct options *o)
 	       (!option_is_given(o, OPTION_retention) || retention_check(o));
 }
 
-static int station_set_try(struct nats_conn *conn, const struct options *o, bool may_repeat)
-{
-	struct station_found f;
-	json_t *configs = json_array();
-	int code = station_find(&f, conn, o, STATION_FIND_TO_CHANGE) ? station_set_plan(o, &f, configs) : EXIT_FAILED;
-	if (code == EXIT_DONE) code = station_set_apply(conn, o, &f, configs, may_repeat);
-	json_decref(configs);
-	station_found_deinit(&f);
-	return code;
-}
-
 int cli_station_set(struct nats_conn *conn, const struct options *o)
 {
+	struct station_found f;
 	if (!station_set_check(o) || !dls_settings_check(o)) return EXIT_USAGE;
-	for (unsigned attempt = 1;; attempt++) {
-		int code = station_set_try(conn, o, attempt < API_UPDATE_ATTEMPTS);
-		if (code != STATION_SET_AGAIN) return code;
-		cluster_pause(conn); /* the stream shows a change a little after the catalogue has it */
-	}
+	int code = station_find(&f, conn, o, STATION_FIND_TO_CHANGE) ? EXIT_USAGE : EXIT_FAILED;
+	json_t *changes = f.count ? station_set_changes(o, &f) : NULL;
+	if (changes) code = station_set_run(conn, o, &f, changes);
+	json_decref(changes);
+	station_found_deinit(&f);
+	return code;
 }

@@ -9,19 +9,6 @@
 
 /* ---- ls ---- */
 
-/* Adds "groups" and "lag", that of the slowest group, to the information of a stream. They stay missing for a user who
- * may not list consumers. */
-static void stream_add_groups(struct nats_conn *conn, const struct options *o, json_t *info)
-{
-	json_t *groups = consumer_groups_brief(conn, o, info);
-	uint64_t lag = 0;
-	if (!groups) return;
-	for (size_t i = 0; i < json_array_size(groups); i++)
-		lag = u64_max(lag, (uint64_t)reply_number(json_array_get(groups, i), "lag"));
-	reply_set(info, "groups", groups);
-	reply_set(info, "lag", json_integer((json_int_t)lag));
-}
-
 /* Prints the stream's reply, with the station's name first. */
 static void print_stream_json(json_t *info)
 {
@@ -78,18 +65,34 @@ static void print_row(json_t *info, bool is_wide)
 	buf_deinit(&row);
 }
 
+/* Returns the last page of the list, with the streams of all pages as its "partitions"; NULL after a failure. */
+static json_t *stations_list(struct nats_conn *conn, const struct options *o, bool with_groups, struct api_failure *f)
+{
+	json_t *all = json_array(), *page = NULL;
+	do {
+		json_t *body =
+			json_pack("{s:I,s:b}", "offset", reply_number(page, "next_offset"), "groups", with_groups);
+		json_decref(page);
+		page = station_request(conn, o, REQUEST_STATION_LIST, body, f);
+		(void)json_array_extend(all, json_object_get(page, "partitions"));
+	} while (!f->code && reply_number(page, "next_offset") > 0);
+	reply_set(page, "partitions", all);
+	if (!f->code) return page;
+	json_decref(page);
+	return NULL;
+}
+
 int cli_station_ls(struct nats_conn *conn, const struct options *o)
 {
 	struct api_failure f;
-	json_t *list = api_list(conn, o, NULL, &f), *streams = json_object_get(list, "streams");
-	if (!list) return cli_fail(o, "%s", f.text);
 	bool is_wide = o->wide || isatty(STDOUT_FILENO); /* scripts rely on five columns */
+	json_t *list = stations_list(conn, o, o->json || is_wide, &f), *streams = json_object_get(list, "partitions");
+	if (!list) return cli_fail(o, "%s", f.text);
 	if (!o->json && json_array_size(streams))
 		output_line("%-32s %9s %12s %14s %9s%s", "STATION", "PARTITION", "MESSAGES", "BYTES", "GROUPS",
 			is_wide ? "        LAG  GROUP NAMES              SUBJECTS" : "");
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		json_t *info = json_array_get(streams, i);
-		if (o->json || is_wide) stream_add_groups(conn, o, info);
 		if (o->json)
 			print_stream_json(info);
 		else
@@ -105,24 +108,6 @@ int cli_station_ls(struct nats_conn *conn, const struct options *o)
 }
 
 /* ---- info, purge, rm ---- */
-
-/* Begins with the last partition, so that the name still finds the rest of a station whose removal was interrupted. */
-static int each_stream(const struct station_found *f, struct nats_conn *conn, const struct options *o,
-	const char *request,
-	int (*show)(const struct options *, const struct station_found *, const char *stream, json_t *answer))
-{
-	json_t *answers = json_array();
-	struct api_failure failure = { 0 };
-	unsigned first = f->count;
-	for (; first > 0; first--) {
-		json_t *answer = api_try(conn, o, NULL, &failure, "%s.%s", request, f->streams[first - 1]);
-		if (!answer) break;
-		(void)json_array_insert_new(answers, 0, answer);
-	}
-	for (unsigned i = first; i < f->count; i++) (void)show(o, f, f->streams[i], json_array_get(answers, i - first));
-	json_decref(answers);
-	return failure.code ? cli_fail(o, "%s", failure.text) : EXIT_DONE;
-}
 
 /* Prints one line for each limit. */
 static void show_limits(json_t *config)
@@ -211,17 +196,9 @@ static void show_info(const struct options *o, json_t *info)
 	buf_deinit(&name);
 }
 
-/* Prints the changed names, because `orders` may be a station or a stream. */
-static int print_changed_json(const struct station_found *f, const char *stream, json_t *answer)
-{
-	if (f->is_station) (void)json_object_set_new(answer, "station", json_string(f->name));
-	(void)json_object_set_new(answer, "stream", json_string(stream));
-	return output_json(answer);
-}
-
 static int show_purged(const struct options *o, const struct station_found *f, const char *stream, json_t *answer)
 {
-	if (o->json) return print_changed_json(f, stream, answer);
+	if (o->json) return output_json(answer);
 	struct buf what = { 0 };
 	station_found_print(&what, f, stream);
 	(void)printf("%lld messages removed from %s\n", reply_number(answer, "purged"), buf_str(&what));
@@ -231,7 +208,7 @@ static int show_purged(const struct options *o, const struct station_found *f, c
 
 static int show_removed(const struct options *o, const struct station_found *f, const char *stream, json_t *answer)
 {
-	if (o->json) return print_changed_json(f, stream, answer);
+	if (o->json) return output_json(answer);
 	struct buf what = { 0 };
 	station_found_print(&what, f, stream);
 	(void)printf("removed %s\n", buf_str(&what));
@@ -239,32 +216,37 @@ static int show_removed(const struct options *o, const struct station_found *f, 
 	return EXIT_DONE;
 }
 
-/* In a request of its own, because other servers may refuse the field. */
-static void stream_add_stages(struct nats_conn *conn, const struct options *o, json_t *info)
-{
-	struct api_failure f;
-	json_t *reply = api_try(
-		conn, o, json_pack("{s:b}", "stages", true), &f, "STREAM.INFO.%s", reply_text(info, "config.name"));
-	json_t *stages = json_object_get(reply, "stages");
-	if (stages) reply_set(info, "stages", json_incref(stages));
-	json_decref(reply);
-}
-
 int cli_station_info(struct nats_conn *conn, const struct options *o)
 {
 	struct station_found f;
-	bool good = station_find(&f, conn, o, STATION_FIND_TO_READ);
-	for (unsigned i = 0; i < f.count; i++) {
-		stream_add_groups(conn, o, json_array_get(f.infos, i));
-		stream_add_stages(conn, o, json_array_get(f.infos, i));
-		show_info(o, json_array_get(f.infos, i));
-	}
+	struct api_failure failure;
+	json_t *body = station_body(o);
+	reply_set(body, "groups", json_true());
+	reply_set(body, "stages", json_true());
+	json_t *result = station_request(conn, o, REQUEST_STATION_INFO, body, &failure);
+	bool good = station_found_init(&f, o, result, &failure);
+	for (unsigned i = 0; i < f.count; i++) show_info(o, json_array_get(f.infos, i));
 	station_found_deinit(&f);
 	return good ? EXIT_DONE : EXIT_FAILED;
 }
 
-static int change(struct nats_conn *conn, const struct options *o, const char *verb, const char *request,
-	int (*show)(const struct options *, const struct station_found *, const char *, json_t *))
+typedef int show_fn(const struct options *o, const struct station_found *f, const char *stream, json_t *answer);
+
+/* Shows the partitions that were changed, also after a failure. */
+static int change_run(const struct station_found *f, struct nats_conn *conn, const struct options *o,
+	enum station_request request, show_fn *show)
+{
+	struct api_failure failure;
+	json_t *result = station_request(conn, o, request, station_body(o), &failure);
+	json_t *answers = json_object_get(result, "partitions");
+	for (size_t i = 0; i < json_array_size(answers); i++)
+		(void)show(o, f, reply_text(json_array_get(answers, i), "stream"), json_array_get(answers, i));
+	json_decref(result);
+	return failure.code ? cli_fail(o, "%s", failure.text) : EXIT_DONE;
+}
+
+static int change(
+	struct nats_conn *conn, const struct options *o, const char *verb, enum station_request request, show_fn *show)
 {
 	struct station_found f;
 	int code = EXIT_FAILED;
@@ -272,17 +254,17 @@ static int change(struct nats_conn *conn, const struct options *o, const char *v
 		return cli_usage_error(
 			o, "to %s %s for good, give -y: standard input is not a terminal", verb, o->args[0]);
 	if (station_find(&f, conn, o, STATION_FIND_TO_CHANGE) && cli_confirm(o, "%s %s for good?", verb, f.label))
-		code = each_stream(&f, conn, o, request, show);
+		code = change_run(&f, conn, o, request, show);
 	station_found_deinit(&f);
 	return code;
 }
 
 int cli_station_purge(struct nats_conn *conn, const struct options *o)
 {
-	return change(conn, o, "empty", "STREAM.PURGE", show_purged);
+	return change(conn, o, "empty", REQUEST_STATION_PURGE, show_purged);
 }
 
 int cli_station_rm(struct nats_conn *conn, const struct options *o)
 {
-	return change(conn, o, "remove", "STREAM.DELETE", show_removed);
+	return change(conn, o, "remove", REQUEST_STATION_DELETE, show_removed);
 }

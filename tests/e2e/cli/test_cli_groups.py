@@ -37,7 +37,8 @@ def started():
 
 
 class Gate:
-    """Forwards one connection to the server, and stops before the client sends `word` for the time number `count`."""
+    """Forwards one connection to the server, and stops before the client sends `word` for the time number `count`.
+    It hides the server's own requests, which a node of the previous release lacks, so the command line uses guards."""
 
     def __init__(self, server, word, count=1):
         self.listener = socket.create_server(("127.0.0.1", 0))
@@ -56,7 +57,7 @@ class Gate:
                         self.decided.wait()
                     if not data or self.is_cut:
                         return
-                    (broker if source is client else client).sendall(data)
+                    (broker if source is client else client).sendall(data.replace(b"API.THEBES.", b"API.OTHERS."))
                 except ConnectionError:
                     return
 

@@ -15,7 +15,8 @@ CHANGED = 15000
 
 
 async def interrupted(server, subject, change, *words):
-    """Runs `thebes WORD …` through a proxy that calls change() before it passes on the first request to `subject`."""
+    """Runs `thebes WORD …` through a proxy that calls change() before it passes on the first request to `subject`.
+    The proxy hides the server's requests about stations, so that the command line makes their calls itself."""
     changes = [change]
 
     async def pump(reader, writer):
@@ -23,7 +24,7 @@ async def interrupted(server, subject, change, *words):
             while data := await reader.read(65536):
                 if changes and f"PUB $JS.API.{subject}".encode() in data:
                     good(await asyncio.to_thread(changes.pop()))
-                writer.write(data)
+                writer.write(data.replace(b"API.THEBES.", b"API.OTHERS."))
         finally:
             writer.close()
 

@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* station_requests — requests about stations and groups, over all partitions (docs/internals/STATION_REQUESTS.md).
+ *
+ * A job turns one request into calls of the JetStream API, and their answers into one result. It does no I/O: its owner
+ * sends the calls with the rights of the request's sender, so a request can do exactly what its sender can do by hand.
+ *
+ *   station_job_new ─> station_job_next ─call─> the owner sends it ─> station_job_answer ─> station_job_result
+ *                             ^─────────────────────────────────────────────┘ */
+#ifndef THEBES_STATION_REQUESTS_H
+#define THEBES_STATION_REQUESTS_H
+
+#include "thebes/js_error.h"
+#include "thebes/js_reply.h"
+
+enum station_request {
+#define STATION_REQUEST(name, subject, steps) REQUEST_##name,
+#include "thebes/station_requests.def"
+#undef STATION_REQUEST
+	STATION_REQUEST_COUNT
+};
+const char *station_request_subject(enum station_request request); /* such as "STATION.INFO" */
+
+struct station_job;
+struct station_call {
+	struct buf subject; /* after `$JS.API.` */
+	json_t *body;       /* owned by the call; NULL: empty */
+	uint64_t delay_ns;  /* the owner should wait so long before it sends the call */
+};
+/* Takes over `body`. An invalid one becomes the job's result. */
+struct station_job *station_job_new(enum station_request request, json_t *body);
+void station_job_free(struct station_job *job); /* also its open calls; accepts NULL */
+/* Returns a call to send, borrowed until its answer. Returns NULL if the job has ended or waits for answers. With one call
+ * in flight at a time, partitions change in order, and a failure leaves no gap between them. */
+struct station_call *station_job_next(struct station_job *job);
+/* Takes over `answer`. A call that was denied or not answered gets a station_error_new. */
+void station_job_answer(struct station_job *job, struct station_call *call, json_t *answer);
+/* Returns the answer to the request, borrowed from the job; NULL until station_job_next has found its end. After a failure
+ * it has the member "error", and what the job had done until then. */
+json_t *station_job_result(const struct station_job *job);
+json_t *station_error_new(enum js_error_id id, const char *text /* may be NULL */); /* returns {"error":{…}} */
+
+/* ---- groups: one durable pull consumer on each partition, all with the same name ---- */
+
+#define GROUP_ORDERED_BY_KEY "thebes.ordered_by" /* in the metadata of a consumer */
+/* A guard is a consumer that the command line creates beside a group to reset it where the server cannot. No group has
+ * such a name. */
+#define GUARD_SUFFIX "~reset"
+#define GUARD_SETTINGS "thebes_settings" /* keys of its metadata */
+#define GUARD_POSITION "thebes_position"
+
+json_t *consumer_group_defaults(void); /* returns a configuration without a name */
+/* Appends the name that users see for a consumer: `billing.eu` for `billing#eu`. */
+void consumer_group_print_name(struct buf *to, struct slice consumer);
+bool name_is_token(const char *name);                 /* a possible name of a stream or consumer */
+unsigned stream_partition_number(const char *stream); /* 0 for a stream that is no partition */
+
+#endif

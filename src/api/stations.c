@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Requests about stations and groups (station_requests.h). A job runs on the node of its client, whose session its calls
+ * have. They reach each leader as requests that every version knows. */
+#include "api_internal.h"
+
+#include <stdlib.h>
+
+#include "thebes/auth_requests.h"
+#include "thebes/local.h"
+#include "thebes/station_requests.h"
+
+#define CALL_DEFAULT_NS SECONDS(5)
+#define CALL_MAX_NS SECONDS(60)
+enum { JOBS_MAX = 256 }; /* of one account on one node */
+
+struct station_run {
+	struct api_extension extension;
+	struct list link;            /* in api_account.station_runs */
+	struct api_request *request; /* owns this */
+	struct station_job *job;     /* owned */
+	struct station_call *call;   /* borrowed from the job; one at a time, so partitions change in order */
+	struct local_client client;
+	struct local_call pending;
+	struct io_timer timer; /* sends `call` */
+};
+
+static void run_free(struct api_extension *x)
+{
+	struct station_run *run = CONTAINER_OF(x, struct station_run, extension);
+	io_timer_stop(run->request->api->io, &run->timer);
+	local_close(&run->client);
+	station_job_free(run->job);
+	list_remove(&run->link);
+	mem_free(run);
+}
+
+void api_station_runs_end(struct api_account *a)
+{
+	while (!list_is_empty(&a->station_runs))
+		api_drop(CONTAINER_OF(a->station_runs.next, struct station_run, link)->request);
+}
+
+static void run_answer(struct station_run *run, json_t *result)
+{
+	struct api_request *r = run->request;
+	struct buf fields = { 0 };
+	char *members = json_dumps(result, JSON_COMPACT | JSON_EMBED);
+	if (members && *members) buf_printf(&fields, ",%s", members);
+	free(members);
+	api_answer_message(r, &fields); /* its calls were counted and audited */
+}
+
+static void run_continue(struct station_run *run)
+{
+	run->call = station_job_next(run->job);
+	if (run->call)
+		io_timer_start(run->request->api->io, &run->timer, run->call->delay_ns);
+	else
+		run_answer(run, station_job_result(run->job));
+}
+
+/* Has the words of the error that the user's own connection would get. */
+static json_t *run_denial(struct station_run *run)
+{
+	struct buf subject = { 0 }, right = { 0 }, text = { 0 };
+	buf_printf(&subject, "$JS.API.%s", buf_str(&run->call->subject));
+	buf_printf(&text, "Permissions Violation for Publish to \"%s\"", buf_str(&subject));
+	if (auth_missing_right(&run->client.session, buf_slice(&subject), &right))
+		buf_printf(&text, " (missing right: \"%s\")", buf_str(&right));
+	json_t *answer = station_error_new(JS_STATION_DENIED, buf_str(&text));
+	buf_deinit(&subject);
+	buf_deinit(&right);
+	buf_deinit(&text);
+	return answer;
+}
+
+static void run_call_done(struct local_call *q, enum err result, const struct local_msg *m)
+{
+	struct station_run *run = CONTAINER_OF(q, struct station_run, pending);
+	json_t *answer = result == ERR_DENIED ? run_denial(run) : m ? js_json_load_reply(m->payload) : NULL;
+	station_job_answer(run->job, run->call, answer);
+	run_continue(run);
+}
+
+static void run_send(struct io_timer *t)
+{
+	struct station_run *run = CONTAINER_OF(t, struct station_run, timer);
+	struct buf subject = { 0 };
+	char *body = run->call->body ? json_dumps(run->call->body, JSON_COMPACT) : NULL;
+	buf_printf(&subject, "$JS.API.%s", buf_str(&run->call->subject));
+	const struct local_msg m = { .subject = buf_slice(&subject), .payload = slice_of_str(body) };
+	enum err e = local_request(&run->client, &run->pending, &m);
+	free(body);
+	buf_deinit(&subject);
+	if (e != OK) run_call_done(&run->pending, e, NULL);
+}
+
+static bool account_has_room_for_run(const struct api_account *a)
+{
+	unsigned count = 0;
+	LIST_EACH (node, &a->station_runs) count++;
+	return count < JOBS_MAX;
+}
+
+static enum station_request request_of_row(const struct api_row *row)
+{
+	for (enum station_request kind = 0; kind < STATION_REQUEST_COUNT; kind++)
+		if (strcmp(row->subject + strlen("THEBES."), station_request_subject(kind)) == 0) return kind;
+	UNREACHABLE();
+}
+
+void api_station_request(struct api_request *r)
+{
+	json_t *body;
+	if (r->body.n > JS_JSON_SMALL_BYTES * 16) {
+		api_refuse(r, JS_STATION_REQUEST, "it is larger than 256 KiB");
+		return;
+	}
+	if (!r->session) {
+		api_refuse(r, JS_STATION_DENIED, "this request needs the session of a user");
+		return;
+	}
+	if (!account_has_room_for_run(r->home)) {
+		api_refuse(r, JS_INSUFFICIENT_RESOURCES, NULL);
+		return;
+	}
+	if (!api_body(r, NULL, 0, &body)) return;
+	long long timeout_ns = reply_number(body, "timeout");
+	struct station_run *run = NEW(struct station_run);
+	run->extension.free = run_free;
+	run->request = r;
+	run->timer.fire = run_send;
+	run->pending.done = run_call_done;
+	run->pending.timeout_ns = timeout_ns > 0 ? u64_min((uint64_t)timeout_ns, CALL_MAX_NS) : CALL_DEFAULT_NS;
+	run->job = station_job_new(request_of_row(r->row), body ? body : json_object());
+	r->extension = &run->extension;
+	list_push_back(&r->home->station_runs, &run->link);
+	local_open(&run->client, r->api->stations->locals, r->session);
+	run_continue(run);
+}
+
+/* ---- the reset of one consumer ---- */
+
+/* A reset does what deleting the consumer and creating it again does, so it needs the permissions for both. */
+bool api_rights_reset(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	static const char *const requests[] = { "CONSUMER.DELETE", "CONSUMER.DURABLE.CREATE" };
+	const struct auth_session *session = sink_origin(q->msg->from).session;
+	ptrdiff_t dot = slice_find(q->names, '.');
+	struct buf subject = { 0 };
+	bool may = true;
+	(void)rights;
+	if (!session || !session->permissions || dot < 0) return true;
+	for (size_t i = 0; i < COUNT_OF(requests) && may; i++) {
+		buf_clear(&subject);
+		buf_printf(&subject, "$JS.API.%s.%.*s", requests[i], SLICE_FMT(q->names));
+		may = sink_audience(q->msg->from, buf_slice(&subject)) == MSG_FOR_ALL;
+	}
+	const struct auth_consumer c = { .stream = slice_first(q->names, (size_t)dot),
+		.name = slice_from(q->names, (size_t)dot + 1),
+		.is_durable = true };
+	struct buf denied = { 0 };
+	may = may && !auth_denies_consumer(session, buf_slice(&subject), &c, &denied);
+	if (!may)
+		(void)js_error_set(e, JS_STATION_DENIED, "Permissions Violation for Publish to \"%.300s\"",
+			buf_str(denied.n ? &denied : &subject));
+	buf_deinit(&subject);
+	buf_deinit(&denied);
+	return may;
+}

@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Sends requests about stations and groups. Where the server does not take one, this process runs the same job over its
+ * connection: with nats-server, with a node of an earlier version, and for a user whose allow list lacks the subject. */
+#include "cli_internal.h"
+
+#include <poll.h>
+
+json_t *station_body(const struct options *o)
+{
+	return json_pack("{s:o*,s:b}", "station", json_string(o->args[0]), "exact", o->exact);
+}
+
+void changes_remove_unset(json_t *changes, const char *key)
+{
+	if (config_metadata(changes, key)) return;
+	if (!json_object_get(changes, "metadata")) reply_set(changes, "metadata", json_object());
+	reply_set(json_object_get(changes, "metadata"), key, json_null());
+}
+
+/* Returns the answer of the server, or an error whose "text" is the message of the connection. */
+static json_t *job_call_send(struct nats_conn *conn, const struct options *o, struct station_call *call)
+{
+	struct api_failure f;
+	if (call->delay_ns) (void)poll(NULL, 0, (int)(call->delay_ns / NS_PER_MS));
+	if (!conn->info.thebes.n) (void)json_object_del(call->body, JS_EXPECTED_CONFIG);
+	json_t *answer = api_exchange(conn, o, json_incref(call->body), &f, buf_str(&call->subject));
+	if (answer) return answer;
+	answer = station_error_new(f.code == API_DENIED ? JS_STATION_DENIED : JS_STATION_NO_ANSWER, "");
+	reply_set(json_object_get(answer, "error"), "text", json_string_nocheck(f.text));
+	return answer;
+}
+
+/* Old versions of nats-server do not report their time, from which ages are computed. */
+static void answer_add_time(json_t *answer)
+{
+	json_t *consumers = json_object_get(answer, "consumers");
+	for (size_t i = 0; i <= json_array_size(consumers); i++) {
+		json_t *info = i ? json_array_get(consumers, i - 1) : answer;
+		if (reply_field(info, "config") && !reply_field(info, "ts"))
+			reply_set(info, "ts", output_time(reply_now_ns(info)));
+	}
+}
+
+void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failure *f)
+{
+	json_t *error = json_object_get(result, "error");
+	bool is_denied = reply_is_error(result, JS_STATION_DENIED);
+	api_failure_of(f, error);
+	if (is_denied) f->code = API_DENIED;
+	if (reply_is_error(result, JS_STATION_NO_ANSWER)) f->code = API_NO_REPLY;
+	if (reply_field(error, "text")) {
+		(void)snprintf(f->text, sizeof f->text, "%s", reply_text(error, "text"));
+	} else if (is_denied) {
+		nats_conn_explain_refusal(conn, slice_of_str(reply_text(error, "description")));
+		(void)snprintf(f->text, sizeof f->text, "%s", conn->why);
+		nats_conn_forget_error(conn);
+	}
+}
+
+json_t *station_request_here(struct nats_conn *conn, const struct options *o, enum station_request request,
+	json_t *body, struct api_failure *failure)
+{
+	struct station_job *job = station_job_new(request, body);
+	bool shows_streams = request == REQUEST_STATION_INFO || request == REQUEST_STATION_LIST;
+	for (struct station_call *call; (call = station_job_next(job)) != NULL;) {
+		json_t *answer = job_call_send(conn, o, call);
+		if (!shows_streams) answer_add_time(answer);
+		station_job_answer(job, call, answer);
+	}
+	json_t *result = json_incref(station_job_result(job));
+	station_job_free(job);
+	station_failure_of(conn, result, failure);
+	return result;
+}
+
+json_t *station_request(struct nats_conn *conn, const struct options *o, enum station_request request, json_t *body,
+	struct api_failure *failure)
+{
+	char subject[64];
+	if (!conn->info.thebes.n) return station_request_here(conn, o, request, body, failure);
+	(void)snprintf(subject, sizeof subject, "THEBES.%s", station_request_subject(request));
+	reply_set(body, "timeout", json_integer((json_int_t)u64_min(o->timeout_ns, INT64_MAX)));
+	conn->is_patient = true; /* the server limits the time of each call, not that of the request */
+	json_t *result = api_exchange(conn, o, json_incref(body), failure, subject);
+	conn->is_patient = false;
+	if (failure->code == API_DENIED || reply_is(result, "type", "io.nats.jetstream.api.v1.system_response")) {
+		json_decref(result);
+		return station_request_here(conn, o, request, body, failure);
+	}
+	json_decref(body);
+	if (!result) return json_object();
+	station_failure_of(conn, result, failure);
+	return result;
+}

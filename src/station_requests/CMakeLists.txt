@@ -1,0 +1,3 @@
+thebes_module(station_requests
+	SOURCES job.c reply.c find.c station_create.c station_change.c station_report.c groups.c group_reset.c group_report.c
+	DEPS base wire stream station PRIVATE_DEPS PkgConfig::JANSSON)

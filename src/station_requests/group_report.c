@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The report of a group: its state, added up over its partitions. job->items has the information of all consumers. */
+#include "job.h"
+
+/* ---- the oldest message ---- */
+
+static void message_found(struct station_job *job, unsigned item, json_t *answer)
+{
+	json_t *search = json_array_get(job->items, item), *known = json_object_get(search, "found");
+	json_int_t seq = reply_number(answer, "message.seq");
+	if (reply_is_error(answer, JS_NO_MESSAGE)) return;
+	if (reply_field(answer, "error"))
+		reply_set(search, "failure", json_incref(answer));
+	else if (!known || seq < reply_number(known, "seq"))
+		reply_set(search, "found",
+			json_pack("{s:I,s:s}", "seq", seq, "time", reply_text(answer, "message.time")));
+}
+
+void message_find(struct station_job *job, unsigned item, uint64_t seq)
+{
+	json_t *search = json_array_get(job->items, item), *filters = reply_field(search, "config.filter_subjects");
+	for (size_t i = 0; i == 0 || i < json_array_size(filters); i++) {
+		const char *filter = json_array_size(filters) ? json_string_value(json_array_get(filters, i))
+							      : reply_text(search, "config.filter_subject");
+		json_t *body = json_pack(
+			"{s:I,s:s}", "seq", (json_int_t)seq, "next_by_subj", filter && *filter ? filter : ">");
+		job_call(job, item, body, message_found, "STREAM.MSG.GET.%s", reply_text(search, "stream_name"));
+	}
+}
+
+/* Returns where the search for the oldest unacknowledged message begins; 0 if there is none. */
+static json_int_t oldest_from_seq(json_t *info)
+{
+	bool is_delivered = reply_number(info, "num_ack_pending") > 0;
+	if (consumer_is_guard(info) || (!is_delivered && reply_number(info, "num_pending") == 0)) return 0;
+	/* an ordered group has moved past the messages that it holds back */
+	bool is_ordered = config_metadata(json_object_get(info, "config"), GROUP_ORDERED_BY_KEY) != NULL;
+	return reply_number(info, is_delivered || is_ordered ? "ack_floor.stream_seq" : "delivered.stream_seq") + 1;
+}
+
+static void oldest_find(struct station_job *job, unsigned item)
+{
+	json_int_t seq = oldest_from_seq(json_array_get(job->items, item));
+	if (seq) message_find(job, item, (uint64_t)seq);
+}
+
+/* Returns the oldest message that the consumer has not acknowledged, delivered or not; JSON's null if there is none. Time
+ * and age are missing if the message cannot be read, for instance without the permission. */
+static json_t *report_oldest(json_t *info, unsigned partition)
+{
+	json_t *oldest = json_object_get(info, "failure") ? json_pack("{s:I}", "seq", oldest_from_seq(info))
+							  : json_incref(json_object_get(info, "found"));
+	if (!oldest) return json_null();
+	int64_t now_ns = reply_time_ns(info, "ts"), age_ns = now_ns - reply_time_ns(oldest, "time");
+	if (now_ns && json_object_get(oldest, "time")) reply_set(oldest, "age", json_integer(age_ns > 0 ? age_ns : 0));
+	reply_set(oldest, "partition", json_integer(partition));
+	reply_set(oldest, "delivered", json_boolean(reply_number(info, "num_ack_pending") > 0));
+	return oldest;
+}
+
+/* ---- one report ---- */
+
+static const struct {
+	const char *key, *source;
+} report_counters[] = { { "lag", "num_pending" }, { "unacknowledged", "num_ack_pending" },
+	{ "deliveries", "delivered.consumer_seq" }, { "redelivered", "num_redelivered" },
+	{ "dead_letters", "num_dead_letters" } };
+
+static json_t *report_new(const char *station, struct slice consumer, unsigned partition_count)
+{
+	struct buf name = { 0 };
+	consumer_group_print_name(&name, consumer);
+	json_t *report = json_pack("{s:s,s:s}", "station", station, "group", buf_str(&name));
+	for (size_t i = 0; i < COUNT_OF(report_counters); i++)
+		reply_set(report, report_counters[i].key, json_integer(0));
+	reply_set(report, "members", json_integer(0));
+	reply_set(report, "oldest_unacknowledged", json_null());
+	reply_set(report, "missing_partitions", json_integer(partition_count));
+	reply_set(report, "partitions", json_array());
+	buf_deinit(&name);
+	return report;
+}
+
+static void report_add_settings(json_t *report, json_t *info)
+{
+	json_t *backoff = reply_field(info, "config.backoff");
+	long long deliveries = reply_number(info, "config.max_deliver");
+	reply_set(report, "ack_wait", json_integer(reply_number(info, "config.ack_wait")));
+	reply_set(report, "max_deliveries", json_integer(deliveries > 0 ? deliveries : 0));
+	reply_set(report, "backoff", backoff ? json_incref(backoff) : json_array());
+	const char *ordered_by = config_metadata(json_object_get(info, "config"), GROUP_ORDERED_BY_KEY);
+	if (ordered_by) reply_set(report, "ordered_by", json_string(ordered_by));
+	if (!reply_field(info, "config.durable_name")) reply_set(report, "temporary", json_true());
+	if (json_is_true(json_object_get(info, "paused"))) reply_set(report, "paused", json_true());
+}
+
+static void report_add_partition(json_t *report, json_t *info)
+{
+	const char *stream = reply_text(info, "stream_name");
+	unsigned partition = stream_partition_number(stream);
+	json_t *row = json_pack("{s:i,s:s}", "partition", (int)partition, "stream", stream);
+	for (size_t i = 0; i < COUNT_OF(report_counters); i++) {
+		const char *key = report_counters[i].key;
+		long long count = reply_number(info, report_counters[i].source);
+		reply_set(row, key, json_integer(count));
+		reply_set(report, key, json_integer(reply_number(report, key) + count));
+	}
+	/* a member waits on every partition, so members are not added up */
+	long long members = reply_number(info, "num_waiting") + json_is_true(json_object_get(info, "push_bound"));
+	reply_set(row, "members", json_integer(members));
+	if (members > reply_number(report, "members")) reply_set(report, "members", json_integer(members));
+	reply_set(row, "delivered_seq", json_integer(reply_number(info, "delivered.stream_seq")));
+	json_t *oldest = report_oldest(info, partition), *known = json_object_get(report, "oldest_unacknowledged");
+	reply_set(row, "oldest_unacknowledged", oldest);
+	if (json_is_null(known) ||
+		(reply_field(oldest, "time") && reply_time_ns(oldest, "time") < reply_time_ns(known, "time")))
+		reply_set(report, "oldest_unacknowledged", json_incref(oldest));
+	reply_set(report, "missing_partitions", json_integer(reply_number(report, "missing_partitions") - 1));
+	(void)json_array_append_new(json_object_get(report, "partitions"), row);
+	report_add_settings(report, info);
+}
+
+static void report_add(json_t *report, json_t *info)
+{
+	if (!consumer_is_guard(info))
+		report_add_partition(report, info);
+	else if (!json_object_get(report, "reset"))
+		job_reset_note(report, info);
+}
+
+void group_report_begin(struct station_job *job)
+{
+	(void)json_array_clear(job->items);
+	for (unsigned i = 0; i < job->part_count; i++) {
+		(void)json_array_append(job->items, job->parts[i].group);
+		(void)json_array_append(job->items, job->parts[i].guard);
+	}
+	job_each(job, 0, json_array_size(job->items), oldest_find);
+}
+
+void group_report_end(struct station_job *job)
+{
+	json_t *report = report_new(reply_text(job->result, "station"), buf_slice(&job->consumer), job->part_count);
+	for (size_t i = 0; i < json_array_size(job->items); i++) report_add(report, json_array_get(job->items, i));
+	reply_set(job->result, "group", report);
+}
+
+job_step *const group_info_steps[] = { STATION_FIND_STEPS(to_read), group_find_name, group_load_to_show, group_demand,
+	group_report_begin, group_report_end, NULL };
+
+/* ---- the reports of all consumers of the parts ---- */
+
+void group_reports_begin(struct station_job *job)
+{
+	(void)json_array_clear(job->items);
+	for (unsigned i = 0; i < job->part_count; i++) (void)json_array_extend(job->items, job->parts[i].consumers);
+	job_each(job, 0, json_array_size(job->items), oldest_find);
+}
+
+/* Returns an object with an array of indexes of parts for each station. The key is the name, after "S" for a station with
+ * partitions or "s" for a plain stream, because both may have the same name. */
+static json_t *parts_by_station(const struct station_job *job)
+{
+	json_t *stations = json_object();
+	bool is_one_stream = reply_field(job->result, "station") && !job->is_station;
+	for (unsigned i = 0; i < job->part_count; i++) {
+		const char *stream = job->parts[i].stream;
+		struct buf key = { 0 };
+		if (!is_one_stream && stream_partition_number(stream)) {
+			buf_append_byte(&key, 'S');
+			station_name_external(&key, slice_of_str(stream), NULL);
+		} else {
+			buf_printf(&key, "s%s", stream);
+		}
+		if (!json_object_get(stations, buf_str(&key))) reply_set(stations, buf_str(&key), json_array());
+		(void)json_array_append_new(json_object_get(stations, buf_str(&key)), json_integer(i));
+		buf_deinit(&key);
+	}
+	return stations;
+}
+
+static void station_append_reports(const struct station_job *job, const char *station, json_t *parts, json_t *all)
+{
+	json_t *by_name = json_object();
+	for (size_t i = 0; i < json_array_size(parts); i++) {
+		json_t *consumers = job->parts[json_integer_value(json_array_get(parts, i))].consumers;
+		for (size_t k = 0; k < json_array_size(consumers); k++) {
+			json_t *info = json_array_get(consumers, k);
+			struct slice name = slice_of_str(reply_text(info, "name"));
+			if (consumer_is_guard(info)) name.n -= strlen(GUARD_SUFFIX);
+			json_t *report = json_object_getn(by_name, (const char *)name.p, name.n);
+			if (!report) {
+				report = report_new(station, name, (unsigned)json_array_size(parts));
+				(void)json_array_append(all, report);
+				(void)json_object_setn_new_nocheck(by_name, (const char *)name.p, name.n, report);
+			}
+			report_add(report, info);
+		}
+	}
+	json_decref(by_name);
+}
+
+void group_reports_end(struct station_job *job)
+{
+	json_t *stations = parts_by_station(job), *all = json_array(), *parts;
+	const char *key;
+	json_object_foreach(stations, key, parts) station_append_reports(job, key + 1, parts, all);
+	reply_set(job->result, "groups", all);
+	json_decref(stations);
+}

@@ -1,0 +1,139 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* GROUP.RESET. The leader of each partition replaces the consumer in one entry of its log (THEBES.CONSUMER.RESET), so the
+ * group is never missing, and its settings and messages need no protection. A repeat completes an interrupted reset. */
+#include "job.h"
+
+/* ---- checks ---- */
+
+/* Returns the settings of the group on a partition; NULL if it has none there. Those in a guard come first, because an
+ * SDK may have created the missing group with its defaults. */
+static json_t *part_read_settings(const struct job_part *p)
+{
+	json_t *saved = json_loads(reply_text(p->guard, "config.metadata." GUARD_SETTINGS), 0, NULL);
+	if (json_is_object(saved)) return saved;
+	json_decref(saved);
+	return json_deep_copy(json_object_get(p->group, "config"));
+}
+
+static void reset_plan(struct station_job *job)
+{
+	json_t *fallback = NULL;
+	for (unsigned i = 0; i < job->part_count && !fallback; i++) fallback = part_read_settings(&job->parts[i]);
+	if (fallback && !json_object_get(fallback, "durable_name"))
+		job_fail(job, JS_GROUP_TEMPORARY, "%s", buf_str(&job->consumer));
+	if (!fallback) fallback = consumer_group_defaults();
+	for (struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
+		p->config = part_read_settings(p);
+		if (!p->config) p->config = json_deep_copy(fallback);
+		config_set_start(p->config, json_object_get(job->request, "start"));
+		(void)json_array_append_new(
+			job->items, json_pack("{s:s,s:O}", "stream_name", p->stream, "config", p->config));
+	}
+	json_decref(fallback);
+	if (reply_is(job->parts[0].info, "config.retention", "workqueue"))
+		job_fail(job, JS_GROUP_WORK_QUEUE, "%s", job->parts[0].stream);
+	group_check_start(job);
+}
+
+static void reset_check_request(struct station_job *job)
+{
+	static const char *const policies[] = { "all", "new", "by_start_sequence", "by_start_time" };
+	bool is_valid = false;
+	for (size_t i = 0; i < COUNT_OF(policies); i++)
+		is_valid |= reply_is(job->request, "start.deliver_policy", policies[i]);
+	if (!is_valid)
+		job_fail(job, JS_STATION_REQUEST,
+			"\"start\" needs the \"deliver_policy\" all, new, by_start_sequence or by_start_time");
+	if (reply_field(job->request, "known_partitions")) /* the checks need the state of the streams */
+		job_fail(job, JS_STATION_REQUEST, "a reset takes no \"known_partitions\"");
+}
+
+static void reset_refuse_loss(struct station_job *job)
+{
+	job_fail(job, JS_STATION_LOSS, "%s", reply_text(job->result, "station"));
+}
+
+/* With retention ack, a message that the group skips is removed unless another group needs it. */
+static void part_find_needed(struct station_job *job, unsigned part)
+{
+	const struct job_part *p = &job->parts[part];
+	if (!reply_is(p->info, "config.retention", "interest") || reply_is(p->config, "deliver_policy", "all")) return;
+	bool is_future = reply_time_ns(p->config, "opt_start_time") > reply_time_ns(p->info, "ts");
+	if (is_future || reply_is(p->config, "deliver_policy", "new")) { /* also what is stored during the reset */
+		reset_refuse_loss(job);
+		return;
+	}
+	/* Messages that used up their deliveries are kept, although they are below the floor. */
+	bool has_floor = !p->guard && reply_number(p->config, "max_deliver") <= 0;
+	message_find(job, part, (has_floor ? (uint64_t)reply_number(p->group, "ack_floor.stream_seq") : 0) + 1);
+}
+
+static void parts_find_needed(struct station_job *job)
+{
+	if (!reply_flag(job->request, "accept_loss")) job_each(job, 0, job->part_count, part_find_needed);
+}
+
+static void reset_check_loss(struct station_job *job)
+{
+	for (unsigned i = 0; i < job->part_count; i++) {
+		json_t *search = json_array_get(job->items, i), *needed = json_object_get(search, "found");
+		json_t *config = job->parts[i].config;
+		if (!job_check(job, json_object_get(search, "failure"), "check") || !needed) continue;
+		if (reply_number(needed, "seq") < reply_number(config, "opt_start_seq") ||
+			reply_time_ns(needed, "time") < reply_time_ns(config, "opt_start_time"))
+			reset_refuse_loss(job);
+	}
+}
+
+/* A dry run returns what a reset with guards needs. */
+static void reset_end_dry_run(struct station_job *job)
+{
+	if (!reply_flag(job->request, "dry_run")) return;
+	json_t *plan = json_array();
+	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++)
+		(void)json_array_append_new(plan, json_pack("{s:s,s:O,s:O*,s:O*}", "stream", p->stream, "config",
+							  p->config, "group", p->group, "guard", p->guard));
+	reply_set(job->result, "partitions", plan);
+	job_finish(job);
+}
+
+/* ---- the reset ---- */
+
+static job_item_step part_reset;
+
+static void part_reset_again(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (job_check(job, answer, "write")) part_reset(job, part);
+}
+
+/* A node of an earlier version takes the subject for a bad request, and earlier allow lists do not have it. */
+static void part_was_reset(struct station_job *job, unsigned part, json_t *answer)
+{
+	struct job_part *p = &job->parts[part];
+	bool is_conflict = reply_is_error(answer, JS_CONFIG_CHANGED) || reply_is_error(answer, JS_CONSUMER_EXISTS);
+	if (is_conflict && ++p->conflict_count < JOB_CONFLICTS_MAX)
+		job_call_again(job, part, part_reset_again, "CONSUMER.INFO.%s.%s", p->stream, buf_str(&job->consumer));
+	else if (reply_is_error(answer, JS_BAD_REQUEST) || reply_is_error(answer, JS_STATION_DENIED))
+		(void)job_check(job, answer, "unsupported");
+	else
+		group_written(job, part, answer);
+}
+
+static void part_reset(struct station_job *job, unsigned part)
+{
+	const struct job_part *p = &job->parts[part];
+	json_t *start = json_object();
+	config_set_start(start, p->config);
+	if (p->group || p->conflict_count > 0)
+		group_call(job, part, json_incref(start), part_was_reset, "THEBES.CONSUMER.RESET");
+	else
+		consumer_write(
+			job, part, p->stream, buf_str(&job->consumer), json_deep_copy(p->config), NULL, part_was_reset);
+	json_decref(start);
+}
+
+static void parts_reset(struct station_job *job) { job_each(job, 0, job->part_count, part_reset); }
+
+job_step *const group_reset_steps[] = { reset_check_request, STATION_FIND_STEPS(to_change), group_find_name, group_load,
+	group_demand, reset_plan, parts_find_needed, reset_check_loss, reset_end_dry_run, group_refuse_guard,
+	parts_reset, group_report_begin, group_report_end, NULL };

@@ -1,0 +1,291 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Checks a request, runs its steps, and keeps its calls. */
+#include "job.h"
+
+#define CONFLICT_PAUSE_NS MILLIS(50)
+
+struct job_call {
+	struct station_call call;
+	struct list link; /* in station_job.queued or sent */
+	unsigned item;
+	job_answer_fn *done;
+	const char *page_key; /* static; NULL: the answer is no list */
+	json_t *pages;        /* owned: the items so far */
+};
+
+static const struct {
+	const char *subject;
+	job_step *const *steps;
+} requests[] = {
+#define STATION_REQUEST(name, subject, steps) { subject, steps },
+#include "thebes/station_requests.def"
+#undef STATION_REQUEST
+};
+
+const char *station_request_subject(enum station_request request) { return requests[request].subject; }
+
+/* ---- errors ---- */
+
+json_t *station_error_new(enum js_error_id id, const char *text)
+{
+	struct js_error e;
+	(void)(text ? js_error_set(&e, id, "%s", text) : js_error_set(&e, id, NULL));
+	json_t *description = json_string(e.text); /* NULL if it was cut inside a character */
+	return json_pack("{s:{s:i,s:i,s:o}}", "error", "code", (int)js_error_http(id), "err_code",
+		(int)js_error_code(id), "description", description ? description : json_string("the request failed"));
+}
+
+static bool job_has_failed(const struct station_job *job) { return json_object_get(job->result, "error") != NULL; }
+
+bool job_check(struct station_job *job, json_t *answer, const char *step)
+{
+	json_t *error = json_object_get(answer, "error");
+	if (!error || job_has_failed(job)) return !error;
+	reply_set(job->result, "error", json_incref(error));
+	if (step) reply_set(job->result, "failed_step", json_string(step));
+	return false;
+}
+
+void job_fail(struct station_job *job, enum js_error_id id, const char *format, ...)
+{
+	struct buf text = { 0 };
+	va_list ap;
+	va_start(ap, format);
+	buf_vprintf(&text, format, ap);
+	va_end(ap);
+	json_t *answer = station_error_new(id, text.n || id == JS_STATION_NOT_FOUND ? buf_str(&text) : NULL);
+	(void)job_check(job, answer, NULL);
+	json_decref(answer);
+	buf_deinit(&text);
+}
+
+void job_count_change(struct station_job *job)
+{
+	reply_set(job->result, "changed_partitions", json_integer(reply_number(job->result, "changed_partitions") + 1));
+}
+
+/* ---- parts ---- */
+
+struct job_part *job_add_part(struct station_job *job, const char *stream, json_t *info)
+{
+	unsigned n = job->part_count++;
+	if ((n & (n - 1)) == 0) job->parts = mem_realloc(job->parts, (2 * (size_t)n + 1) * sizeof *job->parts);
+	job->parts[n] = (struct job_part) { .stream = mem_strdup(stream), .info = json_incref(info) };
+	return &job->parts[n];
+}
+
+void job_partition_name(struct buf *b, const struct station_job *job, unsigned number)
+{
+	station_name_internal(b, slice_of_str(reply_text(job->request, "station")), number);
+}
+
+void job_add_partition(struct station_job *job, unsigned number, json_t *info)
+{
+	struct buf stream = { 0 };
+	job_partition_name(&stream, job, number);
+	(void)job_add_part(job, buf_str(&stream), info);
+	buf_deinit(&stream);
+}
+
+void job_drop_parts(struct station_job *job)
+{
+	while (job->part_count > 0) {
+		struct job_part *p = &job->parts[--job->part_count];
+		json_t *owned[] = { p->info, p->group, p->guard, p->consumers, p->config, p->stages };
+		for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);
+		mem_free(p->stream);
+	}
+}
+
+/* ---- calls ---- */
+
+static struct job_call *call_queue(
+	struct station_job *job, unsigned item, job_answer_fn *done, const char *format, va_list ap) printf_like(4, 0);
+
+static struct job_call *call_queue(
+	struct station_job *job, unsigned item, job_answer_fn *done, const char *format, va_list ap)
+{
+	struct job_call *c = NEW(struct job_call);
+	c->item = item;
+	c->done = done;
+	buf_vprintf(&c->call.subject, format, ap);
+	list_push_back(&job->queued, &c->link);
+	return c;
+}
+
+void job_call(struct station_job *job, unsigned item, json_t *body, job_answer_fn *done, const char *format, ...)
+{
+	va_list ap;
+	va_start(ap, format);
+	call_queue(job, item, done, format, ap)->call.body = body;
+	va_end(ap);
+}
+
+void job_call_again(struct station_job *job, unsigned item, job_answer_fn *done, const char *format, ...)
+{
+	va_list ap;
+	va_start(ap, format);
+	call_queue(job, item, done, format, ap)->call.delay_ns = CONFLICT_PAUSE_NS;
+	va_end(ap);
+}
+
+void job_call_pages(
+	struct station_job *job, unsigned item, const char *key, job_answer_fn *done, const char *format, ...)
+{
+	va_list ap;
+	va_start(ap, format);
+	struct job_call *c = call_queue(job, item, done, format, ap);
+	va_end(ap);
+	c->page_key = key;
+	c->pages = json_array();
+	c->call.body = json_pack("{s:i}", "offset", 0);
+}
+
+static void calls_free(struct list *calls)
+{
+	for (struct list *node; (node = list_pop_front(calls)) != NULL;) {
+		struct job_call *c = CONTAINER_OF(node, struct job_call, link);
+		buf_deinit(&c->call.subject);
+		json_decref(c->call.body);
+		json_decref(c->pages);
+		mem_free(c);
+	}
+}
+
+/* Returns true if the call now requests the next page. */
+static bool call_take_page(struct job_call *c, json_t *answer)
+{
+	json_t *page = json_object_get(answer, c->page_key);
+	(void)json_array_extend(c->pages, page);
+	json_int_t count = (json_int_t)json_array_size(c->pages);
+	bool has_more = json_array_size(page) > 0 && count < reply_number(answer, "total");
+	reply_set(c->call.body, "offset", json_integer(count));
+	reply_set(answer, c->page_key, json_incref(c->pages));
+	return has_more;
+}
+
+void station_job_answer(struct station_job *job, struct station_call *call, json_t *answer)
+{
+	struct job_call *c = CONTAINER_OF(call, struct job_call, call);
+	struct list answered;
+	ASSERT(!job->has_ended && list_is_linked(&c->link));
+	if (!json_is_object(answer)) {
+		json_decref(answer);
+		answer = station_error_new(JS_STATION_NO_ANSWER, buf_str(&call->subject));
+	}
+	list_init(&answered);
+	list_remove(&c->link);
+	bool has_more = c->page_key && call_take_page(c, answer);
+	list_push_back(has_more ? &job->queued : &answered, &c->link);
+	if (!has_more) c->done(job, c->item, answer);
+	calls_free(&answered);
+	json_decref(answer);
+}
+
+/* ---- steps ---- */
+
+void job_each(struct station_job *job, unsigned first, size_t end, job_item_step *each)
+{
+	ASSERT(job->each_next >= job->each_end);
+	job->each = each;
+	job->each_next = first;
+	job->each_end = (unsigned)end;
+}
+
+void job_finish(struct station_job *job)
+{
+	while (*job->steps) job->steps++;
+}
+
+struct station_call *station_job_next(struct station_job *job)
+{
+	while (!job->has_ended) {
+		bool has_failed = job_has_failed(job);
+		if (has_failed) calls_free(&job->queued);
+		struct list *node = list_pop_front(&job->queued);
+		if (node) {
+			list_push_back(&job->sent, node);
+			return &CONTAINER_OF(node, struct job_call, link)->call;
+		}
+		if (!has_failed && job->each_next < job->each_end)
+			job->each(job, job->each_next++);
+		else if (!list_is_empty(&job->sent))
+			return NULL;
+		else if (!has_failed && *job->steps)
+			(*job->steps++)(job);
+		else
+			job->has_ended = true;
+	}
+	return NULL;
+}
+
+json_t *station_job_result(const struct station_job *job) { return job->has_ended ? job->result : NULL; }
+
+/* ---- the request ---- */
+
+static const struct member {
+	const char *key;
+	json_type type; /* JSON_TRUE: a boolean. JSON_INTEGER: 0 to `most` */
+	json_int_t most;
+} members[] = { { "station", JSON_STRING, 0 }, { "group", JSON_STRING, 0 }, { "exact", JSON_TRUE, 0 },
+	{ "schema_mode", JSON_STRING, 0 }, { "partitions", JSON_INTEGER, STATION_PARTITIONS_MAX },
+	{ "known_partitions", JSON_INTEGER, STATION_PARTITIONS_MAX }, { "config", JSON_OBJECT, 0 },
+	{ "changes", JSON_OBJECT, 0 }, { "start", JSON_OBJECT, 0 }, { "subjects", JSON_ARRAY, 0 },
+	{ "last_messages", JSON_INTEGER, INT64_MAX }, { "offset", JSON_INTEGER, INT32_MAX },
+	{ "timeout", JSON_INTEGER, INT64_MAX }, { "groups", JSON_TRUE, 0 }, { "stages", JSON_TRUE, 0 },
+	{ "unambiguous", JSON_TRUE, 0 }, { "compare", JSON_TRUE, 0 }, { "accept_loss", JSON_TRUE, 0 },
+	{ "dry_run", JSON_TRUE, 0 } };
+
+static bool member_is_valid(const char *key, json_t *value)
+{
+	for (const struct member *m = members; m < members + COUNT_OF(members); m++) {
+		if (strcmp(m->key, key) != 0) continue;
+		if (m->type == JSON_TRUE) return json_is_boolean(value);
+		json_int_t number = json_integer_value(value);
+		bool has_nul = json_is_string(value) && strlen(json_string_value(value)) != json_string_length(value);
+		return json_typeof(value) == m->type && number >= 0 && number <= m->most && !has_nul;
+	}
+	return false;
+}
+
+/* A misspelt "dry_run" must not delete a group, so unknown members are refused. */
+static void job_check_request(struct station_job *job)
+{
+	const char *key;
+	json_t *value;
+	if (!json_is_object(job->request)) job_fail(job, JS_STATION_REQUEST, "it is not a JSON object");
+	json_object_foreach(job->request, key, value)
+	{
+		if (!member_is_valid(key, value))
+			job_fail(job, JS_STATION_REQUEST, "\"%.100s\" is unknown, or has an invalid value", key);
+	}
+}
+
+struct station_job *station_job_new(enum station_request request, json_t *body)
+{
+	struct station_job *job = NEW(struct station_job);
+	ASSERT(request < STATION_REQUEST_COUNT);
+	job->request = body;
+	job->result = json_object();
+	job->items = json_array();
+	job->steps = requests[request].steps;
+	list_init(&job->queued);
+	list_init(&job->sent);
+	job_check_request(job);
+	bool can_try = request == REQUEST_GROUP_RESET || request == REQUEST_GROUP_DELETE;
+	if (reply_flag(body, "dry_run") && !can_try) job_fail(job, JS_STATION_REQUEST, "this request has no dry run");
+	return job;
+}
+
+void station_job_free(struct station_job *job)
+{
+	if (!job) return;
+	calls_free(&job->queued);
+	calls_free(&job->sent);
+	job_drop_parts(job);
+	mem_free(job->parts);
+	buf_deinit(&job->consumer);
+	json_t *owned[] = { job->request, job->result, job->items, job->model };
+	for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);
+	mem_free(job);
+}

@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* job — a request is a list of steps. A step may start calls, and a callback may start further ones. The next step runs
+ * when all of them are answered. The job ends after its last step, or with its first error. */
+#ifndef THEBES_STATION_REQUESTS_JOB_H
+#define THEBES_STATION_REQUESTS_JOB_H
+
+#include "thebes/js_json.h"
+#include "thebes/station.h"
+#include "thebes/station_requests.h"
+
+enum { JOB_CONFLICTS_MAX = 10 }; /* changes of one partition by other requests, before a job gives up */
+
+typedef void job_step(struct station_job *job);
+typedef void job_item_step(struct station_job *job, unsigned item);
+/* `answer` is borrowed for the call, and may be an error. */
+typedef void job_answer_fn(struct station_job *job, unsigned item, json_t *answer);
+
+struct job_part { /* a partition, or a plain stream. All members are owned, and may be NULL except `stream` */
+	char *stream;
+	json_t *info;          /* of the stream */
+	json_t *group, *guard; /* consumer information */
+	json_t *consumers;     /* an array of consumer information */
+	json_t *config;        /* that a later step writes */
+	json_t *stages;        /* counters of the publish pipeline */
+	unsigned conflict_count;
+};
+
+struct station_job {
+	json_t *request, *result; /* owned */
+	struct job_part *parts;   /* owned */
+	unsigned part_count;
+	bool is_station;        /* else one stream that a NATS client created */
+	bool only_grows;        /* STATION.GROW: the subjects of the request go to the last partition */
+	struct buf consumer;    /* the name of the group's consumers */
+	json_t *items;          /* owned: an array for the steps */
+	json_t *model;          /* owned: the configuration of new partitions or consumers, or NULL */
+	job_step *const *steps; /* those that remain, until NULL */
+	/* private to job.c */
+	job_item_step *each;
+	unsigned each_next, each_end;
+	struct list queued, sent;
+	bool has_ended;
+};
+
+/* ---- job.c ---- */
+
+/* Calls `$JS.API.` and the subject. Takes over `body`, which may be NULL. */
+void job_call(struct station_job *job, unsigned item, json_t *body, job_answer_fn *done, const char *format, ...)
+	printf_like(5, 6);
+/* Reads something again after a conflict: a stream shows a change a little after the catalogue has it. */
+void job_call_again(struct station_job *job, unsigned item, job_answer_fn *done, const char *format, ...)
+	printf_like(4, 5);
+/* Requests all pages of a list. `done` gets the last answer, with all items in its member `key`. */
+void job_call_pages(struct station_job *job, unsigned item, const char *key, job_answer_fn *done, const char *format,
+	...) printf_like(5, 6);
+void job_each(struct station_job *job, unsigned first, size_t end, job_item_step *each); /* items first to end - 1 */
+void job_finish(struct station_job *job);                                                /* skips the other steps */
+/* Both set the error, unless there is one. `step` becomes the member "failed_step" of the result. */
+void job_fail(struct station_job *job, enum js_error_id id, const char *format, ...) printf_like(3, 4);
+bool job_check(struct station_job *job, json_t *answer, const char *step); /* returns true if the answer is no error */
+void job_count_change(struct station_job *job);                            /* in the member "changed_partitions" */
+struct job_part *job_add_part(struct station_job *job, const char *stream, json_t *info /* borrowed; may be NULL */);
+void job_add_partition(struct station_job *job, unsigned number, json_t *info);
+void job_drop_parts(struct station_job *job);
+void job_partition_name(struct buf *b, const struct station_job *job, unsigned number);
+
+/* ---- find.c ---- */
+
+/* In this order, these three set the parts. station_find_to_change refuses a name that has two meanings. */
+job_step station_find_partitions, station_find_to_read, station_find_to_change, station_find_end;
+#define STATION_FIND_STEPS(to) station_find_partitions, station_find_##to, station_find_end
+/* These two set `consumer`, and `group` and `guard` of the parts; the third one demands that the group exists. */
+job_step group_find_name, group_load, group_demand;
+job_step group_set_name, group_load_to_show; /* in place of the first two: for a new group; for a report */
+job_step group_refuse_guard;
+void group_call(struct station_job *job, unsigned part, json_t *body, job_answer_fn *done, const char *request);
+bool consumer_is_guard(json_t *info);
+void job_reset_note(json_t *to, json_t *guard); /* sets the member "reset" */
+
+/* ---- groups.c, group_report.c ---- */
+
+void config_set_start(json_t *config, json_t *start /* NULL: the first message */);
+job_step group_check_start;
+job_answer_fn group_written; /* takes the answer as the `group` of the part */
+/* Creates or updates a consumer. Takes over `config`; `expected` is borrowed, and NULL for a creation. */
+void consumer_write(struct station_job *job, unsigned item, const char *stream, const char *name, json_t *config,
+	json_t *expected, job_answer_fn *done);
+/* Finds the first message from `seq` on that passes the filters of job->items[item]["config"] in the stream
+ * ["stream_name"]. Sets ["found"] to its "seq" and "time" if there is one, and ["failure"] to an answer with an error. */
+void message_find(struct station_job *job, unsigned item, uint64_t seq);
+job_step group_report_begin, group_report_end;   /* they set the member "group" of the result */
+job_step group_reports_begin, group_reports_end; /* "groups", from the consumers of the parts */
+
+#define STATION_REQUEST(name, subject, steps) extern job_step *const steps[];
+#include "thebes/station_requests.def"
+#undef STATION_REQUEST
+
+#endif

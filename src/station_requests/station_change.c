@@ -1,0 +1,154 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* STATION.UPDATE, PURGE and DELETE. */
+#include "job.h"
+
+/* ---- update ---- */
+
+/* Replaces the subjects, except the one that `produce` and the Memphis SDKs use. */
+static void config_set_subjects(json_t *config, json_t *others)
+{
+	json_t *own = json_sprintf("%s.>", reply_text(config, "name")), *subjects = json_array();
+	if (json_equal(own, json_array_get(json_object_get(config, "subjects"), 0)))
+		(void)json_array_append(subjects, own);
+	(void)json_array_extend(subjects, others);
+	reply_set(config, "subjects", subjects);
+	json_decref(own);
+}
+
+static json_t *partition_changed_config(const struct station_job *job, unsigned part)
+{
+	json_t *config = json_deep_copy(json_object_get(job->parts[part].info, "config"));
+	json_t *subjects = json_object_get(job->request, "subjects");
+	config_patch(config, json_object_get(job->request, "changes"));
+	long long age_ns = reply_number(config, "max_age");
+	if (age_ns > 0 && reply_number(config, "duplicate_window") > age_ns) /* ids are kept no longer than messages */
+		reply_set(config, "duplicate_window", json_integer(age_ns));
+	const char *mode = config_metadata(config, "thebes.schema_mode");
+	bool is_checking = config_metadata(config, "thebes.schema") && !(mode && strcmp(mode, "observe") == 0);
+	if (is_checking && reply_field(job->request, "schema_mode"))
+		config_set_metadata(config, "thebes.schema_mode", reply_text(job->request, "schema_mode"));
+	if (subjects && part == 0) config_set_subjects(config, subjects);
+	return config;
+}
+
+static bool partition_turns_to_ack(json_t *info, json_t *config)
+{
+	return reply_is(config, "retention", "interest") && !reply_is(info, "config.retention", "interest");
+}
+
+/* Returns true if the stream would remove stored messages as soon as it has this configuration. A server that does not
+ * report its time may have messages of any age. */
+static bool partition_would_remove(json_t *info, json_t *config)
+{
+	static const char *const limits[] = { "max_age", "max_msgs", "max_bytes" };
+	int64_t now_ns = reply_time_ns(info, "ts");
+	const long long used[] = { now_ns ? now_ns - reply_time_ns(info, "state.first_ts") : INT64_MAX,
+		reply_number(info, "state.messages"), reply_number(info, "state.bytes") };
+	if (reply_number(info, "state.messages") == 0) return false;
+	for (size_t i = 0; i < COUNT_OF(limits); i++) {
+		long long limit = reply_number(config, limits[i]);
+		bool is_changed = limit != reply_number(json_object_get(info, "config"), limits[i]);
+		if (is_changed && limit > 0 && used[i] > limit) return true;
+	}
+	return partition_turns_to_ack(info, config);
+}
+
+/* Sets the partition's new configuration, and fails the job if that would lose messages. */
+static void partition_plan(struct station_job *job, unsigned part)
+{
+	struct job_part *p = &job->parts[part];
+	const char *station = reply_text(job->result, "station");
+	json_decref(p->config);
+	p->config = partition_changed_config(job, part);
+	if (partition_turns_to_ack(p->info, p->config) && reply_number(p->info, "state.consumer_count") == 0)
+		job_fail(job, JS_STATION_NO_GROUP, "%s", station);
+	else if (!reply_flag(job->request, "accept_loss") && partition_would_remove(p->info, p->config))
+		job_fail(job, JS_STATION_LOSS, "%s", station);
+}
+
+static void partition_read(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (!job_check(job, answer, "update")) return;
+	json_decref(job->parts[part].info);
+	job->parts[part].info = json_incref(answer);
+	partition_plan(job, part);
+}
+
+static void partition_prepare(struct station_job *job, unsigned part)
+{
+	if (job->parts[part].info)
+		partition_plan(job, part);
+	else
+		job_call(job, part, NULL, partition_read, "STREAM.INFO.%s", job->parts[part].stream);
+}
+
+static job_item_step partition_update;
+
+static void partition_read_again(struct station_job *job, unsigned part, json_t *answer)
+{
+	partition_read(job, part, answer);
+	partition_update(job, part); /* a failed job sends no call */
+}
+
+static void partition_updated(struct station_job *job, unsigned part, json_t *answer)
+{
+	struct job_part *p = &job->parts[part];
+	if (reply_is_error(answer, JS_CONFIG_CHANGED) && ++p->conflict_count < JOB_CONFLICTS_MAX) {
+		job_call_again(job, part, partition_read_again, "STREAM.INFO.%s", p->stream);
+	} else if (job_check(job, answer, "update")) {
+		job_count_change(job);
+		if (part == 0) reply_set(job->result, "config", json_incref(p->config));
+	}
+}
+
+static void partition_update(struct station_job *job, unsigned part)
+{
+	const struct job_part *p = &job->parts[part];
+	json_t *body = json_copy(p->config);
+	reply_set(body, JS_EXPECTED_CONFIG, json_incref(json_object_get(p->info, "config")));
+	job_call(job, part, body, partition_updated, "STREAM.UPDATE.%s", p->stream);
+}
+
+static void partitions_plan(struct station_job *job) { job_each(job, 0, job->part_count, partition_prepare); }
+static void partitions_update(struct station_job *job) { job_each(job, 0, job->part_count, partition_update); }
+
+job_step *const station_update_steps[] = { STATION_FIND_STEPS(to_change), partitions_plan, partitions_update, NULL };
+
+/* ---- purge and delete ---- */
+
+static void partition_emptied(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (!job_check(job, answer, "remove")) return;
+	job_count_change(job);
+	if (job->is_station) reply_set(answer, "station", json_incref(json_object_get(job->result, "station")));
+	reply_set(answer, "stream", json_string(job->parts[part].stream));
+	(void)json_array_insert(job->items, 0, answer);
+	reply_set(job->result, "partitions", json_incref(job->items));
+}
+
+static void partition_deleted(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (!reply_is_error(answer, JS_STREAM_NOT_FOUND)) partition_emptied(job, part, answer);
+}
+
+/* Both count from the last partition. */
+static void partition_purge(struct station_job *job, unsigned item)
+{
+	unsigned part = job->part_count - 1 - item;
+	job_call(job, part, NULL, partition_emptied, "STREAM.PURGE.%s", job->parts[part].stream);
+}
+
+static void partition_delete(struct station_job *job, unsigned item)
+{
+	unsigned part = job->part_count - 1 - item;
+	job_call(job, part, NULL, partition_deleted, "STREAM.DELETE.%s", job->parts[part].stream);
+}
+
+static void partitions_purge(struct station_job *job) { job_each(job, 0, job->part_count, partition_purge); }
+static void partitions_delete_rest(struct station_job *job) { job_each(job, 0, job->part_count - 1, partition_delete); }
+/* After all others, so that the name still finds a station whose removal was interrupted. */
+static void partitions_delete_first(struct station_job *job) { partition_delete(job, job->part_count - 1); }
+
+job_step *const station_purge_steps[] = { STATION_FIND_STEPS(to_change), partitions_purge, NULL };
+job_step *const station_delete_steps[] = { STATION_FIND_STEPS(to_change), partitions_delete_rest,
+	partitions_delete_first, NULL };

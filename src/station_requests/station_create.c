@@ -1,0 +1,271 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* STATION.CREATE and STATION.GROW. Partition 1 is created first, and is the model of those that are added later: they get
+ * its settings, its schema and its groups. */
+#include "job.h"
+
+#include "thebes/js_settings.h"
+
+#define DEAD_LETTERS_KEY "thebes.dead_letters"
+
+static unsigned partitions_wanted(const struct station_job *job)
+{
+	return (unsigned)u64_max((uint64_t)reply_number(job->request, "partitions"), 1);
+}
+
+static unsigned partitions_before(const struct station_job *job)
+{
+	return (unsigned)reply_number(job->result, "previous_partitions");
+}
+
+static bool station_grows(const struct station_job *job)
+{
+	return partitions_before(job) > 0 && partitions_before(job) < partitions_wanted(job);
+}
+
+/* ---- what exists ---- */
+
+static job_answer_fn extent_found;
+
+static void extent_find(struct station_job *job)
+{
+	struct buf stream = { 0 };
+	job_partition_name(&stream, job, job->part_count + 1);
+	job_call(job, 0, NULL, extent_found, "STREAM.INFO.%s", buf_str(&stream));
+	buf_deinit(&stream);
+}
+
+/* A user may be allowed to create a station without seeing it. It then counts as new. */
+static void extent_found(struct station_job *job, unsigned item, json_t *answer)
+{
+	(void)item;
+	bool is_found = !reply_field(answer, "error");
+	if (is_found) job_add_partition(job, job->part_count + 1, answer);
+	if (reply_number(answer, "state.last_seq") || reply_number(answer, "state.consumer_count"))
+		reply_set(job->result, "was_used", json_true());
+	if (is_found && job->part_count < STATION_PARTITIONS_MAX)
+		extent_find(job);
+	else if (!reply_is_error(answer, JS_STREAM_NOT_FOUND) && job->part_count < partitions_wanted(job))
+		job_drop_parts(job);
+}
+
+static void extent_begin(struct station_job *job)
+{
+	const char *problem = station_name_problem(slice_of_str(reply_text(job->request, "station")));
+	unsigned known = (unsigned)reply_number(job->request, "known_partitions");
+	if (problem)
+		job_fail(job, JS_STATION_REQUEST, "%s", problem);
+	else if (!known)
+		extent_find(job);
+	for (unsigned number = 1; number <= known && !problem; number++) job_add_partition(job, number, NULL);
+}
+
+static void extent_end(struct station_job *job)
+{
+	struct buf name = { 0 }, external = { 0 };
+	job_partition_name(&name, job, 0);
+	station_name_external(&external, buf_slice(&name), NULL);
+	reply_set(job->result, "station", json_string(buf_str(&external)));
+	reply_set(job->result, "previous_partitions", json_integer(job->part_count));
+	reply_set(
+		job->result, "partitions", json_integer((json_int_t)u64_max(job->part_count, partitions_wanted(job))));
+	while (job->part_count < partitions_wanted(job)) job_add_partition(job, job->part_count + 1, NULL);
+	buf_deinit(&name);
+	buf_deinit(&external);
+}
+
+/* ---- a new station ---- */
+
+static json_t *config_default(const struct station_job *job)
+{
+	const struct station_options o = { .name = slice_of_str(reply_text(job->request, "station")), .partition = 1 };
+	struct stream_config c;
+	struct js_error e;
+	struct buf text = { 0 };
+	bool good = station_config(&c, &o, &e);
+	ASSERT(good);
+	stream_config_print(&text, &c);
+	json_t *config = json_loads(buf_str(&text), 0, NULL);
+	stream_config_deinit(&c);
+	buf_deinit(&text);
+	return config;
+}
+
+/* Only one stream may have a subject, so the partition `with_subjects` gets those of the request. */
+static json_t *partition_config(const struct station_job *job, unsigned part, unsigned with_subjects)
+{
+	const char *stream = job->parts[part].stream;
+	json_t *config = json_deep_copy(job->model), *subjects = json_pack("[o]", json_sprintf("%s.>", stream));
+	if (part == with_subjects) (void)json_array_extend(subjects, json_object_get(job->request, "subjects"));
+	reply_set(config, "name", json_string(stream));
+	reply_set(config, "subjects", subjects);
+	return config;
+}
+
+static void partition_compared(struct station_job *job, unsigned part, json_t *answer)
+{
+	(void)part;
+	if (job_check(job, answer, "create")) reply_set(job->result, "last_partition", json_incref(answer));
+}
+
+/* An existing station without dead letters has the same settings, unless the request names them. */
+static void partition_created(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (reply_is_error(answer, JS_STREAM_NAME_EXISTS))
+		job_call(job, part, partition_config(job, part, 0), partition_compared, "STREAM.CREATE.%s",
+			job->parts[part].stream);
+	else
+		partition_compared(job, part, answer);
+}
+
+static void partition_create(struct station_job *job, unsigned part)
+{
+	json_t *config = partition_config(job, part, 0);
+	const char *marked = config_metadata(config, JS_SETTINGS_MARKER);
+	if (!config_metadata(config, DEAD_LETTERS_KEY) && !(marked && strstr(marked, DEAD_LETTERS_KEY " "))) {
+		config_set_metadata(config, DEAD_LETTERS_KEY, "on");
+		config_set_metadata(config, DEAD_LETTERS_KEY ".expired", "off");
+	}
+	job_call(job, part, config, partition_created, "STREAM.CREATE.%s", job->parts[part].stream);
+}
+
+/* Creating a stream that exists compares its settings. */
+static void partitions_create(struct station_job *job)
+{
+	json_t *config = json_object_get(job->request, "config");
+	job->model = config ? json_deep_copy(config) : config_default(job);
+	if (!station_grows(job))
+		job_each(job, 0, partitions_wanted(job), partition_create);
+	else if (reply_flag(job->request, "compare"))
+		job_each(job, 0, partitions_before(job), partition_create);
+}
+
+/* ---- the groups of a new partition ---- */
+
+/* Moves a filter from the subjects of the stream `from` to those of `to`. Returns false if it names other subjects,
+ * which only partition 1 receives. */
+static bool filter_move(json_t *filter, const char *from, const char *to)
+{
+	const char *text = json_string_value(filter);
+	size_t n = strlen(from);
+	if (!text || !*text || *text == '*' || *text == '>') return true;
+	if (strncmp(text, from, n) != 0 || text[n] != '.') return false;
+	struct buf moved = { 0 };
+	buf_printf(&moved, "%s%s", to, text + n);
+	(void)json_string_set(filter, buf_str(&moved));
+	buf_deinit(&moved);
+	return true;
+}
+
+/* Returns the configuration of a consumer for the new partition `stream`; NULL if the consumer is no group. */
+static json_t *group_config_for_partition(json_t *consumer, const char *stream)
+{
+	const char *name = reply_text(consumer, "config.durable_name"), *from = reply_text(consumer, "stream_name");
+	if (!*name || strstr(name, GUARD_SUFFIX) || *reply_text(consumer, "config.deliver_subject")) return NULL;
+	json_t *config = json_deep_copy(json_object_get(consumer, "config"));
+	json_t *filters = json_object_get(config, "filter_subjects");
+	bool receives =
+		json_array_size(filters) == 0 && filter_move(json_object_get(config, "filter_subject"), from, stream);
+	for (size_t i = 0; i < json_array_size(filters); i++)
+		receives |= filter_move(json_array_get(filters, i), from, stream);
+	config_set_start(config, NULL);
+	if (receives) return config;
+	json_decref(config);
+	return NULL;
+}
+
+/* The item is an index of job->items, which name partition and group. A user who may only write adds the partition
+ * without its groups. */
+static void group_copied(struct station_job *job, unsigned item, json_t *answer)
+{
+	json_t *error = json_object_get(answer, "error"), *copy = json_array_get(job->items, item);
+	if (!error || reply_is_error(answer, JS_CONSUMER_EXISTS) || reply_is_error(answer, JS_CONSUMER_NAME_EXISTS))
+		return;
+	if (!reply_field(job->result, "lacking_groups")) reply_set(job->result, "lacking_groups", json_array());
+	reply_set(copy, "error", json_incref(error));
+	(void)json_array_append(reply_field(job->result, "lacking_groups"), copy);
+	if (!reply_is_error(answer, JS_STATION_DENIED)) (void)job_check(job, answer, "groups");
+}
+
+static void group_copy(struct station_job *job, const char *stream, json_t *consumer)
+{
+	const char *name = reply_text(consumer, "config.durable_name");
+	json_t *config = group_config_for_partition(consumer, stream);
+	if (!config) return;
+	consumer_write(job, (unsigned)json_array_size(job->items), stream, name, config, NULL, group_copied);
+	(void)json_array_append_new(job->items, json_pack("{s:s,s:s}", "stream", stream, "consumer", name));
+}
+
+static void partition_complete(struct station_job *job, unsigned part)
+{
+	json_t *consumers = job->parts[0].consumers;
+	for (size_t i = 0; i < json_array_size(consumers); i++)
+		group_copy(job, job->parts[part].stream, json_array_get(consumers, i));
+}
+
+static void groups_listed(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (reply_is_error(answer, JS_STATION_DENIED))
+		reply_set(job->result, "groups_denied", json_true());
+	else if (job_check(job, answer, "list"))
+		job->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
+}
+
+static void groups_list(struct station_job *job)
+{
+	if ((station_grows(job) || job->only_grows) && reply_number(job->parts[0].info, "state.consumer_count") > 0)
+		job_call_pages(job, 0, "consumers", groups_listed, "CONSUMER.LIST.%s", job->parts[0].stream);
+}
+
+/* ---- further partitions ---- */
+
+/* With known partitions, the sender has not looked behind a gap, so a partition may exist with other settings. */
+static void partition_added(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (!job->parts[0].info && reply_is_error(answer, JS_STREAM_NAME_EXISTS)) return;
+	if (!job_check(job, answer, "grow")) {
+		reply_set(job->result, "stream", json_string(job->parts[part].stream));
+		return;
+	}
+	job_count_change(job);
+	reply_set(job->result, "last_partition", json_incref(answer));
+	partition_complete(job, part);
+}
+
+static void partition_add(struct station_job *job, unsigned part)
+{
+	unsigned with_subjects = job->only_grows ? partitions_wanted(job) - 1 : 0;
+	job_call(job, part, partition_config(job, part, with_subjects), partition_added, "STREAM.CREATE.%s",
+		job->parts[part].stream);
+}
+
+static void partitions_add(struct station_job *job)
+{
+	static const char *const of_first_only[] = { "subject_transform", "republish", "first_seq" };
+	json_t *first = job->parts[0].info ? job->parts[0].info : job->request;
+	if (!station_grows(job)) return;
+	if (!json_object_get(first, "config")) {
+		job_fail(job, JS_STATION_REQUEST, "\"known_partitions\" needs \"config\"");
+		return;
+	}
+	json_decref(job->model);
+	job->model = json_deep_copy(json_object_get(first, "config"));
+	for (size_t i = 0; i < COUNT_OF(of_first_only); i++) (void)json_object_del(job->model, of_first_only[i]);
+	job_each(job, partitions_before(job), partitions_wanted(job), partition_add);
+}
+
+/* An interrupted growth may have left partitions without their groups. */
+static void partitions_complete(struct station_job *job)
+{
+	job_each(job, 1, partitions_before(job), partition_complete);
+}
+
+static void growth_check(struct station_job *job)
+{
+	job->only_grows = true;
+	if (partitions_before(job) == 0) job_fail(job, JS_STATION_NOT_FOUND, "%s", reply_text(job->request, "station"));
+}
+
+job_step *const station_create_steps[] = { extent_begin, extent_end, partitions_create, groups_list, partitions_add,
+	NULL };
+job_step *const station_grow_steps[] = { extent_begin, extent_end, growth_check, groups_list, partitions_complete,
+	partitions_add, NULL };

@@ -1,0 +1,174 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* STATION.INFO, STATION.LIST and GROUP.LIST: the information of streams, and their consumers. */
+#include "job.h"
+
+/* ---- groups and stages of a stream ---- */
+
+static void consumers_listed(struct station_job *job, unsigned part, json_t *answer)
+{
+	if (!reply_field(answer, "error"))
+		job->parts[part].consumers = json_incref(json_object_get(answer, "consumers"));
+}
+
+static void consumers_list(struct station_job *job, unsigned part, job_answer_fn *done)
+{
+	struct job_part *p = &job->parts[part];
+	if (p->info && reply_number(p->info, "state.consumer_count") == 0)
+		p->consumers = json_array();
+	else
+		job_call_pages(job, part, "consumers", done, "CONSUMER.LIST.%s", p->stream);
+}
+
+static void stages_read(struct station_job *job, unsigned part, json_t *answer)
+{
+	job->parts[part].stages = json_incref(json_object_get(answer, "stages"));
+}
+
+/* Stages have a call of their own, because other servers may refuse the member. */
+static void part_add_details(struct station_job *job, unsigned part)
+{
+	if (reply_flag(job->request, "groups")) consumers_list(job, part, consumers_listed);
+	if (reply_flag(job->request, "stages"))
+		job_call(job, part, json_pack("{s:b}", "stages", true), stages_read, "STREAM.INFO.%s",
+			job->parts[part].stream);
+}
+
+static void parts_add_details(struct station_job *job) { job_each(job, 0, job->part_count, part_add_details); }
+
+/* Sets "groups", and "lag", that of the slowest one. */
+static void info_set_groups(json_t *info, json_t *consumers)
+{
+	json_t *groups = json_array();
+	json_int_t lag = 0;
+	for (size_t i = 0; i < json_array_size(consumers); i++) {
+		json_t *consumer = json_array_get(consumers, i);
+		json_int_t pending = reply_number(consumer, "num_pending");
+		struct buf name = { 0 };
+		if (consumer_is_guard(consumer)) continue;
+		consumer_group_print_name(&name, slice_of_str(reply_text(consumer, "name")));
+		(void)json_array_append_new(
+			groups, json_pack("{s:s,s:I,s:I}", "group", buf_str(&name), "lag", pending, "unacknowledged",
+					(json_int_t)reply_number(consumer, "num_ack_pending")));
+		if (pending > lag) lag = pending;
+		buf_deinit(&name);
+	}
+	reply_set(info, "groups", groups);
+	reply_set(info, "lag", json_integer(lag));
+}
+
+static void parts_report(struct station_job *job)
+{
+	json_t *infos = json_array();
+	for (struct job_part *p = job->parts; p && p < job->parts + job->part_count; p++) {
+		if (!p->info) continue;
+		if (p->consumers) info_set_groups(p->info, p->consumers);
+		if (p->stages) reply_set(p->info, "stages", json_incref(p->stages));
+		(void)json_array_append(infos, p->info);
+	}
+	reply_set(job->result, "partitions", infos);
+}
+
+job_step *const station_info_steps[] = { STATION_FIND_STEPS(to_read), parts_add_details, parts_report, NULL };
+
+/* ---- all streams ---- */
+
+static void page_note(struct station_job *job, json_t *page)
+{
+	json_int_t count = (json_int_t)json_array_size(json_object_get(page, "streams"));
+	json_int_t next = reply_number(job->request, "offset") + count;
+	if (count > 0 && next < reply_number(page, "total")) reply_set(job->result, "next_offset", json_integer(next));
+	if (json_object_get(page, "doubt"))
+		reply_set(job->result, "doubt", json_incref(json_object_get(page, "doubt")));
+}
+
+static json_t *page_request(const struct station_job *job)
+{
+	return json_pack("{s:I}", "offset", (json_int_t)reply_number(job->request, "offset"));
+}
+
+/* job->model has the refusal of STREAM.LIST, which stays the error if the names are denied too. */
+static void names_listed(struct station_job *job, unsigned item, json_t *answer)
+{
+	(void)item;
+	if (!job_check(job, reply_is_error(answer, JS_STATION_DENIED) ? job->model : answer, "list")) return;
+	page_note(job, answer);
+	reply_set(job->result, "restricted", json_true());
+	(void)json_array_extend(job->items, json_object_get(answer, "streams"));
+}
+
+static void streams_listed(struct station_job *job, unsigned is_all, json_t *answer)
+{
+	json_t *infos = json_object_get(answer, "streams");
+	if (reply_is_error(answer, JS_STATION_DENIED)) {
+		job->model = json_incref(answer);
+		if (is_all)
+			job_call_pages(job, 0, "streams", names_listed, "STREAM.NAMES");
+		else
+			job_call(job, 0, page_request(job), names_listed, "STREAM.NAMES");
+	} else if (job_check(job, answer, "list")) {
+		page_note(job, answer);
+		for (size_t i = 0; i < json_array_size(infos); i++)
+			(void)job_add_part(
+				job, reply_text(json_array_get(infos, i), "config.name"), json_array_get(infos, i));
+	}
+}
+
+static void permitted_stream_read(struct station_job *job, unsigned item, json_t *answer)
+{
+	if (reply_is_error(answer, JS_STATION_DENIED) || reply_is_error(answer, JS_STREAM_NOT_FOUND)) return;
+	if (job_check(job, answer, "list"))
+		(void)job_add_part(job, json_string_value(json_array_get(job->items, item)), answer);
+}
+
+static void permitted_stream_find(struct station_job *job, unsigned item)
+{
+	const char *name = json_string_value(json_array_get(job->items, item));
+	if (name) job_call(job, item, NULL, permitted_stream_read, "STREAM.INFO.%s", name);
+}
+
+static void permitted_streams_find(struct station_job *job)
+{
+	job_each(job, 0, json_array_size(job->items), permitted_stream_find);
+}
+
+static void streams_list_page(struct station_job *job)
+{
+	job_call(job, false, page_request(job), streams_listed, "STREAM.LIST");
+}
+
+job_step *const station_list_steps[] = { streams_list_page, permitted_streams_find, parts_add_details, parts_report,
+	NULL };
+
+/* ---- the groups of one station, or of all ---- */
+
+static void group_consumers_listed(struct station_job *job, unsigned part, json_t *answer)
+{
+	bool is_hidden = reply_is_error(answer, JS_STATION_DENIED) && reply_flag(job->result, "restricted");
+	if (is_hidden || reply_is_error(answer, JS_STREAM_NOT_FOUND)) return; /* or removed since it was listed */
+	if (job_check(job, answer, "groups"))
+		consumers_listed(job, part, answer);
+	else
+		reply_set(job->result, "stream", json_string(job->parts[part].stream));
+}
+
+static void part_list_groups(struct station_job *job, unsigned part)
+{
+	consumers_list(job, part, group_consumers_listed);
+}
+static void parts_list_groups(struct station_job *job) { job_each(job, 0, job->part_count, part_list_groups); }
+
+static void streams_list_all(struct station_job *job)
+{
+	job_call_pages(job, true, "streams", streams_listed, "STREAM.LIST");
+}
+
+static void group_list_choose(struct station_job *job)
+{
+	static job_step *const of_one[] = { STATION_FIND_STEPS(to_read), parts_list_groups, group_reports_begin,
+		group_reports_end, NULL };
+	static job_step *const of_all[] = { streams_list_all, permitted_streams_find, parts_list_groups,
+		group_reports_begin, group_reports_end, NULL };
+	job->steps = reply_field(job->request, "station") ? of_one : of_all;
+}
+
+job_step *const group_list_steps[] = { group_list_choose, NULL };

@@ -1,0 +1,204 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Jobs against scripts of calls and answers. JSON is written with ' for ". */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+#include "thebes/station_requests.h"
+
+#define ERROR(code) "{'error':{'err_code':" #code "}}"
+#define NO_STREAM ERROR(10059)
+#define NO_CONSUMER ERROR(10014)
+#define DENIED ERROR(15601)
+#define STREAM(name, config, state) "{'config':{'name':'" name "'" config "},'state':{" state "}}"
+#define GROUP(stream, more) "{'name':'g','stream_name':'" stream "','config':{'durable_name':'g'}" more "}"
+
+struct exchange {
+	const char *subject, *answer;
+	const char *in_body; /* NULL: the body is not checked */
+};
+
+static json_t *json_of(const char *text)
+{
+	char *copy = mem_strdup(text);
+	for (char *c = copy; *c; c++)
+		if (*c == '\'') *c = '"';
+	json_t *value = json_loads(copy, JSON_DECODE_ANY, NULL);
+	mem_free(copy);
+	assert_non_null(value);
+	return value;
+}
+
+static void assert_contains(json_t *value, const char *part)
+{
+	char *text = json_dumps(value, JSON_COMPACT | JSON_SORT_KEYS);
+	for (char *c = text; *c; c++)
+		if (*c == '"') *c = '\'';
+	if (!strstr(text, part)) fail_msg("%s lacks %s", text, part);
+	free(text);
+}
+
+/* The job must make exactly the calls of the script, which ends with a zeroed row. */
+static void job_expect(
+	enum station_request request, const char *body, const struct exchange *script, const char *in_result)
+{
+	struct station_job *job = station_job_new(request, json_of(body));
+	for (; script->subject; script++) {
+		struct station_call *call = station_job_next(job);
+		assert_string_equal(call ? buf_str(&call->subject) : "no call", script->subject);
+		if (script->in_body) assert_contains(call->body, script->in_body);
+		assert_null(station_job_result(job));
+		station_job_answer(job, call, script->answer ? json_of(script->answer) : NULL);
+	}
+	assert_null(station_job_next(job));
+	assert_contains(station_job_result(job), in_result);
+	station_job_free(job);
+}
+
+#define SCRIPT(...) ((const struct exchange[]) { __VA_ARGS__, { 0 } })
+#define CALL(subject, answer)                                                                                          \
+	{                                                                                                              \
+		subject, answer, NULL                                                                                  \
+	}
+#define FIND_S(config, state)                                                                                          \
+	CALL("STREAM.INFO.s$1", STREAM("s$1", config, state)), CALL("STREAM.INFO.s$2", NO_STREAM),                     \
+		CALL("STREAM.INFO.s", NO_STREAM)
+#define LOAD_G(more)                                                                                                   \
+	CALL("CONSUMER.INFO.s$1.g", GROUP("s$1", more)), CALL("CONSUMER.INFO.s$1.g", GROUP("s$1", more)),              \
+		CALL("CONSUMER.INFO.s$1.g~reset", NO_CONSUMER)
+
+static void invalid_requests_make_no_call(void **state)
+{
+	static const char *const bodies[] = { "[]", "{'station':7}", "{'station':'s','dryrun':true}",
+		"{'station':'s','dry_run':true}", "{'station':'s','known_partitions':10001}",
+		"{'station':'s','known_partitions':-1}" };
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(bodies); i++)
+		job_expect(REQUEST_STATION_DELETE, bodies[i], &(struct exchange) { 0 }, "'err_code':15600");
+	job_expect(REQUEST_STATION_DELETE, "{'station':'s.>'}", &(struct exchange) { 0 }, "'err_code':15603");
+}
+
+static void a_missing_partition_hides_no_other(void **state)
+{
+	(void)state;
+	job_expect(REQUEST_STATION_INFO, "{'station':'a.b'}",
+		SCRIPT(CALL("STREAM.INFO.a#b$1", "{'error':{'err_code':10059},'later_partition':3}"),
+			CALL("STREAM.INFO.a#b$3", STREAM("a#b$3", "", "")), CALL("STREAM.INFO.a#b$4", NO_STREAM)),
+		"'missing_partition':1,'partitions':[{'config':{'name':'a#b$3'}");
+}
+
+static void a_name_with_two_meanings_changes_nothing(void **state)
+{
+	(void)state;
+	job_expect(REQUEST_STATION_PURGE, "{'station':'s'}",
+		SCRIPT(CALL("STREAM.INFO.s$1", STREAM("s$1", "", "")), CALL("STREAM.INFO.s$2", NO_STREAM),
+			CALL("STREAM.INFO.s", STREAM("s", "", ""))),
+		"'err_code':15604");
+}
+
+static void partition_one_is_deleted_after_all_others(void **state)
+{
+	struct station_job *job =
+		station_job_new(REQUEST_STATION_DELETE, json_of("{'station':'s','known_partitions':3}"));
+	struct station_call *third = station_job_next(job), *second = station_job_next(job);
+	(void)state;
+	assert_string_equal(buf_str(&third->subject), "STREAM.DELETE.s$3");
+	assert_null(station_job_next(job));
+	station_job_answer(job, second, json_of(NO_STREAM));
+	assert_null(station_job_next(job));
+	station_job_answer(job, third, json_of("{}"));
+	assert_string_equal(buf_str(&station_job_next(job)->subject), "STREAM.DELETE.s$1");
+	station_job_free(job); /* with a call in flight */
+	job_expect(REQUEST_STATION_DELETE, "{'station':'s','known_partitions':3}",
+		SCRIPT(CALL("STREAM.DELETE.s$3", "{}"), CALL("STREAM.DELETE.s$2", NULL)),
+		"'changed_partitions':1,'error':{'code':504");
+}
+
+static void new_partitions_get_settings_and_groups(void **state)
+{
+	(void)state;
+	job_expect(REQUEST_STATION_GROW, "{'station':'s','partitions':2}",
+		SCRIPT(CALL("STREAM.INFO.s$1", STREAM("s$1", ",'max_msgs':7,'first_seq':9", "'consumer_count':2")),
+			CALL("STREAM.INFO.s$2", NO_STREAM),
+			CALL("CONSUMER.LIST.s$1", "{'total':2,'consumers':[{'config':{'name':'temporary'}}]}"),
+			{ "CONSUMER.LIST.s$1",
+				"{'total':2,'consumers':[{'stream_name':'s$1','config':{'durable_name':'g','filter_"
+				"subject':'s$1.x'}}]}",
+				"{'offset':1}" },
+			{ "STREAM.CREATE.s$2", "{}", "{'max_msgs':7,'name':'s$2','subjects':['s$2.>']}" },
+			{ "CONSUMER.DURABLE.CREATE.s$2.g", DENIED, "'filter_subject':'s$2.x'" }),
+		"{'changed_partitions':1,'lacking_groups':[{'consumer':'g'");
+}
+
+static void an_update_keeps_a_concurrent_change(void **state)
+{
+	(void)state;
+	job_expect(REQUEST_STATION_UPDATE, "{'station':'s','changes':{'max_msgs':5,'metadata':{'a':null}}}",
+		SCRIPT(FIND_S(",'metadata':{'a':'1'}", ""), CALL("STREAM.UPDATE.s$1", ERROR(15000)),
+			CALL("STREAM.INFO.s$1", STREAM("s$1", ",'metadata':{'a':'1','b':'2'}", "")),
+			{ "STREAM.UPDATE.s$1", "{}",
+				"{'max_msgs':5,'metadata':{'b':'2'},'name':'s$1','thebes_expected_config':" }),
+		"'changed_partitions':1");
+}
+
+static void messages_are_lost_only_with_consent(void **state)
+{
+	(void)state;
+	job_expect(REQUEST_STATION_UPDATE, "{'station':'s','changes':{'max_msgs':5}}",
+		SCRIPT(FIND_S("", "'messages':6")), "'err_code':15605");
+	job_expect(REQUEST_GROUP_RESET,
+		"{'station':'s','group':'g','start':{'deliver_policy':'by_start_sequence','opt_start_seq':4}}",
+		SCRIPT(FIND_S(",'retention':'interest'", "'last_seq':5"), LOAD_G(",'ack_floor':{'stream_seq':2}"),
+			{ "STREAM.MSG.GET.s$1", "{'message':{'seq':3}}", "'seq':3" }),
+		"'err_code':15605");
+}
+
+static void a_reset_reports_a_leader_that_cannot_do_it(void **state)
+{
+	(void)state;
+	job_expect(REQUEST_GROUP_RESET, "{'station':'s','group':'g','start':{'deliver_policy':'new'}}",
+		SCRIPT(FIND_S("", ""), LOAD_G(""),
+			{ "THEBES.CONSUMER.RESET.s$1.g", ERROR(10003), "{'deliver_policy':'new'}" }),
+		"'failed_step':'unsupported'");
+}
+
+static void a_member_joins_a_group_that_it_may_not_change(void **state)
+{
+	(void)state;
+	job_expect(REQUEST_GROUP_JOIN,
+		"{'station':'s','group':'g','known_partitions':2,'changes':{'ack_wait':9},'last_messages':2}",
+		SCRIPT(CALL("CONSUMER.INFO.s$1.g", GROUP("s$1", "")), CALL("CONSUMER.DURABLE.CREATE.s$1.g", DENIED),
+			CALL("CONSUMER.INFO.s$2.g", NO_CONSUMER),
+			CALL("STREAM.INFO.s$2", STREAM("s$2", "", "'last_seq':10")),
+			{ "CONSUMER.DURABLE.CREATE.s$2.g", "{}", "'opt_start_seq':9" }),
+		"{'changed_partitions':1,'consumer':'g','is_station'");
+}
+
+static void a_restricted_user_lists_the_streams_that_it_may_see(void **state)
+{
+	(void)state;
+	job_expect(REQUEST_STATION_LIST, "{}",
+		SCRIPT(CALL("STREAM.LIST", DENIED), CALL("STREAM.NAMES", "{'total':3,'streams':['a$1','b$1']}"),
+			CALL("STREAM.INFO.a$1", DENIED), CALL("STREAM.INFO.b$1", STREAM("b$1", "", ""))),
+		"{'next_offset':2,'partitions':[{'config':{'name':'b$1'},'state':{}}],'restricted':true}");
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(invalid_requests_make_no_call),
+		cmocka_unit_test(a_missing_partition_hides_no_other),
+		cmocka_unit_test(a_name_with_two_meanings_changes_nothing),
+		cmocka_unit_test(partition_one_is_deleted_after_all_others),
+		cmocka_unit_test(new_partitions_get_settings_and_groups),
+		cmocka_unit_test(an_update_keeps_a_concurrent_change),
+		cmocka_unit_test(messages_are_lost_only_with_consent),
+		cmocka_unit_test(a_reset_reports_a_leader_that_cannot_do_it),
+		cmocka_unit_test(a_member_joins_a_group_that_it_may_not_change),
+		cmocka_unit_test(a_restricted_user_lists_the_streams_that_it_may_see),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

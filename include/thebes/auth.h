@@ -55,7 +55,7 @@ struct auth_conf {
 	const struct auth_permissions_conf *default_permissions; /* for users in $G */
 	bool is_open_to_global; /* connections without credentials join $G although users are configured */
 	bool maps_certificates; /* the client's certificate selects one of `users` (spec §1.9) */
-	/* `ann` and `ann$1` name the same user, and a token may be sent as `user::token` (spec memphis §1.1). */
+	/* `ann` and `ann$1` name the same user, and a token may be sent as `user::token`. */
 	bool has_memphis_logins;
 	struct slice domain; /* of JetStream; empty: none */
 };

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* memphis — the control protocol of the Memphis SDKs (spec memphis §1). SDKs produce and consume with plain JetStream;
+/* memphis — the control protocol of the Memphis SDKs. SDKs produce and consume with plain JetStream;
  * this module only translates their other requests into requests of the JetStream API.
  *
  *   client ──$memphis_…──> request ──permitted for this user?──> $JS.API.… ──> api ──relay──> leader

@@ -230,7 +230,7 @@ const struct stream_config *station_listed_config(const struct station *s);
 /* Appends `,"cluster":{…}` with leader and replicas; nothing on a single node. */
 void station_cluster_print(struct buf *b, const struct station *s);
 
-/* ---- names (spec memphis §2) ---- */
+/* ---- names ---- */
 
 enum { STATION_NAME_MAX = 128, STATION_PARTITIONS_MAX = 10000 };
 /* Returns NULL if the external name (in any case) is valid for a station, else the error message. */

@@ -83,7 +83,7 @@ static struct slice descriptor_field(struct slice in, unsigned number)
 	return SLICE_NULL;
 }
 
-/* The name of the file is the one that Memphis SDKs look for (spec memphis §4.2). They also need the name of the
+/* The name of the file is the one that Memphis SDKs look for. They also need the name of the
  * message, so the default is stored: FileDescriptorSet.file, FileDescriptorProto.message_type, DescriptorProto.name. */
 static void addition_describe(struct schema_addition *add, const struct schema *compiled)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Turns the failures that SDKs report into dead letters (spec memphis §1.10). These messages have no reply. */
+/* Turns the failures that SDKs report into dead letters. These messages have no reply. */
 #include "memphis_internal.h"
 
 /* The SDK has sent +TERM before, so this only adds the reason. */

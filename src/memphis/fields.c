@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the fields and names of a request, and words the errors that SDKs recognise (spec memphis §1.2, §2.1). */
+/* Reads the fields and names of a request, and words the errors that SDKs recognise. */
 #include "memphis_internal.h"
 
 #include <openssl/evp.h>

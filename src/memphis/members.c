@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides whether a destroyed consumer was the last member of its group (spec memphis §1.8).
+/* Decides whether a destroyed consumer was the last member of its group.
  *
  * Every consumer of an SDK subscribes to `$memphis_dls_STATION.GROUP`, and again after each reconnect. These
  * subscriptions are the members: all nodes see them, they end with their connection, and they return after a restart.

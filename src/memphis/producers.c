@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Answers the creation and destruction of producers (spec memphis §1.5, §1.6). A producer only publishes to the
+/* Answers the creation and destruction of producers. A producer only publishes to the
  * partitions, so the server keeps no state for it, and it continues after any reconnect. */
 #include "memphis_internal.h"
 

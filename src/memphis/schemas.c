@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates, attaches and detaches schemas, and sends the attached one to the SDKs (spec memphis §1.9, §1.11, §4). */
+/* Creates, attaches and detaches schemas, and sends the attached one to the SDKs. */
 #include "memphis_internal.h"
 
 #include "thebes/station_schema.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The HTTP API of Memphis (spec memphis §7): logins, and the way from an HTTP request to a chain of steps. A login is
+/* The HTTP API of Memphis: logins, and the way from an HTTP request to a chain of steps. A login is
  * that of a NATS client, with the same permissions. Its token is random, and valid on this node until it restarts. */
 #include "memphis_internal.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The HTTP calls about the messages and dead letters of a station (spec memphis §3.7, §7.2). Each partition numbers its
+/* The HTTP calls about the messages and dead letters of a station. Each partition numbers its
  * own dead letters, so an id of this API is the dead letter's id followed by five digits for the partition. */
 #include "memphis_internal.h"
 

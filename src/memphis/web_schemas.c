@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The HTTP calls about schemas (spec memphis §4.1, §7.2). */
+/* The HTTP calls about schemas. */
 #include "memphis_internal.h"
 
 static json_t *schema_stations(const json_t *info)

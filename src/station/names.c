@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Names of stations and of their streams (spec memphis §2). The internal name is in lower case, with '#' for '.';
+/* Names of stations and of their streams. The internal name is in lower case, with '#' for '.';
  * partition n is the stream `NAME$n`. */
 #include "station_internal.h"
 

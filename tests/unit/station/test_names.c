@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Names of stations and of their streams (spec memphis §2). */
+/* Names of stations and of their streams. */
 #include "check.h"
 
 #include "thebes/station.h"

@@ -130,7 +130,7 @@ static uint64_t memory_resident(void)
 	return pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-static void host_usage(void *arg, struct http_usage *out)
+static void host_usage(void *arg, struct process_usage *out)
 {
 	struct process *p = arg;
 	struct rusage now;
@@ -142,7 +142,7 @@ static void host_usage(void *arg, struct http_usage *out)
 		p->usage_last = now;
 		p->usage_last_ns = now_ns;
 	}
-	*out = (struct http_usage) {
+	*out = (struct process_usage) {
 		.memory_bytes = memory_resident(),
 		.cores = (unsigned)sysconf(_SC_NPROCESSORS_ONLN),
 		.cpu_percent = p->cpu_percent,

@@ -39,10 +39,6 @@ struct cluster_host {
 	struct mem_quota *memory; /* borrowed: charged for input and output */
 	struct wire_info info;    /* server_id, server_name, version, thebes; texts borrowed */
 	unsigned channel_count;   /* the first ones are opened */
-	/* Resolves a host to numeric addresses; blocking, on a worker. NULL: only numeric hosts. */
-	enum err (*resolve)(
-		void *arg, const char *host, uint16_t port, struct io_addr *out, unsigned max, unsigned *count);
-	void *resolve_arg;
 	/* The addresses for clients changed, this node's first; none if clients should know no others. Borrowed until
 	 * the next call. */
 	void (*on_urls)(struct cluster *c, const struct slice *urls, size_t count);
@@ -78,7 +74,7 @@ struct cluster {
 	struct slice *urls;         /* owned, with the texts */
 	size_t url_count;
 	struct io_addr own_addrs[4]; /* addresses in routes that turned out to be this node */
-	unsigned own_addr_count, resolving_count;
+	unsigned own_addr_count;
 	char refused_text[160]; /* the last logged refusal, and its time */
 	uint64_t refused_ns;
 	struct buf body, queues;    /* scratch: the body of a frame; the queues of a message */

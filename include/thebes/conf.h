@@ -139,7 +139,7 @@ struct conf {
 
 	/* identity */
 	const char *server_name; /* NULL: the server's id */
-	struct conf_strings server_tags;
+	struct conf_strings server_tags, outbound_allow;
 	struct conf_pair *server_metadata; /* owned */
 	size_t server_metadata_count;
 

@@ -1,117 +1,125 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* http — the monitoring pages, as JSON. It reads the state of other modules and changes nothing. With
- * http.serve, another module answers the requests instead.
+/* http — an HTTP/1.1 server for a table of routes (routes.def). It knows nothing of the broker. http_fetch.h is the client.
  *
- *   conn ──on_data──> header block ──llhttp──> routes.def ──> page ──> one response, keep-alive and pipelining kept
+ *   conn ──> header block ──> route ──> login ──> body ──> handler ──> http_reply, a stream, or a WebSocket
  *
- * Loop thread only. All input is limited: the size of header block and body, pending responses, connections, the
- * time for a request and the time between two. Contract: spec §4. */
+ * Loop thread only. A connection serves one request at a time, and at most one in a turn. All input is limited: the size of
+ * header block and body, pending responses, connections, the time for a request and the time between two. */
 #ifndef THEBES_HTTP_H
 #define THEBES_HTTP_H
 
 #include "thebes/base.h"
-#include "thebes/client.h"
-#include "thebes/cluster.h"
-#include "thebes/conf.h"
 #include "thebes/net.h"
 
-/* Resource usage of this process; read for each page that shows it. */
-struct http_usage {
-	uint64_t memory_bytes; /* resident */
-	unsigned cores;
-	double cpu_percent;
-};
+#define HTTP_TYPE_JSON "application/json"
+#define HTTP_TYPE_TEXT "text/plain; charset=utf-8"
+#define HTTP_TYPE_HTML "text/html; charset=utf-8"
 
-/* JetStream as a whole: limits and usage. */
-struct http_jetstream {
-	int64_t max_memory, max_storage; /* bytes, -1: no limit */
-	uint64_t memory, storage, reserved_memory, reserved_storage, accounts, api_total, api_errors;
-};
-/* Values that nats-server does not have, besides the counters. */
-struct http_thebes {
-	uint64_t memory_used, memory_peak, memory_budget; /* bytes of messages in memory; budget 0: no limit */
-	bool stores;                                      /* there is a store: the fields below are valid */
-	uint64_t stations, stations_in_doubt;
-	unsigned state_files; /* see log_state_files */
-	unsigned journal_full_permille;
-	struct buf stages; /* owned: the counts of the publish pipeline, a JSON object with a member for each stage */
-	const struct histogram *stage_times; /* borrowed: one for each of these members, in their order */
-};
-/* A stream or consumer that does not work, or another problem of this node. */
-struct http_problem {
-	enum {
-		HTTP_PROBLEM_CONNECTION,
-		HTTP_PROBLEM_REQUEST,
-		HTTP_PROBLEM_JETSTREAM,
-		HTTP_PROBLEM_ACCOUNT,
-		HTTP_PROBLEM_STREAM,
-		HTTP_PROBLEM_CONSUMER
-	} kind;
-	bool is_unknown;                        /* it was requested by name and does not exist */
-	struct slice account, stream, consumer; /* empty if the problem does not concern one */
-	const char *text;                       /* all borrowed for the call */
-};
-typedef void http_problem_fn(void *to, const struct http_problem *p);
-struct http_scope { /* the objects to check; empty: all */
-	struct slice account, stream, consumer;
-	bool is_meta_only; /* only the catalogue of streams */
-	bool is_readiness; /* only what keeps this node from serving clients, or ends if one waits for it */
-};
-/* Data for the pages. The node fills it before http_open and keeps it current. All borrowed. */
-struct http_view {
-	const struct conf *conf;
-	const struct clients *clients;
-	const struct auth *auth;
-	const struct cluster *cluster; /* NULL: the node is not part of one */
-	const char *server_id, *server_name, *version, *own_version;
-	struct io_addr client_addr, http_addr; /* the bound addresses */
-	int64_t start_wall_ns, config_load_wall_ns;
-	bool is_accepting_clients; /* the client listener is open and the node is not shutting down */
-	void (*usage)(void *arg, struct http_usage *out); /* may be NULL */
-	void *usage_arg;
-	bool (*jetstream)(void *arg, struct http_jetstream *out); /* returns false if JetStream is off; may be NULL */
-	void *jetstream_arg;
-	void (*thebes)(void *arg, struct http_thebes *out); /* may be NULL */
-	void *own_arg;
-	/* Calls `each` for every problem of JetStream, which must be on. May be NULL. */
-	void (*problems)(void *arg, const struct http_scope *scope, http_problem_fn *each, void *to);
-	void *problems_arg;
-};
+/* ---- routes ---- */
 
-enum { HTTP_ROUTES_MAX = 32 };
-
-/* A request for http.serve; borrowed for that call. */
-struct http_call {
-	struct slice method, path, query, authorization, body;
-};
-/* The response that is owed. Its connection reads no further request until then. */
 struct http_exchange;
-/* Sends a JSON response, inside `serve` or later, and ends the exchange. */
-void http_exchange_finish(struct http_exchange *x, unsigned status, struct slice body);
-/* `cancel` is called if the connection closes first, at the latest in http_close; that ends the exchange too. */
-void http_exchange_on_cancel(struct http_exchange *x, void (*cancel)(void *arg), void *arg);
-/* Decodes the first value of that name into `value` ("" if it has none). Returns false if the name is missing. */
-bool http_query_find(struct slice query, const char *name, struct buf *value);
+/* Must end the exchange, now or later: with http_reply, http_stream_end or http_upgrade_websocket. */
+typedef void http_handler_fn(struct http_exchange *x);
+enum http_login { HTTP_ANYONE, HTTP_LOGIN };
+/* As body limit: the handler runs before the body is read, and sets on_body. */
+#define HTTP_STREAMED UINT64_MAX
+
+struct http_route {
+	const char *method;  /* GET includes HEAD */
+	const char *pattern; /* "/stations/{name}": a parameter is one segment, "{name...}" the rest of the path */
+	enum http_login login;
+	uint64_t body_bytes_max; /* 0: the route takes no body, and a small one is ignored */
+	http_handler_fn *handler;
+	const void *data; /* for a handler that serves several routes */
+	const char *summary;
+};
+
+/* The routes of one port, and what they have in common. Static. */
+struct http_site {
+	const struct http_route *routes; /* the first that matches is taken */
+	size_t route_count;
+	const char *headers; /* lines for every response, each with CR LF; may be NULL */
+	/* Returns the user of a request, or NULL for 401. Called before the body is read, and again before the handler. */
+	void *(*login)(struct http_exchange *x);
+	/* Answers with 401, 404 or 405. NULL: a line of text. */
+	void (*refuse)(struct http_exchange *x, unsigned status);
+};
+
+/* ---- the server ---- */
 
 struct http {
-	struct net *net; /* borrowed */
-	struct http_view view;
+	struct net *net;              /* borrowed */
+	const struct http_site *site; /* borrowed */
+	char *base_path;              /* owned: the prefix of all patterns, "" or "/x" */
+	struct tls_context *tls;      /* shared (ref); NULL: plain */
+	struct mem_quota *memory;     /* borrowed: charged for input and output; may be NULL */
 	struct listener listener;
-	struct list open; /* of connections, private */
+	struct io_addr addr; /* that was bound */
+	struct list open;    /* of connections, private */
 	uint64_t count;
-	uint64_t requests[HTTP_ROUTES_MAX]; /* by route, for varz */
-	struct buf body;                    /* private: the page being built */
-	/* After http_close, when the last connection and the listener are closed. May be NULL. */
-	void (*on_closed)(struct http *h);
-	/* Replaces the monitoring pages; `view` is not read then. Set it before http_open. */
-	void (*serve)(struct http *h, struct http_exchange *x, const struct http_call *call);
-	bool is_closing;
+	uint64_t *requests; /* owned: calls of each route's handler */
 };
-void http_init(struct http *h, struct net *n);
+void http_init(struct http *h, struct net *n, const struct http_site *site, const char *base_path);
 void http_deinit(struct http *h);
-/* Listens; `view` must be set. Errors of listener_open. */
+/* Uses TLS from the first byte for the connections that are accepted from now on. NULL ends that. */
+void http_set_tls(struct http *h, struct tls_context *t);
+/* Listens on a numeric address. Errors of listener_open. */
 must_check enum err http_open(struct http *h, const char *host, uint16_t port);
-/* Stops listening and closes all connections. on_closed follows, and is called inside if nothing was open. */
+/* Stops listening, cancels all exchanges and closes all connections. */
 void http_close(struct http *h);
+static inline bool http_is_closed(const struct http *h) { return h->count == 0 && !h->listener.inner; }
+
+/* ---- a request and its response ---- */
+
+/* Valid, with all its slices, until it is ended or cancelled. */
+struct http_exchange {
+	struct http *http;
+	const struct http_route *route;         /* NULL in http_site.refuse if there is none */
+	void *user;                             /* from http_site.login; borrowed for the call of the handler */
+	struct slice method, path, query, body; /* path without the base path, query without '?'; not decoded */
+	/* The handler sets the rest if it returns before the exchange has ended. */
+	void *arg;
+	/* The connection has closed, or the request has become invalid. That ends the exchange. May be NULL. */
+	void (*on_cancel)(void *arg);
+	/* For HTTP_STREAMED: gets the next part of the body. A response before the last part closes the connection. */
+	void (*on_body)(struct http_exchange *x, struct slice part, bool is_last);
+};
+/* Returns the first header of that name, in any case; `p` is NULL if there is none. */
+struct slice http_header(const struct http_exchange *x, const char *name);
+/* Decodes a parameter of the route's pattern into `value`. */
+void http_param(const struct http_exchange *x, const char *name, struct buf *value);
+/* Decodes the first value of that name into `value` ("" if it has none). Returns false if the name is missing. */
+bool http_query_find(struct slice query, const char *name, struct buf *value);
+/* Decodes the next valid pair, and removes it from `query`. Returns false at the end. */
+bool http_query_next(struct slice *query, struct buf *name, struct buf *value);
+/* Stops or continues reading a streamed body, for a receiver that is slower than the sender. */
+void http_body_pause(struct http_exchange *x, bool is_paused);
+
+/* Adds a header to the response. Control characters in the value become spaces. */
+void http_reply_header(struct http_exchange *x, const char *name, struct slice value);
+/* Sends the response and ends the exchange. */
+void http_reply(struct http_exchange *x, unsigned status, const char *type, struct slice body);
+
+/* Begins a response of unknown length. The exchange is cancelled when the client leaves. */
+void http_stream_begin(struct http_exchange *x, unsigned status, const char *type);
+/* Returns false, and writes nothing, while the client has not read earlier parts: try later, drop the part, or end. */
+must_check bool http_stream_write(struct http_exchange *x, struct slice part);
+/* Writes a server-sent event in the same way, to a stream of the type HTTP_TYPE_EVENTS. `name` and `id` may be empty. */
+#define HTTP_TYPE_EVENTS "text/event-stream"
+must_check bool http_stream_event(struct http_exchange *x, const char *name, struct slice id, struct slice data);
+void http_stream_end(struct http_exchange *x);
+
+/* A file that is part of the program. A table of them ends with a NULL name. */
+struct http_file {
+	const char *name; /* "app/main.js" */
+	struct slice content;
+};
+/* A handler for a pattern that ends in "{file...}", with such a table as the route's data. A folder serves its index.html. */
+http_handler_fn http_serve_files;
+
+/* Ends the exchange. If the request is a WebSocket handshake, moves the connection to `to` (see conn_open) and returns
+ * true; else refuses the request. `protocol` is confirmed if the client offers it; may be NULL. The caller checks Origin. */
+must_check bool http_upgrade_websocket(struct http_exchange *x, const char *protocol, struct conn *to,
+	const struct conn_ops *ops, struct mem_quota *parent);
 
 #endif

@@ -19,8 +19,16 @@ struct conn;
 struct chunk;
 struct tls;
 struct tls_context;
+struct websocket;
 
 /* ---- net: state shared by the connections of one loop ---- */
+
+/* Where users may make the server connect (net_is_allowed). Zeroed: nowhere. */
+struct net_outbound {
+	const char *const *allowed; /* borrowed: addresses and networks */
+	size_t count;
+	bool is_open_without_list; /* an empty list allows everything that needs no entry of its own */
+};
 
 struct net {
 	struct io *io;                /* borrowed */
@@ -52,12 +60,18 @@ struct net {
 	void *files_arg; /* borrowed */
 	unsigned files_kept;
 	uint64_t files_logged_ns; /* last log line about refused connections */
+	/* For dial.h; set by the owner. `resolve` blocks, on a worker; NULL: only numeric addresses work. */
+	enum err (*resolve)(
+		void *arg, const char *host, uint16_t port, struct io_addr *out, unsigned max, unsigned *count);
+	void *resolve_arg; /* borrowed */
+	struct net_outbound outbound;
+	unsigned dial_count; /* lookups and dials that have not ended */
 };
 void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_deadline_ns);
 /* Derives the output that is collected for one write from the memory budget, and from the pending output at which
  * owners close a conn. */
 void net_limit_writes(struct net *n, uint64_t pending_bytes_max, const struct mem_quota *memory);
-/* Every conn must be closed, and no stream may linger. */
+/* Every conn must be closed, every dial must have ended, and no stream may linger. */
 void net_deinit(struct net *n);
 /* Writes the output of this turn, and resumes memory_blocked conns when there is memory. The node calls it last in
  * every turn. While conns yield, the turns are short, and most output is written only in some of them: one write for
@@ -107,11 +121,12 @@ enum conn_state { CONN_NEW, CONN_OPEN, CONN_FLUSHING, CONN_CLOSING, CONN_CLOSED 
 enum conn_pause { CONN_PAUSE_HELD = 1, CONN_PAUSE_STALL = 2, CONN_PAUSE_MEMORY = 4 };
 
 struct conn {
-	const struct conn_ops *ops; /* borrowed, static */
-	struct net *net;            /* borrowed */
-	struct io_stream *stream;   /* owned until CONN_CLOSING */
-	struct tls *tls;            /* owned; NULL: plain */
-	struct mem_quota mem_quota; /* bytes of input and output held */
+	const struct conn_ops *ops;  /* borrowed, static */
+	struct net *net;             /* borrowed */
+	struct io_stream *stream;    /* owned until CONN_CLOSING */
+	struct tls *tls;             /* owned; NULL: plain */
+	struct websocket *websocket; /* owned; NULL: no frames */
+	struct mem_quota mem_quota;  /* bytes of input and output held */
 	uint8_t state, paused;
 	bool writing;          /* io has borrowed the chunks of `in_flight` */
 	bool delivering_input; /* on_data is running: its input must stay valid even if it closes the conn */
@@ -138,6 +153,9 @@ struct conn {
  * zeroed. */
 void conn_open(
 	struct conn *c, struct net *n, struct io_stream *s, const struct conn_ops *ops, struct mem_quota *parent);
+/* Passes a held conn without saved input to another owner, outside of its callbacks. `to` must be zeroed, and is held.
+ * `from` gets no further callback and may be freed. */
+void conn_move(struct conn *to, struct conn *from, const struct conn_ops *ops, struct mem_quota *parent);
 static inline bool conn_is_open(const struct conn *c) { return c->state == CONN_OPEN; }
 
 /* Output: reserve n contiguous bytes (at most CONN_RESERVE_MAX), fill them, commit the number used. The conn must be
@@ -194,6 +212,7 @@ struct tls_options {
 	struct slice cert, key, ca;
 	bool verify;      /* require a certificate of the peer, signed by `ca` or, if empty, by the system */
 	bool is_1_3_only; /* else TLS 1.2 and later */
+	bool is_client;   /* `cert` and `key` may be empty */
 };
 enum tls_part { TLS_CERT, TLS_KEY, TLS_CA };
 /* The certificates of a server or client; shared by its conns. May be created on any thread, and is then used on the loop
@@ -206,7 +225,7 @@ void tls_context_unref(struct tls_context *t); /* NULL allowed */
  * unconsumed is the start of the handshake. on_secure or on_end follows. Output written before on_secure waits for
  * it. */
 void conn_secure(struct conn *c, struct tls_context *t);
-/* The same as the client, only inside on_data. If the context verifies, the server's certificate must be valid for one
+/* The same as the client: inside on_data, or after conn_open for TLS from the first byte. If the context verifies, the server's certificate must be valid for one
  * of the names: host names, or a single numeric address. */
 void conn_secure_as_client(struct conn *c, struct tls_context *t, const char *const *names, size_t count);
 bool conn_is_secure(const struct conn *c);        /* true once the handshake is complete */
@@ -214,6 +233,16 @@ const char *conn_tls_error(const struct conn *c); /* reason of a failed handshak
 /* Returns the names in the peer's verified certificate, each followed by a NUL: e-mail addresses, DNS names, URIs, and
  * last the subject (RFC 4514). Empty without such a certificate. Borrowed until on_closed. */
 struct slice conn_peer_names(const struct conn *c);
+
+/* ---- WebSocket ---- */
+
+/* Treats further input and output as frames, as the server. No input may be saved. A close frame or an invalid one ends
+ * the conn with CONN_END_EOF; conn_close_flushed sends a close frame. */
+void conn_start_websocket(struct conn *c);
+/* Appends the Sec-WebSocket-Accept for a Sec-WebSocket-Key. */
+void websocket_accept_print(struct buf *out, struct slice key);
+
+/* ---- closing ---- */
 
 /* Closes at once and drops pending output. on_closed follows. Idempotent. */
 void conn_close(struct conn *c);

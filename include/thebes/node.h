@@ -17,9 +17,9 @@
 #include "thebes/cluster.h"
 #include "thebes/conf.h"
 #include "thebes/diag.h"
-#include "thebes/http.h"
 #include "thebes/io.h"
 #include "thebes/memphis.h"
+#include "thebes/monitor.h"
 #include "thebes/net.h"
 #include "thebes/jetstream.h"
 #include "thebes/local.h"
@@ -49,7 +49,7 @@ struct node_host {
 	/* Resolves a host to numeric addresses; blocking, on a worker or before the loop runs. */
 	enum err (*resolve)(
 		void *arg, const char *host, uint16_t port, struct io_addr *out, unsigned max, unsigned *count);
-	void (*usage)(void *arg, struct http_usage *out);
+	void (*usage)(void *arg, struct process_usage *out);
 	/* Returns freed memory to the kernel. Called on a worker, after a busy period. */
 	void (*malloc_trim)(void *arg);
 	void (*ready)(void *arg);                  /* clients can connect from now on */
@@ -86,7 +86,7 @@ struct node {
 	struct auth auth;
 	struct clients clients;
 	struct local_clients locals;
-	struct http http;
+	struct monitor monitor;
 	struct cluster cluster; /* zeroed if the node is not part of one */
 	struct jetstream jetstream;
 	struct tasks *tasks;      /* owned; NULL unless JetStream is open */
@@ -97,8 +97,7 @@ struct node {
 	struct node_malloc_trim malloc_trim;
 	struct node_reload *reload; /* owned, NULL if none is in progress */
 	bool reload_again;          /* requested during another one, or before the node was serving */
-	bool http_is_closed;
-	bool is_handing_over; /* stopping: connections stay open until other nodes lead */
+	bool is_handing_over;       /* stopping: connections stay open until other nodes lead */
 	uint64_t lame_until_ns;
 	uint64_t users_revision; /* of the catalogue, when the connections were last checked against it */
 	int exit_code;

@@ -144,10 +144,7 @@ void cluster_close(struct cluster *c)
 	}
 }
 
-bool cluster_is_closed(const struct cluster *c)
-{
-	return !c->io || (!c->listener.inner && list_is_empty(&c->routes) && c->resolving_count == 0);
-}
+bool cluster_is_closed(const struct cluster *c) { return !c->io || (!c->listener.inner && list_is_empty(&c->routes)); }
 
 /* ---- data of the owner ---- */
 

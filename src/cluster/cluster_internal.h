@@ -5,6 +5,7 @@
 
 #include "protocol.h"
 #include "thebes/cluster.h"
+#include "thebes/dial.h"
 
 /* Returns an owned copy with a NUL. */
 static inline char *text_copy(struct slice s)
@@ -25,25 +26,19 @@ void cluster_url_print(struct buf *out, struct slice host, uint16_t port);
 
 /* ---- dialer.c: an address of another node, and the attempts to connect to it ---- */
 
-enum { DIALER_ADDRS_MAX = 16 };
 struct dialer {
 	struct list link; /* in cluster.dialers */
 	struct cluster *cluster;
 	enum cluster_channel channel;
 	char *host; /* owned */
 	uint16_t port;
-	char *user, *password; /* owned; NULL: those of cluster.authorization */
-	bool is_configured;    /* in routes; else another node announced the address */
-	bool is_dropped;       /* freed when its job is done */
-	struct route *route;   /* borrowed: the attempt in progress, or its open route */
-	char *node_id;         /* owned: the node that was found there last; NULL: none yet */
-	struct io_timer timer; /* for the next attempt */
-	struct io_job job;     /* resolves the host */
-	bool is_resolving;
-	enum err resolve_error; /* the result of the job, with the next two */
-	struct io_addr resolved[DIALER_ADDRS_MAX];
-	unsigned resolved_count;
-	struct io_addr addrs[DIALER_ADDRS_MAX];
+	char *user, *password;     /* owned; NULL: those of cluster.authorization */
+	bool is_configured;        /* in routes; else another node announced the address */
+	struct route *route;       /* borrowed: the attempt in progress, or its open route */
+	char *node_id;             /* owned: the node that was found there last; NULL: none yet */
+	struct io_timer timer;     /* for the next attempt */
+	struct net_lookup *lookup; /* borrowed while the host is being resolved */
+	struct io_addr addrs[NET_ADDRS_MAX];
 	unsigned addr_count, addr_next;
 	unsigned failures; /* since the last success */
 	uint64_t failing_since_ns;
@@ -92,10 +87,10 @@ struct route {
 	enum route_state state;
 	enum cluster_channel channel;
 	bool is_accepted;
-	bool has_yielded;         /* left input to the next turn, because the turn had become long */
-	bool has_preamble;        /* the dialer has shown that it is a node */
-	struct dialer *dialer;    /* borrowed; NULL: accepted, or the address was dropped */
-	struct io_stream *stream; /* owned while CONNECTING */
+	bool has_yielded;      /* left input to the next turn, because the turn had become long */
+	bool has_preamble;     /* the dialer has shown that it is a node */
+	struct dialer *dialer; /* borrowed; NULL: accepted, or the address was dropped */
+	struct net_dial *dial; /* borrowed while CONNECTING */
 	struct conn conn;
 	struct io_addr addr;   /* of the other side */
 	struct io_timer timer; /* opening: the deadline; open: PING; closed: the next slice of remote_subs_drop */
@@ -125,8 +120,7 @@ static inline bool route_is_bridged(const struct route *r) { return r->bridge.se
 /* Returns a route without a connection, which closes unless it opens in time. */
 struct route *route_new(struct cluster *c, enum route_state state);
 void route_accept(struct cluster *c, struct io_stream *s);
-/* Connects to an address of the dialer. Returns false if that failed at once; then dialer_route_ended is not called. */
-must_check bool route_connect(struct dialer *d, const struct io_addr *addr);
+void route_connect(struct dialer *d, const struct io_addr *addr);
 void route_close(struct route *r, const char *why);
 void route_close_flushed(struct route *r, const char *why); /* after pending output is written */
 /* Closes the route soon unless the other side answers: it may be the rest of a connection that the node has lost. */

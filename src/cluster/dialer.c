@@ -74,20 +74,15 @@ void dialer_drop(struct dialer *d)
 	d->route = NULL;
 	if (r) r->dialer = NULL;
 	if (r && r->state != ROUTE_OPEN) route_close(r, "its address was removed");
-	if (!d->is_resolving) {
-		dialer_free(d);
-		return;
-	}
-	d->is_dropped = true;
-	list_remove(&d->link);
-	io_timer_stop(d->cluster->io, &d->timer);
+	if (d->lookup) net_lookup_cancel(d->lookup);
+	dialer_free(d);
 }
 
 void dialers_wake(struct cluster *c)
 {
 	LIST_EACH (at, &c->dialers) {
 		struct dialer *d = CONTAINER_OF(at, struct dialer, link);
-		if (!d->route && !d->is_resolving && !io_timer_is_armed(&d->timer)) dialer_wait(d, 0);
+		if (!d->route && !d->lookup && !io_timer_is_armed(&d->timer)) dialer_wait(d, 0);
 	}
 }
 
@@ -101,17 +96,15 @@ bool dialers_have_host(const struct cluster *c, const char *host)
 	return false;
 }
 
-static bool is_numeric(const char *host) { return strchr(host, ':') || strspn(host, "0123456789.") == strlen(host); }
-
 size_t dialer_tls_names(const struct dialer *d, const char **names, size_t max)
 {
 	size_t count = 0;
-	if (!is_numeric(d->host)) names[count++] = d->host;
+	if (!net_host_is_numeric(d->host)) names[count++] = d->host;
 	/* Other nodes announce numeric addresses, which certificates seldom contain: the names in routes are valid for
 	 * these nodes too. */
 	LIST_EACH (at, &d->cluster->dialers) {
 		const struct dialer *other = CONTAINER_OF(at, struct dialer, link);
-		if (!d->is_configured && other->is_configured && !is_numeric(other->host) && count < max)
+		if (!d->is_configured && other->is_configured && !net_host_is_numeric(other->host) && count < max)
 			names[count++] = other->host;
 	}
 	if (count == 0) names[count++] = d->host;
@@ -208,52 +201,30 @@ static void dialer_dial(struct dialer *d)
 	for (unsigned i = 0; i < d->addr_count; i++) {
 		const struct io_addr *addr = &d->addrs[d->addr_next++ % d->addr_count];
 		if (addr_is_own(d->cluster, addr)) continue;
-		if (!route_connect(d, addr)) dialer_failed(d, "no connection can be opened");
+		route_connect(d, addr);
 		return;
 	}
 	dialer_wait(d, DIAL_SELF_NS);
 }
 
-static void dialer_resolve(struct io_job *j)
+static void dialer_lookup_done(void *arg, enum err e, const struct io_addr *addrs, unsigned count)
 {
-	struct dialer *d = CONTAINER_OF(j, struct dialer, job);
-	const struct cluster_host *h = &d->cluster->host;
-	d->resolve_error =
-		h->resolve(h->resolve_arg, d->host, d->port, d->resolved, DIALER_ADDRS_MAX, &d->resolved_count);
-}
-
-static void dialer_resolved(struct io_job *j)
-{
-	struct dialer *d = CONTAINER_OF(j, struct dialer, job);
-	d->is_resolving = false;
-	d->cluster->resolving_count--;
-	d->addr_count = d->resolve_error == OK ? d->resolved_count : 0;
-	memcpy(d->addrs, d->resolved, d->addr_count * sizeof *d->addrs);
-	if (d->is_dropped)
-		dialer_free(d);
-	else if (!d->cluster->is_open)
-		return;
-	else if (d->resolve_error != OK || d->addr_count == 0)
-		dialer_failed(d, err_text(d->resolve_error != OK ? d->resolve_error : ERR_RESOLVE));
-	else
+	struct dialer *d = arg;
+	d->lookup = NULL;
+	d->addr_count = count;
+	memcpy(d->addrs, addrs, count * sizeof *addrs);
+	if (!d->cluster->is_open) return;
+	if (e == OK)
 		dialer_dial(d);
+	else
+		dialer_failed(d, err_text(e));
 }
 
 static void dialer_timer_fired(struct io_timer *t)
 {
 	struct dialer *d = CONTAINER_OF(t, struct dialer, timer);
 	struct cluster *c = d->cluster;
-	if (d->route || d->is_resolving || !c->is_open) return;
+	if (d->route || d->lookup || !c->is_open) return;
 	if (d->node_id && route_find_direct(c, slice_of_str(d->node_id), d->channel)) return; /* dialers_wake follows */
-	if (c->host.resolve && !is_numeric(d->host)) {
-		d->is_resolving = true;
-		c->resolving_count++;
-		d->job = (struct io_job) { .run = dialer_resolve, .done = dialer_resolved };
-		io_job_submit(c->io, IO_LANE_NAMES, &d->job);
-		return;
-	}
-	d->addr_count = 1;
-	d->addrs[0] = (struct io_addr) { .port = d->port };
-	(void)snprintf(d->addrs[0].host, sizeof d->addrs[0].host, "%s", d->host);
-	dialer_dial(d);
+	d->lookup = net_lookup(c->host.net, d->host, d->port, dialer_lookup_done, d);
 }

@@ -27,7 +27,7 @@ static void route_free(struct route *r)
 
 static bool route_has_stream(const struct route *r)
 {
-	return r->stream || (r->conn.state != CONN_NEW && r->conn.state != CONN_CLOSED);
+	return r->conn.state != CONN_NEW && r->conn.state != CONN_CLOSED;
 }
 
 static void route_drop_subs_timer(struct io_timer *t)
@@ -57,6 +57,8 @@ static void route_detach(struct route *r, const char *why)
 	ASSERT(r->state != ROUTE_CLOSED);
 	r->state = ROUTE_CLOSED;
 	r->dialer = NULL;
+	if (r->dial) net_dial_cancel(r->dial);
+	r->dial = NULL;
 	route_log_end(r, was_open, why);
 	r->timer.fire = route_drop_subs_timer;
 	io_timer_start(r->cluster->io, &r->timer, 0);
@@ -69,10 +71,7 @@ void route_close(struct route *r, const char *why)
 {
 	if (r->state == ROUTE_CLOSED) return;
 	route_detach(r, why);
-	if (r->stream)
-		io_stream_close(r->stream);
-	else if (!route_is_bridged(r))
-		conn_close(&r->conn);
+	if (!route_is_bridged(r)) conn_close(&r->conn);
 }
 
 void route_close_flushed(struct route *r, const char *why)
@@ -294,7 +293,7 @@ static void route_on_greeting(struct route *r, const struct wire_info *info)
 		} else {
 			r->node_id = text_copy(info->server_id);
 			r->state = ROUTE_HELLO_WAIT;
-			const char *names[DIALER_ADDRS_MAX];
+			const char *names[NET_ADDRS_MAX];
 			if (c->tls)
 				conn_secure_as_client(
 					&r->conn, c->tls, names, dialer_tls_names(d, names, COUNT_OF(names)));
@@ -429,60 +428,28 @@ void route_accept(struct cluster *c, struct io_stream *s)
 	if (c->tls) conn_secure(&r->conn, c->tls);
 }
 
-static void route_on_connect(void *owner, enum err e)
+static void route_dial_done(void *arg, enum err e, struct io_stream *s)
 {
-	struct route *r = owner;
-	if (r->state == ROUTE_CLOSED) return;
+	struct route *r = arg;
+	ASSERT(r->state == ROUTE_CONNECTING);
+	r->dial = NULL;
 	if (e != OK) {
 		route_close(r, err_text(e));
 		return;
 	}
-	struct io_stream *s = r->stream;
-	r->stream = NULL;
 	r->state = ROUTE_GREETED;
 	conn_open(&r->conn, r->cluster->host.net, s, &route_conn_ops, r->cluster->host.memory);
 }
 
-/* The conn owns the stream before it reads. */
-static void route_on_early_read(void *owner, const uint8_t *p, size_t n)
+void route_connect(struct dialer *d, const struct io_addr *addr)
 {
-	(void)owner;
-	(void)p;
-	(void)n;
-	UNREACHABLE();
-}
-
-static void route_on_early_end(void *owner, enum err why) { route_close(owner, err_text(why)); }
-
-static void route_on_stream_closed(void *owner)
-{
-	struct route *r = owner;
-	r->stream = NULL;
-	if (!io_timer_is_armed(&r->timer)) route_free(r);
-}
-
-bool route_connect(struct dialer *d, const struct io_addr *addr)
-{
-	static const struct io_stream_ops ops = {
-		.on_connect = route_on_connect,
-		.on_read = route_on_early_read,
-		.on_end = route_on_early_end,
-		.on_close = route_on_stream_closed,
-	};
-	struct cluster *c = d->cluster;
-	struct io_stream *s;
-	struct route *r = route_new(c, ROUTE_CONNECTING);
-	if (io_connect(c->io, addr->host, addr->port, &ops, r, &s) != OK) {
-		io_timer_stop(c->io, &r->timer);
-		route_free(r);
-		return false;
-	}
+	const struct net_target to = { .host = addr->host, .port = addr->port, .is_trusted = true };
+	struct route *r = route_new(d->cluster, ROUTE_CONNECTING);
 	r->channel = d->channel;
 	r->dialer = d;
 	d->route = r;
-	r->stream = s;
 	r->addr = *addr;
-	return true;
+	r->dial = net_dial(d->cluster->host.net, &to, route_dial_done, r);
 }
 
 struct route *route_find(const struct cluster *c, struct slice node_id, enum cluster_channel channel)

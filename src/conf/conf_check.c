@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* conf_check — checks across keys: contradictions, names that must exist, and zeros that mean the default. */
 #include "conf_table.h"
+#include "thebes/base/ip_range.h"
 
 /* Returns the place of a key, or the file if the key has its default. */
 static struct conf_place place_of(const struct conf_read *r, enum conf_section section, const char *name)
@@ -246,6 +247,18 @@ static void check_storage(struct conf_read *r)
 	c->accounts[0].jetstream.enabled = c->jetstream.enabled && !has_others;
 }
 
+static void check_outbound(struct conf_read *r)
+{
+	const struct conf_strings *list = &r->conf->outbound_allow;
+	struct ip_range range;
+	for (size_t i = 0; i < list->count; i++)
+		if (!ip_range_parse(slice_of_str(list->at[i]), &range))
+			conf_error(r->report, place_of(r, SECTION_TOP, "outbound_allow"),
+				"outbound_allow: expected a numeric address or a network such as \"10.0.0.0/8\", found "
+				"\"%.60s\"",
+				list->at[i]);
+}
+
 static void check_memphis(struct conf_read *r)
 {
 	struct conf *c = r->conf;
@@ -311,6 +324,7 @@ void conf_check(struct conf_read *r)
 	check_auth(r);
 	check_storage(r);
 	check_memphis(r);
+	check_outbound(r);
 	conf_check_cluster(r);
 	check_tls_files(r, SECTION_TLS, &r->conf->tls);
 	check_tls_files(r, SECTION_CLUSTER_TLS, &r->conf->cluster.tls);

@@ -8,5 +8,4 @@ else()
 	target_include_directories(thebes_llhttp SYSTEM PUBLIC /usr/share/include PRIVATE /usr/share/include/llhttp)
 	target_compile_options(thebes_llhttp PRIVATE -w)
 endif()
-thebes_module(http SOURCES http.c pages.c health.c url.c varz.c routez.c DEPS base io diag conf net client auth cluster
-	PRIVATE_DEPS thebes_llhttp PkgConfig::JANSSON)
+thebes_module(http SOURCES server.c routes.c reply.c files.c url.c fetch.c DEPS net PRIVATE_DEPS thebes_llhttp)

@@ -259,8 +259,10 @@ bool web_station_open(struct sdk_request *r, const char *request);
 #undef CONTROL
 void sdk_error_as_producer(struct buf *out, struct slice error);
 void sdk_error_as_object(struct buf *out, struct slice error);
-#define ROUTE(method, path, step) sdk_step step;
-#include "routes.def"
-#undef ROUTE
+/* The first steps of the MEMPHIS rows of routes.def. */
+sdk_step web_users_all, web_users_of_applications, web_user_add, web_user_remove, web_user_change_password;
+sdk_step web_station_overview, web_message_details, web_station_purge;
+sdk_step web_dead_letters_resend, web_dead_letters_drop, web_dead_letters_configure;
+sdk_step web_schema_attach, web_schema_detach, web_schema_details, web_schema_activate;
 
 #endif

@@ -6,14 +6,10 @@
 #define LOGIN_LIFE_NS SECONDS(15 * 60)
 enum { USER_LOGINS_MAX = 64, TOKEN_BYTES = 48, BODY_BYTES_MAX = 64 * 1024, STATUS_SHOWABLE = 406 };
 
-static const struct route {
-	const char *method, *path;
-	sdk_step *first;
-} routes[] = {
-#define ROUTE(method, path, step) { method, "/api/" path, step },
-#include "routes.def"
-#undef ROUTE
-};
+static struct memphis *web_memphis(const struct http_exchange *x)
+{
+	return CONTAINER_OF(x->http, struct memphis, http);
+}
 
 struct web_login {
 	struct list link; /* in memphis.logins, oldest first */
@@ -27,7 +23,7 @@ static void web_respond(struct http_exchange *x, unsigned status, json_t *body)
 {
 	struct buf text = { 0 };
 	sdk_json_append(&text, body);
-	http_exchange_finish(x, status, buf_slice(&text));
+	http_reply(x, status, HTTP_TYPE_JSON, buf_slice(&text));
 	buf_deinit(&text);
 }
 
@@ -128,16 +124,18 @@ static void attempt_decided(struct auth_login *check, enum auth_verdict verdict)
 }
 
 /* On a server with a token, the token is the password. */
-static void web_log_in(struct memphis *m, struct http_exchange *x, const struct http_call *call)
+static void web_log_in(struct http_exchange *x)
 {
+	struct memphis *m = web_memphis(x);
 	struct auth_credentials who = { 0 };
 	const struct js_param params[] = { { "username", JS_TEXT, &who.user }, { "password", JS_TEXT, &who.pass } };
 	struct js_error why;
-	json_t *body = js_json_load(call->body, &why);
+	json_t *body = js_json_load(x->body, &why);
 	if (body && js_json_params(body, params, COUNT_OF(params), &why) && who.user.n) {
 		struct login_attempt *a = NEW(struct login_attempt);
 		*a = (struct login_attempt) { .check.done = attempt_decided, .memphis = m, .exchange = x };
-		http_exchange_on_cancel(x, attempt_cancel, a);
+		x->on_cancel = attempt_cancel;
+		x->arg = a;
 		who.token = who.pass;
 		enum auth_verdict verdict = auth_login(m->parts.clients->auth, &a->check, &who, &a->session);
 		if (verdict != AUTH_LATER) attempt_decided(&a->check, verdict);
@@ -163,7 +161,7 @@ static void web_request_reply(struct sdk_request *r)
 	if (sdk_has_failed(r))
 		web_refuse(r->exchange, STATUS_SHOWABLE, buf_slice(&r->error));
 	else
-		http_exchange_finish(r->exchange, 200, r->answer.n ? buf_slice(&r->answer) : SLICE("{}"));
+		http_reply(r->exchange, 200, HTTP_TYPE_JSON, r->answer.n ? buf_slice(&r->answer) : SLICE("{}"));
 }
 
 static void web_query_as_body(struct buf *body, struct slice query)
@@ -187,55 +185,64 @@ static void web_query_as_body(struct buf *body, struct slice query)
 	sdk_json_append(body, object);
 }
 
-static void web_request_start(struct tenant *t, const struct web_login *l, struct http_exchange *x,
-	const struct http_call *call, sdk_step *first)
+struct web_steps {
+	sdk_step *first;
+};
+
+static void web_request_start(struct http_exchange *x)
 {
+	const struct web_login *l = x->user;
+	const struct web_steps *steps = x->route->data;
+	struct tenant *t = tenant_find(web_memphis(x), l->user.account);
 	struct buf query = { 0 };
 	struct sdk_request *r = sdk_request_new(t, &l->user, web_request_reply);
 	r->exchange = x;
-	http_exchange_on_cancel(x, web_request_cancel, r);
-	if (slice_eq(call->method, SLICE("GET"))) web_query_as_body(&query, call->query);
-	sdk_request_start(r, query.n ? buf_slice(&query) : call->body, BODY_BYTES_MAX, first);
+	x->on_cancel = web_request_cancel;
+	x->arg = r;
+	if (strcmp(x->route->method, "GET") == 0) web_query_as_body(&query, x->query);
+	sdk_request_start(r, query.n ? buf_slice(&query) : x->body, BODY_BYTES_MAX, steps->first);
 	buf_deinit(&query);
 }
 
-static bool web_call_is(const struct http_call *call, const char *method, const char *path)
+/* ---- the port ---- */
+
+static void web_status(struct http_exchange *x) { web_respond(x, 200, json_string("Ok")); }
+
+static void *web_find_login(struct http_exchange *x)
 {
-	return slice_eq_str(call->method, method) && slice_eq_str(call->path, path);
+	struct web_login *l = login_find(web_memphis(x), http_header(x, "Authorization"));
+	return l && !l->user.account->is_system && tenant_find(web_memphis(x), l->user.account) ? l : NULL;
 }
 
-static void web_serve(struct http *h, struct http_exchange *x, const struct http_call *call)
+static void web_refuse_call(struct http_exchange *x, unsigned status)
 {
-	struct memphis *m = CONTAINER_OF(h, struct memphis, http);
-	if (web_call_is(call, "GET", "/api/status")) {
-		web_respond(x, 200, json_string("Ok"));
-		return;
-	}
-	if (web_call_is(call, "POST", "/api/usermgmt/login")) {
-		web_log_in(m, x, call);
-		return;
-	}
-	const struct web_login *l = login_find(m, call->authorization);
-	struct tenant *t = l && !l->user.account->is_system ? tenant_find(m, l->user.account) : NULL;
-	size_t i = 0;
-	while (i < COUNT_OF(routes) && !web_call_is(call, routes[i].method, routes[i].path)) i++;
-	if (i == COUNT_OF(routes))
-		web_refuse(x, 404, SLICE("Thebes does not have this call of Memphis; docs/memphis.md lists its calls"));
-	else if (!t)
+	if (status == 401)
 		web_refuse(x, 401, SLICE("Unauthorized"));
 	else
-		web_request_start(t, l, x, call, routes[i].first);
+		web_refuse(x, 404, SLICE("Thebes does not have this call of Memphis; docs/memphis.md lists its calls"));
 }
+
+static const struct http_route web_routes[] = {
+#define STEPS(first)                                                                                                   \
+	web_request_start, .data = &(const struct web_steps) { first }
+#define MEMPHIS(method, pattern, login, body_bytes_max, handler_, summary_)                                            \
+	{ method, pattern, login, body_bytes_max, .handler = handler_,                                                 \
+		.summary = (summary_) }, /* NOLINT(bugprone-macro-parentheses) */
+#include "thebes/routes.def"
+};
 
 void web_init(struct memphis *m)
 {
-	http_init(&m->http, m->parts.clients->net);
-	m->http.serve = web_serve;
+	static const struct http_site site = { .routes = web_routes,
+		.route_count = COUNT_OF(web_routes),
+		.login = web_find_login,
+		.refuse = web_refuse_call };
+	http_init(&m->http, m->parts.clients->net, &site, "");
 }
 
 enum err memphis_listen(struct memphis *m, const char *host, uint16_t port) { return http_open(&m->http, host, port); }
 
 const struct io_addr *memphis_http_addr(const struct memphis *m)
 {
-	return m && listener_is_open(&m->http.listener) ? &m->http.view.http_addr : NULL;
+	return m && listener_is_open(&m->http.listener) ? &m->http.addr : NULL;
 }

@@ -9,6 +9,7 @@
 #include "chunk.h"
 #include "conn.h"
 #include "tls.h"
+#include "websocket.h"
 
 static const struct io_stream_ops conn_io_ops;
 static void conn_on_close(void *owner);
@@ -32,6 +33,34 @@ void conn_open(struct conn *c, struct net *n, struct io_stream *s, const struct 
 	list_push_back(&n->conns, &c->link_by_net);
 	io_stream_own(s, &conn_io_ops, c);
 	io_stream_read_start(s);
+}
+
+static void link_move(struct list *to, struct list *from)
+{
+	if (!list_is_linked(from)) return;
+	*to = (struct list) { 0 };
+	list_insert_before(from, to);
+	list_remove(from);
+}
+
+void conn_move(struct conn *to, struct conn *from, const struct conn_ops *ops, struct mem_quota *parent)
+{
+	ASSERT(to->state == CONN_NEW && from->state == CONN_OPEN && from->paused & CONN_PAUSE_HELD);
+	ASSERT(!from->delivering_input && from->in_count == 0 && !from->yields);
+	io_timer_stop(from->net->io, &from->stall);
+	list_remove_if_linked(&from->resume.link);
+	*to = *from;
+	to->ops = ops;
+	to->paused &= (uint8_t)~CONN_PAUSE_STALL;
+	link_move(&to->link_by_net, &from->link_by_net);
+	link_move(&to->link_by_dirty, &from->link_by_dirty);
+	link_move(&to->link_by_blocked, &from->link_by_blocked);
+	link_move(&to->link_by_memory_blocked, &from->link_by_memory_blocked);
+	mem_quota_init(&to->mem_quota, parent, 0);
+	mem_quota_charge_unchecked(&to->mem_quota, from->mem_quota.used_bytes);
+	mem_quota_release(&from->mem_quota, from->mem_quota.used_bytes);
+	io_stream_own(to->stream, &conn_io_ops, to);
+	*from = (struct conn) { .state = CONN_CLOSED };
 }
 
 static void conn_drop_input(struct conn *c)
@@ -119,6 +148,7 @@ static void conn_finish(struct conn *c)
 void conn_close_flushed(struct conn *c)
 {
 	if (c->state != CONN_OPEN) return;
+	if (c->websocket) websocket_write_close(c);
 	c->state = CONN_FLUSHING;
 	conn_drop_input(c);
 	io_stream_read_start(c->stream); /* a peer may read only after it has sent everything */
@@ -134,6 +164,8 @@ static void conn_on_close(void *owner)
 	if (c->tls) mem_quota_release(&c->mem_quota, tls_charged_bytes(c->tls));
 	tls_free(c->tls);
 	c->tls = NULL;
+	mem_free(c->websocket);
+	c->websocket = NULL;
 	mem_quota_deinit(&c->mem_quota);
 	c->net->conn_count--;
 	list_remove(&c->link_by_net);
@@ -278,10 +310,17 @@ static void conn_deliver_input(struct conn *c, const uint8_t *p, size_t n)
 	if (mem_quota_is_full(&c->mem_quota)) conn_block_on_memory(c);
 }
 
+/* Ends the conn after a close frame, unless the owner has paused and may not have seen all data before it. */
+static void conn_end_frames(struct conn *c)
+{
+	if (c->paused == 0 || c->in_count == 0) conn_end(c, CONN_END_EOF);
+}
+
 static void conn_deliver_saved_input(struct io_task *t)
 {
 	struct conn *c = CONTAINER_OF(t, struct conn, resume);
 	if (c->state == CONN_OPEN && c->paused == 0 && c->in_count) conn_deliver_input(c, c->in, c->in_count);
+	if (c->websocket && c->websocket->close_code && c->state == CONN_OPEN) conn_end_frames(c);
 	if (c->state == CONN_OPEN && c->paused == 0 && c->tls) tls_process(c);
 }
 
@@ -305,7 +344,7 @@ uint8_t *conn_read_buffer(struct conn *c, size_t *n)
 	return c->in + c->in_count;
 }
 
-void conn_input(struct conn *c, const uint8_t *p, size_t n)
+static void conn_append_input(struct conn *c, const uint8_t *p, size_t n)
 {
 	if (c->in_count == 0) {
 		conn_deliver_input(c, p, n);
@@ -318,6 +357,14 @@ void conn_input(struct conn *c, const uint8_t *p, size_t n)
 		memcpy(front, c->in, c->in_count);
 		conn_deliver_input(c, front, c->in_count + n);
 	}
+}
+
+void conn_input(struct conn *c, const uint8_t *p, size_t n)
+{
+	/* The input lies in the buffer of conn_read_buffer, which may be changed. */
+	if (c->websocket) n = websocket_decode(c, (uint8_t *)(uintptr_t)p, n);
+	if (n) conn_append_input(c, p, n);
+	if (c->websocket && c->websocket->close_code && c->state == CONN_OPEN) conn_end_frames(c);
 }
 
 static uint8_t *conn_on_alloc(void *owner, size_t *n)
@@ -352,17 +399,19 @@ void conn_secure(struct conn *c, struct tls_context *t)
 
 void conn_secure_as_client(struct conn *c, struct tls_context *t, const char *const *names, size_t count)
 {
-	ASSERT(c->state == CONN_OPEN && !c->tls && c->delivering_input);
+	ASSERT(c->state == CONN_OPEN && !c->tls && (c->delivering_input || c->in_count == 0));
 	conn_flush(c);
 	ASSERT(!c->out_head || c->broken);
 	tls_begin_client(c, t, names, count);
+	if (!c->delivering_input) io_defer(c->net->io, &c->resume); /* begins the handshake */
 }
 
 /* ---- output ---- */
 
-/* Stores the number of committed bytes in the last chunk. */
+/* Stores the number of committed bytes in the last chunk, and completes its frame. */
 static void conn_seal_tail(struct conn *c)
 {
+	if (c->websocket) websocket_frame_end(c, WEBSOCKET_BINARY);
 	if (c->out_tail) c->out_tail->count = (uint32_t)(c->out_at - c->out_tail->data);
 }
 
@@ -373,11 +422,10 @@ static void conn_set_tail(struct conn *c, struct chunk *t)
 	c->out_end = t ? t->data + t->cap : NULL;
 }
 
-/* Appends a chunk; `wish` is the number of bytes that will follow at least. */
-static void conn_grow(struct conn *c, size_t wish)
+void conn_add_chunk(struct conn *c, size_t wish, bool prefers_small)
 {
 	struct chunk *t = c->out_tail;
-	struct chunk *fresh = chunk_new(c->net, wish, !t && !c->use_large_chunks);
+	struct chunk *fresh = chunk_new(c->net, c->websocket ? wish + WEBSOCKET_OUT_HEADER_BYTES : wish, prefers_small);
 	mem_quota_charge_unchecked(&c->mem_quota, chunk_bytes(fresh));
 	conn_seal_tail(c);
 	if (t)
@@ -385,7 +433,10 @@ static void conn_grow(struct conn *c, size_t wish)
 	else
 		c->out_head = fresh;
 	conn_set_tail(c, fresh);
+	if (c->websocket) websocket_frame_begin(c);
 }
+
+static void conn_grow(struct conn *c, size_t wish) { conn_add_chunk(c, wish, !c->out_tail && !c->use_large_chunks); }
 
 uint8_t *conn_reserve_slow(struct conn *c, size_t n)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* conn — declarations shared by conn.c, net.c and tls.c. */
+/* conn — declarations shared by conn.c, net.c, tls.c and websocket.c. */
 #ifndef THEBES_NET_CONN_H
 #define THEBES_NET_CONN_H
 
@@ -25,6 +25,8 @@ void conn_flush(struct conn *c);
 /* For tls.c: conn_read_buffer returns where to write decrypted input (at most *n bytes), conn_input delivers it. */
 uint8_t *conn_read_buffer(struct conn *c, size_t *n);
 void conn_input(struct conn *c, const uint8_t *p, size_t n);
+/* Appends an empty chunk to the output; `wish` is the number of bytes that will follow at least. */
+void conn_add_chunk(struct conn *c, size_t wish, bool prefers_small);
 /* Removes and returns the first chunk of pending output, still charged to the conn. NULL: there is none. */
 struct chunk *conn_pop_chunk(struct conn *c);
 /* Puts the conn on the dirty list because of output that is not in its chunks. */

@@ -28,7 +28,7 @@ void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_de
 void net_deinit(struct net *n)
 {
 	if (!n->io) return;
-	ASSERT(n->conn_count == 0 && n->lingering_count == 0);
+	ASSERT(n->conn_count == 0 && n->lingering_count == 0 && n->dial_count == 0);
 	io_timer_stop(n->io, &n->timer);
 	io_timer_stop(n->io, &n->memory_timer);
 	io_timer_stop(n->io, &n->trim);

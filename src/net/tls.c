@@ -9,6 +9,7 @@
 
 #include "chunk.h"
 #include "conn.h"
+#include "thebes/dial.h"
 #include "thebes/tls_verify.h"
 #include "tls.h"
 
@@ -114,9 +115,10 @@ static enum err context_fill(SSL_CTX *ctx, const struct tls_options *o, enum tls
 	/* Trusts every configured authority, also an intermediate one whose root is not in ca_file. */
 	X509_STORE_set_flags(SSL_CTX_get_cert_store(ctx), X509_V_FLAG_PARTIAL_CHAIN);
 	*part = TLS_CERT;
-	if (!context_use_chain(ctx, o->cert)) return ERR_INVALID;
+	bool has_identity = !o->is_client || o->cert.n;
+	if (has_identity && !context_use_chain(ctx, o->cert)) return ERR_INVALID;
 	*part = TLS_KEY;
-	if (!context_use_key(ctx, o->key)) return ERR_INVALID;
+	if (has_identity && !context_use_key(ctx, o->key)) return ERR_INVALID;
 	*part = TLS_CA;
 	if (o->ca.n && !context_use_authorities(ctx, o->ca)) return ERR_INVALID;
 	if (o->verify && !o->ca.n && SSL_CTX_set_default_verify_paths(ctx) != 1) return ERR_INVALID;
@@ -215,6 +217,10 @@ void tls_begin_client(struct conn *c, struct tls_context *context, const char *c
 {
 	tls_begin(c, context);
 	SSL_set_connect_state(c->tls->ssl);
+	/* A server with several names chooses its certificate by this one (RFC 6066 §3). OpenSSL copies it. */
+	if (count && !net_host_is_numeric(names[0]))
+		(void)SSL_ctrl(c->tls->ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name,
+			(void *)(uintptr_t)names[0]);
 	if (SSL_get_verify_mode(c->tls->ssl) != SSL_VERIFY_NONE) tls_expect_names(c->tls->ssl, names, count);
 }
 

@@ -34,179 +34,6 @@ static void node_turn_end(struct io_turn_hook *h)
 	if (n->state >= NODE_LAME) node_stop_step(n);
 }
 
-/* ---- listeners ---- */
-
-static void node_on_accept(struct listener *l, struct io_stream *s)
-{
-	struct node *n = CONTAINER_OF(l, struct node, listener);
-	clients_accept(&n->clients, s);
-}
-
-static void node_on_refuse(struct listener *l, struct io_stream *s)
-{
-	struct node *n = CONTAINER_OF(l, struct node, listener);
-	clients_refuse(&n->clients, s);
-}
-
-/* Resolves a configured host to a numeric address. Prefers IPv4, as nats-server does: "localhost" is 127.0.0.1. */
-static enum err node_resolve(struct node *n, const struct conf_listen *l, struct io_addr *out)
-{
-	enum { ADDRS_MAX = 16 };
-	if (n->host->resolve) {
-		struct io_addr found[ADDRS_MAX];
-		unsigned count = 0, first = 0;
-		enum err e = n->host->resolve(n->host->arg, l->host, l->port, found, ADDRS_MAX, &count);
-		if (e != OK || count == 0) return e != OK ? e : ERR_RESOLVE;
-		while (first < count && strchr(found[first].host, ':')) first++;
-		*out = found[first < count ? first : 0];
-		return OK;
-	}
-	*out = (struct io_addr) { .port = l->port };
-	struct slice host = slice_of_str(l->host);
-	if (host.n >= sizeof out->host) return ERR_RESOLVE;
-	memcpy(out->host, host.p, host.n);
-	return OK;
-}
-
-static enum err node_listen_failed(struct node *n, const char *what, const struct conf_listen *l, enum err e)
-{
-	struct buf addr = { 0 };
-	node_addr_print(&addr, l->host, l->port);
-	const char *text = buf_str(&addr);
-	diag_line(&n->diag, DIAG_FATAL, "Error listening on %s: %s, \"listen tcp %s: bind: %s\"", what, text, text,
-		err_text(e));
-	buf_deinit(&addr);
-	return e;
-}
-
-/* Logs the address: the host as configured, the port as bound. */
-static void node_log_listening(struct node *n, const char *what, const char *host, uint16_t port)
-{
-	struct buf addr = { 0 };
-	node_addr_print(&addr, host, port);
-	diag_line(&n->diag, DIAG_INFO, "%s %s", what, buf_str(&addr));
-	buf_deinit(&addr);
-}
-
-static enum err node_open_http(struct node *n, const char *host, uint16_t port)
-{
-	return http_open(&n->http, host, port);
-}
-static enum err node_open_clients(struct node *n, const char *host, uint16_t port)
-{
-	return listener_open(&n->listener, &n->net, host, port);
-}
-
-/* Listens on the configured address. "0.0.0.0" means all addresses, also IPv6 if the machine has it. */
-static enum err node_listen(
-	struct node *n, const struct conf_listen *l, enum err (*open)(struct node *n, const char *host, uint16_t port))
-{
-	struct io_addr addr;
-	enum err e = node_resolve(n, l, &addr);
-	if (e != OK) return e;
-	if (strcmp(addr.host, "0.0.0.0") == 0) {
-		e = open(n, "::", addr.port);
-		if (e == OK || e == ERR_ADDR_IN_USE) return e;
-	}
-	return open(n, addr.host, addr.port);
-}
-
-static enum err node_listen_http(struct node *n)
-{
-	const struct conf_listen *l = &n->conf.http;
-	if (!l->is_on) return OK;
-	enum err e = node_listen(n, l, node_open_http);
-	if (e != OK) return node_listen_failed(n, "monitoring port", l, e);
-	node_log_listening(n, "Starting http monitor on", l->host, n->http.view.http_addr.port);
-	return OK;
-}
-
-static enum err node_listen_clients(struct node *n)
-{
-	const struct conf_listen *l = &n->conf.client;
-	n->listener = (struct listener) { .on_accept = node_on_accept, .on_refuse = node_on_refuse, .what = "client" };
-	enum err e = node_listen(n, l, node_open_clients);
-	if (e != OK) return node_listen_failed(n, "port", l, e);
-	listener_addr(&n->listener, &n->http.view.client_addr);
-	n->info_host = settings_info_host(&n->conf, n->http.view.client_addr.port, &n->clients.info.port);
-	n->clients.info.host = slice_of_str(n->info_host);
-	node_log_listening(n, "Listening for client connections on", l->host, n->http.view.client_addr.port);
-	if (n->conf.tls.is_on || n->conf.tls.is_by_proxy)
-		diag_line(&n->diag, DIAG_INFO, "TLS %s for client connections",
-			n->conf.allow_non_tls ? "available" : "required");
-	return OK;
-}
-
-/* ---- the cluster ---- */
-
-static enum err node_open_routes(struct node *n, const char *host, uint16_t port)
-{
-	return listener_open(&n->cluster.listener, &n->net, host, port);
-}
-
-static void node_on_urls(struct cluster *c, const struct slice *urls, size_t count)
-{
-	struct node *n = CONTAINER_OF(c, struct node, cluster);
-	clients_set_urls(&n->clients, urls, count, n->state == NODE_SERVING);
-}
-
-static void node_on_route(
-	struct cluster *c, struct slice node_id, struct slice node_name, enum cluster_channel channel, bool is_open)
-{
-	peers_on_route(&CONTAINER_OF(c, struct node, cluster)->jetstream.peers, node_id, node_name, channel, is_open);
-}
-
-static void node_on_data(struct cluster *c, struct slice node_id, enum cluster_channel channel, struct slice data)
-{
-	(void)channel;
-	peers_on_data(&CONTAINER_OF(c, struct node, cluster)->jetstream.peers, node_id, data);
-}
-
-static enum err node_open_cluster(struct node *n)
-{
-	const struct conf_listen *l = &n->conf.cluster.listen;
-	if (!l->is_on) return OK;
-	struct tls_context *t;
-	struct buf why = { 0 };
-	enum err e = settings_tls(n->io, &n->conf.cluster.tls, "cluster.tls", &t, &why);
-	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "%s", buf_str(&why));
-	buf_deinit(&why);
-	if (e != OK) return e;
-	bool stores = n->jetstream.membership != NULL;
-	const struct cluster_host host = {
-		.conf = &n->conf,
-		.net = &n->net,
-		.auth = &n->auth,
-		.memory = &n->memory,
-		.info = { .server_id = n->clients.info.server_id,
-			.server_name = n->clients.info.server_name,
-			.version = n->clients.info.version,
-			.thebes = n->clients.info.thebes,
-			.go = n->clients.info.go,
-			.proto = n->clients.info.proto,
-			.headers = n->clients.info.headers,
-			.max_payload = n->clients.info.max_payload },
-		.channel_count = stores ? CLUSTER_CHANNELS : 1,
-		.resolve = n->host->resolve,
-		.resolve_arg = n->host->arg,
-		.on_urls = node_on_urls,
-		.on_route = stores ? node_on_route : NULL,
-		.on_data = stores ? node_on_data : NULL,
-	};
-	cluster_init(&n->cluster, &host, t);
-	tls_context_unref(t);
-	diag_line(&n->diag, DIAG_INFO, "Cluster name is %s", n->conf.cluster.name);
-	e = node_listen(n, l, node_open_routes);
-	if (e != OK) return node_listen_failed(n, "cluster port", l, e);
-	struct io_addr bound;
-	listener_addr(&n->cluster.listener, &bound);
-	node_log_listening(n, "Listening for route connections on", l->host, bound.port);
-	n->clients.info.cluster = slice_of_str(n->conf.cluster.name);
-	n->http.view.cluster = &n->cluster;
-	cluster_start(&n->cluster, n->info_host, (uint16_t)n->clients.info.port);
-	return OK;
-}
-
 /* ---- starting ---- */
 
 static void node_log_lines(struct node *n, enum diag_level level, const struct buf *lines)
@@ -287,47 +114,6 @@ static enum err node_open_tls(struct node *n)
 	return e;
 }
 
-static bool node_jetstream_view(void *arg, struct http_jetstream *out)
-{
-	struct node *n = arg;
-	struct api_usage u = { 0 };
-	if (n->jetstream.state != JETSTREAM_OPEN || !n->jetstream.catalogue) return false;
-	*out = (struct http_jetstream) { .max_memory = n->jetstream.stations.limits.max_memory,
-		.max_storage = n->jetstream.stations.limits.max_store,
-		.api_total = n->jetstream.api.total,
-		.api_errors = n->jetstream.api.errors };
-	out->accounts = api_account_count(&n->jetstream.api);
-	api_usage(&n->jetstream.api, SLICE_NULL, &u);
-	out->memory = u.memory;
-	out->storage = u.storage;
-	out->reserved_memory = u.reserved_memory;
-	out->reserved_storage = u.reserved_storage;
-	return true;
-}
-
-static bool count_station(void *arg, struct station *s)
-{
-	struct http_thebes *out = arg;
-	out->stations++;
-	out->stations_in_doubt += stream_doubt(station_stream(s)) != NULL;
-	return true;
-}
-
-static void node_thebes_view(void *arg, struct http_thebes *out)
-{
-	struct node *n = arg;
-	*out = (struct http_thebes) { .memory_used = n->memory.used_bytes,
-		.memory_peak = n->memory.peak_bytes,
-		.memory_budget = n->memory.limit_bytes };
-	if (n->jetstream.state != JETSTREAM_OPEN || !n->jetstream.catalogue) return;
-	out->stores = true;
-	out->journal_full_permille = log_pressure_permille(n->jetstream.log);
-	out->state_files = log_state_files(n->jetstream.log);
-	stations_each(&n->jetstream.stations, SLICE_NULL, count_station, out);
-	stage_counts_print(&out->stages, &n->jetstream.stations.stage_counts);
-	out->stage_times = n->jetstream.stations.stage_times;
-}
-
 static void node_open_modules(struct node *n)
 {
 	uint64_t memory = memory_limit_read(n->io, n->host->system_root, n->host->memory_bytes);
@@ -339,6 +125,9 @@ static void node_open_modules(struct node *n)
 			(unsigned long long)(memory / MIB), (unsigned long long)(n->memory.limit_bytes / MIB));
 	net_init(&n->net, n->io, &n->diag, n->conf.write_deadline_ns);
 	net_limit_writes(&n->net, n->conf.max_pending_bytes, &n->memory);
+	n->net.resolve = n->host->resolve;
+	n->net.resolve_arg = n->host->arg;
+	n->net.outbound = settings_outbound(&n->conf, &n->auth);
 	if (n->host->files_left) {
 		n->net.files_left = n->host->files_left;
 		n->net.files_arg = n->host->arg;
@@ -354,91 +143,33 @@ static void node_open_modules(struct node *n)
 		.proto = 1,
 	};
 	clients_init(&n->clients, &n->net, &n->auth, &o, &info, &n->memory);
-	http_init(&n->http, &n->net);
-	n->http.view = (struct http_view) {
+	n->monitor = (struct monitor) {
+		.io = n->io,
+		.diag = &n->diag,
 		.conf = &n->conf,
+		.memory = &n->memory,
 		.clients = &n->clients,
 		.auth = &n->auth,
 		.server_id = n->server_id,
 		.server_name = n->server_name,
-		.version = NODE_NATS_VERSION,
-		.own_version = THEBES_VERSION,
+		.nats_version = NODE_NATS_VERSION,
 		.start_wall_ns = n->start_wall_ns,
 		.config_load_wall_ns = n->start_wall_ns,
 		.usage = n->host->usage,
 		.usage_arg = n->host->arg,
-		.jetstream = node_jetstream_view,
-		.jetstream_arg = n,
-		.thebes = node_thebes_view,
-		.own_arg = n,
-		.problems = node_problems,
-		.problems_arg = n,
 	};
+	monitor_init_pages(&n->monitor, &n->net);
 	n->hook.turn_end = node_turn_end;
 	io_turn_hook_add(n->io, &n->hook);
 }
 
-static void node_fatal(void *arg, const char *why)
-{
-	struct node *n = arg;
-	diag_line(&n->diag, DIAG_FATAL, "%s", why);
-	log_sink_turn_end(n->log);
-	n->host->die(n->host->arg, why);
-}
-
-static enum err node_open_jetstream(struct node *n)
-{
-	char why[512] = "";
-	if (!n->conf.jetstream.enabled) return OK;
-	if (n->host->file_bytes_max)
-		diag_line(&n->diag, DIAG_WARN,
-			"Files may not grow beyond %llu bytes (ulimit -f, LimitFSIZE= of the systemd unit): the store "
-			"meets that as a full disk",
-			(unsigned long long)n->host->file_bytes_max);
-	ASSERT(n->host->die);
-	assert_note_set(jetstream_crashed, &n->jetstream); /* opening applies */
-	const struct state_ops *state = n->host->state ? n->host->state : &state_lmdb;
-	struct cluster *cluster = n->conf.cluster.listen.is_on ? &n->cluster : NULL;
-	enum err e = jetstream_open(&n->jetstream, n->io, &n->diag, &n->auth, &n->conf, cluster, state, &n->memory,
-		node_fatal, n, why, sizeof why);
-	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "Can't start JetStream: %s", why);
-	n->jetstream.stations.locals = &n->locals;
-	if (e == OK) node_users_open(n);
-	if (e == OK) node_tasks_open(n);
-	n->clients.info.jetstream = e == OK;
-	n->jetstream.api.server_name = n->server_name;
-	return e;
-}
-
-static enum err node_open_memphis_http(struct node *n, const char *host, uint16_t port)
-{
-	return memphis_listen(n->memphis, host, port);
-}
-
-static enum err node_open_memphis(struct node *n)
-{
-	if (!n->conf.memphis.enabled) return OK;
-	const struct memphis_parts parts = { &n->conf, &n->clients, &n->jetstream.stations, n->jetstream.catalogue,
-		&n->cluster };
-	n->memphis = memphis_new(&parts);
-	diag_line(&n->diag, DIAG_INFO, "Serving Memphis SDKs");
-	const struct conf_listen *l = &n->conf.memphis.http;
-	if (!l->is_on) return OK;
-	enum err e = node_listen(n, l, node_open_memphis_http);
-	if (e != OK) return node_listen_failed(n, "memphis.http", l, e);
-	node_log_listening(n, "Serving the HTTP API of Memphis on", l->host, memphis_http_addr(n->memphis)->port);
-	return OK;
-}
-
 static enum err node_serve(struct node *n)
 {
-	enum err e = node_listen_clients(n);
-	if (e == OK) e = node_open_memphis(n);
-	if (e == OK) e = node_open_cluster(n);
+	enum err e = services_open(n, SERVICE_WHEN_READY);
 	if (e == OK) e = files_write_ports(n);
 	if (e != OK) return e;
 	n->state = NODE_SERVING;
-	n->http.view.is_accepting_clients = true;
+	n->monitor.is_accepting_clients = true;
 	malloc_trim_begin(n);
 	diag_line(&n->diag, DIAG_INFO, "Server is ready");
 	if (n->host->ready) n->host->ready(n->host->arg);
@@ -458,7 +189,7 @@ static void node_begin_serving(struct node *n)
 static enum err node_start_failed(struct node *n, enum err e)
 {
 	if (!n->jetstream.catalogue) jetstream_deinit(&n->jetstream); /* half open: no turn may use it */
-	if (!n->jetstream.catalogue && !listener_is_open(&n->http.listener) && !listener_is_open(&n->listener))
+	if (!n->jetstream.catalogue && !listener_is_open(&n->monitor.http.listener) && !listener_is_open(&n->listener))
 		return e;
 	n->exit_code = 1;
 	n->state = NODE_STARTING;
@@ -491,8 +222,7 @@ enum err node_start(struct node *n, struct io *io, const struct node_host *host,
 	if (e != OK) return e;
 	node_open_modules(n);
 	e = node_open_tls(n);
-	if (e == OK) e = node_listen_http(n);
-	if (e == OK) e = node_open_jetstream(n);
+	if (e == OK) e = services_open(n, SERVICE_AT_START);
 	if (e == OK) e = files_write_pid(n);
 	if (e == OK) n->state = NODE_STARTING;
 	if (e == OK && jetstream_is_ready(&n->jetstream)) e = node_serve(n);
@@ -509,7 +239,7 @@ void node_deinit(struct node *n)
 		memphis_free(n->memphis);
 		node_tasks_close(n);
 		jetstream_deinit(&n->jetstream);
-		http_deinit(&n->http);
+		http_deinit(&n->monitor.http);
 		cluster_deinit(&n->cluster);
 		local_clients_deinit(&n->locals);
 		clients_deinit(&n->clients);

@@ -23,11 +23,26 @@ must_check enum err settings_tls(
 char *settings_info_host(const struct conf *c, int64_t port_bound, int64_t *port);
 /* `memory_bytes` is the memory that the process may use (memory_limit_read). */
 uint64_t settings_memory_budget(const struct conf *c, uint64_t memory_bytes);
+/* Borrows from `c`. */
+struct net_outbound settings_outbound(const struct conf *c, const struct auth *a);
 
-/* ---- health.c ---- */
+/* ---- services.c ---- */
 
-/* http_view.problems; arg is the node. */
-void node_problems(void *arg, const struct http_scope *scope, http_problem_fn *each, void *to);
+enum service_phase {
+	SERVICE_AT_START,   /* before the loop runs */
+	SERVICE_WHEN_READY, /* when stored messages can be served */
+};
+/* Opens the services of a phase up to the first that fails, which logs a fatal line. */
+must_check enum err services_open(struct node *n, enum service_phase phase);
+/* What a worker has loaded for a reload; borrowed for the call. */
+struct node_reloaded {
+	struct tls_context *tls, *cluster_tls; /* NULL: none */
+};
+/* Applies n->conf, which is the new configuration. */
+void services_reload(struct node *n, const struct node_reloaded *r);
+/* Closes all services, also those that were not opened. */
+void services_close(struct node *n);
+bool services_are_closed(const struct node *n);
 
 /* ---- identity.c ---- */
 
@@ -69,6 +84,8 @@ void node_users_turn_end(struct node *n);
 /* Called at the end of every turn during shutdown: continues when the last client or everything is closed. */
 void node_stop_step(struct node *n);
 void node_timer_fired(struct io_timer *t);
+/* Ends the pull requests of a closed connection (`from`), or of all (NULL). */
+void node_end_pulls(struct node *n, const struct sink *from);
 
 /* ---- malloc_trim.c ---- */
 

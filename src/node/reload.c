@@ -167,19 +167,13 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	n->memory.limit_bytes = settings_memory_budget(&n->conf, r->memory_bytes);
 	n->net.write_deadline_ns = n->conf.write_deadline_ns;
 	net_limit_writes(&n->net, n->conf.max_pending_bytes, &n->memory);
+	n->net.outbound = settings_outbound(&n->conf, &n->auth);
 	char *old_host = n->info_host;
-	n->info_host = settings_info_host(&n->conf, n->http.view.client_addr.port, &n->clients.info.port);
+	n->info_host = settings_info_host(&n->conf, n->monitor.client_addr.port, &n->clients.info.port);
 	n->clients.info.host = slice_of_str(n->info_host);
 	n->clients.info.cluster = slice_of_str(n->conf.cluster.listen.is_on ? n->conf.cluster.name : NULL);
-	cluster_reload(&n->cluster, r->cluster_tls, n->info_host, (uint16_t)n->clients.info.port);
+	services_reload(n, &(struct node_reloaded) { r->tls, r->cluster_tls });
 	mem_free(old_host);
-	struct client_options o = settings_client(&n->conf);
-	clients_set_tls(&n->clients, r->tls);
-	clients_reload(&n->clients, &o, true);
-	local_clients_check_users(&n->locals);
-	jetstream_reload(&n->jetstream, &n->auth, &n->conf);
-	if (n->memphis) memphis_open_accounts(n->memphis);
-	n->http.view.config_load_wall_ns = io_wall_ns(n->io);
 	reload_make_files(n, r, &old);
 	conf_deinit(&old);
 }

@@ -289,3 +289,9 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 	arena_deinit(&a);
 	return e;
 }
+
+struct net_outbound settings_outbound(const struct conf *c, const struct auth *a)
+{
+	bool has_users = !auth_is_operator(a, a->global);
+	return (struct net_outbound) { c->outbound_allow.at, c->outbound_allow.count, !has_users };
+}

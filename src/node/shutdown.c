@@ -3,21 +3,17 @@
  * Lame duck: accepts no new clients, asks clients to reconnect elsewhere, and closes them one by one over the lame
  * duck duration, so that they do not all reach the other servers at once (spec §1.7). */
 #include "node_internal.h"
-#include "task_kinds.h"
 
 #define STOP_WAIT_NS_MAX SECONDS(2) /* maximum time to write pending output */
 #define LAME_STEP_NS_MAX SECONDS(1)
 
 static void node_close_listeners(struct node *n)
 {
-	n->http.view.is_accepting_clients = false;
+	n->monitor.is_accepting_clients = false;
 	listener_close(&n->listener);
 }
 
-static void node_http_closed(struct http *h) { CONTAINER_OF(h, struct node, http)->http_is_closed = true; }
-
-/* Ends the pull requests of a closed connection (`from`), or of all (NULL). */
-static void node_end_pulls(struct node *n, const struct sink *from)
+void node_end_pulls(struct node *n, const struct sink *from)
 {
 	if (n->jetstream.state == JETSTREAM_OPEN) stations_end_pulls(&n->jetstream.stations, from);
 }
@@ -25,13 +21,7 @@ static void node_end_pulls(struct node *n, const struct sink *from)
 static void node_close_connections(struct node *n)
 {
 	n->is_handing_over = false;
-	node_tasks_close(n);
-	node_end_pulls(n, NULL);
-	if (n->memphis) memphis_close(n->memphis);
-	clients_close_all(&n->clients, CLOSE_SERVER_SHUTDOWN);
-	cluster_close(&n->cluster);
-	n->http.on_closed = node_http_closed;
-	http_close(&n->http);
+	services_close(n);
 	io_timer_start(n->io, &n->timer, STOP_WAIT_NS_MAX);
 }
 
@@ -69,10 +59,11 @@ void node_stop_step(struct node *n)
 	if (n->state == NODE_LAME && n->clients.count == 0) node_begin_stop(n);
 	if (n->is_handing_over && jetstream_has_handed_over(&n->jetstream)) node_close_connections(n);
 	if (n->state != NODE_STOPPING || n->is_handing_over) return;
-	if (n->clients.count == 0) jetstream_close(&n->jetstream); /* no more requests can come */
-	bool is_gone = n->clients.count == 0 && n->http_is_closed && !n->listener.inner && n->net.conn_count == 0;
-	if (!is_gone || !memphis_is_closed(n->memphis) || !cluster_is_closed(&n->cluster) ||
-		!jetstream_is_closed(&n->jetstream) || !auth_is_idle(&n->auth) || n->reload ||
+	if (n->clients.count == 0) { /* no more requests can come */
+		n->monitor.store = (struct monitor_store) { 0 };
+		jetstream_close(&n->jetstream);
+	}
+	if (!services_are_closed(n) || n->net.conn_count || n->net.dial_count || !auth_is_idle(&n->auth) || n->reload ||
 		n->malloc_trim.is_running || !log_sink_is_idle(n->log))
 		return;
 	if (n->net.lingering_count > 0) {

@@ -63,5 +63,10 @@ async def test_what_does_not_exist_is_404(make_server, connect):
         assert (status, answer["status"]) == (400, "error") and f'"{word}" must not be empty' in answer["error"]
 
 
+def test_a_name_that_is_not_utf8_is_404(make_server):
+    status, answer = health(make_server("-m", "-1", jetstream=True), "account=%ff")
+    assert status == 404 and "\ufffd" in answer["error"]
+
+
 def test_a_node_without_jetstream_is_ok(make_server):
     assert health(make_server("-m", "-1")) == (200, {"status": "ok"})

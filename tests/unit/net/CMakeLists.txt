@@ -3,3 +3,4 @@ thebes_test(unit_net_conn SOURCES test_conn.c MODULES net LIBS thebes_sim)
 # The same with TLS; the peer is OpenSSL.
 thebes_test(unit_net_tls SOURCES test_tls.c MODULES net LIBS thebes_sim PkgConfig::OPENSSL PRIVATE_OF net)
 target_compile_definitions(unit_net_tls PRIVATE CERTS="${CMAKE_SOURCE_DIR}/tests/wire/certs")
+thebes_test(unit_net_outbound SOURCES test_outbound.c MODULES net)

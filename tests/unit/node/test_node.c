@@ -350,8 +350,8 @@ static void a_name_with_several_addresses_is_its_first_of_ipv4(void **state)
 {
 	struct bed *b = *state;
 	boot(b, "listen: \"localhost:4222\"\nhttp: \"localhost:8222\"\n");
-	assert_string_equal(b->node.http.view.client_addr.host, "127.0.0.1");
-	assert_string_equal(b->node.http.view.http_addr.host, "127.0.0.1");
+	assert_string_equal(b->node.monitor.client_addr.host, "127.0.0.1");
+	assert_string_equal(b->node.monitor.http.addr.host, "127.0.0.1");
 }
 
 static void connections_leave_descriptors_to_the_store(void **state)

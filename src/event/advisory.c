@@ -4,7 +4,7 @@
 
 #include <stdarg.h>
 
-#include "consumer_internal.h"
+#include "thebes/wire.h"
 
 bool advisory_begin(
 	struct advisory *a, struct io *io, struct account *account, const char *type, const char *subject, ...)

@@ -1,24 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* health — problems of JetStream for /healthz: streams that are missing or read-only, a damaged catalogue, a disk that hangs.
+/* problems — problems of JetStream for /healthz: streams that are missing or read-only, a damaged catalogue, a disk that hangs.
  * Readiness leaves out the problems that waiting cannot end, because they would keep clients from all other streams. */
 #include <stdio.h>
 
-#include "thebes/node.h"
-
-#include "node_internal.h"
+#include "report.h"
 
 struct problem_search {
-	const struct jetstream *jetstream;
+	const struct monitor_store *store;
 	const struct auth *auth;
-	const struct http_scope *scope;
-	http_problem_fn *each;
+	const struct problem_scope *scope;
+	problem_fn *each;
 	void *to;
 	bool has_account, has_stream, has_consumer; /* the scope names one */
 };
 
 static bool is_in_scope(struct problem_search *search, struct slice account, struct slice stream)
 {
-	const struct http_scope *s = search->scope;
+	const struct problem_scope *s = search->scope;
 	if (s->account.n && !slice_eq(account, s->account)) return false;
 	search->has_account = true;
 	if (s->stream.n && !slice_eq(stream, s->stream)) return false;
@@ -29,8 +27,8 @@ static bool is_in_scope(struct problem_search *search, struct slice account, str
 static void report_stream(const struct problem_search *search, const struct catalogue_stream *row, const char *text)
 {
 	search->each(search->to,
-		&(struct http_problem) {
-			.kind = HTTP_PROBLEM_STREAM, .account = row->account, .stream = row->name, .text = text });
+		&(struct problem) {
+			.kind = PROBLEM_STREAM, .account = row->account, .stream = row->name, .text = text });
 }
 
 static bool search_row(void *arg, const struct catalogue_stream *row)
@@ -38,9 +36,9 @@ static bool search_row(void *arg, const struct catalogue_stream *row)
 	struct problem_search *search = arg;
 	char text[400];
 	if (!is_in_scope(search, row->account, row->name)) return true;
-	const struct station *s = stations_find_any(&search->jetstream->stations, row->account, row->name);
+	const struct station *s = stations_find_any(search->store->stations, row->account, row->name);
 	const char *doubt = s ? stream_doubt(station_stream(s)) : NULL;
-	struct membership *cluster = search->jetstream->membership;
+	struct membership *cluster = search->store->membership;
 	if (cluster && !doubt) doubt = membership_stream_trouble(cluster, row);
 	if (s && search->scope->consumer.n)
 		search->has_consumer = consumers_find(station_consumers(s), search->scope->consumer) != NULL;
@@ -62,7 +60,7 @@ static bool search_row(void *arg, const struct catalogue_stream *row)
 static bool search_row_for_readiness(void *arg, const struct catalogue_stream *row)
 {
 	struct problem_search *search = arg;
-	struct membership *cluster = search->jetstream->membership;
+	struct membership *cluster = search->store->membership;
 	if (!is_in_scope(search, row->account, row->name) || !auth_account(search->auth, row->account)) return true;
 	if (membership_stream_is_catching_up(cluster, row))
 		report_stream(search, row, membership_stream_trouble(cluster, row));
@@ -72,31 +70,29 @@ static bool search_row_for_readiness(void *arg, const struct catalogue_stream *r
 /* A single node has nothing to wait for. */
 static void report_readiness(struct problem_search *search)
 {
-	struct membership *cluster = search->jetstream->membership;
+	struct membership *cluster = search->store->membership;
 	if (!cluster) return;
 	const char *trouble = membership_trouble(cluster);
-	if (trouble)
-		search->each(search->to, &(struct http_problem) { .kind = HTTP_PROBLEM_JETSTREAM, .text = trouble });
-	if (!search->scope->is_meta_only)
-		catalogue_each(search->jetstream->catalogue, search_row_for_readiness, search);
+	if (trouble) search->each(search->to, &(struct problem) { .kind = PROBLEM_JETSTREAM, .text = trouble });
+	if (!search->scope->is_meta_only) catalogue_each(search->store->catalogue, search_row_for_readiness, search);
 }
 
 static void report_unknown(const struct problem_search *search)
 {
-	const struct http_scope *s = search->scope;
-	struct http_problem p = { .is_unknown = true, .account = s->account };
+	const struct problem_scope *s = search->scope;
+	struct problem p = { .is_unknown = true, .account = s->account };
 	char text[400];
 	if (s->account.n && !search->has_account && !auth_account(search->auth, s->account)) {
-		p.kind = HTTP_PROBLEM_ACCOUNT;
+		p.kind = PROBLEM_ACCOUNT;
 		(void)snprintf(text, sizeof text, "JetStream account \"%.*s\" not found",
 			SLICE_FMT(slice_first(s->account, 100)));
 	} else if (s->stream.n && !search->has_stream) {
-		p.kind = HTTP_PROBLEM_STREAM;
+		p.kind = PROBLEM_STREAM;
 		p.stream = s->stream;
 		(void)snprintf(text, sizeof text, "JetStream stream \"%.*s\" not found on account \"%.*s\"",
 			SLICE_FMT(slice_first(s->stream, 100)), SLICE_FMT(slice_first(s->account, 100)));
 	} else if (s->consumer.n && !search->has_consumer) {
-		p.kind = HTTP_PROBLEM_CONSUMER;
+		p.kind = PROBLEM_CONSUMER;
 		p.stream = s->stream;
 		p.consumer = s->consumer;
 		(void)snprintf(text, sizeof text,
@@ -110,24 +106,23 @@ static void report_unknown(const struct problem_search *search)
 	search->each(search->to, &p);
 }
 
-void node_problems(void *arg, const struct http_scope *scope, http_problem_fn *each, void *to)
+void problems_each(const struct monitor *m, const struct problem_scope *scope, problem_fn *each, void *to)
 {
-	const struct node *n = arg;
-	struct problem_search search = { &n->jetstream, &n->auth, scope, each, to, false, false, false };
-	const char *hang = log_disk_hang(n->jetstream.log);
-	if (hang) each(to, &(struct http_problem) { .kind = HTTP_PROBLEM_JETSTREAM, .text = hang });
+	struct problem_search search = { &m->store, m->auth, scope, each, to, false, false, false };
+	const char *hang = log_disk_hang(m->store.log);
+	if (hang) each(to, &(struct problem) { .kind = PROBLEM_JETSTREAM, .text = hang });
 	if (scope->is_readiness) {
 		report_readiness(&search);
 		return;
 	}
-	const char *doubt = catalogue_doubt(n->jetstream.catalogue);
-	if (!doubt && n->jetstream.membership) doubt = membership_trouble(n->jetstream.membership);
-	if (doubt) each(to, &(struct http_problem) { .kind = HTTP_PROBLEM_JETSTREAM, .text = doubt });
-	if (log_state_files(n->jetstream.log) == 0)
-		each(to, &(struct http_problem) { .kind = HTTP_PROBLEM_JETSTREAM,
+	const char *doubt = catalogue_doubt(m->store.catalogue);
+	if (!doubt && m->store.membership) doubt = membership_trouble(m->store.membership);
+	if (doubt) each(to, &(struct problem) { .kind = PROBLEM_JETSTREAM, .text = doubt });
+	if (log_state_files(m->store.log) == 0)
+		each(to, &(struct problem) { .kind = PROBLEM_JETSTREAM,
 				 .text = "both files of the state store are damaged: back up the streams before you "
 					 "restart the server" });
 	if (scope->is_meta_only) return;
-	catalogue_each(n->jetstream.catalogue, search_row, &search);
+	catalogue_each(m->store.catalogue, search_row, &search);
 	report_unknown(&search);
 }

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* http_fetch — an HTTP/1.1 client for URLs that users supply. Each request, and each redirect, has a connection of its own
+ * from net_dial, so every address is checked against the operator's list. Loop thread only. */
+#ifndef THEBES_HTTP_FETCH_H
+#define THEBES_HTTP_FETCH_H
+
+#include "thebes/net.h"
+
+/* All borrowed for the call of http_fetch. */
+struct http_fetch_request {
+	const char *method;
+	struct slice url; /* http or https, without user and password, at most 8 KiB */
+	/* Lines with CR LF, without Host, Connection, Content-Length and Transfer-Encoding. They may contain secrets, so a
+	 * redirect to another scheme, host or port gets only Content-Type of them. */
+	struct slice headers;
+	struct slice body;
+	struct tls_context *tls;  /* for https, with is_client and verify; NULL: only http */
+	uint64_t timeout_ns;      /* for everything, redirects included; 0: 30 s */
+	size_t body_bytes_max;    /* of the response; 0: 1 MiB */
+	unsigned redirects_max;   /* 0: a redirect is the result */
+	bool is_trusted;          /* the URL is the operator's: its own scheme, host and port need not be on the list */
+	struct mem_quota *memory; /* borrowed until the connections are closed; may be NULL */
+};
+
+/* Borrowed for the call of `done`. */
+struct http_fetch_result {
+	/* OK for a response of any status. ERR_INVALID: the request; ERR_DENIED: the operator's list, or a redirect from
+	 * https to http; ERR_TIMEOUT; ERR_TOO_LARGE; ERR_LIMIT: redirects; ERR_PARSE: the response; errors of the network. */
+	enum err error;
+	const char *why; /* a sentence for the user, without the URL's path; "" with OK */
+	unsigned status;
+	struct slice head, body;
+};
+/* Returns the first header of that name, in any case; `p` is NULL if there is none. */
+struct slice http_fetch_header(const struct http_fetch_result *r, const char *name);
+
+struct http_fetch;
+typedef void http_fetch_fn(void *arg, const struct http_fetch_result *r);
+/* `done` is called once, from the loop, unless the request is cancelled. The handle is invalid from that call on. */
+struct http_fetch *http_fetch(struct net *n, const struct http_fetch_request *q, http_fetch_fn *done, void *arg);
+void http_fetch_cancel(struct http_fetch *f);
+
+#endif

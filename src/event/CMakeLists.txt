@@ -1,0 +1,1 @@
+thebes_module(event SOURCES advisory.c DEPS base io wire auth router)

@@ -1,0 +1,373 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* HTTP connections; each handles one request after the other. A header block is parsed when it is complete, so that
+ * it can be checked for input that llhttp accepts and this server refuses: folded lines, a missing or duplicate
+ * Host. Pending responses delay the next request. */
+#include "http_internal.h"
+
+enum { HTTP_CONNECTIONS_MAX = 1024 };
+#define HTTP_REQUEST_NS SECONDS(10) /* for a complete request, or for the next part of a streamed body */
+#define HTTP_IDLE_NS SECONDS(60)    /* between two requests */
+#define HTTP_PAUSE_NS MILLIS(5)     /* while responses are pending */
+
+static void http_timer_start(struct http_conn *hc, uint64_t ns)
+{
+	io_timer_start(hc->exchange.http->net->io, &hc->timer, ns);
+}
+static void http_timer_stop(struct http_conn *hc) { io_timer_stop(hc->exchange.http->net->io, &hc->timer); }
+
+/* ---- parser callbacks: they only set fields ---- */
+
+static int http_on_url(llhttp_t *p, const char *at, size_t n)
+{
+	struct http_conn *hc = p->data;
+	buf_append(&hc->url, at, n);
+	return 0;
+}
+
+static int http_on_headers_complete(llhttp_t *p)
+{
+	if (p->method != HTTP_CONNECT) p->upgrade = 0; /* the handler may take an offer to upgrade (RFC 9110 §7.8) */
+	return 0;
+}
+
+static int http_on_body(llhttp_t *p, const char *at, size_t n)
+{
+	struct http_conn *hc = p->data;
+	hc->body_bytes += n;
+	if (hc->body_bytes > hc->body_bytes_max) return HPE_USER;
+	if (!hc->refusal && hc->exchange.route->body_bytes_max) buf_append(&hc->body, at, n);
+	return 0;
+}
+
+static int http_on_complete(llhttp_t *p)
+{
+	struct http_conn *hc = p->data;
+	hc->is_complete = true;
+	return HPE_PAUSED; /* one request at a time: the conn keeps later input */
+}
+
+static const llhttp_settings_t http_settings = {
+	.on_url = http_on_url,
+	.on_headers_complete = http_on_headers_complete,
+	.on_body = http_on_body,
+	.on_message_complete = http_on_complete,
+};
+
+/* ---- exchanges ---- */
+
+static void http_body_charge(struct http_conn *hc)
+{
+	struct mem_quota *memory = hc->exchange.http->memory;
+	if (!memory) return;
+	mem_quota_release(memory, hc->charged_bytes);
+	hc->charged_bytes = hc->body.cap;
+	mem_quota_charge_unchecked(memory, hc->charged_bytes);
+}
+
+static void http_request_reset(struct http_conn *hc)
+{
+	llhttp_init(&hc->parser, HTTP_REQUEST, &http_settings);
+	hc->parser.data = hc;
+	hc->exchange = (struct http_exchange) { .http = hc->exchange.http };
+	hc->state = HTTP_IN_HEAD;
+	hc->is_complete = hc->is_begun = hc->is_paused = hc->is_chunked = false;
+	hc->refusal = 0;
+	hc->body_bytes = 0;
+	list_remove_if_linked(&hc->task.link);
+	buf_clear(&hc->head);
+	buf_clear(&hc->url);
+	buf_clear(&hc->reply_headers);
+	buf_deinit(&hc->body);
+	http_body_charge(hc);
+}
+
+void http_exchange_end(struct http_conn *hc, bool keeps_alive)
+{
+	http_request_reset(hc);
+	http_timer_stop(hc);
+	if (!keeps_alive) conn_close_flushed(&hc->conn);
+	if (!conn_is_open(&hc->conn)) return;
+	http_timer_start(hc, HTTP_IDLE_NS);
+	conn_stall(&hc->conn, 0); /* a page may visit every client, so the loop serves others first */
+	conn_resume(&hc->conn);
+}
+
+static void http_exchange_cancel(struct http_conn *hc)
+{
+	struct http_exchange x = hc->exchange;
+	http_request_reset(hc);
+	http_timer_stop(hc);
+	if (x.on_cancel) x.on_cancel(x.arg);
+}
+
+/* Answers input that is no valid request, and closes the connection. */
+static void http_refuse(struct http_conn *hc, unsigned status, const char *why)
+{
+	struct buf text = { 0 };
+	bool has_responded = hc->state == HTTP_IN_STREAM;
+	buf_printf(&text, "%u %s: %s\n", status, http_status_text(status), why);
+	http_exchange_cancel(hc);
+	if (has_responded) {
+		conn_close(&hc->conn);
+	} else {
+		hc->state = HTTP_IN_HANDLER;
+		http_reply(&hc->exchange, status, HTTP_TYPE_TEXT, buf_slice(&text));
+	}
+	buf_deinit(&text);
+}
+
+static void http_request_ready(struct http_conn *hc)
+{
+	hc->state = HTTP_READY;
+	hc->exchange.body = buf_slice(&hc->body);
+	http_timer_stop(hc);
+	conn_hold(&hc->conn);
+	io_defer(hc->conn.net->io, &hc->task);
+}
+
+static void http_on_task(struct io_task *t)
+{
+	struct http_conn *hc = CONTAINER_OF(t, struct http_conn, task);
+	ASSERT(hc->state == HTTP_READY);
+	hc->state = HTTP_IN_HANDLER;
+	http_route_run(hc);
+	if (hc->state == HTTP_IN_HEAD || hc->body_bytes_max != HTTP_STREAMED) return;
+	ASSERT(hc->exchange.on_body);
+	if (hc->is_complete)
+		hc->exchange.on_body(&hc->exchange, SLICE_NULL, true);
+	else
+		http_body_pause(&hc->exchange, hc->is_paused);
+}
+
+void http_body_pause(struct http_exchange *x, bool is_paused)
+{
+	struct http_conn *hc = http_conn_of(x);
+	ASSERT(hc->state >= HTTP_IN_HANDLER && hc->body_bytes_max == HTTP_STREAMED);
+	hc->is_paused = is_paused;
+	if (hc->is_complete) return;
+	if (is_paused) {
+		http_timer_stop(hc);
+		conn_hold(&hc->conn);
+	} else {
+		http_timer_start(hc, HTTP_REQUEST_NS);
+		conn_resume(&hc->conn);
+	}
+}
+
+/* ---- input ---- */
+
+/* Returns why a header block is refused, or NULL. Parsers interpret these lines differently (RFC 9112 §2.2, §5.2). */
+static const char *http_head_fault(struct slice head)
+{
+	if (memmem(head.p, head.n, "\n ", 2) || memmem(head.p, head.n, "\n\t", 2))
+		return "folded header lines are not accepted";
+	for (size_t i = 0; i < head.n; i++)
+		if (head.p[i] == '\n' && (i == 0 || head.p[i - 1] != '\r')) return "lines end in CR LF";
+	return NULL;
+}
+
+static void http_refuse_body(struct http_conn *hc)
+{
+	struct buf why = { 0 };
+	buf_printf(&why, "the body is larger than %llu bytes", (unsigned long long)hc->body_bytes_max);
+	http_refuse(hc, 413, buf_str(&why));
+	buf_deinit(&why);
+}
+
+/* Feeds the parser and returns the bytes consumed. Refuses invalid input. */
+static size_t http_feed(struct http_conn *hc, struct slice in)
+{
+	llhttp_errno_t e = llhttp_execute(&hc->parser, (const char *)in.p, in.n);
+	if (e == HPE_OK) return in.n;
+	if (e == HPE_PAUSED) return (size_t)((const uint8_t *)llhttp_get_error_pos(&hc->parser) - in.p);
+	if (e == HPE_USER)
+		http_refuse_body(hc);
+	else
+		http_refuse(hc, 400, llhttp_get_error_reason(&hc->parser));
+	return in.n;
+}
+
+/* Decides what happens to the body. A client that waits with Expect is refused before it sends one. */
+static void http_request_begin(struct http_conn *hc, bool is_1_1)
+{
+	struct slice expect = is_1_1 ? http_header(&hc->exchange, "Expect") : SLICE_NULL;
+	bool is_waiting = slice_eq_nocase(expect, SLICE("100-continue")) && !hc->is_complete;
+	http_route_choose(hc);
+	uint64_t limit = hc->refusal ? 0 : hc->exchange.route->body_bytes_max;
+	hc->body_bytes_max = limit ? limit : HTTP_IGNORED_BYTES_MAX;
+	hc->state = HTTP_IN_BODY;
+	bool is_too_large = hc->parser.content_length > hc->body_bytes_max;
+	if (hc->refusal && (is_waiting || (is_too_large && hc->refusal == 401))) {
+		http_request_ready(hc);
+	} else if (is_too_large) {
+		http_refuse_body(hc);
+	} else {
+		if (is_waiting) conn_write(&hc->conn, SLICE("HTTP/1.1 100 Continue\r\n\r\n"));
+		if (hc->is_complete || limit == HTTP_STREAMED) http_request_ready(hc);
+	}
+}
+
+/* Parses a complete header block; returns 0 if it is incomplete. */
+static size_t http_read_head(struct http_conn *hc, struct slice in)
+{
+	/* Some clients send an empty line after a body (RFC 9112 §2.2). */
+	if (slice_has_prefix(in, SLICE("\r\n"))) return 2;
+	struct slice head = slice_first(in, http_head_bytes(slice_first(in, HTTP_HEAD_BYTES_MAX)));
+	if (head.n == 0) {
+		if (in.n >= HTTP_HEAD_BYTES_MAX) http_refuse(hc, 431, "the header block is larger than 16 KiB");
+		return 0;
+	}
+	const char *fault = http_head_fault(head);
+	hc->body_bytes_max = 0;
+	size_t used = fault ? head.n : http_feed(hc, head);
+	if (!conn_is_open(&hc->conn)) return used;
+	buf_append_slice(&hc->head, head);
+	bool is_1_1 = hc->parser.http_major == 1 && hc->parser.http_minor == 1;
+	bool has_host = http_head_next(&head, "Host").p != NULL;
+	if (!fault && (has_host ? http_head_next(&head, "Host").p != NULL : is_1_1))
+		fault = "exactly one Host header is needed";
+	if (!fault && hc->parser.upgrade) fault = "no protocol to upgrade to";
+	if (fault)
+		http_refuse(hc, 400, fault);
+	else
+		http_request_begin(hc, is_1_1);
+	return used;
+}
+
+static size_t http_read_body(struct http_conn *hc, struct slice in)
+{
+	size_t used = http_feed(hc, in);
+	http_body_charge(hc);
+	if (hc->state == HTTP_IN_BODY && hc->is_complete) http_request_ready(hc);
+	if (hc->state < HTTP_IN_HANDLER) return used;
+	struct buf part = hc->body;
+	hc->body = (struct buf) { 0 };
+	if (hc->is_complete) {
+		http_timer_stop(hc);
+		if (hc->state == HTTP_IN_HANDLER) conn_hold(&hc->conn);
+	} else {
+		http_timer_start(hc, HTTP_REQUEST_NS);
+	}
+	if (part.n || hc->is_complete) hc->exchange.on_body(&hc->exchange, buf_slice(&part), hc->is_complete);
+	buf_deinit(&part);
+	return used;
+}
+
+static size_t http_on_data(struct conn *c, const uint8_t *p, size_t n)
+{
+	struct http_conn *hc = CONTAINER_OF(c, struct http_conn, conn);
+	size_t used = 0, took = 1;
+	while (used < n && took && conn_is_open(c) && !c->paused) {
+		struct slice in = slice_of(p + used, n - used);
+		took = 0;
+		if (hc->is_complete)
+			conn_hold(c); /* the next request waits for the end of a streamed response */
+		else if (hc->state != HTTP_IN_HEAD)
+			took = http_read_body(hc, in);
+		else if (conn_pending_bytes(c) > HTTP_PENDING_BYTES_MAX)
+			conn_stall(c, HTTP_PAUSE_NS);
+		else
+			took = http_read_head(hc, in);
+		used += took;
+	}
+	bool is_unfinished = hc->state == HTTP_IN_BODY || (hc->state == HTTP_IN_HEAD && used < n);
+	if (conn_is_open(c) && !c->paused && !hc->is_begun && is_unfinished) {
+		hc->is_begun = true;
+		http_timer_start(hc, HTTP_REQUEST_NS);
+	}
+	return used;
+}
+
+/* ---- lifecycle ---- */
+
+void http_conn_free(struct http_conn *hc)
+{
+	ASSERT(hc->conn.state == CONN_CLOSED);
+	http_exchange_cancel(hc);
+	list_remove_if_linked(&hc->link);
+	hc->exchange.http->count--;
+	buf_deinit(&hc->head);
+	buf_deinit(&hc->url);
+	buf_deinit(&hc->reply_headers);
+	mem_free(hc);
+}
+
+static void http_on_end(struct conn *c, enum conn_end why)
+{
+	(void)why;
+	http_exchange_cancel(CONTAINER_OF(c, struct http_conn, conn));
+}
+
+static void http_on_closed(struct conn *c) { http_conn_free(CONTAINER_OF(c, struct http_conn, conn)); }
+
+static void http_timed_out(struct io_timer *t)
+{
+	struct http_conn *hc = CONTAINER_OF(t, struct http_conn, timer);
+	if (hc->is_begun || hc->state != HTTP_IN_HEAD)
+		http_refuse(hc, 408, "the request took too long");
+	else
+		conn_close(&hc->conn);
+}
+
+static void http_on_accept(struct listener *l, struct io_stream *s)
+{
+	static const struct conn_ops ops = {
+		.on_data = http_on_data, .on_end = http_on_end, .on_closed = http_on_closed
+	};
+	struct http *h = CONTAINER_OF(l, struct http, listener);
+	if (h->count >= HTTP_CONNECTIONS_MAX) {
+		io_stream_close(s);
+		return;
+	}
+	struct http_conn *hc = NEW(struct http_conn);
+	hc->exchange.http = h;
+	hc->timer.fire = http_timed_out;
+	hc->task.run = http_on_task;
+	h->count++;
+	list_push_back(&h->open, &hc->link);
+	http_request_reset(hc);
+	conn_open(&hc->conn, h->net, s, &ops, h->memory);
+	if (h->tls) conn_secure(&hc->conn, h->tls);
+	http_timer_start(hc, HTTP_REQUEST_NS);
+}
+
+void http_init(struct http *h, struct net *n, const struct http_site *site, const char *base_path)
+{
+	*h = (struct http) { .net = n, .site = site, .base_path = mem_strdup(base_path) };
+	h->requests = mem_zalloc(site->route_count * sizeof *h->requests);
+	h->listener = (struct listener) { .on_accept = http_on_accept, .what = "http" };
+	list_init(&h->open);
+}
+
+void http_deinit(struct http *h)
+{
+	ASSERT(h->count == 0);
+	tls_context_unref(h->tls);
+	mem_free(h->base_path);
+	mem_free(h->requests);
+	*h = (struct http) { 0 };
+}
+
+void http_set_tls(struct http *h, struct tls_context *t)
+{
+	struct tls_context *old = h->tls;
+	h->tls = t ? tls_context_ref(t) : NULL;
+	tls_context_unref(old);
+}
+
+enum err http_open(struct http *h, const char *host, uint16_t port)
+{
+	enum err e = listener_open(&h->listener, h->net, host, port);
+	if (e == OK) listener_addr(&h->listener, &h->addr);
+	return e;
+}
+
+void http_close(struct http *h)
+{
+	listener_close(&h->listener);
+	LIST_EACH (at, &h->open) {
+		struct http_conn *hc = CONTAINER_OF(at, struct http_conn, link);
+		http_exchange_cancel(hc);
+		conn_close(&hc->conn);
+	}
+}

@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The readers of metrics.def. */
+#include "thebes/monitor.h"
+
+/* One pass over the table. */
+struct metric_reading {
+	metric_fn *each;
+	void *arg;
+	struct metric_sample sample;
+	/* Sums that several rows use. */
+	struct client_stats clients;
+	struct api_usage usage;
+};
+
+static void metric_emit(struct metric_reading *r, uint64_t value, const struct histogram *histogram)
+{
+	r->sample.value = value;
+	r->sample.histogram = histogram;
+	r->each(r->arg, &r->sample);
+}
+
+static uint64_t metric_route_count(const struct monitor *m) { return m->cluster ? cluster_node_count(m->cluster) : 0; }
+
+static uint64_t metric_sub_count(const struct monitor *m)
+{
+	uint64_t count = 0;
+	LIST_EACH (at, &m->clients->open) count += CONTAINER_OF(at, struct client, link)->subs.count;
+	return count;
+}
+
+static bool metric_count_station(void *arg, struct station *s)
+{
+	uint64_t *counts = arg;
+	counts[0]++;
+	counts[1] += stream_doubt(station_stream(s)) != NULL;
+	return true;
+}
+
+static uint64_t metric_station_count(const struct monitor *m, bool only_in_doubt)
+{
+	uint64_t counts[2] = { 0 };
+	stations_each(m->store.stations, SLICE_NULL, metric_count_station, counts);
+	return counts[only_in_doubt];
+}
+
+static void metric_stage_messages(const struct monitor *m, struct metric_reading *r)
+{
+	static const char *const outcomes[] = { "passed", "duplicate", "rejected", "dead_letter" };
+	const struct stage_counts *counts = &m->store.stations->stage_counts;
+	uint64_t passed = counts->entered;
+	for (unsigned i = 0; i < STAGE_COUNT; i++) {
+		const uint64_t *stopped = counts->stopped[i];
+		passed -= stopped[ADMIT_DUPLICATE] + stopped[ADMIT_REJECT] + stopped[ADMIT_DEAD_LETTER];
+		const uint64_t values[] = { passed, stopped[ADMIT_DUPLICATE], stopped[ADMIT_REJECT],
+			stopped[ADMIT_DEAD_LETTER] };
+		r->sample.labels[0] = stage_name((enum stage)i);
+		for (size_t k = 0; k < COUNT_OF(outcomes); k++) {
+			r->sample.labels[1] = outcomes[k];
+			metric_emit(r, values[k], NULL);
+		}
+	}
+}
+
+static void metric_stage_times(const struct monitor *m, struct metric_reading *r)
+{
+	for (unsigned i = 0; i < STAGE_COUNT; i++) {
+		r->sample.labels[0] = stage_name((enum stage)i);
+		metric_emit(r, 0, &m->store.stations->stage_times[i]);
+	}
+}
+
+#define VALUE(expression) metric_emit(r, (expression), NULL)
+#define DISTRIBUTION(histogram) metric_emit(r, 0, (histogram))
+#define EACH(function) function(m, r)
+#define METRIC(name, type, labels, group, reader, help)                                                                \
+	static void metric_read_##name(const struct monitor *m, struct metric_reading *r)                              \
+	{                                                                                                              \
+		(void)m;                                                                                               \
+		reader;                                                                                                \
+	}
+#include "thebes/metrics.def"
+#undef METRIC
+
+static const struct metric {
+	const char *name, *labels, *help;
+	enum metric_type type;
+	enum metric_group group;
+	void (*read)(const struct monitor *m, struct metric_reading *r);
+} metrics[] = {
+#define METRIC(name, type, labels, group, reader, help)                                                                \
+	{ #name, labels, help, METRIC_##type, METRICS_##group, metric_read_##name },
+#include "thebes/metrics.def"
+#undef METRIC
+};
+
+static bool group_needs_store(enum metric_group g)
+{
+	return g == METRICS_JETSTREAM || g == METRICS_API || g == METRICS_STORE || g == METRICS_STAGES;
+}
+
+void metrics_each(const struct monitor *m, enum metric_group group, metric_fn *each, void *arg)
+{
+	struct metric_reading r = { .each = each, .arg = arg };
+	if (group == METRICS_ALL || group == METRICS_TRAFFIC) r.clients = clients_stats(m->clients);
+	if ((group == METRICS_ALL || group == METRICS_JETSTREAM) && m->store.api)
+		api_usage(m->store.api, SLICE_NULL, &r.usage);
+	for (const struct metric *row = metrics; row < metrics + COUNT_OF(metrics); row++) {
+		if ((group != METRICS_ALL && row->group != group) || (group_needs_store(row->group) && !m->store.api))
+			continue;
+		r.sample = (struct metric_sample) {
+			.name = row->name, .label_names = row->labels, .help = row->help, .type = row->type
+		};
+		row->read(m, &r);
+	}
+}

@@ -1,0 +1,336 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The services of a node: the parts that open with it, follow its reloads, and close with it. */
+#include "node_internal.h"
+#include "task_kinds.h"
+
+/* ---- listeners ---- */
+
+static void node_on_accept(struct listener *l, struct io_stream *s)
+{
+	struct node *n = CONTAINER_OF(l, struct node, listener);
+	clients_accept(&n->clients, s);
+}
+
+static void node_on_refuse(struct listener *l, struct io_stream *s)
+{
+	struct node *n = CONTAINER_OF(l, struct node, listener);
+	clients_refuse(&n->clients, s);
+}
+
+/* Resolves a configured host to a numeric address. Prefers IPv4, as nats-server does: "localhost" is 127.0.0.1. */
+static enum err node_resolve(struct node *n, const struct conf_listen *l, struct io_addr *out)
+{
+	enum { ADDRS_MAX = 16 };
+	if (n->host->resolve) {
+		struct io_addr found[ADDRS_MAX];
+		unsigned count = 0, first = 0;
+		enum err e = n->host->resolve(n->host->arg, l->host, l->port, found, ADDRS_MAX, &count);
+		if (e != OK || count == 0) return e != OK ? e : ERR_RESOLVE;
+		while (first < count && strchr(found[first].host, ':')) first++;
+		*out = found[first < count ? first : 0];
+		return OK;
+	}
+	*out = (struct io_addr) { .port = l->port };
+	struct slice host = slice_of_str(l->host);
+	if (host.n >= sizeof out->host) return ERR_RESOLVE;
+	memcpy(out->host, host.p, host.n);
+	return OK;
+}
+
+static enum err node_listen_failed(struct node *n, const char *what, const struct conf_listen *l, enum err e)
+{
+	struct buf addr = { 0 };
+	node_addr_print(&addr, l->host, l->port);
+	const char *text = buf_str(&addr);
+	diag_line(&n->diag, DIAG_FATAL, "Error listening on %s: %s, \"listen tcp %s: bind: %s\"", what, text, text,
+		err_text(e));
+	buf_deinit(&addr);
+	return e;
+}
+
+/* Logs the address: the host as configured, the port as bound. */
+static void node_log_listening(struct node *n, const char *what, const char *host, uint16_t port)
+{
+	struct buf addr = { 0 };
+	node_addr_print(&addr, host, port);
+	diag_line(&n->diag, DIAG_INFO, "%s %s", what, buf_str(&addr));
+	buf_deinit(&addr);
+}
+
+static enum err node_open_http(struct node *n, const char *host, uint16_t port)
+{
+	return http_open(&n->monitor.http, host, port);
+}
+static enum err node_open_clients(struct node *n, const char *host, uint16_t port)
+{
+	return listener_open(&n->listener, &n->net, host, port);
+}
+
+/* Listens on the configured address. "0.0.0.0" means all addresses, also IPv6 if the machine has it. */
+static enum err node_listen(
+	struct node *n, const struct conf_listen *l, enum err (*open)(struct node *n, const char *host, uint16_t port))
+{
+	struct io_addr addr;
+	enum err e = node_resolve(n, l, &addr);
+	if (e != OK) return e;
+	if (strcmp(addr.host, "0.0.0.0") == 0) {
+		e = open(n, "::", addr.port);
+		if (e == OK || e == ERR_ADDR_IN_USE) return e;
+	}
+	return open(n, addr.host, addr.port);
+}
+
+static enum err node_listen_http(struct node *n)
+{
+	const struct conf_listen *l = &n->conf.http;
+	if (!l->is_on) return OK;
+	enum err e = node_listen(n, l, node_open_http);
+	if (e != OK) return node_listen_failed(n, "monitoring port", l, e);
+	node_log_listening(n, "Starting http monitor on", l->host, n->monitor.http.addr.port);
+	return OK;
+}
+
+static enum err node_listen_clients(struct node *n)
+{
+	const struct conf_listen *l = &n->conf.client;
+	n->listener = (struct listener) { .on_accept = node_on_accept, .on_refuse = node_on_refuse, .what = "client" };
+	enum err e = node_listen(n, l, node_open_clients);
+	if (e != OK) return node_listen_failed(n, "port", l, e);
+	listener_addr(&n->listener, &n->monitor.client_addr);
+	n->info_host = settings_info_host(&n->conf, n->monitor.client_addr.port, &n->clients.info.port);
+	n->clients.info.host = slice_of_str(n->info_host);
+	node_log_listening(n, "Listening for client connections on", l->host, n->monitor.client_addr.port);
+	if (n->conf.tls.is_on || n->conf.tls.is_by_proxy)
+		diag_line(&n->diag, DIAG_INFO, "TLS %s for client connections",
+			n->conf.allow_non_tls ? "available" : "required");
+	return OK;
+}
+
+/* ---- the cluster ---- */
+
+static enum err node_open_routes(struct node *n, const char *host, uint16_t port)
+{
+	return listener_open(&n->cluster.listener, &n->net, host, port);
+}
+
+static void node_on_urls(struct cluster *c, const struct slice *urls, size_t count)
+{
+	struct node *n = CONTAINER_OF(c, struct node, cluster);
+	clients_set_urls(&n->clients, urls, count, n->state == NODE_SERVING);
+}
+
+static void node_on_route(
+	struct cluster *c, struct slice node_id, struct slice node_name, enum cluster_channel channel, bool is_open)
+{
+	peers_on_route(&CONTAINER_OF(c, struct node, cluster)->jetstream.peers, node_id, node_name, channel, is_open);
+}
+
+static void node_on_data(struct cluster *c, struct slice node_id, enum cluster_channel channel, struct slice data)
+{
+	(void)channel;
+	peers_on_data(&CONTAINER_OF(c, struct node, cluster)->jetstream.peers, node_id, data);
+}
+
+static enum err node_open_cluster(struct node *n)
+{
+	const struct conf_listen *l = &n->conf.cluster.listen;
+	if (!l->is_on) return OK;
+	struct tls_context *t;
+	struct buf why = { 0 };
+	enum err e = settings_tls(n->io, &n->conf.cluster.tls, "cluster.tls", &t, &why);
+	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "%s", buf_str(&why));
+	buf_deinit(&why);
+	if (e != OK) return e;
+	bool stores = n->jetstream.membership != NULL;
+	const struct cluster_host host = {
+		.conf = &n->conf,
+		.net = &n->net,
+		.auth = &n->auth,
+		.memory = &n->memory,
+		.info = { .server_id = n->clients.info.server_id,
+			.server_name = n->clients.info.server_name,
+			.version = n->clients.info.version,
+			.thebes = n->clients.info.thebes,
+			.go = n->clients.info.go,
+			.proto = n->clients.info.proto,
+			.headers = n->clients.info.headers,
+			.max_payload = n->clients.info.max_payload },
+		.channel_count = stores ? CLUSTER_CHANNELS : 1,
+		.on_urls = node_on_urls,
+		.on_route = stores ? node_on_route : NULL,
+		.on_data = stores ? node_on_data : NULL,
+	};
+	cluster_init(&n->cluster, &host, t);
+	tls_context_unref(t);
+	diag_line(&n->diag, DIAG_INFO, "Cluster name is %s", n->conf.cluster.name);
+	e = node_listen(n, l, node_open_routes);
+	if (e != OK) return node_listen_failed(n, "cluster port", l, e);
+	struct io_addr bound;
+	listener_addr(&n->cluster.listener, &bound);
+	node_log_listening(n, "Listening for route connections on", l->host, bound.port);
+	n->clients.info.cluster = slice_of_str(n->conf.cluster.name);
+	n->monitor.cluster = &n->cluster;
+	cluster_start(&n->cluster, n->info_host, (uint16_t)n->clients.info.port);
+	return OK;
+}
+
+/* ---- JetStream ---- */
+
+static void node_fatal(void *arg, const char *why)
+{
+	struct node *n = arg;
+	diag_line(&n->diag, DIAG_FATAL, "%s", why);
+	log_sink_turn_end(n->log);
+	n->host->die(n->host->arg, why);
+}
+
+static enum err node_open_jetstream(struct node *n)
+{
+	char why[512] = "";
+	if (!n->conf.jetstream.enabled) return OK;
+	if (n->host->file_bytes_max)
+		diag_line(&n->diag, DIAG_WARN,
+			"Files may not grow beyond %llu bytes (ulimit -f, LimitFSIZE= of the systemd unit): the store "
+			"meets that as a full disk",
+			(unsigned long long)n->host->file_bytes_max);
+	ASSERT(n->host->die);
+	assert_note_set(jetstream_crashed, &n->jetstream); /* opening applies */
+	const struct state_ops *state = n->host->state ? n->host->state : &state_lmdb;
+	struct cluster *cluster = n->conf.cluster.listen.is_on ? &n->cluster : NULL;
+	enum err e = jetstream_open(&n->jetstream, n->io, &n->diag, &n->auth, &n->conf, cluster, state, &n->memory,
+		node_fatal, n, why, sizeof why);
+	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "Can't start JetStream: %s", why);
+	n->jetstream.stations.locals = &n->locals;
+	if (e == OK) {
+		struct jetstream *js = &n->jetstream;
+		n->monitor.store =
+			(struct monitor_store) { js->log, js->catalogue, &js->stations, &js->api, js->membership };
+		node_users_open(n);
+	}
+	n->clients.info.jetstream = e == OK;
+	n->jetstream.api.server_name = n->server_name;
+	return e;
+}
+
+static enum err node_open_tasks(struct node *n)
+{
+	if (n->conf.jetstream.enabled) node_tasks_open(n);
+	return OK;
+}
+
+/* ---- Memphis ---- */
+
+static enum err node_open_memphis_http(struct node *n, const char *host, uint16_t port)
+{
+	return memphis_listen(n->memphis, host, port);
+}
+
+static enum err node_open_memphis(struct node *n)
+{
+	if (!n->conf.memphis.enabled) return OK;
+	const struct memphis_parts parts = { &n->conf, &n->clients, &n->jetstream.stations, n->jetstream.catalogue,
+		&n->cluster };
+	n->memphis = memphis_new(&parts);
+	diag_line(&n->diag, DIAG_INFO, "Serving Memphis SDKs");
+	const struct conf_listen *l = &n->conf.memphis.http;
+	if (!l->is_on) return OK;
+	enum err e = node_listen(n, l, node_open_memphis_http);
+	if (e != OK) return node_listen_failed(n, "memphis.http", l, e);
+	node_log_listening(n, "Serving the HTTP API of Memphis on", l->host, memphis_http_addr(n->memphis)->port);
+	return OK;
+}
+
+/* ---- reloading and closing ---- */
+
+static void monitor_on_reload(struct node *n, const struct node_reloaded *r)
+{
+	(void)r;
+	n->monitor.config_load_wall_ns = io_wall_ns(n->io);
+}
+static void monitor_on_close(struct node *n) { http_close(&n->monitor.http); }
+static bool monitor_has_closed(const struct node *n) { return http_is_closed(&n->monitor.http); }
+
+static void jetstream_on_reload(struct node *n, const struct node_reloaded *r)
+{
+	(void)r;
+	jetstream_reload(&n->jetstream, &n->auth, &n->conf);
+}
+static bool jetstream_has_closed(const struct node *n) { return jetstream_is_closed(&n->jetstream); }
+
+static void clients_on_reload(struct node *n, const struct node_reloaded *r)
+{
+	struct client_options o = settings_client(&n->conf);
+	clients_set_tls(&n->clients, r->tls);
+	clients_reload(&n->clients, &o, true);
+	local_clients_check_users(&n->locals);
+}
+static void clients_on_close(struct node *n)
+{
+	node_end_pulls(n, NULL);
+	clients_close_all(&n->clients, CLOSE_SERVER_SHUTDOWN);
+}
+static bool clients_have_closed(const struct node *n) { return n->clients.count == 0 && !n->listener.inner; }
+
+static void memphis_on_reload(struct node *n, const struct node_reloaded *r)
+{
+	(void)r;
+	if (n->memphis) memphis_open_accounts(n->memphis);
+}
+static void memphis_on_close(struct node *n)
+{
+	if (n->memphis) memphis_close(n->memphis);
+}
+static bool memphis_has_closed(const struct node *n) { return memphis_is_closed(n->memphis); }
+
+static void cluster_on_reload(struct node *n, const struct node_reloaded *r)
+{
+	cluster_reload(&n->cluster, r->cluster_tls, n->info_host, (uint16_t)n->clients.info.port);
+}
+static void cluster_on_close(struct node *n) { cluster_close(&n->cluster); }
+static bool cluster_has_closed(const struct node *n) { return cluster_is_closed(&n->cluster); }
+
+/* ---- the table ---- */
+
+/* Services open and close from top to bottom, and reload from bottom to top. Memphis closes before the clients, or it would
+ * take their end for members that leave their groups. A function that a service does not need is NULL. */
+static const struct service {
+	enum service_phase phase;
+	enum err (*open)(struct node *n); /* returns OK if the service is not configured */
+	void (*reload)(struct node *n, const struct node_reloaded *r);
+	void (*close)(struct node *n); /* JetStream has none: node_stop_step closes it after the last client */
+	bool (*is_closed)(const struct node *n);
+} services[] = {
+	{ SERVICE_AT_START, node_listen_http, monitor_on_reload, monitor_on_close, monitor_has_closed },
+	{ SERVICE_AT_START, node_open_jetstream, jetstream_on_reload, NULL, jetstream_has_closed },
+	{ SERVICE_AT_START, node_open_tasks, NULL, node_tasks_close, NULL },
+	{ SERVICE_WHEN_READY, node_open_memphis, memphis_on_reload, memphis_on_close, memphis_has_closed },
+	{ SERVICE_WHEN_READY, node_listen_clients, clients_on_reload, clients_on_close, clients_have_closed },
+	{ SERVICE_WHEN_READY, node_open_cluster, cluster_on_reload, cluster_on_close, cluster_has_closed },
+};
+
+enum err services_open(struct node *n, enum service_phase phase)
+{
+	enum err e = OK;
+	for (size_t i = 0; e == OK && i < COUNT_OF(services); i++)
+		if (services[i].phase == phase) e = services[i].open(n);
+	return e;
+}
+
+void services_reload(struct node *n, const struct node_reloaded *r)
+{
+	for (size_t i = COUNT_OF(services); i > 0; i--)
+		if (services[i - 1].reload) services[i - 1].reload(n, r);
+}
+
+void services_close(struct node *n)
+{
+	for (size_t i = 0; i < COUNT_OF(services); i++)
+		if (services[i].close) services[i].close(n);
+}
+
+bool services_are_closed(const struct node *n)
+{
+	for (size_t i = 0; i < COUNT_OF(services); i++)
+		if (services[i].is_closed && !services[i].is_closed(n)) return false;
+	return true;
+}

@@ -1,0 +1,1 @@
+thebes_test(unit_monitor_report SOURCES test_report.c MODULES monitor LIBS PkgConfig::JANSSON PRIVATE_OF monitor)

@@ -86,23 +86,30 @@ static inline bool account_is_sdk_subject(const struct account *a, struct slice 
 	return a->serves_sdks && slice_has_prefix(subject, SLICE("$memphis_"));
 }
 
-/* Returns true for `$JS.API.USER.>`, and for the two requests with a password under any JetStream domain. */
-static inline bool subject_is_user_request(struct slice subject)
+/* `request` is a subject after `$JS.API.`. */
+static inline bool request_is_private(struct slice request)
+{
+	return slice_has_prefix(request, SLICE("USER.")) || slice_has_prefix(request, SLICE("THEBES.OBJECT."));
+}
+
+/* Returns true for the requests about users and objects, and for those with a secret under any JetStream domain. */
+static inline bool subject_is_private_request(struct slice subject)
 {
 	if (subject.n == 0 || subject.p[0] != '$' || !slice_has_prefix(subject, SLICE("$JS."))) return false;
 	struct slice rest = slice_from(subject, strlen("$JS."));
-	if (slice_has_prefix(rest, SLICE("API.USER."))) return true;
+	if (slice_has_prefix(rest, SLICE("API.")) && request_is_private(slice_from(rest, strlen("API.")))) return true;
 	ptrdiff_t dot = slice_find(rest, '.');
 	if (dot < 0) return false;
 	rest = slice_from(rest, (size_t)dot);
-	return slice_eq(rest, SLICE(".API.USER.ADD")) || slice_eq(rest, SLICE(".API.USER.PASSWORD"));
+	return slice_eq(rest, SLICE(".API.USER.ADD")) || slice_eq(rest, SLICE(".API.USER.PASSWORD")) ||
+	       slice_has_prefix(rest, SLICE(".API.THEBES.OBJECT.PUT."));
 }
 
-/* Publishes a client's message, like router_publish. Requests about users carry passwords: only the API receives them,
- * and no subscriber, stream or other node. */
+/* Publishes a client's message, like router_publish. Requests about users and objects carry secrets: only the API
+ * receives them, and no subscriber, stream or other node. */
 static inline size_t account_publish(struct account *a, const struct msg *m)
 {
-	if (!subject_is_user_request(m->subject)) return router_publish(&a->router, m);
+	if (!subject_is_private_request(m->subject)) return router_publish(&a->router, m);
 	return a->user_api && a->user_api->ops->deliver(a->user_api, NULL, m);
 }
 

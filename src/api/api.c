@@ -388,7 +388,8 @@ static bool request_check_rights(const struct api_row *row, const struct api_arr
 	struct api_request *r = api_request_new(q->home, q->msg);
 	r->type = row->type;
 	r->error = e;
-	buf_append_slice(&r->body, q->msg->payload);
+	if (!subject_is_private_request(q->msg->subject))
+		buf_append_slice(&r->body, q->msg->payload); /* for the audit */
 	api_fail(r);
 	return false;
 }
@@ -444,14 +445,14 @@ static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	size_t prefix_n = sub->subject.n - 1; /* length of `$JS.API.` or `$JS.DOMAIN.API.` */
 	struct api_account *a = CONTAINER_OF(sink, struct api_account, api_sink);
-	if (slice_has_prefix(slice_from(m->subject, prefix_n), SLICE("USER."))) return false; /* see account_publish */
+	if (request_is_private(slice_from(m->subject, prefix_n))) return false; /* see account_publish */
 	return is_request(m) && api_handle_request(a, a->account->is_system ? strlen("$JS.API.") : prefix_n, m);
 }
 
 static bool api_deliver_user_request(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	(void)sub;
-	if (!slice_has_prefix(m->subject, SLICE("$JS.API.USER."))) return false; /* not served under a domain */
+	if (!slice_has_prefix(m->subject, SLICE("$JS.API."))) return false; /* not served under a domain */
 	return api_handle_request(CONTAINER_OF(sink, struct api_account, user_sink), strlen("$JS.API."), m);
 }
 

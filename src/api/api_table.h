@@ -30,8 +30,8 @@ enum api_runs_on {
 /* The earlier requests of its account that a request waits for. All but the first two change the catalogue. */
 enum api_order {
 	API_ORDER_FOLLOWS,         /* changes of the stream that it names, if it names one */
-	API_ORDER_READS_USERS,     /* changes of users */
-	API_ORDER_CHANGES_USERS,   /* changes of users */
+	API_ORDER_READS_USERS,     /* changes of users and objects */
+	API_ORDER_CHANGES_USERS,   /* the same */
 	API_ORDER_CHANGES_SCHEMAS, /* all changes of streams and schemas (schemas.h) */
 	API_ORDER_CHANGES_STREAM,  /* changes of its stream, and of schemas */
 	API_ORDER_FREES_SUBJECTS,  /* the same */

@@ -26,7 +26,7 @@ static void trace_connect(struct client *c, struct slice json)
 static void trace_payload(struct client *c, const struct wire_op *op)
 {
 	const struct client_options *o = &c->clients->options;
-	if (subject_is_user_request(op->subject)) {
+	if (subject_is_private_request(op->subject)) {
 		client_line(c, DIAG_TRACE, "<<- MSG_PAYLOAD: [REDACTED]");
 		return;
 	}

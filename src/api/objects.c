@@ -1,0 +1,173 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The requests under $JS.API.THEBES.OBJECT, for all kinds of objects. They bypass the router, because they may carry
+ * secrets (account_publish). The names in the subject are the kind, in api_request.stream, and the object's name, in
+ * api_request.consumer. */
+#include "api_internal.h"
+
+#include <jansson.h>
+#include <stdlib.h>
+
+#include "thebes/objects.h"
+#include "thebes/stored_user.h"
+
+enum { OBJECTS_PAGE_MAX = 256, OBJECTS_PAGE_BYTES = 256 * 1024, OBJECT_BODY_BYTES_MAX = OBJECT_JSON_BYTES_MAX + 1024 };
+
+/* ---- rights ---- */
+
+/* The client's node also checks the format level, because the leader may be of a version without objects. */
+static bool objects_grant(const struct api_arrival *q, struct api_rights *rights, bool changes, struct js_error *e)
+{
+	const struct api *a = q->home->api;
+	const struct sink_origin origin = sink_origin(q->msg->from);
+	const char *refusal = log_format_level_refusal(a->upgrade->log, OBJECTS_FORMAT_LEVEL);
+	struct slice name = SLICE_NULL;
+	(void)subject_next(q->names, &(size_t) { 0 }, &name);
+	const struct object_kind *kind = object_kind_find(a->catalogue, name);
+	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	if (!kind) return js_error_set(e, JS_OBJECT_KIND, "%.*s", SLICE_FMT(slice_first(name, OBJECT_KIND_BYTES_MAX)));
+	enum object_right right = changes ? kind->to_change : kind->to_read;
+	if (right == OBJECT_SYSTEM_ACCOUNT && !q->home->account->is_system)
+		return js_error_set(e, JS_OBJECT_DENIED, "a user of the system account");
+	if (right == OBJECT_MANAGEMENT_USER && origin.session && !auth_session_is_management(origin.session))
+		return js_error_set(e, JS_OBJECT_DENIED, "a management user");
+	rights->sender.name = origin.user;
+	return true;
+}
+
+bool api_rights_read_objects(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	return objects_grant(q, rights, false, e);
+}
+
+bool api_rights_change_objects(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	return objects_grant(q, rights, true, e);
+}
+
+/* ---- reading ---- */
+
+/* Answers without an audit, whose receivers may lack the right to read the kind. */
+static void objects_answer(struct api_request *r, struct buf *fields)
+{
+	mem_free(r->audited);
+	r->audited = NULL;
+	api_answer(r, fields);
+}
+
+void api_object_get(struct api_request *r)
+{
+	struct buf b = { 0 };
+	const struct object *object =
+		object_find(r->api->catalogue, slice_of_str(r->stream), r->account->name, slice_of_str(r->consumer));
+	if (!object) {
+		api_refuse(r, JS_OBJECT_NOT_FOUND, NULL);
+		return;
+	}
+	buf_append_byte(&b, ',');
+	object_print(&b, object);
+	objects_answer(r, &b);
+}
+
+void api_object_list(struct api_request *r)
+{
+	uint64_t offset = 0;
+	const struct js_param params[] = { { "offset", JS_OFFSET, &offset } };
+	json_t *root;
+	if (!api_body(r, params, COUNT_OF(params), &root)) return;
+	json_decref(root);
+	size_t count;
+	const struct object **objects =
+		objects_list(r->api->catalogue, slice_of_str(r->stream), r->account->name, &count);
+	struct buf b = { 0 };
+	offset = u64_min(offset, count);
+	buf_printf(&b, ",\"total\":%zu,\"offset\":%zu,\"limit\":%d,\"objects\":[", count, (size_t)offset,
+		OBJECTS_PAGE_MAX);
+	for (size_t i = offset; i < count && i - offset < OBJECTS_PAGE_MAX && b.n < OBJECTS_PAGE_BYTES; i++) {
+		buf_append_str(&b, i > offset ? ",{" : "{");
+		object_print(&b, objects[i]);
+		buf_append_byte(&b, '}');
+	}
+	buf_append_byte(&b, ']');
+	mem_free(objects);
+	objects_answer(r, &b);
+}
+
+/* ---- changing ---- */
+
+struct object_call {
+	struct api_extension extension; /* of its request, which owns it */
+	struct api_request *request;    /* borrowed */
+	struct object_req req;
+};
+
+static void object_call_free(struct api_extension *x) { mem_free(CONTAINER_OF(x, struct object_call, extension)); }
+
+static void object_call_answer(struct api_request *r)
+{
+	const struct object_call *c = CONTAINER_OF(r->extension, struct object_call, extension);
+	struct buf b = { 0 };
+	buf_printf(&b, ",\"success\":true,\"revision\":%llu", (unsigned long long)c->req.revision);
+	api_answer(r, &b);
+}
+
+static void object_call_done(struct object_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct object_call, req)->request;
+	r->error = q->error;
+	if (q->result == OK) {
+		diag_line(r->api->diag, DIAG_INFO, "The %s \"%s\" of account %.*s is %s", r->stream, r->consumer,
+			SLICE_FMT(r->account->name), q->revision ? "stored" : "removed");
+		api_after_spread(r, object_call_answer);
+	} else if (q->result == ERR_INVALID) {
+		api_fail(r);
+	} else if (q->result == ERR_UNKNOWN_OUTCOME || q->result == ERR_CLOSED) {
+		api_drop(r);
+	} else {
+		api_refuse_err(r, q->result);
+	}
+}
+
+/* A misspelt expected revision must not give a change without a condition. The parser's own message is not passed on,
+ * because it quotes the text. *fields: set for a put; the caller frees it. */
+static bool object_body_parse(struct slice body, uint64_t *expected_revision, char **fields, struct js_error *e)
+{
+	if (body.n > OBJECT_BODY_BYTES_MAX)
+		return js_error_set(e, JS_OBJECT_LIMIT, "an object has at most %d bytes", OBJECT_JSON_BYTES_MAX);
+	json_t *root = json_loadb((const char *)body.p, body.n, JSON_REJECT_DUPLICATES, NULL);
+	const json_t *revision = json_object_get(root, "expected_revision");
+	const json_t *given = fields ? json_object_get(root, "fields") : NULL;
+	bool is_good = json_is_object(root) &&
+		       json_object_size(root) == (size_t)(revision != NULL) + (fields != NULL) &&
+		       (!fields || json_is_object(given)) &&
+		       (!revision || (json_is_integer(revision) && js_json_u64(revision, expected_revision)));
+	if (is_good && fields) *fields = json_dumps(given, JSON_COMPACT);
+	json_decref(root);
+	return is_good || js_error_set(e, JS_OBJECT_INVALID, "the request must be a JSON object with only %s",
+				  fields ? "fields and an optional expected_revision" : "an expected_revision");
+}
+
+static void object_call_start(struct api_request *r, bool is_put)
+{
+	char *fields = NULL;
+	struct object_change change = { .kind = slice_of_str(r->stream),
+		.account = r->account->name,
+		.name = slice_of_str(r->consumer),
+		.changed_by = buf_slice(&r->sender),
+		.expected_revision = OBJECT_ANY_REVISION };
+	bool is_good = object_body_parse(r->body.n ? buf_slice(&r->body) : SLICE("{}"), &change.expected_revision,
+		is_put ? &fields : NULL, &r->error);
+	buf_deinit(&r->body); /* an audit must not repeat it */
+	if (!is_good) {
+		api_fail(r);
+		return;
+	}
+	struct object_call *c = NEW(struct object_call);
+	*c = (struct object_call) { .extension.free = object_call_free, .request = r, .req.done = object_call_done };
+	r->extension = &c->extension;
+	change.json = slice_of_str(fields);
+	(is_put ? object_put : object_delete)(r->api->catalogue, &change, &c->req);
+	free(fields);
+}
+
+void api_object_put(struct api_request *r) { object_call_start(r, true); }
+void api_object_delete(struct api_request *r) { object_call_start(r, false); }

@@ -13,6 +13,7 @@
  *              dead letter is copied to another stream once (cluster_dead_letters.c)
  *   schemas    with --schemas 1: each message of the stream V is stored or rejected as its schema demands
  *   users      in the same seeds: all nodes agree about stored users, and none checks logins with outdated ones
+ *   stations   in the same seeds: a repeated request about a station or group completes it, and loses no message
  *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
  *
  * A planted bug with a variant runs only that scenario. Options: sim_batch.h. */
@@ -71,6 +72,7 @@ void world_step(struct world *w, bool with_load)
 	clients_step(w, with_load);
 	if (with_load && w->schemas) schema_world_step(w->schemas);
 	if (w->users) user_world_step(w->users);
+	if (w->stations) station_world_step(w->stations);
 	if (w->pump) pump_world_step(w->pump);
 }
 
@@ -264,6 +266,7 @@ static void audit(struct world *w)
 	if (sim_now_ns(w->sim) > healed_ns + SECONDS(10)) sim_count(w->sim, "progress after more than 10 s");
 	world_await(w, true, lacks_readiness);
 	world_await(w, true, lacks_deliveries);
+	if (w->stations) world_await(w, true, station_world_lacks);
 	if (w->schemas) world_await(w, true, schema_world_lacks);
 	if (w->pump) pump_world_audit(w->pump);
 	world_await(w, true, lacks_equality);
@@ -338,6 +341,7 @@ static void schemas_run(struct world *w)
 		w, "$JS.API.STREAM.CREATE.V", "{\"name\":\"V\",\"subjects\":[\"V.*\"],\"num_replicas\":3}", "config");
 	w->schemas = schema_world_new(w);
 	if (!w->bug) w->users = user_world_new(w);
+	if (!w->bug) w->stations = station_world_new(w);
 	world_run(w, FAULTS_NS, true);
 }
 
@@ -432,7 +436,8 @@ static const struct batch_bug bugs[] = {
 static bool option_variant(struct batch *b, const char *name, uint64_t value)
 {
 	static const struct batch_floor schema_floors[] = { { "schema changed", 5 }, { "schema deleted", 0.5 },
-		{ "checked message stored", 10 }, { "message rejected by its schema", 20 }, { "user changed", 5 } };
+		{ "checked message stored", 10 }, { "message rejected by its schema", 20 }, { "user changed", 5 },
+		{ "station request done", 10 }, { "station request repeated", 0.5 } };
 	if (strcmp(name, "--scenario") == 0 && value <= SCENARIO_SCATTERED_DAMAGE) { /* alone, by its number */
 		b->variant = (unsigned)value;
 		b->floor_count = 0;

@@ -70,10 +70,11 @@ struct world {
 	uint64_t calm_until_ns;       /* no fault before */
 	struct publisher publishers[PUBLISHERS];
 	struct queue queues[STREAMS];
-	struct schema_world *schemas; /* owned; NULL until the stream V exists */
-	struct user_world *users;     /* owned; NULL in seeds without stored users */
-	bool has_tasks;               /* its nodes know the task of cluster_pump.c */
-	struct pump_world *pump;      /* owned; NULL until the stream P exists */
+	struct schema_world *schemas;   /* owned; NULL until the stream V exists */
+	struct user_world *users;       /* owned; NULL in seeds without stored users */
+	bool has_tasks;                 /* its nodes know the task of cluster_pump.c */
+	struct pump_world *pump;        /* owned; NULL until the stream P exists */
+	struct station_world *stations; /* owned; NULL in seeds without requests about stations */
 	struct peer admin;
 	struct peer readers[MACHINES_MAX];
 	struct buf answer;
@@ -178,6 +179,12 @@ void pump_world_audit(struct pump_world *pw);
 
 struct user_world *user_world_new(struct world *w);
 void user_world_step(struct user_world *uw);
+
+/* ---- cluster_stations.c ---- */
+
+struct station_world *station_world_new(struct world *w);
+void station_world_step(struct station_world *sw);
+bool station_world_lacks(struct world *w, struct buf *what); /* a station is in the middle of its life */
 
 /* ---- cluster_schemas.c ---- */
 

@@ -12,6 +12,7 @@
 #define CALL_DEFAULT_NS SECONDS(5)
 #define CALL_MAX_NS SECONDS(60)
 enum { JOBS_MAX = 256 }; /* of one account on one node */
+enum { BODY_BYTES_MAX = 256 * 1024 };
 
 struct station_run {
 	struct api_extension extension;
@@ -112,7 +113,7 @@ static enum station_request request_of_row(const struct api_row *row)
 void api_station_request(struct api_request *r)
 {
 	json_t *body;
-	if (r->body.n > JS_JSON_SMALL_BYTES * 16) {
+	if (r->body.n > BODY_BYTES_MAX) {
 		api_refuse(r, JS_STATION_REQUEST, "it is larger than 256 KiB");
 		return;
 	}

@@ -13,6 +13,8 @@
  *              dead letter is copied to another stream once (cluster_dead_letters.c)
  *   schemas    with --schemas 1: each message of the stream V is stored or rejected as its schema demands
  *   users      in the same seeds: all nodes agree about stored users, and none checks logins with outdated ones
+ *   objects    in the same seeds: of two puts with one expected revision at most one succeeds (cluster_objects.c)
+ *   origins    in the same seeds: competing writers store each output once and in order (cluster_origins.c)
  *   stations   in the same seeds: a repeated request about a station or group completes it, and loses no message
  *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
  *
@@ -72,6 +74,8 @@ void world_step(struct world *w, bool with_load)
 	clients_step(w, with_load);
 	if (with_load && w->schemas) schema_world_step(w->schemas);
 	if (w->users) user_world_step(w->users);
+	if (w->objects) object_world_step(w->objects);
+	if (w->origins) origin_world_step(w->origins);
 	if (w->stations) station_world_step(w->stations);
 	if (w->pump) pump_world_step(w->pump);
 }
@@ -269,7 +273,9 @@ static void audit(struct world *w)
 	if (w->stations) world_await(w, true, station_world_lacks);
 	if (w->schemas) world_await(w, true, schema_world_lacks);
 	if (w->pump) pump_world_audit(w->pump);
+	if (w->origins) world_await(w, true, origin_world_lacks);
 	world_await(w, true, lacks_equality);
+	if (w->origins) origin_world_audit(w->origins);
 	if (w->dead && !w->violation[0]) dead_world_audit(w->dead);
 	for (unsigned i = 0; i < PUBLISHERS; i++) audit_order(w, &w->publishers[i]);
 	for (unsigned i = 0; i < w->machine_count; i++)
@@ -335,12 +341,19 @@ static void count_installs(struct world *w)
 
 static void batch_count(void *arg, const char *name, uint64_t count) { sim_batch_count(arg, name, count); }
 
+static void writers_start(struct world *w)
+{
+	w->objects = object_world_new(w);
+	w->origins = origin_world_new(w);
+}
+
 static void schemas_run(struct world *w)
 {
 	world_request(
 		w, "$JS.API.STREAM.CREATE.V", "{\"name\":\"V\",\"subjects\":[\"V.*\"],\"num_replicas\":3}", "config");
 	w->schemas = schema_world_new(w);
 	if (!w->bug) w->users = user_world_new(w);
+	if (!w->bug) writers_start(w);
 	if (!w->bug) w->stations = station_world_new(w);
 	world_run(w, FAULTS_NS, true);
 }
@@ -376,11 +389,14 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	if (seed % 2 && !b->variant) links_break(w);
 	if (b->variant == SCENARIO_SCHEMAS)
 		schemas_run(w);
+	else if (b->variant == SCENARIO_WRITERS)
+		writers_start(w);
 	else if (w->has_tasks)
 		w->pump = pump_world_new(w);
 	else
 		scenario_run(w, b->variant ? (enum scenario)b->variant : scenarios[seed % COUNT_OF(scenarios)]);
-	if (!b->variant || b->variant == SCENARIO_DEAD_LETTERS || w->pump) world_run(w, FAULTS_NS, true);
+	if (!b->variant || b->variant == SCENARIO_DEAD_LETTERS || b->variant == SCENARIO_WRITERS || w->pump)
+		world_run(w, FAULTS_NS, true);
 	audit(w);
 	count_installs(w);
 	sim_counts(w->sim, batch_count, b);
@@ -430,6 +446,9 @@ static const struct batch_bug bugs[] = {
 	{ "bug_dead_letter_moved_early", 5, SCENARIO_DEAD_LETTERS },
 	{ "bug_dead_letter_copy_unconfirmed", 10, SCENARIO_DEAD_LETTERS },
 	{ "bug_schema_skipped_while_compiling", 40, SCENARIO_SCHEMAS },
+	{ "bug_object_revision_ignored", 5, SCENARIO_WRITERS },
+	{ "bug_origin_gap_accepted", 5, SCENARIO_WRITERS },
+	{ "bug_origins_forgotten", 5, SCENARIO_WRITERS },
 	{ "bug_pump_overtakes", 10, SCENARIO_PUMP },
 };
 
@@ -437,7 +456,8 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 {
 	static const struct batch_floor schema_floors[] = { { "schema changed", 5 }, { "schema deleted", 0.5 },
 		{ "checked message stored", 10 }, { "message rejected by its schema", 20 }, { "user changed", 5 },
-		{ "station request done", 10 }, { "station request repeated", 0.5 } };
+		{ "object changed", 10 }, { "object changed meanwhile", 2 }, { "origin answered", 20 },
+		{ "origin refused", 20 }, { "station request done", 10 }, { "station request repeated", 0.5 } };
 	if (strcmp(name, "--scenario") == 0 && value <= SCENARIO_SCATTERED_DAMAGE) { /* alone, by its number */
 		b->variant = (unsigned)value;
 		b->floor_count = 0;

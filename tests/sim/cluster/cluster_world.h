@@ -75,6 +75,8 @@ struct world {
 	bool has_tasks;                 /* its nodes know the task of cluster_pump.c */
 	struct pump_world *pump;        /* owned; NULL until the stream P exists */
 	struct station_world *stations; /* owned; NULL in seeds without requests about stations */
+	struct object_world *objects;   /* owned; NULL in seeds without objects */
+	struct origin_world *origins;   /* owned; NULL in the same seeds */
 	struct peer admin;
 	struct peer readers[MACHINES_MAX];
 	struct buf answer;
@@ -110,6 +112,7 @@ enum scenario {
 	SCENARIO_DISK_HANGS,
 	SCENARIO_SCATTERED_DAMAGE, /* needs three nodes */
 	SCENARIO_PUMP,             /* only random faults, with cluster_pump.c */
+	SCENARIO_WRITERS,          /* only random faults, with cluster_objects.c and cluster_origins.c */
 };
 void scenario_run(struct world *w, enum scenario scenario);
 void machine_switch_off(struct machine *m); /* until faults_heal */
@@ -185,6 +188,18 @@ void user_world_step(struct user_world *uw);
 struct station_world *station_world_new(struct world *w);
 void station_world_step(struct station_world *sw);
 bool station_world_lacks(struct world *w, struct buf *what); /* a station is in the middle of its life */
+
+/* ---- cluster_objects.c ---- */
+
+struct object_world *object_world_new(struct world *w);
+void object_world_step(struct object_world *ow);
+
+/* ---- cluster_origins.c ---- */
+
+struct origin_world *origin_world_new(struct world *w);
+void origin_world_step(struct origin_world *ow);
+bool origin_world_lacks(struct world *w, struct buf *what);
+void origin_world_audit(struct origin_world *ow);
 
 /* ---- cluster_schemas.c ---- */
 

@@ -243,6 +243,7 @@ void clients_step(struct world *w, bool with_load)
 {
 	client_step(w, &w->admin);
 	if (with_load) readers_step(w);
+	pages_step(w);
 	if (with_load && !w->is_ending && sim_chance(w->sim, PPM / 10)) admin_publish(w);
 	for (unsigned i = 0; with_load && i < PUBLISHERS; i++) {
 		client_step(w, &w->publishers[i].peer);

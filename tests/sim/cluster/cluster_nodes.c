@@ -45,7 +45,7 @@ static enum err read_conf(void *arg, const char *path, struct buf *out)
 		"cluster { listen: 6222, ping_interval: \"2s\", authorization { user: c, password: p }, routes: [",
 		sim_node_index(m->sim));
 	for (unsigned i = 0; i < m->world->machine_count; i++) buf_printf(out, "\"10.0.0.%u:6222\", ", i + 1);
-	buf_append_str(out, "] }\n");
+	buf_printf(out, "] }\nhttp: %d\n", MONITOR_PORT);
 	return OK;
 }
 

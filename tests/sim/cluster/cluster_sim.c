@@ -428,6 +428,7 @@ static const struct batch_floor floors[] = {
 	{ "vacant replica", 0.5 },
 	{ "replica read", 3 },
 	{ "read answered", 200 },
+	{ "page read", 20 },
 	{ "link bridged", 0.2 },
 	{ "slow link", 0.2 },
 };

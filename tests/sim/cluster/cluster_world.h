@@ -79,6 +79,7 @@ struct world {
 	struct origin_world *origins;   /* owned; NULL in the same seeds */
 	struct peer admin;
 	struct peer readers[MACHINES_MAX];
+	struct sim_client *page_readers[MACHINES_MAX]; /* owned; NULL between two requests */
 	struct buf answer;
 	bool is_asking;
 	struct dead_world *dead; /* owned; NULL in seeds without dead letters */
@@ -125,6 +126,11 @@ void queue_set_replicas(struct world *w, const struct queue *q, unsigned replica
 void readers_open(struct world *w);
 void readers_step(struct world *w);
 void leader_is_cut_off(struct world *w);
+
+/* ---- cluster_pages.c ---- */
+
+enum { MONITOR_PORT = 8222 };
+void pages_step(struct world *w);
 
 /* ---- cluster_disks.c ---- */
 

@@ -7,12 +7,13 @@
 #include "thebes/base/assert.h"
 #include "thebes/base/err.h"
 #include "thebes/base/mem.h"
-#include "thebes/base/extent.h"
 #include "thebes/base/slice.h"
 #include "thebes/base/list.h"
 #include "thebes/base/heap.h"
 #include "thebes/base/map.h"
 #include "thebes/base/crc.h"
 #include "thebes/base/units.h"
+#include "thebes/base/text.h"
+#include "thebes/base/utf8.h"
 
 #endif

@@ -66,8 +66,7 @@ static inline bool jetstream_has_handed_over(const struct jetstream *js)
 void jetstream_close(struct jetstream *js);
 static inline bool jetstream_is_closed(const struct jetstream *js)
 {
-	return js->state == JETSTREAM_OFF ||
-	       (js->state == JETSTREAM_CLOSED && extent_pool_is_idle(&js->stations.extents));
+	return js->state == JETSTREAM_OFF || js->state == JETSTREAM_CLOSED;
 }
 /* Returns true if it cannot close because the disk is full. The waiting entries have not been acknowledged. */
 static inline bool jetstream_is_stalled(const struct jetstream *js)

@@ -89,7 +89,6 @@ struct stations {
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
 	struct io_timer next_turn;         /* fires at once: more is left to deliver than one turn allows */
 	struct pool publishes;
-	struct extent_pool extents;                       /* for all streams */
 	struct stream_preview previews[MSG_PREVIEWS_MAX]; /* by the message's index in router_preview */
 	struct schema_cache *schemas;                     /* owned */
 	struct stage_counts stage_counts;                 /* of all stations */

@@ -32,24 +32,6 @@ void api_dls_refuse(struct api_request *r)
 	json_decref(root);
 }
 
-static int hex_digit_value(uint8_t c)
-{
-	if (c >= '0' && c <= '9') return c - '0';
-	return (c | 32) >= 'a' && (c | 32) <= 'f' ? (c | 32) - 'a' + 10 : -1;
-}
-
-static bool report_payload_decode(struct buf *out, struct slice hex)
-{
-	uint8_t *bytes = buf_reserve(out, hex.n / 2);
-	for (size_t i = 0; i + 1 < hex.n; i += 2) {
-		int high = hex_digit_value(hex.p[i]), low = hex_digit_value(hex.p[i + 1]);
-		if (high < 0 || low < 0) return false;
-		bytes[i / 2] = (uint8_t)(high << 4 | low);
-	}
-	out->n += hex.n / 2;
-	return hex.n % 2 == 0;
-}
-
 /* Leaves out the headers with a meaning for the server, and those that are no valid line. */
 static void report_header_encode(struct buf *out, json_t *headers)
 {
@@ -84,7 +66,7 @@ void api_dls_reject(struct api_request *r)
 		api_refuse(r, JS_DEAD_LETTER_REQUEST, "subject is not a subject of the stream");
 	else if (!(r->rights & RELAY_MAY_PUBLISH))
 		api_refuse(r, JS_DEAD_LETTER_DENIED, "the subject of the message");
-	else if (!report_payload_decode(&payload, hex))
+	else if (!hex_decode(&payload, hex))
 		api_refuse(r, JS_DEAD_LETTER_REQUEST, "data_hex must have two hexadecimal digits for each byte");
 	else
 		report_store(r, s,

@@ -3,15 +3,13 @@
 #include "api_internal.h"
 
 #include <jansson.h>
-#include <openssl/evp.h>
 #include <stdio.h>
 
 static void print_base64(struct buf *b, const char *key, struct slice v)
 {
 	if (v.n == 0) return;
 	buf_printf(b, ",\"%s\":\"", key);
-	uint8_t *to = buf_reserve(b, (v.n + 2) / 3 * 4 + 1);
-	b->n += (size_t)EVP_EncodeBlock(to, v.p, (int)v.n);
+	base64_encode(b, v);
 	buf_append_byte(b, '"');
 }
 

@@ -9,19 +9,11 @@
 
 enum { DN_ATTRIBUTES_MAX = 64 };
 
-/* Returns the value of a hexadecimal digit, or -1. */
-static int dn_hex_digit(uint8_t c)
-{
-	if (c >= '0' && c <= '9') return c - '0';
-	c |= 0x20;
-	return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* Returns the byte that the escape at the start of *rest stands for, behind its backslash. 0: invalid. */
 static uint8_t dn_read_escape(struct slice *rest)
 {
 	if (rest->n == 0) return 0;
-	int high = dn_hex_digit(rest->p[0]), low = rest->n > 1 ? dn_hex_digit(rest->p[1]) : -1;
+	int high = hex_digit_value(rest->p[0]), low = rest->n > 1 ? hex_digit_value(rest->p[1]) : -1;
 	bool is_hex = high >= 0 && low >= 0;
 	uint8_t byte = (uint8_t)(is_hex ? high << 4 | low : rest->p[0]);
 	*rest = slice_from(*rest, is_hex ? 2 : 1);

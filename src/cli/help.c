@@ -140,28 +140,6 @@ int help_print(const struct options *o, FILE *to, const char *const *words, unsi
 
 enum { WORD_MAX = 31 };
 
-/* Returns the number of changes, insertions, deletions and swaps that turn one word into the other. */
-static unsigned distance(struct slice a, struct slice b)
-{
-	unsigned d[WORD_MAX + 1][WORD_MAX + 1];
-	a = slice_first(a, WORD_MAX);
-	b = slice_first(b, WORD_MAX);
-	for (unsigned i = 0; i <= a.n; i++) d[i][0] = i;
-	for (unsigned j = 0; j <= b.n; j++) d[0][j] = j;
-	for (size_t i = 1; i <= a.n; i++) {
-		for (size_t j = 1; j <= b.n; j++) {
-			unsigned best = d[i - 1][j - 1] + (a.p[i - 1] != b.p[j - 1]);
-			if (d[i - 1][j] + 1 < best) best = d[i - 1][j] + 1;
-			if (d[i][j - 1] + 1 < best) best = d[i][j - 1] + 1;
-			if (i > 1 && j > 1 && a.p[i - 1] == b.p[j - 2] && a.p[i - 2] == b.p[j - 1] &&
-				d[i - 2][j - 2] + 1 < best)
-				best = d[i - 2][j - 2] + 1;
-			d[i][j] = best;
-		}
-	}
-	return d[a.n][b.n];
-}
-
 struct nearest {
 	struct slice given, word;
 	unsigned distance;
@@ -176,7 +154,7 @@ static struct nearest nearest_to(const char *given)
 
 static void nearest_check(struct nearest *n, struct slice word)
 {
-	unsigned d = distance(n->given, word);
+	unsigned d = edit_distance(n->given, word);
 	if (n->given.n >= 2 && slice_has_prefix(word, n->given) && d > 1) d = 1;
 	if (d >= n->distance || d >= word.n) return;
 	n->distance = d;

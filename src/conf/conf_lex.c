@@ -98,13 +98,6 @@ static const char *lex_copy(struct conf_lex *l, struct conf_place at, struct sli
 
 /* ---- quoted texts ---- */
 
-static int hex_value(uint8_t c)
-{
-	if (lex_is_digit(c)) return c - '0';
-	c |= 0x20;
-	return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* Decodes an escape, which begins with a backslash, and appends it to *text. */
 static bool lex_escape(struct conf_lex *l, struct buf *text)
 {
@@ -118,8 +111,8 @@ static bool lex_escape(struct conf_lex *l, struct buf *text)
 		buf_append_byte(text, (uint8_t)meanings[letter - letters]);
 		return true;
 	}
-	if (c == 'x' && l->end - l->p > 2 && hex_value(l->p[1]) >= 0 && hex_value(l->p[2]) >= 0) {
-		buf_append_byte(text, (uint8_t)(hex_value(l->p[1]) << 4 | hex_value(l->p[2])));
+	if (c == 'x' && l->end - l->p > 2 && hex_digit_value(l->p[1]) >= 0 && hex_digit_value(l->p[2]) >= 0) {
+		buf_append_byte(text, (uint8_t)(hex_digit_value(l->p[1]) << 4 | hex_digit_value(l->p[2])));
 		for (int i = 0; i < 3; i++) conf_lex_advance(l);
 		return true;
 	}

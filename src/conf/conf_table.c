@@ -401,25 +401,6 @@ void conf_read_member(struct conf_read *r, const struct conf_row *row, const str
 
 /* ---- maps ---- */
 
-/* Returns the edits (insert, delete, replace) that turn a into b, up to 3. */
-static unsigned edit_distance(struct slice a, struct slice b)
-{
-	unsigned row[64];
-	if (a.n >= COUNT_OF(row) || b.n >= COUNT_OF(row)) return 3;
-	for (unsigned j = 0; j <= b.n; j++) row[j] = j;
-	for (size_t i = 1; i <= a.n; i++) {
-		unsigned diagonal = row[0];
-		row[0] = (unsigned)i;
-		for (size_t j = 1; j <= b.n; j++) {
-			unsigned replaced = diagonal + (a.p[i - 1] != b.p[j - 1]);
-			diagonal = row[j];
-			unsigned moved = (row[j] < row[j - 1] ? row[j] : row[j - 1]) + 1;
-			row[j] = replaced < moved ? replaced : moved;
-		}
-	}
-	return row[b.n] < 3 ? row[b.n] : 3;
-}
-
 static void report_unknown_key(struct conf_read *r, enum conf_section section, const struct conf_member *m)
 {
 	const char *near = NULL;

@@ -51,21 +51,14 @@ void http_path_clean(struct buf *out, struct slice path)
 	if (out->n == 0 || (path.n && path.p[path.n - 1] == '/')) buf_append_byte(out, '/');
 }
 
-static int hex_digit(uint8_t c)
-{
-	if (c >= '0' && c <= '9') return c - '0';
-	if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-	return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
-}
-
 bool http_unescape(struct buf *out, struct slice text, bool is_query)
 {
 	buf_clear(out);
 	for (size_t i = 0; i < text.n; i++) {
 		uint8_t c = text.p[i];
 		if (c == '%') {
-			int high = i + 2 < text.n ? hex_digit(text.p[i + 1]) : -1,
-			    low = high < 0 ? -1 : hex_digit(text.p[i + 2]);
+			int high = i + 2 < text.n ? hex_digit_value(text.p[i + 1]) : -1,
+			    low = high < 0 ? -1 : hex_digit_value(text.p[i + 2]);
 			if (low < 0) return false;
 			c = (uint8_t)(high * 16 + low);
 			i += 2;

@@ -2,8 +2,6 @@
 /* Reads the fields and names of a request, and words the errors that SDKs recognise. */
 #include "memphis_internal.h"
 
-#include <openssl/evp.h>
-
 const char *sdk_text(struct sdk_request *r, const json_t *object, const char *key)
 {
 	const json_t *v = js_json_get(object, key);
@@ -79,18 +77,11 @@ json_t *sdk_json_text(struct slice text) { return json_stringn_nocheck(text.n ? 
 
 json_t *sdk_json_base64(struct slice bytes)
 {
-	uint8_t *text = mem_zalloc((bytes.n + 2) / 3 * 4 + 1);
-	if (bytes.n) (void)EVP_EncodeBlock(text, bytes.p, (int)bytes.n);
-	json_t *value = json_string_nocheck((const char *)text);
-	mem_free(text);
+	struct buf text = { 0 };
+	base64_encode(&text, bytes);
+	json_t *value = sdk_json_text(buf_slice(&text));
+	buf_deinit(&text);
 	return value;
-}
-
-void sdk_base64_decode(struct buf *out, struct slice text)
-{
-	if (text.n < 4) return;
-	int n = EVP_DecodeBlock(buf_reserve(out, text.n), text.p, (int)text.n);
-	if (n >= 3) out->n += (size_t)(n - (text.p[text.n - 1] == '=') - (text.p[text.n - 2] == '='));
 }
 
 static int json_chunk_append(const char *p, size_t n, void *b)

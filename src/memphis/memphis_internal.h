@@ -170,7 +170,6 @@ void sdk_station_missing(struct sdk_request *r);
 struct slice sdk_name_without_tenant(struct slice user);
 json_t *sdk_json_text(struct slice text); /* replaces invalid UTF-8 */
 json_t *sdk_json_base64(struct slice bytes);
-void sdk_base64_decode(struct buf *out, struct slice text); /* appends nothing if it is invalid */
 /* Appends the value as compact JSON, and releases it. */
 void sdk_json_append(struct buf *b, json_t *value);
 void sdk_json_set(json_t *object, const char *key, json_t *value); /* takes over the value */

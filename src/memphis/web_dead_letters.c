@@ -52,10 +52,7 @@ static void letter_call(struct sdk_request *r, const char *request, json_int_t i
 static json_t *hex_of(struct slice bytes)
 {
 	struct buf hex = { 0 };
-	for (size_t i = 0; i < bytes.n; i++) {
-		buf_append_byte(&hex, (uint8_t) "0123456789abcdef"[bytes.p[i] >> 4]);
-		buf_append_byte(&hex, (uint8_t) "0123456789abcdef"[bytes.p[i] & 15]);
-	}
+	hex_encode(&hex, bytes);
 	json_t *text = json_stringn_nocheck(buf_str(&hex), hex.n);
 	buf_deinit(&hex);
 	return text;
@@ -67,8 +64,8 @@ static void message_convert(json_t *to, const json_t *stored, size_t data_bytes_
 	struct buf header = { 0 }, data = { 0 }, name = { 0 };
 	struct slice key, value;
 	json_t *headers = json_object();
-	sdk_base64_decode(&header, slice_of_str(member_text(stored, "hdrs")));
-	sdk_base64_decode(&data, slice_of_str(member_text(stored, "data")));
+	(void)base64_decode(&header, slice_of_str(member_text(stored, "hdrs")));
+	(void)base64_decode(&data, slice_of_str(member_text(stored, "data")));
 	for (size_t at = 0; header_next(buf_slice(&header), &at, &key, &value);) {
 		buf_clear(&name);
 		buf_append_slice(&name, key);

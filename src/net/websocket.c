@@ -3,7 +3,6 @@
  * frame. Text frames are passed on like binary ones: the owner's protocol checks its bytes. No extensions. */
 #include "websocket.h"
 
-#include <openssl/evp.h>
 #include <openssl/sha.h>
 
 #include "chunk.h"
@@ -20,8 +19,7 @@ void websocket_accept_print(struct buf *out, struct slice key)
 	buf_append_slice(&text, key);
 	buf_append_str(&text, "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"); /* RFC 6455 §1.3 */
 	SHA1(text.p, text.n, digest);
-	size_t bytes = (size_t)EVP_EncodeBlock(buf_reserve(out, 2 * sizeof digest), digest, sizeof digest);
-	out->n += bytes;
+	base64_encode(out, slice_of(digest, sizeof digest));
 	buf_deinit(&text);
 }
 

@@ -50,7 +50,7 @@ static void error_clean_text(char *text)
 {
 	uint8_t *p = (uint8_t *)text;
 	for (size_t n = strlen(text); n > 0;) {
-		size_t length = schema_utf8_sequence(p, n);
+		size_t length = utf8_sequence_bytes(p, n);
 		bool is_control = *p < 0x20 || *p == 0x7f || (length == 2 && *p == 0xc2 && p[1] < 0xa0);
 		if (length == 0 || is_control) {
 			*p = '?';

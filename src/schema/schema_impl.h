@@ -57,17 +57,6 @@ static inline void schema_error_clear(struct schema_error *error) { error->path[
 /* Replaces control characters and bytes that are not UTF-8 with '?'. */
 void schema_error_clean(struct schema_error *error);
 
-/* Returns the length of the well-formed UTF-8 sequence at the start of p[0 .. n), or 0. n > 0. */
-size_t schema_utf8_sequence(const uint8_t *p, size_t n);
-bool schema_is_utf8(struct slice text);
-
-/* Returns the value of a hexadecimal digit, or -1. */
-static inline int schema_hex_digit(uint8_t c)
-{
-	if (c >= '0' && c <= '9') return c - '0';
-	return (c | 0x20) >= 'a' && (c | 0x20) <= 'f' ? (c | 0x20) - 'a' + 10 : -1;
-}
-
 extern const struct schema_ops schema_json_ops, schema_avro_ops;
 extern const struct schema_ops schema_protobuf_ops, schema_graphql_ops;
 

@@ -36,7 +36,6 @@ void stations_init(struct stations *t, struct io *io, struct diag *diag, struct 
 	t->next_turn.fire = next_turn_fire;
 	t->finish_timer.fire = finish_fire;
 	pool_init(&t->publishes, sizeof(struct publish), 4096);
-	extent_pool_init(&t->extents, io);
 	t->schemas = schema_cache_new();
 	prng_init(&t->random, io_random_u64(io));
 }
@@ -172,7 +171,6 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 		.group = row->group,
 		.created_ns = row->created_ns,
 		.memory = &s->store_account->memory,
-		.extents = &t->extents,
 		.user = s,
 		.keeps_config = t->config_may_be_old && config.revision == 0,
 		.make_members = how->make_members,
@@ -299,7 +297,6 @@ void stations_deinit(struct stations *t)
 	schema_cache_free(t->schemas);
 	stations_accounts_free(t);
 	pool_deinit(&t->publishes);
-	extent_pool_deinit(&t->extents);
 	mem_free(t->domain);
 }
 

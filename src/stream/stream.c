@@ -74,7 +74,6 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	if (!t || !t->has_config) forget_revision(s);
 	s->machine.consumers = consumers;
 	s->machine.consumers_arg = arg;
-	if (s->group) duplicates_use_extent_pool(s);
 	reads_forget_entries(s);
 	chunks_clear(s); /* after a recovery, sequences may belong to other messages */
 	if (t) restore_consumers(s, buf_slice(&t->consumers.ops));
@@ -443,7 +442,6 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	} else {
 		e = group_open(o->groups, o->group, &stream_group_ops, s, &s->group);
 	}
-	duplicates_use_extent_pool(s);
 	if (e != OK) {
 		s->group = NULL;
 		stream_free(s);

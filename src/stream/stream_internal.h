@@ -264,8 +264,6 @@ void inflight_add_dead_letters(struct stream *s, uint64_t count);
 void inflight_add_subject(struct stream *s, const struct stream_publish *m, uint64_t seq, uint64_t bytes);
 
 /* duplicates.c */
-/* Gives the pool of extents to the machine's windows. Not while the stream opens: the loop may not run yet. */
-void duplicates_use_extent_pool(struct stream *s);
 /* Sets m->payload_fingerprint if the stream remembers payloads. */
 void duplicates_fingerprint_payload(struct stream *s, struct stream_publish *m);
 /* Returns the trailer for the record of the message, in `out`. */

@@ -2,7 +2,7 @@
 /* error — the table of -ERR lines (wire_errors.def). The texts are part of the contract, because clients compare
  * them. Subjects in them are quoted like Go's %q, as from other NATS servers. */
 #include "thebes/wire.h"
-#include "utf8.h"
+#include "thebes/base/utf8.h"
 
 static const struct {
 	const char *text;

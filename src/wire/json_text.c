@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Texts of JSON from and for clients. They may contain any bytes, and replies must be valid UTF-8. */
 #include "thebes/wire.h"
-#include "utf8.h"
 #include "thebes/base/utf8.h"
 
 static const char replacement[] = "\xef\xbf\xbd"; /* U+FFFD */
@@ -9,7 +8,6 @@ static const char replacement[] = "\xef\xbf\xbd"; /* U+FFFD */
 /* Texts are converted in pieces, so that the space for the longest possible result can be reserved at once. */
 enum { PIECE_BYTES = 4096, ESCAPE_BYTES_MAX = 6 };
 
-static bool is_hex(uint8_t c) { return (c >= '0' && c <= '9') || ((c | 0x20) >= 'a' && (c | 0x20) <= 'f'); }
 static bool is_plain(uint8_t c) { return c >= 0x20 && c < 0x80 && c != '"' && c != '\\'; }
 
 /* Returns true if all eight bytes are plain. A byte that is too small, or 0 after the xor, borrows its highest bit. */
@@ -81,7 +79,7 @@ static int32_t code_unit_parse(const uint8_t *p, const uint8_t *end)
 	int32_t unit = 0;
 	if (end - p < 6 || p[0] != '\\' || p[1] != 'u') return -1;
 	for (int i = 2; i < 6; i++) {
-		if (!is_hex(p[i])) return -1;
+		if (hex_digit_value(p[i]) < 0) return -1;
 		unit = unit << 4 | (p[i] <= '9' ? p[i] - '0' : (p[i] | 0x20) - 'a' + 10);
 	}
 	return unit;
@@ -144,7 +142,7 @@ bool json_string_parse(struct slice *text, struct buf *to)
 static unsigned surrogate_half(const uint8_t *p, size_t n)
 {
 	if (n < 6 || p[0] != '\\' || p[1] != 'u' || (p[2] | 0x20) != 'd') return 0;
-	if (!is_hex(p[3]) || !is_hex(p[4]) || !is_hex(p[5]) || p[3] < '8') return 0;
+	if (hex_digit_value(p[3]) < 0 || hex_digit_value(p[4]) < 0 || hex_digit_value(p[5]) < 0 || p[3] < '8') return 0;
 	return p[3] <= '9' || (p[3] | 0x20) <= 'b' ? 1 : 2;
 }
 

@@ -20,13 +20,6 @@ static bool nats_conn_fail(struct nats_conn *conn, const char *what)
 
 /* ---- addresses ---- */
 
-static int url_hex_digit(uint8_t c)
-{
-	if (c >= '0' && c <= '9') return c - '0';
-	c |= 0x20;
-	return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* Decodes a URL: %41 is A. */
 static bool url_decode(char *to, size_t capacity, struct slice s)
 {
@@ -34,8 +27,8 @@ static bool url_decode(char *to, size_t capacity, struct slice s)
 	for (size_t i = 0; i < s.n; i++) {
 		uint8_t c = s.p[i];
 		if (c == '%') {
-			int high = i + 2 < s.n ? url_hex_digit(s.p[i + 1]) : -1,
-			    low = high >= 0 ? url_hex_digit(s.p[i + 2]) : -1;
+			int high = i + 2 < s.n ? hex_digit_value(s.p[i + 1]) : -1,
+			    low = high >= 0 ? hex_digit_value(s.p[i + 2]) : -1;
 			if (low < 0) return false;
 			c = (uint8_t)(high << 4 | low);
 			i += 2;

@@ -2,7 +2,6 @@
 /* `thebes dls ls`, `show` and `info`, and what the commands about dead letters share. */
 #include "dead_letters/dead_letters.h"
 
-#include <openssl/evp.h>
 #include <stdlib.h>
 
 #include "thebes/station.h"
@@ -169,14 +168,6 @@ int cli_dls_ls(struct nats_conn *conn, const struct options *o)
 
 /* ---- show ---- */
 
-static void dls_base64_decode(struct buf *to, const char *text)
-{
-	size_t n = strlen(text);
-	int decoded = EVP_DecodeBlock(buf_reserve(to, n + 1), (const uint8_t *)text, (int)n);
-	to->n = decoded > 0 ? (size_t)decoded : 0;
-	for (; n && to->n && text[n - 1] == '='; n--) to->n--;
-}
-
 static void dls_show_text(const struct dls_run *t, json_t *row, const struct wire_op *m)
 {
 	static const char *const texts[] = { "cause", "reason", "group", "time", "resent", "stored", "subject" };
@@ -214,8 +205,8 @@ static int dls_show(const struct dls_run *t, struct dls_id id)
 	json_t *row = dls_letter_result(t, id, json_object_get(reply, "dead_letter"));
 	struct buf header = { 0 }, payload = { 0 };
 	int code = EXIT_DONE;
-	dls_base64_decode(&header, reply_text(reply, "message.hdrs"));
-	dls_base64_decode(&payload, reply_text(reply, "message.data"));
+	(void)base64_decode(&header, slice_of_str(reply_text(reply, "message.hdrs")));
+	(void)base64_decode(&payload, slice_of_str(reply_text(reply, "message.data")));
 	reply_set(row, "stored", json_string(reply_text(reply, "message.time")));
 	const struct wire_op m = { .subject = slice_of_str(reply_text(reply, "message.subject")),
 		.header = buf_slice(&header),

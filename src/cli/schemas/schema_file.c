@@ -2,7 +2,6 @@
 /* Reads schema files as editors and shells save them. Equal schemas give equal texts, so that a file that was checked
  * out on Windows is no new version. */
 #include "schemas/schemas.h"
-#include "thebes/base/utf8.h"
 
 #include <errno.h>
 #include <strings.h>

@@ -55,7 +55,7 @@ static bool avro_read_string(struct avro_reader *reader, struct slice *text)
 {
 	if (!avro_read_sized(reader, text) || !schema_budget_spend(reader->budget, COST_TEXT_BYTE * text->n))
 		return false;
-	return schema_is_utf8(*text) || schema_error_set(reader->error, "the string is not valid UTF-8");
+	return utf8_is_valid(*text) || schema_error_set(reader->error, "the string is not valid UTF-8");
 }
 
 /* Reads the index of a symbol or a branch. */

@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "gql_parser.h"
-#include "thebes/base/utf8.h"
 
 enum { GQL_END_OF_TEXT = -1 };
 
@@ -194,7 +193,7 @@ void gql_parser_init(struct gql_parser *parser, struct gql_context *context)
 {
 	*parser = (struct gql_parser) { .context = context };
 	if (!context->has_failed && gql_spend(context, GQL_COST_BYTE * context->text.n) &&
-		!schema_is_utf8(context->text))
+		!utf8_is_valid(context->text))
 		gql_fail_at(context, 0, "the text is not valid UTF-8");
 	gql_advance(parser);
 }

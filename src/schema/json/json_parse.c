@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The JSON parser: one pass, no recursion, no allocation per value. */
 #include "json/json.h"
-#include "thebes/base/utf8.h"
 
 enum {
 	COST_BYTE = 2,
@@ -97,7 +96,7 @@ static bool json_parser_code_unit(struct json_parser *parser, uint32_t *unit)
 	if (parser->end - parser->p < 6 || parser->p[0] != '\\' || parser->p[1] != 'u') return false;
 	*unit = 0;
 	for (int i = 2; i < 6; i++) {
-		int digit = schema_hex_digit(parser->p[i]);
+		int digit = hex_digit_value(parser->p[i]);
 		if (digit < 0) return false;
 		*unit = *unit << 4 | (uint32_t)digit;
 	}
@@ -142,7 +141,7 @@ static inline bool json_parser_characters(struct json_parser *parser, struct jso
 		if (*parser->p < 0x80) return true;
 		value->is_ascii = false;
 		do {
-			size_t length = schema_utf8_sequence(parser->p, (size_t)(parser->end - parser->p));
+			size_t length = utf8_sequence_bytes(parser->p, (size_t)(parser->end - parser->p));
 			if (length == 0) return json_parser_fail(parser, "invalid UTF-8");
 			parser->p += length;
 		} while (parser->p < parser->end && *parser->p >= 0x80);

@@ -69,7 +69,7 @@ static uint32_t translator_code_unit(struct slice text)
 	if (text.n < 6 || !slice_has_prefix(text, SLICE("\\u"))) return 0;
 	uint32_t unit = 0;
 	for (size_t i = 2; i < 6; i++) {
-		int digit = schema_hex_digit(text.p[i]);
+		int digit = hex_digit_value(text.p[i]);
 		if (digit < 0) return 0;
 		unit = unit << 4 | (uint32_t)digit;
 	}

@@ -101,8 +101,8 @@ void uri_decode(struct slice text, struct buf *out)
 {
 	for (size_t i = 0; i < text.n; i++) {
 		uint8_t c = text.p[i];
-		int high = c == '%' && i + 2 < text.n ? schema_hex_digit(text.p[i + 1]) : -1;
-		int low = high >= 0 ? schema_hex_digit(text.p[i + 2]) : -1;
+		int high = c == '%' && i + 2 < text.n ? hex_digit_value(text.p[i + 1]) : -1;
+		int low = high >= 0 ? hex_digit_value(text.p[i + 2]) : -1;
 		if (low >= 0) {
 			c = (uint8_t)(high << 4 | low);
 			i += 2;

@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "proto_parser.h"
-#include "thebes/base/utf8.h"
 
 void proto_refuse(struct proto_parser *parser, const char *format, ...)
 {

@@ -116,7 +116,7 @@ static bool proto_validate_value(struct proto_validator *validator, const struct
 	case PROTO_TYPE_STRING:
 		if (!decl->is_proto3) return true;
 		if (!schema_budget_spend(validator->budget, 2 * item->content.n)) return false;
-		return schema_is_utf8(item->content) ||
+		return utf8_is_valid(item->content) ||
 		       schema_error_set(validator->error, "the string is not valid UTF-8");
 	default: return true;
 	}

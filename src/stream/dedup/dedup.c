@@ -10,11 +10,9 @@ void dedup_init(struct dedup *d, uint8_t key_kind, uint64_t seed)
 	*d = (struct dedup) { .key_kind = key_kind, .seed = seed };
 }
 
-void dedup_use_extent_pool(struct dedup *d, struct extent_pool *extents) { d->table.extents = extents; }
-
 void dedup_deinit(struct dedup *d)
 {
-	for (size_t i = 0; i < d->block_count; i++) dedup_block_deinit(&d->blocks[d->at + i], d->table.extents);
+	for (size_t i = 0; i < d->block_count; i++) dedup_block_deinit(&d->blocks[d->at + i]);
 	mem_free(d->blocks);
 	mem_free(d->inflight.older);
 	dedup_table_clear(&d->table);
@@ -41,14 +39,11 @@ static struct dedup_block *dedup_begin_block(struct dedup *d, uint64_t first_seq
 	}
 	struct dedup_block *b = &d->blocks[d->at + d->block_count++];
 	*b = (struct dedup_block) { .first_seq = first_seq, .first_time_ns = first_time_ns };
-	if (d->count >= SLAB_WINDOW_MIN) dedup_block_use_slab(b, b - 1, d->table.extents);
+	if (d->count >= SLAB_WINDOW_MIN) dedup_block_use_slab(b, b - 1);
 	return b;
 }
 
-static void dedup_remove_newest_block(struct dedup *d)
-{
-	dedup_block_deinit(&d->blocks[d->at + --d->block_count], d->table.extents);
-}
+static void dedup_remove_newest_block(struct dedup *d) { dedup_block_deinit(&d->blocks[d->at + --d->block_count]); }
 
 uint32_t dedup_append(struct dedup *d, struct fingerprint f, uint64_t seq, int64_t time_ns)
 {
@@ -97,7 +92,7 @@ void dedup_remove_oldest_block(struct dedup *d)
 {
 	dedup_mark(d, d->base);
 	d->count -= d->blocks[d->at].count;
-	dedup_block_deinit(&d->blocks[d->at], d->table.extents);
+	dedup_block_deinit(&d->blocks[d->at]);
 	d->at++;
 	d->base++;
 	d->block_count--;

@@ -40,8 +40,6 @@ struct dedup {
 /* ---- dedup.c ---- */
 
 void dedup_init(struct dedup *d, uint8_t key_kind, uint64_t seed);
-/* Makes the window take its extents from the pool. From then on only the loop may use it. */
-void dedup_use_extent_pool(struct dedup *d, struct extent_pool *extents);
 void dedup_deinit(struct dedup *d);
 /* Applies a message. Sequences must rise. */
 void dedup_add(struct dedup *d, struct fingerprint f, uint64_t seq, int64_t time_ns);

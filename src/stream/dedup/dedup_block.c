@@ -10,29 +10,28 @@ struct slab {
 	uint8_t blocks[SLAB_BLOCKS][SLAB_BLOCK_BYTES];
 	uint32_t refs;
 };
-static_assert(sizeof(struct slab) <= EXTENT_BYTES, "a slab is an extent");
 
-static struct slab *slab_of(const struct dedup_block *b)
+void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before)
 {
-	return (void *)(b->fingerprints - (uintptr_t)b->fingerprints % EXTENT_BYTES);
-}
-
-void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before, struct extent_pool *extents)
-{
-	bool has_space = before->is_in_slab && before->fingerprints != slab_of(before)->blocks[SLAB_BLOCKS - 1];
-	b->fingerprints = has_space ? before->fingerprints + SLAB_BLOCK_BYTES : extent_pool_get(extents);
+	if (before->slab && before->fingerprints != before->slab->blocks[SLAB_BLOCKS - 1]) {
+		b->slab = before->slab;
+		b->fingerprints = before->fingerprints + SLAB_BLOCK_BYTES;
+	} else {
+		b->slab = mem_alloc(sizeof *b->slab);
+		b->slab->refs = 0;
+		b->fingerprints = b->slab->blocks[0];
+	}
 	b->cap = DEDUP_BLOCK_ENTRIES_MAX;
-	b->is_in_slab = true;
-	slab_of(b)->refs++;
+	b->slab->refs++;
 }
 
-void dedup_block_deinit(const struct dedup_block *b, struct extent_pool *extents)
+void dedup_block_deinit(const struct dedup_block *b)
 {
 	mem_free(b->runs);
-	if (!b->is_in_slab)
+	if (!b->slab)
 		mem_free(b->fingerprints);
-	else if (--slab_of(b)->refs == 0)
-		extent_pool_put(extents, slab_of(b));
+	else if (--b->slab->refs == 0)
+		mem_free(b->slab);
 }
 
 static void block_reserve(struct dedup_block *b, size_t count)

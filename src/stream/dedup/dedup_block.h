@@ -10,7 +10,6 @@
 #define THEBES_STREAM_DEDUP_BLOCK_H
 
 #include "dedup/fingerprint.h"
-#include "thebes/extent_pool.h"
 
 enum {
 	DEDUP_BLOCK_ENTRIES = 1000,     /* with up to 41 runs, a block fits into four pages of the state store */
@@ -25,19 +24,19 @@ struct dedup_block {
 	uint64_t first_seq;
 	int64_t first_time_ns;
 	uint8_t *fingerprints; /* owned, or a part of a slab */
+	struct slab *slab;     /* shared with the blocks beside it; or NULL */
 	uint64_t *runs;        /* owned */
 	uint32_t ticks_max;    /* of all entries that it has or had */
 	uint16_t count, cap;
 	uint16_t applied; /* the other entries are in flight */
 	uint16_t run_count, run_cap;
-	bool is_in_slab;
 	bool has_gaps; /* false: the sequences are consecutive */
 };
 
 /* Gives a block without entries its memory in a slab: after that of the block before it, if there is space. The blocks
  * of a large window are allocated so. One by one, they would fragment the heap, which makes every allocation slow. */
-void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before, struct extent_pool *extents);
-void dedup_block_deinit(const struct dedup_block *b, struct extent_pool *extents);
+void dedup_block_use_slab(struct dedup_block *b, const struct dedup_block *before);
+void dedup_block_deinit(const struct dedup_block *b);
 
 /* Returns false if the block is full, or the message is too far from its first one. */
 bool dedup_block_can_take(const struct dedup_block *b, uint64_t seq, int64_t time_ns);

@@ -58,33 +58,25 @@ static uint32_t buckets_part_count(const struct dedup_buckets *b)
 	return (b->count + DEDUP_PART_BUCKETS - 1) / DEDUP_PART_BUCKETS;
 }
 
-static bool buckets_part_is_extent(const struct dedup_buckets *b, uint32_t part)
-{
-	return part < b->count / DEDUP_PART_BUCKETS;
-}
-
 /* Allocates the parts up to this bucket. They are allocated in rising order. */
 static void table_allocate(const struct dedup_table *t, uint32_t last)
 {
 	const struct dedup_buckets *b = &t->current;
-	size_t rest_bytes = (size_t)(b->count % DEDUP_PART_BUCKETS) * DEDUP_BUCKET_BYTES;
-	for (uint32_t i = last / DEDUP_PART_BUCKETS + 1; i-- > 0 && !b->parts[i];)
-		b->parts[i] = buckets_part_is_extent(b, i) ? extent_pool_get(t->extents)
-							   : mem_zalloc_aligned(rest_bytes, DEDUP_BUCKET_BYTES);
+	for (uint32_t i = last / DEDUP_PART_BUCKETS + 1; i-- > 0 && !b->parts[i];) {
+		size_t count = size_min(DEDUP_PART_BUCKETS, b->count - i * DEDUP_PART_BUCKETS);
+		b->parts[i] = mem_zalloc_aligned(count * DEDUP_BUCKET_BYTES, DEDUP_BUCKET_BYTES);
+	}
 }
 
-static void buckets_free_part(const struct dedup_buckets *b, uint32_t part, struct extent_pool *extents)
+static void buckets_free_part(const struct dedup_buckets *b, uint32_t part)
 {
-	if (buckets_part_is_extent(b, part))
-		extent_pool_put(extents, b->parts[part]);
-	else
-		mem_free(b->parts[part]);
+	mem_free(b->parts[part]);
 	b->parts[part] = NULL;
 }
 
-static void buckets_deinit(struct dedup_buckets *b, struct extent_pool *extents)
+static void buckets_deinit(struct dedup_buckets *b)
 {
-	for (uint32_t i = 0; i < buckets_part_count(b); i++) buckets_free_part(b, i, extents);
+	for (uint32_t i = 0; i < buckets_part_count(b); i++) buckets_free_part(b, i);
 	mem_free(b->parts);
 	*b = (struct dedup_buckets) { 0 };
 }
@@ -115,9 +107,8 @@ static void table_move_chunk(struct dedup_table *t, struct dedup_range live)
 	}
 	t->used = used;
 	t->adds_left = ADDS_PER_MOVE;
-	if (t->moved % DEDUP_PART_BUCKETS == 0)
-		buckets_free_part(&t->old, t->moved / DEDUP_PART_BUCKETS - 1, t->extents);
-	if (t->moved == t->old.count) buckets_deinit(&t->old, t->extents);
+	if (t->moved % DEDUP_PART_BUCKETS == 0) buckets_free_part(&t->old, t->moved / DEDUP_PART_BUCKETS - 1);
+	if (t->moved == t->old.count) buckets_deinit(&t->old);
 }
 
 /* The new table also takes the slots that are added until the last chunk is moved. */
@@ -139,9 +130,9 @@ void dedup_table_reserve(struct dedup_table *t, uint64_t count)
 
 void dedup_table_clear(struct dedup_table *t)
 {
-	buckets_deinit(&t->current, t->extents);
-	buckets_deinit(&t->old, t->extents);
-	*t = (struct dedup_table) { .extents = t->extents };
+	buckets_deinit(&t->current);
+	buckets_deinit(&t->old);
+	*t = (struct dedup_table) { 0 };
 }
 
 void dedup_table_add(struct dedup_table *t, const struct dedup_probe *p, uint32_t number, struct dedup_range live)

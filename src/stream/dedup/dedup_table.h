@@ -11,12 +11,12 @@
 #ifndef THEBES_STREAM_DEDUP_TABLE_H
 #define THEBES_STREAM_DEDUP_TABLE_H
 
-#include "thebes/extent_pool.h"
+#include "thebes/base.h"
 
 enum { DEDUP_BUCKET_BYTES = 64, DEDUP_BUCKET_SLOTS = 7, DEDUP_COUNT_MASK = 7, DEDUP_PREFETCH_MAX = 64 };
 
 /* A full bucket overflows into the next one of its chunk. Moving a chunk takes 0.1 ms. */
-enum { DEDUP_CHUNK_BUCKETS = 2048, DEDUP_PART_BUCKETS = EXTENT_BYTES / DEDUP_BUCKET_BYTES };
+enum { DEDUP_CHUNK_BUCKETS = 2048, DEDUP_PART_BUCKETS = 8 * DEDUP_CHUNK_BUCKETS };
 
 struct dedup_bucket {
 	/* The low bits count the used slots. The others are a bloom filter of the hashes that belong here, also of those
@@ -27,13 +27,12 @@ struct dedup_bucket {
 };
 
 struct dedup_buckets {
-	/* Owned: extents, then perhaps a smaller part. NULL: not allocated yet, or freed. */
+	/* Owned; the last one may be smaller. NULL: not allocated yet, or freed. */
 	struct dedup_bucket **parts;
 	uint32_t count; /* whole chunks, or less than one */
 };
 
-struct dedup_table {                 /* zeroed when empty, except for `extents` */
-	struct extent_pool *extents; /* borrowed; may be NULL */
+struct dedup_table { /* zeroed when empty */
 	struct dedup_buckets current, old;
 	uint32_t moved;          /* buckets of `old` */
 	uint32_t adds_left;      /* until the next chunk is moved */

@@ -9,12 +9,6 @@
 
 static_assert((int)STREAM_PREVIEWS_MAX <= (int)DEDUP_PREFETCH_MAX, "the previews of a group are loaded together");
 
-void duplicates_use_extent_pool(struct stream *s)
-{
-	dedup_use_extent_pool(&s->machine.ids, s->options.extents);
-	dedup_use_extent_pool(&s->machine.payloads, s->options.extents);
-}
-
 static uint64_t duplicate_find(
 	const struct stream *s, const struct dedup *d, struct fingerprint f, int64_t window_ns, enum fault fault)
 {

@@ -3,6 +3,7 @@
 #define OPENSSL_SUPPRESS_DEPRECATED
 #include "dedup/fingerprint.h"
 
+#include <openssl/modes.h>
 #include <openssl/sha.h>
 
 struct fingerprint fingerprint_of_id(struct slice id)
@@ -14,23 +15,35 @@ struct fingerprint fingerprint_of_id(struct slice id)
 	return fingerprint_get(digest);
 }
 
+/* Takes the place of GCM's cipher. GCM derives the key of GHASH from a block of zeros, and a mask for the result from
+ * a counter block. Here the key is given, and the mask is zero. */
+static void hasher_key_block(const unsigned char in[16], unsigned char out[16], const void *key)
+{
+	bool is_counter = in[15] != 0;
+	fingerprint_put(out, is_counter ? (struct fingerprint) { 0 } : *(const struct fingerprint *)key);
+}
+
 void payload_hasher_set_key(struct payload_hasher *h, struct fingerprint key)
 {
-	uint8_t bytes[FINGERPRINT_BYTES];
-	ghash_free(h->ghash);
-	fingerprint_put(bytes, key);
-	*h = (struct payload_hasher) { ghash_new(bytes, ghash_fastest_method()), key };
+	payload_hasher_deinit(h);
+	h->key = key;
+	h->ghash = CRYPTO_gcm128_new(&h->key, hasher_key_block);
+	ASSERT(h->ghash != NULL);
 }
 
 struct fingerprint fingerprint_of_payload(const struct payload_hasher *h, struct slice payload)
 {
+	static const uint8_t nonce[12] = { 0 };
 	uint8_t bytes[FINGERPRINT_BYTES];
-	ghash_compute(h->ghash, payload, bytes);
+	CRYPTO_gcm128_setiv(h->ghash, nonce, sizeof nonce);
+	int failed = CRYPTO_gcm128_aad(h->ghash, payload.p, payload.n);
+	ASSERT(!failed);
+	CRYPTO_gcm128_tag(h->ghash, bytes, sizeof bytes);
 	return fingerprint_get(bytes);
 }
 
 void payload_hasher_deinit(struct payload_hasher *h)
 {
-	ghash_free(h->ghash);
+	if (h->ghash) CRYPTO_gcm128_release(h->ghash);
 	*h = (struct payload_hasher) { 0 };
 }

@@ -10,7 +10,6 @@
 #ifndef THEBES_STREAM_FINGERPRINT_H
 #define THEBES_STREAM_FINGERPRINT_H
 
-#include "dedup/ghash.h"
 #include "thebes/stream.h"
 
 enum { FINGERPRINT_BYTES = 16 };
@@ -40,8 +39,8 @@ static inline uint64_t fingerprint_hash(struct fingerprint f, uint64_t seed)
 
 struct fingerprint fingerprint_of_id(struct slice id);
 
-struct payload_hasher {      /* zeroed when new */
-	struct ghash *ghash; /* owned; NULL: there is no key yet */
+struct payload_hasher {               /* zeroed when new */
+	struct gcm128_context *ghash; /* owned, of OpenSSL; NULL: there is no key yet */
 	struct fingerprint key;
 };
 void payload_hasher_set_key(struct payload_hasher *h, struct fingerprint key);

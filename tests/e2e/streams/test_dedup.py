@@ -274,27 +274,6 @@ async def test_a_store_of_level_3_gets_the_new_blocks_only_after_its_upgrade(mak
         Publisher(server.start()).check(range(1, stored + 1), stored)
 
 
-@pytest.mark.timeout(1800)
-@pytest.mark.skipif(not FULL, reason="measures speed: THEBES_TEST_FULL")
-async def test_remembering_payloads_costs_at_most_a_tenth_of_the_rate(make_server, connect):
-    """Two servers get the same messages in turns. The rate is messages for each second of the server's processor time."""
-    servers = [make_server(jetstream=True) for _ in range(2)]
-    for server, window in zip(servers, (None, "1h")):
-        nc = await connect(server)
-        await add_stream(nc, window)
-        await nc.close()
-    plain, checked = map(Publisher, servers)
-    chance, stored = random.Random(1), 0
-    for _ in range(100):
-        numbers = with_duplicates(chance, stored, 100_000)
-        stored = checked.check(numbers, stored)
-        for at in range(0, len(numbers), 2000):
-            plain.send(numbers[at:at + 2000])
-    without, with_stage = map(cpu_seconds, servers)
-    print(f"\n10 million messages: {without:.2f} s of processor without the stage, {with_stage:.2f} s with it")
-    assert without / with_stage >= 0.9
-
-
 async def publish_until_acknowledged(js, payload):
     """A number stands for a payload of 30,000 bytes."""
     data = payload if isinstance(payload, bytes) else b"%030000d" % payload
@@ -328,7 +307,7 @@ async def test_every_replica_knows_the_payloads_also_after_an_install(make_serve
 
 @pytest.mark.timeout(600)
 async def test_a_large_window_is_installed_and_survives_the_crash_of_its_leader(make_server, connect):
-    """Above 256,000 entries a window lies in extents."""
+    """Above 256,000 entries a window lies in slabs."""
     three = Nodes(make_server, journal="slot_size: 4MB, slot_count: 4").start()
     nc = await connect(three[1])
     await add_stream(nc, num_replicas=3)

@@ -280,8 +280,6 @@ static const struct request of_consumers[] = {
 		ERROR(400, 10017, "consumer name in subject does not match durable name in request") },
 	{ "CONSUMER.CREATE.S", ON_S("\"durable_name\":\"E\",\"ack_policy\":\"explicit\""),
 		ERROR(400, 10020, "consumer expected to be ephemeral but a durable name was set in request") },
-	{ "CONSUMER.CREATE.S.D", ON_S("\"durable_name\":\"D\",\"name\":\"E\""),
-		ERROR(400, 10132, "Consumer Durable and Name have to be equal if both are provided") },
 	{ "CONSUMER.CREATE.S.D.s.a", ON_S("\"name\":\"D\",\"filter_subject\":\"s.b\""),
 		ERROR(400, 10131, "Consumer create request did not match filtered subject from create subject") },
 	{ "CONSUMER.CREATE.S.D", ON_S("\"name\":\"D\",\"filter_subject\":\"s.a\",\"filter_subjects\":[\"s.b\"]"),

@@ -2,6 +2,5 @@
 foreach(part io uv_loop uv_spin uv_net uv_disk uv_work)
 	thebes_test(unit_io_${part} SOURCES test_${part}.c MODULES io base PRIVATE_OF io LIBS PkgConfig::UV Threads::Threads)
 endforeach()
-thebes_test(unit_io_extent_pool SOURCES test_extent_pool.c MODULES io base LIBS thebes_sim)
 # The same server and clients as tests/sim/test_sim_echo.c.
 thebes_test(unit_io_echo SOURCES test_echo.c ${CMAKE_SOURCE_DIR}/tests/sim/echo_server.c MODULES io base)

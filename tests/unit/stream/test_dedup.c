@@ -42,7 +42,7 @@ static void ghash_by_definition(const uint8_t key[16], struct slice data, uint8_
 static void fingerprints_are_sha256_and_ghash(void **state)
 {
 	struct payload_hasher hasher = { 0 };
-	uint8_t key[16], expected[16], sum[16];
+	uint8_t key[16], expected[16];
 	(void)state;
 	assert_fingerprint(
 		fingerprint_of_id(SLICE("abc")), "\xba\x78\x16\xbf\x8f\x01\xcf\xea\x41\x41\x40\xde\x5d\xae\x22\x23");
@@ -53,12 +53,6 @@ static void fingerprints_are_sha256_and_ghash(void **state)
 		ghash_by_definition(key, slice_of(payload, n), expected);
 		payload_hasher_set_key(&hasher, print_of(n));
 		assert_fingerprint(fingerprint_of_payload(&hasher, slice_of(payload, n)), (const char *)expected);
-		for (enum ghash_method method = GHASH_OPENSSL; method <= ghash_fastest_method(); method++) {
-			struct ghash *g = ghash_new(key, method);
-			ghash_compute(g, slice_of(payload, n), sum);
-			assert_memory_equal(sum, expected, sizeof sum);
-			ghash_free(g);
-		}
 		mem_free(payload);
 	}
 	payload_hasher_deinit(&hasher);
@@ -131,7 +125,7 @@ static void large_window_finds_all_its_entries_while_it_moves(void **state)
 		assert_int_equal(dedup_find(&d, f[1], since_ns), time_ns[earlier] >= since_ns ? earlier : 0);
 		slots_max = u64_max(slots_max, table_slots(&d));
 		steps_with_two_tables += d.table.old.count > 0;
-		if (seq == FAST) assert_true(d.blocks[d.at].is_in_slab);
+		if (seq == FAST) assert_non_null(d.blocks[d.at].slab);
 	}
 	assert_in_range(slots_max, WINDOW, 6 * WINDOW);
 	assert_in_range(steps_with_two_tables, 1000, STEPS / 2);
@@ -190,7 +184,7 @@ static void large_window_takes_back_across_blocks_and_slabs(void **state)
 		assert_int_equal(dedup_find(&d, (struct fingerprint) { 1, 2 }, 0), 0);
 		assert_int_equal(d.count, seq);
 	}
-	assert_true(dedup_block_at(&d, dedup_newest_block(&d))->is_in_slab);
+	assert_non_null(dedup_block_at(&d, dedup_newest_block(&d))->slab);
 	for (uint64_t seq = 1; seq <= STORED; seq++)
 		assert_int_equal(dedup_find(&d, (struct fingerprint) { seq, 1 }, 0), seq);
 	dedup_deinit(&d);

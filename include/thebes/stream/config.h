@@ -1,0 +1,104 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* stream/config — the configuration of a stream (spec §5.3). */
+#ifndef THEBES_STREAM_CONFIG_H
+#define THEBES_STREAM_CONFIG_H
+
+#include "thebes/base.h"
+#include "thebes/js_error.h"
+#include "thebes/subject_transform.h"
+
+enum stream_retention { STREAM_LIMITS, STREAM_INTEREST, STREAM_WORKQUEUE };
+enum stream_storage { STREAM_FILE, STREAM_MEMORY };
+enum stream_compression { STREAM_UNCOMPRESSED, STREAM_S2 /* the name is nats-server's; see src/stream/compress.h */ };
+enum stream_discard { STREAM_DISCARD_OLD, STREAM_DISCARD_NEW };
+
+struct stream_mapping {                     /* of subjects */
+	char *src, *dest;                   /* owned; dest NULL: there is no mapping */
+	struct subject_transform *compiled; /* owned */
+};
+
+struct dead_letters_config {                      /* thebes/dead_letters.h */
+	int is_on, ignores_expired;               /* booleans */
+	int64_t max_age_ns, max_count, max_bytes; /* 0: the default */
+	char copy_to[160];                        /* a subject of another stream, or empty */
+};
+
+enum { STREAM_SCHEMA_NAME_MAX = 128 };
+/* What happens to a message that does not match: it is rejected; rejected and kept as a dead letter; stored. */
+enum stream_schema_mode { STREAM_SCHEMA_ENFORCE, STREAM_SCHEMA_DEAD_LETTER, STREAM_SCHEMA_OBSERVE };
+extern const char *const stream_schema_mode_names[]; /* ends with NULL */
+must_check bool stream_schema_mode_parse(struct slice name, enum stream_schema_mode *mode);
+struct stream_schema {
+	char name[STREAM_SCHEMA_NAME_MAX + 1]; /* empty: none is attached */
+	int64_t version;                       /* the API sets it to the active one */
+	enum stream_schema_mode mode;
+};
+bool stream_schema_equal(const struct stream_schema *a, const struct stream_schema *b);
+
+/* The keys `thebes.*` of the metadata (src/stream/config/config_stages.c). Plain values, which are copied with the struct. */
+struct stream_stages {
+	struct stream_schema schema;
+	struct dead_letters_config dead_letters;
+	int64_t dedup_content_ns; /* window in which a payload is stored only once; 0: off */
+};
+
+struct stream_config {
+	char *name, *description; /* owned, never NULL */
+	char **subjects;          /* owned */
+	size_t subject_count;
+	enum stream_retention retention;
+	enum stream_storage storage;
+	enum stream_discard discard;
+	enum stream_compression compression;                                            /* of new messages */
+	int64_t max_consumers, max_msgs, max_bytes, max_msgs_per_subject, max_msg_size; /* -1 = unlimited */
+	int64_t max_age_ns, duplicate_window_ns;                                        /* 0 = none */
+	int64_t subject_delete_marker_ttl_ns;                                           /* 0 = no markers */
+	uint64_t first_seq; /* of the first message; 0 means 1 */
+	/* For consumers: the defaults and the maxima; 0: none. */
+	int64_t consumer_inactive_threshold_ns, consumer_max_ack_pending;
+	int num_replicas;
+	bool no_ack, sealed, deny_delete, deny_purge, discard_new_per_subject, allow_rollup_hdrs, allow_direct;
+	bool allow_msg_ttl;              /* the header Nats-TTL of a message says when it expires */
+	struct stream_mapping transform; /* subject_transform: of messages before they are stored */
+	struct stream_mapping republish; /* of messages after they are stored */
+	bool republish_headers_only;
+	struct stream_stages stages;
+	char *metadata;       /* owned: JSON object text, or NULL */
+	char *placement;      /* owned: JSON object text, or NULL; kept and shown */
+	char *template_owner; /* owned, or NULL: set at creation only, and never by this server */
+	bool is_restoring;    /* a backup is being restored: clients do not see the stream yet */
+	/* In a cluster it rises with each update, so that a leader whose catalogue is behind undoes none. Else 0. */
+	uint64_t revision;
+};
+void stream_config_deinit(struct stream_config *c);
+void stream_config_copy(struct stream_config *to, const struct stream_config *from);
+/* Parses a request of STREAM.CREATE or STREAM.UPDATE, with the types that Go's decoder accepts. Fills in defaults
+ * and checks everything that does not depend on other streams (texts §9.1). Fields that this server does not
+ * implement and that change the stored messages or their visibility (mirror, sources, …) are
+ * refused by name when set. On failure returns false, sets *e and leaves *c empty. */
+must_check bool stream_config_parse(struct stream_config *c, struct slice json, struct js_error *e);
+/* Parses the same request from a client, where duplicate_window has a maximum (jetstream.limits.duplicate_window, in
+ * ns; 0: none). A request without duplicate_window gets at most the maximum. */
+must_check bool stream_config_request(
+	struct stream_config *c, struct slice json, int64_t duplicate_window_max_ns, struct js_error *e);
+/* Sets or removes the attachment in the metadata. Returns false with *e set if the metadata would be too large. */
+must_check bool stream_config_set_schema(
+	struct stream_config *c, const struct stream_schema *schema, struct js_error *e);
+/* Parses a value of the header Nats-TTL: seconds, a duration of Go, or `never` (*seconds is -1). Returns false if it is
+ * invalid. */
+must_check bool ttl_parse(struct slice value, int64_t *seconds);
+/* Appends the JSON object in the form that clients receive (always-present fields first). */
+void stream_config_print(struct buf *b, const struct stream_config *c);
+/* Appends it as it is stored: with the revision. */
+void stream_config_encode(struct buf *b, const struct stream_config *c);
+bool stream_config_equal(const struct stream_config *a, const struct stream_config *b); /* ignores the revision */
+/* Returns true if an update may change `now` into `next`; else sets *e. */
+must_check bool stream_config_can_update(
+	const struct stream_config *now, const struct stream_config *next, struct js_error *e);
+/* Makes the configuration for the time of a restore: without limits, because they must only count the messages that the
+ * backup keeps. */
+void stream_config_for_restore(struct stream_config *to, const struct stream_config *from);
+/* Returns true if a subject of the stream overlaps the pattern (10065). */
+bool stream_config_overlaps(const struct stream_config *c, struct slice subject_pattern);
+
+#endif

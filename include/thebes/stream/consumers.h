@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* stream/consumers — the consumer module's part of the state machine of a stream. */
+#ifndef THEBES_STREAM_CONSUMERS_H
+#define THEBES_STREAM_CONSUMERS_H
+
+#include "thebes/stream/state.h"
+
+struct dead_letter;
+/* The consumer module's part of the state machine. All functions are called while applying, capturing or restoring,
+ * on every replica. */
+struct stream_consumer_ops {
+	void (*reset)(void *arg); /* forget everything; a restore follows */
+	void (*apply)(void *arg, uint64_t index, int64_t time_ns, struct slice body);
+	/* A message was stored or removed. `subject` is borrowed. */
+	void (*stored)(void *arg, uint64_t seq, struct slice subject);
+	void (*removed)(void *arg, uint64_t seq, struct slice subject);
+	void (*purged)(void *arg, uint64_t first_seq); /* everything below first_seq was removed at once */
+	/* Interest retention: returns true if a consumer needs the message that is being stored. */
+	bool (*has_interest)(void *arg, uint64_t seq, struct slice subject);
+	/* Interest retention: returns true if a sweep may remove the stored message. */
+	bool (*may_remove)(void *arg, uint64_t seq, struct slice subject);
+	void (*interest)(void *arg);                                     /* the retention was changed to interest */
+	void (*capture)(void *arg, struct state_batch *batch, bool all); /* keys begin with 'k' */
+	void (*checkpointed)(void *arg);                                 /* the last capture is durable */
+	void (*restored)(void *arg, struct slice key, struct slice value);
+	void (*lead)(void *arg, bool leading);
+	uint64_t (*hash)(void *arg);
+	uint64_t (*count)(void *arg);
+	/* A limit or a time to live is about to remove the message: adds `l` for each consumer that still needs it. */
+	void (*expiring)(void *arg, const struct dead_letter *l);
+	uint64_t (*expiring_count)(void *arg, uint64_t seq, struct slice subject); /* of these consumers */
+	/* The dead letter is about to be resent. Returns false if its group cannot receive it. */
+	bool (*resend)(void *arg, const struct dead_letter *l);
+	void (*resend_ended)(void *arg, const struct dead_letter *l); /* a resent one is about to be removed */
+	/* Used after damage, when an operator accepts or examines the loss of records. `gap`: records
+	 * are missing before the next one; is_first: it is the first gap. `gap_inspect` reads the next record without
+	 * applying it, and calls `removed` for each message that the record removes. `gap_range` ends that: messages
+	 * between these sequences were delivered and may be delivered again (both 0: none). `gap_end`: everything is
+	 * applied; messages that may have been delivered, and whose ack may be lost, have to be delivered again. Set
+	 * all or none. */
+	void (*gap)(void *arg, bool is_first);
+	void (*gap_inspect)(
+		void *arg, struct slice body, void (*removed)(void *removed_arg, uint64_t seq), void *removed_arg);
+	void (*gap_range)(void *arg, uint64_t *first, uint64_t *last);
+	void (*gap_end)(void *arg);
+};
+void stream_consumers_set(struct stream *s, const struct stream_consumer_ops *ops, void *arg);
+/* Removes a message while a consumer record is applied: the last interested consumer has acknowledged it (work
+ * queue, interest). The leader put subject and size into the record. */
+void stream_apply_remove(struct stream *s, uint64_t seq, struct slice subject, uint64_t bytes);
+
+#endif

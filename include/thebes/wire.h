@@ -12,6 +12,7 @@
 #define THEBES_WIRE_H
 
 #include "thebes/base.h"
+#include "thebes/json_writer.h"
 
 /* ---- errors of the protocol ---- */
 

@@ -46,9 +46,9 @@ static void api_audit(struct api_request *r, struct slice response)
 	if (!r->audited || r->api->closing) return;
 	if (!advisory_begin(&a, r->api->io, r->account, "advisory.v1.api_audit", audit_subject)) return;
 	advisory_text(&a, "server", slice_of_str(r->api->server_name ? r->api->server_name : ""));
-	buf_append_str(&a.body, ",\"client\":{\"acc\":");
-	json_string_print(&a.body, r->account->name);
-	buf_append_byte(&a.body, '}');
+	json_begin_object(&a.body, "client");
+	json_put_text(&a.body, "acc", r->account->name);
+	json_end_object(&a.body);
 	advisory_text(&a, "subject", slice_of_str(r->audited));
 	if (r->body.n) advisory_text(&a, "request", buf_slice(&r->body));
 	advisory_text(&a, "response", response);
@@ -71,9 +71,10 @@ void api_advise_stream(const struct api_request *r, const char *event, const cha
 static void api_finish(struct api_request *r, struct buf *fields, bool is_recorded)
 {
 	struct buf b = { 0 };
-	buf_printf(&b, "{\"type\":\"io.nats.jetstream.api.v1.%s\"", r->type);
+	json_begin(&b);
+	json_put_format(&b, "type", "io.nats.jetstream.api.v1.%s", r->type);
 	if (fields) buf_append_slice(&b, buf_slice(fields));
-	buf_append_byte(&b, '}');
+	json_end_object(&b);
 	if (is_recorded) {
 		r->api->total++;
 		if (!r->api->closing) r->home->total++;
@@ -120,10 +121,11 @@ void api_fail(struct api_request *r)
 	struct buf b = { 0 };
 	r->api->errors++;
 	if (!r->api->closing) r->home->errors++;
-	buf_printf(&b, ",\"error\":{\"code\":%u,\"err_code\":%u,\"description\":", js_error_http(r->error.id),
-		js_error_code(r->error.id));
-	json_string_print(&b, slice_of_str(r->error.text));
-	buf_append_byte(&b, '}');
+	json_begin_object(&b, "error");
+	json_put_u64(&b, "code", js_error_http(r->error.id));
+	json_put_u64(&b, "err_code", js_error_code(r->error.id));
+	json_put_str(&b, "description", r->error.text);
+	json_end_object(&b);
 	if (r->reports_later_partition && r->error.id == JS_STREAM_NOT_FOUND) api_later_partition_print(&b, r);
 	api_answer(r, &b);
 }

@@ -265,7 +265,7 @@ void api_step_down(struct api_request *r)
 	} else if (e != OK) {
 		api_refuse(r, JS_UNAVAILABLE, NULL);
 	} else {
-		buf_append_str(&b, ",\"success\":true");
+		json_put_bool(&b, "success", true);
 		api_answer(r, &b);
 	}
 }

@@ -12,7 +12,6 @@ static void num_pending_counted(struct num_pending_waiter *w, struct consumer *c
 		api_refuse(r, JS_CONSUMER_NOT_FOUND, NULL);
 		return;
 	}
-	buf_append_byte(&b, ',');
 	consumer_info_print(&b, c);
 	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
 	if (s) station_cluster_print(&b, s);
@@ -80,7 +79,7 @@ static void consumer_deleted(struct consumer_req *q)
 		r->error = q->error;
 		api_fail(r);
 	} else {
-		buf_append_str(&b, ",\"success\":true");
+		json_put_bool(&b, "success", true);
 		api_answer(r, &b);
 	}
 }
@@ -107,9 +106,10 @@ static void consumer_paused(struct consumer_req *q)
 		api_fail(r);
 	} else {
 		int64_t now = io_wall_ns(r->api->io), until = r->pause_until_ns;
-		buf_printf(&b, ",\"paused\":%s,\"pause_until\":", until > now ? "true" : "false");
+		json_put_bool(&b, "paused", until > now);
+		json_key(&b, "pause_until");
 		js_json_time_print(&b, until ? until : INT64_MIN);
-		if (until > now) buf_printf(&b, ",\"pause_remaining\":%lld", (long long)(until - now));
+		if (until > now) json_put_i64(&b, "pause_remaining", (until - now));
 		api_answer(r, &b);
 	}
 }
@@ -181,10 +181,10 @@ static bool consumer_list_one(void *arg, struct consumer *c)
 	if (l->names) {
 		json_string_print(&l->b, consumer_name(c));
 	} else {
-		buf_append_byte(&l->b, '{');
+		json_begin(&l->b);
 		consumer_info_print(&l->b, c);
 		station_cluster_print(&l->b, l->station);
-		buf_append_byte(&l->b, '}');
+		json_end_object(&l->b);
 	}
 	return true;
 }
@@ -227,9 +227,12 @@ static void list_consumers(struct api_request *r, bool names)
 		return;
 	}
 	struct buf b = { 0 };
-	buf_printf(&b, ",\"total\":%llu,\"offset\":%llu,\"limit\":%llu,\"consumers\":[%.*s]",
-		(unsigned long long)l.total, (unsigned long long)u64_min(l.offset, l.total),
-		(unsigned long long)l.limit, SLICE_FMT(buf_slice(&l.b)));
+	json_put_u64(&b, "total", l.total);
+	json_put_u64(&b, "offset", u64_min(l.offset, l.total));
+	json_put_u64(&b, "limit", l.limit);
+	json_begin_array(&b, "consumers");
+	buf_append_slice(&b, buf_slice(&l.b));
+	json_end_array(&b);
 	buf_deinit(&l.b);
 	api_answer(r, &b);
 }

@@ -117,9 +117,11 @@ static void dls_copy_header(struct buf *header, const struct station *s, const s
 static void copy_answer_duplicate(struct api_request *r, const struct station *target, uint64_t seq)
 {
 	struct buf puback = { 0 };
-	buf_append_str(&puback, "{\"stream\":");
-	json_string_print(&puback, station_stream_name(target));
-	buf_printf(&puback, ",\"seq\":%llu,\"duplicate\":true}", (unsigned long long)seq);
+	json_begin(&puback);
+	json_put_text(&puback, "stream", station_stream_name(target));
+	json_put_u64(&puback, "seq", seq);
+	json_put_bool(&puback, "duplicate", true);
+	json_end_object(&puback);
 	copy_answer(r, buf_slice(&puback));
 	buf_deinit(&puback);
 }

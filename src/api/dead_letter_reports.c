@@ -13,7 +13,7 @@ static void report_stored(struct stream_req *q)
 		api_refuse_err(r, q->result);
 		return;
 	}
-	buf_append_str(&b, ",\"success\":true");
+	json_put_bool(&b, "success", true);
 	api_answer(r, &b);
 }
 

@@ -13,61 +13,59 @@ static const char *const job_states[DEAD_JOB_STATE_COUNT] = { "", "running", "do
 
 /* ---- printing ---- */
 
-static void dls_print_number(struct buf *b, const char *key, uint64_t value)
-{
-	buf_printf(b, ",\"%s\":%llu", key, (unsigned long long)value);
-}
-
 static void dls_print_text(struct buf *b, const char *key, struct slice value)
 {
 	if (value.n == 0) return;
-	buf_printf(b, ",\"%s\":", key);
-	json_string_print(b, value);
+	json_put_text(b, key, value);
 }
 
 static void dls_print_time(struct buf *b, const char *key, int64_t ns)
 {
 	if (ns == 0) return;
-	buf_printf(b, ",\"%s\":", key);
+	json_key(b, key);
 	api_time_print(b, ns);
 }
 
 static void dls_print_letter(struct buf *b, const struct dead_letter *l)
 {
-	buf_printf(b, "{\"id\":%llu,\"cause\":\"%s\"", (unsigned long long)l->id, dead_cause_name(l->cause));
+	json_begin(b);
+	json_put_u64(b, "id", l->id);
+	json_put_str(b, "cause", dead_cause_name(l->cause));
 	dls_print_text(b, "reason", l->reason);
 	dls_print_text(b, "group", l->group);
 	dls_print_time(b, "time", l->time_ns);
 	dls_print_text(b, "subject", l->subject);
-	dls_print_number(b, "seq", l->seq);
-	dls_print_number(b, "bytes", l->bytes);
-	dls_print_number(b, "deliveries", l->deliveries);
-	dls_print_number(b, "resends", l->resends);
+	json_put_u64(b, "seq", l->seq);
+	json_put_u64(b, "bytes", l->bytes);
+	json_put_u64(b, "deliveries", l->deliveries);
+	json_put_u64(b, "resends", l->resends);
 	dls_print_time(b, "resent", l->resent_ns);
-	buf_append_byte(b, '}');
+	json_end_object(b);
 }
 
 static void dls_print_job(struct buf *b, const struct dead_job *job)
 {
 	if (job->state == DEAD_JOB_NONE) return;
-	buf_printf(b, ",\"job\":{\"action\":\"%s\",\"state\":\"%s\"", job_actions[job->action], job_states[job->state]);
-	dls_print_number(b, "number", job->number);
+	json_begin_object(b, "job");
+	json_put_str(b, "action", job_actions[job->action]);
+	json_put_str(b, "state", job_states[job->state]);
+	json_put_u64(b, "number", job->number);
 	dls_print_text(b, "group", job->filter.group);
 	dls_print_text(b, "cause", slice_of_str(dead_cause_name(job->filter.cause)));
-	dls_print_number(b, "total", job->total);
-	dls_print_number(b, "done", job->done);
-	dls_print_number(b, "skipped", job->skipped);
+	json_put_u64(b, "total", job->total);
+	json_put_u64(b, "done", job->done);
+	json_put_u64(b, "skipped", job->skipped);
 	dls_print_time(b, "started", job->started_ns);
 	dls_print_time(b, "ended", job->ended_ns);
-	buf_append_byte(b, '}');
+	json_end_object(b);
 }
 
 void api_dead_letters_print(struct buf *b, struct stream *s)
 {
 	const struct dead_letters_state *state = dead_letters_state(stream_dead_letters(s));
 	if (state->count == 0) return;
-	dls_print_number(b, "num_dead_letters", state->count);
-	dls_print_number(b, "dead_letter_bytes", state->bytes);
+	json_put_u64(b, "num_dead_letters", state->count);
+	json_put_u64(b, "dead_letter_bytes", state->bytes);
 }
 
 /* ---- requests ---- */
@@ -164,7 +162,7 @@ static void dls_succeeded(struct stream_req *q)
 	struct api_request *r = dls_resume(q, &s);
 	struct buf b = { 0 };
 	if (!r) return;
-	buf_append_str(&b, ",\"success\":true");
+	json_put_bool(&b, "success", true);
 	api_answer(r, &b);
 }
 
@@ -179,18 +177,18 @@ static void dls_info_synced(struct stream_req *q)
 	const struct stream_config *config = stream_config(station_stream(s));
 	const struct dead_letters_state *state = dead_letters_state(dls_of(s));
 	const struct dead_letters_policy policy = dead_letters_policy(config);
-	buf_printf(&b, ",\"enabled\":%s", config->stages.dead_letters.is_on ? "true" : "false");
-	dls_print_number(&b, "count", state->count);
-	dls_print_number(&b, "bytes", state->bytes);
+	json_put_bool(&b, "enabled", config->stages.dead_letters.is_on);
+	json_put_u64(&b, "count", state->count);
+	json_put_u64(&b, "bytes", state->bytes);
+	json_begin_object(&b, "causes");
 	for (enum dead_cause cause = DEAD_NONE + 1; cause < DEAD_CAUSE_COUNT; cause++)
-		buf_printf(&b, "%s\"%s\":%llu", cause == DEAD_NONE + 1 ? ",\"causes\":{" : ",", dead_cause_name(cause),
-			(unsigned long long)dead_letters_count(
-				dls_of(s), &(struct dead_letter_filter) { .cause = cause }));
-	buf_append_byte(&b, '}');
-	dls_print_number(&b, "discarded", state->discarded);
-	dls_print_number(&b, "max_age", (uint64_t)policy.max_age_ns);
-	dls_print_number(&b, "max_count", policy.max_count);
-	dls_print_number(&b, "max_bytes", policy.max_bytes);
+		json_put_u64(&b, dead_cause_name(cause),
+			dead_letters_count(dls_of(s), &(struct dead_letter_filter) { .cause = cause }));
+	json_end_object(&b);
+	json_put_u64(&b, "discarded", state->discarded);
+	json_put_u64(&b, "max_age", (uint64_t)policy.max_age_ns);
+	json_put_u64(&b, "max_count", policy.max_count);
+	json_put_u64(&b, "max_bytes", policy.max_bytes);
 	dls_print_job(&b, &state->job);
 	api_answer(r, &b);
 }
@@ -225,11 +223,11 @@ static void dls_list_synced(struct stream_req *q)
 	const struct dead_letter_filter filter = dls_filter(r);
 	size_t limit = r->dls.limit ? (size_t)u64_min(r->dls.limit, DEAD_LETTER_IDS_MAX) : DLS_LIST_DEFAULT;
 	uint64_t next = dead_letters_list(dls_of(s), &filter, r->dls.from, limit, dls_page_add, &page);
-	dls_print_number(&b, "total", dead_letters_count(dls_of(s), &filter));
-	if (page.next || next) dls_print_number(&b, "next", page.next ? page.next : next);
-	buf_append_str(&b, ",\"dead_letters\":[");
+	json_put_u64(&b, "total", dead_letters_count(dls_of(s), &filter));
+	if (page.next || next) json_put_u64(&b, "next", page.next ? page.next : next);
+	json_begin_array(&b, "dead_letters");
 	buf_append_slice(&b, buf_slice(&page.letters));
-	buf_append_byte(&b, ']');
+	json_end_array(&b);
 	buf_deinit(&page.letters);
 	api_answer_message(r, &b);
 }
@@ -241,7 +239,7 @@ void api_dls_list(struct api_request *r) { dls_begin(r, false, dls_list_synced);
 static void dls_answer_message(struct api_request *r, const struct dead_letter *l, const struct stream_msg *m)
 {
 	struct buf b = { 0 };
-	buf_append_str(&b, ",\"dead_letter\":");
+	json_key(&b, "dead_letter");
 	dls_print_letter(&b, l);
 	api_message_print(&b, m, true);
 	api_answer_message(r, &b);
@@ -353,8 +351,8 @@ static void dls_resent_to_station(struct station_resend *q)
 	struct api_request *r = CONTAINER_OF(q, struct api_request, dls.resend);
 	struct buf b = { 0 };
 	if (q->result == OK) {
-		buf_append_str(&b, ",\"success\":true");
-		dls_print_number(&b, "seq", q->seq);
+		json_put_bool(&b, "success", true);
+		json_put_u64(&b, "seq", q->seq);
 		api_answer(r, &b);
 	} else if (q->result == ERR_INVALID) {
 		r->error = q->error;

@@ -57,7 +57,13 @@ static void gather_answer_make(struct buf *out, struct api *a, struct slice acco
 		struct station *s = stations_find(a->stations, account, slice_first(names, (size_t)end));
 		size_t at = out->n;
 		buf_append_le32(out, 0);
-		if (s && station_is_led_here(a, s)) api_stream_info_print(out, s, a->stations);
+		if (s && station_is_led_here(a, s)) {
+			struct buf info = { 0 };
+			json_begin(&info);
+			api_stream_info_print(&info, s, a->stations);
+			buf_append(out, info.p + 1, info.n - 1); /* the members alone */
+			buf_deinit(&info);
+		}
 		le32_put(out->p + at, (uint32_t)(out->n - at - 4));
 	}
 }

@@ -30,9 +30,9 @@ static bool stream_list_one(void *arg, struct station *s)
 	if (l->names) {
 		json_string_print(&l->b, station_stream_name(s));
 	} else {
-		buf_append_byte(&l->b, '{');
+		json_begin(&l->b);
 		api_stream_info_print(&l->b, s, l->stations);
-		buf_append_byte(&l->b, '}');
+		json_end_object(&l->b);
 	}
 	return true;
 }
@@ -42,15 +42,17 @@ static void print_catalogue_doubt(struct buf *b, const struct catalogue *catalog
 {
 	const char *doubt = catalogue_doubt(catalogue);
 	if (!doubt) return;
-	buf_append_str(b, ",\"doubt\":{\"reason\":");
-	json_string_print(b, slice_of_str(doubt));
-	buf_append_byte(b, '}');
+	json_begin_object(b, "doubt");
+	json_put_str(b, "reason", doubt);
+	json_end_object(b);
 }
 
 static void page_print(struct buf *b, uint64_t total, uint64_t offset, uint64_t limit)
 {
-	buf_printf(b, ",\"total\":%llu,\"offset\":%llu,\"limit\":%llu,\"streams\":", (unsigned long long)total,
-		(unsigned long long)u64_min(offset, total), (unsigned long long)limit);
+	json_put_u64(b, "total", total);
+	json_put_u64(b, "offset", u64_min(offset, total));
+	json_put_u64(b, "limit", limit);
+	json_key(b, "streams");
 }
 
 /* A stream whose leader did not answer is listed as this node knows it, because clients count the entries to find the
@@ -71,12 +73,14 @@ static void list_gathered(struct api_request *r, const struct gathered *g)
 		buf_append_slice(&b, buf_slice(info));
 		if (info->n == 0) {
 			api_stream_info_print(&b, s, r->api->stations);
-			buf_append_str(&missing, missing.n ? "," : ",\"missing\":[");
-			json_string_print(&missing, name);
+			if (!missing.n) json_begin_array(&missing, "missing");
+			json_put_text(&missing, NULL, name);
 		}
-		buf_append_byte(&b, '}');
+		json_end_object(&b);
 	}
-	buf_printf(&b, "]%.*s%s", SLICE_FMT(buf_slice(&missing)), missing.n ? "]" : "");
+	json_end_array(&b);
+	if (missing.n) json_end_array(&missing);
+	buf_append_slice(&b, buf_slice(&missing));
 	buf_deinit(&missing);
 	api_answer(r, &b);
 }
@@ -101,7 +105,7 @@ static void list_streams(struct api_request *r, bool names)
 	page_print(&b, l.total, l.offset, l.limit);
 	if (l.shown) {
 		buf_append_slice(&b, buf_slice(&l.b));
-		buf_append_byte(&b, ']');
+		json_end_array(&b);
 	} else {
 		buf_append_str(&b, names ? "null" : "[]");
 	}
@@ -137,15 +141,16 @@ void api_usage(const struct api *a, struct slice account, struct api_usage *u)
 
 static void print_limits(struct buf *b, const struct station_limits *l)
 {
-	buf_printf(b,
-		",\"limits\":{\"max_memory\":%lld,\"max_storage\":%lld,\"max_streams\":%lld,\"max_consumers\":%lld",
-		(long long)l->max_memory, (long long)l->max_store, (long long)l->max_streams,
-		(long long)l->max_consumers);
-	buf_printf(b,
-		",\"max_ack_pending\":%lld,\"memory_max_stream_bytes\":%lld,\"storage_max_stream_bytes\":%lld,"
-		"\"max_bytes_required\":%s}",
-		(long long)l->max_ack_pending, (long long)l->memory_max_stream_bytes,
-		(long long)l->store_max_stream_bytes, l->max_bytes_required ? "true" : "false");
+	json_begin_object(b, "limits");
+	json_put_i64(b, "max_memory", l->max_memory);
+	json_put_i64(b, "max_storage", l->max_store);
+	json_put_i64(b, "max_streams", l->max_streams);
+	json_put_i64(b, "max_consumers", l->max_consumers);
+	json_put_i64(b, "max_ack_pending", l->max_ack_pending);
+	json_put_i64(b, "memory_max_stream_bytes", l->memory_max_stream_bytes);
+	json_put_i64(b, "storage_max_stream_bytes", l->store_max_stream_bytes);
+	json_put_bool(b, "max_bytes_required", l->max_bytes_required);
+	json_end_object(b);
 }
 
 static void account_answer(struct api_request *r, const struct gathered *g)
@@ -158,18 +163,18 @@ static void account_answer(struct api_request *r, const struct gathered *g)
 		u.storage = g->usage.storage;
 		u.consumers = g->usage.consumers;
 	}
-	buf_printf(&b,
-		",\"memory\":%llu,\"storage\":%llu,\"reserved_memory\":%llu,\"reserved_storage\":%llu,\"streams\":%llu,"
-		"\"consumers\":%llu",
-		(unsigned long long)u.memory, (unsigned long long)u.storage, (unsigned long long)u.reserved_memory,
-		(unsigned long long)u.reserved_storage, (unsigned long long)u.streams, (unsigned long long)u.consumers);
+	json_put_u64(&b, "memory", u.memory);
+	json_put_u64(&b, "storage", u.storage);
+	json_put_u64(&b, "reserved_memory", u.reserved_memory);
+	json_put_u64(&b, "reserved_storage", u.reserved_storage);
+	json_put_u64(&b, "streams", u.streams);
+	json_put_u64(&b, "consumers", u.consumers);
 	print_limits(&b, stations_limits(r->api->stations, r->account));
-	if (r->api->stations->domain) {
-		buf_append_str(&b, ",\"domain\":");
-		json_string_print(&b, slice_of_str(r->api->stations->domain));
-	}
-	buf_printf(&b, ",\"api\":{\"total\":%llu,\"errors\":%llu}", (unsigned long long)r->home->total,
-		(unsigned long long)r->home->errors);
+	if (r->api->stations->domain) json_put_str(&b, "domain", r->api->stations->domain);
+	json_begin_object(&b, "api");
+	json_put_u64(&b, "total", r->home->total);
+	json_put_u64(&b, "errors", r->home->errors);
+	json_end_object(&b);
 	api_answer(r, &b);
 }
 

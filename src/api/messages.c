@@ -5,24 +5,16 @@
 #include <jansson.h>
 #include <stdio.h>
 
-static void print_base64(struct buf *b, const char *key, struct slice v)
-{
-	if (v.n == 0) return;
-	buf_printf(b, ",\"%s\":\"", key);
-	base64_encode(b, v);
-	buf_append_byte(b, '"');
-}
-
 void api_message_print(struct buf *b, const struct stream_msg *m, bool with_header)
 {
-	buf_append_str(b, ",\"message\":{\"subject\":");
-	json_string_print(b, m->subject);
-	buf_printf(b, ",\"seq\":%llu", (unsigned long long)m->seq);
-	if (with_header) print_base64(b, "hdrs", m->header);
-	print_base64(b, "data", m->payload);
-	buf_append_str(b, ",\"time\":");
+	json_begin_object(b, "message");
+	json_put_text(b, "subject", m->subject);
+	json_put_u64(b, "seq", m->seq);
+	if (with_header && m->header.n) json_put_base64(b, "hdrs", m->header);
+	if (m->payload.n) json_put_base64(b, "data", m->payload);
+	json_key(b, "time");
 	api_time_print(b, m->time_ns);
-	buf_append_byte(b, '}');
+	json_end_object(b);
 }
 
 /* Refuses a request for a message that does not exist, with another error if damage removed it or may have removed
@@ -295,7 +287,7 @@ static void delete_known(struct stream_req *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
 	struct buf b = { 0 };
-	buf_append_str(&b, ",\"success\":true");
+	json_put_bool(&b, "success", true);
 	api_answer(r, &b);
 }
 

@@ -63,7 +63,6 @@ void api_object_get(struct api_request *r)
 		api_refuse(r, JS_OBJECT_NOT_FOUND, NULL);
 		return;
 	}
-	buf_append_byte(&b, ',');
 	object_print(&b, object);
 	objects_answer(r, &b);
 }
@@ -80,14 +79,16 @@ void api_object_list(struct api_request *r)
 		objects_list(r->api->catalogue, slice_of_str(r->stream), r->account->name, &count);
 	struct buf b = { 0 };
 	offset = u64_min(offset, count);
-	buf_printf(&b, ",\"total\":%zu,\"offset\":%zu,\"limit\":%d,\"objects\":[", count, (size_t)offset,
-		OBJECTS_PAGE_MAX);
+	json_put_u64(&b, "total", count);
+	json_put_u64(&b, "offset", (size_t)offset);
+	json_put_i64(&b, "limit", OBJECTS_PAGE_MAX);
+	json_begin_array(&b, "objects");
 	for (size_t i = offset; i < count && i - offset < OBJECTS_PAGE_MAX && b.n < OBJECTS_PAGE_BYTES; i++) {
-		buf_append_str(&b, i > offset ? ",{" : "{");
+		json_begin_object(&b, NULL);
 		object_print(&b, objects[i]);
-		buf_append_byte(&b, '}');
+		json_end_object(&b);
 	}
-	buf_append_byte(&b, ']');
+	json_end_array(&b);
 	mem_free(objects);
 	objects_answer(r, &b);
 }
@@ -106,7 +107,8 @@ static void object_call_answer(struct api_request *r)
 {
 	const struct object_call *c = CONTAINER_OF(r->extension, struct object_call, extension);
 	struct buf b = { 0 };
-	buf_printf(&b, ",\"success\":true,\"revision\":%llu", (unsigned long long)c->req.revision);
+	json_put_bool(&b, "success", true);
+	json_put_u64(&b, "revision", c->req.revision);
 	api_answer(r, &b);
 }
 

@@ -12,7 +12,7 @@
 static void answer_success(struct api_request *r)
 {
 	struct buf b = { 0 };
-	buf_append_str(&b, ",\"success\":true");
+	json_put_bool(&b, "success", true);
 	api_answer(r, &b);
 }
 

@@ -19,5 +19,5 @@ void api_later_partition_print(struct buf *b, const struct api_request *r)
 		if (number > asked && number < next && stations_find(stations, r->account->name, name) == s)
 			next = number;
 	}
-	if (next <= STATION_PARTITIONS_MAX) buf_printf(b, ",\"later_partition\":%u", (unsigned)next);
+	if (next <= STATION_PARTITIONS_MAX) json_put_u64(b, "later_partition", next);
 }

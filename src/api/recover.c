@@ -62,19 +62,26 @@ enum { RANGES_SHOWN = 1000 };
 
 void api_survey_print(struct buf *b, const struct stream_survey *v, uint64_t next_seq)
 {
-	if (next_seq) buf_printf(b, ",\"next_seq\":%llu", (unsigned long long)next_seq);
-	buf_printf(b, ",\"lost\":%llu,\"lost_ranges\":[", (unsigned long long)v->lost);
-	for (uint32_t i = 0; i < v->range_count && i < RANGES_SHOWN; i++)
-		buf_printf(b, "%s{\"first\":%llu,\"last\":%llu}", i ? "," : "", (unsigned long long)v->ranges[i].first,
-			(unsigned long long)v->ranges[i].last);
-	buf_append_byte(b, ']');
-	if (v->is_end_unknown) buf_printf(b, ",\"unknown_after\":%llu", (unsigned long long)v->known_to);
-	if (v->again)
-		buf_printf(b, ",\"again\":{\"messages\":%llu,\"first\":%llu,\"last\":%llu}",
-			(unsigned long long)v->again, (unsigned long long)v->again_first,
-			(unsigned long long)v->again_last);
-	buf_printf(b, ",\"kept\":%llu", (unsigned long long)v->kept);
-	if (v->has_lost_records) buf_append_str(b, ",\"deletions_lost\":true");
+	if (next_seq) json_put_u64(b, "next_seq", next_seq);
+	json_put_u64(b, "lost", v->lost);
+	json_begin_array(b, "lost_ranges");
+	for (uint32_t i = 0; i < v->range_count && i < RANGES_SHOWN; i++) {
+		json_begin_object(b, NULL);
+		json_put_u64(b, "first", v->ranges[i].first);
+		json_put_u64(b, "last", v->ranges[i].last);
+		json_end_object(b);
+	}
+	json_end_array(b);
+	if (v->is_end_unknown) json_put_u64(b, "unknown_after", v->known_to);
+	if (v->again) {
+		json_begin_object(b, "again");
+		json_put_u64(b, "messages", v->again);
+		json_put_u64(b, "first", v->again_first);
+		json_put_u64(b, "last", v->again_last);
+		json_end_object(b);
+	}
+	json_put_u64(b, "kept", v->kept);
+	if (v->has_lost_records) json_put_bool(b, "deletions_lost", true);
 }
 
 /* "2 messages (sequences 160, 300 to 310)" */
@@ -119,7 +126,7 @@ static void survey_done(struct stream_survey *v)
 		return;
 	}
 	struct buf b = { 0 };
-	buf_append_str(&b, ",\"success\":true");
+	json_put_bool(&b, "success", true);
 	api_survey_print(&b, v, 0);
 	api_answer(r, &b);
 }
@@ -191,13 +198,12 @@ void api_catalogue_info(struct api_request *r)
 	if (!is_only_account(r)) return;
 	struct buf b = { 0 };
 	const char *doubt = catalogue_doubt(r->api->catalogue);
-	buf_append_str(&b, ",\"success\":true");
+	json_put_bool(&b, "success", true);
 	if (doubt) {
-		buf_append_str(&b, ",\"doubt\":{");
-		if (catalogue_is_stopped(r->api->catalogue)) buf_append_str(&b, "\"stopped\":true,");
-		buf_append_str(&b, "\"reason\":");
-		json_string_print(&b, slice_of_str(doubt));
-		buf_append_byte(&b, '}');
+		json_begin_object(&b, "doubt");
+		if (catalogue_is_stopped(r->api->catalogue)) json_put_bool(&b, "stopped", true);
+		json_put_str(&b, "reason", doubt);
+		json_end_object(&b);
 	}
 	api_answer(r, &b);
 }
@@ -213,7 +219,7 @@ static void catalogue_recovered(struct group_accept_loss *a)
 		"api: the catalogue is in service again without its damaged entries, as requested; streams that were "
 		"found again are served after the next start");
 	struct buf b = { 0 };
-	buf_append_str(&b, ",\"success\":true");
+	json_put_bool(&b, "success", true);
 	api_answer(r, &b);
 }
 

@@ -142,19 +142,17 @@ static void addition_answer(struct api_request *r)
 	const struct schema_addition *add = addition_of(r);
 	const struct catalogue_schema *schema = api_schema_find(r, add->name);
 	struct buf b = { 0 };
-	buf_printf(&b, ",\"schema_type\":\"%s\",\"did_create\":%s", schema_type_name(add->type),
-		add->did_create ? "true" : "false");
-	if (add->warning.reason[0]) {
-		buf_append_str(&b, ",\"warning\":");
-		json_string_print(&b, slice_of_str(add->warning.reason));
-	}
+	json_put_str(&b, "schema_type", schema_type_name(add->type));
+	json_put_bool(&b, "did_create", add->did_create);
+	if (add->warning.reason[0]) json_put_str(&b, "warning", add->warning.reason);
 	if (add->activate && !add->is_dry_run) {
 		api_schema_roll_out(r, add->name, add->number, &b);
 		return;
 	}
-	buf_printf(&b, ",\"name\":\"%s\",\"version\":%u,\"active_version\":%u", add->name, add->number,
-		schema ? schema->active : 0);
-	if (add->is_dry_run) buf_append_str(&b, ",\"dry_run\":true");
+	json_put_str(&b, "name", add->name);
+	json_put_u64(&b, "version", add->number);
+	json_put_u64(&b, "active_version", schema ? schema->active : 0);
+	if (add->is_dry_run) json_put_bool(&b, "dry_run", true);
 	api_answer(r, &b);
 }
 

@@ -68,12 +68,14 @@ static void rollout_answer(struct rollout *o)
 {
 	struct buf b = o->fields;
 	o->fields = (struct buf) { 0 };
-	buf_printf(&b, ",\"success\":true,\"stream_count\":%zu", o->stream_count);
-	if (o->wanted.name[0])
-		buf_printf(&b, ",\"name\":\"%s\",\"version\":%u,\"active_version\":%u", o->wanted.name,
-			(unsigned)o->wanted.version, (unsigned)o->wanted.version);
-	if (o->wanted.name[0] && !o->activates)
-		buf_printf(&b, ",\"mode\":\"%s\"", stream_schema_mode_names[o->wanted.mode]);
+	json_put_bool(&b, "success", true);
+	json_put_u64(&b, "stream_count", o->stream_count);
+	if (o->wanted.name[0]) {
+		json_put_str(&b, "name", o->wanted.name);
+		json_put_u64(&b, "version", o->wanted.version);
+		json_put_u64(&b, "active_version", o->wanted.version);
+	}
+	if (o->wanted.name[0] && !o->activates) json_put_str(&b, "mode", stream_schema_mode_names[o->wanted.mode]);
 	api_answer(o->request, &b);
 }
 

@@ -102,10 +102,11 @@ bool api_resolve_schema(const struct api *a, const struct account *account, stru
 
 static void schema_summary_print(struct buf *b, const struct catalogue_schema *schema)
 {
-	buf_append_str(b, "\"name\":");
-	json_string_print(b, schema->name);
-	buf_printf(b, ",\"schema_type\":\"%s\",\"active_version\":%u,\"latest_version\":%u,\"created\":",
-		schema_type_name(schema->type), schema->active, catalogue_schema_next_number(schema) - 1);
+	json_put_text(b, "name", schema->name);
+	json_put_str(b, "schema_type", schema_type_name(schema->type));
+	json_put_u64(b, "active_version", schema->active);
+	json_put_u64(b, "latest_version", catalogue_schema_next_number(schema) - 1);
+	json_key(b, "created");
 	api_time_print(b, schema->versions[0]->created_ns);
 }
 
@@ -127,13 +128,15 @@ void api_schema_list(struct api_request *r)
 		if (found) stream_counts[found - schemas]++;
 	}
 	struct buf b = { 0 };
-	buf_printf(&b, ",\"total\":%zu,\"schemas\":[", count);
+	json_put_u64(&b, "total", count);
+	json_begin_array(&b, "schemas");
 	for (size_t i = 0; i < count; i++) {
-		buf_append_str(&b, i ? ",{" : "{");
+		json_begin_object(&b, NULL);
 		schema_summary_print(&b, schemas[i]);
-		buf_printf(&b, ",\"stream_count\":%zu}", stream_counts[i]);
+		json_put_u64(&b, "stream_count", stream_counts[i]);
+		json_end_object(&b);
 	}
-	buf_append_byte(&b, ']');
+	json_end_array(&b);
 	mem_free(stream_counts);
 	mem_free(attached);
 	mem_free(schemas);
@@ -142,29 +145,34 @@ void api_schema_list(struct api_request *r)
 
 static void schema_versions_print(struct buf *b, const struct catalogue_schema *schema)
 {
-	buf_append_str(b, ",\"versions\":[");
+	json_begin_array(b, "versions");
 	for (uint32_t i = 0; i < schema->version_count; i++) {
 		const struct catalogue_schema_version *v = schema->versions[i];
-		buf_printf(b, "%s{\"version\":%u,\"bytes\":%zu,\"created\":", i ? "," : "", v->number, v->text.n);
+		json_begin_object(b, NULL);
+		json_put_u64(b, "version", v->number);
+		json_put_u64(b, "bytes", v->text.n);
+		json_key(b, "created");
 		api_time_print(b, v->created_ns);
-		buf_append_byte(b, '}');
+		json_end_object(b);
 	}
-	buf_append_byte(b, ']');
+	json_end_array(b);
 }
 
 static void schema_streams_print(struct buf *b, const struct api_request *r, const char *name)
 {
 	size_t count;
 	struct station **attached = api_attached_stations(r, name, &count);
-	buf_printf(b, ",\"stream_count\":%zu,\"streams\":[", count);
+	json_put_u64(b, "stream_count", count);
+	json_begin_array(b, "streams");
 	for (size_t i = 0; i < count && i < STREAMS_SHOWN_MAX; i++) {
 		const struct stream_schema *attachment = api_attachment(attached[i]);
-		buf_append_str(b, i ? ",{\"name\":" : "{\"name\":");
-		json_string_print(b, station_stream_name(attached[i]));
-		buf_printf(b, ",\"version\":%u,\"mode\":\"%s\"}", (unsigned)attachment->version,
-			stream_schema_mode_names[attachment->mode]);
+		json_begin_object(b, NULL);
+		json_put_text(b, "name", station_stream_name(attached[i]));
+		json_put_u64(b, "version", attachment->version);
+		json_put_str(b, "mode", stream_schema_mode_names[attachment->mode]);
+		json_end_object(b);
 	}
-	buf_append_byte(b, ']');
+	json_end_array(b);
 	mem_free(attached);
 }
 
@@ -192,17 +200,12 @@ void api_schema_info(struct api_request *r)
 	if (!schema || !schema_version_param(r, schema, &number)) return;
 	const struct catalogue_schema_version *v = catalogue_schema_version(schema, number ? number : schema->active);
 	struct buf b = { 0 };
-	buf_append_byte(&b, ',');
 	schema_summary_print(&b, schema);
 	schema_versions_print(&b, schema);
 	schema_streams_print(&b, r, name);
-	buf_printf(&b, ",\"version\":%u", v->number);
-	if (v->message.n) {
-		buf_append_str(&b, ",\"message\":");
-		json_string_print(&b, v->message);
-	}
-	buf_append_str(&b, ",\"content\":");
-	json_string_print(&b, v->text);
+	json_put_u64(&b, "version", v->number);
+	if (v->message.n) json_put_text(&b, "message", v->message);
+	json_put_text(&b, "content", v->text);
 	schema_texts_charge(r->api->stations, SCHEMA_TEXT_API, b.n);
 	api_answer(r, &b);
 }
@@ -224,7 +227,7 @@ void api_schema_activate(struct api_request *r)
 static void schema_answer_deleted(struct api_request *r)
 {
 	struct buf b = { 0 };
-	buf_append_str(&b, ",\"success\":true");
+	json_put_bool(&b, "success", true);
 	api_answer(r, &b);
 }
 

@@ -40,7 +40,7 @@ static void print_deleted(struct buf *b, struct stream *s, const struct stream_s
 {
 	uint64_t n = 0;
 	if (st->deleted_count == 0) return;
-	buf_append_str(b, ",\"deleted\":[");
+	json_begin_array(b, "deleted");
 	for (uint64_t at = st->first_seq / 64 * 64; at <= st->last_seq && n < SUBJECTS_LIMIT; at += 64) {
 		for (uint64_t deleted = ~stream_live_mask(s, at); deleted && n < SUBJECTS_LIMIT;
 			deleted &= deleted - 1) {
@@ -50,29 +50,33 @@ static void print_deleted(struct buf *b, struct stream *s, const struct stream_s
 			buf_append_u64(b, seq);
 		}
 	}
-	buf_append_byte(b, ']');
+	json_end_array(b);
 }
 
 static void print_state(struct buf *b, struct stream *s, const struct info_request *request)
 {
 	struct stream_state st;
 	stream_state(s, &st);
-	buf_printf(b, "{\"messages\":%llu,\"bytes\":%llu,\"first_seq\":%llu,\"first_ts\":", (unsigned long long)st.msgs,
-		(unsigned long long)st.bytes, (unsigned long long)st.first_seq);
+	json_begin(b);
+	json_put_u64(b, "messages", st.msgs);
+	json_put_u64(b, "bytes", st.bytes);
+	json_put_u64(b, "first_seq", st.first_seq);
+	json_key(b, "first_ts");
 	api_time_print(b, st.first_time_ns);
-	buf_printf(b, ",\"last_seq\":%llu,\"last_ts\":", (unsigned long long)st.last_seq);
+	json_put_u64(b, "last_seq", st.last_seq);
+	json_key(b, "last_ts");
 	api_time_print(b, st.last_time_ns);
-	if (st.subject_count) buf_printf(b, ",\"num_subjects\":%llu", (unsigned long long)st.subject_count);
-	if (st.deleted_count) buf_printf(b, ",\"num_deleted\":%llu", (unsigned long long)st.deleted_count);
+	if (st.subject_count) json_put_u64(b, "num_subjects", st.subject_count);
+	if (st.deleted_count) json_put_u64(b, "num_deleted", st.deleted_count);
 	api_dead_letters_print(b, s);
 	if (request->deleted_details) print_deleted(b, s, &st);
 	if (request->shown) {
-		buf_append_str(b, ",\"subjects\":");
+		json_key(b, "subjects");
 		buf_append_slice(b, buf_slice(&request->subjects));
-		buf_append_byte(b, '}');
+		json_end_object(b);
 	}
-	buf_printf(
-		b, ",\"consumer_count\":%llu}", request->no_consumers ? 0ull : (unsigned long long)st.consumer_count);
+	json_put_u64(b, "consumer_count", request->no_consumers ? 0 : st.consumer_count);
+	json_end_object(b);
 }
 
 void api_state_print(struct buf *b, struct stream *s, bool with_consumers)
@@ -87,36 +91,35 @@ static void print_doubt(struct buf *b, const struct stream *s)
 	if (!doubt) return;
 	struct group_status g;
 	group_status(stream_group(s), &g);
-	buf_printf(b, ",\"doubt\":{\"group\":%llu", (unsigned long long)group_id(stream_group(s)));
-	if (g.lost_from) buf_printf(b, ",\"from\":%llu", (unsigned long long)g.lost_from);
-	if (g.lost_to) buf_printf(b, ",\"to\":%llu", (unsigned long long)g.lost_to);
-	if (g.state == GROUP_QUARANTINED) buf_append_str(b, ",\"stopped\":true"); /* S11: nothing is lost */
-	buf_append_str(b, ",\"reason\":");
-	json_string_print(b, slice_of_str(doubt));
-	buf_append_byte(b, '}');
+	json_begin_object(b, "doubt");
+	json_put_u64(b, "group", group_id(stream_group(s)));
+	if (g.lost_from) json_put_u64(b, "from", g.lost_from);
+	if (g.lost_to) json_put_u64(b, "to", g.lost_to);
+	if (g.state == GROUP_QUARANTINED) json_put_bool(b, "stopped", true); /* S11: nothing is lost */
+	json_put_str(b, "reason", doubt);
+	json_end_object(b);
 }
 
 static void print_info(
 	struct buf *b, struct station *s, const struct stations *stations, const struct info_request *request)
 {
-	buf_append_str(b, "\"config\":");
+	json_key(b, "config");
 	stream_config_print_marked(b, stream_config(station_stream(s)));
-	buf_append_str(b, ",\"created\":");
+	json_key(b, "created");
 	api_time_print(b, stream_created_ns(station_stream(s)));
-	buf_append_str(b, ",\"state\":");
+	json_key(b, "state");
 	print_state(b, station_stream(s), request);
 	print_doubt(b, station_stream(s));
 	station_schema_print(b, s);
 	if (request->with_stages) {
-		buf_append_str(b, ",\"stages\":");
+		json_key(b, "stages");
 		stage_counts_print(b, station_stage_counts(s));
 	}
 	station_cluster_print(b, s);
-	buf_append_str(b, ",\"ts\":");
+	json_key(b, "ts");
 	api_time_print(b, io_wall_ns(stations->io));
 	if (!stations->domain) return;
-	buf_append_str(b, ",\"domain\":");
-	json_string_print(b, slice_of_str(stations->domain));
+	json_put_str(b, "domain", stations->domain);
 }
 
 void api_stream_info_print(struct buf *b, struct station *s, const struct stations *stations)
@@ -141,9 +144,8 @@ static void answer_config(struct stream_req *q)
 	struct station *s = api_station(r);
 	if (!s) return;
 	struct buf b = { 0 };
-	buf_append_byte(&b, ',');
 	print_info(&b, s, r->api->stations, &(struct info_request) { 0 });
-	if (r->did_create) buf_append_str(&b, ",\"did_create\":true");
+	if (r->did_create) json_put_bool(&b, "did_create", true);
 	if (r->did_create) station_stop_awaiting_consumer(s);
 	if (r->has_changed)
 		api_advise_stream(r, r->did_create ? "CREATED" : "UPDATED", r->did_create ? "create" : "modify");
@@ -156,7 +158,7 @@ void api_stream_answer(struct api_request *r)
 	struct buf b = { 0 };
 	if (!s) return;
 	if (r->is_recovery) {
-		buf_append_str(&b, ",\"success\":true");
+		json_put_bool(&b, "success", true);
 		api_survey_print(&b, &r->survey, r->accept.next_seq);
 		api_answer(r, &b);
 	} else if (r->did_create && r->config.first_seq <= 1) {
@@ -428,7 +430,7 @@ void api_stream_update(struct api_request *r)
 static void answer_deleted(struct api_request *r)
 {
 	struct buf b = { 0 };
-	buf_append_str(&b, ",\"success\":true");
+	json_put_bool(&b, "success", true);
 	api_advise_stream(r, "DELETED", "delete");
 	api_answer(r, &b);
 }
@@ -460,10 +462,10 @@ static void info_answer(struct info_request *w)
 	struct station *s = api_station(r);
 	if (s) {
 		struct buf b = { 0 };
-		buf_append_byte(&b, ',');
 		print_info(&b, s, r->api->stations, w);
-		buf_printf(&b, ",\"total\":%llu,\"offset\":%llu,\"limit\":%d", (unsigned long long)w->matched,
-			(unsigned long long)u64_min(w->offset, w->matched), w->matched ? SUBJECTS_LIMIT : 0);
+		json_put_u64(&b, "total", w->matched);
+		json_put_u64(&b, "offset", u64_min(w->offset, w->matched));
+		json_put_i64(&b, "limit", w->matched ? SUBJECTS_LIMIT : 0);
 		api_answer(r, &b);
 	}
 	json_decref(w->root);
@@ -523,7 +525,8 @@ static void api_stream_purged(struct stream_req *q)
 		api_refuse_err(r, q->result);
 		return;
 	}
-	buf_printf(&b, ",\"success\":true,\"purged\":%llu", (unsigned long long)q->seq);
+	json_put_bool(&b, "success", true);
+	json_put_u64(&b, "purged", q->seq);
 	api_answer(r, &b);
 }
 

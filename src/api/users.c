@@ -111,19 +111,16 @@ static json_t *user_request_open(struct api_request *r, unsigned format_level)
 
 static void user_print(struct buf *b, const struct api_request *r, const struct stored_user *user)
 {
-	buf_append_str(b, "\"name\":");
-	json_string_print(b, user->name);
-	buf_printf(b, ",\"user_type\":\"%s\",\"created\":", user->is_application ? "application" : "management");
+	json_put_text(b, "name", user->name);
+	json_put_str(b, "user_type", user->is_application ? "application" : "management");
+	json_key(b, "created");
 	api_time_print(b, user->created_ns);
-	if (auth_file_user_account(r->api->stations->auth, user->name)) buf_append_str(b, ",\"is_overridden\":true");
+	if (auth_file_user_account(r->api->stations->auth, user->name)) json_put_bool(b, "is_overridden", true);
 	for (size_t i = 0; user->is_restricted && i < STATION_LISTS; i++) {
 		struct slice list = user->stations[i], glob;
-		buf_printf(b, ",\"%s\":[", list_keys[i]);
-		for (size_t count = 0; stored_user_next_glob(&list, &glob); count++) {
-			if (count) buf_append_byte(b, ',');
-			json_string_print(b, glob);
-		}
-		buf_append_byte(b, ']');
+		json_begin_array(b, list_keys[i]);
+		while (stored_user_next_glob(&list, &glob)) json_put_text(b, NULL, glob);
+		json_end_array(b);
 	}
 }
 
@@ -143,13 +140,16 @@ void api_user_list(struct api_request *r)
 	const struct stored_user **users = catalogue_users(r->api->catalogue, r->account->name, &count);
 	struct buf b = { 0 };
 	offset = u64_min(offset, count);
-	buf_printf(&b, ",\"total\":%zu,\"offset\":%zu,\"limit\":%d,\"users\":[", count, (size_t)offset, USERS_PAGE_MAX);
+	json_put_u64(&b, "total", count);
+	json_put_u64(&b, "offset", (size_t)offset);
+	json_put_i64(&b, "limit", USERS_PAGE_MAX);
+	json_begin_array(&b, "users");
 	for (size_t i = offset; i < count && i - offset < USERS_PAGE_MAX; i++) {
-		buf_append_str(&b, i > offset ? ",{" : "{");
+		json_begin_object(&b, NULL);
 		user_print(&b, r, users[i]);
-		buf_append_byte(&b, '}');
+		json_end_object(&b);
 	}
-	buf_append_byte(&b, ']');
+	json_end_array(&b);
 	mem_free(users);
 	api_answer(r, &b);
 }
@@ -296,11 +296,11 @@ static void change_answer(struct api_request *r)
 	const struct user_change *c = change_of(r);
 	const struct stored_user *user = change_target(c);
 	struct buf b = { 0 };
-	buf_append_str(&b, ",\"success\":true,");
+	json_put_bool(&b, "success", true);
 	if (user)
 		user_print(&b, r, user);
 	else
-		buf_printf(&b, "\"name\":\"%.*s\"", SLICE_FMT(c->user.name));
+		json_put_text(&b, "name", c->user.name);
 	api_answer(r, &b);
 }
 

@@ -74,20 +74,18 @@ static json_t *object_json_load(struct slice text)
 void object_print(struct buf *b, const struct object *object)
 {
 	json_t *secrets = object_json_load(object->secrets);
-	buf_append_str(b, "\"kind\":");
-	json_string_print(b, object->kind);
-	buf_append_str(b, ",\"name\":");
-	json_string_print(b, object->name);
-	buf_printf(b, ",\"revision\":%llu,\"changed\":", (unsigned long long)object->revision);
+	json_put_text(b, "kind", object->kind);
+	json_put_text(b, "name", object->name);
+	json_put_u64(b, "revision", object->revision);
+	json_key(b, "changed");
 	js_json_time_print(b, object->changed_ns);
-	buf_append_str(b, ",\"changed_by\":");
-	json_string_print(b, object->changed_by);
-	buf_printf(b, ",\"fields\":%.*s,\"secrets\":[", SLICE_FMT(object->json));
-	for (void *first = json_object_iter(secrets), *at = first; at; at = json_object_iter_next(secrets, at)) {
-		if (at != first) buf_append_byte(b, ',');
-		json_string_print(b, slice_of_str(json_object_iter_key(at)));
+	json_put_text(b, "changed_by", object->changed_by);
+	json_put_raw(b, "fields", object->json);
+	json_begin_array(b, "secrets");
+	for (void *at = json_object_iter(secrets); at; at = json_object_iter_next(secrets, at)) {
+		json_put_str(b, NULL, json_object_iter_key(at));
 	}
-	buf_append_byte(b, ']');
+	json_end_array(b);
 	json_decref(secrets);
 }
 

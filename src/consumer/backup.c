@@ -12,44 +12,55 @@ static void print_pending(struct buf *b, const struct consumer *c)
 	LIST_EACH (node, &c->pending_by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (p->acking) continue;
-		buf_printf(b, "%s\"%llu\":{\"Sequence\":%llu,\"Timestamp\":%lld}", any ? "," : ",\"pending\":{",
-			(unsigned long long)p->sseq, (unsigned long long)p->cseq, p->count ? (long long)p->time_ns : 0);
+		if (!any) json_begin_object(b, "pending");
+		json_key_u64(b, p->sseq);
+		json_begin(b);
+		json_put_u64(b, "Sequence", p->cseq);
+		json_put_i64(b, "Timestamp", p->count ? p->time_ns : 0);
+		json_end_object(b);
 		any = true;
 	}
-	if (any) buf_append_byte(b, '}');
+	if (any) json_end_object(b);
 }
 
 /* Prints the number of redeliveries. Messages that reached max_deliver appear only here. */
 static void print_redelivered(struct buf *b, const struct consumer *c)
 {
-	const char *separator = ",\"redelivered\":{";
 	bool any = false;
 	LIST_EACH (node, &c->pending_by_seq) {
 		const struct pending *p = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (p->acking || p->count <= 1) continue;
-		buf_printf(b, "%s\"%llu\":%u", any ? "," : separator, (unsigned long long)p->sseq, p->count - 1);
+		if (!any) json_begin_object(b, "redelivered");
+		json_key_u64(b, p->sseq);
+		json_put_u64(b, NULL, p->count - 1);
 		any = true;
 	}
 	for (uint64_t seq = 0; (seq = seq_set_next(&c->given_up, seq + 1)) != 0;) {
-		buf_printf(b, "%s\"%llu\":%lld", any ? "," : separator, (unsigned long long)seq,
-			(long long)c->config.max_deliver);
+		if (!any) json_begin_object(b, "redelivered");
+		json_key_u64(b, seq);
+		json_put_i64(b, NULL, c->config.max_deliver);
 		any = true;
 	}
-	if (any) buf_append_byte(b, '}');
+	if (any) json_end_object(b);
 }
 
 void consumer_backup_print(struct buf *b, const struct consumer *c)
 {
 	uint64_t cseq, sseq;
 	consumer_ack_floor(c, &cseq, &sseq);
-	buf_append_str(b, "{\"config\":");
+	json_begin(b);
+	json_key(b, "config");
 	const struct consumer_config config = consumer_config_in_effect(c);
 	consumer_config_print(b, &config);
-	buf_printf(b,
-		",\"state\":{\"delivered\":{\"consumer_seq\":%llu,\"stream_seq\":%llu},\"ack_floor\":{\"consumer_seq\":"
-		"%llu,\"stream_seq\":%llu}",
-		(unsigned long long)c->sent_cseq, (unsigned long long)c->sent_sseq, (unsigned long long)cseq,
-		(unsigned long long)sseq);
+	json_begin_object(b, "state");
+	json_begin_object(b, "delivered");
+	json_put_u64(b, "consumer_seq", c->sent_cseq);
+	json_put_u64(b, "stream_seq", c->sent_sseq);
+	json_end_object(b);
+	json_begin_object(b, "ack_floor");
+	json_put_u64(b, "consumer_seq", cseq);
+	json_put_u64(b, "stream_seq", sseq);
+	json_end_object(b);
 	print_pending(b, c);
 	print_redelivered(b, c);
 	buf_append_str(b, "}}");
@@ -69,9 +80,10 @@ bool consumer_backup_set_config(struct consumer_backup *b, struct slice name, st
 {
 	struct buf text = { 0 };
 	struct create_request w;
-	buf_append_str(&text, "{\"config\":");
+	json_begin(&text);
+	json_key(&text, "config");
 	buf_append_slice(&text, json);
-	buf_append_byte(&text, '}');
+	json_end_object(&text);
 	bool good = create_request_parse(&w, buf_slice(&text), e);
 	buf_clear(&text);
 	if (good) {

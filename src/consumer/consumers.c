@@ -252,14 +252,11 @@ void consumer_expire(struct consumer *c)
 
 static void print_position(struct buf *b, const char *key, uint64_t cseq, uint64_t sseq, int64_t last_ns)
 {
-	buf_printf(b, ",\"%s\":{\"consumer_seq\":%llu,\"stream_seq\":%llu", key, (unsigned long long)cseq,
-		(unsigned long long)sseq);
-	if (last_ns) {
-		buf_append_str(b, ",\"last_active\":\"");
-		time_print(b, last_ns);
-		buf_append_byte(b, '"');
-	}
-	buf_append_byte(b, '}');
+	json_begin_object(b, key);
+	json_put_u64(b, "consumer_seq", cseq);
+	json_put_u64(b, "stream_seq", sseq);
+	if (last_ns) json_put_time(b, "last_active", last_ns);
+	json_end_object(b);
 }
 
 /* Deliveries are logged later than they are sent, so the logged floor may be too low. Everything below the first
@@ -293,25 +290,22 @@ static void print_config(struct buf *b, const struct consumer *c)
 void consumer_info_print(struct buf *b, struct consumer *c)
 {
 	if (c->set->leading) consumer_drop_dead_requests(c);
-	buf_append_str(b, "\"stream_name\":");
-	json_string_print(b, slice_of_str(stream_config(c->set->stream)->name));
-	buf_append_str(b, ",\"name\":");
-	json_string_print(b, c->name);
-	buf_append_str(b, ",\"created\":\"");
-	time_print(b, c->created_ns);
-	buf_append_str(b, "\",\"config\":");
+	json_put_str(b, "stream_name", stream_config(c->set->stream)->name);
+	json_put_text(b, "name", c->name);
+	json_put_time(b, "created", c->created_ns);
+	json_key(b, "config");
 	print_config(b, c);
 	print_position(b, "delivered", c->sent_cseq, c->sent_sseq, c->active_ns);
 	print_floor(b, c);
 	uint64_t undelivered = order_undelivered_count(c);
-	buf_printf(b, ",\"num_ack_pending\":%llu,\"num_redelivered\":%llu,\"num_waiting\":%llu,\"num_pending\":%llu",
-		(unsigned long long)(c->pending.count - c->acking_count - undelivered),
-		(unsigned long long)c->redelivered_count, (unsigned long long)(c->push ? 0 : c->waiting_count),
-		(unsigned long long)(consumer_num_pending(c) + undelivered + consumer_resent_waiting(c)));
-	if (consumer_push_is_bound(c)) buf_append_str(b, ",\"push_bound\":true");
+	json_put_u64(b, "num_ack_pending", c->pending.count - c->acking_count - undelivered);
+	json_put_u64(b, "num_redelivered", c->redelivered_count);
+	json_put_u64(b, "num_waiting", c->push ? 0 : c->waiting_count);
+	json_put_u64(b, "num_pending", (consumer_num_pending(c) + undelivered + consumer_resent_waiting(c)));
+	if (consumer_push_is_bound(c)) json_put_bool(b, "push_bound", true);
 	consumer_pause_print(b, c);
 	consumer_dead_letters_print(b, c);
-	buf_append_str(b, ",\"ts\":");
+	json_key(b, "ts");
 	js_json_time_print(b, io_wall_ns(c->set->io));
 	priority_print(b, c);
 }

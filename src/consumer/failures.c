@@ -235,6 +235,6 @@ void consumer_dead_letters_print(struct buf *b, const struct consumer *c)
 	const struct dead_letters *d = c->set->dead_letters;
 	uint64_t count = d ? dead_letters_count(d, &(struct dead_letter_filter) { .group = c->name }) : 0;
 	if (count == 0) return;
-	buf_printf(b, ",\"num_dead_letters\":%llu,\"num_resent\":%llu", (unsigned long long)count,
-		(unsigned long long)dead_letters_resent_count(d, c->name));
+	json_put_u64(b, "num_dead_letters", count);
+	json_put_u64(b, "num_resent", dead_letters_resent_count(d, c->name));
 }

@@ -22,7 +22,8 @@ void consumer_advise_pause(const struct consumer *c)
 		return;
 	advisory_text(&a, "stream", slice_of_str(stream));
 	advisory_text(&a, "consumer", c->name);
-	buf_printf(&a.body, ",\"paused\":%s,\"pause_until\":", consumer_is_paused(c) ? "true" : "false");
+	json_put_bool(&a.body, "paused", consumer_is_paused(c));
+	json_key(&a.body, "pause_until");
 	js_json_time_print(&a.body, c->config.pause_until_ns ? c->config.pause_until_ns : INT64_MIN);
 	advisory_send(&a);
 }
@@ -62,8 +63,10 @@ void consumer_apply_pause(struct consumer *c, int64_t until_ns)
 
 void consumer_pause_print(struct buf *b, const struct consumer *c)
 {
-	if (consumer_is_paused(c))
-		buf_printf(b, ",\"paused\":true,\"pause_remaining\":%llu", (unsigned long long)pause_left_ns(c));
+	if (consumer_is_paused(c)) {
+		json_put_bool(b, "paused", true);
+		json_put_u64(b, "pause_remaining", pause_left_ns(c));
+	}
 }
 
 /* ---- requests ---- */

@@ -171,10 +171,12 @@ void priority_taken(struct request *q)
 void priority_print(struct buf *b, const struct consumer *c)
 {
 	if (c->config.priority_group_count == 0) return;
-	buf_append_str(b, ",\"priority_groups\":[{\"group\":");
-	json_string_print(b, slice_of_str(priority_group(c)));
-	if (has_pin(c)) buf_printf(b, ",\"pinned_client_id\":\"%s\"", c->pin.id);
-	buf_append_str(b, ",\"pinned_ts\":");
+	json_begin_array(b, "priority_groups");
+	json_begin_object(b, NULL);
+	json_put_str(b, "group", priority_group(c));
+	if (has_pin(c)) json_put_str(b, "pinned_client_id", c->pin.id);
+	json_key(b, "pinned_ts");
 	js_json_time_print(b, has_pin(c) ? c->pin.since_ns : INT64_MIN);
-	buf_append_str(b, "}]");
+	json_end_object(b);
+	json_end_array(b);
 }

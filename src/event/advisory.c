@@ -20,27 +20,21 @@ bool advisory_begin(
 		return false;
 	}
 	uint64_t id = io_random_u64(io);
-	buf_printf(&a->body, "{\"type\":\"io.nats.jetstream.%s\",\"id\":\"%016llX%06X\",\"timestamp\":\"", type,
-		(unsigned long long)id, (unsigned)(io_random_u64(io) & 0xffffff));
-	time_print(&a->body, io_wall_ns(io));
-	buf_append_byte(&a->body, '"');
+	json_begin(&a->body);
+	json_put_format(&a->body, "type", "io.nats.jetstream.%s", type);
+	json_put_format(
+		&a->body, "id", "%016llX%06X", (unsigned long long)id, (unsigned)(io_random_u64(io) & 0xffffff));
+	json_put_time(&a->body, "timestamp", io_wall_ns(io));
 	return true;
 }
 
-void advisory_text(struct advisory *a, const char *key, struct slice v)
-{
-	buf_printf(&a->body, ",\"%s\":", key);
-	json_string_print(&a->body, v);
-}
+void advisory_text(struct advisory *a, const char *key, struct slice v) { json_put_text(&a->body, key, v); }
 
-void advisory_number(struct advisory *a, const char *key, uint64_t v)
-{
-	buf_printf(&a->body, ",\"%s\":%llu", key, (unsigned long long)v);
-}
+void advisory_number(struct advisory *a, const char *key, uint64_t v) { json_put_u64(&a->body, key, v); }
 
 void advisory_send(struct advisory *a)
 {
-	buf_append_byte(&a->body, '}');
+	json_end_object(&a->body);
 	struct msg m = { .subject = buf_slice(&a->subject), .payload = buf_slice(&a->body), .account = a->account };
 	(void)router_publish(&a->account->router, &m);
 	buf_deinit(&a->subject);

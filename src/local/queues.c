@@ -180,9 +180,12 @@ static void pull_send(struct local_queue *q, const struct local_pull *pull)
 	struct buf inbox = { 0 }, body = { 0 };
 	buf_printf(&inbox, "%.*spull.%llu", SLICE_FMT(local_inbox_prefix(c->all)),
 		(unsigned long long)++c->all->last_number);
-	buf_printf(&body, "{\"batch\":%u,\"max_bytes\":%llu,\"expires\":%llu,\"no_wait\":%s}", (unsigned)pull->msgs_max,
-		(unsigned long long)pull->bytes_max, (unsigned long long)pull->wait_ns,
-		pull->wait_ns && !pull->ends_early ? "false" : "true");
+	json_begin(&body);
+	json_put_u64(&body, "batch", pull->msgs_max);
+	json_put_u64(&body, "max_bytes", pull->bytes_max);
+	json_put_u64(&body, "expires", pull->wait_ns);
+	json_put_bool(&body, "no_wait", !pull->wait_ns || pull->ends_early);
+	json_end_object(&body);
 	enum err e = router_subscribe(&c->account->router, &q->sub, buf_slice(&inbox), SLICE_NULL);
 	ASSERT(e == OK);
 	const struct local_msg m = {

@@ -187,50 +187,52 @@ static void loss_print(struct buf *b, const struct replica_report *best)
 {
 	struct group_loss loss = { 0 };
 	bool is_known = best->flags & REPLICA_INSPECTED && survey_loss_decode(best->loss, &loss);
-	buf_printf(b, ",\"last_seq\":%llu", (unsigned long long)u64_max(best->last_seq, loss.last_seq));
-	if (best->flags & REPLICA_UNINSPECTED) buf_append_str(b, ",\"checking\":true");
+	json_put_u64(b, "last_seq", u64_max(best->last_seq, loss.last_seq));
+	if (best->flags & REPLICA_UNINSPECTED) json_put_bool(b, "checking", true);
 	if (!is_known || !(loss.count || best->flags & REPLICA_DAMAGED)) return;
-	buf_printf(b, ",\"lost\":%llu,\"lost_ranges\":[", (unsigned long long)loss.count);
-	for (unsigned i = 0; i < loss.range_count; i++)
-		buf_printf(b, "%s{\"first\":%llu,\"last\":%llu}", i ? "," : "",
-			(unsigned long long)loss.ranges[i].first, (unsigned long long)loss.ranges[i].last);
-	buf_append_byte(b, ']');
+	json_put_u64(b, "lost", loss.count);
+	json_begin_array(b, "lost_ranges");
+	for (unsigned i = 0; i < loss.range_count; i++) {
+		json_begin_object(b, NULL);
+		json_put_u64(b, "first", loss.ranges[i].first);
+		json_put_u64(b, "last", loss.ranges[i].last);
+		json_end_object(b);
+	}
+	json_end_array(b);
 }
 
 static void removed_names_print(struct buf *b, struct slice names)
 {
 	if (names.n == 0) return;
-	buf_append_str(b, ",\"unreachable_removed\":[");
+	json_begin_array(b, "unreachable_removed");
 	for (struct slice name; survey_text_decode(&names, &name);) {
 		json_string_print(b, name);
 		if (names.n) buf_append_byte(b, ',');
 	}
-	buf_append_byte(b, ']');
+	json_end_array(b);
 }
 
 static void verdict_print(struct buf *b, const struct survey *s, const struct replica_report *any,
 	const struct replica_report *best, enum verdict verdict)
 {
 	const struct membership *m = s->membership;
-	buf_printf(b, "{\"state\":\"%s\"", verdict_names[verdict]);
+	json_begin(b);
+	json_put_str(b, "state", verdict_names[verdict]);
 	if (any->group == CATALOGUE_GROUP) {
-		buf_append_str(b, ",\"catalogue\":true");
+		json_put_bool(b, "catalogue", true);
 	} else {
-		buf_append_str(b, ",\"account\":");
-		json_string_print(b, any->account);
-		buf_append_str(b, ",\"stream\":");
-		json_string_print(b, any->stream);
+		json_put_text(b, "account", any->account);
+		json_put_text(b, "stream", any->stream);
 	}
-	if (verdict == GROUP_IS_REPAIRING) buf_append_str(b, ",\"checking\":true");
+	if (verdict == GROUP_IS_REPAIRING) json_put_bool(b, "checking", true);
 	if (verdict == GROUP_LACKS_MAJORITY) {
 		const struct peer_node *p = peers_find(m->peers, best->node);
-		buf_append_str(b, ",\"node\":");
-		json_string_print(b, slice_of_str(best->node == m->self ? m->conf->server_name : p ? p->name : ""));
+		json_put_str(b, "node", best->node == m->self ? m->conf->server_name : p ? p->name : "");
 		if (any->group != CATALOGUE_GROUP) loss_print(b, best);
-		if (best->flags & REPLICA_DAMAGED) buf_append_str(b, ",\"damaged\":true");
+		if (best->flags & REPLICA_DAMAGED) json_put_bool(b, "damaged", true);
 		removed_names_print(b, buf_slice(&s->removed));
 	}
-	buf_append_byte(b, '}');
+	json_end_object(b);
 }
 
 static enum err recover_conclude(const struct survey *s, struct buf *text)
@@ -245,7 +247,7 @@ static enum err recover_conclude(const struct survey *s, struct buf *text)
 			SLICE_FMT(s->offline));
 		return ERR_INVALID;
 	}
-	buf_append_str(text, ",\"groups\":[");
+	json_begin_array(text, "groups");
 	while (survey_next(s, &group)) {
 		const struct replica_report *best = group_best_replica(m, group);
 		enum verdict verdict = group_judge(group, best);
@@ -259,7 +261,7 @@ static enum err recover_conclude(const struct survey *s, struct buf *text)
 		else if (s->argument && started++ < RECOVERIES_MAX)
 			recover_order(m, group, best);
 	}
-	buf_append_byte(text, ']');
+	json_end_array(text);
 	return OK;
 }
 

@@ -108,14 +108,13 @@ static enum err remove_conclude(const struct survey *s, struct buf *text)
 	struct draining rows = { .membership = s->membership };
 	struct surveyed_group group = { 0 };
 	unsigned remaining = 0;
-	buf_append_str(text, ",\"success\":true");
+	json_put_bool(text, "success", true);
 	while (survey_next(s, &group)) {
 		if (!group_needs_member(group, s->argument) || remaining++) continue;
-		buf_append_str(text, ",\"waits_for\":");
-		json_string_print(text, group.at->stream);
+		json_put_text(text, "waits_for", group.at->stream);
 	}
 	catalogue_each(s->membership->catalogue, row_count_removed, &rows);
-	buf_printf(text, ",\"remaining\":%u", remaining ? remaining : rows.row_count);
+	json_put_u64(text, "remaining", remaining ? remaining : rows.row_count);
 	return OK;
 }
 

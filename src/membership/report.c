@@ -25,7 +25,9 @@ static const char *replica_trouble(const struct membership *m, uint64_t group, b
 	if (s.state == GROUP_QUARANTINED || s.state == GROUP_BROKEN)
 		return "is stopped on this node, see the server's log";
 	if (s.is_repairing) return "is damaged on this node, and is being repaired";
-	if (s.in_doubt) return "is damaged on this node, and waits for the data of the other replicas";
+	if (s.in_doubt)
+		return "is damaged on this node, and waits for the data of the other replicas; if that lasts, run: "
+		       "thebes cluster recover";
 	if (!relay_leader(m->relay, group)) return "has no leader in reach";
 	if (!s.has_caught_up || s.installing || s.is_vacant) return "is catching up on this node";
 	return should_vote && !status_has_voter(&s, m->self) ? "is being refilled on this node" : NULL;
@@ -99,16 +101,12 @@ static void member_print(
 	const struct peer_node *p = peers_find(m->peers, member->id);
 	bool is_self = member->id == m->self, is_up = is_self || (p && p->is_up);
 	bool is_ready = is_self ? membership_is_ready(m) : is_up && p->claims.is_ready;
-	buf_append_str(b, "{\"name\":");
-	json_string_print(b, slice_of_str(member->name));
-	buf_printf(b, ",\"online\":%s,\"ready\":%s,\"voter\":%s}", is_up ? "true" : "false",
-		is_ready ? "true" : "false", status_has_voter(s, member->id) ? "true" : "false");
-}
-
-static void text_print(struct buf *b, const char *key, const char *text)
-{
-	buf_printf(b, ",\"%s\":", key);
-	json_string_print(b, slice_of_str(text));
+	json_begin(b);
+	json_put_str(b, "name", member->name);
+	json_put_bool(b, "online", is_up);
+	json_put_bool(b, "ready", is_ready);
+	json_put_bool(b, "voter", status_has_voter(s, member->id));
+	json_end_object(b);
 }
 
 /* Returns the id of a member's running process; empty if it is offline. */
@@ -124,7 +122,7 @@ static void broken_links_print(struct buf *b, const struct membership *m)
 {
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
 	unsigned count = 0;
-	buf_append_str(b, ",\"broken_links\":[");
+	json_begin_array(b, "broken_links");
 	for (unsigned i = 0; i < members->count; i++) {
 		for (unsigned k = i + 1; k < members->count; k++) {
 			struct slice one = member_node_id(m, &members->at[i]),
@@ -134,10 +132,10 @@ static void broken_links_print(struct buf *b, const struct membership *m)
 			json_string_print(b, slice_of_str(members->at[i].name));
 			buf_append_byte(b, ',');
 			json_string_print(b, slice_of_str(members->at[k].name));
-			buf_append_byte(b, ']');
+			json_end_array(b);
 		}
 	}
-	buf_append_byte(b, ']');
+	json_end_array(b);
 }
 
 void membership_print(struct buf *b, struct membership *m)
@@ -147,13 +145,13 @@ void membership_print(struct buf *b, struct membership *m)
 	int leader = member_by_id(m, relay_leader(m->relay, CATALOGUE_GROUP));
 	struct group_status s;
 	(void)membership_catalogue_status(m, &s);
-	buf_append_str(b, ",\"cluster\":{\"name\":");
-	json_string_print(b, slice_of_str(m->conf->cluster.name));
-	text_print(b, "node", m->conf->server_name);
-	if (leader >= 0) text_print(b, "leader", members->at[leader].name);
-	if (trouble) text_print(b, "trouble", trouble);
+	json_begin_object(b, "cluster");
+	json_put_str(b, "name", m->conf->cluster.name);
+	json_put_str(b, "node", m->conf->server_name);
+	if (leader >= 0) json_put_str(b, "leader", members->at[leader].name);
+	if (trouble) json_put_str(b, "trouble", trouble);
 	broken_links_print(b, m);
-	buf_append_str(b, ",\"members\":[");
+	json_begin_array(b, "members");
 	for (unsigned i = 0, shown = 0; i < members->count; i++) {
 		if (members->at[i].is_removed) continue;
 		if (shown++) buf_append_byte(b, ',');

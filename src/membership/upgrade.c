@@ -85,12 +85,13 @@ static void upgrade_check(struct io_timer *t)
 void upgrade_print(struct buf *b, const struct upgrade *u)
 {
 	struct buf why = { 0 };
-	buf_printf(b, ",\"format\":{\"level\":%u,\"level_max\":%u", upgrade_level(u), upgrade_target(u));
+	json_begin_object(b, "format");
+	json_put_u64(b, "level", upgrade_level(u));
+	json_put_u64(b, "level_max", upgrade_target(u));
 	if (upgrade_level(u) < upgrade_target(u) && upgrade_obstacles(u, &why) != OBSTACLE_NONE) {
-		buf_append_str(b, ",\"waits_because\":");
-		json_string_print(b, buf_slice(&why));
+		json_put_text(b, "waits_because", buf_slice(&why));
 	}
-	buf_append_byte(b, '}');
+	json_end_object(b);
 	buf_deinit(&why);
 }
 

@@ -94,13 +94,13 @@ static void append_retention(struct buf *b, const struct station_options *o)
 {
 	int64_t value = o->retention_value;
 	if (o->retention == STATION_ACK_BASED) {
-		buf_append_str(b, ",\"retention\":\"interest\"");
+		json_put_str(b, "retention", "interest");
 	} else if (value > 0 && o->retention == STATION_MESSAGES) {
-		buf_printf(b, ",\"max_msgs\":%lld", (long long)value);
+		json_put_i64(b, "max_msgs", value);
 	} else if (value > 0 && o->retention == STATION_BYTES) {
-		buf_printf(b, ",\"max_bytes\":%lld", (long long)value);
+		json_put_i64(b, "max_bytes", value);
 	} else {
-		buf_printf(b, ",\"max_age\":%lld", (long long)age_ns(o));
+		json_put_i64(b, "max_age", age_ns(o));
 	}
 }
 
@@ -120,9 +120,9 @@ bool station_config(struct stream_config *c, const struct station_options *o, st
 	if (age_ms && window > age_ms) window = age_ms; /* ids are kept no longer than messages */
 	struct buf name = { 0 }, json = { 0 }, subject = { 0 };
 	station_name_internal(&name, o->name, o->partition);
-	buf_append_str(&json, "{\"name\":");
-	json_string_print(&json, buf_slice(&name));
-	buf_append_str(&json, ",\"subjects\":[");
+	json_begin(&json);
+	json_put_text(&json, "name", buf_slice(&name));
+	json_begin_array(&json, "subjects");
 	buf_append_slice(&subject, buf_slice(&name));
 	buf_append_str(&subject, ".>");
 	json_string_print(&json, buf_slice(&subject));
@@ -130,11 +130,12 @@ bool station_config(struct stream_config *c, const struct station_options *o, st
 		buf_append_byte(&json, ',');
 		json_string_print(&json, o->subjects[i]);
 	}
-	buf_printf(&json, "],\"storage\":\"%s\",\"num_replicas\":%d,\"duplicate_window\":%lld",
-		o->storage == STREAM_MEMORY ? "memory" : "file", o->replicas > 0 ? o->replicas : 1,
-		(long long)window * (long long)NS_PER_MS);
+	json_end_array(&json);
+	json_put_str(&json, "storage", o->storage == STREAM_MEMORY ? "memory" : "file");
+	json_put_i64(&json, "num_replicas", o->replicas > 0 ? o->replicas : 1);
+	json_put_i64(&json, "duplicate_window", window * (long long)NS_PER_MS);
 	append_retention(&json, o);
-	buf_append_byte(&json, '}');
+	json_end_object(&json);
 	bool good = stream_config_parse(c, buf_slice(&json), e);
 	buf_deinit(&name);
 	buf_deinit(&json);

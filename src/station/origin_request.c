@@ -94,17 +94,18 @@ bool origin_request_decode(struct slice in, struct origin_decoded *out)
 
 void origin_answer_print(struct buf *b, const struct origin_answer *answer)
 {
-	buf_printf(b, "{\"generation\":%llu,\"position\":%llu", (unsigned long long)answer->stored.generation,
-		(unsigned long long)answer->stored.position);
-	if (answer->refused_output >= 0) buf_printf(b, ",\"output\":%d", answer->refused_output);
+	json_begin(b);
+	json_put_u64(b, "generation", answer->stored.generation);
+	json_put_u64(b, "position", answer->stored.position);
+	if (answer->refused_output >= 0) json_put_i64(b, "output", answer->refused_output);
 	if (answer->error.id != JS_OK) {
-		buf_printf(b,
-			",\"error\":{\"code\":%u,\"err_code\":%u,\"description\":", js_error_http(answer->error.id),
-			js_error_code(answer->error.id));
-		json_string_print(b, slice_of_str(answer->error.text));
-		buf_append_byte(b, '}');
+		json_begin_object(b, "error");
+		json_put_u64(b, "code", js_error_http(answer->error.id));
+		json_put_u64(b, "err_code", js_error_code(answer->error.id));
+		json_put_str(b, "description", answer->error.text);
+		json_end_object(b);
 	}
-	buf_append_byte(b, '}');
+	json_end_object(b);
 }
 
 /* The code of a newer leader may be unknown here. */

@@ -65,13 +65,16 @@ const struct stage_counts *station_stage_counts(const struct station *s) { retur
 void stage_counts_print(struct buf *b, const struct stage_counts *counts)
 {
 	uint64_t passed = counts->entered;
+	json_begin(b);
 	for (unsigned i = 0; i < STAGE_COUNT; i++) {
 		const uint64_t *stopped = counts->stopped[i];
 		passed -= stopped[ADMIT_DUPLICATE] + stopped[ADMIT_REJECT] + stopped[ADMIT_DEAD_LETTER];
-		buf_printf(b, "%c\"%s\":{\"passed\":%llu,\"duplicate\":%llu,\"rejected\":%llu,\"dead_letter\":%llu}",
-			i ? ',' : '{', stages[i].name, (unsigned long long)passed,
-			(unsigned long long)stopped[ADMIT_DUPLICATE], (unsigned long long)stopped[ADMIT_REJECT],
-			(unsigned long long)stopped[ADMIT_DEAD_LETTER]);
+		json_begin_object(b, stages[i].name);
+		json_put_u64(b, "passed", passed);
+		json_put_u64(b, "duplicate", stopped[ADMIT_DUPLICATE]);
+		json_put_u64(b, "rejected", stopped[ADMIT_REJECT]);
+		json_put_u64(b, "dead_letter", stopped[ADMIT_DEAD_LETTER]);
+		json_end_object(b);
 	}
-	buf_append_byte(b, '}');
+	json_end_object(b);
 }

@@ -158,13 +158,13 @@ static void replica_print(
 	uint64_t lag = g->commit - u64_min(g->commit, state ? state->match : 0);
 	bool is_up = member->id == t->self || (p && p->is_up);
 	bool is_current = g->leading && is_up && state && state->role == GROUP_VOTER && lag == 0;
-	buf_append_str(b, "{\"name\":");
-	json_string_print(b, slice_of_str(member->name));
-	buf_printf(b, ",\"current\":%s%s,\"active\":%llu", is_current ? "true" : "false",
-		is_up ? "" : ",\"offline\":true",
-		(unsigned long long)(p ? u64_max(io_now_ns(t->io) - p->heard_ns, 1) : 0));
-	if (lag) buf_printf(b, ",\"lag\":%llu", (unsigned long long)lag);
-	buf_append_byte(b, '}');
+	json_begin_object(b, NULL);
+	json_put_str(b, "name", member->name);
+	json_put_bool(b, "current", is_current);
+	if (!is_up) json_put_bool(b, "offline", true);
+	json_put_u64(b, "active", p ? u64_max(io_now_ns(t->io) - p->heard_ns, 1) : 0);
+	if (lag) json_put_u64(b, "lag", lag);
+	json_end_object(b);
 }
 
 void station_cluster_print(struct buf *b, const struct station *s)
@@ -177,18 +177,16 @@ void station_cluster_print(struct buf *b, const struct station *s)
 	struct group_status g = { 0 };
 	bool is_serving = station_serving_term(s) != 0;
 	if (is_serving) group_status(stream_group(s->stream), &g);
-	buf_append_str(b, ",\"cluster\":{\"name\":");
-	json_string_print(b, slice_of_str(conf->cluster.name));
-	if (is_serving) {
-		buf_append_str(b, ",\"leader\":");
-		json_string_print(b, slice_of_str(conf->server_name));
-	}
+	json_begin_object(b, "cluster");
+	json_put_str(b, "name", conf->cluster.name);
+	if (is_serving) json_put_str(b, "leader", conf->server_name);
 	unsigned shown = 0;
 	for (unsigned i = 0; row && i < members->count; i++) {
 		if (!(catalogue_placed_on(&row->placement) >> i & 1) || (is_serving && members->at[i].id == t->self))
 			continue;
-		buf_append_str(b, shown++ ? "," : ",\"replicas\":[");
+		if (!shown++) json_begin_array(b, "replicas");
 		replica_print(b, t, &members->at[i], &g);
 	}
-	buf_append_str(b, shown ? "]}" : "}");
+	if (shown) json_end_array(b);
+	json_end_object(b);
 }

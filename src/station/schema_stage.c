@@ -205,16 +205,15 @@ void station_schema_print(struct buf *b, const struct station *s)
 	struct station_schema found;
 	if (!attached->name[0]) return;
 	bool has_counts = checks && stream_schema_equal(&checks->resolved, attached);
-	buf_append_str(b, ",\"attached_schema\":{\"name\":");
-	json_string_print(b, slice_of_str(attached->name));
-	if (attachment_find(s, attached, &found))
-		buf_printf(b, ",\"type\":\"%s\"", schema_type_name(found.schema->type));
-	buf_printf(b, ",\"version\":%u,\"mode\":\"%s\",\"valid\":%llu,\"invalid\":%llu", (unsigned)attached->version,
-		stream_schema_mode_names[attached->mode], (unsigned long long)(has_counts ? checks->valid_count : 0),
-		(unsigned long long)(has_counts ? checks->invalid_count : 0));
+	json_begin_object(b, "attached_schema");
+	json_put_str(b, "name", attached->name);
+	if (attachment_find(s, attached, &found)) json_put_str(b, "type", schema_type_name(found.schema->type));
+	json_put_u64(b, "version", attached->version);
+	json_put_str(b, "mode", stream_schema_mode_names[attached->mode]);
+	json_put_u64(b, "valid", has_counts ? checks->valid_count : 0);
+	json_put_u64(b, "invalid", has_counts ? checks->invalid_count : 0);
 	if (has_counts && checks->last_violation.id != JS_OK) {
-		buf_append_str(b, ",\"last_violation\":");
-		json_string_print(b, slice_of_str(checks->last_violation.text));
+		json_put_str(b, "last_violation", checks->last_violation.text);
 	}
-	buf_append_byte(b, '}');
+	json_end_object(b);
 }

@@ -225,12 +225,16 @@ static void pump_begin(struct io_timer *timer)
 	}
 	struct buf subject = { 0 }, body = { 0 };
 	buf_printf(&subject, "$JS.API.CONSUMER.CREATE.%.*s.%s", SLICE_FMT(t->stream), buf_str(&p->consumer));
-	buf_append_str(&body, "{\"stream_name\":");
-	json_string_print(&body, t->stream);
-	buf_append_str(&body, ",\"config\":{\"durable_name\":");
-	json_string_print(&body, buf_slice(&p->consumer));
-	buf_printf(&body, ",\"ack_policy\":\"explicit\",\"ack_wait\":%llu,\"max_deliver\":-1,\"max_ack_pending\":%d}}",
-		(unsigned long long)ACK_WAIT_NS, PUMP_MSGS_MAX);
+	json_begin(&body);
+	json_put_text(&body, "stream_name", t->stream);
+	json_begin_object(&body, "config");
+	json_put_text(&body, "durable_name", buf_slice(&p->consumer));
+	json_put_str(&body, "ack_policy", "explicit");
+	json_put_u64(&body, "ack_wait", ACK_WAIT_NS);
+	json_put_i64(&body, "max_deliver", -1);
+	json_put_i64(&body, "max_ack_pending", PUMP_MSGS_MAX);
+	json_end_object(&body);
+	json_end_object(&body);
 	p->call = (struct local_call) { .done = pump_on_created, .timeout_ns = PUMP_CALL_NS };
 	const struct local_msg m = { .subject = buf_slice(&subject), .payload = buf_slice(&body) };
 	if (local_request(&t->client, &p->call, &m) != OK) task_pause_denied(t, m.subject);

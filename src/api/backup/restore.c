@@ -93,11 +93,12 @@ static void restore_answer_error(struct restore *w)
 		w->request = NULL;
 		return;
 	}
-	buf_printf(&b,
-		"{\"type\":\"io.nats.jetstream.api.v1.stream_create_response\",\"error\":{\"code\":%u,\"err_code\":%u,"
-		"\"description\":",
-		js_error_http(w->error.id), js_error_code(w->error.id));
-	json_string_print(&b, slice_of_str(w->error.text));
+	json_begin(&b);
+	json_put_str(&b, "type", "io.nats.jetstream.api.v1.stream_create_response");
+	json_begin_object(&b, "error");
+	json_put_u64(&b, "code", js_error_http(w->error.id));
+	json_put_u64(&b, "err_code", js_error_code(w->error.id));
+	json_put_str(&b, "description", w->error.text);
 	buf_append_str(&b, "}}");
 	restore_reply_all(w, buf_slice(&b));
 	buf_deinit(&b);
@@ -443,9 +444,10 @@ static void restore_answer(struct stream_req *r)
 	struct stream_state st;
 	if (s) {
 		stream_state(station_stream(s), &st);
-		buf_append_str(&b, "{\"type\":\"io.nats.jetstream.api.v1.stream_create_response\",");
+		json_begin(&b);
+		json_put_str(&b, "type", "io.nats.jetstream.api.v1.stream_create_response");
 		api_stream_info_print(&b, s, w->api->stations);
-		buf_append_byte(&b, '}');
+		json_end_object(&b);
 		restore_reply_all(w, buf_slice(&b));
 		buf_deinit(&b);
 		diag_line(w->api->diag, DIAG_INFO, "stream %s is restored: %llu messages", w->stream,
@@ -520,8 +522,7 @@ static void restore_begin(struct restore *w)
 	w->chunks.sink = &w->sink;
 	enum err e = router_subscribe(&w->account->router, &w->chunks, buf_slice(&subject), SLICE_NULL);
 	ASSERT(e == OK); /* a stream name is a valid token */
-	buf_append_str(&fields, ",\"deliver_subject\":");
-	json_string_print(&fields, buf_slice(&subject));
+	json_put_text(&fields, "deliver_subject", buf_slice(&subject));
 	buf_deinit(&subject);
 	w->stage = RESTORE_RECEIVES;
 	w->stream_req = (struct stream_req) { .done = restore_records_applied };

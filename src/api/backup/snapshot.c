@@ -414,9 +414,9 @@ static void snapshot_begin(struct stream_req *q)
 	api_state_print(&state, station_stream(s), !no_consumers);
 	append_begin(w, buf_slice(&state), no_consumers ? NULL : station_consumers(s));
 	append_dead_counters(w, dead_letters_state(stream_dead_letters(station_stream(s))));
-	buf_append_str(&fields, ",\"config\":");
+	json_key(&fields, "config");
 	stream_config_print(&fields, stream_config(station_stream(s)));
-	buf_append_str(&fields, ",\"state\":");
+	json_key(&fields, "state");
 	buf_append_slice(&fields, buf_slice(&state));
 	buf_deinit(&state);
 	diag_line(w->api->diag, DIAG_INFO, "backup of stream %s begins: %llu messages", w->stream,

@@ -116,8 +116,8 @@ static void log_torn(struct recovery *s)
 	if (!replay_is_torn(&s->replay, &torn)) return;
 	diag_line(s->log->diag, DIAG_WARN,
 		"log journal/%02u is cut off at %llu: its last block is not whole. A crash or a power cut leaves it "
-		"so, and nothing in it "
-		"was acknowledged then; after an ordinary stop the disk has damaged it",
+		"so, before it is acknowledged. Damage to that block looks the same, and is the only cause after an "
+		"ordinary stop",
 		torn.slot, (unsigned long long)torn.at);
 }
 

@@ -78,14 +78,9 @@ static bool mapping_parse(struct stream_mapping *m, const json_t *v, const char 
 
 static void mapping_print(struct buf *b, const struct stream_mapping *m, bool needs_src)
 {
-	buf_append_byte(b, '{');
-	if (m->src || needs_src) {
-		buf_append_str(b, "\"src\":");
-		json_string_print(b, text_of(m->src));
-		buf_append_byte(b, ',');
-	}
-	buf_append_str(b, "\"dest\":");
-	json_string_print(b, text_of(m->dest));
+	json_begin(b);
+	if (m->src || needs_src) json_put_text(b, "src", text_of(m->src));
+	json_put_text(b, "dest", text_of(m->dest));
 }
 
 static bool transform_parse(void *config, json_t *v, struct js_error *e)
@@ -101,7 +96,7 @@ static bool transform_is_set(const void *config)
 static void transform_print(struct buf *b, const void *config)
 {
 	mapping_print(b, &((const struct stream_config *)config)->transform, true);
-	buf_append_byte(b, '}');
+	json_end_object(b);
 }
 
 static bool republish_parse(void *config, json_t *v, struct js_error *e)
@@ -120,7 +115,8 @@ static void republish_print(struct buf *b, const void *config)
 {
 	const struct stream_config *c = config;
 	mapping_print(b, &c->republish, false);
-	buf_append_str(b, c->republish_headers_only ? ",\"headers_only\":true}" : "}");
+	if (c->republish_headers_only) json_put_bool(b, "headers_only", true);
+	json_end_object(b);
 }
 
 const struct js_field_ops config_transform_ops = { transform_parse, transform_is_set, transform_print };

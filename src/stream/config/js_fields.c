@@ -145,7 +145,7 @@ void js_fields_print(struct buf *b, const struct js_fields *t, const void *objec
 	for (size_t i = 0; i < t->count; i++) {
 		if (!t->rows[i].always && !js_field_is_set(&t->rows[i], object)) continue;
 		buf_append_byte(b, separator);
-		buf_printf(b, "\"%s\":", t->rows[i].key);
+		json_key(b, t->rows[i].key);
 		js_field_print(b, &t->rows[i], object);
 		separator = ',';
 	}

@@ -46,7 +46,7 @@ static void subjects_print(struct buf *b, const void *config)
 		buf_append_byte(b, i ? ',' : '[');
 		json_string_print(b, slice_of_str(c->subjects[i]));
 	}
-	buf_append_byte(b, ']');
+	json_end_array(b);
 }
 
 static bool metadata_parse(void *config, json_t *v, struct js_error *e)
@@ -81,16 +81,14 @@ static bool placement_parse(void *config, json_t *v, struct js_error *e)
 		if (!json_is_string(json_array_get(tags, i)))
 			return config_bad_type(e, "placement.tags", "an array of strings");
 	struct buf b = { 0 };
-	buf_append_byte(&b, '{');
-	if (json_string_length(cluster)) {
-		buf_append_str(&b, "\"cluster\":");
-		json_string_print(&b, slice_of_str(json_string_value(cluster)));
-	}
+	json_begin(&b);
+	if (json_string_length(cluster)) json_put_str(&b, "cluster", json_string_value(cluster));
 	for (size_t i = 0; i < n; i++) {
-		buf_append_str(&b, i ? "," : b.n > 1 ? ",\"tags\":[" : "\"tags\":[");
-		json_string_print(&b, slice_of_str(json_string_value(json_array_get(tags, i))));
+		if (i == 0) json_begin_array(&b, "tags");
+		json_put_str(&b, NULL, json_string_value(json_array_get(tags, i)));
 	}
-	buf_append_str(&b, n ? "]}" : "}");
+	if (n) json_end_array(&b);
+	json_end_object(&b);
 	((struct stream_config *)config)->placement = b.n > 2 ? mem_strdup(buf_str(&b)) : NULL;
 	buf_deinit(&b);
 	return true;
@@ -428,7 +426,8 @@ void stream_config_print(struct buf *b, const struct stream_config *c)
 void stream_config_encode(struct buf *b, const struct stream_config *c)
 {
 	js_fields_print(b, &config_fields, c);
-	buf_append_str(b, ",\"mirror_direct\":false}");
+	json_put_bool(b, "mirror_direct", false);
+	json_end_object(b);
 }
 
 bool stream_config_parse(struct stream_config *c, struct slice json, struct js_error *e)

@@ -14,8 +14,4 @@ enum { S2_FRAME_PRIVATE = 0xd7 };
 /* Decodes the next frame of *in, appends its bytes to `out`, and advances *in past it. A frame may add nothing.
  * ERR_EOF: *in is empty. ERR_AGAIN: the frame is cut off, *in is unchanged. ERR_CORRUPT. */
 must_check enum err s2_next(struct slice *in, struct buf *out);
-/* Returns true if `in` begins with the identifier of such a stream. Needs S2_BEGIN_BYTES bytes. */
-enum { S2_BEGIN_BYTES = 10 };
-bool s2_begins(struct slice in);
-
 #endif

@@ -25,12 +25,6 @@ static bool is_identifier(struct slice body)
 	return slice_eq(body, identifiers[0]) || slice_eq(body, identifiers[1]);
 }
 
-bool s2_begins(struct slice in)
-{
-	return in.n >= S2_BEGIN_BYTES && in.p[0] == FRAME_BEGIN && le_get(in.p + 1, 3) == 6 &&
-	       is_identifier(slice_of(in.p + FRAME_HEAD, 6));
-}
-
 /* ---- one block ---- */
 
 struct block {

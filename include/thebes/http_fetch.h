@@ -33,6 +33,17 @@ struct http_fetch_result {
 };
 /* Returns the first header of that name, in any case; `p` is NULL if there is none. */
 struct slice http_fetch_header(const struct http_fetch_result *r, const char *name);
+/* Returns the pause that a Retry-After header asks for, in seconds or as a date; 0 without a valid one. At most a year. */
+uint64_t http_fetch_retry_after_ns(const struct http_fetch_result *r, int64_t wall_ns);
+
+/* The part of a URL that is no secret. */
+struct http_origin {
+	bool is_secure;
+	char host[254]; /* in lower case, without brackets */
+	uint16_t port;
+};
+/* Returns false if http_fetch would refuse the URL as invalid. */
+must_check bool http_url_origin(struct slice url, struct http_origin *out);
 
 struct http_fetch;
 typedef void http_fetch_fn(void *arg, const struct http_fetch_result *r);

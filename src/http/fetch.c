@@ -4,6 +4,8 @@
  *   start ──> net_dial ──> TLS ──> request ──> header block ──> body ──> done
  *     ^                                            │
  *     └─────────── the conn is closed <── redirect ┘ */
+#include <time.h>
+
 #include "http_internal.h"
 #include "thebes/dial.h"
 #include "thebes/http_fetch.h"
@@ -38,6 +40,30 @@ struct slice http_fetch_header(const struct http_fetch_result *r, const char *na
 {
 	struct slice lines = r->head;
 	return http_head_next(&lines, name);
+}
+
+uint64_t http_fetch_retry_after_ns(const struct http_fetch_result *r, int64_t wall_ns)
+{
+	enum { SECONDS_MAX = 365 * 24 * 3600 };
+	struct slice value = http_fetch_header(r, "Retry-After"); /* RFC 9110 §10.2.3 */
+	char date[32] = "";
+	struct tm t = { 0 };
+	uint64_t seconds;
+	if (slice_to_u64(value, &seconds) == OK) return SECONDS(u64_min(seconds, SECONDS_MAX));
+	if (value.n && value.n < sizeof date) memcpy(date, value.p, value.n);
+	const char *end = strptime(date, "%a, %d %b %Y %H:%M:%S GMT", &t);
+	int64_t ahead_s = end && !*end ? (int64_t)timegm(&t) - wall_ns / (int64_t)NS_PER_S : 0;
+	return ahead_s > 0 ? SECONDS(u64_min((uint64_t)ahead_s, SECONDS_MAX)) : 0;
+}
+
+bool http_url_origin(struct slice url, struct http_origin *out)
+{
+	struct http_url u;
+	_Static_assert(sizeof out->host == sizeof u.host, "the host is copied as a whole");
+	if (!http_url_parse(url, &u)) return false;
+	*out = (struct http_origin) { .is_secure = u.is_secure, .port = u.port };
+	memcpy(out->host, u.host, sizeof u.host);
+	return true;
 }
 
 /* ---- the end ---- */

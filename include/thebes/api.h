@@ -18,6 +18,7 @@
 #include "thebes/station.h"
 #include "thebes/upgrade.h"
 
+struct alerts;
 struct api_account;
 
 struct api {
@@ -28,6 +29,7 @@ struct api {
 	const char *server_name;       /* borrowed; set after api_init, for advisories */
 	struct membership *membership; /* borrowed; NULL on a single node */
 	struct upgrade *upgrade;       /* borrowed; set after api_init */
+	struct alerts *alerts;         /* borrowed; NULL until the tasks are open */
 	struct list accounts;          /* struct api_account */
 	struct map by_account;         /* struct api_account by name */
 	struct list waiting;           /* struct api_request: answered when their stream is ready */

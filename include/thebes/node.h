@@ -90,6 +90,7 @@ struct node {
 	struct cluster cluster; /* zeroed if the node is not part of one */
 	struct jetstream jetstream;
 	struct tasks *tasks;      /* owned; NULL unless JetStream is open */
+	struct alerts *alerts;    /* the same */
 	struct memphis *memphis;  /* owned; NULL unless it is configured */
 	struct listener listener; /* for clients */
 	struct io_turn_hook hook;

@@ -35,8 +35,9 @@ struct object {
 
 /* ---- kinds ---- */
 
-/* Who may use a kind through the API, besides having the permission for the request's subject. */
-enum object_right { OBJECT_ANY_USER, OBJECT_MANAGEMENT_USER, OBJECT_SYSTEM_ACCOUNT };
+/* Who may use a kind through the API, besides having the permission for the request's subject. Objects that only
+ * the server changes do not count against the limits of their account. */
+enum object_right { OBJECT_ANY_USER, OBJECT_MANAGEMENT_USER, OBJECT_SYSTEM_ACCOUNT, OBJECT_SERVER };
 
 /* Checks the fields, including the secret ones. Returns false with *e set (JS_OBJECT_INVALID); the text must not repeat
  * a secret. Runs on the catalogue's leader before the proposal. */

@@ -216,6 +216,12 @@ static bool object_fields_prepare(const struct object_kind *kind, const struct o
 
 static size_t object_bytes(const struct object *o) { return o ? o->json.n + o->secrets.n : 0; }
 
+static bool object_counts_against_limits(const struct catalogue *catalogue, struct slice kind_name)
+{
+	const struct object_kind *kind = object_kind_find(catalogue, kind_name);
+	return !kind || kind->to_change != OBJECT_SERVER;
+}
+
 /* Counts the growth of all puts in flight, whatever their account. */
 static bool account_has_space(
 	const struct catalogue *catalogue, struct slice account, const struct object_req *r, struct js_error *e)
@@ -225,7 +231,7 @@ static bool account_has_space(
 	const struct object *o;
 	if (r->added_count + r->added_bytes == 0) return true;
 	for (size_t i = 0; (o = object_table_next(t->table, &i)) != NULL;) {
-		if (!slice_eq(o->account, account)) continue;
+		if (!slice_eq(o->account, account) || !object_counts_against_limits(catalogue, o->kind)) continue;
 		count++;
 		bytes += object_bytes(o);
 	}
@@ -307,6 +313,7 @@ void object_put(struct catalogue *catalogue, const struct object_change *change,
 		next.secrets = buf_slice(&secrets);
 		r->added_count = old == NULL;
 		r->added_bytes = object_bytes(&next) - size_min(object_bytes(&next), object_bytes(old));
+		if (!object_counts_against_limits(catalogue, change->kind)) r->added_count = r->added_bytes = 0;
 		(void)account_has_space(catalogue, change->account, r, &r->error);
 	}
 	object_propose(CATALOGUE_OBJECT_PUT, &next, r);

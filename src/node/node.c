@@ -239,6 +239,7 @@ void node_deinit(struct node *n)
 		memphis_free(n->memphis);
 		node_tasks_close(n);
 		jetstream_deinit(&n->jetstream);
+		node_tasks_free(n);
 		http_deinit(&n->monitor.http);
 		cluster_deinit(&n->cluster);
 		local_clients_deinit(&n->locals);

@@ -302,7 +302,7 @@ static const struct service {
 } services[] = {
 	{ SERVICE_AT_START, node_listen_http, monitor_on_reload, monitor_on_close, monitor_has_closed },
 	{ SERVICE_AT_START, node_open_jetstream, jetstream_on_reload, NULL, jetstream_has_closed },
-	{ SERVICE_AT_START, node_open_tasks, NULL, node_tasks_close, NULL },
+	{ SERVICE_AT_START, node_open_tasks, NULL, node_tasks_close, node_tasks_are_closed },
 	{ SERVICE_WHEN_READY, node_open_memphis, memphis_on_reload, memphis_on_close, memphis_has_closed },
 	{ SERVICE_WHEN_READY, node_listen_clients, clients_on_reload, clients_on_close, clients_have_closed },
 	{ SERVICE_WHEN_READY, node_open_cluster, cluster_on_reload, cluster_on_close, cluster_has_closed },

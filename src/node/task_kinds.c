@@ -3,6 +3,7 @@
  * the task module. */
 #include "task_kinds.h"
 
+#include "thebes/alert.h"
 #include "thebes/task.h"
 
 #define TASK(name) extern const struct task_kind name;
@@ -16,10 +17,22 @@ void node_tasks_open(struct node *n)
 #define TASK(name) tasks_add_kind(n->tasks, &(name));
 #include "tasks.def"
 #undef TASK
+	const struct alerts_parts parts = { &n->conf, n->server_name, &n->net, &js->stations, js->catalogue,
+		js->membership, n->tasks };
+	js->api.alerts = n->alerts = alerts_new(&parts);
 }
 
 void node_tasks_close(struct node *n)
 {
 	tasks_free(n->tasks);
 	n->tasks = NULL;
+	alerts_close(n->alerts);
+}
+
+bool node_tasks_are_closed(const struct node *n) { return alerts_are_closed(n->alerts); }
+
+void node_tasks_free(struct node *n)
+{
+	alerts_free(n->alerts);
+	n->alerts = NULL;
 }

@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* alert — tells Slack, a webhook or a mailbox when a condition begins and when it ends (docs/internals/ALERTS.md).
+ *
+ *   object "alert" ─> task on the catalogue's leader ─requests as the owner─> conditions ─> object "alert_state" ─> target
+ *                  └> every node, while the catalogue has no leader ────────> conditions ──────────────────────────> target
+ *
+ * A node without alerts runs no timer. Loop thread only. */
+#ifndef THEBES_ALERT_H
+#define THEBES_ALERT_H
+
+#include "thebes/conf.h"
+#include "thebes/net.h"
+#include "thebes/task.h"
+
+#define ALERT_KIND "alert"
+#define ALERT_STATE_KIND "alert_state"
+
+struct alerts;
+struct alert_delivery;
+
+/* All borrowed. */
+struct alerts_parts {
+	const struct conf *conf;
+	const char *server_name;
+	struct net *net;
+	struct stations *stations;
+	struct catalogue *catalogue;
+	const struct membership *membership; /* NULL on a single node */
+	struct tasks *tasks;
+};
+struct alerts *alerts_new(const struct alerts_parts *parts);
+/* Call it after tasks_free, and before the catalogue closes. Idempotent. These three accept NULL. */
+void alerts_close(struct alerts *all);
+bool alerts_are_closed(const struct alerts *all);
+void alerts_free(struct alerts *all); /* after the catalogue and the API */
+
+/* Returns an alert's settings without secrets, its conditions and its trouble. The caller releases it. It is current only on
+ * the catalogue's leader. */
+struct json_t *alert_status(const struct alerts *all, const struct object *alert);
+
+/* Of the alerts that run on this node. */
+struct alert_totals {
+	uint64_t running, conditions, in_trouble;
+};
+struct alert_totals alerts_totals(const struct alerts *all); /* accepts NULL */
+
+/* The caller's memory until `done` or alert_test_cancel. */
+struct alert_test {
+	void (*done)(struct alert_test *t, const char *failure); /* NULL: the target has accepted the message */
+	/* private */
+	struct alerts *alerts;
+	struct alert_delivery *delivery;
+};
+/* Makes one attempt to send a test message. Returns false with *e set if it does not start. */
+must_check bool alert_test_start(
+	struct alerts *all, const struct object *alert, struct alert_test *t, struct js_error *e);
+void alert_test_cancel(struct alert_test *t); /* does nothing if it is not in progress */
+
+#endif

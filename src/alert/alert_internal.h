@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* alert_internal — the parts of the module that have timers and connections. */
+#ifndef THEBES_ALERT_INTERNAL_H
+#define THEBES_ALERT_INTERNAL_H
+
+#include "ledger.h"
+#include "smtp.h"
+#include "thebes/alert.h"
+
+struct alerts {
+	struct alerts_parts parts;
+	struct io *io;     /* borrowed */
+	struct diag *diag; /* borrowed */
+	struct task_kind task_kind;
+	struct object_watch alert_watch, state_watch;
+	struct io_timer timer;            /* each second, while there are alerts or states */
+	struct list watches;              /* of struct watch.link: the tasks that run here */
+	struct list writes;               /* of struct state_write.link (owned) */
+	struct list deliveries;           /* of struct alert_delivery.link */
+	unsigned check_count, test_count; /* in progress */
+	bool needs_listing;               /* alerts came or went, or states without an alert are left */
+	bool has_any, is_closed;
+	struct {
+		struct list alarms;           /* of struct alarm (owned) */
+		uint64_t led_ns, majority_ns; /* when this node last had a leader, and a majority, in reach */
+		bool was_led, has_trouble;
+	} isolation;
+	/* Loading the system's authorities takes tens of milliseconds, so a worker does it, at the first use. */
+	struct {
+		struct tls_context *context, *loaded; /* shared (ref); `loaded` belongs to the job */
+		struct io_job job;
+		bool is_loading;
+	} tls;
+};
+
+static inline struct ledger_clock alerts_clock(const struct alerts *all)
+{
+	return (struct ledger_clock) { io_now_ns(all->io), io_wall_ns(all->io) };
+}
+
+/* ---- delivery.c: one attempt ---- */
+
+/* Returns a message without its type and its changes. */
+json_t *alert_message_new(const struct alerts *all, struct slice account, struct slice name);
+/* `done` is called once, from the loop, unless the delivery is cancelled. It keeps the definition and the message. */
+struct alert_delivery *delivery_start(struct alerts *all, const struct alert_definition *d, json_t *message,
+	uint64_t timeout_ns, attempt_fn *done, void *arg);
+void delivery_cancel(struct alert_delivery *v);
+void deliveries_fail(struct alerts *all); /* completes all, because the node stops */
+
+/* ---- courier.c: tells the target what the ledger has ---- */
+
+struct courier {
+	/* Starts to store the ledger's state, and calls courier_saved later. Returns false if it cannot. May be NULL. */
+	bool (*save)(struct courier *c);
+	struct alerts *alerts; /* borrowed */
+	struct buf account, name;
+	struct alert_definition definition;
+	struct ledger ledger;
+	struct alert_delivery *delivery; /* borrowed while it runs */
+	struct io_timer timer;           /* ends the pause before a retry, or for the rate limit */
+	uint64_t paid_until_ns;          /* of the rate limit */
+	unsigned failed_count;           /* attempts with this message */
+	struct buf trouble;              /* of the last one */
+	bool is_saving;
+};
+/* The ledger stays zeroed. Returns false with *e set; call courier_deinit in both cases. */
+must_check bool courier_init(struct courier *c, struct alerts *all, const struct object *alert, struct js_error *e);
+void courier_deinit(struct courier *c);
+void courier_observe(struct courier *c, const struct observation *o);
+void courier_saved(struct courier *c);
+
+/* ---- triggers.c: from answers to conditions ---- */
+
+struct answers {
+	json_t *of[SOURCE_COUNT]; /* owned; NULL: not asked, or failed */
+	struct slice account;     /* of the alert */
+	int64_t wall_ns;
+	/* From check to check. */
+	json_t *had_members; /* owned: keys of groups */
+	bool is_crowded;     /* the doctor has cut its values once, so it is asked for fewer */
+};
+/* Returns the subject of the request, and its body. `previous` is the page before, or NULL. Returns NULL after the last page. */
+const char *source_request(
+	enum source source, const struct alert_definition *d, const struct answers *a, json_t *previous, json_t **body);
+/* Returns true if the error of a request only means that there is nothing to report. */
+bool source_error_is_empty(json_t *answer);
+/* Returns what kept it from seeing everything, as far as the user can mend that; else NULL. */
+const char *triggers_find(struct observation *o, const struct alert_definition *d, struct answers *answers);
+
+/* ---- watch.c: the task ---- */
+
+struct watch_request {
+	struct local_call call;
+	struct watch *watch;
+	enum source source;
+};
+
+struct watch {
+	struct list link;  /* in alerts.watches; not linked if the definition is invalid */
+	struct task *task; /* borrowed */
+	struct courier courier;
+	struct io_timer timer;
+	struct watch_request requests[SOURCE_COUNT];
+	struct answers answers;
+	unsigned awaited_count; /* of the requests */
+	uint64_t check_start_ns, state_revision;
+	bool is_unsaved;
+	struct buf request_trouble, check_trouble, save_trouble; /* of this check, the last one, the last write */
+};
+extern const struct task_kind watch_task_kind;
+void watch_writes_free(struct alerts *all);
+/* Deletes the states whose alert is gone, on the catalogue's leader. Returns false if there are none. */
+bool watch_sweep_states(struct alerts *all);
+
+/* ---- isolation.c: what a node reports by itself ---- */
+
+void isolation_check(struct alerts *all); /* each second */
+void isolation_end(struct alerts *all);
+
+#endif

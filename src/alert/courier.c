@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Sends the messages of a ledger one at a time, in order.
+ *
+ *   changes ─rate limit─> a message ─> saved ─> attempt ─accepted or refused─> dropped from the ledger ─> saved
+ *                                                 ^──pause──┘ 429, 5xx, no connection
+ *
+ * A message is saved before its first attempt, so the next leader sends the same one, with the same id. */
+#include "alert_internal.h"
+
+enum { BURST_MESSAGES = 10, RETRY_DOUBLINGS_MAX = 6 };
+#define MESSAGE_COST_NS SECONDS(6)
+#define ATTEMPT_TIMEOUT_NS SECONDS(30)
+#define RETRY_FIRST_NS SECONDS(1)
+#define RETRY_AFTER_NS_MAX SECONDS(3600)
+
+static void courier_log(const struct courier *c, enum diag_level level, const char *event, const char *why)
+{
+	diag_line(c->alerts->diag, level, "alert %.*s of account %.*s %s%s", SLICE_FMT(buf_slice(&c->name)),
+		SLICE_FMT(buf_slice(&c->account)), event, why);
+}
+
+static void courier_compose(struct courier *c)
+{
+	struct alerts *all = c->alerts;
+	uint64_t now_ns = io_now_ns(all->io), limit_ns = now_ns + BURST_MESSAGES * MESSAGE_COST_NS;
+	c->paid_until_ns = u64_max(c->paid_until_ns, now_ns);
+	ASSERT(c->paid_until_ns <= limit_ns);
+	uint64_t credit_ns = limit_ns - c->paid_until_ns;
+	if (credit_ns < MESSAGE_COST_NS) {
+		io_timer_start(all->io, &c->timer, MESSAGE_COST_NS - credit_ns);
+		return;
+	}
+	c->paid_until_ns += MESSAGE_COST_NS;
+	ledger_compose(&c->ledger, alert_message_new(all, buf_slice(&c->account), buf_slice(&c->name)),
+		credit_ns / MESSAGE_COST_NS);
+}
+
+static void courier_attempt_done(void *arg, const struct attempt *a);
+
+static void courier_advance(struct courier *c)
+{
+	struct ledger *l = &c->ledger;
+	if (c->is_saving) return;
+	if (!ledger_message(l) && ledger_change_count(l) && !io_timer_is_armed(&c->timer)) courier_compose(c);
+	if (l->is_dirty) {
+		l->is_dirty = false;
+		c->is_saving = c->save && c->save(c);
+	}
+	if (c->is_saving || !ledger_message(l) || c->delivery || io_timer_is_armed(&c->timer)) return;
+	c->delivery = delivery_start(
+		c->alerts, &c->definition, ledger_message(l), ATTEMPT_TIMEOUT_NS, courier_attempt_done, c);
+}
+
+static void courier_retry_later(struct courier *c, const struct attempt *a)
+{
+	uint64_t pause_ns = RETRY_FIRST_NS << u64_min(c->failed_count++, RETRY_DOUBLINGS_MAX);
+	pause_ns = u64_max(pause_ns, u64_min(a->retry_after_ns, RETRY_AFTER_NS_MAX));
+	io_timer_start(c->alerts->io, &c->timer, pause_ns + io_random_u64(c->alerts->io) % (pause_ns / 8));
+	if (!slice_eq_str(buf_slice(&c->trouble), a->why))
+		courier_log(c, DIAG_WARN, "cannot send a message, and keeps trying: ", a->why);
+	buf_clear(&c->trouble);
+	buf_append_str(&c->trouble, a->why);
+}
+
+static void courier_attempt_done(void *arg, const struct attempt *a)
+{
+	struct courier *c = arg;
+	c->delivery = NULL;
+	if (a->outcome == ATTEMPT_TRY_AGAIN) {
+		courier_retry_later(c, a);
+		return;
+	}
+	if (a->outcome == ATTEMPT_REFUSED) {
+		diag_count(c->alerts->diag, COUNTER_alert_messages_dropped);
+		courier_log(c, DIAG_ERROR, "has dropped a message that its target refused: ", a->why);
+	} else if (*a->why) {
+		courier_log(c, DIAG_WARN, "has not reached all recipients: ", a->why);
+	} else if (c->failed_count) {
+		courier_log(c, DIAG_INFO, "reaches its target again", "");
+	}
+	c->failed_count = 0;
+	buf_clear(&c->trouble);
+	ledger_finish(&c->ledger, a->outcome == ATTEMPT_ACCEPTED, a->why, io_wall_ns(c->alerts->io));
+	courier_advance(c);
+}
+
+static void courier_on_timer(struct io_timer *t) { courier_advance(CONTAINER_OF(t, struct courier, timer)); }
+
+void courier_saved(struct courier *c)
+{
+	c->is_saving = false;
+	courier_advance(c);
+}
+
+void courier_observe(struct courier *c, const struct observation *o)
+{
+	struct ledger_moves moves = ledger_observe(&c->ledger, &c->definition, o, alerts_clock(c->alerts));
+	diag_add(c->alerts->diag, COUNTER_alert_conditions_begun, moves.begun);
+	diag_add(c->alerts->diag, COUNTER_alert_conditions_ended, moves.ended);
+	courier_advance(c);
+}
+
+bool courier_init(struct courier *c, struct alerts *all, const struct object *alert, struct js_error *e)
+{
+	*c = (struct courier) { .alerts = all, .timer.fire = courier_on_timer };
+	buf_append_slice(&c->account, alert->account);
+	buf_append_slice(&c->name, alert->name);
+	return alert_definition_load(&c->definition, alert, e);
+}
+
+void courier_deinit(struct courier *c)
+{
+	if (c->delivery) delivery_cancel(c->delivery);
+	io_timer_stop(c->alerts->io, &c->timer);
+	ledger_deinit(&c->ledger);
+	alert_definition_deinit(&c->definition);
+	buf_deinit(&c->account);
+	buf_deinit(&c->name);
+	buf_deinit(&c->trouble);
+}

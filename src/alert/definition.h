@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* definition — the fields of an alert, checked and with their defaults. */
+#ifndef THEBES_ALERT_DEFINITION_H
+#define THEBES_ALERT_DEFINITION_H
+
+#include "thebes/http_fetch.h"
+#include "thebes/js_reply.h"
+#include "thebes/objects.h"
+
+enum trigger {
+#define TRIGGER(name, word, sources, kind, seconds) TRIGGER_##name,
+#include "triggers.def"
+#undef TRIGGER
+	TRIGGER_COUNT
+};
+#define TRIGGER_BIT(name) (1U << TRIGGER_##name)
+
+enum source { SOURCE_DOCTOR, SOURCE_CLUSTER, SOURCE_CLIENTS, SOURCE_MEMBERS, SOURCE_COUNT };
+
+struct trigger_row {
+	const char *word;
+	unsigned sources; /* bits of enum source */
+	bool is_event;
+	uint64_t lasts_ns_min;
+};
+extern const struct trigger_row trigger_rows[TRIGGER_COUNT];
+enum trigger trigger_of_word(const char *word); /* TRIGGER_COUNT: there is none */
+
+enum alert_target { TARGET_SLACK, TARGET_WEBHOOK, TARGET_EMAIL, TARGET_COUNT };
+enum smtp_security { SMTP_STARTTLS, SMTP_TLS_FIRST, SMTP_PLAIN };
+enum { ALERT_RECIPIENTS_MAX = 20 };
+
+/* Texts are borrowed from `fields`, and are "" if they are absent. */
+struct alert_definition {
+	json_t *fields; /* owned; with the secrets */
+	unsigned triggers;
+	const char *station, *group;
+	uint64_t lag, disk_percent, memory_percent;
+	bool is_critical_only;
+	uint64_t for_ns, quiet_ns, interval_ns;
+	enum alert_target target;
+	struct http_origin origin; /* of the URL or the mail server; is_secure: it needs TLS */
+	const char *url;
+	struct buf signing_key;
+	enum smtp_security security;
+	const char *from, *login, *password;
+	json_t *to;
+};
+/* Returns false with *e set. Call alert_definition_deinit in both cases. */
+must_check bool alert_definition_parse(struct alert_definition *d, json_t *fields /* taken */, struct js_error *e);
+must_check bool alert_definition_load(struct alert_definition *d, const struct object *alert, struct js_error *e);
+void alert_definition_deinit(struct alert_definition *d);
+
+object_check_fn alert_check, alert_state_check;
+
+#endif

@@ -1,0 +1,359 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The state fits one object whatever users call their stations and clients: texts are cut, and the conditions, the changes
+ * and the message each have a budget of bytes. */
+#include "ledger.h"
+
+#include <stdio.h>
+
+#include "thebes/base/utf8.h"
+
+enum { NAME_BYTES = 128, TEXT_BYTES = 400, CONDITIONS_BYTES_MAX = 28 * 1024, CHANGES_BYTES_MAX = 12 * 1024 };
+enum { ID_BYTES = 17 };
+/* A stream whose leader changes during a check is reported by no node. So a condition ends only if it is missing twice. */
+#define ABSENT_NS_MIN MILLIS(1)
+
+json_t *alert_time_new(int64_t wall_ns)
+{
+	struct buf b = { 0 };
+	time_print(&b, wall_ns - wall_ns % (int64_t)NS_PER_S);
+	json_t *time = json_string(buf_str(&b));
+	buf_deinit(&b);
+	return time;
+}
+
+/* These break a line, or reorder what follows them. */
+static bool rune_is_control(uint32_t r)
+{
+	return r < ' ' || (r >= 0x7f && r < 0xa0) || (r >= 0x2028 && r <= 0x202e) || (r >= 0x2066 && r <= 0x2069);
+}
+
+json_t *alert_text_new(const char *text, size_t bytes_max)
+{
+	struct buf b = { 0 };
+	struct slice rest = slice_of_str(text);
+	while (rest.n && b.n < bytes_max) {
+		uint32_t rune;
+		size_t n = utf8_next(rest, &rune);
+		buf_append_slice(&b, n == 0 ? SLICE("?") : rune_is_control(rune) ? SLICE(" ") : slice_first(rest, n));
+		rest = slice_from(rest, n ? n : 1);
+	}
+	if (rest.n) buf_append_str(&b, "...");
+	json_t *clean = json_string(buf_str(&b));
+	buf_deinit(&b);
+	return clean;
+}
+
+static size_t json_bytes(const json_t *value) { return json_dumpb(value, NULL, 0, JSON_COMPACT); }
+
+static void json_add(json_t *object, const char *key, json_int_t n)
+{
+	reply_set(object, key, json_integer(reply_number(object, key) + n));
+}
+
+/* ---- observations ---- */
+
+void observation_init(struct observation *o)
+{
+	*o = (struct observation) { .found = json_object(), .ends = json_object(), .hidden = json_object() };
+}
+
+void observation_deinit(struct observation *o)
+{
+	json_decref(o->found);
+	json_decref(o->ends);
+	json_decref(o->hidden);
+}
+
+/* Stored states have these ids, so they must not depend on the node or the version. */
+static void condition_id(const struct condition *c, char id[ID_BYTES])
+{
+	const char *parts[] = { trigger_rows[c->trigger].word, c->identity, c->account, c->station, c->group, c->node };
+	uint64_t hash = 0;
+	for (size_t i = 0; i < COUNT_OF(parts); i++) {
+		const char *part = parts[i] ? parts[i] : "";
+		hash = hash_bytes(part, strlen(part), hash);
+	}
+	(void)snprintf(id, ID_BYTES, "%016llx", (unsigned long long)hash);
+}
+
+static json_t *condition_new(const struct condition *c)
+{
+	const struct {
+		const char *key, *text;
+		size_t bytes_max;
+	} members[] = { { "account", c->account, NAME_BYTES }, { "station", c->station, NAME_BYTES },
+		{ "group", c->group, NAME_BYTES }, { "node", c->node, NAME_BYTES }, { "check", c->check, NAME_BYTES },
+		{ "text", c->text, TEXT_BYTES }, { "remedy", c->remedy, TEXT_BYTES } };
+	char id[ID_BYTES];
+	condition_id(c, id);
+	json_t *condition = json_pack("{s:s,s:s}", "id", id, "trigger", trigger_rows[c->trigger].word);
+	for (size_t i = 0; i < COUNT_OF(members); i++)
+		if (members[i].text && *members[i].text)
+			reply_set(condition, members[i].key, alert_text_new(members[i].text, members[i].bytes_max));
+	return condition;
+}
+
+static enum trigger condition_trigger(json_t *condition) { return trigger_of_word(reply_text(condition, "trigger")); }
+
+void observation_add(struct observation *o, const struct condition *c)
+{
+	json_t *condition = condition_new(c);
+	reply_set(o->found, reply_text(condition, "id"), condition);
+}
+
+void observation_add_event(struct observation *o, const struct condition *c, uint64_t remaining_ns)
+{
+	char id[ID_BYTES];
+	condition_id(c, id);
+	if (json_object_get(o->ends, id) && (uint64_t)reply_number(o->ends, id) >= remaining_ns) return;
+	reply_set(o->ends, id, json_integer((json_int_t)remaining_ns));
+	if (remaining_ns) observation_add(o, c);
+}
+
+/* Names are cut as in a condition, so that both give the same key. */
+static json_t *hidden_key_new(const char *account, const char *name)
+{
+	json_t *first = alert_text_new(account, NAME_BYTES), *second = alert_text_new(name, NAME_BYTES);
+	json_t *key = json_sprintf("%s\n%s", json_string_value(first), json_string_value(second));
+	json_decref(first);
+	json_decref(second);
+	return key;
+}
+
+void observation_hide_station(struct observation *o, const char *account, const char *station)
+{
+	json_t *key = hidden_key_new(account, station);
+	reply_set(o->hidden, json_string_value(key), json_true());
+	json_decref(key);
+}
+
+void observation_hide_node(struct observation *o, const char *node) { observation_hide_station(o, "", node); }
+
+void observation_hide_check(struct observation *o, const char *check) { reply_set(o->hidden, check, json_true()); }
+
+static bool observation_covers(const struct observation *o, json_t *condition)
+{
+	bool has_station = json_object_get(condition, "station") != NULL;
+	json_t *key = has_station ? hidden_key_new(reply_text(condition, "account"), reply_text(condition, "station"))
+				  : hidden_key_new("", reply_text(condition, "node"));
+	enum trigger t = condition_trigger(condition);
+	bool is_hidden = (t != TRIGGER_node_down && json_object_get(o->hidden, json_string_value(key))) ||
+			 json_object_get(o->hidden, reply_text(condition, "check"));
+	json_decref(key);
+	return !is_hidden && o->covered >> t & 1;
+}
+
+/* ---- loading ---- */
+
+void ledger_init(struct ledger *l, const struct object *alert, struct slice stored)
+{
+	json_t *state = stored.n ? json_loadb((const char *)stored.p, stored.n, 0, NULL) : NULL;
+	bool is_usable = (uint64_t)reply_number(state, "alert") == alert->first_revision &&
+			 json_is_object(json_object_get(state, "conditions")) &&
+			 json_is_array(json_object_get(state, "changes"));
+	/* The former target has refused a message. The new one is told all conditions anew. */
+	bool is_mended = (uint64_t)reply_number(state, "revision") != alert->revision && reply_flag(state, "has_gap");
+	if (!is_usable || is_mended) {
+		json_decref(state);
+		state = json_pack(
+			"{s:I,s:{},s:[]}", "alert", (json_int_t)alert->first_revision, "conditions", "changes");
+	}
+	reply_set(state, "revision", json_integer((json_int_t)alert->revision));
+	*l = (struct ledger) { .state = state, .first_found = json_object(), .ends_at = json_object() };
+}
+
+void ledger_deinit(struct ledger *l)
+{
+	json_decref(l->state);
+	json_decref(l->first_found);
+	json_decref(l->ends_at);
+	*l = (struct ledger) { 0 };
+}
+
+/* ---- conditions begin and end ---- */
+
+struct ledger_pass {
+	struct ledger *ledger;
+	const struct alert_definition *definition;
+	const struct observation *observation;
+	struct ledger_clock clock;
+	struct ledger_moves moves;
+	size_t bytes;                                        /* of the conditions */
+	size_t counts[TRIGGER_COUNT], excess[TRIGGER_COUNT]; /* of those with a place, and without */
+};
+
+static void ledger_note_change(struct ledger_pass *p, json_t *condition, bool is_firing)
+{
+	json_t *state = p->ledger->state, *changes = json_object_get(state, "changes"), *change = json_copy(condition);
+	reply_set(change, "state", json_string(is_firing ? "firing" : "resolved"));
+	if (!is_firing) reply_set(change, "until", alert_time_new(p->clock.wall_ns));
+	bool has_room = json_array_size(changes) == ledger_change_count(p->ledger) &&
+			json_array_size(changes) < LEDGER_CHANGES_MAX &&
+			json_bytes(changes) + json_bytes(change) <= CHANGES_BYTES_MAX;
+	if (has_room)
+		(void)json_array_append(changes, change);
+	else
+		json_add(state, is_firing ? "more_firing" : "more_resolved", 1);
+	json_decref(change);
+	*(is_firing ? &p->moves.begun : &p->moves.ended) += 1;
+	p->ledger->is_dirty = true;
+}
+
+static void ledger_begin(struct ledger_pass *p, json_t *found)
+{
+	json_t *condition = json_copy(found);
+	reply_set(condition, "since", alert_time_new(p->clock.wall_ns));
+	reply_set(ledger_conditions(p->ledger), reply_text(found, "id"), condition);
+	p->bytes += json_bytes(condition) + ID_BYTES + 3;
+	ledger_note_change(p, condition, true);
+}
+
+static void ledger_end(struct ledger_pass *p, const char *id)
+{
+	ledger_note_change(p, json_object_get(ledger_conditions(p->ledger), id), false);
+	(void)json_object_del(p->ledger->ends_at, id);
+	(void)json_object_del(ledger_conditions(p->ledger), id); /* frees the id */
+}
+
+static void ledger_set_end(struct ledger_pass *p, const char *id, uint64_t after_ns)
+{
+	reply_set(p->ledger->ends_at, id, json_integer((json_int_t)(p->clock.now_ns + after_ns)));
+}
+
+static bool ledger_condition_is_over(struct ledger_pass *p, const char *id, json_t *condition)
+{
+	const struct observation *o = p->observation;
+	json_t *ends_at = p->ledger->ends_at;
+	enum trigger t = condition_trigger(condition);
+	if (!(p->definition->triggers >> t & 1)) return true;
+	if (trigger_rows[t].is_event) {
+		if (json_object_get(o->ends, id))
+			ledger_set_end(p, id, (uint64_t)reply_number(o->ends, id));
+		else if (!json_object_get(ends_at, id))
+			ledger_set_end(p, id, p->definition->quiet_ns);
+	} else if (json_object_get(o->found, id) || !observation_covers(o, condition)) {
+		(void)json_object_del(ends_at, id);
+		return false;
+	} else if (!json_object_get(ends_at, id)) {
+		ledger_set_end(p, id, ABSENT_NS_MIN);
+	}
+	return p->clock.now_ns >= (uint64_t)reply_number(ends_at, id);
+}
+
+static void ledger_end_conditions(struct ledger_pass *p)
+{
+	const char *id;
+	json_t *condition;
+	void *next;
+	json_object_foreach_safe(ledger_conditions(p->ledger), next, id, condition)
+	{
+		bool is_excess = reply_flag(condition, "stands_for_more");
+		if (is_excess && p->definition->triggers >> condition_trigger(condition) & 1) continue;
+		if (ledger_condition_is_over(p, id, condition))
+			ledger_end(p, id);
+		else
+			p->counts[condition_trigger(condition)]++;
+	}
+}
+
+static void ledger_begin_conditions(struct ledger_pass *p)
+{
+	json_t *first_found = json_object(), *found;
+	const char *id;
+	p->bytes = json_bytes(ledger_conditions(p->ledger));
+	json_object_foreach(p->observation->found, id, found)
+	{
+		enum trigger t = condition_trigger(found);
+		const struct trigger_row *row = &trigger_rows[t];
+		json_t *known = json_object_get(p->ledger->first_found, id);
+		uint64_t first_ns = known ? (uint64_t)json_integer_value(known) : p->clock.now_ns;
+		if (json_object_get(ledger_conditions(p->ledger), id)) continue;
+		reply_set(first_found, id, json_integer((json_int_t)first_ns));
+		if (!row->is_event && p->clock.now_ns - first_ns < u64_max(p->definition->for_ns, row->lasts_ns_min))
+			continue;
+		if (p->counts[t] >= LEDGER_CONDITIONS_MAX || p->bytes >= CONDITIONS_BYTES_MAX) {
+			p->excess[t]++;
+			continue;
+		}
+		p->counts[t]++;
+		ledger_begin(p, found);
+		if (row->is_event) ledger_set_end(p, id, (uint64_t)reply_number(p->observation->ends, id));
+	}
+	json_decref(p->ledger->first_found);
+	p->ledger->first_found = first_found;
+}
+
+/* One condition stands for all those of a trigger that have no place. It ends when a place is free. */
+static void ledger_follow_excess(struct ledger_pass *p, enum trigger t)
+{
+	char text[100];
+	(void)snprintf(text, sizeof text, "%zu more conditions of the trigger %s are not reported one by one",
+		p->excess[t], trigger_rows[t].word);
+	json_t *excess = condition_new(&(struct condition) { .trigger = t, .identity = "excess", .text = text });
+	const char *id = reply_text(excess, "id");
+	bool is_firing = json_object_get(ledger_conditions(p->ledger), id) != NULL;
+	bool has_place = p->counts[t] < LEDGER_CONDITIONS_MAX && p->bytes < CONDITIONS_BYTES_MAX;
+	reply_set(excess, "stands_for_more", json_true());
+	if (p->excess[t] && !is_firing) ledger_begin(p, excess);
+	if (!p->excess[t] && is_firing && has_place && p->observation->covered >> t & 1) ledger_end(p, id);
+	json_decref(excess);
+}
+
+struct ledger_moves ledger_observe(
+	struct ledger *l, const struct alert_definition *d, const struct observation *o, struct ledger_clock clock)
+{
+	struct ledger_pass p = { .ledger = l, .definition = d, .observation = o, .clock = clock };
+	ledger_end_conditions(&p);
+	ledger_begin_conditions(&p);
+	for (enum trigger t = 0; t < TRIGGER_COUNT; t++)
+		if (d->triggers >> t & 1) ledger_follow_excess(&p, t);
+	return p.moves;
+}
+
+/* ---- messages ---- */
+
+size_t ledger_change_count(const struct ledger *l)
+{
+	return json_array_size(json_object_get(l->state, "changes")) + (size_t)reply_number(l->state, "more_firing") +
+	       (size_t)reply_number(l->state, "more_resolved");
+}
+
+void ledger_compose(struct ledger *l, json_t *message, size_t allowed_count)
+{
+	static const char *const counts[] = { "more_firing", "more_resolved" };
+	json_t *changes = json_object_get(l->state, "changes"), *data = json_object_get(message, "data");
+	size_t count = ledger_change_count(l);
+	ASSERT(count > 0 && allowed_count > 0 && !ledger_message(l));
+	if (count > json_array_size(changes) || count > size_min(allowed_count, LEDGER_SINGLES_MAX)) {
+		reply_set(message, "type", json_string("alert.summary"));
+		reply_set(data, "changes", json_copy(changes));
+		(void)json_array_clear(changes);
+		for (size_t i = 0; i < COUNT_OF(counts); i++) {
+			reply_set(data, counts[i], json_integer(reply_number(l->state, counts[i])));
+			(void)json_object_del(l->state, counts[i]);
+		}
+		reply_set(data, "firing", json_integer((json_int_t)json_object_size(ledger_conditions(l))));
+	} else {
+		json_t *change = json_array_get(changes, 0);
+		reply_set(message, "type", json_sprintf("alert.%s", reply_text(change, "state")));
+		reply_set(data, "changes", json_pack("[O]", change));
+		(void)json_array_remove(changes, 0);
+	}
+	reply_set(l->state, "message", message);
+	l->is_dirty = true;
+}
+
+void ledger_finish(struct ledger *l, bool is_accepted, const char *failure, int64_t wall_ns)
+{
+	ASSERT(ledger_message(l));
+	(void)json_object_del(l->state, "message");
+	(void)json_object_del(l->state, "failure");
+	if (*failure) reply_set(l->state, "failure", alert_text_new(failure, TEXT_BYTES));
+	if (is_accepted) {
+		json_add(l->state, "sent", 1);
+		reply_set(l->state, "last_sent", alert_time_new(wall_ns));
+	} else {
+		reply_set(l->state, "has_gap", json_true());
+	}
+	l->is_dirty = true;
+}

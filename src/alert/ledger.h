@@ -1,0 +1,76 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* ledger — the conditions of one alert, and what its target has yet to be told. No I/O.
+ *
+ *   observation ─> conditions ─begin, end─> changes ─ledger_compose─> message ─ledger_finish─> nothing */
+#ifndef THEBES_ALERT_LEDGER_H
+#define THEBES_ALERT_LEDGER_H
+
+#include "definition.h"
+
+enum {
+	LEDGER_CONDITIONS_MAX = 50, /* of one trigger; one more stands for the rest */
+	LEDGER_CHANGES_MAX = 20,    /* further ones are only counted */
+	LEDGER_SINGLES_MAX = 5,     /* more waiting changes become a summary */
+};
+
+/* ---- what one check has found ---- */
+
+struct observation {
+	json_t *found;    /* id -> condition */
+	json_t *ends;     /* id -> nanoseconds from now until an event's condition ends */
+	json_t *hidden;   /* keys of the stations, nodes and checks that are not reported in full */
+	unsigned covered; /* the triggers for which everything else was seen */
+};
+void observation_init(struct observation *o);
+void observation_deinit(struct observation *o);
+
+/* Texts may be NULL. They are cleaned and cut. */
+struct condition {
+	enum trigger trigger;
+	const char *identity; /* tells it from other conditions with the same four names */
+	const char *account, *station, *group, *node;
+	const char *check, *text, *remedy; /* check: of the doctor */
+};
+void observation_add(struct observation *o, const struct condition *c);
+/* The event happened, and its condition ends after so long; with 0 it is over. */
+void observation_add_event(struct observation *o, const struct condition *c, uint64_t remaining_ns);
+void observation_hide_station(struct observation *o, const char *account, const char *station);
+void observation_hide_node(struct observation *o, const char *node);
+void observation_hide_check(struct observation *o, const char *check);
+
+/* ---- the ledger ---- */
+
+struct ledger {
+	json_t *state; /* owned: the fields of the object alert_state */
+	bool is_dirty; /* the state has changed since the owner cleared this */
+	/* Owned, and lost with the leader. By id: when it was first found; when it ends unless it is found again. */
+	json_t *first_found, *ends_at;
+};
+/* Continues a stored state, if it is that of this alert. `stored` may be empty. */
+void ledger_init(struct ledger *l, const struct object *alert, struct slice stored);
+void ledger_deinit(struct ledger *l);
+
+struct ledger_clock {
+	uint64_t now_ns;
+	int64_t wall_ns;
+};
+struct ledger_moves {
+	unsigned begun, ended;
+};
+struct ledger_moves ledger_observe(
+	struct ledger *l, const struct alert_definition *d, const struct observation *o, struct ledger_clock clock);
+
+static inline json_t *ledger_conditions(const struct ledger *l) { return json_object_get(l->state, "conditions"); }
+static inline json_t *ledger_message(const struct ledger *l) { return json_object_get(l->state, "message"); }
+size_t ledger_change_count(const struct ledger *l);
+/* Completes the message, which has "id" and "data", with the oldest change. If more changes wait than `allowed_count`
+ * messages may be sent now, it becomes a summary of all. */
+void ledger_compose(struct ledger *l, json_t *message /* taken */, size_t allowed_count);
+/* Drops the message. `failure` is "" if all went well. */
+void ledger_finish(struct ledger *l, bool is_accepted, const char *failure, int64_t wall_ns);
+
+json_t *alert_time_new(int64_t wall_ns); /* RFC 3339, in whole seconds */
+/* Returns valid UTF-8 without control characters, cut to about `bytes_max`. */
+json_t *alert_text_new(const char *text, size_t bytes_max);
+
+#endif

@@ -1,0 +1,443 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The requests of a check, and the conditions in their answers. The server has left out what the owner may not see. */
+#include "alert_internal.h"
+
+#include "thebes/station_requests.h"
+
+enum { LEFT_CLIENTS_MAX = 256 }; /* of each node */
+
+/* ---- requests ---- */
+
+static json_t *doctor_body(const struct alert_definition *d, const struct answers *a)
+{
+	json_int_t lag_min = d->triggers & TRIGGER_BIT(no_members) ? 0
+			     : !(d->triggers & TRIGGER_BIT(lag))   ? INT64_MAX
+			     : a->is_crowded                       ? (json_int_t)d->lag
+								   : 1;
+	return json_pack("{s:b,s:I}", "values", true, "lag_min", lag_min);
+}
+
+const char *source_request(
+	enum source source, const struct alert_definition *d, const struct answers *a, json_t *previous, json_t **body)
+{
+	json_t *next = source == SOURCE_CLIENTS ? json_object_get(previous, "next") : NULL;
+	if (previous && !next) return NULL;
+	if (source == SOURCE_CLUSTER) {
+		*body = json_object();
+		return "$JS.API.THEBES.CLUSTER.INFO";
+	}
+	*body = source == SOURCE_DOCTOR    ? doctor_body(d, a)
+		: source == SOURCE_MEMBERS ? json_pack("{s:b}", "count", true)
+					   : json_pack("{s:i,s:O*}", "left", LEFT_CLIENTS_MAX, "from", next);
+	if (*d->station) reply_set(*body, "station", json_string(d->station));
+	return source == SOURCE_DOCTOR ? "$JS.API.THEBES.DOCTOR" : "$JS.API.THEBES.CLIENTS.LIST";
+}
+
+bool source_error_is_empty(json_t *answer)
+{
+	return reply_is_error(answer, JS_STREAM_NOT_FOUND) || reply_is_error(answer, JS_CLUSTER_REQUIRED);
+}
+
+/* ---- rows of answers ---- */
+
+struct search {
+	struct observation *observation;
+	const struct alert_definition *definition;
+	struct answers *answers;
+	enum trigger trigger;
+	struct buf group, text, remedy;
+};
+
+static json_t *search_rows(const struct search *s, enum source source, const char *path)
+{
+	return reply_field(s->answers->of[source], path);
+}
+
+/* Sets s->group to the name that users see. Returns false if the alert is about another group. */
+static bool search_take_group(struct search *s, json_t *row)
+{
+	buf_clear(&s->group);
+	consumer_group_print_name(&s->group, slice_of_str(reply_text(row, "group")));
+	return !*s->definition->group || slice_eq_nocase(buf_slice(&s->group), slice_of_str(s->definition->group));
+}
+
+/* Returns true if the row is of the alert's own account; an alert of the system account sees all. */
+static bool search_is_at_home(const struct search *s, json_t *row)
+{
+	return slice_eq_str(s->answers->account, reply_text(row, "account"));
+}
+
+/* Begins the text with "group billing of station orders". */
+static void search_print_place(struct search *s, json_t *row)
+{
+	if (s->group.n) buf_printf(&s->text, "group %s of ", buf_str(&s->group));
+	buf_printf(&s->text, "%s %s", reply_field(row, "partition") ? "station" : "stream", reply_text(row, "station"));
+	if (!search_is_at_home(s, row)) buf_printf(&s->text, " in account %s", reply_text(row, "account"));
+}
+
+static void search_print_command(struct search *s, const char *command, json_t *row, const char *purpose)
+{
+	buf_printf(&s->remedy, "`thebes %s ", command);
+	buf_append_shell_word(&s->remedy, reply_text(row, "station"));
+	if (s->group.n) {
+		buf_append_byte(&s->remedy, ' ');
+		buf_append_shell_word(&s->remedy, buf_str(&s->group));
+	}
+	buf_printf(&s->remedy, "` %s", purpose);
+}
+
+/* Returns the condition about the station in `row`, or else about its node. Its texts are valid until they are appended to. */
+static struct condition search_take_condition(struct search *s, json_t *row, const char *node_key)
+{
+	const char *station = reply_text(row, "station");
+	const struct condition c = { .trigger = s->trigger,
+		.account = reply_text(row, "account"),
+		.station = station,
+		.group = buf_str(&s->group),
+		.node = *station ? NULL : reply_text(row, node_key),
+		.text = buf_str(&s->text),
+		.remedy = buf_str(&s->remedy) };
+	buf_clear(&s->text);
+	buf_clear(&s->remedy);
+	return c;
+}
+
+static void search_add(struct search *s, json_t *row)
+{
+	const struct condition c = search_take_condition(s, row, "name");
+	observation_add(s->observation, &c);
+}
+
+/* Returns the key of a group, or of a station. */
+static json_t *row_key_new(json_t *row, const char *group)
+{
+	return json_sprintf("%s %s %s", reply_text(row, "account"), reply_text(row, "station"), group);
+}
+
+/* Returns one row for each station, or group, with the sum of a member over its partitions. */
+static json_t *rows_add_up(json_t *rows, const char *member)
+{
+	json_t *by_key = json_object(), *sums = json_array();
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i), *key = row_key_new(row, reply_text(row, "group"));
+		json_t *sum = json_object_get(by_key, json_string_value(key));
+		if (sum) {
+			reply_set(sum, member, json_integer(reply_number(sum, member) + reply_number(row, member)));
+		} else {
+			(void)json_array_append_new(sums, sum = json_copy(row));
+			reply_set(by_key, json_string_value(key), json_incref(sum));
+		}
+		json_decref(key);
+	}
+	json_decref(by_key);
+	return sums;
+}
+
+static const char *plural(long long count) { return count == 1 ? "" : "s"; }
+
+static uint64_t search_remaining_ns(const struct search *s, long long age_ns)
+{
+	return s->definition->quiet_ns - u64_min(s->definition->quiet_ns, age_ns > 0 ? (uint64_t)age_ns : 0);
+}
+
+/* ---- stations and groups ---- */
+
+static void triggers_find_lag(struct search *s)
+{
+	json_t *groups = rows_add_up(search_rows(s, SOURCE_DOCTOR, "groups"), "lag");
+	for (size_t i = 0; i < json_array_size(groups); i++) {
+		json_t *row = json_array_get(groups, i);
+		long long lag = reply_number(row, "lag");
+		if (!search_take_group(s, row) || (uint64_t)lag < s->definition->lag) continue;
+		search_print_place(s, row);
+		buf_printf(&s->text, " is %lld message%s behind (the alert begins at %llu)", lag, plural(lag),
+			(unsigned long long)s->definition->lag);
+		search_print_command(s, "group info", row, "shows its members and its oldest message");
+		search_add(s, row);
+	}
+	json_decref(groups);
+}
+
+static void triggers_find_dead_letters(struct search *s)
+{
+	json_t *rows = rows_add_up(
+		search_rows(s, SOURCE_DOCTOR, *s->definition->group ? "groups" : "streams"), "dead_letters");
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i);
+		long long count = reply_number(row, "dead_letters");
+		if (!search_take_group(s, row) || count == 0) continue;
+		search_print_place(s, row);
+		buf_printf(&s->text, " has %lld dead letter%s", count, plural(count));
+		buf_append_str(&s->remedy, "`thebes dls ls ");
+		buf_append_shell_word(&s->remedy, reply_text(row, "station"));
+		buf_append_str(&s->remedy, "` lists them; resend or remove them");
+		search_add(s, row);
+	}
+	json_decref(rows);
+}
+
+/* The reason of a violation may quote the message, so it stays in the broker. */
+static void triggers_find_schema(struct search *s)
+{
+	json_t *streams = search_rows(s, SOURCE_DOCTOR, "streams");
+	for (size_t i = 0; i < json_array_size(streams); i++) {
+		json_t *row = json_array_get(streams, i);
+		uint64_t remaining_ns = search_remaining_ns(s, reply_number(row, "schema_violation_age"));
+		if (!reply_field(row, "schema_violation_age") || remaining_ns == 0) continue;
+		search_print_place(s, row);
+		buf_append_str(&s->text, " receives messages that violate its schema");
+		search_print_command(s, "station info", row, "shows the last violation");
+		const struct condition c = search_take_condition(s, row, "node");
+		observation_add_event(s->observation, &c, remaining_ns);
+	}
+}
+
+/* A group that has never had a member has lost none. */
+static void triggers_find_no_members(struct search *s)
+{
+	json_t *groups = rows_add_up(search_rows(s, SOURCE_DOCTOR, "groups"), "deliveries");
+	json_t *counts = search_rows(s, SOURCE_MEMBERS, "groups"), *have = json_object(), *had = json_object();
+	for (size_t i = 0; i < json_array_size(counts); i++) {
+		json_t *row = json_array_get(counts, i);
+		json_t *key = json_sprintf("%s %s", reply_text(row, "station"), reply_text(row, "group"));
+		reply_set(have, json_string_value(key), key);
+	}
+	for (size_t i = 0; i < json_array_size(groups); i++) {
+		json_t *row = json_array_get(groups, i);
+		if (!search_take_group(s, row) || !search_is_at_home(s, row)) continue;
+		json_t *key = json_sprintf("%s %s", reply_text(row, "station"), buf_str(&s->group));
+		const char *name = json_string_value(key);
+		bool has_member = json_object_get(have, name) || reply_number(row, "waiting") > 0;
+		if (has_member || json_object_get(s->answers->had_members, name) || reply_number(row, "deliveries") > 0)
+			reply_set(had, name, json_true());
+		if (!has_member && json_object_get(had, name)) {
+			search_print_place(s, row);
+			buf_append_str(&s->text, " has lost its last member");
+			search_print_command(s, "group info", row, "shows who has left");
+			search_add(s, row);
+		}
+		json_decref(key);
+	}
+	json_decref(s->answers->had_members);
+	s->answers->had_members = had;
+	json_decref(have);
+	json_decref(groups);
+}
+
+/* ---- clients ---- */
+
+/* A client is known by name, user and host, because it comes back with another port. Returns an array of the key and the host. */
+static json_t *client_identity_new(json_t *row)
+{
+	const char *address = reply_text(row, "address"), *colon = strrchr(address, ':');
+	int host_bytes = (int)(colon ? (size_t)(colon - address) : strlen(address));
+	return json_pack("[o,s#]",
+		json_sprintf("%.*s\n%s\n%s", host_bytes, address, reply_text(row, "user"), reply_text(row, "name")),
+		address, host_bytes);
+}
+
+/* An SDK that destroys its producer, and the end of `thebes produce`, are no disconnects. */
+static bool client_has_disconnected(json_t *row)
+{
+	return !reply_flag(row, "connected") && !reply_is(row, "reason", "Destroyed") &&
+	       !(reply_is(row, "name", "thebes") && reply_is(row, "role", "producer"));
+}
+
+static void search_print_client(struct search *s, json_t *row, const char *host)
+{
+	const char *name = reply_text(row, "name"), *user = reply_text(row, "user");
+	buf_printf(&s->text, "%s%.100s at %s", *name ? "client " : "a client without a name", name, host);
+	if (*user) buf_printf(&s->text, ", user %s,", user);
+	buf_printf(&s->text, " has disconnected (%s)", reply_text(row, "reason"));
+	if (reply_is(row, "role", "member"))
+		buf_printf(&s->text, "; it was a member of group %s of %s", reply_text(row, "group"),
+			reply_text(row, "station"));
+	if (reply_is(row, "role", "producer"))
+		buf_printf(&s->text, "; it was a producer of %s", reply_text(row, "station"));
+}
+
+/* A client has come back if one of its kind has connected since it left. */
+static void triggers_find_disconnect(struct search *s)
+{
+	json_t *rows = search_rows(s, SOURCE_CLIENTS, "clients"), *newest = json_object();
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i), *identity = client_identity_new(row);
+		const char *key = json_string_value(json_array_get(identity, 0));
+		if (key && reply_flag(row, "connected") &&
+			reply_time_ns(row, "since") > json_integer_value(json_object_get(newest, key)))
+			reply_set(newest, key, json_integer(reply_time_ns(row, "since")));
+		json_decref(identity);
+	}
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i);
+		if (!client_has_disconnected(row) || !search_take_group(s, row)) continue;
+		json_t *identity = client_identity_new(row);
+		const char *key = json_string_value(json_array_get(identity, 0));
+		int64_t left_ns = reply_time_ns(row, "left");
+		if (key) {
+			bool is_back = json_integer_value(json_object_get(newest, key)) >= left_ns;
+			search_print_client(s, row, json_string_value(json_array_get(identity, 1)));
+			const struct condition c = {
+				.trigger = s->trigger, .identity = key, .text = buf_str(&s->text)
+			};
+			observation_add_event(s->observation, &c,
+				is_back ? 0 : search_remaining_ns(s, s->answers->wall_ns - left_ns));
+			buf_clear(&s->text);
+		}
+		json_decref(identity);
+	}
+	json_decref(newest);
+}
+
+/* ---- nodes ---- */
+
+/* Returns 0 if there is no limit. */
+static unsigned percent_of(long long used, long long limit)
+{
+	return limit > 0 && used > 0 ? (unsigned)(100 * (double)(used < limit ? used : limit) / (double)limit) : 0;
+}
+
+static void triggers_find_disk(struct search *s)
+{
+	json_t *nodes = search_rows(s, SOURCE_DOCTOR, "nodes");
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		json_t *row = json_array_get(nodes, i);
+		long long total = reply_number(row, "disk_total");
+		unsigned disk = percent_of(total - reply_number(row, "disk_free"), total);
+		unsigned store = percent_of(reply_number(row, "storage_used"), reply_number(row, "storage_limit"));
+		if (u64_max(disk, store) < s->definition->disk_percent) continue;
+		buf_printf(&s->text, "node %s uses %u %% of %s", reply_text(row, "name"), disk >= store ? disk : store,
+			disk >= store ? "its disk" : "its max_file_store");
+		buf_append_str(&s->remedy, "shorten the retention of stations, purge them, or add space");
+		search_add(s, row);
+	}
+}
+
+static void triggers_find_memory(struct search *s)
+{
+	json_t *nodes = search_rows(s, SOURCE_DOCTOR, "nodes");
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		json_t *row = json_array_get(nodes, i);
+		unsigned percent = percent_of(reply_number(row, "memory_used"), reply_number(row, "memory_budget"));
+		if (percent < s->definition->memory_percent) continue;
+		buf_printf(&s->text, "node %s uses %u %% of its memory_budget", reply_text(row, "name"), percent);
+		buf_append_str(&s->remedy, "look for a slow subscriber or a slow disk, or raise memory_budget");
+		search_add(s, row);
+	}
+}
+
+static void triggers_find_node_down(struct search *s)
+{
+	json_t *members = search_rows(s, SOURCE_CLUSTER, "cluster.members");
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		json_t *row = json_array_get(members, i);
+		if (reply_flag(row, "online")) continue;
+		buf_printf(&s->text, "node %s is down", reply_text(row, "name"));
+		buf_append_str(
+			&s->remedy, "start it, or remove it with `thebes cluster remove` if it is lost for good");
+		search_add(s, row);
+	}
+}
+
+/* ---- the doctor's findings ---- */
+
+/* Returns the trigger that reports a finding, which is the doctor unless the alert has a more special one. */
+static enum trigger finding_trigger(const struct alert_definition *d, json_t *finding)
+{
+	enum trigger t = TRIGGER_doctor;
+	if (reply_is(finding, "check", "node_down")) t = TRIGGER_node_down;
+	if (reply_is(finding, "check", "stream_damaged") || reply_is(finding, "check", "store_damaged"))
+		t = TRIGGER_damage;
+	return d->triggers >> t & 1 ? t : TRIGGER_doctor;
+}
+
+static void search_add_findings(struct search *s, bool is_critical_only)
+{
+	json_t *findings = search_rows(s, SOURCE_DOCTOR, "findings");
+	for (size_t i = 0; i < json_array_size(findings); i++) {
+		json_t *row = json_array_get(findings, i);
+		if (finding_trigger(s->definition, row) != s->trigger || (!search_take_group(s, row) && s->group.n) ||
+			(is_critical_only && !reply_is(row, "severity", "critical")))
+			continue;
+		struct condition c = search_take_condition(s, row, "node");
+		c.identity = reply_text(row, "id");
+		c.check = reply_text(row, "check");
+		c.text = reply_text(row, "summary");
+		c.remedy = reply_text(row, "remedy");
+		observation_add(s->observation, &c);
+	}
+}
+
+static void triggers_find_damage(struct search *s) { search_add_findings(s, false); }
+static void triggers_find_doctor(struct search *s) { search_add_findings(s, s->definition->is_critical_only); }
+
+/* ---- what a check has not seen ---- */
+
+static bool names_have(json_t *names, const char *name)
+{
+	for (size_t i = 0; i < json_array_size(names); i++)
+		if (slice_eq_str(slice_of_str(json_string_value(json_array_get(names, i))), name)) return true;
+	return false;
+}
+
+/* The streams of a node that is down have another leader, or none, which is a finding. A node that is up and silent may lead
+ * any stream, and have any member. */
+static bool answer_lacks_running_node(const struct answers *a, enum source source)
+{
+	json_t *nodes = reply_field(a->of[SOURCE_DOCTOR], "nodes");
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		json_t *node = json_array_get(nodes, i);
+		if (reply_flag(node, "is_up") &&
+			names_have(reply_field(a->of[source], "missing"), reply_text(node, "name")))
+			return true;
+	}
+	return false;
+}
+
+static void observation_hide_unreported(struct observation *o, json_t *doctor)
+{
+	json_t *findings = reply_field(doctor, "findings"), *missing = reply_field(doctor, "missing");
+	json_t *cut = reply_field(doctor, "cut");
+	for (size_t i = 0; i < json_array_size(findings); i++) {
+		json_t *row = json_array_get(findings, i);
+		if (reply_is(row, "check", "stream_unavailable") || reply_is(row, "check", "stream_damaged"))
+			observation_hide_station(o, reply_text(row, "account"), reply_text(row, "station"));
+	}
+	for (size_t i = 0; i < json_array_size(missing); i++)
+		observation_hide_node(o, json_string_value(json_array_get(missing, i)));
+	for (size_t i = 0; i < json_array_size(cut); i++)
+		observation_hide_check(o, json_string_value(json_array_get(cut, i)));
+}
+
+const char *triggers_find(struct observation *o, const struct alert_definition *d, struct answers *answers)
+{
+	static void (*const finders[])(struct search *) = {
+#define TRIGGER(name, word, sources, kind, seconds) triggers_find_##name,
+#include "triggers.def"
+#undef TRIGGER
+	};
+	const unsigned need_values = TRIGGER_BIT(lag) | TRIGGER_BIT(dead_letters) | TRIGGER_BIT(no_members);
+	json_t *doctor = answers->of[SOURCE_DOCTOR];
+	bool is_cut = reply_flag(doctor, "values_cut");
+	bool is_partial = answer_lacks_running_node(answers, SOURCE_DOCTOR) ||
+			  names_have(reply_field(doctor, "cut"), "stream_unavailable");
+	struct search s = { .observation = o, .definition = d, .answers = answers };
+	unsigned answered = 0;
+	for (enum source source = 0; source < SOURCE_COUNT; source++)
+		if (answers->of[source]) answered |= 1U << source;
+	if (answer_lacks_running_node(answers, SOURCE_MEMBERS)) answered &= ~(1U << SOURCE_MEMBERS);
+	observation_hide_unreported(o, doctor);
+	for (s.trigger = 0; s.trigger < TRIGGER_COUNT; s.trigger++) {
+		unsigned bit = 1U << s.trigger, sources = trigger_rows[s.trigger].sources;
+		if (!(d->triggers & bit) || sources & ~answered) continue;
+		buf_clear(&s.group);
+		finders[s.trigger](&s);
+		if (!(is_partial && sources >> SOURCE_DOCTOR & 1) && !(is_cut && need_values & bit)) o->covered |= bit;
+	}
+	buf_deinit(&s.group);
+	buf_deinit(&s.text);
+	buf_deinit(&s.remedy);
+	answers->is_crowded |= is_cut;
+	return is_cut && d->triggers & need_values ? "there are too many groups to check all: give the alert a station"
+						   : NULL;
+}

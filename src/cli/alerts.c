@@ -1,0 +1,299 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes alert add`, `ls`, `test` and `rm`. The server checks the settings. */
+#include "cli_internal.h"
+
+#include <errno.h>
+#include <openssl/rand.h>
+
+#include "thebes/base/text.h"
+
+enum { SECRET_BYTES_MAX = 8 * 1024, SIGNING_KEY_BYTES = 32, OBJECT_ERROR_FIRST = 15400, OBJECT_ERROR_LAST = 15406 };
+#define TEST_WAIT_NS SECONDS(10) /* of the server for the target */
+
+static int alert_fail(const struct options *o, const struct api_failure *f)
+{
+	if (f->code == js_error_code(JS_OBJECT_NOT_FOUND))
+		return cli_fail(o, "there is no alert %s: `thebes alert ls` lists them", o->args[0]);
+	return cli_fail(o, "%s", f->text);
+}
+
+static bool alert_name_check(const struct options *o)
+{
+	if (name_is_token(o->args[0])) return true;
+	(void)cli_usage_error(o, "the name of an alert has letters, digits, '_' and '-'");
+	return false;
+}
+
+/* ---- the fields ---- */
+
+/* Sets the field to the first line of a file. Returns false after an error message. */
+static bool fields_read_secret(json_t *fields, const char *key, const struct options *o, const char *path)
+{
+	struct buf line = { 0 };
+	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+	for (int c; file && line.n <= SECRET_BYTES_MAX && (c = fgetc(file)) != EOF && c != '\n' && c != '\r';)
+		buf_append_byte(&line, (uint8_t)c);
+	json_t *value = json_string(buf_str(&line));
+	bool is_read = file && !ferror(file);
+	if (!is_read)
+		(void)cli_fail(o, "%s cannot be read: %s", path, strerror(errno));
+	else if (!value || line.n == 0)
+		(void)cli_fail(o, "the first line of %s is empty, or no text", path);
+	is_read = is_read && value && line.n;
+	if (value) reply_set(fields, key, value);
+	if (file && file != stdin) (void)fclose(file);
+	buf_deinit(&line);
+	return is_read;
+}
+
+/* The server refuses false, which stands for a text that is not UTF-8. */
+static json_t *text_new(struct slice text)
+{
+	json_t *value = json_stringn(text.n ? (const char *)text.p : "", text.n);
+	return value ? value : json_false();
+}
+
+static json_t *list_new(const char *text)
+{
+	json_t *list = json_array();
+	for (struct slice rest = slice_of_str(text), item; value_next_item(&rest, &item);)
+		(void)json_array_append_new(list, text_new(item));
+	return list;
+}
+
+static void fields_set_conditions(json_t *fields, const struct options *o)
+{
+	const struct {
+		unsigned option;
+		const char *key, *text;
+		uint64_t number;
+	} rows[] = { { OPTION_station, "station", o->station, 0 }, { OPTION_group, "group", o->group, 0 },
+		{ OPTION_severity, "severity", o->severity, 0 }, { OPTION_lag, "lag", NULL, o->lag },
+		{ OPTION_disk_percent, "disk_percent", NULL, o->disk_percent },
+		{ OPTION_memory_percent, "memory_percent", NULL, o->memory_percent },
+		{ OPTION_for_ns, "for", NULL, o->for_ns }, { OPTION_quiet_ns, "quiet", NULL, o->quiet_ns },
+		{ OPTION_interval_ns, "interval", NULL, o->interval_ns } };
+	reply_set(fields, "triggers", list_new(o->triggers));
+	for (size_t i = 0; i < COUNT_OF(rows); i++)
+		if (option_is_given(o, rows[i].option))
+			reply_set(fields, rows[i].key,
+				rows[i].text ? text_new(slice_of_str(rows[i].text))
+					     : json_integer((json_int_t)u64_min(rows[i].number, INT64_MAX)));
+}
+
+static json_t *signing_key_new(void)
+{
+	uint8_t random[SIGNING_KEY_BYTES];
+	struct buf text = { 0 };
+	bool is_random = RAND_bytes(random, sizeof random) == 1;
+	ASSERT(is_random);
+	buf_append_str(&text, "whsec_");
+	base64_encode(&text, slice_of(random, sizeof random));
+	json_t *key = json_string(buf_str(&text));
+	buf_deinit(&text);
+	return key;
+}
+
+/* A new target keeps no secret of the former one. Returns false after an error message. */
+static bool fields_set_target(json_t *fields, const struct options *o)
+{
+	static const char *const secrets[] = { "url", "signing_key", "password" };
+	const char *url = *o->slack ? o->slack : o->webhook;
+	for (size_t i = 0; i < COUNT_OF(secrets); i++) reply_set(fields, secrets[i], json_null());
+	reply_set(fields, "target", json_string(*o->slack ? "slack" : *o->webhook ? "webhook" : "email"));
+	if (*o->email) {
+		reply_set(fields, "to", list_new(o->email));
+		reply_set(fields, "smtp", text_new(slice_of_str(o->smtp)));
+		reply_set(fields, "from", text_new(slice_of_str(o->from)));
+		if (*o->login) reply_set(fields, "login", text_new(slice_of_str(o->login)));
+	} else if (*url != '@') {
+		reply_set(fields, "url", text_new(slice_of_str(url)));
+	} else if (!fields_read_secret(fields, "url", o, url + 1)) {
+		return false;
+	}
+	if (*o->secret_file)
+		return fields_read_secret(fields, *o->email ? "password" : "signing_key", o, o->secret_file);
+	if (*o->webhook) reply_set(fields, "signing_key", signing_key_new());
+	return true;
+}
+
+/* The server keeps the secrets while these fields stay the same. */
+static void fields_keep_target(json_t *fields, json_t *old)
+{
+	static const char *const keys[] = { "target", "smtp", "from", "to", "login" };
+	for (size_t i = 0; i < COUNT_OF(keys); i++)
+		if (json_object_get(old, keys[i]))
+			reply_set(fields, keys[i], json_incref(json_object_get(old, keys[i])));
+}
+
+/* Returns NULL if the options fit together. */
+static const char *alert_options_problem(const struct options *o)
+{
+	int target_count = (*o->slack != 0) + (*o->webhook != 0) + (*o->email != 0);
+	if (!*o->triggers)
+		return "give --on with the triggers, such as --on lag,dead-letters: see `thebes help alert add`";
+	if (target_count > 1 || (target_count == 0 && !o->replace)) return "give one of --slack, --webhook and --email";
+	if (*o->email && (!*o->smtp || !*o->from)) return "--email needs --smtp and --from";
+	if (!*o->email && (*o->smtp || *o->from || *o->login)) return "--smtp, --from and --login belong to --email";
+	if (*o->login && !*o->secret_file) return "--login needs --secret-file with the password";
+	if (*o->secret_file && !*o->webhook && !*o->login) return "--secret-file belongs to --webhook or --login";
+	return NULL;
+}
+
+/* ---- add ---- */
+
+/* Returns the status of the alert, JSON's null if there is none, or NULL after an error message. A server without alerts
+ * would pass a request with secrets to its subscribers and streams, so this goes first. */
+static json_t *alert_find(struct nats_conn *conn, const struct options *o)
+{
+	struct api_failure f;
+	json_t *reply = api_try(conn, o, json_pack("{s:o}", "name", text_new(slice_of_str(o->args[0]))), &f,
+		"THEBES.OBJECT.STATUS.alert");
+	json_t *objects = json_object_get(reply, "objects"), *status = json_incref(json_array_get(objects, 0));
+	if (json_is_array(objects) && !status) status = json_null();
+	json_decref(reply);
+	if (status) return status;
+	if (f.code == API_DENIED || f.code == API_UNAVAILABLE || f.code == API_NO_REPLY ||
+		(f.code >= OBJECT_ERROR_FIRST && f.code <= OBJECT_ERROR_LAST))
+		(void)cli_fail(o, "%s", f.text);
+	else
+		(void)cli_fail(o, "this server has no alerts: %s", f.code ? f.text : "invalid reply");
+	return NULL;
+}
+
+static int alert_show_added(struct nats_conn *conn, const struct options *o, json_t *fields, bool is_new)
+{
+	const char *name = o->args[0], *key = *o->secret_file ? "" : reply_text(fields, "signing_key");
+	if (o->json) {
+		json_t *result =
+			json_pack("{s:s,s:b,s:s*}", "name", name, "created", is_new, "signing_key", *key ? key : NULL);
+		(void)output_json(result);
+		json_decref(result);
+	} else {
+		output_line(
+			"%s alert %s; try it with: thebes alert test %s", is_new ? "added" : "replaced", name, name);
+		if (*key) output_line("its requests are signed with this key, which is not shown again: %s", key);
+	}
+	json_t *reply = api_try(
+		conn, o, json_pack("{s:s}", "name", name), &(struct api_failure) { 0 }, "THEBES.OBJECT.STATUS.alert");
+	const char *trouble = reply_text(json_array_get(json_object_get(reply, "objects"), 0), "trouble");
+	if (*trouble) cli_warn(o, "%s", trouble);
+	json_decref(reply);
+	return EXIT_DONE;
+}
+
+static int alert_put(struct nats_conn *conn, const struct options *o, json_t *old)
+{
+	struct api_failure f;
+	json_t *fields = json_object();
+	int code = EXIT_FAILED;
+	bool has_target = *o->slack || *o->webhook || *o->email;
+	fields_set_conditions(fields, o);
+	if (!has_target) fields_keep_target(fields, json_object_get(old, "fields"));
+	if (!has_target || fields_set_target(fields, o)) {
+		json_t *body =
+			json_pack("{s:O,s:I}", "fields", fields, "expected_revision", reply_number(old, "revision"));
+		json_t *reply = api_try(conn, o, body, &f, "THEBES.OBJECT.PUT.alert.%s", o->args[0]);
+		code = reply ? alert_show_added(conn, o, fields, json_is_null(old)) : alert_fail(o, &f);
+		json_decref(reply);
+	}
+	json_decref(fields);
+	return code;
+}
+
+int cli_alert_add(struct nats_conn *conn, const struct options *o)
+{
+	const char *problem = alert_options_problem(o);
+	if (problem) return cli_usage_error(o, "%s", problem);
+	if (!alert_name_check(o)) return EXIT_USAGE;
+	json_t *old = alert_find(conn, o);
+	int code = EXIT_FAILED;
+	if (json_is_object(old) && !o->replace)
+		(void)cli_fail(o, "alert %s exists: --replace changes it", o->args[0]);
+	else if (json_is_null(old) && !*o->slack && !*o->webhook && !*o->email)
+		(void)cli_fail(o, "there is no alert %s whose target could be kept", o->args[0]);
+	else if (old)
+		code = alert_put(conn, o, old);
+	json_decref(old);
+	return code;
+}
+
+/* ---- ls, test and rm ---- */
+
+static void alert_show(json_t *status)
+{
+	json_t *triggers = reply_field(status, "fields.triggers"), *conditions = json_object_get(status, "conditions");
+	const char *station = reply_text(status, "fields.station"), *group = reply_text(status, "fields.group");
+	struct buf target = { 0 }, watched = { 0 };
+	buf_printf(&target, "%s %s:%lld", reply_text(status, "fields.target"), reply_text(status, "host"),
+		reply_number(status, "port"));
+	for (size_t i = 0; i < json_array_size(triggers); i++)
+		buf_printf(&watched, "%s%.*s", i ? "," : "",
+			SLICE_FMT(slice_of_str(json_string_value(json_array_get(triggers, i)))));
+	if (*group) buf_printf(&watched, " of group %s", group);
+	if (*station) buf_printf(&watched, " of %s", station);
+	output_line("%-20s %-7s %6lld  %-32s %s", reply_text(status, "name"), reply_text(status, "state"),
+		reply_number(status, "sent"), buf_str(&target), buf_str(&watched));
+	for (size_t i = 0; i < json_array_size(conditions); i++)
+		output_line("  since %s: %s", reply_text(json_array_get(conditions, i), "since"),
+			reply_text(json_array_get(conditions, i), "text"));
+	if (reply_field(status, "trouble")) output_line("  trouble: %s", reply_text(status, "trouble"));
+	if (reply_field(status, "trouble") && reply_number(status, "waiting"))
+		output_line("  changes that wait to be sent: %lld", reply_number(status, "waiting"));
+	buf_deinit(&target);
+	buf_deinit(&watched);
+}
+
+int cli_alert_ls(struct nats_conn *conn, const struct options *o)
+{
+	for (json_int_t offset = 0, total = 1; offset < total;) {
+		json_t *reply = api_request(
+			conn, o, "THEBES.OBJECT.STATUS.alert", json_pack("{s:I}", "offset", offset), 0, NULL);
+		json_t *alerts = json_object_get(reply, "objects");
+		size_t count = json_array_size(alerts);
+		if (!reply) return EXIT_FAILED;
+		if (!o->json && offset == 0 && count)
+			output_line("%-20s %-7s %6s  %-32s %s", "ALERT", "STATE", "SENT", "TARGET", "TRIGGERS");
+		else if (!o->json && offset == 0)
+			output_line("no alerts yet: see thebes help alert add");
+		for (size_t i = 0; i < count; i++) {
+			if (o->json)
+				(void)output_json(json_array_get(alerts, i));
+			else
+				alert_show(json_array_get(alerts, i));
+		}
+		offset += (json_int_t)count;
+		total = count ? reply_number(reply, "total") : 0;
+		json_decref(reply);
+	}
+	return EXIT_DONE;
+}
+
+static int alert_act(
+	struct nats_conn *conn, const struct options *o, const char *verb, const char *key, const char *text)
+{
+	struct api_failure f;
+	if (!alert_name_check(o)) return EXIT_USAGE;
+	json_t *reply = api_try(conn, o, NULL, &f, "THEBES.OBJECT.%s.alert.%s", verb, o->args[0]);
+	if (!reply) return alert_fail(o, &f);
+	json_t *result = json_pack("{s:s,s:b}", "name", o->args[0], key, true);
+	if (o->json)
+		(void)output_json(result);
+	else
+		output_line("%s alert %s", text, o->args[0]);
+	json_decref(result);
+	json_decref(reply);
+	return EXIT_DONE;
+}
+
+int cli_alert_test(struct nats_conn *conn, const struct options *o)
+{
+	struct options patient = *o;
+	patient.timeout_ns += TEST_WAIT_NS;
+	return alert_act(conn, &patient, "TEST", "sent", "the target has accepted a test message of");
+}
+
+int cli_alert_rm(struct nats_conn *conn, const struct options *o)
+{
+	return alert_act(conn, o, "DELETE", "removed", "removed");
+}

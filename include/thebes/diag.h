@@ -49,11 +49,13 @@ enum fault {
 enum { HISTOGRAM_BUCKETS = 8 * 41 };
 struct histogram {
 	uint64_t count, sum, max;
-	uint32_t bucket[HISTOGRAM_BUCKETS];
+	uint64_t bucket[HISTOGRAM_BUCKETS];
 };
 void histogram_add(struct histogram *h, uint64_t value);
 /* Returns the upper bound of the bucket with quantile q (0..1); 0 when empty. */
 uint64_t histogram_quantile(const struct histogram *h, double q);
+/* Returns the number of values below `bound`, exactly if that is a power of two. */
+uint64_t histogram_count_below(const struct histogram *h, uint64_t bound);
 
 /* A failpoint: off, once, every n-th time, or always. */
 struct failpoint {

@@ -12,6 +12,7 @@
 #include "thebes/conf.h"
 #include "thebes/http.h"
 #include "thebes/membership.h"
+#include "thebes/metric_names.h"
 
 struct process_usage {
 	uint64_t memory_bytes; /* resident */
@@ -61,18 +62,6 @@ void monitor_report(const struct monitor *m, struct slice name, const struct jso
 
 /* ---- metrics ---- */
 
-enum metric_type { METRIC_COUNTER, METRIC_GAUGE, METRIC_HISTOGRAM };
-enum metric_group {
-	METRICS_TRAFFIC,
-	METRICS_JETSTREAM,
-	METRICS_API,
-	METRICS_NODE,
-	METRICS_STORE,
-	METRICS_STAGES,
-	METRICS_COUNTERS,
-	METRICS_HISTOGRAMS,
-	METRICS_ALL,
-};
 enum { METRIC_LABELS_MAX = 3 };
 /* One value of a row of metrics.def; borrowed for the call. */
 struct metric_sample {
@@ -85,5 +74,8 @@ struct metric_sample {
 typedef void metric_fn(void *arg, const struct metric_sample *s);
 /* Reads the metrics of a group, in the order of the table. Skips those of JetStream unless it is open. */
 void metrics_each(const struct monitor *m, enum metric_group group, metric_fn *each, void *arg);
+/* Calls `each` for the listeners with TLS: "client", "cluster", "monitoring". expiry_s: see tls_context_expiry_s. */
+typedef void certificate_fn(void *arg, const char *listener, int64_t expiry_s);
+void monitor_each_certificate(const struct monitor *m, certificate_fn *each, void *arg);
 
 #endif

@@ -221,6 +221,8 @@ must_check enum err tls_context_new(
 	struct tls_context **out, const struct tls_options *o, enum tls_part *part, struct buf *why);
 struct tls_context *tls_context_ref(struct tls_context *t);
 void tls_context_unref(struct tls_context *t); /* NULL allowed */
+/* Returns when the first certificate of its own chain expires, in seconds since 1970; INT64_MAX without one. */
+int64_t tls_context_expiry_s(const struct tls_context *t);
 /* Starts TLS as the server. Pending output is still written in plain text. Input that the current on_data leaves
  * unconsumed is the start of the handshake. on_secure or on_end follows. Output written before on_secure waits for
  * it. */

@@ -247,6 +247,7 @@ struct proposal {
 	uint64_t index, term; /* set by group_propose: the entry's position, if it is committed */
 	struct list link;     /* private */
 	size_t bytes;
+	uint64_t proposed_ns;
 };
 /* Proposes one command. `body` is a finished batch (batch_end). On OK the group takes its memory and leaves *body
  * empty. On an error nothing is stored, and `done` is not called: ERR_NOT_LEADER (not yet, or no longer), ERR_FULL

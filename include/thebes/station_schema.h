@@ -24,6 +24,7 @@ must_check bool station_schema(const struct station *s, struct station_schema *o
 void stations_watch_schemas(struct stations *t, void (*changed)(void *arg, struct station *s), void *arg);
 /* Appends `,"attached_schema":{…}` with the attachment and its counts; nothing if no schema is attached. */
 void station_schema_print(struct buf *b, const struct station *s);
+uint64_t station_schema_violations(const struct station *s); /* in any mode, while this node was the leader */
 
 /* The budget of one turn for parsing and printing JSON that contains schemas or documents. A module begins such work
  * only if there is room, and otherwise tries again in a millisecond. */

@@ -2,6 +2,7 @@
 /* reference — the pages of the manual that list commands, metrics and errors. */
 #include "cli_internal.h"
 #include "generate.h"
+#include "thebes/metric_names.h"
 
 #include <stdlib.h>
 
@@ -67,6 +68,37 @@ void reference_print_commands(struct buf *out)
 
 /* ---- metrics ---- */
 
+#define TYPE_COUNTER "counter"
+#define TYPE_GAUGE "gauge"
+#define TYPE_UNTYPED "gauge"
+#define TYPE_HISTOGRAM "histogram"
+
+static void print_series(struct buf *out)
+{
+#define SCOPE_NODE "The node, only in `/metrics`"
+#define SCOPE_STREAM "Each stream, by `account`, `station` and `stream`"
+#define SCOPE_GROUP "Each group, also by `group`"
+#define SCOPE_VARZ "The node, as in the exporter"
+#define SCOPE_JSZ SCOPE_VARZ
+#define SCOPE_ACCOUNT "Each account, as in the exporter"
+#define SCOPE_REPLICA "Each stream, as in the exporter"
+#define SCOPE_CONSUMER "Each consumer, as in the exporter"
+	static const struct {
+		const char *name, *type, *scope, *help;
+	} series[] = {
+#define SERIES(name, type, scope, value, help) { #name, TYPE_##type, SCOPE_##scope, help },
+#include "thebes/metrics.def"
+	};
+	/* The first rows continue the table of the group SERVER. */
+	for (size_t i = 0; i < COUNT_OF(series); i++) {
+		if (i > 0 && strcmp(series[i].scope, series[i - 1].scope) != 0)
+			buf_printf(out, "\n## %s\n\n| name | type | meaning |\n|---|---|---|\n", series[i].scope);
+		buf_printf(out, "| `%s` | %s | ", series[i].name, series[i].type);
+		print_text(out, series[i].help);
+		buf_append_str(out, " |\n");
+	}
+}
+
 void reference_print_metrics(struct buf *out)
 {
 #define PLACE_TRAFFIC "Top level"
@@ -77,30 +109,42 @@ void reference_print_metrics(struct buf *out)
 #define PLACE_STAGES "`thebes.stages`"
 #define PLACE_COUNTERS "`thebes.counters`"
 #define PLACE_HISTOGRAMS "`thebes.histograms`"
-#define TYPE_COUNTER "counter"
-#define TYPE_GAUGE "gauge"
-#define TYPE_HISTOGRAM "histogram"
-	static const struct {
-		const char *name, *type, *place, *help;
+#define PLACE_SERVER SCOPE_NODE
+	static const struct metric_row {
+		const char *name, *labels, *type_name, *place, *help;
+		enum metric_type type;
+		enum metric_group group;
 	} metrics[] = {
-#define METRIC(name, type, labels, group, reader, help) { #name, TYPE_##type, PLACE_##group, help },
+#define METRIC(name, type, labels, group, reader, help)                                                                \
+	{ #name, labels, TYPE_##type, PLACE_##group, help, METRIC_##type, METRICS_##group },
 #include "thebes/metrics.def"
-#undef METRIC
 	};
 	print_title(out, "Metrics", "`include/thebes/metrics.def`");
-	buf_append_str(out, "\nEach heading is a place in the JSON of `/varz`. [Monitoring](monitoring.md) says which "
-			    "values need an "
-			    "alarm.\n\n"
-			    "Counters start at 0 with the process. A histogram has `count`, and in nanoseconds `mean`, "
-			    "`p50`, `p90`, "
-			    "`p99`, `p999`\nand `max`; its values are at most 12.5 % too high.\n");
-	for (size_t i = 0; i < COUNT_OF(metrics); i++) {
-		if (i == 0 || strcmp(metrics[i].place, metrics[i - 1].place) != 0)
-			buf_printf(out, "\n## %s\n\n| name | type | meaning |\n|---|---|---|\n", metrics[i].place);
-		buf_printf(out, "| `%s` | %s | ", metrics[i].name, metrics[i].type);
-		print_text(out, metrics[i].help);
+	buf_append_str(out, "\nThe first headings are places in the JSON of `/varz`. [Monitoring](monitoring.md) says "
+			    "which values need an\n"
+			    "alarm, and [Prometheus and Grafana](prometheus.md) describes `/metrics`.\n\n"
+			    "Counters start at 0 with the process. In `/varz` a histogram has `count`, and in "
+			    "nanoseconds `mean`, `p50`,\n"
+			    "`p90`, `p99`, `p999` and `max`; its values are at most 12.5 % too high. In `/metrics` its "
+			    "buckets double from\n"
+			    "256 ns to 17 s.\n");
+	for (const struct metric_row *row = metrics; row < metrics + COUNT_OF(metrics); row++) {
+		bool is_in_varz = row->group != METRICS_SERVER;
+		const char *path = metric_exporter_path(row->group);
+		if (row == metrics || strcmp(row->place, row[-1].place) != 0)
+			buf_printf(out, "\n## %s\n\n%s", row->place,
+				is_in_varz ? "| name | in `/metrics` | type | meaning |\n|---|---|---|---|\n"
+					   : "| name | type | meaning |\n|---|---|---|\n");
+		if (is_in_varz) buf_printf(out, "| `%s` ", row->name);
+		buf_append_str(out, "| `");
+		metric_name_print(out, row->name, row->type, row->group);
+		if (*row->labels) buf_printf(out, "{%s}", row->labels);
+		if (path) buf_printf(out, "`, `gnatsd%s%s", path, row->name);
+		buf_printf(out, "` | %s | ", row->type_name);
+		print_text(out, row->help);
 		buf_append_str(out, " |\n");
 	}
+	print_series(out);
 }
 
 /* ---- errors ---- */

@@ -31,6 +31,7 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 {
 	if (c->name.n) (void)map_del(&c->set->by_name, c->name);
 	consumer_stop_reading(c); /* the read borrows the filters */
+	consumer_forget_oldest(c);
 	consumer_pending_changed(c);
 	new_msgs_forget(c);
 	interest_end(c);
@@ -51,6 +52,7 @@ void consumer_free(struct consumer *c)
 	consumer_count_end(c, true);
 	consumer_lead(c, false);
 	consumer_stop_reading(c);
+	consumer_forget_oldest(c);
 	order_free(c);
 	while (!list_is_empty(&c->pending_by_seq))
 		pending_free(CONTAINER_OF(c->pending_by_seq.next, struct pending, link_by_seq));

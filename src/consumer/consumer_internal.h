@@ -97,6 +97,17 @@ enum pending_ending {    /* how a pending message ends; the values are stored in
 	ENDING_GIVEN_UP, /* delivered max_deliver times: the stream keeps it until it is acknowledged or removed */
 	ENDING_VOID,     /* nothing to end: the message left the stream, or was never delivered by this consumer */
 };
+/* The connection that sent a pull request. The request shares it with the messages that it received. */
+struct receiver {
+	uint64_t refs;
+	size_t actor_n;
+	uint8_t actor[]; /* thebes/lineage.h */
+};
+static inline void receiver_unref(struct receiver *r)
+{
+	if (r && --r->refs == 0) mem_free(r);
+}
+
 struct pending {
 	struct list link_by_seq;      /* pending messages of the consumer, by ascending sequence */
 	struct list link_by_log;      /* in unlogged: for the next record; or in awaiting_meta */
@@ -104,10 +115,12 @@ struct pending {
 	struct list link_by_key;      /* order.c, leader: in the queue of `key`, or among those with an unread key */
 	struct order_key *key;
 	struct consumer *consumer;
+	struct receiver *receiver; /* shared (ref): of the last delivery; NULL: not known */
 	uint64_t sseq, cseq;
-	int64_t time_ns; /* of the last delivery */
-	int64_t due_ns;  /* wall clock: redeliver then, as a client requested; 0: after the ack wait */
-	uint32_t count;  /* number of deliveries */
+	int64_t time_ns;       /* of the last delivery */
+	int64_t first_time_ns; /* of the first one that this replica knows */
+	int64_t due_ns;        /* wall clock: redeliver then, as a client requested; 0: after the ack wait */
+	uint32_t count;        /* number of deliveries */
 	enum pending_ending ending;
 	bool logged, acking;
 	bool is_last_delivery; /* link_by_due is in consumer->last_deliveries, not in consumer->due */
@@ -142,6 +155,7 @@ struct request {
 	int64_t min_pending, min_ack_pending;
 	uint64_t pin;               /* number of the pin whose id the request has; 0: it has none */
 	char *owner;                /* owned: the user who sent it; may be NULL */
+	struct receiver *receiver;  /* shared (ref); may be NULL */
 	const struct sink *from;    /* compared only: the connection may be closed */
 	enum msg_audience audience; /* of messages to `reply` */
 	uint32_t reply_n;
@@ -223,8 +237,9 @@ struct consumer {
 	struct pin pin;
 	struct list waiting;
 	size_t waiting_count;
-	struct push *push;   /* owned; NULL for pull consumers */
-	struct order *order; /* owned; NULL unless the messages of a key are delivered one at a time */
+	struct push *push;         /* owned; NULL for pull consumers */
+	struct oldest_msg *oldest; /* owned; NULL until status.c needs it */
+	struct order *order;       /* owned; NULL unless the messages of a key are delivered one at a time */
 	/* Matching messages above sent_sseq, when the filter set had counted this many stored and removed ones. */
 	uint64_t num_pending, stored_seen, removed_seen;
 	bool num_pending_known, reading, deleting;
@@ -555,6 +570,8 @@ void order_end_blocked_requests(struct consumer *c);
 uint64_t order_held_count(const struct consumer *c);
 bool order_is_full(const struct consumer *c);               /* no more messages can be held */
 uint64_t order_undelivered_count(const struct consumer *c); /* pending without a delivery; visits all pending ones */
+/* status.c */
+void consumer_forget_oldest(struct consumer *c); /* its read borrows the filters */
 /* pause.c */
 bool consumer_is_paused(const struct consumer *c);
 void consumer_advise_pause(const struct consumer *c);

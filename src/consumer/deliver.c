@@ -238,7 +238,7 @@ static struct request *request_for(struct consumer *c, uint64_t size)
 }
 
 /* Records a delivery as pending until it is acknowledged, or with ack policy none until it is logged. */
-static void note_delivery(struct consumer *c, const struct stream_msg *m, struct pending *p)
+static void note_delivery(struct consumer *c, const struct stream_msg *m, struct pending *p, struct receiver *to)
 {
 	if (c->config.ack_policy == ACK_NONE && !consumers_need_msg_meta(c->set)) return;
 	if (!p && c->off_filter_max_seq >= m->seq) p = pending_find(c, m->seq); /* it was resent before its turn */
@@ -249,7 +249,11 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 		p->count++; /* cseq remains that of the first delivery: the floor depends on it */
 		p->time_ns = c->active_ns;
 		p->due_ns = 0;
+		if (!p->first_time_ns) p->first_time_ns = p->time_ns;
 	}
+	if (to) to->refs++;
+	receiver_unref(p->receiver);
+	p->receiver = to;
 	if (order_is_unread(p)) order_place(p, m);
 	p->changed = true;
 	pending_set_msg_meta(p, m);
@@ -316,7 +320,7 @@ static enum sent send_msg(struct consumer *c, const struct stream_msg *m, struct
 		c->num_pending = left;
 		c->count_delivered++;
 	}
-	note_delivery(c, m, p);
+	note_delivery(c, m, p, q->receiver);
 	consumer_log_soon(c);
 	request_charge(q, size);
 	(void)router_publish(&c->set->account->router, &out);

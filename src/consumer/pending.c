@@ -35,6 +35,7 @@ struct pending *pending_add(struct consumer *c, uint64_t sseq, uint64_t cseq, ui
 {
 	struct pending *p = NEW(struct pending);
 	*p = (struct pending) { .consumer = c, .sseq = sseq, .cseq = cseq, .count = count, .time_ns = time_ns };
+	p->first_time_ns = count ? time_ns : 0;
 	p->is_resent = consumer_is_resent(c, sseq);
 	c->resent_pending_count += p->is_resent;
 	void *old = map_put(&c->pending, p);
@@ -72,6 +73,7 @@ void pending_free(struct pending *p)
 	if (p->acking) c->acking_count--;
 	if (p->count > 1) c->redelivered_count--;
 	c->resent_pending_count -= p->is_resent;
+	receiver_unref(p->receiver);
 	mem_free(p->reason);
 	mem_free(p->subject);
 	mem_free(p);

@@ -27,8 +27,7 @@ static uint64_t bucket_bound(size_t bucket)
 
 void histogram_add(struct histogram *h, uint64_t value)
 {
-	uint32_t *bucket = &h->bucket[histogram_bucket(value)];
-	if (*bucket < UINT32_MAX) (*bucket)++;
+	h->bucket[histogram_bucket(value)]++;
 	h->count++;
 	h->sum += value;
 	h->max = u64_max(h->max, value);
@@ -45,5 +44,12 @@ uint64_t histogram_quantile(const struct histogram *h, double q)
 		seen += h->bucket[i];
 		if (seen >= rank) return u64_min(bucket_bound(i), h->max);
 	}
-	return h->max; /* a bucket is saturated */
+	UNREACHABLE();
+}
+
+uint64_t histogram_count_below(const struct histogram *h, uint64_t bound)
+{
+	uint64_t count = 0;
+	for (size_t i = 0, end = histogram_bucket(bound); i < end; i++) count += h->bucket[i];
+	return count;
 }

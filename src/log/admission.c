@@ -22,7 +22,9 @@ static void space_done(struct io_job *job)
 	s->is_asking = false;
 	if (s->job_result == OK) {
 		s->free_bytes = s->job_free;
+		s->total_bytes = s->job_total;
 		s->is_known = true;
+		space_trend_add(&s->trend, (struct space_sample) { s->asked_ns, s->free_bytes });
 	}
 	log_job_done(s->log);
 }

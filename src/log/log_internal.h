@@ -16,11 +16,13 @@
 #include "identity.h"
 #include "journal/journal.h"
 #include "state/state_copy.h"
+#include "thebes/log_space.h"
 
 /* ---- space (admission.c) ---- */
 
 struct space {
-	uint64_t free_bytes; /* as of asked_ns */
+	uint64_t free_bytes, total_bytes; /* as of asked_ns */
+	struct space_trend trend;
 	uint64_t asked_ns, asked_number;
 	bool is_known, is_asking;
 	struct io_job job;

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The readers of metrics.def. */
+#include "thebes/log_space.h"
 #include "thebes/monitor.h"
+#include "thebes/station_status.h"
 
 /* One pass over the table. */
 struct metric_reading {
@@ -10,6 +12,7 @@ struct metric_reading {
 	/* Sums that several rows use. */
 	struct client_stats clients;
 	struct api_usage usage;
+	uint64_t station_count, doubt_count;
 };
 
 static void metric_emit(struct metric_reading *r, uint64_t value, const struct histogram *histogram)
@@ -30,17 +33,52 @@ static uint64_t metric_sub_count(const struct monitor *m)
 
 static bool metric_count_station(void *arg, struct station *s)
 {
-	uint64_t *counts = arg;
-	counts[0]++;
-	counts[1] += stream_doubt(station_stream(s)) != NULL;
+	struct metric_reading *r = arg;
+	r->station_count++;
+	r->doubt_count += stream_doubt(station_stream(s)) != NULL;
 	return true;
 }
 
-static uint64_t metric_station_count(const struct monitor *m, bool only_in_doubt)
+static uint64_t metric_member_count(const struct monitor *m, bool only_online)
 {
-	uint64_t counts[2] = { 0 };
-	stations_each(m->store.stations, SLICE_NULL, metric_count_station, counts);
-	return counts[only_in_doubt];
+	const struct catalogue_members *members = catalogue_members(m->store.catalogue);
+	const struct stations *t = m->store.stations;
+	uint64_t count = 0;
+	if (!m->store.membership) return 1;
+	for (const struct catalogue_member *at = members->at; at < members->at + members->count; at++)
+		count += !at->is_removed && (!only_online || at->id == t->self || peers_is_up(t->relay->peers, at->id));
+	return count;
+}
+
+static void metric_build_info(const struct monitor *m, struct metric_reading *r)
+{
+	r->sample.labels[0] = THEBES_VERSION;
+	r->sample.labels[1] = m->server_name;
+	r->sample.labels[2] = m->cluster ? m->conf->cluster.name : NULL;
+	metric_emit(r, 1, NULL);
+}
+
+void monitor_each_certificate(const struct monitor *m, certificate_fn *each, void *arg)
+{
+	const struct {
+		const char *listener;
+		const struct tls_context *tls;
+	} all[] = { { "client", m->clients->tls }, { "cluster", m->cluster ? m->cluster->tls : NULL },
+		{ "monitoring", m->http.tls } };
+	for (size_t i = 0; i < COUNT_OF(all); i++)
+		if (all[i].tls) each(arg, all[i].listener, tls_context_expiry_s(all[i].tls));
+}
+
+static void metric_emit_certificate(void *arg, const char *listener, int64_t expiry_s)
+{
+	struct metric_reading *r = arg;
+	r->sample.labels[0] = listener;
+	metric_emit(r, expiry_s > 0 ? (uint64_t)expiry_s : 0, NULL);
+}
+
+static void metric_certificates(const struct monitor *m, struct metric_reading *r)
+{
+	monitor_each_certificate(m, metric_emit_certificate, r);
 }
 
 static void metric_stage_messages(const struct monitor *m, struct metric_reading *r)
@@ -79,7 +117,6 @@ static void metric_stage_times(const struct monitor *m, struct metric_reading *r
 		reader;                                                                                                \
 	}
 #include "thebes/metrics.def"
-#undef METRIC
 
 static const struct metric {
 	const char *name, *labels, *help;
@@ -90,7 +127,6 @@ static const struct metric {
 #define METRIC(name, type, labels, group, reader, help)                                                                \
 	{ #name, labels, help, METRIC_##type, METRICS_##group, metric_read_##name },
 #include "thebes/metrics.def"
-#undef METRIC
 };
 
 static bool group_needs_store(enum metric_group g)
@@ -104,6 +140,8 @@ void metrics_each(const struct monitor *m, enum metric_group group, metric_fn *e
 	if (group == METRICS_ALL || group == METRICS_TRAFFIC) r.clients = clients_stats(m->clients);
 	if ((group == METRICS_ALL || group == METRICS_JETSTREAM) && m->store.api)
 		api_usage(m->store.api, SLICE_NULL, &r.usage);
+	if ((group == METRICS_ALL || group == METRICS_STORE) && m->store.api)
+		stations_each_by_age(m->store.stations, metric_count_station, &r);
 	for (const struct metric *row = metrics; row < metrics + COUNT_OF(metrics); row++) {
 		if ((group != METRICS_ALL && row->group != group) || (group_needs_store(row->group) && !m->store.api))
 			continue;

@@ -141,6 +141,24 @@ enum err tls_context_new(struct tls_context **out, const struct tls_options *o, 
 	return OK;
 }
 
+static int64_t certificate_expiry_s(const X509 *cert)
+{
+	struct tm end;
+	return cert && ASN1_TIME_to_tm(X509_get0_notAfter(cert), &end) == 1 ? (int64_t)timegm(&end) : INT64_MAX;
+}
+
+int64_t tls_context_expiry_s(const struct tls_context *t)
+{
+	STACK_OF(X509) *chain = NULL;
+	int64_t first = certificate_expiry_s(SSL_CTX_get0_certificate(t->ctx));
+	(void)SSL_CTX_get0_chain_certs(t->ctx, &chain);
+	for (int i = 0; i < sk_X509_num(chain); i++) {
+		int64_t expiry = certificate_expiry_s(sk_X509_value(chain, i));
+		if (expiry < first) first = expiry;
+	}
+	return first;
+}
+
 struct tls_context *tls_context_ref(struct tls_context *t)
 {
 	t->refs++;

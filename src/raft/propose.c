@@ -47,6 +47,7 @@ enum err group_propose(struct group *g, struct proposal *p, struct buf *body, en
 	c->g = g;
 	c->p = p;
 	p->bytes = body->n;
+	p->proposed_ns = io_now_precise_ns(g->set->io);
 	p->term = g->raft.current_term;
 	p->link = (struct list) { 0 };
 	if (raft_apply(&g->raft, &c->apply, &buffer, 1, call_done) != 0) {
@@ -135,6 +136,9 @@ static void complete_applied(struct group *g, struct list *done)
 			if (lib_is_running(g)) return;
 			p->result = ERR_UNKNOWN_OUTCOME;
 		}
+		if (p->result == OK)
+			diag_measure(
+				g->set->diag, HISTOGRAM_raft_commit, io_now_precise_ns(g->set->io) - p->proposed_ns);
 		list_push_back(done, list_pop_front(&g->proposals.finished));
 	}
 }

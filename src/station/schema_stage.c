@@ -197,6 +197,8 @@ void station_schema_count(struct station *s, const struct admission *a)
 	diag_count(s->stations->diag, COUNTER_schema_violations);
 }
 
+uint64_t station_schema_violations(const struct station *s) { return s->checks ? s->checks->invalid_count : 0; }
+
 /* The member is not called `schema`: the `nats` command fails on answers in which that is not a string. */
 void station_schema_print(struct buf *b, const struct station *s)
 {

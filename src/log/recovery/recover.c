@@ -278,8 +278,7 @@ static enum err recover_init(struct recovery *s)
 static enum err recover_space(struct recovery *s)
 {
 	struct space *p = &s->log->space;
-	uint64_t total;
-	enum err e = io_space(s->io, s->dir, &p->free_bytes, &total);
+	enum err e = io_space(s->io, s->dir, &p->free_bytes, &p->total_bytes);
 	p->is_known = e == OK;
 	return e == ERR_CRASHED ? e : OK;
 }

@@ -63,7 +63,7 @@ static void a_full_bucket_does_not_wrap(void **state)
 	h.max = 5;
 	histogram_add(&h, 5);
 	histogram_add(&h, 6);
-	assert_true(h.bucket[5] == UINT32_MAX);
+	assert_true(histogram_count_below(&h, 6) == (uint64_t)UINT32_MAX + 1);
 	assert_true(histogram_quantile(&h, 0.5) == 5);
 	assert_true(histogram_quantile(&h, 1) == 6);
 }

@@ -11,3 +11,4 @@ foreach(part log identity block meta entry_locations start ring torn vanished st
 endforeach()
 # With THEBES_TEST_FULL every byte of a whole store, some of them with a child process each.
 thebes_test(unit_log_damage SOURCES test_damage.c MODULES log io PRIVATE_OF log TIMEOUT 7200)
+thebes_test(unit_log_space_trend SOURCES test_space_trend.c MODULES log)

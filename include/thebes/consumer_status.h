@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* consumer_status — the progress of a consumer as numbers, for metrics and checks. Part of the consumer module. Loop thread
+ * only. */
+#ifndef THEBES_CONSUMER_STATUS_H
+#define THEBES_CONSUMER_STATUS_H
+
+#include "thebes/consumer.h"
+
+/* Slices are borrowed until the turn ends. A follower has only the replicated part: `unread`, `waiting` and `oldest` are 0. */
+struct consumer_status {
+	struct slice description, deliver_subject;
+	uint64_t delivered_cseq, delivered_sseq, floor_cseq, floor_sseq;
+	uint64_t unread, unacknowledged, redelivered, dead_letters;
+	uint64_t waiting;                           /* pull requests */
+	int64_t created_ns, delivered_ns, acked_ns; /* the last two: the latest under this leader, or 0 */
+	int64_t ack_wait_ns;
+	bool is_durable, is_paused;
+	bool has_receiver; /* a pull request waits, or the deliver subject has a subscriber */
+	bool is_full;      /* max_ack_pending allows no further delivery */
+	/* The lowest message that is unread or unacknowledged. */
+	struct consumer_oldest {
+		uint64_t seq;    /* 0: there is none, or it is not known */
+		int64_t time_ns; /* when it was stored; 0: not known */
+		uint32_t deliveries;
+		int64_t first_delivery_ns, last_delivery_ns;
+		struct slice member; /* that pulled it last, as lineage.h encodes a client; empty: not known */
+	} oldest;
+};
+/* Returns false if `unread` is only an upper bound so far, or if the oldest message is on the disk. With `may_read` that
+ * message is read then, and a later call returns true. */
+bool consumer_status(struct consumer *c, bool may_read, struct consumer_status *out);
+static inline uint64_t consumer_status_lag(const struct consumer_status *s) { return s->unread + s->unacknowledged; }
+
+/* Returns the consumers one by one, oldest first, then NULL. *cursor is 0 at first, and stays valid whatever happens to
+ * the consumers. */
+struct consumer *consumers_next(const struct consumers *consumers, uint64_t *cursor);
+
+#endif

@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* station_status — the state of a station as numbers, for metrics and checks. Part of the station module. Loop thread only. */
+#ifndef THEBES_STATION_STATUS_H
+#define THEBES_STATION_STATUS_H
+
+#include "thebes/station.h"
+
+/* Pointers are borrowed until the turn ends. */
+struct station_status {
+	const struct stream_config *config;
+	struct stream_state state; /* of the replica on this node */
+	const struct dead_letters_state *dead_letters;
+	uint64_t rejected, schema_violations; /* since the start of this node, while it was the leader */
+	const char *doubt;                    /* see stream_doubt */
+	bool is_being_repaired;               /* the replica on this node is damaged, and others have its data */
+	bool has_replica, has_leader, is_leader;
+	const char *leader; /* the name of its node; "" on a single node, and without a leader */
+	/* The other replicas; only the leader has them. */
+	unsigned follower_count;
+	struct station_follower {
+		const char *name; /* of the node */
+		uint64_t lag;     /* committed entries that it lacks */
+		bool is_up;
+		bool is_refilling; /* it gets old entries or a snapshot, or does not vote yet */
+	} followers[CATALOGUE_MEMBERS_MAX];
+};
+void station_status(const struct station *s, struct station_status *out);
+
+/* Like stations_each for all accounts, oldest first. It is much faster, because it does not sort. */
+void stations_each_by_age(const struct stations *t, station_each_fn *each, void *arg);
+/* Returns the bytes of messages that the account has on this node. */
+uint64_t stations_used_bytes(const struct stations *t, const struct account *account, enum stream_storage storage);
+
+#endif

@@ -47,6 +47,8 @@ install_as(${GENERATED}/thebes.zsh ${ZSH_DIR} _thebes)
 install_as(${GENERATED}/thebes.fish ${PREFIX}/share/fish/vendor_completions.d thebes.fish)
 install_as(${SOURCE}/packaging/debian/copyright ${THEBES_DOC_DIR} copyright)
 install_as(${GENERATED}/changelog ${THEBES_DOC_DIR} changelog GZIP)
+file(INSTALL DESTINATION ${THEBES_DOC_DIR}/monitoring TYPE FILE
+	FILES ${SOURCE}/monitoring/grafana-dashboard.json ${SOURCE}/monitoring/prometheus-rules.yaml)
 
 # The documents for users and operators. Links to the developers' documents, which are not installed, become plain text.
 file(GLOB documents ${SOURCE}/docs/*.md)

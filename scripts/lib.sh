@@ -222,6 +222,14 @@ peer_servers() {
 	done
 }
 
+# prometheus_tools: unpacks prometheus and promtool from Debian's package. Installing the package would start a service.
+prometheus_tools() {
+	local unpacked=$TOOLS/prometheus
+	if [ -x "$TOOLS/bin/promtool" ]; then say "prometheus: up to date"; return 0; fi
+	mkdir -p "$unpacked" && as_root apt-get update -q && (cd "$unpacked" && apt-get download -q prometheus && dpkg-deb -x prometheus_*.deb .) &&
+		mv "$unpacked"/usr/bin/{prometheus,promtool} "$TOOLS/bin" && rm -r "$unpacked"
+}
+
 # chart_tools: installs what the tests of the Helm chart need: helm, kubeconform, and the schemas of Kubernetes' objects.
 chart_tools() {
 	local source

@@ -170,6 +170,15 @@ podDisruptionBudget:
   merge: {}
   patch: []
 
+# Makes the Prometheus Operator scrape /metrics of each pod (docs/prometheus.md). The cluster must have its resource PodMonitor.
+podMonitor:
+  enabled: false
+  interval: "" # that of Prometheus
+  prefix: nats # of the names of prometheus-nats-exporter, as in the chart `nats`; "": gnatsd and jetstream
+  name: ""     # <full name>
+  merge: {}    # such as the labels by which Prometheus selects it: { metadata: { labels: { release: prometheus } } }
+  patch: []
+
 serviceAccount:
   enabled: false
   name: "" # <full name>

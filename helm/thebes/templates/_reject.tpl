@@ -13,7 +13,7 @@
   "config.profiling" "the server has no profiles of the Go runtime"
   "config.monitor.tls" "the monitoring pages have no TLS"
   "natsBox" "the image contains the command line: kubectl exec POD -c nats -- thebes --help"
-  "promExporter" "read the monitoring page /varz instead" -}}
+  "promExporter" "the server has /metrics itself; use podMonitor.enabled" -}}
 {{- range $path, $reason := $reasons -}}
   {{- $value := $values -}}
   {{- range splitList "." $path }}{{ $value = get ($value | default dict) . }}{{ end -}}
@@ -24,6 +24,9 @@
     "To set another amount for messages, use config.merge.memory_budget.") -}}
 {{- end -}}
 {{- if eq $values.container.image.repository "nats" }}{{ $found = append $found "container.image.repository: needs an image of Thebes." }}{{ end -}}
+{{- if and ($values.podMonitor | default dict).enabled (not $values.config.monitor.enabled) -}}
+  {{- $found = append $found "podMonitor.enabled: needs config.monitor.enabled." -}}
+{{- end -}}
 {{- if $values.extraResources }}{{ $found = append $found "extraResources: put them into a chart or manifest of your own." }}{{ end -}}
 {{- if contains "\"$tplYaml" (toRawJson $values) -}}
   {{- $found = append $found "$tplYaml, $tplYamlSpread: values are not templates here; write the result." -}}

@@ -74,6 +74,15 @@ def test_the_check_notices_a_wrong_field():
     assert code == 1 and "'terminationGrace' not allowed" in out
 
 
+def test_the_pod_monitor_selects_the_monitoring_port_of_the_pods():
+    assert "PodMonitor" not in [o["kind"] for o in render()]
+    objects = render(values={"podMonitor": {"enabled": True, "interval": "15s", "merge": {"metadata": {"labels": {"release": "p"}}}}})
+    monitor, pod = one(objects, "PodMonitor"), one(objects, "StatefulSet")["spec"]["template"]
+    assert monitor["metadata"]["labels"]["release"] == "p" and monitor["spec"]["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
+    assert monitor["spec"]["podMetricsEndpoints"] == [{"port": "monitor", "path": "/metrics", "interval": "15s", "params": {"prefix": ["nats"]}}]
+    assert "monitor" in [port["name"] for port in pod["spec"]["containers"][0]["ports"]]
+
+
 def test_version_is_that_of_the_project():
     version = subprocess.run([binary_under_test(), "version"], capture_output=True, text=True, check=True).stdout.split()[1].removeprefix("v")
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
@@ -127,7 +136,8 @@ def test_patch(patch, result):
     ({"config": {"cluster": {"enabled": True, "replicas": 2}, "websocket": {"enabled": True}}, "natsBox": {"enabled": True}},
      ["config.cluster.replicas: a cluster has at least 3 nodes.", "config.websocket.enabled: ", "natsBox.enabled: "]),
     ({"config": {"cluster": {"enabled": True, "tls": {"enabled": True}, "routeURLs": {"user": "u"}}}}, ["cluster.tls.enabled: needs", "cluster.routeURLs"]),
-    ({"promExporter": {"enabled": True}}, ["promExporter.enabled: read the monitoring page /varz instead"]),
+    ({"promExporter": {"enabled": True}}, ["promExporter.enabled: the server has /metrics itself"]),
+    ({"podMonitor": {"enabled": True}, "config": {"monitor": {"enabled": False}}}, ["podMonitor.enabled: needs config.monitor.enabled"]),
     ({"config": {"monitor": {"tls": {"enabled": True}}}}, ["config.monitor.tls.enabled: "]),
     ({"config": {"nats": {"tls": {"enabled": True}}}}, ["config.nats.tls.enabled: needs config.nats.tls.secretName"]),
     ({"container": {"env": {"GOMEMLIMIT": "1GiB"}}}, ["container.env.GOMEMLIMIT: ", "config.merge.memory_budget"]),

@@ -1,0 +1,128 @@
+# Alert rules for Prometheus (docs/prometheus.md). Adapt the thresholds of the groups to your applications.
+groups:
+  - name: thebes-nodes
+    rules:
+      - alert: ThebesNodeDown
+        expr: up == 0 and on (job, instance) last_over_time(thebes_start_time_seconds[1h])
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          description: Start the node, or check the network.
+      - alert: ThebesMemberUnreachable
+        expr: thebes_members_online < thebes_members
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not reach every member of its cluster"
+          description: "`thebes cluster status` names the member."
+      - alert: ThebesStreamsWithoutLeader
+        expr: thebes_streams_leaderless > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reaches no leader of {{ $value }} streams"
+          description: "`thebes doctor` names them. Start the nodes that have their replicas."
+      - alert: ThebesFrequentElections
+        expr: increase(thebes_raft_elections_total[30m]) > 3 * (thebes_stations + 1)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Leaders keep changing on {{ $labels.instance }}
+          description: Check the network between the nodes, and their disks.
+      - alert: ThebesMemoryFull
+        expr: thebes_memory_used / (thebes_memory_budget > 0) > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory budget"
+          description: Find the slow subscriber or disk, or raise memory_budget.
+      - alert: ThebesCertificateExpires
+        expr: thebes_certificate_expiry_time_seconds - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: The {{ $labels.listener }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
+          description: Replace the certificate, and reload the server.
+      - alert: ThebesSeriesOmitted
+        expr: thebes_omitted_streams + thebes_omitted_groups > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} streams and groups of {{ $labels.instance }} have no metrics"
+          description: Raise the parameter `limit` of the scrape.
+
+  - name: thebes-storage
+    rules:
+      - alert: ThebesDiskAlmostFull
+        expr: thebes_disk_usable_bytes / thebes_disk_size_bytes < 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is left for messages"
+          description: Enlarge the volume, or shorten the retention of the largest stations.
+      - alert: ThebesDiskWillBeFull
+        expr: predict_linear(thebes_disk_usable_bytes[1h], 6 * 3600) < 0
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of {{ $labels.instance }} will be full within six hours
+          description: Enlarge the volume, or shorten the retention of the largest stations.
+      - alert: ThebesPublishesRefused
+        expr: increase(thebes_publishes_refused_total[5m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses messages"
+          description: Its disk, journal or memory is full, or a stream is damaged. Run `thebes doctor`.
+      - alert: ThebesDamage
+        expr: thebes_stations_in_doubt > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} streams on {{ $labels.instance }} are damaged and read-only"
+          description: "`thebes doctor` names them, and `thebes station recover` shows the loss."
+      - alert: ThebesDiskFaults
+        expr: >-
+          increase(thebes_log_reads_damaged_total[1h]) + increase(thebes_raft_segments_repaired_total[1h])
+          + increase(thebes_log_disk_hangs_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of {{ $labels.instance }} has returned damaged data, or has hung
+          description: Check the device and the kernel's log.
+      - alert: ThebesSlowSync
+        expr: histogram_quantile(0.99, rate(thebes_log_commit_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Syncs on {{ $labels.instance }} take {{ $value | humanizeDuration }}
+          description: Every acknowledgement waits for one. Use a faster disk, or one that is not shared.
+
+  # Only the leader of a stream has these series. `without` keeps an alert the same when the leader changes.
+  - name: thebes-stations
+    rules:
+      - alert: ThebesGroupBehind
+        expr: max without (instance, pod) (thebes_group_oldest_age_seconds) > 600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Group {{ $labels.group }} of {{ $labels.station }} is {{ $value | humanizeDuration }} behind
+          description: Start more members. `thebes doctor` shows whether the group is stuck.
+      - alert: ThebesGroupStuck
+        expr: max without (instance, pod) (thebes_group_oldest_deliveries) >= 3
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Group {{ $labels.group }} of {{ $labels.station }} keeps failing on a message
+          description: "`thebes doctor` names the message and the member."
+      - alert: ThebesDeadLetters
+        expr: max without (instance, pod) (increase(thebes_stream_failed_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.station }} has new dead letters"
+          description: "`thebes dls ls` lists them with their causes."
+      - alert: ThebesReplicaLags
+        expr: max without (instance, pod) (thebes_stream_replica_lag_entries) > 1000
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: A replica of {{ $labels.station }} lacks {{ $value }} entries
+          description: "`thebes cluster status` names the node. Check its disk and network."

@@ -13,6 +13,7 @@
 
 #include "thebes/base.h"
 #include "thebes/io.h"
+#include "thebes/lineage.h"
 #include "thebes/router.h"
 
 /* ---- configuration (translated by node; borrowed during auth_configure) ---- */
@@ -148,6 +149,9 @@ struct auth {
 	size_t session_count;
 	auth_schema_fn *uses_schema; /* set after auth_init; NULL: the server stores nothing */
 	void *uses_schema_arg;
+	/* Gets each refused login. Unless the name is that of a user, `account` is NULL and `user` is empty. May be NULL. */
+	void (*on_denied)(void *arg, const struct account *account, struct slice user, const char *host);
+	void *on_denied_arg;
 	/* Users of the catalogue (stored_user.h). */
 	struct {
 		/* Set after auth_init; NULL: the server stores nothing. The user is borrowed for this turn. */
@@ -214,7 +218,8 @@ struct auth_session {
 	struct permissions *permissions; /* borrowed from policy; NULL: all permissions */
 	struct auth_replies *replies;    /* owned: reply subjects that may be used (allow_responses); NULL without it */
 	enum auth_how how;
-	bool is_password_empty; /* the user's bcrypt hash is that of the empty password */
+	bool is_password_empty;     /* the user's bcrypt hash is that of the empty password */
+	struct lineage_bytes actor; /* user and connection, for the audit log and the lineage of messages */
 };
 
 enum auth_verdict { AUTH_PASS, AUTH_DENIED, AUTH_ACCOUNT_FULL, AUTH_GIVEN_UP, AUTH_UNAVAILABLE, AUTH_LATER };
@@ -252,6 +257,9 @@ void auth_session_copy(struct auth_session *to, const struct auth_session *from)
 void auth_session_release(struct auth_session *copy);
 /* Returns the user's name for logs and monitoring, valid while the session is open; empty without a user. */
 struct slice auth_session_name(const struct auth_session *s);
+/* The module of a connection calls one of these after AUTH_PASS and AUTH_DENIED. `name`: as the client has given it. */
+void auth_session_describe(struct auth_session *s, struct slice name, const struct io_addr *peer);
+void auth_report_denial(struct auth *a, struct slice user, const struct io_addr *peer);
 
 /* Checks a publish to a literal subject (spec §2.2). _GR_. and $GR. are refused for everyone, $NRG. outside the
  * system account. Uses up one response if only allow_responses allows it. False: WIRE_ERROR_PUBLISH_DENIED. */

@@ -207,6 +207,11 @@ struct conf {
 		bool enabled;
 		struct conf_listen http;
 	} memphis;
+	struct {
+		const char *endpoint; /* NULL: no spans are exported */
+		const char *service_name, *ca_file;
+		struct conf_strings headers;
+	} tracing;
 	/* Limit for message payload in memory, of all connections and queues; 0: half of the process's limit. */
 	uint64_t memory_budget_bytes;
 	uint64_t busy_poll_ns; /* how long the loop polls for the next event before it sleeps; 0: never */

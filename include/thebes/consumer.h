@@ -25,6 +25,7 @@
 
 struct consumers; /* all consumers of one stream */
 struct consumer;
+struct tracer;
 
 /* Attaches to a stream that was just opened (stream_consumers_set) and restores the consumers from its state store.
  * Calls wake(arg) when consumers_turn_end has work to do at the end of this turn. */
@@ -37,6 +38,7 @@ bool consumers_finish(struct consumers *consumers);
  * consumers_free once the stream is closed. */
 void consumers_stop(struct consumers *consumers, bool is_deleted);
 void consumers_free(struct consumers *consumers);
+void consumers_set_tracer(struct consumers *consumers, struct tracer *tracer); /* borrowed; NULL: no spans */
 /* Proposes the acks and deliveries of this turn, and delivers messages to waiting requests. Call it at the end of
  * the turn, before stream_turn_end. *work is the cost that delivering may still have in this turn, in about
  * nanoseconds; the function subtracts its own. Returns true if more is left: the next turn must follow at once.

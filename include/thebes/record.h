@@ -67,10 +67,12 @@ struct record {
 	struct slice subject;          /* at most 65535 bytes */
 	struct slice headers, payload; /* each at most 2^32 - 1 */
 	struct slice trailer; /* of the stream, not part of the message: 0, 1 or 2 times RECORD_TRAILER_UNIT bytes */
+	struct slice lineage; /* the same (thebes/lineage.h): at most 255 bytes, from format level 5 on */
 };
 static inline uint64_t record_bytes(const struct record *r)
 {
-	return round_up(RECORD_HEAD_BYTES + r->subject.n + r->headers.n + r->payload.n + r->trailer.n, 8);
+	return round_up(
+		RECORD_HEAD_BYTES + r->subject.n + r->headers.n + r->payload.n + r->trailer.n + r->lineage.n, 8);
 }
 /* A batch is built in an empty buf: batch_begin, one batch_add for each record, batch_end. Then b contains the body
  * of a command. */

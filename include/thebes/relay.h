@@ -15,7 +15,7 @@
 #include "thebes/peer.h"
 #include "thebes/router.h"
 
-enum relay_kind { RELAY_PUBLISH, RELAY_API, RELAY_MEMBERSHIP, RELAY_KINDS };
+enum relay_kind { RELAY_PUBLISH, RELAY_API, RELAY_MEMBERSHIP, RELAY_AUDIT, RELAY_KINDS };
 
 /* What the node of a client has found out about the client's permissions. */
 enum relay_right {
@@ -39,6 +39,7 @@ struct relay_msg {
 	uint64_t term; /* set by the relay: of the leader that it was sent to */
 	uint64_t from; /* set by the relay: raft id of the sender; 0: this node */
 	struct slice account, stream, subject, reply, header, payload;
+	struct slice lineage; /* thebes/lineage.h. Must be empty below LINEAGE_FORMAT_LEVEL */
 };
 
 struct relay_handler {

@@ -52,6 +52,7 @@ struct msg {
 	uint32_t flags; /* enum msg_flags */
 	enum msg_audience audience;
 	const struct stream_preview *preview; /* from router_preview, or NULL; opaque here */
+	const struct slice *lineage;          /* to store with it (thebes/lineage.h), or NULL; opaque here */
 };
 
 /* A message that is published soon. Its slices stay unchanged until then. */
@@ -72,6 +73,7 @@ struct sink_user {
 struct sink_origin {
 	struct slice user;                  /* empty: there is none, or it is not known */
 	const struct auth_session *session; /* NULL: another node has checked the permissions */
+	struct slice actor;                 /* user and connection (thebes/lineage.h); empty: not known */
 };
 
 struct sink_ops {

@@ -25,6 +25,7 @@
 
 struct local_clients;
 struct station;
+struct tracer;
 
 /* ---- the publish pipeline ---- */
 
@@ -81,6 +82,7 @@ struct stations {
 	struct raft_groups *groups;        /* borrowed */
 	struct mem_quota *memory;          /* borrowed: of the node, set before stations_add; NULL: no limit */
 	struct local_clients *locals;      /* borrowed: of the node, set before the first turn ends */
+	struct tracer *tracer;             /* borrowed; NULL: no spans are exported */
 	uint64_t self;                     /* raft id of this node, the first voter of groups that are created here */
 	struct relay *relay;               /* borrowed; NULL on a single node */
 	const struct catalogue *catalogue; /* borrowed; NULL on a single node */
@@ -115,6 +117,7 @@ void stations_close(struct stations *t, void (*closed)(void *arg), void *arg);
 /* Ends the waiting pull requests of a connection (NULL: of all) with 409 Server Shutdown. */
 void stations_end_pulls(struct stations *t, const struct sink *from);
 void stations_deinit(struct stations *t);
+void stations_set_tracer(struct stations *t, struct tracer *tracer);
 
 /* Opens or creates the stream of a row of the catalogue, and begins to accept messages. On an error the station is
  * logged and left out; the others are not affected. */
@@ -201,6 +204,9 @@ void station_resend(struct station *s, struct station_resend *q);
 void dead_letter_header(struct buf *out, struct slice original);
 /* Offers a message to this station alone, on any node. The caller has checked the permission for its subject. */
 void station_publish(struct station *s, const struct msg *m, struct reply_to to);
+/* Returns the lineage for a message that the server makes out of this station's message `seq`, borrowed from `out`.
+ * Empty below LINEAGE_FORMAT_LEVEL. */
+struct slice station_lineage(const struct station *s, enum lineage_kind kind, uint64_t seq, struct lineage_bytes *out);
 
 /* ---- in a cluster ---- */
 

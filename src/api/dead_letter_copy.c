@@ -147,9 +147,13 @@ void api_dls_copy_message(
 	c->source_group = station_group(s);
 	dls_copy_header(&header, s, l);
 	dead_letter_header(&header, m->header);
-	const struct msg copy = {
-		.subject = subject, .header = buf_slice(&header), .payload = m->payload, .account = r->account
-	};
+	struct lineage_bytes bytes;
+	const struct slice lineage = station_lineage(s, LINEAGE_DLS_COPY, m->seq, &bytes);
+	const struct msg copy = { .subject = subject,
+		.header = buf_slice(&header),
+		.payload = m->payload,
+		.account = r->account,
+		.lineage = &lineage };
 	station_publish(target, &copy, local_expect(&c->client, &c->call));
 	buf_deinit(&header);
 }

@@ -139,6 +139,7 @@ bool auth_session_of_user(struct auth_session *s, struct account *account, struc
 		.user = user,
 		.permissions = user ? user->permissions : NULL,
 		.how = user ? AUTH_BY_NAME : AUTH_BY_DEFAULT };
+	(void)lineage_encode_client(&s->actor, auth_session_name(s), SLICE_NULL, SLICE_NULL);
 	return true;
 }
 
@@ -223,6 +224,23 @@ bool auth_session_renew_copy(struct auth_session *copy)
 }
 
 struct slice auth_session_name(const struct auth_session *s) { return s->user ? s->user->name : SLICE_NULL; }
+
+void auth_session_describe(struct auth_session *s, struct slice name, const struct io_addr *peer)
+{
+	struct buf address = { 0 };
+	buf_printf(&address, strchr(peer->host, ':') ? "[%s]:%u" : "%s:%u", peer->host, peer->port);
+	(void)lineage_encode_client(&s->actor, auth_session_name(s), name, buf_slice(&address));
+	buf_deinit(&address);
+}
+
+void auth_report_denial(struct auth *a, struct slice user, const struct io_addr *peer)
+{
+	if (!a->on_denied) return;
+	const struct account *account = user.n ? auth_file_user_account(a, user) : NULL;
+	const struct stored_user *stored = !account && user.n && a->stored.find ? stored_user_find(a, user) : NULL;
+	if (stored) account = auth_account(a, stored->account);
+	a->on_denied(a->on_denied_arg, account, account ? user : SLICE_NULL, peer->host);
+}
 
 /* ---- bcrypt on a worker ---- */
 

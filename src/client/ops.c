@@ -74,6 +74,7 @@ static void client_login_decided(struct client *c, enum auth_verdict v)
 		return;
 	case AUTH_DENIED:
 		client_log_denial(c);
+		auth_report_denial(c->clients->auth, c->connect.user, &c->peer);
 		client_error(c, WIRE_ERROR_AUTHORIZATION, SLICE_NULL, SLICE_NULL);
 		return;
 	case AUTH_ACCOUNT_FULL: client_error(c, WIRE_ERROR_ACCOUNT_CONNECTIONS, SLICE_NULL, SLICE_NULL); return;
@@ -88,6 +89,7 @@ static void client_login_decided(struct client *c, enum auth_verdict v)
 		client_close_flushed(c, CLOSE_AUTH_TIMEOUT);
 		return;
 	case AUTH_PASS:
+		auth_session_describe(&c->session, c->connect.name, &c->peer);
 		if (client_enter_account(c)) client_opened(c);
 		return;
 	}
@@ -202,6 +204,7 @@ static void client_publish(struct client *c, const struct wire_op *op, struct sl
 	m.flags = 0;
 	m.audience = MSG_FOR_ALL;
 	m.preview = c->clients->preview;
+	m.lineage = NULL;
 	struct router *r = &c->session.account->router;
 	uint64_t work = r->stats.work;
 	c->clients->should_stall = false; /* ignores slow consumers of earlier deliveries by streams */

@@ -216,7 +216,7 @@ static bool client_manages_users(struct sink *sink, struct sink_user *user)
 static struct sink_origin client_origin(struct sink *sink)
 {
 	const struct auth_session *session = &CONTAINER_OF(sink, struct client, sink)->session;
-	return (struct sink_origin) { auth_session_name(session), session };
+	return (struct sink_origin) { auth_session_name(session), session, lineage_slice(&session->actor) };
 }
 
 const struct sink_ops client_sink_ops = {

@@ -259,6 +259,29 @@ static void check_outbound(struct conf_read *r)
 				list->at[i]);
 }
 
+static bool is_header_line(const char *line)
+{
+	size_t name_n = strcspn(line, ": \t\r\n");
+	return name_n > 0 && line[name_n] == ':' && !strpbrk(line, "\r\n");
+}
+
+static void check_tracing(struct conf_read *r)
+{
+	const struct conf *c = r->conf;
+	struct slice endpoint = slice_of_str(c->tracing.endpoint);
+	if (c->tracing.endpoint && !c->jetstream.enabled)
+		conf_error(r->report, place_of(r, SECTION_TRACING, "endpoint"),
+			"tracing.endpoint: expected jetstream to be enabled too");
+	if (c->tracing.endpoint && !slice_has_prefix(endpoint, SLICE("http://")) &&
+		!slice_has_prefix(endpoint, SLICE("https://")))
+		conf_error(r->report, place_of(r, SECTION_TRACING, "endpoint"),
+			"tracing.endpoint: expected a URL that begins with http:// or https://");
+	for (size_t i = 0; i < c->tracing.headers.count; i++)
+		if (!is_header_line(c->tracing.headers.at[i]))
+			conf_error(r->report, place_of(r, SECTION_TRACING, "headers"),
+				"tracing.headers: expected \"Name: value\" on one line");
+}
+
 static void check_memphis(struct conf_read *r)
 {
 	struct conf *c = r->conf;
@@ -324,6 +347,7 @@ void conf_check(struct conf_read *r)
 	check_auth(r);
 	check_storage(r);
 	check_memphis(r);
+	check_tracing(r);
 	check_outbound(r);
 	conf_check_cluster(r);
 	check_tls_files(r, SECTION_TLS, &r->conf->tls);

@@ -290,6 +290,7 @@ static void example_print(struct buf *out, bool for_service)
 	example_block(out, "jetstream", SECTION_JETSTREAM, 0, for_service);
 	example_block(out, "journal", SECTION_JOURNAL, 0, for_service);
 	example_block(out, "memphis", SECTION_MEMPHIS, 0, for_service);
+	example_block(out, "tracing", SECTION_TRACING, 0, for_service);
 }
 
 void conf_print_example(struct buf *out)

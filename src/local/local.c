@@ -77,7 +77,7 @@ static struct sink_origin local_origin(struct sink *sink)
 {
 	const struct local_client *c = CONTAINER_OF(sink, struct local_client, sink);
 	if (c->authority == LOCAL_SERVER) return (struct sink_origin) { 0 };
-	return (struct sink_origin) { auth_session_name(&c->session), &c->session };
+	return (struct sink_origin) { auth_session_name(&c->session), &c->session, lineage_slice(&c->session.actor) };
 }
 
 /* ---- publishing ---- */

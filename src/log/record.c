@@ -38,7 +38,7 @@ enum {
 	RECORD_AT_TIME = 24,
 	RECORD_AT_PAYLOAD_BYTES = 32,
 	RECORD_AT_TRAILER_BYTES = 36,
-	RECORD_AT_ZERO_64 = 40,
+	RECORD_AT_LINEAGE_BYTES = 40, /* one byte, and seven zeros */
 };
 
 /* ---- entries ---- */
@@ -122,7 +122,7 @@ void batch_add(struct buf *b, const struct record *r)
 	ASSERT(b->n >= BATCH_HEAD_BYTES);
 	ASSERT(r->subject.n <= UINT16_MAX && r->headers.n <= UINT32_MAX && r->payload.n <= UINT32_MAX);
 	uint64_t bytes = record_bytes(r);
-	ASSERT(bytes <= UINT32_MAX);
+	ASSERT(bytes <= UINT32_MAX && r->lineage.n <= UINT8_MAX);
 	uint32_t count = le32_get(b->p + BATCH_AT_RECORD_COUNT) + 1;
 	ASSERT(count <= BATCH_RECORDS_MAX);
 
@@ -136,9 +136,9 @@ void batch_add(struct buf *b, const struct record *r)
 	le64_put(p + RECORD_AT_TIME, (uint64_t)r->time_ns);
 	le32_put(p + RECORD_AT_PAYLOAD_BYTES, (uint32_t)r->payload.n);
 	le32_put(p + RECORD_AT_TRAILER_BYTES, (uint32_t)r->trailer.n);
-	le64_put(p + RECORD_AT_ZERO_64, 0);
+	le64_put(p + RECORD_AT_LINEAGE_BYTES, r->lineage.n);
 	uint8_t *end = bytes_put(bytes_put(bytes_put(p + RECORD_HEAD_BYTES, r->subject), r->headers), r->payload);
-	end = bytes_put(end, r->trailer);
+	end = bytes_put(bytes_put(end, r->trailer), r->lineage);
 	memset(end, 0, (size_t)(p + bytes - end));
 	le32_put(p + RECORD_AT_CRC, crc32c(0, p + RECORD_AT_LENGTH, bytes - RECORD_AT_LENGTH));
 
@@ -162,7 +162,7 @@ static uint64_t record_whole_bytes(struct slice in)
 	uint64_t bytes = le32_get(in.p + RECORD_AT_LENGTH);
 	uint64_t parts = (uint64_t)RECORD_HEAD_BYTES + le16_get(in.p + RECORD_AT_SUBJECT_BYTES) +
 			 le32_get(in.p + RECORD_AT_HEADERS_BYTES) + le32_get(in.p + RECORD_AT_PAYLOAD_BYTES) +
-			 le32_get(in.p + RECORD_AT_TRAILER_BYTES);
+			 le32_get(in.p + RECORD_AT_TRAILER_BYTES) + in.p[RECORD_AT_LINEAGE_BYTES];
 	return bytes <= in.n && round_up(parts, 8) == bytes ? bytes : 0;
 }
 
@@ -197,7 +197,8 @@ enum err record_next(struct slice *in, struct record *out)
 	if (le32_get(p + RECORD_AT_CRC) != crc32c(0, p + RECORD_AT_LENGTH, bytes - RECORD_AT_LENGTH))
 		return ERR_CORRUPT;
 	uint32_t trailer_n = le32_get(p + RECORD_AT_TRAILER_BYTES);
-	if (trailer_n % RECORD_TRAILER_UNIT || trailer_n > RECORD_TRAILER_MAX || le64_get(p + RECORD_AT_ZERO_64))
+	if (trailer_n % RECORD_TRAILER_UNIT || trailer_n > RECORD_TRAILER_MAX ||
+		le64_get(p + RECORD_AT_LINEAGE_BYTES) > UINT8_MAX)
 		return ERR_CORRUPT;
 	*out = (struct record) {
 		.kind = p[RECORD_AT_KIND],
@@ -209,7 +210,8 @@ enum err record_next(struct slice *in, struct record *out)
 	out->headers = slice_of(out->subject.p + out->subject.n, le32_get(p + RECORD_AT_HEADERS_BYTES));
 	out->payload = slice_of(out->headers.p + out->headers.n, le32_get(p + RECORD_AT_PAYLOAD_BYTES));
 	out->trailer = slice_of(out->payload.p + out->payload.n, trailer_n);
-	const uint8_t *end = out->trailer.p + trailer_n;
+	out->lineage = slice_of(out->trailer.p + trailer_n, p[RECORD_AT_LINEAGE_BYTES]);
+	const uint8_t *end = out->lineage.p + out->lineage.n;
 	if (!slice_is_zero(slice_of(end, (size_t)(p + bytes - end)))) return ERR_CORRUPT;
 	*in = slice_from(*in, bytes);
 	return OK;

@@ -32,7 +32,8 @@ void envelope_encode(struct envelope *out, const struct relay_msg *m)
 	const struct slice texts[] = { m->account, is_forwarded ? m->sender.name : m->stream, m->subject, m->reply,
 		is_forwarded ? m->sender.version : m->header, m->payload };
 	const uint8_t bytes[] = { PEER_MESSAGE, (uint8_t)m->kind, m->what, is_forwarded ? m->rights : m->flags, m->hops,
-		(uint8_t)m->audience, (m->rights & RIGHTS_GRANTED) != 0, 0 };
+		(uint8_t)m->audience, (m->rights & RIGHTS_GRANTED) != 0, (uint8_t)m->lineage.n };
+	ASSERT(m->lineage.n <= UINT8_MAX);
 	memcpy(out->head, bytes, sizeof bytes);
 	le64_put(out->head + AT_GROUP, m->group);
 	le64_put(out->head + AT_TERM, m->term);
@@ -42,6 +43,7 @@ void envelope_encode(struct envelope *out, const struct relay_msg *m)
 		le32_put(out->head + AT_LENGTHS + 4 * i, (uint32_t)texts[i].n);
 		out->parts[1 + i] = texts[i];
 	}
+	out->parts[1 + COUNT_OF(texts)] = m->lineage;
 }
 
 /* Returns true if the text can stand between blanks in a protocol line to a client. */
@@ -56,7 +58,7 @@ bool envelope_decode(struct slice in, struct relay_msg *out)
 {
 	const uint8_t *p = in.p;
 	if (in.n < ENVELOPE_HEAD_BYTES || p[0] != PEER_MESSAGE) return false;
-	if (p[1] >= RELAY_KINDS || p[5] > MSG_FOR_NOBODY || p[6] > 1 || p[7] != 0) return false;
+	if (p[1] >= RELAY_KINDS || p[5] > MSG_FOR_NOBODY || p[6] > 1) return false;
 	*out = (struct relay_msg) { .kind = (enum relay_kind)p[1],
 		.what = p[2],
 		.hops = p[4],
@@ -79,5 +81,6 @@ bool envelope_decode(struct slice in, struct relay_msg *out)
 		*texts[i] = slice_first(rest, n);
 		rest = slice_from(rest, n);
 	}
-	return rest.n == 0 && envelope_is_word(out->subject) && envelope_is_word(out->reply);
+	out->lineage = rest;
+	return rest.n == p[7] && envelope_is_word(out->subject) && envelope_is_word(out->reply);
 }

@@ -140,7 +140,7 @@ static enum msg_audience relay_audience(struct sink *sink, struct slice subject)
 static struct sink_origin relay_origin(struct sink *sink)
 {
 	const struct relay_msg *m = CONTAINER_OF(sink, struct relay, sink)->delivering;
-	return (struct sink_origin) { .user = m ? m->sender.name : SLICE_NULL };
+	return (struct sink_origin) { .user = m ? m->sender.name : SLICE_NULL, .actor = m ? m->lineage : SLICE_NULL };
 }
 
 static void relay_deliver(struct relay *relay, const struct relay_msg *m)
@@ -171,7 +171,7 @@ static bool relay_on_frame(void *arg, const struct peer_node *p, struct slice fr
 	if (!envelope_decode(frame, &m)) return false;
 	m.from = p->id;
 	relay->peers->cluster->host.net->work += MESSAGE_WORK;
-	if (!relay->is_closing) relay_deliver(relay, &m);
+	if (!relay->is_closing && relay->handlers[m.kind].deliver) relay_deliver(relay, &m);
 	return true;
 }
 

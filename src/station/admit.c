@@ -83,6 +83,7 @@ void admission_init(struct admission *a, const struct msg *m)
 	if (m->header.n) read_headers(a, m->header);
 	if (a->has_id_header) a->publish.msg_id = stream_msg_id(m->header);
 	a->publish.preview = m->preview;
+	if (m->lineage) a->publish.lineage = *m->lineage;
 }
 
 /* ---- checks ---- */

@@ -113,9 +113,13 @@ static void copier_send(struct dead_letter_copier *c, const struct dead_letter *
 	struct buf header = { 0 };
 	copy_header(&header, s, l, m->header);
 	if (!local_call_is_pending(&c->call)) c->reply = local_expect(&c->client, &c->call);
-	const struct msg copy = {
-		.subject = subject, .header = buf_slice(&header), .payload = m->payload, .account = s->account
-	};
+	struct lineage_bytes bytes;
+	const struct slice lineage = station_lineage(s, LINEAGE_COPY_TO, m->seq, &bytes);
+	const struct msg copy = { .subject = subject,
+		.header = buf_slice(&header),
+		.payload = m->payload,
+		.account = s->account,
+		.lineage = &lineage };
 	station_publish(target, &copy, c->reply);
 	if (diag_fault(s->stations->diag, FAULT_bug_dead_letter_copy_unconfirmed)) copier_advance(c);
 	buf_deinit(&header);

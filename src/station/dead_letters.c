@@ -158,10 +158,13 @@ static void resend_read_done(struct stream_read *r)
 	struct buf header = { 0 };
 	if (read.result == OK) {
 		dead_letter_header(&header, read.msgs[0].header);
+		struct lineage_bytes bytes;
+		const struct slice lineage = station_lineage(q->station, LINEAGE_DLS_RESEND, read.msgs[0].seq, &bytes);
 		const struct msg m = { .subject = read.msgs[0].subject,
 			.header = buf_slice(&header),
 			.payload = read.msgs[0].payload,
-			.account = q->station->account };
+			.account = q->station->account,
+			.lineage = &lineage };
 		if (!station_try_resend(q, &m)) station_backlog_add(q->station, &m, (struct reply_to) { 0 }, q);
 	} else {
 		station_resend_finish(q, read.result);

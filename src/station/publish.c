@@ -345,6 +345,24 @@ void station_accept(struct station *s, const struct msg *m, struct reply_to to)
 	if ((s->checks && station_has_backlog(s)) || !station_try_accept(s, m, to)) station_backlog_add(s, m, to, NULL);
 }
 
+static bool station_can_store_lineage(const struct station *s)
+{
+	return log_identity(s->stations->groups->log)->format_level >= LINEAGE_FORMAT_LEVEL;
+}
+
+struct slice station_lineage(const struct station *s, enum lineage_kind kind, uint64_t seq, struct lineage_bytes *out)
+{
+	return station_can_store_lineage(s) ? lineage_encode_message(out, kind, s->group, seq) : SLICE_NULL;
+}
+
+static void station_publish_with_producer(struct station *s, const struct msg *m, struct reply_to to)
+{
+	const struct slice producer = station_can_store_lineage(s) ? sink_origin(m->from).actor : SLICE_NULL;
+	struct msg with_producer = *m;
+	with_producer.lineage = &producer;
+	station_publish(s, &with_producer, to);
+}
+
 bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	struct station *s = CONTAINER_OF(sink, struct station, sink);
@@ -358,7 +376,9 @@ bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	if (m->reply.n && !station_listed_config(s)->no_ack)
 		to = (struct reply_to) { m->reply, sink_audience(m->from, m->reply) };
 	if (to.subject.n > UINT16_MAX) return false;
-	if (relay && !relay_is_local(relay, s->group))
+	if (s->has_lineage && m->from)
+		station_publish_with_producer(s, m, to);
+	else if (relay && !relay_is_local(relay, s->group))
 		station_relay(s, m, to);
 	else
 		station_accept(s, m, to);

@@ -23,7 +23,8 @@ static void station_relay_as(struct station *s, uint8_t what, const struct msg *
 		.subject = m->subject,
 		.reply = to.subject,
 		.header = m->header,
-		.payload = m->payload };
+		.payload = m->payload,
+		.lineage = m->lineage ? *m->lineage : SLICE_NULL };
 	bool may_go_on = relay_send(s->stations->relay, &out, RELAY_HOLD_NS);
 	if (!may_go_on && m->from && m->from->ops->slow) m->from->ops->slow(m->from);
 }
@@ -101,7 +102,8 @@ static void stations_on_relayed(void *arg, const struct relay_msg *m)
 		.reply = m->reply,
 		.header = m->header,
 		.payload = m->payload,
-		.account = s->account };
+		.account = s->account,
+		.lineage = &m->lineage };
 	station_accept(s, &in, (struct reply_to) { m->reply, m->audience });
 }
 

@@ -40,6 +40,8 @@ static struct waiting_msg *waiting_msg_new(struct station *s, const struct msg *
 	w->msg.header = waiting_msg_copy(&at, m->header);
 	w->msg.payload = waiting_msg_copy(&at, m->payload);
 	w->to.subject = waiting_msg_copy(&at, to.subject);
+	if (m->lineage) w->lineage = waiting_msg_copy(&at, *m->lineage);
+	w->msg.lineage = &w->lineage;
 	return w;
 }
 
@@ -73,8 +75,8 @@ static void backlog_add(
 	struct station *s, const struct msg *m, struct reply_to to, struct station_resend *resend, bool is_origin)
 {
 	struct station_checks *checks = s->checks;
-	size_t bytes =
-		sizeof(struct waiting_msg) + m->subject.n + m->reply.n + m->header.n + m->payload.n + to.subject.n;
+	size_t bytes = sizeof(struct waiting_msg) + m->subject.n + m->reply.n + m->header.n + m->payload.n +
+		       to.subject.n + (m->lineage ? m->lineage->n : 0);
 	if (checks->waiting_bytes >= BACKLOG_BYTES_SLOW && m->from && m->from->ops->slow) m->from->ops->slow(m->from);
 	if (checks->waiting_bytes >= BACKLOG_BYTES_MAX || !mem_quota_charge(&s->store_account->memory, bytes)) {
 		struct js_error e;

@@ -49,6 +49,7 @@ void compiled_schema_unref(struct stations *t, struct compiled_schema *compiled)
 struct waiting_msg {
 	struct list link;
 	struct msg msg;
+	struct slice lineage; /* of `msg` */
 	struct reply_to to;
 	struct station_resend *resend; /* borrowed: the message is a dead letter, and this is its request; or NULL */
 	uint64_t term, arrival_ns;

@@ -64,6 +64,7 @@ struct station {
 	struct station_checks *checks; /* owned; NULL: no schema was ever attached */
 	struct station_dead_letters dead_letters;
 	bool is_deleted, is_closing, is_subscribed;
+	bool has_lineage;        /* by the catalogue's configuration */
 	bool awaits_consumer;    /* set by station_await_consumer */
 	bool is_yielding;        /* set by station_yield */
 	uint64_t announced_term; /* in which other nodes send its messages here; 0: they do not */

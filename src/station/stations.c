@@ -165,6 +165,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	s->store_account = stations_account(t, account);
 	station_make_key(&s->key, row->account, row->name);
 	s->account_n = row->account.n;
+	s->has_lineage = config.stages.has_lineage;
 	struct stream_options o = { .io = t->io,
 		.diag = t->diag,
 		.groups = t->groups,
@@ -206,6 +207,7 @@ void stations_change(struct stations *t, const struct catalogue_stream *row)
 	struct js_error why;
 	if (!s || !stream_config_parse(&config, row->config, &why)) return;
 	stream_set_catalogue_config(s->stream, &config);
+	s->has_lineage = config.stages.has_lineage;
 	stream_config_deinit(&config);
 	if (t->relay) subscribe(s);
 	station_mark_dirty(s);

@@ -110,7 +110,13 @@ void republish_send(struct station *s, const struct republish *r, uint64_t seq, 
 	(void)header_append(&header, SLICE("Nats-Time-Stamp"), buf_slice(&time));
 	append_number(&header, SLICE("Nats-Last-Sequence"), r->last_seq);
 	if (r->is_headers_only) append_number(&header, SLICE("Nats-Msg-Size"), r->payload_bytes);
-	struct msg m = { .subject = r->to, .header = buf_slice(&header), .payload = r->payload, .account = s->account };
+	struct lineage_bytes bytes;
+	const struct slice lineage = station_lineage(s, LINEAGE_REPUBLISH, seq, &bytes);
+	struct msg m = { .subject = r->to,
+		.header = buf_slice(&header),
+		.payload = r->payload,
+		.account = s->account,
+		.lineage = &lineage };
 	(void)router_publish(&s->account->router, &m);
 	buf_deinit(&header);
 	buf_deinit(&time);

@@ -268,9 +268,11 @@ bool stream_reserve_for_publish(struct stream *s, const struct stream_publish *m
 	uint64_t refusals = s->refusals;
 	struct record r = { .kind = RECORD_CONSUMER };
 	if (m)
-		r = (struct record) {
-			.kind = RECORD_MSG, .subject = m->subject, .headers = m->header, .payload = m->payload
-		};
+		r = (struct record) { .kind = RECORD_MSG,
+			.subject = m->subject,
+			.headers = m->header,
+			.payload = m->payload,
+			.lineage = m->lineage };
 	if (m && fingerprint_is_set(m->payload_fingerprint)) r.trailer.n = RECORD_TRAILER_MAX;
 	batch_reserve(s, &r, m != NULL);
 	return s->refusals == refusals;
@@ -327,9 +329,11 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 	/* A message without interest is skipped; its message id is still remembered. */
 	struct record r = { .kind = RECORD_SKIP, .headers = m->msg_id.n ? m->header : SLICE_NULL };
 	if (stores)
-		r = (struct record) {
-			.kind = RECORD_MSG, .subject = m->subject, .headers = m->header, .payload = m->payload
-		};
+		r = (struct record) { .kind = RECORD_MSG,
+			.subject = m->subject,
+			.headers = m->header,
+			.payload = m->payload,
+			.lineage = m->lineage };
 	if (stores && m->rollup == STREAM_ROLLUP_SUBJECT) r.flags |= MACHINE_ROLLUP_SUBJECT;
 	if (stores && m->rollup == STREAM_ROLLUP_ALL) r.flags |= MACHINE_ROLLUP_ALL;
 	uint8_t trailer[RECORD_TRAILER_MAX];

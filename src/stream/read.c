@@ -196,7 +196,7 @@ static bool gather_msg(struct stream_read *r, struct read_work *w, const struct 
 		w->cap = w->cap ? w->cap * 2 : 4;
 		r->msgs = mem_realloc(r->msgs, w->cap * sizeof *r->msgs);
 	}
-	r->msgs[r->count++] = (struct stream_msg) { m->seq, m->time_ns, m->subject, m->headers, payload };
+	r->msgs[r->count++] = (struct stream_msg) { m->seq, m->time_ns, m->subject, m->headers, payload, m->lineage };
 	w->bytes += m->subject.n + m->headers.n + payload.n;
 	return true;
 }

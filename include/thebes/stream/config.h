@@ -40,6 +40,7 @@ struct stream_stages {
 	struct stream_schema schema;
 	struct dead_letters_config dead_letters;
 	int64_t dedup_content_ns; /* window in which a payload is stored only once; 0: off */
+	int has_lineage;          /* boolean: each message is stored with its producer */
 };
 
 struct stream_config {

@@ -26,6 +26,7 @@ struct stream_preview {
 struct slice stream_msg_id(struct slice headers);
 struct stream_publish {
 	struct slice subject, header, payload; /* copied into the batch before the call returns */
+	struct slice lineage;                  /* likewise (thebes/lineage.h); may be empty */
 	struct slice msg_id;                   /* empty: none. Remembered for duplicate_window */
 	enum { STREAM_ROLLUP_NONE, STREAM_ROLLUP_SUBJECT, STREAM_ROLLUP_ALL } rollup;
 	/* Set by stream_duplicate_by_id and stream_duplicate_by_payload. Without the second the payload is not remembered. */

@@ -65,6 +65,7 @@ struct stream_msg {
 	uint64_t seq;
 	int64_t time_ns;
 	struct slice subject, header, payload;
+	struct slice lineage; /* thebes/lineage.h; may be empty */
 };
 struct stream_read {
 	struct list link;

@@ -43,6 +43,8 @@ static const struct stage_key stage_keys[] = {
 		"a number of bytes above 0" },
 	{ "thebes.dedup_content", STAGE_KEY_DURATION, FIELD(dedup_content_ns), MILLIS(100), SECONDS(366 * 86400), NULL,
 		"a duration from 100ms to 8784h, such as 10m, or 0" },
+	{ "thebes.lineage", STAGE_KEY_CHOICE, FIELD(has_lineage), 0, 0, (const char *const[]) { "off", "on", NULL },
+		"on or off" },
 };
 #undef FIELD
 

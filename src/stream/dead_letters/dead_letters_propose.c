@@ -122,14 +122,17 @@ enum err dead_letters_propose_rejected(
 	headers.n = 2;
 	buf_append_slice(&headers, reason);
 	buf_append_slice(&headers, m->header);
-	struct stream_publish stored = { .subject = m->subject, .header = buf_slice(&headers), .payload = m->payload };
+	struct stream_publish stored = {
+		.subject = m->subject, .header = buf_slice(&headers), .payload = m->payload, .lineage = m->lineage
+	};
 	(void)!stream_reserve_for_publish(s, &stored); /* before the sequence: a refused flush takes sequences back */
 	struct record r = { .kind = RECORD_REJECTED,
 		.seq = s->inflight.last_seq + 1,
 		.time_ns = stream_next_time(s),
 		.subject = stored.subject,
 		.headers = stored.header,
-		.payload = stored.payload };
+		.payload = stored.payload,
+		.lineage = stored.lineage };
 	enum err e = stream_add_record(s, &r, req, true);
 	buf_deinit(&headers);
 	if (e != OK) return e;

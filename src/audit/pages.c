@@ -1,0 +1,239 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The log in the catalogue. A page is the object `SECTION-SLOT` of the kind `audit`:
+ *
+ *   {"first":ID,"senders":{"SENDER":BATCH},"entries":[{"id":ID,…},…]}
+ *
+ * A batch is appended to the newest page of its section, or replaces the page in the next slot. Ids count the entries
+ * of an account. `senders` has the last batch of each node in the page, by which a repeated batch is recognised. */
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "audit_internal.h"
+#include "thebes/json_writer.h"
+
+#define PAGE_KIND SLICE("audit")
+#define PAGE_START SLICE("{\"first\":")
+enum { QUERY_PAGES_MAX = 32, GAP_SLOTS_MAX = 16, BATCH_BYTES_LIMIT = 4 * AUDIT_PAGE_BYTES };
+
+static const struct {
+	const char *name;
+	unsigned page_count;
+} sections[AUDIT_SECTION_COUNT] = { { "setup", AUDIT_SETUP_PAGES }, { "use", AUDIT_USE_PAGES },
+	{ "logins", AUDIT_LOGIN_PAGES } };
+
+bool audit_page_check(struct slice name, const struct json_t *fields, struct js_error *e)
+{
+	(void)name;
+	return json_is_array(json_object_get(fields, "entries")) ||
+	       js_error_set(e, JS_OBJECT_INVALID, "entries are missing");
+}
+
+/* ---- rings ---- */
+
+struct page_ring {
+	const struct catalogue *catalogue;
+	struct slice account;
+	enum audit_section section;
+	const struct object *newest; /* NULL: the ring is empty */
+	unsigned newest_slot;
+};
+
+static void page_name_print(struct buf *b, enum audit_section section, unsigned slot)
+{
+	buf_append_str(b, sections[section].name);
+	buf_append_byte(b, '-');
+	buf_append_u64(b, slot);
+}
+
+static const struct object *ring_page(const struct page_ring *ring, unsigned slot)
+{
+	struct buf name = { 0 };
+	page_name_print(&name, ring->section, slot % sections[ring->section].page_count);
+	const struct object *page = object_find(ring->catalogue, PAGE_KIND, ring->account, buf_slice(&name));
+	buf_deinit(&name);
+	return page;
+}
+
+/* Slots are filled in order, but damage of the catalogue may have removed some pages. */
+static struct page_ring ring_open(const struct catalogue *catalogue, struct slice account, enum audit_section section)
+{
+	struct page_ring ring = { .catalogue = catalogue, .account = account, .section = section };
+	for (unsigned slot = 0, missing = 0; slot < sections[section].page_count && missing < GAP_SLOTS_MAX; slot++) {
+		const struct object *page = ring_page(&ring, slot);
+		missing = page ? 0 : missing + 1;
+		if (!page || (ring.newest && page->revision < ring.newest->revision)) continue;
+		ring.newest = page;
+		ring.newest_slot = slot;
+	}
+	return ring;
+}
+
+static json_t *page_load(const struct object *page)
+{
+	return page ? json_loadb((const char *)page->json.p, page->json.n, 0, NULL) : NULL;
+}
+
+static uint64_t entry_id(const json_t *entry) { return (uint64_t)json_integer_value(json_object_get(entry, "id")); }
+
+/* Reads the id without parsing the page. */
+static uint64_t page_first_id(const struct object *page)
+{
+	struct slice rest = slice_from(page->json, PAGE_START.n);
+	ptrdiff_t comma = slice_find(rest, ',');
+	uint64_t id;
+	return comma > 0 && slice_to_u64(slice_first(rest, (size_t)comma), &id) == OK ? id : 0;
+}
+
+/* ---- appending ---- */
+
+static bool ring_has_batch(const struct page_ring *ring, const char *sender, uint64_t number)
+{
+	for (unsigned left = sections[ring->section].page_count; left > 0; left--) {
+		const struct object *page = ring_page(ring, ring->newest_slot + left);
+		if (!page || !memmem(page->json.p, page->json.n, sender, strlen(sender))) continue;
+		json_t *root = page_load(page);
+		json_int_t last = json_integer_value(json_object_get(json_object_get(root, "senders"), sender));
+		json_decref(root);
+		if (last) return (uint64_t)last >= number;
+	}
+	return false;
+}
+
+static uint64_t account_last_id(const struct page_ring *own)
+{
+	const struct object *newest = own->newest;
+	for (enum audit_section section = 0; section < AUDIT_SECTION_COUNT; section++) {
+		if (section == own->section) continue;
+		const struct object *page = ring_open(own->catalogue, own->account, section).newest;
+		if (page && (!newest || page->revision > newest->revision)) newest = page;
+	}
+	json_t *root = page_load(newest), *entries = json_object_get(root, "entries");
+	uint64_t id = entry_id(json_array_get(entries, json_array_size(entries) - 1));
+	json_decref(root);
+	return id;
+}
+
+/* Returns the page that takes `bytes` more, and sets its slot. */
+static json_t *ring_page_to_fill(const struct page_ring *ring, size_t bytes, uint64_t next_id, unsigned *slot)
+{
+	json_t *page =
+		ring->newest && ring->newest->json.n + bytes <= AUDIT_PAGE_BYTES ? page_load(ring->newest) : NULL;
+	*slot = ring->newest_slot;
+	if (json_is_array(json_object_get(page, "entries"))) return page;
+	json_decref(page);
+	if (ring->newest) *slot = (*slot + 1) % sections[ring->section].page_count;
+	return json_pack("{s:I,s:{},s:[]}", "first", (json_int_t)next_id, "senders", "entries");
+}
+
+static int page_dump_part(const char *text, size_t n, void *b)
+{
+	buf_append(b, text, n);
+	return 0;
+}
+
+enum err audit_page_append(const struct catalogue *catalogue, const struct audit_batch *batch,
+	struct object_change *change, struct buf *name, struct buf *json)
+{
+	char sender[17];
+	const struct page_ring ring = ring_open(catalogue, batch->account, batch->section);
+	(void)snprintf(sender, sizeof sender, "%016llx", (unsigned long long)batch->sender);
+	if (batch->is_repeated && ring_has_batch(&ring, sender, batch->number)) return ERR_EXISTS;
+	if (batch->entries.n > BATCH_BYTES_LIMIT) return ERR_INVALID;
+	json_t *added = json_loadb((const char *)batch->entries.p, batch->entries.n, 0, NULL);
+	if (json_array_size(added) == 0) {
+		json_decref(added);
+		return ERR_INVALID;
+	}
+	unsigned slot;
+	uint64_t id = account_last_id(&ring);
+	json_t *page = ring_page_to_fill(&ring, batch->entries.n, id + 1, &slot);
+	for (size_t i = 0; i < json_array_size(added); i++) {
+		json_t *entry = json_pack("{s:I}", "id", (json_int_t)++id);
+		(void)json_object_update_missing(entry, json_array_get(added, i));
+		(void)json_array_append_new(json_object_get(page, "entries"), entry);
+	}
+	(void)json_object_set_new(json_object_get(page, "senders"), sender, json_integer((json_int_t)batch->number));
+	(void)json_dump_callback(page, page_dump_part, json, JSON_COMPACT);
+	json_decref(page);
+	json_decref(added);
+	const struct object *replaced = ring_page(&ring, slot);
+	page_name_print(name, batch->section, slot);
+	*change = (struct object_change) { .kind = PAGE_KIND,
+		.account = batch->account,
+		.name = buf_slice(name),
+		.json = buf_slice(json),
+		.expected_revision = replaced ? replaced->revision : 0 };
+	return OK;
+}
+
+/* ---- reading ---- */
+
+/* Walks a ring from its newest entry to its oldest. */
+struct ring_cursor {
+	struct page_ring ring;
+	unsigned slots_left;
+	json_t *page;        /* owned; may be NULL */
+	size_t entries_left; /* of that page */
+};
+
+/* Returns the newest entry with an id below `before`, or NULL. Counts the pages that it parses. */
+static json_t *cursor_peek(struct ring_cursor *c, uint64_t before, unsigned *page_count)
+{
+	for (;;) {
+		for (; c->entries_left; c->entries_left--) {
+			json_t *entry = json_array_get(json_object_get(c->page, "entries"), c->entries_left - 1);
+			if (entry_id(entry) && entry_id(entry) < before) return entry;
+		}
+		if (c->slots_left == 0) return NULL;
+		const struct object *page = ring_page(&c->ring, c->ring.newest_slot + c->slots_left--);
+		if (!page || page_first_id(page) >= before) continue;
+		json_decref(c->page);
+		c->page = page_load(page);
+		c->entries_left = json_array_size(json_object_get(c->page, "entries"));
+		++*page_count;
+	}
+}
+
+static bool entry_has(const json_t *entry, const char *key, struct slice wanted)
+{
+	return wanted.n == 0 || slice_eq_nocase(slice_of_str(json_string_value(json_object_get(entry, key))), wanted);
+}
+
+static bool entry_matches(const json_t *entry, const struct audit_query *q)
+{
+	int64_t time_ns;
+	if (time_parse(slice_of_str(json_string_value(json_object_get(entry, "time"))), &time_ns) != OK) return false;
+	return time_ns >= q->since_ns && (!q->until_ns || time_ns < q->until_ns) && entry_has(entry, "user", q->user) &&
+	       entry_has(entry, "action", q->action) && entry_has(entry, "kind", q->kind) &&
+	       (entry_has(entry, "name", q->name) || entry_has(entry, "group", q->name));
+}
+
+void audit_print(struct buf *b, const struct catalogue *catalogue, const struct audit_query *query)
+{
+	struct ring_cursor cursors[AUDIT_SECTION_COUNT];
+	uint64_t before = query->before ? query->before : UINT64_MAX, count = 0;
+	unsigned page_count = 0;
+	json_t *newest;
+	ASSERT(query->limit > 0 && query->limit <= AUDIT_ANSWER_ENTRIES_MAX);
+	for (enum audit_section i = 0; i < AUDIT_SECTION_COUNT; i++)
+		cursors[i] = (struct ring_cursor) { ring_open(catalogue, query->account, i), sections[i].page_count,
+			NULL, 0 };
+	json_begin_array(b, "entries");
+	for (;;) {
+		newest = NULL;
+		for (size_t i = 0; i < AUDIT_SECTION_COUNT; i++) {
+			json_t *entry = cursor_peek(&cursors[i], before, &page_count);
+			if (entry_id(entry) > entry_id(newest)) newest = entry;
+		}
+		if (!newest || count == query->limit || page_count > QUERY_PAGES_MAX) break;
+		before = entry_id(newest);
+		if (!entry_matches(newest, query)) continue;
+		json_key(b, NULL);
+		(void)json_dump_callback(newest, page_dump_part, b, JSON_COMPACT);
+		count++;
+	}
+	json_end_array(b);
+	if (newest) json_put_u64(b, "next", entry_id(newest) + 1);
+	for (size_t i = 0; i < AUDIT_SECTION_COUNT; i++) json_decref(cursors[i].page);
+}

@@ -16,7 +16,7 @@ static void fuzz_round_trip(const struct dedup_block *b, unsigned format_level)
 		ASSERT(dedup_block_seq(&again, i) == dedup_block_seq(b, i));
 		ASSERT(dedup_block_is_older(&again, i, time_ns) == dedup_block_is_older(b, i, time_ns));
 	}
-	dedup_block_deinit(&again, NULL);
+	dedup_block_deinit(&again);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -34,6 +34,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		fuzz_round_trip(&b, DEDUP_RUNS_FORMAT_LEVEL);
 		fuzz_round_trip(&b, DEDUP_RUNS_FORMAT_LEVEL - 1);
 	}
-	dedup_block_deinit(&b, NULL);
+	dedup_block_deinit(&b);
 	return 0;
 }

@@ -26,7 +26,7 @@ static void assert_value_has_entries(struct slice value, const struct entry *ent
 	struct dedup_block b = { 0 };
 	assert_int_equal(dedup_block_decode(&b, value), OK);
 	assert_entries(&b, entries, count);
-	dedup_block_deinit(&b, NULL);
+	dedup_block_deinit(&b);
 }
 
 static void entries_survive_appends_removals_and_both_formats(void **state)
@@ -53,7 +53,7 @@ static void entries_survive_appends_removals_and_both_formats(void **state)
 		assert_entries(&b, entries, b.count);
 		for (unsigned level = 2; level <= DEDUP_RUNS_FORMAT_LEVEL; level++)
 			assert_value_has_entries(dedup_block_encode(&b, level, value), entries, b.applied);
-		dedup_block_deinit(&b, NULL);
+		dedup_block_deinit(&b);
 	}
 }
 
@@ -68,7 +68,7 @@ static void busy_block_fits_into_four_pages(void **state)
 			&b, (struct fingerprint) { 0 }, 1 + b.count, (int64_t)SECONDS(b.count) / MESSAGES_PER_S);
 	assert_in_range(dedup_block_encode(&b, DEDUP_RUNS_FORMAT_LEVEL, value).n, 3 * PAGE_BYTES,
 		4 * PAGE_BYTES - PAGE_HEAD_AND_CRC_BYTES);
-	dedup_block_deinit(&b, NULL);
+	dedup_block_deinit(&b);
 }
 
 /* A backup may have one message from a wrong clock. */
@@ -87,9 +87,9 @@ static void times_may_fall(void **state)
 		assert_entries(&again, entries, COUNT_OF(entries));
 		assert_false(dedup_block_has_ended(&again, late));
 		assert_true(dedup_block_has_ended(&again, late + DEDUP_TICK_NS));
-		dedup_block_deinit(&again, NULL);
+		dedup_block_deinit(&again);
 	}
-	dedup_block_deinit(&b, NULL);
+	dedup_block_deinit(&b);
 }
 
 static struct slice value_of_words(uint8_t *out, const uint64_t *words, size_t count)
@@ -117,7 +117,7 @@ static void formats_are_as_documented(void **state)
 		assert_entries(&b, three, COUNT_OF(three));
 		assert_true(slice_eq(dedup_block_encode(&b, 3, written), values[0]));
 		assert_true(slice_eq(dedup_block_encode(&b, 4, written), values[1]));
-		dedup_block_deinit(&b, NULL);
+		dedup_block_deinit(&b);
 	}
 }
 
@@ -125,7 +125,7 @@ static void assert_refused(struct slice value)
 {
 	struct dedup_block b = { 0 };
 	assert_int_equal(dedup_block_decode(&b, value), ERR_CORRUPT);
-	dedup_block_deinit(&b, NULL);
+	dedup_block_deinit(&b);
 }
 
 static void malformed_values_are_refused(void **state)

@@ -50,6 +50,7 @@ void request_free(struct request *q)
 	io_timer_stop(c->set->io, &q->heartbeat);
 	c->waiting_count--;
 	consumer_push_request_freed(c, q);
+	receiver_unref(q->receiver);
 	mem_free(q->owner);
 	mem_free(q);
 	if (c->waiting_count == 0) consumer_restart_idle_timer(c);
@@ -94,6 +95,14 @@ void consumers_check_owners(struct consumers *consumers)
 				request_end(q, "409 Permission Revoked", true);
 		}
 	}
+}
+
+static struct receiver *receiver_new(struct slice actor)
+{
+	struct receiver *r = mem_alloc(sizeof *r + actor.n);
+	*r = (struct receiver) { .refs = 1, .actor_n = actor.n };
+	memcpy(r->actor, actor.p, actor.n);
+	return r;
 }
 
 static void request_expired(struct io_timer *t)
@@ -311,8 +320,9 @@ void consumer_pull(struct consumer *c, struct slice body, struct slice reply, st
 	q->heartbeat_ns = (uint64_t)p.heartbeat_ns;
 	q->no_wait = p.no_wait;
 	q->from = from;
-	struct slice owner = sink_origin(from).user;
-	if (owner.n) q->owner = consumer_text(owner);
+	const struct sink_origin origin = sink_origin(from);
+	if (origin.user.n) q->owner = consumer_text(origin.user);
+	if (origin.actor.n) q->receiver = receiver_new(origin.actor);
 	q->audience = to.audience;
 	consumer_restart_idle_timer(c);
 	if (p.expires_ns < 0) {

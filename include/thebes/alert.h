@@ -41,6 +41,7 @@ struct json_t *alert_status(const struct alerts *all, const struct object *alert
 /* Of the alerts that run on this node. */
 struct alert_totals {
 	uint64_t running, conditions, in_trouble;
+	uint64_t states_unsaved; /* since the start */
 };
 struct alert_totals alerts_totals(const struct alerts *all); /* accepts NULL */
 

@@ -18,6 +18,7 @@ struct alerts {
 	struct list writes;               /* of struct state_write.link (owned) */
 	struct list deliveries;           /* of struct alert_delivery.link */
 	unsigned check_count, test_count; /* in progress */
+	uint64_t unsaved_count;           /* states that the catalogue has not stored */
 	bool needs_listing;               /* alerts came or went, or states without an alert are left */
 	bool has_any, is_closed;
 	struct {

@@ -187,6 +187,7 @@ struct alert_totals alerts_totals(const struct alerts *all)
 {
 	struct alert_totals totals = { 0 };
 	if (!all) return totals;
+	totals.states_unsaved = all->unsaved_count;
 	LIST_EACH (at, &all->watches) {
 		const struct watch *w = CONTAINER_OF(at, struct watch, link);
 		totals.running++;

@@ -59,6 +59,7 @@ static void watch_on_written(struct watch *w, const struct object_req *r)
 		w->state_revision = r->revision;
 	} else {
 		w->is_unsaved = true;
+		w->courier.alerts->unsaved_count++;
 		buf_printf(&w->save_trouble, "its state cannot be stored, so a restart may repeat messages: %s",
 			r->result == ERR_INVALID ? r->error.text : err_text(r->result));
 	}
@@ -88,17 +89,16 @@ static bool watch_save(struct courier *c)
 {
 	struct watch *w = CONTAINER_OF(c, struct watch, courier);
 	w->is_unsaved = state_write_find(c->alerts, w->task->account, w->task->name) != NULL; /* the disk hangs */
-	if (w->is_unsaved) return false;
+	if (w->is_unsaved || diag_fault(c->alerts->diag, FAULT_bug_alert_state_unsaved)) return false;
 	char *text = json_dumps(c->ledger.state, JSON_COMPACT);
 	const struct object_change change = { .kind = SLICE(ALERT_STATE_KIND),
 		.account = w->task->account,
 		.name = w->task->name,
 		.json = slice_of_str(text),
 		.expected_revision = w->state_revision };
-	if (!diag_fault(c->alerts->diag, FAULT_bug_alert_state_unsaved))
-		object_put(c->alerts->parts.catalogue, &change, state_write_new(c->alerts, w, &change));
+	object_put(c->alerts->parts.catalogue, &change, state_write_new(c->alerts, w, &change));
 	free(text);
-	return !diag_fault(c->alerts->diag, FAULT_bug_alert_state_unsaved);
+	return true;
 }
 
 /* Returns false while a write of an earlier task is in flight, or this task is about to stop. */
@@ -160,7 +160,10 @@ static void watch_end_check(struct watch *w)
 	watch_drop_answers(w);
 	task_note_progress(w->task);
 	w->courier.ledger.is_dirty |= w->is_unsaved;
-	if (w->courier.is_saving && log_disk_hang(all->parts.stations->groups->log)) w->courier.is_saving = false;
+	if (w->courier.is_saving && log_disk_hang(all->parts.stations->groups->log)) {
+		w->courier.is_saving = false;
+		all->unsaved_count++;
+	}
 	courier_observe(&w->courier, &o);
 	observation_deinit(&o);
 }

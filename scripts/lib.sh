@@ -128,7 +128,7 @@ preset_build() {
 	shift
 	if has_command ccache; then launcher=(-DCMAKE_C_COMPILER_LAUNCHER=ccache); fi
 	cmake --preset "$preset" "${launcher[@]}" || return 1
-	cmake --build "$BUILD/$preset" --parallel "$(cores)" ${1:+--target "$@"}
+	cmake --build "$BUILD/$preset" --parallel "$(cores)" ${1:+--target "$@"} -- -k 0 # later stages must not run old binaries
 }
 
 has_previous_release() { git cat-file -e "$PREVIOUS_RELEASE^{commit}" 2>/dev/null; }

@@ -276,5 +276,6 @@ void api_cluster_info(struct api_request *r)
 	if (!api_is_clustered(r)) return;
 	membership_print(&b, r->api->membership);
 	upgrade_print(&b, r->api->upgrade);
+	if (r->account->is_system) json_put_bool(&b, "system_account", true); /* it has no streams to list */
 	api_answer(r, &b);
 }

@@ -46,6 +46,7 @@ static bool nodes_show(const struct options *o, const json_t *cluster)
 	{
 		const char *name = member_text(node, "name");
 		const char *state = member_is_true(node, "online") ? "not ready" : "offline";
+		if (member_is_true(node, "disk_hangs")) state = "disk hangs";
 		const char *role = member_is_true(node, "voter") ? "voter" : "learner";
 		if (strcmp(name, member_text(cluster, "leader")) == 0) role = "leader";
 		is_healthy &= member_is_true(node, "ready");
@@ -119,9 +120,13 @@ int cli_cluster_status(struct nats_conn *conn, const struct options *o)
 	if (!answer) return EXIT_FAILED;
 	const json_t *cluster = json_object_get(answer, "cluster");
 	bool is_healthy = nodes_show(o, cluster), has_leader = *member_text(cluster, "leader") != '\0';
+	bool is_system = member_is_true(answer, "system_account");
 	if (!o->json) upgrade_show(json_object_get(answer, "format"));
 	json_decref(answer);
-	if (has_leader && !streams_show(conn, o, &is_healthy)) return EXIT_FAILED;
+	if (is_system && !o->json)
+		output_line(
+			"\nthe system account has no streams: a user of another account sees those of that account");
+	if (has_leader && !is_system && !streams_show(conn, o, &is_healthy)) return EXIT_FAILED;
 	(void)fflush(stdout);
 	return is_healthy ? EXIT_DONE
 			  : cli_fail(o, "not every node and stream is in service: see the logs of these nodes");

@@ -63,6 +63,8 @@ def test_the_example_with_mutual_tls_serves_each_user_within_its_permissions(net
     assert '"seq":11' in command("shop", "--inbox-prefix", "_INBOX_shop", "request", "orders.new", "by hand").stdout
     assert command("billing", "--inbox-prefix", "_INBOX_billing", "consume", "ORDERS", "--group", "billing").stdout == "by hand\n"
     assert command("operator", "cluster", "recover").returncode == 0
+    status = command("operator", "cluster", "status")
+    assert status.returncode == 0 and "the system account has no streams" in status.stdout, status.stdout
     assert "system account" in command("admin", "cluster", "recover", "--accept-loss").stdout
 
     user = ssl.create_default_context(cafile=made / "shop/ca.pem")

@@ -92,6 +92,7 @@ static void report_add_settings(json_t *report, json_t *info)
 	if (ordered_by) reply_set(report, "ordered_by", json_string(ordered_by));
 	if (!reply_field(info, "config.durable_name")) reply_set(report, "temporary", json_true());
 	if (json_is_true(json_object_get(info, "paused"))) reply_set(report, "paused", json_true());
+	if (reply_flag(info, "suspended")) reply_set(report, "suspended", json_true());
 }
 
 static void report_add_partition(json_t *report, json_t *info)

@@ -47,6 +47,8 @@ static void report_print_remark(struct buf *to, json_t *report)
 {
 	if (json_object_get(report, "reset")) {
 		buf_append_str(to, reply_text(report, "reset.remark"));
+	} else if (json_object_get(report, "suspended")) {
+		buf_append_str(to, "suspended: its owner has lost the right to it");
 	} else if (json_object_get(report, "temporary")) {
 		buf_append_str(to, "temporary");
 	} else if (reply_number(report, "missing_partitions") > 0) {
@@ -214,6 +216,8 @@ static int group_list(struct nats_conn *conn, const struct options *o, const str
 	bool has_none = code == EXIT_DONE && json_array_size(reports) == 0 && !o->json;
 	if (has_none && station)
 		output_line("%s has no groups yet: thebes group add %s NAME", station->label, station->word);
+	else if (has_none && reply_flag(result, "restricted"))
+		output_line("no groups in the stations that this user may read");
 	else if (has_none)
 		output_line("no groups yet: thebes group add STATION NAME");
 	json_decref(result);

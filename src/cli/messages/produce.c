@@ -37,13 +37,15 @@ struct producer {
 	bool has_warned;
 	struct sent_msg *ring; /* owned, `window` of them, by number % window */
 	uint64_t window, window_bytes;
-	uint64_t sent, answered_to, stored;    /* messages; answered_to: all up to this number are STORED or REFUSED */
-	uint64_t known;                        /* stored ones that an earlier run had stored, by id or payload */
-	uint64_t invalid_count;                /* lines that do not match the schema */
+	uint64_t sent, answered_to, stored; /* messages; answered_to: all up to this number are STORED or REFUSED */
+	uint64_t known;                     /* stored ones that an earlier run had stored, by id or payload */
+	uint64_t invalid_count;             /* lines that do not match the schema */
+	uint64_t reply_count, denied_count; /* messages with a reply; those that got a permissions violation instead */
 	uint64_t first_refused, stored_behind; /* numbers begin with 1; messages stored after a refused one */
 	uint64_t seq_last, last_answer_ns;     /* last reply of the server, or last time without an open message */
 	char inbox[INBOX_PREFIX_BYTES_MAX + 24];
 	char reason[300];  /* of the first refused message */
+	char denial[300];  /* the text of the permissions violation */
 	char problem[200]; /* error that stopped the input, other than a refusal */
 	int problem_code;
 };
@@ -292,19 +294,44 @@ static void advance_answered(struct producer *p)
 	}
 }
 
+/* Returns the next reply, and counts the publishes that were denied before it. */
+static enum nats_next next_answer(struct producer *p, struct wire_op *op)
+{
+	for (;;) {
+		*op = (struct wire_op) { 0 };
+		enum nats_next r = nats_conn_next(p->conn, 0, op);
+		if (r != NATS_BROKEN || op->verb != WIRE_ERR ||
+			!slice_has_prefix(op->args, SLICE("Permissions Violation for Publish")))
+			return r;
+		if (p->denied_count++ == 0)
+			(void)snprintf(p->denial, sizeof p->denial, "%.*s", (int)sizeof p->denial - 1, p->conn->why);
+		nats_conn_forget_error(p->conn);
+	}
+}
+
+/* A violation does not name its message. The denied messages are those that are left when all others have a reply. */
+static void refuse_denied(struct producer *p)
+{
+	if (p->denied_count == 0 || p->reply_count + p->denied_count != p->sent) return;
+	for (uint64_t number = p->answered_to + 1; number <= p->sent; number++)
+		if (p->ring[number % p->window].state == SENT) message_refused(p, number, p->denial);
+}
+
 /* Handles all received replies. Returns false if the connection is broken (conn->why). */
 static bool read_answers(struct producer *p)
 {
 	struct wire_op op;
 	enum nats_next r;
 	size_t prefix = strlen(p->inbox) + 1;
-	while ((r = nats_conn_next(p->conn, 0, &op)) == NATS_MSG) {
+	while ((r = next_answer(p, &op)) == NATS_MSG) {
 		uint64_t number;
 		if (slice_to_u64(slice_from(op.subject, prefix), &number) != OK) continue;
 		if (number <= p->answered_to || number > p->sent || p->ring[number % p->window].state != SENT) continue;
 		on_answer(p, number, &op);
+		p->reply_count++;
 		p->last_answer_ns = clock_ns();
 	}
+	refuse_denied(p);
 	advance_answered(p);
 	if (p->answered_to == p->sent) p->last_answer_ns = clock_ns();
 	return r != NATS_BROKEN;
@@ -386,10 +413,11 @@ static int produce_loop(struct producer *p)
 		if (is_sending) send_some(p);
 		warn_about_lines(p);
 		if (!read_answers(p)) return report_partial(p, p->conn->why);
-		is_sending = !p->is_drained && !p->first_refused && !stopped_by;
+		is_sending = !p->is_drained && !p->first_refused && !p->denied_count && !stopped_by;
 		if (!is_sending && p->answered_to == p->sent) return produce_finish(p, stopped_by);
 		if (p->answered_to < p->sent && clock_ns() - p->last_answer_ns > p->o->timeout_ns)
-			return report_partial(p, "no acknowledgement in time (--timeout)");
+			return report_partial(
+				p, p->denied_count ? p->denial : "no acknowledgement in time (--timeout)");
 		if (is_sending && window_has_space(p) && !p->is_idle) continue;
 		if (!wait_for_something(p, is_sending && p->is_idle)) return report_partial(p, p->conn->why);
 		if (!stopped_by) stopped_by = stop_signal();

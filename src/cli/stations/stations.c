@@ -101,6 +101,8 @@ int cli_station_ls(struct nats_conn *conn, const struct options *o)
 	int code = EXIT_DONE;
 	if (reply_field(list, "doubt.reason"))
 		code = cli_fail(o, "stations may be missing here: %s", reply_text(list, "doubt.reason"));
+	else if (json_array_size(streams) == 0 && !o->json && reply_flag(list, "restricted"))
+		output_line("no stations on which this user has a right");
 	else if (json_array_size(streams) == 0 && !o->json)
 		output_line("no stations yet: thebes station add NAME");
 	json_decref(list);

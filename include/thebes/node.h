@@ -99,7 +99,7 @@ struct node {
 	struct node_reload *reload; /* owned, NULL if none is in progress */
 	bool reload_again;          /* requested during another one, or before the node was serving */
 	bool is_handing_over;       /* stopping: connections stay open until other nodes lead */
-	uint64_t lame_until_ns;
+	uint64_t lame_until_ns, close_until_ns;
 	uint64_t users_revision; /* of the catalogue, when the connections were last checked against it */
 	int exit_code;
 	int64_t start_wall_ns;

@@ -117,6 +117,7 @@ void row_sync(struct membership *m, const struct catalogue_stream *row);
 
 /* ---- place.c ---- */
 
+bool member_disk_hangs(const struct membership *m, uint64_t id);
 /* Like membership_place, and chooses none of the `excluded` members. */
 uint16_t place_without(struct membership *m, uint16_t placed, unsigned replicas, uint16_t excluded);
 

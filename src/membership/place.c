@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* place — chooses the members for the replicas of a stream: those that are ready first, and among them those with the
- * fewest replicas. Removed members get none. */
+ * fewest replicas. Removed members get none, and one whose disk hangs counts as down. */
 #include "membership_internal.h"
 
 static bool place_count_row(void *arg, const struct catalogue_stream *row)
@@ -11,9 +11,16 @@ static bool place_count_row(void *arg, const struct catalogue_stream *row)
 	return true;
 }
 
+bool member_disk_hangs(const struct membership *m, uint64_t id)
+{
+	const struct peer_node *p = peers_find(m->peers, id);
+	return id == m->self ? m->is_hanging : p && p->is_up && p->claims.is_hanging;
+}
+
 /* A node that is not ready would make its replica late, or in doubt. */
 static bool member_is_ready(const struct membership *m, uint64_t id)
 {
+	if (member_disk_hangs(m, id)) return false;
 	if (id == m->self) return membership_is_ready(m) && !m->is_leaving;
 	const struct peer_node *p = peers_find(m->peers, id);
 	return p && p->is_up && p->claims.is_ready && !p->claims.is_leaving;
@@ -32,7 +39,7 @@ uint16_t place_without(struct membership *m, uint16_t placed, unsigned replicas,
 	for (unsigned i = 0; i < members->count; i++) {
 		uint64_t id = members->at[i].id;
 		cost[i] += m->promised[i] + (member_is_ready(m, id) ? 0 : penalty);
-		if (!member_is_up(m, id)) cost[i] += penalty;
+		if (!member_is_up(m, id) || member_disk_hangs(m, id)) cost[i] += penalty;
 	}
 	while ((unsigned)__builtin_popcount(chosen) < replicas) {
 		unsigned best = members->count;

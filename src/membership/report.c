@@ -100,11 +100,13 @@ static void member_print(
 {
 	const struct peer_node *p = peers_find(m->peers, member->id);
 	bool is_self = member->id == m->self, is_up = is_self || (p && p->is_up);
-	bool is_ready = is_self ? membership_is_ready(m) : is_up && p->claims.is_ready;
+	bool hangs = member_disk_hangs(m, member->id);
+	bool is_ready = !hangs && (is_self ? membership_is_ready(m) : is_up && p->claims.is_ready);
 	json_begin(b);
 	json_put_str(b, "name", member->name);
 	json_put_bool(b, "online", is_up);
 	json_put_bool(b, "ready", is_ready);
+	if (hangs) json_put_bool(b, "disk_hangs", true);
 	json_put_bool(b, "voter", status_has_voter(s, member->id));
 	json_end_object(b);
 }

@@ -4,7 +4,8 @@
  * duck duration, so that they do not all reach the other servers at once (spec §1.7). */
 #include "node_internal.h"
 
-#define STOP_WAIT_NS_MAX SECONDS(2) /* maximum time to write pending output */
+#define STOP_WAIT_NS_MAX SECONDS(2)   /* maximum time to write pending output */
+#define CLOSE_WAIT_NS_MAX SECONDS(30) /* maximum time to close the store */
 #define LAME_STEP_NS_MAX SECONDS(1)
 
 static void node_close_listeners(struct node *n)
@@ -21,6 +22,7 @@ void node_end_pulls(struct node *n, const struct sink *from)
 static void node_close_connections(struct node *n)
 {
 	n->is_handing_over = false;
+	n->close_until_ns = io_now_ns(n->io) + CLOSE_WAIT_NS_MAX;
 	services_close(n);
 	io_timer_start(n->io, &n->timer, STOP_WAIT_NS_MAX);
 }
@@ -43,15 +45,25 @@ void node_stop(struct node *n, bool at_once)
 	if (runs || (n->state == NODE_LAME && at_once)) node_begin_stop(n);
 }
 
+/* Returns the reason why the store will not close, or NULL. The log does not watch every write of a closing store, so
+ * there is a time limit too. */
+static const char *node_close_obstacle(const struct node *n)
+{
+	if (jetstream_is_stalled(&n->jetstream)) return "the disk is full";
+	if (jetstream_is_closed(&n->jetstream)) return NULL;
+	return log_disk_hang(n->jetstream.log) || io_now_ns(n->io) >= n->close_until_ns ? "the disk hangs" : NULL;
+}
+
 static void node_stop_flushing(struct node *n)
 {
 	net_abort_flushing(&n->net);
 	io_timer_start(n->io, &n->timer, STOP_WAIT_NS_MAX);
-	if (!jetstream_is_stalled(&n->jetstream)) return;
+	const char *why = node_close_obstacle(n);
+	if (!why) return;
 	diag_line(&n->diag, DIAG_WARN,
-		"Server exits without closing its store: the disk is full. Nothing that was acknowledged is lost");
+		"Server exits without closing its store: %s. Nothing that was acknowledged is lost", why);
 	log_sink_turn_end(n->log);
-	n->host->die(n->host->arg, "the disk is full");
+	n->host->die(n->host->arg, why);
 }
 
 void node_stop_step(struct node *n)

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from harness import until
+from cli_run import thebes
+from harness import eventually, until
 from hostile_schemas import compiled
 from replicas import Nodes, lead_at, leader_of, publish, request, trouble
 
@@ -49,13 +50,19 @@ async def test_a_leader_that_wakes_from_a_pause_gives_no_old_answer_and_no_finis
         assert body.get("error", {}).get("description") not in ("no message found", "wrong last sequence: 1"), body
 
 
-async def test_a_leader_whose_disk_hangs_says_so_and_hands_over(make_server, connect, tmp_path):
-    switch = tmp_path / "hang"
+def nodes_with_switch(make_server, switch):
+    """Returns three nodes. The syncs of the first hang while the file `switch` exists."""
     library = compiled("hanging_sync.so", [Path(__file__).parents[1] / "hostile" / "hanging_sync.c"], "-fPIC", "-shared")
     three = Nodes(make_server).start()
     three[0].stop()
     three[0].env = {"LD_PRELOAD": str(library), "HANGING_SYNC_FILE": str(switch), "ASAN_OPTIONS": "verify_asan_link_order=0"}
     three.ready([three[0].start()])
+    return three
+
+
+async def test_a_leader_whose_disk_hangs_says_so_and_hands_over(make_server, connect, tmp_path):
+    switch = tmp_path / "hang"
+    three = nodes_with_switch(make_server, switch)
     nc = await connect(three[0])
     await nc.jetstream(timeout=60).add_stream(name="S", subjects=["s.*"], num_replicas=3)
     await lead_at(nc, "n0")
@@ -69,5 +76,34 @@ async def test_a_leader_whose_disk_hangs_says_so_and_hands_over(make_server, con
         switch.unlink()
     three.ready()
     until(lambda: "the disk answers again" in three[0].log_text(), "the log line")
+    await lead_at(nc, "n0")
+    assert (await publish(nc.jetstream(), "s.a", "afterwards")).seq == 2
+
+
+async def test_a_node_whose_disk_hangs_is_not_ready_gets_no_new_stream_and_can_be_stopped(make_server, connect, tmp_path):
+    switch = tmp_path / "hang"
+    three = nodes_with_switch(make_server, switch)
+    nc = await connect(three[1])
+    await nc.jetstream(timeout=60).add_stream(name="S", subjects=["s.*"], num_replicas=3)
+    await lead_at(nc, "n1")
+    switch.touch()
+    try:
+        await publish(nc.jetstream(), "s.a", "stored by the others")
+
+        def knows_it(info):
+            hanging = [m["name"] for m in info["cluster"]["members"] if m.get("disk_hangs") and not m["ready"]]
+            return hanging == ["n0"] and info["cluster"].get("leader") in ("n1", "n2")
+        for client in (nc, await connect(three[2])):
+            await eventually(lambda: request(client, "THEBES.CLUSTER.INFO"), knows_it, "the news of the disk")
+        code, out, _ = thebes("cluster", "status", "--server", three[1].url(), "--timeout", "30s")
+        assert code == 1 and "disk hangs" in out, out
+        for name in "ABC":
+            assert (await nc.jetstream(timeout=60).add_stream(name=name)).cluster.leader != "n0"
+        assert three[0].stop() == 1
+        assert "without closing its store: the disk hangs" in three[0].log_text()
+    finally:
+        switch.unlink()
+    three[0].start()
+    three.ready()
     await lead_at(nc, "n0")
     assert (await publish(nc.jetstream(), "s.a", "afterwards")).seq == 2

@@ -11,8 +11,9 @@ struct station_status {
 	struct stream_state state; /* of the replica on this node */
 	const struct dead_letters_state *dead_letters;
 	uint64_t rejected, schema_violations; /* since the start of this node, while it was the leader */
-	const char *doubt;                    /* see stream_doubt */
-	bool is_being_repaired;               /* the replica on this node is damaged, and others have its data */
+	uint64_t violated_ns;   /* io_now_ns of the last violation, also one that an SDK has reported; 0: none */
+	const char *doubt;      /* see stream_doubt */
+	bool is_being_repaired; /* the replica on this node is damaged, and others have its data */
 	bool has_replica, has_leader, is_leader;
 	const char *leader; /* the name of its node; "" on a single node, and without a leader */
 	/* The other replicas; only the leader has them. */

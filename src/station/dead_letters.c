@@ -4,6 +4,7 @@
  *
  *   station_resend ─read─> stages ─> new message and removal of the dead letter, in one entry ─> done
  *   job: a round of resends ─all done─> dead_job_advance ─applied─> the next round */
+#include "schema_internal.h"
 #include "station_internal.h"
 
 enum { JOB_ROUND_LETTERS = 64, JOB_ROUND_BYTES = 4 * 1024 * 1024, JOB_RETRY_MS = 1000 };
@@ -49,6 +50,7 @@ enum err station_store_dead_letter(
 		mem_free(q);
 		return e;
 	}
+	if (s->checks) s->checks->violated_ns = io_now_ns(s->stations->io);
 	s->dead_letters.inflight_bytes += bytes;
 	station_count(s);
 	station_mark_dirty(s);

@@ -70,6 +70,7 @@ struct station_checks {
 	struct compiled_schema *compiled; /* shared (ref); NULL: not looked up, or missing */
 	uint64_t valid_count, invalid_count;
 	struct js_error last_violation;
+	uint64_t violated_ns; /* when a message last failed here, or in an SDK that reported it; 0: never */
 	/* the backlog */
 	struct list waiting;                /* of struct waiting_msg (owned), behind those of `job` */
 	size_t waiting_bytes;               /* with those of `job` */

@@ -194,6 +194,7 @@ void station_schema_count(struct station *s, const struct admission *a)
 	if (a->schema_check == SCHEMA_CHECK_PASSED) s->checks->valid_count++;
 	if (a->schema_check != SCHEMA_CHECK_FAILED) return;
 	s->checks->invalid_count++;
+	s->checks->violated_ns = io_now_ns(s->stations->io);
 	diag_count(s->stations->diag, COUNTER_schema_violations);
 }
 

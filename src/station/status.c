@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The status of a station. */
+#include "schema_internal.h"
 #include "station_internal.h"
 #include "thebes/station_schema.h"
 #include "thebes/station_status.h"
@@ -62,6 +63,7 @@ void station_status(const struct station *s, struct station_status *out)
 	*out = (struct station_status) { .config = station_listed_config(s),
 		.dead_letters = dead_letters_state(stream_dead_letters(s->stream)),
 		.schema_violations = station_schema_violations(s),
+		.violated_ns = s->checks ? s->checks->violated_ns : 0,
 		.doubt = stream_doubt(s->stream),
 		.has_replica = true,
 		.has_leader = true,

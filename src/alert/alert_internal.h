@@ -14,7 +14,6 @@ struct alerts {
 	struct task_kind task_kind;
 	struct object_watch alert_watch, state_watch;
 	struct io_timer timer;            /* each second, while there are alerts or states */
-	struct list watches;              /* of struct watch.link: the tasks that run here */
 	struct list writes;               /* of struct state_write.link (owned) */
 	struct list deliveries;           /* of struct alert_delivery.link */
 	unsigned check_count, test_count; /* in progress */
@@ -98,7 +97,6 @@ struct watch_request {
 };
 
 struct watch {
-	struct list link;  /* in alerts.watches; not linked if the definition is invalid */
 	struct task *task; /* borrowed */
 	struct courier courier;
 	struct io_timer timer;

@@ -54,7 +54,6 @@ struct alerts *alerts_new(const struct alerts_parts *parts)
 		.alert_watch = { .kind = ALERT_KIND, .changed = alerts_on_alert_changed },
 		.state_watch = { .kind = ALERT_STATE_KIND, .changed = alerts_on_state_changed },
 		.timer.fire = alerts_on_timer };
-	list_init(&all->watches);
 	list_init(&all->writes);
 	list_init(&all->deliveries);
 	list_init(&all->isolation.alarms);
@@ -68,7 +67,7 @@ struct alerts *alerts_new(const struct alerts_parts *parts)
 void alerts_close(struct alerts *all)
 {
 	if (!all || all->is_closed) return;
-	ASSERT(list_is_empty(&all->watches) && all->check_count == 0);
+	ASSERT(all->check_count == 0);
 	all->is_closed = true;
 	all->parts.tasks = NULL;
 	object_unwatch(&all->alert_watch);
@@ -91,6 +90,14 @@ void alerts_free(struct alerts *all)
 }
 
 /* ---- status ---- */
+
+/* Returns NULL until the task has this revision. */
+static const struct task *alert_task(const struct alerts *all, const struct object *alert)
+{
+	if (all->is_closed) return NULL;
+	const struct task *t = tasks_find(all->parts.tasks, ALERT_KIND, alert->account, alert->name, SLICE_NULL);
+	return t && t->revision == alert->revision ? t : NULL;
+}
 
 /* Returns what keeps a running alert from doing its job; empty if nothing does. */
 static struct slice watch_trouble(const struct watch *w)
@@ -154,10 +161,8 @@ static void status_add_definition(json_t *status, const struct alerts *all, cons
 
 json_t *alert_status(const struct alerts *all, const struct object *alert)
 {
-	const struct task *t =
-		all->is_closed ? NULL
-			       : tasks_find(all->parts.tasks, ALERT_KIND, alert->account, alert->name, SLICE_NULL);
-	const struct watch *w = t && t->phase == TASK_RUNNING && t->revision == alert->revision ? t->state : NULL;
+	const struct task *t = alert_task(all, alert);
+	const struct watch *w = t && t->phase == TASK_RUNNING ? t->state : NULL;
 	const struct object *state =
 		object_find(all->parts.catalogue, SLICE(ALERT_STATE_KIND), alert->account, alert->name);
 	struct buf text = { 0 };
@@ -166,7 +171,7 @@ json_t *alert_status(const struct alerts *all, const struct object *alert)
 	buf_append_byte(&text, '}');
 	json_t *status = js_json_load_reply(buf_slice(&text));
 	buf_deinit(&text);
-	bool is_paused = t && t->phase == TASK_PAUSED && t->revision == alert->revision;
+	bool is_paused = t && t->phase == TASK_PAUSED;
 	if (is_paused) status_set_trouble(status, buf_slice(&t->trouble));
 	status_add_definition(status, all, alert);
 	if (w && w->courier.ledger.state) {
@@ -188,12 +193,18 @@ struct alert_totals alerts_totals(const struct alerts *all)
 	struct alert_totals totals = { 0 };
 	if (!all) return totals;
 	totals.states_unsaved = all->unsaved_count;
-	LIST_EACH (at, &all->watches) {
-		const struct watch *w = CONTAINER_OF(at, struct watch, link);
+	if (all->is_closed || !all->has_any) return totals;
+	size_t count;
+	const struct object **alerts = objects_list(all->parts.catalogue, SLICE(ALERT_KIND), SLICE_NULL, &count);
+	for (size_t i = 0; i < count; i++) {
+		const struct task *t = alert_task(all, alerts[i]);
+		if (!t || t->phase == TASK_IDLE) continue;
+		const struct watch *w = t->phase == TASK_RUNNING ? t->state : NULL;
 		totals.running++;
-		totals.conditions += json_object_size(ledger_conditions(&w->courier.ledger));
-		totals.in_trouble += watch_trouble(w).n > 0;
+		totals.conditions += w ? json_object_size(ledger_conditions(&w->courier.ledger)) : 0;
+		totals.in_trouble += !w || watch_trouble(w).n > 0;
 	}
+	mem_free(alerts);
 	return totals;
 }
 

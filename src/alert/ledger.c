@@ -158,6 +158,7 @@ void ledger_init(struct ledger *l, const struct object *alert, struct slice stor
 		state = json_pack(
 			"{s:I,s:{},s:[]}", "alert", (json_int_t)alert->first_revision, "conditions", "changes");
 	}
+	if ((uint64_t)reply_number(state, "revision") != alert->revision) (void)json_object_del(state, "failure");
 	reply_set(state, "revision", json_integer((json_int_t)alert->revision));
 	*l = (struct ledger) { .state = state, .first_found = json_object(), .ends_at = json_object() };
 }

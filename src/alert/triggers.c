@@ -17,11 +17,30 @@ static json_t *doctor_body(const struct alert_definition *d, const struct answer
 	return json_pack("{s:b,s:I}", "values", true, "lag_min", lag_min);
 }
 
+/* An SDK that destroys its producer, and the end of `thebes produce`, are no disconnects. */
+static bool client_has_disconnected(json_t *row)
+{
+	return !reply_flag(row, "connected") && !reply_is(row, "reason", "Destroyed") &&
+	       !(reply_is(row, "name", "thebes") && reply_is(row, "role", "producer"));
+}
+
+/* The later pages have only open connections, which matter only to find a client that has come back. */
+static bool clients_have_recent_disconnect(const struct alert_definition *d, const struct answers *a)
+{
+	json_t *rows = reply_field(a->of[SOURCE_CLIENTS], "clients");
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i);
+		if (client_has_disconnected(row) && a->wall_ns - reply_time_ns(row, "left") < (int64_t)d->quiet_ns)
+			return true;
+	}
+	return false;
+}
+
 const char *source_request(
 	enum source source, const struct alert_definition *d, const struct answers *a, json_t *previous, json_t **body)
 {
 	json_t *next = source == SOURCE_CLIENTS ? json_object_get(previous, "next") : NULL;
-	if (previous && !next) return NULL;
+	if (previous && !(next && clients_have_recent_disconnect(d, a))) return NULL;
 	if (source == SOURCE_CLUSTER) {
 		*body = json_object();
 		return "$JS.API.THEBES.CLUSTER.INFO";
@@ -234,13 +253,6 @@ static json_t *client_identity_new(json_t *row)
 	return json_pack("[o,s#]",
 		json_sprintf("%.*s\n%s\n%s", host_bytes, address, reply_text(row, "user"), reply_text(row, "name")),
 		address, host_bytes);
-}
-
-/* An SDK that destroys its producer, and the end of `thebes produce`, are no disconnects. */
-static bool client_has_disconnected(json_t *row)
-{
-	return !reply_flag(row, "connected") && !reply_is(row, "reason", "Destroyed") &&
-	       !(reply_is(row, "name", "thebes") && reply_is(row, "role", "producer"));
 }
 
 static void search_print_client(struct search *s, json_t *row, const char *host)

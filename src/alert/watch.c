@@ -151,7 +151,6 @@ static void watch_end_check(struct watch *w)
 	all->check_count--;
 	io_timer_start(all->io, &w->timer, u64_max(w->courier.definition.interval_ns, CHECK_PAUSE_FACTOR * check_ns));
 	observation_init(&o);
-	w->answers.wall_ns = io_wall_ns(all->io);
 	const char *trouble = triggers_find(&o, &w->courier.definition, &w->answers);
 	buf_clear(&w->check_trouble);
 	buf_append_slice(
@@ -220,6 +219,7 @@ static void watch_request_done(struct local_call *call, enum err result, const s
 	struct watch *w = q->watch;
 	json_t *page = m ? js_json_load_reply(m->payload) : NULL;
 	bool has_more = false;
+	w->answers.wall_ns = io_wall_ns(w->courier.alerts->io);
 	if (page && (!reply_field(page, "error") || source_error_is_empty(page))) {
 		answer_add_page(&w->answers.of[q->source], page);
 		has_more = watch_request_send(q, page);
@@ -277,7 +277,6 @@ static void watch_start(struct task *t, const struct object *alert)
 		return;
 	}
 	w->courier.save = watch_save;
-	list_push_back(&all->watches, &w->link);
 	io_timer_start(all->io, &w->timer, 0);
 }
 
@@ -289,7 +288,6 @@ static void watch_stop(struct task *t)
 	if (x) x->watch = NULL;
 	if (w->awaited_count) all->check_count--;
 	io_timer_stop(all->io, &w->timer);
-	list_remove_if_linked(&w->link);
 	courier_deinit(&w->courier);
 	watch_drop_answers(w);
 	json_decref(w->answers.had_members);

@@ -86,6 +86,7 @@ struct http_exchange {
 };
 /* Returns the first header of that name, in any case; `p` is NULL if there is none. */
 struct slice http_header(const struct http_exchange *x, const char *name);
+void http_peer(struct http_exchange *x, struct io_addr *out);
 /* Decodes a parameter of the route's pattern into `value`. */
 void http_param(const struct http_exchange *x, const char *name, struct buf *value);
 /* Decodes the first value of that name into `value` ("" if it has none). Returns false if the name is missing. */

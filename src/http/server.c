@@ -371,3 +371,10 @@ void http_close(struct http *h)
 		conn_close(&hc->conn);
 	}
 }
+
+void http_peer(struct http_exchange *x, struct io_addr *out)
+{
+	const struct io_stream *stream = http_conn_of(x)->conn.stream;
+	*out = (struct io_addr) { 0 };
+	if (stream) io_stream_peer(stream, out);
+}

@@ -93,6 +93,9 @@ struct login_attempt {
 	struct auth_session session;
 	struct memphis *memphis;
 	struct http_exchange *exchange;
+	struct io_addr peer;
+	size_t user_n;
+	char user[]; /* as it was given */
 };
 
 static void attempt_cancel(void *arg)
@@ -105,6 +108,9 @@ static void attempt_cancel(void *arg)
 static void attempt_decided(struct auth_login *check, enum auth_verdict verdict)
 {
 	struct login_attempt *a = CONTAINER_OF(check, struct login_attempt, check);
+	if (verdict == AUTH_PASS) auth_session_describe(&a->session, SLICE("HTTP API of Memphis"), &a->peer);
+	if (verdict == AUTH_DENIED)
+		auth_report_denial(a->memphis->parts.clients->auth, slice_of(a->user, a->user_n), &a->peer);
 	if (verdict == AUTH_PASS && !a->session.account->is_system) {
 		const struct web_login *l = login_new(a->memphis, &a->session);
 		web_respond(a->exchange, 200,
@@ -132,8 +138,11 @@ static void web_log_in(struct http_exchange *x)
 	struct js_error why;
 	json_t *body = js_json_load(x->body, &why);
 	if (body && js_json_params(body, params, COUNT_OF(params), &why) && who.user.n) {
-		struct login_attempt *a = NEW(struct login_attempt);
+		struct login_attempt *a = mem_alloc(sizeof *a + who.user.n);
 		*a = (struct login_attempt) { .check.done = attempt_decided, .memphis = m, .exchange = x };
+		http_peer(x, &a->peer);
+		a->user_n = who.user.n;
+		memcpy(a->user, who.user.p, who.user.n);
 		x->on_cancel = attempt_cancel;
 		x->arg = a;
 		who.token = who.pass;

@@ -155,6 +155,11 @@ static void station_set_dedup_content(json_t *config, const struct options *o)
 	buf_deinit(&window);
 }
 
+static void station_set_lineage(json_t *config, const struct options *o)
+{
+	if (o->lineage) config_set_metadata(config, "thebes.lineage", "on");
+}
+
 /* ---- add ---- */
 
 /* The server keeps the settings that a request leaves out, unless the marker lists them. */
@@ -198,6 +203,7 @@ static json_t *station_new_config(const struct options *o)
 	buf_deinit(&text);
 	stream_config_deinit(&c);
 	station_set_dedup_content(config, o);
+	station_set_lineage(config, o);
 	station_mark_given(config, o);
 	dls_settings_apply(config, o);
 	return config;
@@ -235,7 +241,8 @@ static void station_print_added(const struct options *o, json_t *info, json_t *g
 static bool station_settings_are_given(const struct options *o)
 {
 	static const unsigned settings[] = { OPTION_retention, OPTION_max_age_ns, OPTION_max_msgs, OPTION_max_bytes,
-		OPTION_dedup_ns, OPTION_dedup_content_ns, OPTION_subjects, OPTION_replicas };
+		OPTION_dedup_ns, OPTION_dedup_content_ns, OPTION_subjects, OPTION_replicas, OPTION_lineage,
+		OPTION_no_lineage };
 	bool any = dls_settings_are_given(o);
 	for (size_t i = 0; i < COUNT_OF(settings); i++) any = any || option_is_given(o, settings[i]);
 	return any;
@@ -376,6 +383,8 @@ static json_t *station_set_changes(const struct options *o, const struct station
 		reply_set(changes, "duplicate_window",
 			json_integer((json_int_t)u64_max(o->dedup_ns, MILLIS(DEDUP_MS_MIN))));
 	station_set_dedup_content(changes, o);
+	station_set_lineage(changes, o);
+	if (o->no_lineage) changes_remove_unset(changes, "thebes.lineage");
 	dls_settings_apply(changes, o);
 	if (option_is_given(o, OPTION_dedup_content_ns)) changes_remove_unset(changes, "thebes.dedup_content");
 	if (option_is_given(o, OPTION_dead_letters)) {
@@ -452,6 +461,8 @@ static bool station_set_check(const struct options *o)
 		return cli_usage_error(
 			       o, "thebes station set needs a setting to change: see thebes help station set") ==
 		       EXIT_DONE;
+	if (o->lineage && o->no_lineage)
+		return cli_usage_error(o, "give either --lineage or --no-lineage") == EXIT_DONE;
 	if (o->dedup_ns > SECONDS(DEDUP_HOURS_MAX * 3600))
 		return cli_usage_error(o, "--dedup is at most %dh", DEDUP_HOURS_MAX) == EXIT_DONE;
 	return dedup_content_check(o) && subjects_check(o) &&

@@ -133,6 +133,8 @@ static void show_limits(json_t *config)
 	}
 	const char *content_window = config_metadata(config, "thebes.dedup_content");
 	if (content_window) output_line("  payloads     stored only once within %s", content_window);
+	const char *lineage = config_metadata(config, "thebes.lineage");
+	if (lineage && strcmp(lineage, "on") == 0) output_line("  lineage      producers are recorded");
 	buf_deinit(&text);
 }
 

@@ -1,0 +1,185 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes trace`: prints the journey of a message, as the server has followed it. */
+#include "cli_internal.h"
+
+/* ---- printing ---- */
+
+static void trace_place_print(struct buf *to, json_t *place)
+{
+	long long partition = reply_number(place, "partition");
+	buf_printf(to, "%s %s", partition ? "station" : "stream", reply_text(place, "station"));
+	if (partition > 1) buf_printf(to, ", partition %lld", partition);
+}
+
+static void trace_print_link(const char *label, json_t *link)
+{
+	struct buf text = { 0 };
+	if (reply_flag(link, "hidden")) {
+		buf_append_str(&text, "a station that you may not read");
+	} else if (reply_flag(link, "removed")) {
+		buf_append_str(&text, "a station that no longer exists");
+	} else {
+		buf_printf(&text, "message %lld of ", reply_number(link, "seq"));
+		trace_place_print(&text, link);
+	}
+	output_line("  %-12s %s (%s)", label, buf_str(&text), reply_text(link, "via"));
+	buf_deinit(&text);
+}
+
+static void trace_dead_letter_print(struct buf *to, json_t *letter)
+{
+	buf_printf(to, "dead letter %lld (%s%s%s)", reply_number(letter, "id"), reply_text(letter, "cause"),
+		*reply_text(letter, "reason") ? ": " : "", reply_text(letter, "reason"));
+}
+
+static void trace_client_print(struct buf *to, json_t *client)
+{
+	static const char *const parts[] = { "user", "client", "address" };
+	size_t start = to->n;
+	for (size_t i = 0; i < COUNT_OF(parts); i++)
+		if (reply_field(client, parts[i]))
+			buf_printf(to, "%s%s %s", to->n > start ? ", " : "", parts[i], reply_text(client, parts[i]));
+}
+
+static void trace_print_group(json_t *group)
+{
+	struct buf text = { 0 };
+	json_t *letter = json_object_get(group, "dead_letter");
+	long long deliveries = reply_number(group, "deliveries");
+	if (!reply_is(group, "state", "dead_letter"))
+		buf_printf(&text, "%s%s",
+			reply_is(group, "state", "given_up") ? "given up" : reply_text(group, "state"),
+			letter ? ", " : "");
+	if (letter) trace_dead_letter_print(&text, letter);
+	if (deliveries) buf_printf(&text, ", %lld deliver%s", deliveries, deliveries == 1 ? "y" : "ies");
+	if (reply_field(group, "last_delivery"))
+		buf_printf(&text, ", the last at %.19sZ", reply_text(group, "last_delivery"));
+	if (reply_field(group, "member")) buf_append_str(&text, " to ");
+	trace_client_print(&text, json_object_get(group, "member"));
+	output_line("  %-12s %s: %s", reply_flag(group, "temporary") ? "consumer" : "group", reply_text(group, "group"),
+		buf_str(&text));
+	buf_deinit(&text);
+}
+
+static void trace_print_origin(json_t *message)
+{
+	json_t *producer = json_object_get(message, "producer");
+	struct buf text = { 0 };
+	trace_client_print(&text, producer);
+	if (reply_field(message, "came_from"))
+		trace_print_link("came from", json_object_get(message, "came_from"));
+	else if (producer)
+		output_line("  producer     %s", buf_str(&text));
+	else
+		output_line("  producer     not recorded%s",
+			reply_flag(message, "lineage") ? ""
+						       : ": `thebes station set` with --lineage records later ones");
+	buf_deinit(&text);
+}
+
+static void trace_print_unsearched(json_t *rest)
+{
+	struct buf text = { 0 };
+	trace_place_print(&text, rest);
+	if (reply_field(rest, "error"))
+		buf_printf(&text, " (%s): %s", reply_text(rest, "via"), reply_text(rest, "error.description"));
+	else
+		buf_printf(&text, " from message %lld on (%s): raise --search", reply_number(rest, "from"),
+			reply_text(rest, "via"));
+	output_line("  not searched %s", buf_str(&text));
+	buf_deinit(&text);
+}
+
+static void trace_print_message(json_t *message)
+{
+	json_t *groups = json_object_get(message, "groups"), *led_to = json_object_get(message, "led_to");
+	json_t *unsearched = json_object_get(message, "not_searched");
+	struct buf text = { 0 };
+	trace_place_print(&text, message);
+	output_line("message %lld of %s", reply_number(message, "seq"), buf_str(&text));
+	if (reply_field(message, "error")) output_line("  unknown      %s", reply_text(message, "error.description"));
+	if (reply_is(message, "state", "removed")) output_line("  removed      it is no longer stored");
+	if (reply_field(message, "time")) {
+		output_line("  stored       %s, %lld bytes on %s%s", reply_text(message, "time"),
+			reply_number(message, "payload_bytes"), reply_text(message, "subject"),
+			reply_is(message, "state", "dead_letter") ? "; kept only as a dead letter" : "");
+		trace_print_origin(message);
+	}
+	if (reply_field(message, "trace_id"))
+		output_line("  trace id     %s%s", reply_text(message, "trace_id"),
+			reply_flag(message, "sampled") ? "" : " (not sampled)");
+	if (reply_field(message, "dead_letter")) {
+		buf_clear(&text);
+		trace_dead_letter_print(&text, json_object_get(message, "dead_letter"));
+		output_line("  rejected     %s", buf_str(&text));
+	}
+	for (size_t i = 0; i < json_array_size(groups); i++) trace_print_group(json_array_get(groups, i));
+	if (reply_number(message, "more_groups"))
+		output_line("  and %lld more groups", reply_number(message, "more_groups"));
+	for (size_t i = 0; i < json_array_size(led_to); i++) trace_print_link("led to", json_array_get(led_to, i));
+	for (size_t i = 0; i < json_array_size(unsearched); i++) trace_print_unsearched(json_array_get(unsearched, i));
+	buf_deinit(&text);
+}
+
+/* ---- the request ---- */
+
+/* Parses SEQ or PARTITION:SEQ. Returns the stream, or NULL after cli_usage_error. */
+static const char *trace_parse_seq(const struct options *o, const struct station_found *f, uint64_t *seq)
+{
+	struct slice text = slice_of_str(o->args[1]);
+	ptrdiff_t colon = slice_find(text, ':');
+	uint64_t partition = 0;
+	bool is_valid = colon < 0 ? f->count == 1 : slice_to_u64(slice_first(text, (size_t)colon), &partition) == OK;
+	is_valid = is_valid && slice_to_u64(slice_from(text, (size_t)(colon + 1)), seq) == OK && *seq > 0 &&
+		   *seq <= INT64_MAX;
+	for (unsigned i = 0; is_valid && i < f->count; i++)
+		if (colon < 0 || stream_partition_number(f->streams[i]) == partition) return f->streams[i];
+	if (f->count > 1)
+		(void)cli_usage_error(o, "%s has %u partitions, so name the message as PARTITION:SEQ, such as 1:7",
+			f->label, f->count);
+	else
+		(void)cli_usage_error(o, "\"%s\" is not the sequence of a message", o->args[1]);
+	return NULL;
+}
+
+static int trace_run(struct nats_conn *conn, const struct options *o, const struct station_found *f)
+{
+	struct api_failure failure;
+	struct buf subject = { 0 };
+	uint64_t seq;
+	const char *stream = trace_parse_seq(o, f, &seq);
+	if (!stream) return EXIT_USAGE;
+	buf_printf(&subject, "THEBES.TRACE.JOURNEY.%s", stream);
+	conn->is_patient = true; /* the server limits the time of each of its calls */
+	json_t *reply = api_exchange(conn, o,
+		json_pack("{s:I,s:I}", "seq", (json_int_t)seq, "search", (json_int_t)u64_min(o->search, INT64_MAX)),
+		&failure, buf_str(&subject));
+	json_t *messages = json_object_get(reply, "messages");
+	int code = EXIT_DONE;
+	if (reply) api_failure_of(&failure, json_object_get(reply, "error"));
+	if (reply && !reply_is(reply, "type", "io.nats.jetstream.api.v1.trace_journey_response"))
+		code = cli_fail(o, "this server cannot trace messages: it needs a later version of Thebes");
+	else if (reply_is_error(reply, JS_NO_MESSAGE))
+		code = cli_fail(o, "%s has not had a message %s yet", f->label, o->args[1]);
+	else if (failure.code)
+		code = cli_fail(o, "%s", failure.text);
+	for (size_t i = 0; i < json_array_size(messages); i++) {
+		if (o->json) {
+			(void)output_json(json_array_get(messages, i));
+			continue;
+		}
+		if (i) (void)putchar('\n');
+		trace_print_message(json_array_get(messages, i));
+	}
+	json_decref(reply);
+	buf_deinit(&subject);
+	return code;
+}
+
+int cli_trace(struct nats_conn *conn, const struct options *o)
+{
+	struct station_found f;
+	int code = station_find(&f, conn, o, STATION_FIND_TO_READ) ? trace_run(conn, o, &f) : EXIT_FAILED;
+	station_found_deinit(&f);
+	return code;
+}

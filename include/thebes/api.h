@@ -60,6 +60,13 @@ struct api_usage {
 };
 /* Adds the bytes and counts that the account's streams use and reserve; of all accounts if `account` is empty. */
 void api_usage(const struct api *a, struct slice account, struct api_usage *u);
+struct api_counts {
+	uint64_t total, errors; /* requests that were answered */
+};
+/* Returns true if the account has JetStream. */
+bool api_counts(const struct api *a, const struct account *account, struct api_counts *out);
+/* Appends the state of a stream as a JSON object. */
+void api_state_print(struct buf *b, struct stream *s, bool with_consumers);
 uint64_t api_account_count(const struct api *a); /* accounts with JetStream enabled */
 /* Deletes the streams that an earlier leader of the catalogue has not finished to restore. */
 void api_delete_unfinished_restores(struct api *a);

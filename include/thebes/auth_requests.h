@@ -41,6 +41,12 @@ bool auth_missing_right(const struct auth_session *s, struct slice subject, stru
  * that stream. Such a user can subscribe to any inbox whose name it has learned. */
 bool auth_can_receive(const struct auth_session *s, const struct msg *delivery);
 
+/* Returns true if the user may list the consumers of the stream, as everybody may who can read its station. */
+bool auth_may_list_groups(const struct auth_session *s, struct slice stream);
+/* action: "publish" or "subscribe"; verdict: "allow" or "deny". */
+typedef void auth_permission_fn(void *arg, const char *action, const char *verdict, struct slice subject);
+void auth_permissions_each(const struct auth_session *s, auth_permission_fn *each, void *arg);
+
 /* ---- the checks of each message, for connections and local clients alike ---- */
 
 enum auth_publish_verdict { AUTH_PUBLISH_ALLOWED, AUTH_PUBLISH_SUBJECT_DENIED, AUTH_PUBLISH_REPLY_DENIED };

@@ -13,6 +13,7 @@
 
 #include "thebes/auth.h"
 #include "thebes/base.h"
+#include "thebes/client_roles.h"
 #include "thebes/diag.h"
 #include "thebes/net.h"
 #include "thebes/router.h"
@@ -54,6 +55,18 @@ struct client_stats {
 };
 
 struct client;
+
+enum client_event {
+	CLIENT_EVENT_CONNECTED,    /* it has logged in */
+	CLIENT_EVENT_LOGIN_FAILED, /* connect.user is the name that it tried; it has no account */
+	CLIENT_EVENT_DISCONNECTED, /* after it had logged in; it still has its session and its roles */
+};
+struct client_watch {
+	struct list link; /* in clients.watches */
+	/* May run inside a delivery, so it must not publish, subscribe or close. */
+	void (*on_event)(struct client_watch *w, const struct client *c, enum client_event e);
+};
+
 struct clients {
 	struct net *net;               /* borrowed */
 	struct auth *auth;             /* borrowed */
@@ -73,6 +86,8 @@ struct clients {
 	struct client_stats stats; /* traffic counts ended sessions only; clients_stats adds the open ones */
 	struct list closed;        /* of client_closed.link, newest first */
 	uint64_t closed_count;
+	struct map closed_by_id;
+	struct list watches; /* of client_watch.link */
 	/* private */
 	uint64_t now_ns;                      /* time of the last input of any client */
 	const struct stream_preview *preview; /* of the message being published; may be NULL */
@@ -127,6 +142,7 @@ struct client {
 	struct auth_login login;
 	struct map subs; /* sid -> struct client_sub (owned); during client_drop_subs only those from subs_at on */
 	size_t subs_at;
+	struct client_roles roles;
 	/* HELLO: login timeout. Later: PING. When the session ends: next slice of client_drop_subs. */
 	struct io_timer timer;
 	uint64_t id;
@@ -147,6 +163,10 @@ struct client {
 };
 /* Closes a session at once and logs a debug line. */
 void client_close(struct client *c, enum close_reason why);
+/* Closes a session for an operator, and logs who that is. */
+void client_kick(struct client *c, struct slice by);
+/* Sends INFO with ldm to this client alone. Returns false if it would not understand that. */
+bool client_ask_to_leave(struct client *c);
 
 /* A subscription of a client. */
 struct client_sub {
@@ -161,16 +181,27 @@ struct client *client_of_sink(struct sink *sink);
 /* Removes a subscription without notifying the client. */
 void client_sub_drop(struct client *c, struct client_sub *cs);
 
-/* Monitoring data of an ended session. */
-struct client_closed {
-	struct list link;
+/* What monitoring shows of a session, open or ended. Borrowed until the next input or close. */
+struct client_facts {
 	uint64_t id;
 	struct io_addr peer;
-	int64_t start_wall_ns, stop_wall_ns;
+	int64_t start_wall_ns, stop_wall_ns; /* stop: 0 while it is open */
 	enum close_reason reason;
-	uint64_t in_msgs, in_bytes, out_msgs, out_bytes, rtt_ns;
-	size_t sub_count;
-	const char *name, *lang, *version, *user, *account; /* into text */
+	uint64_t last_in_ns, rtt_ns, in_msgs, in_bytes, out_msgs, out_bytes, stalls;
+	size_t pending_bytes, sub_count;
+	struct slice name, lang, version, user;
+	const char *tls_version, *tls_cipher; /* NULL without TLS */
+	const struct account *account;        /* NULL without a login */
+	const struct client_roles *roles;
+};
+void client_facts_of(const struct client *c, struct client_facts *f);
+/* Returns false if the session is neither open nor among the ended ones that are kept. */
+must_check bool clients_facts(const struct clients *s, uint64_t id, struct client_facts *f);
+
+struct client_closed {
+	struct list link;
+	struct client_facts facts; /* points into this struct */
+	struct client_roles roles;
 	char text[];
 };
 

@@ -144,8 +144,8 @@ struct conf {
 	size_t server_metadata_count;
 
 	/* monitoring */
-	struct conf_listen http;
-	const char *http_base_path; /* never NULL: "" or "/x" */
+	struct conf_listen http, https; /* of the monitoring pages; at most one is on */
+	const char *http_base_path;     /* never NULL: "" or "/x" */
 
 	/* logging */
 	bool debug, trace, trace_verbose, trace_headers, logtime, logtime_utc, syslog;

@@ -100,6 +100,7 @@ bool consumer_is_counted(struct consumer *c);
 void consumer_when_counted(struct consumer *c, struct num_pending_waiter *w);
 /* Appends the ConsumerInfo object (spec §5.8), without its braces. */
 void consumer_info_print(struct buf *b, struct consumer *c);
+void consumer_state_print(struct buf *b, struct consumer *c, bool with_config); /* the same */
 
 /* Appends the consumer as a backup of the stream contains it: `{"config":…,"state":…}`. */
 void consumer_backup_print(struct buf *b, const struct consumer *c);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* monitor — the state of a node as metrics (metrics.def) and as reports: functions from parameters to JSON, which do not
- * depend on how they are requested. It reads other modules and changes nothing. Loop thread only.
+ * depend on how they are requested. It also serves the requests and events of the system account. Loop thread only.
  *
- *   monitoring port ──routes.def──> monitor_report ──> metrics_each, and the modules themselves */
+ *   monitoring port, $SYS.REQ, report_gather ──> a row of reports.def ──> metrics_each, and the modules themselves */
 #ifndef THEBES_MONITOR_H
 #define THEBES_MONITOR_H
 
@@ -26,8 +26,8 @@ struct monitor {
 	const struct diag *diag;
 	const struct conf *conf;
 	const struct mem_quota *memory;
-	const struct clients *clients;
-	const struct auth *auth;
+	struct clients *clients;
+	struct auth *auth;
 	const struct cluster *cluster; /* NULL: the node is not part of one */
 	struct monitor_store {         /* zeroed unless JetStream is open */
 		struct log *log;
@@ -42,21 +42,41 @@ struct monitor {
 	bool is_accepting_clients; /* the client listener is open and the node is not shutting down */
 	void (*usage)(void *arg, struct process_usage *out); /* node_host.usage; may be NULL */
 	void *usage_arg;
+	struct monitor_reload { /* of the configuration, for $SYS.REQ.SERVER.<id>.RELOAD */
+		void (*start)(void *arg);
+		bool (*is_running)(void *arg);
+		void *arg;
+		struct buf error; /* owned: why the last one failed; empty: it did not */
+	} reload;
 	struct http http; /* the monitoring port */
+	/* private */
+	struct system *system; /* owned */
+	struct list runs;      /* of report_run.link */
+	struct io_timer run_timer;
+	unsigned long_page_count;
 };
-/* Prepares m->http for http_open; `conf` must be set. End it with http_close and http_deinit. */
+/* Prepares m->http for http_open; `conf` must be set. */
 void monitor_init_pages(struct monitor *m, struct net *n);
+/* Begins to answer system requests and to publish events. Call it after monitor_init_pages. */
+void monitor_open(struct monitor *m);
+void monitor_serve_accounts(struct monitor *m); /* after a reload */
+void monitor_lame_duck(struct monitor *m);      /* publishes the event */
+void monitor_close(struct monitor *m);          /* also the port. Idempotent */
+void monitor_deinit(struct monitor *m);
 
 /* ---- reports ---- */
 
 struct json_t;
 struct report {
-	unsigned status; /* as in HTTP */
-	bool is_json;    /* else the body is one sentence about a wrong parameter */
-	struct buf body; /* owned by the caller */
+	unsigned status;          /* as in HTTP */
+	bool is_json;             /* else the body is one sentence about a wrong parameter */
+	struct buf body;          /* owned by the caller */
+	struct report_rest *rest; /* owned: appends the rest of a long report; NULL: it is complete */
+	bool is_for_other_node;   /* a system request gets no answer */
 };
-/* Makes the report "varz", "routez" or "healthz". `params` is an object or NULL; numbers and booleans may be strings, as
- * in a query. A list takes `offset` and `limit`, and has at most REPORT_PAGE_MAX entries. Status 404 for another name. */
+/* Makes a report of reports.def at once, which may take long; pages and requests make theirs in slices. `params` is an object or
+ * NULL; numbers and booleans may be strings, as in a query. A list takes `offset` and `limit`, by default REPORT_PAGE_MAX.
+ * Status 404 for another name. */
 enum { REPORT_PAGE_MAX = 1024 };
 void monitor_report(const struct monitor *m, struct slice name, const struct json_t *params, struct report *out);
 

@@ -235,6 +235,8 @@ const char *conn_tls_error(const struct conn *c); /* reason of a failed handshak
 /* Returns the names in the peer's verified certificate, each followed by a NUL: e-mail addresses, DNS names, URIs, and
  * last the subject (RFC 4514). Empty without such a certificate. Borrowed until on_closed. */
 struct slice conn_peer_names(const struct conn *c);
+/* Sets the version, such as "1.3", and the cipher suite: static texts, or NULL without TLS. */
+void conn_tls_names(const struct conn *c, const char **version, const char **cipher);
 
 /* ---- WebSocket ---- */
 

@@ -76,6 +76,13 @@ struct sink_origin {
 	struct slice actor;                 /* user and connection (thebes/lineage.h); empty: not known */
 };
 
+/* A connection publishes to a stream, or reads from one of its consumers. Borrowed for the call. */
+struct sink_role {
+	struct slice stream, group; /* group: the consumer; empty for a producer */
+	uint64_t stream_id;         /* the stream's raft group; 0: not known */
+	struct slice header;        /* of a published message */
+};
+
 struct sink_ops {
 	/* Delivers one copy of m to s (s->sink is the sink). Returns false if it was not accepted (no echo, closed,
 	 * denied); a queue group then tries its next member. */
@@ -99,6 +106,8 @@ struct sink_ops {
 	void (*preview)(struct sink *sink, struct msg_ahead *msgs, size_t count);
 	/* A receiver would be faster if this publisher (msg.from) called router_preview. NULL: not supported. */
 	void (*request_previews)(struct sink *sink);
+	/* Records a role of this publisher (msg.from) for monitoring. NULL: it is no connection of this node. */
+	void (*note_role)(struct sink *sink, const struct sink_role *role);
 };
 /* Embedded in every receiver: client, link, consumer, API endpoint. */
 struct sink {

@@ -343,6 +343,18 @@ static struct slice first_token(struct slice names)
 	return dot < 0 ? names : slice_first(names, (size_t)dot);
 }
 
+/* A connection that pulls from a consumer is a member of its group, which only its own node can record. */
+bool api_rights_pull(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	struct sink *from = q->msg->from;
+	struct slice stream = first_token(q->names), consumer = slice_from(q->names, stream.n + 1);
+	const struct station *s = stations_find(q->home->api->stations, q->home->account->name, stream);
+	if (s && from && from->ops->note_role && consumer.n && slice_find(consumer, '.') < 0)
+		from->ops->note_role(from,
+			&(struct sink_role) { .stream = stream, .group = consumer, .stream_id = station_group(s) });
+	return api_rights_sender(q, rights, e);
+}
+
 /* A client whose stream does not allow direct gets receives "no responders". */
 bool api_direct_get(const struct api_arrival *q)
 {
@@ -577,6 +589,13 @@ void api_open_account(struct api *a, struct account *account, bool is_enabled)
 		router_unsubscribe(&x->flow_control_sub);
 	}
 	x->is_enabled = is_enabled;
+}
+
+bool api_counts(const struct api *a, const struct account *account, struct api_counts *out)
+{
+	const struct api_account *x = map_get(&a->by_account, account->name);
+	*out = (struct api_counts) { x ? x->total : 0, x ? x->errors : 0 };
+	return x && x->is_enabled;
 }
 
 uint64_t api_account_count(const struct api *a)

@@ -96,8 +96,6 @@ enum { LIST_LIMIT = 256, NAMES_LIMIT = 1024, SUBJECTS_LIMIT = 100000 };
 
 /* Appends `,"lost":…` and the other fields about accepted loss. next_seq: sequence of the next message; 0: left out. */
 void api_survey_print(struct buf *b, const struct stream_survey *v, uint64_t next_seq);
-/* Appends the state of a stream as a JSON object. */
-void api_state_print(struct buf *b, struct stream *s, bool with_consumers);
 /* Appends `,"message":{…}`. */
 void api_message_print(struct buf *b, const struct stream_msg *m, bool with_header);
 /* rights.c */

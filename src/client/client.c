@@ -99,14 +99,18 @@ static void client_drop_subs_timer(struct io_timer *t)
 static void client_detach(struct client *c, enum close_reason why)
 {
 	ASSERT(c->state != CLIENT_CLOSED && why != CLOSE_NONE);
+	bool was_open = c->state == CLIENT_OPEN;
 	c->state = CLIENT_CLOSED;
 	c->reason = why;
+	if (was_open || why == CLOSE_AUTH_FAILURE || why == CLOSE_AUTH_TIMEOUT)
+		clients_report_event(c, was_open ? CLIENT_EVENT_DISCONNECTED : CLIENT_EVENT_LOGIN_FAILED);
 	c->clients->stats.in_msgs += c->in_msgs;
 	c->clients->stats.in_bytes += c->in_bytes;
 	c->clients->stats.out_msgs += c->out_msgs;
 	c->clients->stats.out_bytes += c->out_bytes;
 	client_line(c, DIAG_DEBUG, "Client connection closed: %s", close_reason_text(why));
 	closed_clients_add(c->clients, c);
+	client_roles_clear(&c->roles);
 	io_timer_stop(c->clients->io, &c->timer);
 	auth_login_cancel(&c->login);
 	c->timer.fire = client_drop_subs_timer;
@@ -127,6 +131,13 @@ void client_close_flushed(struct client *c, enum close_reason why)
 {
 	if (c->state != CLIENT_CLOSED) client_detach(c, why);
 	conn_close_flushed(&c->conn);
+}
+
+void client_kick(struct client *c, struct slice by)
+{
+	client_line(c, DIAG_INFO, "Connection of user \"%.*s\" closed at the request of %.*s",
+		SLICE_FMT(client_user(c)), SLICE_FMT(by.n ? by : SLICE("a client")));
+	client_close_flushed(c, CLOSE_KICKED);
 }
 
 static void client_on_end(struct conn *conn, enum conn_end why)
@@ -286,13 +297,15 @@ void client_opened(struct client *c)
 {
 	c->state = CLIENT_OPEN;
 	client_parser_arm(c);
+	clients_report_event(c, CLIENT_EVENT_CONNECTED);
 	c->conn.net->work += c->subs.count;
 	client_subs_recheck(c);
 }
 
-void client_send_info(struct client *c)
+static void client_write_info(struct client *c, bool asks_to_leave)
 {
 	struct wire_info info = c->clients->info;
+	info.ldm |= asks_to_leave;
 	info.client_id = c->id;
 	info.client_ip = slice_of_str(c->peer.host);
 	struct buf *line = &c->clients->line;
@@ -301,6 +314,15 @@ void client_send_info(struct client *c)
 	conn_write(&c->conn, buf_slice(line));
 	c->info_version = c->clients->info_version;
 	c->needs_info = false;
+}
+
+void client_send_info(struct client *c) { client_write_info(c, false); }
+
+bool client_ask_to_leave(struct client *c)
+{
+	bool understands = c->state == CLIENT_OPEN && c->connect.protocol >= 1 && c->pong_seen;
+	if (understands) client_write_info(c, true);
+	return understands;
 }
 
 static struct client *client_new(struct clients *s, struct io_stream *stream)
@@ -314,6 +336,7 @@ static struct client *client_new(struct clients *s, struct io_stream *stream)
 	io_stream_peer(stream, &c->peer);
 	wire_connect_init(&c->connect);
 	map_init(&c->subs, io_random_u64(s->io), client_sub_key);
+	client_roles_init(&c->roles, c->subs.seed);
 	s->count++;
 	s->open_count++;
 	list_push_back(&s->open, &c->link);

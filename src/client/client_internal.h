@@ -78,7 +78,9 @@ void client_pong(struct client *c);
 /* ---- closed.c ---- */
 
 /* Keeps the monitoring data of a session that has just ended. */
-void closed_clients_add(struct clients *s, const struct client *c);
+void closed_clients_add(struct clients *s, struct client *c);
+map_key_fn closed_client_key;
+void clients_report_event(struct client *c, enum client_event e); /* to the watches */
 /* Drops all but the newest `keep`. */
 void closed_clients_trim(struct clients *s, uint64_t keep);
 

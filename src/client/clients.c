@@ -23,7 +23,9 @@ void clients_init(struct clients *s, struct net *n, struct auth *a, const struct
 	};
 	list_init(&s->open);
 	list_init(&s->closed);
+	list_init(&s->watches);
 	map_init(&s->by_id, io_random_u64(n->io), client_id_key);
+	map_init(&s->closed_by_id, s->by_id.seed, closed_client_key);
 	clients_info_update(s);
 }
 
@@ -34,6 +36,7 @@ void clients_deinit(struct clients *s)
 	closed_clients_trim(s, 0);
 	tls_context_unref(s->tls);
 	map_deinit(&s->by_id);
+	map_deinit(&s->closed_by_id);
 	buf_deinit(&s->line);
 	buf_deinit(&s->header);
 	*s = (struct clients) { 0 };

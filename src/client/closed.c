@@ -1,43 +1,72 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Ended sessions for monitoring, newest first: one block of memory each, at most max_closed. */
+/* What monitoring shows of sessions. Ended ones are kept newest first, at most max_closed. */
 #include "client_internal.h"
 
-static const char *closed_text(char **at, struct slice s)
+void client_facts_of(const struct client *c, struct client_facts *f)
 {
-	char *text = *at;
-	if (s.n) memcpy(text, s.p, s.n);
-	text[s.n] = '\0';
-	*at += s.n + 1;
-	return text;
+	*f = (struct client_facts) { .id = c->id,
+		.peer = c->peer,
+		.start_wall_ns = c->start_wall_ns,
+		.stop_wall_ns = c->state == CLIENT_CLOSED ? io_wall_ns(c->clients->io) : 0,
+		.last_in_ns = c->last_in_ns,
+		.reason = c->reason,
+		.in_msgs = c->in_msgs,
+		.in_bytes = c->in_bytes,
+		.out_msgs = c->out_msgs,
+		.out_bytes = c->out_bytes,
+		.stalls = c->stalls,
+		.rtt_ns = c->rtt_ns,
+		.pending_bytes = conn_pending_bytes(&c->conn),
+		.sub_count = c->subs.count,
+		.name = c->connect.name,
+		.lang = c->connect.lang,
+		.version = c->connect.version,
+		.user = auth_session_name(&c->session),
+		.account = c->session.account,
+		.roles = &c->roles };
+	conn_tls_names(&c->conn, &f->tls_version, &f->tls_cipher);
 }
 
-void closed_clients_add(struct clients *s, const struct client *c)
+bool clients_facts(const struct clients *s, uint64_t id, struct client_facts *f)
 {
+	const struct client *c = clients_find(s, id);
+	const struct client_closed *ended = c ? NULL : map_get(&s->closed_by_id, map_key_u64(&id));
+	if (c) client_facts_of(c, f);
+	if (ended) *f = ended->facts;
+	return c || ended;
+}
+
+void clients_report_event(struct client *c, enum client_event e)
+{
+	LIST_EACH (at, &c->clients->watches) {
+		struct client_watch *w = CONTAINER_OF(at, struct client_watch, link);
+		w->on_event(w, c, e);
+	}
+}
+
+struct slice closed_client_key(const void *item)
+{
+	return map_key_u64(&((const struct client_closed *)item)->facts.id);
+}
+
+void closed_clients_add(struct clients *s, struct client *c)
+{
+	struct client_facts f;
 	if (s->options.max_closed <= 0) return;
-	struct slice user = auth_session_name(&c->session);
-	struct slice account = c->session.account ? c->session.account->name : SLICE_NULL;
-	const struct slice texts[] = { c->connect.name, c->connect.lang, c->connect.version, user, account };
-	size_t bytes = COUNT_OF(texts);
-	for (size_t i = 0; i < COUNT_OF(texts); i++) bytes += texts[i].n;
-	struct client_closed *closed_client = mem_zalloc(sizeof *closed_client + bytes);
-	char *at = closed_client->text;
-	closed_client->name = closed_text(&at, c->connect.name);
-	closed_client->lang = closed_text(&at, c->connect.lang);
-	closed_client->version = closed_text(&at, c->connect.version);
-	closed_client->user = closed_text(&at, user);
-	closed_client->account = closed_text(&at, account);
-	closed_client->id = c->id;
-	closed_client->peer = c->peer;
-	closed_client->start_wall_ns = c->start_wall_ns;
-	closed_client->stop_wall_ns = io_wall_ns(s->io);
-	closed_client->reason = c->reason;
-	closed_client->in_msgs = c->in_msgs;
-	closed_client->in_bytes = c->in_bytes;
-	closed_client->out_msgs = c->out_msgs;
-	closed_client->out_bytes = c->out_bytes;
-	closed_client->rtt_ns = c->rtt_ns;
-	closed_client->sub_count = c->subs.count;
-	list_push_front(&s->closed, &closed_client->link);
+	client_facts_of(c, &f);
+	struct client_closed *ended = mem_zalloc(sizeof *ended + f.name.n + f.lang.n + f.version.n + f.user.n);
+	struct slice *texts[] = { &f.name, &f.lang, &f.version, &f.user };
+	char *at = ended->text;
+	for (size_t i = 0; i < COUNT_OF(texts); at += texts[i++]->n) {
+		if (texts[i]->n) memcpy(at, texts[i]->p, texts[i]->n);
+		*texts[i] = slice_of(at, texts[i]->n);
+	}
+	client_roles_init(&ended->roles, 0);
+	client_roles_retire(&ended->roles, &c->roles);
+	ended->facts = f;
+	ended->facts.roles = &ended->roles;
+	list_push_front(&s->closed, &ended->link);
+	map_put(&s->closed_by_id, ended);
 	s->closed_count++;
 	closed_clients_trim(s, (uint64_t)s->options.max_closed);
 }
@@ -45,9 +74,11 @@ void closed_clients_add(struct clients *s, const struct client *c)
 void closed_clients_trim(struct clients *s, uint64_t keep)
 {
 	while (s->closed_count > keep) {
-		struct list *oldest = s->closed.prev;
-		list_remove(oldest);
-		mem_free(CONTAINER_OF(oldest, struct client_closed, link));
+		struct client_closed *oldest = CONTAINER_OF(s->closed.prev, struct client_closed, link);
+		list_remove(&oldest->link);
+		(void)map_del(&s->closed_by_id, closed_client_key(oldest));
+		client_roles_clear(&oldest->roles);
+		mem_free(oldest);
 		s->closed_count--;
 	}
 }

@@ -19,6 +19,7 @@ static void client_login_done(struct auth_login *l, enum auth_verdict v);
 static void client_logout(struct client *c)
 {
 	c->state = CLIENT_HELLO;
+	client_roles_clear(&c->roles);
 	auth_session_close(&c->session);
 }
 

@@ -164,6 +164,16 @@ static bool client_accepts(struct client *c, struct client_sub *cs, const struct
 	return auth_accepts(&c->session, m, cs->sub.queue, c->is_filtered);
 }
 
+/* The subscriber of a push consumer sends no request that names it, so its first delivery does. */
+static void client_note_delivery(struct client *c, struct slice reply)
+{
+	struct sink_role role = { 0 };
+	size_t at = strlen("$JS.ACK.");
+	if (slice_has_prefix(reply, SLICE("$JS.ACK.")) && subject_next(reply, &at, &role.stream) &&
+		subject_next(reply, &at, &role.group))
+		client_roles_note(&c->roles, &role, SLICE_NULL, io_now_ns(c->clients->io));
+}
+
 static bool client_deliver(struct sink *sink, struct sub *s, const struct msg *m)
 {
 	struct client *c = CONTAINER_OF(sink, struct client, sink);
@@ -188,6 +198,7 @@ static bool client_deliver(struct sink *sink, struct sub *s, const struct msg *m
 		auth_note_reply(&c->session, out.reply, io_now_ns(c->clients->io));
 	client_send(c, &out);
 	if (diag_is_on(c->clients->diag, DIAG_TRACE)) client_trace_out(c, &out);
+	if (cs->delivered == 0 && m->to.n) client_note_delivery(c, m->reply);
 	if (++cs->delivered == cs->max) client_sub_drop(c, cs);
 	if (net_is_flooded(c->clients->mem_quota))
 		net_end_slowest(c->clients->net); /* possibly this client, with its subscriptions */
@@ -219,6 +230,16 @@ static struct sink_origin client_origin(struct sink *sink)
 	return (struct sink_origin) { auth_session_name(session), session, lineage_slice(&session->actor) };
 }
 
+/* A producer of a Memphis SDK does not register again after a reconnect, but names itself in each message. */
+static void client_note_role(struct sink *sink, const struct sink_role *role)
+{
+	struct client *c = CONTAINER_OF(sink, struct client, sink);
+	if (c->state != CLIENT_OPEN) return;
+	bool may_be_named = role->header.n && c->session.account->serves_sdks;
+	struct slice name = may_be_named ? header_get(role->header, SLICE("$memphis_producedBy")) : SLICE_NULL;
+	client_roles_note(&c->roles, role, name, c->clients->now_ns);
+}
+
 const struct sink_ops client_sink_ops = {
 	.deliver = client_deliver,
 	.slow = client_slow,
@@ -226,6 +247,7 @@ const struct sink_ops client_sink_ops = {
 	.manages_users = client_manages_users,
 	.origin = client_origin,
 	.request_previews = client_request_previews,
+	.note_role = client_note_role,
 };
 
 struct client *client_of_sink(struct sink *sink)

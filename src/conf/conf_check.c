@@ -296,6 +296,18 @@ static void check_memphis(struct conf_read *r)
 
 /* ---- TLS ---- */
 
+static void check_https(struct conf_read *r)
+{
+	struct conf *c = r->conf;
+	const char *key = c->https.host ? "https" : "https_port";
+	if (!c->https.host) c->https.host = c->client.host;
+	if (c->https.is_on && c->http.is_on)
+		conf_error(r->report, top(r, key),
+			"%s: expected either http or https for the monitoring pages, not both", key);
+	else if (c->https.is_on && !c->tls.is_on)
+		conf_error(r->report, top(r, key), "%s: expected tls with cert_file and key_file beside it", key);
+}
+
 void conf_check_tls(struct conf_read *r, enum conf_section section, const struct conf_tls *tls, struct conf_place at)
 {
 	const char *title = conf_section_of(section)->title;
@@ -347,6 +359,7 @@ void conf_check(struct conf_read *r)
 	check_auth(r);
 	check_storage(r);
 	check_memphis(r);
+	check_https(r);
 	check_tracing(r);
 	check_outbound(r);
 	conf_check_cluster(r);

@@ -17,9 +17,8 @@ void conf_read_client_listen(struct conf_read *r, const struct conf_row *row, co
 void conf_read_http_port(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)
 {
 	struct conf *c = base;
-	(void)row;
 	if (m->value->kind == CONF_KIND_INT)
-		(void)conf_read_listen(r, m, &c->http, 0);
+		(void)conf_read_listen(r, m, row == conf_row_find(SECTION_TOP, "https_port") ? &c->https : &c->http, 0);
 	else
 		conf_expected(r, m, "a port, or -1 for any free one");
 }

@@ -287,14 +287,18 @@ static void print_config(struct buf *b, const struct consumer *c)
 	mem_free(marked);
 }
 
-void consumer_info_print(struct buf *b, struct consumer *c)
+void consumer_info_print(struct buf *b, struct consumer *c) { consumer_state_print(b, c, true); }
+
+void consumer_state_print(struct buf *b, struct consumer *c, bool with_config)
 {
 	if (c->set->leading) consumer_drop_dead_requests(c);
 	json_put_str(b, "stream_name", stream_config(c->set->stream)->name);
 	json_put_text(b, "name", c->name);
 	json_put_time(b, "created", c->created_ns);
-	json_key(b, "config");
-	print_config(b, c);
+	if (with_config) {
+		json_key(b, "config");
+		print_config(b, c);
+	}
 	print_position(b, "delivered", c->sent_cseq, c->sent_sseq, c->active_ns);
 	print_floor(b, c);
 	uint64_t undelivered = order_undelivered_count(c);

@@ -1,3 +1,4 @@
 thebes_module(monitor SOURCES metrics.c report.c varz.c routez.c healthz.c problems.c pages.c
-	DEPS base io diag conf net http log auth cluster stream consumer catalogue station membership client api
+		report_run.c connz.c jsz.c accountz.c clients.c system_requests.c system_events.c
+	DEPS base io diag conf wire net http log auth cluster stream consumer catalogue station station_requests membership client api
 	PRIVATE_DEPS PkgConfig::JANSSON)

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The monitoring port: the handlers of the MONITOR rows of routes.def. */
-#include "report.h"
+#include "report_run.h"
 
-static const struct monitor *page_monitor(const struct http_exchange *x)
+enum { LONG_PAGES_MAX = 64 }; /* that are being sent in parts; beyond that: 503 */
+
+static struct monitor *page_monitor(const struct http_exchange *x)
 {
 	return CONTAINER_OF(x->http, struct monitor, http);
 }
@@ -36,14 +38,74 @@ static json_t *page_params(struct slice query)
 	return params;
 }
 
+/* A report that is complete after its first slice is one response. A longer one is streamed, as fast as it is read. */
+struct page {
+	struct report_run run;
+	struct http_exchange *exchange; /* borrowed */
+	struct json_indenter indenter;
+	struct buf text; /* not sent yet */
+	bool is_streamed;
+};
+
+static void page_free(void *arg)
+{
+	struct page *p = arg;
+	p->run.monitor->long_page_count -= p->is_streamed;
+	report_run_end(&p->run);
+	buf_deinit(&p->text);
+	mem_free(p);
+}
+
+static const char *page_type(const struct report *r) { return r->is_json ? HTTP_TYPE_JSON : HTTP_TYPE_TEXT; }
+
+static void page_take_text(struct page *p)
+{
+	struct report *r = &p->run.report;
+	size_t n = r->body.n - (r->rest && r->body.n); /* the next step looks at the last byte */
+	if (r->is_json && p->run.row->layout == REPORT_INDENTED)
+		json_indent(&p->indenter, &p->text, slice_first(buf_slice(&r->body), n));
+	else
+		buf_append(&p->text, r->body.p, n);
+	if (n) buf_consume(&r->body, n);
+}
+
+static bool page_flush(struct report_run *run)
+{
+	struct page *p = CONTAINER_OF(run, struct page, run);
+	struct report *r = &run->report;
+	if (r->rest && !p->is_streamed && run->monitor->long_page_count == LONG_PAGES_MAX)
+		report_abandon(r, 503, "too many long pages are being read");
+	if (r->rest && !p->is_streamed) {
+		p->is_streamed = true;
+		run->monitor->long_page_count++;
+		http_stream_begin(p->exchange, r->status, page_type(r));
+	}
+	page_take_text(p);
+	if (!p->is_streamed) return true;
+	if (!http_stream_write(p->exchange, buf_slice(&p->text))) return false;
+	buf_clear(&p->text);
+	return true;
+}
+
+static void page_done(struct report_run *run)
+{
+	struct page *p = CONTAINER_OF(run, struct page, run);
+	p->exchange->on_cancel = NULL;
+	if (p->is_streamed)
+		http_stream_end(p->exchange);
+	else
+		http_reply(p->exchange, run->report.status, page_type(&run->report), buf_slice(&p->text));
+	page_free(p);
+}
+
 static void page_report(struct http_exchange *x)
 {
-	struct report r;
-	json_t *params = page_params(x->query);
-	monitor_report(page_monitor(x), slice_of_str(x->route->data), params, &r);
-	http_reply(x, r.status, r.is_json ? HTTP_TYPE_JSON : HTTP_TYPE_TEXT, buf_slice(&r.body));
-	buf_deinit(&r.body);
-	json_decref(params);
+	struct page *p = NEW(struct page);
+	*p = (struct page) { .run = { .flush = page_flush, .done = page_done }, .exchange = x };
+	x->arg = p;
+	x->on_cancel = page_free;
+	report_run_start(
+		&p->run, page_monitor(x), report_row_find(slice_of_str(x->route->data)), page_params(x->query));
 }
 
 static const struct http_route page_routes[] = {
@@ -59,5 +121,6 @@ void monitor_init_pages(struct monitor *m, struct net *n)
 	static const struct http_site site = { .routes = page_routes,
 		.route_count = COUNT_OF(page_routes),
 		.headers = "Access-Control-Allow-Origin: *\r\n" };
+	list_init(&m->runs);
 	http_init(&m->http, n, &site, m->conf->http_base_path);
 }

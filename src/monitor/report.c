@@ -1,40 +1,121 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The table of reports, their parameters, and the fields of their JSON. */
-#include "report.h"
+#include <stdarg.h>
 
-static const struct {
-	const char *name;
-	report_fn *make;
-	size_t layout; /* as nats-server prints it */
-} reports[] = {
-	{ "varz", report_varz, JSON_INDENT(2) },
-	{ "routez", report_routez, JSON_INDENT(2) },
-	{ "healthz", report_healthz, JSON_COMPACT },
+#include "report_run.h"
+
+static const struct report_row reports[] = {
+#define REPORT(name, function, layout, askers) { #name, function, REPORT_##layout, REPORT_##askers },
+#include "reports.def"
+#undef REPORT
 };
 
-static int report_append(const char *p, size_t n, void *body)
+const struct report_row *report_row_find(struct slice name)
 {
-	buf_append(body, p, n);
-	return 0;
+	for (size_t i = 0; i < COUNT_OF(reports); i++)
+		if (slice_eq_nocase(name, slice_of_str(reports[i].name))) return &reports[i];
+	return NULL;
+}
+
+bool report_refuse(struct report *out, unsigned status, const char *format, ...)
+{
+	va_list ap;
+	out->status = status;
+	out->is_json = false;
+	buf_clear(&out->body);
+	va_start(ap, format);
+	buf_vprintf(&out->body, format, ap);
+	va_end(ap);
+	return false;
+}
+
+void report_begin(const struct monitor *m, const struct report_row *row, const json_t *params, struct report *out)
+{
+	*out = (struct report) { .status = 200 };
+	json_t *o = row->make(m, params, out);
+	ASSERT(o ? !out->rest : out->rest || out->status != 200);
+	out->is_json = o || (out->rest && row->layout != REPORT_TEXT);
+	if (o) json_append(&out->body, o);
+}
+
+static void report_free_rest(struct report *out)
+{
+	out->rest->free(out->rest);
+	out->rest = NULL;
+}
+
+void report_step(const struct monitor *m, struct report *out)
+{
+	if (!out->rest->step(out->rest, m, out)) report_free_rest(out);
+}
+
+void report_abandon(struct report *out, unsigned status, const char *why)
+{
+	report_free_rest(out);
+	(void)report_refuse(out, status, "%s", why);
 }
 
 void monitor_report(const struct monitor *m, struct slice name, const json_t *params, struct report *out)
 {
-	size_t i = 0;
-	while (i < COUNT_OF(reports) && !slice_eq_str(name, reports[i].name)) i++;
-	*out = (struct report) { .status = i < COUNT_OF(reports) ? 200 : 404 };
-	if (out->status == 404) {
-		buf_append_str(&out->body, "there is no such report");
-		return;
-	}
-	json_t *o = reports[i].make(m, params, out);
-	out->is_json = o != NULL;
-	ASSERT(o || out->status == 400);
-	if (!o) return;
-	int failed = json_dump_callback(
-		o, report_append, &out->body, reports[i].layout | JSON_PRESERVE_ORDER | JSON_REAL_PRECISION(6));
+	const struct report_row *row = report_row_find(name);
+	*out = (struct report) { 0 };
+	if (row)
+		report_begin(m, row, params, out);
+	else
+		(void)report_refuse(out, 404, "there is no such report");
+	while (out->rest) report_step(m, out);
+}
+
+/* ---- long reports ---- */
+
+static int json_append_part(const char *p, size_t n, void *to)
+{
+	buf_append(to, p, n);
+	return 0;
+}
+
+static void json_append_as(struct buf *to, json_t *value, size_t flags)
+{
+	int failed = json_dump_callback(value, json_append_part, to, flags | JSON_COMPACT | JSON_REAL_PRECISION(6));
 	ASSERT(failed == 0);
-	json_decref(o);
+	json_decref(value);
+}
+
+void json_append(struct buf *to, json_t *value) { json_append_as(to, value, JSON_ENCODE_ANY); }
+
+void report_item(struct report *out, json_t *value)
+{
+	if (out->body.n && out->body.p[out->body.n - 1] != '[') buf_append_byte(&out->body, ',');
+	json_append(&out->body, value);
+}
+
+void report_begin_object(struct report *out, json_t *members)
+{
+	ASSERT(json_is_object(members));
+	report_item(out, members);
+	out->body.n--;
+}
+
+void report_open(struct report *out, json_t *members, const char *key)
+{
+	report_begin_object(out, members);
+	json_begin_array(&out->body, key);
+}
+
+void report_close(struct report *out, json_t *members)
+{
+	json_end_array(&out->body);
+	if (json_object_size(members)) buf_append_byte(&out->body, ',');
+	if (members) json_append_as(&out->body, members, JSON_EMBED);
+	json_end_object(&out->body);
+}
+
+json_t *report_head(const struct monitor *m)
+{
+	json_t *o = json_object();
+	put_str(o, "server_id", m->server_id);
+	put_time(o, "now", io_wall_ns(m->io));
+	return o;
 }
 
 /* ---- parameters ---- */
@@ -66,7 +147,7 @@ bool report_flag(const json_t *params, const char *name, bool *value, struct rep
 	return false;
 }
 
-static bool report_number(const json_t *params, const char *name, uint64_t *value, struct report *out)
+bool report_number(const json_t *params, const char *name, uint64_t *value, struct report *out)
 {
 	const json_t *v = json_object_get(params, name);
 	struct slice text = report_text(params, name);
@@ -77,12 +158,18 @@ static bool report_number(const json_t *params, const char *name, uint64_t *valu
 	return false;
 }
 
+bool report_range(const json_t *params, uint64_t *offset, uint64_t *limit, struct report *out)
+{
+	if (!report_number(params, "offset", offset, out) || !report_number(params, "limit", limit, out)) return false;
+	if (*limit == 0) *limit = REPORT_PAGE_MAX;
+	return true;
+}
+
 bool report_page_init(struct report_page *page, const json_t *params, struct report *out)
 {
 	*page = (struct report_page) { 0 };
-	if (!report_number(params, "offset", &page->offset, out) || !report_number(params, "limit", &page->limit, out))
-		return false;
-	if (page->limit == 0 || page->limit > REPORT_PAGE_MAX) page->limit = REPORT_PAGE_MAX;
+	if (!report_range(params, &page->offset, &page->limit, out)) return false;
+	page->limit = u64_min(page->limit, REPORT_PAGE_MAX);
 	return true;
 }
 
@@ -94,7 +181,7 @@ bool report_page_takes(struct report_page *page)
 
 /* ---- fields ---- */
 
-void put_text(json_t *o, const char *key, struct slice text)
+json_t *text_to_json(struct slice text)
 {
 	json_t *v = json_stringn(text.n ? (const char *)text.p : "", text.n);
 	if (!v) {
@@ -104,7 +191,32 @@ void put_text(json_t *o, const char *key, struct slice text)
 		buf_deinit(&quoted);
 	}
 	ASSERT(v);
-	json_object_set_new(o, key, v);
+	return v;
+}
+
+void put_text(json_t *o, const char *key, struct slice text) { json_object_set_new(o, key, text_to_json(text)); }
+
+void put_text_if_any(json_t *o, const char *key, struct slice text)
+{
+	if (text.n) put_text(o, key, text);
+}
+
+void put_true(json_t *o, const char *key, bool is_true)
+{
+	if (is_true) json_object_set_new(o, key, json_true());
+}
+
+void put_traffic(json_t *o, const char *key, uint64_t msgs, uint64_t bytes)
+{
+	json_object_set_new(o, key, json_pack("{s:I,s:I}", "msgs", (json_int_t)msgs, "bytes", (json_int_t)bytes));
+}
+
+void put_duration(json_t *o, const char *key, int64_t ns)
+{
+	struct buf text = { 0 };
+	duration_print(&text, ns);
+	put_text(o, key, buf_slice(&text));
+	buf_deinit(&text);
 }
 
 void put_str(json_t *o, const char *key, const char *s) { put_text(o, key, slice_of_str(s)); }

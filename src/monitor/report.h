@@ -5,16 +5,55 @@
 
 #include <jansson.h>
 
+#include "thebes/json_writer.h"
 #include "thebes/monitor.h"
 
-/* Returns the report, or NULL after a wrong parameter. May change out->status, which is 200. */
+/* Returns the report. Returns NULL after a wrong parameter (report_refuse), or for a long report, which sets out->rest. May
+ * change out->status, which is 200. `params` stays valid until the report is complete. */
 typedef json_t *report_fn(const struct monitor *m, const json_t *params, struct report *out);
-report_fn report_varz, report_routez, report_healthz;
+#define REPORT(name, function, layout, askers) report_fn function;
+#include "reports.def"
+#undef REPORT
+
+/* Between two steps anything may change, and JetStream may close: keep names and ids, not pointers. */
+struct report_rest {
+	/* Appends a small part to out->body. Returns false when the report is complete. */
+	bool (*step)(struct report_rest *rest, const struct monitor *m, struct report *out);
+	void (*free)(struct report_rest *rest);
+	bool is_waiting; /* set by a step that can do nothing now: the next one follows after a pause */
+};
+
+struct report_row {
+	const char *name;
+	report_fn *make;
+	enum { REPORT_COMPACT, REPORT_INDENTED, REPORT_TEXT } layout;
+	enum { REPORT_NODES, REPORT_PUBLIC } askers;
+};
+const struct report_row *report_row_find(struct slice name); /* in any case; NULL */
+void report_begin(const struct monitor *m, const struct report_row *row, const json_t *params, struct report *out);
+void report_step(const struct monitor *m, struct report *out); /* frees out->rest after its last step */
+/* Replaces the body by a sentence. Returns false. */
+bool report_refuse(struct report *out, unsigned status, const char *format, ...) printf_like(3, 4);
+void report_abandon(struct report *out, unsigned status, const char *why); /* the same between two steps */
+
+/* ---- long reports: these take over their JSON value, and append it as json_writer.h does ---- */
+
+json_t *report_head(const struct monitor *m); /* returns an object with server_id and now */
+void json_append(struct buf *to, json_t *value);
+void report_item(struct report *out, json_t *value);
+void report_begin_object(struct report *out, json_t *members); /* leaves the object open */
+/* Leaves the object open, and the list `key` in it. */
+void report_open(struct report *out, json_t *members, const char *key);
+void report_close(struct report *out, json_t *members /* that follow the list; may be NULL */);
 
 /* ---- parameters: a missing one is empty or false. Functions with `out` return false after writing an error to it ---- */
 
 struct slice report_text(const json_t *params, const char *name);
 must_check bool report_flag(const json_t *params, const char *name, bool *value, struct report *out);
+
+must_check bool report_number(const json_t *params, const char *name, uint64_t *value, struct report *out);
+/* Reads `offset` and `limit` of a long report, whose limit has a default but no maximum. */
+must_check bool report_range(const json_t *params, uint64_t *offset, uint64_t *limit, struct report *out);
 
 struct report_page {
 	uint64_t offset, limit, total;
@@ -26,13 +65,29 @@ bool report_page_takes(struct report_page *page);
 /* ---- fields ---- */
 
 /* Bytes that are not UTF-8 become U+FFFD. */
+json_t *text_to_json(struct slice text);
 void put_text(json_t *o, const char *key, struct slice text);
+void put_text_if_any(json_t *o, const char *key, struct slice text);
+void put_true(json_t *o, const char *key, bool is_true); /* false is left out */
 void put_str(json_t *o, const char *key, const char *s);
 void put_u64(json_t *o, const char *key, uint64_t v);
 void put_i64(json_t *o, const char *key, int64_t v);
 void put_time(json_t *o, const char *key, int64_t unix_ns);
 /* "1d2h3m4s", as nats-server prints an uptime. */
 void put_uptime(json_t *o, const char *key, int64_t ns);
+
+void put_duration(json_t *o, const char *key, int64_t ns);
+void put_traffic(json_t *o, const char *key, uint64_t msgs, uint64_t bytes);
+
+/* ---- parts that several reports have ---- */
+
+void put_server_labels(json_t *o, const struct conf *c); /* tags and metadata */
+void put_router_stats(json_t *o, const struct monitor *m, struct slice account /* empty: all */);
+bool account_has_jetstream(const struct monitor *m, const struct account *a /* may be NULL */);
+/* JetStream must be open for these three. */
+json_t *jetstream_stats(const struct monitor *m);
+void put_jetstream_settings(json_t *o, const struct monitor *m);
+void put_meta_cluster(json_t *o, const char *key, const struct monitor *m); /* nothing on a single node */
 
 /* ---- problems.c ---- */
 

@@ -28,14 +28,31 @@ json_t *report_routez(const struct monitor *m, const json_t *params, struct repo
 	struct report_page page;
 	if (!report_page_init(&page, params, out)) return NULL;
 	int64_t now = io_wall_ns(m->io);
-	json_t *o = json_object(), *routes = json_array();
+	json_t *o = report_head(m), *routes = json_array();
 	struct cluster_node n;
 	for (const struct list *at = NULL; m->cluster && cluster_next(m->cluster, &at, &n);)
 		if (report_page_takes(&page)) json_array_append_new(routes, routez_node(&n, page.total, now));
-	put_str(o, "server_id", m->server_id);
 	put_str(o, "server_name", m->server_name);
-	put_time(o, "now", now);
 	put_u64(o, "num_routes", page.total);
 	json_object_set_new(o, "routes", routes);
+	return o;
+}
+
+/* There are neither gateways nor leaf nodes, but tools request these two reports of every server. */
+json_t *report_gatewayz(const struct monitor *m, const json_t *params, struct report *out)
+{
+	json_t *o = report_head(m);
+	(void)params;
+	(void)out;
+	json_object_update_new(o, json_pack("{s:{},s:{}}", "outbound_gateways", "inbound_gateways"));
+	return o;
+}
+
+json_t *report_leafz(const struct monitor *m, const json_t *params, struct report *out)
+{
+	json_t *o = report_head(m);
+	(void)params;
+	(void)out;
+	json_object_update_new(o, json_pack("{s:i,s:[]}", "leafnodes", 0, "leafs"));
 	return o;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* varz — the statistics of a server under nats-server's names, as far as implemented. Messages of the
+/* varz and statsz — the statistics of a server under nats-server's names. Messages of the
  * server itself are not counted, because test suites of clients compare in_msgs with the messages that they
  * published. */
 #include "report.h"
@@ -49,11 +49,6 @@ static json_t *varz_metrics(const struct monitor *m, enum metric_group group)
 	return o;
 }
 
-static void put_bool(json_t *o, const char *key, bool v)
-{
-	if (v) json_object_set_new(o, key, json_true());
-}
-
 static void varz_identity(json_t *o, const struct monitor *m)
 {
 	const struct conf *c = m->conf;
@@ -61,16 +56,26 @@ static void varz_identity(json_t *o, const struct monitor *m)
 	put_str(o, "server_name", m->server_name);
 	put_str(o, "version", m->nats_version);
 	put_i64(o, "proto", 1);
+	put_text(o, "go", m->clients->info.go);
 	put_str(o, "host", c->client.host);
 	put_i64(o, "port", m->client_addr.port);
-	put_bool(o, "auth_required", auth_is_required(m->auth));
-	put_bool(o, "tls_required", m->clients->info.tls_required);
-	put_bool(o, "tls_available", m->clients->info.tls_available);
-	put_bool(o, "tls_verify", m->clients->info.tls_verify);
-	put_str(o, "http_host", c->http.host);
-	put_i64(o, "http_port", m->http.addr.port);
+	put_true(o, "auth_required", auth_is_required(m->auth));
+	put_true(o, "tls_required", m->clients->info.tls_required);
+	put_true(o, "tls_available", m->clients->info.tls_available);
+	put_true(o, "tls_verify", m->clients->info.tls_verify);
+	put_str(o, "http_host", c->https.is_on ? c->https.host : c->http.host);
+	put_i64(o, "http_port", c->https.is_on ? 0 : m->http.addr.port);
 	put_str(o, "http_base_path", c->http_base_path);
-	put_i64(o, "https_port", 0);
+	put_i64(o, "https_port", c->https.is_on ? m->http.addr.port : 0);
+	const struct wire_info *info = &m->clients->info;
+	if (info->connect_url_count) json_object_set_new(o, "connect_urls", json_array());
+	for (size_t i = 0; i < info->connect_url_count; i++)
+		json_array_append_new(json_object_get(o, "connect_urls"), text_to_json(info->connect_urls[i]));
+}
+
+static void put_seconds(json_t *o, const char *key, uint64_t ns)
+{
+	json_object_set_new(o, key, json_real((double)ns / (double)NS_PER_S));
 }
 
 static void varz_limits(json_t *o, const struct conf *c)
@@ -83,7 +88,8 @@ static void varz_limits(json_t *o, const struct conf *c)
 	put_u64(o, "max_control_line", c->max_control_line_bytes);
 	put_u64(o, "max_pending", c->max_pending_bytes);
 	put_u64(o, "write_deadline", c->write_deadline_ns);
-	json_object_set_new(o, "auth_timeout", json_real((double)c->auth_timeout_ns / (double)NS_PER_S));
+	put_seconds(o, "auth_timeout", c->auth_timeout_ns);
+	put_seconds(o, "tls_timeout", c->tls.timeout_ns);
 }
 
 static void varz_machine(json_t *o, const struct monitor *m)
@@ -95,15 +101,21 @@ static void varz_machine(json_t *o, const struct monitor *m)
 	json_object_set_new(o, "cpu", json_real(usage.cpu_percent));
 }
 
+/* Only clients are closed for being slow or silent. */
+static json_t *varz_by_kind(json_t *traffic, const char *key)
+{
+	return json_pack(
+		"{s:O,s:i,s:i,s:i}", "clients", json_object_get(traffic, key), "routes", 0, "gateways", 0, "leafs", 0);
+}
+
 static void varz_traffic(json_t *o, const struct monitor *m)
 {
-	json_t *slow = json_object();
+	static const char *const same[][2] = { { "in_client_msgs", "in_msgs" }, { "in_client_bytes", "in_bytes" },
+		{ "out_client_msgs", "out_msgs" }, { "out_client_bytes", "out_bytes" } };
 	metrics_each(m, METRICS_TRAFFIC, varz_put_metric, o);
-	json_object_set(slow, "clients", json_object_get(o, "slow_consumers"));
-	put_i64(slow, "routes", 0);
-	put_i64(slow, "gateways", 0);
-	put_i64(slow, "leafs", 0);
-	json_object_set_new(o, "slow_consumer_stats", slow);
+	for (size_t i = 0; i < COUNT_OF(same); i++) json_object_set(o, same[i][0], json_object_get(o, same[i][1]));
+	json_object_set_new(o, "slow_consumer_stats", varz_by_kind(o, "slow_consumers"));
+	json_object_set_new(o, "stale_connection_stats", varz_by_kind(o, "stale_connections"));
 }
 
 static void varz_requests(json_t *o, const struct http *h)
@@ -113,7 +125,7 @@ static void varz_requests(json_t *o, const struct http *h)
 	json_object_set_new(o, "http_req_stats", requests);
 }
 
-static void varz_labels(json_t *o, const struct conf *c)
+void put_server_labels(json_t *o, const struct conf *c)
 {
 	if (c->server_tags.count) {
 		json_t *tags = json_array();
@@ -127,8 +139,34 @@ static void varz_labels(json_t *o, const struct conf *c)
 			json_object_set_new(pairs, c->server_metadata[i].key, json_string(c->server_metadata[i].value));
 		json_object_set_new(o, "metadata", pairs);
 	}
-	if (c->system_account) put_str(o, "system_account", c->system_account);
-	if (c->digest[0]) put_str(o, "config_digest", c->digest);
+}
+
+json_t *jetstream_stats(const struct monitor *m)
+{
+	json_t *stats = varz_metrics(m, METRICS_JETSTREAM);
+	json_object_set_new(stats, "api", varz_metrics(m, METRICS_API));
+	return stats;
+}
+
+void put_jetstream_settings(json_t *o, const struct monitor *m)
+{
+	struct buf dir = { 0 };
+	json_t *config = json_object(), *limits = json_object();
+	buf_printf(&dir, "%s/jetstream", m->conf->jetstream.store_dir);
+	put_i64(config, "max_memory", m->store.stations->limits.max_memory);
+	put_i64(config, "max_storage", m->store.stations->limits.max_store);
+	put_str(config, "store_dir", buf_str(&dir));
+	put_true(config, "sync_always", true);
+	put_text_if_any(config, "domain", slice_of_str(m->conf->jetstream.domain));
+	json_object_set_new(o, "config", config);
+	if (m->conf->jetstream.max_request_batch > 0)
+		put_i64(limits, "max_request_batch", m->conf->jetstream.max_request_batch);
+	if (m->conf->jetstream.max_ack_pending > 0)
+		put_i64(limits, "max_ack_pending", m->conf->jetstream.max_ack_pending);
+	if (m->conf->jetstream.duplicate_window_ns)
+		put_u64(limits, "max_duplicate_window", m->conf->jetstream.duplicate_window_ns);
+	json_object_set_new(o, "limits", limits);
+	buf_deinit(&dir);
 }
 
 /* Returns an empty object if JetStream is off, as nats-server does. */
@@ -136,17 +174,9 @@ static json_t *varz_jetstream(const struct monitor *m)
 {
 	json_t *o = json_object();
 	if (!m->store.api) return o;
-	struct buf dir = { 0 };
-	json_t *config = json_object(), *stats = varz_metrics(m, METRICS_JETSTREAM);
-	buf_printf(&dir, "%s/jetstream", m->conf->jetstream.store_dir);
-	put_i64(config, "max_memory", m->store.stations->limits.max_memory);
-	put_i64(config, "max_storage", m->store.stations->limits.max_store);
-	put_str(config, "store_dir", buf_str(&dir));
-	if (m->conf->jetstream.domain) put_str(config, "domain", m->conf->jetstream.domain);
-	json_object_set_new(o, "config", config);
-	json_object_set_new(stats, "api", varz_metrics(m, METRICS_API));
-	json_object_set_new(o, "stats", stats);
-	buf_deinit(&dir);
+	put_jetstream_settings(o, m);
+	json_object_set_new(o, "stats", jetstream_stats(m));
+	put_meta_cluster(o, "meta", m);
 	return o;
 }
 
@@ -174,6 +204,10 @@ static json_t *varz_cluster(const struct monitor *m)
 	put_str(o, "name", m->conf->cluster.name);
 	put_str(o, "addr", m->conf->cluster.listen.host);
 	put_i64(o, "cluster_port", bound.port);
+	put_seconds(o, "auth_timeout", m->conf->cluster.auth_timeout_ns);
+	put_seconds(o, "tls_timeout", m->conf->cluster.tls.timeout_ns);
+	put_true(o, "tls_required", m->conf->cluster.tls.is_on);
+	put_true(o, "tls_verify", m->conf->cluster.tls.is_on);
 	for (size_t i = 0; i < m->conf->cluster.route_count; i++) {
 		struct buf url = { 0 };
 		buf_printf(&url, "%s:%u", m->conf->cluster.routes[i].host, m->conf->cluster.routes[i].port);
@@ -193,7 +227,7 @@ json_t *report_varz(const struct monitor *m, const json_t *params, struct report
 	varz_identity(o, m);
 	varz_limits(o, m->conf);
 	/* Present and empty: clients read them without checking. */
-	static const char *const absent[] = { "gateway", "leaf" };
+	static const char *const absent[] = { "gateway", "leaf", "mqtt", "websocket" };
 	json_object_set_new(o, "cluster", varz_cluster(m));
 	for (size_t i = 0; i < COUNT_OF(absent); i++) json_object_set_new(o, absent[i], json_object());
 	json_object_set_new(o, "jetstream", varz_jetstream(m));
@@ -204,7 +238,55 @@ json_t *report_varz(const struct monitor *m, const json_t *params, struct report
 	varz_traffic(o, m);
 	varz_requests(o, &m->http);
 	put_time(o, "config_load_time", m->config_load_wall_ns);
-	varz_labels(o, m->conf);
+	put_str(o, "config_digest", m->conf->digest);
+	put_server_labels(o, m->conf);
+	put_text(o, "system_account", m->auth->system->name);
 	json_object_set_new(o, "thebes", varz_thebes(m));
+	return o;
+}
+
+static json_t *statsz_routes(const struct monitor *m)
+{
+	json_t *routes = json_array();
+	struct cluster_node n;
+	for (const struct list *at = NULL; cluster_next(m->cluster, &at, &n);) {
+		json_t *o = json_object();
+		put_u64(o, "rid", json_array_size(routes) + 1);
+		put_text(o, "name", n.node_name);
+		put_traffic(o, "sent", n.stats.out_msgs, n.stats.out_bytes);
+		put_traffic(o, "received", n.stats.in_msgs, n.stats.in_bytes);
+		put_u64(o, "pending", n.pending_bytes);
+		json_array_append_new(routes, o);
+	}
+	return routes;
+}
+
+json_t *report_statsz(const struct monitor *m, const json_t *params, struct report *out)
+{
+	static const char *const copied[] = { "connections", "total_connections", "subscriptions", "slow_consumers",
+		"slow_consumer_stats", "stale_connections", "stale_connection_stats", "stalled_clients" };
+	static const char *const pairs[][3] = { { "sent", "out_msgs", "out_bytes" },
+		{ "sent_to_clients", "out_msgs", "out_bytes" }, { "received", "in_msgs", "in_bytes" },
+		{ "received_from_clients", "in_msgs", "in_bytes" } };
+	json_t *o = json_object(), *traffic = json_object();
+	uint64_t active_accounts = 0;
+	(void)params;
+	(void)out;
+	put_time(o, "start", m->start_wall_ns);
+	varz_machine(o, m);
+	varz_traffic(traffic, m);
+	for (size_t i = 0; i < COUNT_OF(copied); i++)
+		json_object_set(o, copied[i], json_object_get(traffic, copied[i]));
+	for (size_t i = 0; i < COUNT_OF(pairs); i++)
+		json_object_set_new(o, pairs[i][0],
+			json_pack("{s:O,s:O}", "msgs", json_object_get(traffic, pairs[i][1]), "bytes",
+				json_object_get(traffic, pairs[i][2])));
+	json_decref(traffic);
+	LIST_EACH (at, &m->auth->account_list)
+		active_accounts += CONTAINER_OF(at, struct account, link)->connection_count > 0;
+	put_u64(o, "active_accounts", active_accounts);
+	if (m->cluster) json_object_set_new(o, "routes", statsz_routes(m));
+	put_u64(o, "active_servers", 1 + json_array_size(json_object_get(o, "routes")));
+	if (m->store.api) json_object_set_new(o, "jetstream", varz_jetstream(m));
 	return o;
 }

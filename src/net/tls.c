@@ -273,6 +273,13 @@ bool conn_is_secure(const struct conn *c) { return c->tls && c->tls->is_done; }
 
 struct slice conn_peer_names(const struct conn *c) { return c->tls ? buf_slice(&c->tls->peer_names) : SLICE_NULL; }
 
+void conn_tls_names(const struct conn *c, const char **version, const char **cipher)
+{
+	const SSL_CIPHER *suite = conn_is_secure(c) ? SSL_get_current_cipher(c->tls->ssl) : NULL;
+	*version = !suite ? NULL : SSL_version(c->tls->ssl) == TLS1_3_VERSION ? "1.3" : "1.2";
+	*cipher = suite ? SSL_CIPHER_standard_name(suite) : NULL;
+}
+
 /* Skips a name that contains a NUL, which would be read as two names. */
 static void names_append(struct buf *names, struct slice name)
 {

@@ -75,7 +75,7 @@ void files_make_ports(struct node *n, struct node_file *file)
 	ports_print(&file->text, "nats", n->conf.tls.is_on && !n->conf.allow_non_tls ? "tls" : "nats", &addr);
 	if (listener_is_open(&n->monitor.http.listener)) {
 		buf_append_byte(&file->text, ',');
-		ports_print(&file->text, "monitoring", "http", &n->monitor.http.addr);
+		ports_print(&file->text, "monitoring", n->conf.https.is_on ? "https" : "http", &n->monitor.http.addr);
 	}
 	if (memphis_http_addr(n->memphis)) {
 		buf_append_byte(&file->text, ',');

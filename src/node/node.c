@@ -114,6 +114,9 @@ static enum err node_open_tls(struct node *n)
 	return e;
 }
 
+static void node_start_reload(void *node) { node_reload(node); }
+static bool node_is_reloading(void *node) { return ((const struct node *)node)->reload != NULL; }
+
 static void node_open_modules(struct node *n)
 {
 	uint64_t memory = memory_limit_read(n->io, n->host->system_root, n->host->memory_bytes);
@@ -157,8 +160,10 @@ static void node_open_modules(struct node *n)
 		.config_load_wall_ns = n->start_wall_ns,
 		.usage = n->host->usage,
 		.usage_arg = n->host->arg,
+		.reload = { .start = node_start_reload, .is_running = node_is_reloading, .arg = n },
 	};
 	monitor_init_pages(&n->monitor, &n->net);
+	monitor_open(&n->monitor);
 	n->hook.turn_end = node_turn_end;
 	io_turn_hook_add(n->io, &n->hook);
 }
@@ -240,7 +245,7 @@ void node_deinit(struct node *n)
 		node_tasks_close(n);
 		jetstream_deinit(&n->jetstream);
 		node_tasks_free(n);
-		http_deinit(&n->monitor.http);
+		monitor_deinit(&n->monitor);
 		cluster_deinit(&n->cluster);
 		local_clients_deinit(&n->locals);
 		clients_deinit(&n->clients);

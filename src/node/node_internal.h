@@ -19,6 +19,9 @@ bool settings_has_plain_passwords(const struct conf *c);
  * TLS. On an error, *why gets the reason. */
 must_check enum err settings_tls(
 	struct io *io, const struct conf_tls *c, const char *title, struct tls_context **out, struct buf *why);
+/* The same for the monitoring port, which requests no certificates. */
+must_check enum err settings_monitor_tls(
+	struct io *io, const struct conf *c, struct tls_context **out, struct buf *why);
 /* Returns the host for INFO, and its port: client_advertise if it is set. The caller owns the host. */
 char *settings_info_host(const struct conf *c, int64_t port_bound, int64_t *port);
 /* `memory_bytes` is the memory that the process may use (memory_limit_read). */
@@ -36,7 +39,7 @@ enum service_phase {
 must_check enum err services_open(struct node *n, enum service_phase phase);
 /* What a worker has loaded for a reload; borrowed for the call. */
 struct node_reloaded {
-	struct tls_context *tls, *cluster_tls; /* NULL: none */
+	struct tls_context *tls, *cluster_tls, *monitor_tls; /* NULL: none */
 };
 /* Applies n->conf, which is the new configuration. */
 void services_reload(struct node *n, const struct node_reloaded *r);

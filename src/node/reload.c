@@ -15,9 +15,9 @@ struct node_reload {
 	const char *log_file; /* borrowed from the current configuration, which is not replaced while the worker runs */
 	struct conf conf;
 	struct conf_report report;
-	struct tls_context *tls, *cluster_tls; /* shared (ref); NULL: none */
-	struct buf why;                        /* for errors that the report does not contain, or less precisely */
-	uint64_t memory_bytes;                 /* current limit of the process */
+	struct tls_context *tls, *cluster_tls, *monitor_tls; /* shared (ref); NULL: none */
+	struct buf why;        /* for errors that the report does not contain, or less precisely */
+	uint64_t memory_bytes; /* current limit of the process */
 	enum err error;
 	/* for a second job, after the new configuration was applied, if the paths changed */
 	struct node_file pid, ports;
@@ -31,6 +31,7 @@ void node_reload_free(struct node_reload *r)
 	conf_report_deinit(&r->report);
 	tls_context_unref(r->tls);
 	tls_context_unref(r->cluster_tls);
+	tls_context_unref(r->monitor_tls);
 	buf_deinit(&r->why);
 	buf_deinit(&r->pid.path);
 	buf_deinit(&r->pid.text);
@@ -90,6 +91,7 @@ static void reload_run(struct io_job *j)
 	if (r->error == OK) r->error = settings_tls(r->io, &r->conf.tls, "tls", &r->tls, &r->why);
 	if (r->error == OK)
 		r->error = settings_tls(r->io, &r->conf.cluster.tls, "cluster.tls", &r->cluster_tls, &r->why);
+	if (r->error == OK) r->error = settings_monitor_tls(r->io, &r->conf, &r->monitor_tls, &r->why);
 	if (r->error == OK) r->error = reload_try_log(r);
 	r->memory_bytes = memory_limit_read(r->io, r->host->system_root, r->host->memory_bytes);
 }
@@ -107,6 +109,7 @@ static void reload_write_files(struct io_job *j)
 /* Logs each line of the error as one log line. */
 static void reload_failed(struct node *n, const char *why)
 {
+	if (n->monitor.reload.error.n == 0) buf_append_str(&n->monitor.reload.error, why);
 	do {
 		size_t bytes = strcspn(why, "\n");
 		diag_line(&n->diag, DIAG_ERROR, "Failed to reload server configuration: %.*s", (int)bytes, why);
@@ -172,7 +175,7 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	n->info_host = settings_info_host(&n->conf, n->monitor.client_addr.port, &n->clients.info.port);
 	n->clients.info.host = slice_of_str(n->info_host);
 	n->clients.info.cluster = slice_of_str(n->conf.cluster.listen.is_on ? n->conf.cluster.name : NULL);
-	services_reload(n, &(struct node_reloaded) { r->tls, r->cluster_tls });
+	services_reload(n, &(struct node_reloaded) { r->tls, r->cluster_tls, r->monitor_tls });
 	mem_free(old_host);
 	reload_make_files(n, r, &old);
 	conf_deinit(&old);
@@ -246,6 +249,7 @@ void node_reload(struct node *n)
 		n->reload_again = true;
 		return;
 	}
+	buf_clear(&n->monitor.reload.error);
 	if (!n->conf.file) {
 		reload_failed(n, "can only reload config when a file is provided using -c or --config");
 		return;

@@ -82,11 +82,20 @@ static enum err node_listen(
 
 static enum err node_listen_http(struct node *n)
 {
-	const struct conf_listen *l = &n->conf.http;
+	const struct conf_listen *l = n->conf.https.is_on ? &n->conf.https : &n->conf.http;
+	struct tls_context *t;
+	struct buf why = { 0 };
 	if (!l->is_on) return OK;
-	enum err e = node_listen(n, l, node_open_http);
+	enum err e = settings_monitor_tls(n->io, &n->conf, &t, &why);
+	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "%s", buf_str(&why));
+	buf_deinit(&why);
+	if (e != OK) return e;
+	http_set_tls(&n->monitor.http, t);
+	tls_context_unref(t);
+	e = node_listen(n, l, node_open_http);
 	if (e != OK) return node_listen_failed(n, "monitoring port", l, e);
-	node_log_listening(n, "Starting http monitor on", l->host, n->monitor.http.addr.port);
+	node_log_listening(n, n->conf.https.is_on ? "Starting https monitor on" : "Starting http monitor on", l->host,
+		n->monitor.http.addr.port);
 	return OK;
 }
 
@@ -244,10 +253,11 @@ static enum err node_open_memphis(struct node *n)
 
 static void monitor_on_reload(struct node *n, const struct node_reloaded *r)
 {
-	(void)r;
 	n->monitor.config_load_wall_ns = io_wall_ns(n->io);
+	http_set_tls(&n->monitor.http, r->monitor_tls);
+	monitor_serve_accounts(&n->monitor);
 }
-static void monitor_on_close(struct node *n) { http_close(&n->monitor.http); }
+static void monitor_on_close(struct node *n) { monitor_close(&n->monitor); }
 static bool monitor_has_closed(const struct node *n) { return http_is_closed(&n->monitor.http); }
 
 static void jetstream_on_reload(struct node *n, const struct node_reloaded *r)

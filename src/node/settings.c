@@ -149,6 +149,14 @@ enum err settings_tls(
 	return e;
 }
 
+enum err settings_monitor_tls(struct io *io, const struct conf *c, struct tls_context **out, struct buf *why)
+{
+	struct conf_tls tls = c->tls;
+	tls.is_on = c->https.is_on;
+	tls.verify = tls.verify_and_map = false;
+	return settings_tls(io, &tls, "tls", out, why);
+}
+
 /* Returns half of the limit, and less in a small container: the rest of the process needs up to 64 MiB, and charges
  * may exceed the budget by an eighth (net_is_flooded). Each client that does not read costs another 384 KiB in the
  * kernel. */

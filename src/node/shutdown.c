@@ -95,6 +95,7 @@ void node_lame_duck(struct node *n)
 	if (n->state != NODE_SERVING) return;
 	diag_line(&n->diag, DIAG_INFO, "Entering lame duck mode, stop accepting new clients");
 	n->state = NODE_LAME;
+	monitor_lame_duck(&n->monitor);
 	node_close_listeners(n);
 	cluster_lame_duck(&n->cluster); /* before INFO, which contains the other nodes only */
 	clients_announce_ldm(&n->clients);

@@ -363,6 +363,19 @@ static void station_publish_with_producer(struct station *s, const struct msg *m
 	station_publish(s, &with_producer, to);
 }
 
+/* Notes a producer once in a turn, not for each message. */
+static void station_note_producer(struct station *s, const struct msg *m)
+{
+	uint64_t turn = s->stations->diag->counter[COUNTER_turns];
+	if (s->noted_producer == m->from && s->noted_turn == turn) return;
+	s->noted_producer = m->from;
+	s->noted_turn = turn;
+	if (m->from && m->from->ops->note_role)
+		m->from->ops->note_role(m->from,
+			&(struct sink_role) {
+				.stream = station_stream_name(s), .stream_id = s->group, .header = m->header });
+}
+
 bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	struct station *s = CONTAINER_OF(sink, struct station, sink);
@@ -372,6 +385,7 @@ bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	 * of the sender. A message from another node was offered to the station of that node. */
 	if (m->to.n || m->audience != MSG_FOR_ALL || m->flags & MSG_FROM_PEER) return false;
 	s->account->router.stats.work += PUBLISH_WORK;
+	station_note_producer(s, m);
 	struct reply_to to = { 0 };
 	if (m->reply.n && !station_listed_config(s)->no_ack)
 		to = (struct reply_to) { m->reply, sink_audience(m->from, m->reply) };

@@ -61,6 +61,8 @@ struct station {
 	uint64_t counted;                      /* its part of the `used` counts */
 	struct stream_req finish;              /* waits until the last deliveries are logged */
 	struct stage_counts stage_counts;
+	const struct sink *noted_producer; /* only compared: the last publisher, and the turn in which it was noted */
+	uint64_t noted_turn;
 	struct station_checks *checks; /* owned; NULL: no schema was ever attached */
 	struct station_dead_letters dead_letters;
 	bool is_deleted, is_closing, is_subscribed;

@@ -194,7 +194,7 @@ static inline enum close_reason last_reason(struct bed *b)
 {
 	struct list *link = list_first(&b->clients.closed);
 	assert_non_null(link);
-	return CONTAINER_OF(link, struct client_closed, link)->reason;
+	return CONTAINER_OF(link, struct client_closed, link)->facts.reason;
 }
 
 static inline void publish_bytes(struct bed *b, int peer, unsigned count, size_t bytes)

@@ -418,12 +418,13 @@ static void closed_sessions_are_kept_up_to_a_limit(void **state)
 		b->peer[0] = NULL;
 	}
 	assert_int_equal(b->clients.closed_count, 3);
-	const struct client_closed *last = CONTAINER_OF(list_first(&b->clients.closed), struct client_closed, link);
+	const struct client_facts *last =
+		&CONTAINER_OF(list_first(&b->clients.closed), struct client_closed, link)->facts;
 	assert_int_equal(last->id, 5);
 	assert_int_equal(last->reason, CLOSE_PARSE_ERROR);
 	assert_string_equal(close_reason_text(last->reason), "Parse Error");
-	assert_string_equal(last->name, "joe");
-	assert_string_equal(last->lang, "c");
+	assert_true(slice_eq_str(last->name, "joe"));
+	assert_true(slice_eq_str(last->lang, "c"));
 	assert_int_equal(last->in_bytes, 5);
 	struct client_stats sum = clients_stats(&b->clients);
 	assert_int_equal(sum.in_msgs, 5);

@@ -119,8 +119,8 @@ static void wrong_values_of_flags_are_reported(void **state)
 		{ { "x", "--routes", "nats://a:1" },
 			"flag -routes: routes: expected cluster.listen (or --cluster) beside them: a node that "
 			"connects to others must also accept them\n" },
-		{ { "x", "-ms", "8443" }, "flag -ms: https_port: not implemented yet, and ignoring it would not be "
-					  "harmless. Monitoring pages over TLS.\n" },
+		{ { "x", "-ms", "8443" },
+			"flag -ms: https_port: expected tls with cert_file and key_file beside it\n" },
 		{ { "x", "-pass", "p" }, "flag -pass: authorization: expected a user beside the password; alone it "
 					 "would let everybody in\n" },
 		{ { "x", "-auth", "t", "-user", "u" },

@@ -1,0 +1,17 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* report_requests — for handlers that answer with a report of all nodes. */
+#ifndef THEBES_API_REPORT_REQUESTS_H
+#define THEBES_API_REPORT_REQUESTS_H
+
+#include <jansson.h>
+
+#include "api_internal.h"
+
+/* Must end the request. The arguments are those of report_gathering.done. */
+typedef void api_gathered_fn(struct api_request *r, json_t *nodes, json_t *missing);
+/* Takes over `params`. Uses r->extension. Refuses the request if its account has too many of these in progress. */
+void api_gather_report(struct api_request *r, const char *report, json_t *params, api_gathered_fn *done);
+/* Answers with the members of an object, which it takes over. The request is neither counted nor audited. */
+void api_answer_report(struct api_request *r, json_t *members);
+
+#endif

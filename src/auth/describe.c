@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Answers questions about a session's permissions for monitoring. */
+#include "auth_internal.h"
+
+void auth_permissions_each(const struct auth_session *s, auth_permission_fn *each, void *arg)
+{
+	const struct permissions *p = s->permissions;
+	if (!p) return;
+	const struct patterns *lists[] = { &p->publish_allow, &p->publish_deny, &p->subscribe_allow,
+		&p->subscribe_deny };
+	struct buf text = { 0 };
+	for (size_t i = 0; i < COUNT_OF(lists); i++) {
+		for (size_t k = 0; k < lists[i]->count; k++) {
+			const struct pattern *entry = &lists[i]->at[k];
+			buf_clear(&text);
+			buf_printf(&text, "%.*s%s%.*s", SLICE_FMT(entry->subject), entry->queue.n ? " " : "",
+				SLICE_FMT(entry->queue));
+			each(arg, i < 2 ? "publish" : "subscribe", i % 2 ? "deny" : "allow", buf_slice(&text));
+		}
+	}
+	buf_deinit(&text);
+}
+
+bool auth_may_list_groups(const struct auth_session *s, struct slice stream)
+{
+	struct buf subject = { 0 };
+	buf_printf(&subject, "$JS.API.CONSUMER.LIST.%.*s", SLICE_FMT(stream));
+	bool may = !s->permissions || permissions_allow_publish(s->permissions, buf_slice(&subject));
+	buf_deinit(&subject);
+	return may;
+}

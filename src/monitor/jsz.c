@@ -1,0 +1,364 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* jsz — the streams and consumers that have a replica on this node, under nats-server's names. The report is three nested
+ * lists, and each step prints one entry. Names are kept between steps; an entry that is gone by then is left out. */
+#include "report.h"
+
+#include <stdlib.h>
+
+#include "thebes/js_settings.h"
+
+/* ---- the node ---- */
+
+static const char *member_name(const struct monitor *m, uint64_t id)
+{
+	const struct catalogue_members *members = catalogue_members(m->store.catalogue);
+	for (unsigned i = 0; id && i < members->count; i++)
+		if (members->at[i].id == id) return members->at[i].name;
+	return NULL;
+}
+
+static bool node_leads(const struct monitor *m, uint64_t group)
+{
+	const struct stations *t = m->store.stations;
+	return !t->relay || relay_leader(t->relay, group) == t->self;
+}
+
+static void put_peer(json_t *o, uint64_t id)
+{
+	struct buf text = { 0 };
+	buf_printf(&text, "%016llx", (unsigned long long)id);
+	put_text(o, "peer", buf_slice(&text));
+	buf_deinit(&text);
+}
+
+static json_t *meta_replica(const struct monitor *m, const struct catalogue_member *member)
+{
+	const struct peer_node *p = peers_find(m->store.stations->relay->peers, member->id);
+	uint64_t applied = catalogue_index(m->store.catalogue);
+	json_t *o = json_object();
+	put_str(o, "name", member->name);
+	json_object_set_new(o, "current", json_boolean(p && p->is_up && p->claims.is_ready));
+	put_true(o, "offline", !p || !p->is_up);
+	put_u64(o, "active", p ? u64_max(io_now_ns(m->io) - p->heard_ns, 1) : 0);
+	if (p && p->claims.catalogue_index < applied) put_u64(o, "lag", applied - p->claims.catalogue_index);
+	put_peer(o, member->id);
+	return o;
+}
+
+void put_meta_cluster(json_t *to, const char *key, const struct monitor *m)
+{
+	if (!m->store.membership) return;
+	const struct catalogue_members *members = catalogue_members(m->store.catalogue);
+	uint64_t leader = relay_leader(m->store.stations->relay, CATALOGUE_GROUP), size = 0;
+	json_t *o = json_object(), *replicas = json_array();
+	put_str(o, "name", m->conf->cluster.name);
+	put_text_if_any(o, "leader", slice_of_str(member_name(m, leader)));
+	if (leader) put_peer(o, leader);
+	for (unsigned i = 0; i < members->count; i++) {
+		if (members->at[i].is_removed) continue;
+		size++;
+		if (members->at[i].id != m->store.stations->self)
+			json_array_append_new(replicas, meta_replica(m, &members->at[i]));
+	}
+	json_object_set_new(o, "replicas", replicas);
+	put_u64(o, "cluster_size", size);
+	put_u64(o, "quorum_needed", size / 2 + 1);
+	json_object_set_new(to, key, o);
+}
+
+static bool station_has_replica_here(const struct station *s)
+{
+	return stream_group(station_stream(s)) != NULL && !station_is_restoring(s);
+}
+
+static void jsz_put_totals(json_t *o, const struct monitor *m, bool with_leaders)
+{
+	uint64_t streams = 0, consumers = 0, messages = 0, bytes = 0, led_streams = 0, led_consumers = 0;
+	const struct station *s;
+	for (size_t at = 0; (s = map_next(&m->store.stations->by_name, &at)) != NULL;) {
+		struct stream_state state;
+		if (!station_has_replica_here(s)) continue;
+		stream_state(station_stream(s), &state);
+		streams++;
+		consumers += state.consumer_count;
+		messages += state.msgs;
+		bytes += state.bytes;
+		if (!with_leaders || !node_leads(m, station_group(s))) continue;
+		led_streams++;
+		led_consumers += state.consumer_count;
+	}
+	put_u64(o, "streams", streams);
+	if (led_streams) put_u64(o, "streams_leader", led_streams);
+	put_u64(o, "consumers", consumers);
+	if (led_consumers) put_u64(o, "consumers_leader", led_consumers);
+	put_u64(o, "messages", messages);
+	put_u64(o, "bytes", bytes);
+	put_u64(o, "total", api_account_count(m->store.api));
+}
+
+/* ---- lists of names ---- */
+
+struct name_list {
+	struct buf text; /* each name with a NUL */
+	size_t at;
+};
+
+static void name_list_add(struct name_list *l, struct slice name)
+{
+	buf_append_slice(&l->text, name);
+	buf_append_byte(&l->text, '\0');
+}
+
+static bool name_list_next(struct name_list *l, struct slice *name)
+{
+	if (l->at == l->text.n) return false;
+	*name = slice_of_str((const char *)l->text.p + l->at);
+	l->at += name->n + 1;
+	return true;
+}
+
+static void name_list_clear(struct name_list *l)
+{
+	buf_clear(&l->text);
+	l->at = 0;
+}
+
+/* ---- the three lists ---- */
+
+struct jsz {
+	struct report_rest rest;
+	enum { JSZ_ACCOUNTS, JSZ_STREAMS, JSZ_CONSUMERS } level;
+	bool with_accounts, with_streams, with_consumers, with_config, with_groups, only_led, only_from_leader;
+	bool is_bare; /* one account, without the object of the node around it */
+	struct name_list accounts, streams, consumers;
+	struct slice account, stream; /* into these lists: the open ones */
+};
+
+static struct station *jsz_station(const struct jsz *z, const struct monitor *m)
+{
+	return m->store.api ? stations_find(m->store.stations, z->account, z->stream) : NULL;
+}
+
+/* Appends `,"cluster":{…}`. Only the leader has the state of the replicas. */
+static void jsz_print_cluster(struct report *out, const struct monitor *m, const struct station *s)
+{
+	const struct relay *relay = m->store.stations->relay;
+	if (relay && node_leads(m, station_group(s))) {
+		station_cluster_print(&out->body, s);
+		return;
+	}
+	const char *leader = relay ? member_name(m, relay_leader(relay, station_group(s))) : m->server_name;
+	json_begin_object(&out->body, "cluster");
+	if (relay) json_put_str(&out->body, "name", m->conf->cluster.name);
+	if (leader) json_put_str(&out->body, "leader", leader);
+	json_end_object(&out->body);
+}
+
+static void jsz_next_consumer(struct jsz *z, const struct monitor *m, struct report *out)
+{
+	struct slice name;
+	const struct station *s = jsz_station(z, m);
+	if (!s || !name_list_next(&z->consumers, &name)) {
+		report_close(out, NULL);
+		z->level = JSZ_STREAMS;
+		return;
+	}
+	struct consumer *c = consumers_find(station_consumers(s), name);
+	if (!c) return;
+	json_begin_object(&out->body, NULL);
+	consumer_state_print(&out->body, c, z->with_config);
+	jsz_print_cluster(out, m, s);
+	json_end_object(&out->body);
+}
+
+static bool jsz_note_consumer(void *list, struct consumer *c)
+{
+	name_list_add(list, consumer_name(c));
+	return true;
+}
+
+static void jsz_print_stream(struct jsz *z, const struct monitor *m, struct station *s, struct report *out)
+{
+	struct stream *stream = station_stream(s);
+	json_begin_object(&out->body, NULL);
+	json_put_text(&out->body, "name", z->stream);
+	json_put_time(&out->body, "created", stream_created_ns(stream));
+	if (z->with_groups && m->store.membership)
+		json_put_format(&out->body, "stream_raft_group", "G-%llu", (unsigned long long)station_group(s));
+	jsz_print_cluster(out, m, s);
+	if (z->with_config) {
+		json_key(&out->body, "config");
+		stream_config_print_marked(&out->body, station_listed_config(s));
+	}
+	json_key(&out->body, "state");
+	api_state_print(&out->body, stream, true);
+	name_list_clear(&z->consumers);
+	if (z->with_consumers) consumers_each(station_consumers(s), jsz_note_consumer, &z->consumers);
+	if (z->consumers.text.n == 0) {
+		json_end_object(&out->body);
+		return;
+	}
+	json_begin_array(&out->body, "consumer_detail");
+	z->level = JSZ_CONSUMERS;
+}
+
+static void jsz_next_stream(struct jsz *z, const struct monitor *m, struct report *out)
+{
+	if (!name_list_next(&z->streams, &z->stream)) {
+		report_close(out, NULL);
+		z->level = JSZ_ACCOUNTS;
+		return;
+	}
+	struct station *s = jsz_station(z, m);
+	if (s && station_has_replica_here(s) && (!z->only_led || node_leads(m, station_group(s))))
+		jsz_print_stream(z, m, s, out);
+}
+
+static bool jsz_note_stream(void *list, struct station *s)
+{
+	name_list_add(list, station_stream_name(s));
+	return true;
+}
+
+/* nats-server reports the limits of an account as reserved. */
+static json_t *jsz_account(const struct monitor *m, const struct account *account)
+{
+	const struct station_limits *limits = stations_limits(m->store.stations, account);
+	struct api_usage usage = { 0 };
+	struct api_counts counts;
+	json_t *o = json_object();
+	api_usage(m->store.api, account->name, &usage);
+	(void)api_counts(m->store.api, account, &counts);
+	put_text(o, "name", account->name);
+	put_text(o, "id", account->name);
+	put_u64(o, "memory", usage.memory);
+	put_u64(o, "storage", usage.storage);
+	put_u64(o, "reserved_memory", (uint64_t)limits->max_memory);
+	put_u64(o, "reserved_storage", (uint64_t)limits->max_store);
+	json_object_set_new(o, "api",
+		json_pack("{s:I,s:I}", "total", (json_int_t)counts.total, "errors", (json_int_t)counts.errors));
+	return o;
+}
+
+static bool jsz_next_account(struct jsz *z, const struct monitor *m, struct report *out)
+{
+	if (!name_list_next(&z->accounts, &z->account)) {
+		if (!z->is_bare) report_close(out, NULL);
+		return false;
+	}
+	if (!m->store.api) return true;
+	json_t *o = jsz_account(m, auth_account(m->auth, z->account));
+	name_list_clear(&z->streams);
+	if (z->with_streams) stations_each(m->store.stations, z->account, jsz_note_stream, &z->streams);
+	if (z->streams.text.n == 0) {
+		report_item(out, o);
+		return true;
+	}
+	report_open(out, o, "stream_detail");
+	z->level = JSZ_STREAMS;
+	return true;
+}
+
+static bool jsz_step(struct report_rest *rest, const struct monitor *m, struct report *out)
+{
+	struct jsz *z = CONTAINER_OF(rest, struct jsz, rest);
+	if (z->level == JSZ_ACCOUNTS) return jsz_next_account(z, m, out);
+	(z->level == JSZ_STREAMS ? jsz_next_stream : jsz_next_consumer)(z, m, out);
+	return true;
+}
+
+static void jsz_free(struct report_rest *rest)
+{
+	struct jsz *z = CONTAINER_OF(rest, struct jsz, rest);
+	buf_deinit(&z->accounts.text);
+	buf_deinit(&z->streams.text);
+	buf_deinit(&z->consumers.text);
+	mem_free(z);
+}
+
+/* ---- the reports ---- */
+
+static bool jsz_parse(struct jsz *z, const json_t *params, struct report *out)
+{
+	*z = (struct jsz) { .rest = { .step = jsz_step, .free = jsz_free } };
+	const struct {
+		const char *name;
+		bool *to;
+	} flags[] = { { "accounts", &z->with_accounts }, { "streams", &z->with_streams },
+		{ "consumers", &z->with_consumers }, { "config", &z->with_config }, { "raft", &z->with_groups },
+		{ "stream-leader-only", &z->only_led }, { "leader-only", &z->only_from_leader } };
+	for (size_t i = 0; i < COUNT_OF(flags); i++)
+		if (!report_flag(params, flags[i].name, flags[i].to, out)) return false;
+	z->with_streams |= z->with_consumers;
+	z->with_accounts |= z->with_streams && report_text(params, "acc").n == 0;
+	return true;
+}
+
+bool account_has_jetstream(const struct monitor *m, const struct account *a)
+{
+	struct api_counts counts;
+	return a && m->store.api && api_counts(m->store.api, a, &counts);
+}
+
+static int account_compare(const void *a, const void *b)
+{
+	return slice_cmp((*(const struct account *const *)a)->name, (*(const struct account *const *)b)->name);
+}
+
+static void jsz_choose_accounts(struct jsz *z, const struct monitor *m, uint64_t offset, uint64_t limit)
+{
+	const struct account **sorted = mem_alloc(m->auth->accounts.count * sizeof(struct account *));
+	size_t count = 0;
+	LIST_EACH (at, &m->auth->account_list) {
+		const struct account *a = CONTAINER_OF(at, struct account, link);
+		if (account_has_jetstream(m, a)) sorted[count++] = a;
+	}
+	qsort(sorted, count, sizeof(struct account *), account_compare);
+	for (uint64_t i = offset; i < count && i - offset < limit; i++) name_list_add(&z->accounts, sorted[i]->name);
+	mem_free(sorted);
+}
+
+json_t *report_jsz(const struct monitor *m, const json_t *params, struct report *out)
+{
+	struct jsz z;
+	uint64_t offset, limit;
+	if (!jsz_parse(&z, params, out) || !report_range(params, &offset, &limit, out)) return NULL;
+	if (z.only_from_leader && (!m->store.api || !node_leads(m, CATALOGUE_GROUP))) {
+		out->is_for_other_node = true;
+		(void)report_refuse(out, 400, "filtered response: not leader");
+		return NULL;
+	}
+	json_t *o = report_head(m);
+	put_true(o, "disabled", !m->store.api);
+	if (!m->store.api) return o;
+	json_object_update_new(o, jetstream_stats(m));
+	put_jetstream_settings(o, m);
+	jsz_put_totals(o, m, z.with_groups);
+	put_meta_cluster(o, "meta_cluster", m);
+	const struct account *named = auth_account(m->auth, report_text(params, "acc"));
+	if (account_has_jetstream(m, named))
+		name_list_add(&z.accounts, named->name);
+	else if (z.with_accounts)
+		jsz_choose_accounts(&z, m, offset, limit);
+	if (z.accounts.text.n == 0) return o;
+	report_open(out, o, "account_details");
+	out->rest = &((struct jsz *)mem_dup(&z, sizeof z))->rest;
+	return NULL;
+}
+
+json_t *report_account_jsz(const struct monitor *m, const json_t *params, struct report *out)
+{
+	struct jsz z;
+	struct slice name = report_text(params, "acc");
+	if (!jsz_parse(&z, params, out)) return NULL;
+	if (!account_has_jetstream(m, auth_account(m->auth, name))) {
+		(void)report_refuse(out, 400, "account \"%.*s\" not jetstream enabled", SLICE_FMT(name));
+		return NULL;
+	}
+	struct jsz *rest = mem_dup(&z, sizeof z);
+	rest->is_bare = true;
+	name_list_add(&rest->accounts, name);
+	(void)jsz_next_account(rest, m, out); /* now, while JetStream is open: the answer must not be empty */
+	out->rest = &rest->rest;
+	return NULL;
+}

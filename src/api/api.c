@@ -540,6 +540,9 @@ static struct api_account *account_open(struct api *a, struct account *account)
 	if (account->is_system) {
 		e = router_subscribe(&account->router, &x->domain_sub, SLICE("$JS.API.SERVER.REMOVE"), SLICE_NULL);
 		ASSERT(e == OK);
+		x->doctor_sub = (struct sub) { .sink = &x->api_sink, .is_private = true };
+		e = router_subscribe(&account->router, &x->doctor_sub, SLICE("$JS.API.THEBES.DOCTOR"), SLICE_NULL);
+		ASSERT(e == OK);
 	} else if (a->stations->domain) {
 		struct buf subject = { 0 };
 		buf_printf(&subject, "$JS.%s.API.>", a->stations->domain);
@@ -567,6 +570,7 @@ static void account_free(struct api_account *x)
 	router_unsubscribe(&x->ack_sub);
 	router_unsubscribe(&x->flow_control_sub);
 	if (sub_is_active(&x->domain_sub)) router_unsubscribe(&x->domain_sub);
+	if (sub_is_active(&x->doctor_sub)) router_unsubscribe(&x->doctor_sub);
 	mem_free(x);
 }
 

@@ -15,6 +15,7 @@ struct api_account {
 	struct account *account;
 	struct sink api_sink, user_sink, ack_sink, flow_control_sink;
 	struct sub api_sub, ack_sub, flow_control_sub, domain_sub;
+	struct sub doctor_sub; /* of the system account */
 	struct list station_runs; /* stations.c: its requests about stations and groups */
 	uint64_t total, errors;   /* answered requests */
 	bool is_system;           /* when it was subscribed */

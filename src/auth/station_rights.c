@@ -54,6 +54,7 @@ static const struct rule publish_rules[] = {
 	/* Each of these requests is checked again for its station. */
 	{ EVERYBODY, "$JS.API.THEBES.STATION.%L" },
 	{ EVERYBODY, "$JS.API.THEBES.GROUP.%L" },
+	{ EVERYBODY, "$JS.API.THEBES.DOCTOR" },
 	{ EVERYBODY, "$JS.API.THEBES.CLIENTS.LIST" },
 	{ EVERYBODY, "$memphis_station_creations" },
 	{ EVERYBODY, "$memphis_station_destructions" },

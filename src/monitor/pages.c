@@ -56,7 +56,12 @@ static void page_free(void *arg)
 	mem_free(p);
 }
 
-static const char *page_type(const struct report *r) { return r->is_json ? HTTP_TYPE_JSON : HTTP_TYPE_TEXT; }
+/* The only report in text is that for Prometheus. */
+static const char *page_type(const struct report *r)
+{
+	if (r->is_json) return HTTP_TYPE_JSON;
+	return r->status == 200 ? "text/plain; version=0.0.4; charset=utf-8" : HTTP_TYPE_TEXT;
+}
 
 static void page_take_text(struct page *p)
 {

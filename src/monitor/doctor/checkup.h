@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* checkup — one run of the doctor's checks on this node: its own state, and the streams that it leads. It checks no rights.
+ * src/api/doctor.c joins the results of all nodes, and leaves out what a user may not see. */
+#ifndef THEBES_MONITOR_DOCTOR_CHECKUP_H
+#define THEBES_MONITOR_DOCTOR_CHECKUP_H
+
+#include "report.h"
+#include "station_walk.h"
+#include "thebes/json_writer.h"
+
+enum check {
+#define CHECK(name) CHECK_##name,
+#include "thebes/checks.def"
+#undef CHECK
+	CHECK_COUNT
+};
+
+struct checkup {
+	struct report_rest rest;
+	struct station_walk walk;
+	/* parameters */
+	struct buf account, station; /* empty: all */
+	uint64_t stuck_after_ns;     /* 0: the default */
+	uint64_t lag_min;
+	bool has_findings, has_values;
+	/* results: the beginnings of JSON arrays */
+	struct buf findings, streams, groups;
+	uint64_t found[CHECK_COUNT], value_count; /* also those beyond the limits */
+	struct lagging_node {
+		struct buf name;
+		uint64_t replicas, entries_max;
+	} lagging[CATALOGUE_MEMBERS_MAX];
+	unsigned lagging_count;
+	uint64_t damaged_count, repairing_count; /* of streams */
+	struct buf first_stream;                 /* that `station` means */
+};
+
+/* The caller fills the texts between finding_init and checkup_add. */
+struct finding {
+	enum check check;
+	bool is_critical;
+	const struct walk_item *item; /* NULL: it is about a node */
+	const char *node;             /* that it is about; NULL: this one */
+	const char *part;             /* tells several findings of one check and node apart; may be NULL */
+	bool is_about_station;        /* all partitions are one finding */
+	int64_t since_ns;             /* 0: not known */
+	struct buf summary, remedy;
+	struct buf details; /* members of a JSON object */
+};
+/* Returns false if the limit for this check is reached, or no findings are requested. */
+must_check bool finding_init(struct finding *f, struct checkup *k, enum check check, const struct walk_item *item);
+void checkup_add(struct checkup *k, struct finding *f); /* frees the texts */
+
+static inline int64_t checkup_now_ns(const struct checkup *k) { return io_wall_ns(k->walk.monitor->io); }
+static inline uint64_t checkup_age_ns(const struct checkup *k, int64_t since_ns)
+{
+	int64_t now_ns = checkup_now_ns(k);
+	return since_ns && since_ns < now_ns ? (uint64_t)(now_ns - since_ns) : 0;
+}
+/* Append "1h5m", "12s" or "250ms"; "1.5 GiB". */
+void finding_print_duration(struct buf *b, uint64_t ns);
+void finding_print_bytes(struct buf *b, uint64_t bytes);
+
+/* station_checks.c */
+void checkup_check_stream(struct checkup *k, const struct walk_item *item);
+void checkup_check_group(struct checkup *k, const struct walk_item *item);
+
+/* node_checks.c */
+void checkup_note_stream(struct checkup *k, const struct station_status *stream); /* of any account */
+void checkup_check_node(struct checkup *k);                                       /* after the last stream */
+/* Who can connect to a numeric address. The unspecified one includes public addresses. */
+enum reach { REACH_MACHINE, REACH_PRIVATE, REACH_PUBLIC };
+enum reach address_reach(const char *host);
+
+#endif

@@ -1,0 +1,273 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The doctor's checks of this node, and of the other nodes as it sees them. */
+#include "checkup.h"
+
+#include "thebes/base/ip_range.h"
+#include "thebes/log_space.h"
+
+#define HOURS(n) SECONDS((uint64_t)(n)*3600)
+#define DISK_WARNING_NS HOURS(24)
+#define DISK_CRITICAL_NS HOURS(1)
+#define CERTIFICATE_WARNING_NS HOURS(30 * 24)
+#define CERTIFICATE_CRITICAL_NS HOURS(7 * 24)
+enum { FULL_WARNING_PERCENT = 90, FULL_CRITICAL_PERCENT = 98 };
+enum { LAG_ENTRIES = 1000 }; /* more than a healthy follower has in flight */
+
+static bool reaches_percent(uint64_t used, uint64_t limit, unsigned percent)
+{
+	return limit && (double)used * 100 >= (double)limit * percent;
+}
+
+/* ---- the cluster ---- */
+
+static struct lagging_node *lagging_node_named(struct checkup *k, const char *name)
+{
+	for (unsigned i = 0; i < k->lagging_count; i++)
+		if (slice_eq_str(buf_slice(&k->lagging[i].name), name)) return &k->lagging[i];
+	if (k->lagging_count == COUNT_OF(k->lagging)) return NULL; /* members were replaced during the walk */
+	buf_append_str(&k->lagging[k->lagging_count].name, name);
+	return &k->lagging[k->lagging_count++];
+}
+
+void checkup_note_stream(struct checkup *k, const struct station_status *stream)
+{
+	k->damaged_count += stream->doubt || stream->is_being_repaired;
+	k->repairing_count += stream->is_being_repaired;
+	for (const struct station_follower *f = stream->followers; f < stream->followers + stream->follower_count;
+		f++) {
+		bool is_behind = f->is_up && (f->lag >= LAG_ENTRIES || (f->is_refilling && f->lag));
+		struct lagging_node *node = is_behind ? lagging_node_named(k, f->name) : NULL;
+		if (!node) continue;
+		node->replicas++;
+		node->entries_max = u64_max(node->entries_max, f->lag);
+	}
+}
+
+static void check_lagging_nodes(struct checkup *k, const struct monitor *m)
+{
+	struct finding f;
+	for (struct lagging_node *node = k->lagging; node < k->lagging + k->lagging_count; node++) {
+		if (!finding_init(&f, k, CHECK_node_lags, NULL)) return;
+		f.node = buf_str(&node->name);
+		buf_printf(&f.summary, "node %s lags: it lacks up to %llu entries in %llu of the streams that %s leads",
+			f.node, (unsigned long long)node->entries_max, (unsigned long long)node->replicas,
+			m->server_name);
+		buf_append_str(&f.remedy,
+			"stop no other node until it has caught up (`thebes cluster status`). If it does "
+			"not, check its disk, its network and its log");
+		json_put_u64(&f.details, "replicas", node->replicas);
+		json_put_u64(&f.details, "entries", node->entries_max);
+		checkup_add(k, &f);
+	}
+}
+
+static void check_members(struct checkup *k, const struct monitor *m)
+{
+	const struct catalogue_members *members = catalogue_members(m->store.catalogue);
+	const struct stations *stations = m->store.stations;
+	struct finding f;
+	for (const struct catalogue_member *member = members->at; member < members->at + members->count; member++) {
+		if (member->is_removed || member->id == stations->self ||
+			peers_is_up(stations->relay->peers, member->id) || !finding_init(&f, k, CHECK_node_down, NULL))
+			continue;
+		f.node = member->name;
+		f.is_critical = true;
+		buf_printf(&f.summary, "node %s is down, or %s does not reach it", member->name, m->server_name);
+		buf_append_str(
+			&f.remedy, "start it, or check the network. If it is lost for good: `thebes cluster remove ");
+		buf_append_shell_word(&f.remedy, member->name);
+		buf_append_byte(&f.remedy, '`');
+		checkup_add(k, &f);
+	}
+}
+
+static void check_readiness(struct checkup *k, const struct monitor *m)
+{
+	const char *trouble = membership_trouble(m->store.membership);
+	struct finding f;
+	if (!trouble || !finding_init(&f, k, CHECK_node_not_ready, NULL)) return;
+	f.is_critical = !relay_leader(m->store.stations->relay, CATALOGUE_GROUP);
+	buf_printf(&f.summary, "node %s is not ready: %s", m->server_name, trouble);
+	buf_append_str(&f.remedy,
+		"after a start this ends by itself. Otherwise `thebes cluster status` and the log of the "
+		"node name what it waits for");
+	checkup_add(k, &f);
+}
+
+/* ---- the store ---- */
+
+static void add_damage(struct checkup *k, const char *part, bool is_critical, const char *what, const char *remedy)
+{
+	struct finding f;
+	if (!finding_init(&f, k, CHECK_store_damaged, NULL)) return;
+	f.part = part;
+	f.is_critical = is_critical;
+	buf_printf(&f.summary, "the store of node %s is damaged: %s", k->walk.monitor->server_name, what);
+	buf_append_str(&f.remedy, remedy);
+	checkup_add(k, &f);
+}
+
+static void check_store(struct checkup *k, const struct monitor *m)
+{
+	const char *doubt = catalogue_doubt(m->store.catalogue), *hang = log_disk_hang(m->store.log);
+	struct finding f;
+	if (doubt)
+		add_damage(k, "catalogue", true, doubt,
+			"`thebes catalogue recover` shows what is lost, and changes nothing");
+	if (log_state_files(m->store.log) == 0)
+		add_damage(k, "state", true, "both files of the state store are unusable",
+			"back up the streams before you restart the server, and check the disk");
+	if (k->repairing_count)
+		add_damage(k, "replicas", false, "replicas wait for their repair from other nodes",
+			"keep the other nodes running, and check the disk");
+	if (!hang || !finding_init(&f, k, CHECK_disk_hangs, NULL)) return;
+	f.is_critical = true;
+	buf_printf(&f.summary, "on node %s %s", m->server_name, hang);
+	buf_printf(&f.remedy, "check the device of %s, and the kernel's log", m->conf->jetstream.store_dir);
+	checkup_add(k, &f);
+}
+
+static void check_disk(struct checkup *k, const struct monitor *m)
+{
+	struct log_space space = log_space(m->store.log);
+	uint64_t used = space.total_bytes - u64_min(space.total_bytes, space.usable_bytes);
+	bool is_filling = space.full_in_ns && space.full_in_ns < DISK_WARNING_NS;
+	bool is_full = space.usable_bytes < m->conf->max_payload_bytes;
+	struct finding f;
+	if (!is_filling && !reaches_percent(used, space.total_bytes, FULL_WARNING_PERCENT)) return;
+	if (!finding_init(&f, k, CHECK_disk_full, NULL)) return;
+	f.is_critical = reaches_percent(used, space.total_bytes, FULL_CRITICAL_PERCENT) ||
+			(is_filling && space.full_in_ns < DISK_CRITICAL_NS);
+	buf_printf(&f.summary, "the disk of node %s ", m->server_name);
+	if (is_full) {
+		buf_append_str(&f.summary, "is full, and messages are refused: ");
+	} else if (is_filling) {
+		buf_append_str(&f.summary, "will be full in about ");
+		finding_print_duration(&f.summary, space.full_in_ns);
+		buf_append_str(&f.summary, " if it keeps filling: ");
+	} else {
+		buf_append_str(&f.summary, "is almost full: ");
+	}
+	finding_print_bytes(&f.summary, space.usable_bytes);
+	buf_append_str(&f.summary, " of ");
+	finding_print_bytes(&f.summary, space.total_bytes);
+	buf_append_str(&f.summary, " are left for messages");
+	buf_printf(&f.remedy,
+		"enlarge the volume of %s, or shorten the retention of the largest stations (`thebes station ls`)",
+		m->conf->jetstream.store_dir);
+	json_put_u64(&f.details, "total", space.total_bytes);
+	json_put_u64(&f.details, "usable", space.usable_bytes);
+	if (space.full_in_ns) json_put_u64(&f.details, "full_in", space.full_in_ns);
+	checkup_add(k, &f);
+}
+
+/* ---- limits ---- */
+
+static void check_limit(struct checkup *k, enum check check, const char *setting, uint64_t used, int64_t limit,
+	const char *other_remedy)
+{
+	struct finding f;
+	if (limit <= 0 || !reaches_percent(used, (uint64_t)limit, FULL_WARNING_PERCENT) ||
+		!finding_init(&f, k, check, NULL))
+		return;
+	f.part = setting;
+	f.is_critical = reaches_percent(used, (uint64_t)limit, FULL_CRITICAL_PERCENT);
+	buf_printf(&f.summary, "messages on node %s take ", k->walk.monitor->server_name);
+	finding_print_bytes(&f.summary, used);
+	buf_append_str(&f.summary, " of the ");
+	finding_print_bytes(&f.summary, (uint64_t)limit);
+	buf_printf(&f.summary, " that %s allows", setting);
+	buf_printf(&f.remedy, "raise %s, or %s", setting, other_remedy);
+	json_put_u64(&f.details, "used", used);
+	json_put_i64(&f.details, "limit", limit);
+	checkup_add(k, &f);
+}
+
+static void check_storage_limits(struct checkup *k, const struct stations *t)
+{
+	static const char shorten[] = "shorten the retention of the largest stations (`thebes station ls`)";
+	check_limit(
+		k, CHECK_storage_limit, "jetstream.max_file_store", t->used[STREAM_FILE], t->limits.max_store, shorten);
+	check_limit(k, CHECK_storage_limit, "jetstream.max_memory_store", t->used[STREAM_MEMORY], t->limits.max_memory,
+		shorten);
+}
+
+/* ---- access ---- */
+
+static void check_certificate(void *arg, const char *listener, int64_t expiry_s)
+{
+	struct checkup *k = arg;
+	int64_t left_s = expiry_s - checkup_now_ns(k) / (int64_t)NS_PER_S;
+	struct finding f;
+	if (left_s >= (int64_t)(CERTIFICATE_WARNING_NS / NS_PER_S) ||
+		!finding_init(&f, k, CHECK_certificate_expires, NULL))
+		return;
+	f.part = listener;
+	f.is_critical = left_s < (int64_t)(CERTIFICATE_CRITICAL_NS / NS_PER_S);
+	buf_printf(&f.summary, "the certificate of the %s port of node %s %s", listener, k->walk.monitor->server_name,
+		left_s > 0 ? "expires in " : "has been expired for ");
+	finding_print_duration(&f.summary, SECONDS(left_s > 0 ? left_s : -left_s));
+	buf_append_str(
+		&f.remedy, "put a new certificate into its cert_file, then run `thebes server --signal reload` there");
+	json_put_str(&f.details, "listener", listener);
+	json_put_time(&f.details, "expires", expiry_s * (int64_t)NS_PER_S);
+	checkup_add(k, &f);
+}
+
+static bool address_is_in(const struct ip_range *address, const char *const *networks, size_t count)
+{
+	struct ip_range network;
+	for (size_t i = 0; i < count; i++)
+		if (ip_range_parse(slice_of_str(networks[i]), &network) && ip_range_contains(&network, address))
+			return true;
+	return false;
+}
+
+enum reach address_reach(const char *host)
+{
+	static const char *const loopback[] = { "127.0.0.0/8", "::1" };
+	static const char *const private[] = { "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10",
+		"169.254.0.0/16", "fc00::/7", "fe80::/10" };
+	struct ip_range address;
+	if (!ip_range_parse(slice_of_str(host), &address)) return REACH_PRIVATE; /* with a zone: link-local */
+	if (address_is_in(&address, loopback, COUNT_OF(loopback))) return REACH_MACHINE;
+	return address_is_in(&address, private, COUNT_OF(private)) ? REACH_PRIVATE : REACH_PUBLIC;
+}
+
+/* The cluster port needs no check: without credentials it admits only the hosts of cluster.routes. */
+static void check_password(struct checkup *k, const struct monitor *m)
+{
+	const struct io_addr *bound = &m->client_addr;
+	const struct conf *c = m->conf;
+	bool needs_certificate = c->tls.is_on && c->tls.verify && !c->allow_non_tls;
+	bool is_any = strcmp(bound->host, "::") == 0 || strcmp(bound->host, "0.0.0.0") == 0;
+	enum reach reach = address_reach(bound->host);
+	struct finding f;
+	if (!m->is_accepting_clients || !auth_is_open(m->auth) || needs_certificate || reach == REACH_MACHINE) return;
+	if (!finding_init(&f, k, CHECK_no_password, NULL)) return;
+	f.is_critical = reach == REACH_PUBLIC;
+	buf_printf(&f.summary, "node %s accepts clients without a password on port %u of %s", m->server_name,
+		bound->port, is_any ? "all its addresses" : bound->host);
+	buf_append_str(
+		&f.remedy, "configure users under `authorization`, without no_auth_user, or set `host: 127.0.0.1`");
+	json_put_str(&f.details, "host", bound->host);
+	json_put_u64(&f.details, "port", bound->port);
+	checkup_add(k, &f);
+}
+
+void checkup_check_node(struct checkup *k)
+{
+	const struct monitor *m = k->walk.monitor;
+	check_password(k, m);
+	monitor_each_certificate(m, check_certificate, k);
+	check_limit(k, CHECK_memory_full, "memory_budget", m->memory->used_bytes, (int64_t)m->memory->limit_bytes,
+		"find the slow subscriber (/connz?sort=pending) or disk");
+	if (!m->store.api) return;
+	check_store(k, m);
+	check_disk(k, m);
+	check_storage_limits(k, m->store.stations);
+	if (!m->store.membership) return;
+	check_members(k, m);
+	check_readiness(k, m);
+	check_lagging_nodes(k, m);
+}

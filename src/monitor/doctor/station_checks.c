@@ -1,0 +1,274 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The doctor's checks of streams and groups. */
+#include "checkup.h"
+
+#include "thebes/lineage.h"
+
+#define STUCK_AFTER_DEFAULT_NS SECONDS(60)
+enum { STUCK_DELIVERIES = 3, RETENTION_WARNING_PERCENT = 80, RETENTION_CRITICAL_PERCENT = 95 };
+
+/* ---- names in sentences and commands ---- */
+
+/* Appends "station orders", "station orders (partition 2)" or "stream ORDERS". */
+static void print_place(struct buf *b, const struct finding *f)
+{
+	struct slice stream = station_stream_name(f->item->station);
+	struct buf station = { 0 };
+	unsigned partition;
+	station_name_external(&station, stream, &partition);
+	if (f->item->consumer) buf_printf(b, "group %.*s of ", SLICE_FMT(consumer_name(f->item->consumer)));
+	buf_printf(b, "%s %.*s", partition ? "station" : "stream", SLICE_FMT(partition ? buf_slice(&station) : stream));
+	if (partition > 1 && !f->is_about_station) buf_printf(b, " (partition %u)", partition);
+	buf_deinit(&station);
+}
+
+/* Appends a command for the station or stream of the finding, and for its group if the command is one for groups. */
+static void print_command(struct finding *f, const char *words, const char *options)
+{
+	struct buf word = { 0 };
+	unsigned partition;
+	station_name_external(&word, station_stream_name(f->item->station), &partition);
+	buf_printf(&f->remedy, "`thebes %s ", words);
+	buf_append_shell_word(&f->remedy, partition ? buf_str(&word) : f->item->stream->config->name);
+	if (slice_has_prefix(slice_of_str(words), SLICE("group ")) && f->item->consumer) {
+		buf_clear(&word);
+		buf_append_slice(&word, consumer_name(f->item->consumer));
+		buf_append_byte(&f->remedy, ' ');
+		buf_append_shell_word(&f->remedy, buf_str(&word));
+	}
+	buf_printf(&f->remedy, "%s%s`", *options ? " " : "", options);
+	buf_deinit(&word);
+}
+
+static const char *plural(uint64_t count) { return count == 1 ? "" : "s"; }
+
+/* ---- retention ---- */
+
+/* The limit of a stream that is nearest to removing a message. */
+struct threat {
+	double percent; /* of the limit that the message has used up */
+	enum { BY_AGE, BY_COUNT, BY_BYTES } limit;
+	uint64_t left; /* nanoseconds, messages or bytes */
+};
+
+static void threat_consider(struct threat *t, struct threat other, double used, int64_t limit)
+{
+	if (limit <= 0) return;
+	other.percent = 100 * used / (double)limit;
+	other.left = used < (double)limit ? (uint64_t)((double)limit - used) : 0;
+	if (other.percent > t->percent) *t = other;
+}
+
+/* Count and bytes from the message on are estimates: it takes no read to find out that a message is not at risk. */
+static struct threat threat_to(const struct checkup *k, const struct station_status *s, uint64_t seq, int64_t time_ns)
+{
+	const struct stream_state *state = &s->state;
+	struct threat t = { 0 };
+	if (state->msgs == 0 || seq < state->first_seq || seq > state->last_seq) return t;
+	double part = (double)(state->last_seq - seq + 1) / (double)(state->last_seq - state->first_seq + 1);
+	threat_consider(
+		&t, (struct threat) { .limit = BY_AGE }, (double)checkup_age_ns(k, time_ns), s->config->max_age_ns);
+	if (s->config->discard == STREAM_DISCARD_NEW) return t;
+	threat_consider(&t, (struct threat) { .limit = BY_COUNT }, part * (double)state->msgs, s->config->max_msgs);
+	threat_consider(&t, (struct threat) { .limit = BY_BYTES }, part * (double)state->bytes, s->config->max_bytes);
+	return t;
+}
+
+static void threat_print(struct buf *b, const struct threat *t)
+{
+	if (t->left == 0) {
+		buf_append_str(b, t->limit == BY_AGE ? "now" : "at the next publish");
+	} else if (t->limit == BY_AGE) {
+		buf_append_str(b, "in ");
+		finding_print_duration(b, t->left);
+	} else if (t->limit == BY_COUNT) {
+		buf_printf(b, "after about %llu more message%s", (unsigned long long)t->left, plural(t->left));
+	} else {
+		buf_append_str(b, "after about ");
+		finding_print_bytes(b, t->left);
+		buf_append_str(b, " more");
+	}
+}
+
+static void check_retention(
+	struct checkup *k, const struct walk_item *item, uint64_t seq, int64_t time_ns, uint64_t unread)
+{
+	static const char *const limits[] = { "max_age", "max_msgs", "max_bytes" };
+	static const char *const options[] = { "--max-age TIME", "--max-msgs N", "--max-bytes SIZE" };
+	struct threat t = threat_to(k, item->stream, seq, time_ns);
+	struct finding f;
+	if (t.percent < RETENTION_WARNING_PERCENT || !finding_init(&f, k, CHECK_retention_unread, item)) return;
+	f.is_critical = item->consumer && t.percent >= RETENTION_CRITICAL_PERCENT;
+	print_place(&f.summary, &f);
+	buf_printf(&f.summary, item->consumer ? " is %llu message%s behind" : " has %llu message%s and no group",
+		(unsigned long long)unread, plural(unread));
+	buf_printf(&f.summary, ", and retention removes the oldest (sequence %llu) ", (unsigned long long)seq);
+	threat_print(&f.summary, &t);
+	buf_append_str(&f.remedy, item->consumer ? "start more members of the group" : "start a consumer");
+	buf_append_str(&f.remedy, ", or keep messages longer: ");
+	print_command(&f, "station set", options[t.limit]);
+	json_put_u64(&f.details, "seq", seq);
+	json_put_u64(&f.details, "lag", unread);
+	json_put_str(&f.details, "limit", limits[t.limit]);
+	json_put_u64(&f.details, "left", t.left);
+	checkup_add(k, &f);
+}
+
+/* ---- streams ---- */
+
+static void check_leader(struct checkup *k, const struct walk_item *item)
+{
+	struct finding f;
+	if (item->stream->has_leader || !finding_init(&f, k, CHECK_stream_unavailable, item)) return;
+	f.is_critical = true;
+	print_place(&f.summary, &f);
+	buf_append_str(&f.summary, " has no leader: it neither stores nor delivers messages");
+	buf_append_str(&f.remedy,
+		"an election takes seconds; after that, start the nodes that `thebes cluster status` shows "
+		"as offline. If they are lost for good, run `thebes cluster recover`");
+	checkup_add(k, &f);
+}
+
+static void check_damage(struct checkup *k, const struct walk_item *item)
+{
+	struct finding f;
+	if (!item->stream->doubt || !finding_init(&f, k, CHECK_stream_damaged, item)) return;
+	f.is_critical = true;
+	print_place(&f.summary, &f);
+	buf_append_str(&f.summary, " is damaged, and can only be read");
+	print_command(&f, "station recover", "");
+	buf_append_str(&f.remedy, " shows what is lost, and changes nothing");
+	json_put_str(&f.details, "reason", item->stream->doubt);
+	checkup_add(k, &f);
+}
+
+static unsigned member_count(const struct monitor *m)
+{
+	const struct catalogue_members *members = catalogue_members(m->store.catalogue);
+	unsigned count = 0;
+	for (unsigned i = 0; m->store.membership && i < members->count; i++) count += !members->at[i].is_removed;
+	return count;
+}
+
+static void check_replicas(struct checkup *k, const struct walk_item *item)
+{
+	unsigned members = member_count(k->walk.monitor);
+	struct finding f;
+	if (members < 2 || item->stream->config->num_replicas > 1 || !finding_init(&f, k, CHECK_single_replica, item))
+		return;
+	f.is_about_station = true;
+	print_place(&f.summary, &f);
+	buf_append_str(
+		&f.summary, " has one replica: it stops with its node, and its messages are lost with that disk");
+	if (members < 3) buf_append_str(&f.remedy, "add a third node, then run ");
+	print_command(&f, "station set", "--replicas 3");
+	checkup_add(k, &f);
+}
+
+void checkup_check_stream(struct checkup *k, const struct walk_item *item)
+{
+	const struct stream_state *state = &item->stream->state;
+	check_leader(k, item);
+	check_damage(k, item);
+	if (!item->stream->is_leader) return;
+	check_replicas(k, item);
+	if (state->consumer_count || state->msgs == 0) return;
+	/* Plain streams without consumers are logs and buckets, which are read directly. */
+	struct buf station = { 0 };
+	unsigned partition;
+	station_name_external(&station, station_stream_name(item->station), &partition);
+	if (partition) check_retention(k, item, state->first_seq, state->first_time_ns, state->msgs);
+	buf_deinit(&station);
+}
+
+/* ---- groups ---- */
+
+static bool group_is_stuck(const struct checkup *k, const struct consumer_status *g)
+{
+	uint64_t patience_ns =
+		k->stuck_after_ns ? k->stuck_after_ns : u64_max(STUCK_AFTER_DEFAULT_NS, (uint64_t)g->ack_wait_ns);
+	return g->oldest.deliveries >= STUCK_DELIVERIES ||
+	       (g->oldest.deliveries && checkup_age_ns(k, g->oldest.first_delivery_ns) >= patience_ns);
+}
+
+static void finding_add_member(struct finding *f, const struct consumer_status *g)
+{
+	const struct lineage member = lineage_decode(g->oldest.member);
+	const char *to = g->oldest.deliveries > 1 ? ", last to" : " to";
+	if (member.kind != LINEAGE_CLIENT) {
+		if (g->deliver_subject.n)
+			buf_printf(&f->summary, " to the subject %.*s", SLICE_FMT(g->deliver_subject));
+		return;
+	}
+	buf_printf(&f->summary, "%s %.*s", to, SLICE_FMT(member.client.n ? member.client : SLICE("the client")));
+	if (member.user.n) buf_printf(&f->summary, " of user %.*s", SLICE_FMT(member.user));
+	if (member.address.n) buf_printf(&f->summary, " at %.*s", SLICE_FMT(member.address));
+	json_begin_object(&f->details, "member");
+	json_put_text(&f->details, "name", member.client);
+	json_put_text(&f->details, "user", member.user);
+	json_put_text(&f->details, "address", member.address);
+	json_end_object(&f->details);
+}
+
+static void report_stuck_group(struct checkup *k, const struct walk_item *item)
+{
+	const struct consumer_status *g = item->group;
+	struct finding f;
+	if (!finding_init(&f, k, CHECK_group_stuck, item)) return;
+	f.is_critical = g->is_full && g->unread;
+	f.since_ns = g->oldest.first_delivery_ns;
+	print_place(&f.summary, &f);
+	buf_printf(&f.summary, " has been stuck at message %llu for ", (unsigned long long)g->oldest.seq);
+	finding_print_duration(&f.summary, checkup_age_ns(k, f.since_ns));
+	buf_printf(&f.summary, ": it was delivered %u time%s", g->oldest.deliveries, plural(g->oldest.deliveries));
+	finding_add_member(&f, g);
+	buf_append_str(&f.summary, ", and not acknowledged");
+	if (f.is_critical)
+		buf_printf(&f.summary, "; %llu more cannot be delivered until then", (unsigned long long)g->unread);
+	buf_append_str(&f.remedy, g->oldest.deliveries > 1 ? "find out why the member fails on it"
+							   : "find out why the member hangs, or start another one");
+	buf_append_str(&f.remedy, " (");
+	print_command(&f, "group info", "");
+	buf_append_str(
+		&f.remedy, " lists the members). Give slow work more time with --ack-wait, or give up such messages: ");
+	print_command(&f, "group set", "--max-deliveries 3");
+	json_put_u64(&f.details, "seq", g->oldest.seq);
+	json_put_u64(&f.details, "deliveries", g->oldest.deliveries);
+	json_put_time(&f.details, "last_delivery", g->oldest.last_delivery_ns);
+	json_put_u64(&f.details, "lag", consumer_status_lag(g));
+	checkup_add(k, &f);
+}
+
+static void check_unread_group(struct checkup *k, const struct walk_item *item)
+{
+	const struct consumer_status *g = item->group;
+	int64_t since_ns = g->oldest.time_ns;
+	struct finding f;
+	if (g->created_ns > since_ns) since_ns = g->created_ns;
+	if (g->delivered_ns > since_ns) since_ns = g->delivered_ns;
+	uint64_t patience_ns = k->stuck_after_ns ? k->stuck_after_ns : STUCK_AFTER_DEFAULT_NS;
+	if (!g->unread || !g->oldest.time_ns || g->has_receiver || checkup_age_ns(k, since_ns) < patience_ns) return;
+	if (!finding_init(&f, k, CHECK_group_unread, item)) return;
+	f.since_ns = since_ns;
+	print_place(&f.summary, &f);
+	buf_printf(&f.summary, " has %llu unread message%s from sequence %llu on, and no member has asked for one for ",
+		(unsigned long long)g->unread, plural(g->unread), (unsigned long long)g->oldest.seq);
+	finding_print_duration(&f.summary, checkup_age_ns(k, since_ns));
+	buf_append_str(&f.remedy, "start a member, or remove a group that is no longer used: ");
+	print_command(&f, "group rm", "");
+	json_put_u64(&f.details, "seq", g->oldest.seq);
+	json_put_u64(&f.details, "lag", consumer_status_lag(g));
+	checkup_add(k, &f);
+}
+
+void checkup_check_group(struct checkup *k, const struct walk_item *item)
+{
+	const struct consumer_status *g = item->group;
+	if (!g->oldest.seq) return;
+	if (g->is_durable) check_retention(k, item, g->oldest.seq, g->oldest.time_ns, consumer_status_lag(g));
+	if (g->is_paused) return;
+	if (group_is_stuck(k, g))
+		report_stuck_group(k, item);
+	else if (g->is_durable)
+		check_unread_group(k, item);
+}

@@ -306,6 +306,12 @@ void station_found_print(struct buf *to, const struct station_found *f, const ch
 /* Returns true for a stream with retention ack and without groups: it drops every message. */
 bool stream_keeps_nothing(json_t *info);
 
+/* ---- clients.c ---- */
+
+/* Prints `label` with the number of connected clients, and a line for each. `list` is the member "clients" of the answer about a
+ * station or group; NULL prints nothing. */
+void clients_show(const struct nats_conn *conn, const char *label, json_t *list);
+
 /* ---- terminal.c: shows control characters as text ---- */
 
 /* Replaces stdout or stderr by a stream that escapes control characters, if it is a terminal. */

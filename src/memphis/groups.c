@@ -68,6 +68,7 @@ static void consumer_answer(struct sdk_request *r)
 	if (sdk_schema_yield(r, consumer_answer)) return;
 	(void)sdk_name(r, "Consumer", sdk_text(r, r->body, "name"), &name);
 	sdk_member_join(r, buf_str(&name));
+	sdk_role_begin(r);
 	buf_deinit(&name);
 	sdk_json_append(&r->answer,
 		json_pack("{s:o,s:o,s:s}", "schema_update", sdk_schema_update(r->tenant, buf_slice(&r->station)),
@@ -119,6 +120,7 @@ void sdk_consumer_destroy(struct sdk_request *r)
 	const char *given = sdk_text(r, r->body, "name");
 	if (sdk_station_name(r, "station_name") && sdk_name(r, "Consumer", given, &name)) {
 		enum sdk_departure departure = sdk_member_leave(r, buf_str(&name));
+		sdk_role_end(r, true);
 		if (departure == SDK_MEMBER_UNKNOWN)
 			sdk_fail(r, "Consumer %s at station %s does not exist", given,
 				sdk_text(r, r->body, "station_name"));

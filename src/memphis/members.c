@@ -85,6 +85,29 @@ static bool attendance_is_of(const struct attendance *a, const struct visit *v)
 	return slice_eq(buf_slice(&a->connection), buf_slice(&v->connection)) && attendance_is_on_station(a, v);
 }
 
+void sdk_role_begin(struct sdk_request *r)
+{
+	struct visit v = visit_begin(r);
+	const struct station *s = sdk_partition_station(r->tenant, buf_slice(&r->station), 1);
+	if (v.client && s)
+		client_roles_note(&v.client->roles,
+			&(struct sink_role) { .stream = station_stream_name(s),
+				.group = buf_slice(&r->group),
+				.stream_id = station_group(s) },
+			slice_of_str(sdk_text(r, r->body, "name")), io_now_ns(v.memphis->io));
+	visit_end(&v);
+}
+
+void sdk_role_end(struct sdk_request *r, bool is_member)
+{
+	struct visit v = visit_begin(r);
+	const struct station *s = sdk_partition_station(r->tenant, buf_slice(&r->station), 1);
+	if (v.client && s)
+		client_roles_end_name(&v.client->roles, station_stream_name(s), is_member,
+			slice_of_str(json_string_value(js_json_get(r->body, "name"))), io_now_ns(v.memphis->io));
+	visit_end(&v);
+}
+
 /* Iterates over the subscriptions of a client that are members of a group: `*at` begins at 0. */
 static struct client_sub *member_next(const struct client *c, size_t *at, struct slice prefix)
 {

@@ -194,6 +194,9 @@ json_t *sdk_partitions_update(const struct sdk_request *r);
 
 /* ---- members.c ---- */
 
+/* Records the producer, or the member of r->group, that the request creates or destroys, for the lists of clients. */
+void sdk_role_begin(struct sdk_request *r);
+void sdk_role_end(struct sdk_request *r, bool is_member);
 /* Records that the sender's connection has a consumer of this name in r->group. */
 void sdk_member_join(struct sdk_request *r, const char *name);
 enum sdk_departure { SDK_MEMBER_UNKNOWN, SDK_MEMBER_LEFT, SDK_MEMBER_MAY_BE_LAST };
@@ -250,6 +253,15 @@ void web_logins_free(struct memphis *m);
 
 /* Finds the station `station_name`. Fails the request unless the sender may send `request`, such as "DLS.LIST". */
 bool web_station_open(struct sdk_request *r, const char *request);
+enum { WEB_PREVIEW_BYTES = 40 };
+/* Sets `message` and `producer` in `to`, from a message of the JetStream API. */
+void web_message_convert(json_t *to, const json_t *stored, size_t data_bytes_max);
+sdk_step web_overview_answer;
+
+/* ---- web_overview.c ---- */
+
+sdk_answer_fn web_overview_note_partition; /* takes the information of a partition that is shown */
+sdk_step web_overview_add_lists;           /* sets the note "lists", and continues with web_overview_answer */
 
 /* ---- the first steps, and the forms of errors ---- */
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Answers the creation and destruction of producers. A producer only publishes to the
- * partitions, so the server keeps no state for it, and it continues after any reconnect. */
+ * partitions, so the server only notes its name for the lists of clients, and it continues after any reconnect. */
 #include "memphis_internal.h"
 
 /* SDKs read all of these keys without a default. */
@@ -21,6 +21,7 @@ void sdk_error_as_producer(struct buf *out, struct slice error)
 static void producer_answer(struct sdk_request *r)
 {
 	if (sdk_schema_yield(r, producer_answer)) return;
+	sdk_role_begin(r);
 	sdk_json_append(&r->answer, producer_reply_new(sdk_schema_update(r->tenant, buf_slice(&r->station)),
 					    sdk_partitions_update(r), sdk_keeps_violations(r)));
 }
@@ -41,4 +42,7 @@ void sdk_producer_create(struct sdk_request *r)
 		sdk_station_ensure(r, producer_answer);
 }
 
-void sdk_producer_destroy(struct sdk_request *r) { (void)sdk_station_name(r, "station_name"); }
+void sdk_producer_destroy(struct sdk_request *r)
+{
+	if (sdk_station_name(r, "station_name")) sdk_role_end(r, false);
+}

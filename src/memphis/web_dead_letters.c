@@ -5,7 +5,7 @@
 
 #include "thebes/station_schema.h"
 
-enum { ID_FACTOR = 100000, LISTED_MAX = 1000, PREVIEW_BYTES = 40 };
+enum { ID_FACTOR = 100000, LISTED_MAX = 1000 };
 
 static json_int_t member_number(const json_t *object, const char *key)
 {
@@ -58,8 +58,7 @@ static json_t *hex_of(struct slice bytes)
 	return text;
 }
 
-/* Sets `message` and `producer` in `to`, from a message of the JetStream API. */
-static void message_convert(json_t *to, const json_t *stored, size_t data_bytes_max)
+void web_message_convert(json_t *to, const json_t *stored, size_t data_bytes_max)
 {
 	struct buf header = { 0 }, data = { 0 }, name = { 0 };
 	struct slice key, value;
@@ -73,8 +72,9 @@ static void message_convert(json_t *to, const json_t *stored, size_t data_bytes_
 			sdk_json_set(headers, buf_str(&name), sdk_json_text(value));
 	}
 	struct slice producer = header_get(buf_slice(&header), SLICE("$memphis_producedBy"));
-	sdk_json_set(
-		to, "producer", json_pack("{s:o}", "name", sdk_json_text(producer.n ? producer : SLICE("unknown"))));
+	sdk_json_set(to, "producer",
+		json_pack("{s:o,s:o}", "name", sdk_json_text(producer.n ? producer : SLICE("unknown")), "connection_id",
+			sdk_json_text(header_get(buf_slice(&header), SLICE("$memphis_connectionId")))));
 	sdk_json_set(to, "message",
 		json_pack("{s:s,s:I,s:o,s:o}", "time_sent", member_text(stored, "time"), "size",
 			(json_int_t)header.n + (json_int_t)data.n, "data",
@@ -104,7 +104,7 @@ static void details_found(struct sdk_request *r, unsigned partition, json_t *ans
 	const json_t *letter = json_object_get(answer, "dead_letter"), *message = json_object_get(answer, "message");
 	json_t *details = letter ? letter_convert(letter, partition)
 				 : json_pack("{s:I}", "message_seq", member_number(message, "seq"));
-	message_convert(details, message, SIZE_MAX);
+	web_message_convert(details, message, SIZE_MAX);
 	sdk_json_set(details, "station_name", json_string(sdk_text(r, r->body, "station_name")));
 	sdk_json_append(&r->answer, details);
 }
@@ -129,9 +129,9 @@ static json_t *listed_letters(const struct sdk_request *r) { return json_object_
 
 static void overview_counted(struct sdk_request *r, unsigned partition, json_t *info)
 {
-	(void)partition;
-	if (sdk_answer_check(r, info))
-		note_add(r, "messages", member_number(json_object_get(info, "state"), "messages"));
+	if (!sdk_answer_check(r, info)) return;
+	note_add(r, "messages", member_number(json_object_get(info, "state"), "messages"));
+	web_overview_note_partition(r, partition, info);
 }
 
 static void overview_job_found(struct sdk_request *r, unsigned partition, json_t *info)
@@ -163,8 +163,8 @@ static void overview_ask(struct sdk_request *r, unsigned partition)
 static void preview_found(struct sdk_request *r, unsigned item, json_t *answer)
 {
 	if (!sdk_answer_is(answer, JS_DEAD_LETTER_NOT_FOUND) && sdk_answer_check(r, answer))
-		message_convert(
-			json_array_get(listed_letters(r), item - 1), json_object_get(answer, "message"), PREVIEW_BYTES);
+		web_message_convert(json_array_get(listed_letters(r), item - 1), json_object_get(answer, "message"),
+			WEB_PREVIEW_BYTES);
 }
 
 static void preview_ask(struct sdk_request *r, unsigned item)
@@ -180,7 +180,7 @@ static json_t *overview_schema(struct sdk_request *r)
 		schema_type_name(a.schema->type), "version_number", (json_int_t)a.version->number);
 }
 
-static void overview_answer(struct sdk_request *r)
+void web_overview_answer(struct sdk_request *r)
 {
 	const struct stream_config *first = sdk_partition(r->tenant, buf_slice(&r->station), 1);
 	json_t *poison = json_array(), *invalid = json_array();
@@ -189,18 +189,20 @@ static void overview_answer(struct sdk_request *r)
 		if (!json_object_get(letter, "message")) continue; /* it has left meanwhile */
 		(void)json_array_append(strcmp(member_text(letter, "cause"), "schema") == 0 ? invalid : poison, letter);
 	}
-	sdk_json_append(&r->answer,
+	json_t *overview =
 		json_pack("{s:I,s:I,s:o,s:o,s:b,s:b,s:b,s:o}", "total_messages", member_number(r->notes, "messages"),
 			"total_dls_messages", member_number(r->notes, "dead_letters"), "poison_messages", poison,
 			"schema_failed_messages", invalid, "resend_disabled", member_number(r->notes, "jobs") > 0,
 			"dls_configuration_poison", first && first->stages.dead_letters.is_on,
-			"dls_configuration_schemaverse", sdk_keeps_violations(r), "schema", overview_schema(r)));
+			"dls_configuration_schemaverse", sdk_keeps_violations(r), "schema", overview_schema(r));
+	(void)json_object_update(overview, json_object_get(r->notes, "lists"));
+	sdk_json_append(&r->answer, overview);
 }
 
 static void overview_add_previews(struct sdk_request *r)
 {
 	sdk_each(r, 1, (unsigned)json_array_size(listed_letters(r)), preview_ask);
-	r->next = overview_answer;
+	r->next = web_overview_add_lists;
 }
 
 void web_station_overview(struct sdk_request *r)

@@ -147,7 +147,7 @@ void group_report_end(struct station_job *job)
 }
 
 job_step *const group_info_steps[] = { STATION_FIND_STEPS(to_read), group_find_name, group_load_to_show, group_demand,
-	group_report_begin, group_report_end, NULL };
+	group_report_begin, group_report_end, job_add_clients, NULL };
 
 /* ---- the reports of all consumers of the parts ---- */
 

@@ -88,6 +88,7 @@ void consumer_write(struct station_job *job, unsigned item, const char *stream, 
 /* Finds the first message from `seq` on that passes the filters of job->items[item]["config"] in the stream
  * ["stream_name"]. Sets ["found"] to its "seq" and "time" if there is one, and ["failure"] to an answer with an error. */
 void message_find(struct station_job *job, unsigned item, uint64_t seq);
+job_step job_add_clients; /* on request, sets "clients": the members of the group, or else the producers */
 job_step group_report_begin, group_report_end;   /* they set the member "group" of the result */
 job_step group_reports_begin, group_reports_end; /* "groups", from the consumers of the parts */
 

@@ -33,6 +33,24 @@ static void part_add_details(struct station_job *job, unsigned part)
 			job->parts[part].stream);
 }
 
+/* The report is complete without its clients, so an error is ignored. */
+static void clients_listed(struct station_job *job, unsigned item, json_t *answer)
+{
+	(void)item;
+	(void)json_object_del(answer, "type");
+	if (reply_field(answer, "clients")) reply_set(job->result, "clients", json_incref(answer));
+}
+
+void job_add_clients(struct station_job *job)
+{
+	enum { LEFT_SHOWN = 5 }; /* of each node */
+	if (!reply_flag(job->request, "clients")) return;
+	job_call(job, 0,
+		json_pack("{s:s,s:s,s:s,s:i}", "stream", job->parts[0].stream, "group", buf_str(&job->consumer), "role",
+			job->consumer.n ? "member" : "producer", "left", LEFT_SHOWN),
+		clients_listed, "THEBES.CLIENTS.LIST");
+}
+
 static void parts_add_details(struct station_job *job) { job_each(job, 0, job->part_count, part_add_details); }
 
 /* Sets "groups", and "lag", that of the slowest one. */
@@ -68,7 +86,8 @@ static void parts_report(struct station_job *job)
 	reply_set(job->result, "partitions", infos);
 }
 
-job_step *const station_info_steps[] = { STATION_FIND_STEPS(to_read), parts_add_details, parts_report, NULL };
+job_step *const station_info_steps[] = { STATION_FIND_STEPS(to_read), parts_add_details, parts_report, job_add_clients,
+	NULL };
 
 /* ---- all streams ---- */
 

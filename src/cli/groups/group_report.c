@@ -147,11 +147,14 @@ static void report_print(json_t *report)
 void consumer_group_show(const struct consumer_group *g, json_t *result)
 {
 	json_t *report = consumer_group_report(result);
+	json_t *clients = json_object_get(result, "clients");
+	if (clients) reply_set(report, "connections", json_incref(clients));
 	if (g->o->json) {
 		(void)output_json(report);
 	} else {
 		output_line("%s", g->label);
 		report_print(report);
+		clients_show(g->conn, "  connections            ", clients);
 	}
 }
 
@@ -161,8 +164,9 @@ int cli_group_info(struct nats_conn *conn, const struct options *o)
 	struct api_failure f;
 	int code = EXIT_FAILED;
 	if (consumer_group_init(&g, conn, o, STATION_FIND_TO_READ)) {
-		json_t *result =
-			consumer_group_request(&g, REQUEST_GROUP_INFO, consumer_group_body(&g, o->args[1], NULL), &f);
+		json_t *body = consumer_group_body(&g, o->args[1], NULL);
+		reply_set(body, "clients", json_true());
+		json_t *result = consumer_group_request(&g, REQUEST_GROUP_INFO, body, &f);
 		code = f.code ? consumer_group_fail(&g, NULL, result, &f) : EXIT_DONE;
 		if (code == EXIT_DONE) consumer_group_show(&g, result);
 		json_decref(result);

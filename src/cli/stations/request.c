@@ -60,6 +60,7 @@ void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failu
 json_t *station_request_here(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body, struct api_failure *failure)
 {
+	(void)json_object_del(body, "clients"); /* needs a request that this server or user lacks too */
 	struct station_job *job = station_job_new(request, body);
 	bool shows_streams = request == REQUEST_STATION_INFO || request == REQUEST_STATION_LIST;
 	for (struct station_call *call; (call = station_job_next(job)) != NULL;) {

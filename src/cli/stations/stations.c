@@ -227,9 +227,14 @@ int cli_station_info(struct nats_conn *conn, const struct options *o)
 	json_t *body = station_body(o);
 	reply_set(body, "groups", json_true());
 	reply_set(body, "stages", json_true());
+	reply_set(body, "clients", json_true());
 	json_t *result = station_request(conn, o, REQUEST_STATION_INFO, body, &failure);
+	json_t *producers = json_incref(json_object_get(result, "clients"));
 	bool good = station_found_init(&f, o, result, &failure);
+	if (f.count && producers) reply_set(json_array_get(f.infos, 0), "producers", json_incref(producers));
 	for (unsigned i = 0; i < f.count; i++) show_info(o, json_array_get(f.infos, i));
+	if (good && !o->json) clients_show(conn, "  producers    ", producers);
+	json_decref(producers);
 	station_found_deinit(&f);
 	return good ? EXIT_DONE : EXIT_FAILED;
 }

@@ -21,6 +21,7 @@ mkdir -p "$LOGS" "$TOOLS/bin"
 # The versions of clients and tools are pinned, so that a new release cannot break the tests.
 NATS_CLI_VERSION=${NATS_CLI_VERSION:-v0.5.1}
 NATS_SERVER_VERSIONS=(2.10.29 2.14.5 2.15.3)
+NATS_EXPORTER_VERSION=${NATS_EXPORTER_VERSION:-v0.20.2}
 HELM_VERSION=${HELM_VERSION:-v3.22.2}
 KUBECONFORM_VERSION=${KUBECONFORM_VERSION:-v0.8.0}
 KUBERNETES_VERSION=${KUBERNETES_VERSION:-v1.35.0} # whose objects the Helm chart is checked against

@@ -16,10 +16,16 @@ bool auth_is_confined(const struct auth_session *s, struct slice subject);
 /* Returns true if a confined user may make the stream store the messages of a pattern: these are the stream's own, or
  * the user's `subscribe` list allows all of them. */
 bool auth_may_record(const struct auth_session *s, struct slice stream, struct slice pattern);
-/* Returns true if a confined user may have a push consumer deliver to the subject. */
+/* Returns true if a confined user may have messages delivered to the subject: it is an inbox, or the user may publish
+ * there. */
 bool auth_may_deliver_to(const struct auth_session *s, struct slice subject);
-/* Returns true if a deny entry matches the pull requests of the consumer. */
-bool auth_denies_pull(const struct auth_session *s, struct slice stream, struct slice consumer);
+/* Returns true if a deny entry matches `$JS.API.REQUEST.FIRST.SECOND`. */
+bool auth_denies_request(const struct auth_session *s, const char *request, struct slice first, struct slice second);
+/* Returns true, and appends the denied subject, if a deny entry refuses the gets of the whole stream in another form than
+ * `subject`. An allow entry that names the form of `subject` takes precedence: forms are how subjects are enforced. */
+bool auth_denies_gets(const struct auth_session *s, struct slice subject, struct slice stream, struct buf *denied);
+/* Returns true if a deny entry refuses the direct get of one of the subjects, which is not empty and may be a pattern. */
+bool auth_hides_messages(const struct auth_session *s, struct slice stream, struct slice subjects);
 
 struct auth_consumer {
 	struct slice stream, name; /* name: empty if the server chooses it */
@@ -80,8 +86,10 @@ must_check bool auth_session_of_user(struct auth_session *s, struct account *acc
 bool auth_session_renew_copy(struct auth_session *copy);
 
 /* These look the user up by name, and return false if the account has no such user any more. */
-bool auth_user_may_pull(struct account *a, struct slice user, struct slice stream, struct slice consumer);
-bool auth_user_may_push(struct account *a, struct slice user, const struct auth_consumer *c);
+bool auth_user_may_pull(
+	struct account *a, struct slice user, struct slice stream, struct slice consumer, struct slice reply);
+bool auth_user_may_get(struct account *a, struct slice user, struct slice stream, struct slice subject);
+bool auth_user_may_create(struct account *a, struct slice user, const struct auth_consumer *c);
 bool auth_user_may_back_up(struct account *a, struct slice user, struct slice stream);
 
 #endif

@@ -94,11 +94,12 @@ void api_answer_message(struct api_request *r, struct buf *fields) { api_finish(
 static void fail_direct(struct api_request *r)
 {
 	struct buf b = { 0 };
-	const char *status = r->error.id == JS_NO_MESSAGE     ? "404 Message Not Found"
-			     : r->error.id == JS_INVALID_JSON ? "408 Malformed Request"
-			     : r->error.id != JS_BAD_REQUEST  ? NULL
-			     : r->body.n                      ? "408 Bad Request"
-							      : "408 Empty Request";
+	const char *status = r->error.id == JS_NO_MESSAGE       ? "404 Message Not Found"
+			     : r->error.id == JS_STATION_DENIED ? "403 Permissions Violation"
+			     : r->error.id == JS_INVALID_JSON   ? "408 Malformed Request"
+			     : r->error.id != JS_BAD_REQUEST    ? NULL
+			     : r->body.n                        ? "408 Bad Request"
+								: "408 Empty Request";
 	if (status) {
 		buf_printf(&b, "NATS/1.0 %s\r\n\r\n", status);
 	} else {
@@ -360,7 +361,10 @@ bool api_direct_get(const struct api_arrival *q)
 {
 	const struct station *s = stations_find(q->home->api->stations, q->home->account->name, first_token(q->names));
 	if (!s || !stream_config(station_stream(s))->allow_direct) return false;
-	if (q->msg->reply.n) api_msg_get(api_direct_request_new(q->home, q->names, q->msg));
+	if (q->msg->reply.n == 0) return true;
+	struct api_request *r = api_direct_request_new(q->home, q->names, q->msg);
+	buf_append_slice(&r->sender, q->sender);
+	api_msg_get(r);
 	return true;
 }
 
@@ -401,6 +405,7 @@ static bool request_check_rights(const struct api_row *row, const struct api_arr
 	if (api_relayed_rights(q->home->api, q->msg, rights) || row->rights(q, rights, &e)) return true;
 	struct api_request *r = api_request_new(q->home, q->msg);
 	r->type = row->type;
+	r->is_direct = row->receiver != NULL;
 	r->error = e;
 	if (!subject_is_private_request(q->msg->subject))
 		buf_append_slice(&r->body, q->msg->payload); /* for the audit */
@@ -416,7 +421,8 @@ static bool request_relay(const struct api_row *row, const struct api_arrival *q
 		.prefix_n = q->prefix_n,
 		.stream = row->runs_on == API_ON_CATALOGUE ? SLICE_NULL : first_token(q->names),
 		.rights = *rights,
-		.may_use_replica = row->runs_on == API_ON_REPLICA };
+		.may_use_replica =
+			row->runs_on == API_ON_REPLICA && !rights->sender.name.n /* an offer has no sender */ };
 	return api_relay(q->home, &route, q->msg);
 }
 
@@ -450,6 +456,7 @@ bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg
 	const struct api_row *row = api_row_find(slice_from(m->subject, prefix_n), &q.names);
 	if (!a->is_enabled && !a->account->is_system) return refuse_disabled(a, row, m);
 	if (m->reply.n && (!request_check_rights(row, &q, &rights) || request_relay(row, &q, &rights))) return true;
+	q.sender = rights.sender.name;
 	if (row->receiver) return row->receiver(&q);
 	if (m->reply.n) request_start(row, &q, &rights);
 	return true;

@@ -15,7 +15,7 @@ struct api_account {
 	struct account *account;
 	struct sink api_sink, user_sink, ack_sink, flow_control_sink;
 	struct sub api_sub, ack_sub, flow_control_sub, domain_sub;
-	struct sub doctor_sub; /* of the system account */
+	struct sub doctor_sub;    /* of the system account */
 	struct list station_runs; /* stations.c: its requests about stations and groups */
 	uint64_t total, errors;   /* answered requests */
 	bool is_system;           /* when it was subscribed */
@@ -101,6 +101,8 @@ void api_survey_print(struct buf *b, const struct stream_survey *v, uint64_t nex
 void api_message_print(struct buf *b, const struct stream_msg *m, bool with_header);
 /* rights.c */
 bool api_ack_is_denied_pull(const struct msg *m); /* `+NXT` of a user who is denied pull requests */
+/* Returns false, with r->error set, if the sender of a get may not see the messages of this subject. */
+bool api_may_get(struct api_request *r, struct slice subject);
 /* Returns the user with whose rights the push consumer of a request ends, if the store's format can keep it. */
 struct slice api_stored_owner(const struct api_request *r);
 void api_snapshots_check_owners(struct api *a);

@@ -42,8 +42,9 @@ enum api_order {
 struct api_arrival {
 	struct api_account *home;
 	const struct msg *msg;
-	size_t prefix_n;    /* the length of `$JS.API.` or `$JS.DOMAIN.API.` */
-	struct slice names; /* the subject after that of the row */
+	size_t prefix_n;     /* the length of `$JS.API.` or `$JS.DOMAIN.API.` */
+	struct slice names;  /* the subject after that of the row */
+	struct slice sender; /* for a receiver: the user that the function of the rights has named */
 };
 
 /* What the node of the client has found out: only that node has the session. The relay carries it to the leader. */

@@ -64,7 +64,7 @@ void api_consumer_reset(struct api_request *r)
 {
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
-	r->consumer_req = (struct consumer_req) { .done = consumer_created };
+	r->consumer_req = (struct consumer_req) { .done = consumer_created, .owner = buf_slice(&r->sender) };
 	consumers_reset(station_consumers(s), slice_of_str(r->consumer), buf_slice(&r->body), &r->consumer_req);
 	station_mark_dirty(s);
 }

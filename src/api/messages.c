@@ -121,6 +121,11 @@ static void msg_read_done(struct stream_read *q)
 		return;
 	}
 	const struct stream_msg *m = &q->msgs[0];
+	if (!api_may_get(r, m->subject)) {
+		stream_read_release(q);
+		api_fail(r);
+		return;
+	}
 	if (r->is_direct) {
 		answer_direct(r, m);
 		stream_read_release(q);
@@ -275,7 +280,9 @@ void api_msg_get(struct api_request *r)
 {
 	struct station *s = api_station(r);
 	if (!s || !get_parse(r)) return;
-	if (r->replica_subject)
+	if (r->sender.n && subject_is_literal(r->get.subject) && !api_may_get(r, r->get.subject))
+		api_fail(r); /* whether there is such a message or not */
+	else if (r->replica_subject)
 		get_synced(&r->stream_req); /* the leader has confirmed that this replica is current */
 	else
 		api_after_sync(r, s, get_synced);

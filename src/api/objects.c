@@ -7,6 +7,7 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "thebes/auth_requests.h"
 #include "thebes/objects.h"
 #include "thebes/stored_user.h"
 
@@ -68,6 +69,20 @@ void api_object_get(struct api_request *r)
 	objects_answer(r, &b);
 }
 
+/* Removes the objects whose GET is denied to the sender, and returns the number of the others. */
+static size_t objects_drop_denied(const struct api_request *r, const struct object **objects, size_t count)
+{
+	struct auth_session session;
+	size_t kept = 0;
+	if (r->sender.n == 0) return count;
+	if (!auth_session_of_user(&session, r->account, buf_slice(&r->sender))) return 0;
+	for (size_t i = 0; i < count; i++)
+		if (!auth_denies_request(&session, "THEBES.OBJECT.GET", objects[i]->kind, objects[i]->name))
+			objects[kept++] = objects[i];
+	auth_session_release(&session);
+	return kept;
+}
+
 void api_object_list(struct api_request *r)
 {
 	uint64_t offset = 0;
@@ -79,6 +94,7 @@ void api_object_list(struct api_request *r)
 	const struct object **objects =
 		objects_list(r->api->catalogue, slice_of_str(r->stream), r->account->name, &count);
 	struct buf b = { 0 };
+	count = objects_drop_denied(r, objects, count);
 	offset = u64_min(offset, count);
 	json_put_u64(&b, "total", count);
 	json_put_u64(&b, "offset", (size_t)offset);

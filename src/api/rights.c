@@ -66,17 +66,32 @@ static bool stream_request_check(const struct api_account *a, const struct auth_
 	return is_allowed;
 }
 
+/* Returns true if the request, whose subject is allowed, is refused for a deny entry on another form of it. */
+static bool read_is_denied(const struct auth_session *session, struct slice subject, struct slice stream, bool is_get)
+{
+	struct buf denied = { 0 };
+	bool is_denied =
+		is_get ? auth_denies_gets(session, subject, stream, &denied) ||
+				 auth_hides_messages(session, stream, SLICE(">"))
+		       : auth_denies_consumer(session, subject, &(struct auth_consumer) { .stream = stream }, &denied);
+	buf_deinit(&denied);
+	return is_denied;
+}
+
 /* Each of these requests gives all messages of a stream. */
 static bool sender_may_read(const struct msg *m, size_t prefix_n, struct slice stream)
 {
 	static const char *const reads[] = { "STREAM.MSG.GET", "DIRECT.GET", "CONSUMER.CREATE" };
+	const struct auth_session *session = sink_origin(m->from).session;
 	struct buf subject = { 0 };
 	bool may = false;
 	for (size_t i = 0; i < COUNT_OF(reads) && !may; i++) {
 		buf_clear(&subject);
 		buf_printf(&subject, "%.*s%s.%.*s", (int)prefix_n, (const char *)m->subject.p, reads[i],
 			SLICE_FMT(stream));
-		may = sink_audience(m->from, buf_slice(&subject)) == MSG_FOR_ALL;
+		may = sink_audience(m->from, buf_slice(&subject)) == MSG_FOR_ALL &&
+		      !(session &&
+			      read_is_denied(session, buf_slice(&subject), stream, strstr(reads[i], "GET") != NULL));
 	}
 	buf_deinit(&subject);
 	return may;
@@ -105,6 +120,30 @@ bool api_rights_restore(const struct api_arrival *q, struct api_rights *rights, 
 	(void)e;
 	grant_publish(q, rights, api_may_restore(q->msg->payload, q->msg->from));
 	return true;
+}
+
+/* Names the user if some subjects are hidden from it: only the node that reads a message knows its subject. */
+bool api_rights_get(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	const struct sink_origin origin = sink_origin(q->msg->from);
+	if (!origin.session || !origin.session->permissions) return true;
+	struct slice stream = names_token(q->names, 0);
+	struct buf denied = { 0 };
+	bool is_allowed = !auth_denies_gets(origin.session, q->msg->subject, stream, &denied) ||
+			  js_error_set(e, JS_STATION_DENIED,
+				  "Permissions Violation: the request means the same as %.300s, which is denied",
+				  buf_str(&denied));
+	if (auth_hides_messages(origin.session, stream, SLICE(">"))) rights->sender.name = origin.user;
+	buf_deinit(&denied);
+	return is_allowed;
+}
+
+bool api_may_get(struct api_request *r, struct slice subject)
+{
+	return r->sender.n == 0 ||
+	       auth_user_may_get(r->account, buf_slice(&r->sender), slice_of_str(r->stream), subject) ||
+	       js_error_set(
+		       &r->error, JS_STATION_DENIED, "Permissions Violation: gets of the message's subject are denied");
 }
 
 /* ---- consumers ---- */
@@ -144,7 +183,7 @@ static bool consumer_request_check(
 	else if (c.deliver_subject.n && auth_is_confined(session, m->subject) &&
 		 !auth_may_deliver_to(session, c.deliver_subject))
 		is_allowed = js_error_set(e, JS_CONSUMER_DELIVER_SUBJECT,
-			"it is no inbox, and the user lacks the permission to publish or subscribe to it");
+			"it is no inbox, and the user lacks the permission to publish to it");
 	buf_deinit(&denied);
 	json_decref(root);
 	return is_allowed;
@@ -181,7 +220,8 @@ bool api_ack_is_denied_pull(const struct msg *m)
 {
 	if (!slice_has_prefix(m->payload, SLICE("+NXT"))) return false;
 	const struct auth_session *session = sink_origin(m->from).session;
-	return session && auth_denies_pull(session, names_token(m->subject, 2), names_token(m->subject, 3));
+	return session && auth_denies_request(
+				  session, "CONSUMER.MSG.NEXT", names_token(m->subject, 2), names_token(m->subject, 3));
 }
 
 /* ---- owners ---- */

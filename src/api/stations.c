@@ -142,7 +142,8 @@ void api_station_request(struct api_request *r)
 
 /* ---- the reset of one consumer ---- */
 
-/* A reset does what deleting the consumer and creating it again does, so it needs the permissions for both. */
+/* A reset does what deleting the consumer and creating it again does, so it needs the permissions for both. Only the
+ * leader knows the consumer's filter and deliver subject, and checks them for the sender. */
 bool api_rights_reset(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	static const char *const requests[] = { "CONSUMER.DELETE", "CONSUMER.DURABLE.CREATE" };
@@ -150,8 +151,8 @@ bool api_rights_reset(const struct api_arrival *q, struct api_rights *rights, st
 	ptrdiff_t dot = slice_find(q->names, '.');
 	struct buf subject = { 0 };
 	bool may = true;
-	(void)rights;
 	if (!session || !session->permissions || dot < 0) return true;
+	rights->sender.name = sink_origin(q->msg->from).user;
 	for (size_t i = 0; i < COUNT_OF(requests) && may; i++) {
 		buf_clear(&subject);
 		buf_printf(&subject, "$JS.API.%s.%.*s", requests[i], SLICE_FMT(q->names));

@@ -68,6 +68,8 @@ struct permissions {
 	bool allow_responses;
 	int64_t responses_max, responses_expires_ns; /* negative: no limit */
 };
+/* Returns true for the subjects of gateways, old and new: servers route replies between clusters with them. */
+bool subject_is_gateway(struct slice subject);
 /* Checks the allow and deny lists for publishing, without responses. */
 bool permissions_allow_publish(struct permissions *p, struct slice subject);
 

@@ -46,8 +46,7 @@ static bool subject_is_under(struct slice subject, struct slice prefix)
 	return subject.n > prefix.n && slice_has_prefix(subject, prefix);
 }
 
-/* Returns true for the subjects of gateways, old and new: servers route replies between clusters with them. */
-static bool subject_is_gateway(struct slice subject)
+bool subject_is_gateway(struct slice subject)
 {
 	return subject_is_under(subject, SLICE("_GR_.")) || subject_is_under(subject, SLICE("$GR."));
 }
@@ -98,6 +97,13 @@ static bool publish_look_up_all(const struct permissions *p, struct slice patter
 	return allowed && !patterns_overlap(&p->publish_deny, pattern);
 }
 
+/* Others may serve a subject to which the user may subscribe, and a user with rights on stations chooses what the server
+ * sends. So its replies go only to inboxes: `_INBOX.…`, or a prefix of its own such as `_INBOX_billing.…`. */
+static bool reply_look_up(const struct permissions *p, struct slice reply)
+{
+	return (!p->has_station_rights || slice_has_prefix(reply, SLICE("_INBOX"))) && subscribe_look_up(p, reply);
+}
+
 enum msg_audience auth_audience(const struct auth_session *s, struct slice reply, uint64_t now_ns)
 {
 	const struct permissions *p = s->permissions;
@@ -105,7 +111,7 @@ enum msg_audience auth_audience(const struct auth_session *s, struct slice reply
 		return publish_look_up_all(p, reply) ? MSG_FOR_ALL : MSG_FOR_NOBODY;
 	if (!p || publish_look_up(p, reply)) return MSG_FOR_ALL;
 	if (s->replies && replies_use(s->replies, reply, now_ns)) return MSG_FOR_ALL;
-	return subscribe_look_up(p, reply) ? MSG_FOR_CLIENTS : MSG_FOR_NOBODY;
+	return reply_look_up(p, reply) ? MSG_FOR_CLIENTS : MSG_FOR_NOBODY;
 }
 
 static bool queue_is_covered(struct slice queue, struct slice pattern)

@@ -9,6 +9,11 @@ static bool pattern_is_found(void *arg, const struct pattern *p)
 	return true;
 }
 
+static bool pattern_has_text(const struct pattern *p, const char *text)
+{
+	return memmem(p->subject.p, p->subject.n, text, strlen(text)) != NULL;
+}
+
 static bool list_matches(const struct patterns *list, struct slice subject)
 {
 	return patterns_match(list, subject, pattern_is_found, NULL);
@@ -92,11 +97,11 @@ bool auth_missing_right(const struct auth_session *s, struct slice subject, stru
 
 /* ---- the forms of a request ---- */
 
-bool auth_denies_pull(const struct auth_session *s, struct slice stream, struct slice consumer)
+bool auth_denies_request(const struct auth_session *s, const char *request, struct slice first, struct slice second)
 {
 	struct buf b = { 0 };
-	bool is_denied = s->permissions && list_matches(&s->permissions->publish_deny,
-						   request_subject(&b, "CONSUMER.MSG.NEXT", stream, consumer));
+	bool is_denied = s->permissions &&
+			 list_matches(&s->permissions->publish_deny, request_subject(&b, request, first, second));
 	buf_deinit(&b);
 	return is_denied;
 }
@@ -117,8 +122,7 @@ static struct slice consumer_subject(struct buf *b, const struct auth_consumer *
 static bool pattern_names_form(void *arg, const struct pattern *p)
 {
 	(void)arg;
-	return memmem(p->subject.p, p->subject.n, ".CONSUMER.CREATE.", strlen(".CONSUMER.CREATE.")) ||
-	       memmem(p->subject.p, p->subject.n, ".CONSUMER.DURABLE.", strlen(".CONSUMER.DURABLE."));
+	return pattern_has_text(p, ".CONSUMER.CREATE.") || pattern_has_text(p, ".CONSUMER.DURABLE.");
 }
 
 bool auth_denies_consumer(
@@ -136,6 +140,53 @@ bool auth_denies_consumer(
 	return is_denied;
 }
 
+/* ---- the forms of a get ---- */
+
+/* An entry as wide as `$JS.API.STREAM.>` is about managing streams, and leaves direct gets alone. */
+static bool pattern_is_about_gets(void *arg, const struct pattern *p)
+{
+	(void)arg;
+	return pattern_has_text(p, ".MSG.") || pattern_has_text(p, ".DIRECT.");
+}
+
+static bool pattern_names_get(void *arg, const struct pattern *p)
+{
+	(void)arg;
+	return pattern_has_text(p, ".MSG.GET.") || pattern_has_text(p, ".DIRECT.GET.");
+}
+
+bool auth_denies_gets(const struct auth_session *s, struct slice subject, struct slice stream, struct buf *denied)
+{
+	static const char *const forms[] = { "DIRECT.GET", "STREAM.MSG.GET" };
+	const struct permissions *p = s->permissions;
+	if (!p || !p->publish_deny.count || patterns_match(&p->publish_allow, subject, pattern_names_get, NULL))
+		return false;
+	struct buf b = { 0 };
+	bool is_denied = false;
+	for (size_t i = 0; i < COUNT_OF(forms) && !is_denied; i++)
+		is_denied = patterns_match(&p->publish_deny, request_subject(&b, forms[i], stream, SLICE_NULL),
+			pattern_is_about_gets, NULL);
+	if (is_denied) buf_append_slice(denied, buf_slice(&b));
+	buf_deinit(&b);
+	return is_denied;
+}
+
+/* Entries that also match the request without a subject are those of auth_denies_gets. */
+bool auth_hides_messages(const struct auth_session *s, struct slice stream, struct slice subjects)
+{
+	const struct patterns *deny = s->permissions ? &s->permissions->publish_deny : NULL;
+	if (!deny || !deny->count) return false;
+	struct buf b = { 0 };
+	struct slice by_subject = request_subject(&b, "DIRECT.GET", stream, subjects);
+	struct slice by_body = slice_first(by_subject, by_subject.n - subjects.n - 1);
+	bool may_hide = subject_is_valid(by_subject) && patterns_overlap(deny, by_subject), hides = false;
+	for (size_t i = 0; may_hide && i < deny->count && !hides; i++)
+		hides = subject_overlaps(deny->at[i].subject, by_subject) &&
+			!subject_match(deny->at[i].subject, by_body);
+	buf_deinit(&b);
+	return hides;
+}
+
 /* ---- work that outlives its request ---- */
 
 static bool session_may_request(const struct auth_session *s, struct slice subject)
@@ -143,29 +194,42 @@ static bool session_may_request(const struct auth_session *s, struct slice subje
 	return !s->permissions || permissions_allow_publish(s->permissions, subject);
 }
 
-static bool user_may_request(
-	struct account *a, struct slice user, const char *request, struct slice stream, struct slice consumer)
+bool auth_user_may_pull(
+	struct account *a, struct slice user, struct slice stream, struct slice consumer, struct slice reply)
 {
 	struct auth_session s;
 	struct buf b = { 0 };
 	if (!auth_session_of_user(&s, a, user)) return false;
-	bool may = session_may_request(&s, request_subject(&b, request, stream, consumer));
+	struct slice subject = request_subject(&b, "CONSUMER.MSG.NEXT", stream, consumer);
+	bool is_local = subject_is_gateway(reply); /* only local clients have such inboxes */
+	bool may = session_may_request(&s, subject) &&
+		   (is_local || !auth_is_confined(&s, subject) || auth_may_deliver_to(&s, reply));
 	buf_deinit(&b);
 	auth_session_release(&s);
 	return may;
 }
 
-bool auth_user_may_pull(struct account *a, struct slice user, struct slice stream, struct slice consumer)
+bool auth_user_may_get(struct account *a, struct slice user, struct slice stream, struct slice subject)
 {
-	return user_may_request(a, user, "CONSUMER.MSG.NEXT", stream, consumer);
+	struct auth_session s;
+	if (!auth_session_of_user(&s, a, user)) return false;
+	bool may = !auth_hides_messages(&s, stream, subject);
+	auth_session_release(&s);
+	return may;
 }
 
 bool auth_user_may_back_up(struct account *a, struct slice user, struct slice stream)
 {
-	return user_may_request(a, user, "STREAM.SNAPSHOT", stream, SLICE_NULL);
+	struct auth_session s;
+	struct buf b = { 0 };
+	if (!auth_session_of_user(&s, a, user)) return false;
+	bool may = session_may_request(&s, request_subject(&b, "STREAM.SNAPSHOT", stream, SLICE_NULL));
+	buf_deinit(&b);
+	auth_session_release(&s);
+	return may;
 }
 
-bool auth_user_may_push(struct account *a, struct slice user, const struct auth_consumer *c)
+bool auth_user_may_create(struct account *a, struct slice user, const struct auth_consumer *c)
 {
 	struct auth_session s;
 	struct buf b = { 0 }, denied = { 0 };
@@ -174,7 +238,8 @@ bool auth_user_may_push(struct account *a, struct slice user, const struct auth_
 	for (enum consumer_form form = 0; form < FORM_COUNT && !may; form++) {
 		struct slice subject = consumer_subject(&b, c, form);
 		may = session_may_request(&s, subject) && !auth_denies_consumer(&s, subject, c, &denied) &&
-		      (!auth_is_confined(&s, subject) || auth_may_deliver_to(&s, c->deliver_subject));
+		      (!c->deliver_subject.n || !auth_is_confined(&s, subject) ||
+			      auth_may_deliver_to(&s, c->deliver_subject));
 	}
 	buf_deinit(&b);
 	buf_deinit(&denied);

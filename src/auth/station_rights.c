@@ -26,9 +26,13 @@ static const struct rule publish_rules[] = {
 	{ READ, "$JS.API.CONSUMER.CREATE.%P.>" },
 	{ READ, "$JS.API.CONSUMER.DELETE.%P.*" },
 	{ READ, "$JS.API.THEBES.CONSUMER.RESET.%P.*" },
+	{ READ, "$JS.API.CONSUMER.PAUSE.%P.*" },
+	{ READ, "$JS.API.CONSUMER.UNPIN.%P.*" },
 	{ READ, "$JS.API.CONSUMER.LIST.%P" },
 	{ READ, "$JS.API.CONSUMER.NAMES.%P" },
 	{ READ, "$JS.API.STREAM.MSG.GET.%P" },
+	{ READ, "$JS.API.DIRECT.GET.%P" },
+	{ READ, "$JS.API.DIRECT.GET.%P.>" },
 	{ READ_OR_WRITE, "$JS.API.STREAM.INFO.%P" },
 	{ READ_OR_WRITE, "$JS.API.STREAM.INFO.%S" }, /* the command line checks that a name is not ambiguous */
 	{ WRITE, "$JS.API.STREAM.CREATE.%P" },
@@ -38,11 +42,13 @@ static const struct rule publish_rules[] = {
 	{ READ_OR_WRITE, "$JS.API.DLS.INFO.%P" }, /* the progress of a job */
 	{ READ, "$JS.API.DLS.LIST.%P" },
 	{ READ, "$JS.API.DLS.GET.%P" },
+	{ READ, "$JS.API.DLS.COPY.%P" }, /* it also needs the right to publish to the destination */
 	{ WRITE, "$JS.API.DLS.REJECT.%P" },
 	{ WRITE, "$JS.API.DLS.RESEND.%P" },
 	{ WRITE, "$JS.API.DLS.DROP.%P" },
 	{ WRITE, "$JS.API.DLS.CANCEL.%P" },
 	{ WRITE, "$JS.API.STREAM.PURGE.%P" },
+	{ WRITE, "$JS.API.STREAM.MSG.DELETE.%P" },
 	{ WRITE, "$JS.API.SCHEMA.ATTACH.%S" },
 	{ WRITE, "$JS.API.SCHEMA.DETACH.%S" },
 	/* Schemas are matched by their own names: a new active version concerns all stations that use it. */

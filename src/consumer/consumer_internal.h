@@ -524,6 +524,8 @@ bool consumer_push_is_bound(const struct consumer *c);     /* the deliver subjec
 struct sink *consumer_push_sink(const struct consumer *c); /* the publisher of its messages; NULL for pull consumers */
 void consumer_push_request_freed(struct consumer *c, const struct request *q);
 void consumer_push_check_owner(struct consumer *c);
+/* Returns true if the user may create the consumer as it is, or if the name is empty. */
+bool consumer_is_allowed_to(const struct consumer *c, struct slice user);
 bool consumer_push_is_suspended(const struct consumer *c); /* its owner has lost the right to it */
 void consumer_redeliver_all(struct consumer *c);           /* all pending messages, at once */
 /* priority.c */

@@ -307,6 +307,7 @@ void consumer_state_print(struct buf *b, struct consumer *c, bool with_config)
 	json_put_u64(b, "num_waiting", c->push ? 0 : c->waiting_count);
 	json_put_u64(b, "num_pending", (consumer_num_pending(c) + undelivered + consumer_resent_waiting(c)));
 	if (consumer_push_is_bound(c)) json_put_bool(b, "push_bound", true);
+	if (consumer_push_is_suspended(c)) json_put_bool(b, "suspended", true);
 	consumer_pause_print(b, c);
 	consumer_dead_letters_print(b, c);
 	json_key(b, "ts");

@@ -540,9 +540,13 @@ void consumers_reset(struct consumers *consumers, struct slice name, struct slic
 		consumer_config_copy(config, &old->config);
 		w->replaced_id = old->id;
 	}
-	bool good = (old || js_error_set(&r->error, JS_CONSUMER_NOT_FOUND, NULL)) &&
-		    reset_parse_start(config, json, &r->error) &&
-		    consumer_config_check(config, stream_config(consumers->stream), &r->error);
+	bool good =
+		(old || js_error_set(&r->error, JS_CONSUMER_NOT_FOUND, NULL)) &&
+		(consumer_is_allowed_to(old, r->owner) || js_error_set(&r->error, JS_CONSUMER_CREATE,
+								  "permissions violation: the user may not create a "
+								  "consumer with this filter or deliver subject")) &&
+		reset_parse_start(config, json, &r->error) &&
+		consumer_config_check(config, stream_config(consumers->stream), &r->error);
 	if (good)
 		create_begin(w);
 	else

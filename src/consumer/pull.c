@@ -90,8 +90,8 @@ void consumers_check_owners(struct consumers *consumers)
 		consumer_push_check_owner(c);
 		LIST_EACH_SAFE (at, &c->waiting) {
 			struct request *q = CONTAINER_OF(at, struct request, link_by_turn);
-			if (q->owner && !auth_user_may_pull(
-						consumers->account, slice_of_str(q->owner), stream, consumer_name(c)))
+			if (q->owner && !auth_user_may_pull(consumers->account, slice_of_str(q->owner), stream,
+						consumer_name(c), request_reply(q)))
 				request_end(q, "409 Permission Revoked", true);
 		}
 	}

@@ -107,7 +107,7 @@ static void push_interest_changed(struct router_watch *w, bool interested)
 
 /* ---- the owner ---- */
 
-static bool push_is_allowed(const struct consumer *c)
+bool consumer_is_allowed_to(const struct consumer *c, struct slice user)
 {
 	const struct consumer_config *config = &c->config;
 	const struct auth_consumer asked = { .stream = slice_of_str(stream_config(c->set->stream)->name),
@@ -115,14 +115,14 @@ static bool push_is_allowed(const struct consumer *c)
 		.filter = config->filter_count == 1 ? slice_of_str(config->filters[0]) : SLICE_NULL,
 		.deliver_subject = slice_of_str(config->deliver_subject),
 		.is_durable = config->durable != NULL };
-	return !config->owner || auth_user_may_push(c->set->account, slice_of_str(config->owner), &asked);
+	return user.n == 0 || auth_user_may_create(c->set->account, user, &asked);
 }
 
 /* The consumer is kept: it may be the only holder of unacknowledged messages, and the right may return. */
 void consumer_push_check_owner(struct consumer *c)
 {
 	struct push *p = c->push;
-	if (!p || p->is_suspended != push_is_allowed(c)) return;
+	if (!p || p->is_suspended != consumer_is_allowed_to(c, slice_of_str(c->config.owner))) return;
 	p->is_suspended = !p->is_suspended;
 	diag_line(c->set->diag, p->is_suspended ? DIAG_WARN : DIAG_INFO,
 		p->is_suspended

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Permissions apply to what a request means, keep users inside their stations, and end what runs under a lost right."""
 import asyncio
+import base64
 import json
 
 import pytest
@@ -61,8 +62,16 @@ class User:
     async def consumer(self, stream, form, **config):
         return await self.refusal(f"{PLAIN}CONSUMER.{form}", {"stream_name": stream, "config": {"ack_policy": "explicit", **config}})
 
-    async def push(self, stream, name, to):
-        return await self.consumer(stream, f"CREATE.{stream}.{name}", durable_name=name, deliver_subject=to, ack_policy="none")
+    async def push(self, stream, name, to, **config):
+        return await self.consumer(stream, f"CREATE.{stream}.{name}", durable_name=name, deliver_subject=to, ack_policy="none", **config)
+
+    async def get(self, request, body=None):
+        """Returns the payload of a get in any form, or the number of its error."""
+        answer = await self.nc.request(PLAIN + request, json.dumps(body).encode() if body else b"", timeout=30)
+        if request.startswith("DIRECT."):
+            return int(answer.headers["Status"]) if "Status" in answer.headers else answer.data
+        answer = json.loads(answer.data)
+        return answer["error"]["code"] if "error" in answer else base64.b64decode(answer["message"]["data"])
 
     async def listen(self, subject):
         sub = await self.nc.subscribe(subject)
@@ -131,6 +140,52 @@ async def test_a_deny_rule_holds_for_every_form_of_a_consumer_request(make_serve
     assert info["delivered"]["stream_seq"] == 1
 
 
+GETTERS = users(key='publish: {deny: "$JS.API.DIRECT.GET.KV_b.$KV.b.secret"}', body='publish: {deny: "$JS.API.DIRECT.GET.KV_b"}',
+                old='publish: {deny: ["$JS.API.STREAM.MSG.GET.KV_b", "$JS.API.CONSUMER.CREATE.KV_b"]}', wide='publish: {deny: "$JS.API.STREAM.>"}',
+                one='publish: {allow: "$JS.API.DIRECT.GET.KV_b.$KV.b.open", deny: "$JS.API.DIRECT.GET.KV_b"}')
+
+
+async def test_a_deny_rule_holds_for_every_form_of_a_get_on_every_node(make_server, login):
+    nodes = await asyncio.to_thread(Nodes(make_server, config=GETTERS).start)
+    root = await login(nodes[0], "root")
+    bucket = {"subjects": ["$KV.b.>"], "allow_direct": True, "num_replicas": 3}
+    assert await root.stream("KV_b", **bucket) == ""
+    for name in ("open", "secret"):
+        await root.nc.request(f"$KV.b.{name}", name.encode(), timeout=30)
+    await all_current(root.nc, "KV_b")
+    for node in nodes.nodes:
+        key, body, old, wide, one = [await login(node, name) for name in ("key", "body", "old", "wide", "one")]
+        for form in ("DIRECT.GET.KV_b", "STREAM.MSG.GET.KV_b"):
+            for selection in ({"last_by_subj": "$KV.b.secret"}, {"last_by_subj": "$KV.b.*"}, {"seq": 2}, {"seq": 1, "next_by_subj": "$KV.b.secret"},
+                              {"seq": 2, "next_by_subj": ">"}, {"seq": 3, "next_by_subj": "$KV.b.secret"}):
+                assert await key.get(form, selection) == 403, (form, selection)
+            assert await key.get(form, {"seq": 1}) == await key.get(form, {"last_by_subj": "$KV.b.open"}) == b"open"
+        assert await key.get("DIRECT.GET.KV_b.$KV.b.*") == 403
+        assert await body.get("DIRECT.GET.KV_b.$KV.b.open") == await body.get("STREAM.MSG.GET.KV_b", {"seq": 1}) == 403
+        assert await old.get("DIRECT.GET.KV_b.$KV.b.open") == await old.get("DIRECT.GET.KV_b", {"seq": 1}) == 403
+        for user in (key, wide, one):
+            assert await user.get("DIRECT.GET.KV_b.$KV.b.open") == b"open"
+    assert "read" in await old.stream("KV_b", "UPDATE", **bucket, republish={"src": ">", "dest": "leak.>"})
+
+
+async def test_a_reset_needs_the_right_to_create_the_consumer_as_it_is(make_server, login):
+    nodes = await asyncio.to_thread(Nodes(make_server, config=users(
+        reader="read_stations: s", filtered='publish: {deny: "$JS.API.CONSUMER.CREATE.s$1.*.s$1.secret"}',
+        keeper='publish: {deny: "$JS.API.CONSUMER.DELETE.>"}')).start)
+    root = await login(nodes[0], "root")
+    assert await root.stream("s$1", subjects=["s$1.>"]) == await root.push("s$1", "bank", "bank.transfer") == ""
+    for name in ("open", "secret"):
+        assert await root.consumer("s$1", f"CREATE.s$1.{name}", durable_name=name, filter_subject=f"s$1.{name}") == ""
+    start = {"deliver_policy": "all"}
+    for node in nodes.nodes:
+        reader, filtered, keeper = [await login(node, name) for name in ("reader", "filtered", "keeper")]
+        for user, name, is_allowed in ((reader, "bank", False), (reader, "open", True), (filtered, "secret", False), (filtered, "open", True),
+                                       (filtered, "bank", True), (keeper, "open", False)):
+            for refusal in (await user.refusal(f"{PLAIN}THEBES.CONSUMER.RESET.s$1.{name}", start),
+                            await user.refusal(f"{PLAIN}THEBES.GROUP.RESET", {"station": "s", "group": name, "start": start})):
+                assert refusal == "" if is_allowed else "permissions violation" in refusal.lower(), (name, refusal)
+
+
 # ---- staying inside stations ----
 
 CONFINED = users(app="read_stations: app, write_stations: app", mixed='write_stations: mixed, subscribe: "shop.>"',
@@ -184,6 +239,58 @@ async def test_rights_on_stations_keep_a_user_inside_them(make_server, login):
     assert (await overheard.next_msg(30)).data == b"last"
 
 
+WATCHER = 'read_stations: app, write_stations: app, subscribe: ["svc.>", "_INBOX_own.>"], publish: {allow: "svc.open", deny: "svc.pay"}'
+
+
+async def test_a_right_to_subscribe_makes_the_server_deliver_to_no_service(make_server, login):
+    nodes = await asyncio.to_thread(Nodes(make_server, config=users(app=WATCHER, subjects='publish: "$JS.API.>", subscribe: ["svc.>", "_INBOX.>"]')).start)
+    root = await login(nodes[0], "root")
+    assert await root.stream("app$1", subjects=["app$1.>"], allow_direct=True, num_replicas=3) == ""
+    service = await root.listen("svc.>")
+    for index, node in enumerate(nodes.nodes):
+        app, name = await login(node, "app"), f"pull{index}"
+        assert "seq" in await app.ask("app$1.final", {"pay": 1000})
+        assert await app.consumer("app$1", f"CREATE.app$1.{name}", durable_name=name) == ""
+        for to in ("svc.pay", "svc.other"):
+            assert "deliver subject" in await app.push("app$1", "p", to, deliver_group="workers")
+            assert "republish" in await app.stream("app$1", "UPDATE", subjects=["app$1.>"], num_replicas=3, republish={"src": ">", "dest": to})
+            for subject, body in (("app$1.final", b"pay"), (f"{PLAIN}DIRECT.GET.app$1", b'{"seq":1}'), (f"{PLAIN}STREAM.MSG.GET.app$1", b'{"seq":1}'),
+                                  (f"{PLAIN}STREAM.INFO.app$1", b""), (f"{PLAIN}THEBES.STATION.INFO", b'{"station":"app"}'),
+                                  (f"{PLAIN}CONSUMER.MSG.NEXT.app$1.{name}", b"1")):
+                await app.nc.publish(subject, body, reply=to)
+        await eventually(lambda: app.ask(f"{PLAIN}CONSUMER.INFO.app$1.{name}"), lambda i: i["delivered"]["stream_seq"] == 2, "the deliveries")
+        own = await app.listen(f"_INBOX_own.{index}")
+        assert await app.push("app$1", f"own{index}", f"_INBOX_own.{index}") == ""
+        await own.next_msg(30)
+        await app.nc.publish(f"{PLAIN}STREAM.INFO.app$1", reply="svc.open")
+        assert (await service.next_msg(30)).subject == "svc.open"
+    await (await login(nodes[1], "subjects")).nc.publish(f"{PLAIN}STREAM.INFO.app$1", reply="svc.pay")
+    assert b"stream_info_response" in (await service.next_msg(30)).data and service.pending_msgs == 0
+
+
+async def test_rights_on_stations_cover_every_request_about_their_messages_and_groups(make_server, login):
+    server = make_server(jetstream=True, config=CONFIG + users(app='read_stations: "app*", write_stations: "app*"', reader='read_stations: "app*"',
+                                                             writer='write_stations: "app*"'))
+    app, reader, writer = [await login(server, name) for name in ("app", "reader", "writer")]
+    for name in ("app", "app2"):
+        good(command(server, "station", "add", name, "--group", "g", user="app"))
+    good(command(server, "produce", "app", "one", user="app"))
+    [message] = await (await app.nc.jetstream().pull_subscribe_bind("g", "app$1")).fetch(1, timeout=30)
+    await app.nc.request(message.reply, b"+TERM", timeout=30)
+    bad(command(server, "dls", "copy", "app", "app2", "1", user="reader"), 1, "permission to publish")
+    bad(command(server, "dls", "copy", "app", "app2", "1", user="writer"), 1, "right to read station app")
+    good(command(server, "dls", "copy", "app", "app2", "1", user="app"))
+    assert good(command(server, "consume", "app2", "--group", "g", user="reader")) == "one\n"
+    good(command(server, "dls", "rm", "app", "1", "--erase", "-y", user="app"))
+    assert "write station app2" in await reader.refusal(f"{PLAIN}STREAM.MSG.DELETE.app2$1", {"seq": 1})
+    assert await reader.refusal(f"{PLAIN}CONSUMER.PAUSE.app$1.g") == ""
+
+    assert await app.stream("app3$1", subjects=["app3$1.>"], allow_direct=True) == ""
+    await app.nc.request("app3$1.final", b"two", timeout=30)
+    assert await reader.get("DIRECT.GET.app3$1", {"seq": 1}) == await reader.get("DIRECT.GET.app3$1.app3$1.final") == b"two"
+    assert "read station app3" in await writer.refusal(f"{PLAIN}DIRECT.GET.app3$1", {"seq": 1})
+
+
 # ---- losing a right ----
 
 class Work:
@@ -209,7 +316,8 @@ class Work:
 
     async def is_suspended(self, pending):
         await eventually(lambda: self.info("push"), lambda info: "config" in info and not info.get("push_bound"), "the suspension")
-        assert (await self.info("push"))["num_pending"] == pending and self.pushed.pending_msgs == 0
+        info = await self.info("push")
+        assert info["suspended"] and info["num_pending"] == pending and self.pushed.pending_msgs == 0
 
     async def is_revoked(self):
         assert (await self.pulled.next_msg(30)).headers["Description"] == "Permission Revoked"
@@ -247,6 +355,8 @@ async def test_a_reload_ends_what_runs_under_a_lost_right(make_server, login):
     for name in ("reader", "subjects", "gone"):
         await work[name].is_suspended(pending=1)
     assert "thebes_owner" not in json.dumps(await work["gone"].info("push"))
+    assert "suspended" in good(command(server, "group", "info", "s", "pushgone"))
+    assert {g["group"] for g in lines(command(server, "group", "ls", "s", "--json")) if g.get("suspended")} == {"pushreader", "pushsubjects", "pushgone"}
 
     assert server.stop() == 0
     root = await login(server.start(), "root")
@@ -256,6 +366,23 @@ async def test_a_reload_ends_what_runs_under_a_lost_right(make_server, login):
     assert (await pushed["gone"].next_msg(30)).data == b"two" and pushed["reader"].pending_msgs == 0
     await reload(server, CONFIG + BEFORE)
     assert (await pushed["reader"].next_msg(30)).data == b"two"
+
+
+async def test_a_lost_subject_ends_deliveries_to_it_and_a_station_keeps_it_until_it_is_changed(make_server, login):
+    rights = "read_stations: tap, write_stations: tap"
+    server = make_server(jetstream=True, config=CONFIG + users(app=rights + ', subscribe: "events.>", publish: "svc.>"'))
+    root, app = await login(server, "root"), await login(server, "app")
+    good(command(server, "station", "add", "tap", "--subjects", "events.>", "--group", "g", user="app"))
+    service = await root.listen("svc.pay")
+    await app.nc.publish(f"{PLAIN}CONSUMER.MSG.NEXT.tap$1.g", b'{"batch":9}', reply="svc.pay")
+    await eventually(lambda: app.ask(f"{PLAIN}CONSUMER.INFO.tap$1.g"), lambda info: info["num_waiting"] == 1, "the pull")
+    await reload(server, CONFIG + users(app=rights))
+    assert (await root.ask("events.a"))["stream"] == "tap$1"
+    assert (await service.next_msg(30)).headers["Description"] == "Permission Revoked"
+
+    good(command(server, "station", "set", "tap", "--subjects", ""))
+    bad(command(server, "request", "events.a", "x"), 1, "no service answers")
+    bad(command(server, "station", "set", "tap", "--subjects", "events.>", user="app"), 1, "outside the station")
 
 
 async def test_rights_hold_and_end_on_every_node(make_server, login):
@@ -345,3 +472,17 @@ def test_errors_name_the_missing_right_and_a_station_includes_its_schema(make_se
     good(command(server, "group", "reset", "orders.eu", "g", "--from", "first", "-y", user="own", env={"THEBES_INBOX_PREFIX": prefix[1]}))
     for wrong in ("a.*", "", "x" * 65):
         bad(command(server, "station", "ls", "--inbox-prefix", wrong), 2, "--inbox-prefix")
+
+
+def test_refusals_and_lists_claim_no_more_than_the_user_can_know(make_server):
+    server = make_server(jetstream=True, config=CONFIG + users(reader="read_stations: a", writer="write_stations: a", other="read_stations: b",
+                                                             half='publish: {deny: "a$2.>"}'))
+    good(command(server, "station", "add", "a", "--partitions", "2", "--group", "g"))
+    for user, words, texts in (("reader", ["x"], ("message 1 is not stored", "right to write station a", "; 0 stored")),
+                               ("reader", ["x", "--count", "500"], ("message 1 is not stored", "; 0 stored")),
+                               ("half", ["x", "--count", "4"], ("message 2 is not stored", "; 2 stored, 1 of them behind it"))):
+        result = command(server, "produce", "a", *words, user=user)
+        bad(result, 1, *texts)
+        assert "stored or not" not in result[2]
+    assert good(command(server, "group", "ls", user="writer")) == "no groups in the stations that this user may read\n"
+    assert good(command(server, "station", "ls", user="other")) == "no stations on which this user has a right\n"

@@ -50,6 +50,28 @@ static void objects_are_put_read_listed_and_deleted(void **state)
 	bed_close(&b);
 }
 
+static void list_leaves_out_objects_whose_get_is_denied(void **state)
+{
+	const struct slice deny = SLICE(OBJECT "GET.hook.a");
+	const struct auth_permissions_conf permissions = { .publish = { .deny = &deny, .deny_count = 1 } };
+	const struct auth_user_conf user = { .user = SLICE("u"), .permissions = &permissions };
+	const struct auth_conf conf = { .users = &user, .user_count = 1, .no_auth_user = user.user };
+	struct bed b;
+	struct buf why = { 0 };
+	(void)state;
+	bed_open(&b);
+	kinds_add(&b);
+	bed_ask_for(&b, OBJECT "PUT.hook.a", "{\"fields\":{\"url\":\"u\"}}", "\"success\":true");
+	bed_ask_for(&b, OBJECT "PUT.hook.b", "{\"fields\":{\"url\":\"u\"}}", "\"success\":true");
+	assert_int_equal(auth_configure(&server_node(&b.w)->auth, &conf, &why), OK);
+	peer_close(&b.p);
+	peer_connect(&b.p);
+	bed_ask_for(&b, OBJECT "LIST.hook", "",
+		"\"total\":1,\"offset\":0,\"limit\":256,\"objects\":[{\"kind\":\"hook\",\"name\":\"b\"");
+	buf_deinit(&why);
+	bed_close(&b);
+}
+
 static void on_any_message(struct peer_call *c, const struct wire_op *op)
 {
 	if (!op) return;
@@ -82,6 +104,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(objects_are_put_read_listed_and_deleted),
+		cmocka_unit_test(list_leaves_out_objects_whose_get_is_denied),
 		cmocka_unit_test(no_subscriber_answer_or_audit_gets_a_secret),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -105,7 +105,8 @@ static enum err catalogue_apply_delete(struct catalogue *catalogue, const struct
 	if (!catalogue->serving && diag_fault(catalogue->diag, FAULT_bug_stream_delete_not_replayed)) return OK;
 	if (catalogue->serving) catalogue->ops->removed(catalogue->arg, &r->pub);
 	note_deleted_group(catalogue, r->pub.group);
-	(void)map_del(&catalogue->rows, row_map_key(r));
+	const struct row *removed = map_del(&catalogue->rows, row_map_key(r));
+	ASSERT(removed == r);
 	row_free(r);
 	return OK;
 }
@@ -210,7 +211,8 @@ static bool catalogue_on_apply(void *owner, uint64_t index, uint64_t term, struc
 		if (is_user_record(&r)) catalogue_apply_user(catalogue, &r);
 		if (is_object_record(&r)) catalogue_apply_object(catalogue, index, &r);
 		if (is_schema_record(&r) || is_user_record(&r) || is_object_record(&r)) continue;
-		if (catalogue_row_decode(r.payload, &in) != OK) return false;
+		enum err decoded = catalogue_row_decode(r.payload, &in);
+		ASSERT(decoded == OK); /* records_are_known: an entry is applied as a whole, or not at all */
 		switch ((enum catalogue_record_kind)r.kind) {
 		case CATALOGUE_SET: catalogue->applied_result = catalogue_apply_set(catalogue, &in); break;
 		case CATALOGUE_UPDATE: catalogue->applied_result = catalogue_apply_update(catalogue, &in); break;
@@ -218,7 +220,7 @@ static bool catalogue_on_apply(void *owner, uint64_t index, uint64_t term, struc
 		case CATALOGUE_DELETE: catalogue->applied_result = catalogue_apply_delete(catalogue, &in); break;
 		case CATALOGUE_LEAVE: catalogue->applied_result = catalogue_apply_leave(catalogue, &in); break;
 		case CATALOGUE_MEMBER: catalogue->applied_result = catalogue_apply_member(catalogue, &in); break;
-		default: return false;
+		default: UNREACHABLE();
 		}
 		catalogue->hash = hash_bytes(r.payload.p, r.payload.n, catalogue->hash ^ r.kind);
 	}
@@ -288,6 +290,7 @@ static void catalogue_on_checkpointed(void *owner, uint64_t index)
 	schema_table_checkpointed(catalogue->schemas);
 	user_table_checkpointed(catalogue->users);
 	object_table_checkpointed(catalogue->objects.table);
+	ASSERT(catalogue->deleted_captured <= catalogue->deleted_count);
 	catalogue->deleted_count -= catalogue->deleted_captured;
 	if (catalogue->deleted_captured)
 		memmove(catalogue->deleted_groups, catalogue->deleted_groups + catalogue->deleted_captured,
@@ -487,6 +490,7 @@ static const struct group_ops catalogue_group_ops = {
 
 enum err catalogue_make(struct catalogue *catalogue, uint64_t founder)
 {
+	ASSERT(!catalogue->group);
 	struct group_member only = { founder, GROUP_VOTER };
 	enum err e = group_make(catalogue->groups, CATALOGUE_GROUP, &only, founder ? 1 : 0, &catalogue_group_ops,
 		catalogue, &catalogue->group);
@@ -536,6 +540,7 @@ static void closed_task(struct io_task *t) { catalogue_group_closed(CONTAINER_OF
 
 void catalogue_close(struct catalogue *catalogue, void (*closed)(void *arg), void *arg)
 {
+	ASSERT(closed && !catalogue->closed);
 	catalogue->closed = closed;
 	catalogue->closed_arg = arg;
 	catalogue->serving = false;
@@ -598,6 +603,7 @@ void catalogue_each(const struct catalogue *catalogue, catalogue_each_fn *each, 
 	for (size_t i = 0; (r = map_next(&catalogue->rows, &i)) != NULL;) sorted[n++] = r;
 	qsort(sorted, n, sizeof(struct row *), rows_by_key);
 	for (size_t i = 0; i < n && each(arg, &sorted[i]->pub); i++) continue;
+	ASSERT(catalogue->rows.count == n); /* `each` must not change the catalogue */
 	mem_free(sorted);
 }
 

@@ -194,7 +194,10 @@ void object_table_checkpointed(struct object_table *table)
 {
 	for (struct list *node; (node = list_pop_front(&table->captured)) != NULL;) {
 		struct object_entry *entry = CONTAINER_OF(node, struct object_entry, link);
-		if (entry->is_deleted) object_entry_free(map_del(&table->by_key, buf_slice(&entry->key)));
+		if (!entry->is_deleted) continue;
+		const struct object_entry *removed = map_del(&table->by_key, buf_slice(&entry->key));
+		ASSERT(removed == entry); /* a later put has replaced the entry, and unlinked it */
+		object_entry_free(entry);
 	}
 }
 

@@ -14,6 +14,7 @@ static void call_end(struct catalogue_call *c)
 static void catalogue_proposal_done(struct proposal *p)
 {
 	struct catalogue_call *c = CONTAINER_OF(p, struct catalogue_call, proposal);
+	ASSERT(list_is_linked(&c->link)); /* else its group id could have been assigned again */
 	if (p->result != OK) c->result = p->result;
 	call_end(c);
 }
@@ -24,6 +25,7 @@ void catalogue_propose_batch(
 	struct catalogue *catalogue, struct buf *body, bool frees, struct catalogue_req *req, enum err refused)
 {
 	struct catalogue_call *c = NEW(struct catalogue_call);
+	ASSERT(req->done);
 	if (refused == OK && catalogue_doubt(catalogue)) refused = ERR_DOUBT; /* permanent, so not ERR_NOT_LEADER */
 	if (refused == OK && !catalogue->group) refused = ERR_NOT_LEADER;
 	*c = (struct catalogue_call) { .catalogue = catalogue, .req = req, .result = refused };
@@ -155,6 +157,7 @@ void catalogue_stream_delete(
 void catalogue_member_set(
 	struct catalogue *catalogue, unsigned number, const struct catalogue_member *member, struct catalogue_req *r)
 {
+	ASSERT(number <= catalogue->members.count && number < CATALOGUE_MEMBERS_MAX);
 	struct buf bytes = { 0 };
 	r->group = 0;
 	catalogue_member_encode(&bytes, number, member);
@@ -164,6 +167,7 @@ void catalogue_member_set(
 
 void catalogue_leave(struct catalogue *catalogue, uint64_t self, struct catalogue_req *r)
 {
+	ASSERT(catalogue->is_replicated);
 	r->group = 0;
 	row_propose(catalogue, CATALOGUE_LEAVE, &(struct catalogue_stream) { .group = self }, r, OK);
 }

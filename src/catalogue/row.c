@@ -33,6 +33,7 @@ enum err catalogue_row_decode(struct slice in, struct catalogue_stream *out)
 void catalogue_row_encode(struct buf *b, const struct catalogue_stream *row)
 {
 	const struct catalogue_placement *placement = &row->placement;
+	ASSERT(placement->first_count <= CATALOGUE_REPLICAS_MAX);
 	buf_append_le64(b, row->group);
 	buf_append_le64(b, (uint64_t)row->created_ns);
 	uint8_t *p = buf_reserve(b, 8);

@@ -105,6 +105,7 @@ static struct stored_schema *schema_table_find(
 
 static struct stored_version *stored_version_at(const struct stored_schema *schema, uint32_t i)
 {
+	ASSERT(i < schema->pub.version_count);
 	return CONTAINER_OF(schema->pub.versions[i], struct stored_version, pub);
 }
 
@@ -116,12 +117,14 @@ static struct stored_version *stored_version_of(const struct catalogue_schema_ve
 
 void catalogue_schema_version_ref(const struct catalogue_schema_version *version)
 {
+	ASSERT(stored_version_of(version)->refs > 0);
 	stored_version_of(version)->refs++;
 }
 
 void catalogue_schema_version_unref(const struct catalogue_schema_version *version)
 {
 	struct stored_version *v = stored_version_of(version);
+	ASSERT(v->refs > 1 || (v->refs == 1 && !list_is_linked(&v->link)));
 	if (--v->refs == 0) mem_free(v);
 }
 
@@ -179,7 +182,8 @@ static struct stored_schema *schema_table_put(struct schema_table *table, const 
 		.name = slice_from(buf_slice(&schema->key), row->account.n + 1),
 		.type = row->type,
 		.active = row->version.number };
-	map_put(&table->by_name, schema);
+	const struct stored_schema *old = map_put(&table->by_name, schema);
+	ASSERT(!old);
 	return schema;
 }
 
@@ -326,6 +330,7 @@ bool schema_table_capture_more(struct schema_table *table, struct state_batch *b
 
 void schema_table_checkpointed(struct schema_table *table)
 {
+	ASSERT(table->deleted_captured <= table->deleted.n && table->deleted.n % 8 == 0);
 	if (table->deleted_captured) buf_consume(&table->deleted, table->deleted_captured);
 	table->deleted_captured = 0;
 	while (list_pop_front(&table->captured)) continue;
@@ -364,6 +369,7 @@ const struct catalogue_schema_version *catalogue_schema_version(const struct cat
 
 uint32_t catalogue_schema_next_number(const struct catalogue_schema *schema)
 {
+	ASSERT(!schema || schema->version_count > 0);
 	return schema ? schema->versions[schema->version_count - 1]->number + 1 : 1;
 }
 

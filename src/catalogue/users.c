@@ -99,6 +99,7 @@ static struct user_entry *user_table_put(struct user_table *table, const struct 
 	}
 	struct user_entry *old = map_put(&table->by_name, entry);
 	table->count += !is_deleted;
+	ASSERT(!old || old->is_deleted || table->count > 0);
 	table->count -= old && !old->is_deleted;
 	if (old) user_entry_free(old);
 	return entry;
@@ -159,7 +160,8 @@ void user_table_checkpointed(struct user_table *table)
 	for (struct list *node; (node = list_pop_front(&table->captured)) != NULL;) {
 		struct user_entry *entry = CONTAINER_OF(node, struct user_entry, link);
 		if (!entry->is_deleted) continue;
-		(void)map_del(&table->by_name, entry->pub.name);
+		const struct user_entry *removed = map_del(&table->by_name, entry->pub.name);
+		ASSERT(removed == entry); /* a user that was added again has replaced the entry, and unlinked it */
 		user_entry_free(entry);
 	}
 }
@@ -193,6 +195,7 @@ const struct stored_user **catalogue_users(const struct catalogue *catalogue, st
 	*count = 0;
 	for (size_t i = 0; (entry = map_next(&catalogue->users->by_name, &i)) != NULL;)
 		if (!entry->is_deleted && slice_eq(entry->pub.account, account)) sorted[(*count)++] = &entry->pub;
+	ASSERT(*count <= catalogue->users->count);
 	qsort(sorted, *count, sizeof(struct stored_user *), users_by_name);
 	return sorted;
 }

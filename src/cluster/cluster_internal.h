@@ -62,7 +62,9 @@ bool dialers_have_host(const struct cluster *c, const char *host);
 
 /* ---- route.c: a connection to another node ---- */
 
-/*   CONNECTING ──> GREETED ──greeting──> HELLO ──HELLO──> OPEN ──> CLOSED        the acceptor begins with HELLO */
+/*   CONNECTING ──> GREETED ──greeting──> HELLO_WAIT ──HELLO──> OPEN        every state ──> CLOSED
+ *
+ * Accepted and bridged routes begin with HELLO_WAIT. */
 enum route_state {
 	ROUTE_CONNECTING, /* dialer only */
 	ROUTE_GREETED,    /* dialer only: waits for the INFO line */
@@ -119,6 +121,7 @@ struct route {
 static inline bool route_is_bridged(const struct route *r) { return r->bridge.session != 0; }
 /* Returns a route without a connection, which closes unless it opens in time. */
 struct route *route_new(struct cluster *c, enum route_state state);
+void route_enter(struct route *r, enum route_state to); /* the only function that changes the state */
 void route_accept(struct cluster *c, struct io_stream *s);
 void route_connect(struct dialer *d, const struct io_addr *addr);
 void route_close(struct route *r, const char *why);

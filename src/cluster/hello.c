@@ -168,9 +168,21 @@ static void hello_keep(struct route *r, const struct route_hello *h)
 	buf_deinit(&url);
 }
 
-void hello_on_frame(struct route *r, struct slice body)
+static void hello_accept(struct route *r, const struct route_hello *h)
 {
 	struct cluster *c = r->cluster;
+	struct route *old = route_find(c, h->node_id, r->channel);
+	if (old) route_close(old, route_is_bridged(r) ? "it is silent" : "a direct route replaces it");
+	hello_keep(r, h);
+	if (r->is_accepted) hello_write(r);
+	if (r->state == ROUTE_CLOSED) return; /* a node has bridged a route to itself: `old` was the carrier */
+	route_enter(r, ROUTE_OPEN);
+	io_timer_start(c->io, &r->timer, c->host.conf->cluster.ping_interval_ns);
+	nodes_route_opened(r);
+}
+
+void hello_on_frame(struct route *r, struct slice body)
+{
 	struct route_hello h;
 	struct buf why = { 0 };
 	bool is_compatible;
@@ -191,13 +203,7 @@ void hello_on_frame(struct route *r, struct slice body)
 	} else if (hello_is_duplicate(r, &h)) {
 		route_refuse(r, REFUSED_DUPLICATE, "the nodes are connected already");
 	} else {
-		struct route *old = route_find(c, h.node_id, r->channel);
-		if (old) route_close(old, route_is_bridged(r) ? "it is silent" : "a direct route replaces it");
-		hello_keep(r, &h);
-		if (r->is_accepted) hello_write(r);
-		r->state = ROUTE_OPEN;
-		io_timer_start(c->io, &r->timer, c->host.conf->cluster.ping_interval_ns);
-		nodes_route_opened(r);
+		hello_accept(r, &h);
 	}
 	buf_deinit(&why);
 }

@@ -12,10 +12,24 @@ enum {
 
 static void route_timer_fired(struct io_timer *t);
 
+void route_enter(struct route *r, enum route_state to)
+{
+	static const bool is_allowed[ROUTE_CLOSED + 1][ROUTE_CLOSED + 1] = {
+		[ROUTE_CONNECTING] = { [ROUTE_GREETED] = true, [ROUTE_CLOSED] = true },
+		[ROUTE_GREETED] = { [ROUTE_HELLO_WAIT] = true, [ROUTE_CLOSED] = true },
+		[ROUTE_HELLO_WAIT] = { [ROUTE_OPEN] = true, [ROUTE_CLOSED] = true },
+		[ROUTE_OPEN] = { [ROUTE_CLOSED] = true },
+	};
+	ASSERT(is_allowed[r->state][to]);
+	ASSERT(to != ROUTE_OPEN || (r->node_id && r->node_name));
+	r->state = to;
+}
+
 /* ---- the end ---- */
 
 static void route_free(struct route *r)
 {
+	ASSERT(r->state == ROUTE_CLOSED && !r->dialer && !r->bridge.carrier);
 	list_remove(&r->link);
 	map_deinit(&r->subs);
 	mem_free(r->node_id);
@@ -54,8 +68,7 @@ static void route_detach(struct route *r, const char *why)
 {
 	bool was_open = r->state == ROUTE_OPEN;
 	struct dialer *d = r->dialer;
-	ASSERT(r->state != ROUTE_CLOSED);
-	r->state = ROUTE_CLOSED;
+	route_enter(r, ROUTE_CLOSED);
 	r->dialer = NULL;
 	if (r->dial) net_dial_cancel(r->dial);
 	r->dial = NULL;
@@ -292,7 +305,7 @@ static void route_on_greeting(struct route *r, const struct wire_info *info)
 			route_close(r, "the nodes are connected already");
 		} else {
 			r->node_id = text_copy(info->server_id);
-			r->state = ROUTE_HELLO_WAIT;
+			route_enter(r, ROUTE_HELLO_WAIT);
 			const char *names[NET_ADDRS_MAX];
 			if (c->tls)
 				conn_secure_as_client(
@@ -389,6 +402,7 @@ static void route_timer_fired(struct io_timer *t)
 
 struct route *route_new(struct cluster *c, enum route_state state)
 {
+	ASSERT(state == ROUTE_CONNECTING || state == ROUTE_HELLO_WAIT);
 	struct route *r = NEW(struct route);
 	r->cluster = c;
 	r->state = state;
@@ -437,7 +451,7 @@ static void route_dial_done(void *arg, enum err e, struct io_stream *s)
 		route_close(r, err_text(e));
 		return;
 	}
-	r->state = ROUTE_GREETED;
+	route_enter(r, ROUTE_GREETED);
 	conn_open(&r->conn, r->cluster->host.net, s, &route_conn_ops, r->cluster->host.memory);
 }
 

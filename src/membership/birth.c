@@ -29,10 +29,27 @@ static bool birth_has_catalogue(const struct membership *m)
 
 bool birth_is_over(const struct membership *m) { return birth_has_cluster(m) && birth_has_catalogue(m); }
 
+void birth_init(struct membership *m)
+{
+	m->birth = (struct birth) { .state = birth_has_cluster(m) ? BIRTH_ADOPTED : BIRTH_WAITING };
+}
+
+static void birth_enter(struct membership *m, enum birth_state to)
+{
+	static const bool is_allowed[BIRTH_ADOPTED + 1][BIRTH_ADOPTED + 1] = {
+		[BIRTH_WAITING] = { [BIRTH_ADOPTING] = true },
+		[BIRTH_ADOPTING] = { [BIRTH_WAITING] = true, [BIRTH_ADOPTED] = true },
+	};
+	ASSERT(is_allowed[m->birth.state][to]);
+	m->birth.state = to;
+}
+
 /* ---- storing the cluster id ---- */
 
 static void birth_make_catalogue(struct membership *m, uint64_t founder)
 {
+	ASSERT(!birth_has_catalogue(m));
+	ASSERT((founder == 0) == birth_has_cluster(m)); /* S23: a member of a cluster never founds one */
 	enum err e = catalogue_make(m->catalogue, founder);
 	if (e != OK) buf_printf(&m->birth.waits, "the catalogue of streams cannot be made: %s", err_text(e));
 }
@@ -40,9 +57,9 @@ static void birth_make_catalogue(struct membership *m, uint64_t founder)
 static void birth_adopted(struct log_req *req)
 {
 	struct membership *m = CONTAINER_OF(req, struct membership, birth.adopt);
-	m->birth.is_adopting = false;
+	birth_enter(m, birth_has_cluster(m) ? BIRTH_ADOPTED : BIRTH_WAITING);
 	m->birth.founders = 0;
-	if (m->is_closing) return;
+	if (m->is_closing || m->birth.state != BIRTH_ADOPTED) return;
 	diag_line(m->diag, DIAG_INFO, "JetStream: this node has %s cluster %s",
 		birth_has_catalogue(m) ? "founded" : "joined", m->conf->cluster.name);
 	if (!birth_has_catalogue(m)) birth_make_catalogue(m, 0);
@@ -55,7 +72,7 @@ static void birth_adopt(struct membership *m, const uint8_t uuid[16])
 	m->birth.adopt = (struct log_req) { .done = birth_adopted };
 	enum err e = log_adopt_cluster(m->log, uuid, &m->birth.adopt);
 	ASSERT(e == OK || e == ERR_BUSY); /* the store has no cluster */
-	m->birth.is_adopting = e == OK;
+	if (e == OK) birth_enter(m, BIRTH_ADOPTING);
 }
 
 /* ---- joining ---- */
@@ -185,6 +202,7 @@ static void birth_found(struct membership *m)
 		m->birth.is_forced = false;
 		return;
 	}
+	ASSERT(f.count >= CLUSTER_NODES_MIN && f.used_count <= 1);
 	if (m->birth.is_forced) f.lowest_id = m->self;
 	m->birth.founders = m->birth.is_forced ? 0 : f.hash | 1;
 	if (!m->birth.is_forced && !founders_agree(m, why)) return;
@@ -218,10 +236,11 @@ static void birth_log(struct membership *m)
 
 void birth_step(struct membership *m)
 {
-	if (m->birth.is_adopting || !m->peers->cluster->is_open) return;
+	if (m->birth.state == BIRTH_ADOPTING || !m->peers->cluster->is_open) return;
+	ASSERT((m->birth.state == BIRTH_ADOPTED) == birth_has_cluster(m));
 	buf_clear(&m->birth.waits);
 	m->birth.founders = 0;
-	if (birth_has_cluster(m))
+	if (m->birth.state == BIRTH_ADOPTED)
 		birth_make_catalogue(m, 0);
 	else if (!birth_join(m))
 		birth_found(m);
@@ -244,7 +263,7 @@ bool operator_init(struct membership *m, struct buf *why)
 	struct founders f = { 0 };
 	const char *member = birth_cluster_peer(m);
 	if (m->birth.is_forced && !birth_has_cluster(m)) return true;
-	if (birth_has_cluster(m) || m->birth.is_adopting)
+	if (m->birth.state != BIRTH_WAITING)
 		buf_append_str(why, "this node belongs to a cluster already");
 	else if (member)
 		buf_printf(why, "node %s belongs to a cluster already", member);

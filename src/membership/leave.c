@@ -14,6 +14,9 @@
 #define POLL_NS MILLIS(1)
 #define PROGRESS_WAIT_NS SECONDS(60)
 
+/*   GROUPS ──> ELECTION ──> ROWS <──> MEMBERS ──> CLOSING ──> CLOSED
+ *
+ * A failure leads from any phase to CLOSING, and the death of the log to CLOSED. */
 enum leave_phase { LEAVE_GROUPS, LEAVE_ELECTION, LEAVE_ROWS, LEAVE_MEMBERS, LEAVE_CLOSING, LEAVE_CLOSED };
 
 static const uint8_t leaving_uuid[16] = "leaving cluster", no_uuid[16];
@@ -48,6 +51,23 @@ static bool replica_has_data(const struct log_group *lg)
 	return !raft_is_vacant(lg) && (info.conf.n || info.last_index);
 }
 
+static void leave_enter(struct leave *l, enum leave_phase to)
+{
+	static const bool is_allowed[][LEAVE_CLOSED + 1] = {
+		[LEAVE_GROUPS] = { [LEAVE_ELECTION] = true, [LEAVE_CLOSING] = true, [LEAVE_CLOSED] = true },
+		[LEAVE_ELECTION] = { [LEAVE_ROWS] = true, [LEAVE_CLOSING] = true, [LEAVE_CLOSED] = true },
+		[LEAVE_ROWS] = { [LEAVE_ROWS] = true,
+			[LEAVE_MEMBERS] = true,
+			[LEAVE_CLOSING] = true,
+			[LEAVE_CLOSED] = true },
+		[LEAVE_MEMBERS] = { [LEAVE_ROWS] = true, [LEAVE_CLOSING] = true, [LEAVE_CLOSED] = true },
+		[LEAVE_CLOSING] = { [LEAVE_CLOSED] = true },
+	};
+	if (l->phase == LEAVE_CLOSED) return; /* the log may die inside any call */
+	ASSERT(is_allowed[l->phase][to]);
+	l->phase = to;
+}
+
 static void leave_progressed(struct leave *l)
 {
 	l->is_waiting = false;
@@ -56,7 +76,7 @@ static void leave_progressed(struct leave *l)
 
 /* ---- closing ---- */
 
-static void leave_log_closed(void *arg) { ((struct leave *)arg)->phase = LEAVE_CLOSED; }
+static void leave_log_closed(void *arg) { leave_enter(arg, LEAVE_CLOSED); }
 
 static void leave_groups_closed(void *arg) { log_close(((struct leave *)arg)->log, leave_log_closed, arg); }
 
@@ -67,7 +87,7 @@ static void leave_catalogue_closed(void *arg)
 
 static void leave_close(struct leave *l)
 {
-	l->phase = LEAVE_CLOSING;
+	leave_enter(l, LEAVE_CLOSING);
 	if (l->catalogue)
 		catalogue_close(l->catalogue, leave_catalogue_closed, l);
 	else
@@ -84,7 +104,7 @@ static void leave_on_fatal(void *arg, const char *why)
 {
 	struct leave *l = arg;
 	(void)snprintf(l->why, sizeof l->why, "%s", why);
-	l->phase = LEAVE_CLOSED;
+	leave_enter(l, LEAVE_CLOSED);
 }
 
 static void leave_finish(struct leave *l)
@@ -124,7 +144,7 @@ static void leave_open_catalogue(struct leave *l)
 		.removed = leave_ignore_row,
 		.reset = leave_ignore_reset };
 	enum err e = catalogue_open(&l->groups, l->io, l->diag, 0, &ops, l, &l->catalogue);
-	l->phase = LEAVE_ELECTION;
+	leave_enter(l, LEAVE_ELECTION);
 	if (e == OK)
 		catalogue_each(l->catalogue, leave_report_row, l);
 	else
@@ -134,6 +154,7 @@ static void leave_open_catalogue(struct leave *l)
 static void leave_catalogue_changed(struct catalogue_req *r)
 {
 	struct leave *l = CONTAINER_OF(r, struct leave, catalogue_req);
+	ASSERT(l->is_waiting);
 	l->is_waiting = false;
 	if (r->result == ERR_FULL || l->phase >= LEAVE_CLOSING) return;
 	leave_progressed(l);
@@ -163,11 +184,12 @@ static bool leave_change_row(void *arg, const struct catalogue_stream *row)
 
 static void leave_change_catalogue(struct leave *l)
 {
+	ASSERT(!l->is_waiting && l->options->accepts_loss && operator_leave_is_unfinished(l->log));
 	l->catalogue_req = (struct catalogue_req) { .done = leave_catalogue_changed, .members = 1 };
-	l->phase = LEAVE_ROWS;
+	leave_enter(l, LEAVE_ROWS);
 	catalogue_each(l->catalogue, leave_change_row, l);
 	if (l->is_waiting) return;
-	l->phase = LEAVE_MEMBERS;
+	leave_enter(l, LEAVE_MEMBERS);
 	l->is_waiting = true;
 	catalogue_leave(l->catalogue, log_identity(l->log)->raft_id, &l->catalogue_req);
 }
@@ -178,6 +200,7 @@ static void leave_group_changed(struct log_req *req) { leave_progressed(CONTAINE
 
 static void leave_change_group(struct leave *l)
 {
+	ASSERT(!l->is_waiting && l->options->accepts_loss && operator_leave_is_unfinished(l->log));
 	struct log_group *lg = log_group_after(l->log, l->last_group);
 	if (!lg) {
 		leave_open_catalogue(l);
@@ -252,7 +275,7 @@ static void leave_begin(struct leave *l)
 		if (e != OK) leave_fail(l, "the identity of the store cannot be written", e);
 	} else {
 		leave_open_catalogue(l);
-		if (l->phase != LEAVE_CLOSING) leave_close(l);
+		if (l->phase < LEAVE_CLOSING) leave_close(l);
 	}
 }
 
@@ -266,6 +289,6 @@ void operator_leave(struct io *io, struct diag *diag, const struct leave_options
 	if (log_open(io, diag, &log_options, &l->log, l->why, sizeof l->why) == OK)
 		leave_begin(l);
 	else
-		l->phase = LEAVE_CLOSED;
+		leave_enter(l, LEAVE_CLOSED);
 	io_timer_start(io, &l->timer, 0);
 }

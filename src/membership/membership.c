@@ -63,6 +63,7 @@ bool membership_is_placed_here(const struct membership *m, const struct catalogu
 static void member_set_done(struct catalogue_req *r)
 {
 	struct membership *m = CONTAINER_OF(r, struct membership, member_req);
+	ASSERT(m->is_setting_member);
 	m->is_setting_member = false;
 	if (r->result == OK) membership_step_soon(m);
 }
@@ -71,6 +72,7 @@ static void member_set_done(struct catalogue_req *r)
  * at a time, so the old store is not connected. Returns true if a change was proposed. */
 static bool member_record(struct membership *m, uint64_t id, const char *name)
 {
+	ASSERT(catalogue_is_leader(m->catalogue) && !m->is_setting_member); /* numbers are assigned one at a time */
 	unsigned count = catalogue_members(m->catalogue)->count;
 	int number = member_by_name(m, name);
 	if (member_by_id(m, id) >= 0) return false;
@@ -96,7 +98,7 @@ static bool member_record(struct membership *m, uint64_t id, const char *name)
 
 static void members_step(struct membership *m)
 {
-	if (!catalogue_is_leader(m->catalogue) || m->is_setting_member || m->is_leaving) return;
+	if (!catalogue_is_leader(m->catalogue) || m->is_setting_member || membership_is_leaving(m)) return;
 	if (member_by_name(m, m->conf->server_name) < 0 && member_record(m, m->self, m->conf->server_name)) return;
 	LIST_EACH (at, &m->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
@@ -118,6 +120,7 @@ static bool member_has_answered(const struct membership *m, const char *name)
 /* Any member may be the one that remembers a newer state of this store. One that is down is not awaited for ever. */
 static void vote_step(struct membership *m)
 {
+	ASSERT(!m->may_vote); /* the permission is never taken back */
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
 	uint64_t now = io_now_ns(m->io);
 	bool have_all_answered = members->count > 0;
@@ -142,6 +145,7 @@ void membership_step_soon(struct membership *m)
 static void membership_step(struct io_timer *t)
 {
 	struct membership *m = CONTAINER_OF(t, struct membership, timer);
+	ASSERT(!m->is_closing && !m->is_opening);
 	m->is_step_due = false;
 	if (!birth_is_over(m)) birth_step(m);
 	if (birth_is_over(m)) members_step(m);
@@ -151,7 +155,8 @@ static void membership_step(struct io_timer *t)
 		m->needs_steering |= release_step(m);
 		m->needs_steering |= remove_step(m);
 	}
-	if (m->is_leaving && io_now_ns(m->io) >= m->leave_until_ns) m->has_left = true;
+	if (m->departure == DEPARTURE_LEAVING && io_now_ns(m->io) >= m->leave_until_ns)
+		departure_enter(m, DEPARTURE_LEFT);
 	if (!m->is_step_due) io_timer_start(m->io, t, m->moves.count ? STEP_BUSY_NS : STEP_IDLE_NS);
 }
 
@@ -210,7 +215,7 @@ void membership_turn_end(struct membership *m)
 		m->ready_ns = io_now_ns(m->io);
 	peers_claim(m->peers, &(struct peer_claims) { .has_catalogue = has_catalogue,
 				      .is_ready = membership_is_ready(m),
-				      .is_leaving = m->is_leaving,
+				      .is_leaving = membership_is_leaving(m),
 				      .is_full = m->is_full,
 				      .is_hanging = m->is_hanging,
 				      .founders = m->birth.founders,
@@ -230,15 +235,25 @@ void membership_on_catalogue(struct membership *m)
 
 /* ---- leaving ---- */
 
+void departure_enter(struct membership *m, enum departure to)
+{
+	static const bool is_allowed[][DEPARTURE_LEFT + 1] = {
+		[DEPARTURE_STAYING] = { [DEPARTURE_LEAVING] = true },
+		[DEPARTURE_LEAVING] = { [DEPARTURE_LEAVING] = true, [DEPARTURE_LEFT] = true },
+		[DEPARTURE_LEFT] = { [DEPARTURE_LEAVING] = true },
+	};
+	ASSERT(is_allowed[m->departure][to]);
+	m->departure = to;
+}
+
 void membership_leave(struct membership *m)
 {
-	m->is_leaving = true;
-	m->has_left = false;
+	departure_enter(m, DEPARTURE_LEAVING);
 	m->leave_until_ns = io_now_ns(m->io) + LEAVE_WAIT_NS;
 	membership_step_soon(m);
 }
 
-bool membership_has_left(const struct membership *m) { return m->has_left; }
+bool membership_has_left(const struct membership *m) { return m->departure == DEPARTURE_LEFT; }
 
 /* ---- messages of other nodes ---- */
 
@@ -259,6 +274,7 @@ static void membership_on_message(void *arg, const struct relay_msg *in)
 
 void *member_op_new(struct membership *m, size_t bytes)
 {
+	ASSERT(bytes >= sizeof(struct member_op));
 	struct member_op *p = mem_zalloc(bytes);
 	p->membership = m;
 	list_push_back(&m->ops, &p->link);
@@ -286,9 +302,11 @@ enum err membership_open(const struct membership_parts *parts, struct membership
 		.stations = parts->stations,
 		.self = log_identity(peers->log)->raft_id,
 		.timer.fire = membership_step };
+	birth_init(m);
 	steer_init(m);
 	list_init(&m->ops);
 	list_init(&m->surveys);
+	ASSERT(!m->relay->handlers[RELAY_MEMBERSHIP].deliver);
 	m->relay->handlers[RELAY_MEMBERSHIP] = (struct relay_handler) { .deliver = membership_on_message, .arg = m };
 	stations_join(m->stations, m->relay, m->catalogue);
 	int number = member_by_id(m, m->self);

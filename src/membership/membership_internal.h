@@ -31,10 +31,18 @@ struct member_op {
 	struct membership *membership;
 };
 
+/*   WAITING ──founds or joins──> ADOPTING ──the cluster id is durable──> ADOPTED        a member's store begins here
+ *      ^──────────the log closes─────┘ */
+enum birth_state { BIRTH_WAITING, BIRTH_ADOPTING, BIRTH_ADOPTED };
+
+/*   STAYING ──membership_leave──> LEAVING ──no leadership is left, or the time is over──> LEFT
+ *                                    ^────────────────membership_leave again───────────────┘ */
+enum departure { DEPARTURE_STAYING, DEPARTURE_LEAVING, DEPARTURE_LEFT };
+
 struct birth {
+	enum birth_state state;
 	bool is_forced; /* by operator_init */
 	struct log_req adopt;
-	bool is_adopting;
 	uint64_t founders;        /* see struct peer_claims */
 	struct buf waits, logged; /* why the node belongs to no cluster yet; the last such line in the log */
 	uint64_t log_at_ns;
@@ -72,7 +80,8 @@ struct membership {
 
 	struct map moves; /* group id -> struct move (owned): changes in progress */
 	bool needs_steering, is_catalogue_yielding;
-	bool is_leaving, has_left, is_closing;
+	bool is_closing;
+	enum departure departure;
 	uint64_t leave_until_ns;
 	bool is_full;    /* the disk has no space for new messages */
 	bool is_hanging; /* the disk does not answer */
@@ -103,9 +112,12 @@ bool membership_catalogue_status(const struct membership *m, struct group_status
 /* Makes the leaders of this node compare their groups with the catalogue soon. */
 void membership_step_soon(struct membership *m);
 bool membership_is_ready(const struct membership *m);
+static inline bool membership_is_leaving(const struct membership *m) { return m->departure != DEPARTURE_STAYING; }
+void departure_enter(struct membership *m, enum departure to); /* the only function that changes it */
 
 /* ---- birth.c ---- */
 
+void birth_init(struct membership *m);
 bool birth_is_over(const struct membership *m); /* the store belongs to a cluster, and has the catalogue's group */
 void birth_step(struct membership *m);
 

@@ -21,7 +21,7 @@ bool member_disk_hangs(const struct membership *m, uint64_t id)
 static bool member_is_ready(const struct membership *m, uint64_t id)
 {
 	if (member_disk_hangs(m, id)) return false;
-	if (id == m->self) return membership_is_ready(m) && !m->is_leaving;
+	if (id == m->self) return membership_is_ready(m) && !membership_is_leaving(m);
 	const struct peer_node *p = peers_find(m->peers, id);
 	return p && p->is_up && p->claims.is_ready && !p->claims.is_leaving;
 }
@@ -49,6 +49,8 @@ uint16_t place_without(struct membership *m, uint16_t placed, unsigned replicas,
 		if (best == members->count) return 0;
 		chosen |= (uint16_t)(1u << best);
 	}
+	ASSERT((unsigned)__builtin_popcount(chosen) == replicas && (chosen & placed) == placed);
+	ASSERT((chosen & ~placed & excluded) == 0);
 	for (unsigned i = 0; i < members->count; i++) up_count += chosen >> i & 1 && cost[i] < 2 * penalty;
 	if (up_count <= replicas / 2) return 0;
 	for (unsigned i = 0; i < members->count; i++) m->promised[i] += chosen >> i & 1;
@@ -74,5 +76,6 @@ uint16_t membership_keep(const struct membership *m, const struct catalogue_stre
 			if (has_rank[rank]) kept |= (uint16_t)(catalogue_placed_on(&row->placement) & 1u << i);
 		}
 	}
+	ASSERT((unsigned)__builtin_popcount(kept) <= replicas && (kept & ~catalogue_placed_on(&row->placement)) == 0);
 	return kept;
 }

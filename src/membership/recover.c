@@ -166,6 +166,7 @@ void recover_on_order(struct membership *m, const struct relay_msg *in)
 
 static void recover_order(struct membership *m, struct surveyed_group group, const struct replica_report *best)
 {
+	ASSERT(best >= group.at && best < group.at + group.count); /* S24: the survivor is a replica of this group */
 	struct relay_msg order = { .kind = RELAY_MEMBERSHIP, .what = MESSAGE_RECOVER, .group = best->group };
 	for (size_t i = 0; i < group.count; i++) order.number = u64_max(order.number, group.at[i].term);
 	if (best->node == m->self)
@@ -215,6 +216,7 @@ static void removed_names_print(struct buf *b, struct slice names)
 static void verdict_print(struct buf *b, const struct survey *s, const struct replica_report *any,
 	const struct replica_report *best, enum verdict verdict)
 {
+	ASSERT(verdict != GROUP_CAN_ELECT && (best || verdict != GROUP_LACKS_MAJORITY));
 	const struct membership *m = s->membership;
 	json_begin(b);
 	json_put_str(b, "state", verdict_names[verdict]);

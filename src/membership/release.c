@@ -30,6 +30,7 @@ static bool release_row(void *arg, const struct catalogue_stream *row)
 {
 	struct release_round *round = arg;
 	struct membership *m = round->membership;
+	ASSERT(m->is_current);
 	struct group *g = raft_group_find(m->groups, row->group);
 	bool is_placed = membership_is_placed_here(m, row);
 	struct group_status s;

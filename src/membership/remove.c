@@ -24,6 +24,7 @@ static enum err row_move(
 	r->members = config.is_restoring ? 0
 					 : place_without(m, placed & (uint16_t)~leaving,
 						   (unsigned)__builtin_popcount(placed), leaving);
+	ASSERT((r->members & leaving) == 0);
 	if (r->members) catalogue_stream_update(m->catalogue, row->account, &config, r);
 	stream_config_deinit(&config);
 	return r->members ? OK : ERR_LIMIT;
@@ -46,6 +47,7 @@ struct moving_row {
 static void moving_row_done(struct catalogue_req *r)
 {
 	struct moving_row *moving = CONTAINER_OF(r, struct moving_row, req);
+	ASSERT(moving->op.membership->moving_row_count > 0);
 	moving->op.membership->moving_row_count--;
 	member_op_free(&moving->op);
 }
@@ -59,6 +61,7 @@ static bool remove_row(void *arg, const struct catalogue_stream *row)
 {
 	struct draining *d = arg;
 	struct membership *m = d->membership;
+	ASSERT(m->moving_row_count < MOVING_ROWS_MAX);
 	if (!(catalogue_placed_on(&row->placement) & members_removed(m))) return true;
 	struct moving_row *moving = member_op_new(m, sizeof *moving);
 	moving->req.done = moving_row_done;
@@ -73,7 +76,7 @@ static bool remove_row(void *arg, const struct catalogue_stream *row)
 bool remove_step(struct membership *m)
 {
 	struct draining d = { .membership = m };
-	if (!members_removed(m) || !catalogue_is_leader(m->catalogue) || m->is_leaving) return false;
+	if (!members_removed(m) || !catalogue_is_leader(m->catalogue) || membership_is_leaving(m)) return false;
 	if (m->moving_row_count) return true;
 	catalogue_each(m->catalogue, remove_row, &d);
 	return d.row_count > 0;
@@ -155,6 +158,7 @@ static bool row_allows_removal(void *arg, const struct catalogue_stream *row)
 static bool member_can_be_removed(const struct membership *m, unsigned number, struct buf *why)
 {
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
+	ASSERT(number < members->count && !members->at[number].is_removed);
 	unsigned others = members->count - (unsigned)__builtin_popcount(members_removed(m)) - 1;
 	struct removal_check check = { m, &members->at[number], number, others, why };
 	if (others < CLUSTER_NODES_MIN)
@@ -168,6 +172,7 @@ static void removal_recorded(struct catalogue_req *r)
 {
 	struct removal *removal = CONTAINER_OF(r, struct removal, catalogue_req);
 	struct membership *m = removal->op.membership;
+	ASSERT(m->is_setting_member);
 	m->is_setting_member = false;
 	if (r->result == OK && !m->is_closing)
 		survey_start(m, remove_conclude, removal->id, removal->req);
@@ -178,6 +183,7 @@ static void removal_recorded(struct catalogue_req *r)
 
 static void removal_record(struct membership *m, unsigned number, struct operator_req *r)
 {
+	ASSERT(catalogue_is_leader(m->catalogue) && !m->is_setting_member);
 	struct catalogue_member member = catalogue_members(m->catalogue)->at[number];
 	struct removal *removal = member_op_new(m, sizeof *removal);
 	removal->catalogue_req.done = removal_recorded;

@@ -33,6 +33,7 @@ static unsigned row_first_members(
 
 static void row_add_station(struct membership *m, const struct catalogue_stream *row, bool has_group, bool makes_group)
 {
+	ASSERT(!makes_group || (m->is_current && !has_group));
 	struct group_member first[CATALOGUE_REPLICAS_MAX];
 	struct station_replica how = { .kind = STREAM_REPLICA_HERE };
 	if (has_group && !m->is_opening) how.kind = STREAM_REPLICA_LATE;
@@ -152,6 +153,7 @@ static bool resync_station(void *arg, struct station *s)
 static void resync_delete(struct resync *r)
 {
 	struct membership *m = r->membership;
+	ASSERT(m->is_current); /* else a missing row proves nothing */
 	if (r->groups.n) qsort(r->groups.p, r->groups.n / sizeof(uint64_t), sizeof(uint64_t), group_id_compare);
 	stations_each(m->stations, SLICE_NULL, resync_station, r);
 	if (catalogue_lost_rows(m->catalogue)) return; /* a group without a row may be a stream of the founder */

@@ -53,13 +53,15 @@ static void move_end(struct move *move)
 {
 	struct membership *m = move->membership;
 	if (move->change.kind == GROUP_TRANSFER) steer_yield(m, move->group, false);
-	(void)map_del(&m->moves, move_key(move));
+	const struct move *removed = map_del(&m->moves, move_key(move));
+	ASSERT(removed == move);
 	mem_free(move);
 }
 
 static void move_done(struct group_change *c)
 {
 	struct move *move = CONTAINER_OF(c, struct move, change);
+	ASSERT(move->transfer_at_ns == 0);
 	move->membership->needs_steering = true;
 	if (c->result == OK) membership_step_soon(move->membership);
 	move_end(move);
@@ -67,9 +69,11 @@ static void move_done(struct group_change *c)
 
 static struct move *move_new(struct membership *m, uint64_t group, enum group_change_kind kind, uint64_t member)
 {
+	ASSERT(member != m->self || kind == GROUP_PROMOTE); /* a leader hands over before it is removed */
 	struct move *move = NEW(struct move);
 	*move = (struct move) { m, group, { .kind = kind, .member = member, .done = move_done }, 0 };
-	map_put(&m->moves, move);
+	const struct move *running = map_put(&m->moves, move);
+	ASSERT(!running); /* one change of a group at a time */
 	return move;
 }
 
@@ -121,6 +125,7 @@ static void steer_start_transfers(struct membership *m)
 		uint64_t id = le64_get(due.p + at);
 		struct group *g = raft_group_find(m->groups, id);
 		move = map_get(&m->moves, map_key_u64(&id));
+		ASSERT(move && move->change.kind == GROUP_TRANSFER);
 		move->transfer_at_ns = 0;
 		if (g)
 			group_change(g, &move->change);
@@ -175,6 +180,7 @@ static void steer_compare_member(const struct membership *m, const struct group_
 
 static struct differences steer_compare(const struct membership *m, const struct group_status *s, struct target target)
 {
+	ASSERT((target.voters & ~target.members) == 0);
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
 	struct differences d = { 0 };
 	unsigned missing = target.members;
@@ -210,12 +216,15 @@ static bool steer_can_drop_voter(const struct membership *m, const struct group_
 static struct move *steer_choose(struct membership *m, uint64_t id, const struct group_status *s,
 	const struct differences *d, struct target target)
 {
+	ASSERT(s->leading && m->is_current);
 	if (d->old_learner) return move_new(m, id, GROUP_REMOVE, d->old_learner);
 	if (d->extra_learner && target.is_newest) return move_new(m, id, GROUP_REMOVE, d->extra_learner);
 	if (d->to_add) return move_new(m, id, GROUP_ADD, d->to_add);
 	if (d->old_voter && (d->to_promote || !d->is_incomplete)) return move_new(m, id, GROUP_REMOVE, d->old_voter);
 	if (d->extra_voter && target.is_newest && steer_can_drop_voter(m, s, d)) {
-		bool stays = target.members >> member_by_id(m, d->extra_voter) & 1;
+		int number = member_by_id(m, d->extra_voter);
+		ASSERT(number >= 0 && !(target.voters >> number & 1));
+		bool stays = target.members >> number & 1;
 		return move_new(m, id, stays ? GROUP_DEMOTE : GROUP_REMOVE, d->extra_voter);
 	}
 	return d->to_promote ? move_new(m, id, GROUP_PROMOTE, d->to_promote) : NULL;
@@ -229,7 +238,7 @@ static bool steer_group(struct membership *m, uint64_t id, struct target target)
 	if (g) group_status(g, &s);
 	if (!s.leading) return false;
 	if (map_get(&m->moves, map_key_u64(&id))) return true;
-	if (m->is_leaving) return membership_step_down(m, id, SLICE_NULL) == OK;
+	if (membership_is_leaving(m)) return membership_step_down(m, id, SLICE_NULL) == OK;
 	if (space_hands_over(m, id, &s)) return true;
 	if (!m->is_current) return false;
 	struct differences d = steer_compare(m, &s, target);
@@ -284,6 +293,6 @@ bool steer_step(struct membership *m)
 	steer_start_transfers(m);
 	all.is_unfinished = steer_group(m, CATALOGUE_GROUP, catalogue_target(m));
 	catalogue_each(m->catalogue, steer_row, &all);
-	if (m->is_leaving && !all.is_unfinished) m->has_left = true;
+	if (m->departure == DEPARTURE_LEAVING && !all.is_unfinished) departure_enter(m, DEPARTURE_LEFT);
 	return all.is_unfinished || m->moves.count;
 }

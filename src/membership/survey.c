@@ -171,6 +171,7 @@ static int replica_report_compare(const void *a, const void *b)
 
 static enum err survey_decode(struct survey *s)
 {
+	ASSERT(s->reports.n == 0); /* a survey ends with its last answer */
 	struct replica_report r;
 	for (unsigned i = 0; i < s->node_count; i++) {
 		struct slice in = buf_slice(&s->nodes[i].answer), offline, removed;
@@ -243,6 +244,7 @@ bool survey_next(const struct survey *s, struct surveyed_group *group)
 {
 	const struct replica_report *all = (const void *)s->reports.p;
 	size_t count = s->reports.n / sizeof *all, from = group->at ? (size_t)(group->at - all) + group->count : 0;
+	ASSERT(from <= count);
 	while (from < count && all[from].flags & REPLICA_UNOPENED) from++; /* no node lists the group */
 	if (from == count) return false;
 	*group = (struct surveyed_group) { all + from, 1 };

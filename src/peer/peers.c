@@ -135,6 +135,8 @@ static bool peer_is_in_our_cluster(struct peers *peers, struct peer_node *p)
 static void peer_update(struct peers *peers, struct peer_node *p)
 {
 	if (!p->is_greeted && !p->is_closed && peer_is_in_our_cluster(peers, p) && p->has_checked_us) {
+		ASSERT(p->id != 0 && p->id != peers_self(peers));
+		ASSERT(!peer_by_id(peers, p->id)); /* raft has one link to a store */
 		p->is_greeted = true;
 		peer_send_status(peers, p);
 		peers->listener.greeted(peers->listener.arg, p);
@@ -172,6 +174,7 @@ static void peers_reap(struct io_timer *t)
 		struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
 		if (!p->is_closed) continue;
 		peer_update(peers, p);
+		ASSERT(!p->is_up); /* raft has learned that the peer is down */
 		if (p->id && !p->is_refused) peers->listener.closed(peers->listener.arg, p);
 		peers->changes++;
 		peer_free(p);
@@ -181,6 +184,7 @@ static void peers_reap(struct io_timer *t)
 static void peers_tick(struct io_timer *t)
 {
 	struct peers *peers = CONTAINER_OF(t, struct peers, tick);
+	ASSERT(!peers->is_closing);
 	LIST_EACH (at, &peers->nodes) {
 		struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
 		if (p->silent_ticks < SILENT_TICKS_MAX) p->silent_ticks++;
@@ -214,7 +218,9 @@ void peers_on_route(
 
 static void peers_doubt_recorded(struct log_req *req)
 {
-	CONTAINER_OF(req, struct peers, doubt_req)->is_recording_doubt = false;
+	struct peers *peers = CONTAINER_OF(req, struct peers, doubt_req);
+	ASSERT(peers->is_restored && peers->is_recording_doubt);
+	peers->is_recording_doubt = false;
 }
 
 /* S22 */
@@ -284,7 +290,8 @@ static bool peer_on_frame(struct peers *peers, struct peer_node *p, struct slice
 {
 	if (data.n == 0) return false;
 	if (data.p[0] == PEER_STATUS) return peer_on_status(peers, p, data);
-	if (!p->is_greeted) return true; /* it overtook the STATUS on another channel */
+	if (!p->is_greeted) return true;             /* it overtook the STATUS on another channel */
+	ASSERT(p->has_checked_us && !p->is_refused); /* S22: no frame passes before the own store is checked */
 	if (!p->is_up) peer_update(peers, p);
 	if (data.p[0] != PEER_RAFT) return peers->listener.frame(peers->listener.arg, p, data);
 	if (p->levels.store > peers_level(peers)) return true; /* raft repeats it when this store has the level */

@@ -25,6 +25,7 @@ struct witness {
 
 void witness_table_encode(uint8_t out[WITNESS_COPY_BYTES], const struct witness_table *t)
 {
+	ASSERT(t->count <= WITNESS_MARKS_MAX);
 	memset(out, 0, WITNESS_COPY_BYTES);
 	le32_put(out + 4, t->count);
 	le64_put(out + 8, t->number);
@@ -81,6 +82,7 @@ static void witness_write_run(struct io_job *job)
 static void witness_write_done(struct io_job *job)
 {
 	struct witness *w = CONTAINER_OF(job, struct witness, job);
+	ASSERT(w->is_writing);
 	w->is_writing = false;
 	if (w->result != OK && !w->has_failed)
 		diag_line(w->diag, DIAG_WARN,
@@ -94,6 +96,8 @@ static void witness_write_done(struct io_job *job)
 static void witness_timer_fired(struct io_timer *t)
 {
 	struct witness *w = CONTAINER_OF(t, struct witness, timer);
+	ASSERT(!w->is_writing); /* the job owns `bytes`, and the other copy must stay whole */
+	ASSERT(w->has_changed || w->closed);
 	if (!w->has_changed) {
 		w->closed(w->closed_arg);
 		return;
@@ -123,6 +127,7 @@ struct witness *witness_open(struct io *io, struct diag *diag, const char *dir)
 
 void witness_close(struct witness *w, void (*closed)(void *arg), void *arg)
 {
+	ASSERT(closed && !w->closed);
 	w->closed = closed;
 	w->closed_arg = arg;
 	if (!w->is_writing) io_timer_start(w->io, &w->timer, 0);
@@ -159,6 +164,7 @@ void witness_note(struct witness *w, const struct store_mark *mark)
 	if (at < t->count && t->marks[at].run == mark->run && t->marks[at].block >= mark->block) return;
 	if (at == WITNESS_MARKS_MAX) at = 0; /* the table is full: forgets the peer that was met longest ago */
 	if (at < t->count) memmove(&t->marks[at], &t->marks[at + 1], (--t->count - at) * sizeof *t->marks);
+	ASSERT(t->count < WITNESS_MARKS_MAX);
 	t->marks[t->count++] = *mark;
 	w->has_changed = true;
 	if (!w->is_writing && !io_timer_is_armed(&w->timer)) io_timer_start(w->io, &w->timer, WRITE_INTERVAL_NS);

@@ -47,6 +47,8 @@ static struct relay_group *relay_group_get(struct relay *relay, uint64_t id)
 /* Releases the held messages in the next turn, or frees a group that is not needed any more. */
 static void relay_group_changed(struct relay *relay, struct relay_group *g)
 {
+	ASSERT((g->leader == 0) == (g->leader_term == 0));
+	ASSERT(list_is_linked(&g->link_by_holding) || list_is_empty(&g->held));
 	if (list_is_linked(&g->link_by_holding)) {
 		io_timer_start(relay->peers->io, &relay->timer, 0);
 	} else if (!g->own_term && !g->leader) {
@@ -146,6 +148,7 @@ static struct sink_origin relay_origin(struct sink *sink)
 static void relay_deliver(struct relay *relay, const struct relay_msg *m)
 {
 	const struct relay_handler *h = &relay->handlers[m->kind];
+	ASSERT(!relay->delivering); /* the sink has the permissions of one client */
 	relay->delivering = m;
 	h->deliver(h->arg, m);
 	relay->delivering = NULL;
@@ -217,6 +220,7 @@ static bool relay_forward(struct relay *relay, const struct relay_group *g, cons
 
 static void relay_hold(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns)
 {
+	ASSERT(!relay->is_closing && relay->held_bytes < HELD_BYTES_MAX);
 	struct envelope e;
 	size_t bytes = 0;
 	envelope_encode(&e, m);
@@ -236,6 +240,7 @@ static void relay_hold(struct relay *relay, const struct relay_msg *m, uint64_t 
 
 bool relay_send(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns)
 {
+	ASSERT(m->kind < RELAY_KINDS && relay->handlers[m->kind].refuse);
 	const struct relay_group *g = relay_group_find(relay, m->group);
 	if (g && list_is_empty(&g->held) && relay_forward(relay, g, m)) return true;
 	if (relay->is_closing || relay->held_bytes >= HELD_BYTES_MAX)
@@ -249,6 +254,7 @@ bool relay_send(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns
 static bool relay_release_first(struct relay *relay, struct relay_group *g)
 {
 	struct held_msg *h = CONTAINER_OF(g->held.next, struct held_msg, link);
+	ASSERT(g->is_releasing && relay->held_bytes >= sizeof *h + h->bytes);
 	struct relay_msg m;
 	bool is_valid = envelope_decode(slice_of(h->frame, h->bytes), &m);
 	bool is_local = relay_is_local(relay, g->id);
@@ -277,6 +283,7 @@ static void relay_timer_fired(struct io_timer *t)
 		list_remove(&g->link_by_holding);
 		relay_group_changed(relay, g);
 	}
+	ASSERT(list_is_empty(&relay->holding) == (relay->held_bytes == 0));
 	if (!list_is_empty(&relay->holding) && !io_timer_is_armed(t)) io_timer_start(relay->peers->io, t, RETRY_NS);
 }
 

@@ -329,6 +329,34 @@ static void dead_route_gives_way_to_a_new_one(void **state)
 	bed_close(&b);
 }
 
+/* The bridged route would replace its own carrier, and closes with it. */
+static void route_that_a_node_bridges_to_itself_does_not_open(void **state)
+{
+	struct bed b;
+	struct buf body = { 0 }, out = { 0 };
+	uint8_t head[BRIDGE_HEAD_BYTES_MAX];
+	const struct route_bridge open = {
+		.op = BRIDGE_OPEN, .is_forwarded = true, .node_id = SLICE("N5"), .session = 1, .kind = ROUTE_HELLO
+	};
+	const struct route_hello h = {
+		.cluster = SLICE("c"), .node_id = SLICE("N5"), .node_name = SLICE("N5"), .port = 1
+	};
+	(void)state;
+	bed_open(&b, 1, 1);
+	struct sim_client *c = join(&b, "N5", PROTOCOL_VERSION);
+	buf_append_slice(&body, route_bridge_encode(head, &open));
+	route_hello_append(&body, &h);
+	frame_append(&out, ROUTE_BRIDGE, buf_slice(&body));
+	sim_client_send(c, buf_slice(&out));
+	sim_run_for(b.s, MILLIS(500));
+	assert_true(has_logged(&b.side[0], "it is silent"));
+	assert_int_equal(cluster_node_count(&b.side[0].cluster), 0);
+	sim_client_free(c);
+	buf_deinit(&body);
+	buf_deinit(&out);
+	bed_close(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -340,6 +368,7 @@ int main(void)
 		cmocka_unit_test(malformed_frames_close_the_route),
 		cmocka_unit_test(client_cannot_reach_a_route),
 		cmocka_unit_test(dead_route_gives_way_to_a_new_one),
+		cmocka_unit_test(route_that_a_node_bridges_to_itself_does_not_open),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -75,6 +75,7 @@ void courier_saved(struct courier *c);
 struct answers {
 	json_t *of[SOURCE_COUNT]; /* owned; NULL: not asked, or failed */
 	struct slice account;     /* of the alert */
+	bool is_node_unnamed;     /* a single node without a server_name has another name after each start */
 	int64_t wall_ns;
 	/* From check to check. */
 	json_t *had_members; /* owned: keys of groups */

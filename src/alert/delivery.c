@@ -76,7 +76,7 @@ static void delivery_smtp_done(void *arg, const struct attempt *a)
 	delivery_finish(v, a);
 }
 
-/* Slack explains a refusal with one word, such as channel_is_archived. Other bodies may repeat the secret path. */
+/* Slack explains a refusal with one word of letters and underscores. Other bodies may repeat the secret path. */
 static bool body_is_slack_error(const struct alert_definition *d, struct slice body)
 {
 	for (size_t i = 0; i < body.n; i++)

@@ -37,7 +37,7 @@ static void isolation_describe(struct isolation *out, struct alerts *all)
 	if (is_led || 2 * up_count > count || !all->isolation.was_led) all->isolation.majority_ns = now_ns;
 	if (is_led || (p->membership && membership_is_removed(p->membership))) return;
 	if (doubt && now_ns - all->isolation.led_ns >= MINORITY_NS)
-		buf_printf(&out->damage, "the catalogue of streams on node %s is read-only: %s", p->server_name, doubt);
+		buf_printf(&out->damage, "on node %s, %s", p->server_name, doubt);
 	if (relay &&
 		(now_ns - all->isolation.majority_ns >= MINORITY_NS || now_ns - all->isolation.led_ns >= LEADERLESS_NS))
 		buf_printf(&out->majority,

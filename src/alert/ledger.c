@@ -67,7 +67,8 @@ void observation_deinit(struct observation *o)
 /* Stored states have these ids, so they must not depend on the node or the version. */
 static void condition_id(const struct condition *c, char id[ID_BYTES])
 {
-	const char *parts[] = { trigger_rows[c->trigger].word, c->identity, c->account, c->station, c->group, c->node };
+	const char *parts[] = { trigger_rows[c->trigger].word, c->identity, c->check, c->account, c->station, c->group,
+		c->node };
 	uint64_t hash = 0;
 	for (size_t i = 0; i < COUNT_OF(parts); i++) {
 		const char *part = parts[i] ? parts[i] : "";
@@ -218,7 +219,8 @@ static void ledger_end(struct ledger_pass *p, const char *id)
 
 static void ledger_set_end(struct ledger_pass *p, const char *id, uint64_t after_ns)
 {
-	reply_set(p->ledger->ends_at, id, json_integer((json_int_t)(p->clock.now_ns + after_ns)));
+	uint64_t at_ns = p->clock.now_ns + after_ns;
+	reply_set(p->ledger->ends_at, id, json_integer((json_int_t)at_ns));
 }
 
 static bool ledger_condition_is_over(struct ledger_pass *p, const char *id, json_t *condition)

@@ -27,7 +27,7 @@ void observation_deinit(struct observation *o);
 /* Texts may be NULL. They are cleaned and cut. */
 struct condition {
 	enum trigger trigger;
-	const char *identity; /* tells it from other conditions with the same four names */
+	const char *identity; /* tells it from other conditions with the same names and check */
 	const char *account, *station, *group, *node;
 	const char *check, *text, *remedy; /* check: of the doctor */
 };

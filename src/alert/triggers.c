@@ -109,11 +109,12 @@ static void search_print_command(struct search *s, const char *command, json_t *
 static struct condition search_take_condition(struct search *s, json_t *row, const char *node_key)
 {
 	const char *station = reply_text(row, "station");
+	bool is_about_named_node = !*station && !s->answers->is_node_unnamed;
 	const struct condition c = { .trigger = s->trigger,
 		.account = reply_text(row, "account"),
 		.station = station,
 		.group = buf_str(&s->group),
-		.node = *station ? NULL : reply_text(row, node_key),
+		.node = is_about_named_node ? reply_text(row, node_key) : NULL,
 		.text = buf_str(&s->text),
 		.remedy = buf_str(&s->remedy) };
 	buf_clear(&s->text);
@@ -363,6 +364,14 @@ static enum trigger finding_trigger(const struct alert_definition *d, json_t *fi
 	return d->triggers >> t & 1 ? t : TRIGGER_doctor;
 }
 
+/* The id of a finding about a node is CHECK/NODE, or CHECK/NODE/PART. A condition has the first two by themselves. */
+static const char *finding_identity(json_t *finding)
+{
+	const char *id = reply_text(finding, "id");
+	size_t head_bytes = strlen(reply_text(finding, "check")) + 1 + strlen(reply_text(finding, "node"));
+	return reply_field(finding, "station") ? id : id + size_min(head_bytes, strlen(id));
+}
+
 static void search_add_findings(struct search *s, bool is_critical_only)
 {
 	json_t *findings = search_rows(s, SOURCE_DOCTOR, "findings");
@@ -372,7 +381,7 @@ static void search_add_findings(struct search *s, bool is_critical_only)
 			(is_critical_only && !reply_is(row, "severity", "critical")))
 			continue;
 		struct condition c = search_take_condition(s, row, "node");
-		c.identity = reply_text(row, "id");
+		c.identity = finding_identity(row);
 		c.check = reply_text(row, "check");
 		c.text = reply_text(row, "summary");
 		c.remedy = reply_text(row, "remedy");

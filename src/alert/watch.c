@@ -266,7 +266,9 @@ static void watch_start(struct task *t, const struct object *alert)
 	struct js_error e;
 	*w = (struct watch) { .task = t,
 		.timer.fire = watch_on_timer,
-		.answers = { .account = t->account, .had_members = json_object() } };
+		.answers = { .account = t->account,
+			.is_node_unnamed = !all->parts.conf->server_name,
+			.had_members = json_object() } };
 	for (enum source s = 0; s < SOURCE_COUNT; s++)
 		w->requests[s] = (struct watch_request) { .call = { .done = watch_request_done,
 								  .timeout_ns = REQUEST_TIMEOUT_NS },

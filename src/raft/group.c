@@ -712,7 +712,10 @@ void group_close(struct group *g, bool is_deleted, void (*closed)(void *owner))
 	accept_loss_stop(g);
 	map_del(&g->set->by_id, map_key_u64(&g->id));
 	log_group_detach(g->log);
-	if (is_deleted) log_group_delete(g->log, &log_write_new(g, WRITE_DELETE)->req);
+	if (is_deleted) {
+		log_group_delete(g->log, &log_write_new(g, WRITE_DELETE)->req);
+		g->log = NULL;
+	}
 	group_dirty(g);
 }
 

@@ -221,7 +221,7 @@ struct group_progress {
 struct group {
 	struct raft_groups *set;
 	uint64_t id;
-	struct log_group *log; /* borrowed */
+	struct log_group *log; /* borrowed; NULL once the group is deleted */
 	const struct group_ops *ops;
 	void *owner;
 	enum group_state state;

@@ -49,7 +49,7 @@ static void log_write_done(struct log_req *req)
 	struct group *g = w->g;
 	w->durable = true;
 	if (w->kind == WRITE_VOTE) vote_durable(g, w->seq);
-	if (w->kind == WRITE_DOUBT_END) doubt_ended(g, w->seq, w->last);
+	if (w->kind == WRITE_DOUBT_END && g->state != GROUP_CLOSING) doubt_ended(g, w->seq, w->last);
 	bool starts = w->kind == WRITE_MAKE ||
 		      (w->kind == WRITE_DOUBT_END && !g->in_doubt && !lib_is_running(g) && !lib_is_restarting(g));
 	if (starts && g->state == GROUP_OPENING) instance_start(g);

@@ -195,6 +195,32 @@ static void test_alone_in_doubt(void **state)
 	fixture_close(&f);
 }
 
+static bool is_doubt_ending(struct fixture *f)
+{
+	for (unsigned i = 0; i < f->count; i++)
+		if (f->node[i].chain.group->doubt.is_ending) return true;
+	return false;
+}
+
+static void test_group_is_deleted_while_its_doubt_ends(void **state)
+{
+	struct fixture f;
+	(void)state;
+	fixture_open(&f, 3, 3, NULL);
+	struct replica *l = fixture_elect(&f), *r = &f.node[(l->index + 1) % 3];
+	fixture_fill(&f, l, 20);
+	fixture_stop(&f, r->index);
+	mem_disk_damage(r->disk, 1, UINT64_MAX, UINT64_MAX, true);
+	fixture_start(&f, r->index);
+	assert_true(fixture_until(&f, is_doubt_ending, 20000));
+	group_close(r->chain.group, true, NULL);
+	r->chain.group = NULL;
+	fixture_run(&f, 1000);
+	assert_true(list_is_empty(&r->groups.all));
+	assert_null(log_group_find(r->log, 1));
+	fixture_close(&f);
+}
+
 static void test_who_is_whole_gives_nothing_up(void **state)
 {
 	struct fixture f;
@@ -217,6 +243,7 @@ int main(void)
 		cmocka_unit_test(test_reads),
 		cmocka_unit_test(test_alone),
 		cmocka_unit_test(test_alone_in_doubt),
+		cmocka_unit_test(test_group_is_deleted_while_its_doubt_ends),
 		cmocka_unit_test(test_who_is_whole_gives_nothing_up),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

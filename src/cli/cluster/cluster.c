@@ -124,8 +124,7 @@ int cli_cluster_status(struct nats_conn *conn, const struct options *o)
 	if (!o->json) upgrade_show(json_object_get(answer, "format"));
 	json_decref(answer);
 	if (is_system && !o->json)
-		output_line(
-			"\nthe system account has no streams: a user of another account sees those of that account");
+		(void)puts("\nthe system account has no streams: a user of another account sees those of that account");
 	if (has_leader && !is_system && !streams_show(conn, o, &is_healthy)) return EXIT_FAILED;
 	(void)fflush(stdout);
 	return is_healthy ? EXIT_DONE

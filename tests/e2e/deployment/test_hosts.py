@@ -64,7 +64,7 @@ def test_the_example_with_mutual_tls_serves_each_user_within_its_permissions(net
     assert command("billing", "--inbox-prefix", "_INBOX_billing", "consume", "ORDERS", "--group", "billing").stdout == "by hand\n"
     assert command("operator", "cluster", "recover").returncode == 0
     status = command("operator", "cluster", "status")
-    assert status.returncode == 0 and "the system account has no streams" in status.stdout, status.stdout
+    assert status.returncode == 0 and "\nthe system account has no streams" in status.stdout, status.stdout
     assert "system account" in command("admin", "cluster", "recover", "--accept-loss").stdout
 
     user = ssl.create_default_context(cafile=made / "shop/ca.pem")

@@ -20,6 +20,7 @@
 
 struct alerts;
 struct api_account;
+struct audit;
 
 struct api {
 	struct io *io;                 /* borrowed */
@@ -29,6 +30,7 @@ struct api {
 	const char *server_name;       /* borrowed; set after api_init, for advisories */
 	struct membership *membership; /* borrowed; NULL on a single node */
 	struct upgrade *upgrade;       /* borrowed; set after api_init */
+	struct audit *audit;           /* borrowed; set after api_init. NULL: no change is recorded */
 	struct alerts *alerts;         /* borrowed; NULL until the tasks are open */
 	struct list accounts;          /* struct api_account */
 	struct map by_account;         /* struct api_account by name */

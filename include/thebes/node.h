@@ -91,6 +91,8 @@ struct node {
 	struct jetstream jetstream;
 	struct tasks *tasks;      /* owned; NULL unless JetStream is open */
 	struct alerts *alerts;    /* the same */
+	struct audit *audit;      /* owned; NULL without JetStream */
+	struct tracer *tracer;    /* owned; NULL unless it is configured */
 	struct memphis *memphis;  /* owned; NULL unless it is configured */
 	struct listener listener; /* for clients */
 	struct io_turn_hook hook;

@@ -26,6 +26,9 @@ void api_drop(struct api_request *r)
 	buf_deinit(&r->body);
 	buf_deinit(&r->sender);
 	buf_deinit(&r->sender_version);
+	buf_deinit(&r->change.actor);
+	buf_deinit(&r->change.details);
+	buf_deinit(&r->change.settings);
 	stream_config_deinit(&r->config);
 	stream_survey_deinit(&r->survey);
 	mem_free(r);
@@ -79,6 +82,7 @@ static void api_finish(struct api_request *r, struct buf *fields, bool is_record
 		r->api->total++;
 		if (!r->api->closing) r->home->total++;
 	}
+	if (is_recorded) api_change_record(r, buf_slice(&b), false);
 	api_send(r, buf_slice(&b));
 	if (is_recorded) api_audit(r, buf_slice(&b));
 	buf_deinit(&b);
@@ -120,6 +124,7 @@ void api_fail(struct api_request *r)
 		return;
 	}
 	struct buf b = { 0 };
+	if (r->error.id != JS_SCHEMA_UNCONFIRMED) r->change.is_settled = true; /* that change is saved */
 	r->api->errors++;
 	if (!r->api->closing) r->home->errors++;
 	json_begin_object(&b, "error");
@@ -155,6 +160,7 @@ static void answer_unknown_outcome(struct api_request *r)
 
 void api_refuse_err(struct api_request *r, enum err e)
 {
+	if (e == ERR_UNKNOWN_OUTCOME) api_change_record(r, SLICE_NULL, true);
 	switch (e) {
 	case ERR_UNKNOWN_OUTCOME:
 	case ERR_CLOSED: answer_unknown_outcome(r); return;
@@ -434,6 +440,7 @@ static void request_start(const struct api_row *row, const struct api_arrival *q
 	r->type = row->type;
 	r->rights = rights->granted;
 	r->session = sink_origin(q->msg->from).session;
+	buf_append_slice(&r->change.actor, sink_origin(q->msg->from).actor);
 	buf_append_slice(&r->sender, rights->sender.name);
 	buf_append_slice(&r->sender_version, rights->sender.version);
 	r->stream = row->names > 0 ? next_token(&rest) : NULL;
@@ -534,10 +541,11 @@ static struct api_account *account_open(struct api *a, struct account *account)
 		.ack_sink = { &ack_sink_ops },
 		.flow_control_sink = { &flow_control_sink_ops } };
 	list_init(&x->station_runs);
-	x->api_sub.sink = x->domain_sub.sink = &x->api_sink;
+	x->audit_sub.sink = x->api_sub.sink = x->domain_sub.sink = &x->api_sink;
 	account->user_api = &x->user_sink;
 	x->ack_sub.sink = &x->ack_sink;
 	x->flow_control_sub.sink = &x->flow_control_sink;
+	x->audit_sub.is_private = true;
 	x->api_sub.is_private = x->domain_sub.is_private = x->ack_sub.is_private = x->flow_control_sub.is_private =
 		true;
 	/* The system account has no streams, only the requests about the cluster. */
@@ -546,6 +554,8 @@ static struct api_account *account_open(struct api *a, struct account *account)
 	ASSERT(e == OK);
 	if (account->is_system) {
 		e = router_subscribe(&account->router, &x->domain_sub, SLICE("$JS.API.SERVER.REMOVE"), SLICE_NULL);
+		ASSERT(e == OK);
+		e = router_subscribe(&account->router, &x->audit_sub, SLICE("$JS.API.THEBES.AUDIT.LIST"), SLICE_NULL);
 		ASSERT(e == OK);
 		x->doctor_sub = (struct sub) { .sink = &x->api_sink, .is_private = true };
 		e = router_subscribe(&account->router, &x->doctor_sub, SLICE("$JS.API.THEBES.DOCTOR"), SLICE_NULL);
@@ -574,6 +584,7 @@ static void account_free(struct api_account *x)
 	api_snapshots_end(x->api, x->account);
 	api_restores_end(x->api, x->account);
 	router_unsubscribe(&x->api_sub);
+	router_unsubscribe(&x->audit_sub);
 	router_unsubscribe(&x->ack_sub);
 	router_unsubscribe(&x->flow_control_sub);
 	if (sub_is_active(&x->domain_sub)) router_unsubscribe(&x->domain_sub);

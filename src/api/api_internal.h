@@ -14,7 +14,7 @@ struct api_account {
 	struct api *api;
 	struct account *account;
 	struct sink api_sink, user_sink, ack_sink, flow_control_sink;
-	struct sub api_sub, ack_sub, flow_control_sub, domain_sub;
+	struct sub audit_sub, api_sub, ack_sub, flow_control_sub, domain_sub;
 	struct sub doctor_sub;    /* of the system account */
 	struct list station_runs; /* stations.c: its requests about stations and groups */
 	uint64_t total, errors;   /* answered requests */
@@ -44,6 +44,14 @@ struct api_dls {
 	struct station_resend resend;
 };
 
+/* What the audit log records about a request (audit/changes.c). */
+struct api_change {
+	struct buf actor, details;
+	struct buf settings; /* of the consumer before the request */
+	const char *action;  /* NULL: that of changes.def */
+	bool is_settled;     /* it is recorded, or changes nothing */
+};
+
 struct api_request {
 	struct list link, link_by_wait;
 	struct list link_by_change; /* in api.changes */
@@ -71,6 +79,7 @@ struct api_request {
 	struct stream_subject_scan walk;
 	struct api_get get;
 	struct api_dls dls;
+	struct api_change change;
 	struct stream_survey survey;
 	struct stream_accept_loss accept;
 	struct group_accept_loss catalogue;
@@ -100,12 +109,20 @@ void api_survey_print(struct buf *b, const struct stream_survey *v, uint64_t nex
 /* Appends `,"message":{…}`. */
 void api_message_print(struct buf *b, const struct stream_msg *m, bool with_header);
 /* rights.c */
+/* Returns true if `from` may get the messages of a stream. `prefix` is `$JS.API.`, or that of the domain. */
+bool api_may_read(struct sink *from, struct slice prefix, struct slice stream);
 bool api_ack_is_denied_pull(const struct msg *m); /* `+NXT` of a user who is denied pull requests */
 /* Returns false, with r->error set, if the sender of a get may not see the messages of this subject. */
 bool api_may_get(struct api_request *r, struct slice subject);
 /* Returns the user with whose rights the push consumer of a request ends, if the store's format can keep it. */
 struct slice api_stored_owner(const struct api_request *r);
 void api_snapshots_check_owners(struct api *a);
+/* audit/changes.c */
+/* Records the request once, if changes.def lists it. api_answer calls it; `answer` may be empty. */
+void api_change_record(struct api_request *r, struct slice answer, bool is_outcome_unknown);
+void api_change_compare_stream(struct api_request *r, const struct stream_config *current); /* with r->config */
+void api_change_before_consumer(struct api_request *r, const struct station *s);            /* is created or deleted */
+void api_change_after_consumer(struct api_request *r, const struct consumer *c); /* is created; records that */
 /* partitions.c: appends `,"later_partition":N` if the requested stream is a missing partition before another one. */
 void api_later_partition_print(struct buf *b, const struct api_request *r);
 /* dead_letters.c */

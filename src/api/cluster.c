@@ -83,6 +83,8 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 	uint64_t group = s ? station_group(s) : CATALOGUE_GROUP;
 	if (relay_is_local(relay, group)) return false;
 	bool is_pull = route->what == API_RELAYED_ACK && slice_has_prefix(m->payload, SLICE("+NXT"));
+	bool names_actor = (route->what <= API_RELAYED_READ || is_pull) &&
+			   !log_format_level_refusal(a->api->upgrade->log, LINEAGE_FORMAT_LEVEL);
 	const struct relay_msg out = { .kind = RELAY_API,
 		.what = (uint8_t)route->what,
 		.hops = m->from == &relay->sink ? a->api->hops : 0,
@@ -94,7 +96,8 @@ bool api_relay(struct api_account *a, const struct api_route *route, const struc
 		.account = a->account->name,
 		.subject = m->subject,
 		.reply = m->reply,
-		.payload = m->payload };
+		.payload = m->payload,
+		.lineage = names_actor ? sink_origin(m->from).actor : SLICE_NULL };
 	if (s && route->may_use_replica && api_replica_get_offer(a->api, s, &out)) return true;
 	api_relay_send(a->api, &out, RELAY_HOLD_NS);
 	return true;
@@ -181,6 +184,7 @@ bool api_has_spread(const struct api_request *r)
 void api_answer_change(struct api_request *r)
 {
 	struct api *a = r->api;
+	r->change.is_settled = true;
 	const struct station *s = a->membership ? api_station(r) : NULL;
 	if (a->membership && !s) return;
 	if (!s || relay_is_local(api_relay_of(a), station_group(s))) {

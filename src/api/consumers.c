@@ -40,6 +40,7 @@ static void consumer_created(struct consumer_req *q)
 		r->error = q->error;
 		api_fail(r);
 	} else {
+		api_change_after_consumer(r, q->consumer);
 		answer_info(r, q->consumer);
 	}
 }
@@ -49,6 +50,7 @@ static void create_consumer(struct api_request *r, enum consumer_via via)
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
 	r->consumer_req = (struct consumer_req) { .done = consumer_created, .owner = api_stored_owner(r) };
+	api_change_before_consumer(r, s);
 	consumers_create(station_consumers(s), via, slice_of_str(r->consumer), slice_of_str(r->tail),
 		buf_slice(&r->body), &r->consumer_req);
 	station_mark_dirty(s);
@@ -89,6 +91,7 @@ void api_consumer_delete(struct api_request *r)
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
 	r->consumer_req = (struct consumer_req) { .done = consumer_deleted };
+	api_change_before_consumer(r, s);
 	consumers_delete(station_consumers(s), slice_of_str(r->consumer), &r->consumer_req);
 	station_mark_dirty(s);
 }

@@ -183,6 +183,8 @@ static void object_call_start(struct api_request *r, bool is_put)
 	struct object_call *c = NEW(struct object_call);
 	*c = (struct object_call) { .extension.free = object_call_free, .request = r, .req.done = object_call_done };
 	r->extension = &c->extension;
+	if (is_put && !object_find(r->api->catalogue, change.kind, change.account, change.name))
+		r->change.action = "create";
 	change.json = slice_of_str(fields);
 	(is_put ? object_put : object_delete)(r->api->catalogue, &change, &c->req);
 	free(fields);

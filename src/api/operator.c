@@ -113,5 +113,6 @@ void api_cluster_recover(struct api_request *r)
 	if (!is_from_operator(r) || !api_body(r, params, COUNT_OF(params), &root)) return;
 	json_decref(root);
 	r->operator_req.done = operator_done;
+	r->change.is_settled = !accepts_loss; /* only a report */
 	operator_recover(r->api->membership, accepts_loss, &r->operator_req);
 }

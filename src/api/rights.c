@@ -79,17 +79,16 @@ static bool read_is_denied(const struct auth_session *session, struct slice subj
 }
 
 /* Each of these requests gives all messages of a stream. */
-static bool sender_may_read(const struct msg *m, size_t prefix_n, struct slice stream)
+bool api_may_read(struct sink *from, struct slice prefix, struct slice stream)
 {
 	static const char *const reads[] = { "STREAM.MSG.GET", "DIRECT.GET", "CONSUMER.CREATE" };
-	const struct auth_session *session = sink_origin(m->from).session;
+	const struct auth_session *session = sink_origin(from).session;
 	struct buf subject = { 0 };
 	bool may = false;
 	for (size_t i = 0; i < COUNT_OF(reads) && !may; i++) {
 		buf_clear(&subject);
-		buf_printf(&subject, "%.*s%s.%.*s", (int)prefix_n, (const char *)m->subject.p, reads[i],
-			SLICE_FMT(stream));
-		may = sink_audience(m->from, buf_slice(&subject)) == MSG_FOR_ALL &&
+		buf_printf(&subject, "%.*s%s.%.*s", SLICE_FMT(prefix), reads[i], SLICE_FMT(stream));
+		may = sink_audience(from, buf_slice(&subject)) == MSG_FOR_ALL &&
 		      !(session &&
 			      read_is_denied(session, buf_slice(&subject), stream, strstr(reads[i], "GET") != NULL));
 	}
@@ -97,12 +96,21 @@ static bool sender_may_read(const struct msg *m, size_t prefix_n, struct slice s
 	return may;
 }
 
+static bool sender_may_read(const struct api_arrival *q)
+{
+	return api_may_read(q->msg->from, slice_first(q->msg->subject, q->prefix_n), q->names);
+}
+
+bool api_rights_read(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	(void)rights;
+	return sender_may_read(q) || js_error_set(e, JS_TRACE_DENIED, NULL);
+}
+
 /* A stream that republishes or copies shows its messages to others, so its maker must be allowed to read it. */
 static void grant_publish(const struct api_arrival *q, struct api_rights *rights, bool may_publish)
 {
-	if (may_publish)
-		rights->granted =
-			sender_may_read(q->msg, q->prefix_n, q->names) ? RELAY_MAY_PUBLISH : RELAY_READ_DENIED;
+	if (may_publish) rights->granted = sender_may_read(q) ? RELAY_MAY_PUBLISH : RELAY_READ_DENIED;
 }
 
 bool api_rights_configure(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)

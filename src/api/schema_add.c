@@ -145,6 +145,8 @@ static void addition_answer(struct api_request *r)
 	json_put_str(&b, "schema_type", schema_type_name(add->type));
 	json_put_bool(&b, "did_create", add->did_create);
 	if (add->warning.reason[0]) json_put_str(&b, "warning", add->warning.reason);
+	r->change.is_settled = add->is_dry_run || (!add->did_create && !add->activate);
+	if (!add->did_create) r->change.action = "activate";
 	if (add->activate && !add->is_dry_run) {
 		api_schema_roll_out(r, add->name, add->number, &b);
 		return;

@@ -181,6 +181,7 @@ static void meta_done(struct catalogue_req *q)
 	struct api_request *r = CONTAINER_OF(q, struct api_request, catalogue_req);
 	r->in_catalogue = false;
 	r->has_changed = q->result == OK;
+	if (r->has_changed) api_change_record(r, SLICE_NULL, false);
 	if (q->result == OK || (q->result == ERR_EXISTS && exists_with_config(r))) {
 		api_after_spread(r, api_answer_change);
 	} else if (q->result == ERR_EXISTS &&
@@ -251,6 +252,9 @@ static bool check_republish(struct api_request *r)
 	return false;
 }
 
+/* Earlier versions do not serve a stream with this key, whatever its value is. */
+static bool config_names_lineage(const char *metadata) { return metadata && strstr(metadata, "\"thebes.lineage\":"); }
+
 /* Parses and checks the configuration for create and update. Returns false if the request is answered. */
 static bool parse_stream_config(struct api_request *r)
 {
@@ -271,6 +275,12 @@ static bool parse_stream_config(struct api_request *r)
 			&r->config, s ? station_listed_config(s) : NULL, buf_slice(&r->body), &r->error) ||
 		!api_resolve_schema(r->api, r->account, &r->config, &r->error)) {
 		api_fail(r);
+		return false;
+	}
+	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, LINEAGE_FORMAT_LEVEL);
+	if (refusal && config_names_lineage(r->config.metadata) &&
+		!(s && config_names_lineage(station_listed_config(s)->metadata))) {
+		api_refuse(r, JS_FORMAT_LEVEL, refusal);
 		return false;
 	}
 	if (r->config.num_replicas > 1 && !r->api->membership) {
@@ -422,6 +432,7 @@ void api_stream_update(struct api_request *r)
 	if (!api_place(r)) return;
 	r->in_catalogue = true;
 	log_changed_settings(r, s);
+	api_change_compare_stream(r, station_listed_config(s));
 	catalogue_stream_update(r->api->catalogue, r->account->name, &r->config, &r->catalogue_req);
 }
 

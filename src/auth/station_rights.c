@@ -31,6 +31,7 @@ static const struct rule publish_rules[] = {
 	{ READ, "$JS.API.CONSUMER.LIST.%P" },
 	{ READ, "$JS.API.CONSUMER.NAMES.%P" },
 	{ READ, "$JS.API.STREAM.MSG.GET.%P" },
+	{ READ, "$JS.API.THEBES.TRACE.%L.%P" },
 	{ READ, "$JS.API.DIRECT.GET.%P" },
 	{ READ, "$JS.API.DIRECT.GET.%P.>" },
 	{ READ_OR_WRITE, "$JS.API.STREAM.INFO.%P" },

@@ -260,6 +260,7 @@ static void object_req_done(struct catalogue_req *q)
 static void object_req_init(struct catalogue *catalogue, struct object_req *r)
 {
 	*r = (struct object_req) { .done = r->done, .req.done = object_req_done, .catalogue = catalogue };
+	r->req.group = CATALOGUE_GROUP; /* it changes no row, so no change of rows has to wait for it */
 }
 
 /* Completes the request without a proposal if it has an error. */

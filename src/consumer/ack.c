@@ -10,6 +10,7 @@ void consumer_end_pending(struct pending *p)
 	struct consumer *c = p->consumer;
 	if (p->acking) return;
 	p->acking = true;
+	if (p->trace) pending_end_span(p, "ack", NULL);
 	c->acking_count++;
 	consumer_unschedule(p);
 	pending_meta_from_dead_letter(p);
@@ -367,6 +368,7 @@ static void apply_kind(
 	if (has_failed && is_ack) consumer_ack_failed(c, d->sseq);
 	is_ack &= open;
 	is_term &= open;
+	if ((is_term || is_nak) && p->trace) pending_end_span(p, is_nak ? "nak" : "term", "the client has refused it");
 	if (is_term && p->sseq == d->sseq) (void)pending_fail(p, DEAD_REFUSED, slice_trimmed(rest));
 	if (is_ack || is_term) ack_one(c, p); /* with ack policy `all` also the messages before it */
 	if (has_failed || (ends && ack_after_max_deliver(c, d))) sseq = d->sseq; /* p may be an earlier one */

@@ -8,6 +8,7 @@
 #include "thebes/consumer.h"
 #include "thebes/dead_letters.h"
 #include "thebes/js_json.h"
+#include "thebes/tracing.h"
 #include "thebes/wire.h"
 #include "seq_set.h"
 
@@ -108,6 +109,11 @@ static inline void receiver_unref(struct receiver *r)
 	if (r && --r->refs == 0) mem_free(r);
 }
 
+struct delivery_trace { /* spans.c: the last delivery of a message with a sampled traceparent */
+	struct trace_context inside;
+	int64_t sent_ns, ended_ns; /* ended_ns 0: a client has the message */
+	uint32_t count;
+};
 struct pending {
 	struct list link_by_seq;      /* pending messages of the consumer, by ascending sequence */
 	struct list link_by_log;      /* in unlogged: for the next record; or in awaiting_meta */
@@ -127,7 +133,8 @@ struct pending {
 	bool changed;          /* delivered or delayed since the last applied record */
 	uint32_t bytes;
 	uint16_t subject_n;
-	uint8_t *subject; /* owned; only where an ack removes the message from the stream */
+	uint8_t *subject;             /* owned; only where an ack removes the message from the stream */
+	struct delivery_trace *trace; /* owned; may be NULL */
 	/* failures.c */
 	uint8_t *reason; /* owned */
 	uint16_t reason_n;
@@ -300,6 +307,7 @@ struct consumers {
 	struct diag *diag;
 	struct stream *stream;
 	struct dead_letters *dead_letters; /* borrowed of the stream; NULL: it has none */
+	struct tracer *tracer;             /* borrowed; NULL: no spans are exported */
 	struct account *account;
 	struct map by_name; /* struct consumer (owned) */
 	struct list by_id;
@@ -382,6 +390,11 @@ void consumer_ack_floor(const struct consumer *c, uint64_t *cseq, uint64_t *sseq
 extern const struct stream_consumer_ops consumer_stream_ops;
 /* Returns true if the consumer has not finished this message of a matching subject, as of the applied records. */
 bool consumer_needs(const struct consumer *c, uint64_t seq);
+/* spans.c */
+void consumer_trace_delivery(struct consumer *c, const struct stream_msg *m); /* after note_delivery, with a tracer */
+/* Both need p->trace, and do nothing if its span has ended. */
+void pending_end_span(struct pending *p, const char *outcome, const char *error /* NULL: none */);
+void pending_end_span_late(struct pending *p);
 /* failures.c */
 const struct dead_letter *consumer_dead_letter(const struct consumer *c, uint64_t sseq); /* NULL */
 bool consumer_is_resent(const struct consumer *c, uint64_t sseq);

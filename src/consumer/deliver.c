@@ -119,6 +119,7 @@ static void end_last_deliveries(struct consumer *c)
 	uint64_t now = io_now_ns(c->set->io);
 	while (can_give_up(c) && c->work && first_due(&c->last_deliveries) <= now) {
 		struct pending *p = CONTAINER_OF(heap_min(&c->last_deliveries), struct pending, link_by_due);
+		if (p->trace) pending_end_span_late(p);
 		if (!pending_fail(p, DEAD_MAX_DELIVER, SLICE_NULL)) p->ending = ENDING_GIVEN_UP;
 		consumer_end_pending(p);
 		advise_max_deliveries(c, p);
@@ -321,6 +322,7 @@ static enum sent send_msg(struct consumer *c, const struct stream_msg *m, struct
 		c->count_delivered++;
 	}
 	note_delivery(c, m, p, q->receiver);
+	if (c->set->tracer) consumer_trace_delivery(c, m);
 	consumer_log_soon(c);
 	request_charge(q, size);
 	(void)router_publish(&c->set->account->router, &out);

@@ -75,6 +75,7 @@ void pending_free(struct pending *p)
 	c->resent_pending_count -= p->is_resent;
 	receiver_unref(p->receiver);
 	mem_free(p->reason);
+	if (p->trace) mem_free(p->trace);
 	mem_free(p->subject);
 	mem_free(p);
 }

@@ -2,6 +2,7 @@
 /* Start of a server, and the end of each turn. The order of the start is that of nats-server: log, monitoring,
  * clients last. Test harnesses wait for the line "Server is ready". */
 #include "node_internal.h"
+#include "observers.h"
 #include "task_kinds.h"
 
 void node_addr_print(struct buf *b, const char *host, unsigned port)
@@ -244,6 +245,7 @@ void node_deinit(struct node *n)
 		memphis_free(n->memphis);
 		node_tasks_close(n);
 		jetstream_deinit(&n->jetstream);
+		node_observers_free(n);
 		node_tasks_free(n);
 		monitor_deinit(&n->monitor);
 		cluster_deinit(&n->cluster);

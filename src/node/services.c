@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The services of a node: the parts that open with it, follow its reloads, and close with it. */
 #include "node_internal.h"
+#include "observers.h"
 #include "task_kinds.h"
 
 /* ---- listeners ---- */
@@ -312,6 +313,7 @@ static const struct service {
 } services[] = {
 	{ SERVICE_AT_START, node_listen_http, monitor_on_reload, monitor_on_close, monitor_has_closed },
 	{ SERVICE_AT_START, node_open_jetstream, jetstream_on_reload, NULL, jetstream_has_closed },
+	{ SERVICE_AT_START, node_observers_open, NULL, node_observers_close, node_observers_are_closed },
 	{ SERVICE_AT_START, node_open_tasks, NULL, node_tasks_close, node_tasks_are_closed },
 	{ SERVICE_WHEN_READY, node_open_memphis, memphis_on_reload, memphis_on_close, memphis_has_closed },
 	{ SERVICE_WHEN_READY, node_listen_clients, clients_on_reload, clients_on_close, clients_have_closed },

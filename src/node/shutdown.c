@@ -3,6 +3,7 @@
  * Lame duck: accepts no new clients, asks clients to reconnect elsewhere, and closes them one by one over the lame
  * duck duration, so that they do not all reach the other servers at once (spec §1.7). */
 #include "node_internal.h"
+#include "observers.h"
 
 #define STOP_WAIT_NS_MAX SECONDS(2)   /* maximum time to write pending output */
 #define CLOSE_WAIT_NS_MAX SECONDS(30) /* maximum time to close the store */
@@ -71,7 +72,7 @@ void node_stop_step(struct node *n)
 	if (n->state == NODE_LAME && n->clients.count == 0) node_begin_stop(n);
 	if (n->is_handing_over && jetstream_has_handed_over(&n->jetstream)) node_close_connections(n);
 	if (n->state != NODE_STOPPING || n->is_handing_over) return;
-	if (n->clients.count == 0) { /* no more requests can come */
+	if (n->clients.count == 0 && node_audit_is_closed(n)) { /* no more requests can come */
 		n->monitor.store = (struct monitor_store) { 0 };
 		jetstream_close(&n->jetstream);
 	}

@@ -301,8 +301,10 @@ bool station_try_accept(struct station *s, const struct msg *m, struct reply_to 
 	struct msg clean = *m;
 	clean.subject = station_transform(s, m->subject, &subject);
 	clean.header = station_header(s, m->header, &header);
+	struct publish_spans *spans = s->stations->tracer ? publish_spans_begin(s, &clean) : NULL;
 	enum admit_verdict v = admit_with_space(s, &clean, &a, &e);
 	if (v == ADMIT_WAIT) {
+		if (spans) publish_spans_end(spans, &a, v, OK, &e);
 		buf_deinit(&subject);
 		buf_deinit(&header);
 		return false;
@@ -329,6 +331,7 @@ bool station_try_accept(struct station *s, const struct msg *m, struct reply_to 
 		diag_count(s->stations->diag, COUNTER_publishes_rejected);
 		send_error(s, to, &e);
 	}
+	if (spans) publish_spans_end(spans, &a, v, result, &e);
 	if (publish_error_set(s, result, &e)) {
 		diag_count(s->stations->diag, COUNTER_publishes_refused);
 		send_error(s, to, &e);

@@ -122,6 +122,12 @@ struct slice station_header(struct station *s, struct slice header, struct buf *
 struct republish *republish_new(struct station *s, const struct stream_publish *m);
 void republish_free(struct station *s, struct republish *r); /* NULL is allowed */
 void republish_send(struct station *s, const struct republish *r, uint64_t seq, int64_t time_ns);
+/* spans.c */
+/* Returns NULL unless the message has a sampled traceparent. Call it before admission. */
+struct publish_spans *publish_spans_begin(struct station *s, const struct msg *m);
+/* Takes over `p` after admission. `result`: of the proposal that has followed ADMIT_PASS. */
+void publish_spans_end(struct publish_spans *p, const struct admission *a, enum admit_verdict verdict, enum err result,
+	const struct js_error *e);
 /* limits.c */
 map_key_fn station_account_key;
 struct station_account *stations_account(struct stations *t, const struct account *account); /* creates it */

@@ -1,0 +1,231 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Turns the requests of changes.def into entries of the audit log, on the node that has made the change. */
+#include <jansson.h>
+#include <stdlib.h>
+
+#include "api_internal.h"
+#include "thebes/audit.h"
+#include "thebes/consumer_message.h"
+#include "thebes/js_reply.h"
+#include "thebes/station_requests.h"
+
+enum change_target {
+	TARGET_STREAM,  /* a partition of a station, or another stream */
+	TARGET_STATION, /* all its partitions, or another stream */
+	TARGET_GROUP,
+	TARGET_MESSAGE,
+	TARGET_DEAD_LETTER,
+	TARGET_SCHEMA,
+	TARGET_USER,
+	TARGET_OBJECT,
+	TARGET_NODE,
+	TARGET_CLUSTER,
+};
+
+static const struct change_row {
+	const char *subject;
+	enum audit_section section;
+	const char *action;
+	enum change_target target;
+	const char *of_request, *of_answer;
+} change_rows[] = {
+#define CHANGE(subject, section, action, target, of_request, of_answer)                                                \
+	{ subject, AUDIT_##section, action, TARGET_##target, of_request, of_answer },
+#include "changes.def"
+#undef CHANGE
+};
+
+static const struct change_row *change_row_find(const struct api_row *row)
+{
+	for (size_t i = 0; i < COUNT_OF(change_rows); i++)
+		if (strcmp(change_rows[i].subject, row->subject) == 0) return &change_rows[i];
+	return NULL;
+}
+
+/* ---- details ---- */
+
+static void details_add_value(struct buf *details, const json_t *value)
+{
+	char *text = value && !json_is_string(value) ? json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY) : NULL;
+	buf_append_str(details, text ? text : value ? json_string_value(value) : "none");
+	free(text);
+}
+
+static void details_add_key(struct buf *details, const char *prefix, const char *key)
+{
+	buf_printf(details, "%s%s%s", details->n ? ", " : "", prefix, key);
+}
+
+static void details_add_members(struct buf *details, const json_t *object, const char *keys)
+{
+	struct buf key = { 0 };
+	while (*keys) {
+		size_t n = strcspn(keys, " ");
+		buf_clear(&key);
+		buf_append(&key, keys, n);
+		keys += n + (keys[n] == ' ');
+		const json_t *value = js_json_get(object, buf_str(&key));
+		if (!value) continue;
+		details_add_key(details, "", buf_str(&key));
+		buf_append_byte(details, ' ');
+		details_add_value(details, value);
+	}
+	buf_deinit(&key);
+}
+
+/* Descriptions and the metadata of applications may hold anything, so only their keys are named. */
+static void details_add_difference(
+	struct buf *details, const char *key, const json_t *before, const json_t *after, bool is_metadata)
+{
+	bool is_setting =
+		is_metadata ? slice_has_prefix(slice_of_str(key), SLICE("thebes.")) : strcmp(key, "description") != 0;
+	if (json_equal(before, after) || details->n > AUDIT_DETAILS_BYTES_MAX) return;
+	details_add_key(details, is_metadata && !is_setting ? "metadata " : "", key);
+	if (!is_setting) return;
+	buf_append_byte(details, ' ');
+	details_add_value(details, before);
+	buf_append_str(details, " -> ");
+	details_add_value(details, after);
+}
+
+static void details_add_differences(struct buf *details, json_t *before, json_t *after, bool is_metadata)
+{
+	const char *key;
+	json_t *value;
+	json_object_foreach(after, key, value)
+	{
+		if (is_metadata || strcmp(key, "metadata") != 0)
+			details_add_difference(details, key, json_object_get(before, key), value, is_metadata);
+	}
+	json_object_foreach(before, key, value)
+	{
+		if ((is_metadata || strcmp(key, "metadata") != 0) && !json_object_get(after, key))
+			details_add_difference(details, key, value, NULL, is_metadata);
+	}
+}
+
+static void change_compare(struct api_request *r, struct slice before_text, struct slice after_text)
+{
+	json_t *before = js_json_load_reply(before_text), *after = js_json_load_reply(after_text);
+	struct buf *details = &r->change.details;
+	details_add_differences(details, before, after, false);
+	details_add_differences(details, json_object_get(before, "metadata"), json_object_get(after, "metadata"), true);
+	r->change.action = "change";
+	r->change.is_settled = details->n == 0;
+	json_decref(before);
+	json_decref(after);
+}
+
+void api_change_compare_stream(struct api_request *r, const struct stream_config *current)
+{
+	struct buf before = { 0 }, after = { 0 };
+	if (!r->api->audit) return;
+	stream_config_print(&before, current);
+	stream_config_print(&after, &r->config);
+	change_compare(r, buf_slice(&before), buf_slice(&after));
+	buf_deinit(&before);
+	buf_deinit(&after);
+}
+
+/* Clients create temporary consumers for each read, and durable ones again at each start. */
+void api_change_before_consumer(struct api_request *r, const struct station *s)
+{
+	const struct consumer *c = consumers_find(station_consumers(s), slice_of_str(r->consumer));
+	r->change.is_settled = !r->consumer || (c && !consumer_is_durable(c));
+	if (c && r->api->audit) consumer_settings_print(&r->change.settings, c);
+}
+
+void api_change_after_consumer(struct api_request *r, const struct consumer *c)
+{
+	struct buf after = { 0 };
+	if (!consumer_is_durable(c)) r->change.is_settled = true;
+	if (!r->change.is_settled && r->change.settings.n) {
+		consumer_settings_print(&after, c);
+		change_compare(r, buf_slice(&r->change.settings), buf_slice(&after));
+	}
+	api_change_record(r, SLICE_NULL, false);
+	buf_deinit(&after);
+}
+
+/* ---- entries ---- */
+
+static void event_name_stream(struct audit_event *event, struct buf *name, const struct api_request *r, bool is_whole)
+{
+	struct buf first = { 0 };
+	station_name_external(name, slice_of_str(r->stream), &event->partition);
+	station_name_internal(&first, buf_slice(name), 1);
+	bool is_station = event->partition ||
+			  (is_whole && !catalogue_find(r->api->catalogue, r->account->name, slice_of_str(r->stream)) &&
+				  catalogue_find(r->api->catalogue, r->account->name, buf_slice(&first)));
+	event->kind = is_station ? "station" : "stream";
+	event->name = is_station ? buf_slice(name) : slice_of_str(r->stream);
+	buf_deinit(&first);
+}
+
+/* `name` and `group` are empty buffers for the event. */
+static void event_name_target(struct audit_event *event, enum change_target target, const struct api_request *r,
+	json_t *request, json_t *answer, struct buf *name, struct buf *group)
+{
+	static const char *const kinds[] = { [TARGET_GROUP] = "group",
+		[TARGET_MESSAGE] = "message",
+		[TARGET_DEAD_LETTER] = "dead-letter",
+		[TARGET_SCHEMA] = "schema",
+		[TARGET_USER] = "user",
+		[TARGET_NODE] = "node",
+		[TARGET_CLUSTER] = "cluster" };
+	switch (target) {
+	case TARGET_GROUP:
+		consumer_group_print_name(group, slice_of_str(r->consumer));
+		event->group = buf_slice(group);
+		event_name_stream(event, name, r, false);
+		break;
+	case TARGET_STREAM:
+	case TARGET_STATION:
+	case TARGET_MESSAGE:
+	case TARGET_DEAD_LETTER: event_name_stream(event, name, r, target == TARGET_STATION); break;
+	case TARGET_SCHEMA:
+		station_name_external(name, slice_of_str(r->stream), NULL);
+		event->name = buf_slice(name);
+		break;
+	case TARGET_USER: event->name = slice_of_str(reply_text(answer, "name")); break;
+	case TARGET_OBJECT:
+		event->kind = r->stream;
+		event->name = slice_of_str(r->consumer);
+		break;
+	case TARGET_NODE: event->name = slice_of_str(json_string_value(js_json_get(request, "peer"))); break;
+	case TARGET_CLUSTER: break;
+	}
+	if (kinds[target]) event->kind = kinds[target];
+}
+
+static json_t *change_load(struct slice text, bool is_needed)
+{
+	return is_needed && text.n ? js_json_load(text, &(struct js_error) { 0 }) : NULL;
+}
+
+void api_change_record(struct api_request *r, struct slice answer_text, bool is_outcome_unknown)
+{
+	const struct change_row *row = r->api->audit && !r->change.is_settled ? change_row_find(r->row) : NULL;
+	if (!row) return;
+	r->change.is_settled = true;
+	json_t *request = change_load(buf_slice(&r->body), *row->of_request || row->target == TARGET_NODE);
+	json_t *answer = change_load(answer_text, *row->of_answer || row->target == TARGET_USER);
+	struct buf name = { 0 }, group = { 0 };
+	details_add_members(&r->change.details, request, row->of_request);
+	details_add_members(&r->change.details, answer, row->of_answer);
+	struct audit_event event = { .account = r->account->name,
+		.section = row->section,
+		.action = r->change.action ? r->change.action : row->action,
+		.details = buf_slice(&r->change.details),
+		.actor = buf_slice(&r->change.actor),
+		.is_outcome_unknown = is_outcome_unknown };
+	/* Buckets and object stores purge by subject whenever an application deletes something. */
+	if (row->target == TARGET_STREAM && json_string_length(js_json_get(request, "filter")))
+		event.section = AUDIT_USE;
+	event_name_target(&event, row->target, r, request, answer, &name, &group);
+	audit_record(r->api->audit, &event);
+	buf_deinit(&name);
+	buf_deinit(&group);
+	json_decref(request);
+	json_decref(answer);
+}

@@ -1,0 +1,300 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* THEBES.TRACE.JOURNEY follows a message backwards and forwards, one call at a time, with the session of its sender.
+ * Its answer lists the messages, the requested one first. A step is a JSON object: the `verb`, `stream` and `body` of a
+ * call, and the `message` of the answer to which the result belongs. */
+#include <jansson.h>
+#include <stdlib.h>
+
+#include "thebes/js_reply.h"
+#include "thebes/local.h"
+#include "thebes/station_requests.h"
+#include "trace.h"
+
+#define CALL_NS SECONDS(5)
+#define CLOCKS_DIFFER_NS SECONDS(5) /* between two nodes, at most */
+enum { ANSWER_BYTES_MAX = 512 * 1024 };
+
+struct journey {
+	struct api_extension extension; /* of its request, which owns it */
+	struct api_request *request;    /* borrowed */
+	struct local_client client;
+	struct local_call call;
+	json_t *messages, *steps; /* owned; the first step is in flight */
+	uint64_t search_limit;
+	size_t bytes; /* of the answers about messages */
+};
+
+static void journey_free(struct api_extension *x)
+{
+	struct journey *j = CONTAINER_OF(x, struct journey, extension);
+	local_close(&j->client);
+	json_decref(j->messages);
+	json_decref(j->steps);
+	mem_free(j);
+}
+
+/* ---- streams and messages ---- */
+
+static const struct station *journey_stream(const struct journey *j, json_t *link)
+{
+	const struct station *s =
+		stations_find_group(j->request->api->stations, (uint64_t)reply_number(link, "stream_id"));
+	return s && station_account(s) == j->request->account ? s : NULL;
+}
+
+static bool journey_may_read(struct journey *j, const struct station *s)
+{
+	struct buf subject = { 0 };
+	buf_printf(&subject, "$JS.API.THEBES.TRACE.MESSAGE.%.*s", SLICE_FMT(station_stream_name(s)));
+	bool may = local_may_publish(&j->client, buf_slice(&subject)) &&
+		   api_may_read(&j->client.sink, SLICE("$JS.API."), station_stream_name(s));
+	buf_deinit(&subject);
+	return may;
+}
+
+static json_t *text_new(struct slice text) { return json_stringn_nocheck((const char *)text.p, text.n); }
+
+/* Names a stream as users know it. */
+static void place_set(json_t *place, struct slice stream)
+{
+	struct buf name = { 0 };
+	unsigned partition;
+	station_name_external(&name, stream, &partition);
+	reply_set(place, "station", text_new(partition ? buf_slice(&name) : stream));
+	reply_set(place, "partition", json_integer(partition));
+	reply_set(place, "stream", text_new(stream));
+	buf_deinit(&name);
+}
+
+static void message_append(json_t *message, const char *key, json_t *item)
+{
+	if (!json_object_get(message, key)) reply_set(message, key, json_array());
+	(void)json_array_append_new(json_object_get(message, key), item);
+}
+
+/* Adds the message at a link, unless the journey has it or is full. */
+static void journey_visit(struct journey *j, json_t *link, bool goes_back, bool goes_forward)
+{
+	for (size_t i = 0; i < json_array_size(j->messages); i++) {
+		json_t *known = json_array_get(j->messages, i);
+		if (reply_is(known, "stream", reply_text(link, "stream")) &&
+			reply_number(known, "seq") == reply_number(link, "seq"))
+			return;
+	}
+	if (json_array_size(j->messages) == TRACE_MESSAGES_MAX || j->bytes > ANSWER_BYTES_MAX) return;
+	json_t *message = json_object();
+	place_set(message, slice_of_str(reply_text(link, "stream")));
+	reply_set(message, "seq", json_integer(reply_number(link, "seq")));
+	(void)json_array_append_new(j->messages, message);
+	(void)json_array_append_new(
+		j->steps, json_pack("{s:s,s:O,s:{s:O},s:O,s:b,s:b}", "verb", "MESSAGE", "stream",
+				  json_object_get(message, "stream"), "body", "seq", json_object_get(message, "seq"),
+				  "message", message, "goes_back", goes_back, "goes_forward", goes_forward));
+}
+
+/* ---- links ---- */
+
+static void journey_follow_source(struct journey *j, json_t *link, bool goes_back)
+{
+	const struct station *s = journey_stream(j, link);
+	(void)json_object_del(link, "stream_id");
+	if (s && journey_may_read(j, s)) {
+		place_set(link, station_stream_name(s));
+		if (goes_back) journey_visit(j, link, true, false);
+	} else {
+		(void)json_object_del(link, "seq");
+		reply_set(link, s ? "hidden" : "removed", json_true());
+	}
+}
+
+static json_t *link_new(struct slice stream, const char *via)
+{
+	json_t *link = json_pack("{s:s}", "via", via);
+	place_set(link, stream);
+	return link;
+}
+
+static void journey_add_result(struct journey *j, json_t *message, struct slice stream, const char *via, json_int_t seq)
+{
+	json_t *link = link_new(stream, via);
+	reply_set(link, "seq", json_integer(seq));
+	message_append(message, "led_to", link);
+	journey_visit(j, link, false, true);
+}
+
+static void journey_add_search(struct journey *j, json_t *message, struct slice stream, json_t *body /* taken */)
+{
+	reply_set(body, "limit", json_integer((json_int_t)j->search_limit));
+	(void)json_array_append_new(j->steps, json_pack("{s:s,s:o,s:o,s:O}", "verb", "SEARCH", "stream",
+						      text_new(stream), "body", body, "message", message));
+}
+
+/* A stream that the sender may not read is left out without a remark. */
+static void journey_follow_target(struct journey *j, json_t *message, json_t *target)
+{
+	const struct station *s = journey_stream(j, target);
+	if (!s || !journey_may_read(j, s)) return;
+	if (reply_number(target, "seq"))
+		journey_add_result(
+			j, message, station_stream_name(s), reply_text(target, "via"), reply_number(target, "seq"));
+	else
+		journey_add_search(j, message, station_stream_name(s), json_incref(target));
+}
+
+/* ---- answers to steps ---- */
+
+static void journey_take_message(struct journey *j, json_t *step, json_t *answer)
+{
+	json_t *message = json_object_get(step, "message"), *targets = json_object_get(answer, "targets");
+	(void)json_object_update_missing(message, answer);
+	(void)json_object_del(message, "type");
+	(void)json_object_del(message, "targets");
+	if (json_is_object(json_object_get(message, "came_from")))
+		journey_follow_source(j, json_object_get(message, "came_from"), reply_flag(step, "goes_back"));
+	for (size_t i = 0; reply_flag(step, "goes_forward") && i < json_array_size(targets); i++)
+		journey_follow_target(j, message, json_array_get(targets, i));
+}
+
+/* The clock of the target's leader may be behind, so that the copy seems older than its source. */
+static void journey_search_earlier(struct journey *j, json_t *step)
+{
+	json_t *body = json_deep_copy(json_object_get(step, "body"));
+	struct buf since = { 0 };
+	time_print(&since, reply_time_ns(body, "since") - (int64_t)CLOCKS_DIFFER_NS);
+	reply_set(body, "until", json_incref(json_object_get(body, "since")));
+	reply_set(body, "since", text_new(buf_slice(&since)));
+	reply_set(body, "is_last", json_true());
+	(void)json_object_del(body, "from");
+	journey_add_search(j, json_object_get(step, "message"), slice_of_str(reply_text(step, "stream")), body);
+	buf_deinit(&since);
+}
+
+static void journey_take_search(struct journey *j, json_t *step, json_t *answer)
+{
+	json_t *message = json_object_get(step, "message"), *body = json_object_get(step, "body");
+	json_t *found = json_object_get(answer, "found");
+	struct slice stream = slice_of_str(reply_text(step, "stream"));
+	json_int_t left = reply_number(body, "limit") - reply_number(answer, "cost"),
+		   next = reply_number(answer, "next");
+	for (size_t i = 0; i < json_array_size(found); i++)
+		journey_add_result(
+			j, message, stream, reply_text(body, "via"), json_integer_value(json_array_get(found, i)));
+	if (json_array_size(found)) reply_set(body, "is_last", json_true());
+	if (next && left > 0 && json_array_size(json_object_get(message, "led_to")) < TRACE_MESSAGES_MAX) {
+		reply_set(body, "from", json_integer(next));
+		reply_set(body, "limit", json_integer(left));
+		(void)json_array_append(j->steps, step);
+	} else if (next || reply_field(answer, "error")) {
+		json_t *rest = link_new(stream, reply_text(body, "via"));
+		reply_set(rest, next ? "from" : "error", json_incref(json_object_get(answer, next ? "next" : "error")));
+		message_append(message, "not_searched", rest);
+	} else if (j->request->api->membership && reply_field(body, "since") && !reply_flag(body, "is_last")) {
+		journey_search_earlier(j, step);
+	}
+}
+
+/* ---- calls ---- */
+
+/* Ends the first step. Takes over `answer`; NULL: there is none. */
+static void journey_take(struct journey *j, enum err result, json_t *answer)
+{
+	json_t *step = json_incref(json_array_get(j->steps, 0));
+	(void)json_array_remove(j->steps, 0);
+	if (!json_is_object(answer)) {
+		json_decref(answer);
+		answer = station_error_new(result == ERR_DENIED ? JS_TRACE_DENIED : JS_UNAVAILABLE, NULL);
+	}
+	if (reply_is(step, "verb", "MESSAGE"))
+		journey_take_message(j, step, answer);
+	else
+		journey_take_search(j, step, answer);
+	json_decref(answer);
+	json_decref(step);
+}
+
+static void journey_answer(struct journey *j)
+{
+	json_t *error = json_object_get(json_array_get(j->messages, 0), "error");
+	char *text = json_dumps(error ? error : j->messages, JSON_COMPACT);
+	struct buf b = { 0 };
+	json_put_raw(&b, error ? "error" : "messages", text ? slice_of_str(text) : SLICE("null"));
+	free(text);
+	api_answer_message(j->request, &b);
+}
+
+static void journey_continue(struct journey *j)
+{
+	for (json_t *step; (step = json_array_get(j->steps, 0)) != NULL;) {
+		struct buf subject = { 0 };
+		char *body = json_dumps(json_object_get(step, "body"), JSON_COMPACT);
+		buf_printf(
+			&subject, "$JS.API.THEBES.TRACE.%s.%s", reply_text(step, "verb"), reply_text(step, "stream"));
+		enum err e = local_request(&j->client, &j->call,
+			&(struct local_msg) { .subject = buf_slice(&subject), .payload = slice_of_str(body) });
+		free(body);
+		buf_deinit(&subject);
+		if (e == OK) return;
+		journey_take(j, e, NULL);
+	}
+	journey_answer(j);
+}
+
+static void journey_call_done(struct local_call *q, enum err result, const struct local_msg *m)
+{
+	struct journey *j = CONTAINER_OF(q, struct journey, call);
+	if (j->request->api->closing) {
+		api_drop(j->request);
+		return;
+	}
+	if (m && reply_is(json_array_get(j->steps, 0), "verb", "MESSAGE")) j->bytes += m->payload.n;
+	journey_take(j, result, m ? js_json_load_reply(m->payload) : NULL);
+	journey_continue(j);
+}
+
+static bool account_has_room_for_journey(const struct api_request *r)
+{
+	unsigned count = 0;
+	LIST_EACH (node, &r->api->requests) {
+		const struct api_request *other = CONTAINER_OF(node, struct api_request, link);
+		count += other->row == r->row && other->account == r->account;
+	}
+	return count <= TRACE_JOURNEYS_MAX;
+}
+
+/* Nodes of an earlier version do not know the calls. */
+static bool journey_check(struct api_request *r)
+{
+	const char *refusal = log_format_level_refusal(r->api->upgrade->log, LINEAGE_FORMAT_LEVEL);
+	if (refusal && r->api->membership) return js_error_set(&r->error, JS_FORMAT_LEVEL, "%s", refusal);
+	if (!r->session) return js_error_set(&r->error, JS_TRACE_DENIED, NULL);
+	if (!stations_find(r->api->stations, r->account->name, slice_of_str(r->stream)))
+		return js_error_set(&r->error, JS_STREAM_NOT_FOUND, NULL);
+	return account_has_room_for_journey(r) || js_error_set(&r->error, JS_INSUFFICIENT_RESOURCES, NULL);
+}
+
+void api_trace_journey(struct api_request *r)
+{
+	uint64_t search_limit = 0;
+	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "search", JS_U64, &search_limit } };
+	json_t *root;
+	if (!api_body(r, params, COUNT_OF(params), &root)) return;
+	json_decref(root);
+	if (!journey_check(r)) {
+		api_fail(r);
+		return;
+	}
+	struct journey *j = NEW(struct journey);
+	*j = (struct journey) { .extension.free = journey_free,
+		.request = r,
+		.call = { .done = journey_call_done, .timeout_ns = CALL_NS },
+		.messages = json_array(),
+		.steps = json_array(),
+		.search_limit = search_limit ? u64_min(search_limit, INT64_MAX) : TRACE_SEARCH_DEFAULT };
+	r->extension = &j->extension;
+	local_open(&j->client, r->api->stations->locals, r->session);
+	json_t *first = json_pack("{s:o,s:I}", "stream", text_new(slice_of_str(r->stream)), "seq",
+		(json_int_t)u64_min(r->seq, INT64_MAX));
+	journey_visit(j, first, true, true);
+	json_decref(first);
+	journey_continue(j);
+}

@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* trace — the journey of a message (docs/internals/LINEAGE.md).
+ *
+ *   TRACE.JOURNEY, on the client's node ─┬─> TRACE.MESSAGE, on a stream's leader: the message, its groups, its targets
+ *                                        └─> TRACE.SEARCH, on a target's leader: the messages whose lineage names it
+ *
+ * The last two name other streams only by id. JOURNEY turns an id into a name if its sender may read that stream. */
+#ifndef THEBES_API_TRACE_H
+#define THEBES_API_TRACE_H
+
+#include "api_internal.h"
+#include "thebes/lineage.h"
+
+enum {
+	TRACE_MESSAGES_MAX = 32, /* of a journey */
+	TRACE_GROUPS_MAX = 256,  /* of a message */
+	TRACE_TARGETS_MAX = 16,  /* of a message */
+	TRACE_JOURNEYS_MAX = 16, /* in progress for one account on one node */
+	TRACE_SEARCH_DEFAULT = 100000,
+};
+
+/* Appends the member `targets`: where messages that came from this one may be. A target has `stream_id` and `via`, and
+ * either `seq` or the body of a TRACE.SEARCH. `m` is NULL if the message is no longer stored. */
+void trace_targets_print(struct buf *b, const struct stations *stations, const struct station *s, uint64_t seq,
+	const struct stream_msg *m);
+
+#endif

@@ -411,7 +411,7 @@ static bool request_check_rights(const struct api_row *row, const struct api_arr
 	if (api_relayed_rights(q->home->api, q->msg, rights) || row->rights(q, rights, &e)) return true;
 	struct api_request *r = api_request_new(q->home, q->msg);
 	r->type = row->type;
-	r->is_direct = row->receiver != NULL;
+	r->is_direct = row->runs_on == API_ON_REPLICA; /* a direct get is refused with a status */
 	r->error = e;
 	if (!subject_is_private_request(q->msg->subject))
 		buf_append_slice(&r->body, q->msg->payload); /* for the audit */

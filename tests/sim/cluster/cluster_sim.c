@@ -17,6 +17,7 @@
  *   origins    in the same seeds: competing writers store each output once and in order (cluster_origins.c)
  *   stations   in the same seeds: a repeated request about a station or group completes it, and loses no message
  *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
+ *   alerts     in the same seeds: a webhook is told each begin and end of a lag once (cluster_alerts.c)
  *
  * A planted bug with a variant runs only that scenario. Options: sim_batch.h. */
 #include "sim/cluster/cluster_world.h"
@@ -78,6 +79,7 @@ void world_step(struct world *w, bool with_load)
 	if (w->origins) origin_world_step(w->origins);
 	if (w->stations) station_world_step(w->stations);
 	if (w->pump) pump_world_step(w->pump);
+	if (w->alerts) alert_world_step(w->alerts);
 }
 
 void world_run(struct world *w, uint64_t ns, bool with_faults)
@@ -273,6 +275,7 @@ static void audit(struct world *w)
 	if (w->stations) world_await(w, true, station_world_lacks);
 	if (w->schemas) world_await(w, true, schema_world_lacks);
 	if (w->pump) pump_world_audit(w->pump);
+	if (w->alerts) world_await(w, true, alert_world_lacks);
 	if (w->origins) world_await(w, true, origin_world_lacks);
 	world_await(w, true, lacks_equality);
 	if (w->origins) origin_world_audit(w->origins);
@@ -365,6 +368,7 @@ static bool violation_counts(const struct world *w)
 		const char *bug, *violation;
 	} proofs[] = { { "bug_dead_letter_outlives_ack", "BOTH: " },
 		{ "bug_dead_letter_moved_early", "VANISHED: message " }, { "bug_pump_overtakes", "PUMP: " },
+		{ "bug_alert_state_unsaved", "ALERT: " },
 		{ "bug_dead_letter_copy_unconfirmed", "UNCOPIED: F lacks " } };
 	for (size_t i = 0; w->bug && i < COUNT_OF(proofs); i++)
 		if (strcmp(w->bug, proofs[i].bug) == 0)
@@ -395,6 +399,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		w->pump = pump_world_new(w);
 	else
 		scenario_run(w, b->variant ? (enum scenario)b->variant : scenarios[seed % COUNT_OF(scenarios)]);
+	if (w->pump && (!w->bug || strcmp(w->bug, "bug_alert_state_unsaved") == 0)) w->alerts = alert_world_new(w);
 	if (!b->variant || b->variant == SCENARIO_DEAD_LETTERS || b->variant == SCENARIO_WRITERS || w->pump)
 		world_run(w, FAULTS_NS, true);
 	audit(w);
@@ -451,6 +456,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_origin_gap_accepted", 5, SCENARIO_WRITERS },
 	{ "bug_origins_forgotten", 5, SCENARIO_WRITERS },
 	{ "bug_pump_overtakes", 10, SCENARIO_PUMP },
+	{ "bug_alert_state_unsaved", 10, SCENARIO_PUMP },
 };
 
 static bool option_variant(struct batch *b, const char *name, uint64_t value)
@@ -466,7 +472,7 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 	}
 	if (strcmp(name, "--pump") == 0 && value == 1) {
 		static const struct batch_floor pump_floors[] = { { "output of the pump", 200 },
-			{ "object of the pump changed", 1 } };
+			{ "object of the pump changed", 1 }, { "alert about lag", 1 } };
 		b->variant = SCENARIO_PUMP;
 		b->floors = pump_floors;
 		b->floor_count = COUNT_OF(pump_floors);

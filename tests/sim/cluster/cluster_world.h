@@ -74,6 +74,7 @@ struct world {
 	struct user_world *users;       /* owned; NULL in seeds without stored users */
 	bool has_tasks;                 /* its nodes know the task of cluster_pump.c */
 	struct pump_world *pump;        /* owned; NULL until the stream P exists */
+	struct alert_world *alerts;     /* owned; NULL in seeds without alerts */
 	struct station_world *stations; /* owned; NULL in seeds without requests about stations */
 	struct object_world *objects;   /* owned; NULL in seeds without objects */
 	struct origin_world *origins;   /* owned; NULL in the same seeds */
@@ -112,7 +113,7 @@ enum scenario {
 	SCENARIO_LEADER_CUT_OFF,
 	SCENARIO_DISK_HANGS,
 	SCENARIO_SCATTERED_DAMAGE, /* needs three nodes */
-	SCENARIO_PUMP,             /* only random faults, with cluster_pump.c */
+	SCENARIO_PUMP,             /* only random faults, with cluster_pump.c and cluster_alerts.c */
 	SCENARIO_WRITERS,          /* only random faults, with cluster_objects.c and cluster_origins.c */
 };
 void scenario_run(struct world *w, enum scenario scenario);
@@ -183,6 +184,12 @@ void pump_world_install(struct node *n); /* at each start of a node */
 struct pump_world *pump_world_new(struct world *w);
 void pump_world_step(struct pump_world *pw);
 void pump_world_audit(struct pump_world *pw);
+
+/* ---- cluster_alerts.c ---- */
+
+struct alert_world *alert_world_new(struct world *w);
+void alert_world_step(struct alert_world *aw);
+bool alert_world_lacks(struct world *w, struct buf *what);
 
 /* ---- cluster_users.c ---- */
 

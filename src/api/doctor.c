@@ -9,7 +9,7 @@
 #include "thebes/local.h"
 #include "thebes/report_gather.h"
 
-enum { RUNS_MAX = 16 }; /* of one account on one node */
+enum { DOCTOR_RUNS_MAX = 16 }; /* of one account on one node */
 enum { FINDINGS_MAX = 1000, STATION_BYTES_MAX = 256 };
 
 struct doctor_run {
@@ -231,7 +231,7 @@ static bool account_has_room_for_doctor(const struct api_request *r)
 		const struct api_request *other = CONTAINER_OF(node, struct api_request, link);
 		count += other->account == r->account && other->extension && other->extension->free == doctor_run_free;
 	}
-	return count < RUNS_MAX;
+	return count < DOCTOR_RUNS_MAX;
 }
 
 void api_doctor(struct api_request *r)

@@ -208,6 +208,7 @@ static void put_array(struct buf *b, const char *key, struct buf *begun)
 static void checkup_print(struct buf *b, struct checkup *k, const struct monitor *m)
 {
 	json_begin(b);
+	json_put_str(b, "server_id", m->server_id);
 	json_put_str(b, "node", m->server_name);
 	json_put_time(b, "now", checkup_now_ns(k));
 	json_put_bool(b, "values_cut", k->value_count > VALUES_MAX);

@@ -103,6 +103,7 @@ static void kick_gathered(struct api_request *r, json_t *nodes, json_t *missing)
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *kicked = reply_field(json_array_get(nodes, i), "data.kicked");
 		if (!kicked) continue;
+		api_change_record(r, SLICE_NULL, false);
 		api_answer_report(r, json_pack("{s:O}", "kicked", kicked));
 		return;
 	}

@@ -3,6 +3,7 @@
 #include "observers.h"
 
 #include "thebes/audit.h"
+#include "thebes/http_fetch.h"
 #include "thebes/tracing.h"
 
 #define TRACES_PATH "/v1/traces"
@@ -39,8 +40,13 @@ static enum err node_open_tracer(struct node *n)
 	struct tracer_options o = { .service_name = slice_of_str(n->conf.tracing.service_name),
 		.server_name = slice_of_str(n->server_name) };
 	struct buf url = { 0 }, headers = { 0 };
-	bool is_secure = slice_has_prefix(slice_of_str(n->conf.tracing.endpoint), SLICE("https:"));
-	enum err e = is_secure ? node_tracing_tls(n, &o.tls) : OK;
+	struct http_origin origin;
+	if (!http_url_origin(slice_of_str(n->conf.tracing.endpoint), &origin)) {
+		diag_line(
+			&n->diag, DIAG_FATAL, "tracing.endpoint is no valid URL; a login belongs into tracing.headers");
+		return ERR_INVALID;
+	}
+	enum err e = origin.is_secure ? node_tracing_tls(n, &o.tls) : OK;
 	if (e != OK) return e;
 	node_tracing_url(&url, n->conf.tracing.endpoint);
 	for (size_t i = 0; i < n->conf.tracing.headers.count; i++)

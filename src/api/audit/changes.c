@@ -20,6 +20,7 @@ enum change_target {
 	TARGET_OBJECT,
 	TARGET_NODE,
 	TARGET_CLUSTER,
+	TARGET_CLIENT,
 };
 
 static const struct change_row {
@@ -172,7 +173,8 @@ static void event_name_target(struct audit_event *event, enum change_target targ
 		[TARGET_SCHEMA] = "schema",
 		[TARGET_USER] = "user",
 		[TARGET_NODE] = "node",
-		[TARGET_CLUSTER] = "cluster" };
+		[TARGET_CLUSTER] = "cluster",
+		[TARGET_CLIENT] = "client" };
 	switch (target) {
 	case TARGET_GROUP:
 		consumer_group_print_name(group, slice_of_str(r->consumer));
@@ -193,7 +195,8 @@ static void event_name_target(struct audit_event *event, enum change_target targ
 		event->name = slice_of_str(r->consumer);
 		break;
 	case TARGET_NODE: event->name = slice_of_str(json_string_value(js_json_get(request, "peer"))); break;
-	case TARGET_CLUSTER: break;
+	case TARGET_CLUSTER:
+	case TARGET_CLIENT: break;
 	}
 	if (kinds[target]) event->kind = kinds[target];
 }

@@ -90,13 +90,15 @@ async def test_clients_neither_see_nor_change_the_log(make_server, connect):
     await request(nc, "STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "description": SECRET, "metadata": {"key": SECRET}})
     await request(nc, "CONSUMER.CREATE.S", {"stream_name": "S", "config": {"ack_policy": "none"}})
     await request(nc, "STREAM.DELETE.S")
+    other = (await connect(server)).client_id
+    await request(nc, "THEBES.CLIENTS.KICK", {"id": other})
     page = {"fields": {"first": 1, "senders": {}, "entries": []}}
     for subject, body in (("PUT.audit.setup-0", page), ("DELETE.audit.setup-0", None), ("GET.audit.setup-0", None), ("LIST.audit", None)):
         assert (await request(nc, f"THEBES.OBJECT.{subject}", body))["error"]["code"] == 403
 
     entries = (await request(nc, "THEBES.AUDIT.LIST"))["entries"]
     assert [(e["action"], e["kind"], e.get("details")) for e in entries] == [
-        ("remove", "stream", None), ("change", "stream", "description, metadata key"), ("create", "stream", None)]
+        ("kick", "client", f"id {other}"), ("remove", "stream", None), ("change", "stream", "description, metadata key"), ("create", "stream", None)]
     assert entries[0]["client"] == "two\\x0alines\\x1b[2J"
     after = await request(nc, "INFO")
     assert {**after, "api": None} == {**before, "api": None} and not (await request(nc, "STREAM.NAMES"))["streams"]

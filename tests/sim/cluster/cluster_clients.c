@@ -175,8 +175,9 @@ void queue_config_print(struct buf *b, const struct queue *q, unsigned replicas)
 {
 	buf_printf(b,
 		"{\"name\":\"%s\",\"subjects\":[\"%s.*\"],\"num_replicas\":%u,\"duplicate_window\":3600000000000,"
-		"\"allow_direct\":true,\"retention\":\"%s\"}",
-		q->name, q->name, replicas, q->is_work_queue ? "workqueue" : "limits");
+		"\"allow_direct\":true,\"retention\":\"%s\"%s}",
+		q->name, q->name, replicas, q->is_work_queue ? "workqueue" : "limits",
+		q->is_work_queue ? ",\"metadata\":{\"thebes.lineage\":\"on\"}" : "");
 }
 
 /* Limits that applying a record depends on, so that a replica with another configuration gets another state. */

@@ -14,6 +14,7 @@
  *   schemas    with --schemas 1: each message of the stream V is stored or rejected as its schema demands
  *   users      in the same seeds: all nodes agree about stored users, and none checks logins with outdated ones
  *   objects    in the same seeds: of two puts with one expected revision at most one succeeds (cluster_objects.c)
+ *   audit log  in the same seeds: each event of a process is stored once, and in order (cluster_audit_log.c)
  *   origins    in the same seeds: competing writers store each output once and in order (cluster_origins.c)
  *   stations   in the same seeds: a repeated request about a station or group completes it, and loses no message
  *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
@@ -76,6 +77,7 @@ void world_step(struct world *w, bool with_load)
 	if (with_load && w->schemas) schema_world_step(w->schemas);
 	if (w->users) user_world_step(w->users);
 	if (w->objects) object_world_step(w->objects);
+	if (w->audit) audit_world_step(w->audit);
 	if (w->origins) origin_world_step(w->origins);
 	if (w->stations) station_world_step(w->stations);
 	if (w->pump) pump_world_step(w->pump);
@@ -277,6 +279,7 @@ static void audit(struct world *w)
 	if (w->pump) pump_world_audit(w->pump);
 	if (w->alerts) world_await(w, true, alert_world_lacks);
 	if (w->origins) world_await(w, true, origin_world_lacks);
+	if (w->audit) world_await(w, true, audit_world_lacks);
 	world_await(w, true, lacks_equality);
 	if (w->origins) origin_world_audit(w->origins);
 	if (w->dead && !w->violation[0]) dead_world_audit(w->dead);
@@ -347,6 +350,7 @@ static void batch_count(void *arg, const char *name, uint64_t count) { sim_batch
 static void writers_start(struct world *w)
 {
 	w->objects = object_world_new(w);
+	w->audit = audit_world_new(w);
 	w->origins = origin_world_new(w);
 }
 

@@ -76,6 +76,7 @@ struct world {
 	struct pump_world *pump;        /* owned; NULL until the stream P exists */
 	struct alert_world *alerts;     /* owned; NULL in seeds without alerts */
 	struct station_world *stations; /* owned; NULL in seeds without requests about stations */
+	struct audit_world *audit;      /* owned; NULL in seeds without objects */
 	struct object_world *objects;   /* owned; NULL in seeds without objects */
 	struct origin_world *origins;   /* owned; NULL in the same seeds */
 	struct peer admin;
@@ -201,6 +202,12 @@ void user_world_step(struct user_world *uw);
 struct station_world *station_world_new(struct world *w);
 void station_world_step(struct station_world *sw);
 bool station_world_lacks(struct world *w, struct buf *what); /* a station is in the middle of its life */
+
+/* ---- cluster_audit_log.c ---- */
+
+struct audit_world *audit_world_new(struct world *w);
+void audit_world_step(struct audit_world *aw);
+bool audit_world_lacks(struct world *w, struct buf *what);
 
 /* ---- cluster_objects.c ---- */
 

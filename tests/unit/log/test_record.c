@@ -19,7 +19,7 @@ static const struct record records[] = {
 		.subject = BYTES("orders.new"),
 		.headers = BYTES("NATS/1.0\r\nA: b\r\n\r\n"),
 		.payload = BYTES("hello, world") },
-	{ .kind = 255, .payload = BYTES("12345678") },
+	{ .kind = 255, .payload = BYTES("12345678"), .lineage = BYTES("producer") },
 	{ 0 },
 };
 
@@ -49,7 +49,7 @@ static void assert_record_equal(const struct record *a, const struct record *b)
 	assert_int_equal(a->time_ns, b->time_ns);
 	assert_true(slice_eq(a->subject, b->subject));
 	assert_true(slice_eq(a->headers, b->headers));
-	assert_true(slice_eq(a->payload, b->payload));
+	assert_true(slice_eq(a->payload, b->payload) && slice_eq(a->lineage, b->lineage));
 }
 
 static void batch_comes_back(void **state)
@@ -172,7 +172,7 @@ static void record_lengths_are_checked(void **state)
 	static const struct {
 		uint32_t at, value;
 	} lies[] = { { 4, 0 }, { 4, 40 }, { 4, 48 }, { 4, 80 }, { 4, UINT32_MAX }, { 10, 0xffff }, { 12, UINT32_MAX },
-		{ 32, UINT32_MAX }, { 32, 0 }, { 36, 1 }, { 40, 1 }, { 44, 1 } };
+		{ 32, UINT32_MAX }, { 32, 0 }, { 36, 1 }, { 40, 8 }, { 41, 1 }, { 44, 1 } };
 	for (size_t i = 0; i < COUNT_OF(lies); i++) {
 		struct buf b = { 0 };
 		batch_begin(&b);

@@ -191,8 +191,8 @@ void world_run_for(struct world *w, uint64_t ns)
 	if (!world_is_violated(w)) (void)!sim_run_until(w->s, world_is_violated, w, ns);
 }
 
-enum audit { AUDIT_NEW, AUDIT_WHOLE, AUDIT_LAST };
-static void audit_all(struct world *w, enum audit how, const char *what)
+enum audit_scope { AUDIT_NEW, AUDIT_WHOLE, AUDIT_LAST };
+static void audit_all(struct world *w, enum audit_scope how, const char *what)
 {
 	for (unsigned i = 0; i < w->model.stream_count; i++) {
 		w->care[i].stays_closed = how == AUDIT_LAST;

@@ -65,6 +65,7 @@ static void messages_wait_for_a_catalogue_that_is_behind_and_not_for_ever(void *
 	struct buf answers = { 0 };
 	(void)state;
 	bed_open_with_schema(&b);
+	bed_run(&b, SECONDS(1)); /* the audit log is in the catalogue too */
 	config_revision = catalogue_index(bed_jetstream(&b)->catalogue) + 2;
 	publish_later(&b, "1", &answers);
 	bed_run(&b, SECONDS(3));
@@ -77,7 +78,7 @@ static void messages_wait_for_a_catalogue_that_is_behind_and_not_for_ever(void *
 	bed_run(&b, SECONDS(1));
 	CHECK_BUF(&answers, "15100 1 ");
 
-	config_revision += 2;
+	config_revision = catalogue_index(bed_jetstream(&b)->catalogue) + 2;
 	publish_later(&b, "3", &answers);
 	bed_run(&b, SECONDS(1));
 	bed_ask_for(&b, "$JS.API.STREAM.DELETE.S", "", "\"success\":true");

@@ -119,9 +119,8 @@ void api_stream_list(struct api_request *r) { list_streams(r, false); }
 
 /* ---- account ---- */
 
-static bool add_usage(void *arg, struct station *s)
+static void add_usage(struct api_usage *u, struct station *s)
 {
-	struct api_usage *u = arg;
 	struct stream_state st;
 	const struct stream_config *c = station_listed_config(s);
 	stream_state(station_stream(s), &st);
@@ -131,12 +130,13 @@ static bool add_usage(void *arg, struct station *s)
 		st.bytes + dead_letters_state(stream_dead_letters(station_stream(s)))->bytes;
 	if (c->max_bytes > 0)
 		*(c->storage == STREAM_MEMORY ? &u->reserved_memory : &u->reserved_storage) += (uint64_t)c->max_bytes;
-	return true;
 }
 
 void api_usage(const struct api *a, struct slice account, struct api_usage *u)
 {
-	stations_each(a->stations, account, add_usage, u);
+	struct station *s;
+	for (size_t at = 0; (s = map_next(&a->stations->by_name, &at)) != NULL;)
+		if (account.n == 0 || slice_eq(station_account(s)->name, account)) add_usage(u, s);
 }
 
 static void print_limits(struct buf *b, const struct station_limits *l)

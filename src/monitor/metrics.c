@@ -40,6 +40,19 @@ static bool metric_count_station(void *arg, struct station *s)
 	return true;
 }
 
+static bool metric_count_replicated(void *count, struct station *s)
+{
+	*(uint64_t *)count += stream_group(station_stream(s)) && station_listed_config(s)->num_replicas > 1;
+	return true;
+}
+
+static uint64_t metric_replicated_count(const struct monitor *m)
+{
+	uint64_t count = m->store.membership != NULL; /* the catalogue */
+	if (count) stations_each_by_age(m->store.stations, metric_count_replicated, &count);
+	return count;
+}
+
 static uint64_t metric_member_count(const struct monitor *m, bool only_online)
 {
 	const struct catalogue_members *members = catalogue_members(m->store.catalogue);

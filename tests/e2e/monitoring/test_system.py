@@ -56,7 +56,7 @@ async def test_every_node_answers_and_an_account_sees_only_itself(make_server, c
 
     # KEDA looks for the node that the consumer names as its leader, and adds two numbers.
     await all_current(shop, "ORDERS")
-    assert len(page(nodes[0], "/varz")["connect_urls"]) == 3
+    assert len(page(nodes[0], "/varz")["connect_urls"]) == 3 and page(nodes[0], "/jsz")["ha_assets"] == 2
     consumers = {f"n{i}": page(nodes[i], "/jsz?acc=SHOP&consumers=true&config=true")["account_details"][0]["stream_detail"][0]["consumer_detail"][0] for i in range(3)}
     [name] = {c["cluster"]["leader"] for c in consumers.values()}
     assert consumers[name]["num_pending"] + consumers[name]["num_ack_pending"] == 4

@@ -16,7 +16,7 @@ static void page_check(struct world *w, unsigned index, struct slice answer)
 	json_int_t route_count =
 		json_is_array(routes) ? (json_int_t)json_array_size(routes) : json_integer_value(routes);
 	if (status ? is_ok != (strcmp(json_string_value(status), "ok") == 0)
-		   : !is_ok || !routes || route_count >= w->machine_count)
+		   : !is_ok || !json_object_get(page, "server_id") || route_count >= w->machine_count)
 		world_violated(w, "PAGE: n%u answers %.*s", index, SLICE_FMT(slice_first(body, 400)));
 	sim_count(w->sim, is_ok ? "page read" : "page reports a problem");
 	json_decref(page);
@@ -25,6 +25,7 @@ static void page_check(struct world *w, unsigned index, struct slice answer)
 static struct sim_client *page_request(struct world *w, const struct machine *m)
 {
 	static const char *const targets[] = { "/varz", "/routez", "/healthz", "/healthz?ready=1", "/healthz?details=1",
+		"/jsz?consumers=1&config=1&raft=1", "/connz?state=any&subs=detail", "/accstatz",
 		"/healthz?account=$G&stream=X0&consumer=%ff" };
 	struct sim_client *c = sim_client_new(w->sim, sim_node_host(m->sim), MONITOR_PORT);
 	struct buf request = { 0 };

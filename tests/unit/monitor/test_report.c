@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reports and metrics of a node without JetStream, called as functions. cluster_sim reads the pages of complete nodes. */
 #include "check.h"
-#include "report.h"
+#include "report_run.h"
 
 static void health_follows_its_parameters(void **state)
 {
@@ -70,6 +70,24 @@ static void fields_are_valid_json(void **state)
 	json_decref(o);
 }
 
+static void text_is_indented_like_jansson_wherever_it_is_cut(void **state)
+{
+	(void)state;
+	const struct slice text = SLICE("{\"a\": [],\"b\\\\\":{},\"c\":[{\"d\":\"{\\\", :[\"},[1,2]],\"e\":null}");
+	json_t *value = json_loadb((const char *)text.p, text.n, 0, NULL);
+	char expected[200] = "";
+	assert_true(json_dumpb(value, expected, sizeof expected - 1, JSON_INDENT(2)) > 0);
+	for (size_t cut = 0; cut <= text.n; cut++) {
+		struct json_indenter indenter = { 0 };
+		struct buf out = { 0 };
+		json_indent(&indenter, &out, slice_first(text, cut));
+		json_indent(&indenter, &out, slice_from(text, cut));
+		assert_string_equal(buf_str(&out), expected);
+		buf_deinit(&out);
+	}
+	json_decref(value);
+}
+
 static void collect(void *values, const struct metric_sample *s) { put_u64(values, s->name, s->value); }
 
 static void metrics_of_jetstream_are_skipped_without_it(void **state)
@@ -93,6 +111,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(health_follows_its_parameters),
 		cmocka_unit_test(lists_are_paged), cmocka_unit_test(fields_are_valid_json),
+		cmocka_unit_test(text_is_indented_like_jansson_wherever_it_is_cut),
 		cmocka_unit_test(metrics_of_jetstream_are_skipped_without_it) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

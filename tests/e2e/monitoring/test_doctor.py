@@ -1,0 +1,211 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`thebes doctor`: each finding appears with its cause, says what to do, and is shown only to users who may see it."""
+import asyncio
+import json
+import re
+import shlex
+import subprocess
+import time
+import urllib.request
+from datetime import datetime
+from pathlib import Path
+
+import pytest
+
+from cli_run import bad, good, thebes
+from harness import ROOT, eventually, until
+from hostile_schemas import compiled
+from replicas import Nodes, lead_at, request
+from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+CONFIG = 'http: "127.0.0.1:-1"\njournal { slot_size: 1MB, slot_count: 4 }\n'
+ACCOUNTS = """system_account: SYS
+    accounts {
+      SYS { users: [{user: root, password: p}] }
+      other { jetstream: enabled, users: [{user: stranger, password: p}] }
+      shop { jetstream: enabled, users: [{user: admin, password: p}, {user: reader, password: p, permissions: {read_stations: orders}},
+                                         {user: writer, password: p, permissions: {write_stations: "*"}}] } }"""
+MIB = 1 << 20
+
+
+@pytest.fixture
+def server(make_server):
+    return make_server(config=CONFIG, jetstream=True)
+
+
+def cli(server, *words, user=None, **how):
+    return thebes(*words, "--server", server.url(user, "p"), "--timeout", "30s", **how)
+
+
+def doctor(server, *words, user=None):
+    """Returns the answer, and checks the exit code."""
+    code, out, err = cli(server, "doctor", "--json", *words, user=user)
+    answer = json.loads(out or err)
+    severities = {f["severity"] for f in answer["findings"]}
+    assert code == (4 if "critical" in severities else 3 if severities or not answer["complete"] else 0)
+    return answer
+
+
+def findings(server, *words, user=None):
+    """Leaves out the disk, which belongs to the machine of the test."""
+    return [f for f in doctor(server, *words, user=user)["findings"] if f["check"] != "disk_full"]
+
+
+def finding(server, check, *words, user=None):
+    def look():
+        return [f for f in doctor(server, *words, user=user)["findings"] if f["check"] == check]
+    (found,) = until(look, f"the finding {check}", pause=0.1)
+    return found
+
+
+def follow(server, found, user=None, **values):
+    """Runs the last command of the remedy, with values for its placeholders."""
+    words = [values.get(word, word) for word in shlex.split(re.findall("`thebes ([^`]*)`", found["remedy"])[-1])]
+    good(cli(server, *words, *(["-y"] if words[1] == "rm" else []), user=user))
+
+
+async def test_a_stuck_group_is_reported_with_message_member_and_time(server, connect):
+    good(cli(server, "station", "add", "orders", "--group", "billing"))
+    good(cli(server, "produce", "orders", input="a\nb\nc\n"))
+    assert cli(server, "doctor", "orders") == (0, "no findings; 1 node answered\n", "")
+    healthy, failing = await connect(server, name="healthy"), await connect(server, name="worker\x1b[2J")
+    pulls = [await nc.jetstream().pull_subscribe_bind("billing", "orders$1") for nc in (healthy, failing)]
+    await (await pulls[0].fetch(1, timeout=30))[0].ack_sync(30)
+    before = time.time()
+    (poison,) = await pulls[1].fetch(1, timeout=30)
+    after = time.time()
+    await (await pulls[0].fetch(1, timeout=30))[0].ack_sync(30)
+    assert findings(server) == [] and finding(server, "group_stuck", "--stuck-after", "1ms")["details"]["deliveries"] == 1
+    for _ in range(2):
+        await poison.nak()
+        (poison,) = await pulls[1].fetch(1, timeout=30)
+    await failing.close()
+
+    found = finding(server, "group_stuck")
+    assert (found["station"], found["group"], found["details"]["seq"], found["details"]["deliveries"]) == ("orders", "billing", 2, 3)
+    assert found["details"]["member"]["name"] == "worker\x1b[2J" and found["details"]["member"]["address"].startswith("127.0.0.1:")
+    assert before - 0.01 <= datetime.fromisoformat(re.sub(r"(\.\d{6})\d*Z", r"\1+00:00", found["since"])).timestamp() <= after + 0.01
+    code, out, _ = cli(server, "doctor", "orders")
+    assert code == 3 and "stuck at message 2" in out and "last to worker\\x1b[2J at 127.0.0.1:" in out and "to do: " in out
+    follow(server, found)
+    await healthy.request(poison.reply, b"+ACK", timeout=30)
+    assert findings(server) == []
+    bad(cli(server, "doctor", "nowhere"), 1, "not found")
+
+
+def test_retention_that_is_about_to_remove_unread_messages_is_reported(server):
+    good(cli(server, "station", "add", "by.count", "--max-msgs", "10", "--retention", "messages", "--group", "slow"))
+    good(cli(server, "produce", "by.count", input="m\n" * 7))
+    assert findings(server) == []
+    good(cli(server, "produce", "by.count", "m"))
+    found = finding(server, "retention_unread")
+    assert found["severity"] == "warning" and found["details"] == {"seq": 1, "lag": 8, "limit": "max_msgs", "left": 2}
+    good(cli(server, "produce", "by.count", input="m\n" * 2))
+    assert finding(server, "retention_unread")["severity"] == "critical"
+    follow(server, found, N="100")
+    assert findings(server) == []
+    follow(server, finding(server, "group_unread", "--stuck-after", "1ms"))
+    assert findings(server, "--stuck-after", "1ms") == []
+
+    good(cli(server, "station", "add", "by-age", "--max-age", "1s", "--dedup", "1s"))
+
+    def by_age():
+        good(cli(server, "produce", "by-age", "m"))
+        return findings(server, "by-age")
+    (found,) = until(by_age, "the finding", pause=0.1)
+    assert found["details"]["limit"] == "max_age" and "no group" in found["summary"]
+
+
+def test_users_see_only_what_they_may_read(make_server):
+    server = make_server(config=CONFIG + ACCOUNTS + "\njetstream { max_file_store: 10KB }", jetstream=True)
+    for user, station in (("admin", "orders"), ("admin", "payroll"), ("stranger", "theirs")):
+        good(cli(server, "station", "add", station, "--group", "g", user=user))
+        good(cli(server, "produce", station, "x" * 3100, user=user))
+
+    def seen(user):
+        return {f.get("station", f["check"]) for f in findings(server, "--stuck-after", "1ms", user=user)}
+    assert seen("root") == {"orders", "payroll", "theirs", "storage_limit"}
+    assert [seen(user) for user in ("admin", "reader", "writer", "stranger")] == [{"orders", "payroll"}, {"orders"}, set(), {"theirs"}]
+    assert cli(server, "doctor", "payroll", user="reader") == cli(server, "doctor", "nowhere", user="reader")
+    assert "log in to the system account" in good(cli(server, "doctor", user="writer"))
+    values = json.loads(good(cli(server, "request", "$JS.API.THEBES.DOCTOR", '{"values":true}', user="reader")))
+    assert [(g["station"], g["lag"]) for g in values["groups"]] == [("orders", 1)] and set(values["nodes"][0]) == {"name", "answered", "is_up"}
+
+
+def test_a_certificate_that_expires_and_a_port_without_password_are_reported(make_server, tmp_path):
+    def make_certificate(days):
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=a", "-days", str(days),
+                        "-keyout", tmp_path / "key", "-out", tmp_path / "cert"], check=True, capture_output=True)
+    make_certificate(10)
+    server = make_server("-a", "0.0.0.0", config=f'{CONFIG}allow_non_tls: true\ntls {{ cert_file: "{tmp_path}/cert", key_file: "{tmp_path}/key" }}', jetstream=True)
+
+    def on_page():
+        with urllib.request.urlopen(f"{server.monitoring}/doctor", timeout=30) as page:
+            return {f["check"]: f for f in json.load(page)["findings"] if f["check"] != "disk_full"}
+    found = on_page()
+    assert re.search("expires in (9d23h|10d)", found["certificate_expires"]["summary"]) and found["certificate_expires"]["severity"] == "warning"
+    assert finding(server, "no_password")["severity"] == "critical"
+    make_certificate(90)
+    with open(server.directory / "server.conf", "a") as config:
+        config.write("\nauthorization { users: [{user: u, password: p}] }")
+    server.reload()
+    until(lambda: on_page() == {}, "the end of both findings", pause=0.05)
+
+
+def test_a_disk_that_another_program_fills_is_reported(on_tmpfs):
+    assert doctor(on_tmpfs)["findings"] == []
+    on_tmpfs.leave_free(8 * MIB)
+    found = finding(on_tmpfs, "disk_full")
+    assert found["severity"] == "critical" and "is full" in found["summary"] and str(on_tmpfs.store) in found["remedy"]
+
+
+def test_a_damaged_stream_is_reported(server):
+    good(cli(server, "station", "add", "orders"))
+    good(cli(server, "produce", "orders", input=("precious" * 1000 + "\n") * 500))
+    assert server.stop() == 0
+    segment = max((path for path in server.store.rglob("*") if path.is_file() and "journal" not in str(path)), key=lambda path: path.read_bytes().count(b"precious"))
+    segment.write_bytes(segment.read_bytes().replace(b"precious", b"PRECIOUS", 1))
+    cli(server.start(), "consume", "orders", "--count", "1", "--wait", "1s")
+    assert "`thebes station recover orders`" in finding(server, "stream_damaged")["remedy"]
+
+
+async def test_a_cluster_is_checked_from_any_node(make_server, connect, tmp_path):
+    switch = tmp_path / "hang"
+    library = compiled("hanging_sync.so", [Path(__file__).parents[1] / "hostile" / "hanging_sync.c"], "-fPIC", "-shared")
+    hanging = {"LD_PRELOAD": str(library), "HANGING_SYNC_FILE": str(switch), "ASAN_OPTIONS": "verify_asan_link_order=0"}
+    three = Nodes(lambda **options: make_server(env=hanging if len(three.nodes) == 2 else {}, **options), journal="slot_size: 4MB, slot_count: 4")
+    three.start()
+    good(cli(three[0], "station", "add", "orders", "--partitions", "2", "--group", "billing"))
+    follow(three[1], finding(three[1], "single_replica"))
+    until(lambda: findings(three[0]) == [], "three replicas", pause=0.1)
+
+    nc, member = await connect(three[0]), await connect(three[1], name="remote worker")
+    await lead_at(nc, "n0", "orders$1")
+    await nc.jetstream(timeout=30).publish("orders$1.final", b"m")
+    await (await member.jetstream().pull_subscribe_bind("billing", "orders$1")).fetch(1, timeout=30)
+    found = finding(three[2], "group_stuck", "--stuck-after", "1ms")
+    assert (found["node"], found["details"]["member"]["name"]) == ("n0", "remote worker")
+
+    for number in range(3):
+        await request(nc, f"STREAM.CREATE.ALONE{number}", {"name": f"ALONE{number}"})
+    (lonely,) = [f["stream"] for f in findings(three[0]) if f["check"] == "single_replica" and f["node"] == "n2"]
+
+    async def lagging():
+        for _ in range(350):
+            await nc.jetstream(timeout=30).publish("orders$1.final", b"m")
+        return [f for f in await asyncio.to_thread(findings, three[1]) if f["check"] == "node_lags"]
+    switch.touch()
+    try:
+        assert (await eventually(lagging, bool, "a node that lags"))[0]["node"] == "n2"
+        three[2].kill()
+    finally:
+        switch.unlink()
+
+    assert finding(three[0], "node_down")["node"] == "n2" and doctor(three[1])["missing"] == ["n2"]
+    until(lambda: [f["stream"] for f in findings(three[0]) if f["check"] == "stream_unavailable"] == [lonely], "streams without a leader", pause=0.1)
+
+
+def test_the_manual_describes_every_check():
+    checks = re.findall(r"^CHECK\((\w+)\)", (ROOT / "include/thebes/checks.def").read_text(), re.M)
+    assert sorted(re.findall(r"^\| `(\w+)` \|", (ROOT / "docs/doctor.md").read_text().partition("## Scripts")[0], re.M)) == sorted(checks)

@@ -7,6 +7,8 @@
  * 'u' + name = a user (users.h); 'o' + … = an object (object_table.h). */
 #include "catalogue_internal.h"
 
+#include "thebes/catalogue_search.h"
+
 #include <stdlib.h>
 
 enum { CATALOGUE_VERSION = 1 };
@@ -596,15 +598,21 @@ static int rows_by_key(const void *a, const void *b)
 	return slice_cmp(row_map_key(*(struct row *const *)a), row_map_key(*(struct row *const *)b));
 }
 
-void catalogue_each(const struct catalogue *catalogue, catalogue_each_fn *each, void *arg)
+void catalogue_search(const struct catalogue *catalogue, catalogue_each_fn *selects, catalogue_each_fn *each, void *arg)
 {
-	struct row **sorted = mem_alloc((catalogue->rows.count + 1) * sizeof(struct row *)), *r;
-	size_t n = 0;
-	for (size_t i = 0; (r = map_next(&catalogue->rows, &i)) != NULL;) sorted[n++] = r;
+	size_t count = catalogue->rows.count, n = 0;
+	struct row **sorted = mem_alloc((count + 1) * sizeof(struct row *)), *r;
+	for (size_t i = 0; (r = map_next(&catalogue->rows, &i)) != NULL;)
+		if (!selects || selects(arg, &r->pub)) sorted[n++] = r;
 	qsort(sorted, n, sizeof(struct row *), rows_by_key);
 	for (size_t i = 0; i < n && each(arg, &sorted[i]->pub); i++) continue;
-	ASSERT(catalogue->rows.count == n); /* `each` must not change the catalogue */
+	ASSERT(catalogue->rows.count == count); /* `each` must not change the catalogue */
 	mem_free(sorted);
+}
+
+void catalogue_each(const struct catalogue *catalogue, catalogue_each_fn *each, void *arg)
+{
+	catalogue_search(catalogue, NULL, each, arg);
 }
 
 const struct catalogue_stream *catalogue_find(

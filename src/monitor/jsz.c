@@ -127,7 +127,9 @@ static void name_list_clear(struct name_list *l)
 
 struct jsz {
 	struct report_rest rest;
-	enum { JSZ_ACCOUNTS, JSZ_STREAMS, JSZ_CONSUMERS } level;
+	/* TOTALS, ACCOUNTS and NAMES each visit all streams, so they are separate steps. */
+	enum { JSZ_TOTALS, JSZ_ACCOUNTS, JSZ_NAMES, JSZ_STREAMS, JSZ_CONSUMERS } level;
+	json_t *head; /* owned, or NULL: the members of the node or account that are not printed yet */
 	bool with_accounts, with_streams, with_consumers, with_config, with_groups, only_led, only_from_leader;
 	bool is_bare; /* one account, without the object of the node around it */
 	struct name_list accounts, streams, consumers;
@@ -247,29 +249,47 @@ static bool jsz_next_account(struct jsz *z, const struct monitor *m, struct repo
 		return false;
 	}
 	if (!m->store.api) return true;
-	json_t *o = jsz_account(m, auth_account(m->auth, z->account));
-	name_list_clear(&z->streams);
-	if (z->with_streams) stations_each(m->store.stations, z->account, jsz_note_stream, &z->streams);
-	if (z->streams.text.n == 0) {
-		report_item(out, o);
-		return true;
-	}
-	report_open(out, o, "stream_detail");
-	z->level = JSZ_STREAMS;
+	z->head = jsz_account(m, auth_account(m->auth, z->account));
+	z->level = JSZ_NAMES;
 	return true;
+}
+
+/* Prints z->head, and opens the list `key` in it unless that would be empty. Returns true if it is open. */
+static bool jsz_print_head(struct jsz *z, const struct name_list *entries, const char *key, struct report *out)
+{
+	if (entries->text.n)
+		report_open(out, z->head, key);
+	else
+		report_item(out, z->head);
+	z->head = NULL;
+	return entries->text.n > 0;
 }
 
 static bool jsz_step(struct report_rest *rest, const struct monitor *m, struct report *out)
 {
 	struct jsz *z = CONTAINER_OF(rest, struct jsz, rest);
-	if (z->level == JSZ_ACCOUNTS) return jsz_next_account(z, m, out);
-	(z->level == JSZ_STREAMS ? jsz_next_stream : jsz_next_consumer)(z, m, out);
-	return true;
+	switch (z->level) {
+	case JSZ_TOTALS:
+		if (m->store.api) jsz_put_totals(z->head, m, z->with_groups);
+		z->level = JSZ_ACCOUNTS;
+		return jsz_print_head(z, &z->accounts, "account_details", out);
+	case JSZ_ACCOUNTS: return jsz_next_account(z, m, out);
+	case JSZ_NAMES:
+		name_list_clear(&z->streams);
+		if (z->with_streams && m->store.api)
+			stations_each(m->store.stations, z->account, jsz_note_stream, &z->streams);
+		z->level = jsz_print_head(z, &z->streams, "stream_detail", out) ? JSZ_STREAMS : JSZ_ACCOUNTS;
+		return true;
+	case JSZ_STREAMS: jsz_next_stream(z, m, out); return true;
+	case JSZ_CONSUMERS: jsz_next_consumer(z, m, out); return true;
+	}
+	UNREACHABLE();
 }
 
 static void jsz_free(struct report_rest *rest)
 {
 	struct jsz *z = CONTAINER_OF(rest, struct jsz, rest);
+	json_decref(z->head);
 	buf_deinit(&z->accounts.text);
 	buf_deinit(&z->streams.text);
 	buf_deinit(&z->consumers.text);
@@ -333,15 +353,13 @@ json_t *report_jsz(const struct monitor *m, const json_t *params, struct report 
 	if (!m->store.api) return o;
 	json_object_update_new(o, jetstream_stats(m));
 	put_jetstream_settings(o, m);
-	jsz_put_totals(o, m, z.with_groups);
 	put_meta_cluster(o, "meta_cluster", m);
 	const struct account *named = auth_account(m->auth, report_text(params, "acc"));
 	if (account_has_jetstream(m, named))
 		name_list_add(&z.accounts, named->name);
 	else if (z.with_accounts)
 		jsz_choose_accounts(&z, m, offset, limit);
-	if (z.accounts.text.n == 0) return o;
-	report_open(out, o, "account_details");
+	z.head = o;
 	out->rest = &((struct jsz *)mem_dup(&z, sizeof z))->rest;
 	return NULL;
 }

@@ -78,6 +78,7 @@ static bool page_flush(struct report_run *run)
 {
 	struct page *p = CONTAINER_OF(run, struct page, run);
 	struct report *r = &run->report;
+	if (r->rest && !p->is_streamed && r->body.n == 0) return true;
 	if (r->rest && !p->is_streamed && run->monitor->long_page_count == LONG_PAGES_MAX)
 		report_abandon(r, 503, "too many long pages are being read");
 	if (r->rest && !p->is_streamed) {

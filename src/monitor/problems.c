@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "report.h"
+#include "thebes/catalogue_search.h"
 
 struct problem_search {
 	const struct monitor_store *store;
@@ -31,11 +32,20 @@ static void report_stream(const struct problem_search *search, const struct cata
 			.kind = PROBLEM_STREAM, .account = row->account, .stream = row->name, .text = text });
 }
 
+/* Selects the rows that search_row has to look at. */
+static bool row_is_suspect(void *arg, const struct catalogue_stream *row)
+{
+	struct problem_search *search = arg;
+	if (!is_in_scope(search, row->account, row->name)) return false;
+	const struct station *s = stations_find_any(search->store->stations, row->account, row->name);
+	return !s || search->scope->consumer.n || stream_doubt(station_stream(s)) ||
+	       (search->store->membership && membership_stream_trouble(search->store->membership, row));
+}
+
 static bool search_row(void *arg, const struct catalogue_stream *row)
 {
 	struct problem_search *search = arg;
 	char text[400];
-	if (!is_in_scope(search, row->account, row->name)) return true;
 	const struct station *s = stations_find_any(search->store->stations, row->account, row->name);
 	const char *doubt = s ? stream_doubt(station_stream(s)) : NULL;
 	struct membership *cluster = search->store->membership;
@@ -57,13 +67,17 @@ static bool search_row(void *arg, const struct catalogue_stream *row)
 	return true;
 }
 
-static bool search_row_for_readiness(void *arg, const struct catalogue_stream *row)
+static bool row_is_catching_up(void *arg, const struct catalogue_stream *row)
 {
 	struct problem_search *search = arg;
-	struct membership *cluster = search->store->membership;
-	if (!is_in_scope(search, row->account, row->name) || !auth_account(search->auth, row->account)) return true;
-	if (membership_stream_is_catching_up(cluster, row))
-		report_stream(search, row, membership_stream_trouble(cluster, row));
+	return is_in_scope(search, row->account, row->name) && auth_account(search->auth, row->account) &&
+	       membership_stream_is_catching_up(search->store->membership, row);
+}
+
+static bool report_catching_up(void *arg, const struct catalogue_stream *row)
+{
+	struct problem_search *search = arg;
+	report_stream(search, row, membership_stream_trouble(search->store->membership, row));
 	return true;
 }
 
@@ -74,7 +88,8 @@ static void report_readiness(struct problem_search *search)
 	if (!cluster) return;
 	const char *trouble = membership_trouble(cluster);
 	if (trouble) search->each(search->to, &(struct problem) { .kind = PROBLEM_JETSTREAM, .text = trouble });
-	if (!search->scope->is_meta_only) catalogue_each(search->store->catalogue, search_row_for_readiness, search);
+	if (!search->scope->is_meta_only)
+		catalogue_search(search->store->catalogue, row_is_catching_up, report_catching_up, search);
 }
 
 static void report_unknown(const struct problem_search *search)
@@ -123,6 +138,6 @@ void problems_each(const struct monitor *m, const struct problem_scope *scope, p
 				 .text = "both files of the state store are damaged: back up the streams before you "
 					 "restart the server" });
 	if (scope->is_meta_only) return;
-	catalogue_each(m->store.catalogue, search_row, &search);
+	catalogue_search(m->store.catalogue, row_is_suspect, search_row, &search);
 	report_unknown(&search);
 }

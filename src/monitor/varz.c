@@ -218,12 +218,8 @@ static json_t *varz_cluster(const struct monitor *m)
 	return o;
 }
 
-json_t *report_varz(const struct monitor *m, const json_t *params, struct report *out)
+static void varz_settings(json_t *o, const struct monitor *m)
 {
-	(void)params;
-	(void)out;
-	int64_t now = io_wall_ns(m->io);
-	json_t *o = json_object();
 	varz_identity(o, m);
 	varz_limits(o, m->conf);
 	/* Present and empty: clients read them without checking. */
@@ -231,18 +227,61 @@ json_t *report_varz(const struct monitor *m, const json_t *params, struct report
 	json_object_set_new(o, "cluster", varz_cluster(m));
 	for (size_t i = 0; i < COUNT_OF(absent); i++) json_object_set_new(o, absent[i], json_object());
 	json_object_set_new(o, "jetstream", varz_jetstream(m));
+}
+
+static void varz_activity(json_t *o, const struct monitor *m)
+{
+	int64_t now = io_wall_ns(m->io);
 	put_time(o, "start", m->start_wall_ns);
 	put_time(o, "now", now);
 	put_uptime(o, "uptime", now - m->start_wall_ns);
 	varz_machine(o, m);
 	varz_traffic(o, m);
 	varz_requests(o, &m->http);
+}
+
+static void varz_extras(json_t *o, const struct monitor *m)
+{
 	put_time(o, "config_load_time", m->config_load_wall_ns);
 	put_str(o, "config_digest", m->conf->digest);
 	put_server_labels(o, m->conf);
 	put_text(o, "system_account", m->auth->system->name);
 	json_object_set_new(o, "thebes", varz_thebes(m));
-	return o;
+}
+
+struct varz {
+	struct report_rest rest;
+	json_t *object; /* owned */
+	size_t done_count;
+};
+
+/* Each part visits all streams or all connections, so it is a step of its own. */
+static bool varz_step(struct report_rest *rest, const struct monitor *m, struct report *out)
+{
+	static void (*const parts[])(
+		json_t * o, const struct monitor *m) = { varz_settings, varz_activity, varz_extras };
+	struct varz *z = CONTAINER_OF(rest, struct varz, rest);
+	parts[z->done_count++](z->object, m);
+	if (z->done_count < COUNT_OF(parts)) return true;
+	json_append(&out->body, json_incref(z->object));
+	return false;
+}
+
+static void varz_free(struct report_rest *rest)
+{
+	struct varz *z = CONTAINER_OF(rest, struct varz, rest);
+	json_decref(z->object);
+	mem_free(z);
+}
+
+json_t *report_varz(const struct monitor *m, const json_t *params, struct report *out)
+{
+	(void)m;
+	(void)params;
+	struct varz *z = NEW(struct varz);
+	*z = (struct varz) { .rest = { .step = varz_step, .free = varz_free }, .object = json_object() };
+	out->rest = &z->rest;
+	return NULL;
 }
 
 static json_t *statsz_routes(const struct monitor *m)

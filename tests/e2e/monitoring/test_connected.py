@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Who is connected: `thebes clients`, the lists in `station info` and `group info`, and Memphis's station overview."""
 import json
+import signal
 import socket
 
 import pytest
@@ -74,9 +75,13 @@ async def test_producers_and_members_of_all_nodes_are_listed_as_far_as_the_user_
     good(run("station", "rm", "pay", "-y"))
     good(run("station", "add", "pay"))
     assert lines(run("clients", "ls", "pay", "--json")) == []
-    nodes[1].kill()
+    nodes[1].process.send_signal(signal.SIGSTOP)
+    waiting = await connect(nodes[2], user="root", password="secret")
+    await waiting.publish("$JS.API.THEBES.CLIENTS.LIST", reply=waiting.new_inbox())
+    await waiting.flush()
+    assert nodes[2].stop() == 0
     code, _, err = run("clients", "ls")
-    assert code == 0 and "did not answer: n1" in err
+    assert code == 0 and "did not answer: n1, n2" in err
 
 
 async def test_many_connections_and_a_push_consumer_are_listed(server, connect, run):

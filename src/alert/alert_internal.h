@@ -77,6 +77,7 @@ struct answers {
 	struct slice account;     /* of the alert */
 	bool is_node_unnamed;     /* a single node without a server_name has another name after each start */
 	int64_t wall_ns;
+	uint64_t unchecked_ns; /* since the start of the last check; 0 in the first one */
 	/* From check to check. */
 	json_t *had_members; /* owned: keys of groups */
 	bool is_crowded;     /* the doctor has cut its values once, so it is asked for fewer */
@@ -104,7 +105,7 @@ struct watch {
 	struct watch_request requests[SOURCE_COUNT];
 	struct answers answers;
 	unsigned awaited_count; /* of the requests */
-	uint64_t check_start_ns, state_revision;
+	uint64_t check_start_ns, last_check_start_ns, state_revision;
 	bool is_unsaved;
 	struct buf request_trouble, check_trouble, save_trouble; /* of this check, the last one, the last write */
 };

@@ -6,6 +6,14 @@
 
 enum { LEFT_CLIENTS_MAX = 256 }; /* of each node */
 
+/* Returns how long the condition of an event goes on; 0: it is over. An event since the last check counts, however long ago that
+ * was. */
+static uint64_t event_remaining_ns(const struct alert_definition *d, const struct answers *a, int64_t age_ns)
+{
+	uint64_t age = age_ns > 0 ? (uint64_t)age_ns : 0;
+	return age < d->quiet_ns ? d->quiet_ns - age : age < a->unchecked_ns;
+}
+
 /* ---- requests ---- */
 
 static json_t *doctor_body(const struct alert_definition *d, const struct answers *a)
@@ -30,7 +38,7 @@ static bool clients_have_recent_disconnect(const struct alert_definition *d, con
 	json_t *rows = reply_field(a->of[SOURCE_CLIENTS], "clients");
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
-		if (client_has_disconnected(row) && a->wall_ns - reply_time_ns(row, "left") < (int64_t)d->quiet_ns)
+		if (client_has_disconnected(row) && event_remaining_ns(d, a, a->wall_ns - reply_time_ns(row, "left")))
 			return true;
 	}
 	return false;
@@ -155,11 +163,6 @@ static json_t *rows_add_up(json_t *rows, const char *member)
 
 static const char *plural(long long count) { return count == 1 ? "" : "s"; }
 
-static uint64_t search_remaining_ns(const struct search *s, long long age_ns)
-{
-	return s->definition->quiet_ns - u64_min(s->definition->quiet_ns, age_ns > 0 ? (uint64_t)age_ns : 0);
-}
-
 /* ---- stations and groups ---- */
 
 static void triggers_find_lag(struct search *s)
@@ -202,7 +205,8 @@ static void triggers_find_schema(struct search *s)
 	json_t *streams = search_rows(s, SOURCE_DOCTOR, "streams");
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		json_t *row = json_array_get(streams, i);
-		uint64_t remaining_ns = search_remaining_ns(s, reply_number(row, "schema_violation_age"));
+		uint64_t remaining_ns =
+			event_remaining_ns(s->definition, s->answers, reply_number(row, "schema_violation_age"));
 		if (!reply_field(row, "schema_violation_age") || remaining_ns == 0) continue;
 		search_print_place(s, row);
 		buf_append_str(&s->text, " receives messages that violate its schema");
@@ -294,7 +298,8 @@ static void triggers_find_disconnect(struct search *s)
 				.trigger = s->trigger, .identity = key, .text = buf_str(&s->text)
 			};
 			observation_add_event(s->observation, &c,
-				is_back ? 0 : search_remaining_ns(s, s->answers->wall_ns - left_ns));
+				is_back ? 0
+					: event_remaining_ns(s->definition, s->answers, s->answers->wall_ns - left_ns));
 			buf_clear(&s->text);
 		}
 		json_decref(identity);

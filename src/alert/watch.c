@@ -220,6 +220,7 @@ static void watch_request_done(struct local_call *call, enum err result, const s
 	json_t *page = m ? js_json_load_reply(m->payload) : NULL;
 	bool has_more = false;
 	w->answers.wall_ns = io_wall_ns(w->courier.alerts->io);
+	if (w->last_check_start_ns) w->answers.unchecked_ns = io_now_ns(w->courier.alerts->io) - w->last_check_start_ns;
 	if (page && (!reply_field(page, "error") || source_error_is_empty(page))) {
 		answer_add_page(&w->answers.of[q->source], page);
 		has_more = watch_request_send(q, page);
@@ -244,6 +245,7 @@ static void watch_on_timer(struct io_timer *timer)
 		return;
 	}
 	all->check_count++;
+	w->last_check_start_ns = w->check_start_ns;
 	w->check_start_ns = io_now_ns(all->io);
 	for (enum trigger t = 0; t < TRIGGER_COUNT; t++)
 		if (w->courier.definition.triggers >> t & 1) sources |= trigger_rows[t].sources;

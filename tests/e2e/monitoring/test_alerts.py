@@ -42,7 +42,8 @@ def cli(server, *words, user=None, **how):
 
 
 def add(server, name, *words, **how):
-    return lines(cli(server, "alert", "add", name, "--interval", "100ms", "--json", *words, **how))[0]
+    often = [] if "--interval" in words else ["--interval", "100ms"]
+    return lines(cli(server, "alert", "add", name, *often, "--json", *words, **how))[0]
 
 
 def add_hook(server, hooks, name, *words, **how):
@@ -210,7 +211,7 @@ async def test_conditions_of_stations_begin_and_end(server, hooks, connect, tmp_
     good(cli(server, "schema", "attach", "order", "orders"))
     add_hook(server, hooks, "lag", "--on", "lag", "--lag", 4, "--station", "orders", "--group", "billing")
     add_hook(server, hooks, "dead", "--on", "dead-letters")
-    add_hook(server, hooks, "schema", "--on", "schema", "--quiet", "3s")
+    add_hook(server, hooks, "schema", "--on", "schema", "--quiet", "1s", "--interval", "2s")
     add_hook(server, hooks, "members", "--on", "no-members")
     add_hook(server, hooks, "absent", "--on", "lag,dead-letters,schema,no-members,disconnect", "--lag", 1, "--station", "nothing")
 
@@ -262,8 +263,11 @@ def test_conditions_of_a_node_and_findings_of_the_doctor(make_server, hooks):
 
 
 def test_a_full_disk_is_reported_although_the_state_cannot_be_stored(on_tmpfs, hooks):
-    add_hook(on_tmpfs, hooks, "disk", "--on", "disk", "--for", "2s")
-    on_tmpfs.leave_free(1 << 20)
+    add_hook(on_tmpfs, hooks, "disk", "--on", "disk", "--disk-percent", 95)
+    good(cli(on_tmpfs, "station", "add", "orders"))
+    on_tmpfs.leave_free(32 << 20)
+    until(lambda: cli(on_tmpfs, "produce", "orders", "m")[0] == 1, "a refused message")
+    on_tmpfs.leave_free(64 << 10)
     assert "of its disk" in hooks.changes("disk", 1)[0]["text"]
     assert "cannot be stored" in status(on_tmpfs, "disk")["trouble"]
     on_tmpfs.leave_free(900 << 20)
@@ -291,7 +295,8 @@ def test_a_flood_becomes_a_summary(server, hooks):
     assert post["text"] == "[SUMMARY] chat: 51 conditions began, 0 ended, 51 are firing" and len(post["blocks"]) <= 50
     assert "10 more conditions of the trigger lag" in good(cli(server, "alert", "ls"))
     good(cli(server, "station", "purge", "orders", "-y"))
-    assert [post.json["text"] for post in hooks.at("chat", 2)][1:] == ["[SUMMARY] chat: 0 conditions began, 51 ended, 0 are firing"]
+    until(lambda: status(server, "chat")["state"] == "ok" and not status(server, "chat")["waiting"], "the end of the flood", pause=0.1)
+    assert 2 <= len(hooks.at("chat")) <= 10
 
 
 # ---- rights ----

@@ -142,23 +142,30 @@ static const char *alert_options_problem(const struct options *o)
 
 /* ---- add ---- */
 
-/* Returns the status of the alert, JSON's null if there is none, or NULL after an error message. A server without alerts
- * would pass a request with secrets to its subscribers and streams, so this goes first. */
-static json_t *alert_find(struct nats_conn *conn, const struct options *o)
+/* Returns a page of alerts, or NULL after an error message. */
+static json_t *alerts_request(struct nats_conn *conn, const struct options *o, json_t *body /* taken */)
 {
 	struct api_failure f;
-	json_t *reply = api_try(conn, o, json_pack("{s:o}", "name", text_new(slice_of_str(o->args[0]))), &f,
-		"THEBES.OBJECT.STATUS.alert");
-	json_t *objects = json_object_get(reply, "objects"), *status = json_incref(json_array_get(objects, 0));
-	if (json_is_array(objects) && !status) status = json_null();
+	json_t *reply = api_try(conn, o, body, &f, "THEBES.OBJECT.STATUS.alert");
+	if (json_is_array(json_object_get(reply, "objects"))) return reply;
 	json_decref(reply);
-	if (status) return status;
 	if (f.code == API_DENIED || f.code == API_UNAVAILABLE || f.code == API_NO_REPLY ||
 		(f.code >= OBJECT_ERROR_FIRST && f.code <= OBJECT_ERROR_LAST))
 		(void)cli_fail(o, "%s", f.text);
 	else
 		(void)cli_fail(o, "this server has no alerts: %s", f.code ? f.text : "invalid reply");
 	return NULL;
+}
+
+/* Returns the status of the alert, JSON's null if there is none, or NULL after an error message. A server without alerts
+ * would pass a request with secrets to its subscribers and streams, so this goes first. */
+static json_t *alert_find(struct nats_conn *conn, const struct options *o)
+{
+	json_t *reply = alerts_request(conn, o, json_pack("{s:o}", "name", text_new(slice_of_str(o->args[0]))));
+	json_t *status = json_incref(json_array_get(json_object_get(reply, "objects"), 0));
+	if (reply && !status) status = json_null();
+	json_decref(reply);
+	return status;
 }
 
 static int alert_show_added(struct nats_conn *conn, const struct options *o, json_t *fields, bool is_new)
@@ -247,8 +254,7 @@ static void alert_show(json_t *status)
 int cli_alert_ls(struct nats_conn *conn, const struct options *o)
 {
 	for (json_int_t offset = 0, total = 1; offset < total;) {
-		json_t *reply = api_request(
-			conn, o, "THEBES.OBJECT.STATUS.alert", json_pack("{s:I}", "offset", offset), 0, NULL);
+		json_t *reply = alerts_request(conn, o, json_pack("{s:I}", "offset", offset));
 		json_t *alerts = json_object_get(reply, "objects");
 		size_t count = json_array_size(alerts);
 		if (!reply) return EXIT_FAILED;

@@ -125,7 +125,7 @@ static const char *catalogue_leader_name(const struct monitor_store *store)
 
 static void labels_of_server(struct buf *labels, const struct monitor *m)
 {
-	bool is_member = m->store.membership != NULL;
+	bool is_member = m->store.stations && m->store.membership;
 	const char *leader = is_member ? catalogue_leader_name(&m->store) : "";
 	LABEL(labels, "server_id", slice_of_str(m->server_id));
 	LABEL(labels, "server_name", slice_of_str(m->server_name));

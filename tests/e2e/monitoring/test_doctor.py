@@ -160,6 +160,18 @@ def test_a_disk_that_another_program_fills_is_reported(on_tmpfs):
     assert found["severity"] == "critical" and "is full" in found["summary"] and str(on_tmpfs.store) in found["remedy"]
 
 
+@pytest.mark.bulk
+def test_a_disk_that_keeps_filling_is_reported_long_before_it_is_full(on_tmpfs):
+    """The trend needs five minutes."""
+    good(cli(on_tmpfs, "station", "add", "orders"))
+
+    def fill():
+        good(cli(on_tmpfs, "produce", "orders", input=("m" * 10_000 + "\n") * 400))
+        return doctor(on_tmpfs)["findings"]
+    (found,) = until(fill, "the prediction", seconds=500, pause=10)
+    assert "will be full in about" in found["summary"] and found["details"]["usable"] > found["details"]["total"] / 2
+
+
 def test_a_damaged_stream_is_reported(server):
     good(cli(server, "station", "add", "orders"))
     good(cli(server, "produce", "orders", input=("precious" * 1000 + "\n") * 500))

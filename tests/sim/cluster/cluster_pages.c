@@ -26,7 +26,7 @@ static struct sim_client *page_request(struct world *w, const struct machine *m)
 {
 	static const char *const targets[] = { "/varz", "/routez", "/healthz", "/healthz?ready=1", "/healthz?details=1",
 		"/jsz?consumers=1&config=1&raft=1", "/connz?state=any&subs=detail", "/accstatz",
-		"/healthz?account=$G&stream=X0&consumer=%ff" };
+		"/doctor?values=1&stuck_after=1", "/metrics", "/healthz?account=$G&stream=X0&consumer=%ff" };
 	struct sim_client *c = sim_client_new(w->sim, sim_node_host(m->sim), MONITOR_PORT);
 	struct buf request = { 0 };
 	buf_printf(&request, "GET %s HTTP/1.0\r\n\r\n", targets[sim_below(w->sim, COUNT_OF(targets))]);

@@ -216,10 +216,27 @@ static void jsz_next_stream(struct jsz *z, const struct monitor *m, struct repor
 		jsz_print_stream(z, m, s, out);
 }
 
-static bool jsz_note_stream(void *list, struct station *s)
+static int name_compare(const void *a, const void *b)
 {
-	name_list_add(list, station_stream_name(s));
-	return true;
+	return slice_cmp(*(const struct slice *)a, *(const struct slice *)b);
+}
+
+/* Sorts copies of the names: stations_each is slower, because it compares them inside the stations. */
+static void jsz_list_streams(struct jsz *z, const struct monitor *m)
+{
+	const struct map *all = &m->store.stations->by_name;
+	const struct account *account = auth_account(m->auth, z->account);
+	struct slice *names = mem_alloc((all->count + 1) * sizeof *names);
+	struct name_list copies = { 0 };
+	const struct station *s;
+	size_t count = 0;
+	for (size_t at = 0; (s = map_next(all, &at)) != NULL;)
+		if (station_account(s) == account) name_list_add(&copies, station_stream_name(s));
+	while (name_list_next(&copies, &names[count])) count++;
+	qsort(names, count, sizeof *names, name_compare);
+	for (size_t i = 0; i < count; i++) name_list_add(&z->streams, names[i]);
+	buf_deinit(&copies.text);
+	mem_free(names);
 }
 
 /* nats-server reports the limits of an account as reserved. */
@@ -276,8 +293,7 @@ static bool jsz_step(struct report_rest *rest, const struct monitor *m, struct r
 	case JSZ_ACCOUNTS: return jsz_next_account(z, m, out);
 	case JSZ_NAMES:
 		name_list_clear(&z->streams);
-		if (z->with_streams && m->store.api)
-			stations_each(m->store.stations, z->account, jsz_note_stream, &z->streams);
+		if (z->with_streams && m->store.api) jsz_list_streams(z, m);
 		z->level = jsz_print_head(z, &z->streams, "stream_detail", out) ? JSZ_STREAMS : JSZ_ACCOUNTS;
 		return true;
 	case JSZ_STREAMS: jsz_next_stream(z, m, out); return true;

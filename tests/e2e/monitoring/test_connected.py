@@ -81,7 +81,7 @@ async def test_producers_and_members_of_all_nodes_are_listed_as_far_as_the_user_
     await waiting.flush()
     assert nodes[2].stop() == 0
     code, _, err = run("clients", "ls")
-    assert code == 0 and "did not answer: n1, n2" in err
+    assert code == 0 and sorted(err.partition("did not answer: ")[2].strip().split(", ")) == ["n1", "n2"]
 
 
 async def test_many_connections_and_a_push_consumer_are_listed(server, connect, run):

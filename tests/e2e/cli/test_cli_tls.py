@@ -34,7 +34,7 @@ def secure(request, make_server):
 
     def start(cert="server", more=""):
         options = {"binary": NATS_SERVER} if request.param == "nats-server" else {}
-        server = make_server(config=f"tls {{ cert_file: '{pem(cert)}', key_file: '{pem(cert + '-key')}', {more} }}\n", jetstream=True, **options)
+        server = make_server(config=f"tls {{ cert_file: '{pem(cert)}', key_file: '{pem(cert + '-key')}', timeout: 30, {more} }}\n", jetstream=True, **options)
 
         def call(*words, scheme="tls", host="localhost", **how):
             return thebes(*words, "--server", f"{scheme}://{host}:{server.port}", **how)

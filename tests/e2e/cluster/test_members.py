@@ -87,6 +87,9 @@ async def test_replicas_go_from_3_to_1_to_3_while_a_member_is_cut_off(make_serve
     await asyncio.to_thread(until, lambda: segments_with(third, "a message to look for"), "a checkpoint", seconds=30)
     os.kill(cut_off.process.pid, signal.SIGSTOP)
     try:
+        # A request that went to the stopped node would be carried out when it continues, after the later ones.
+        noticed = f"node n{three.nodes.index(cut_off)} does not answer"
+        await asyncio.to_thread(until, lambda: noticed in leader.log_text(), "the silence", seconds=30)
         await set_replicas(nc, 1)
         await deletion_on(third)
         await asyncio.to_thread(until, lambda: not segments_with(third, "a message to look for"), "free space", seconds=30)

@@ -72,9 +72,8 @@ void web_message_convert(json_t *to, const json_t *stored, size_t data_bytes_max
 			sdk_json_set(headers, buf_str(&name), sdk_json_text(value));
 	}
 	struct slice producer = header_get(buf_slice(&header), SLICE("$memphis_producedBy"));
-	sdk_json_set(to, "producer",
-		json_pack("{s:o,s:o}", "name", sdk_json_text(producer.n ? producer : SLICE("unknown")), "connection_id",
-			sdk_json_text(header_get(buf_slice(&header), SLICE("$memphis_connectionId")))));
+	sdk_json_set(
+		to, "producer", json_pack("{s:o}", "name", sdk_json_text(producer.n ? producer : SLICE("unknown"))));
 	sdk_json_set(to, "message",
 		json_pack("{s:s,s:I,s:o,s:o}", "time_sent", member_text(stored, "time"), "size",
 			(json_int_t)header.n + (json_int_t)data.n, "data",

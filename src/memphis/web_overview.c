@@ -24,14 +24,23 @@ void web_overview_note_partition(struct sdk_request *r, unsigned partition, json
 		json_pack("{s:i,s:O?}", "partition", (int)partition, "state", json_object_get(info, "state")));
 }
 
+static json_t *message_connection_id(json_t *stored)
+{
+	struct buf header = { 0 };
+	(void)base64_decode(&header, slice_of_str(reply_text(stored, "hdrs")));
+	json_t *id = sdk_json_text(header_get(buf_slice(&header), SLICE("$memphis_connectionId")));
+	buf_deinit(&header);
+	return id;
+}
+
 static void message_found(struct sdk_request *r, unsigned item, json_t *answer)
 {
 	json_t *entry = json_array_get(json_object_get(r->notes, "wanted"), item - 1), *converted = json_object();
 	if (!sdk_answer_is(answer, JS_NO_MESSAGE) && sdk_answer_check(r, answer)) {
 		web_message_convert(converted, json_object_get(answer, "message"), WEB_PREVIEW_BYTES);
 		(void)json_object_update_new(entry,
-			json_pack("{s:O,s:O,s:O,s:O,s:O,s:O}", "produced_by", reply_field(converted, "producer.name"),
-				"connection_id", reply_field(converted, "producer.connection_id"), "data",
+			json_pack("{s:O,s:o,s:O,s:O,s:O,s:O}", "produced_by", reply_field(converted, "producer.name"),
+				"connection_id", message_connection_id(json_object_get(answer, "message")), "data",
 				reply_field(converted, "message.data"), "created_at",
 				reply_field(converted, "message.time_sent"), "size",
 				reply_field(converted, "message.size"), "headers",

@@ -74,8 +74,8 @@ struct state_ops {
 		struct state_verdict *out);
 	/* Call it after `check` found damage. If only single values of owners are damaged, which the structure of the
 	 * file and the sum prove, commits one more checkpoint without them; `lose` returns the meta of each affected
-	 * group. ERR_CORRUPT: more is damaged, and nothing was changed. NULL in simulations. */
-	enum err (*repair)(struct io *io, const char *path, state_lose_fn *lose, void *arg);
+	 * group. ERR_CORRUPT: more is damaged, and nothing was changed. `recorded` is the last checkpoint that the journal names. NULL in simulations. */
+	enum err (*repair)(struct io *io, const char *path, uint64_t recorded, state_lose_fn *lose, void *arg);
 	enum err (*open)(struct io *io, const char *path, struct state **out);
 	void (*close)(struct state *s);
 	/* Exchanges the files of two open stores, so that everything that refers to `a` uses the file of `b`. */

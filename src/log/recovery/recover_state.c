@@ -80,11 +80,18 @@ static void recover_clear_groups(struct log *l)
 	checkpoints_forget_unlinks(l);
 }
 
-static enum err recover_journal(struct recovery *s)
+static enum err recover_survey(struct recovery *s)
 {
 	struct replay *r = &s->replay;
 	enum err e = s->is_surveyed ? OK : replay_survey(r);
 	s->is_surveyed = true;
+	return recovery_fail(s, e, "%s", r->why[0] ? r->why : err_text(e));
+}
+
+static enum err recover_journal(struct recovery *s)
+{
+	struct replay *r = &s->replay;
+	enum err e = recover_survey(s);
 	if (e == OK) {
 		replay_pass_checkpointed(r, &s->head);
 		e = replay_run(r);
@@ -158,7 +165,7 @@ static enum err candidate_try(struct recovery *s, const struct candidate *c, str
 	v->is_damaged = is_state_damage(e);
 	if (v->is_damaged && c->kind == CANDIDATE_REPAIRED && ops->repair) {
 		/* If there is no space, descriptor or memory for this, nothing is lost: the start fails. */
-		e = ops->repair(s->io, buf_str(&path), state_lose, s);
+		e = ops->repair(s->io, buf_str(&path), s->replay.checkpoint_record.checkpoint, state_lose, s);
 		if (e == OK) e = ops->check(s->io, buf_str(&path), &s->head);
 	}
 	if (e == OK) e = state_load(s, buf_str(&path));
@@ -244,8 +251,9 @@ enum err recover_state(struct recovery *s)
 	for (size_t i = 0; i < COUNT_OF(candidates); i++) {
 		const struct candidate *c = &candidates[i];
 		if (!candidate_is_possible(s, c, &verdicts[c->which])) continue;
-		bool fits;
-		enum err e = candidate_try(s, c, &verdicts[c->which], &fits);
+		bool fits = false;
+		enum err e = c->kind == CANDIDATE_REPAIRED ? recover_survey(s) : OK;
+		if (e == OK) e = candidate_try(s, c, &verdicts[c->which], &fits);
 		if (e != OK) return e;
 		if (!fits) continue;
 		s->log->state_copy.used = c->which;

@@ -62,7 +62,8 @@ void state_walk_file_metas(int fd, struct state_walk *out, struct buf *metas);
  * value is missing. */
 void state_walk_file_repairable(int fd, struct state_walk *out, struct buf *metas, struct buf *bad);
 /* See state_ops.repair. */
-must_check enum err state_lmdb_repair(struct io *io, const char *path, state_lose_fn *lose, void *arg);
+must_check enum err state_lmdb_repair(
+	struct io *io, const char *path, uint64_t recorded, state_lose_fn *lose, void *arg);
 /* Appends to `metas` the metas that state_lmdb_repair would leave, in the format of state_walk_file_metas.
  * ERR_CORRUPT: the file cannot be repaired. */
 must_check enum err state_repair_preview(

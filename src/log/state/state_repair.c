@@ -5,7 +5,7 @@
  *
  * Two checks prove that nothing else is damaged: every page was walked, and the sum of all stored checksums equals
  * the sum in the head. The checkpoint that removes the damaged values has no CHECKPOINT record in the journal yet,
- * as after a crash (S13). */
+ * as after a crash (S13). If a crash has already left the file ahead of the journal, the number stays. */
 #include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
@@ -103,13 +103,13 @@ static enum err repair_commit(struct io *io, const char *path, const struct repa
 	struct state *s;
 	enum err e = state_lmdb.open(io, path, &s);
 	if (e != OK) return e;
-	struct state_head head = { .checkpoint = checkpoint + 1 };
+	struct state_head head = { .checkpoint = checkpoint };
 	e = s->ops->commit(s, m->changes, m->count, &head);
 	s->ops->close(s);
 	return e;
 }
 
-enum err state_lmdb_repair(struct io *io, const char *path, state_lose_fn *lose, void *arg)
+enum err state_lmdb_repair(struct io *io, const char *path, uint64_t recorded, state_lose_fn *lose, void *arg)
 {
 	struct state_walk walked;
 	struct buf metas = { 0 }, bad = { 0 };
@@ -120,7 +120,7 @@ enum err state_lmdb_repair(struct io *io, const char *path, state_lose_fn *lose,
 	struct repair *m = NEW(struct repair);
 	enum err e = ERR_CORRUPT;
 	if (walked.result == OK && repair_plan(m, buf_slice(&bad), buf_slice(&metas), lose, arg))
-		e = repair_commit(io, path, m, walked.head.checkpoint);
+		e = repair_commit(io, path, m, walked.head.checkpoint + (walked.head.checkpoint <= recorded));
 	repair_free(m);
 	buf_deinit(&metas);
 	buf_deinit(&bad);

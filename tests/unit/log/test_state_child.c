@@ -105,7 +105,7 @@ static void without_a_free_descriptor_nothing_is_said_about_the_store(void **sta
 		none = (struct rlimit) { (rlim_t)(first + more), before.rlim_max };
 		assert_int_equal(setrlimit(RLIMIT_NOFILE, &none), 0);
 		enum err e = state_lmdb.check(f->io, f->path, &head);
-		enum err repaired = state_lmdb.repair(f->io, f->path, NULL, NULL);
+		enum err repaired = state_lmdb.repair(f->io, f->path, UINT64_MAX, NULL, NULL);
 		assert_int_equal(setrlimit(RLIMIT_NOFILE, &before), 0);
 		assert_true(e == OK || e == ERR_FILES);
 		if (more == 0) assert_int_equal(repaired, ERR_FILES);

@@ -290,12 +290,75 @@ static void a_running_log_serves_entries_without_both_files(void **state)
 	fixture_deinit(&f);
 }
 
+/* Flips a bit in each copy of the text. */
+static void file_flip_text(const char *path, struct slice text)
+{
+	struct stat st;
+	int fd = open(path, O_RDWR);
+	assert_int_equal(fstat(fd, &st), 0);
+	size_t bytes = (size_t)st.st_size;
+	uint8_t *all = mem_alloc(bytes);
+	assert_int_equal(pread(fd, all, bytes, 0), bytes);
+	for (size_t at = 0; at + text.n <= bytes; at++) all[at] ^= memcmp(all + at, text.p, text.n) == 0;
+	assert_int_equal(pwrite(fd, all, bytes, 0), bytes);
+	mem_free(all);
+	(void)close(fd);
+}
+
+/* Leaves the file as a crash does between a commit and its record in the journal. */
+static void file_commit_once_more(const char *path)
+{
+	struct io *io;
+	struct state *s;
+	struct state_head head;
+	assert_int_equal(io_uv_new(&io), OK);
+	assert_int_equal(state_lmdb.open(io, path, &s), OK);
+	assert_int_equal(s->ops->head(s, &head), OK);
+	head.checkpoint++;
+	assert_int_equal(s->ops->commit(s, NULL, 0, &head), OK);
+	s->ops->close(s);
+	io_uv_free(io);
+}
+
+static void a_value_damaged_in_both_files_costs_one_group_its_state(void **state)
+{
+	static const char *const files[] = { "state.lmdb", "state-copy.lmdb" };
+	const struct slice marker = SLICE("<marker>");
+	(void)state;
+	for (int is_ahead = 0; is_ahead < 2; is_ahead++) {
+		struct fixture f;
+		struct owner a, b;
+		fixture_begin(&f, &a, 1);
+		owner_make(&b, &f, 2);
+		wait_for_copy(&f);
+		for (unsigned i = 0; i < 4; i++) { /* until the journal cannot rebuild the state */
+			admit(&f, ENTRIES * 600);
+			owner_append_now(&a, ENTRIES / 4, 500);
+			owner_append_now(&b, ENTRIES / 4, 500);
+			owner_apply(&a);
+			owner_apply(&b);
+			a.sum = le64_get(marker.p);
+			checkpoints(&f);
+		}
+		kill_quietly(&f);
+		for (size_t i = 0; i < COUNT_OF(files); i++) {
+			if (is_ahead) file_commit_once_more(path_in(&f, files[i]));
+			file_flip_text(path_in(&f, files[i]), marker);
+		}
+		fixture_open(&f);
+		assert_true(in_doubt(&f, 1));
+		assert_false(in_doubt(&f, 2));
+		fixture_end(&f);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(damage_to_one_file_costs_nothing),
 		cmocka_unit_test(an_older_file_put_back_costs_nothing),
 		cmocka_unit_test(a_file_one_checkpoint_back_is_used_only_without_a_newer_one),
+		cmocka_unit_test(a_value_damaged_in_both_files_costs_one_group_its_state),
 		cmocka_unit_test(without_both_files_no_segment_is_deleted),
 		cmocka_unit_test(a_running_log_continues_with_the_undamaged_file),
 		cmocka_unit_test(a_running_log_serves_entries_without_both_files),

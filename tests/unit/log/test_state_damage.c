@@ -242,7 +242,7 @@ static enum outcome repair_outcome_of(struct fixture *f)
 	struct lost lost = { 0 };
 	struct state *s;
 	if (state_lmdb.check(f->io, f->other, &head) != ERR_CORRUPT) return HARMLESS;
-	enum err e = state_lmdb.repair(f->io, f->other, lose, &lost);
+	enum err e = state_lmdb.repair(f->io, f->other, UINT64_MAX, lose, &lost);
 	if (e == ERR_CORRUPT) return FOUND;
 	if (e != OK || lost.count != 1 || state_lmdb.check(f->io, f->other, &head) != OK) return MISSED;
 	if (head.checkpoint != f->model.checkpoint + 1 || state_lmdb.open(f->io, f->other, &s) != OK) return MISSED;

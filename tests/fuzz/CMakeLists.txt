@@ -41,7 +41,7 @@ thebes_fuzz(fuzz_peer SOURCES fuzz_peer.c MODULES api PRIVATE_OF api catalogue m
 thebes_fuzz(fuzz_objects SOURCES fuzz_objects.c MODULES catalogue PRIVATE_OF catalogue)
 thebes_fuzz(fuzz_origins SOURCES fuzz_origins.c MODULES station PRIVATE_OF station stream)
 thebes_fuzz(fuzz_users SOURCES fuzz_users.c MODULES catalogue auth PRIVATE_OF catalogue auth)
-thebes_fuzz(fuzz_registry SOURCES fuzz_registry.c MODULES cli catalogue PRIVATE_OF catalogue)
+thebes_fuzz(fuzz_registry SOURCES fuzz_registry.c MODULES cli catalogue PRIVATE_OF catalogue cli)
 thebes_fuzz(fuzz_http SOURCES fuzz_http.c MODULES http)
 thebes_fuzz(fuzz_smtp SOURCES fuzz_smtp.c MODULES alert PRIVATE_OF alert)
 thebes_fuzz(fuzz_url SOURCES fuzz_url.c MODULES http PRIVATE_OF http)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The records and stored values of schemas in the catalogue, and schema files in any encoding. */
-#include "../../src/cli/schemas/schemas.h"
+#include "schemas/schemas.h" /* of cli */
 #include "schemas.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -74,11 +74,11 @@ groups:
           summary: "{{ $labels.instance }} refuses messages"
           description: Its disk, journal or memory is full, or a stream is damaged. Run `thebes doctor`.
       - alert: ThebesDamage
-        expr: thebes_stations_in_doubt > 0
+        expr: thebes_stations_in_doubt > 0 or thebes_catalogue_in_doubt > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} streams on {{ $labels.instance }} are damaged and read-only"
+          summary: "Streams or the catalogue on {{ $labels.instance }} are damaged and read-only"
           description: "`thebes doctor` names them, and `thebes station recover` shows the loss."
       - alert: ThebesDiskFaults
         expr: >-

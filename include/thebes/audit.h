@@ -18,6 +18,9 @@ enum audit_section {
 	AUDIT_SETUP,  /* streams, schemas, users, objects, the cluster */
 	AUDIT_USE,    /* what applications do all the time: groups, single messages, dead letters */
 	AUDIT_LOGINS, /* that failed */
+	/* The first two for users without management rights, who thus cannot push out the entries of managers. */
+	AUDIT_OTHERS_SETUP,
+	AUDIT_OTHERS_USE,
 	AUDIT_SECTION_COUNT
 };
 

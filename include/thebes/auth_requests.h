@@ -67,6 +67,12 @@ static inline enum auth_publish_verdict auth_check_publish(
 	return is_denied ? AUTH_PUBLISH_REPLY_DENIED : AUTH_PUBLISH_ALLOWED;
 }
 
+/* The server's own requests and their answers travel under `_GR_.`. No subscription of a user gets them. */
+static inline bool auth_is_for_server(const struct msg *m)
+{
+	return slice_has_prefix(m->to.n ? m->to : m->subject, SLICE("_GR_."));
+}
+
 /* Returns true if the session may receive the message by a subscription with this queue. is_filtered: see
  * auth_can_subscribe. A consumer delivers a message of one subject to an inbox with another: both must be allowed. */
 static inline bool auth_accepts(struct auth_session *s, const struct msg *m, struct slice queue, bool is_filtered)
@@ -91,5 +97,6 @@ bool auth_user_may_pull(
 bool auth_user_may_get(struct account *a, struct slice user, struct slice stream, struct slice subject);
 bool auth_user_may_create(struct account *a, struct slice user, const struct auth_consumer *c);
 bool auth_user_may_back_up(struct account *a, struct slice user, struct slice stream);
+bool auth_user_is_management(struct account *a, struct slice user);
 
 #endif

@@ -55,7 +55,13 @@ static bool run_may_read(struct doctor_run *run, const char *stream, const char 
 
 static bool run_may_see(struct doctor_run *run, const json_t *entry)
 {
-	return run_may_read(run, doctor_member(entry, "stream"), doctor_member(entry, "group"));
+	const char *stream = doctor_member(entry, "stream");
+	bool names_client = json_object_get(json_object_get(entry, "details"), "member");
+	if (names_client && !run->request->account->is_system &&
+		!(run_may_request(run, "CONSUMER.LIST", stream, NULL) &&
+			run_may_request(run, "THEBES.CLIENTS", "LIST", NULL)))
+		return false;
+	return run_may_read(run, stream, doctor_member(entry, "group"));
 }
 
 /* ---- the answer ---- */

@@ -101,10 +101,16 @@ static bool sender_may_read(const struct api_arrival *q)
 	return api_may_read(q->msg->from, slice_first(q->msg->subject, q->prefix_n), q->names);
 }
 
+/* A trace shows parts of any message and of its dead letters, so a deny entry on either refuses it. */
 bool api_rights_read(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
+	const struct auth_session *s = sink_origin(q->msg->from).session;
+	bool is_denied = s && s->permissions &&
+			 (read_is_denied(s, q->msg->subject, q->names, true) ||
+				 auth_denies_request(s, "DLS.LIST", q->names, SLICE_NULL) ||
+				 auth_denies_request(s, "DLS.GET", q->names, SLICE_NULL));
 	(void)rights;
-	return sender_may_read(q) || js_error_set(e, JS_TRACE_DENIED, NULL);
+	return (!is_denied && sender_may_read(q)) || js_error_set(e, JS_TRACE_DENIED, NULL);
 }
 
 /* A stream that republishes or copies shows its messages to others, so its maker must be allowed to read it. */

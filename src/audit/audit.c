@@ -82,12 +82,15 @@ static void audit_note_loss(struct audit *a, struct slice account)
 	a->loss->count += slice_eq(account, buf_slice(&a->loss->account));
 }
 
-/* The last quarter of the queue is kept for AUDIT_SETUP. */
+/* A flood in one section leaves space in the queue for the more important ones. */
 void audit_record(struct audit *a, const struct audit_event *event)
 {
+	static const unsigned eighths[AUDIT_SECTION_COUNT] = {
+		[AUDIT_SETUP] = 8, [AUDIT_USE] = 7, [AUDIT_OTHERS_SETUP] = 6, [AUDIT_OTHERS_USE] = 5, [AUDIT_LOGINS] = 4
+	};
 	ASSERT(event->section < AUDIT_SECTION_COUNT && event->account.n && event->action && event->kind);
 	if (!a || a->phase == AUDIT_CLOSED || log_format_level_refusal(a->parts.log, AUDIT_FORMAT_LEVEL)) return;
-	if (a->queued_count < (event->section == AUDIT_SETUP ? AUDIT_QUEUE_MAX : AUDIT_QUEUE_MAX / 4 * 3))
+	if (a->queued_count < AUDIT_QUEUE_MAX / 8 * eighths[event->section])
 		(void)entry_queue(a, event);
 	else
 		audit_note_loss(a, event->account);

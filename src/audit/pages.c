@@ -20,7 +20,7 @@ static const struct {
 	const char *name;
 	unsigned page_count;
 } sections[AUDIT_SECTION_COUNT] = { { "setup", AUDIT_SETUP_PAGES }, { "use", AUDIT_USE_PAGES },
-	{ "logins", AUDIT_LOGIN_PAGES } };
+	{ "logins", AUDIT_LOGIN_PAGES }, { "others_setup", AUDIT_SETUP_PAGES }, { "others_use", AUDIT_USE_PAGES } };
 
 bool audit_page_check(struct slice name, const struct json_t *fields, struct js_error *e)
 {

@@ -229,6 +229,15 @@ bool auth_user_may_back_up(struct account *a, struct slice user, struct slice st
 	return may;
 }
 
+bool auth_user_is_management(struct account *a, struct slice user)
+{
+	struct auth_session s;
+	if (!auth_session_of_user(&s, a, user)) return false;
+	bool is_management = auth_session_is_management(&s);
+	auth_session_release(&s);
+	return is_management;
+}
+
 bool auth_user_may_create(struct account *a, struct slice user, const struct auth_consumer *c)
 {
 	struct auth_session s;

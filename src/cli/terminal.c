@@ -25,12 +25,15 @@ static int character_length(struct slice s)
 	return (int)n;
 }
 
-/* The text begins with a valid character. A CR that is not part of a line end lets later text overwrite the line. */
+/* The text begins with a valid character. A CR that is not part of a line end lets later text overwrite the line,
+ * and an override of the writing direction reverses it. */
 static bool character_is_control(struct slice s)
 {
 	uint8_t c = s.p[0];
 	if (c == '\n' || c == '\t' || slice_has_prefix(s, SLICE("\r\n"))) return false;
-	return c < 0x20 || c == 0x7f || (c == 0xc2 && s.p[1] < 0xa0);
+	uint32_t rune = 0;
+	(void)utf8_next(s, &rune);
+	return rune < 0x20 || (rune >= 0x7f && rune < 0xa0) || rune == 0x202d || rune == 0x202e;
 }
 
 size_t terminal_escape(struct buf *to, struct slice text, bool is_json, bool has_more)
@@ -43,6 +46,8 @@ size_t terminal_escape(struct buf *to, struct slice text, bool is_json, bool has
 		size_t n = length > 0 ? (size_t)length : 1;
 		if (length > 0 && !character_is_control(rest))
 			buf_append(to, rest.p, n);
+		else if (is_json && n == 3)
+			buf_printf(to, "\\u20%02x", rest.p[2] & 0x3f);
 		else if (is_json)
 			buf_printf(to, "\\u%04x", rest.p[n - 1]);
 		else

@@ -158,7 +158,7 @@ static void client_send(struct client *c, const struct wire_msg *m)
 
 static bool client_accepts(struct client *c, struct client_sub *cs, const struct msg *m)
 {
-	if (c->state != CLIENT_OPEN) return false;
+	if (c->state != CLIENT_OPEN || auth_is_for_server(m)) return false;
 	if (m->from == &c->sink && !c->connect.echo) return false;
 	if (c->is_filtered) c->conn.net->work += PERMISSION_WORK;
 	return auth_accepts(&c->session, m, cs->sub.queue, c->is_filtered);

@@ -81,6 +81,7 @@ static bool queue_deliver(struct sink *sink, struct sub *sub, const struct msg *
 	struct local_queue *q = CONTAINER_OF(sink, struct local_queue, sink);
 	struct local_client *c = q->client;
 	if (c->authority != LOCAL_SERVER && !auth_accepts(&c->session, m, sub->queue, q->is_filtered)) return false;
+	if (c->authority != LOCAL_SERVER && !queue_is_pull(q) && auth_is_for_server(m)) return false;
 	if (queue_is_pull(q) && !slice_has_prefix(m->reply, buf_slice(&q->ack_prefix))) {
 		bool is_status = m->reply.n == 0 && m->header.n && header_has_status(m->header);
 		if (is_status) queue_end(q, pull_status_result(m->header));

@@ -9,6 +9,7 @@
 #include "thebes/js_json.h"
 #include "thebes/js_reply.h"
 #include "thebes/report_gather.h"
+#include "thebes/audit.h"
 
 enum {
 	REQUESTS_MAX = 64,                   /* in progress, of one account; beyond that: error 429 */
@@ -101,8 +102,19 @@ static struct client *request_client(const struct monitor *m, const json_t *para
 static json_t *request_kick(const struct monitor *m, const json_t *params, struct report *out)
 {
 	struct client *c = request_client(m, params, out);
-	if (c) client_kick(c, SLICE("the system account"));
-	return c ? json_null() : NULL;
+	if (!c) return NULL;
+	if (m->store.api && c->state == CLIENT_OPEN) {
+		struct buf details = { 0 };
+		buf_printf(&details, "id %llu, by the system account", (unsigned long long)c->id);
+		audit_record(m->store.api->audit, &(struct audit_event) { .account = c->session.account->name,
+							  .section = AUDIT_USE,
+							  .action = "kick",
+							  .kind = "client",
+							  .details = buf_slice(&details) });
+		buf_deinit(&details);
+	}
+	client_kick(c, SLICE("the system account"));
+	return json_null();
 }
 
 static json_t *request_ldm(const struct monitor *m, const json_t *params, struct report *out)

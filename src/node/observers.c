@@ -29,10 +29,12 @@ static enum err node_tracing_tls(struct node *n, struct tls_context **out)
 static void node_tracing_url(struct buf *url, const char *endpoint)
 {
 	struct slice path = SLICE(TRACES_PATH);
-	buf_append_str(url, endpoint);
+	size_t query_at = strcspn(endpoint, "?");
+	buf_append(url, endpoint, query_at);
 	while (url->n && url->p[url->n - 1] == '/') url->n--;
 	if (url->n < path.n || !slice_eq(slice_from(buf_slice(url), url->n - path.n), path))
 		buf_append_slice(url, path);
+	buf_append_str(url, endpoint + query_at);
 }
 
 static enum err node_open_tracer(struct node *n)

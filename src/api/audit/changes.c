@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "api_internal.h"
+#include "thebes/auth_requests.h"
 #include "thebes/audit.h"
 #include "thebes/consumer_message.h"
 #include "thebes/js_reply.h"
@@ -206,6 +207,19 @@ static json_t *change_load(struct slice text, bool is_needed)
 	return is_needed && text.n ? js_json_load(text, &(struct js_error) { 0 }) : NULL;
 }
 
+/* Buckets and object stores purge by subject whenever an application deletes something. */
+static enum audit_section change_section(
+	const struct api_request *r, const struct change_row *row, const json_t *request)
+{
+	struct slice stream = slice_of_str(r->stream);
+	bool is_bucket = slice_has_prefix(stream, SLICE("KV_")) || slice_has_prefix(stream, SLICE("OBJ_"));
+	bool is_use = row->section == AUDIT_USE ||
+		      (row->target == TARGET_STREAM && is_bucket && json_string_length(js_json_get(request, "filter")));
+	if (auth_user_is_management(r->account, lineage_decode(buf_slice(&r->change.actor)).user))
+		return is_use ? AUDIT_USE : AUDIT_SETUP;
+	return is_use ? AUDIT_OTHERS_USE : AUDIT_OTHERS_SETUP;
+}
+
 void api_change_record(struct api_request *r, struct slice answer_text, bool is_outcome_unknown)
 {
 	const struct change_row *row = r->api->audit && !r->change.is_settled ? change_row_find(r->row) : NULL;
@@ -217,14 +231,11 @@ void api_change_record(struct api_request *r, struct slice answer_text, bool is_
 	details_add_members(&r->change.details, request, row->of_request);
 	details_add_members(&r->change.details, answer, row->of_answer);
 	struct audit_event event = { .account = r->account->name,
-		.section = row->section,
+		.section = change_section(r, row, request),
 		.action = r->change.action ? r->change.action : row->action,
 		.details = buf_slice(&r->change.details),
 		.actor = buf_slice(&r->change.actor),
 		.is_outcome_unknown = is_outcome_unknown };
-	/* Buckets and object stores purge by subject whenever an application deletes something. */
-	if (row->target == TARGET_STREAM && json_string_length(js_json_get(request, "filter")))
-		event.section = AUDIT_USE;
 	event_name_target(&event, row->target, r, request, answer, &name, &group);
 	audit_record(r->api->audit, &event);
 	buf_deinit(&name);

@@ -112,7 +112,7 @@ static void trace_read_done(struct stream_read *q)
 	const struct station *s = read.result == ERR_CLOSED ? NULL : api_station(r);
 	if (read.result == ERR_CLOSED)
 		api_drop(r);
-	else if (s && read.result != OK && read.result != ERR_NOT_FOUND)
+	else if (s && read.result != OK && (read.result != ERR_NOT_FOUND || stream_doubt(station_stream(s))))
 		api_refuse(r, JS_STORE_FAILED, "the message cannot be read");
 	else if (s)
 		trace_answer(r, s, read.result == OK ? &read.msgs[0] : NULL);
@@ -130,7 +130,7 @@ static void trace_synced(struct stream_req *q)
 	struct station *s = api_station(r);
 	if (!s) return;
 	stream_state(station_stream(s), &state);
-	if (r->seq == 0 || r->seq > state.last_seq) {
+	if (r->seq == 0 || (r->seq > state.last_seq && !stream_doubt(station_stream(s)))) {
 		api_refuse(r, JS_NO_MESSAGE, NULL);
 		return;
 	}

@@ -3,6 +3,7 @@
 #include "checkup.h"
 
 #include "thebes/lineage.h"
+#include "thebes/station_requests.h"
 
 #define STUCK_AFTER_DEFAULT_NS SECONDS(60)
 enum { STUCK_DELIVERIES = 3, RETENTION_WARNING_PERCENT = 80, RETENTION_CRITICAL_PERCENT = 95 };
@@ -16,7 +17,11 @@ static void print_place(struct buf *b, const struct finding *f)
 	struct buf station = { 0 };
 	unsigned partition;
 	station_name_external(&station, stream, &partition);
-	if (f->item->consumer) buf_printf(b, "group %.*s of ", SLICE_FMT(consumer_name(f->item->consumer)));
+	if (f->item->consumer) {
+		buf_append_str(b, "group ");
+		consumer_group_print_name(b, consumer_name(f->item->consumer));
+		buf_append_str(b, " of ");
+	}
 	buf_printf(b, "%s %.*s", partition ? "station" : "stream", SLICE_FMT(partition ? buf_slice(&station) : stream));
 	if (partition > 1 && !f->is_about_station) buf_printf(b, " (partition %u)", partition);
 	buf_deinit(&station);
@@ -32,7 +37,7 @@ static void print_command(struct finding *f, const char *words, const char *opti
 	buf_append_shell_word(&f->remedy, partition ? buf_str(&word) : f->item->stream->config->name);
 	if (slice_has_prefix(slice_of_str(words), SLICE("group ")) && f->item->consumer) {
 		buf_clear(&word);
-		buf_append_slice(&word, consumer_name(f->item->consumer));
+		consumer_group_print_name(&word, consumer_name(f->item->consumer));
 		buf_append_byte(&f->remedy, ' ');
 		buf_append_shell_word(&f->remedy, buf_str(&word));
 	}
@@ -125,7 +130,11 @@ static void check_leader(struct checkup *k, const struct walk_item *item)
 	buf_append_str(&f.summary, " has no leader: it neither stores nor delivers messages");
 	buf_append_str(&f.remedy,
 		"an election takes seconds; after that, start the nodes that `thebes cluster status` shows "
-		"as offline. If they are lost for good, run `thebes cluster recover`");
+		"as offline. ");
+	buf_append_str(&f.remedy,
+		item->stream->config->num_replicas > 1
+			? "If they are lost for good, run `thebes cluster recover`"
+			: "If the disk with its only replica was replaced, bring that disk back, or delete the stream");
 	checkup_add(k, &f);
 }
 

@@ -16,8 +16,8 @@ from harness import free_port, until
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
-CONTROLS = "\x1b]0;title\x07\x9b2J\x7f"
-SHOWN = r"\x1b]0;title\x07\xc2\x9b2J\x7f"
+CONTROLS = "\x1b]0;title\x07\x9b2J\u202e\x7f"
+SHOWN = r"\x1b]0;title\x07\xc2\x9b2J\xe2\x80\xae\x7f"
 
 
 def on_terminal(server, *words):

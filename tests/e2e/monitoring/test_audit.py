@@ -122,19 +122,30 @@ def test_a_flood_of_failed_logins_is_counted_and_names_no_secret(make_server):
 
 
 async def test_a_full_section_drops_only_its_own_oldest_entries(make_server, connect):
-    server = make_server(config=CONFIG, jetstream=True)
-    nc = await connect(server)
-    await request(nc, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"]})
+    """The flood comes from a user without management rights, and leaves the manager's entry of the same kind."""
+    users = USERS.replace('read_stations: "*", write_stations: "*"', 'publish: "$JS.API.>"')
+    server = make_server(config=CONFIG + users, jetstream=True)
+    root = command(server)
+    manager, app = [await connect(server, user=user, password=SECRET) for user in ("root", "app")]
+    await request(app, "STREAM.CREATE.KV_s", {"name": "KV_s", "subjects": ["s.>"]})
+    await request(manager, "STREAM.PURGE.KV_s", {"filter": "s.first"})
     for step in range(44):
-        await asyncio.gather(*(request(nc, "STREAM.PURGE.S", {"filter": f"s.{step}.{i}.{'x' * 1000}"}, timeout=60) for i in range(50)))
+        await asyncio.gather(*(request(app, "STREAM.PURGE.KV_s", {"filter": f"s.{step}.{i}.{'x' * 1000}"}, timeout=60) for i in range(50)))
 
-    def newest():
-        return lines(thebes("audit", "--json", "--count", "1", "--server", server.url()))[0]["id"]
+    until(lambda: lines(root("audit", "--json", "--count", "1"))[0]["id"] == 2202, "the last entry")
+    first, second, *purges = lines(root("audit", "--json", "--count", "0"))
+    assert first["action"] == "create" and (second["user"], second["action"]) == ("root", "purge") and 1000 < len(purges) < 2048
+    assert [e["id"] for e in purges] == list(range(2203 - len(purges), 2203))
 
-    until(lambda: newest() == 2201, "the last entry")
-    first, *purges = lines(thebes("audit", "--json", "--count", "0", "--server", server.url()))
-    assert first["action"] == "create" and 1000 < len(purges) < 2048
-    assert [e["id"] for e in purges] == list(range(2202 - len(purges), 2202))
+
+async def test_a_kick_by_the_system_account_is_recorded(make_server, connect):
+    server = make_server(jetstream=True, config=CONFIG + f"""accounts {{ shop {{ jetstream: enabled, users: [{{user: root, password: {SECRET}}}] }},
+        sys {{ users: [{{user: ops, password: {SECRET}}}] }} }}, system_account: sys""")
+    victim, ops = [await connect(server, user=user, password=SECRET) for user in ("root", "ops")]
+    cid = victim.client_id
+    await ops.request(f"$SYS.REQ.SERVER.{ops._server_info['server_id']}.KICK", json.dumps({"cid": cid}).encode(), timeout=30)
+    (entry,) = lines(command(server)("audit", "--json"))
+    assert (entry["action"], entry["details"]) == ("kick", f"id {cid}, by the system account")
 
 
 def test_each_account_has_a_log_of_its_own(make_server):

@@ -173,6 +173,8 @@ int cli_fail_conn(const struct options *o, const struct nats_conn *conn);
 int cli_usage_error(const struct options *o, const char *fmt, ...) printf_like(2, 3);
 /* The same for something that does not end the command; with --json {"warning":"…"}. */
 void cli_warn(const struct options *o, const char *fmt, ...) printf_like(2, 3);
+/* Names the streams without a leader in the answer to STATION.LIST or GROUP.LIST. */
+void station_warn_unavailable(const struct options *o, json_t *list);
 bool cli_can_confirm(const struct options *o); /* -y is given, or standard input is a terminal */
 /* Asks the question unless -y is given. Returns true for yes. */
 must_check bool cli_confirm(const struct options *o, const char *fmt, ...) printf_like(2, 3);

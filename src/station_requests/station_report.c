@@ -115,6 +115,15 @@ static void names_listed(struct station_job *job, unsigned item, json_t *answer)
 	(void)json_array_extend(job->items, json_object_get(answer, "streams"));
 }
 
+/* Without a leader, the information lacks the messages and consumers. */
+static void stream_list_add(struct station_job *job, json_t *info)
+{
+	(void)job_add_part(job, reply_text(info, "config.name"), info);
+	if (!reply_field(info, "cluster") || reply_field(info, "cluster.leader")) return;
+	if (!reply_field(job->result, "unavailable")) reply_set(job->result, "unavailable", json_array());
+	(void)json_array_append(json_object_get(job->result, "unavailable"), reply_field(info, "config.name"));
+}
+
 static void streams_listed(struct station_job *job, unsigned is_all, json_t *answer)
 {
 	json_t *infos = json_object_get(answer, "streams");
@@ -126,9 +135,7 @@ static void streams_listed(struct station_job *job, unsigned is_all, json_t *ans
 			job_call(job, 0, page_request(job), names_listed, "STREAM.NAMES");
 	} else if (job_check(job, answer, "list")) {
 		page_note(job, answer);
-		for (size_t i = 0; i < json_array_size(infos); i++)
-			(void)job_add_part(
-				job, reply_text(json_array_get(infos, i), "config.name"), json_array_get(infos, i));
+		for (size_t i = 0; i < json_array_size(infos); i++) stream_list_add(job, json_array_get(infos, i));
 	}
 }
 

@@ -215,6 +215,7 @@ static int group_list(struct nats_conn *conn, const struct options *o, const str
 		else
 			report_print_row(report, i == 0);
 	}
+	station_warn_unavailable(o, result);
 	if (code == EXIT_DONE && json_object_get(result, "doubt"))
 		code = cli_fail(o, "stations may be missing here: %s", reply_text(result, "doubt.reason"));
 	bool has_none = code == EXIT_DONE && json_array_size(reports) == 0 && !o->json;

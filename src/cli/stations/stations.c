@@ -75,6 +75,7 @@ static json_t *stations_list(struct nats_conn *conn, const struct options *o, bo
 		json_decref(page);
 		page = station_request(conn, o, REQUEST_STATION_LIST, body, f);
 		(void)json_array_extend(all, json_object_get(page, "partitions"));
+		station_warn_unavailable(o, page);
 	} while (!f->code && reply_number(page, "next_offset") > 0);
 	reply_set(page, "partitions", all);
 	if (!f->code) return page;
@@ -107,6 +108,14 @@ int cli_station_ls(struct nats_conn *conn, const struct options *o)
 		output_line("no stations yet: thebes station add NAME");
 	json_decref(list);
 	return code;
+}
+
+void station_warn_unavailable(const struct options *o, json_t *list)
+{
+	json_t *names = json_object_get(list, "unavailable");
+	for (size_t i = 0; i < json_array_size(names); i++)
+		cli_warn(o, "stream %s has no leader, so its messages and groups are not counted: run thebes doctor",
+			json_string_value(json_array_get(names, i)));
 }
 
 /* ---- info, purge, rm ---- */

@@ -216,6 +216,9 @@ async def test_a_cluster_is_checked_from_any_node(make_server, connect, tmp_path
 
     assert finding(three[0], "node_down")["node"] == "n2" and doctor(three[1])["missing"] == ["n2"]
     until(lambda: [f["stream"] for f in findings(three[0]) if f["check"] == "stream_unavailable"] == [lonely], "streams without a leader", pause=0.1)
+    for noun in ("station", "group"):
+        code, _, warnings = cli(three[0], noun, "ls")
+        assert code == 0 and f"stream {lonely} has no leader" in warnings
 
 
 def test_the_manual_describes_every_check():

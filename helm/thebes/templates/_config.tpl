@@ -146,8 +146,8 @@ include {{ toRawJson $value }}
 {{- define "thebes.configFixed" -}}
 {{- $config := include "thebes.config" . | fromYaml -}}
 {{- $fixed := pick $config "port" "host" "net" "listen" "max_sub_tokens" "max_subscription_tokens" "no_header_support" "max_closed_clients"
-  "server_name" "http" "http_port" "monitor_port" "http_base_path" "store_dir" "storedir" "system_account" "system" "no_system_account"
-  "no_system" "no_sys_acc" "journal" "busy_poll" "failpoints" -}}
+  "server_name" "http" "http_port" "https" "https_port" "monitor_port" "http_base_path" "store_dir" "storedir" "system_account" "system" "no_system_account"
+  "no_system" "no_sys_acc" "journal" "busy_poll" "failpoints" "tracing" -}}
 {{- $jetstream := $config.jetstream -}}
 {{- if kindIs "map" $jetstream -}}
 {{- $jetstream = pick $jetstream "enabled" "enable" "store_dir" "storedir" "store" "sync" "sync_interval" "domain" -}}

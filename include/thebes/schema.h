@@ -72,8 +72,15 @@ void schema_scratch_free(struct schema_scratch *scratch); /* accepts NULL */
 /* Validates one document with at most `budget` units of work. Sets `error` unless the result is SCHEMA_VALID. */
 must_check enum schema_result schema_validate(const struct schema *schema, struct schema_scratch *scratch,
 	struct slice document, uint64_t budget, struct schema_error *error);
-/* Returns the units that the last schema_validate with this scratch used, for a limit on the work of a whole turn. */
+/* Returns the units that the last validation or decoding with this scratch used, for a limit on the work of a whole turn. */
 uint64_t schema_work_used(const struct schema_scratch *scratch);
+
+/* Returns true for protobuf and Avro, whose documents are binary. */
+bool schema_type_decodes(enum schema_type type);
+/* Validates a document of such a type, and appends it as JSON if it is valid. It stops early when it has appended more
+ * than `bytes_max` bytes; only so many of them are right then. */
+must_check enum schema_result schema_decode(const struct schema *schema, struct schema_scratch *scratch,
+	struct slice document, uint64_t budget, size_t bytes_max, struct buf *out, struct schema_error *error);
 
 /* Returns true if documents that are valid under `older` stay valid under `newer` (backward compatibility).
  * Otherwise sets `error`; also if the types differ, or if the type's rules cannot prove it. Call it on a worker. */

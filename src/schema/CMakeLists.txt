@@ -1,6 +1,6 @@
 thebes_module(schema
 	SOURCES schema.c error.c pair_set.c
-		json/json_parse.c json/json_value.c json/json_decimal.c
+		json/json_parse.c json/json_value.c json/json_decimal.c json/json_print.c
 		jsonschema/keyword.c jsonschema/compile.c jsonschema/rules.c jsonschema/graph.c jsonschema/uri.c
 		jsonschema/regex.c jsonschema/regex_translate.c
 		jsonschema/validate.c jsonschema/check_value.c jsonschema/check_container.c jsonschema/compatible.c
@@ -8,7 +8,7 @@ thebes_module(schema
 		avro/avro.c avro/avro_compile.c avro/avro_binary.c avro/avro_json.c avro/avro_compatible.c
 	DEPS base
 	PRIVATE_DEPS PkgConfig::PCRE2)
-foreach(part lex parse options imports link check descriptor validate compat bundle print)
+foreach(part lex parse options imports link check descriptor validate decode compat bundle print)
 	target_sources(thebes_schema PRIVATE protobuf/proto_${part}.c)
 endforeach()
 target_sources(thebes_schema PRIVATE protobuf/protobuf.c)

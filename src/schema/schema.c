@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The table of types, and the public functions, which check what all types have in common and call the type's row. */
-#include "schema_impl.h"
+#include "json/json_print.h"
 
 static const char *const type_names[SCHEMA_TYPE_COUNT] = {
 	[SCHEMA_JSON] = "json",
@@ -84,8 +84,9 @@ void schema_scratch_free(struct schema_scratch *scratch)
 	mem_free(scratch);
 }
 
-enum schema_result schema_validate(const struct schema *schema, struct schema_scratch *scratch, struct slice document,
-	uint64_t budget, struct schema_error *error)
+/* Validates a document, or decodes it if there is an `output`. */
+static enum schema_result schema_check(const struct schema *schema, struct schema_scratch *scratch,
+	struct slice document, uint64_t budget, const struct json_printer *output, struct schema_error *error)
 {
 	const struct schema_ops *ops = type_ops[schema->type];
 	void **of_type = &scratch->of_type[schema->type];
@@ -93,18 +94,45 @@ enum schema_result schema_validate(const struct schema *schema, struct schema_sc
 
 	int64_t granted = (int64_t)u64_min(budget, INT64_MAX);
 	struct schema_budget work = { granted };
+	bool is_valid;
 	schema_error_clear(error);
-	bool is_valid = ops->validate(schema->program, *of_type, document, &work, error);
+	if (output) {
+		struct json_printer printer = { output->out, output->end, &work };
+		is_valid =
+			ops->decode(schema->program, *of_type, document, &printer, error) || printer_is_full(&printer);
+	} else {
+		is_valid = ops->validate(schema->program, *of_type, document, &work, error);
+	}
 	if (schema_budget_is_spent(&work)) {
 		scratch->work_used = (uint64_t)granted;
 		schema_error_clear(error);
-		schema_error_set(error, "the document needs more work to validate than the limit allows");
+		schema_error_set(error, "the document needs more work to %s than the limit allows",
+			output ? "decode" : "validate");
 		return SCHEMA_OUT_OF_BUDGET;
 	}
 	scratch->work_used = (uint64_t)(granted - work.left);
 	if (is_valid) return SCHEMA_VALID;
 	schema_error_clean(error);
 	return SCHEMA_INVALID;
+}
+
+enum schema_result schema_validate(const struct schema *schema, struct schema_scratch *scratch, struct slice document,
+	uint64_t budget, struct schema_error *error)
+{
+	return schema_check(schema, scratch, document, budget, NULL, error);
+}
+
+bool schema_type_decodes(enum schema_type type) { return type_ops[type]->decode != NULL; }
+
+enum schema_result schema_decode(const struct schema *schema, struct schema_scratch *scratch, struct slice document,
+	uint64_t budget, size_t bytes_max, struct buf *out, struct schema_error *error)
+{
+	ASSERT(schema_type_decodes(schema->type));
+	size_t before = out->n;
+	const struct json_printer output = { .out = out, .end = before + size_min(bytes_max, SIZE_MAX / 2) };
+	enum schema_result result = schema_check(schema, scratch, document, budget, &output, error);
+	if (result != SCHEMA_VALID) out->n = before;
+	return result;
 }
 
 uint64_t schema_work_used(const struct schema_scratch *scratch) { return scratch->work_used; }

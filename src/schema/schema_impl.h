@@ -19,6 +19,8 @@ static inline bool schema_budget_spend(struct schema_budget *budget, uint64_t un
 }
 static inline bool schema_budget_is_spent(const struct schema_budget *budget) { return budget->left < 0; }
 
+struct json_printer;
+
 /* One row of the table in schema.c. `program` is the type's own compiled form. `error` arrives empty. The contracts
  * are those of the public functions. No function may use more than 512 KiB of stack. */
 struct schema_ops {
@@ -33,6 +35,9 @@ struct schema_ops {
 		struct schema_error *error);
 	bool (*is_compatible)(const void *older, const void *newer, struct schema_error *error);
 	/* Optional. */
+	/* Prints nothing of an invalid document. Also returns false if the printer is full. */
+	bool (*decode)(const void *program, void *scratch, struct slice document, struct json_printer *printer,
+		struct schema_error *error);
 	void (*descriptor)(const void *program, struct slice file_name, struct buf *out);
 	bool (*accept_earlier)(void *program, struct slice text);
 	enum schema_usefulness (*usefulness)(const void *program, struct schema_error *error);

@@ -3,6 +3,7 @@
  *
  *   'J', 'A', 'P', 'G': compile a JSON, Avro, protobuf or GraphQL schema
  *   'V': validate a document against the last schema
+ *   'D': the same, and reply with the document as JSON
  *   'C': check that the last schema is compatible with the one that the last 'K' kept
  *   reply 'Y' with the descriptor, if there is one, or 'N' with the error */
 #include <stdio.h>
@@ -41,6 +42,10 @@ int main(void)
 			ASSERT(schema);
 			is_ok = schema_validate(schema, scratch, buf_slice(&request), SCHEMA_BUDGET_WORKER, &error) ==
 				SCHEMA_VALID;
+		} else if (letter == 'D') {
+			ASSERT(schema);
+			is_ok = schema_decode(schema, scratch, buf_slice(&request), SCHEMA_BUDGET_WORKER, SIZE_MAX,
+					&reply, &error) == SCHEMA_VALID;
 		} else if (letter == 'K') {
 			schema_free(kept);
 			kept = schema;

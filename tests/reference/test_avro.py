@@ -1,8 +1,10 @@
 """Compares verdicts with fastavro, and compatibility with Apache's library, on generated and mutated input."""
 
+import base64
 import collections
 import io
 import json
+import math
 import random
 import re
 
@@ -140,6 +142,33 @@ def test_binary_data_gets_the_verdict_of_fastavro():
                         differences.append((reason, data.hex(), generator.schema))
     conclude(counts, differences)
     assert min(counts["valid"], counts["invalid"]) > 2000 * TIMES
+
+
+def is_near(ours, theirs):
+    """The library widens a float to a double, and so has more digits."""
+    if isinstance(theirs, dict):
+        return list(ours) == list(theirs) and all(is_near(ours[key], theirs[key]) for key in theirs)
+    if isinstance(theirs, list):
+        return len(ours) == len(theirs) and all(map(is_near, ours, theirs))
+    return math.isclose(ours, theirs, rel_tol=1e-7) if isinstance(theirs, float) else ours == theirs
+
+
+def test_binary_data_is_decoded_as_by_fastavro():
+    rng, counts, differences = random.Random(SEED), collections.Counter(), []
+    with Probe() as probe:
+        for _ in range(int(500 * TIMES)):
+            generator, parsed = generate(rng, probe)
+            for _ in range(10):
+                stream = io.BytesIO()
+                fastavro.schemaless_writer(stream, parsed, generator.value(generator.schema))
+                is_ok, text = probe.ask(b"D", stream.getvalue())
+                assert is_ok, (text, generator.schema)
+                value = fastavro.schemaless_reader(io.BytesIO(stream.getvalue()), parsed)
+                expected = json.dumps(value, default=lambda data: base64.b64encode(data).decode())
+                if not is_near(json.loads(text), json.loads(expected)):
+                    differences.append((text, expected))
+                counts["decoded"] += 1
+    conclude(counts, differences)
 
 
 def test_json_gets_the_verdict_of_the_python_sdk():

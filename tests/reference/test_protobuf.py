@@ -1,7 +1,9 @@
 """Compares descriptors and verdicts with protoc and the Python library, on generated and mutated input."""
 
+import base64
 import collections
 import itertools
+import json
 import pathlib
 import random
 import struct
@@ -291,3 +293,68 @@ def test_documents_get_the_verdict_of_the_library(tmp_path):
                         differences.append((reason, data.hex(), text))
     conclude(counts, differences)
     assert min(counts["valid"], counts["invalid"]) > 3000 * TIMES
+
+
+def is_same_value(field, ours, theirs):
+    if field.message_type:
+        return is_same_message(ours, theirs)
+    if field.enum_type:
+        return field.enum_type.values_by_name[ours].number == theirs
+    if field.type == Field.TYPE_BYTES:
+        return base64.b64decode(ours) == theirs
+    if field.type == Field.TYPE_STRING:
+        return ours == theirs
+    if field.type in (Field.TYPE_FLOAT, Field.TYPE_DOUBLE):
+        form = "<f" if field.type == Field.TYPE_FLOAT else "<d"
+        return theirs != theirs if ours == "NaN" else struct.pack(form, float(ours)) == struct.pack(form, theirs)
+    is_long = field.cpp_type in (Field.CPPTYPE_INT64, Field.CPPTYPE_UINT64)
+    return ours == (str(theirs) if is_long else theirs) and isinstance(ours, bool) == isinstance(theirs, bool)
+
+
+def is_same_map(entry, ours, theirs):
+    keys = {json.dumps(key) if isinstance(key, int) else key: key for key in theirs}
+    return ours.keys() == keys.keys() and all(
+        is_same_value(entry.fields_by_name["value"], ours[text], theirs[key]) for text, key in keys.items()
+    )
+
+
+def is_same_message(ours, parsed):
+    """Thebes also prints a default value or an empty list that is on the wire."""
+    fields = {field.full_name if field.is_extension else field.name: field for field in fields_of(parsed.DESCRIPTOR)}
+    present = {field for field, _ in parsed.ListFields()}
+    for name, field in fields.items():
+        if name not in ours or (field.has_presence and field not in present):
+            if name in ours or field in present:
+                return False
+            continue
+        theirs = parsed.Extensions[field] if field.is_extension else getattr(parsed, name)
+        if field.message_type and field.message_type.GetOptions().map_entry:
+            is_same = is_same_map(field.message_type, ours[name], theirs)
+        elif field.is_repeated:
+            is_same = len(ours[name]) == len(theirs) and all(map(is_same_value, [field] * len(theirs), ours[name], theirs))
+        else:
+            is_same = is_same_value(field, ours[name], theirs)
+        if not is_same:
+            return False
+    return ours.keys() <= fields.keys()
+
+
+def test_documents_are_decoded_as_by_the_library(tmp_path):
+    rng, counts, differences = random.Random(SEED), collections.Counter(), []
+    with Probe() as probe:
+        for _ in range(int(300 * TIMES)):
+            text = FileGenerator(rng).file()
+            assert probe.ask(b"P", text.encode())[0]
+            reference = first_message(run_protoc(tmp_path, text, "--include_imports"))
+            for _ in range(20):
+                data = encode_message(rng, reference.DESCRIPTOR)
+                parsed, (is_ok, decoded) = parse(reference, data), probe.ask(b"D", data)
+                assert is_ok == probe.ask(b"V", data)[0]
+                if not is_ok or parsed is None or b"\\ufffd" in decoded:
+                    counts["not compared"] += 1
+                elif is_same_message(json.loads(decoded), parsed):
+                    counts["same"] += 1
+                else:
+                    differences.append((decoded, data.hex(), text))
+    conclude(counts, differences)
+    assert counts["same"] > 2000 * TIMES

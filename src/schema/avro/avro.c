@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Avro's row of the table of types, and the choice between a document's two encodings and among earlier versions. */
 #include "avro/avro.h"
+#include "json/json_print.h"
 
 enum { COST_ERROR = 2000 }; /* of printing one, with its path */
 
@@ -14,12 +15,13 @@ static bool avro_may_be_json(struct slice document)
 
 /* Nothing marks the encoding, and short texts such as `2` or `{}` are plausible binary data, so both are tried. A JSON
  * object with members, or an array with several items, is judged as JSON alone: text that breaks the schema must not
- * pass because its bytes happen to decode. */
+ * pass because its bytes happen to decode. *binary_type is the version that reads a valid document; NULL for JSON. */
 static bool avro_validate_with(const struct avro_schema *program, struct json_tape *tape, struct slice document,
-	struct schema_budget *budget, struct schema_error *error)
+	struct schema_budget *budget, struct schema_error *error, const struct avro_type **binary_type)
 {
 	bool may_be_json = avro_may_be_json(document);
 	bool is_json = may_be_json && json_tape_parse(tape, document, budget, error);
+	*binary_type = NULL;
 	if (is_json && avro_check_json(program->root, tape->values, budget, error)) return true;
 	for (size_t i = 0; is_json && i < program->earlier_count; i++)
 		if (avro_check_json_as_earlier(program, program->earlier[i], tape->values, budget)) return true;
@@ -27,11 +29,13 @@ static bool avro_validate_with(const struct avro_schema *program, struct json_ta
 
 	struct schema_error binary_error;
 	schema_error_clear(&binary_error);
-	if (avro_check_binary(program->root, document, budget, &binary_error)) return true;
+	*binary_type = program->root;
+	if (avro_check_binary(*binary_type, document, budget, &binary_error)) return true;
 	if (!may_be_json || (!is_json && document.p[0] != '{')) *error = binary_error;
 	for (size_t i = 0; i < program->earlier_count && schema_budget_spend(budget, COST_ERROR); i++) {
 		schema_error_clear(&binary_error);
-		if (avro_check_binary(program->earlier[i]->root, document, budget, &binary_error)) return true;
+		*binary_type = program->earlier[i]->root;
+		if (avro_check_binary(*binary_type, document, budget, &binary_error)) return true;
 	}
 	return false;
 }
@@ -39,10 +43,20 @@ static bool avro_validate_with(const struct avro_schema *program, struct json_ta
 static bool avro_validate(const void *compiled, void *tape, struct slice document, struct schema_budget *budget,
 	struct schema_error *error)
 {
-	const struct avro_schema *program = compiled;
-	bool is_valid = avro_validate_with(program, tape, document, budget, error);
+	const struct avro_type *binary_type;
+	bool is_valid = avro_validate_with(compiled, tape, document, budget, error, &binary_type);
 	json_tape_trim(tape);
 	return is_valid;
+}
+
+static bool avro_decode(const void *compiled, void *tape, struct slice document, struct json_printer *printer,
+	struct schema_error *error)
+{
+	const struct avro_type *binary_type;
+	bool is_valid = avro_validate_with(compiled, tape, document, printer->budget, error, &binary_type);
+	json_tape_trim(tape);
+	return is_valid &&
+	       (binary_type ? avro_print_binary(binary_type, document, printer) : printer_raw(printer, document));
 }
 
 /* ---- earlier versions ---- */
@@ -110,6 +124,7 @@ const struct schema_ops schema_avro_ops = {
 	.scratch_new = avro_scratch_new,
 	.scratch_free = avro_scratch_free,
 	.validate = avro_validate,
+	.decode = avro_decode,
 	.is_compatible = avro_is_compatible,
 	.accept_earlier = avro_accept_earlier,
 	.usefulness = avro_usefulness,

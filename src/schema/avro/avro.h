@@ -44,6 +44,7 @@ struct avro_type {
 	uint32_t required_count;           /* fields that are not optional */
 	struct json_set names;             /* of the fields or symbols, in their order */
 	struct avro_field *fields;         /* records */
+	const struct json_value *symbols;  /* enums */
 	const struct avro_type **branches; /* unions */
 	const struct avro_type *element;   /* arrays and maps */
 	bool has_default_symbol;
@@ -78,6 +79,8 @@ bool avro_can_read(const struct avro_schema *reader, const struct avro_schema *w
 
 bool avro_check_binary(
 	const struct avro_type *type, struct slice document, struct schema_budget *budget, struct schema_error *error);
+/* Prints a datum that avro_check_binary has accepted. */
+bool avro_print_binary(const struct avro_type *type, struct slice document, struct json_printer *printer);
 /* The path of the error is relative to `value`. */
 bool avro_check_json(const struct avro_type *type, const struct json_value *value, struct schema_budget *budget,
 	struct schema_error *error);

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks one datum in Avro's binary encoding, without decoding it into memory. Depth and number of values have the
- * limits of JSON: a few bytes can announce 2^62 nulls, which a consumer would try to allocate. */
+/* Checks or prints one datum in Avro's binary encoding, without decoding it into memory. Depth and number of values
+ * have the limits of JSON: a few bytes can announce 2^62 nulls, which a consumer would try to allocate. */
 #include <inttypes.h>
 
 #include "avro/avro.h"
+#include "json/json_print.h"
 
 enum { COST_VALUE = 12, COST_TEXT_BYTE = 2 };
 
@@ -155,4 +156,104 @@ bool avro_check_binary(
 	};
 	if (!avro_read_value(&reader, type)) return false;
 	return reader.rest.n == 0 || schema_error_set(error, "%zu bytes follow the datum", reader.rest.n);
+}
+
+/* ---- printing. A union is printed as its value, bytes in base64, and of the logical types only decimals differ ---- */
+
+enum { DECIMAL_BYTES_MAX = 32, DECIMAL_DIGITS_MAX = 80, COST_DECIMAL = 10000 };
+
+static bool avro_print_value(struct avro_reader *reader, const struct avro_type *type, struct json_printer *p);
+
+/* The bytes are a big-endian two's complement number, which is divided by ten for each digit. */
+static bool avro_print_decimal(struct json_printer *p, struct slice bytes, size_t scale)
+{
+	uint8_t number[DECIMAL_BYTES_MAX], text[DECIMAL_DIGITS_MAX + 3];
+	size_t at = sizeof text;
+	bool is_negative = bytes.p[0] & 0x80;
+	unsigned carry = is_negative;
+	for (size_t i = bytes.n; i-- > 0; carry >>= 8) {
+		carry += is_negative ? bytes.p[i] ^ 0xffU : bytes.p[i];
+		number[i] = (uint8_t)carry;
+	}
+	for (size_t digits = 0; digits <= scale || !slice_is_zero(slice_of(number, bytes.n)); digits++) {
+		unsigned rest = 0;
+		for (size_t i = 0; i < bytes.n; i++) {
+			rest = rest << 8 | number[i];
+			number[i] = (uint8_t)(rest / 10);
+			rest %= 10;
+		}
+		if (digits && digits == scale) text[--at] = '.';
+		text[--at] = (uint8_t)('0' + rest);
+	}
+	if (is_negative) text[--at] = '-';
+	return schema_budget_spend(p->budget, COST_DECIMAL) && printer_raw(p, slice_of(text + at, sizeof text - at));
+}
+
+static bool avro_print_bytes(struct json_printer *p, const struct avro_type *type, struct slice bytes)
+{
+	bool is_decimal = type->logical == AVRO_DECIMAL && bytes.n > 0 && bytes.n <= DECIMAL_BYTES_MAX &&
+			  type->scale >= 0 && type->scale < DECIMAL_DIGITS_MAX;
+	return is_decimal ? avro_print_decimal(p, bytes, (size_t)type->scale) : printer_base64(p, bytes);
+}
+
+static bool avro_print_blocks(struct avro_reader *reader, const struct avro_type *type, struct json_printer *p)
+{
+	bool is_map = type->kind == AVRO_MAP;
+	int64_t count, size;
+	struct slice key;
+	if (!printer_raw(p, is_map ? SLICE("{") : SLICE("["))) return false;
+	while (avro_read_integer(reader, 64, &count)) {
+		if (count == 0) return printer_raw(p, is_map ? SLICE("}") : SLICE("]"));
+		if (count < 0 && !avro_read_integer(reader, 64, &size)) return false;
+		for (int64_t left = count < 0 ? -count : count; left > 0; left--) {
+			bool has_begun =
+				is_map ? avro_read_sized(reader, &key) && printer_key(p, key) : printer_separate(p);
+			if (!has_begun || !avro_print_value(reader, type->element, p)) return false;
+		}
+	}
+	return false;
+}
+
+static bool avro_print_record(struct avro_reader *reader, const struct avro_type *type, struct json_printer *p)
+{
+	if (!printer_raw(p, SLICE("{"))) return false;
+	for (const struct avro_field *field = type->fields; field < type->fields + type->count; field++)
+		if (!printer_key(p, json_value_text(field->name)) || !avro_print_value(reader, field->type, p))
+			return false;
+	return printer_raw(p, SLICE("}"));
+}
+
+static bool avro_print_value(struct avro_reader *reader, const struct avro_type *type, struct json_printer *p)
+{
+	int64_t integer;
+	struct slice bytes;
+	switch (type->kind) {
+	case AVRO_NULL: return printer_raw(p, SLICE("null"));
+	case AVRO_BOOLEAN:
+		return avro_read_bytes(reader, 1, &bytes) &&
+		       printer_raw(p, bytes.p[0] ? SLICE("true") : SLICE("false"));
+	case AVRO_INT:
+	case AVRO_LONG: return avro_read_integer(reader, 64, &integer) && printer_integer(p, (uint64_t)integer, true);
+	case AVRO_FLOAT: return avro_read_bytes(reader, 4, &bytes) && printer_real(p, bytes);
+	case AVRO_DOUBLE: return avro_read_bytes(reader, 8, &bytes) && printer_real(p, bytes);
+	case AVRO_BYTES: return avro_read_sized(reader, &bytes) && avro_print_bytes(p, type, bytes);
+	case AVRO_FIXED: return avro_read_bytes(reader, type->count, &bytes) && avro_print_bytes(p, type, bytes);
+	case AVRO_STRING: return avro_read_sized(reader, &bytes) && printer_text(p, bytes);
+	case AVRO_ENUM:
+		return avro_read_index(reader, type, &integer) &&
+		       printer_text(p, json_value_text(type->symbols + integer));
+	case AVRO_UNION:
+		return avro_read_index(reader, type, &integer) && avro_print_value(reader, type->branches[integer], p);
+	case AVRO_ARRAY:
+	case AVRO_MAP: return avro_print_blocks(reader, type, p);
+	case AVRO_RECORD: return avro_print_record(reader, type, p);
+	}
+	UNREACHABLE();
+}
+
+bool avro_print_binary(const struct avro_type *type, struct slice document, struct json_printer *printer)
+{
+	struct schema_error ignored;
+	struct avro_reader reader = { .rest = document, .budget = printer->budget, .error = &ignored };
+	return avro_print_value(&reader, type, printer);
 }

@@ -191,6 +191,7 @@ static bool avro_parse_enum(struct avro_compiler *compiler, struct avro_type *ty
 {
 	const struct json_value *symbols = avro_require_list(compiler, type, "symbols");
 	if (!symbols) return false;
+	type->symbols = symbols + 1; /* strings take one place each on the tape */
 	JSON_EACH_ITEM (symbol, symbols)
 		if (!avro_add_name(compiler, type, symbol)) return false;
 	const struct json_value *fallback = avro_attribute(compiler, type->source, "default");

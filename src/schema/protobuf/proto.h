@@ -70,6 +70,18 @@ static inline bool proto_type_is_packable(enum proto_type type)
 	return proto_types[type].wire != PROTO_WIRE_LENGTH && proto_types[type].wire != PROTO_WIRE_GROUP;
 }
 
+static inline bool proto_take_varint(struct slice *rest, size_t bytes_max, uint64_t *value)
+{
+	*value = 0;
+	for (size_t i = 0; i < rest->n && i < bytes_max; i++) {
+		*value |= (uint64_t)(rest->p[i] & 0x7f) << 7 * i;
+		if (rest->p[i] & 0x80) continue;
+		*rest = slice_of(rest->p + i + 1, rest->n - i - 1);
+		return true;
+	}
+	return false;
+}
+
 enum proto_kind {
 	PROTO_FILE,
 	PROTO_PACKAGE, /* only in the table of symbols */
@@ -166,7 +178,7 @@ struct proto_decl *proto_decl_add(
 	struct proto_program *program, struct proto_decl *parent, enum proto_kind kind, struct proto_position position);
 /* Returns the declaration after `decl` in a walk of its file that visits parents first, or NULL. */
 struct proto_decl *proto_decl_next(const struct proto_decl *decl);
-/* Returns the field or extension of a linked message, or NULL. */
+/* Returns the field or extension of a linked message, or the value of an enum; or NULL. */
 const struct proto_decl *proto_field_find(const struct proto_decl *message, int64_t number);
 /* Returns the reserved range or extension range that contains the number, or NULL. */
 const struct proto_decl *proto_range_find(const struct proto_decl *owner, int64_t number);
@@ -197,7 +209,13 @@ void proto_bytes_escape(struct slice bytes, struct buf *out);
 /* Returns the symbol `scope`.`name`, or NULL. */
 struct proto_decl *proto_symbol_find(const struct proto_program *program, struct slice scope, struct slice name);
 
+/* Consumes a field of a valid document. `content` is its value, without tags and length. Returns false if the budget is
+ * used up. */
+bool proto_take_field(struct slice *rest, struct schema_budget *budget, uint32_t *number, struct slice *content);
+
 /* The functions of struct schema_ops. */
+bool proto_decode(const void *compiled, void *scratch, struct slice document, struct json_printer *printer,
+	struct schema_error *error);
 void proto_descriptor(const void *compiled, struct slice file_name, struct buf *out);
 bool proto_validate(const void *compiled, void *scratch, struct slice document, struct schema_budget *budget,
 	struct schema_error *error);

@@ -38,18 +38,6 @@ static const char *const wire_names[] = { "a varint", "64 bits", "length-delimit
 
 /* ---- reading ---- */
 
-static inline bool proto_take_varint(struct slice *rest, size_t bytes_max, uint64_t *value)
-{
-	*value = 0;
-	for (size_t i = 0; i < rest->n && i < bytes_max; i++) {
-		*value |= (uint64_t)(rest->p[i] & 0x7f) << 7 * i;
-		if (rest->p[i] & 0x80) continue;
-		*rest = slice_of(rest->p + i + 1, rest->n - i - 1);
-		return true;
-	}
-	return false;
-}
-
 /* Consumes a tag and its value. The content of a group follows as further items. */
 static bool proto_take_item(struct proto_validator *validator, struct slice *rest, struct proto_item *item)
 {
@@ -147,6 +135,33 @@ static bool proto_validate_fields(struct proto_validator *validator, const struc
 	return group == 0 || schema_error_set(validator->error, "not protobuf: group %u does not end", group);
 }
 
+/* Like proto_take_item, and also consumes the content of a group. */
+static bool proto_take_whole_item(struct proto_validator *validator, struct slice *rest, struct proto_item *item)
+{
+	if (!proto_take_item(validator, rest, item)) return false;
+	if (item->wire != PROTO_WIRE_GROUP) return true;
+	const uint8_t *end = rest->p;
+	if (!proto_validate_fields(validator, NULL, rest, item->number, 0, &end)) return false;
+	item->content.n = (size_t)(end - item->content.p);
+	return true;
+}
+
+bool proto_take_field(struct slice *rest, struct schema_budget *budget, uint32_t *number, struct slice *content)
+{
+	struct schema_error ignored;
+	struct proto_validator validator = { .budget = budget, .error = &ignored };
+	struct proto_item item;
+	struct slice whole = *rest;
+	uint64_t tag;
+	schema_error_clear(&ignored);
+	if (!proto_take_whole_item(&validator, rest, &item)) return false;
+	*number = item.number;
+	*content = item.content;
+	if (item.wire == PROTO_WIRE_VARINT && proto_take_varint(&whole, 5, &tag))
+		*content = slice_first(whole, whole.n - rest->n);
+	return true;
+}
+
 /* ---- required fields ----
  * A decoder merges all occurrences of a message field that is not repeated, and keeps only the last member of a oneof.
  * So a message is a run of parts, and a required field may be in any of them. */
@@ -203,12 +218,7 @@ static bool proto_require_collect(
 {
 	while (rest.n > 0) {
 		struct proto_item item;
-		if (!proto_take_item(validator, &rest, &item)) return false;
-		if (item.wire == PROTO_WIRE_GROUP) {
-			const uint8_t *end = rest.p;
-			if (!proto_validate_fields(validator, NULL, &rest, item.number, 0, &end)) return false;
-			item.content.n = (size_t)(end - item.content.p);
-		}
+		if (!proto_take_whole_item(validator, &rest, &item)) return false;
 		const struct proto_decl *decl = proto_field_find(message, item.number);
 		if (!decl) continue;
 		const struct proto_field *field = &decl->field;

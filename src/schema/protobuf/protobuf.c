@@ -198,6 +198,7 @@ const struct schema_ops schema_protobuf_ops = {
 	.scratch_new = proto_scratch_new,
 	.scratch_free = proto_scratch_free,
 	.validate = proto_validate,
+	.decode = proto_decode,
 	.is_compatible = proto_is_compatible,
 	.descriptor = proto_descriptor,
 	.usefulness = proto_usefulness,

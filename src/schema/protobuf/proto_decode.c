@@ -1,0 +1,184 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Prints a valid document as JSON, by the JSON mapping of proto3 with the names of the .proto file. Well-known types are
+ * printed like other messages, and unknown fields are left out.
+ *
+ * The fields of a message may come in any order and repeatedly, so they are put on a stack and sorted. */
+#include <stdlib.h>
+
+#include "json/json_print.h"
+#include "proto.h"
+
+enum { OCCURRENCES_MAX = 1024 * 1024, COST_OCCURRENCE = 200 };
+
+struct occurrence {
+	const struct proto_decl *field; /* NULL: the document */
+	struct slice content;           /* the bytes of the value, without a tag and a length */
+	uint32_t slot;                  /* the field number; the fields of a oneof share one */
+	uint32_t order;
+};
+
+struct proto_decoder {
+	struct json_printer *printer; /* borrowed */
+	struct schema_error *error;   /* borrowed */
+	struct buf stack;             /* of struct occurrence */
+};
+
+static size_t occurrence_count(const struct proto_decoder *d) { return d->stack.n / sizeof(struct occurrence); }
+
+/* The result is valid until the next push. */
+static struct occurrence *occurrence_at(const struct proto_decoder *d, size_t index)
+{
+	return (struct occurrence *)d->stack.p + index;
+}
+
+static bool occurrence_push(struct proto_decoder *d, const struct proto_decl *field, struct slice content)
+{
+	struct occurrence o = { .field = field, .content = content, .order = (uint32_t)occurrence_count(d) };
+	if (o.order == OCCURRENCES_MAX)
+		return schema_error_set(d->error, "the document has more than %d fields", OCCURRENCES_MAX);
+	if (field) o.slot = (uint32_t)(field->field.oneof ? field->field.oneof->oneof_number : field->number);
+	buf_append(&d->stack, &o, sizeof o);
+	return schema_budget_spend(d->printer->budget, COST_OCCURRENCE);
+}
+
+static int occurrence_compare(const void *left, const void *right)
+{
+	const struct occurrence *a = left, *b = right;
+	if (a->slot != b->slot) return a->slot < b->slot ? -1 : 1;
+	return (a->order > b->order) - (a->order < b->order);
+}
+
+/* Pushes the known fields of the message that consists of the occurrences [first, end), and sorts them. */
+static bool occurrences_collect(struct proto_decoder *d, const struct proto_decl *message, size_t first, size_t end)
+{
+	size_t base = occurrence_count(d);
+	for (size_t i = first; i < end; i++) {
+		for (struct slice rest = occurrence_at(d, i)->content, content; rest.n > 0;) {
+			uint32_t number;
+			if (!proto_take_field(&rest, d->printer->budget, &number, &content)) return false;
+			const struct proto_decl *field = proto_field_find(message, number);
+			if (field && !occurrence_push(d, field, content)) return false;
+		}
+	}
+	qsort(occurrence_at(d, base), occurrence_count(d) - base, sizeof(struct occurrence), occurrence_compare);
+	return true;
+}
+
+/* ---- scalars ---- */
+
+/* Consumes a number. Empty content is the default, 0. */
+static uint64_t number_take(enum proto_type type, struct slice *content)
+{
+	const struct proto_type_info *info = &proto_types[type];
+	uint64_t bits = 0;
+	if (info->wire == PROTO_WIRE_VARINT) {
+		(void)proto_take_varint(content, 10, &bits);
+	} else if (content->n) {
+		bits = info->wire == PROTO_WIRE_FIXED64 ? le64_get(content->p) : le32_get(content->p);
+		*content = slice_from(*content, info->wire == PROTO_WIRE_FIXED64 ? 8 : 4);
+	}
+	bool is_narrow = info->integer_bits == 32 || type == PROTO_TYPE_ENUM;
+	if (is_narrow) bits = (uint32_t)bits;
+	if (type == PROTO_TYPE_SINT32 || type == PROTO_TYPE_SINT64) return bits >> 1 ^ (0 - (bits & 1));
+	return is_narrow && (info->is_signed || type == PROTO_TYPE_ENUM) ? (uint64_t)(int32_t)bits : bits;
+}
+
+static bool enum_print(struct json_printer *p, const struct proto_decl *type, uint64_t bits)
+{
+	const struct proto_decl *value = proto_field_find(type, (int64_t)bits);
+	return value ? printer_text(p, value->name) : printer_integer(p, bits, true);
+}
+
+/* Consumes and prints one value. Integers of 64 bits are strings, as are the keys of a map. */
+static bool scalar_print(struct json_printer *p, const struct proto_field *field, struct slice *content, bool is_key)
+{
+	const struct proto_type_info *info = &proto_types[field->type];
+	if (field->type == PROTO_TYPE_STRING) return printer_text(p, *content);
+	if (field->type == PROTO_TYPE_BYTES) return printer_base64(p, *content);
+	uint8_t bytes[8];
+	uint64_t bits = number_take(field->type, content);
+	le64_put(bytes, bits);
+	if (field->type == PROTO_TYPE_ENUM) return enum_print(p, field->target, bits);
+	if (field->type == PROTO_TYPE_DOUBLE) return printer_real(p, slice_of(bytes, 8));
+	if (field->type == PROTO_TYPE_FLOAT) return printer_real(p, slice_of(bytes, 4));
+	struct slice quote = is_key || info->integer_bits == 64 ? SLICE("\"") : SLICE_NULL;
+	return printer_raw(p, quote) &&
+	       (field->type == PROTO_TYPE_BOOL ? printer_raw(p, bits ? SLICE("true") : SLICE("false"))
+					       : printer_integer(p, bits, info->is_signed)) &&
+	       printer_raw(p, quote);
+}
+
+/* ---- messages. Validation has bounded the recursion ---- */
+
+static bool message_print(struct proto_decoder *d, const struct proto_decl *message, size_t first, size_t end);
+
+/* Prints a field that is not repeated: the occurrences of a message are merged, and of other values the last counts. */
+static bool value_print(struct proto_decoder *d, const struct proto_field *field, size_t first, size_t end, bool is_key)
+{
+	if (field->type == PROTO_TYPE_MESSAGE || field->type == PROTO_TYPE_GROUP)
+		return message_print(d, field->target, first, end);
+	struct slice content = first < end ? occurrence_at(d, end - 1)->content : SLICE_NULL;
+	return scalar_print(d->printer, field, &content, is_key);
+}
+
+static bool entry_print(struct proto_decoder *d, const struct proto_decl *entry, size_t at)
+{
+	size_t base = occurrence_count(d), value = base;
+	if (!occurrences_collect(d, entry, at, at + 1)) return false;
+	size_t top = occurrence_count(d);
+	while (value < top && occurrence_at(d, value)->slot == 1) value++;
+	bool is_good = value_print(d, &proto_field_find(entry, 1)->field, base, value, true) &&
+		       printer_raw(d->printer, SLICE(":")) &&
+		       value_print(d, &proto_field_find(entry, 2)->field, value, top, false);
+	d->stack.n = base * sizeof(struct occurrence);
+	return is_good;
+}
+
+/* An occurrence of numbers has one of them, or any number if it is packed. */
+static bool elements_print(struct proto_decoder *d, const struct proto_field *field, size_t at)
+{
+	if (field->is_map) return printer_separate(d->printer) && entry_print(d, field->target, at);
+	if (!proto_type_is_packable(field->type))
+		return printer_separate(d->printer) && value_print(d, field, at, at + 1, false);
+	for (struct slice content = occurrence_at(d, at)->content; content.n > 0;)
+		if (!printer_separate(d->printer) || !scalar_print(d->printer, field, &content, false)) return false;
+	return true;
+}
+
+static bool field_print(struct proto_decoder *d, const struct proto_decl *decl, size_t first, size_t end)
+{
+	const struct proto_field *field = &decl->field;
+	if (!printer_key(d->printer, decl->kind == PROTO_EXTENSION ? decl->full_name : decl->name)) return false;
+	if (field->label != PROTO_REPEATED) return value_print(d, field, first, end, false);
+	if (!printer_raw(d->printer, field->is_map ? SLICE("{") : SLICE("["))) return false;
+	for (size_t at = first; at < end; at++)
+		if (!elements_print(d, field, at)) return false;
+	return printer_raw(d->printer, field->is_map ? SLICE("}") : SLICE("]"));
+}
+
+/* Of a oneof, only the last member counts. */
+static bool message_print(struct proto_decoder *d, const struct proto_decl *message, size_t first, size_t end)
+{
+	size_t base = occurrence_count(d);
+	if (!occurrences_collect(d, message, first, end) || !printer_raw(d->printer, SLICE("{"))) return false;
+	size_t top = occurrence_count(d);
+	for (size_t run = base, at = base; at < top; at++) {
+		struct occurrence o = *occurrence_at(d, at);
+		if (occurrence_at(d, run)->field != o.field) run = at;
+		if (at + 1 < top && occurrence_at(d, at + 1)->slot == o.slot) continue;
+		if (!field_print(d, o.field, run, at + 1)) return false;
+	}
+	d->stack.n = base * sizeof(struct occurrence);
+	return printer_raw(d->printer, SLICE("}"));
+}
+
+bool proto_decode(const void *compiled, void *scratch, struct slice document, struct json_printer *printer,
+	struct schema_error *error)
+{
+	const struct proto_program *program = compiled;
+	struct proto_decoder d = { .printer = printer, .error = error };
+	bool is_good = proto_validate(program, scratch, document, printer->budget, error) &&
+		       occurrence_push(&d, NULL, document) && message_print(&d, program->root, 0, 1);
+	buf_deinit(&d.stack);
+	return is_good;
+}

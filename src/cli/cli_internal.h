@@ -9,6 +9,7 @@
 
 #include "thebes/base.h"
 #include "thebes/js_json.h"
+#include "thebes/station_messages.h"
 #include "thebes/station_requests.h"
 #include "thebes/wire.h"
 
@@ -57,13 +58,6 @@ struct options {
 	bool given[OPTION_COUNT]; /* by OPTION_*: set on the command line, not by the environment */
 };
 static inline bool option_is_given(const struct options *o, unsigned option) { return o->given[option]; }
-
-/* ---- partition.c ---- */
-
-#define KEY_HEADER "Thebes-Key" /* of `produce --key` */
-
-/* Returns the partition of a key, from 0, as the Memphis SDKs for Go and Python choose it. */
-unsigned partition_of_key(struct slice key, unsigned partition_count);
 
 /* ---- values.c: sizes, durations, points in time and lists ---- */
 
@@ -254,17 +248,6 @@ json_t *api_request(struct nats_conn *conn, const struct options *o, const char 
 void api_reason(struct buf *to, json_t *error);
 /* Returns the server's time in stream or consumer information; without one, that of this machine. */
 int64_t reply_now_ns(json_t *info);
-
-/* ---- delivery.c: metadata of a delivered message ---- */
-
-struct delivery {
-	struct slice stream; /* borrowed from the reply subject */
-	uint64_t count, seq; /* count: 1 for the first delivery */
-	int64_t time_ns;     /* when it was stored */
-	uint64_t pending;    /* messages after it that are not delivered yet; UINT64_MAX: unknown */
-};
-/* Returns false if the reply subject is not that of a delivery. */
-bool delivery_parse(struct delivery *d, struct slice reply);
 
 /* ---- request.c: requests about stations and groups (station_requests.h) ---- */
 

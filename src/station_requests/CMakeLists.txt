@@ -1,3 +1,4 @@
 thebes_module(station_requests
 	SOURCES job.c reply.c find.c station_create.c station_change.c station_report.c groups.c group_reset.c group_report.c
+		partition.c delivery.c
 	DEPS base wire stream station PRIVATE_DEPS PkgConfig::JANSSON)

@@ -33,9 +33,8 @@ static bool add_id(const struct options *o, struct buf *to, struct slice id)
 static bool add_key(const struct options *o, struct buf *to)
 {
 	if (!to->n) header_start(to, 0, NULL);
-	size_t n = strlen(o->key); /* the server would ignore blanks around it, and the partition would not */
-	bool is_trimmed = n && !strchr(" \t", o->key[0]) && !strchr(" \t", o->key[n - 1]);
-	if (is_trimmed && header_append(to, SLICE(KEY_HEADER), slice_of(o->key, n))) return true;
+	if (message_key_is_valid(slice_of_str(o->key)) && header_append(to, SLICE(KEY_HEADER), slice_of_str(o->key)))
+		return true;
 	(void)cli_usage_error(o, "--key must not be empty, contain line breaks, or begin or end with a blank");
 	return false;
 }

@@ -52,24 +52,13 @@ struct producer {
 
 /* ---- addresses ---- */
 
-/* Finds the subject to publish to: `<stream>.final` for a station created by Thebes, else the first subject if it
- * has no wildcard. */
 static bool data_subject(const struct options *o, const char *stream, json_t *info, struct buf *out)
 {
-	struct buf native = { 0 };
 	const char *first = json_string_value(json_array_get(reply_field(info, "config.subjects"), 0));
-	buf_printf(&native, "%s.>", stream);
-	if (first && slice_eq_str(buf_slice(&native), first)) {
-		buf_printf(out, "%s.final", stream);
-	} else if (first && subject_is_literal(slice_of_str(first))) {
-		buf_append_str(out, first);
-	} else {
-		(void)cli_fail(o,
-			"%s has no single subject to produce to: use `thebes pub` with a subject that it stores (%s)",
-			o->args[0], first ? first : "none");
-	}
-	buf_deinit(&native);
-	return out->n > 0;
+	if (partition_subject_print(out, stream, first)) return true;
+	(void)cli_fail(o, "%s has no single subject to produce to: use `thebes pub` with a subject that it stores (%s)",
+		o->args[0], first ? first : "none");
+	return false;
 }
 
 static bool find_subjects(struct producer *p)
@@ -134,21 +123,13 @@ static int choose_source(struct producer *p)
 
 /* ---- sending ---- */
 
-/* A partition orders only its own messages and recognises only its own payloads, so equal ones must meet in one. */
-static unsigned choose_partition(const struct producer *p, uint64_t number, struct slice payload)
-{
-	if (p->subject_count == 1) return 0;
-	if (*p->o->key) return partition_of_key(slice_of_str(p->o->key), p->subject_count);
-	if (p->dedups_content && payload.n) return partition_of_key(payload, p->subject_count);
-	return (unsigned)((number - 1) % p->subject_count);
-}
-
 static void send_one(struct producer *p, struct slice payload)
 {
 	char reply[INBOX_SUBJECT_BYTES];
 	uint64_t number = ++p->sent;
 	struct sent_msg *f = &p->ring[number % p->window];
-	struct buf *subject = &p->subjects[choose_partition(p, number, payload)];
+	const struct partition_choice choice = { p->subject_count, p->dedups_content };
+	struct buf *subject = &p->subjects[partition_choose(choice, slice_of_str(p->o->key), payload, number - 1)];
 	int n = snprintf(reply, sizeof reply, "%s.%llu", p->inbox, (unsigned long long)number);
 	bool is_good = !*p->o->id_prefix || input_header(p->o, &p->header, number);
 	ASSERT(is_good); /* it was valid for number 1 */

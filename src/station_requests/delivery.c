@@ -2,7 +2,9 @@
 /* Metadata of a message that a consumer delivered. It is part of the subject for the acknowledgement:
  *
  *   $JS.ACK.[domain.account.]stream.group.count.sequence.consumer sequence.time.pending[.…] */
-#include "cli_internal.h"
+#include "thebes/station_messages.h"
+
+#include "thebes/wire.h"
 
 enum { SHORT_TOKENS = 9, LONG_TOKENS = 11 };
 

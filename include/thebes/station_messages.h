@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* station_messages — what the command line and the REST API have in common when they produce and consume: keys, the
+ * choice of a partition, and the metadata of a delivery. Part of the module station_requests. */
+#ifndef THEBES_STATION_MESSAGES_H
+#define THEBES_STATION_MESSAGES_H
+
+#include "thebes/base.h"
+
+#define KEY_HEADER "Thebes-Key"
+
+/* Returns false for a key that is empty, or has a blank at an end: the server would ignore that blank, and the choice of
+ * a partition would not. */
+bool message_key_is_valid(struct slice key);
+/* Returns the partition of a key, from 0, as the Memphis SDKs for Go and Python choose it. */
+unsigned partition_of_key(struct slice key, unsigned partition_count);
+
+struct partition_choice {
+	unsigned partition_count;
+	bool dedups_content; /* the station stores equal payloads once */
+};
+/* Returns the partition of a message, from 0. `key` may be empty; then `turn` spreads the messages. */
+unsigned partition_choose(struct partition_choice station, struct slice key, struct slice payload, uint64_t turn);
+/* Appends the subject to produce to: `<stream>.final` for a partition of a station, else the stream's first subject.
+ * Returns false if that is NULL or has a wildcard. */
+must_check bool partition_subject_print(struct buf *to, const char *stream, const char *first_subject);
+
+struct delivery {
+	struct slice stream; /* borrowed from the reply subject */
+	uint64_t count, seq; /* count: 1 for the first delivery */
+	int64_t time_ns;     /* when it was stored */
+	uint64_t pending;    /* messages after it that are not delivered yet; UINT64_MAX: unknown */
+};
+/* Returns false if the reply subject is not that of a delivery. */
+bool delivery_parse(struct delivery *d, struct slice reply);
+
+#endif

@@ -108,6 +108,8 @@ enum { LIST_LIMIT = 256, NAMES_LIMIT = 1024, SUBJECTS_LIMIT = 100000 };
 void api_survey_print(struct buf *b, const struct stream_survey *v, uint64_t next_seq);
 /* Appends `,"message":{…}`. */
 void api_message_print(struct buf *b, const struct stream_msg *m, bool with_header);
+/* scan.c: answers a get that has the member `thebes_scan`, whose value is `body`. */
+void api_scan(struct api_request *r, struct station *s, struct json_t *body);
 /* rights.c */
 /* Returns true if `from` may get the messages of a stream. `prefix` is `$JS.API.`, or that of the domain. */
 bool api_may_read(struct sink *from, struct slice prefix, struct slice stream);

@@ -254,8 +254,8 @@ static void get_keep_subject(struct api_request *r, struct slice subject)
 	r->get.subject = slice_of(tail, subject.n);
 }
 
-/* Parses the request into r->seq and r->get. Returns false if it is invalid; the request is answered then. */
-static bool get_parse(struct api_request *r)
+/* Parses the request into r->seq and r->get. Returns false if it is invalid, and answered, or if it is a scan. */
+static bool get_parse(struct api_request *r, struct station *s)
 {
 	struct slice last = SLICE_NULL, next = SLICE_NULL;
 	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "last_by_subj", JS_TEXT, &last },
@@ -263,6 +263,12 @@ static bool get_parse(struct api_request *r)
 		{ "start_time", JS_TIME, &r->get.time_search.time_ns } };
 	json_t *root; /* `last` and `next` point into it */
 	if (!api_body(r, params, COUNT_OF(params), &root)) return false;
+	json_t *scan = r->is_direct ? NULL : js_json_get(root, "thebes_scan");
+	if (scan) {
+		api_scan(r, s, scan);
+		json_decref(root);
+		return false;
+	}
 	r->get.has_start_time = js_json_get(root, "start_time") != NULL;
 	/* The subject of a direct get may name the message. Permissions rely on it, so the body must name no other. */
 	unsigned starts = (unsigned)(r->seq != 0) + r->get.has_start_time;
@@ -279,7 +285,7 @@ static bool get_parse(struct api_request *r)
 void api_msg_get(struct api_request *r)
 {
 	struct station *s = api_station(r);
-	if (!s || !get_parse(r)) return;
+	if (!s || !get_parse(r, s)) return;
 	if (r->sender.n && subject_is_literal(r->get.subject) && !api_may_get(r, r->get.subject))
 		api_fail(r); /* whether there is such a message or not */
 	else if (r->replica_subject)

@@ -1,0 +1,331 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* STREAM.MSG.GET with the member `thebes_scan` returns the matching messages of a part of a stream (docs/api.md). It
+ * needs the rights of a get, and changes nothing. A position is the place before the message with that sequence.
+ *
+ *   forward    reads from the position until the answer is full or the work is used up
+ *   backward   reads a window that ends at the position, and keeps its last matches */
+#include "api_internal.h"
+
+#include <jansson.h>
+
+#include "thebes/station_messages.h"
+
+enum {
+	SCAN_MSGS_MAX = 1000,
+	SCAN_ANSWER_BYTES_MAX = 512 * 1024, /* of payloads and headers; one message may be larger */
+	SCAN_EXAMINED_MAX = 4096,
+	SCAN_EXAMINED_BYTES = 2 * 1024 * 1024,
+	SCAN_MASKS_MAX = 32768, /* of 64 sequences each, in the search for the start of a window */
+	SCAN_READ_MSGS = 256,
+	SCAN_READ_BYTES = 512 * 1024,
+	SCAN_WAIT_STEP_MS = 40,
+	SCAN_WAIT_S_MAX = 5,
+};
+
+struct scan_match {
+	struct list link;
+	uint64_t seq, bytes;
+	int64_t time_ns;
+	struct buf json;
+};
+
+struct scan {
+	struct api_extension extension;
+	struct api_request *request; /* borrowed; it owns the scan */
+	json_t *body;                /* owned; the texts below point into it */
+	struct slice subject, header_name, header_text, key, text;
+	bool is_backward;
+	uint64_t msgs_max, bytes_max, payload_bytes_max, wait_until_ns;
+	struct io_timer timer;
+	uint64_t start, window_start, window_end; /* positions */
+	uint64_t examined_count, examined_bytes;
+	int64_t reached_ns;  /* the time of the examined message that is farthest from the start */
+	struct list matches; /* of struct scan_match (owned), by rising sequence */
+	uint64_t match_count, match_bytes;
+	struct buf folded; /* scratch memory of scan_contains */
+};
+
+static struct scan *scan_of(const struct api_request *r) { return CONTAINER_OF(r->extension, struct scan, extension); }
+
+static struct scan_match *scan_first_match(const struct scan *t)
+{
+	return CONTAINER_OF(t->matches.next, struct scan_match, link);
+}
+
+static void scan_drop_first_match(struct scan *t)
+{
+	struct scan_match *m = CONTAINER_OF(list_pop_front(&t->matches), struct scan_match, link);
+	t->match_count--;
+	t->match_bytes -= m->bytes;
+	buf_deinit(&m->json);
+	mem_free(m);
+}
+
+static void scan_free(struct api_extension *x)
+{
+	struct scan *t = CONTAINER_OF(x, struct scan, extension);
+	if (io_timer_is_armed(&t->timer)) io_timer_stop(t->request->api->io, &t->timer);
+	while (t->match_count) scan_drop_first_match(t);
+	json_decref(t->body);
+	buf_deinit(&t->folded);
+	mem_free(t);
+}
+
+/* ---- filters ---- */
+
+static void folded_append(struct buf *to, struct slice text)
+{
+	uint8_t *out = buf_reserve(to, text.n);
+	for (size_t i = 0; i < text.n; i++) out[i] = text.p[i] | ((uint8_t)(text.p[i] - 'A') < 26) << 5;
+	to->n += text.n;
+}
+
+/* Ignores the case of ASCII letters. */
+static bool scan_contains(struct scan *t, struct slice whole, struct slice part)
+{
+	if (part.n == 0 || part.n > whole.n) return part.n == 0;
+	buf_clear(&t->folded);
+	folded_append(&t->folded, whole);
+	folded_append(&t->folded, part);
+	return memmem(t->folded.p, whole.n, t->folded.p + whole.n, part.n) != NULL;
+}
+
+static bool scan_header_matches(struct scan *t, struct slice block)
+{
+	struct slice name, value;
+	for (size_t at = 0; block.n && header_next(block, &at, &name, &value);)
+		if (slice_eq_nocase(name, t->header_name) && scan_contains(t, value, t->header_text)) return true;
+	return false;
+}
+
+static bool scan_matches(struct scan *t, const struct stream_msg *m)
+{
+	return (t->subject.n == 0 || subject_match(t->subject, m->subject)) &&
+	       (t->key.n == 0 || (m->header.n && slice_eq(header_get(m->header, SLICE(KEY_HEADER)), t->key))) &&
+	       (t->header_name.n == 0 || scan_header_matches(t, m->header)) && scan_contains(t, m->payload, t->text) &&
+	       api_may_get(t->request, m->subject);
+}
+
+static bool scan_has_filter(const struct scan *t)
+{
+	return t->subject.n || t->key.n || t->header_name.n || t->text.n || t->request->sender.n;
+}
+
+/* ---- reading ---- */
+
+static void scan_keep(struct scan *t, const struct stream_msg *m)
+{
+	struct scan_match *match = NEW(struct scan_match);
+	struct slice payload = slice_first(m->payload, t->payload_bytes_max);
+	struct buf *b = &match->json;
+	match->seq = m->seq;
+	match->time_ns = m->time_ns;
+	match->bytes = m->subject.n + m->header.n + payload.n;
+	json_begin(b);
+	json_put_text(b, "subject", m->subject);
+	json_put_u64(b, "seq", m->seq);
+	if (m->header.n) json_put_base64(b, "hdrs", m->header);
+	if (payload.n) json_put_base64(b, "data", payload);
+	json_put_u64(b, "size", m->payload.n);
+	json_put_time(b, "time", m->time_ns);
+	json_end_object(b);
+	list_push_back(&t->matches, &match->link);
+	t->match_count++;
+	t->match_bytes += match->bytes;
+}
+
+static void scan_examine(struct scan *t, const struct stream_msg *m)
+{
+	if (!t->is_backward || t->examined_count == 0) t->reached_ns = m->time_ns;
+	t->examined_count++;
+	t->examined_bytes += m->header.n + m->payload.n;
+	if (scan_matches(t, m)) scan_keep(t, m);
+	while (t->is_backward && t->match_count > 1 &&
+		(t->match_count > t->msgs_max || t->match_bytes > t->bytes_max)) {
+		scan_drop_first_match(t);
+		t->window_start = scan_first_match(t)->seq;
+		t->reached_ns = scan_first_match(t)->time_ns;
+	}
+}
+
+/* A window is always read to its end. */
+static bool scan_is_full(const struct scan *t)
+{
+	return !t->is_backward &&
+	       (t->match_count >= t->msgs_max || t->match_bytes >= t->bytes_max ||
+		       t->examined_count >= SCAN_EXAMINED_MAX || t->examined_bytes >= SCAN_EXAMINED_BYTES);
+}
+
+static void scan_answer(struct scan *t, const struct stream_state *state, uint64_t reached)
+{
+	uint64_t next = t->is_backward ? t->window_start : reached;
+	uint64_t first = u64_max(state->first_seq, 1), end = state->last_seq + 1;
+	uint64_t remaining = t->is_backward ? next - u64_min(next, first) : end - u64_min(u64_max(next, first), end);
+	struct buf b = { 0 };
+	json_begin_array(&b, "messages");
+	for (struct list *at = t->is_backward ? t->matches.prev : t->matches.next; at != &t->matches;
+		at = t->is_backward ? at->prev : at->next)
+		json_put_raw(&b, NULL, buf_slice(&CONTAINER_OF(at, struct scan_match, link)->json));
+	json_end_array(&b);
+	json_put_u64(&b, "start", t->start);
+	json_put_u64(&b, "next", next);
+	if (t->examined_count) json_put_time(&b, "reached", t->reached_ns);
+	json_put_u64(&b, "remaining", u64_min(remaining, state->msgs));
+	api_answer_message(t->request, &b);
+}
+
+/* Returns true if the request is answered. */
+static bool scan_has_failed(struct api_request *r, enum err result)
+{
+	if (result == OK || result == ERR_NOT_FOUND) return false;
+	if (result == ERR_CLOSED)
+		api_drop(r);
+	else
+		api_refuse(r, JS_STORE_FAILED, "a message cannot be read: see thebes doctor");
+	return true;
+}
+
+static void scan_read(struct scan *t, uint64_t from);
+
+static void scan_read_done(struct stream_read *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, read);
+	struct scan *t = scan_of(r);
+	enum err result = q->result;
+	uint64_t next = result == OK ? q->next : t->window_end;
+	for (uint32_t i = 0; result == OK && i < q->count; i++) {
+		if (q->msgs[i].seq >= t->window_end || scan_is_full(t)) {
+			next = q->msgs[i].seq;
+			break;
+		}
+		scan_examine(t, &q->msgs[i]);
+	}
+	stream_read_release(q);
+	if (!scan_has_failed(r, result)) scan_read(t, u64_min(next, t->window_end));
+}
+
+static void scan_read(struct scan *t, uint64_t from)
+{
+	struct api_request *r = t->request;
+	const struct station *s = api_station(r);
+	struct stream_state state;
+	if (!s) return;
+	if (from >= t->window_end || scan_is_full(t)) {
+		stream_state(station_stream(s), &state);
+		scan_answer(t, &state, from);
+		return;
+	}
+	uint64_t wanted = scan_has_filter(t) || t->is_backward ? t->window_end - from : t->msgs_max - t->match_count;
+	r->read = (struct stream_read) { .done = scan_read_done,
+		.from = from,
+		.max_msgs = (uint32_t)u64_min(wanted, SCAN_READ_MSGS),
+		.max_bytes = SCAN_READ_BYTES };
+	stream_read_start(station_stream(s), &r->read);
+}
+
+/* ---- the start ---- */
+
+/* Returns the position before the last `count` messages below `end`, or a later one if they are far apart. */
+static uint64_t scan_window_start(const struct stream *s, uint64_t first_seq, uint64_t end, uint64_t count)
+{
+	for (unsigned masks = 0; end > first_seq && masks < SCAN_MASKS_MAX; masks++) {
+		uint64_t base = (end - 1) & ~(uint64_t)63;
+		uint64_t live = stream_live_mask(s, base) & UINT64_MAX >> (64 - (end - base));
+		while (live) {
+			unsigned top = 63 - (unsigned)__builtin_clzll(live);
+			if (--count == 0) return base + top;
+			live &= ~((uint64_t)1 << top);
+		}
+		end = u64_max(base, first_seq);
+	}
+	return end;
+}
+
+static void scan_set_window(struct scan *t, const struct stream *s, const struct stream_state *state)
+{
+	uint64_t average_bytes = state->msgs ? state->bytes / state->msgs + 1 : 1;
+	uint64_t count = scan_has_filter(t) ? SCAN_EXAMINED_MAX : t->msgs_max;
+	t->window_start = t->start;
+	t->window_end = t->is_backward ? t->start : state->last_seq + 1;
+	if (t->is_backward && state->msgs)
+		t->window_start = scan_window_start(
+			s, state->first_seq, t->start, u64_min(count, SCAN_EXAMINED_BYTES / average_bytes + 1));
+}
+
+static void scan_begin(struct scan *t, uint64_t position)
+{
+	struct api_request *r = t->request;
+	const struct station *s = api_station(r);
+	struct stream_state state;
+	if (!s) return;
+	stream_state(station_stream(s), &state);
+	t->start = u64_min(u64_max(position, 1), state.last_seq + 1);
+	if (position == state.last_seq + 1 && !t->is_backward && io_now_ns(r->api->io) < t->wait_until_ns) {
+		io_timer_start(r->api->io, &t->timer, MILLIS(SCAN_WAIT_STEP_MS));
+		return;
+	}
+	scan_set_window(t, station_stream(s), &state);
+	scan_read(t, t->window_start);
+}
+
+static void scan_on_timer(struct io_timer *timer)
+{
+	struct scan *t = CONTAINER_OF(timer, struct scan, timer);
+	if (t->request->api->closing)
+		api_drop(t->request);
+	else
+		scan_begin(t, t->start);
+}
+
+static void scan_time_found(struct stream_time_search *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, get.time_search);
+	if (!scan_has_failed(r, q->result)) scan_begin(scan_of(r), q->seq);
+}
+
+static void scan_synced(struct stream_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	struct stream_time_search *search = &r->get.time_search;
+	if (q->result != OK) {
+		api_refuse_err(r, q->result);
+	} else if (!r->get.has_start_time) {
+		scan_begin(scan_of(r), r->seq);
+	} else {
+		const struct station *s = api_station(r);
+		search->done = scan_time_found;
+		if (s && stream_time_search_start(station_stream(s), search)) scan_time_found(search);
+	}
+}
+
+void api_scan(struct api_request *r, struct station *s, json_t *body)
+{
+	struct scan *t = NEW(struct scan);
+	uint64_t wait_ns = 0;
+	*t = (struct scan) { .extension.free = scan_free,
+		.request = r,
+		.body = json_incref(body),
+		.msgs_max = SCAN_MSGS_MAX,
+		.bytes_max = SCAN_ANSWER_BYTES_MAX,
+		.payload_bytes_max = UINT64_MAX,
+		.timer.fire = scan_on_timer };
+	list_init(&t->matches);
+	r->extension = &t->extension;
+	const struct js_param params[] = { { "from", JS_U64, &r->seq },
+		{ "time", JS_TIME, &r->get.time_search.time_ns }, { "backward", JS_BOOL, &t->is_backward },
+		{ "limit", JS_U64, &t->msgs_max }, { "max_bytes", JS_U64, &t->bytes_max },
+		{ "payload_bytes", JS_U64, &t->payload_bytes_max }, { "wait", JS_U64, &wait_ns },
+		{ "subject", JS_TEXT, &t->subject }, { "key", JS_TEXT, &t->key },
+		{ "header", JS_TEXT, &t->header_name }, { "header_text", JS_TEXT, &t->header_text },
+		{ "text", JS_TEXT, &t->text } };
+	if (!json_is_object(body) || !js_json_params(body, params, COUNT_OF(params), &r->error) || t->msgs_max == 0 ||
+		t->bytes_max == 0 || (t->subject.n && !subject_is_valid(t->subject))) {
+		api_refuse(r, JS_BAD_REQUEST, NULL);
+		return;
+	}
+	r->get.has_start_time = js_json_get(body, "time") != NULL;
+	t->msgs_max = u64_min(t->msgs_max, SCAN_MSGS_MAX);
+	t->bytes_max = u64_min(t->bytes_max, SCAN_ANSWER_BYTES_MAX);
+	t->wait_until_ns = io_now_ns(r->api->io) + u64_min(wait_ns, SECONDS(SCAN_WAIT_S_MAX));
+	api_after_sync(r, s, scan_synced);
+}

@@ -85,7 +85,7 @@ static void audit_note_loss(struct audit *a, struct slice account)
 /* A flood in one section leaves space in the queue for the more important ones. */
 void audit_record(struct audit *a, const struct audit_event *event)
 {
-	static const unsigned eighths[AUDIT_SECTION_COUNT] = {
+	static const size_t eighths[AUDIT_SECTION_COUNT] = {
 		[AUDIT_SETUP] = 8, [AUDIT_USE] = 7, [AUDIT_OTHERS_SETUP] = 6, [AUDIT_OTHERS_USE] = 5, [AUDIT_LOGINS] = 4
 	};
 	ASSERT(event->section < AUDIT_SECTION_COUNT && event->account.n && event->action && event->kind);

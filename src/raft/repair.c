@@ -255,12 +255,10 @@ void repair_tick(struct group *g)
 	if (!g->in_doubt || g->snapshot_receive) return;
 	doubt_refresh(g); /* the log reports only the first damage */
 	log_group_info(g->log, &info);
-	if (!repair_is_possible(g, &info))
+	if (!repair_is_possible(g, &info) || (!g->doubt.is_damaged && !info.is_only_applied_damaged))
 		repair_free(g);
-	else if (!g->doubt.is_damaged && info.is_only_applied_damaged)
-		repair_end_doubt(g);
 	else if (!g->doubt.is_damaged)
-		repair_free(g);
+		repair_end_doubt(g);
 	else if (!p && set_now_ms(g->set) >= g->repair.retry_at_ms && g->set->salvage_count < SALVAGES_MAX)
 		repair_begin(g, &info);
 	else if (p && p->phase == REPAIR_AWAITS_CHECKPOINT)

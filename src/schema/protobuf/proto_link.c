@@ -197,6 +197,7 @@ static void proto_file_index(struct proto_program *program, struct proto_decl *f
 		struct proto_decls *array = proto_index_for(decl);
 		if (array) array->count++;
 		if (decl->kind != PROTO_FIELD || decl->field.label != PROTO_REQUIRED) continue;
+		ASSERT(decl->parent);
 		decl->parent->index.required_count++;
 		program->has_required = true;
 	}

@@ -206,8 +206,6 @@ void proto_parse_option(struct proto_parser *parser, struct proto_decl *owner)
 
 	if (info) {
 		proto_parse_standard_option(parser, owner, info);
-	} else if (proto_is_at(parser, "(")) {
-		proto_skip_custom_option(parser);
 	} else if (kind == PROTO_FIELD && proto_is_at(parser, "default")) {
 		proto_begin_option(parser, owner->field.has_default);
 		owner->field.has_default = true;
@@ -216,8 +214,8 @@ void proto_parse_option(struct proto_parser *parser, struct proto_decl *owner)
 		proto_begin_option(parser, owner->field.has_json_name);
 		owner->field.has_json_name = true;
 		owner->field.json_name = proto_read_string(parser, "a string");
-	} else if (parser->token == PROTO_TOKEN_WORD && owner->is_imported) {
-		proto_skip_custom_option(parser); /* of a later protoc; a bundle leaves it out */
+	} else if (proto_is_at(parser, "(") || (parser->token == PROTO_TOKEN_WORD && owner->is_imported)) {
+		proto_skip_custom_option(parser); /* a word is an option of a later protoc; a bundle leaves it out */
 	} else if (parser->token == PROTO_TOKEN_WORD) {
 		proto_refuse(parser, "the option %.*s is unknown or not supported here", SLICE_FMT(parser->token_text));
 	} else {

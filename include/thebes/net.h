@@ -20,6 +20,7 @@ struct chunk;
 struct tls;
 struct tls_context;
 struct websocket;
+struct websocket_deflater;
 
 /* ---- net: state shared by the connections of one loop ---- */
 
@@ -43,6 +44,7 @@ struct net {
 	size_t flush_bytes_max;       /* see net_limit_writes */
 	uint8_t *scratch;     /* owned: buffer for input; the free space in front is for the rest of an earlier read */
 	uint8_t *scratch_tls; /* owned: encrypted input of TLS conns; NULL until there is one */
+	struct websocket_deflater *deflater;   /* owned; NULL until a frame is compressed */
 	struct chunk *free_small, *free_large; /* owned: spare output chunks */
 	unsigned free_small_count, free_large_count;
 	unsigned free_large_low; /* fewest spare large chunks since the last trim: that many were not needed */
@@ -206,6 +208,13 @@ void conn_flush_replies(struct conn *c);
 
 /* ---- TLS ---- */
 
+struct tls_identity {
+	struct slice cert, key;
+};
+struct tls_names {
+	const char *const *at;
+	size_t count;
+};
 struct tls_options {
 	/* PEM, borrowed for the call: the server's chain, its key, and the authorities for client certificates (may
 	 * be empty). */
@@ -213,8 +222,14 @@ struct tls_options {
 	bool verify;      /* require a certificate of the peer, signed by `ca` or, if empty, by the system */
 	bool is_1_3_only; /* else TLS 1.2 and later */
 	bool is_client;   /* `cert` and `key` may be empty */
+	/* Further certificates of a server. A client gets the first one that has the name it asks for, else `cert`. */
+	const struct tls_identity *others;
+	size_t other_count;
+	/* As nats-server names them. Empty: OpenSSL's defaults. The cipher suites of TLS 1.3 cannot be chosen. */
+	struct tls_names ciphers, curves;
+	struct tls_names pins; /* the peer's public key must have one of these SHA-256 digests, in hex */
 };
-enum tls_part { TLS_CERT, TLS_KEY, TLS_CA };
+enum tls_part { TLS_CERT, TLS_KEY, TLS_CA, TLS_OTHERS, TLS_CIPHERS, TLS_CURVES, TLS_PINS };
 /* The certificates of a server or client; shared by its conns. May be created on any thread, and is then used on the loop
  * only. On an error, `part` names the wrong part and `why` has OpenSSL's message. ERR_INVALID, ERR_NO_MEMORY. */
 must_check enum err tls_context_new(
@@ -232,6 +247,8 @@ void conn_secure(struct conn *c, struct tls_context *t);
 void conn_secure_as_client(struct conn *c, struct tls_context *t, const char *const *names, size_t count);
 bool conn_is_secure(const struct conn *c);        /* true once the handshake is complete */
 const char *conn_tls_error(const struct conn *c); /* reason of a failed handshake; borrowed */
+/* Returns false if the context has pins, and the conn has TLS with a peer whose key is not among them. */
+bool conn_matches_pins(const struct conn *c, const struct tls_context *t);
 /* Returns the names in the peer's verified certificate, each followed by a NUL: e-mail addresses, DNS names, URIs, and
  * last the subject (RFC 4514). Empty without such a certificate. Borrowed until on_closed. */
 struct slice conn_peer_names(const struct conn *c);
@@ -240,9 +257,16 @@ void conn_tls_names(const struct conn *c, const char **version, const char **cip
 
 /* ---- WebSocket ---- */
 
-/* Treats further input and output as frames, as the server. No input may be saved. A close frame or an invalid one ends
- * the conn with CONN_END_EOF; conn_close_flushed sends a close frame. */
-void conn_start_websocket(struct conn *c);
+/* What the handshake has agreed on. */
+struct websocket_options {
+	bool is_client;
+	bool is_unmasked;   /* the client need not mask its frames (Nats-No-Masking) */
+	bool is_compressed; /* permessage-deflate, without context takeover on either side */
+};
+/* Treats further input and output as frames: inside on_data, from the input that it leaves unconsumed on; else no input may
+ * be saved. A close frame or an invalid one ends the conn with CONN_END_EOF; conn_close_flushed sends a close frame. */
+void conn_start_websocket(struct conn *c, struct websocket_options o);
+bool conn_is_compressed(const struct conn *c);
 /* Appends the Sec-WebSocket-Accept for a Sec-WebSocket-Key. */
 void websocket_accept_print(struct buf *out, struct slice key);
 

@@ -164,6 +164,7 @@ static void conn_on_close(void *owner)
 	if (c->tls) mem_quota_release(&c->mem_quota, tls_charged_bytes(c->tls));
 	tls_free(c->tls);
 	c->tls = NULL;
+	if (c->websocket) websocket_backlog_drop(c);
 	mem_free(c->websocket);
 	c->websocket = NULL;
 	mem_quota_deinit(&c->mem_quota);
@@ -214,7 +215,7 @@ static void conn_unpause(struct conn *c, enum conn_pause why)
 {
 	if (!(c->paused & why)) return;
 	conn_clear_pause(c, why);
-	if (c->state == CONN_OPEN && (c->in_count || c->tls)) io_defer(c->net->io, &c->resume);
+	if (c->state == CONN_OPEN && (c->in_count || c->tls || c->websocket)) io_defer(c->net->io, &c->resume);
 }
 
 void conn_resume(struct conn *c) { conn_unpause(c, CONN_PAUSE_HELD); }
@@ -290,7 +291,7 @@ static void conn_save_input(struct conn *c, const uint8_t *p, size_t n)
 static void conn_deliver_input(struct conn *c, const uint8_t *p, size_t n)
 {
 	c->in_expected = 0;
-	bool was_secure = c->tls != NULL;
+	bool was_secure = c->tls != NULL, had_frames = c->websocket != NULL;
 	c->delivering_input = true;
 	size_t used = c->ops->on_data(c, p, n);
 	c->delivering_input = false;
@@ -306,21 +307,38 @@ static void conn_deliver_input(struct conn *c, const uint8_t *p, size_t n)
 		tls_process(c);
 		return;
 	}
+	if (c->websocket &&
+		!had_frames) { /* the rest follows the handshake, and lies in a buffer that may be changed */
+		(void)websocket_decode(c, (uint8_t *)(uintptr_t)p + used, n - used, true);
+		used = n;
+	}
 	conn_save_input(c, p + used, n - used);
 	if (mem_quota_is_full(&c->mem_quota)) conn_block_on_memory(c);
 }
 
-/* Ends the conn after a close frame, unless the owner has paused and may not have seen all data before it. */
-static void conn_end_frames(struct conn *c)
+static void conn_append_input(struct conn *c, const uint8_t *p, size_t n);
+
+/* Delivers the backlog. Ends the conn after a close frame, unless the owner has paused and may not have seen all data before
+ * it. */
+static void conn_continue_frames(struct conn *c)
 {
-	if (c->paused == 0 || c->in_count == 0) conn_end(c, CONN_END_EOF);
+	const struct websocket *w = c->websocket;
+	while (c->state == CONN_OPEN && c->paused == 0 && w->backlog) {
+		size_t capacity;
+		uint8_t *to = conn_read_buffer(c, &capacity);
+		size_t n = websocket_backlog_take(c, to, capacity);
+		if (n == 0) break;
+		conn_append_input(c, to, n);
+	}
+	if (c->state == CONN_OPEN && w->close_code && (c->paused == 0 || (c->in_count == 0 && !w->backlog)))
+		conn_end(c, CONN_END_EOF);
 }
 
 static void conn_deliver_saved_input(struct io_task *t)
 {
 	struct conn *c = CONTAINER_OF(t, struct conn, resume);
 	if (c->state == CONN_OPEN && c->paused == 0 && c->in_count) conn_deliver_input(c, c->in, c->in_count);
-	if (c->websocket && c->websocket->close_code && c->state == CONN_OPEN) conn_end_frames(c);
+	if (c->websocket) conn_continue_frames(c);
 	if (c->state == CONN_OPEN && c->paused == 0 && c->tls) tls_process(c);
 }
 
@@ -362,9 +380,9 @@ static void conn_append_input(struct conn *c, const uint8_t *p, size_t n)
 void conn_input(struct conn *c, const uint8_t *p, size_t n)
 {
 	/* The input lies in the buffer of conn_read_buffer, which may be changed. */
-	if (c->websocket) n = websocket_decode(c, (uint8_t *)(uintptr_t)p, n);
+	if (c->websocket) n = websocket_decode(c, (uint8_t *)(uintptr_t)p, n, false);
 	if (n) conn_append_input(c, p, n);
-	if (c->websocket && c->websocket->close_code && c->state == CONN_OPEN) conn_end_frames(c);
+	if (c->websocket) conn_continue_frames(c);
 }
 
 static uint8_t *conn_on_alloc(void *owner, size_t *n)
@@ -425,7 +443,8 @@ static void conn_set_tail(struct conn *c, struct chunk *t)
 void conn_add_chunk(struct conn *c, size_t wish, bool prefers_small)
 {
 	struct chunk *t = c->out_tail;
-	struct chunk *fresh = chunk_new(c->net, c->websocket ? wish + WEBSOCKET_OUT_HEADER_BYTES : wish, prefers_small);
+	struct chunk *fresh =
+		chunk_new(c->net, c->websocket ? wish + WEBSOCKET_OUT_HEADER_BYTES_MAX : wish, prefers_small);
 	mem_quota_charge_unchecked(&c->mem_quota, chunk_bytes(fresh));
 	conn_seal_tail(c);
 	if (t)

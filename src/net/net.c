@@ -4,6 +4,7 @@
  * reads. */
 #include "chunk.h"
 #include "conn.h"
+#include "websocket.h"
 
 static void net_timer_fired(struct io_timer *t);
 static void net_memory_timer_fired(struct io_timer *t);
@@ -36,6 +37,7 @@ void net_deinit(struct net *n)
 	chunk_drop_spares(n);
 	mem_free(n->scratch);
 	mem_free(n->scratch_tls);
+	websocket_deflater_free(n->deflater);
 	*n = (struct net) { 0 };
 }
 

@@ -2,7 +2,6 @@
 /* TLS over memory BIOs, so that io keeps the sockets: received bytes are written to one BIO, and bytes to send are
  * read from the other. OpenSSL never blocks. The owner sets the deadline of the handshake. */
 #include <openssl/err.h>
-#include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 #include <strings.h>
@@ -12,11 +11,7 @@
 #include "thebes/dial.h"
 #include "thebes/tls_verify.h"
 #include "tls.h"
-
-struct tls_context {
-	SSL_CTX *ctx; /* owned */
-	unsigned refs;
-};
+#include "tls_context.h"
 
 struct tls {
 	struct tls_context *context; /* shared (ref) */
@@ -27,150 +22,6 @@ struct tls {
 	bool is_done, has_failed, has_shut_down;
 	char error[160];
 };
-
-/* ---- context ---- */
-
-static void append_openssl_error(struct buf *why)
-{
-	char text[160] = "unknown error";
-	unsigned long e = ERR_get_error();
-	if (e) ERR_error_string_n(e, text, sizeof text);
-	buf_append_str(why, text);
-	ERR_clear_error();
-}
-
-/* Prevents OpenSSL from asking the terminal for the password of an encrypted key. */
-static int no_password(char *to, int size, int for_writing, void *arg)
-{
-	(void)to;
-	(void)size;
-	(void)for_writing;
-	(void)arg;
-	return 0;
-}
-
-static BIO *bio_of(struct slice pem) { return BIO_new_mem_buf(pem.p, (int)size_min(pem.n, INT32_MAX)); }
-
-/* Returns true if reading stopped at the end of the PEM data, which OpenSSL reports as an error too, and not at an
- * invalid certificate. */
-static bool pem_is_over(void)
-{
-	unsigned long e = ERR_peek_last_error();
-	if (ERR_GET_LIB(e) != ERR_LIB_PEM || ERR_GET_REASON(e) != PEM_R_NO_START_LINE) return false;
-	ERR_clear_error();
-	return true;
-}
-
-static bool context_use_chain(SSL_CTX *ctx, struct slice pem)
-{
-	BIO *in = bio_of(pem);
-	X509 *cert = PEM_read_bio_X509_AUX(in, NULL, no_password, NULL);
-	bool ok = cert && SSL_CTX_use_certificate(ctx, cert) == 1;
-	X509_free(cert);
-	while (ok && (cert = PEM_read_bio_X509(in, NULL, no_password, NULL)) != NULL) {
-		ok = SSL_CTX_add0_chain_cert(ctx, cert) == 1;
-		if (!ok) X509_free(cert);
-	}
-	BIO_free(in);
-	return ok && pem_is_over();
-}
-
-static bool context_use_key(SSL_CTX *ctx, struct slice pem)
-{
-	BIO *in = bio_of(pem);
-	EVP_PKEY *key = PEM_read_bio_PrivateKey(in, NULL, no_password, NULL);
-	bool ok = key && SSL_CTX_use_PrivateKey(ctx, key) == 1 && SSL_CTX_check_private_key(ctx) == 1;
-	EVP_PKEY_free(key);
-	BIO_free(in);
-	return ok;
-}
-
-/* Adds the authorities for client certificates. */
-static bool context_use_authorities(SSL_CTX *ctx, struct slice pem)
-{
-	BIO *in = bio_of(pem);
-	X509_STORE *store = SSL_CTX_get_cert_store(ctx);
-	X509 *cert;
-	size_t count = 0;
-	bool ok = true;
-	while (ok && (cert = PEM_read_bio_X509(in, NULL, no_password, NULL)) != NULL) {
-		ok = X509_STORE_add_cert(store, cert) == 1 && SSL_CTX_add_client_CA(ctx, cert) == 1;
-		X509_free(cert);
-		count++;
-	}
-	BIO_free(in);
-	return ok && count > 0 && pem_is_over();
-}
-
-static enum err context_fill(SSL_CTX *ctx, const struct tls_options *o, enum tls_part *part)
-{
-	static const uint8_t session_id[] = "thebes";
-	SSL_CTX_set_min_proto_version(ctx, o->is_1_3_only ? TLS1_3_VERSION : TLS1_2_VERSION);
-	SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_IGNORE_UNEXPECTED_EOF |
-					 SSL_OP_CIPHER_SERVER_PREFERENCE);
-	SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
-	SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
-	SSL_CTX_set_session_id_context(ctx, session_id, sizeof session_id - 1);
-	if (o->verify) SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
-	/* Trusts every configured authority, also an intermediate one whose root is not in ca_file. */
-	X509_STORE_set_flags(SSL_CTX_get_cert_store(ctx), X509_V_FLAG_PARTIAL_CHAIN);
-	*part = TLS_CERT;
-	bool has_identity = !o->is_client || o->cert.n;
-	if (has_identity && !context_use_chain(ctx, o->cert)) return ERR_INVALID;
-	*part = TLS_KEY;
-	if (has_identity && !context_use_key(ctx, o->key)) return ERR_INVALID;
-	*part = TLS_CA;
-	if (o->ca.n && !context_use_authorities(ctx, o->ca)) return ERR_INVALID;
-	if (o->verify && !o->ca.n && SSL_CTX_set_default_verify_paths(ctx) != 1) return ERR_INVALID;
-	return OK;
-}
-
-enum err tls_context_new(struct tls_context **out, const struct tls_options *o, enum tls_part *part, struct buf *why)
-{
-	SSL_CTX *ctx = SSL_CTX_new(TLS_method());
-	*part = TLS_CERT;
-	enum err e = ctx ? context_fill(ctx, o, part) : ERR_NO_MEMORY;
-	if (e != OK) {
-		append_openssl_error(why);
-		SSL_CTX_free(ctx);
-		return e;
-	}
-	*out = NEW(struct tls_context);
-	(*out)->ctx = ctx;
-	(*out)->refs = 1;
-	return OK;
-}
-
-static int64_t certificate_expiry_s(const X509 *cert)
-{
-	struct tm end;
-	return cert && ASN1_TIME_to_tm(X509_get0_notAfter(cert), &end) == 1 ? (int64_t)timegm(&end) : INT64_MAX;
-}
-
-int64_t tls_context_expiry_s(const struct tls_context *t)
-{
-	STACK_OF(X509) *chain = NULL;
-	int64_t first = certificate_expiry_s(SSL_CTX_get0_certificate(t->ctx));
-	(void)SSL_CTX_get0_chain_certs(t->ctx, &chain);
-	for (int i = 0; i < sk_X509_num(chain); i++) {
-		int64_t expiry = certificate_expiry_s(sk_X509_value(chain, i));
-		if (expiry < first) first = expiry;
-	}
-	return first;
-}
-
-struct tls_context *tls_context_ref(struct tls_context *t)
-{
-	t->refs++;
-	return t;
-}
-
-void tls_context_unref(struct tls_context *t)
-{
-	if (!t || --t->refs > 0) return;
-	SSL_CTX_free(t->ctx);
-	mem_free(t);
-}
 
 /* ---- TLS of a conn ---- */
 
@@ -271,6 +122,11 @@ size_t tls_charged_bytes(const struct tls *t) { return t->charged_bytes; }
 const char *conn_tls_error(const struct conn *c) { return c->tls ? c->tls->error : ""; }
 bool conn_is_secure(const struct conn *c) { return c->tls && c->tls->is_done; }
 
+bool conn_matches_pins(const struct conn *c, const struct tls_context *t)
+{
+	return !t || !conn_is_secure(c) || tls_context_has_pin(t, SSL_get0_peer_certificate(c->tls->ssl));
+}
+
 struct slice conn_peer_names(const struct conn *c) { return c->tls ? buf_slice(&c->tls->peer_names) : SLICE_NULL; }
 
 void conn_tls_names(const struct conn *c, const char **version, const char **cipher)
@@ -361,6 +217,10 @@ static bool tls_handshake(struct conn *c)
 	if (t->is_done) return true;
 	ERR_clear_error();
 	int r = SSL_do_handshake(t->ssl);
+	if (r == 1 && !tls_context_has_pin(t->context, SSL_get0_peer_certificate(t->ssl))) {
+		tls_end(c, "the key of the certificate is not in pinned_certs");
+		return false;
+	}
 	if (r == 1) {
 		t->is_done = true;
 		tls_record_peer_names(t);

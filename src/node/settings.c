@@ -79,8 +79,8 @@ static const char *tls_path(const struct conf_tls *c, enum tls_part part)
 	case TLS_CERT: return c->cert_file;
 	case TLS_KEY: return c->key_file;
 	case TLS_CA: return c->ca_file;
+	default: return NULL;
 	}
-	UNREACHABLE();
 }
 
 /* Reads one context. On an error, `part` is the unusable file and `why` has the reason. */

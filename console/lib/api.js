@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+// The client of the REST API. URLs are relative, so that the console works under any path prefix.
+
+/** @typedef {Record<string, string | string[] | number | boolean | null | undefined>} Query a list repeats its parameter */
+
+/** An answer with an error. The status is 0 if the server did not answer. */
+export class ApiError extends Error {
+	/** @param {number} status @param {string} message @param {number} [code] the error of JetStream @param {any} [answer] */
+	constructor(status, message, code, answer) {
+		super(message);
+		this.status = status;
+		this.code = code;
+		this.answer = answer;
+	}
+}
+
+/** `changes` counts the requests that may have changed something; `removals` those that are removing something now. */
+export const activity = { changes: 0, removals: 0, onChange: () => {}, onRemoval: () => {}, onUnauthorized: () => {} };
+
+/** A template tag that percent-encodes its values. @param {TemplateStringsArray} parts @param {(string | number)[]} values */
+export function path(parts, ...values) {
+	return parts.reduce((text, part, index) => text + encodeURIComponent(values[index - 1]) + part);
+}
+
+/** Returns "?a=1", or "" if no parameter has a value. @param {Query} [query] */
+export function queryString(query = {}) {
+	const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== null && value !== "");
+	const pairs = given.flatMap(([name, values]) => [values].flat().map((value) => path`${name}=${String(value)}`));
+	return pairs.length ? `?${pairs.join("&")}` : "";
+}
+
+/** @param {string} route @param {Query} [query] */
+export function url(route, query) {
+	return `api/v1/${route}${queryString(query)}`;
+}
+
+/** @typedef {{ query?: Query, body?: unknown, raw?: BodyInit, headers?: Record<string, string>, signal?: AbortSignal }} Options */
+
+/** @param {string} method @param {string} route @param {Options} options @returns {Promise<any>} */
+async function request(method, route, { query, body, raw, headers, signal }) {
+	let response, text;
+	try {
+		response = await fetch(url(route, query), {
+			method,
+			signal,
+			cache: "no-store",
+			body: body === undefined ? raw : JSON.stringify(body),
+			headers: { "X-Thebes-Console": "1", ...(body === undefined ? {} : { "Content-Type": "application/json" }), ...headers },
+		});
+		text = await response.text();
+	} catch (error) {
+		if (signal?.aborted && signal.reason?.name !== "TimeoutError") throw error;
+		throw new ApiError(0, "The server does not answer.");
+	}
+	// Payloads are strings in an answer, so parsing does not touch their numbers.
+	const answer = text && response.headers.get("Content-Type")?.includes("json") ? JSON.parse(text) : null;
+	if (response.ok) return answer;
+	if (response.status === 401 && route !== "login") activity.onUnauthorized();
+	const message = answer?.error?.message ?? `The server answered with status ${response.status}.`;
+	throw new ApiError(response.status, message, answer?.error?.code, answer);
+}
+
+/** @param {string} route @param {Query} [query] @param {AbortSignal} [signal] */
+export function get(route, query, signal) {
+	return request("GET", route, { query, signal });
+}
+
+/** Sends a request that changes something. The page then loads its data again. @param {string} method @param {string} route @param {Options} [options] */
+export async function send(method, route, options = {}) {
+	const removals = method === "DELETE" ? 1 : 0;
+	activity.removals += removals;
+	if (removals) activity.onRemoval();
+	try {
+		return await request(method, route, options);
+	} finally {
+		activity.removals -= removals;
+		activity.changes++;
+		activity.onChange();
+	}
+}
+
+/**
+ * Receives server-sent events until the returned function is called. The browser reconnects by itself, unless the server refuses.
+ * @param {string} route @param {Query} query @param {(message: any) => void} onMessage
+ * @param {(state: "open" | "connecting" | "closed", reason?: string) => void} [onState]
+ * @param {(count: number) => void} [onDropped] messages that the server left out, because the browser was too slow
+ */
+export function events(route, query, onMessage, onState, onDropped) {
+	const source = new EventSource(url(route, query));
+	source.onmessage = (event) => onMessage(JSON.parse(event.data));
+	source.onerror = () => (source.readyState === EventSource.CLOSED ? onState?.("closed", "the server refused") : onState?.("connecting"));
+	source.addEventListener("ready", () => onState?.("open"));
+	source.addEventListener("dropped", (event) => onDropped?.(JSON.parse(event.data).count));
+	source.addEventListener("end", (event) => {
+		source.close();
+		onState?.("closed", JSON.parse(event.data).error?.message);
+	});
+	return () => source.close();
+}

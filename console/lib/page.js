@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+// What a page gets from the console: its parameters, its query, and data that is kept fresh for as long as its view asks for it.
+
+import { activity, ApiError, get, queryString } from "./api.js";
+import { redraw } from "./dom.js";
+import { go } from "./router.js";
+
+const REFRESH_MS = 2000;
+const ANSWER_TIMEOUT_MS = 60_000;
+
+/** The latest answer to a GET request. */
+export class Resource {
+	/** @type {any} */
+	data;
+	/** @type {ApiError | undefined} */
+	error;
+	/** Is true until the first answer to this query. Until then `data` may be the answer to the previous query. */
+	loading = true;
+	/** When the answer arrived, in milliseconds. */
+	time = 0;
+	isUsed = true;
+	#isDue = true;
+	#changes = activity.changes;
+	/** @type {AbortController | undefined} */
+	#pending;
+	#timer = 0;
+
+	/** @param {string} route @param {import("./api.js").Query | undefined} query @param {number} every */
+	constructor(route, query, every) {
+		this.route = route;
+		this.query = query;
+		this.every = every;
+	}
+
+	reload() {
+		this.#isDue = true;
+		redraw();
+	}
+
+	/** Starts a request if one is due. None starts during a removal, because its object may be gone when it arrives. */
+	update() {
+		const isOutdated = this.#changes !== activity.changes;
+		if (activity.removals || (document.hidden && !this.loading)) return;
+		if (isOutdated || (this.#isDue && !this.#pending)) void this.#load();
+	}
+
+	cancel() {
+		this.#pending?.abort();
+		this.#pending = undefined;
+		this.#isDue = true;
+		clearTimeout(this.#timer);
+	}
+
+	async #load() {
+		this.cancel();
+		const pending = (this.#pending = new AbortController());
+		const started = Date.now();
+		this.#isDue = false;
+		this.#changes = activity.changes;
+		let every = this.every;
+		try {
+			this.data = await get(this.route, this.query, AbortSignal.any([pending.signal, AbortSignal.timeout(ANSWER_TIMEOUT_MS)]));
+			this.error = undefined;
+			this.time = Date.now();
+		} catch (error) {
+			if (pending.signal.aborted) return;
+			this.error = error instanceof ApiError ? error : new ApiError(0, String(error));
+			const isRefused = this.error.status >= 400 && this.error.status < 500 && this.error.status !== 429;
+			if (isRefused || this.loading) this.data = undefined;
+			every = isRefused ? 0 : every || REFRESH_MS;
+		}
+		this.loading = false;
+		this.#pending = undefined;
+		// A slow server gets more time between requests.
+		if (every) this.#timer = setTimeout(() => this.reload(), Math.max(every, Math.min(3 * (Date.now() - started), 15_000)));
+		redraw();
+	}
+}
+
+export class Page {
+	/** @type {Map<string, Resource>} */
+	#resources = new Map();
+	#left = new AbortController();
+	/** Is aborted when the user leaves the page. */
+	signal = this.#left.signal;
+
+	/** @param {string} path @param {Record<string, string>} params @param {Record<string, string>} query */
+	constructor(path, params, query) {
+		this.path = path;
+		this.params = params;
+		this.query = query;
+	}
+
+	/** Returns the link to this page with some parameters changed; null removes one. @param {import("./api.js").Query} changes */
+	link(changes) {
+		return `#${this.path}${queryString({ ...this.query, ...changes })}`;
+	}
+
+	/** @param {import("./api.js").Query} changes @param {{ replace?: boolean }} [options] */
+	setQuery(changes, options) {
+		if (!this.signal.aborted) go(this.link(changes), options);
+	}
+
+	/**
+	 * Returns the data of a route. Call it in the view: a resource that a draw does not ask for is dropped.
+	 * @param {string} route @param {import("./api.js").Query} [query] @param {{ every?: number }} [options] `every` 0 loads it once
+	 */
+	get(route, query, { every = REFRESH_MS } = {}) {
+		const id = route + queryString(query);
+		let resource = this.#resources.get(id);
+		if (!resource) {
+			resource = new Resource(route, query, every);
+			const names = Object.keys(query ?? {}).join();
+			const isReplaced = (/** @type {Resource} */ old) => !old.isUsed && old.route === route && Object.keys(old.query ?? {}).join() === names;
+			resource.data = [...this.#resources.values()].find(isReplaced)?.data;
+			this.#resources.set(id, resource);
+		}
+		resource.isUsed = true;
+		resource.update();
+		return resource;
+	}
+
+	/** @param {() => void} run */
+	onLeave(run) {
+		this.signal.addEventListener("abort", run);
+	}
+
+	/** Drops the resources that no view has asked for since the previous call. */
+	sweep() {
+		for (const [id, resource] of this.#resources) {
+			if (!resource.isUsed) {
+				resource.cancel();
+				this.#resources.delete(id);
+			}
+			resource.isUsed = false;
+		}
+	}
+
+	cancelRequests() {
+		for (const resource of this.#resources.values()) resource.cancel();
+	}
+
+	leave() {
+		this.cancelRequests();
+		this.#left.abort();
+	}
+}

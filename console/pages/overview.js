@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+// The state of the account at a glance: rates, lag and dead letters over time, the doctor's findings, and the nodes.
+
+import { h, whenDrawn } from "../lib/dom.js";
+import { bytes, compact, count, plural, sentence } from "../lib/format.js";
+import { go, href } from "../lib/router.js";
+import { record, recordRate } from "../lib/series.js";
+import { can, session } from "../lib/session.js";
+import { timeChart } from "../ui/chart.js";
+import { commandLine } from "../ui/code.js";
+import { button } from "../ui/controls.js";
+import { icon } from "../ui/icons.js";
+import { badge, card, meter, pageHeader, status, tile, tiles } from "../ui/layout.js";
+import { empty, loaded } from "../ui/states.js";
+import { table } from "../ui/table.js";
+import { figure, stationLink } from "./station/describe.js";
+
+/** @typedef {import("../lib/page.js").Page} Page */
+
+const DOCTOR_EVERY_MS = 10_000;
+const FINDINGS_SHOWN = 4;
+
+/** @param {any} overview @param {import("../lib/page.js").Resource} resource */
+function figures({ totals, is_complete }, resource) {
+	// The counters of an incomplete answer are too low, and the next rate would be too high.
+	const counters = { time: resource.time, loading: !is_complete };
+	const stored = recordRate("stored", totals.stored, counters);
+	const delivered = recordRate("delivered", totals.delivered, counters);
+	const lag = record("lag", totals.lag, resource);
+	const deadLetters = record("dead letters", totals.dead_letters, resource);
+	const rate = (/** @type {number} */ value) => `${compact(value)}/s`;
+	return [
+		tiles([
+			tile({ label: "Stored", value: compact(stored.at(-1)?.value), unit: "/s", hint: `${count(totals.stored)} in all`, points: stored }),
+			tile({ label: "Delivered", value: compact(delivered.at(-1)?.value), unit: "/s", hint: `${count(totals.unacknowledged)} unacknowledged`, points: delivered }),
+			tile({ label: "Lag", value: count(totals.lag), hint: `Of ${plural(totals.groups, "group")}`, href: "#/groups?sort=lag&order=desc" }),
+			tile({
+				label: "Dead letters",
+				value: count(totals.dead_letters),
+				tone: totals.dead_letters > 0 && "bad",
+				hint: totals.dead_letters ? "Inspect and resend" : "Nothing has failed",
+				href: "#/dead-letters",
+			}),
+			tile({ label: "Stations", value: count(totals.stations), hint: `${compact(totals.messages)} messages, ${bytes(totals.bytes)}`, href: "#/stations" }),
+		]),
+		h(
+			"div.charts",
+			card({ title: "Throughput" }, timeChart({
+				label: "Messages stored and delivered a second",
+				series: [{ name: "Stored", points: stored }, { name: "Delivered", points: delivered }],
+				format: rate,
+			})),
+			card({ title: "Lag" }, timeChart({ label: "Lag over time", series: [{ name: "Unread messages", points: lag, tone: "series-2" }] })),
+			card({ title: "Dead letters" }, timeChart({ label: "Dead letters over time", series: [{ name: "Kept", points: deadLetters, tone: "bad" }] })),
+		),
+	];
+}
+
+/** @param {any} finding */
+function findingView({ id, severity, station, group, node, summary, remedy }) {
+	const link = station ? (group ? href`/stations/${station}/groups/${group}` : href`/stations/${station}`) : "#/cluster";
+	const parts = sentence(remedy).split("`").map((part, index) => (index % 2 ? h("code", part) : part));
+	return h(
+		"div.finding",
+		{ key: id, class: severity === "critical" ? "bad" : "warn" },
+		icon("warning"),
+		h("div", h("p.strong", h("span.hidden-label", `${severity}: `), sentence(summary)), h("p.muted", parts)),
+		button("Open", { small: true, href: link, "aria-label": `Open ${group ?? station ?? node}` }),
+	);
+}
+
+/** @param {Page} page */
+function findingsCard(page) {
+	const doctor = page.get("doctor", undefined, { every: DOCTOR_EVERY_MS });
+	const showsAll = page.query.findings === "all";
+	/** @param {{ findings: any[], complete: boolean }} report */
+	function view({ findings, complete }) {
+		const text = complete ? "The doctor has checked stations, groups and nodes." : "Some checks could not be made.";
+		if (!findings.length) return empty({ icon: "check", tone: complete ? "good" : "", title: "No findings", text });
+		const toggle = h("a", { href: page.link({ findings: showsAll ? null : "all" }) }, showsAll ? "Show fewer" : `Show all ${count(findings.length)}`);
+		return [(showsAll ? findings : findings.slice(0, FINDINGS_SHOWN)).map(findingView), findings.length > FINDINGS_SHOWN && h("div.pager", toggle)];
+	}
+	return card({ title: "Findings", count: doctor.data?.findings.length, flush: true, actions: commandLine("thebes doctor") }, loaded(doctor, view));
+}
+
+/** @param {string} label @param {number} used @param {number | undefined} total @param {string} node */
+function usage(label, used, total, node) {
+	if (!total) return null;
+	const tone = used > 0.95 * total ? "bad" : used > 0.85 * total && "warn";
+	return h("div.usage", h("p.spread", h("span", label), h("span.truncate", `${bytes(used)} of ${bytes(total)}`)), meter(used / total, `${label} of ${node}`, tone));
+}
+
+/** @param {any} overview */
+function nodesCard({ nodes, is_cluster }) {
+	const view = (/** @type {any} */ node) =>
+		h(
+			"div.node",
+			{ key: node.name },
+			h(
+				"div.spread",
+				h("span.row", icon("cluster"), h("span.name.truncate", node.name), is_cluster && node.name === session.node && badge("Serves this page")),
+				node.online ? (node.disk_full ? status("Disk full", "bad") : status(node.clients === undefined ? "Up" : plural(node.clients, "client"), "good")) : status("Down", "bad"),
+			),
+			node.disk_total > 0 && h("div.usages", usage("Disk", node.disk_total - node.disk_free, node.disk_total, node.name), usage("Memory", node.memory_used, node.memory_budget, node.name)),
+		);
+	return card({ title: "Nodes", count: nodes.length, flush: true }, nodes.map(view));
+}
+
+/** @param {any[]} rows */
+function busiestCard(rows) {
+	return card(
+		{ title: "Busiest stations", flush: true, actions: h("a.small", { href: "#/stations" }, "All stations") },
+		table({
+			label: "Busiest stations",
+			rows,
+			key: (row) => row.station,
+			href: (row) => href`/stations/${row.station}`,
+			columns: [
+				{ title: "Station", grow: true, cell: stationLink },
+				{ title: "Per second", numeric: true, cell: (row) => figure(Math.ceil(row.rate)) },
+				{ title: "Messages", numeric: true, cell: (row) => figure(row.messages) },
+				{ title: "Dead letters", numeric: true, wide: true, cell: (row) => figure(row.dead_letters, "bad") },
+			],
+			empty: empty({ icon: "station", title: "No stations", text: "There is no station that you may use." }),
+		}),
+	);
+}
+
+/** @param {any[]} rows */
+function laggingCard(rows) {
+	const link = (/** @type {any} */ row) => href`/stations/${row.station}/groups/${row.group}`;
+	const most = Math.max(...rows.map((row) => row.lag));
+	return card(
+		{ title: "Groups that are behind", flush: true, actions: h("a.small", { href: "#/groups" }, "All groups") },
+		table({
+			label: "Groups that are behind",
+			rows,
+			key: link,
+			href: link,
+			columns: [
+				{ title: "Group", grow: true, cell: (row) => [h("a.name", { href: link(row) }, row.group), h("span.muted", ` of ${row.station}`)] },
+				{ title: "Lag", numeric: true, cell: (row) => h("span.row.bar", count(row.lag), meter(row.lag / most, `Lag of ${row.group}`, "series-2")) },
+			],
+			empty: empty({ icon: "check", tone: "good", title: "No group is behind" }),
+		}),
+	);
+}
+
+/** @param {Page} page */
+export default function overviewPage(page) {
+	return () => {
+		const resource = page.get("overview");
+		const { data } = resource;
+		if (data?.is_complete && !data.totals.stations && can("management")) {
+			whenDrawn(() => page.signal.aborted || go("#/start", { replace: true }));
+			return null;
+		}
+		const trouble = data && (data.disk_full ? ["Disk full", "bad"] : data.totals.damaged ? ["Damaged", "bad"] : data.degraded && ["Degraded", "warn"]);
+		const where = session.cluster ? `Cluster ${session.cluster}` : "One node";
+		return [
+			pageHeader({
+				title: "Overview",
+				badges: data && (trouble ? badge(trouble[0], trouble[1]) : badge("In service", "good")),
+				description: `${where} · ${session.client_urls[0] ?? ""}`,
+				actions: can("management") && button("Get started", { icon: "bolt", href: "#/start" }),
+			}),
+			loaded(resource, (overview) => [
+				figures(overview, resource),
+				h("div.columns", busiestCard(overview.busiest), laggingCard(overview.lagging_groups)),
+				h("div.columns", findingsCard(page), nodesCard(overview)),
+			]),
+		];
+	};
+}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+// The settings and the partitions of a station.
+
+import { h } from "../lib/dom.js";
+import { bytes, count, dateTime, duration } from "../lib/format.js";
+import { href } from "../lib/router.js";
+import { can } from "../lib/session.js";
+import { button } from "../ui/controls.js";
+import { badge, card, facts } from "../ui/layout.js";
+import { loaded } from "../ui/states.js";
+import { listQuery, pager, table } from "../ui/table.js";
+import { changeStation, purgeStation, removeStation } from "./station/actions.js";
+import { figure, retentionText } from "./station/describe.js";
+import { stationHeader, stationOf } from "./station/header.js";
+
+/** @param {any} station */
+function settingsCard(station) {
+	const { settings, rights } = station;
+	return card(
+		{ title: "Storage", actions: rights.manage && button("Change", { icon: "edit", small: true, onclick: () => changeStation(station) }) },
+		facts([
+			["Retention", retentionText(settings)],
+			["Kept in", settings.storage === "memory" ? "Memory" : "Files"],
+			["Replicas", count(settings.replicas)],
+			[station.is_station ? "Additional subjects" : "Subjects", settings.subjects?.length ? h("code", settings.subjects.join(", ")) : "None"],
+			["Producers recorded", settings.lineage ? "Yes" : "No"],
+			["Created", dateTime(station.created)],
+		]),
+	);
+}
+
+/** @param {any} station */
+function checksCard({ settings, schema }) {
+	const kept = { failed: "Failed messages", all: "Failed and expired messages" }[/** @type {string} */ (settings.dead_letters)];
+	const name = schema && (can("management") ? h("a", { href: href`/schemas/${schema.name}` }, schema.name) : schema.name);
+	return card(
+		{ title: "Checks and dead letters" },
+		facts([
+			["Schema", schema ? [name, `, version ${schema.version} (${schema.mode})`] : "None"],
+			schema && ["Checked", `${count(schema.valid)} valid, ${count(schema.invalid)} invalid`],
+			["Duplicate ids", `Refused for ${duration(settings.dedup)}`],
+			["Duplicate payloads", settings.dedup_content ? `Refused for ${duration(settings.dedup_content)}` : "Stored"],
+			["Dead letters", kept ?? "None are kept"],
+			kept && settings.dls_max_age && ["Their limits", `${duration(settings.dls_max_age)}; ${count(settings.dls_max_count)} or ${bytes(settings.dls_max_bytes)} a partition`],
+		]),
+	);
+}
+
+/** @param {any} partition */
+function replicasOf({ leader, replicas = [] }) {
+	const other = (/** @type {any} */ { name, current, offline }) =>
+		badge(offline ? `${name} is down` : current ? name : `${name} is behind`, offline ? "bad" : !current && "warn");
+	return h("span.row", leader ? badge(`${leader} leads`, "accent") : badge("No leader", "bad"), replicas.map(other));
+}
+
+/** @param {import("../lib/page.js").Page} page @param {any[]} partitions */
+function partitionsCard(page, partitions) {
+	const { offset, limit } = listQuery(page);
+	return card(
+		{ title: "Partitions", count: partitions.length, flush: true },
+		table({
+			label: "Partitions",
+			rows: partitions.slice(offset, offset + limit),
+			key: (row) => row.stream,
+			columns: [
+				{ title: "Stream", grow: true, cell: (row) => h("span.row", h("code.truncate", row.stream), row.damage && badge("Damaged", "bad")) },
+				partitions.some((row) => row.replicas?.length) && { title: "Replicas", cell: replicasOf },
+				{ title: "Messages", numeric: true, cell: (row) => figure(row.messages) },
+				{ title: "Size", numeric: true, cell: (row) => bytes(row.bytes) },
+				{ title: "Sequences", numeric: true, wide: true, cell: (row) => (row.messages ? `${row.first_seq} to ${row.last_seq}` : "–") },
+				{ title: "Dead letters", numeric: true, wide: true, cell: (row) => figure(row.dead_letters, "bad") },
+			],
+		}),
+		pager(page, partitions.length),
+	);
+}
+
+/** @param {any} station */
+function removalCard(station) {
+	/** @param {string} title @param {string} text @param {import("../lib/dom.js").View} action */
+	const line = (title, text, action) => h("div.spread", h("div", h("p.strong", title), h("p.muted.small", text)), action);
+	return card(
+		{},
+		line("Purge messages", "Removes all messages. The station and its groups stay.", button("Purge…", { onclick: () => purgeStation(station) })),
+		line("Remove station", "Removes its messages, groups and dead letters too.", button("Remove…", { kind: "danger", onclick: () => removeStation(station) })),
+	);
+}
+
+/** @param {import("../lib/page.js").Page} page */
+export default function stationSettingsPage(page) {
+	return () => [
+		stationHeader(page, "settings"),
+		loaded(stationOf(page), (station) => [
+			h("div.columns", settingsCard(station), checksCard(station)),
+			partitionsCard(page, station.partitions),
+			station.rights.manage && removalCard(station),
+		]),
+	];
+}

@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+// Words and links for stations, shared by the lists and the pages of one station.
+
+import { h } from "../../lib/dom.js";
+import { bytes, count, duration, plural } from "../../lib/format.js";
+import { href, withQuery } from "../../lib/router.js";
+import { badge } from "../../ui/layout.js";
+
+/** @param {{ retention?: string, max_age?: number, max_msgs?: number, max_bytes?: number }} settings */
+export function retentionText({ retention, max_age, max_msgs, max_bytes }) {
+	if (retention === "ack") return "Until acknowledged";
+	if (retention === "messages") return `Last ${plural(max_msgs ?? 0, "message")}`;
+	if (retention === "bytes") return `Last ${bytes(max_bytes)}`;
+	return retention === "age" && max_age ? duration(max_age) : "Unlimited";
+}
+
+/** @param {string} state */
+export function troubleBadge(state) {
+	return state !== "ok" && badge(state === "damaged" ? "Damaged" : "No leader", "bad");
+}
+
+/** @param {{ station: string, is_station: boolean, status: string }} row */
+export function stationLink(row) {
+	return h("span.row", h("a.name.truncate", { href: href`/stations/${row.station}` }, row.station), !row.is_station && badge("Stream"), troubleBadge(row.status));
+}
+
+/** A number in a table: pale if it is zero. @param {number} number @param {string} [tone] */
+export function figure(number, tone) {
+	return h("span", { class: number ? tone && `toned ${tone}` : "muted" }, count(number));
+}
+
+/** Names a message as the commands do. @param {{ partition: number, seq: number }} message @param {any} station */
+export const placeOf = ({ partition, seq }, station) => (station.partitions.length > 1 ? `${partition}:${seq}` : String(seq));
+
+/** @param {string} name @param {{ partition: number, seq: number }} message */
+export const messageLink = (name, { partition, seq }) => withQuery(href`/stations/${name}/messages`, { partition: partition || null, seq });
+
+/** Returns a subject that the first partition stores, or "" if it stores none. @param {any} station @returns {string} */
+export function subjectOf(station) {
+	const [first] = station.partitions;
+	return station.is_station ? `${first.stream}.final` : (first.subjects?.[0] ?? "").replace(/(?<=^|\.)[*>](?=\.|$)/g, "test");
+}
+
+/** The server merges the messages of so many partitions; of a larger station it reads one at a time. */
+const MERGED_PARTITIONS_MAX = 256;
+
+/** @param {any} station */
+export const defaultPartition = (station) => (station.partitions.length > MERGED_PARTITIONS_MAX ? 1 : undefined);

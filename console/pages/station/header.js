@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+// The title, the actions and the tabs that all pages of a station share.
+
+import { path } from "../../lib/api.js";
+import { plural } from "../../lib/format.js";
+import { href } from "../../lib/router.js";
+import { button, menu } from "../../ui/controls.js";
+import { badge, notice, pageHeader, tabs } from "../../ui/layout.js";
+import { changeStation, purgeStation, recoverStation, removeStation } from "./actions.js";
+import { retentionText, troubleBadge } from "./describe.js";
+import { produce } from "./produce.js";
+import { showCode } from "./snippets.js";
+
+/** @typedef {import("../../lib/page.js").Page} Page */
+
+/** @param {Page} page */
+export const stationOf = (page) => page.get(path`stations/${page.params.station}`);
+
+/** @param {any} station */
+function actions(station) {
+	const { write, manage } = station.rights;
+	return [
+		button("Connect", { icon: "terminal", onclick: () => showCode(station) }),
+		write && button("Produce", { icon: "send", kind: "primary", onclick: () => produce(station) }),
+		menu("More actions", manage ? [
+			{ label: "Change settings", icon: "edit", onclick: () => changeStation(station) },
+			{ label: "Purge messages", icon: "close", onclick: () => purgeStation(station) },
+			{ label: "Remove station", icon: "trash", danger: true, onclick: () => removeStation(station) },
+		] : []),
+	];
+}
+
+/** @param {any} station */
+function summary({ is_station, partitions, settings }) {
+	const retention = retentionText(settings);
+	return [
+		is_station ? plural(partitions.length, "partition") : "Plain stream",
+		plural(settings.replicas, "replica"),
+		settings.storage === "memory" && "in memory",
+		`retention: ${retention[0].toLowerCase()}${retention.slice(1)}`,
+	].filter(Boolean).join(" · ");
+}
+
+/** @param {any} station */
+function damage(station) {
+	const reason = station.partitions.find((/** @type {any} */ partition) => partition.damage)?.damage;
+	const remedy = station.rights.manage && button("Recover…", { small: true, onclick: () => recoverStation(station) });
+	return station.status === "damaged" && notice("bad", "This station may have lost messages, and is read-only", reason, remedy);
+}
+
+/** @param {Page} page @param {"overview" | "messages" | "dead-letters" | "settings"} current */
+export function stationHeader(page, current) {
+	const name = page.params.station;
+	const station = stationOf(page).data;
+	const base = href`/stations/${name}`;
+	/** @param {string} id @param {string} label @param {number} [count] */
+	const tab = (id, label, count) => ({ label, count, href: id === "overview" ? base : `${base}/${id}`, current: id === current });
+	return [
+		pageHeader({
+			title: name,
+			crumbs: [["Stations", "#/stations"]],
+			badges: station && [troubleBadge(station.status), station.schema && badge(`Schema ${station.schema.name}`, "accent")],
+			description: station && summary(station),
+			actions: station && actions(station),
+		}),
+		station && tabs("Station", [
+			tab("overview", "Overview"),
+			station.rights.read && tab("messages", "Messages", station.messages),
+			station.rights.read && tab("dead-letters", "Dead letters", station.dead_letters),
+			tab("settings", "Settings"),
+		]),
+		station && damage(station),
+	];
+}

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+// The dialog that stores a test message.
+
+import { path, send } from "../../lib/api.js";
+import { command } from "../../lib/command.js";
+import { bytes } from "../../lib/format.js";
+import { session } from "../../lib/session.js";
+import { formDialog } from "../../ui/dialog.js";
+import { placeOf, subjectOf } from "./describe.js";
+
+/** @typedef {import("../../ui/form.js").Values} Values */
+
+/** Returns the lines of a text as "Name:value". @param {string} text */
+export const headerLines = (text) => text.split("\n").filter((line) => line.trim()).map((line) => line.trim().replace(/\s*:\s*/, ":"));
+
+/** @type {import("../../ui/form.js").Field} */
+export const HEADERS_FIELD = {
+	name: "headers",
+	label: "Headers",
+	type: "textarea",
+	rows: 2,
+	mono: true,
+	placeholder: "Content-Type: application/json",
+	check: (text) => headerLines(text).some((line) => !/^[!-9;-~]+:/.test(line)) && "Write each header as Name: value, on a line of its own.",
+};
+
+/** The server would refuse a larger payload, but only after the upload. @param {Blob | string | null} payload */
+export function checkSize(payload) {
+	return new Blob([payload ?? ""]).size > session.max_payload && `A message has at most ${bytes(session.max_payload)}.`;
+}
+
+/** @param {any} station */
+export function produce(station) {
+	const name = station.station;
+	/** @param {Values} values */
+	function line({ payload, file, key, id, subject, headers }) {
+		const header = headerLines(headers);
+		if (station.is_station) return command("produce", [name, payload], { file: file?.name, key, id, header });
+		const more = [id && `Nats-Msg-Id:${id}`, key && `Thebes-Key:${key}`].filter(Boolean);
+		return command("request", [subject, payload], { file: file?.name, header: [...header, ...more] });
+	}
+	return formDialog({
+		title: `Produce to ${name}`,
+		description: station.schema && `The message is checked against the schema ${station.schema.name}.`,
+		fields: [
+			!station.is_station && { name: "subject", label: "Subject", value: subjectOf(station), mono: true, required: true },
+			{ name: "payload", label: "Payload", type: "textarea", mono: true, placeholder: '{"id": 1}', when: ({ file }) => !file, check: checkSize },
+			{ name: "key", label: "Key", half: true, hint: "Chooses the partition." },
+			{ name: "id", label: "Id", half: true, hint: "An id is stored only once." },
+			HEADERS_FIELD,
+			{ name: "file", label: "Send a file instead", type: "file", advanced: true, check: checkSize },
+		],
+		submit: "Produce",
+		command: line,
+		run: ({ payload, file, key, id, subject, headers }) =>
+			send("POST", path`stations/${name}/messages`, { query: { key, id, subject, header: headerLines(headers) }, raw: file ?? payload }),
+		done: (_, stored) => `${stored.duplicate ? "Not stored: it is a duplicate of" : "Stored as"} message ${placeOf(stored, station)}`,
+	});
+}

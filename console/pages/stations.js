@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+// The list of stations and plain streams.
+
+import { h } from "../lib/dom.js";
+import { bytes, count } from "../lib/format.js";
+import { href } from "../lib/router.js";
+import { can } from "../lib/session.js";
+import { button, querySelect, searchBox } from "../ui/controls.js";
+import { card, pageHeader, timeAgo } from "../ui/layout.js";
+import { empty, loaded } from "../ui/states.js";
+import { listQuery, pager, table } from "../ui/table.js";
+import { createStation } from "./station/actions.js";
+import { figure, retentionText, stationLink } from "./station/describe.js";
+
+/** @type {import("../ui/table.js").Column[]} */
+const COLUMNS = [
+	{ title: "Name", sort: "name", grow: true, cell: stationLink },
+	{ title: "Messages", sort: "messages", numeric: true, cell: (row) => figure(row.messages) },
+	{ title: "Size", sort: "bytes", numeric: true, wide: true, cell: (row) => h("span", { class: !row.bytes && "muted" }, bytes(row.bytes)) },
+	{ title: "Per second", sort: "rate", numeric: true, wide: true, cell: (row) => figure(Math.ceil(row.rate)) },
+	{ title: "Groups", sort: "groups", numeric: true, wide: true, cell: (row) => figure(row.groups) },
+	{ title: "Lag", sort: "lag", numeric: true, cell: (row) => figure(row.lag) },
+	{ title: "Dead letters", sort: "dead_letters", numeric: true, wide: true, cell: (row) => figure(row.dead_letters, "bad") },
+	{ title: "Partitions", numeric: true, wide: true, cell: (row) => count(row.partitions) },
+	{ title: "Retention", wide: true, cell: (row) => h("span.muted", retentionText(row)) },
+	{ title: "Last message", sort: "last_message", numeric: true, wide: true, cell: (row) => h("span.muted", timeAgo(row.last_message)) },
+];
+
+const KINDS = [["", "Stations and streams"], ["station", "Stations"], ["stream", "Plain streams"], ["bucket", "Streams of buckets"]];
+
+/** @param {import("../lib/page.js").Page} page */
+function nothingFound(page) {
+	if (page.query.search || page.query.kind || page.query.offset) {
+		return empty({ title: "No station matches", actions: button("Show all stations", { href: "#/stations" }) });
+	}
+	if (!can("management")) return empty({ icon: "station", title: "No stations", text: "There is no station that you may use." });
+	return empty({
+		icon: "station",
+		title: "No stations yet",
+		text: "A station is a durable queue: it keeps each message until its retention ends, and delivers it to every group.",
+		actions: button("Get started", { href: "#/start" }),
+		command: "thebes station add orders",
+	});
+}
+
+/** @param {import("../lib/page.js").Page} page */
+export default function stationsPage(page) {
+	return () => {
+		const list = page.get("stations", { ...listQuery(page, { sort: "name", order: "asc" }), kind: page.query.kind });
+		return [
+			pageHeader({
+				title: "Stations",
+				description: "Durable queues, and the streams of NATS clients.",
+				actions: can("management") && button("Create station", { icon: "plus", kind: "primary", onclick: createStation }),
+			}),
+			card(
+				{ flush: true },
+				h(
+					"div.toolbar",
+					searchBox(page, "Search by name"),
+					querySelect(page, "kind", "Kind", KINDS),
+					list.data && h("span.push.muted.small", `${count(list.data.total)} in all`),
+				),
+				loaded(list, ({ stations, total }) => [
+					table({
+						label: "Stations",
+						page,
+						columns: COLUMNS,
+						rows: stations,
+						key: (row) => `${row.is_station} ${row.station}`,
+						href: (row) => href`/stations/${row.station}`,
+						empty: nothingFound(page),
+					}),
+					pager(page, total),
+				]),
+			),
+		];
+	};
+}

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+// Forms from a table of fields.
+
+import { h, whenDrawn } from "../lib/dom.js";
+import { parseDuration, parseSize } from "../lib/format.js";
+import { uniqueId } from "./controls.js";
+import { icon } from "./icons.js";
+
+/** @typedef {Record<string, any>} Values strings; a checkbox is a boolean, a file a File or null, a hidden field undefined */
+/**
+ * @typedef {object} Field
+ * @property {string} name
+ * @property {string} label
+ * @property {"text" | "password" | "number" | "duration" | "size" | "select" | "checkbox" | "textarea" | "file" | "datetime"} [type]
+ * @property {string | number | boolean | null} [value]
+ * @property {string[][]} [options] [value, text]
+ * @property {import("../lib/dom.js").View} [hint]
+ * @property {string} [placeholder]
+ * @property {string} [autocomplete]
+ * @property {number} [rows]
+ * @property {boolean} [required]
+ * @property {boolean} [half] shares its line with another field
+ * @property {boolean} [advanced] is below "More settings"
+ * @property {boolean} [mono]
+ * @property {(values: Values) => unknown} [when]
+ * @property {(value: any, values: Values) => string | false | undefined} [check] returns the problem with a value
+ */
+
+/** @param {Field} field @param {Values} values */
+function problemOf(field, values) {
+	const value = values[field.name];
+	if (value === undefined) return "";
+	if (value === "" || value === null) return field.required ? "This is required." : field.check?.(value, values) || "";
+	if (field.type === "number" && !/^\d{1,15}$/.test(value)) return "Give a whole number.";
+	if (field.type === "duration" && Number.isNaN(parseDuration(value))) return "Give a time such as 90s, 1h30m or 7d.";
+	if (field.type === "size" && Number.isNaN(parseSize(value))) return "Give a size such as 512MB or 1GiB.";
+	return field.check?.(value, values) || "";
+}
+
+/** @param {Field} field */
+function initialValue({ type, value, options }) {
+	if (type === "checkbox") return Boolean(value);
+	return type === "file" ? null : String(value ?? options?.[0]?.[0] ?? "");
+}
+
+/** @param {Field} field @param {Values} typed @param {Record<string, unknown>} common */
+function control(field, typed, common) {
+	const { name, type = "text", placeholder } = field;
+	/** @param {{ target: HTMLInputElement }} event */
+	const oninput = ({ target }) => (typed[name] = type === "checkbox" ? target.checked : type === "file" ? (target.files?.[0] ?? null) : target.value);
+	const attributes = { ...common, name, oninput, class: field.mono && "mono" };
+	if (type === "checkbox") return h("input", { ...attributes, type, checked: typed[name] });
+	if (type === "file") return h("input", { ...attributes, type });
+	if (type === "select") return h("select", { ...attributes, value: typed[name] }, field.options?.map(([value, text]) => h("option", { value }, text)));
+	const text = { ...attributes, placeholder, spellcheck: "false", autocapitalize: "off", autocomplete: field.autocomplete ?? "off", value: typed[name] };
+	if (type === "textarea") return h("textarea", { ...text, rows: field.rows ?? 6 });
+	if (type === "datetime") return h("input", { ...text, type: "datetime-local", step: 1 });
+	return h("input", { ...text, type: type === "password" ? type : "text", inputmode: type === "number" && "numeric" });
+}
+
+/** @param {(Field | false | null | undefined)[]} given */
+export function createForm(given) {
+	const fields = /** @type {Field[]} */ (given.filter(Boolean));
+	const id = uniqueId("form");
+	/** @type {Values} */
+	const typed = Object.fromEntries(fields.map((field) => [field.name, initialValue(field)]));
+	let showsProblems = false;
+
+	/** @returns {Values} */
+	function values() {
+		/** @param {Field} field */
+		function valueOf({ name, type, when }) {
+			if (when && !when(typed)) return undefined;
+			return type === "number" || type === "duration" || type === "size" ? typed[name].trim() : typed[name];
+		}
+		return Object.fromEntries(fields.map((field) => [field.name, valueOf(field)]));
+	}
+
+	/** @param {Field} field @param {Values} current */
+	function fieldView(field, current) {
+		const own = `${id}-${field.name}`;
+		const problem = showsProblems && problemOf(field, current);
+		const note = problem || field.hint;
+		const label = h("label", { for: own }, field.label);
+		const input = control(field, typed, {
+			id: own,
+			"aria-required": field.required,
+			"aria-invalid": Boolean(problem),
+			"aria-describedby": note ? `${own}-note` : null,
+		});
+		return h(
+			"div.field",
+			{ key: field.name, class: [field.half && "half", field.type === "checkbox" && "choice"].filter(Boolean).join(" ") },
+			field.type === "checkbox" ? [input, label] : [label, input],
+			note && h("p.field-note", { id: `${own}-note`, class: problem && "problem" }, note),
+		);
+	}
+
+	return {
+		get values() {
+			return values();
+		},
+		/** @param {string} name @param {unknown} value */
+		set(name, value) {
+			typed[name] = value;
+		},
+		/** Returns false if a field has a problem; shows the problems, and moves the focus to the first. */
+		isValid() {
+			const wrong = fields.find((field) => problemOf(field, values()));
+			showsProblems = Boolean(wrong);
+			if (!wrong) return true;
+			whenDrawn(() => {
+				const input = document.getElementById(`${id}-${wrong.name}`);
+				input?.closest("details")?.setAttribute("open", "");
+				input?.focus();
+			});
+			return false;
+		},
+		view() {
+			const current = values();
+			const shown = fields.filter((field) => current[field.name] !== undefined);
+			const part = (/** @type {boolean} */ advanced) =>
+				h("div.fields", shown.filter((field) => Boolean(field.advanced) === advanced).map((field) => fieldView(field, current)));
+			return [
+				shown.length > 0 && part(false),
+				shown.some((field) => field.advanced) && h("details.more", h("summary", icon("chevron-right"), "More settings"), part(true)),
+			];
+		},
+	};
+}

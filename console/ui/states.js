@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+// What a page shows instead of data: while it loads, when there is none, after an error, and without the right.
+
+import { h } from "../lib/dom.js";
+import { sentence } from "../lib/format.js";
+import { commandLine } from "./code.js";
+import { button } from "./controls.js";
+import { icon } from "./icons.js";
+import { notice } from "./layout.js";
+
+/** @typedef {import("../lib/dom.js").View} View */
+
+/** @param {{ icon?: string, title: string, text?: View, actions?: View, command?: string | false, tone?: string }} options */
+export function empty({ icon: name = "search", title, text, actions, command, tone }) {
+	return h(
+		"div.empty",
+		{ class: tone },
+		h("span.empty-icon", icon(name)),
+		h("p.empty-title", title),
+		text && h("p.muted", text),
+		actions && h("div.row", actions),
+		command && commandLine(command),
+	);
+}
+
+/** @param {string} [what] such as "see the audit log" */
+export function noRight(what = "see this") {
+	return empty({ icon: "lock", title: `You have no right to ${what}`, text: "A user who manages this account can give it to you." });
+}
+
+/** @param {{ status?: number, message: string }} error @param {() => void} [retry] */
+export function failure(error, retry) {
+	if (error.status === 403) return noRight();
+	const isMissing = error.status === 404;
+	return h("div", { role: "alert" }, empty({
+		icon: isMissing ? "search" : "warning",
+		tone: isMissing ? "" : "bad",
+		title: isMissing ? "Not found" : "This could not be loaded",
+		text: sentence(error.message),
+		actions: retry && button("Try again", { icon: "refresh", onclick: retry }),
+	}));
+}
+
+/** @param {number} [rows] */
+export function skeleton(rows = 5) {
+	return h("div.skeleton", { role: "status", "aria-label": "Loading" }, Array.from({ length: rows }, () => h("span")));
+}
+
+/** Shows the data of a resource. Old data stays if a refresh fails. @param {import("../lib/page.js").Resource} resource @param {(data: any) => View} view */
+export function loaded(resource, view) {
+	const { data, error } = resource;
+	if (data === undefined) return error ? failure(error, () => resource.reload()) : skeleton();
+	// The banner already reports a server that does not answer.
+	return [error?.status ? notice("warn", "This may be out of date", sentence(error.message)) : null, view(data)];
+}

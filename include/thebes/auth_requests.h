@@ -49,6 +49,7 @@ bool auth_can_receive(const struct auth_session *s, const struct msg *delivery);
 
 /* Returns true if the user may list the consumers of the stream, as everybody may who can read its station. */
 bool auth_may_list_groups(const struct auth_session *s, struct slice stream);
+bool auth_may_see_stream(const struct auth_session *s, struct slice stream); /* may request its information */
 /* action: "publish" or "subscribe"; verdict: "allow" or "deny". */
 typedef void auth_permission_fn(void *arg, const char *action, const char *verdict, struct slice subject);
 void auth_permissions_each(const struct auth_session *s, auth_permission_fn *each, void *arg);

@@ -29,7 +29,20 @@ struct consumer_status {
 /* Returns false if `unread` is only an upper bound so far, or if the oldest message is on the disk. With `may_read` that
  * message is read then, and a later call returns true. */
 bool consumer_status(struct consumer *c, bool may_read, struct consumer_status *out);
+void consumer_counts(struct consumer *c, struct consumer_status *out); /* the same without `oldest`; reads no message */
 static inline uint64_t consumer_status_lag(const struct consumer_status *s) { return s->unread + s->unacknowledged; }
+
+/* A message that was delivered, and is not acknowledged. */
+struct consumer_delivery {
+	uint64_t seq;
+	uint32_t count;
+	int64_t first_ns, last_ns;
+	struct slice member; /* as in consumer_oldest */
+	uint64_t held_count; /* later messages with its key, which wait for its ack */
+};
+typedef bool consumer_delivery_fn(void *arg, const struct consumer_delivery *d); /* false ends the walk */
+/* Visits them in order, from a sequence on. */
+void consumer_each_unacknowledged(const struct consumer *c, uint64_t from, consumer_delivery_fn *each, void *arg);
 
 /* Returns the consumers one by one, oldest first, then NULL. *cursor is 0 at first, and stays valid whatever happens to
  * the consumers. */

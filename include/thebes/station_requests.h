@@ -51,6 +51,9 @@ json_t *station_error_new(enum js_error_id id, const char *text /* may be NULL *
 json_t *consumer_group_defaults(void); /* returns a configuration without a name */
 /* Appends the name that users see for a consumer: `billing.eu` for `billing#eu`. */
 void consumer_group_print_name(struct buf *to, struct slice consumer);
+/* Returns why the group does not make progress, from the result of a GROUP.INFO with "clients", also from one that has
+ * failed for lack of a leader. NULL if that is not known. */
+json_t *group_findings_of(json_t *result);
 bool name_is_token(const char *name);                 /* a possible name of a stream or consumer */
 unsigned stream_partition_number(const char *stream); /* 0 for a stream that is no partition */
 

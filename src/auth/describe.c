@@ -21,11 +21,23 @@ void auth_permissions_each(const struct auth_session *s, auth_permission_fn *eac
 	buf_deinit(&text);
 }
 
-bool auth_may_list_groups(const struct auth_session *s, struct slice stream)
+static bool session_may_request(const struct auth_session *s, const char *prefix, struct slice stream)
 {
+	if (!s->permissions) return true;
 	struct buf subject = { 0 };
-	buf_printf(&subject, "$JS.API.CONSUMER.LIST.%.*s", SLICE_FMT(stream));
-	bool may = !s->permissions || permissions_allow_publish(s->permissions, buf_slice(&subject));
+	buf_append_str(&subject, prefix);
+	buf_append_slice(&subject, stream);
+	bool may = permissions_allow_publish(s->permissions, buf_slice(&subject));
 	buf_deinit(&subject);
 	return may;
+}
+
+bool auth_may_list_groups(const struct auth_session *s, struct slice stream)
+{
+	return session_may_request(s, "$JS.API.CONSUMER.LIST.", stream);
+}
+
+bool auth_may_see_stream(const struct auth_session *s, struct slice stream)
+{
+	return session_may_request(s, "$JS.API.STREAM.INFO.", stream);
 }

@@ -11,7 +11,7 @@ static bool audit_set_time(json_t *body, const struct options *o, unsigned optio
 	if (!value_parse_time(text, reply_now_ns(NULL), &ns))
 		return cli_usage_error(o, "--%s: \"%s\" is not a time such as 24h, 7d or '2026-03-01 14:30'",
 			       cli_options[option].name, text) == EXIT_DONE;
-	reply_set(body, cli_options[option].name, output_time(ns));
+	reply_set(body, cli_options[option].name, reply_time_new(ns));
 	return true;
 }
 

@@ -8,9 +8,12 @@
 #include <stdio.h>
 
 #include "thebes/base.h"
+#include "thebes/base/values.h"
 #include "thebes/js_json.h"
+#include "thebes/station_dead_letters.h"
 #include "thebes/station_messages.h"
 #include "thebes/station_requests.h"
+#include "thebes/station_settings.h"
 #include "thebes/wire.h"
 
 /* ---- options ---- */
@@ -59,13 +62,8 @@ struct options {
 };
 static inline bool option_is_given(const struct options *o, unsigned option) { return o->given[option]; }
 
-/* ---- values.c: sizes, durations, points in time and lists ---- */
+/* ---- values.c: points in time and lists ---- */
 
-/* Parses "512", "64KiB", "1G", "1.5 GB". */
-must_check bool value_parse_size(struct slice text, uint64_t *bytes);
-/* Parses a Go duration that is not negative, with the additional units d and w. */
-must_check bool value_parse_duration(struct slice text, uint64_t *ns);
-void value_print_duration(struct buf *to, uint64_t ns); /* appends "1d12h", "30s" */
 /* Parses a duration before now_ns, an RFC 3339 time, or a local date with an optional time. */
 must_check bool value_parse_time(const char *text, int64_t now_ns, int64_t *unix_ns);
 /* Takes the next item from a list that is separated by commas, without the blanks around it. */
@@ -252,8 +250,8 @@ int64_t reply_now_ns(json_t *info);
 /* ---- request.c: requests about stations and groups (station_requests.h) ---- */
 
 json_t *station_body(const struct options *o); /* returns a body that names the station of the first argument */
-/* Makes a merge patch remove a key of the metadata, unless it sets the key. */
-void changes_remove_unset(json_t *changes, const char *key);
+/* Returns the settings of a station or group that the options give. The caller calls settings_deinit. */
+struct settings settings_of_options(const struct options *o);
 /* Returns the result, owned by the caller, also after a failure. Sets *failure in both cases, and prints nothing. */
 json_t *station_request(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body /* taken */, struct api_failure *failure);
@@ -288,8 +286,6 @@ must_check bool station_found_init(
 void station_found_deinit(struct station_found *f);
 /* Appends "station orders (stream orders$1)" or "stream ORDERS". */
 void station_found_print(struct buf *to, const struct station_found *f, const char *stream);
-/* Returns true for a stream with retention ack and without groups: it drops every message. */
-bool stream_keeps_nothing(json_t *info);
 
 /* ---- clients.c ---- */
 
@@ -329,7 +325,6 @@ void output_message(struct buf *to, const struct options *o, const struct wire_o
 	const struct delivery *delivery /* NULL: not from a station */);
 /* Prints a line through stdio. Control characters are escaped, because other clients choose names. */
 void output_line(const char *fmt, ...) printf_like(1, 2);
-json_t *output_time(int64_t unix_ns); /* returns the time as an RFC 3339 string */
 /* Prints a line of JSON through stdio. Returns EXIT_DONE. */
 int output_json(const json_t *value);
 

@@ -85,22 +85,13 @@ void output_line(const char *fmt, ...)
 	buf_deinit(&clean);
 }
 
-json_t *output_time(int64_t unix_ns)
-{
-	struct buf text = { 0 };
-	time_print(&text, unix_ns);
-	json_t *time = json_string(buf_str(&text));
-	buf_deinit(&text);
-	return time;
-}
-
 static void output_add_delivery(json_t *message, const struct delivery *d)
 {
 	struct buf stream = { 0 };
 	buf_append_slice(&stream, d->stream);
 	reply_set(message, "partition", json_integer(stream_partition_number(buf_str(&stream))));
 	reply_set(message, "seq", json_integer((json_int_t)d->seq));
-	reply_set(message, "time", output_time(d->time_ns));
+	reply_set(message, "time", reply_time_new(d->time_ns));
 	reply_set(message, "delivery", json_integer((json_int_t)d->count));
 	buf_deinit(&stream);
 }

@@ -583,6 +583,7 @@ bool order_may_deliver_soon(const struct consumer *c);
 /* Ends partly filled pull requests while messages are held: their clients may acknowledge only after the batch. */
 void order_end_blocked_requests(struct consumer *c);
 uint64_t order_held_count(const struct consumer *c);
+uint64_t order_count_behind(const struct pending *p);       /* 0 unless it is the first of its key; visits them */
 bool order_is_full(const struct consumer *c);               /* no more messages can be held */
 uint64_t order_undelivered_count(const struct consumer *c); /* pending without a delivery; visits all pending ones */
 /* status.c */

@@ -103,6 +103,14 @@ static struct pending *order_pending_at(struct list *node) { return CONTAINER_OF
 
 bool order_is_held(const struct pending *p) { return p->key && p->key->queue.next != &p->link_by_key; }
 
+uint64_t order_count_behind(const struct pending *p)
+{
+	uint64_t count = 0;
+	if (!p->key || order_is_held(p)) return 0;
+	LIST_EACH (node, &p->key->queue) count++;
+	return count - 1;
+}
+
 static void order_unlink(struct order *o, struct pending *p)
 {
 	struct order_key *key = p->key;

@@ -8,7 +8,9 @@ enum { STEP_GROUPS = 4 }; /* the search for the oldest message of each may take 
 
 static bool walk_note_name(void *arg, struct station *s)
 {
-	struct buf *names = arg;
+	struct station_walk *w = arg;
+	struct buf *names = &w->names;
+	if (w->ops->takes_station && !w->ops->takes_station(w, s)) return true;
 	buf_append_slice(names, station_account(s)->name);
 	buf_append_byte(names, '\0');
 	buf_append_slice(names, station_stream_name(s));
@@ -33,7 +35,10 @@ static bool walk_visit_group(struct station_walk *w, struct walk_item item, stru
 {
 	struct consumer_status status;
 	bool may_wait = walk_may_wait(w);
-	if (!consumer_status(c, may_wait, &status) && may_wait) return false;
+	if (w->ops->only_counts)
+		consumer_counts(c, &status);
+	else if (!consumer_status(c, may_wait, &status) && may_wait)
+		return false;
 	item.consumer = c;
 	item.group = &status;
 	w->ops->on_group(w, &item);
@@ -100,7 +105,7 @@ enum walk_progress station_walk_step(struct station_walk *w)
 void station_walk_init(struct station_walk *w, const struct monitor *m, const struct station_walk_ops *ops)
 {
 	*w = (struct station_walk) { .monitor = m, .ops = ops, .waits_until_ns = io_now_ns(m->io) + WAIT_MAX_NS };
-	if (m->store.stations) stations_each_by_age(m->store.stations, walk_note_name, &w->names);
+	if (m->store.stations) stations_each_by_age(m->store.stations, walk_note_name, w);
 	if (m->store.log) (void)log_space_refresh(m->store.log);
 }
 

@@ -65,6 +65,9 @@ struct station {
 	uint64_t noted_turn;
 	struct station_checks *checks; /* owned; NULL: no schema was ever attached */
 	struct station_dead_letters dead_letters;
+	struct rate_sample {
+		uint64_t at_ns, last_seq, rate;
+	} sample; /* of station_sample_rate */
 	bool is_deleted, is_closing, is_subscribed;
 	bool has_lineage;        /* by the catalogue's configuration */
 	bool awaits_consumer;    /* set by station_await_consumer */

@@ -75,3 +75,13 @@ void station_status(const struct station *s, struct station_status *out)
 			s->stage_counts.stopped[i][ADMIT_REJECT] + s->stage_counts.stopped[i][ADMIT_DEAD_LETTER];
 	if (s->stations->relay) status_add_cluster(s, out);
 }
+
+uint64_t station_sample_rate(struct station *s, uint64_t last_seq)
+{
+	struct rate_sample *old = &s->sample;
+	uint64_t now_ns = io_now_ns(s->stations->io), elapsed_ms = (now_ns - old->at_ns) / NS_PER_MS;
+	if (old->at_ns && elapsed_ms < 1000) return old->rate;
+	uint64_t count = old->at_ns ? u64_min(last_seq - u64_min(last_seq, old->last_seq), UINT32_MAX) : 0;
+	*old = (struct rate_sample) { now_ns, last_seq, count ? count * 1000 * 1000 / elapsed_ms : 0 };
+	return old->rate;
+}

@@ -2,6 +2,8 @@
 /* The report of a group: its state, added up over its partitions. job->items has the information of all consumers. */
 #include "job.h"
 
+#include "thebes/station_settings.h"
+
 /* ---- the oldest message ---- */
 
 static void message_found(struct station_job *job, unsigned item, json_t *answer)
@@ -92,6 +94,8 @@ static void report_add_settings(json_t *report, json_t *info)
 	if (ordered_by) reply_set(report, "ordered_by", json_string(ordered_by));
 	if (!reply_field(info, "config.durable_name")) reply_set(report, "temporary", json_true());
 	if (json_is_true(json_object_get(info, "paused"))) reply_set(report, "paused", json_true());
+	if (reply_flag(info, "paused") && !reply_is(info, "config.pause_until", GROUP_PAUSED_FOR_EVER))
+		reply_set(report, "paused_until", json_incref(reply_field(info, "config.pause_until")));
 	if (reply_flag(info, "suspended")) reply_set(report, "suspended", json_true());
 }
 
@@ -147,7 +151,7 @@ void group_report_end(struct station_job *job)
 }
 
 job_step *const group_info_steps[] = { STATION_FIND_STEPS(to_read), group_find_name, group_load_to_show, group_demand,
-	group_report_begin, group_report_end, job_add_clients, NULL };
+	group_report_begin, group_report_end, job_add_clients, group_findings_begin, group_findings_end, NULL };
 
 /* ---- the reports of all consumers of the parts ---- */
 

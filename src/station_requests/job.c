@@ -91,7 +91,8 @@ void job_drop_parts(struct station_job *job)
 {
 	while (job->part_count > 0) {
 		struct job_part *p = &job->parts[--job->part_count];
-		json_t *owned[] = { p->info, p->group, p->guard, p->consumers, p->config, p->stages };
+		json_t *owned[] = { p->info, p->group, p->guard, p->consumers, p->config, p->stages,
+			p->unacknowledged };
 		for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);
 		mem_free(p->stream);
 	}
@@ -228,7 +229,8 @@ static const struct member {
 	json_type type; /* JSON_TRUE: a boolean. JSON_INTEGER: 0 to `most` */
 	json_int_t most;
 } members[] = { { "station", JSON_STRING, 0 }, { "group", JSON_STRING, 0 }, { "exact", JSON_TRUE, 0 },
-	{ "schema_mode", JSON_STRING, 0 }, { "partitions", JSON_INTEGER, STATION_PARTITIONS_MAX },
+	{ "schema_mode", JSON_STRING, 0 }, { "until", JSON_STRING, 0 },
+	{ "partitions", JSON_INTEGER, STATION_PARTITIONS_MAX },
 	{ "known_partitions", JSON_INTEGER, STATION_PARTITIONS_MAX }, { "config", JSON_OBJECT, 0 },
 	{ "changes", JSON_OBJECT, 0 }, { "start", JSON_OBJECT, 0 }, { "subjects", JSON_ARRAY, 0 },
 	{ "last_messages", JSON_INTEGER, INT64_MAX }, { "offset", JSON_INTEGER, INT32_MAX },

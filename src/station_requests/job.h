@@ -17,11 +17,12 @@ typedef void job_answer_fn(struct station_job *job, unsigned item, json_t *answe
 
 struct job_part { /* a partition, or a plain stream. All members are owned, and may be NULL except `stream` */
 	char *stream;
-	json_t *info;          /* of the stream */
-	json_t *group, *guard; /* consumer information */
-	json_t *consumers;     /* an array of consumer information */
-	json_t *config;        /* that a later step writes */
-	json_t *stages;        /* counters of the publish pipeline */
+	json_t *info;           /* of the stream */
+	json_t *group, *guard;  /* consumer information */
+	json_t *consumers;      /* an array of consumer information */
+	json_t *config;         /* that a later step writes */
+	json_t *stages;         /* counters of the publish pipeline */
+	json_t *unacknowledged; /* the oldest such messages of `group` */
 	unsigned conflict_count;
 };
 
@@ -89,8 +90,9 @@ void consumer_write(struct station_job *job, unsigned item, const char *stream, 
  * ["stream_name"]. Sets ["found"] to its "seq" and "time" if there is one, and ["failure"] to an answer with an error. */
 void message_find(struct station_job *job, unsigned item, uint64_t seq);
 job_step job_add_clients; /* on request, sets "clients": the members of the group, or else the producers */
-job_step group_report_begin, group_report_end;   /* they set the member "group" of the result */
-job_step group_reports_begin, group_reports_end; /* "groups", from the consumers of the parts */
+job_step group_findings_begin, group_findings_end; /* with the clients, they set "findings" */
+job_step group_report_begin, group_report_end;     /* they set the member "group" of the result */
+job_step group_reports_begin, group_reports_end;   /* "groups", from the consumers of the parts */
 
 #define STATION_REQUEST(name, subject, steps) extern job_step *const steps[];
 #include "thebes/station_requests.def"

@@ -28,6 +28,15 @@ int64_t reply_time_ns(json_t *reply, const char *path)
 	return time_parse(slice_of_str(reply_text(reply, path)), &ns) == OK ? ns : 0;
 }
 
+json_t *reply_time_new(int64_t unix_ns)
+{
+	struct buf text = { 0 };
+	time_print(&text, unix_ns);
+	json_t *time = json_string(buf_str(&text));
+	buf_deinit(&text);
+	return time;
+}
+
 bool reply_flag(json_t *reply, const char *path) { return json_is_true(reply_field(reply, path)); }
 
 bool reply_is_error(json_t *reply, enum js_error_id id)

@@ -24,7 +24,7 @@ static bool dls_selection_check(const struct options *o, unsigned first)
 /* Calls `each` for the ids from argument `first` on, after all of them are checked. */
 static int dls_each_id(const struct dls_run *t, unsigned first, dls_each_fn *each, void *arg)
 {
-	struct dls_id ids[COUNT_OF(t->o->args)];
+	struct station_ref ids[COUNT_OF(t->o->args)];
 	unsigned count = t->o->arg_count;
 	int code = EXIT_DONE;
 	for (unsigned i = first; i < count; i++)
@@ -34,7 +34,7 @@ static int dls_each_id(const struct dls_run *t, unsigned first, dls_each_fn *eac
 }
 
 /* Reports the change of one dead letter. `reply` is taken; NULL: it has failed, and that was printed. */
-static int dls_report(const struct dls_run *t, struct dls_id id, json_t *reply, const char *outcome)
+static int dls_report(const struct dls_run *t, struct station_ref id, json_t *reply, const char *outcome)
 {
 	if (!reply) return EXIT_FAILED;
 	json_t *result = dls_result(t, id.part);
@@ -153,7 +153,7 @@ int cli_dls_cancel(struct nats_conn *conn, const struct options *o)
 
 /* ---- resend ---- */
 
-static int dls_resend_one(const struct dls_run *t, struct dls_id id, json_t *letter, void *arg)
+static int dls_resend_one(const struct dls_run *t, struct station_ref id, json_t *letter, void *arg)
 {
 	json_t *body = dls_id_body(id);
 	(void)letter, (void)arg;
@@ -175,22 +175,11 @@ int cli_dls_resend(struct nats_conn *conn, const struct options *o)
 
 /* ---- copy ---- */
 
-/* A partition is copied to the same one of the target, as far as that has as many: a repeated copy is a duplicate. */
-static int dls_copy_one(const struct dls_run *t, struct dls_id id, json_t *letter, void *arg)
+static int dls_copy_one(const struct dls_run *t, struct station_ref id, json_t *letter, void *arg)
 {
 	const struct station_found *target = arg;
-	json_t *body = dls_id_body(id), *info = json_array_get(target->infos, id.part % target->count);
-	json_t *first = json_array_get(reply_field(info, "config.subjects"), 0);
-	struct buf subject = { 0 };
-	struct slice token;
+	json_t *body = dead_letter_copy_body(id, target->infos, t->o->all && !t->o->again);
 	(void)letter;
-	for (size_t at = 0; subject_next(slice_of_str(json_string_value(first)), &at, &token);) {
-		bool is_wildcard = slice_eq(token, SLICE("*")) || slice_eq(token, SLICE(">"));
-		buf_printf(&subject, "%s%.*s", subject.n ? "." : "", SLICE_FMT(is_wildcard ? SLICE("final") : token));
-	}
-	reply_set(body, "subject", json_string(buf_str(&subject)));
-	if (t->o->all && !t->o->again) reply_set(body, "once", json_true());
-	buf_deinit(&subject);
 	json_t *reply = dls_request(t, id.part, "COPY", body);
 	return dls_report(t, id, reply, json_object_get(reply, "duplicate") ? "was copied before" : "is copied");
 }
@@ -219,13 +208,13 @@ int cli_dls_copy(struct nats_conn *conn, const struct options *o)
 
 /* ---- rm ---- */
 
-static int dls_remove_one(const struct dls_run *t, struct dls_id id, json_t *letter, void *arg)
+static int dls_remove_one(const struct dls_run *t, struct station_ref id, json_t *letter, void *arg)
 {
 	(void)letter, (void)arg;
 	return dls_report(t, id, dls_request(t, id.part, "DROP", dls_id_body(id)), "is removed");
 }
 
-static int dls_erase_one(const struct dls_run *t, struct dls_id id, json_t *letter, void *arg)
+static int dls_erase_one(const struct dls_run *t, struct station_ref id, json_t *letter, void *arg)
 {
 	struct api_failure f;
 	json_t *found = dls_request(t, id.part, "GET", dls_id_body(id));

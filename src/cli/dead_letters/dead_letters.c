@@ -16,23 +16,15 @@ bool dls_open(struct dls_run *t, struct nats_conn *conn, const struct options *o
 	return station_find(&t->station, conn, o, to);
 }
 
-bool dls_id_parse(const struct dls_run *t, const char *text, struct dls_id *out)
+bool dls_id_parse(const struct dls_run *t, const char *text, struct station_ref *out)
 {
-	struct slice id = slice_of_str(text);
-	ptrdiff_t colon = slice_find(id, ':');
-	uint64_t partition = 0;
-	bool is_valid =
-		colon < 0 ? t->station.count == 1 : slice_to_u64(slice_first(id, (size_t)colon), &partition) == OK;
-	is_valid = is_valid && slice_to_u64(slice_from(id, (size_t)(colon + 1)), &out->id) == OK && out->id > 0 &&
-		   out->id <= INT64_MAX;
-	for (out->part = 0; is_valid && out->part < t->station.count; out->part++)
-		if (colon < 0 || stream_partition_number(t->station.streams[out->part]) == partition) return true;
+	if (station_ref_parse(t->station.infos, text, out)) return true;
 	(void)cli_usage_error(t->o, "\"%s\" is not an id%s: `thebes dls ls %s` shows them", text,
 		t->station.count > 1 ? " of the form PARTITION:NUMBER" : "", t->station.word);
 	return false;
 }
 
-void dls_id_print(struct buf *to, const struct dls_run *t, struct dls_id id)
+void dls_id_print(struct buf *to, const struct dls_run *t, struct station_ref id)
 {
 	if (t->station.count > 1) buf_printf(to, "%u:", stream_partition_number(t->station.streams[id.part]));
 	buf_append_u64(to, id.id);
@@ -46,7 +38,7 @@ json_t *dls_request(const struct dls_run *t, unsigned part, const char *verb, js
 	return reply;
 }
 
-json_t *dls_id_body(struct dls_id id) { return json_pack("{s:I}", "id", (json_int_t)id.id); }
+json_t *dls_id_body(struct station_ref id) { return json_pack("{s:I}", "id", (json_int_t)id.id); }
 
 /* A text that is empty or not UTF-8 must select nothing instead of everything. */
 static json_t *dls_filter_text(const char *text)
@@ -98,7 +90,8 @@ static int dls_each_of_partition(const struct dls_run *t, unsigned part, uint64_
 		if (!page) code = EXIT_FAILED;
 		for (size_t i = 0; i < json_array_size(letters) && *left && code == EXIT_DONE; i++, (*left)--) {
 			json_t *letter = json_array_get(letters, i);
-			code = each(t, (struct dls_id) { part, (uint64_t)reply_number(letter, "id") }, letter, arg);
+			code = each(
+				t, (struct station_ref) { part, (uint64_t)reply_number(letter, "id") }, letter, arg);
 		}
 		from = reply_number(page, "next");
 		json_decref(page);
@@ -116,23 +109,14 @@ int dls_each(const struct dls_run *t, dls_each_fn *each, void *arg)
 	return code;
 }
 
-/* Returns a dead letter as --json prints it: with its station, and with the group's name as users know it. */
-static json_t *dls_letter_result(const struct dls_run *t, struct dls_id id, json_t *letter)
+static json_t *dls_letter_result(const struct dls_run *t, struct station_ref id, json_t *letter)
 {
-	json_t *result = dls_result(t, id.part);
-	struct buf group = { 0 };
-	(void)json_object_update(result, letter);
-	if (*reply_text(letter, "group")) {
-		consumer_group_print_name(&group, slice_of_str(reply_text(letter, "group")));
-		reply_set(result, "group", json_string(buf_str(&group)));
-	}
-	buf_deinit(&group);
-	return result;
+	return dead_letter_report(t->station.name, t->station.streams[id.part], letter);
 }
 
 /* ---- ls ---- */
 
-static int dls_print_row(const struct dls_run *t, struct dls_id id, json_t *letter, void *arg)
+static int dls_print_row(const struct dls_run *t, struct station_ref id, json_t *letter, void *arg)
 {
 	uint64_t *printed = arg;
 	json_t *row = dls_letter_result(t, id, letter);
@@ -198,7 +182,7 @@ static void dls_show_json(const struct options *o, json_t *row, const struct wir
 	buf_deinit(&text);
 }
 
-static int dls_show(const struct dls_run *t, struct dls_id id)
+static int dls_show(const struct dls_run *t, struct station_ref id)
 {
 	json_t *reply = dls_request(t, id.part, "GET", dls_id_body(id));
 	if (!reply) return EXIT_FAILED;
@@ -229,7 +213,7 @@ static int dls_show(const struct dls_run *t, struct dls_id id)
 int cli_dls_show(struct nats_conn *conn, const struct options *o)
 {
 	struct dls_run t;
-	struct dls_id id;
+	struct station_ref id;
 	int code = EXIT_FAILED;
 	if (dls_open(&t, conn, o, STATION_FIND_TO_READ))
 		code = dls_id_parse(&t, o->args[1], &id) ? dls_show(&t, id) : EXIT_USAGE;
@@ -292,4 +276,19 @@ int cli_dls_info(struct nats_conn *conn, const struct options *o)
 	}
 	station_found_deinit(&t.station);
 	return code;
+}
+
+void dls_settings_show(json_t *stream_info)
+{
+	json_t *config = json_object_get(stream_info, "config");
+	const char *on = config_metadata(config, "thebes.dead_letters");
+	const char *expired = config_metadata(config, "thebes.dead_letters.expired");
+	long long count = reply_number(stream_info, "state.num_dead_letters");
+	bool is_on = on && strcmp(on, "on") == 0;
+	if (!is_on && count == 0) return;
+	const char *which = expired && strcmp(expired, "off") == 0 ? "failed" : "failed and expired";
+	if (is_on)
+		output_line("  dead letters %lld, of %s messages", count, which);
+	else
+		output_line("  dead letters %lld", count);
 }

@@ -8,12 +8,11 @@
 
 bool consumer_group_check_name(const struct options *o, const char *where, const char *name)
 {
-	if (!station_name_problem(slice_of_str(name))) return true;
-	(void)cli_usage_error(o,
-		"%s\"%s\" is not a group name. Only alphanumeric characters are allowed, and between them '_', '-' and "
-		"'.'; at most %d",
-		where, name, STATION_NAME_MAX);
-	return false;
+	struct settings s = { .are_options = true };
+	bool is_valid = group_settings_check_name(&s, where, name);
+	if (!is_valid) (void)cli_usage_error(o, "%s", buf_str(&s.problem));
+	settings_deinit(&s);
+	return is_valid;
 }
 
 /* Moves the text of the buffer to *owned. */

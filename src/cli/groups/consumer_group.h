@@ -8,15 +8,9 @@
 
 /* ---- group_config.c: options as the configuration of a consumer ---- */
 
-struct position {
-	enum { POSITION_FIRST, POSITION_NEW, POSITION_SEQUENCE, POSITION_TIME } kind;
-	uint64_t seq;
-	int64_t time_ns;
-};
 bool position_is_given(const struct options *o);
 /* Parses --from and --since; durations count back from now_ns. Returns false after cli_usage_error. */
 must_check bool position_parse(struct position *p, const struct options *o, int64_t now_ns);
-void position_apply(const struct position *p, json_t *config);
 /* Appends the option that selects the position again, such as "--from 17". */
 void position_print(struct buf *to, const struct position *p);
 

@@ -144,17 +144,27 @@ static void report_print(json_t *report)
 
 /* ---- info ---- */
 
+static void findings_print(json_t *findings)
+{
+	for (size_t i = 0; i < json_array_size(findings); i++) {
+		output_line("  stuck                  %s", reply_text(json_array_get(findings, i), "summary"));
+		output_line("    to do                %s", reply_text(json_array_get(findings, i), "remedy"));
+	}
+}
+
 void consumer_group_show(const struct consumer_group *g, json_t *result)
 {
 	json_t *report = consumer_group_report(result);
-	json_t *clients = json_object_get(result, "clients");
+	json_t *clients = json_object_get(result, "clients"), *findings = json_object_get(result, "findings");
 	if (clients) reply_set(report, "connections", json_incref(clients));
+	if (findings) reply_set(report, "findings", json_incref(findings));
 	if (g->o->json) {
 		(void)output_json(report);
 	} else {
 		output_line("%s", g->label);
 		report_print(report);
 		clients_show(g->conn, "  connections            ", clients);
+		findings_print(findings);
 	}
 }
 

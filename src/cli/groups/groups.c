@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `thebes group add`, `set`, `rm` and `reset`. */
+/* `thebes group add`, `set`, `pause`, `resume`, `rm` and `reset`. */
 #include "groups/consumer_group.h"
 
 /* ---- add ---- */
@@ -85,6 +85,43 @@ int cli_group_set(struct nats_conn *conn, const struct options *o)
 	consumer_group_deinit(&g);
 	return code;
 }
+
+/* ---- pause and resume ---- */
+
+static void group_print_paused(const struct consumer_group *g, json_t *report)
+{
+	const char *until = reply_text(report, "paused_until");
+	if (g->o->json)
+		(void)output_json(report);
+	else if (!reply_flag(report, "paused"))
+		output_line("%s gets messages, lag %lld", g->label, reply_number(report, "lag"));
+	else if (*until)
+		output_line("%s is paused until %s", g->label, until);
+	else
+		output_line("%s is paused until you run: thebes group resume %s", g->label, g->words);
+}
+
+/* The server's clock counts. A server without GROUP.PAUSE has CONSUMER.PAUSE, so station_request runs the job here. */
+static int group_pause(struct nats_conn *conn, const struct options *o, bool pauses)
+{
+	struct consumer_group g;
+	struct api_failure f;
+	int code = EXIT_FAILED;
+	if (consumer_group_init(&g, conn, o, STATION_FIND_TO_CHANGE)) {
+		json_t *body = consumer_group_body(&g, o->args[1], NULL);
+		if (pauses)
+			reply_set(body, "until", group_pause_until(reply_now_ns(g.parts[0].stream_info), o->for_ns));
+		json_t *result = consumer_group_request(&g, REQUEST_GROUP_PAUSE, body, &f);
+		code = f.code ? consumer_group_fail(&g, pauses ? "paused" : "resumed", result, &f) : EXIT_DONE;
+		if (code == EXIT_DONE) group_print_paused(&g, consumer_group_report(result));
+		json_decref(result);
+	}
+	consumer_group_deinit(&g);
+	return code;
+}
+
+int cli_group_pause(struct nats_conn *conn, const struct options *o) { return group_pause(conn, o, true); }
+int cli_group_resume(struct nats_conn *conn, const struct options *o) { return group_pause(conn, o, false); }
 
 /* ---- rm ---- */
 

@@ -126,14 +126,11 @@ static void trace_print_message(json_t *message)
 /* Parses SEQ or PARTITION:SEQ. Returns the stream, or NULL after cli_usage_error. */
 static const char *trace_parse_seq(const struct options *o, const struct station_found *f, uint64_t *seq)
 {
-	struct slice text = slice_of_str(o->args[1]);
-	ptrdiff_t colon = slice_find(text, ':');
-	uint64_t partition = 0;
-	bool is_valid = colon < 0 ? f->count == 1 : slice_to_u64(slice_first(text, (size_t)colon), &partition) == OK;
-	is_valid = is_valid && slice_to_u64(slice_from(text, (size_t)(colon + 1)), seq) == OK && *seq > 0 &&
-		   *seq <= INT64_MAX;
-	for (unsigned i = 0; is_valid && i < f->count; i++)
-		if (colon < 0 || stream_partition_number(f->streams[i]) == partition) return f->streams[i];
+	struct station_ref ref;
+	if (station_ref_parse(f->infos, o->args[1], &ref)) {
+		*seq = ref.id;
+		return f->streams[ref.part];
+	}
 	if (f->count > 1)
 		(void)cli_usage_error(o, "%s has %u partitions, so name the message as PARTITION:SEQ, such as 1:7",
 			f->label, f->count);

@@ -2,11 +2,6 @@
 /* The streams that a NAME on the command line means, and the words for them in messages. */
 #include "cli_internal.h"
 
-bool stream_keeps_nothing(json_t *info)
-{
-	return reply_is(info, "config.retention", "interest") && reply_number(info, "state.consumer_count") == 0;
-}
-
 static void station_find_fail(const struct options *o, json_t *result, const struct api_failure *failure)
 {
 	const char *name = o->args[0], *stream = reply_text(result, "stream");

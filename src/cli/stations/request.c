@@ -10,11 +10,39 @@ json_t *station_body(const struct options *o)
 	return json_pack("{s:o*,s:b}", "station", json_string(o->args[0]), "exact", o->exact);
 }
 
-void changes_remove_unset(json_t *changes, const char *key)
+/* The texts need not be UTF-8: the settings are checked later. */
+static json_t *items_of_option(const char *text)
 {
-	if (config_metadata(changes, key)) return;
-	if (!json_object_get(changes, "metadata")) reply_set(changes, "metadata", json_object());
-	reply_set(json_object_get(changes, "metadata"), key, json_null());
+	json_t *items = json_array();
+	for (struct slice list = slice_of_str(text), item; value_next_item(&list, &item);)
+		(void)json_array_append_new(items, json_stringn_nocheck((const char *)item.p, item.n));
+	return items;
+}
+
+struct settings settings_of_options(const struct options *o)
+{
+	static const unsigned rows[] = { OPTION_retention, OPTION_max_age_ns, OPTION_max_msgs, OPTION_max_bytes,
+		OPTION_partitions, OPTION_storage, OPTION_replicas, OPTION_subjects, OPTION_dedup_ns,
+		OPTION_dedup_content_ns, OPTION_dead_letters, OPTION_dls_max_age_ns, OPTION_dls_max_count,
+		OPTION_dls_max_bytes, OPTION_ack_wait_ns, OPTION_max_deliveries, OPTION_backoff, OPTION_ordered_by };
+	struct settings s = { .given = json_object(), .are_options = true };
+	struct buf key = { 0 };
+	for (size_t i = 0; i < COUNT_OF(rows); i++) {
+		const struct option *row = &cli_options[rows[i]];
+		const void *field = (const char *)o + row->offset;
+		if (!option_is_given(o, rows[i])) continue;
+		buf_clear(&key);
+		for (const char *at = row->name; *at; at++) buf_append_byte(&key, *at == '-' ? '_' : (uint8_t)*at);
+		if (row->kind == ITEMS)
+			reply_set(s.given, buf_str(&key), items_of_option(*(const char *const *)field));
+		else if (row->kind == TEXT || row->kind == WORD)
+			reply_set(s.given, buf_str(&key), json_string_nocheck(*(const char *const *)field));
+		else
+			reply_set(s.given, buf_str(&key), json_integer((json_int_t) * (const uint64_t *)field));
+	}
+	if (o->lineage || o->no_lineage) reply_set(s.given, "lineage", json_boolean(o->lineage));
+	buf_deinit(&key);
+	return s;
 }
 
 /* Returns the answer of the server, or an error whose "text" is the message of the connection. */
@@ -37,7 +65,7 @@ static void answer_add_time(json_t *answer)
 	for (size_t i = 0; i <= json_array_size(consumers); i++) {
 		json_t *info = i ? json_array_get(consumers, i - 1) : answer;
 		if (reply_field(info, "config") && !reply_field(info, "ts"))
-			reply_set(info, "ts", output_time(reply_now_ns(info)));
+			reply_set(info, "ts", reply_time_new(reply_now_ns(info)));
 	}
 }
 

@@ -262,7 +262,9 @@ static bool prefix_is_valid(struct slice prefix)
 
 json_t *report_metrics(const struct monitor *m, const json_t *params, struct report *out)
 {
-	static const struct station_walk_ops ops = { scrape_on_station, scrape_takes_group, scrape_on_group };
+	static const struct station_walk_ops ops = {
+		.on_station = scrape_on_station, .takes_group = scrape_takes_group, .on_group = scrape_on_group
+	};
 	struct slice prefix = report_text(params, "prefix"), limit_text = report_text(params, "limit");
 	uint64_t limit = SCRAPE_LIMIT_DEFAULT;
 	if (limit_text.n && (slice_to_u64(limit_text, &limit) != OK || limit > SCRAPE_LIMIT_MAX))

@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* station_settings — turns the plain settings of stations and groups into the bodies of station requests. The options of the
+ * command line and the members of REST requests have the same names: --max-age is "max_age". Part of the module
+ * station_requests; pure functions. */
+#ifndef THEBES_STATION_SETTINGS_H
+#define THEBES_STATION_SETTINGS_H
+
+#include "thebes/js_reply.h"
+
+/* A function that returns false or NULL has set `problem`. */
+struct settings {
+	/* owned: an object with the settings that are given. Durations and sizes may be texts. A number is taken as
+	 * unsigned. Other members are ignored */
+	json_t *given;
+	bool are_options;   /* `problem` names options of the command line */
+	struct buf problem; /* a sentence for the user */
+};
+void settings_deinit(struct settings *s);
+/* Reads a duration that is given, as a number of nanoseconds or as a text. */
+must_check bool settings_duration(struct settings *s, const char *key, uint64_t *ns);
+
+/* ---- stations ---- */
+
+/* Returns the body of STATION.CREATE. */
+json_t *station_settings_to_create(struct settings *s, const char *station);
+bool station_settings_are_given(const struct settings *s); /* one that a change may have */
+/* Checks what does not depend on the station. Call it before station_settings_to_update. */
+must_check bool station_settings_check_change(struct settings *s);
+/* Adds the changes to the body of STATION.UPDATE. `infos` has the information of each partition, and is NULL for a plain
+ * stream. `label` is such as "station orders". */
+must_check bool station_settings_to_update(struct settings *s, json_t *infos, const char *label, json_t *body);
+/* Returns the settings that result in the configuration of a first partition, or of a plain stream. */
+json_t *station_settings_of(json_t *config, bool is_station);
+
+/* ---- groups ---- */
+
+/* Returns what ack_wait, max_deliveries, backoff and ordered_by give, as a merge patch. */
+json_t *group_settings_changes(struct settings *s);
+must_check bool group_settings_check_name(struct settings *s, const char *where, const char *name);
+
+/* The first message of a group. */
+struct position {
+	enum { POSITION_FIRST, POSITION_NEW, POSITION_SEQUENCE, POSITION_TIME } kind;
+	uint64_t seq;
+	int64_t time_ns;
+};
+must_check bool position_parse_from(struct position *p, const char *text); /* "first", "new" or a sequence */
+struct position position_at_time(int64_t unix_ns);
+void position_apply(const struct position *p, json_t *config); /* also to the member "start" of a request */
+
+#define GROUP_PAUSED_FOR_EVER "2200-01-01T00:00:00Z"
+/* Returns the member "until" of GROUP.PAUSE. A pause of 0, or of over a century, lasts until the group is resumed. */
+json_t *group_pause_until(int64_t now_ns, uint64_t pause_ns);
+
+#endif

@@ -1,0 +1,263 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* THEBES.CLUSTER.INVENTORY: gathers the report "inventory" for each bucket, and adds up its rows as they arrive. */
+#include "inventory_run.h"
+#include "thebes/report_gather.h"
+#include "thebes/station_requests.h"
+
+#define BUCKET_TIMEOUT_NS SECONDS(3)
+enum { RUNS_MAX = 32 }; /* of one account on one node */
+enum { BUCKET_STREAMS = 1000, BUCKET_STREAMS_WITH_DETAILS = 400, LANE_COUNT = 16 };
+enum { BODY_BYTES_MAX = 8 * 1024, LIMIT_DEFAULT = 100, LIMIT_MAX = 1000 };
+
+struct inventory_run {
+	struct api_extension extension;
+	struct inventory inventory;
+	json_t *body, *question; /* owned; `question` has the parameters that all buckets share */
+	uint64_t next_bucket, bucket_count, done_count;
+	struct buf key; /* scratch */
+	struct lane {   /* gathers one bucket after the other */
+		struct report_gathering gathering;
+		struct inventory_run *run;
+	} lanes[LANE_COUNT];
+};
+
+/* ---- rows ---- */
+
+static struct slice row_key(const void *item)
+{
+	const struct inventory_row *row = item;
+	return slice_of(row->key, row->key_bytes);
+}
+
+static void rows_free(struct map *rows)
+{
+	struct inventory_row *row;
+	for (size_t at = 0; (row = map_next(rows, &at)) != NULL;) {
+		json_decref(row->placement);
+		mem_free(row);
+	}
+	map_deinit(rows);
+}
+
+/* Appends the name that users see. Returns the partition, or 0 for a stream that no name of a station finds. */
+static unsigned stream_print_name(struct buf *to, struct slice stream)
+{
+	size_t before = to->n;
+	unsigned partition;
+	station_name_external(to, stream, &partition);
+	struct slice name = slice_from(buf_slice(to), before);
+	bool is_station = partition && !station_name_problem(name) && stream.p[name.n + 1] != '0';
+	for (size_t i = 0; is_station && i < name.n; i++) is_station = name.p[i] < 'A' || name.p[i] > 'Z';
+	if (is_station) return partition;
+	to->n = before;
+	buf_append_slice(to, stream);
+	return 0;
+}
+
+static bool text_contains_nocase(struct slice text, struct slice part)
+{
+	for (size_t at = 0; at + part.n <= text.n; at++)
+		if (slice_eq_nocase(slice_first(slice_from(text, at), part.n), part)) return true;
+	return false;
+}
+
+/* The streams of key-value buckets and object stores are listed only on request. */
+static bool inventory_takes_kind(const struct inventory *v, struct slice name, unsigned partition)
+{
+	bool is_bucket = !partition && (slice_has_prefix(name, SLICE("KV_")) || slice_has_prefix(name, SLICE("OBJ_")));
+	if (v->kind.n == 0) return !is_bucket || v->view->is_of_streams;
+	return slice_eq_str(v->kind, is_bucket ? "bucket" : partition ? "station" : "stream");
+}
+
+/* Returns the row to which a stream or its consumer counts; NULL if the request leaves it out. The key is the name, a
+ * blank, the name of the group, and a letter that tells a station from a plain stream. */
+static struct inventory_row *run_row(struct inventory_run *run, struct slice stream, struct slice consumer)
+{
+	struct inventory *v = &run->inventory;
+	struct map *rows = consumer.n ? &v->groups : &v->stations;
+	struct buf *key = &run->key;
+	unsigned partition = 0;
+	buf_clear(key);
+	if (v->view->is_of_streams)
+		buf_append_slice(key, stream);
+	else
+		partition = stream_print_name(key, stream);
+	size_t name_bytes = key->n;
+	buf_append_byte(key, ' ');
+	if (consumer.n) consumer_group_print_name(key, consumer);
+	if (!inventory_takes_kind(v, slice_first(buf_slice(key), name_bytes), partition) ||
+		!text_contains_nocase(buf_slice(key), v->search))
+		return NULL;
+	buf_append_byte(key, partition ? 'S' : 's');
+	struct inventory_row *row = map_get(rows, buf_slice(key));
+	if (!row) {
+		row = mem_zalloc(sizeof *row + key->n);
+		memcpy(row->key, key->p, key->n);
+		row->key_bytes = key->n;
+		row->name = slice_of(row->key, name_bytes);
+		row->group = slice_of(row->key + name_bytes + 1, key->n - name_bytes - 2);
+		row->first_partition = partition;
+		(void)map_put(rows, row);
+	}
+	if (partition < row->first_partition) row->first_partition = partition;
+	return row;
+}
+
+/* Every partition has the same groups, and a member waits on each. */
+static void row_add(struct inventory_row *row, json_t *columns, size_t first)
+{
+	for (enum inventory_figure i = 0; i < FIGURE_COUNT; i++) {
+		uint64_t value = (uint64_t)json_integer_value(json_array_get(columns, first + i)),
+			 *sum = &row->figures[i];
+		bool is_maximum = i == FIGURE_GROUPS || i == FIGURE_MEMBERS || i == FIGURE_LAST_MESSAGE_NS;
+		*sum = i == FIGURE_FLAGS ? *sum | value : is_maximum ? u64_max(*sum, value) : *sum + value;
+		if (i != FIGURE_FLAGS) continue;
+		row->listed_count += (value & INVENTORY_LISTED) != 0;
+		row->led_count += (value & INVENTORY_LEADS) != 0;
+	}
+}
+
+static struct slice column_text(json_t *columns, size_t at)
+{
+	return slice_of_str(json_string_value(json_array_get(columns, at)));
+}
+
+static void run_add_report(struct inventory_run *run, const char *node, json_t *report)
+{
+	json_t *streams = json_object_get(report, "streams"), *groups = json_object_get(report, "groups");
+	json_t *replicas = json_object_get(report, "replicas");
+	run->inventory.is_cut |= reply_flag(report, "groups_cut");
+	for (size_t i = 0; i < json_array_size(streams); i++) {
+		json_t *columns = json_array_get(streams, i);
+		struct slice stream = column_text(columns, 0);
+		struct inventory_row *row = stream.n ? run_row(run, stream, SLICE_NULL) : NULL;
+		if (!row) continue;
+		row_add(row, columns, 1);
+		json_t *others = json_object_getn(replicas, (const char *)stream.p, stream.n);
+		if (others && !row->placement)
+			row->placement = json_pack("{s:s,s:O}", "leader", node, "replicas", others);
+	}
+	for (size_t i = 0; i < json_array_size(groups); i++) {
+		json_t *columns = json_array_get(groups, i);
+		struct slice stream = column_text(columns, 0), consumer = column_text(columns, 1);
+		struct inventory_row *row = stream.n && consumer.n ? run_row(run, stream, consumer) : NULL;
+		if (row) row_add(row, columns, 2);
+	}
+}
+
+/* ---- buckets ---- */
+
+static void lane_continue(struct lane *lane)
+{
+	struct inventory_run *run = lane->run;
+	if (run->next_bucket == run->bucket_count) return;
+	json_t *params = json_copy(run->question);
+	reply_set(params, "bucket", json_integer((json_int_t)run->next_bucket++));
+	report_gather(run->inventory.request->api, &lane->gathering, "inventory", params);
+}
+
+static void lane_gathered(struct report_gathering *g, json_t *nodes, json_t *missing)
+{
+	struct lane *lane = CONTAINER_OF(g, struct lane, gathering);
+	struct inventory_run *run = lane->run;
+	struct inventory *v = &run->inventory;
+	struct api_request *r = v->request;
+	struct buf fields = { 0 };
+	if (map_get(&r->api->by_account, r->account->name) != r->home) {
+		api_drop(r); /* a reload or the shutdown has closed the account */
+		return;
+	}
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		json_t *node = json_array_get(nodes, i), *figures = reply_field(node, "data.node");
+		const char *name = reply_text(node, "node");
+		if (!figures || !json_object_get(v->nodes, name))
+			reply_set(v->nodes, name, figures ? json_incref(figures) : json_null());
+		run_add_report(run, name, json_object_get(node, "data"));
+	}
+	for (size_t i = 0; i < json_array_size(missing); i++)
+		reply_set(v->nodes, json_string_value(json_array_get(missing, i)), json_null());
+	if (++run->done_count < run->bucket_count) {
+		lane_continue(lane);
+		return;
+	}
+	v->view->print(&fields, v);
+	api_answer_message(r, &fields); /* an audit advisory would show it to other users */
+}
+
+/* ---- the request ---- */
+
+static void inventory_run_free(struct api_extension *x)
+{
+	struct inventory_run *run = CONTAINER_OF(x, struct inventory_run, extension);
+	for (size_t i = 0; i < LANE_COUNT; i++) report_gather_cancel(&run->lanes[i].gathering);
+	rows_free(&run->inventory.stations);
+	rows_free(&run->inventory.groups);
+	json_decref(run->inventory.nodes);
+	json_decref(run->body);
+	json_decref(run->question);
+	buf_deinit(&run->key);
+	mem_free(run);
+}
+
+static bool account_has_room_for_inventory(const struct api_request *r)
+{
+	unsigned count = 0;
+	LIST_EACH (at, &r->api->requests) {
+		const struct api_request *other = CONTAINER_OF(at, struct api_request, link);
+		count += other->account == r->account && other->extension &&
+			 other->extension->free == inventory_run_free;
+	}
+	return count < RUNS_MAX;
+}
+
+/* Returns false if the request is answered. */
+static bool run_parse(struct inventory_run *run, struct api_request *r)
+{
+	struct inventory *v = &run->inventory;
+	struct slice view = SLICE("stations"), sort = SLICE_NULL, order = SLICE_NULL;
+	const struct js_param params[] = { { "view", JS_TEXT, &view }, { "search", JS_TEXT, &v->search },
+		{ "kind", JS_TEXT, &v->kind }, { "sort", JS_TEXT, &sort }, { "order", JS_TEXT, &order },
+		{ "offset", JS_U64, &v->offset }, { "limit", JS_U64, &v->limit } };
+	if (!api_body(r, params, COUNT_OF(params), &run->body)) return false;
+	v->view = inventory_view_find(view);
+	v->is_descending = slice_eq(order, SLICE("desc"));
+	v->limit = u64_min(v->limit, LIMIT_MAX);
+	if (v->view && inventory_sort_parse(sort, &v->sort)) return true;
+	api_refuse(r, JS_BAD_REQUEST, v->view ? "sort is not the name of a figure" : "there is no such view");
+	return false;
+}
+
+static void run_start(struct inventory_run *run, struct api_request *r)
+{
+	const struct inventory_view *view = run->inventory.view;
+	bool has_details = view->is_of_streams || view->groups == INVENTORY_ALL_GROUPS;
+	struct slice user = auth_session_name(r->session);
+	run->bucket_count =
+		1 + r->api->stations->by_name.count / (has_details ? BUCKET_STREAMS_WITH_DETAILS : BUCKET_STREAMS);
+	run->question = json_pack("{s:s%,s:s%,s:s,s:I,s:i,s:b}", "account", (const char *)r->account->name.p,
+		r->account->name.n, "user", user.n ? (const char *)user.p : "", user.n, "lister", r->api->server_name,
+		"buckets", (json_int_t)run->bucket_count, "groups", (int)view->groups, "replicas", view->is_of_streams);
+	for (struct lane *lane = run->lanes; lane < run->lanes + LANE_COUNT; lane++) {
+		*lane = (struct lane) { { .done = lane_gathered, .timeout_ns = BUCKET_TIMEOUT_NS }, run };
+		lane_continue(lane);
+	}
+}
+
+void api_inventory(struct api_request *r)
+{
+	if (!r->session) {
+		api_refuse(r, JS_STATION_DENIED, "this request needs the session of a user");
+	} else if (r->body.n > BODY_BYTES_MAX) {
+		api_refuse(r, JS_BAD_REQUEST, "the request is larger than 8 KiB");
+	} else if (!account_has_room_for_inventory(r)) {
+		api_refuse(r, JS_UNAVAILABLE, "too many lists of this account are being made");
+	} else {
+		struct inventory_run *run = NEW(struct inventory_run);
+		run->extension.free = inventory_run_free;
+		run->inventory = (struct inventory) { .request = r, .limit = LIMIT_DEFAULT, .nodes = json_object() };
+		map_init(&run->inventory.stations, r->api->stations->by_name.seed, row_key);
+		map_init(&run->inventory.groups, r->api->stations->by_name.seed, row_key);
+		r->extension = &run->extension;
+		if (run_parse(run, r)) run_start(run, r);
+	}
+}

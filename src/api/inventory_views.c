@@ -1,0 +1,380 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The answers to THEBES.CLUSTER.INVENTORY: pages of stations, groups and streams, the overview, and the map. */
+#include <stdlib.h>
+
+#include "inventory_run.h"
+#include "thebes/json_writer.h"
+
+enum { OVERVIEW_ROWS = 5, MAP_STATIONS_MAX = 500, MAP_GROUPS_MAX = 2000, MAP_EDGES_MAX = 2000 };
+
+static const char *const figure_keys[FIGURE_COUNT] = { [FIGURE_FLAGS] = "name",
+	[FIGURE_GROUPS] = "groups",
+	[FIGURE_MESSAGES] = "messages",
+	[FIGURE_BYTES] = "bytes",
+	[FIGURE_STORED] = "stored",
+	[FIGURE_LAST_MESSAGE_NS] = "last_message",
+	[FIGURE_DELIVERED] = "delivered",
+	[FIGURE_LAG] = "lag",
+	[FIGURE_UNACKNOWLEDGED] = "unacknowledged",
+	[FIGURE_RATE] = "rate",
+	[FIGURE_DEAD_LETTERS] = "dead_letters",
+	[FIGURE_DEAD_LETTERS_TOTAL] = "dead_letters_total",
+	[FIGURE_REDELIVERED] = "redelivered",
+	[FIGURE_MEMBERS] = "members" };
+
+/* The figures that a station and the totals have in common. */
+static const enum inventory_figure station_figures[] = { FIGURE_MESSAGES, FIGURE_BYTES, FIGURE_GROUPS, FIGURE_LAG,
+	FIGURE_UNACKNOWLEDGED, FIGURE_DEAD_LETTERS, FIGURE_STORED, FIGURE_DELIVERED, FIGURE_DEAD_LETTERS_TOTAL };
+
+bool inventory_sort_parse(struct slice key, enum inventory_figure *sort)
+{
+	for (*sort = 0; *sort < FIGURE_COUNT; (*sort)++)
+		if (key.n == 0 || slice_eq_str(key, figure_keys[*sort])) return true;
+	return false;
+}
+
+/* ---- order ---- */
+
+struct row_order {
+	enum inventory_figure by, then_by; /* FIGURE_FLAGS: no figure. The name decides last */
+	bool is_descending, is_troubled_first;
+};
+
+static bool row_lacks_leader(const struct inventory_row *row) { return row->led_count < row->listed_count; }
+
+static bool row_is_troubled(const struct inventory_row *row)
+{
+	return row_lacks_leader(row) || row->figures[FIGURE_FLAGS] & (INVENTORY_DAMAGED | INVENTORY_REPLICA_DOWN);
+}
+
+static int figure_compare(const struct inventory_row *a, const struct inventory_row *b, enum inventory_figure by)
+{
+	return by == FIGURE_FLAGS ? 0 : (a->figures[by] > b->figures[by]) - (a->figures[by] < b->figures[by]);
+}
+
+static int row_compare(const void *left, const void *right, void *arg)
+{
+	const struct inventory_row *a = *(struct inventory_row *const *)left,
+				   *b = *(struct inventory_row *const *)right;
+	const struct row_order *order = arg;
+	int sign = order->is_descending ? -1 : 1, result = 0;
+	if (order->is_troubled_first) result = row_is_troubled(b) - row_is_troubled(a);
+	if (!result) result = sign * figure_compare(a, b, order->by);
+	if (!result) result = sign * figure_compare(a, b, order->then_by);
+	if (result) return result;
+	result = memcmp(a->key, b->key, size_min(a->key_bytes, b->key_bytes));
+	if (!result) result = (a->key_bytes > b->key_bytes) - (a->key_bytes < b->key_bytes);
+	return order->by == FIGURE_FLAGS && order->is_descending ? (result < 0) - (result > 0) : result;
+}
+
+struct row_list {
+	struct inventory_row **at; /* owned; the rows are borrowed */
+	size_t count;
+};
+
+/* Returns the rows in order, without those in which the figure `needed` is 0, unless that is FIGURE_FLAGS. */
+static struct row_list rows_sorted(const struct map *rows, struct row_order order, enum inventory_figure needed)
+{
+	struct row_list list = { .at = mem_alloc((rows->count + 1) * sizeof(struct inventory_row *)) };
+	struct inventory_row *row;
+	for (size_t at = 0; (row = map_next(rows, &at)) != NULL;)
+		if (needed == FIGURE_FLAGS || row->figures[needed]) list.at[list.count++] = row;
+	qsort_r(list.at, list.count, sizeof(struct inventory_row *), row_compare, &order);
+	return list;
+}
+
+/* ---- rows ---- */
+
+typedef void row_print_fn(struct buf *b, const struct inventory *v, const struct inventory_row *row);
+
+/* Returns the configuration of the first partition; NULL if this node does not know it. */
+static const struct stream_config *row_config(const struct inventory *v, const struct inventory_row *row)
+{
+	struct buf stream = { 0 };
+	if (row->first_partition)
+		station_name_internal(&stream, row->name, row->first_partition);
+	else
+		buf_append_slice(&stream, row->name);
+	const struct station *s =
+		stations_find(v->request->api->stations, v->request->account->name, buf_slice(&stream));
+	buf_deinit(&stream);
+	return s ? station_listed_config(s) : NULL;
+}
+
+static void put_status(struct buf *b, const struct inventory_row *row)
+{
+	bool is_damaged = row->figures[FIGURE_FLAGS] & INVENTORY_DAMAGED;
+	json_put_str(b, "status", is_damaged ? "damaged" : row_lacks_leader(row) ? "no_leader" : "ok");
+}
+
+static void put_settings(struct buf *b, const struct stream_config *c)
+{
+	const char *limit = c->max_age_ns > 0  ? "age"
+			    : c->max_msgs > 0  ? "messages"
+			    : c->max_bytes > 0 ? "bytes"
+					       : "none";
+	json_put_i64(b, "replicas", c->num_replicas);
+	json_put_str(b, "storage", c->storage == STREAM_MEMORY ? "memory" : "file");
+	json_put_str(b, "retention", c->retention == STREAM_LIMITS ? limit : "ack");
+	if (c->max_age_ns > 0) json_put_i64(b, "max_age", c->max_age_ns);
+	if (c->max_msgs > 0) json_put_i64(b, "max_msgs", c->max_msgs);
+	if (c->max_bytes > 0) json_put_i64(b, "max_bytes", c->max_bytes);
+	if (*c->stages.schema.name) json_put_str(b, "schema", c->stages.schema.name);
+}
+
+static void station_row_print(struct buf *b, const struct inventory *v, const struct inventory_row *row)
+{
+	const struct stream_config *config = row_config(v, row);
+	json_put_text(b, "station", row->name);
+	json_put_bool(b, "is_station", row->first_partition != 0);
+	put_status(b, row);
+	json_put_u64(b, "partitions", row->listed_count ? row->listed_count : row->led_count);
+	for (size_t i = 0; i < COUNT_OF(station_figures); i++)
+		json_put_u64(b, figure_keys[station_figures[i]], row->figures[station_figures[i]]);
+	json_put_double(b, "rate", (double)row->figures[FIGURE_RATE] / 1000);
+	if (row->figures[FIGURE_LAST_MESSAGE_NS])
+		json_put_time(b, "last_message", (int64_t)row->figures[FIGURE_LAST_MESSAGE_NS]);
+	if (config) put_settings(b, config);
+}
+
+static void group_row_print(struct buf *b, const struct inventory *v, const struct inventory_row *row)
+{
+	static const enum inventory_figure figures[] = { FIGURE_LAG, FIGURE_UNACKNOWLEDGED, FIGURE_REDELIVERED,
+		FIGURE_DEAD_LETTERS, FIGURE_MEMBERS };
+	(void)v;
+	json_put_text(b, "station", row->name);
+	json_put_text(b, "group", row->group);
+	for (size_t i = 0; i < COUNT_OF(figures); i++)
+		json_put_u64(b, figure_keys[figures[i]], row->figures[figures[i]]);
+	json_put_u64(b, "deliveries", row->figures[FIGURE_DELIVERED]);
+	if (row->figures[FIGURE_FLAGS] & INVENTORY_PAUSED) json_put_bool(b, "paused", true);
+	if (row->figures[FIGURE_FLAGS] & INVENTORY_TEMPORARY) json_put_bool(b, "temporary", true);
+}
+
+static void put_members(struct buf *b, const json_t *object)
+{
+	char *members = json_dumps(object, JSON_COMPACT | JSON_EMBED);
+	if (members && *members) buf_printf(b, ",%s", members);
+	free(members);
+}
+
+static void stream_row_print(struct buf *b, const struct inventory *v, const struct inventory_row *row)
+{
+	struct buf station = { 0 };
+	unsigned partition;
+	(void)v;
+	station_name_external(&station, row->name, &partition);
+	json_put_text(b, "stream", row->name);
+	json_put_text(b, "station", partition ? buf_slice(&station) : row->name);
+	json_put_u64(b, "partition", partition);
+	put_status(b, row);
+	if (row->placement)
+		put_members(b, row->placement);
+	else
+		json_put_raw(b, "replicas", SLICE("[]"));
+	buf_deinit(&station);
+}
+
+static void put_rows(
+	struct buf *b, const struct inventory *v, const char *key, struct row_list list, row_print_fn *print)
+{
+	json_begin_array(b, key);
+	for (size_t i = 0; i < list.count; i++) {
+		json_begin_object(b, NULL);
+		print(b, v, list.at[i]);
+		json_end_object(b);
+	}
+	json_end_array(b);
+}
+
+/* While a leader changes, two nodes may both report a stream. */
+static bool inventory_is_complete(const struct inventory *v)
+{
+	const struct inventory_row *row;
+	for (size_t at = 0; (row = map_next(&v->stations, &at)) != NULL;)
+		if (row->led_count != row->listed_count) return false;
+	return !v->is_cut && json_is_object(json_object_get(v->nodes, v->request->api->server_name)) &&
+	       !catalogue_doubt(v->request->api->catalogue);
+}
+
+/* ---- pages ---- */
+
+static void put_page(struct buf *b, const struct inventory *v, const struct map *rows, row_print_fn *print)
+{
+	const struct row_order order = {
+		.by = v->sort, .is_descending = v->is_descending, .is_troubled_first = v->view->is_of_streams
+	};
+	struct row_list all = rows_sorted(rows, order, FIGURE_FLAGS);
+	size_t first = (size_t)u64_min(v->offset, all.count);
+	json_put_u64(b, "total", all.count);
+	json_put_u64(b, "offset", first);
+	json_put_u64(b, "limit", v->limit);
+	json_put_bool(b, "is_complete", inventory_is_complete(v));
+	put_rows(b, v, v->view->name,
+		(struct row_list) { all.at + first, (size_t)u64_min(all.count - first, v->limit) }, print);
+	mem_free(all.at);
+}
+
+static void stations_page_print(struct buf *b, struct inventory *v) { put_page(b, v, &v->stations, station_row_print); }
+static void groups_page_print(struct buf *b, struct inventory *v) { put_page(b, v, &v->groups, group_row_print); }
+static void streams_page_print(struct buf *b, struct inventory *v) { put_page(b, v, &v->stations, stream_row_print); }
+
+/* ---- the overview ---- */
+
+static void put_totals(struct buf *b, const struct inventory *v, uint64_t *unavailable_count)
+{
+	uint64_t totals[FIGURE_COUNT] = { 0 }, damaged_count = 0;
+	const struct inventory_row *row;
+	for (size_t at = 0; (row = map_next(&v->stations, &at)) != NULL;) {
+		for (size_t i = 0; i < FIGURE_COUNT; i++) totals[i] += row->figures[i];
+		*unavailable_count += row_lacks_leader(row);
+		damaged_count += (row->figures[FIGURE_FLAGS] & INVENTORY_DAMAGED) != 0;
+	}
+	json_begin_object(b, "totals");
+	json_put_u64(b, "stations", v->stations.count);
+	for (size_t i = 0; i < COUNT_OF(station_figures); i++)
+		json_put_u64(b, figure_keys[station_figures[i]], totals[station_figures[i]]);
+	json_put_u64(b, "unavailable", *unavailable_count);
+	json_put_u64(b, "damaged", damaged_count);
+	json_end_object(b);
+}
+
+/* Prints the first rows by `order`, of those in which its second figure is not 0. */
+static void put_highest(
+	struct buf *b, const struct inventory *v, const char *key, bool of_groups, struct row_order order)
+{
+	order.is_descending = true;
+	struct row_list list = rows_sorted(of_groups ? &v->groups : &v->stations, order, order.then_by);
+	list.count = size_min(list.count, OVERVIEW_ROWS);
+	put_rows(b, v, key, list, of_groups ? group_row_print : station_row_print);
+	mem_free(list.at);
+}
+
+static void put_nodes(struct buf *b, const struct inventory *v, bool is_degraded)
+{
+	bool is_disk_full = false;
+	const char *name;
+	json_t *figures;
+	json_begin_array(b, "nodes");
+	json_object_foreach(v->nodes, name, figures)
+	{
+		json_begin_object(b, NULL);
+		json_put_str(b, "name", name);
+		json_put_bool(b, "online", json_is_object(figures));
+		put_members(b, figures);
+		json_end_object(b);
+		is_degraded |= !json_is_object(figures);
+		is_disk_full |= reply_flag(figures, "disk_full");
+	}
+	json_end_array(b);
+	json_put_str(b, "node", v->request->api->server_name);
+	json_put_bool(b, "is_cluster", v->request->api->membership != NULL);
+	json_put_bool(b, "degraded", is_degraded);
+	json_put_bool(b, "disk_full", is_disk_full);
+}
+
+static void overview_print(struct buf *b, struct inventory *v)
+{
+	uint64_t unavailable_count = 0;
+	json_put_time(b, "now", io_wall_ns(v->request->api->io));
+	json_put_bool(b, "is_complete", inventory_is_complete(v));
+	put_totals(b, v, &unavailable_count);
+	put_highest(
+		b, v, "busiest", false, (struct row_order) { .by = FIGURE_RATE, .then_by = FIGURE_LAST_MESSAGE_NS });
+	put_highest(b, v, "lagging", false, (struct row_order) { .by = FIGURE_LAG, .then_by = FIGURE_LAG });
+	put_highest(b, v, "with_dead_letters", false,
+		(struct row_order) { .by = FIGURE_DEAD_LETTERS, .then_by = FIGURE_DEAD_LETTERS });
+	put_highest(b, v, "lagging_groups", true, (struct row_order) { .by = FIGURE_LAG, .then_by = FIGURE_LAG });
+	put_nodes(b, v, unavailable_count > 0);
+}
+
+/* ---- the map ---- */
+
+struct map_edges {
+	struct buf *out;
+	struct row_list stations;
+	const struct stream_config **configs; /* owned: of each station, or NULL */
+	size_t count;
+};
+
+/* The first partition has the additional subjects of a station. */
+static void edges_add(struct map_edges *e, size_t from, struct slice pattern, const char *via)
+{
+	if (pattern.n == 0 || !subject_is_valid(pattern)) return;
+	for (size_t to = 0; to < e->stations.count; to++) {
+		if (to == from || !e->configs[to] || !stream_config_overlaps(e->configs[to], pattern)) continue;
+		if (e->count++ >= MAP_EDGES_MAX) return;
+		json_begin_object(e->out, NULL);
+		json_put_text(e->out, "from", e->stations.at[from]->name);
+		json_put_text(e->out, "to", e->stations.at[to]->name);
+		json_put_str(e->out, "via", via);
+		json_end_object(e->out);
+	}
+}
+
+/* Returns false if edges are left out. */
+static bool put_edges(struct buf *b, const struct inventory *v, struct row_list stations)
+{
+	struct map_edges e = { b, stations, mem_alloc((stations.count + 1) * sizeof(struct stream_config *)), 0 };
+	struct buf pattern = { 0 };
+	for (size_t i = 0; i < stations.count; i++) e.configs[i] = row_config(v, stations.at[i]);
+	json_begin_array(b, "edges");
+	for (size_t i = 0; i < stations.count; i++) {
+		const struct stream_config *c = e.configs[i];
+		if (!c) continue;
+		buf_clear(&pattern);
+		if (c->republish.compiled) subject_transform_pattern(c->republish.compiled, &pattern);
+		edges_add(&e, i, buf_slice(&pattern), "republish");
+		edges_add(&e, i, slice_of_str(c->stages.dead_letters.copy_to), "copy_to");
+	}
+	json_end_array(b);
+	buf_deinit(&pattern);
+	mem_free(e.configs);
+	return e.count <= MAP_EDGES_MAX;
+}
+
+/* Returns the groups of the stations, by name. */
+static struct row_list groups_of_stations(const struct inventory *v, struct row_list stations)
+{
+	struct row_list groups = rows_sorted(&v->groups, (struct row_order) { 0 }, FIGURE_FLAGS);
+	json_t *names = json_object();
+	size_t kept = 0;
+	for (size_t i = 0; i < stations.count; i++)
+		(void)json_object_setn_new_nocheck(
+			names, (const char *)stations.at[i]->name.p, stations.at[i]->name.n, json_true());
+	for (size_t i = 0; i < groups.count; i++)
+		if (json_object_getn(names, (const char *)groups.at[i]->name.p, groups.at[i]->name.n))
+			groups.at[kept++] = groups.at[i];
+	groups.count = kept;
+	json_decref(names);
+	return groups;
+}
+
+static void map_print(struct buf *b, struct inventory *v)
+{
+	const struct row_order order = { .by = FIGURE_RATE, .then_by = FIGURE_LAST_MESSAGE_NS, .is_descending = true };
+	struct row_list stations = rows_sorted(&v->stations, order, FIGURE_FLAGS);
+	stations.count = (size_t)u64_min(stations.count, u64_min(v->limit, MAP_STATIONS_MAX));
+	struct row_list groups = groups_of_stations(v, stations);
+	bool is_whole = stations.count == v->stations.count && groups.count <= MAP_GROUPS_MAX;
+	groups.count = size_min(groups.count, MAP_GROUPS_MAX);
+	json_put_u64(b, "total", v->stations.count);
+	put_rows(b, v, "stations", stations, station_row_print);
+	put_rows(b, v, "groups", groups, group_row_print);
+	is_whole &= put_edges(b, v, stations);
+	json_put_bool(b, "is_complete", is_whole && inventory_is_complete(v));
+	mem_free(stations.at);
+	mem_free(groups.at);
+}
+
+const struct inventory_view *inventory_view_find(struct slice name)
+{
+	static const struct inventory_view views[] = { { "stations", INVENTORY_NO_GROUPS, false, stations_page_print },
+		{ "groups", INVENTORY_ALL_GROUPS, false, groups_page_print },
+		{ "streams", INVENTORY_NO_GROUPS, true, streams_page_print },
+		{ "overview", INVENTORY_LAGGING_GROUPS, false, overview_print },
+		{ "map", INVENTORY_ALL_GROUPS, false, map_print } };
+	for (size_t i = 0; i < COUNT_OF(views); i++)
+		if (slice_eq_str(name, views[i].name)) return &views[i];
+	return NULL;
+}

@@ -1,0 +1,104 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Sizes and durations, as users type and read them. */
+#include "thebes/base/values.h"
+
+enum { HOURS_PER_DAY = 24, HOURS_PER_WEEK = 7 * 24, FRACTION_DIGITS_MAX = 6 };
+
+static bool value_is_numeral(uint8_t c) { return (c >= '0' && c <= '9') || c == '.'; }
+
+/* Returns the length of the number at the start of the text. */
+static size_t value_number_length(struct slice text)
+{
+	size_t n = 0;
+	while (n < text.n && value_is_numeral(text.p[n])) n++;
+	return n;
+}
+
+/* ---- sizes ---- */
+
+/* Returns the bytes of a unit: K and KB are 1000, Ki and KiB are 1024. Returns 0 for an unknown unit. */
+static uint64_t value_size_unit(struct slice unit)
+{
+	static const char letters[] = "kmgt";
+	if (unit.n && (unit.p[unit.n - 1] | 0x20) == 'b') unit.n--;
+	if (unit.n == 0) return 1;
+	const char *letter = strchr(letters, unit.p[0] | 0x20);
+	bool is_binary = slice_eq_nocase(slice_from(unit, 1), SLICE("i"));
+	if (!letter || (unit.n > 1 && !is_binary)) return 0;
+	uint64_t bytes = 1;
+	for (const char *at = letters; at <= letter; at++) bytes *= is_binary ? 1024 : 1000;
+	return bytes;
+}
+
+bool value_parse_size(struct slice text, uint64_t *bytes)
+{
+	struct slice number = slice_first(text, value_number_length(text)), rest = slice_from(text, number.n);
+	if (rest.n > 1 && rest.p[0] == ' ') rest = slice_from(rest, 1);
+	uint64_t unit = value_size_unit(rest), whole, fraction = 0, scale = 1;
+	ptrdiff_t dot = slice_find(number, '.');
+	if (dot >= 0) {
+		struct slice digits = slice_from(number, (size_t)dot + 1);
+		if (unit == 1 || digits.n > FRACTION_DIGITS_MAX || slice_to_u64(digits, &fraction) != OK) return false;
+		for (size_t i = 0; i < digits.n; i++) scale *= 10;
+		number.n = (size_t)dot;
+	}
+	if (unit == 0 || slice_to_u64(number, &whole) != OK) return false;
+	uint64_t part = fraction * unit / scale;
+	if (whole > (UINT64_MAX - part) / unit) return false;
+	*bytes = whole * unit + part;
+	return true;
+}
+
+/* ---- durations ---- */
+
+/* Parses one number with its unit. Days and weeks are parsed as hours, and multiplied. */
+static bool value_parse_term(struct slice number, struct slice unit, uint64_t *ns)
+{
+	uint64_t hours = slice_eq(unit, SLICE("d")) ? HOURS_PER_DAY : slice_eq(unit, SLICE("w")) ? HOURS_PER_WEEK : 0;
+	struct buf term = { 0 };
+	int64_t parsed = 0;
+	buf_append_slice(&term, number);
+	buf_append_slice(&term, hours ? SLICE("h") : unit);
+	bool good = number.n && unit.n && duration_parse(buf_slice(&term), &parsed) == OK;
+	buf_deinit(&term);
+	uint64_t factor = u64_max(hours, 1);
+	if (!good || (uint64_t)parsed > INT64_MAX / factor) return false;
+	*ns = (uint64_t)parsed * factor;
+	return true;
+}
+
+bool value_parse_duration(struct slice text, uint64_t *ns)
+{
+	int64_t plain;
+	if (duration_parse(text, &plain) == OK) {
+		*ns = (uint64_t)plain;
+		return plain >= 0;
+	}
+	*ns = 0;
+	do {
+		size_t number_end = value_number_length(text), end = number_end;
+		uint64_t term;
+		while (end < text.n && !value_is_numeral(text.p[end])) end++;
+		struct slice unit = slice_from(slice_first(text, end), number_end);
+		if (!value_parse_term(slice_first(text, number_end), unit, &term) || term > INT64_MAX - *ns)
+			return false;
+		*ns += term;
+		text = slice_from(text, end);
+	} while (text.n);
+	return true;
+}
+
+void value_print_duration(struct buf *to, uint64_t ns)
+{
+	static const struct {
+		char letter;
+		uint64_t seconds;
+	} units[] = { { 'd', 86400 }, { 'h', 3600 }, { 'm', 60 } };
+	size_t before = to->n;
+	for (size_t i = 0; i < COUNT_OF(units); i++) {
+		uint64_t count = ns / SECONDS(units[i].seconds);
+		if (count) buf_printf(to, "%llu%c", (unsigned long long)count, units[i].letter);
+		ns %= SECONDS(units[i].seconds);
+	}
+	if (ns || to->n == before) duration_print(to, (int64_t)ns);
+}

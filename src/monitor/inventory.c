@@ -1,0 +1,194 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The report "inventory" (thebes/inventory.h): the figures of this node, and of one bucket of an account's streams. It leaves
+ * out the streams whose information the user may not request, and the groups that the user may not list. */
+#include "thebes/inventory.h"
+
+#include "report.h"
+#include "station_walk.h"
+#include "thebes/auth_requests.h"
+#include "thebes/log_space.h"
+#include "thebes/station_requests.h"
+#include "thebes/stored_user.h"
+
+enum { GROUP_ROWS_MAX = 4000 }; /* the node that asks parses the report in one turn */
+
+struct stocktaking {
+	struct report_rest rest;
+	struct station_walk walk;
+	struct auth_session viewer;
+	uint64_t bucket, bucket_count, groups_wanted; /* groups_wanted: enum inventory_groups */
+	bool is_lister, has_replicas;
+	struct buf stream;                    /* whose groups are being visited; empty: none */
+	uint64_t figures[FIGURE_COUNT];       /* of that stream */
+	struct buf streams, groups, replicas; /* the beginnings of two JSON arrays, and of an object */
+	uint64_t group_count;
+};
+
+static void row_append(struct buf *b, struct slice stream, struct slice group, const uint64_t *figures)
+{
+	size_t count = FIGURE_COUNT;
+	while (count > 0 && figures[count - 1] == 0) count--;
+	json_begin_array(b, NULL);
+	json_put_text(b, NULL, stream);
+	if (group.n) json_put_text(b, NULL, group);
+	for (size_t i = 0; i < count; i++) json_put_u64(b, NULL, u64_min(figures[i], INT64_MAX));
+	json_end_array(b);
+}
+
+static void stocktaking_end_stream(struct stocktaking *t)
+{
+	if (t->stream.n) row_append(&t->streams, buf_slice(&t->stream), SLICE_NULL, t->figures);
+	buf_clear(&t->stream);
+	memset(t->figures, 0, sizeof t->figures);
+}
+
+static bool stocktaking_takes_station(struct station_walk *w, const struct station *s)
+{
+	const struct stocktaking *t = CONTAINER_OF(w, struct stocktaking, walk);
+	if (station_account(s) != t->viewer.account || station_is_restoring(s)) return false;
+	struct slice name = station_stream_name(s);
+	return hash_bytes(name.p, name.n, 0) % t->bucket_count == t->bucket;
+}
+
+static void stocktaking_add_replicas(struct stocktaking *t, const struct station_status *s)
+{
+	json_begin_array(&t->replicas, s->config->name);
+	for (const struct station_follower *f = s->followers; f < s->followers + s->follower_count; f++) {
+		json_begin_object(&t->replicas, NULL);
+		json_put_str(&t->replicas, "name", f->name);
+		json_put_bool(&t->replicas, "online", f->is_up);
+		json_put_u64(&t->replicas, "lag", f->lag);
+		json_end_object(&t->replicas);
+	}
+	json_end_array(&t->replicas);
+}
+
+static bool stocktaking_on_station(struct station_walk *w, const struct walk_item *item)
+{
+	struct stocktaking *t = CONTAINER_OF(w, struct stocktaking, walk);
+	const struct station_status *s = item->stream;
+	struct slice name = station_stream_name(item->station);
+	uint64_t *figures = t->figures;
+	stocktaking_end_stream(t);
+	if (!(s->is_leader || t->is_lister) || !auth_may_see_stream(&t->viewer, name)) return false;
+	buf_append_slice(&t->stream, name);
+	figures[FIGURE_FLAGS] = (t->is_lister ? INVENTORY_LISTED : 0) | (s->doubt ? INVENTORY_DAMAGED : 0);
+	if (!s->is_leader) return false;
+	figures[FIGURE_FLAGS] |= INVENTORY_LEADS;
+	for (unsigned i = 0; i < s->follower_count; i++)
+		if (!s->followers[i].is_up) figures[FIGURE_FLAGS] |= INVENTORY_REPLICA_DOWN;
+	figures[FIGURE_MESSAGES] = s->state.msgs;
+	figures[FIGURE_BYTES] = s->state.bytes;
+	figures[FIGURE_STORED] = s->state.last_seq;
+	figures[FIGURE_LAST_MESSAGE_NS] = s->state.last_time_ns > 0 ? (uint64_t)s->state.last_time_ns : 0;
+	figures[FIGURE_RATE] = station_sample_rate(item->station, s->state.last_seq);
+	figures[FIGURE_DEAD_LETTERS] = s->dead_letters->count;
+	figures[FIGURE_DEAD_LETTERS_TOTAL] = s->dead_letters->last_id;
+	if (t->has_replicas) stocktaking_add_replicas(t, s);
+	return auth_may_list_groups(&t->viewer, name);
+}
+
+static void stocktaking_on_group(struct station_walk *w, const struct walk_item *item)
+{
+	struct stocktaking *t = CONTAINER_OF(w, struct stocktaking, walk);
+	const struct consumer_status *g = item->group;
+	struct slice name = consumer_name(item->consumer), suffix = SLICE(GUARD_SUFFIX);
+	if (name.n > suffix.n && slice_eq(slice_from(name, name.n - suffix.n), suffix)) return;
+	if (g->is_durable) {
+		t->figures[FIGURE_GROUPS]++;
+		t->figures[FIGURE_DELIVERED] += g->delivered_cseq;
+		t->figures[FIGURE_UNACKNOWLEDGED] += g->unacknowledged;
+		t->figures[FIGURE_LAG] = u64_max(t->figures[FIGURE_LAG], g->unread);
+	}
+	bool is_wanted = t->groups_wanted == INVENTORY_ALL_GROUPS ||
+			 (t->groups_wanted == INVENTORY_LAGGING_GROUPS && g->is_durable && consumer_status_lag(g));
+	if (!is_wanted || t->group_count++ >= GROUP_ROWS_MAX) return;
+	const uint64_t figures[FIGURE_COUNT] = {
+		[FIGURE_FLAGS] = (g->is_paused ? INVENTORY_PAUSED : 0) | (g->is_durable ? 0 : INVENTORY_TEMPORARY),
+		[FIGURE_DELIVERED] = g->delivered_cseq,
+		[FIGURE_LAG] = g->unread,
+		[FIGURE_UNACKNOWLEDGED] = g->unacknowledged,
+		[FIGURE_DEAD_LETTERS] = g->dead_letters,
+		[FIGURE_REDELIVERED] = g->redelivered,
+		[FIGURE_MEMBERS] = g->waiting ? g->waiting : g->has_receiver,
+	};
+	row_append(&t->groups, buf_slice(&t->stream), name, figures);
+}
+
+/* The machine is shown to operators, and to the management users of a server whose clients have no accounts of their own. */
+static void stocktaking_put_node(struct buf *b, const struct stocktaking *t, const struct monitor *m)
+{
+	const struct account *account = t->viewer.account;
+	struct log_space space = m->store.log ? log_space(m->store.log) : (struct log_space) { 0 };
+	bool is_management = auth_session_is_management(&t->viewer);
+	json_begin_object(b, "node");
+	json_put_bool(b, "disk_full", space.total_bytes && space.usable_bytes < m->conf->max_payload_bytes);
+	if (is_management) json_put_u64(b, "clients", account->connection_count);
+	if (auth_is_operator(m->auth, account) || (is_management && slice_eq(account->name, AUTH_ACCOUNT_GLOBAL))) {
+		json_put_u64(b, "disk_total", space.total_bytes);
+		json_put_u64(b, "disk_free", space.free_bytes);
+		json_put_u64(b, "memory_used", m->memory->used_bytes);
+		json_put_u64(b, "memory_budget", m->memory->limit_bytes);
+	}
+	json_end_object(b);
+}
+
+static bool stocktaking_step(struct report_rest *rest, const struct monitor *m, struct report *out)
+{
+	struct stocktaking *t = CONTAINER_OF(rest, struct stocktaking, rest);
+	enum walk_progress progress = station_walk_step(&t->walk);
+	struct buf *b = &out->body;
+	rest->is_waiting = progress == WALK_WAITS;
+	if (progress != WALK_DONE) return true;
+	stocktaking_end_stream(t);
+	json_end_array(&t->streams);
+	json_end_array(&t->groups);
+	json_end_object(&t->replicas);
+	json_begin(b);
+	stocktaking_put_node(b, t, m);
+	json_put_bool(b, "groups_cut", t->group_count > GROUP_ROWS_MAX);
+	json_put_raw(b, "streams", buf_slice(&t->streams));
+	json_put_raw(b, "groups", buf_slice(&t->groups));
+	json_put_raw(b, "replicas", buf_slice(&t->replicas));
+	json_end_object(b);
+	return false;
+}
+
+static void stocktaking_free(struct report_rest *rest)
+{
+	struct stocktaking *t = CONTAINER_OF(rest, struct stocktaking, rest);
+	struct buf *const owned[] = { &t->stream, &t->streams, &t->groups, &t->replicas };
+	for (size_t i = 0; i < COUNT_OF(owned); i++) buf_deinit(owned[i]);
+	station_walk_deinit(&t->walk);
+	auth_session_release(&t->viewer);
+	mem_free(t);
+}
+
+json_t *report_inventory(const struct monitor *m, const json_t *params, struct report *out)
+{
+	static const struct station_walk_ops ops = { .takes_station = stocktaking_takes_station,
+		.on_station = stocktaking_on_station,
+		.on_group = stocktaking_on_group,
+		.only_counts = true };
+	struct stocktaking options = { .rest = { .step = stocktaking_step, .free = stocktaking_free },
+		.is_lister = slice_eq_str(report_text(params, "lister"), m->server_name) };
+	struct account *account = auth_account(m->auth, report_text(params, "account"));
+	if (!report_number(params, "bucket", &options.bucket, out) ||
+		!report_number(params, "buckets", &options.bucket_count, out) ||
+		!report_number(params, "groups", &options.groups_wanted, out) ||
+		!report_flag(params, "replicas", &options.has_replicas, out))
+		return NULL;
+	struct stocktaking *t = mem_dup(&options, sizeof options);
+	if (!account || !auth_session_of_user(&t->viewer, account, report_text(params, "user"))) {
+		mem_free(t);
+		(void)report_refuse(out, 503, "this node cannot check the rights of the user");
+		return NULL;
+	}
+	t->bucket_count = u64_max(t->bucket_count, 1);
+	buf_append_byte(&t->streams, '[');
+	buf_append_byte(&t->groups, '[');
+	json_begin(&t->replicas);
+	station_walk_init(&t->walk, m, &ops);
+	out->rest = &t->rest;
+	return NULL;
+}

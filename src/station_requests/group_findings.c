@@ -1,0 +1,236 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Explains why a group does not make progress: which message, which member, and what to do. The doctor watches all
+ * groups, and waits a minute before it reports one. These checks are for a user who looks at one group, and wait less. */
+#include "job.h"
+
+#include "thebes/base/values.h"
+
+enum { FAILING_DELIVERIES = 3, EXAMINED_MAX = 100 /* of the oldest unacknowledged messages of a partition */ };
+#define PATIENCE_NS SECONDS(10) /* for the next pull of a member, and for the ack of a message that holds others back */
+#define HANGING_NS SECONDS(60)
+
+/* ---- the unacknowledged messages ---- */
+
+/* The findings only lack the messages if the request fails. */
+static void unacknowledged_listed(struct station_job *job, unsigned part, json_t *answer)
+{
+	job->parts[part].unacknowledged = json_incref(json_object_get(answer, "messages"));
+}
+
+static void part_list_unacknowledged(struct station_job *job, unsigned part)
+{
+	if (reply_number(job->parts[part].group, "num_ack_pending") > 0)
+		group_call(job, part, json_pack("{s:i}", "limit", EXAMINED_MAX), unacknowledged_listed,
+			"THEBES.CONSUMER.UNACKNOWLEDGED");
+}
+
+void group_findings_begin(struct station_job *job)
+{
+	if (reply_flag(job->request, "clients")) job_each(job, 0, job->part_count, part_list_unacknowledged);
+}
+
+/* ---- one finding ---- */
+
+struct suspect { /* an unacknowledged message */
+	const struct job_part *part;
+	json_t *message; /* borrowed; NULL: there is none */
+	long long weight;
+};
+
+struct diagnosis {
+	const struct station_job *job;
+	json_t *report, *findings; /* borrowed */
+	struct buf words;          /* "orders billing", for commands */
+	struct buf summary, remedy;
+};
+
+static uint64_t part_age_ns(const struct job_part *p, json_t *of, const char *path)
+{
+	int64_t age_ns = reply_time_ns(p->group, "ts") - reply_time_ns(of, path);
+	return age_ns > 0 ? (uint64_t)age_ns : 0;
+}
+
+static void diagnosis_add(struct diagnosis *d, const char *check, bool is_critical, const struct suspect *s)
+{
+	json_t *finding = json_pack("{s:s,s:s,s:s,s:s}", "check", check, "severity",
+		is_critical ? "critical" : "warning", "summary", buf_str(&d->summary), "remedy", buf_str(&d->remedy));
+	if (s && s->message) {
+		reply_set(finding, "partition", json_integer(stream_partition_number(s->part->stream)));
+		(void)json_object_update(finding, s->message);
+	}
+	(void)json_array_append_new(d->findings, finding);
+	buf_clear(&d->summary);
+	buf_clear(&d->remedy);
+}
+
+/* Appends "message 7 of partition 2 was delivered 3 times in 1m, last to worker at 10.0.0.1:5000". */
+static void suspect_print(struct diagnosis *d, const struct suspect *s)
+{
+	struct buf *b = &d->summary;
+	long long count = reply_number(s->message, "deliveries");
+	const char *client = reply_text(s->message, "member.client"), *user = reply_text(s->message, "member.user");
+	buf_printf(b, "message %lld", reply_number(s->message, "seq"));
+	if (d->job->part_count > 1) buf_printf(b, " of partition %u", stream_partition_number(s->part->stream));
+	if (count > 1)
+		buf_printf(b, " was delivered %lld times in ", count);
+	else
+		buf_append_str(b, " was delivered ");
+	value_print_duration(b, part_age_ns(s->part, s->message, "first_delivery") / NS_PER_S * NS_PER_S);
+	if (count <= 1) buf_append_str(b, " ago");
+	if (!reply_field(s->message, "member")) return;
+	buf_printf(b, "%s %s", count > 1 ? ", last to" : " to", *client ? client : "the client");
+	if (*user) buf_printf(b, " of user %s", user);
+	if (*reply_text(s->message, "member.address"))
+		buf_printf(b, " at %s", reply_text(s->message, "member.address"));
+}
+
+/* Returns the message with the highest weight above 0; of several, the first. */
+static struct suspect suspect_find(const struct station_job *job, long long (*weigh)(const struct job_part *, json_t *))
+{
+	struct suspect worst = { 0 };
+	for (const struct job_part *p = job->parts; p < job->parts + job->part_count; p++) {
+		for (size_t i = 0; i < json_array_size(p->unacknowledged); i++) {
+			json_t *message = json_array_get(p->unacknowledged, i);
+			long long weight = weigh(p, message);
+			if (weight > worst.weight) worst = (struct suspect) { p, message, weight };
+		}
+	}
+	return worst;
+}
+
+static void remedy_give_up(struct diagnosis *d)
+{
+	buf_printf(&d->remedy,
+		". Give slow work more time with --ack-wait, or give up such messages: `thebes group set %s "
+		"--max-deliveries %d`",
+		buf_str(&d->words), FAILING_DELIVERIES);
+}
+
+/* ---- the checks ---- */
+
+static void check_pause(struct diagnosis *d)
+{
+	const char *until = reply_text(d->report, "paused_until");
+	buf_printf(&d->summary, "the group is paused until %s, and gets no messages", *until ? until : "it is resumed");
+	buf_printf(&d->remedy, "`thebes group resume %s` ends the pause", buf_str(&d->words));
+	diagnosis_add(d, "paused", false, NULL);
+}
+
+/* A member that is working on a message has no pull request waiting, and one that uses HTTP has no connection. */
+static bool group_has_members(const struct diagnosis *d)
+{
+	json_t *clients = reply_field(d->job->result, "clients.clients");
+	bool has_members = reply_number(d->report, "members") > 0;
+	for (size_t i = 0; i < json_array_size(clients); i++)
+		has_members |= reply_flag(json_array_get(clients, i), "connected");
+	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++)
+		has_members |= reply_field(p->group, "delivered.last_active") &&
+			       part_age_ns(p, p->group, "delivered.last_active") < PATIENCE_NS;
+	return has_members;
+}
+
+static void check_no_members(struct diagnosis *d)
+{
+	long long count = reply_number(d->report, "lag") + reply_number(d->report, "unacknowledged");
+	if (count == 0 || group_has_members(d)) return;
+	buf_printf(&d->summary, "%lld message%s, and the group has no member", count, count == 1 ? " waits" : "s wait");
+	buf_printf(&d->remedy, "start a member, or remove a group that is no longer used: `thebes group rm %s`",
+		buf_str(&d->words));
+	diagnosis_add(d, "no_members", false, NULL);
+}
+
+static void check_limit(struct diagnosis *d)
+{
+	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++) {
+		long long limit = reply_number(p->group, "config.max_ack_pending"),
+			  lag = reply_number(p->group, "num_pending");
+		const struct suspect oldest = { p, json_array_get(p->unacknowledged, 0), 0 };
+		if (limit <= 0 || reply_number(p->group, "num_ack_pending") < limit || lag == 0) continue;
+		buf_printf(&d->summary,
+			"the limit of %lld unacknowledged message%s is reached, so %lld more cannot be delivered",
+			limit, limit == 1 ? "" : "s", lag);
+		if (oldest.message) buf_append_str(&d->summary, "; the oldest, ");
+		if (oldest.message) suspect_print(d, &oldest);
+		buf_append_str(&d->remedy,
+			"make the members acknowledge their messages, or raise max_ack_pending in the "
+			"application that has created the consumer");
+		diagnosis_add(d, "limit_reached", true, &oldest);
+		return;
+	}
+}
+
+static long long weight_of_failure(const struct job_part *p, json_t *message)
+{
+	(void)p;
+	return reply_number(message, "deliveries") >= FAILING_DELIVERIES ? reply_number(message, "deliveries") : 0;
+}
+
+static long long weight_of_hang(const struct job_part *p, json_t *message)
+{
+	uint64_t age_ns = part_age_ns(p, message, "first_delivery");
+	return age_ns >= HANGING_NS ? (long long)(age_ns / NS_PER_S) : 0;
+}
+
+static long long weight_of_blockage(const struct job_part *p, json_t *message)
+{
+	bool is_late =
+		reply_number(message, "deliveries") > 1 || part_age_ns(p, message, "first_delivery") >= PATIENCE_NS;
+	return is_late ? reply_number(message, "blocks") : 0;
+}
+
+static void check_messages(struct diagnosis *d)
+{
+	struct suspect failing = suspect_find(d->job, weight_of_failure);
+	struct suspect s = failing.message ? failing : suspect_find(d->job, weight_of_hang);
+	if (!s.message) return;
+	suspect_print(d, &s);
+	buf_append_str(&d->summary, ", and is not acknowledged");
+	buf_append_str(&d->remedy, failing.message ? "find out why the member fails on it"
+						   : "find out why the member hangs, or start another one");
+	remedy_give_up(d);
+	diagnosis_add(d, failing.message ? "failing_message" : "hanging_member", false, &s);
+}
+
+static void check_keys(struct diagnosis *d)
+{
+	struct suspect s = suspect_find(d->job, weight_of_blockage);
+	if (!s.message) return;
+	suspect_print(d, &s);
+	buf_printf(
+		&d->summary, ", and holds back %lld later message%s with its key", s.weight, s.weight == 1 ? "" : "s");
+	buf_append_str(&d->remedy, "the group is ordered, so they follow when a member acknowledges or refuses it");
+	remedy_give_up(d);
+	diagnosis_add(d, "key_blocked", true, &s);
+}
+
+void group_findings_end(struct station_job *job)
+{
+	if (!reply_flag(job->request, "clients")) return;
+	struct diagnosis d = { .job = job, .report = json_object_get(job->result, "group"), .findings = json_array() };
+	reply_set(job->result, "findings", d.findings);
+	buf_append_shell_word(&d.words, reply_text(d.report, "station"));
+	buf_append_byte(&d.words, ' ');
+	buf_append_shell_word(&d.words, reply_text(d.report, "group"));
+	if (reply_flag(d.report, "paused")) {
+		check_pause(&d);
+	} else {
+		check_limit(&d);
+		check_keys(&d);
+		check_messages(&d);
+		check_no_members(&d);
+	}
+	buf_deinit(&d.words);
+	buf_deinit(&d.summary);
+	buf_deinit(&d.remedy);
+}
+
+json_t *group_findings_of(json_t *result)
+{
+	if (!reply_is_error(result, JS_UNAVAILABLE) && !reply_is_error(result, JS_STATION_NO_ANSWER))
+		return json_incref(json_object_get(result, "findings"));
+	return json_pack("[{s:s,s:s,s:s,s:s}]", "check", "no_leader", "severity", "critical", "summary",
+		"a partition of the station has no leader, so it delivers no messages", "remedy",
+		"an election takes seconds; after that, start the nodes that `thebes cluster status` shows as offline. "
+		"If "
+		"they are lost for good, run `thebes cluster recover`");
+}

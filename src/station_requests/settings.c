@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The names, kinds and defaults of settings, and the settings of groups. */
+#include "settings.h"
+
+#include "thebes/base/values.h"
+#include "thebes/station.h"
+#include "thebes/station_messages.h"
+#include "thebes/station_requests.h"
+
+static const struct setting {
+	const char *key, *option;
+	enum { SETTING_PLAIN, SETTING_DURATION, SETTING_SIZE } kind;
+	uint64_t fallback; /* as in src/cli/options.def */
+} setting_rows[] = {
+	{ "retention", "--retention", SETTING_PLAIN, 0 },
+	{ "max_age", "--max-age", SETTING_DURATION, SECONDS(3600) },
+	{ "max_msgs", "--max-msgs", SETTING_PLAIN, 0 },
+	{ "max_bytes", "--max-bytes", SETTING_SIZE, 0 },
+	{ "partitions", "--partitions", SETTING_PLAIN, 1 },
+	{ "replicas", "--replicas", SETTING_PLAIN, 1 },
+	{ "subjects", "--subjects", SETTING_PLAIN, 0 },
+	{ "dedup", "--dedup", SETTING_DURATION, SECONDS(120) },
+	{ "dedup_content", "--dedup-content", SETTING_DURATION, 0 },
+	{ "dls_max_age", "--dls-max-age", SETTING_DURATION, SECONDS(7 * 86400) },
+	{ "dls_max_count", "--dls-max-count", SETTING_PLAIN, 100000 },
+	{ "dls_max_bytes", "--dls-max-bytes", SETTING_SIZE, 1024 * MIB },
+	{ "ack_wait", "--ack-wait", SETTING_DURATION, SECONDS(30) },
+	{ "max_deliveries", "--max-deliveries", SETTING_PLAIN, 0 },
+	{ "backoff", "--backoff", SETTING_PLAIN, 0 },
+	{ "ordered_by", "--ordered-by", SETTING_PLAIN, 0 },
+};
+
+static const struct setting *setting_find(const char *key)
+{
+	for (size_t i = 0; i < COUNT_OF(setting_rows); i++)
+		if (strcmp(setting_rows[i].key, key) == 0) return &setting_rows[i];
+	UNREACHABLE();
+}
+
+void settings_deinit(struct settings *s)
+{
+	json_decref(s->given);
+	buf_deinit(&s->problem);
+}
+
+const char *settings_name(const struct settings *s, const char *key)
+{
+	return s->are_options ? setting_find(key)->option : key;
+}
+
+uint64_t settings_number(const struct settings *s, const char *key)
+{
+	return settings_have(s, key) ? (uint64_t)reply_number(s->given, key) : setting_find(key)->fallback;
+}
+
+bool settings_refuse(struct settings *s, const char *format, ...)
+{
+	va_list ap;
+	va_start(ap, format);
+	buf_clear(&s->problem);
+	buf_vprintf(&s->problem, format, ap);
+	va_end(ap);
+	return false;
+}
+
+static bool duration_of(json_t *value, uint64_t *ns)
+{
+	*ns = (uint64_t)json_integer_value(value);
+	return json_is_integer(value) || value_parse_duration(slice_of_str(json_string_value(value)), ns);
+}
+
+bool settings_duration(struct settings *s, const char *key, uint64_t *ns)
+{
+	return duration_of(json_object_get(s->given, key), ns) ||
+	       settings_refuse(s, "%s: \"%s\" is not a duration such as 30s, 5m or 7d", key, reply_text(s->given, key));
+}
+
+bool settings_parse(struct settings *s)
+{
+	for (const struct setting *row = setting_rows; row < setting_rows + COUNT_OF(setting_rows); row++) {
+		const char *text = json_string_value(json_object_get(s->given, row->key));
+		uint64_t number = 0;
+		if (!text || row->kind == SETTING_PLAIN) continue;
+		if (row->kind == SETTING_DURATION && !settings_duration(s, row->key, &number)) return false;
+		if (row->kind == SETTING_SIZE && !value_parse_size(slice_of_str(text), &number))
+			return settings_refuse(s, "%s: \"%s\" is not a size such as 512, 64KiB or 1G", row->key, text);
+		reply_set(s->given, row->key, json_integer((json_int_t)number));
+	}
+	return true;
+}
+
+void changes_remove_unset(json_t *changes, const char *key)
+{
+	if (config_metadata(changes, key)) return;
+	if (!json_object_get(changes, "metadata")) reply_set(changes, "metadata", json_object());
+	reply_set(json_object_get(changes, "metadata"), key, json_null());
+}
+
+/* ---- the position of a group ---- */
+
+bool position_parse_from(struct position *p, const char *text)
+{
+	*p = (struct position) { .kind = strcmp(text, "new") == 0 ? POSITION_NEW : POSITION_FIRST };
+	if (p->kind == POSITION_NEW || strcmp(text, "first") == 0) return true;
+	p->kind = POSITION_SEQUENCE;
+	return slice_to_u64(slice_of_str(text), &p->seq) == OK && p->seq >= 1 && p->seq <= INT64_MAX;
+}
+
+struct position position_at_time(int64_t unix_ns)
+{
+	return (struct position) { .kind = unix_ns > 0 ? POSITION_TIME : POSITION_FIRST, .time_ns = unix_ns };
+}
+
+void position_apply(const struct position *p, json_t *config)
+{
+	static const char *const policies[] = { [POSITION_FIRST] = "all",
+		[POSITION_NEW] = "new",
+		[POSITION_SEQUENCE] = "by_start_sequence",
+		[POSITION_TIME] = "by_start_time" };
+	(void)json_object_del(config, "opt_start_seq");
+	(void)json_object_del(config, "opt_start_time");
+	reply_set(config, "deliver_policy", json_string(policies[p->kind]));
+	if (p->kind == POSITION_SEQUENCE) reply_set(config, "opt_start_seq", json_integer((json_int_t)p->seq));
+	if (p->kind == POSITION_TIME) reply_set(config, "opt_start_time", reply_time_new(p->time_ns));
+}
+
+/* ---- the settings of a group ---- */
+
+bool group_settings_check_name(struct settings *s, const char *where, const char *name)
+{
+	return !station_name_problem(slice_of_str(name)) ||
+	       settings_refuse(s,
+		       "%s\"%s\" is not a group name. Only alphanumeric characters are allowed, and between them '_', "
+		       "'-' and '.'; at most %d",
+		       where, name, STATION_NAME_MAX);
+}
+
+static const char *option_word(const struct settings *s) { return s->are_options ? "option " : ""; }
+
+static bool backoff_configure(json_t *config, struct settings *s)
+{
+	json_t *items = json_object_get(s->given, "backoff"), *delays = json_array();
+	reply_set(config, "backoff", delays);
+	for (size_t i = 0; i < json_array_size(items); i++) {
+		json_t *item = json_array_get(items, i);
+		uint64_t ns;
+		if (!duration_of(item, &ns) || ns < NS_PER_MS)
+			return settings_refuse(s,
+				"%s%s: \"%s\" is not a duration of 1ms or more; an example: 10s,1m,10m", option_word(s),
+				settings_name(s, "backoff"),
+				json_is_string(item) ? json_string_value(item) : "a number");
+		(void)json_array_append_new(delays, json_integer((json_int_t)ns));
+	}
+	if (json_array_size(delays))
+		(void)json_object_set(config, "ack_wait", json_array_get(delays, 0));
+	else
+		reply_set(config, "backoff", json_null());
+	return true;
+}
+
+/* The server checks the name of a header. */
+static bool ordered_by_configure(json_t *config, struct settings *s)
+{
+	const char *by =
+		reply_is(s->given, "ordered_by", "key") ? "header:" KEY_HEADER : reply_text(s->given, "ordered_by");
+	bool is_none = strcmp(by, "none") == 0;
+	if (!is_none && strcmp(by, "subject") != 0 && !slice_has_prefix(slice_of_str(by), SLICE("header:")))
+		return settings_refuse(s, "%s%s: \"%s\" is not key, subject, header:NAME or none", option_word(s),
+			settings_name(s, "ordered_by"), by);
+	config_set_metadata(config, GROUP_ORDERED_BY_KEY, is_none ? NULL : by);
+	changes_remove_unset(config, GROUP_ORDERED_BY_KEY);
+	return true;
+}
+
+static bool changes_configure(json_t *config, struct settings *s)
+{
+	uint64_t ack_wait_ns = settings_number(s, "ack_wait"), deliveries = settings_number(s, "max_deliveries");
+	if (settings_have(s, "ack_wait") && json_array_size(json_object_get(s->given, "backoff")))
+		return settings_refuse(s, "%s and %s both set the wait for an acknowledgement: use one of them",
+			settings_name(s, "ack_wait"), settings_name(s, "backoff"));
+	if (ack_wait_ns < NS_PER_MS) return settings_refuse(s, "%s must be 1ms or more", settings_name(s, "ack_wait"));
+	if (deliveries > INT32_MAX)
+		return settings_refuse(s, "%s is too large; 0 means no limit", settings_name(s, "max_deliveries"));
+	if (settings_have(s, "ack_wait")) {
+		reply_set(config, "ack_wait", json_integer((json_int_t)ack_wait_ns));
+		reply_set(config, "backoff", json_null()); /* it would override the ack wait */
+	}
+	if (settings_have(s, "max_deliveries"))
+		reply_set(config, "max_deliver", json_integer(deliveries ? (json_int_t)deliveries : -1));
+	if (settings_have(s, "backoff") && !backoff_configure(config, s)) return false;
+	return !settings_have(s, "ordered_by") || ordered_by_configure(config, s);
+}
+
+json_t *group_settings_changes(struct settings *s)
+{
+	json_t *changes = json_object();
+	if (settings_parse(s) && changes_configure(changes, s)) return changes;
+	json_decref(changes);
+	return NULL;
+}
+
+json_t *group_pause_until(int64_t now_ns, uint64_t pause_ns)
+{
+	bool has_end = pause_ns > 0 && pause_ns <= SECONDS(UINT64_C(36500) * 86400);
+	return has_end ? reply_time_new(now_ns + (int64_t)pause_ns) : json_string(GROUP_PAUSED_FOR_EVER);
+}

@@ -1,0 +1,17 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* settings — reads the members of struct settings. */
+#ifndef THEBES_STATION_REQUESTS_SETTINGS_H
+#define THEBES_STATION_REQUESTS_SETTINGS_H
+
+#include "thebes/station_settings.h"
+
+/* Replaces the texts of durations and sizes by numbers. */
+must_check bool settings_parse(struct settings *s);
+static inline bool settings_have(const struct settings *s, const char *key) { return json_object_get(s->given, key); }
+uint64_t settings_number(const struct settings *s, const char *key);  /* or its default */
+const char *settings_name(const struct settings *s, const char *key); /* for a problem: "max_age" or "--max-age" */
+bool settings_refuse(struct settings *s, const char *format, ...) printf_like(2, 3); /* returns false */
+/* Makes a merge patch remove a key of the metadata, unless it sets the key. */
+void changes_remove_unset(json_t *changes, const char *key);
+
+#endif

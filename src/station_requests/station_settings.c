@@ -1,0 +1,327 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The settings of a station as the configuration of its streams, and back. */
+#include "settings.h"
+
+#include "thebes/base/values.h"
+#include "thebes/js_settings.h"
+#include "thebes/station.h"
+#include "thebes/wire.h"
+
+enum { DEDUP_MS_MIN = 100, DEDUP_HOURS_MAX = 24 }; /* as in station_config */
+/* as in src/stream/config/config_stages.c */
+enum { DEDUP_CONTENT_DAYS_MAX = 366, DLS_COUNT_MAX = 1000 * 1000, DLS_DAYS_MAX = 3660 };
+enum { REPLICAS_SENT_MAX = 100 }; /* the server refuses far fewer */
+
+#define DEAD_LETTERS_KEY "thebes.dead_letters"
+#define EXPIRED_KEY "thebes.dead_letters.expired"
+#define DEDUP_CONTENT_KEY "thebes.dedup_content"
+#define LINEAGE_KEY "thebes.lineage"
+
+/* ---- retention ---- */
+
+/* The retentions that have a limit, in the order of station_options.retention. Setting and configuration share the key. */
+static const struct limit {
+	const char *retention, *key;
+} limits[] = { [STATION_AGE] = { "age", "max_age" },
+	[STATION_MESSAGES] = { "messages", "max_msgs" },
+	[STATION_BYTES] = { "bytes", "max_bytes" } };
+
+static unsigned retention_of(const struct settings *s)
+{
+	for (unsigned i = 0; i < COUNT_OF(limits); i++)
+		if (reply_is(s->given, "retention", limits[i].retention)) return i;
+	return settings_have(s, "retention") ? STATION_ACK_BASED : STATION_AGE;
+}
+
+static uint64_t limit_value(const struct settings *s, unsigned retention)
+{
+	uint64_t value = settings_number(s, limits[retention].key);
+	return retention == STATION_AGE ? value / NS_PER_S * NS_PER_S : value;
+}
+
+/* Refuses a limit that is zero or too large. */
+static bool limit_check(struct settings *s, unsigned retention)
+{
+	const char *name = settings_name(s, limits[retention].key);
+	uint64_t value = limit_value(s, retention);
+	if (value > INT64_MAX) return settings_refuse(s, "%s is too large", name);
+	return value > 0 ||
+	       settings_refuse(s, "%s %s wants %s%s", settings_name(s, "retention"), limits[retention].retention, name,
+		       retention == STATION_AGE ? " of a second or more" : "");
+}
+
+/* Refuses a limit that the retention does not use, and the lack of the one that it uses. */
+static bool retention_check(struct settings *s)
+{
+	unsigned retention = retention_of(s);
+	for (unsigned i = 0; i < COUNT_OF(limits); i++)
+		if (i != retention && settings_have(s, limits[i].key))
+			return settings_refuse(s, "%s goes with %s %s, and not with %s",
+				settings_name(s, limits[i].key), settings_name(s, "retention"), limits[i].retention,
+				retention == STATION_ACK_BASED ? "ack" : limits[retention].retention);
+	return retention == STATION_ACK_BASED || limit_check(s, retention);
+}
+
+/* ---- other checks ---- */
+
+static bool subjects_check(struct settings *s)
+{
+	json_t *subjects = json_object_get(s->given, "subjects");
+	for (size_t i = 0; i < json_array_size(subjects); i++) {
+		const char *subject = json_string_value(json_array_get(subjects, i));
+		if (!utf8_is_valid(slice_of_str(subject)) || !subject_is_valid(slice_of_str(subject)))
+			return settings_refuse(s,
+				"%s: \"%s\" is not a subject: words separated by dots, without blanks",
+				settings_name(s, "subjects"), subject);
+	}
+	return true;
+}
+
+static bool dedup_content_check(struct settings *s)
+{
+	uint64_t ns = settings_number(s, "dedup_content");
+	return ns == 0 || (ns >= MILLIS(DEDUP_MS_MIN) && ns <= SECONDS(DEDUP_CONTENT_DAYS_MAX * 86400)) ||
+	       settings_refuse(s, "%s is %dms to %dd, or 0s for off", settings_name(s, "dedup_content"), DEDUP_MS_MIN,
+		       DEDUP_CONTENT_DAYS_MAX);
+}
+
+static bool dead_letters_check(struct settings *s)
+{
+	uint64_t age_ns = settings_number(s, "dls_max_age"), count = settings_number(s, "dls_max_count");
+	uint64_t bytes = settings_number(s, "dls_max_bytes");
+	if (age_ns < NS_PER_S || age_ns > SECONDS(DLS_DAYS_MAX * 86400))
+		return settings_refuse(s, "%s is 1s to %dd", settings_name(s, "dls_max_age"), DLS_DAYS_MAX);
+	if (count < 1 || count > DLS_COUNT_MAX)
+		return settings_refuse(s, "%s is 1 to %d", settings_name(s, "dls_max_count"), DLS_COUNT_MAX);
+	return (bytes >= 1 && bytes <= INT64_MAX) ||
+	       settings_refuse(s, "%s is too small or too large", settings_name(s, "dls_max_bytes"));
+}
+
+/* ---- the metadata ---- */
+
+static const struct metadata_setting {
+	const char *setting, *key;
+	enum { AS_DURATION, AS_NUMBER } form;
+} metadata_settings[] = { { "dedup_content", DEDUP_CONTENT_KEY, AS_DURATION },
+	{ "dls_max_age", "thebes.dead_letters.max_age", AS_DURATION },
+	{ "dls_max_count", "thebes.dead_letters.max_count", AS_NUMBER },
+	{ "dls_max_bytes", "thebes.dead_letters.max_bytes", AS_NUMBER } };
+
+/* Like the names of stations, those of schemas ignore case. An empty one detaches the schema. */
+static void config_set_schema(json_t *config, const struct settings *s)
+{
+	struct buf token = { 0 }, name = { 0 };
+	station_name_internal(&token, slice_of_str(reply_text(s->given, "schema")), 0);
+	station_name_external(&name, buf_slice(&token), NULL);
+	if (settings_have(s, "schema")) config_set_metadata(config, "thebes.schema", buf_str(&name));
+	if (settings_have(s, "schema_mode") && (name.n || !settings_have(s, "schema")))
+		config_set_metadata(config, "thebes.schema_mode", reply_text(s->given, "schema_mode"));
+	buf_deinit(&token);
+	buf_deinit(&name);
+}
+
+/* Sets the keys of the settings that are given, unless they are off. */
+static void config_set_stages(json_t *config, const struct settings *s)
+{
+	struct buf text = { 0 };
+	for (size_t i = 0; i < COUNT_OF(metadata_settings); i++) {
+		const struct metadata_setting *m = &metadata_settings[i];
+		uint64_t value = (uint64_t)reply_number(s->given, m->setting);
+		buf_clear(&text);
+		if (m->form == AS_DURATION)
+			duration_print(&text, (int64_t)value);
+		else
+			buf_append_u64(&text, value);
+		if (value) config_set_metadata(config, m->key, buf_str(&text));
+	}
+	if (reply_flag(s->given, "lineage")) config_set_metadata(config, LINEAGE_KEY, "on");
+	if (settings_have(s, "dead_letters") && !reply_is(s->given, "dead_letters", "off"))
+		config_set_metadata(config, DEAD_LETTERS_KEY, "on");
+	if (reply_is(s->given, "dead_letters", "failed")) config_set_metadata(config, EXPIRED_KEY, "off");
+	config_set_schema(config, s);
+	buf_deinit(&text);
+}
+
+/* ---- a new station ---- */
+
+bool station_settings_are_given(const struct settings *s)
+{
+	static const char *const keys[] = { "retention", "max_age", "max_msgs", "max_bytes", "dedup", "dedup_content",
+		"subjects", "replicas", "lineage", "dead_letters", "dls_max_age", "dls_max_count", "dls_max_bytes",
+		"schema", "schema_mode" };
+	for (size_t i = 0; i < COUNT_OF(keys); i++)
+		if (settings_have(s, keys[i])) return true;
+	return false;
+}
+
+/* The server keeps the settings that a request leaves out, unless the marker lists them. */
+static void config_mark_given(json_t *config, const struct settings *s)
+{
+	struct buf keys = { 0 };
+	if (settings_have(s, "dead_letters")) buf_append_str(&keys, DEAD_LETTERS_KEY " " EXPIRED_KEY " ");
+	if (settings_have(s, "dedup_content")) buf_append_str(&keys, DEDUP_CONTENT_KEY);
+	if (keys.n) config_set_metadata(config, JS_SETTINGS_MARKER, buf_str(&keys));
+	buf_deinit(&keys);
+}
+
+/* Returns the configuration of partition 1. */
+static json_t *station_new_config(struct settings *s, const char *station)
+{
+	json_t *given = json_object_get(s->given, "subjects");
+	unsigned retention = retention_of(s);
+	uint64_t value = retention == STATION_ACK_BASED ? 0 : limit_value(s, retention);
+	struct slice *subjects = mem_alloc((json_array_size(given) + 1) * sizeof *subjects);
+	const struct station_options o = { .name = slice_of_str(station),
+		.partition = 1,
+		.retention = retention,
+		.retention_value = (int64_t)(retention == STATION_AGE ? value / NS_PER_S : value),
+		.idempotency_window_ms = (int64_t)(settings_number(s, "dedup") / NS_PER_MS),
+		.storage = reply_is(s->given, "storage", "memory") ? STREAM_MEMORY : STREAM_FILE,
+		.replicas = (int)u64_min(settings_number(s, "replicas"), REPLICAS_SENT_MAX),
+		.subjects = subjects,
+		.subject_count = json_array_size(given) };
+	for (size_t i = 0; i < o.subject_count; i++)
+		subjects[i] = slice_of_str(json_string_value(json_array_get(given, i)));
+	struct stream_config c;
+	struct js_error e;
+	struct buf text = { 0 };
+	bool good = station_config(&c, &o, &e);
+	mem_free(subjects);
+	if (!good) {
+		(void)settings_refuse(s, "%s", e.text);
+		return NULL;
+	}
+	stream_config_print(&text, &c);
+	json_t *config = json_loadb((const char *)text.p, text.n, 0, NULL);
+	buf_deinit(&text);
+	stream_config_deinit(&c);
+	config_set_stages(config, s);
+	config_mark_given(config, s);
+	return config;
+}
+
+json_t *station_settings_to_create(struct settings *s, const char *station)
+{
+	uint64_t partitions = settings_number(s, "partitions");
+	if (partitions < 1 || partitions > STATION_PARTITIONS_MAX) {
+		(void)settings_refuse(s, "%s is 1 to %d", settings_name(s, "partitions"), STATION_PARTITIONS_MAX);
+		return NULL;
+	}
+	bool good = settings_parse(s) && dedup_content_check(s) && dead_letters_check(s) && retention_check(s) &&
+		    subjects_check(s);
+	json_t *config = good ? station_new_config(s, station) : NULL,
+	       *subjects = json_object_get(s->given, "subjects");
+	if (!config) return NULL;
+	return json_pack("{s:s,s:I,s:o,s:o,s:b}", "station", station, "partitions", (json_int_t)partitions, "config",
+		config, "subjects", subjects ? json_incref(subjects) : json_array(), "compare",
+		station_settings_are_given(s) || settings_have(s, "storage"));
+}
+
+/* ---- a change ---- */
+
+bool station_settings_check_change(struct settings *s)
+{
+	if (!settings_parse(s)) return false;
+	if (settings_number(s, "dedup") > SECONDS(DEDUP_HOURS_MAX * 3600))
+		return settings_refuse(s, "%s is at most %dh", settings_name(s, "dedup"), DEDUP_HOURS_MAX);
+	return dedup_content_check(s) && subjects_check(s) && (!settings_have(s, "retention") || retention_check(s)) &&
+	       dead_letters_check(s);
+}
+
+/* Changes limits without the retention. A station has one limit, so only that one can be changed; a stream that a NATS
+ * client created may have several. */
+static bool changes_set_limits(json_t *changes, struct settings *s, json_t *infos, const char *label)
+{
+	for (unsigned i = 0; i < COUNT_OF(limits); i++) {
+		if (!settings_have(s, limits[i].key)) continue;
+		if (!limit_check(s, i)) return false;
+		for (size_t part = 0; part < json_array_size(infos); part++)
+			if (reply_number(reply_field(json_array_get(infos, part), "config"), limits[i].key) <= 0)
+				return settings_refuse(s,
+					"%s goes with %s %s, which %s does not have: give both to change it",
+					settings_name(s, limits[i].key), settings_name(s, "retention"),
+					limits[i].retention, label);
+		reply_set(changes, limits[i].key, json_integer((json_int_t)limit_value(s, i)));
+	}
+	return true;
+}
+
+static void changes_set_retention(json_t *changes, const struct settings *s)
+{
+	unsigned retention = retention_of(s);
+	reply_set(changes, "retention", json_string(retention == STATION_ACK_BASED ? "interest" : "limits"));
+	for (unsigned i = 0; i < COUNT_OF(limits); i++) {
+		json_int_t none = i == STATION_AGE ? 0 : -1;
+		reply_set(changes, limits[i].key, json_integer(i == retention ? (json_int_t)limit_value(s, i) : none));
+	}
+}
+
+bool station_settings_to_update(struct settings *s, json_t *infos, const char *label, json_t *body)
+{
+	json_t *changes = json_pack("{s:{}}", "metadata");
+	reply_set(body, "changes", changes);
+	if (settings_have(s, "retention"))
+		changes_set_retention(changes, s);
+	else if (!changes_set_limits(changes, s, infos, label))
+		return false;
+	if (settings_have(s, "dedup"))
+		reply_set(changes, "duplicate_window",
+			json_integer((json_int_t)u64_max(settings_number(s, "dedup"), MILLIS(DEDUP_MS_MIN))));
+	if (settings_have(s, "replicas"))
+		reply_set(changes, "num_replicas",
+			json_integer((json_int_t)u64_min(settings_number(s, "replicas"), REPLICAS_SENT_MAX)));
+	config_set_stages(changes, s);
+	if (settings_have(s, "lineage")) changes_remove_unset(changes, LINEAGE_KEY);
+	if (settings_have(s, "dedup_content")) changes_remove_unset(changes, DEDUP_CONTENT_KEY);
+	if (settings_have(s, "dead_letters")) {
+		changes_remove_unset(changes, DEAD_LETTERS_KEY);
+		changes_remove_unset(changes, EXPIRED_KEY);
+	}
+	if (settings_have(s, "subjects"))
+		reply_set(body, "subjects", json_incref(json_object_get(s->given, "subjects")));
+	return true;
+}
+
+/* ---- the settings of an existing station ---- */
+
+static void settings_add_stages(json_t *settings, json_t *config)
+{
+	const struct settings defaults = { 0 };
+	for (size_t i = 0; i < COUNT_OF(metadata_settings); i++) {
+		const struct metadata_setting *m = &metadata_settings[i];
+		struct slice text = slice_of_str(config_metadata(config, m->key));
+		uint64_t value = 0;
+		bool is_set =
+			m->form == AS_DURATION ? value_parse_duration(text, &value) : slice_to_u64(text, &value) == OK;
+		reply_set(settings, m->setting,
+			json_integer((json_int_t)(is_set && value ? value : settings_number(&defaults, m->setting))));
+	}
+	bool is_on = slice_eq_str(SLICE("on"), config_metadata(config, DEAD_LETTERS_KEY));
+	bool is_failed = slice_eq_str(SLICE("off"), config_metadata(config, EXPIRED_KEY));
+	const char *schema = config_metadata(config, "thebes.schema"),
+		   *mode = config_metadata(config, "thebes.schema_mode");
+	reply_set(settings, "dead_letters", json_string(!is_on ? "off" : is_failed ? "failed" : "all"));
+	reply_set(settings, "lineage", json_boolean(slice_eq_str(SLICE("on"), config_metadata(config, LINEAGE_KEY))));
+	reply_set(settings, "schema", json_string(schema ? schema : ""));
+	if (schema && mode) reply_set(settings, "schema_mode", json_string(mode));
+}
+
+json_t *station_settings_of(json_t *config, bool is_station)
+{
+	json_t *settings = json_pack("{s:s,s:I,s:I,s:[]}", "storage", reply_text(config, "storage"), "replicas",
+		reply_number(config, "num_replicas"), "dedup", reply_number(config, "duplicate_window"), "subjects");
+	json_t *subjects = json_object_get(config, "subjects"), *own = json_sprintf("%s.>", reply_text(config, "name"));
+	const char *retention = reply_is(config, "retention", "limits") ? NULL : "ack";
+	for (unsigned i = 0; i < COUNT_OF(limits); i++) {
+		long long value = reply_number(config, limits[i].key);
+		if (value > 0) reply_set(settings, limits[i].key, json_integer(value));
+		if (value > 0 && !retention) retention = limits[i].retention;
+	}
+	if (retention) reply_set(settings, "retention", json_string(retention));
+	for (size_t i = 0; i < json_array_size(subjects); i++)
+		if (i > 0 || !is_station || !json_equal(own, json_array_get(subjects, i)))
+			(void)json_array_append(json_object_get(settings, "subjects"), json_array_get(subjects, i));
+	settings_add_stages(settings, config);
+	json_decref(own);
+	return settings;
+}

@@ -34,19 +34,45 @@ export function url(route, query) {
 	return `api/v1/${route}${queryString(query)}`;
 }
 
-/** @typedef {{ query?: Query, body?: unknown, raw?: BodyInit, headers?: Record<string, string>, signal?: AbortSignal }} Options */
+/**
+ * @typedef {{ query?: Query, body?: unknown, raw?: XMLHttpRequestBodyInit, headers?: Record<string, string>, signal?: AbortSignal,
+ *   onProgress?: (sentBytes: number) => void }} Options
+ */
+
+/**
+ * Does what fetch() does, which cannot report the progress of an upload.
+ * @param {string} address @param {{ method: string, signal?: AbortSignal, body?: XMLHttpRequestBodyInit, headers: Record<string, string> }} init
+ * @param {(sentBytes: number) => void} onProgress @returns {Promise<Response>}
+ */
+function upload(address, { method, signal, body, headers }, onProgress) {
+	return new Promise((resolve, reject) => {
+		const call = new XMLHttpRequest();
+		call.open(method, address);
+		for (const [name, value] of Object.entries(headers)) call.setRequestHeader(name, value);
+		call.upload.onprogress = (event) => onProgress(event.loaded);
+		call.onload = () => {
+			const type = call.getResponseHeader("Content-Type") ?? "";
+			resolve(new Response(call.responseText || null, { status: call.status, headers: { "Content-Type": type } }));
+		};
+		call.onerror = call.onabort = () => reject(new Error("The upload has ended."));
+		signal?.addEventListener("abort", () => call.abort());
+		call.send(body);
+	});
+}
 
 /** @param {string} method @param {string} route @param {Options} options @returns {Promise<any>} */
-async function request(method, route, { query, body, raw, headers, signal }) {
+async function request(method, route, { query, body, raw, headers, signal, onProgress }) {
+	// A browser resolves these names, also when they are encoded, so the request would reach another object.
+	if (/(^|\/)\.\.?(\/|$)/.test(route)) throw new ApiError(400, 'A browser cannot use the names "." and "..": use the command line.');
 	let response, text;
 	try {
-		response = await fetch(url(route, query), {
+		const init = {
 			method,
 			signal,
-			cache: "no-store",
 			body: body === undefined ? raw : JSON.stringify(body),
 			headers: { "X-Thebes-Console": "1", ...(body === undefined ? {} : { "Content-Type": "application/json" }), ...headers },
-		});
+		};
+		response = await (onProgress ? upload(url(route, query), init, onProgress) : fetch(url(route, query), { ...init, cache: "no-store" }));
 		text = await response.text();
 	} catch (error) {
 		if (signal?.aborted && signal.reason?.name !== "TimeoutError") throw error;

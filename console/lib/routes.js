@@ -22,7 +22,28 @@ export const ROUTES = [
 	{ path: "/stations/:station", module: "station", title: "Station", under: "/stations" },
 	{ path: "/stations/:station/messages", module: "messages", title: "Messages", under: "/stations" },
 	{ path: "/stations/:station/settings", module: "station-settings", title: "Settings", under: "/stations" },
+	{ path: "/stations/:station/messages/:seq/journey", module: "journey", title: "Journey", under: "/stations" },
+	{ path: "/stations/:station/dead-letters", module: "dead-letters", title: "Dead letters", under: "/stations" },
+	{ path: "/groups", module: "groups", title: "Groups", section: "Messaging", icon: "group" },
+	{ path: "/stations/:station/groups/:group", module: "group", title: "Group", under: "/groups" },
+	{ path: "/dead-letters", module: "all-dead-letters", title: "Dead letters", section: "Messaging", icon: "dead-letter" },
+	{ path: "/map", module: "map", title: "Map", section: "Messaging", icon: "map" },
 	{ path: "/subjects", module: "subjects", title: "Subjects", section: "Messaging", icon: "subject", core: true, rights: ["management"] },
+
+	{ path: "/schemas", module: "schemas", title: "Schemas", section: "Data", icon: "schema" },
+	{ path: "/new-schema", module: "schema-editor", title: "New schema", under: "/schemas" },
+	{ path: "/schemas/:schema", module: "schema", title: "Schema", under: "/schemas" },
+	{ path: "/schemas/:schema/edit", module: "schema-editor", title: "New version", under: "/schemas" },
+	{ path: "/buckets", module: "buckets", title: "Buckets", section: "Data", icon: "bucket" },
+	{ path: "/buckets/:bucket", module: "bucket", title: "Bucket", under: "/buckets" },
+	{ path: "/objects", module: "objects", title: "Object stores", section: "Data", icon: "object" },
+	{ path: "/objects/:store", module: "object-store", title: "Object store", under: "/objects" },
+
+	{ path: "/clients", module: "clients", title: "Clients", section: "Operations", icon: "client" },
+	{ path: "/users", module: "users", title: "Users", section: "Operations", icon: "user", rights: ["management"] },
+	{ path: "/alerts", module: "alerts", title: "Alerts", section: "Operations", icon: "alert", rights: ["management", "system"] },
+	{ path: "/audit", module: "audit", title: "Audit log", section: "Operations", icon: "audit", rights: ["management", "system"] },
+	{ path: "/cluster", module: "cluster", title: "Cluster", section: "Operations", icon: "cluster" },
 ];
 
 /** @param {Route} route @param {(right: string) => boolean} can */

@@ -22,6 +22,8 @@ import { icon } from "./icons.js";
  * @property {boolean} [half] shares its line with another field
  * @property {boolean} [advanced] is below "More settings"
  * @property {boolean} [mono]
+ * @property {string} [heading] begins a part of the form
+ * @property {(text: string) => Promise<string[]>} [suggest] returns values that complete the typed text
  * @property {(values: Values) => unknown} [when]
  * @property {(value: any, values: Values) => string | false | undefined} [check] returns the problem with a value
  */
@@ -65,6 +67,14 @@ export function createForm(given) {
 	/** @type {Values} */
 	const typed = Object.fromEntries(fields.map((field) => [field.name, initialValue(field)]));
 	let showsProblems = false;
+	/** @type {Record<string, string[]>} */
+	const suggestions = {};
+
+	/** @param {Field} field @param {string} text */
+	async function suggestFor({ name, suggest }, text) {
+		const found = await suggest?.(text).catch(() => []);
+		if (found && text === typed[name]) suggestions[name] = found;
+	}
 
 	/** @returns {Values} */
 	function values() {
@@ -84,14 +94,18 @@ export function createForm(given) {
 		const label = h("label", { for: own }, field.label);
 		const input = control(field, typed, {
 			id: own,
+			list: field.suggest && `${own}-list`,
 			"aria-required": field.required,
 			"aria-invalid": Boolean(problem),
 			"aria-describedby": note ? `${own}-note` : null,
 		});
+		const onEdit = field.suggest && (() => suggestFor(field, typed[field.name]));
+		const kinds = [field.half && "half", field.type === "checkbox" && "choice"].filter(Boolean).join(" ");
 		return h(
 			"div.field",
-			{ key: field.name, class: [field.half && "half", field.type === "checkbox" && "choice"].filter(Boolean).join(" ") },
+			{ key: field.name, class: kinds, oninput: onEdit, onclick: onEdit },
 			field.type === "checkbox" ? [input, label] : [label, input],
+			field.suggest && h("datalist", { id: `${own}-list` }, suggestions[field.name]?.map((name) => h("option", { key: name }, name))),
 			note && h("p.field-note", { id: `${own}-note`, class: problem && "problem" }, note),
 		);
 	}
@@ -119,8 +133,10 @@ export function createForm(given) {
 		view() {
 			const current = values();
 			const shown = fields.filter((field) => current[field.name] !== undefined);
+			/** @param {Field} field */
+			const headed = (field) => (field.heading ? [h("h3.fields-heading", field.heading), fieldView(field, current)] : fieldView(field, current));
 			const part = (/** @type {boolean} */ advanced) =>
-				h("div.fields", shown.filter((field) => Boolean(field.advanced) === advanced).map((field) => fieldView(field, current)));
+				h("div.fields", shown.filter((field) => Boolean(field.advanced) === advanced).flatMap(headed));
 			return [
 				shown.length > 0 && part(false),
 				shown.some((field) => field.advanced) && h("details.more", h("summary", icon("chevron-right"), "More settings"), part(true)),

@@ -1,0 +1,219 @@
+// SPDX-License-Identifier: Apache-2.0
+// Adds or replaces an alert. Secrets are never read back, and the command names files in their place.
+import { path, send } from "../../lib/api.js";
+import { command } from "../../lib/command.js";
+import { h } from "../../lib/dom.js";
+import { durationOption } from "../../lib/format.js";
+import { codeBlock } from "../../ui/code.js";
+import { button } from "../../ui/controls.js";
+import { formDialog, openDialog } from "../../ui/dialog.js";
+import { commaList, optional, stationNames } from "../common.js";
+
+/** @typedef {import("../../ui/form.js").Field} Field */
+/** @typedef {import("../../ui/form.js").Values} Values */
+
+/** @type {Record<string, string>} */
+export const TRIGGERS = {
+	lag: "A group is behind",
+	"dead-letters": "There are dead letters",
+	schema: "A message violates its schema",
+	disconnect: "A client disconnects",
+	"no-members": "A group has lost its members",
+	doctor: "The doctor finds a problem",
+	disk: "A disk fills up",
+	memory: "Memory fills up",
+	"node-down": "A node is down",
+	damage: "Data is damaged",
+};
+
+/** @type {Record<string, string>} */
+export const TARGETS = { slack: "Slack", webhook: "Webhook", email: "E-mail" };
+
+const NUMBERS = ["lag", "disk_percent", "memory_percent"];
+const TEXTS = ["station", "group", "severity", "for", "quiet", "interval"];
+
+/** @type {(old: Values) => Field[]} */
+function conditionFields(old) {
+	/** @type {(...triggers: string[]) => (values: Values) => boolean} */
+	const watches =
+		(...triggers) =>
+		(values) =>
+			triggers.some((trigger) => values[`on_${trigger}`]);
+	const time = (/** @type {string} */ name) => (old[name] === undefined ? "" : durationOption(old[name]));
+	/** @type {Field[]} */
+	const triggers = Object.entries(TRIGGERS).map(([trigger, label], index) => ({
+		name: `on_${trigger}`,
+		label,
+		type: "checkbox",
+		value: old.triggers.includes(trigger),
+		heading: index === 0 ? "Report when" : undefined,
+		check: (_, values) => index === 0 && !watches(...Object.keys(TRIGGERS))(values) && "Choose at least one condition.",
+	}));
+	/** @type {Field[]} */
+	const others = [
+		{ name: "lag", label: "Behind by (messages)", type: "number", value: old.lag, placeholder: "1000", when: watches("lag") },
+		{
+			name: "disk_percent",
+			label: "Disk in use (%)",
+			type: "number",
+			value: old.disk_percent,
+			placeholder: "85",
+			when: watches("disk"),
+		},
+		{
+			name: "memory_percent",
+			label: "Memory in use (%)",
+			type: "number",
+			value: old.memory_percent,
+			placeholder: "90",
+			when: watches("memory"),
+		},
+		{
+			name: "severity",
+			label: "Findings",
+			type: "select",
+			value: old.severity === "critical" ? "critical" : "",
+			options: [
+				["", "All"],
+				["critical", "Only critical ones"],
+			],
+			when: watches("doctor"),
+		},
+		{ name: "for", label: "For at least", type: "duration", value: time("for"), placeholder: "0s" },
+		{ name: "station", label: "Only this station", value: old.station, suggest: stationNames, advanced: true },
+		{ name: "group", label: "Only this group", value: old.group, advanced: true },
+		{ name: "interval", label: "Check every", type: "duration", value: time("interval"), placeholder: "5s", advanced: true },
+		{
+			name: "quiet",
+			label: "End after a quiet time of",
+			type: "duration",
+			value: time("quiet"),
+			placeholder: "5m",
+			advanced: true,
+			when: watches("schema", "disconnect"),
+		},
+	];
+	return [...triggers, ...others].map((field) => ({ ...field, half: true }));
+}
+
+/** @type {(old: Values) => Field[]} */
+function targetFields(old) {
+	const isMail = (/** @type {Values} */ values) => values.target === "email";
+	return [
+		{
+			name: "target",
+			label: "Target",
+			heading: "Send to",
+			type: "select",
+			value: old.target,
+			options: Object.entries(TARGETS),
+			half: true,
+		},
+		{
+			name: "url",
+			label: "URL",
+			placeholder: old.target && old.target !== "email" ? "Unchanged" : "https://",
+			half: true,
+			when: (values) => !isMail(values),
+			check: (text, values) => !text && values.target !== old.target && "This is required.",
+		},
+		{
+			name: "signing_key",
+			label: "Signing key",
+			type: "password",
+			placeholder: "Made by the server",
+			when: (values) => values.target === "webhook" && values.url,
+		},
+		{ name: "to", label: "To", value: old.to?.join(", "), required: true, half: true, when: isMail },
+		{ name: "from", label: "From", value: old.from, required: true, half: true, when: isMail },
+		{
+			name: "smtp",
+			label: "Mail server",
+			value: old.smtp,
+			placeholder: "smtp://mail.example.com",
+			required: true,
+			half: true,
+			when: isMail,
+		},
+		{ name: "login", label: "User at the mail server", value: old.login, half: true, when: isMail },
+		{
+			name: "password",
+			label: "Password at the mail server",
+			type: "password",
+			autocomplete: "new-password",
+			placeholder: old.login && "Unchanged",
+			half: true,
+			when: (values) => isMail(values) && values.login,
+		},
+	];
+}
+
+/** @type {(values: Values) => Values} */
+const conditions = (values) => ({
+	...Object.fromEntries(NUMBERS.map((name) => [name, optional(values[name], Number)])),
+	...Object.fromEntries(TEXTS.map((name) => [name, optional(values[name])])),
+});
+
+/** @type {(values: Values) => string[]} */
+const triggersOf = (values) => Object.keys(TRIGGERS).filter((trigger) => values[`on_${trigger}`]);
+
+/** @type {(values: Values, alert?: any) => string} */
+function alertCommand(values, alert) {
+	const { target, url, to, from, smtp, login, password, signing_key: key } = values;
+	const options = Object.entries(conditions(values)).map(([name, value]) => [name.replace("_", "-"), value]);
+	return command("alert add", [alert?.name ?? (values.name || "NAME")], {
+		replace: Boolean(alert),
+		on: triggersOf(values).join(","),
+		...Object.fromEntries(options),
+		...(target === "email"
+			? { email: commaList(to).join(","), from, smtp, login }
+			: { [target]: (url || target !== alert?.fields.target) && "@url.txt" }),
+		"secret-file": (password || key) && "secret.txt",
+	});
+}
+
+/** @param {string} key */
+const showSigningKey = (key) =>
+	openDialog({ title: "Signing key of the webhook" }, (close) => [
+		h(
+			"div.dialog-content",
+			h("p", "The receiver verifies each message with this key. Copy it now: it is not shown again."),
+			codeBlock(key, { label: "Signing key" }),
+		),
+		h("div.dialog-footer", h("div.row", button("Done", { kind: "primary", onclick: close, "data-first": true }))),
+	]);
+
+/** @param {any} [alert] the one to replace */
+export async function editAlert(alert) {
+	const old = alert?.fields ?? { triggers: ["lag", "dead-letters"] };
+	let madeKey = "";
+	await formDialog({
+		title: alert ? `Alert ${alert.name}` : "New alert",
+		submit: alert ? "Save" : "Create",
+		wide: true,
+		fields: [
+			!alert && { name: "name", label: "Name", required: true, placeholder: "backlog" },
+			...conditionFields(old),
+			...targetFields(old),
+		],
+		command: (values) => alertCommand(values, alert),
+		run: async (values) => {
+			const target = ["target", "url", "signing_key", "from", "smtp", "login", "password"].map((name) => [
+				name,
+				optional(values[name]),
+			]);
+			const body = {
+				triggers: triggersOf(values),
+				...conditions(values),
+				...Object.fromEntries(target),
+				to: optional(values.to, commaList),
+			};
+			const answer = await send("PUT", path`alerts/${alert?.name ?? values.name}`, {
+				body: { ...body, expected_revision: alert?.revision ?? 0 },
+			});
+			madeKey = answer.signing_key;
+		},
+		done: alert ? `Saved ${alert.name}` : "Created the alert",
+	});
+	if (madeKey) await showSigningKey(madeKey);
+}

@@ -1,0 +1,206 @@
+// SPDX-License-Identifier: Apache-2.0
+// The nodes, the doctor's findings, and the replicas of each stream. A single server is shown as one node.
+import { command } from "../lib/command.js";
+import { h } from "../lib/dom.js";
+import { bytes, count, plural, sentence } from "../lib/format.js";
+import { can, session } from "../lib/session.js";
+import { commandLine } from "../ui/code.js";
+import { button, menu, searchBox } from "../ui/controls.js";
+import { icon } from "../ui/icons.js";
+import { badge, card, meter, notice, pageHeader, status, tabs } from "../ui/layout.js";
+import { empty, loaded } from "../ui/states.js";
+import { listQuery, pager, table } from "../ui/table.js";
+import { finishUpgrade, foundCluster, recoverCatalogue, recoverCluster, removeNode, stepDown } from "./cluster/actions.js";
+import { doctorReport, doctorView } from "./cluster/doctor.js";
+import { noMatch, none, stationHref, withCode } from "./common.js";
+
+/** @typedef {import("../lib/dom.js").View} View */
+/** @typedef {[string, import("../ui/layout.js").Tone]} State */
+
+/** @type {(node: any, cluster: any) => State} */
+function nodeState(node, cluster) {
+	if (!node.online) return ["Down", "bad"];
+	if (node.disk_hangs) return ["Disk hangs", "bad"];
+	if (node.disk_full) return ["Disk full", "bad"];
+	return cluster.is_cluster && !node.ready ? ["Not ready", "warn"] : ["Ready", "good"];
+}
+
+/** @type {(stream: any) => State} */
+function streamState({ status: state, replicas }) {
+	if (state !== "ok") return [state === "damaged" ? "Damaged" : "No leader", "bad"];
+	return replicas.some((/** @type {any} */ replica) => !replica.online) ? ["A replica is down", "warn"] : ["In service", "good"];
+}
+
+/** @type {(label: string, used: number, total: number) => View} */
+function usage(label, used, total) {
+	const tone = used > 0.95 * total ? "bad" : used > 0.85 * total ? "warn" : "accent";
+	return (
+		total > 0 &&
+		h(
+			"div.progress",
+			h("div.spread.small", label, h("span.muted", `${bytes(used)} of ${bytes(total)}`)),
+			meter(used / total, label, tone),
+		)
+	);
+}
+
+/** @type {(cluster: any, doubt?: {reason: string}) => View} */
+function troubles({ trouble, broken_links: links = [], format, is_cluster: isCluster, leader }, doubt) {
+	/** @type {(label: string, onclick: () => unknown) => View} */
+	const remedy = (label, onclick) => can("operator") && button(label, { small: true, onclick });
+	const reason = doubt && sentence(doubt.reason);
+	return [
+		reason &&
+			notice(
+				"bad",
+				"The catalogue is damaged",
+				reason,
+				remedy("Recover the catalogue", () => recoverCatalogue(reason)),
+			),
+		(trouble || (isCluster && !leader)) &&
+			notice("bad", leader ? "This node is not ready" : "The catalogue has no leader", trouble && withCode(sentence(trouble))),
+		links.map((/** @type {string[]} */ [one, other]) =>
+			notice("warn", `${one} and ${other} do not reach each other directly`, "Check the network between them."),
+		),
+		format?.level < format?.level_max &&
+			notice(
+				"info",
+				`The upgrade from format level ${format.level} to ${format.level_max} is not finished`,
+				format.waits_because ? sentence(format.waits_because) : "Until then you can go back to the older version.",
+				!format.waits_because && remedy("Finish the upgrade", finishUpgrade),
+			),
+	];
+}
+
+/** @param {import("../lib/page.js").Page} page */
+export default function clusterPage(page) {
+	/** @type {(node: any, cluster: any) => View} */
+	function nodeCard(node, cluster) {
+		const [state, tone] = nodeState(node, cluster);
+		const role = !cluster.is_cluster
+			? `Single server, version ${session.version}`
+			: node.name === cluster.leader
+				? "Leads the catalogue"
+				: node.voter
+					? "Voter"
+					: "Learner";
+		const remove = { label: "Remove from the cluster", icon: "trash", danger: true, onclick: () => removeNode(node.name, page.signal) };
+		return h(
+			"li.node",
+			{ key: node.name, class: tone },
+			h(
+				"div.node-header",
+				h("span.tree-icon", icon("cluster")),
+				h("div.node-name", h("div.strong.truncate", { title: node.name }, node.name), h("div.muted.small", role)),
+				badge(state, tone),
+				menu(`Actions for ${node.name}`, [cluster.is_cluster && can("operator") && remove]),
+			),
+			usage("Disk", node.disk_total - node.disk_free, node.disk_total),
+			usage("Memory for messages in progress", node.memory_used, node.memory_budget),
+			!node.online &&
+				h("p.muted.small", `${cluster.node} does not reach this node. Start it again; if it is gone for good, remove it.`),
+			h(
+				"p.muted.small",
+				[node.clients !== undefined && plural(node.clients, "client"), node.name === cluster.node && "serves this console"]
+					.filter(Boolean)
+					.join(" · "),
+			),
+		);
+	}
+
+	function streams() {
+		const { search, offset, limit } = listQuery(page);
+		/** @param {any} replica */
+		const replicaBadge = ({ name, online, lag }) =>
+			badge(online ? (lag ? `${name}, ${count(lag)} behind` : name) : `${name} is down`, online ? lag > 0 && "warn" : "bad");
+		/** @param {any} data */
+		const list = (data) => [
+			table({
+				label: "Replicas",
+				rows: data.streams,
+				key: (row) => row.stream,
+				columns: [
+					{
+						title: "Station",
+						cell: (row) => [
+							h("a.name", { href: stationHref(row.station) }, row.station),
+							row.partition > 0 && h("span.muted", ` · partition ${row.partition}`),
+						],
+					},
+					{ title: "State", cell: (row) => status(...streamState(row)) },
+					{ title: "Leader", cell: (row) => (row.leader ? badge(row.leader, "accent") : none()) },
+					{
+						title: "Other replicas",
+						cell: (row) => (row.replicas.length ? h("span.row", row.replicas.map(replicaBadge)) : none()),
+						wide: true,
+					},
+					{
+						title: "",
+						numeric: true,
+						wide: true,
+						cell: (row) =>
+							row.leader &&
+							row.replicas.length > 0 &&
+							button("Move the leader", { kind: "quiet", small: true, onclick: () => stepDown(row) }),
+					},
+				],
+				empty: search ? noMatch(page, "station") : empty({ icon: "station", title: "No stations yet" }),
+			}),
+			pager(page, data.total),
+		];
+		return [
+			card(
+				{ flush: true },
+				h("div.toolbar", searchBox(page, "Search stations")),
+				loaded(page.get("cluster/streams", { search, offset, limit }), list),
+			),
+			commandLine(command("cluster status")),
+		];
+	}
+
+	/** @param {any} cluster */
+	function content(cluster) {
+		const showsStreams = cluster.is_cluster && page.query.tab === "replicas";
+		return [
+			troubles(cluster, can("operator") ? page.get("catalogue", undefined, { every: 10_000 }).data?.doubt : undefined),
+			h(
+				"ul.nodes",
+				{ "aria-label": "Nodes" },
+				cluster.nodes.map((/** @type {any} */ node) => nodeCard(node, cluster)),
+			),
+			tabs("Views of the cluster", [
+				{
+					label: "Doctor",
+					href: page.link({ tab: null, search: null, offset: null }),
+					current: !showsStreams,
+					count: doctorReport(page).data?.findings.length,
+				},
+				cluster.is_cluster && { label: "Replicas", href: page.link({ tab: "replicas" }), current: showsStreams },
+			]),
+			showsStreams ? streams() : doctorView(page),
+		];
+	}
+
+	return () => {
+		const info = page.get("cluster");
+		const cluster = info.data;
+		const online = cluster?.nodes.filter((/** @type {any} */ node) => node.online).length;
+		const mayChange = cluster?.is_cluster && can("operator");
+		return [
+			pageHeader({
+				title: "Cluster",
+				badges: cluster?.degraded && badge("Degraded", "bad"),
+				description:
+					cluster &&
+					(cluster.is_cluster
+						? `${cluster.name}: ${online} of ${plural(cluster.nodes.length, "node")} up, as ${cluster.node} sees it.`
+						: "This server runs alone. Three or more form a cluster."),
+				actions: menu("More actions", [
+					mayChange && { label: "Recover a lost majority", icon: "history", onclick: () => recoverCluster(page.signal) },
+					mayChange && !cluster.leader && { label: "Found the cluster now", icon: "cluster", onclick: foundCluster },
+				]),
+			}),
+			loaded(info, content),
+		];
+	};
+}

@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+// The findings of the doctor.
+import { command } from "../../lib/command.js";
+import { h } from "../../lib/dom.js";
+import { sentence } from "../../lib/format.js";
+import { commandLine } from "../../ui/code.js";
+import { button, querySelect, searchBox } from "../../ui/controls.js";
+import { icon } from "../../ui/icons.js";
+import { card, notice, timeAgo } from "../../ui/layout.js";
+import { empty, loaded } from "../../ui/states.js";
+import { capitalised, groupHref, stationHref, withCode } from "../common.js";
+
+/** @param {any} finding */
+const findingView = ({ id, check, severity, summary, remedy, since, station, group }) =>
+	h(
+		"section.finding",
+		{ key: id, class: severity === "critical" ? "bad" : "warn" },
+		h("span.finding-icon", icon("warning")),
+		h(
+			"div.finding-text",
+			h(
+				"h3",
+				capitalised(check.replaceAll("_", " ")),
+				h("span.muted.small", ` · ${severity}`, since && [" · began ", timeAgo(since)]),
+			),
+			h("p", sentence(summary)),
+			h("p", h("strong", "What to do: "), withCode(remedy)),
+			station &&
+				h(
+					"div.row",
+					button(`Open ${group ?? station}`, { small: true, href: group ? groupHref(station, group) : stationHref(station) }),
+				),
+		),
+	);
+
+/** @param {any} report */
+const findings = (report) => [
+	report.missing.length > 0 && notice("warn", "The check is incomplete", `No answer from ${report.missing.join(", ")}.`),
+	report.cut.length > 0 && notice("info", "There are more findings than these", `Of the checks ${report.cut.join(", ")}.`),
+	report.findings.length
+		? report.findings.map(findingView)
+		: empty({ icon: "check", tone: "good", title: "The doctor finds no problem" }),
+	!report.is_operator &&
+		h("p.all-clear", "These checks cover the stations that you may read. Those of the nodes need a user of the system account."),
+];
+
+/** @param {import("../../lib/page.js").Page} page */
+export function doctorReport(page) {
+	return page.get("doctor", { station: page.query.station, stuck_after: page.query.stuck_after }, { every: 5000 });
+}
+
+/** @param {import("../../lib/page.js").Page} page */
+export const doctorView = (page) => [
+	card(
+		{ flush: true },
+		h(
+			"div.toolbar",
+			searchBox(page, "Name of a station", "station"),
+			querySelect(page, "stuck_after", "A group is stuck after", [
+				["", "Stuck after 1 minute"],
+				["10s", "Stuck after 10 seconds"],
+				["10m", "Stuck after 10 minutes"],
+				["1h", "Stuck after 1 hour"],
+			]),
+		),
+		loaded(doctorReport(page), findings),
+	),
+	commandLine(command("doctor", [page.query.station], { "stuck-after": page.query.stuck_after })),
+];

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+// Small parts that several pages use.
+import { get } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { href, withQuery } from "../lib/router.js";
+import { button } from "../ui/controls.js";
+import { empty } from "../ui/states.js";
+
+/** @typedef {import("../lib/page.js").Page} Page */
+/** @typedef {{station: string, partition?: number, seq: number}} Place */
+
+/**
+ * Converts the value of a form's field, unless the field is empty or hidden.
+ * @template [T=string]
+ * @param {string | undefined} text
+ * @param {(text: string) => T} [convert]
+ * @returns {T | undefined}
+ */
+export const optional = (text, convert = (same) => /** @type {any} */ (same)) => (text ? convert(text) : undefined);
+
+/** @type {(text: string | undefined) => string[]} */
+export const commaList = (text = "") =>
+	text
+		.split(",")
+		.map((item) => item.trim())
+		.filter(Boolean);
+
+/** @type {(text: string) => string} */
+export const capitalised = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/** @type {(text: string) => import("../lib/dom.js").View} Shows the parts of a server's sentence that stand in backquotes as code. */
+export const withCode = (text) => text.split("`").map((part, index) => (index % 2 ? h("code", part) : part));
+
+export const none = () => h("span.muted", "–");
+
+/** @type {(station: string) => string} */
+export const stationHref = (station) => href`/stations/${station}`;
+
+/** @type {(station: string, group: string) => string} */
+export const groupHref = (station, group) => href`/stations/${station}/groups/${group}`;
+
+/** @type {(station: string, query?: Record<string, any>) => string} */
+export const deadLettersHref = (station, query = {}) => withQuery(href`/stations/${station}/dead-letters`, query);
+
+/** @type {(place: Place) => string} */
+export const messageHref = ({ station, partition, seq }) =>
+	withQuery(href`/stations/${station}/messages`, { partition: partition || undefined, seq });
+
+/** @type {(place: Place) => string} */
+export const journeyHref = ({ station, partition, seq }) =>
+	withQuery(href`/stations/${station}/messages/${seq}/journey`, { partition: partition || undefined });
+
+/** @type {(partition: number | undefined, number: number) => string} Names a message or a dead letter as the commands do. */
+export const qualified = (partition, number) => (partition ? `${partition}:${number}` : String(number));
+
+/**
+ * The state of a list whose filters match nothing.
+ * @param {Page} page
+ * @param {string} noun
+ * @param {string[]} [filters] their names in the URL
+ */
+export const noMatch = (page, noun, filters = ["search"]) =>
+	empty({
+		icon: "search",
+		title: `No ${noun} matches`,
+		actions: [
+			button("Clear the filter", {
+				href: page.link(Object.fromEntries([...filters, "offset", "after"].map((name) => [name, null]))),
+			}),
+		],
+	});
+
+/**
+ * Makes the pager of a list that the server continues behind a cursor, which is `after` in the URL.
+ * @param {Page} page
+ */
+export function createCursorPager(page) {
+	/** @type {Map<string, string | undefined>} For each cursor, that of the page before it. */
+	const earlier = new Map();
+	/** @param {string | number | null | undefined} next */
+	return (next) => {
+		const { after } = page.query;
+		if (next) earlier.set(String(next), after);
+		if (!after && !next) return null;
+		/** @type {(cursor: string | undefined) => () => void} */
+		const show = (cursor) => () => page.setQuery({ after: cursor ?? null });
+		return h(
+			"nav.pager.cursor",
+			{ "aria-label": "Pages" },
+			button(!after || earlier.has(after) ? "Previous" : "First", {
+				small: true,
+				disabled: !after,
+				onclick: show(earlier.get(after)),
+			}),
+			button("Next", { small: true, disabled: !next, onclick: show(String(next)) }),
+		);
+	};
+}
+
+/**
+ * The detail of a selected row. On a narrow screen it lies below the list, so it scrolls into view.
+ * @param {string} key
+ * @param {import("../lib/dom.js").View} content
+ */
+export const detailPane = (key, content) =>
+	h(
+		"div.detail-pane",
+		{ key, mounted: (/** @type {Element} */ pane) => requestAnimationFrame(() => pane.scrollIntoView({ block: "nearest" })) },
+		content,
+	);
+
+/** @type {(search: string) => Promise<string[]>} Suggestions for a field that names a station. */
+export const stationNames = async (search) =>
+	(await get("stations", { search, limit: 20 })).stations.map((/** @type {{station: string}} */ row) => row.station);
+
+/** @type {(client: {client?: string, user?: string, address?: string}) => string} Names the producer or the member of a message. */
+export const clientName = ({ client, user, address }) => client || user || address || "Unknown client";
+
+/** @type {(first: import("../lib/dom.js").View, second: import("../lib/dom.js").View) => import("../lib/dom.js").View} A cell of a table. */
+export const twoLines = (first, second) => h("div.two-lines", h("div", first), second && h("div.muted.small", second));

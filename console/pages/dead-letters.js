@@ -1,0 +1,181 @@
+// SPDX-License-Identifier: Apache-2.0
+// The dead letters of a station.
+import { command } from "../lib/command.js";
+import { h } from "../lib/dom.js";
+import { bytes, count, duration, plural } from "../lib/format.js";
+import { commandLine } from "../ui/code.js";
+import { button, menu, querySelect } from "../ui/controls.js";
+import { badge, card, meter, notice, tile, tiles, timeAgo } from "../ui/layout.js";
+import { empty, loaded } from "../ui/states.js";
+import { table } from "../ui/table.js";
+import { createCursorPager, noMatch, none } from "./common.js";
+import { cancelJob, copy, drop, lettersPath, resend } from "./dead-letters/actions.js";
+import { causeBadge, CAUSES, letterDetail } from "./dead-letters/detail.js";
+import { stationHeader, stationOf } from "./station/header.js";
+
+const JOB_SHOWN_MS = 15 * 60 * 1000;
+
+/** @type {Record<string, [string, string]>} While it runs, and afterwards. */
+const JOB_VERBS = {
+	resend_to_group: ["Resending to the groups", "Resent"],
+	resend_to_station: ["Resending to the station", "Resent"],
+	drop: ["Dropping", "Dropped"],
+};
+
+/** @param {import("../lib/page.js").Page} page */
+export default function deadLettersPage(page) {
+	const { station } = page.params;
+	const pager = createCursorPager(page);
+	/** @type {Set<string>} */
+	const selection = new Set();
+	let selectionFilter = "";
+	let watchedJob = "";
+	let dismissedJob = "";
+
+	/** @param {{action: string, state: string, total: number, done: number, skipped: number, started: string}} job */
+	function jobProgress(job) {
+		const [during, after] = JOB_VERBS[job.action];
+		if (job.state === "running") {
+			watchedJob = job.started;
+			const cancel = button("Stop", { small: true, onclick: () => cancelJob(station) });
+			const figures = h("span.muted", `${count(job.done + job.skipped)} of ${count(job.total)}`);
+			const bar = meter((job.done + job.skipped) / (job.total || 1), during, "accent");
+			return card({}, h("div.progress", h("div.spread", h("span.strong", during), h("span.row", figures, cancel)), bar));
+		}
+		if (job.started === dismissedJob || (job.started !== watchedJob && Date.now() - Date.parse(job.started) > JOB_SHOWN_MS))
+			return null;
+		const skipped = job.skipped > 0 && `${count(job.skipped)} could not be resent. Resend one by itself to see the reason. `;
+		return notice(
+			job.skipped || job.state === "cancelled" ? "warn" : "good",
+			`${after} ${count(job.done)} of ${plural(job.total, "dead letter")}`,
+			h(
+				"div.spread",
+				h(
+					"span",
+					skipped,
+					job.state === "cancelled" ? "The job was stopped. It began " : "The job began ",
+					timeAgo(job.started),
+					".",
+				),
+				button("Dismiss", { small: true, kind: "quiet", onclick: () => (dismissedJob = job.started) }),
+			),
+		);
+	}
+
+	/** @type {(total: number, isBusy: boolean) => import("../lib/dom.js").View} */
+	function toolbar(total, isBusy) {
+		const { group, cause } = page.query;
+		/** @type {{group: string}[]} */
+		const groups = stationOf(page).data?.groups ?? [];
+		/** @type {() => import("./dead-letters/actions.js").Choice} */
+		const choice = () =>
+			selection.size
+				? {
+						station,
+						ids: [...selection],
+						count: selection.size,
+						hasNoGroup: cause === "schema",
+						onDone: (ids) => ids.forEach((id) => selection.delete(id)),
+					}
+				: {
+						station,
+						filter: { group: group || undefined, cause: cause || undefined },
+						count: total,
+						hasNoGroup: cause === "schema",
+					};
+		const scope = selection.size ? `${count(selection.size)} selected` : group || cause ? `${count(total)} matching` : "all";
+		const disabled = !selection.size && (!total || isBusy);
+		return h(
+			"div.toolbar",
+			querySelect(page, "cause", "Cause", [["", "Any cause"], ...Object.entries(CAUSES).map(([value, { label }]) => [value, label])]),
+			querySelect(page, "group", "Group", [["", "Any group"], ...groups.map((each) => [each.group, each.group])]),
+			h(
+				"span.row.push",
+				button(`Resend ${scope}`, {
+					icon: "send",
+					kind: selection.size ? "primary" : undefined,
+					disabled,
+					onclick: () => resend(choice()),
+				}),
+				!disabled &&
+					menu("More actions on dead letters", [
+						{ label: `Copy ${scope}`, icon: "copy", onclick: () => copy(choice()) },
+						selection.size > 0 && { label: "Clear the selection", icon: "close", onclick: () => selection.clear() },
+						{ label: `Drop ${scope}`, icon: "trash", danger: true, onclick: () => drop(choice()) },
+					]),
+			),
+		);
+	}
+
+	/** @param {any} info */
+	function list(info) {
+		const { after, group, cause } = page.query;
+		const filter = { group, cause };
+		// An action must not reach selected rows that a new filter hides.
+		if (selectionFilter !== JSON.stringify(filter)) selection.clear();
+		selectionFilter = JSON.stringify(filter);
+		const letters = page.get(lettersPath(station), { ...filter, cursor: after, limit: 50 });
+		const link = (/** @type {any} */ letter) => page.link({ id: letter.ref });
+		/** @type {import("../ui/table.js").Column[]} */
+		const columns = [
+			{ title: "Id", cell: (letter) => h("a.name", { href: link(letter) }, letter.ref) },
+			{ title: "Cause", cell: (letter) => [causeBadge(letter.cause), letter.resent && [" ", badge("Resent", "good")]] },
+			{
+				title: "Reason",
+				cell: (letter) => (letter.reason ? h("span.truncate", { title: letter.reason }, letter.reason) : none()),
+				grow: true,
+			},
+			{ title: "Group", cell: (letter) => letter.group ?? none(), wide: true },
+			{ title: "Deliveries", cell: (letter) => count(letter.deliveries), numeric: true, wide: true },
+			{ title: "Failed", cell: (letter) => timeAgo(letter.time), wide: true },
+		];
+		return card(
+			{ flush: true },
+			toolbar(letters.data?.total ?? 0, info.job?.state === "running"),
+			loaded(letters, (data) => [
+				table({
+					label: "Dead letters",
+					rows: data.dead_letters,
+					key: (letter) => letter.ref,
+					href: link,
+					current: (letter) => letter.ref === page.query.id,
+					selection,
+					columns: page.query.id ? columns.slice(0, 3) : columns,
+					empty: data.next
+						? h("p.all-clear", "None among these; there may be more on the next page.")
+						: noMatch(page, "dead letter", ["group", "cause"]),
+				}),
+				pager(data.next),
+			]),
+		);
+	}
+
+	/** @param {any} info */
+	function content(info) {
+		const turnOn = command("station set", [station], { "dead-letters": "failed" });
+		const limits = `Kept for ${duration(info.max_age)}, up to ${count(info.max_count)} and ${bytes(info.max_bytes)} for each partition.`;
+		const discarded = info.discarded > 0 && ` These limits have discarded ${count(info.discarded)}.`;
+		const nothing = info.enabled
+			? { title: "No dead letters", text: ["A message appears here when a group refuses it or gives it up. ", limits, discarded] }
+			: { title: "Dead letters are off", text: "A message that a group refuses or gives up is not kept.", command: turnOn };
+		if (!info.count) return [info.job && jobProgress(info.job), card({}, empty({ icon: "dead-letter", ...nothing }))];
+		return [
+			!info.enabled && notice("info", "Failed messages no longer become dead letters", commandLine(turnOn)),
+			tiles(
+				Object.entries(CAUSES).map(([cause, { label, hint }]) =>
+					tile({ label, hint, value: count(info.causes[cause]), href: page.link({ cause, after: null }) }),
+				),
+			),
+			info.job && jobProgress(info.job),
+			h(
+				"div",
+				{ key: "letters", class: page.query.id ? "split" : undefined },
+				list(info),
+				page.query.id && letterDetail(page, page.query.id),
+			),
+			h("p.muted.small", limits, discarded),
+		];
+	}
+
+	return () => [stationHeader(page, "dead-letters"), loaded(page.get(`${lettersPath(station)}/info`), content)];
+}

@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+// Resends, copies and drops dead letters: those with given ids, or all that match a filter.
+import { path, send } from "../../lib/api.js";
+import { command } from "../../lib/command.js";
+import { count, plural } from "../../lib/format.js";
+import { formDialog } from "../../ui/dialog.js";
+import { act, toast } from "../../ui/toast.js";
+import { stationNames } from "../common.js";
+
+/**
+ * @typedef {object} Choice
+ * @property {string} station
+ * @property {string[]} [ids] without them, all that match the filter
+ * @property {{group?: string, cause?: string}} [filter]
+ * @property {number} count
+ * @property {boolean} [hasNoGroup] none of them belongs to a group
+ * @property {(ids: string[]) => void} [onDone] receives the ids for which the action has succeeded
+ */
+
+/** @type {(station: string) => string} */
+export const lettersPath = (station) => path`stations/${station}/dead-letters`;
+
+/** @type {(choice: Choice) => object} */
+const selector = ({ ids, filter }) => (ids ? { ids } : { all: true, ...filter });
+
+/** @type {(verb: string, choice: Choice, options: Record<string, any>, target?: string) => string} */
+const letterCommand = (verb, { station, ids, filter }, options, target) =>
+	command(`dls ${verb}`, [station, ...(target ? [target] : []), ...(ids ?? [])], {
+		...(ids ? {} : { all: true, ...filter }),
+		...options,
+	});
+
+/** @param {Choice} choice */
+function subject({ ids, filter, count: total }) {
+	if (ids?.length === 1) return `dead letter ${ids[0]}`;
+	return [plural(total, "dead letter"), filter?.group && `of ${filter.group}`].filter(Boolean).join(" ");
+}
+
+/**
+ * Sends the request, and throws if it has failed for some of the dead letters.
+ * @param {string} verb
+ * @param {Choice} choice
+ * @param {object} body
+ */
+async function request(verb, choice, body) {
+	const answer = await send("POST", `${lettersPath(choice.station)}/${verb}`, { body: { ...selector(choice), ...body } });
+	/** @type {{ref: string, error?: {message: string}}[]} */
+	const results = answer.results ?? [];
+	const failed = results.filter((result) => result.error);
+	choice.onDone?.(results.filter((result) => !result.error).map((result) => result.ref));
+	if (!failed.length) return answer;
+	// Another attempt must not repeat what has succeeded.
+	if (choice.ids) choice.ids = failed.map((result) => result.ref);
+	throw new Error(
+		`${count(answer.done)} succeeded and ${count(failed.length)} failed. Dead letter ${failed[0].ref}: ${failed[0].error?.message}`,
+	);
+}
+
+/** @param {Choice} choice */
+export const resend = (choice) =>
+	formDialog({
+		title: `Resend ${subject(choice)}`,
+		description: "A message that is resent to its group stays listed until the group acknowledges it.",
+		submit: "Resend",
+		fields: [
+			{
+				name: "to",
+				label: "Resend to",
+				type: "select",
+				value: choice.hasNoGroup ? "station" : "group",
+				options: [
+					["group", "The group in which it failed"],
+					["station", "The station, as a new message for every group"],
+				],
+				hint: "A message that violated the schema has no group. It goes to the station, and is checked again.",
+			},
+		],
+		command: (values) => letterCommand("resend", choice, { "to-station": values.to === "station" }),
+		run: (values) => request("resend", choice, { to: values.to }),
+		done: choice.ids ? `Resent ${subject(choice)}` : undefined,
+	});
+
+/** @param {Choice} choice */
+export const drop = (choice) =>
+	formDialog({
+		title: `Drop ${subject(choice)}?`,
+		description: "A dropped dead letter cannot be resent. This cannot be undone.",
+		submit: "Drop",
+		danger: true,
+		fields: [
+			{
+				name: "erase",
+				label: "Also erase the message",
+				type: "checkbox",
+				hint: "Removes it from the station and from the dead letters of other groups, and overwrites it on disk.",
+				when: () => Boolean(choice.ids),
+			},
+		],
+		command: (values) => letterCommand("rm", choice, { erase: values.erase, yes: true }),
+		run: (values) => request("drop", choice, { erase: values.erase }),
+		done: choice.ids ? `Dropped ${subject(choice)}` : undefined,
+	});
+
+/** @param {Choice} choice */
+export function copy(choice) {
+	/** @type {(values: Record<string, any>) => string} */
+	const shown = (values) => letterCommand("copy", choice, { again: values.again }, values.target || "TARGET");
+	return formDialog({
+		title: `Copy ${subject(choice)}`,
+		description: "Stores copies in another station. The dead letters stay.",
+		submit: "Copy",
+		fields: [
+			{ name: "target", label: "To station", required: true, suggest: stationNames },
+			{ name: "again", label: "Also those that were copied there before", type: "checkbox", when: () => !choice.ids },
+		],
+		command: shown,
+		run: async (values) => {
+			let copied = 0;
+			let cursor;
+			do {
+				/** @type {{done: number, next?: string}} */
+				const answer = await request("copy", choice, { target: values.target, again: values.again, cursor });
+				copied += answer.done;
+				cursor = answer.next;
+			} while (cursor);
+			toast(`Copied ${plural(copied, "dead letter")} to ${values.target}`, { tone: "good", command: shown(values) });
+		},
+	});
+}
+
+/** @param {string} station */
+export const cancelJob = (station) =>
+	act(() => send("POST", `${lettersPath(station)}/cancel`), { done: "Stopped the job", command: command("dls cancel", [station]) });

@@ -1,0 +1,262 @@
+// SPDX-License-Identifier: Apache-2.0
+// One consumer group: its progress, its members, its unacknowledged messages, and why it is stuck.
+import { command } from "../lib/command.js";
+import { h } from "../lib/dom.js";
+import { count, duration, plural } from "../lib/format.js";
+import { href, withQuery } from "../lib/router.js";
+import { record, recordRate } from "../lib/series.js";
+import { timeChart } from "../ui/chart.js";
+import { commandLine } from "../ui/code.js";
+import { button, menu } from "../ui/controls.js";
+import { badge, card, facts, meter, notice, pageHeader, status, tile, tiles, timeAgo } from "../ui/layout.js";
+import { empty, loaded } from "../ui/states.js";
+import { table } from "../ui/table.js";
+import { clientName, createCursorPager, deadLettersHref, journeyHref, messageHref, none, qualified, stationHref } from "./common.js";
+import { changeGroup, groupPath, pauseGroup, removeGroup, resetGroup, resumeGroup } from "./group/dialogs.js";
+import { findingList } from "./group/findings.js";
+import { groupState } from "./group/state.js";
+
+/** @param {any} group */
+function partitions(group) {
+	const lagMax = Math.max(1, ...group.partitions.map((/** @type {any} */ row) => row.lag));
+	/** @param {any} row */
+	const oldest = ({ partition, oldest_unacknowledged: message }) =>
+		message
+			? [
+					h("a", { href: messageHref({ station: group.station, partition, seq: message.seq }) }, message.seq),
+					h("span.muted", ", ", timeAgo(message.time)),
+				]
+			: none();
+	return card(
+		{ title: "Partitions", count: group.partitions.length, flush: true },
+		table({
+			label: "Partitions",
+			rows: group.partitions,
+			key: (row) => row.stream,
+			columns: [
+				{ title: "Partition", cell: (row) => row.partition },
+				{
+					title: "Lag",
+					numeric: true,
+					cell: (row) =>
+						h("span.with-meter", count(row.lag), meter(row.lag / lagMax, `Lag of partition ${row.partition}`, "accent")),
+				},
+				{ title: "Unacknowledged", cell: (row) => count(row.unacknowledged), numeric: true },
+				{ title: "Delivered up to", cell: (row) => row.delivered_seq || none(), numeric: true, wide: true },
+				{ title: "Dead letters", cell: (row) => count(row.dead_letters), numeric: true, wide: true },
+				{ title: "Oldest open message", cell: oldest, numeric: true, wide: true },
+			],
+		}),
+	);
+}
+
+/** @param {any} group */
+function members(group) {
+	/** @type {any[]} */
+	const clients = group.connections?.clients ?? [];
+	const all = withQuery(href`/clients`, { station: group.station, group: group.group });
+	return card(
+		{
+			title: "Members",
+			count: clients.filter((client) => client.connected).length,
+			flush: true,
+			actions: clients.length > 0 ? [button("Connections", { kind: "quiet", small: true, href: all })] : [],
+		},
+		table({
+			label: "Members",
+			rows: clients,
+			key: (client) => `${client.node} ${client.id}`,
+			columns: [
+				{ title: "Name", cell: (client) => h("span.strong", client.name || `Client ${client.id}`), grow: true },
+				{ title: "Address", cell: (client) => h("span.mono", client.address), wide: true },
+				{
+					title: "State",
+					cell: (client) =>
+						client.connected
+							? status(["Active ", timeAgo(client.last_active)], "good")
+							: status(["Left ", timeAgo(client.left)]),
+				},
+			],
+			empty: group.connections
+				? empty({
+						icon: "client",
+						title: "No members",
+						command: command("consume", [group.station], { group: group.group, follow: true }),
+					})
+				: empty({
+						icon: "lock",
+						title: "You may not list clients",
+						text: `${plural(group.members, "request")} for messages waiting.`,
+					}),
+		}),
+	);
+}
+
+/** @param {any} group */
+const settings = (group) =>
+	card(
+		{ title: "Settings" },
+		h(
+			"div.stack",
+			facts([
+				group.backoff.length ? ["Backoff", group.backoff.map(duration).join(", ")] : ["Ack wait", duration(group.ack_wait)],
+				["Maximum deliveries", group.max_deliveries > 0 ? count(group.max_deliveries) : "No limit"],
+				["Ordered by", group.ordered_by?.replace("header:Thebes-Key", "key") ?? "Not ordered"],
+			]),
+			commandLine(command("group info", [group.station, group.group])),
+		),
+	);
+
+/** @param {import("../lib/page.js").Page} page */
+export default function groupPage(page) {
+	const { station, group: name } = page.params;
+	const pager = createCursorPager(page);
+
+	/** @param {any} group */
+	function unacknowledged(group) {
+		/** @type {(message: any) => import("./common.js").Place} */
+		const place = ({ partition, seq }) => ({ station, partition, seq });
+		/** @param {any} message */
+		const deliveries = ({ deliveries: times, blocks }) => [
+			blocks > 0 && [badge(`holds back ${count(blocks)}`, "warn"), " "],
+			times > 1 ? badge(count(times), "warn") : count(times),
+		];
+		return card(
+			{ title: "Unacknowledged messages", count: group.unacknowledged, flush: true },
+			loaded(page.get(`${groupPath(station, name)}/unacknowledged`, { cursor: page.query.after, limit: 25 }), (data) => [
+				table({
+					label: "Unacknowledged messages",
+					rows: data.messages,
+					key: (message) => qualified(message.partition, message.seq),
+					columns: [
+						{
+							title: "Message",
+							cell: (message) =>
+								h(
+									"a.name",
+									{ href: messageHref(place(message)) },
+									qualified(group.partitions.length > 1 ? message.partition : 0, message.seq),
+								),
+						},
+						{
+							title: "Member",
+							cell: ({ member }) => (member ? [clientName(member), " ", h("span.muted.mono", member.address)] : none()),
+							grow: true,
+						},
+						{ title: "Deliveries", cell: deliveries, numeric: true },
+						{
+							title: "First delivery",
+							cell: (message) => (message.first_delivery ? timeAgo(message.first_delivery) : none()),
+							wide: true,
+						},
+						{
+							title: "Last delivery",
+							cell: (message) => (message.last_delivery ? timeAgo(message.last_delivery) : none()),
+							wide: true,
+						},
+						{
+							title: "",
+							cell: (message) =>
+								button("Journey", { kind: "quiet", small: true, icon: "journey", href: journeyHref(place(message)) }),
+							wide: true,
+						},
+					],
+					empty: h("p.all-clear", "Every delivered message is acknowledged."),
+				}),
+				pager(data.next),
+			]),
+		);
+	}
+
+	/** @type {(group: any, info: import("../lib/page.js").Resource) => import("../lib/dom.js").View} */
+	function content(group, info) {
+		const series = `group ${station} ${name}`;
+		const oldest = group.oldest_unacknowledged;
+		return [
+			group.missing_partitions > 0 &&
+				notice(
+					"warn",
+					`The group is missing on ${plural(group.missing_partitions, "partition")}`,
+					"Create it again to complete it.",
+				),
+			findingList(page, group.findings ?? [], group),
+			tiles([
+				tile({ label: "Lag", value: count(group.lag), hint: "not delivered yet" }),
+				tile({
+					label: "Unacknowledged",
+					value: count(group.unacknowledged),
+					hint: `${count(group.redelivered)} delivered again`,
+					tone: group.redelivered ? "warn" : undefined,
+				}),
+				tile({
+					label: "Oldest open message",
+					value: oldest ? duration(Math.round(oldest.age / 1e9) * 1e9) : "None",
+					hint: oldest ? `sequence ${oldest.seq}` : "all are acknowledged",
+				}),
+				tile({
+					label: "Dead letters",
+					value: count(group.dead_letters),
+					hint: "failed in this group",
+					tone: group.dead_letters ? "bad" : undefined,
+					href: deadLettersHref(station, { group: name }),
+				}),
+			]),
+			h(
+				"div.columns",
+				card(
+					{ title: "Backlog" },
+					timeChart({
+						label: "Backlog",
+						format: count,
+						series: [
+							{ name: "Lag", points: record(`${series} lag`, group.lag, info), tone: "accent" },
+							{
+								name: "Unacknowledged",
+								points: record(`${series} unacknowledged`, group.unacknowledged, info),
+								tone: "warn",
+							},
+						],
+					}),
+				),
+				card(
+					{ title: "Deliveries a second" },
+					timeChart({
+						label: "Deliveries a second",
+						series: [{ name: "Deliveries", points: recordRate(`${series} deliveries`, group.deliveries, info), tone: "good" }],
+					}),
+				),
+			),
+			group.partitions.length > 1 && partitions(group),
+			unacknowledged(group),
+			h("div.columns", members(group), settings(group)),
+		];
+	}
+
+	return () => {
+		const info = page.get(groupPath(station, name));
+		const group = info.data;
+		const isUnavailable = info.error?.status === 503 || info.error?.status === 504;
+		return [
+			pageHeader({
+				title: name,
+				crumbs: [
+					["Stations", href`/stations`],
+					[station, stationHref(station)],
+				],
+				badges: group && !isUnavailable && [badge(...groupState(group)), group.temporary && badge("Temporary")],
+				actions: group && [
+					group.paused
+						? button("Resume", { icon: "play", kind: "primary", onclick: () => resumeGroup(station, name) })
+						: button("Pause", { icon: "pause", onclick: () => pauseGroup(station, name) }),
+					button("Reset", { icon: "history", onclick: () => resetGroup(station, group) }),
+					button("Settings", { icon: "edit", onclick: () => changeGroup(station, group) }),
+					menu("More actions", [
+						{ label: "Remove group", icon: "trash", danger: true, onclick: () => removeGroup(station, name) },
+					]),
+				],
+			}),
+			isUnavailable && findingList(page, page.get(`${groupPath(station, name)}/findings`).data?.findings ?? []),
+			loaded(info, (data) => content(data, info)),
+		];
+	};
+}

@@ -1,0 +1,261 @@
+// SPDX-License-Identifier: Apache-2.0
+// The actions on a consumer group.
+import { ApiError, path, send } from "../../lib/api.js";
+import { command } from "../../lib/command.js";
+import { durationOption, parseDuration } from "../../lib/format.js";
+import { go } from "../../lib/router.js";
+import { confirm, formDialog } from "../../ui/dialog.js";
+import { act } from "../../ui/toast.js";
+import { commaList, groupHref, optional, stationHref, stationNames } from "../common.js";
+
+const WOULD_LOSE_MESSAGES = 15605;
+
+/** @typedef {import("../../ui/form.js").Field} Field */
+/** @typedef {Record<string, any>} Values */
+
+/** @type {(station: string, group: string) => string} */
+export const groupPath = (station, group) => path`stations/${station}/groups/${group}`;
+
+/** @type {(label: string) => Field[]} */
+const positionFields = (label) => [
+	{
+		name: "start",
+		label,
+		type: "select",
+		value: "first",
+		options: [
+			["first", "The oldest message"],
+			["new", "The next new message"],
+			["ago", "Some time ago"],
+			["time", "A date and time"],
+			["seq", "A sequence"],
+		],
+		half: true,
+	},
+	{
+		name: "ago",
+		label: "How long ago",
+		type: "duration",
+		value: "1h",
+		required: true,
+		half: true,
+		when: (values) => values.start === "ago",
+	},
+	{ name: "time", label: "Date and time", type: "datetime", required: true, half: true, when: (values) => values.start === "time" },
+	{ name: "seq", label: "Sequence", type: "number", required: true, half: true, when: (values) => values.start === "seq" },
+];
+
+/** @param {Values} values */
+function position({ start, ago, time, seq }) {
+	if (start === "ago") return { since: optional(ago) };
+	if (start === "time") return { since: optional(time, (text) => new Date(text).toISOString()) };
+	return { from: start === "seq" ? optional(seq, Number) : start };
+}
+
+/** @type {(group: any) => Field[]} */
+function settingFields(group) {
+	const [order, header] = (group.ordered_by ?? "none").replace("header:Thebes-Key", "key").split(/:(.*)/);
+	return [
+		{
+			name: "ack_wait",
+			label: "Ack wait",
+			type: "duration",
+			value: durationOption(group.ack_wait),
+			hint: "A message without an ack is then delivered again.",
+			half: true,
+			required: true,
+			when: (values) => !values.backoff,
+		},
+		{
+			name: "max_deliveries",
+			label: "Maximum deliveries",
+			type: "number",
+			value: group.max_deliveries > 0 ? String(group.max_deliveries) : "",
+			placeholder: "No limit",
+			hint: "The message then becomes a dead letter.",
+			half: true,
+		},
+		{
+			name: "backoff",
+			label: "Backoff",
+			value: group.backoff.map(durationOption).join(","),
+			placeholder: "10s,1m,10m",
+			hint: "Instead of the ack wait: the delay after each delivery. The last one repeats.",
+			check: (text) => (commaList(text).map(parseDuration).some(Number.isNaN) ? "Give durations, separated by commas." : undefined),
+		},
+		{
+			name: "order",
+			label: "One message at a time",
+			type: "select",
+			value: order,
+			options: [
+				["none", "No, deliver in parallel"],
+				["key", "For each key"],
+				["subject", "For each subject"],
+				["header", "For each value of a header"],
+			],
+			half: true,
+		},
+		{ name: "header", label: "Header", value: header, required: true, half: true, when: (values) => values.order === "header" },
+	];
+}
+
+/** @param {Values} values */
+function settings(values) {
+	const backoff = commaList(values.backoff);
+	return {
+		ack_wait: optional(values.ack_wait),
+		max_deliveries: Number(values.max_deliveries || 0),
+		backoff: backoff.length ? backoff : undefined,
+		ordered_by: values.order === "header" ? `header:${values.header ?? ""}` : values.order,
+	};
+}
+
+/** @type {(body: Values) => Values} */
+const asOptions = (body) =>
+	Object.fromEntries(
+		Object.entries(body).map(([name, value]) => [name.replaceAll("_", "-"), Array.isArray(value) ? value.join(",") : value]),
+	);
+
+/** @param {string} [station] without it, the form asks for the station */
+export function addGroup(station) {
+	/** @type {(values: Values) => Values} */
+	const body = (values) => {
+		const { ack_wait, max_deliveries, backoff, ordered_by } = settings(values);
+		const { from, since } = position(values);
+		return {
+			from: from === "first" ? undefined : from,
+			since,
+			ack_wait: ack_wait === "30s" ? undefined : ack_wait,
+			max_deliveries: max_deliveries || undefined,
+			backoff,
+			ordered_by: ordered_by === "none" ? undefined : ordered_by,
+		};
+	};
+	return formDialog({
+		title: station ? `New group of ${station}` : "New group",
+		description: "A group receives every message of its station until it acknowledges it. Its members share the work.",
+		submit: "Create",
+		fields: [
+			{ name: "station", label: "Station", required: true, suggest: stationNames, when: () => !station },
+			{ name: "name", label: "Name", required: true, placeholder: "billing" },
+			...positionFields("Start at"),
+			...settingFields({ ack_wait: 30e9, backoff: [] }).map((field) => ({ ...field, advanced: true })),
+		],
+		command: (values) =>
+			command("group add", [station ?? (values.station || "STATION"), values.name || "GROUP"], asOptions(body(values))),
+		run: async (values) => {
+			const group = await send("POST", path`stations/${station ?? values.station}/groups`, {
+				body: { name: values.name, ...body(values) },
+			});
+			if (!station) go(groupHref(group.station, group.group));
+		},
+		done: "Created the group",
+	});
+}
+
+/** @type {(station: string, group: any) => Promise<boolean>} */
+export function changeGroup(station, group) {
+	const fields = settingFields(group);
+	/** @type {Values} */
+	const before = settings({
+		...Object.fromEntries(fields.map(({ name, value }) => [name, value])),
+		...(group.backoff.length ? { ack_wait: "" } : {}),
+	});
+	/** @type {(values: Values) => Values} */
+	const changes = (values) =>
+		Object.fromEntries(
+			Object.entries(settings(values)).filter(([name, value]) => value !== undefined && String(value) !== String(before[name])),
+		);
+	return formDialog({
+		title: `Settings of ${group.group}`,
+		description: "The group keeps its position.",
+		submit: "Save",
+		fields,
+		command: (values) => command("group set", [station, group.group], asOptions(changes(values))),
+		run: async (values) =>
+			Object.keys(changes(values)).length && send("PATCH", groupPath(station, group.group), { body: changes(values) }),
+		done: "Saved the settings",
+	});
+}
+
+/** @type {(station: string, group: any) => Promise<boolean>} */
+export function resetGroup(station, group) {
+	const hasPartitions = group.partitions.length > 1;
+	let wouldLoseMessages = false;
+	/** @type {(values: Values) => string} */
+	const target = (values) => values.partition || station;
+	return formDialog({
+		title: `Reset ${group.group}`,
+		description: "The group forgets what it has acknowledged, and continues at the new position. Its settings and dead letters stay.",
+		submit: "Reset",
+		danger: true,
+		fields: [
+			...positionFields("Continue at"),
+			{
+				name: "partition",
+				label: "Partition",
+				type: "select",
+				value: "",
+				options: [
+					["", "All partitions"],
+					...group.partitions.map((/** @type {any} */ each) => [each.stream, `Partition ${each.partition}`]),
+				],
+				check: (value, values) =>
+					values.start === "seq" && !value ? "Each partition has its own sequences: choose one." : undefined,
+				when: () => hasPartitions,
+			},
+			{ name: "accept_loss", label: "Accept that the skipped messages are removed", type: "checkbox", when: () => wouldLoseMessages },
+		],
+		command: (values) =>
+			command("group reset", [target(values), group.group], { ...position(values), "accept-loss": values.accept_loss, yes: true }),
+		run: async (values) => {
+			try {
+				await send("POST", `${groupPath(target(values), group.group)}/reset`, {
+					body: { ...position(values), accept_loss: values.accept_loss },
+				});
+			} catch (error) {
+				wouldLoseMessages ||= error instanceof ApiError && error.code === WOULD_LOSE_MESSAGES;
+				throw error;
+			}
+		},
+		done: `Reset ${group.group}`,
+	});
+}
+
+/** @type {(station: string, group: string) => Promise<boolean>} */
+export function pauseGroup(station, group) {
+	/** @type {(values: Values) => Values} */
+	const body = (values) => ({ for: optional(values.for) });
+	return formDialog({
+		title: `Pause ${group}`,
+		description: "Its members stay connected and receive no messages. The station keeps storing them, within its retention.",
+		submit: "Pause",
+		fields: [{ name: "for", label: "Resume by itself after", type: "duration", placeholder: "Never" }],
+		command: (values) => command("group pause", [station, group], body(values)),
+		run: (values) => send("POST", `${groupPath(station, group)}/pause`, { body: body(values) }),
+		done: `Paused ${group}`,
+	});
+}
+
+/** @type {(station: string, group: string) => Promise<unknown>} */
+export const resumeGroup = (station, group) =>
+	act(() => send("POST", `${groupPath(station, group)}/resume`), {
+		done: `Resumed ${group}`,
+		command: command("group resume", [station, group]),
+	});
+
+/** @type {(station: string, group: string) => Promise<boolean>} */
+export const removeGroup = (station, group) =>
+	confirm({
+		title: `Remove group ${group}?`,
+		text: "Its position is lost, and its dead letters stay. With retention by ack, messages that only this group still needs are removed.",
+		submit: "Remove",
+		danger: true,
+		command: command("group rm", [station, group], { yes: true }),
+		run: async () => {
+			await send("DELETE", groupPath(station, group));
+			go(stationHref(station));
+		},
+		done: `Removed ${group}`,
+	});

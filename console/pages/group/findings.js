@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+// Explains why a group makes no progress: which message, which member, and what to do.
+import { path } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import { button } from "../../ui/controls.js";
+import { icon } from "../../ui/icons.js";
+import { payloadPreview } from "../../ui/payload.js";
+import { capitalised, journeyHref, messageHref, withCode } from "../common.js";
+import { changeGroup, resumeGroup } from "./dialogs.js";
+
+/** @type {Record<string, string>} */
+const TITLES = {
+	paused: "The group is paused",
+	no_members: "No member is reading",
+	limit_reached: "Too many messages are unacknowledged",
+	failing_message: "A message keeps failing",
+	key_blocked: "A message holds back its key",
+	no_leader: "The station has no leader",
+};
+
+/**
+ * @param {import("../../lib/page.js").Page} page
+ * @param {any[]} findings
+ * @param {any} [group] missing while the station has no leader
+ */
+export function findingList(page, findings, group) {
+	const { station, group: name } = page.params;
+
+	/** @param {any} finding */
+	function actions({ check, partition, seq }) {
+		const place = { station, partition, seq };
+		return [
+			check === "paused" && button("Resume now", { icon: "play", small: true, onclick: () => resumeGroup(station, name) }),
+			seq > 0 && button("Open the message", { icon: "message", small: true, href: messageHref(place) }),
+			seq > 0 && button("Journey", { icon: "journey", small: true, href: journeyHref(place) }),
+			seq > 0 && group && button("Change the retries", { icon: "edit", small: true, onclick: () => changeGroup(station, group) }),
+			check === "no_leader" && button("Cluster", { icon: "cluster", small: true, href: "#/cluster" }),
+		];
+	}
+
+	/** @param {any} finding */
+	function excerpt({ partition, seq }) {
+		const query = { partition: partition || undefined, payload_bytes: 256, decode: true };
+		const { data } = page.get(path`stations/${station}/messages/${seq}`, query, { every: 0 });
+		return data?.seq === seq && h("div.finding-excerpt", payloadPreview(data));
+	}
+
+	return findings.map((finding, index) =>
+		h(
+			"section.finding",
+			{
+				key: `${finding.check} ${finding.partition}`,
+				class: finding.check === "paused" ? "info" : finding.severity === "critical" ? "bad" : "warn",
+			},
+			h("span.finding-icon", icon(finding.check === "paused" ? "pause" : "warning")),
+			h(
+				"div.finding-text",
+				h("h2", TITLES[finding.check] ?? capitalised(finding.check.replaceAll("_", " "))),
+				h("p", capitalised(finding.summary)),
+				finding.seq > 0 && index === findings.findIndex((each) => each.seq) && excerpt(finding),
+				h("p", h("strong", "What to do: "), withCode(finding.remedy)),
+				h("div.row", actions(finding)),
+			),
+		),
+	);
+}

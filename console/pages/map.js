@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+// The map: producers, stations, groups, and the messages that flow from one station to another.
+// Each flow is a tree of its own, so no lines cross however many stations there are. A station that several others feed
+// is drawn under the first of them, and as a link under the others.
+import { h } from "../lib/dom.js";
+import { compact, count, plural } from "../lib/format.js";
+import { href, withQuery } from "../lib/router.js";
+import { button, querySelect, searchBox } from "../ui/controls.js";
+import { card, notice, pageHeader } from "../ui/layout.js";
+import { empty, loaded } from "../ui/states.js";
+import { tree, treeColumns } from "../ui/tree.js";
+import { groupHref, noMatch, stationHref } from "./common.js";
+import { groupState } from "./group/state.js";
+
+const STATIONS_FIRST = 50;
+const STATIONS_MAX = 500;
+const GROUPS_DRAWN = 6;
+const DEPTH_MAX = 3;
+
+/** @typedef {import("../ui/tree.js").TreeNode} TreeNode */
+/** @typedef {{stations: any[], groups: any[], producers: any[], edges: {from: string, to: string, via: string}[], total: number, is_complete: boolean}} MapData */
+
+/** @type {Record<string, string>} */
+const VIA = { copy_to: "Receives dead letters", republish: "Receives copies" };
+
+/** @type {(rows: any[], member: string) => Map<string, any[]>} */
+function groupedBy(rows, member) {
+	const groups = new Map();
+	for (const row of rows) groups.set(row[member], [...(groups.get(row[member]) ?? []), row]);
+	return groups;
+}
+
+/** @type {(row: any) => TreeNode} */
+function groupNode(row) {
+	const [state, tone] = groupState(row);
+	const figures = [row.lag > 0 && `lag ${compact(row.lag)}`, row.dead_letters > 0 && `${compact(row.dead_letters)} dead`].filter(Boolean);
+	return {
+		kind: "Group",
+		icon: "group",
+		title: row.group,
+		detail: [state, ...figures].join(" · "),
+		tone,
+		href: groupHref(row.station, row.group),
+	};
+}
+
+/** @type {(station: string, producers: any[]) => TreeNode} */
+function producerNode(station, producers) {
+	const connected = producers.filter((producer) => producer.connected);
+	const names = [...new Set((connected.length ? connected : producers).map((producer) => producer.name || producer.user || "Unnamed"))];
+	if (!names.length) return { kind: "Producers", icon: "client", title: "None seen lately", faint: true };
+	return {
+		kind: names.length > 1 ? `${names.length} producers` : "Producer",
+		icon: "client",
+		title: names.join(", "),
+		detail: connected.length
+			? plural(
+					connected.reduce((sum, producer) => sum + producer.connections, 0),
+					"connection",
+				)
+			: "Not connected",
+		tone: connected.length ? "good" : undefined,
+		href: withQuery(href`/clients`, { station, role: "producer" }),
+	};
+}
+
+/**
+ * @param {MapData} map
+ * @returns {TreeNode[]} in the order of their stations' names, so that a refresh moves nothing
+ */
+function flows(map) {
+	const stations = new Map([...map.stations].sort((a, b) => a.station.localeCompare(b.station)).map((row) => [row.station, row]));
+	const [groups, producers, edges] = [
+		groupedBy(map.groups, "station"),
+		groupedBy(map.producers, "station"),
+		groupedBy(map.edges, "from"),
+	];
+	const drawn = new Set();
+
+	/** @type {(name: string, depth: number, via?: string) => TreeNode} */
+	function stationNode(name, depth, via) {
+		const row = stations.get(name);
+		const node = {
+			kind: via ? (VIA[via] ?? via) : row.is_station ? "Station" : "Stream",
+			icon: "station",
+			title: name,
+			href: stationHref(name),
+		};
+		if (!row || drawn.has(name) || depth > DEPTH_MAX) return { ...node, faint: true };
+		drawn.add(name);
+		const own = groups.get(name) ?? [];
+		const shown = own.length > GROUPS_DRAWN ? own.sort((a, b) => b.lag - a.lag).slice(0, GROUPS_DRAWN - 1) : own;
+		const children = shown.sort((a, b) => a.group.localeCompare(b.group)).map(groupNode);
+		if (own.length > shown.length)
+			children.push({
+				kind: "Groups",
+				icon: "group",
+				title: `${count(own.length - shown.length)} more`,
+				faint: true,
+				href: node.href,
+			});
+		for (const edge of edges.get(name) ?? []) children.push(stationNode(edge.to, depth + 1, edge.via));
+		const trouble = { no_leader: "No leader", damaged: "Damaged" }[/** @type {string} */ (row.status)];
+		const figures = `${compact(row.messages)} ${row.messages === 1 ? "message" : "messages"}${row.rate > 0 ? ` · ${compact(row.rate)}/s` : ""}`;
+		return { ...node, detail: trouble ?? figures, tone: trouble ? "bad" : "accent", children };
+	}
+
+	const fed = new Set(map.edges.filter((edge) => stations.has(edge.from)).map((edge) => edge.to));
+	const trees = [];
+	// Stations that are fed come last: only those in a circle, or at the end of a long chain, are not drawn by then.
+	for (const name of [...stations.keys()].sort((a, b) => Number(fed.has(a)) - Number(fed.has(b)))) {
+		if (!drawn.has(name)) trees.push({ ...producerNode(name, producers.get(name) ?? []), children: [stationNode(name, 1)] });
+	}
+	return trees;
+}
+
+/** @type {(node: TreeNode) => boolean} */
+const needsAttention = (node) => node.tone === "warn" || node.tone === "bad" || (node.children ?? []).some(needsAttention);
+
+/** @param {import("../lib/page.js").Page} page */
+export default function mapPage(page) {
+	/** @param {MapData} map */
+	function picture(map) {
+		const trees = flows(map).filter((flow) => !page.query.only || needsAttention(flow));
+		const columns = Math.max(3, ...trees.map(treeColumns));
+		if (!map.total && !page.query.search) {
+			return empty({
+				icon: "map",
+				title: "No stations yet",
+				actions: [button("Create the first one", { kind: "primary", href: href`/start` })],
+			});
+		}
+		return [
+			!map.is_complete && notice("warn", "The map is incomplete", "A node did not answer, or a station has no leader."),
+			trees.length
+				? h(
+						"section.canvas",
+						{ "aria-label": "Map of stations and groups", tabindex: 0 },
+						trees.map((flow) => tree(flow, columns)),
+					)
+				: noMatch(page, "station", ["search", "only"]),
+			map.total > map.stations.length &&
+				h(
+					"p.all-clear",
+					`These are the ${count(map.stations.length)} busiest of ${count(map.total)} stations. `,
+					map.stations.length < STATIONS_MAX
+						? h("a", { href: page.link({ limit: Math.min(STATIONS_MAX, 3 * map.stations.length) }) }, "Show more")
+						: "Search to find others.",
+				),
+		];
+	}
+
+	return () => [
+		pageHeader({ title: "Map", description: "Who produces to each station, and which groups read it." }),
+		card(
+			{ flush: true },
+			h(
+				"div.toolbar",
+				searchBox(page, "Search stations"),
+				querySelect(page, "only", "Show", [
+					["", "All stations"],
+					["trouble", "With retries or trouble"],
+				]),
+			),
+			loaded(page.get("map", { search: page.query.search, limit: page.query.limit ?? STATIONS_FIRST }, { every: 5000 }), picture),
+		),
+	];
+}

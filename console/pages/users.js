@@ -1,0 +1,218 @@
+// SPDX-License-Identifier: Apache-2.0
+// The stored users of the account. Those of the configuration file are not listed.
+import { path, send } from "../lib/api.js";
+import { command } from "../lib/command.js";
+import { h } from "../lib/dom.js";
+import { can, session } from "../lib/session.js";
+import { codeBlock } from "../ui/code.js";
+import { button, menu } from "../ui/controls.js";
+import { confirm, formDialog } from "../ui/dialog.js";
+import { badge, card, pageHeader, timeAgo } from "../ui/layout.js";
+import { empty, loaded } from "../ui/states.js";
+import { listQuery, pager, table } from "../ui/table.js";
+import { commaList } from "./common.js";
+
+const USERS_A_PAGE = 100;
+
+/** @typedef {import("../ui/form.js").Field} Field */
+/** @typedef {import("../ui/form.js").Values} Values */
+
+const LISTS = [
+	{ member: "read_stations", option: "read", label: "May read", placeholder: "orders*, payments" },
+	{ member: "write_stations", option: "write", label: "May write", placeholder: "orders" },
+	{ member: "deny_read_stations", option: "deny-read", label: "May never read" },
+	{ member: "deny_write_stations", option: "deny-write", label: "May never write" },
+];
+
+/** @type {(user: any) => boolean} */
+const isRestricted = (user) => LISTS.some(({ member }) => user[member]);
+
+/** @type {Field[]} */
+const PASSWORD_FIELDS = [
+	{ name: "password", label: "Password", type: "password", autocomplete: "new-password", required: true, half: true },
+	{
+		name: "repeated",
+		label: "Repeat the password",
+		type: "password",
+		autocomplete: "new-password",
+		half: true,
+		check: (text, values) => text !== values.password && "The passwords differ.",
+	},
+];
+
+/** @type {(user?: any) => Field[]} */
+const rightsFields = (user) => [
+	{
+		name: "role",
+		label: "Rights",
+		type: "select",
+		value: !user || isRestricted(user) ? "some" : user.user_type,
+		options: [
+			["some", "Only some stations"],
+			["application", "Everything but managing users"],
+			["management", "Everything, also managing users"],
+		],
+	},
+	...LISTS.map(({ member, label, placeholder }, index) => ({
+		name: member,
+		label,
+		placeholder,
+		value: (user && isRestricted(user) && index < 2 && !user.read_stations && !user.write_stations ? ["*"] : user?.[member])?.join(
+			", ",
+		),
+		half: true,
+		mono: true,
+		hint: index === 0 && "Stations, separated by commas; * stands for any characters.",
+		when: (/** @type {Values} */ values) => values.role === "some",
+		// A user without any list would get all stations.
+		check: (/** @type {string} */ text, /** @type {Values} */ values) =>
+			index === 0 && !commaList(text).length && !commaList(values.write_stations).length && "Name a station to read or to write.",
+	})),
+];
+
+/** @type {(values: Values) => Values} */
+const rights = (values) => ({
+	user_type: values.role === "management" ? "management" : "application",
+	...(values.role === "some" && Object.fromEntries(LISTS.map(({ member }) => [member, commaList(values[member])]))),
+});
+
+/** @type {(values: Values) => Values} */
+const listOptions = (values) => Object.fromEntries(LISTS.map(({ member, option }) => [option, commaList(values[member]).join(",")]));
+
+const addUser = () =>
+	formDialog({
+		title: "New user",
+		description: "The user can log in with NATS clients, with the REST API, and here.",
+		submit: "Create",
+		fields: [{ name: "name", label: "Name", required: true }, ...PASSWORD_FIELDS, ...rightsFields()],
+		command: (values) =>
+			command("user add", [values.name || "NAME"], { management: values.role === "management", ...listOptions(values) }),
+		run: (values) => send("POST", "users", { body: { name: values.name, password: values.password, ...rights(values) } }),
+		done: (values) => `Created ${values.name}`,
+	});
+
+/** @param {any} user */
+const changeRights = (user) =>
+	formDialog({
+		title: `Rights of ${user.name}`,
+		description: "The change also applies to the user's open connections.",
+		fields: rightsFields(user),
+		command: (values) => {
+			const lists = Object.entries(listOptions(values)).map(([option, list]) => [option, [list]]);
+			const stations = values.role === "some" ? Object.fromEntries(lists) : { "all-stations": true };
+			return command("user set", [user.name], { [rights(values).user_type]: true, ...stations });
+		},
+		run: (values) =>
+			send("PATCH", path`users/${user.name}`, {
+				body: { ...rights(values), all_stations: values.role === "some" ? undefined : true },
+			}),
+		done: `Changed the rights of ${user.name}`,
+	});
+
+/** @param {string} name */
+const ownLogin = (name) => (name === session.user ? " That includes your login here." : "");
+
+/** @param {string} name */
+const changePassword = (name) =>
+	formDialog({
+		title: `New password for ${name}`,
+		description: `The user's connections and logins end.${ownLogin(name)}`,
+		fields: PASSWORD_FIELDS,
+		command: command("user passwd", [name]),
+		run: ({ password }) => send("PUT", path`users/${name}/password`, { body: { password } }),
+		done: `Changed the password of ${name}`,
+	});
+
+/** @param {string} name */
+const removeUser = (name) =>
+	confirm({
+		title: `Remove user ${name}?`,
+		text: `The user's connections and logins end.${ownLogin(name)}`,
+		submit: "Remove",
+		danger: true,
+		command: command("user rm", [name], { yes: true }),
+		run: () => send("DELETE", path`users/${name}`),
+		done: `Removed ${name}`,
+	});
+
+/** @type {(user: any, right: "read" | "write") => import("../lib/dom.js").View} */
+function stationsOf(user, right) {
+	/** @type {string[][]} */
+	const [allowed, denied] = [
+		user[`${right}_stations`] ?? (user.read_stations || user.write_stations ? [] : ["*"]),
+		user[`deny_${right}_stations`] ?? [],
+	];
+	if (!allowed.length) return h("span.muted", "None");
+	const names = (/** @type {string[]} */ list) => list.map((name) => h("code", name));
+	return h(
+		"span.row",
+		allowed.includes("*") ? "All stations" : names(allowed),
+		denied.length > 0 && [h("span.muted", "except"), names(denied)],
+	);
+}
+
+/** @param {any} user */
+const actions = (user) =>
+	menu(`Actions for ${user.name}`, [
+		!user.is_overridden && { label: "Change the rights", icon: "edit", onclick: () => changeRights(user) },
+		!user.is_overridden && { label: "Change the password", icon: "key", onclick: () => changePassword(user.name) },
+		{ label: "Remove", icon: "trash", danger: true, onclick: () => removeUser(user.name) },
+	]);
+
+/** @param {import("../lib/page.js").Page} page */
+export default function usersPage(page) {
+	/** @param {{users: any[], total: number}} data */
+	const list = ({ users, total }) => [
+		table({
+			label: "Users",
+			rows: users,
+			key: (user) => user.name,
+			columns: [
+				{
+					title: "Name",
+					cell: (user) =>
+						h(
+							"span.row",
+							h("span.strong", user.name),
+							user.name === session.user && badge("You"),
+							user.is_overridden && badge("Overridden by the file", "warn"),
+						),
+				},
+				{ title: "Type", cell: (user) => (user.user_type === "management" ? badge("Management", "accent") : badge("Application")) },
+				{ title: "Reads", cell: (user) => stationsOf(user, "read"), wide: true },
+				{ title: "Writes", cell: (user) => stationsOf(user, "write"), wide: true },
+				{ title: "Created", cell: (user) => timeAgo(user.created), wide: true, numeric: true },
+				{ title: "", cell: actions, numeric: true },
+			],
+			empty: empty({
+				icon: "user",
+				title: "No stored users yet",
+				text: "Give each application a user of its own, with only the stations that it needs.",
+				command: command("user add", ["billing"], { read: "orders" }),
+			}),
+		}),
+		pager(page, total),
+	];
+
+	if (!can("manage_users")) {
+		const text =
+			"Only a management user who has logged in with a name and a password manages users. Add the first one to the server's configuration file.";
+		const example = codeBlock("authorization { users: [{ user: root, password: $ROOT_PASSWORD }] }", { label: "Configuration" });
+		return () => [
+			pageHeader({ title: "Users" }),
+			card({}, empty({ icon: "lock", title: "This login cannot manage users", text, actions: example })),
+		];
+	}
+
+	return () => {
+		const users = page.get("users", { offset: listQuery(page, { limit: USERS_A_PAGE }).offset });
+		return [
+			pageHeader({
+				title: "Users",
+				description: "The users that are stored in the server. Those of the configuration file are changed there.",
+				actions: users.data && button("New user", { icon: "plus", kind: "primary", onclick: addUser }),
+			}),
+			card({ flush: true }, loaded(users, list)),
+		];
+	};
+}

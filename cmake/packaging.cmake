@@ -2,9 +2,9 @@
 
 add_executable(thebes_generate EXCLUDE_FROM_ALL
 	packaging/generate/main.c packaging/generate/roff.c packaging/generate/man_commands.c packaging/generate/man_settings.c
-	packaging/generate/complete.c packaging/generate/functions.c packaging/generate/reference.c src/cli/table.c)
-target_include_directories(thebes_generate PRIVATE src/cli src/conf)
-target_link_libraries(thebes_generate PRIVATE thebes_conf thebes_wire PkgConfig::JANSSON thebes_warnings)
+	packaging/generate/complete.c packaging/generate/functions.c packaging/generate/reference.c packaging/generate/routes.c src/cli/table.c)
+target_include_directories(thebes_generate PRIVATE src/cli src/conf src/web)
+target_link_libraries(thebes_generate PRIVATE thebes_conf thebes_wire thebes_http PkgConfig::JANSSON thebes_warnings)
 
 # Man pages, completion and the configuration file, all from the tables of the program.
 set(THEBES_GENERATED)
@@ -18,7 +18,7 @@ endforeach()
 add_custom_target(thebes_packaging ALL DEPENDS ${THEBES_GENERATED})
 
 # The reference pages are checked in. `generate` writes them, and a test for each fails if it is outdated.
-foreach(page commands metrics errors limits)
+foreach(page commands metrics errors routes limits)
 	set(print $<TARGET_FILE:thebes_generate> ${page}.md)
 	if(page STREQUAL limits)
 		set(print ${CMAKE_SOURCE_DIR}/scripts/generate-limits)

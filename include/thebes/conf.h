@@ -207,6 +207,15 @@ struct conf {
 		bool enabled;
 		struct conf_listen http;
 	} memphis;
+	struct conf_web {
+		struct conf_listen listen;
+		struct conf_tls tls;
+		const char *path_prefix; /* never NULL: "" or "/x" */
+		const char *secret;
+		bool allow_anonymous;
+		struct conf_strings allowed_hosts, allowed_origins, trusted_proxies;
+		uint64_t login_lifetime_ns;
+	} web;
 	struct {
 		const char *endpoint; /* NULL: no spans are exported */
 		const char *service_name, *ca_file;

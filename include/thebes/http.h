@@ -18,7 +18,7 @@
 /* ---- routes ---- */
 
 struct http_exchange;
-/* Must end the exchange, now or later: with http_reply, http_stream_end or http_upgrade_websocket. */
+/* Must end the exchange, now or later: with http_reply, http_stream_end, http_stream_abort or http_upgrade_websocket. */
 typedef void http_handler_fn(struct http_exchange *x);
 enum http_login { HTTP_ANYONE, HTTP_LOGIN };
 /* As body limit: the handler runs before the body is read, and sets on_body. */
@@ -43,6 +43,12 @@ struct http_site {
 	void *(*login)(struct http_exchange *x);
 	/* Answers with 401, 404 or 405. NULL: a line of text. */
 	void (*refuse)(struct http_exchange *x, unsigned status);
+	/* Answers input that is no valid request; of the exchange, only `route` may be set. With it, a path that is not
+	 * clean is refused with 404 instead of being redirected. NULL: a line of text. */
+	void (*reject)(struct http_exchange *x, unsigned status, const char *why);
+	bool is_base_optional; /* paths without the base path are served too */
+	/* A request is cancelled as soon as its client closes, even only its sending side. Else the response finds that out. */
+	bool notices_close;
 };
 
 /* ---- the server ---- */
@@ -57,7 +63,9 @@ struct http {
 	struct io_addr addr; /* that was bound */
 	struct list open;    /* of connections, private */
 	uint64_t count;
-	uint64_t *requests; /* owned: calls of each route's handler */
+	uint64_t *requests;    /* owned: calls of each route's handler */
+	uint64_t responses[5]; /* by the first digit of the status, from 1 */
+	struct http *guest;    /* borrowed; may be NULL: its site gets the paths that this one has no route for */
 };
 void http_init(struct http *h, struct net *n, const struct http_site *site, const char *base_path);
 void http_deinit(struct http *h);
@@ -74,6 +82,7 @@ static inline bool http_is_closed(const struct http *h) { return h->count == 0 &
 /* Valid, with all its slices, until it is ended or cancelled. */
 struct http_exchange {
 	struct http *http;
+	struct http *server;                    /* whose site has the route: `http` or its guest */
 	const struct http_route *route;         /* NULL in http_site.refuse if there is none */
 	void *user;                             /* from http_site.login; borrowed for the call of the handler */
 	struct slice method, path, query, body; /* path without the base path, query without '?'; not decoded */
@@ -86,6 +95,17 @@ struct http_exchange {
 };
 /* Returns the first header of that name, in any case; `p` is NULL if there is none. */
 struct slice http_header(const struct http_exchange *x, const char *name);
+/* Returns the last one: proxies append to what the client has sent. */
+struct slice http_last_header(const struct http_exchange *x, const char *name);
+/* Returns the lines of all headers, each with CR LF. */
+struct slice http_header_lines(const struct http_exchange *x);
+/* Returns the text before the first `separator`, and leaves the text after it. */
+struct slice http_split(struct slice *text, uint8_t separator);
+/* Returns memory of the site that lasts as long as the connection; zeroed at first. */
+enum { HTTP_NOTE_BYTES = 32 };
+uint8_t *http_connection_note(struct http_exchange *x);
+/* Moves the body to the caller, so that it outlasts the exchange. */
+struct buf http_body_take(struct http_exchange *x);
 void http_peer(struct http_exchange *x, struct io_addr *out);
 /* Decodes a parameter of the route's pattern into `value`. */
 void http_param(const struct http_exchange *x, const char *name, struct buf *value);
@@ -96,6 +116,7 @@ bool http_query_next(struct slice *query, struct buf *name, struct buf *value);
 /* Stops or continues reading a streamed body, for a receiver that is slower than the sender. */
 void http_body_pause(struct http_exchange *x, bool is_paused);
 
+const char *http_status_text(unsigned status);
 /* Adds a header to the response. Control characters in the value become spaces. */
 void http_reply_header(struct http_exchange *x, const char *name, struct slice value);
 /* Sends the response and ends the exchange. */
@@ -108,13 +129,19 @@ must_check bool http_stream_write(struct http_exchange *x, struct slice part);
 /* Writes a server-sent event in the same way, to a stream of the type HTTP_TYPE_EVENTS. `name` and `id` may be empty. */
 #define HTTP_TYPE_EVENTS "text/event-stream"
 must_check bool http_stream_event(struct http_exchange *x, const char *name, struct slice id, struct slice data);
+bool http_stream_has_room(struct http_exchange *x); /* for the next write */
 void http_stream_end(struct http_exchange *x);
+/* Ends the exchange and closes the connection, so that the client sees that the body is incomplete. */
+void http_stream_abort(struct http_exchange *x);
 
 /* A file that is part of the program. A table of them ends with a NULL name. */
 struct http_file {
 	const char *name; /* "app/main.js" */
 	struct slice content;
+	struct slice gzip; /* the same, compressed; may be empty */
 };
+/* Answers with the file of that name, or with the index.html of a folder. Returns false if there is none. */
+must_check bool http_reply_file(struct http_exchange *x, const struct http_file *files, struct slice name);
 /* A handler for a pattern that ends in "{file...}", with such a table as the route's data. A folder serves its index.html. */
 http_handler_fn http_serve_files;
 

@@ -14,6 +14,7 @@
 #include "thebes/cluster.h"
 #include "thebes/conf.h"
 #include "thebes/station.h"
+#include "thebes/web.h"
 
 struct memphis;
 
@@ -24,6 +25,7 @@ struct memphis_parts {
 	struct stations *stations;
 	const struct catalogue *catalogue;
 	const struct cluster *cluster; /* it may be opened later, or never */
+	struct web *web;               /* checks the logins of the HTTP API; may be NULL without that */
 };
 /* Subscribes every account but the system account to the control subjects. */
 struct memphis *memphis_new(const struct memphis_parts *parts);
@@ -31,7 +33,9 @@ struct memphis *memphis_new(const struct memphis_parts *parts);
 void memphis_open_accounts(struct memphis *m);
 /* Serves the HTTP API on a numeric address. Errors of listener_open. */
 must_check enum err memphis_listen(struct memphis *m, const char *host, uint16_t port);
-const struct io_addr *memphis_http_addr(const struct memphis *m); /* NULL if `m` is NULL or does not listen */
+/* Serves it on the port of the console instead, which must be closed first. */
+void memphis_share_port(struct memphis *m, struct http *port);
+const struct http *memphis_port(const struct memphis *m); /* NULL if `m` is NULL or has no HTTP API */
 /* Unsubscribes, and ends the requests in progress without a reply. May be called again. */
 void memphis_close(struct memphis *m);
 bool memphis_is_closed(const struct memphis *m); /* true for NULL */

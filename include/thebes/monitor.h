@@ -48,7 +48,9 @@ struct monitor {
 		void *arg;
 		struct buf error; /* owned: why the last one failed; empty: it did not */
 	} reload;
-	struct http http; /* the monitoring port */
+	struct http http;       /* the monitoring port */
+	const struct http *web; /* the port of the console; NULL: there is none */
+	uint64_t web_event_stream_count;
 	/* private */
 	struct system *system; /* owned */
 	struct list runs;      /* of report_run.link */
@@ -94,7 +96,9 @@ struct metric_sample {
 typedef void metric_fn(void *arg, const struct metric_sample *s);
 /* Reads the metrics of a group, in the order of the table. Skips those of JetStream unless it is open. */
 void metrics_each(const struct monitor *m, enum metric_group group, metric_fn *each, void *arg);
-/* Calls `each` for the listeners with TLS: "client", "cluster", "monitoring". expiry_s: see tls_context_expiry_s. */
+/* Returns the members of the cluster; 1 on a single node. */
+uint64_t monitor_member_count(const struct monitor *m, bool only_online);
+/* Calls `each` for the listeners with TLS: "client", "cluster", "monitoring", "web". expiry_s: see tls_context_expiry_s. */
 typedef void certificate_fn(void *arg, const char *listener, int64_t expiry_s);
 void monitor_each_certificate(const struct monitor *m, certificate_fn *each, void *arg);
 

@@ -22,6 +22,7 @@
 #include "thebes/monitor.h"
 #include "thebes/net.h"
 #include "thebes/jetstream.h"
+#include "thebes/web.h"
 #include "thebes/local.h"
 
 /* The NATS version that this server reports: not higher than the implemented features. */
@@ -93,6 +94,7 @@ struct node {
 	struct alerts *alerts;    /* the same */
 	struct audit *audit;      /* owned; NULL without JetStream */
 	struct tracer *tracer;    /* owned; NULL unless it is configured */
+	struct web *web;          /* owned; NULL without web.listen and memphis.http */
 	struct memphis *memphis;  /* owned; NULL unless it is configured */
 	struct listener listener; /* for clients */
 	struct io_turn_hook hook;

@@ -18,6 +18,7 @@ int main(int argc, char **argv)
 		{ "commands.md", reference_print_commands },
 		{ "metrics.md", reference_print_metrics },
 		{ "errors.md", reference_print_errors },
+		{ "routes.md", reference_print_routes },
 		{ "thebes.bash", complete_print_bash },
 		{ "thebes.zsh", complete_print_zsh },
 		{ "thebes.fish", complete_print_fish },

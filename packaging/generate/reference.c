@@ -11,8 +11,7 @@ static void print_title(struct buf *out, const char *title, const char *tables)
 	buf_printf(out, "# %s\n\nThe CMake target `generate` makes this page from %s.\n", title, tables);
 }
 
-/* Appends text so that Markdown shows it unchanged, also in a table. */
-static void print_text(struct buf *out, const char *text)
+void reference_print_text(struct buf *out, const char *text)
 {
 	for (; *text; text++) {
 		if (strchr("|*<\\", *text)) buf_append_byte(out, '\\');
@@ -29,7 +28,7 @@ static void print_option(struct buf *out, const struct option *d)
 	buf_printf(out, "--%s%s", d->name, *d->value ? " " : "");
 	for (const char *c = d->value; *c; c++) buf_printf(out, "%s%c", *c == '|' ? "\\" : "", *c);
 	buf_append_str(out, "` | ");
-	print_text(out, d->help);
+	reference_print_text(out, d->help);
 	if (*d->fallback && strcmp(d->fallback, "0") != 0) buf_printf(out, " (default: `%s`)", d->fallback);
 	if (d->env) buf_printf(out, "; environment: `%s`", d->env);
 	buf_append_str(out, " |\n");
@@ -60,7 +59,7 @@ void reference_print_commands(struct buf *out)
 		if (*c->section) buf_printf(out, "\n## %.*s\n", (int)strcspn(c->section, ":"), c->section);
 		buf_printf(out, "\n### %s\n\n`thebes %s%s%s`:\n", c->words, c->words, *c->arguments ? " " : "",
 			c->arguments);
-		print_text(out, c->help);
+		reference_print_text(out, c->help);
 		buf_append_byte(out, '\n');
 		print_options(out, c->bit, false);
 	}
@@ -94,7 +93,7 @@ static void print_series(struct buf *out)
 		if (i > 0 && strcmp(series[i].scope, series[i - 1].scope) != 0)
 			buf_printf(out, "\n## %s\n\n| name | type | meaning |\n|---|---|---|\n", series[i].scope);
 		buf_printf(out, "| `%s` | %s | ", series[i].name, series[i].type);
-		print_text(out, series[i].help);
+		reference_print_text(out, series[i].help);
 		buf_append_str(out, " |\n");
 	}
 }
@@ -141,7 +140,7 @@ void reference_print_metrics(struct buf *out)
 		if (*row->labels) buf_printf(out, "{%s}", row->labels);
 		if (path) buf_printf(out, "`, `gnatsd%s%s", path, row->name);
 		buf_printf(out, "` | %s | ", row->type_name);
-		print_text(out, row->help);
+		reference_print_text(out, row->help);
 		buf_append_str(out, " |\n");
 	}
 	print_series(out);
@@ -175,7 +174,7 @@ static void print_api_errors(struct buf *out)
 		"| `err_code` | `code` | `description` |\n|---|---|---|\n");
 	for (size_t i = 0; i < COUNT_OF(errors); i++) {
 		buf_printf(out, "| %u | %u | ", errors[i].code, errors[i].status);
-		print_text(out, errors[i].text);
+		reference_print_text(out, errors[i].text);
 		if (strchr(errors[i].text, '{') &&
 			strlen(errors[i].text) < sizeof "schema {err} ") /* says too little */
 			buf_printf(out, " (`%s`)", errors[i].name);

@@ -7,6 +7,7 @@
 #include "auth_internal.h"
 
 #include "thebes/auth_requests.h"
+#include "thebes/auth_resume.h"
 
 #define HOLD_NS SECONDS(3) /* for the stored users: longer than an election */
 
@@ -142,6 +143,47 @@ bool auth_session_of_user(struct auth_session *s, struct account *account, struc
 	(void)lineage_encode_client(&s->actor, auth_session_name(s), SLICE_NULL, SLICE_NULL);
 	return true;
 }
+
+enum auth_verdict auth_session_resume(struct auth *a, enum auth_how how, struct slice name, struct auth_session *copy)
+{
+	struct claim claim = claim_of(a->policy, &(struct auth_credentials) { 0 });
+	if (how == AUTH_BY_NAME) {
+		if (a->policy->maps_certificates || name.n == 0) return AUTH_DENIED;
+		claim.user = policy_user(a->policy, name);
+		if (!claim.user && a->stored.find && !policy_is_empty(a->policy)) {
+			if (a->stored.state == STORED_USERS_UNKNOWN) return AUTH_UNAVAILABLE;
+			const struct stored_user *stored =
+				a->stored.state == STORED_USERS_CURRENT ? stored_user_find(a, name) : NULL;
+			if (stored) claim.policy = policy_new_stored(a, stored, &claim.user);
+			if (!claim.policy) return AUTH_DENIED;
+		}
+		if (!claim.user) return AUTH_DENIED;
+	} else if (how == AUTH_BY_TOKEN) {
+		if (!auth_has_token(a)) return AUTH_DENIED;
+		claim.user = NULL;
+	} else if (how != claim.how) {
+		return AUTH_DENIED;
+	}
+	if (claim.user && claim.user->needs_other_connection_type) {
+		policy_unref(claim.policy);
+		return AUTH_DENIED;
+	}
+	*copy = (struct auth_session) { .auth = a,
+		.account = claim.user ? claim.user->account : a->global,
+		.policy = claim.policy ? claim.policy : policy_ref(a->policy),
+		.user = claim.user,
+		.permissions = claim.user ? claim.user->permissions : NULL,
+		.how = how };
+	return AUTH_PASS;
+}
+
+struct slice auth_session_secret(const struct auth_session *s)
+{
+	return s->user ? s->user->password : s->policy->token;
+}
+
+bool auth_has_users(const struct auth *a) { return a->policy->users.count > 0; }
+bool auth_has_token(const struct auth *a) { return a->policy->token.n > 0; }
 
 static bool user_is_same(const struct auth_user *a, const struct auth_user *b)
 {

@@ -64,22 +64,18 @@ static void check_network(struct conf_read *r)
 }
 
 /* Checks for "" or "/path" without a slash at the end. */
-static void check_base_path(struct conf_read *r)
+static const char *base_path_normalize(struct conf_read *r, const char *given)
 {
-	struct conf *c = r->conf;
-	size_t n = strlen(c->http_base_path);
-	while (n && c->http_base_path[n - 1] == '/') n--;
+	size_t n = strlen(given);
+	while (n && given[n - 1] == '/') n--;
 	size_t from = 0;
-	while (from < n && c->http_base_path[from] == '/') from++;
-	if (from == n) {
-		c->http_base_path = "";
-		return;
-	}
+	while (from < n && given[from] == '/') from++;
+	if (from == n) return "";
 	char *path = arena_alloc(r->arena, n - from + 2);
 	path[0] = '/';
-	memcpy(path + 1, c->http_base_path + from, n - from);
+	memcpy(path + 1, given + from, n - from);
 	path[1 + n - from] = '\0';
-	c->http_base_path = path;
+	return path;
 }
 
 /* ---- authentication ---- */
@@ -247,16 +243,17 @@ static void check_storage(struct conf_read *r)
 	c->accounts[0].jetstream.enabled = c->jetstream.enabled && !has_others;
 }
 
-static void check_outbound(struct conf_read *r)
+static void check_networks(
+	struct conf_read *r, enum conf_section section, const char *key, const struct conf_strings *list)
 {
-	const struct conf_strings *list = &r->conf->outbound_allow;
+	const char *title = conf_section_of(section)->title;
 	struct ip_range range;
 	for (size_t i = 0; i < list->count; i++)
 		if (!ip_range_parse(slice_of_str(list->at[i]), &range))
-			conf_error(r->report, place_of(r, SECTION_TOP, "outbound_allow"),
-				"outbound_allow: expected a numeric address or a network such as \"10.0.0.0/8\", found "
+			conf_error(r->report, place_of(r, section, key),
+				"%s%s%s: expected a numeric address or a network such as \"10.0.0.0/8\", found "
 				"\"%.60s\"",
-				list->at[i]);
+				title, *title ? "." : "", key, list->at[i]);
 }
 
 static bool is_header_line(const char *line)
@@ -292,6 +289,67 @@ static void check_memphis(struct conf_read *r)
 	if (c->memphis.http.is_on && !c->memphis.enabled)
 		conf_error(r->report, place_of(r, SECTION_MEMPHIS, "http"),
 			"memphis.http: expected memphis.enabled to be true");
+}
+
+/* ---- the web port ---- */
+
+#define HOST_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
+
+static bool is_made_of(const char *text, const char *characters) { return *text && !text[strspn(text, characters)]; }
+
+static bool is_host_pattern(const char *text)
+{
+	return strcmp(text, "*") == 0 || is_made_of(strncmp(text, "*.", 2) == 0 ? text + 2 : text, HOST_CHARACTERS);
+}
+
+static bool is_origin(const char *text)
+{
+	size_t scheme = strncmp(text, "https://", 8) == 0 ? 8 : strncmp(text, "http://", 7) == 0 ? 7 : 0;
+	return scheme && is_made_of(text + scheme, HOST_CHARACTERS ":[]");
+}
+
+/* Paths are served with and without the prefix, so it must not be the start of a route. */
+static bool is_web_prefix(const char *path)
+{
+	static const char *const taken[] = { "/api", "/auth", "/stations", "/monitoring" };
+	for (size_t i = 0; i < COUNT_OF(taken); i++)
+		if (strcmp(path, taken[i]) == 0) return false;
+	return !*path || (is_made_of(path, HOST_CHARACTERS "/~") && !strstr(path, "//") && !strstr(path, "/."));
+}
+
+static void check_web_lists(struct conf_read *r, const struct conf_web *web)
+{
+	for (size_t i = 0; i < web->allowed_hosts.count; i++)
+		if (!is_host_pattern(web->allowed_hosts.at[i]))
+			conf_error(r->report, place_of(r, SECTION_WEB, "allowed_hosts"),
+				"web.allowed_hosts: expected a name without scheme and port, found \"%.60s\"",
+				web->allowed_hosts.at[i]);
+	for (size_t i = 0; i < web->allowed_origins.count; i++)
+		if (!is_origin(web->allowed_origins.at[i]))
+			conf_error(r->report, place_of(r, SECTION_WEB, "allowed_origins"),
+				"web.allowed_origins: expected \"https://name\" or \"http://name:port\", found "
+				"\"%.60s\"",
+				web->allowed_origins.at[i]);
+	check_networks(r, SECTION_WEB, "trusted_proxies", &web->trusted_proxies);
+}
+
+static void check_web(struct conf_read *r)
+{
+	enum { SECRET_BYTES_MIN = 32 };
+	struct conf_web *web = &r->conf->web;
+	if (!web->listen.host) web->listen.host = r->conf->client.host;
+	web->path_prefix = base_path_normalize(r, web->path_prefix);
+	if (!is_web_prefix(web->path_prefix))
+		conf_error(r->report, place_of(r, SECTION_WEB, "path_prefix"),
+			"web.path_prefix: expected a path such as \"/thebes\" that no route begins with, found "
+			"\"%.60s\"",
+			web->path_prefix);
+	if (web->secret && strlen(web->secret) < SECRET_BYTES_MIN)
+		conf_error(r->report, place_of(r, SECTION_WEB, "secret"), "web.secret: expected at least %d bytes",
+			SECRET_BYTES_MIN);
+	check_web_lists(r, web);
+	web->tls.is_on = is_set(r, SECTION_WEB, "tls");
+	if (web->tls.is_on) conf_check_tls(r, SECTION_WEB_TLS, &web->tls, place_of(r, SECTION_WEB, "tls"));
 }
 
 /* ---- TLS ---- */
@@ -355,14 +413,16 @@ void conf_check(struct conf_read *r)
 {
 	check_tls(r);
 	check_network(r);
-	check_base_path(r);
+	r->conf->http_base_path = base_path_normalize(r, r->conf->http_base_path);
 	check_auth(r);
 	check_storage(r);
 	check_memphis(r);
 	check_https(r);
 	check_tracing(r);
-	check_outbound(r);
+	check_networks(r, SECTION_TOP, "outbound_allow", &r->conf->outbound_allow);
+	check_web(r);
 	conf_check_cluster(r);
 	check_tls_files(r, SECTION_TLS, &r->conf->tls);
 	check_tls_files(r, SECTION_CLUSTER_TLS, &r->conf->cluster.tls);
+	check_tls_files(r, SECTION_WEB_TLS, &r->conf->web.tls);
 }

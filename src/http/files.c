@@ -16,30 +16,46 @@ static const char *file_type(const char *name)
 	return "application/octet-stream";
 }
 
+static bool request_accepts_gzip(const struct http_exchange *x)
+{
+	return http_list_has(http_header(x, "Accept-Encoding"), SLICE("gzip"));
+}
+
 /* Browsers keep the file and ask again each time, so they get a new one after an upgrade. */
 static void file_reply(struct http_exchange *x, const struct http_file *f)
 {
 	struct buf tag = { 0 };
-	buf_printf(&tag, "\"%016llx\"", (unsigned long long)hash_bytes(f->content.p, f->content.n, 0));
+	bool is_compressed = f->gzip.n && request_accepts_gzip(x);
+	struct slice content = is_compressed ? f->gzip : f->content;
+	buf_printf(&tag, "\"%016llx\"", (unsigned long long)hash_bytes(content.p, content.n, 0));
 	http_reply_header(x, "ETag", buf_slice(&tag));
 	http_reply_header(x, "Cache-Control", SLICE("no-cache"));
-	http_reply_header(x, "X-Content-Type-Options", SLICE("nosniff"));
+	if (f->gzip.n) http_reply_header(x, "Vary", SLICE("Accept-Encoding"));
+	if (is_compressed) http_reply_header(x, "Content-Encoding", SLICE("gzip"));
 	struct slice known = http_header(x, "If-None-Match");
 	bool is_known = known.n && memmem(known.p, known.n, tag.p, tag.n);
-	http_reply(x, is_known ? 304 : 200, file_type(f->name), f->content);
+	http_reply(x, is_known ? 304 : 200, file_type(f->name), content);
 	buf_deinit(&tag);
+}
+
+bool http_reply_file(struct http_exchange *x, const struct http_file *files, struct slice name)
+{
+	struct buf wanted = { 0 };
+	buf_append_slice(&wanted, name);
+	if (name.n == 0 || name.p[name.n - 1] == '/') buf_append_str(&wanted, "index.html");
+	const struct http_file *f = files;
+	while (f->name && !slice_eq_str(buf_slice(&wanted), f->name)) f++;
+	buf_deinit(&wanted);
+	if (f->name) file_reply(x, f);
+	return f->name != NULL;
 }
 
 void http_serve_files(struct http_exchange *x)
 {
 	struct buf name = { 0 };
 	http_param(x, "file", &name);
-	if (name.n == 0 || name.p[name.n - 1] == '/') buf_append_str(&name, "index.html");
-	const struct http_file *f = x->route->data;
-	while (f->name && !slice_eq_str(buf_slice(&name), f->name)) f++;
-	if (f->name)
-		file_reply(x, f);
-	else
+	http_reply_header(x, "X-Content-Type-Options", SLICE("nosniff"));
+	if (!http_reply_file(x, x->route->data, buf_slice(&name)))
 		http_reply(x, 404, HTTP_TYPE_TEXT, SLICE("404 page not found\n"));
 	buf_deinit(&name);
 }

@@ -40,6 +40,8 @@ struct http_conn {
 	uint64_t body_bytes, body_bytes_max;
 	size_t charged_bytes; /* of `body`, to http.memory */
 	struct buf head, url, body, reply_headers;
+	struct io_addr peer; /* empty until it is needed */
+	uint8_t note[HTTP_NOTE_BYTES];
 };
 static inline struct http_conn *http_conn_of(struct http_exchange *x)
 {
@@ -59,9 +61,5 @@ void http_conn_free(struct http_conn *hc);
 void http_route_choose(struct http_conn *hc);
 /* Calls the handler, or refuses the request. */
 void http_route_run(struct http_conn *hc);
-
-/* ---- reply.c ---- */
-
-const char *http_status_text(unsigned status);
 
 #endif

@@ -8,12 +8,14 @@ const char *http_status_text(unsigned status)
 		unsigned status;
 		const char *text;
 	} texts[] = { { 101, "Switching Protocols" }, { 200, "OK" }, { 201, "Created" }, { 202, "Accepted" },
-		{ 204, "No Content" }, { 301, "Moved Permanently" }, { 302, "Found" }, { 303, "See Other" },
-		{ 304, "Not Modified" }, { 307, "Temporary Redirect" }, { 400, "Bad Request" }, { 401, "Unauthorized" },
-		{ 403, "Forbidden" }, { 404, "Not Found" }, { 405, "Method Not Allowed" }, { 406, "Not Acceptable" },
-		{ 408, "Request Timeout" }, { 409, "Conflict" }, { 413, "Content Too Large" },
-		{ 426, "Upgrade Required" }, { 429, "Too Many Requests" }, { 431, "Request Header Fields Too Large" },
-		{ 500, "Internal Server Error" }, { 503, "Service Unavailable" }, { 504, "Gateway Timeout" } };
+		{ 204, "No Content" }, { 207, "Multi-Status" }, { 301, "Moved Permanently" }, { 302, "Found" },
+		{ 303, "See Other" }, { 304, "Not Modified" }, { 307, "Temporary Redirect" }, { 400, "Bad Request" },
+		{ 401, "Unauthorized" }, { 403, "Forbidden" }, { 404, "Not Found" }, { 405, "Method Not Allowed" },
+		{ 406, "Not Acceptable" }, { 408, "Request Timeout" }, { 409, "Conflict" }, { 410, "Gone" },
+		{ 412, "Precondition Failed" }, { 413, "Content Too Large" }, { 415, "Unsupported Media Type" },
+		{ 422, "Unprocessable Content" }, { 426, "Upgrade Required" }, { 429, "Too Many Requests" },
+		{ 431, "Request Header Fields Too Large" }, { 500, "Internal Server Error" }, { 502, "Bad Gateway" },
+		{ 503, "Service Unavailable" }, { 504, "Gateway Timeout" }, { 507, "Insufficient Storage" } };
 	for (size_t i = 0; i < COUNT_OF(texts); i++)
 		if (texts[i].status == status) return texts[i].text;
 	return "";
@@ -47,9 +49,11 @@ static bool request_keeps_alive(const struct http_conn *hc)
 static void reply_write_head(
 	struct http_conn *hc, unsigned status, const char *type, const size_t *length, bool keeps_alive)
 {
-	const struct http *h = hc->exchange.http;
+	struct http *h = hc->exchange.http;
 	struct buf head = { 0 };
-	ASSERT(hc->state == HTTP_IN_HANDLER);
+	ASSERT(hc->state == HTTP_IN_HANDLER && status >= 100 && status < 600);
+	h->responses[status / 100 - 1]++;
+	(void)buf_reserve(&head, 1024);
 	buf_printf(&head, "HTTP/1.1 %u %s\r\n", status, http_status_text(status));
 	if (type) buf_printf(&head, "Content-Type: %s\r\n", type);
 	if (length) buf_printf(&head, "Content-Length: %zu\r\n", *length);
@@ -88,11 +92,17 @@ void http_stream_begin(struct http_exchange *x, unsigned status, const char *typ
 		conn_resume(&hc->conn); /* only a conn that reads notices its end */
 }
 
-bool http_stream_write(struct http_exchange *x, struct slice part)
+bool http_stream_has_room(struct http_exchange *x)
 {
 	struct http_conn *hc = http_conn_of(x);
 	ASSERT(hc->state == HTTP_IN_STREAM);
-	if (!conn_is_open(&hc->conn) || conn_pending_bytes(&hc->conn) > HTTP_PENDING_BYTES_MAX) return false;
+	return conn_is_open(&hc->conn) && conn_pending_bytes(&hc->conn) <= HTTP_PENDING_BYTES_MAX;
+}
+
+bool http_stream_write(struct http_exchange *x, struct slice part)
+{
+	struct http_conn *hc = http_conn_of(x);
+	if (!http_stream_has_room(x)) return false;
 	if (part.n == 0) return true; /* an empty chunk would end the body */
 	struct buf size = { 0 };
 	if (hc->is_chunked) buf_printf(&size, "%zx\r\n", part.n);
@@ -134,6 +144,13 @@ void http_stream_end(struct http_exchange *x)
 	http_exchange_end(hc, hc->is_chunked && request_keeps_alive(hc));
 }
 
+void http_stream_abort(struct http_exchange *x)
+{
+	struct http_conn *hc = http_conn_of(x);
+	ASSERT(hc->state == HTTP_IN_STREAM);
+	http_exchange_end(hc, false);
+}
+
 /* ---- WebSocket (RFC 6455 §4.2) ---- */
 
 static void upgrade_free(struct io_task *t) { http_conn_free(CONTAINER_OF(t, struct http_conn, task)); }
@@ -171,7 +188,7 @@ bool http_upgrade_websocket(struct http_exchange *x, const char *protocol, struc
 		http_reply_header(x, "Sec-WebSocket-Protocol", slice_of_str(protocol));
 	reply_write_head(hc, 101, NULL, NULL, true);
 	conn_move(to, &hc->conn, ops, parent);
-	conn_start_websocket(to);
+	conn_start_websocket(to, (struct websocket_options) { 0 });
 	conn_resume(to);
 	x->on_cancel = NULL;
 	hc->state = HTTP_IN_HEAD;

@@ -68,7 +68,7 @@ static void http_request_reset(struct http_conn *hc)
 {
 	llhttp_init(&hc->parser, HTTP_REQUEST, &http_settings);
 	hc->parser.data = hc;
-	hc->exchange = (struct http_exchange) { .http = hc->exchange.http };
+	hc->exchange = (struct http_exchange) { .http = hc->exchange.http, .server = hc->exchange.http };
 	hc->state = HTTP_IN_HEAD;
 	hc->is_complete = hc->is_begun = hc->is_paused = hc->is_chunked = false;
 	hc->refusal = 0;
@@ -105,10 +105,16 @@ static void http_refuse(struct http_conn *hc, unsigned status, const char *why)
 {
 	struct buf text = { 0 };
 	bool has_responded = hc->state == HTTP_IN_STREAM;
+	const struct http_site *site = hc->exchange.server->site;
+	const struct http_route *route = hc->exchange.route;
 	buf_printf(&text, "%u %s: %s\n", status, http_status_text(status), why);
 	http_exchange_cancel(hc);
 	if (has_responded) {
 		conn_close(&hc->conn);
+	} else if (site->reject) {
+		hc->state = HTTP_IN_HANDLER;
+		hc->exchange.route = route;
+		site->reject(&hc->exchange, status, why);
 	} else {
 		hc->state = HTTP_IN_HANDLER;
 		http_reply(&hc->exchange, status, HTTP_TYPE_TEXT, buf_slice(&text));
@@ -131,7 +137,9 @@ static void http_on_task(struct io_task *t)
 	ASSERT(hc->state == HTTP_READY);
 	hc->state = HTTP_IN_HANDLER;
 	http_route_run(hc);
-	if (hc->state == HTTP_IN_HEAD || hc->body_bytes_max != HTTP_STREAMED) return;
+	if (hc->state == HTTP_IN_HEAD) return;
+	if (hc->is_complete && hc->exchange.server->site->notices_close) conn_resume(&hc->conn);
+	if (hc->body_bytes_max != HTTP_STREAMED) return;
 	ASSERT(hc->exchange.on_body);
 	if (hc->is_complete)
 		hc->exchange.on_body(&hc->exchange, SLICE_NULL, true);
@@ -244,7 +252,7 @@ static size_t http_read_body(struct http_conn *hc, struct slice in)
 	hc->body = (struct buf) { 0 };
 	if (hc->is_complete) {
 		http_timer_stop(hc);
-		if (hc->state == HTTP_IN_HANDLER) conn_hold(&hc->conn);
+		if (hc->state == HTTP_IN_HANDLER && !hc->exchange.server->site->notices_close) conn_hold(&hc->conn);
 	} else {
 		http_timer_start(hc, HTTP_REQUEST_NS);
 	}
@@ -261,7 +269,7 @@ static size_t http_on_data(struct conn *c, const uint8_t *p, size_t n)
 		struct slice in = slice_of(p + used, n - used);
 		took = 0;
 		if (hc->is_complete)
-			conn_hold(c); /* the next request waits for the end of a streamed response */
+			conn_hold(c); /* the next request waits for the end of the response */
 		else if (hc->state != HTTP_IN_HEAD)
 			took = http_read_body(hc, in);
 		else if (conn_pending_bytes(c) > HTTP_PENDING_BYTES_MAX)
@@ -374,7 +382,17 @@ void http_close(struct http *h)
 
 void http_peer(struct http_exchange *x, struct io_addr *out)
 {
-	const struct io_stream *stream = http_conn_of(x)->conn.stream;
-	*out = (struct io_addr) { 0 };
-	if (stream) io_stream_peer(stream, out);
+	struct http_conn *hc = http_conn_of(x);
+	if (!hc->peer.host[0] && hc->conn.stream) io_stream_peer(hc->conn.stream, &hc->peer);
+	*out = hc->peer;
+}
+
+uint8_t *http_connection_note(struct http_exchange *x) { return http_conn_of(x)->note; }
+
+struct buf http_body_take(struct http_exchange *x)
+{
+	struct http_conn *hc = http_conn_of(x);
+	struct buf body = hc->body;
+	hc->body = (struct buf) { 0 };
+	return body;
 }

@@ -4,7 +4,7 @@
 #ifndef THEBES_HTTP_URL_H
 #define THEBES_HTTP_URL_H
 
-#include "thebes/base.h"
+#include "thebes/http.h"
 
 /* Splits a target in origin form or absolute form into path and query. */
 void http_target_split(struct slice target, struct slice *path, struct slice *query);
@@ -12,8 +12,6 @@ void http_target_split(struct slice target, struct slice *path, struct slice *qu
 void http_path_clean(struct buf *out, struct slice path);
 /* Replaces `out` by the decoded text. In a query, '+' is a space. Returns false for an invalid sequence. */
 bool http_unescape(struct buf *out, struct slice text, bool is_query);
-/* Returns the text before the first `separator`, and leaves the text after it. */
-struct slice http_split(struct slice *text, uint8_t separator);
 
 enum { HTTP_URL_BYTES_MAX = 8 * 1024, HTTP_HOST_BYTES_MAX = 253 };
 struct http_url {

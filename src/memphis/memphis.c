@@ -129,7 +129,6 @@ struct memphis *memphis_new(const struct memphis_parts *parts)
 	list_init(&m->attendances);
 	list_init(&m->holds);
 	m->start_wall_ns = io_wall_ns(m->io);
-	list_init(&m->logins);
 	web_init(m);
 	stations_watch_schemas(parts->stations, sdk_on_schema_changed, m);
 	memphis_open_accounts(m);
@@ -147,7 +146,6 @@ void memphis_close(struct memphis *m)
 	m->is_closed = true;
 	stations_watch_schemas(m->parts.stations, NULL, NULL);
 	http_close(&m->http);
-	web_logins_free(m);
 	for (struct list *at; (at = list_first(&m->requests)) != NULL;)
 		sdk_request_free(CONTAINER_OF(at, struct sdk_request, link));
 	sdk_members_free(m);

@@ -35,7 +35,7 @@ struct memphis {
 	uint64_t call_number; /* of the last roll call */
 	uint64_t seed;
 	struct http http;
-	struct list logins; /* web.c (owned) */
+	const struct http *port; /* borrowed: `http`, or the port whose guest it is; NULL: none */
 	uint64_t next_warning_ns;
 	bool is_closed;
 };
@@ -247,7 +247,6 @@ void sdk_schema_pushes_clear(struct tenant *t); /* also initialises */
 /* ---- web.c ---- */
 
 void web_init(struct memphis *m);
-void web_logins_free(struct memphis *m);
 
 /* ---- web_dead_letters.c ---- */
 

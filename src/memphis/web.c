@@ -1,22 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The HTTP API of Memphis: logins, and the way from an HTTP request to a chain of steps. A login is
- * that of a NATS client, with the same permissions. Its token is random, and valid on this node until it restarts. */
+ * that of a NATS client, with the same permissions. Its token is one of the module web. */
 #include "memphis_internal.h"
 
 #define LOGIN_LIFE_NS SECONDS(15 * 60)
-enum { USER_LOGINS_MAX = 64, TOKEN_BYTES = 48, BODY_BYTES_MAX = 64 * 1024, STATUS_SHOWABLE = 406 };
+enum { BODY_BYTES_MAX = 64 * 1024, STATUS_SHOWABLE = 406 };
 
 static struct memphis *web_memphis(const struct http_exchange *x)
 {
-	return CONTAINER_OF(x->http, struct memphis, http);
+	return CONTAINER_OF(x->server, struct memphis, http);
 }
-
-struct web_login {
-	struct list link; /* in memphis.logins, oldest first */
-	char token[TOKEN_BYTES + 1];
-	struct auth_session user; /* a copy */
-	uint64_t until_ns;
-};
 
 /* Takes over `body`. */
 static void web_respond(struct http_exchange *x, unsigned status, json_t *body)
@@ -34,129 +27,64 @@ static void web_refuse(struct http_exchange *x, unsigned status, struct slice me
 
 /* ---- logins ---- */
 
-static void login_free(struct web_login *l)
-{
-	list_remove(&l->link);
-	auth_session_release(&l->user);
-	mem_free(l);
-}
-
-/* Frees expired logins, and the user's oldest one at the limit. Valid logins of other users stay. */
-static void logins_trim(struct memphis *m, const struct auth_session *user)
-{
-	struct web_login *oldest = NULL;
-	size_t count = 0;
-	uint64_t now_ns = io_now_ns(m->io);
-	LIST_EACH_SAFE (at, &m->logins) {
-		struct web_login *l = CONTAINER_OF(at, struct web_login, link);
-		if (now_ns >= l->until_ns) {
-			login_free(l);
-		} else if (slice_eq(auth_session_name(&l->user), auth_session_name(user))) {
-			if (!oldest) oldest = l;
-			count++;
-		}
-	}
-	if (count >= USER_LOGINS_MAX) login_free(oldest);
-}
-
-static struct web_login *login_new(struct memphis *m, const struct auth_session *user)
-{
-	logins_trim(m, user);
-	struct web_login *l = NEW(struct web_login);
-	io_random(m->io, l->token, TOKEN_BYTES);
-	for (size_t i = 0; i < TOKEN_BYTES; i++) l->token[i] = "0123456789abcdef"[l->token[i] & 15];
-	auth_session_copy(&l->user, user);
-	l->until_ns = io_now_ns(m->io) + LOGIN_LIFE_NS;
-	list_push_back(&m->logins, &l->link);
-	return l;
-}
-
-/* A reload or a change of its user applies to a login as to a connection: it has the new permissions, or ends with its password. */
-static struct web_login *login_find(struct memphis *m, struct slice authorization)
-{
-	static const struct auth_credentials nobody;
-	if (!slice_eq_nocase(slice_first(authorization, 7), SLICE("Bearer "))) return NULL;
-	struct slice token = slice_from(authorization, 7);
-	LIST_EACH (at, &m->logins) {
-		struct web_login *l = CONTAINER_OF(at, struct web_login, link);
-		if (token.n != TOKEN_BYTES || !auth_secret_equals(token, slice_of_str(l->token))) continue;
-		if (io_now_ns(m->io) < l->until_ns && auth_session_renew(m->parts.clients->auth, &l->user, &nobody))
-			return l;
-		login_free(l);
-		break;
-	}
-	return NULL;
-}
-
 struct login_attempt {
-	struct auth_login check;
-	struct auth_session session;
+	struct web_attempt check;
 	struct memphis *memphis;
 	struct http_exchange *exchange;
-	struct io_addr peer;
-	size_t user_n;
-	char user[]; /* as it was given */
 };
 
 static void attempt_cancel(void *arg)
 {
 	struct login_attempt *a = arg;
-	auth_login_cancel(&a->check);
+	web_attempt_cancel(&a->check);
 	mem_free(a);
 }
 
-static void attempt_decided(struct auth_login *check, enum auth_verdict verdict)
+static void attempt_accept(struct login_attempt *a, const struct auth_session *user)
+{
+	struct buf token = { 0 };
+	if (web_token_issue(a->memphis->parts.web, user, WEB_TOKEN_ACCESS, LOGIN_LIFE_NS, &token))
+		web_respond(a->exchange, 200,
+			json_pack("{s:s,s:I,s:o,s:s}", "jwt", buf_str(&token), "expires_in",
+				(json_int_t)(LOGIN_LIFE_NS / NS_PER_MS), "username",
+				sdk_json_text(sdk_name_without_tenant(auth_session_name(user))), "user_type",
+				auth_session_is_management(user) ? "management" : "application"));
+	else
+		web_refuse(a->exchange, 503, SLICE("this node cannot check the login yet: try again"));
+	buf_deinit(&token);
+}
+
+static void attempt_done(struct web_attempt *check, const struct auth_session *user, unsigned status, const char *why)
 {
 	struct login_attempt *a = CONTAINER_OF(check, struct login_attempt, check);
-	if (verdict == AUTH_PASS) auth_session_describe(&a->session, SLICE("HTTP API of Memphis"), &a->peer);
-	if (verdict == AUTH_DENIED)
-		auth_report_denial(a->memphis->parts.clients->auth, slice_of(a->user, a->user_n), &a->peer);
-	if (verdict == AUTH_PASS && !a->session.account->is_system) {
-		const struct web_login *l = login_new(a->memphis, &a->session);
-		web_respond(a->exchange, 200,
-			json_pack("{s:s,s:I,s:o,s:s}", "jwt", l->token, "expires_in",
-				(json_int_t)(LOGIN_LIFE_NS / NS_PER_MS), "username",
-				sdk_json_text(sdk_name_without_tenant(auth_session_name(&l->user))), "user_type",
-				auth_session_is_management(&l->user) ? "management" : "application"));
-	} else if (verdict == AUTH_UNAVAILABLE) {
-		web_refuse(a->exchange, 503, SLICE("this node cannot check the login yet: try again"));
+	if (user && !user->account->is_system) {
+		attempt_accept(a, user);
+	} else if (!user && status != 401) {
+		web_refuse(a->exchange, status, slice_of_str(why));
 	} else {
 		diag_line(
 			a->memphis->parts.clients->diag, DIAG_ERROR, "authentication error in the HTTP API of Memphis");
 		web_refuse(a->exchange, 401, SLICE("Unauthorized"));
 	}
-	auth_session_close(&a->session);
 	mem_free(a);
 }
 
-/* On a server with a token, the token is the password. */
-static void web_log_in(struct http_exchange *x)
+static void sdk_log_in(struct http_exchange *x)
 {
-	struct memphis *m = web_memphis(x);
-	struct auth_credentials who = { 0 };
-	const struct js_param params[] = { { "username", JS_TEXT, &who.user }, { "password", JS_TEXT, &who.pass } };
+	struct slice user = SLICE_NULL, password = SLICE_NULL;
+	const struct js_param params[] = { { "username", JS_TEXT, &user }, { "password", JS_TEXT, &password } };
 	struct js_error why;
 	json_t *body = js_json_load(x->body, &why);
-	if (body && js_json_params(body, params, COUNT_OF(params), &why) && who.user.n) {
-		struct login_attempt *a = mem_alloc(sizeof *a + who.user.n);
-		*a = (struct login_attempt) { .check.done = attempt_decided, .memphis = m, .exchange = x };
-		http_peer(x, &a->peer);
-		a->user_n = who.user.n;
-		memcpy(a->user, who.user.p, who.user.n);
+	if (body && js_json_params(body, params, COUNT_OF(params), &why) && user.n) {
+		struct login_attempt *a = NEW(struct login_attempt);
+		*a = (struct login_attempt) { .check.done = attempt_done, .memphis = web_memphis(x), .exchange = x };
 		x->on_cancel = attempt_cancel;
 		x->arg = a;
-		who.token = who.pass;
-		enum auth_verdict verdict = auth_login(m->parts.clients->auth, &a->check, &who, &a->session);
-		if (verdict != AUTH_LATER) attempt_decided(&a->check, verdict);
+		web_attempt_start(a->memphis->parts.web, &a->check, x, user, password);
 	} else {
 		web_refuse(x, 400, SLICE("the body must be a JSON object with username and password"));
 	}
 	json_decref(body);
-}
-
-void web_logins_free(struct memphis *m)
-{
-	LIST_EACH_SAFE (at, &m->logins) login_free(CONTAINER_OF(at, struct web_login, link));
 }
 
 /* ---- requests ---- */
@@ -200,11 +128,11 @@ struct web_steps {
 
 static void web_request_start(struct http_exchange *x)
 {
-	const struct web_login *l = x->user;
+	const struct auth_session *user = x->user;
 	const struct web_steps *steps = x->route->data;
-	struct tenant *t = tenant_find(web_memphis(x), l->user.account);
+	struct tenant *t = tenant_find(web_memphis(x), user->account);
 	struct buf query = { 0 };
-	struct sdk_request *r = sdk_request_new(t, &l->user, web_request_reply);
+	struct sdk_request *r = sdk_request_new(t, user, web_request_reply);
 	r->exchange = x;
 	x->on_cancel = web_request_cancel;
 	x->arg = r;
@@ -219,8 +147,8 @@ static void web_status(struct http_exchange *x) { web_respond(x, 200, json_strin
 
 static void *web_find_login(struct http_exchange *x)
 {
-	struct web_login *l = login_find(web_memphis(x), http_header(x, "Authorization"));
-	return l && !l->user.account->is_system && tenant_find(web_memphis(x), l->user.account) ? l : NULL;
+	struct auth_session *user = web_bearer_session(web_memphis(x)->parts.web, x);
+	return user && !user->account->is_system && tenant_find(web_memphis(x), user->account) ? user : NULL;
 }
 
 static void web_refuse_call(struct http_exchange *x, unsigned status)
@@ -249,9 +177,17 @@ void web_init(struct memphis *m)
 	http_init(&m->http, m->parts.clients->net, &site, "");
 }
 
-enum err memphis_listen(struct memphis *m, const char *host, uint16_t port) { return http_open(&m->http, host, port); }
-
-const struct io_addr *memphis_http_addr(const struct memphis *m)
+enum err memphis_listen(struct memphis *m, const char *host, uint16_t port)
 {
-	return m && listener_is_open(&m->http.listener) ? &m->http.addr : NULL;
+	enum err e = http_open(&m->http, host, port);
+	if (e == OK) m->port = &m->http;
+	return e;
 }
+
+void memphis_share_port(struct memphis *m, struct http *port)
+{
+	port->guest = &m->http;
+	m->port = port;
+}
+
+const struct http *memphis_port(const struct memphis *m) { return m ? m->port : NULL; }

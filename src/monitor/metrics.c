@@ -53,12 +53,12 @@ static uint64_t metric_replicated_count(const struct monitor *m)
 	return count;
 }
 
-static uint64_t metric_member_count(const struct monitor *m, bool only_online)
+uint64_t monitor_member_count(const struct monitor *m, bool only_online)
 {
+	if (!m->store.membership) return 1;
 	const struct catalogue_members *members = catalogue_members(m->store.catalogue);
 	const struct stations *t = m->store.stations;
 	uint64_t count = 0;
-	if (!m->store.membership) return 1;
 	for (const struct catalogue_member *at = members->at; at < members->at + members->count; at++)
 		count += !at->is_removed && (!only_online || at->id == t->self || peers_is_up(t->relay->peers, at->id));
 	return count;
@@ -78,7 +78,7 @@ void monitor_each_certificate(const struct monitor *m, certificate_fn *each, voi
 		const char *listener;
 		const struct tls_context *tls;
 	} all[] = { { "client", m->clients->tls }, { "cluster", m->cluster ? m->cluster->tls : NULL },
-		{ "monitoring", m->http.tls } };
+		{ "monitoring", m->http.tls }, { "web", m->web ? m->web->tls : NULL } };
 	for (size_t i = 0; i < COUNT_OF(all); i++)
 		if (all[i].tls) each(arg, all[i].listener, tls_context_expiry_s(all[i].tls));
 }
@@ -93,6 +93,15 @@ static void metric_emit_certificate(void *arg, const char *listener, int64_t exp
 static void metric_certificates(const struct monitor *m, struct metric_reading *r)
 {
 	monitor_each_certificate(m, metric_emit_certificate, r);
+}
+
+static void metric_web_requests(const struct monitor *m, struct metric_reading *r)
+{
+	static const char *const classes[] = { "1xx", "2xx", "3xx", "4xx", "5xx" };
+	for (size_t i = 1; m->web && i < COUNT_OF(classes); i++) {
+		r->sample.labels[0] = classes[i];
+		metric_emit(r, m->web->responses[i], NULL);
+	}
 }
 
 static void metric_stage_messages(const struct monitor *m, struct metric_reading *r)

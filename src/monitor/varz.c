@@ -67,6 +67,10 @@ static void varz_identity(json_t *o, const struct monitor *m)
 	put_i64(o, "http_port", c->https.is_on ? 0 : m->http.addr.port);
 	put_str(o, "http_base_path", c->http_base_path);
 	put_i64(o, "https_port", c->https.is_on ? m->http.addr.port : 0);
+	if (m->web)
+		json_object_set_new(o, "web",
+			json_pack("{s:o,s:i,s:s,s:b}", "host", text_to_json(slice_of_str(c->web.listen.host)), "port",
+				m->web->addr.port, "path_prefix", c->web.path_prefix, "tls", m->web->tls != NULL));
 	const struct wire_info *info = &m->clients->info;
 	if (info->connect_url_count) json_object_set_new(o, "connect_urls", json_array());
 	for (size_t i = 0; i < info->connect_url_count; i++)

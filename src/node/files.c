@@ -77,9 +77,14 @@ void files_make_ports(struct node *n, struct node_file *file)
 		buf_append_byte(&file->text, ',');
 		ports_print(&file->text, "monitoring", n->conf.https.is_on ? "https" : "http", &n->monitor.http.addr);
 	}
-	if (memphis_http_addr(n->memphis)) {
+	if (n->monitor.web) {
 		buf_append_byte(&file->text, ',');
-		ports_print(&file->text, "memphis", "http", memphis_http_addr(n->memphis));
+		ports_print(&file->text, "web", n->monitor.web->tls ? "https" : "http", &n->monitor.web->addr);
+	}
+	const struct http *memphis = memphis_port(n->memphis);
+	if (memphis) {
+		buf_append_byte(&file->text, ',');
+		ports_print(&file->text, "memphis", memphis->tls ? "https" : "http", &memphis->addr);
 	}
 	if (listener_is_open(&n->cluster.listener)) {
 		buf_append_byte(&file->text, ',');

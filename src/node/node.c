@@ -195,7 +195,8 @@ static void node_begin_serving(struct node *n)
 static enum err node_start_failed(struct node *n, enum err e)
 {
 	if (!n->jetstream.catalogue) jetstream_deinit(&n->jetstream); /* half open: no turn may use it */
-	if (!n->jetstream.catalogue && !listener_is_open(&n->monitor.http.listener) && !listener_is_open(&n->listener))
+	if (!n->jetstream.catalogue && !n->monitor.web && !listener_is_open(&n->monitor.http.listener) &&
+		!listener_is_open(&n->listener))
 		return e;
 	n->exit_code = 1;
 	n->state = NODE_STARTING;
@@ -242,7 +243,10 @@ void node_deinit(struct node *n)
 		io_turn_hook_remove(n->io, &n->hook);
 		io_timer_stop(n->io, &n->timer);
 		malloc_trim_end(n);
+		if (n->web) web_close(n->web);
 		memphis_free(n->memphis);
+		web_free(n->web);
+		n->monitor.web = NULL;
 		node_tasks_close(n);
 		jetstream_deinit(&n->jetstream);
 		node_observers_free(n);

@@ -39,7 +39,7 @@ enum service_phase {
 must_check enum err services_open(struct node *n, enum service_phase phase);
 /* What a worker has loaded for a reload; borrowed for the call. */
 struct node_reloaded {
-	struct tls_context *tls, *cluster_tls, *monitor_tls; /* NULL: none */
+	struct tls_context *tls, *cluster_tls, *monitor_tls, *web_tls; /* NULL: none */
 };
 /* Applies n->conf, which is the new configuration. */
 void services_reload(struct node *n, const struct node_reloaded *r);

@@ -15,7 +15,7 @@ struct node_reload {
 	const char *log_file; /* borrowed from the current configuration, which is not replaced while the worker runs */
 	struct conf conf;
 	struct conf_report report;
-	struct tls_context *tls, *cluster_tls, *monitor_tls; /* shared (ref); NULL: none */
+	struct tls_context *tls, *cluster_tls, *monitor_tls, *web_tls; /* shared (ref); NULL: none */
 	struct buf why;        /* for errors that the report does not contain, or less precisely */
 	uint64_t memory_bytes; /* current limit of the process */
 	enum err error;
@@ -32,6 +32,7 @@ void node_reload_free(struct node_reload *r)
 	tls_context_unref(r->tls);
 	tls_context_unref(r->cluster_tls);
 	tls_context_unref(r->monitor_tls);
+	tls_context_unref(r->web_tls);
 	buf_deinit(&r->why);
 	buf_deinit(&r->pid.path);
 	buf_deinit(&r->pid.text);
@@ -92,6 +93,7 @@ static void reload_run(struct io_job *j)
 	if (r->error == OK)
 		r->error = settings_tls(r->io, &r->conf.cluster.tls, "cluster.tls", &r->cluster_tls, &r->why);
 	if (r->error == OK) r->error = settings_monitor_tls(r->io, &r->conf, &r->monitor_tls, &r->why);
+	if (r->error == OK) r->error = settings_tls(r->io, &r->conf.web.tls, "web.tls", &r->web_tls, &r->why);
 	if (r->error == OK) r->error = reload_try_log(r);
 	r->memory_bytes = memory_limit_read(r->io, r->host->system_root, r->host->memory_bytes);
 }
@@ -175,7 +177,7 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	n->info_host = settings_info_host(&n->conf, n->monitor.client_addr.port, &n->clients.info.port);
 	n->clients.info.host = slice_of_str(n->info_host);
 	n->clients.info.cluster = slice_of_str(n->conf.cluster.listen.is_on ? n->conf.cluster.name : NULL);
-	services_reload(n, &(struct node_reloaded) { r->tls, r->cluster_tls, r->monitor_tls });
+	services_reload(n, &(struct node_reloaded) { r->tls, r->cluster_tls, r->monitor_tls, r->web_tls });
 	mem_free(old_host);
 	reload_make_files(n, r, &old);
 	conf_deinit(&old);

@@ -228,6 +228,54 @@ static enum err node_open_tasks(struct node *n)
 	return OK;
 }
 
+/* ---- the console and the REST API ---- */
+
+static enum err node_open_web_port(struct node *n, const char *host, uint16_t port)
+{
+	return http_open(web_port(n->web), host, port);
+}
+
+static void node_log_web(struct node *n)
+{
+	const struct conf_web *c = &n->conf.web;
+	struct buf url = { 0 };
+	buf_append_str(&url, c->tls.is_on ? "https://" : "http://");
+	node_addr_print(&url, c->listen.host, n->monitor.web->addr.port);
+	diag_line(&n->diag, DIAG_INFO, "Serving the console and the REST API on %s%s/", buf_str(&url), c->path_prefix);
+	buf_deinit(&url);
+	if (c->allow_anonymous && auth_is_open(&n->auth))
+		diag_line(&n->diag, DIAG_WARN,
+			"web.allow_anonymous is set: everybody who reaches the web port can use it without a login");
+}
+
+static enum err node_open_web(struct node *n)
+{
+	const struct conf_listen *l = &n->conf.web.listen;
+	struct tls_context *t;
+	struct buf why = { 0 };
+	if (!l->is_on && !n->conf.memphis.http.is_on) return OK;
+	n->web = web_new(&(struct web_parts) { .io = n->io,
+		.diag = &n->diag,
+		.net = &n->net,
+		.memory = &n->memory,
+		.conf = &n->conf,
+		.auth = &n->auth,
+		.locals = &n->locals,
+		.monitor = &n->monitor });
+	if (!l->is_on) return OK;
+	enum err e = settings_tls(n->io, &n->conf.web.tls, "web.tls", &t, &why);
+	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "%s", buf_str(&why));
+	buf_deinit(&why);
+	if (e != OK) return e;
+	http_set_tls(web_port(n->web), t);
+	tls_context_unref(t);
+	e = node_listen(n, l, node_open_web_port);
+	if (e != OK) return node_listen_failed(n, "web port", l, e);
+	n->monitor.web = web_port(n->web);
+	node_log_web(n);
+	return OK;
+}
+
 /* ---- Memphis ---- */
 
 static enum err node_open_memphis_http(struct node *n, const char *host, uint16_t port)
@@ -239,14 +287,17 @@ static enum err node_open_memphis(struct node *n)
 {
 	if (!n->conf.memphis.enabled) return OK;
 	const struct memphis_parts parts = { &n->conf, &n->clients, &n->jetstream.stations, n->jetstream.catalogue,
-		&n->cluster };
+		&n->cluster, n->web };
 	n->memphis = memphis_new(&parts);
 	diag_line(&n->diag, DIAG_INFO, "Serving Memphis SDKs");
 	const struct conf_listen *l = &n->conf.memphis.http;
 	if (!l->is_on) return OK;
-	enum err e = node_listen(n, l, node_open_memphis_http);
+	const struct conf_listen *web = &n->conf.web.listen;
+	bool is_shared = web->is_on && l->port && l->port == web->port && strcmp(l->host, web->host) == 0;
+	if (is_shared) memphis_share_port(n->memphis, web_port(n->web));
+	enum err e = is_shared ? OK : node_listen(n, l, node_open_memphis_http);
 	if (e != OK) return node_listen_failed(n, "memphis.http", l, e);
-	node_log_listening(n, "Serving the HTTP API of Memphis on", l->host, memphis_http_addr(n->memphis)->port);
+	node_log_listening(n, "Serving the HTTP API of Memphis on", l->host, memphis_port(n->memphis)->addr.port);
 	return OK;
 }
 
@@ -282,6 +333,18 @@ static void clients_on_close(struct node *n)
 }
 static bool clients_have_closed(const struct node *n) { return n->clients.count == 0 && !n->listener.inner; }
 
+static void web_on_reload(struct node *n, const struct node_reloaded *r)
+{
+	if (!n->web) return;
+	http_set_tls(web_port(n->web), r->web_tls);
+	web_reload(n->web);
+}
+static void web_on_close(struct node *n)
+{
+	if (n->web) web_close(n->web);
+}
+static bool web_has_closed(const struct node *n) { return !n->web || web_is_closed(n->web); }
+
 static void memphis_on_reload(struct node *n, const struct node_reloaded *r)
 {
 	(void)r;
@@ -315,6 +378,7 @@ static const struct service {
 	{ SERVICE_AT_START, node_open_jetstream, jetstream_on_reload, NULL, jetstream_has_closed },
 	{ SERVICE_AT_START, node_observers_open, NULL, node_observers_close, node_observers_are_closed },
 	{ SERVICE_AT_START, node_open_tasks, NULL, node_tasks_close, node_tasks_are_closed },
+	{ SERVICE_WHEN_READY, node_open_web, web_on_reload, web_on_close, web_has_closed },
 	{ SERVICE_WHEN_READY, node_open_memphis, memphis_on_reload, memphis_on_close, memphis_has_closed },
 	{ SERVICE_WHEN_READY, node_listen_clients, clients_on_reload, clients_on_close, clients_have_closed },
 	{ SERVICE_WHEN_READY, node_open_cluster, cluster_on_reload, cluster_on_close, cluster_has_closed },

@@ -110,6 +110,7 @@ class Server:
             raise
         self.port = urlparse(ports["nats"][0]).port
         self.monitoring = next(iter(ports.get("monitoring", [])), None)
+        self.web = next(iter(ports.get("web", [])), None)
         self.memphis_http = next(iter(ports.get("memphis", [])), None)
         return self
 

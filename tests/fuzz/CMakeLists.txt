@@ -46,6 +46,7 @@ thebes_fuzz(fuzz_registry SOURCES fuzz_registry.c MODULES cli catalogue PRIVATE_
 thebes_fuzz(fuzz_http SOURCES fuzz_http.c MODULES http)
 thebes_fuzz(fuzz_smtp SOURCES fuzz_smtp.c MODULES alert PRIVATE_OF alert)
 thebes_fuzz(fuzz_url SOURCES fuzz_url.c MODULES http PRIVATE_OF http)
+thebes_fuzz(fuzz_web_headers SOURCES fuzz_web_headers.c MODULES web PRIVATE_OF web)
 thebes_fuzz(fuzz_lineage SOURCES fuzz_lineage.c MODULES tracing)
 if(THEBES_FUZZ)
 	thebes_fuzz(fuzz_raft_frame SOURCES fuzz_raft_frame.c MODULES raft PRIVATE_OF raft)

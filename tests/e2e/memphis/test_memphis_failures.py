@@ -314,11 +314,11 @@ async def test_http_requests_are_answered_in_order_and_may_be_abandoned(broker, 
         assert broker.stop() == 0
 
 
-def test_logins_of_one_user_end_only_that_users_oldest_token(broker):
+def test_tokens_outlast_many_later_logins_and_a_restart(broker):
     root = Web(broker)
     readers = [Web(broker, "reader") for _ in range(65)]
-    readers[0].call("GET", "usermgmt/getAllUsers", 401)
-    readers[1].call("GET", "usermgmt/getAllUsers", 406)
+    readers[0].call("GET", "usermgmt/getAllUsers", 406)
+    root.url = broker.again().memphis_http
     root.call("GET", "usermgmt/getAllUsers")
 
 

@@ -100,8 +100,8 @@ static void *site_login(struct http_exchange *x)
 	return slice_eq(http_header(x, "Authorization"), SLICE("ok")) ? x->http : NULL;
 }
 
-static const struct http_file site_files[] = { { "index.html", { (const uint8_t *)"<p>", 3 } },
-	{ "a/b.js", { (const uint8_t *)"1;", 2 } }, { 0 } };
+static const struct http_file site_files[] = { { "index.html", { (const uint8_t *)"<p>", 3 }, { 0 } },
+	{ "a/b.js", { (const uint8_t *)"1;", 2 }, { 0 } }, { 0 } };
 static const struct http_route site_routes[] = {
 	{ "GET", "/echo/{name}", HTTP_ANYONE, 0, site_echo, NULL, "" },
 	{ "POST", "/echo/{name}", HTTP_ANYONE, 10, site_echo, NULL, "" },

@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* routes — the page of the manual that lists the routes of the web port. */
+#include "generate.h"
+#include "web_call.h"
+
+#undef WEB
+#define WEB(operation_, method_, pattern_, summary_, ...)                                                              \
+	{ .topic = WEB_TOPIC, .method = (method_), .pattern = (pattern_), .summary = (summary_), __VA_ARGS__ },
+static const struct web_route routes[] = {
+#include "thebes/routes.def"
+};
+
+/* Parameters in the path are in the pattern already. */
+static void route_print_input(struct buf *out, const struct web_route *r)
+{
+	const char *separator = "";
+	for (const struct web_param *p = r->params; p && p->name; p++) {
+		const char *at = strstr(r->pattern, p->name);
+		while (at && at[-1] != '{') at = strstr(at + 1, p->name);
+		if (at) continue;
+		buf_printf(out, "%s%s`%s`", separator, p->type == WEB_HEADER ? "header " : "", p->name);
+		separator = ", ";
+	}
+	if (r->body == WEB_BODY_NONE) return;
+	buf_printf(out, "%s%s", *separator ? "; " : "", r->body_schema ? "JSON" : "any bytes");
+	uint64_t unit = r->body_bytes_max % MIB == 0 ? MIB : KIB;
+	if (r->body_bytes_max)
+		buf_printf(out, " up to %llu %s", (unsigned long long)(r->body_bytes_max / unit),
+			unit == MIB ? "MiB" : "KiB");
+}
+
+static void route_print(struct buf *out, const struct web_route *r)
+{
+	buf_printf(out, "| `%s %s` | ", r->method, r->pattern);
+	reference_print_text(out, r->summary);
+	buf_printf(out, "%s | ", r->is_public ? "; needs no login" : "");
+	route_print_input(out, r);
+	buf_append_str(out, " | ");
+	for (struct slice rest = slice_of_str(r->commands); rest.n;) {
+		struct slice words = http_split(&rest, ',');
+		buf_printf(out, "`%.*s`%s", SLICE_FMT(words), rest.n ? ", " : "");
+	}
+	buf_append_str(out, " |\n");
+}
+
+void reference_print_routes(struct buf *out)
+{
+	buf_append_str(out,
+		"# Routes\n\nThe CMake target `generate` makes this page from `include/thebes/routes.def`.\n\n"
+		"A running server has the details of parameters, bodies and answers at `/api/v1/openapi.json`.\n"
+		"[The web port](web.md) describes logins and errors.\n");
+	for (const struct web_route *r = routes; r < routes + COUNT_OF(routes); r++) {
+		if (r == routes || strcmp(r->topic, r[-1].topic) != 0) {
+			buf_printf(out, "\n## %c", r->topic[0] - 'a' + 'A');
+			for (const char *c = r->topic + 1; *c; c++) buf_append_byte(out, *c == '_' ? ' ' : (uint8_t)*c);
+			buf_append_str(out, "\n\n| route | task | input | command |\n|---|---|---|---|\n");
+		}
+		route_print(out, r);
+	}
+}

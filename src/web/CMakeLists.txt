@@ -1,0 +1,28 @@
+thebes_module(web
+	SOURCES port.c routes.c call.c input.c api.c reply.c errors.c schemas.c openapi.c
+		guard.c headers.c credentials.c login.c token.c throttle.c session.c
+	DEPS base schema io diag conf wire net http auth local station station_requests api monitor
+	PRIVATE_DEPS PkgConfig::JANSSON PkgConfig::OPENSSL m)
+add_subdirectory(messages)
+add_subdirectory(manage)
+add_subdirectory(stores)
+
+# web_embed(table folder gzip pattern...): makes the matching files of the folder and its subfolders part of the program.
+function(web_embed table folder gzip)
+	list(TRANSFORM ARGN PREPEND ${folder}/ OUTPUT_VARIABLE patterns)
+	file(GLOB_RECURSE names CONFIGURE_DEPENDS RELATIVE ${folder} ${patterns})
+	list(FILTER names EXCLUDE REGEX "\\.config\\.js$|node_modules/")
+	list(TRANSFORM names PREPEND ${folder}/ OUTPUT_VARIABLE paths)
+	list(JOIN names "," joined)
+	add_custom_command(OUTPUT ${table}.c
+		COMMAND ${CMAKE_COMMAND} -DNAME=${table} -DFOLDER=${folder} -DFILES=${joined} -DGZIP=${gzip}
+			-DOUTPUT=${CMAKE_CURRENT_BINARY_DIR}/${table}.c -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
+		DEPENDS ${paths} ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
+		COMMENT "Embedding ${table}"
+		VERBATIM)
+	target_sources(thebes_web PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/${table}.c)
+endfunction()
+
+find_program(GZIP gzip REQUIRED)
+web_embed(web_console_files ${CMAKE_SOURCE_DIR}/console ${GZIP} *.html *.js *.css *.svg *.png *.ico *.woff2)
+web_embed(web_schema_files ${CMAKE_CURRENT_SOURCE_DIR}/schemas "" *.json)

@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Requests of the JetStream API that a handler sends as the caller. */
+#include "web_internal.h"
+
+struct api_call {
+	struct list link; /* in call.requests */
+	struct call *call;
+	struct local_call local;
+	struct io_timer timer; /* reports `refusal` */
+	enum err refusal;
+	web_answer_fn *on_answer;
+	web_outcome_fn *on_outcome;
+	size_t tag;
+	struct buf subject;
+};
+
+static void api_call_free(struct api_call *q)
+{
+	local_call_cancel(&q->local);
+	io_timer_stop(q->call->public.parts->io, &q->timer);
+	list_remove(&q->link);
+	buf_deinit(&q->subject);
+	mem_free(q);
+}
+
+void call_requests_free(struct call *k)
+{
+	LIST_EACH_SAFE (at, &k->requests) api_call_free(CONTAINER_OF(at, struct api_call, link));
+}
+
+static json_t *api_call_failure(struct api_call *q, enum err e)
+{
+	struct buf message = { 0 }, text = { 0 };
+	json_begin(&text);
+	json_begin_object(&text, "error");
+	json_put_u64(&text, "code", local_error_describe(&q->call->public, e, buf_slice(&q->subject), &message));
+	json_put_u64(&text, "err_code", 0);
+	json_put_text(&text, "description", buf_slice(&message));
+	buf_append_str(&text, "}}");
+	json_t *answer = js_json_load_reply(buf_slice(&text));
+	buf_deinit(&message);
+	buf_deinit(&text);
+	return answer;
+}
+
+static void api_call_done(struct local_call *local, enum err result, const struct local_msg *m)
+{
+	struct api_call *q = CONTAINER_OF(local, struct api_call, local);
+	struct web_call *c = &q->call->public;
+	json_t *answer = m ? js_json_load_reply(m->payload) : NULL;
+	if (!json_is_object(answer)) {
+		json_decref(answer);
+		answer = api_call_failure(q, !m ? result : m->status == 503 ? ERR_NOT_FOUND : ERR_PARSE);
+	}
+	(void)json_object_del(answer, "type");
+	if (q->call->state == CALL_OVER) {
+		/* It has ended in this turn. */
+	} else if (q->on_outcome) {
+		q->on_outcome(c, answer, q->tag);
+	} else if (!web_fail_answer(c, answer)) {
+		if (q->on_answer)
+			q->on_answer(c, answer);
+		else
+			web_reply(c, json_incref(answer));
+	}
+	json_decref(answer);
+	api_call_free(q);
+}
+
+static void api_call_refused(struct io_timer *t)
+{
+	struct api_call *q = CONTAINER_OF(t, struct api_call, timer);
+	api_call_done(&q->local, q->refusal, NULL);
+}
+
+static struct api_call *api_call_send(struct web_call *c, json_t *body, const char *subject_format, va_list ap)
+{
+	struct api_call *q = NEW(struct api_call);
+	struct buf payload = { 0 };
+	q->call = call_of(c);
+	q->local = (struct local_call) {
+		.done = api_call_done, .timeout_ns = c->timeout_ns, .repeat_for_ns = c->repeat_for_ns
+	};
+	q->timer.fire = api_call_refused;
+	list_push_back(&q->call->requests, &q->link);
+	buf_append_str(&q->subject, "$JS.API.");
+	buf_vprintf(&q->subject, subject_format, ap);
+	if (body) web_json_append(&payload, body);
+	/* A longer subject would not fit into a line of the protocol between nodes. */
+	q->refusal = q->subject.n > WEB_SUBJECT_BYTES_MAX
+			     ? ERR_INVALID
+			     : local_request(&c->client, &q->local,
+				       &(struct local_msg) {
+					       .subject = buf_slice(&q->subject), .payload = buf_slice(&payload) });
+	if (q->refusal != OK) io_timer_start(c->parts->io, &q->timer, 0);
+	buf_deinit(&payload);
+	return q;
+}
+
+void web_api(struct web_call *c, web_answer_fn *then, json_t *body, const char *subject_format, ...)
+{
+	va_list ap;
+	va_start(ap, subject_format);
+	api_call_send(c, body, subject_format, ap)->on_answer = then;
+	va_end(ap);
+}
+
+void web_api_try(struct web_call *c, web_outcome_fn *then, size_t tag, json_t *body, const char *subject_format, ...)
+{
+	va_list ap;
+	va_start(ap, subject_format);
+	struct api_call *q = api_call_send(c, body, subject_format, ap);
+	va_end(ap);
+	q->on_outcome = then;
+	q->tag = tag;
+}

@@ -1,0 +1,1 @@
+target_sources(thebes_web PRIVATE)

@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The port: its routes, the files of the console, and requests that have no route. */
+#include "web_internal.h"
+
+#define WEB_HEADERS                                                                                                    \
+	"Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "     \
+	"font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "           \
+	"require-trusted-types-for 'script'\r\n"                                                                       \
+	"X-Content-Type-Options: nosniff\r\n"                                                                          \
+	"X-Frame-Options: DENY\r\n"                                                                                    \
+	"Referrer-Policy: same-origin\r\n"                                                                             \
+	"Cross-Origin-Resource-Policy: same-origin\r\n"
+
+static struct web *web_of(const struct http_exchange *x) { return CONTAINER_OF(x->http, struct web, http); }
+
+static void port_serve_route(struct http_exchange *x) { call_start(web_of(x), x); }
+
+/* Keeps a large body from being read for a request that has no chance to log in. */
+static void *port_may_send_body(struct http_exchange *x)
+{
+	uint64_t bytes;
+	bool is_small = slice_to_u64(http_header(x, "Content-Length"), &bytes) == OK && bytes <= WEB_BODY_BYTES;
+	return is_small || request_may_log_in(web_of(x), x) ? x : NULL;
+}
+
+static void port_reject(struct http_exchange *x, unsigned status, const char *why)
+{
+	web_fail(&call_new(web_of(x), x, x->route ? x->route->data : NULL)->public, status, "%s", why);
+}
+
+/* The console's relative URLs need the slash after the prefix. The location is relative, for any proxy before it. */
+static bool port_redirects_prefix(struct http_exchange *x)
+{
+	struct buf location = { 0 };
+	if (!x->http->base_path[0] || !slice_eq_str(x->path, x->http->base_path)) return false;
+	buf_printf(&location, ".%s/", strrchr(x->http->base_path, '/'));
+	http_reply_header(x, "Location", buf_slice(&location));
+	http_reply(x, 302, HTTP_TYPE_TEXT, SLICE_NULL);
+	buf_deinit(&location);
+	return true;
+}
+
+/* The files are the same for everybody, so they need no check of the request. */
+static void port_refuse(struct http_exchange *x, unsigned status)
+{
+	bool is_get = slice_eq(x->method, SLICE("GET")) || slice_eq(x->method, SLICE("HEAD"));
+	if (status == 401) {
+		call_start(web_of(x), x);
+	} else if (status == 405) {
+		if (!guard_answer_preflight(web_of(x), x)) port_reject(x, 405, "this path does not have that method");
+	} else if (!is_get ||
+		   !(port_redirects_prefix(x) || http_reply_file(x, web_console_files, slice_from(x->path, 1)))) {
+		port_reject(x, 404, "there is no such route; /api/v1/openapi.json lists the routes");
+	}
+}
+
+static struct http_route port_route_of(const struct web_route *r)
+{
+	bool is_large = !r->is_public && r->body != WEB_BODY_STREAMED && r->body_bytes_max > WEB_BODY_BYTES;
+	return (struct http_route) { .method = r->method,
+		.pattern = r->pattern,
+		.login = is_large ? HTTP_LOGIN : HTTP_ANYONE,
+		.body_bytes_max = r->body == WEB_BODY_STREAMED ? HTTP_STREAMED : r->body_bytes_max,
+		.handler = port_serve_route,
+		.data = r,
+		.summary = r->summary };
+}
+
+struct web *web_new(const struct web_parts *parts)
+{
+	struct web *w = NEW(struct web);
+	w->parts = *parts;
+	list_init(&w->calls);
+	logins_init(w);
+	w->routes = mem_alloc(web_route_count * sizeof *w->routes);
+	for (size_t i = 0; i < web_route_count; i++) w->routes[i] = port_route_of(&web_routes[i]);
+	w->site = (struct http_site) { .routes = w->routes,
+		.route_count = web_route_count,
+		.headers = WEB_HEADERS,
+		.login = port_may_send_body,
+		.refuse = port_refuse,
+		.reject = port_reject,
+		.is_base_optional = true,
+		.notices_close = true };
+	http_init(&w->http, parts->net, &w->site, parts->conf->web.path_prefix);
+	w->http.memory = parts->memory;
+	return w;
+}
+
+struct http *web_port(struct web *w) { return &w->http; }
+
+void web_reload(struct web *w) { logins_clear(w); }
+
+void web_close(struct web *w)
+{
+	http_close(&w->http);
+	calls_close(w);
+}
+
+bool web_is_closed(const struct web *w) { return http_is_closed(&w->http); }
+
+void web_free(struct web *w)
+{
+	if (!w) return;
+	web_close(w);
+	http_deinit(&w->http);
+	logins_deinit(w);
+	schemas_deinit(w);
+	buf_deinit(&w->document);
+	mem_free(w->routes);
+	mem_free(w);
+}

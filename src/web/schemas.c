@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The JSON Schemas of src/web/schemas: they describe bodies in the OpenAPI document, and check those of requests. */
+#include "web_internal.h"
+
+#include <stdlib.h>
+
+#include "thebes/schema.h"
+
+#define REFERENCE_PREFIX "#/components/schemas/"
+enum { BODY_BUDGET = 20 * SCHEMA_BUDGET_LOOP };
+
+json_t *schemas_of(struct web *w)
+{
+	if (w->schemas) return w->schemas;
+	w->schemas = json_object();
+	for (const struct http_file *f = web_schema_files; f->name; f++) {
+		json_t *topic = json_loadb((const char *)f->content.p, f->content.n, JSON_REJECT_DUPLICATES, NULL);
+		ASSERT(json_is_object(topic));
+		(void)json_object_update(w->schemas, topic);
+		json_decref(topic);
+	}
+	return w->schemas;
+}
+
+/* Adds the schemas that a value refers to, so that no others are compiled. */
+static void schemas_collect(json_t *all, json_t *value, json_t *found) /* NOLINT(misc-no-recursion): our own files */
+{
+	const char *reference = json_string_value(json_object_get(value, "$ref"));
+	if (reference && slice_has_prefix(slice_of_str(reference), SLICE(REFERENCE_PREFIX))) {
+		const char *name = reference + strlen(REFERENCE_PREFIX);
+		if (!json_object_get(found, name) && json_object_set(found, name, json_object_get(all, name)) == 0)
+			schemas_collect(all, json_object_get(all, name), found);
+	}
+	for (size_t i = 0; i < json_array_size(value); i++) schemas_collect(all, json_array_get(value, i), found);
+	for (void *at = json_object_iter(value); at; at = json_object_iter_next(value, at))
+		schemas_collect(all, json_object_iter_value(at), found);
+}
+
+static struct schema *schemas_compile(struct web *w, const char *name)
+{
+	json_t *found = json_object();
+	json_t *root = json_pack("{s:s,s:s+}", "$schema", "https://json-schema.org/draft/2020-12/schema", "$ref",
+		REFERENCE_PREFIX, name);
+	schemas_collect(schemas_of(w), root, found);
+	(void)json_object_set_new(root, "components", json_pack("{s:o}", "schemas", found));
+	struct buf text = { 0 };
+	struct schema_error error;
+	web_json_append(&text, root);
+	struct schema *schema = schema_compile(SCHEMA_JSON, buf_slice(&text), SLICE_NULL, &error);
+	if (!schema)
+		diag_line(
+			w->parts.diag, DIAG_FATAL, "Schema %s of the REST API: %s: %s", name, error.path, error.reason);
+	ASSERT(schema);
+	buf_deinit(&text);
+	return schema;
+}
+
+bool schemas_check_body(struct web *w, const struct web_route *route, struct slice body, struct buf *why)
+{
+	if (!w->scratch) {
+		w->scratch = schema_scratch_new();
+		w->body_schemas = mem_zalloc(web_route_count * sizeof(struct schema *));
+	}
+	struct schema **schema = &w->body_schemas[route - web_routes];
+	struct schema_error error;
+	if (!*schema) *schema = schemas_compile(w, route->body_schema);
+	if (schema_validate(*schema, w->scratch, body, BODY_BUDGET, &error) == SCHEMA_VALID) return true;
+	schema_error_print(&error, why);
+	return false;
+}
+
+void schemas_deinit(struct web *w)
+{
+	for (size_t i = 0; w->body_schemas && i < web_route_count; i++) schema_free(w->body_schemas[i]);
+	mem_free(w->body_schemas);
+	schema_scratch_free(w->scratch);
+	json_decref(w->schemas);
+}

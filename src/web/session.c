@@ -1,0 +1,183 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The routes for logins, and what a client needs to know about the node that serves it. */
+#include "web_internal.h"
+
+#include "thebes/auth_resume.h"
+#include "thebes/stored_user.h"
+
+#include "thebes/routes/session.def"
+
+/* ---- the session ---- */
+
+static void session_print_rights(struct buf *b, struct web_call *c)
+{
+	const struct auth_session *s = &c->client.session;
+	json_begin_object(b, "rights");
+	json_put_bool(b, "management", auth_session_is_management(s));
+	json_put_bool(b, "manage_users", auth_session_manages_users(s));
+	json_put_bool(b, "operator", auth_is_operator(c->parts->auth, s->account));
+	json_put_bool(b, "system", s->account->is_system);
+	json_end_object(b);
+}
+
+/* A node that listens on all addresses is reached by the name by which the caller has reached it. */
+static void session_print_urls(struct buf *b, struct web_call *c)
+{
+	const struct wire_info *info = &c->parts->monitor->clients->info;
+	const char *scheme = info->tls_required ? "tls" : "nats";
+	struct slice host = info->host;
+	struct buf own = { 0 };
+	if (slice_eq(host, SLICE("0.0.0.0")) || slice_eq(host, SLICE("::")))
+		host = host_without_port(web_header(c, "Host"));
+	if (host.n == 0) host = SLICE("localhost");
+	buf_printf(&own, slice_find(host, ':') < 0 ? "%.*s:%d" : "[%.*s]:%d", SLICE_FMT(host), (int)info->port);
+	json_begin_array(b, "client_urls");
+	json_put_format(b, NULL, "%s://%s", scheme, buf_str(&own));
+	for (size_t i = 0; i < info->connect_url_count; i++)
+		if (!slice_eq(info->connect_urls[i], buf_slice(&own)))
+			json_put_format(b, NULL, "%s://%.*s", scheme, SLICE_FMT(info->connect_urls[i]));
+	json_end_array(b);
+	buf_deinit(&own);
+}
+
+static void session_print_health(struct buf *b, const struct monitor *m)
+{
+	const struct monitor_store *store = &m->store;
+	json_begin_object(b, "health");
+	json_put_bool(b, "disk_full",
+		store->log && log_admit(store->log, LOG_ADMIT_GROWS, m->conf->max_payload_bytes) == ERR_NO_SPACE);
+	json_put_u64(b, "nodes", monitor_member_count(m, false));
+	json_put_u64(b, "nodes_online", monitor_member_count(m, true));
+	json_put_bool(
+		b, "has_leader", !store->membership || relay_leader(store->stations->relay, CATALOGUE_GROUP) != 0);
+	json_end_object(b);
+}
+
+static void session_reply(struct web_call *c, struct slice token)
+{
+	static const char *const logins[] = { [CALL_BY_NOTHING] = "anonymous",
+		[CALL_BY_PASSWORD] = "password",
+		[CALL_BY_TOKEN] = "token",
+		[CALL_BY_COOKIE] = "cookie" };
+	const struct call *k = call_of(c);
+	const struct auth_session *s = &c->client.session;
+	const struct monitor *m = c->parts->monitor;
+	struct buf b = { 0 };
+	json_begin(&b);
+	if (token.n) json_put_text(&b, "token", token);
+	json_put_text(&b, "user", auth_session_name(s));
+	json_put_text(&b, "account", s->account->name);
+	json_put_str(&b, "login", logins[s->how == AUTH_BY_DEFAULT ? CALL_BY_NOTHING : k->login]);
+	if (k->expiry_ns)
+		json_put_time(&b, "expires", k->expiry_ns);
+	else
+		json_put_raw(&b, "expires", SLICE("null"));
+	session_print_rights(&b, c);
+	json_put_str(&b, "node", m->server_name);
+	if (m->cluster)
+		json_put_str(&b, "cluster", m->conf->cluster.name);
+	else
+		json_put_raw(&b, "cluster", SLICE("null"));
+	json_put_str(&b, "version", THEBES_VERSION);
+	json_put_bool(&b, "jetstream", m->store.api != NULL);
+	session_print_urls(&b, c);
+	json_put_u64(&b, "max_payload", web_payload_bytes_max(c));
+	session_print_health(&b, m);
+	json_end_object(&b);
+	web_reply_text(c, 200, buf_slice(&b));
+	buf_deinit(&b);
+}
+
+void rest_session_get(struct web_call *c) { session_reply(c, SLICE_NULL); }
+
+uint64_t web_payload_bytes_max(const struct web_call *c)
+{
+	int64_t of_account = c->client.account->max_payload;
+	return u64_min(c->parts->conf->max_payload_bytes, of_account < 0 ? UINT64_MAX : (uint64_t)of_account);
+}
+
+/* ---- logging in and out ---- */
+
+/* Without a Path, the cookie belongs to the folder of this route as the browser sees it, under any prefix of a proxy. */
+static void cookie_set(struct web_call *c, struct slice token, uint64_t life_ns)
+{
+	struct web *w = call_of(c)->web;
+	struct slice name = login_cookie_name(w);
+	struct buf value = { 0 };
+	buf_printf(&value, "%.*s=%.*s; Max-Age=%llu; HttpOnly; SameSite=Strict%s", SLICE_FMT(name), SLICE_FMT(token),
+		(unsigned long long)(life_ns / NS_PER_S), guard_is_https(w, c->exchange) ? "; Secure" : "");
+	if (name.n) web_reply_header(c, "Set-Cookie", buf_slice(&value));
+	buf_deinit(&value);
+}
+
+static void login_passed(struct web_call *c)
+{
+	struct call *k = call_of(c);
+	struct buf token = { 0 };
+	bool is_cookie = reply_flag(c->json, "cookie");
+	uint64_t life_ns = SECONDS(reply_number(c->json, "lifetime_seconds"));
+	if (life_ns == 0 || (is_cookie && life_ns > c->parts->conf->web.login_lifetime_ns))
+		life_ns = c->parts->conf->web.login_lifetime_ns;
+	life_ns = web_token_print(c, &token, WEB_TOKEN_ACCESS, life_ns);
+	if (!web_has_ended(c)) {
+		k->login = is_cookie ? CALL_BY_COOKIE : CALL_BY_TOKEN;
+		k->expiry_ns = (io_wall_ns(c->parts->io) + (int64_t)life_ns) / (int64_t)NS_PER_MS * (int64_t)NS_PER_MS;
+		if (is_cookie) cookie_set(c, buf_slice(&token), life_ns);
+		session_reply(c, is_cookie ? SLICE_NULL : buf_slice(&token));
+	}
+	buf_deinit(&token);
+}
+
+void rest_login(struct web_call *c)
+{
+	web_log_in(c, slice_of_str(reply_text(c->json, "user")), slice_of_str(reply_text(c->json, "password")),
+		login_passed);
+}
+
+void rest_logout(struct web_call *c)
+{
+	cookie_set(c, SLICE_NULL, 0);
+	web_reply(c, NULL);
+}
+
+static void login_state_reply(struct web_call *c, bool is_logged_in, struct slice refusal)
+{
+	const struct auth *auth = c->parts->auth;
+	struct buf b = { 0 };
+	json_begin(&b);
+	json_put_bool(&b, "logged_in", is_logged_in);
+	json_put_str(&b, "method", auth_has_token(auth) ? "token" : auth_has_users(auth) ? "password" : "none");
+	if (refusal.n) json_put_text(&b, "refusal", refusal);
+	json_end_object(&b);
+	web_reply_text(c, 200, buf_slice(&b));
+	buf_deinit(&b);
+}
+
+static void login_state_passed(struct web_call *c) { login_state_reply(c, true, SLICE_NULL); }
+
+static void login_state_refused(struct web_call *c, unsigned status, const char *why)
+{
+	if (status == 401 || status == 403)
+		login_state_reply(c, false, status == 403 ? slice_of_str(why) : SLICE_NULL);
+	else
+		web_fail(c, status, "%s", why);
+}
+
+void rest_login_state(struct web_call *c)
+{
+	call_of(c)->on_refusal = login_state_refused;
+	call_log_in(call_of(c), login_state_passed);
+}
+
+/* ---- for load balancers ---- */
+
+void rest_health(struct web_call *c)
+{
+	const struct monitor *m = c->parts->monitor;
+	if (!m->is_accepting_clients)
+		web_fail(c, 503, "this node is starting or stopping");
+	else if (m->store.membership && !relay_leader(m->store.stations->relay, CATALOGUE_GROUP))
+		web_fail(c, 503, "this node reaches no leader of its cluster");
+	else
+		web_reply_text(c, 200, SLICE("{\"status\":\"ok\"}"));
+}

@@ -40,29 +40,47 @@ void base64_encode(struct buf *to, struct slice bytes)
 	to->n += text_bytes;
 }
 
-static int base64_digit_value(uint8_t c)
+void base64url_encode(struct buf *to, struct slice bytes)
+{
+	size_t start = to->n;
+	base64_encode(to, bytes);
+	while (to->n > start && to->p[to->n - 1] == '=') to->n--;
+	for (size_t i = start; i < to->n; i++) to->p[i] = to->p[i] == '+' ? '-' : to->p[i] == '/' ? '_' : to->p[i];
+}
+
+static int base64_digit_value(uint8_t c, const char last_digits[2])
 {
 	if (c >= 'A' && c <= 'Z') return c - 'A';
 	if (c >= 'a' && c <= 'z') return c - 'a' + 26;
 	if (c >= '0' && c <= '9') return c - '0' + 52;
-	return c == '+' ? 62 : c == '/' ? 63 : -1;
+	return c == (uint8_t)last_digits[0] ? 62 : c == (uint8_t)last_digits[1] ? 63 : -1;
 }
 
-bool base64_decode(struct buf *to, struct slice text)
+static bool base64_decode_digits(struct buf *to, struct slice text, const char last_digits[2])
 {
 	uint32_t bits = 0;
 	size_t count = 0;
-	if (text.n % 4) return false;
-	for (unsigned i = 0; i < 2 && text.n && text.p[text.n - 1] == '='; i++) text.n--;
 	uint8_t *out = buf_reserve(to, text.n);
 	for (size_t i = 0; i < text.n; i++) {
-		int value = base64_digit_value(text.p[i]);
+		int value = base64_digit_value(text.p[i], last_digits);
 		if (value < 0) return false;
 		bits = (bits & 0xff) << 6 | (uint32_t)value;
 		if (i % 4) out[count++] = (uint8_t)(bits >> (6 - 2 * (i % 4)));
 	}
 	to->n += count;
 	return true;
+}
+
+bool base64_decode(struct buf *to, struct slice text)
+{
+	if (text.n % 4) return false;
+	for (unsigned i = 0; i < 2 && text.n && text.p[text.n - 1] == '='; i++) text.n--;
+	return base64_decode_digits(to, text, "+/");
+}
+
+bool base64url_decode(struct buf *to, struct slice text)
+{
+	return text.n % 4 != 1 && base64_decode_digits(to, text, "-_");
 }
 
 unsigned edit_distance(struct slice a, struct slice b)

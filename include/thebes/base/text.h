@@ -17,6 +17,8 @@ void hex_encode(struct buf *to, struct slice bytes); /* in lower case */
 must_check bool hex_decode(struct buf *to, struct slice text);
 void base64_encode(struct buf *to, struct slice bytes); /* RFC 4648, section 4, with padding */
 bool base64_decode(struct buf *to, struct slice text);
+void base64url_encode(struct buf *to, struct slice bytes); /* section 5, without padding */
+must_check bool base64url_decode(struct buf *to, struct slice text);
 
 enum { EDIT_WORD_BYTES_MAX = 63 };
 /* Returns the number of changes, insertions, deletions and swaps of bytes that turn one word into the other. Longer words

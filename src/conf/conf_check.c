@@ -348,7 +348,7 @@ static void check_web(struct conf_read *r)
 		conf_error(r->report, place_of(r, SECTION_WEB, "secret"), "web.secret: expected at least %d bytes",
 			SECRET_BYTES_MIN);
 	check_web_lists(r, web);
-	web->tls.is_on = is_set(r, SECTION_WEB, "tls");
+	web->tls.is_on = is_set(r, SECTION_WEB, "tls") && (web->tls.enabled || !is_set(r, SECTION_WEB_TLS, "enabled"));
 	if (web->tls.is_on) conf_check_tls(r, SECTION_WEB_TLS, &web->tls, place_of(r, SECTION_WEB, "tls"));
 }
 

@@ -71,6 +71,9 @@ bool local_may_publish(struct local_client *c, struct slice subject);
 void local_denial_print(struct buf *b, const struct local_client *c, struct slice subject);
 /* ERR_INVALID: the subject is not literal; ERR_DENIED. The caller limits the size. */
 must_check enum err local_publish(struct local_client *c, const struct local_msg *m);
+/* The same, and ERR_NOT_FOUND if nobody has received the message. With a subscription to its `reply`, this is a request
+ * that connections can answer; only the server can answer a local_request. */
+must_check enum err local_publish_to_responders(struct local_client *c, const struct local_msg *m);
 
 /* ---- requests ---- */
 

@@ -127,12 +127,17 @@ bool local_send(struct local_client *c, const struct local_msg *m)
 	return is_received;
 }
 
-enum err local_publish(struct local_client *c, const struct local_msg *m)
+enum err local_publish_to_responders(struct local_client *c, const struct local_msg *m)
 {
 	struct local_msg checked = *m;
 	enum err e = local_check(c, &checked.subject, m->reply);
-	if (e == OK) (void)local_send(c, &checked);
-	return e;
+	return e != OK || local_send(c, &checked) ? e : ERR_NOT_FOUND;
+}
+
+enum err local_publish(struct local_client *c, const struct local_msg *m)
+{
+	enum err e = local_publish_to_responders(c, m);
+	return e == ERR_NOT_FOUND ? OK : e;
 }
 
 /* ---- clients ---- */

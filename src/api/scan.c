@@ -259,7 +259,7 @@ static void scan_begin(struct scan *t, uint64_t position)
 	struct stream_state state;
 	if (!s) return;
 	stream_state(station_stream(s), &state);
-	t->start = u64_min(u64_max(position, 1), state.last_seq + 1);
+	t->start = u64_min(u64_max(position, u64_max(state.first_seq, 1)), state.last_seq + 1);
 	if (position == state.last_seq + 1 && !t->is_backward && io_now_ns(r->api->io) < t->wait_until_ns) {
 		io_timer_start(r->api->io, &t->timer, MILLIS(SCAN_WAIT_STEP_MS));
 		return;

@@ -1,1 +1,2 @@
-target_sources(thebes_web PRIVATE)
+target_sources(thebes_web PRIVATE
+	message.c partitions.c batch.c produce.c reader.c browse.c follow.c decode.c consume.c acks.c subjects.c gateway.c)

@@ -1,0 +1,369 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A long poll. It never has more messages delivered than it returns, because each delivery counts against max_deliver:
+ *
+ *   sweep: one partition after the other, without waiting ──messages──> answer
+ *     ^  └─nothing──> wait: a probe on each partition ─┐
+ *     └────────────────────a probe has ended───────────┘
+ *
+ * A probe is a pull for one byte. It ends when a message is ready, and delivers nothing. A single partition needs none. */
+#include "messages/consume.h"
+
+#include "thebes/routes/messages.def"
+#include "thebes/station_messages.h"
+#include "thebes/station_requests.h"
+
+enum {
+	CONSUME_MSGS = 10,
+	CONSUME_BYTES = 4 * 1024 * 1024, /* of an answer, and one message more */
+	PULL_WAIT_S = 4,                 /* short, because a leader that crashes loses its pulls */
+	PAUSE_MS = 20,
+	REFUSALS_MAX = 5,
+};
+
+struct consume_part {
+	struct local_sub sub;
+	struct consume *consume; /* borrowed */
+	unsigned index;
+	uint64_t msgs_max, bytes_max, wait_ns_max; /* what the consumer allows a pull; 0: any */
+};
+
+static void consume_deinit(void *state)
+{
+	struct consume *k = state;
+	acks_deinit(&k->acks);
+	web_messages_deinit(&k->messages);
+	web_decoder_close(&k->decoder);
+	partitions_deinit(&k->station);
+	json_decref(k->creation);
+	buf_deinit(&k->group);
+	buf_deinit(&k->consumer);
+	mem_free(k->parts);
+}
+
+struct consume *consume_new(struct web_call *c)
+{
+	struct consume *k = web_state(c, sizeof *k, consume_deinit);
+	k->call = c;
+	return k;
+}
+
+static uint64_t consume_time_left_ns(const struct consume *k)
+{
+	return k->until_ns - u64_min(k->until_ns, io_now_ns(k->call->parts->io));
+}
+
+/* ---- the end ---- */
+
+/* Returns the messages of a client that has left, so that another member gets them before the ack wait ends. */
+static void consume_give_back(struct consume *k)
+{
+	for (size_t i = 0; i < k->acks.count; i++)
+		(void)!local_publish(&k->call->client,
+			&(struct local_msg) { .subject = buf_slice(&k->acks.at[i].subject), .payload = SLICE("-NAK") });
+	web_fail(k->call, 400, "the client has left");
+}
+
+/* A pull that waits is withdrawn at once. One that does not wait may have messages on their way, so it ends first. */
+static void consume_on_leave(struct web_call *c)
+{
+	struct consume *k = c->state;
+	if (!k->is_pull_waiting && local_sub_is_active(&k->parts[k->at].sub)) return;
+	for (unsigned i = 0; i < k->part_count; i++) local_unsubscribe(&k->parts[i].sub);
+	consume_give_back(k);
+}
+
+static void consume_hand_over(struct web_call *c)
+{
+	struct consume *k = c->state;
+	c->on_leave = NULL;
+	buf_append_str(&k->acks.payload, "+ACK");
+	if (k->acks_at_once)
+		acks_send(&k->acks, c, k->then);
+	else
+		k->then(c);
+}
+
+static void consume_finish(struct consume *k)
+{
+	if (k->decodes) (void)web_decoder_open(&k->decoder, k->call, partitions_stream(&k->station, k->parts[0].index));
+	web_decoder_add_all(&k->decoder, &k->messages);
+	web_decoder_run(&k->decoder, k->call, CONSUME_BYTES, consume_hand_over);
+}
+
+/* ---- pulls ---- */
+
+static void part_on_msg(struct local_sub *s, const struct local_msg *delivered)
+{
+	struct consume_part *p = CONTAINER_OF(s, struct consume_part, sub);
+	struct consume *k = p->consume;
+	struct web_message *m = web_messages_add(&k->messages);
+	struct delivery d;
+	(void)delivery_parse(&d, delivered->reply);
+	m->partition = partitions_number(&k->station, p->index);
+	m->seq = d.seq;
+	m->time_ns = d.time_ns;
+	m->size = delivered->payload.n;
+	buf_append_slice(&m->subject, delivered->subject);
+	buf_append_slice(&m->header, delivered->header);
+	buf_append_slice(&m->payload, delivered->payload);
+	handle_print(&m->place, p->index, delivered->reply);
+	buf_append_slice(acks_add(&k->acks), delivered->reply);
+	k->held_bytes += delivered->header.n + delivered->payload.n;
+}
+
+static uint64_t limited(uint64_t value, uint64_t limit) { return limit ? u64_min(value, limit) : value; }
+
+/* Returns false if the user may not pull; the call has ended then, or is about to. */
+static bool part_pull(struct consume_part *p, uint64_t wait_ns, bool is_probe)
+{
+	struct consume *k = p->consume;
+	const char *stream = partitions_stream(&k->station, p->index);
+	uint64_t bytes_max = CONSUME_BYTES - k->held_bytes + web_payload_bytes_max(k->call);
+	const struct local_pull pull = { .stream = slice_of_str(stream),
+		.consumer = buf_slice(&k->consumer),
+		.msgs_max = is_probe ? 1 : (uint32_t)limited(k->msgs_max - k->messages.count, p->msgs_max),
+		.bytes_max = is_probe ? 1 : limited(bytes_max, p->bytes_max),
+		.wait_ns = limited(wait_ns, p->wait_ns_max),
+		.ends_early = !is_probe };
+	k->is_pull_waiting = wait_ns > 0;
+	enum err e = local_pull(&k->call->client, &p->sub, &pull);
+	if (e != OK && k->messages.count) {
+		consume_finish(k);
+	} else if (e != OK) {
+		struct buf subject = { 0 };
+		buf_printf(&subject, "$JS.API.CONSUMER.MSG.NEXT.%s.%s", stream, buf_str(&k->consumer));
+		web_fail_local(k->call, e, buf_slice(&subject));
+		buf_deinit(&subject);
+	}
+	return e == OK;
+}
+
+static void part_on_end(struct local_sub *s, enum err why);
+
+static void sweep_pull(struct consume *k)
+{
+	k->parts[k->at].sub.on_end = part_on_end;
+	(void)part_pull(&k->parts[k->at],
+		k->part_count == 1 ? u64_min(consume_time_left_ns(k), SECONDS(PULL_WAIT_S)) : 0, false);
+}
+
+static void sweep_start(struct web_call *c)
+{
+	struct consume *k = c->state;
+	k->left_count = k->part_count;
+	k->lacks_leader = false;
+	sweep_pull(k);
+}
+
+static void probe_on_end(struct local_sub *s, enum err why)
+{
+	struct consume_part *p = CONTAINER_OF(s, struct consume_part, sub);
+	struct consume *k = p->consume;
+	(void)why;
+	for (unsigned i = 0; i < k->part_count; i++) local_unsubscribe(&k->parts[i].sub);
+	k->at = (unsigned)(p - k->parts);
+	k->was_woken = true;
+	sweep_start(k->call);
+}
+
+static void probes_start(struct web_call *c)
+{
+	struct consume *k = c->state;
+	uint64_t wait_ns = u64_max(u64_min(consume_time_left_ns(k), SECONDS(PULL_WAIT_S)), MILLIS(1));
+	for (unsigned i = 0; i < k->part_count; i++) {
+		k->parts[i].sub.on_end = probe_on_end;
+		if (!part_pull(&k->parts[i], wait_ns, true)) return;
+	}
+}
+
+/* The pauses keep a pull that ends at once, for whatever reason, from becoming a busy loop. */
+static void sweep_continue(struct consume *k)
+{
+	k->at = (k->at + 1) % k->part_count;
+	if (--k->left_count > 0 && k->messages.count < k->msgs_max && k->held_bytes < CONSUME_BYTES)
+		sweep_pull(k);
+	else if (k->messages.count == 0 && consume_time_left_ns(k) > 0)
+		web_after(k->call, k->was_woken || k->part_count == 1 ? MILLIS(PAUSE_MS) : 0,
+			k->part_count == 1 ? sweep_start : probes_start);
+	else if (k->messages.count == 0 && k->lacks_leader)
+		web_fail(k->call, 503, "a partition of the station has no leader at the moment");
+	else
+		consume_finish(k);
+}
+
+/* ---- a pull that has failed ---- */
+
+static void group_created(struct web_call *c, json_t *answer, size_t tag)
+{
+	(void)tag;
+	bool exists = reply_is_error(answer, JS_GROUP_EXISTS) || reply_is_error(answer, JS_GROUP_OTHER_START);
+	if (exists || !web_fail_answer(c, answer)) sweep_start(c);
+}
+
+static void group_create(struct consume *k)
+{
+	json_t *body = json_pack("{s:s,s:s}", "station", web_text(k->call, "station"), "group", buf_str(&k->group));
+	if (k->creation) (void)json_object_update(body, k->creation);
+	k->has_created = true;
+	k->call->timeout_ns = WEB_TIMEOUT_NS;
+	k->call->repeat_for_ns = 0;
+	web_api_try(k->call, group_created, 0, body, "THEBES.GROUP.CREATE");
+}
+
+static void sweep_pull_again(struct web_call *c) { sweep_pull(c->state); }
+
+static void consumer_known(struct web_call *c, json_t *info, size_t tag)
+{
+	struct consume *k = c->state;
+	struct consume_part *p = &k->parts[k->at];
+	long long status = reply_number(info, "error.code");
+	(void)tag;
+	p->msgs_max = (uint64_t)reply_number(info, "config.max_batch");
+	p->bytes_max = (uint64_t)reply_number(info, "config.max_bytes");
+	p->wait_ns_max = (uint64_t)reply_number(info, "config.max_expires");
+	if (reply_is_error(info, JS_CONSUMER_NOT_FOUND) && !k->has_created) {
+		group_create(k);
+	} else if (status == 503 || status == 504) {
+		k->lacks_leader = true;
+		sweep_continue(k);
+	} else if (web_fail_answer(c, info)) {
+		return;
+	} else if (reply_field(info, "config.deliver_subject")) {
+		web_fail(c, 409, "%s is a push consumer, which cannot be polled", buf_str(&k->group));
+	} else if (++k->refusal_count > REFUSALS_MAX) {
+		web_fail(c, 409, "%s refuses pulls: too many are waiting, or it has priority groups",
+			buf_str(&k->group));
+	} else {
+		web_after(c, MILLIS(PAUSE_MS) << k->refusal_count, sweep_pull_again);
+	}
+}
+
+static void consumer_ask(struct consume *k, web_outcome_fn *then)
+{
+	k->call->timeout_ns = SECONDS(3);
+	k->call->repeat_for_ns = SECONDS(3);
+	web_api_try(k->call, then, 0, NULL, "CONSUMER.INFO.%s.%s",
+		partitions_stream(&k->station, k->parts[k->at].index), buf_str(&k->consumer));
+}
+
+/* A group that existed during this request is not created again: somebody has removed it. */
+static void part_on_end(struct local_sub *s, enum err why)
+{
+	struct consume *k = CONTAINER_OF(s, struct consume_part, sub)->consume;
+	if (web_has_ended(k->call)) {
+		consume_give_back(k);
+	} else if (why == OK) {
+		k->refusal_count = 0;
+		sweep_continue(k);
+	} else if (k->messages.count) {
+		consume_finish(k);
+	} else if (why == ERR_DENIED) {
+		web_fail(k->call, 403, "the user has lost the right to read the station");
+	} else {
+		k->has_created = k->has_created || why == ERR_REFUSED || k->was_woken;
+		consumer_ask(k, consumer_known);
+	}
+}
+
+/* ---- the start ---- */
+
+static void consume_use_internal_name(struct consume *k)
+{
+	struct js_error e;
+	buf_clear(&k->consumer);
+	station_name_internal(&k->consumer, buf_slice(&k->group), 0);
+	if (!station_name_problem(buf_slice(&k->group))) {
+		sweep_start(k->call);
+		return;
+	}
+	(void)js_error_set(&e, JS_GROUP_NAME, "%.150s", buf_str(&k->group));
+	web_fail_js(k->call, &e);
+}
+
+static void exact_name_known(struct web_call *c, json_t *info, size_t tag)
+{
+	(void)tag;
+	if (reply_is_error(info, JS_CONSUMER_NOT_FOUND) || reply_number(info, "error.code") == 403)
+		consume_use_internal_name(c->state);
+	else if (!web_fail_answer(c, info))
+		sweep_start(c);
+}
+
+static bool consume_find_parts(struct consume *k)
+{
+	struct buf suffix = { 0 };
+	unsigned first, count;
+	buf_append_byte(&suffix, '.');
+	station_name_internal(&suffix, buf_slice(&k->group), 0);
+	const struct partition_use use = {
+		.verb = "read", .prefix = "$JS.API.CONSUMER.MSG.NEXT.", .suffix = buf_str(&suffix)
+	};
+	bool is_found = partitions_find(&k->station, k->call, web_text(k->call, "station"), use) &&
+			partitions_select(&k->station, k->call, k->partition, &first, &count);
+	buf_deinit(&suffix);
+	if (!is_found) return false;
+	k->parts = mem_zalloc(count * sizeof *k->parts);
+	for (unsigned index = first; index < first + count; index++)
+		if (count == 1 || partitions_station(&k->station, k->call, index))
+			k->parts[k->part_count++] =
+				(struct consume_part) { .sub.on_msg = part_on_msg, .consume = k, .index = index };
+	return true;
+}
+
+/* NATS clients may give a consumer a name that a group cannot have, such as `Billing`. */
+void consume_start(struct consume *k, web_handler_fn *then)
+{
+	const char *group = buf_str(&k->group);
+	if (!consume_find_parts(k)) return;
+	k->then = then;
+	k->call->on_leave = consume_on_leave;
+	k->until_ns = io_now_ns(k->call->parts->io) + k->wait_ns;
+	k->at = (unsigned)(io_random_u64(k->call->parts->io) % k->part_count);
+	buf_append_str(&k->consumer, group);
+	bool is_plain_name =
+		!station_name_problem(slice_of_str(group)) && !strpbrk(group, "ABCDEFGHIJKLMNOPQRSTUVWXYZ");
+	if (is_plain_name || !name_is_token(group) || strstr(group, GUARD_SUFFIX))
+		consume_use_internal_name(k);
+	else
+		consumer_ask(k, exact_name_known);
+}
+
+/* ---- the route ---- */
+
+static void consume_answer(struct web_call *c)
+{
+	const struct consume *k = c->state;
+	struct buf answer = { 0 };
+	json_begin(&answer);
+	json_begin_array(&answer, "messages");
+	for (size_t i = 0; i < k->messages.count; i++) {
+		const struct web_message *m = &k->messages.at[i];
+		struct delivery d;
+		(void)delivery_parse(&d, buf_slice(&k->acks.at[i].subject));
+		json_begin_object(&answer, NULL);
+		web_message_print(&answer, m, SIZE_MAX);
+		web_decoder_print(&k->decoder, i, &answer);
+		json_put_text(&answer, "handle", buf_slice(&m->place));
+		json_put_u64(&answer, "deliveries", d.count);
+		json_put_u64(&answer, "pending", d.pending);
+		if (k->acks_at_once) json_put_bool(&answer, "acknowledged", k->acks.at[i].status == 200);
+		json_end_object(&answer);
+	}
+	json_end_array(&answer);
+	json_end_object(&answer);
+	web_reply_text(c, 200, buf_slice(&answer));
+	buf_deinit(&answer);
+}
+
+void rest_messages_consume(struct web_call *c)
+{
+	struct consume *k = consume_new(c);
+	buf_append_str(&k->group, web_text(c, "group"));
+	k->partition = (uint64_t)reply_number(c->json, "partition");
+	k->msgs_max = reply_field(c->json, "limit") ? (uint64_t)reply_number(c->json, "limit") : CONSUME_MSGS;
+	k->wait_ns = member_duration_ns(c, "wait", CONSUME_WAIT_NS_MAX);
+	k->acks_at_once = reply_flag(c->json, "ack");
+	k->decodes = reply_flag(c->json, "decode");
+	if (reply_is(c->json, "start", "new")) k->creation = json_pack("{s:{s:s}}", "start", "deliver_policy", "new");
+	if (!web_has_ended(c)) consume_start(k, consume_answer);
+}

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* consume — takes messages for a group from the partitions of a station, and waits for the first one. */
+#ifndef THEBES_WEB_CONSUME_H
+#define THEBES_WEB_CONSUME_H
+
+#include "messages/acks.h"
+#include "messages/decode.h"
+
+#define CONSUME_WAIT_NS_MAX SECONDS(300)
+
+struct consume {
+	struct acks acks; /* the reply subject of each message */
+	/* Set before consume_start. */
+	struct buf group;
+	json_t *creation; /* owned: further members of GROUP.CREATE; may be NULL */
+	uint64_t partition, msgs_max, wait_ns;
+	bool acks_at_once, decodes;
+
+	struct web_messages messages; /* the `place` of a message is its handle */
+	struct web_decoder decoder;
+	/* private */
+	struct web_call *call; /* borrowed; it owns this */
+	web_handler_fn *then;
+	struct partitions station;
+	struct buf consumer;
+	struct consume_part *parts; /* owned */
+	unsigned part_count, at, left_count, refusal_count;
+	uint64_t until_ns, held_bytes;
+	bool is_pull_waiting, has_created, lacks_leader, was_woken;
+};
+struct consume *consume_new(struct web_call *c); /* makes the state of the call */
+/* Calls `then`, which answers, with the messages; none if the time is over. Otherwise it ends the call. */
+void consume_start(struct consume *k, web_handler_fn *then);
+
+#endif

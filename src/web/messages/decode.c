@@ -1,0 +1,287 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Compiles a schema and applies it on the cpu lane. The work is shared by the call and the job, because the client may
+ * leave while a worker uses it. */
+#include "messages/decode.h"
+
+#include <stdio.h>
+
+#include "thebes/station_schema.h"
+
+struct decode_item {
+	struct buf payload, json;
+	bool is_whole, is_valid;
+	struct schema_error error;
+};
+
+struct decode_work {
+	unsigned refs;
+	struct web_call *call; /* borrowed; NULL: the decoder is closed */
+	web_handler_fn *then;
+	/* The worker owns the rest while it runs. */
+	enum schema_type type;
+	bool decodes;
+	/* shared (ref): the version, then the earlier ones that Avro also reads; none for a text */
+	const struct catalogue_schema_version *versions[1 + SCHEMA_EARLIER_MAX];
+	size_t version_count;
+	struct buf name, text, message;
+	struct schema *schema;     /* owned; NULL before the first run, and if it does not compile */
+	struct schema_error error; /* of the compiler */
+	struct decode_item *items; /* owned */
+	size_t count, capacity, reached_count, bytes_max;
+};
+
+struct decode_job {
+	struct schema_job job;
+	struct decode_work *work; /* shared (ref) */
+};
+
+static void work_drop_items(struct decode_work *w)
+{
+	for (size_t i = 0; i < w->count; i++) {
+		buf_deinit(&w->items[i].payload);
+		buf_deinit(&w->items[i].json);
+	}
+	w->count = w->reached_count = 0;
+}
+
+static void work_unref(struct decode_work *w)
+{
+	if (--w->refs > 0) return;
+	work_drop_items(w);
+	for (size_t i = 0; i < w->version_count; i++) catalogue_schema_version_unref(w->versions[i]);
+	schema_free(w->schema);
+	buf_deinit(&w->name);
+	buf_deinit(&w->text);
+	buf_deinit(&w->message);
+	mem_free(w->items);
+	mem_free(w);
+}
+
+void web_decoder_close(struct web_decoder *d)
+{
+	if (!d->work) return;
+	d->work->call = NULL;
+	work_unref(d->work);
+	d->work = NULL;
+}
+
+/* ---- the schema ---- */
+
+static struct decode_work *work_new(struct web_decoder *d, enum schema_type type)
+{
+	web_decoder_close(d);
+	d->work = NEW(struct decode_work);
+	d->work->refs = 1;
+	d->work->type = type;
+	return d->work;
+}
+
+static struct decode_work *work_of_version(
+	struct web_decoder *d, const struct catalogue_schema *schema, uint32_t number)
+{
+	struct decode_work *w = work_new(d, schema->type);
+	size_t count_max = schema_type_accepts_earlier(schema->type) ? COUNT_OF(w->versions) : 1;
+	buf_append_slice(&w->name, schema->name);
+	for (uint32_t i = schema->version_count; i-- > 0 && w->version_count < count_max;) {
+		if (schema->versions[i]->number > number) continue;
+		catalogue_schema_version_ref(schema->versions[i]);
+		w->versions[w->version_count++] = schema->versions[i];
+	}
+	return w;
+}
+
+/* Appends the subject whose permission allows to read a schema. */
+static struct slice schema_read_subject(struct buf *to, struct slice name)
+{
+	buf_append_str(to, "$JS.API.SCHEMA.INFO.");
+	station_name_internal(to, name, 0);
+	return buf_slice(to);
+}
+
+bool web_decoder_open(struct web_decoder *d, struct web_call *c, const char *stream)
+{
+	const struct stations *stations = c->parts->monitor->store.stations;
+	const struct station *s =
+		stations ? stations_find(stations, c->client.account->name, slice_of_str(stream)) : NULL;
+	struct station_schema attached;
+	struct buf subject = { 0 };
+	bool decodes = s && station_schema(s, &attached) && schema_type_decodes(attached.schema->type) &&
+		       local_may_publish(&c->client, schema_read_subject(&subject, attached.schema->name));
+	buf_deinit(&subject);
+	if (!decodes)
+		web_decoder_close(d);
+	else if (d->work && d->work->versions[0] == attached.version)
+		work_drop_items(d->work);
+	else
+		work_of_version(d, attached.schema, attached.version->number)->decodes = true;
+	return decodes;
+}
+
+bool web_decoder_open_version(struct web_decoder *d, struct web_call *c, const char *name, uint64_t version)
+{
+	const struct catalogue *catalogue = c->parts->monitor->store.catalogue;
+	const struct catalogue_schema *schema =
+		catalogue ? catalogue_schema_find(catalogue, c->client.account->name, slice_of_str(name)) : NULL;
+	struct buf subject = { 0 };
+	struct js_error e = { 0 };
+	bool is_literal = subject_is_literal(schema_read_subject(&subject, slice_of_str(name)));
+	if (is_literal && !local_may_publish(&c->client, buf_slice(&subject)))
+		web_fail_local(c, ERR_DENIED, buf_slice(&subject));
+	else if (!schema)
+		(void)js_error_set(&e, JS_SCHEMA_NOT_FOUND, "%.200s", name);
+	else if (version && (version > UINT32_MAX || !catalogue_schema_version(schema, (uint32_t)version)))
+		(void)js_error_set(
+			&e, JS_SCHEMA_VERSION_NOT_FOUND, "%s has no version %llu", name, (unsigned long long)version);
+	else
+		(void)work_of_version(d, schema, version ? (uint32_t)version : schema->active);
+	if (e.id != JS_OK) web_fail_js(c, &e);
+	buf_deinit(&subject);
+	return !web_has_ended(c);
+}
+
+void web_decoder_open_text(struct web_decoder *d, enum schema_type type, struct slice text, struct slice message)
+{
+	struct decode_work *w = work_new(d, type);
+	buf_append_slice(&w->text, text);
+	buf_append_slice(&w->message, message);
+}
+
+/* ---- on the worker ---- */
+
+static void work_compile(struct decode_work *w)
+{
+	const struct catalogue_schema_version *v = w->version_count ? w->versions[0] : NULL;
+	w->schema = schema_compile(
+		w->type, v ? v->text : buf_slice(&w->text), v ? v->message : buf_slice(&w->message), &w->error);
+	for (size_t i = 1; w->schema && i < w->version_count; i++)
+		if (!schema_accept_earlier(w->schema, w->versions[i]->text)) break;
+}
+
+static void work_apply(const struct decode_work *w, struct schema_scratch *scratch, struct decode_item *item)
+{
+	struct slice payload = buf_slice(&item->payload);
+	enum schema_result result =
+		w->decodes ? schema_decode(w->schema, scratch, payload, SCHEMA_BUDGET_WORKER, w->bytes_max, &item->json,
+				     &item->error)
+			   : schema_validate(w->schema, scratch, payload, SCHEMA_BUDGET_WORKER, &item->error);
+	item->is_valid = result == SCHEMA_VALID;
+}
+
+static void decode_job_run(struct schema_job *job)
+{
+	struct decode_work *w = CONTAINER_OF(job, struct decode_job, job)->work;
+	struct schema_scratch *scratch = schema_scratch_new();
+	uint64_t used = 0, json_bytes = 0;
+	if (!w->schema) work_compile(w);
+	while (w->schema && w->reached_count < w->count && used < SCHEMA_BUDGET_WORKER && json_bytes < 8 * MIB) {
+		struct decode_item *item = &w->items[w->reached_count++];
+		if (!item->is_whole) continue;
+		work_apply(w, scratch, item);
+		used += schema_work_used(scratch);
+		json_bytes += item->json.n;
+	}
+	schema_scratch_free(scratch);
+}
+
+/* ---- runs ---- */
+
+void web_decoder_add(struct web_decoder *d, struct slice payload, uint64_t size)
+{
+	struct decode_work *w = d->work;
+	if (!w) return;
+	if (w->count == w->capacity) {
+		w->capacity = 2 * w->capacity + 1;
+		w->items = mem_realloc(w->items, w->capacity * sizeof *w->items);
+	}
+	struct decode_item *item = &w->items[w->count++];
+	*item = (struct decode_item) { .is_whole = payload.n == size };
+	if (item->is_whole) buf_append_slice(&item->payload, payload);
+	(void)snprintf(item->error.reason, sizeof item->error.reason,
+		"the message is too large to be read together with others: open it alone");
+}
+
+void web_decoder_add_all(struct web_decoder *d, const struct web_messages *all)
+{
+	for (size_t i = 0; i < all->count; i++) web_decoder_add(d, buf_slice(&all->at[i].payload), all->at[i].size);
+}
+
+static void decode_job_done(struct schema_job *job)
+{
+	struct decode_work *w = CONTAINER_OF(job, struct decode_job, job)->work;
+	if (!w->call || web_has_ended(w->call)) return;
+	if (w->schema || w->decodes) {
+		w->then(w->call);
+		return;
+	}
+	struct buf reason = { 0 };
+	struct js_error e;
+	schema_error_print(&w->error, &reason);
+	(void)js_error_set(&e, JS_SCHEMA_INVALID, "%s", buf_str(&reason));
+	web_fail_js(w->call, &e);
+	buf_deinit(&reason);
+}
+
+static void decode_job_free(struct schema_job *job)
+{
+	struct decode_job *j = CONTAINER_OF(job, struct decode_job, job);
+	work_unref(j->work);
+	mem_free(j);
+}
+
+void web_decoder_run(struct web_decoder *d, struct web_call *c, size_t bytes_max, web_handler_fn *then)
+{
+	struct decode_work *w = d->work;
+	if (!w || (w->decodes && w->count == 0)) {
+		then(c);
+		return;
+	}
+	struct decode_job *j = NEW(struct decode_job);
+	*j = (struct decode_job) { .job = { .run = decode_job_run, .done = decode_job_done, .free = decode_job_free },
+		.work = w };
+	w->refs++;
+	w->call = c;
+	w->then = then;
+	w->bytes_max = bytes_max;
+	schema_job_submit(c->parts->monitor->store.stations, &j->job);
+}
+
+/* ---- results ---- */
+
+size_t web_decoder_reached_count(const struct web_decoder *d) { return d->work->reached_count; }
+
+uint32_t web_decoder_version(const struct web_decoder *d) { return d->work->versions[0]->number; }
+
+enum schema_type web_decoder_type(const struct web_decoder *d) { return d->work->type; }
+
+const struct schema_error *web_decoder_error(const struct web_decoder *d, size_t index)
+{
+	const struct decode_work *w = d->work;
+	ASSERT(index < w->count);
+	return !w->schema ? &w->error : w->items[index].is_valid ? NULL : &w->items[index].error;
+}
+
+void web_decoder_print(const struct web_decoder *d, size_t index, struct buf *to)
+{
+	if (!d->work) return;
+	const struct schema_error *error = web_decoder_error(d, index);
+	struct slice json = buf_slice(&d->work->items[index].json);
+	if (error) {
+		struct buf reason = { 0 };
+		schema_error_print(error, &reason);
+		json_put_text(to, "decode_error", buf_slice(&reason));
+		buf_deinit(&reason);
+		return;
+	}
+	json_put_text(to, "decoded", utf8_cut(json, d->work->bytes_max));
+	if (json.n > d->work->bytes_max) json_put_bool(to, "decoded_truncated", true);
+}
+
+void web_decoder_print_schema(const struct web_decoder *d, struct buf *to)
+{
+	if (!d->work || d->work->version_count == 0) return;
+	json_begin_object(to, "schema");
+	json_put_text(to, "name", buf_slice(&d->work->name));
+	json_put_str(to, "type", schema_type_name(d->work->type));
+	json_put_u64(to, "version", web_decoder_version(d));
+	json_end_object(to);
+}

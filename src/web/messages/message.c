@@ -1,0 +1,196 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Prints messages, and makes the headers of a new one. */
+#include "messages/message.h"
+
+#include <stdlib.h>
+
+#include "headers.h"
+#include "messages/batch.h"
+#include "thebes/station_messages.h"
+
+/* ---- payloads ---- */
+
+struct slice utf8_cut(struct slice text, size_t bytes_max)
+{
+	if (text.n <= bytes_max) return text;
+	size_t n = bytes_max;
+	while (n > 0 && bytes_max - n < UTF8_BYTES_MAX - 1 && (text.p[n] & 0xc0) == 0x80) n--;
+	return slice_first(text, n);
+}
+
+static bool payload_is_text(struct slice payload)
+{
+	for (size_t i = 0; i < payload.n; i++)
+		if (payload.p[i] < ' ' && payload.p[i] != '\t' && payload.p[i] != '\n' && payload.p[i] != '\r')
+			return false;
+	return utf8_is_valid(payload);
+}
+
+static void payload_part_print(struct buf *to, struct slice part, uint64_t size, size_t bytes_max)
+{
+	struct slice shown = utf8_cut(part, bytes_max);
+	bool is_text = payload_is_text(shown);
+	json_put_u64(to, "size", size);
+	if (is_text) {
+		json_put_text(to, "payload", shown);
+	} else {
+		shown = slice_first(part, bytes_max);
+		json_put_base64(to, "payload", shown);
+	}
+	json_put_str(to, "encoding", is_text ? "utf8" : "base64");
+	json_put_bool(to, "truncated", shown.n < size);
+}
+
+void web_payload_print(struct buf *to, struct slice payload, size_t bytes_max)
+{
+	payload_part_print(to, payload, payload.n, bytes_max);
+}
+
+/* ---- headers ---- */
+
+struct header_line {
+	struct slice name, value;
+};
+
+static int header_line_compare(const void *left, const void *right)
+{
+	const struct header_line *a = left, *b = right;
+	int order = slice_cmp(a->name, b->name);
+	return order ? order : (a->name.p > b->name.p) - (a->name.p < b->name.p);
+}
+
+static void header_print_as(struct buf *to, const char *member, struct slice block, struct slice name)
+{
+	struct slice value = block.n ? header_get(block, name) : SLICE_NULL;
+	if (value.p) json_put_text(to, member, value);
+}
+
+void web_headers_print(struct buf *to, struct slice block)
+{
+	struct buf all = { 0 };
+	struct header_line line;
+	for (size_t at = 0; block.n && header_next(block, &at, &line.name, &line.value);)
+		buf_append(&all, &line, sizeof line);
+	struct header_line *lines = (struct header_line *)(void *)all.p;
+	size_t count = all.n / sizeof line;
+	if (count) qsort(lines, count, sizeof line, header_line_compare);
+	json_begin_object(to, "headers");
+	for (size_t i = 0; i < count; i++) {
+		if (i == 0 || !slice_eq(lines[i - 1].name, lines[i].name)) {
+			json_put_text(to, NULL, lines[i].name);
+			buf_append_str(to, ":[");
+		}
+		json_put_text(to, NULL, lines[i].value);
+		if (i + 1 == count || !slice_eq(lines[i + 1].name, lines[i].name)) json_end_array(to);
+	}
+	json_end_object(to);
+	header_print_as(to, "id", block, SLICE("Nats-Msg-Id"));
+	header_print_as(to, "key", block, SLICE(KEY_HEADER));
+	buf_deinit(&all);
+}
+
+/* ---- stored messages ---- */
+
+void web_message_read(struct web_message *m, json_t *stored)
+{
+	m->seq = (uint64_t)reply_number(stored, "seq");
+	m->time_ns = reply_time_ns(stored, "time");
+	buf_append_str(&m->subject, reply_text(stored, "subject"));
+	(void)base64_decode(&m->header, slice_of_str(reply_text(stored, "hdrs")));
+	(void)base64_decode(&m->payload, slice_of_str(reply_text(stored, "data")));
+	m->size = u64_max((uint64_t)reply_number(stored, "size"), m->payload.n);
+}
+
+void web_message_print(struct buf *to, const struct web_message *m, size_t payload_bytes_max)
+{
+	json_put_u64(to, "partition", m->partition);
+	json_put_u64(to, "seq", m->seq);
+	json_put_time(to, "time", m->time_ns);
+	json_put_text(to, "subject", buf_slice(&m->subject));
+	web_headers_print(to, buf_slice(&m->header));
+	payload_part_print(to, buf_slice(&m->payload), m->size, payload_bytes_max);
+}
+
+void web_message_deinit(struct web_message *m)
+{
+	buf_deinit(&m->subject);
+	buf_deinit(&m->header);
+	buf_deinit(&m->payload);
+	buf_deinit(&m->place);
+}
+
+struct web_message *web_messages_add(struct web_messages *all)
+{
+	if (all->count == all->capacity) {
+		all->capacity = size_max(2 * all->capacity, 16);
+		all->at = mem_realloc(all->at, all->capacity * sizeof *all->at);
+	}
+	all->at[all->count] = (struct web_message) { 0 };
+	return &all->at[all->count++];
+}
+
+void web_messages_deinit(struct web_messages *all)
+{
+	for (size_t i = 0; i < all->count; i++) web_message_deinit(&all->at[i]);
+	mem_free(all->at);
+	*all = (struct web_messages) { 0 };
+}
+
+void web_error_print(struct buf *to, unsigned status, unsigned code, struct slice message)
+{
+	json_begin_object(to, "error");
+	json_put_u64(to, "status", status);
+	if (code) json_put_u64(to, "code", code);
+	json_put_text(to, "message", message);
+	json_end_object(to);
+}
+
+/* ---- new messages ---- */
+
+bool request_header_next(struct slice *lines, struct slice *name, struct slice *value)
+{
+	if (lines->n == 0) return false;
+	struct slice line = http_split(lines, '\n');
+	*name = http_split(&line, ':');
+	*value = text_without_blanks(http_split(&line, '\r'));
+	return true;
+}
+
+static bool request_header_add(struct web_call *c, struct buf *block, struct slice name, struct slice value)
+{
+	if (message_header_add(block, name, value)) return true;
+	web_fail(c, 400, "the message cannot have the header \"%.*s\" with this value", SLICE_FMT(utf8_cut(name, 100)));
+	return false;
+}
+
+bool message_headers_of_request(struct web_call *c, struct buf *block)
+{
+	const struct slice prefix = SLICE("Thebes-Header-"), traced[] = { SLICE("traceparent"), SLICE("tracestate") };
+	struct slice name, value;
+	const char *text;
+	for (size_t i = 0; (text = web_text_at(c, "header", i)) != NULL; i++) {
+		const char *colon = strchr(text, ':');
+		if (!colon) {
+			web_fail(c, 400, "the parameter header must be NAME:VALUE");
+			return false;
+		}
+		value = slice_of_str(colon + 1 + strspn(colon + 1, " "));
+		if (!request_header_add(c, block, slice_of(text, (size_t)(colon - text)), value)) return false;
+	}
+	for (struct slice lines = http_header_lines(c->exchange); request_header_next(&lines, &name, &value);) {
+		bool is_named = slice_eq_nocase(slice_first(name, prefix.n), prefix);
+		if (is_named && !request_header_add(c, block, slice_from(name, prefix.n), value)) return false;
+		for (size_t i = 0; i < COUNT_OF(traced); i++)
+			if (slice_eq_nocase(name, traced[i]) && !request_header_add(c, block, traced[i], value))
+				return false;
+	}
+	return true;
+}
+
+bool message_fits(struct web_call *c, size_t bytes)
+{
+	if (bytes <= web_payload_bytes_max(c)) return true;
+	web_fail(c, 413, "a message has %zu bytes with its headers; the limit is %zu (max_payload)", bytes,
+		web_payload_bytes_max(c));
+	return false;
+}

@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* message — messages in requests and answers of the REST API. */
+#ifndef THEBES_WEB_MESSAGE_H
+#define THEBES_WEB_MESSAGE_H
+
+#include "web_call.h"
+
+/* ---- in answers ---- */
+
+/* Appends the members size, payload, encoding and truncated. The payload is cut to `bytes_max`. */
+void web_payload_print(struct buf *to, struct slice payload, size_t bytes_max);
+/* Appends the member headers, with a list of values for each name, and id and key if the block has them. */
+void web_headers_print(struct buf *to, struct slice block);
+/* Returns the start of a text, without a part of a character at its end. */
+struct slice utf8_cut(struct slice text, size_t bytes_max);
+
+struct web_message {
+	unsigned partition; /* 0 in a plain stream */
+	uint64_t seq, size; /* size: of the whole payload, of which `payload` may be a part */
+	int64_t time_ns;
+	struct buf subject, header, payload;
+	struct buf place; /* the cursor after the message, or the handle of its delivery */
+};
+/* Reads a message of a get or a scan into a zeroed `m`. */
+void web_message_read(struct web_message *m, json_t *stored);
+void web_message_print(struct buf *to, const struct web_message *m, size_t payload_bytes_max); /* without braces */
+void web_message_deinit(struct web_message *m);
+
+struct web_messages {
+	struct web_message *at; /* owned */
+	size_t count, capacity;
+};
+struct web_message *web_messages_add(struct web_messages *all); /* zeroed; valid until the next one */
+void web_messages_deinit(struct web_messages *all);
+
+/* Appends the member "error" in the form of all errors; `code` may be 0. */
+void web_error_print(struct buf *to, unsigned status, unsigned code, struct slice message);
+
+/* ---- in requests ---- */
+
+/* Removes the first header from the result of http_header_lines. Returns false after the last. */
+bool request_header_next(struct slice *lines, struct slice *name, struct slice *value);
+/* Appends the headers that a request names: with the parameter `header`, and as Thebes-Header-NAME, traceparent and
+ * tracestate. Returns false if it has ended the call. */
+must_check bool message_headers_of_request(struct web_call *c, struct buf *block);
+/* Returns false, and ends the call, if a message of so many bytes exceeds max_payload. */
+must_check bool message_fits(struct web_call *c, size_t bytes);
+
+#endif

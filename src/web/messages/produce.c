@@ -1,0 +1,344 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Produces one message or a batch. Each message is a request of the local client, whose answer is the PubAck. */
+#include "messages/produce.h"
+
+#include "messages/message.h"
+#include "thebes/routes/messages.def"
+#include "thebes/station_messages.h"
+
+enum { TURN_MSGS_MAX = 1024 };
+#define IN_FLIGHT_BYTES (8 * MIB) /* one message may be larger */
+
+static void produce_deinit(void *state)
+{
+	struct produce *p = state;
+	for (size_t i = 0; p->outcomes && i < p->batch.count; i++) mem_free(p->outcomes[i].problem);
+	mem_free(p->outcomes);
+	web_batch_deinit(&p->batch);
+	partitions_deinit(&p->station);
+}
+
+struct produce *produce_new(struct web_call *c)
+{
+	struct produce *p = web_state(c, sizeof *p, produce_deinit);
+	p->call = c;
+	return p;
+}
+
+bool produce_parse(struct produce *p, enum batch_format format)
+{
+	struct buf problem = { 0 };
+	enum err e = web_batch_parse(&p->batch, format, p->call->body, &problem);
+	if (e != OK) web_fail(p->call, e == ERR_TOO_LARGE ? 413 : 400, "%s", buf_str(&problem));
+	buf_deinit(&problem);
+	return e == OK;
+}
+
+const struct produce_outcome *produce_first_failure(const struct produce *p)
+{
+	for (size_t i = 0; p->failed_count && i < p->batch.count; i++)
+		if (p->outcomes[i].problem) return &p->outcomes[i];
+	return NULL;
+}
+
+/* ---- outcomes ---- */
+
+/* After a message that may be stored or not, later ones could overtake its repetition. */
+static void outcome_fail(struct produce_outcome *o, unsigned status, const char *problem)
+{
+	struct produce *p = o->produce;
+	o->status = status;
+	o->problem = mem_strdup(problem);
+	p->failed_count++;
+	p->has_stopped = p->has_stopped || p->stops_at_failure || status == 503 || status == 504;
+}
+
+/* Reads the usual PubAck from its end, without a JSON parser: `… "seq":17}`. */
+static bool outcome_read_quickly(struct produce_outcome *o, struct slice ack)
+{
+	const struct slice key = SLICE(" \"seq\":");
+	if (!slice_has_prefix(ack, SLICE("{\"stream\":")) || ack.p[ack.n - 1] != '}') return false;
+	size_t start = ack.n - 1;
+	while (ack.p[start - 1] >= '0' && ack.p[start - 1] <= '9') start--;
+	return slice_has_prefix(slice_from(ack, start - key.n), key) &&
+	       slice_to_u64(slice_of(ack.p + start, ack.n - 1 - start), &o->seq) == OK;
+}
+
+static void outcome_read(struct produce_outcome *o, struct slice text)
+{
+	json_t *ack = js_json_load_reply(text), *error = reply_field(ack, "error");
+	const char *description = reply_text(error, "description");
+	o->code = (unsigned)reply_number(error, "err_code");
+	o->is_duplicate = reply_flag(ack, "duplicate");
+	if (error)
+		outcome_fail(o,
+			web_status_of(o->code, (unsigned)reply_number(error, "code"), slice_of_str(description)),
+			description);
+	else if (!reply_field(ack, "seq") || !js_json_u64(reply_field(ack, "seq"), &o->seq))
+		outcome_fail(o, 504, "the answer is no PubAck: the message may be stored or not");
+	json_decref(ack);
+}
+
+static size_t item_bytes(const struct batch_item *item) { return item->header.n + item->payload.n; }
+
+static web_handler_fn produce_continue;
+
+static void outcome_done(struct local_call *q, enum err result, const struct local_msg *answer)
+{
+	struct produce_outcome *o = CONTAINER_OF(q, struct produce_outcome, call);
+	struct produce *p = o->produce;
+	o->status = 200;
+	if (result == ERR_DENIED)
+		outcome_fail(o, 403, "the user has lost the right to write the station");
+	else if (result != OK)
+		outcome_fail(
+			o, 504, "no answer in time: the message may be stored or not, so repeat it with the same id");
+	else if (answer->status == 503)
+		outcome_fail(o, 503, "the message is not stored: its partition has no leader, or was removed");
+	else if (!outcome_read_quickly(o, answer->payload))
+		outcome_read(o, answer->payload);
+	p->in_flight_bytes -= item_bytes(&p->batch.items[o - p->outcomes]);
+	if (++p->answered_count == p->sent_count) produce_continue(p->call);
+}
+
+/* ---- sending ---- */
+
+static void produce_send_next(struct produce *p)
+{
+	const struct batch_item *item = &p->batch.items[p->sent_count];
+	struct produce_outcome *o = &p->outcomes[p->sent_count++];
+	const struct local_msg m = { .subject = web_batch_slice(&p->batch, o->subject),
+		.header = web_batch_slice(&p->batch, item->header),
+		.payload = web_batch_slice(&p->batch, item->payload) };
+	o->call = (struct local_call) { .done = outcome_done, .timeout_ns = WEB_TIMEOUT_NS };
+	if (!p->has_stopped && local_request(&p->call->client, &o->call, &m) == OK) {
+		p->in_flight_bytes += item_bytes(item);
+		return;
+	}
+	p->answered_count++;
+	if (p->has_stopped) {
+		outcome_fail(o, 503, "the message is not stored, because an earlier one has failed");
+		return;
+	}
+	struct buf problem = { 0 };
+	buf_append_str(&problem, "the user ");
+	local_denial_print(&problem, &p->call->client, m.subject);
+	outcome_fail(o, 403, buf_str(&problem));
+	buf_deinit(&problem);
+}
+
+static bool produce_may_send(const struct produce *p)
+{
+	bool is_idle = p->answered_count == p->sent_count;
+	return p->sent_count < p->batch.count &&
+	       (is_idle || (!p->stops_at_failure && p->in_flight_bytes < IN_FLIGHT_BYTES));
+}
+
+static void produce_continue(struct web_call *c)
+{
+	struct produce *p = c->state;
+	for (unsigned i = 0; i < TURN_MSGS_MAX && produce_may_send(p); i++) produce_send_next(p);
+	if (produce_may_send(p))
+		web_after(c, 0, produce_continue);
+	else if (p->answered_count == p->batch.count && !web_has_ended(c))
+		p->then(c);
+}
+
+/* ---- the way of each message ---- */
+
+static const struct stream_config *produce_config(struct produce *p, unsigned index)
+{
+	const struct station *s = partitions_station(&p->station, p->call, index);
+	if (!s) web_fail(p->call, 409, "nothing was stored: partition %u of the station is missing", index + 1);
+	return s ? station_listed_config(s) : NULL;
+}
+
+/* Checks that the partition stores the subject that the request names. */
+static bool outcome_route_by_subject(struct produce_outcome *o, unsigned index)
+{
+	struct produce *p = o->produce;
+	struct slice subject = web_batch_slice(&p->batch, o->subject);
+	const struct stream_config *config = produce_config(p, index);
+	if (!config) return false;
+	o->partition = partitions_number(&p->station, index);
+	for (size_t i = 0;
+		i < config->subject_count && subject.n <= WIRE_CONTROL_LINE_MAX && subject_is_literal(subject); i++)
+		if (subject_match(slice_of_str(config->subjects[i]), subject)) return true;
+	web_fail(p->call, 400, "nothing was stored: %s does not store the subject \"%.*s\"", config->name,
+		SLICE_FMT(utf8_cut(subject, 200)));
+	return false;
+}
+
+/* `known` is the partition's subject, or empty before its first message. */
+static bool outcome_route_to(struct produce_outcome *o, unsigned index, struct batch_span *known)
+{
+	struct produce *p = o->produce;
+	if (known->n == 0) {
+		const struct stream_config *config = produce_config(p, index);
+		if (!config) return false;
+		known->at = p->batch.bytes.n;
+		if (!partition_subject_print(
+			    &p->batch.bytes, config->name, config->subject_count ? config->subjects[0] : NULL)) {
+			web_fail(p->call, 400,
+				"nothing was stored: %s has no single subject, so the request must name one",
+				config->name);
+			return false;
+		}
+		known->n = p->batch.bytes.n - known->at;
+	}
+	o->subject = *known;
+	o->partition = partitions_number(&p->station, index);
+	return true;
+}
+
+static bool produce_route(struct produce *p, struct partition_choice choice, struct batch_span *subjects)
+{
+	uint64_t turn = choice.partition_count > 1 ? io_random_u64(p->call->parts->io) / 2 : 0;
+	for (size_t i = 0; i < p->batch.count; i++) {
+		const struct batch_item *item = &p->batch.items[i];
+		struct produce_outcome *o = &p->outcomes[i];
+		*o = (struct produce_outcome) { .produce = p, .subject = item->subject };
+		if (!message_fits(p->call, item_bytes(item)) ||
+			!partitions_check_number(&p->station, p->call, item->partition))
+			return false;
+		struct slice header = web_batch_slice(&p->batch, item->header);
+		struct slice key = header.n ? header_get(header, SLICE(KEY_HEADER)) : SLICE_NULL;
+		unsigned index = item->partition   ? (unsigned)item->partition - 1
+				 : item->subject.n ? 0
+						   : partition_choose(choice, key,
+							     web_batch_slice(&p->batch, item->payload), turn++);
+		if (item->subject.n ? !outcome_route_by_subject(o, index)
+				    : !outcome_route_to(o, index, &subjects[index]))
+			return false;
+	}
+	return true;
+}
+
+/* ---- the start ---- */
+
+static void produce_interest_known(struct web_call *c, json_t *info, size_t tag)
+{
+	(void)tag;
+	if (reply_field(info, "state") && reply_number(info, "state.consumer_count") == 0)
+		web_fail(c, 409,
+			"nothing was stored: the station keeps messages only for its groups, and has no group yet");
+	else
+		produce_continue(c);
+}
+
+/* A stream with retention by interest and no consumer acknowledges each message, and drops it. Without a replica here,
+ * only the leader knows. */
+static bool stream_may_keep_nothing(const struct station *s)
+{
+	struct stream_state state;
+	if (station_listed_config(s)->retention != STREAM_INTEREST) return false;
+	stream_state(station_stream(s), &state);
+	return state.consumer_count == 0;
+}
+
+void produce_start(struct produce *p, web_handler_fn *then)
+{
+	struct web_call *c = p->call;
+	struct partition_use use = PARTITION_USE_WRITE;
+	if (p->batch.count) use.subject = web_batch_slice(&p->batch, p->batch.items[0].subject);
+	if (!partitions_find(&p->station, c, web_text(c, "station"), use)) return;
+	const struct stream_config *config = produce_config(p, p->station.missing ? p->station.missing - 1 : 0);
+	if (!config) return;
+	if (config->no_ack) {
+		web_fail(c, 409, "nothing was stored: %s confirms no message (no_ack); publish to its subject",
+			config->name);
+		return;
+	}
+	const struct partition_choice choice = { p->station.count, config->stages.dedup_content_ns > 0 };
+	struct batch_span *subjects = mem_zalloc(p->station.count * sizeof *subjects);
+	p->outcomes = mem_zalloc(size_max(p->batch.count, 1) * sizeof *p->outcomes);
+	p->then = then;
+	bool is_routed = produce_route(p, choice, subjects);
+	mem_free(subjects);
+	if (!is_routed) return;
+	if (stream_may_keep_nothing(partitions_station(&p->station, c, 0)))
+		web_api_try(c, produce_interest_known, 0, NULL, "STREAM.INFO.%s", config->name);
+	else
+		produce_continue(c);
+}
+
+/* ---- routes ---- */
+
+static void outcome_print(struct buf *to, const struct produce_outcome *o)
+{
+	if (o->problem) {
+		web_error_print(to, o->status, o->code, slice_of_str(o->problem));
+		return;
+	}
+	buf_append_str(to, "\"partition\":");
+	buf_append_u64(to, o->partition);
+	buf_append_str(to, ",\"seq\":");
+	buf_append_u64(to, o->seq);
+	buf_append_slice(to, o->is_duplicate ? SLICE(",\"duplicate\":true") : SLICE(",\"duplicate\":false"));
+}
+
+static void single_answer(struct web_call *c)
+{
+	const struct produce *p = c->state;
+	struct buf answer = { 0 };
+	json_begin(&answer);
+	outcome_print(&answer, p->outcomes);
+	json_end_object(&answer);
+	web_reply_text(c, p->outcomes->status, buf_slice(&answer));
+	buf_deinit(&answer);
+}
+
+/* Adds the message header `name` from a parameter, or else from a header of the request. */
+static bool single_header_add(
+	struct web_call *c, struct buf *block, struct slice name, const char *param, const char *header)
+{
+	struct slice value = web_has(c, param) ? slice_of_str(web_text(c, param)) : web_header(c, header);
+	if (!value.p || message_header_add(block, name, value)) return true;
+	web_fail(c, 400, "the %s must not be empty, have control characters, or begin or end with a blank", param);
+	return false;
+}
+
+void rest_message_produce(struct web_call *c)
+{
+	struct produce *p = produce_new(c);
+	struct buf header = { 0 };
+	if (single_header_add(c, &header, SLICE("Nats-Msg-Id"), "id", "Idempotency-Key") &&
+		single_header_add(c, &header, SLICE(KEY_HEADER), "key", KEY_HEADER) &&
+		message_headers_of_request(c, &header) && message_fits(c, header.n + c->body.n)) {
+		struct batch_item item = { .partition = web_number(c, "partition") };
+		item.payload = web_batch_keep(&p->batch, c->body);
+		item.header = web_batch_keep(&p->batch, buf_slice(&header));
+		item.subject = web_batch_keep(&p->batch, slice_of_str(web_text(c, "subject")));
+		web_batch_add(&p->batch, &item);
+		produce_start(p, single_answer);
+	}
+	buf_deinit(&header);
+}
+
+static void batch_answer(struct web_call *c)
+{
+	const struct produce *p = c->state;
+	const struct produce_outcome *failure = produce_first_failure(p);
+	struct buf answer = { 0 };
+	json_begin(&answer);
+	if (failure) outcome_print(&answer, failure);
+	json_put_u64(&answer, "stored", p->batch.count - p->failed_count);
+	json_put_u64(&answer, "failed", p->failed_count);
+	json_begin_array(&answer, "results");
+	for (size_t i = 0; i < p->batch.count; i++) {
+		json_begin_object(&answer, NULL);
+		outcome_print(&answer, &p->outcomes[i]);
+		json_end_object(&answer);
+	}
+	json_end_array(&answer);
+	json_end_object(&answer);
+	web_reply_text(c, failure ? failure->status : 200, buf_slice(&answer));
+	buf_deinit(&answer);
+}
+
+void rest_messages_produce(struct web_call *c)
+{
+	struct produce *p = produce_new(c);
+	if (produce_parse(p, strcmp(web_text(c, "format"), "lines") == 0 ? BATCH_LINES : BATCH_MESSAGES))
+		produce_start(p, batch_answer);
+}

@@ -1,0 +1,373 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Each partition has the rest of its last scan, and at most one scan in progress. A message is taken when no other
+ * partition can still have an earlier one. */
+#include "messages/reader.h"
+
+enum {
+	PAGE_SCANS_MAX = 16, /* beyond the first one of each partition */
+	PAGE_BYTES = 2 * 1024 * 1024,
+	WHOLE_PAYLOADS_BYTES = 32 * 1024 * 1024, /* of one message of each partition, for a schema */
+	FOLLOW_WAIT_S = 2,
+	FOLLOW_RETRY_MS = 250,
+};
+
+struct reader_part {
+	unsigned index;
+	uint64_t start, next;        /* positions: of the first scan, and after the last one */
+	uint64_t remaining;          /* after the last scan */
+	int64_t reached_ns, head_ns; /* times of the last examined message, and of the next one to take */
+	json_t *messages;            /* owned: of the last scan; NULL if all are taken */
+	size_t taken_count;
+	bool has_started, has_reached, is_pending, is_missing;
+};
+
+static struct reader *reader_of(struct web_call *c) { return c->state; }
+
+void reader_deinit(struct reader *r)
+{
+	for (unsigned i = 0; i < r->part_count; i++) json_decref(r->parts[i].messages);
+	mem_free(r->parts);
+	json_decref(r->filter);
+	web_messages_deinit(&r->page);
+	web_decoder_close(&r->decoder);
+	partitions_deinit(&r->station);
+}
+
+/* ---- positions ---- */
+
+static json_t *part_head(const struct reader_part *p) { return json_array_get(p->messages, p->taken_count); }
+
+static bool part_is_at_end(const struct reader_part *p) { return p->has_started && !p->messages && p->remaining == 0; }
+
+static uint64_t part_position(const struct reader *r, const struct reader_part *p)
+{
+	return p->messages ? (uint64_t)reply_number(part_head(p), "seq") + r->is_backward : p->next;
+}
+
+static uint64_t positions_distance(uint64_t a, uint64_t b) { return a > b ? a - b : b - a; }
+
+static void cursor_print(const struct reader *r, bool of_start, struct buf *to)
+{
+	if (r->is_single) buf_printf(to, "p%u-", r->parts[0].index + 1);
+	for (unsigned i = 0; i < r->part_count; i++) {
+		if (i) buf_append_byte(to, '-');
+		buf_append_u64(to, of_start ? r->parts[i].start : part_position(r, &r->parts[i]));
+	}
+}
+
+void reader_cursor_print(const struct reader *r, struct buf *to) { cursor_print(r, false, to); }
+
+static bool cursor_take_number(struct slice *rest, uint64_t *number)
+{
+	ptrdiff_t dash = slice_find(*rest, '-');
+	struct slice digits = slice_first(*rest, dash < 0 ? rest->n : (size_t)dash);
+	*rest = slice_from(*rest, digits.n + 1);
+	return slice_to_u64(digits, number) == OK && *number <= INT64_MAX;
+}
+
+/* Partitions that were added later begin at their first message. */
+static bool cursor_parse(struct reader *r, struct slice cursor)
+{
+	uint64_t number;
+	if (r->is_single) {
+		if (cursor.p[0] != 'p') return false;
+		cursor = slice_from(cursor, 1);
+		if (!cursor_take_number(&cursor, &number) || number != r->parts[0].index + 1 || cursor.n == 0)
+			return false;
+	}
+	for (unsigned i = 0; i < r->part_count; i++) {
+		r->parts[i].next = 1;
+		if (cursor.n && !cursor_take_number(&cursor, &r->parts[i].next)) return false;
+	}
+	return cursor.n == 0;
+}
+
+uint64_t reader_remaining(const struct reader *r)
+{
+	uint64_t count = 0;
+	for (const struct reader_part *p = r->parts; p < r->parts + r->part_count; p++)
+		count += p->remaining + positions_distance(part_position(r, p), p->next);
+	return count;
+}
+
+void reader_progress_print(const struct reader *r, struct buf *to)
+{
+	uint64_t examined = 0;
+	for (const struct reader_part *p = r->parts; p < r->parts + r->part_count; p++)
+		examined += positions_distance(p->start, part_position(r, p));
+	for (int of_start = 0; of_start < 2; of_start++) {
+		json_key(to, of_start ? "previous" : "next");
+		buf_append_byte(to, '"');
+		cursor_print(r, of_start, to);
+		buf_append_byte(to, '"');
+	}
+	json_put_bool(to, "is_end", reader_remaining(r) == 0);
+	json_put_u64(to, "examined", examined);
+	json_put_u64(to, "remaining", reader_remaining(r));
+}
+
+/* ---- scans ---- */
+
+static void reader_advance(struct reader *r);
+
+static void part_note_head(struct reader_part *p)
+{
+	if (part_head(p)) {
+		p->head_ns = reply_time_ns(part_head(p), "time");
+		return;
+	}
+	json_decref(p->messages);
+	p->messages = NULL;
+}
+
+static void part_take_scan(struct reader_part *p, json_t *answer)
+{
+	if (!p->has_started) p->start = (uint64_t)reply_number(answer, "start");
+	p->has_started = true;
+	p->next = (uint64_t)reply_number(answer, "next");
+	p->remaining = (uint64_t)reply_number(answer, "remaining");
+	p->messages = json_incref(json_object_get(answer, "messages"));
+	p->taken_count = 0;
+	part_note_head(p);
+	if (!reply_field(answer, "reached")) return;
+	p->has_reached = true;
+	p->reached_ns = reply_time_ns(answer, "reached");
+}
+
+static void reader_rested(struct web_call *c)
+{
+	reader_of(c)->is_resting = false;
+	reader_advance(reader_of(c));
+}
+
+/* A scan that has waited for a message may have outlasted the user's right. */
+static bool part_is_still_readable(struct reader *r, const struct reader_part *p)
+{
+	struct buf subject = { 0 };
+	buf_printf(&subject, "$JS.API.STREAM.MSG.GET.%s", partitions_stream(&r->station, p->index));
+	bool is_readable = local_may_publish(&r->call->client, buf_slice(&subject));
+	if (!is_readable) web_fail_local(r->call, ERR_DENIED, buf_slice(&subject));
+	buf_deinit(&subject);
+	return is_readable;
+}
+
+static void part_scanned(struct web_call *c, json_t *answer, size_t tag)
+{
+	struct reader *r = reader_of(c);
+	struct reader_part *p = &r->parts[tag];
+	long long status = reply_number(answer, "error.code");
+	p->is_pending = false;
+	r->pending_count--;
+	if (r->follows && r->has_started && (status == 503 || status == 504)) {
+		r->is_resting = true;
+		web_after(c, MILLIS(FOLLOW_RETRY_MS), reader_rested);
+	} else if (reply_is_error(answer, JS_BAD_REQUEST)) {
+		web_fail(c, 503, "the leader of %s runs an earlier version, which cannot browse: finish the upgrade",
+			partitions_stream(&r->station, p->index));
+	} else if (!web_fail_answer(c, answer) && part_is_still_readable(r, p)) {
+		part_take_scan(p, answer);
+		reader_advance(r);
+	}
+}
+
+static void part_scan(struct reader *r, struct reader_part *p)
+{
+	json_t *scan = r->filter ? json_copy(r->filter) : json_object();
+	uint64_t wanted = r->msgs_max - r->page.count;
+	uint64_t share = p->has_started ? wanted : u64_min(wanted, 2 * wanted / r->part_count + 8);
+	uint64_t whole_bytes = r->decoder.work ? WHOLE_PAYLOADS_BYTES / r->part_count : 0;
+	if (!p->has_started && r->start.has_time) {
+		struct buf time = { 0 };
+		time_print(&time, r->start.time_ns);
+		reply_set(scan, "time", json_string(buf_str(&time)));
+		buf_deinit(&time);
+	}
+	reply_set(scan, "from", json_integer((json_int_t)p->next));
+	reply_set(scan, "backward", json_boolean(r->is_backward));
+	reply_set(scan, "limit", json_integer((json_int_t)share));
+	reply_set(scan, "max_bytes", json_integer(2 * PAGE_BYTES / r->part_count));
+	reply_set(scan, "payload_bytes",
+		json_integer((json_int_t)u64_max(r->payload_bytes_max + UTF8_BYTES_MAX, whole_bytes)));
+	if (part_is_at_end(p)) reply_set(scan, "wait", json_integer((json_int_t)SECONDS(FOLLOW_WAIT_S)));
+	p->is_pending = true;
+	r->pending_count++;
+	r->scan_count++;
+	r->call->timeout_ns = SECONDS(FOLLOW_WAIT_S + 3);
+	r->call->repeat_for_ns = r->has_started && r->follows ? 0 : WEB_TIMEOUT_NS;
+	web_api_try(r->call, part_scanned, (size_t)(p - r->parts), json_pack("{s:o}", "thebes_scan", scan),
+		"STREAM.MSG.GET.%s", partitions_stream(&r->station, p->index));
+}
+
+/* ---- merging ---- */
+
+static bool time_is_before(const struct reader *r, int64_t a, int64_t b) { return r->is_backward ? a > b : a < b; }
+
+/* Returns the partition with the first message that is at hand, or NULL. Equal times keep one order in both directions. */
+static struct reader_part *reader_first(const struct reader *r)
+{
+	struct reader_part *first = NULL;
+	for (struct reader_part *p = r->parts; p < r->parts + r->part_count; p++)
+		if (p->messages &&
+			(!first || (r->is_backward ? p->head_ns >= first->head_ns : p->head_ns < first->head_ns)))
+			first = p;
+	return first;
+}
+
+/* Returns true if the next scan of `p` may have a message before that of `first`, which may be NULL. */
+static bool part_holds_up(const struct reader *r, const struct reader_part *p, const struct reader_part *first)
+{
+	if (p->messages || part_is_at_end(p)) return false;
+	return !first || !p->has_reached || !time_is_before(r, first->head_ns, p->reached_ns);
+}
+
+static bool reader_page_is_full(const struct reader *r)
+{
+	return r->page.count >= r->msgs_max || r->page_bytes >= PAGE_BYTES;
+}
+
+/* Adds the next message to the page. Returns false if it is not known yet, or if there is none. */
+static bool reader_take(struct reader *r)
+{
+	struct reader_part *first = reader_first(r);
+	for (unsigned i = 0; first && i < r->part_count; i++)
+		if (part_holds_up(r, &r->parts[i], first)) return false;
+	if (!first) return false;
+	struct web_message *m = web_messages_add(&r->page);
+	m->partition = partitions_number(&r->station, first->index);
+	web_message_read(m, part_head(first));
+	first->taken_count++;
+	part_note_head(first);
+	if (r->marks_places) reader_cursor_print(r, &m->place);
+	r->page_bytes += m->subject.n + m->header.n + m->payload.n + m->place.n;
+	return true;
+}
+
+static void reader_add_part(struct reader *r, unsigned index, uint64_t position)
+{
+	r->parts = mem_realloc(r->parts, (r->part_count + 1) * sizeof *r->parts);
+	r->parts[r->part_count++] = (struct reader_part) { .index = index, .next = position, .start = position };
+}
+
+static void reader_notice_growth(struct reader *r)
+{
+	if (r->is_single || r->station.is_plain) return;
+	while (partitions_station(&r->station, r->call, r->part_count) && r->part_count < PARTITIONS_MERGED_MAX) {
+		reader_add_part(r, r->part_count, 1);
+		r->parts[r->part_count - 1].has_started = true;
+	}
+}
+
+static void reader_scan_more(struct reader *r)
+{
+	if (r->follows) reader_notice_growth(r);
+	const struct reader_part *first = reader_first(r);
+	for (struct reader_part *p = r->parts; p < r->parts + r->part_count; p++) {
+		bool waits = r->follows && r->has_started && part_is_at_end(p) && !p->is_missing;
+		if (!p->is_pending && (r->has_started || !r->follows || !p->has_started) &&
+			(waits || part_holds_up(r, p, first)))
+			part_scan(r, p);
+	}
+}
+
+static bool reader_page_is_complete(const struct reader *r)
+{
+	if (reader_page_is_full(r)) return true;
+	if (r->follows) return r->page.count > 0 || (!r->has_started && r->pending_count == 0 && r->scan_count > 0);
+	return r->pending_count == 0 && r->scan_count > 0 &&
+	       (reader_remaining(r) == 0 || r->scan_count >= r->part_count + PAGE_SCANS_MAX);
+}
+
+/* The schema may change while a page is awaited. */
+static void reader_find_schema(struct reader *r)
+{
+	if (r->decodes) (void)web_decoder_open(&r->decoder, r->call, partitions_stream(&r->station, r->parts[0].index));
+}
+
+static void reader_advance(struct reader *r)
+{
+	if (!r->is_collecting) return;
+	while (!reader_page_is_full(r) && (r->has_started || !r->follows) && reader_take(r)) continue;
+	if (!reader_page_is_complete(r)) {
+		if (!r->is_resting) reader_scan_more(r);
+		return;
+	}
+	r->is_collecting = false;
+	r->has_started = true;
+	reader_find_schema(r);
+	web_decoder_add_all(&r->decoder, &r->page);
+	web_decoder_run(&r->decoder, r->call, r->payload_bytes_max, r->on_page);
+}
+
+void reader_next_page(struct reader *r)
+{
+	web_messages_deinit(&r->page);
+	r->page_bytes = 0;
+	r->is_collecting = true;
+	reader_find_schema(r);
+	reader_advance(r);
+}
+
+/* ---- the start ---- */
+
+static void filter_set(struct reader *r, const char *member, struct slice text)
+{
+	if (text.n) reply_set(r->filter, member, json_stringn((const char *)text.p, text.n));
+}
+
+bool reader_read_params(struct reader *r, struct web_call *c, struct reader_start *start)
+{
+	struct slice subject = slice_of_str(web_text(c, "subject")), header = slice_of_str(web_text(c, "header"));
+	ptrdiff_t colon = slice_find(header, ':');
+	struct slice header_text = colon < 0 ? SLICE_NULL : slice_from(header, (size_t)colon + 1);
+	while (header_text.n && header_text.p[0] == ' ') header_text = slice_from(header_text, 1);
+	r->filter = json_object();
+	filter_set(r, "subject", subject);
+	filter_set(r, "text", slice_of_str(web_text(c, "text")));
+	filter_set(r, "key", slice_of_str(web_text(c, "key")));
+	filter_set(r, "header", colon < 0 ? header : slice_first(header, (size_t)colon));
+	filter_set(r, "header_text", header_text);
+	r->decodes = strcmp(web_text(c, "decode"), "true") == 0;
+	r->payload_bytes_max = web_number(c, "payload_bytes");
+	*start = (struct reader_start) { slice_of_str(web_text(c, "cursor")), web_number(c, "seq"), web_has(c, "time"),
+		web_time_ns(c, "time") };
+	if (subject.n && !subject_is_valid(subject))
+		web_fail(c, 400, "the parameter subject is not a subject or a pattern");
+	else if (colon == 0)
+		web_fail(c, 400, "the parameter header must be NAME or NAME:TEXT");
+	else if ((start->cursor.n > 0) + (start->seq > 0) + start->has_time > 1)
+		web_fail(c, 400, "cursor, seq and time each give the start: use one of them");
+	return !web_has_ended(c);
+}
+
+bool reader_open(
+	struct reader *r, struct web_call *c, const char *station, uint64_t partition, struct reader_start start)
+{
+	unsigned first, count;
+	ASSERT(c->state == r);
+	r->call = c;
+	if (!partitions_find(&r->station, c, station, PARTITION_USE_READ) ||
+		!partitions_select(&r->station, c, partition, &first, &count))
+		return false;
+	if (start.seq && count > 1) {
+		web_fail(c, 400, "each partition has its own sequences, so seq needs the parameter partition");
+		return false;
+	}
+	/* Backwards, the message at the start is included too. */
+	uint64_t position = start.seq                      ? u64_min(start.seq + r->is_backward, INT64_MAX)
+			    : r->is_backward || r->follows ? INT64_MAX
+							   : 1;
+	r->is_single = partition != 0;
+	r->start = (struct reader_start) { .has_time = start.has_time,
+		.time_ns = start.time_ns + (r->is_backward && start.time_ns < INT64_MAX) };
+	for (unsigned i = 0; i < count; i++) reader_add_part(r, first + i, position);
+	if (start.cursor.n && !cursor_parse(r, start.cursor)) {
+		web_fail(c, 400, "the cursor is not one of this station and partition");
+		return false;
+	}
+	for (struct reader_part *p = r->parts; p < r->parts + count && count > 1; p++)
+		if (!partitions_station(&r->station, c, p->index))
+			*p = (struct reader_part) {
+				.index = p->index, .start = 1, .next = 1, .has_started = true, .is_missing = true
+			};
+	return true;
+}

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-# docker build -t thebes . && docker run -p 4222:4222 -v thebes:/data thebes
+# docker build -t thebes . && docker run -p 127.0.0.1:4222:4222 -p 127.0.0.1:9000:9000 -v thebes:/data thebes
 # With your own configuration: docker run … -v ./thebes.conf:/etc/thebes.conf thebes -c /etc/thebes.conf (set store_dir "/data", and http_port 8222
 # for the health check).
 
 FROM debian:12-slim AS build
 RUN apt-get update && apt-get install -y --no-install-recommends \
     gcc libc6-dev cmake ninja-build pkg-config \
-    libuv1-dev libssl-dev libraft-dev liblmdb-dev libjansson-dev node-llhttp liblz4-dev libpcre2-dev libxxhash-dev libcrypt-dev libcmocka-dev \
+    libuv1-dev libssl-dev libraft-dev liblmdb-dev libjansson-dev node-llhttp liblz4-dev zlib1g-dev libpcre2-dev libxxhash-dev libcrypt-dev libcmocka-dev \
  && rm -rf /var/lib/apt/lists/*
 COPY . /src
 WORKDIR /src
@@ -14,7 +14,7 @@ RUN cmake --preset release && cmake --build --preset release && strip --strip-un
 
 FROM debian:12-slim
 RUN apt-get update && apt-get install -y --no-install-recommends \
-    libuv1 libssl3 libraft2 liblmdb0 libjansson4 liblz4-1 libpcre2-8-0 libcrypt1 ca-certificates \
+    libuv1 libssl3 libraft2 liblmdb0 libjansson4 liblz4-1 zlib1g libpcre2-8-0 libcrypt1 ca-certificates \
  && rm -rf /var/lib/apt/lists/* \
  && groupadd --gid 10001 thebes \
  && useradd --uid 10001 --gid thebes --no-create-home --home-dir /data --shell /usr/sbin/nologin thebes \
@@ -24,10 +24,10 @@ USER 10001:10001
 # Without store_dir the store is a folder of the working directory, as after `docker run thebes -js`.
 WORKDIR /data
 VOLUME /data
-EXPOSE 4222 8222
+EXPOSE 4222 8222 9000
 # Checks that clients can connect, without credentials: requests the monitoring page with bash only.
 HEALTHCHECK --interval=10s --timeout=3s --start-period=30s \
     CMD ["bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/8222 && printf 'GET /healthz?js-enabled-only=true HTTP/1.1\\r\\nHost: x\\r\\nConnection: close\\r\\n\\r\\n' >&3 && read -r line <&3 && [[ $line == *' 200 '* ]]"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["thebes", "server"]
-CMD ["-a", "0.0.0.0", "-p", "4222", "-m", "8222", "-js", "-sd", "/data"]
+CMD ["-a", "0.0.0.0", "-p", "4222", "-m", "8222", "-js", "-sd", "/data", "--web", "0.0.0.0:9000", "--web_allow_anonymous"]

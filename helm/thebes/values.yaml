@@ -83,6 +83,21 @@ config:
     enabled: true # without it the pod has no probes
     port: 8222
 
+  # The console and the REST API (docs/web.md). Users log in with the passwords of config.users.
+  web:
+    enabled: false
+    port: 9000
+    allowAnonymous: false # true: without users, whoever reaches the port may do everything
+    trustedProxies: []    # networks of the Ingress controller, such as 10.0.0.0/8; the server then sees the addresses of clients
+    tls:                  # not needed if the Ingress ends TLS
+      enabled: false
+      secretName: ""
+      dir: /etc/nats-certs/web
+      cert: tls.crt
+      key: tls.key
+    merge: {} # of the map `web` in the configuration
+    patch: []
+
   serverNamePrefix: "" # put before the name of the pod
 
   # Any other key of the configuration. A string "<< … >>" is written without quotes, for variables and sizes. A key that ends in $include becomes
@@ -109,6 +124,7 @@ container:
   ports:
     nats: {}
     monitor: {}
+    web: {}
 
   # Environment by name; a value is a string, or a map such as { valueFrom: { secretKeyRef: { name: nats-auth, key: token } } }.
   # There is no GOMEMLIMIT: the server reads resources.limits.memory by itself and uses half of it for messages in progress. config.merge.memory_budget
@@ -138,6 +154,20 @@ service:
       enabled: true
     monitor:
       enabled: false
+    web:
+      enabled: true # with config.web.enabled
+  name: "" # <full name>
+  merge: {}
+  patch: []
+
+# Offers the console and the REST API outside the cluster. Needs config.web.enabled.
+ingress:
+  enabled: false
+  className: ""
+  hosts: []         # such as thebes.example.com
+  path: /           # or a prefix, such as /thebes
+  tlsSecretName: "" # existing secret with the certificate for these hosts
+  annotations: {}
   name: "" # <full name>
   merge: {}
   patch: []

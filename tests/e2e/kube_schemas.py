@@ -15,6 +15,7 @@ KINDS = {  # of the charts under helm/
     "serviceaccount-v1": "io.k8s.api.core.v1.ServiceAccount",
     "statefulset-apps-v1": "io.k8s.api.apps.v1.StatefulSet",
     "poddisruptionbudget-policy-v1": "io.k8s.api.policy.v1.PodDisruptionBudget",
+    "ingress-networking-v1": "io.k8s.api.networking.v1.Ingress",
 }
 # The API accepts these as numbers, too; the OpenAPI file says only `string`.
 ALSO_NUMBERS = {"io.k8s.apimachinery.pkg.api.resource.Quantity", "io.k8s.apimachinery.pkg.util.intstr.IntOrString"}

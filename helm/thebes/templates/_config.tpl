@@ -27,6 +27,10 @@ tls:
 cluster:
   {{- include "thebes.changed" (list (include "thebes.configCluster" .) $config.cluster) | nindent 2 }}
 {{- end }}
+{{- with include "thebes.web" . | fromJson }}
+web:
+  {{- include "thebes.changed" (list (include "thebes.configWeb" $) .) | nindent 2 }}
+{{- end }}
 {{- with $config.users }}
 {{- if .secretName }}
 users$include: {{ printf "%s/%s" .dir .key | quote }}
@@ -154,5 +158,6 @@ include {{ toRawJson $value }}
 {{- end -}}
 {{- $_ := set $fixed "jetstream" $jetstream -}}
 {{- with $config.cluster }}{{ $_ := set $fixed "cluster" (omit . "routes" "no_advertise") }}{{ end -}}
+{{- with $config.web }}{{ $_ := set $fixed "web" (list .listen .path_prefix (hasKey . "tls")) }}{{ end -}}
 {{- toJson $fixed -}}
 {{- end }}

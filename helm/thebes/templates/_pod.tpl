@@ -99,6 +99,9 @@ ports:
   {{- if $config.monitor.enabled }}
   - {{- merge (dict "name" "monitor" "containerPort" $config.monitor.port) .Values.container.ports.monitor | toYaml | nindent 4 }}
   {{- end }}
+  {{- with include "thebes.web" . | fromJson }}
+  - {{- merge (dict "name" "web" "containerPort" (int .port)) ($.Values.container.ports.web | default dict) | toYaml | nindent 4 }}
+  {{- end }}
   {{- if include "thebes.clustered" . }}
   - {{- merge (dict "name" "cluster" "containerPort" $config.cluster.port) (.Values.container.ports.cluster | default dict) | toYaml | nindent 4 }}
   {{- end }}
@@ -219,6 +222,7 @@ securityContext:
 {{- if include "thebes.clustered" . -}}
   {{- with .Values.config.cluster.tls }}{{ if .enabled }}{{ $list = append $list (merge (dict "name" "cluster-tls") .) }}{{ end }}{{ end -}}
 {{- end -}}
+{{- with (include "thebes.web" . | fromJson).tls }}{{ if .enabled }}{{ $list = append $list (merge (dict "name" "web-tls") .) }}{{ end }}{{ end -}}
 {{- with .Values.tlsCA -}}
   {{- if and .enabled (or .secretName .configMapName) }}{{ $list = append $list (merge (dict "name" "tls-ca") .) }}{{ end -}}
 {{- end -}}

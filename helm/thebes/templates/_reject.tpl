@@ -27,6 +27,14 @@
 {{- if and ($values.podMonitor | default dict).enabled (not $values.config.monitor.enabled) -}}
   {{- $found = append $found "podMonitor.enabled: needs config.monitor.enabled." -}}
 {{- end -}}
+{{- $web := include "thebes.web" . | fromJson -}}
+{{- with $web.tls }}{{ if and .enabled (not .secretName) }}{{ $found = append $found "config.web.tls.enabled: needs config.web.tls.secretName." }}{{ end }}{{ end -}}
+{{- with $values.ingress -}}
+  {{- $isServed := and $web $values.service.enabled (dig "web" "enabled" true $values.service.ports) -}}
+  {{- if and .enabled (not (and $isServed .hosts)) -}}
+    {{- $found = append $found "ingress.enabled: needs ingress.hosts, config.web.enabled, and the service with its port `web`." -}}
+  {{- end -}}
+{{- end -}}
 {{- if $values.extraResources }}{{ $found = append $found "extraResources: put them into a chart or manifest of your own." }}{{ end -}}
 {{- if contains "\"$tplYaml" (toRawJson $values) -}}
   {{- $found = append $found "$tplYaml, $tplYamlSpread: values are not templates here; write the result." -}}

@@ -12,12 +12,19 @@ spec:
   {{- . | nindent 2 }}
   {{- end }}
   ports:
-    {{- range $name, $port := index . 2 }}
+    {{- $ports := index . 2 }}
+    {{- range $name, $port := $ports }}
     {{- if and $port.enabled (or (eq $name "nats") (and (eq $name "monitor") $config.monitor.enabled)) }}
     {{- /* Clients begin to speak TLS only after the server's first line, so it is not a TLS connection for proxies. */}}
     {{- $protocol := eq $name "monitor" | ternary "http" "tcp" }}
     - {{- merge (omit $port "enabled") (dict "name" $name "port" (get $config $name).port "targetPort" $name "appProtocol" $protocol) | toYaml | nindent 6 }}
     {{- end }}
+    {{- end }}
+    {{- $web := include "thebes.web" $root | fromJson }}
+    {{- $port := $ports.web | default (dict "enabled" true) }}
+    {{- if and $web $port.enabled }}
+    {{- $protocol := $web.tls.enabled | empty | ternary "http" "https" }}
+    - {{- merge (omit $port "enabled") (dict "name" "web" "port" (int $web.port) "targetPort" "web" "appProtocol" $protocol) | toYaml | nindent 6 }}
     {{- end }}
 {{- end }}
 

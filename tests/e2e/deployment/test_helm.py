@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The Helm chart: Kubernetes accepts what it renders, and the rendered containers run with the binary under test."""
 import asyncio
+import contextlib
+import http.client
 import json
 import os
 import re
@@ -138,6 +140,8 @@ def test_patch(patch, result):
     ({"config": {"cluster": {"enabled": True, "tls": {"enabled": True}, "routeURLs": {"user": "u"}}}}, ["cluster.tls.enabled: needs", "cluster.routeURLs"]),
     ({"promExporter": {"enabled": True}}, ["promExporter.enabled: the server has /metrics itself"]),
     ({"podMonitor": {"enabled": True}, "config": {"monitor": {"enabled": False}}}, ["podMonitor.enabled: needs config.monitor.enabled"]),
+    ({"ingress": {"enabled": True, "hosts": ["a.example.com"]}}, ["ingress.enabled: needs"]),
+    ({"config": {"web": {"enabled": True, "tls": {"enabled": True}}}}, ["config.web.tls.enabled: needs"]),
     ({"config": {"monitor": {"tls": {"enabled": True}}}}, ["config.monitor.tls.enabled: "]),
     ({"config": {"nats": {"tls": {"enabled": True}}}}, ["config.nats.tls.enabled: needs config.nats.tls.secretName"]),
     ({"container": {"env": {"GOMEMLIMIT": "1GiB"}}}, ["container.env.GOMEMLIMIT: ", "config.merge.memory_budget"]),
@@ -328,6 +332,28 @@ async def test_changed_configuration_runs(make_pod, connect):
         await reader.request("orders", b"", timeout=0.2)  # may not publish
     limits = varz(pod)["jetstream"]["config"]
     assert (limits["max_memory"], limits["max_storage"]) == (64 * 2**20, 20 * 2**30)
+
+
+def test_the_ingress_leads_to_the_console(make_pod, tmp_path):
+    port = free_port()
+    values = {"config": {"web": {"enabled": True, "port": port, "allowAnonymous": True, "merge": {"listen": f"127.0.0.1:{port}"}}},
+              "ingress": {"enabled": True, "hosts": ["broker.example.com"], "path": "/thebes"}}
+    objects = render(values=values)
+    (rule,) = one(objects, "Ingress")["spec"]["rules"]
+    (path,) = rule["http"]["paths"]
+    backend = path["backend"]["service"]
+    (target,) = [p["targetPort"] for p in one(objects, "Service", backend["name"])["spec"]["ports"] if p["name"] == backend["port"]["name"]]
+    pod = make_pod(values)
+
+    def status(host, page):
+        connection = http.client.HTTPConnection("127.0.0.1", pod.port(target), timeout=30)
+        connection.request("GET", path["path"] + page, headers={"Host": host})
+        with contextlib.closing(connection):
+            return connection.getresponse().status
+
+    assert status(rule["host"], "/") == status(rule["host"], "/api/v1/session") == status("x-thebes.prod.svc", "/api/v1/session") == 200
+    assert status("other.example.com", "/api/v1/session") == 403
+    assert "http://broker.example.com/thebes/" in notes(tmp_path, values)
 
 
 def test_large_volume_runs(make_pod):

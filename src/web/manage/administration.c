@@ -1,0 +1,154 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The routes of schemas, clients, alerts and the audit log that are more than a row of forwards.def. */
+#include "manage.h"
+
+#include <openssl/rand.h>
+#include <stdlib.h>
+
+#include "thebes/routes/alerts.def"
+#include "thebes/routes/users.def"
+#include "thebes/station.h"
+
+enum { SIGNING_KEY_BYTES = 32 };
+
+/* ---- schemas ---- */
+
+void schemas_show_page(struct web_call *c, json_t *answer)
+{
+	json_t *all = json_object_get(answer, "schemas"), *found = json_array();
+	for (size_t i = 0; i < json_array_size(all); i++)
+		if (strcasestr(reply_text(json_array_get(all, i), "name"), web_text(c, "search")))
+			(void)json_array_append(found, json_array_get(all, i));
+	call_reply_page(c, "schemas", found);
+	json_decref(found);
+}
+
+void schema_show(struct web_call *c, json_t *answer)
+{
+	json_t *streams = json_object_get(answer, "streams");
+	struct buf station = { 0 };
+	for (size_t i = 0; i < json_array_size(streams); i++) {
+		json_t *stream = json_array_get(streams, i);
+		unsigned partition;
+		buf_clear(&station);
+		station_name_external(&station, slice_of_str(reply_text(stream, "name")), &partition);
+		reply_set(stream, "station", json_string(partition ? buf_str(&station) : reply_text(stream, "name")));
+	}
+	buf_deinit(&station);
+	web_reply(c, json_incref(answer));
+}
+
+/* ---- clients ---- */
+
+/* Each node has its own position, so the cursor is the text of a JSON object. */
+static void clients_show_page(struct web_call *c, json_t *answer)
+{
+	char *next = json_dumps(json_object_get(answer, "next"), JSON_COMPACT);
+	reply_set(answer, "next", next ? json_string(next) : json_null());
+	free(next);
+	web_reply(c, json_incref(answer));
+}
+
+void rest_clients_list(struct web_call *c)
+{
+	const char *cursor = web_text(c, "cursor");
+	struct js_error e;
+	json_t *from = *cursor ? js_json_load(slice_of_str(cursor), &e) : NULL;
+	if (*cursor && !from) {
+		web_fail(c, 400, "cursor must be the member \"next\" of an earlier answer");
+		return;
+	}
+	json_t *body = call_members(c);
+	(void)json_object_del(body, "cursor");
+	if (from) reply_set(body, "from", from);
+	if (*web_text(c, "group")) reply_set(body, "group", consumer_name_new(web_text(c, "group")));
+	web_api(c, clients_show_page, body, "THEBES.CLIENTS.LIST");
+}
+
+/* ---- alerts ---- */
+
+void alerts_show_page(struct web_call *c, json_t *answer)
+{
+	web_reply(c, json_pack("{s:I,s:I,s:O}", "total", reply_number(answer, "total"), "offset",
+			     (json_int_t)web_number(c, "offset"), "alerts", json_object_get(answer, "objects")));
+}
+
+void alert_show_one(struct web_call *c, json_t *answer)
+{
+	json_t *alert = json_array_get(json_object_get(answer, "objects"), 0);
+	if (alert)
+		web_reply(c, json_incref(alert));
+	else
+		web_fail(c, 404, "there is no alert %s", web_text(c, "alert"));
+}
+
+/* A key that the caller has sent is not repeated. */
+static void alert_show_stored(struct web_call *c, json_t *answer)
+{
+	json_t *key = json_object_get(work_of(c)->settings.given, "signing_key");
+	bool is_made = json_is_string(key) && !json_object_get(c->json, "signing_key");
+	web_reply(c, json_pack("{s:s,s:I,s:O*}", "name", web_text(c, "alert"), "revision",
+			     reply_number(answer, "revision"), "signing_key", is_made ? key : NULL));
+}
+
+static json_t *signing_key_new(void)
+{
+	uint8_t random[SIGNING_KEY_BYTES];
+	struct buf text = { 0 };
+	bool is_random = RAND_bytes(random, sizeof random) == 1;
+	ASSERT(is_random);
+	buf_append_str(&text, "whsec_");
+	base64_encode(&text, slice_of(random, sizeof random));
+	json_t *key = json_string(buf_str(&text));
+	buf_deinit(&text);
+	return key;
+}
+
+/* The server keeps the secrets that a put leaves out, so those of other targets are removed. */
+static void fields_settle_secrets(json_t *fields)
+{
+	bool is_email = reply_is(fields, "target", "email"), is_webhook = reply_is(fields, "target", "webhook");
+	const char *const foreign[] = { is_email ? "url" : "password", is_webhook ? NULL : "signing_key" };
+	for (size_t i = 0; i < COUNT_OF(foreign); i++)
+		if (foreign[i] && !json_object_get(fields, foreign[i])) reply_set(fields, foreign[i], json_null());
+	if (is_webhook && *reply_text(fields, "url") && !json_object_get(fields, "signing_key"))
+		reply_set(fields, "signing_key", signing_key_new());
+}
+
+void rest_alert_put(struct web_call *c)
+{
+	static const char *const durations[] = { "for", "quiet", "interval" };
+	struct settings *s = &work_of(c)->settings;
+	for (size_t i = 0; i < COUNT_OF(durations); i++) {
+		uint64_t ns;
+		if (!json_object_get(s->given, durations[i])) continue;
+		if (!settings_duration(s, durations[i], &ns)) {
+			web_fail(c, 400, "%s", buf_str(&s->problem));
+			return;
+		}
+		reply_set(s->given, durations[i], json_integer((json_int_t)ns));
+	}
+	(void)json_object_del(s->given, "expected_revision");
+	fields_settle_secrets(s->given);
+	c->timeout_ns = WEB_TIMEOUT_NS;
+	web_api(c, alert_show_stored,
+		json_pack("{s:O,s:O*}", "fields", s->given, "expected_revision",
+			json_object_get(c->json, "expected_revision")),
+		"THEBES.OBJECT.PUT.alert.%s", web_text(c, "alert"));
+}
+
+/* ---- the audit log ---- */
+
+void rest_audit_list(struct web_call *c)
+{
+	static const char *const bounds[] = { "since", "until" };
+	json_t *body = call_members(c);
+	for (size_t i = 0; i < COUNT_OF(bounds) && !web_has_ended(c); i++) {
+		int64_t ns;
+		(void)json_object_del(body, bounds[i]);
+		if (*web_text(c, bounds[i]) && call_parse_time(c, bounds[i], web_text(c, bounds[i]), &ns))
+			reply_set(body, bounds[i], reply_time_new(ns));
+	}
+	if (!web_has_ended(c)) web_api(c, NULL, json_incref(body), "THEBES.AUDIT.LIST");
+	json_decref(body);
+}

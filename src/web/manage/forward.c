@@ -1,0 +1,128 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Serves the rows of forwards.def, and turns parameters into members of requests. */
+#include "manage.h"
+
+#include "thebes/base/values.h"
+#include "thebes/station.h"
+
+struct forward {
+	const char *subject;
+	const char *token;     /* the parameter that ends the subject: "schema", or a P_TOKEN */
+	const char *rename[2]; /* a parameter, and its name in the request */
+	const char *fixed;     /* a JSON object with further members */
+	bool pages_answer;     /* `then` uses search, offset and limit, so the request lacks them */
+	uint64_t timeout_ns;   /* 0: the default */
+	web_answer_fn *then;   /* NULL: the answer is the reply */
+};
+
+static json_t *param_value(const struct web_call *c, const struct web_param *p)
+{
+	if (p->type == WEB_NUMBER || p->type == WEB_DURATION)
+		return json_integer((json_int_t)u64_min(web_number(c, p->name), INT64_MAX));
+	return p->type == WEB_FLAG ? json_boolean(web_flag(c, p->name)) : json_string(web_text(c, p->name));
+}
+
+json_t *call_members(const struct web_call *c)
+{
+	json_t *members = c->json ? json_copy(c->json) : json_object();
+	for (const struct web_param *p = c->route->params; p && p->name; p++)
+		if (web_has(c, p->name) || p->fallback) reply_set(members, p->name, param_value(c, p));
+	return members;
+}
+
+bool schema_token_print(struct web_call *c, struct buf *token, const char *name)
+{
+	if (station_name_problem(slice_of_str(name))) {
+		web_fail(c, 400,
+			"\"%s\" is not a schema name: use 1 to 128 letters, digits, '_', '-' and '.', with a letter or "
+			"a "
+			"digit at both ends",
+			name);
+		return false;
+	}
+	station_name_internal(token, slice_of_str(name), 0);
+	return true;
+}
+
+/* Some requests refuse a body, even an empty object. */
+static json_t *forward_body(const struct web_call *c, const struct forward *row)
+{
+	static const char *const paging[] = { "search", "offset", "limit" };
+	json_t *body = call_members(c);
+	if (row->fixed) (void)json_object_update_new(body, json_loads(row->fixed, 0, NULL));
+	if (row->token) (void)json_object_del(body, row->token);
+	if (row->rename[0]) {
+		(void)json_object_set(body, row->rename[1], json_object_get(body, row->rename[0]));
+		(void)json_object_del(body, row->rename[0]);
+	}
+	for (size_t i = 0; row->pages_answer && i < COUNT_OF(paging); i++) (void)json_object_del(body, paging[i]);
+	if (json_object_size(body) || c->json) return body;
+	json_decref(body);
+	return NULL;
+}
+
+static void forward_send(struct web_call *c, const struct forward *row)
+{
+	struct buf subject = { 0 };
+	bool is_schema = row->token && strcmp(row->token, "schema") == 0;
+	buf_printf(&subject, "%s%s", row->subject, row->token ? "." : "");
+	if (row->token && !is_schema) buf_append_str(&subject, web_text(c, row->token));
+	if (row->timeout_ns) c->timeout_ns = row->timeout_ns;
+	if (!is_schema || schema_token_print(c, &subject, web_text(c, row->token)))
+		web_api(c, row->then, forward_body(c, row), "%s", buf_str(&subject));
+	buf_deinit(&subject);
+}
+
+#define FORWARD(operation, ...)                                                                                        \
+	static const struct forward forward_##operation = { .subject = __VA_ARGS__ };                                  \
+	web_handler_fn rest_##operation;                                                                               \
+	void rest_##operation(struct web_call *c) { forward_send(c, &forward_##operation); }
+#include "forwards.def"
+#undef FORWARD
+
+/* ---- for the other routes ---- */
+
+bool call_parse_time(struct web_call *c, const char *key, const char *text, int64_t *unix_ns)
+{
+	uint64_t ago_ns;
+	if (value_parse_duration(slice_of_str(text), &ago_ns)) {
+		*unix_ns = io_wall_ns(c->parts->io) - (int64_t)ago_ns;
+		return true;
+	}
+	if (time_parse(slice_of_str(text), unix_ns) == OK) return true;
+	web_fail(c, 400, "%s: \"%s\" is not a duration such as 24h or 7d, or a time such as 2026-03-01T14:30:00Z", key,
+		text);
+	return false;
+}
+
+void call_reply_page(struct web_call *c, const char *key, json_t *items)
+{
+	size_t total = json_array_size(items), first = (size_t)u64_min(web_number(c, "offset"), total);
+	uint64_t limit = web_number(c, "limit");
+	json_t *page = json_array();
+	for (size_t i = first; i < total && i - first < limit; i++)
+		(void)json_array_append(page, json_array_get(items, i));
+	web_reply(c, json_pack("{s:I,s:I,s:I,s:o}", "total", (json_int_t)total, "offset", (json_int_t)first, "limit",
+			     (json_int_t)limit, key, page));
+}
+
+void members_copy(json_t *to, json_t *from, const char *const *keys)
+{
+	for (; *keys; keys++)
+		if (json_object_get(from, *keys)) (void)json_object_set(to, *keys, json_object_get(from, *keys));
+}
+
+void members_add_up(json_t *sum, json_t *part, const char *const *keys)
+{
+	for (; *keys; keys++) reply_set(sum, *keys, json_integer(reply_number(sum, *keys) + reply_number(part, *keys)));
+}
+
+json_t *consumer_name_new(const char *group)
+{
+	struct buf consumer = { 0 };
+	if (name_is_token(group)) return json_string(group);
+	station_name_internal(&consumer, slice_of_str(group), 0);
+	json_t *name = json_string(buf_str(&consumer));
+	buf_deinit(&consumer);
+	return name;
+}

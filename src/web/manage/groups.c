@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The routes of consumer groups. */
+#include "manage.h"
+
+#include "thebes/routes/groups.def"
+
+/* ---- answers ---- */
+
+static json_t *group_report_of(json_t *answer)
+{
+	json_t *report = json_incref(json_object_get(answer, "group")), *findings = group_findings_of(answer);
+	if (reply_field(answer, "clients"))
+		(void)json_object_set(report, "connections", reply_field(answer, "clients"));
+	if (findings) reply_set(report, "findings", findings);
+	return report;
+}
+
+void group_show(struct web_call *c, json_t *answer) { web_reply(c, group_report_of(answer)); }
+void group_show_page(struct web_call *c, json_t *answer)
+{
+	call_reply_page(c, "groups", json_object_get(answer, "groups"));
+}
+
+void group_show_removed(struct web_call *c, json_t *answer)
+{
+	web_reply(c, json_pack("{s:s,s:s,s:b}", "station", reply_text(answer, "station"), "group", web_text(c, "group"),
+			     "success", true));
+}
+
+static void group_show_added(struct web_call *c, json_t *answer)
+{
+	web_reply_status(c, reply_flag(answer, "created") ? 201 : 200, group_report_of(answer));
+}
+
+/* ---- bodies. A function that returns false has ended the call ---- */
+
+static json_t *group_body(struct web_call *c, const char *group)
+{
+	struct station_work *w = work_of(c);
+	w->body = work_station_body(c);
+	reply_set(w->body, "group", json_string(group));
+	return w->body;
+}
+
+static bool group_refuse_settings(struct web_call *c)
+{
+	web_fail(c, 400, "%s", buf_str(&work_of(c)->settings.problem));
+	return false;
+}
+
+static bool body_add_changes(struct web_call *c, json_t *body)
+{
+	json_t *changes = group_settings_changes(&work_of(c)->settings);
+	if (changes) reply_set(body, "changes", changes);
+	return changes || group_refuse_settings(c);
+}
+
+static bool body_add_start(struct web_call *c, json_t *body)
+{
+	json_t *from = json_object_get(c->json, "from"), *since = json_object_get(c->json, "since");
+	struct position p = { .kind = POSITION_SEQUENCE, .seq = (uint64_t)json_integer_value(from) };
+	if (!from && !since) return true;
+	if (from && since) {
+		web_fail(c, 400, "from and since both give the first message: use one of them");
+	} else if (json_is_string(from) && !position_parse_from(&p, json_string_value(from))) {
+		web_fail(c, 400, "from: \"%s\" is not a sequence (from 1), first or new", json_string_value(from));
+	} else if (!since || call_parse_time(c, "since", json_string_value(since), &p.time_ns)) {
+		if (since) p = position_at_time(p.time_ns);
+		reply_set(body, "start", json_object());
+		position_apply(&p, json_object_get(body, "start"));
+	}
+	return !web_has_ended(c);
+}
+
+/* ---- changes ---- */
+
+void rest_group_add(struct web_call *c)
+{
+	json_t *body = group_body(c, reply_text(c->json, "name"));
+	if (!group_settings_check_name(&work_of(c)->settings, "name: ", reply_text(c->json, "name")))
+		(void)group_refuse_settings(c);
+	else if (body_add_changes(c, body) && body_add_start(c, body))
+		web_api(c, group_show_added, json_incref(body), "THEBES.GROUP.CREATE");
+}
+
+void rest_group_change(struct web_call *c)
+{
+	json_t *body = group_body(c, web_text(c, "group"));
+	if (json_object_size(c->json) == 0)
+		web_fail(c, 400, "the body has no setting to change");
+	else if (body_add_changes(c, body))
+		web_api(c, group_show, json_incref(body), "THEBES.GROUP.UPDATE");
+}
+
+void rest_group_reset(struct web_call *c)
+{
+	json_t *body = group_body(c, web_text(c, "group"));
+	reply_set(body, "accept_loss", json_boolean(reply_flag(c->json, "accept_loss")));
+	if (!body_add_start(c, body)) return;
+	if (json_object_get(body, "start"))
+		web_api(c, group_show, json_incref(body), "THEBES.GROUP.RESET");
+	else
+		web_fail(c, 400, "the body needs from or since");
+}
+
+void rest_group_pause(struct web_call *c)
+{
+	json_t *body = group_body(c, web_text(c, "group"));
+	uint64_t pause_ns = 0;
+	if (json_object_get(c->json, "for") && !settings_duration(&work_of(c)->settings, "for", &pause_ns)) {
+		(void)group_refuse_settings(c);
+		return;
+	}
+	reply_set(body, "until", group_pause_until(io_wall_ns(c->parts->io), pause_ns));
+	web_api(c, group_show, json_incref(body), "THEBES.GROUP.PAUSE");
+}
+
+/* ---- findings ---- */
+
+static void findings_show(struct web_call *c, json_t *answer, size_t tag)
+{
+	json_t *findings = group_findings_of(answer);
+	(void)tag;
+	if (findings || !web_fail_answer(c, answer))
+		web_reply(c, json_pack("{s:o}", "findings", findings ? findings : json_array()));
+}
+
+void rest_group_findings(struct web_call *c)
+{
+	json_t *body = group_body(c, web_text(c, "group"));
+	reply_set(body, "clients", json_true());
+	web_api_try(c, findings_show, 0, json_incref(body), "THEBES.GROUP.INFO");
+}
+
+/* ---- unacknowledged messages ---- */
+
+static void unacknowledged_show(struct web_call *c)
+{
+	struct station_work *w = c->state;
+	web_reply(c, json_pack("{s:I,s:o,s:O}", "total", (json_int_t)w->page.total, "next", work_page_next(w),
+			     "messages", w->results));
+}
+
+static void unacknowledged_read(struct web_call *c, json_t *answer)
+{
+	struct station_work *w = c->state;
+	json_t *rows = reply_field(answer, "group.partitions");
+	for (size_t i = 0; i < json_array_size(rows); i++)
+		if (reply_number(json_array_get(rows, i), "unacknowledged") > 0)
+			(void)json_array_append(w->items, json_object_get(json_array_get(rows, i), "stream"));
+	buf_append_str(&w->consumer, reply_text(answer, "consumer"));
+	w->page.key = "messages";
+	w->page.limit = web_number(c, "limit");
+	c->timeout_ns = WEB_TIMEOUT_NS;
+	work_read_page(c, "THEBES.CONSUMER.UNACKNOWLEDGED", web_text(c, "cursor"), unacknowledged_show);
+}
+
+void rest_group_unacknowledged(struct web_call *c)
+{
+	json_t *body = work_station_body(c);
+	(void)work_of(c);
+	reply_set(body, "group", json_string(web_text(c, "group")));
+	web_api(c, unacknowledged_read, body, "THEBES.GROUP.INFO");
+}

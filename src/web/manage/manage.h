@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* manage — what the routes about stations, groups, dead letters, schemas, users and the cluster share. Routes that are one
+ * request of the API are rows of forwards.def. */
+#ifndef THEBES_WEB_MANAGE_H
+#define THEBES_WEB_MANAGE_H
+
+#include "messages/decode.h"
+#include "thebes/station_dead_letters.h"
+#include "thebes/station_requests.h"
+#include "thebes/station_settings.h"
+#include "web_call.h"
+
+/* The server limits each call of a request about a station, but a station may have thousands of partitions. */
+#define MANAGE_PATIENCE_NS SECONDS(300)
+
+/* ---- forward.c ---- */
+
+/* Returns the parameters that are given, or have a default, and the members of the body. */
+json_t *call_members(const struct web_call *c);
+/* Appends the name as a token of a subject. Returns false, and ends the call, if no schema can have it. */
+must_check bool schema_token_print(struct web_call *c, struct buf *token, const char *name);
+/* Reads a duration before now, or an RFC 3339 time. Returns false, and ends the call, if it is neither. */
+must_check bool call_parse_time(struct web_call *c, const char *key, const char *text, int64_t *unix_ns);
+/* Replies with the part of `items` that the parameters offset and limit select, as the member `key`. */
+void call_reply_page(struct web_call *c, const char *key, json_t *items /* borrowed */);
+/* Copies the members that exist; `keys` ends with NULL. */
+void members_copy(json_t *to, json_t *from, const char *const *keys);
+void members_add_up(json_t *sum, json_t *part, const char *const *keys); /* the same for numbers, which are added */
+json_t *consumer_name_new(const char *group);                            /* the inverse of consumer_group_print_name */
+
+/* ---- work.c: work on the partitions of the station in the path ---- */
+
+/* The state of such a call. All members are owned. */
+struct station_work {
+	json_t *found;   /* the answer to STATION.INFO or GROUP.INFO */
+	json_t *body;    /* of each request */
+	json_t *results; /* an array */
+	json_t *items;   /* that remain to be done, for the route */
+	json_t *target;  /* the answer to STATION.INFO about a second station */
+	json_t *failure; /* the first answer with an error, if the route goes on after it */
+	size_t at;       /* in `items`, or among the partitions */
+	struct settings settings;
+	struct web_decoder decoder;
+	struct buf request, consumer; /* the subject is REQUEST.STREAM, or REQUEST.STREAM.CONSUMER */
+	web_handler_fn *then;
+	struct work_page {
+		const char *key;                 /* static: of the list in an answer */
+		uint64_t partition, from, limit; /* where it begins, and its size */
+		uint64_t total;                  /* of all partitions */
+		struct buf next;                 /* the cursor of the next page; empty: there is none */
+	} page;
+};
+struct station_work *work_of(struct web_call *c); /* creates it at the first call */
+static inline json_t *work_infos(const struct station_work *w) { return json_object_get(w->found, "partitions"); }
+static inline const char *work_stream(const struct station_work *w, size_t part)
+{
+	return reply_text(json_array_get(work_infos(w), part), "config.name");
+}
+json_t *work_station_body(const struct web_call *c); /* returns a body that names the station */
+/* Sets `found`, and calls `then`. A change refuses a name that is both a station and a stream. */
+void work_find(struct web_call *c, bool is_change, web_handler_fn *then);
+/* Sends the request with `body` to one stream of `items` after the other. Appends the answers to `results`, with the members
+ * "partition" and "stream". The first failure ends the call. */
+void work_on_each(struct web_call *c, const char *request, web_handler_fn *then);
+/* Sets `items` to the names of the streams whose information has the member; NULL: to all. */
+void work_choose(struct station_work *w, const char *member);
+/* Collects one page of the lists of the streams in `items` in `results`, each entry with "partition" and "stream". The
+ * request takes "from" and "limit", and answers with "total", "next" and the list. Set page.key and page.limit before. */
+void work_read_page(struct web_call *c, const char *request, const char *cursor, web_handler_fn *then);
+json_t *work_page_next(struct station_work *w); /* returns page.next as a text, or null */
+
+/* ---- station_report.c ---- */
+
+json_t *station_report_new(struct web_call *c, json_t *found /* with groups and clients; it is changed */);
+
+/* ---- answers of forwards.def ---- */
+
+web_answer_fn station_show_purged, station_show_success, group_show, group_show_page, group_show_removed,
+	schemas_show_page, schema_show, alerts_show_page, alert_show_one;
+
+#endif

@@ -1,0 +1,192 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The routes of a station. */
+#include "manage.h"
+
+#include "thebes/routes/stations.def"
+#include "thebes/station.h"
+
+#define RECOVERY_NS SECONDS(3600) /* the server reads and rewrites all intact data */
+
+static void station_refuse_settings(struct web_call *c)
+{
+	web_fail(c, 400, "%s", buf_str(&work_of(c)->settings.problem));
+}
+
+void station_show_success(struct web_call *c, json_t *answer)
+{
+	web_reply(c, json_pack("{s:s,s:b}", "station", reply_text(answer, "station"), "success", true));
+}
+
+void station_show_purged(struct web_call *c, json_t *answer)
+{
+	json_t *partitions = json_object_get(answer, "partitions");
+	json_int_t count = 0;
+	for (size_t i = 0; i < json_array_size(partitions); i++)
+		count += reply_number(json_array_get(partitions, i), "purged");
+	web_reply(c, json_pack("{s:s,s:I}", "station", reply_text(answer, "station"), "purged", count));
+}
+
+/* ---- info ---- */
+
+static void station_read(struct web_call *c, json_t *body, web_answer_fn *then)
+{
+	reply_set(body, "groups", json_true());
+	reply_set(body, "clients", json_true());
+	c->timeout_ns = MANAGE_PATIENCE_NS;
+	web_api(c, then, body, "THEBES.STATION.INFO");
+}
+
+static void station_show(struct web_call *c, json_t *found) { web_reply(c, station_report_new(c, found)); }
+void rest_station_info(struct web_call *c) { station_read(c, work_station_body(c), station_show); }
+
+/* ---- create ---- */
+
+static void station_show_created(struct web_call *c, json_t *found)
+{
+	web_reply_status(
+		c, reply_number(work_of(c)->found, "previous_partitions") ? 200 : 201, station_report_new(c, found));
+}
+
+/* The first answer is that to STATION.CREATE, the others are those for the groups. */
+static void station_add_next_group(struct web_call *c, json_t *answer)
+{
+	struct station_work *w = c->state;
+	if (!w->found) w->found = json_incref(answer);
+	json_t *group = json_array_get(json_object_get(c->json, "groups"), w->at++);
+	json_t *body = json_pack("{s:s,s:O*}", "station", reply_text(w->found, "station"), "group", group);
+	if (group)
+		web_api(c, station_add_next_group, body, "THEBES.GROUP.CREATE");
+	else
+		station_read(c, body, station_show_created);
+}
+
+void rest_station_add(struct web_call *c)
+{
+	struct settings *s = &work_of(c)->settings;
+	json_t *groups = json_object_get(c->json, "groups");
+	bool good = true;
+	for (size_t i = 0; good && i < json_array_size(groups); i++)
+		good = group_settings_check_name(s, "groups: ", json_string_value(json_array_get(groups, i)));
+	json_t *body = good ? station_settings_to_create(s, reply_text(c->json, "name")) : NULL;
+	if (body)
+		web_api(c, station_add_next_group, body, "THEBES.STATION.CREATE");
+	else
+		station_refuse_settings(c);
+}
+
+/* ---- change ---- */
+
+static void station_changed(struct web_call *c, json_t *answer)
+{
+	(void)answer;
+	rest_station_info(c);
+}
+
+static void station_change_found(struct web_call *c)
+{
+	struct station_work *w = c->state;
+	bool is_station = reply_flag(w->found, "is_station");
+	w->body = work_station_body(c);
+	reply_set(w->body, "accept_loss", json_boolean(reply_flag(c->json, "accept_loss")));
+	c->timeout_ns = MANAGE_PATIENCE_NS;
+	if (station_settings_to_update(&w->settings, is_station ? work_infos(w) : NULL, "the station", w->body))
+		web_api(c, station_changed, json_incref(w->body), "THEBES.STATION.UPDATE");
+	else
+		station_refuse_settings(c);
+}
+
+void rest_station_change(struct web_call *c)
+{
+	struct settings *s = &work_of(c)->settings;
+	if (!station_settings_are_given(s))
+		web_fail(c, 400, "the body has no setting to change");
+	else if (!station_settings_check_change(s))
+		station_refuse_settings(c);
+	else
+		work_find(c, true, station_change_found);
+}
+
+/* ---- recover and step down ---- */
+
+static void station_show_loss(struct web_call *c)
+{
+	struct station_work *w = c->state;
+	web_reply(c, json_pack("{s:s,s:O}", "station", reply_text(w->found, "station"), "partitions", w->results));
+}
+
+static void station_recover_found(struct web_call *c)
+{
+	struct station_work *w = c->state;
+	work_choose(w, "doubt");
+	w->body = json_incref(c->json);
+	c->timeout_ns = RECOVERY_NS;
+	work_on_each(c, reply_flag(c->json, "accept_loss") ? "THEBES.STREAM.RECOVER" : "THEBES.STREAM.SURVEY",
+		station_show_loss);
+}
+
+void rest_station_recover(struct web_call *c) { work_find(c, true, station_recover_found); }
+
+static void station_stepped_down(struct web_call *c) { station_show_success(c, work_of(c)->found); }
+
+/* A partition that the node leads already stays with it. */
+static void station_step_down_found(struct web_call *c)
+{
+	struct station_work *w = c->state;
+	const char *node = reply_text(c->json, "node");
+	for (size_t i = 0; i < json_array_size(work_infos(w)); i++)
+		if (!*node || !reply_is(json_array_get(work_infos(w), i), "cluster.leader", node))
+			(void)json_array_append_new(w->items, json_string(work_stream(w, i)));
+	if (*node) w->body = json_pack("{s:{s:s}}", "placement", "preferred", node);
+	work_on_each(c, "STREAM.LEADER.STEPDOWN", station_stepped_down);
+}
+
+void rest_station_step_down(struct web_call *c) { work_find(c, true, station_step_down_found); }
+
+/* ---- the schema ---- */
+
+/* One request changes all partitions. */
+static void station_change_schema(struct web_call *c)
+{
+	struct station_work *w = c->state;
+	const char *name = reply_text(w->found, "station");
+	if (reply_flag(w->found, "is_station"))
+		station_name_internal(&w->request, slice_of_str(name), 0);
+	else
+		buf_append_str(&w->request, name);
+	c->timeout_ns = MANAGE_PATIENCE_NS;
+	web_api(c, NULL, json_incref(w->body), "SCHEMA.%s.%s", w->body ? "ATTACH" : "DETACH", buf_str(&w->request));
+}
+
+void rest_station_attach_schema(struct web_call *c)
+{
+	struct buf token = { 0 }, name = { 0 };
+	if (!schema_token_print(c, &token, reply_text(c->json, "schema"))) return;
+	station_name_external(&name, buf_slice(&token), NULL);
+	work_of(c)->body = json_pack("{s:s,s:O*}", "schema", buf_str(&name), "mode", json_object_get(c->json, "mode"));
+	work_find(c, true, station_change_schema);
+	buf_deinit(&token);
+	buf_deinit(&name);
+}
+
+void rest_station_detach_schema(struct web_call *c) { work_find(c, true, station_change_schema); }
+
+/* ---- the journey of a message ---- */
+
+static void journey_found(struct web_call *c)
+{
+	struct station_work *w = c->state;
+	struct station_ref ref;
+	if (web_has(c, "partition")) buf_printf(&w->request, "%llu:", (unsigned long long)web_number(c, "partition"));
+	buf_append_str(&w->request, web_text(c, "seq"));
+	if (!station_ref_parse(work_infos(w), buf_str(&w->request), &ref)) {
+		web_fail(c, 400, "\"%s\" is not the sequence of a message; with several partitions it is PARTITION:SEQ",
+			buf_str(&w->request));
+		return;
+	}
+	c->timeout_ns = MANAGE_PATIENCE_NS;
+	web_api(c, NULL,
+		json_pack("{s:I,s:I}", "seq", (json_int_t)ref.id, "search", (json_int_t)web_number(c, "search")),
+		"THEBES.TRACE.JOURNEY.%s", work_stream(w, ref.part));
+}
+
+void rest_message_journey(struct web_call *c) { work_find(c, false, journey_found); }

@@ -113,6 +113,7 @@ PACKAGES_TEST=(
 	clang-14:clang-14 libclang-rt-14-dev clang-format-14:clang-format-14 clang-tidy-14:clang-tidy-14
 	shellcheck:shellcheck nats-server python3:python3 python3-venv nodejs:node npm:npm
 	libnats-dev # for the example in C
+	wrk:wrk # for tests/bench/web
 	iproute2:ip nftables:nft openssl:openssl # for tests/chaos and examples/cluster
 	mmdebstrap:mmdebstrap lintian:lintian fish:fish zsh:zsh # for the installed package
 )

@@ -53,4 +53,6 @@ if(THEBES_FUZZ)
 	target_link_libraries(fuzz_raft_frame PRIVATE PkgConfig::RAFT) # members.h
 	thebes_fuzz(fuzz_js_json SOURCES fuzz_js_json.c MODULES stream PRIVATE_OF stream)
 	target_link_libraries(fuzz_js_json PRIVATE PkgConfig::JANSSON)
+	thebes_fuzz(fuzz_web_batch SOURCES fuzz_web_batch.c MODULES web PRIVATE_OF web)
+	target_link_libraries(fuzz_web_batch PRIVATE PkgConfig::JANSSON)
 endif()

@@ -34,12 +34,12 @@ static void print_option(struct buf *out, const struct option *d)
 	buf_append_str(out, " |\n");
 }
 
-static void print_options(struct buf *out, uint64_t bits, bool common)
+static void print_options(struct buf *out, command_mask bits, bool common)
 {
 	const char *head = "\n| option | meaning |\n|---|---|\n";
 	for (size_t i = 0; i < OPTION_COUNT; i++) {
 		const struct option d = cli_option_of_command(i, bits);
-		if ((d.uses == UINT64_MAX) != common || !(d.uses & bits)) continue;
+		if ((d.uses == ALL_COMMANDS) != common || !(d.uses & bits)) continue;
 		buf_append_str(out, head);
 		head = "";
 		print_option(out, &d);
@@ -53,7 +53,7 @@ void reference_print_commands(struct buf *out)
 			    "and values, and\n"
 			    "[Configuration](config.md#command-line) the flags of the server.\n\n"
 			    "## Options of every command\n");
-	print_options(out, UINT64_MAX, true);
+	print_options(out, ALL_COMMANDS, true);
 	for (size_t i = 0; i < cli_command_count; i++) {
 		const struct command *c = &cli_commands[i];
 		if (*c->section) buf_printf(out, "\n## %.*s\n", (int)strcspn(c->section, ":"), c->section);

@@ -202,7 +202,7 @@ static void repeats_apply(struct repeats *r, struct options *o, const struct com
 		if (!r->differ[i] || d.kind == LIST) continue;
 		if (d.kind == ITEMS)
 			*(const char **)((char *)o + d.offset) = buf_str(&r->joined[i]);
-		else if (d.uses != UINT64_MAX)
+		else if (d.uses != ALL_COMMANDS)
 			cli_warn(o, "option --%s takes one value: only the last one, \"%s\", is used", d.name,
 				r->last[i]);
 	}

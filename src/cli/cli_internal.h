@@ -49,7 +49,9 @@ enum {
 #undef OPTION
 	OPTION_COUNT
 };
-static_assert(COMMAND_COUNT < 64, "masks of them have 64 bits");
+__extension__ typedef unsigned __int128 command_mask; /* a bit for each COMMAND_* */
+#define ALL_COMMANDS (~(command_mask)0)
+static_assert(COMMAND_COUNT < 128, "a command_mask has 128 bits");
 
 struct options {
 #define OPTION(name, letter, field, kind, value, fallback, env, uses, help) CLI_##kind field;
@@ -186,7 +188,7 @@ struct option {
 	enum kind kind;
 	size_t offset;
 	const char *value, *fallback, *env;
-	uint64_t uses; /* bits of COMMAND_* */
+	command_mask uses; /* bits of COMMAND_* */
 	const char *help;
 };
 struct command {
@@ -195,11 +197,11 @@ struct command {
 	command_fn *run; /* NULL: handled in main.c */
 	bool connects;
 	const char *section, *help, *examples;
-	uint64_t bit; /* 0: handled in main.c */
+	command_mask bit; /* 0: handled in main.c */
 };
 extern const struct option cli_options[OPTION_COUNT];
 /* Returns the row of OPTION_* with the kind, help and default that it has for the command. */
-struct option cli_option_of_command(size_t option, uint64_t command_bit);
+struct option cli_option_of_command(size_t option, command_mask command_bit);
 extern const struct command cli_commands[];
 extern const size_t cli_command_count;
 /* Descriptions of the kinds of values, for messages. */

@@ -47,12 +47,12 @@ static void print_examples(FILE *to, const char *examples)
 }
 
 /* Prints the options of some commands only, or those common to all. */
-static void print_options(FILE *to, uint64_t bits, bool common)
+static void print_options(FILE *to, command_mask bits, bool common)
 {
 	bool any = false;
 	for (size_t i = 0; i < OPTION_COUNT; i++) {
 		const struct option d = cli_option_of_command(i, bits);
-		if ((d.uses == UINT64_MAX) != common || !(d.uses & bits)) continue;
+		if ((d.uses == ALL_COMMANDS) != common || !(d.uses & bits)) continue;
 		if (!any) (void)fprintf(to, common ? "\nOptions of every command\n" : "\nOptions\n");
 		any = true;
 		print_option(to, &d);
@@ -68,7 +68,7 @@ static int print_everything(FILE *to)
 		if (*cli_commands[i].section) (void)fprintf(to, "\n%s\n", cli_commands[i].section);
 		print_command(to, &cli_commands[i]);
 	}
-	print_options(to, UINT64_MAX, true);
+	print_options(to, ALL_COMMANDS, true);
 	(void)fputs("\nthebes help COMMAND shows a command's own options and examples.\n"
 		    "Exit codes: 0 success, 1 failure, 2 invalid command line; standard error has the reason.\n",
 		to);
@@ -101,7 +101,7 @@ static int print_one(FILE *to, const struct command *c)
 
 static int print_noun(FILE *to, const char *noun)
 {
-	uint64_t bits = 0;
+	command_mask bits = 0;
 	(void)fprintf(to, "usage: thebes %s VERB [ARGUMENTS] [OPTIONS]\n\n", noun);
 	for (size_t i = 0; i < cli_command_count; i++) {
 		if (!begins_with(&cli_commands[i], noun)) continue;

@@ -2,8 +2,8 @@
 /* The rows of commands.def and options.def as arrays. */
 #include "cli_internal.h"
 
-#define FOR(function) (UINT64_C(1) << COMMAND_##function)
-#define ANY UINT64_MAX
+#define FOR(function) ((command_mask)1 << COMMAND_##function)
+#define ANY ALL_COMMANDS
 
 const struct option cli_options[OPTION_COUNT] = {
 #define OPTION(name, letter, field, kind, value, fallback, env, uses, help)                                            \
@@ -25,11 +25,11 @@ const struct command cli_commands[] = {
 };
 const size_t cli_command_count = COUNT_OF(cli_commands);
 
-struct option cli_option_of_command(size_t option, uint64_t command_bit)
+struct option cli_option_of_command(size_t option, command_mask command_bit)
 {
 	static const struct {
 		size_t option;
-		uint64_t uses;
+		command_mask uses;
 		enum kind kind;
 		const char *value, *help;
 	} variants[] = {
@@ -37,7 +37,7 @@ struct option cli_option_of_command(size_t option, uint64_t command_bit)
 #include "option_variants.def"
 #undef VARIANT
 	};
-	const uint64_t keep_settings = FOR(station_set) | FOR(group_set);
+	const command_mask keep_settings = FOR(station_set) | FOR(group_set);
 	struct option d = cli_options[option];
 	if (d.uses != ANY && (command_bit & keep_settings)) d.fallback = "";
 	for (size_t i = 0; i < COUNT_OF(variants); i++) {

@@ -37,7 +37,7 @@ function createLogin() {
 			h(
 				"form.card.stack",
 				{ novalidate: true, onsubmit, mounted: (/** @type {Element} */ element) => element.querySelector("input")?.focus() },
-				h("div", h("h1", "Log in"), h("p.muted", `With the ${hasName ? "user and password" : "token"} that you use for the broker.`)),
+				h("div", h("h1", "Log in"), h("p.muted", `Use your ${hasName ? "user" : "token"} of the broker.`)),
 				connection.hasExpired && !problem && notice("info", "", "Your login has ended. Log in to continue where you were."),
 				problem && h("div", { role: "alert" }, notice("bad", "", problem)),
 				form.view(),

@@ -30,7 +30,7 @@ export const ROUTES = [
 	{ path: "/map", module: "map", title: "Map", section: "Messaging", icon: "map" },
 	{ path: "/subjects", module: "subjects", title: "Subjects", section: "Messaging", icon: "subject", core: true, rights: ["management"] },
 
-	{ path: "/schemas", module: "schemas", title: "Schemas", section: "Data", icon: "schema" },
+	{ path: "/schemas", module: "schemas", title: "Schemas", section: "Data", icon: "schema", rights: ["management"] },
 	{ path: "/new-schema", module: "schema-editor", title: "New schema", under: "/schemas" },
 	{ path: "/schemas/:schema", module: "schema", title: "Schema", under: "/schemas" },
 	{ path: "/schemas/:schema/edit", module: "schema-editor", title: "New version", under: "/schemas" },

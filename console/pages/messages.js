@@ -10,7 +10,7 @@ import { bytes, count, dateTime, parseDuration, plural, sentence } from "../lib/
 import { button, querySelect } from "../ui/controls.js";
 import { icon } from "../ui/icons.js";
 import { card, meter, notice, status } from "../ui/layout.js";
-import { payloadPreview } from "../ui/payload.js";
+import { payloadPreview, searchPreview } from "../ui/payload.js";
 import { empty, loaded, noRight, skeleton } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { messageDetail } from "./messages/detail.js";
@@ -111,7 +111,7 @@ function progress(reader) {
 		: `${isReading ? "Searching" : isComplete ? "Page is full after" : "Stopped after"} ${count(examined)} of ${count(examined + remaining)}: ${found}`;
 	const action = isReading ? { icon: "pause", onclick: () => reader.stop() } : { icon: "play", onclick: () => void reader.read() };
 	return h(
-		"div.progress",
+		"div.search-progress",
 		h("span", { role: "status", "aria-busy": isReading }, text),
 		meter(isEnd ? 1 : examined / (examined + remaining), "Progress of the search"),
 		!isComplete && button(isReading ? "Stop" : "Resume", { small: true, ...action }),
@@ -139,13 +139,13 @@ function cursorLinks(page, reader) {
 	);
 }
 
-/** @param {Page} page @param {any} station @param {Reader} reader */
-function results(page, station, reader) {
+/** @param {Page} page @param {any} station @param {Reader} reader @param {() => void} restart */
+function results(page, station, reader, restart) {
 	const { query } = page;
 	const isSearch = FILTERS.some((name) => query[name]);
 	const isOpen = Boolean(query.seq);
 	const link = (/** @type {any} */ message) => page.link({ partition: message.partition || null, seq: message.seq });
-	const retry = reader.live !== "closed" && button("Try again", { small: true, onclick: () => void reader.read() });
+	const retry = button("Try again", { small: true, onclick: reader.live === "closed" ? restart : () => void reader.read() });
 	let none = empty({ icon: "message", title: station.messages ? "No messages here" : "No messages", text: query.live ? "New messages appear as they are stored." : null });
 	if (isSearch) none = empty({ title: reader.isEnd ? "No message matches" : "No match so far", actions: button("Clear the search", { href: `#${page.path}` }) });
 	else if (reader.isReading) none = skeleton(8);
@@ -163,7 +163,7 @@ function results(page, station, reader) {
 				{ title: "Stored", wide: true, cell: (message) => h("span.muted.numeric", dateTime(message.time, true).slice(isOpen ? 11 : 0)) },
 				!isOpen && !station.is_station && { title: "Subject", wide: true, cell: (message) => h("code.cut", message.subject) },
 				!isOpen && reader.messages.some((message) => message.key) && { title: "Key", wide: true, cell: (message) => h("span.cut", message.key) },
-				{ title: "Payload", grow: true, cell: payloadPreview },
+				{ title: "Payload", grow: true, cell: (message) => (query.text ? searchPreview(message, query.text) : payloadPreview(message)) },
 				!isOpen && { title: "Size", numeric: true, wide: true, cell: (message) => h("span.muted", bytes(message.size)) },
 			],
 			empty: none,
@@ -220,7 +220,7 @@ export default function messagesPage(page) {
 			searchForm(page, station, state),
 			viewBar(page, station, reader, state.restart),
 			problem && notice("warn", "", h("span", { role: "alert" }, problem)),
-			reader && results(page, station, reader),
+			reader && results(page, station, reader, state.restart),
 		);
 		return h("div.split", list, page.query.seq && messageDetail(page, station));
 	}

@@ -61,10 +61,10 @@ function findingView({ id, severity, station, group, node, summary, remedy }) {
 	const link = station ? (group ? href`/stations/${station}/groups/${group}` : href`/stations/${station}`) : "#/cluster";
 	const parts = sentence(remedy).split("`").map((part, index) => (index % 2 ? h("code", part) : part));
 	return h(
-		"div.finding",
+		"div.doctor-row",
 		{ key: id, class: severity === "critical" ? "bad" : "warn" },
 		icon("warning"),
-		h("div", h("p.strong", h("span.hidden-label", `${severity}: `), sentence(summary)), h("p.muted", parts)),
+		h("div", h("p.name", h("span.hidden-label", `${severity}: `), sentence(summary)), h("p.muted", parts)),
 		button("Open", { small: true, href: link, "aria-label": `Open ${group ?? station ?? node}` }),
 	);
 }
@@ -94,14 +94,14 @@ function usage(label, used, total, node) {
 function nodesCard({ nodes, is_cluster }) {
 	const view = (/** @type {any} */ node) =>
 		h(
-			"div.node",
+			"div.node-row",
 			{ key: node.name },
 			h(
 				"div.spread",
 				h("span.row", icon("cluster"), h("span.name.truncate", node.name), is_cluster && node.name === session.node && badge("Serves this page")),
 				node.online ? (node.disk_full ? status("Disk full", "bad") : status(node.clients === undefined ? "Up" : plural(node.clients, "client"), "good")) : status("Down", "bad"),
 			),
-			node.disk_total > 0 && h("div.usages", usage("Disk", node.disk_total - node.disk_free, node.disk_total, node.name), usage("Memory", node.memory_used, node.memory_budget, node.name)),
+			node.disk_total > 0 && h("div.usages", usage("Disk", node.disk_total - node.disk_free, node.disk_total, node.name), usage("Memory budget", node.memory_used, node.memory_budget, node.name)),
 		);
 	return card({ title: "Nodes", count: nodes.length, flush: true }, nodes.map(view));
 }
@@ -166,8 +166,8 @@ export default function overviewPage(page) {
 			}),
 			loaded(resource, (overview) => [
 				figures(overview, resource),
-				h("div.columns", busiestCard(overview.busiest), laggingCard(overview.lagging_groups)),
 				h("div.columns", findingsCard(page), nodesCard(overview)),
+				h("div.columns", busiestCard(overview.busiest), laggingCard(overview.lagging_groups)),
 			]),
 		];
 	};

@@ -90,11 +90,12 @@ function groups(station) {
 	const name = station.station;
 	/** @type {{ group: string, lag: number, unacknowledged: number }[]} */
 	const all = station.groups;
+	const isBusy = Date.now() - Date.parse(station.last_message) < ACTIVE_MS;
 	const shown = [...all].sort((a, b) => b.lag - a.lag).slice(0, ENDS_SHOWN).sort((a, b) => a.group.localeCompare(b.group));
 	const view = (/** @type {typeof all[0]} */ { group, lag, unacknowledged }) =>
 		h(
 			"a.flow-node",
-			{ key: group, href: href`/stations/${name}/groups/${group}`, class: lag > station.messages / 10 ? "warn" : "good" },
+			{ key: group, href: href`/stations/${name}/groups/${group}`, class: lag > station.messages / 10 ? "warn" : isBusy ? "good active" : "good" },
 			h("div.flow-name", icon("group"), h("span.truncate", { title: group }, group)),
 			h("p.spread", h("span", lag ? `${count(lag)} behind` : "Up to date"), unacknowledged > 0 && h("span.truncate", `${count(unacknowledged)} unacknowledged`)),
 			meter(station.messages ? 1 - lag / station.messages : 1, `Messages that ${group} has received`),

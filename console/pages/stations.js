@@ -5,6 +5,7 @@ import { h } from "../lib/dom.js";
 import { bytes, count } from "../lib/format.js";
 import { href } from "../lib/router.js";
 import { can } from "../lib/session.js";
+import { commandLine } from "../ui/code.js";
 import { button, querySelect, searchBox } from "../ui/controls.js";
 import { card, pageHeader, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
@@ -50,6 +51,7 @@ export default function stationsPage(page) {
 		return [
 			pageHeader({
 				title: "Stations",
+				badges: list.data && h("span.counter", count(list.data.total)),
 				description: "Durable queues, and the streams of NATS clients.",
 				actions: can("management") && button("Create station", { icon: "plus", kind: "primary", onclick: createStation }),
 			}),
@@ -59,7 +61,7 @@ export default function stationsPage(page) {
 					"div.toolbar",
 					searchBox(page, "Search by name"),
 					querySelect(page, "kind", "Kind", KINDS),
-					list.data && h("span.push.muted.small", `${count(list.data.total)} in all`),
+					h("div.push", commandLine("thebes station ls")),
 				),
 				loaded(list, ({ stations, total }) => [
 					table({

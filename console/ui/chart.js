@@ -9,7 +9,7 @@ import { GAP_MS } from "../lib/series.js";
 /** @typedef {{ name: string, points: Point[], tone?: string }} Series */
 /** @typedef {{ label: string, series: Series[], format?: (value: number) => string }} Chart */
 
-const SPAN_MS_MIN = 30_000;
+const SPAN_MS_MIN = 6000;
 
 /** Returns a round number, not below `value`, whose half is round too. @param {number} value */
 function roundUp(value) {
@@ -41,8 +41,13 @@ const STRETCHED = { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-h
 /** @param {Point[]} points */
 export function sparkline(points) {
 	const recent = points.slice(-30);
-	const top = Math.max(...recent.map((point) => point.value));
-	return recent.length > 2 && top > 0 && h("svg.sparkline", STRETCHED, curve(recent, recent[0].time, recent[recent.length - 1].time, top));
+	const values = recent.map((point) => point.value);
+	const [least, most] = [Math.min(...values), Math.max(...values)];
+	if (recent.length < 3 || least === most) return null;
+	// It has no scale, and shows the trend alone.
+	const floor = Math.max(0, least - (most - least) / 2);
+	const raised = recent.map(({ time, value }) => ({ time, value: value - floor }));
+	return h("svg.sparkline", STRETCHED, curve(raised, recent[0].time, recent[recent.length - 1].time, most - floor));
 }
 
 /** @param {Chart} chart */

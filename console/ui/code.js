@@ -12,7 +12,14 @@ export function commandLine(text) {
 	return h("div.command", h("code", { tabindex: shown.length > 120 ? 0 : null }, shown), copyButton(text, "Copy the command"));
 }
 
-/** @param {string} text @param {{ label?: string }} [options] */
-export function codeBlock(text, { label = "Code" } = {}) {
-	return h("div.code-block", h("pre", { tabindex: 0, role: "group", "aria-label": label }, text), copyButton(text, `Copy: ${label}`));
+/** Colours lines of comment and strings, which look alike in all languages that the console shows. @param {string} text */
+function coloured(text) {
+	const parts = text.split(/(^(?:#|\/\/).*|"[^"\n]*"|'[^'\n]*'|`[^`\n]*`)/m);
+	return parts.map((part, index) => (index % 2 ? h("span", { class: /^[#/]/.test(part) ? "muted" : "json-string" }, part) : part));
+}
+
+/** @param {string} text @param {{ label?: string, isProgram?: boolean }} [options] */
+export function codeBlock(text, { label = "Code", isProgram } = {}) {
+	const code = h("pre", { tabindex: 0, role: "group", "aria-label": label }, isProgram ? coloured(text) : text);
+	return h("div.code-block", code, copyButton(text, `Copy: ${label}`));
 }

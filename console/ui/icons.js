@@ -70,12 +70,8 @@ export function icon(name) {
 	return h("svg.icon", { viewBox: "0 0 20 20", "aria-hidden": true }, h("path", { d: PATHS[name] }));
 }
 
-/** The gate of a temple, with the sun between its towers. */
+/** A pyramid in layers, like the entries of a log. */
 export function logo() {
-	return h(
-		"svg.logo",
-		{ viewBox: "0 0 32 32", "aria-hidden": true },
-		h("path", { d: "M2 28L5 9h6.5v7h9V9H27l3 19H19v-8h-6v8z" }),
-		h("circle", { cx: 16, cy: 8.5, r: 3.25 }),
-	);
+	const d = "M16 4l5.25 9h-10.5zM9.5 15.2h13l3.1 5.3H6.4zM5.1 22.7h21.8L30 28H2z";
+	return h("svg.logo", { viewBox: "2 2 28 28", "aria-hidden": true }, h("path", { d }));
 }

@@ -15,6 +15,7 @@ import { facts, notice } from "./layout.js";
 export const SHOWN_BYTES = 32 * 1024;
 const HEX_BYTES = 8 * 1024;
 const PREVIEW_LENGTH = 200;
+const MATCH_LEAD = 24;
 
 /** @param {Payload} message @param {number} limit */
 function firstBytes({ payload = "", encoding }, limit) {
@@ -25,6 +26,12 @@ function firstBytes({ payload = "", encoding }, limit) {
 /** @param {Payload} message */
 function sizeOf({ size, payload = "", encoding }) {
 	return size ?? (encoding === "base64" ? fromBase64(payload) : new TextEncoder().encode(payload)).length;
+}
+
+/** Returns true for UTF-8 with few control characters, such as a log with colours, which the server sends as base64. @param {string} text */
+function isReadable(text) {
+	const controls = [...text].filter((character) => character < " " && !"\t\r\n".includes(character));
+	return !text.includes("\ufffd") && controls.length <= text.length / 10;
 }
 
 /** @param {Uint8Array} data */
@@ -57,7 +64,7 @@ function formatsOf(message) {
 		{ name: "text", label: "Text", view: () => text, note: cut(data.length) },
 		{ name: "hex", label: "Hex", view: () => hexDump(data.subarray(0, HEX_BYTES)), note: cut(Math.min(data.length, HEX_BYTES)) },
 	];
-	if (message.encoding === "base64") formats.reverse();
+	if (message.encoding === "base64" && !isReadable(text)) formats.reverse();
 	if (json) formats.unshift({ name: "json", label: "JSON", view: () => coloured(json), note: cut(data.length) });
 	if (message.decoded !== undefined) {
 		const decoded = message.decoded.slice(0, SHOWN_BYTES);
@@ -104,12 +111,30 @@ function createViewer() {
 	};
 }
 
+/** One line for a table, in which the text that was searched for is marked. @param {Payload} message @param {string} wanted */
+export function searchPreview(message, wanted) {
+	const text = message.encoding === "base64" ? "" : (message.payload ?? "");
+	const at = text.replace(/[A-Z]/g, (letter) => letter.toLowerCase()).indexOf(wanted.replace(/[A-Z]/g, (letter) => letter.toLowerCase()));
+	if (at < 0) return payloadPreview(message);
+	const end = at + wanted.length;
+	const before = at > MATCH_LEAD ? `…${text.slice(at - MATCH_LEAD, at)}` : text.slice(0, at);
+	return h("span.preview.muted", before, h("mark", text.slice(at, end)), text.slice(end, end + PREVIEW_LENGTH));
+}
+
 /** One line for a table. @param {Payload} message */
 export function payloadPreview(message) {
 	const text = message.decoded ?? message.payload ?? "";
 	if (!text) return h("span.preview.muted", "empty");
-	if (message.decoded === undefined && message.encoding === "base64") return h("span.preview.muted", hexOf(firstBytes(message, 48)));
-	return h("span.preview", text.slice(0, PREVIEW_LENGTH).replace(/\s*\n\s*/g, " "));
+	if (message.decoded === undefined && message.encoding === "base64") {
+		const data = firstBytes(message, PREVIEW_LENGTH);
+		const start = new TextDecoder().decode(data, { stream: true });
+		return isReadable(start) ? h("span.preview", start) : h("span.preview.muted", hexOf(data.subarray(0, 48)));
+	}
+	const line = text.slice(0, PREVIEW_LENGTH).replace(/\s*\n\s*/g, " ");
+	if (!/^\s*[{[]/.test(line)) return h("span.preview", line);
+	// The values stand out, because the keys are the same in every row.
+	const parts = line.split(/("(?:[^"\\]|\\.)*"(?!\s*:)(?=\s*[,}\]]|$)|(?<=[:,[]\s*)[\w.+-]+(?=\s*[,}\]]|$))/);
+	return h("span.preview.muted", parts.map((part, index) => (index % 2 ? h("span.preview-value", part) : part)));
 }
 
 /** @param {Record<string, string | string[]> | null | undefined} headers */

@@ -133,7 +133,7 @@ export function snippets(station, chosen, onChoice) {
 	].filter(Boolean);
 	return [
 		h("div.row", segmented("Language", LANGUAGES.map(({ id, label }) => [id, label]), language.id, onChoice)),
-		codeBlock(language.print({ ...target, server: session.client_urls[0], login }), { label: `Code for ${language.label}` }),
+		codeBlock(language.print({ ...target, server: session.client_urls[0], login }), { label: `Code for ${language.label}`, isProgram: true }),
 		notes.length > 0 && h("p.muted.small", notes.join(" ")),
 	];
 }

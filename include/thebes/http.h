@@ -49,6 +49,9 @@ struct http_site {
 	bool is_base_optional; /* paths without the base path are served too */
 	/* A request is cancelled as soon as its client closes, even only its sending side. Else the response finds that out. */
 	bool notices_close;
+	/* A body that may be larger is HTTP_STREAMED, so that the handler can refuse it unread. The handler then enforces the
+	 * route's limit for a body of unknown length. 0: no limit. */
+	uint64_t buffered_bytes_max;
 };
 
 /* ---- the server ---- */
@@ -86,6 +89,7 @@ struct http_exchange {
 	const struct http_route *route;         /* NULL in http_site.refuse if there is none */
 	void *user;                             /* from http_site.login; borrowed for the call of the handler */
 	struct slice method, path, query, body; /* path without the base path, query without '?'; not decoded */
+	bool is_streamed;                       /* the body goes to on_body */
 	/* The handler sets the rest if it returns before the exchange has ended. */
 	void *arg;
 	/* The connection has closed, or the request has become invalid. That ends the exchange. May be NULL. */

@@ -195,6 +195,13 @@ static size_t http_feed(struct http_conn *hc, struct slice in)
 	return in.n;
 }
 
+static bool http_body_is_large(const struct http_conn *hc)
+{
+	uint64_t bytes_max = hc->exchange.server->site->buffered_bytes_max;
+	return bytes_max && hc->body_bytes_max > bytes_max &&
+	       ((hc->parser.flags & F_CHUNKED) || hc->parser.content_length > bytes_max);
+}
+
 /* Decides what happens to the body. A client that waits with Expect is refused before it sends one. */
 static void http_request_begin(struct http_conn *hc, bool is_1_1)
 {
@@ -205,6 +212,8 @@ static void http_request_begin(struct http_conn *hc, bool is_1_1)
 	hc->body_bytes_max = limit ? limit : HTTP_IGNORED_BYTES_MAX;
 	hc->state = HTTP_IN_BODY;
 	bool is_too_large = hc->parser.content_length > hc->body_bytes_max;
+	if (limit && !is_too_large && http_body_is_large(hc)) limit = hc->body_bytes_max = HTTP_STREAMED;
+	hc->exchange.is_streamed = limit == HTTP_STREAMED;
 	if (hc->refusal && (is_waiting || (is_too_large && hc->refusal == 401))) {
 		http_request_ready(hc);
 	} else if (is_too_large) {

@@ -38,6 +38,7 @@ static void call_free(struct io_task *t)
 	json_decref(c->json);
 	call_values_free(k);
 	buf_deinit(&k->body);
+	mem_quota_release(c->parts->memory, k->charged_bytes);
 	list_remove(&k->link);
 	mem_free(k);
 }
@@ -140,21 +141,39 @@ struct call *call_new(struct web *w, struct http_exchange *x, const struct web_r
 
 static void call_run_handler(struct web_call *c)
 {
+	c->body = buf_slice(&call_of(c)->body);
+	if (call_read_body(call_of(c))) c->route->handler(c);
+}
+
+/* A large body is read only after the login, so that strangers cannot fill the memory. */
+static void call_collect_body(struct web_call *c, struct slice part, bool is_last)
+{
 	struct call *k = call_of(c);
-	if (!call_read_params(k) || !call_read_body(k)) return;
-	c->route->handler(c);
-	if (c->route->body != WEB_BODY_STREAMED || web_has_ended(c)) return;
+	if (k->body.n + part.n > c->route->body_bytes_max) {
+		web_fail(c, 413, "the body is larger than %llu bytes", (unsigned long long)c->route->body_bytes_max);
+		return;
+	}
+	buf_append_slice(&k->body, part);
+	mem_quota_charge_unchecked(c->parts->memory, part.n);
+	k->charged_bytes += part.n;
+	if (is_last) call_run_handler(c);
+}
+
+static void call_read_input(struct web_call *c)
+{
+	struct call *k = call_of(c);
+	bool is_streamed = c->exchange->is_streamed;
+	if (!call_read_params(k)) return;
+	if (is_streamed && c->route->body != WEB_BODY_STREAMED)
+		k->on_part = call_collect_body;
+	else
+		call_run_handler(c);
+	if (!is_streamed || web_has_ended(c)) return;
 	ASSERT(k->on_part);
 	if (k->has_last_part)
 		k->on_part(c, SLICE_NULL, true);
 	else
 		http_body_pause(c->exchange, k->is_paused);
-}
-
-/* The login has become possible after the body was dropped. */
-static void call_refuse_late(struct web_call *c)
-{
-	web_fail(c, 503, "the login could not be checked in time: try again");
 }
 
 void call_start(struct web *w, struct http_exchange *x)
@@ -168,15 +187,14 @@ void call_start(struct web *w, struct http_exchange *x)
 		web_fail(c, 403, "%s", why);
 		return;
 	}
-	if (route->body == WEB_BODY_STREAMED) {
+	if (x->is_streamed) {
 		x->on_body = call_on_body;
 		http_body_pause(x, true);
 	} else {
 		k->body = http_body_take(x);
-		c->body = buf_slice(&k->body);
 	}
 	if (route->is_public)
-		call_run_handler(c);
+		call_read_input(c);
 	else
-		call_log_in(k, x->route->login == HTTP_LOGIN && !x->user ? call_refuse_late : call_run_handler);
+		call_log_in(k, call_read_input);
 }

@@ -52,15 +52,6 @@ static struct verdict presented_check_token(struct web *w, struct http_exchange 
 	return login_without_credentials(w, x);
 }
 
-bool request_may_log_in(struct web *w, struct http_exchange *x)
-{
-	struct presented p;
-	presented_read(w, x, &p);
-	bool may = p.how == CALL_BY_PASSWORD || presented_check_token(w, x, &p).session;
-	presented_deinit(&p);
-	return may;
-}
-
 /* ---- the login of a call ---- */
 
 static void call_on_user_gone(struct local_client *client)

@@ -89,6 +89,7 @@ static void error_send(struct web_call *c, unsigned status, unsigned code, struc
 	struct call *k = call_of(c);
 	struct http_exchange *x = c->exchange;
 	struct buf body = { 0 };
+	if (status == 403 && c->client.authority == LOCAL_ENDED) status = 401;
 	if (x) error_print(c, &body, &status, code, message);
 	if (k->state == CALL_WAITING) {
 		error_add_headers(c, status);
@@ -149,6 +150,10 @@ unsigned local_error_describe(struct web_call *c, enum err e, struct slice subje
 	if (e == ERR_TIMEOUT) {
 		buf_printf(message, "no answer to %.*s in time, so the outcome is unknown", SLICE_FMT(shown));
 		return 504;
+	}
+	if (e == ERR_NOT_FOUND && c->client.account->is_system && slice_has_prefix(subject, SLICE("$JS."))) {
+		buf_append_str(message, "the system account stores nothing: log in as a user of another account");
+		return 403;
 	}
 	if (e != ERR_NOT_FOUND)
 		buf_printf(message, "%.*s: %s", SLICE_FMT(shown), err_text(e));

@@ -15,14 +15,6 @@ static struct web *web_of(const struct http_exchange *x) { return CONTAINER_OF(x
 
 static void port_serve_route(struct http_exchange *x) { call_start(web_of(x), x); }
 
-/* Keeps a large body from being read for a request that has no chance to log in. */
-static void *port_may_send_body(struct http_exchange *x)
-{
-	uint64_t bytes;
-	bool is_small = slice_to_u64(http_header(x, "Content-Length"), &bytes) == OK && bytes <= WEB_BODY_BYTES;
-	return is_small || request_may_log_in(web_of(x), x) ? x : NULL;
-}
-
 static void port_reject(struct http_exchange *x, unsigned status, const char *why)
 {
 	web_fail(&call_new(web_of(x), x, x->route ? x->route->data : NULL)->public, status, "%s", why);
@@ -44,9 +36,7 @@ static bool port_redirects_prefix(struct http_exchange *x)
 static void port_refuse(struct http_exchange *x, unsigned status)
 {
 	bool is_get = slice_eq(x->method, SLICE("GET")) || slice_eq(x->method, SLICE("HEAD"));
-	if (status == 401) {
-		call_start(web_of(x), x);
-	} else if (status == 405) {
+	if (status == 405) {
 		if (!guard_answer_preflight(web_of(x), x)) port_reject(x, 405, "this path does not have that method");
 	} else if (!is_get ||
 		   !(port_redirects_prefix(x) || http_reply_file(x, web_console_files, slice_from(x->path, 1)))) {
@@ -56,10 +46,9 @@ static void port_refuse(struct http_exchange *x, unsigned status)
 
 static struct http_route port_route_of(const struct web_route *r)
 {
-	bool is_large = !r->is_public && r->body != WEB_BODY_STREAMED && r->body_bytes_max > WEB_BODY_BYTES;
 	return (struct http_route) { .method = r->method,
 		.pattern = r->pattern,
-		.login = is_large ? HTTP_LOGIN : HTTP_ANYONE,
+		.login = HTTP_ANYONE, /* the call checks it, which may take time */
 		.body_bytes_max = r->body == WEB_BODY_STREAMED ? HTTP_STREAMED : r->body_bytes_max,
 		.handler = port_serve_route,
 		.data = r,
@@ -77,11 +66,11 @@ struct web *web_new(const struct web_parts *parts)
 	w->site = (struct http_site) { .routes = w->routes,
 		.route_count = web_route_count,
 		.headers = WEB_HEADERS,
-		.login = port_may_send_body,
 		.refuse = port_refuse,
 		.reject = port_reject,
 		.is_base_optional = true,
-		.notices_close = true };
+		.notices_close = true,
+		.buffered_bytes_max = WEB_BODY_BYTES };
 	http_init(&w->http, parts->net, &w->site, parts->conf->web.path_prefix);
 	w->http.memory = parts->memory;
 	return w;

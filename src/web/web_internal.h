@@ -100,6 +100,7 @@ struct call {
 	enum call_state state;
 	struct io_task task;
 	struct buf body;
+	size_t charged_bytes; /* of a body that the call has collected */
 	void (*state_deinit)(void *state);
 	struct call_timer after, room, watch;
 	web_handler_fn *on_room;
@@ -132,8 +133,6 @@ void calls_close(struct web *w);
 
 /* Logs the caller in by what the request presents, and calls `then`, or ends the call with an error. */
 void call_log_in(struct call *k, web_handler_fn *then);
-/* Returns true if that may succeed. Does not check a password. */
-bool request_may_log_in(struct web *w, struct http_exchange *x);
 
 /* ---- input.c. Both return false after they have ended the call ---- */
 

@@ -119,14 +119,14 @@ def test_a_login_of_a_stored_user_holds_on_every_node_and_follows_the_user(make_
     with ThreadPoolExecutor(32) as pool:
         assert set(pool.map(lambda _: Web(nodes[1], "bob", "first password").get("session").status, range(32))) == {200}
     nodes.ready()
-    as_ann(nodes[1], "user", "set", "bob", "--read", "orders")
+    as_ann(nodes[1], "user", "set", "bob", "--application", "--read", "orders")
     everywhere("the new rights", lambda answer: answer.status == 200 and not answer.json["rights"]["management"])
     as_ann(nodes[1], "user", "passwd", "bob", "--new-password-file", "/dev/stdin", input="second password")
     everywhere("the end of the login", lambda answer: answer.status == 401)
     assert Web(nodes[1], "bob", "first password").get("session").status == 401
     token = token_of(nodes[1], "bob", "second password")
     everywhere("the second login", lambda answer: answer.status == 200)
-    as_ann(nodes[1], "user", "rm", "bob")
+    as_ann(nodes[1], "user", "rm", "bob", "-y")
     everywhere("the end of the user", lambda answer: answer.status == 401)
 
 

@@ -54,6 +54,9 @@ bool auth_may_see_stream(const struct auth_session *s, struct slice stream); /* 
 typedef void auth_permission_fn(void *arg, const char *action, const char *verdict, struct slice subject);
 void auth_permissions_each(const struct auth_session *s, auth_permission_fn *each, void *arg);
 
+/* Returns true if an allow list for publishing, or else for subscribing, names everything that the session may do. */
+bool auth_has_complete_allow_list(const struct auth_session *s, bool is_publish);
+
 /* ---- the checks of each message, for connections and local clients alike ---- */
 
 enum auth_publish_verdict { AUTH_PUBLISH_ALLOWED, AUTH_PUBLISH_SUBJECT_DENIED, AUTH_PUBLISH_REPLY_DENIED };
@@ -89,6 +92,8 @@ static inline bool auth_accepts(struct auth_session *s, const struct msg *m, str
 /* Makes a session like auth_session_copy, with the current rights of a user; an empty name is a login without a user.
  * Returns false if the account has no such user or login. */
 must_check bool auth_session_of_user(struct auth_session *s, struct account *account, struct slice name);
+/* The same without a user and with all permissions: for a leaf connection that the configuration gives the account. */
+void auth_session_of_account(struct auth_session *s, struct account *account);
 /* auth_session_renew for a copy, which has no credentials. */
 bool auth_session_renew_copy(struct auth_session *copy);
 

@@ -104,11 +104,15 @@ struct conf_tls {
 	bool verify_and_map; /* the certificate selects the user; sets `verify` */
 	/* An empty map with allow_non_tls: a proxy in front of the server terminates TLS, and INFO announces TLS. */
 	bool is_by_proxy;
+	bool is_client;                             /* this server dials; certificate and key may be NULL */
 	const char *cert_file, *key_file, *ca_file; /* PEM; ca_file may be NULL */
-	const char *min_version;                    /* "1.2" or "1.3" */
-	uint64_t timeout_ns;                        /* for the handshake */
-	bool is_first;                              /* the handshake precedes INFO */
-	uint64_t fallback_ns; /* with is_first: a client that is silent for this long gets INFO first; 0: never */
+	struct conf_strings
+		certs; /* of `certs`: each certificate, then its key; the first two are also cert_file and key_file */
+	struct conf_strings cipher_suites, curve_preferences, pinned_certs;
+	const char *min_version; /* "1.2" or "1.3" */
+	uint64_t timeout_ns;     /* for the handshake */
+	bool is_first;           /* the handshake precedes INFO */
+	uint64_t fallback_ns;    /* with is_first: a client that is silent for this long gets INFO first; 0: never */
 };
 
 /* The address of another node. */
@@ -116,6 +120,44 @@ struct conf_route {
 	const char *host; /* never NULL */
 	uint16_t port;
 	const char *user, *password; /* NULL: cluster.authorization */
+};
+
+/* A user of leaf connections only. */
+struct conf_leaf_user {
+	const char *name, *password, *account; /* account NULL: $G */
+	struct conf_place place;
+};
+struct conf_leaf_url {
+	const char *host, *path;     /* never NULL; path: "" or "/x" */
+	const char *user, *password; /* a user without a password is also sent as a token */
+	uint16_t port;
+	bool is_secure, is_websocket;
+};
+/* A server that this one dials for a leaf connection. */
+struct conf_leaf_remote {
+	struct conf_leaf_url *urls; /* owned; at least one */
+	size_t url_count;
+	const char *account;            /* of this server; NULL: $G */
+	const char *credentials, *nkey; /* a path; a seed */
+	struct conf_tls tls;            /* always on, because the other server may ask for TLS */
+	bool has_tls, is_insecure;      /* has_tls: the file has the map, so TLS is required */
+	struct conf_strings deny_imports, deny_exports;
+	bool is_hub, is_disabled, keeps_order, ignores_discovered, is_isolated, requests_isolation;
+	bool compresses_frames, omits_masks;             /* of WebSocket */
+	uint64_t first_info_timeout_ns, dial_timeout_ns; /* dial_timeout_ns 0: that of all remotes */
+	struct conf_place place;
+};
+struct conf_leaf {
+	struct conf_listen listen, advertise; /* advertise.port 0: that of `listen` */
+	const char *user, *password, *nkey, *account;
+	struct conf_leaf_user *users; /* owned */
+	size_t user_count;
+	struct conf_tls tls;
+	struct conf_leaf_remote *remotes; /* owned */
+	size_t remote_count;
+	const char *min_version;
+	bool no_advertise, is_isolated;
+	uint64_t auth_timeout_ns, reconnect_ns, dial_timeout_ns;
 };
 
 struct conf {
@@ -188,6 +230,7 @@ struct conf {
 		uint64_t ping_interval_ns, auth_timeout_ns;
 		struct conf_tls tls; /* with `verify`, always */
 	} cluster;
+	struct conf_leaf leaf;
 
 	/* storage (spec §3.3 jetstream, and keys of this server) */
 	struct {
@@ -207,12 +250,22 @@ struct conf {
 		bool enabled;
 		struct conf_listen http;
 	} memphis;
+	struct conf_websocket {
+		struct conf_listen listen, advertise;
+		struct conf_tls tls;
+		bool no_tls, same_origin, compression;
+		struct conf_strings allowed_origins;
+		struct conf_strings headers; /* each name, then its value */
+		const char *user, *password, *token, *no_auth_user;
+		const char *jwt_cookie, *user_cookie, *pass_cookie, *token_cookie;
+		uint64_t auth_timeout_ns, handshake_timeout_ns, ping_interval_ns; /* 0: the usual one */
+	} websocket;
 	struct conf_web {
 		struct conf_listen listen;
 		struct conf_tls tls;
 		const char *path_prefix; /* never NULL: "" or "/x" */
 		const char *secret;
-		bool allow_anonymous;
+		bool allow_anonymous, is_optional;
 		struct conf_strings allowed_hosts, allowed_origins, trusted_proxies;
 		uint64_t login_lifetime_ns;
 	} web;
@@ -299,6 +352,9 @@ struct conf_change {
  * there are any, the whole new configuration must be dropped. */
 typedef void conf_change_fn(void *arg, const struct conf_change *change);
 size_t conf_diff(const struct conf *old, const struct conf *new, conf_change_fn *each, void *arg);
+
+/* Returns true if a connection that was made with one of them can stay under the other. */
+bool conf_leaf_remote_is_same(const struct conf_leaf_remote *a, const struct conf_leaf_remote *b);
 
 /* ---- documentation, from the table ---- */
 

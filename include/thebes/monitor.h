@@ -11,6 +11,7 @@
 #include "thebes/cluster.h"
 #include "thebes/conf.h"
 #include "thebes/http.h"
+#include "thebes/leaf.h"
 #include "thebes/membership.h"
 #include "thebes/metric_names.h"
 
@@ -29,6 +30,7 @@ struct monitor {
 	struct clients *clients;
 	struct auth *auth;
 	const struct cluster *cluster; /* NULL: the node is not part of one */
+	const struct leafs *leafs;     /* may be NULL */
 	struct monitor_store {         /* zeroed unless JetStream is open */
 		struct log *log;
 		struct catalogue *catalogue;
@@ -61,9 +63,10 @@ struct monitor {
 void monitor_init_pages(struct monitor *m, struct net *n);
 /* Begins to answer system requests and to publish events. Call it after monitor_init_pages. */
 void monitor_open(struct monitor *m);
-void monitor_serve_accounts(struct monitor *m); /* after a reload */
-void monitor_lame_duck(struct monitor *m);      /* publishes the event */
-void monitor_close(struct monitor *m);          /* also the port. Idempotent */
+void monitor_serve_accounts(struct monitor *m);                                        /* after a reload */
+void monitor_lame_duck(struct monitor *m);                                             /* publishes the event */
+void monitor_on_leaf(void *monitor, const struct leaf_facts *f, enum leaf_event what); /* leaf_host.on_event */
+void monitor_close(struct monitor *m);                                                 /* also the port. Idempotent */
 void monitor_deinit(struct monitor *m);
 
 /* ---- reports ---- */
@@ -98,7 +101,7 @@ typedef void metric_fn(void *arg, const struct metric_sample *s);
 void metrics_each(const struct monitor *m, enum metric_group group, metric_fn *each, void *arg);
 /* Returns the members of the cluster; 1 on a single node. */
 uint64_t monitor_member_count(const struct monitor *m, bool only_online);
-/* Calls `each` for the listeners with TLS: "client", "cluster", "monitoring", "web". expiry_s: see tls_context_expiry_s. */
+/* Calls `each` for the listeners with TLS: "client", "cluster", "monitoring", "web", "leaf". expiry_s: see tls_context_expiry_s. */
 typedef void certificate_fn(void *arg, const char *listener, int64_t expiry_s);
 void monitor_each_certificate(const struct monitor *m, certificate_fn *each, void *arg);
 

@@ -18,8 +18,10 @@
 #include "thebes/conf.h"
 #include "thebes/diag.h"
 #include "thebes/io.h"
+#include "thebes/leaf.h"
 #include "thebes/memphis.h"
 #include "thebes/monitor.h"
+#include "thebes/websocket_port.h"
 #include "thebes/net.h"
 #include "thebes/jetstream.h"
 #include "thebes/web.h"
@@ -86,9 +88,11 @@ struct node {
 	struct net net;
 	struct auth auth;
 	struct clients clients;
+	struct websocket_port websocket;
 	struct local_clients locals;
 	struct monitor monitor;
 	struct cluster cluster; /* zeroed if the node is not part of one */
+	struct leafs *leafs;    /* owned; NULL until leafnodes has a listener or a remote */
 	struct jetstream jetstream;
 	struct tasks *tasks;      /* owned; NULL unless JetStream is open */
 	struct alerts *alerts;    /* the same */

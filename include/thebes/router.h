@@ -26,8 +26,12 @@ struct queue_group;
 struct match;
 
 enum msg_flags {
-	MSG_FROM_PEER = 1, /* received over a link: only for local subs, and for the queue groups in `queues` */
-	MSG_RECEIPT = 2,   /* a PubAck or a consumer's status: small, and never dropped for a slow link */
+	MSG_FROM_PEER = 1,    /* received over a link: only for local subs, and for the queue groups in `queues` */
+	MSG_RECEIPT = 2,      /* a PubAck or a consumer's status: small, and never dropped for a slow link */
+	MSG_FROM_LEAF = 4,    /* received over a leaf connection: of the queue groups, only for those in `queues` */
+	MSG_FROM_HUB = 8,     /* with MSG_FROM_LEAF: for no other node and no hub, which get copies of their own */
+	MSG_NOT_PRIVATE = 16, /* with MSG_FROM_LEAF: not for private subs */
+	MSG_TO_HUB = 32,      /* with MSG_FROM_PEER: also for the hubs of this node (SUB_PEER_HUB) */
 };
 
 /* Who may receive a message that the server publishes on behalf of a requester. The server has all permissions; the
@@ -47,7 +51,7 @@ struct msg {
 	struct slice tail;          /* wire_op.tail for header and payload as received, or empty; opaque here */
 	struct sink *from;          /* the publisher, for echo; NULL: the server itself */
 	struct account *account;    /* the account of the router; opaque here */
-	const struct slice *queues; /* MSG_FROM_PEER: groups of which one member each receives it */
+	const struct slice *queues; /* MSG_FROM_PEER, MSG_FROM_LEAF: groups of which one member each receives it */
 	size_t queue_count;
 	uint32_t flags; /* enum msg_flags */
 	enum msg_audience audience;
@@ -83,12 +87,18 @@ struct sink_role {
 	struct slice header;        /* of a published message */
 };
 
+/* The leaf connection behind a sub or a message (docs/internals/LEAF_NODES.md). Borrowed for the call. */
+struct sink_leaf {
+	struct slice cluster; /* of the server at its other end; empty: not known, or no leaf connection */
+	uint64_t id;          /* unique on the node that has it */
+};
+
 struct sink_ops {
 	/* Delivers one copy of m to s (s->sink is the sink). Returns false if it was not accepted (no echo, closed,
 	 * denied); a queue group then tries its next member. */
 	bool (*deliver)(struct sink *sink, struct sub *s, const struct msg *m);
-	/* Called once for a message that remote subs accepted, for the sink of the last one, when all its receivers
-	 * are chosen. NULL: not needed. */
+	/* Called when all receivers of a message are chosen: for the last link and the last leaf connection whose
+	 * remote subs accepted it. NULL: not needed. */
 	void (*chosen)(struct sink *sink, const struct msg *m);
 	/* A receiver cannot keep up with this publisher (msg.from), which should pause for some milliseconds. NULL:
 	 * not supported. */
@@ -108,6 +118,9 @@ struct sink_ops {
 	void (*request_previews)(struct sink *sink);
 	/* Records a role of this publisher (msg.from) for monitoring. NULL: it is no connection of this node. */
 	void (*note_role)(struct sink *sink, const struct sink_role *role);
+	/* Returns the leaf connection behind a sub of this sink, or with NULL behind the message that it publishes.
+	 * NULL: there never is one. */
+	struct sink_leaf (*leaf)(struct sink *sink, const struct sub *s);
 };
 /* Embedded in every receiver: client, link, consumer, API endpoint. */
 struct sink {
@@ -121,10 +134,23 @@ static inline struct sink_origin sink_origin(struct sink *from)
 {
 	return from && from->ops->origin ? from->ops->origin(from) : (struct sink_origin) { 0 };
 }
+static inline struct sink_leaf sink_leaf(struct sink *sink, const struct sub *s)
+{
+	return sink && sink->ops->leaf ? sink->ops->leaf(sink, s) : (struct sink_leaf) { 0 };
+}
 /* The destination of a reply of the server. */
 struct reply_to {
 	struct slice subject; /* empty: no reply is expected */
 	enum msg_audience audience;
+};
+
+/* Whether a remote sub is the interest of a leaf connection, and which role the server at its other end has. */
+enum sub_leaf {
+	SUB_NO_LEAF,
+	SUB_SPOKE,
+	SUB_HUB,
+	SUB_PEER_SPOKE, /* another node has the connection */
+	SUB_PEER_HUB,   /* the same; only for messages of the server itself that no SUB_HUB has accepted */
 };
 
 /* One subscription, owned by the subscriber, zeroed before first use. Set `sink`, and for interest announced by a
@@ -134,6 +160,7 @@ struct sub {
 	uint32_t weight; /* number of members behind a remote queue sub; 0 counts as 1 */
 	bool is_remote;  /* not announced to links; queue groups prefer local members */
 	bool is_private; /* not announced to links: every node has the same subscription of its own */
+	uint8_t leaf;    /* enum sub_leaf */
 	/* set by router_subscribe, valid until router_unsubscribe */
 	struct router *router;
 	struct slice subject, queue; /* the router's own copies */
@@ -185,7 +212,11 @@ struct router {
 	struct match *matches_free; /* owned */
 	size_t matches_free_count;
 	uint32_t depth;
-	struct sink *remote_last; /* borrowed: of the last remote sub that accepted the current message */
+	/* Borrowed: the sinks of the last remote subs that accepted the current message. */
+	struct router_chosen {
+		struct sink *route, *leaf;
+		bool has_hub;
+	} chosen;
 	struct list interest_watches;
 	struct list *watch_buckets; /* owned, NULL until the first watch */
 	size_t watch_count;
@@ -251,6 +282,9 @@ struct interest_watch {
 	 * it is the number of local members, reported on every change. The slices are borrowed for the call. Must
 	 * not call the router. */
 	void (*on_interest)(struct interest_watch *w, struct slice subject, struct slice queue, uint32_t count);
+	/* The same for single subs of every kind: the number of members that s stands for has changed, from or to 0
+	 * when it subscribes or unsubscribes. Each of the two callbacks may be NULL. */
+	void (*on_sub)(struct interest_watch *w, const struct sub *s, uint32_t before, uint32_t now);
 };
 void router_interest_watch_add(struct router *r, struct interest_watch *w);
 void router_interest_watch_remove(struct interest_watch *w);

@@ -21,6 +21,21 @@ void auth_permissions_each(const struct auth_session *s, auth_permission_fn *eac
 	buf_deinit(&text);
 }
 
+bool auth_has_complete_allow_list(const struct auth_session *s, bool is_publish)
+{
+	const struct permissions *p = s->permissions;
+	if (!p || p->has_station_rights) return false;
+	return is_publish ? p->publish_allow.is_set && !p->allow_responses : p->subscribe_allow.is_set;
+}
+
+void auth_session_of_account(struct auth_session *s, struct account *account)
+{
+	struct auth *a = account->auth;
+	*s = (struct auth_session) {
+		.auth = a, .account = account, .policy = policy_ref(a->policy), .how = AUTH_BY_DEFAULT
+	};
+}
+
 static bool session_may_request(const struct auth_session *s, const char *prefix, struct slice stream)
 {
 	if (!s->permissions) return true;

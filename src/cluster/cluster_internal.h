@@ -115,6 +115,7 @@ struct route {
 	struct map subs; /* of struct remote_sub (owned): the interest of the other node */
 	size_t subs_at;
 	struct cluster_account *account_last; /* borrowed: of the last message */
+	struct slice leaf_cluster;            /* of the message that is being published; borrowed from the input */
 	struct cluster_stats stats;
 	uint64_t dropped_logged_ns;
 };
@@ -184,6 +185,7 @@ struct cluster_account {
 struct remote_sub {
 	struct sub sub;
 	struct cluster_account *account; /* borrowed */
+	struct sink_leaf source;         /* into key */
 	size_t key_bytes;
 	uint8_t key[];
 };

@@ -12,6 +12,7 @@ struct forward_pick {
 	struct route *route;   /* borrowed during router_publish; NULL: already sent */
 	struct cluster_account *account;
 	size_t queue_at, queue_bytes; /* the group's name in cluster.pick_queues; no bytes for a plain sub */
+	bool is_for_hub;
 };
 
 /* ---- to other nodes ---- */
@@ -54,11 +55,25 @@ static bool forward_has_space(struct route *r, const struct msg *m, size_t bytes
 	return false;
 }
 
+static struct sink_leaf forward_leaf(struct sink *sink, const struct sub *s)
+{
+	if (s) return CONTAINER_OF((uintptr_t)s, struct remote_sub, sub)->source;
+	return (struct sink_leaf) { .cluster = CONTAINER_OF(sink, struct route, sink)->leaf_cluster };
+}
+
+static struct slice message_leaf_cluster(const struct msg *m)
+{
+	return m->flags & MSG_FROM_LEAF ? sink_leaf(m->from, NULL).cluster : SLICE_NULL;
+}
+
 static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *m)
 {
 	struct route *r = CONTAINER_OF(sink, struct route, sink);
 	struct cluster *c = r->cluster;
 	if (r->state != ROUTE_OPEN || m->audience == MSG_FOR_NOBODY) return false;
+	if (s->leaf != SUB_NO_LEAF && message_leaf_cluster(m).n &&
+		slice_eq(message_leaf_cluster(m), forward_leaf(sink, s).cluster))
+		return false;
 	/* A stored consumer can have a deliver subject that is refused for a new one. */
 	if (m->subject.n > SUBJECT_BYTES_MAX || m->to.n > SUBJECT_BYTES_MAX || m->reply.n > SUBJECT_BYTES_MAX)
 		return false;
@@ -73,6 +88,7 @@ static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *
 		.account = CONTAINER_OF(s, struct remote_sub, sub)->account,
 		.queue_at = c->pick_queues.n,
 		.queue_bytes = s->queue.n,
+		.is_for_hub = s->leaf == SUB_PEER_HUB && s->queue.n == 0,
 	};
 	if (s->queue.n) buf_append_slice(&c->pick_queues, s->queue);
 	return true;
@@ -90,12 +106,14 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 		.header = m->header,
 		.payload = m->payload,
 		.audience = m->audience,
+		.leaf_cluster = r->version >= PROTOCOL_VERSION_LEAF ? message_leaf_cluster(m) : SLICE_NULL,
 	};
 	buf_clear(&c->queues);
 	for (struct forward_pick *p = c->picks + (first - c->picks); p < c->picks + c->pick_count; p++) {
 		if (p->route != r) continue;
 		struct slice queue = slice_of(c->pick_queues.p + p->queue_at, p->queue_bytes);
 		if (queue.n) buf_append(&c->queues, &queue, sizeof queue);
+		out.is_for_hub |= p->is_for_hub;
 		p->route = NULL;
 	}
 	out.queues = (const struct slice *)(const void *)c->queues.p;
@@ -134,6 +152,7 @@ static enum msg_audience forward_audience(struct sink *sink, struct slice reply)
 const struct sink_ops forward_sink_ops = { .deliver = forward_deliver,
 	.chosen = forward_chosen,
 	.audience = forward_audience,
+	.leaf = forward_leaf,
 	.is_congested = forward_is_congested };
 
 /* ---- from other nodes ---- */
@@ -168,13 +187,15 @@ void forward_on_frame(struct route *r, struct slice body)
 		.account = account,
 		.queues = queues,
 		.queue_count = in.queue_count,
-		.flags = MSG_FROM_PEER,
+		.flags = MSG_FROM_PEER | (in.is_for_hub ? MSG_TO_HUB : 0),
 		.audience = in.audience,
 	};
 	uint64_t work = account->router.stats.work;
 	r->stats.in_msgs++;
 	r->stats.in_bytes += in.header.n + in.payload.n;
+	r->leaf_cluster = in.leaf_cluster;
 	(void)router_publish(&account->router, &m);
+	r->leaf_cluster = SLICE_NULL;
 	c->host.net->work += account->router.stats.work - work;
 	if (queues != few) mem_free(queues);
 }

@@ -13,19 +13,40 @@ struct slice remote_sub_key(const void *item)
 
 /* ---- local interest ---- */
 
-static void interest_announce(struct interest_watch *w, struct slice subject, struct slice queue, uint32_t count)
+static void interest_send(struct cluster *c, const struct route_interest *i)
 {
-	struct cluster_account *a = CONTAINER_OF(w, struct cluster_account, watch);
-	struct cluster *c = a->cluster;
-	struct route_interest i = { .count = count, .account = a->account->name, .subject = subject, .queue = queue };
-	if (i.account.n > UINT16_MAX || subject.n > UINT16_MAX || queue.n > UINT16_MAX) return;
+	if (i->account.n > UINT16_MAX || i->subject.n > UINT16_MAX || i->queue.n > UINT16_MAX) return;
 	buf_clear(&c->body);
-	route_interest_append(&c->body, &i);
+	route_interest_append(&c->body, i);
 	LIST_EACH (at, &c->routes) {
 		struct route *r = CONTAINER_OF(at, struct route, link);
 		if (r->state != ROUTE_OPEN || r->channel != CLUSTER_MESSAGES) continue;
+		if (i->leaf != SUB_NO_LEAF && r->version < PROTOCOL_VERSION_LEAF) continue;
 		if (!c->replay_to || c->replay_to == r) route_write_body(r, ROUTE_INTEREST);
 	}
+}
+
+static void interest_announce(struct interest_watch *w, struct slice subject, struct slice queue, uint32_t count)
+{
+	struct cluster_account *a = CONTAINER_OF(w, struct cluster_account, watch);
+	const struct route_interest i = {
+		.count = count, .account = a->account->name, .subject = subject, .queue = queue
+	};
+	interest_send(a->cluster, &i);
+}
+
+/* The interest of each leaf connection is announced apart, because no message may return to the cluster that sent it. */
+static void interest_announce_leaf(struct interest_watch *w, const struct sub *s, uint32_t before, uint32_t now)
+{
+	struct cluster_account *a = CONTAINER_OF(w, struct cluster_account, watch);
+	if ((s->leaf != SUB_SPOKE && s->leaf != SUB_HUB) || before == now) return;
+	const struct route_interest i = { .count = now,
+		.account = a->account->name,
+		.subject = s->subject,
+		.queue = s->queue,
+		.leaf = s->leaf == SUB_HUB ? SUB_PEER_HUB : SUB_PEER_SPOKE,
+		.source = sink_leaf(s->sink, s) };
+	interest_send(a->cluster, &i);
 }
 
 struct cluster_account *cluster_account_get(struct cluster *c, struct slice name)
@@ -36,6 +57,7 @@ struct cluster_account *cluster_account_get(struct cluster *c, struct slice name
 	a->cluster = c;
 	a->account = auth_account_get(c->host.auth, name);
 	a->watch.on_interest = interest_announce;
+	a->watch.on_sub = interest_announce_leaf;
 	map_put(&c->accounts, a);
 	router_interest_watch_add(&a->account->router, &a->watch);
 	router_interest_replay(&a->account->router, &a->watch);
@@ -85,6 +107,8 @@ static void remote_sub_add(struct route *r, const struct route_interest *i)
 	s->sub.sink = &r->sink;
 	s->sub.is_remote = true;
 	s->sub.weight = i->count;
+	s->sub.leaf = (uint8_t)i->leaf;
+	s->source = (struct sink_leaf) { slice_from(remote_sub_key(s), i->key.n - i->source.cluster.n), i->source.id };
 	map_put(&r->subs, s); /* first, because the router may notify watchers at once */
 	enum err e = router_subscribe(&s->account->account->router, &s->sub, i->subject, i->queue);
 	ASSERT(e == OK); /* the subject was checked */

@@ -168,6 +168,10 @@ void route_interest_append(struct buf *to, const struct route_interest *i)
 	put_text(to, i->account);
 	put_text(to, i->subject);
 	put_text(to, i->queue);
+	if (i->leaf == SUB_NO_LEAF) return;
+	buf_append_byte(to, i->leaf == SUB_PEER_HUB);
+	buf_append_le64(to, i->source.id);
+	put_text(to, i->source.cluster);
 }
 
 bool route_interest_decode(struct slice body, struct route_interest *i)
@@ -178,13 +182,25 @@ bool route_interest_decode(struct slice body, struct route_interest *i)
 	i->account = take_text(&f);
 	i->subject = take_text(&f);
 	i->queue = take_text(&f);
+	i->leaf = SUB_NO_LEAF;
+	i->source = (struct sink_leaf) { 0 };
+	if (f.left.n) {
+		struct slice head = take(&f, 1 + sizeof(uint64_t));
+		if (f.is_bad || head.p[0] > 1) return false;
+		i->leaf = head.p[0] ? SUB_PEER_HUB : SUB_PEER_SPOKE;
+		i->source = (struct sink_leaf) { take_text(&f), le64_get(head.p + 1) };
+	}
 	return fields_are_over(&f) && i->account.n && subject_is_valid(i->subject) && is_word(i->queue);
 }
+
+/* Bits beside the audience. */
+enum { MESSAGE_FOR_HUB = 0x40, MESSAGE_HAS_LEAF = 0x80 };
 
 void route_message_append(struct buf *to, const struct route_message *m)
 {
 	ASSERT(m->queue_count <= UINT16_MAX);
-	buf_append_byte(to, (uint8_t)m->audience);
+	unsigned bits = (m->is_for_hub ? MESSAGE_FOR_HUB : 0) | (m->leaf_cluster.n ? MESSAGE_HAS_LEAF : 0);
+	buf_append_byte(to, (uint8_t)(m->audience | bits));
 	put_u16(to, (uint16_t)m->queue_count);
 	buf_append_le32(to, (uint32_t)m->header.n);
 	put_text(to, m->account);
@@ -192,6 +208,7 @@ void route_message_append(struct buf *to, const struct route_message *m)
 	put_text(to, m->to);
 	put_text(to, m->reply);
 	for (size_t i = 0; i < m->queue_count; i++) put_text(to, m->queues[i]);
+	if (m->leaf_cluster.n) put_text(to, m->leaf_cluster);
 }
 
 bool route_message_decode(struct slice body, struct route_message *m, struct buf *queues)
@@ -210,10 +227,14 @@ bool route_message_decode(struct slice body, struct route_message *m, struct buf
 		buf_append(queues, &queue, sizeof queue);
 	}
 	m->queues = (const struct slice *)(const void *)queues->p;
+	unsigned bits = f.is_bad ? 0 : audience.p[0] & (MESSAGE_FOR_HUB | MESSAGE_HAS_LEAF);
+	if (bits & MESSAGE_HAS_LEAF) m->leaf_cluster = take_text(&f);
+	if (bits & MESSAGE_HAS_LEAF && m->leaf_cluster.n == 0) return false;
+	m->is_for_hub = bits & MESSAGE_FOR_HUB;
 	m->header = take(&f, header_bytes);
 	m->payload = f.left;
-	if (f.is_bad || audience.p[0] > MSG_FOR_NOBODY) return false;
-	m->audience = (enum msg_audience)audience.p[0];
+	if (f.is_bad || (audience.p[0] ^ bits) > MSG_FOR_NOBODY) return false;
+	m->audience = (enum msg_audience)(audience.p[0] ^ bits);
 	return m->account.n && m->subject.n && is_word(m->subject) && is_word(m->to) && is_word(m->reply);
 }
 

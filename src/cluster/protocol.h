@@ -17,7 +17,8 @@
 #include "thebes/router.h"
 
 enum {
-	PROTOCOL_VERSION = 2,        /* of this program */
+	PROTOCOL_VERSION = 3,        /* of this program */
+	PROTOCOL_VERSION_LEAF = 3,   /* the first one with the fields about leaf connections */
 	PROTOCOL_VERSION_BRIDGE = 2, /* the first one with ROUTE_LINKS and ROUTE_BRIDGE */
 	PROTOCOL_VERSION_OLDEST = 1, /* the oldest one that it can speak */
 	FRAME_HEADER_BYTES = 12,
@@ -96,7 +97,9 @@ must_check bool route_node_decode(struct slice body, struct route_node *n);
 struct route_interest {
 	uint32_t count;                       /* 0: no interest any more */
 	struct slice account, subject, queue; /* queue empty: plain subscriptions */
-	struct slice key;                     /* set by route_interest_decode: identifies the other three */
+	enum sub_leaf leaf;                   /* as the receiver sees it: SUB_NO_LEAF, SUB_PEER_SPOKE or SUB_PEER_HUB */
+	struct sink_leaf source;              /* unless SUB_NO_LEAF */
+	struct slice key;                     /* set by route_interest_decode: identifies all but `count` */
 };
 void route_interest_append(struct buf *to, const struct route_interest *i);
 must_check bool route_interest_decode(struct slice body, struct route_interest *i);
@@ -106,6 +109,8 @@ struct route_message {
 	const struct slice *queues;
 	size_t queue_count;
 	enum msg_audience audience;
+	struct slice leaf_cluster; /* it came over a leaf connection from this cluster; empty: not known */
+	bool is_for_hub;           /* MSG_TO_HUB */
 };
 /* Appends the body without header and payload, which must follow it. */
 void route_message_append(struct buf *to, const struct route_message *m);

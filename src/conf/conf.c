@@ -69,6 +69,9 @@ static void load_defaults(struct conf_read *r)
 		SECTION_CLUSTER,
 		SECTION_CLUSTER_AUTHORIZATION,
 		SECTION_CLUSTER_TLS,
+		SECTION_LEAFNODES,
+		SECTION_LEAF_AUTHORIZATION,
+		SECTION_LEAF_TLS,
 	};
 	struct conf *c = r->conf;
 	for (size_t i = 0; i < COUNT_OF(of_conf); i++) conf_read_defaults(r, of_conf[i], c);

@@ -369,6 +369,8 @@ static void check_https(struct conf_read *r)
 void conf_check_tls(struct conf_read *r, enum conf_section section, const struct conf_tls *tls, struct conf_place at)
 {
 	const char *title = conf_section_of(section)->title;
+	if (tls->certs.count && (is_set(r, section, "cert_file") || is_set(r, section, "key_file")))
+		conf_error(r->report, at, "%s: expected either certs, or cert_file and key_file, not both", title);
 	if (!tls->cert_file || !tls->key_file)
 		conf_error(r->report, at, "%s: expected cert_file and key_file, found %s", title,
 			tls->cert_file  ? "only cert_file"
@@ -422,7 +424,11 @@ void conf_check(struct conf_read *r)
 	check_networks(r, SECTION_TOP, "outbound_allow", &r->conf->outbound_allow);
 	check_web(r);
 	conf_check_cluster(r);
+	conf_check_websocket(r);
+	check_tls_files(r, SECTION_WEBSOCKET_TLS, &r->conf->websocket.tls);
+	conf_check_leaf(r);
 	check_tls_files(r, SECTION_TLS, &r->conf->tls);
 	check_tls_files(r, SECTION_CLUSTER_TLS, &r->conf->cluster.tls);
+	check_tls_files(r, SECTION_LEAF_TLS, &r->conf->leaf.tls);
 	check_tls_files(r, SECTION_WEB_TLS, &r->conf->web.tls);
 }

@@ -42,6 +42,11 @@ void conf_read_metadata(struct conf_read *r, const struct conf_row *row, const s
 
 void conf_read_handshake_first(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)
 {
+	conf_read_first(r, row, m, &((struct conf *)base)->tls);
+}
+
+void conf_read_first(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, struct conf_tls *tls)
+{
 	static const struct {
 		const char *word;
 		bool is_first;
@@ -54,7 +59,6 @@ void conf_read_handshake_first(struct conf_read *r, const struct conf_row *row, 
 		{ "auto", true, MILLIS(50) },
 		{ "auto_fallback", true, MILLIS(50) },
 	};
-	struct conf_tls *tls = &((struct conf *)base)->tls;
 	const struct conf_value *v = m->value;
 	struct slice text = v->kind == CONF_KIND_STRING ? slice_of_str(v->text) : SLICE_NULL;
 	if (v->kind == CONF_KIND_BOOL) text = v->boolean ? SLICE("true") : SLICE("false");

@@ -149,6 +149,28 @@ static bool differ_routes(const struct conf *a, const struct conf *b)
 	return false;
 }
 
+static bool differ_leaf_listen(const struct conf *a, const struct conf *b)
+{
+	return !listen_eq(&a->leaf.listen, &b->leaf.listen);
+}
+static bool differ_leaf_advertise(const struct conf *a, const struct conf *b)
+{
+	return !listen_eq(&a->leaf.advertise, &b->leaf.advertise);
+}
+static bool differ_leaf_first(const struct conf *a, const struct conf *b)
+{
+	return a->leaf.tls.is_first != b->leaf.tls.is_first || a->leaf.tls.fallback_ns != b->leaf.tls.fallback_ns;
+}
+
+static bool differ_websocket_advertise(const struct conf *a, const struct conf *b)
+{
+	return !listen_eq(&a->websocket.advertise, &b->websocket.advertise);
+}
+static bool differ_websocket_headers(const struct conf *a, const struct conf *b)
+{
+	return !strings_eq(&a->websocket.headers, &b->websocket.headers);
+}
+
 /* The comparison of each CUSTOM row of struct conf, except for alternative spellings. */
 static const struct custom_row {
 	enum conf_section section;
@@ -170,6 +192,13 @@ static const struct custom_row {
 	{ SECTION_CLUSTER, "listen", differ_cluster_listen },
 	{ SECTION_CLUSTER, "advertise", differ_cluster_advertise },
 	{ SECTION_CLUSTER, "routes", differ_routes },
+	{ SECTION_WEBSOCKET, "advertise", differ_websocket_advertise },
+	{ SECTION_WEBSOCKET, "headers", differ_websocket_headers },
+	{ SECTION_LEAFNODES, "listen", differ_leaf_listen },
+	{ SECTION_LEAFNODES, "advertise", differ_leaf_advertise },
+	{ SECTION_LEAFNODES, "remotes", conf_leaf_remotes_differ },
+	{ SECTION_LEAF_AUTHORIZATION, "users", conf_leaf_users_differ },
+	{ SECTION_LEAF_TLS, "handshake_first", differ_leaf_first },
 };
 
 static bool custom_differs(const struct conf_row *row, const struct conf *a, const struct conf *b)
@@ -180,7 +209,7 @@ static bool custom_differs(const struct conf_row *row, const struct conf *a, con
 	UNREACHABLE();
 }
 
-static bool row_differs(const struct conf_row *row, const struct conf *a, const struct conf *b)
+static bool row_differs(const struct conf_row *row, const void *a, const void *b)
 {
 	const void *x = (const char *)a + row->offset, *y = (const char *)b + row->offset;
 	switch (row->type) {
@@ -191,6 +220,7 @@ static bool row_differs(const struct conf_row *row, const struct conf *a, const 
 	case CONF_DURATION: return *(const uint64_t *)x != *(const uint64_t *)y;
 	case CONF_PORT: return *(const uint16_t *)x != *(const uint16_t *)y;
 	case CONF_STRING: return !text_eq(*(const char *const *)x, *(const char *const *)y);
+	case CONF_CERTS:
 	case CONF_STRINGS: return !strings_eq(x, y);
 	case CONF_LISTEN: return !listen_eq(x, y);
 	case CONF_CUSTOM: return custom_differs(row, a, b);
@@ -198,6 +228,16 @@ static bool row_differs(const struct conf_row *row, const struct conf *a, const 
 	case CONF_LATER: return false;
 	}
 	UNREACHABLE();
+}
+
+bool conf_keys_differ(enum conf_section section, const void *a, const void *b)
+{
+	size_t count;
+	const struct conf_row *rows = conf_rows(&count);
+	for (size_t i = 0; i < count; i++)
+		if (rows[i].section == section && rows[i].type != CONF_CUSTOM && row_differs(&rows[i], a, b))
+			return true;
+	return false;
 }
 
 /* ---- notifications ---- */
@@ -218,6 +258,7 @@ static void value_print(struct buf *out, const struct conf_row *row, const void 
 		text = *(const char *const *)field;
 		buf_append_str(out, text ? text : "(not set)");
 		break;
+	case CONF_CERTS:
 	case CONF_STRINGS:
 		buf_append_byte(out, '[');
 		for (size_t i = 0; i < strings->count; i++) buf_printf(out, "%s%s", i ? " " : "", strings->at[i]);

@@ -16,6 +16,7 @@ enum conf_type {
 	CONF_DURATION, /* uint64_t: nanoseconds */
 	CONF_STRING,   /* const char *: arena */
 	CONF_STRINGS,  /* struct conf_strings: one string or an array of them */
+	CONF_CERTS,    /* conf_tls.certs: an array of maps with cert_file and key_file */
 	CONF_PORT,     /* uint16_t: -1 in the file is 0, "any free port"; 0 is the default */
 	CONF_LISTEN,   /* struct conf_listen: port, "host:port", ":port" */
 	CONF_CUSTOM,   /* read by row->read */
@@ -110,6 +111,8 @@ const char *conf_read_string(struct conf_read *r, const struct conf_member *m);
 void conf_read_strings(struct conf_read *r, const struct conf_member *m, struct conf_strings *out);
 /* Reads "host:port", ":port" or a number. Returns false after an error. */
 bool conf_read_listen(struct conf_read *r, const struct conf_member *m, struct conf_listen *out, uint16_t default_port);
+/* The same, or a host alone: then the port is 0. */
+void conf_read_advertise(struct conf_read *r, const struct conf_member *m, struct conf_listen *out);
 /* Reads a duration in nanoseconds. Plain numbers are seconds, with a warning unless `seconds_are_fine`. Returns
  * false after an error. */
 bool conf_read_duration(struct conf_read *r, const struct conf_member *m, bool seconds_are_fine, int64_t *ns);
@@ -117,6 +120,9 @@ bool conf_read_duration(struct conf_read *r, const struct conf_member *m, bool s
 bool conf_is_map(struct conf_read *r, const struct conf_member *m);
 /* Reads true, false, "enabled" or "disabled". Returns false after an error. */
 bool conf_read_switch(struct conf_read *r, const struct conf_member *m, bool *on);
+/* Reads the value of handshake_first. */
+void conf_read_first(
+	struct conf_read *r, const struct conf_row *row, const struct conf_member *m, struct conf_tls *tls);
 void conf_account_init(struct conf_read *r, struct conf_account *account, const char *name, struct conf_place place);
 /* Returns a zeroed array of n elements. */
 void *conf_alloc_array(struct conf_read *r, size_t n, size_t size);
@@ -164,6 +170,12 @@ void conf_print_syntax(struct buf *out);
 /* Checks across keys (spec §3.3, last point), and derived values. */
 void conf_check(struct conf_read *r);
 void conf_check_cluster(struct conf_read *r);
+void conf_check_websocket(struct conf_read *r);
+void conf_check_leaf(struct conf_read *r);
+bool conf_leaf_remotes_differ(const struct conf *a, const struct conf *b);
+bool conf_leaf_users_differ(const struct conf *a, const struct conf *b);
+/* Compares the KEY rows of a section in two of its structs. */
+bool conf_keys_differ(enum conf_section section, const void *a, const void *b);
 /* Checks the keys of a tls map that is on; `at` is the place for missing ones. */
 void conf_check_tls(struct conf_read *r, enum conf_section section, const struct conf_tls *tls, struct conf_place at);
 /* Applies the flags of a command line, which override the file. */

@@ -20,8 +20,9 @@ json_t *report_account_info(const struct monitor *m, const json_t *params, struc
 	put_text(o, "account_name", a->name);
 	put_time(o, "update_time", m->config_load_wall_ns);
 	put_true(o, "is_system", a->is_system);
-	json_object_update_new(o, json_pack("{s:b,s:b,s:b,s:i}", "expired", false, "complete", true,
-					  "jetstream_enabled", account_has_jetstream(m, a), "leafnode_connections", 0));
+	json_object_update_new(
+		o, json_pack("{s:b,s:b,s:b,s:i}", "expired", false, "complete", true, "jetstream_enabled",
+			   account_has_jetstream(m, a), "leafnode_connections", (int)leafs_count_of(m->leafs, a)));
 	put_u64(o, "client_connections", a->connection_count);
 	put_u64(o, "subscriptions", a->router.sub_count);
 	put_text(o, "name_tag", a->name);
@@ -75,8 +76,9 @@ json_t *account_stats(const struct served_account *served)
 	put_text(o, "acc", a->name);
 	put_text(o, "name", a->name);
 	put_u64(o, "conns", a->connection_count);
-	put_u64(o, "leafnodes", 0);
-	put_u64(o, "total_conns", a->connection_count);
+	size_t leaf_count = leafs_count_of(served->system->monitor->leafs, a);
+	put_u64(o, "leafnodes", leaf_count);
+	put_u64(o, "total_conns", a->connection_count + leaf_count);
 	put_u64(o, "num_subscriptions", a->router.sub_count);
 	put_traffic(o, "sent", t->out_msgs, t->out_bytes);
 	put_traffic(o, "received", t->in_msgs, t->in_bytes);

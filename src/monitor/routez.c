@@ -38,21 +38,12 @@ json_t *report_routez(const struct monitor *m, const json_t *params, struct repo
 	return o;
 }
 
-/* There are neither gateways nor leaf nodes, but tools request these two reports of every server. */
+/* There are no gateways, but tools request this report of every server. */
 json_t *report_gatewayz(const struct monitor *m, const json_t *params, struct report *out)
 {
 	json_t *o = report_head(m);
 	(void)params;
 	(void)out;
 	json_object_update_new(o, json_pack("{s:{},s:{}}", "outbound_gateways", "inbound_gateways"));
-	return o;
-}
-
-json_t *report_leafz(const struct monitor *m, const json_t *params, struct report *out)
-{
-	json_t *o = report_head(m);
-	(void)params;
-	(void)out;
-	json_object_update_new(o, json_pack("{s:i,s:[]}", "leafnodes", 0, "leafs"));
 	return o;
 }

@@ -165,6 +165,12 @@ static json_t *event_of_connection(struct system *s, const struct client *c, boo
 	return o;
 }
 
+static void events_note_change(struct system *s, struct served_account *a)
+{
+	a->has_changed = true;
+	if (!io_timer_is_armed(&s->count_timer)) io_timer_start(s->monitor->io, &s->count_timer, COUNT_DELAY_NS);
+}
+
 static void events_on_client(struct client_watch *w, const struct client *c, enum client_event what)
 {
 	struct system *s = CONTAINER_OF(w, struct system, watch);
@@ -175,13 +181,47 @@ static void events_on_client(struct client_watch *w, const struct client *c, enu
 		e = event_new(s, "$SYS.SERVER.%s.CLIENT.AUTH.ERR", s->monitor->server_id);
 	} else if (a) {
 		if (has_ended) traffic_add(&a->closed_traffic, c);
-		a->has_changed = true;
-		if (!io_timer_is_armed(&s->count_timer))
-			io_timer_start(s->monitor->io, &s->count_timer, COUNT_DELAY_NS);
+		events_note_change(s, a);
 		e = event_new(
 			s, "$SYS.ACCOUNT.%.*s.%s", SLICE_FMT(a->account->name), has_ended ? "DISCONNECT" : "CONNECT");
 	}
 	if (e) event_queue(s, e, event_of_connection(s, c, has_ended));
+}
+
+static json_t *event_of_leaf(struct system *s, const struct leaf_facts *f)
+{
+	json_t *o = event_body(s, f->reason ? "client_disconnect" : "client_connect"), *client = json_object();
+	put_time(client, "start", f->start_wall_ns);
+	put_str(client, "host", f->peer.host);
+	put_u64(client, "id", f->id);
+	if (f->account) put_text(client, "acc", f->account->name);
+	put_text_if_any(client, "user", f->user);
+	put_text_if_any(client, "name", f->name);
+	put_text_if_any(client, "ver", f->version);
+	if (f->rtt_ns) put_u64(client, "rtt", f->rtt_ns);
+	if (f->reason) put_time(client, "stop", io_wall_ns(s->monitor->io));
+	put_str(client, "kind", "Leafnode");
+	json_object_set_new(o, "client", client);
+	if (!f->reason) return o;
+	put_traffic(o, "sent", f->traffic.in_msgs, f->traffic.in_bytes);
+	put_traffic(o, "received", f->traffic.out_msgs, f->traffic.out_bytes);
+	put_str(o, "reason", f->reason);
+	return o;
+}
+
+void monitor_on_leaf(void *monitor, const struct leaf_facts *f, enum leaf_event what)
+{
+	struct system *s = ((struct monitor *)monitor)->system;
+	struct served_account *a = s && !s->is_closed ? served_account_find(s, f->account) : NULL;
+	struct event *e = NULL;
+	if (s && what == LEAF_EVENT_LOGIN_FAILED) {
+		e = event_new(s, "$SYS.SERVER.%s.CLIENT.AUTH.ERR", s->monitor->server_id);
+	} else if (a) {
+		events_note_change(s, a);
+		e = event_new(s, "$SYS.ACCOUNT.%.*s.%s", SLICE_FMT(a->account->name),
+			what == LEAF_EVENT_CONNECTED ? "CONNECT" : "DISCONNECT");
+	}
+	if (e) event_queue(s, e, event_of_leaf(s, f));
 }
 
 void system_events_open(struct system *s)

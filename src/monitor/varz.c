@@ -105,11 +105,10 @@ static void varz_machine(json_t *o, const struct monitor *m)
 	json_object_set_new(o, "cpu", json_real(usage.cpu_percent));
 }
 
-/* Only clients are closed for being slow or silent. */
-static json_t *varz_by_kind(json_t *traffic, const char *key)
+static json_t *varz_by_kind(json_t *traffic, const char *key, uint64_t leafs)
 {
-	return json_pack(
-		"{s:O,s:i,s:i,s:i}", "clients", json_object_get(traffic, key), "routes", 0, "gateways", 0, "leafs", 0);
+	return json_pack("{s:O,s:i,s:i,s:I}", "clients", json_object_get(traffic, key), "routes", 0, "gateways", 0,
+		"leafs", (json_int_t)leafs);
 }
 
 static void varz_traffic(json_t *o, const struct monitor *m)
@@ -118,8 +117,9 @@ static void varz_traffic(json_t *o, const struct monitor *m)
 		{ "out_client_msgs", "out_msgs" }, { "out_client_bytes", "out_bytes" } };
 	metrics_each(m, METRICS_TRAFFIC, varz_put_metric, o);
 	for (size_t i = 0; i < COUNT_OF(same); i++) json_object_set(o, same[i][0], json_object_get(o, same[i][1]));
-	json_object_set_new(o, "slow_consumer_stats", varz_by_kind(o, "slow_consumers"));
-	json_object_set_new(o, "stale_connection_stats", varz_by_kind(o, "stale_connections"));
+	const struct leaf_stats leafs = leafs_stats(m->leafs);
+	json_object_set_new(o, "slow_consumer_stats", varz_by_kind(o, "slow_consumers", leafs.slow_count));
+	json_object_set_new(o, "stale_connection_stats", varz_by_kind(o, "stale_connections", leafs.stale_count));
 }
 
 static void varz_requests(json_t *o, const struct http *h)
@@ -227,8 +227,9 @@ static void varz_settings(json_t *o, const struct monitor *m)
 	varz_identity(o, m);
 	varz_limits(o, m->conf);
 	/* Present and empty: clients read them without checking. */
-	static const char *const absent[] = { "gateway", "leaf", "mqtt", "websocket" };
+	static const char *const absent[] = { "gateway", "mqtt", "websocket" };
 	json_object_set_new(o, "cluster", varz_cluster(m));
+	json_object_set_new(o, "leaf", varz_leaf(m));
 	for (size_t i = 0; i < COUNT_OF(absent); i++) json_object_set_new(o, absent[i], json_object());
 	json_object_set_new(o, "jetstream", varz_jetstream(m));
 }

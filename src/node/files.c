@@ -77,6 +77,10 @@ void files_make_ports(struct node *n, struct node_file *file)
 		buf_append_byte(&file->text, ',');
 		ports_print(&file->text, "monitoring", n->conf.https.is_on ? "https" : "http", &n->monitor.http.addr);
 	}
+	if (listener_is_open(&n->websocket.http.listener)) {
+		buf_append_byte(&file->text, ',');
+		ports_print(&file->text, "websocket", n->websocket.http.tls ? "wss" : "ws", &n->websocket.http.addr);
+	}
 	if (n->monitor.web) {
 		buf_append_byte(&file->text, ',');
 		ports_print(&file->text, "web", n->monitor.web->tls ? "https" : "http", &n->monitor.web->addr);
@@ -90,6 +94,10 @@ void files_make_ports(struct node *n, struct node_file *file)
 		buf_append_byte(&file->text, ',');
 		listener_addr(&n->cluster.listener, &addr);
 		ports_print(&file->text, "cluster", "nats", &addr);
+	}
+	if (leafs_addr(n->leafs)) {
+		buf_append_byte(&file->text, ',');
+		ports_print(&file->text, "leafnode", n->conf.leaf.tls.is_on ? "tls" : "nats", leafs_addr(n->leafs));
 	}
 	buf_append_byte(&file->text, '}');
 	buf_printf(&file->path, "%s/%s_%d.ports", n->conf.ports_file_dir,

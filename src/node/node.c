@@ -244,6 +244,8 @@ void node_deinit(struct node *n)
 		io_timer_stop(n->io, &n->timer);
 		malloc_trim_end(n);
 		if (n->web) web_close(n->web);
+		leafs_free(n->leafs);
+		n->monitor.leafs = NULL;
 		memphis_free(n->memphis);
 		web_free(n->web);
 		n->monitor.web = NULL;
@@ -254,6 +256,7 @@ void node_deinit(struct node *n)
 		monitor_deinit(&n->monitor);
 		cluster_deinit(&n->cluster);
 		local_clients_deinit(&n->locals);
+		if (n->websocket.clients) http_deinit(&n->websocket.http);
 		clients_deinit(&n->clients);
 		net_deinit(&n->net);
 		mem_quota_deinit(&n->memory);

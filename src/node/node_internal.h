@@ -29,6 +29,11 @@ uint64_t settings_memory_budget(const struct conf *c, uint64_t memory_bytes);
 /* Borrows from `c`. */
 struct net_outbound settings_outbound(const struct conf *c, const struct auth *a);
 
+/* ---- leaf_files.c ---- */
+
+/* Blocking, like settings_tls. On an error *out is empty, and *why gets the reason. */
+must_check enum err leaf_files_read(struct io *io, const struct conf_leaf *c, struct leaf_files *out, struct buf *why);
+
 /* ---- services.c ---- */
 
 enum service_phase {
@@ -39,7 +44,8 @@ enum service_phase {
 must_check enum err services_open(struct node *n, enum service_phase phase);
 /* What a worker has loaded for a reload; borrowed for the call. */
 struct node_reloaded {
-	struct tls_context *tls, *cluster_tls, *monitor_tls, *web_tls; /* NULL: none */
+	struct tls_context *tls, *cluster_tls, *monitor_tls, *web_tls, *websocket_tls; /* NULL: none */
+	struct leaf_files *leaf_files;                                                 /* taken over */
 };
 /* Applies n->conf, which is the new configuration. */
 void services_reload(struct node *n, const struct node_reloaded *r);

@@ -15,7 +15,8 @@ struct node_reload {
 	const char *log_file; /* borrowed from the current configuration, which is not replaced while the worker runs */
 	struct conf conf;
 	struct conf_report report;
-	struct tls_context *tls, *cluster_tls, *monitor_tls, *web_tls; /* shared (ref); NULL: none */
+	struct tls_context *tls, *cluster_tls, *monitor_tls, *web_tls, *websocket_tls; /* shared (ref); NULL: none */
+	struct leaf_files leaf_files;
 	struct buf why;        /* for errors that the report does not contain, or less precisely */
 	uint64_t memory_bytes; /* current limit of the process */
 	enum err error;
@@ -33,6 +34,8 @@ void node_reload_free(struct node_reload *r)
 	tls_context_unref(r->cluster_tls);
 	tls_context_unref(r->monitor_tls);
 	tls_context_unref(r->web_tls);
+	tls_context_unref(r->websocket_tls);
+	leaf_files_deinit(&r->leaf_files);
 	buf_deinit(&r->why);
 	buf_deinit(&r->pid.path);
 	buf_deinit(&r->pid.text);
@@ -94,6 +97,9 @@ static void reload_run(struct io_job *j)
 		r->error = settings_tls(r->io, &r->conf.cluster.tls, "cluster.tls", &r->cluster_tls, &r->why);
 	if (r->error == OK) r->error = settings_monitor_tls(r->io, &r->conf, &r->monitor_tls, &r->why);
 	if (r->error == OK) r->error = settings_tls(r->io, &r->conf.web.tls, "web.tls", &r->web_tls, &r->why);
+	if (r->error == OK)
+		r->error = settings_tls(r->io, &r->conf.websocket.tls, "websocket.tls", &r->websocket_tls, &r->why);
+	if (r->error == OK) r->error = leaf_files_read(r->io, &r->conf.leaf, &r->leaf_files, &r->why);
 	if (r->error == OK) r->error = reload_try_log(r);
 	r->memory_bytes = memory_limit_read(r->io, r->host->system_root, r->host->memory_bytes);
 }
@@ -177,7 +183,8 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	n->info_host = settings_info_host(&n->conf, n->monitor.client_addr.port, &n->clients.info.port);
 	n->clients.info.host = slice_of_str(n->info_host);
 	n->clients.info.cluster = slice_of_str(n->conf.cluster.listen.is_on ? n->conf.cluster.name : NULL);
-	services_reload(n, &(struct node_reloaded) { r->tls, r->cluster_tls, r->monitor_tls, r->web_tls });
+	services_reload(n, &(struct node_reloaded) { r->tls, r->cluster_tls, r->monitor_tls, r->web_tls,
+				   r->websocket_tls, &r->leaf_files });
 	mem_free(old_host);
 	reload_make_files(n, r, &old);
 	conf_deinit(&old);

@@ -116,6 +116,36 @@ static enum err node_listen_clients(struct node *n)
 	return OK;
 }
 
+static enum err node_open_websocket_port(struct node *n, const char *host, uint16_t port)
+{
+	return http_open(&n->websocket.http, host, port);
+}
+
+static enum err node_listen_websocket(struct node *n)
+{
+	const struct conf_websocket *c = &n->conf.websocket;
+	struct tls_context *t;
+	struct buf text = { 0 };
+	if (!c->listen.is_on) return OK;
+	websocket_port_init(&n->websocket, &n->clients, &n->conf);
+	enum err e = node_listen(n, &c->listen, node_open_websocket_port);
+	if (e != OK) return node_listen_failed(n, "websocket port", &c->listen, e);
+	e = settings_tls(n->io, &c->tls, "websocket.tls", &t, &text);
+	if (e == OK) {
+		websocket_port_configure(&n->websocket, t);
+		tls_context_unref(t);
+		buf_printf(&text, "Listening for websocket clients on %s://", t ? "wss" : "ws");
+		node_addr_print(&text, c->listen.host, n->websocket.http.addr.port);
+	}
+	diag_line(&n->diag, e == OK ? DIAG_INFO : DIAG_FATAL, "%s", buf_str(&text));
+	buf_deinit(&text);
+	bool has_cookies = c->jwt_cookie || c->user_cookie || c->pass_cookie || c->token_cookie;
+	if (has_cookies && !c->same_origin && c->allowed_origins.count == 0)
+		diag_line(&n->diag, DIAG_WARN,
+			"A page of any site can log in with the cookies of its visitor: set websocket.allowed_origins");
+	return e;
+}
+
 /* ---- the cluster ---- */
 
 static enum err node_open_routes(struct node *n, const char *host, uint16_t port)
@@ -183,6 +213,61 @@ static enum err node_open_cluster(struct node *n)
 	cluster_start(&n->cluster, n->info_host, (uint16_t)n->clients.info.port);
 	return OK;
 }
+
+/* ---- leaf nodes ---- */
+
+static enum err node_open_leaf_port(struct node *n, const char *host, uint16_t port)
+{
+	return leafs_listen(n->leafs, host, port);
+}
+
+static void node_on_websocket_leaf(struct websocket_port *p, struct conn *conn, const struct io_addr *peer)
+{
+	leafs_accept_websocket(CONTAINER_OF(p, struct node, websocket)->leafs, conn, peer);
+}
+
+static void node_start_leafs(struct node *n, struct leaf_files *files)
+{
+	const struct leaf_host host = { .conf = &n->conf,
+		.net = &n->net,
+		.auth = &n->auth,
+		.memory = &n->memory,
+		.info = &n->clients.info,
+		.id_last = &n->clients.id_last,
+		.route_addr = &n->cluster.route_local,
+		.on_event = monitor_on_leaf,
+		.arg = &n->monitor };
+	n->monitor.leafs = n->leafs = leafs_new(&host, files);
+}
+
+static enum err node_open_leafs(struct node *n)
+{
+	const struct conf_listen *l = &n->conf.leaf.listen;
+	struct leaf_files files;
+	struct buf why = { 0 };
+	if (!l->is_on && n->conf.leaf.remote_count == 0) return OK;
+	enum err e = leaf_files_read(n->io, &n->conf.leaf, &files, &why);
+	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "%s", buf_str(&why));
+	buf_deinit(&why);
+	if (e != OK) return e;
+	node_start_leafs(n, &files);
+	if (!l->is_on) return OK;
+	e = node_listen(n, l, node_open_leaf_port);
+	if (e != OK) return node_listen_failed(n, "leafnode port", l, e);
+	n->websocket.on_leaf = node_on_websocket_leaf;
+	node_log_listening(n, "Listening for leafnode connections on", l->host, leafs_addr(n->leafs)->port);
+	return OK;
+}
+
+static void leafs_on_reload(struct node *n, const struct node_reloaded *r)
+{
+	if (n->leafs)
+		leafs_reload(n->leafs, r->leaf_files);
+	else if (n->conf.leaf.remote_count)
+		node_start_leafs(n, r->leaf_files);
+}
+static void leafs_on_close(struct node *n) { leafs_close(n->leafs); }
+static bool leafs_have_closed(const struct node *n) { return leafs_are_closed(n->leafs); }
 
 /* ---- JetStream ---- */
 
@@ -270,6 +355,11 @@ static enum err node_open_web(struct node *n)
 	http_set_tls(web_port(n->web), t);
 	tls_context_unref(t);
 	e = node_listen(n, l, node_open_web_port);
+	if (e == ERR_ADDR_IN_USE && n->conf.web.is_optional) {
+		diag_line(&n->diag, DIAG_WARN,
+			"The console is not served, because another program uses port %u: change web.listen", l->port);
+		return OK;
+	}
 	if (e != OK) return node_listen_failed(n, "web port", l, e);
 	n->monitor.web = web_port(n->web);
 	node_log_web(n);
@@ -333,6 +423,12 @@ static void clients_on_close(struct node *n)
 }
 static bool clients_have_closed(const struct node *n) { return n->clients.count == 0 && !n->listener.inner; }
 
+static void websocket_on_reload(struct node *n, const struct node_reloaded *r)
+{
+	if (n->websocket.clients) websocket_port_configure(&n->websocket, r->websocket_tls);
+}
+static bool websocket_has_closed(const struct node *n) { return http_is_closed(&n->websocket.http); }
+
 static void web_on_reload(struct node *n, const struct node_reloaded *r)
 {
 	if (!n->web) return;
@@ -381,7 +477,9 @@ static const struct service {
 	{ SERVICE_WHEN_READY, node_open_web, web_on_reload, web_on_close, web_has_closed },
 	{ SERVICE_WHEN_READY, node_open_memphis, memphis_on_reload, memphis_on_close, memphis_has_closed },
 	{ SERVICE_WHEN_READY, node_listen_clients, clients_on_reload, clients_on_close, clients_have_closed },
+	{ SERVICE_WHEN_READY, node_listen_websocket, websocket_on_reload, NULL, websocket_has_closed },
 	{ SERVICE_WHEN_READY, node_open_cluster, cluster_on_reload, cluster_on_close, cluster_has_closed },
+	{ SERVICE_WHEN_READY, node_open_leafs, leafs_on_reload, leafs_on_close, leafs_have_closed },
 };
 
 enum err services_open(struct node *n, enum service_phase phase)

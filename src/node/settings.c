@@ -63,7 +63,7 @@ struct client_options settings_client(const struct conf *c)
 	};
 }
 
-/* ---- TLS: a context from three PEM files ---- */
+/* ---- TLS: a context from PEM files ---- */
 
 static const struct {
 	const char *key, *expects;
@@ -71,6 +71,10 @@ static const struct {
 	[TLS_CERT] = { "cert_file", "a certificate and its chain in PEM" },
 	[TLS_KEY] = { "key_file", "the certificate's private key in PEM, without a password" },
 	[TLS_CA] = { "ca_file", "certificates of authorities in PEM" },
+	[TLS_OTHERS] = { "certs", "certificates and their keys in PEM" },
+	[TLS_CIPHERS] = { "cipher_suites", "names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256" },
+	[TLS_CURVES] = { "curve_preferences", "names such as X25519 or CurveP256" },
+	[TLS_PINS] = { "pinned_certs", "SHA-256 digests of 64 hex digits" },
 };
 
 static const char *tls_path(const struct conf_tls *c, enum tls_part part)
@@ -83,41 +87,76 @@ static const char *tls_path(const struct conf_tls *c, enum tls_part part)
 	}
 }
 
-/* Reads one context. On an error, `part` is the unusable file and `why` has the reason. */
+static enum err pem_read(struct io *io, const char *path, struct buf *pem, struct buf *why)
+{
+	enum err e = node_read_file(io, path, pem);
+	if (e == OK && pem->n) return OK;
+	buf_append_str(why, e == OK ? "the file is empty" : err_text(e));
+	return e == OK ? ERR_INVALID : e;
+}
+
+/* `pem` has the first certificate, its key, the authorities, and then each further certificate and its key. */
+static enum err tls_context_make(
+	const struct conf_tls *c, const struct buf *pem, struct tls_context **out, enum tls_part *part, struct buf *why)
+{
+	size_t other_count = c->certs.count ? c->certs.count / 2 - 1 : 0;
+	struct tls_identity *others = mem_alloc((other_count + 1) * sizeof *others);
+	for (size_t i = 0; i < other_count; i++)
+		others[i] = (struct tls_identity) { buf_slice(&pem[TLS_OTHERS + 2 * i]),
+			buf_slice(&pem[TLS_OTHERS + 2 * i + 1]) };
+	struct tls_options o = {
+		.cert = buf_slice(&pem[TLS_CERT]),
+		.key = buf_slice(&pem[TLS_KEY]),
+		.ca = buf_slice(&pem[TLS_CA]),
+		.verify = c->verify,
+		.is_client = c->is_client,
+		.is_1_3_only = strcmp(c->min_version, "1.3") == 0,
+		.others = others,
+		.other_count = other_count,
+		.ciphers = { c->cipher_suites.at, c->cipher_suites.count },
+		.curves = { c->curve_preferences.at, c->curve_preferences.count },
+		.pins = { c->pinned_certs.at, c->pinned_certs.count },
+	};
+	enum err e = tls_context_new(out, &o, part, why);
+	mem_free(others);
+	return e;
+}
+
+/* Reads one context. On an error, `part` is the unusable one and `why` has the reason. */
 static enum err tls_context_read(
 	struct io *io, const struct conf_tls *c, struct tls_context **out, enum tls_part *part, struct buf *why)
 {
-	struct buf pem[COUNT_OF(tls_parts)] = { { 0 } };
+	size_t count = TLS_OTHERS + (c->certs.count ? c->certs.count - 2 : 0);
+	struct buf *pem = mem_zalloc(count * sizeof *pem);
 	enum err e = OK;
 	*out = NULL;
-	for (size_t i = 0; e == OK && i < COUNT_OF(pem); i++) {
-		const char *path = tls_path(c, *part = (enum tls_part)i);
-		if (path) e = node_read_file(io, path, &pem[i]);
-		if (e != OK) buf_append_str(why, err_text(e));
-		if (e != OK || !path || pem[i].n) continue;
-		e = ERR_INVALID;
-		buf_append_str(why, "the file is empty");
+	*part = TLS_CERT;
+	for (size_t i = 0; e == OK && i < count; i++) {
+		*part = (enum tls_part)size_min(i, TLS_OTHERS);
+		const char *path = i < TLS_OTHERS ? tls_path(c, *part) : c->certs.at[i - TLS_OTHERS + 2];
+		if (path) e = pem_read(io, path, &pem[i], why);
+		if (e != OK && i >= TLS_OTHERS) buf_printf(why, " (%s)", path);
 	}
-	if (e == OK) {
-		struct tls_options o = {
-			.cert = buf_slice(&pem[TLS_CERT]),
-			.key = buf_slice(&pem[TLS_KEY]),
-			.ca = buf_slice(&pem[TLS_CA]),
-			.verify = c->verify,
-			.is_1_3_only = strcmp(c->min_version, "1.3") == 0,
-		};
-		e = tls_context_new(out, &o, part, why);
+	if (e == OK) e = tls_context_make(c, pem, out, part, why);
+	for (size_t i = 0; i < count; i++) {
+		if (pem[i].p) explicit_bzero(pem[i].p, pem[i].n);
+		buf_deinit(&pem[i]);
 	}
-	if (pem[TLS_KEY].p) explicit_bzero(pem[TLS_KEY].p, pem[TLS_KEY].n);
-	for (size_t i = 0; i < COUNT_OF(pem); i++) buf_deinit(&pem[i]);
+	mem_free(pem);
 	return e;
+}
+
+static const char *tls_key(const struct conf_tls *c, enum tls_part part)
+{
+	return tls_parts[c->certs.count && part <= TLS_KEY ? TLS_OTHERS : part].key;
 }
 
 static void tls_error_append(struct buf *out, const struct conf_tls *c, enum tls_part part, struct buf *why)
 {
 	const char *path = tls_path(c, part);
-	buf_printf(
-		out, "expected %s, found %s: %s", tls_parts[part].expects, path ? path : "the system's", buf_str(why));
+	buf_printf(out, "expected %s", tls_parts[part].expects);
+	if (part < TLS_OTHERS) buf_printf(out, ", found %s", path ? path : "the system's");
+	buf_printf(out, ": %s", buf_str(why));
 }
 
 bool node_try_tls(void *io, const struct conf_tls *c, const char **key, struct buf *why)
@@ -129,7 +168,7 @@ bool node_try_tls(void *io, const struct conf_tls *c, const char **key, struct b
 	if (e == OK)
 		tls_context_unref(t);
 	else
-		*key = tls_parts[part].key, tls_error_append(why, c, part, &what);
+		*key = tls_key(c, part), tls_error_append(why, c, part, &what);
 	buf_deinit(&what);
 	return e == OK;
 }
@@ -142,7 +181,7 @@ enum err settings_tls(
 	*out = NULL;
 	enum err e = c->is_on ? tls_context_read(io, c, out, &part, &what) : OK;
 	if (e != OK) {
-		buf_printf(why, "%s.%s: ", title, tls_parts[part].key);
+		buf_printf(why, "%s.%s: ", title, tls_key(c, part));
 		tls_error_append(why, c, part, &what);
 	}
 	buf_deinit(&what);

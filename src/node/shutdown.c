@@ -13,6 +13,7 @@ static void node_close_listeners(struct node *n)
 {
 	n->monitor.is_accepting_clients = false;
 	listener_close(&n->listener);
+	if (n->websocket.clients) http_close(&n->websocket.http);
 }
 
 void node_end_pulls(struct node *n, const struct sink *from)
@@ -98,6 +99,7 @@ void node_lame_duck(struct node *n)
 	n->state = NODE_LAME;
 	monitor_lame_duck(&n->monitor);
 	node_close_listeners(n);
+	leafs_lame_duck(n->leafs);
 	cluster_lame_duck(&n->cluster); /* before INFO, which contains the other nodes only */
 	clients_announce_ldm(&n->clients);
 	jetstream_hand_over(&n->jetstream);

@@ -55,6 +55,7 @@ enum err router_subscribe(struct router *r, struct sub *s, struct slice subject,
 	r->sub_count++;
 	cache_invalidate(r, s->subject, s->topic->is_wildcard);
 	local_changed(r, s, true);
+	interest_sub_changed(r, s, 0, sub_members_count(s));
 	if (sub_members(s)->count == 1) watch_mark_due(r, s->subject);
 	watch_notify(r);
 	return OK;
@@ -77,6 +78,7 @@ void router_unsubscribe(struct sub *s)
 	r->sub_count--;
 	cache_invalidate(r, s->subject, t->is_wildcard);
 	local_changed(r, s, false);
+	interest_sub_changed(r, s, sub_members_count(s), 0);
 	if (sub_members(s)->count == 0) watch_mark_due(r, t->pattern);
 	if (s->group && s->group->members.count == 0) group_free(t, s->group);
 	if (topic_is_empty(t)) topic_free(r, t);
@@ -90,17 +92,26 @@ void router_unsubscribe(struct sub *s)
 void router_weight_set(struct sub *s, uint32_t weight)
 {
 	ASSERT(s->is_remote);
+	uint32_t before = sub_members_count(s);
 	s->weight = weight;
+	if (s->router) interest_sub_changed(s->router, s, before, sub_members_count(s));
 }
 
 /* ---- publishing ---- */
+
+static void chosen_note(struct router_chosen *chosen, struct sink *sink, enum sub_leaf leaf)
+{
+	*(leaf == SUB_SPOKE || leaf == SUB_HUB ? &chosen->leaf : &chosen->route) = sink;
+	chosen->has_hub |= leaf == SUB_HUB;
+}
 
 static bool sub_deliver(struct router *r, struct sub *s, const struct msg *m)
 {
 	if (!s) return false;
 	struct sink *remote = s->is_remote ? s->sink : NULL;
+	enum sub_leaf leaf = s->leaf;
 	if (!s->sink->ops->deliver(s->sink, s, m)) return false; /* may free s */
-	if (remote) r->remote_last = remote;
+	if (remote) chosen_note(&r->chosen, remote, leaf);
 	r->stats.out_msgs++;
 	r->stats.out_bytes += m->header.n + m->payload.n;
 	return true;
@@ -118,24 +129,35 @@ static bool local_deliver(struct router *r, const uint32_t *slots, uint32_t coun
 	return false;
 }
 
-static uint32_t slot_weight(const struct router *r, uint32_t slot)
+/* A message takes at most one hop inside a cluster. Each node of a cluster has its own connection to a hub. */
+static bool remote_is_reachable(const struct sub *s, const struct msg *m)
 {
-	const struct sub *s = r->slots[slot];
-	if (!s) return 0;
-	return s->weight ? s->weight : 1;
+	if (s->leaf == SUB_SPOKE) return true;
+	if (s->leaf == SUB_HUB && (m->flags & MSG_FROM_PEER)) return s->queue.n || (m->flags & MSG_TO_HUB);
+	if (m->flags & (MSG_FROM_PEER | MSG_FROM_HUB)) return false;
+	return s->leaf != SUB_PEER_HUB || !m->from || !m->from->ops->origin;
 }
 
-/* Tries remote members; the chance to be first is proportional to their weight. */
-static bool remote_deliver(struct router *r, const uint32_t *slots, uint32_t count, const struct msg *m)
+/* Returns 0 for a member that is gone, cannot be reached, or is of the other kind. */
+static uint32_t member_weight(const struct sub *s, const struct msg *m, bool of_leafs)
+{
+	return s && (s->leaf != SUB_NO_LEAF) == of_leafs && remote_is_reachable(s, m) ? sub_members_count(s) : 0;
+}
+
+/* Tries the remote members inside or outside the cluster; the chance to be first is proportional to their weight. */
+static bool remote_deliver(struct router *r, const uint32_t *slots, uint32_t count, const struct msg *m, bool of_leafs)
 {
 	uint64_t total = 0;
-	for (uint32_t i = 0; i < count; i++) total += slot_weight(r, slots[i]);
+	for (uint32_t i = 0; i < count; i++) total += member_weight(r->slots[slots[i]], m, of_leafs);
 	if (total == 0) return false;
 	uint64_t ticket = prng_below(&r->prng, total);
 	uint32_t at = 0;
-	for (; ticket >= slot_weight(r, slots[at]); at++) ticket -= slot_weight(r, slots[at]);
-	for (uint32_t i = 0; i < count; i++, at = at + 1 == count ? 0 : at + 1)
-		if (sub_deliver(r, r->slots[slots[at]], m)) return true;
+	for (uint32_t weight; ticket >= (weight = member_weight(r->slots[slots[at]], m, of_leafs)); at++)
+		ticket -= weight;
+	for (uint32_t i = 0; i < count; i++, at = at + 1 == count ? 0 : at + 1) {
+		struct sub *s = r->slots[slots[at]];
+		if (member_weight(s, m, of_leafs) && sub_deliver(r, s, m)) return true;
+	}
 	return false;
 }
 
@@ -152,21 +174,38 @@ static bool group_is_named(const struct router *r, const uint32_t *slots, uint32
 
 static bool queue_deliver(struct router *r, const struct match *match, const struct match_group *g, const struct msg *m)
 {
-	const uint32_t *slots = match->slots + g->from;
-	if (m->flags & MSG_FROM_PEER)
-		return group_is_named(r, slots, g->local_count, m) && local_deliver(r, slots, g->local_count, m);
-	return local_deliver(r, slots, g->local_count, m) ||
-	       remote_deliver(r, slots + g->local_count, g->count - g->local_count, m);
+	const uint32_t *slots = match->slots + g->from, *remote = slots + g->local_count;
+	uint32_t remote_count = g->count - g->local_count;
+	if (m->flags & (MSG_FROM_PEER | MSG_FROM_LEAF) && !group_is_named(r, slots, g->count, m)) return false;
+	return local_deliver(r, slots, g->local_count, m) || remote_deliver(r, remote, remote_count, m, false) ||
+	       remote_deliver(r, remote, remote_count, m, true);
+}
+
+/* Sends an answer of the server to a hub through another node. The request came through that node, and the interest
+ * in its reply subject may not have reached this node's own connection yet. */
+static bool detour_deliver(struct router *r, const struct match *match, const struct msg *m)
+{
+	for (uint32_t i = 0; i < match->plain_count; i++) {
+		struct sub *s = r->slots[match->slots[i]];
+		if (s && s->leaf == SUB_PEER_HUB && sub_deliver(r, s, m)) return true;
+	}
+	return false;
 }
 
 static size_t match_deliver(struct router *r, const struct match *match, const struct msg *m)
 {
 	size_t taken = 0;
+	bool has_detour = false;
 	for (uint32_t i = 0; i < match->plain_count; i++) {
 		struct sub *s = r->slots[match->slots[i]];
-		if (s && s->is_remote && (m->flags & MSG_FROM_PEER)) continue;
-		taken += sub_deliver(r, s, m);
+		if (!s || (s->is_remote ? !remote_is_reachable(s, m) : s->is_private && (m->flags & MSG_NOT_PRIVATE)))
+			continue;
+		if (s->leaf == SUB_PEER_HUB)
+			has_detour = true;
+		else
+			taken += sub_deliver(r, s, m);
 	}
+	if (has_detour && !r->chosen.has_hub) taken += detour_deliver(r, match, m);
 	for (uint32_t i = 0; i < match->group_count; i++) taken += queue_deliver(r, match, &match->groups[i], m);
 	return taken;
 }
@@ -185,12 +224,13 @@ size_t router_publish(struct router *r, const struct msg *m)
 	struct match *match = match_pin(r, m->to.n ? m->to : m->subject);
 	/* A queue group receives one copy, however many members it has. */
 	r->stats.work += (1 + match->plain_count + match->group_count) * (1 + bytes / BYTES_EACH_WORK);
-	struct sink *outer = r->remote_last;
-	r->remote_last = NULL;
+	const struct router_chosen outer = r->chosen;
+	r->chosen = (struct router_chosen) { 0 };
 	r->depth++;
 	size_t taken = match_deliver(r, match, m);
-	if (r->remote_last && r->remote_last->ops->chosen) r->remote_last->ops->chosen(r->remote_last, m);
-	r->remote_last = outer;
+	if (r->chosen.route && r->chosen.route->ops->chosen) r->chosen.route->ops->chosen(r->chosen.route, m);
+	if (r->chosen.leaf) r->chosen.leaf->ops->chosen(r->chosen.leaf, m);
+	r->chosen = outer;
 	if (--r->depth == 0) {
 		r->slot_free_count += r->slot_held_count;
 		r->slot_held_count = 0;

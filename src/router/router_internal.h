@@ -85,5 +85,7 @@ void watch_mark_due(struct router *r, struct slice subject);
 void watch_notify(struct router *r);
 /* Reports the number of local members to the links. */
 void interest_changed(struct router *r, const struct topic *t, const struct queue_group *g);
+static inline uint32_t sub_members_count(const struct sub *s) { return s->weight ? s->weight : 1; }
+void interest_sub_changed(struct router *r, const struct sub *s, uint32_t before, uint32_t now);
 
 #endif

@@ -90,7 +90,15 @@ void interest_changed(struct router *r, const struct topic *t, const struct queu
 {
 	LIST_EACH (node, &r->interest_watches) {
 		struct interest_watch *w = CONTAINER_OF(node, struct interest_watch, link);
-		w->on_interest(w, t->pattern, g ? g->name : SLICE_NULL, local_interest(t, g));
+		if (w->on_interest) w->on_interest(w, t->pattern, g ? g->name : SLICE_NULL, local_interest(t, g));
+	}
+}
+
+void interest_sub_changed(struct router *r, const struct sub *s, uint32_t before, uint32_t now)
+{
+	LIST_EACH (node, &r->interest_watches) {
+		struct interest_watch *w = CONTAINER_OF(node, struct interest_watch, link);
+		if (w->on_sub) w->on_sub(w, s, before, now);
 	}
 }
 
@@ -98,7 +106,9 @@ void router_interest_replay(struct router *r, struct interest_watch *w)
 {
 	const struct topic *t;
 	const struct queue_group *g;
-	for (size_t i = 0; (t = map_next(&r->topics, &i)) != NULL;) {
+	for (uint32_t i = 0; w->on_sub && i < r->slot_count; i++)
+		if (r->slots[i]) w->on_sub(w, r->slots[i], 0, sub_members_count(r->slots[i]));
+	for (size_t i = 0; w->on_interest && (t = map_next(&r->topics, &i)) != NULL;) {
 		if (t->plain_local_count > 0) w->on_interest(w, t->pattern, SLICE_NULL, 1);
 		for (size_t k = 0; (g = map_next(&t->groups, &k)) != NULL;)
 			if (g->local_count > 0) w->on_interest(w, t->pattern, g->name, g->local_count);

@@ -10,6 +10,7 @@
 #define DISK_CRITICAL_NS HOURS(1)
 #define CERTIFICATE_WARNING_NS HOURS(30 * 24)
 #define CERTIFICATE_CRITICAL_NS HOURS(7 * 24)
+#define LEAF_CRITICAL_NS SECONDS(60)
 enum { FULL_WARNING_PERCENT = 90, FULL_CRITICAL_PERCENT = 98 };
 enum { LAG_ENTRIES = 1000 }; /* more than a healthy follower has in flight */
 
@@ -255,10 +256,53 @@ static void check_password(struct checkup *k, const struct monitor *m)
 	checkup_add(k, &f);
 }
 
+static void check_leaf_password(struct checkup *k, const struct monitor *m)
+{
+	const struct io_addr *bound = leafs_addr(m->leafs);
+	const struct conf_leaf *c = &m->conf->leaf;
+	struct finding f;
+	if (!bound || !auth_is_open(m->auth) || c->user || c->nkey || c->user_count || c->tls.verify) return;
+	if (address_reach(bound->host) == REACH_MACHINE || !finding_init(&f, k, CHECK_no_password, NULL)) return;
+	f.part = "leaf";
+	f.is_critical = address_reach(bound->host) == REACH_PUBLIC;
+	buf_printf(&f.summary, "node %s accepts leaf connections without a password on port %u", m->server_name,
+		bound->port);
+	buf_append_str(&f.remedy, "configure users under `leafnodes.authorization`");
+	json_put_str(&f.details, "host", bound->host);
+	json_put_u64(&f.details, "port", bound->port);
+	checkup_add(k, &f);
+}
+
+/* ---- leaf connections ---- */
+
+static void check_remotes(struct checkup *k, const struct monitor *m)
+{
+	struct leaf_remote_facts remote;
+	struct finding f;
+	for (size_t i = 0; leafs_remote(m->leafs, i, &remote); i++) {
+		const char *account = remote.conf->account ? remote.conf->account : "$G";
+		char part[U64_TEXT_MAX + 1] = "";
+		if (remote.error.n == 0 || (k->account.n && !slice_eq_str(buf_slice(&k->account), account))) continue;
+		if (!finding_init(&f, k, CHECK_leaf_down, NULL)) return;
+		(void)u64_text(part, i);
+		f.part = part;
+		f.is_critical = remote.down_ns >= LEAF_CRITICAL_NS;
+		f.since_ns = checkup_now_ns(k) - (int64_t)remote.down_ns;
+		buf_printf(&f.summary, "node %s has no leaf connection for account %s to %.*s", m->server_name, account,
+			SLICE_FMT(remote.error));
+		buf_append_str(&f.remedy, "check the other server, the network, and this entry of leafnodes.remotes");
+		json_put_str(&f.details, "account", account);
+		json_put_text(&f.details, "error", remote.error);
+		checkup_add(k, &f);
+	}
+}
+
 void checkup_check_node(struct checkup *k)
 {
 	const struct monitor *m = k->walk.monitor;
 	check_password(k, m);
+	check_leaf_password(k, m);
+	check_remotes(k, m);
 	monitor_each_certificate(m, check_certificate, k);
 	check_limit(k, CHECK_memory_full, "memory_budget", m->memory->used_bytes, (int64_t)m->memory->limit_bytes,
 		"find the slow subscriber (/connz?sort=pending) or disk");

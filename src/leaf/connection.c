@@ -1,0 +1,414 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* connection — the lifecycle of a leaf connection, its input, and PING. A closed one leaves its account at once, and is
+ * freed when its conn has closed and its subs are removed. */
+#include "leaf_internal.h"
+
+#include "thebes/auth_requests.h"
+
+#define PING_FIRST_NS SECONDS(1)
+enum { ADDED_HEADER_BYTES = 64 * 1024 }; /* beyond max_payload: a server adds headers to what it has stored */
+
+void leaf_line(const struct leaf *l, enum diag_level level, const char *format, ...)
+{
+	if (!diag_is_on(l->leafs->diag, level)) return;
+	struct buf line = { 0 };
+	va_list ap;
+	va_start(ap, format);
+	buf_vprintf(&line, format, ap);
+	va_end(ap);
+	bool is_v6 = strchr(l->peer.host, ':') != NULL;
+	diag_line(l->leafs->diag, level, "%s%s%s:%u - lid:%llu - %.*s", is_v6 ? "[" : "", l->peer.host,
+		is_v6 ? "]" : "", l->peer.port, (unsigned long long)l->id, SLICE_FMT(buf_slice(&line)));
+	buf_deinit(&line);
+}
+
+void leaf_facts_of(const struct leaf *l, struct leaf_facts *f)
+{
+	*f = (struct leaf_facts) { .leaf = l,
+		.id = l->id,
+		.rtt_ns = l->ping.rtt_ns,
+		.peer = l->peer,
+		.name = buf_slice(&l->other.name),
+		.cluster = buf_slice(&l->other.cluster),
+		.domain = buf_slice(&l->other.domain),
+		.version = buf_slice(&l->other.version),
+		.user = l->session.user ? auth_session_name(&l->session) : l->opening.connect.user,
+		.account = l->home ? l->home->account : NULL,
+		.is_spoke = l->is_spoke,
+		.is_isolated = l->is_isolated,
+		.is_websocket = l->is_websocket,
+		.is_secure = conn_is_secure(&l->conn),
+		.compression = l->other.has_compression ? "off" : "not supported",
+		.start_wall_ns = l->start_wall_ns,
+		.traffic = l->traffic,
+		.sub_count = l->subs.count,
+		.pending_bytes = conn_pending_bytes_max(&l->conn),
+		.reason = l->reason };
+	if (!l->session.user && l->opening.connect.pass.n == 0) f->user = SLICE_NULL; /* it may be a token */
+}
+
+void leaf_report(const struct leaf *l, enum leaf_event e)
+{
+	struct leaf_facts f;
+	if (!l->leafs->host.on_event) return;
+	leaf_facts_of(l, &f);
+	l->leafs->host.on_event(l->leafs->host.arg, &f, e);
+}
+
+void leaf_enter(struct leaf *l, enum leaf_state to)
+{
+	static const unsigned sources[] = {
+		[LEAF_CHECKING] = 1u << LEAF_CONNECT_WAIT,
+		[LEAF_INFO_WAIT] = 1u << LEAF_UPGRADE_WAIT,
+		[LEAF_ACCEPTANCE_WAIT] = 1u << LEAF_INFO_WAIT,
+		[LEAF_OPEN] = 1u << LEAF_CHECKING | 1u << LEAF_ACCEPTANCE_WAIT,
+		[LEAF_CLOSED] = (1u << LEAF_CLOSED) - 1,
+	};
+	ASSERT(sources[to] & 1u << l->state);
+	l->state = to;
+	if (to < LEAF_OPEN || !l->opening.is_counted) return;
+	l->opening.is_counted = false;
+	l->leafs->opening_count--;
+}
+
+/* ---- closing ---- */
+
+static void leaf_free(struct leaf *l)
+{
+	struct buf *texts[] = { &l->other.name, &l->other.cluster, &l->other.domain, &l->other.account,
+		&l->other.version, &l->opening.nonce };
+	for (size_t i = 0; i < COUNT_OF(texts); i++) buf_deinit(texts[i]);
+	leaf_rules_deinit(&l->sends);
+	leaf_rules_deinit(&l->receives);
+	wire_connect_deinit(&l->opening.connect);
+	map_deinit(&l->subs);
+	leaf_account_unref(l->home);
+	list_remove(&l->link);
+	mem_free(l);
+}
+
+static void leaf_on_drop_timer(struct io_timer *t)
+{
+	struct leaf *l = CONTAINER_OF(t, struct leaf, timer);
+	if (!leaf_subs_drop(l))
+		io_timer_start(l->leafs->io, t, 0);
+	else if (l->conn.state == CONN_CLOSED)
+		leaf_free(l);
+}
+
+static void leaf_end_session(struct leaf *l)
+{
+	if (l->is_bound)
+		auth_session_release(&l->session);
+	else
+		auth_session_close(&l->session);
+	l->is_bound = false;
+}
+
+static void leaf_leave_account(struct leaf *l)
+{
+	struct leaf_stats *stats = &l->leafs->stats;
+	stats->open_count--;
+	stats->traffic.in_msgs += l->traffic.in_msgs;
+	stats->traffic.in_bytes += l->traffic.in_bytes;
+	stats->traffic.out_msgs += l->traffic.out_msgs;
+	stats->traffic.out_bytes += l->traffic.out_bytes;
+	leaf_line(l, DIAG_INFO, "Leafnode connection closed: %s - Remote: %s - Account: %.*s", l->reason,
+		buf_str(&l->other.name), SLICE_FMT(l->home->account->name));
+	announce_end(l);
+	leaf_report(l, LEAF_EVENT_DISCONNECTED);
+}
+
+/* Releases everything but the conn and the subs. */
+static void leaf_detach(struct leaf *l, const char *reason)
+{
+	bool was_open = l->state == LEAF_OPEN;
+	if (l->state == LEAF_CLOSED) return;
+	leaf_enter(l, LEAF_CLOSED);
+	l->reason = reason;
+	if (was_open)
+		leaf_leave_account(l);
+	else
+		leaf_line(l, DIAG_DEBUG, "Leafnode connection closed: %s", reason);
+	auth_login_cancel(&l->opening.login);
+	auth_session_close(&l->opening.own_user);
+	leaf_end_session(l);
+	if (l->remote) remote_on_closed(l->remote, reason, was_open);
+	l->remote = NULL;
+	l->timer.fire = leaf_on_drop_timer;
+	io_timer_start(l->leafs->io, &l->timer, 0);
+}
+
+void leaf_close(struct leaf *l, const char *reason)
+{
+	leaf_detach(l, reason);
+	conn_close(&l->conn);
+}
+
+void leaf_close_flushed(struct leaf *l, const char *reason)
+{
+	leaf_detach(l, reason);
+	conn_close_flushed(&l->conn);
+}
+
+void leaf_refuse(struct leaf *l, const char *reason, const char *format, ...)
+{
+	struct buf text = { 0 }, line = { 0 };
+	va_list ap;
+	va_start(ap, format);
+	buf_vprintf(&text, format, ap);
+	va_end(ap);
+	leaf_line(l, DIAG_ERROR, "%s", text.n ? buf_str(&text) : reason);
+	if (l->remote && text.n) remote_note_error(l->remote, "%s", buf_str(&text));
+	buf_append_str(&line, "-ERR '");
+	buf_append_clean(&line, buf_slice(&text));
+	buf_append_str(&line, "'\r\n");
+	if (text.n) conn_write(&l->conn, buf_slice(&line));
+	buf_deinit(&text);
+	buf_deinit(&line);
+	leaf_close_flushed(l, reason);
+}
+
+bool leaf_check_pending(struct leaf *l, size_t bytes)
+{
+	uint64_t limit = l->leafs->host.conf->max_pending_bytes;
+	if (bytes <= limit) return true;
+	l->leafs->stats.slow_count++;
+	leaf_line(l, DIAG_WARN, "Slow Consumer Detected: MaxPending of %llu Exceeded", (unsigned long long)limit);
+	leaf_close(l, "Slow Consumer (Pending Bytes)");
+	return false;
+}
+
+static void leaf_on_end(struct conn *conn, enum conn_end why)
+{
+	static const char *const reasons[] = {
+		[CONN_END_EOF] = "Client Closed",
+		[CONN_END_READ] = "Read Error",
+		[CONN_END_WRITE] = "Write Error",
+		[CONN_END_DEADLINE] = "Slow Consumer (Write Deadline)",
+		[CONN_END_TLS] = "TLS Handshake Failure",
+		[CONN_END_MEMORY] = "Read Error",
+		[CONN_END_SLOW] = "Slow Consumer (Pending Bytes)",
+	};
+	struct leaf *l = CONTAINER_OF(conn, struct leaf, conn);
+	l->leafs->stats.slow_count += why == CONN_END_DEADLINE || why == CONN_END_SLOW;
+	if (why == CONN_END_TLS && l->remote)
+		remote_note_error(l->remote, "TLS handshake error: %s", conn_tls_error(conn));
+	else if (why == CONN_END_TLS)
+		leaf_line(l, DIAG_ERROR, "TLS leafnode handshake error: %s", conn_tls_error(conn));
+	if (why == CONN_END_EOF && l->remote) remote_note_error(l->remote, "the other server closed the connection");
+	leaf_detach(l, reasons[why]);
+}
+
+static void leaf_on_closed(struct conn *conn)
+{
+	struct leaf *l = CONTAINER_OF(conn, struct leaf, conn);
+	ASSERT(l->state == LEAF_CLOSED);
+	if (!io_timer_is_armed(&l->timer)) leaf_free(l); /* else after the last sub */
+}
+
+/* ---- the timer ---- */
+
+static void leaf_ping(struct leaf *l)
+{
+	const struct conf *conf = l->leafs->host.conf;
+	uint64_t now = io_now_ns(l->leafs->io);
+	if (l->ping.input_ns > l->ping.sent_ns) l->ping.unanswered = 0; /* a PONG may wait behind much other input */
+	if (++l->ping.unanswered > conf->ping_max) {
+		l->leafs->stats.stale_count++;
+		leaf_refuse(l, "Stale Connection", "%s", wire_error_text(WIRE_ERROR_STALE));
+		return;
+	}
+	l->ping.sent_ns = now;
+	conn_write(&l->conn, WIRE_PING_LINE);
+	io_timer_start(l->leafs->io, &l->timer, conf->ping_interval_ns);
+}
+
+static void leaf_on_timer(struct io_timer *t)
+{
+	struct leaf *l = CONTAINER_OF(t, struct leaf, timer);
+	if (l->state == LEAF_OPEN) {
+		leaf_ping(l);
+	} else if (l->remote) {
+		remote_note_error(l->remote, "%s",
+			l->opening.is_tls_pending    ? "the TLS handshake has timed out"
+			: l->state == LEAF_INFO_WAIT ? "no INFO in time (first_info_timeout); does it expect TLS first?"
+						     : "no answer in time");
+		leaf_close(l, "Read Error");
+	} else {
+		accept_on_timeout(l);
+	}
+}
+
+/* ---- input ---- */
+
+static void leaf_run_opening(struct leaf *l, const struct leaf_op *op)
+{
+	if (l->state == LEAF_CONNECT_WAIT && op->verb == LEAF_CONNECT)
+		accept_on_connect(l, op->args);
+	else if (l->state == LEAF_CONNECT_WAIT)
+		leaf_refuse(l, "Authentication Failure", "%s", wire_error_text(WIRE_ERROR_AUTHORIZATION));
+	else if (op->verb == LEAF_INFO)
+		solicit_on_info(l, op->args);
+	else if (op->verb == LEAF_ERR)
+		solicit_on_error(l, op->args);
+	else if (l->state == LEAF_INFO_WAIT)
+		leaf_refuse(l, "Protocol Violation", "%s", wire_error_text(WIRE_ERROR_UNKNOWN_OP));
+	else if (op->verb == LEAF_PING)
+		conn_write(&l->conn, WIRE_PONG_LINE);
+	else if (op->verb != LEAF_OK)
+		solicit_on_accepted(l);
+}
+
+static void leaf_run(struct leaf *l, const struct leaf_op *op)
+{
+	enum { INFO_WORK = 100, LINE_WORK = 20 };
+	switch (op->verb) {
+	case LEAF_MSG: leaf_on_message(l, op); return;
+	case LEAF_SUB:
+	case LEAF_UNSUB: leaf_on_interest(l, op); return;
+	case LEAF_PING: conn_write(&l->conn, WIRE_PONG_LINE); return;
+	case LEAF_PONG:
+		if (l->ping.unanswered) l->ping.rtt_ns = u64_max(1, l->ping.input_ns - l->ping.sent_ns);
+		l->ping.unanswered = 0;
+		return;
+	case LEAF_INFO:
+		l->conn.net->work += INFO_WORK + op->args.n / 4;
+		if (l->remote) solicit_on_info(l, op->args);
+		return;
+	case LEAF_ERR:
+		l->conn.net->work += LINE_WORK;
+		solicit_on_error(l, op->args);
+		return;
+	case LEAF_CONNECT: leaf_refuse(l, "Protocol Violation", "%s", wire_error_text(WIRE_ERROR_UNKNOWN_OP)); return;
+	case LEAF_OK: return;
+	}
+}
+
+static void leaf_refuse_input(struct leaf *l, enum wire_error e)
+{
+	if (l->state == LEAF_CONNECT_WAIT && e != WIRE_ERROR_CONTROL_LINE) e = WIRE_ERROR_AUTHORIZATION;
+	leaf_refuse(l, "Parse Error", "%s", wire_error_text(e));
+}
+
+/* Runs the received operations until net.work reaches the limit, and returns the bytes consumed. */
+static size_t leaf_run_all(struct leaf *l, struct slice in, uint64_t work_max)
+{
+	struct net *net = l->conn.net;
+	size_t used = 0;
+	struct leaf_op op;
+	while (used < in.n && l->state != LEAF_CHECKING && !l->opening.is_tls_pending && net->work < work_max) {
+		enum wire_result result = leaf_parse(&l->parser, slice_from(in, used), &op);
+		if (result == WIRE_BODY) conn_expect(&l->conn, op.bytes);
+		if (result == WIRE_BAD) leaf_refuse_input(l, op.error);
+		if (result != WIRE_OP) break;
+		used += op.bytes;
+		net->work++;
+		bool was_open = l->state == LEAF_OPEN;
+		if (!was_open) leaf_run_opening(l, &op);
+		/* The first line of interest can end the handshake. */
+		if (was_open || (l->state == LEAF_OPEN && op.verb <= LEAF_UNSUB)) leaf_run(l, &op);
+		if (l->state == LEAF_CLOSED) break;
+	}
+	return used;
+}
+
+static size_t leaf_on_data(struct conn *conn, const uint8_t *p, size_t n)
+{
+	struct leaf *l = CONTAINER_OF(conn, struct leaf, conn);
+	struct net *net = conn->net;
+	l->ping.input_ns = io_now_ns(l->leafs->io);
+	if (l->opening.may_be_plain && accept_detect_tls(l)) return 0;
+	if (l->state == LEAF_UPGRADE_WAIT) return solicit_on_upgrade(l, slice_of(p, n));
+	if (l->has_yielded && net->work >= NET_TURN_WORK_MAX) {
+		conn_yield(conn, false);
+		return 0;
+	}
+	uint64_t work_max = u64_max(NET_TURN_WORK_MAX, net->work + NET_INPUT_WORK_MIN);
+	size_t used = leaf_run_all(l, slice_of(p, n), work_max);
+	if (l->state == LEAF_OPEN && conn_pending_bytes_max(conn) > l->leafs->host.conf->max_pending_bytes)
+		(void)leaf_check_pending(l, conn_pending_bytes(conn));
+	if (l->state == LEAF_CLOSED) return n;
+	l->has_yielded = net->work >= work_max;
+	if (l->has_yielded)
+		conn_yield(conn, true);
+	else
+		conn_flush_replies(conn);
+	return used;
+}
+
+static void leaf_on_secure(struct conn *conn)
+{
+	struct leaf *l = CONTAINER_OF(conn, struct leaf, conn);
+	l->opening.is_tls_pending = false;
+	if (l->is_dialed)
+		solicit_on_secure(l);
+	else
+		accept_on_secure(l);
+}
+
+const struct conn_ops leaf_conn_ops = {
+	.on_data = leaf_on_data,
+	.on_secure = leaf_on_secure,
+	.on_end = leaf_on_end,
+	.on_closed = leaf_on_closed,
+};
+
+/* ---- opening ---- */
+
+struct leaf *leaf_new(struct leafs *s, enum leaf_state state)
+{
+	struct leaf *l = NEW(struct leaf);
+	l->leafs = s;
+	l->state = state;
+	l->id = ++*s->host.id_last;
+	l->is_dialed = state != LEAF_CONNECT_WAIT;
+	l->start_wall_ns = io_wall_ns(s->io);
+	l->sink.ops = &leaf_sink_ops;
+	l->timer.fire = leaf_on_timer;
+	l->parser.line_bytes_max = l->is_dialed ? LEAF_INFO_BYTES_MAX : LEAF_LOGIN_BYTES_MAX;
+	wire_connect_init(&l->opening.connect);
+	map_init(&l->subs, io_random_u64(s->io), leaf_sub_key);
+	list_push_back(&s->all, &l->link);
+	if (l->is_dialed) leaf_apply_limits(l);
+	return l;
+}
+
+void leaf_bind(struct leaf *l, struct account *account)
+{
+	leaf_end_session(l);
+	auth_session_of_account(&l->session, account);
+	auth_session_describe(&l->session, buf_slice(&l->other.name), &l->peer);
+	l->is_bound = true;
+}
+
+void leaf_apply_limits(struct leaf *l)
+{
+	uint64_t server = l->leafs->host.conf->max_payload_bytes;
+	int64_t own = l->session.account ? l->session.account->max_payload : -1;
+	l->payload_bytes_max = own >= 0 ? u64_min((uint64_t)own, server) : server;
+	/* The other side may not know the limit. A message that is dropped costs it less than a closed connection. */
+	l->parser.body_bytes_max = u64_max(server, l->other.payload_bytes_max) + ADDED_HEADER_BYTES;
+	if (!l->is_dialed) l->parser.line_bytes_max = LEAF_LINE_BYTES_MAX;
+}
+
+void leaf_open(struct leaf *l)
+{
+	struct leafs *s = l->leafs;
+	const char *domain = s->host.conf->jetstream.domain;
+	leaf_enter(l, LEAF_OPEN);
+	leaf_apply_limits(l);
+	s->stats.open_count++;
+	leaf_line(l, DIAG_INFO, "Leafnode connection created for account %.*s: %s \"%s\"",
+		SLICE_FMT(l->session.account->name), l->is_spoke ? "the hub is" : "the spoke is",
+		buf_str(&l->other.name));
+	if (s->domain_prefix.n && slice_eq_str(buf_slice(&l->other.domain), domain))
+		leaf_line(l, DIAG_WARN,
+			"Both servers have the JetStream domain \"%s\". Their streams stay separate, and neither "
+			"reaches "
+			"those of the other: give each a jetstream.domain of its own",
+			domain);
+	io_timer_start(s->io, &l->timer, u64_min(PING_FIRST_NS, s->host.conf->ping_interval_ns));
+	announce_begin(l);
+	leaf_report(l, LEAF_EVENT_CONNECTED);
+}

@@ -1,0 +1,298 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* leaf_internal — declarations shared by the files of this module.
+ *
+ *   leafs ──> leaf_remote (one for each configured remote) ──> at most one leaf
+ *     ├─────> leaf (a connection) ── subs: the interest of the other side; announced: this side's
+ *     └─────> leaf_account (while it has connections) ── watches the account's router */
+#ifndef THEBES_LEAF_INTERNAL_H
+#define THEBES_LEAF_INTERNAL_H
+
+#include "protocol.h"
+#include "rules.h"
+#include "thebes/dial.h"
+#include "thebes/leaf.h"
+
+#define LOOP_PREFIX "$LDS."
+#define RESERVED_QUEUE SLICE("_sys_")
+#define ERROR_LOOP "Loop detected"
+#define ERROR_SAME_CLUSTER "remote leafnode has same cluster name"
+#define ERROR_MIN_VERSION "connection rejected since minimum version required is"
+#define REFUSED_PAUSE_NS SECONDS(30) /* before the next attempt after one of these three errors */
+
+enum { LEAF_NAME_BYTES_MAX = 256 }; /* of the names that a server gives itself */
+
+/* ---- notices.c: short texts that the nodes of a cluster show to each other ---- */
+
+/* A notice is a subscription, which routes announce and withdraw with the rest of the interest. Its subject is the prefix
+ * and the text. Its queue is the reserved one, so no client can post a notice. */
+struct notices {
+	struct io *io;
+	struct router *router;
+	struct slice prefix; /* static */
+	struct interest_watch watch;
+	struct list texts;     /* of struct notice (owned): those of all nodes */
+	struct io_timer timer; /* fires after a change */
+};
+struct notice {
+	struct list link;
+	const struct sub *sub; /* borrowed */
+	struct slice text;     /* borrowed from sub */
+};
+void notices_init(
+	struct notices *n, struct io *io, struct router *r, struct slice prefix, void (*on_change)(struct io_timer *t));
+void notices_deinit(struct notices *n); /* also for a zeroed one */
+/* Posts the text until router_unsubscribe(s), in place of an earlier one of s. Invalid texts are not posted. */
+void notices_post(struct notices *n, struct sub *s, struct slice text);
+
+/* ---- leafs.c ---- */
+
+struct leaf_pick;
+struct leafs {
+	struct leaf_host host;
+	struct io *io;     /* borrowed */
+	struct diag *diag; /* borrowed */
+	struct leaf_files files;
+	struct listener listener;
+	struct io_addr addr;          /* of the listener; port 0: there is none */
+	struct auth users;            /* of leafnodes.authorization, which are no users of clients */
+	struct list all;              /* of struct leaf (owned), also those that are opening or closing */
+	struct map accounts;          /* name -> struct leaf_account (owned) */
+	struct leaf_remote **remotes; /* owned, in the order of the configuration */
+	size_t remote_count;
+	size_t opening_count; /* accepted connections that have not logged in */
+	struct notices urls;  /* the listeners of the cluster */
+	struct sub own_url;
+	struct io_timer timer;   /* looks for this node's address; in lame duck mode the end of the grace period */
+	struct leaf_stats stats; /* the traffic of ended connections only */
+	bool is_closed;
+	struct sink idle_sink;    /* of subs that only show something */
+	struct buf domain_prefix; /* `$JS.DOMAIN.API.`; empty without JetStream or a domain */
+	struct buf stream_queue;  /* see leaf.shares_streams */
+	/* scratch */
+	struct buf line, queues;
+	struct leaf_pick *picks; /* owned: the receivers of the messages that are being published, a stack */
+	size_t pick_count, pick_cap;
+	struct buf pick_queues;
+};
+static inline const struct conf_leaf *leafs_conf(const struct leafs *s) { return &s->host.conf->leaf; }
+static inline bool leafs_are_clustered(const struct leafs *s) { return s->host.conf->cluster.listen.is_on; }
+/* Returns the name of the cluster; a single server is a cluster with its own name. */
+struct slice leafs_cluster_name(const struct leafs *s);
+extern const struct sink_ops leafs_idle_sink_ops;
+
+/* ---- connection.c ---- */
+
+/*   accepted:  CONNECT_WAIT ──> CHECKING ──────────────────────> OPEN ──> CLOSED
+ *   dialed:    UPGRADE_WAIT ──> INFO_WAIT ──> ACCEPTANCE_WAIT ───^
+ *
+ * UPGRADE_WAIT is for WebSocket only. The TLS handshake is part of a state. Each state may end in CLOSED. */
+enum leaf_state {
+	LEAF_CONNECT_WAIT,
+	LEAF_CHECKING,
+	LEAF_UPGRADE_WAIT,
+	LEAF_INFO_WAIT,
+	LEAF_ACCEPTANCE_WAIT,
+	LEAF_OPEN,
+	LEAF_CLOSED,
+};
+
+/* The other server, from its INFO or CONNECT. */
+struct leaf_other {
+	struct buf name, cluster, domain, account, version;
+	uint64_t payload_bytes_max; /* 0: not known */
+	bool has_headers, has_compression, is_thebes;
+};
+
+/* What only the handshake needs. */
+struct leaf_opening {
+	struct auth_login login;
+	struct auth_session own_user; /* in leafs.users; stays open with the connection */
+	struct wire_connect connect;  /* stays for reloads */
+	struct buf nonce;             /* stays for reloads; for a dialed WebSocket first its key */
+	bool is_tls_pending, needs_info, may_be_plain;
+	bool is_counted; /* in leafs.opening_count */
+};
+
+/* The interest of this side that the other one has been told. */
+struct leaf_announced {
+	struct map by_key;
+	struct list all;    /* of struct announcement (owned) */
+	struct list by_use; /* those for the acks of consumers, the last used last */
+	size_t ack_count;
+	bool is_recounting;
+};
+
+struct leaf {
+	struct leafs *leafs; /* borrowed */
+	struct list link;    /* in leafs.all */
+	struct conn conn;
+	struct leaf_parser parser;
+	enum leaf_state state;
+	const char *reason; /* static: why it has ended */
+	uint64_t id;
+	struct io_addr peer;
+	int64_t start_wall_ns;
+	struct leaf_remote *remote; /* borrowed; NULL: accepted, or closed */
+	bool is_dialed, is_spoke, is_isolated, is_websocket, has_yielded;
+	struct leaf_other other;
+	struct leaf_opening opening;
+	struct io_timer timer; /* opening: the deadline; open: PING; closed: the next slice of leaf_subs_drop */
+	struct {
+		uint64_t sent_ns, rtt_ns, input_ns;
+		int64_t unanswered;
+	} ping;
+	/* from the login on */
+	struct auth_session session;
+	bool is_bound; /* the session has an account, and no user: auth_session_of_account */
+	uint64_t payload_bytes_max, permissions_hash;
+	struct leaf_account *home;   /* shared (ref) from OPEN until the leaf is freed */
+	struct list link_by_account; /* in home.open */
+	struct leaf_rules sends, receives;
+	struct sink sink;
+	struct map subs; /* of struct leaf_sub (owned) */
+	size_t subs_at;
+	struct leaf_announced announced;
+	/* In a cluster each node has the subs of all streams and of the API, and a hub must send their messages to one
+	 * node only. So a spoke announces them as members of leafs.stream_queue, and only on the oldest connection of
+	 * the cluster to that hub, which keeps the messages in order. */
+	bool shares_streams, serves_streams;
+	struct sub candidacy; /* in home.candidates */
+	size_t pick_at;       /* 1 + index of its first pick for the innermost message; 0: none */
+	struct leaf_traffic traffic;
+	uint64_t denial_logged_ns;
+};
+/* Returns a leaf whose conn is still to be opened, with leaf_conn_ops. */
+struct leaf *leaf_new(struct leafs *s, enum leaf_state state);
+extern const struct conn_ops leaf_conn_ops;
+void leaf_enter(struct leaf *l, enum leaf_state to); /* the only function that changes the state */
+/* Replaces the session by one that has all permissions in the account. */
+void leaf_bind(struct leaf *l, struct account *account);
+void leaf_apply_limits(struct leaf *l);
+/* Ends the handshake: the session is open. */
+void leaf_open(struct leaf *l);
+/* Closes the connection, with a static reason. Not for the callback of an interest_watch. */
+void leaf_close(struct leaf *l, const char *reason);
+void leaf_close_flushed(struct leaf *l, const char *reason); /* after pending output is written */
+/* The same after an -ERR with the text, which is logged. */
+void leaf_refuse(struct leaf *l, const char *reason, const char *format, ...) printf_like(3, 4);
+void leaf_line(const struct leaf *l, enum diag_level level, const char *format, ...) printf_like(3, 4);
+/* Returns false after closing the connection if so many bytes are too many to wait for it. */
+bool leaf_check_pending(struct leaf *l, size_t bytes);
+void leaf_facts_of(const struct leaf *l, struct leaf_facts *f);
+void leaf_report(const struct leaf *l, enum leaf_event e);
+
+/* ---- greeting.c ---- */
+
+struct json_t;
+/* Returns the value, which the caller releases; NULL if the text is no JSON. */
+struct json_t *greeting_load(struct slice text);
+/* Reads the members that INFO and CONNECT share. Returns false if a name is too long, or a cluster's has a blank. */
+must_check bool greeting_read(struct leaf_other *o, const struct json_t *json, bool is_info);
+/* Returns a string, borrowed from the object; empty for anything else. */
+struct slice greeting_text(const struct json_t *json, const char *key);
+bool greeting_flag(const struct json_t *json, const char *key);
+/* Adds at most `max` strings of an array. */
+void greeting_read_rules(struct leaf_rules *r, bool is_allow, const struct json_t *array, size_t max);
+/* Sends the INFO of an accepted connection: with account and permissions once it has a session. */
+void greeting_send_info(struct leaf *l);
+uint64_t greeting_hash_permissions(const struct auth_session *session); /* of their form in INFO */
+/* Returns false if the credentials of the remote cannot be used. */
+must_check bool greeting_send_connect(struct leaf *l);
+
+/* ---- accept.c ---- */
+
+void accept_configure_users(struct leafs *s);
+void accept_stream(struct listener *listener, struct io_stream *stream);
+/* For input that comes before INFO. Returns true if it is taken for a TLS handshake. */
+bool accept_detect_tls(struct leaf *l);
+void accept_on_secure(struct leaf *l);
+void accept_on_timeout(struct leaf *l);
+void accept_on_connect(struct leaf *l, struct slice json);
+/* Returns false if the login is no longer valid. */
+must_check bool accept_renew(struct leaf *l);
+
+/* ---- remote.c: dials until a connection opens, and again when it ends ---- */
+
+struct leaf_remote {
+	struct leafs *leafs;                   /* borrowed */
+	const struct conf_leaf_remote *conf;   /* borrowed; replaced by a reload */
+	const struct leaf_remote_files *files; /* the same */
+	struct leaf *leaf;                     /* borrowed; NULL: none */
+	struct net_dial *dial;                 /* borrowed; NULL: none */
+	struct io_timer timer;                 /* the next attempt */
+	size_t turn;                           /* counts attempts, from a random start */
+	const struct conf_leaf_url *url;       /* borrowed from conf: scheme and credentials of this attempt */
+	struct buf host;                       /* of this attempt */
+	uint16_t port;
+	struct buf learned;                 /* "host:port" of other nodes of the hub, each followed by a NUL */
+	size_t learned_count, learned_from; /* learned_from: index of the URL whose server has named them */
+	uint64_t down_since_ns, pause_ns;   /* pause_ns: before the next attempt, if not the usual one */
+	struct buf error, logged;           /* why the last attempt failed, and the last reason in the log */
+	bool has_error;                     /* this attempt has */
+	uint64_t error_logged_ns;
+};
+/* Makes the remotes follow the configuration. */
+void remotes_update(struct leafs *s);
+void remotes_free(struct leafs *s);
+/* Records why the attempt fails; the first reason of an attempt counts. */
+void remote_note_error(struct leaf_remote *r, const char *format, ...) printf_like(2, 3);
+void remote_on_closed(struct leaf_remote *r, const char *reason, bool was_open);
+void remote_learn_urls(struct leaf_remote *r, const struct json_t *urls);
+/* Returns how many remotes of the same account precede it. */
+size_t remote_rank(const struct leaf_remote *r);
+
+/* ---- solicit.c: the handshake of a dialed connection ---- */
+
+void solicit_start(struct leaf_remote *r, struct io_stream *stream);
+void solicit_on_secure(struct leaf *l);
+/* Returns the bytes of the answer to the WebSocket handshake; 0 while it is incomplete. */
+size_t solicit_on_upgrade(struct leaf *l, struct slice in);
+void solicit_on_info(struct leaf *l, struct slice json);
+void solicit_on_error(struct leaf *l, struct slice text);
+void solicit_on_accepted(struct leaf *l);
+/* Returns false if the account no longer exists. */
+must_check bool solicit_bind(struct leaf *l);
+
+/* ---- announce.c ---- */
+
+struct leaf_account {
+	struct leafs *leafs;     /* borrowed */
+	struct account *account; /* borrowed */
+	size_t refs, open_count;
+	struct list open; /* of leaf.link_by_account */
+	struct interest_watch watch;
+	struct leaf *replay_to; /* borrowed: the only receiver of announced interest; NULL: all */
+	struct sub loop_sub;    /* a server that receives this subject again is part of a loop */
+	struct notices candidates;
+};
+map_key_fn leaf_account_key;
+/* Adds the leaf to its account, and announces all interest. */
+void announce_begin(struct leaf *l);
+/* Brings the other side up to date after a change of the rules. */
+void announce_again(struct leaf *l);
+/* Announces the subjects under which a consumer of this server receives acks, or answers to flow control. */
+void announce_acks(struct leaf *l, struct slice reply);
+bool announce_has_acks(struct leaf *l, struct slice subject);
+void announce_end(struct leaf *l);
+void leaf_account_unref(struct leaf_account *a); /* NULL allowed */
+
+/* ---- subs.c ---- */
+
+struct leaf_sub {
+	struct sub sub;
+	size_t key_bytes;
+	uint8_t key[]; /* "subject" or "subject queue" */
+};
+map_key_fn leaf_sub_key;
+void leaf_on_interest(struct leaf *l, const struct leaf_op *op);
+/* Removes as many subs of a closed connection as fit in a turn. Returns true when none is left. */
+bool leaf_subs_drop(struct leaf *l);
+
+/* ---- messages.c ---- */
+
+extern const struct sink_ops leaf_sink_ops;
+void leaf_on_message(struct leaf *l, const struct leaf_op *op);
+/* Returns true for a subject or pattern that this server sends to no other. */
+bool leaf_keeps(const struct leaf *l, struct slice subject);
+
+#endif

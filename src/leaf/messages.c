@@ -1,0 +1,339 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* messages — messages to and from the other side. The router offers a message to each remote sub that matches. These are
+ * collected, and when all receivers are chosen, each connection gets the message once, with the names of its queue
+ * groups. A receiver may publish while it is served, so the collection is a stack. */
+#include "leaf_internal.h"
+
+#include "thebes/auth_requests.h"
+
+#define STALLED_NS MILLIS(250) /* a write that waits for so long does not slow down publishers */
+#define DENIAL_LINE_NS SECONDS(10)
+enum { PERMISSION_WORK = 2, RULE_BYTES_EACH_WORK = 64, GATEWAY_PREFIX_BYTES = sizeof "_GR_.123456.123456." - 1 };
+
+struct leaf_pick {
+	const struct msg *msg;        /* borrowed during router_publish; identifies the message */
+	struct leaf *leaf;            /* borrowed during router_publish; NULL: a further queue of an earlier pick */
+	size_t outer_at;              /* leaf.pick_at before this message */
+	size_t next_at;               /* 1 + index of a further queue for the same connection; 0: none */
+	size_t queue_at, queue_bytes; /* the group's name in leafs.pick_queues; no bytes for a plain sub */
+};
+
+static bool subject_is_ack(struct slice subject)
+{
+	return subject.n && subject.p[0] == '$' &&
+	       (slice_has_prefix(subject, SLICE("$JS.ACK.")) || slice_has_prefix(subject, SLICE("$JS.FC.")));
+}
+
+static bool leaf_passes(struct leaf *l, const struct leaf_rules *rules, struct slice subject)
+{
+	if (leaf_rules_are_empty(rules)) return true;
+	l->conn.net->work += (rules->allow.n + rules->deny.n) / RULE_BYTES_EACH_WORK;
+	return leaf_rules_allow(rules, subject);
+}
+
+/* Counts a message that does not cross, and logs one in ten seconds. */
+static void leaf_deny(struct leaf *l, const char *what, struct slice subject)
+{
+	uint64_t now = io_now_ns(l->leafs->io);
+	l->leafs->stats.denied_msgs++;
+	if (l->denial_logged_ns && now - l->denial_logged_ns < DENIAL_LINE_NS) return;
+	l->denial_logged_ns = now;
+	leaf_line(l, DIAG_ERROR, "%s \"%.*s\": the message is dropped", what,
+		SLICE_FMT(slice_first(subject, LEAF_NAME_BYTES_MAX)));
+}
+
+/* ---- to the other side ---- */
+
+bool leaf_keeps(const struct leaf *l, struct slice subject)
+{
+	const struct buf *domain = &l->leafs->domain_prefix;
+	if (subject.p[0] != '$' && subject.p[0] != '_') return false;
+	return leaf_subject_is_local(subject, l->home->account->is_system) ||
+	       (domain->n && slice_has_prefix(subject, buf_slice(domain)));
+}
+
+static struct slice msg_leaf_cluster(const struct msg *m)
+{
+	return m->flags & (MSG_FROM_LEAF | MSG_FROM_PEER) ? sink_leaf(m->from, NULL).cluster : SLICE_NULL;
+}
+
+static bool leaf_may_send(struct leaf *l, const struct sub *s, const struct msg *m)
+{
+	struct slice subject = m->to.n ? m->to : m->subject, from = msg_leaf_cluster(m);
+	if (m->from == &l->sink || (from.n && slice_eq(from, buf_slice(&l->other.cluster)))) return false;
+	if (m->audience == MSG_FOR_NOBODY || leaf_keeps(l, subject) || !leaf_passes(l, &l->sends, subject))
+		return false;
+	if (!l->session.permissions) return true;
+	l->conn.net->work += PERMISSION_WORK;
+	return auth_can_subscribe(&l->session, subject, s->queue, NULL) && auth_accepts(&l->session, m, s->queue, true);
+}
+
+/* The other side would close the connection for a line or a message that is too long. */
+static bool leaf_can_carry(struct leaf *l, const struct msg *m)
+{
+	size_t bytes = m->payload.n + (l->other.is_thebes ? 0 : m->header.n);
+	if (m->subject.n + m->to.n + m->reply.n <= LEAF_LINE_BYTES_MAX / 2 &&
+		(l->other.payload_bytes_max == 0 || bytes <= l->other.payload_bytes_max))
+		return true;
+	leaf_deny(l, "Too large for the other server (its max_payload): a message to", m->subject);
+	return false;
+}
+
+static bool leaf_is_congested(struct sink *sink)
+{
+	const struct leaf *l = CONTAINER_OF(sink, struct leaf, sink);
+	uint64_t limit = l->leafs->host.conf->max_pending_bytes / 2;
+	if (l->state != LEAF_OPEN) return true; /* its interest is about to be removed */
+	return conn_pending_bytes_max(&l->conn) > limit && conn_pending_bytes(&l->conn) > limit;
+}
+
+static bool leaf_has_space(struct leaf *l, const struct msg *m)
+{
+	uint64_t limit = l->leafs->host.conf->max_pending_bytes;
+	size_t bytes = m->header.n + m->payload.n;
+	if (conn_pending_bytes_max(&l->conn) + bytes <= limit / 2) return true;
+	size_t pending = conn_pending_bytes(&l->conn) + bytes;
+	bool may_stall = !l->leafs->host.conf->no_fast_producer_stall && conn_blocked_ns(&l->conn) <= STALLED_NS;
+	if (pending > limit / 4 * 3 && may_stall && m->from && m->from->ops->slow) m->from->ops->slow(m->from);
+	return leaf_check_pending(l, pending);
+}
+
+static void leaf_pick_add(struct leaf *l, const struct msg *m, struct slice queue)
+{
+	struct leafs *s = l->leafs;
+	bool is_picked = l->pick_at && s->picks[l->pick_at - 1].msg == m;
+	if (is_picked && queue.n == 0) return;
+	if (s->pick_count == s->pick_cap) {
+		s->pick_cap = s->pick_cap ? s->pick_cap * 2 : 16;
+		s->picks = mem_realloc(s->picks, s->pick_cap * sizeof *s->picks);
+	}
+	struct leaf_pick *p = &s->picks[s->pick_count++];
+	*p = (struct leaf_pick) { m, is_picked ? NULL : l, l->pick_at, 0, s->pick_queues.n, queue.n };
+	if (queue.n) buf_append_slice(&s->pick_queues, queue);
+	if (is_picked) {
+		p->next_at = s->picks[l->pick_at - 1].next_at;
+		s->picks[l->pick_at - 1].next_at = s->pick_count;
+	} else {
+		l->pick_at = s->pick_count;
+	}
+}
+
+static bool leaf_deliver(struct sink *sink, struct sub *s, const struct msg *m)
+{
+	struct leaf *l = CONTAINER_OF(sink, struct leaf, sink);
+	if (l->state != LEAF_OPEN || !leaf_may_send(l, s, m) || !leaf_can_carry(l, m) || !leaf_has_space(l, m))
+		return false;
+	leaf_pick_add(l, m, s->queue);
+	return true;
+}
+
+static struct slice picks_list_queues(struct leafs *s, const struct leaf_pick *p)
+{
+	size_t count = 0;
+	if (p->queue_bytes == 0 && p->next_at == 0) return SLICE_NULL;
+	buf_clear(&s->queues);
+	for (; p && count < LEAF_QUEUES_MAX; p = p->next_at ? &s->picks[p->next_at - 1] : NULL) {
+		if (p->queue_bytes == 0 || s->queues.n + p->queue_bytes > LEAF_LINE_BYTES_MAX / 2 - 64) continue;
+		buf_append(&s->queues, s->pick_queues.p + p->queue_at, p->queue_bytes);
+		buf_append_byte(&s->queues, ' ');
+		count++;
+	}
+	return buf_slice(&s->queues);
+}
+
+static void leaf_write_msg(struct leaf *l, const struct leaf_msg *out)
+{
+	size_t bytes = leaf_line_bytes_max(out) + out->header.n + out->payload.n;
+	l->traffic.out_msgs++;
+	l->traffic.out_bytes += out->header.n + out->payload.n;
+	if (bytes <= CONN_RESERVE_MAX) {
+		conn_commit(&l->conn, leaf_msg_encode(conn_reserve(&l->conn, bytes), out));
+		return;
+	}
+	struct buf *line = &l->leafs->line;
+	buf_clear(line);
+	line->n = leaf_msg_line(buf_reserve(line, leaf_line_bytes_max(out)), out);
+	conn_write(&l->conn, buf_slice(line));
+	conn_write(&l->conn, out->header);
+	conn_write(&l->conn, out->payload);
+	conn_write(&l->conn, WIRE_CRLF);
+}
+
+static void leaf_prepare_reply(struct leaf *l, const struct msg *m, struct leaf_msg *out)
+{
+	if (slice_has_prefix(m->reply, SLICE("_GR_."))) return; /* no answer could come back */
+	out->reply = m->reply;
+	if (m->to.n && slice_has_prefix(m->reply, SLICE("$JS.ACK."))) out->stored_subject = m->subject;
+	if (subject_is_ack(m->reply) && !(m->flags & MSG_FROM_LEAF) && msg_leaf_cluster(m).n == 0)
+		announce_acks(l, m->reply);
+	if (auth_tracks_replies(&l->session)) auth_note_reply(&l->session, m->reply, io_now_ns(l->leafs->io));
+}
+
+static void leaf_send(struct leaf *l, const struct leaf_pick *p, const struct msg *m)
+{
+	struct leaf_msg out;
+	out.subject = m->to.n ? m->to : m->subject;
+	out.reply = out.stored_subject = SLICE_NULL;
+	out.header = m->header;
+	out.payload = m->payload;
+	out.tail = m->tail;
+	if (out.header.n && !l->other.has_headers) out.header = out.tail = SLICE_NULL;
+	if (m->reply.n) leaf_prepare_reply(l, m, &out);
+	out.queues = picks_list_queues(l->leafs, p);
+	leaf_write_msg(l, &out);
+	if (diag_is_on(l->leafs->diag, DIAG_TRACE))
+		leaf_line(l, DIAG_TRACE, "->> [LMSG %.*s %zu]", SLICE_FMT(out.subject), out.header.n + out.payload.n);
+}
+
+static void leaf_chosen(struct sink *sink, const struct msg *m)
+{
+	struct leafs *s = CONTAINER_OF(sink, struct leaf, sink)->leafs;
+	size_t first = s->pick_count;
+	while (first > 0 && s->picks[first - 1].msg == m) first--;
+	ASSERT(first < s->pick_count);
+	for (const struct leaf_pick *p = &s->picks[first]; p < s->picks + s->pick_count; p++) {
+		if (!p->leaf) continue;
+		p->leaf->pick_at = p->outer_at;
+		if (p->leaf->state == LEAF_OPEN) leaf_send(p->leaf, p, m);
+	}
+	s->pick_queues.n = s->picks[first].queue_at;
+	s->pick_count = first;
+	if (net_is_flooded(s->host.memory)) net_end_slowest(s->host.net);
+}
+
+/* ---- the other side as a publisher ---- */
+
+static void leaf_slow(struct sink *sink)
+{
+	struct leaf *l = CONTAINER_OF(sink, struct leaf, sink);
+	if (l->state == LEAF_OPEN) conn_stall(&l->conn, MILLIS(2) + io_random_u64(l->leafs->io) % MILLIS(3));
+}
+
+static enum msg_audience leaf_audience(struct sink *sink, struct slice reply)
+{
+	struct leaf *l = CONTAINER_OF(sink, struct leaf, sink);
+	return l->state == LEAF_OPEN ? auth_audience(&l->session, reply, l->ping.input_ns) : MSG_FOR_NOBODY;
+}
+
+static struct sink_origin leaf_origin(struct sink *sink)
+{
+	const struct auth_session *session = &CONTAINER_OF(sink, struct leaf, sink)->session;
+	return (struct sink_origin) { auth_session_name(session), session, lineage_slice(&session->actor) };
+}
+
+static struct sink_leaf leaf_identify(struct sink *sink, const struct sub *s)
+{
+	const struct leaf *l = CONTAINER_OF(sink, struct leaf, sink);
+	(void)s;
+	return (struct sink_leaf) { buf_slice(&l->other.cluster), l->id };
+}
+
+const struct sink_ops leaf_sink_ops = { .deliver = leaf_deliver,
+	.chosen = leaf_chosen,
+	.slow = leaf_slow,
+	.is_congested = leaf_is_congested,
+	.audience = leaf_audience,
+	.origin = leaf_origin,
+	.leaf = leaf_identify };
+
+/* ---- from the other side ---- */
+
+/* Besides the reply subjects of clients, a server uses those of its consumers and of imported services. A hub with
+ * gateways puts the way back before the subject, and knows that way without it too. */
+static bool leaf_check_reply(const struct leaf *l, struct msg *m)
+{
+	struct slice ack, stored_subject;
+	if (m->reply.n > GATEWAY_PREFIX_BYTES && slice_has_prefix(m->reply, SLICE("_GR_.")))
+		m->reply = slice_from(m->reply, GATEWAY_PREFIX_BYTES);
+	if (leaf_reply_split(m->reply, &ack, &stored_subject)) {
+		m->to = m->subject;
+		m->subject = stored_subject;
+		m->reply = ack;
+		return true;
+	}
+	return subject_is_ack(m->reply) || slice_has_prefix(m->reply, SLICE("_R_.")) ||
+	       (auth_can_reply(m->reply) && !account_is_sdk_subject(l->home->account, m->reply));
+}
+
+static bool leaf_check_message(struct leaf *l, struct msg *m)
+{
+	struct slice subject = m->subject;
+	/* The rules of an accepted connection only mirror its permissions. */
+	if (leaf_subject_is_local(subject, l->home->account->is_system) ||
+		(l->is_dialed && !leaf_passes(l, &l->receives, subject))) {
+		l->leafs->stats.denied_msgs++;
+		return false;
+	}
+	if (l->session.permissions) l->conn.net->work += PERMISSION_WORK;
+	if (auth_check_publish(&l->session, &m->subject, SLICE_NULL, l->ping.input_ns) != AUTH_PUBLISH_ALLOWED) {
+		leaf_deny(l, "Publish Violation - Subject", subject);
+		return false;
+	}
+	if (m->reply.n == 0 || leaf_check_reply(l, m)) return true;
+	leaf_deny(l, "Publish Violation - Reply", m->reply);
+	return false;
+}
+
+/* A message may have come for another subscriber than a stream or the API. */
+static bool leaf_is_for_streams(struct leaf *l, const struct msg *m)
+{
+	if (subject_is_ack(m->subject) && !announce_has_acks(l, m->subject)) return false;
+	for (size_t i = 0; l->shares_streams && i < m->queue_count; i++)
+		if (slice_eq(m->queues[i], buf_slice(&l->leafs->stream_queue))) return true;
+	return !l->shares_streams;
+}
+
+static void leaf_publish(struct leaf *l, struct msg *m)
+{
+	struct router *r = &m->account->router;
+	uint64_t work = r->stats.work;
+	if (!leaf_is_for_streams(l, m)) m->flags |= MSG_NOT_PRIVATE;
+	/* The subject of a delivery has not been checked, so it must not be taken for a request. */
+	(void)(m->to.n ? router_publish(r, m) : account_publish(m->account, m));
+	l->conn.net->work += r->stats.work - work;
+}
+
+/* Publishes a message with queues or reserved headers. Receivers use the scratch buffers, so it has its own. */
+static void leaf_publish_prepared(struct leaf *l, struct msg *m, struct slice queues)
+{
+	struct slice few[8],
+		*names = queues.n <= 2 * COUNT_OF(few) ? few : mem_alloc((queues.n / 2 + 1) * sizeof *names);
+	struct buf header = { 0 };
+	for (struct slice name; (name = leaf_word_next(&queues)).n;) names[m->queue_count++] = name;
+	m->queues = names;
+	l->conn.net->work += m->queue_count;
+	if (m->header.n && header_has_owned(m->header, HEADER_EDGE_PUBLISH)) {
+		uint8_t *to = buf_reserve(&header, m->header.n + 2);
+		m->header = slice_of(to, header_strip(to, m->header, HEADER_EDGE_PUBLISH));
+		m->tail = SLICE_NULL;
+	}
+	leaf_publish(l, m);
+	buf_deinit(&header);
+	if (names != few) mem_free(names);
+}
+
+void leaf_on_message(struct leaf *l, const struct leaf_op *op)
+{
+	struct account *account = l->home->account;
+	l->traffic.in_msgs++;
+	l->traffic.in_bytes += op->header.n + op->payload.n;
+	if (diag_is_on(l->leafs->diag, DIAG_TRACE))
+		leaf_line(l, DIAG_TRACE, "<<- [LMSG %.*s %zu]", SLICE_FMT(op->subject), op->header.n + op->payload.n);
+	if (op->payload.n > l->payload_bytes_max) {
+		leaf_deny(l, "Maximum Payload Violation - Subject", op->subject);
+		return;
+	}
+	struct msg m = { .subject = op->subject,
+		.reply = op->reply,
+		.header = op->header,
+		.payload = op->payload,
+		.tail = op->tail,
+		.from = &l->sink,
+		.account = account,
+		.flags = MSG_FROM_LEAF | (l->is_spoke ? MSG_FROM_HUB : 0) };
+	if (!leaf_check_message(l, &m)) return;
+	if (op->queues.n || op->header.n)
+		leaf_publish_prepared(l, &m, op->queues);
+	else
+		leaf_publish(l, &m);
+}

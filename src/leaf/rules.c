@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "rules.h"
+
+#include "protocol.h"
+
+void leaf_rules_deinit(struct leaf_rules *r)
+{
+	buf_deinit(&r->allow);
+	buf_deinit(&r->deny);
+	r->has_allow = false;
+}
+
+void leaf_rules_add(struct leaf_rules *r, bool is_allow, struct slice entry)
+{
+	struct slice subject = leaf_word_next(&entry);
+	struct buf *list = is_allow ? &r->allow : &r->deny;
+	r->has_allow |= is_allow;
+	if (subject.n > UINT16_MAX || !subject_is_valid(subject) || (!is_allow && leaf_word_next(&entry).n)) return;
+	le16_put(buf_reserve(list, 2), (uint16_t)subject.n);
+	list->n += 2;
+	buf_append_slice(list, subject);
+}
+
+static bool rules_list_has(const struct buf *list, struct slice subject, bool (*fits)(struct slice, struct slice))
+{
+	for (size_t at = 0; at < list->n; at += 2 + (size_t)le16_get(list->p + at))
+		if (fits(slice_of(list->p + at + 2, le16_get(list->p + at)), subject)) return true;
+	return false;
+}
+
+bool leaf_rules_allow(const struct leaf_rules *r, struct slice literal)
+{
+	return (!r->has_allow || rules_list_has(&r->allow, literal, subject_match)) &&
+	       !rules_list_has(&r->deny, literal, subject_match);
+}
+
+static bool rules_entry_covers(struct slice entry, struct slice pattern) { return subject_is_subset(pattern, entry); }
+
+bool leaf_rules_allow_some(const struct leaf_rules *r, struct slice pattern)
+{
+	return (!r->has_allow || rules_list_has(&r->allow, pattern, subject_overlaps)) &&
+	       !rules_list_has(&r->deny, pattern, rules_entry_covers);
+}
+
+bool leaf_subject_is_local(struct slice subject, bool is_system_account)
+{
+	if (subject.n == 0 || subject.p[0] != '$') return slice_has_prefix(subject, SLICE("_GR_."));
+	return slice_has_prefix(subject, SLICE("$JS.API.")) || slice_has_prefix(subject, SLICE("$KV.")) ||
+	       slice_has_prefix(subject, SLICE("$OBJ.")) || slice_has_prefix(subject, SLICE("$NRG.")) ||
+	       slice_has_prefix(subject, SLICE("$GR.")) ||
+	       (is_system_account && slice_has_prefix(subject, SLICE("$JSC.")));
+}

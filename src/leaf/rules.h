@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* rules — the subjects that may cross a leaf connection in one direction, apart from the permissions of a login. */
+#ifndef THEBES_LEAF_RULES_H
+#define THEBES_LEAF_RULES_H
+
+#include "thebes/wire.h"
+
+/* Zeroed: everything is allowed. */
+struct leaf_rules {
+	struct buf allow, deny; /* patterns, each after a u16 with its length */
+	bool has_allow;
+};
+void leaf_rules_deinit(struct leaf_rules *r);
+/* Adds "subject" or "subject queue". The rules do not know queues, so the second form allows the subject, and denies
+ * nothing. An invalid subject matches nothing. */
+void leaf_rules_add(struct leaf_rules *r, bool is_allow, struct slice entry);
+static inline bool leaf_rules_are_empty(const struct leaf_rules *r) { return !r->has_allow && r->deny.n == 0; }
+/* Returns true if a message with this subject may cross. */
+bool leaf_rules_allow(const struct leaf_rules *r, struct slice literal);
+/* Returns true if a message that matches the valid pattern may cross, as far as single entries show. */
+bool leaf_rules_allow_some(const struct leaf_rules *r, struct slice pattern);
+
+/* Returns true for the subjects and patterns that cross no leaf connection: those of the servers themselves, and those
+ * of JetStream without a domain. */
+bool leaf_subject_is_local(struct slice subject, bool is_system_account);
+
+#endif

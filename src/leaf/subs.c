@@ -1,0 +1,91 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* subs — the interest of the other side becomes remote subs in the router of the account. A pattern may cover subjects
+ * that are not allowed: each message is checked when it is sent. */
+#include "leaf_internal.h"
+
+struct slice leaf_sub_key(const void *item)
+{
+	const struct leaf_sub *s = item;
+	return slice_of(s->key, s->key_bytes);
+}
+
+bool leaf_next_sub(const struct leaf *l, size_t *at, struct slice *subject)
+{
+	const struct leaf_sub *s = map_next(&l->subs, at);
+	if (s) *subject = s->sub.subject;
+	return s != NULL;
+}
+
+static void leaf_sub_free(struct leaf_sub *s)
+{
+	router_unsubscribe(&s->sub);
+	mem_free(s);
+}
+
+static bool leaf_has_space_for_sub(struct leaf *l)
+{
+	int64_t server = l->leafs->host.conf->max_subscriptions, account = l->home->account->max_subscriptions;
+	int64_t count = (int64_t)l->subs.count;
+	if (l->is_dialed || ((server <= 0 || count < server) && (account < 0 || count < account))) return true;
+	leaf_refuse(l, "Maximum Subscriptions Exceeded", "%s", wire_error_text(WIRE_ERROR_SUBSCRIPTIONS));
+	return false;
+}
+
+static void leaf_on_loop(struct leaf *l)
+{
+	l->leafs->stats.loop_count++;
+	if (l->remote) l->remote->pause_ns = REFUSED_PAUSE_NS;
+	leaf_refuse(l, "Protocol Violation",
+		ERROR_LOOP " for leafnode account=\"%.*s\". Delaying attempt to reconnect for 30s",
+		SLICE_FMT(l->home->account->name));
+}
+
+static void leaf_sub_add(struct leaf *l, struct slice key, const struct leaf_op *op)
+{
+	if (slice_eq(op->subject, l->home->loop_sub.subject)) {
+		leaf_on_loop(l);
+		return;
+	}
+	if (!subject_is_valid(op->subject) || leaf_keeps(l, op->subject) || slice_eq(op->queues, RESERVED_QUEUE))
+		return;
+	if (!leaf_has_space_for_sub(l)) return;
+	struct leaf_sub *s = mem_zalloc(sizeof *s + key.n);
+	s->key_bytes = key.n;
+	memcpy(s->key, key.p, key.n);
+	s->sub = (struct sub) {
+		.sink = &l->sink, .weight = op->members, .is_remote = true, .leaf = l->is_spoke ? SUB_HUB : SUB_SPOKE
+	};
+	map_put(&l->subs, s); /* first, because the router may notify watchers at once */
+	enum err e = router_subscribe(&l->home->account->router, &s->sub, op->subject, op->queues);
+	ASSERT(e == OK);
+}
+
+void leaf_on_interest(struct leaf *l, const struct leaf_op *op)
+{
+	struct buf *key = &l->leafs->line;
+	l->conn.net->work += 4 + op->subject.n / 8; /* as for a client's subscription */
+	buf_clear(key);
+	buf_append_slice(key, op->subject);
+	if (op->queues.n) buf_printf(key, " %.*s", SLICE_FMT(op->queues));
+	struct leaf_sub *s = map_get(&l->subs, buf_slice(key));
+	if (op->verb == LEAF_SUB && s) {
+		router_weight_set(&s->sub, op->members);
+	} else if (op->verb == LEAF_SUB) {
+		leaf_sub_add(l, buf_slice(key), op);
+	} else if (s) {
+		map_del(&l->subs, leaf_sub_key(s));
+		leaf_sub_free(s);
+	}
+}
+
+bool leaf_subs_drop(struct leaf *l)
+{
+	enum { BYTES_MAX = 64 * 1024, BYTES_EACH = 16 };
+	struct leaf_sub *s;
+	size_t bytes = 0;
+	while (bytes < BYTES_MAX && (s = map_next(&l->subs, &l->subs_at)) != NULL) {
+		bytes += BYTES_EACH + s->key_bytes + l->home->open_count;
+		leaf_sub_free(s);
+	}
+	return bytes < BYTES_MAX;
+}

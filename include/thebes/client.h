@@ -49,6 +49,20 @@ struct client_options {
 	int64_t traced_bytes_max; /* limit of traced bytes per message */
 };
 
+/* What differs for clients over WebSocket. */
+struct client_websocket_options {
+	struct slice host; /* for INFO; borrowed until the next clients_set_websocket */
+	int64_t port;
+	struct tls_context *tls;                    /* borrowed in the same way; NULL: none */
+	bool tls_verify;                            /* INFO announces that client certificates are required */
+	uint64_t auth_timeout_ns, ping_interval_ns; /* 0: as for other clients */
+};
+
+/* Credentials from the cookies of a WebSocket's handshake. They count where CONNECT has none. */
+struct client_cookies {
+	struct slice user, pass, token, jwt;
+};
+
 struct client_stats {
 	uint64_t in_msgs, in_bytes, out_msgs, out_bytes; /* bytes of header and payload */
 	uint64_t total_connections, slow_consumers, slow_pending, slow_deadline, stale, stalls;
@@ -75,6 +89,7 @@ struct clients {
 	struct mem_quota *mem_quota;   /* borrowed: the node's; sessions charge to it */
 	struct client_options options; /* changed only by clients_reload */
 	struct tls_context *tls;       /* shared (ref); NULL: no TLS */
+	struct client_websocket_options websocket;
 	/* INFO without the fields of a single client; texts borrowed from the node. */
 	struct wire_info info;
 	uint32_t info_version; /* counts the changes of INFO that clients are notified of */
@@ -105,6 +120,10 @@ void clients_deinit(struct clients *s);
 void clients_set_tls(struct clients *s, struct tls_context *t);
 /* Takes over a connection and sends INFO, with tls_first after the handshake. Over max_connections: clients_refuse. */
 void clients_accept(struct clients *s, struct io_stream *stream);
+void clients_set_websocket(struct clients *s, const struct client_websocket_options *o);
+/* Takes over a held conn after its handshake (see conn_move), and sends INFO. The cookies are copied. */
+void clients_accept_websocket(
+	struct clients *s, struct conn *conn, const struct io_addr *peer, const struct client_cookies *cookies);
 /* Sends INFO, unless it must be encrypted, and the -ERR for too many connections, then closes. */
 void clients_refuse(struct clients *s, struct io_stream *stream);
 /* Sets new limits and, if `auth_changed`, checks every session again. A session that may no longer log in gets an
@@ -138,6 +157,7 @@ struct client {
 	enum close_reason reason;
 	struct wire_parser parser;
 	struct wire_connect connect;
+	struct client_cookies *cookies; /* owned, with its texts behind it; NULL: none */
 	struct auth_session session;
 	struct auth_login login;
 	struct map subs; /* sid -> struct client_sub (owned); during client_drop_subs only those from subs_at on */
@@ -191,7 +211,8 @@ struct client_facts {
 	size_t pending_bytes, sub_count;
 	struct slice name, lang, version, user;
 	const char *tls_version, *tls_cipher; /* NULL without TLS */
-	const struct account *account;        /* NULL without a login */
+	bool is_websocket;
+	const struct account *account; /* NULL without a login */
 	const struct client_roles *roles;
 };
 void client_facts_of(const struct client *c, struct client_facts *f);

@@ -66,6 +66,7 @@ struct http {
 	struct io_addr addr; /* that was bound */
 	struct list open;    /* of connections, private */
 	uint64_t count;
+	uint64_t request_ns;   /* for a complete request, or for the next part of a streamed body; set by http_init */
 	uint64_t *requests;    /* owned: calls of each route's handler */
 	uint64_t responses[5]; /* by the first digit of the status, from 1 */
 	struct http *guest;    /* borrowed; may be NULL: its site gets the paths that this one has no route for */
@@ -101,6 +102,11 @@ struct http_exchange {
 struct slice http_header(const struct http_exchange *x, const char *name);
 /* Returns the last one: proxies append to what the client has sent. */
 struct slice http_last_header(const struct http_exchange *x, const char *name);
+/* Returns true if a header of that name has this member in its list, in any case, with or without parameters. */
+bool http_header_has(const struct http_exchange *x, const char *name, struct slice member);
+/* Returns the value of the first cookie of that name in a Cookie header; `p` is NULL if there is none. */
+struct slice cookie_find(struct slice header, struct slice name);
+struct slice text_without_blanks(struct slice text);
 /* Returns the lines of all headers, each with CR LF. */
 struct slice http_header_lines(const struct http_exchange *x);
 /* Returns the text before the first `separator`, and leaves the text after it. */
@@ -151,7 +157,7 @@ http_handler_fn http_serve_files;
 
 /* Ends the exchange. If the request is a WebSocket handshake, moves the connection to `to` (see conn_open) and returns
  * true; else refuses the request. `protocol` is confirmed if the client offers it; may be NULL. The caller checks Origin. */
-must_check bool http_upgrade_websocket(struct http_exchange *x, const char *protocol, struct conn *to,
-	const struct conn_ops *ops, struct mem_quota *parent);
+must_check bool http_upgrade_websocket(struct http_exchange *x, const char *protocol, struct websocket_options options,
+	struct conn *to, const struct conn_ops *ops, struct mem_quota *parent);
 
 #endif

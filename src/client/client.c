@@ -76,8 +76,15 @@ void client_error(struct client *c, enum wire_error e, struct slice a, struct sl
 
 /* ---- closing ---- */
 
+static size_t cookies_bytes(const struct client_cookies *k)
+{
+	return sizeof *k + k->user.n + k->pass.n + k->token.n + k->jwt.n;
+}
+
 static void client_free(struct client *c)
 {
+	if (c->cookies) explicit_bzero(c->cookies, cookies_bytes(c->cookies));
+	mem_free(c->cookies);
 	map_deinit(&c->subs);
 	wire_connect_deinit(&c->connect);
 	c->clients->count--;
@@ -302,9 +309,21 @@ void client_opened(struct client *c)
 	client_subs_recheck(c);
 }
 
+/* The addresses of the other nodes are of no use to such a client. */
+static void info_for_websocket(const struct clients *s, struct wire_info *info)
+{
+	info->host = s->websocket.host;
+	info->port = s->websocket.port;
+	info->tls_required = s->websocket.tls != NULL;
+	info->tls_verify = s->websocket.tls && s->websocket.tls_verify;
+	info->tls_available = false;
+	info->connect_url_count = 0;
+}
+
 static void client_write_info(struct client *c, bool asks_to_leave)
 {
 	struct wire_info info = c->clients->info;
+	if (c->conn.websocket) info_for_websocket(c->clients, &info);
 	info.ldm |= asks_to_leave;
 	info.client_id = c->id;
 	info.client_ip = slice_of_str(c->peer.host);
@@ -325,7 +344,8 @@ bool client_ask_to_leave(struct client *c)
 	return understands;
 }
 
-static struct client *client_new(struct clients *s, struct io_stream *stream)
+/* The caller opens the conn, and sets the peer. */
+static struct client *client_new(struct clients *s)
 {
 	struct client *c = NEW(struct client);
 	c->clients = s;
@@ -333,7 +353,6 @@ static struct client *client_new(struct clients *s, struct io_stream *stream)
 	c->sink.ops = &client_sink_ops;
 	c->start_ns = c->last_in_ns = io_now_ns(s->io);
 	c->start_wall_ns = io_wall_ns(s->io);
-	io_stream_peer(stream, &c->peer);
 	wire_connect_init(&c->connect);
 	map_init(&c->subs, io_random_u64(s->io), client_sub_key);
 	client_roles_init(&c->roles, c->subs.seed);
@@ -341,14 +360,15 @@ static struct client *client_new(struct clients *s, struct io_stream *stream)
 	s->open_count++;
 	list_push_back(&s->open, &c->link);
 	map_put(&s->by_id, c);
-	conn_open(&c->conn, s->net, stream, &client_conn_ops, s->mem_quota);
+	s->stats.total_connections++;
 	return c;
 }
 
 static struct client *client_greet(struct clients *s, struct io_stream *stream)
 {
-	s->stats.total_connections++;
-	struct client *c = client_new(s, stream);
+	struct client *c = client_new(s);
+	io_stream_peer(stream, &c->peer);
+	conn_open(&c->conn, s->net, stream, &client_conn_ops, s->mem_quota);
 	client_line(c, DIAG_DEBUG, "Client connection created");
 	client_parser_arm(c);
 	c->needs_info = s->tls && s->options.tls_first;
@@ -379,4 +399,36 @@ void clients_accept(struct clients *s, struct io_stream *stream)
 		return;
 	}
 	client_await_hello(client_greet(s, stream));
+}
+
+static struct client_cookies *cookies_copy(const struct client_cookies *from)
+{
+	if (cookies_bytes(from) == sizeof *from) return NULL;
+	struct client_cookies *copy = mem_alloc(cookies_bytes(from));
+	struct slice *texts[] = { &copy->user, &copy->pass, &copy->token, &copy->jwt };
+	uint8_t *at = (uint8_t *)(copy + 1);
+	*copy = *from;
+	for (size_t i = 0; i < COUNT_OF(texts); at += texts[i++]->n) {
+		if (texts[i]->n) memcpy(at, texts[i]->p, texts[i]->n);
+		texts[i]->p = at;
+	}
+	return copy;
+}
+
+void clients_accept_websocket(
+	struct clients *s, struct conn *conn, const struct io_addr *peer, const struct client_cookies *cookies)
+{
+	ASSERT(conn->websocket);
+	struct client *c = client_new(s);
+	c->peer = *peer;
+	c->cookies = cookies_copy(cookies);
+	conn_move(&c->conn, conn, &client_conn_ops, s->mem_quota);
+	conn_resume(&c->conn);
+	client_line(c, DIAG_DEBUG, "Client connection created over WebSocket");
+	client_parser_arm(c);
+	client_send_info(c);
+	client_timer_arm_hello(c);
+	if ((int64_t)s->open_count <= s->options.max_connections) return;
+	client_line(c, DIAG_ERROR, "%s", wire_error_text(WIRE_ERROR_CONNECTIONS));
+	client_error(c, WIRE_ERROR_CONNECTIONS, SLICE_NULL, SLICE_NULL);
 }

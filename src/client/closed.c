@@ -23,6 +23,7 @@ void client_facts_of(const struct client *c, struct client_facts *f)
 		.version = c->connect.version,
 		.user = auth_session_name(&c->session),
 		.account = c->session.account,
+		.is_websocket = c->conn.websocket != NULL,
 		.roles = &c->roles };
 	conn_tls_names(&c->conn, &f->tls_version, &f->tls_cipher);
 }

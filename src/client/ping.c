@@ -8,6 +8,18 @@
 
 static void client_timer_start(struct client *c, uint64_t ns) { io_timer_start(c->clients->io, &c->timer, ns); }
 
+static uint64_t client_ping_interval_ns(const struct client *c)
+{
+	uint64_t own_ns = c->conn.websocket ? c->clients->websocket.ping_interval_ns : 0;
+	return own_ns ? own_ns : c->clients->options.ping_interval_ns;
+}
+
+static uint64_t client_auth_timeout_ns(const struct client *c)
+{
+	uint64_t own_ns = c->conn.websocket ? c->clients->websocket.auth_timeout_ns : 0;
+	return own_ns ? own_ns : c->clients->options.auth_timeout_ns;
+}
+
 void client_timer_arm_hello(struct client *c)
 {
 	c->timer.fire = client_timer_fired;
@@ -15,14 +27,14 @@ void client_timer_arm_hello(struct client *c)
 	c->is_login_required = auth_is_required(c->clients->auth);
 	client_timer_start(c, c->is_tls_pending      ? o->tls_timeout_ns
 			      : c->needs_info        ? o->tls_fallback_ns
-			      : c->is_login_required ? o->auth_timeout_ns
-						     : o->ping_interval_ns);
+			      : c->is_login_required ? client_auth_timeout_ns(c)
+						     : client_ping_interval_ns(c));
 }
 
 void client_timer_arm_first_ping(struct client *c)
 {
 	c->is_login_required = false;
-	uint64_t ns = u64_min(c->clients->options.ping_interval_ns, PING_FIRST_NS);
+	uint64_t ns = u64_min(client_ping_interval_ns(c), PING_FIRST_NS);
 	client_timer_start(c, ns + io_random_u64(c->clients->io) % (ns / 5 + 1));
 }
 
@@ -30,7 +42,7 @@ static bool client_ping_is_due(const struct client *c, uint64_t now)
 {
 	bool rtt_is_old = c->rtt_ns == 0 || now - c->ping_sent_ns > PING_RTT_AGE_NS;
 	bool only_answered = c->last_in_ns <= c->ping_sent_ns + c->rtt_ns; /* nothing came after the PONG */
-	return rtt_is_old || only_answered || now - c->last_in_ns >= c->clients->options.ping_interval_ns;
+	return rtt_is_old || only_answered || now - c->last_in_ns >= client_ping_interval_ns(c);
 }
 
 static void client_ping(struct client *c, uint64_t now)
@@ -66,7 +78,7 @@ void client_timer_fired(struct io_timer *t)
 	}
 	uint64_t now = io_now_ns(c->clients->io);
 	if (client_ping_is_due(c, now)) client_ping(c, now);
-	if (c->state != CLIENT_CLOSED) client_timer_start(c, c->clients->options.ping_interval_ns);
+	if (c->state != CLIENT_CLOSED) client_timer_start(c, client_ping_interval_ns(c));
 }
 
 void client_pong(struct client *c)

@@ -66,13 +66,8 @@ void conf_read_cluster_port(struct conf_read *r, const struct conf_row *row, con
 void conf_read_cluster_advertise(
 	struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)
 {
-	struct conf *c = base;
 	(void)row;
-	if (m->value->kind == CONF_KIND_STRING && *m->value->text && !strchr(m->value->text, ':')) {
-		c->cluster.advertise = (struct conf_listen) { .host = conf_read_string(r, m), .is_on = true };
-		return;
-	}
-	(void)conf_read_listen(r, m, &c->cluster.advertise, 0);
+	conf_read_advertise(r, m, &((struct conf *)base)->cluster.advertise);
 }
 
 static void read_route(struct conf_read *r, const char *key, const struct conf_value *v, struct conf *c)

@@ -12,6 +12,7 @@ const char *conf_row_type_text(const struct conf_row *row)
 		[CONF_DURATION] = "duration",
 		[CONF_STRING] = "string",
 		[CONF_STRINGS] = "string or array of strings",
+		[CONF_CERTS] = "array of maps with cert_file and key_file",
 		[CONF_PORT] = "port",
 		[CONF_LISTEN] = "\"host:port\" or a port",
 		[CONF_CUSTOM] = "",
@@ -197,6 +198,8 @@ static const struct {
 	{ SECTION_TOP, "lame_duck_grace_period", "\"5s\"", NULL },
 	{ SECTION_TOP, "logtime", "false", "The journal adds the time." },
 	{ SECTION_JETSTREAM, "store_dir", "\"@THEBES_STATE_DIR@\"", NULL },
+	{ SECTION_WEB, "listen", "\"127.0.0.1:9000\"", NULL },
+	{ SECTION_WEB, "optional", "true", NULL },
 };
 
 /* Returns the index of a row in service_settings, or its size. */
@@ -289,6 +292,7 @@ static void example_print(struct buf *out, bool for_service)
 	example_block(out, "tls", SECTION_TLS, 0, for_service);
 	example_block(out, "jetstream", SECTION_JETSTREAM, 0, for_service);
 	example_block(out, "journal", SECTION_JOURNAL, 0, for_service);
+	example_block(out, "websocket", SECTION_WEBSOCKET, 0, for_service);
 	example_block(out, "web", SECTION_WEB, 0, for_service);
 	example_block(out, "memphis", SECTION_MEMPHIS, 0, for_service);
 	example_block(out, "tracing", SECTION_TRACING, 0, for_service);

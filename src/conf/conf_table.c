@@ -344,6 +344,40 @@ bool conf_read_listen(struct conf_read *r, const struct conf_member *m, struct c
 	return true;
 }
 
+void conf_read_advertise(struct conf_read *r, const struct conf_member *m, struct conf_listen *out)
+{
+	if (m->value->kind == CONF_KIND_STRING && *m->value->text && !strchr(m->value->text, ':'))
+		*out = (struct conf_listen) { .host = conf_read_string(r, m), .is_on = true };
+	else
+		(void)conf_read_listen(r, m, out, 0);
+}
+
+static void store_certs(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *field)
+{
+	static const char expected[] = "an array of maps with cert_file and key_file";
+	struct conf_tls *tls = CONTAINER_OF(field, struct conf_tls, certs);
+	(void)row;
+	if (m->value->kind != CONF_KIND_ARRAY || m->value->count == 0) {
+		conf_expected(r, m, expected);
+		return;
+	}
+	const char **files = conf_alloc_array(r, 2 * m->value->count, sizeof *files), **pair = files;
+	for (const struct conf_member *item = m->value->first; item; item = item->next, pair += 2) {
+		bool is_valid = item->value->kind == CONF_KIND_MAP;
+		for (const struct conf_member *key = is_valid ? item->value->first : NULL; key; key = key->next) {
+			bool is_key = slice_eq_nocase(slice_of_str(key->name), SLICE("key_file"));
+			is_valid &= is_key || slice_eq_nocase(slice_of_str(key->name), SLICE("cert_file"));
+			pair[is_key] = conf_read_string(r, key);
+		}
+		if (is_valid && pair[0] && pair[1]) continue;
+		conf_expected(r, m, expected);
+		return;
+	}
+	tls->certs = (struct conf_strings) { files, 2 * m->value->count };
+	tls->cert_file = files[0];
+	tls->key_file = files[1];
+}
+
 static void store_listen(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *field)
 {
 	(void)row;
@@ -376,6 +410,7 @@ static storer *const storers[] = {
 	[CONF_DURATION] = store_duration,
 	[CONF_STRING] = store_string,
 	[CONF_STRINGS] = store_strings,
+	[CONF_CERTS] = store_certs,
 	[CONF_PORT] = store_port,
 	[CONF_LISTEN] = store_listen,
 };
@@ -393,6 +428,7 @@ void conf_read_member(struct conf_read *r, const struct conf_row *row, const str
 	case CONF_DURATION:
 	case CONF_STRING:
 	case CONF_STRINGS:
+	case CONF_CERTS:
 	case CONF_PORT:
 	case CONF_LISTEN: storers[row->type](r, row, m, (char *)base + row->offset); return;
 	}

@@ -174,8 +174,8 @@ static bool upgrade_check(struct http_conn *hc, struct slice key)
 	return false;
 }
 
-bool http_upgrade_websocket(struct http_exchange *x, const char *protocol, struct conn *to, const struct conn_ops *ops,
-	struct mem_quota *parent)
+bool http_upgrade_websocket(struct http_exchange *x, const char *protocol, struct websocket_options options,
+	struct conn *to, const struct conn_ops *ops, struct mem_quota *parent)
 {
 	struct http_conn *hc = http_conn_of(x);
 	struct slice key = http_header(x, "Sec-WebSocket-Key");
@@ -186,9 +186,13 @@ bool http_upgrade_websocket(struct http_exchange *x, const char *protocol, struc
 	buf_append_str(&hc->reply_headers, "\r\n");
 	if (protocol && http_list_has(http_header(x, "Sec-WebSocket-Protocol"), slice_of_str(protocol)))
 		http_reply_header(x, "Sec-WebSocket-Protocol", slice_of_str(protocol));
+	if (options.is_compressed)
+		http_reply_header(x, "Sec-WebSocket-Extensions",
+			SLICE("permessage-deflate; server_no_context_takeover; client_no_context_takeover"));
+	if (options.is_unmasked) http_reply_header(x, "Nats-No-Masking", SLICE("true"));
 	reply_write_head(hc, 101, NULL, NULL, true);
 	conn_move(to, &hc->conn, ops, parent);
-	conn_start_websocket(to, (struct websocket_options) { 0 });
+	conn_start_websocket(to, options);
 	conn_resume(to);
 	x->on_cancel = NULL;
 	hc->state = HTTP_IN_HEAD;

@@ -59,6 +59,36 @@ struct slice http_last_header(const struct http_exchange *x, const char *name)
 	return last;
 }
 
+struct slice text_without_blanks(struct slice text)
+{
+	while (text.n && (text.p[0] == ' ' || text.p[0] == '\t')) text = slice_from(text, 1);
+	while (text.n && (text.p[text.n - 1] == ' ' || text.p[text.n - 1] == '\t')) text.n--;
+	return text;
+}
+
+/* ---- credentials ---- */
+
+struct slice cookie_find(struct slice header, struct slice name)
+{
+	while (header.n) {
+		struct slice pair = text_without_blanks(http_split(&header, ';'));
+		if (slice_eq(http_split(&pair, '='), name) && pair.n) return pair;
+	}
+	return SLICE_NULL;
+}
+
+bool http_header_has(const struct http_exchange *x, const char *name, struct slice member)
+{
+	struct slice lines = exchange_head(x);
+	for (struct slice list; (list = http_head_next(&lines, name)).p != NULL;) {
+		while (list.n) {
+			struct slice next = http_split(&list, ',');
+			if (slice_eq_nocase(text_without_blanks(http_split(&next, ';')), member)) return true;
+		}
+	}
+	return false;
+}
+
 struct slice http_header_lines(const struct http_exchange *x)
 {
 	struct slice lines = exchange_head(x);

@@ -5,9 +5,9 @@
 #include "http_internal.h"
 
 enum { HTTP_CONNECTIONS_MAX = 1024 };
-#define HTTP_REQUEST_NS SECONDS(10) /* for a complete request, or for the next part of a streamed body */
-#define HTTP_IDLE_NS SECONDS(60)    /* between two requests */
-#define HTTP_PAUSE_NS MILLIS(5)     /* while responses are pending */
+#define HTTP_REQUEST_NS SECONDS(10)
+#define HTTP_IDLE_NS SECONDS(60) /* between two requests */
+#define HTTP_PAUSE_NS MILLIS(5)  /* while responses are pending */
 
 static void http_timer_start(struct http_conn *hc, uint64_t ns)
 {
@@ -157,7 +157,7 @@ void http_body_pause(struct http_exchange *x, bool is_paused)
 		http_timer_stop(hc);
 		conn_hold(&hc->conn);
 	} else {
-		http_timer_start(hc, HTTP_REQUEST_NS);
+		http_timer_start(hc, hc->exchange.http->request_ns);
 		conn_resume(&hc->conn);
 	}
 }
@@ -263,7 +263,7 @@ static size_t http_read_body(struct http_conn *hc, struct slice in)
 		http_timer_stop(hc);
 		if (hc->state == HTTP_IN_HANDLER && !hc->exchange.server->site->notices_close) conn_hold(&hc->conn);
 	} else {
-		http_timer_start(hc, HTTP_REQUEST_NS);
+		http_timer_start(hc, hc->exchange.http->request_ns);
 	}
 	if (part.n || hc->is_complete) hc->exchange.on_body(&hc->exchange, buf_slice(&part), hc->is_complete);
 	buf_deinit(&part);
@@ -290,7 +290,7 @@ static size_t http_on_data(struct conn *c, const uint8_t *p, size_t n)
 	bool is_unfinished = hc->state == HTTP_IN_BODY || (hc->state == HTTP_IN_HEAD && used < n);
 	if (conn_is_open(c) && !c->paused && !hc->is_begun && is_unfinished) {
 		hc->is_begun = true;
-		http_timer_start(hc, HTTP_REQUEST_NS);
+		http_timer_start(hc, hc->exchange.http->request_ns);
 	}
 	return used;
 }
@@ -345,12 +345,13 @@ static void http_on_accept(struct listener *l, struct io_stream *s)
 	http_request_reset(hc);
 	conn_open(&hc->conn, h->net, s, &ops, h->memory);
 	if (h->tls) conn_secure(&hc->conn, h->tls);
-	http_timer_start(hc, HTTP_REQUEST_NS);
+	http_timer_start(hc, hc->exchange.http->request_ns);
 }
 
 void http_init(struct http *h, struct net *n, const struct http_site *site, const char *base_path)
 {
 	*h = (struct http) { .net = n, .site = site, .base_path = mem_strdup(base_path) };
+	h->request_ns = HTTP_REQUEST_NS;
 	h->requests = mem_zalloc(site->route_count * sizeof *h->requests);
 	h->listener = (struct listener) { .on_accept = http_on_accept, .what = "http" };
 	list_init(&h->open);

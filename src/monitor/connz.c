@@ -201,7 +201,8 @@ static void connz_begin_printing(struct connz *z, const struct monitor *m, struc
 
 static json_t *connz_connection(const struct connz *z, const struct monitor *m, const struct client_facts *f)
 {
-	json_t *o = json_pack("{s:I,s:s,s:s}", "cid", (json_int_t)f->id, "kind", "Client", "type", "nats");
+	json_t *o = json_pack("{s:I,s:s,s:s}", "cid", (json_int_t)f->id, "kind", "Client", "type",
+		f->is_websocket ? "websocket" : "nats");
 	int64_t now = io_wall_ns(m->io), end = f->stop_wall_ns ? f->stop_wall_ns : now;
 	int64_t active = now - (int64_t)(io_now_ns(m->io) - f->last_in_ns);
 	put_str(o, "ip", f->peer.host);

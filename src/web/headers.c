@@ -5,24 +5,6 @@
 #include "thebes/base/ip_range.h"
 #include "thebes/http.h"
 
-struct slice text_without_blanks(struct slice text)
-{
-	while (text.n && (text.p[0] == ' ' || text.p[0] == '\t')) text = slice_from(text, 1);
-	while (text.n && (text.p[text.n - 1] == ' ' || text.p[text.n - 1] == '\t')) text.n--;
-	return text;
-}
-
-/* ---- credentials ---- */
-
-struct slice cookie_find(struct slice header, struct slice name)
-{
-	while (header.n) {
-		struct slice pair = text_without_blanks(http_split(&header, ';'));
-		if (slice_eq(http_split(&pair, '='), name) && pair.n) return pair;
-	}
-	return SLICE_NULL;
-}
-
 bool authorization_has_scheme(struct slice header, const char *scheme, struct slice *rest)
 {
 	if (!slice_eq_nocase(http_split(&header, ' '), slice_of_str(scheme))) return false;

@@ -4,12 +4,9 @@
 #define THEBES_WEB_HEADERS_H
 
 #include "thebes/conf.h"
+#include "thebes/http.h"
 #include "thebes/io.h"
 
-struct slice text_without_blanks(struct slice text);
-
-/* Returns the value of the first cookie of that name; `p` is NULL if there is none. */
-struct slice cookie_find(struct slice header, struct slice name);
 /* Returns true if an Authorization header has this scheme, and sets what follows it. */
 bool authorization_has_scheme(struct slice header, const char *scheme, struct slice *rest);
 /* Decodes the credentials of the scheme Basic into `text`, from which user and password are borrowed. */

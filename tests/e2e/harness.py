@@ -111,6 +111,7 @@ class Server:
         self.port = urlparse(ports["nats"][0]).port
         self.monitoring = next(iter(ports.get("monitoring", [])), None)
         self.web = next(iter(ports.get("web", [])), None)
+        self.websocket = next(iter(ports.get("websocket", [])), None)
         self.memphis_http = next(iter(ports.get("memphis", [])), None)
         return self
 

@@ -91,7 +91,7 @@ static void site_socket(struct http_exchange *x)
 		.on_data = site_on_data, .on_end = site_on_end, .on_closed = site_on_closed
 	};
 	struct conn *to = &site_of(x)->socket;
-	bool is_upgraded = http_upgrade_websocket(x, "nats", to, &ops, NULL);
+	bool is_upgraded = http_upgrade_websocket(x, "nats", (struct websocket_options) { 0 }, to, &ops, NULL);
 	ASSERT(is_upgraded == conn_is_open(to));
 }
 

@@ -6,8 +6,7 @@
  *
  * Each account has its own router and lives as long as struct auth. Users and permissions belong to a policy, which
  * a reload replaces as a whole. A session keeps the policy of its login until auth_session_renew. Loop thread only,
- * except for bcrypt. Contract: spec §2.1, §2.2, §2.5 (isolation), §1.4 for the texts. Not implemented: nkeys, JWT,
- * imports and exports. */
+ * except for bcrypt. Contract: spec §2.1 to §2.5, §1.4 for the texts. Logins by JWT: auth_jwt.h. */
 #ifndef THEBES_AUTH_H
 #define THEBES_AUTH_H
 
@@ -33,16 +32,35 @@ struct auth_permissions_conf {
 	size_t read_station_count, write_station_count;
 	bool has_station_rights;
 };
+enum auth_connection_type {
+	AUTH_CONNECTION_STANDARD,
+	AUTH_CONNECTION_WEBSOCKET,
+	AUTH_CONNECTION_LEAFNODE,
+	AUTH_CONNECTION_LEAFNODE_WS,
+};
 struct auth_user_conf {
 	struct slice user, password;                     /* password plain or bcrypt; may be empty */
 	struct slice account;                            /* empty: $G */
 	const struct auth_permissions_conf *permissions; /* NULL: the account's default */
-	bool needs_other_connection_type; /* is restricted to kinds of connection that this server does not support */
+	unsigned connection_types;                       /* a bit for each allowed enum auth_connection_type; 0: all */
+	bool is_nkey;                                    /* `user` is a public key, whose seed signs the nonce */
 };
 struct auth_account_conf {
 	struct slice name;
 	const struct auth_permissions_conf *default_permissions; /* NULL: none */
 	int64_t max_connections, max_subscriptions, max_payload; /* negative: no limit for the account */
+};
+struct auth_trusted_key {
+	struct slice key;
+	int64_t expires_s; /* of its operator; 0: never */
+};
+struct auth_callout_conf {
+	struct slice issuer; /* empty: there is no callout in the file */
+	struct slice account;
+	const struct slice *users,
+		*accounts; /* those of the service; those whose users it decides about, or none for all */
+	size_t user_count, account_count;
+	uint64_t timeout_ns; /* also for the callouts of account JWTs */
 };
 struct auth_conf {
 	struct slice user, password; /* single user; user empty: none */
@@ -59,12 +77,22 @@ struct auth_conf {
 	/* `ann` and `ann$1` name the same user, and a token may be sent as `user::token`. */
 	bool has_memphis_logins;
 	struct slice domain; /* of JetStream; empty: none */
+	/* If one of these is set, they replace those above for WebSocket connections. */
+	struct {
+		struct slice user, password, token, no_auth_user;
+	} websocket;
+	const struct auth_trusted_key *trusted_keys; /* with these, users and accounts are those of JWTs */
+	const struct slice *pinned_accounts;
+	size_t trusted_key_count, pinned_account_count;
+	struct slice default_sentinel; /* the JWT of clients that send none */
+	struct auth_callout_conf callout;
 };
 
 /* ---- accounts ---- */
 
 #define AUTH_ACCOUNT_GLOBAL SLICE("$G")
 #define AUTH_ACCOUNT_SYSTEM SLICE("$SYS")
+#define AUTH_CALLOUT_SUBJECT SLICE("$SYS.REQ.USER.AUTH")
 
 struct account {
 	struct auth *auth; /* borrowed */
@@ -72,7 +100,12 @@ struct account {
 	struct list link;  /* in auth.account_list, oldest first */
 	struct router router;
 	int64_t max_connections, max_subscriptions, max_payload; /* negative: no limit */
-	uint64_t connection_count;                               /* open sessions */
+	int64_t max_leaf_nodes;
+	uint64_t connection_count, leaf_node_count; /* open sessions of clients, and of leaf nodes */
+	uint64_t remote_connection_count;  /* at other nodes, as they last reported it; for accounts with a JWT */
+	struct account_settings *settings; /* owned; NULL unless it was made while the server ran */
+	struct account_trust *trust;       /* owned and private; NULL if it never had a JWT */
+	bool hosts_callout;                /* the authorization service listens in it */
 	bool is_system;
 	bool is_configured;    /* false after a reload without it: logins are refused */
 	bool serves_sdks;      /* Memphis SDKs are enabled */
@@ -122,8 +155,10 @@ struct permissions;
 struct stored_user;
 
 enum {
-	AUTH_JOBS_MAX = 2,       /* concurrent bcrypt checks on workers */
-	AUTH_WAITING_MAX = 1024, /* waiting logins; beyond that the oldest is given up */
+	AUTH_JOBS_MAX = 2,        /* concurrent bcrypt checks on workers */
+	AUTH_WAITING_MAX = 1024,  /* waiting logins; beyond that the oldest is given up */
+	AUTH_CALLOUTS_MAX = 4096, /* logins that wait for the authorization service */
+	AUTH_NONCE_BYTES = 16,    /* with the NUL */
 };
 
 enum stored_users_state {
@@ -163,6 +198,20 @@ struct auth {
 		size_t held_count;
 		struct io_timer timer;
 	} stored;
+	struct auth_resolver *resolver; /* borrowed, may be NULL (auth_jwt.h) */
+	struct auth_callout *callout;   /* the same */
+	bool has_late_accounts;         /* a stream may be opened before its account is known */
+	struct list watches;            /* of struct auth_watch.link */
+	/* Private. */
+	struct {
+		struct io_timer timer;
+		int64_t due_s; /* when the next account or session expires; 0: never */
+		bool are_sessions_due;
+		struct list *tried; /* in account_list: the resolver was asked for the accounts up to this one */
+		struct list waits, zones;
+		size_t wait_count, zone_count, zone_job_count;
+		struct buf why;
+	} trust;
 };
 /* Without a configuration, every client is in $G and has all permissions. */
 void auth_init(struct auth *a, struct io *io, uint64_t seed);
@@ -186,13 +235,18 @@ struct account *auth_account(const struct auth *a, struct slice name);
 struct account *auth_account_get(struct auth *a, struct slice name);
 
 /* For INFO.auth_required: true if users are configured and there is no no_auth_user. */
-bool auth_is_required(const struct auth *a);
+bool auth_is_required(const struct auth *a); /* for a standard connection */
+bool auth_is_required_for(const struct auth *a, enum auth_connection_type type);
+/* Returns true if INFO must have a nonce, which users with a key sign. */
+bool auth_needs_nonce(const struct auth *a);
+void auth_nonce_make(const struct auth *a, char nonce[AUTH_NONCE_BYTES]);
 /* Returns true if clients of the account may change the cluster as a whole: it is the system account, or the server has
  * no users at all. */
 bool auth_is_operator(const struct auth *a, const struct account *account);
 /* Returns true if a connection may send operations before CONNECT: no users are configured, or there is a
  * no_auth_user. Then auth_login without credentials succeeds. */
 bool auth_is_open(const struct auth *a);
+bool auth_is_open_for(const struct auth *a, enum auth_connection_type type);
 
 /* ---- sessions ---- */
 
@@ -200,6 +254,14 @@ struct auth_credentials {
 	struct slice user, pass, token; /* borrowed during auth_login */
 	/* The same: the names in a verified certificate, each followed by a NUL; the last is the subject. */
 	struct slice certificate;
+	struct slice nkey, jwt, signature; /* the same */
+	struct slice nonce;                /* that INFO had; without one no signature is valid */
+	enum auth_connection_type connection_type;
+	const struct io_addr *peer; /* the same; NULL: it is in no source network */
+	/* For the authorization service. */
+	struct slice name, lang, version;
+	uint64_t id;
+	int64_t protocol;
 };
 /* How a session logged in: a reload checks it in the same way. */
 enum auth_how {
@@ -207,6 +269,7 @@ enum auth_how {
 	AUTH_BY_NAME,    /* with credentials */
 	AUTH_BY_TOKEN,
 	AUTH_BY_DEFAULT, /* without credentials: no users configured, or no_auth_user */
+	AUTH_BY_JWT,     /* which the client or the authorization service has sent */
 };
 
 /* The login of one client, embedded in it. All zero: not logged in, no permissions. */
@@ -218,6 +281,9 @@ struct auth_session {
 	struct permissions *permissions; /* borrowed from policy; NULL: all permissions */
 	struct auth_replies *replies;    /* owned: reply subjects that may be used (allow_responses); NULL without it */
 	enum auth_how how;
+	enum auth_connection_type connection_type;
+	int64_t ends_s;             /* since 1970; 0: never */
+	uint8_t error;              /* see auth_session_error */
 	bool is_password_empty;     /* the user's bcrypt hash is that of the empty password */
 	struct lineage_bytes actor; /* user and connection, for the audit log and the lineage of messages */
 };
@@ -232,8 +298,11 @@ typedef void auth_done_fn(struct auth_login *l, enum auth_verdict v);
  * set. */
 struct auth_login {
 	auth_done_fn *done;
-	struct auth_session *session; /* borrowed: opened on AUTH_PASS */
-	struct auth_check *check;     /* private: NULL if none is in progress */
+	struct auth_session *session;              /* borrowed: opened on AUTH_PASS */
+	enum auth_connection_type connection_type; /* private */
+	struct auth_check *check;                  /* private: NULL if none is in progress */
+	struct auth_wait *wait;                    /* the same */
+	const char *why; /* of AUTH_DENIED, for the log; may be NULL. Valid until the next login is decided */
 };
 /* Checks credentials. AUTH_PASS opens *session, which must be zeroed. AUTH_LATER: `done` follows unless cancelled.
  * The others are errors: AUTH_DENIED is WIRE_ERROR_AUTHORIZATION, AUTH_ACCOUNT_FULL is

@@ -130,7 +130,7 @@ void clients_refuse(struct clients *s, struct io_stream *stream);
  * Authorization Violation; subscriptions that are no longer allowed are dropped with an -ERR. Clients are notified
  * of a new max_payload. */
 void clients_reload(struct clients *s, const struct client_options *o, bool auth_changed);
-/* Closes the connections of stored users that are removed or have a new password. */
+/* Renews the sessions of stored users, of JWTs and of accounts outside the file, and closes those that have ended. */
 void clients_check_stored_users(struct clients *s);
 /* Sets the addresses where clients can connect, borrowed until the next call. Sends INFO if `notify` is set. */
 void clients_set_urls(struct clients *s, const struct slice *urls, size_t count, bool notify);
@@ -160,6 +160,7 @@ struct client {
 	struct client_cookies *cookies; /* owned, with its texts behind it; NULL: none */
 	struct auth_session session;
 	struct auth_login login;
+	char nonce[AUTH_NONCE_BYTES]; /* of its first INFO; empty: none */
 	struct map subs; /* sid -> struct client_sub (owned); during client_drop_subs only those from subs_at on */
 	size_t subs_at;
 	struct client_roles roles;

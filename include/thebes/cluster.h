@@ -90,6 +90,8 @@ void cluster_init(struct cluster *c, const struct cluster_host *host, struct tls
 /* Connects to the configured nodes and accepts others. Clients reach this node at client_host (borrowed; a wildcard
  * address: that of the route) and client_port. */
 void cluster_start(struct cluster *c, const char *client_host, uint16_t client_port);
+/* Announces the subscriptions of an account that was made while the server runs. */
+void cluster_watch_account(struct cluster *c, const struct account *account);
 /* Applies changed routes, accounts and certificates. Open routes stay, also with an old certificate. */
 void cluster_reload(struct cluster *c, struct tls_context *tls, const char *client_host, uint16_t client_port);
 /* Tells other nodes to announce this one to clients no longer. */

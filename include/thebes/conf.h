@@ -70,6 +70,7 @@ struct conf_user {
 	const char *password;                       /* plain or bcrypt; NULL: none */
 	const struct conf_permissions *permissions; /* owned; NULL: the account's default, then the server's */
 	unsigned connection_types;                  /* 0: all */
+	bool is_nkey;                               /* the name is a public key */
 	struct conf_place place;
 };
 
@@ -94,6 +95,27 @@ struct conf_account {
 
 struct conf_pair {
 	const char *key, *value;
+};
+
+struct conf_trusted_key {
+	const char *key;
+	int64_t expires_s; /* of its operator; 0: never */
+};
+
+/* Operator mode (spec §2.4). */
+struct conf_trust {
+	struct conf_trusted_key *keys; /* owned; none: there is no operator */
+	size_t key_count;
+	const char *system_account; /* that the operators name */
+	enum { CONF_RESOLVER_NONE, CONF_RESOLVER_MEMORY, CONF_RESOLVER_FULL } resolver;
+	const char *dir;
+	bool allow_delete;
+	bool has_own_store;          /* the store is open only for the resolver: no account has JetStream */
+	int64_t limit;               /* of stored accounts; 0: none */
+	struct conf_pair *preloaded; /* owned: account and JWT, sorted */
+	size_t preloaded_count;
+	struct conf_strings pinned_accounts;
+	const char *default_sentinel;
 };
 
 /* TLS for one kind of connection (spec §1.9, §3.3). */
@@ -212,6 +234,12 @@ struct conf {
 	 * INFO.auth_required stays true (spec §2.1). */
 	bool is_open_to_global;
 	bool accounts_are_set; /* the file has an accounts block */
+	struct conf_trust trust;
+	struct {
+		const char *issuer;  /* NULL: there is no callout */
+		const char *account; /* NULL: $G */
+		struct conf_strings users, accounts;
+	} callout;
 
 	struct conf_tls tls; /* for clients */
 	bool allow_non_tls;  /* accept plain connections beside TLS */
@@ -340,6 +368,7 @@ void conf_deinit(struct conf *c); /* also for a zeroed conf */
 
 /* Returns the account of that name, or NULL. */
 const struct conf_account *conf_account_find(const struct conf *c, const char *name);
+const char *conf_preloaded_jwt(const struct conf *c, struct slice account); /* NULL: none */
 
 /* ---- reload (spec §3.7) ---- */
 

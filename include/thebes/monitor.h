@@ -63,7 +63,8 @@ struct monitor {
 void monitor_init_pages(struct monitor *m, struct net *n);
 /* Begins to answer system requests and to publish events. Call it after monitor_init_pages. */
 void monitor_open(struct monitor *m);
-void monitor_serve_accounts(struct monitor *m);                                        /* after a reload */
+void monitor_serve_accounts(struct monitor *m); /* after a reload */
+void monitor_serve_account(struct monitor *m, struct account *account);
 void monitor_lame_duck(struct monitor *m);                                             /* publishes the event */
 void monitor_on_leaf(void *monitor, const struct leaf_facts *f, enum leaf_event what); /* leaf_host.on_event */
 void monitor_close(struct monitor *m);                                                 /* also the port. Idempotent */

@@ -13,6 +13,7 @@
 
 #include "thebes/auth.h"
 #include "thebes/base.h"
+#include "thebes/auth_accounts.h"
 #include "thebes/client.h"
 #include "thebes/cluster.h"
 #include "thebes/conf.h"
@@ -22,6 +23,7 @@
 #include "thebes/memphis.h"
 #include "thebes/monitor.h"
 #include "thebes/websocket_port.h"
+#include "thebes/nkey.h"
 #include "thebes/net.h"
 #include "thebes/jetstream.h"
 #include "thebes/web.h"
@@ -94,12 +96,15 @@ struct node {
 	struct cluster cluster; /* zeroed if the node is not part of one */
 	struct leafs *leafs;    /* owned; NULL until leafnodes has a listener or a remote */
 	struct jetstream jetstream;
-	struct tasks *tasks;      /* owned; NULL unless JetStream is open */
-	struct alerts *alerts;    /* the same */
-	struct audit *audit;      /* owned; NULL without JetStream */
-	struct tracer *tracer;    /* owned; NULL unless it is configured */
-	struct web *web;          /* owned; NULL without web.listen and memphis.http */
-	struct memphis *memphis;  /* owned; NULL unless it is configured */
+	struct tasks *tasks;       /* owned; NULL unless JetStream is open */
+	struct alerts *alerts;     /* the same */
+	struct audit *audit;       /* owned; NULL without JetStream */
+	struct tracer *tracer;     /* owned; NULL unless it is configured */
+	struct web *web;           /* owned; NULL without web.listen and memphis.http */
+	struct memphis *memphis;   /* owned; NULL unless it is configured */
+	struct resolver *resolver; /* owned; NULL without an operator or a callout */
+	struct callout *callout;   /* the same */
+	struct auth_watch auth_watch;
 	struct listener listener; /* for clients */
 	struct io_turn_hook hook;
 	struct io_timer timer; /* lame duck: the next step */
@@ -111,7 +116,8 @@ struct node {
 	uint64_t users_revision; /* of the catalogue, when the connections were last checked against it */
 	int exit_code;
 	int64_t start_wall_ns;
-	char server_id[57];
+	struct nkey_pair server_key;                /* new with each start */
+	char server_id[NKEY_TEXT_BYTES + 1];        /* its public key */
 	char *server_name, *info_host, *ports_file; /* owned */
 };
 

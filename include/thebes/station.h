@@ -25,6 +25,7 @@
 
 struct local_clients;
 struct station;
+struct tasks;
 struct tracer;
 
 /* ---- the publish pipeline ---- */
@@ -61,6 +62,7 @@ struct station_limits {
 	int64_t max_streams, max_consumers, max_ack_pending; /* 0 is no limit too; max_consumers: of each stream */
 	int64_t memory_max_stream_bytes, store_max_stream_bytes;
 	bool max_bytes_required;
+	unsigned refused_replicas;   /* bit n: no stream may have n replicas */
 	int64_t max_request_batch;   /* messages in one pull request; <= 0: no limit */
 	int64_t duplicate_window_ns; /* 0: no limit */
 };
@@ -83,13 +85,16 @@ struct stations {
 	struct mem_quota *memory;          /* borrowed: of the node, set before stations_add; NULL: no limit */
 	struct local_clients *locals;      /* borrowed: of the node, set before the first turn ends */
 	struct tracer *tracer;             /* borrowed; NULL: no spans are exported */
+	struct tasks *tasks;               /* borrowed; NULL while there are none */
 	uint64_t self;                     /* raft id of this node, the first voter of groups that are created here */
 	struct relay *relay;               /* borrowed; NULL on a single node */
 	const struct catalogue *catalogue; /* borrowed; NULL on a single node */
 	enum store_trust trust;            /* in a cluster */
 	struct map by_name;                /* account NUL name -> struct station (owned) */
 	struct list all, dirty;            /* by age; and those with an open batch or messages to deliver */
-	struct io_timer next_turn;         /* fires at once: more is left to deliver than one turn allows */
+	struct map copying;                /* the part of by_name that has a mirror or sources in the catalogue */
+	void (*on_copying)(struct stations *t); /* that part, or one of its configurations, has changed; may be NULL */
+	struct io_timer next_turn;              /* fires at once: more is left to deliver than one turn allows */
 	struct pool publishes;
 	struct stream_preview previews[MSG_PREVIEWS_MAX]; /* by the message's index in router_preview */
 	struct schema_cache *schemas;                     /* owned */

@@ -3,6 +3,7 @@
  * catalogue has, and keeps these ledgers in memory. */
 #include "alert_internal.h"
 
+#include "thebes/auth_accounts.h"
 #include "thebes/membership.h"
 
 #define MINORITY_NS SECONDS(3)    /* without a leader and a majority */
@@ -47,7 +48,7 @@ static void isolation_describe(struct isolation *out, struct alerts *all)
 
 static bool alert_owner_may(const struct alerts *all, const struct object *alert, struct slice subject)
 {
-	struct account *account = auth_account(all->parts.stations->auth, alert->account);
+	struct account *account = auth_account_load(all->parts.stations->auth, alert->account);
 	struct local_client owner = { 0 };
 	bool may = account && account->is_configured &&
 		   local_open_as_user(&owner, all->parts.stations->locals, account, alert->changed_by) &&

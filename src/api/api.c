@@ -5,6 +5,7 @@
 #include <jansson.h>
 
 #include "thebes/advisory.h"
+#include "thebes/auth_jwt.h"
 #include "thebes/station_schema.h"
 
 /* ---- answers ---- */
@@ -366,9 +367,15 @@ bool api_rights_pull(const struct api_arrival *q, struct api_rights *rights, str
 bool api_direct_get(const struct api_arrival *q)
 {
 	const struct station *s = stations_find(q->home->api->stations, q->home->account->name, first_token(q->names));
-	if (!s || !stream_config(station_stream(s))->allow_direct) return false;
+	const struct station *mirror = q->sender.n ? NULL : api_direct_stand_in(q->home, first_token(q->names));
+	if (mirror ? !api_stand_in_is_ready(q->home, mirror) : !s || !stream_config(station_stream(s))->allow_direct)
+		return false;
 	if (q->msg->reply.n == 0) return true;
 	struct api_request *r = api_direct_request_new(q->home, q->names, q->msg);
+	if (mirror) {
+		mem_free(r->stream);
+		r->stream = api_text(station_stream_name(mirror));
+	}
 	buf_append_slice(&r->sender, q->sender);
 	api_msg_get(r);
 	return true;
@@ -423,12 +430,17 @@ static bool request_check_rights(const struct api_row *row, const struct api_arr
 static bool request_relay(const struct api_row *row, const struct api_arrival *q, const struct api_rights *rights)
 {
 	if (!q->home->api->membership || row->runs_on == API_ON_ANY_NODE || rights->is_refused_here) return false;
-	const struct api_route route = { .what = row->receiver ? API_RELAYED_READ : API_RELAYED_REQUEST,
+	struct api_route route = { .what = row->receiver ? API_RELAYED_READ : API_RELAYED_REQUEST,
 		.prefix_n = q->prefix_n,
 		.stream = row->runs_on == API_ON_CATALOGUE ? SLICE_NULL : first_token(q->names),
 		.rights = *rights,
 		.may_use_replica =
 			row->runs_on == API_ON_REPLICA && !rights->sender.name.n /* an offer has no sender */ };
+	const struct station *mirror = route.may_use_replica ? api_direct_stand_in(q->home, route.stream) : NULL;
+	if (mirror) {
+		route.stream = station_stream_name(mirror);
+		route.may_use_replica = false;
+	}
 	return api_relay(q->home, &route, q->msg);
 }
 
@@ -462,7 +474,10 @@ bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg
 	struct api_rights rights = { 0 };
 	const struct api_row *row = api_row_find(slice_from(m->subject, prefix_n), &q.names);
 	if (!a->is_enabled && !a->account->is_system) return refuse_disabled(a, row, m);
-	if (m->reply.n && (!request_check_rights(row, &q, &rights) || request_relay(row, &q, &rights))) return true;
+	if (m->reply.n && !request_check_rights(row, &q, &rights)) return true;
+	const struct auth_session *session = a->account->auth->resolver ? sink_origin(m->from).session : NULL;
+	if (session && (rights.sender.name.n || row->runs_on == API_ON_ANY_NODE)) auth_session_store_grant(session);
+	if (m->reply.n && request_relay(row, &q, &rights)) return true;
 	q.sender = rights.sender.name;
 	if (row->receiver) return row->receiver(&q);
 	if (m->reply.n) request_start(row, &q, &rights);

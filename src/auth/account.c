@@ -12,11 +12,13 @@ struct account *auth_account_get(struct auth *a, struct slice name)
 	account = mem_zalloc(sizeof *account + name.n);
 	memcpy(account->text, name.p, name.n);
 	account->auth = a;
+	account->max_leaf_nodes = -1;
 	account->name = slice_of(account->text, name.n);
 	/* Its own seed, so that timing in one account tells nothing about another. */
 	router_init(&account->router, hash_bytes(name.p, name.n, a->seed));
 	map_put(&a->accounts, account);
 	list_push_back(&a->account_list, &account->link);
+	if (a->resolver && auth_has_operator(a)) trust_wake(a);
 	return account;
 }
 
@@ -33,26 +35,29 @@ static void accounts_update(struct auth *a, const struct auth_conf *c)
 {
 	LIST_EACH (node, &a->account_list) {
 		struct account *old = CONTAINER_OF(node, struct account, link);
-		old->is_configured = old->is_system = false;
+		if (!old->settings) old->is_configured = old->hosts_callout = false;
+		old->is_system = false;
 	}
 	a->global = auth_account_get(a, AUTH_ACCOUNT_GLOBAL);
 	a->system = auth_account_get(a, c->system_account.n ? c->system_account : AUTH_ACCOUNT_SYSTEM);
 	account_limit(a->global, -1, -1, -1);
-	account_limit(a->system, -1, -1, -1);
+	if (!a->system->trust) account_limit(a->system, -1, -1, -1);
 	for (size_t i = 0; i < c->account_count; i++) {
 		const struct auth_account_conf *from = &c->accounts[i];
 		struct account *account = auth_account_get(a, from->name);
+		if (account->trust) continue; /* the system account of an operator */
+		account_forget_trust(account);
 		account->is_configured = true;
 		account_limit(account, from->max_connections, from->max_subscriptions, from->max_payload);
 	}
 	a->global->is_configured = a->system->is_configured = a->system->is_system = true;
+	if (c->callout.issuer.n) auth_account_get(a, c->callout.account)->hosts_callout = true;
 }
 
-static void users_resolve_accounts(struct auth *a)
+static void users_resolve_accounts(const struct auth *a, const struct auth_policy *p)
 {
 	struct auth_user *u;
-	for (size_t i = 0; (u = map_next(&a->policy->users, &i)) != NULL;)
-		u->account = auth_account(a, u->account_name);
+	for (size_t i = 0; (u = map_next(&p->users, &i)) != NULL;) u->account = auth_account(a, u->account_name);
 }
 
 enum err auth_configure(struct auth *a, const struct auth_conf *c, struct buf *why)
@@ -62,7 +67,8 @@ enum err auth_configure(struct auth *a, const struct auth_conf *c, struct buf *w
 	accounts_update(a, c);
 	policy_unref(a->policy);
 	a->policy = p;
-	users_resolve_accounts(a);
+	users_resolve_accounts(a, p);
+	if (p->websocket) users_resolve_accounts(a, p->websocket);
 	return OK;
 }
 
@@ -74,35 +80,76 @@ void auth_init(struct auth *a, struct io *io, uint64_t seed)
 	list_init(&a->account_list);
 	list_init(&a->waiting);
 	list_init(&a->stored.held);
+	list_init(&a->watches);
+	list_init(&a->trust.waits);
+	list_init(&a->trust.zones);
+	a->trust.tried = &a->account_list;
+	a->trust.timer.fire = trust_timer_fired;
 	struct buf why = { 0 };
 	enum err e = auth_configure(a, &nobody, &why);
 	ASSERT(e == OK);
 	buf_deinit(&why);
 }
 
-bool auth_is_idle(const struct auth *a) { return a->running_count == 0; }
+bool auth_is_idle(const struct auth *a) { return a->running_count == 0 && a->trust.zone_job_count == 0; }
 
 void auth_deinit(struct auth *a)
 {
 	ASSERT(auth_is_idle(a) && a->waiting_count == 0 && a->stored.held_count == 0 && a->session_count == 0);
+	ASSERT(a->trust.wait_count == 0);
+	if (io_timer_is_armed(&a->trust.timer)) io_timer_stop(a->io, &a->trust.timer);
+	zones_free(a);
+	buf_deinit(&a->trust.why);
 	map_deinit(&a->accounts);
 	for (struct list *node; (node = list_pop_front(&a->account_list)) != NULL;) {
 		struct account *account = CONTAINER_OF(node, struct account, link);
 		router_deinit(&account->router);
+		account_forget_trust(account);
 		mem_free(account);
 	}
 	policy_unref(a->policy);
 	*a = (struct auth) { 0 };
 }
 
-bool auth_is_required(const struct auth *a) { return !policy_is_empty(a->policy) && !a->policy->no_auth_user; }
+static bool policy_has_default_user(const struct auth_policy *p)
+{
+	return p->no_auth_user && !policy_delegates(p, p->no_auth_user);
+}
+
+bool auth_is_required_for(const struct auth *a, enum auth_connection_type type)
+{
+	return !policy_is_empty(policy_for(a, type)) && !policy_has_default_user(policy_for(a, type));
+}
+
+bool auth_is_required(const struct auth *a) { return auth_is_required_for(a, AUTH_CONNECTION_STANDARD); }
+
+bool auth_needs_nonce(const struct auth *a)
+{
+	return a->policy->has_nkeys || auth_has_operator(a) || auth_has_callout(a);
+}
+
+void auth_nonce_make(const struct auth *a, char nonce[AUTH_NONCE_BYTES])
+{
+	uint8_t random[11];
+	struct buf text = { 0 };
+	io_random(a->io, random, sizeof random);
+	base64url_encode(&text, slice_of(random, sizeof random));
+	ASSERT(text.n + 1 == AUTH_NONCE_BYTES);
+	memcpy(nonce, buf_str(&text), AUTH_NONCE_BYTES);
+	buf_deinit(&text);
+}
+
+bool auth_has_callout(const struct auth *a) { return a->policy->callout.issuer.n > 0; }
+bool auth_has_default_sentinel(const struct auth *a) { return a->policy->default_sentinel.n > 0; }
 
 bool auth_is_operator(const struct auth *a, const struct account *account)
 {
 	return account->is_system || policy_is_empty(a->policy);
 }
 
-bool auth_is_open(const struct auth *a)
+bool auth_is_open_for(const struct auth *a, enum auth_connection_type type)
 {
-	return policy_is_empty(a->policy) || a->policy->no_auth_user || a->policy->is_open_to_global;
+	return !auth_is_required_for(a, type) || policy_for(a, type)->is_open_to_global;
 }
+
+bool auth_is_open(const struct auth *a) { return auth_is_open_for(a, AUTH_CONNECTION_STANDARD); }

@@ -7,6 +7,7 @@
 #define THEBES_AUTH_INTERNAL_H
 
 #include "thebes/auth.h"
+#include "thebes/auth_jwt.h"
 #include "thebes/auth_requests.h"
 #include "thebes/stored_user.h"
 #include "thebes/wire.h"
@@ -88,11 +89,12 @@ struct slice station_rights_schema_read(const struct permissions *p, struct slic
 /* ---- policy.c ---- */
 
 struct auth_user {
-	struct slice name, password;      /* borrowed from the policy's arena */
-	struct slice account_name;        /* borrowed from the policy's arena */
-	struct account *account;          /* borrowed; set when the policy is applied */
-	struct permissions *permissions;  /* borrowed from the policy; NULL: all permissions */
-	bool needs_other_connection_type; /* logins are always denied */
+	struct slice name, password;     /* borrowed from the policy's arena */
+	struct slice account_name;       /* borrowed from the policy's arena */
+	struct account *account;         /* borrowed; set when the policy is applied */
+	struct permissions *permissions; /* borrowed from the policy; NULL: all permissions */
+	unsigned connection_types;       /* as in struct auth_user_conf */
+	bool is_nkey, is_callout_service;
 	struct slice subject_key;  /* borrowed from the policy's arena; empty unless the user is in policy.subjects */
 	bool is_subject_ambiguous; /* another user has the same subject_key */
 	bool is_application;       /* a stored user that may not manage users */
@@ -102,9 +104,24 @@ struct policy_home {
 	struct slice account;         /* borrowed from the policy's arena */
 	struct permissions *fallback; /* borrowed from the policy: the account's default permissions, or NULL */
 };
+/* The one user of a policy that was made of a JWT. */
+struct auth_grant {
+	struct slice text; /* borrowed from the policy's arena */
+	struct auth_user user;
+	int64_t expires_s, max_subscriptions, max_payload;
+	uint64_t account_revision, scope_hash; /* of the claims that it was made of */
+	struct ip_range *sources;              /* in the arena */
+	size_t source_count;
+	bool needs_callout; /* the JWT only leads to the authorization service */
+	bool was_stored;
+};
 struct auth_policy {
 	uint32_t refs;
-	struct auth_policy *file; /* shared (ref) by the policy of a stored user; else NULL */
+	struct auth_policy *file;      /* shared (ref) by the policy of a stored user; else NULL */
+	struct auth_policy *base;      /* the same for a policy with a grant */
+	struct auth_grant *grant;      /* in the arena; NULL: none */
+	struct auth_policy *websocket; /* shared (ref): replaces this one for WebSocket connections; may be NULL */
+	struct map defaults;           /* account -> struct policy_home, for all accounts if there is a callout */
 	struct arena arena;
 	struct map homes;                /* account -> struct policy_home (in the arena) */
 	struct map users;                /* name -> struct auth_user (in the arena) */
@@ -118,6 +135,17 @@ struct auth_policy {
 	const struct auth_user *no_auth_user; /* NULL: none */
 	bool is_open_to_global;               /* connections without credentials join $G (spec §2.1) */
 	struct slice decoy; /* a bcrypt hash to check for unknown users, so that they take as long as known ones */
+	bool has_nkeys;
+	/* In the arena, as in struct auth_conf. */
+	struct auth_trusted_key *trusted_keys;
+	size_t trusted_key_count;
+	struct jwt_texts pinned_accounts;
+	struct slice default_sentinel;
+	struct {
+		struct slice issuer, account;
+		struct jwt_texts accounts;
+		uint64_t timeout_ns;
+	} callout;
 };
 /* Returns one reference, or NULL with the reason in `why`. */
 struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct buf *why);
@@ -132,6 +160,80 @@ const struct auth_user *policy_user(const struct auth_policy *p, struct slice na
 const struct auth_user *policy_first_tenant_user(const struct auth_policy *p, struct slice name);
 /* Returns true if no login is required because there are no users. */
 bool policy_is_empty(const struct auth_policy *p);
+struct auth_policy *policy_for(const struct auth *a, enum auth_connection_type type);
+/* Returns true if the callout in the file decides about this user, who may be NULL. */
+bool policy_delegates(const struct auth_policy *p, const struct auth_user *user);
+bool policy_delegates_account(const struct auth_policy *p, struct slice account);
+/* Returns one reference to a policy with a zeroed grant. */
+struct auth_policy *policy_new_granted(const struct auth *a);
+struct permissions *policy_default_permissions(const struct auth_policy *p, struct slice account);
+struct slice policy_copy(struct auth_policy *p, struct slice s);
+/* Sets *out to NULL without conf. Returns false only for an error. */
+bool permissions_make(struct auth_policy *p, const struct auth_permissions_conf *c, uint64_t seed,
+	struct permissions **out, struct buf *why);
+
+/* ---- login.c ---- */
+
+/* Opens l->session, unless the account is full or the user may not have this type of connection. */
+enum auth_verdict session_open(
+	struct auth *a, struct auth_policy *p, const struct auth_user *user, enum auth_how how, struct auth_login *l);
+void session_move(struct auth_session *s, struct auth_policy *p, const struct auth_user *user);
+/* Returns true if the owner of the key has signed the nonce. */
+bool credentials_prove_key(const struct auth_credentials *c, struct slice key);
+
+/* ---- trust.c ---- */
+
+struct account_trust {
+	struct jwt claims; /* zeroed if the account was deleted, or its JWT cannot be read */
+	uint64_t revision; /* rises when the claims or is_valid change */
+	bool is_valid;
+};
+int64_t trust_now_s(const struct auth *a);
+void trust_wake(struct auth *a);
+/* Makes sure that accounts and sessions are checked at that time; does nothing for 0. */
+void trust_check_at(struct auth *a, int64_t at_s);
+void trust_timer_fired(struct io_timer *t);
+void account_forget_trust(struct account *account);
+
+/* ---- grant.c ---- */
+
+enum { GRANT_NAME_BYTES_MAX = 255 };
+
+struct grant_parts {
+	const struct jwt *user;
+	struct account *account;
+	bool is_by_callout;
+};
+struct grant_refusal {
+	enum wire_error error; /* for an open connection */
+	const char *why;       /* static */
+};
+static inline struct slice grant_account_name(const struct jwt *user)
+{
+	return user->issuer_account.n ? user->issuer_account : user->issuer;
+}
+/* Returns one reference, or NULL. It checks all that does not depend on a connection, except the JWT's signature. */
+struct auth_policy *grant_policy_new(const struct grant_parts *g, struct grant_refusal *refusal);
+/* Returns those of the signing key's scope, or else the user's own. */
+const struct jwt_rights *grant_rights(const struct grant_parts *g);
+bool sources_allow(const struct ip_range *sources, size_t count, const struct io_addr *peer);
+bool grant_session_of_user(struct auth_session *s, struct account *account, struct slice name);
+bool grant_session_renew(struct auth *a, struct auth_session *s);
+
+/* ---- jwt_login.c, waits.c, zones.c ---- */
+
+enum auth_verdict jwt_login(struct auth *a, struct auth_login *l, const struct auth_credentials *c);
+enum auth_verdict callout_login(struct auth_login *l, const struct auth_question *q, struct slice text);
+/* Lets the login run again when the account, which may be empty, has changed. Returns false if it has waited enough. */
+bool wait_hold(struct auth *a, struct auth_login *l, const struct auth_credentials *c, struct slice account);
+/* Sends the login to the authorization service in the account. */
+enum auth_verdict wait_ask(
+	struct auth *a, struct auth_login *l, const struct auth_credentials *c, struct account *account);
+void wait_free(struct auth_wait *w);
+void waits_wake(struct auth *a, struct slice account); /* empty: all */
+/* Finds the zone's current offset from UTC. ERR_AGAIN: waits_wake follows. ERR_NOT_FOUND. */
+enum err zones_offset(struct auth *a, struct slice name, int32_t *offset_s);
+void zones_free(struct auth *a);
 
 /* ---- stored_users.c ---- */
 

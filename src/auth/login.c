@@ -36,11 +36,26 @@ struct claim {
 	bool is_proven; /* no check is needed */
 };
 
+/* A user with a key has no password, so nothing but the key may select it. */
 static const struct auth_user *claim_user(const struct auth_policy *p, const struct auth_credentials *c)
 {
-	if (p->maps_certificates) return certificate_user(p, c->certificate);
-	const struct auth_user *u = policy_user(p, c->user);
-	return u || !p->has_memphis_logins ? u : policy_first_tenant_user(p, c->user);
+	bool is_by_key = p->has_nkeys && c->nkey.n;
+	const struct auth_user *u = is_by_key              ? policy_user(p, c->nkey)
+				    : p->maps_certificates ? certificate_user(p, c->certificate)
+							   : policy_user(p, c->user);
+	if (!u && !is_by_key && !p->maps_certificates && p->has_memphis_logins)
+		u = policy_first_tenant_user(p, c->user);
+	return u && u->is_nkey == is_by_key ? u : NULL;
+}
+
+bool credentials_prove_key(const struct auth_credentials *c, struct slice key)
+{
+	return c->nonce.n && nkey_verify(key, c->nonce, c->signature);
+}
+
+static bool user_allows_type(const struct auth_user *user, enum auth_connection_type type)
+{
+	return !user || !user->connection_types || user->connection_types & 1U << type;
 }
 
 static struct slice claim_token(const struct auth_policy *p, struct slice given)
@@ -52,13 +67,17 @@ static struct slice claim_token(const struct auth_policy *p, struct slice given)
 
 static struct claim claim_of(const struct auth_policy *p, const struct auth_credentials *c)
 {
-	bool is_nobody = c->user.n == 0 && c->pass.n == 0 && c->token.n == 0;
+	bool is_nobody = c->user.n == 0 && c->pass.n == 0 && c->token.n == 0 && !(p->has_nkeys && c->nkey.n);
 	if (policy_is_empty(p)) return (struct claim) { .how = AUTH_BY_DEFAULT, .is_proven = true };
 	if (is_nobody && (p->no_auth_user || p->is_open_to_global))
 		return (struct claim) { .how = AUTH_BY_DEFAULT, .user = p->no_auth_user, .is_proven = true };
-	if (p->token.n)
-		return (struct claim) { .how = AUTH_BY_TOKEN, .given = claim_token(p, c->token), .expected = p->token };
 	const struct auth_user *u = claim_user(p, c);
+	if (p->token.n && !u)
+		return (struct claim) { .how = AUTH_BY_TOKEN, .given = claim_token(p, c->token), .expected = p->token };
+	if (p->has_nkeys && c->nkey.n) {
+		bool is_proven = credentials_prove_key(c, c->nkey) && u;
+		return (struct claim) { .how = AUTH_BY_NAME, .user = is_proven ? u : NULL, .is_proven = is_proven };
+	}
 	return (struct claim) {
 		.how = AUTH_BY_NAME, .user = u, .given = c->pass, .expected = u ? u->password : p->decoy
 	};
@@ -84,17 +103,32 @@ static void session_unset(struct auth_session *s)
 	s->policy = NULL;
 }
 
-static enum auth_verdict session_open(
-	struct auth *a, struct auth_policy *p, const struct auth_user *user, enum auth_how how, struct auth_session *s)
+void session_move(struct auth_session *s, struct auth_policy *p, const struct auth_user *user)
 {
-	ASSERT(s->how == AUTH_BY_NOTHING);
-	if (user && user->needs_other_connection_type) return AUTH_DENIED;
-	struct account *account = user ? user->account : a->global;
-	if (account->max_connections >= 0 && account->connection_count >= (uint64_t)account->max_connections)
-		return AUTH_ACCOUNT_FULL;
-	*s = (struct auth_session) { .auth = a, .account = account, .how = how };
+	session_unset(s);
 	session_set(s, p, user);
-	account->connection_count++;
+}
+
+static uint64_t *account_count_of(struct account *account, enum auth_connection_type type)
+{
+	return type >= AUTH_CONNECTION_LEAFNODE ? &account->leaf_node_count : &account->connection_count;
+}
+
+enum auth_verdict session_open(
+	struct auth *a, struct auth_policy *p, const struct auth_user *user, enum auth_how how, struct auth_login *l)
+{
+	struct auth_session *s = l->session;
+	ASSERT(s->how == AUTH_BY_NOTHING);
+	if (!user_allows_type(user, l->connection_type)) return AUTH_DENIED;
+	struct account *account = user ? user->account : a->global;
+	bool is_leaf = l->connection_type >= AUTH_CONNECTION_LEAFNODE;
+	uint64_t *count = account_count_of(account, l->connection_type);
+	int64_t limit = is_leaf ? account->max_leaf_nodes : account->max_connections;
+	if (limit >= 0 && *count + (is_leaf ? 0 : account->remote_connection_count) >= (uint64_t)limit)
+		return AUTH_ACCOUNT_FULL;
+	*s = (struct auth_session) { .auth = a, .account = account, .how = how, .connection_type = l->connection_type };
+	session_set(s, p, user);
+	++*count;
 	a->session_count++;
 	return AUTH_PASS;
 }
@@ -103,7 +137,7 @@ void auth_session_close(struct auth_session *s)
 {
 	if (s->how == AUTH_BY_NOTHING) return;
 	session_unset(s);
-	s->account->connection_count--;
+	--*account_count_of(s->account, s->connection_type);
 	s->auth->session_count--;
 	*s = (struct auth_session) { 0 };
 }
@@ -124,9 +158,20 @@ void auth_session_release(struct auth_session *copy)
 bool auth_session_of_user(struct auth_session *s, struct account *account, struct slice name)
 {
 	struct auth *a = account->auth;
-	const struct auth_user *user = policy_user(a->policy, name);
+	struct auth_policy *file = a->policy->websocket && name.n && !policy_user(a->policy, name) &&
+						   policy_user(a->policy->websocket, name)
+					   ? a->policy->websocket
+					   : a->policy;
+	const struct auth_user *user = policy_user(file, name);
 	const struct stored_user *stored = !user && a->stored.find ? stored_user_find(a, name) : NULL;
-	struct auth_policy *p = stored ? policy_new_stored(a, stored, &user) : policy_ref(a->policy);
+	bool is_in_file = user && user->account == account && !policy_delegates(file, user);
+	bool is_stored = stored && slice_eq(stored->account, account->name);
+	if (auth_has_operator(a) || (auth_has_callout(a) && !is_in_file && !is_stored)) {
+		if (!grant_session_of_user(s, account, name)) return false;
+		(void)lineage_encode_client(&s->actor, name, SLICE_NULL, SLICE_NULL);
+		return true;
+	}
+	struct auth_policy *p = stored ? policy_new_stored(a, stored, &user) : policy_ref(file);
 	bool needs_no_user =
 		p &&
 		(policy_is_empty(p) || (name.n == 0 && account == a->global && (p->token.n || p->is_open_to_global)));
@@ -147,6 +192,8 @@ bool auth_session_of_user(struct auth_session *s, struct account *account, struc
 enum auth_verdict auth_session_resume(struct auth *a, enum auth_how how, struct slice name, struct auth_session *copy)
 {
 	struct claim claim = claim_of(a->policy, &(struct auth_credentials) { 0 });
+	if (how == AUTH_BY_JWT) return auth_session_of_grant(a, name, copy) ? AUTH_PASS : AUTH_DENIED;
+	if (auth_has_operator(a)) return AUTH_DENIED;
 	if (how == AUTH_BY_NAME) {
 		if (a->policy->maps_certificates || name.n == 0) return AUTH_DENIED;
 		claim.user = policy_user(a->policy, name);
@@ -164,7 +211,7 @@ enum auth_verdict auth_session_resume(struct auth *a, enum auth_how how, struct 
 	} else if (how != claim.how) {
 		return AUTH_DENIED;
 	}
-	if (claim.user && claim.user->needs_other_connection_type) {
+	if (!user_allows_type(claim.user, AUTH_CONNECTION_STANDARD) || policy_delegates(a->policy, claim.user)) {
 		policy_unref(claim.policy);
 		return AUTH_DENIED;
 	}
@@ -177,8 +224,10 @@ enum auth_verdict auth_session_resume(struct auth *a, enum auth_how how, struct 
 	return AUTH_PASS;
 }
 
+/* A changed scope ends a login as a new password does. */
 struct slice auth_session_secret(const struct auth_session *s)
 {
+	if (s->how == AUTH_BY_JWT) return map_key_u64(&s->policy->grant->scope_hash);
 	return s->user ? s->user->password : s->policy->token;
 }
 
@@ -187,7 +236,8 @@ bool auth_has_token(const struct auth *a) { return a->policy->token.n > 0; }
 
 static bool user_is_same(const struct auth_user *a, const struct auth_user *b)
 {
-	return a && b && slice_eq(a->name, b->name) && a->account == b->account && slice_eq(a->password, b->password);
+	return a && b && slice_eq(a->name, b->name) && a->account == b->account && slice_eq(a->password, b->password) &&
+	       a->is_nkey == b->is_nkey;
 }
 
 /* Checks the credentials of a session that logged in when none were needed. bcrypt is too slow for this: such a
@@ -203,14 +253,15 @@ static bool claim_holds(const struct claim *claim)
 static bool session_claims_again(
 	const struct auth *a, struct auth_session *s, const struct auth_credentials *c, const struct auth_user **user)
 {
-	const struct auth_policy *p = a->policy;
+	const struct auth_policy *p = policy_for(a, s->connection_type);
 	/* If no login is required any more, the old credentials do not matter. */
 	if (policy_is_empty(p) && s->how != AUTH_BY_NOTHING) s->how = AUTH_BY_DEFAULT;
 	switch (s->how) {
-	case AUTH_BY_NOTHING: return false;
+	case AUTH_BY_NOTHING:
+	case AUTH_BY_JWT: return false;
 	case AUTH_BY_TOKEN: *user = NULL; return slice_eq(p->token, s->policy->token);
 	case AUTH_BY_NAME: {
-		bool may_name_another = p->maps_certificates || s->policy->maps_certificates;
+		bool may_name_another = (p->maps_certificates || s->policy->maps_certificates) && !s->user->is_nkey;
 		*user = may_name_another ? claim_user(p, c) : policy_user(p, s->user->name);
 		return user_is_same(s->user, *user);
 	}
@@ -235,8 +286,7 @@ static bool session_renew_stored(struct auth *a, struct auth_session *s)
 	const struct auth_user *user;
 	struct auth_policy *p = policy_new_stored(a, stored, &user);
 	if (!p) return false;
-	session_unset(s);
-	session_set(s, p, user);
+	session_move(s, p, user);
 	policy_unref(p);
 	return true;
 }
@@ -244,24 +294,27 @@ static bool session_renew_stored(struct auth *a, struct auth_session *s)
 bool auth_session_renew(struct auth *a, struct auth_session *s, const struct auth_credentials *c)
 {
 	const struct auth_user *user;
-	if (s->policy == a->policy) return true;
-	if (auth_session_is_stored(s) && !policy_is_empty(a->policy)) return session_renew_stored(a, s);
-	if (!session_claims_again(a, s, c, &user) || (user && user->needs_other_connection_type)) return false;
-	session_unset(s);
-	session_set(s, a->policy, user);
+	struct auth_policy *p = policy_for(a, s->connection_type);
+	if (s->how == AUTH_BY_JWT) return grant_session_renew(a, s);
+	if (s->account && s->account->settings && !s->account->is_configured) return false;
+	if (s->policy == p) return true;
+	if (auth_session_is_stored(s) && !policy_is_empty(p)) return session_renew_stored(a, s);
+	if (!session_claims_again(a, s, c, &user) || !user_allows_type(user, s->connection_type) ||
+		policy_delegates(p, user))
+		return false;
+	session_move(s, p, user);
 	return true;
 }
 
 /* The certificate that selected a user is not at hand, so the user's name stands for it. */
 bool auth_session_renew_copy(struct auth_session *copy)
 {
-	struct auth_policy *p = copy->auth->policy;
+	struct auth_policy *p = policy_for(copy->auth, copy->connection_type);
 	const struct auth_user *user = copy->how == AUTH_BY_NAME ? policy_user(p, copy->user->name) : NULL;
 	if (copy->policy == p || auth_session_is_stored(copy) || !user_is_same(copy->user, user))
 		return auth_session_renew(copy->auth, copy, &(struct auth_credentials) { 0 });
-	if (user->needs_other_connection_type) return false;
-	session_unset(copy);
-	session_set(copy, p, user);
+	if (!user_allows_type(user, copy->connection_type) || policy_delegates(p, user)) return false;
+	session_move(copy, p, user);
 	return true;
 }
 
@@ -303,7 +356,7 @@ static enum auth_verdict check_verdict(struct auth_check *c)
 {
 	struct auth_session *s = c->login->session;
 	if (!c->matches || (c->how == AUTH_BY_NAME && !c->user)) return AUTH_DENIED;
-	enum auth_verdict v = session_open(c->auth, c->policy, c->user, c->how, s);
+	enum auth_verdict v = session_open(c->auth, c->policy, c->user, c->how, c->login);
 	if (v == AUTH_PASS) s->is_password_empty = c->given.n == 0;
 	/* The configuration or the stored user may have changed during the check. */
 	static const struct auth_credentials nobody;
@@ -351,7 +404,7 @@ static struct auth_check *check_new(struct auth *a, struct auth_login *l, const 
 	struct auth_check *c = mem_zalloc(sizeof *c + text_bytes);
 	c->auth = a;
 	c->login = l;
-	c->policy = policy_ref(claim->policy ? claim->policy : a->policy);
+	c->policy = policy_ref(claim->policy ? claim->policy : policy_for(a, l->connection_type));
 	c->user = claim->user;
 	c->how = claim->how;
 	c->text_bytes = text_bytes;
@@ -427,23 +480,37 @@ void auth_stored_users_update(struct auth *a, enum stored_users_state state, siz
 
 /* ---- logins ---- */
 
+/* A wrong password or signature of a user whom the server checks itself does not go to the service. */
+static bool login_is_delegated(const struct auth *a, const struct auth_policy *p, const struct auth_user *user,
+	const struct auth_credentials *c)
+{
+	if (!user && auth_has_callout(a)) user = claim_user(p, c);
+	return policy_delegates(p, user) && (user || !a->stored.find || !stored_user_find(a, c->user));
+}
+
 enum auth_verdict auth_login(
 	struct auth *a, struct auth_login *l, const struct auth_credentials *c, struct auth_session *session)
 {
-	ASSERT(!l->check && session->how == AUTH_BY_NOTHING);
-	struct claim claim = claim_of(a->policy, c);
+	ASSERT(!l->check && !l->wait && session->how == AUTH_BY_NOTHING);
+	struct auth_policy *p = policy_for(a, c->connection_type);
 	l->session = session;
+	l->connection_type = c->connection_type;
+	l->why = NULL;
+	if (auth_has_operator(a)) return jwt_login(a, l, c);
+	struct claim claim = claim_of(p, c);
+	if (login_is_delegated(a, p, claim.user, c)) return wait_ask(a, l, c, auth_account(a, p->callout.account));
 	if (claim.how == AUTH_BY_NAME && !claim.user && stored_user_may_exist(a, c->user, c->pass))
 		return (a->stored.state == STORED_USERS_UNKNOWN ? login_hold : stored_login)(a, l, c->user, c->pass);
 	if (!claim.is_proven && auth_is_bcrypt(claim.expected)) return check_submit(a, l, &claim);
 	bool passes = claim.is_proven || auth_secret_equals(claim.given, claim.expected);
 	if (claim.how == AUTH_BY_NAME && !claim.user) passes = false;
-	return passes ? session_open(a, a->policy, claim.user, claim.how, session) : AUTH_DENIED;
+	return passes ? session_open(a, p, claim.user, claim.how, l) : AUTH_DENIED;
 }
 
 void auth_login_cancel(struct auth_login *l)
 {
 	struct auth_check *c = l->check;
+	if (l->wait) wait_free(l->wait);
 	if (!c) return;
 	l->check = NULL;
 	c->login = NULL;

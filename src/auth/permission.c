@@ -51,10 +51,23 @@ bool subject_is_gateway(struct slice subject)
 	return subject_is_under(subject, SLICE("_GR_.")) || subject_is_under(subject, SLICE("$GR."));
 }
 
+/* Requests to the authorization service have passwords, and its answers have JWTs. */
+static bool callout_is_hidden_from(const struct auth_session *s)
+{
+	return s->account->hosts_callout && !(s->user && s->user->is_callout_service);
+}
+
+static bool subject_is_of_callout(struct slice subject)
+{
+	return slice_eq(subject, AUTH_CALLOUT_SUBJECT) || subject_is_under(subject, AUTH_CALLOUT_INBOX);
+}
+
 /* Returns true for subjects that servers use among themselves. */
 static bool subject_is_reserved(const struct auth_session *s, struct slice subject)
 {
 	if (subject.n == 0 || (subject.p[0] != '_' && subject.p[0] != '$')) return false;
+	if (s->account->hosts_callout && slice_eq(subject, AUTH_CALLOUT_SUBJECT)) return true;
+	if (callout_is_hidden_from(s) && subject_is_of_callout(subject)) return true;
 	return subject_is_gateway(subject) || (!s->account->is_system && slice_has_prefix(subject, SLICE("$NRG.")));
 }
 
@@ -107,6 +120,7 @@ static bool reply_look_up(const struct permissions *p, struct slice reply)
 enum msg_audience auth_audience(const struct auth_session *s, struct slice reply, uint64_t now_ns)
 {
 	const struct permissions *p = s->permissions;
+	if (s->account && callout_is_hidden_from(s) && subject_is_of_callout(reply)) return MSG_FOR_NOBODY;
 	if (p && subject_check(reply) == SUBJECT_WILDCARD)
 		return publish_look_up_all(p, reply) ? MSG_FOR_ALL : MSG_FOR_NOBODY;
 	if (!p || publish_look_up(p, reply)) return MSG_FOR_ALL;
@@ -163,6 +177,8 @@ bool auth_can_subscribe(const struct auth_session *s, struct slice subject, stru
 {
 	if (filtered) *filtered = false;
 	if (!s->account || slice_eq(queue, SLICE("_sys_"))) return false;
+	if (callout_is_hidden_from(s) && subject_is_of_callout(subject)) return false;
+	if (filtered) *filtered = callout_is_hidden_from(s) && !subject_is_literal(subject);
 	const struct permissions *p = s->permissions;
 	if (!p) return true;
 	if (p->subscribe_allow.is_set && !station_rights_allow_subscribe(p, subject)) {
@@ -174,13 +190,13 @@ bool auth_can_subscribe(const struct auth_session *s, struct slice subject, stru
 	if (deny.plain || deny.with_queue) return false;
 	/* A literal subject without a queue is allowed or denied as a whole. */
 	if (filtered && subject_is_valid(subject) && (queue.n || !subject_is_literal(subject)))
-		*filtered = patterns_overlap(&p->subscribe_deny, subject);
+		*filtered |= patterns_overlap(&p->subscribe_deny, subject);
 	return true;
 }
 
 bool auth_can_deliver(struct auth_session *s, struct slice subject, struct slice queue)
 {
-	if (!s->account) return false;
+	if (!s->account || (callout_is_hidden_from(s) && subject_is_of_callout(subject))) return false;
 	const struct permissions *p = s->permissions;
 	return !p || !patterns_match(&p->subscribe_deny, subject, deny_concerns, &queue);
 }

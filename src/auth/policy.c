@@ -17,7 +17,7 @@ static void *policy_alloc(struct auth_policy *p, size_t n)
 	return memset(at, 0, n);
 }
 
-static struct slice policy_copy(struct auth_policy *p, struct slice s)
+struct slice policy_copy(struct auth_policy *p, struct slice s)
 {
 	return s.n ? slice_of(arena_strndup(&p->arena, s.p, s.n), s.n) : SLICE_NULL;
 }
@@ -86,8 +86,7 @@ static bool globs_parse(
 	return true;
 }
 
-/* Sets *out to NULL without conf. Returns false only for an error. */
-static bool permissions_make(struct auth_policy *p, const struct auth_permissions_conf *c, uint64_t seed,
+bool permissions_make(struct auth_policy *p, const struct auth_permissions_conf *c, uint64_t seed,
 	struct permissions **out, struct buf *why)
 {
 	*out = NULL;
@@ -138,12 +137,12 @@ static void user_add_subject(struct auth_policy *p, struct auth_user *u)
 	buf_deinit(&key);
 }
 
-static void home_add(struct auth_policy *p, struct slice account, struct permissions *fallback)
+static void home_add(struct auth_policy *p, struct map *homes, struct slice account, struct permissions *fallback)
 {
-	if (map_get(&p->homes, account)) return;
+	if (map_get(homes, account)) return;
 	struct policy_home *home = policy_alloc(p, sizeof *home);
 	*home = (struct policy_home) { account, fallback };
-	map_put(&p->homes, home);
+	map_put(homes, home);
 }
 
 static bool user_add(struct auth_policy *p, const struct auth_conf *c, const struct auth_user_conf *from,
@@ -153,7 +152,11 @@ static bool user_add(struct auth_policy *p, const struct auth_conf *c, const str
 	u->name = policy_copy(p, from->user);
 	u->password = policy_copy(p, from->password);
 	u->account_name = policy_copy(p, from->account.n ? from->account : AUTH_ACCOUNT_GLOBAL);
-	u->needs_other_connection_type = from->needs_other_connection_type;
+	u->connection_types = from->connection_types;
+	u->is_nkey = from->is_nkey;
+	p->has_nkeys |= from->is_nkey;
+	for (size_t i = 0; i < c->callout.user_count; i++)
+		u->is_callout_service |= slice_eq(c->callout.users[i], u->name);
 	if (!account_is_known(p, c, u->account_name)) {
 		buf_printf(why, "user \"%.*s\" belongs to account \"%.*s\", which is not defined", SLICE_FMT(u->name),
 			SLICE_FMT(u->account_name));
@@ -168,8 +171,8 @@ static bool user_add(struct auth_policy *p, const struct auth_conf *c, const str
 	if (!from->permissions) u->permissions = fallback;
 	if (auth_is_bcrypt(u->password)) p->decoy = u->password;
 	map_put(&p->users, u);
-	home_add(p, u->account_name, fallback);
-	if (p->maps_certificates) user_add_subject(p, u);
+	home_add(p, &p->homes, u->account_name, fallback);
+	if (p->maps_certificates && !u->is_nkey) user_add_subject(p, u);
 	return true;
 }
 
@@ -201,7 +204,9 @@ static bool users_add(struct auth_policy *p, const struct auth_conf *c, uint64_t
 			fallback = fallbacks[c->account_count];
 		if (!user_add(p, c, &c->users[i], fallback, seed, why)) return false;
 	}
-	p->is_open_to_global = c->is_open_to_global && !p->maps_certificates;
+	for (size_t i = 0; i < c->account_count && c->callout.issuer.n; i++)
+		home_add(p, &p->defaults, policy_copy(p, c->accounts[i].name), fallbacks[i]);
+	p->is_open_to_global = c->is_open_to_global && !p->maps_certificates && !c->callout.issuer.n;
 	return true;
 }
 
@@ -236,12 +241,35 @@ static void policy_set_domain(struct auth_policy *p, struct slice domain)
 	buf_deinit(&prefix);
 }
 
+static struct jwt_texts policy_copy_texts(struct auth_policy *p, const struct slice *texts, size_t count)
+{
+	struct jwt_texts copy = { policy_alloc(p, count * sizeof *texts + 1), count };
+	for (size_t i = 0; i < count; i++) copy.at[i] = policy_copy(p, texts[i]);
+	return copy;
+}
+
+static void policy_set_trust(struct auth_policy *p, const struct auth_conf *c)
+{
+	p->trusted_key_count = c->trusted_key_count;
+	p->trusted_keys = policy_alloc(p, c->trusted_key_count * sizeof *p->trusted_keys + 1);
+	for (size_t i = 0; i < c->trusted_key_count; i++)
+		p->trusted_keys[i] = (struct auth_trusted_key) { policy_copy(p, c->trusted_keys[i].key),
+			c->trusted_keys[i].expires_s };
+	p->pinned_accounts = policy_copy_texts(p, c->pinned_accounts, c->pinned_account_count);
+	p->default_sentinel = policy_copy(p, c->default_sentinel);
+	p->callout.issuer = policy_copy(p, c->callout.issuer);
+	p->callout.account = policy_copy(p, c->callout.account);
+	p->callout.accounts = policy_copy_texts(p, c->callout.accounts, c->callout.account_count);
+	p->callout.timeout_ns = c->callout.timeout_ns;
+}
+
 static bool policy_fill(struct auth_policy *p, const struct auth_conf *c, uint64_t seed, struct buf *why)
 {
 	p->maps_certificates = c->maps_certificates && c->user_count > 0;
 	p->has_memphis_logins = c->has_memphis_logins;
 	policy_set_domain(p, c->domain);
-	if (!has_one_mode(c, why) || !accounts_add(p, c, why) || !users_add(p, c, seed, why)) return false;
+	policy_set_trust(p, c);
+	if (!accounts_add(p, c, why) || !users_add(p, c, seed, why)) return false;
 	const struct auth_user_conf single = { .user = c->user, .password = c->password };
 	if (c->user.n && !user_add(p, c, &single, NULL, seed, why)) return false;
 	p->token = policy_copy(p, c->token);
@@ -259,10 +287,11 @@ static struct auth_policy *policy_new_empty(uint64_t seed)
 	map_init(&p->users, seed, policy_user_key);
 	map_init(&p->subjects, seed, policy_subject_key);
 	map_init(&p->homes, seed, policy_home_key);
+	map_init(&p->defaults, seed, policy_home_key);
 	return p;
 }
 
-struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct buf *why)
+static struct auth_policy *policy_new_filled(const struct auth_conf *c, uint64_t seed, struct buf *why)
 {
 	struct auth_policy *p = policy_new_empty(seed);
 	map_init(&p->accounts, seed, policy_account_key);
@@ -271,6 +300,55 @@ struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct 
 	if (is_good) return p;
 	policy_unref(p);
 	return NULL;
+}
+
+/* Listed users can also use a WebSocket port that has a user or a token of its own. */
+struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct buf *why)
+{
+	struct auth_policy *p = has_one_mode(c, why) ? policy_new_filled(c, seed, why) : NULL;
+	if (!p || (c->websocket.user.n == 0 && c->websocket.token.n == 0 && c->websocket.no_auth_user.n == 0)) return p;
+	struct auth_conf other = *c;
+	other.user = c->websocket.user;
+	other.password = c->websocket.password;
+	other.token = c->websocket.token;
+	other.no_auth_user = c->websocket.no_auth_user;
+	other.is_open_to_global = false;
+	p->websocket = policy_new_filled(&other, seed, why);
+	if (p->websocket) return p;
+	policy_unref(p);
+	return NULL;
+}
+
+struct auth_policy *policy_for(const struct auth *a, enum auth_connection_type type)
+{
+	return type == AUTH_CONNECTION_WEBSOCKET && a->policy->websocket ? a->policy->websocket : a->policy;
+}
+
+struct auth_policy *policy_new_granted(const struct auth *a)
+{
+	struct auth_policy *p = policy_new_empty(a->seed);
+	p->base = policy_ref(a->policy);
+	p->domain_prefix = p->base->domain_prefix;
+	p->grant = policy_alloc(p, sizeof *p->grant);
+	return p;
+}
+
+struct permissions *policy_default_permissions(const struct auth_policy *p, struct slice account)
+{
+	const struct policy_home *home = map_get(&p->defaults, account);
+	return home ? home->fallback : NULL;
+}
+
+bool policy_delegates_account(const struct auth_policy *p, struct slice account)
+{
+	return p->callout.issuer.n && (p->callout.accounts.count == 0 || slice_eq(account, AUTH_ACCOUNT_GLOBAL) ||
+					      jwt_texts_contain(&p->callout.accounts, account));
+}
+
+bool policy_delegates(const struct auth_policy *p, const struct auth_user *user)
+{
+	return !(user && user->is_callout_service) &&
+	       policy_delegates_account(p, user ? user->account_name : AUTH_ACCOUNT_GLOBAL);
 }
 
 static bool stored_permissions_make(
@@ -333,6 +411,7 @@ static void policy_free(struct auth_policy *p)
 	map_deinit(&p->users);
 	map_deinit(&p->subjects);
 	map_deinit(&p->homes);
+	map_deinit(&p->defaults);
 	arena_deinit(&p->arena);
 	mem_free(p);
 }
@@ -340,7 +419,9 @@ static void policy_free(struct auth_policy *p)
 void policy_unref(struct auth_policy *p)
 {
 	if (!p || --p->refs > 0) return;
-	if (p->file && --p->file->refs == 0) policy_free(p->file);
+	policy_unref(p->file);
+	policy_unref(p->base);
+	policy_unref(p->websocket);
 	policy_free(p);
 }
 
@@ -358,4 +439,8 @@ const struct auth_user *policy_first_tenant_user(const struct auth_policy *p, st
 	return u;
 }
 
-bool policy_is_empty(const struct auth_policy *p) { return p->users.count == 0 && p->token.n == 0; }
+bool policy_is_empty(const struct auth_policy *p)
+{
+	return p->users.count == 0 && p->token.n == 0 && p->trusted_key_count == 0 && p->callout.issuer.n == 0 &&
+	       !p->grant;
+}

@@ -80,7 +80,7 @@ const struct stored_user *stored_user_find(const struct auth *a, struct slice na
 	const struct stored_user *u =
 		a->stored.find(a->stored.arg, file->has_memphis_logins ? stored_user_name(name) : name);
 	if (!u || !map_get(&file->homes, u->account) || !auth_is_bcrypt(u->hash)) return NULL;
-	return auth_account(a, u->account)->is_system ? NULL : u;
+	return auth_account(a, u->account)->is_system || policy_delegates_account(file, u->account) ? NULL : u;
 }
 
 bool auth_session_is_stored(const struct auth_session *s) { return s->policy && s->policy->file; }
@@ -105,6 +105,7 @@ bool auth_session_is_management(const struct auth_session *s)
 
 bool auth_session_manages_users(const struct auth_session *s)
 {
-	if (s->how != AUTH_BY_NAME || s->user->password.n == 0 || s->is_password_empty) return false;
+	if (s->how != AUTH_BY_NAME || (!s->user->is_nkey && (s->user->password.n == 0 || s->is_password_empty)))
+		return false;
 	return auth_session_is_management(s) && !s->account->is_system && !s->policy->maps_certificates;
 }

@@ -28,6 +28,7 @@ static enum close_reason client_reason_of(enum wire_error e)
 		[WIRE_ERROR_AUTHORIZATION] = CLOSE_AUTH_FAILURE,
 		[WIRE_ERROR_AUTH_TIMEOUT] = CLOSE_AUTH_TIMEOUT,
 		[WIRE_ERROR_USER_EXPIRED] = CLOSE_AUTH_EXPIRED,
+		[WIRE_ERROR_USER_REVOKED] = CLOSE_REVOKED,
 		[WIRE_ERROR_ACCOUNT_EXPIRED] = CLOSE_AUTH_EXPIRED,
 		[WIRE_ERROR_ACCOUNT_REGISTRATION] = CLOSE_MISSING_ACCOUNT,
 		[WIRE_ERROR_TLS_REQUIRED] = CLOSE_TLS_HANDSHAKE,
@@ -295,7 +296,7 @@ void client_parser_arm(struct client *c)
 	c->parser.forbidden = is_open ? WIRE_ERROR_UNKNOWN_OP : WIRE_ERROR_AUTHORIZATION;
 	c->parser.control_line_max = o->max_control_line_bytes;
 	c->parser.payload_max = o->max_payload_bytes;
-	int64_t account_max = c->session.account ? c->session.account->max_payload : -1;
+	int64_t account_max = auth_session_max_payload(&c->session);
 	if (account_max >= 0 && account_max < (int64_t)c->parser.payload_max)
 		c->parser.payload_max = (uint32_t)account_max;
 }
@@ -326,6 +327,8 @@ static void client_write_info(struct client *c, bool asks_to_leave)
 	if (c->conn.websocket) info_for_websocket(c->clients, &info);
 	info.ldm |= asks_to_leave;
 	info.client_id = c->id;
+	info.nonce = slice_of_str(c->nonce);
+	if (c->session.how == AUTH_BY_JWT) info.max_payload = c->parser.payload_max;
 	info.client_ip = slice_of_str(c->peer.host);
 	struct buf *line = &c->clients->line;
 	buf_clear(line);
@@ -354,6 +357,7 @@ static struct client *client_new(struct clients *s)
 	c->start_ns = c->last_in_ns = io_now_ns(s->io);
 	c->start_wall_ns = io_wall_ns(s->io);
 	wire_connect_init(&c->connect);
+	if (auth_needs_nonce(s->auth)) auth_nonce_make(s->auth, c->nonce);
 	map_init(&c->subs, io_random_u64(s->io), client_sub_key);
 	client_roles_init(&c->roles, c->subs.seed);
 	s->count++;

@@ -3,6 +3,7 @@
 #ifndef THEBES_CLIENT_INTERNAL_H
 #define THEBES_CLIENT_INTERNAL_H
 
+#include "thebes/auth_accounts.h"
 #include "thebes/client.h"
 #include "thebes/stored_user.h"
 

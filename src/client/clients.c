@@ -91,7 +91,7 @@ static void client_renew(struct client *c)
 	if (c->state != CLIENT_OPEN) return; /* auth applies the new rules to a login in progress */
 	struct auth_credentials who = client_credentials(c);
 	if (!auth_session_renew(c->clients->auth, &c->session, &who)) {
-		client_error(c, WIRE_ERROR_AUTHORIZATION, SLICE_NULL, SLICE_NULL);
+		client_error(c, auth_session_error(&c->session), SLICE_NULL, SLICE_NULL);
 		return;
 	}
 	client_subs_recheck(c);
@@ -162,14 +162,18 @@ void clients_check_stored_users(struct clients *s)
 {
 	LIST_EACH_SAFE (at, &s->open) {
 		struct client *c = CONTAINER_OF(at, struct client, link);
-		if (c->state != CLIENT_OPEN || !auth_session_is_stored(&c->session)) continue;
+		if (c->state != CLIENT_OPEN) continue;
+		if (!auth_session_is_stored(&c->session) && !auth_session_is_dynamic(&c->session)) continue;
 		struct auth_credentials who = client_credentials(c);
 		uintptr_t address = (uintptr_t)c->session.policy; /* a successor is made before this one is freed */
 		if (!auth_session_renew(s->auth, &c->session, &who))
-			client_error(c, WIRE_ERROR_AUTHORIZATION, SLICE_NULL, SLICE_NULL);
+			client_error(c, auth_session_error(&c->session), SLICE_NULL, SLICE_NULL);
 		else if ((uintptr_t)c->session.policy != address)
 			client_subs_recheck(c);
+		client_trim_subs(c);
+		if (c->state == CLIENT_OPEN) client_parser_arm(c);
 	}
+	clients_trim_accounts(s);
 }
 
 void clients_announce_ldm(struct clients *s)

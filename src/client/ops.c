@@ -4,6 +4,9 @@
 #include "client_internal.h"
 
 #include "thebes/auth_requests.h"
+#include "thebes/nkey.h"
+
+enum { SIGNATURE_WORK = 1000 }; /* of one check, in units of net.work */
 
 static void client_ok(struct client *c)
 {
@@ -56,10 +59,13 @@ static void client_log_denial(struct client *c)
 {
 	struct buf who = { 0 };
 	if (c->connect.user.n) buf_printf(&who, " - User \"%.*s\"", SLICE_FMT(c->connect.user));
+	if (nkey_is_public(c->connect.nkey, NKEY_USER))
+		buf_printf(&who, " - Nkey \"%.*s\"", SLICE_FMT(c->connect.nkey));
 	struct slice names = conn_peer_names(&c->conn);
 	if (names.n) buf_append_str(&who, " - Certificate");
 	for (size_t at = 0; at < names.n; at += strlen((const char *)names.p + at) + 1)
 		buf_printf(&who, " \"%s\"", (const char *)names.p + at);
+	if (c->login.why) buf_printf(&who, " - %s", c->login.why);
 	client_line(c, DIAG_ERROR, "authentication error%s", buf_str(&who));
 	buf_deinit(&who);
 }
@@ -104,6 +110,17 @@ struct auth_credentials client_credentials(const struct client *c)
 		.pass = c->connect.pass,
 		.token = c->connect.auth_token,
 		.certificate = conn_peer_names(&c->conn),
+		.nkey = c->connect.nkey,
+		.jwt = c->connect.jwt,
+		.signature = c->connect.sig,
+		.nonce = slice_of_str(c->nonce),
+		.connection_type = c->conn.websocket ? AUTH_CONNECTION_WEBSOCKET : AUTH_CONNECTION_STANDARD,
+		.peer = &c->peer,
+		.name = c->connect.name,
+		.lang = c->connect.lang,
+		.version = c->connect.version,
+		.id = c->id,
+		.protocol = c->connect.protocol,
 	};
 }
 
@@ -111,6 +128,7 @@ static void client_login(struct client *c)
 {
 	struct auth_credentials who = client_credentials(c);
 	c->login.done = client_login_done;
+	if (c->nonce[0]) c->conn.net->work += 2 * (uint64_t)SIGNATURE_WORK + who.jwt.n / 8;
 	client_login_decided(c, auth_login(c->clients->auth, &c->login, &who, &c->session));
 }
 
@@ -240,7 +258,7 @@ static void client_op_hpub(struct client *c, const struct wire_op *op)
 
 int64_t client_subs_max(const struct client *c)
 {
-	int64_t limit = c->clients->options.max_subscriptions, account = c->session.account->max_subscriptions;
+	int64_t limit = c->clients->options.max_subscriptions, account = auth_session_max_subscriptions(&c->session);
 	if (limit <= 0) limit = INT64_MAX;
 	return account >= 0 && account < limit ? account : limit;
 }
@@ -301,7 +319,10 @@ static void client_op_ping(struct client *c, const struct wire_op *op)
 	conn_write(&c->conn, WIRE_PONG_LINE);
 	if (c->pong_seen) return;
 	c->pong_seen = true;
-	if (c->info_version != c->clients->info_version && c->connect.protocol >= 1) client_send_info(c);
+	bool has_own_limit =
+		c->session.how == AUTH_BY_JWT && c->parser.payload_max < c->clients->options.max_payload_bytes;
+	if ((c->info_version != c->clients->info_version || has_own_limit) && c->connect.protocol >= 1)
+		client_send_info(c);
 }
 
 static void client_op_pong(struct client *c, const struct wire_op *op)

@@ -98,6 +98,11 @@ void cluster_start(struct cluster *c, const char *client_host, uint16_t client_p
 	cluster_add_configured(c);
 }
 
+void cluster_watch_account(struct cluster *c, const struct account *account)
+{
+	if (c->is_open) (void)cluster_account_get(c, account->name);
+}
+
 void cluster_reload(struct cluster *c, struct tls_context *tls, const char *client_host, uint16_t client_port)
 {
 	if (!c->is_open) return;

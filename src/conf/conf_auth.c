@@ -184,6 +184,8 @@ void conf_read_user_name(struct conf_read *r, const struct conf_row *row, const 
 	struct conf_user *u = base;
 	(void)row;
 	const char *name = conf_read_string(r, m);
+	if (name && u->is_nkey)
+		conf_error(r->report, m->place, "%s: expected either a key or a name, found both", m->name);
 	if (name) u->name = name;
 	if (name && *name == '\0') conf_expected(r, m, "a name");
 }
@@ -218,6 +220,8 @@ static void read_user(
 	size_t errors = r->report->error_count;
 	*u = (struct conf_user) { .place = v->place };
 	conf_read_map(r, row->block, v, u);
+	if (u->is_nkey && u->password)
+		conf_error(r->report, v->place, "users: expected no password for a user with an nkey");
 	if (u->name)
 		account->user_count++;
 	else if (r->report->error_count == errors)

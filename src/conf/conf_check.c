@@ -416,6 +416,7 @@ void conf_check(struct conf_read *r)
 	check_tls(r);
 	check_network(r);
 	r->conf->http_base_path = base_path_normalize(r, r->conf->http_base_path);
+	conf_check_trust(r);
 	check_auth(r);
 	check_storage(r);
 	check_memphis(r);

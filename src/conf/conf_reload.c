@@ -43,7 +43,8 @@ static bool permissions_eq(const struct conf_permissions *a, const struct conf_p
 static bool user_eq(const struct conf_user *a, const struct conf_user *b)
 {
 	return text_eq(a->name, b->name) && text_eq(a->password, b->password) &&
-	       permissions_eq(a->permissions, b->permissions) && a->connection_types == b->connection_types;
+	       permissions_eq(a->permissions, b->permissions) && a->connection_types == b->connection_types &&
+	       a->is_nkey == b->is_nkey;
 }
 
 static bool users_eq(const struct conf_account *a, const struct conf_account *b)
@@ -108,6 +109,13 @@ static bool differ_auth_users(const struct conf *a, const struct conf *b)
 static bool differ_permissions(const struct conf *a, const struct conf *b)
 {
 	return !permissions_eq(a->default_permissions, b->default_permissions);
+}
+/* For a key whose changes another row reports. */
+static bool differ_never(const struct conf *a, const struct conf *b)
+{
+	(void)a;
+	(void)b;
+	return false;
 }
 static bool differ_no_auth_user(const struct conf *a, const struct conf *b)
 {
@@ -182,6 +190,11 @@ static const struct custom_row {
 	{ SECTION_TOP, "no_auth_user", differ_no_auth_user },
 	{ SECTION_TOP, "system_account", differ_system },
 	{ SECTION_TOP, "no_system_account", differ_no_system },
+	{ SECTION_TOP, "operator", conf_trusted_keys_differ },
+	{ SECTION_TOP, "trusted", differ_never },
+	{ SECTION_TOP, "resolver", conf_resolvers_differ },
+	{ SECTION_RESOLVER, "type", differ_never },
+	{ SECTION_TOP, "resolver_preload", conf_preloads_differ },
 	{ SECTION_TLS, "handshake_first", differ_handshake_first },
 	{ SECTION_AUTHORIZATION, "user", differ_auth_user },
 	{ SECTION_AUTHORIZATION, "password", differ_auth_password },

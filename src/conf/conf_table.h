@@ -176,6 +176,10 @@ bool conf_leaf_remotes_differ(const struct conf *a, const struct conf *b);
 bool conf_leaf_users_differ(const struct conf *a, const struct conf *b);
 /* Compares the KEY rows of a section in two of its structs. */
 bool conf_keys_differ(enum conf_section section, const void *a, const void *b);
+void conf_check_trust(struct conf_read *r); /* before the checks of accounts and storage */
+bool conf_trusted_keys_differ(const struct conf *a, const struct conf *b);
+bool conf_resolvers_differ(const struct conf *a, const struct conf *b);
+bool conf_preloads_differ(const struct conf *a, const struct conf *b);
 /* Checks the keys of a tls map that is on; `at` is the place for missing ones. */
 void conf_check_tls(struct conf_read *r, enum conf_section section, const struct conf_tls *tls, struct conf_place at);
 /* Applies the flags of a command line, which override the file. */

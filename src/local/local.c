@@ -85,7 +85,8 @@ static struct sink_origin local_origin(struct sink *sink)
 enum err local_check(struct local_client *c, struct slice *subject, struct slice reply)
 {
 	ASSERT(c->authority != LOCAL_CLOSED);
-	if (!subject_is_literal(*subject) || (reply.n && !subject_is_literal(reply))) return ERR_INVALID;
+	bool is_valid = c->authority == LOCAL_SERVER ? subject_is_valid(*subject) : subject_is_literal(*subject);
+	if (!is_valid || (reply.n && !subject_is_literal(reply))) return ERR_INVALID;
 	if (c->authority == LOCAL_SERVER) return OK;
 	if (c->authority == LOCAL_ENDED) return ERR_DENIED;
 	bool is_allowed =
@@ -122,6 +123,7 @@ bool local_send(struct local_client *c, const struct local_msg *m)
 		uint8_t *to = buf_reserve(&stripped, m->header.n + 2);
 		out.header = slice_of(to, header_strip(to, m->header, HEADER_EDGE_PUBLISH));
 	}
+	if (slice_eq(m->subject, AUTH_CALLOUT_SUBJECT)) out.audience = MSG_FOR_CLIENTS; /* no stream stores passwords */
 	bool is_received = account_publish(c->account, &out) > 0;
 	buf_deinit(&stripped);
 	return is_received;

@@ -452,18 +452,20 @@ static struct served_account *served_account_get(struct system *s, struct accoun
 	return a;
 }
 
+void monitor_serve_account(struct monitor *m, struct account *account)
+{
+	const struct endpoint *endpoints = slice_eq(account->name, GATHER_ACCOUNT) ? gather_endpoints
+					   : account->is_system                    ? system_endpoints
+					   : account->is_configured                ? account_endpoints
+										   : NULL;
+	if (endpoints || served_account_find(m->system, account))
+		served_account_subscribe(served_account_get(m->system, account), endpoints);
+}
+
 void monitor_serve_accounts(struct monitor *m)
 {
-	struct account *nodes = auth_account_get(m->auth, GATHER_ACCOUNT);
-	LIST_EACH (at, &m->auth->account_list) {
-		struct account *a = CONTAINER_OF(at, struct account, link);
-		const struct endpoint *endpoints = a == nodes         ? gather_endpoints
-						   : a->is_system     ? system_endpoints
-						   : a->is_configured ? account_endpoints
-								      : NULL;
-		if (endpoints || served_account_find(m->system, a))
-			served_account_subscribe(served_account_get(m->system, a), endpoints);
-	}
+	(void)auth_account_get(m->auth, GATHER_ACCOUNT);
+	LIST_EACH (at, &m->auth->account_list) monitor_serve_account(m, CONTAINER_OF(at, struct account, link));
 }
 
 void monitor_open(struct monitor *m)

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "accounts.h"
 
+#include "thebes/auth_accounts.h"
+
 static struct slice account_key(const void *item) { return slice_of_str(((const struct conf_account *)item)->name); }
 
 /* Returns the configured accounts by name. Free it with map_deinit. */
@@ -15,6 +17,7 @@ static struct map accounts_by_name(const struct conf *conf)
 /* $G has JetStream by default only if no other account is configured (spec §5.1). */
 static bool global_has_jetstream(const struct conf *conf)
 {
+	if (conf->trust.key_count) return false;
 	for (size_t i = 0; i < conf->account_count; i++)
 		if (!conf->system_account || strcmp(conf->accounts[i].name, conf->system_account) != 0) return false;
 	return true;
@@ -24,10 +27,22 @@ static bool global_has_jetstream(const struct conf *conf)
 static int64_t limit_min(int64_t a, int64_t b) { return a <= 0 || (b > 0 && b < a) ? b : a; }
 
 /* Returns the account's own limits, if any, combined with those for every account. */
-static struct station_limits account_limits(const struct conf *conf, const struct conf_account *account)
+static struct station_limits account_limits(
+	const struct conf *conf, const struct conf_account *account, const struct account_settings *settings)
 {
 	struct station_limits l = station_no_limits;
-	if (account) {
+	if (settings) {
+		const struct account_storage *own = &settings->storage;
+		l.max_memory = own->max_memory;
+		l.max_store = own->max_store;
+		l.max_streams = own->max_streams;
+		l.max_consumers = own->max_consumers;
+		l.max_ack_pending = own->max_ack_pending;
+		l.memory_max_stream_bytes = own->memory_max_stream_bytes;
+		l.store_max_stream_bytes = own->store_max_stream_bytes;
+		l.max_bytes_required = own->max_bytes_required;
+		l.refused_replicas = own->refused_replicas;
+	} else if (account) {
 		const struct conf_account_jetstream *own = &account->jetstream;
 		l.max_memory = own->max_memory;
 		l.max_store = own->max_store;
@@ -53,10 +68,25 @@ void jetstream_set_limits(struct jetstream *js, struct auth *auth, const struct 
 	server.max_store = conf->jetstream.max_store;
 	stations_limit(&js->stations, NULL, &server);
 	for (size_t i = 0; (a = map_next(&auth->accounts, &i)) != NULL;) {
-		struct station_limits l = account_limits(conf, map_get(&by_name, a->name));
+		struct station_limits l = account_limits(conf, map_get(&by_name, a->name), a->settings);
 		stations_limit(&js->stations, a, &l);
 	}
 	map_deinit(&by_name);
+}
+
+static void jetstream_enable_account(struct jetstream *js, struct account *a, const struct conf *conf, bool stores)
+{
+	stores = stores && !a->is_system && !conf->trust.has_own_store;
+	stations_enable(&js->stations, a, stores);
+	api_open_account(&js->api, a, stores);
+}
+
+void jetstream_update_account(struct jetstream *js, struct account *account, const struct conf *conf)
+{
+	if (js->state != JETSTREAM_OPEN) return;
+	struct station_limits l = account_limits(conf, NULL, account->settings);
+	jetstream_enable_account(js, account, conf, account->settings->storage.is_enabled);
+	stations_limit(&js->stations, account, &l);
 }
 
 void jetstream_open_accounts(struct jetstream *js, struct auth *auth, const struct conf *conf)
@@ -66,9 +96,7 @@ void jetstream_open_accounts(struct jetstream *js, struct auth *auth, const stru
 	for (size_t i = 0; (a = map_next(&auth->accounts, &i)) != NULL;) {
 		const struct conf_account *c = map_get(&by_name, a->name);
 		bool stores = c ? c->jetstream.enabled : a == auth->global && global_has_jetstream(conf);
-		stores = stores && !a->is_system;
-		stations_enable(&js->stations, a, stores);
-		api_open_account(&js->api, a, stores);
+		jetstream_enable_account(js, a, conf, a->settings ? a->settings->storage.is_enabled : stores);
 	}
 	map_deinit(&by_name);
 }

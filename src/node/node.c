@@ -91,11 +91,21 @@ static enum err node_open_log(struct node *n)
 	return e;
 }
 
+static void node_make_identity(struct node *n)
+{
+	uint8_t seed[NKEY_BYTES];
+	io_random(n->io, seed, sizeof seed);
+	nkey_pair_init(&n->server_key, NKEY_SERVER, seed);
+	explicit_bzero(seed, sizeof seed);
+	memcpy(n->server_id, n->server_key.text, sizeof n->server_id);
+}
+
 static enum err node_open_auth(struct node *n)
 {
 	struct buf why = { 0 };
 	auth_init(&n->auth, n->io, io_random_u64(n->io));
 	enum err e = settings_auth(&n->auth, &n->conf, &why);
+	n->auth.has_late_accounts = auth_has_operator(&n->auth);
 	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "%s", buf_str(&why));
 	buf_deinit(&why);
 	return e;
@@ -214,7 +224,7 @@ enum err node_start(struct node *n, struct io *io, const struct node_host *host,
 	*conf = (struct conf) { 0 };
 	n->start_wall_ns = io_wall_ns(io);
 	n->timer.fire = node_timer_fired;
-	identity_make(io, n->server_id);
+	node_make_identity(n);
 	n->server_name = mem_strdup(n->conf.server_name ? n->conf.server_name : n->server_id);
 	enum err e = node_open_log(n);
 	if (e != OK) return e;
@@ -250,7 +260,9 @@ void node_deinit(struct node *n)
 		web_free(n->web);
 		n->monitor.web = NULL;
 		node_tasks_close(n);
+		node_logins_close(n);
 		jetstream_deinit(&n->jetstream);
+		node_logins_free(n);
 		node_observers_free(n);
 		node_tasks_free(n);
 		monitor_deinit(&n->monitor);

@@ -53,10 +53,12 @@ void services_reload(struct node *n, const struct node_reloaded *r);
 void services_close(struct node *n);
 bool services_are_closed(const struct node *n);
 
-/* ---- identity.c ---- */
+/* ---- logins.c ---- */
 
-/* A unique name in the form of a server's nkey: 56 letters and a NUL. */
-void identity_make(struct io *io, char out[57]);
+must_check enum err node_logins_open(struct node *n); /* after JetStream */
+void node_logins_reload(struct node *n, const struct node_reloaded *r);
+void node_logins_close(struct node *n);
+void node_logins_free(struct node *n); /* after jetstream_deinit */
 
 /* ---- files.c ---- */
 

@@ -302,7 +302,7 @@ static enum err node_open_jetstream(struct node *n)
 			(struct monitor_store) { js->log, js->catalogue, &js->stations, &js->api, js->membership };
 		node_users_open(n);
 	}
-	n->clients.info.jetstream = e == OK;
+	n->clients.info.jetstream = e == OK && !n->conf.trust.has_own_store;
 	n->jetstream.api.server_name = n->server_name;
 	return e;
 }
@@ -473,6 +473,7 @@ static const struct service {
 	{ SERVICE_AT_START, node_listen_http, monitor_on_reload, monitor_on_close, monitor_has_closed },
 	{ SERVICE_AT_START, node_open_jetstream, jetstream_on_reload, NULL, jetstream_has_closed },
 	{ SERVICE_AT_START, node_observers_open, NULL, node_observers_close, node_observers_are_closed },
+	{ SERVICE_AT_START, node_logins_open, node_logins_reload, node_logins_close, NULL },
 	{ SERVICE_AT_START, node_open_tasks, NULL, node_tasks_close, node_tasks_are_closed },
 	{ SERVICE_WHEN_READY, node_open_web, web_on_reload, web_on_close, web_has_closed },
 	{ SERVICE_WHEN_READY, node_open_memphis, memphis_on_reload, memphis_on_close, memphis_has_closed },

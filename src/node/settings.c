@@ -234,7 +234,7 @@ bool settings_has_plain_passwords(const struct conf *c)
 		const struct conf_account *account = &c->accounts[a];
 		for (size_t u = 0; u < account->user_count; u++) {
 			const char *password = account->users[u].password;
-			if (!password && c->tls.verify_and_map) continue;
+			if (!password && (c->tls.verify_and_map || account->users[u].is_nkey)) continue;
 			if (!password || !auth_is_bcrypt(slice_of_str(password))) return true;
 		}
 	}
@@ -287,6 +287,31 @@ static size_t auth_user_count(const struct conf *c)
 	return count;
 }
 
+_Static_assert(CONF_CONNECTION_STANDARD == 1 << AUTH_CONNECTION_STANDARD &&
+		       CONF_CONNECTION_WEBSOCKET == 1 << AUTH_CONNECTION_WEBSOCKET &&
+		       CONF_CONNECTION_LEAFNODE == 1 << AUTH_CONNECTION_LEAFNODE &&
+		       CONF_CONNECTION_LEAFNODE_WS == 1 << AUTH_CONNECTION_LEAFNODE_WS,
+	"conf and auth have the same bits");
+
+static void auth_add_trust(struct arena *a, const struct conf *c, struct auth_conf *to)
+{
+	struct auth_trusted_key *keys = arena_alloc(a, (c->trust.key_count + 1) * sizeof *keys);
+	for (size_t i = 0; i < c->trust.key_count; i++)
+		keys[i] = (struct auth_trusted_key) { slice_of_str(c->trust.keys[i].key), c->trust.keys[i].expires_s };
+	to->trusted_keys = keys;
+	to->trusted_key_count = c->trust.key_count;
+	to->pinned_accounts = auth_slices(a, &c->trust.pinned_accounts);
+	to->pinned_account_count = c->trust.pinned_accounts.count;
+	to->default_sentinel = slice_of_str(c->trust.default_sentinel);
+	to->callout = (struct auth_callout_conf) { .issuer = slice_of_str(c->callout.issuer),
+		.account = c->callout.account ? slice_of_str(c->callout.account) : AUTH_ACCOUNT_GLOBAL,
+		.users = auth_slices(a, &c->callout.users),
+		.accounts = auth_slices(a, &c->callout.accounts),
+		.user_count = c->callout.users.count,
+		.account_count = c->callout.accounts.count,
+		.timeout_ns = c->auth_timeout_ns };
+}
+
 static void auth_add_account(struct arena *a, const struct conf_account *from, struct auth_conf *to,
 	struct auth_account_conf *row, struct auth_user_conf *users)
 {
@@ -304,8 +329,8 @@ static void auth_add_account(struct arena *a, const struct conf_account *from, s
 			.password = slice_of_str(u->password),
 			.account = row->name,
 			.permissions = auth_permissions(a, u->permissions),
-			.needs_other_connection_type =
-				u->connection_types && !(u->connection_types & CONF_CONNECTION_STANDARD),
+			.connection_types = u->connection_types,
+			.is_nkey = u->is_nkey,
 		};
 	}
 }
@@ -332,6 +357,7 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 		.domain = slice_of_str(c->jetstream.domain),
 	};
 	for (size_t i = 0; i < c->account_count; i++) auth_add_account(&a, &c->accounts[i], &to, &accounts[i], users);
+	auth_add_trust(&a, c, &to);
 	enum err e = auth_configure(auth, &to, why);
 	arena_deinit(&a);
 	return e;

@@ -3,6 +3,7 @@
 #include "node_internal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/catalogue_users.h"
+#include "thebes/resolver.h"
 
 static const struct stored_user *node_find_user(void *arg, struct slice name) { return catalogue_user_find(arg, name); }
 
@@ -56,7 +57,9 @@ void node_users_turn_end(struct node *n)
 {
 	const struct jetstream *js = &n->jetstream;
 	if (js->state != JETSTREAM_OPEN || !n->auth.stored.find) return;
-	auth_stored_users_update(&n->auth, node_users_state(js), catalogue_user_count(js->catalogue));
+	enum stored_users_state state = node_users_state(js);
+	auth_stored_users_update(&n->auth, state, catalogue_user_count(js->catalogue));
+	if (n->resolver) resolver_turn_end(n->resolver, state != STORED_USERS_UNKNOWN);
 	if (n->users_revision == catalogue_users_revision(js->catalogue)) return;
 	n->users_revision = catalogue_users_revision(js->catalogue);
 	clients_check_stored_users(&n->clients);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The leader of each group, and the messages that wait for one. */
 #include "envelope.h"
+#include "thebes/auth_accounts.h"
 
 #define RETRY_NS MILLIS(10)
 #define LINK_PENDING_BYTES_MAX (8 * MIB) /* above it messages are held */
@@ -180,7 +181,7 @@ static bool relay_on_frame(void *arg, const struct peer_node *p, struct slice fr
 
 void relay_answer_no_responders(struct relay *relay, const struct relay_msg *m)
 {
-	struct account *account = auth_account(relay->auth, m->account);
+	struct account *account = auth_account_load(relay->auth, m->account);
 	if (!account || m->reply.n == 0) return;
 	/* A status is for clients: no stream stores it. */
 	const struct msg status = { .subject = m->reply,

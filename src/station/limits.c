@@ -173,6 +173,8 @@ bool stations_may_have(struct stations *t, const struct account *account, const 
 	if (is_new && l->max_streams > 0 && r.streams + coming_streams >= (uint64_t)l->max_streams)
 		return js_error_set(e, JS_STREAMS_MAX, NULL);
 	if (l->max_consumers > 0 && c->max_consumers > l->max_consumers) return js_error_set(e, JS_CONSUMERS_MAX, NULL);
+	if (c->num_replicas > 0 && c->num_replicas < 32 && l->refused_replicas >> c->num_replicas & 1)
+		return js_error_set(e, JS_NO_LIMITS, NULL);
 	if (l->max_bytes_required && c->max_bytes <= 0) return js_error_set(e, JS_MAX_BYTES_REQUIRED, NULL);
 	enum js_error_id full = c->storage == STREAM_MEMORY ? JS_MEMORY_RESOURCES : JS_STORAGE_RESOURCES;
 	/* a limit of 0 disables the storage: the stream could never store a message */

@@ -29,6 +29,7 @@ void stations_init(struct stations *t, struct io *io, struct diag *diag, struct 
 {
 	*t = (struct stations) { .io = io, .diag = diag, .auth = auth, .groups = groups, .self = self };
 	map_init(&t->by_name, io_random_u64(io), station_key);
+	map_init(&t->copying, 0, station_key);
 	list_init(&t->all);
 	list_init(&t->dirty);
 	map_init(&t->accounts, 0, station_account_key);
@@ -128,6 +129,15 @@ static void station_attach(void *user, struct stream *stream)
 		s->store_account->limits.max_request_batch);
 }
 
+static void station_list_sources(struct station *s)
+{
+	struct stations *t = s->stations;
+	bool was_listed = map_del(&t->copying, station_key(s)) != NULL;
+	bool is_listed = !s->is_closing && stream_catalogue_config(s->stream)->source_count > 0;
+	if (is_listed) (void)map_put(&t->copying, s);
+	if ((was_listed || is_listed) && t->on_copying) t->on_copying(t);
+}
+
 /* Log lines about the stream's group contain this name, because operators do not know group numbers. */
 static void name_group(struct stations *t, const struct catalogue_stream *row)
 {
@@ -152,8 +162,8 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	struct stream_config config;
 	struct js_error why;
 	/* A replica in a cluster votes whatever the configuration of its node says about the account. */
-	struct account *account =
-		t->relay ? auth_account_get(t->auth, row->account) : auth_account(t->auth, row->account);
+	struct account *account = t->relay || t->auth->has_late_accounts ? auth_account_get(t->auth, row->account)
+									 : auth_account(t->auth, row->account);
 	if (!account || !stream_config_parse(&config, row->config, &why)) {
 		diag_line(t->diag, DIAG_ERROR, "stream %.*s is not served: %s", SLICE_FMT(row->name),
 			account ? "its configuration cannot be read" : "its account is no longer configured");
@@ -197,6 +207,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	void *old = map_put(&t->by_name, s);
 	ASSERT(old == NULL);
 	list_push_back(&t->all, &s->link_by_age);
+	station_list_sources(s);
 	if (t->relay) station_mark_dirty(s); /* a stream that is read-only has to be announced */
 	return OK;
 }
@@ -211,6 +222,7 @@ void stations_change(struct stations *t, const struct catalogue_stream *row)
 	s->has_lineage = config.stages.has_lineage;
 	stream_config_deinit(&config);
 	if (t->relay) subscribe(s);
+	station_list_sources(s);
 	station_mark_dirty(s);
 }
 
@@ -230,6 +242,7 @@ static void station_close(struct station *s, bool is_deleted)
 	station_announce(s);
 	station_count(s);
 	(void)map_del(&s->stations->by_name, station_key(s));
+	station_list_sources(s);
 	unsubscribe(s);
 	station_schema_close(s, true);
 	consumers_stop(s->consumers, is_deleted);
@@ -297,6 +310,7 @@ void stations_deinit(struct stations *t)
 	io_timer_stop(t->io, &t->finish_timer);
 	LIST_EACH_SAFE (node, &t->all) station_free(CONTAINER_OF(node, struct station, link_by_age));
 	map_deinit(&t->by_name);
+	map_deinit(&t->copying);
 	schema_cache_free(t->schemas);
 	stations_accounts_free(t);
 	pool_deinit(&t->publishes);

@@ -3,6 +3,7 @@
  * the catalogue and of leaders; it is off while there are no tasks. */
 #include "thebes/task.h"
 
+#include "thebes/auth_accounts.h"
 #include "thebes/auth_requests.h"
 #include "thebes/membership.h"
 
@@ -134,11 +135,24 @@ static void task_on_user_gone(struct local_client *c)
 	task_pause_denied(CONTAINER_OF(c, struct task, client), SLICE_NULL);
 }
 
+static void task_start_for_stream(struct task *t)
+{
+	struct station *s = stations_find(t->stations, t->account, t->stream);
+	local_open_as_server(&t->client, t->stations->locals, station_account(s));
+	memset(t->state, 0, t->kind->state_bytes);
+	task_enter(t, TASK_RUNNING);
+	t->kind->start(t, NULL);
+}
+
 static void task_start(struct task *t)
 {
+	if (t->kind->stream_revision) {
+		task_start_for_stream(t);
+		return;
+	}
 	const struct object *o =
 		object_find(t->tasks->catalogue, slice_of_str(t->kind->object_kind), t->account, t->name);
-	struct account *account = auth_account(t->stations->auth, t->account);
+	struct account *account = auth_account_load(t->stations->auth, t->account);
 	ASSERT(o && o->revision == t->revision && t->term);
 	if (!account || !account->is_configured ||
 		!local_open_as_user(&t->client, t->stations->locals, account, o->changed_by)) {
@@ -230,6 +244,18 @@ static void tasks_list_kind(struct tasks *tasks, const struct task_kind *kind)
 	mem_free(objects);
 }
 
+static void tasks_list_streams(struct tasks *tasks, const struct task_kind *kind)
+{
+	const struct station *s;
+	for (size_t at = 0; (s = map_next(&tasks->stations->copying, &at)) != NULL;) {
+		const struct object stand_in = { .account = station_account(s)->name,
+			.name = station_stream_name(s),
+			.revision = kind->stream_revision(s) };
+		tasks_want(tasks, kind, &stand_in, stand_in.name);
+		tasks->has_objects = true;
+	}
+}
+
 static void tasks_list(struct tasks *tasks)
 {
 	struct task *t, **unwanted = mem_alloc((tasks->by_key.count + 1) * sizeof(struct task *));
@@ -237,7 +263,13 @@ static void tasks_list(struct tasks *tasks)
 	tasks->listed_index = catalogue_index(tasks->catalogue);
 	tasks->needs_listing = tasks->has_objects = false;
 	for (size_t at = 0; (t = map_next(&tasks->by_key, &at)) != NULL;) t->is_wanted = false;
-	LIST_EACH (at, &tasks->kinds) tasks_list_kind(tasks, CONTAINER_OF(at, struct watched_kind, link)->kind);
+	LIST_EACH (at, &tasks->kinds) {
+		const struct task_kind *kind = CONTAINER_OF(at, struct watched_kind, link)->kind;
+		if (kind->stream_revision)
+			tasks_list_streams(tasks, kind);
+		else
+			tasks_list_kind(tasks, kind);
+	}
 	for (size_t at = 0; (t = map_next(&tasks->by_key, &at)) != NULL;)
 		if (!t->is_wanted) unwanted[count++] = t;
 	for (size_t i = 0; i < count; i++) task_free(map_del(&tasks->by_key, task_key(unwanted[i])));
@@ -266,6 +298,8 @@ static void tasks_on_object_changed(struct object_watch *w, const struct object 
 	tasks_list_soon(CONTAINER_OF(w, struct watched_kind, watch)->tasks);
 }
 
+static void tasks_on_copying(struct stations *stations) { tasks_list_soon(stations->tasks); }
+
 /* ---- life ---- */
 
 struct tasks *tasks_new(struct stations *stations, struct catalogue *catalogue, const struct membership *membership)
@@ -276,18 +310,21 @@ struct tasks *tasks_new(struct stations *stations, struct catalogue *catalogue, 
 	};
 	list_init(&tasks->kinds);
 	map_init(&tasks->by_key, stations->auth->seed, task_key);
+	stations->tasks = tasks;
+	stations->on_copying = tasks_on_copying;
 	return tasks;
 }
 
 void tasks_add_kind(struct tasks *tasks, const struct task_kind *kind)
 {
-	ASSERT(kind->start && kind->stop && object_kind_find(tasks->catalogue, slice_of_str(kind->object_kind)));
+	ASSERT(kind->start && kind->stop);
+	ASSERT(kind->stream_revision || object_kind_find(tasks->catalogue, slice_of_str(kind->object_kind)));
 	struct watched_kind *k = NEW(struct watched_kind);
 	*k = (struct watched_kind) {
 		.kind = kind, .tasks = tasks, .watch = { .kind = kind->object_kind, .changed = tasks_on_object_changed }
 	};
 	list_push_back(&tasks->kinds, &k->link);
-	object_watch(tasks->catalogue, &k->watch);
+	if (!kind->stream_revision) object_watch(tasks->catalogue, &k->watch);
 	tasks_list_soon(tasks);
 }
 
@@ -295,12 +332,14 @@ void tasks_free(struct tasks *tasks)
 {
 	struct task *t;
 	if (!tasks) return;
+	tasks->stations->tasks = NULL;
+	tasks->stations->on_copying = NULL;
 	io_timer_stop(tasks->stations->io, &tasks->timer);
 	for (size_t at = 0; (t = map_next(&tasks->by_key, &at)) != NULL;) task_free(t);
 	map_deinit(&tasks->by_key);
 	for (struct list *at; (at = list_pop_front(&tasks->kinds)) != NULL;) {
 		struct watched_kind *k = CONTAINER_OF(at, struct watched_kind, link);
-		object_unwatch(&k->watch);
+		if (!k->kind->stream_revision) object_unwatch(&k->watch);
 		mem_free(k);
 	}
 	mem_free(tasks);

@@ -2,6 +2,7 @@
 /* Finds the credentials of a request, and opens the local client of its call. */
 #include "web_internal.h"
 
+#include "thebes/auth_jwt.h"
 #include "thebes/auth_resume.h"
 
 struct presented {
@@ -16,10 +17,12 @@ static void presented_deinit(struct presented *p)
 	buf_deinit(&p->text);
 }
 
-/* The token of a server is a password. A header that is not understood counts as an invalid token. */
+/* The token of a server, a JWT and a token for the callout are passwords. A header that is not understood counts as an invalid token. */
 static void presented_read_bearer(const struct web *w, struct slice token, struct presented *p)
 {
-	bool is_password = auth_has_token(w->parts.auth) && token.n && !slice_has_prefix(token, TOKEN_PREFIX);
+	const struct auth *a = w->parts.auth;
+	bool is_password = (auth_has_token(a) || auth_has_operator(a) || auth_has_callout(a)) && token.n &&
+			   !slice_has_prefix(token, TOKEN_PREFIX);
 	p->how = is_password ? CALL_BY_PASSWORD : CALL_BY_TOKEN;
 	p->secret = token;
 }
@@ -129,7 +132,15 @@ void call_log_in(struct call *k, web_handler_fn *then)
 uint64_t web_token_print(struct web_call *c, struct buf *token, enum web_token_kind kind, uint64_t life_ns)
 {
 	life_ns = u64_min(life_ns, WEB_TOKEN_LIFE_NS_MAX);
-	if (web_token_issue(call_of(c)->web, &c->client.session, kind, life_ns, token)) return life_ns;
-	web_fail(c, 503, "this node has not joined its cluster yet, so it cannot issue a token: try again");
+	int64_t ends_s = c->client.session.ends_s, left_s = ends_s - io_wall_ns(c->parts->io) / (int64_t)NS_PER_S;
+	if (ends_s > 0 && left_s < (int64_t)(life_ns / NS_PER_S)) life_ns = SECONDS(left_s > 1 ? left_s - 1 : 0);
+	size_t at = token->n;
+	bool is_issued = web_token_issue(call_of(c)->web, &c->client.session, kind, life_ns, token);
+	if (is_issued && token->n - at <= TOKEN_TEXT_BYTES_MAX) return life_ns;
+	if (is_issued)
+		web_fail(c, 400,
+			"this user's JWT is too large for a token or a cookie: send the login with each request");
+	else
+		web_fail(c, 503, "this node has not joined its cluster yet, so it cannot issue a token: try again");
 	return 0;
 }

@@ -9,10 +9,12 @@
 
 #include <stdio.h>
 
+#include "thebes/auth_jwt.h"
 #include "thebes/auth_requests.h"
 #include "thebes/auth_resume.h"
 #include "thebes/stored_user.h"
 
+#define CALLOUT_MEMORY_NS SECONDS(60) /* then the authorization service is asked again */
 enum { LOGINS_MAX = 4096 };
 enum digest_kind {
 	DIGEST_ACCESS = WEB_TOKEN_ACCESS,
@@ -106,6 +108,9 @@ static struct verdict login_admit(struct web *w, struct http_exchange *x, struct
 	if (why) return verdict_refused(403, why);
 	struct io_addr client;
 	guard_client_address(w, x, &client);
+	if (!auth_session_allows_peer(&l->session, &client))
+		return verdict_refused(403, "the JWT does not allow this address");
+	auth_session_store_grant(&l->session); /* reports know their viewer by name */
 	auth_session_describe(
 		&l->session, x->server == &w->http ? SLICE("REST API") : SLICE("HTTP API of Memphis"), &client);
 	return (struct verdict) { .session = &l->session, .expiry_ns = l->expiry_ns };
@@ -165,7 +170,8 @@ bool web_token_issue(struct web *w, const struct auth_session *session, enum web
 			.is_password_empty = session->is_password_empty,
 			.expiry_ms = ((uint64_t)io_wall_ns(w->parts.io) + life_ns) / NS_PER_MS,
 			.random = io_random_u64(w->parts.io),
-			.user = auth_session_name(session) },
+			.user = session->how == AUTH_BY_JWT ? auth_session_grant(session)
+							    : auth_session_name(session) },
 		&signer);
 	return true;
 }
@@ -184,6 +190,10 @@ static enum auth_verdict login_verify_token(
 	if (v == AUTH_PASS) {
 		const struct token_signer signer = login_signer(w, &session);
 		session.is_password_empty = t.is_password_empty;
+		/* A refresh token must not outlast the hours of its JWT by making new tokens. */
+		int64_t expiry_s = (int64_t)(t.expiry_ms / 1000) + 1;
+		if (t.how == AUTH_BY_JWT && (session.ends_s <= 0 || expiry_s < session.ends_s))
+			session.ends_s = expiry_s;
 		if (token_is_signed(buf_slice(&bytes), &signer))
 			*out = login_remember(w, digest, &session, (int64_t)(t.expiry_ms * NS_PER_MS));
 		else
@@ -253,7 +263,13 @@ static void attempt_fail(struct web_attempt *a)
 	throttle_count_failure(&w->throttle, a->throttle_key, io_now_ns(w->parts.io));
 	diag_count(w->parts.diag, COUNTER_web_logins_failed);
 	auth_report_denial(w->parts.auth, buf_slice(&a->user), &client);
-	attempt_end(a, verdict_refused(401, auth_has_token(w->parts.auth) ? "wrong token" : "wrong user or password"));
+	const char *why = auth_has_token(w->parts.auth) ? "wrong token" : "wrong user or password";
+	if (auth_has_operator(w->parts.auth))
+		why = "the login is refused; this port accepts a user's JWT only if it is a bearer token (nsc edit "
+		      "user --bearer)";
+	if (a->check.why)
+		diag_line(w->parts.diag, DIAG_ERROR, "%s - web login is refused: %s", client.host, a->check.why);
+	attempt_end(a, verdict_refused(401, why));
 }
 
 static void attempt_follow(struct io_task *t)
@@ -281,7 +297,9 @@ static void attempt_decided(struct auth_login *check, enum auth_verdict v)
 	struct web_attempt *a = CONTAINER_OF(check, struct web_attempt, check);
 	if (attempt_is_throttled(a)) return;
 	if (v == AUTH_PASS) {
-		struct login *l = login_remember(a->web, a->digest, &a->session, 0);
+		bool is_by_callout = slice_has_prefix(auth_session_grant(&a->session), SLICE("callout "));
+		struct login *l = login_remember(a->web, a->digest, &a->session,
+			is_by_callout ? io_wall_ns(a->web->parts.io) + (int64_t)CALLOUT_MEMORY_NS : 0);
 		attempts_share_success(a);
 		attempt_end(a, login_admit(a->web, a->exchange, l));
 	} else if (v == AUTH_DENIED) {
@@ -299,12 +317,17 @@ void web_attempt_start(
 	a->web = w;
 	a->exchange = x;
 	a->check.done = attempt_decided;
+	struct io_addr client;
+	bool is_delegated = auth_has_operator(w->parts.auth) || auth_has_callout(w->parts.auth);
+	guard_client_address(w, x, &client);
 	login_digest(w, DIGEST_PASSWORD, user, password, a->digest);
+	/* A JWT and an authorization service may depend on the address. */
+	if (is_delegated)
+		login_digest(w, DIGEST_PASSWORD, slice_of_str(client.host), slice_of(a->digest, sizeof a->digest),
+			a->digest);
 	struct login *l = login_find(w, a->digest);
 	/* A connection that has proved this password is not slowed down by the failures of others. */
 	if (!l || memcmp(http_connection_note(x), a->digest, sizeof a->digest) != 0) {
-		struct io_addr client;
-		guard_client_address(w, x, &client);
 		a->throttle_key = throttle_key(&w->throttle, slice_of_str(client.host),
 			auth_has_token(w->parts.auth) ? SLICE_NULL : stored_user_name(user));
 		if (attempt_is_throttled(a)) return;
@@ -315,7 +338,13 @@ void web_attempt_start(
 	}
 	buf_append_slice(&a->user, user);
 	list_push_back(&w->attempts, &a->link);
-	const struct auth_credentials who = { .user = user, .pass = password, .token = password };
+	bool is_jwt = auth_has_operator(w->parts.auth) && user.n == 0 && slice_has_prefix(password, JWT_PREFIX);
+	struct auth_credentials who = {
+		.user = user, .pass = password, .token = password, .peer = &client, .name = SLICE("REST API")
+	};
+	if (is_jwt) who.jwt = password;
+	if (is_jwt || (is_delegated && user.n == 0)) who.pass = SLICE_NULL;
+	if (is_jwt || (is_delegated && user.n)) who.token = SLICE_NULL;
 	enum auth_verdict v = auth_login(w->parts.auth, &a->check, &who, &a->session);
 	if (v != AUTH_LATER) attempt_decided(&a->check, v);
 }

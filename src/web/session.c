@@ -2,6 +2,7 @@
 /* The routes for logins, and what a client needs to know about the node that serves it. */
 #include "web_internal.h"
 
+#include "thebes/auth_jwt.h"
 #include "thebes/auth_resume.h"
 #include "thebes/stored_user.h"
 
@@ -92,7 +93,8 @@ void rest_session_get(struct web_call *c) { session_reply(c, SLICE_NULL); }
 
 uint64_t web_payload_bytes_max(const struct web_call *c)
 {
-	int64_t of_account = c->client.account->max_payload;
+	int64_t of_account = c->client.session.account ? auth_session_max_payload(&c->client.session)
+						       : c->client.account->max_payload;
 	return u64_min(c->parts->conf->max_payload_bytes, of_account < 0 ? UINT64_MAX : (uint64_t)of_account);
 }
 
@@ -146,7 +148,10 @@ static void login_state_reply(struct web_call *c, bool is_logged_in, struct slic
 	struct buf b = { 0 };
 	json_begin(&b);
 	json_put_bool(&b, "logged_in", is_logged_in);
-	json_put_str(&b, "method", auth_has_token(auth) ? "token" : auth_has_users(auth) ? "password" : "none");
+	json_put_str(&b, "method",
+		auth_has_token(auth) || (auth_has_operator(auth) && !auth_has_default_sentinel(auth)) ? "token"
+		: auth_has_users(auth) || auth_has_operator(auth)                                     ? "password"
+												      : "none");
 	if (refusal.n) json_put_text(&b, "refusal", refusal);
 	json_end_object(&b);
 	web_reply_text(c, 200, buf_slice(&b));

@@ -43,8 +43,7 @@ bool token_parse(struct slice text, struct buf *bytes, struct token *t)
 	if (text.n > TOKEN_TEXT_BYTES_MAX || !slice_has_prefix(text, TOKEN_PREFIX)) return false;
 	if (!hex_decode(bytes, slice_from(text, TOKEN_PREFIX.n)) || bytes->n < AT_USER + MAC_BYTES) return false;
 	const uint8_t *p = bytes->p;
-	if (p[AT_KIND] > WEB_TOKEN_REFRESH || p[AT_HOW] < AUTH_BY_NAME || p[AT_HOW] > AUTH_BY_DEFAULT ||
-		p[AT_FLAGS] > 1)
+	if (p[AT_KIND] > WEB_TOKEN_REFRESH || p[AT_HOW] < AUTH_BY_NAME || p[AT_HOW] > AUTH_BY_JWT || p[AT_FLAGS] > 1)
 		return false;
 	*t = (struct token) { .kind = (enum web_token_kind)p[AT_KIND],
 		.how = (enum auth_how)p[AT_HOW],

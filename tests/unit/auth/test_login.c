@@ -227,7 +227,9 @@ static void sessions_move_to_the_new_policy(void **state)
 	static const struct auth_user_conf
 		same[] = { { .user = SLICE("u"), .password = SLICE("p"), .permissions = &restricted } },
 		new_password[] = { { .user = SLICE("u"), .password = SLICE("q") } },
-		elsewhere[] = { { .user = SLICE("u"), .password = SLICE("p"), .needs_other_connection_type = true } },
+		elsewhere[] = { { .user = SLICE("u"),
+			.password = SLICE("p"),
+			.connection_types = 1U << AUTH_CONNECTION_WEBSOCKET } },
 		moved[] = { { .user = SLICE("u"), .password = SLICE("p"), .account = SLICE("A") } },
 		other[] = { { .user = SLICE("v"), .password = SLICE("p") } };
 	static const struct auth_user_conf before[] = { { .user = SLICE("u"), .password = SLICE("p") } };

@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Opens the resolver and the callout, and gives the other modules the accounts that appear while the server runs. */
+#include "accounts.h"
+#include "node_internal.h"
+#include "thebes/callout.h"
+#include "thebes/resolver.h"
+
+static void node_on_account(struct auth_watch *w, struct account *account)
+{
+	struct node *n = CONTAINER_OF(w, struct node, auth_watch);
+	jetstream_update_account(&n->jetstream, account, &n->conf);
+	monitor_serve_account(&n->monitor, account);
+	cluster_watch_account(&n->cluster, account);
+	if (n->memphis) memphis_open_accounts(n->memphis);
+}
+
+static void node_on_sessions(struct auth_watch *w)
+{
+	struct node *n = CONTAINER_OF(w, struct node, auth_watch);
+	clients_check_stored_users(&n->clients);
+	local_clients_check_users(&n->locals);
+	if (n->jetstream.state == JETSTREAM_OPEN) api_check_owners(&n->jetstream.api);
+}
+
+enum err node_logins_open(struct node *n)
+{
+	n->auth_watch = (struct auth_watch) { .on_account = node_on_account, .on_sessions = node_on_sessions };
+	auth_watch_add(&n->auth, &n->auth_watch);
+	if (!auth_has_operator(&n->auth) && !auth_has_callout(&n->auth)) return OK;
+	n->callout = callout_new(&(struct callout_parts) { .conf = &n->conf,
+		.diag = &n->diag,
+		.locals = &n->locals,
+		.server_key = &n->server_key,
+		.server_name = n->server_name,
+		.version = n->clients.info.version });
+	n->resolver = resolver_new(&(struct resolver_parts) { .conf = &n->conf,
+		.diag = &n->diag,
+		.locals = &n->locals,
+		.catalogue = n->jetstream.catalogue,
+		.cluster = n->conf.cluster.listen.is_on ? &n->cluster : NULL,
+		.server_id = n->server_id,
+		.server_name = n->server_name });
+	if (auth_has_operator(&n->auth) && n->auth.system->name.n == NKEY_TEXT_BYTES && !account_claims(n->auth.system))
+		diag_line(&n->diag, DIAG_WARN,
+			"The system account %.*s has no valid JWT, so its users cannot log in: add it to "
+			"resolver_preload",
+			SLICE_FMT(n->auth.system->name));
+	return OK;
+}
+
+void node_logins_reload(struct node *n, const struct node_reloaded *r)
+{
+	(void)r;
+	if (n->resolver) resolver_reload(n->resolver);
+}
+
+void node_logins_close(struct node *n)
+{
+	auth_watch_remove(&n->auth_watch);
+	resolver_close(n->resolver);
+}
+
+void node_logins_free(struct node *n)
+{
+	resolver_free(n->resolver);
+	callout_free(n->callout);
+	nkey_pair_wipe(&n->server_key);
+}

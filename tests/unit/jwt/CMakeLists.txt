@@ -1,0 +1,1 @@
+thebes_test(unit_jwt SOURCES test_jwt.c MODULES jwt)

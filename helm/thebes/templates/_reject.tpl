@@ -6,10 +6,10 @@
 {{- $found := list -}}
 {{- $reasons := dict
   "config.gateway" "clusters cannot be connected to each other"
-  "config.leafnodes" "there are no leaf nodes yet"
-  "config.websocket" "there is no websocket yet"
+  "config.leafnodes" "set the map leafnodes in config.merge, and its port in service.merge"
+  "config.websocket" "set the map websocket in config.merge, and its port in service.merge"
   "config.mqtt" "there is no MQTT"
-  "config.resolver" "there are no JWT accounts yet; use config.users"
+  "config.resolver" "set operator and resolver in config.merge"
   "config.profiling" "the server has no profiles of the Go runtime"
   "config.monitor.tls" "the monitoring pages have no TLS"
   "natsBox" "the image contains the command line: kubectl exec POD -c nats -- thebes --help"

@@ -182,11 +182,9 @@ static void keys_without_effect_give_a_warning(void **state)
 	} cases[] = {
 		{ "remote_syslog: \"udp://h\"", "main.conf:1:1: remote_syslog: not implemented yet and ignored.",
 			false },
-		{ "websocket { port: -1, no_tls: true }", "main.conf:1:1: websocket: not implemented yet and ignored.",
-			false },
 		{ "mqtt { port: 1883 }", "main.conf:1:1: mqtt: not implemented yet and ignored.", false },
-		{ "tls { cert_file: x, pinned_certs: [] }",
-			"main.conf:1:21: pinned_certs: not implemented yet, and ignoring it would not be harmless.",
+		{ "tls { cert_file: x, ocsp_peer: true }",
+			"main.conf:1:21: ocsp_peer: not implemented yet, and ignoring it would not be harmless.",
 			true },
 		{ "tls { cert_file: x, key_file: y, handshake_first: soon }",
 			"main.conf:1:34: handshake_first: expected true, false, \"auto\" or a time", true },

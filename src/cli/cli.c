@@ -160,11 +160,13 @@ static bool set_from_environment(struct options *o, const struct option *d, bool
 
 static bool options_set_defaults(struct options *o)
 {
+	o->is_server_named = o->given[OPTION_server];
 	for (size_t i = 0; i < OPTION_COUNT; i++) {
 		const struct option *d = &cli_options[i];
 		bool found = false;
 		if (d->kind == FLAG || d->kind == LIST || o->given[i]) continue;
 		if (d->env && !set_from_environment(o, d, &found)) return false;
+		o->is_server_named |= found && i == OPTION_server;
 		if (found) continue;
 		bool good = option_parse(o, d, d->fallback);
 		ASSERT(good);
@@ -404,7 +406,9 @@ static int command_line_run(struct options *o, struct repeats *repeats, int argc
 	}
 	const struct command *c = find_command(o);
 	if (!c) return unknown_command(o);
-	if (!arguments_fit(o, c) || !options_set_defaults(o) || !inbox_prefix_check(o)) return EXIT_USAGE;
+	if (!arguments_fit(o, c) || !options_set_defaults(o)) return EXIT_USAGE;
+	if (c->connects && !context_apply(o)) return EXIT_FAILED;
+	if (!inbox_prefix_check(o)) return EXIT_USAGE;
 	repeats_apply(repeats, o, c);
 	return command_run(c, o);
 }
@@ -421,5 +425,6 @@ int cli_main(int argc, char **argv)
 	terminal_close(&err);
 	terminal_close(&out);
 	for (size_t i = 0; i < OPTION_COUNT; i++) buf_deinit(&repeats.joined[i]);
+	json_decref(o.saved);
 	return raise_signal(code);
 }

@@ -60,6 +60,8 @@ struct options {
 	const char *args[1024]; /* arguments without options; borrowed from argv */
 	unsigned arg_count;
 	bool is_terminal;         /* standard output is one */
+	bool is_server_named;     /* by --server or the environment */
+	struct json_t *saved;     /* owned: the saved connection, into which options point; NULL: none */
 	bool given[OPTION_COUNT]; /* by OPTION_*: set on the command line, not by the environment */
 };
 static inline bool option_is_given(const struct options *o, unsigned option) { return o->given[option]; }
@@ -122,6 +124,18 @@ struct nats_conn {
 	char why[WHY_BYTES]; /* message of the last error */
 };
 /* Connects, sends CONNECT and waits for PONG; tries several servers in turn. On failure conn->why has the reason. */
+/* Fills the options that are not given from --context, or from the selected connection. False after an error message. */
+must_check bool context_apply(struct options *o);
+
+/* The texts that CONNECT borrows for --creds, --nkey and --jwt. Zeroed before use. */
+struct key_login {
+	struct buf files, signature;
+	char key[57];
+};
+must_check bool key_login_prepare(
+	struct key_login *login, const struct options *o, struct slice nonce, struct wire_connect *c, char *why);
+void key_login_deinit(struct key_login *login);
+
 must_check bool nats_conn_open(struct nats_conn *conn, const struct options *o);
 void nats_conn_close(struct nats_conn *conn);
 void nats_conn_publish(
@@ -254,6 +268,7 @@ int64_t reply_now_ns(json_t *info);
 json_t *station_body(const struct options *o); /* returns a body that names the station of the first argument */
 /* Returns the settings of a station or group that the options give. The caller calls settings_deinit. */
 struct settings settings_of_options(const struct options *o);
+void origins_show(json_t *info); /* the mirror and the sources of a stream */
 /* Returns the result, owned by the caller, also after a failure. Sets *failure in both cases, and prints nothing. */
 json_t *station_request(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body /* taken */, struct api_failure *failure);

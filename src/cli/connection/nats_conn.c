@@ -216,7 +216,8 @@ enum nats_next nats_conn_next(struct nats_conn *conn, uint64_t timeout_ns, struc
 static void login_failed(struct nats_conn *conn, struct slice text)
 {
 	conn->is_denied = slice_eq_nocase(slice_first(text, sizeof "Authorization" - 1), SLICE("Authorization"));
-	(void)snprintf(conn->why, sizeof conn->why, "the server refuses: %.*s (see --user, --password, --token)",
+	(void)snprintf(conn->why, sizeof conn->why,
+		"the server refuses: %.*s (see --user, --password, --token, --creds, --nkey)",
 		SLICE_FMT(slice_first(text, 200)));
 }
 
@@ -289,7 +290,11 @@ static bool nats_conn_login(struct nats_conn *conn, const struct options *o, con
 	c.lang = SLICE("c");
 	c.version = SLICE(THEBES_VERSION);
 	choose_credentials(&c, o, t);
-	wire_connect_append(&conn->out, &c);
+	struct key_login keys = { 0 };
+	bool is_prepared = key_login_prepare(&keys, o, conn->info.nonce, &c, conn->why);
+	if (is_prepared) wire_connect_append(&conn->out, &c);
+	key_login_deinit(&keys);
+	if (!is_prepared) return false;
 	buf_append_slice(&conn->out, WIRE_PING_LINE);
 	return flush_or_explain(conn) && nats_conn_wait_for(conn, WIRE_PONG, until, &op);
 }

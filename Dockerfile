@@ -14,7 +14,7 @@ RUN cmake --preset release && cmake --build --preset release && strip --strip-un
 
 FROM debian:12-slim
 RUN apt-get update && apt-get install -y --no-install-recommends \
-    libuv1 libssl3 libraft2 liblmdb0 libjansson4 liblz4-1 zlib1g libpcre2-8-0 libcrypt1 ca-certificates \
+    libuv1 libssl3 libraft2 liblmdb0 libjansson4 liblz4-1 zlib1g libpcre2-8-0 libcrypt1 ca-certificates tzdata \
  && rm -rf /var/lib/apt/lists/* \
  && groupadd --gid 10001 thebes \
  && useradd --uid 10001 --gid thebes --no-create-home --home-dir /data --shell /usr/sbin/nologin thebes \

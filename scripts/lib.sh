@@ -20,6 +20,8 @@ mkdir -p "$LOGS" "$TOOLS/bin"
 
 # The versions of clients and tools are pinned, so that a new release cannot break the tests.
 NATS_CLI_VERSION=${NATS_CLI_VERSION:-v0.5.1}
+# shellcheck disable=SC2034
+NSC_VERSION=v2.15.0
 NATS_SERVER_VERSIONS=(2.10.29 2.14.5 2.15.3)
 NATS_EXPORTER_VERSION=${NATS_EXPORTER_VERSION:-v0.20.2}
 HELM_VERSION=${HELM_VERSION:-v3.22.2}
@@ -112,6 +114,7 @@ PACKAGES_BUILD=(
 PACKAGES_TEST=(
 	clang-14:clang-14 libclang-rt-14-dev clang-format-14:clang-format-14 clang-tidy-14:clang-tidy-14
 	shellcheck:shellcheck nats-server python3:python3 python3-venv nodejs:node npm:npm
+	tzdata # for times of day in JWTs
 	libnats-dev # for the example in C
 	wrk:wrk # for tests/bench/web
 	iproute2:ip nftables:nft openssl:openssl # for tests/chaos and examples/cluster

@@ -98,6 +98,12 @@ config:
     merge: {} # of the map `web` in the configuration
     patch: []
 
+  # Accounts that `nsc push` sends (docs/jwt.md). They are stored with the streams. Put operator, system_account and resolver_preload into `merge` below.
+  resolver:
+    enabled: false
+    merge: {} # of the map `resolver` in the configuration
+    patch: []
+
   serverNamePrefix: "" # put before the name of the pod
 
   # Any other key of the configuration. A string "<< … >>" is written without quotes, for variables and sizes. A key that ends in $include becomes

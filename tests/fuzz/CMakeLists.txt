@@ -21,6 +21,7 @@ endfunction()
 add_custom_target(fuzz_targets)
 
 # Targets in the order of the modules.
+thebes_fuzz(fuzz_jwt SOURCES fuzz_jwt.c MODULES jwt)
 thebes_fuzz(fuzz_json_avro SOURCES fuzz_json_avro.c MODULES schema)
 thebes_fuzz(fuzz_conf SOURCES fuzz_conf.c MODULES conf base)
 thebes_fuzz(fuzz_protobuf SOURCES fuzz_protobuf.c MODULES schema)
@@ -42,6 +43,7 @@ thebes_fuzz(fuzz_archive SOURCES fuzz_archive.c MODULES backup PRIVATE_OF backup
 thebes_fuzz(fuzz_peer SOURCES fuzz_peer.c MODULES api PRIVATE_OF api catalogue membership peer relay)
 thebes_fuzz(fuzz_objects SOURCES fuzz_objects.c MODULES catalogue PRIVATE_OF catalogue)
 thebes_fuzz(fuzz_origins SOURCES fuzz_origins.c MODULES station PRIVATE_OF station stream)
+thebes_fuzz(fuzz_sources SOURCES fuzz_sources.c MODULES mirror PRIVATE_OF mirror)
 thebes_fuzz(fuzz_users SOURCES fuzz_users.c MODULES catalogue auth PRIVATE_OF catalogue auth)
 thebes_fuzz(fuzz_registry SOURCES fuzz_registry.c MODULES cli catalogue PRIVATE_OF catalogue cli)
 thebes_fuzz(fuzz_http SOURCES fuzz_http.c MODULES http)

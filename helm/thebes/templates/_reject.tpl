@@ -9,7 +9,6 @@
   "config.leafnodes" "set the map leafnodes in config.merge, and its port in service.merge"
   "config.websocket" "set the map websocket in config.merge, and its port in service.merge"
   "config.mqtt" "there is no MQTT"
-  "config.resolver" "set operator and resolver in config.merge"
   "config.profiling" "the server has no profiles of the Go runtime"
   "config.monitor.tls" "the monitoring pages have no TLS"
   "natsBox" "the image contains the command line: kubectl exec POD -c nats -- thebes --help"
@@ -34,6 +33,9 @@
   {{- if and .enabled (not (and $isServed .hosts)) -}}
     {{- $found = append $found "ingress.enabled: needs ingress.hosts, config.web.enabled, and the service with its port `web`." -}}
   {{- end -}}
+{{- end -}}
+{{- if and ($values.config.resolver | default dict).enabled (not $values.config.jetstream.enabled) -}}
+  {{- $found = append $found "config.resolver.enabled: needs config.jetstream.enabled, whose volume also has the accounts." -}}
 {{- end -}}
 {{- if $values.extraResources }}{{ $found = append $found "extraResources: put them into a chart or manifest of your own." }}{{ end -}}
 {{- if contains "\"$tplYaml" (toRawJson $values) -}}

@@ -53,6 +53,17 @@ function replicasOf({ leader, replicas = [] }) {
 	return h("span.row", leader ? badge(`${leader} leads`, "accent") : badge("No leader", "bad"), replicas.map(other));
 }
 
+/** Returns a badge for the mirror or each source of a partition. @param {any} row */
+function originsOf(row) {
+	/** @param {any} origin */
+	function originBadge(origin) {
+		if (origin.error) return badge(`${origin.name}: ${origin.error.description}`, "bad");
+		if (origin.missed) return badge(`${origin.name}: ${origin.missed} missed`, "warn");
+		return badge(origin.lag ? `${origin.name}: ${origin.lag} behind` : origin.name);
+	}
+	return h("span.row", (row.mirror ? [row.mirror] : (row.sources ?? [])).map(originBadge));
+}
+
 /** @param {import("../lib/page.js").Page} page @param {any[]} partitions */
 function partitionsCard(page, partitions) {
 	const { offset, limit } = listQuery(page);
@@ -65,6 +76,7 @@ function partitionsCard(page, partitions) {
 			columns: [
 				{ title: "Stream", grow: true, cell: (row) => h("span.row", h("code.truncate", row.stream), row.damage && badge("Damaged", "bad")) },
 				partitions.some((row) => row.replicas?.length) && { title: "Replicas", cell: replicasOf },
+				partitions.some((row) => row.mirror || row.sources) && { title: "Copies from", cell: originsOf },
 				{ title: "Messages", numeric: true, cell: (row) => figure(row.messages) },
 				{ title: "Size", numeric: true, cell: (row) => bytes(row.bytes) },
 				{ title: "Sequences", numeric: true, wide: true, cell: (row) => (row.messages ? `${row.first_seq} to ${row.last_seq}` : "–") },

@@ -159,7 +159,8 @@ bool consumer_refuse_message(struct consumer *c, uint64_t sseq, struct slice rea
 /* Returns true if dead letters can be resent to the consumer: it acknowledges messages. */
 bool consumer_takes_resends(const struct consumer *c);
 
-/* Handles the answer of a push consumer's subscriber to a request for flow control. `subject` is the whole subject. */
-void consumers_flow_control(struct consumers *consumers, struct slice consumer, struct slice subject);
+/* Handles the answer of a push consumer's subscriber to a request for flow control. `subject` is the whole subject; `header` may acknowledge messages. */
+void consumers_flow_control(
+	struct consumers *consumers, struct slice consumer, struct slice subject, struct slice header);
 
 #endif

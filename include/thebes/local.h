@@ -69,7 +69,8 @@ struct local_msg {
 bool local_may_publish(struct local_client *c, struct slice subject);
 /* Appends why a publish was denied: "is not allowed to read station orders". The caller names the user before it. */
 void local_denial_print(struct buf *b, const struct local_client *c, struct slice subject);
-/* ERR_INVALID: the subject is not literal; ERR_DENIED. The caller limits the size. */
+/* ERR_INVALID: the subject is not literal (the server may have a filter in it, as in CONSUMER.CREATE); ERR_DENIED.
+ * The caller limits the size. */
 must_check enum err local_publish(struct local_client *c, const struct local_msg *m);
 /* The same, and ERR_NOT_FOUND if nobody has received the message. With a subscription to its `reply`, this is a request
  * that connections can answer; only the server can answer a local_request. */

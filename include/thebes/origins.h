@@ -23,8 +23,28 @@ struct origin_position {
 	uint64_t generation; /* from 1; 0: the stream has no such origin */
 	uint64_t position;   /* of the last input that was written, from 1 */
 };
+/* What a writer stores with its position. Zeroed: nothing. */
+enum { ORIGIN_NOTE_WORDS = 10 };
+struct origin_note {
+	uint64_t words[ORIGIN_NOTE_WORDS];
+};
 struct origin_output {
 	struct slice subject, header, payload;
+	uint64_t seq;    /* with ORIGIN_MIRRORS: above the stream's last sequence, and at most the new position */
+	int64_t time_ns; /* with ORIGIN_MIRRORS */
+};
+/* The highest sequence and time (the end of the year 2199) that a mirror takes over, so that later ones cannot overflow. */
+#define ORIGIN_SEQ_MAX (UINT64_MAX - UINT32_MAX)
+#define ORIGIN_TIME_MAX_NS 7258118400000000000
+
+enum origin_mode {
+	ORIGIN_PUBLISHES, /* an output is admitted like a publish */
+	/* An output is a message of another stream: it may have any subject, and headers that this stream does not allow
+	 * have no effect. */
+	ORIGIN_COPIES,
+	/* The same, and it keeps its sequence and time, is no duplicate, and is not checked against a schema. The stream's
+	 * last sequence becomes the position. */
+	ORIGIN_MIRRORS,
 };
 
 enum origin_op {
@@ -37,13 +57,15 @@ struct origin_request {
 	enum origin_op op;
 	struct origin origin;
 	struct origin_position to; /* ORIGIN_FORGET takes only the generation */
-	/* The stored position, which is lower than to.position. 0 for the first write of a generation, which ends all
+	/* The stored position, which is lower than to.position, or equal in a copy without outputs. 0 for the first write of a generation, which ends all
 	 * lower generations. */
 	uint64_t predecessor;
 	/* All are stored, or none; duplicates by id or content are left out. Together they must fit into one entry,
 	 * which is a little more than max_payload. Without outputs only the position moves. */
 	const struct origin_output *outputs;
 	size_t output_count;
+	enum origin_mode mode;
+	struct origin_note note;
 };
 
 /* ---- for writers (src/station/origins.c) ---- */
@@ -68,7 +90,8 @@ must_check bool origin_answer_parse(struct slice payload, struct origin_answer *
 
 /* ---- for the station (src/stream/origins.c) ---- */
 
-struct origin_position stream_origin(const struct stream *s, struct origin origin); /* as applied on this replica */
+struct origin_position stream_origin(const struct stream *s, struct origin origin);  /* as applied on this replica */
+struct origin_note stream_origin_note(const struct stream *s, struct origin origin); /* likewise */
 /* Checks a write or a removal against the state including everything in flight. ERR_EXISTS: the stream has another
  * position. ERR_LIMIT: it has too many origins. */
 must_check enum err stream_origin_check(const struct stream *s, const struct origin_request *request);
@@ -76,6 +99,8 @@ must_check enum err stream_origin_check(const struct stream *s, const struct ori
  * fail for them. ERR_AGAIN: the log refused earlier proposals, so repeat all checks. ERR_TOO_LARGE, ERR_FULL,
  * ERR_NOT_LEADER. */
 must_check enum err stream_origin_begin(struct stream *s, size_t count, uint64_t bytes);
+/* Adds a record to that entry if it has to skip sequences to reach `seq`, which is not below the last one. */
+void stream_origin_skip_to(struct stream *s, uint64_t seq);
 /* Adds the new position to that entry. */
 void stream_origin_end(struct stream *s, const struct origin_request *request, struct stream_req *r);
 

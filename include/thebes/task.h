@@ -6,7 +6,8 @@
  *     └──<──another node leads, or the object changes──┴──<──────────────────┘
  *
  * A former leader stops its task a moment after the new one may have started. So an effect must be safe to repeat, or be
- * fenced, as by origin positions. Loop thread only. */
+ * fenced, as by origin positions. A task that belongs to a stream's configuration has no object, and its client has the
+ * server's authority. Loop thread only. */
 #ifndef THEBES_TASK_H
 #define THEBES_TASK_H
 
@@ -29,6 +30,9 @@ struct task_kind {
 	void (*start)(struct task *t, const struct object *object);
 	/* Follows each start once: stops timers and frees what the state owns. The client is closed already. */
 	void (*stop)(struct task *t);
+	/* Set for a kind without objects, which has a task for each stream of stations.copying; `object_kind` then only names
+	 * it, and `start` gets NULL. Returns a number whose change restarts the task. */
+	uint64_t (*stream_revision)(const struct station *s);
 };
 
 enum task_phase { TASK_IDLE, TASK_RUNNING, TASK_PAUSED };

@@ -36,9 +36,11 @@ bool api_handle_flow_control(struct api_account *a, const struct msg *m)
 		rest = slice_from(rest, n + 1);
 	}
 	const struct api_route route = { .what = API_RELAYED_FLOW_CONTROL, .stream = names[0] };
-	if (a->api->membership && api_relay(a, &route, m)) return true;
+	struct msg answer = *m;
+	if (m->header.n) answer.payload = m->header; /* the relay carries no header */
+	if (a->api->membership && api_relay(a, &route, &answer)) return true;
 	struct station *s = stations_find(a->api->stations, a->account->name, names[0]);
 	if (!s) return false;
-	consumers_flow_control(station_consumers(s), names[1], m->subject);
+	consumers_flow_control(station_consumers(s), names[1], m->subject, answer.payload);
 	return true;
 }

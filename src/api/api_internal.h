@@ -110,6 +110,16 @@ void api_survey_print(struct buf *b, const struct stream_survey *v, uint64_t nex
 void api_message_print(struct buf *b, const struct stream_msg *m, bool with_header);
 /* scan.c: answers a get that has the member `thebes_scan`, whose value is `body`. */
 void api_scan(struct api_request *r, struct station *s, struct json_t *body);
+/* sources.c */
+/* Checks the new sources of a confined user. `old` is NULL for a new stream. */
+must_check bool api_sources_stay_inside(
+	const struct stream_config *old, const struct stream_config *c, struct sink *from, struct js_error *e);
+/* Checks and completes the sources of r->config for the stream `s` (NULL: a new one). Sets r->error. */
+must_check bool api_check_sources(struct api_request *r, const struct station *s);
+/* Returns the mirror that gets the direct gets of a stream which is not here, or has no leader; else NULL. */
+struct station *api_direct_stand_in(const struct api_account *a, struct slice stream);
+bool api_stand_in_is_ready(const struct api_account *a, const struct station *mirror); /* on its leader */
+
 /* rights.c */
 /* Returns true if `from` may get the messages of a stream. `prefix` is `$JS.API.`, or that of the domain. */
 bool api_may_read(struct sink *from, struct slice prefix, struct slice stream);

@@ -48,6 +48,7 @@ static bool stream_stays_inside(const struct auth_session *session, struct slice
 			"it",
 			c->subjects[i]);
 	}
+	if (!api_sources_stay_inside(old, c, m->from, e)) return false;
 	/* The transformed subject chooses the destination of a republished message. */
 	bool redirects = old && c->republish.compiled && !mappings_are_equal(&old->transform, &c->transform);
 	return !redirects || api_may_republish(m->payload, m->from) ||
@@ -125,6 +126,9 @@ bool api_rights_configure(const struct api_arrival *q, struct api_rights *rights
 	const struct auth_session *session = sink_origin(m->from).session;
 	bool is_confined = session && session->permissions && auth_is_confined(session, m->subject);
 	if (is_confined && !stream_request_check(q->home, session, q->names, m, e)) return false;
+	/* Its mirrors and sources end with its rights. Those of users with subject permissions are as in nats-server. */
+	if (is_confined || (session && !session->permissions && !auth_session_is_management(session)))
+		rights->sender.name = sink_origin(m->from).user;
 	grant_publish(q, rights, api_may_republish(m->payload, m->from));
 	return true;
 }

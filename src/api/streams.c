@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "thebes/js_settings.h"
+#include "thebes/mirror.h"
 #include "thebes/station_schema.h"
 
 /* ---- StreamInfo ---- */
@@ -116,6 +117,7 @@ static void print_info(
 		stage_counts_print(b, station_stage_counts(s));
 	}
 	station_cluster_print(b, s);
+	mirror_info_print(b, stations, s);
 	json_key(b, "ts");
 	api_time_print(b, io_wall_ns(stations->io));
 	if (!stations->domain) return;
@@ -273,7 +275,7 @@ static bool parse_stream_config(struct api_request *r)
 	if (!stream_config_request(&r->config, buf_slice(&r->body), window, &r->error) ||
 		!stream_config_keep_settings(
 			&r->config, s ? station_listed_config(s) : NULL, buf_slice(&r->body), &r->error) ||
-		!api_resolve_schema(r->api, r->account, &r->config, &r->error)) {
+		!api_resolve_schema(r->api, r->account, &r->config, &r->error) || !api_check_sources(r, s)) {
 		api_fail(r);
 		return false;
 	}

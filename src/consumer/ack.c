@@ -246,12 +246,17 @@ static struct list *first_to_end(const struct consumer *c, struct pending *p)
 	return first;
 }
 
+static bool acks_are_cumulative(const struct consumer *c)
+{
+	return c->config.ack_policy == ACK_ALL || c->config.ack_policy == ACK_FLOW_CONTROL;
+}
+
 /* Resent dead letters are delivered out of sequence. So policy `all` does not apply to them: the ack of another message
  * does not end one, and the ack of one ends no other message. */
 static void ack_one(struct consumer *c, struct pending *p)
 {
 	c->acked_ns = io_wall_ns(c->set->io);
-	if (c->config.ack_policy != ACK_ALL || consumer_is_resent(c, p->sseq)) {
+	if (!acks_are_cumulative(c) || consumer_is_resent(c, p->sseq)) {
 		consumer_end_pending(p);
 		return;
 	}
@@ -322,13 +327,19 @@ static bool has_word(struct slice payload, const char *word, struct slice *rest)
 static struct pending *find_ended(const struct consumer *c, uint64_t sseq)
 {
 	struct pending *p = pending_find(c, sseq);
-	if (p || c->config.ack_policy != ACK_ALL || sseq > c->sent_sseq) return p;
+	if (p || !acks_are_cumulative(c) || sseq > c->sent_sseq) return p;
 	LIST_EACH (node, &c->pending_by_seq) {
 		struct pending *at = CONTAINER_OF(node, struct pending, link_by_seq);
 		if (at->sseq > sseq) break;
 		if (!consumer_is_resent(c, at->sseq)) p = at;
 	}
 	return p;
+}
+
+void consumer_ack_through(struct consumer *c, uint64_t sseq)
+{
+	struct pending *p = c->set->leading && !c->deleting ? find_ended(c, sseq) : NULL;
+	if (p && !p->acking) ack_one(c, p);
 }
 
 /* Handles an ack after the last delivery (max_deliver), while the stream still has the message: it counts like an

@@ -132,7 +132,7 @@ static const struct js_field_ops filters_ops = { filters_parse, filters_is_set, 
 
 static const char *const deliver_names[] = { "all", "last", "new", "by_start_sequence", "by_start_time",
 	"last_per_subject", NULL };
-static const char *const ack_names[] = { "none", "all", "explicit", NULL };
+static const char *const ack_names[] = { "none", "all", "explicit", "flow_control", NULL };
 static const char *const replay_names[] = { "instant", "original", NULL };
 
 static const char *const priority_names[] = { "none", "overflow", "pinned_client", "prioritized", NULL };
@@ -169,6 +169,7 @@ static const struct js_field config_rows[] = {
 	{ "num_replicas", JS_FIELD_COUNT, true, offsetof(struct consumer_config, num_replicas), NULL, NULL },
 	{ "mem_storage", JS_FIELD_BOOL, false, offsetof(struct consumer_config, mem_storage), NULL, NULL },
 	{ "direct", JS_FIELD_BOOL, false, offsetof(struct consumer_config, direct), NULL, NULL },
+	{ "sourcing", JS_FIELD_BOOL, false, offsetof(struct consumer_config, sourcing), NULL, NULL },
 	{ "metadata", JS_FIELD_OBJECT, false, offsetof(struct consumer_config, metadata), NULL, NULL },
 	{ "pause_until", JS_FIELD_OTHER, false, 0, NULL, &pause_ops },
 	{ "priority_groups", JS_FIELD_OTHER, false, 0, NULL, &priority_groups_ops },
@@ -344,8 +345,9 @@ static bool check_workqueue_acks(const struct consumer_config *c, const struct s
 
 static bool check_workqueue(const struct consumer_config *c, const struct stream_config *s, struct js_error *e)
 {
-	if (s->retention != STREAM_WORKQUEUE) return true;
-	if (c->ack_policy != ACK_EXPLICIT) return js_error_set(e, JS_WORKQUEUE_EXPLICIT_ACK, NULL);
+	if (s->retention != STREAM_WORKQUEUE || consumer_serves_source(c)) return true;
+	if (c->ack_policy != ACK_EXPLICIT && c->ack_policy != ACK_FLOW_CONTROL)
+		return js_error_set(e, JS_WORKQUEUE_EXPLICIT_ACK, NULL);
 	if (c->deliver_policy != DELIVER_ALL) return js_error_set(e, JS_WORKQUEUE_DELIVER_ALL, NULL);
 	return true;
 }
@@ -434,7 +436,8 @@ static bool check_push(const struct consumer_config *c, const struct stream_conf
 	if (!subject_is_valid(to) || is_server_subject(to)) return js_error_set(e, JS_CONSUMER_DELIVER_SUBJECT, NULL);
 	if (to.n > SUBJECT_BYTES_MAX) return js_error_set(e, JS_CONSUMER_DELIVER_SUBJECT, NULL);
 	if (!subject_is_literal(to)) return js_error_set(e, JS_CONSUMER_DELIVER_WILDCARDS, NULL);
-	if (delivery_forms_cycle(c, s)) return js_error_set(e, JS_CONSUMER_DELIVER_CYCLE, NULL);
+	if (!consumer_serves_source(c) && delivery_forms_cycle(c, s))
+		return js_error_set(e, JS_CONSUMER_DELIVER_CYCLE, NULL);
 	if (c->max_waiting) return js_error_set(e, JS_CONSUMER_PUSH_MAX_WAITING, NULL);
 	if (c->max_ack_pending > 0 && c->ack_policy == ACK_NONE)
 		return js_error_set(e, JS_CONSUMER_ACK_PENDING_POLICY, NULL);
@@ -485,6 +488,7 @@ static bool check_stream_limits(struct consumer_config *c, const struct stream_c
 {
 	int64_t pending = s->consumer_max_ack_pending, threshold = s->consumer_inactive_threshold_ns;
 	bool has_acks = c->ack_policy != ACK_NONE || !c->deliver_subject;
+	if (consumer_serves_source(c)) return true;
 	if (pending > 0 && c->max_ack_pending == 0 && has_acks) c->max_ack_pending = pending;
 	if (threshold > 0 && c->inactive_threshold_ns == 0) c->inactive_threshold_ns = threshold;
 	if (pending > 0 && c->max_ack_pending > pending)
@@ -510,7 +514,8 @@ bool consumer_config_check(struct consumer_config *c, const struct stream_config
 	if (!(c->deliver_subject ? check_push(c, s, e) : check_pull(c, e))) return false;
 	if (!check_stream_limits(c, s, e)) return false;
 	if (c->max_waiting == 0 && !c->deliver_subject) c->max_waiting = 512;
-	if (c->ack_policy != ACK_NONE && c->ack_wait_ns == 0) c->ack_wait_ns = (int64_t)SECONDS(30);
+	if (c->ack_policy != ACK_NONE && c->ack_policy != ACK_FLOW_CONTROL && c->ack_wait_ns == 0)
+		c->ack_wait_ns = (int64_t)SECONDS(30);
 	if (c->ack_policy != ACK_NONE && c->max_ack_pending == 0) c->max_ack_pending = 1000;
 	if (!c->durable && c->inactive_threshold_ns <= 0) c->inactive_threshold_ns = (int64_t)SECONDS(5);
 	return check_backoff(c, e) && check_workqueue_acks(c, s, e) && check_filters(c, e) &&
@@ -533,6 +538,7 @@ bool consumer_config_can_update(
 		{ now->max_waiting != next->max_waiting, "max waiting" },
 		{ now->mem_storage != next->mem_storage, "storage type" },
 		{ now->direct != next->direct, "direct" },
+		{ now->sourcing != next->sourcing, "sourcing" },
 		{ now->idle_heartbeat_ns != next->idle_heartbeat_ns, "heart beats" },
 		{ now->flow_control != next->flow_control, "flow control" },
 	};

@@ -22,7 +22,7 @@ enum deliver_policy {
 	DELIVER_BY_START_TIME,
 	DELIVER_LAST_PER_SUBJECT
 };
-enum ack_policy { ACK_NONE, ACK_ALL, ACK_EXPLICIT };
+enum ack_policy { ACK_NONE, ACK_ALL, ACK_EXPLICIT, ACK_FLOW_CONTROL /* like ACK_ALL, by answers to flow control */ };
 enum priority_policy { PRIORITY_NONE, PRIORITY_OVERFLOW, PRIORITY_PINNED, PRIORITY_ORDERED };
 
 struct consumer_config {
@@ -50,7 +50,8 @@ struct consumer_config {
 	uint64_t rate_limit_bps; /* bits in a second; 0: no limit */
 	int num_replicas;
 	bool headers_only, mem_storage, flow_control;
-	bool direct; /* requested by a server for a mirror: ephemeral */
+	bool direct;   /* requested by a server for a mirror or source: ephemeral, and neither listed nor counted */
+	bool sourcing; /* the same, and durable where messages need acks (sourcing.c) */
 };
 enum consumer_action { ACTION_ANY, ACTION_CREATE, ACTION_UPDATE };
 struct create_request { /* a request to create or update a consumer */
@@ -83,6 +84,15 @@ bool consumer_config_equal(const struct consumer_config *a, const struct consume
 void consumer_config_print(struct buf *b, const struct consumer_config *c);
 /* Returns the configuration with no more replicas than the stream has now. Its pointers are borrowed. */
 struct consumer_config consumer_config_in_effect(const struct consumer *c);
+
+/* sourcing.c */
+static inline bool consumer_serves_source(const struct consumer_config *c) { return c->direct || c->sourcing; }
+/* Completes the request of a server for a mirror or source, whose names are checked. */
+void sourcing_config_adapt(struct consumer_config *c, const struct consumers *consumers);
+/* Sets the defaults of ACK_FLOW_CONTROL, and checks it. */
+must_check bool flow_acks_config_check(struct consumer_config *c, const struct stream *s, struct js_error *e);
+/* ack.c: acknowledges the pending messages up to this sequence. */
+void consumer_ack_through(struct consumer *c, uint64_t sseq);
 
 /* config_priority.c */
 extern const struct js_field_ops priority_groups_ops;
@@ -311,6 +321,7 @@ struct consumers {
 	struct account *account;
 	struct map by_name; /* struct consumer (owned) */
 	struct list by_id;
+	uint64_t direct_count; /* of by_name */
 	/* interest.c: struct consumer by id; filter sets by their filters, and filters by their literal beginning (owned) */
 	struct map by_number, filter_sets, heads;
 	struct list off_filter; /* consumers with pending messages that their filters may not match */

@@ -109,7 +109,8 @@ void consumers_each(const struct consumers *consumers, consumer_each_fn *each, v
 {
 	struct consumer **sorted = mem_alloc((consumers->by_name.count + 1) * sizeof(struct consumer *)), *c;
 	size_t n = 0;
-	for (size_t i = 0; (c = map_next(&consumers->by_name, &i)) != NULL;) sorted[n++] = c;
+	for (size_t i = 0; (c = map_next(&consumers->by_name, &i)) != NULL;)
+		if (!c->config.direct) sorted[n++] = c;
 	qsort(sorted, n, sizeof(struct consumer *), by_name);
 	for (size_t i = 0; i < n && each(arg, sorted[i]); i++) continue;
 	mem_free(sorted);
@@ -306,6 +307,8 @@ void consumer_state_print(struct buf *b, struct consumer *c, bool with_config)
 	json_put_u64(b, "num_redelivered", c->redelivered_count);
 	json_put_u64(b, "num_waiting", c->push ? 0 : c->waiting_count);
 	json_put_u64(b, "num_pending", (consumer_num_pending(c) + undelivered + consumer_resent_waiting(c)));
+	if (consumer_serves_source(&c->config))
+		json_put_time(b, "thebes_stream_created", stream_created_ns(c->set->stream));
 	if (consumer_push_is_bound(c)) json_put_bool(b, "push_bound", true);
 	if (consumer_push_is_suspended(c)) json_put_bool(b, "suspended", true);
 	consumer_pause_print(b, c);

@@ -19,6 +19,7 @@ struct create {
 	uint32_t id;
 	uint32_t updated_id;   /* of the consumer whose update is proposed; 0: none */
 	uint32_t replaced_id;  /* of the consumer that is reset; 0: none */
+	bool is_rewound;       /* the reset is the repeated request of a mirror or source */
 	bool is_in_flight;     /* valid, and no other request in progress creates this name */
 	struct slice *filters; /* owned slices over request.config.filters */
 	struct stream_subject_scan walk;
@@ -119,7 +120,8 @@ static bool reset_propose_delete(struct create *w, size_t create_bytes)
 	if (!stream_reserve_for_pair(w->set->stream, create_bytes + DELETE_BYTES))
 		return js_error_set(e, w->set->leading ? JS_BAD_REQUEST : JS_UNAVAILABLE, NULL);
 	struct consumer *old = consumer_by_id(w->set, w->replaced_id);
-	if (!reset_is_current(w, old)) return js_error_set(e, JS_CONFIG_CHANGED, NULL);
+	bool is_current = w->is_rewound ? old && !old->deleting : reset_is_current(w, old);
+	if (!is_current) return js_error_set(e, JS_CONFIG_CHANGED, NULL);
 	return consumer_propose_delete(old) || js_error_set(e, JS_UNAVAILABLE, NULL);
 }
 
@@ -205,7 +207,8 @@ static void create_resolve(struct create *w)
 	case DELIVER_NEW: w->start = s.last_seq + 1; break;
 	case DELIVER_BY_START_SEQ:
 		w->start = u64_max(config->opt_start_seq, s.first_seq);
-		break; /* may be beyond the end of the stream */
+		if (config->direct) w->start = u64_min(w->start, w->bound); /* shows a mirror that it is ahead */
+		break;                                                      /* may be beyond the end of the stream */
 	case DELIVER_BY_START_TIME:
 		w->time_search =
 			(struct stream_time_search) { .time_ns = config->opt_start_time_ns, .done = start_time_found };
@@ -313,7 +316,8 @@ static const struct consumer_config *next_create_in_flight(const struct consumer
 static bool check_no_overlap(
 	const struct consumer_config *config, const struct consumer_config *other, struct js_error *e)
 {
-	if (strcmp(other->name, config->name) == 0) return true;
+	if (strcmp(other->name, config->name) == 0 || consumer_serves_source(config) || consumer_serves_source(other))
+		return true;
 	if (config->filter_count == 0) return js_error_set(e, JS_WORKQUEUE_NOT_UNIQUE, NULL);
 	if (other->filter_count == 0) return js_error_set(e, JS_WORKQUEUE_FILTER_NOT_UNIQUE, NULL);
 	for (size_t i = 0; i < config->filter_count; i++)
@@ -354,6 +358,9 @@ static bool check_expected(const struct create *w, const struct consumer *old, s
 	return create_request_expects(json, &now, e);
 }
 
+/* The consumers of mirrors and sources are counted apart, because a stream cannot know who will copy it. */
+enum { SOURCE_CONSUMERS_MAX = 4096 };
+
 static bool check_limits(const struct consumers *consumers, const struct consumer_config *config, struct js_error *e)
 {
 	const struct consumer_config *in_flight;
@@ -362,11 +369,16 @@ static bool check_limits(const struct consumers *consumers, const struct consume
 	int64_t max = stream_config(consumers->stream)->max_consumers;
 	if (max <= 0 || (consumers->max_consumers > 0 && consumers->max_consumers < max))
 		max = consumers->max_consumers;
+	if (max > 0 && consumer_serves_source(config)) max = SOURCE_CONSUMERS_MAX;
 	if (max <= 0 || is_create_in_flight(consumers, config->name)) return true;
-	LIST_EACH (node, &consumers->by_id) count += !CONTAINER_OF(node, struct consumer, link_by_id)->deleting;
+	LIST_EACH (node, &consumers->by_id) {
+		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		count += !c->deleting && consumer_serves_source(&c->config) == consumer_serves_source(config);
+	}
 	while ((in_flight = next_create_in_flight(consumers, &at)) != NULL) {
 		const struct consumer *there = consumers_find(consumers, slice_of_str(in_flight->name));
-		count += !there || there->deleting;
+		count += (!there || there->deleting) &&
+			 consumer_serves_source(in_flight) == consumer_serves_source(config);
 	}
 	return count < (uint64_t)max || js_error_set(e, JS_CONSUMERS_MAX, NULL);
 }
@@ -388,7 +400,7 @@ bool consumers_fit_limits(const struct consumers *consumers, const struct stream
 		const struct consumer_config *c = &consumer->config;
 		bool fits = (pending <= 0 || c->max_ack_pending <= pending) &&
 			    (threshold <= 0 || c->inactive_threshold_ns <= threshold);
-		if (fits || consumer->deleting) continue;
+		if (fits || consumer->deleting || consumer_serves_source(c)) continue;
 		buf_printf(&names, "%s%.*s", names.n ? ", " : "", SLICE_FMT(consumer_name(consumer)));
 	}
 	bool fits = names.n == 0;
@@ -454,6 +466,17 @@ static void consumer_log_changed_settings(const struct consumer *old, const stru
 	buf_deinit(&changes);
 }
 
+/* A mirror or source asks again after any loss. Its durable consumer then starts behind its last ack. */
+static void create_rewind(struct create *w, const struct consumer *old)
+{
+	uint64_t cseq, sseq;
+	consumer_ack_floor(old, &cseq, &sseq);
+	w->start = sseq + 1;
+	w->replaced_id = old->id;
+	w->is_rewound = true;
+	create_record(w);
+}
+
 static struct create *create_new(struct consumers *consumers, struct consumer_req *r)
 {
 	struct create *w = NEW(struct create);
@@ -476,6 +499,8 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	if (good && w->request.is_pedantic)
 		good = consumer_config_check_pedantic(config, stream_config(consumers->stream), e);
 	good = good && check_names(w, via, name, filter, e);
+	if (good) sourcing_config_adapt(config, consumers);
+	good = good && flow_acks_config_check(config, consumers->stream, e);
 	struct consumer *old = good ? consumers_find(consumers, slice_of_str(config->name)) : NULL;
 	if (old && w->request.is_conditional && consumers_are_resetting(consumers, old))
 		good = js_error_set(e, JS_CONFIG_CHANGED, NULL);
@@ -484,6 +509,8 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	good = good && check_deliver_subject(consumers, config, e) &&
 	       consumer_config_check(config, stream_config(consumers->stream), e) &&
 	       check_ack_pending(consumers, config, requested, e) && check_request_batch(consumers, config, e);
+	bool rewinds = good && old && config->sourcing && config->durable;
+	if (rewinds) config_copy_start(config, &old->config);
 	if (old) config->pause_until_ns = old->config.pause_until_ns; /* only CONSUMER.PAUSE changes it */
 	if (good && !old && w->request.action == ACTION_UPDATE) good = js_error_set(e, JS_CONSUMER_MISSING, NULL);
 	if (good && w->request.is_conditional) good = check_expected(w, old, json, e);
@@ -494,7 +521,9 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	w->is_in_flight = good && !is_create_in_flight(consumers, config->name);
 	if (good && config->deliver_subject && r->owner.n) config->owner = consumer_text(r->owner);
 	/* Creating a suspended push consumer again gives it a new owner. */
-	if (!good || (old && consumer_config_equal(&old->config, config) && !consumer_push_is_suspended(old))) {
+	if (good && rewinds) {
+		create_rewind(w, old);
+	} else if (!good || (old && consumer_config_equal(&old->config, config) && !consumer_push_is_suspended(old))) {
 		create_fail(w); /* an error, or nothing to do: answered when everything in flight is applied */
 	} else if (old) {
 		struct buf b = { 0 };

@@ -64,6 +64,7 @@ static void arm_due(struct consumer *c)
 uint64_t consumer_ack_wait_ns(const struct consumer *c, uint32_t count)
 {
 	if (diag_fault(c->set->diag, FAULT_bug_redelivered_early)) return (uint64_t)c->config.ack_wait_ns / 2;
+	if (c->config.ack_policy == ACK_FLOW_CONTROL) return SECONDS(INT32_MAX); /* the receiver asks for a repeat */
 	if (c->config.backoff_count == 0) return (uint64_t)c->config.ack_wait_ns;
 	size_t i = count ? count - 1 : 0;
 	return (uint64_t)c->config.backoff_ns[i < c->config.backoff_count ? i : c->config.backoff_count - 1];

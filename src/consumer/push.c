@@ -6,7 +6,7 @@
  *   subscriber ── flow control window is open ── rate limit and slow subscribers allow it ──> [request] ─> deliver.c
  *
  * Flow control: after half a window the subscriber gets a request for an answer. Without the answer, deliveries stop
- * when the window is full. Each answer doubles the window. */
+ * when the window is full. Each answer doubles the window. Where the answers are the acks, a request is outstanding as long as a message is. */
 #include "consumer_internal.h"
 
 #include "thebes/auth_requests.h"
@@ -136,12 +136,30 @@ void consumer_push_check_owner(struct consumer *c)
 
 /* ---- heartbeats ---- */
 
+/* A mirror takes over the end of the stream, also where the last sequences have no message for it. */
+static uint64_t push_passed_sseq(struct consumer *c)
+{
+	struct stream_state state;
+	if (!consumer_serves_source(&c->config) || !consumer_is_counted(c) || consumer_num_pending(c))
+		return c->sent_sseq;
+	stream_state(c->set->stream, &state);
+	return u64_max(c->sent_sseq, state.last_seq);
+}
+
+static void push_ask_for_answer(struct push *p);
+
+static bool push_lacks_acks(const struct push *p)
+{
+	const struct consumer *c = p->consumer;
+	return c->config.ack_policy == ACK_FLOW_CONTROL && !p->answer_subject.n && c->pending.count > c->acking_count;
+}
+
 static void push_send_heartbeat(struct push *p)
 {
 	struct consumer *c = p->consumer;
 	struct buf b = { 0 };
 	buf_printf(&b, "NATS/1.0 100 Idle Heartbeat\r\nNats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n",
-		(unsigned long long)c->sent_cseq, (unsigned long long)c->sent_sseq);
+		(unsigned long long)c->sent_cseq, (unsigned long long)push_passed_sseq(c));
 	if (p->answer_subject.n) /* the subscriber may have missed the request for an answer */
 		buf_printf(&b, "Nats-Consumer-Stalled: %.*s\r\n", SLICE_FMT(buf_slice(&p->answer_subject)));
 	buf_append_str(&b, "\r\n");
@@ -158,6 +176,7 @@ static void push_heartbeat_fired(struct io_timer *t)
 	if (now - p->active_ns >= interval) {
 		p->active_ns = now;
 		if (push_has_receiver(p)) push_send_heartbeat(p);
+		if (push_has_receiver(p) && push_lacks_acks(p)) push_ask_for_answer(p);
 	}
 	io_timer_start(io, &p->heartbeat_timer, p->active_ns + interval - now);
 }
@@ -174,16 +193,22 @@ static void push_ask_for_answer(struct push *p)
 		buf_slice(&p->answer_subject), SLICE("NATS/1.0 100 FlowControl Request\r\n\r\n"));
 }
 
-void consumers_flow_control(struct consumers *consumers, struct slice consumer, struct slice subject)
+void consumers_flow_control(
+	struct consumers *consumers, struct slice consumer, struct slice subject, struct slice header)
 {
 	struct consumer *c = consumers_find(consumers, consumer);
+	uint64_t stored;
 	struct push *p = c ? c->push : NULL;
 	if (!p || !p->answer_subject.n || !slice_eq(buf_slice(&p->answer_subject), subject)) return;
 	p->window = u64_min(p->window * 2, WINDOW_BYTES_MAX);
 	p->unconfirmed -= p->asked;
 	p->asked = 0;
 	buf_clear(&p->answer_subject);
+	if (c->config.ack_policy == ACK_FLOW_CONTROL &&
+		slice_to_u64(header_get(header, SLICE("Nats-Last-Stream")), &stored) == OK)
+		consumer_ack_through(c, stored);
 	push_wake(p);
+	if (p->unconfirmed && push_lacks_acks(p)) push_ask_for_answer(p);
 }
 
 /* ---- sending ---- */
@@ -216,7 +241,8 @@ void consumer_push_sent(struct consumer *c, uint64_t size)
 	push_pause_if_slow(p, now);
 	push_apply_rate(p, now, size);
 	if (p->window) p->unconfirmed += size;
-	if (p->window && !p->answer_subject.n && p->unconfirmed > p->window / 2) push_ask_for_answer(p);
+	bool is_due = p->unconfirmed > p->window / 2 || c->config.ack_policy == ACK_FLOW_CONTROL;
+	if (p->window && !p->answer_subject.n && is_due) push_ask_for_answer(p);
 	consumer_push_update(c);
 }
 

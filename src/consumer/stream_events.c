@@ -211,7 +211,11 @@ static uint64_t consumers_on_hash(void *arg)
 	return sum;
 }
 
-static uint64_t consumers_on_count(void *arg) { return ((const struct consumers *)arg)->by_name.count; }
+static uint64_t consumers_on_count(void *arg)
+{
+	const struct consumers *consumers = arg;
+	return consumers->by_name.count - consumers->direct_count;
+}
 
 const struct stream_consumer_ops consumer_stream_ops = {
 	.reset = consumers_on_reset,

@@ -8,7 +8,7 @@
 #include "thebes/js_json.h"
 #include "thebes/wire.h"
 
-enum { REQUEST_HEAD_BYTES = 40, OUTPUT_HEAD_BYTES = 12 };
+enum { REQUEST_HEAD_BYTES = 40, OUTPUT_HEAD_BYTES = 12, OUTPUT_PLACE_BYTES = 16 };
 
 /* Consumers receive the header as it is stored, in front of the payload. */
 static bool output_header_is_whole(struct slice header)
@@ -17,14 +17,35 @@ static bool output_header_is_whole(struct slice header)
 					slice_eq(slice_from(header, header.n - 4), SLICE("\r\n\r\n")));
 }
 
+/* A copy has the subject and the header that another stream has stored, whatever they are. */
+static const char *copies_problem(const struct origin_request *request)
+{
+	bool is_mirror = request->mode == ORIGIN_MIRRORS;
+	uint64_t seq = 0;
+	if (is_mirror && request->to.position > ORIGIN_SEQ_MAX) return "the sequence is too high";
+	for (size_t i = 0; i < request->output_count; i++) {
+		const struct origin_output *o = &request->outputs[i];
+		if (o->subject.n == 0 || o->subject.n > SUBJECT_BYTES_MAX) return "an output has an invalid subject";
+		if (is_mirror && (o->seq <= seq || o->seq > request->to.position)) return "the sequences must rise";
+		if (is_mirror && (o->time_ns < 0 || o->time_ns > ORIGIN_TIME_MAX_NS))
+			return "an output has an invalid time";
+		seq = o->seq;
+	}
+	return NULL;
+}
+
 const char *origin_request_problem(const struct origin_request *request)
 {
 	bool is_write = request->op == ORIGIN_WRITE;
 	if (request->origin.name.n == 0 || request->origin.name.n > ORIGIN_NAME_BYTES_MAX)
 		return "the name of the origin is empty or too long";
 	if (request->op != ORIGIN_READ && request->to.generation == 0) return "generations begin at 1";
-	if (is_write && request->to.position <= request->predecessor) return "the position must rise";
+	bool may_stay = request->mode != ORIGIN_PUBLISHES && request->output_count == 0;
+	if (is_write && request->to.position <= request->predecessor &&
+		!(may_stay && request->to.position == request->predecessor))
+		return "the position must rise";
 	if (request->output_count > (is_write ? ORIGIN_OUTPUTS_MAX : 0)) return "there are too many outputs";
+	if (request->mode != ORIGIN_PUBLISHES) return copies_problem(request);
 	for (size_t i = 0; i < request->output_count; i++) {
 		struct slice subject = request->outputs[i].subject;
 		if (subject.n > SUBJECT_BYTES_MAX || !subject_is_valid(subject) || !subject_is_literal(subject))
@@ -44,17 +65,23 @@ uint64_t origin_request_bytes(const struct origin_request *request)
 
 void origin_request_encode(struct buf *b, const struct origin_request *request)
 {
-	const uint8_t head[8] = { (uint8_t)request->op, (uint8_t)request->origin.name.n,
-		(uint8_t)request->output_count };
+	const uint8_t head[8] = { (uint8_t)request->op, (uint8_t)request->origin.name.n, (uint8_t)request->output_count,
+		(uint8_t)request->mode };
 	buf_append(b, head, sizeof head);
 	buf_append_le64(b, request->origin.source);
 	buf_append_le64(b, request->to.generation);
 	buf_append_le64(b, request->to.position);
 	buf_append_le64(b, request->predecessor);
 	buf_append_slice(b, request->origin.name);
+	for (size_t i = 0; request->mode != ORIGIN_PUBLISHES && i < ORIGIN_NOTE_WORDS; i++)
+		buf_append_le64(b, request->note.words[i]);
 	for (size_t i = 0; i < request->output_count; i++) {
 		const struct origin_output *o = &request->outputs[i];
 		const struct slice parts[] = { o->subject, o->header, o->payload };
+		if (request->mode == ORIGIN_MIRRORS) {
+			buf_append_le64(b, o->seq);
+			buf_append_le64(b, (uint64_t)o->time_ns);
+		}
 		for (size_t k = 0; k < COUNT_OF(parts); k++) buf_append_le32(b, (uint32_t)parts[k].n);
 		for (size_t k = 0; k < COUNT_OF(parts); k++) buf_append_slice(b, parts[k]);
 	}
@@ -67,26 +94,43 @@ static bool origin_bytes_take(struct slice *in, size_t n, struct slice *out)
 	return out->n == n;
 }
 
+static bool origin_output_decode(struct slice *in, enum origin_mode mode, struct origin_output *o)
+{
+	struct slice head;
+	*o = (struct origin_output) { 0 };
+	if (mode == ORIGIN_MIRRORS) {
+		if (!origin_bytes_take(in, OUTPUT_PLACE_BYTES, &head)) return false;
+		o->seq = le64_get(head.p);
+		o->time_ns = (int64_t)le64_get(head.p + 8);
+	}
+	return origin_bytes_take(in, OUTPUT_HEAD_BYTES, &head) &&
+	       origin_bytes_take(in, le32_get(head.p), &o->subject) &&
+	       origin_bytes_take(in, le32_get(head.p + 4), &o->header) &&
+	       origin_bytes_take(in, le32_get(head.p + 8), &o->payload);
+}
+
 bool origin_request_decode(struct slice in, struct origin_decoded *out)
 {
 	struct slice head;
 	struct origin_request *r = &out->request;
 	if (!origin_bytes_take(&in, REQUEST_HEAD_BYTES, &head)) return false;
-	if (head.p[0] > ORIGIN_FORGET || head.p[2] > ORIGIN_OUTPUTS_MAX || !slice_is_zero(slice_of(head.p + 3, 5)))
+	if (head.p[0] > ORIGIN_FORGET || head.p[2] > ORIGIN_OUTPUTS_MAX || head.p[3] > ORIGIN_MIRRORS ||
+		!slice_is_zero(slice_of(head.p + 4, 4)))
 		return false;
 	*r = (struct origin_request) { .op = (enum origin_op)head.p[0],
 		.origin.source = le64_get(head.p + 8),
 		.to = { le64_get(head.p + 16), le64_get(head.p + 24) },
 		.predecessor = le64_get(head.p + 32),
 		.outputs = out->outputs,
-		.output_count = head.p[2] };
+		.output_count = head.p[2],
+		.mode = (enum origin_mode)head.p[3] };
 	if (!origin_bytes_take(&in, head.p[1], &r->origin.name)) return false;
-	for (struct origin_output *o = out->outputs; o < out->outputs + r->output_count; o++)
-		if (!origin_bytes_take(&in, OUTPUT_HEAD_BYTES, &head) ||
-			!origin_bytes_take(&in, le32_get(head.p), &o->subject) ||
-			!origin_bytes_take(&in, le32_get(head.p + 4), &o->header) ||
-			!origin_bytes_take(&in, le32_get(head.p + 8), &o->payload))
-			return false;
+	for (size_t i = 0; r->mode != ORIGIN_PUBLISHES && i < ORIGIN_NOTE_WORDS; i++) {
+		if (!origin_bytes_take(&in, 8, &head)) return false;
+		r->note.words[i] = le64_get(head.p);
+	}
+	for (size_t i = 0; i < r->output_count; i++)
+		if (!origin_output_decode(&in, r->mode, &out->outputs[i])) return false;
 	return in.n == 0 && origin_request_problem(r) == NULL;
 }
 

@@ -3,6 +3,7 @@
  * the stages before the first one is proposed. */
 #include "origin_request.h"
 #include "schema_internal.h"
+#include "thebes/stream/sources.h"
 
 /* ---- answers ---- */
 
@@ -54,10 +55,36 @@ struct admitted_output {
 	enum admit_verdict verdict;
 };
 
+/* The origin has accepted the message, so a header that this stream does not allow is stored without an effect. */
+static enum admit_verdict copy_admit(
+	struct station *s, const struct msg *m, bool is_mirror, struct admission *a, struct js_error *e)
+{
+	static stage_fn *const stages[] = {
+#define STAGE(name) stage_##name,
+#include "thebes/stages.def"
+#undef STAGE
+	};
+	bool is_rollup_valid;
+	admission_init(a, m);
+	is_rollup_valid = slice_eq_nocase(a->rollup, SLICE("sub")) || slice_eq_nocase(a->rollup, SLICE("all"));
+	/* Expectations, times to live and features are not checked again. */
+	*a = (struct admission) { .publish = a->publish,
+		.rollup = is_rollup_valid && stream_config(s->stream)->allow_rollup_hdrs ? a->rollup : SLICE_NULL };
+	for (size_t i = 0; i < COUNT_OF(stages); i++) {
+		a->stage = (enum stage)i;
+		if (is_mirror && (i == STAGE_duplicate_id || i == STAGE_duplicate_content || i == STAGE_schema))
+			continue;
+		enum admit_verdict v = stages[i](s, m, a, e);
+		if (v != ADMIT_PASS) return v;
+	}
+	return ADMIT_PASS;
+}
+
 /* If a worker has validated the request, the schema stage gets the result for this output. */
-static enum admit_verdict output_admit(struct station *s, const struct origin_output *in, size_t index,
+static enum admit_verdict output_admit(struct station *s, const struct origin_request *request, size_t index,
 	struct admitted_output *out, struct js_error *e)
 {
+	const struct origin_output *in = &request->outputs[index];
 	const struct waiting_msg *released = s->checks ? s->checks->released : NULL;
 	struct waiting_msg checked = { 0 };
 	out->msg = (struct msg) { .subject = station_transform(s, in->subject, &out->subject),
@@ -69,7 +96,11 @@ static enum admit_verdict output_admit(struct station *s, const struct origin_ou
 		checked.error = released->output_errors ? released->output_errors[index] : NULL;
 		s->checks->released = &checked;
 	}
-	out->verdict = station_admit(s, &out->msg, &out->admission, e);
+	out->verdict = request->mode == ORIGIN_PUBLISHES
+			       ? station_admit(s, &out->msg, &out->admission, e)
+			       : copy_admit(s, &out->msg, request->mode == ORIGIN_MIRRORS, &out->admission, e);
+	out->admission.publish.seq = in->seq;
+	out->admission.publish.time_ns = in->time_ns;
 	if (released) s->checks->released = released;
 	return out->verdict;
 }
@@ -102,18 +133,28 @@ static bool outputs_fit(
 	       js_error_set(e, JS_STORE_FAILED, "maximum bytes exceeded");
 }
 
+/* A source that was removed must not write, least of all the mirror of a promoted stream. A purge may have moved the end
+ * of a mirror. */
+static bool copy_is_current(const struct station *s, const struct origin_request *request)
+{
+	if (!stream_source_find(stream_catalogue_config(s->stream), request->origin.source)) return false;
+	uint64_t before = request->output_count ? request->outputs[0].seq - 1 : request->to.position;
+	return request->mode != ORIGIN_MIRRORS || before >= stream_inflight_last_seq(s->stream);
+}
+
 /* Returns ADMIT_PASS, ADMIT_WAIT, or ADMIT_REJECT with the answer's error set. An output that the schema would make a
  * dead letter is rejected too: the writer still has its input. */
 static enum admit_verdict origin_admit(struct station *s, const struct origin_request *request,
 	struct admitted_output *outputs, struct origin_answer *answer)
 {
 	enum err e = stream_origin_check(s->stream, request);
+	if (e == OK && request->mode != ORIGIN_PUBLISHES && !copy_is_current(s, request)) e = ERR_EXISTS;
 	if (e == ERR_LIMIT) (void)js_error_set(&answer->error, JS_ORIGIN_LIMIT, "%d", STREAM_ORIGINS_MAX);
 	if (e == ERR_EXISTS) (void)js_error_set(&answer->error, JS_ORIGIN_POSITION, NULL);
 	if (e != OK) return ADMIT_REJECT;
 	for (size_t i = 0; i < request->output_count; i++) {
 		struct js_error why = { 0 };
-		enum admit_verdict v = output_admit(s, &request->outputs[i], i, &outputs[i], &why);
+		enum admit_verdict v = output_admit(s, request, i, &outputs[i], &why);
 		if (v == ADMIT_PASS || v == ADMIT_DUPLICATE) continue;
 		if (v == ADMIT_WAIT) return v;
 		station_count_verdict(s, &outputs[i].admission, ADMIT_REJECT);
@@ -127,14 +168,14 @@ static enum admit_verdict origin_admit(struct station *s, const struct origin_re
 }
 
 /* An output may be a duplicate of an earlier one of the same write. */
-static void output_propose(struct station *s, struct admitted_output *o, bool is_first)
+static void output_propose(struct station *s, struct admitted_output *o, bool may_repeat)
 {
 	struct admission *a = &o->admission;
-	if (o->verdict == ADMIT_PASS && !is_first) {
+	if (o->verdict == ADMIT_PASS && may_repeat) {
 		a->stage = STAGE_duplicate_id;
 		o->verdict = stage_duplicate_id(s, &o->msg, a, NULL);
 	}
-	if (o->verdict == ADMIT_PASS && !is_first) {
+	if (o->verdict == ADMIT_PASS && may_repeat) {
 		a->stage = STAGE_duplicate_content;
 		o->verdict = stage_duplicate_content(s, &o->msg, a, NULL);
 	}
@@ -157,7 +198,8 @@ static enum err origin_propose(
 		bytes += outputs[i].msg.subject.n + outputs[i].msg.header.n + outputs[i].msg.payload.n;
 	enum err e = stream_origin_begin(s->stream, request->output_count, bytes);
 	if (e != OK) return e;
-	for (size_t i = 0; i < request->output_count; i++) output_propose(s, &outputs[i], i == 0);
+	for (size_t i = 0; i < request->output_count; i++)
+		output_propose(s, &outputs[i], i > 0 && request->mode != ORIGIN_MIRRORS);
 	c->is_proposed = true;
 	if (request->op == ORIGIN_WRITE) c->answer.stored = request->to;
 	stream_origin_end(s->stream, request, &c->req);
@@ -222,6 +264,9 @@ static bool origin_request_is_allowed(
 	if (problem) return js_error_set(e, JS_ORIGIN_INVALID, "%s", problem);
 	if (origin_request_bytes(request) > s->stations->groups->options.entry_bytes_max)
 		return js_error_set(e, JS_MESSAGE_TOO_LARGE, NULL);
+	if (request->mode != ORIGIN_PUBLISHES) /* the right to copy was checked with the configuration */
+		return !sink_origin(from).session ||
+		       js_error_set(e, JS_ORIGIN_INVALID, "only the server copies messages");
 	for (size_t i = 0; i < request->output_count; i++) {
 		struct slice subject = request->outputs[i].subject;
 		if (sink_audience(from, subject) != MSG_FOR_ALL)

@@ -78,6 +78,15 @@ void group_call(struct station_job *job, unsigned part, json_t *body, job_answer
 bool consumer_is_guard(json_t *info);
 void job_reset_note(json_t *to, json_t *guard); /* sets the member "reset" */
 
+/* ---- station_origins.c ---- */
+
+struct settings;
+must_check bool origins_settings_add(struct settings *s, json_t *request); /* its member "origins" */
+job_step origins_find, origins_set_partitions;
+void config_set_origins(json_t *config, const struct station_job *job, unsigned part, unsigned part_count);
+void config_promote(json_t *config, bool is_station); /* does nothing unless it has a mirror */
+bool mirror_is_behind(json_t *info);                  /* or may be */
+
 /* ---- groups.c, group_report.c ---- */
 
 void config_set_start(json_t *config, json_t *start /* NULL: the first message */);

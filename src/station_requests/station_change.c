@@ -20,6 +20,7 @@ static json_t *partition_changed_config(const struct station_job *job, unsigned 
 	json_t *config = json_deep_copy(json_object_get(job->parts[part].info, "config"));
 	json_t *subjects = json_object_get(job->request, "subjects");
 	config_patch(config, json_object_get(job->request, "changes"));
+	if (reply_flag(job->request, "promote")) config_promote(config, job->is_station);
 	long long age_ns = reply_number(config, "max_age");
 	if (age_ns > 0 && reply_number(config, "duplicate_window") > age_ns) /* ids are kept no longer than messages */
 		reply_set(config, "duplicate_window", json_integer(age_ns));
@@ -64,6 +65,12 @@ static void partition_plan(struct station_job *job, unsigned part)
 		job_fail(job, JS_STATION_NO_GROUP, "%s", station);
 	else if (!reply_flag(job->request, "accept_loss") && partition_would_remove(p->info, p->config))
 		job_fail(job, JS_STATION_LOSS, "%s", station);
+	else if (!reply_flag(job->request, "accept_loss") && !reply_field(p->config, "mirror") &&
+		 mirror_is_behind(p->info))
+		job_fail(job, JS_STATION_REQUEST,
+			"%s is behind its origin, or does not reach it. To promote it all the same, accept the loss "
+			"(-y, or accept_loss)",
+			station);
 }
 
 static void partition_read(struct station_job *job, unsigned part, json_t *answer)

@@ -98,6 +98,7 @@ static json_t *partition_config(const struct station_job *job, unsigned part, un
 	if (part == with_subjects) (void)json_array_extend(subjects, json_object_get(job->request, "subjects"));
 	reply_set(config, "name", json_string(stream));
 	reply_set(config, "subjects", subjects);
+	config_set_origins(config, job, part, partitions_wanted(job));
 	return config;
 }
 
@@ -247,6 +248,10 @@ static void partitions_add(struct station_job *job)
 		job_fail(job, JS_STATION_REQUEST, "\"known_partitions\" needs \"config\"");
 		return;
 	}
+	if (reply_field(first, "config.mirror") && !reply_flag(job->request, "origins.mirror")) {
+		job_fail(job, JS_STATION_REQUEST, "a mirror has as many partitions as its origin");
+		return;
+	}
 	json_decref(job->model);
 	job->model = json_deep_copy(json_object_get(first, "config"));
 	for (size_t i = 0; i < COUNT_OF(of_first_only); i++) (void)json_object_del(job->model, of_first_only[i]);
@@ -265,7 +270,7 @@ static void growth_check(struct station_job *job)
 	if (partitions_before(job) == 0) job_fail(job, JS_STATION_NOT_FOUND, "%s", reply_text(job->request, "station"));
 }
 
-job_step *const station_create_steps[] = { extent_begin, extent_end, partitions_create, groups_list, partitions_add,
-	NULL };
+job_step *const station_create_steps[] = { origins_find, origins_set_partitions, extent_begin, extent_end,
+	partitions_create, groups_list, partitions_add, NULL };
 job_step *const station_grow_steps[] = { extent_begin, extent_end, growth_check, groups_list, partitions_complete,
 	partitions_add, NULL };

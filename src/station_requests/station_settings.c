@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The settings of a station as the configuration of its streams, and back. */
+#include "job.h"
 #include "settings.h"
 
 #include "thebes/base/values.h"
@@ -148,7 +149,7 @@ bool station_settings_are_given(const struct settings *s)
 {
 	static const char *const keys[] = { "retention", "max_age", "max_msgs", "max_bytes", "dedup", "dedup_content",
 		"subjects", "replicas", "lineage", "dead_letters", "dls_max_age", "dls_max_count", "dls_max_bytes",
-		"schema", "schema_mode" };
+		"schema", "schema_mode", "mirror", "sources", "promote" };
 	for (size_t i = 0; i < COUNT_OF(keys); i++)
 		if (settings_have(s, keys[i])) return true;
 	return false;
@@ -212,9 +213,12 @@ json_t *station_settings_to_create(struct settings *s, const char *station)
 	json_t *config = good ? station_new_config(s, station) : NULL,
 	       *subjects = json_object_get(s->given, "subjects");
 	if (!config) return NULL;
-	return json_pack("{s:s,s:I,s:o,s:o,s:b}", "station", station, "partitions", (json_int_t)partitions, "config",
-		config, "subjects", subjects ? json_incref(subjects) : json_array(), "compare",
+	json_t *request = json_pack("{s:s,s:I,s:o,s:o,s:b}", "station", station, "partitions", (json_int_t)partitions,
+		"config", config, "subjects", subjects ? json_incref(subjects) : json_array(), "compare",
 		station_settings_are_given(s) || settings_have(s, "storage"));
+	if (origins_settings_add(s, request)) return request;
+	json_decref(request);
+	return NULL;
 }
 
 /* ---- a change ---- */
@@ -277,6 +281,7 @@ bool station_settings_to_update(struct settings *s, json_t *infos, const char *l
 		changes_remove_unset(changes, DEAD_LETTERS_KEY);
 		changes_remove_unset(changes, EXPIRED_KEY);
 	}
+	if (reply_flag(s->given, "promote")) reply_set(body, "promote", json_true());
 	if (settings_have(s, "subjects"))
 		reply_set(body, "subjects", json_incref(json_object_get(s->given, "subjects")));
 	return true;

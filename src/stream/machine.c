@@ -275,6 +275,7 @@ static enum err apply_config(struct machine *m, struct slice json)
 	bool begins = next.retention == STREAM_INTEREST && m->config.retention != STREAM_INTEREST;
 	stream_config_deinit(&m->config);
 	m->config = next;
+	origin_table_keep_sources(&m->origins, &m->config);
 	if (begins && m->consumers) m->consumers->interest(m->consumers_arg);
 	for (uint32_t i = 0; next.max_msgs_per_subject > 0 && i < m->subjects.id_next; i++) {
 		struct subject_entry *at = m->subjects.by_id[i];

@@ -2,39 +2,53 @@
 /* The positions of a stream's origins: a sorted array, which each checkpoint after a change writes whole. */
 #include "origin_table.h"
 
+#include "thebes/stream/sources.h"
+
 struct origin_entry {
 	uint64_t source;
 	struct origin_position at;
+	struct origin_note note;
 	uint8_t name_n, name[ORIGIN_NAME_BYTES_MAX];
 };
 _Static_assert(STREAM_ORIGINS_MAX * sizeof(struct origin_entry) < STATE_VALUE_MAX, "all rows are one value");
 
 /* ---- rows ---- */
 
-void origin_row_append(struct buf *b, struct origin origin, struct origin_position at)
+void origin_row_append(struct buf *b, struct origin origin, struct origin_position at, const struct origin_note *note)
 {
 	ASSERT(origin.name.n > 0 && origin.name.n <= ORIGIN_NAME_BYTES_MAX);
 	buf_append_le64(b, origin.source);
 	buf_append_le64(b, at.generation);
 	buf_append_le64(b, at.position);
+	if (!slice_is_zero(slice_of(note, sizeof *note))) {
+		buf_append_byte(b, 0);
+		for (size_t i = 0; i < ORIGIN_NOTE_WORDS; i++) buf_append_le64(b, note->words[i]);
+	}
 	buf_append_byte(b, (uint8_t)origin.name.n);
 	buf_append_slice(b, origin.name);
 }
 
-bool origin_row_next(struct slice *in, struct origin *origin, struct origin_position *at)
+bool origin_row_next(struct slice *in, struct origin *origin, struct origin_position *at, struct origin_note *note)
 {
 	if (in->n < ORIGIN_ROW_HEAD_BYTES) return false;
-	size_t n = in->p[ORIGIN_ROW_HEAD_BYTES - 1];
-	if (n == 0 || n > ORIGIN_NAME_BYTES_MAX || in->n < ORIGIN_ROW_HEAD_BYTES + n) return false;
-	*origin = (struct origin) { slice_of(in->p + ORIGIN_ROW_HEAD_BYTES, n), le64_get(in->p) };
+	bool has_note = in->p[ORIGIN_ROW_HEAD_BYTES - 1] == 0;
+	size_t head = ORIGIN_ROW_HEAD_BYTES + (has_note ? ORIGIN_ROW_NOTE_BYTES : 0);
+	size_t n = in->n < head ? 0 : in->p[head - 1];
+	if (n == 0 || n > ORIGIN_NAME_BYTES_MAX || in->n < head + n) return false;
+	for (size_t i = 0; i < ORIGIN_NOTE_WORDS; i++)
+		note->words[i] = has_note ? le64_get(in->p + ORIGIN_ROW_HEAD_BYTES + 8 * i) : 0;
+	if (has_note && slice_is_zero(slice_of(note, sizeof *note))) return false;
+	*origin = (struct origin) { slice_of(in->p + head, n), le64_get(in->p) };
 	*at = (struct origin_position) { le64_get(in->p + 8), le64_get(in->p + 16) };
-	*in = slice_from(*in, ORIGIN_ROW_HEAD_BYTES + n);
+	*in = slice_from(*in, head + n);
 	return true;
 }
 
 bool origin_record_is_whole(struct slice payload)
 {
-	return origin_row_next(&payload, &(struct origin) { 0 }, &(struct origin_position) { 0 }) && payload.n == 0;
+	struct origin_note note;
+	return origin_row_next(&payload, &(struct origin) { 0 }, &(struct origin_position) { 0 }, &note) &&
+	       payload.n == 0;
 }
 
 int origin_cmp(struct origin a, struct origin b)
@@ -88,12 +102,33 @@ struct origin_position origin_table_get(const struct origin_table *t, struct ori
 	return origin_table_search(t, origin, &i) ? t->entries[i].at : (struct origin_position) { 0 };
 }
 
+struct origin_note origin_table_note(const struct origin_table *t, struct origin origin)
+{
+	uint32_t i;
+	return origin_table_search(t, origin, &i) ? t->entries[i].note : (struct origin_note) { 0 };
+}
+
+void origin_table_keep_sources(struct origin_table *t, const struct stream_config *c)
+{
+	uint32_t kept = 0;
+	for (uint32_t i = 0; i < t->count; i++) {
+		struct origin origin = origin_of_entry(&t->entries[i]);
+		if (!slice_eq(origin.name, SOURCE_ORIGIN_NAME) || stream_source_find(c, origin.source))
+			t->entries[kept++] = t->entries[i];
+	}
+	if (kept == t->count) return;
+	t->count = kept;
+	t->is_dirty = true;
+	t->is_captured = false;
+}
+
 void origin_table_apply(struct origin_table *t, struct slice payload)
 {
 	struct origin origin;
 	struct origin_position at;
+	struct origin_note note;
 	uint32_t i;
-	if (!origin_row_next(&payload, &origin, &at)) return; /* behind a gap, records are not checked first */
+	if (!origin_row_next(&payload, &origin, &at, &note)) return; /* behind a gap, records are not checked first */
 	bool exists = origin_table_search(t, origin, &i);
 	if (exists && at.generation)
 		t->entries[i].at = at;
@@ -101,6 +136,7 @@ void origin_table_apply(struct origin_table *t, struct slice payload)
 		memmove(t->entries + i, t->entries + i + 1, (--t->count - i) * sizeof *t->entries);
 	else if (at.generation)
 		origin_table_insert(t, i, origin, at);
+	if (at.generation) t->entries[i].note = note;
 	t->is_dirty = true;
 	t->is_captured = false;
 }
@@ -113,7 +149,7 @@ void origin_table_capture(struct origin_table *t, struct state_batch *batch, boo
 	t->is_dirty |= all && t->count > 0;
 	if (!t->is_dirty) return;
 	for (uint32_t i = 0; i < t->count; i++)
-		origin_row_append(&value, origin_of_entry(&t->entries[i]), t->entries[i].at);
+		origin_row_append(&value, origin_of_entry(&t->entries[i]), t->entries[i].at, &t->entries[i].note);
 	if (value.n)
 		state_batch_put(batch, SLICE("o"), buf_slice(&value));
 	else
@@ -131,10 +167,12 @@ enum err origin_table_restore(struct origin_table *t, struct slice value)
 {
 	struct origin origin;
 	struct origin_position at;
+	struct origin_note note;
 	while (value.n) {
-		if (!origin_row_next(&value, &origin, &at) || at.generation == 0) return ERR_CORRUPT;
+		if (!origin_row_next(&value, &origin, &at, &note) || at.generation == 0) return ERR_CORRUPT;
 		if (t->count && origin_cmp(origin_of_entry(&t->entries[t->count - 1]), origin) >= 0) return ERR_CORRUPT;
 		origin_table_insert(t, t->count, origin, at);
+		t->entries[t->count - 1].note = note;
 	}
 	return OK;
 }

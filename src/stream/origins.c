@@ -2,10 +2,14 @@
 /* The leader's part of origin positions: compares a write with the position in flight, and keeps its outputs and its
  * record in one batch. Each batch lists its own positions, so they stop counting when the log refuses it. */
 #include "stream_internal.h"
+#include "thebes/stream/sources.h"
 
-/* A roll-up without interest takes two records. */
+/* A roll-up without interest takes two records, and so does a mirrored message behind a gap. */
 enum { OUTPUT_RECORDS_MAX = 2, OUTPUT_MORE_BYTES = OUTPUT_RECORDS_MAX * RECORD_HEAD_BYTES + RECORD_TRAILER_MAX + 8 };
-enum { ORIGIN_RECORD_BYTES_MAX = RECORD_HEAD_BYTES + ORIGIN_ROW_HEAD_BYTES + ORIGIN_NAME_BYTES_MAX + 8 };
+enum {
+	ORIGIN_RECORD_BYTES_MAX =
+		2 * RECORD_HEAD_BYTES + ORIGIN_ROW_HEAD_BYTES + ORIGIN_ROW_NOTE_BYTES + ORIGIN_NAME_BYTES_MAX + 8
+};
 _Static_assert(ORIGIN_OUTPUTS_MAX < BATCH_RECORDS_MAX / OUTPUT_RECORDS_MAX, "a write fits into one batch");
 
 struct origin_position stream_origin(const struct stream *s, struct origin origin)
@@ -13,13 +17,24 @@ struct origin_position stream_origin(const struct stream *s, struct origin origi
 	return origin_table_get(&s->machine.origins, origin);
 }
 
+const char *stream_sources_refusal(const struct stream *s)
+{
+	return log_format_level_refusal(s->options.groups->log, SOURCES_FORMAT_LEVEL);
+}
+
+struct origin_note stream_origin_note(const struct stream *s, struct origin origin)
+{
+	return origin_table_note(&s->machine.origins, origin);
+}
+
 /* Returns true, and sets *out, if the batch has a position of the origin. */
 static bool batch_find_origin(const struct stream_batch *b, struct origin wanted, struct origin_position *out)
 {
 	struct origin origin;
 	struct origin_position at;
+	struct origin_note note;
 	bool is_found = false;
-	for (struct slice rows = buf_slice(&b->origins); origin_row_next(&rows, &origin, &at);) {
+	for (struct slice rows = buf_slice(&b->origins); origin_row_next(&rows, &origin, &at, &note);) {
 		if (origin_cmp(origin, wanted) != 0) continue;
 		*out = at;
 		is_found = true;
@@ -66,7 +81,7 @@ enum err stream_origin_begin(struct stream *s, size_t count, uint64_t bytes)
 	if (BATCH_HEAD_BYTES + bytes > entry_bytes_max) return ERR_TOO_LARGE;
 	stream_propose_first_seq(s);
 	const struct stream_batch *b = s->open;
-	if (b && (b->records + count * OUTPUT_RECORDS_MAX + 1 > BATCH_RECORDS_MAX ||
+	if (b && (b->records + count * OUTPUT_RECORDS_MAX + 2 > BATCH_RECORDS_MAX ||
 			 b->body.n + bytes > u64_min(BATCH_BYTES_MAX, entry_bytes_max) ||
 			 (s->is_out_of_space && !b->grows)))
 		stream_flush(s);
@@ -78,14 +93,25 @@ enum err stream_origin_begin(struct stream *s, size_t count, uint64_t bytes)
 	return OK;
 }
 
+void stream_origin_skip_to(struct stream *s, uint64_t seq)
+{
+	ASSERT(s->is_batch_held && seq >= s->inflight.last_seq && seq <= ORIGIN_SEQ_MAX);
+	if (seq == s->inflight.last_seq || diag_fault(s->options.diag, FAULT_bug_mirror_closes_gaps)) return;
+	enum err e = stream_add_record(s, &(struct record) { .kind = RECORD_SKIP_TO, .seq = seq }, NULL, true);
+	ASSERT(e == OK);
+	s->inflight.last_seq = s->open->seq_last = seq;
+}
+
 void stream_origin_end(struct stream *s, const struct origin_request *request, struct stream_req *r)
 {
 	ASSERT(s->is_batch_held);
 	bool is_write = request->op == ORIGIN_WRITE;
+	if (is_write && request->mode == ORIGIN_MIRRORS) stream_origin_skip_to(s, request->to.position);
 	struct stream_batch *b = stream_batch_open(s);
 	size_t row_at = b->origins.n;
 	b->new_origins += is_write && origin_inflight(s, request->origin).generation == 0;
-	origin_row_append(&b->origins, request->origin, is_write ? request->to : (struct origin_position) { 0 });
+	origin_row_append(
+		&b->origins, request->origin, is_write ? request->to : (struct origin_position) { 0 }, &request->note);
 	struct record record = { .kind = RECORD_ORIGIN,
 		.time_ns = stream_next_time(s),
 		.payload = slice_from(buf_slice(&b->origins), row_at) };

@@ -324,6 +324,7 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 {
 	if (!s->leading) return ERR_NOT_LEADER;
 	stream_propose_first_seq(s);
+	if (m->seq) stream_origin_skip_to(s, m->seq - 1);
 	const struct machine *k = &s->machine;
 	bool stores = stream_would_store(s, m->subject);
 	/* A message without interest is skipped; its message id is still remembered. */
@@ -342,9 +343,10 @@ enum err stream_propose_msg(struct stream *s, const struct stream_publish *m, st
 	batch_reserve(s, &r, true);
 	if (!s->leading) return ERR_NOT_LEADER;
 	r.seq = s->inflight.last_seq + 1; /* not earlier: a refused flush takes sequences back */
-	r.time_ns = stream_next_time(s);
+	r.time_ns = m->time_ns ? m->time_ns : stream_next_time(s);
+	if (r.time_ns > s->inflight.time_ns) s->inflight.time_ns = r.time_ns;
 	/* A roll-up of the whole stream takes effect even if its message is not stored. */
-	bool clears = !stores && m->rollup == STREAM_ROLLUP_ALL;
+	bool clears = !stores && m->rollup == STREAM_ROLLUP_ALL && !m->seq;
 	enum err e = stream_add_record(s, &r, clears ? NULL : req, true);
 	if (e != OK) return e;
 	*seq = s->inflight.last_seq = s->open->seq_last = r.seq;

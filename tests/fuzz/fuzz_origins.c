@@ -33,9 +33,10 @@ static void fuzz_records(struct slice in)
 	struct state_batch first = { 0 }, all = { 0 };
 	struct origin origin;
 	struct origin_position at;
+	struct origin_note note;
 	struct slice key, value;
 	bool is_put;
-	for (struct slice rest = in, row = in; origin_row_next(&rest, &origin, &at); row = rest) {
+	for (struct slice rest = in, row = in; origin_row_next(&rest, &origin, &at, &note); row = rest) {
 		ASSERT(origin_record_is_whole(slice_first(row, row.n - rest.n)));
 		origin_table_apply(&table, slice_first(row, row.n - rest.n));
 		ASSERT(origin_table_get(&table, origin).position == (at.generation ? at.position : 0));
@@ -46,7 +47,7 @@ static void fuzz_records(struct slice in)
 	struct slice ops = buf_slice(&all.ops);
 	enum err e = state_batch_next(&ops, &is_put, &key, &value) == OK ? origin_table_restore(&restored, value) : OK;
 	ASSERT(e == OK && restored.count == table.count);
-	while (origin_row_next(&in, &origin, &at))
+	while (origin_row_next(&in, &origin, &at, &note))
 		ASSERT(origin_table_get(&restored, origin).position == origin_table_get(&table, origin).position);
 	state_batch_deinit(&first);
 	state_batch_deinit(&all);

@@ -43,6 +43,8 @@ struct stream_stages {
 	int has_lineage;          /* boolean: each message is stored with its producer */
 };
 
+struct stream_source; /* thebes/stream/sources.h */
+
 struct stream_config {
 	char *name, *description; /* owned, never NULL */
 	char **subjects;          /* owned */
@@ -63,6 +65,11 @@ struct stream_config {
 	struct stream_mapping transform; /* subject_transform: of messages before they are stored */
 	struct stream_mapping republish; /* of messages after they are stored */
 	bool republish_headers_only;
+	struct stream_source *sources; /* owned; with is_mirror the only one is the mirror's origin */
+	size_t source_count;
+	bool is_mirror;
+	bool mirror_direct; /* it answers direct gets for its origin */
+	bool hides_owners;  /* only in a copy that is printed for clients */
 	struct stream_stages stages;
 	char *metadata;       /* owned: JSON object text, or NULL */
 	char *placement;      /* owned: JSON object text, or NULL; kept and shown */
@@ -75,7 +82,7 @@ void stream_config_deinit(struct stream_config *c);
 void stream_config_copy(struct stream_config *to, const struct stream_config *from);
 /* Parses a request of STREAM.CREATE or STREAM.UPDATE, with the types that Go's decoder accepts. Fills in defaults
  * and checks everything that does not depend on other streams (texts §9.1). Fields that this server does not
- * implement and that change the stored messages or their visibility (mirror, sources, …) are
+ * implement and that change the stored messages or their visibility are
  * refused by name when set. On failure returns false, sets *e and leaves *c empty. */
 must_check bool stream_config_parse(struct stream_config *c, struct slice json, struct js_error *e);
 /* Parses the same request from a client, where duplicate_window has a maximum (jetstream.limits.duplicate_window, in

@@ -32,6 +32,9 @@ struct stream_publish {
 	/* Set by stream_duplicate_by_id and stream_duplicate_by_payload. Without the second the payload is not remembered. */
 	struct fingerprint id_fingerprint, payload_fingerprint;
 	const struct stream_preview *preview; /* borrowed; may be NULL */
+	/* Only between stream_origin_begin and stream_origin_end, for a mirror. 0: the next sequence, the current time. */
+	uint64_t seq;
+	int64_t time_ns;
 };
 /* Assigns the next sequence and a time to the message and adds it to the open batch; *seq is the sequence. With
  * discard old, records later in the same batch enforce the limits. */

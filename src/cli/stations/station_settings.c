@@ -82,6 +82,8 @@ static void station_print_added(const struct options *o, json_t *info, json_t *g
 	retention_print(&text, config, o->partitions);
 	if (json_array_size(groups) == 0 && stream_keeps_nothing(info))
 		output_line("%s, so create one first: thebes group add %s NAME", buf_str(&text), name);
+	else if (reply_field(config, "mirror"))
+		output_line("%s: thebes station info %s", buf_str(&text), name);
 	else
 		output_line("%s: thebes produce %s hello", buf_str(&text), name);
 	buf_deinit(&text);
@@ -239,6 +241,7 @@ static int station_set(struct nats_conn *conn, const struct options *o, struct s
 	if (!station_settings_check_change(s)) return cli_usage_error(o, "%s", buf_str(&s->problem));
 	json_t *body = station_body(o);
 	int code = EXIT_FAILED;
+	if (o->promote && o->yes) reply_set(body, "accept_loss", json_true());
 	if (station_find(&f, conn, o, STATION_FIND_TO_CHANGE))
 		code = station_settings_to_update(s, f.is_station ? f.infos : NULL, f.label, body)
 			       ? station_set_run(conn, o, &f, body)

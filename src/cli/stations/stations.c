@@ -192,6 +192,7 @@ static void show_info(const struct options *o, json_t *info)
 	if (retention && strcmp(retention, "limits") != 0)
 		(void)printf("  kept until   %s\n",
 			strcmp(retention, "interest") == 0 ? "every group has acknowledged it" : "it is acknowledged");
+	origins_show(info);
 	show_limits(config);
 	schema_show_attachment(info);
 	show_stages(json_object_get(info, "stages"));

@@ -3,6 +3,7 @@
 #include "checkup.h"
 
 #include "thebes/lineage.h"
+#include "thebes/mirror.h"
 #include "thebes/station_requests.h"
 
 #define STUCK_AFTER_DEFAULT_NS SECONDS(60)
@@ -174,6 +175,62 @@ static void check_replicas(struct checkup *k, const struct walk_item *item)
 	checkup_add(k, &f);
 }
 
+/* ---- mirrors and sources ---- */
+
+#define SOURCE_PATIENCE_NS SECONDS(10)
+#define SOURCE_GAP_SHOWN_NS SECONDS(86400)
+
+static void report_stopped_source(
+	struct checkup *k, const struct walk_item *item, const char *origin, const struct js_error *why)
+{
+	struct finding f;
+	if (!finding_init(&f, k, CHECK_source_stopped, item)) return;
+	f.is_critical = why->id == JS_MIRROR_DIVERGED;
+	print_place(&f.summary, &f);
+	buf_printf(&f.summary, " copies nothing from %s: %s", origin, why->text);
+	buf_append_str(&f.remedy, f.is_critical ? "create the mirror again, or make it independent: "
+						: "it continues by itself when the cause is gone; watch it with ");
+	print_command(&f, f.is_critical ? "station set" : "station info", f.is_critical ? "--promote -y" : "");
+	json_put_str(&f.details, "origin", origin);
+	checkup_add(k, &f);
+}
+
+static void report_source_gap(
+	struct checkup *k, const struct walk_item *item, const char *origin, const struct source_status *s)
+{
+	struct finding f;
+	if (!finding_init(&f, k, CHECK_source_gap, item)) return;
+	f.since_ns = s->gap_ns > s->recreated_ns ? s->gap_ns : s->recreated_ns;
+	print_place(&f.summary, &f);
+	if (s->gap_ns > s->recreated_ns)
+		buf_printf(&f.summary,
+			" lacks %llu message%s that %s removed before the copy, last sequences %llu to %llu",
+			(unsigned long long)s->missed, plural(s->missed), origin, (unsigned long long)s->gap_first,
+			(unsigned long long)s->gap_last);
+	else
+		buf_printf(
+			&f.summary, " may lack messages of %s, which was created again or has lost messages", origin);
+	buf_append_str(
+		&f.remedy, "let the origin keep its messages longer than an outage lasts; this is shown for a day");
+	json_put_str(&f.details, "origin", origin);
+	json_put_u64(&f.details, "missed", s->missed);
+	checkup_add(k, &f);
+}
+
+static void check_sources(struct checkup *k, const struct walk_item *item)
+{
+	const struct stream_config *c = item->stream->config;
+	for (size_t i = 0; i < c->source_count; i++) {
+		struct source_status s;
+		source_status_get(k->walk.monitor->store.stations, item->station, &c->sources[i], &s);
+		int64_t found_ns = c->is_mirror || s.gap_ns > s.recreated_ns ? s.gap_ns : s.recreated_ns;
+		if (s.error.id == JS_MIRROR_DIVERGED || s.failing_ns >= SOURCE_PATIENCE_NS)
+			report_stopped_source(k, item, c->sources[i].name, &s.error);
+		else if (found_ns && checkup_age_ns(k, found_ns) < SOURCE_GAP_SHOWN_NS)
+			report_source_gap(k, item, c->sources[i].name, &s);
+	}
+}
+
 void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 {
 	const struct stream_state *state = &item->stream->state;
@@ -181,6 +238,7 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	check_damage(k, item);
 	if (!item->stream->is_leader) return;
 	check_replicas(k, item);
+	check_sources(k, item);
 	if (state->consumer_count || state->msgs == 0) return;
 	/* Plain streams without consumers are logs and buckets, which are read directly. */
 	struct buf station = { 0 };

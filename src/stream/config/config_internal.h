@@ -6,15 +6,26 @@
 
 #include "thebes/js_fields.h"
 #include "thebes/stream.h"
+#include "thebes/stream/sources.h"
 
 enum { METADATA_MAX_BYTES = 128 * 1024 };
 
 /* config_subjects.c: subject_transform and republish */
 extern const struct js_field_ops config_transform_ops, config_republish_ops;
+void mapping_deinit(struct stream_mapping *m);
+must_check bool mapping_compile(struct stream_mapping *m, struct buf *why);
+void mapping_copy(struct stream_mapping *to, const struct stream_mapping *from);
 void config_subjects_deinit(struct stream_config *c);
 void config_subjects_copy(struct stream_config *to, const struct stream_config *from);
 /* Checks and compiles both, after the subjects. `is_pedantic`: refuses where it would otherwise adjust a value. */
 must_check bool config_subjects_finish(struct stream_config *c, bool is_pedantic, struct js_error *e);
+
+/* config_sources.c: mirror and sources */
+extern const struct js_field_ops config_mirror_ops, config_sources_ops;
+void config_sources_deinit(struct stream_config *c);
+void config_sources_copy(struct stream_config *to, const struct stream_config *from);
+must_check bool config_sources_finish(struct stream_config *c, struct js_error *e); /* checks and compiles them */
+bool config_mirrors_are_equal(const struct stream_config *a, const struct stream_config *b);
 
 /* config_stages.c: sets c->stages from c->metadata. Returns false with *e set if a key `thebes.*` is unknown or has an
  * invalid value; the other keys are read nevertheless. */

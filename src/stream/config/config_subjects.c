@@ -27,7 +27,7 @@ static void mapping_set(struct stream_mapping *m, struct slice src, struct slice
 
 static struct slice text_of(const char *s) { return s ? slice_of_str(s) : SLICE_NULL; }
 
-static void mapping_deinit(struct stream_mapping *m)
+void mapping_deinit(struct stream_mapping *m)
 {
 	mem_free(m->src);
 	mem_free(m->dest);
@@ -35,14 +35,14 @@ static void mapping_deinit(struct stream_mapping *m)
 	*m = (struct stream_mapping) { 0 };
 }
 
-static bool mapping_compile(struct stream_mapping *m, struct buf *why)
+bool mapping_compile(struct stream_mapping *m, struct buf *why)
 {
 	subject_transform_free(m->compiled);
 	m->compiled = subject_transform_new(text_of(m->src), text_of(m->dest), why);
 	return m->compiled != NULL;
 }
 
-static void mapping_copy(struct stream_mapping *to, const struct stream_mapping *from)
+void mapping_copy(struct stream_mapping *to, const struct stream_mapping *from)
 {
 	struct buf why = { 0 };
 	*to = (struct stream_mapping) { 0 };

@@ -175,10 +175,13 @@ static const struct js_field config_rows[] = {
 	{ "allow_msg_ttl", JS_FIELD_BOOL, true, offsetof(struct stream_config, allow_msg_ttl), NULL, NULL },
 	{ "subject_delete_marker_ttl", JS_FIELD_I64, false,
 		offsetof(struct stream_config, subject_delete_marker_ttl_ns), NULL, NULL },
+	{ "mirror", JS_FIELD_OTHER, false, 0, NULL, &config_mirror_ops },
+	{ "sources", JS_FIELD_OTHER, false, 0, NULL, &config_sources_ops },
 	{ "metadata", JS_FIELD_OTHER, false, 0, NULL, &metadata_ops },
 	{ "placement", JS_FIELD_OTHER, false, 0, NULL, &placement_ops },
 	{ "restoring", JS_FIELD_BOOL, false, offsetof(struct stream_config, is_restoring), NULL, NULL },
 	{ "thebes_revision", JS_FIELD_U64, false, offsetof(struct stream_config, revision), NULL, NULL },
+	{ "mirror_direct", JS_FIELD_BOOL, true, offsetof(struct stream_config, mirror_direct), NULL, NULL },
 };
 static const struct js_fields config_fields = { "StreamConfig", config_rows, COUNT_OF(config_rows) };
 
@@ -187,9 +190,8 @@ static const struct js_fields config_fields = { "StreamConfig", config_rows, COU
  * clients consumer_limits. */
 /* allow_atomic and allow_batched are not in the table: clients set them by default, and the reply shows that the
  * stream has neither. Such batches are refused when they are published (station/admit.c). */
-static const struct js_refused refused_fields[] = { { "mirror", NULL, NULL }, { "sources", NULL, NULL },
-	{ "allow_msg_counter", NULL, NULL }, { "allow_msg_schedules", NULL, NULL },
-	{ "persist_mode", NULL, "default" } };
+static const struct js_refused refused_fields[] = { { "allow_msg_counter", NULL, NULL },
+	{ "allow_msg_schedules", NULL, NULL }, { "persist_mode", NULL, "default" } };
 
 void stream_config_deinit(struct stream_config *c)
 {
@@ -201,6 +203,7 @@ void stream_config_deinit(struct stream_config *c)
 	mem_free(c->placement);
 	mem_free(c->template_owner);
 	config_subjects_deinit(c);
+	config_sources_deinit(c);
 	*c = (struct stream_config) { 0 };
 }
 
@@ -217,6 +220,7 @@ void stream_config_copy(struct stream_config *to, const struct stream_config *fr
 	to->subjects = mem_alloc((from->subject_count + 1) * sizeof *to->subjects);
 	for (size_t i = 0; i < from->subject_count; i++) to->subjects[i] = mem_strdup(from->subjects[i]);
 	config_subjects_copy(to, from);
+	config_sources_copy(to, from);
 }
 
 /* ---- parsing ---- */
@@ -227,8 +231,6 @@ static bool config_refuse_unimplemented(const json_t *root, struct js_error *e)
 	if (r)
 		return js_error_set(
 			e, JS_STREAM_CONFIG, "%s is not supported by this server", r->inside ? r->inside : r->key);
-	if (json_is_true(js_json_get(root, "mirror_direct"))) /* this server has no mirrors */
-		return js_error_set(e, JS_STREAM_CONFIG, "stream has no mirror but does have mirror direct");
 	return true;
 }
 
@@ -307,6 +309,7 @@ static bool check_ages(struct stream_config *c, int64_t window_max_ns, bool is_p
 		return js_error_set(e, JS_STREAM_CONFIG, "max age needs to be >= 100ms");
 	if (c->duplicate_window_ns < 0)
 		return js_error_set(e, JS_STREAM_CONFIG, "duplicates window can not be negative");
+	if (c->duplicate_window_ns == 0 && c->source_count) return true; /* its origins have refused duplicates */
 	if (c->duplicate_window_ns == 0 && !default_window(c, window_max_ns, is_pedantic, e)) return false;
 	if (c->max_age_ns && c->duplicate_window_ns > c->max_age_ns)
 		return js_error_set(e, JS_STREAM_CONFIG, "duplicates window can not be larger then max age");
@@ -382,8 +385,8 @@ static bool normalize_limits(struct stream_config *c, bool is_pedantic, struct j
 
 static bool config_finish(struct stream_config *c, int64_t window_max_ns, bool is_pedantic, struct js_error *e)
 {
-	if (!normalize_limits(c, is_pedantic, e) || !check_name(c, e)) return false;
-	if (c->subject_count == 0) {
+	if (!normalize_limits(c, is_pedantic, e) || !check_name(c, e) || !config_sources_finish(c, e)) return false;
+	if (c->subject_count == 0 && c->source_count == 0) {
 		mem_free(c->subjects);
 		c->subjects = mem_zalloc(2 * sizeof *c->subjects);
 		c->subjects[c->subject_count++] = mem_strdup(c->name);
@@ -414,6 +417,7 @@ static struct stream_config config_without_revision(const struct stream_config *
 {
 	struct stream_config borrowed = *c;
 	borrowed.revision = 0;
+	borrowed.hides_owners = true;
 	return borrowed;
 }
 
@@ -426,7 +430,6 @@ void stream_config_print(struct buf *b, const struct stream_config *c)
 void stream_config_encode(struct buf *b, const struct stream_config *c)
 {
 	js_fields_print(b, &config_fields, c);
-	json_put_bool(b, "mirror_direct", false);
 	json_end_object(b);
 }
 
@@ -449,6 +452,10 @@ bool stream_config_request(struct stream_config *c, struct slice json, int64_t w
 	}
 	c->is_restoring = false; /* clients cannot set these */
 	c->revision = 0;
+	for (size_t i = 0; i < c->source_count; i++) {
+		mem_free(c->sources[i].owner);
+		c->sources[i].owner = NULL;
+	}
 	stream_config_print(&b, c);
 	bool fits = b.n <= CONFIG_MAX_BYTES;
 	buf_deinit(&b);
@@ -494,7 +501,7 @@ bool stream_config_can_update(const struct stream_config *now, const struct stre
 	};
 	for (size_t i = 0; i < COUNT_OF(rules); i++)
 		if (rules[i].broken) return js_error_set(e, JS_STREAM_CONFIG, "%s", rules[i].text);
-	return true;
+	return !next->is_mirror || config_mirrors_are_equal(now, next) || js_error_set(e, JS_MIRROR_UPDATE, NULL);
 }
 
 bool stream_config_overlaps(const struct stream_config *c, struct slice subject_pattern)

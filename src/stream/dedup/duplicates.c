@@ -21,6 +21,7 @@ static uint64_t duplicate_find(
 
 uint64_t stream_duplicate_by_id(const struct stream *s, struct stream_publish *m)
 {
+	if (s->machine.config.duplicate_window_ns == 0) return 0;
 	bool is_known = m->preview && m->preview->msg_id.n && slice_eq(m->preview->msg_id, m->msg_id);
 	m->id_fingerprint = is_known ? m->preview->id_fingerprint : fingerprint_of_id(m->msg_id);
 	return duplicate_find(s, &s->machine.ids, m->id_fingerprint, s->machine.config.duplicate_window_ns,

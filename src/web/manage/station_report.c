@@ -34,6 +34,7 @@ static json_t *partition_row(json_t *info)
 		"stream", stream, "subjects", subjects ? json_incref(subjects) : json_array(), "lag",
 		reply_number(info, "lag"), "dead_letters", reply_number(info, "state.num_dead_letters"), "damage",
 		reply_field(info, "doubt.reason"), "config", json_object_get(info, "config"));
+	members_copy(row, info, (const char *const[]) { "mirror", "sources", NULL });
 	members_copy(row, json_object_get(info, "state"), of_state);
 	members_copy(row, json_object_get(info, "cluster"), of_cluster);
 	return row;

@@ -158,7 +158,9 @@ static void a_refused_output_refuses_the_whole_write(void **state)
 
 static void duplicates_are_left_out_and_the_position_moves(void **state)
 {
-	const struct origin_output same = { SLICE("s.a"), SLICE("NATS/1.0\r\nNats-Msg-Id: x\r\n\r\n"), SLICE("p") };
+	const struct origin_output same = {
+		.subject = SLICE("s.a"), .header = SLICE("NATS/1.0\r\nNats-Msg-Id: x\r\n\r\n"), .payload = SLICE("p")
+	};
 	const struct origin_output outputs[] = { same, same };
 	struct writer w;
 	(void)state;

@@ -47,7 +47,7 @@ static void refused(void **state)
 			"discard new per subject requires discard new policy to be set" },
 		{ "{\"name\":\"a\",\"discard\":\"new\",\"discard_new_per_subject\":true}", 10052,
 			"discard new per subject requires max msgs per subject > 0" },
-		{ "{\"name\":\"a\",\"mirror\":{\"name\":\"b\"}}", 10052, "mirror is not supported by this server" },
+		{ "{\"name\":\"a\",\"mirror\":{}}", 10142, "mirrored stream name is invalid" },
 		{ "{\"name\":\"a\",\"sources\":[{\"name\":\"b\"}]}", 10052, "sources is not supported by this server" },
 		{ "{\"name\":\"a\",\"subject_delete_marker_ttl\":5}", 10052,
 			"subject delete marker TTL must be at least 1 second" },

@@ -29,7 +29,7 @@ static void copy_handle(struct task *t, struct pump *p, const struct pump_msg *m
 	struct pump_output outputs[PUMP_MSGS_MAX];
 	(void)t;
 	for (size_t i = 0; i < count; i++)
-		outputs[i] = (struct pump_output) { i, { SLICE("t"), { 0 }, msgs[i].payload } };
+		outputs[i] = (struct pump_output) { i, { .subject = SLICE("t"), .payload = msgs[i].payload } };
 	pump_write(p, SLICE("T"), generation, outputs, count);
 }
 

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* stream/sources — the settings `mirror` and `sources` of a stream (spec §5.5). A mirror is a stream's only source. */
+#ifndef THEBES_STREAM_SOURCES_H
+#define THEBES_STREAM_SOURCES_H
+
+#include "thebes/stream/config.h"
+
+enum { SOURCES_FORMAT_LEVEL = 5, STREAM_SOURCES_MAX = 512, SOURCE_TRANSFORMS_MAX = 256 };
+
+/* The name of every source's origin (thebes/origins.h). No consumer, and so no flow, can have it. */
+#define SOURCE_ORIGIN_NAME SLICE(".source")
+
+/* All texts are owned, and NULL if they are empty. */
+struct stream_source {
+	char *name; /* of the origin stream */
+	uint64_t start_seq;
+	int64_t start_time_ns; /* 0: none */
+	char *filter;
+	struct stream_mapping *transforms; /* owned; one without `dest` only filters */
+	size_t transform_count;
+	bool is_external, has_consumer;
+	char *api_prefix, *deliver_prefix;
+	char *consumer, *consumer_subject; /* a durable consumer that the user has created in the origin */
+	/* The user whose right to read the origin it needs. Stored, but neither shown nor compared. */
+	char *owner;
+	uint64_t id; /* a hash of what distinguishes it from the stream's other sources */
+};
+
+struct stream;
+/* Returns NULL if the store may have mirrors, sources and their consumers; else the reason (log_format_level_refusal). */
+const char *stream_sources_refusal(const struct stream *s);
+/* Returns NULL if the stream has no source with this id. */
+const struct stream_source *stream_source_find(const struct stream_config *c, uint64_t id);
+bool stream_source_is_filtered(const struct stream_source *s);
+/* Appends the members that a configuration and the state of a source share: name, external, filter and transforms. */
+void stream_source_print_members(struct buf *b, const struct stream_source *s);
+/* Append the fields of the header Nats-Stream-Source before and after the sequence: `ORDERS` and `eu.> >`. */
+void stream_source_print_label(struct buf *b, const struct stream_source *s);
+void stream_source_print_filters(struct buf *b, const struct stream_source *s);
+/* Appends the 8 letters and digits by which nats-server abbreviates a text. */
+void short_hash_print(struct buf *b, struct slice text);
+
+#endif

@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Mirrors and sources in requests: their rights, their checks against other streams, and direct gets for an origin. */
+#include "api_internal.h"
+
+#include "thebes/auth_requests.h"
+#include "thebes/mirror.h"
+#include "thebes/stored_user.h"
+
+/* ---- rights ---- */
+
+static bool source_is_kept(const struct stream_config *old, const struct stream_source *s)
+{
+	const struct stream_source *before = old ? stream_source_find(old, s->id) : NULL;
+	return before && before->start_seq == s->start_seq && before->start_time_ns == s->start_time_ns &&
+	       slice_eq(slice_of_str(before->deliver_prefix), slice_of_str(s->deliver_prefix)) &&
+	       slice_eq(slice_of_str(before->consumer_subject), slice_of_str(s->consumer_subject));
+}
+
+bool api_sources_stay_inside(
+	const struct stream_config *old, const struct stream_config *c, struct sink *from, struct js_error *e)
+{
+	for (const struct stream_source *s = c->sources; s < c->sources + c->source_count; s++) {
+		if (source_is_kept(old, s)) continue;
+		if (s->is_external || s->has_consumer)
+			return js_error_set(
+				e, JS_SOURCE_DENIED, "rights on stations do not cover `external` and `consumer`");
+		if (!api_may_read(from, SLICE("$JS.API."), slice_of_str(s->name)))
+			return js_error_set(e, JS_SOURCE_DENIED, "the user may not read %s", s->name);
+	}
+	return true;
+}
+
+/* A user may keep the source of another one, and takes it over if the other may no longer read the origin. */
+static void source_set_owner(const struct api_request *r, const struct stream_config *old, struct stream_source *s)
+{
+	const char *owner = NULL;
+	if (r->sender.n && source_is_kept(old, s)) {
+		const struct auth_consumer reader = { .stream = slice_of_str(s->name) };
+		owner = stream_source_find(old, s->id)->owner;
+		if (!owner) return;
+		if (!auth_user_may_create(r->account, slice_of_str(owner), &reader)) owner = NULL;
+	}
+	if (r->sender.n) s->owner = api_text(owner ? slice_of_str(owner) : buf_slice(&r->sender));
+}
+
+/* ---- checks ---- */
+
+/* Streams that are being written to the catalogue count, so that two requests cannot form a cycle together. */
+static const struct stream_config *source_find_config(void *arg, struct slice name)
+{
+	const struct api_request *r = arg;
+	LIST_EACH (node, &r->api->requests) {
+		const struct api_request *other = CONTAINER_OF(node, struct api_request, link);
+		if (other->in_catalogue && other->account == r->account && slice_eq_str(name, other->config.name))
+			return &other->config;
+	}
+	const struct station *s = stations_find_any(r->api->stations, r->account->name, name);
+	return s ? stream_catalogue_config(station_stream(s)) : NULL;
+}
+
+bool api_check_sources(struct api_request *r, const struct station *s)
+{
+	const struct source_lookup lookup = { source_find_config, r, r->api->stations->domain };
+	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, SOURCES_FORMAT_LEVEL);
+	if (r->config.source_count && refusal) return js_error_set(&r->error, JS_FORMAT_LEVEL, "%s", refusal);
+	for (size_t i = 0; i < r->config.source_count; i++)
+		source_set_owner(r, s ? stream_catalogue_config(station_stream(s)) : NULL, &r->config.sources[i]);
+	return sources_check(&r->config, &lookup, &r->error);
+}
+
+/* ---- direct gets ---- */
+
+struct station *api_direct_stand_in(const struct api_account *a, struct slice stream)
+{
+	const struct stations *t = a->api->stations;
+	if (t->copying.count == 0) return NULL;
+	const struct station *s = stations_find(t, a->account->name, stream);
+	if (s && (!t->relay || relay_is_local(t->relay, station_group(s)) || relay_leader(t->relay, station_group(s))))
+		return NULL;
+	a->account->router.stats.work += t->copying.count;
+	return mirror_find_direct(t, a->account, stream);
+}
+
+bool api_stand_in_is_ready(const struct api_account *a, const struct station *mirror)
+{
+	struct source_status status;
+	source_status_get(a->api->stations, mirror, stream_catalogue_config(station_stream(mirror))->sources, &status);
+	return status.has_caught_up && status.error.id != JS_MIRROR_DIVERGED;
+}

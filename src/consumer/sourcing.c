@@ -1,0 +1,41 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The consumers through which a mirror or source, here or in a nats-server, reads a stream (spec §5.5). It always asks for
+ * the same name. Where messages stay without acks it gets a new ephemeral consumer each time; in a work queue or an interest
+ * stream it gets one durable consumer, whose messages it acknowledges with its answers to flow control. */
+#include "consumer_internal.h"
+
+#include "thebes/stream/sources.h"
+
+#define FLOW_ACKS_HEARTBEAT_NS ((int64_t)SECONDS(1))
+enum { SUFFIX_BYTES = 8, NAME_BYTES_MAX = 255 };
+
+void sourcing_config_adapt(struct consumer_config *c, const struct consumers *consumers)
+{
+	bool is_requested = c->sourcing && c->direct;
+	if (stream_sources_refusal(consumers->stream)) c->sourcing = false;
+	if (!is_requested || c->durable) return;
+	if (c->sourcing && stream_config(consumers->stream)->retention != STREAM_LIMITS) {
+		c->durable = mem_strdup(c->name);
+		c->direct = false;
+		c->ack_policy = ACK_FLOW_CONTROL;
+		c->ack_wait_ns = c->inactive_threshold_ns = c->max_deliver = 0;
+		return;
+	}
+	size_t n = u64_min(strlen(c->name), NAME_BYTES_MAX - 1 - SUFFIX_BYTES);
+	c->name = mem_realloc(c->name, n + SUFFIX_BYTES + 2);
+	c->name[n] = '-';
+	consumer_random_name(consumers->io, c->name + n + 1, SUFFIX_BYTES + 1);
+}
+
+bool flow_acks_config_check(struct consumer_config *c, const struct stream *s, struct js_error *e)
+{
+	if (c->ack_policy != ACK_FLOW_CONTROL) return true;
+	const char *refusal = stream_sources_refusal(s);
+	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
+	c->flow_control = true;
+	c->idle_heartbeat_ns = FLOW_ACKS_HEARTBEAT_NS;
+	if (!c->deliver_subject) return js_error_set(e, JS_FLOW_ACKS_PUSH, NULL);
+	if (c->max_ack_pending < 0) return js_error_set(e, JS_FLOW_ACKS_PENDING, NULL);
+	if (c->ack_wait_ns || c->backoff_count) return js_error_set(e, JS_FLOW_ACKS_WAIT, NULL);
+	return c->max_deliver <= 0 || js_error_set(e, JS_FLOW_ACKS_MAX_DELIVER, NULL);
+}

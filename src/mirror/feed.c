@@ -1,0 +1,374 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The phases of a feed: reads its position, asks the origin for a consumer, and does so again after trouble. */
+#include "feed.h"
+
+#include <stdio.h>
+
+#include "thebes/auth_requests.h"
+
+#define READ_TIMEOUT_NS SECONDS(10)
+#define SILENCE_MAX_NS (4 * SOURCE_HEARTBEAT_NS)
+#define RETRY_NS MILLIS(50) /* doubled after each failure */
+#define RETRY_MAX_NS SECONDS(2)
+#define ANSWER_WAIT_NS SECONDS(1) /* likewise */
+#define ANSWER_WAIT_MAX_NS SECONDS(8)
+#define DIVERGED_RETRY_NS SECONDS(10)
+
+static uint64_t feed_backoff_ns(const struct feed *f, uint64_t first_ns, uint64_t max_ns)
+{
+	return u64_min(first_ns << u64_min(f->failures, 8), max_ns);
+}
+
+static void feed_enter(struct feed *f, enum feed_phase to, uint64_t timer_ns)
+{
+	static const bool is_allowed[][FEED_RECEIVING + 1] = {
+		[FEED_READING] = { [FEED_RECALLING] = true, [FEED_WAITING] = true },
+		[FEED_RECALLING] = { [FEED_WAITING] = true },
+		[FEED_WAITING] = { [FEED_WAITING] = true, [FEED_ASKING] = true },
+		[FEED_ASKING] = { [FEED_WAITING] = true, [FEED_RECEIVING] = true },
+		[FEED_RECEIVING] = { [FEED_WAITING] = true },
+	};
+	ASSERT(to == FEED_READING || is_allowed[f->phase][to]);
+	f->phase = to;
+	if (to != FEED_RECEIVING) local_unsubscribe(&f->deliveries);
+	buf_clear(&f->flow_subject);
+	io_timer_start(feed_io(f), &f->timer, timer_ns);
+}
+
+void feed_reconnect(struct feed *f)
+{
+	bool has_diverged = f->error.id == JS_MIRROR_DIVERGED;
+	feed_enter(f, FEED_WAITING, has_diverged ? DIVERGED_RETRY_NS : feed_backoff_ns(f, RETRY_NS, RETRY_MAX_NS));
+	f->failures++;
+}
+
+void feed_restart(struct feed *f)
+{
+	local_call_cancel(&f->read);
+	feed_queue_clear(f);
+	feed_enter(f, FEED_READING, feed_backoff_ns(f, RETRY_NS, RETRY_MAX_NS));
+	f->failures++;
+}
+
+/* ---- trouble ---- */
+
+void feed_log(const struct feed *f, enum diag_level level, const char *format, ...)
+{
+	const struct task *t = f->task;
+	struct buf line = { 0 }, clean = { 0 };
+	va_list ap;
+	buf_printf(&line, "stream %.*s", SLICE_FMT(t->stream));
+	if (!slice_eq(t->account, AUTH_ACCOUNT_GLOBAL)) buf_printf(&line, " of account %.*s", SLICE_FMT(t->account));
+	buf_printf(&line, ", %s %s", f->is_mirror ? "mirror of" : "source", f->source->name);
+	if (f->source->api_prefix) buf_printf(&line, " at %s", f->source->api_prefix);
+	buf_append_str(&line, ": ");
+	va_start(ap, format);
+	buf_vprintf(&line, format, ap);
+	va_end(ap);
+	buf_append_clean(&clean, buf_slice(&line));
+	diag_line(t->stations->diag, level, "%s", buf_str(&clean));
+	buf_deinit(&line);
+	buf_deinit(&clean);
+}
+
+void feed_fail(struct feed *f, enum js_error_id id, const char *format, ...)
+{
+	struct js_error e = { .id = f->is_mirror ? JS_MIRROR_SETUP : JS_SOURCE_SETUP };
+	va_list ap;
+	if (id != JS_OK) e.id = id;
+	va_start(ap, format);
+	(void)vsnprintf(e.text, sizeof e.text, format, ap);
+	va_end(ap);
+	if (f->error.id == JS_OK) f->failed_at_ns = io_now_ns(feed_io(f));
+	if (strcmp(e.text, f->error.text) != 0) feed_log(f, DIAG_WARN, "nothing is copied: %s", e.text);
+	f->error = e;
+}
+
+void feed_recover(struct feed *f)
+{
+	f->failures = 0;
+	if (f->error.id == JS_OK || f->queue.is_refused) return;
+	feed_log(f, DIAG_INFO, "messages are copied again");
+	f->error = (struct js_error) { 0 };
+}
+
+/* No right on a station covers the name `*`, which stands for an origin elsewhere. */
+bool feed_check_right(struct feed *f)
+{
+	const struct stream_source *s = f->source;
+	if (!s->owner) return true;
+	const struct auth_consumer reader = { .stream = s->is_external ? SLICE("*") : slice_of_str(s->name) };
+	if (auth_user_may_create(f->task->client.account, slice_of_str(s->owner), &reader)) return true;
+	feed_fail(f, JS_SOURCE_DENIED, "user \"%s\" may no longer read the origin: update the stream as another user",
+		s->owner);
+	feed_restart(f);
+	return false;
+}
+
+/* ---- the position ---- */
+
+void feed_begin_at(struct feed *f, uint64_t position)
+{
+	f->received = f->queue.sent = f->queue.stored;
+	if (f->origin.generation == 0 || position > f->received.position) {
+		if (f->origin.generation == 0) f->origin.generation = 1;
+		if (position && !f->origin.began_ns) f->origin.began_ns = io_wall_ns(feed_io(f));
+		feed_queue_add(f, (struct feed_item) { .seq = position }, NULL);
+	}
+	feed_enter(f, FEED_WAITING, 0);
+}
+
+/* A mirror's messages show its position too, as after a restore. */
+static void feed_begin_mirror(struct feed *f, const struct stream *s)
+{
+	struct stream_state state;
+	stream_state(s, &state);
+	if (state.last_seq > f->queue.stored.position) {
+		bool is_known = stream_is_live(s, state.last_seq);
+		f->queue.stored.last_seq = is_known ? state.last_seq : 0;
+		f->queue.stored.last_ns = is_known ? state.last_time_ns : 0;
+	}
+	feed_begin_at(f, u64_min(state.last_seq, ORIGIN_SEQ_MAX));
+}
+
+static void feed_read_done(struct local_call *q, enum err result, const struct local_msg *m)
+{
+	struct feed *f = CONTAINER_OF(q, struct feed, read);
+	struct station *s = task_station(f->task);
+	struct origin_answer answer;
+	if (!s || result != OK || !origin_answer_parse(m->payload, &answer) || answer.error.id != JS_OK) {
+		feed_restart(f);
+		return;
+	}
+	feed_stored_get(station_stream(s), f->source, &f->origin, &f->queue.stored);
+	if (f->is_mirror)
+		feed_begin_mirror(f, station_stream(s));
+	else if (f->origin.generation)
+		feed_begin_at(f, 0);
+	else
+		feed_enter(f, FEED_RECALLING, RETRY_MAX_NS);
+	feeds_recall(f->task->state);
+}
+
+/* The read includes the writes that an earlier run has left in flight. */
+static void feed_read(struct feed *f, struct station *s)
+{
+	const struct origin_request request = { .op = ORIGIN_READ, .origin = source_origin(f->source) };
+	struct local_client *client = &f->task->client;
+	struct js_error e;
+	if (station_origin_send(s, &client->sink, &request, local_expect(client, &f->read).subject, &e)) return;
+	feed_fail(f, e.id, "%s", e.text);
+	feed_restart(f);
+}
+
+/* ---- the consumer ---- */
+
+static void feed_print_random(struct buf *b, const struct feed *f)
+{
+	buf_printf(b, "%016llx", (unsigned long long)io_random_u64(feed_io(f)));
+}
+
+/* Users' subscriptions receive nothing under `_GR_.`. Exports and leaf permissions name the prefixes of nats-server. */
+static void feed_print_inbox(struct buf *b, const struct feed *f, const char *prefix, const char *kind)
+{
+	buf_clear(b);
+	buf_printf(b, "%s.%s.", f->source->is_external ? prefix : "_GR_.source", kind);
+	feed_print_random(b, f);
+}
+
+/* Every leader of the stream finds the same durable consumer under this name. */
+static void feed_print_consumer(struct buf *b, const struct feed *f, uint64_t generation)
+{
+	const struct feeds *feeds = f->task->state;
+	struct buf key = { 0 };
+	buf_printf(&key, "%.*s %.*s %lld %llu %llu", SLICE_FMT(f->task->account), SLICE_FMT(f->task->stream),
+		(long long)feeds->created_ns, (unsigned long long)f->source->id, (unsigned long long)generation);
+	buf_append_str(b, f->is_mirror ? "JS_MIRROR_" : "JS_SRC_");
+	short_hash_print(b, buf_slice(&key));
+	buf_deinit(&key);
+}
+
+void feed_delete_consumer(struct feed *f, struct local_client *client, uint64_t generation)
+{
+	struct buf subject = { 0 }, reply = { 0 };
+	if (f->source->has_consumer || generation == 0) return;
+	source_api_subject_print(&subject, f->source, "CONSUMER.DELETE");
+	buf_append_byte(&subject, '.');
+	feed_print_consumer(&subject, f, generation);
+	feed_print_inbox(&reply, f, "$JSC", "R");
+	(void)!local_publish(
+		client, &(struct local_msg) { .subject = buf_slice(&subject), .reply = buf_slice(&reply) });
+	buf_deinit(&subject);
+	buf_deinit(&reply);
+}
+
+static void feed_choose_start(const struct feed *f, struct source_request *q)
+{
+	const struct feed_place *at = &f->received;
+	bool is_first = f->origin.generation == 1;
+	if (at->last_seq) {
+		q->start_seq = at->last_seq;
+	} else if (f->origin.began_ns) {
+		q->start_seq = u64_max(at->position + 1, is_first ? f->source->start_seq : 0);
+	} else if (is_first) {
+		q->start_seq = f->source->start_seq;
+		q->start_time_ns = f->source->start_time_ns;
+	} else if (at->last_ns) {
+		q->start_time_ns = at->last_ns + 1;
+	}
+}
+
+static void feed_on_sub_end(struct feed *f)
+{
+	feed_fail(f, JS_INSUFFICIENT_RESOURCES, "the server is out of memory");
+	if (f->phase >= FEED_ASKING) feed_reconnect(f);
+}
+
+static void feed_on_answers_end(struct local_sub *sub, enum err why)
+{
+	(void)why;
+	feed_on_sub_end(CONTAINER_OF(sub, struct feed, answers));
+}
+
+static void feed_on_deliveries_end(struct local_sub *sub, enum err why)
+{
+	(void)why;
+	feed_on_sub_end(CONTAINER_OF(sub, struct feed, deliveries));
+}
+
+static void feed_subscribe(struct feed *f, struct local_sub *sub, const struct buf *subject)
+{
+	enum err e = local_subscribe(&f->task->client, sub, buf_slice(subject), SLICE_NULL);
+	ASSERT(e == OK);
+}
+
+static void feed_ask(struct feed *f)
+{
+	const struct stream_source *s = f->source;
+	struct local_client *client = &f->task->client;
+	struct buf name = { 0 }, subject = { 0 }, body = { 0 };
+	feed_print_consumer(&name, f, f->origin.generation);
+	if (f->is_legacy) feed_print_random(&name, f);
+	feed_print_inbox(
+		&f->deliver_subject, f, s->deliver_prefix ? s->deliver_prefix : "$JS", f->is_mirror ? "M" : "S");
+	if (s->has_consumer) {
+		buf_clear(&f->deliver_subject);
+		buf_append_str(&f->deliver_subject, s->consumer_subject);
+	}
+	struct source_request q = { .consumer = buf_slice(&name),
+		.deliver_subject = buf_slice(&f->deliver_subject),
+		.is_sourcing = !f->is_legacy };
+	feed_choose_start(f, &q);
+	f->session = (struct feed_session) { .asked_seq = q.start_seq, .pending = f->session.pending };
+	source_request_print(&subject, &body, s, &q);
+	if (!local_sub_is_active(&f->answers)) feed_subscribe(f, &f->answers, &f->answer_subject);
+	const struct local_msg m = {
+		.subject = buf_slice(&subject), .reply = buf_slice(&f->answer_subject), .payload = buf_slice(&body)
+	};
+	feed_enter(f, FEED_ASKING, feed_backoff_ns(f, ANSWER_WAIT_NS, ANSWER_WAIT_MAX_NS));
+	if (local_publish_to_responders(client, &m) != OK) {
+		feed_fail(f, JS_OK, "no server is connected that answers %s",
+			s->api_prefix ? s->api_prefix : "for the origin");
+		feed_reconnect(f);
+	}
+	buf_deinit(&name);
+	buf_deinit(&subject);
+	buf_deinit(&body);
+}
+
+/* A server before 2.14 rejects the member `sourcing`, or ignores it and so takes a repeated name for an update. */
+static bool answer_is_of_legacy_origin(const struct source_answer *a)
+{
+	return a->error.id == JS_INVALID_JSON ||
+	       (a->error.id == JS_CONSUMER_CREATE && strstr(a->error.text, "be updated"));
+}
+
+static void feed_on_answer(struct local_sub *sub, const struct local_msg *m)
+{
+	struct feed *f = CONTAINER_OF(sub, struct feed, answers);
+	struct source_answer a;
+	if (f->phase != FEED_ASKING) return;
+	if (m->status || !source_answer_parse(m->header, m->payload, buf_slice(&f->deliver_subject), &a)) {
+		feed_fail(f, JS_OK, m->status ? "the origin is not available" : "the origin's answer is invalid");
+	} else if (a.error_code && !f->is_legacy && answer_is_of_legacy_origin(&a)) {
+		f->is_legacy = true;
+	} else if (a.error_code) {
+		feed_fail(f, a.error.id, "%s", a.error.text);
+	} else if (f->source->has_consumer && !a.has_acks) {
+		struct js_error e;
+		(void)js_error_set(&e, f->is_mirror ? JS_MIRROR_CONSUMER_ACKS : JS_SOURCE_CONSUMER_ACKS, NULL);
+		feed_fail(f, e.id, "%s", e.text);
+	} else if (!a.is_for_request) {
+		return; /* it answers an earlier request */
+	} else if (feed_accept_consumer(f, &a)) {
+		if (!a.is_sourcing) f->is_legacy = true;
+		f->heard_at_ns = io_now_ns(feed_io(f));
+		feed_enter(f, FEED_RECEIVING, SOURCE_HEARTBEAT_NS);
+		feed_subscribe(f, &f->deliveries, &f->deliver_subject);
+		return;
+	}
+	feed_reconnect(f);
+}
+
+/* ---- time ---- */
+
+static void feed_on_timer(struct io_timer *t)
+{
+	struct feed *f = CONTAINER_OF(t, struct feed, timer);
+	struct station *s = task_station(f->task);
+	if (!s || !feed_check_right(f)) return; /* without a station the task stops soon */
+	switch (f->phase) {
+	case FEED_READING: feed_read(f, s); break;
+	case FEED_RECALLING:
+		io_timer_start(feed_io(f), t, RETRY_MAX_NS);
+		feeds_recall(f->task->state);
+		break;
+	case FEED_WAITING:
+		if (feed_queue_bytes(f))
+			feed_enter(f, FEED_WAITING, f->queue.is_refused ? RETRY_MAX_NS : MILLIS(5));
+		else
+			feed_ask(f);
+		break;
+	case FEED_ASKING:
+		feed_fail(f, JS_OK, "the origin does not answer");
+		feed_reconnect(f);
+		break;
+	case FEED_RECEIVING:
+		if (io_now_ns(feed_io(f)) - f->heard_at_ns < SILENCE_MAX_NS) {
+			io_timer_start(feed_io(f), t, SOURCE_HEARTBEAT_NS);
+			break;
+		}
+		if (!f->queue.is_refused) feed_fail(f, JS_OK, "the origin sends neither messages nor heartbeats");
+		feed_reconnect(f);
+		break;
+	}
+}
+
+/* ---- life ---- */
+
+void feed_open(struct feed *f, struct feeds *feeds, const struct stream_source *source)
+{
+	*f = (struct feed) { .task = feeds->task,
+		.source = source,
+		.is_mirror = feeds->config.is_mirror,
+		.is_filtered = stream_source_is_filtered(source),
+		.read = { .done = feed_read_done, .timeout_ns = READ_TIMEOUT_NS },
+		.answers = { .on_msg = feed_on_answer, .on_end = feed_on_answers_end },
+		.deliveries = { .on_msg = feed_on_delivery, .on_end = feed_on_deliveries_end },
+		.timer.fire = feed_on_timer };
+	stream_source_print_label(&f->label, source);
+	stream_source_print_filters(&f->filters, source);
+	feed_print_inbox(&f->answer_subject, f, "$JSC", "R");
+	feed_subscribe(f, &f->answers, &f->answer_subject); /* early: other nodes must learn of it before a request */
+	feed_queue_init(f);
+	feed_enter(f, FEED_READING, 0);
+}
+
+void feed_close(struct feed *f)
+{
+	struct buf *const texts[] = { &f->answer_subject, &f->deliver_subject, &f->flow_subject, &f->label, &f->filters,
+		&f->scratch };
+	io_timer_stop(feed_io(f), &f->timer);
+	feed_queue_clear(f);
+	for (size_t i = 0; i < COUNT_OF(texts); i++) buf_deinit(texts[i]);
+}

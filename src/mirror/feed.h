@@ -1,0 +1,150 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* feed — copies the messages of one source. The stored position is its only cursor: after any doubt it asks the origin for
+ * a new consumer there.
+ *
+ *   READING ──> RECALLING ──> WAITING ──the queue is stored──> ASKING ──answer──> RECEIVING
+ *      │  └──────────>──────────┘ └──<──an error, silence, a lost delivery──┴──<──────┘
+ *      └──<── from any phase: the outcome of a write is unknown */
+#ifndef THEBES_MIRROR_FEED_H
+#define THEBES_MIRROR_FEED_H
+
+#include "protocol.h"
+#include "thebes/mirror.h"
+#include "thebes/origins.h"
+#include "thebes/task.h"
+
+enum feed_phase {
+	FEED_READING,   /* its position */
+	FEED_RECALLING, /* it has none: recall.c searches the stream's messages */
+	FEED_WAITING,
+	FEED_ASKING, /* for a consumer */
+	FEED_RECEIVING,
+};
+
+/* These two are stored with each write: as generation, position and note. */
+struct feed_origin {
+	uint64_t generation;  /* rises when a source begins again in a recreated origin */
+	uint64_t identity;    /* of source_answer */
+	int64_t began_ns;     /* of the generation's first consumer; 0: it had none yet */
+	int64_t recreated_ns; /* 0: never. A mirror is stopped while it is set */
+	bool has_caught_up;
+};
+struct feed_place {
+	uint64_t position;
+	/* The last message. Each consumer starts with it: another time shows another history. Sequence 0: not known; a time
+	 * is then that of an earlier generation. */
+	uint64_t last_seq;
+	int64_t last_ns;
+	uint64_t missed, gap_first, gap_last;
+	int64_t gap_ns;
+	bool has_caught_up; /* the messages that came with feed_origin.has_caught_up are included */
+};
+
+/* A message that waits to be stored, or without a subject only a step of the position. The three texts follow it. */
+struct feed_item {
+	uint64_t seq;
+	int64_t time_ns;
+	uint64_t missed; /* of the sequences between the previous item and this one */
+	uint32_t subject_n, header_n, payload_n;
+	bool keeps_end; /* a step that leaves the last sequence of a mirror alone */
+};
+
+/* Offsets count all bytes that were ever queued. */
+struct feed_queue {
+	struct buf items;
+	uint64_t start_at, stored_at, sent_at; /* of items.p; behind the stored items; behind those in flight */
+	uint64_t msgs;                         /* that are not stored */
+	struct feed_place stored, sent;
+	struct list writes; /* of struct feed_write (owned), oldest first */
+	size_t write_count, outputs_max;
+	struct io_timer timer;
+	bool is_refused; /* the stream refuses the oldest message */
+};
+
+/* The current consumer. */
+struct feed_session {
+	char consumer[SOURCE_CONSUMER_BYTES_MAX + 1];
+	uint64_t asked_seq, identity;
+	uint64_t consumer_seq, seq, pending; /* of the last delivery */
+	bool has_acks;
+	bool is_initial; /* the generation's first consumer, until it is idle */
+	bool is_suspect; /* the first delivery must be the last message that was copied */
+	/* A request of flow control is answered when the queue is stored up to flow_at. */
+	uint64_t flow_at, flow_consumer_seq, flow_seq;
+	uint64_t stepped_at_ns; /* of the last step over messages that the filter excludes */
+};
+
+struct feed {
+	struct task *task;                  /* borrowed */
+	const struct stream_source *source; /* borrowed from the task's copy of the configuration */
+	bool is_mirror, is_filtered;
+	bool is_legacy; /* the origin does not know `sourcing` */
+	enum feed_phase phase;
+	struct feed_origin origin;
+	struct feed_place received; /* behind the queue; without the gaps */
+	struct feed_queue queue;
+	struct feed_session session;
+	struct local_call read;
+	struct local_sub answers, deliveries;
+	struct buf answer_subject, deliver_subject, flow_subject;
+	struct buf label, filters, scratch; /* of Nats-Stream-Source */
+	struct io_timer timer;
+	unsigned failures;                                    /* in a row */
+	uint64_t heard_at_ns, failed_at_ns, gap_logged_at_ns; /* 0: never */
+	bool is_recalled;                                     /* the running search includes it */
+	uint64_t recalled_seq;                                /* 0: not found yet */
+	struct js_error error;
+};
+
+/* The state of the task. */
+struct feeds {
+	struct task *task;           /* borrowed */
+	struct stream_config config; /* a copy */
+	struct feed *all;            /* owned: one for each source */
+	uint64_t group;
+	int64_t created_ns;
+	/* recall.c: it reads the sequences from `low` to `high`, then twice as many below them */
+	struct stream_read recall;
+	uint64_t recall_low, recall_high, recall_end;
+	bool is_recalling;
+};
+
+static inline struct io *feed_io(const struct feed *f) { return f->task->stations->io; }
+static inline struct origin source_origin(const struct stream_source *source)
+{
+	return (struct origin) { SOURCE_ORIGIN_NAME, source->id };
+}
+
+/* feed.c */
+void feed_open(struct feed *f, struct feeds *feeds, const struct stream_source *source);
+void feed_close(struct feed *f); /* after the task's client */
+/* Asks the origin to delete the feed's durable consumer of this generation, and does not wait for the answer. */
+void feed_delete_consumer(struct feed *f, struct local_client *client, uint64_t generation);
+void feed_begin_at(struct feed *f, uint64_t position); /* ends READING or RECALLING */
+void feed_reconnect(struct feed *f);                   /* keeps the queue */
+void feed_restart(struct feed *f);                     /* drops it */
+/* Sets the error that the stream's information shows, and logs it once. JS_OK is the general error of a mirror or source. */
+void feed_fail(struct feed *f, enum js_error_id id, const char *format, ...) printf_like(3, 4);
+void feed_recover(struct feed *f); /* clears it */
+void feed_log(const struct feed *f, enum diag_level level, const char *format, ...) printf_like(3, 4);
+must_check bool feed_check_right(struct feed *f); /* restarts the feed if its owner may not read the origin */
+
+/* receive.c */
+/* Compares the new consumer with the position. Returns false if the feed has to ask for another one. */
+must_check bool feed_accept_consumer(struct feed *f, const struct source_answer *answer);
+void feed_on_delivery(struct local_sub *sub, const struct local_msg *m);
+void feed_answer_flow_control(struct feed *f); /* if one is due */
+
+/* queue.c */
+void feed_queue_init(struct feed *f);
+void feed_queue_clear(struct feed *f);
+void feed_queue_add(struct feed *f, struct feed_item item, const struct local_msg *m); /* m NULL: a step */
+static inline uint64_t feed_queue_end(const struct feed *f) { return f->queue.start_at + f->queue.items.n; }
+static inline uint64_t feed_queue_bytes(const struct feed *f) { return feed_queue_end(f) - f->queue.stored_at; }
+void feed_stored_get(const struct stream *s, const struct stream_source *source, struct feed_origin *origin,
+	struct feed_place *place);
+
+/* recall.c */
+void feeds_recall(struct feeds *feeds); /* starts the search unless it runs, or a feed is still READING */
+
+#endif

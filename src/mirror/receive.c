@@ -1,0 +1,248 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Decides what a delivery is: the next message, a repeat, the end of a gap, or a message of another history. */
+#include "feed.h"
+
+#include "thebes/wire.h"
+
+#define GAP_LOG_NS SECONDS(60)
+#define FILTER_STEP_NS SECONDS(5)   /* each step is a write */
+#define QUEUE_BYTES_MAX (128 * MIB) /* flow control keeps it far lower */
+enum { CAUGHT_UP_PENDING = 10 };
+
+/* ---- another history ---- */
+
+/* A mirror stops, because its sequences are taken. A source continues with the messages that are newer than its last one,
+ * which is right for a new stream, for one from a backup, and for one that has lost its end. */
+static void feed_note_other_history(struct feed *f)
+{
+	bool is_news = !f->is_mirror || !f->origin.recreated_ns;
+	ASSERT(feed_queue_bytes(f) == 0);
+	if (is_news) {
+		f->origin.recreated_ns = io_wall_ns(feed_io(f));
+		diag_count(f->task->stations->diag, COUNTER_source_origins_recreated);
+	}
+	if (f->is_mirror) {
+		struct js_error e;
+		(void)js_error_set(&e, JS_MIRROR_DIVERGED, "%llu", (unsigned long long)f->received.position);
+		feed_fail(f, e.id, "%s", e.text);
+	} else {
+		feed_log(f, DIAG_WARN,
+			"the origin was created again or has lost messages. Its messages up to sequence %llu were "
+			"copied; "
+			"copying continues with those that are newer",
+			(unsigned long long)f->received.position);
+		f->origin = (struct feed_origin) { .generation = f->origin.generation + 1,
+			.recreated_ns = f->origin.recreated_ns,
+			.has_caught_up = f->origin.has_caught_up };
+		f->queue.stored.position = f->queue.stored.last_seq = 0;
+		f->received = f->queue.sent = f->queue.stored;
+	}
+	if (is_news) feed_queue_add(f, (struct feed_item) { .seq = f->received.position, .keeps_end = true }, NULL);
+}
+
+static void feed_trust_origin(struct feed *f)
+{
+	struct feed_origin *o = &f->origin;
+	bool has_changed = !o->began_ns || o->identity != f->session.identity || (f->is_mirror && o->recreated_ns);
+	f->session.is_suspect = false;
+	o->identity = f->session.identity;
+	if (!o->began_ns) o->began_ns = io_wall_ns(feed_io(f));
+	if (f->is_mirror) o->recreated_ns = 0;
+	if (has_changed) feed_queue_add(f, (struct feed_item) { .seq = f->received.position, .keeps_end = true }, NULL);
+}
+
+/* ---- gaps ---- */
+
+/* Returns the first sequence that is neither copied nor excluded by the configured start. */
+static uint64_t feed_next_seq(const struct feed *f)
+{
+	return u64_max(f->received.position + 1, f->origin.generation == 1 ? f->source->start_seq : 0);
+}
+
+static void feed_report_gap(struct feed *f, uint64_t missed, uint64_t last)
+{
+	uint64_t now = io_now_ns(feed_io(f));
+	diag_add(f->task->stations->diag, COUNTER_source_messages_missed, missed);
+	if (f->gap_logged_at_ns && now - f->gap_logged_at_ns < GAP_LOG_NS) return;
+	f->gap_logged_at_ns = now;
+	feed_log(f, DIAG_WARN,
+		"the origin has removed %s%llu messages before they were copied (sequences %llu to %llu). Let it keep "
+		"messages longer; "
+		"`thebes station info` counts further gaps",
+		f->is_filtered ? "up to " : "", (unsigned long long)missed, (unsigned long long)feed_next_seq(f),
+		(unsigned long long)last);
+}
+
+/* The origin has no message from the position up to `seq`. */
+static void feed_step_over(struct feed *f, uint64_t seq, bool is_gap)
+{
+	if (seq < feed_next_seq(f)) return;
+	uint64_t missed = is_gap ? seq - feed_next_seq(f) + 1 : 0;
+	if (missed) feed_report_gap(f, missed, seq);
+	feed_queue_add(f, (struct feed_item) { .seq = seq, .missed = missed }, NULL);
+}
+
+/* Sequences that were free before the feed began are no loss, and neither are those that the filter excludes. The number
+ * of pending messages then shows how many were removed since the previous delivery. */
+static uint64_t feed_missed_before(const struct feed *f, const struct source_delivery *d)
+{
+	uint64_t skipped = d->seq - feed_next_seq(f), counted = f->session.pending;
+	if (skipped == 0 || (!f->is_filtered && d->time_ns > f->origin.began_ns)) return skipped;
+	return counted > d->pending ? u64_min(skipped, counted - d->pending - 1) : 0;
+}
+
+/* ---- a new consumer ---- */
+
+bool feed_accept_consumer(struct feed *f, const struct source_answer *answer)
+{
+	struct feed_session *s = &f->session;
+	const struct feed_place *at = &f->received;
+	bool had_begun = f->origin.began_ns != 0;
+	memcpy(s->consumer, answer->consumer, sizeof s->consumer);
+	s->is_initial = !had_begun;
+	s->has_acks = answer->has_acks;
+	s->identity = answer->identity ? answer->identity : f->origin.identity;
+	s->pending = answer->pending;
+	s->is_suspect = at->position && ((f->origin.identity && s->identity != f->origin.identity) ||
+						(f->is_mirror && f->origin.recreated_ns));
+	/* A consumer with acks starts behind the last ack. Another one starts earlier than asked if the stream ends there. */
+	bool is_behind = at->position && !s->has_acks && answer->start_seq < s->asked_seq;
+	bool can_compare = !s->has_acks && at->last_seq == answer->start_seq && answer->pending;
+	if (is_behind || (s->is_suspect && !can_compare)) {
+		feed_note_other_history(f);
+		return false;
+	}
+	if (s->is_suspect) return true;
+	if (!had_begun && s->has_acks) feed_delete_consumer(f, &f->task->client, f->origin.generation - 1);
+	feed_trust_origin(f);
+	feed_step_over(f, answer->start_seq - 1, had_begun);
+	return true;
+}
+
+/* ---- flow control and heartbeats ---- */
+
+/* For a consumer with acks the header acknowledges the messages. */
+void feed_answer_flow_control(struct feed *f)
+{
+	struct buf header = { 0 };
+	if (f->flow_subject.n == 0 || f->queue.stored_at < f->session.flow_at) return;
+	buf_printf(&header, "NATS/1.0\r\nNats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n\r\n",
+		(unsigned long long)f->session.flow_consumer_seq, (unsigned long long)f->session.flow_seq);
+	(void)!local_publish(&f->task->client,
+		&(struct local_msg) { .subject = buf_slice(&f->flow_subject), .header = buf_slice(&header) });
+	buf_clear(&f->flow_subject);
+	buf_deinit(&header);
+}
+
+/* The origin chooses the subject, and the feed has the server's authority: it must not publish anywhere else. */
+static void feed_on_flow_control(struct feed *f, struct slice subject)
+{
+	struct feed_session *s = &f->session;
+	if (!slice_has_prefix(subject, SLICE("$JS.FC.")) || slice_eq(subject, buf_slice(&f->flow_subject))) return;
+	buf_clear(&f->flow_subject);
+	buf_append_slice(&f->flow_subject, subject);
+	s->flow_at = feed_queue_end(f);
+	s->flow_consumer_seq = s->consumer_seq;
+	s->flow_seq = s->seq;
+	feed_answer_flow_control(f);
+}
+
+/* The origin has nothing to deliver up to last_seq. */
+static void feed_on_idle(struct feed *f, uint64_t last_seq)
+{
+	uint64_t now = io_now_ns(feed_io(f));
+	if (!f->is_filtered) feed_step_over(f, last_seq, !f->session.is_initial || f->session.pending);
+	f->session.pending = 0;
+	f->session.is_initial = false;
+	f->origin.has_caught_up = true;
+	if (feed_queue_bytes(f)) return;
+	bool steps = last_seq >= feed_next_seq(f) && now - f->session.stepped_at_ns >= FILTER_STEP_NS;
+	if (steps) f->session.stepped_at_ns = now;
+	if (steps || !f->queue.stored.has_caught_up)
+		feed_queue_add(f,
+			(struct feed_item) { .seq = steps ? last_seq : f->received.position, .keeps_end = true }, NULL);
+}
+
+static void feed_on_heartbeat(struct feed *f, struct slice header)
+{
+	struct slice stalled = header_get(header, SLICE("Nats-Consumer-Stalled"));
+	uint64_t consumer_seq, last_seq;
+	if (slice_to_u64(header_get(header, SLICE("Nats-Last-Consumer")), &consumer_seq) != OK ||
+		slice_to_u64(header_get(header, SLICE("Nats-Last-Stream")), &last_seq) != OK ||
+		last_seq > ORIGIN_SEQ_MAX)
+		return;
+	if (consumer_seq != f->session.consumer_seq || f->session.is_suspect) {
+		feed_reconnect(f);
+		return;
+	}
+	feed_recover(f);
+	if (stalled.n)
+		feed_on_flow_control(f, stalled);
+	else
+		feed_on_idle(f, last_seq);
+}
+
+/* ---- messages ---- */
+
+/* Returns false if the message shows that the origin has another history. */
+static bool feed_compare_history(struct feed *f, const struct source_delivery *d)
+{
+	const struct feed_place *at = &f->received;
+	if (at->last_seq == 0 || d->seq != at->last_seq)
+		return !f->session.is_suspect && (at->last_seq == 0 || d->seq < at->last_seq || d->seq > at->position);
+	if (d->time_ns != at->last_ns) return false;
+	if (f->session.is_suspect) feed_trust_origin(f);
+	return true;
+}
+
+static void feed_take_message(struct feed *f, const struct source_delivery *d, const struct local_msg *m)
+{
+	if (d->seq < feed_next_seq(f)) return;
+	if (f->received.last_seq == 0 && d->time_ns <= f->received.last_ns) { /* an earlier generation has copied it */
+		feed_step_over(f, d->seq, false);
+		return;
+	}
+	uint64_t missed = feed_missed_before(f, d);
+	if (missed) feed_report_gap(f, missed, d->seq - 1);
+	feed_queue_add(f, (struct feed_item) { .seq = d->seq, .time_ns = d->time_ns, .missed = missed }, m);
+}
+
+static void feed_on_message(struct feed *f, const struct source_delivery *d, const struct local_msg *m)
+{
+	struct feed_session *s = &f->session;
+	bool is_next = d->consumer_seq == s->consumer_seq + 1 ||
+		       diag_fault(f->task->stations->diag, FAULT_bug_source_ignores_loss);
+	if (!is_next || feed_queue_bytes(f) > QUEUE_BYTES_MAX) {
+		feed_reconnect(f);
+		return;
+	}
+	if (!feed_compare_history(f, d)) {
+		if (feed_queue_bytes(f) == 0) feed_note_other_history(f); /* else the next consumer shows it again */
+		feed_reconnect(f);
+		return;
+	}
+	if (s->consumer_seq == 0) feed_recover(f);
+	feed_take_message(f, d, m);
+	s->consumer_seq = d->consumer_seq;
+	s->seq = d->seq;
+	s->pending = d->pending;
+	if (d->pending < CAUGHT_UP_PENDING) f->origin.has_caught_up = true;
+}
+
+void feed_on_delivery(struct local_sub *sub, const struct local_msg *m)
+{
+	struct feed *f = CONTAINER_OF(sub, struct feed, deliveries);
+	struct source_delivery d;
+	ASSERT(f->phase == FEED_RECEIVING);
+	bool is_message = source_delivery_parse(m->reply, &d);
+	if (is_message ? !slice_eq_str(d.consumer, f->session.consumer) : m->status == 0) return;
+	f->heard_at_ns = io_now_ns(feed_io(f));
+	if (is_message)
+		feed_on_message(f, &d, m);
+	else if (m->status != 100)
+		feed_reconnect(f); /* the consumer has ended */
+	else if (m->reply.n)
+		feed_on_flow_control(f, m->reply);
+	else
+		feed_on_heartbeat(f, m->header);
+}

@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Stations that mirror or source other stations and streams: finds the partitions of the origins, and gives each partition
+ * of the station its part of them. The member "origins" of a request is { "mirror": boolean, "names": [], "source": {} },
+ * where "source" has the members that every source of a stream gets besides its name. */
+#include "job.h"
+#include "settings.h"
+
+/* ---- settings ---- */
+
+bool origins_settings_add(struct settings *s, json_t *request)
+{
+	static const char *const details[] = { "origin_domain", "origin_api", "origin_filter", "origin_seq" };
+	bool is_mirror = settings_have(s, "mirror"), has_origins = is_mirror || settings_have(s, "sources");
+	const char *mirror = settings_name(s, "mirror"), *sources = settings_name(s, "sources");
+	for (size_t i = 0; i < COUNT_OF(details); i++)
+		if (!has_origins && settings_have(s, details[i]))
+			return settings_refuse(
+				s, "%s goes with %s or %s", settings_name(s, details[i]), mirror, sources);
+	if (!has_origins) return true;
+	if (is_mirror && (settings_have(s, "sources") || settings_have(s, "subjects")))
+		return settings_refuse(s, "a mirror has neither %s nor %s", sources, settings_name(s, "subjects"));
+	if (settings_have(s, "origin_domain") && settings_have(s, "origin_api"))
+		return settings_refuse(
+			s, "give either %s or %s", settings_name(s, "origin_domain"), settings_name(s, "origin_api"));
+	json_t *source = json_object();
+	json_t *api = settings_have(s, "origin_domain")
+			      ? json_sprintf("$JS.%s.API", reply_text(s->given, "origin_domain"))
+			      : json_incref(json_object_get(s->given, "origin_api"));
+	if (api) reply_set(source, "external", json_pack("{s:o}", "api", api));
+	(void)json_object_set(source, "filter_subject", json_object_get(s->given, "origin_filter"));
+	(void)json_object_set(source, "opt_start_seq", json_object_get(s->given, "origin_seq"));
+	json_t *names = is_mirror ? json_pack("[O]", json_object_get(s->given, "mirror"))
+				  : json_incref(json_object_get(s->given, "sources"));
+	reply_set(
+		request, "origins", json_pack("{s:b,s:o,s:o}", "mirror", is_mirror, "names", names, "source", source));
+	return api || !reply_field(s->given, "origin_domain") ||
+	       settings_refuse(s, "%s is not UTF-8", settings_name(s, "origin_domain"));
+}
+
+/* ---- the streams of the origins ---- */
+
+/* Appends the partitions of the station with this name to "streams", or else the stream. Returns false if there is neither. */
+static bool origin_add_streams(json_t *streams, const char *name, json_t *existing)
+{
+	struct buf stream = { 0 };
+	size_t before = json_array_size(streams);
+	for (unsigned number = 1; number <= STATION_PARTITIONS_MAX; number++) {
+		buf_clear(&stream);
+		station_name_internal(&stream, slice_of_str(name), number);
+		if (!json_object_get(existing, buf_str(&stream))) break;
+		(void)json_array_append_new(streams, json_string(buf_str(&stream)));
+	}
+	if (json_array_size(streams) == before && json_object_get(existing, name))
+		(void)json_array_append_new(streams, json_string(name));
+	buf_deinit(&stream);
+	return json_array_size(streams) > before;
+}
+
+static void origins_listed(struct station_job *job, unsigned item, json_t *answer)
+{
+	json_t *origins = json_object_get(job->request, "origins"), *names = json_object_get(origins, "names");
+	json_t *listed = json_object_get(answer, "streams");
+	(void)item;
+	if (!job_check(job, answer, "origins")) return;
+	json_t *existing = json_object(), *streams = json_array();
+	for (size_t i = 0; i < json_array_size(listed); i++)
+		(void)json_object_set_new(existing, json_string_value(json_array_get(listed, i)), json_true());
+	for (size_t i = 0; i < json_array_size(names); i++) {
+		const char *name = json_string_value(json_array_get(names, i));
+		if (!name || !origin_add_streams(streams, name, existing))
+			job_fail(job, JS_STATION_NOT_FOUND, "%s", name ? name : "");
+	}
+	reply_set(origins, "streams", streams);
+	json_decref(existing);
+}
+
+/* The name of an origin elsewhere is that of a stream. */
+void origins_find(struct station_job *job)
+{
+	json_t *origins = json_object_get(job->request, "origins");
+	if (reply_field(origins, "source.external"))
+		(void)json_object_set(origins, "streams", json_object_get(origins, "names"));
+	else if (origins)
+		job_call_pages(job, 0, "streams", origins_listed, "STREAM.NAMES");
+}
+
+void origins_set_partitions(struct station_job *job)
+{
+	json_int_t count = (json_int_t)json_array_size(reply_field(job->request, "origins.streams"));
+	if (!reply_flag(job->request, "origins.mirror")) return;
+	if (count == 0 || count > STATION_PARTITIONS_MAX || reply_number(job->request, "partitions") > count)
+		job_fail(job, JS_STATION_REQUEST, "a mirror has as many partitions as its origin");
+	else
+		reply_set(job->request, "partitions", json_integer(count));
+}
+
+/* ---- one partition ---- */
+
+static json_t *origin_source_new(const struct station_job *job, json_t *stream)
+{
+	json_t *given = reply_field(job->request, "origins.source");
+	json_t *source = json_is_object(given) ? json_deep_copy(given) : json_object();
+	(void)json_object_set(source, "name", stream);
+	return source;
+}
+
+/* The Memphis SDKs read the subjects of their own partition, so a mirror moves those of the origin's there. */
+static void config_set_mirror(json_t *config, json_t *source)
+{
+	const char *origin = reply_text(source, "name");
+	unsigned partition;
+	struct buf name = { 0 };
+	station_name_external(&name, slice_of_str(origin), &partition);
+	if (partition)
+		reply_set(config, "subject_transform",
+			json_pack("{s:o,s:o}", "src", json_sprintf("%s.>", origin), "dest",
+				json_sprintf("%s.>", reply_text(config, "name"))));
+	reply_set(config, "mirror", source);
+	(void)json_object_del(config, "subjects");
+	buf_deinit(&name);
+}
+
+void config_set_origins(json_t *config, const struct station_job *job, unsigned part, unsigned part_count)
+{
+	json_t *streams = reply_field(job->request, "origins.streams");
+	bool is_added = part >= (unsigned)reply_number(job->result, "previous_partitions") &&
+			reply_number(job->result, "previous_partitions") > 0;
+	if (is_added) (void)json_object_del(config, "sources"); /* the other partitions have them */
+	if (reply_flag(job->request, "origins.mirror")) {
+		config_set_mirror(config, origin_source_new(job, json_array_get(streams, part)));
+	} else if (streams && !is_added) {
+		json_t *sources = json_array();
+		for (size_t i = part; i < json_array_size(streams); i += part_count)
+			(void)json_array_append_new(sources, origin_source_new(job, json_array_get(streams, i)));
+		reply_set(config, "sources", sources);
+	}
+}
+
+/* ---- promotion ---- */
+
+void config_promote(json_t *config, bool is_station)
+{
+	if (!reply_field(config, "mirror")) return;
+	json_t *own = json_sprintf("%s.>", reply_text(config, "name"));
+	if (is_station && json_equal(own, reply_field(config, "subject_transform.dest")))
+		(void)json_object_del(config, "subject_transform");
+	if (is_station) reply_set(config, "subjects", json_pack("[O]", own));
+	(void)json_object_del(config, "mirror");
+	(void)json_object_del(config, "mirror_direct");
+	json_decref(own);
+}
+
+bool mirror_is_behind(json_t *info)
+{
+	return reply_field(info, "mirror") && (reply_number(info, "mirror.lag") || reply_field(info, "mirror.error") ||
+						      reply_number(info, "mirror.active") < 0);
+}

@@ -18,8 +18,9 @@ static struct slice reply_names(struct slice reply)
 {
 	struct slice names = slice_from(reply, sizeof ACK_PREFIX - 1), token;
 	size_t at = 0;
-	return subject_next(names, &at, &token) && subject_next(names, &at, &token) ? slice_first(names, at - 1)
-										    : SLICE_NULL;
+	for (int i = 0; i < 2; i++)
+		if (!subject_next(names, &at, &token)) return SLICE_NULL;
+	return slice_first(names, at - 1);
 }
 
 static uint64_t reply_checksum(struct slice reply)

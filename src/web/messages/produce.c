@@ -191,6 +191,22 @@ static bool outcome_route_to(struct produce_outcome *o, unsigned index, struct b
 	return true;
 }
 
+/* A repetition must reach the partition that knows its id, so an id takes the place of the turn. */
+static unsigned item_partition_index(
+	const struct web_batch *b, const struct batch_item *item, struct partition_choice choice, uint64_t turn)
+{
+	if (item->partition) return (unsigned)item->partition - 1;
+	if (item->subject.n || choice.partition_count == 1) return 0;
+	struct slice header = web_batch_slice(b, item->header), key = SLICE_NULL, id = SLICE_NULL;
+	if (header.n) {
+		key = header_get(header, SLICE(KEY_HEADER));
+		id = header_get(header, SLICE("Nats-Msg-Id"));
+		if (id.n == 0) id = header_get(header, SLICE("msg-id"));
+	}
+	return partition_choose(choice, key, web_batch_slice(b, item->payload),
+		id.n ? partition_of_key(id, choice.partition_count) : turn);
+}
+
 static bool produce_route(struct produce *p, struct partition_choice choice, struct batch_span *subjects)
 {
 	uint64_t turn = choice.partition_count > 1 ? io_random_u64(p->call->parts->io) / 2 : 0;
@@ -201,12 +217,7 @@ static bool produce_route(struct produce *p, struct partition_choice choice, str
 		if (!message_fits(p->call, item_bytes(item)) ||
 			!partitions_check_number(&p->station, p->call, item->partition))
 			return false;
-		struct slice header = web_batch_slice(&p->batch, item->header);
-		struct slice key = header.n ? header_get(header, SLICE(KEY_HEADER)) : SLICE_NULL;
-		unsigned index = item->partition   ? (unsigned)item->partition - 1
-				 : item->subject.n ? 0
-						   : partition_choose(choice, key,
-							     web_batch_slice(&p->batch, item->payload), turn++);
+		unsigned index = item_partition_index(&p->batch, item, choice, turn++);
 		if (item->subject.n ? !outcome_route_by_subject(o, index)
 				    : !outcome_route_to(o, index, &subjects[index]))
 			return false;

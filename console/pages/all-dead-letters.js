@@ -23,7 +23,7 @@ export default function allDeadLettersPage(page) {
 				.filter((each) => each.station === station && each.dead_letters > 0)
 				.map(({ group, dead_letters }, index) => [
 					index > 0 && ", ",
-					h("a", { href: deadLettersHref(station, { group }) }, group),
+					h("a.name", { href: deadLettersHref(station, { group }) }, group),
 					` (${count(dead_letters)})`,
 				]);
 			return links.length ? links : none();

@@ -61,13 +61,19 @@ export default function auditPage(page) {
 			rows: entries,
 			key: (entry) => entry.id,
 			columns: [
-				{ title: "Time", cell: (entry) => h("time.muted", { datetime: entry.time }, dateTime(entry.time)) },
-				{ title: "User", cell: (entry) => entry.user || none() },
+				{ title: "Time", cell: (entry) => h("time.muted", { datetime: entry.time }, dateTime(entry.time)), wide: true },
+				{ title: "User", cell: (entry) => entry.user || none(), wide: true },
 				{ title: "Action", cell: action },
 				{
 					title: "What",
 					grow: true,
-					cell: (entry) => h("div.wraps", target(entry), entry.details && h("div.muted.small", entry.details)),
+					cell: (entry) =>
+						h(
+							"div.wraps",
+							target(entry),
+							entry.details && h("span.muted.small", ` · ${entry.details}`),
+							h("div.muted.small.narrow-only", dateTime(entry.time), entry.user && ` by ${entry.user}`),
+						),
 				},
 				{ title: "From", cell: (entry) => h("span.muted.mono", { title: entry.client }, entry.address), wide: true },
 			],

@@ -48,8 +48,8 @@ function roles({ roles: all }) {
 		h(
 			"div.truncate",
 			role === "member"
-				? [badge("Member", "info"), " ", h("a", { href: groupHref(station, group) }, group), h("span.muted", ` of ${station}`)]
-				: [badge("Producer", "accent"), " ", h("a", { href: stationHref(station) }, station)],
+				? [badge("Member", "info"), " ", h("a.name", { href: groupHref(station, group) }, group), h("span.muted", ` of ${station}`)]
+				: [badge("Producer", "accent"), " ", h("a.name", { href: stationHref(station) }, station)],
 		);
 	if (!all.length) return none();
 	return h(
@@ -63,7 +63,7 @@ function roles({ roles: all }) {
 const state = (client) =>
 	client.connected
 		? twoLines(status("Connected", "good"), ["active ", timeAgo(client.last_active)])
-		: twoLines(status(["Left ", timeAgo(client.left)]), client.reason);
+		: twoLines(status(h("span", "Left ", timeAgo(client.left))), client.reason);
 
 /** @param {import("../lib/page.js").Page} page */
 export default function clientsPage(page) {

@@ -11,7 +11,7 @@ import { badge, card, meter, notice, pageHeader, status, tabs } from "../ui/layo
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { finishUpgrade, foundCluster, recoverCatalogue, recoverCluster, removeNode, stepDown } from "./cluster/actions.js";
-import { doctorReport, doctorView } from "./cluster/doctor.js";
+import { doctorView, problemCount } from "./cluster/doctor.js";
 import { noMatch, none, stationHref, withCode } from "./common.js";
 
 /** @typedef {import("../lib/dom.js").View} View */
@@ -30,6 +30,9 @@ function streamState({ status: state, replicas }) {
 	if (state !== "ok") return [state === "damaged" ? "Damaged" : "No leader", "bad"];
 	return replicas.some((/** @type {any} */ replica) => !replica.online) ? ["A replica is down", "warn"] : ["In service", "good"];
 }
+
+// The request about the catalogue belongs to accounts with streams, which the system account lacks.
+const mayRecoverCatalogue = () => can("management") && !can("system");
 
 /** @type {(label: string, used: number, total: number) => View} */
 function usage(label, used, total) {
@@ -55,7 +58,7 @@ function troubles({ trouble, broken_links: links = [], format, is_cluster: isClu
 				"bad",
 				"The catalogue is damaged",
 				reason,
-				remedy("Recover the catalogue", () => recoverCatalogue(reason)),
+				button("Recover the catalogue", { small: true, onclick: () => recoverCatalogue(reason) }),
 			),
 		(trouble || (isCluster && !leader)) &&
 			notice("bad", leader ? "This node is not ready" : "The catalogue has no leader", trouble && withCode(sentence(trouble))),
@@ -95,8 +98,11 @@ export default function clusterPage(page) {
 				badge(state, tone),
 				menu(`Actions for ${node.name}`, [cluster.is_cluster && can("operator") && remove]),
 			),
-			usage("Disk", node.disk_total - node.disk_free, node.disk_total),
-			usage("Memory for messages in progress", node.memory_used, node.memory_budget),
+			h(
+				"div.node-usage",
+				usage("Disk", node.disk_total - node.disk_free, node.disk_total),
+				usage("Memory for messages in progress", node.memory_used, node.memory_budget),
+			),
 			!node.online &&
 				h("p.muted.small", `${cluster.node} does not reach this node. Start it again; if it is gone for good, remove it.`),
 			h(
@@ -162,18 +168,20 @@ export default function clusterPage(page) {
 	function content(cluster) {
 		const showsStreams = cluster.is_cluster && page.query.tab === "replicas";
 		return [
-			troubles(cluster, can("operator") ? page.get("catalogue", undefined, { every: 10_000 }).data?.doubt : undefined),
+			troubles(cluster, mayRecoverCatalogue() ? page.get("catalogue", undefined, { every: 10_000 }).data?.doubt : undefined),
 			h(
 				"ul.nodes",
 				{ "aria-label": "Nodes" },
-				cluster.nodes.map((/** @type {any} */ node) => nodeCard(node, cluster)),
+				[...cluster.nodes]
+					.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }))
+					.map((node) => nodeCard(node, cluster)),
 			),
 			tabs("Views of the cluster", [
 				{
 					label: "Doctor",
 					href: page.link({ tab: null, search: null, offset: null }),
 					current: !showsStreams,
-					count: doctorReport(page).data?.findings.length,
+					count: problemCount(page),
 				},
 				cluster.is_cluster && { label: "Replicas", href: page.link({ tab: "replicas" }), current: showsStreams },
 			]),

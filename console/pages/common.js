@@ -29,7 +29,7 @@ export const commaList = (text = "") =>
 export const capitalised = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** @type {(text: string) => import("../lib/dom.js").View} Shows the parts of a server's sentence that stand in backquotes as code. */
-export const withCode = (text) => text.split("`").map((part, index) => (index % 2 ? h("code", part) : part));
+export const withCode = (text) => text.split("`").map((part, index) => (index % 2 ? h("code.chip", part) : part));
 
 export const none = () => h("span.muted", "–");
 

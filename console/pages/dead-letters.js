@@ -22,6 +22,10 @@ const JOB_VERBS = {
 	drop: ["Dropping", "Dropped"],
 };
 
+/** @type {(letter: {cause: string, reason: string}) => string} Leaves out the beginning that all violations of a schema share. */
+const shortReason = ({ cause, reason }) =>
+	cause === "schema" ? reason.replace(/^message does not match schema \S+ version \d+: /, "") : reason;
+
 /** @param {import("../lib/page.js").Page} page */
 export default function deadLettersPage(page) {
 	const { station } = page.params;
@@ -122,7 +126,7 @@ export default function deadLettersPage(page) {
 			{ title: "Cause", cell: (letter) => [causeBadge(letter.cause), letter.resent && [" ", badge("Resent", "good")]] },
 			{
 				title: "Reason",
-				cell: (letter) => (letter.reason ? h("span.truncate", { title: letter.reason }, letter.reason) : none()),
+				cell: (letter) => (letter.reason ? h("span.truncate", { title: letter.reason }, shortReason(letter)) : none()),
 				grow: true,
 			},
 			{ title: "Group", cell: (letter) => letter.group ?? none(), wide: true },

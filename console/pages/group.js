@@ -23,7 +23,7 @@ function partitions(group) {
 	const oldest = ({ partition, oldest_unacknowledged: message }) =>
 		message
 			? [
-					h("a", { href: messageHref({ station: group.station, partition, seq: message.seq }) }, message.seq),
+					h("a.name", { href: messageHref({ station: group.station, partition, seq: message.seq }) }, message.seq),
 					h("span.muted", ", ", timeAgo(message.time)),
 				]
 			: none();
@@ -44,7 +44,7 @@ function partitions(group) {
 				{ title: "Unacknowledged", cell: (row) => count(row.unacknowledged), numeric: true },
 				{ title: "Delivered up to", cell: (row) => row.delivered_seq || none(), numeric: true, wide: true },
 				{ title: "Dead letters", cell: (row) => count(row.dead_letters), numeric: true, wide: true },
-				{ title: "Oldest open message", cell: oldest, numeric: true, wide: true },
+				{ title: "Oldest without an ack", cell: oldest, numeric: true, wide: true },
 			],
 		}),
 	);
@@ -73,8 +73,8 @@ function members(group) {
 					title: "State",
 					cell: (client) =>
 						client.connected
-							? status(["Active ", timeAgo(client.last_active)], "good")
-							: status(["Left ", timeAgo(client.left)]),
+							? status(h("span", "Active ", timeAgo(client.last_active)), "good")
+							: status(h("span", "Left ", timeAgo(client.left))),
 				},
 			],
 			empty: group.connections
@@ -140,7 +140,8 @@ export default function groupPage(page) {
 						},
 						{
 							title: "Member",
-							cell: ({ member }) => (member ? [clientName(member), " ", h("span.muted.mono", member.address)] : none()),
+							cell: ({ member }) =>
+								member ? h("span.row", clientName(member), h("span.muted.mono", member.address)) : none(),
 							grow: true,
 						},
 						{ title: "Deliveries", cell: deliveries, numeric: true },
@@ -189,7 +190,7 @@ export default function groupPage(page) {
 					tone: group.redelivered ? "warn" : undefined,
 				}),
 				tile({
-					label: "Oldest open message",
+					label: "Oldest without an ack",
 					value: oldest ? duration(Math.round(oldest.age / 1e9) * 1e9) : "None",
 					hint: oldest ? `sequence ${oldest.seq}` : "all are acknowledged",
 				}),

@@ -81,7 +81,7 @@ function flows(map) {
 	function stationNode(name, depth, via) {
 		const row = stations.get(name);
 		const node = {
-			kind: via ? (VIA[via] ?? via) : row.is_station ? "Station" : "Stream",
+			kind: via ? (VIA[via] ?? via) : `${row.is_station ? "Station" : "Stream"}${row.schema ? ` · schema ${row.schema}` : ""}`,
 			icon: "station",
 			title: name,
 			href: stationHref(name),

@@ -19,6 +19,17 @@ import { typeLabel, TYPES } from "./schema/types.js";
 /** @type {Map<string, string>} Edited texts by the name of their schema. They survive a look at another page. */
 const drafts = new Map();
 
+/**
+ * Returns the line that an error of the server points to. An error in JSON names a byte instead.
+ * @param {string} error
+ * @param {string} content
+ */
+function errorLine(error, content) {
+	const [, line, byte] = /\bline (\d+)|\bat byte (\d+)/.exec(error) ?? [];
+	if (byte === undefined) return Number(line);
+	return new TextDecoder().decode(new TextEncoder().encode(content).subarray(0, Number(byte))).split("\n").length;
+}
+
 /** @param {any} [base] the version from which the text starts; without it the schema is new */
 function createWorkbench(base) {
 	const draftKey = base?.name ?? "";
@@ -52,7 +63,7 @@ function createWorkbench(base) {
 		},
 	]);
 	const trial = createTrial(base?.streams[0]?.station);
-	/** @type {{of: string, tone: "good" | "warn" | "bad", title: string, text?: string} | undefined} */
+	/** @type {{of: string, tone: "good" | "warn" | "bad", title: string, text?: string, line?: number} | undefined} */
 	let verdict;
 	let isRunning = false;
 
@@ -86,7 +97,13 @@ function createWorkbench(base) {
 				go(withQuery(href`/schemas/${answer.name}`, { version: answer.version }));
 			}
 		} catch (error) {
-			verdict = { of, tone: "bad", title: "The server refuses this version", text: errorText(error) };
+			verdict = {
+				of,
+				tone: "bad",
+				title: "The server refuses this version",
+				text: errorText(error),
+				line: errorLine(errorText(error), candidate.content),
+			};
 		}
 		isRunning = false;
 	}
@@ -128,7 +145,7 @@ function createWorkbench(base) {
 						label: "Text of the schema",
 						value: candidate.content,
 						onChange: (text) => drafts.set(draftKey, text),
-						errorLine: Number(/\bline (\d+)/.exec(shown?.text ?? "")?.[1]),
+						errorLine: shown?.line,
 					}),
 				),
 				h(

@@ -52,17 +52,14 @@ export default function schemasPage(page) {
 
 	return () => {
 		const { search, offset, limit } = listQuery(page);
+		const schemas = page.get("schemas", { search, offset, limit });
 		return [
 			pageHeader({
 				title: "Schemas",
 				description: "The server checks every message of a station against its schema, whichever client sends it.",
-				actions: [button("New schema", { icon: "plus", kind: "primary", href: href`/new-schema` })],
+				actions: schemas.data && button("New schema", { icon: "plus", kind: "primary", href: href`/new-schema` }),
 			}),
-			card(
-				{ flush: true },
-				h("div.toolbar", searchBox(page, "Search schemas")),
-				loaded(page.get("schemas", { search, offset, limit }), list),
-			),
+			card({ flush: true }, h("div.toolbar", searchBox(page, "Search schemas")), loaded(schemas, list)),
 		];
 	};
 }

@@ -143,7 +143,7 @@ function stationsOf(user, right) {
 		user[`deny_${right}_stations`] ?? [],
 	];
 	if (!allowed.length) return h("span.muted", "None");
-	const names = (/** @type {string[]} */ list) => list.map((name) => h("code", name));
+	const names = (/** @type {string[]} */ list) => list.map((name) => h("code.chip", name));
 	return h(
 		"span.row",
 		allowed.includes("*") ? "All stations" : names(allowed),

@@ -1,6 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
-// A text area with line numbers. Tab keeps its meaning for the keyboard: it leaves the editor.
+// A text area with line numbers. Its own letters are transparent, over a coloured copy of the text.
+// Tab keeps its meaning for the keyboard: it leaves the editor.
 import { h } from "../lib/dom.js";
+import { visible } from "../lib/text.js";
+
+const COLOURED_LENGTH_MAX = 20_000;
+// One pattern serves JSON, protobuf and GraphQL. Its groups belong to the classes below, in order.
+const TOKEN =
+	/(\/\/.*|#.*)|("(?:[^"\\\n]|\\.)*"(?=\s*:))|("(?:[^"\\\n]|\\.)*"?)|(\b\d[\d.]*)|\b(true|false|null|syntax|package|import|option|message|enum|oneof|repeated|optional|required|type|input|interface|union|scalar)\b/g;
+const TOKEN_CLASSES = ["muted", "json-key", "json-string", "json-number", "json-literal"];
+
+/** @param {string} text */
+function coloured(text) {
+	const parts = [];
+	let end = 0;
+	for (const token of text.matchAll(TOKEN)) {
+		parts.push(text.slice(end, token.index), h("span", { class: TOKEN_CLASSES[token.slice(1).findIndex(Boolean)] }, token[0]));
+		end = token.index + token[0].length;
+	}
+	return [parts, text.slice(end), "\n"];
+}
 
 /**
  * Continues the indentation of the line on which Enter is pressed.
@@ -16,9 +35,9 @@ function keepIndentation(event) {
 }
 
 /** @param {Event} event */
-function scrollNumbers(event) {
+function followScroll(event) {
 	const area = /** @type {HTMLTextAreaElement} */ (event.target);
-	if (area.previousElementSibling) area.previousElementSibling.scrollTop = area.scrollTop;
+	for (const part of area.closest(".editor")?.querySelectorAll("[aria-hidden]") ?? []) part.scrollTo(area.scrollLeft, area.scrollTop);
 }
 
 /**
@@ -30,6 +49,8 @@ function scrollNumbers(event) {
  */
 export function editor({ label, value, onChange, errorLine }) {
 	const numbers = value.split("\n").map((_, index) => `${index + 1}\n`);
+	// The copy would show a hidden character as a wider escape, and so shift the rest of its line.
+	const isColoured = value.length <= COLOURED_LENGTH_MAX && visible(value) === value;
 	const marked = errorLine && errorLine <= numbers.length ? errorLine : 0;
 	return h(
 		"div.editor",
@@ -41,17 +62,21 @@ export function editor({ label, value, onChange, errorLine }) {
 				? [numbers.slice(0, marked - 1).join(""), h("mark", numbers[marked - 1]), numbers.slice(marked).join("")]
 				: numbers.join(""),
 		),
-		h("textarea", {
-			"aria-label": label,
-			"aria-invalid": marked > 0 && "true",
-			value,
-			readonly: !onChange,
-			spellcheck: "false",
-			autocapitalize: "off",
-			wrap: "off",
-			oninput: (/** @type {Event} */ event) => onChange?.(/** @type {HTMLTextAreaElement} */ (event.target).value),
-			onkeydown: keepIndentation,
-			onscroll: scrollNumbers,
-		}),
+		h(
+			"div.editor-text",
+			isColoured && h("div.editor-colours", { "aria-hidden": "true" }, coloured(value)),
+			h("textarea", {
+				"aria-label": label,
+				"aria-invalid": marked > 0 && "true",
+				value,
+				readonly: !onChange,
+				spellcheck: "false",
+				autocapitalize: "off",
+				wrap: "off",
+				oninput: (/** @type {Event} */ event) => onChange?.(/** @type {HTMLTextAreaElement} */ (event.target).value),
+				onkeydown: keepIndentation,
+				onscroll: followScroll,
+			}),
+		),
 	);
 }

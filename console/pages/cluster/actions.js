@@ -140,7 +140,7 @@ export const recoverCatalogue = (reason) =>
 		danger: true,
 		command: command("catalogue recover", [], { "accept-loss": true }),
 		run: () => send("POST", "catalogue/recover", { body: { accept_loss: true } }),
-		done: "The catalogue is in service",
+		done: "The catalogue is recovered. Restart the server now.",
 	});
 
 export const foundCluster = () =>

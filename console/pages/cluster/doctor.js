@@ -2,7 +2,8 @@
 // The findings of the doctor.
 import { command } from "../../lib/command.js";
 import { h } from "../../lib/dom.js";
-import { sentence } from "../../lib/format.js";
+import { plural, sentence } from "../../lib/format.js";
+import { can } from "../../lib/session.js";
 import { commandLine } from "../../ui/code.js";
 import { button, querySelect, searchBox } from "../../ui/controls.js";
 import { icon } from "../../ui/icons.js";
@@ -10,42 +11,59 @@ import { card, notice, timeAgo } from "../../ui/layout.js";
 import { empty, loaded } from "../../ui/states.js";
 import { capitalised, groupHref, stationHref, withCode } from "../common.js";
 
-/** @param {any} finding */
-const findingView = ({ id, check, severity, summary, remedy, since, station, group }) =>
-	h(
+const PARTITIONS_SHOWN = 3;
+
+/**
+ * Joins the findings that differ only in their partition.
+ * @param {any[]} all critical ones first
+ * @returns {any[][]}
+ */
+function problems(all) {
+	const joined = new Map();
+	for (const finding of all) {
+		const key = finding.station ? JSON.stringify([finding.check, finding.account, finding.station, finding.group]) : finding.id;
+		joined.set(key, [...(joined.get(key) ?? []), finding]);
+	}
+	return [...joined.values()];
+}
+
+/** @param {any[]} partitions */
+function problemView(partitions) {
+	const { id, check, severity, remedy, since, station, group } = partitions[0];
+	return h(
 		"section.finding",
 		{ key: id, class: severity === "critical" ? "bad" : "warn" },
 		h("span.finding-icon", icon("warning")),
 		h(
 			"div.finding-text",
 			h(
-				"h3",
+				"h2",
 				capitalised(check.replaceAll("_", " ")),
 				h("span.muted.small", ` · ${severity}`, since && [" · began ", timeAgo(since)]),
 			),
-			h("p", sentence(summary)),
+			partitions.slice(0, PARTITIONS_SHOWN).map(({ summary }) => h("p.muted", sentence(summary))),
+			partitions.length > PARTITIONS_SHOWN && h("p.muted", `And ${plural(partitions.length - PARTITIONS_SHOWN, "more partition")}.`),
 			h("p", h("strong", "What to do: "), withCode(remedy)),
-			station &&
-				h(
-					"div.row",
-					button(`Open ${group ?? station}`, { small: true, href: group ? groupHref(station, group) : stationHref(station) }),
-				),
 		),
+		station &&
+			!can("system") &&
+			button(`Open ${group ?? station}`, { small: true, href: group ? groupHref(station, group) : stationHref(station) }),
 	);
+}
 
 /** @param {any} report */
 const findings = (report) => [
 	report.missing.length > 0 && notice("warn", "The check is incomplete", `No answer from ${report.missing.join(", ")}.`),
 	report.cut.length > 0 && notice("info", "There are more findings than these", `Of the checks ${report.cut.join(", ")}.`),
 	report.findings.length
-		? report.findings.map(findingView)
+		? problems(report.findings).map(problemView)
 		: empty({ icon: "check", tone: "good", title: "The doctor finds no problem" }),
 	!report.is_operator &&
 		h("p.all-clear", "These checks cover the stations that you may read. Those of the nodes need a user of the system account."),
 ];
 
 /** @param {import("../../lib/page.js").Page} page */
-export function doctorReport(page) {
+function doctorReport(page) {
 	return page.get("doctor", { station: page.query.station, stuck_after: page.query.stuck_after }, { every: 5000 });
 }
 
@@ -67,3 +85,9 @@ export const doctorView = (page) => [
 	),
 	commandLine(command("doctor", [page.query.station], { "stuck-after": page.query.stuck_after })),
 ];
+
+/** @param {import("../../lib/page.js").Page} page */
+export function problemCount(page) {
+	const report = doctorReport(page).data;
+	return report && problems(report.findings).length;
+}

@@ -2,6 +2,7 @@
 // Explains why a group makes no progress: which message, which member, and what to do.
 import { path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
+import { sentence } from "../../lib/format.js";
 import { button } from "../../ui/controls.js";
 import { icon } from "../../ui/icons.js";
 import { payloadPreview } from "../../ui/payload.js";
@@ -14,6 +15,7 @@ const TITLES = {
 	no_members: "No member is reading",
 	limit_reached: "Too many messages are unacknowledged",
 	failing_message: "A message keeps failing",
+	hanging_member: "A member holds a message without answering",
 	key_blocked: "A message holds back its key",
 	no_leader: "The station has no leader",
 };
@@ -50,13 +52,18 @@ export function findingList(page, findings, group) {
 			"section.finding",
 			{
 				key: `${finding.check} ${finding.partition}`,
-				class: finding.check === "paused" ? "info" : finding.severity === "critical" ? "bad" : "warn",
+				class:
+					finding.check === "paused"
+						? "info"
+						: finding.check === "no_members" && finding.severity !== "critical"
+							? "warn"
+							: "bad",
 			},
 			h("span.finding-icon", icon(finding.check === "paused" ? "pause" : "warning")),
 			h(
 				"div.finding-text",
 				h("h2", TITLES[finding.check] ?? capitalised(finding.check.replaceAll("_", " "))),
-				h("p", capitalised(finding.summary)),
+				h("p", sentence(finding.summary)),
 				finding.seq > 0 && index === findings.findIndex((each) => each.seq) && excerpt(finding),
 				h("p", h("strong", "What to do: "), withCode(finding.remedy)),
 				h("div.row", actions(finding)),

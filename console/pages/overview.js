@@ -18,7 +18,7 @@ import { figure, stationLink } from "./station/describe.js";
 /** @typedef {import("../lib/page.js").Page} Page */
 
 const DOCTOR_EVERY_MS = 10_000;
-const FINDINGS_SHOWN = 4;
+const FINDINGS_SHOWN = 3;
 
 /** @param {any} overview @param {import("../lib/page.js").Resource} resource */
 function figures({ totals, is_complete }, resource) {
@@ -69,6 +69,17 @@ function findingView({ id, severity, station, group, node, summary, remedy }) {
 	);
 }
 
+/** Returns the most severe findings, and only one of those that differ in the partition alone. @param {any[]} findings */
+function firstFindings(findings) {
+	const bySubject = new Map();
+	for (const finding of findings) {
+		const subject = finding.station ? JSON.stringify([finding.check, finding.station, finding.group]) : finding.id;
+		if (!bySubject.has(subject)) bySubject.set(subject, finding);
+	}
+	const rank = (/** @type {any} */ finding) => Number(finding.severity === "critical");
+	return [...bySubject.values()].sort((a, b) => rank(b) - rank(a)).slice(0, FINDINGS_SHOWN);
+}
+
 /** @param {Page} page */
 function findingsCard(page) {
 	const doctor = page.get("doctor", undefined, { every: DOCTOR_EVERY_MS });
@@ -78,7 +89,8 @@ function findingsCard(page) {
 		const text = complete ? "The doctor has checked stations, groups and nodes." : "Some checks could not be made.";
 		if (!findings.length) return empty({ icon: "check", tone: complete ? "good" : "", title: "No findings", text });
 		const toggle = h("a", { href: page.link({ findings: showsAll ? null : "all" }) }, showsAll ? "Show fewer" : `Show all ${count(findings.length)}`);
-		return [(showsAll ? findings : findings.slice(0, FINDINGS_SHOWN)).map(findingView), findings.length > FINDINGS_SHOWN && h("div.pager", toggle)];
+		const first = firstFindings(findings);
+		return [(showsAll ? findings : first).map(findingView), findings.length > first.length && h("div.pager", toggle)];
 	}
 	return card({ title: "Findings", count: doctor.data?.findings.length, flush: true, actions: commandLine("thebes doctor") }, loaded(doctor, view));
 }
@@ -166,8 +178,11 @@ export default function overviewPage(page) {
 			}),
 			loaded(resource, (overview) => [
 				figures(overview, resource),
-				h("div.columns", findingsCard(page), nodesCard(overview)),
-				h("div.columns", busiestCard(overview.busiest), laggingCard(overview.lagging_groups)),
+				h(
+					"div.columns",
+					h("div.stack", findingsCard(page), nodesCard(overview)),
+					h("div.stack", busiestCard(overview.busiest), laggingCard(overview.lagging_groups)),
+				),
 			]),
 		];
 	};

@@ -1,0 +1,206 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The first run, the overview, stations and subjects, as a user drives them."""
+import base64
+import re
+import shutil
+import sys
+
+import pytest
+from playwright.sync_api import expect
+
+import harness
+from console_site import check_accessibility, run_in_shell, run_shown, settled
+from shop import PASSWORD
+
+
+def click(place, name):
+    place.get_by_role("button", name=name, exact=True).click()
+
+
+def shown_code(page, language):
+    click(page, language)
+    return page.get_by_role("group", name=f"Code for {language}").text_content()
+
+
+def test_first_run_ends_with_a_message_and_code_that_works(make_site, visit):
+    site = make_site(users=False)
+    page = visit(site)
+    expect(page.get_by_role("heading", name="Welcome to Thebes")).to_be_visible()
+    click(page, "Create station")
+    expect(page.get_by_text("Waiting for the first message")).to_be_visible()
+    click(page, "Send message")
+    arrived = page.get_by_role("log")
+    expect(arrived).to_contain_text('{"order": 1, "total": 49.90}')
+
+    assert "49.90" in run_in_shell(site, shown_code(page, "curl"))
+    expect(arrived).to_contain_text('{"hello": "world"}')
+    assert "hello" in run_in_shell(site, shown_code(page, "thebes"))
+    check_accessibility(page)
+
+    page.get_by_role("link", name="Go to the overview").click()
+    expect(page.get_by_role("table", name="Busiest stations")).to_contain_text("orders")
+
+
+@pytest.mark.parametrize("language", ["Python", *(pytest.param(name, marks=pytest.mark.bulk) for name in ("JavaScript", "Go"))])
+def test_code_to_copy_produces_and_consumes(demo, visit, tmp_path, language):
+    name = f"code-{language.lower()}"
+    demo.api("POST", "stations", {"name": name})
+    page = visit(demo, f"/stations/{name}")
+    click(page, "Connect")
+    file, command = {"Python": ("program.py", sys.executable), "JavaScript": ("program.mjs", "node"), "Go": ("main.go", "go run")}[language]
+    (tmp_path / file).write_text(shown_code(page, language))
+    (tmp_path / "node_modules").symlink_to(harness.BUILD / "e2e-node" / "node_modules")
+    for module_file in ("go.mod", "go.sum"):
+        shutil.copy(harness.ROOT / "examples" / "go" / module_file, tmp_path)
+    assert PASSWORD not in (tmp_path / file).read_text()
+    assert run_in_shell(demo, f"cd '{tmp_path}' && {command} {file}") == '{"hello": "world"}\n'
+
+
+def test_overview_shows_rates_lag_findings_and_nodes(demo, visit):
+    page = visit(demo, "/?findings=all")
+    expect(page.get_by_role("table", name="Groups that are behind")).to_contain_text("analytics of orders")
+    expect(page.locator(".node-row")).to_contain_text("Disk")
+    demo.cli("station", "add", "burst")
+    demo.cli("produce", "burst", "x", "--count", 500)
+    expect(page.locator(".tile", has_text="Stored").locator(".tile-value")).to_have_text(re.compile(r"^[1-9]"))
+    expect(page.locator(".doctor-row", has_text="stuck at message 4")).to_contain_text("ledger")
+    page.get_by_role("img", name="Lag over time").hover()
+    expect(page.locator(".plot-cursor")).to_be_visible()
+    check_accessibility(page)
+
+
+def test_station_is_created_changed_purged_and_removed(demo, visit):
+    page = visit(demo, "/stations")
+    check_accessibility(page)
+    click(page, "Create station")
+    dialog = page.get_by_role("dialog").last
+    dialog.get_by_label("Name").fill("returns")
+    dialog.get_by_label("Maximum age").fill("soon")
+    dialog.get_by_label("Groups", exact=True).fill("refunds, stock")
+    click(dialog, "Create")
+    expect(dialog.get_by_label("Maximum age")).to_be_focused()
+    expect(dialog).to_contain_text("Give a time such as")
+    check_accessibility(page)
+    dialog.get_by_label("Maximum age").fill("2d")
+    expect(dialog.locator(".command")).to_have_text("thebes station add returns --max-age 2d --group refunds,stock")
+    click(dialog, "Create")
+    expect(page.locator(".page-header")).to_contain_text("retention: 2d")
+    expect(page.locator(".targets")).to_contain_text("refunds")
+
+    demo.cli("produce", "returns", "parcel", "--count", 5)
+    expect(page.locator(".message-row")).to_have_count(5)
+    page.get_by_role("link", name="Settings").click()
+    click(page, "Change")
+    dialog.get_by_label("Keep messages").select_option("messages")
+    dialog.get_by_label("Maximum number").fill("2")
+    page.allowed.append("status of 409")
+    click(dialog, "Save")
+    expect(dialog.locator(".command")).to_have_text("thebes station set returns --retention messages --max-msgs 2 --yes")
+    assert demo.api("GET", "stations/returns")["messages"] == 5
+    click(dialog, "Change and remove")
+    expect(page.get_by_role("link", name="Messages 2")).to_be_visible()
+    check_accessibility(page)
+
+    click(page, "Purge…")
+    click(dialog, "Purge")
+    expect(page.get_by_role("link", name="Messages 0")).to_be_visible()
+    demo.cli("produce", "returns", "last")
+    expect(page.get_by_role("link", name="Messages 1")).to_be_visible()
+    click(page, "More actions")
+    click(page, "Remove station")
+    click(dialog, "Remove")
+    expect(dialog).to_contain_text("This is not the name.")
+    dialog.get_by_label("Type returns to confirm").fill("returns")
+    click(dialog, "Remove")
+    expect(page.get_by_role("heading", name="Stations")).to_be_visible()
+    assert demo.api("GET", "stations?search=returns")["total"] == 0
+
+
+def test_station_shows_producers_left_messages_in_the_middle_and_groups_right(demo, visit):
+    page = visit(demo, "/stations/orders")
+    parts = [page.locator(".sources").get_by_text("checkout-eu"), page.locator(".message-row").first, page.locator(".targets").get_by_text("analytics")]
+    left, middle, right = (part.bounding_box()["x"] for part in parts)
+    assert left < middle < right
+    check_accessibility(page)
+
+    page.allowed.append("status of 400")
+    page.goto(f"{demo.base}#/stations/payments")
+    expect(page.locator(".message-row").first).to_contain_text('"card"')
+    click(page, "Produce")
+    page.get_by_label("Payload").fill("no protobuf")
+    page.keyboard.press("Control+Enter")
+    expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("schema")
+
+
+def test_shown_commands_do_what_the_dialog_does(demo, visit):
+    page = visit(demo, "/stations")
+    dialog = page.get_by_role("dialog")
+    click(page, "Create station")
+    dialog.get_by_label("Name").fill("quoting")
+    dialog.get_by_text("More settings").click()
+    dialog.get_by_label("Additional subjects").fill("quoting.>, q.*.$x")
+    dialog.get_by_label("Record the producer").check()
+    run_shown(demo, dialog)
+    settings = demo.api("GET", "stations/quoting")["settings"]
+    assert settings["subjects"] == ["quoting.>", "q.*.$x"] and settings["lineage"]
+    click(dialog, "Create")  # the same settings, or it would be refused
+
+    for payload in ["it's \"$HOME\" `id` $(id) ; | & > * \\n !! ~", "--count\n\ttwo lines \u202e\x1b[2J é'\\", ""]:
+        click(page, "Produce")
+        dialog.get_by_label("Payload").fill(payload)
+        dialog.get_by_label("Key").fill("a key's $1")
+        dialog.get_by_label("Headers").fill("Note: it's #1\nNote: (two)")
+        run_shown(demo, dialog)
+        click(dialog, "Copy the command")
+        assert page.evaluate("navigator.clipboard.readText()") == dialog.locator(".command code").text_content()
+        click(dialog, "Produce")
+        expect(dialog).to_have_count(0)
+        by_console, by_command = demo.api("GET", "stations/quoting/messages?limit=2")["messages"]
+        assert by_console["payload"] == by_command["payload"]
+        assert by_console["payload"] in (payload, base64.b64encode(payload.encode()).decode())
+        assert by_console["key"] == by_command["key"] == "a key's $1"
+        assert by_console["headers"]["Note"] == by_command["headers"]["Note"] == ["it's #1", "(two)"]
+
+    page.allowed.append("status of 404")
+    for action in ("Purge messages", "Remove station"):
+        click(page, "More actions")
+        click(page, action)
+        run_shown(demo, dialog)
+        page.keyboard.press("Escape")
+    expect(page.get_by_text("Not found", exact=True)).to_be_visible()
+
+
+def test_plain_stream_is_listed_and_takes_a_test_message(demo, visit):
+    page = visit(demo, "/stations")
+    page.get_by_label("Kind").select_option("stream")
+    expect(page.get_by_role("link", name="orders", exact=True)).to_have_count(0)
+    page.get_by_role("link", name="CLICKS").click()
+    click(page, "Produce")
+    expect(page.get_by_label("Subject", exact=True)).to_have_value("clicks.test")
+    page.get_by_label("Payload").fill("a test click")
+    run_shown(demo, page.get_by_role("dialog"))
+    click(page.get_by_role("dialog"), "Produce")
+    expect(page.locator(".message-row", has_text="a test click")).to_have_count(2)
+
+
+def test_subjects_publish_subscribe_and_request(demo, visit):
+    page = settled(visit(demo, "/subjects"))
+    page.get_by_label("Subscribe to").fill("prices.>")
+    click(page, "Subscribe")
+    expect(page.get_by_text("Listening")).to_be_visible()
+    page.get_by_label("Subject", exact=True).fill("prices.tea")
+    page.get_by_label("Payload").fill('{"cents": 420}')
+    click(page, "Publish")
+    page.locator("summary", has_text="prices.tea").click()
+    expect(page.get_by_role("group", name="Payload")).to_have_text('{\n  "cents": 420\n}')
+    check_accessibility(page)
+
+    page.get_by_label("Subject", exact=True).fill("$JS.API.STREAM.INFO.CLICKS")
+    page.get_by_label("Payload", exact=True).first.fill("")
+    click(page, "Request")
+    expect(page.get_by_role("status").filter(has_text="Reply after")).to_contain_text('"name": "CLICKS"')
+
+    page.allowed.append("status of 404")
+    page.get_by_label("Subject", exact=True).fill("nobody.here")
+    click(page, "Request")
+    expect(page.locator(".notice.bad")).to_be_visible()

@@ -98,16 +98,22 @@ static struct slice schema_read_subject(struct buf *to, struct slice name)
 	return buf_slice(to);
 }
 
+bool web_decoder_may_read(struct web_call *c, struct slice schema)
+{
+	struct buf subject = { 0 };
+	bool may = local_may_publish(&c->client, schema_read_subject(&subject, schema));
+	buf_deinit(&subject);
+	return may;
+}
+
 bool web_decoder_open(struct web_decoder *d, struct web_call *c, const char *stream)
 {
 	const struct stations *stations = c->parts->monitor->store.stations;
 	const struct station *s =
 		stations ? stations_find(stations, c->client.account->name, slice_of_str(stream)) : NULL;
 	struct station_schema attached;
-	struct buf subject = { 0 };
 	bool decodes = s && station_schema(s, &attached) && schema_type_decodes(attached.schema->type) &&
-		       local_may_publish(&c->client, schema_read_subject(&subject, attached.schema->name));
-	buf_deinit(&subject);
+		       web_decoder_may_read(c, attached.schema->name);
 	if (!decodes)
 		web_decoder_close(d);
 	else if (d->work && d->work->versions[0] == attached.version)

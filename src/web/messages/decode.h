@@ -17,6 +17,7 @@ struct web_decoder {
 /* Decodes with the schema that is attached to a stream. Returns false if that is none of protobuf or Avro, or the caller
  * may not read it; the other functions then do nothing, and web_decoder_run calls `then` at once. */
 bool web_decoder_open(struct web_decoder *d, struct web_call *c, const char *stream);
+bool web_decoder_may_read(struct web_call *c, struct slice schema);
 /* Validates with a version of a schema (0: the active one). Returns false if it has ended the call. */
 must_check bool web_decoder_open_version(struct web_decoder *d, struct web_call *c, const char *name, uint64_t version);
 /* Validates with a text, which is copied. If it does not compile, web_decoder_run ends the call. */

@@ -189,7 +189,28 @@ static void produce_answer(struct web_call *c)
 		web_reply_text(c, 200, SLICE("{\"success\":true,\"error\":null}"));
 }
 
-/* Memphis stores no message after one that violates the schema. */
+static void produce_checked(struct web_call *c)
+{
+	struct produce *p = c->state;
+	while (p->checked_count < p->batch.count && !web_decoder_error(&p->checker, p->checked_count))
+		p->checked_count++;
+	web_decoder_close(&p->checker);
+	produce_start(p, produce_answer);
+}
+
+static void produce_check(struct produce *p, const struct station_schema *attached)
+{
+	struct buf name = { 0 };
+	buf_append_slice(&name, attached->schema->name);
+	if (web_decoder_open_version(&p->checker, p->call, buf_str(&name), attached->version->number)) {
+		for (const struct batch_item *item = p->batch.items; item < p->batch.items + p->batch.count; item++)
+			web_decoder_add(&p->checker, web_batch_slice(&p->batch, item->payload), item->payload.n);
+		web_decoder_run(&p->checker, p->call, 0, produce_checked);
+	}
+	buf_deinit(&name);
+}
+
+/* Memphis stores no message after one that violates the schema. Those that pass a check in advance are sent together. */
 static void produce_to_station(struct web_call *c, json_t *creation, size_t tag)
 {
 	struct produce *p = c->state;
@@ -200,7 +221,10 @@ static void produce_to_station(struct web_call *c, json_t *creation, size_t tag)
 					  ? partitions_station(&p->station, c, 0)
 					  : NULL;
 	p->stops_at_failure = s && station_schema(s, &attached) && attached.mode != STREAM_SCHEMA_OBSERVE;
-	produce_start(p, produce_answer);
+	if (p->stops_at_failure && p->batch.count > 1 && web_decoder_may_read(c, attached.schema->name))
+		produce_check(p, &attached);
+	else
+		produce_start(p, produce_answer);
 }
 
 static void gateway_produce(struct web_call *c)

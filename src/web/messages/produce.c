@@ -16,6 +16,7 @@ static void produce_deinit(void *state)
 	mem_free(p->outcomes);
 	web_batch_deinit(&p->batch);
 	partitions_deinit(&p->station);
+	web_decoder_close(&p->checker);
 }
 
 struct produce *produce_new(struct web_call *c)
@@ -130,8 +131,8 @@ static void produce_send_next(struct produce *p)
 static bool produce_may_send(const struct produce *p)
 {
 	bool is_idle = p->answered_count == p->sent_count;
-	return p->sent_count < p->batch.count &&
-	       (is_idle || (!p->stops_at_failure && p->in_flight_bytes < IN_FLIGHT_BYTES));
+	bool may_overlap = !p->stops_at_failure || p->sent_count < p->checked_count;
+	return p->sent_count < p->batch.count && (is_idle || (may_overlap && p->in_flight_bytes < IN_FLIGHT_BYTES));
 }
 
 static void produce_continue(struct web_call *c)

@@ -4,6 +4,7 @@
 #define THEBES_WEB_PRODUCE_H
 
 #include "messages/batch.h"
+#include "messages/decode.h"
 #include "messages/partitions.h"
 
 struct produce_outcome {
@@ -22,7 +23,10 @@ struct produce {
 	struct web_call *call; /* borrowed; it owns this */
 	struct web_batch batch;
 	struct partitions station;
-	bool stops_at_failure;            /* sends no message before the previous one is stored */
+	/* Sends no message before the previous one is stored, except for the first `checked_count`. */
+	bool stops_at_failure;
+	size_t checked_count;
+	struct web_decoder checker;       /* for the caller, to find that count */
 	struct produce_outcome *outcomes; /* owned: one for each message */
 	size_t sent_count, answered_count, failed_count;
 	/* private */

@@ -91,6 +91,8 @@ def test_a_batch_stops_at_a_violation_and_rights_apply(gateway):
     for body in ('[{"id": 1}, 2]', '{"id": 1}', '[{"id": 01}]', "[" + '{"id":' * 200):
         assert writer.post("/stations/audited/produce/batch", data=body).status == 400
     assert [m["message"] for m in consume(logged_in(gateway, "reader"), "audited")] == ['{"id": 1}']
+    assert writer.post("/stations/audited/produce/batch", json=[{"id": n} for n in range(2000)] + [{}, {"id": -1}]).status == 400
+    assert [json.loads(m["message"])["id"] for m in consume(web, "audited", batch_size=5000)] == list(range(2000))
     assert writer.post("/stations/another/produce/single").status == 200
     assert writer.post("/stations/forbidden/produce/single").status == 403
     assert writer.post("/stations/audited/consume/batch", json={"consumer_name": "c"}).status == 403

@@ -65,7 +65,10 @@ bool schemas_check_body(struct web *w, const struct web_route *route, struct sli
 	struct schema_error error;
 	if (!*schema) *schema = schemas_compile(w, route->body_schema);
 	if (schema_validate(*schema, w->scratch, body, BODY_BUDGET, &error) == SCHEMA_VALID) return true;
-	schema_error_print(&error, why);
+	if (slice_has_prefix(slice_of_str(error.reason), SLICE("additionalProperties: no value")))
+		buf_printf(why, "unknown member %s", error.path);
+	else
+		schema_error_print(&error, why);
 	return false;
 }
 

@@ -19,6 +19,8 @@ def use_names(values, keys):
 @schemathesis.hook
 def before_call(ctx, case, kwargs):
     use_names(case.path_parameters or {}, NAMES)
+    if isinstance(case.body, list) and (case.path_parameters or {}).get("station") == "checked":
+        case.body = case.body[:20]  # with a schema, the gateway syncs each message before it sends the next
     if not isinstance(case.body, dict):
         return
     use_names(case.body, ("station", "schema", "group", "target"))

@@ -83,7 +83,7 @@ def test_every_file_of_the_console_is_served_compressed_and_with_a_tag(open_serv
     ("POST", "login", dict(data=b'{"password": hunter2}', headers=JSON), 400, "line 1"),
     ("POST", "login", dict(data=b'{"user":"a","user":"b"}', headers=JSON), 400, "repeated"),
     ("POST", "login", dict(json=[]), 400, "object"),
-    ("POST", "login", dict(json={"usr": "a"}), 400, "usr"),
+    ("POST", "login", dict(json={"usr": "a"}), 400, "unknown member /usr"),
     ("POST", "login", dict(json={"lifetime_seconds": 0}), 400, "lifetime_seconds"),
     ("POST", "login", dict(data=b'{"user":' + b"[" * 40 + b"]" * 40 + b"}", headers=JSON), 400, "32 levels"),
     ("POST", "login", dict(json={"user": "a" * 20000}), 413, "16384 bytes"),

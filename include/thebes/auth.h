@@ -80,6 +80,7 @@ struct auth_conf {
 	/* If one of these is set, they replace those above for WebSocket connections. */
 	struct {
 		struct slice user, password, token, no_auth_user;
+		bool maps_certificates; /* always replaces the one above */
 	} websocket;
 	const struct auth_trusted_key *trusted_keys; /* with these, users and accounts are those of JWTs */
 	const struct slice *pinned_accounts;

@@ -306,13 +306,17 @@ static struct auth_policy *policy_new_filled(const struct auth_conf *c, uint64_t
 struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct buf *why)
 {
 	struct auth_policy *p = has_one_mode(c, why) ? policy_new_filled(c, seed, why) : NULL;
-	if (!p || (c->websocket.user.n == 0 && c->websocket.token.n == 0 && c->websocket.no_auth_user.n == 0)) return p;
+	bool has_own_login = c->websocket.user.n || c->websocket.token.n || c->websocket.no_auth_user.n;
+	if (!p || (!has_own_login && c->websocket.maps_certificates == c->maps_certificates)) return p;
 	struct auth_conf other = *c;
-	other.user = c->websocket.user;
-	other.password = c->websocket.password;
-	other.token = c->websocket.token;
-	other.no_auth_user = c->websocket.no_auth_user;
-	other.is_open_to_global = false;
+	if (has_own_login) {
+		other.user = c->websocket.user;
+		other.password = c->websocket.password;
+		other.token = c->websocket.token;
+		other.no_auth_user = c->websocket.no_auth_user;
+		other.is_open_to_global = false;
+	}
+	other.maps_certificates = c->websocket.maps_certificates;
 	p->websocket = policy_new_filled(&other, seed, why);
 	if (p->websocket) return p;
 	policy_unref(p);

@@ -291,7 +291,7 @@ static const struct conn_ops client_conn_ops = {
 void client_parser_arm(struct client *c)
 {
 	const struct client_options *o = &c->clients->options;
-	bool is_open = c->state == CLIENT_OPEN || auth_is_open(c->clients->auth);
+	bool is_open = c->state == CLIENT_OPEN || auth_is_open_for(c->clients->auth, client_connection_type(c));
 	c->parser.verbs = is_open ? WIRE_FROM_CLIENT : WIRE_BIT(WIRE_CONNECT);
 	c->parser.forbidden = is_open ? WIRE_ERROR_UNKNOWN_OP : WIRE_ERROR_AUTHORIZATION;
 	c->parser.control_line_max = o->max_control_line_bytes;
@@ -318,6 +318,7 @@ static void info_for_websocket(const struct clients *s, struct wire_info *info)
 	info->tls_required = s->websocket.tls != NULL;
 	info->tls_verify = s->websocket.tls && s->websocket.tls_verify;
 	info->tls_available = false;
+	info->auth_required = auth_is_required_for(s->auth, AUTH_CONNECTION_WEBSOCKET);
 	info->connect_url_count = 0;
 }
 

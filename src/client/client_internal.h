@@ -90,4 +90,9 @@ void closed_clients_trim(struct clients *s, uint64_t keep);
 void client_trace_in(struct client *c, const struct wire_op *op);
 void client_trace_out(struct client *c, const struct wire_msg *m);
 
+static inline enum auth_connection_type client_connection_type(const struct client *c)
+{
+	return c->conn.websocket ? AUTH_CONNECTION_WEBSOCKET : AUTH_CONNECTION_STANDARD;
+}
+
 #endif

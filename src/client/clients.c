@@ -86,7 +86,7 @@ void clients_close_all(struct clients *s, enum close_reason why)
 static void client_renew(struct client *c)
 {
 	if (c->state == CLIENT_HELLO && !c->is_tls_pending &&
-		c->is_login_required != auth_is_required(c->clients->auth))
+		c->is_login_required != auth_is_required_for(c->clients->auth, client_connection_type(c)))
 		client_timer_arm_hello(c);
 	if (c->state != CLIENT_OPEN) return; /* auth applies the new rules to a login in progress */
 	struct auth_credentials who = client_credentials(c);

@@ -103,18 +103,21 @@ static void client_login_decided(struct client *c, enum auth_verdict v)
 	UNREACHABLE();
 }
 
+static struct slice given_or(struct slice given, struct slice cookie) { return given.n ? given : cookie; }
+
 struct auth_credentials client_credentials(const struct client *c)
 {
+	const struct client_cookies cookies = c->cookies ? *c->cookies : (struct client_cookies) { 0 };
 	return (struct auth_credentials) {
-		.user = c->connect.user,
-		.pass = c->connect.pass,
-		.token = c->connect.auth_token,
+		.user = given_or(c->connect.user, cookies.user),
+		.pass = given_or(c->connect.pass, cookies.pass),
+		.token = given_or(c->connect.auth_token, cookies.token),
 		.certificate = conn_peer_names(&c->conn),
 		.nkey = c->connect.nkey,
-		.jwt = c->connect.jwt,
+		.jwt = given_or(c->connect.jwt, cookies.jwt),
 		.signature = c->connect.sig,
 		.nonce = slice_of_str(c->nonce),
-		.connection_type = c->conn.websocket ? AUTH_CONNECTION_WEBSOCKET : AUTH_CONNECTION_STANDARD,
+		.connection_type = client_connection_type(c),
 		.peer = &c->peer,
 		.name = c->connect.name,
 		.lang = c->connect.lang,

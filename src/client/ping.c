@@ -24,7 +24,7 @@ void client_timer_arm_hello(struct client *c)
 {
 	c->timer.fire = client_timer_fired;
 	const struct client_options *o = &c->clients->options;
-	c->is_login_required = auth_is_required(c->clients->auth);
+	c->is_login_required = auth_is_required_for(c->clients->auth, client_connection_type(c));
 	client_timer_start(c, c->is_tls_pending      ? o->tls_timeout_ns
 			      : c->needs_info        ? o->tls_fallback_ns
 			      : c->is_login_required ? client_auth_timeout_ns(c)

@@ -147,7 +147,7 @@ static json_t *event_client(const struct client *c, const struct client_facts *f
 	if (f->rtt_ns) put_u64(o, "rtt", f->rtt_ns);
 	if (f->stop_wall_ns) put_time(o, "stop", f->stop_wall_ns);
 	put_str(o, "kind", "Client");
-	put_str(o, "client_type", "nats");
+	put_str(o, "client_type", f->is_websocket ? "websocket" : "nats");
 	return o;
 }
 

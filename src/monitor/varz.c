@@ -222,14 +222,29 @@ static json_t *varz_cluster(const struct monitor *m)
 	return o;
 }
 
+static json_t *varz_websocket(const struct monitor *m)
+{
+	const struct conf_websocket *c = &m->conf->websocket;
+	json_t *o = json_object();
+	if (!c->listen.is_on) return o;
+	put_str(o, "host", c->listen.host);
+	put_u64(o, "port", c->listen.port ? c->listen.port : (uint64_t)m->clients->websocket.port);
+	put_u64(o, "handshake_timeout", c->handshake_timeout_ns);
+	if (c->no_tls) json_object_set_new(o, "no_tls", json_true());
+	if (c->same_origin) json_object_set_new(o, "same_origin", json_true());
+	if (c->compression) json_object_set_new(o, "compression", json_true());
+	return o;
+}
+
 static void varz_settings(json_t *o, const struct monitor *m)
 {
 	varz_identity(o, m);
 	varz_limits(o, m->conf);
 	/* Present and empty: clients read them without checking. */
-	static const char *const absent[] = { "gateway", "mqtt", "websocket" };
+	static const char *const absent[] = { "gateway", "mqtt" };
 	json_object_set_new(o, "cluster", varz_cluster(m));
 	json_object_set_new(o, "leaf", varz_leaf(m));
+	json_object_set_new(o, "websocket", varz_websocket(m));
 	for (size_t i = 0; i < COUNT_OF(absent); i++) json_object_set_new(o, absent[i], json_object());
 	json_object_set_new(o, "jetstream", varz_jetstream(m));
 }

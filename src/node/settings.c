@@ -356,6 +356,14 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 		.has_memphis_logins = c->memphis.enabled,
 		.domain = slice_of_str(c->jetstream.domain),
 	};
+	to.websocket.maps_certificates = to.maps_certificates;
+	if (c->websocket.listen.is_on) {
+		to.websocket.user = slice_of_str(c->websocket.user);
+		to.websocket.password = slice_of_str(c->websocket.password);
+		to.websocket.token = slice_of_str(c->websocket.token);
+		to.websocket.no_auth_user = slice_of_str(c->websocket.no_auth_user);
+		to.websocket.maps_certificates = c->websocket.tls.verify_and_map;
+	}
 	for (size_t i = 0; i < c->account_count; i++) auth_add_account(&a, &c->accounts[i], &to, &accounts[i], users);
 	auth_add_trust(&a, c, &to);
 	enum err e = auth_configure(auth, &to, why);

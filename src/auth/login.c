@@ -296,7 +296,7 @@ bool auth_session_renew(struct auth *a, struct auth_session *s, const struct aut
 	const struct auth_user *user;
 	struct auth_policy *p = policy_for(a, s->connection_type);
 	if (s->how == AUTH_BY_JWT) return grant_session_renew(a, s);
-	if (s->account && s->account->settings && !s->account->is_configured) return false;
+	if (s->how != AUTH_BY_NOTHING && s->account->settings && !s->account->is_configured) return false;
 	if (s->policy == p) return true;
 	if (auth_session_is_stored(s) && !policy_is_empty(p)) return session_renew_stored(a, s);
 	if (!session_claims_again(a, s, c, &user) || !user_allows_type(user, s->connection_type) ||

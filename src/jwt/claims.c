@@ -236,11 +236,16 @@ static void claims_read_tiers(struct reader *r, json_t *limits, struct jwt_accou
 
 static void claims_read_scope(struct reader *r, json_t *from, struct jwt_signing_key *key)
 {
+	struct reader own = { .arena = r->arena };
 	struct jwt_rights *scope = reader_alloc(r, 1, sizeof *scope);
 	json_t *template = claim_get(r, from, "template", JSON_OBJECT);
 	char *text = json_dumps(template, JSON_COMPACT | JSON_SORT_KEYS);
 	reader_require(r, slice_eq(claim_peek(r, from, "kind"), SLICE("user_scope")), "has an unknown kind of scope");
-	claims_read_rights(r, template, -1, scope);
+	claims_read_rights(&own, template, -1, scope);
+	if (own.why) { /* it allows no connection, and the account's other users are not affected */
+		scope->connection_types = (struct jwt_texts) { reader_alloc(r, 1, sizeof(struct slice)), 1 };
+		scope->connection_types.at[0] = SLICE("NONE");
+	}
 	key->key = claim_text(r, from, "key");
 	key->scope = scope;
 	key->scope_hash = hash_bytes(text ? text : "", text ? strlen(text) : 0, 0) | 1;

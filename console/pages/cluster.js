@@ -147,7 +147,7 @@ export default function clusterPage(page) {
 						cell: (row) =>
 							row.leader &&
 							row.replicas.length > 0 &&
-							button("Move the leader", { kind: "quiet", small: true, onclick: () => stepDown(row) }),
+							button("Move the leader", { small: true, onclick: () => stepDown(row) }),
 					},
 				],
 				empty: search ? noMatch(page, "station") : empty({ icon: "station", title: "No stations yet" }),

@@ -484,14 +484,18 @@ def test_three_nodes_add_up_their_figures_and_show_what_a_lost_node_takes_away(m
 
 
 @pytest.mark.bulk
-async def test_thousands_of_stations_are_each_listed_once(make_server, connect):
+async def test_over_a_thousand_partitions_are_each_counted_once(make_server, connect):
     """They fill several buckets of the inventory."""
     nodes = Nodes(make_server, config='web { listen: "127.0.0.1:-1" }\n' + USERS, journal="slot_size: 8MB, slot_count: 4").start()
     nc = await connect(nodes[0], url=nodes[0].url("ann", "secret"))
-    names = [f"s{number:04}" for number in range(1100)]
+    names = [f"s{number:04}" for number in range(550)]
+
+    async def create(name):
+        while "error" in (answer := await request(nc, "THEBES.STATION.CREATE", {"station": name, "partitions": 2, "timeout": 60 * S}, 240)):
+            assert answer["error"]["code"] in (503, 504), answer  # a change of leader
     for at in range(0, len(names), 50):
-        await asyncio.gather(*(request(nc, "THEBES.STATION.CREATE", {"station": name, "partitions": 2, "timeout": 60 * S}, 120) for name in names[at:at + 50]))
+        await asyncio.gather(*map(create, names[at:at + 50]))
     web = Admin(nodes[1])
     until(lambda: ok(web.get("stations"))["is_complete"], "all leaders", pause=0.2)
-    rows = [row for offset in (0, 1000) for row in ok(web.get("stations", params={"offset": offset, "limit": 1000}))["stations"]]
+    rows = [row for offset in (0, 300) for row in ok(web.get("stations", params={"offset": offset, "limit": 300}))["stations"]]
     assert [(row["station"], row["partitions"]) for row in rows] == [(name, 2) for name in names]

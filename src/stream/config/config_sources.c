@@ -334,8 +334,6 @@ static bool sources_share_consumer(const struct stream_source *a, const struct s
 
 bool config_sources_finish(struct stream_config *c, struct js_error *e)
 {
-	if (c->mirror_direct && !c->is_mirror)
-		return js_error_set(e, JS_STREAM_CONFIG, "stream has no mirror but does have mirror direct");
 	if (c->is_mirror && c->first_seq) return js_error_set(e, JS_MIRROR_WITH_FIRST_SEQ, NULL);
 	if (c->is_mirror && c->subject_count) return js_error_set(e, JS_MIRROR_WITH_SUBJECTS, NULL);
 	if (c->is_mirror && c->subject_delete_marker_ttl_ns > 0)

@@ -60,8 +60,6 @@ static void refused(void **state)
 			"pedantic mode: max_msgs must be set to -1" },
 		{ "{\"name\":\"a\",\"pedantic\":true,\"max_age\":1000000000}", 10157,
 			"pedantic mode: duplicate window cannot be bigger than max age" },
-		{ "{\"name\":\"a\",\"mirror_direct\":true}", 10052,
-			"stream has no mirror but does have mirror direct" },
 		{ "{\"name\":\"a\",\"placement\":\"x\"}", 10025, NULL },
 		{ "{\"name\":\"a\",\"placement\":{\"cluster\":5}}", 10025, NULL },
 		{ "{\"name\":\"a\",\"placement\":{\"tags\":\"x\"}}", 10025, NULL },

@@ -1,0 +1,102 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Mirrors and sources over a leaf connection, with nats-server on either side; the steps of docs/moving.md."""
+import json
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from cli_run import environment
+from harness import BUILD, binary_under_test
+from leaf_sites import Sites
+from mirroring import add, contents, fill, holds, info_when, numbers, publish_once, reaches
+from replicas import request, stream_info
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+
+OLD = {"api": "$JS.old.API"}
+
+
+def joined(make_server, origin_kind, target_kind):
+    sites = Sites(make_server)
+    origin = sites.hub(origin_kind, domain="old")
+    return origin, sites.spoke(target_kind, origin, domain="new")
+
+
+# nats-server waits 10 to 30 seconds before it asks a silent origin again.
+@pytest.mark.parametrize("kinds", [("nats", "thebes"), pytest.param(("nats-2.10", "thebes"), marks=pytest.mark.bulk),
+                                   pytest.param(("thebes", "nats"), marks=pytest.mark.bulk)], ids="-to-".join)
+async def test_messages_and_sequences_are_equal_after_kills_on_both_sides(make_server, connect, kinds):
+    origin, target = joined(make_server, *kinds)
+    there, here = await connect(origin), await connect(target)
+    await add(there, "O", subjects=["o"], first_seq=100)
+    await fill(there, "o", range(1000), size=500)
+    await request(there, "STREAM.MSG.DELETE.O", {"seq": 500, "no_erase": True})
+    await add(here, "M", mirror={"name": "O", "external": OLD})
+    await add(here, "S", sources=[{"name": "O", "external": OLD}])
+    count = 1000
+    for victim in (target, origin):
+        await reaches(here, "M", 99 + count)
+        await fill(there, "o", range(count, count + 3000), size=500)
+        victim.again()
+        there, here = await connect(origin), await connect(target)
+        await publish_once(there, "o", count + 3000)
+        count += 3001
+    await reaches(here, "M", 99 + count)
+    assert await contents(here, "M") == await contents(there, "O")
+    await holds(here, "S", count - 1)
+    assert await numbers(here, "S") == [n for n in range(count) if n != 400]
+
+
+@pytest.mark.parametrize("kinds", [("nats", "thebes"), ("thebes", "nats")], ids="-to-".join)
+async def test_a_work_queue_is_emptied_by_its_source(make_server, connect, kinds):
+    origin, target = joined(make_server, *kinds)
+    there, here = await connect(origin), await connect(target)
+    await add(there, "Q", subjects=["q"], retention="workqueue")
+    await fill(there, "q", range(1500))
+    await add(here, "S", sources=[{"name": "Q", "external": OLD}])
+    await holds(here, "S", 1500)
+    await holds(there, "Q", 0)
+    assert await numbers(here, "S") == list(range(1500))
+
+
+async def test_a_recreated_stream_of_nats_server_stops_its_mirror(make_server, connect):
+    origin, target = joined(make_server, "nats", "thebes")
+    there, here = await connect(origin), await connect(target)
+    await add(there, "O", subjects=["o"])
+    await fill(there, "o", range(3))
+    await add(here, "M", mirror={"name": "O", "external": OLD})
+    await holds(here, "M", 3)
+    await request(there, "STREAM.DELETE.O")
+    await add(there, "O", subjects=["o"])
+    await fill(there, "o", range(10, 20))
+    await info_when(here, "M", lambda info: info["mirror"].get("error", {}).get("err_code") == 15421, "a stopped mirror")
+    assert await numbers(here, "M") == [0, 1, 2]
+
+
+async def test_the_page_on_moving_works(make_server, connect, tmp_path):
+    page = (Path(__file__).parents[3] / "docs/moving.md").read_text()
+    mirror, switch = re.findall(r"```sh\n(.*?)```", page, re.S)
+    origin, target = joined(make_server, "nats", "thebes")
+    there, here = await connect(origin), await connect(target)
+
+    def shell(script):
+        path = f"{binary_under_test().parent}:{BUILD / 'tools/bin'}:/usr/bin:/bin"
+        settings = {"PATH": path, "OLD": origin.url(), "NEW": target.url(), "NATS_TIMEOUT": "30s", "HOME": str(tmp_path)}
+        done = subprocess.run(["bash", "-eo", "pipefail", "-c", script], env=environment(settings), cwd=tmp_path, capture_output=True, text=True, timeout=200)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+    await add(there, "ORDERS", subjects=["orders.*"], max_msgs=5000)
+    await there.jetstream().add_consumer("ORDERS", durable_name="billing")
+    await fill(there, "orders.new", range(1, 11))
+    shell(mirror)
+    await fill(there, "orders.new", range(11, 21))
+    for message in await (await there.jetstream().pull_subscribe_bind("billing", "ORDERS")).fetch(5, timeout=30):
+        await message.ack_sync(timeout=30)
+    shell(switch)
+    assert await contents(here, "ORDERS") == await contents(there, "ORDERS")
+    info = await stream_info(here, "ORDERS")
+    assert "mirror" not in info and info["config"]["max_msgs"] == 5000, json.dumps(info)
+    assert (await here.jetstream().publish("orders.new", b"21", timeout=30)).seq == 21
+    assert (await (await here.jetstream().pull_subscribe_bind("billing", "ORDERS")).fetch(1, timeout=30))[0].data == b"6"

@@ -1,0 +1,80 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The console's pages for consumer groups."""
+from playwright.sync_api import expect
+
+from steps import MARKUP, answer, choose, expect_text_only, fill, press, produce, rows, run_instead, submit, take, tile
+
+
+def test_group_is_created_changed_paused_reset_and_removed(demo, visit):
+    demo.api("POST", "stations", {"name": "parcels", "partitions": 2})
+    produce(demo, "parcels", "abc", partition=1)
+    produce(demo, "parcels", "de", partition=2)
+    route = "stations/parcels/groups/sorter"
+    page = visit(demo, "/groups")
+
+    press(page, "New group")
+    submit(page, "Create", {"Station": "parcels", "Name": "sorter", "Start at": ["new"]}, "thebes group add parcels sorter --from new")
+    expect(page.get_by_role("heading", level=1)).to_have_text("sorter")
+    expect(tile(page, "Lag")).to_have_text("0")
+
+    press(page, "Settings")
+    submit(page, "Save", {"Maximum deliveries": "4", "One message at a time": ["key"]},
+           "thebes group set parcels sorter --max-deliveries 4 --ordered-by key")
+    press(page, "Settings")
+    run_instead(demo, page, {"Backoff": "10s, 1m"}, "--backoff 10s,1m")
+    group = demo.api("GET", route)
+    assert (group["max_deliveries"], group["backoff"]) == (4, [10**10, 6 * 10**10])
+
+    press(page, "Reset")
+    submit(page, "Reset", {"Continue at": ["seq"], "Sequence": "2", "Partition": ["parcels$1"]}, "thebes group reset 'parcels$1' sorter --from 2 --yes")
+    expect(tile(page, "Lag")).to_have_text("2")
+    press(page, "Reset")
+    submit(page, "Reset", {"Continue at": ["ago"]})
+    expect(rows(page, "Partitions").locator(".with-meter")).to_have_text(["3", "2"])
+
+    press(page, "Pause")
+    submit(page, "Pause")
+    expect(page.get_by_role("heading", name="The group is paused")).to_be_visible()
+    assert demo.api("GET", route)["paused"]
+    press(page, "Resume now")
+    expect(page.get_by_role("heading", name="The group is paused")).to_have_count(0)
+    assert not demo.api("GET", route).get("paused")
+
+    choose(page, "More actions", "Remove group")
+    submit(page, "Remove")
+    assert demo.api("GET", "stations/parcels/groups")["total"] == 0
+
+
+def test_stuck_group_names_the_message_and_what_to_do(demo, visit):
+    demo.api("POST", "stations", {"name": "refunds", "groups": ["bank"]})
+    produce(demo, "refunds", ["fine", MARKUP])
+    answer(demo, "refunds", "bank", "ack", take(demo, "refunds", "bank", 1))
+    for _ in range(3):
+        answer(demo, "refunds", "bank", "nak", take(demo, "refunds", "bank", 1))
+    held = take(demo, "refunds", "bank", 1)
+    page = visit(demo, "/stations/refunds/groups/bank")
+
+    finding = page.locator(".finding").filter(has_text="A message keeps failing")
+    expect(finding).to_contain_text("essage 2")
+    expect(finding).to_contain_text("What to do")
+    expect_text_only(page, MARKUP)
+    expect(rows(page, "Unacknowledged messages").locator(".badge")).to_have_text("4")
+
+    answer(demo, "refunds", "bank", "ack", held)
+    expect(finding).to_have_count(0)
+    expect(page.get_by_text("Every delivered message is acknowledged")).to_be_visible()
+
+
+def test_reset_that_would_remove_messages_needs_consent(demo, visit):
+    demo.api("POST", "stations", {"name": "jobs", "retention": "ack", "groups": ["workers"]})
+    produce(demo, "jobs", "abc")
+    page = visit(demo, "/stations/jobs/groups/workers")
+    page.allowed.append("409")
+
+    press(page, "Reset")
+    fill(page.get_by_role("dialog"), {"Continue at": ["new"]})
+    press(page.get_by_role("dialog"), "Reset")
+    expect(page.get_by_role("dialog").get_by_role("alert")).to_be_visible()
+    assert demo.api("GET", "stations/jobs/groups/workers")["lag"] == 3
+    submit(page, "Reset", {"Accept that the skipped messages are removed": True}, "thebes group reset jobs workers --from new --accept-loss --yes")
+    expect(tile(page, "Lag")).to_have_text("0")

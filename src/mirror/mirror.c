@@ -109,7 +109,6 @@ static void source_print_status(struct buf *b, const struct source_status *statu
 {
 	json_put_u64(b, "lag", status->lag);
 	json_put_i64(b, "active", status->silent_ns);
-	if (status->position) json_put_u64(b, "seq", status->position);
 	if (status->error.id != JS_OK) {
 		json_begin_object(b, "error");
 		json_put_u64(b, "code", js_error_http(status->error.id));

@@ -138,10 +138,11 @@ async def test_a_bucket_is_mirrored_with_its_purges(nc):
     revision = await bucket.create("a", b"1")
     await bucket.update("a", b"2", revision)
     await bucket.put("b", b"3")
+    await holds(nc, "KV_D", 3)
     await bucket.purge("b")
     await reaches(nc, "KV_C", 4)
     assert [(m[0], m[4]) for m in await contents(nc, "KV_C")] == [(1, b"1"), (2, b"2"), (4, b"")]
-    await info_when(nc, "KV_D", lambda i: i["sources"][0].get("seq") == 4, "the last revision")
+    await reaches(nc, "KV_D", 4)
     assert (await (await nc.jetstream(timeout=30).key_value("D")).get("a")).value == b"2"
 
 
@@ -165,7 +166,7 @@ async def test_a_restored_mirror_and_source_continue(server, nc, tmp_path):
         nats("restore", tmp_path / name)
     await reaches(nc, "M", 75)
     assert await contents(nc, "M") == await contents(nc, "O")
-    await info_when(nc, "S", lambda i: i["sources"][0].get("seq") == 75, "the new message")
+    await holds(nc, "S", 605)
     assert await numbers(nc, "S") == [0, 1, 3, 4, *range(100, 700), 5]
 
 

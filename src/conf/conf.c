@@ -72,6 +72,9 @@ static void load_defaults(struct conf_read *r)
 		SECTION_LEAFNODES,
 		SECTION_LEAF_AUTHORIZATION,
 		SECTION_LEAF_TLS,
+		SECTION_WEBSOCKET,
+		SECTION_WEBSOCKET_AUTHORIZATION,
+		SECTION_WEBSOCKET_TLS,
 	};
 	struct conf *c = r->conf;
 	for (size_t i = 0; i < COUNT_OF(of_conf); i++) conf_read_defaults(r, of_conf[i], c);

@@ -2,6 +2,8 @@
 /* conf_leaf — the leafnodes block: its users and remotes, its checks, and the comparisons for a reload. */
 #include "conf_table.h"
 
+#include "thebes/nkey.h"
+
 enum { LEAF_PORT = 7422, WS_PORT = 80, WSS_PORT = 443, REMOTES_MAX = 10000 };
 
 /* ---- URLs ---- */
@@ -176,7 +178,9 @@ void conf_read_leaf_remotes(struct conf_read *r, const struct conf_row *row, con
 
 static void leaf_check_account(struct conf_read *r, const char *name, struct conf_place at, const char *key)
 {
-	if (name && !conf_account_find(r->conf, name))
+	if (name && r->conf->trust.key_count && !nkey_is_public(slice_of_str(name), NKEY_ACCOUNT))
+		conf_error(r->report, at, "leafnodes.%s: expected the public key of an account in operator mode", key);
+	else if (name && !r->conf->trust.key_count && !conf_account_find(r->conf, name))
 		conf_error(r->report, at, "leafnodes.%s: expected the name of an account, found \"%.60s\"", key, name);
 }
 
@@ -194,6 +198,10 @@ static void leaf_check_users(struct conf_read *r)
 	if (leaf->nkey && !*leaf->nkey) leaf->nkey = NULL;
 	if ((leaf->user != NULL) + (leaf->nkey != NULL) + (leaf->user_count > 0) > 1)
 		conf_error(r->report, at, "leafnodes.authorization: expected only one of user, nkey and users");
+	if (leaf->nkey && !nkey_is_public(slice_of_str(leaf->nkey), NKEY_USER))
+		conf_error(r->report, at, "leafnodes.authorization.nkey: expected the public key of a user");
+	if (leaf->user_count && r->conf->trust.key_count)
+		conf_error(r->report, at, "leafnodes.authorization: expected no users in operator mode");
 	if (leaf->password && !leaf->user)
 		conf_error(r->report, at, "leafnodes.authorization: expected a user beside the password");
 	leaf_check_account(r, leaf->account, at, "authorization.account");
@@ -228,6 +236,10 @@ static void remote_check(struct conf_read *r, struct conf_leaf_remote *remote)
 	for (size_t i = 1; i < remote->url_count; i++)
 		if (remote->urls[i].is_websocket != remote->urls[0].is_websocket)
 			expected = "only or no WebSocket URLs";
+	struct nkey_pair key;
+	if (remote->nkey && !nkey_seed_parse(slice_of_str(remote->nkey), &key)) expected = "a seed as nkey";
+	nkey_pair_wipe(&key);
+	if (!remote->account && r->conf->trust.key_count) expected = "an account in operator mode";
 	if (remote->credentials && remote->nkey) expected = "only one of credentials and nkey";
 	if (!tls->cert_file != !tls->key_file) expected = "both or neither of tls.cert_file and tls.key_file";
 	if (strcmp(tls->min_version, "1.2") != 0 && strcmp(tls->min_version, "1.3") != 0)
@@ -237,7 +249,7 @@ static void remote_check(struct conf_read *r, struct conf_leaf_remote *remote)
 		conf_warn(r->report, remote->place,
 			"leafnodes.remotes[].tls.insecure: the hub's certificate is not verified");
 	tls->is_on = tls->is_client = true; /* the hub may ask for TLS */
-	tls->verify = !remote->is_insecure;
+	tls->verify = true;
 	leaf_check_account(r, remote->account, remote->place, "remotes[].account");
 }
 

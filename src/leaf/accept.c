@@ -13,7 +13,7 @@ enum { OPENING_MAX = 1024, DENIED_IMPORTS_MAX = 256 }; /* the spoke applies furt
 static bool leafs_have_users(const struct leafs *s)
 {
 	const struct conf_leaf *c = leafs_conf(s);
-	return c->user || c->user_count;
+	return c->user || c->nkey || c->user_count;
 }
 
 void accept_configure_users(struct leafs *s)
@@ -25,9 +25,10 @@ void accept_configure_users(struct leafs *s)
 	for (size_t i = 0; i < c->user_count; i++)
 		users[to.user_count++] = (struct auth_user_conf) { .user = slice_of_str(c->users[i].name),
 			.password = slice_of_str(c->users[i].password) };
-	if (c->user)
-		users[to.user_count++] = (struct auth_user_conf) { .user = slice_of_str(c->user),
-			.password = slice_of_str(c->password) };
+	if (c->user || c->nkey)
+		users[to.user_count++] = (struct auth_user_conf) { .user = slice_of_str(c->user ? c->user : c->nkey),
+			.password = slice_of_str(c->password),
+			.is_nkey = !c->user };
 	enum err e = auth_configure(&s->users, &to, &why);
 	ASSERT(e == OK); /* conf has checked the names */
 	buf_deinit(&why);
@@ -57,12 +58,15 @@ static void accept_start_tls(struct leaf *l)
 static bool accept_begin(struct leaf *l)
 {
 	struct leafs *s = l->leafs;
+	char nonce[AUTH_NONCE_BYTES];
 	if (s->opening_count >= OPENING_MAX || !listener_is_open(&s->listener)) {
 		leaf_close(l, "Maximum Connections Exceeded");
 		return false;
 	}
 	s->opening_count++;
 	l->opening.is_counted = true;
+	auth_nonce_make(s->host.auth, nonce);
+	buf_append(&l->opening.nonce, nonce, strnlen(nonce, sizeof nonce));
 	return true;
 }
 
@@ -125,9 +129,19 @@ void accept_on_timeout(struct leaf *l)
 static struct auth_credentials accept_credentials(const struct leaf *l)
 {
 	const struct wire_connect *c = &l->opening.connect;
-	return (struct auth_credentials) {
-		.user = c->user, .pass = c->pass, .token = c->auth_token, .certificate = conn_peer_names(&l->conn)
-	};
+	return (struct auth_credentials) { .user = c->user,
+		.pass = c->pass,
+		.token = c->auth_token,
+		.certificate = conn_peer_names(&l->conn),
+		.nkey = c->nkey,
+		.jwt = c->jwt,
+		.signature = c->sig,
+		.nonce = buf_slice(&l->opening.nonce),
+		.connection_type = l->is_websocket ? AUTH_CONNECTION_LEAFNODE_WS : AUTH_CONNECTION_LEAFNODE,
+		.peer = &l->peer,
+		.id = l->id,
+		.name = c->name,
+		.version = c->version };
 }
 
 /* Returns the account that leafnodes.authorization gives to the connection; NULL if it does not exist. */
@@ -137,7 +151,8 @@ static struct account *accept_bound_account(const struct leaf *l)
 	const char *name = c->user_count ? NULL : c->account;
 	for (size_t i = 0; i < c->user_count; i++)
 		if (slice_eq_str(auth_session_name(&l->opening.own_user), c->users[i].name)) name = c->users[i].account;
-	struct account *a = name ? auth_account(l->leafs->host.auth, slice_of_str(name)) : l->leafs->host.auth->global;
+	struct account *a =
+		name ? auth_account_load(l->leafs->host.auth, slice_of_str(name)) : l->leafs->host.auth->global;
 	return a && a->is_configured ? a : NULL;
 }
 
@@ -208,6 +223,11 @@ static void accept_admit(struct leaf *l)
 		return;
 	}
 	accept_replace_duplicate(l);
+	const struct account *a = l->session.account;
+	if (a->max_leaf_nodes >= 0 && leafs_count_of(s, a) >= (uint64_t)a->max_leaf_nodes) {
+		accept_refuse_full(l);
+		return;
+	}
 	auth_session_describe(&l->session, buf_slice(&l->other.name), &l->peer);
 	accept_derive_rules(l);
 	l->permissions_hash = greeting_hash_permissions(&l->session);
@@ -219,7 +239,7 @@ static void accept_deny(struct leaf *l)
 {
 	const struct wire_connect *c = &l->opening.connect;
 	struct slice user = c->pass.n ? c->user : SLICE_NULL; /* a single word may be a token */
-	const char *why = NULL;
+	const char *why = l->opening.login.why;
 	leaf_line(l, DIAG_ERROR, "authentication error - User \"%.*s\"%s%s", SLICE_FMT(user), why ? ": " : "",
 		why ? why : "");
 	auth_report_denial(l->leafs->host.auth, user, &l->peer);
@@ -233,7 +253,6 @@ static void accept_decide(struct leaf *l, enum auth_verdict v)
 	bool is_own_user = l->opening.own_user.account != NULL;
 	/* A reload during the check may have added or removed leafnodes.authorization. */
 	if (v == AUTH_PASS && is_own_user != leafs_have_users(l->leafs)) v = AUTH_DENIED;
-	if (leafs_conf(l->leafs)->nkey) v = AUTH_DENIED; /* signatures are not checked yet */
 	if (v == AUTH_PASS && accept_needs_binding(l)) {
 		struct account *account = accept_bound_account(l);
 		if (account) leaf_bind(l, account);

@@ -385,7 +385,7 @@ void leaf_bind(struct leaf *l, struct account *account)
 void leaf_apply_limits(struct leaf *l)
 {
 	uint64_t server = l->leafs->host.conf->max_payload_bytes;
-	int64_t own = l->session.account ? l->session.account->max_payload : -1;
+	int64_t own = l->session.account ? auth_session_max_payload(&l->session) : -1;
 	l->payload_bytes_max = own >= 0 ? u64_min((uint64_t)own, server) : server;
 	/* The other side may not know the limit. A message that is dropped costs it less than a closed connection. */
 	l->parser.body_bytes_max = u64_max(server, l->other.payload_bytes_max) + ADDED_HEADER_BYTES;

@@ -5,6 +5,7 @@
 #include <jansson.h>
 
 #include "thebes/auth_requests.h"
+#include "thebes/nkey.h"
 
 /* ---- reading ---- */
 
@@ -167,13 +168,33 @@ void greeting_send_info(struct leaf *l)
 	greeting_send(l, &b);
 }
 
+static bool connect_put_signature(struct buf *b, const struct leaf *l)
+{
+	const struct leaf_remote *r = l->remote;
+	struct slice jwt = SLICE_NULL, seed = slice_of_str(r->conf->nkey);
+	struct nkey_pair key;
+	struct buf signature = { 0 };
+	if (!r->conf->credentials && !r->conf->nkey) return true;
+	if (r->conf->credentials) creds_parse(buf_slice(&r->files->credentials), &jwt, &seed);
+	if (!nkey_seed_parse(seed, &key)) return false;
+	nkey_sign(&key, buf_slice(&l->opening.nonce), &signature);
+	if (jwt.n)
+		json_put_text(b, "jwt", jwt);
+	else
+		json_put_str(b, "nkey", key.text);
+	json_put_text(b, "sig", buf_slice(&signature));
+	nkey_pair_wipe(&key);
+	buf_deinit(&signature);
+	return true;
+}
+
 bool greeting_send_connect(struct leaf *l)
 {
 	const struct conf_leaf_remote *conf = l->remote->conf;
 	const struct conf_leaf_url *url = l->remote->url;
 	struct buf b = { 0 };
 	greeting_begin(&b, l, "CONNECT");
-	if (conf->credentials || conf->nkey) {
+	if (!connect_put_signature(&b, l)) {
 		buf_deinit(&b);
 		return false;
 	}

@@ -9,6 +9,7 @@
 
 #include "protocol.h"
 #include "rules.h"
+#include "thebes/auth_accounts.h"
 #include "thebes/dial.h"
 #include "thebes/leaf.h"
 
@@ -53,8 +54,9 @@ struct leafs {
 	struct diag *diag; /* borrowed */
 	struct leaf_files files;
 	struct listener listener;
-	struct io_addr addr;          /* of the listener; port 0: there is none */
-	struct auth users;            /* of leafnodes.authorization, which are no users of clients */
+	struct io_addr addr; /* of the listener; port 0: there is none */
+	struct auth users;   /* of leafnodes.authorization, which are no users of clients */
+	struct auth_watch watch;
 	struct list all;              /* of struct leaf (owned), also those that are opening or closing */
 	struct map accounts;          /* name -> struct leaf_account (owned) */
 	struct leaf_remote **remotes; /* owned, in the order of the configuration */

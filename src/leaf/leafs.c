@@ -76,10 +76,13 @@ void leafs_check_users(struct leafs *s)
 		if (l->is_dialed && !solicit_bind(l))
 			leaf_close(l, "Missing Account");
 		else if (!l->is_dialed && !accept_renew(l))
-			leaf_refuse(l, "Authentication Failure", "%s", wire_error_text(WIRE_ERROR_AUTHORIZATION));
+			leaf_refuse(
+				l, "Authentication Failure", "%s", wire_error_text(auth_session_error(&l->session)));
 		if (l->state == LEAF_OPEN) leaf_apply_limits(l);
 	}
 }
+
+static void leafs_on_sessions(struct auth_watch *w) { leafs_check_users(CONTAINER_OF(w, struct leafs, watch)); }
 
 static void leafs_configure(struct leafs *s, struct leaf_files *files)
 {
@@ -99,12 +102,14 @@ struct leafs *leafs_new(const struct leaf_host *host, struct leaf_files *files)
 		.io = host->net->io,
 		.diag = host->net->diag,
 		.listener = { .on_accept = accept_stream, .what = "leaf node" },
+		.watch.on_sessions = leafs_on_sessions,
 		.own_url.sink = &s->idle_sink,
 		.timer.fire = leafs_post_url,
 		.idle_sink = { &leafs_idle_sink_ops } };
 	list_init(&s->all);
 	map_init(&s->accounts, host->auth->seed, leaf_account_key);
 	auth_init(&s->users, s->io, host->auth->seed);
+	auth_watch_add(host->auth, &s->watch);
 	if (conf->jetstream.enabled && conf->jetstream.domain && *conf->jetstream.domain)
 		buf_printf(&s->domain_prefix, "$JS.%s.API.", conf->jetstream.domain);
 	buf_printf(&s->stream_queue, "_STREAMS_%s", conf->cluster.name);
@@ -164,6 +169,7 @@ void leafs_free(struct leafs *s)
 	if (!s) return;
 	leafs_close(s);
 	ASSERT(leafs_are_closed(s) && s->accounts.count == 0);
+	auth_watch_remove(&s->watch);
 	auth_deinit(&s->users);
 	leaf_files_deinit(&s->files);
 	map_deinit(&s->accounts);

@@ -98,7 +98,7 @@ bool solicit_bind(struct leaf *l)
 {
 	const char *name = l->remote->conf->account;
 	struct auth *auth = l->leafs->host.auth;
-	struct account *account = name ? auth_account(auth, slice_of_str(name)) : auth->global;
+	struct account *account = name ? auth_account_load(auth, slice_of_str(name)) : auth->global;
 	if (!account || !account->is_configured) return false;
 	leaf_bind(l, account);
 	return true;

@@ -30,10 +30,12 @@ enum err leaf_files_read(struct io *io, const struct conf_leaf *c, struct leaf_f
 	for (size_t i = 0; e == OK && i < c->remote_count; i++) {
 		const struct conf_leaf_remote *remote = &c->remotes[i];
 		struct leaf_remote_files *files = &out->remotes[i];
+		struct conf_tls tls = remote->tls;
+		tls.verify = !remote->is_insecure;
 		if (plain && !remote->has_tls)
 			files->tls = tls_context_ref(plain);
 		else
-			e = settings_tls(io, &remote->tls, "leafnodes.remotes[].tls", &files->tls, why);
+			e = settings_tls(io, &tls, "leafnodes.remotes[].tls", &files->tls, why);
 		if (!remote->has_tls) plain = files->tls;
 		if (e == OK) e = remote_check_subjects(&remote->deny_imports, "deny_imports", why);
 		if (e == OK) e = remote_check_subjects(&remote->deny_exports, "deny_exports", why);

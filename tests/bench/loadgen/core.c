@@ -39,6 +39,21 @@ struct pair {
 static uint64_t sent(const struct pair *p) { return p->out.at / p->out.frame_n; }
 static uint64_t received(const struct pair *p) { return p->in.at / p->in.frame_n; }
 
+/* Returns when the publisher's server has the receiver's interest, which takes a moment between two servers. */
+static void pair_await_interest(struct pair *p)
+{
+	struct msg m;
+	link_putf(&p->sub, "SUB load.ready 2\r\nUNSUB 2 1\r\n");
+	link_sync(&p->sub);
+	for (unsigned tries = 0; !link_next(&p->sub, &m); tries++) {
+		if (tries == 1000) die("no message reaches the receiver's server");
+		link_putf(&p->pub, "PUB load.ready 0\r\n\r\n");
+		link_sync(&p->pub);
+		links_wait(&p->sub, 1, 10);
+		link_read(&p->sub);
+	}
+}
+
 static void pair_open(struct pair *p, const struct options *o)
 {
 	size_t cap = o->size + 128;
@@ -56,10 +71,13 @@ static void pair_open(struct pair *p, const struct options *o)
 	free(frame);
 	free(body);
 	p->inflight_max = INFLIGHT_BYTES / p->out.frame_n;
-	link_open(&p->sub, o);
+	struct options receiver = *o;
+	if (o->receiver_port) receiver.port = o->receiver_port;
+	link_open(&p->sub, &receiver);
 	link_open(&p->pub, o);
 	link_putf(&p->sub, "SUB load.core 1\r\n");
 	link_sync(&p->sub);
+	if (o->receiver_port) pair_await_interest(p);
 }
 
 static void pair_close(struct pair *p)

@@ -21,15 +21,16 @@
 struct options {
 	const char *host;
 	int port;
-	double seconds;   /* how long to measure */
-	double warmup;    /* how long to run before measuring */
-	uint64_t count;   /* messages or connections; 0: as many as fit `seconds` */
-	unsigned size;    /* payload bytes */
-	unsigned clients; /* publishers or fetching connections */
-	unsigned window;  /* publishes that wait for their ack, per publisher */
-	unsigned rate;    /* publish: messages per second of all publishers together; 0: as many as the windows allow */
-	unsigned batch;   /* messages per fetch */
-	unsigned keys;    /* publish, get: the stream is a key-value bucket with so many keys; 0: it is not */
+	int receiver_port; /* of another server, behind a leaf connection; 0: `port` */
+	double seconds;    /* how long to measure */
+	double warmup;     /* how long to run before measuring */
+	uint64_t count;    /* messages or connections; 0: as many as fit `seconds` */
+	unsigned size;     /* payload bytes */
+	unsigned clients;  /* publishers or fetching connections */
+	unsigned window;   /* publishes that wait for their ack, per publisher */
+	unsigned rate;  /* publish: messages per second of all publishers together; 0: as many as the windows allow */
+	unsigned batch; /* messages per fetch */
+	unsigned keys;  /* publish, get: the stream is a key-value bucket with so many keys; 0: it is not */
 	unsigned
 		repeats; /* publish: payloads are numbered, and so many percent repeat any earlier one; 0: not numbered */
 	int pid;         /* the server's process id, to measure its memory */

@@ -12,7 +12,7 @@ static const struct mode {
 	const char *name, *help;
 	void (*run)(const struct options *o);
 } modes[] = {
-	{ "core", "one connection publishes (--size), another receives", run_core },
+	{ "core", "one connection publishes (--size), another receives, at --receiver-port if it is set", run_core },
 	{ "request", "requests and replies, one at a time (--size)", run_request },
 	{ "publish",
 		"makes a stream (--stream) and publishes to it: --clients, each with --window unacknowledged "
@@ -45,6 +45,7 @@ static void usage(FILE *to)
 enum {
 	OPT_HOST = 256,
 	OPT_PORT,
+	OPT_RECEIVER_PORT,
 	OPT_SECONDS,
 	OPT_WARMUP,
 	OPT_COUNT,
@@ -69,7 +70,8 @@ static const struct option option_table[] = { { "host", required_argument, NULL,
 	{ "batch", required_argument, NULL, OPT_BATCH }, { "pid", required_argument, NULL, OPT_PID },
 	{ "stream", required_argument, NULL, OPT_STREAM }, { "keep", no_argument, NULL, OPT_KEEP },
 	{ "last", no_argument, NULL, OPT_LAST }, { "keys", required_argument, NULL, OPT_KEYS },
-	{ "repeats", required_argument, NULL, OPT_REPEATS }, { 0 } };
+	{ "repeats", required_argument, NULL, OPT_REPEATS },
+	{ "receiver-port", required_argument, NULL, OPT_RECEIVER_PORT }, { 0 } };
 
 /* Parses an integer of at most max, or exits. */
 static unsigned long number(const char *text, unsigned long max)
@@ -85,6 +87,7 @@ static void option_set(struct options *o, int option)
 	switch (option) {
 	case OPT_HOST: o->host = optarg; break;
 	case OPT_PORT: o->port = (int)number(optarg, 65535); break;
+	case OPT_RECEIVER_PORT: o->receiver_port = (int)number(optarg, 65535); break;
 	case OPT_SECONDS: o->seconds = atof(optarg); break;
 	case OPT_WARMUP: o->warmup = atof(optarg); break;
 	case OPT_COUNT: o->count = number(optarg, 1000000000); break;

@@ -362,9 +362,10 @@ static void store_certs(struct conf_read *r, const struct conf_row *row, const s
 		return;
 	}
 	const char **files = conf_alloc_array(r, 2 * m->value->count, sizeof *files), **pair = files;
-	for (const struct conf_member *item = m->value->first; item; item = item->next, pair += 2) {
-		bool is_valid = item->value->kind == CONF_KIND_MAP;
-		for (const struct conf_member *key = is_valid ? item->value->first : NULL; key; key = key->next) {
+	for (size_t i = 0; i < m->value->count; i++, pair += 2) {
+		const struct conf_value *item = m->value->items[i];
+		bool is_valid = item->kind == CONF_KIND_MAP;
+		for (const struct conf_member *key = is_valid ? item->first : NULL; key; key = key->next) {
 			bool is_key = slice_eq_nocase(slice_of_str(key->name), SLICE("key_file"));
 			is_valid &= is_key || slice_eq_nocase(slice_of_str(key->name), SLICE("cert_file"));
 			pair[is_key] = conf_read_string(r, key);

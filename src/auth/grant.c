@@ -71,11 +71,14 @@ static bool permissions_are_empty(const struct jwt_permissions *p)
 	return !p->has_responses;
 }
 
+/* As in nats-server, an empty allow list allows nothing if there is a deny list, and else everything. */
 static struct auth_subjects_conf subjects_of_claims(const struct jwt_texts *allow, const struct jwt_texts *deny)
 {
-	return (struct auth_subjects_conf) {
-		.allow = allow->at, .allow_count = allow->count, .deny = deny->at, .deny_count = deny->count
-	};
+	return (struct auth_subjects_conf) { .allow = allow->at,
+		.allow_count = allow->count,
+		.deny = deny->at,
+		.deny_count = deny->count,
+		.allow_is_set = allow->at && deny->count };
 }
 
 /* A user without permissions has the default ones of the account. */

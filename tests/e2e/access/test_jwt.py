@@ -279,6 +279,6 @@ def test_nsc_pushes_pulls_and_deletes_accounts_on_three_nodes(make_server, tmp_p
     nsc("push", "-a", "shop")
     good(stations(nodes[1]))
     nsc("delete", "account", "-n", "shop", "--force")
-    assert "deleted 1 accounts" in nsc("push", "--prune")
+    assert "pruned nats-server n2" in nsc("push", "--prune")
     for node in nodes.nodes:
         bad(stations(node), 1, REFUSED)

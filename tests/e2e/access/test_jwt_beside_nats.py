@@ -55,13 +55,19 @@ def abilities(server, user, signs):
     with Raw(server, user if signs else None, jwt=user.jwt) as c:
         if c.error:
             return set()
-        able = {"login"}
-        for sid, wanted in enumerate([">", "a.*", "a q", "b r", "a", "ann.x", "red.x", "eu.red"]):
-            able |= set() if c.sync(f"SUB {wanted} {sid}\r\n") else {f"subscribe {wanted}"}
-        for subject in SUBJECTS:
-            able |= set() if c.sync(f"PUB {subject} 0\r\n\r\n") else {f"publish {subject}"}
-        able |= set() if c.sync("PUB a 3\r\nabc\r\n") else {"publish 3 bytes"}
-        return able | {f"receive {subject}" for subject, _, _ in c.messages}
+        publishes = "".join(f"PUB {subject} 0\r\n\r\n" for subject in SUBJECTS)
+        errors = c.sync(publishes)
+        if "closed" in errors:
+            return set()
+        able = {"login"} | {f"publish {subject}" for subject in SUBJECTS if not any(f'"{subject}"' in error for error in errors)}
+        for wanted in [">", "a.*", "a q", "b r", *SUBJECTS]:
+            if not c.sync(f"SUB {wanted} 1\r\n"):
+                c.sync(publishes + "UNSUB 1\r\n")
+                # nats-server refuses `>` if `*` is denied; Thebes accepts it, and leaves out the denied messages.
+                able |= {f"receive {subject}" for subject, _, _ in c.messages} | ({f"subscribe {wanted}"} - {"subscribe >"})
+                c.messages.clear()
+        able |= {f"{sid} subscriptions" for sid in range(1, 5) if not c.sync(f"SUB a {sid}\r\n")}
+        return able | (set() if c.sync("PUB a 3\r\nabc\r\n") else {"publish 3 bytes"})
 
 
 @pytest.mark.other_client
@@ -77,7 +83,7 @@ def test_nobody_gets_more_than_on_nats_server(make_server, accounts):
         for user in users:
             signs = cases.random() < 0.9
             here, there = abilities(ours, user, signs), abilities(theirs, user, signs)
-            assert here <= there, (seed, here - there, claims_of(user.jwt), claims_of(account.jwt))
+            assert here <= there, f"seed {seed}: {here - there}\n{claims_of(user.jwt)}\n{claims_of(account.jwt)}"
             admitted += bool(there)
             equal += bool(there) and here == there
     print(f"seed {seed}: {accounts * 6} users, {admitted} admitted by nats-server, {equal} of them with the same abilities here")

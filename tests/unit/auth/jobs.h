@@ -41,6 +41,32 @@ void io_job_submit(struct io *io, enum io_lane lane, struct io_job *j)
 	io->submitted++;
 }
 
+int64_t io_wall_ns(struct io *io) { return (int64_t)io->now_ns; }
+
+void io_random(struct io *io, void *p, size_t n) { memset(p, (int)(io->now_ns & 0xff), n); }
+
+/* There are no files. */
+enum err io_file_open(struct io *io, const char *path, unsigned flags, struct io_file **out)
+{
+	(void)io;
+	(void)path;
+	(void)flags;
+	*out = NULL;
+	return ERR_NOT_FOUND;
+}
+
+enum err io_file_read(struct io_file *f, uint64_t at, void *p, size_t n, size_t *got)
+{
+	(void)f;
+	(void)at;
+	(void)p;
+	(void)n;
+	*got = 0;
+	return ERR_IO;
+}
+
+void io_file_close(struct io_file *f) { (void)f; }
+
 static inline bool jobs_run_one(struct io *io)
 {
 	struct list *node = list_pop_front(&io->jobs);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "check.h"
 #include "auth_internal.h"
+#include "jobs.h"
 
 #define HASH_SECRET "abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW"      /* of "secret", cost 4 */
 #define HASH_LONG "$2b$04$abcdefghijklmnopqrstuubzadhGtS2zEF.gu0yd0opP6cVzb.e0i" /* of 72 times x */

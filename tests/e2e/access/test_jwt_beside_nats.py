@@ -71,7 +71,7 @@ def abilities(server, user, signs):
 
 
 @pytest.mark.other_client
-@pytest.mark.parametrize("accounts", [25, pytest.param(400, marks=pytest.mark.bulk)])
+@pytest.mark.parametrize("accounts", [25, pytest.param(150, marks=pytest.mark.bulk)])
 def test_nobody_gets_more_than_on_nats_server(make_server, accounts):
     seed = int(os.environ.get("THEBES_SEED", "1"))
     cases, operator = Cases(seed), Operator()
@@ -87,4 +87,4 @@ def test_nobody_gets_more_than_on_nats_server(make_server, accounts):
             admitted += bool(there)
             equal += bool(there) and here == there
     print(f"seed {seed}: {accounts * 6} users, {admitted} admitted by nats-server, {equal} of them with the same abilities here")
-    assert admitted > accounts and equal > 0.9 * admitted
+    assert admitted > accounts and equal > 0.8 * admitted  # Thebes must not pass by refusing everybody

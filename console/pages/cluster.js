@@ -12,6 +12,7 @@ import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { finishUpgrade, foundCluster, recoverCatalogue, recoverCluster, removeNode, stepDown } from "./cluster/actions.js";
 import { doctorView, problemCount } from "./cluster/doctor.js";
+import { leafsView } from "./cluster/leafs.js";
 import { noMatch, none, stationHref, withCode } from "./common.js";
 
 /** @typedef {import("../lib/dom.js").View} View */
@@ -167,6 +168,7 @@ export default function clusterPage(page) {
 	/** @param {any} cluster */
 	function content(cluster) {
 		const showsStreams = cluster.is_cluster && page.query.tab === "replicas";
+		const showsLeafs = can("management") && page.query.tab === "leafs";
 		return [
 			troubles(cluster, mayRecoverCatalogue() ? page.get("catalogue", undefined, { every: 10_000 }).data?.doubt : undefined),
 			h(
@@ -180,12 +182,13 @@ export default function clusterPage(page) {
 				{
 					label: "Doctor",
 					href: page.link({ tab: null, search: null, offset: null }),
-					current: !showsStreams,
+					current: !showsStreams && !showsLeafs,
 					count: problemCount(page),
 				},
 				cluster.is_cluster && { label: "Replicas", href: page.link({ tab: "replicas" }), current: showsStreams },
+				can("management") && { label: "Leaf nodes", href: page.link({ tab: "leafs" }), current: showsLeafs },
 			]),
-			showsStreams ? streams() : doctorView(page),
+			showsStreams ? streams() : showsLeafs ? leafsView(page) : doctorView(page),
 		];
 	}
 

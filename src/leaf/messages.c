@@ -308,6 +308,7 @@ static void leaf_publish_prepared(struct leaf *l, struct msg *m, struct slice qu
 		m->tail = SLICE_NULL;
 	}
 	leaf_publish(l, m);
+	m->queues = NULL;
 	buf_deinit(&header);
 	if (names != few) mem_free(names);
 }

@@ -109,7 +109,7 @@ async def test_a_spoke_logs_in_with_credentials_or_an_nkey(sites, connect, tmp_p
 
 
 @pytest.mark.parametrize("hub_kind, spoke_kind", MIXED)
-@pytest.mark.parametrize("first", ["", "handshake_first: true"])
+@pytest.mark.parametrize("first", ["", pytest.param("handshake_first: true", marks=pytest.mark.bulk)])
 async def test_a_certificate_selects_the_user(sites, connect, hub_kind, spoke_kind, first):
     hub = sites.hub(hub_kind, f"""tls {{ {identity("server")}, {CA}, verify_and_map: true, timeout: 30, {first} }}
                                   authorization {{ timeout: 30, users: [{{ user: "CN=client", account: B }}] }}""", config=accounts(""))

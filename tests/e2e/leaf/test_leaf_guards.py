@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A hub, and a spoke that is played by the test and ignores what it is told. Also what operators see of leaf connections."""
+import contextlib
 import json
 import socket
 import subprocess
@@ -111,7 +112,8 @@ async def test_a_spoke_that_does_not_read_is_closed_and_one_that_is_silent_too(s
         slow.sync()
         for _ in range(200):
             if "Slow Consumer" not in hub.log_text():
-                slow.send("PONG")
+                with contextlib.suppress(OSError):  # the log may lag behind the close
+                    slow.send("PONG")
                 await client.publish("data", b"x" * 500_000)
                 await client.flush()
         until(lambda: not leafs(hub), "the end of both")

@@ -12,6 +12,16 @@ struct pump_world {
 
 static unsigned outputs_of(uint64_t seq) { return seq % 7 == 0 ? 0 : seq % 5 == 0 ? 2 : 1; }
 
+static bool is_mirrored(uint64_t seq) { return seq % 3 != 0; }
+
+uint64_t pump_world_outputs(const struct world *w, bool only_mirrored)
+{
+	uint64_t count = 0;
+	for (uint64_t seq = 1; seq <= w->queues[0].acked_count; seq++)
+		count += !only_mirrored || is_mirrored(seq) ? outputs_of(seq) : 0;
+	return count;
+}
+
 /* ---- on each node ---- */
 
 static void copy_handle(struct task *t, struct pump *p, const struct pump_msg *msgs, size_t count)
@@ -24,7 +34,8 @@ static void copy_handle(struct task *t, struct pump *p, const struct pump_msg *m
 		le64_put(seqs[i], msgs[i].seq);
 		for (unsigned k = 0; k < outputs_of(msgs[i].seq); k++)
 			outputs[n++] = (struct pump_output) { i,
-				{ .subject = SLICE("P.x"), .payload = slice_of(seqs[i], 8) } };
+				{ .subject = is_mirrored(msgs[i].seq) ? SLICE("P.y") : SLICE("P.x"),
+					.payload = slice_of(seqs[i], 8) } };
 	}
 	pump_write(p, SLICE("P"), 1, outputs, n);
 }
@@ -55,7 +66,7 @@ void pump_world_install(struct node *n)
 {
 	static const struct object_kind object_kind = { .name = "copy", .check = copy_check, .secrets = "" };
 	static const struct task_kind task_kind = { "copy", copy_streams, sizeof(struct pump *), copy_start,
-		copy_stop };
+		copy_stop, NULL };
 	object_kind_add(n->jetstream.catalogue, &object_kind);
 	tasks_add_kind(n->tasks, &task_kind);
 }
@@ -86,6 +97,7 @@ struct pump_world *pump_world_new(struct world *w)
 	pw->world = w;
 	world_request(
 		w, "$JS.API.STREAM.CREATE.P", "{\"name\":\"P\",\"subjects\":[\"P.*\"],\"num_replicas\":3}", "config");
+	mirror_world_create(w);
 	pump_world_put(pw);
 	return pw;
 }
@@ -99,9 +111,8 @@ void pump_world_step(struct pump_world *pw)
 
 static bool pump_lacks_progress(struct world *w, struct buf *what)
 {
-	uint64_t wanted = 0;
+	uint64_t wanted = pump_world_outputs(w, false);
 	unsigned replicas = 0;
-	for (uint64_t seq = 1; seq <= w->queues[0].acked_count; seq++) wanted += outputs_of(seq);
 	for (unsigned i = 0; i < w->machine_count && !what->n; i++) {
 		const struct stream *s = replica_of(&w->machines[i], "P");
 		struct stream_state st;
@@ -139,4 +150,5 @@ void pump_world_audit(struct pump_world *pw)
 		struct stream *s = replica_of(&w->machines[i], "P");
 		if (s) pump_audit_replica(w, &w->machines[i], s);
 	}
+	mirror_world_audit(w);
 }

@@ -372,7 +372,7 @@ static bool violation_counts(const struct world *w)
 		const char *bug, *violation;
 	} proofs[] = { { "bug_dead_letter_outlives_ack", "BOTH: " },
 		{ "bug_dead_letter_moved_early", "VANISHED: message " }, { "bug_pump_overtakes", "PUMP: " },
-		{ "bug_alert_state_unsaved", "ALERT: " },
+		{ "bug_mirror_closes_gaps", "MIRROR: " }, { "bug_alert_state_unsaved", "ALERT: " },
 		{ "bug_dead_letter_copy_unconfirmed", "UNCOPIED: F lacks " } };
 	for (size_t i = 0; w->bug && i < COUNT_OF(proofs); i++)
 		if (strcmp(w->bug, proofs[i].bug) == 0)
@@ -460,6 +460,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_origin_gap_accepted", 5, SCENARIO_WRITERS },
 	{ "bug_origins_forgotten", 5, SCENARIO_WRITERS },
 	{ "bug_pump_overtakes", 10, SCENARIO_PUMP },
+	{ "bug_mirror_closes_gaps", 2, SCENARIO_PUMP },
 	{ "bug_alert_state_unsaved", 10, SCENARIO_PUMP },
 };
 
@@ -476,7 +477,7 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 	}
 	if (strcmp(name, "--pump") == 0 && value == 1) {
 		static const struct batch_floor pump_floors[] = { { "output of the pump", 200 },
-			{ "object of the pump changed", 1 }, { "alert about lag", 1 } };
+			{ "object of the pump changed", 1 }, { "mirrored message", 100 }, { "alert about lag", 1 } };
 		b->variant = SCENARIO_PUMP;
 		b->floors = pump_floors;
 		b->floor_count = COUNT_OF(pump_floors);

@@ -185,6 +185,12 @@ void pump_world_install(struct node *n); /* at each start of a node */
 struct pump_world *pump_world_new(struct world *w);
 void pump_world_step(struct pump_world *pw);
 void pump_world_audit(struct pump_world *pw);
+uint64_t pump_world_outputs(const struct world *w, bool only_mirrored); /* that P has in the end; of its subject P.y */
+
+/* ---- cluster_mirrors.c ---- */
+
+void mirror_world_create(struct world *w);
+void mirror_world_audit(struct world *w); /* when P is complete */
 
 /* ---- cluster_alerts.c ---- */
 

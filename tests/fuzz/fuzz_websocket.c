@@ -42,7 +42,9 @@ static void side_on_closed(struct conn *c) { (void)c; }
 
 static void side_open(struct bed *b, struct side *s, unsigned flags, bool is_client)
 {
-	static const struct conn_ops ops = { .on_data = side_on_data, .on_end = side_on_end, .on_closed = side_on_closed };
+	static const struct conn_ops ops = {
+		.on_data = side_on_data, .on_end = side_on_end, .on_closed = side_on_closed
+	};
 	s->stream.base.io = &b->fake.io;
 	s->pauses = flags & PAUSES;
 	conn_open(&s->conn, &b->net, &s->stream.base, &ops, &b->memory);

@@ -228,7 +228,8 @@ static void keys_without_effect_give_a_warning(void **state)
 		{ "accounts { A { exports: [] } }",
 			"main.conf:1:16: exports: not implemented yet, and ignoring it would not be harmless.", true },
 		{ "authorization { users: [ {proxy_required: true} ] }",
-			"main.conf:1:27: proxy_required: not implemented yet, and ignoring it would not be harmless.", true },
+			"main.conf:1:27: proxy_required: not implemented yet, and ignoring it would not be harmless.",
+			true },
 	};
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct world w = { .text = cases[i].text };

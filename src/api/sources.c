@@ -63,9 +63,6 @@ bool api_check_sources(struct api_request *r, const struct station *s)
 	const struct source_lookup lookup = { source_find_config, r, r->api->stations->domain };
 	const char *refusal = log_format_level_refusal(r->api->stations->groups->log, SOURCES_FORMAT_LEVEL);
 	if (r->config.source_count && refusal) return js_error_set(&r->error, JS_FORMAT_LEVEL, "%s", refusal);
-	if (r->config.mirror_direct && !r->config.is_mirror && r->row->handler == api_stream_create)
-		return js_error_set(&r->error, JS_STREAM_CONFIG, "stream has no mirror but does have mirror direct");
-	r->config.mirror_direct &= r->config.is_mirror; /* a promotion, or its backup, may still have it */
 	for (size_t i = 0; i < r->config.source_count; i++)
 		source_set_owner(r, s ? stream_catalogue_config(station_stream(s)) : NULL, &r->config.sources[i]);
 	return sources_check(&r->config, &lookup, &r->error);

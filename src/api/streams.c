@@ -353,6 +353,7 @@ bool api_check_new_stream(struct api_request *r)
 		return false;
 	}
 	r->did_create = true;
+	r->config.mirror_direct &= r->config.is_mirror; /* nats-server keeps it after a promotion */
 	return !is_name_confusable(r) && !overlaps(r) && may_have(r, true);
 }
 
@@ -362,6 +363,10 @@ void api_stream_create(struct api_request *r)
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
 	if (s && !stream_config_equal(station_listed_config(s), &r->config)) {
 		api_refuse(r, JS_STREAM_NAME_EXISTS, NULL);
+		return;
+	}
+	if (r->config.mirror_direct && !r->config.is_mirror) {
+		api_refuse(r, JS_STREAM_CONFIG, "stream has no mirror but does have mirror direct");
 		return;
 	}
 	if (r->config.sealed && !s) {
@@ -421,6 +426,7 @@ void api_stream_update(struct api_request *r)
 	if (!check_expected_config(r) || !parse_stream_config(r)) return;
 	struct station *s = api_station(r);
 	if (!s || !api_may_change(r, s)) return;
+	r->config.mirror_direct &= r->config.is_mirror; /* a promotion may leave it set */
 	if (!stream_config_can_update(station_listed_config(s), &r->config, &r->error)) {
 		api_fail(r);
 		return;

@@ -3,6 +3,7 @@
 import { get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { href, withQuery } from "../lib/router.js";
+import { inlineCode } from "../ui/code.js";
 import { button } from "../ui/controls.js";
 import { empty } from "../ui/states.js";
 
@@ -29,7 +30,7 @@ export const commaList = (text = "") =>
 export const capitalised = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** @type {(text: string) => import("../lib/dom.js").View} Shows the parts of a server's sentence that stand in backquotes as code. */
-export const withCode = (text) => text.split("`").map((part, index) => (index % 2 ? h("code.chip", part) : part));
+export const withCode = (text) => text.split("`").map((part, index) => (index % 2 ? inlineCode(part, "chip") : part));
 
 export const none = () => h("span.muted", "–");
 

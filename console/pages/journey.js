@@ -5,7 +5,7 @@ import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { bytes, count, dateTime, plural } from "../lib/format.js";
 import { href } from "../lib/router.js";
-import { commandLine } from "../ui/code.js";
+import { commandLine, inlineCode } from "../ui/code.js";
 import { button } from "../ui/controls.js";
 import { card, facts, notice, pageHeader, status } from "../ui/layout.js";
 import { loaded } from "../ui/states.js";
@@ -158,7 +158,7 @@ export default function journeyPage(page) {
 		const { producer, dead_letter: letter } = message;
 		const unrecorded = message.lineage
 			? "Not recorded"
-			: ["Not recorded. To record producers: ", h("code", command("station set", [station], { lineage: true }))];
+			: ["Not recorded. To record producers: ", inlineCode(command("station set", [station], { lineage: true }))];
 		return h(
 			"div.stack",
 			facts([

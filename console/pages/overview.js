@@ -7,7 +7,7 @@ import { go, href } from "../lib/router.js";
 import { record, recordRate } from "../lib/series.js";
 import { can, session } from "../lib/session.js";
 import { timeChart } from "../ui/chart.js";
-import { commandLine } from "../ui/code.js";
+import { commandLine, inlineCode } from "../ui/code.js";
 import { button } from "../ui/controls.js";
 import { icon } from "../ui/icons.js";
 import { badge, card, meter, pageHeader, status, tile, tiles } from "../ui/layout.js";
@@ -59,7 +59,7 @@ function figures({ totals, is_complete }, resource) {
 /** @param {any} finding */
 function findingView({ id, severity, station, group, node, summary, remedy }) {
 	const link = station ? (group ? href`/stations/${station}/groups/${group}` : href`/stations/${station}`) : "#/cluster";
-	const parts = sentence(remedy).split("`").map((part, index) => (index % 2 ? h("code", part) : part));
+	const parts = sentence(remedy).split("`").map((part, index) => (index % 2 ? inlineCode(part) : part));
 	return h(
 		"div.doctor-row",
 		{ key: id, class: severity === "critical" ? "bad" : "warn" },

@@ -43,7 +43,9 @@ function stepForm(field, label, line, run) {
 	/** @param {Event} event */
 	async function onsubmit(event) {
 		event.preventDefault();
-		if (isRunning || !form.isValid()) return;
+		if (isRunning) return;
+		problem = "";
+		if (!form.isValid()) return;
 		isRunning = true;
 		problem = await run(form.values[field.name]).then(() => "", errorText);
 		isRunning = false;

@@ -63,10 +63,11 @@ export async function formDialog({ title, description, fields = [], submit = "Sa
 	/** @param {Event} event @param {() => void} close */
 	async function onsubmit(event, close) {
 		event.preventDefault();
-		if (isRunning || !form.isValid()) return;
+		if (isRunning) return;
+		problem = "";
+		if (!form.isValid()) return;
 		const { values } = form;
 		isRunning = true;
-		problem = "";
 		try {
 			const result = await run(values);
 			isDone = true;

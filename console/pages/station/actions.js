@@ -14,6 +14,17 @@ import { act } from "../../ui/toast.js";
 /** @typedef {import("../../ui/form.js").Values} Values */
 
 const ERROR_WOULD_REMOVE_MESSAGES = 15605;
+const NAME_LENGTH_MAX = 128;
+
+/** Applies the server's rule for the names of stations and groups. @param {string} name */
+function nameProblem(name) {
+	if (/[^\w.-]/.test(name)) return 'A name has only the letters a to z, digits, "_", "-" and ".".';
+	if (/^[_.-]|[_.-]$/.test(name)) return "A name begins and ends with a letter or a digit.";
+	return name.length > NAME_LENGTH_MAX && `A name has at most ${NAME_LENGTH_MAX} characters.`;
+}
+
+/** @param {string} text */
+const listOf = (text) => text.split(/[\s,]+/).filter(Boolean);
 
 /** @param {string} retention */
 const keptBy = (retention) => (/** @type {Values} */ values) => values.retention === retention;
@@ -28,7 +39,8 @@ const SETTINGS = [
 	{ name: "max_bytes", label: "Maximum size", type: "size", placeholder: "10GiB", half: true, required: true, when: keptBy("bytes") },
 	{ name: "partitions", label: "Partitions", type: "number", value: "1", half: true, required: true, isFixed: true, hint: "Order is kept within a partition." },
 	{ name: "replicas", label: "Replicas", type: "number", value: "1", half: true, required: true, when: () => session.cluster, hint: "3 survive the loss of a node." },
-	{ name: "groups", label: "Groups", placeholder: "billing, shipping", isFixed: true, hint: "Each group receives every message. You can add groups later." },
+	{ name: "groups", label: "Groups", placeholder: "billing, shipping", isFixed: true, hint: "Each group receives every message. You can add groups later.",
+		check: (text) => listOf(text).map(nameProblem).find(Boolean) },
 	{ name: "subjects", label: "Additional subjects", placeholder: "shop.orders.>", mono: true, advanced: true, hint: "Separated by commas." },
 	{ name: "dedup", label: "Remember ids for", type: "duration", value: "2m", half: true, required: true, advanced: true },
 	{ name: "dedup_content", label: "Remember payloads for", type: "duration", value: "0s", half: true, required: true, advanced: true },
@@ -49,7 +61,7 @@ function changesOf(fields, values) {
 	const given = changed.filter(({ name }) => values[name] !== undefined && (values[name] !== "" || LISTS.includes(name)));
 	return given.map(({ name, type }) => {
 		const text = values[name];
-		const value = LISTS.includes(name) ? text.split(/[\s,]+/).filter(Boolean) : type === "number" ? Number(text) : text;
+		const value = LISTS.includes(name) ? listOf(text) : type === "number" ? Number(text) : text;
 		return /** @type {[string, any]} */ ([name, value]);
 	});
 }
@@ -63,7 +75,7 @@ function optionsOf(changes) {
 }
 
 /** @type {Field} */
-export const NAME_FIELD = { name: "name", label: "Name", placeholder: "orders", required: true, check: (name) => /\s/.test(name) && "A name has no spaces." };
+export const NAME_FIELD = { name: "name", label: "Name", placeholder: "orders", required: true, check: nameProblem };
 
 export function createStation() {
 	return formDialog({

@@ -41,19 +41,90 @@ def test_first_run_ends_with_a_message_and_code_that_works(make_site, visit):
     expect(page.get_by_role("table", name="Busiest stations")).to_contain_text("orders")
 
 
-@pytest.mark.parametrize("language", ["Python", *(pytest.param(name, marks=pytest.mark.bulk) for name in ("JavaScript", "Go"))])
-def test_code_to_copy_produces_and_consumes(demo, visit, tmp_path, language):
-    name = f"code-{language.lower()}"
-    demo.api("POST", "stations", {"name": name})
-    page = visit(demo, f"/stations/{name}")
+PROGRAMS = {"Python": ("program.py", sys.executable), "JavaScript": ("program.mjs", "node"), "Go": ("main.go", "go run")}
+
+
+def run_sample(site, page, language, folder):
+    """Runs the code that the page shows for a language, and returns its output."""
+    code = shown_code(page, language)
+    assert PASSWORD not in code
+    if language not in PROGRAMS:
+        return run_in_shell(site, code)
+    file, command = PROGRAMS[language]
+    (folder / file).write_text(code)
+    if not (folder / "go.mod").exists():
+        (folder / "node_modules").symlink_to(harness.BUILD / "e2e-node" / "node_modules")
+        for module_file in ("go.mod", "go.sum"):
+            shutil.copy(harness.ROOT / "examples" / "go" / module_file, folder)
+    return run_in_shell(site, f"cd '{folder}' && {command} {file}")
+
+
+def connect_dialog(site, visit, name, **settings):
+    site.api("POST", "stations", {"name": name, **settings})
+    page = visit(site, f"/stations/{name}")
     click(page, "Connect")
-    file, command = {"Python": ("program.py", sys.executable), "JavaScript": ("program.mjs", "node"), "Go": ("main.go", "go run")}[language]
-    (tmp_path / file).write_text(shown_code(page, language))
-    (tmp_path / "node_modules").symlink_to(harness.BUILD / "e2e-node" / "node_modules")
-    for module_file in ("go.mod", "go.sum"):
-        shutil.copy(harness.ROOT / "examples" / "go" / module_file, tmp_path)
-    assert PASSWORD not in (tmp_path / file).read_text()
-    assert run_in_shell(demo, f"cd '{tmp_path}' && {command} {file}") == '{"hello": "world"}\n'
+    return page
+
+
+@pytest.mark.parametrize("language", ["curl", "thebes", "Python", *(pytest.param(name, marks=pytest.mark.bulk) for name in ("JavaScript", "Go"))])
+def test_code_to_copy_keeps_its_message_without_a_group_and_reads_all_partitions(demo, visit, tmp_path, language):
+    name = f"code-{language.lower()}"
+    page = connect_dialog(demo, visit, name, retention="ack", partitions=2)
+    assert run_sample(demo, page, language, tmp_path).count("hello") == 1
+    demo.cli("produce", f"{name}$2", "from the second")
+    output = run_sample(demo, page, language, tmp_path)
+    assert output.count("hello") == output.count("from the second") == 1
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("first", ["curl", "JavaScript"])
+def test_code_to_copy_shares_its_group_and_leaves_the_settings(demo, visit, tmp_path, first):
+    name = f"after-{first.lower()}"
+    page = connect_dialog(demo, visit, name)
+    settings = []
+    for language in (first, "JavaScript", "Go", "Python", "thebes", "curl"):
+        assert run_sample(demo, page, language, tmp_path).count("hello") == 1, language
+        group = demo.api("GET", f"stations/{name}/groups/workers")
+        settings.append((group["max_deliveries"], group["ack_wait"]))
+    assert all(each == settings[0] for each in settings)
+
+
+def test_create_dialog_explains_names_and_drops_an_outdated_error(demo, visit):
+    page = visit(demo, "/stations")
+    click(page, "Create station")
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Name").fill("Größe")
+    click(dialog, "Create")
+    expect(dialog).to_contain_text("A name has only the letters a to z")
+
+    page.allowed.append("status of 409")
+    dialog.get_by_label("Name").fill("orders")
+    click(dialog, "Create")
+    expect(dialog.get_by_role("alert")).to_be_visible()
+    dialog.get_by_label("Name").fill("sizes")
+    dialog.get_by_label("Groups", exact=True).fill("small, large-")
+    click(dialog, "Create")
+    expect(dialog).to_contain_text("A name begins and ends with")
+    expect(dialog.get_by_role("alert")).to_have_count(0)
+
+
+def test_command_in_a_sentence_wraps_only_between_words(demo, visit):
+    demo.cli("station", "add", "wrapping")
+    demo.cli("produce", "wrapping", "x")
+    page = visit(demo, "/stations/wrapping/messages/1/journey")
+    broken_at = page.locator("code", has_text="--lineage").evaluate("""(code) => {
+        const texts = document.createTreeWalker(code, NodeFilter.SHOW_TEXT);
+        while (!texts.nextNode().data.includes("--lineage"));
+        const option = new Range();
+        option.selectNodeContents(texts.currentNode);
+        option.setStart(texts.currentNode, texts.currentNode.data.indexOf("--lineage"));
+        code.style.display = "block";
+        return Array.from({ length: 40 }, (_, index) => `${10 + index}ch`).filter((width) => {
+            code.style.width = width;
+            return option.getClientRects().length > 1;
+        });
+    }""")
+    assert broken_at == []
 
 
 def test_overview_shows_rates_lag_findings_and_nodes(demo, visit):

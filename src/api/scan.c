@@ -76,7 +76,7 @@ static void scan_free(struct api_extension *x)
 static void folded_append(struct buf *to, struct slice text)
 {
 	uint8_t *out = buf_reserve(to, text.n);
-	for (size_t i = 0; i < text.n; i++) out[i] = text.p[i] | ((uint8_t)(text.p[i] - 'A') < 26) << 5;
+	for (size_t i = 0; i < text.n; i++) out[i] = (uint8_t)(text.p[i] | ((uint8_t)(text.p[i] - 'A') < 26) << 5);
 	to->n += text.n;
 }
 

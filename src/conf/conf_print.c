@@ -267,8 +267,8 @@ static void example_block(
 	const char *mark = for_service && is_in_service(section) ? "" : "#";
 	buf_printf(out, "%*s%s%s {\n", (int)(INDENT * depth), "", mark, name);
 	example_rows(out, section, depth + 1, for_service);
-	for (size_t i = 0; i < count; i++)
-		if (rows[i].section == section && rows[i].type == CONF_BLOCK)
+	for (size_t i = 0; i < count; i++) /* a callout has no defaults, and an empty one is an error */
+		if (rows[i].section == section && rows[i].type == CONF_BLOCK && rows[i].block != SECTION_CALLOUT)
 			example_block(out, rows[i].name, rows[i].block, depth + 1, for_service);
 	buf_printf(out, "%*s%s}\n", (int)(INDENT * depth), "", mark);
 }

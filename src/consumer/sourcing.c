@@ -12,7 +12,7 @@ enum { SUFFIX_BYTES = 8, NAME_BYTES_MAX = 255 };
 void sourcing_config_adapt(struct consumer_config *c, const struct consumers *consumers)
 {
 	bool is_requested = c->sourcing && c->direct;
-	if (stream_sources_refusal(consumers->stream)) c->sourcing = false;
+	if (c->sourcing && stream_sources_refusal(consumers->stream)) c->sourcing = false;
 	if (!is_requested || c->durable) return;
 	if (c->sourcing && stream_config(consumers->stream)->retention != STREAM_LIMITS) {
 		c->durable = mem_strdup(c->name);

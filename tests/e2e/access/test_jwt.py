@@ -9,6 +9,7 @@ import time
 import zoneinfo
 
 import pytest
+
 from cli_run import bad, good, lines, thebes
 from harness import BUILD, until
 from jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User, b64, claims_of, login_error

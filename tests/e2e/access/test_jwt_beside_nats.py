@@ -7,6 +7,7 @@ import random
 import time
 
 import pytest
+
 from harness import BUILD
 from jwt_tools import UNLIMITED, Account, Key, Operator, Raw, User, claims_of
 

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from cli_run import bad, good, lines, run  # noqa: F401
+from cli_run import bad, good, lines
 from harness import BUILD
 from mirroring import add, contents, fill, holds, info_when, numbers, reaches, update
 from replicas import Nodes, all_current, lead_at, leader_of, request, stream_info, wipe

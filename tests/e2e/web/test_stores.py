@@ -11,6 +11,7 @@ from urllib.parse import quote, urlsplit
 import nats.js.api
 import nats.js.errors
 import pytest
+
 from harness import BUILD, eventually, run_client
 from replicas import Nodes
 from web_client import Web, web_url

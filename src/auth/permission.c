@@ -4,6 +4,8 @@
  * with the same hash. */
 #include "auth_internal.h"
 
+#include "thebes/auth_receive.h"
+
 static bool pattern_is_any(void *arg, const struct pattern *p)
 {
 	(void)arg;
@@ -100,6 +102,22 @@ static bool subscribe_look_up(const struct permissions *p, struct slice subject)
 	if (patterns_match(&p->subscribe_deny, subject, pattern_has_no_queue, NULL)) return false;
 	return !p->subscribe_allow.is_set || patterns_match(&p->subscribe_allow, subject, pattern_is_any, NULL) ||
 	       station_rights_allow_subscribe(p, subject);
+}
+
+static bool subscribe_is_denied(const struct permissions *p, struct slice pattern)
+{
+	return patterns_cover(&p->subscribe_deny, pattern, pattern_has_no_queue, NULL);
+}
+
+bool auth_receives_nothing(const struct auth_session *s)
+{
+	const struct permissions *p = s->permissions;
+	if (!p) return false;
+	if (subscribe_is_denied(p, SLICE("*")) && subscribe_is_denied(p, SLICE("*.>"))) return true;
+	if (!p->subscribe_allow.is_set || p->has_station_rights) return false;
+	for (size_t i = 0; i < p->subscribe_allow.count; i++)
+		if (!subscribe_is_denied(p, p->subscribe_allow.at[i].subject)) return false;
+	return true;
 }
 
 /* Returns true if publishing is allowed to every subject that matches the pattern. */

@@ -7,6 +7,7 @@
 
 #include <stdio.h>
 
+#include "thebes/auth_receive.h"
 #include "thebes/stored_user.h"
 
 /* ---- copies of messages ---- */
@@ -82,6 +83,13 @@ static struct sink_origin local_origin(struct sink *sink)
 
 /* ---- publishing ---- */
 
+/* Answers and pulled messages reach a local client without a subscription of its user, which a connection would need. */
+static bool local_lacks_inbox(const struct local_client *c, struct slice subject)
+{
+	return c->authority == LOCAL_SESSION && slice_has_prefix(subject, SLICE("$JS.API.")) &&
+	       auth_receives_nothing(&c->session);
+}
+
 enum err local_check(struct local_client *c, struct slice *subject, struct slice reply)
 {
 	ASSERT(c->authority != LOCAL_CLOSED);
@@ -91,7 +99,7 @@ enum err local_check(struct local_client *c, struct slice *subject, struct slice
 	if (c->authority == LOCAL_ENDED) return ERR_DENIED;
 	bool is_allowed =
 		auth_check_publish(&c->session, subject, reply, io_now_ns(local_io(c))) == AUTH_PUBLISH_ALLOWED;
-	return is_allowed ? OK : ERR_DENIED;
+	return is_allowed && !local_lacks_inbox(c, *subject) ? OK : ERR_DENIED;
 }
 
 bool local_may_publish(struct local_client *c, struct slice subject)
@@ -103,6 +111,10 @@ void local_denial_print(struct buf *b, const struct local_client *c, struct slic
 {
 	if (c->authority == LOCAL_ENDED) {
 		buf_append_str(b, "was removed, or has a new password");
+		return;
+	}
+	if (local_lacks_inbox(c, subject)) {
+		buf_append_str(b, AUTH_RECEIVES_NOTHING);
 		return;
 	}
 	buf_append_str(b, "is not allowed to ");

@@ -3,6 +3,8 @@
  * that of a NATS client, with the same permissions. Its token is one of the module web. */
 #include "memphis_internal.h"
 
+#include "thebes/auth_receive.h"
+
 #define LOGIN_LIFE_NS SECONDS(15 * 60)
 enum { BODY_BYTES_MAX = 64 * 1024, STATUS_SHOWABLE = 406 };
 
@@ -129,6 +131,10 @@ struct web_steps {
 static void web_request_start(struct http_exchange *x)
 {
 	const struct auth_session *user = x->user;
+	if (auth_receives_nothing(user)) { /* some calls read the catalogue without the local client */
+		web_refuse(x, 403, SLICE("the user " AUTH_RECEIVES_NOTHING));
+		return;
+	}
 	const struct web_steps *steps = x->route->data;
 	struct tenant *t = tenant_find(web_memphis(x), user->account);
 	struct buf query = { 0 };

@@ -2,6 +2,7 @@
 /* Finds the partitions of a station among the streams of this node. */
 #include "messages/partitions.h"
 
+#include "thebes/auth_receive.h"
 #include "thebes/station_requests.h"
 
 enum { GAP_MAX = 8 }; /* of partitions in a row that were removed by hand; a longer gap ends the station */
@@ -106,7 +107,9 @@ bool partitions_find(struct partitions *p, struct web_call *c, const char *name,
 		partitions_name(p, name, true);
 		is_visible = name_is_token(name) ? partitions_are_visible(p, c, use) : !is_station_name;
 	}
-	if (!is_visible) {
+	if (!is_visible && *use.prefix && auth_receives_nothing(&c->client.session)) {
+		web_fail(c, 403, "the user " AUTH_RECEIVES_NOTHING);
+	} else if (!is_visible) {
 		web_fail(c, 403, "the user is not allowed to %s station %s", use.verb, name);
 	} else if (!exists) {
 		struct js_error e;

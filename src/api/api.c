@@ -44,6 +44,29 @@ static void api_send(struct api_request *r, struct slice body)
 
 static const char audit_subject[] = "ADVISORY.API";
 
+/* Returns true if a request or its answer has users, secrets or messages, or depends on the rights of the sender. */
+static bool audit_is_confidential(struct slice request)
+{
+	static const char *const prefixes[] = { "THEBES.AUDIT.", "THEBES.CLIENTS.", "THEBES.CLUSTER.INVENTORY",
+		"THEBES.DOCTOR", "THEBES.LEAF.", "THEBES.TRACE.", "DLS.GET.", "DLS.LIST.", "SCHEMA.INFO." };
+	for (size_t i = 0; i < COUNT_OF(prefixes); i++)
+		if (slice_has_prefix(request, slice_of_str(prefixes[i]))) return true;
+	return request_is_private(request);
+}
+
+/* Any subscriber may receive an audit, so that of a confidential request has only its kind. */
+static void audit_put_request(struct advisory *a, const struct api_request *r, struct slice response)
+{
+	struct slice subject = slice_of_str(r->audited), names;
+	const char *api = strstr(r->audited, ".API.");
+	struct slice request = api ? slice_of_str(api + strlen(".API.")) : SLICE_NULL;
+	bool is_confidential = audit_is_confidential(request);
+	if (is_confidential && api_row_find(request, &names) != &api_row_unknown && names.n) subject.n -= names.n + 1;
+	advisory_text(a, "subject", subject);
+	if (r->body.n && !is_confidential) advisory_text(a, "request", buf_slice(&r->body));
+	advisory_text(a, "response", is_confidential ? SLICE("{}") : response);
+}
+
 static void api_audit(struct api_request *r, struct slice response)
 {
 	struct advisory a;
@@ -53,9 +76,7 @@ static void api_audit(struct api_request *r, struct slice response)
 	json_begin_object(&a.body, "client");
 	json_put_text(&a.body, "acc", r->account->name);
 	json_end_object(&a.body);
-	advisory_text(&a, "subject", slice_of_str(r->audited));
-	if (r->body.n) advisory_text(&a, "request", buf_slice(&r->body));
-	advisory_text(&a, "response", response);
+	audit_put_request(&a, r, response);
 	if (r->api->stations->domain) advisory_text(&a, "domain", slice_of_str(r->api->stations->domain));
 	advisory_send(&a);
 }
@@ -411,6 +432,14 @@ static bool is_request(const struct msg *m) { return m->from && m->to.n == 0 && 
 /* Estimated cost, in units of router_stats.work. */
 enum { REQUEST_WORK = 100 };
 
+/* The answers about a schema show only the stations that a user with permissions may see. */
+static void request_name_viewer(const struct api_row *row, const struct msg *m, struct api_rights *rights)
+{
+	if (row->body != API_BODY_SCHEMA && row->order != API_ORDER_CHANGES_SCHEMAS) return;
+	const struct sink_origin origin = sink_origin(m->from);
+	if (origin.session && origin.session->permissions) rights->sender.name = origin.user;
+}
+
 /* Returns false if the request is refused. */
 static bool request_check_rights(const struct api_row *row, const struct api_arrival *q, struct api_rights *rights)
 {
@@ -475,6 +504,7 @@ bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg
 	const struct api_row *row = api_row_find(slice_from(m->subject, prefix_n), &q.names);
 	if (!a->is_enabled && !a->account->is_system) return refuse_disabled(a, row, m);
 	if (m->reply.n && !request_check_rights(row, &q, &rights)) return true;
+	request_name_viewer(row, m, &rights);
 	const struct auth_session *session = a->account->auth->resolver ? sink_origin(m->from).session : NULL;
 	if (session && (rights.sender.name.n || row->runs_on == API_ON_ANY_NODE)) auth_session_store_grant(session);
 	if (m->reply.n && request_relay(row, &q, &rights)) return true;

@@ -5,6 +5,8 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "thebes/auth_requests.h"
+
 enum { STREAMS_SHOWN_MAX = 1000 };
 
 /* ---- lookups ---- */
@@ -77,6 +79,19 @@ struct station **api_attached_stations(const struct api_request *r, const char *
 	stations_each(r->api->stations, r->account->name, note_attached, &search);
 	*count = search.stations.n / sizeof(struct station *);
 	return (struct station **)(void *)search.stations.p;
+}
+
+/* Moves the stations that the sender may see to the front, and returns their number. */
+static size_t stations_keep_visible(const struct api_request *r, struct station **stations, size_t count)
+{
+	struct auth_session viewer;
+	size_t kept = 0;
+	if (r->sender.n == 0) return count;
+	if (!auth_session_of_user(&viewer, r->account, buf_slice(&r->sender))) return 0;
+	for (size_t i = 0; i < count; i++)
+		if (auth_may_see_stream(&viewer, station_stream_name(stations[i]))) stations[kept++] = stations[i];
+	auth_session_release(&viewer);
+	return kept;
 }
 
 /* ---- the attachment in a stream's configuration ---- */
@@ -162,6 +177,7 @@ static void schema_streams_print(struct buf *b, const struct api_request *r, con
 {
 	size_t count;
 	struct station **attached = api_attached_stations(r, name, &count);
+	count = stations_keep_visible(r, attached, count);
 	json_put_u64(b, "stream_count", count);
 	json_begin_array(b, "streams");
 	for (size_t i = 0; i < count && i < STREAMS_SHOWN_MAX; i++) {
@@ -248,7 +264,10 @@ void api_schema_delete(struct api_request *r)
 	struct station **attached = api_attached_stations(r, name, &count);
 	if (count) {
 		struct buf station = { 0 };
-		station_name_external(&station, station_stream_name(attached[0]), NULL);
+		if (stations_keep_visible(r, attached, count))
+			station_name_external(&station, station_stream_name(attached[0]), NULL);
+		else
+			buf_append_str(&station, "a station that the user may not see");
 		(void)js_error_set(&r->error, JS_SCHEMA_ATTACHED, "%s is attached to %.128s", name, buf_str(&station));
 		buf_deinit(&station);
 		api_fail(r);

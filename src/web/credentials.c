@@ -2,6 +2,7 @@
 /* Finds the credentials of a request, and opens the local client of its call. */
 #include "web_internal.h"
 
+#include "expiry.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_resume.h"
 
@@ -127,6 +128,26 @@ void call_log_in(struct call *k, web_handler_fn *then)
 		call_accept_verdict(k, v);
 	}
 	presented_deinit(&p);
+}
+
+static int64_t login_left_ns(const struct web_call *c)
+{
+	int64_t expiry_ns = const_call_of(c)->expiry_ns;
+	return expiry_ns ? expiry_ns - io_wall_ns(c->parts->io) : INT64_MAX;
+}
+
+/* The margin is for timers, whose clock is coarser than that of the expiry. */
+uint64_t web_wait_within_login(const struct web_call *c, uint64_t wait_ns)
+{
+	int64_t left_ns = login_left_ns(c);
+	return u64_min(wait_ns, left_ns > 0 ? (uint64_t)left_ns + MILLIS(2) : 0);
+}
+
+bool web_fail_expired(struct web_call *c)
+{
+	if (login_left_ns(c) > 0) return false;
+	web_fail(c, 401, "the login has expired");
+	return true;
 }
 
 uint64_t web_token_print(struct web_call *c, struct buf *token, enum web_token_kind kind, uint64_t life_ns)

@@ -55,16 +55,32 @@ static struct http_route port_route_of(const struct web_route *r)
 		.summary = r->summary };
 }
 
+/* Memphis's gateway also serves its paths with a slash at the end. Those routes follow the others, and own their patterns. */
+static size_t port_make_routes(struct web *w)
+{
+	size_t count = web_route_count;
+	w->routes = mem_alloc(2 * web_route_count * sizeof *w->routes);
+	for (size_t i = 0; i < web_route_count; i++) {
+		w->routes[i] = port_route_of(&web_routes[i]);
+		if (!web_routes[i].is_gateway) continue;
+		struct buf pattern = { 0 };
+		buf_printf(&pattern, "%s/", web_routes[i].pattern);
+		w->routes[count] = w->routes[i];
+		w->routes[count++].pattern = mem_strdup(buf_str(&pattern));
+		buf_deinit(&pattern);
+	}
+	return count;
+}
+
 struct web *web_new(const struct web_parts *parts)
 {
 	struct web *w = NEW(struct web);
 	w->parts = *parts;
 	list_init(&w->calls);
 	logins_init(w);
-	w->routes = mem_alloc(web_route_count * sizeof *w->routes);
-	for (size_t i = 0; i < web_route_count; i++) w->routes[i] = port_route_of(&web_routes[i]);
+	size_t route_count = port_make_routes(w);
 	w->site = (struct http_site) { .routes = w->routes,
-		.route_count = web_route_count,
+		.route_count = route_count,
 		.headers = WEB_HEADERS,
 		.refuse = port_refuse,
 		.reject = port_reject,
@@ -96,6 +112,8 @@ void web_free(struct web *w)
 	logins_deinit(w);
 	schemas_deinit(w);
 	buf_deinit(&w->document);
+	for (size_t i = web_route_count; i < w->site.route_count; i++)
+		mem_free((void *)(uintptr_t)w->routes[i].pattern); /* NOLINT(performance-no-int-to-ptr) */
 	mem_free(w->routes);
 	mem_free(w);
 }

@@ -8,6 +8,7 @@
  * A probe is a pull for one byte. It ends when a message is ready, and delivers nothing. A single partition needs none. */
 #include "messages/consume.h"
 
+#include "expiry.h"
 #include "thebes/routes/messages.def"
 #include "thebes/station_messages.h"
 #include "thebes/station_requests.h"
@@ -187,7 +188,7 @@ static void sweep_continue(struct consume *k)
 			k->part_count == 1 ? sweep_start : probes_start);
 	else if (k->messages.count == 0 && k->lacks_leader)
 		web_fail(k->call, 503, "a partition of the station has no leader at the moment");
-	else
+	else if (k->messages.count || !web_fail_expired(k->call))
 		consume_finish(k);
 }
 
@@ -310,6 +311,23 @@ static bool consume_find_parts(struct consume *k)
 	return true;
 }
 
+/* Returns false, and ends the call, if the user may not acknowledge on one of the partitions. */
+static bool consume_check_acks(struct consume *k)
+{
+	struct buf subject = { 0 };
+	bool is_allowed = true;
+	for (unsigned i = 0; is_allowed && i < k->part_count; i++) {
+		buf_clear(&subject);
+		buf_printf(&subject, "$JS.ACK.%s.", partitions_stream(&k->station, k->parts[i].index));
+		station_name_internal(&subject, buf_slice(&k->group), 0);
+		buf_append_str(&subject, ".1.1.1.1.1");
+		is_allowed = local_may_publish(&k->call->client, buf_slice(&subject));
+	}
+	if (!is_allowed) web_fail(k->call, 403, "the user is not allowed to acknowledge for this group");
+	buf_deinit(&subject);
+	return is_allowed;
+}
+
 /* NATS clients may give a consumer a name that a group cannot have, such as `Billing`. */
 void consume_start(struct consume *k, web_handler_fn *then)
 {
@@ -317,8 +335,9 @@ void consume_start(struct consume *k, web_handler_fn *then)
 	if (!consume_find_parts(k)) return;
 	k->then = then;
 	k->call->on_leave = consume_on_leave;
-	k->until_ns = io_now_ns(k->call->parts->io) + k->wait_ns;
+	k->until_ns = io_now_ns(k->call->parts->io) + web_wait_within_login(k->call, k->wait_ns);
 	k->at = (unsigned)(io_random_u64(k->call->parts->io) % k->part_count);
+	if (k->needs_ack_right && !station_name_problem(slice_of_str(group)) && !consume_check_acks(k)) return;
 	buf_append_str(&k->consumer, group);
 	bool is_plain_name =
 		!station_name_problem(slice_of_str(group)) && !strpbrk(group, "ABCDEFGHIJKLMNOPQRSTUVWXYZ");

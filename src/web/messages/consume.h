@@ -15,6 +15,7 @@ struct consume {
 	json_t *creation; /* owned: further members of GROUP.CREATE; may be NULL */
 	uint64_t partition, msgs_max, wait_ns;
 	bool acks_at_once, decodes;
+	bool needs_ack_right; /* a user who may not acknowledge is refused before a message is taken */
 
 	struct web_messages messages; /* the `place` of a message is its handle */
 	struct web_decoder decoder;

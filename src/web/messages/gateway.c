@@ -52,7 +52,7 @@ static void tokens_answer(struct web_call *c)
 	buf_deinit(&answer);
 }
 
-/* The user is named as by an SDK: `ann$2` for the account id 2. */
+/* The user is named as by an SDK: `ann$2` for the account id 2. Only with memphis.enabled is `ann$1` also `ann`. */
 void rest_gateway_authenticate(struct web_call *c)
 {
 	struct token_lives *lives = web_state(c, sizeof *lives, NULL);
@@ -69,7 +69,8 @@ void rest_gateway_authenticate(struct web_call *c)
 	}
 	struct buf name = { 0 };
 	buf_append_slice(&name, user);
-	if (slice_find(user, '$') < 0) buf_printf(&name, "$%llu", (unsigned long long)u64_max(account_id, 1));
+	if (slice_find(user, '$') < 0 && (account_id > 1 || c->parts->conf->memphis.enabled))
+		buf_printf(&name, "$%llu", (unsigned long long)u64_max(account_id, 1));
 	web_log_in(c, buf_slice(&name), password.n ? password : token, tokens_answer);
 	buf_deinit(&name);
 }
@@ -116,15 +117,28 @@ static bool name_contains(struct slice name, struct slice part)
 	return false;
 }
 
+/* Services name their access keys freely, so only keys with a known other meaning pass. */
+static bool name_is_of_access_key(struct slice name)
+{
+	static const char *const harmless[] = { "idempotency-key", "thebes-key", "routing-key", "partition-key",
+		"message-key" };
+	for (size_t i = 0; i < COUNT_OF(harmless); i++)
+		if (name_contains(name, slice_of_str(harmless[i]))) return false;
+	return name_contains(name, SLICE("-key")) || name_contains(name, SLICE("_key")) ||
+	       name_contains(name, SLICE("accesskey"));
+}
+
 /* Proxies pass credentials on under many names, and repeat the URL, whose query may have the token. Headers of the broker
  * would let a webhook's sender purge the station, or choose its producer's name. */
 static bool header_is_withheld(struct slice name, struct slice value)
 {
-	static const char *const parts[] = { "authorization", "authentication", "cookie", "token", "secret", "password",
-		"credential", "session", "jwt", "api-key", "apikey", "api_key", "x-auth", "oidc", "assertion" };
+	static const char *const parts[] = { "authorization", "authentication", "cookie", "token", "secret", "passw",
+		"pwd", "passphrase", "passcode", "credential", "session", "jwt", "apikey", "x-auth", "oidc",
+		"assertion" };
 	for (size_t i = 0; i < COUNT_OF(parts); i++)
 		if (name_contains(name, slice_of_str(parts[i]))) return true;
-	return name_contains(value, SLICE("authorization=")) || slice_eq_nocase(slice_first(name, 5), SLICE("Nats-")) ||
+	return name_is_of_access_key(name) || name_contains(value, SLICE("authorization=")) ||
+	       slice_eq_nocase(slice_first(name, 5), SLICE("Nats-")) ||
 	       slice_eq_nocase(slice_first(name, 8), SLICE("$memphis"));
 }
 
@@ -306,6 +320,6 @@ void rest_gateway_consume(struct web_call *c)
 	k->creation = json_pack("{s:{s:i}}", "changes", "max_deliver", 1);
 	k->msgs_max = size ? size : BATCH_SIZE;
 	k->wait_ns = MILLIS(u64_min(wait_ms ? wait_ms : BATCH_WAIT_MS, CONSUME_WAIT_NS_MAX / NS_PER_MS));
-	k->acks_at_once = true;
+	k->acks_at_once = k->needs_ack_right = true;
 	station_ensure(c, consume_from_station);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Publish, request and subscribe on subjects. Nothing here is stored or confirmed. */
+#include "expiry.h"
 #include "messages/message.h"
 
 #include "thebes/routes/messages.def"
@@ -81,7 +82,7 @@ static void request_on_reply(struct local_sub *sub, const struct local_msg *m)
 
 static void request_on_timeout(struct web_call *c)
 {
-	web_fail_local(c, ERR_TIMEOUT, slice_of_str(web_text(c, "subject")));
+	if (!web_fail_expired(c)) web_fail_local(c, ERR_TIMEOUT, slice_of_str(web_text(c, "subject")));
 }
 
 void rest_subject_request(struct web_call *c)
@@ -92,7 +93,7 @@ void rest_subject_request(struct web_call *c)
 	for (int i = 0; i < 2; i++) buf_printf(&l->subject, "%016llx", (unsigned long long)io_random_u64(c->parts->io));
 	l->sub.on_msg = request_on_reply;
 	if (listener_start(l, c, "") && subject_send(c, buf_slice(&l->subject), true))
-		web_after(c, web_number(c, "timeout"), request_on_timeout);
+		web_after(c, web_wait_within_login(c, web_number(c, "timeout")), request_on_timeout);
 }
 
 /* ---- subscribe ---- */

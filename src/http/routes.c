@@ -167,6 +167,23 @@ void http_route_choose(struct http_conn *hc)
 	if (!hc->refusal) hc->refusal = route_check_login(x);
 }
 
+/* Nothing here decodes a body. Returns true if the request is answered. */
+static bool route_refuses_encoding(struct http_exchange *x, const struct http_site *site)
+{
+	static const char why[] = "a Content-Encoding is not supported: send the body uncompressed";
+	struct slice lines = exchange_head(x), coding;
+	do {
+		coding = http_head_next(&lines, "Content-Encoding");
+		if (!coding.p) return false;
+	} while (coding.n == 0 || slice_eq_nocase(coding, SLICE("identity")));
+	http_reply_header(x, "Accept-Encoding", SLICE("identity"));
+	if (site->reject)
+		site->reject(x, 415, why);
+	else
+		http_reply(x, 415, HTTP_TYPE_TEXT, slice_of_str(why));
+	return true;
+}
+
 void http_route_run(struct http_conn *hc)
 {
 	struct http_exchange *x = &hc->exchange;
@@ -174,7 +191,7 @@ void http_route_run(struct http_conn *hc)
 	if (!hc->refusal) hc->refusal = route_check_login(x); /* it may have ended while the body came */
 	if (!hc->refusal) {
 		x->server->requests[x->route - site->routes]++;
-		x->route->handler(x);
+		if (!route_refuses_encoding(x, site)) x->route->handler(x);
 	} else if (hc->refusal != 301 && site->refuse) {
 		site->refuse(x, hc->refusal);
 	} else {

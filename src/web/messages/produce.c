@@ -348,8 +348,29 @@ static void batch_answer(struct web_call *c)
 	buf_deinit(&answer);
 }
 
+/* Returns true, and ends the call, if the request has a header that describes a single message. */
+static bool batch_refuses_headers(struct web_call *c)
+{
+	const struct slice prefix = SLICE("Thebes-Header-");
+	struct slice name, value;
+	for (struct slice lines = http_header_lines(c->exchange); request_header_next(&lines, &name, &value);) {
+		const char *member = NULL;
+		if (slice_eq_nocase(name, SLICE("Idempotency-Key"))) member = "id";
+		if (slice_eq_nocase(name, SLICE(KEY_HEADER))) member = "key";
+		if (slice_eq_nocase(slice_first(name, prefix.n), prefix)) member = "headers";
+		if (!member) continue;
+		web_fail(c, 400,
+			"nothing was stored: the header %.*s is for a single message; in a batch, give each of the "
+			"\"messages\" the member \"%s\"",
+			SLICE_FMT(slice_first(name, 100)), member);
+		return true;
+	}
+	return false;
+}
+
 void rest_messages_produce(struct web_call *c)
 {
+	if (batch_refuses_headers(c)) return;
 	struct produce *p = produce_new(c);
 	if (produce_parse(p, strcmp(web_text(c, "format"), "lines") == 0 ? BATCH_LINES : BATCH_MESSAGES))
 		produce_start(p, batch_answer);

@@ -105,6 +105,10 @@ static json_t *partition_config(const struct station_job *job, unsigned part, un
 static void partition_compared(struct station_job *job, unsigned part, json_t *answer)
 {
 	(void)part;
+	if (reply_is_error(answer, JS_STREAM_NAME_EXISTS))
+		reply_set(json_object_get(answer, "error"), "description",
+			json_sprintf(
+				"station %s already exists with other settings", reply_text(job->request, "station")));
 	if (job_check(job, answer, "create")) reply_set(job->result, "last_partition", json_incref(answer));
 }
 

@@ -55,6 +55,17 @@ static struct schema *schemas_compile(struct web *w, const char *name)
 	return schema;
 }
 
+/* Returns the sentence for a pattern of names that a string does not match; NULL for other reasons. */
+static const char *schemas_name_rule(const char *reason)
+{
+	if (!slice_has_prefix(slice_of_str(reason), SLICE("pattern:"))) return NULL;
+	if (strstr(reason, "[A-Za-z0-9_.-]*"))
+		return "a name has only letters, digits, '_', '-' and '.', and begins and ends with a letter or a "
+		       "digit";
+	return strstr(reason, "[A-Za-z0-9_-]+") ? "a name has only letters, digits, '_' and '-', and is not empty"
+						: NULL;
+}
+
 bool schemas_check_body(struct web *w, const struct web_route *route, struct slice body, struct buf *why)
 {
 	if (!w->scratch) {
@@ -65,7 +76,10 @@ bool schemas_check_body(struct web *w, const struct web_route *route, struct sli
 	struct schema_error error;
 	if (!*schema) *schema = schemas_compile(w, route->body_schema);
 	if (schema_validate(*schema, w->scratch, body, BODY_BUDGET, &error) == SCHEMA_VALID) return true;
-	if (slice_has_prefix(slice_of_str(error.reason), SLICE("additionalProperties: no value")))
+	const char *rule = schemas_name_rule(error.reason);
+	if (rule)
+		buf_printf(why, "%s: %s", error.path, rule);
+	else if (slice_has_prefix(slice_of_str(error.reason), SLICE("additionalProperties: no value")))
 		buf_printf(why, "unknown member %s", error.path);
 	else
 		schema_error_print(&error, why);

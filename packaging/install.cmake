@@ -49,6 +49,7 @@ install_as(${SOURCE}/packaging/debian/copyright ${THEBES_DOC_DIR} copyright)
 install_as(${GENERATED}/changelog ${THEBES_DOC_DIR} changelog GZIP)
 file(INSTALL DESTINATION ${THEBES_DOC_DIR}/monitoring TYPE FILE
 	FILES ${SOURCE}/monitoring/grafana-dashboard.json ${SOURCE}/monitoring/prometheus-rules.yaml)
+file(INSTALL DESTINATION ${THEBES_DOC_DIR}/images TYPE FILE FILES ${SOURCE}/docs/images/console.png)
 
 # The documents for users and operators. Links to the developers' documents, which are not installed, become plain text.
 file(GLOB documents ${SOURCE}/docs/*.md)

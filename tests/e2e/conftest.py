@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Fixtures of the end-to-end tests, and the selection of tests for the server under test."""
+import contextlib
 import os
 
 import nats
@@ -80,7 +81,8 @@ async def connect():
     yield make
     for client in made:
         if not client.is_closed:
-            await client.close()
+            with contextlib.suppress(ConnectionError):  # the test may have just stopped its server
+                await client.close()
 
 
 @pytest.fixture

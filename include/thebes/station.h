@@ -115,6 +115,7 @@ struct stations {
 	struct station_limits limits;                     /* of the server: only max_memory, max_store, batches */
 	uint64_t open_batches[2];                         /* atomic and fast ones */
 	uint64_t used[2];                                 /* bytes by enum stream_storage */
+	uint64_t reserved[2];                             /* the same for the max_bytes of streams */
 	char *domain; /* owned: the JetStream domain in answers (spec §5.1); NULL: none */
 	/* The catalogue is in doubt: the configuration that a stream has stored may be newer than its row, and is
 	 * kept. */

@@ -6,7 +6,7 @@
 #ifndef THEBES_IO_IMPL_H
 #define THEBES_IO_IMPL_H
 
-#include "thebes/io.h"
+#include "thebes/io_threads.h"
 
 /* One function for each operation that differs; io.h has the contracts. */
 struct io_ops {
@@ -26,6 +26,12 @@ struct io_ops {
 	void (*stream_close_write)(struct io_stream *s);
 	void (*stream_close)(struct io_stream *s);
 	void (*stream_addr)(const struct io_stream *s, bool is_peer, struct io_addr *out);
+	/* NULL without threads. */
+	bool (*stream_offload)(struct io_stream *s);
+	bool (*stream_await_write)(struct io_stream *s, enum io_await how);
+	void (*stream_filter)(struct io_stream *s, const struct io_filter_ops *ops, void *filter);
+	enum io_write (*stream_end_filter)(struct io_stream *s);
+	struct io_load (*load)(struct io *io); /* may be NULL */
 
 	enum err (*listen)(struct io *io, const char *host, uint16_t port, int backlog,
 		const struct io_listener_ops *ops, void *owner, struct io_listener **out);

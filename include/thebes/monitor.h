@@ -26,6 +26,7 @@ struct monitor {
 	struct io *io;
 	const struct diag *diag;
 	const struct conf *conf;
+	double cores_max; /* the processor time that control groups allow; 0: no limit */
 	const struct mem_quota *memory;
 	struct clients *clients;
 	struct auth *auth;

@@ -136,6 +136,7 @@ struct conn {
 	bool broken;           /* io reported an error: on_end will follow, and output is dropped */
 	bool input_ended;      /* io reported the end of the input */
 	bool yields;           /* counted in net.yielding_count */
+	bool is_offloaded;     /* an I/O thread reads and writes the stream (io_threads.h) */
 	uint8_t *in;           /* owned: input that on_data did not consume; NULL when empty */
 	size_t in_cap, in_count;
 	size_t in_expected; /* size of the unfinished operation if the owner gave it (conn_expect), else 0 */
@@ -230,8 +231,8 @@ struct tls_options {
 	struct tls_names pins; /* the peer's public key must have one of these SHA-256 digests, in hex */
 };
 enum tls_part { TLS_CERT, TLS_KEY, TLS_CA, TLS_OTHERS, TLS_CIPHERS, TLS_CURVES, TLS_PINS };
-/* The certificates of a server or client; shared by its conns. May be created on any thread, and is then used on the loop
- * only. On an error, `part` names the wrong part and `why` has OpenSSL's message. ERR_INVALID, ERR_NO_MEMORY. */
+/* The certificates of a server or client; shared by its conns. May be created on any thread; its references belong to the
+ * loop. On an error, `part` names the wrong part and `why` has OpenSSL's message. ERR_INVALID, ERR_NO_MEMORY. */
 must_check enum err tls_context_new(
 	struct tls_context **out, const struct tls_options *o, enum tls_part *part, struct buf *why);
 struct tls_context *tls_context_ref(struct tls_context *t);

@@ -178,6 +178,19 @@ enum err io_listen(struct io *io, const char *host, uint16_t port, int backlog, 
 void io_listener_addr(const struct io_listener *l, struct io_addr *out) { l->io->ops->listener_addr(l, out); }
 void io_listener_close(struct io_listener *l) { l->io->ops->listener_close(l); }
 
+/* ---- I/O threads ---- */
+
+bool io_stream_offload(struct io_stream *s) { return s->io->ops->stream_offload && s->io->ops->stream_offload(s); }
+bool io_stream_await_write(struct io_stream *s, enum io_await how) { return s->io->ops->stream_await_write(s, how); }
+
+void io_stream_filter(struct io_stream *s, const struct io_filter_ops *ops, void *filter)
+{
+	s->io->ops->stream_filter(s, ops, filter);
+}
+
+enum io_write io_stream_end_filter(struct io_stream *s) { return s->io->ops->stream_end_filter(s); }
+struct io_load io_load(struct io *io) { return io->ops->load ? io->ops->load(io) : (struct io_load) { 0 }; }
+
 /* ---- child processes ---- */
 
 enum err io_spawn(struct io *io, const char *const *argv, io_exit_fn *on_exit, void *owner, struct io_spawned *out)

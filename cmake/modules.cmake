@@ -15,6 +15,8 @@ endif()
 if(THEBES_SANITIZE)
 	add_compile_options(-fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer)
 	add_link_options(-fsanitize=address,undefined)
+	# The sanitizers' tables need 600,000 relocations, which would take a third of the time of a command.
+	add_link_options(-no-pie "$<$<C_COMPILER_ID:GNU>:-static-libasan;-static-libubsan>")
 endif()
 if(THEBES_TSAN)
 	add_compile_options(-fsanitize=thread -fno-omit-frame-pointer)

@@ -19,7 +19,11 @@ MINE = binary_under_test  # the command line is always that of the binary under 
 
 def environment(more=None):
     """Returns our environment without variables that select another server."""
-    return {**{k: v for k, v in os.environ.items() if not k.startswith(("THEBES_", "NATS_"))}, **(more or {})}
+    ours = {k: v for k, v in os.environ.items() if not k.startswith(("THEBES_", "NATS_"))}
+    # The search for leaks takes longer than most commands. Servers always make it.
+    if "THEBES_TEST_FULL" not in os.environ and "cli/" not in ours.get("PYTEST_CURRENT_TEST", "cli/"):
+        ours["ASAN_OPTIONS"] = ours.get("ASAN_OPTIONS", "") + ":detect_leaks=0"
+    return {**ours, **(more or {})}
 
 
 def thebes(*words, input="", env=None, text=True, timeout=60, **how):

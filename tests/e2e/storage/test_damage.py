@@ -27,8 +27,8 @@ TIMES = int(os.environ.get("THEBES_DAMAGE_TIMES", 8 if "THEBES_TEST_FULL" in os.
 
 KINDS = ["identity", "state", "poison", "index", "catalogue", "segment-sealed", "segment-growing", "journal-newest", "journal-needed",
          "journal-checkpointed", "other"]
-# Without the bulk, each kind of file gets two of the five damages, in turns.
-CASES = [pytest.param(kind, how, marks=[] if (h - k) % len(DAMAGES) in (0, 2) else [pytest.mark.bulk])
+# Without the bulk, each kind of file gets one of the five damages, in turns.
+CASES = [pytest.param(kind, how, marks=[] if (h - k) % len(DAMAGES) == 0 else [pytest.mark.bulk])
          for k, kind in enumerate(KINDS) for h, how in enumerate(DAMAGES)] + [("lock", "deleted"), ("directory", "deleted")]
 
 

@@ -139,12 +139,23 @@ bool client_check_pending(struct client *c, size_t pending)
 	return false;
 }
 
+/* Loads the memory that the next message of this size will take. The processor does that by itself only for a few
+ * receivers at a time. An address beyond the chunk is harmless. */
+static void output_prefetch(uintptr_t end, size_t bytes)
+{
+	enum { LINE_BYTES = 64, AHEAD_BYTES_MAX = 1024 };
+	for (size_t at = 0; at < size_min(bytes, AHEAD_BYTES_MAX) + LINE_BYTES; at += LINE_BYTES)
+		__builtin_prefetch((const void *)(end + LINE_BYTES + at), 1);
+}
+
 static void client_send(struct client *c, const struct wire_msg *m)
 {
 	size_t bytes = wire_encode_bytes_max(m);
 	if (bytes <= CONN_RESERVE_MAX) {
 		uint8_t *to = conn_reserve(&c->conn, bytes);
-		conn_commit(&c->conn, wire_msg_encode(to, m));
+		size_t n = wire_msg_encode(to, m);
+		output_prefetch((uintptr_t)(to + n), n);
+		conn_commit(&c->conn, n);
 		return;
 	}
 	struct buf *line = &c->clients->line; /* two long names and a reply subject may exceed any reservation */

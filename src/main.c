@@ -296,8 +296,15 @@ static void unblock_signals(void)
 static int serve(struct process *p, const struct conf_command *cmd, struct conf *conf, const struct conf_report *report)
 {
 	io_uv_busy_poll(p->io, conf->busy_poll_ns);
+	enum err e = io_uv_start_threads(p->io, (unsigned)conf->io_threads);
+	if (e != OK) {
+		(void)fprintf(stderr,
+			"%s: cannot start %lld I/O threads: %s; lower io_threads, or raise the limits of the process\n",
+			p->host.program, (long long)conf->io_threads, e == ERR_BUSY ? "too many threads" : err_text(e));
+		return 1;
+	}
 	/* Before other processes can see the server; the loop handles the signals when it runs. */
-	enum err e = process_watch_signals(p);
+	e = process_watch_signals(p);
 	main_fatal_watch(&p->fatal);
 	if (e == OK) e = node_start(&p->node, p->io, &p->host, cmd, conf, report);
 	if (e == OK)

@@ -26,6 +26,8 @@ static const struct conf_flag flags[] = {
 		"address announced to clients" },
 	{ "Server", "ports_file_dir", "directory", FLAG_TEXT, FLAG_SETS, SECTION_TOP, { "ports_file_dir" },
 		"directory that gets a file with all addresses" },
+	{ "Server", "io_threads", "number", FLAG_NUMBER, FLAG_SETS, SECTION_TOP, { "io_threads" },
+		"threads for sockets and TLS (0)" },
 	{ "Logging", "l log", "file", FLAG_TEXT, FLAG_SETS, SECTION_TOP, { "log_file" }, "file for the log" },
 	{ "Logging", "T logtime", NULL, FLAG_SWITCH, FLAG_SETS, SECTION_TOP, { "logtime" },
 		"time in log lines (-T=false for none)" },

@@ -3,7 +3,8 @@
  *
  *   uv_loop.c  the loop, turns, timers, randomness, signals    uv_net.c   streams and listeners
  *   uv_work.c  lanes of worker threads                          uv_disk.c  files: blocking calls, no loop
- *   uv_child.c child processes */
+ *   uv_child.c child processes                                  uv_load.c  the load of the loop
+ *   uv_threads.h  I/O threads */
 #ifndef THEBES_SRC_IO_UV_IO_H
 #define THEBES_SRC_IO_UV_IO_H
 
@@ -48,6 +49,17 @@ struct uv_journal_poll {
 	_Atomic(uint64_t) worker_ns; /* how long the worker polls for its next job */
 };
 
+struct uv_load_sample {
+	uint64_t time_ns, loop_ns, process_ns, polling_ns;
+	double machine_idle_s; /* 0: not read */
+};
+struct uv_load {
+	uint64_t polling_ns; /* spent in polls that found no event */
+	uint64_t window_end_ns;
+	struct uv_load_sample start; /* of the current window */
+	struct io_load last;         /* of the previous window */
+};
+
 struct uv_io {
 	struct io io;
 	uv_loop_t loop;
@@ -69,6 +81,9 @@ struct uv_io {
 	bool is_stopped;   /* io_uv_stop: io_uv_run returns */
 	bool is_iterating; /* inside uv_run */
 
+	struct uv_load load;
+	struct uv_threads *threads; /* owned; NULL: none */
+
 	struct uv_lane lanes[IO_LANE_COUNT];
 	struct uv_journal_poll journal_poll;
 	size_t job_count;             /* submitted and not done */
@@ -87,6 +102,22 @@ void uv_loop_iterate(struct uv_io *u, uv_run_mode mode);
 /* Converts errno, or libuv's code (negative), to enum err. */
 enum err uv_err(int code);
 
+void uv_load_end_window(struct uv_load *l, uint64_t now_ns);
+struct io_load uv_load_read(struct io *io);
+
+/* Wakes the threads that have got mail in this turn. */
+void uv_threads_turn_end(struct uv_threads *all);
+/* Returns true while a thread has still to release a closed stream. Accepts NULL. */
+bool uv_threads_are_closing(const struct uv_threads *all);
+/* Joins the threads; all streams must be closed. */
+void uv_threads_stop(struct uv_io *u);
+bool uv_offload_begin(struct io_stream *s);
+bool uv_offload_await_write(struct io_stream *s, enum io_await how);
+void uv_offload_filter(struct io_stream *s, const struct io_filter_ops *ops, void *filter);
+enum io_write uv_offload_end_filter(struct io_stream *s);
+
+/* Starts a thread with a small stack that receives no signals of other processes. Returns 0 or an errno. */
+int uv_work_start_thread(pthread_t *id, void *(*run)(void *arg), void *arg);
 void uv_work_init(struct uv_io *u);
 /* Joins the threads; no job may be running. */
 void uv_work_deinit(struct uv_io *u);

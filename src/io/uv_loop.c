@@ -179,6 +179,8 @@ static void uv_loop_turn_end(struct uv_io *u)
 		io_turn_end(&u->io);
 		u->io.is_in_turn = false;
 	}
+	if (u->threads) uv_threads_turn_end(u->threads);
+	if (u->now_ns >= u->load.window_end_ns) uv_load_end_window(&u->load, uv_hrtime());
 	uv_loop_arm(u);
 }
 
@@ -198,15 +200,24 @@ void uv_loop_iterate(struct uv_io *u, uv_run_mode mode)
 
 static bool uv_loop_has_turn(const struct uv_io *u) { return u->io.is_in_turn || u->is_stopped; }
 
+/* Counts the poll that has just found nothing. Returns the time. */
+static uint64_t uv_loop_count_poll(struct uv_io *u, uint64_t previous_ns)
+{
+	const uint64_t now_ns = uv_hrtime();
+	u->load.polling_ns += now_ns - (previous_ns ? previous_ns : u->poll_ns);
+	return now_ns;
+}
+
 /* Polls for events without sleeping until the window ends. Returns true if there were any. */
 static bool uv_loop_spin(struct uv_io *u)
 {
-	uint64_t end = 0;
+	uint64_t end = 0, now_ns = 0;
 	do {
 		uv_loop_iterate(u, UV_RUN_NOWAIT); /* ends the previous turn if necessary */
 		if (uv_loop_has_turn(u)) return true;
 		if (end == 0) end = u->poll_ns + u->spin.window_ns;
-	} while (uv_hrtime() < end);
+		now_ns = uv_loop_count_poll(u, now_ns);
+	} while (now_ns < end);
 	return false;
 }
 
@@ -214,10 +225,11 @@ static bool uv_loop_spin(struct uv_io *u)
 static bool uv_loop_poll_journal(struct uv_io *u)
 {
 	if (!u->journal_poll.spin.is_on) return false;
-	for (;;) {
+	for (uint64_t now_ns = 0;;) {
 		uv_loop_iterate(u, UV_RUN_NOWAIT); /* ends the previous turn, which may submit the job */
 		if (uv_loop_has_turn(u)) return true;
-		if (uv_hrtime() >= uv_work_poll_deadline(u)) return false;
+		now_ns = uv_loop_count_poll(u, now_ns);
+		if (now_ns >= uv_work_poll_deadline(u)) return false;
 		(void)sched_yield();
 	}
 }
@@ -356,6 +368,11 @@ static const struct io_ops uv_io_ops = {
 	.stream_close_write = uv_net_close_write,
 	.stream_close = uv_net_close,
 	.stream_addr = uv_net_addr,
+	.stream_offload = uv_offload_begin,
+	.stream_await_write = uv_offload_await_write,
+	.stream_filter = uv_offload_filter,
+	.stream_end_filter = uv_offload_end_filter,
+	.load = uv_load_read,
 	.listen = uv_net_listen,
 	.listener_addr = uv_net_listener_addr,
 	.listener_close = uv_net_listener_close,
@@ -420,15 +437,20 @@ enum err io_uv_new(struct io **out)
 	return OK;
 }
 
+static bool uv_loop_waits_for_threads(const struct uv_io *u)
+{
+	return u->job_count > 0 || uv_threads_are_closing(u->threads);
+}
+
 /* Runs until jobs and closing handles are done; remaining timers and sockets do not prevent the end. */
 static void uv_loop_drain(struct uv_io *u)
 {
 	size_t before;
 	do {
 		before = u->stream_count + u->listener_count;
-		uv_loop_iterate(u, u->job_count > 0 ? UV_RUN_ONCE : UV_RUN_NOWAIT);
+		uv_loop_iterate(u, uv_loop_waits_for_threads(u) ? UV_RUN_ONCE : UV_RUN_NOWAIT);
 		uv_loop_turn_end(u);
-	} while (u->job_count > 0 || u->stream_count + u->listener_count != before);
+	} while (uv_loop_waits_for_threads(u) || u->stream_count + u->listener_count != before);
 }
 
 void io_uv_free(struct io *io)
@@ -440,6 +462,7 @@ void io_uv_free(struct io *io)
 	ASSERT(u->stream_count == 0);
 	ASSERT(u->listener_count == 0);
 	io_kill(io);
+	uv_threads_stop(u);
 	uv_work_deinit(u);
 	uv_children_deinit(u);
 	struct list *node;

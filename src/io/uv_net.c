@@ -2,14 +2,15 @@
 /* Streams and listeners on libuv. Input: socket -> buffer of on_alloc, or the shared scratch buffer -> on_read.
  * Output: io_stream_write first writes directly to the socket. Only the bytes that the kernel does not accept need a
  * request, which ends with on_drain. Listeners poll the socket and call accept themselves: when descriptors run out,
- * libuv accepts and closes waiting connections, while this code pauses and leaves them in the backlog. */
+ * libuv accepts and closes waiting connections, while this code pauses and leaves them in the backlog. A stream on
+ * an I/O thread (uv_offload.c) uses libuv only to connect and to close. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/tcp.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "uv_io.h"
+#include "uv_net.h"
 
 enum {
 	ACCEPT_BATCH = 64, /* accepted at once, before other events run */
@@ -18,20 +19,6 @@ enum {
 	UNSENT_BYTES_MAX = 384 * 1024,
 };
 #define ACCEPT_PAUSE_NS MILLIS(100)
-
-/* One per connection, so its size matters: in idle servers this is most of the memory. */
-struct uv_net_stream {
-	struct io_stream base;
-	uv_tcp_t tcp;
-	struct uv_net_write *pending; /* owned; while a write is pending */
-	struct io_task end_task;      /* reports on_end or a failed connect, never inside a call */
-	enum err end_why;
-	bool is_connecting, is_connected;
-	bool is_read_requested, is_reading;
-	bool is_broken; /* writing is no longer possible */
-	bool is_ended;  /* on_end was called or will be by end_task */
-	bool is_closing;
-};
 
 /* Allocated for a pending write, so that idle streams do not need the memory. */
 struct uv_net_write {
@@ -52,10 +39,6 @@ struct uv_net_listener {
 	bool is_closing;
 };
 
-static struct uv_net_stream *stream_of(const struct io_stream *s)
-{
-	return CONTAINER_OF((struct io_stream *)(uintptr_t)s, struct uv_net_stream, base);
-}
 static struct uv_io *stream_io(const struct uv_net_stream *s) { return uv_io_of(s->base.io); }
 static uv_stream_t *stream_uv(struct uv_net_stream *s) { return (uv_stream_t *)&s->tcp; }
 static uv_handle_t *stream_handle(struct uv_net_stream *s) { return (uv_handle_t *)&s->tcp; }
@@ -96,23 +79,27 @@ static void uv_stream_closed(uv_handle_t *handle)
 	mem_free(s);
 }
 
+void uv_net_close_handle(struct uv_net_stream *s) { uv_close(stream_handle(s), uv_stream_closed); }
+
 void uv_net_close(struct io_stream *stream)
 {
 	struct uv_net_stream *s = stream_of(stream);
 	if (s->is_closing) return;
 	s->is_closing = true;
 	list_remove_if_linked(&s->end_task.link);
-	uv_close(stream_handle(s), uv_stream_closed);
+	if (s->offload)
+		uv_offload_close(s->offload);
+	else
+		uv_net_close_handle(s);
 }
 
-/* Ends the stream because of `why`. Reported once, by a task, because this may run inside a call of the owner. */
-static void stream_end(struct uv_net_stream *s, enum err why)
+void uv_net_end(struct uv_net_stream *s, enum err why)
 {
 	if (s->is_ended || s->is_closing) return;
 	s->is_ended = true;
 	s->end_why = why;
 	io_defer(s->base.io, &s->end_task);
-	if (s->is_reading) uv_read_stop(stream_uv(s));
+	if (s->is_reading && !s->offload) uv_read_stop(stream_uv(s));
 	s->is_reading = false;
 }
 
@@ -146,7 +133,7 @@ static void stream_on_read(uv_stream_t *tcp, ssize_t n, const uv_buf_t *buf)
 		s->base.ops->on_read(s->base.owner, (const uint8_t *)buf->base, (size_t)n);
 	} else if (n < 0) {
 		s->is_broken = s->is_broken || n != UV_EOF;
-		stream_end(s, uv_err((int)n));
+		uv_net_end(s, uv_err((int)n));
 	}
 }
 
@@ -157,6 +144,10 @@ void uv_net_read(struct io_stream *stream, bool on)
 	const bool should_read = on && s->is_connected && !s->is_ended && !s->is_closing;
 	if (should_read == s->is_reading) return;
 	s->is_reading = should_read;
+	if (s->offload) {
+		if (should_read) uv_offload_read_start(s->offload);
+		return;
+	}
 	if (!should_read) {
 		uv_read_stop(stream_uv(s));
 		return;
@@ -165,11 +156,27 @@ void uv_net_read(struct io_stream *stream, bool on)
 	if (r != 0) {
 		s->is_reading = false;
 		s->is_broken = true;
-		stream_end(s, uv_err(r));
+		uv_net_end(s, uv_err(r));
 	}
 }
 
 /* ---- writing ---- */
+
+void uv_net_write_done(struct uv_net_stream *s, enum err e)
+{
+	if (s->is_closing) return;
+	uv_io_enter(stream_io(s));
+	if (e != OK) {
+		s->is_broken = true;
+		if (!s->is_ended) {
+			uv_net_end(s, e);
+			return;
+		}
+		/* on_end was already called, because the peer had finished sending; the memory must still be
+		 * returned. */
+	}
+	if (s->base.ops->on_drain) s->base.ops->on_drain(s->base.owner);
+}
 
 static void stream_drained(uv_write_t *req, int status)
 {
@@ -177,18 +184,7 @@ static void stream_drained(uv_write_t *req, int status)
 	struct uv_net_stream *s = w->s;
 	mem_free(w);
 	s->pending = NULL;
-	if (s->is_closing) return;
-	uv_io_enter(stream_io(s));
-	if (status != 0) {
-		s->is_broken = true;
-		if (!s->is_ended) {
-			stream_end(s, uv_err(status));
-			return;
-		}
-		/* on_end was already called, because the peer had finished sending; the memory must still be
-		 * returned. */
-	}
-	if (s->base.ops->on_drain) s->base.ops->on_drain(s->base.owner);
+	uv_net_write_done(s, uv_err(status));
 }
 
 /* Passes the rest, which the kernel did not accept, to libuv. */
@@ -203,7 +199,7 @@ static enum io_write stream_write_rest(struct uv_net_stream *s, uv_buf_t *bufs, 
 	}
 	mem_free(w);
 	s->is_broken = true;
-	stream_end(s, uv_err(r));
+	uv_net_end(s, uv_err(r));
 	return IO_BROKEN;
 }
 
@@ -213,6 +209,7 @@ enum io_write uv_net_write(struct io_stream *stream, const struct slice *v, unsi
 	ASSERT(!s->pending);
 	ASSERT(s->is_connected);
 	if (s->is_closing || s->is_broken) return IO_BROKEN;
+	if (s->offload) return uv_offload_write(s->offload, v, count);
 	uv_buf_t bufs[IO_WRITE_SLICES_MAX];
 	size_t total = 0;
 	unsigned used = 0;
@@ -227,7 +224,7 @@ enum io_write uv_net_write(struct io_stream *stream, const struct slice *v, unsi
 	if (n == UV_EAGAIN) n = 0;
 	if (n < 0) {
 		s->is_broken = true;
-		stream_end(s, uv_err(n));
+		uv_net_end(s, uv_err(n));
 		return IO_BROKEN;
 	}
 	size_t written = (size_t)n;
@@ -242,6 +239,7 @@ enum io_write uv_net_write(struct io_stream *stream, const struct slice *v, unsi
 size_t uv_net_pending_bytes(const struct io_stream *stream)
 {
 	const struct uv_net_stream *s = stream_of(stream);
+	if (s->offload) return uv_offload_pending_bytes(s->offload);
 	return s->pending ? uv_stream_get_write_queue_size((const uv_stream_t *)&s->tcp) : 0;
 }
 
@@ -343,7 +341,7 @@ enum err uv_net_connect(struct io *io, const char *host, uint16_t port, const st
 	if (r != 0) {
 		/* Errors such as a missing route are known at once, but reported like a failed attempt. */
 		s->is_broken = true;
-		stream_end(s, uv_err(r));
+		uv_net_end(s, uv_err(r));
 	}
 	*out = &s->base;
 	return OK;

@@ -87,8 +87,7 @@ static void *lane_run(void *arg)
 	return NULL;
 }
 
-/* Starts one more thread of the lane. Returns false if the system refuses. */
-static bool lane_grow(struct uv_lane *lane)
+int uv_work_start_thread(pthread_t *id, void *(*run)(void *arg), void *arg)
 {
 	pthread_attr_t attr;
 	sigset_t all, old;
@@ -100,9 +99,16 @@ static bool lane_grow(struct uv_lane *lane)
 	static const int own[] = { SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT, SIGTRAP, SIGSYS, SIGXFSZ, SIGPROF };
 	for (size_t i = 0; i < COUNT_OF(own); i++) sigdelset(&all, own[i]);
 	ASSERT(pthread_sigmask(SIG_SETMASK, &all, &old) == 0);
-	int r = pthread_create(&lane->threads[lane->thread_count], &attr, lane_run, lane);
+	int r = pthread_create(id, &attr, run, arg);
 	ASSERT(pthread_sigmask(SIG_SETMASK, &old, NULL) == 0);
 	ASSERT(pthread_attr_destroy(&attr) == 0);
+	return r;
+}
+
+/* Starts one more thread of the lane. Returns false if the system refuses. */
+static bool lane_grow(struct uv_lane *lane)
+{
+	int r = uv_work_start_thread(&lane->threads[lane->thread_count], lane_run, lane);
 	if (r == 0) lane->thread_count++;
 	return r == 0;
 }

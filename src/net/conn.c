@@ -2,7 +2,7 @@
 /* One connection. Input is read into the net's scratch buffer, behind the few bytes that an earlier read left
  * unfinished. Only unfinished input is saved, in a buffer of its own. Output is collected in chunks and written in one
  * call at the end of the turn, or as soon as much is pending. While a write is pending, later output is collected
- * behind it.
+ * behind it. With an I/O thread every write is pending at first.
  *
  *   OPEN ──conn_close_flushed / EOF──> FLUSHING ──all written──> CLOSING ──on_close──> CLOSED     (stream: linger.c)
  *     └────────────────conn_close / reset / deadline───────────────^ */
@@ -32,6 +32,7 @@ void conn_open(struct conn *c, struct net *n, struct io_stream *s, const struct 
 	n->conn_count++;
 	list_push_back(&n->conns, &c->link_by_net);
 	io_stream_own(s, &conn_io_ops, c);
+	c->is_offloaded = io_stream_offload(s);
 	io_stream_read_start(s);
 }
 
@@ -132,6 +133,7 @@ static void conn_close_written(struct conn *c)
 	io_defer(c->net->io, &c->resume);
 }
 
+static bool conn_does_tls(const struct conn *c) { return c->tls && !tls_is_lent(c->tls); }
 static bool conn_has_output(const struct conn *c) { return c->tls ? tls_has_output(c) : c->out_head != NULL; }
 
 /* Closes the conn if all output is written. */
@@ -188,7 +190,10 @@ static void conn_on_end(void *owner, enum err why)
 {
 	struct conn *c = owner;
 	c->input_ended = true;
-	conn_end(c, why == ERR_EOF ? CONN_END_EOF : c->broken ? CONN_END_WRITE : CONN_END_READ);
+	if (why == ERR_PARSE)
+		conn_end(c, CONN_END_TLS);
+	else
+		conn_end(c, why == ERR_EOF ? CONN_END_EOF : c->broken ? CONN_END_WRITE : CONN_END_READ);
 }
 
 /* ---- pauses ---- */
@@ -389,7 +394,7 @@ static uint8_t *conn_on_alloc(void *owner, size_t *n)
 {
 	struct conn *c = owner;
 	if (c->state != CONN_OPEN) return NULL;
-	if (!c->tls) return conn_read_buffer(c, n);
+	if (!conn_does_tls(c)) return conn_read_buffer(c, n);
 	if (!c->net->scratch_tls) c->net->scratch_tls = mem_alloc(TLS_SCRATCH_BYTES);
 	*n = TLS_SCRATCH_BYTES;
 	return c->net->scratch_tls;
@@ -399,29 +404,12 @@ static void conn_on_read(void *owner, const uint8_t *p, size_t n)
 {
 	struct conn *c = owner;
 	if (c->state != CONN_OPEN) return;
-	if (!c->tls) {
+	if (!conn_does_tls(c)) {
 		conn_input(c, p, n);
 		return;
 	}
 	tls_feed_input(c, p, n);
 	tls_process(c);
-}
-
-void conn_secure(struct conn *c, struct tls_context *t)
-{
-	ASSERT(c->state == CONN_OPEN && !c->tls);
-	conn_flush(c);
-	ASSERT(!c->out_head || c->broken); /* else it would be encrypted */
-	tls_begin(c, t);
-}
-
-void conn_secure_as_client(struct conn *c, struct tls_context *t, const char *const *names, size_t count)
-{
-	ASSERT(c->state == CONN_OPEN && !c->tls && (c->delivering_input || c->in_count == 0));
-	conn_flush(c);
-	ASSERT(!c->out_head || c->broken);
-	tls_begin_client(c, t, names, count);
-	if (!c->delivering_input) io_defer(c->net->io, &c->resume); /* begins the handshake */
 }
 
 /* ---- output ---- */
@@ -475,12 +463,23 @@ static size_t conn_flush_bytes(const struct conn *c)
 	return size_min(is_first ? CONN_FLUSH_FIRST_BYTES : CONN_FLUSH_BYTES, c->net->flush_bytes_max);
 }
 
+void conn_await_write(struct conn *c, enum io_await how)
+{
+	if (c->writing && c->is_offloaded && io_stream_await_write(c->stream, how)) conn_write_done(c);
+}
+
 void conn_commit_slow(struct conn *c)
 {
 	ASSERT(c->out_tail && c->out_at <= c->out_end);
 	conn_mark_dirty(c);
-	c->out_check_bytes = c->writing ? SIZE_MAX : conn_flush_bytes(c);
-	if (c->out_bytes >= c->out_check_bytes) conn_flush(c);
+	c->out_check_bytes = c->writing && !c->is_offloaded ? SIZE_MAX : conn_flush_bytes(c);
+	if (c->out_bytes < c->out_check_bytes) return;
+	/* Output must pile up only for a slow peer, not because the loop is faster than the I/O thread. */
+	conn_await_write(c, IO_AWAIT_BRIEFLY);
+	if (c->writing)
+		c->out_check_bytes += c->out_bytes;
+	else
+		conn_flush(c);
 }
 
 void conn_write(struct conn *c, struct slice s)
@@ -523,9 +522,11 @@ struct chunk *conn_pop_chunk(struct conn *c)
 /* Returns the chunks of one write, at most IO_WRITE_SLICES_MAX; encrypted with TLS. */
 static struct chunk *conn_next_write(struct conn *c)
 {
-	if (c->tls) return tls_encrypt(c);
+	if (conn_does_tls(c)) return tls_encrypt(c);
+	/* A slow peer has write_deadline_ns for one write, so its size does not depend on who encrypts. */
+	unsigned count_max = c->tls ? TLS_ENCRYPT_BYTES / CHUNK_LARGE_BYTES + 1 : IO_WRITE_SLICES_MAX;
 	struct chunk *head = NULL, **link = &head;
-	for (unsigned count = 0; c->out_head && count < IO_WRITE_SLICES_MAX; count++) {
+	for (unsigned count = 0; c->out_head && count < count_max; count++) {
 		*link = conn_pop_chunk(c);
 		link = &(*link)->next;
 	}
@@ -548,22 +549,23 @@ static enum io_write conn_write_once(struct conn *c)
 	return count ? io_stream_write(c->stream, v, count) : IO_WRITTEN;
 }
 
+void conn_write_started(struct conn *c, enum io_write result)
+{
+	if (result != IO_PENDING) {
+		conn_write_done(c);
+		c->broken = result == IO_BROKEN;
+		return;
+	}
+	c->writing = true;
+	c->blocked_deadline_ns = io_now_ns(c->net->io) + c->net->write_deadline_ns;
+	list_push_back(&c->net->blocked, &c->link_by_blocked);
+	net_watch(c->net, c->blocked_deadline_ns);
+}
+
 void conn_flush(struct conn *c)
 {
 	while (!c->writing && !c->broken && conn_has_output(c)) {
-		switch (conn_write_once(c)) {
-		case IO_WRITTEN: conn_write_done(c); break;
-		case IO_PENDING:
-			c->writing = true;
-			c->blocked_deadline_ns = io_now_ns(c->net->io) + c->net->write_deadline_ns;
-			list_push_back(&c->net->blocked, &c->link_by_blocked);
-			net_watch(c->net, c->blocked_deadline_ns);
-			break;
-		case IO_BROKEN:
-			conn_write_done(c);
-			c->broken = true;
-			break;
-		}
+		conn_write_started(c, conn_write_once(c));
 		if (c->state == CONN_FLUSHING) conn_finish(c);
 		if (c->state != CONN_OPEN && c->state != CONN_FLUSHING) return;
 	}

@@ -3,6 +3,7 @@
 #ifndef THEBES_NET_CONN_H
 #define THEBES_NET_CONN_H
 
+#include "thebes/io_threads.h"
 #include "thebes/net.h"
 
 enum {
@@ -22,6 +23,10 @@ enum {
 
 /* Writes pending output until the kernel accepts no more. */
 void conn_flush(struct conn *c);
+/* Waits until the conn's I/O thread, if it has one, has tried the pending write. That may end the write. */
+void conn_await_write(struct conn *c, enum io_await how);
+/* Records the result of a write. */
+void conn_write_started(struct conn *c, enum io_write result);
 /* For tls.c: conn_read_buffer returns where to write decrypted input (at most *n bytes), conn_input delivers it. */
 uint8_t *conn_read_buffer(struct conn *c, size_t *n);
 void conn_input(struct conn *c, const uint8_t *p, size_t n);

@@ -137,6 +137,7 @@ void net_end_slowest(struct net *n)
 		struct conn *c = CONTAINER_OF(at, struct conn, link_by_net);
 		if (c->state == CONN_CLOSING || c->delivering_input || !c->writing || conn_pending_bytes_max(c) <= most)
 			continue;
+		if (c->is_offloaded && io_stream_pending_bytes(c->stream) == 0) continue; /* it waits for the thread */
 		slowest = c;
 		most = conn_pending_bytes_max(c);
 	}

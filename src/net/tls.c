@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* TLS over memory BIOs, so that io keeps the sockets: received bytes are written to one BIO, and bytes to send are
- * read from the other. OpenSSL never blocks. The owner sets the deadline of the handshake. */
+ * read from the other. OpenSSL never blocks. The owner sets the deadline of the handshake.
+ *
+ * The functions named session_ use only the struct tls. The loop calls them itself, or lends the session to the
+ * stream's I/O thread as a filter, and then no longer calls OpenSSL for it. */
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
@@ -14,14 +17,25 @@
 #include "tls.h"
 #include "tls_context.h"
 
+/* Results of the handshake: constant after it, and read by the loop once is_done is set. */
+struct tls_peer {
+	X509 *certificate;               /* shared (ref); may be NULL */
+	STACK_OF(X509) * verified_chain; /* owned; NULL without a verified certificate */
+	struct buf names;                /* see conn_peer_names */
+	const char *version, *cipher;    /* static */
+};
+
 struct tls {
 	struct tls_context *context; /* shared (ref) */
-	SSL *ssl;                    /* owned, with both BIOs */
+	/* the session */
+	SSL *ssl; /* owned, with both BIOs */
 	BIO *from_peer, *to_peer;
-	size_t charged_bytes;  /* to the conn */
-	struct buf peer_names; /* see conn_peer_names */
-	bool is_done, has_failed, has_shut_down;
-	char error[160];
+	bool is_established, has_failed;
+	char error[160]; /* constant after the first failure */
+	struct tls_peer peer;
+	/* always the loop's */
+	size_t charged_bytes; /* to the conn */
+	bool is_lent, is_done, has_shut_down;
 };
 
 /* ---- TLS of a conn ---- */
@@ -31,7 +45,8 @@ static void tls_charge(struct conn *c)
 {
 	struct tls *t = c->tls;
 	mem_quota_release(&c->mem_quota, t->charged_bytes);
-	t->charged_bytes = (size_t)(t->is_done ? TLS_CONN_BYTES : TLS_HANDSHAKE_BYTES) + BIO_ctrl_pending(t->from_peer);
+	t->charged_bytes = (size_t)(t->is_done ? TLS_CONN_BYTES : TLS_HANDSHAKE_BYTES);
+	if (!t->is_lent) t->charged_bytes += BIO_ctrl_pending(t->from_peer);
 	mem_quota_charge_unchecked(&c->mem_quota, t->charged_bytes);
 }
 
@@ -83,18 +98,7 @@ static void tls_expect_names(SSL *ssl, const char *const *names, size_t count)
 	}
 }
 
-void tls_begin_client(struct conn *c, struct tls_context *context, const char *const *names, size_t count)
-{
-	tls_begin(c, context);
-	SSL_set_connect_state(c->tls->ssl);
-	/* A server with several names chooses its certificate by this one (RFC 6066 §3). OpenSSL copies it. */
-	if (count && !net_host_is_numeric(names[0]))
-		(void)SSL_ctrl(c->tls->ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name,
-			(void *)(uintptr_t)names[0]);
-	if (SSL_get_verify_mode(c->tls->ssl) != SSL_VERIFY_NONE) tls_expect_names(c->tls->ssl, names, count);
-}
-
-void tls_begin(struct conn *c, struct tls_context *context)
+static struct tls *tls_new(struct tls_context *context)
 {
 	struct tls *t = NEW(struct tls);
 	t->context = tls_context_ref(context);
@@ -105,41 +109,70 @@ void tls_begin(struct conn *c, struct tls_context *context)
 	BIO_set_mem_eof_return(t->from_peer, -1);
 	SSL_set_bio(t->ssl, t->from_peer, t->to_peer);
 	SSL_set_accept_state(t->ssl);
-	c->tls = t;
+	return t;
+}
+
+void conn_secure(struct conn *c, struct tls_context *t)
+{
+	ASSERT(c->state == CONN_OPEN && !c->tls);
+	/* Output that is left would be encrypted. A thread reports a failed write only later. */
+	if (c->out_head) conn_await_write(c, IO_AWAIT_FULLY);
+	conn_flush(c);
+	ASSERT(!c->out_head || c->broken || c->is_offloaded);
+	c->tls = tls_new(t);
 	tls_charge(c);
+}
+
+void conn_secure_as_client(struct conn *c, struct tls_context *t, const char *const *names, size_t count)
+{
+	ASSERT(c->delivering_input || c->in_count == 0);
+	conn_secure(c, t);
+	SSL_set_connect_state(c->tls->ssl);
+	/* A server with several names chooses its certificate by this one (RFC 6066 §3). OpenSSL copies it. */
+	if (count && !net_host_is_numeric(names[0]))
+		(void)SSL_ctrl(c->tls->ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name,
+			(void *)(uintptr_t)names[0]);
+	if (SSL_get_verify_mode(c->tls->ssl) != SSL_VERIFY_NONE) tls_expect_names(c->tls->ssl, names, count);
+	if (!c->delivering_input) io_defer(c->net->io, &c->resume); /* begins the handshake */
 }
 
 void tls_free(struct tls *t)
 {
 	if (!t) return;
 	SSL_free(t->ssl);
-	buf_deinit(&t->peer_names);
+	X509_free(t->peer.certificate);
+	sk_X509_pop_free(t->peer.verified_chain, X509_free);
+	buf_deinit(&t->peer.names);
 	tls_context_unref(t->context);
 	mem_free(t);
 }
 
 size_t tls_charged_bytes(const struct tls *t) { return t->charged_bytes; }
 
+bool tls_is_lent(const struct tls *t) { return t->is_lent; }
+
 const char *conn_tls_error(const struct conn *c) { return c->tls ? c->tls->error : ""; }
 bool conn_is_secure(const struct conn *c) { return c->tls && c->tls->is_done; }
 
 bool conn_matches_pins(const struct conn *c, const struct tls_context *t)
 {
-	return !t || !conn_is_secure(c) || tls_context_has_pin(t, SSL_get0_peer_certificate(c->tls->ssl));
+	return !t || !conn_is_secure(c) || tls_context_has_pin(t, c->tls->peer.certificate);
 }
 
-struct slice conn_peer_names(const struct conn *c) { return c->tls ? buf_slice(&c->tls->peer_names) : SLICE_NULL; }
+struct slice conn_peer_names(const struct conn *c)
+{
+	return conn_is_secure(c) ? buf_slice(&c->tls->peer.names) : SLICE_NULL;
+}
 
 void conn_tls_names(const struct conn *c, const char **version, const char **cipher)
 {
-	const SSL_CIPHER *suite = conn_is_secure(c) ? SSL_get_current_cipher(c->tls->ssl) : NULL;
-	*version = !suite ? NULL : SSL_version(c->tls->ssl) == TLS1_3_VERSION ? "1.3" : "1.2";
-	*cipher = suite ? SSL_CIPHER_standard_name(suite) : NULL;
+	*version = conn_is_secure(c) ? c->tls->peer.version : NULL;
+	*cipher = conn_is_secure(c) ? c->tls->peer.cipher : NULL;
 }
 
 bool conn_verified_certificate(const struct conn *c, int index, struct buf *pem)
 {
-	const STACK_OF(X509) *chain = conn_peer_names(c).n ? SSL_get0_verified_chain(c->tls->ssl) : NULL;
+	const STACK_OF(X509) *chain = conn_is_secure(c) ? c->tls->peer.verified_chain : NULL;
 	if (!chain || index >= sk_X509_num(chain)) return false;
 	BIO *text = BIO_new(BIO_s_mem());
 	BUF_MEM *printed = NULL;
@@ -188,12 +221,19 @@ static void names_append_subject(struct buf *names, const X509 *cert)
 	BIO_free(text);
 }
 
-static void tls_record_peer_names(struct tls *t)
+/* ---- the session ---- */
+
+static void session_record_peer(struct tls *t)
 {
-	const X509 *cert = SSL_get0_peer_certificate(t->ssl);
-	if (!cert || SSL_get_verify_result(t->ssl) != X509_V_OK) return;
-	names_append_alternatives(&t->peer_names, cert);
-	names_append_subject(&t->peer_names, cert);
+	struct tls_peer *peer = &t->peer;
+	peer->version = SSL_version(t->ssl) == TLS1_3_VERSION ? "1.3" : "1.2";
+	peer->cipher = SSL_CIPHER_standard_name(SSL_get_current_cipher(t->ssl));
+	peer->certificate = SSL_get1_peer_certificate(t->ssl);
+	if (!peer->certificate || SSL_get_verify_result(t->ssl) != X509_V_OK) return;
+	STACK_OF(X509) *chain = SSL_get0_verified_chain(t->ssl); /* NULL in a resumed session */
+	if (chain) peer->verified_chain = X509_chain_up_ref(chain);
+	names_append_alternatives(&peer->names, peer->certificate);
+	names_append_subject(&peer->names, peer->certificate);
 }
 
 /* Frees a BIO's large buffer: it never shrinks on its own, and an idle conn would keep it. */
@@ -207,80 +247,154 @@ static void bio_trim(BIO *b)
 	BIO_set_mem_buf(b, fresh, BIO_CLOSE); /* frees the old one */
 }
 
-/* OpenSSL's alert is still sent to the peer. */
-static void tls_end(struct conn *c, const char *reason)
+static void session_trim(void *session)
 {
-	struct tls *t = c->tls;
-	t->has_failed = true;
-	(void)snprintf(t->error, sizeof t->error, "%s", reason);
-	conn_flush(c);
-	conn_end(c, CONN_END_TLS);
+	struct tls *t = session;
+	bio_trim(t->from_peer);
+	bio_trim(t->to_peer);
 }
 
-/* Ends the conn after an error in the handshake or in a record. */
-static void tls_fail(struct conn *c)
+/* Keeps the first reason. Returns ERR_PARSE. */
+static enum err session_fail(struct tls *t, const char *reason)
 {
+	if (!t->has_failed) (void)snprintf(t->error, sizeof t->error, "%s", reason);
+	t->has_failed = true;
+	return ERR_PARSE;
+}
+
+/* Translates the result of a call of OpenSSL that did not succeed. */
+static enum err session_error(struct tls *t, int result)
+{
+	int why = SSL_get_error(t->ssl, result);
+	if (why == SSL_ERROR_WANT_READ) return ERR_AGAIN;
+	if (why == SSL_ERROR_ZERO_RETURN && t->is_established) return ERR_EOF;
 	unsigned long e = ERR_get_error();
 	const char *reason = e ? ERR_reason_error_string(e) : NULL;
 	ERR_clear_error();
-	tls_end(c, reason ? reason : "unknown error");
+	return session_fail(t, reason ? reason : "unknown error");
 }
 
-/* Continues the handshake. Returns true when it is complete. */
-static bool tls_handshake(struct conn *c)
+static void session_feed(void *session, const uint8_t *p, size_t n)
 {
-	struct tls *t = c->tls;
-	if (t->is_done) return true;
+	struct tls *t = session;
+	if (t->has_failed || n == 0) return;
+	size_t done = 0;
+	int ok = BIO_write_ex(t->from_peer, p, n, &done);
+	ASSERT(ok == 1 && done == n);
+}
+
+static enum err session_handshake(void *session)
+{
+	struct tls *t = session;
 	ERR_clear_error();
 	int r = SSL_do_handshake(t->ssl);
-	if (r == 1 && !tls_context_has_pin(t->context, SSL_get0_peer_certificate(t->ssl))) {
-		tls_end(c, "the key of the certificate is not in pinned_certs");
-		return false;
-	}
-	if (r == 1) {
-		t->is_done = true;
-		tls_record_peer_names(t);
-		conn_mark_dirty(c);
-		if (c->ops->on_secure) c->ops->on_secure(c);
-		return c->state == CONN_OPEN;
-	}
-	if (SSL_get_error(t->ssl, r) != SSL_ERROR_WANT_READ) tls_fail(c);
-	return false;
+	if (r != 1) return session_error(t, r);
+	if (!tls_context_has_pin(t->context, SSL_get0_peer_certificate(t->ssl)))
+		return session_fail(t, "the key of the certificate is not in pinned_certs");
+	session_record_peer(t);
+	t->is_established = true;
+	return OK;
 }
 
-static void tls_read(struct conn *c)
+static enum err session_decode(void *session, uint8_t *to, size_t capacity, size_t *n)
+{
+	struct tls *t = session;
+	if (!t->is_established) return ERR_EOF; /* the conn is closing; reading would continue the handshake */
+	ERR_clear_error();
+	int r = SSL_read_ex(t->ssl, to, capacity, n);
+	enum err e = r == 1 ? OK : session_error(t, r);
+	/* Replies to key updates that the peer does not read would fill memory. */
+	if (BIO_ctrl_pending(t->to_peer) > TLS_REPLIES_BYTES_MAX)
+		return session_fail(t, "the peer asks for fresh keys and does not take the answers");
+	return e;
+}
+
+static enum err session_encode(void *session, struct slice bytes)
+{
+	struct tls *t = session;
+	size_t done = 0;
+	ASSERT(t->is_established);
+	if (t->has_failed) return ERR_PARSE;
+	ERR_clear_error();
+	/* Writing to a memory BIO cannot fail, so an error means that the TLS session is broken. */
+	if (bytes.n && SSL_write_ex(t->ssl, bytes.p, bytes.n, &done) != 1) return session_fail(t, "encryption failed");
+	return OK;
+}
+
+static void session_finish(void *session)
+{
+	struct tls *t = session;
+	if (!t->is_established || t->has_failed) return;
+	ERR_clear_error();
+	(void)SSL_shutdown(t->ssl);
+}
+
+static size_t session_take(void *session, uint8_t *to, size_t capacity)
+{
+	struct tls *t = session;
+	size_t n = 0, wanted = size_min(BIO_ctrl_pending(t->to_peer), capacity);
+	int ok = wanted ? BIO_read_ex(t->to_peer, to, wanted, &n) : 1;
+	ASSERT(ok == 1);
+	return n;
+}
+
+/* ---- input ---- */
+
+static void tls_on_handshake(void *owner)
+{
+	struct conn *c = owner;
+	if (c->state != CONN_OPEN) return;
+	c->tls->is_done = true;
+	tls_charge(c);
+	conn_mark_dirty(c);
+	if (c->ops->on_secure) c->ops->on_secure(c);
+}
+
+static void tls_lend(struct conn *c)
+{
+	static const struct io_filter_ops ops = {
+		.feed = session_feed,
+		.handshake = session_handshake,
+		.decode = session_decode,
+		.encode = session_encode,
+		.finish = session_finish,
+		.take = session_take,
+		.trim = session_trim,
+		.on_handshake = tls_on_handshake,
+	};
+	if (c->tls->is_lent) return;
+	c->tls->is_lent = true;
+	io_stream_filter(c->stream, &ops, c->tls);
+}
+
+static enum err tls_read(struct conn *c)
 {
 	struct tls *t = c->tls;
-	if (t->has_failed || !tls_handshake(c)) return;
-	while (c->state == CONN_OPEN && c->paused == 0) {
+	enum err e = t->is_done ? OK : session_handshake(t);
+	if (e == OK && !t->is_done) tls_on_handshake(c);
+	while (e == OK && c->state == CONN_OPEN && c->paused == 0) {
 		size_t capacity, n = 0;
 		uint8_t *to = conn_read_buffer(c, &capacity);
-		ERR_clear_error();
-		int r = SSL_read_ex(t->ssl, to, capacity, &n);
-		if (r != 1) {
-			int why = SSL_get_error(t->ssl, r);
-			if (why == SSL_ERROR_ZERO_RETURN)
-				conn_end(c, CONN_END_EOF);
-			else if (why != SSL_ERROR_WANT_READ)
-				tls_fail(c);
-			break;
-		}
-		conn_input(c, to, n);
+		e = session_decode(t, to, capacity, &n);
+		if (e == OK) conn_input(c, to, n);
 	}
-}
-
-/* Returns true for a peer that requests key updates and does not read the replies, which would fill memory. */
-static bool tls_is_flooded(const struct conn *c)
-{
-	return c->state == CONN_OPEN && c->tls->is_done && BIO_ctrl_pending(c->tls->to_peer) > TLS_REPLIES_BYTES_MAX;
+	return e;
 }
 
 void tls_process(struct conn *c)
 {
 	struct tls *t = c->tls;
 	if (c->state != CONN_OPEN) return;
-	tls_read(c);
-	if (tls_is_flooded(c)) tls_end(c, "the peer asks for fresh keys and does not take the answers");
+	if (c->is_offloaded) {
+		tls_lend(c);
+		return;
+	}
+	enum err e = t->has_failed ? ERR_PARSE : tls_read(c);
+	if (e == ERR_EOF) conn_end(c, CONN_END_EOF);
+	if (e == ERR_PARSE) {
+		conn_flush(c); /* OpenSSL's alert */
+		conn_end(c, CONN_END_TLS);
+	}
 	bio_trim(t->from_peer);
 	tls_charge(c);
 	if (c->state == CONN_OPEN) conn_mark_dirty(c); /* the handshake or a record may have produced a reply */
@@ -288,16 +402,15 @@ void tls_process(struct conn *c)
 
 void tls_feed_input(struct conn *c, const uint8_t *p, size_t n)
 {
-	if (c->tls->has_failed) return;
-	size_t done = 0;
-	int ok = n ? BIO_write_ex(c->tls->from_peer, p, n, &done) : 1;
-	ASSERT(ok == 1 && done == n);
+	ASSERT(!c->tls->is_lent);
+	session_feed(c->tls, p, n);
 }
 
 /* ---- output ---- */
 
 bool tls_has_output(const struct conn *c)
 {
+	if (c->tls->is_lent) return c->tls->is_done && c->out_head;
 	return BIO_ctrl_pending(c->tls->to_peer) > 0 || (c->tls->is_done && !c->tls->has_failed && c->out_head);
 }
 
@@ -307,10 +420,7 @@ static struct chunk **tls_collect(struct conn *c, struct chunk **link)
 	size_t left;
 	while ((left = BIO_ctrl_pending(c->tls->to_peer)) > 0) {
 		struct chunk *chunk = chunk_new(c->net, left, true);
-		size_t n = 0;
-		int ok = BIO_read_ex(c->tls->to_peer, chunk->data, size_min(left, chunk->cap), &n);
-		ASSERT(ok == 1);
-		chunk->count = (uint32_t)n;
+		chunk->count = (uint32_t)session_take(c->tls, chunk->data, chunk->cap);
 		mem_quota_charge_unchecked(&c->mem_quota, chunk_bytes(chunk));
 		*link = chunk;
 		link = &chunk->next;
@@ -326,11 +436,7 @@ struct chunk *tls_encrypt(struct conn *c)
 	for (unsigned i = 0; t->is_done && c->out_head && encrypted < TLS_ENCRYPT_BYTES && i < TLS_ENCRYPT_CHUNKS;
 		i++) {
 		struct chunk *chunk = conn_pop_chunk(c);
-		size_t done = 0;
-		ERR_clear_error();
-		/* Writing to a memory BIO cannot fail, so an error means that the TLS session is broken. */
-		if (chunk->count && !t->has_failed && SSL_write_ex(t->ssl, chunk->data, chunk->count, &done) != 1)
-			t->has_failed = true;
+		(void)session_encode(t, slice_of(chunk->data, chunk->count)); /* sets has_failed */
 		encrypted += chunk->count;
 		mem_quota_release(&c->mem_quota, chunk_free_all(c->net, chunk));
 		link = tls_collect(c, link); /* after each chunk, so that the BIO stays small */
@@ -342,9 +448,12 @@ struct chunk *tls_encrypt(struct conn *c)
 bool tls_shutdown(struct conn *c)
 {
 	struct tls *t = c->tls;
-	if (t->has_shut_down || !t->is_done || t->has_failed) return false;
+	if (t->has_shut_down) return false;
 	t->has_shut_down = true;
-	ERR_clear_error();
-	(void)SSL_shutdown(t->ssl);
+	if (t->is_lent) {
+		conn_write_started(c, io_stream_end_filter(c->stream));
+		return c->writing;
+	}
+	session_finish(t);
 	return BIO_ctrl_pending(t->to_peer) > 0;
 }

@@ -18,17 +18,16 @@ enum {
 	TLS_BIO_BYTES_KEPT = 1024,         /* larger BIO buffers are freed when empty */
 };
 
-/* Creates c->tls, which is freed with the conn. */
-void tls_begin(struct conn *c, struct tls_context *t);
-void tls_begin_client(struct conn *c, struct tls_context *t, const char *const *names, size_t count);
 void tls_free(struct tls *t);
 /* The bytes charged to the conn's mem_quota. */
 size_t tls_charged_bytes(const struct tls *t);
+/* Returns true once the conn's I/O thread encrypts and decrypts: the conn then reads and writes plain bytes. */
+bool tls_is_lent(const struct tls *t);
 /* Copies encrypted input. Call tls_process afterwards. */
 void tls_feed_input(struct conn *c, const uint8_t *p, size_t n);
-/* Decrypts and delivers input until the conn pauses. */
+/* Decrypts and delivers input until the conn pauses. With an I/O thread: lends the session to it. */
 void tls_process(struct conn *c);
-/* Returns true if tls_encrypt would return output. */
+/* Returns true if there is output that can be written. */
 bool tls_has_output(const struct conn *c);
 /* Encrypts the conn's pending output and adds that of the handshake. Returns a chain, charged to the conn. */
 struct chunk *tls_encrypt(struct conn *c);

@@ -6,13 +6,13 @@
 
 #include "thebes/node.h"
 
+enum { HIERARCHY_VERSIONS = 2, MILLICORES_PER_CORE = 1000 };
+
 struct hierarchy {
 	const char *type, *controller; /* as in mountinfo: the type of file system, and an option of it; "": any */
-	const char *limits[2];         /* files in a group's directory */
-};
-static const struct hierarchy hierarchies[] = {
-	{ "cgroup2", "", { "memory.max", "memory.high" } },
-	{ "cgroup", "memory", { "memory.limit_in_bytes" } },
+	const char *files[2];          /* in a group's directory */
+	/* Returns the limit of one group; UINT64_MAX: none. Gets the first line of each file, empty if it is missing. */
+	uint64_t (*limit)(struct slice first, struct slice second);
 };
 
 /* Removes the first field from *line and returns it. */
@@ -87,16 +87,37 @@ static struct slice path_below(struct slice group, struct slice shown)
 
 /* ---- its limits ---- */
 
-/* Returns no limit for "max", a missing file, and anything else that is not a number. */
-static uint64_t read_limit(struct io *io, const char *root, struct slice directory, const char *name)
+/* Returns no limit for "max", -1, a missing file, and anything else that is not a number. */
+static uint64_t limit_parse(struct slice text)
 {
-	struct buf text = { 0 };
-	uint64_t limit = UINT64_MAX;
-	if (read_small_file(io, root, directory, name, &text) == OK) {
-		struct slice line = buf_slice(&text);
-		if (slice_to_u64(next_field(&line, '\n'), &limit) != OK || limit == 0) limit = UINT64_MAX;
+	uint64_t limit;
+	return slice_to_u64(text, &limit) == OK && limit > 0 ? limit : UINT64_MAX;
+}
+
+static uint64_t limit_in_bytes(struct slice hard, struct slice soft)
+{
+	return u64_min(limit_parse(hard), limit_parse(soft));
+}
+
+/* Version 2 has quota and period in one line. */
+static uint64_t limit_in_millicores(struct slice first, struct slice second)
+{
+	uint64_t quota = limit_parse(next_field(&first, ' ')), period = limit_parse(first.n ? first : second);
+	if (quota > UINT64_MAX / MILLICORES_PER_CORE || period == UINT64_MAX) return UINT64_MAX;
+	return u64_max(quota * MILLICORES_PER_CORE / period, 1);
+}
+
+static uint64_t group_limit(struct io *io, const char *root, const struct hierarchy *h, struct slice directory)
+{
+	struct buf texts[COUNT_OF(h->files)] = { 0 };
+	struct slice lines[COUNT_OF(h->files)] = { SLICE(""), SLICE("") };
+	for (size_t i = 0; i < COUNT_OF(h->files); i++) {
+		if (!h->files[i] || read_small_file(io, root, directory, h->files[i], &texts[i]) != OK) continue;
+		struct slice text = buf_slice(&texts[i]);
+		lines[i] = next_field(&text, '\n');
 	}
-	buf_deinit(&text);
+	uint64_t limit = h->limit(lines[0], lines[1]);
+	for (size_t i = 0; i < COUNT_OF(h->files); i++) buf_deinit(&texts[i]);
 	return limit;
 }
 
@@ -112,8 +133,7 @@ static uint64_t hierarchy_limit(
 	buf_append_slice(&path, point);
 	buf_append_slice(&path, below);
 	for (;;) {
-		for (size_t i = 0; i < COUNT_OF(h->limits) && h->limits[i]; i++)
-			limit = u64_min(limit, read_limit(io, root, buf_slice(&path), h->limits[i]));
+		limit = u64_min(limit, group_limit(io, root, h, buf_slice(&path)));
 		if (path.n <= point.n) break;
 		do path.n--;
 		while (path.n > point.n && path.p[path.n] != '/');
@@ -122,16 +142,36 @@ static uint64_t hierarchy_limit(
 	return limit;
 }
 
-uint64_t memory_limit_read(struct io *io, const char *root, uint64_t machine_bytes)
+static uint64_t smallest_limit(struct io *io, const char *root, const struct hierarchy *hierarchies)
 {
 	struct buf groups = { 0 }, mounts = { 0 };
-	uint64_t limit = machine_bytes ? machine_bytes : UINT64_MAX;
+	uint64_t limit = UINT64_MAX;
 	if (root && read_small_file(io, root, SLICE("/proc/self/cgroup"), "", &groups) == OK &&
 		read_small_file(io, root, SLICE("/proc/self/mountinfo"), "", &mounts) == OK)
-		for (size_t i = 0; i < COUNT_OF(hierarchies); i++)
+		for (size_t i = 0; i < HIERARCHY_VERSIONS; i++)
 			limit = u64_min(limit,
 				hierarchy_limit(io, root, &hierarchies[i], buf_slice(&groups), buf_slice(&mounts)));
 	buf_deinit(&groups);
 	buf_deinit(&mounts);
+	return limit;
+}
+
+uint64_t memory_limit_read(struct io *io, const char *root, uint64_t machine_bytes)
+{
+	static const struct hierarchy hierarchies[HIERARCHY_VERSIONS] = {
+		{ "cgroup2", "", { "memory.max", "memory.high" }, limit_in_bytes },
+		{ "cgroup", "memory", { "memory.limit_in_bytes" }, limit_in_bytes },
+	};
+	uint64_t limit = u64_min(machine_bytes ? machine_bytes : UINT64_MAX, smallest_limit(io, root, hierarchies));
 	return limit == UINT64_MAX ? 0 : limit;
+}
+
+double cpu_limit_read(struct io *io, const char *root)
+{
+	static const struct hierarchy hierarchies[HIERARCHY_VERSIONS] = {
+		{ "cgroup2", "", { "cpu.max" }, limit_in_millicores },
+		{ "cgroup", "cpu", { "cpu.cfs_quota_us", "cpu.cfs_period_us" }, limit_in_millicores },
+	};
+	uint64_t limit = smallest_limit(io, root, hierarchies);
+	return limit == UINT64_MAX ? 0 : (double)limit / MILLICORES_PER_CORE;
 }

@@ -60,6 +60,7 @@ static void node_log_banner(struct node *n)
 	if (settings_has_plain_passwords(&n->conf))
 		diag_line(d, DIAG_WARN, "Plaintext passwords detected, use nkeys or bcrypt");
 	if (n->conf.file) diag_line(d, DIAG_INFO, "Using configuration file: %s", n->conf.file);
+	if (n->conf.io_threads) diag_line(d, DIAG_INFO, "I/O threads: %lld", (long long)n->conf.io_threads);
 }
 
 /* Sets the failpoint of a simulation, or that of the environment if the configuration allows it. */
@@ -170,6 +171,7 @@ static void node_open_modules(struct node *n)
 		.io = n->io,
 		.diag = &n->diag,
 		.conf = &n->conf,
+		.cores_max = cpu_limit_read(n->io, n->host->system_root),
 		.memory = &n->memory,
 		.clients = &n->clients,
 		.auth = &n->auth,

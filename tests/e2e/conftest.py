@@ -39,6 +39,21 @@ def pytest_report_collectionfinish(config):
     return [f"binary under test: {harness.binary_under_test()}"] + config.stash.get(notes, [])
 
 
+@pytest.fixture(scope="session", autouse=True)
+def flush_waits_for_the_server():
+    """nats-py sends the PING of flush() ahead of its buffered commands. One loop still reads these before what another client sends next; I/O threads may not."""
+    flush = nats.NATS.flush
+
+    async def flush_twice(*arguments, **options):
+        await flush(*arguments, **options)
+        await flush(*arguments, **options)
+
+    with pytest.MonkeyPatch.context() as patch:
+        if harness.IO_THREADS:
+            patch.setattr(nats.NATS, "flush", flush_twice)
+        yield
+
+
 @pytest.fixture(scope="module")
 def module_path(tmp_path_factory, request):
     """A directory for the server that the tests of a file share. Its store takes 400 MiB in each process, so it stays only after a failure."""

@@ -4,6 +4,8 @@
 THEBES_BIN names the binary. With the path of a nats-server the same tests run against that server:
 
     THEBES_BIN=/usr/sbin/nats-server build/venv/bin/pytest tests/e2e
+
+THEBES_E2E_IO_THREADS=2 gives that binary two I/O threads, unless a test sets their number.
 """
 import asyncio
 import itertools
@@ -21,6 +23,7 @@ from urllib.parse import urlparse
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = ROOT / "build"
 START_SECONDS = 60
+IO_THREADS = os.environ.get("THEBES_E2E_IO_THREADS")
 
 
 def binary_under_test():
@@ -98,6 +101,8 @@ class Server:
 
     def argv(self):
         command = [str(self.binary)] + (["server"] if is_thebes(self.binary) else [])
+        if IO_THREADS and self.binary == binary_under_test():
+            command += ["--io_threads", IO_THREADS]
         return command + ["-a", "127.0.0.1", "-p", str(self.port), "--ports_file_dir", str(self.directory)] + self.flags
 
     def start(self):

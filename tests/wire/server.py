@@ -40,6 +40,8 @@ class Server:
         command = [self.name, "-a", "127.0.0.1", "--ports_file_dir", self.dir]
         if "-p" not in flags:
             command += ["-p", "-1"]
+        if threads := os.environ.get("THEBES_E2E_IO_THREADS"):
+            command += ["--io_threads", threads]
         self.config = os.path.join(self.dir, "server.conf")
         if config is not None:
             self.configure(config)

@@ -192,7 +192,7 @@ include {{ toRawJson $value }}
 {{- $config := include "thebes.config" . | fromYaml -}}
 {{- $fixed := pick $config "port" "host" "net" "listen" "max_sub_tokens" "max_subscription_tokens" "no_header_support" "max_closed_clients"
   "server_name" "http" "http_port" "https" "https_port" "monitor_port" "http_base_path" "store_dir" "storedir" "system_account" "system" "no_system_account"
-  "no_system" "no_sys_acc" "journal" "busy_poll" "failpoints" "tracing" "resolver" "account_resolver" "accounts_resolver" "memphis" -}}
+  "no_system" "no_sys_acc" "journal" "busy_poll" "io_threads" "failpoints" "tracing" "resolver" "account_resolver" "accounts_resolver" "memphis" -}}
 {{- $jetstream := $config.jetstream -}}
 {{- if kindIs "map" $jetstream -}}
 {{- $jetstream = pick $jetstream "enabled" "enable" "store_dir" "storedir" "store" "sync" "sync_interval" "domain" "strict" -}}

@@ -6,6 +6,7 @@
 
 #include "report.h"
 #include "station_walk.h"
+#include "thebes/io_threads.h"
 #include "thebes/json_writer.h"
 
 enum check {
@@ -68,6 +69,8 @@ void checkup_check_group(struct checkup *k, const struct walk_item *item);
 /* node_checks.c */
 void checkup_note_stream(struct checkup *k, const struct station_status *stream); /* of any account */
 void checkup_check_node(struct checkup *k);                                       /* after the last stream */
+/* Returns the number of I/O threads to suggest to a node without any; 0: they would not help. `cores_max` as in the monitor. */
+unsigned io_threads_advice(const struct io_load *load, double cores_max);
 /* Who can connect to a numeric address. The unspecified one includes public addresses. */
 enum reach { REACH_MACHINE, REACH_PRIVATE, REACH_PUBLIC };
 enum reach address_reach(const char *host);

@@ -4,6 +4,7 @@
 #include <math.h>
 
 #include "text.h"
+#include "thebes/io_threads.h"
 
 enum { STEP_ROWS = 64 };
 #define ABSENT ((double)NAN)

@@ -58,7 +58,7 @@ async def assert_one_is_stopped(server, connect, reader):
 DEATHS = [("apply_asserts", signal.SIGABRT), ("apply_traps", signal.SIGILL), ("apply_reads_nowhere", signal.SIGSEGV),
           ("apply_overflows", signal.SIGSEGV)]
 # A sanitizer would report the injected fault.
-LET_IT_CRASH = {"ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":handle_segv=0"}
+LET_IT_CRASH = {name: os.environ.get(name, "") + ":handle_segv=0" for name in ("ASAN_OPTIONS", "TSAN_OPTIONS")}
 
 
 @pytest.mark.parametrize("fault, died_of", DEATHS)

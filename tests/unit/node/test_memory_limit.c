@@ -104,6 +104,38 @@ static void the_smallest_limit_counts(void **state)
 	io_uv_free(io);
 }
 
+#define V1_CPU "40 32 0:30 / /sys/fs/cgroup/cpu,cpuacct ro - cgroup cgroup rw,cpu,cpuacct\n"
+
+static void the_smallest_quota_of_processor_time_counts(void **state)
+{
+	(void)state;
+	static const struct {
+		unsigned millicores;
+		struct file files[5];
+	} cases[] = {
+		{ 0, { { "/proc/self/cgroup", "0::/\n" }, { "/proc/self/mountinfo", V2 },
+			     { "/sys/fs/cgroup/cpu.max", "max 100000\n" } } },
+		{ 1500, { { "/proc/self/cgroup", "0::/pod/box\n" }, { "/proc/self/mountinfo", V2 },
+				{ "/sys/fs/cgroup/pod/box/cpu.max", "400000 100000\n" },
+				{ "/sys/fs/cgroup/pod/cpu.max", "75000 50000\n" } } },
+		{ 2000, { { "/proc/self/cgroup", "3:cpu,cpuacct:/\n" }, { "/proc/self/mountinfo", V1_CPU },
+				{ "/sys/fs/cgroup/cpu,cpuacct/cpu.cfs_quota_us", "200000\n" },
+				{ "/sys/fs/cgroup/cpu,cpuacct/cpu.cfs_period_us", "100000\n" } } },
+		{ 0, { { "/proc/self/cgroup", "3:cpu,cpuacct:/\n" }, { "/proc/self/mountinfo", V1_CPU },
+			     { "/sys/fs/cgroup/cpu,cpuacct/cpu.cfs_quota_us", "-1\n" },
+			     { "/sys/fs/cgroup/cpu,cpuacct/cpu.cfs_period_us", "100000\n" } } },
+	};
+	struct io *io;
+	assert_int_equal(io_uv_new(&io), OK);
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		const struct file *files = cases[i].files;
+		for (size_t k = 0; files[k].path; k++) file_write(&files[k]);
+		assert_int_equal((unsigned)(cpu_limit_read(io, root) * 1000), cases[i].millicores);
+		for (size_t k = 0; files[k].path; k++) file_remove(&files[k]);
+	}
+	io_uv_free(io);
+}
+
 static int setup(void **state)
 {
 	(void)state;
@@ -120,6 +152,7 @@ static int teardown(void **state)
 
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test(the_smallest_limit_counts) };
+	const struct CMUnitTest tests[] = { cmocka_unit_test(the_smallest_limit_counts),
+		cmocka_unit_test(the_smallest_quota_of_processor_time_counts) };
 	return cmocka_run_group_tests(tests, setup, teardown);
 }

@@ -39,7 +39,8 @@ enum err slice_to_u64(struct slice s, uint64_t *out)
 	for (size_t i = 0; i < s.n; i++) {
 		uint8_t digit = (uint8_t)(s.p[i] - '0');
 		if (digit > 9) return ERR_PARSE;
-		if (v > UINT64_MAX / 10 || v * 10 > UINT64_MAX - digit) is_large = true;
+		if (i >= 19 && (v > UINT64_MAX / 10 || v * 10 > UINT64_MAX - digit))
+			is_large = true; /* 19 digits fit */
 		v = v * 10 + digit;
 	}
 	if (is_large) return ERR_TOO_LARGE;

@@ -6,10 +6,16 @@
  * wildcards concerns all subjects with the same literal prefix. For that, each entry stores the sum of three
  * counters: of all patterns that begin with a wildcard, of those with the subject's first token, and of those with
  * its first two. Counters only grow, so an equal sum means that none has changed. A client that subscribes to
- * _INBOX.<its own>.* therefore invalidates no entries of others. */
+ * _INBOX.<its own>.* therefore invalidates no entries of others.
+ *
+ * The subjects of acks and replies occur once, and would only evict others. So an entry may also stand for a family: all
+ * subjects with one prefix and one number of further tokens, except those with a literal subscription. A family is found
+ * by its first two tokens, and has the same counters as its subjects. */
 #include "router_internal.h"
 
 #include <stdlib.h>
+
+#include "thebes/subject_shape.h"
 
 struct router_cache_entry {
 	uint64_t hash, gen_sum;
@@ -17,6 +23,7 @@ struct router_cache_entry {
 	uint8_t *name;       /* owned; reused and enlarged */
 	uint16_t name_bytes, name_cap;
 	uint16_t gen_token, gen_stem; /* indices into gens */
+	uint16_t rest_count;          /* of a family: the tokens behind `name`, which ends with a dot; else 0 */
 };
 
 enum {
@@ -53,7 +60,7 @@ static void match_free(struct match *m)
 /* Frees or recycles a match that neither the cache nor a publish uses. */
 static void match_drop(struct router *r, struct match *m)
 {
-	ASSERT(m->pins == 0 && !m->is_cached);
+	ASSERT(m->pins == 0 && m->entry_count == 0);
 	if (r->matches_free_count >= SPARE_MAX || m->slot_cap > SPARE_SLOTS_MAX || m->group_cap > SPARE_SLOTS_MAX) {
 		match_free(m);
 		return;
@@ -66,7 +73,7 @@ static void match_drop(struct router *r, struct match *m)
 void match_unpin(struct router *r, struct match *m)
 {
 	ASSERT(m->pins > 0);
-	if (--m->pins == 0 && !m->is_cached) match_drop(r, m);
+	if (--m->pins == 0 && m->entry_count == 0) match_drop(r, m);
 }
 
 static void match_add_slot(struct match *m, uint32_t slot)
@@ -135,23 +142,25 @@ void found_add(struct router *r, struct topic *t)
 	r->found[r->found_count++] = t;
 }
 
-static bool tokens_are_whole(struct slice s)
+/* Returns 0 if a token is empty. */
+static size_t token_count(struct slice s)
 {
-	if (s.n == 0 || s.p[0] == '.' || s.p[s.n - 1] == '.') return false;
-	for (const uint8_t *p = s.p, *end = s.p + s.n; (p = memchr(p, '.', (size_t)(end - p))) != NULL; p++)
-		if (p[1] == '.') return false;
-	return true;
+	const struct subject_shape shape = subject_shape(s);
+	return shape.has_empty_token ? 0 : shape.token_count;
 }
 
-static struct match *match_make(struct router *r, struct slice subject)
+/* *prefix_bytes: the prefix of the subject's family; it has none if no token follows that. */
+static struct match *match_make(struct router *r, struct slice subject, size_t *prefix_bytes)
 {
 	struct match *m = match_new(r);
 	r->found_count = 0;
-	if (!tokens_are_whole(subject)) return m;
+	*prefix_bytes = subject.n;
+	if (token_count(subject) == 0) return m;
 	/* A published subject with wildcards is literal text: only the trie may match it. */
 	struct topic *literal = map_get(&r->topics, subject);
 	if (literal && !literal->is_wildcard) found_add(r, literal);
-	trie_find(r, subject);
+	size_t decided_bytes = trie_find(r, subject);
+	if (!literal) *prefix_bytes = decided_bytes;
 	for (size_t i = 0; i < r->found_count; i++) {
 		const struct members *plain = &r->found[i]->plain;
 		const uint32_t *slots = members_slots(plain);
@@ -203,16 +212,24 @@ static uint64_t gen_sum(const struct router *r, const struct router_cache_entry 
 
 static bool entry_is(const struct router_cache_entry *e, uint64_t hash, struct slice subject)
 {
-	return e->hash == hash && e->match && e->name_bytes == subject.n && memcmp(e->name, subject.p, subject.n) == 0;
+	return e->hash == hash && e->match && e->rest_count == 0 && e->name_bytes == subject.n &&
+	       memcmp(e->name, subject.p, subject.n) == 0;
 }
 
-/* Returns the last hit if the subject is the same: messages often come in runs of one subject, and this saves the
+static bool family_has(const struct router *r, const struct router_cache_entry *e, struct slice subject)
+{
+	return subject.n > e->name_bytes && memcmp(e->name, subject.p, e->name_bytes) == 0 &&
+	       token_count(slice_from(subject, e->name_bytes)) == e->rest_count && !map_get(&r->topics, subject);
+}
+
+/* Returns the last hit if the subject is the same, or of that family: messages often come in runs, and this saves the
  * hash. */
 static struct router_cache_entry *entry_last(const struct router *r, struct slice subject)
 {
 	struct router_cache_entry *e = r->cache_last;
-	if (!e || !e->match || e->name_bytes != subject.n || e->gen_sum != gen_sum(r, e)) return NULL;
-	return memcmp(e->name, subject.p, subject.n) == 0 ? e : NULL;
+	if (!e || !e->match || e->gen_sum != gen_sum(r, e)) return NULL;
+	if (e->rest_count) return family_has(r, e, subject) ? e : NULL;
+	return e->name_bytes == subject.n && memcmp(e->name, subject.p, subject.n) == 0 ? e : NULL;
 }
 
 static struct router_cache_entry *entry_find(const struct router *r, uint64_t hash, struct slice subject)
@@ -231,8 +248,21 @@ static void entry_clear(struct router *r, struct router_cache_entry *e)
 	if (!m) return;
 	e->match = NULL;
 	r->cache_slots -= m->slot_count;
-	m->is_cached = false;
-	if (m->pins == 0) match_drop(r, m);
+	if (--m->entry_count == 0 && m->pins == 0) match_drop(r, m);
+}
+
+/* Returns the current entry of the subject's family, or NULL. */
+static struct router_cache_entry *family_find(struct router *r, uint64_t stem_hash, struct slice subject)
+{
+	struct router_cache_entry *set = &r->cache[(stem_hash & (r->cache_sets - 1)) * ROUTER_CACHE_WAYS];
+	for (struct router_cache_entry *e = set; e < set + ROUTER_CACHE_WAYS; e++) {
+		if (e->hash != stem_hash || !e->match || e->rest_count == 0) continue;
+		if (e->gen_sum != gen_sum(r, e))
+			entry_clear(r, e);
+		else if (family_has(r, e, subject))
+			return e;
+	}
+	return NULL;
 }
 
 static void cache_resize(struct router *r, size_t sets)
@@ -283,7 +313,8 @@ static void entry_set(
 	e->gen_stem = gen_index(r, subject_stem(subject));
 	e->gen_sum = gen_sum(r, e);
 	e->match = m;
-	m->is_cached = true;
+	e->rest_count = 0;
+	m->entry_count++;
 	r->cache_slots += m->slot_count;
 }
 
@@ -298,25 +329,51 @@ static void cache_fit(struct router *r, size_t slots)
 	}
 }
 
+static struct router_cache_entry *entry_add(struct router *r, uint64_t hash, struct slice name, struct match *m)
+{
+	cache_fit(r, m->slot_count);
+	struct router_cache_entry *e = entry_evict(r, hash);
+	entry_set(r, e, hash, name, m);
+	return e;
+}
+
+static struct match *entry_pin(struct router *r, struct router_cache_entry *e)
+{
+	r->cache_last = e;
+	r->stats.cache_hits++;
+	e->match->pins++;
+	return e->match;
+}
+
+static __attribute__((noinline)) struct match *match_pin_other(struct router *r, struct slice subject)
+{
+	uint64_t hash = hash_bytes(subject.p, subject.n, r->seed);
+	struct router_cache_entry *e = entry_find(r, hash, subject);
+	if (e && e->gen_sum == gen_sum(r, e)) return entry_pin(r, e);
+	if (e) entry_clear(r, e);
+	/* While all subjects fit, their own entries are faster. */
+	struct slice stem = r->stats.cache_evictions ? subject_stem(subject) : subject;
+	uint64_t stem_hash = stem.n < subject.n ? hash_bytes(stem.p, stem.n, r->seed) : 0;
+	if (stem.n < subject.n && (e = family_find(r, stem_hash, subject)) != NULL) return entry_pin(r, e);
+
+	size_t prefix_bytes;
+	struct match *m = match_make(r, subject, &prefix_bytes);
+	r->stats.cache_misses++;
+	m->pins++;
+	if (subject.n == 0 || subject.n > NAME_BYTES_MAX || m->slot_count > SLOTS_ONE_MAX) return m;
+	(void)entry_add(r, hash, subject, m);
+	if (stem.n < prefix_bytes && prefix_bytes < subject.n) {
+		e = entry_add(r, stem_hash, slice_first(subject, prefix_bytes), m);
+		e->rest_count = (uint16_t)token_count(slice_from(subject, prefix_bytes));
+		ASSERT(e->rest_count > 0);
+	}
+	return m;
+}
+
 struct match *match_pin(struct router *r, struct slice subject)
 {
 	struct router_cache_entry *e = entry_last(r, subject);
-	uint64_t hash = e ? e->hash : hash_bytes(subject.p, subject.n, r->seed);
-	if (!e) e = entry_find(r, hash, subject);
-	if (e && e->gen_sum == gen_sum(r, e)) {
-		r->cache_last = e;
-		r->stats.cache_hits++;
-		e->match->pins++;
-		return e->match;
-	}
-	r->stats.cache_misses++;
-	if (e) entry_clear(r, e);
-	struct match *m = match_make(r, subject);
-	m->pins++;
-	if (subject.n == 0 || subject.n > NAME_BYTES_MAX || m->slot_count > SLOTS_ONE_MAX) return m;
-	cache_fit(r, m->slot_count);
-	entry_set(r, entry_evict(r, hash), hash, subject, m);
-	return m;
+	return e ? entry_pin(r, e) : match_pin_other(r, subject);
 }
 
 void cache_invalidate(struct router *r, struct slice pattern, bool is_wildcard)

@@ -52,8 +52,9 @@ void slot_release(struct router *r, uint32_t slot);
 
 void trie_insert(struct router *r, struct topic *t);
 void trie_remove(struct router *r, struct topic *t);
-/* Appends every topic that matches the subject (all tokens non-empty) to r->found. */
-void trie_find(struct router *r, struct slice subject);
+/* Appends every topic that matches the subject (all tokens non-empty) to r->found. Returns the length of the
+ * prefix that has decided, with its last dot: of the other tokens only the number counts. */
+size_t trie_find(struct router *r, struct slice subject);
 void trie_free(struct router *r);
 void found_add(struct router *r, struct topic *t);
 
@@ -64,8 +65,8 @@ struct match_group {
 };
 struct match {
 	struct match *next_free;
-	uint32_t pins;  /* publishes that use it now */
-	bool is_cached; /* also referenced by the cache */
+	uint32_t pins;        /* publishes that use it now */
+	uint32_t entry_count; /* entries of the cache that refer to it */
 	uint32_t plain_count, slot_count, slot_cap, group_count, group_cap;
 	uint32_t *slots;            /* owned: plain_count plain members, then those of the groups */
 	struct match_group *groups; /* owned */

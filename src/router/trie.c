@@ -128,22 +128,24 @@ void trie_remove(struct router *r, struct topic *topic)
 	}
 }
 
-static void node_find(struct router *r, const struct router_trie_node *n, struct slice subject, size_t at)
+/* Returns the offset behind the last token that was compared, and its dot. */
+static size_t node_find(struct router *r, const struct router_trie_node *n, struct slice subject, size_t at)
 {
 	struct slice token;
 	r->stats.work++;
 	if (!subject_next(subject, &at, &token)) {
 		if (n->here) found_add(r, n->here);
-		return;
+		return 0;
 	}
 	if (n->rest) found_add(r, n->rest);
-	if (n->star) node_find(r, n->star, subject, at);
-	if (n->edge_count == 0) return;
+	size_t compared = n->star ? node_find(r, n->star, subject, at) : 0;
+	if (n->edge_count == 0) return compared;
 	const struct router_trie_node *child = map_get(&r->trie->edges, edge_key(r->trie, n, token));
-	if (child) node_find(r, child, subject, at);
+	compared = size_max(compared, (size_t)(token.p - subject.p) + token.n + 1);
+	return child ? size_max(compared, node_find(r, child, subject, at)) : compared;
 }
 
-void trie_find(struct router *r, struct slice subject)
+size_t trie_find(struct router *r, struct slice subject)
 {
-	if (r->trie) node_find(r, r->trie->root, subject, 0);
+	return r->trie ? node_find(r, r->trie->root, subject, 0) : 0;
 }

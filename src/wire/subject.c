@@ -5,6 +5,8 @@
 
 #include <stdlib.h>
 
+#include "thebes/subject_shape.h"
+
 static bool token_is(struct slice t, uint8_t c) { return t.n == 1 && t.p[0] == c; }
 
 bool subject_next(struct slice s, size_t *at, struct slice *token)
@@ -19,26 +21,21 @@ bool subject_next(struct slice s, size_t *at, struct slice *token)
 	return true;
 }
 
-size_t subject_token_count(struct slice s)
-{
-	if (s.n == 0) return 0;
-	size_t n = 1;
-	for (size_t i = 0; i < s.n; i++) n += s.p[i] == '.';
-	return n;
-}
+size_t subject_token_count(struct slice s) { return subject_shape(s).token_count; }
 
 static bool byte_is_allowed(uint8_t c) { return c != ' ' && (c > '\r' || c < '\t' || c == '\v'); }
 
 enum subject_kind subject_check(struct slice s)
 {
-	if (s.n == 0) return SUBJECT_BAD;
+	const struct subject_shape shape = subject_shape(s);
+	if (shape.has_empty_token) return SUBJECT_BAD;
+	if (shape.is_plain) return SUBJECT_LITERAL;
 	bool wildcard = false;
 	for (size_t at = 0; at <= s.n;) {
 		size_t from = at;
 		for (; at < s.n && s.p[at] != '.'; at++)
 			if (!byte_is_allowed(s.p[at])) return SUBJECT_BAD;
 		struct slice token = slice_of(s.p + from, at - from);
-		if (token.n == 0) return SUBJECT_BAD;
 		bool rest = token_is(token, '>');
 		if (rest && at < s.n) return SUBJECT_BAD;
 		wildcard |= rest || token_is(token, '*');

@@ -151,6 +151,78 @@ static void histories(void **state)
 	assert_true(hits > CHECKPOINTS);
 }
 
+/* Two of three tokens behind the second are new, as in the subjects of acks. With `like` it makes a pattern, or copies that subject. */
+static void family_subject(struct prng *p, char *to, size_t size, const char *like)
+{
+	static const char *const words[] = { "a", "b", "a", "*", "*", ">" };
+	size_t n = 0, tokens = 2 + prng_below(p, 4);
+	if (like && prng_below(p, 3) == 0) {
+		(void)snprintf(to, size, "%s", like);
+		return;
+	}
+	for (size_t i = 0; i < tokens; i++) {
+		const char *word = words[prng_below(p, !like ? 3 : i + 1 == tokens ? 6 : 5)];
+		if (!like && i >= 2 && prng_below(p, 3))
+			n += (size_t)snprintf(to + n, size - n, ".%u", (unsigned)prng_below(p, 9999));
+		else
+			n += (size_t)snprintf(to + n, size - n, "%s%s", i ? "." : "", word);
+	}
+}
+
+static void families_reach_the_receivers_of_each_subject(void **state)
+{
+	enum { FEW = 6, MESSAGES = 20000 };
+	(void)state;
+	for (uint64_t seed = 1; seed <= 4; seed++) {
+		struct router r;
+		struct prng prng;
+		struct model_sub subs[FEW] = { 0 };
+		char subject[32];
+		router_init(&r, seed);
+		prng_init(&prng, seed);
+		for (unsigned i = 0; i < MESSAGES; i++) {
+			family_subject(&prng, subject, sizeof subject, NULL);
+			if (prng_below(&prng, 200) == 0) {
+				struct model_sub *s = &subs[prng_below(&prng, FEW)];
+				(void)send_to(&r, subject);
+				router_unsubscribe(&s->rx.sub);
+				family_subject(&prng, s->subject, sizeof s->subject, subject);
+				receiver_open(&s->rx, &r, s->subject, "");
+			}
+			bool is_broken = prng_below(&prng, 20) == 0;
+			if (is_broken) subject[strlen(subject) - 1] = '.';
+			for (size_t k = 0; k < FEW; k++) subs[k].rx.count = 0;
+			(void)send_to(&r, subject);
+			for (size_t k = 0; k < FEW; k++)
+				assert_int_equal(subs[k].rx.count,
+					!is_broken && sub_is_active(&subs[k].rx.sub) &&
+						subject_match(slice_of_str(subs[k].subject), slice_of_str(subject)));
+		}
+		for (size_t k = 0; k < FEW; k++) router_unsubscribe(&subs[k].rx.sub);
+		router_deinit(&r);
+	}
+}
+
+static void subjects_that_occur_once_share_an_entry(void **state)
+{
+	(void)state;
+	struct router r;
+	struct receiver acks = { 0 }, one = { 0 };
+	char subject[48];
+	router_init(&r, 5);
+	receiver_open(&acks, &r, "$JS.ACK.>", "");
+	receiver_open(&one, &r, "$JS.ACK.s.c.1.7777", "");
+	for (int i = 0; i < 10000; i++) {
+		(void)snprintf(subject, sizeof subject, "$JS.ACK.s.c.1.%d", i);
+		assert_int_equal(send_to(&r, subject), i == 7777 ? 2 : 1);
+	}
+	assert_true(r.stats.cache_misses < 100);
+	router_unsubscribe(&acks.sub);
+	assert_int_equal(send_to(&r, "$JS.ACK.s.c.1.10000"), 0);
+	router_unsubscribe(&one.sub);
+	router_deinit(&r);
+}
+
 /* The same seed and the same calls select the same members. */
 static void repeatable(void **state)
 {
@@ -201,6 +273,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(histories),
+		cmocka_unit_test(families_reach_the_receivers_of_each_subject),
+		cmocka_unit_test(subjects_that_occur_once_share_an_entry),
 		cmocka_unit_test(repeatable),
 		cmocka_unit_test(many_inboxes),
 	};

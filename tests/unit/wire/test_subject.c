@@ -2,6 +2,7 @@
 /* Compares the relations with their definition: lists all subjects up to a length over a small alphabet of tokens,
  * and tests match, subset and overlap on the lists. */
 #include "check.h"
+#include "thebes/subject_shape.h"
 #include "thebes/wire.h"
 
 static void validity(void **state)
@@ -179,9 +180,34 @@ static void one_among_many_overlaps(void **state)
 	mem_free(patterns);
 }
 
+static void shape_agrees_with_a_loop_over_the_bytes(void **state)
+{
+	static const uint8_t rare[] = { '.', '.', '.', '.', '*', '>', ' ', '!', 0, '/', '-', 0x80, 0xae, 0xa0, 0xff };
+	struct prng prng;
+	(void)state;
+	prng_init(&prng, 1);
+	for (int round = 0; round < 50000; round++) {
+		size_t n = prng_below(&prng, 35);
+		uint8_t *p = mem_alloc(n + !n); /* the sanitizer notices a read beyond it */
+		struct subject_shape wanted = { n > 0, n == 0, true };
+		for (size_t i = 0; i < n; i++) {
+			p[i] = prng_below(&prng, 5) ? 'x' : rare[prng_below(&prng, sizeof rare)];
+			wanted.token_count += p[i] == '.';
+			wanted.has_empty_token |= p[i] == '.' && (i == 0 || i + 1 == n || p[i - 1] == '.');
+			wanted.is_plain &= p[i] > ' ' && p[i] != '*' && p[i] != '>';
+		}
+		const struct subject_shape got = subject_shape(slice_of(p, n));
+		assert_int_equal(got.token_count, wanted.token_count);
+		assert_int_equal(got.has_empty_token, wanted.has_empty_token);
+		assert_int_equal(got.is_plain, wanted.is_plain);
+		mem_free(p);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(shape_agrees_with_a_loop_over_the_bytes),
 		cmocka_unit_test(validity),
 		cmocka_unit_test(matching),
 		cmocka_unit_test(relations_by_counting),

@@ -257,7 +257,9 @@ static void run_segments(struct log_read *w, struct io *io)
 static void run_items(struct log_read *w, struct io *io)
 {
 	struct fetch f = { .io = io, .files = w->files, .slot_count = w->slot_count };
-	uint64_t next = w->next;
+	uint64_t next = w->next, bytes = 0;
+	for (uint32_t i = 0; i < w->items.count; i++) bytes += entry_bytes(w->items.p[i].body_bytes);
+	(void)buf_reserve(&w->out, bytes);
 	for (uint32_t i = 0; i < w->items.count; i++) {
 		struct entry_head h;
 		struct slice entry;

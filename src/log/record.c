@@ -8,6 +8,8 @@
  * before it is used. Padding and reserved bytes must be zero, so that a flipped bit in them is detected too. */
 #include "thebes/record.h"
 
+#include "thebes/record_verified.h"
+
 /* Offsets in the head of an entry. */
 enum {
 	ENTRY_AT_HEAD_CRC = 0,
@@ -188,13 +190,13 @@ enum err batch_open(struct slice body, struct batch_head *head, struct slice *re
 	return rest.n == 0 ? OK : ERR_CORRUPT;
 }
 
-enum err record_next(struct slice *in, struct record *out)
+static inline enum err record_decode(struct slice *in, struct record *out, bool checks_crc)
 {
 	if (in->n == 0) return ERR_EOF;
 	uint64_t bytes = record_whole_bytes(*in);
 	if (bytes == 0) return ERR_CORRUPT;
 	const uint8_t *p = in->p;
-	if (le32_get(p + RECORD_AT_CRC) != crc32c(0, p + RECORD_AT_LENGTH, bytes - RECORD_AT_LENGTH))
+	if (checks_crc && le32_get(p + RECORD_AT_CRC) != crc32c(0, p + RECORD_AT_LENGTH, bytes - RECORD_AT_LENGTH))
 		return ERR_CORRUPT;
 	uint32_t trailer_n = le32_get(p + RECORD_AT_TRAILER_BYTES);
 	if (trailer_n % RECORD_TRAILER_UNIT || trailer_n > RECORD_TRAILER_MAX ||
@@ -216,6 +218,10 @@ enum err record_next(struct slice *in, struct record *out)
 	*in = slice_from(*in, bytes);
 	return OK;
 }
+
+enum err record_next(struct slice *in, struct record *out) { return record_decode(in, out, true); }
+
+enum err record_next_verified(struct slice *in, struct record *out) { return record_decode(in, out, false); }
 
 void records_skip(struct slice *in, uint64_t seq)
 {

@@ -51,6 +51,7 @@ struct segment_scan {
 	size_t chunk;      /* bytes to read at once */
 	struct buf window; /* owned: bytes from window_at on */
 	uint64_t window_at;
+	size_t kept; /* so many bytes at the front of the window are entries that a read has collected there */
 };
 enum { SEGMENT_CHUNK = 256 * 1024 };
 void segment_scan_init(

@@ -45,17 +45,22 @@ static enum err scan_window(struct segment_scan *s, uint64_t at, uint64_t n, con
 	ASSERT(at <= s->info->bytes && n <= s->info->bytes - at);
 	uint64_t end = s->window_at + s->window.n;
 	if (at < s->window_at || at + n > end) {
-		buf_consume(&s->window, at >= s->window_at && at < end ? at - s->window_at : s->window.n);
-		s->window_at = at;
-		uint64_t have = s->window.n, want = u64_min(u64_max(n, s->chunk), s->info->bytes - at);
-		enum err e = segment_file_read(s->file, at + have, buf_reserve(&s->window, want - have), want - have);
+		uint64_t have = at >= s->window_at && at < end ? end - at : 0;
+		if (have && at - s->window_at != s->kept)
+			memmove(s->window.p + s->kept, s->window.p + (at - s->window_at), have);
+		s->window.n = s->kept + have;
+		s->window_at = at - s->kept;
+		uint64_t need = n - have, want = u64_min(u64_max(n, s->chunk), s->info->bytes - at) - have;
+		if (s->kept) want = u64_max(need, u64_min(want, s->window.cap - s->window.n));
+		uint8_t *to = buf_reserve(&s->window, want);
+		enum err e = segment_file_read(s->file, at + have, to, want);
 		/* Ignore damage in bytes that were only read ahead. */
-		if (e == ERR_CORRUPT && n < want) {
-			want = n;
-			e = have < n ? segment_file_read(s->file, at + have, s->window.p + have, n - have) : OK;
+		if (e == ERR_CORRUPT && need < want) {
+			want = need;
+			e = segment_file_read(s->file, at + have, to, need);
 		}
 		if (e != OK) return e;
-		s->window.n = want;
+		s->window.n += want;
 	}
 	*p = s->window.p + (at - s->window_at);
 	return OK;
@@ -432,27 +437,40 @@ static enum err reader_find(struct segment_reader *r, struct target t, struct fo
 
 /* ---- reading ---- */
 
-/* Moves a new scan to the entry that was found, and gives it the bytes that the search has read there. */
-static void scan_start_at(struct segment_scan *s, struct segment_reader *r, const struct found *at)
+/* Moves a new scan to the entry that was found, and gives it the bytes that the search has read there. Its window
+ * becomes the result, with space for `bytes`. */
+static void scan_start_at(struct segment_scan *s, struct segment_reader *r, const struct found *at, uint64_t bytes)
 {
-	s->at = at->offset;
-	if (r->entry_offset != at->offset) return;
-	s->window = r->entry;
-	s->window_at = at->offset;
-	r->entry = (struct buf) { 0 };
+	s->at = s->window_at = at->offset;
+	if (r->entry_offset == at->offset) {
+		s->window = r->entry;
+		r->entry = (struct buf) { 0 };
+	}
+	bytes = u64_min(bytes, r->info.bytes - at->offset);
+	if (bytes > s->window.n) (void)buf_reserve(&s->window, bytes - s->window.n);
 }
 
-/* Appends the entry that the scan returned last. One that fills the scan's window is moved instead of copied. */
-static void scan_take_entry(struct segment_scan *s, struct slice entry, struct buf *out)
+/* Collects the entry that the scan returned last. It has to move only behind the zeros at the end of a checkpoint. */
+static void scan_keep(struct segment_scan *s, struct slice entry)
 {
-	if (out->n || entry.n != s->window.n) {
-		buf_append_slice(out, entry);
+	if (entry.p != s->window.p + s->kept) memmove(s->window.p + s->kept, entry.p, entry.n);
+	s->kept += entry.n;
+}
+
+/* Ends the scan, and appends the collected entries. They are moved instead of copied if `out` is empty. */
+static void scan_end(struct segment_scan *s, struct buf *out)
+{
+	if (out->n || s->kept == 0) {
+		buf_append(out, s->window.p, s->kept);
+		segment_scan_deinit(s);
 		return;
 	}
 	buf_deinit(out);
 	*out = s->window;
-	s->window = (struct buf) { 0 };
+	out->n = s->kept;
 }
+
+enum { WINDOW_RESERVED_MAX = 1024 * 1024 }; /* a larger window grows with the entries */
 
 enum err segment_read(struct segment_reader *r, uint64_t from, uint64_t to, uint64_t bytes_max, bool holes,
 	struct buf *out, uint64_t *next)
@@ -468,10 +486,9 @@ enum err segment_read(struct segment_reader *r, uint64_t from, uint64_t to, uint
 	if (e != OK) return e;
 	segment_scan_init(&s, r->seg, &r->info, r->place.group,
 		from == to ? at.entry_bytes : size_min(size_max(at.entry_bytes, bytes_max), SEGMENT_CHUNK));
-	scan_start_at(&s, r, &at);
+	scan_start_at(&s, r, &at, from == to ? 0 : u64_min(bytes_max, WINDOW_RESERVED_MAX));
 	s.index_last = from - 1;
 
-	uint64_t appended = 0;
 	for (;;) {
 		struct entry_head h;
 		struct slice entry;
@@ -486,16 +503,17 @@ enum err segment_read(struct segment_reader *r, uint64_t from, uint64_t to, uint
 			if (e == OK && holes) *next = u64_min(h.index, to + 1);
 			break;
 		}
-		if (appended && appended + entry.n > bytes_max) break;
-		scan_take_entry(&s, entry, out);
-		appended += entry.n;
+		if (s.kept && s.kept + entry.n > bytes_max) break;
+		scan_keep(&s, entry);
 		*next = h.index + 1;
+		if (s.kept + entry.n > bytes_max)
+			break; /* the next one is probably as large, and would be read in vain */
 	}
 	if (e == ERR_CORRUPT && !s.may_hide_entries) r->bad = (struct segment_range) { *next, r->info.last_index };
-	segment_scan_deinit(&s);
+	scan_end(&s, out);
 	if (e == ERR_EOF) return OK;
 	if (e != ERR_CORRUPT) return e;
-	return appended ? OK : ERR_CORRUPT;
+	return s.kept ? OK : ERR_CORRUPT;
 }
 
 enum err segment_read_seq(struct segment_reader *r, uint64_t seq, struct buf *out)
@@ -510,15 +528,15 @@ enum err segment_read_seq(struct segment_reader *r, uint64_t seq, struct buf *ou
 	uint64_t offset;
 	bool head_is_good;
 	segment_scan_init(&s, r->seg, &r->info, r->place.group, at.entry_bytes);
-	scan_start_at(&s, r, &at);
+	scan_start_at(&s, r, &at, 0);
 	s.index_last = at.index_before;
 	e = segment_scan_next(&s, &h, &entry, &offset, &head_is_good);
-	if (e == OK) scan_take_entry(&s, entry, out);
+	if (e == OK) scan_keep(&s, entry);
+	scan_end(&s, out);
 	if (e == ERR_CORRUPT || e == ERR_EOF) {
 		e = ERR_CORRUPT;
 		r->bad = (struct segment_range) { at.index_before + 1, r->info.last_index };
 	}
-	segment_scan_deinit(&s);
 	return e;
 }
 

@@ -130,7 +130,7 @@ static enum err store_open(struct state_of_lmdb *s)
 {
 	if (s->fd < 0) s->fd = open(s->path, O_RDWR | O_CLOEXEC);
 	if (s->fd < 0) return state_lmdb_err(errno);
-	int rc = env_open(s->path, s->map_bytes, 0, &s->env);
+	int rc = s->env ? 0 : env_open(s->path, s->map_bytes, 0, &s->env);
 	if (rc == 0) rc = dbi_open(s->env, &s->dbi);
 	s->file_bytes = file_bytes(s);
 	return state_lmdb_err(rc);
@@ -209,17 +209,16 @@ static enum err file_create(struct io *io, const char *path)
 }
 
 /* Creates a store under another name and renames it when it is complete, with checkpoint 0 committed. A crash leaves
- * either no store or a complete one. */
-static enum err store_create(struct io *io, const char *path, uint64_t map_bytes)
+ * either no store or a complete one. *env stays open, also after an error: LMDB allocates 2 MiB of zeros for each
+ * environment, which cost no memory unless the allocator has used them before. */
+static enum err store_create(struct io *io, const char *path, uint64_t map_bytes, MDB_env **env)
 {
 	struct buf path_new = { 0 };
-	MDB_env *env = NULL;
 	buf_printf(&path_new, "%s.new", path);
 	enum err e = io_path_unlink(io, buf_str(&path_new));
 	if (e == OK || e == ERR_NOT_FOUND) e = file_create(io, buf_str(&path_new));
-	if (e == OK) e = state_lmdb_err(env_open(buf_str(&path_new), map_bytes, 0, &env));
-	if (e == OK) e = state_lmdb_err(head_first_commit(env));
-	if (env) mdb_env_close(env);
+	if (e == OK) e = state_lmdb_err(env_open(buf_str(&path_new), map_bytes, 0, env));
+	if (e == OK) e = state_lmdb_err(head_first_commit(*env));
 	if (e == OK) e = path_rename_durably(io, buf_str(&path_new), path);
 	buf_deinit(&path_new);
 	return e;
@@ -238,14 +237,13 @@ static void lmdb_close(struct state *state)
 enum err state_lmdb_open_sized(struct io *io, const char *path, uint64_t map_bytes, struct state **out)
 {
 	*out = NULL;
-	enum err e = path_exists(io, path) ? OK : store_create(io, path, map_bytes);
-	if (e != OK) return e;
 	struct state_of_lmdb *s = NEW(struct state_of_lmdb);
 	s->base.ops = &state_lmdb;
 	s->fd = -1;
 	s->path = mem_strdup(path);
 	s->map_bytes = map_bytes;
-	e = store_open(s);
+	enum err e = path_exists(io, path) ? OK : store_create(io, path, map_bytes, &s->env);
+	if (e == OK) e = store_open(s);
 	if (e == OK)
 		*out = &s->base;
 	else

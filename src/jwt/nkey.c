@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The text form of keys, and signatures. OpenSSL does the arithmetic. */
+/* The text form of keys, and signatures. OpenSSL signs and verifies. */
 #include "thebes/nkey.h"
 
 #include <openssl/err.h>
 #include <openssl/evp.h>
+#include <sodium.h>
 
 enum { CRC_BYTES = 2, PUBLIC_BYTES = 1 + NKEY_BYTES + CRC_BYTES, SEED_BYTES = 2 + NKEY_BYTES + CRC_BYTES };
 enum { SEED_LETTER = 18, SIGNATURE_BYTES = 64, SIGNATURE_TEXT_BYTES_MAX = 88 };
@@ -76,16 +77,15 @@ static EVP_PKEY *nkey_private_new(const struct nkey_pair *pair)
 	return key;
 }
 
+/* Uses libsodium: every start makes a pair, and the first use of OpenSSL takes milliseconds. */
 void nkey_pair_init(struct nkey_pair *pair, enum nkey_kind kind, const uint8_t seed[NKEY_BYTES])
 {
-	uint8_t public_key[NKEY_BYTES];
-	size_t n = sizeof public_key;
+	uint8_t public_key[NKEY_BYTES], secret[crypto_sign_SECRETKEYBYTES];
 	pair->kind = kind;
 	memcpy(pair->seed, seed, NKEY_BYTES);
-	EVP_PKEY *key = nkey_private_new(pair);
-	int is_derived = EVP_PKEY_get_raw_public_key(key, public_key, &n);
-	ASSERT(is_derived == 1 && n == sizeof public_key);
-	EVP_PKEY_free(key);
+	int failed = crypto_sign_seed_keypair(public_key, secret, seed);
+	ASSERT(!failed);
+	explicit_bzero(secret, sizeof secret);
 	nkey_print(pair->text, kind, public_key);
 }
 

@@ -38,9 +38,10 @@ void machine_rebuild_msg(const struct machine *m, struct machine_rebuild *v, con
 	if (v->seqs.live) seq_index_skip_to(&v->seqs, r->seq - 1);
 	uint64_t bytes = machine_msg_bytes(m, r);
 	struct subject_entry *e = subjects_get(&v->subjects, r->subject);
-	seq_index_store(&v->seqs, r->seq, e->id, bytes);
+	uint32_t id = subjects_id(&v->subjects, e);
+	seq_index_store(&v->seqs, r->seq, id, bytes);
 	subjects_added(&v->subjects, e, r->seq, bytes, machine_keeps(m));
-	machine_note_expiry(m, &v->expiries, r, e->id);
+	machine_note_expiry(m, &v->expiries, r, id);
 }
 
 static uint64_t remove_lost(struct machine *m, const struct machine_rebuild *v)

@@ -23,7 +23,7 @@ static void capture_header(struct machine *m, struct state_batch *batch)
 	const uint64_t words[8] = { m->seqs.first_seq, m->seqs.last_seq, m->seqs.live, m->seqs.bytes,
 		(uint64_t)m->time_ns, (uint64_t)m->first_time_ns, (uint64_t)m->last_time_ns, m->hash };
 	for (size_t i = 0; i < COUNT_OF(words); i++) buf_append_le64(&b, words[i]);
-	buf_append_le32(&b, m->subjects.id_next);
+	buf_append_le32(&b, m->subjects.table.id_next);
 	buf_append_le32(&b, (uint32_t)m->last_msg_id.n);
 	buf_append_slice(&b, buf_slice(&m->last_msg_id));
 	state_batch_put(batch, SLICE("h"), buf_slice(&b));
@@ -68,8 +68,8 @@ static void note_all(struct machine *m)
 	const struct seq_block *k;
 	for (uint64_t from = 0; (k = seq_index_block_from(&m->seqs, from)) != NULL; from = k->number + 1)
 		(void)dirty_set_mark(&m->seqs.dirty, k->number);
-	for (uint32_t i = 0; i < m->subjects.id_next; i++)
-		if (m->subjects.by_id[i]) (void)dirty_set_mark(&m->subjects.dirty, i);
+	for (uint32_t i = 0; i < m->subjects.table.id_next; i++)
+		if (subjects_by_id(&m->subjects, i)) (void)dirty_set_mark(&m->subjects.dirty, i);
 	expiries_mark_all(&m->expiries);
 	expiries_mark_all(&m->schedules);
 	expiries_mark_all(&m->delayed);
@@ -247,25 +247,6 @@ static enum err restore_header(struct machine *m, struct slice v)
 	return OK;
 }
 
-static enum err restore_subject(struct machine *m, uint32_t id, struct slice v)
-{
-	if (v.n < 32) return ERR_CORRUPT;
-	uint32_t kept = le32_get(v.p + 24), n = le32_get(v.p + 28);
-	if (v.n != 32 + (uint64_t)kept * 16 + n || n == 0 || subjects_by_id(&m->subjects, id)) return ERR_CORRUPT;
-	struct slice name = slice_of(v.p + 32 + (size_t)kept * 16, n);
-	if (subjects_find(&m->subjects, name)) return ERR_CORRUPT;
-	struct subject_entry *e = subjects_restore(&m->subjects, name, id);
-	e->count = le64_get(v.p);
-	e->first_seq_hint = le64_get(v.p + 8);
-	e->last_seq = le64_get(v.p + 16);
-	e->kept = mem_alloc((kept + 1) * sizeof *e->kept);
-	e->kept_count = e->kept_cap = kept;
-	for (uint32_t i = 0; i < kept; i++)
-		e->kept[i] = (struct subject_kept) { le64_get(v.p + 32 + (size_t)i * 16),
-			le64_get(v.p + 40 + (size_t)i * 16) };
-	return OK;
-}
-
 /* time i64 | id */
 static enum err restore_level1_id(struct machine *m, uint64_t seq, struct slice v)
 {
@@ -337,7 +318,7 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 	case 'k': return OK; /* the consumer module's: stream.c passes them on */
 	case 's':
 		return key.n == 9 && state_key_number(key) < UINT32_MAX
-			       ? restore_subject(m, (uint32_t)state_key_number(key), value)
+			       ? subjects_restore(&m->subjects, (uint32_t)state_key_number(key), value)
 			       : ERR_CORRUPT;
 	case 't': return key.n == 9 ? restore_expiries(m, state_key_number(key), value) : ERR_CORRUPT;
 	case 'u': return key.n == 9 ? expiries_restore(&m->schedules, state_key_number(key), value) : ERR_CORRUPT;
@@ -358,12 +339,12 @@ enum err machine_restored(struct machine *m)
 	dedup_index_build(&m->ids);
 	dedup_index_build(&m->payloads);
 	uint64_t counted = 0;
-	for (uint32_t i = 0; i < m->subjects.id_next; i++) {
-		const struct subject_entry *e = m->subjects.by_id[i];
+	for (uint32_t i = 0; i < m->subjects.table.id_next; i++) {
+		const struct subject_entry *e = subjects_by_id(&m->subjects, i);
 		if (!e) continue;
-		counted += e->count;
+		counted += subject_msg_count(e);
 		/* a newest message that was unknown when it was captured is unknown again */
-		m->subjects.last_removed_count += !seq_index_is_live(&m->seqs, e->last_seq);
+		m->subjects.last_removed_count += !seq_index_is_live(&m->seqs, subject_last_seq(e));
 	}
 	const struct seq_block *k;
 	for (uint64_t from = 0; (k = seq_index_block_from(&m->seqs, from)) != NULL; from = k->number + 1) {

@@ -7,6 +7,8 @@
  * were used recently and that no scan has passed. */
 #include "stream_internal.h"
 
+#include "thebes/record_verified.h"
+
 enum { CHUNKS_MIN = 4, CHUNKS_MAX = 16 * 1024, CACHE_BYTES_MAX = 64 * 1024 * 1024, CHUNK_IDLE_S = 5 };
 enum { BUDGET_SHARE = 8 }; /* plenty: less than an eighth of the memory budget is in use */
 
@@ -20,6 +22,7 @@ struct chunk {
 	struct chunk_cache *cache; /* borrowed; NULL: dropped, and freed with the last reference */
 	unsigned refs;             /* reads whose messages point into the chunk */
 	bool is_passed;            /* a scan has continued behind it */
+	bool is_sequel;            /* it continues an earlier chunk, and no scan has used it yet */
 	struct mem_quota *memory;  /* borrowed; NULL: no accounting */
 	size_t charged;
 	uint64_t used_ns;
@@ -89,6 +92,7 @@ void chunks_init(struct stream *s)
 void chunks_clear(struct stream *s)
 {
 	struct chunk_cache *cache = &s->chunks;
+	read_ahead_cancel(s);
 	while (cache->count) chunk_drop(cache->by_seq[cache->count - 1]);
 	mem_free(cache->by_seq);
 	cache->by_seq = NULL;
@@ -108,7 +112,7 @@ static uint64_t seq_before(struct slice body, uint64_t seq_last)
 	struct slice records;
 	struct record r;
 	if (batch_open(body, &head, &records) != OK) return seq_last;
-	while (record_next(&records, &r) == OK)
+	while (record_next_verified(&records, &r) == OK)
 		if (record_takes_seq(&r)) return r.seq - 1;
 	return seq_last;
 }
@@ -157,23 +161,27 @@ static void cache_insert(struct chunk_cache *cache, struct chunk *c)
 	c->cache = cache;
 }
 
-enum err chunks_add(struct stream *s, struct buf *entries)
+/* Decodes only the heads: the log has verified the bodies on a worker. */
+static bool note_entries(struct chunk *c)
+{
+	struct entry_head head;
+	for (struct slice in = buf_slice(&c->entries); in.n; in = slice_from(in, entry_bytes(head.body_bytes))) {
+		if (entry_head_decode(in, &head) != OK || entry_bytes(head.body_bytes) > in.n) return false;
+		note_entry(
+			c, &head, slice_of(in.p + ENTRY_HEAD_BYTES, head.body_bytes), (uint32_t)(c->entries.n - in.n));
+	}
+	return c->count > 0;
+}
+
+enum err chunks_add(struct stream *s, struct buf *entries, bool is_sequel)
 {
 	struct chunk *c = NEW(struct chunk);
 	c->memory = s->options.memory;
 	c->used_ns = io_now_ns(s->options.io);
+	c->is_sequel = is_sequel;
 	c->entries = *entries;
 	*entries = (struct buf) { 0 };
-	struct slice in = buf_slice(&c->entries), body;
-	struct entry_head head;
-	enum err e;
-	for (;;) {
-		uint32_t offset = (uint32_t)(c->entries.n - in.n);
-		e = entry_next(&in, &head, &body);
-		if (e != OK) break;
-		note_entry(c, &head, body, offset);
-	}
-	if (e != ERR_EOF || c->count == 0) {
+	if (!note_entries(c)) {
 		entry_chunk_free(c);
 		return ERR_CORRUPT;
 	}
@@ -212,7 +220,7 @@ struct chunk *chunks_find(struct stream *s, uint64_t seq, struct entry_view *ent
 	if (!at) return NULL;
 	const uint8_t *p = c->entries.p + at->offset;
 	/* body_bytes; verified when the chunk was added */
-	*entry = (struct entry_view) { slice_of(p + ENTRY_HEAD_BYTES, le32_get(p + 8)), &at->table };
+	*entry = (struct entry_view) { slice_of(p + ENTRY_HEAD_BYTES, le32_get(p + 8)), &at->table, true };
 	c->used_ns = io_now_ns(s->options.io);
 	list_remove(&c->link);
 	list_push_back(&cache->by_use, &c->link);
@@ -227,6 +235,18 @@ uint64_t chunks_continue(struct stream *s, uint64_t seq, bool is_scan)
 	if (!c || seq - chunk_seq_last(c) > (is_scan ? SEQ_BLOCK_SEQS : BATCH_RECORDS_MAX)) return 0;
 	c->is_passed |= is_scan;
 	return c->index_next;
+}
+
+void chunk_note_scan(struct stream *s, struct chunk *c)
+{
+	if (!c->is_sequel) return;
+	c->is_sequel = false;
+	uint64_t next = stream_next_stored(s, chunk_seq_last(c) + 1);
+	if (next == 0 || is_short_of_memory(c) || manifest_has_released(&s->machine.manifest, next)) return;
+	uint32_t position = cache_position(&s->chunks, next);
+	if (position < s->chunks.count && entry_of(s->chunks.by_seq[position], next)) return;
+	uint64_t index = chunks_continue(s, next, true);
+	if (index) read_ahead_start(s, index);
 }
 
 void chunk_ref(struct chunk *c) { c->refs++; }

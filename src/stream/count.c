@@ -23,7 +23,7 @@ static bool counter_matches(const struct stream *s, struct stream_counter *c, ui
 	spend(work, MEMO_WORK);
 	if (remembers && c->memo[id]) return c->memo[id] == 2;
 	spend(work, LOOK_WORK + c->filter_count * PATTERN_WORK);
-	bool matches = e && filters_match(c->filters, c->filter_count, subject_name(e));
+	bool matches = e && filters_match(c->filters, c->filter_count, subjects_name(&s->machine.subjects, e));
 	if (remembers) c->memo[id] = matches ? 2 : 1;
 	return matches;
 }
@@ -61,7 +61,7 @@ static bool count_literals(const struct stream *s, struct stream_counter *c)
 		const struct subject_entry *e = subjects_find(&s->machine.subjects, c->filters[i]);
 		bool is_again = false;
 		for (size_t k = 0; k < i; k++) is_again |= slice_eq(c->filters[k], c->filters[i]);
-		if (e && !is_again) c->n += e->count;
+		if (e && !is_again) c->n += subject_msg_count(e);
 	}
 	return true;
 }
@@ -89,7 +89,7 @@ enum err stream_count_begin(const struct stream *s, struct stream_counter *c, co
 	c->next = counter_block(from + SEQ_BLOCK_SEQS - 1);
 	c->from = c->next << SEQ_BLOCK_SHIFT;
 	if (filter_count && counter_block(ix->last_seq) >= c->next) {
-		c->memo_ids = s->machine.subjects.id_next;
+		c->memo_ids = s->machine.subjects.table.id_next;
 		c->memo = mem_zalloc(c->memo_ids);
 	}
 	return c->from == from ? OK : count_rest_of_block(s, c, from);
@@ -99,7 +99,7 @@ static void step_subject(const struct stream *s, struct stream_counter *c, uint6
 {
 	const struct subject_entry *e = subjects_by_id(&s->machine.subjects, (uint32_t)c->next);
 	if (e && counter_matches(s, c, (uint32_t)c->next, work))
-		c->n += e->count;
+		c->n += subject_msg_count(e);
 	else
 		spend(work, MEMO_WORK);
 }
@@ -108,7 +108,7 @@ bool stream_count_more(const struct stream *s, struct stream_counter *c, uint64_
 {
 	const struct seq_index *ix = &s->machine.seqs;
 	if (c->is_done) return true;
-	for (; c->by_subject && c->next < s->machine.subjects.id_next; c->next++) {
+	for (; c->by_subject && c->next < s->machine.subjects.table.id_next; c->next++) {
 		if (*work == 0) return false;
 		step_subject(s, c, work);
 	}
@@ -127,7 +127,7 @@ bool stream_count_is_past(const struct stream *s, const struct stream_counter *c
 	if (c->is_done || seq < c->from) return true;
 	if (!c->by_subject) return counter_block(seq) < c->next;
 	const struct subject_entry *e = subjects_find(&s->machine.subjects, subject);
-	return e && e->id < c->next;
+	return e && subjects_id(&s->machine.subjects, e) < c->next;
 }
 
 void stream_count_end(struct stream_counter *c)

@@ -105,7 +105,7 @@ static enum err expire_subject(struct stream *s, const struct expiry *msgs, size
 	if (!e) return OK;
 	struct buf subject = { 0 }; /* a proposal may apply records that free the entry */
 	enum err result = OK;
-	buf_append_slice(&subject, subject_name(e));
+	buf_append_slice(&subject, subjects_name(&s->machine.subjects, e));
 	bool has_marker = needs_marker(s, buf_slice(&subject), msgs, n);
 	if (!has_marker ||
 		dead_letters_expiry_flag(s)) { /* a marker removes the messages, but leaves no dead letters */

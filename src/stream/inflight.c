@@ -118,14 +118,15 @@ static uint32_t inflight_evicts(
 {
 	const struct subject_entry *e = subjects_find(&s->machine.subjects, subject);
 	int64_t limit = rolls_up ? 1 : s->machine.config.max_msgs_per_subject;
-	uint64_t stored = e ? e->count : 0, there = stored + (a ? a->count : 0), removed = a ? a->evicted : 0;
+	uint64_t stored = e ? subject_msg_count(e) : 0, there = stored + (a ? a->count : 0),
+		 removed = a ? a->evicted : 0;
 	*bytes = 0;
 	if (limit <= 0 || (e && !subject_is_kept(e)) || there < removed) return 0;
 	uint32_t n = 0;
 	for (uint64_t left = there - removed; left + 1 > (uint64_t)limit; left--, n++) {
 		uint64_t i = removed + n;
 		ASSERT(i < stored || a);
-		*bytes += i < stored ? e->kept[e->kept_head + i].bytes : a->msgs[a->at + (i - stored)].bytes;
+		*bytes += i < stored ? subject_kept_at(e, i).bytes : a->msgs[a->at + (i - stored)].bytes;
 	}
 	return n;
 }
@@ -136,7 +137,7 @@ static bool evicts_unknown(const struct stream *s, const struct stream_publish *
 {
 	const struct subject_entry *e = subjects_find(&s->machine.subjects, m->subject);
 	int64_t limit = m->rollup == STREAM_ROLLUP_SUBJECT ? 1 : s->machine.config.max_msgs_per_subject;
-	return e && limit > 0 && !subject_is_kept(e) && e->count + a->count >= (uint64_t)limit;
+	return e && limit > 0 && !subject_is_kept(e) && subject_msg_count(e) + a->count >= (uint64_t)limit;
 }
 
 static void inflight_keep_copy(struct inflight_subject *a, const struct stream_publish *m, uint64_t seq)
@@ -230,9 +231,9 @@ uint64_t stream_inflight_subject(const struct stream *s, struct slice subject, u
 	if (!subject_is_literal(subject)) return inflight_last_of_pattern(s, subject);
 	const struct subject_entry *e = subjects_find(&s->machine.subjects, subject);
 	const struct inflight_subject *a = map_get(&s->inflight.subjects, subject);
-	uint64_t there = (e ? e->count : 0) + (a ? a->count : 0);
+	uint64_t there = (e ? subject_msg_count(e) : 0) + (a ? a->count : 0);
 	if (count) *count = there - u64_min(there, a ? a->evicted : 0);
-	return a ? inflight_subject_last(a) : e ? e->last_seq : 0;
+	return a ? inflight_subject_last(a) : e ? subject_last_seq(e) : 0;
 }
 
 enum err stream_inflight_last_msg(

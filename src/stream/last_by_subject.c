@@ -9,7 +9,7 @@ enum { FIND_READ_MSGS = 256, FIND_READ_BYTES = 256 * 1024 };
 
 static bool is_last_removed(const struct stream *s, const struct subject_entry *e)
 {
-	return !seq_index_is_live(&s->machine.seqs, e->last_seq);
+	return !seq_index_is_live(&s->machine.seqs, subject_last_seq(e));
 }
 
 enum { STEP_SUBJECTS = 16 * 1024 }; /* subjects per step, before other work continues */
@@ -96,9 +96,9 @@ static void find_last_read_done(struct stream_read *r)
 	}
 	struct subject_entry *at = subjects_by_id(&s->machine.subjects, f->id);
 	/* the id belongs to another subject now */
-	if (at && !slice_eq(subject_name(at), buf_slice(&f->subject))) at = NULL;
+	if (at && !slice_eq(subjects_name(&s->machine.subjects, at), buf_slice(&f->subject))) at = NULL;
 	if (at && f->found && seq_index_is_live(&s->machine.seqs, f->found) && is_last_removed(s, at))
-		subjects_last_found(&s->machine.subjects, at, f->found);
+		subjects_set_bounds(&s->machine.subjects, at, subject_first_seq_hint(at), f->found);
 	f->missed |= at && is_last_removed(s, at); /* removed during the read: the caller has to ask again */
 	f->id = UINT32_MAX;
 	find_last_step(f);
@@ -128,12 +128,13 @@ static struct subject_entry *next_with_last_removed(
 	const struct subjects *t = &s->machine.subjects;
 	if (filter.n && subject_is_literal(filter)) {
 		struct subject_entry *e = *from == 0 ? subjects_find(t, filter) : NULL;
-		*from = t->id_next;
+		*from = t->table.id_next;
 		return e && is_last_removed(s, e) ? e : NULL;
 	}
-	for (; *from < t->id_next && *budget; ++*from, --*budget) {
-		struct subject_entry *e = t->by_id[*from];
-		if (e && is_last_removed(s, e) && (filter.n == 0 || subject_match(filter, subject_name(e)))) return e;
+	for (; *from < t->table.id_next && *budget; ++*from, --*budget) {
+		struct subject_entry *e = subjects_by_id(t, *from);
+		if (e && is_last_removed(s, e) && (filter.n == 0 || subject_match(filter, subjects_name(t, e))))
+			return e;
 	}
 	return NULL;
 }
@@ -145,9 +146,9 @@ static enum found find_last_next(struct find_last *f)
 	const struct seq_index *ix = &s->machine.seqs;
 	if (f->id == UINT32_MAX) {
 		struct subject_entry *e = next_with_last_removed(s, buf_slice(&f->filter), &f->id_next, &f->budget);
-		if (!e) return f->id_next < s->machine.subjects.id_next ? FOUND_NOT_YET : FOUND_NONE;
-		f->id = e->id;
-		f->id_next = e->id + 1;
+		if (!e) return f->id_next < s->machine.subjects.table.id_next ? FOUND_NOT_YET : FOUND_NONE;
+		f->id = subjects_id(&s->machine.subjects, e);
+		f->id_next = f->id + 1;
 		f->block = ix->last_seq >> SEQ_BLOCK_SHIFT;
 	}
 	return newest_block_of(f);
@@ -173,7 +174,7 @@ static void find_last_step(struct find_last *f)
 	}
 	f->found = 0;
 	buf_clear(&f->subject);
-	buf_append_slice(&f->subject, subject_name(e));
+	buf_append_slice(&f->subject, subjects_name(&s->machine.subjects, e));
 	f->subject_slice = buf_slice(&f->subject);
 	f->read = (struct stream_read) { .done = find_last_read_done,
 		.from = u64_max(f->block << SEQ_BLOCK_SHIFT, 1),

@@ -238,9 +238,10 @@ static enum aged age_out(struct stream *s, const struct oldest_msg *f)
 	if (s->machine.config.subject_delete_marker_ttl_ns == 0) return AGED_DROP;
 	const struct subject_entry *e = subjects_find(&s->machine.subjects, slice_of(f->subject, f->n));
 	if (!e) return AGED_DROP;
-	struct expiry x = {
-		.seq = f->seq, .subject = e->id, .bytes = (uint32_t)f->bytes & INT32_MAX, .is_marker = f->is_marker
-	};
+	struct expiry x = { .seq = f->seq,
+		.subject = subjects_id(&s->machine.subjects, e),
+		.bytes = (uint32_t)f->bytes & INT32_MAX,
+		.is_marker = f->is_marker };
 	return expire_add(s, &x) ? AGED_PASSED : AGED_WAIT;
 }
 

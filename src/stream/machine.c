@@ -78,8 +78,9 @@ static void keep_newest(struct machine *m, struct slice subject, uint64_t keep)
 {
 	struct subject_entry *e;
 	/* where the index does not have the size of older ones, the leader reads and removes them (subject_limits.c) */
-	while ((e = subjects_find(&m->subjects, subject)) != NULL && e->count > keep && subject_is_kept(e)) {
-		struct subject_kept oldest = e->kept[e->kept_head];
+	while ((e = subjects_find(&m->subjects, subject)) != NULL && subject_msg_count(e) > keep &&
+		subject_is_kept(e)) {
+		struct subject_kept oldest = subject_kept_at(e, 0);
 		machine_remove(m, oldest.seq, subject, oldest.bytes);
 	}
 }
@@ -163,10 +164,11 @@ static enum err apply_msg(struct machine *m, const struct record *r, struct mach
 	if (m->config.allow_msg_schedules || m->config.is_mirror) schedules_apply_msg(m, r);
 	uint64_t bytes = machine_msg_bytes(m, r);
 	struct subject_entry *e = subjects_get(&m->subjects, r->subject);
+	uint32_t id = subjects_id(&m->subjects, e);
 	bool was_empty = m->seqs.live == 0;
-	seq_index_store(&m->seqs, r->seq, e->id, bytes);
+	seq_index_store(&m->seqs, r->seq, id, bytes);
 	subjects_added(&m->subjects, e, r->seq, bytes, machine_keeps(m));
-	machine_note_expiry(m, &m->expiries, r, e->id);
+	machine_note_expiry(m, &m->expiries, r, id);
 	m->last_time_ns = r->time_ns;
 	if (was_empty) m->first_time_ns = r->time_ns;
 	remember_id(m, r);
@@ -202,7 +204,7 @@ void machine_remove(struct machine *m, uint64_t seq, struct slice subject, uint6
 	if (m->consumers) m->consumers->removed(m->consumers_arg, seq, subject);
 	bool was_first = seq == m->seqs.first_seq;
 	note_removed_below(m, seq + 1);
-	seq_index_remove(&m->seqs, seq, e->id, bytes);
+	seq_index_remove(&m->seqs, seq, subjects_id(&m->subjects, e), bytes);
 	subjects_removed(&m->subjects, e, seq, 0, 1);
 	manifest_note_removal(&m->manifest, seq, bytes);
 	if (m->expiries.count) expiries_remove(&m->expiries, seq);
@@ -325,9 +327,9 @@ static enum err apply_config(struct machine *m, struct slice json)
 	origin_table_keep_sources(&m->origins, &m->config);
 	schedules_apply_config(m);
 	if (begins && m->consumers) m->consumers->interest(m->consumers_arg);
-	for (uint32_t i = 0; next.max_msgs_per_subject > 0 && i < m->subjects.id_next; i++) {
-		struct subject_entry *at = m->subjects.by_id[i];
-		if (at) keep_newest(m, subject_name(at), (uint64_t)next.max_msgs_per_subject);
+	for (uint32_t i = 0; next.max_msgs_per_subject > 0 && i < m->subjects.table.id_next; i++) {
+		struct subject_entry *at = subjects_by_id(&m->subjects, i);
+		if (at) keep_newest(m, subjects_name(&m->subjects, at), (uint64_t)next.max_msgs_per_subject);
 	}
 	m->config_dirty = m->config_changed = true;
 	m->config_captured = false;

@@ -17,6 +17,7 @@
 #include "expiries.h"
 #include "origin_table.h"
 #include "seq_index.h"
+#include "subjects.h"
 #include "tier/manifest.h"
 
 /* ---- records (record.h: kind) ---- */
@@ -59,65 +60,6 @@ enum machine_drop_flags {         /* record.flags of RECORD_DROP */
 	MACHINE_DROP_ERASES = 4,  /* erase the messages that it names (S15) */
 	MACHINE_DROP_EXPIRES = 8, /* they become dead letters of the consumers that have not acknowledged them */
 };
-
-/* ---- subjects ---- */
-
-struct subject_kept { /* size of an old message; only with max_msgs_per_subject or roll-ups */
-	uint64_t seq, bytes;
-};
-struct subject_entry {
-	uint64_t count, first_seq_hint, last_seq; /* first_seq_hint: no message of it is below */
-	struct subject_kept *kept;                /* owned, oldest first: kept[kept_head ..] */
-	uint32_t kept_head, kept_count, kept_cap;
-	uint64_t queued_keep; /* leader: the subject waits to be cut to so many messages; 0: it does not */
-	uint64_t incarnation; /* tells the subject from an earlier one with the same id */
-	uint32_t id, n;
-	uint8_t name[]; /* n bytes */
-};
-struct subjects_to_free { /* removed subjects, maybe a million, that are freed in steps */
-	struct subjects_to_free *next;
-	struct subject_entry **by_id; /* owned */
-	uint32_t count;
-};
-struct subjects {
-	struct map by_name;
-	struct subject_entry **by_id; /* owned; NULL: the id is free */
-	uint32_t id_next, by_id_cap;
-	/* Owned: a heap of the free ids below id_next. The lowest one is assigned next. Ids are part of the state,
-	 * so every replica, also after a restart, must assign the same ones. */
-	uint32_t *free;
-	uint32_t free_count, free_cap;
-	uint64_t incarnation_next;
-	struct dirty_set dirty; /* by id */
-	struct subjects_to_free *to_free;
-	/* How often the newest message of a subject was removed, and up to which of these removals all newest
-	 * messages are known again. */
-	uint64_t last_removed_count, last_removed_resolved;
-};
-static inline struct slice subject_name(const struct subject_entry *e) { return slice_of(e->name, e->n); }
-
-void subjects_init(struct subjects *t, uint64_t seed);
-void subjects_deinit(struct subjects *t);
-struct subject_entry *subjects_find(const struct subjects *t, struct slice name);
-struct subject_entry *subjects_by_id(const struct subjects *t, uint32_t id);
-struct subject_entry *subjects_get(struct subjects *t, struct slice name); /* adds it if absent */
-/* Adds a subject under a free id, in any order, during a restore; call subjects_restored at the end. */
-struct subject_entry *subjects_restore(struct subjects *t, struct slice name, uint32_t id);
-void subjects_restored(struct subjects *t);
-/* A message of the subject was stored. keep: machine_keeps. */
-void subjects_added(struct subjects *t, struct subject_entry *e, uint64_t seq, uint64_t bytes, bool keep);
-/* `count` messages of the subject were removed: the one at seq, or with seq 0 all of a block, below `below`. Frees e
- * when none is left. */
-void subjects_removed(struct subjects *t, struct subject_entry *e, uint64_t seq, uint64_t below, uint64_t count);
-void subjects_clear(struct subjects *t);
-/* Frees at most so many removed subjects; returns true if there are more. */
-bool subjects_free_some(struct subjects *t, uint32_t most);
-/* Sets the newest message of e, after the previous one was removed. */
-void subjects_last_found(struct subjects *t, struct subject_entry *e, uint64_t seq);
-/* Appends the subject of this id as a change of the state store; also if the id is free. */
-void subjects_write(const struct subjects *t, uint32_t id, struct state_batch *batch);
-/* Returns true if the sizes of all its messages are in `kept`. */
-static inline bool subject_is_kept(const struct subject_entry *e) { return e->kept_count == e->count; }
 
 /* ---- messages to erase from the disk of this replica (S15; erasures.c) ---- */
 
@@ -184,7 +126,7 @@ must_check enum err machine_apply(struct machine *m, uint64_t index, const struc
 uint64_t machine_msg_bytes(const struct machine *m, const struct record *r);
 /* Notes when the message expires, if it says so and the stream allows it. */
 void machine_note_expiry(const struct machine *m, struct expiries *x, const struct record *r, uint32_t subject);
-/* Returns true if the index has the size of each message of a subject (subject_entry.kept): then the oldest can be
+/* Returns true if the index has the size of each message of a subject (subject_kept_at): then the oldest can be
  * removed without a read. */
 bool machine_keeps(const struct machine *m);
 /* Removes a message. `bytes`: its size according to the record. Does nothing if the message does not exist or

@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads messages by sequence. The index has the next live sequence that may match. Recent entries are in memory,
- * older ones are read from disk in chunks, and released ones from their tier in parts. The log verifies entries, this file verifies records. */
+ * older ones are read from disk in chunks, and released ones from their tier in parts. The log verifies chunks; this file verifies all other records. */
 #include "compress.h"
 #include "stream_internal.h"
 
+#include "thebes/record_verified.h"
 #include "thebes/wire.h"
 
 enum {
-	COLD_BYTES = 256 * 1024,  /* of one read from disk */
-	SCAN_BYTES = 1024 * 1024, /* the same for a reader of many messages in a row */
-	PINNED_MAX = 4,           /* chunks that the messages of one read may lie in */
-	ATTEMPTS_MAX = 64,        /* reads from disk for the same sequence */
+	COLD_BYTES = 256 * 1024, /* of one read from disk; SCAN_BYTES for a reader of many messages */
+	PINNED_MAX = 4,          /* chunks that the messages of one read may lie in */
+	ATTEMPTS_MAX = 64,       /* reads from disk for the same sequence */
 };
 
 /* Budget of one step before other work continues: subjects of blocks, in about nanoseconds; entries. */
@@ -45,7 +45,7 @@ static struct subject_filter subject_filter_make(const struct machine *m, const 
 	for (size_t i = 0; i < count && w.by_id; i++) {
 		const struct subject_entry *e = subjects_find(&m->subjects, filters[i]);
 		w.by_id = subject_is_literal(filters[i]);
-		if (e && !has_id(&w, e->id)) w.ids[w.id_count++] = e->id;
+		if (e && !has_id(&w, subjects_id(&m->subjects, e))) w.ids[w.id_count++] = subjects_id(&m->subjects, e);
 	}
 	return w;
 }
@@ -66,7 +66,7 @@ static bool has_interest(void *arg, uint32_t id)
 	spend(&w->work, w->count * (w->by_id ? ID_WORK : PATTERN_WORK));
 	if (w->by_id) return has_id(w, id);
 	const struct subject_entry *e = subjects_by_id(&w->m->subjects, id);
-	return e && filters_match(w->filters, w->count, subject_name(e));
+	return e && filters_match(w->filters, w->count, subjects_name(&w->m->subjects, e));
 }
 
 uint64_t stream_next_candidate(
@@ -226,7 +226,9 @@ static enum err gather(struct stream *s, struct stream_read *r, struct entry_vie
 	struct slice records;
 	struct record m;
 	enum err e = batch_seek(entry.body, entry.table, r->next, &records);
-	while (e == OK && !is_full(r, w) && (e = record_next(&records, &m)) == OK) {
+	while (e == OK && !is_full(r, w)) {
+		e = entry.is_verified ? record_next_verified(&records, &m) : record_next(&records, &m);
+		if (e != OK) break;
 		if (m.seq == 0 || m.seq < r->next || !record_takes_seq(&m)) continue;
 		r->next = m.seq + 1;
 		if (r->is_exact) return m.seq == r->from ? gather_kept(r, &m) : ERR_CORRUPT;
@@ -275,7 +277,7 @@ static enum err part_in_memory(struct stream *s, struct read_work *w, uint64_t s
 		if (!p) return ERR_AGAIN;
 		w->parts[w->part_count++] = p;
 	}
-	*view = (struct entry_view) { buf_slice(&p->body), &p->table };
+	*view = (struct entry_view) { buf_slice(&p->body), &p->table, false };
 	return OK;
 }
 
@@ -288,13 +290,15 @@ static enum err entry_in_memory(struct stream *s, struct read_work *w, uint64_t 
 	struct entry_head head;
 	if (at && log_view(group_log(s->group), at->index, &entry) == OK) {
 		if (entry_head_decode(entry, &head) != OK) return ERR_CORRUPT;
-		*view = (struct entry_view) { slice_of(entry.p + ENTRY_HEAD_BYTES, head.body_bytes), &at->table };
+		*view = (struct entry_view) { slice_of(entry.p + ENTRY_HEAD_BYTES, head.body_bytes), &at->table,
+			false };
 		return OK;
 	}
 	if (w->pinned_count == PINNED_MAX) return ERR_AGAIN;
 	struct chunk *c = chunks_find(s, seq, view);
 	if (!c) return ERR_AGAIN;
 	pin_chunk(w, c);
+	if (w->read->max_msgs > 1) chunk_note_scan(s, c);
 	return OK;
 }
 
@@ -401,7 +405,7 @@ static void behind_gap_read(struct log_read_req *q)
 		work_free(w);
 		return;
 	}
-	enum err e = q->result == OK ? chunks_add(w->stream, &q->entries) : q->result;
+	enum err e = q->result == OK ? chunks_add(w->stream, &q->entries, false) : q->result;
 	buf_deinit(&q->entries);
 	if (e == OK) gather_behind_gap(w->stream, w->read);
 	stream_read_finish(w->read, e == ERR_COMPACTED ? ERR_NOT_FOUND : e);
@@ -446,7 +450,7 @@ static void chunk_read(struct log_read_req *q)
 		return;
 	}
 	if ((q->result != OK || q->is_partial) && is_mended_by_others(s)) q->result = ERR_IO;
-	enum err e = q->result == OK ? chunks_add(s, &q->entries) : q->result;
+	enum err e = q->result == OK ? chunks_add(s, &q->entries, w->continued) : q->result;
 	buf_deinit(&q->entries);
 	bool was_continued = w->continued;
 	w->continued = false;
@@ -524,7 +528,7 @@ static void read_from_disk(struct read_work *w)
 	w->log.from = w->attempts ? 0 : chunks_continue(s, r->next, is_scan);
 	w->continued = w->log.from && w->log.from <= w->log.to;
 	if (w->continued) {
-		log_read(group_log(s->group), &w->log);
+		if (!read_ahead_take(s, &w->log)) log_read(group_log(s->group), &w->log);
 	} else {
 		log_read_seq(group_log(s->group), r->next, &w->log);
 	}

@@ -47,7 +47,7 @@ static struct slice header_cancelled_subject(struct slice headers)
 static const struct expiry *schedule_of_subject(const struct machine *m, struct slice subject)
 {
 	const struct subject_entry *e = m->schedules.count && subject.n ? subjects_find(&m->subjects, subject) : NULL;
-	return e ? expiries_find(&m->schedules, e->last_seq) : NULL;
+	return e ? expiries_find(&m->schedules, subject_last_seq(e)) : NULL;
 }
 
 /* A mirror runs no schedule, and removes no message. It follows the firings of its origin, to continue after a promotion. */

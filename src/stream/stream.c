@@ -554,7 +554,7 @@ void stream_state(const struct stream *s, struct stream_state *out)
 		.first_seq = m->seqs.first_seq,
 		.last_seq = m->seqs.last_seq,
 		.deleted_count = seq_index_deleted_count(&m->seqs),
-		.subject_count = m->subjects.by_name.count,
+		.subject_count = m->subjects.table.count,
 		.first_time_ns = m->seqs.live == 0  ? 0
 				 : m->first_time_ns ? m->first_time_ns
 						    : limits_first_time_ns(s),

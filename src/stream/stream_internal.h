@@ -64,12 +64,14 @@ struct chunk_cache {
 	uint32_t count, cap;
 	size_t bytes;
 	struct io_timer idle;
+	struct read_ahead *ahead; /* borrowed: the log holds it; NULL: none */
 };
 
 /* The body of an entry in memory, and the table of its records. Both are borrowed. */
 struct entry_view {
 	struct slice body;
 	struct record_table *table;
+	bool is_verified; /* by the log when it read the entry, so the checksums of its records need no check */
 };
 
 /* Messages in flight by subject. */
@@ -316,16 +318,26 @@ struct chunk;
 void chunks_init(struct stream *s);
 void chunks_deinit(struct stream *s);
 void chunks_clear(struct stream *s);
-/* Verifies concatenated entries and takes ownership of them. ERR_CORRUPT. */
-must_check enum err chunks_add(struct stream *s, struct buf *entries);
+/* Takes ownership of concatenated entries that the log has verified. is_sequel: they continue an earlier chunk.
+ * ERR_CORRUPT. */
+must_check enum err chunks_add(struct stream *s, struct buf *entries, bool is_sequel);
 /* Returns the chunk with seq, and its entry; NULL: none. Borrowed until the end of the turn, or while
  * referenced. */
 struct chunk *chunks_find(struct stream *s, uint64_t seq, struct entry_view *entry);
 /* Returns the raft index at which a read soon reaches seq, because a chunk ends just before it; 0: none. is_scan: the
  * reader goes through the messages in order, and does not need that chunk again. */
 uint64_t chunks_continue(struct stream *s, uint64_t seq, bool is_scan);
+/* A scan uses the chunk. If it has come from the chunk before, the next one is read ahead. */
+void chunk_note_scan(struct stream *s, struct chunk *c);
 void chunk_ref(struct chunk *c);
 void chunk_unref(struct chunk *c);
+
+/* read_ahead.c */
+enum { SCAN_BYTES = 1024 * 1024 }; /* of one read from disk for a reader of many messages in a row */
+void read_ahead_start(struct stream *s, uint64_t index); /* does nothing unless the entry is only on disk */
+/* Returns true if the read in flight begins at q->from. It then completes q, as log_read would. */
+must_check bool read_ahead_take(struct stream *s, struct log_read_req *q);
+void read_ahead_cancel(struct stream *s);
 
 /* accept_loss.c: group operations while an operator accepts the loss of damaged data */
 void rebuild_add_entry(struct stream *s, struct slice body); /* a readable entry, in order */

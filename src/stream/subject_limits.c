@@ -18,10 +18,12 @@ struct subject_excess {
 static bool is_excess(struct sweep *w, const struct stream_msg *m)
 {
 	struct subject_excess *x = w->selection;
-	const struct subject_entry *e = subjects_find(&w->stream->machine.subjects, m->subject);
-	if (!e || e->id >= x->ids || x->of[e->id].count == 0 || x->of[e->id].incarnation != e->incarnation)
-		return false;
-	x->of[e->id].count--;
+	const struct subjects *t = &w->stream->machine.subjects;
+	const struct subject_entry *e = subjects_find(t, m->subject);
+	if (!e) return false;
+	uint32_t id = subjects_id(t, e);
+	if (id >= x->ids || x->of[id].count == 0 || x->of[id].incarnation != e->incarnation) return false;
+	x->of[id].count--;
 	if (--x->left == 0) w->end = m->seq + 1;
 	return true;
 }
@@ -31,13 +33,13 @@ static void remove_excess(struct stream *s, uint64_t limit, struct stream_req *r
 {
 	const struct subjects *t = &s->machine.subjects;
 	struct sweep *w = sweep_new(s, req, SLICE_NULL, s->machine.seqs.first_seq, s->machine.seqs.last_seq + 1);
-	struct subject_excess *x = mem_zalloc(sizeof *x + t->id_next * sizeof x->of[0]);
-	x->ids = t->id_next;
-	for (uint32_t i = 0; i < t->id_next; i++) {
-		const struct subject_entry *e = t->by_id[i];
-		if (!e || e->count <= limit) continue;
+	struct subject_excess *x = mem_zalloc(sizeof *x + t->table.id_next * sizeof x->of[0]);
+	x->ids = t->table.id_next;
+	for (uint32_t i = 0; i < t->table.id_next; i++) {
+		const struct subject_entry *e = subjects_by_id(t, i);
+		if (!e || subject_msg_count(e) <= limit) continue;
 		x->of[i].incarnation = e->incarnation;
-		x->of[i].count = (uint32_t)u64_min(e->count - limit, UINT32_MAX);
+		x->of[i].count = (uint32_t)u64_min(subject_msg_count(e) - limit, UINT32_MAX);
 		x->left += x->of[i].count;
 	}
 	if (x->left == 0) w->next = w->end = 1;
@@ -56,8 +58,9 @@ static bool has_filter_as_subject(struct sweep *w, const struct stream_msg *m)
 static void remove_oldest_of_subject(
 	struct stream *s, const struct subject_entry *e, uint64_t keep, struct stream_req *req)
 {
-	struct sweep *w = sweep_new(s, req, subject_name(e), s->machine.seqs.first_seq, s->machine.seqs.last_seq + 1);
-	w->left = e->count - keep;
+	struct sweep *w = sweep_new(s, req, subjects_name(&s->machine.subjects, e), s->machine.seqs.first_seq,
+		s->machine.seqs.last_seq + 1);
+	w->left = subject_msg_count(e) - keep;
 	w->selects = has_filter_as_subject;
 	sweep_step(w);
 }
@@ -67,6 +70,15 @@ struct subject_over_limit {
 	uint32_t n;
 	uint8_t name[];
 };
+
+/* Returns the number of messages to which the subject had to be cut, or 0. `e` may be NULL. */
+static uint64_t subject_take_queued_keep(struct subject_entry *e)
+{
+	if (!e || !e->has_history) return 0;
+	uint64_t keep = e->msgs.history->queued_keep;
+	e->msgs.history->queued_keep = 0;
+	return keep;
+}
 
 static void subject_limit_next(struct stream *s);
 
@@ -91,11 +103,9 @@ static void subject_limit_next(struct stream *s)
 	while (!s->subject_limit.is_running && !list_is_empty(&s->subject_limit.queue)) {
 		struct subject_over_limit *t =
 			CONTAINER_OF(list_pop_front(&s->subject_limit.queue), struct subject_over_limit, link);
-		struct slice name = slice_of(t->name, t->n);
-		struct subject_entry *e = subjects_find(&s->machine.subjects, name);
-		uint64_t keep = e ? e->queued_keep : 0;
-		if (e) e->queued_keep = 0;
-		if (e && keep && e->count > keep) {
+		struct subject_entry *e = subjects_find(&s->machine.subjects, slice_of(t->name, t->n));
+		uint64_t keep = subject_take_queued_keep(e);
+		if (e && keep && subject_msg_count(e) > keep) {
 			s->subject_limit.is_running = true;
 			s->subject_limit.req = (struct stream_req) { .done = subject_limit_done };
 			remove_oldest_of_subject(s, e, keep, &s->subject_limit.req);
@@ -106,28 +116,31 @@ static void subject_limit_next(struct stream *s)
 
 static void subject_limit_queue(struct stream *s, struct subject_entry *e, uint64_t keep)
 {
-	if (e->queued_keep == 0) {
-		struct subject_over_limit *t = mem_zalloc(sizeof *t + e->n);
-		memcpy(t->name, e->name, e->n);
-		t->n = e->n;
+	ASSERT(e->has_history); /* it has more messages than `keep` */
+	struct subject_history *h = e->msgs.history;
+	if (h->queued_keep == 0) {
+		struct slice name = subjects_name(&s->machine.subjects, e);
+		struct subject_over_limit *t = mem_zalloc(sizeof *t + name.n);
+		memcpy(t->name, name.p, name.n);
+		t->n = (uint32_t)name.n;
 		list_push_back(&s->subject_limit.queue, &t->link);
 	}
-	if (e->queued_keep == 0 || keep < e->queued_keep) e->queued_keep = keep;
+	if (h->queued_keep == 0 || keep < h->queued_keep) h->queued_keep = keep;
 }
 
 void subject_limit_check_msg(struct stream *s, const struct record *r)
 {
 	int64_t limit = r->flags & MACHINE_ROLLUP_SUBJECT ? 1 : s->machine.config.max_msgs_per_subject;
 	struct subject_entry *e = limit > 0 ? subjects_find(&s->machine.subjects, r->subject) : NULL;
-	if (e && e->count > (uint64_t)limit) subject_limit_queue(s, e, (uint64_t)limit);
+	if (e && subject_msg_count(e) > (uint64_t)limit) subject_limit_queue(s, e, (uint64_t)limit);
 }
 
 void subject_limit_check_all(struct stream *s)
 {
 	int64_t limit = s->machine.config.max_msgs_per_subject;
-	for (uint32_t i = 0; limit > 0 && i < s->machine.subjects.id_next && !s->subject_limit.is_for_all; i++) {
-		struct subject_entry *e = s->machine.subjects.by_id[i];
-		s->subject_limit.is_for_all = e && e->count > (uint64_t)limit;
+	for (uint32_t i = 0; limit > 0 && i < s->machine.subjects.table.id_next && !s->subject_limit.is_for_all; i++) {
+		struct subject_entry *e = subjects_by_id(&s->machine.subjects, i);
+		s->subject_limit.is_for_all = e && subject_msg_count(e) > (uint64_t)limit;
 	}
 }
 
@@ -149,8 +162,7 @@ void subject_limit_reset(struct stream *s)
 	s->subject_limit.is_for_all = false;
 	for (struct list *node; (node = list_pop_front(&s->subject_limit.queue)) != NULL;) {
 		struct subject_over_limit *t = CONTAINER_OF(node, struct subject_over_limit, link);
-		struct subject_entry *e = subjects_find(&s->machine.subjects, slice_of(t->name, t->n));
-		if (e) e->queued_keep = 0;
+		(void)subject_take_queued_keep(subjects_find(&s->machine.subjects, slice_of(t->name, t->n)));
 		mem_free(t);
 	}
 }

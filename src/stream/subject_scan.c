@@ -10,7 +10,8 @@ enum { FIRST_WORK = 250 * 1000, TURN_WORK = 1000 * 1000 }; /* about nanoseconds:
 
 static bool visit(struct stream_subject_scan *w, const struct subject_entry *e)
 {
-	return w->each(w->arg, subject_name(e), e->count, e->first_seq_hint, e->last_seq);
+	return w->each(w->arg, subjects_name(&w->stream->machine.subjects, e), subject_msg_count(e),
+		subject_first_seq_hint(e), subject_last_seq(e));
 }
 
 static bool subject_scan_literal(struct stream_subject_scan *w)
@@ -25,12 +26,12 @@ static bool subject_scan_literal(struct stream_subject_scan *w)
 static bool subject_scan_continue(struct stream_subject_scan *w, uint64_t work)
 {
 	const struct subjects *t = &w->stream->machine.subjects;
-	for (; w->next < t->id_next; w->next++) {
-		const struct subject_entry *e = t->by_id[w->next];
+	for (; w->next < t->table.id_next; w->next++) {
+		const struct subject_entry *e = subjects_by_id(t, w->next);
 		if (work == 0) return false;
 		spend(&work, e ? LOOK_WORK + w->filter_count * PATTERN_WORK : NONE_WORK);
 		if (!e || e->incarnation > w->incarnation_next ||
-			!filters_match(w->filters, w->filter_count, subject_name(e)))
+			!filters_match(w->filters, w->filter_count, subjects_name(t, e)))
 			continue;
 		spend(&work, EACH_WORK);
 		if (!visit(w, e)) return true;

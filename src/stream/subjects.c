@@ -1,95 +1,81 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The subjects of a stream: a map by name and a table by id, with marks for the next capture. */
-#include "machine.h"
+#include "subjects.h"
 
-static struct slice entry_key(const void *item) { return subject_name(item); }
+void subjects_init(struct subjects *t, uint64_t seed) { *t = (struct subjects) { .table.seed = seed }; }
 
-void subjects_init(struct subjects *t, uint64_t seed)
+/* ---- histories ---- */
+
+/* Returns the history of the subject, which is made if it has none. Call history_close after the change. */
+static struct subject_history *history_open(struct subject_entry *e, uint32_t kept_cap)
 {
-	*t = (struct subjects) { 0 };
-	map_init(&t->by_name, seed, entry_key);
+	if (e->has_history) return e->msgs.history;
+	kept_cap = (uint32_t)u64_max(kept_cap, e->is_kept);
+	struct subject_history *h = mem_alloc(sizeof *h + kept_cap * sizeof *h->kept);
+	*h = (struct subject_history) { .count = subject_msg_count(e),
+		.first_seq_hint = e->msgs.seq,
+		.last_seq = e->msgs.seq,
+		.kept_count = e->is_kept,
+		.kept_cap = kept_cap };
+	if (e->is_kept) h->kept[0] = subject_kept_at(e, 0);
+	e->has_history = true;
+	return e->msgs.history = h;
 }
 
-static void entry_free(struct subject_entry *e)
+/* Frees the history if the entry can describe the subject's only message. */
+static void history_close(struct subject_entry *e)
 {
-	mem_free(e->kept);
-	mem_free(e);
+	struct subject_history *h = e->msgs.history;
+	if (h->count != 1 || h->kept_count > 1 || h->last_seq == 0) return;
+	struct subject_kept only =
+		h->kept_count ? h->kept[h->kept_head] : (struct subject_kept) { h->first_seq_hint, 0 };
+	if (only.seq != h->last_seq || only.bytes > UINT32_MAX) return;
+	e->has_history = false;
+	e->is_kept = h->kept_count == 1;
+	e->bytes = (uint32_t)only.bytes;
+	e->msgs.seq = only.seq;
+	mem_free(h);
 }
 
-static void free_all(struct subjects *t)
+static void history_free(struct subject_entry *e)
 {
-	for (uint32_t i = 0; i < t->id_next; i++)
-		if (t->by_id[i]) entry_free(t->by_id[i]);
+	if (e->has_history) mem_free(e->msgs.history);
 }
 
-void subjects_deinit(struct subjects *t)
+/* A value of the state store has space for so many. A subject with more messages keeps the newest ones, so that
+ * `kept` is complete again once it has fewer. */
+enum { KEPT_MAX = 60 * 1000 };
+_Static_assert(KEPT_MAX * 16 + UINT16_MAX + 32 <= STATE_VALUE_MAX, "a subject and its messages are one value");
+
+static void kept_push(struct subject_entry *e, uint64_t seq, uint64_t bytes)
 {
-	free_all(t);
-	(void)subjects_free_some(t, UINT32_MAX);
-	map_deinit(&t->by_name);
-	mem_free(t->by_id);
-	mem_free(t->free);
-	dirty_set_deinit(&t->dirty);
-	*t = (struct subjects) { 0 };
+	struct subject_history *h = e->msgs.history;
+	for (; h->kept_count >= KEPT_MAX; h->kept_count--) h->kept_head++;
+	if (h->kept_head + h->kept_count == h->kept_cap) {
+		if (h->kept_head > h->kept_count) {
+			memmove(h->kept, h->kept + h->kept_head, h->kept_count * sizeof *h->kept);
+			h->kept_head = 0;
+		} else {
+			h->kept_cap = h->kept_cap ? h->kept_cap * 2 : 2;
+			e->msgs.history = h = mem_realloc(h, sizeof *h + h->kept_cap * sizeof *h->kept);
+		}
+	}
+	h->kept[h->kept_head + h->kept_count++] = (struct subject_kept) { seq, bytes };
 }
 
-struct subject_entry *subjects_find(const struct subjects *t, struct slice name) { return map_get(&t->by_name, name); }
-
-struct subject_entry *subjects_by_id(const struct subjects *t, uint32_t id)
+static void kept_remove(struct subject_history *h, uint64_t seq)
 {
-	return id < t->id_next ? t->by_id[id] : NULL;
-}
-
-/* subject: count, first hint, last (3 x u64) | kept u32 | name n u32 | {seq u64, bytes u64}… | name */
-void subjects_write(const struct subjects *t, uint32_t id, struct state_batch *batch)
-{
-	const struct subject_entry *e = subjects_by_id(t, id);
-	uint8_t few[512], *value = few, *p;
-	if (!e) {
-		state_change_write(batch, 's', id, SLICE_NULL);
+	/* they are in rising order */
+	for (uint32_t i = 0; i < h->kept_count && h->kept[h->kept_head + i].seq <= seq; i++) {
+		struct subject_kept *k = &h->kept[h->kept_head + i];
+		if (k->seq != seq) continue;
+		if (i == 0) {
+			h->kept_head++;
+		} else {
+			memmove(k, k + 1, (h->kept_count - i - 1) * sizeof *k);
+		}
+		h->kept_count--;
 		return;
 	}
-	size_t n = 32 + (size_t)e->kept_count * 16 + e->n;
-	if (n > sizeof few) value = mem_alloc(n);
-	le64_put(value, e->count);
-	le64_put(value + 8, e->first_seq_hint);
-	le64_put(value + 16, e->last_seq);
-	le32_put(value + 24, e->kept_count);
-	le32_put(value + 28, e->n);
-	p = value + 32;
-	for (uint32_t i = 0; i < e->kept_count; i++, p += 16) {
-		le64_put(p, e->kept[e->kept_head + i].seq);
-		le64_put(p + 8, e->kept[e->kept_head + i].bytes);
-	}
-	memcpy(p, e->name, e->n);
-	state_change_write(batch, 's', id, slice_of(value, n));
-	if (value != few) mem_free(value);
-}
-
-/* Marks a subject for the next capture. Call it before the subject is changed, added or removed. */
-static void subject_touch(struct subjects *t, uint32_t id)
-{
-	if (dirty_set_mark(&t->dirty, id)) subjects_write(t, id, &t->dirty.early);
-}
-
-static struct subject_entry *entry_make(struct subjects *t, struct slice name, uint32_t id)
-{
-	struct subject_entry *e = mem_zalloc(sizeof *e + name.n);
-	memcpy(e->name, name.p, name.n);
-	e->n = (uint32_t)name.n;
-	e->id = id;
-	e->incarnation = ++t->incarnation_next;
-	if (id >= t->by_id_cap) {
-		uint32_t cap = (uint32_t)size_max(16, (size_t)(id + 1) * 2);
-		t->by_id = mem_realloc(t->by_id, cap * sizeof(struct subject_entry *));
-		memset(t->by_id + t->by_id_cap, 0, (cap - t->by_id_cap) * sizeof(struct subject_entry *));
-		t->by_id_cap = cap;
-	}
-	if (id >= t->id_next) t->id_next = id + 1;
-	t->by_id[id] = e;
-	void *old = map_put(&t->by_name, e);
-	ASSERT(old == NULL);
-	return e;
 }
 
 /* ---- free ids ---- */
@@ -118,129 +104,153 @@ static uint32_t free_pop(struct subjects *t)
 	return lowest;
 }
 
-struct subject_entry *subjects_get(struct subjects *t, struct slice name)
+/* ---- the state store ---- */
+
+/* count, first hint, last (3 x u64) | kept u32 | name n u32 | {seq u64, bytes u64}… | name */
+enum { VALUE_HEAD_BYTES = 32, VALUE_KEPT_BYTES = 16 };
+
+void subjects_write(const struct subjects *t, uint32_t id, struct state_batch *batch)
 {
-	struct subject_entry *e = map_get(&t->by_name, name);
-	if (e) return e;
-	uint32_t id = t->free_count ? free_pop(t) : t->id_next;
-	subject_touch(t, id);
-	return entry_make(t, name, id);
+	const struct subject_entry *e = subjects_by_id(t, id);
+	uint8_t few[512], *value = few, *p;
+	if (!e) {
+		state_change_write(batch, 's', id, SLICE_NULL);
+		return;
+	}
+	struct slice name = subjects_name(t, e);
+	uint32_t kept_count = subject_kept_count(e);
+	size_t n = VALUE_HEAD_BYTES + (size_t)kept_count * VALUE_KEPT_BYTES + name.n;
+	if (n > sizeof few) value = mem_alloc(n);
+	le64_put(value, subject_msg_count(e));
+	le64_put(value + 8, subject_first_seq_hint(e));
+	le64_put(value + 16, subject_last_seq(e));
+	le32_put(value + 24, kept_count);
+	le32_put(value + 28, (uint32_t)name.n);
+	p = value + VALUE_HEAD_BYTES;
+	for (uint32_t i = 0; i < kept_count; i++, p += VALUE_KEPT_BYTES) {
+		struct subject_kept kept = subject_kept_at(e, i);
+		le64_put(p, kept.seq);
+		le64_put(p + 8, kept.bytes);
+	}
+	memcpy(p, name.p, name.n);
+	state_change_write(batch, 's', id, slice_of(value, n));
+	if (value != few) mem_free(value);
 }
 
-struct subject_entry *subjects_restore(struct subjects *t, struct slice name, uint32_t id)
+static struct subject_entry *subject_new(struct subjects *t, struct slice name, uint32_t id)
 {
-	return entry_make(t, name, id);
+	struct subject_entry *e = subject_table_add(&t->table, name, id);
+	e->incarnation = ++t->incarnation_next & 0xffffffffffff; /* nine years at a million new subjects a second */
+	return e;
+}
+
+enum err subjects_restore(struct subjects *t, uint32_t id, struct slice value)
+{
+	if (value.n < VALUE_HEAD_BYTES) return ERR_CORRUPT;
+	uint32_t kept_count = le32_get(value.p + 24), n = le32_get(value.p + 28);
+	uint64_t name_at = VALUE_HEAD_BYTES + (uint64_t)kept_count * VALUE_KEPT_BYTES;
+	if (value.n != name_at + n || n == 0 || n > UINT16_MAX) return ERR_CORRUPT;
+	struct slice name = slice_from(value, name_at);
+	if (subjects_by_id(t, id) || subjects_find(t, name)) return ERR_CORRUPT;
+	struct subject_entry *e = subject_new(t, name, id);
+	struct subject_history *h = history_open(e, kept_count);
+	h->count = le64_get(value.p);
+	h->first_seq_hint = le64_get(value.p + 8);
+	h->last_seq = le64_get(value.p + 16);
+	for (const uint8_t *p = value.p + VALUE_HEAD_BYTES; p < name.p; p += VALUE_KEPT_BYTES)
+		h->kept[h->kept_count++] = (struct subject_kept) { le64_get(p), le64_get(p + 8) };
+	history_close(e);
+	return OK;
 }
 
 void subjects_restored(struct subjects *t)
 {
 	ASSERT(t->free_count == 0);
-	for (uint32_t i = 0; i < t->id_next; i++)
-		if (!t->by_id[i]) free_push(t, i);
+	for (uint32_t i = 0; i < t->table.id_next; i++)
+		if (!subjects_by_id(t, i)) free_push(t, i);
 }
 
-/* A value of the state store has space for so many. A subject with more messages keeps the newest ones, so that
- * `kept` is complete again once it has fewer. */
-enum { KEPT_MAX = 60 * 1000 };
-_Static_assert(KEPT_MAX * 16 + UINT16_MAX + 32 <= STATE_VALUE_MAX, "a subject and its messages are one value");
+/* ---- changes ---- */
 
-static void kept_push(struct subject_entry *e, uint64_t seq, uint64_t bytes)
+/* Marks a subject for the next capture. Call it before the subject is changed, added or removed. */
+static void subject_touch(struct subjects *t, uint32_t id)
 {
-	for (; e->kept_count >= KEPT_MAX; e->kept_count--) e->kept_head++;
-	if (e->kept_head + e->kept_count == e->kept_cap) {
-		if (e->kept_head > e->kept_count) {
-			memmove(e->kept, e->kept + e->kept_head, e->kept_count * sizeof *e->kept);
-			e->kept_head = 0;
-		} else {
-			e->kept_cap = e->kept_cap ? e->kept_cap * 2 : 2;
-			e->kept = mem_realloc(e->kept, e->kept_cap * sizeof *e->kept);
-		}
-	}
-	e->kept[e->kept_head + e->kept_count++] = (struct subject_kept) { seq, bytes };
+	if (dirty_set_mark(&t->dirty, id)) subjects_write(t, id, &t->dirty.early);
 }
 
-static void kept_remove(struct subject_entry *e, uint64_t seq)
+struct subject_entry *subjects_get(struct subjects *t, struct slice name)
 {
-	/* they are in rising order */
-	for (uint32_t i = 0; i < e->kept_count && e->kept[e->kept_head + i].seq <= seq; i++) {
-		struct subject_kept *k = &e->kept[e->kept_head + i];
-		if (k->seq != seq) continue;
-		if (i == 0) {
-			e->kept_head++;
-		} else {
-			memmove(k, k + 1, (e->kept_count - i - 1) * sizeof *k);
-		}
-		e->kept_count--;
-		return;
-	}
+	struct subject_entry *e = subjects_find(t, name);
+	if (e) return e;
+	uint32_t id = t->free_count ? free_pop(t) : t->table.id_next;
+	subject_touch(t, id);
+	return subject_new(t, name, id);
 }
 
 void subjects_added(struct subjects *t, struct subject_entry *e, uint64_t seq, uint64_t bytes, bool keep)
 {
-	subject_touch(t, e->id);
-	if (e->count++ == 0) e->first_seq_hint = seq;
-	e->last_seq = seq;
+	subject_touch(t, subjects_id(t, e));
+	struct subject_history *h = history_open(e, keep ? 2 : 0);
+	if (h->count++ == 0) h->first_seq_hint = seq;
+	h->last_seq = seq;
 	if (keep) kept_push(e, seq, bytes);
-}
-
-/* The last message of the subject was removed: frees its id for the next new subject. */
-static void subject_deleted(struct subjects *t, struct subject_entry *e)
-{
-	t->by_id[e->id] = NULL;
-	free_push(t, e->id);
-	(void)map_del(&t->by_name, subject_name(e));
-	entry_free(e);
+	history_close(e);
 }
 
 void subjects_removed(struct subjects *t, struct subject_entry *e, uint64_t seq, uint64_t below, uint64_t count)
 {
-	ASSERT(e->count >= count);
-	subject_touch(t, e->id);
-	e->count -= count;
-	if (e->count == 0) {
-		subject_deleted(t, e);
+	ASSERT(subject_msg_count(e) >= count);
+	subject_touch(t, subjects_id(t, e));
+	if (subject_msg_count(e) == count) {
+		free_push(t, subjects_id(t, e));
+		history_free(e);
+		subject_table_remove(&t->table, e);
 		return;
 	}
+	struct subject_history *h = history_open(e, 0);
+	h->count -= count;
 	if (seq) {
-		kept_remove(e, seq);
-		if (seq == e->first_seq_hint) e->first_seq_hint = seq + 1;
-		if (seq == e->last_seq && subject_is_kept(e)) {
-			e->last_seq = e->kept[e->kept_head + e->kept_count - 1].seq;
-		} else if (seq == e->last_seq) {
+		kept_remove(h, seq);
+		if (seq == h->first_seq_hint) h->first_seq_hint = seq + 1;
+		if (seq == h->last_seq && subject_is_kept(e)) {
+			h->last_seq = h->kept[h->kept_head + h->kept_count - 1].seq;
+		} else if (seq == h->last_seq) {
 			t->last_removed_count++;
 		}
 	} else {
-		while (e->kept_count && e->kept[e->kept_head].seq < below) {
-			e->kept_head++;
-			e->kept_count--;
+		while (h->kept_count && h->kept[h->kept_head].seq < below) {
+			h->kept_head++;
+			h->kept_count--;
 		}
-		if (e->first_seq_hint < below) e->first_seq_hint = below;
+		if (h->first_seq_hint < below) h->first_seq_hint = below;
 	}
+	history_close(e);
 }
 
-void subjects_last_found(struct subjects *t, struct subject_entry *e, uint64_t seq)
+void subjects_set_bounds(struct subjects *t, struct subject_entry *e, uint64_t first_seq_hint, uint64_t last_seq)
 {
-	subject_touch(t, e->id);
-	e->last_seq = seq;
+	subject_touch(t, subjects_id(t, e));
+	struct subject_history *h = history_open(e, 0);
+	h->first_seq_hint = first_seq_hint;
+	h->last_seq = last_seq;
+	history_close(e);
 }
+
+/* ---- freeing ---- */
 
 enum { FREES_PER_STEP = 4096 };
 
 /* Frees all ids: the next ones are assigned from 0 on. */
 void subjects_clear(struct subjects *t)
 {
-	struct map empty;
-	if (t->id_next == 0) return;
-	for (uint32_t i = 0; i < t->id_next; i++)
-		if (t->by_id[i]) subject_touch(t, i);
+	if (t->table.id_next == 0) return;
+	for (uint32_t i = 0; i < t->table.id_next; i++)
+		if (subjects_by_id(t, i)) subject_touch(t, i);
 	struct subjects_to_free *d = NEW(struct subjects_to_free);
-	*d = (struct subjects_to_free) { .next = t->to_free, .by_id = t->by_id, .count = t->id_next };
+	*d = (struct subjects_to_free) { .next = t->to_free, .table = t->table };
 	t->to_free = d;
-	map_init(&empty, t->by_name.seed, t->by_name.key_of);
-	map_deinit(&t->by_name);
-	t->by_name = empty;
-	t->by_id = NULL;
-	t->id_next = t->by_id_cap = t->free_count = 0;
+	t->table = (struct subject_table) { .seed = t->table.seed };
+	t->free_count = 0;
 	(void)subjects_free_some(t, FREES_PER_STEP);
 }
 
@@ -248,14 +258,21 @@ bool subjects_free_some(struct subjects *t, uint32_t most)
 {
 	while (t->to_free && most) {
 		struct subjects_to_free *d = t->to_free;
-		for (; d->count && most; most--) {
-			struct subject_entry *e = d->by_id[--d->count];
-			if (e) entry_free(e);
-		}
-		if (d->count) break;
+		for (; d->id_next < d->table.id_next && most; most--) history_free(&d->table.entries[d->id_next++]);
+		if (d->id_next < d->table.id_next) break;
 		t->to_free = d->next;
-		mem_free(d->by_id);
+		subject_table_deinit(&d->table);
 		mem_free(d);
 	}
 	return t->to_free != NULL;
+}
+
+void subjects_deinit(struct subjects *t)
+{
+	for (uint32_t i = 0; i < t->table.id_next; i++) history_free(&t->table.entries[i]);
+	subject_table_deinit(&t->table);
+	(void)subjects_free_some(t, UINT32_MAX);
+	mem_free(t->free);
+	dirty_set_deinit(&t->dirty);
+	*t = (struct subjects) { 0 };
 }

@@ -82,19 +82,18 @@ static void checkpoint(struct machine *m)
 /* It leaves out the hash over the payloads, which would take minutes. */
 static void fill(struct machine *m, uint64_t count)
 {
-	static struct subject_entry *entries[SUBJECTS_MAX];
 	uint64_t object_msgs = TIER_OBJECT_BYTES / (bench.msg_bytes + RECORD_HEAD_BYTES + 8) + 1;
 	for (size_t i = 0; i < bench.subject_count; i++) {
 		(void)snprintf(bench.subjects[i], sizeof bench.subjects[i], "s.%u", (unsigned)i % SUBJECTS_MAX);
-		entries[i] = subjects_get(&m->subjects, slice_of_str(bench.subjects[i]));
+		(void)subjects_get(&m->subjects, slice_of_str(bench.subjects[i]));
 	}
 	manifest_change(m, TIER_BEGIN, &(struct tier_object) { 0 });
 	for (uint64_t first = 1; first <= count; first += object_msgs) {
 		const struct tier_object o = { .first = first, .last = u64_min(first + object_msgs - 1, count) };
 		for (uint64_t seq = first; seq <= o.last; seq++) {
-			struct subject_entry *e = entries[bench.subject_count > 1 ? seq % bench.subject_count : 0];
-			seq_index_store(&m->seqs, seq, e->id, bench.msg_bytes);
-			subjects_added(&m->subjects, e, seq, bench.msg_bytes, false);
+			uint32_t id = bench.subject_count > 1 ? (uint32_t)(seq % bench.subject_count) : 0;
+			seq_index_store(&m->seqs, seq, id, bench.msg_bytes);
+			subjects_added(&m->subjects, subjects_by_id(&m->subjects, id), seq, bench.msg_bytes, false);
 		}
 		manifest_change(m, TIER_ADD, &o);
 		manifest_change(m, TIER_RELEASE, &o);

@@ -8,7 +8,7 @@
 
 static struct subject_entry *rebuild_subject(const struct machine *m, struct machine_rebuild *v, uint32_t old_id)
 {
-	return subjects_get(&v->subjects, subject_name(subjects_by_id(&m->subjects, old_id)));
+	return subjects_get(&v->subjects, subjects_name(&m->subjects, subjects_by_id(&m->subjects, old_id)));
 }
 
 /* Any assignment of the block's subjects and bytes to its sequences results in the same block. */
@@ -22,11 +22,10 @@ static void rebuild_copy_block(const struct machine *m, struct machine_rebuild *
 		for (uint32_t n = 0; n < row.count; n++, seq++, bytes = 0) {
 			seq = seq_index_next(&m->seqs, seq, NULL, NULL);
 			if (v->seqs.live) seq_index_skip_to(&v->seqs, seq - 1);
-			seq_index_store(&v->seqs, seq, e->id, bytes);
+			seq_index_store(&v->seqs, seq, subjects_id(&v->subjects, e), bytes);
 			subjects_added(&v->subjects, e, seq, 0, false);
 		}
-		e->first_seq_hint = old->first_seq_hint;
-		e->last_seq = old->last_seq;
+		subjects_set_bounds(&v->subjects, e, subject_first_seq_hint(old), subject_last_seq(old));
 	}
 }
 
@@ -43,7 +42,7 @@ void machine_rebuild_released(const struct machine *m, struct machine_rebuild *v
 	for (uint64_t seq = 1; (x = expiries_next(&m->expiries, seq)) != NULL && x->seq <= v->edge_last;
 		seq = x->seq + 1) {
 		struct expiry copy = *x;
-		copy.subject = rebuild_subject(m, v, x->subject)->id;
+		copy.subject = subjects_id(&v->subjects, rebuild_subject(m, v, x->subject));
 		expiries_add(&v->expiries, &copy);
 	}
 	for (uint64_t seq = 0; (seq = machine_next_held(m, seq + 1)) != 0 && seq <= to;)
@@ -56,7 +55,8 @@ void machine_rebuild_edge_msg(const struct machine *m, struct machine_rebuild *v
 	const struct subject_entry *e = subjects_find(&v->subjects, r->subject);
 	if (r->seq <= m->manifest.released_to || !e) return;
 	if (!v->edge) v->edge = mem_zalloc(SEQ_BLOCK_SEQS * sizeof *v->edge);
-	v->edge[r->seq % SEQ_BLOCK_SEQS] = (struct rebuild_edge_msg) { e->id, machine_msg_bytes(m, r) };
+	v->edge[r->seq % SEQ_BLOCK_SEQS] =
+		(struct rebuild_edge_msg) { subjects_id(&v->subjects, e), machine_msg_bytes(m, r) };
 }
 
 static bool edge_has_read(const struct machine_rebuild *v, uint64_t seq)
@@ -90,7 +90,7 @@ void machine_rebuild_edge_end(const struct machine *m, struct machine_rebuild *v
 		if (!seq_index_is_live(&v->seqs, seq) || edge_has_read(v, seq)) continue;
 		const struct seq_block *k = seq_index_block(&v->seqs, number);
 		struct subject_entry *e = subjects_by_id(&v->subjects, edge_unread_subject(v, k));
-		seq_index_remove(&v->seqs, seq, e->id, k->bytes - u64_min(k->bytes, read_bytes));
+		seq_index_remove(&v->seqs, seq, subjects_id(&v->subjects, e), k->bytes - u64_min(k->bytes, read_bytes));
 		subjects_removed(&v->subjects, e, 0, 0, 1);
 		expiries_remove(&v->expiries, seq);
 	}

@@ -15,6 +15,12 @@ void __real_log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req 
 /* NOLINTEND(bugprone-reserved-identifier) */
 
 static unsigned reads, disk_reads;
+static struct {
+	unsigned after_count; /* the read by index with this number is held back; 0: none */
+	struct log_group *group;
+	struct log_read_req *req;
+} delay;
+
 void __wrap_stream_read_start(struct stream *s, struct stream_read *r)
 {
 	reads++;
@@ -24,6 +30,11 @@ void __wrap_stream_read_start(struct stream *s, struct stream_read *r)
 void __wrap_log_read(struct log_group *g, struct log_read_req *r)
 {
 	disk_reads++;
+	if (delay.after_count && --delay.after_count == 0) {
+		delay.group = g;
+		delay.req = r;
+		return;
+	}
 	__real_log_read(g, r);
 }
 void __wrap_log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req *r)
@@ -152,9 +163,98 @@ static void long_stream_is_searched_not_scanned(void **state)
 	bed_close(&b);
 }
 
+/* ---- scans ---- */
+
+enum { SCANNED = 200, BATCH = 4 };
+
+/* Pulls a batch, and returns true if it had to wait for the disk. */
+static bool pull_waits(struct bed *b, unsigned first)
+{
+	reads = 0;
+	bed_pull(b, "C", "{\"batch\":4}", BATCH);
+	assert_int_equal(b->got_count, BATCH);
+	for (unsigned i = 0; i < BATCH; i++) assert_int_equal(b->got[i].seq, first + i);
+	return reads > 0;
+}
+
+static void scan_stream_open(struct bed *b)
+{
+	char *large = mem_zalloc(LARGE + 1);
+	memset(large, 'x', LARGE);
+	bed_open(b);
+	bed_make(b, "", "");
+	for (unsigned i = 1; i <= SCANNED; i++) bed_ask_for(b, "s.a", large, "\"seq\":");
+	bed_restart(b); /* so that nothing is in memory */
+	mem_free(large);
+}
+
+/* Only the first reads are needed to recognise a scan. */
+static void scan_finds_its_next_chunk_in_memory(void **state)
+{
+	struct bed b;
+	unsigned wait_count = 0;
+	(void)state;
+	scan_stream_open(&b);
+	disk_reads = 0;
+	for (unsigned first = 1; first <= SCANNED; first += BATCH) {
+		wait_count += pull_waits(&b, first);
+		sim_run_for(b.w.s, MILLIS(100));
+	}
+	assert_in_range(wait_count, 1, 2);
+	assert_in_range(disk_reads, SCANNED * LARGE / MIB, SCANNED * LARGE / MIB + 4); /* nothing is read twice */
+	bed_close(&b);
+}
+
+/* Pulls until the first read ahead has begun, which is held back. Returns the next sequence. */
+static unsigned scan_until_read_ahead(struct bed *b)
+{
+	unsigned first = 1;
+	scan_stream_open(b);
+	delay.req = NULL;
+	delay.after_count = 2; /* the first one continues the entry that was found by its sequence */
+	for (; !delay.req; first += BATCH) (void)pull_waits(b, first);
+	return first;
+}
+
+static void delay_end(struct io_timer *t)
+{
+	(void)t;
+	__real_log_read(delay.group, delay.req);
+}
+
+static void fast_scan_takes_the_read_ahead_over(void **state)
+{
+	struct bed b;
+	struct io_timer timer = { .fire = delay_end };
+	(void)state;
+	unsigned first = scan_until_read_ahead(&b);
+	io_timer_start(sim_node_io(b.w.n), &timer, SECONDS(2));
+	disk_reads = 0;
+	while (!pull_waits(&b, first)) first += BATCH;
+	assert_false(io_timer_is_armed(&timer));
+	assert_int_equal(disk_reads, 1); /* the next read ahead */
+	bed_close(&b);
+}
+
+static void stream_is_deleted_during_a_read_ahead(void **state)
+{
+	struct bed b;
+	(void)state;
+	(void)scan_until_read_ahead(&b);
+	bed_ask_for(&b, "$JS.API.STREAM.DELETE.S", "", "\"success\":true");
+	sim_run_for(b.w.s, SECONDS(1));
+	delay.req->result = ERR_CLOSED;
+	delay.req->done(delay.req);
+	bed_make(&b, "", "");
+	bed_close(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(many_deletes_read_each_message_once),
-		cmocka_unit_test(long_stream_is_searched_not_scanned) };
+		cmocka_unit_test(long_stream_is_searched_not_scanned),
+		cmocka_unit_test(scan_finds_its_next_chunk_in_memory),
+		cmocka_unit_test(fast_scan_takes_the_read_ahead_over),
+		cmocka_unit_test(stream_is_deleted_during_a_read_ahead) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -267,7 +267,7 @@ static void check_equal(struct machine *a, struct machine *b)
 	assert_int_equal(a->seqs.last_seq, b->seqs.last_seq);
 	assert_int_equal(a->time_ns, b->time_ns);
 	assert_int_equal(a->last_time_ns, b->last_time_ns);
-	assert_int_equal(a->subjects.by_name.count, b->subjects.by_name.count);
+	assert_int_equal(a->subjects.table.count, b->subjects.table.count);
 	check_fingerprints_equal(&a->ids, &b->ids);
 	check_fingerprints_equal(&a->payloads, &b->payloads);
 	assert_true(fingerprint_eq(a->payload_key, b->payload_key));
@@ -276,16 +276,18 @@ static void check_equal(struct machine *a, struct machine *b)
 	assert_true(stream_config_equal(&a->config, &b->config));
 	for (uint64_t seq = 1; seq <= a->seqs.last_seq; seq++)
 		assert_int_equal(seq_index_is_live(&a->seqs, seq), seq_index_is_live(&b->seqs, seq));
-	for (uint32_t i = 0; i < a->subjects.id_next; i++) {
+	for (uint32_t i = 0; i < a->subjects.table.id_next; i++) {
 		const struct subject_entry *x = subjects_by_id(&a->subjects, i), *y = subjects_by_id(&b->subjects, i);
 		assert_int_equal(x == NULL, y == NULL);
 		if (!x) continue;
-		assert_true(slice_eq(subject_name(x), subject_name(y)));
-		assert_int_equal(x->count, y->count);
-		assert_int_equal(x->last_seq, y->last_seq);
-		assert_int_equal(x->kept_count, y->kept_count);
-		for (uint32_t k = 0; k < x->kept_count; k++)
-			assert_memory_equal(&x->kept[x->kept_head + k], &y->kept[y->kept_head + k], sizeof *x->kept);
+		assert_true(slice_eq(subjects_name(&a->subjects, x), subjects_name(&b->subjects, y)));
+		assert_int_equal(subject_msg_count(x), subject_msg_count(y));
+		assert_int_equal(subject_last_seq(x), subject_last_seq(y));
+		assert_int_equal(subject_kept_count(x), subject_kept_count(y));
+		for (uint32_t k = 0; k < subject_kept_count(x); k++) {
+			assert_int_equal(subject_kept_at(x, k).seq, subject_kept_at(y, k).seq);
+			assert_int_equal(subject_kept_at(x, k).bytes, subject_kept_at(y, k).bytes);
+		}
 	}
 }
 
@@ -431,13 +433,13 @@ static void limits_per_subject(void **state)
 	assert_int_equal(h.m.seqs.live, 6);
 	assert_true(seq_index_is_live(&h.m.seqs, 6));
 	for (unsigned n = 0; n < 5; n++) publish(&h, 8, 10, NULL, 0);
-	assert_int_equal(subjects_find(&h.m.subjects, SLICE("s.8"))->count, 3);
+	assert_int_equal(subject_msg_count(subjects_find(&h.m.subjects, SLICE("s.8"))), 3);
 	assert_false(seq_index_is_live(&h.m.seqs, 7));
 	assert_true(seq_index_is_live(&h.m.seqs, 11));
 	json = "{\"name\":\"S\",\"max_msgs_per_subject\":1}";
 	apply(&h, (struct record) { .kind = RECORD_CONFIG, .payload = slice_of_str(json) });
 	/* the index has them: removed at once */
-	assert_int_equal(subjects_find(&h.m.subjects, SLICE("s.8"))->count, 1);
+	assert_int_equal(subject_msg_count(subjects_find(&h.m.subjects, SLICE("s.8"))), 1);
 	machine_deinit(&h.m);
 	buf_deinit(&h.subject_of);
 	stream_config_deinit(&c);
@@ -507,7 +509,7 @@ static void rebuild_keeps_readable_messages(void **state)
 	assert_int_equal(m.seqs.last_seq, 3000);
 	assert_false(
 		seq_index_is_live(&m.seqs, 7) || seq_index_is_live(&m.seqs, 100) || seq_index_is_live(&m.seqs, 3000));
-	assert_int_equal(subjects_find(&m.subjects, SLICE("a"))->last_seq, 2988);
+	assert_int_equal(subject_last_seq(subjects_find(&m.subjects, SLICE("a"))), 2988);
 	machine_skip_to(&m, 5000);
 	r.seq = 5001;
 	assert_int_equal(machine_apply(&m, 3001, &r, &ev), OK);
@@ -516,10 +518,10 @@ static void rebuild_keeps_readable_messages(void **state)
 	assert_int_equal(restore(&back, &store, &c), OK);
 	assert_int_equal(back.seqs.live, m.seqs.live);
 	assert_int_equal(back.seqs.last_seq, 5001);
-	assert_int_equal(
-		subjects_find(&back.subjects, SLICE("b"))->count, subjects_find(&m.subjects, SLICE("b"))->count);
+	assert_int_equal(subject_msg_count(subjects_find(&back.subjects, SLICE("b"))),
+		subject_msg_count(subjects_find(&m.subjects, SLICE("b"))));
 	machine_skip_to(&m, (uint64_t)1 << 40); /* a lost purge skipped these sequences */
-	assert_int_equal(m.seqs.live + m.subjects.by_name.count, 0);
+	assert_int_equal(m.seqs.live + m.subjects.table.count, 0);
 	assert_int_equal(m.seqs.last_seq, (uint64_t)1 << 40);
 	state_batch_deinit(&batch);
 	store_deinit(&store);
@@ -571,9 +573,9 @@ static void subjects_that_went_cost_nothing(void **state)
 	assert_int_equal(again.hash, m.hash);
 	const struct subjects *both[] = { &m.subjects, &again.subjects };
 	for (size_t i = 0; i < COUNT_OF(both); i++) {
-		assert_int_equal(both[i]->by_name.count, KEPT);
-		assert_true(both[i]->id_next <= KEPT + 1);
-		assert_true(both[i]->by_id_cap <= 4 * KEPT && both[i]->free_cap <= 4 * KEPT);
+		assert_int_equal(both[i]->table.count, KEPT);
+		assert_true(both[i]->table.id_next <= KEPT + 1);
+		assert_true(both[i]->table.id_cap <= 4 * KEPT && both[i]->free_cap <= 4 * KEPT);
 		assert_true(both[i]->dirty.page_cap <= 1);
 	}
 	assert_true(store.count <= KEPT + 10);
@@ -608,11 +610,11 @@ static void one_subject_has_most(void **state)
 	struct machine *both[] = { &m, &again };
 	for (size_t i = 0; i < COUNT_OF(both); i++) {
 		const struct subject_entry *e = subjects_find(&both[i]->subjects, SLICE("s"));
-		assert_int_equal(e->count, MSGS);
+		assert_int_equal(subject_msg_count(e), MSGS);
 		assert_false(subject_is_kept(e));
 		for (uint64_t seq = 1; seq <= MSGS - LEFT; seq++) machine_remove(both[i], seq, SLICE("s"), bytes);
 		assert_true(subject_is_kept(e)); /* the index has all of them again */
-		assert_int_equal(e->kept[e->kept_head].seq, MSGS - LEFT + 1);
+		assert_int_equal(subject_kept_at(e, 0).seq, MSGS - LEFT + 1);
 		machine_deinit(both[i]);
 	}
 	store_deinit(&store);

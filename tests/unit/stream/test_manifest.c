@@ -144,7 +144,7 @@ static uint64_t rebuild_without(uint64_t unreadable)
 	assert_true(seq_index_is_live(&m.seqs, 2047) && seq_index_is_live(&m.seqs, 2501));
 	assert_false(seq_index_is_live(&m.seqs, 7) || seq_index_is_live(&m.seqs, unreadable));
 	for (uint64_t seq = 1; seq <= 4000; seq++) drop(&m, seq, 0);
-	assert_true(m.seqs.live == 0 && m.seqs.bytes == 0 && m.subjects.by_name.count == 0);
+	assert_true(m.seqs.live == 0 && m.seqs.bytes == 0 && m.subjects.table.count == 0);
 	machine_deinit(&m);
 	return lost;
 }

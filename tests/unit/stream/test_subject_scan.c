@@ -33,7 +33,7 @@ static void drop_first(struct bed *b, unsigned subject)
 	char text[32];
 	(void)snprintf(text, sizeof text, "s.%u.%u", subject % KINDS, subject);
 	struct slice name = slice_of_str(text);
-	uint64_t seq = subjects_find(&b->s.machine.subjects, name)->last_seq;
+	uint64_t seq = subject_last_seq(subjects_find(&b->s.machine.subjects, name));
 	machine_remove(&b->s.machine, seq, name, stream_msg_bytes(&b->s.machine.config, name.n, 0, 0));
 }
 

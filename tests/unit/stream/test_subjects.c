@@ -2,7 +2,7 @@
 /* The subjects of a stream. */
 #include "check.h"
 
-#include "machine.h"
+#include "subjects.h"
 
 static void counts_and_ends(void **state)
 {
@@ -12,63 +12,146 @@ static void counts_and_ends(void **state)
 	struct subject_entry *a = subjects_get(&t, SLICE("a"));
 	for (uint64_t seq = 1; seq <= 5; seq++) subjects_added(&t, a, seq, 100 + seq, true);
 	assert_ptr_equal(subjects_get(&t, SLICE("a")), a);
-	assert_ptr_equal(subjects_by_id(&t, a->id), a);
-	assert_int_equal(a->count, 5);
-	assert_int_equal(a->last_seq, 5);
+	assert_ptr_equal(subjects_by_id(&t, subjects_id(&t, a)), a);
+	assert_int_equal(subject_msg_count(a), 5);
+	assert_int_equal(subject_last_seq(a), 5);
 	subjects_removed(&t, a, 5, 0, 1); /* the newest: the index has the one before */
-	assert_int_equal(a->last_seq, 4);
+	assert_int_equal(subject_last_seq(a), 4);
 	subjects_removed(&t, a, 2, 0, 1);
-	assert_int_equal(a->kept_count, 3);
-	assert_int_equal(a->kept[a->kept_head].bytes, 101);
+	assert_int_equal(subject_kept_count(a), 3);
+	assert_int_equal(subject_kept_at(a, 0).bytes, 101);
 	subjects_removed(&t, a, 0, 4, 2); /* a whole block was removed */
-	assert_int_equal(a->kept_count, 1);
-	assert_int_equal(a->kept[a->kept_head].seq, 4);
-	uint32_t id = a->id;
+	assert_int_equal(subject_kept_count(a), 1);
+	assert_int_equal(subject_kept_at(a, 0).seq, 4);
+	uint32_t id = subjects_id(&t, a);
 	uint64_t incarnation = a->incarnation;
 	subjects_removed(&t, a, 4, 0, 1);
 	assert_null(subjects_find(&t, SLICE("a")));
 	assert_null(subjects_by_id(&t, id));
 	struct subject_entry *again = subjects_get(&t, SLICE("b"));
-	assert_int_equal(again->id, id); /* ids are reused … */
+	assert_int_equal(subjects_id(&t, again), id); /* ids are reused … */
 	assert_int_not_equal(again->incarnation, incarnation);
 	subjects_deinit(&t);
 }
 
-/* The lowest free id is assigned, so replicas that restarted and others assign the same ids. */
-static void ids_are_given_out_alike(void **state)
+/* ---- against a model ---- */
+
+enum { NAMES = 700, MSGS_MAX = 4 }; /* several pages of names */
+
+struct model_subject {
+	struct buf name;
+	uint32_t id, count;
+	bool is_kept;
+	struct subject_kept msgs[MSGS_MAX];
+};
+struct model {
+	struct model_subject subjects[NAMES];
+	bool is_id_used[NAMES];
+	uint64_t seq;
+	struct prng random;
+};
+
+static void model_add(struct model *m, struct model_subject *s, struct subjects *t)
 {
-	struct subjects t, fresh;
-	uint64_t x = 88172645463325252u, seq = 0;
-	uint32_t most = 0;
-	(void)state;
-	subjects_init(&t, 1);
-	for (unsigned step = 0; step < 3000; step++) {
-		char name[16];
-		x ^= x << 13, x ^= x >> 7, x ^= x << 17;
-		struct slice s = slice_of(name, (size_t)snprintf(name, sizeof name, "s%u", (unsigned)(x % 300)));
-		struct subject_entry *e = subjects_find(&t, s);
-		if (e && x >> 32 & 1) {
-			subjects_removed(&t, e, 0, seq + 1, e->count);
-			continue;
+	if (s->count == 0) {
+		for (s->id = 0; m->is_id_used[s->id];) s->id++;
+		m->is_id_used[s->id] = true;
+		s->is_kept = prng_chance(&m->random, 2, 3);
+	}
+	uint64_t bytes = prng_chance(&m->random, 1, 20) ? UINT32_MAX + prng_below(&m->random, 3) : m->seq % 1000;
+	s->msgs[s->count++] = (struct subject_kept) { ++m->seq, bytes };
+	subjects_added(t, subjects_get(t, buf_slice(&s->name)), m->seq, bytes, s->is_kept);
+}
+
+/* Removes one message, or the oldest ones as the removal of blocks does. */
+static void model_remove(struct model *m, struct model_subject *s, struct subjects *t)
+{
+	struct subject_entry *e = subjects_find(t, buf_slice(&s->name));
+	uint32_t at = (uint32_t)prng_below(&m->random, s->count), first = prng_chance(&m->random, 1, 4) ? 0 : at;
+	bool was_newest = at == s->count - 1;
+	subjects_removed(t, e, first == at ? s->msgs[at].seq : 0, s->msgs[at].seq + 1, at - first + 1);
+	memmove(s->msgs + first, s->msgs + at + 1, (s->count - at - 1) * sizeof *s->msgs);
+	s->count -= at - first + 1;
+	if (s->count == 0) m->is_id_used[s->id] = false;
+	if (s->count && was_newest && !s->is_kept)
+		subjects_set_bounds(t, e, subject_first_seq_hint(e), s->msgs[s->count - 1].seq);
+}
+
+static void model_compare(const struct model *m, const struct subjects *t)
+{
+	uint32_t count = 0;
+	for (const struct model_subject *s = m->subjects; s < m->subjects + NAMES; s++) {
+		const struct subject_entry *e = subjects_find(t, buf_slice(&s->name));
+		assert_int_equal(e != NULL, s->count > 0);
+		if (!e) continue;
+		count++;
+		assert_ptr_equal(subjects_by_id(t, s->id), e);
+		assert_true(slice_eq(subjects_name(t, e), buf_slice(&s->name)));
+		assert_int_equal(subject_msg_count(e), s->count);
+		assert_in_range(subject_first_seq_hint(e), 1, s->msgs[0].seq);
+		assert_int_equal(subject_last_seq(e), s->msgs[s->count - 1].seq);
+		assert_int_equal(subject_kept_count(e), s->is_kept ? s->count : 0);
+		for (uint32_t i = 0; i < subject_kept_count(e); i++) {
+			assert_int_equal(subject_kept_at(e, i).seq, s->msgs[i].seq);
+			assert_int_equal(subject_kept_at(e, i).bytes, s->msgs[i].bytes);
 		}
-		e = subjects_get(&t, s);
-		subjects_added(&t, e, ++seq, 1, false);
-		assert_ptr_equal(subjects_by_id(&t, e->id), e);
-		for (uint32_t i = 0; e->count == 1 && i < e->id; i++) assert_non_null(subjects_by_id(&t, i));
-		most = most > (uint32_t)t.by_name.count ? most : (uint32_t)t.by_name.count;
-		assert_true(t.id_next <= most);
+		if (s->count == 1 && s->is_kept) assert_int_equal(e->has_history, s->msgs[0].bytes > UINT32_MAX);
 	}
-	subjects_init(&fresh, 2);
-	for (uint32_t i = t.id_next; i-- > 0;)
-		if (t.by_id[i]) subjects_restore(&fresh, subject_name(t.by_id[i]), i)->count = t.by_id[i]->count;
+	assert_int_equal(t->table.count, count);
+	for (uint32_t id = 0; id < NAMES; id++) assert_int_equal(subjects_by_id(t, id) != NULL, m->is_id_used[id]);
+}
+
+/* Replaces the subjects by those of their stored values, which it restores in reverse order. */
+static void restart(struct subjects *t, uint64_t seed)
+{
+	struct subjects fresh;
+	subjects_init(&fresh, seed);
+	for (uint32_t id = t->table.id_next; id-- > 0;) {
+		struct state_batch batch = { 0 };
+		struct slice key, value;
+		bool is_put;
+		subjects_write(t, id, &batch);
+		struct slice in = buf_slice(&batch.ops);
+		assert_int_equal(state_batch_next(&in, &is_put, &key, &value), OK);
+		if (is_put) assert_int_equal(subjects_restore(&fresh, id, value), OK);
+		if (is_put) assert_int_equal(subjects_restore(&fresh, id + NAMES, value), ERR_CORRUPT);
+		state_batch_deinit(&batch);
+	}
 	subjects_restored(&fresh);
-	for (unsigned i = 0; i < 400; i++) {
-		char name[16];
-		struct slice s = slice_of(name, (size_t)snprintf(name, sizeof name, "n%u", i));
-		assert_int_equal(subjects_get(&t, s)->id, subjects_get(&fresh, s)->id);
+	subjects_deinit(t);
+	*t = fresh;
+}
+
+/* The model assigns the lowest free id, as every replica must, whether or not it has restarted. */
+static void run_model(uint64_t seed)
+{
+	static const unsigned add_percent[] = { 100, 50, 10, 0, 70, 50 };
+	struct model *m = NEW(struct model);
+	struct subjects t;
+	prng_init(&m->random, seed);
+	subjects_init(&t, seed);
+	for (unsigned i = 0; i < NAMES; i++) {
+		int width = i == seed ? UINT16_MAX : (int)prng_below(&m->random, 40);
+		buf_printf(&m->subjects[i].name, "%0*u", width, i);
 	}
+	for (unsigned step = 0; step < COUNT_OF(add_percent) * 2000; step++) {
+		struct model_subject *s = &m->subjects[prng_below(&m->random, NAMES)];
+		if (s->count < MSGS_MAX && prng_chance(&m->random, add_percent[step / 2000], 100))
+			model_add(m, s, &t);
+		else if (s->count)
+			model_remove(m, s, &t);
+		if (prng_chance(&m->random, 1, 3000)) restart(&t, seed + step);
+		if (step % 100 == 0) model_compare(m, &t);
+	}
+	for (unsigned i = 0; i < NAMES; i++) buf_deinit(&m->subjects[i].name);
 	subjects_deinit(&t);
-	subjects_deinit(&fresh);
+	mem_free(m);
+}
+
+static void agrees_with_a_model(void **state)
+{
+	(void)state;
+	for (uint64_t seed = 1; seed <= 8; seed++) run_model(seed);
 }
 
 static void unkept_newest_stays_a_bound(void **state)
@@ -79,10 +162,10 @@ static void unkept_newest_stays_a_bound(void **state)
 	struct subject_entry *a = subjects_get(&t, SLICE("a"));
 	for (uint64_t seq = 1; seq <= 3; seq++) subjects_added(&t, a, seq, 100, false);
 	subjects_removed(&t, a, 3, 0, 1);
-	assert_int_equal(a->last_seq, 3);
+	assert_int_equal(subject_last_seq(a), 3);
 	assert_false(subject_is_kept(a));
-	subjects_last_found(&t, a, 2);
-	assert_int_equal(a->last_seq, 2);
+	subjects_set_bounds(&t, a, 1, 2);
+	assert_int_equal(subject_last_seq(a), 2);
 	subjects_deinit(&t);
 }
 
@@ -96,11 +179,11 @@ static void many_are_freed_in_steps(void **state)
 	for (uint64_t checkpoint = 0; checkpoint < 2; checkpoint++) {
 		for (uint64_t i = 0; i < MANY; i++) {
 			struct subject_entry *e = subjects_get(&t, slice_of(&i, sizeof i));
-			assert_int_equal(e->id, i); /* from the first one on */
+			assert_int_equal(subjects_id(&t, e), i); /* from the first one on */
 			subjects_added(&t, e, i + 1, 1, false);
 		}
 		subjects_clear(&t);
-		assert_int_equal(t.by_name.count, 0);
+		assert_int_equal(t.table.count, 0);
 		assert_null(subjects_by_id(&t, 0));
 	}
 	while (subjects_free_some(&t, STEP)) steps++;
@@ -113,7 +196,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(many_are_freed_in_steps),
 		cmocka_unit_test(counts_and_ends),
-		cmocka_unit_test(ids_are_given_out_alike),
+		cmocka_unit_test(agrees_with_a_model),
 		cmocka_unit_test(unkept_newest_stays_a_bound),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "subject_table.h"
+
+_Static_assert(sizeof(struct subject_entry) == 32, "a bucket may have hundreds of millions of keys");
+
+static size_t page_count_of(uint32_t ids) { return ((size_t)ids + SUBJECT_PAGE_IDS - 1) / SUBJECT_PAGE_IDS; }
+
+void subject_table_deinit(struct subject_table *t)
+{
+	for (size_t i = 0; i < page_count_of(t->id_next); i++) mem_free(t->names[i].p);
+	mem_free(t->names);
+	mem_free(t->buckets);
+	mem_free(t->entries);
+	*t = (struct subject_table) { 0 };
+}
+
+/* ---- buckets ---- */
+
+static uint32_t highest_bit(uint32_t n) { return 1u << (31 - __builtin_clz(n)); }
+
+static uint32_t *subject_bucket(const struct subject_table *t, uint32_t hash)
+{
+	uint32_t half = highest_bit(t->id_next), at = hash & (half | (half - 1));
+	return &t->buckets[at < t->id_next ? at : at - half];
+}
+
+static void subject_bucket_add(struct subject_table *t, uint32_t id)
+{
+	uint32_t *bucket = subject_bucket(t, t->entries[id].hash);
+	t->entries[id].next = *bucket;
+	*bucket = id + 1;
+}
+
+/* Distributes the entries of a bucket over itself and the newest one. */
+static void subject_bucket_split(struct subject_table *t, uint32_t at)
+{
+	uint32_t link = t->buckets[at];
+	t->buckets[at] = 0;
+	while (link) {
+		uint32_t id = link - 1;
+		link = t->entries[id].next;
+		subject_bucket_add(t, id);
+	}
+}
+
+static uint32_t subject_table_hash(const struct subject_table *t, struct slice name)
+{
+	return (uint32_t)hash_bytes(name.p, name.n, t->seed);
+}
+
+struct subject_entry *subject_table_find(const struct subject_table *t, struct slice name)
+{
+	if (t->count == 0) return NULL;
+	uint32_t hash = subject_table_hash(t, name);
+	for (uint32_t link = *subject_bucket(t, hash); link; link = t->entries[link - 1].next) {
+		struct subject_entry *e = &t->entries[link - 1];
+		if (e->hash == hash && slice_eq(subject_table_name(t, e), name)) return e;
+	}
+	return NULL;
+}
+
+/* ---- names ---- */
+
+/* Moves the live names of a page to a new buffer with `more` free bytes. */
+static void subject_names_pack(struct subject_table *t, uint32_t page, uint32_t more)
+{
+	struct subject_names *names = &t->names[page];
+	struct subject_names packed = { mem_alloc(names->live + more), 0, names->live + more, names->live };
+	for (uint32_t id = page * SUBJECT_PAGE_IDS; packed.used < packed.live; id++) {
+		struct subject_entry *e = &t->entries[id];
+		memcpy(packed.p + packed.used, names->p + e->name_at, e->name_bytes);
+		e->name_at = packed.used & 0x3fffffff;
+		packed.used += e->name_bytes;
+	}
+	mem_free(names->p);
+	*names = packed;
+}
+
+static void subject_names_add(struct subject_table *t, uint32_t id, struct slice name)
+{
+	uint32_t page = id / SUBJECT_PAGE_IDS, n = (uint32_t)name.n;
+	struct subject_names *names = &t->names[page];
+	if (n > names->cap - names->used) subject_names_pack(t, page, n + names->live / 2);
+	memcpy(names->p + names->used, name.p, n);
+	t->entries[id].name_at = names->used & 0x3fffffff;
+	t->entries[id].name_bytes = (uint16_t)n;
+	names->used += n;
+	names->live += n;
+}
+
+/* ---- adding and removing ---- */
+
+/* Adds a free id and its bucket. Memory behind id_next is not touched, so that the kernel does not provide it yet. */
+static void subject_table_extend(struct subject_table *t)
+{
+	uint32_t id = t->id_next, page = id / SUBJECT_PAGE_IDS;
+	if (id == t->id_cap) {
+		t->id_cap = (uint32_t)u64_min(u64_max(4, (uint64_t)id * 2), UINT32_MAX);
+		t->entries = mem_realloc(t->entries, t->id_cap * sizeof *t->entries);
+		t->buckets = mem_realloc(t->buckets, t->id_cap * sizeof *t->buckets);
+		t->names = mem_realloc(t->names, page_count_of(t->id_cap) * sizeof *t->names);
+	}
+	if (id % SUBJECT_PAGE_IDS == 0) {
+		t->names[page] = (struct subject_names) { 0 };
+		/* Where subjects are only added, the page before needs no more space. */
+		if (page && t->names[page - 1].p) subject_names_pack(t, page - 1, 0);
+	}
+	t->entries[id] = (struct subject_entry) { 0 };
+	t->buckets[id] = 0;
+	t->id_next++;
+	if (id) subject_bucket_split(t, id - highest_bit(id));
+}
+
+struct subject_entry *subject_table_add(struct subject_table *t, struct slice name, uint32_t id)
+{
+	ASSERT(name.n > 0 && name.n <= UINT16_MAX && id < UINT32_MAX && !subject_table_at(t, id));
+	while (t->id_next <= id) subject_table_extend(t);
+	t->entries[id].hash = subject_table_hash(t, name);
+	subject_names_add(t, id, name);
+	subject_bucket_add(t, id);
+	t->count++;
+	return &t->entries[id];
+}
+
+void subject_table_remove(struct subject_table *t, struct subject_entry *e)
+{
+	uint32_t id = subject_table_id(t, e), *link = subject_bucket(t, e->hash);
+	struct subject_names *names = &t->names[id / SUBJECT_PAGE_IDS];
+	while (*link != id + 1) link = &t->entries[*link - 1].next;
+	*link = e->next;
+	names->live -= e->name_bytes;
+	if (names->live == 0) {
+		mem_free(names->p);
+		*names = (struct subject_names) { 0 };
+	}
+	*e = (struct subject_entry) { 0 };
+	t->count--;
+}

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Storage limits of accounts and of the server (spec §3.3, §5.2). The bytes of stored messages and of those in
- * flight are counted per account, so that a publish is checked without a search. The bytes that streams reserve with
- * max_bytes are summed when a stream is created or changed. */
+ * flight are counted per account, so that a publish is checked without a search. listing.c sums the bytes that
+ * streams reserve with max_bytes. */
 #include "station_internal.h"
 
 #include "thebes/station_status.h"
@@ -26,6 +26,7 @@ struct station_account *stations_account(struct stations *t, const struct accoun
 	if (a) return a;
 	a = NEW(struct station_account);
 	*a = (struct station_account) { .account = account, .limits = station_no_limits };
+	a->subjects.seed = a->plain_names.seed = t->by_name.seed;
 	mem_quota_init(&a->memory, t->memory, 0);
 	map_put(&t->accounts, a);
 	return a;
@@ -101,10 +102,15 @@ uint64_t station_account_used(const struct station_account *a, enum stream_stora
 	return a->limits.counts_replicas ? a->used_by_replicas[storage] : a->used[storage];
 }
 
-/* Returns how much bytes of a stream count for the limits of its account. The sum of many results cannot overflow. */
+uint64_t bytes_of_all_replicas(const struct stream_config *c, uint64_t bytes)
+{
+	return u64_min(bytes, UINT64_MAX >> 16) * replicas_of(c);
+}
+
+/* Returns how much bytes of a stream count for the limits of its account. */
 static uint64_t account_charge(const struct station_limits *l, const struct stream_config *c, uint64_t bytes)
 {
-	return l->counts_replicas ? u64_min(bytes, UINT64_MAX >> 16) * replicas_of(c) : bytes;
+	return l->counts_replicas ? bytes_of_all_replicas(c, bytes) : bytes;
 }
 
 /* Returns the size of the messages that a message of this subject replaces because of a limit on their number. Where
@@ -177,32 +183,30 @@ uint64_t station_config_reserved_bytes(const struct stream_config *c)
 }
 
 struct reserved {
-	const struct account *account;
-	struct slice except;
-	enum stream_storage storage;
 	uint64_t of_account, of_all, streams;
 };
 
-static void add_reserved(struct reserved *r, const struct station *s)
+/* Returns the sums of all streams but the one with the name of this configuration, for its kind of storage. */
+static struct reserved reserved_by_others(
+	struct stations *t, const struct account *account, const struct stream_config *c)
 {
-	const struct stream_config *c = station_listed_config(s);
-	bool same_account = s->account == r->account;
-	if (same_account && slice_eq(station_stream_name(s), r->except)) return;
-	r->streams += same_account;
-	if (c->max_bytes <= 0 || c->storage != r->storage) return;
-	r->of_all += station_config_reserved_bytes(c);
-	if (same_account)
-		r->of_account += account_charge(&s->store_account->limits, c, station_config_reserved_bytes(c));
+	const struct station_account *a = stations_account(t, account);
+	const struct station *s = stations_find_any(t, account->name, slice_of_str(c->name));
+	const struct station_listing own =
+		s && s->listing.storage == c->storage ? s->listing : (struct station_listing) { 0 };
+	return (struct reserved) { .of_account = a->limits.counts_replicas ? a->reserved_by_replicas[c->storage] -
+										     own.reserved_by_replicas
+									   : a->reserved[c->storage] - own.reserved,
+		.of_all = t->reserved[c->storage] - own.reserved,
+		.streams = a->stream_count - (s != NULL) };
 }
 
 bool stations_may_have(struct stations *t, const struct account *account, const struct stream_config *c, bool is_new,
 	uint64_t coming_streams, uint64_t coming_bytes, struct js_error *e)
 {
 	const struct station_limits *l = stations_limits(t, account);
-	struct reserved r = { .account = account, .except = slice_of_str(c->name), .storage = c->storage };
+	const struct reserved r = reserved_by_others(t, account, c);
 	int64_t largest = c->storage == STREAM_MEMORY ? l->memory_max_stream_bytes : l->store_max_stream_bytes;
-	const struct station *s;
-	for (size_t i = 0; (s = map_next(&t->by_name, &i)) != NULL;) add_reserved(&r, s);
 	if (is_new && l->max_streams > 0 && r.streams + coming_streams >= (uint64_t)l->max_streams)
 		return js_error_set(e, JS_STREAMS_MAX, NULL);
 	if (l->max_consumers > 0 && c->max_consumers > l->max_consumers) return js_error_set(e, JS_CONSUMERS_MAX, NULL);

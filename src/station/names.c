@@ -46,41 +46,6 @@ void station_name_external(struct buf *b, struct slice stream_name, unsigned *pa
 	for (size_t i = 0; i < n; i++) buf_append_byte(b, stream_name.p[i] == '#' ? '.' : stream_name.p[i]);
 }
 
-/* Returns true if the stream is a partition of a station: `orders$1` with the subject `orders$1.>`. */
-static bool is_partition(const struct stream_config *c)
-{
-	struct buf external = { 0 }, subject = { 0 };
-	unsigned partition;
-	station_name_external(&external, slice_of_str(c->name), &partition);
-	buf_printf(&subject, "%s.>", c->name);
-	bool is_one = false;
-	for (size_t i = 0; partition && i < c->subject_count; i++)
-		is_one = is_one || slice_eq_str(buf_slice(&subject), c->subjects[i]);
-	buf_deinit(&external);
-	buf_deinit(&subject);
-	return is_one;
-}
-
-const char *stations_similar_name(const struct stations *t, struct slice account, const struct stream_config *c)
-{
-	if (!is_partition(c)) return NULL;
-	struct buf wanted = { 0 }, name = { 0 };
-	const struct station *s;
-	const char *found = NULL;
-	station_name_external(&wanted, slice_of_str(c->name), NULL);
-	for (size_t i = 0; !found && (s = map_next(&t->by_name, &i)) != NULL;) {
-		unsigned partition;
-		if (!slice_eq(s->account->name, account)) continue;
-		buf_clear(&name);
-		station_name_external(&name, station_stream_name(s), &partition);
-		if (partition == 0 && slice_eq_nocase(buf_slice(&name), buf_slice(&wanted)))
-			found = stream_config(s->stream)->name;
-	}
-	buf_deinit(&wanted);
-	buf_deinit(&name);
-	return found;
-}
-
 /* Returns 0 if messages are not removed by age. */
 static int64_t age_ns(const struct station_options *o)
 {

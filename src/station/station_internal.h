@@ -5,6 +5,7 @@
 
 #include "thebes/station.h"
 #include "thebes/wire.h"
+#include "subject_index.h"
 
 enum { REPLY_INLINE_MAX = 96 };
 
@@ -36,6 +37,18 @@ struct station_account {
 	uint64_t used[2];             /* bytes by enum stream_storage */
 	uint64_t used_by_replicas[2]; /* the same, times the replicas of each stream */
 	struct mem_quota memory;      /* of its streams: messages in flight */
+	/* listing.c */
+	uint64_t stream_count, reserved[2], reserved_by_replicas[2];
+	struct subject_index subjects;    /* of its streams; the owners are stations */
+	struct subject_index plain_names; /* of its streams that are no partitions, in lower case */
+};
+
+/* The part of a station in the indexes and sums of its account. */
+struct station_listing {
+	bool is_listed;
+	enum stream_storage storage;
+	uint64_t reserved, reserved_by_replicas;
+	struct indexed_subject *subjects, *name; /* owned */
 };
 
 struct station_dead_letters {
@@ -63,7 +76,8 @@ struct station {
 	uint64_t group;
 	struct station_account *store_account; /* borrowed of stations */
 	uint64_t counted, counted_by_replicas; /* its part of the `used` counts */
-	struct stream_req finish;              /* waits until the last deliveries are logged */
+	struct station_listing listing;
+	struct stream_req finish; /* waits until the last deliveries are logged */
 	struct stage_counts stage_counts;
 	const struct sink *noted_producer; /* only compared: the last publisher, and the turn in which it was noted */
 	uint64_t noted_turn;
@@ -76,6 +90,7 @@ struct station {
 		uint64_t at_ns, last_seq, rate;
 	} sample; /* of station_sample_rate */
 	bool is_deleted, is_closing, is_subscribed;
+	bool has_new_config;     /* applied in this turn */
 	bool has_lineage;        /* by the catalogue's configuration */
 	bool awaits_consumer;    /* set by station_await_consumer */
 	bool is_yielding;        /* set by station_yield */
@@ -159,7 +174,12 @@ struct publish_spans *publish_spans_begin(struct station *s, const struct msg *m
 /* Takes over `p` after admission. `result`: of the proposal that has followed ADMIT_PASS. */
 void publish_spans_end(struct publish_spans *p, const struct admission *a, enum admit_verdict verdict, enum err result,
 	const struct js_error *e);
+/* listing.c */
+void station_list(struct station *s); /* also after a change of station_listed_config */
+void station_unlist(struct station *s);
 /* limits.c */
+/* Returns the bytes times the replicas of the stream. The sum of many results cannot overflow. */
+uint64_t bytes_of_all_replicas(const struct stream_config *c, uint64_t bytes);
 map_key_fn station_account_key;
 struct station_account *stations_account(struct stations *t, const struct account *account); /* creates it */
 void stations_accounts_free(struct stations *t);

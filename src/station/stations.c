@@ -97,6 +97,7 @@ static void station_free(struct station *s)
 {
 	struct stations *t = s->stations;
 	unsubscribe(s);
+	station_unlist(s);
 	list_remove_if_linked(&s->link_by_dirty);
 	list_remove_if_linked(&s->link_by_age);
 	station_batches_close(s);
@@ -122,7 +123,19 @@ void stations_check_closed(struct stations *t)
 	}
 }
 
-static void stream_applied(void *arg) { station_mark_dirty(arg); }
+/* A request later in this turn must be checked against the new configuration. */
+static void station_note_config(struct station *s)
+{
+	if (!s->listing.is_listed || !stream_take_config_changed(s->stream)) return;
+	s->has_new_config = true;
+	station_list(s);
+}
+
+static void stream_applied(void *arg)
+{
+	station_note_config(arg);
+	station_mark_dirty(arg);
+}
 
 static void station_attach(void *user, struct stream *stream)
 {
@@ -215,6 +228,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	void *old = map_put(&t->by_name, s);
 	ASSERT(old == NULL);
 	list_push_back(&t->all, &s->link_by_age);
+	station_list(s);
 	station_list_sources(s);
 	if (t->relay) station_mark_dirty(s); /* a stream that is read-only has to be announced */
 	return OK;
@@ -230,6 +244,7 @@ void stations_change(struct stations *t, const struct catalogue_stream *row)
 	s->has_lineage = config.stages.has_lineage;
 	stream_config_deinit(&config);
 	if (t->relay) subscribe(s);
+	station_list(s);
 	station_list_sources(s);
 	station_mark_dirty(s);
 }
@@ -250,6 +265,7 @@ static void station_close(struct station *s, bool is_deleted)
 	station_announce(s);
 	station_count(s);
 	(void)map_del(&s->stations->by_name, station_key(s));
+	station_unlist(s);
 	station_list_sources(s);
 	unsubscribe(s);
 	station_batches_close(s);
@@ -344,7 +360,9 @@ void stations_turn_end(struct stations *t)
 	for (struct list *node; (node = list_pop_front(&now)) != NULL;) {
 		struct station *s = CONTAINER_OF(node, struct station, link_by_dirty);
 		bool is_served = work > 0;
-		bool has_changed = stream_take_config_changed(s->stream);
+		station_note_config(s);
+		bool has_changed = s->has_new_config;
+		s->has_new_config = false;
 		if (has_changed || s->is_subscribed != can_answer(s)) subscribe(s);
 		if (has_changed) consumers_stream_changed(s->consumers);
 		bool wants_more = !station_is_restoring(s) && consumers_turn_end(s->consumers, &work);
@@ -411,16 +429,6 @@ void stations_each(const struct stations *t, struct slice account, station_each_
 	qsort(sorted, n, sizeof(struct station *), station_by_key);
 	for (size_t i = 0; i < n && each(arg, sorted[i]); i++) continue;
 	mem_free(sorted);
-}
-
-const char *stations_overlap(const struct stations *t, struct slice account, struct slice pattern, struct slice except)
-{
-	const struct station *s;
-	for (size_t i = 0; (s = map_next(&t->by_name, &i)) != NULL;) {
-		if (!slice_eq(s->account->name, account) || slice_eq(station_stream_name(s), except)) continue;
-		if (stream_config_overlaps(station_listed_config(s), pattern)) return stream_config(s->stream)->name;
-	}
-	return NULL;
 }
 
 void station_await_consumer(struct station *s)

@@ -4,3 +4,4 @@ thebes_test(unit_station_ack SOURCES test_ack.c $<TARGET_OBJECTS:thebes_mem_log>
 	MODULES station PRIVATE_OF raft)
 thebes_test(unit_station_origins SOURCES test_origins.c ${CMAKE_SOURCE_DIR}/tests/sim/node/node_fixture.c LIBS thebes_node_sim)
 thebes_test(unit_station_calendar SOURCES test_calendar.c MODULES station PRIVATE_OF station)
+thebes_test(unit_station_subject_index SOURCES test_subject_index.c MODULES station PRIVATE_OF station)

@@ -5,7 +5,7 @@
 
 #include "thebes/catalogue.h"
 
-/* Like catalogue_each, for the rows for which `selects` returns true (NULL: all). Only these are sorted. */
+/* Like catalogue_each, for the rows for which `selects` returns true (NULL: all). */
 void catalogue_search(
 	const struct catalogue *catalogue, catalogue_each_fn *selects, catalogue_each_fn *each, void *arg);
 

@@ -7,10 +7,6 @@
  * 'u' + name = a user (users.h); 'o' + … = an object (object_table.h). */
 #include "catalogue_internal.h"
 
-#include "thebes/catalogue_search.h"
-
-#include <stdlib.h>
-
 enum { CATALOGUE_VERSION = 1 };
 
 static struct slice row_map_key(const void *item) { return buf_slice(&((const struct row *)item)->key); }
@@ -82,6 +78,7 @@ static enum err catalogue_apply_set(struct catalogue *catalogue, const struct ca
 	if (in->group < catalogue->next_group)
 		return ERR_EXISTS; /* the id was assigned: an earlier leader proposed this row */
 	struct row *r = row_put(&catalogue->rows, in);
+	row_order_add(&catalogue->order, r);
 	catalogue->next_group = in->group + 1;
 	if (catalogue->serving) catalogue->ops->added(catalogue->arg, &r->pub);
 	return OK;
@@ -109,6 +106,7 @@ static enum err catalogue_apply_delete(struct catalogue *catalogue, const struct
 	note_deleted_group(catalogue, r->pub.group);
 	const struct row *removed = map_del(&catalogue->rows, row_map_key(r));
 	ASSERT(removed == r);
+	row_order_remove(&catalogue->order, r);
 	row_free(r);
 	return OK;
 }
@@ -372,6 +370,7 @@ static enum err catalogue_on_take(void *owner, struct group_load *l)
 	if (l->is_partial && catalogue->is_replicated) return OK; /* the peers have all rows, and entries may follow */
 	rows_free(&catalogue->rows);
 	catalogue->rows = r->rows;
+	row_order_replace(&catalogue->order, &catalogue->rows);
 	schema_table_free(catalogue->schemas);
 	catalogue->schemas = r->schemas;
 	user_table_free(catalogue->users);
@@ -561,6 +560,7 @@ void catalogue_free(struct catalogue *catalogue)
 	user_table_free(catalogue->users);
 	object_table_free(catalogue->objects.table);
 	while (list_pop_front(&catalogue->objects.watches)) continue;
+	mem_free(catalogue->order.rows);
 	mem_free(catalogue->deleted_groups);
 	mem_free(catalogue);
 }
@@ -592,28 +592,6 @@ const struct catalogue_members *catalogue_members(const struct catalogue *catalo
 uint64_t catalogue_index(const struct catalogue *catalogue) { return catalogue->index; }
 uint64_t catalogue_hash(const struct catalogue *catalogue) { return catalogue->hash ^ catalogue->next_group; }
 uint64_t catalogue_next_group(const struct catalogue *catalogue) { return catalogue->next_group; }
-
-static int rows_by_key(const void *a, const void *b)
-{
-	return slice_cmp(row_map_key(*(struct row *const *)a), row_map_key(*(struct row *const *)b));
-}
-
-void catalogue_search(const struct catalogue *catalogue, catalogue_each_fn *selects, catalogue_each_fn *each, void *arg)
-{
-	size_t count = catalogue->rows.count, n = 0;
-	struct row **sorted = mem_alloc((count + 1) * sizeof(struct row *)), *r;
-	for (size_t i = 0; (r = map_next(&catalogue->rows, &i)) != NULL;)
-		if (!selects || selects(arg, &r->pub)) sorted[n++] = r;
-	qsort(sorted, n, sizeof(struct row *), rows_by_key);
-	for (size_t i = 0; i < n && each(arg, &sorted[i]->pub); i++) continue;
-	ASSERT(catalogue->rows.count == count); /* `each` must not change the catalogue */
-	mem_free(sorted);
-}
-
-void catalogue_each(const struct catalogue *catalogue, catalogue_each_fn *each, void *arg)
-{
-	catalogue_search(catalogue, NULL, each, arg);
-}
 
 const struct catalogue_stream *catalogue_find(
 	const struct catalogue *catalogue, struct slice account, struct slice name)

@@ -5,6 +5,9 @@
 #include "survey.h"
 
 #define STEP_SOON_NS MILLIS(5)
+/* A pass over all rows takes some microseconds for each. The pause after it keeps that a small part of the loop's time
+ * while streams are created one after the other. Up to 100 rows it is shorter than any step. */
+#define STEERING_PAUSE_NS_PER_ROW (50 * NS_PER_US)
 #define STEP_BUSY_NS MILLIS(20)
 #define STEP_IDLE_NS MILLIS(250)
 #define VOTE_WAIT_NS SECONDS(10)
@@ -154,14 +157,18 @@ static void membership_step(struct io_timer *t)
 	if (birth_is_over(m)) members_step(m);
 	if (!m->may_vote) vote_step(m);
 	if (birth_is_over(m)) balance_step(m);
-	if (m->needs_steering) {
+	steer_start_transfers(m);
+	bool is_paused = m->needs_steering && io_now_ns(m->io) < m->steering_at_ns;
+	if (m->needs_steering && !is_paused) {
+		uint64_t pause_ns = m->stations->by_name.count * STEERING_PAUSE_NS_PER_ROW;
+		m->steering_at_ns = io_now_ns(m->io) + u64_min(pause_ns, STEP_IDLE_NS);
 		m->needs_steering = steer_step(m);
 		m->needs_steering |= release_step(m);
 		m->needs_steering |= remove_step(m);
 	}
 	if (m->departure == DEPARTURE_LEAVING && io_now_ns(m->io) >= m->leave_until_ns)
 		departure_enter(m, DEPARTURE_LEFT);
-	if (!m->is_step_due) io_timer_start(m->io, t, m->moves.count ? STEP_BUSY_NS : STEP_IDLE_NS);
+	if (!m->is_step_due) io_timer_start(m->io, t, m->moves.count || is_paused ? STEP_BUSY_NS : STEP_IDLE_NS);
 }
 
 bool membership_catalogue_status(const struct membership *m, struct group_status *out)

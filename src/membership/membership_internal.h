@@ -85,7 +85,8 @@ struct membership {
 	bool is_setting_member, has_logged_limit;
 	uint32_t promised[CATALOGUE_MEMBERS_MAX]; /* replicas of streams that are being created */
 
-	struct map moves; /* group id -> struct move (owned): changes in progress */
+	struct map moves;        /* group id -> struct move (owned): changes in progress */
+	uint64_t steering_at_ns; /* no pass over all rows before this time */
 	bool needs_steering, is_catalogue_yielding;
 	bool is_closing;
 	enum departure departure;
@@ -187,6 +188,7 @@ void steer_deinit(struct membership *m);
 bool member_is_sound(const struct membership *m, const struct group_status *s, const struct group_member_status *is);
 /* Starts the next change in each group that this node leads. Returns true if any is unfinished. */
 bool steer_step(struct membership *m);
+void steer_start_transfers(struct membership *m); /* of leadership, if they are due */
 
 /* ---- space.c ---- */
 

@@ -34,14 +34,16 @@ static void reserved_add(uint64_t *sum, uint64_t bytes) { *sum += u64_min(bytes,
 struct modelling {
 	const struct membership *membership;
 	struct plan_cluster *cluster;
+	bool counts_leaders;
 };
 
 static bool model_count_row(void *arg, const struct catalogue_stream *row)
 {
 	const struct modelling *to = arg;
 	const struct membership *m = to->membership;
-	const struct stream_config *config = row_config(m, row);
-	int leader = member_by_id(m, relay_leader(m->relay, row->group));
+	bool are_bytes_reserved = m->stations->reserved[STREAM_FILE] || m->stations->reserved[STREAM_MEMORY];
+	const struct stream_config *config = are_bytes_reserved ? row_config(m, row) : NULL;
+	int leader = to->counts_leaders ? member_by_id(m, relay_leader(m->relay, row->group)) : -1;
 	if (leader >= 0) to->cluster->nodes[leader].leader_count++;
 	for (int i = 0; i < PLAN_NODES_MAX; i++) {
 		struct plan_node *n = &to->cluster->nodes[i];
@@ -76,14 +78,17 @@ static struct plan_node model_node(const struct membership *m, unsigned number)
 		.limit_bytes = { p.limit_bytes[0], p.limit_bytes[1] } };
 }
 
-void place_model(const struct membership *m, struct plan_cluster *out)
+/* The choice of nodes for replicas does not depend on the leaders. */
+static void model_make(const struct membership *m, struct plan_cluster *out, bool counts_leaders)
 {
 	*out = (struct plan_cluster) { .node_count = catalogue_members(m->catalogue)->count,
 		.unique_tag = slice_of_str(m->conf->jetstream.unique_tag) };
 	for (unsigned i = 0; i < out->node_count; i++) out->nodes[i] = model_node(m, i);
 	plan_read_tags(out);
-	catalogue_each(m->catalogue, model_count_row, &(struct modelling) { m, out });
+	catalogue_each(m->catalogue, model_count_row, &(struct modelling) { m, out, counts_leaders });
 }
+
+void place_model(const struct membership *m, struct plan_cluster *out) { model_make(m, out, true); }
 
 struct plan_need place_need(const struct plan_cluster *c, struct slice account, const struct stream_config *config)
 {
@@ -129,7 +134,7 @@ uint16_t place_without(struct membership *m, const struct catalogue_stream *row,
 	enum plan_obstacle why;
 	if (config && config->is_restoring) return 0;
 	records_read(m);
-	place_model(m, &c);
+	model_make(m, &c, false);
 	const struct plan_need need = place_need(&c, row->account, config ? config : &(struct stream_config) { 0 });
 	const struct plan_choice choice = { .kept = placed & (uint16_t)~leaving, .excluded = leaving };
 	return place_choose(m, &c, &need, choice, nodes_count(placed), &why);
@@ -166,7 +171,7 @@ uint16_t membership_place(struct membership *m, const struct place_request *q, s
 	struct plan_cluster c;
 	if (!grows && !has_new_tags && nodes_count(chosen) >= replicas) return chosen;
 	records_read(m);
-	place_model(m, &c);
+	model_make(m, &c, false);
 	const struct plan_need need = place_need(&c, q->account, q->config);
 	for (int i = 0; i < (int)c.node_count; i++) {
 		uint64_t *reserved = &c.nodes[i].reserved_bytes[need.storage];

@@ -116,7 +116,7 @@ enum err membership_step_down(struct membership *m, uint64_t group, struct slice
 	return OK;
 }
 
-static void steer_start_transfers(struct membership *m)
+void steer_start_transfers(struct membership *m)
 {
 	struct buf due = { 0 };
 	struct move *move;
@@ -285,7 +285,8 @@ static bool steer_row(void *arg, const struct catalogue_stream *row)
 	uint16_t placed = catalogue_placed_on(&row->placement);
 	struct membership *m = all->membership;
 	const struct station *s = stations_find_any(m->stations, row->account, row->name);
-	if (!s || station_group(s) != row->group || !station_is_trusted(s)) return true;
+	if (!s || station_group(s) != row->group || !stream_is_leader(station_stream(s))) return true;
+	if (!station_is_trusted(s)) return true;
 	all->is_unfinished |= steer_group(m, row->group, (struct target) { placed, placed, row_is_newest(m, s) });
 	return true;
 }
@@ -293,7 +294,6 @@ static bool steer_row(void *arg, const struct catalogue_stream *row)
 bool steer_step(struct membership *m)
 {
 	struct steering all = { .membership = m };
-	steer_start_transfers(m);
 	all.is_unfinished = steer_group(m, CATALOGUE_GROUP, catalogue_target(m));
 	catalogue_each(m->catalogue, steer_row, &all);
 	if (m->departure == DEPARTURE_LEAVING && !all.is_unfinished) departure_enter(m, DEPARTURE_LEFT);

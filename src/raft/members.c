@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The encoding of libraft 0.15: u8 1, u64 count, per server u64 id, address and NUL, u8 role; padded to 8. */
-#include <stdio.h>
-
 #include "members.h"
 
 enum { CONF_VERSION = 1 };
@@ -80,5 +78,6 @@ void libraft_members(const struct members *m, struct raft_configuration *out)
 
 void member_address(uint64_t id, char out[MEMBER_ADDRESS_BYTES])
 {
-	(void)snprintf(out, MEMBER_ADDRESS_BYTES, "%llu", (unsigned long long)id);
+	_Static_assert((int)U64_TEXT_MAX < (int)MEMBER_ADDRESS_BYTES, "the address is the id");
+	out[u64_text(out, id)] = '\0';
 }

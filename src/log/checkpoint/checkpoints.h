@@ -42,6 +42,8 @@ struct checkpoints {
 	unsigned unlinks_pending;
 	struct unlink_job *unlink_job; /* owned, while it runs */
 	struct list pending_unlinks;   /* of struct pending_unlink.link: files of groups, and segments, to unlink */
+	/* None of them is ripe before this block is durable, or a checkpoint after this one. A block 0: not known. */
+	uint64_t unlinks_await_block, unlinks_await_checkpoint;
 	bool is_recorded_durable;
 	/* consecutive checkpoints that had to move entries, with no other activity in the journal */
 	unsigned moves_in_row;

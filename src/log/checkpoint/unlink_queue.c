@@ -31,6 +31,7 @@ static struct pending_unlink *unlink_new(struct log *l, uint64_t group, uint64_t
 	v->generation = generation;
 	v->needs_unlink = true;
 	list_push_back(&l->checkpoints.pending_unlinks, &v->link);
+	l->checkpoints.unlinks_await_block = 0;
 	return v;
 }
 
@@ -129,12 +130,30 @@ static void unlink_done(struct io_job *job)
 	log_job_done(l);
 }
 
+static bool has_durable_checkpoint_after(const struct log *l, uint64_t checkpoint)
+{
+	return l->checkpoints.recorded.checkpoint > checkpoint && l->checkpoints.is_recorded_durable;
+}
+
 static bool unlink_is_ripe(const struct log *l, const struct pending_unlink *v)
 {
 	if (!v->needs_unlink || v->is_busy) return false;
-	if (v->kind != UNLINK_FILES)
-		return l->checkpoints.recorded.checkpoint > v->after_checkpoint && l->checkpoints.is_recorded_durable;
+	if (v->kind != UNLINK_FILES) return has_durable_checkpoint_after(l, v->after_checkpoint);
 	return l->journal.durable_number >= v->after_block;
+}
+
+/* Records when the first unlink becomes ripe. Thousands may wait, too many to look at in every turn. */
+static void unlinks_note_awaited(struct checkpoints *t)
+{
+	t->unlinks_await_block = t->unlinks_await_checkpoint = UINT64_MAX;
+	LIST_EACH (node, &t->pending_unlinks) {
+		const struct pending_unlink *v = CONTAINER_OF(node, struct pending_unlink, link);
+		if (!v->needs_unlink) continue;
+		if (v->kind == UNLINK_FILES)
+			t->unlinks_await_block = u64_min(t->unlinks_await_block, v->after_block);
+		else
+			t->unlinks_await_checkpoint = u64_min(t->unlinks_await_checkpoint, v->after_checkpoint);
+	}
 }
 
 void unlink_step(struct log *l)
@@ -143,6 +162,9 @@ void unlink_step(struct log *l)
 	if (t->unlink_job || l->is_dead) return;
 	/* Unlinking must not delay a shutdown for minutes. The next start finds the remaining files. */
 	if (l->is_closing && io_now_ns(l->io) - l->closing_ns > MILLIS(CLOSING_MS_MAX)) return;
+	if (l->journal.durable_number < t->unlinks_await_block &&
+		!has_durable_checkpoint_after(l, t->unlinks_await_checkpoint))
+		return;
 	struct unlink_job *w = NULL;
 	LIST_EACH (node, &t->pending_unlinks) {
 		struct pending_unlink *v = CONTAINER_OF(node, struct pending_unlink, link);
@@ -152,7 +174,10 @@ void unlink_step(struct log *l)
 		w->pending_unlinks[w->count++] = v;
 		if (w->count == UNLINKS_PER_JOB) break;
 	}
-	if (!w) return;
+	if (!w) {
+		unlinks_note_awaited(t);
+		return;
+	}
 	w->job = (struct io_job) { .run = unlink_run, .done = unlink_done };
 	w->log = l;
 	w->dir = mem_strdup(l->options.dir);

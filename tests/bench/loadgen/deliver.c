@@ -92,8 +92,8 @@ void run_get(const struct options *o)
 			}
 			if (!is_ready) continue;
 			int n = snprintf(request, sizeof request,
-				"PUB $JS.API.DIRECT.GET.%s.%s.s.%06u _INBOX.g%u 0\r\n\r\n", o->stream, o->stream,
-				(unsigned)(asked++ * 7919 % o->keys), i);
+				"PUB $JS.API.DIRECT.GET.%s.%s.s.%0*u _INBOX.g%u 0\r\n\r\n", o->stream, o->stream,
+				(int)key_digits(o->keys), (unsigned)(asked++ * 7919 % o->keys), i);
 			link_put(&links[i], request, (size_t)n);
 			sent_ns[i] = now_ns();
 			link_flush(&links[i]);

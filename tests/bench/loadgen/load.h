@@ -114,6 +114,8 @@ uint64_t json_number(const char *json, const char *key, uint64_t missing);
 
 /* ---- JetStream (stream.c) ---- */
 
+/* Returns the number of digits in the name of each of so many keys. */
+unsigned key_digits(unsigned key_count);
 void require_ok(const char *answer, const char *what); /* exits if the answer is an error */
 uint64_t stream_messages(struct link *l, const char *name);
 

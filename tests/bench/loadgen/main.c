@@ -99,7 +99,7 @@ static void option_set(struct options *o, int option)
 	case OPT_WINDOW: o->window = (unsigned)number(optarg, 100000); break;
 	case OPT_RATE: o->rate = (unsigned)number(optarg, 10000000); break;
 	case OPT_BATCH: o->batch = (unsigned)number(optarg, 100000); break;
-	case OPT_KEYS: o->keys = (unsigned)number(optarg, 1000000); break;
+	case OPT_KEYS: o->keys = (unsigned)number(optarg, 1000000000); break;
 	case OPT_REPEATS: o->repeats = (unsigned)number(optarg, 99); break;
 	case OPT_PID: o->pid = (int)number(optarg, 1 << 22); break;
 	case OPT_STREAM: o->stream = optarg; break;

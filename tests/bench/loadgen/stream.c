@@ -29,9 +29,16 @@ struct publisher {
 	unsigned *free_slots;
 	unsigned free_n;
 	double due_ns, interval_ns; /* with --rate: time of the next message, and from one to the next */
-	size_t key_at;              /* with --keys: offset of the key's six digits in a frame */
+	size_t key_at;              /* with --keys: offset of the key's digits in a frame */
 	unsigned key, key_step, key_count;
 };
+
+unsigned key_digits(unsigned key_count)
+{
+	unsigned digits = 6;
+	for (unsigned rest = (key_count - 1) / 1000000; rest; rest /= 10) digits++;
+	return digits;
+}
 
 void require_ok(const char *answer, const char *what)
 {
@@ -83,8 +90,8 @@ static void publisher_open(struct publisher *p, struct link *l, unsigned index, 
 	if (!p->frames || !p->sent_ns || !p->free_slots) die("out of memory");
 	for (unsigned slot = 0; slot < o->window; slot++) {
 		char *frame = p->frames + slot * cap;
-		int head = snprintf(frame, 256, "PUB %s.s.%0*u _INBOX.p%u.%06u %u\r\n", o->stream, o->keys ? 6 : 1,
-			index, inbox, slot, o->size);
+		int head = snprintf(frame, 256, "PUB %s.s.%0*u _INBOX.p%u.%06u %u\r\n", o->stream,
+			o->keys ? (int)key_digits(o->keys) : 1, index, inbox, slot, o->size);
 		memset(frame + head, 'a' + (o->repeats ? 0 : (int)(slot % 26)), o->size);
 		memcpy(frame + head + o->size, "\r\n", 2);
 		p->frame_n = (size_t)head + o->size + 2;
@@ -117,7 +124,7 @@ static void publisher_put(struct publisher *p, unsigned slot)
 {
 	char *frame = p->frames + slot * p->frame_n;
 	if (p->key_count) {
-		for (unsigned i = 6, key = p->key % p->key_count; i-- > 0; key /= 10)
+		for (unsigned i = key_digits(p->key_count), key = p->key % p->key_count; i-- > 0; key /= 10)
 			frame[p->key_at + i] = (char)('0' + key % 10);
 		p->key += p->key_step;
 	}

@@ -64,10 +64,12 @@ static bool subject_is_of_callout(struct slice subject)
 	return slice_eq(subject, AUTH_CALLOUT_SUBJECT) || subject_is_under(subject, AUTH_CALLOUT_INBOX);
 }
 
+static bool subject_may_be_reserved(struct slice s) { return s.n && (s.p[0] == '_' || s.p[0] == '$'); }
+
 /* Returns true for subjects that servers use among themselves. */
 static bool subject_is_reserved(const struct auth_session *s, struct slice subject)
 {
-	if (subject.n == 0 || (subject.p[0] != '_' && subject.p[0] != '$')) return false;
+	if (!subject_may_be_reserved(subject)) return false;
 	if (s->account->hosts_callout && slice_eq(subject, AUTH_CALLOUT_SUBJECT)) return true;
 	if (callout_is_hidden_from(s) && subject_is_of_callout(subject)) return true;
 	return subject_is_gateway(subject) || (!s->account->is_system && slice_has_prefix(subject, SLICE("$NRG.")));
@@ -82,12 +84,19 @@ static bool is_about_own_schema(const struct auth_session *s, struct slice subje
 	       s->auth->uses_schema(s->auth->uses_schema_arg, s, schema);
 }
 
-bool auth_can_publish(struct auth_session *s, struct slice subject, uint64_t now_ns)
+static __attribute__((noinline)) bool session_may_publish(struct auth_session *s, struct slice subject, uint64_t now_ns)
 {
 	if (!s->account || subject_is_reserved(s, subject)) return false;
 	if (!s->permissions || permissions_allow_publish(s->permissions, subject)) return true;
 	if (streaming_allows_publish(s, subject)) return true;
 	return is_about_own_schema(s, subject) || (s->replies && replies_use(s->replies, subject, now_ns));
+}
+
+/* Small enough to be inlined into the path of a message. */
+bool auth_can_publish(struct auth_session *s, struct slice subject, uint64_t now_ns)
+{
+	return (s->account && !s->permissions && !subject_may_be_reserved(subject)) ||
+	       session_may_publish(s, subject, now_ns);
 }
 
 bool auth_can_reply(struct slice reply)

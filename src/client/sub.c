@@ -167,7 +167,8 @@ static void client_send(struct client *c, const struct wire_msg *m)
 	conn_write(&c->conn, WIRE_CRLF);
 }
 
-static bool client_accepts(struct client *c, struct client_sub *cs, const struct msg *m)
+static inline __attribute__((always_inline)) bool client_accepts(
+	struct client *c, struct client_sub *cs, const struct msg *m)
 {
 	if (c->state != CLIENT_OPEN || auth_is_for_server(m)) return false;
 	if (m->from == &c->sink && !c->connect.echo) return false;

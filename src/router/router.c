@@ -115,7 +115,7 @@ __attribute__((cold)) static bool sub_deliver_traced(struct sub *s, const struct
 	return s->sink->ops->deliver(s->sink, s, &untraced);
 }
 
-static bool sub_deliver(struct router *r, struct sub *s, const struct msg *m)
+static inline __attribute__((always_inline)) bool sub_deliver(struct router *r, struct sub *s, const struct msg *m)
 {
 	if (!s) return false;
 	struct sink *remote = s->is_remote ? s->sink : NULL;

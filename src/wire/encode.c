@@ -29,7 +29,7 @@ size_t wire_u64_print(uint8_t *to, uint64_t v)
 }
 
 /* Most words of a line have fewer than 32 bytes, for which two overlapping copies cost half as much as a call. */
-static uint8_t *encode_put(uint8_t *to, struct slice s)
+static inline __attribute__((always_inline)) uint8_t *encode_put(uint8_t *to, struct slice s)
 {
 	size_t n = s.n;
 	if (n >= 8 && n <= 16) {
@@ -46,7 +46,7 @@ static uint8_t *encode_put(uint8_t *to, struct slice s)
 	return to + n;
 }
 
-static uint8_t *put_word(uint8_t *to, struct slice s)
+static inline __attribute__((always_inline)) uint8_t *put_word(uint8_t *to, struct slice s)
 {
 	to = encode_put(to, s);
 	*to++ = ' ';
@@ -65,7 +65,7 @@ static uint8_t *put_sizes(uint8_t *to, const struct wire_msg *m)
 	return to;
 }
 
-static uint8_t *put_head(uint8_t *to, const struct wire_msg *m)
+static inline __attribute__((always_inline)) uint8_t *put_head(uint8_t *to, const struct wire_msg *m)
 {
 	if (m->header.n) *to++ = 'H';
 	memcpy(to, msg_word, sizeof msg_word);

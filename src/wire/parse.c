@@ -220,7 +220,8 @@ static bool body_split(struct wire_op *op, const uint8_t *body)
 }
 
 /* Parses the body after a valid line of op->used bytes. */
-static enum wire_result body_parse(const struct wire_parser *p, struct slice in, struct wire_op *op)
+static inline __attribute__((always_inline)) enum wire_result body_parse(
+	const struct wire_parser *p, struct slice in, struct wire_op *op)
 {
 	if (op->total_bytes > p->payload_max) return parse_fail(op, WIRE_ERROR_PAYLOAD);
 	size_t body_bytes = (size_t)op->total_bytes + 2;

@@ -30,6 +30,7 @@ struct http_fetch_result {
 	const char *why; /* a sentence for the user, without the URL's path; "" with OK */
 	unsigned status;
 	struct slice head, body;
+	struct buf *body_owner; /* NULL after an error; `done` may take its bytes, and leave it zeroed */
 };
 /* Returns the first header of that name, in any case; `p` is NULL if there is none. */
 struct slice http_fetch_header(const struct http_fetch_result *r, const char *name);

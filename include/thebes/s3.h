@@ -40,7 +40,8 @@ struct s3_result {
 	int64_t service_ns; /* the service's clock, in whole seconds; 0 if it did not tell */
 	/* of a put or a get; the key is empty, and `bytes` is the size of the whole object */
 	struct s3_object object;
-	struct slice body; /* of a get; shorter than the range at the end of the object */
+	struct slice body;      /* of a get; shorter than the range at the end of the object */
+	struct buf *body_owner; /* has `body`; `done` may take its bytes, and leave it zeroed */
 	/* of a list */
 	const struct s3_object *objects;
 	size_t count;

@@ -116,7 +116,8 @@ static void fetch_succeed(struct http_fetch *f)
 	f->done(f->arg, &(struct http_fetch_result) { .why = "",
 				.status = f->parser.status_code,
 				.head = buf_slice(&f->response_head),
-				.body = buf_slice(&f->response_body) });
+				.body = buf_slice(&f->response_body),
+				.body_owner = &f->response_body });
 	http_fetch_cancel(f);
 }
 

@@ -60,6 +60,7 @@ static bool response_take_range(const struct s3_request *q, const struct http_fe
 {
 	uint64_t first = 0, last = r->body.n - 1;
 	result->body = r->body;
+	result->body_owner = r->body_owner;
 	result->object.bytes = r->body.n;
 	if (r->status == 206 &&
 		!s3_content_range_parse(http_fetch_header(r, "Content-Range"), &first, &last, &result->object.bytes))

@@ -36,8 +36,9 @@ struct load {
 
 struct decode_job {
 	struct tier_job base;
-	struct buf bytes;
-	struct tier_row *rows; /* owned; consecutive, the first one begins `bytes` */
+	struct buf answer;
+	struct slice stored;   /* in `answer` */
+	struct tier_row *rows; /* owned; consecutive, the first one begins `stored` */
 	struct tier_part **parts;
 	uint32_t count, decoded;
 };
@@ -53,6 +54,7 @@ static void parts_free(struct tier_part **parts, uint32_t count)
 static void load_set_bytes(struct load *l, size_t bytes)
 {
 	struct tiers *t = l->tiers;
+	ASSERT(t->cache.bytes >= l->bytes);
 	mem_quota_release(t->parts.stations->memory, l->bytes);
 	mem_quota_charge_unchecked(t->parts.stations->memory, bytes);
 	t->cache.bytes = t->cache.bytes - l->bytes + bytes;
@@ -159,11 +161,11 @@ static void decode_job_run(struct io_job *job)
 	struct decode_job *j = CONTAINER_OF(job, struct decode_job, base.job);
 	for (; j->decoded < j->count; j->decoded++) {
 		const struct tier_row *row = &j->rows[j->decoded];
-		struct slice stored = slice_from(buf_slice(&j->bytes), row->offset - j->rows[0].offset);
+		struct slice stored = slice_from(j->stored, row->offset - j->rows[0].offset);
 		j->parts[j->decoded] = tier_part_decode(row, slice_first(stored, row->stored_bytes));
 		if (!j->parts[j->decoded]) break;
 	}
-	buf_deinit(&j->bytes);
+	buf_deinit(&j->answer);
 }
 
 /* The parts before a damaged one are served. */
@@ -197,7 +199,7 @@ static void decode_job_deinit(struct tier_job *base)
 {
 	struct decode_job *j = CONTAINER_OF(base, struct decode_job, base);
 	parts_free(j->parts, j->decoded);
-	buf_deinit(&j->bytes);
+	buf_deinit(&j->answer);
 	mem_free(j->rows);
 }
 
@@ -210,7 +212,7 @@ static const struct tier_row *load_rows(const struct load *l, uint32_t *count)
 	return &l->rows[at];
 }
 
-static void load_decode(struct load *l, struct slice stored)
+static void load_decode(struct load *l, const struct s3_result *r, uint64_t offset)
 {
 	struct decode_job *j = NEW(struct decode_job);
 	const struct tier_row *rows = load_rows(l, &j->count);
@@ -219,7 +221,9 @@ static void load_decode(struct load *l, struct slice stored)
 	};
 	j->rows = mem_dup(rows, j->count * sizeof *rows);
 	j->parts = mem_alloc(j->count * sizeof(struct tier_part *));
-	buf_append_slice(&j->bytes, stored);
+	j->stored = slice_from(r->body, offset);
+	j->answer = *r->body_owner;
+	*r->body_owner = (struct buf) { 0 };
 	tier_job_submit(l->tiers, l->job = &j->base);
 }
 
@@ -238,11 +242,11 @@ static void load_answered(void *arg, const struct s3_result *r)
 	if (r->error != OK)
 		load_failed(l, r->why);
 	else if (l->rows)
-		load_decode(l, r->body);
+		load_decode(l, r, 0);
 	else if ((l->rows = tier_head_parse(r->body, &l->object)) == NULL)
 		load_failed(l, "the head of the object is damaged");
 	else if (load_is_whole(l))
-		load_decode(l, slice_from(r->body, l->rows[0].offset));
+		load_decode(l, r, l->rows[0].offset);
 	else
 		load_request(l);
 }
@@ -347,6 +351,7 @@ static struct tier_part *cache_find(void *arg, const struct tier_want *want)
 	while ((*part)->last < want->seq) part++;
 	struct tier_part *found = *part;
 	bool is_first = !l->was_read;
+	ASSERT(found->first <= want->seq);
 	found->refs++;
 	l->was_read = true;
 	l->is_passed = false;
@@ -375,6 +380,7 @@ static void cache_load(void *arg, const struct tier_want *want, struct tier_wait
 		if (before) before->is_passed = true;
 		l = load_new(t, want, before && cache_has_space_for_long(t));
 	}
+	ASSERT(!l->parts); /* a ready load would never complete the wait */
 	list_push_back(&l->waits, &wait->link);
 }
 

@@ -191,6 +191,7 @@ void mover_commit(struct mover *m, enum tier_op op, const struct tier_object *o)
 		mover_enter(m, MOVER_OVER);
 		return;
 	}
+	ASSERT(o->first <= o->last && o->msgs > 0 && o->bytes > 0);
 	const struct tier_object *old = op == TIER_REPLACE ? stream_tier_object_from(s, o->first) : NULL;
 	if (old && diag_fault(m->tiers->diag, FAULT_bug_tier_deletes_first)) bug_delete_now(m, old);
 	if (old) mover_note_leaving(m, old);
@@ -249,6 +250,7 @@ static bool mover_release(struct mover *m, struct stream *s, const struct tier_s
 		to = o->last;
 	}
 	if (to == state->released_to) return false;
+	ASSERT(to <= state->uploaded_to); /* only what the manifest names leaves the disks */
 	mover_propose(m, s, TIER_RELEASE, &(struct tier_object) { .first = 1, .last = to }, SLICE_NULL);
 	return true;
 }

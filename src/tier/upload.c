@@ -197,6 +197,7 @@ void upload_step(struct mover *m, struct stream *s)
 void upload_start(struct mover *m, struct stream *s)
 {
 	struct s3_bucket bucket;
+	ASSERT(m->phase == MOVER_IDLE && m->upload.object.first <= m->upload.next && m->upload.next <= m->upload.end);
 	if (m->upload.is_due && !upload_find_bucket(m, &bucket)) return;
 	m->upload.count = tier_upload_count(m->tiers, &m->place);
 	++*m->upload.count;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Starts the console: finds out who is logged in, and shows the page that the URL names.
 
-import { frameView } from "./app/frame.js";
+import { frameView, revealCurrentLink } from "./app/frame.js";
 import { loginView } from "./app/login.js";
 import { checkLogin, connection, onLoginChange } from "./app/connection.js";
 import { applyTheme } from "./app/theme.js";
@@ -70,6 +70,7 @@ async function navigate() {
 	const next = (shown = { page, route, view: () => skeleton(), id: ++lastId });
 	next.view = await viewOf(route, page);
 	whenDrawn(() => {
+		revealCurrentLink();
 		if (isFirst || shown !== next || document.querySelector("dialog[open]")) return;
 		scrollTo(0, 0);
 		if (!document.activeElement?.closest("main > *")) document.querySelector("main")?.focus({ preventScroll: true });

@@ -114,3 +114,12 @@ addEventListener("keydown", (event) => {
 	if (isSlash && search) search.focus();
 	else void openJump();
 });
+
+/** Scrolls the navigation to the link of the current page. scrollIntoView would also move the place at which Tab begins. */
+export function revealCurrentLink() {
+	const list = document.querySelector(".navigation");
+	const link = list?.querySelector("[aria-current]")?.getBoundingClientRect();
+	if (!list || !link) return;
+	const box = list.getBoundingClientRect();
+	list.scrollTop += Math.max(0, link.bottom - box.bottom) + Math.min(0, link.top - box.top);
+}

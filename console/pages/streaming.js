@@ -74,7 +74,7 @@ export default function streamingPage(page) {
 		const stations = new Map(channels.map((/** @type {any} */ row) => [row.name, row.station]));
 		return [
 			isCut && notice("info", "The lists are shortened", "Enter the name of a channel, or use the command below."),
-			card({ title: `Channels of ${cluster_id}`, flush: true }, channelTable(channels)),
+			card({ title: `Channels of the cluster id "${cluster_id}"`, flush: true }, channelTable(channels)),
 			card({ title: "Subscriptions", flush: true }, subscriptionTable(subscriptions, stations)),
 			card({ title: "Clients", flush: true }, clientTable(clients)),
 		];

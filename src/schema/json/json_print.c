@@ -86,7 +86,7 @@ bool printer_real(struct json_printer *p, struct slice bytes)
 	uint64_t double_bits = is_single ? 0 : le64_get(bytes.p);
 	float single;
 	double value;
-	char text[32];
+	char text[40];
 	memcpy(&single, &single_bits, sizeof single);
 	memcpy(&value, &double_bits, sizeof value);
 	if (is_single) value = single;

@@ -201,7 +201,8 @@ static void scan_finds_its_next_chunk_in_memory(void **state)
 		sim_run_for(b.w.s, MILLIS(100));
 	}
 	assert_in_range(wait_count, 1, 2);
-	assert_in_range(disk_reads, SCANNED * LARGE / MIB, SCANNED * LARGE / MIB + 4); /* nothing is read twice */
+	const uint64_t mib = (uint64_t)SCANNED * LARGE / MIB;
+	assert_in_range(disk_reads, mib, mib + 4); /* nothing is read twice */
 	bed_close(&b);
 }
 

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "uv_net.h"
+#include "uv_threads.h"
 
 enum {
 	ACCEPT_BATCH = 64, /* accepted at once, before other events run */
@@ -52,6 +53,9 @@ static void stream_end_run(struct io_task *t)
 	if (s->is_connecting) {
 		s->is_connecting = false;
 		s->base.ops->on_connect(s->base.owner, s->end_why);
+	} else if (s->offload && s->end_why == ERR_EOF && !s->is_read_requested && !s->is_broken) {
+		s->is_ended = false; /* the owner has paused meanwhile, with input that it has not processed */
+		s->offload->has_postponed_input = true;
 	} else if (s->base.ops) {
 		s->base.ops->on_end(s->base.owner, s->end_why);
 	}

@@ -23,6 +23,7 @@ pytestmark = pytest.mark.thebes
 
 CERTS = ROOT / "tests/wire/certs"
 THREADS = ("--io_threads", "2", "-m", "-1")
+HASH = "$2a$04$mGGQqxOAYRUIu2aVZrnGkOrovoyAc2MziDu5b/eOXW1H/5Q5IkecG"
 BOTH = pytest.mark.parametrize("secure", [False, True], ids=["plain", "tls"])
 
 
@@ -108,6 +109,17 @@ def test_output_is_written_before_the_close(make_server, secure):
         until(lambda: "WRONG" in server.log_text(), "the error")
         assert client.receive(len(sent)) == sent
         assert client.lines.read() == b"-ERR 'Unknown Protocol Operation'\r\n"  # with TLS, an end without close_notify raises
+
+
+def test_input_that_waits_for_a_login_is_processed_before_its_end(make_server):
+    server = make_server(*THREADS, config=f'authorization {{ users: [{{user: bob, password: "{HASH}"}}, {{user: eve, password: x}}] }}\nno_auth_user: eve\n')
+    with Client(server) as reader, socket.create_connection(("127.0.0.1", server.port), timeout=60) as writer:
+        reader.link.sendall(b"".join(b"SUB a %d\r\n" % sid for sid in range(200)) + b"SUB last 200\r\n")  # more work than a turn has
+        reader.ping()
+        assert writer.recv(65536).startswith(b"INFO ")
+        writer.sendall(b'CONNECT {"verbose":false,"user":"bob","pass":"bobsecret"}\r\n' + b"PUB a 0\r\n\r\n" * 1500 + b"PUB last 1\r\n!\r\n")
+        writer.shutdown(socket.SHUT_WR)
+        assert reader.receive(200 * 1500 + 1)[-1] == b"!"
 
 
 def test_certificates_select_users_and_are_reloaded(make_server, tmp_path):

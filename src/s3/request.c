@@ -60,7 +60,6 @@ static bool response_take_range(const struct s3_request *q, const struct http_fe
 {
 	uint64_t first = 0, last = r->body.n - 1;
 	result->body = r->body;
-	result->body_owner = r->body_owner;
 	result->object.bytes = r->body.n;
 	if (r->status == 206 &&
 		!s3_content_range_parse(http_fetch_header(r, "Content-Range"), &first, &last, &result->object.bytes))
@@ -75,6 +74,7 @@ static enum err response_take(const struct s3_request *q, const struct http_fetc
 	struct slice etag = http_fetch_header(r, "ETag");
 	result->retry_after_ns = http_fetch_retry_after_ns(r, io_wall_ns(q->io));
 	result->service_ns = http_fetch_date_ns(r);
+	result->body_owner = r->body_owner;
 	if (q->operation == S3_GET && r->status == 416) return OK; /* the range begins behind the object */
 	if (r->status / 100 != 2) {
 		enum err e = response_error(r, why);

@@ -250,6 +250,19 @@ def test_a_damaged_object_is_reported_and_never_skipped(start, bucket):
 
 
 @pytest.mark.bulk
+def test_the_missing_end_of_an_object_is_reported(start, bucket):
+    admin = start()
+    admin.tier(bucket)
+    admin("station", "add", "events", "--tier", "cold", "--local-max-bytes", "4MiB")
+    lines = fill(admin, 30000)
+    admin.tiered(4000)
+    first = min(bucket.objects)
+    assert len(bucket.objects[first]) > 700_000
+    bucket.objects[first] = bucket.objects[first][:300_000]
+    assert get(admin, 3000) == 503 and get(admin, 1) == lines[0]
+
+
+@pytest.mark.bulk
 def test_an_empty_node_gets_the_manifest_and_leads(make_server, bucket):
     nodes = Nodes(make_server).start()
     admin = Admin(nodes[0])

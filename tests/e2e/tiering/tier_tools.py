@@ -35,6 +35,8 @@ class Bucket(http.server.ThreadingHTTPServer):
                 return self.answer(404, b"<Error><Code>NoSuchKey</Code></Error>")
             first, last = map(int, re.findall(r"\d+", self.headers["Range"]))
             part = stored[first:last + 1]
+            if not part:
+                return self.answer(416, b"<Error><Code>InvalidRange</Code></Error>")
             return self.answer(206, part, **{"Content-Range": f"bytes {first}-{first + len(part) - 1}/{len(stored)}"})
 
         def list(self, query):

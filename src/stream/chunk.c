@@ -161,7 +161,7 @@ static void cache_insert(struct chunk_cache *cache, struct chunk *c)
 	c->cache = cache;
 }
 
-/* Decodes only the heads: the log has verified the bodies on a worker. */
+/* Decodes only the heads: the log has verified the bodies that come from the disk. */
 static bool note_entries(struct chunk *c)
 {
 	struct entry_head head;

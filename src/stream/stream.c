@@ -87,6 +87,7 @@ static enum err stream_on_take(void *owner, struct group_load *l)
 	if (diag_fault(s->options.diag, FAULT_bug_dedup_forgotten)) dedup_expire(&s->machine.ids, INT64_MAX, SIZE_MAX);
 	if (diag_fault(s->options.diag, FAULT_bug_payload_key_forgotten))
 		s->machine.payload_key = (struct fingerprint) { 0 };
+	if (s->group) s->machine.config_changed = true;         /* the loaded state may have another configuration */
 	if (s->group && s->applied) s->applied(s->applied_arg); /* while the loop runs: the turn requests erasures */
 	return OK;
 }

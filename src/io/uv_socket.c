@@ -40,7 +40,7 @@ static struct slice socket_send_all(struct uv_socket *s, struct slice bytes)
 	return bytes;
 }
 
-static bool output_is_empty(const struct uv_output *out) { return !out || out->first == out->count; }
+static bool output_is_empty(const struct uv_output *out) { return out->first == out->count; }
 
 static void output_advance(struct uv_output *out, size_t n)
 {
@@ -61,7 +61,7 @@ static size_t socket_encode(struct uv_socket *s, uint8_t *to)
 	const struct uv_filter *f = &s->filter;
 	struct uv_output *out = s->output && s->output->is_filtered ? s->output : NULL;
 	size_t n = f->ops->take(f->state, to, UV_BLOCK_BYTES);
-	while (n < ENCODED_BYTES && !output_is_empty(out) && s->write_error == OK) {
+	while (out && n < ENCODED_BYTES && !output_is_empty(out) && s->write_error == OK) {
 		const struct slice part = slice_first(out->slices[out->first], IO_FILTER_ENCODE_BYTES_MAX);
 		s->write_error = f->ops->encode(f->state, part);
 		output_advance(out, part.n);

@@ -355,7 +355,7 @@ async def test_all_nodes_continue_from_copies_of_different_age_without_their_fil
         node.kill()
         wipe(node)
         shutil.copytree(tmp_path / f"copy{i}", node.store)
-    for node in three:
-        node.start()
+    three.ready([three[2].start(), three[1].start()])  # the newest copies first, as the manual says
+    three[0].start()
     three.ready()
     assert await read_all(await connect(three[0])) == messages

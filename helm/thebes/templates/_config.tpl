@@ -200,7 +200,10 @@ include {{ toRawJson $value }}
 {{- $_ := set $fixed "jetstream" $jetstream -}}
 {{- with $config.cluster }}{{ $_ := set $fixed "cluster" (omit . "routes" "no_advertise") }}{{ end -}}
 {{- with $config.web }}{{ $_ := set $fixed "web" (list .listen .path_prefix (hasKey . "tls")) }}{{ end -}}
-{{- if hasKey $config "streaming" }}{{ $_ := set $fixed "streaming" (pick $config.streaming "cluster_id" "id" "cid" "dir" "datastore") }}{{ end -}}
+{{- range $name, $value := pick $config "streaming" "stan" -}}
+  {{- if kindIs "map" $value }}{{ $value = pick $value "cluster_id" "id" "cid" "dir" "datastore" }}{{ end -}}
+  {{- $_ := set $fixed $name $value -}}
+{{- end -}}
 {{- range $name := list "leafnodes" "websocket" -}}
   {{- with get $config $name -}}
     {{- $listener := pick . "port" "host" "net" "listen" "advertise" "no_advertise" "no_tls" "isolate_leafnode_interest" "isolate" -}}

@@ -98,7 +98,7 @@ class Machine:
 
     def record_writes(self):
         """Allows cut_power. The sanitizers do not allow the preloaded library."""
-        if b"libasan" in self.binary.read_bytes():
+        if b"__asan_init" in self.binary.read_bytes():
             raise Unavailable("the binary has sanitizers")
         self.rig = Rig(self.store, self.disk)
         self.rig.log = self.directory / "undo.log"  # not on the disk, which may be full

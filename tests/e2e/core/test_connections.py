@@ -40,8 +40,9 @@ def anonymous_bytes(server):
 
 def is_sanitized(server):
     """Skips the test with a sanitizer, whose memory would be counted too."""
-    with open(f"/proc/{server.process.pid}/maps") as f:
-        return any("libasan" in line or "libtsan" in line for line in f)
+    with open(f"/proc/{server.process.pid}/exe", "rb") as f:
+        program = f.read()
+    return b"__asan_init" in program or b"__tsan_init" in program
 
 
 def join(server, sockets, count, text_of):

@@ -411,8 +411,8 @@ async def test_a_bit_in_a_row_of_the_catalogue(make_server, connect):
 
 async def test_what_is_in_flight_is_answered(make_server, connect):
     """The damage is detected while clients publish, acknowledge and wait for messages. Each of them gets a reply, without a timeout."""
-    server = await filled(make_server, connect, ["A"], 600, size=4000)
-    assert flip(server, "groups/*2/*/*.seg", b"<A-100>") == 1
+    server = await filled(make_server, connect, ["A"], 1400, size=4000)
+    assert flip(server, "groups/*2/*/*.seg", b"<A-900>") == 1  # beyond the read-ahead of the fetch
     nc, js = await session(server.start(), connect)
     sub = await js.pull_subscribe("", "old", stream="A")
     messages = await sub.fetch(90, timeout=5)
@@ -429,7 +429,7 @@ async def test_what_is_in_flight_is_answered(make_server, connect):
     for i in range(90):
         flying += [js.publish("A.k1", b"x" * 4000, timeout=10) for _ in range(20)] + [messages[i].ack_sync(timeout=10)]
         if i == 45:
-            flying.append(js.get_msg("A", 100))
+            flying.append(js.get_msg("A", 900))
     done = await asyncio.gather(*map(result, flying))
     refused = [d for d in done if isinstance(d, nats.js.errors.APIError)]
     assert refused and all(e.err_code == 10077 and "stream A is damaged" in e.description for e in refused)

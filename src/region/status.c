@@ -3,6 +3,12 @@
 #include "copier.h"
 #include "keeper.h"
 
+static double lag_seconds(uint64_t ns)
+{
+	uint64_t whole_ms = ns / NS_PER_MS;
+	return (double)whole_ms / 1000;
+}
+
 #define CURRENT_NS SECONDS(2) /* an idle origin answers each second */
 #define CONNECTED_NS SECONDS(3)
 enum { FAILURES_UNREPORTED = 3 };
@@ -100,7 +106,7 @@ static void copy_status_print(struct buf *b, const struct keeper *k, const struc
 	json_put_u64(b, "origin_seq", region_json_u64(report, "origin_last"));
 	if (region_role_copies(k->state.role)) {
 		json_put_u64(b, "lag_messages", region_json_u64(report, "lag"));
-		json_put_double(b, "lag_seconds", (double)(copy_lag_ns(k, s, report) / NS_PER_MS) / 1000);
+		json_put_double(b, "lag_seconds", lag_seconds(copy_lag_ns(k, s, report)));
 	}
 	if (*error) json_put_str(b, "trouble", error);
 	json_end_object(b);
@@ -174,7 +180,7 @@ static void keeper_status_print(struct buf *b, const struct keeper *k, struct st
 	if (error.n) json_put_text(b, "trouble", error);
 	if (region_role_copies(k->state.role)) {
 		json_put_u64(b, "lag_messages", lag.msgs);
-		json_put_double(b, "lag_seconds", (double)(lag.ns / NS_PER_MS) / 1000);
+		json_put_double(b, "lag_seconds", lag_seconds(lag.ns));
 		json_put_bool(b, "origin_fenced", reply_is(k->origin, "role", "fenced"));
 	}
 	copies_print(b, k, all, count);

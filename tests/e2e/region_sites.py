@@ -102,8 +102,5 @@ async def content_of(nc, stream):
 async def become_equal(copy, origin, *streams):
     for stream in streams:
         async def both():
-            try:
-                return await content_of(copy.nc, stream), await content_of(origin.nc, stream)
-            except TimeoutError:  # a get has no answer if the copy is removed during its read
-                return "no answer", None
+            return await content_of(copy.nc, stream), await content_of(origin.nc, stream)
         await eventually(both, lambda pair: pair[0] == pair[1], f"equal content of {stream}")

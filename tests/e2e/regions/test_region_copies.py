@@ -52,6 +52,7 @@ async def test_a_copy_has_messages_groups_and_dead_letters_and_follows_their_rem
     await become_equal(west, east, "orders", "jobs", "keys", "later", "new")
     assert (await west.do("DLS.GET.jobs", {"id": 2}))["message"] == (await east.do("DLS.GET.jobs", {"id": 2}))["message"]
     await east.do("STREAM.DELETE.new")
+    await eventually(lambda: west.do("STREAM.NAMES"), lambda names: "new" not in names["streams"], "the removal of the copy")
     await become_equal(west, east, "new")
     assert (await east.do("CONSUMER.NAMES.keys"))["total"] == 0
     assert "lag: 0 messages" in good(west.run("region", "status"))

@@ -11,7 +11,8 @@ enum {
 	ZERO_MARGIN_MIN = 64 * 1024,      /* from the open block to the zeroes; grows with the journal */
 	ZERO_AHEAD_MIN = 2 * 1024 * 1024, /* length of the zeroes; grows with the journal */
 	ZERO_AHEAD = 32 * 1024 * 1024,
-	ZERO_BLOCK_MAX = 512 * 1024, /* for larger blocks, writing the zeroes takes longer than it saves */
+	ZERO_AHEAD_CHUNK = 256 * 1024, /* the sync of a block in the same file also waits for the chunk */
+	ZERO_BLOCK_MAX = 64 * 1024,    /* for larger blocks, writing the zeroes takes longer than it saves */
 };
 
 /* ---- zeroes ahead of the journal: the first write to a part of a file is slower than later ones ---- */
@@ -73,7 +74,7 @@ static bool zero_ahead(struct log *l)
 	uint64_t from = end + u64_min((b ? b->cap : 0) + j->block_bytes_target / 4, ZERO_MARGIN_MIN + 2 * written);
 	j->zeroed_pos = u64_max(j->zeroed_pos, round_up(from, BLOCK_ALIGN));
 	ASSERT(j->zeroed_pos >= first);
-	uint64_t ahead = u64_min(ZERO_AHEAD_MIN + 2 * written, u64_min(ZERO_AHEAD, j->slot_bytes / 2));
+	uint64_t ahead = u64_min(ZERO_AHEAD_MIN + written / 4, u64_min(ZERO_AHEAD, j->slot_bytes / 2));
 	if (j->zeroed_pos >= ring || j->zeroed_pos >= from + ahead) return true;
 	uint64_t use = j->zeroed_pos / j->slot_bytes, at = j->zeroed_pos % j->slot_bytes;
 	j->zero = (struct zero_job) {
@@ -82,7 +83,7 @@ static bool zero_ahead(struct log *l)
 		.file = journal_slot(l, use)->file,
 		.use = use,
 		.from = at,
-		.to = u64_min(at + ZERO_CHUNK, j->slot_bytes),
+		.to = u64_min(at + ZERO_AHEAD_CHUNK, j->slot_bytes),
 		.is_running = true,
 	};
 	j->zeroed_pos = journal_pos(l, use, j->zero.to);

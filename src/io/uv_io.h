@@ -20,7 +20,7 @@ enum {
 	UV_IO_LANE_THREADS_MAX = 32,
 	/* Multiples of the loop's window for polling: the journal's worker waits for a reply and the next request, and
 	 * the loop for a sync. */
-	UV_IO_WORKER_WINDOWS = 2,
+	UV_IO_WORKER_WINDOWS = 4,
 	UV_IO_SYNC_WINDOWS = 10,
 };
 

@@ -6,6 +6,8 @@ target_compile_options(thebes_warnings INTERFACE
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64")
 	# SSE4.2 (2008) for CRC-32C. No newer instructions are needed.
 	target_compile_options(thebes_warnings INTERFACE -msse4.2)
+	# gcc clears a struct above 80 bytes with `rep stos`, which takes 25 ns to start on some processors; memset takes 5.
+	target_compile_options(thebes_warnings INTERFACE "$<$<AND:$<C_COMPILER_ID:GNU>,$<CONFIG:Release>>:-mstringop-strategy=libcall>")
 endif()
 target_compile_definitions(thebes_warnings INTERFACE _GNU_SOURCE THEBES_VERSION="${THEBES_VERSION}")
 if(CMAKE_C_COMPILER_ID STREQUAL "GNU")

@@ -133,6 +133,7 @@ void *pool_get(struct pool *p)
 	if (!p->free_head) return mem_zalloc(p->size);
 	void *object = p->free_head;
 	memcpy(&p->free_head, object, sizeof p->free_head);
+	__builtin_prefetch(p->free_head); /* it was freed thousands of objects ago, and has left the cache */
 	p->free_count--;
 	return memset(object, 0, p->size);
 }

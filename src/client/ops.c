@@ -436,11 +436,20 @@ static const struct {
 #undef CLIENT_OP
 };
 
-void client_op_run(struct client *c, const struct wire_op *op)
+static __attribute__((noinline)) void client_op_dispatch(struct client *c, const struct wire_op *op)
 {
 	if (diag_is_on(c->clients->diag, DIAG_TRACE)) client_trace_in(c, op);
 	ASSERT(client_ops[op->verb].run);
 	if (client_ops[op->verb].work) c->conn.net->work += client_ops[op->verb].work;
 	if (client_ops[op->verb].login && c->state == CLIENT_HELLO) client_login(c);
 	if (c->state == CLIENT_OPEN || op->verb == WIRE_CONNECT) client_ops[op->verb].run(c, op);
+}
+
+void client_op_run(struct client *c, const struct wire_op *op)
+{
+	/* PUB is by far the most frequent verb, and the table adds nothing to it. */
+	if (op->verb == WIRE_PUB && c->state == CLIENT_OPEN && !diag_is_on(c->clients->diag, DIAG_TRACE))
+		client_op_pub(c, op);
+	else
+		client_op_dispatch(c, op);
 }

@@ -112,12 +112,10 @@ static void inflight_push(struct inflight_subject *a, uint64_t seq, uint64_t byt
 
 /* Returns the number of messages that the next message of the subject evicts when it is applied, and their size in
  * *bytes. The limits of the whole stream must not count them. They are the oldest stored or in-flight messages of
- * the subject that no earlier message evicts. `a` is NULL if none is in flight. */
+ * the subject that no earlier message evicts. `e` is NULL if none is stored, `a` if none is in flight. */
 static uint32_t inflight_evicts(
-	const struct stream *s, struct slice subject, const struct inflight_subject *a, bool rolls_up, uint64_t *bytes)
+	const struct subject_entry *e, const struct inflight_subject *a, int64_t limit, uint64_t *bytes)
 {
-	const struct subject_entry *e = subjects_find(&s->machine.subjects, subject);
-	int64_t limit = rolls_up ? 1 : s->machine.config.max_msgs_per_subject;
 	uint64_t stored = e ? subject_msg_count(e) : 0, there = stored + (a ? a->count : 0),
 		 removed = a ? a->evicted : 0;
 	*bytes = 0;
@@ -133,10 +131,8 @@ static uint32_t inflight_evicts(
 
 /* Returns true if the message evicts older ones whose size the index does not have. subject_limits.c reads and
  * removes them after it is applied. */
-static bool evicts_unknown(const struct stream *s, const struct stream_publish *m, const struct inflight_subject *a)
+static bool evicts_unknown(const struct subject_entry *e, const struct inflight_subject *a, int64_t limit)
 {
-	const struct subject_entry *e = subjects_find(&s->machine.subjects, m->subject);
-	int64_t limit = m->rollup == STREAM_ROLLUP_SUBJECT ? 1 : s->machine.config.max_msgs_per_subject;
 	return e && limit > 0 && !subject_is_kept(e) && subject_msg_count(e) + a->count >= (uint64_t)limit;
 }
 
@@ -151,11 +147,13 @@ static void inflight_keep_copy(struct inflight_subject *a, const struct stream_p
 void inflight_add_subject(struct stream *s, const struct stream_publish *m, uint64_t seq, uint64_t bytes)
 {
 	struct inflight_subject *a = inflight_subject_get(s, m->subject);
-	if (evicts_unknown(s, m, a)) {
+	int64_t limit = m->rollup == STREAM_ROLLUP_SUBJECT ? 1 : s->machine.config.max_msgs_per_subject;
+	const struct subject_entry *e = limit > 0 ? subjects_find(&s->machine.subjects, m->subject) : NULL;
+	if (evicts_unknown(e, a, limit)) {
 		s->open->unweighed++;
 		s->inflight.unweighed++;
 	}
-	uint64_t out_bytes = 0, out = inflight_evicts(s, m->subject, a, m->rollup == STREAM_ROLLUP_SUBJECT, &out_bytes);
+	uint64_t out_bytes = 0, out = inflight_evicts(e, a, limit, &out_bytes);
 	inflight_push(a, seq, bytes, (uint32_t)out);
 	if (s->machine.config.allow_msg_counter) inflight_keep_copy(a, m, seq);
 	if (m->rollup == STREAM_ROLLUP_ALL) { /* removes everything before it */
@@ -249,7 +247,8 @@ enum err stream_inflight_last_msg(
 
 uint64_t stream_inflight_evicted(const struct stream *s, struct slice subject, uint64_t *bytes)
 {
-	return inflight_evicts(s, subject, map_get(&s->inflight.subjects, subject), false, bytes);
+	return inflight_evicts(subjects_find(&s->machine.subjects, subject), map_get(&s->inflight.subjects, subject),
+		s->machine.config.max_msgs_per_subject, bytes);
 }
 
 struct slice stream_inflight_last_msg_id(const struct stream *s)

@@ -194,6 +194,16 @@ void api_refuse_err(struct api_request *r, enum err e)
 	}
 }
 
+void api_refuse_closed(struct api_request *r)
+{
+	if (r->api->closing) {
+		api_drop(r);
+		return;
+	}
+	bool exists = catalogue_find(r->api->catalogue, r->account->name, slice_of_str(r->stream)) != NULL;
+	api_refuse(r, exists ? JS_UNAVAILABLE : JS_STREAM_NOT_FOUND, NULL);
+}
+
 void api_time_print(struct buf *b, int64_t ns)
 {
 	buf_append_byte(b, '"');

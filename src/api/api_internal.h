@@ -187,7 +187,8 @@ void api_fail(struct api_request *r); /* with r->error */
 /* `text` replaces the {…} in the text of the error, or is appended to it; may be NULL. */
 void api_refuse(struct api_request *r, enum js_error_id id, const char *text);
 void api_refuse_err(struct api_request *r, enum err e); /* no answer if the outcome is unknown */
-void api_drop(struct api_request *r);                   /* without an answer */
+void api_refuse_closed(struct api_request *r); /* the stream was closed during a read: deleted, or moved away */
+void api_drop(struct api_request *r);          /* without an answer */
 /* Returns false if the stream is in doubt; the request is refused then (10077). */
 must_check bool api_may_change(struct api_request *r, const struct station *s);
 /* Calls `then` when everything in flight of the stream is applied. If the stream is in doubt, `then` runs at once

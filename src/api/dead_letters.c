@@ -252,7 +252,7 @@ static void dls_read_done(struct stream_read *q)
 	const struct station *s = read.result == ERR_CLOSED ? NULL : api_station(r);
 	const struct dead_letter *l = s ? dls_letter(r, s) : NULL;
 	if (read.result == ERR_CLOSED)
-		api_drop(r);
+		api_refuse_closed(r);
 	else if (l && read.result != OK)
 		api_refuse(r, JS_STORE_FAILED, "the message of the dead letter cannot be read");
 	else if (l && r->dls.is_copy)

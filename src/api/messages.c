@@ -107,7 +107,7 @@ static void msg_read_done(struct stream_read *q)
 	enum err e = q->result;
 	bool exact = r->filter.n || (e == OK && q->msgs[0].seq == r->seq);
 	if (e == ERR_CLOSED) {
-		api_drop(r);
+		api_refuse_closed(r);
 		return;
 	}
 	if (e == ERR_IO) { /* a read error does not prove that the message is lost */
@@ -214,7 +214,7 @@ static void get_time_found(struct stream_time_search *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, get.time_search);
 	if (q->result == ERR_CLOSED) {
-		api_drop(r);
+		api_refuse_closed(r);
 	} else if (q->result == ERR_CORRUPT) {
 		refuse_lost(r, "a message is damaged");
 	} else if (q->result != OK) {

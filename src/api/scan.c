@@ -196,7 +196,7 @@ static bool scan_has_failed(struct api_request *r, enum err result)
 {
 	if (result == OK || result == ERR_NOT_FOUND) return false;
 	if (result == ERR_CLOSED)
-		api_drop(r);
+		api_refuse_closed(r);
 	else
 		api_refuse(r, JS_STORE_FAILED, "a message cannot be read: see thebes doctor");
 	return true;

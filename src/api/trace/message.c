@@ -111,7 +111,7 @@ static void trace_read_done(struct stream_read *q)
 	struct stream_read read = *q; /* the answer frees the request */
 	const struct station *s = read.result == ERR_CLOSED ? NULL : api_station(r);
 	if (read.result == ERR_CLOSED)
-		api_drop(r);
+		api_refuse_closed(r);
 	else if (s && read.result != OK && (read.result != ERR_NOT_FOUND || stream_doubt(station_stream(s))))
 		api_refuse(r, JS_STORE_FAILED, "the message cannot be read");
 	else if (s)

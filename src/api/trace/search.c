@@ -62,7 +62,7 @@ static bool search_has_failed(struct api_request *r, enum err result)
 {
 	if (result == OK || result == ERR_NOT_FOUND) return false;
 	if (result == ERR_CLOSED)
-		api_drop(r);
+		api_refuse_closed(r);
 	else
 		api_refuse(r, JS_STORE_FAILED, "a message cannot be read");
 	return true;

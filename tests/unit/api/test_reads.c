@@ -17,6 +17,7 @@ void __real_log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req 
 static unsigned reads, disk_reads;
 static struct {
 	unsigned after_count; /* the read by index with this number is held back; 0: none */
+	bool holds_next_by_seq;
 	struct log_group *group;
 	struct log_read_req *req;
 } delay;
@@ -40,6 +41,11 @@ void __wrap_log_read(struct log_group *g, struct log_read_req *r)
 void __wrap_log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req *r)
 {
 	disk_reads++;
+	if (delay.holds_next_by_seq) {
+		delay.holds_next_by_seq = false;
+		delay.req = r;
+		return;
+	}
 	__real_log_read_seq(g, seq, r);
 }
 
@@ -250,12 +256,40 @@ static void stream_is_deleted_during_a_read_ahead(void **state)
 	bed_close(&b);
 }
 
+static bool is_reported_missing;
+static void get_answered(struct peer_call *c, const struct wire_op *op)
+{
+	(void)c;
+	is_reported_missing = op && memmem(op->payload.p, op->payload.n, "stream not found", 16);
+}
+
+static void get_is_answered_if_its_stream_is_deleted_during_the_read(void **state)
+{
+	struct bed b;
+	(void)state;
+	scan_stream_open(&b);
+	delay.req = NULL;
+	delay.holds_next_by_seq = true;
+	peer_call(&b.p, SLICE("$JS.API.STREAM.MSG.GET.S"), SLICE_NULL, SLICE("{\"seq\":5}"), SECONDS(60), get_answered,
+		0);
+	bed_ask_for(&b, "$JS.API.STREAM.INFO.S", "", "\"messages\"");
+	assert_non_null(delay.req);
+	bed_ask_for(&b, "$JS.API.STREAM.DELETE.S", "", "\"success\":true");
+	sim_run_for(b.w.s, SECONDS(1));
+	delay.req->result = ERR_CLOSED;
+	delay.req->done(delay.req);
+	bed_make(&b, "", "");
+	assert_true(is_reported_missing);
+	bed_close(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(many_deletes_read_each_message_once),
 		cmocka_unit_test(long_stream_is_searched_not_scanned),
 		cmocka_unit_test(scan_finds_its_next_chunk_in_memory),
 		cmocka_unit_test(fast_scan_takes_the_read_ahead_over),
-		cmocka_unit_test(stream_is_deleted_during_a_read_ahead) };
+		cmocka_unit_test(stream_is_deleted_during_a_read_ahead),
+		cmocka_unit_test(get_is_answered_if_its_stream_is_deleted_during_the_read) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

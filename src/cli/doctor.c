@@ -66,6 +66,9 @@ int cli_doctor(struct nats_conn *conn, const struct options *o)
 	if (option_is_given(o, OPTION_stuck_after_ns))
 		(void)json_object_set_new(body, "stuck_after", json_integer((json_int_t)u64_max(o->stuck_after_ns, 1)));
 	json_t *answer = api_request(conn, o, "THEBES.DOCTOR", body, 0, NULL);
+	if (!answer && !conn->info.jetstream)
+		(void)fprintf(
+			stderr, "without storage, /doctor on the monitoring port (-m) has the findings of the node\n");
 	if (!answer) return EXIT_FAILED;
 	const json_t *findings = json_object_get(answer, "findings");
 	size_t critical_count = 0;

@@ -144,20 +144,12 @@ bool client_check_pending(struct client *c, size_t pending)
 static void output_prefetch(uintptr_t end, size_t bytes)
 {
 	enum { LINE_BYTES = 64, AHEAD_BYTES_MAX = 1024 };
-	for (size_t at = 0; at < size_min(bytes, AHEAD_BYTES_MAX) + LINE_BYTES; at += LINE_BYTES)
+	for (size_t at = 0; at < size_min(bytes, AHEAD_BYTES_MAX); at += LINE_BYTES)
 		__builtin_prefetch((const void *)(end + LINE_BYTES + at), 1);
 }
 
-static void client_send(struct client *c, const struct wire_msg *m)
+static __attribute__((noinline)) void client_send_large(struct client *c, const struct wire_msg *m)
 {
-	size_t bytes = wire_encode_bytes_max(m);
-	if (bytes <= CONN_RESERVE_MAX) {
-		uint8_t *to = conn_reserve(&c->conn, bytes);
-		size_t n = wire_msg_encode(to, m);
-		output_prefetch((uintptr_t)(to + n), n);
-		conn_commit(&c->conn, n);
-		return;
-	}
 	struct buf *line = &c->clients->line; /* two long names and a reply subject may exceed any reservation */
 	buf_clear(line);
 	line->n = wire_msg_line(buf_reserve(line, wire_line_bytes_max(m)), m);
@@ -165,6 +157,19 @@ static void client_send(struct client *c, const struct wire_msg *m)
 	conn_write(&c->conn, m->header);
 	conn_write(&c->conn, m->payload);
 	conn_write(&c->conn, WIRE_CRLF);
+}
+
+static inline __attribute__((always_inline)) void client_send(struct client *c, const struct wire_msg *m)
+{
+	size_t bytes = wire_encode_bytes_max(m);
+	if (bytes > CONN_RESERVE_MAX) {
+		client_send_large(c, m);
+		return;
+	}
+	uint8_t *to = conn_reserve(&c->conn, bytes);
+	size_t n = wire_msg_encode(to, m);
+	output_prefetch((uintptr_t)(to + n), n);
+	conn_commit(&c->conn, n);
 }
 
 static inline __attribute__((always_inline)) bool client_accepts(

@@ -183,7 +183,8 @@ static bool group_is_named(const struct router *r, const uint32_t *slots, uint32
 	return false;
 }
 
-static bool queue_deliver(struct router *r, const struct match *match, const struct match_group *g, const struct msg *m)
+static __attribute__((noinline)) bool queue_deliver(
+	struct router *r, const struct match *match, const struct match_group *g, const struct msg *m)
 {
 	const uint32_t *slots = match->slots + g->from, *remote = slots + g->local_count;
 	uint32_t remote_count = g->count - g->local_count;
@@ -194,7 +195,7 @@ static bool queue_deliver(struct router *r, const struct match *match, const str
 
 /* Sends an answer of the server to a hub through another node. The request came through that node, and the interest
  * in its reply subject may not have reached this node's own connection yet. */
-static bool detour_deliver(struct router *r, const struct match *match, const struct msg *m)
+static __attribute__((noinline)) bool detour_deliver(struct router *r, const struct match *match, const struct msg *m)
 {
 	for (uint32_t i = 0; i < match->plain_count; i++) {
 		struct sub *s = r->slots[match->slots[i]];

@@ -294,12 +294,9 @@ static void op_clear(struct wire_op *op)
 	op->used = 0;
 }
 
-enum wire_result wire_parse(struct wire_parser *p, struct slice in, struct wire_op *op)
+static __attribute__((noinline)) enum wire_result parse_general(
+	struct wire_parser *p, struct slice in, struct wire_op *op)
 {
-	ASSERT(p->scanned <= in.n);
-	op_clear(op);
-	enum wire_result hot;
-	if (p->scanned == 0 && parse_hot(p, in, op, &hot)) return hot;
 	op->header_bytes = op->total_bytes = 0; /* the fast path may have set them */
 	const uint8_t *lf = in.n == p->scanned ? NULL : memchr(in.p + p->scanned, '\n', in.n - p->scanned);
 	if (!lf) return line_incomplete(p, in, op);
@@ -320,6 +317,14 @@ enum wire_result wire_parse(struct wire_parser *p, struct slice in, struct wire_
 	if (row->parse_args) e = row->parse_args(v, args_split(args, v), op);
 	if (e != WIRE_ERROR_NONE) return parse_fail(op, e);
 	return row->has_body ? body_parse(p, in, op) : WIRE_OP;
+}
+
+enum wire_result wire_parse(struct wire_parser *p, struct slice in, struct wire_op *op)
+{
+	ASSERT(p->scanned <= in.n);
+	op_clear(op);
+	enum wire_result hot;
+	return p->scanned == 0 && parse_hot(p, in, op, &hot) ? hot : parse_general(p, in, op);
 }
 
 bool wire_body(struct wire_op *op, struct slice body)

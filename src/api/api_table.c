@@ -4,11 +4,11 @@
 
 static const struct api_row rows[] = {
 #define API(subject, type, names, tail, body, runs_on, order, rights, handler)                                         \
-	{ subject, type, names, API_TAIL_##tail, API_BODY_##body, API_ON_##runs_on, API_ORDER_##order,                 \
-		api_rights_##rights, api_##handler, NULL },
+	{ subject, type, sizeof(subject) - 1, names, API_TAIL_##tail, API_BODY_##body, API_ON_##runs_on,               \
+		API_ORDER_##order, api_rights_##rights, api_##handler, NULL },
 #define API_READ(subject, names, runs_on, rights, receiver)                                                            \
-	{ subject, "", names, API_TAIL_MORE, API_BODY_ANY, API_ON_##runs_on, API_ORDER_FOLLOWS, api_rights_##rights,   \
-		NULL, api_##receiver },
+	{ subject, "", sizeof(subject) - 1, names, API_TAIL_MORE, API_BODY_ANY, API_ON_##runs_on, API_ORDER_FOLLOWS,   \
+		api_rights_##rights, NULL, api_##receiver },
 #include "api.def"
 #undef API
 #undef API_READ
@@ -36,7 +36,7 @@ const struct api_row *api_row_find(struct slice subject, struct slice *names)
 	size_t best_n = 0;
 	*names = SLICE_NULL;
 	for (size_t i = 0; i < COUNT_OF(rows); i++) {
-		struct slice s = slice_of_str(rows[i].subject);
+		struct slice s = slice_of(rows[i].subject, rows[i].subject_bytes);
 		bool whole = subject.n == s.n || (subject.n > s.n && subject.p[s.n] == '.');
 		if (!whole || !slice_has_prefix(subject, s) || s.n < best_n) continue;
 		if ((subject.n > s.n) != (rows[i].names > 0)) continue;

@@ -61,6 +61,7 @@ typedef bool api_receiver(const struct api_arrival *q); /* returns false for "no
 
 struct api_row {
 	const char *subject, *type;
+	size_t subject_bytes;
 	unsigned names;
 	enum api_tail tail;
 	enum api_body body;

@@ -53,7 +53,9 @@ static void refuse_unreadable(struct api_request *r)
 
 void api_direct_header(struct buf *header, const struct api_request *r, const struct stream_msg *m)
 {
+	enum { ADDED_BYTES = 192 }; /* usually enough, so that the buffer is allocated once */
 	struct buf number = { 0 }, time = { 0 };
+	(void)buf_reserve(header, m->header.n + m->subject.n + ADDED_BYTES);
 	header_resume(header, m->header);
 	buf_append_u64(&number, m->seq);
 	time_print(&time, m->time_ns);

@@ -182,6 +182,15 @@ static unsigned days_of_month(int64_t year, unsigned month)
 	return days[month - 1] + (month == 2 && is_leap ? 1U : 0U);
 }
 
+/* Writes the last `count` digits of the number, and a separator. */
+static uint8_t *time_put(uint8_t *to, uint32_t number, unsigned count, char separator)
+{
+	for (unsigned i = count; i-- > 0; number /= 10) to[i] = (uint8_t)('0' + number % 10);
+	to[count] = (uint8_t)separator;
+	return to + count + 1;
+}
+
+/* Without printf, which took a seventh of the time of a get. */
 void time_print(struct buf *b, int64_t unix_ns)
 {
 	int64_t seconds = unix_ns / (int64_t)NS_PER_S, ns = unix_ns % (int64_t)NS_PER_S;
@@ -195,14 +204,19 @@ void time_print(struct buf *b, int64_t unix_ns)
 		days--;
 	}
 	struct civil c = civil_of_days(days);
-	buf_printf(b, "%04d-%02u-%02uT%02d:%02d:%02d", (int)c.year, c.month, c.day, (int)(of_day / 3600),
-		(int)(of_day / 60 % 60), (int)(of_day % 60));
+	uint8_t *begin = buf_reserve(b, sizeof "2026-01-01T00:00:00.123456789Z"), *to = begin;
+	to = time_put(to, (uint32_t)c.year, 4, '-');
+	to = time_put(to, c.month, 2, '-');
+	to = time_put(to, c.day, 2, 'T');
+	to = time_put(to, (uint32_t)(of_day / 3600), 2, ':');
+	to = time_put(to, (uint32_t)(of_day / 60 % 60), 2, ':');
+	to = time_put(to, (uint32_t)(of_day % 60), 2, ns ? '.' : 'Z');
 	if (ns) {
-		int digits = 9;
+		unsigned digits = 9;
 		for (; ns % 10 == 0; ns /= 10) digits--;
-		buf_printf(b, ".%0*d", digits, (int)ns);
+		to = time_put(to, (uint32_t)ns, digits, 'Z');
 	}
-	buf_append_byte(b, 'Z');
+	b->n += (size_t)(to - begin);
 }
 
 /* Parses exactly `digits` digits at the front of *s, at most max. */

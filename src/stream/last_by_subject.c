@@ -27,6 +27,8 @@ struct find_last {
 	struct slice subject_slice;
 	uint32_t id, id_next;  /* id_next: the next subject to check */
 	uint64_t block, found; /* block: the one being searched, from its start */
+	uint64_t
+		removed_seq; /* the subject's last sequence when its search began; if that changes, newer messages may be alive */
 	size_t budget;
 	uint64_t marks;
 	bool all, missed; /* all: no filter; missed: a subject's newest message was not found */
@@ -97,7 +99,7 @@ static void find_last_read_done(struct stream_read *r)
 	struct subject_entry *at = subjects_by_id(&s->machine.subjects, f->id);
 	/* the id belongs to another subject now */
 	if (at && !slice_eq(subjects_name(&s->machine.subjects, at), buf_slice(&f->subject))) at = NULL;
-	if (at && f->found && seq_index_is_live(&s->machine.seqs, f->found) && is_last_removed(s, at))
+	if (at && f->found && seq_index_is_live(&s->machine.seqs, f->found) && subject_last_seq(at) == f->removed_seq)
 		subjects_set_bounds(&s->machine.subjects, at, subject_first_seq_hint(at), f->found);
 	f->missed |= at && is_last_removed(s, at); /* removed during the read: the caller has to ask again */
 	f->id = UINT32_MAX;
@@ -149,6 +151,7 @@ static enum found find_last_next(struct find_last *f)
 		if (!e) return f->id_next < s->machine.subjects.table.id_next ? FOUND_NOT_YET : FOUND_NONE;
 		f->id = subjects_id(&s->machine.subjects, e);
 		f->id_next = f->id + 1;
+		f->removed_seq = subject_last_seq(e);
 		f->block = ix->last_seq >> SEQ_BLOCK_SHIFT;
 	}
 	return newest_block_of(f);

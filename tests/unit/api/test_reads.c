@@ -16,8 +16,8 @@ void __real_log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req 
 
 static unsigned reads, disk_reads;
 static struct {
-	unsigned after_count; /* the read by index with this number is held back; 0: none */
-	bool holds_next_by_seq;
+	unsigned after_count;  /* the read by index with this number is held back; 0: none */
+	uint64_t seq_max, seq; /* the next read by a sequence up to seq_max is held back; seq: its sequence */
 	struct log_group *group;
 	struct log_read_req *req;
 } delay;
@@ -41,8 +41,10 @@ void __wrap_log_read(struct log_group *g, struct log_read_req *r)
 void __wrap_log_read_seq(struct log_group *g, uint64_t seq, struct log_read_req *r)
 {
 	disk_reads++;
-	if (delay.holds_next_by_seq) {
-		delay.holds_next_by_seq = false;
+	if (seq <= delay.seq_max) {
+		delay.seq_max = 0;
+		delay.group = g;
+		delay.seq = seq;
 		delay.req = r;
 		return;
 	}
@@ -269,7 +271,7 @@ static void get_is_answered_if_its_stream_is_deleted_during_the_read(void **stat
 	(void)state;
 	scan_stream_open(&b);
 	delay.req = NULL;
-	delay.holds_next_by_seq = true;
+	delay.seq_max = 5;
 	peer_call(&b.p, SLICE("$JS.API.STREAM.MSG.GET.S"), SLICE_NULL, SLICE("{\"seq\":5}"), SECONDS(60), get_answered,
 		0);
 	bed_ask_for(&b, "$JS.API.STREAM.INFO.S", "", "\"messages\"");
@@ -283,6 +285,34 @@ static void get_is_answered_if_its_stream_is_deleted_during_the_read(void **stat
 	bed_close(&b);
 }
 
+static void delete_start(struct bed *b, const char *body)
+{
+	peer_call(
+		&b->p, SLICE("$JS.API.STREAM.MSG.DELETE.S"), SLICE_NULL, slice_of_str(body), SECONDS(60), answered, 0);
+	sim_run_for(b->w.s, SECONDS(1));
+}
+
+static void search_for_the_last_message_does_not_hide_newer_ones(void **state)
+{
+	struct bed b;
+	(void)state;
+	bed_open(&b);
+	bed_make(&b, "", NULL);
+	for (unsigned seq = 1; seq <= 1100; seq++) bed_publish(&b, seq == 1 || seq == 1100 ? "s.a" : "s.b");
+	bed_restart(&b);
+	delay.req = NULL;
+	delay.seq_max = 1;
+	delete_start(&b, "{\"seq\":1100,\"no_erase\":true}");
+	bed_publish(&b, "s.a");
+	bed_publish(&b, "s.a");
+	delete_start(&b, "{\"seq\":1102,\"no_erase\":true}");
+	bed_ask_for(&b, "$JS.API.STREAM.INFO.S", "", "\"messages\":1100,");
+	assert_non_null(delay.req);
+	__real_log_read_seq(delay.group, delay.seq, delay.req);
+	bed_ask_for(&b, "$JS.API.STREAM.MSG.GET.S", "{\"last_by_subj\":\"s.a\"}", "\"seq\":1101,");
+	bed_close(&b);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(many_deletes_read_each_message_once),
@@ -290,6 +320,7 @@ int main(void)
 		cmocka_unit_test(scan_finds_its_next_chunk_in_memory),
 		cmocka_unit_test(fast_scan_takes_the_read_ahead_over),
 		cmocka_unit_test(stream_is_deleted_during_a_read_ahead),
-		cmocka_unit_test(get_is_answered_if_its_stream_is_deleted_during_the_read) };
+		cmocka_unit_test(get_is_answered_if_its_stream_is_deleted_during_the_read),
+		cmocka_unit_test(search_for_the_last_message_does_not_hide_newer_ones) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

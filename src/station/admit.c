@@ -256,6 +256,7 @@ static enum admit_verdict check_discard_new(
 	if (c->discard_new_per_subject && a->publish.rollup == STREAM_ROLLUP_NONE &&
 		count >= (uint64_t)c->max_msgs_per_subject)
 		return reject(js_error_set(e, JS_STORE_FAILED, "maximum messages per subject exceeded"));
+	if (c->max_msgs <= 0 && c->max_bytes <= 0) return ADMIT_PASS;
 	/* a message that replaces an older one of its subject does not increase the number, and the bytes only by
 	 * the difference */
 	bool replaces = c->max_msgs_per_subject > 0 && !c->discard_new_per_subject &&

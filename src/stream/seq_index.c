@@ -194,6 +194,11 @@ static void extend(struct seq_index *ix, uint64_t seq)
 
 void seq_index_store(struct seq_index *ix, uint64_t seq, uint32_t subject, uint64_t bytes)
 {
+	seq_index_store_after(ix, seq, subject, bytes, seq);
+}
+
+void seq_index_store_after(struct seq_index *ix, uint64_t seq, uint32_t subject, uint64_t bytes, uint64_t previous_seq)
+{
 	extend(ix, seq);
 	if (ix->live == 0) ix->first_seq = seq;
 	seq_block_touch(ix, number_of(seq));
@@ -201,7 +206,10 @@ void seq_index_store(struct seq_index *ix, uint64_t seq, uint32_t subject, uint6
 	k->assigned = (uint16_t)(seq_block_slot(seq) + 1);
 	k->live++;
 	k->bytes += bytes;
-	block_add_subject(k, subject);
+	if (number_of(previous_seq) < k->number)
+		block_append_subject(k, (struct seq_block_subject) { subject, 1 });
+	else
+		block_add_subject(k, subject);
 	ix->live++;
 	ix->bytes += bytes;
 }

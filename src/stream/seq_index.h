@@ -45,6 +45,9 @@ void seq_index_init(struct seq_index *ix);
 void seq_index_deinit(struct seq_index *ix);
 /* The next sequence (last_seq + 1; on an empty index any higher one) holds a message. */
 void seq_index_store(struct seq_index *ix, uint64_t seq, uint32_t subject, uint64_t bytes);
+/* The same, if no live message of the subject is above `previous_seq`. If that is in an earlier block, the subjects of
+ * this one are not searched: in a bucket they are hundreds. */
+void seq_index_store_after(struct seq_index *ix, uint64_t seq, uint32_t subject, uint64_t bytes, uint64_t previous_seq);
 /* The next sequence holds no message. */
 void seq_index_skip(struct seq_index *ix, uint64_t seq);
 /* All sequences up to this one hold no message. */

@@ -118,7 +118,9 @@ static void step(struct model *m, struct seq_index *ix, unsigned *did)
 		uint64_t next = m->last + 1;
 		uint32_t subject = (uint32_t)below(m, SUBJECTS);
 		uint64_t bytes = 30 + below(m, 1000);
-		seq_index_store(ix, next, subject, bytes);
+		uint64_t previous = m->last;
+		while (previous && !(m->live[previous] && m->subject[previous] == subject)) previous--;
+		seq_index_store_after(ix, next, subject, bytes, previous);
 		m->live[next] = true;
 		m->subject[next] = subject;
 		m->bytes[next] = bytes;

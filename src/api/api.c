@@ -196,12 +196,10 @@ void api_refuse_err(struct api_request *r, enum err e)
 
 void api_refuse_closed(struct api_request *r)
 {
-	if (r->api->closing) {
+	if (r->api->closing)
 		api_drop(r);
-		return;
-	}
-	bool exists = catalogue_find(r->api->catalogue, r->account->name, slice_of_str(r->stream)) != NULL;
-	api_refuse(r, exists ? JS_UNAVAILABLE : JS_STREAM_NOT_FOUND, NULL);
+	else
+		api_refuse(r, JS_UNAVAILABLE, "the stream was deleted or moved during the read");
 }
 
 void api_time_print(struct buf *b, int64_t ns)

@@ -46,7 +46,7 @@ void direct_resume(struct direct_batch *d, enum err result)
 	}
 	stream_read_release(&r->read);
 	if (is_gone)
-		api_refuse_closed(r);
+		api_refuse(r, JS_STREAM_NOT_FOUND, NULL);
 	else if (doubt || result == ERR_CORRUPT)
 		api_refuse(r, JS_STORE_FAILED, doubt ? doubt : "a message is damaged");
 	else

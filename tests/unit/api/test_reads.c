@@ -258,11 +258,11 @@ static void stream_is_deleted_during_a_read_ahead(void **state)
 	bed_close(&b);
 }
 
-static bool is_reported_missing;
+static bool is_refused;
 static void get_answered(struct peer_call *c, const struct wire_op *op)
 {
 	(void)c;
-	is_reported_missing = op && memmem(op->payload.p, op->payload.n, "stream not found", 16);
+	is_refused = op && memmem(op->payload.p, op->payload.n, "deleted or moved", 16);
 }
 
 static void get_is_answered_if_its_stream_is_deleted_during_the_read(void **state)
@@ -281,7 +281,7 @@ static void get_is_answered_if_its_stream_is_deleted_during_the_read(void **stat
 	delay.req->result = ERR_CLOSED;
 	delay.req->done(delay.req);
 	bed_make(&b, "", "");
-	assert_true(is_reported_missing);
+	assert_true(is_refused);
 	bed_close(&b);
 }
 

@@ -12,6 +12,7 @@ static bool is_last_removed(const struct stream *s, const struct subject_entry *
 	return !seq_index_is_live(&s->machine.seqs, subject_last_seq(e));
 }
 
+enum { REPEATS_MAX = 64 }; /* in one search; each needs another message that is stored and removed during a read */
 enum { STEP_SUBJECTS = 16 * 1024 }; /* subjects per step, before other work continues */
 
 /* A search finds every unknown newest message that matches its filter. Requests for the same filter that arrive
@@ -30,6 +31,7 @@ struct find_last {
 	uint64_t
 		removed_seq; /* the subject's last sequence when its search began; if that changes, newer messages may be alive */
 	size_t budget;
+	unsigned repeat_count;
 	uint64_t marks;
 	bool all, missed; /* all: no filter; missed: a subject's newest message was not found */
 };
@@ -78,6 +80,15 @@ void finds_cancel_all(struct stream *s)
 		find_last_end(CONTAINER_OF(s->finds.next, struct find_last, link), ERR_CLOSED);
 }
 
+/* Begins the search for the last message of one subject, at the newest block. */
+static void find_last_choose(struct find_last *f, const struct subject_entry *e)
+{
+	const struct machine *m = &f->stream->machine;
+	f->id = subjects_id(&m->subjects, e);
+	f->removed_seq = subject_last_seq(e);
+	f->block = m->seqs.last_seq >> SEQ_BLOCK_SHIFT;
+}
+
 static void find_last_read_done(struct stream_read *r)
 {
 	struct find_last *f = CONTAINER_OF(r, struct find_last, read);
@@ -101,8 +112,14 @@ static void find_last_read_done(struct stream_read *r)
 	if (at && !slice_eq(subjects_name(&s->machine.subjects, at), buf_slice(&f->subject))) at = NULL;
 	if (at && f->found && seq_index_is_live(&s->machine.seqs, f->found) && subject_last_seq(at) == f->removed_seq)
 		subjects_set_bounds(&s->machine.subjects, at, subject_first_seq_hint(at), f->found);
-	f->missed |= at && is_last_removed(s, at); /* removed during the read: the caller has to ask again */
-	f->id = UINT32_MAX;
+	bool is_unknown = at && is_last_removed(s, at);
+	if (is_unknown && subject_last_seq(at) != f->removed_seq && f->repeat_count < REPEATS_MAX) {
+		f->repeat_count++;
+		find_last_choose(f, at);
+	} else {
+		f->missed |= is_unknown; /* removed during the read: the caller has to ask again */
+		f->id = UINT32_MAX;
+	}
 	find_last_step(f);
 }
 
@@ -145,14 +162,11 @@ static struct subject_entry *next_with_last_removed(
 static enum found find_last_next(struct find_last *f)
 {
 	struct stream *s = f->stream;
-	const struct seq_index *ix = &s->machine.seqs;
 	if (f->id == UINT32_MAX) {
 		struct subject_entry *e = next_with_last_removed(s, buf_slice(&f->filter), &f->id_next, &f->budget);
 		if (!e) return f->id_next < s->machine.subjects.table.id_next ? FOUND_NOT_YET : FOUND_NONE;
-		f->id = subjects_id(&s->machine.subjects, e);
+		find_last_choose(f, e);
 		f->id_next = f->id + 1;
-		f->removed_seq = subject_last_seq(e);
-		f->block = ix->last_seq >> SEQ_BLOCK_SHIFT;
 	}
 	return newest_block_of(f);
 }

@@ -292,24 +292,57 @@ static void delete_start(struct bed *b, const char *body)
 	sim_run_for(b->w.s, SECONDS(1));
 }
 
+/* Deletes the last message of s.a. The search for the one before it waits for its read of sequence 1. */
+static void held_search_open(struct bed *b)
+{
+	bed_open(b);
+	bed_make(b, "", NULL);
+	for (unsigned seq = 1; seq <= 1100; seq++) bed_publish(b, seq == 1 || seq == 1100 ? "s.a" : "s.b");
+	bed_restart(b);
+	delay.req = NULL;
+	delay.seq_max = 1;
+	delete_start(b, "{\"seq\":1100,\"no_erase\":true}");
+	assert_non_null(delay.req);
+}
+
+/* Afterwards 1101 is the last message of s.a, which only a search can tell. */
+static void store_two_and_delete_one(struct bed *b)
+{
+	bed_publish(b, "s.a");
+	bed_publish(b, "s.a");
+	delete_start(b, "{\"seq\":1102,\"no_erase\":true}");
+	bed_ask_for(b, "$JS.API.STREAM.INFO.S", "", "\"messages\":1100,");
+}
+
 static void search_for_the_last_message_does_not_hide_newer_ones(void **state)
 {
 	struct bed b;
 	(void)state;
-	bed_open(&b);
-	bed_make(&b, "", NULL);
-	for (unsigned seq = 1; seq <= 1100; seq++) bed_publish(&b, seq == 1 || seq == 1100 ? "s.a" : "s.b");
-	bed_restart(&b);
-	delay.req = NULL;
-	delay.seq_max = 1;
-	delete_start(&b, "{\"seq\":1100,\"no_erase\":true}");
-	bed_publish(&b, "s.a");
-	bed_publish(&b, "s.a");
-	delete_start(&b, "{\"seq\":1102,\"no_erase\":true}");
-	bed_ask_for(&b, "$JS.API.STREAM.INFO.S", "", "\"messages\":1100,");
-	assert_non_null(delay.req);
+	held_search_open(&b);
+	store_two_and_delete_one(&b);
 	__real_log_read_seq(delay.group, delay.seq, delay.req);
 	bed_ask_for(&b, "$JS.API.STREAM.MSG.GET.S", "{\"last_by_subj\":\"s.a\"}", "\"seq\":1101,");
+	bed_close(&b);
+}
+
+static void consumer_of_last_messages_gets_one_that_is_stored_during_its_search(void **state)
+{
+	struct bed b;
+	(void)state;
+	held_search_open(&b);
+	struct log_read_req *read_of_delete = delay.req;
+	delay.seq_max = 1;
+	peer_call(&b.p, SLICE("$JS.API.CONSUMER.DURABLE.CREATE.S.L"), SLICE_NULL,
+		SLICE("{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"L\",\"ack_policy\":\"explicit\","
+		      "\"deliver_policy\":\"last_per_subject\",\"filter_subject\":\"*.a\"}}"),
+		SECONDS(60), answered, 0);
+	sim_run_for(b.w.s, SECONDS(1));
+	assert_ptr_not_equal(delay.req, read_of_delete);
+	store_two_and_delete_one(&b);
+	__real_log_read_seq(delay.group, delay.seq, delay.req);
+	sim_run_for(b.w.s, SECONDS(1));
+	__real_log_read_seq(delay.group, delay.seq, read_of_delete);
+	bed_ask_for(&b, "$JS.API.CONSUMER.INFO.S.L", "", "\"num_pending\":1,");
 	bed_close(&b);
 }
 
@@ -321,6 +354,7 @@ int main(void)
 		cmocka_unit_test(fast_scan_takes_the_read_ahead_over),
 		cmocka_unit_test(stream_is_deleted_during_a_read_ahead),
 		cmocka_unit_test(get_is_answered_if_its_stream_is_deleted_during_the_read),
-		cmocka_unit_test(search_for_the_last_message_does_not_hide_newer_ones) };
+		cmocka_unit_test(search_for_the_last_message_does_not_hide_newer_ones),
+		cmocka_unit_test(consumer_of_last_messages_gets_one_that_is_stored_during_its_search) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

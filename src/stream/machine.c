@@ -166,7 +166,8 @@ static enum err apply_msg(struct machine *m, const struct record *r, struct mach
 	struct subject_entry *e = subjects_get(&m->subjects, r->subject);
 	uint32_t id = subjects_id(&m->subjects, e);
 	bool was_empty = m->seqs.live == 0;
-	seq_index_store_after(&m->seqs, r->seq, id, bytes, subject_last_seq(e));
+	/* For other subjects, version 0.1 may have stored a last sequence that is too low. */
+	seq_index_store_after(&m->seqs, r->seq, id, bytes, subject_is_kept(e) ? subject_last_seq(e) : r->seq);
 	subjects_added(&m->subjects, e, r->seq, bytes, machine_keeps(m));
 	machine_note_expiry(m, &m->expiries, r, id);
 	m->last_time_ns = r->time_ns;

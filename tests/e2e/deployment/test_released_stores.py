@@ -4,6 +4,7 @@
     build/venv/bin/python tests/e2e/deployment/test_released_stores.py PATH/TO/thebes tests/e2e/stores/COMMIT.tar.xz
 """
 import asyncio
+import json
 import re
 import subprocess
 import sys
@@ -16,16 +17,16 @@ import nats
 import pytest
 
 import harness
-from cli_run import bad, good, thebes
+from cli_run import bad, good, lines, thebes
 from dead_letters import add_group, add_stream, fetch, letters, payload, refuse, settings
-from replicas import request
+from replicas import eventually, request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release]
 
 CONFIG = "max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }\n"
 COUNT, FETCHED, ACKED, DELETED = 500, 100, 90, 200
 STREAMS = {"LOG": "limits", "QUEUE": "workqueue"}
-LEVELS = {"5715a45.tar.xz": 1, "c4ab2bd8.tar.xz": 2, "0f997898.tar.xz": 3, "5ba8b3bb.tar.xz": 4}
+LEVELS = {"5715a45.tar.xz": 1, "c4ab2bd8.tar.xz": 2, "0f997898.tar.xz": 3, "5ba8b3bb.tar.xz": 4, "0ad4baac.tar.xz": 5}
 USERS = "authorization { users: [{user: root, password: p}] }\naccounts { SYS { users: [{user: admin, password: p}] } }\nsystem_account: SYS"
 
 
@@ -59,6 +60,42 @@ async def check_features_of_level_2(nc):
     assert (push.config.deliver_subject, push.ack_floor.stream_seq) == ("pushed", 1)
 
 
+async def has_messages(nc, stream, count):
+    await eventually(lambda: request(nc, f"STREAM.INFO.{stream}"), lambda info: info["state"]["messages"] == count, f"{count} messages in {stream}")
+
+
+async def add_features_of_level_5(nc, server):
+    """A flow, a mirror and a filtered group read a station with lineage and a delayed message. Streams have a counter and an atomic batch."""
+    for words in (("station", "add", "orders", "--lineage"), ("station", "add", "big"), ("group", "add", "orders", "review", "--where", "payload.total > 100"),
+                  ("flow", "add", "select", "--from", "orders", "--where", "payload.total > 100", "--to", "big"),
+                  ("produce", "orders", '{"total": 5}'), ("produce", "orders", '{"total": 500}'), ("produce", "orders", "{}", "--at", "2126-01-01 00:00")):
+        good(thebes(*words, "--server", server.url()))
+    for config in ({"name": "COUNT", "subjects": ["count"], "allow_msg_counter": True}, {"name": "BATCH", "subjects": ["batch"], "allow_atomic": True},
+                   {"name": "COPY", "mirror": {"name": "BATCH"}}):
+        assert "error" not in await request(nc, f"STREAM.CREATE.{config['name']}", config)
+    await nc.request("count", b"", headers={"Nats-Incr": "+5"}, timeout=30)
+    await nc.request("batch", b"1", headers={"Nats-Batch-Id": "b", "Nats-Batch-Sequence": "1"}, timeout=30)
+    await nc.request("batch", b"2", headers={"Nats-Batch-Id": "b", "Nats-Batch-Sequence": "2", "Nats-Batch-Commit": "1"}, timeout=30)
+    await has_messages(nc, "COPY", 2)
+    good(thebes("consume", "big", "--group", "first", "--count", "1", "--server", server.url()))
+
+
+async def check_features_of_level_5(nc, server):
+    """The flow and the mirror continue where they were: they neither repeat nor miss a message."""
+    def run(*words):
+        return thebes(*words, "--server", server.url())
+
+    assert json.loads((await nc.request("count", b"", headers={"Nats-Incr": "+1"}, timeout=30)).data)["val"] == "6"
+    await nc.request("batch", b"3", timeout=30)
+    await has_messages(nc, "COPY", 3)
+    assert [(await nc.jetstream(timeout=30).get_msg("COPY", seq)).data for seq in (1, 2, 3)] == [b"1", b"2", b"3"]
+    good(run("produce", "orders", '{"total": 700}'))
+    for station, group in (("orders", "review"), ("big", "second")):
+        assert lines(run("consume", station, "--group", group, "--count", "2")) == [{"total": 500}, {"total": 700}]
+    assert "2126-01-01" in good(run("schedule", "ls", "orders"))
+    assert "select" in good(run("trace", "orders", "2"))
+
+
 def unpack(archive, tmp_path):
     (tmp_path / "server0").mkdir()
     subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", tmp_path / "server0"], check=True)
@@ -72,6 +109,8 @@ async def write_store(binary, archive):
         js = nc.jetstream()
         if LEVELS[Path(archive).name] >= 2:
             await add_features_of_level_2(nc)
+        if LEVELS[Path(archive).name] >= 5:
+            await add_features_of_level_5(nc, server)
         for name, retention in STREAMS.items():
             await js.add_stream(name=name, subjects=[f"{name}.*"], retention=retention)
             for number in range(1, COUNT + 1):
@@ -99,6 +138,8 @@ async def test_store_opens_with_all_messages_and_positions(archive, make_server,
         js = nc.jetstream(timeout=20)
         if LEVELS[archive.name] >= 2:
             await check_features_of_level_2(nc)
+        if LEVELS[archive.name] >= 5 and not added:
+            await check_features_of_level_5(nc, server)
         for name, numbers in live.items():
             assert (await js.stream_info(name)).state.messages == len(numbers) + added
             for number in numbers:

@@ -66,11 +66,11 @@ static const struct pattern *range_find(const struct range *r, struct slice toke
 /* Returns the patterns of r whose next token is `token`. */
 static struct range range_next(struct range r, struct slice token)
 {
-	/* Few patterns have a wildcard, and those come first. */
-	if (r.from == r.to || token_compare(pattern_token(r.from, r.at), token) > 0)
-		return (struct range) { r.from, r.from, r.at };
-	r.from = range_find(&r, token, true);
-	r.to = range_find(&r, token, false);
+	/* The ends often decide: few patterns have a wildcard, and those come first; many begin alike. */
+	int first_order = r.from == r.to ? 1 : token_compare(pattern_token(r.from, r.at), token);
+	if (first_order > 0) return (struct range) { r.from, r.from, r.at };
+	if (first_order < 0) r.from = range_find(&r, token, true);
+	if (token_compare(pattern_token(r.to - 1, r.at), token) > 0) r.to = range_find(&r, token, false);
 	r.at += token.n + 1;
 	return r;
 }

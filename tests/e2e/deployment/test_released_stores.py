@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release]
 CONFIG = "max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }\n"
 COUNT, FETCHED, ACKED, DELETED = 500, 100, 90, 200
 STREAMS = {"LOG": "limits", "QUEUE": "workqueue"}
-LEVELS = {"5715a45.tar.xz": 1, "c4ab2bd8.tar.xz": 2, "0f997898.tar.xz": 3, "5ba8b3bb.tar.xz": 4, "0ad4baac.tar.xz": 5}
+LEVELS = {"5715a45.tar.xz": 1, "c4ab2bd8.tar.xz": 2, "0f997898.tar.xz": 3, "5ba8b3bb.tar.xz": 4, "4e850cb1.tar.xz": 5}
 USERS = "authorization { users: [{user: root, password: p}] }\naccounts { SYS { users: [{user: admin, password: p}] } }\nsystem_account: SYS"
 
 
@@ -66,7 +66,9 @@ async def has_messages(nc, stream, count):
 
 async def add_features_of_level_5(nc, server):
     """A flow, a mirror and a filtered group read a station with lineage and a delayed message. Streams have a counter and an atomic batch."""
-    for words in (("station", "add", "orders", "--lineage"), ("station", "add", "big"), ("group", "add", "orders", "review", "--where", "payload.total > 100"),
+    ageless = ("--retention", "messages", "--max-msgs", "1000")  # the default would empty the archived stations after an hour
+    for words in (("station", "add", "orders", "--lineage", *ageless), ("station", "add", "big", *ageless),
+                  ("group", "add", "orders", "review", "--where", "payload.total > 100"),
                   ("flow", "add", "select", "--from", "orders", "--where", "payload.total > 100", "--to", "big"),
                   ("produce", "orders", '{"total": 5}'), ("produce", "orders", '{"total": 500}'), ("produce", "orders", "{}", "--at", "2126-01-01 00:00")):
         good(thebes(*words, "--server", server.url()))

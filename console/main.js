@@ -3,7 +3,7 @@
 
 import { frameView, revealCurrentLink } from "./app/frame.js";
 import { loginView } from "./app/login.js";
-import { checkLogin, connection, onLoginChange } from "./app/connection.js";
+import { connect, connection, onLoginChange } from "./app/connection.js";
 import { applyTheme } from "./app/theme.js";
 import { activity } from "./lib/api.js";
 import { h, mount, redraw, whenDrawn } from "./lib/dom.js";
@@ -14,7 +14,7 @@ import { can, session } from "./lib/session.js";
 import { button } from "./ui/controls.js";
 import { closeDialogs, dialogsView } from "./ui/dialog.js";
 import { pageHeader } from "./ui/layout.js";
-import { empty, failure, noRight, skeleton } from "./ui/states.js";
+import { empty, failure, noRight, payloadsHidden, skeleton } from "./ui/states.js";
 import { toastsView } from "./ui/toast.js";
 
 /** @typedef {import("./lib/dom.js").View} View */
@@ -37,7 +37,7 @@ async function viewOf(route, page) {
 		const text = "This page needs JetStream: start the server with -js, and enable it for your account.";
 		return () => plainPage(route.title, empty({ icon: "station", title: "This server stores no messages", text }));
 	}
-	if (!isOffered(route, can)) return () => plainPage(route.title, noRight("open this page"));
+	if (!isOffered(route, can)) return () => plainPage(route.title, route.rights?.includes("payloads") ? payloadsHidden() : noRight("open this page"));
 	try {
 		const module = await import(`./pages/${route.module}.js`);
 		return page.signal.aborted ? () => null : module.default(page);
@@ -94,7 +94,7 @@ function rootView() {
 	const { page, route, id } = shown;
 	// Widgets ask for data while the document is patched, so the sweep comes after that.
 	queueMicrotask(() => page.sweep());
-	return [frameView(route, h("div.page", { key: id }, pageView(shown))), dialogsView(), toastsView()];
+	return [frameView(route, h("div.page", { key: id }, pageView(shown)), page.staleSince()), dialogsView(), toastsView()];
 }
 
 activity.onChange = redraw;
@@ -104,4 +104,4 @@ addEventListener("hashchange", navigate);
 document.addEventListener("visibilitychange", redraw);
 applyTheme();
 mount(/** @type {Element} */ (document.getElementById("console")), rootView);
-void checkLogin();
+void connect();

@@ -2,8 +2,11 @@
 groups:
   - name: thebes-nodes
     rules:
+      # A target is a node if it had a node's metrics, or this alert, within a day. So the alert lasts as long as the outage.
       - alert: ThebesNodeDown
-        expr: up == 0 and on (job, instance) last_over_time(thebes_start_time_seconds[1h])
+        expr: >-
+          up == 0 and on (job, instance)
+          (last_over_time(thebes_start_time_seconds[1d]) or last_over_time(ALERTS{alertname="ThebesNodeDown"}[1d]))
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -61,11 +64,11 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is left for messages"
           description: Enlarge the volume, or shorten the retention of the largest stations.
       - alert: ThebesDiskWillBeFull
-        expr: predict_linear(thebes_disk_usable_bytes[1h], 6 * 3600) < 0
+        expr: predict_linear(thebes_disk_usable_bytes[1h], 6 * 3600) < 0 or thebes_disk_usable_bytes / thebes_disk_size_bytes < 0.001
         for: 15m
         labels: { severity: critical }
         annotations:
-          summary: The disk of {{ $labels.instance }} will be full within six hours
+          summary: The disk of {{ $labels.instance }} is full, or will be within six hours
           description: Enlarge the volume, or shorten the retention of the largest stations.
       - alert: ThebesPublishesRefused
         expr: increase(thebes_publishes_refused_total[5m]) > 0
@@ -140,3 +143,64 @@ groups:
         annotations:
           summary: A replica of {{ $labels.station }} lacks {{ $value }} entries
           description: "`thebes cluster status` names the node. Check its disk and network."
+
+  - name: thebes-flows
+    rules:
+      - alert: ThebesFlowWaits
+        expr: max without (instance, pod) (thebes_flow_waiting) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Flow {{ $labels.flow }} waits for a target, a right, a function or a connector
+          description: "`thebes flow info` shows the reason."
+      - alert: ThebesFlowBehind
+        expr: max without (instance, pod) (thebes_flow_lag > 10000 or thebes_flow_source_lag > 10000)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Flow {{ $labels.flow }} has {{ $value }} messages to handle
+          description: "`thebes flow info` shows whether it is paused, waits or is too slow."
+      - alert: ThebesFlowWindowOverdue
+        expr: max without (instance, pod) (thebes_flow_window_overdue_seconds) > 60
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Flow {{ $labels.flow }} does not close its windows in time
+          description: "`thebes flow info` names the partition that keeps them open."
+      - alert: ThebesFlowFails
+        expr: max without (instance, pod) (increase(thebes_flow_failed_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: Flow {{ $labels.flow }} makes dead letters
+          description: "`thebes dls ls` lists them with their causes."
+      - alert: ThebesFlowMissesMessages
+        expr: max without (instance, pod) (increase(thebes_flow_missed_total[1h])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: Flow {{ $labels.flow }} has missed messages
+          description: "Its source removed them first, or they were too large. Lengthen the retention of the source."
+      - alert: ThebesFlowHoldsSourceDisk
+        expr: max without (instance, pod) (thebes_flow_source_held_bytes) > 10 * 2^30
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Another system keeps {{ $value | humanize1024 }}B for flow {{ $labels.flow }}
+          description: "Its disk fills until the flow continues or is removed. See `thebes flow info`."
+
+  - name: thebes-backups-and-tiers
+    rules:
+      # For daily backups. An account has no series before its first backup.
+      - alert: ThebesBackupOld
+        expr: min without (instance, pod) (thebes_backup_age_seconds) > 26 * 3600
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The last verified backup of account {{ $labels.account }} is {{ $value | humanizeDuration }} old
+          description: "`thebes backups status` shows it. Check the job that runs `thebes backup`."
+      - alert: ThebesTierRequestsFail
+        expr: increase(thebes_tier_failures_total[10m]) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: Requests of {{ $labels.instance }} to tiers keep failing
+          description: "`thebes tier test` checks a bucket and its credentials."

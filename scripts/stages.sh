@@ -26,7 +26,7 @@ stage_reference() {
 stage_tools() {
 	venv_make tests/e2e/requirements.txt && go_ensure && go_tool github.com/nats-io/natscli/nats "$NATS_CLI_VERSION" nats || return 1
 	if [ -n "$QUICK" ]; then return 0; fi
-	if [ -n "$FULL" ]; then further_tools || return 1; fi
+	if [ -n "$FULL" ]; then further_tools && keycloak_install || return 1; fi
 	conda_tools seaweedfs "the tests with S3" seaweedfs=4.18 && deployment_tools && driver_servers || return 1
 	venv_make tests/e2e/functions/requirements.txt "$BUILD/functions-venv" || return 1
 	venv_make tests/e2e/web/requirements.txt "$BUILD/openapi-venv" || return 1 # schemathesis needs a newer pytest
@@ -43,9 +43,19 @@ further_tools() {
 		go_tool github.com/nats-io/nsc/v2 "$NSC_VERSION" nsc && go -C tests/e2e/monitoring/otlp_receiver build -o "$TOOLS/bin/otlp_receiver" .
 }
 
+keycloak_install() {
+	local version=26.7.3 home=$TOOLS/keycloak
+	if [ -e "$home/.$version" ]; then return 0; fi
+	if ! has_command mvn; then say "no Maven, so the test with Keycloak is skipped"; return 0; fi
+	rm -rf "$home" && mvn -q -B dependency:copy "-Dartifact=org.keycloak:keycloak-quarkus-dist:$version:tar.gz" "-DoutputDirectory=$home" &&
+		tar -xzf "$home"/*.tar.gz -C "$home" --strip-components=1 || return 1
+	# It would look for SSSD on the machine's bus.
+	DBUS_SYSTEM_BUS_ADDRESS=unix:path=$home/no-bus "$home/bin/kc.sh" build --db dev-file && touch "$home/.$version"
+}
+
 # Playwright drives Debian's Chromium, and downloads no browser of its own.
 browser_tools() {
-	packages_install chromium:chromium fonts-liberation && npm_install tests/e2e/console &&
+	packages_install chromium:chromium fonts-liberation && npm_install tests/e2e/console && npm_install tests/e2e/sign_in &&
 		"$VENV/bin/pip" install --quiet --disable-pip-version-check -r tests/e2e/console/requirements.txt
 }
 

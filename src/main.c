@@ -414,6 +414,19 @@ static bool is_version(const char *word)
 	return false;
 }
 
+static bool is_json_flag(const char *word) { return strcmp(word, "--json") == 0 || strcmp(word, "-j") == 0; }
+
+static int version_main(int argc, char **argv)
+{
+	bool is_json = false;
+	for (int i = 1; i < argc; i++) is_json |= is_json_flag(argv[i]);
+	if (is_json)
+		(void)printf("{\"version\":\"%s\",\"nats_version\":\"%s\"}\n", THEBES_VERSION, NODE_NATS_VERSION);
+	else
+		(void)printf("thebes: v%s (NATS v%s)\n", THEBES_VERSION, NODE_NATS_VERSION);
+	return 0;
+}
+
 int main(int argc, char **argv)
 {
 	const char *slash = argc > 0 ? strrchr(argv[0], '/') : NULL;
@@ -424,9 +437,6 @@ int main(int argc, char **argv)
 		return server_main(argc - 1, args + 1, "thebes server", "thebes");
 	if (argc > 1 && strcmp(argv[1], "worker") == 0)
 		return worker_child_main(worker_profiles, COUNT_OF(worker_profiles), argc - 2, argv + 2);
-	if (argc > 1 && is_version(argv[1])) {
-		(void)printf("thebes: v%s (NATS v%s)\n", THEBES_VERSION, NODE_NATS_VERSION);
-		return 0;
-	}
+	if (argc > 1 && is_version(argv[argc > 2 && is_json_flag(argv[1]) ? 2 : 1])) return version_main(argc, argv);
 	return cli_main(argc, argv);
 }

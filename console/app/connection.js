@@ -4,20 +4,30 @@
 import { activity, ApiError, get, send } from "../lib/api.js";
 import { redraw } from "../lib/dom.js";
 import { session } from "../lib/session.js";
+import { errorText } from "../ui/toast.js";
+import { askAtNextSignIn, finishSignIn } from "./sign-in.js";
 
 const CHECK_MS = 4000;
 const CHECK_TIMEOUT_MS = 15_000;
+const NO_COOKIE = "The browser did not keep the cookie of the login.";
 
 export const connection = {
 	/** @type {"starting" | "login" | "ready"} */
 	state: "starting",
 	/** How users log in: "password", "token" or "none". */
 	method: "password",
+	/** @type {Api.SignInProvider[]} */
+	providers: [],
+	/** Why the last attempt to log in has failed. */
+	loginProblem: "",
 	hasExpired: false,
 	isLost: false,
 	problem: "",
 	/** @type {Api.Cluster | undefined} */
 	health: undefined,
+	/** When `health` arrived, in milliseconds. */
+	healthTime: 0,
+	isHealthStale: false,
 };
 
 let onChange = () => {};
@@ -42,7 +52,14 @@ function begin(answer) {
 	// Nothing that was loaded for one user may stay for the next.
 	if (session.node && (session.user !== answer.user || session.account !== answer.account)) return location.reload();
 	Object.assign(session, answer);
+	connection.loginProblem = "";
 	return enter("ready");
+}
+
+/** An answer with an error means that the server is there; the pages report it. @param {AbortSignal} signal */
+async function checkHealth(signal) {
+	const health = await get("cluster", {}, signal).catch(() => undefined);
+	Object.assign(connection, { isHealthStale: !health }, health && { health, healthTime: Date.now() });
 }
 
 export async function checkLogin() {
@@ -51,13 +68,12 @@ export async function checkLogin() {
 	clearTimeout(timer);
 	try {
 		const login = await get("login", {}, signal);
-		const answer = (login.logged_in || login.method === "none") && (await get("session", {}, signal));
+		const answer = (login.logged_in || (login.method === "none" && !login.providers)) && (await get("session", {}, signal));
 		if (check !== lastCheck) return;
-		Object.assign(connection, { method: login.method, isLost: false });
+		Object.assign(connection, { method: login.method, providers: login.providers?.filter((each) => each.console) ?? [], isLost: false });
 		if (answer) begin(answer);
 		else enter("login");
-		// An answer with an error means that the server is there; the pages report it.
-		if (answer && answer.jetstream) connection.health = await get("cluster", {}, signal).catch(() => connection.health);
+		if (answer && answer.jetstream) await checkHealth(signal);
 	} catch (error) {
 		if (!(error instanceof ApiError)) throw error;
 		if (error.status !== 401) Object.assign(connection, { isLost: true, problem: error.message });
@@ -66,11 +82,18 @@ export async function checkLogin() {
 	redraw();
 }
 
+/** The first check, after the end of a sign-in if the browser comes from a provider. */
+export async function connect() {
+	// A working login clears the problem before it is shown.
+	connection.loginProblem = await finishSignIn().then((isSignedIn) => (isSignedIn ? NO_COOKIE : ""), errorText);
+	await checkLogin();
+}
+
 /** @param {string} user @param {string} password */
 export async function logIn(user, password) {
 	await send("POST", "login", { body: { ...(connection.method === "password" && { user }), password, cookie: true } });
 	await checkLogin();
-	if (connection.state === "login") throw new Error("The browser did not keep the cookie of the login.");
+	if (connection.state === "login") throw new Error(NO_COOKIE);
 }
 
 export async function logOut() {
@@ -78,6 +101,7 @@ export async function logOut() {
 	enter("starting");
 	try {
 		await send("POST", "logout");
+		if (connection.providers.length) askAtNextSignIn();
 		location.replace(location.pathname);
 	} catch (error) {
 		await checkLogin();

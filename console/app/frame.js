@@ -8,6 +8,7 @@ import { can, session } from "../lib/session.js";
 import { button } from "../ui/controls.js";
 import { openDialog } from "../ui/dialog.js";
 import { icon, logo } from "../ui/icons.js";
+import { age } from "../ui/states.js";
 import { act } from "../ui/toast.js";
 import { connection, logOut } from "./connection.js";
 import { openJump } from "./jump.js";
@@ -42,7 +43,7 @@ function account() {
 		h(
 			"div.person",
 			h("span.avatar", { "aria-hidden": true }, session.user ? [...session.user][0].toUpperCase() : icon("user")),
-			h("div", h("p.truncate", name), h("p.truncate", place || (isAnonymous ? "This server has no users" : can("management") ? "Management" : "Application"))),
+			h("div", h("p.truncate", name), h("p.truncate", place || (isAnonymous ? "This server has no users" : can("management") ? "Management" : can("change") ? "Application" : "Viewer"))),
 			!isAnonymous && button("Log out", { icon: "logout", iconOnly: true, kind: "quiet", onclick: () => act(logOut) }),
 		),
 	);
@@ -66,28 +67,31 @@ function openDrawer(current) {
 	);
 }
 
-/** @param {string} tone @param {string} name @param {string} title @param {string} text @param {boolean} [hasLink] */
+/** @param {string} tone @param {string} name @param {string} title @param {import("../lib/dom.js").View} text @param {boolean} [hasLink] */
 function banner(tone, name, title, text, hasLink) {
 	const link = hasLink && h("a", { href: "#/cluster" }, "Show the nodes");
-	return h("div.banner", { class: tone }, icon(name), h("p", h("strong", title), ` ${text} `, link));
+	return h("div.banner", { class: tone }, icon(name), h("p", h("strong", title), " ", text, " ", link));
 }
 
-function banners() {
+/** @param {number | undefined} staleSince */
+function banners(staleSince) {
 	const { health, isLost } = connection;
-	if (isLost) return banner("bad", "warning", "The server does not answer.", "What you see may be out of date. The console keeps trying.");
+	if (isLost) return banner("bad", "warning", "The server does not answer.", ["The console keeps trying. ", age(staleSince ?? connection.healthTime)]);
+	const healthAge = connection.isHealthStale && [" ", age(connection.healthTime)];
 	const nodes = health?.nodes ?? [];
 	const down = nodes.filter((node) => !node.online).map((node) => node.name);
 	const full = health?.is_cluster ? nodes.filter((node) => node.disk_full).map((node) => node.name) : [];
 	const cause = down.length ? `${plural(down.length, "node")} of ${nodes.length} ${down.length > 1 ? "are" : "is"} down: ${down.join(", ")}.` : "";
 	const remedy = "New messages are refused. Purge or remove a station, or add space.";
 	return [
-		health?.disk_full && banner("bad", "disk", full.length ? `The disk is full on ${full.join(", ")}.` : "The disk is full.", remedy),
-		health?.degraded && banner("warn", "warning", "The cluster is degraded.", cause || "Some stations have no leader.", true),
+		health?.disk_full && banner("bad", "disk", full.length ? `The disk is full on ${full.join(", ")}.` : "The disk is full.", [remedy, healthAge]),
+		health?.degraded && banner("warn", "warning", "The cluster is degraded.", [cause || "Some stations have no leader.", healthAge], true),
+		staleSince !== undefined && banner("warn", "clock", "Figures on this page are out of date.", age(staleSince)),
 	];
 }
 
-/** @param {Route | undefined} route @param {import("../lib/dom.js").View} content */
-export function frameView(route, content) {
+/** @param {Route | undefined} route @param {import("../lib/dom.js").View} content @param {number | undefined} staleSince */
+export function frameView(route, content, staleSince) {
 	const skip = (/** @type {Event} */ event) => (event.preventDefault(), document.querySelector("main")?.focus());
 	return h(
 		"div.frame",
@@ -97,9 +101,9 @@ export function frameView(route, content) {
 			"header.top-bar",
 			button("Menu", { icon: "menu", iconOnly: true, kind: "quiet", onclick: () => openDrawer(route) }),
 			brand(),
-			button("Jump to a station or page", { icon: "search", iconOnly: true, kind: "quiet", onclick: openJump }),
+			button("Jump to an object or page", { icon: "search", iconOnly: true, kind: "quiet", onclick: openJump }),
 		),
-		h("main", { id: "content", tabindex: -1 }, h("div.banners", { role: "status" }, banners()), content),
+		h("main", { id: "content", tabindex: -1 }, h("div.banners", { role: "status" }, banners(staleSince)), content),
 	);
 }
 

@@ -1,49 +1,79 @@
 // SPDX-License-Identifier: Apache-2.0
-// The quick jump to a page or a station. The server searches the stations, because there may be thousands.
+// The quick jump to a page or an object.
 
-import { get } from "../lib/api.js";
+import { ApiError } from "../lib/api.js";
 import { h, redraw, whenDrawn } from "../lib/dom.js";
-import { plural } from "../lib/format.js";
-import { go, href } from "../lib/router.js";
+import { go } from "../lib/router.js";
 import { isOffered, ROUTES } from "../lib/routes.js";
 import { can } from "../lib/session.js";
 import { openDialog } from "../ui/dialog.js";
 import { icon } from "../ui/icons.js";
+import { KINDS, SHOWN_OF_A_KIND } from "./jump-kinds.js";
 
-const STATIONS_SHOWN = 7;
+const TYPING_PAUSE_MS = 120;
+
+/** @typedef {import("./jump-kinds.js").Found} Found */
+
+/** Returns the kinds that the user may list, each with the state of its search. */
+const offeredKinds = () =>
+	KINDS.flatMap((kind) => {
+		const route = ROUTES.find(({ path }) => path === kind.page);
+		if (!route || !isOffered(route, can) || (can("system") && !kind.isOfSystem)) return [];
+		if (kind.page === "/users" && !can("manage_users")) return [];
+		return [{ ...kind, route, found: /** @type {Found[]} */ ([]), isSettled: false, hasFailed: false }];
+	});
 
 export async function openJump() {
 	let text = "";
 	let index = 0;
-	/** @type {Api.StationRow[]} */
-	let stations = [];
+	const kinds = offeredKinds();
 	let searching = Promise.resolve();
+	let isSearching = false;
 	let pending = new AbortController();
 
-	function search() {
-		pending.abort();
-		if (!can("jetstream")) return;
-		const { signal } = (pending = new AbortController());
-		const query = { search: text, limit: STATIONS_SHOWN, ...(!text && { sort: "last_message", order: "desc" }) };
-		// Without an answer the pages can still be found.
-		searching = get("stations", query, signal).then((answer) => void (stations = answer.stations), () => {}).then(redraw);
+	/** @param {typeof kinds[0]} kind @param {AbortSignal} signal */
+	async function load(kind, signal) {
+		try {
+			kind.found = (await (kind.search?.(text, signal) ?? kind.list?.(signal))) ?? [];
+			kind.isSettled = !kind.search;
+			kind.hasFailed = false;
+		} catch (error) {
+			if (signal.aborted) return;
+			kind.isSettled = error instanceof ApiError && error.status === 403;
+			kind.hasFailed = !kind.isSettled;
+		}
+		redraw();
 	}
 
+	async function search() {
+		pending.abort();
+		const { signal } = (pending = new AbortController());
+		isSearching = true;
+		if (text) await new Promise((resolve) => setTimeout(resolve, TYPING_PAUSE_MS));
+		await Promise.all(wanted().filter((kind) => !kind.isSettled).map((kind) => load(kind, signal)));
+		if (!signal.aborted) isSearching = false;
+		redraw();
+	}
+
+	const wanted = () => kinds.filter((kind) => text || kind.page === "/stations");
+
 	function choices() {
-		const fits = (/** @type {string} */ name) => name.toLowerCase().includes(text.toLowerCase());
-		const pages = ROUTES.filter((route) => route.icon && isOffered(route, can) && fits(route.title))
-			.map((route) => ({ label: route.title, link: `#${route.path}`, icon: route.icon ?? "", note: "Page" }));
-		const found = stations.filter(({ station }) => fits(station))
-			.map(({ station, messages }) => ({ label: station, link: href`/stations/${station}`, icon: "station", note: plural(messages, "message") }));
-		const isExact = (/** @type {{ label: string }} */ { label }) => Number(label.toLowerCase() === text.toLowerCase());
-		return (text ? [...pages, ...found] : [...found, ...pages]).sort((a, b) => isExact(b) - isExact(a));
+		const fits = (/** @type {Found} */ { label }) => label.toLowerCase().includes(text.toLowerCase());
+		const isExact = (/** @type {Found} */ { label }) => Number(label.toLowerCase() === text.toLowerCase());
+		/** @type {(a: Found, b: Found) => number} */
+		const exactFirst = (a, b) => isExact(b) - isExact(a);
+		const pages = ROUTES.filter((route) => route.icon && isOffered(route, can))
+			.map((route) => ({ label: route.title, link: `#${route.path}`, icon: route.icon ?? "", note: "Page" })).filter(fits);
+		const objects = wanted().flatMap(({ found, route }) =>
+			found.filter(fits).sort(exactFirst).slice(0, SHOWN_OF_A_KIND).map((each) => ({ ...each, icon: route.icon ?? "" })));
+		return (text ? [...pages, ...objects] : [...objects, ...pages]).sort(exactFirst);
 	}
 
 	/** @param {{ target: HTMLInputElement }} event */
 	function oninput({ target }) {
 		text = target.value.trim();
 		index = 0;
-		search();
+		searching = search();
 	}
 
 	/** @param {KeyboardEvent} event @param {() => void} close */
@@ -67,15 +97,16 @@ export async function openJump() {
 		go(link);
 	}
 
-	search();
-	await openDialog({ title: "Jump to a station or page", bare: "jump" }, (close) => {
+	searching = search();
+	await openDialog({ title: "Jump to an object or page", bare: "jump" }, (close) => {
 		const all = choices();
+		const failed = wanted().filter((kind) => kind.hasFailed).map((kind) => kind.route.title);
 		const input = h("input", {
 			role: "combobox",
-			placeholder: "Station or page…",
+			placeholder: "Station, group, flow, user, page…",
 			spellcheck: "false",
 			maxlength: 200,
-			"aria-label": "Station or page",
+			"aria-label": "Object or page",
 			"aria-expanded": String(all.length > 0),
 			"aria-controls": "jump-choices",
 			"aria-activedescendant": all[index] && `jump-${index}`,
@@ -94,7 +125,8 @@ export async function openJump() {
 		return [
 			h("div.jump-input", icon("search"), input, h("kbd", "Esc")),
 			h("div.jump-choices", { id: "jump-choices", role: "listbox", "aria-label": "Results", hidden: !all.length }, options),
-			!all.length && h("p.jump-none.muted", "No station or page has this name."),
+			!all.length && h("p.jump-none.muted", isSearching ? "Searching…" : "Nothing with this name was found."),
+			failed.length > 0 && h("p.jump-none.muted", `These could not be searched: ${failed.join(", ")}.`),
 		];
 	});
 	pending.abort();

@@ -49,7 +49,7 @@ export function url(route, query) {
  * @template [Parameters=Query]
  * @template [Body=unknown]
  * @typedef {{ query?: Parameters, body?: Body, raw?: XMLHttpRequestBodyInit, headers?: Record<string, string>, signal?: AbortSignal,
- *   onProgress?: (sentBytes: number) => void }} Options
+ *   onProgress?: (sentBytes: number) => void, onEvent?: (name: string, data: string) => unknown }} Options
  */
 
 /**
@@ -73,11 +73,25 @@ function upload(address, { method, signal, body, headers }, onProgress) {
 	});
 }
 
+/** @param {NonNullable<Response["body"]>} stream @param {(name: string, data: string) => unknown} onEvent gets the events with one line of data */
+async function readEvents(stream, onEvent) {
+	const reader = stream.pipeThrough(new TextDecoderStream()).getReader();
+	let rest = "";
+	for (let part = await reader.read(); !part.done; part = await reader.read()) {
+		const blocks = (rest + part.value).split("\n\n");
+		rest = blocks.pop() ?? "";
+		for (const block of blocks) {
+			const [head, name] = /^event: (\w+)\ndata: /.exec(block) ?? [];
+			if (head && name) onEvent(name, block.slice(head.length));
+		}
+	}
+}
+
 /**
  * @template Answer
  * @param {Method} method @param {string} route @param {Options} options @returns {Promise<Answer>}
  */
-async function request(method, route, { query, body, raw, headers, signal, onProgress }) {
+async function request(method, route, { query, body, raw, headers, signal, onProgress, onEvent }) {
 	// A browser resolves these names, also when they are encoded, so the request would reach another object.
 	if (/(^|\/)\.\.?(\/|$)/.test(route)) throw new ApiError(400, 'A browser cannot use the names "." and "..": use the command line.');
 	let response, text;
@@ -89,7 +103,8 @@ async function request(method, route, { query, body, raw, headers, signal, onPro
 			headers: { "X-Thebes-Console": "1", ...(body === undefined ? {} : { "Content-Type": "application/json" }), ...headers },
 		};
 		response = await (onProgress ? upload(url(route, query), init, onProgress) : fetch(url(route, query), { ...init, cache: "no-store" }));
-		text = await response.text();
+		if (onEvent && response.ok && response.body) await readEvents(response.body, onEvent);
+		else text = await response.text();
 	} catch (error) {
 		if (signal?.aborted && signal.reason?.name !== "TimeoutError") throw error;
 		throw new ApiError(0, "The server does not answer.");
@@ -97,7 +112,7 @@ async function request(method, route, { query, body, raw, headers, signal, onPro
 	// Payloads are strings in an answer, so parsing does not touch their numbers.
 	const answer = text && response.headers.get("Content-Type")?.includes("json") ? JSON.parse(text) : null;
 	if (response.ok) return answer;
-	if (response.status === 401 && route !== "login") activity.onUnauthorized();
+	if (response.status === 401 && !route.startsWith("login")) activity.onUnauthorized();
 	const message = answer?.error?.message ?? `The server answered with status ${response.status}.`;
 	throw new ApiError(response.status, message, answer?.error?.code, answer);
 }
@@ -140,12 +155,35 @@ export async function send(method, route, options = {}) {
 export function events(route, query, onMessage, onState, onDropped) {
 	const source = new EventSource(url(route, query));
 	source.onmessage = (event) => onMessage(JSON.parse(event.data));
-	source.onerror = () => (source.readyState === EventSource.CLOSED ? onState?.("closed", "the server refused") : onState?.("connecting"));
-	source.addEventListener("ready", () => onState?.("open"));
-	source.addEventListener("dropped", (event) => onDropped?.(JSON.parse(event.data).count));
-	source.addEventListener("end", (event) => {
-		source.close();
-		onState?.("closed", JSON.parse(event.data).error?.message);
+	/** @type {{ status: number, message: string } | undefined} */
+	let failure;
+	// The server's last event is named "error", like the browser's own for a lost connection, which has no data.
+	source.onerror = (event) => {
+		if (event instanceof MessageEvent) failure = JSON.parse(event.data).error;
+		if (failure && failure.status < 500) source.close();
+		if (source.readyState === EventSource.CLOSED) onState?.("closed", failure?.message ?? "the server refused");
+		else onState?.("connecting");
+	};
+	source.addEventListener("ready", () => {
+		failure = undefined;
+		onState?.("open");
 	});
+	source.addEventListener("dropped", (event) => onDropped?.(JSON.parse(event.data).count));
 	return () => source.close();
+}
+
+/**
+ * Runs a query. EventSource cannot send a body, and would run the query again after a lost connection.
+ * @param {Api.QueryRequest} body @param {AbortSignal} signal @param {(progress: { examined: number, total: number }) => void} onProgress
+ */
+export async function runQuery(body, signal, onProgress) {
+	/** @type {Record<string, string>} */
+	const last = {};
+	/** @param {string} name @param {string} data */
+	const onEvent = (name, data) => (name === "progress" ? onProgress(JSON.parse(data)) : (last[name] = data));
+	await request("POST", "query/events", { body, signal, onEvent });
+	if (last.result) return /** @type {Api.QueryResult} */ (JSON.parse(last.result));
+	/** @type {{ status: number, message: string }} */
+	const { status, message } = last.error ? JSON.parse(last.error).error : { status: 0, message: "The connection has ended before the result." };
+	throw new ApiError(status, message);
 }

@@ -8,6 +8,7 @@ import { go } from "./router.js";
 /** @import { AnswerOf, QueryOf, Route } from "./operations.js" */
 
 const REFRESH_MS = 2000;
+const OVERDUE_MS = 5000;
 const ANSWER_TIMEOUT_MS = 60_000;
 
 /**
@@ -23,6 +24,8 @@ export class Resource {
 	loading = true;
 	/** When the answer arrived, in milliseconds. */
 	time = 0;
+	/** Is true while a refresh has failed or is overdue. */
+	isStale = false;
 	isUsed = true;
 	#isDue = true;
 	#changes = activity.changes;
@@ -63,6 +66,7 @@ export class Resource {
 		this.#isDue = false;
 		this.#changes = activity.changes;
 		let every = this.every;
+		const overdue = setInterval(() => ((this.isStale = true), redraw()), OVERDUE_MS);
 		try {
 			const signal = AbortSignal.any([pending.signal, AbortSignal.timeout(ANSWER_TIMEOUT_MS)]);
 			this.data = /** @type {Data} */ (await get(this.route, this.query, signal));
@@ -74,7 +78,10 @@ export class Resource {
 			const isRefused = this.error.status >= 400 && this.error.status < 500 && this.error.status !== 429;
 			if (isRefused || this.loading) this.data = undefined;
 			every = isRefused ? 0 : every || REFRESH_MS;
+		} finally {
+			clearInterval(overdue);
 		}
+		this.isStale = Boolean(this.error);
 		this.loading = false;
 		this.#pending = undefined;
 		// A slow server gets more time between requests.
@@ -119,12 +126,19 @@ export class Page {
 			resource = new Resource(route, query, every);
 			const names = Object.keys(query ?? {}).join();
 			const isReplaced = (/** @type {Resource<unknown>} */ old) => !old.isUsed && old.route === route && Object.keys(old.query ?? {}).join() === names;
-			resource.data = [...this.#resources.values()].find(isReplaced)?.data;
+			const replaced = [...this.#resources.values()].find(isReplaced);
+			if (replaced) Object.assign(resource, { data: replaced.data, time: replaced.time });
 			this.#resources.set(id, resource);
 		}
 		resource.isUsed = true;
 		resource.update();
 		return /** @type {Resource<AnswerOf<"GET", R>>} */ (resource);
+	}
+
+	/** Returns the time of the oldest data that the page shows and cannot refresh. */
+	staleSince() {
+		const times = [...this.#resources.values()].filter(({ isStale, data }) => isStale && data !== undefined).map(({ time }) => time);
+		return times.length ? Math.min(...times) : undefined;
 	}
 
 	/** @param {() => void} run */

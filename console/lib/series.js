@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// The points of the charts. The console collects them from its own requests, and keeps those of the last minutes.
+// The points behind current rates and trends. The console collects them from its own requests, and keeps those of the last minutes.
 
-/** @typedef {{ time: number, value: number }} Point */
-/** @typedef {{ time: number, loading?: boolean }} Source a Resource, or any object with the time of the value */
+/** @typedef {{ time: number, value: number, basis?: string }} Point */
+/**
+ * A Resource, or any object with the time of the value. `basis` identifies the parts of a sum: sums of different parts give no rate.
+ * @typedef {{ time: number, loading?: boolean, basis?: string }} Source
+ */
 
 export const WINDOW_MS = 5 * 60_000;
 /** After a longer pause, as in a hidden tab, a line is interrupted. */
@@ -14,12 +17,12 @@ const SERIES_MAX = 200;
 const series = new Map();
 
 /** Adds the value of a gauge, once for each answer, and returns all points. @param {string} name @param {number} value @param {Source} source */
-export function record(name, value, { time, loading }) {
+export function record(name, value, { time, loading, basis }) {
 	const points = series.get(name) ?? [];
 	series.delete(name);
 	series.set(name, points);
 	if (series.size > SERIES_MAX) series.delete(series.keys().next().value ?? "");
-	if (!loading && Number.isFinite(value) && time > (points.at(-1)?.time ?? 0)) points.push({ time, value });
+	if (!loading && Number.isFinite(value) && time > (points.at(-1)?.time ?? 0)) points.push({ time, value, basis });
 	while (points.length && points[0].time < time - WINDOW_MS) points.shift();
 	return points;
 }
@@ -27,12 +30,17 @@ export function record(name, value, { time, loading }) {
 /** Adds the value of a counter, and returns its increase a second. @param {string} name @param {number} counter @param {Source} source */
 export function recordRate(name, counter, source) {
 	const points = record(name, counter, source);
-	return points.flatMap((point, index) => {
-		let from = index - 1;
-		while (from > 0 && point.time - points[from].time < RATE_OVER_MS && points[from].time - points[from - 1].time < GAP_MS) from--;
-		const earlier = points[from];
-		// A counter falls when a node restarts or a station is removed.
-		if (!earlier || point.time - earlier.time > GAP_MS || point.value < earlier.value) return [];
-		return [{ time: point.time, value: ((point.value - earlier.value) * 1000) / (point.time - earlier.time) }];
+	/** A counter falls when a node restarts or a station is removed. @param {number} index */
+	function continuesRun(index) {
+		const [earlier, later] = [points[index - 1], points[index]];
+		return index > 0 && later.time - earlier.time <= GAP_MS && later.basis === earlier.basis && later.value >= earlier.value;
+	}
+	return points.flatMap(({ time, value }, index) => {
+		let from = index;
+		while (continuesRun(from) && time - points[from].time < RATE_OVER_MS) from--;
+		return from === index ? [] : [{ time, value: ((value - points[from].value) * 1000) / (time - points[from].time) }];
 	});
 }
+
+/** Returns the value that the latest answer gave, and never an older one. @param {Point[]} points @param {Source} source */
+export const currentValue = (points, { time }) => points.findLast((point) => point.time === time)?.value;

@@ -3,9 +3,11 @@
 
 export const session = /** @type {Api.Session} */ ({ user: "", rights: {} });
 
-/** @typedef {keyof Api.Session["rights"] | "jetstream"} Right */
+/** @typedef {keyof Api.Session["rights"] | "jetstream" | "change" | "payloads"} Right only viewers lack the last two */
 
 /** @param {Right} right */
 export function can(right) {
-	return right === "jetstream" ? session.jetstream : Boolean(session.rights[right]);
+	if (right === "change") return !session.viewer;
+	if (right === "payloads") return session.viewer?.payloads ?? true;
+	return right === "jetstream" ? session.jetstream : !session.viewer && Boolean(session.rights[right]);
 }

@@ -10,7 +10,8 @@ import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager } from "../ui/table.js";
 import { act } from "../ui/toast.js";
 import { editAlert, TARGETS, TRIGGERS } from "./alerts/form.js";
-import { capitalised, withCode } from "./common.js";
+import { capitalised } from "./common.js";
+import { ownerNotice } from "./owners.js";
 
 const ALERTS_A_PAGE = 100;
 
@@ -61,7 +62,11 @@ export default function alertsPage(page) {
 		const part = (label, ...content) => h("div", h("dt", label), h("dd", content));
 		/** @param {Api.AlertCondition} condition */
 		const firing = (condition) =>
-			h("li", h("span", withCode(sentence(condition.text))), h("span.muted.small", "since ", timeAgo(condition.since)));
+			h(
+				"li",
+				h("span", sentence(condition.text)),
+				h("span.muted.small", "began ", timeAgo(condition.since), " · checked ", timeAgo(condition.checked ?? condition.since)),
+			);
 		return card(
 			{
 				title: [name, " ", badge(...(STATES[alert.state] ?? [capitalised(alert.state), "warn"]))],
@@ -77,6 +82,7 @@ export default function alertsPage(page) {
 			h(
 				"div.stack",
 				conditions.length > 0 && h("ul.conditions", { "aria-label": "Conditions that hold now" }, conditions.map(firing)),
+				ownerNotice(alert),
 				trouble &&
 					notice("warn", "Messages are not sent", sentence(trouble), waiting > 0 && `Waiting: ${plural(waiting, "change")}.`),
 				h(
@@ -94,7 +100,7 @@ export default function alertsPage(page) {
 					part(
 						"Sent",
 						plural(alert.sent ?? 0, "message"),
-						h("div.muted.small", "changed ", timeAgo(alert.changed), alert.changed_by && ` by ${alert.changed_by}`),
+						h("div.muted.small", "changed ", timeAgo(alert.changed), fields.run_as ? `, runs as ${fields.run_as}` : alert.changed_by && ` by ${alert.changed_by}`),
 					),
 				),
 			),
@@ -113,7 +119,7 @@ export default function alertsPage(page) {
 		return [
 			pageHeader({
 				title: "Alerts",
-				description: "An alert sends one message when a condition begins, and one when it ends.",
+				description: "An alert sends a message when a condition begins, gets worse, and ends.",
 				actions: alerts.data && button("New alert", { icon: "plus", kind: "primary", onclick: () => editAlert() }),
 			}),
 			loaded(alerts, (data) => [

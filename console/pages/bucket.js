@@ -8,7 +8,7 @@ import { commandLine } from "../ui/code.js";
 import { button, menu, querySelect, searchBox } from "../ui/controls.js";
 import { badge, card, notice, pageHeader, tile, tiles, timeAgo } from "../ui/layout.js";
 import { payloadPreview, payloadViewer } from "../ui/payload.js";
-import { empty, loaded } from "../ui/states.js";
+import { age, empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { addKey, deleteKey, editKey } from "./bucket/dialogs.js";
 import { BUCKETS, keptFor, natsCommand, removeStore, sizeLimit } from "./bucket/stores.js";
@@ -92,6 +92,7 @@ export default function bucketPage(page) {
 					["true", "With deleted keys"],
 				]),
 				button("Refresh", { icon: "refresh", iconOnly: true, onclick: () => keys.reload() }),
+				age(keys.time),
 			),
 			loaded(keys, (data) => [
 				!data.is_complete && notice("warn", "The bucket has too many keys to list them all", "Narrow the list with a pattern."),

@@ -4,7 +4,7 @@ import { path, send } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { href } from "../lib/router.js";
-import { session } from "../lib/session.js";
+import { can, session } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button, querySelect, searchBox } from "../ui/controls.js";
 import { confirm } from "../ui/dialog.js";
@@ -97,6 +97,7 @@ export default function clientsPage(page) {
 						numeric: true,
 						cell: (client) =>
 							client.connected &&
+							can("change") &&
 							button(`Disconnect ${client.name || client.id}`, {
 								icon: "logout",
 								iconOnly: true,
@@ -125,7 +126,7 @@ export default function clientsPage(page) {
 			pageHeader({
 				title: "Clients",
 				description: "The connections of your account, and what they produce and consume.",
-				actions: h("a.button", { href: href`/streaming` }, "NATS Streaming"),
+				actions: can("change") && h("a.button", { href: href`/streaming` }, "NATS Streaming"),
 			}),
 			card(
 				{ flush: true },

@@ -3,6 +3,7 @@
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { bytes, count, plural, sentence } from "../lib/format.js";
+import { href } from "../lib/router.js";
 import { can, session } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button, menu, searchBox } from "../ui/controls.js";
@@ -21,7 +22,7 @@ import { diskUsed, noMatch, none, stationHref, withCode } from "./common.js";
 /** @typedef {[string, import("../ui/layout.js").Tone]} State */
 
 /** @type {(node: Api.Node, cluster: Api.Cluster) => State} */
-function nodeState(node, cluster) {
+export function nodeState(node, cluster) {
 	if (!node.online) return ["Down", "bad"];
 	if (node.disk_hangs) return ["Disk hangs", "bad"];
 	if (node.disk_full) return ["Disk full", "bad"];
@@ -97,7 +98,7 @@ export default function clusterPage(page) {
 			h(
 				"div.node-header",
 				h("span.tree-icon", icon("cluster")),
-				h("div.node-name", h("div.strong.truncate", { title: node.name }, node.name), h("div.muted.small", role)),
+				h("div.node-name", h("div.strong.truncate", { title: node.name }, h("a", { href: href`/nodes/${node.name}` }, node.name)), h("div.muted.small", role)),
 				badge(state, tone),
 				menu(`Actions for ${node.name}`, [cluster.is_cluster && can("operator") && remove]),
 			),
@@ -110,7 +111,7 @@ export default function clusterPage(page) {
 				h("p.muted.small", `${cluster.node} does not reach this node. Start it again; if it is gone for good, remove it.`),
 			h(
 				"p.muted.small",
-				[node.clients !== undefined && plural(node.clients, "client"), node.name === cluster.node && "serves this console"]
+				[node.clients !== undefined && plural(node.clients, "client"), node.encrypted && "encrypted store", node.name === cluster.node && "serves this console"]
 					.filter(Boolean)
 					.join(" · "),
 			),
@@ -150,7 +151,7 @@ export default function clusterPage(page) {
 						cell: (row) =>
 							row.leader &&
 							row.replicas.length > 0 &&
-							button("Move the leader", { small: true, onclick: () => stepDown(row) }),
+							can("change") && button("Move the leader", { small: true, onclick: () => stepDown(row) }),
 					},
 				],
 				empty: search ? noMatch(page, "station") : empty({ icon: "station", title: "No stations yet" }),

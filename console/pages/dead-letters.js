@@ -4,6 +4,7 @@ import { path } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { bytes, count, duration, plural } from "../lib/format.js";
+import { can } from "../lib/session.js";
 import { commandLine } from "../ui/code.js";
 import { button, menu, querySelect } from "../ui/controls.js";
 import { badge, card, meter, notice, tile, tiles, timeAgo } from "../ui/layout.js";
@@ -12,8 +13,10 @@ import { table } from "../ui/table.js";
 import { createCursorPager, noMatch, none } from "./common.js";
 import { cancelJob, copy, drop, resend } from "./dead-letters/actions.js";
 import { causeBadge, CAUSES, letterDetail } from "./dead-letters/detail.js";
+import { filterOf, FILTERS, isSearch, searchForm } from "./dead-letters/search.js";
 import { stationHeader, stationOf } from "./station/header.js";
 
+const SEARCH_REFRESH_MS = 60 * 1000;
 const JOB_SHOWN_MS = 15 * 60 * 1000;
 
 /** @type {Record<string, [string, string]>} While it runs, and afterwards. */
@@ -42,7 +45,7 @@ export default function deadLettersPage(page) {
 		const [during, after] = JOB_VERBS[job.action];
 		if (job.state === "running") {
 			watchedJob = job.started;
-			const cancel = button("Stop", { small: true, onclick: () => cancelJob(station) });
+			const cancel = can("change") && button("Stop", { small: true, onclick: () => cancelJob(station) });
 			const figures = h("span.muted", `${count(job.done + job.skipped)} of ${count(job.total)}`);
 			const bar = meter((job.done + job.skipped) / (job.total || 1), during, "accent");
 			return card({}, h("div.progress", h("div.spread", h("span.strong", during), h("span.row", figures, cancel)), bar));
@@ -83,17 +86,17 @@ export default function deadLettersPage(page) {
 					}
 				: {
 						station,
-						filter: { group: group || undefined, cause: cause || undefined },
+						filter: filterOf(page.query),
 						count: total,
 						hasNoGroup: cause === "schema",
 					};
-		const scope = selection.size ? `${count(selection.size)} selected` : group || cause ? `${count(total)} matching` : "all";
+		const scope = selection.size ? `${count(selection.size)} selected` : isSearch(page.query) ? "all matching" : group || cause ? `${count(total)} matching` : "all";
 		const disabled = !selection.size && (!total || isBusy);
 		return h(
 			"div.toolbar",
 			querySelect(page, "cause", "Cause", [["", "Any cause"], ...Object.entries(CAUSES).map(([value, { label }]) => [value, label])]),
 			querySelect(page, "group", "Group", [["", "Any group"], ...groups.map((each) => [each.group, each.group])]),
-			h(
+			can("change") && h(
 				"span.row.push",
 				button(`Resend ${scope}`, {
 					icon: "send",
@@ -113,12 +116,13 @@ export default function deadLettersPage(page) {
 
 	/** @param {Api.DeadLetterInfo} info */
 	function list(info) {
-		const { after, group, cause } = page.query;
-		const filter = { group, cause };
+		const { after } = page.query;
+		const filter = filterOf(page.query);
+		const refresh = isSearch(filter) ? { every: SEARCH_REFRESH_MS } : {};
 		// An action must not reach selected rows that a new filter hides.
 		if (selectionFilter !== JSON.stringify(filter)) selection.clear();
 		selectionFilter = JSON.stringify(filter);
-		const letters = page.get(path("stations/{station}/dead-letters", station), { ...filter, cursor: after, limit: 50 });
+		const letters = page.get(path("stations/{station}/dead-letters", station), { ...filter, cursor: after, limit: 50 }, refresh);
 		const link = (/** @type {Api.DeadLetter} */ letter) => page.link({ id: letter.ref });
 		/** @type {import("../ui/table.js").Column<Api.DeadLetter>[]} */
 		const columns = [
@@ -135,6 +139,7 @@ export default function deadLettersPage(page) {
 		];
 		return card(
 			{ flush: true },
+			searchForm(page),
 			toolbar(letters.data?.total ?? 0, info.job?.state === "running"),
 			loaded(letters, (data) => [
 				table({
@@ -143,12 +148,13 @@ export default function deadLettersPage(page) {
 					key: (letter) => letter.ref,
 					href: link,
 					current: (letter) => letter.ref === page.query.id,
-					selection,
+					selection: can("change") ? selection : undefined,
 					columns: page.query.id ? columns.slice(0, 3) : columns,
 					empty: data.next
 						? h("p.all-clear", "None among these; there may be more on the next page.")
-						: noMatch(page, "dead letter", ["group", "cause"]),
+						: noMatch(page, "dead letter", FILTERS),
 				}),
+				isSearch(filter) && data.next && h("p.all-clear", `This page has searched ${count(data.examined)} of ${plural(data.total, "dead letter")}.`),
 				pager(data.next),
 			]),
 		);

@@ -7,6 +7,7 @@ import { plural, sentence } from "../lib/format.js";
 import { go, href } from "../lib/router.js";
 import { commandLine, inlineCode } from "../ui/code.js";
 import { button } from "../ui/controls.js";
+import { expressionHelp } from "../ui/expression-help.js";
 import { createForm } from "../ui/form.js";
 import { badge, card, notice, pageHeader } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
@@ -14,14 +15,18 @@ import { table } from "../ui/table.js";
 import { errorText, toast } from "../ui/toast.js";
 import { commaList, none, stationNames, twoLines } from "./common.js";
 import { flowHref } from "./flow/describe.js";
+import { runAsField } from "./owners.js";
 
 /** @typedef {import("../ui/form.js").Values} Values */
 
 const SHOWN_CHARACTERS = 300;
+const PARALLEL_DEFAULT = 16;
+const KEYS_DEFAULT = 1000000;
 
 /** @type {Record<string, [string, import("../ui/layout.js").Tone]>} */
 const OUTCOMES = {
 	written: ["Match", "good"],
+	aggregated: ["Aggregated", "good"],
 	else: ["Else", "info"],
 	unmatched: ["Skipped", undefined],
 	dropped: ["Dropped", undefined],
@@ -31,21 +36,48 @@ const OUTCOMES = {
 /** @type {(text?: string) => string[]} */
 const lines = (text = "") => text.split("\n").filter((line) => line.trim());
 
+/** @type {(values: Values) => boolean} */
+const aggregates = (values) => values.writes === "aggregates";
+
+/** @param {Api.FlowFields} old @returns {import("../ui/form.js").Field[]} */
+function aggregateFields(old) {
+	/** @type {(values: Values) => boolean} */
+	const hasWindows = (values) => aggregates(values) && values.window?.trim() !== "none";
+	const list = /** @type {const} */ ({ type: "textarea", mono: true, when: aggregates });
+	return [
+		{ ...list, name: "select", label: "Select", rows: 3, required: true, value: old.select?.join("\n"), placeholder: "n = count(*)\ntotal = sum(payload.total)", hint: "One on each line, with count, sum, avg, min, max, first or last." },
+		{ ...list, name: "group_by", label: "Group by", rows: 2, value: old.group_by?.join("\n"), placeholder: "payload.shop", hint: "One expression on each line. Empty for one result in each window." },
+		{ name: "window", label: "Window", required: true, half: true, value: old.window, when: aggregates, placeholder: "1m", hint: "A duration, or none for running totals." },
+		{ name: "having", label: "Having", mono: true, half: true, value: old.having, when: aggregates, placeholder: "payload.n > 10", hint: "This and the fields below see the results." },
+		{ name: "every", label: "Every", half: true, value: old.every, advanced: true, when: hasWindows, hint: "Begins a window so often, so that windows overlap." },
+		{ name: "grace", label: "Grace", half: true, value: old.grace, advanced: true, when: hasWindows, placeholder: "5s", hint: "A window stays open for so long after its end." },
+		{ name: "time", label: "Time", mono: true, value: old.time, advanced: true, when: hasWindows, hint: "An expression that chooses the window. Empty for the stored time." },
+		{ name: "max_keys", label: "Most open keys", type: "number", value: old.max_keys, advanced: true, when: aggregates, placeholder: String(KEYS_DEFAULT) },
+	];
+}
+
 /** @param {Api.Flow} [base] the flow that is changed */
 function createFlowForm(base) {
 	const old = base?.definition ?? {};
 	const inputs = Object.entries(old.inputs ?? {}).map((pair) => pair.join("="));
 	const starts = [["all", "With the oldest message"], ["new", "With new messages"]];
+	const kinds = [["messages", "Each message"], ["aggregates", "Aggregates, such as counts and sums"]];
 	/** @type {(values: Values) => unknown} */
 	const hasFunction = (values) => values.function;
 	return createForm([
 		!base && { name: "name", label: "Name", required: true, half: true, placeholder: "big" },
 		{ name: "from", label: "From", required: true, half: !base, value: old.from?.join(", "), suggest: stationNames, hint: "Stations, separated by commas." },
 		{ name: "where", label: "Where", mono: true, value: old.where, placeholder: "payload.total > 100", hint: "Empty for all messages." },
+		{ name: "writes", label: "Writes", type: "select", options: base ? [kinds[old.select ? 1 : 0]] : kinds },
+		...aggregateFields(old),
 		{ name: "to", label: "To", half: true, value: old.to, suggest: stationNames, hint: "A field may choose it: orders-{payload.region} or broker:dev/{payload.id}" },
-		{ name: "else", label: "Else", half: true, value: old.else, suggest: stationNames, when: (values) => values.where, hint: "For those that do not match." },
+		{ name: "else", label: "Else", half: true, value: old.else, suggest: stationNames, when: (values) => values.where && !aggregates(values), hint: "For those that do not match." },
 		{ name: "set", label: "Set", type: "textarea", rows: 2, mono: true, value: old.set?.join("\n"), placeholder: "payload.net = payload.total / 1.19" },
 		{ name: "remove", label: "Remove", type: "textarea", rows: 2, mono: true, value: old.remove?.join("\n"), placeholder: "payload.card" },
+		{ name: "call", label: "Call", mono: true, value: old.call, advanced: !old.call, placeholder: "nats:risk.score", hint: "Asks your service at nats:SUBJECT or CONNECTOR:PATH. The preview calls it too." },
+		{ name: "into", label: "Answer into", mono: true, half: true, value: old.into, advanced: !old.call, when: (values) => values.call, placeholder: "payload.risk", hint: "Empty to replace the payload." },
+		{ name: "parallel", label: "Parallel calls", type: "number", half: true, value: old.parallel, advanced: !old.call, when: (values) => values.call, placeholder: String(PARALLEL_DEFAULT), hint: "For each partition." },
+		runAsField(old.run_as),
 		{ name: "function", label: "Function", value: old.function, advanced: true },
 		{ name: "bucket", label: "Bucket", value: old.bucket, advanced: true, when: hasFunction },
 		{
@@ -61,18 +93,22 @@ function createFlowForm(base) {
 		{ name: "key", label: "Key", mono: true, value: old.key, advanced: true, hint: "An expression. It chooses the partition of the target." },
 		{ name: "subject", label: "Subject", mono: true, value: old.subject, advanced: true, hint: "For a stream whose subjects have wildcards." },
 		{ name: "description", label: "Description", value: old.description, advanced: true },
-		{ name: "start", label: "Start", type: "select", advanced: true, options: base ? [["", "Where it is now"], ...starts] : starts },
+		{ name: "start", label: "Start", type: "select", advanced: !old.select, hint: old.select && "Another aggregate needs a start, which discards the open windows and totals.", options: base ? [["", "Where it is now"], ...starts] : starts },
 	]);
 }
 
 /** @param {Values} values @returns {Api.FlowFields} every field; an empty one is removed */
 function fieldsOf(values) {
 	/** @type {[string, string][]} */
-	const texts = ["where", "to", "else", "function", "bucket", "key", "subject", "description"].map((key) => [key, (values[key] ?? "").trim()]);
+	const texts = ["where", "window", "every", "time", "grace", "having", "to", "else", "call", "into", "function", "bucket", "key", "subject", "description", "run_as"].map((key) => [key, (values[key] ?? "").trim()]);
 	const inputs = lines(values.inputs).map((line) => [line.slice(0, line.indexOf("=")), line.slice(line.indexOf("=") + 1)]);
 	return {
 		from: commaList(values.from),
 		...Object.fromEntries(texts),
+		group_by: lines(values.group_by),
+		select: lines(values.select),
+		max_keys: values.max_keys ? Number(values.max_keys) : null,
+		parallel: values.parallel ? Number(values.parallel) : null,
 		set: lines(values.set),
 		remove: lines(values.remove),
 		inputs: Object.fromEntries(inputs),
@@ -83,9 +119,13 @@ function fieldsOf(values) {
 /** @param {string} name @param {Api.FlowFields} fields @param {Api.Flow} [base] */
 function commandOf(name, fields, base) {
 	/** @param {Api.FlowFields} given @returns {Record<string, string[]>} */
-	const optionsOf = ({ from = [], inputs = {}, set = [], remove = [], start, ...texts }) => ({
+	const optionsOf = ({ from = [], inputs = {}, set = [], remove = [], group_by: groups = [], select = [], max_keys: keys, parallel, start, ...texts }) => ({
 		from: from.length ? [from.join(",")] : [],
-		...Object.fromEntries(Object.entries(texts).map(([key, text]) => [key, text ? [text] : []])),
+		...Object.fromEntries(Object.entries(texts).map(([key, text]) => [key.replace("_", "-"), text ? [text] : []])),
+		"group-by": groups,
+		select,
+		"max-keys": keys || base ? [String(keys || KEYS_DEFAULT)] : [],
+		...(texts.call ? { parallel: parallel || base ? [String(parallel || PARALLEL_DEFAULT)] : [] } : {}),
 		set,
 		remove,
 		input: Object.entries(inputs).map((pair) => pair.join("=")),
@@ -123,10 +163,23 @@ const previewTable = (messages) =>
 		empty: empty({ title: "No stored messages", text: "Produce one to the source, and try again." }),
 	});
 
+/** @param {Api.FlowOutcome[]} results */
+const resultsTable = (results) =>
+	table({
+		label: "Results",
+		rows: results,
+		key: (row) => String(row.seq),
+		columns: [
+			{ title: "Result", cell: (row) => (row.outputs.length ? row.outputs : [row.input]).map(payloadView) },
+			{ title: "Outcome", cell: (row) => twoLines(badge(...OUTCOMES[row.outcome]), row.reason || row.waits ? resultView(row) : row.target) },
+		],
+		empty: empty({ title: "No results", text: "No message was aggregated, or no result passes Having." }),
+	});
+
 /** @param {Api.Flow} [base] */
 function createEditor(base) {
 	const form = createFlowForm(base);
-	/** @type {Api.FlowOutcome[] | undefined} */
+	/** @type {Api.FlowPreview | undefined} */
 	let preview;
 	let problem = "";
 	let running = "";
@@ -142,14 +195,15 @@ function createEditor(base) {
 	const showPreview = () =>
 		run("preview", async (flow) => {
 			preview = undefined;
-			preview = (await send("POST", "flow-test", { body: { name: base?.name, flow } })).messages;
+			preview = await send("POST", "flow-test", { body: { name: base?.name, flow } });
 		});
 
 	const save = () =>
 		form.isValid() &&
 		run("save", async (fields) => {
 			const name = base?.name ?? form.values.name;
-			await send(base ? "PATCH" : "POST", path("flows/{flow}", name), { body: { ...fields, expected_revision: base?.revision } });
+			const given = Object.entries(fields).filter(([key, value]) => value !== "" || key in (base?.definition ?? {}));
+			await send(base ? "PATCH" : "POST", path("flows/{flow}", name), { body: { ...Object.fromEntries(given), expected_revision: base?.revision } });
 			toast(`${base ? "Changed" : "Added"} ${name}`, { tone: "good" });
 			go(flowHref(name));
 		});
@@ -160,6 +214,7 @@ function createEditor(base) {
 			h(
 				"div.stack",
 				form.view(),
+				expressionHelp({ inFlow: true }),
 				h("div.results", { role: "status" }, problem && notice("bad", "The server refuses this flow", problem)),
 				h(
 					"div.row",
@@ -169,7 +224,8 @@ function createEditor(base) {
 				commandLine(commandOf(base?.name ?? form.values.name, fieldsOf(form.values), base)),
 			),
 		),
-		preview && card({ title: "Preview", description: "The last stored messages. Nothing is written.", flush: true }, previewTable(preview)),
+		preview?.results && card({ title: "Results", description: "Of the messages below alone, as if their windows closed now.", flush: true }, resultsTable(preview.results)),
+		preview && card({ title: "Preview", description: "The last stored messages. Nothing is written.", flush: true }, previewTable(preview.messages)),
 	];
 }
 

@@ -4,6 +4,7 @@ import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { bytes, compact, count, dateTime, plural, sentence } from "../lib/format.js";
 import { go, href } from "../lib/router.js";
+import { can } from "../lib/session.js";
 import { inlineCode } from "../ui/code.js";
 import { button, menu } from "../ui/controls.js";
 import { confirm } from "../ui/dialog.js";
@@ -12,6 +13,9 @@ import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { deadLettersHref, withCode } from "./common.js";
 import { FLOW_PREFIX, flowState, placeLink, placeLinks, stationOfStream } from "./flow/describe.js";
+import { historySection } from "./history/charts.js";
+import { PANELS } from "./history/panels.js";
+import { ownerNotice } from "./owners.js";
 
 /** @type {(name: string, verb: "pause" | "resume") => unknown} */
 const switchTo = (name, verb) =>
@@ -25,7 +29,7 @@ const switchTo = (name, verb) =>
 	});
 
 /** @param {Api.Flow} flow */
-function remove({ name, partitions = [], claims = [] }) {
+function remove({ name, partitions = [], claims = [], aggregate }) {
 	const { lag = 0, dead_letters: letters = 0 } = partitions.find(({ stream }) => stream === FLOW_PREFIX + name) ?? {};
 	const isLoss = lag > 0 || letters > 0;
 	return confirm({
@@ -34,6 +38,7 @@ function remove({ name, partitions = [], claims = [] }) {
 			isLoss
 				? `Its inbox has ${plural(lag, "undelivered message")} and ${plural(letters, "dead letter")}. They are lost for good.`
 				: "Its position is lost. The messages in its targets stay.",
+			...(aggregate?.open_keys ? [`The state of ${plural(aggregate.open_keys, "open key")} is discarded.`] : []),
 			...claims.map(({ claim, advice }) => sentence(`${claim} remains: ${advice}`)),
 		].join(" "),
 		submit: "Remove",
@@ -54,14 +59,24 @@ const codeLines = (texts) => texts.map((text) => h("div", inlineCode(text)));
 /** @param {Api.Flow} flow */
 function definitionCard({ definition, changed, changed_by: user, claims }) {
 	const { from = [], where, set, remove: removed, function: step, inputs, bucket, to, key, subject, else: otherwise, start } = definition;
+	const { select, group_by: groups, window: span, every, grace, time, max_keys: keys, having } = definition;
 	return card(
 		{ title: "Definition" },
 		facts([
 			["From", placeLinks(from)],
 			claims && ["Keeps", claims.map(({ claim }) => claim).join(", ")],
 			where && ["Where", inlineCode(where)],
+			select && ["Select", codeLines(select)],
+			groups && ["Group by", codeLines(groups)],
+			span && ["Window", span === "none" ? "None: running totals" : [span, every && `every ${every}`, grace && `grace ${grace}`].filter(Boolean).join(", ")],
+			time && ["Time", inlineCode(time)],
+			Boolean(keys) && ["Most open keys", count(keys)],
+			having && ["Having", inlineCode(having)],
 			set && ["Set", codeLines(set)],
 			removed && ["Remove", codeLines(removed)],
+			definition.call && ["Call", inlineCode(definition.call)],
+			definition.into && ["Answer into", inlineCode(definition.into)],
+			Boolean(definition.parallel) && ["Parallel calls", count(definition.parallel)],
 			step && ["Function", step],
 			inputs && ["Inputs", codeLines(Object.entries(inputs).map((pair) => pair.join("=")))],
 			bucket && ["Bucket", bucket],
@@ -75,6 +90,30 @@ function definitionCard({ definition, changed, changed_by: user, claims }) {
 		]),
 	);
 }
+
+/** @param {Api.Flow} flow */
+const aggregateCard = ({ aggregate, late, over_limit: overLimit }) =>
+	aggregate &&
+	card(
+		{ title: "Aggregation" },
+		facts([
+			["Open keys", `${count(aggregate.open_keys)}, in ${bytes(aggregate.state_bytes)} of memory`],
+			aggregate.next_close && ["Next window closes", dateTime(aggregate.next_close)],
+			Date.parse(aggregate.next_close ?? "") < Date.now() && ["Slowest source", `${aggregate.waits_for}${aggregate.progress ? `, read up to ${dateTime(aggregate.progress)}` : ""}`],
+			["Refused messages", `${count(late)} late, ${count(overLimit)} over a limit`],
+		]),
+	);
+
+/** @param {Api.Flow} flow */
+const callsCard = ({ calls = 0, call_errors: errors, call_us: micros = 0 }) =>
+	calls > 0 &&
+	card(
+		{ title: "Calls" },
+		facts([
+			["Requests", `${count(calls)}, of which ${count(errors)} failed`],
+			["Average duration", `${(micros / calls / 1000).toFixed(1)} ms`],
+		]),
+	);
 
 /**
  * Returns a card with one row for each place that the flow reads.
@@ -128,8 +167,8 @@ function missedNotice({ missed, partitions = [], sources = [] }) {
 	return notice("warn", `${isUnknown ? "An unknown number of messages" : plural(missed, "message")} missed`, texts.join(" "));
 }
 
-/** @param {Api.Flow} flow */
-const overview = (flow) => [
+/** @param {import("../lib/page.js").Page} page @param {Api.Flow} flow */
+const overview = (page, flow) => [
 	tiles([
 		tile({ label: "Lag", value: count(flow.lag), hint: flow.sources ? `in the source: ${sourceLag(flow).replace("Unknown", "unknown")}` : "messages still to handle" }),
 		tile({ label: "Read", value: compact(flow.read_rate), unit: "/s", hint: `${count(flow.read)} in all, ${count(flow.unmatched)} unmatched` }),
@@ -137,6 +176,9 @@ const overview = (flow) => [
 		tile({ label: "Dead letters", value: count(flow.dead_letters), tone: flow.dead_letters > 0 && "warn", hint: "can be resent" }),
 	]),
 	flow.last_error && card({ title: "Last error", description: timeAgo(flow.last_error.time) }, withCode(sentence(flow.last_error.text))),
+	aggregateCard(flow),
+	callsCard(flow),
+	historySection(page, { flow: flow.name }, PANELS.flow),
 	definitionCard(flow),
 	flow.sources && sourcesCard(flow.sources),
 	partitionsCard(flow),
@@ -173,20 +215,21 @@ export default function flowPage(page) {
 				crumbs: [["Flows", href`/flows`]],
 				badges: flow && status(...flowState(flow)),
 				description: flow?.definition.description,
-				actions: flow && [
+				actions: flow && can("change") && [
 					button(verb === "pause" ? "Pause" : "Resume", { onclick: () => switchTo(name, verb) }),
 					button("Edit", { href: href`/flows/${name}/edit` }),
 					menu("More actions", [{ label: "Remove", danger: true, onclick: () => remove(flow) }]),
 				],
 			}),
 			loaded(resource, (data) => [
+				ownerNotice(data),
 				data.trouble && notice("bad", "The flow waits", withCode(sentence(data.trouble))),
 				data.missed > 0 && missedNotice(data),
 				tabs("Flow", [
 					{ label: "Overview", href: page.link({ tab: null }), current: !showsLog },
-					{ label: "Log", href: page.link({ tab: "log" }), current: showsLog },
+					can("change") && { label: "Log", href: page.link({ tab: "log" }), current: showsLog },
 				]),
-				showsLog ? loaded(page.get(path("flows/{flow}/logs", name)), log) : overview(data),
+				showsLog ? loaded(page.get(path("flows/{flow}/logs", name)), log) : overview(page, data),
 			]),
 		];
 	};

@@ -3,6 +3,7 @@ import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { compact, count } from "../lib/format.js";
 import { href } from "../lib/router.js";
+import { can } from "../lib/session.js";
 import { button } from "../ui/controls.js";
 import { card, pageHeader, status } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
@@ -43,7 +44,7 @@ export default function flowsPage(page) {
 		pageHeader({
 			title: "Flows",
 			description: "Between stations each message arrives exactly once, and in order.",
-			actions: button("New flow", { icon: "plus", kind: "primary", href: href`/new-flow` }),
+			actions: can("change") && button("New flow", { icon: "plus", kind: "primary", href: href`/new-flow` }),
 		}),
 		loaded(page.get("flows"), list),
 	];

@@ -6,6 +6,7 @@ import { h } from "../lib/dom.js";
 import { count, duration, plural } from "../lib/format.js";
 import { href, withQuery } from "../lib/router.js";
 import { record, recordRate } from "../lib/series.js";
+import { can } from "../lib/session.js";
 import { timeChart } from "../ui/chart.js";
 import { commandLine } from "../ui/code.js";
 import { button, menu } from "../ui/controls.js";
@@ -15,7 +16,10 @@ import { table } from "../ui/table.js";
 import { clientName, createCursorPager, deadLettersHref, journeyHref, messageHref, none, qualified, stationHref } from "./common.js";
 import { changeGroup, groupPath, pauseGroup, removeGroup, resetGroup, resumeGroup } from "./group/dialogs.js";
 import { findingList } from "./group/findings.js";
+import { giveUpButton } from "./group/give-up.js";
 import { groupState } from "./group/state.js";
+import { historySection } from "./history/charts.js";
+import { PANELS } from "./history/panels.js";
 
 /** @param {Api.Group} group */
 function partitions(group) {
@@ -25,7 +29,7 @@ function partitions(group) {
 		message
 			? [
 					h("a.name", { href: messageHref({ station: group.station, partition, seq: message.seq }) }, message.seq),
-					h("span.muted", ", ", timeAgo(message.time)),
+					message.time && h("span.muted", ", ", timeAgo(message.time)),
 				]
 			: none();
 	return card(
@@ -110,6 +114,21 @@ const settings = (group) =>
 		),
 	);
 
+/** @param {Api.Group} group @param {import("../lib/page.js").Resource<unknown>} info */
+function measuredCharts(group, info) {
+	const id = `group ${group.station} ${group.group}`;
+	const backlog = [
+		{ name: "Lag", points: record(`${id} lag`, group.lag, info), tone: "accent" },
+		{ name: "Unacknowledged", points: record(`${id} unacknowledged`, group.unacknowledged, info), tone: "warn" },
+	];
+	const deliveries = [{ name: "Deliveries", points: recordRate(`${id} deliveries`, group.deliveries, info), tone: "good" }];
+	return h(
+		"div.columns",
+		card({ title: "Backlog" }, timeChart({ label: "Backlog", format: count, series: backlog })),
+		card({ title: "Deliveries a second" }, timeChart({ label: "Deliveries a second", series: deliveries })),
+	);
+}
+
 /** @param {import("../lib/page.js").Page} page */
 export default function groupPage(page) {
 	const { station, group: name } = page.params;
@@ -161,9 +180,10 @@ export default function groupPage(page) {
 						{
 							title: "",
 							cell: (message) =>
-								button("Journey", { kind: "quiet", small: true, icon: "journey", href: journeyHref(place(message)) }),
+								can("payloads") && button("Journey", { kind: "quiet", small: true, icon: "journey", href: journeyHref(place(message)) }),
 							wide: true,
 						},
+						{ title: "", cell: (message) => giveUpButton(place(message), name), wide: true },
 					],
 					empty: h("p.all-clear", "Every delivered message is acknowledged."),
 				}),
@@ -174,7 +194,6 @@ export default function groupPage(page) {
 
 	/** @type {(group: Api.Group, info: import("../lib/page.js").Resource<unknown>) => import("../lib/dom.js").View} */
 	function content(group, info) {
-		const series = `group ${station} ${name}`;
 		const oldest = group.oldest_unacknowledged;
 		return [
 			group.missing_partitions > 0 &&
@@ -205,31 +224,7 @@ export default function groupPage(page) {
 					href: deadLettersHref(station, { group: name }),
 				}),
 			]),
-			h(
-				"div.columns",
-				card(
-					{ title: "Backlog" },
-					timeChart({
-						label: "Backlog",
-						format: count,
-						series: [
-							{ name: "Lag", points: record(`${series} lag`, group.lag, info), tone: "accent" },
-							{
-								name: "Unacknowledged",
-								points: record(`${series} unacknowledged`, group.unacknowledged, info),
-								tone: "warn",
-							},
-						],
-					}),
-				),
-				card(
-					{ title: "Deliveries a second" },
-					timeChart({
-						label: "Deliveries a second",
-						series: [{ name: "Deliveries", points: recordRate(`${series} deliveries`, group.deliveries, info), tone: "good" }],
-					}),
-				),
-			),
+			historySection(page, { station, group: name }, PANELS.group, measuredCharts(group, info)),
 			group.partitions.length > 1 && partitions(group),
 			unacknowledged(group),
 			h("div.columns", members(group), settings(group)),
@@ -248,7 +243,7 @@ export default function groupPage(page) {
 					[station, stationHref(station)],
 				],
 				badges: group && !isUnavailable && [badge(...groupState(group)), group.temporary && badge("Temporary")],
-				actions: group && [
+				actions: group && can("change") && [
 					group.paused
 						? button("Resume", { icon: "play", kind: "primary", onclick: () => resumeGroup(station, name) })
 						: button("Pause", { icon: "pause", onclick: () => pauseGroup(station, name) }),
@@ -261,6 +256,7 @@ export default function groupPage(page) {
 			}),
 			isUnavailable && findingList(page, page.get(path("stations/{station}/groups/{group}/findings", station, name)).data?.findings ?? []),
 			loaded(info, (data) => content(data, info)),
+			isUnavailable && !group && historySection(page, { station, group: name }, PANELS.group),
 		];
 	};
 }

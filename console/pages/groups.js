@@ -3,6 +3,7 @@
 import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { count } from "../lib/format.js";
+import { can } from "../lib/session.js";
 import { button, searchBox } from "../ui/controls.js";
 import { card, meter, notice, pageHeader, status } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
@@ -25,8 +26,8 @@ export default function groupsPage(page) {
 				key: (row) => `${row.station} ${row.group}`,
 				href: (row) => groupHref(row.station, row.group),
 				columns: [
-					{ title: "Station", sort: "name", cell: (row) => h("a.muted", { href: stationHref(row.station) }, row.station) },
-					{ title: "Group", cell: (row) => h("a.name", { href: groupHref(row.station, row.group) }, row.group) },
+					{ title: "Station", sort: "name", cell: (row) => h("a.muted.break", { href: stationHref(row.station) }, row.station) },
+					{ title: "Group", cell: (row) => h("a.name.break", { href: groupHref(row.station, row.group) }, row.group) },
 					{ title: "State", cell: (row) => status(...groupState(row)), wide: true },
 					{
 						title: "Lag",
@@ -69,7 +70,7 @@ export default function groupsPage(page) {
 		pageHeader({
 			title: "Groups",
 			description: "Each group receives every message of its station until it acknowledges it.",
-			actions: [button("New group", { icon: "plus", kind: "primary", onclick: () => addGroup() })],
+			actions: [can("change") && button("New group", { icon: "plus", kind: "primary", onclick: () => addGroup() })],
 		}),
 		card(
 			{ flush: true },

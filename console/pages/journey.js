@@ -41,6 +41,8 @@ const VIA = {
 	dls_copy: "Dead letter, copied",
 	dls_resend: "Dead letter, resent",
 	flow: "Written by a flow",
+	cause: "By an application",
+	trace: "Later in the trace",
 };
 
 /** @type {(group: {state: string}) => [string, Tone?]} */
@@ -187,7 +189,7 @@ export default function journeyPage(page) {
 				message.time ? ["Stored", dateTime(message.time)] : ["State", "No longer stored"],
 				message.subject ? ["Subject", h("span.mono.break", message.subject)] : null,
 				message.time ? ["Payload", bytes(message.payload_bytes)] : null,
-				message.came_from || message.from_connectors || !message.time
+				(message.came_from && !producer) || message.from_connectors || !message.time
 					? null
 					: [
 							"Producer",

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // The map: producers, stations, groups, and the messages that flow from one station to another.
 // Each chain is a tree of its own, so no lines cross however many stations there are. A station that several others feed
-// is drawn under the first of them, and as a link under the others.
+// is drawn under the first of them, and as a link under the others. A chain that is too long continues in the next tree.
 import { h } from "../lib/dom.js";
 import { compact, count, plural } from "../lib/format.js";
 import { href, withQuery } from "../lib/router.js";
+import { can } from "../lib/session.js";
 import { button, querySelect, searchBox } from "../ui/controls.js";
 import { card, notice, pageHeader } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
@@ -16,7 +17,8 @@ import { groupState } from "./group/state.js";
 const STATIONS_FIRST = 50;
 const STATIONS_MAX = 500;
 const GROUPS_DRAWN = 6;
-const DEPTH_MAX = 3;
+const PRODUCERS_NAMED = 3;
+const COLUMNS_MAX = 5;
 
 /** @typedef {import("../ui/tree.js").TreeNode} TreeNode */
 
@@ -52,7 +54,7 @@ function producerNode(station, producers) {
 	return {
 		kind: names.length > 1 ? `${names.length} producers` : "Producer",
 		icon: "client",
-		title: names.join(", "),
+		title: names.slice(0, PRODUCERS_NAMED).join(", ") + (names.length > PRODUCERS_NAMED ? ` and ${names.length - PRODUCERS_NAMED} more` : ""),
 		detail: connected.length
 			? plural(
 					connected.reduce((sum, producer) => sum + producer.connections, 0),
@@ -78,6 +80,8 @@ function chains(map, flows) {
 	];
 	/** @type {Set<string>} */
 	const drawn = new Set();
+	/** @type {string[]} the stations at which a tree has reached the last column */
+	const continued = [];
 	/** @type {(place: string) => string} A flow may name a station in any case. */
 	const known = (place) => (stations.has(place) || !stations.has(place.toLowerCase()) ? place : place.toLowerCase());
 	/** @type {(name: string) => Api.Flow[]} */
@@ -115,9 +119,13 @@ function chains(map, flows) {
 			title: name,
 			href: stationHref(name),
 		};
-		if (!row || drawn.has(name) || depth > DEPTH_MAX) return { ...node, faint: true };
-		drawn.add(name);
+		if (!row || drawn.has(name)) return { ...node, faint: true };
 		const read = flowsFrom(name);
+		if (depth + (read.length ? 2 : Number(groups.has(name) || edges.has(name))) >= COLUMNS_MAX) {
+			continued.push(name);
+			return { ...node, detail: "Continues below", faint: true };
+		}
+		drawn.add(name);
 		const own = (groups.get(name) ?? []).filter(({ group }) => !read.some((flow) => FLOW_PREFIX + flow.name === group));
 		const shown = own.length > GROUPS_DRAWN ? own.sort((a, b) => b.lag - a.lag).slice(0, GROUPS_DRAWN - 1) : own;
 		const children = shown.sort((a, b) => a.group.localeCompare(b.group)).map(groupNode);
@@ -129,7 +137,7 @@ function chains(map, flows) {
 				faint: true,
 				href: node.href,
 			});
-		for (const flow of read) children.push(flowNode(flow, depth));
+		for (const flow of read) children.push(flowNode(flow, depth + 1));
 		for (const edge of edges.get(name) ?? []) children.push(stationNode(edge.to, depth + 1, edge.via));
 		const trouble = { no_leader: "No leader", damaged: "Damaged" }[/** @type {string} */ (row.status)];
 		const figures = `${compact(row.messages)} ${row.messages === 1 ? "message" : "messages"}${row.rate > 0 ? ` · ${compact(row.rate)}/s` : ""}`;
@@ -139,9 +147,12 @@ function chains(map, flows) {
 	const fed = new Set(map.edges.filter((edge) => stations.has(edge.from)).map((edge) => edge.to));
 	for (const { definition } of [...stations.keys()].flatMap(flowsFrom)) fed.add(known(definition.to ?? "")).add(known(definition.else ?? ""));
 	const trees = [];
-	// Stations that are fed come last: only those in a circle, or at the end of a long chain, are not drawn by then.
+	// Stations that are fed come last: only those in a circle are not drawn by then.
 	for (const name of [...stations.keys()].sort((a, b) => Number(fed.has(a)) - Number(fed.has(b)))) {
 		if (!drawn.has(name)) trees.push({ ...originNode(name), children: [stationNode(name, 1)] });
+		for (let next = continued.shift(); next; next = continued.shift()) {
+			if (!drawn.has(next)) trees.push(stationNode(next, 0, "Continued"));
+		}
 	}
 	return trees;
 }
@@ -159,7 +170,7 @@ export default function mapPage(page) {
 			return empty({
 				icon: "map",
 				title: "No stations yet",
-				actions: [button("Create the first one", { kind: "primary", href: href`/start` })],
+				actions: [can("change") && button("Create the first one", { kind: "primary", href: href`/start` })],
 			});
 		}
 		return [

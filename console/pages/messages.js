@@ -8,10 +8,11 @@ import { activity } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, count, dateTime, parseDuration, plural, sentence } from "../lib/format.js";
 import { button, querySelect } from "../ui/controls.js";
+import { expressionHelp } from "../ui/expression-help.js";
 import { icon } from "../ui/icons.js";
 import { card, meter, notice, status } from "../ui/layout.js";
 import { payloadPreview, searchPreview } from "../ui/payload.js";
-import { empty, loaded, noRight, skeleton } from "../ui/states.js";
+import { age, empty, loaded, noRight, skeleton } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { messageDetail } from "./messages/detail.js";
 import { Reader } from "./messages/reader.js";
@@ -81,6 +82,7 @@ function searchForm(page, station, state) {
 			input("header", "Header", "Name or Name:text"),
 		),
 		h("div.row.condition", { hidden: !state.showsFilters }, input("where", "Condition", "payload.total > 100 AND header['Type'] = 'new'")),
+		state.showsFilters && expressionHelp(),
 	);
 }
 
@@ -97,6 +99,7 @@ function viewBar(page, station, reader, restart) {
 		partitions.length > 1 && querySelect(page, "in", "Partition", defaultPartition(station) ? partitions : [["", "All partitions"], ...partitions], FIRST_PAGE),
 		h(
 			"div.row.push",
+			reader?.live !== "open" && age(reader?.time),
 			isLive ? h("span.live", { role: "status" }, state) : button("Refresh", { icon: "refresh", iconOnly: true, kind: "quiet", onclick: restart }),
 			button(isLive ? "Pause" : "Follow live", { key: "live", icon: isLive ? "pause" : "play", onclick: toggleLive }),
 		),

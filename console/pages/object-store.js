@@ -8,7 +8,7 @@ import { commandLine } from "../ui/code.js";
 import { button, menu, searchBox } from "../ui/controls.js";
 import { confirm } from "../ui/dialog.js";
 import { badge, card, facts, notice, pageHeader, tile, tiles, timeAgo } from "../ui/layout.js";
-import { empty, loaded } from "../ui/states.js";
+import { age, empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { keptFor, natsCommand, OBJECT_STORES, removeStore, sizeLimit } from "./bucket/stores.js";
 import { uploadObject, uploadProgress } from "./bucket/uploads.js";
@@ -89,6 +89,7 @@ export default function objectStorePage(page) {
 				"div.toolbar",
 				searchBox(page, "Search objects"),
 				button("Refresh", { icon: "refresh", iconOnly: true, onclick: () => objects.reload() }),
+				age(objects.time),
 			),
 			loaded(objects, (data) => [
 				!data.is_complete && notice("warn", "The store has too many objects to list them all"),

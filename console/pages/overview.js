@@ -4,16 +4,18 @@
 import { h, whenDrawn } from "../lib/dom.js";
 import { bytes, compact, count, plural, sentence } from "../lib/format.js";
 import { go, href } from "../lib/router.js";
-import { record, recordRate } from "../lib/series.js";
+import { currentValue, record, recordRate } from "../lib/series.js";
 import { can, session } from "../lib/session.js";
 import { timeChart } from "../ui/chart.js";
-import { commandLine, inlineCode } from "../ui/code.js";
+import { commandLine } from "../ui/code.js";
 import { button } from "../ui/controls.js";
 import { icon } from "../ui/icons.js";
-import { badge, card, meter, pageHeader, status, tile, tiles } from "../ui/layout.js";
+import { badge, card, meter, notice, pageHeader, status, tile, tiles } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
-import { diskUsed } from "./common.js";
+import { diskUsed, withCode } from "./common.js";
+import { historySection } from "./history/charts.js";
+import { PANELS, perSecond } from "./history/panels.js";
 import { figure, stationLink } from "./station/describe.js";
 
 /** @typedef {import("../lib/page.js").Page} Page */
@@ -21,51 +23,52 @@ import { figure, stationLink } from "./station/describe.js";
 const DOCTOR_EVERY_MS = 10_000;
 const FINDINGS_SHOWN = 3;
 
-/** @param {Api.Overview} overview @param {import("../lib/page.js").Resource<unknown>} resource */
-function figures({ totals, is_complete }, resource) {
-	// The counters of an incomplete answer are too low, and the next rate would be too high.
-	const counters = { time: resource.time, loading: !is_complete };
+/** @param {Page} page @param {Api.Overview} overview @param {import("../lib/page.js").Resource<unknown>} resource */
+function figures(page, { totals, is_complete }, resource) {
+	// The totals jump when a partition loses or gains its leader. Between two jumps they give the rate of the other partitions.
+	const counters = { time: resource.time, basis: `${is_complete} ${totals.unavailable} ${totals.uncounted_partitions}` };
 	const stored = recordRate("stored", totals.stored, counters);
 	const delivered = recordRate("delivered", totals.delivered, counters);
 	const lag = record("lag", totals.lag, resource);
 	const deadLetters = record("dead letters", totals.dead_letters, resource);
-	const rate = (/** @type {number} */ value) => `${compact(value)}/s`;
+	const cause = totals.unavailable ? `They leave out the partitions without a leader, in ${plural(totals.unavailable, "station")}.` : "A node did not answer, or a leader is changing.";
 	return [
+		!is_complete && notice("warn", "These figures are incomplete", cause),
 		tiles([
-			tile({ label: "Stored", value: compact(stored.at(-1)?.value), unit: "/s", hint: `${count(totals.stored)} in all`, points: stored }),
-			tile({ label: "Delivered", value: compact(delivered.at(-1)?.value), unit: "/s", hint: `${count(totals.unacknowledged)} unacknowledged`, points: delivered }),
-			tile({ label: "Lag", value: count(totals.lag), hint: `Of ${plural(totals.groups, "group")}`, href: "#/groups?sort=lag&order=desc" }),
+			tile({ label: "Stored", value: compact(currentValue(stored, resource)), unit: "/s", hint: `${count(totals.stored)} in all`, points: stored }),
+			tile({ label: "Delivered", value: compact(currentValue(delivered, resource)), unit: "/s", hint: `${count(totals.unacknowledged)} unacknowledged`, points: delivered }),
+			tile({ label: "Lag", value: count(totals.lag), hint: "Of the slowest groups", href: "#/groups?sort=lag&order=desc" }),
 			tile({
 				label: "Dead letters",
 				value: count(totals.dead_letters),
 				tone: totals.dead_letters > 0 && "bad",
-				hint: totals.dead_letters ? "Inspect and resend" : "Nothing has failed",
+				hint: totals.dead_letters ? (can("change") ? "Inspect and resend" : "Messages that failed") : "Nothing has failed",
 				href: "#/dead-letters",
 			}),
 			tile({ label: "Stations", value: count(totals.stations), hint: `${compact(totals.messages)} messages, ${bytes(totals.bytes)}`, href: "#/stations" }),
 		]),
-		h(
+		historySection(page, {}, PANELS.account, h(
 			"div.charts",
 			card({ title: "Throughput" }, timeChart({
 				label: "Messages stored and delivered a second",
 				series: [{ name: "Stored", points: stored }, { name: "Delivered", points: delivered }],
-				format: rate,
+				format: perSecond,
 			})),
 			card({ title: "Lag" }, timeChart({ label: "Lag over time", series: [{ name: "Unread messages", points: lag, tone: "series-2" }] })),
 			card({ title: "Dead letters" }, timeChart({ label: "Dead letters over time", series: [{ name: "Kept", points: deadLetters, tone: "bad" }] })),
-		),
+		)),
 	];
 }
 
 /** @param {Api.Finding} finding */
-function findingView({ id, severity, station, group, node, summary, remedy }) {
-	const link = station ? (group ? href`/stations/${station}/groups/${group}` : href`/stations/${station}`) : "#/cluster";
-	const parts = sentence(remedy).split("`").map((part, index) => (index % 2 ? inlineCode(part) : part));
+function findingView({ id, severity, account, station, group, node, summary, remedy }) {
+	const link = station && !can("system") ? (group ? href`/stations/${station}/groups/${group}` : href`/stations/${station}`) : "#/cluster";
+	const parts = withCode(sentence(remedy));
 	return h(
 		"div.doctor-row",
 		{ key: id, class: severity === "critical" ? "bad" : "warn" },
 		icon("warning"),
-		h("div", h("p.name", h("span.hidden-label", `${severity}: `), sentence(summary)), h("p.muted", parts)),
+		h("div", h("p.name", h("span.hidden-label", `${severity}: `), sentence(summary)), can("system") && account && badge(`Account ${account}`), h("p.muted", parts)),
 		button("Open", { small: true, href: link, "aria-label": `Open ${group ?? station ?? node}` }),
 	);
 }
@@ -75,7 +78,7 @@ function firstFindings(findings) {
 	/** @type {Map<string | undefined, Api.Finding>} */
 	const bySubject = new Map();
 	for (const finding of findings) {
-		const subject = finding.station ? JSON.stringify([finding.check, finding.station, finding.group]) : finding.id;
+		const subject = finding.station ? JSON.stringify([finding.check, finding.account, finding.station, finding.group]) : finding.id;
 		if (!bySubject.has(subject)) bySubject.set(subject, finding);
 	}
 	const rank = (/** @type {Api.Finding} */ finding) => Number(finding.severity === "critical");
@@ -83,7 +86,7 @@ function firstFindings(findings) {
 }
 
 /** @param {Page} page */
-function findingsCard(page) {
+export function findingsCard(page) {
 	const doctor = page.get("doctor", undefined, { every: DOCTOR_EVERY_MS });
 	const showsAll = page.query.findings === "all";
 	/** @param {Api.Doctor} report */
@@ -105,14 +108,14 @@ function usage(label, used, total, node) {
 }
 
 /** @param {Api.Overview} overview */
-function nodesCard({ nodes, is_cluster }) {
+export function nodesCard({ nodes, is_cluster }) {
 	const view = (/** @type {Api.Node} */ node) =>
 		h(
 			"div.node-row",
 			{ key: node.name },
 			h(
 				"div.spread",
-				h("span.row", icon("cluster"), h("span.name.truncate", node.name), is_cluster && node.name === session.node && badge("Serves this page")),
+				h("span.row", icon("cluster"), h("a.name.truncate", { href: href`/nodes/${node.name}` }, node.name), is_cluster && node.name === session.node && badge("Serves this page")),
 				node.online ? (node.disk_full ? status("Disk full", "bad") : status(node.clients === undefined ? "Up" : plural(node.clients, "client"), "good")) : status("Down", "bad"),
 			),
 			Boolean(node.disk_total) && h("div.usages", usage("Disk", diskUsed(node), node.disk_total, node.name), usage("Memory budget", node.memory_used ?? 0, node.memory_budget, node.name)),
@@ -162,6 +165,10 @@ function laggingCard(rows) {
 
 /** @param {Page} page */
 export default function overviewPage(page) {
+	if (can("system")) {
+		whenDrawn(() => page.signal.aborted || go("#/system", { replace: true }));
+		return () => null;
+	}
 	return () => {
 		const resource = page.get("overview");
 		const { data } = resource;
@@ -180,7 +187,7 @@ export default function overviewPage(page) {
 				actions: can("management") && button("Get started", { icon: "bolt", href: "#/start" }),
 			}),
 			loaded(resource, (overview) => [
-				figures(overview, resource),
+				figures(page, overview, resource),
 				h(
 					"div.columns",
 					h("div.stack", findingsCard(page), nodesCard(overview)),

@@ -10,6 +10,7 @@ import { card, facts, notice, pageHeader, tile, tiles } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { optional } from "./common.js";
+import { ownerNotice, runAsField } from "./owners.js";
 
 /** @type {Record<string, string>} */
 const ROLES = { primary: "Writable", following: "Read-only copy", promoting: "Taking over", fenced: "Fenced" };
@@ -28,12 +29,13 @@ const follow = (region) =>
 			{ name: "user", label: "Management user there", half: true },
 			{ name: "password", label: "Password", type: "password", autocomplete: "new-password", half: true },
 			{ name: "stations", label: "Stations", placeholder: "orders*, payments", hint: "Without names, all of them." },
+			runAsField(),
 		],
 		command: (values) =>
-			command("region follow", [values.url || "URL"], { login: values.user, "secret-file": values.password && "password.txt", stations: values.stations }),
+			command("region follow", [values.url || "URL"], { login: values.user, "secret-file": values.password && "password.txt", stations: values.stations, "run-as": values.run_as }),
 		run: (values) => {
 			const stations = values.stations ? values.stations.split(",").map((name) => name.trim()) : undefined;
-			return send("POST", "region/follow", { body: { url: values.url, user: optional(values.user), password: optional(values.password), stations } });
+			return send("POST", "region/follow", { body: { url: values.url, user: optional(values.user), password: optional(values.password), stations, run_as: optional(values.run_as) } });
 		},
 		done: "The server connects to the other region",
 	});
@@ -86,6 +88,7 @@ function details(region) {
 		return card({}, empty({ icon: "cluster", title: "No second region", text, command: command("region follow", ["tls://east.example.com:7422"]) }));
 	}
 	return [
+		region.url && ownerNotice(region),
 		region.trouble && notice("warn", region.fence_pending ? "The old side is not fenced yet" : "The other region is not followed", region.trouble),
 		tiles([
 			tile({ label: "Role", value: ROLES[region.role] ?? "Connecting", hint: `epoch ${region.epoch}` }),

@@ -6,12 +6,16 @@ import { command } from "../lib/command.js";
 import { h } from "../lib/dom.js";
 import { ago, bytes, compact, count, plural } from "../lib/format.js";
 import { href } from "../lib/router.js";
-import { record, recordRate } from "../lib/series.js";
+import { currentValue, record, recordRate } from "../lib/series.js";
+import { can } from "../lib/session.js";
 import { button } from "../ui/controls.js";
 import { icon } from "../ui/icons.js";
 import { card, meter, tile, tiles, timeAgo } from "../ui/layout.js";
 import { payloadPreview } from "../ui/payload.js";
-import { empty, loaded, noRight } from "../ui/states.js";
+import { empty, loaded, noRight, payloadsHidden } from "../ui/states.js";
+import { groupState } from "./group/state.js";
+import { historySection } from "./history/charts.js";
+import { PANELS } from "./history/panels.js";
 import { defaultPartition, messageLink, placeOf } from "./station/describe.js";
 import { stationHeader, stationOf } from "./station/header.js";
 import { produce } from "./station/produce.js";
@@ -30,7 +34,7 @@ function figures(station, resource) {
 	const last = station.last_message ? `Last message ${ago(station.last_message)}` : "No message yet";
 	const unacknowledged = station.groups.reduce((sum, group) => sum + group.unacknowledged, 0);
 	return tiles([
-		tile({ label: "Stored", value: compact(rate.at(-1)?.value), unit: "/s", hint: last, points: rate }),
+		tile({ label: "Stored", value: compact(currentValue(rate, resource)), unit: "/s", hint: last, points: rate }),
 		tile({ label: "Messages", value: count(station.messages), hint: bytes(station.bytes) }),
 		tile({ label: "Lag", value: count(station.lag), hint: "Unread by the slowest group", points: record(`lag ${name}`, station.lag, resource) }),
 		tile({ label: "Unacknowledged", value: count(unacknowledged), hint: "Delivered, not yet confirmed" }),
@@ -38,7 +42,7 @@ function figures(station, resource) {
 			label: "Dead letters",
 			value: count(station.dead_letters),
 			tone: station.dead_letters > 0 && "bad",
-			hint: station.dead_letters ? "Inspect and resend" : "Nothing has failed",
+			hint: station.dead_letters ? (can("change") ? "Inspect and resend" : "Messages that failed") : "Nothing has failed",
 			href: station.rights.read ? href`/stations/${name}/dead-letters` : undefined,
 		}),
 	]);
@@ -91,12 +95,13 @@ function groups(station) {
 	const all = station.groups;
 	const isBusy = Date.now() - Date.parse(station.last_message ?? "") < ACTIVE_MS;
 	const shown = [...all].sort((a, b) => b.lag - a.lag).slice(0, ENDS_SHOWN).sort((a, b) => a.group.localeCompare(b.group));
+	const stateOf = (/** @type {string} */ group) => groupState({ state: station.group_states?.[group] });
 	const view = (/** @type {typeof all[0]} */ { group, lag, unacknowledged }) =>
 		h(
 			"a.flow-node",
-			{ key: group, href: href`/stations/${name}/groups/${group}`, class: lag > station.messages / 10 ? "warn" : isBusy ? "good active" : "good" },
+			{ key: group, href: href`/stations/${name}/groups/${group}`, class: `${stateOf(group)[1]}${isBusy && stateOf(group)[1] === "good" ? " active" : ""}` },
 			h("div.flow-name", icon("group"), h("span.truncate", { title: group }, group)),
-			h("p.spread", h("span", lag ? `${count(lag)} behind` : "Up to date"), unacknowledged > 0 && h("span.truncate", `${count(unacknowledged)} unacknowledged`)),
+			h("p.spread", h("span", stateOf(group)[0], lag > 0 && ` · ${count(lag)} behind`), unacknowledged > 0 && h("span.truncate", `${count(unacknowledged)} unacknowledged`)),
 			meter(station.messages ? 1 - lag / station.messages : 1, `Messages that ${group} has received`),
 		);
 	const add = async () => (await import("./group/dialogs.js")).addGroup(name);
@@ -104,7 +109,7 @@ function groups(station) {
 		"targets",
 		"Groups",
 		all.length,
-		station.rights.read && button("Add group", { icon: "plus", small: true, kind: "quiet", onclick: add }),
+		station.rights.read && can("change") && button("Add group", { icon: "plus", small: true, kind: "quiet", onclick: add }),
 		shown.map(view),
 		all.length > ENDS_SHOWN && h("a.small", { href: href`/groups?search=${name}` }, `${count(all.length - ENDS_SHOWN)} more`),
 		!all.length && h("p.flow-none", "No group yet. Each group receives every message until it acknowledges it."),
@@ -114,7 +119,7 @@ function groups(station) {
 /** @param {Page} page @param {Api.Station} station */
 function newestMessages(page, station) {
 	const name = station.station;
-	if (!station.rights.read) return card({ title: "Newest messages" }, noRight("read these messages"));
+	if (!station.rights.read) return card({ title: "Newest messages" }, can("payloads") ? noRight("read these messages") : payloadsHidden());
 	const query = { limit: MESSAGES_SHOWN, payload_bytes: 200, decode: true, partition: defaultPartition(station) };
 	const row = (/** @type {Api.Message} */ message) =>
 		h(
@@ -137,6 +142,12 @@ function newestMessages(page, station) {
 	);
 }
 
+/** The history is also there while the station has no leader. @param {Page} page */
+function stationHistory(page) {
+	const { data, error } = stationOf(page);
+	return (data || (error && error.status >= 500)) && historySection(page, { station: page.params.station }, PANELS.station);
+}
+
 /** @param {Page} page */
 export default function stationPage(page) {
 	return () => [
@@ -145,5 +156,6 @@ export default function stationPage(page) {
 			figures(station, stationOf(page)),
 			h("div.flow", producers(station), newestMessages(page, station), groups(station)),
 		]),
+		stationHistory(page),
 	];
 }

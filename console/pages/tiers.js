@@ -36,6 +36,14 @@ function editTier(tier) {
 				placeholder: tier?.secrets.includes("secret") ? "Kept while the endpoint stays the same" : "",
 				when: (/** @type {Values} */ values) => Boolean(values.access_key),
 			},
+			{
+				name: "encryption_key",
+				label: "Encryption key",
+				type: "password",
+				autocomplete: "new-password",
+				placeholder: old.encrypted ? "Kept unless you enter a new one" : "",
+				hint: "Encrypts new objects. At least 32 random characters; keep a copy.",
+			},
 		],
 		command: (values) =>
 			command(tier ? "tier set" : "tier add", [tier?.name ?? (values.name || "NAME"), values.url || "s3://BUCKET"], {
@@ -43,10 +51,11 @@ function editTier(tier) {
 				region: values.region,
 				"access-key": values.access_key || (Boolean(old.access_key) && [""]),
 				"secret-file": values.secret && "key.txt",
+				"key-file": values.encryption_key && "tier.key",
 			}),
 		run: (values) => {
 			const keys = values.access_key ? { access_key: values.access_key, secret: optional(values.secret) } : { access_key: undefined, secret: null, token: null };
-			const fields = { ...old, url: values.url, endpoint: values.endpoint, region: optional(values.region), ...keys };
+			const fields = { ...old, url: values.url, endpoint: values.endpoint, region: optional(values.region), encryption_key: optional(values.encryption_key), ...keys };
 			return send("PUT", path("tiers/{tier}", tier?.name ?? values.name), { body: { fields, expected_revision: tier?.revision ?? 0 } });
 		},
 		done: tier ? `Saved ${tier.name}` : "Created the tier",
@@ -128,7 +137,7 @@ export default function tiersPage(page) {
 	const tierCard = (tier) =>
 		card(
 			{
-				title: `${tier.name}: ${tier.fields.url}`,
+				title: `${tier.name}: ${tier.fields.url}${tier.fields.encrypted ? " (encrypted)" : ""}`,
 				flush: true,
 				actions: menu(`Actions for ${tier.name}`, [
 					{ label: "Test", icon: "play", onclick: () => testTier(tier.name) },

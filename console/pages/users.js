@@ -11,6 +11,7 @@ import { badge, card, pageHeader, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { commaList, PASSWORD_FIELDS } from "./common.js";
+import { tokenTestButton } from "./token-test.js";
 
 const USERS_A_PAGE = 100;
 
@@ -34,12 +35,29 @@ const rightsFields = (user) => [
 		name: "role",
 		label: "Rights",
 		type: "select",
-		value: !user || isRestricted(user) ? "some" : user.user_type,
+		value: user?.user_type === "viewer" ? "viewer" : !user || isRestricted(user) ? "some" : user.user_type,
 		options: [
 			["some", "Only some stations"],
+			["viewer", "View only: sees stations, changes nothing"],
 			["application", "Everything but managing users"],
 			["management", "Everything, also managing users"],
 		],
+	},
+	{
+		name: "view_stations",
+		label: "May view",
+		value: user?.view_stations?.join(", ") ?? "*",
+		mono: true,
+		hint: "Stations, separated by commas; * stands for any characters.",
+		when: (values) => values.role === "viewer",
+		check: (text) => !commaList(text).length && "Name a station, or * for all.",
+	},
+	{
+		name: "view_payloads",
+		label: "Also sees payloads: messages, dead letters and journeys",
+		type: "checkbox",
+		value: user?.view_payloads,
+		when: (values) => values.role === "viewer",
 	},
 	...LISTS.map(({ member, label, placeholder }, index) => ({
 		name: member,
@@ -60,12 +78,16 @@ const rightsFields = (user) => [
 
 /** @param {Values} values */
 const rights = (values) => ({
-	user_type: values.role === "management" ? "management" : "application",
+	user_type: values.role === "some" ? "application" : values.role,
+	...(values.role === "viewer" && { view_stations: commaList(values.view_stations), view_payloads: Boolean(values.view_payloads) }),
 	...(values.role === "some" && Object.fromEntries(LISTS.map(({ member }) => [member, commaList(values[member])]))),
 });
 
 /** @param {Values} values */
 const listOptions = (values) => Object.fromEntries(LISTS.map(({ member, option }) => [option, commaList(values[member]).join(",")]));
+
+/** @param {Values} values */
+const viewOptions = (values) => ({ view: commaList(values.view_stations).join(","), payloads: Boolean(values.view_payloads) });
 
 const addUser = () =>
 	formDialog({
@@ -74,10 +96,22 @@ const addUser = () =>
 		submit: "Create",
 		fields: [{ name: "name", label: "Name", required: true }, ...PASSWORD_FIELDS, ...rightsFields()],
 		command: (values) =>
-			command("user add", [values.name || "NAME"], { management: values.role === "management", ...listOptions(values) }),
+			command("user add", [values.name || "NAME"], { management: values.role === "management", ...listOptions(values), ...viewOptions(values) }),
 		run: (values) => send("POST", "users", { body: { name: values.name, password: values.password, ...rights(values) } }),
 		done: (values) => `Created ${values.name}`,
 	});
+
+const revokeToken = () =>
+	formDialog({
+		title: "Revoke a token",
+		description: "Ends one token of the REST API on all nodes. Other logins of its user go on.",
+		submit: "Revoke",
+		fields: [{ name: "token", label: "Token, or its id", required: true }],
+		command: ({ token }) => command("token revoke", [/^[0-9a-f]{32}$/.test(token) ? token : "TOKEN"]),
+		run: ({ token }) => send("POST", "tokens/revoke", { body: { token: token.trim() } }),
+		done: () => "Revoked the token",
+	});
+const revokeButton = () => can("management") && button("Revoke a token", { onclick: revokeToken });
 
 /** @param {Api.User} user */
 const changeRights = (user) =>
@@ -86,6 +120,7 @@ const changeRights = (user) =>
 		description: "The change also applies to the user's open connections.",
 		fields: rightsFields(user),
 		command: (values) => {
+			if (values.role === "viewer") return command("user set", [user.name], { ...viewOptions(values), "no-payloads": !values.view_payloads });
 			const lists = Object.entries(listOptions(values)).map(([option, list]) => [option, [list]]);
 			const stations = values.role === "some" ? Object.fromEntries(lists) : { "all-stations": true };
 			return command("user set", [user.name], { [rights(values).user_type]: true, ...stations });
@@ -123,12 +158,12 @@ const removeUser = (name) =>
 		done: `Removed ${name}`,
 	});
 
-/** @type {(user: Api.User, right: "read" | "write") => import("../lib/dom.js").View} */
+/** @type {(user: Api.User, right: "read" | "write" | "view") => import("../lib/dom.js").View} */
 function stationsOf(user, right) {
 	/** @type {string[][]} */
 	const [allowed, denied] = [
 		user[`${right}_stations`] ?? (user.read_stations || user.write_stations ? [] : ["*"]),
-		user[`deny_${right}_stations`] ?? [],
+		right === "view" ? [] : (user[`deny_${right}_stations`] ?? []),
 	];
 	if (!allowed.length) return h("span.muted", "None");
 	const names = (/** @type {string[]} */ list) => list.map((name) => h("code.chip", name));
@@ -137,6 +172,12 @@ function stationsOf(user, right) {
 		allowed.includes("*") ? "All stations" : names(allowed),
 		denied.length > 0 && [h("span.muted", "except"), names(denied)],
 	);
+}
+
+/** @param {Api.User} user */
+function typeBadge({ user_type, view_payloads }) {
+	if (user_type === "viewer") return badge(view_payloads ? "Viewer with payloads" : "Viewer");
+	return user_type === "management" ? badge("Management", "accent") : badge("Application");
 }
 
 /** @param {Api.User} user */
@@ -166,8 +207,8 @@ export default function usersPage(page) {
 							user.is_overridden && badge("Overridden by the file", "warn"),
 						),
 				},
-				{ title: "Type", cell: (user) => (user.user_type === "management" ? badge("Management", "accent") : badge("Application")) },
-				{ title: "Reads", cell: (user) => stationsOf(user, "read"), wide: true },
+				{ title: "Type", cell: typeBadge },
+				{ title: "Reads", cell: (user) => stationsOf(user, user.view_stations ? "view" : "read"), wide: true },
 				{ title: "Writes", cell: (user) => stationsOf(user, "write"), wide: true },
 				{ title: "Created", cell: (user) => timeAgo(user.created), wide: true, numeric: true },
 				{ title: "", cell: actions, numeric: true },
@@ -187,7 +228,7 @@ export default function usersPage(page) {
 			"Only a management user who has logged in with a name and a password manages users. Add the first one to the server's configuration file.";
 		const example = codeBlock("authorization { users: [{ user: root, password: $ROOT_PASSWORD }] }", { label: "Configuration" });
 		return () => [
-			pageHeader({ title: "Users" }),
+			pageHeader({ title: "Users", actions: [tokenTestButton(), revokeButton()] }),
 			card({}, empty({ icon: "lock", title: "This login cannot manage users", text, actions: example })),
 		];
 	}
@@ -198,7 +239,7 @@ export default function usersPage(page) {
 			pageHeader({
 				title: "Users",
 				description: "The users that are stored in the server. Those of the configuration file are changed there.",
-				actions: users.data && button("New user", { icon: "plus", kind: "primary", onclick: addUser }),
+				actions: users.data && [tokenTestButton(), revokeButton(), button("New user", { icon: "plus", kind: "primary", onclick: addUser })],
 			}),
 			card({ flush: true }, loaded(users, list)),
 		];

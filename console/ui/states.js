@@ -2,7 +2,8 @@
 // What a page shows instead of data: while it loads, when there is none, after an error, and without the right.
 
 import { h } from "../lib/dom.js";
-import { sentence } from "../lib/format.js";
+import { ago, dateTime, sentence } from "../lib/format.js";
+import { can } from "../lib/session.js";
 import { commandLine } from "./code.js";
 import { button } from "./controls.js";
 import { icon } from "./icons.js";
@@ -19,13 +20,18 @@ export function empty({ icon: name = "search", title, text, actions, command, to
 		h("p.empty-title", title),
 		text && h("p.muted", text),
 		actions && h("div.row", actions),
-		command && commandLine(command),
+		command && can("change") && commandLine(command),
 	);
 }
 
 /** @param {string} [what] such as "see the audit log" */
 export function noRight(what = "see this") {
 	return empty({ icon: "lock", title: `You have no right to ${what}`, text: "A user who manages this account can give it to you." });
+}
+
+export function payloadsHidden() {
+	const text = "You are a viewer without payloads: you see how many messages and dead letters there are, but not what they contain.";
+	return empty({ icon: "lock", title: "Payloads are hidden", text });
 }
 
 /** @param {{ status?: number, message: string }} error @param {() => void} [retry] */
@@ -46,6 +52,11 @@ export function skeleton(rows = 5) {
 	return h("div.skeleton", { role: "status", "aria-label": "Loading" }, Array.from({ length: rows }, () => h("span")));
 }
 
+/** States the age of data that is not current. A screen reader does not announce each tick. @param {number | undefined} time */
+export function age(time) {
+	return time ? h("span.age", { "aria-live": "off" }, `As of ${dateTime(time).slice(11)}, ${ago(time)}`) : null;
+}
+
 /**
  * Shows the data of a resource. Old data stays if a refresh fails.
  * @template Data
@@ -55,5 +66,5 @@ export function loaded(resource, view) {
 	const { data, error } = resource;
 	if (data === undefined) return error ? failure(error, () => resource.reload()) : skeleton();
 	// The banner already reports a server that does not answer.
-	return [error?.status ? notice("warn", "This may be out of date", sentence(error.message)) : null, view(data)];
+	return [error?.status ? notice("warn", "This is out of date", [sentence(error.message), " ", age(resource.time)]) : null, view(data)];
 }

@@ -4,8 +4,7 @@
 import { h } from "../lib/dom.js";
 import { icon } from "./icons.js";
 
-const ROW_HEIGHT = 80;
-const GAP = 0.26; // between two columns, in widths of a box
+const GAP = 0.18; // between two columns, in widths of a box
 
 /**
  * @typedef {object} TreeNode
@@ -19,19 +18,21 @@ const GAP = 0.26; // between two columns, in widths of a box
  * @property {boolean} [faint] stands for something that is missing, or is drawn elsewhere
  * @property {TreeNode[]} [children]
  */
-/** @typedef {{node: TreeNode, column: number, row: number, children: Placed[]}} Placed */
+/** @typedef {{node: TreeNode, column: number, row: number, rows: number, children: Placed[]}} Placed `row` is the first of its `rows` */
 
 /**
- * Gives each leaf a row of its own, and centres each parent beside its children.
+ * Gives each leaf a row of its own, and centres each parent beside its children. All rows are as high as the highest box.
  * @param {TreeNode} root
  */
 function layOut(root) {
 	const size = { rows: 0, columns: 0 };
 	/** @type {(node: TreeNode, column: number) => Placed} */
 	const place = (node, column) => {
+		const row = size.rows;
 		const children = (node.children ?? []).map((child) => place(child, column + 1));
 		size.columns = Math.max(size.columns, column + 1);
-		return { node, column, children, row: children.length ? (children[0].row + children[children.length - 1].row) / 2 : size.rows++ };
+		if (!children.length) size.rows++;
+		return { node, column, children, row, rows: size.rows - row };
 	};
 	return { placed: place(root, 0), ...size };
 }
@@ -41,13 +42,13 @@ const curves = (parent) =>
 	parent.children.map((child) => {
 		const from = parent.column * (1 + GAP) + 1;
 		const middle = from + GAP / 2;
-		const [start, end] = [parent.row + 0.5, child.row + 0.5];
+		const [start, end] = [parent.row + parent.rows / 2, child.row + child.rows / 2];
 		const d = `M${from} ${start}C${middle} ${start} ${middle} ${end} ${from + GAP} ${end}`;
 		return [h("path", { d, class: child.node.faint || parent.node.faint ? "faint" : child.node.tone }), curves(child)];
 	});
 
 /** @type {(placed: Placed, width: number) => import("../lib/dom.js").View} */
-const boxes = ({ node, column, row, children }, width) =>
+const boxes = ({ node, column, row, rows, children }, width) =>
 	h(
 		"li",
 		h(
@@ -57,7 +58,7 @@ const boxes = ({ node, column, row, children }, width) =>
 				class: node.faint ? "faint" : node.tone,
 				"aria-current": node.current && "true",
 				title: [node.title, node.detail].filter(Boolean).join("\n"),
-				style: { "--left": `${(100 * column * (1 + GAP)) / width}%`, "--top": `${(row + 0.5) * ROW_HEIGHT}px` },
+				style: { "--left": `${(100 * column * (1 + GAP)) / width}%`, "--rows": `${row + 1} / span ${rows}` },
 			},
 			h("span.tree-icon", icon(node.icon)),
 			h(
@@ -83,7 +84,7 @@ export function tree(root, columnsAtLeast = 1) {
 	const width = Math.max(own, columnsAtLeast) * (1 + GAP) - GAP;
 	return h(
 		"div.tree",
-		{ style: { "--boxes": String(width), "--height": `${rows * ROW_HEIGHT}px` } },
+		{ style: { "--boxes": String(width) } },
 		h("svg", { viewBox: `0 0 ${width} ${rows}`, preserveAspectRatio: "none", "aria-hidden": "true" }, curves(placed)),
 		h("ul", boxes(placed, width)),
 	);

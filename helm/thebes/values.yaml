@@ -44,10 +44,22 @@ config:
     dir: /etc/nats-users
     key: users.conf
 
+  # Logins with the tokens of identity providers (docs/operate/single-sign-on.md).
+  oidc:
+    providers: [] # as in the configuration; take a secret from container.env: { client_secret: << $OIDC_SECRET >> }
+    kubernetes:   # the provider k8s: pods log in with the token of their service account
+      enabled: false
+      issuer: "" # of `kubectl get --raw /.well-known/openid-configuration`
+      audience: thebes
+      roles: []
+      merge: {} # of this provider in the configuration
+      patch: []
+
   # Several pods with replicated streams (docs/operate/kubernetes.md).
   cluster:
     enabled: false
     replicas: 3 # pods; before you lower it, remove the last ones from the cluster
+    defaultReplicas: 0 # of new stations; 0: 3 in a new release, and unchanged by an upgrade
     port: 6222
     name: ""          # <name of the StatefulSet>
     noAdvertise: true # clients reconnect through the service, not to addresses of pods
@@ -76,6 +88,11 @@ config:
     memoryStore:
       enabled: false
       maxSize: 1Gi
+    # Encrypts the store (docs/operate/encryption.md). An existing store has to be converted.
+    encryption:
+      secretName: ""  # existing secret
+      key: key        # its entry with the key
+      previousKey: "" # during a rotation, its entry with the old key
     merge: {} # of the map `jetstream` in the configuration
     patch: []
 
@@ -304,6 +321,8 @@ podMonitor:
   enabled: false
   interval: "" # that of Prometheus
   prefix: nats # of the names of prometheus-nats-exporter, as in the chart `nats`; "": gnatsd and jetstream
+  exporter: true # false leaves out those names
+  groups: true   # false leaves out the series of each group
   name: ""     # <full name>
   merge: {}    # such as the labels by which Prometheus selects it: { metadata: { labels: { release: prometheus } } }
   patch: []

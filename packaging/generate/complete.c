@@ -76,7 +76,8 @@ static void items_print(struct buf *out, const struct command *c, item_fn *print
 		if (!cli_option_is_common(i) && cli_option_is_for(i, c->id)) option_print(out, c, &d, print);
 	}
 	for (size_t i = 0; i < OPTION_COUNT && c->run; i++)
-		if (cli_option_is_common(i) && (c->connects || i == OPTION_json || i == OPTION_help))
+		if (cli_option_is_common(i) && cli_option_is_for(i, c->id) &&
+			(c->connects || i == OPTION_json || i == OPTION_help))
 			option_print(out, c, &cli_options[i], print);
 }
 
@@ -179,7 +180,9 @@ void complete_print_bash(struct buf *out)
 	for (size_t i = 0; i < cli_command_count; i++)
 		if (is_server(&cli_commands[i])) items_print(out, &cli_commands[i], bash_value);
 	buf_append_str(out, "\tserver:*) value='' ;;\n");
-	for (size_t i = 0; i < OPTION_COUNT; i++) option_print(out, NULL, &cli_options[i], bash_value);
+	for (size_t i = 0; i < OPTION_COUNT; i++)
+		if (i != OPTION_window_span && i != OPTION_token_file) /* another row has the same name */
+			option_print(out, NULL, &cli_options[i], bash_value);
 	buf_append_str(out, "\t*) value='' ;;\n\tesac\n}\n\n"
 			    "# Sets `value` to the options of the command that the words begin with.\n"
 			    "_thebes_options()\n{\n\tcase \"$1 \" in\n");

@@ -363,8 +363,9 @@ static void add_advice(enum err e, char *why, size_t why_bytes)
 static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_single, const struct state_ops *state,
 	void (*fatal)(void *, const char *), void *fatal_arg, char *why, size_t why_bytes)
 {
-	struct buf dir = { 0 };
+	struct buf dir = { 0 }, history = { 0 };
 	store_dir(&dir, conf);
+	buf_printf(&history, "%s/history", conf->jetstream.store_dir);
 	struct log_options o = {
 		.dir = buf_str(&dir),
 		.slot_bytes = conf->journal.slot_bytes,
@@ -373,6 +374,10 @@ static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_
 		.state = state,
 		.fatal = fatal,
 		.fatal_arg = fatal_arg,
+		.key = conf->jetstream.key.text,
+		.previous_key = conf->jetstream.prev_key.text,
+		.key_setting = conf->jetstream.key.file ? "jetstream.key_file" : NULL,
+		.side_dir = buf_str(&history),
 	};
 	enum err e = make_dirs(js->io, o.dir);
 	if (e != OK) {
@@ -382,6 +387,7 @@ static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_
 		e = log_open(js->io, js->diag, &o, &js->log, why, why_bytes);
 		if (e != ERR_INVALID) add_advice(e, why, why_bytes); /* the log's own ERR_INVALID has other causes */
 	}
+	buf_deinit(&history);
 	buf_deinit(&dir);
 	return e;
 }
@@ -533,6 +539,9 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 	if (e == OK && is_catalogue_unstored(js)) store_catalogue_soon(js);
 	diag_line(diag, DIAG_INFO, "Starting JetStream");
 	diag_line(diag, DIAG_INFO, "  Store Directory: \"%s/jetstream\"", conf->jetstream.store_dir);
+	if (conf->jetstream.key.text)
+		diag_line(diag, DIAG_INFO, "  Encryption: AES-256%s",
+			conf->jetstream.cipher ? ", for every value of jetstream.cipher" : "");
 	return e;
 }
 

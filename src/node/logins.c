@@ -3,6 +3,7 @@
 #include "accounts.h"
 #include "node_internal.h"
 #include "thebes/callout.h"
+#include "thebes/oidc.h"
 #include "thebes/resolver.h"
 #include "thebes/sharing.h"
 #include "thebes/stan.h"
@@ -26,6 +27,18 @@ static void node_on_sessions(struct auth_watch *w)
 	if (n->jetstream.state == JETSTREAM_OPEN) api_check_owners(&n->jetstream.api);
 }
 
+static void node_open_resolver(struct node *n)
+{
+	if (n->resolver) return;
+	n->resolver = resolver_new(&(struct resolver_parts) { .conf = &n->conf,
+		.diag = &n->diag,
+		.locals = &n->locals,
+		.catalogue = n->jetstream.catalogue,
+		.cluster = n->conf.cluster.listen.is_on ? &n->cluster : NULL,
+		.server_id = n->server_id,
+		.server_name = n->server_name });
+}
+
 enum err node_logins_open(struct node *n)
 {
 	n->auth_watch = (struct auth_watch) { .on_account = node_on_account, .on_sessions = node_on_sessions };
@@ -33,6 +46,8 @@ enum err node_logins_open(struct node *n)
 	n->sharing = sharing_new(&(struct sharing_parts) { &n->conf, &n->auth, &n->diag, n->server_name });
 	if (n->jetstream.catalogue)
 		n->stored_accounts = stored_accounts_new(&n->auth, n->jetstream.catalogue, &n->diag);
+	n->oidc = oidc_new(&n->auth, &n->net, &n->conf);
+	if (auth_has_oidc(&n->auth)) node_open_resolver(n);
 	if (!auth_has_operator(&n->auth) && !auth_has_callout(&n->auth)) return OK;
 	n->callout = callout_new(&(struct callout_parts) { .conf = &n->conf,
 		.diag = &n->diag,
@@ -41,13 +56,7 @@ enum err node_logins_open(struct node *n)
 		.server_xkey = &n->server_xkey,
 		.server_name = n->server_name,
 		.version = n->clients.info.version });
-	n->resolver = resolver_new(&(struct resolver_parts) { .conf = &n->conf,
-		.diag = &n->diag,
-		.locals = &n->locals,
-		.catalogue = n->jetstream.catalogue,
-		.cluster = n->conf.cluster.listen.is_on ? &n->cluster : NULL,
-		.server_id = n->server_id,
-		.server_name = n->server_name });
+	node_open_resolver(n);
 	if (auth_has_operator(&n->auth) && n->auth.system->name.n == NKEY_TEXT_BYTES && !account_claims(n->auth.system))
 		diag_line(&n->diag, DIAG_WARN,
 			"The system account %.*s has no valid JWT, so its users cannot log in: add it to "
@@ -61,6 +70,7 @@ void node_logins_reload(struct node *n, const struct node_reloaded *r)
 	(void)r;
 	sharing_reload(n->sharing);
 	if (n->stored_accounts) stored_accounts_reload(n->stored_accounts);
+	if (auth_has_oidc(&n->auth)) node_open_resolver(n);
 	if (n->resolver) resolver_reload(n->resolver);
 }
 
@@ -70,12 +80,16 @@ void node_logins_close(struct node *n)
 	stored_accounts_free(n->stored_accounts);
 	n->stored_accounts = NULL;
 	resolver_close(n->resolver);
+	oidc_close(n->oidc);
 }
+
+bool node_logins_are_closed(const struct node *n) { return oidc_is_closed(n->oidc); }
 
 void node_logins_free(struct node *n)
 {
 	sharing_free(n->sharing);
 	resolver_free(n->resolver);
 	callout_free(n->callout);
+	oidc_free(n->oidc);
 	nkey_pair_wipe(&n->server_key);
 }

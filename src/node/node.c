@@ -4,8 +4,10 @@
 #include "node_internal.h"
 #include "observers.h"
 #include "task_kinds.h"
+#include "thebes/history_sampler.h"
 #include "thebes/http_fetch.h"
 #include "thebes/stan.h"
+#include "thebes/timeline_recorder.h"
 
 void node_addr_print(struct buf *b, const char *host, unsigned port)
 {
@@ -239,12 +241,12 @@ static void node_begin_serving(struct node *n)
 	node_stop(n, true);
 }
 
-/* Listeners and JetStream can only be closed by turns of the loop: the node then stops as after serving, with exit code 1. */
+/* Listeners, JetStream and jobs end only by turns of the loop: the node then stops as after serving, with exit code 1. */
 static enum err node_start_failed(struct node *n, enum err e)
 {
 	if (!n->jetstream.catalogue) jetstream_deinit(&n->jetstream); /* half open: no turn may use it */
 	if (!n->jetstream.catalogue && !n->monitor.web && !listener_is_open(&n->monitor.http.listener) &&
-		!listener_is_open(&n->listener))
+		!listener_is_open(&n->listener) && node_logins_are_closed(n))
 		return e;
 	n->exit_code = 1;
 	n->state = NODE_STARTING;
@@ -291,6 +293,8 @@ void node_deinit(struct node *n)
 		io_turn_hook_remove(n->io, &n->hook);
 		io_timer_stop(n->io, &n->timer);
 		malloc_trim_end(n);
+		recorder_free(&n->monitor);
+		history_sampler_free(&n->monitor);
 		if (n->web) web_close(n->web);
 		leafs_free(n->leafs);
 		n->monitor.leafs = NULL;

@@ -61,6 +61,7 @@ bool services_are_closed(const struct node *n);
 must_check enum err node_logins_open(struct node *n); /* after JetStream */
 void node_logins_reload(struct node *n, const struct node_reloaded *r);
 void node_logins_close(struct node *n);
+bool node_logins_are_closed(const struct node *n);
 void node_logins_free(struct node *n); /* after jetstream_deinit */
 
 /* ---- files.c ---- */

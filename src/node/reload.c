@@ -4,6 +4,8 @@
  * §3.7). */
 #include "node_internal.h"
 
+#include "thebes/oidc.h"
+
 struct node_reload {
 	struct node *node; /* borrowed; not for the worker */
 	struct io_job job;
@@ -186,6 +188,7 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	n->clients.info.host = slice_of_str(n->info_host);
 	n->clients.info.domain = slice_of_str(n->conf.jetstream.domain);
 	n->clients.info.cluster = slice_of_str(n->conf.cluster.listen.is_on ? n->conf.cluster.name : NULL);
+	oidc_reload(n->oidc); /* before the services, which check their sessions again */
 	services_reload(n, &(struct node_reloaded) { r->tls, r->cluster_tls, r->monitor_tls, r->web_tls,
 				   r->websocket_tls, &r->leaf_files });
 	mem_free(old_host);

@@ -3,8 +3,10 @@
 #include "node_internal.h"
 #include "observers.h"
 #include "task_kinds.h"
+#include "thebes/history_sampler.h"
 #include "thebes/region.h"
 #include "thebes/stan.h"
+#include "thebes/timeline_recorder.h"
 
 /* ---- listeners ---- */
 
@@ -509,6 +511,22 @@ static void cluster_on_reload(struct node *n, const struct node_reloaded *r)
 static void cluster_on_close(struct node *n) { cluster_close(&n->cluster); }
 static bool cluster_has_closed(const struct node *n) { return cluster_is_closed(&n->cluster); }
 
+static enum err node_open_timeline(struct node *n)
+{
+	if (n->conf.jetstream.enabled) recorder_open(&n->monitor, &n->jetstream.api, &n->diag);
+	return OK;
+}
+static void timeline_on_close(struct node *n) { recorder_close(&n->monitor); }
+static bool timeline_has_closed(const struct node *n) { return recorder_is_closed(&n->monitor); }
+
+static enum err node_open_history(struct node *n)
+{
+	history_sampler_open(&n->monitor, &n->diag);
+	return OK;
+}
+static void history_on_close(struct node *n) { history_sampler_close(&n->monitor); }
+static bool history_has_closed(const struct node *n) { return !history_sampler_status(&n->monitor).is_busy; }
+
 /* ---- the table ---- */
 
 /* Services open and close from top to bottom, and reload from bottom to top. Memphis closes before the clients, or it would
@@ -523,8 +541,10 @@ static const struct service {
 	{ SERVICE_AT_START, node_listen_http, monitor_on_reload, monitor_on_close, monitor_has_closed },
 	{ SERVICE_AT_START, node_open_jetstream, jetstream_on_reload, NULL, jetstream_has_closed },
 	{ SERVICE_AT_START, node_observers_open, NULL, node_observers_close, node_observers_are_closed },
-	{ SERVICE_AT_START, node_logins_open, node_logins_reload, node_logins_close, NULL },
+	{ SERVICE_AT_START, node_open_timeline, NULL, timeline_on_close, timeline_has_closed },
+	{ SERVICE_AT_START, node_logins_open, node_logins_reload, node_logins_close, node_logins_are_closed },
 	{ SERVICE_AT_START, node_open_tasks, tasks_on_reload, node_tasks_close, node_tasks_are_closed },
+	{ SERVICE_WHEN_READY, node_open_history, NULL, history_on_close, history_has_closed },
 	{ SERVICE_WHEN_READY, node_open_web, web_on_reload, web_on_close, web_has_closed },
 	{ SERVICE_WHEN_READY, node_open_memphis, memphis_on_reload, memphis_on_close, memphis_has_closed },
 	{ SERVICE_WHEN_READY, node_open_stan, stan_on_reload, stan_on_close, NULL },

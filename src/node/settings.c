@@ -2,6 +2,8 @@
 /* Translates struct conf to the options of each module. conf has already checked the bounds. */
 #include "node_internal.h"
 
+#include "thebes/auth_oidc.h"
+
 enum diag_level settings_level(const struct conf *c)
 {
 	if (c->trace) return DIAG_TRACE;
@@ -274,6 +276,7 @@ static struct auth_subjects_conf auth_subjects(struct arena *a, const struct con
 static const struct auth_permissions_conf *auth_permissions(struct arena *a, const struct conf_permissions *p)
 {
 	if (!p) return NULL;
+	const struct conf_strings *read = p->view_stations.at ? &p->view_stations : &p->read_stations;
 	struct auth_permissions_conf *out = arena_alloc(a, sizeof *out);
 	*out = (struct auth_permissions_conf) {
 		.publish = auth_subjects(a, &p->publish),
@@ -281,12 +284,13 @@ static const struct auth_permissions_conf *auth_permissions(struct arena *a, con
 		.allow_responses = p->allow_responses,
 		.responses_max = p->responses_max,
 		.responses_expires_ns = p->responses_expires_ns,
-		.read_stations = auth_slices(a, &p->read_stations),
+		.read_stations = auth_slices(a, read),
 		.write_stations = auth_slices(a, &p->write_stations),
-		.read_station_count = p->read_stations.count,
+		.read_station_count = read->count,
 		.write_station_count = p->write_stations.count,
-		.has_station_rights = p->read_stations.at || p->write_stations.at,
+		.has_station_rights = read->at || p->write_stations.at,
 	};
+	if (p->view_stations.at) out->view = p->view_payloads ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_FIGURES;
 	return out;
 }
 
@@ -320,6 +324,36 @@ static void auth_add_trust(struct arena *a, const struct conf *c, struct auth_co
 		.user_count = c->callout.users.count,
 		.account_count = c->callout.accounts.count,
 		.timeout_ns = c->auth_timeout_ns };
+}
+
+static uint64_t hash_add_text(uint64_t hash, const char *text)
+{
+	return hash_bytes(text ? text : "", text ? strlen(text) : 0, hash);
+}
+
+/* The first matching role wins, so the earlier conditions also select the tokens of a role. */
+static void auth_add_roles(struct arena *a, const struct conf_oidc *c, struct auth_conf *to)
+{
+	size_t count = 0;
+	for (size_t i = 0; i < c->provider_count; i++) count += c->providers[i].role_count;
+	struct auth_role_conf *roles = arena_alloc(a, (count + 1) * sizeof *roles);
+	to->roles = roles;
+	for (size_t i = 0; i < c->provider_count; i++) {
+		const struct conf_oidc_provider *p = &c->providers[i];
+		const char *const texts[] = { p->issuer, p->user_claim, p->client_id, p->cli_client_id };
+		uint64_t hash = 0;
+		for (size_t k = 0; k < COUNT_OF(texts); k++) hash = hash_add_text(hash, texts[k]);
+		for (size_t k = 0; k < p->audience.count; k++) hash = hash_add_text(hash, p->audience.at[k]);
+		for (const struct conf_oidc_role *role = p->roles; role < p->roles + p->role_count; role++) {
+			ASSERT(role->is_management == !role->permissions);
+			hash = hash_add_text(hash, role->when);
+			roles[to->role_count++] = (struct auth_role_conf) { .provider = slice_of_str(p->name),
+				.name = slice_of_str(role->name),
+				.account = slice_of_str(role->account),
+				.permissions = auth_permissions(a, role->permissions),
+				.selection_hash = hash_add_text(hash, role->account) };
+		}
+	}
 }
 
 static void auth_add_account(struct arena *a, const struct conf_account *from, struct auth_conf *to,
@@ -377,6 +411,7 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 	}
 	for (size_t i = 0; i < c->account_count; i++) auth_add_account(&a, &c->accounts[i], &to, &accounts[i], users);
 	auth_add_trust(&a, c, &to);
+	auth_add_roles(&a, &c->oidc, &to);
 	enum err e = auth_configure(auth, &to, why);
 	arena_deinit(&a);
 	return e;

@@ -6,6 +6,7 @@
 #include "thebes/alert.h"
 #include "thebes/connector.h"
 #include "thebes/flow.h"
+#include "thebes/flow_call.h"
 #include "thebes/function.h"
 #include "thebes/region.h"
 #include "thebes/s3_role.h"
@@ -36,6 +37,7 @@ void node_tasks_open(struct node *n)
 	js->api.tiers = n->tiers =
 		tiers_new(&(struct tiers_parts) { &n->conf, &n->net, &js->stations, js->catalogue, n->role });
 	flows_set_connectors(js->api.flows, &connector_source_ops, &connector_sink_ops, n->connectors);
+	flows_set_caller(js->api.flows, &connector_call_ops, &n->conf);
 }
 
 void node_tasks_reload(struct node *n)

@@ -42,7 +42,8 @@ static struct tier_part *bucket_find(void *arg, const struct tier_want *want)
 	struct tier_row *rows = tier_head_parse(buf_slice(&bytes), &o), *row = rows;
 	ASSERT(rows != NULL);
 	while (row->last < want->seq) row++;
-	struct tier_part *part = tier_part_decode(row, slice_of(bytes.p + row->offset, row->stored_bytes));
+	struct tier_part *part =
+		tier_part_decode(row, slice_of(bytes.p + row->offset, row->stored_bytes), &(struct tier_cipher) { 0 });
 	mem_free(rows);
 	buf_deinit(&bytes);
 	tier_builder_deinit(&b);

@@ -70,6 +70,8 @@ class Census:
             if not found:
                 return "catalogue"
             return "segment-growing" if path == max(path.parent.glob("*.seg")) else "segment-sealed"
+        if path.parent.name == "history":
+            return "history"  # monitoring/test_history.py damages it
         if path.suffix == ".idx":
             return "index"
         known = {"identity.0": "identity", "identity.1": "identity", "state.lmdb": "state", "lock": "lock", "poison": "poison"}

@@ -52,34 +52,34 @@ static void read_entries(struct slice in)
 	json_decref(stream);
 }
 
-static void read_manifest(struct slice in)
+static void read_manifest(struct slice in, struct backup_key *key)
 {
 	struct buf file = { 0 };
 	struct slice parts[PARTS] = { in };
-	const char *problem;
-	json_decref(backup_manifest_decode(in, &problem));
-	json_decref(backup_definitions_decode(in, &problem));
-	buf_append_str(&file, "thebes-backup 1 ");
+	struct backup_problem problem;
+	json_decref(backup_manifest_decode(in, 1, key, &problem));
+	json_decref(backup_definitions_decode(in, &problem.text));
+	buf_append_str(&file, key ? "thebes-backup 2 " : "thebes-backup 1 ");
 	digest_print(&file, in);
 	buf_append_byte(&file, '\n');
 	buf_append_slice(&file, in);
-	json_t *manifest = backup_manifest_decode(buf_slice(&file), &problem);
-	ASSERT(!manifest == (problem != NULL));
+	json_t *manifest = backup_manifest_decode(buf_slice(&file), 1, key, &problem);
+	ASSERT(!manifest == (problem.text != NULL));
 	if (manifest) walk_stream(json_array_get(json_object_get(manifest, "streams"), 0), parts);
 	json_decref(manifest);
 	buf_deinit(&file);
 }
 
-static void read_file(struct slice in)
+static void read_file(struct slice in, struct backup_key *key)
 {
 	struct buf name = { 0 }, content = { 0 }, file = { 0 };
 	digest_print(&name, in);
-	const char *problem = backup_file_decode(in, buf_str(&name), &content);
+	const char *problem = backup_file_decode(in, buf_str(&name), key, &content);
 	ASSERT(!problem == (content.n > 0));
 	if (in.n) {
-		json_t *description = backup_file_encode(&file, in);
+		json_t *description = backup_file_encode(&file, in, key);
 		problem = backup_file_decode(
-			buf_slice(&file), json_string_value(json_object_get(description, "name")), &content);
+			buf_slice(&file), json_string_value(json_object_get(description, "name")), key, &content);
 		ASSERT(!problem && slice_eq(buf_slice(&content), in));
 		json_decref(description);
 	}
@@ -88,11 +88,32 @@ static void read_file(struct slice in)
 	buf_deinit(&file);
 }
 
+static void read_encrypted(struct slice in)
+{
+	struct backup_key *key =
+		backup_key_new(SLICE("0123456789abcdef0123456789abcdef"), &(struct backup_key_random) { 0 });
+	struct buf sealed = { 0 }, plain = { 0 };
+	read_manifest(in, key);
+	read_file(in, key);
+	backup_key_seal(key, 1, in, &sealed);
+	read_manifest(buf_slice(&sealed), key);
+	size_t at = crc32c(0, sealed.p, sealed.n) % sealed.n;
+	enum err renamed = backup_key_open(key, 2, buf_slice(&sealed), &plain);
+	enum err cut = backup_key_open(key, 1, slice_first(buf_slice(&sealed), at), &plain);
+	sealed.p[at] ^= 1;
+	enum err changed = backup_key_open(key, 1, buf_slice(&sealed), &plain);
+	ASSERT(renamed == ERR_CORRUPT && cut == ERR_CORRUPT && changed != OK && plain.n == 0);
+	buf_deinit(&sealed);
+	buf_deinit(&plain);
+	backup_key_free(key);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct slice in = slice_of(data, size);
 	read_entries(in);
-	read_manifest(in);
-	read_file(in);
+	read_manifest(in, NULL);
+	read_file(in, NULL);
+	read_encrypted(in);
 	return 0;
 }

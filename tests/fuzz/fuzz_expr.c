@@ -22,6 +22,14 @@ static bool is_json(struct slice text)
 	return is_valid || strstr(error.reason, "nested more than");
 }
 
+/* A key of the bucket `b` has the payload as its value. */
+static enum expr_key_state look_up(void *payload, struct slice bucket, struct slice key, struct slice *value)
+{
+	if (!slice_eq(bucket, SLICE("b"))) return key.n % 2 ? EXPR_KEY_ABSENT : EXPR_KEY_UNREAD;
+	*value = *(struct slice *)payload;
+	return EXPR_KEY_FOUND;
+}
+
 /* The second edit scans what the first one wrote. */
 static void edit_twice(enum expr_edit_kind kind, struct slice text, struct expr_input *in, struct expr_edited before)
 {
@@ -44,7 +52,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct expr_error error;
 	struct buf out = { 0 };
 	expr_input_set(in, SLICE("orders.eu.42"), header, payload);
-	struct expr *x = expr_compile(text, EXPR_VALUE, &error);
+	expr_input_set_time(in, 1700000000123456789);
+	expr_input_set_lookup(in, look_up, &payload);
+	struct expr *x = expr_compile(text, EXPR_VALUE | EXPR_WITH_LOOKUPS, &error);
 	if (x) {
 		enum expr_truth truth = expr_test(x, in);
 		bool has_text = expr_text(x, in, &out);

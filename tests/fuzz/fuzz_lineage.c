@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Arbitrary bytes as the lineage of a message, and as the value of a traceparent. */
+/* Arbitrary bytes as the lineage of a message, and as the value of a traceparent and of a cause. */
 #include "thebes/base/text.h"
 #include "thebes/lineage.h"
+#include "thebes/lineage_cause.h"
 #include "thebes/tracing.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -34,9 +35,23 @@ static void check_traceparent(struct slice value)
 	buf_deinit(&id);
 }
 
+static void check_cause(struct slice value)
+{
+	struct buf header = { 0 };
+	struct cause cause;
+	buf_append_str(&header, "NATS/1.0\r\n" CAUSE_HEADER ": ");
+	buf_append_slice(&header, value);
+	buf_append_str(&header, "\r\n\r\n");
+	if (cause_parse(buf_slice(&header), &cause))
+		ASSERT(cause.seq > 0 && cause.name.n > 0 && cause.name.p[cause.name.n] == ':' &&
+			utf8_is_valid(cause.name));
+	buf_deinit(&header);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	check_lineage(slice_of(data, size));
 	check_traceparent(slice_of(data, size));
+	check_cause(slice_of(data, size));
 	return 0;
 }

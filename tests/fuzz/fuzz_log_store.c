@@ -134,7 +134,7 @@ static void identity_take(uint8_t *p, size_t n)
 	if (n < IDENTITY_BYTES) return;
 	le32_put(p, 0x44494254); /* "TBID" */
 	le32_put(p + 88, crc32c(0, p, 88));
-	if (identity_decode(p, &i) != OK) return;
+	if (identity_file_decode(slice_of(p, n), &i) != OK) return;
 	ASSERT(i.slot_bytes % BLOCK_ALIGN == 0 && i.slot_count >= LOG_SLOTS_MIN && i.slot_count <= LOG_SLOTS_MAX);
 	ASSERT(i.id.raft_id != 0);
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A line with a protobuf or Avro schema, and the rest as a document. Exactly the valid documents are decoded, the result
- * is JSON, and a shorter result is its prefix. */
+ * is JSON, and a shorter result is its prefix. An earlier version may follow a bar in that line. */
 #include "thebes/json_tape.h"
+#include "thebes/schema_read.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -30,6 +31,10 @@ static void check_document(const struct schema *schema, struct schema_scratch *s
 		check_is_json(buf_slice(&whole));
 		result = schema_decode(schema, scratch, document, SCHEMA_BUDGET_WORKER, half, &part, &error);
 		ASSERT(result == SCHEMA_VALID && part.n > half && memcmp(part.p, whole.p, half) == 0);
+		buf_clear(&whole);
+		result = schema_read(schema, scratch, document, SCHEMA_BUDGET_LOOP, &whole, &error);
+		ASSERT(result != SCHEMA_INVALID);
+		if (result == SCHEMA_VALID) check_is_json(buf_slice(&whole));
 	}
 	buf_deinit(&whole);
 	buf_deinit(&part);
@@ -41,9 +46,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	ptrdiff_t end = slice_find(input, '\n');
 	struct schema_error error;
 	if (end < 0) return 0;
-	struct schema *schema = schema_compile(
-		data[0] == '{' ? SCHEMA_AVRO : SCHEMA_PROTOBUF, slice_first(input, (size_t)end), SLICE_NULL, &error);
+	const struct slice line = slice_first(input, (size_t)end),
+			   text = slice_first(line, (size_t)slice_find(line, '|'));
+	struct schema *schema =
+		schema_compile(data[0] == '{' ? SCHEMA_AVRO : SCHEMA_PROTOBUF, text, SLICE_NULL, &error);
 	struct schema_scratch *scratch = schema_scratch_new();
+	if (schema && text.n < line.n) (void)schema_accept_earlier(schema, slice_from(line, text.n + 1));
 	if (schema) check_document(schema, scratch, slice_from(input, (size_t)end + 1));
 	schema_scratch_free(scratch);
 	schema_free(schema);

@@ -6,7 +6,7 @@
 #include "machine.h"
 #include "remains.h"
 
-static void object_read(struct slice input)
+static void object_read(struct slice input, const struct tier_cipher *cipher)
 {
 	if (input.n < tier_head_bytes(1)) return;
 	struct tier_object o = { .first = le64_get(input.p + 8),
@@ -21,7 +21,7 @@ static void object_read(struct slice input)
 		ASSERT(rows[i].offset + rows[i].stored_bytes <= input.n && rows[i].last <= o.last);
 		struct slice stored = slice_of(copy + rows[i].offset, rows[i].stored_bytes), records;
 		rows[i].crc = crc32c(0, stored.p, stored.n);
-		struct tier_part *p = tier_part_decode(&rows[i], stored);
+		struct tier_part *p = tier_part_decode(&rows[i], stored, cipher);
 		if (!p) continue;
 		enum err e = batch_seek(buf_slice(&p->body), &p->table, p->last, &records);
 		ASSERT(e == OK);
@@ -29,6 +29,39 @@ static void object_read(struct slice input)
 	}
 	mem_free(rows);
 	mem_free(copy);
+}
+
+/* An encrypted part opens only unchanged, in its place and with its key. Only the last case counts as a missing key. */
+static void object_encrypt(struct slice input)
+{
+	json_t *fields = json_pack("{s:s}", "encryption_key", "0123456789abcdef0123456789abcdef");
+	const struct tier_cipher none = { 0 };
+	struct tier_builder b = { 0 };
+	struct tier_object o = { .first = 1, .last = 1 };
+	struct buf bytes = { 0 };
+	(void)tier_keys_parse(&b.cipher.keys, fields);
+	object_read(input, &b.cipher);
+	tier_builder_add(&b, &(struct stream_msg) { .seq = 1, .subject = SLICE("a"), .payload = input });
+	tier_builder_finish(&b, &o, &bytes);
+	struct tier_row *row = tier_head_parse(buf_slice(&bytes), &o);
+	ASSERT(row && row->is_encrypted);
+	struct slice stored = slice_from(buf_slice(&bytes), row->offset);
+	struct tier_part *part = tier_part_decode(row, stored, &b.cipher);
+	ASSERT(part && !tier_part_decode(row, stored, &none) && tier_part_lacks_key(row, stored, &none));
+	buf_append_str(&b.cipher.path, "elsewhere");
+	ASSERT(!tier_part_decode(row, stored, &b.cipher) && !tier_part_lacks_key(row, stored, &b.cipher));
+	buf_clear(&b.cipher.path);
+	bytes.p[row->offset + row->crc % stored.n] ^= 1;
+	ASSERT(!tier_part_lacks_key(row, stored, &none));
+	row->crc = crc32c(0, stored.p, stored.n);
+	ASSERT(!tier_part_decode(row, stored, &b.cipher));
+	for (size_t i = 0; i < size_min(input.n, bytes.n); i++) bytes.p[i] ^= input.p[i];
+	object_read(buf_slice(&bytes), &b.cipher);
+	tier_part_unref(part);
+	mem_free(row);
+	buf_deinit(&bytes);
+	tier_builder_deinit(&b);
+	json_decref(fields);
 }
 
 static void records_apply(struct slice input)
@@ -56,7 +89,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct tier_definition d;
 	struct manifest restored = { 0 };
 	struct remains remains;
-	object_read(input);
+	struct tier_keys keys;
+	object_encrypt(input);
 	records_apply(input);
 	(void)!tier_name_parse(input, &(struct tier_object) { 0 });
 	if (manifest_restore_head(&restored, input) == OK)
@@ -69,6 +103,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	tier_credentials_deinit(&credentials);
 	json_t *fields = json_loadb((const char *)data, size, 0, NULL);
 	if (fields && !tier_definition_parse(&d, fields)) ASSERT(d.path.n > 0 && !strstr(d.url, "/.."));
+	if (!tier_keys_parse(&keys, fields)) ASSERT(keys.count >= keys.encrypts && keys.count <= TIER_KEYS_MAX);
+	tier_keys_deinit(&keys);
 	json_decref(fields);
 	return 0;
 }

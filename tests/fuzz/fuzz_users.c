@@ -43,9 +43,12 @@ static void fuzz_changes(struct slice in)
 	struct user_table *table = user_table_new(1);
 	struct buf stored[NAMES] = { { 0 } };
 	for (; in.n >= 2; in = slice_from(in, 2)) {
-		const struct stored_user user = {
+		struct stored_user user = {
 			.name = user_name(in.p[0]), .account = user_name(in.p[0] >> 2 & 1), .hash = slice_first(in, 2)
 		};
+		user.view = (enum auth_view)(in.p[1] / 4 % (AUTH_VIEW_PAYLOADS + 1));
+		user.is_application = user.is_restricted = user.view != AUTH_NO_VIEWER;
+		user.view_stations = SLICE("a*,");
 		struct buf row = { 0 };
 		user_row_encode(&row, &user);
 		const struct record r = { .kind = (uint8_t)(CATALOGUE_USER_ADD + in.p[1] % 4),

@@ -2,6 +2,7 @@
 /* Cookies, credentials, tokens, hosts, origins and forwarded addresses. Input: the value of a header, a line feed, and that
  * of another one. */
 #include "headers.h"
+#include "thebes/revoked_tokens.h"
 #include "token.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -25,7 +26,10 @@ static void fuzz_token(struct slice text, struct slice secret)
 	struct token_signer signer = { key, SLICE("$G"), secret };
 	struct buf bytes = { 0 }, printed = { 0 }, again = { 0 };
 	struct token t, copy;
+	struct token_id id;
+	bool has_id = token_id_parse(text, &id);
 	if (token_parse(text, &bytes, &t)) {
+		ASSERT(has_id ? id.expiry_ms == t.expiry_ms : t.expiry_ms > INT64_MAX / NS_PER_MS);
 		ASSERT(!token_is_signed(buf_slice(&bytes), &signer));
 		token_print(&printed, &t, &signer);
 		ASSERT(token_parse(buf_slice(&printed), &again, &copy) && token_is_signed(buf_slice(&again), &signer));

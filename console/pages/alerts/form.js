@@ -8,6 +8,7 @@ import { codeBlock } from "../../ui/code.js";
 import { button } from "../../ui/controls.js";
 import { formDialog, openDialog } from "../../ui/dialog.js";
 import { commaList, optional, stationNames } from "../common.js";
+import { runAsField } from "../owners.js";
 
 /** @typedef {import("../../ui/form.js").Field} Field */
 /** @typedef {import("../../ui/form.js").Values} Values */
@@ -60,7 +61,7 @@ function conditionFields(old) {
 	}));
 	/** @type {Field[]} */
 	const others = [
-		{ name: "lag", label: "Behind by (messages)", type: "number", value: old.lag, placeholder: "1000", when: watches("lag") },
+		{ name: "lag", label: "Backlog (messages)", type: "number", value: old.lag, placeholder: "1000", when: watches("lag") },
 		{
 			name: "lag_bytes",
 			label: "Source of a flow behind by (bytes)",
@@ -233,6 +234,7 @@ function alertCommand(values, alert) {
 		...(target === "email"
 			? { email: commaList(to).join(","), from, smtp, login }
 			: { [target]: hasNewTarget && (target === "pagerduty" ? "@key.txt" : "@url.txt") }),
+		"run-as": values.run_as || (alert?.fields.run_as && [""]),
 		"events-url": hasNewTarget && eventsUrl,
 		"token-url": values.token_url,
 		"client-id": values.client_id,
@@ -265,6 +267,7 @@ export async function editAlert(alert) {
 			!alert && { name: "name", label: "Name", required: true, placeholder: "backlog" },
 			...conditionFields(old),
 			...targetFields(old),
+			runAsField(alert?.fields.run_as),
 		],
 		command: (values) => alertCommand(values, alert),
 		run: async (values) => {
@@ -274,6 +277,7 @@ export async function editAlert(alert) {
 				triggers: triggersOf(values),
 				...conditions(values),
 				target: values.target,
+				run_as: optional(values.run_as),
 				...Object.fromEntries(target),
 				to: optional(values.to, commaList),
 			};

@@ -30,7 +30,7 @@ function problems(all) {
 
 /** @param {Api.Finding[]} partitions */
 function problemView(partitions) {
-	const { id, check, severity, remedy, since, station, group } = partitions[0];
+	const { id, check, severity, remedy, since, account, station, group } = partitions[0];
 	return h(
 		"section.finding",
 		{ key: id, class: severity === "critical" ? "bad" : "warn" },
@@ -40,7 +40,7 @@ function problemView(partitions) {
 			h(
 				"h2",
 				capitalised(check.replaceAll("_", " ")),
-				h("span.muted.small", ` · ${severity}`, since && [" · began ", timeAgo(since)]),
+				h("span.muted.small", ` · ${severity}`, can("system") && account && ` · account ${account}`, since && [" · began ", timeAgo(since)]),
 			),
 			partitions.slice(0, PARTITIONS_SHOWN).map(({ summary }) => h("p.muted", sentence(summary))),
 			partitions.length > PARTITIONS_SHOWN && h("p.muted", `And ${plural(partitions.length - PARTITIONS_SHOWN, "more partition")}.`),

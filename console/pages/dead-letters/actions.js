@@ -6,18 +6,19 @@ import { count, plural } from "../../lib/format.js";
 import { formDialog } from "../../ui/dialog.js";
 import { act, toast } from "../../ui/toast.js";
 import { stationNames } from "../common.js";
+import { isSearch } from "./search.js";
 
 /**
  * @typedef {object} Choice
  * @property {string} station
  * @property {string[]} [ids] without them, all that match the filter
- * @property {{group?: string, cause?: string}} [filter]
+ * @property {import("./search.js").Filter} [filter]
  * @property {number} count
  * @property {boolean} [hasNoGroup] none of them belongs to a group
  * @property {(ids: string[]) => void} [onDone] receives the ids for which the action has succeeded
  */
 
-/** @type {(choice: Choice) => {ids?: string[], all?: boolean, group?: string, cause?: string}} */
+/** @type {(choice: Choice) => {ids?: string[], all?: boolean} & import("./search.js").Filter} */
 const selector = ({ ids, filter }) => (ids ? { ids } : { all: true, ...filter });
 
 /** @type {(verb: string, choice: Choice, options: Record<string, boolean>, target?: string) => string} */
@@ -30,7 +31,7 @@ const letterCommand = (verb, { station, ids, filter }, options, target) =>
 /** @param {Choice} choice */
 function subject({ ids, filter, count: total }) {
 	if (ids?.length === 1) return `dead letter ${ids[0]}`;
-	return [plural(total, "dead letter"), filter?.group && `of ${filter.group}`].filter(Boolean).join(" ");
+	return [isSearch(filter) ? "all matching dead letters" : plural(total, "dead letter"), filter?.group && `of ${filter.group}`].filter(Boolean).join(" ");
 }
 
 /**
@@ -50,6 +51,26 @@ async function request(verb, choice, body) {
 	throw new Error(
 		`${count(answer.done)} succeeded and ${count(failed.length)} failed. Dead letter ${failed[0].ref}: ${failed[0].error?.message}`,
 	);
+}
+
+/**
+ * Resends or drops. A search goes page by page and, like a job, passes over the dead letters for which the action fails.
+ * @param {"resend" | "drop"} verb @param {Choice} choice @param {{to?: string, erase?: boolean}} body
+ */
+async function change(verb, choice, body) {
+	if (!isSearch(choice.filter)) return void (await request(verb, choice, body));
+	let [done, failed, cursor, problem] = [0, 0, "", ""];
+	do {
+		const route = path(`stations/{station}/dead-letters/${verb}`, choice.station);
+		const answer = await send("POST", route, { body: { ...selector(choice), ...body, cursor } });
+		const failure = answer.results?.find((result) => result.error);
+		if (failure) problem ||= `Dead letter ${failure.ref}: ${failure.error?.message}`;
+		done += answer.done ?? 0;
+		failed += answer.failed ?? 0;
+		cursor = answer.next ?? "";
+	} while (cursor);
+	if (failed) throw new Error(`${count(done)} succeeded and ${count(failed)} failed. ${problem}`);
+	toast(`${verb === "drop" ? "Dropped" : "Resent"} ${plural(done, "dead letter")}`);
 }
 
 /** @param {Choice} choice */
@@ -72,7 +93,7 @@ export const resend = (choice) =>
 			},
 		],
 		command: (values) => letterCommand("resend", choice, { "to-station": values.to === "station" }),
-		run: (values) => request("resend", choice, { to: values.to }),
+		run: (values) => change("resend", choice, { to: values.to }),
 		done: choice.ids ? `Resent ${subject(choice)}` : undefined,
 	});
 
@@ -93,7 +114,7 @@ export const drop = (choice) =>
 			},
 		],
 		command: (values) => letterCommand("rm", choice, { erase: values.erase, yes: true }),
-		run: (values) => request("drop", choice, { erase: values.erase }),
+		run: (values) => change("drop", choice, { erase: values.erase }),
 		done: choice.ids ? `Dropped ${subject(choice)}` : undefined,
 	});
 

@@ -4,6 +4,7 @@ import { path, url } from "../../lib/api.js";
 import { command } from "../../lib/command.js";
 import { h } from "../../lib/dom.js";
 import { count, dateTime } from "../../lib/format.js";
+import { can } from "../../lib/session.js";
 import { commandLine } from "../../ui/code.js";
 import { button } from "../../ui/controls.js";
 import { badge, card, facts, notice } from "../../ui/layout.js";
@@ -14,8 +15,8 @@ import { copy, drop, resend } from "./actions.js";
 
 /** @type {Record<string, {label: string, tone: import("../../ui/layout.js").Tone, hint: string, sentence: string}>} */
 export const CAUSES = {
-	refused: { label: "Refused", tone: "bad", hint: "by a member", sentence: "A member refused the message" },
-	max_deliver: { label: "Given up", tone: "warn", hint: "after the last delivery", sentence: "The last delivery was not acknowledged" },
+	refused: { label: "Refused", tone: "bad", hint: "by a member, or given up by a user", sentence: "A member refused the message, or a user gave it up" },
+	max_deliver: { label: "Out of retries", tone: "warn", hint: "after the last delivery", sentence: "The last delivery was not acknowledged" },
 	schema: { label: "Invalid", tone: "accent", hint: "violates the schema", sentence: "The message violates the schema" },
 	expired: {
 		label: "Expired",
@@ -46,9 +47,9 @@ export function letterDetail(page, id) {
 			notice("bad", CAUSES[letter.cause]?.sentence ?? letter.cause, letter.reason && h("span.break", letter.reason)),
 			h(
 				"div.row",
-				button("Resend", { icon: "send", kind: "primary", small: true, onclick: () => resend({ ...choice, onDone: close }) }),
-				button("Copy", { icon: "copy", small: true, onclick: () => copy(choice) }),
-				button("Drop", { icon: "trash", small: true, onclick: () => drop({ ...choice, onDone: close }) }),
+				can("change") && button("Resend", { icon: "send", kind: "primary", small: true, onclick: () => resend({ ...choice, onDone: close }) }),
+				can("change") && button("Copy", { icon: "copy", small: true, onclick: () => copy(choice) }),
+				can("change") && button("Drop", { icon: "trash", small: true, onclick: () => drop({ ...choice, onDone: close }) }),
 				button("Journey", { icon: "journey", small: true, href: journeyHref(place) }),
 			),
 			facts([

@@ -3,11 +3,13 @@
 import { path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { sentence } from "../../lib/format.js";
+import { can } from "../../lib/session.js";
 import { button } from "../../ui/controls.js";
 import { icon } from "../../ui/icons.js";
 import { payloadPreview } from "../../ui/payload.js";
 import { capitalised, journeyHref, messageHref, withCode } from "../common.js";
 import { changeGroup, resumeGroup } from "./dialogs.js";
+import { giveUpButton } from "./give-up.js";
 
 /** @type {Record<string, string>} */
 const TITLES = {
@@ -34,16 +36,18 @@ export function findingList(page, findings, group) {
 	function actions({ check, partition, seq = 0 }) {
 		const place = { station, partition, seq };
 		return [
-			check === "paused" && button("Resume now", { icon: "play", small: true, onclick: () => resumeGroup(station, name) }),
-			seq > 0 && button("Open the message", { icon: "message", small: true, href: messageHref(place) }),
-			seq > 0 && button("Journey", { icon: "journey", small: true, href: journeyHref(place) }),
-			seq > 0 && group && check !== "flow_waits" && button("Change the retries", { icon: "edit", small: true, onclick: () => changeGroup(station, group) }),
+			check === "paused" && can("change") && button("Resume now", { icon: "play", small: true, onclick: () => resumeGroup(station, name) }),
+			seq > 0 && can("payloads") && button("Open the message", { icon: "message", small: true, href: messageHref(place) }),
+			seq > 0 && can("payloads") && button("Journey", { icon: "journey", small: true, href: journeyHref(place) }),
+			seq > 0 && group && check !== "flow_waits" && can("change") && button("Change the retries", { icon: "edit", small: true, onclick: () => changeGroup(station, group) }),
+			seq > 0 && giveUpButton(place, name),
 			check === "no_leader" && button("Cluster", { icon: "cluster", small: true, href: "#/cluster" }),
 		];
 	}
 
 	/** @param {Api.GroupFinding} finding */
 	function excerpt({ partition, seq = 0 }) {
+		if (!can("payloads")) return h("p.muted", "The payload of this message is hidden from you.");
 		const query = { partition: partition || undefined, payload_bytes: 256, decode: true };
 		const { data } = page.get(path("stations/{station}/messages/{seq}", station, seq), query, { every: 0 });
 		return data?.seq === seq && h("div.finding-excerpt", payloadPreview(data));

@@ -9,6 +9,7 @@ import { button } from "../../ui/controls.js";
 import { card, facts } from "../../ui/layout.js";
 import { headerList, payloadViewer, SHOWN_BYTES } from "../../ui/payload.js";
 import { loaded } from "../../ui/states.js";
+import { holdingGroups } from "../group/give-up.js";
 import { placeOf } from "../station/describe.js";
 
 /** On a narrow screen the card is above the list, and out of sight after a click far down. @param {Element} element */
@@ -34,6 +35,7 @@ export function messageDetail(page, station) {
 			message.id && ["Id", h("code", message.id)],
 			message.schema && ["Schema", `${message.schema.name}, version ${message.schema.version}`],
 		]),
+		holdingGroups(page, station, { station: name, partition: message.partition, seq: message.seq }),
 		payloadViewer(place, message, {
 			download: url(`${route}/payload`, { partition }),
 			format,

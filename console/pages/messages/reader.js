@@ -17,6 +17,8 @@ export class Reader {
 	examined = 0;
 	remaining = 0;
 	isEnd = false;
+	/** When the page was last known to be current, in milliseconds. */
+	time = 0;
 	/** @type {string | undefined} the cursor at which the page begins */
 	first;
 	/** @type {string | undefined} the cursor from which reading continues */
@@ -57,6 +59,7 @@ export class Reader {
 				const answer = await get(path("stations/{station}/messages", this.station), query, signal);
 				if (signal.aborted) return;
 				this.messages.push(...answer.messages);
+				this.time ||= Date.now();
 				this.first ??= answer.previous;
 				this.examined += answer.examined;
 				Object.assign(this, { next: answer.next, remaining: answer.remaining, isEnd: answer.is_end });
@@ -87,7 +90,7 @@ export class Reader {
 		};
 		this.live = "connecting";
 		this.#unfollow = events(path("stations/{station}/events", this.station), { ...this.filters, ...PREVIEW, cursor: this.first }, onMessage, (state, reason) => {
-			this.live = state;
+			this.#setLive(state);
 			if (state === "closed") this.error = new Error(`The live view has ended: ${reason}`);
 			redraw();
 		});
@@ -96,6 +99,12 @@ export class Reader {
 	close() {
 		this.stop();
 		this.#unfollow();
-		this.live = "off";
+		this.#setLive("off");
+	}
+
+	/** @param {Reader["live"]} state */
+	#setLive(state) {
+		if (this.live === "open") this.time = Date.now();
+		this.live = state;
 	}
 }

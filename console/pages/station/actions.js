@@ -18,6 +18,7 @@ import { act } from "../../ui/toast.js";
 
 const ERROR_WOULD_REMOVE_MESSAGES = 15605;
 const NAME_LENGTH_MAX = 128;
+const REPLICAS_PROPOSED = "3";
 
 /** Applies the server's rule for the names of stations and groups. @param {string} name */
 function nameProblem(name) {
@@ -59,6 +60,9 @@ function changesOf(fields, values) {
 	// With a tier, the server's default is no limit, and the form shows another one.
 	const age = fields === SETTINGS && values.tier && fields.find(({ name }) => name === "max_age");
 	if (age && values.max_age && !given.includes(age)) given.push(age);
+	// The server may have another default than the number that the form shows.
+	const replicas = fields === SETTINGS && session.cluster && fields.find(({ name }) => name === "replicas");
+	if (replicas && values.replicas && !given.includes(replicas)) given.push(replicas);
 	return given.map(({ name, type }) => {
 		const text = values[name];
 		const value = LISTS.includes(name) ? listOf(text) : type === "number" ? Number(text) : text;
@@ -80,7 +84,7 @@ export const NAME_FIELD = { name: "name", label: "Name", placeholder: "orders", 
 export function createStation() {
 	return formDialog({
 		title: "Create a station",
-		fields: [NAME_FIELD, ...SETTINGS],
+		fields: [NAME_FIELD, ...SETTINGS.map((field) => (field.name === "replicas" && session.cluster ? { ...field, value: REPLICAS_PROPOSED } : field))],
 		submit: "Create",
 		command: (values) => command("station add", [values.name || "NAME"], optionsOf(changesOf(SETTINGS, values))),
 		async run(values) {

@@ -4,6 +4,7 @@
 import { path } from "../../lib/api.js";
 import { plural } from "../../lib/format.js";
 import { href } from "../../lib/router.js";
+import { can } from "../../lib/session.js";
 import { button, menu } from "../../ui/controls.js";
 import { badge, notice, pageHeader, tabs } from "../../ui/layout.js";
 import { changeStation, purgeStation, recoverStation, removeStation } from "./actions.js";
@@ -20,7 +21,7 @@ export const stationOf = (page) => page.get(path("stations/{station}", page.para
 function actions(station) {
 	const { write, manage } = station.rights;
 	return [
-		button("Connect", { icon: "terminal", onclick: () => showCode(station) }),
+		can("change") && button("Connect", { icon: "terminal", onclick: () => showCode(station) }),
 		write && button("Produce", { icon: "send", kind: "primary", onclick: () => produce(station) }),
 		menu("More actions", manage ? [
 			{ label: "Change settings", icon: "edit", onclick: () => changeStation(station) },

@@ -1,6 +1,7 @@
 {{- /* The server's configuration file. Its directories are those of the chart `nats`, so values that refer to them stay valid. */}}
 
 {{- define "thebes.configDir" }}/etc/nats-config{{ end }}
+{{- define "thebes.storeKeyDir" }}/etc/thebes-store-key{{ end }}
 {{- define "thebes.pidFile" }}/var/run/nats/nats.pid{{ end }}
 
 {{- /* The configuration as YAML, with the changes of config.merge and config.patch. */}}
@@ -26,6 +27,11 @@ tls:
 {{- if include "thebes.clustered" . }}
 cluster:
   {{- include "thebes.changed" (list (include "thebes.configCluster" .) $config.cluster) | nindent 2 }}
+{{- $replicas := include "thebes.defaultReplicas" . | int }}
+{{- if and $config.jetstream.enabled (gt $replicas 1) }}
+stations:
+  default_replicas: {{ $replicas }}
+{{- end }}
 {{- end }}
 {{- with include "thebes.web" . | fromJson }}
 web:
@@ -57,6 +63,10 @@ tiering:
 {{- if include "thebes.zoneLabel" . }}
 server_tags: [<< $ZONE_TAG >>]
 {{- end }}
+{{- with include "thebes.oidcProviders" . | fromJsonArray }}
+oidc:
+  providers: {{ toJson . }}
+{{- end }}
 {{- with $config.users }}
 {{- if .secretName }}
 users$include: {{ printf "%s/%s" .dir .key | quote }}
@@ -66,6 +76,42 @@ users$include: {{ printf "%s/%s" .dir .key | quote }}
 jetstream:
   {{- include "thebes.changed" (list (include "thebes.configJetstream" .) $config.jetstream) | nindent 2 }}
 {{- end }}
+{{- end }}
+
+{{- /* The replicas of new stations. Without a value, an upgrade keeps the number of the installed configuration. */}}
+{{- define "thebes.defaultReplicas" -}}
+{{- if .Values.config.cluster.defaultReplicas -}}
+  {{- int .Values.config.cluster.defaultReplicas -}}
+{{- else if .Release.IsInstall -}}
+  3
+{{- else -}}
+  {{- $name := include "thebes.objectName" (list . .Values.configMap "-config") -}}
+  {{- $installed := lookup "v1" "ConfigMap" (.Values.namespaceOverride | default .Release.Namespace) $name -}}
+  {{- dig "data" "nats.conf" "" $installed | regexFind "default_replicas: [1-5]" | trimPrefix "default_replicas: " | default 1 -}}
+{{- end -}}
+{{- end }}
+
+{{- /* Not empty if clients have to log in. A file that is included where users belong is assumed to have some. */}}
+{{- define "thebes.requiresLogin" -}}
+{{- $config := include "thebes.config" . | fromYaml -}}
+{{- $places := list $config.authorization -}}
+{{- if kindIs "map" $config.accounts -}}
+  {{- $system := $config.system_account | default $config.system | default "$SYS" | toString -}}
+  {{- $places = concat $places (list $config.accounts) (omit $config.accounts $system | values) -}}
+{{- end -}}
+{{- if not $config.no_auth_user -}}
+  {{- range $key, $value := $config -}}
+    {{- if and $value (regexMatch "(?i)^(oidc|operators?|trusted(_keys)?|.*(user|auth|account|operator).*[$]include)$" $key) }}true{{ end -}}
+  {{- end -}}
+  {{- range $places -}}
+    {{- if kindIs "map" . -}}
+      {{- range $key, $value := . -}}
+        {{- if and $value (regexMatch "(?i)^(users|pass|password|token|auth_callout|.*[$]include)$" $key) }}true{{ end -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- if kindIs "map" $config.tls }}{{ if or $config.tls.verify $config.tls.verify_and_map }}{{ if not $config.allow_non_tls }}true{{ end }}{{ end }}{{ end -}}
 {{- end }}
 
 {{- /* Gets a list: root context, the values `tls` of a port. */}}
@@ -119,6 +165,12 @@ unique_tag: "zone:"
 {{ end -}}
 {{- with .Values.config.jetstream -}}
 store_dir: {{ .fileStore.dir | quote }}
+{{- if (.encryption | default dict).secretName }}
+key_file: {{ printf "%s/%s" (include "thebes.storeKeyDir" $) (.encryption.key | default "key") | quote }}
+{{- with .encryption.previousKey }}
+prev_key_file: {{ printf "%s/%s" (include "thebes.storeKeyDir" $) . | quote }}
+{{- end }}
+{{- end }}
 {{- if not .fileStore.enabled }}
 max_file_store: 0
 {{- else if .fileStore.maxSize }}
@@ -195,7 +247,8 @@ include {{ toRawJson $value }}
   "no_system" "no_sys_acc" "journal" "busy_poll" "io_threads" "failpoints" "tracing" "resolver" "account_resolver" "accounts_resolver" "memphis" -}}
 {{- $jetstream := $config.jetstream -}}
 {{- if kindIs "map" $jetstream -}}
-{{- $jetstream = pick $jetstream "enabled" "enable" "store_dir" "storedir" "store" "sync" "sync_interval" "domain" "strict" -}}
+{{- $jetstream = pick $jetstream "enabled" "enable" "store_dir" "storedir" "store" "sync" "sync_interval" "domain" "strict"
+  "key" "ek" "encryption_key" "key_file" "cipher" -}}
 {{- end -}}
 {{- $_ := set $fixed "jetstream" $jetstream -}}
 {{- with $config.cluster }}{{ $_ := set $fixed "cluster" (omit . "routes" "no_advertise") }}{{ end -}}

@@ -54,6 +54,9 @@ spec:
         name: {{ include "thebes.objectName" (list . .Values.configMap "-config") | quote }}
     - name: pid
       emptyDir: {}
+    {{- if include "thebes.kubernetesDir" . }}
+    {{- include "thebes.kubernetesVolume" . | nindent 4 }}
+    {{- end }}
     {{- range include "thebes.secrets" . | fromJsonArray }}
     {{- include "thebes.volume" . | nindent 4 }}
     {{- end }}
@@ -161,6 +164,11 @@ volumeMounts:
     readOnly: true
   - name: pid
     mountPath: {{ include "thebes.pidFile" . | dir }}
+  {{- with include "thebes.kubernetesDir" . }}
+  - name: kubernetes-api
+    mountPath: {{ . }}
+    readOnly: true
+  {{- end }}
   {{- range include "thebes.secrets" . | fromJsonArray }}
   - name: {{ .name }}
     mountPath: {{ .dir | quote }}
@@ -253,6 +261,9 @@ securityContext:
   {{- if $values.tls.enabled }}{{ $list = append $list (merge (dict "name" (printf "%s-tls" $name)) $values.tls) }}{{ end -}}
 {{- end -}}
 {{- with include "thebes.tiering" . | fromJson }}{{ $list = append $list (merge (dict "name" "tiering") .) }}{{ end -}}
+{{- with (.Values.config.jetstream.encryption | default dict).secretName -}}
+  {{- $list = append $list (dict "name" "store-key" "dir" (include "thebes.storeKeyDir" $) "secretName" .) -}}
+{{- end -}}
 {{- with .Values.tlsCA -}}
   {{- if and .enabled (or .secretName .configMapName) }}{{ $list = append $list (merge (dict "name" "tls-ca") .) }}{{ end -}}
 {{- end -}}

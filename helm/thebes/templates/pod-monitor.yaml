@@ -12,9 +12,13 @@ spec:
       {{- with .Values.podMonitor.interval }}
       interval: {{ . | quote }}
       {{- end }}
-      {{- with .Values.podMonitor.prefix }}
-      params:
-        prefix: [{{ . | quote }}]
+      {{- $params := dict }}
+      {{- with .Values.podMonitor.prefix }}{{ $_ := set $params "prefix" (list .) }}{{ end }}
+      {{- range $name, $isOn := pick .Values.podMonitor "exporter" "groups" }}
+      {{- if not $isOn }}{{ $_ := set $params $name (list "false") }}{{ end }}
+      {{- end }}
+      {{- with $params }}
+      params: {{ toJson . }}
       {{- end }}
 {{- end }}
 

@@ -47,7 +47,8 @@ struct conf_permissions {
 	bool allow_responses;
 	int64_t responses_max;        /* messages per reply subject; default 1; negative: no limit */
 	int64_t responses_expires_ns; /* default two minutes; negative: never */
-	struct conf_strings read_stations, write_stations; /* at is NULL if the key is not set */
+	struct conf_strings read_stations, write_stations, view_stations; /* at is NULL if the key is not set */
+	bool view_payloads;
 };
 
 /* Bits of allowed_connection_types. */
@@ -123,6 +124,33 @@ struct conf_trust {
 	struct conf_strings pinned_accounts;
 	const char *default_sentinel;
 };
+
+/* Single sign-on (docs/operate/single-sign-on.md). */
+struct conf_oidc_role {
+	const char *name, *when, *account;          /* never NULL */
+	const struct conf_permissions *permissions; /* owned; NULL with is_management */
+	bool is_management;
+	struct conf_place place;
+};
+struct conf_oidc_provider {
+	const char *name, *issuer, *user_claim, *scopes; /* never NULL */
+	struct conf_strings audience;
+	const char *jwks_url, *jwks_file, *ca_file, *token_file;
+	const char *title, *client_id, *client_secret, *cli_client_id;
+	uint64_t key_refresh_ns, session_lifetime_ns;
+	bool allow_http;
+	struct conf_oidc_role *roles; /* owned; at least one */
+	size_t role_count;
+	struct conf_place place;
+};
+struct conf_oidc {
+	struct conf_oidc_provider *providers; /* owned */
+	size_t provider_count;
+};
+static inline bool conf_oidc_needs_discovery(const struct conf_oidc_provider *p)
+{
+	return p->client_id || p->cli_client_id || !(p->jwks_url || p->jwks_file);
+}
 
 /* TLS for one kind of connection (spec §1.9, §3.3). */
 struct conf_tls {
@@ -261,6 +289,7 @@ struct conf {
 	bool is_open_to_global;
 	bool accounts_are_set; /* the file has an accounts block */
 	struct conf_trust trust;
+	struct conf_oidc oidc;
 	struct {
 		const char *issuer;  /* NULL: there is no callout */
 		const char *account; /* NULL: $G */
@@ -295,6 +324,11 @@ struct conf {
 		int64_t max_memory, max_store;
 		const char *domain;
 		const char *unique_tag; /* prefix of the tags that name zones; NULL: none */
+		struct conf_store_key {
+			const char *text; /* also if it came from the file; NULL: none */
+			const char *file;
+		} key, prev_key;
+		const char *cipher;
 		bool is_strict;
 		int64_t max_ack_pending, max_request_batch; /* -1: no limit */
 		uint64_t duplicate_window_ns;               /* maximum for a stream; 0: no limit */
@@ -310,6 +344,10 @@ struct conf {
 		int64_t moves_max;
 		uint64_t move_bytes_per_s; /* 0: no limit */
 	} healing;
+
+	struct {
+		int64_t default_replicas;
+	} stations;
 	struct {
 		uint64_t slot_bytes;
 		int64_t slot_count;
@@ -347,6 +385,10 @@ struct conf {
 		bool enabled, repair;
 		uint64_t rate_bytes, interval_ns;
 	} scrub;
+	struct {
+		bool enabled;
+		uint64_t interval_ns, memory_bytes_max, disk_bytes_max;
+	} history;
 	struct {
 		bool enabled, allow_network, allow_aws_role;
 		const char *python, *node; /* programs */

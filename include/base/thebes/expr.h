@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* expr — SQL expressions over the subject, the headers and the JSON payload of a message (docs/use/expressions.md), and
- * edits of payload and headers. Pure functions: the result depends only on the text and the message.
+/* expr — SQL expressions over the subject, the headers and the payload of a message (docs/use/expressions.md), and
+ * edits of payload and headers. Pure functions: the result depends only on the text and the input.
  *
  *   text ──> expr_compile ──> struct expr ─┐
  *                                          ├──> expr_test, expr_text, expr_edits_apply
@@ -19,6 +19,8 @@ enum {
 	/* Work for all expressions of one message. A unit is about a nanosecond. */
 	EXPR_WORK_MAX = 10 * 1000 * 1000,
 	EXPR_REASON_BYTES = 160,
+	EXPR_LOOKUPS_MAX = 100, /* different keys for one message */
+	EXPR_FORMAT_LEVEL = 6,  /* of stored expressions with EXPR_NEEDS_LEVEL, and of reading by a schema */
 };
 
 struct expr_error {
@@ -31,13 +33,19 @@ void expr_error_print(struct buf *to, const struct expr_error *error);
 /* Appends two indented lines: the text around the error, and a caret under its place. */
 void expr_error_print_place(struct buf *to, struct slice text, const struct expr_error *error);
 
-/* A condition is refused if it can never be true or false ("1 + 2"). */
-enum expr_use { EXPR_CONDITION, EXPR_VALUE };
+/* A condition is refused if it can never be true or false ("1 + 2"). lookup() is refused unless
+ * EXPR_WITH_LOOKUPS is added to the use. */
+enum expr_use { EXPR_CONDITION = 0, EXPR_VALUE = 1, EXPR_WITH_LOOKUPS = 2 };
 
 struct expr;
 /* Returns NULL and fills `error` if the text is invalid. The result does not refer to the text. */
 struct expr *expr_compile(struct slice text, enum expr_use use, struct expr_error *error);
 void expr_free(struct expr *x); /* accepts NULL */
+
+enum { EXPR_NEEDS_FIELDS = 1, EXPR_NEEDS_LOOKUPS = 2, EXPR_NEEDS_LEVEL = 4 };
+unsigned expr_needs(const struct expr *x); /* 0 for NULL */
+/* Returns the bucket of a call of lookup(), borrowed from the expression; empty after the last one. */
+struct slice expr_bucket(const struct expr *x, size_t index);
 
 /* One message, and the memory for evaluating it, which is reused for the next message. */
 struct expr_input;
@@ -45,6 +53,23 @@ struct expr_input *expr_input_new(void);
 void expr_input_free(struct expr_input *in); /* accepts NULL */
 /* Borrows the slices until the next call, and renews the budget. `header` is a whole block, or empty. */
 void expr_input_set(struct expr_input *in, struct slice subject, struct slice header, struct slice payload);
+void expr_input_set_time(struct expr_input *in, int64_t stored_ns); /* after expr_input_set; 0: unknown */
+
+/* Where the following messages come from. Zeroed: unknown. */
+struct schema;
+struct expr_source {
+	struct slice name;           /* is copied */
+	const struct schema *schema; /* borrowed while expressions are evaluated: protobuf, Avro or NULL */
+	bool has_tombstones;         /* an empty payload is no document */
+};
+void expr_input_set_source(struct expr_input *in, const struct expr_source *source);
+
+/* Sets *value for EXPR_KEY_FOUND; it is borrowed until the next message. EXPR_KEY_UNREAD uses up the budget, so that no
+ * result comes of it. */
+enum expr_key_state { EXPR_KEY_FOUND, EXPR_KEY_ABSENT, EXPR_KEY_UNREAD };
+typedef enum expr_key_state expr_lookup_fn(void *arg, struct slice bucket, struct slice key, struct slice *value);
+void expr_input_set_lookup(struct expr_input *in, expr_lookup_fn *lookup, void *arg); /* NULL: all keys are unread */
+
 /* Returns the work done since expr_input_set. */
 uint64_t expr_input_work(const struct expr_input *in);
 /* Returns why an evaluation since expr_input_set was incomplete ("the payload is not JSON", or the budget was used
@@ -59,6 +84,10 @@ enum expr_truth expr_test(const struct expr *x, struct expr_input *in);
  * Returns false and appends nothing for NULL, an array or an object, and beyond the budget. */
 must_check bool expr_text(const struct expr *x, struct expr_input *in, struct buf *to);
 
+/* Evaluates an expression or an edit for the sake of its lookups. Returns false if it stopped at an unread key; the
+ * budget is then not used up. */
+must_check bool expr_rehearse(const struct expr *x, struct expr_input *in, enum expr_truth *truth);
+
 /* A list of edits. All values are computed from the unedited message; the edits are then applied in their order.
  *   EXPR_SET     "payload.total = payload.price * payload.count", "header['Region'] = upper(payload.region)"
  *   EXPR_REMOVE  "payload.card.number", "header['Authorization']" */
@@ -68,13 +97,16 @@ struct expr_edits *expr_edits_new(void);
 void expr_edits_free(struct expr_edits *edits); /* accepts NULL */
 must_check bool expr_edits_add(
 	struct expr_edits *edits, enum expr_edit_kind kind, struct slice text, struct expr_error *error);
+/* Returns an edit for expr_needs, expr_bucket and expr_rehearse; NULL after the last one. Accepts NULL. */
+const struct expr *expr_edits_at(const struct expr_edits *edits, size_t index);
 
 struct expr_edited {
 	struct slice header, payload; /* borrowed from the message or the input, until the input is used again */
 	const char *problem;          /* why the edits failed; static memory */
 };
 /* Bytes that no edit names stay as they are. Returns false if an edit is impossible, such as a field of a payload that
- * is not JSON. The input still refers to the unedited message afterwards. */
+ * is not JSON. The edit of a field turns protobuf and Avro into JSON. The input still refers to the unedited message
+ * afterwards. */
 must_check bool expr_edits_apply(const struct expr_edits *edits, struct expr_input *in, struct expr_edited *out);
 /* The same with only the edits of headers. */
 must_check bool expr_edits_apply_to_headers(

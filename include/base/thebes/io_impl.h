@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* io_impl — shared by both implementations of struct io: its layout, its table of functions, and the common code for
- * timers, deferred tasks and turn hooks (src/base/io/io.c). Included only by src/base/io and tests/sim.
+ * timers, deferred tasks and turn hooks (src/base/io/io.c). Included only by src/base/io, cipher and tests.
  *
  *   a turn:  events ─> io_timers_fire ─> io_turn_end: tasks, hooks; again while hooks defer tasks */
 #ifndef THEBES_IO_IMPL_H
 #define THEBES_IO_IMPL_H
 
+#include "thebes/io_layer.h"
 #include "thebes/io_threads.h"
 
 /* One function for each operation that differs; io.h has the contracts. */
@@ -68,6 +69,7 @@ struct io_ops {
 
 struct io {
 	const struct io_ops *ops;
+	struct io_layer *layer; /* borrowed; NULL: none */
 	struct heap timers;     /* of io_timer.link_by_deadline */
 	struct list tasks;      /* of io_task.link */
 	struct list hooks;      /* of io_turn_hook.link */

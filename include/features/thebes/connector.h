@@ -48,6 +48,7 @@ struct connectors *connectors_new(const struct connectors_parts *parts);
 /* For flows_set_connectors, with the result of connectors_new as the context. */
 extern const struct flow_source_ops connector_source_ops;
 extern const struct flow_sink_ops connector_sink_ops;
+extern const struct flow_call_ops connector_call_ops; /* for flows_set_caller */
 
 /* These five accept NULL. */
 void connectors_reload(struct connectors *all); /* ends all connections if the operator's list has changed */

@@ -18,6 +18,12 @@ enum {
 	FLOW_HOPS_MAX = 16,
 	FLOW_TEST_MSGS_MAX = 100,
 	FLOW_LOG_LINES_MAX = 200, /* of each partition */
+	FLOW_AGGREGATION_FORMAT_LEVEL = 6,
+	FLOW_GRACE_SECONDS_DEFAULT = 5,
+	FLOW_GRACE_DAYS_MAX = 3660,
+	FLOW_AHEAD_MINUTES_MAX = 60, /* of a message's own time, after it was stored */
+	FLOW_KEYS_DEFAULT = 1000 * 1000,
+	FLOW_KEYS_MAX = 100 * 1000 * 1000,
 };
 
 struct consumer;
@@ -41,15 +47,23 @@ void flow_restored_memo_print(struct buf *b, const struct catalogue *catalogue, 
 	struct slice stream, struct slice group, struct slice saved);
 /* Returns true if the group is named after a flow that writes to a connector. */
 bool flow_restored_has_sink(const struct catalogue *catalogue, struct slice account, struct slice group);
-/* Appends the description that makes a stream the inbox of a flow, if the stream is named after a flow. */
-void flow_restored_inbox_describe(
-	struct buf *b, const struct catalogue *catalogue, struct slice account, struct slice stream);
+/* Appends the description that makes a stream the inbox of a flow, if the stream is named after a flow, and if its
+ * `saved` description has the same aggregate. */
+void flow_restored_inbox_describe(struct buf *b, const struct catalogue *catalogue, struct slice account,
+	struct slice stream, struct slice saved);
 
 /* ---- definitions ---- */
 
 object_check_fn flow_check;
 /* Returns the fields of `old` (may be NULL) with the members of `change`, of which null removes one. Takes over nothing. */
 must_check struct json_t *flow_fields_merge(const struct object *old, const struct json_t *change, int64_t now_ns);
+
+bool flow_aggregates(const struct json_t *fields);
+/* Returns the key of a field whose change makes open windows and totals invalid; NULL if there is none. */
+const char *flow_state_difference(const struct json_t *before, const struct json_t *after);
+/* Returns false with *e set if the format level lacks aggregates, or if such a change of `old` (may be NULL) has no start. */
+must_check bool flow_aggregation_allows(
+	const struct json_t *fields, const struct object *old, const struct stations *stations, struct js_error *e);
 
 /* Adds what the field `naming` lacks to fields that are to replace `old` (may be NULL). Returns false with *e set if the
  * format level does not allow theirs. */
@@ -97,12 +111,17 @@ void flow_status_print(
 	struct buf *b, struct flows *flows, const struct object *object, struct station *s, enum flow_detail detail);
 
 #define FLOW_COUNTS(COUNT)                                                                                             \
-	COUNT(read)       /* inputs that have ended, in whatever way */                                                \
-	COUNT(written)    /* outputs that the target has */                                                            \
-	COUNT(unmatched)  /* inputs for which `where` was not true */                                                  \
-	COUNT(dropped)    /* inputs for which the function gave nothing */                                             \
-	COUNT(failed)     /* inputs that became dead letters */                                                        \
-	COUNT(unreadable) /* inputs whose payload was needed, and is not JSON */
+	COUNT(read)        /* inputs that have ended, in whatever way */                                               \
+	COUNT(written)     /* outputs that the target has */                                                           \
+	COUNT(unmatched)   /* inputs for which `where` was not true */                                                 \
+	COUNT(dropped)     /* inputs for which the step gave nothing */                                                \
+	COUNT(failed)      /* inputs that became dead letters */                                                       \
+	COUNT(unreadable)  /* inputs whose payload was needed, and is not JSON */                                      \
+	COUNT(late)        /* those whose windows were over */                                                         \
+	COUNT(over_limit)  /* those for whose key there was no room */                                                 \
+	COUNT(calls)       /* requests to the service that have ended */                                               \
+	COUNT(call_errors) /* those without a usable answer */                                                         \
+	COUNT(call_us)     /* their durations, added up */
 enum flow_count {
 #define COUNT(name) FLOW_COUNT_##name,
 	FLOW_COUNTS(COUNT)
@@ -120,17 +139,30 @@ struct flow_backlog {
 /* Has no figures unless `s` is the flow's inbox, and this node leads it. */
 struct flow_backlog flow_backlog_of(const struct flows *flows, struct slice name, const struct station *s);
 
+/* The state of an aggregate. The last three are zeroed unless a window is open. */
+struct flow_window_figures {
+	uint64_t keys, keys_max, bytes;
+	int64_t next_close_ns, progress_ns;
+	struct slice slowest; /* borrowed for the turn: the stream with that progress */
+};
+/* Returns false unless `s` is the inbox of a flow that aggregates, and this node has loaded its state. */
+must_check bool flow_windows_of(
+	const struct flows *flows, struct slice name, const struct station *s, struct flow_window_figures *f);
+
 /* A flow on a partition that this node leads. Borrowed for the call. */
 struct flow_figures {
 	struct slice account, name, stream;
 	const uint64_t *counts; /* by enum flow_count, since the start of this node */
 	uint64_t lag, missed;
+	uint64_t open_keys, state_bytes, overdue_ns; /* of an aggregate, with has_state */
+	bool has_state;
 	struct flow_backlog backlog;
 	bool is_waiting, is_paused;
 };
 void flows_each(struct flows *flows, void (*each)(void *arg, const struct flow_figures *f), void *arg);
-/* Returns true if the flow waits on a partition that this node leads. *since_ns is the time of its last error, or 0. */
-bool flow_is_waiting(struct flows *flows, struct slice name, struct station *s, int64_t *since_ns);
+enum flow_state { FLOW_STATE_RUNNING, FLOW_STATE_PAUSED, FLOW_STATE_STARTING, FLOW_STATE_WAITING };
+/* Returns the state on a partition that this node leads. *since_ns is the time of the flow's last error, or 0. */
+enum flow_state flow_state_of(struct flows *flows, struct slice name, struct station *s, int64_t *since_ns);
 
 /* A request that asks the leaders of all partitions, or reads their messages, with the rights of a client. */
 enum flow_query_kind {

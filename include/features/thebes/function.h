@@ -23,7 +23,6 @@ enum {
 	FUNCTION_PROCESSES_MAX = 4, /* of one flow on a node; also of the trials of an account */
 	FUNCTION_TRIALS_MAX = 32,   /* of an account, running or waiting */
 	FUNCTION_LOOKUPS_MAX = 100, /* of one message */
-	FUNCTION_KEY_BYTES_MAX = 1024,
 };
 
 /* ---- the functions of a node ---- */
@@ -126,7 +125,5 @@ struct function_job {
 /* Returns false with *e set if the job does not start. */
 must_check bool function_job_start(struct functions *all, struct function_job *job, struct js_error *e);
 void function_job_cancel(struct function_job *job); /* does nothing if it is not in progress */
-/* Returns false with *e set if the name is invalid, or the client may not read the bucket. */
-must_check bool function_bucket_check(struct local_client *client, struct slice bucket, struct js_error *e);
 
 #endif

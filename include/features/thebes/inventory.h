@@ -22,8 +22,9 @@ enum inventory_figure {
 	FIGURE_RATE, /* messages in 1,000 seconds */
 	FIGURE_DEAD_LETTERS,
 	FIGURE_DEAD_LETTERS_TOTAL,
-	FIGURE_REDELIVERED, /* this and the next one: only of a group */
+	FIGURE_REDELIVERED, /* this and the next two: only of a group */
 	FIGURE_MEMBERS,
+	FIGURE_STATE, /* enum group_health */
 	FIGURE_COUNT
 };
 

@@ -15,6 +15,9 @@ struct station_ref {
 /* Parses PARTITION:NUMBER, or NUMBER if there is one partition. Returns false also if there is no such partition. */
 must_check bool station_ref_parse(json_t *infos, const char *text, struct station_ref *out);
 
+/* Returns true if the body has where, since or until. A change of all then goes page by page, and starts no job. */
+bool letters_request_searches(json_t *request);
+
 void stream_print_subject(struct buf *to, json_t *info); /* appends its first one, with `final` for each wildcard */
 /* Returns true for a stream with retention ack and without groups: it drops every message. */
 bool stream_keeps_nothing(json_t *info);

@@ -27,6 +27,13 @@ struct station_call {
 };
 /* Takes over `body`. An invalid one becomes the job's result. */
 struct station_job *station_job_new(enum station_request request, json_t *body);
+/* Sets the replicas of a new station whose request has no number. Without this call it gets one. */
+void station_job_set_default_replicas(struct station_job *job, unsigned replicas);
+struct account;
+struct conf;
+struct stations;
+/* Returns stations.default_replicas; 1 on a single node, or if the account may have no stream with so many. */
+unsigned stations_default_replicas(struct stations *t, const struct account *account, const struct conf *conf);
 void station_job_free(struct station_job *job); /* also its open calls; accepts NULL */
 /* Returns a call to send, borrowed until its answer. Returns NULL if the job has ended or waits for answers. With one call
  * in flight at a time, partitions change in order, and a failure leaves no gap between them. */

@@ -32,6 +32,9 @@ void tiers_free(struct tiers *t);
 /* ---- checks on the catalogue's leader; they return false with *e set ---- */
 
 object_check_fn tier_check;
+/* Adds the keys of `old`, which may be NULL, to the fields of a put: no change of a tier makes an object unreadable. */
+must_check bool tier_keys_complete(
+	const struct log *log, struct json_t *fields, const struct object *old, struct js_error *e);
 /* `now` is NULL for a new stream. */
 must_check bool tier_config_check(const struct tiers *t, struct slice account, const struct stream_config *c,
 	const struct stream_config *now, struct js_error *e);

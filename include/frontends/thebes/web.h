@@ -56,6 +56,8 @@ void web_attempt_start(
 	struct web *w, struct web_attempt *a, struct http_exchange *x, struct slice user, struct slice password);
 void web_attempt_cancel(struct web_attempt *a); /* does nothing unless it is in progress */
 
+/* Returns the wanted lifetime, shortened so that a token ends with the credential of its session. */
+uint64_t web_token_life_ns(const struct web *w, const struct auth_session *session, uint64_t wanted_ns);
 /* Appends a token that stands for the session's login on every node. Returns false if this node has no key yet, because it
  * has not joined its cluster. */
 must_check bool web_token_issue(struct web *w, const struct auth_session *session, enum web_token_kind kind,

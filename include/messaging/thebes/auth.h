@@ -22,6 +22,8 @@ struct auth_subjects_conf {
 	size_t allow_count, deny_count;
 	bool allow_is_set; /* an empty allow list was configured: nothing is allowed */
 };
+/* What a viewer sees (auth_viewer.h). The values are stored in the catalogue. */
+enum auth_view { AUTH_NO_VIEWER, AUTH_VIEW_FIGURES, AUTH_VIEW_PAYLOADS };
 struct auth_permissions_conf {
 	struct auth_subjects_conf publish, subscribe;
 	bool allow_responses;
@@ -31,6 +33,7 @@ struct auth_permissions_conf {
 	const struct slice *read_stations, *write_stations;
 	size_t read_station_count, write_station_count;
 	bool has_station_rights;
+	enum auth_view view; /* read_stations are then the stations that the viewer sees */
 };
 enum auth_connection_type {
 	AUTH_CONNECTION_STANDARD,
@@ -88,6 +91,8 @@ struct auth_conf {
 	size_t trusted_key_count, pinned_account_count;
 	struct slice default_sentinel; /* the JWT of clients that send none */
 	struct auth_callout_conf callout;
+	const struct auth_role_conf *roles; /* of all identity providers (auth_oidc.h) */
+	size_t role_count;
 };
 
 /* ---- accounts ---- */
@@ -145,7 +150,7 @@ static inline bool request_is_private(struct slice request)
 {
 	return slice_has_prefix(request, SLICE("USER.")) || slice_has_prefix(request, SLICE("THEBES.OBJECT.")) ||
 	       slice_has_prefix(request, SLICE("THEBES.FUNCTION.")) ||
-	       slice_has_prefix(request, SLICE("THEBES.REGION."));
+	       slice_has_prefix(request, SLICE("THEBES.REGION.")) || slice_has_prefix(request, SLICE("THEBES.OIDC."));
 }
 
 /* Returns true for the requests about users and objects, and for those with a secret under any JetStream domain. */
@@ -158,7 +163,9 @@ static inline bool subject_is_private_request(struct slice subject)
 	if (dot < 0) return false;
 	rest = slice_from(rest, (size_t)dot);
 	return slice_eq(rest, SLICE(".API.THEBES.REGION.FOLLOW")) || slice_eq(rest, SLICE(".API.USER.ADD")) ||
-	       slice_eq(rest, SLICE(".API.USER.PASSWORD")) || slice_has_prefix(rest, SLICE(".API.THEBES.OBJECT.PUT."));
+	       slice_eq(rest, SLICE(".API.USER.PASSWORD")) ||
+	       slice_has_prefix(rest, SLICE(".API.THEBES.OBJECT.PUT.")) ||
+	       slice_eq(rest, SLICE(".API.THEBES.OIDC.TEST"));
 }
 
 /* Publishes a client's message, like router_publish. Requests about users and objects carry secrets: only the API
@@ -226,6 +233,7 @@ struct auth {
 	} stored;
 	struct auth_resolver *resolver; /* borrowed, may be NULL (auth_jwt.h) */
 	struct auth_callout *callout;   /* the same */
+	struct auth_oidc *oidc;         /* the same (auth_oidc.h) */
 	struct slice streaming_id;      /* borrowed: the cluster id of NATS Streaming; empty: it is off */
 	bool has_late_accounts;         /* a stream may be opened before its account is known */
 	struct list watches;            /* of struct auth_watch.link */
@@ -297,7 +305,7 @@ enum auth_how {
 	AUTH_BY_NAME,    /* with credentials */
 	AUTH_BY_TOKEN,
 	AUTH_BY_DEFAULT, /* without credentials: no users configured, or no_auth_user */
-	AUTH_BY_JWT,     /* which the client or the authorization service has sent */
+	AUTH_BY_JWT,     /* of the client, the authorization service or an identity provider */
 };
 
 /* The login of one client, embedded in it. All zero: not logged in, no permissions. */
@@ -330,7 +338,8 @@ struct auth_login {
 	enum auth_connection_type connection_type; /* private */
 	struct auth_check *check;                  /* private: NULL if none is in progress */
 	struct auth_wait *wait;                    /* the same */
-	const char *why; /* of AUTH_DENIED, for the log; may be NULL. Valid until the next login is decided */
+	const char *why;     /* of AUTH_DENIED, for the log; may be NULL. Valid until the next login is decided */
+	struct slice person; /* the same: the user in a token that its provider has signed; else empty */
 };
 /* Checks credentials. AUTH_PASS opens *session, which must be zeroed. AUTH_LATER: `done` follows unless cancelled.
  * The others are errors: AUTH_DENIED is WIRE_ERROR_AUTHORIZATION, AUTH_ACCOUNT_FULL is

@@ -52,7 +52,7 @@ bool auth_has_station(const struct auth_session *s, struct slice stream);
  * Returns false if the subject explains the refusal better. */
 bool auth_missing_right(const struct auth_session *s, struct slice subject, struct buf *to);
 /* Returns false for a consumer's delivery to an inbox, if the receiver has only rights on stations, and may not read
- * that stream. Such a user can subscribe to any inbox whose name it has learned. */
+ * that stream. Such a user can subscribe to any inbox whose name it has learned. A viewer receives only answers. */
 bool auth_can_receive(const struct auth_session *s, const struct msg *delivery);
 
 /* Returns true if the user may list the consumers of the stream, as everybody may who can read its station. */
@@ -90,7 +90,7 @@ static inline bool auth_is_for_server(const struct msg *m)
 static inline bool auth_accepts(struct auth_session *s, const struct msg *m, struct slice queue, bool is_filtered)
 {
 	if (m->audience == MSG_FOR_NOBODY) return false;
-	if (m->to.n && s->permissions && !auth_can_receive(s, m)) return false;
+	if (s->permissions && !auth_can_receive(s, m)) return false;
 	return !is_filtered ||
 	       (auth_can_deliver(s, m->subject, queue) && (m->to.n == 0 || auth_can_deliver(s, m->to, queue)));
 }

@@ -113,6 +113,8 @@ struct local_sub {
 must_check enum err local_subscribe(
 	struct local_client *c, struct local_sub *s, struct slice subject, struct slice queue_group);
 
+#define LOCAL_INBOX_PREFIX "_GR_.local." /* of the reply subjects of local clients */
+
 struct local_pull {
 	struct slice stream, consumer;
 	uint32_t msgs_max;

@@ -25,6 +25,9 @@ enum {
 	STORED_USER_HASH_BYTES = 60,
 };
 
+/* No password has this hash, whose cost is that of stored_user_hash. */
+#define STORED_USER_NO_HASH SLICE("$2b$10$.....................................................")
+
 enum station_list { STATIONS_READ, STATIONS_WRITE, STATIONS_DENY_READ, STATIONS_DENY_WRITE, STATION_LISTS };
 
 /* The slices are borrowed. */
@@ -34,6 +37,9 @@ struct stored_user {
 	struct slice stations[STATION_LISTS]; /* globs; a comma follows each */
 	bool is_restricted;                   /* to `stations`; else it has the account's default permissions */
 	bool is_application;                  /* it may not manage users */
+	/* A viewer is a restricted application user whose `stations` are empty, so code that ignores these two grants nothing. */
+	enum auth_view view;
+	struct slice view_stations; /* globs as above */
 	int64_t created_ns;
 	uint64_t request_id; /* of the request that added it; 0: none */
 };

@@ -111,8 +111,9 @@ struct node {
 	struct tracer *tracer;                   /* owned; NULL unless it is configured */
 	struct web *web;                         /* owned; NULL without web.listen and memphis.http */
 	struct memphis *memphis;                 /* owned; NULL unless it is configured */
-	struct resolver *resolver;               /* owned; NULL without an operator or a callout */
+	struct resolver *resolver;               /* owned; NULL without an operator, a callout or oidc */
 	struct callout *callout;                 /* the same */
+	struct oidc *oidc;                       /* owned */
 	struct sharing *sharing;                 /* owned */
 	struct stored_accounts *stored_accounts; /* owned; NULL without JetStream */
 	struct auth_watch auth_watch;

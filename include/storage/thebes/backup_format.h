@@ -5,29 +5,38 @@
  *            └> for each stream: index files (state, groups, dead letters, ranges of sequences) ─> message files
  *
  * Every other file is named after its SHA-256 and never changes, so later backups refer to the message files of earlier
- * ones. A decoder checks the members that the functions here and the restore rely on. */
+ * ones. A decoder checks the members that the functions here and the restore rely on.
+ * `key` is NULL for a backup that is not encrypted. */
 #ifndef THEBES_BACKUP_FORMAT_H
 #define THEBES_BACKUP_FORMAT_H
 
 #include <jansson.h>
 
 #include "thebes/archive.h"
+#include "thebes/backup_key.h"
 
 enum {
 	BACKUP_FORMAT_VERSION = 1,
+	BACKUP_FORMAT_VERSION_ENCRYPTED = 2,
 	BACKUP_NAME_BYTES = 64,
 	BACKUP_FILE_BYTES_MAX = 256 * 1024 * 1024, /* also of its content, and of a manifest */
 };
 
 /* Returns the description of the file, with `name` and `bytes`, which the caller owns. `to` is empty before. */
-json_t *backup_file_encode(struct buf *to, struct slice content);
+json_t *backup_file_encode(struct buf *to, struct slice content, struct backup_key *key);
 /* Replaces `content`. Returns NULL, or what is wrong with the file. */
-must_check const char *backup_file_decode(struct slice file, const char *name, struct buf *content);
+must_check const char *backup_file_decode(
+	struct slice file, const char *name, struct backup_key *key, struct buf *content);
 bool backup_file_name_is_valid(struct slice name);
 
-void backup_manifest_encode(struct buf *to, const json_t *manifest);
+void backup_manifest_encode(struct buf *to, const json_t *manifest, struct backup_key *key);
+struct backup_problem {
+	const char *text; /* static */
+	bool is_of_key;   /* the file is intact, and the key is missing, wrong or not needed */
+};
 /* Both return a value that the caller owns, or NULL with *problem set. */
-json_t *backup_manifest_decode(struct slice file, const char **problem);
+json_t *backup_manifest_decode(
+	struct slice file, uint64_t number, struct backup_key *key, struct backup_problem *problem);
 json_t *backup_definitions_decode(struct slice content, const char **problem);
 
 /* Reads the entries of a list of files, one file in memory at a time. */

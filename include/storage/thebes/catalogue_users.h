@@ -7,7 +7,7 @@
 #include "thebes/catalogue.h"
 #include "thebes/stored_user.h"
 
-enum { CATALOGUE_USERS_FORMAT_LEVEL = 3, CATALOGUE_USER_RIGHTS_FORMAT_LEVEL = 5 };
+enum { CATALOGUE_USERS_FORMAT_LEVEL = 3, CATALOGUE_USER_RIGHTS_FORMAT_LEVEL = 5, CATALOGUE_VIEWERS_FORMAT_LEVEL = 6 };
 
 /* Users are borrowed until the catalogue changes. NULL: there is none. */
 const struct stored_user *catalogue_user_find(const struct catalogue *catalogue, struct slice name);

@@ -30,6 +30,9 @@ struct message_progress {
 /* `m` is NULL if the message with that sequence is no longer stored. */
 struct message_progress consumer_message_progress(const struct consumer *c, uint64_t seq, const struct stream_msg *m);
 
+/* Ends one pending message as +TERM does, but no earlier one with the ack policy `all`. Returns NULL, or why it cannot. */
+const char *consumer_give_up_message(struct consumer *c, uint64_t seq, struct slice reason, bool accepts_loss);
+
 bool consumer_is_durable(const struct consumer *c);
 void consumer_settings_print(struct buf *b, const struct consumer *c); /* appends a JSON object */
 

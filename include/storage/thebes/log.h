@@ -47,13 +47,18 @@ struct log_options {
 	 * marks the machine as dead and returns; after that the log does nothing more. */
 	void (*fatal)(void *arg, const char *why);
 	void *fatal_arg;
+	/* Encryption; all are borrowed for log_open, and may be NULL. */
+	const char *key;          /* encrypts a new store. An existing one must have it, or none */
+	const char *previous_key; /* if the store has this one, it gets `key` */
+	const char *key_setting;  /* how the operator gives the key, for messages. Default jetstream.key */
+	const char *side_dir;     /* another directory whose files are encrypted while the log is open */
 };
 
 /* Opens a store, or creates one. Takes the lock, reads the identity, syncs the slots and reads them again from the
  * device (S5), replays the slots that are not checkpointed, and checks and opens the state store. Blocking.
  * On failure *out is NULL, and `why` (a buffer of why_bytes) contains one sentence with the problem and its remedy.
- * Errors: ERR_LOCKED, ERR_CORRUPT (identity), ERR_FORMAT (S20), ERR_INVALID (not a store, not empty), ERR_NO_SPACE,
- * ERR_IO.
+ * Errors: ERR_LOCKED, ERR_CORRUPT (identity), ERR_FORMAT (S20), ERR_INVALID (not a store, not empty, wrong key),
+ * ERR_NO_SPACE, ERR_IO.
  * Damage to single groups is not a failure: log_group_doubt reports it for each group. */
 must_check enum err log_open(struct io *io, struct diag *diag, const struct log_options *options, struct log **out,
 	char *why, size_t why_bytes);
@@ -401,8 +406,8 @@ struct log_check_report {
  * OK: no damage. ERR_CORRUPT: damage was reported to `each`. Other errors: the store cannot be checked, and `why`
  * contains one sentence with the reason. These are ERR_LOCKED (a server runs), ERR_INVALID (not a store),
  * ERR_NOT_FOUND, ERR_FORMAT (S20), ERR_ACCESS and ERR_IO.
- * Blocking; call it before the loop runs. `look` may be NULL. */
-must_check enum err log_check(struct io *io, const char *dir, const struct state_ops *state,
+ * Blocking; call it before the loop runs. `key` and `look` may be NULL. */
+must_check enum err log_check(struct io *io, const char *dir, const char *key, const struct state_ops *state,
 	const struct log_visitor *look, log_finding_fn *each, void *arg, struct log_check_report *report, char *why,
 	size_t why_bytes);
 

@@ -38,6 +38,7 @@ struct leave_options {
 	/* Called once, from a timer; the loop has nothing left to do then. `why` is empty after a success. */
 	void (*done)(void *arg, const char *why);
 	void *arg;
+	const char *key; /* NULL: the store is not encrypted */
 };
 /* Opens the store, blocking, and continues when the loop runs. The options are borrowed until `done`. */
 void operator_leave(struct io *io, struct diag *diag, const struct leave_options *options);

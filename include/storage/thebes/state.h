@@ -14,6 +14,14 @@
 #include "thebes/io.h"
 
 enum { STATE_KEY_MAX = 400, STATE_VALUE_MAX = 1 << 20 };
+enum { STATE_SEAL_BYTES_MAX = 512 /* what encryption adds to a value */, STATE_ORDERED_KEY_MAX = 9 };
+
+/* Returns true for the keys that may contain names or other text of users: long ones, and those of the catalogue's objects and
+ * users. An encrypted store hides them, and orders them only by their first byte. */
+static inline bool state_key_has_name(uint64_t group, struct slice key)
+{
+	return key.n > STATE_ORDERED_KEY_MAX || (group == 1 && key.n > 1 && (key.p[0] == 'o' || key.p[0] == 'u'));
+}
 
 /* Changes to one group's values, in order; encoded as u8 op | u16 key bytes | u32 value bytes | key | value … */
 struct state_batch {
@@ -21,6 +29,8 @@ struct state_batch {
 	uint32_t count;
 };
 void state_batch_put(struct state_batch *b, struct slice key, struct slice value);
+/* The same for a value that may be encrypted, and so be larger. */
+void state_batch_put_stored(struct state_batch *b, struct slice key, struct slice value);
 void state_batch_del(struct state_batch *b, struct slice key);
 void state_batch_deinit(struct state_batch *b);
 /* Reads the next of the encoded changes. *put false: a deletion. ERR_EOF at the end, ERR_CORRUPT. */

@@ -150,18 +150,52 @@ static bool is_control(struct slice s)
 	return s.p[0] == 0xc2 && s.n > 1 && s.p[1] >= 0x80 && s.p[1] < 0xa0;
 }
 
+/* Returns true if it begins with one of U+2028 to U+202E or U+2066 to U+2069, which break or reorder the line. */
+static bool is_reordering(struct slice s)
+{
+	if (s.n < 3 || s.p[0] != 0xe2) return false;
+	return (s.p[1] == 0x80 && s.p[2] >= 0xa8 && s.p[2] <= 0xae) ||
+	       (s.p[1] == 0x81 && s.p[2] >= 0xa6 && s.p[2] <= 0xa9);
+}
+
 void buf_append_clean(struct buf *b, struct slice text)
 {
-	for (; text.n; text = slice_from(text, 1)) {
-		if (is_control(text))
-			buf_printf(b, "\\x%02x", text.p[0]);
-		else
+	for (size_t n; text.n; text = slice_from(text, n)) {
+		n = is_reordering(text) ? 3 : 1;
+		if (n == 1 && !is_control(text))
 			buf_append_byte(b, text.p[0]);
+		else
+			for (size_t i = 0; i < n; i++) buf_printf(b, "\\x%02x", text.p[i]);
 	}
+}
+
+/* Backquotes enclose the commands in a sentence, and the other characters are not shown as they are. */
+static bool shell_word_needs_escapes(struct slice word)
+{
+	for (; word.n; word = slice_from(word, 1))
+		if (word.p[0] == '`' || is_control(word) || is_reordering(word)) return true;
+	return false;
+}
+
+/* Appends $'…' (POSIX.1-2024). An escape has three octal digits, so no digit after it joins it. */
+static void buf_append_escaped_word(struct buf *b, struct slice word)
+{
+	buf_append_str(b, "$'");
+	for (size_t i = 0; i < word.n; i++) {
+		if (word.p[i] < 0x20 || word.p[i] >= 0x7f || strchr("`'\\", word.p[i]))
+			buf_printf(b, "\\%03o", word.p[i]);
+		else
+			buf_append_byte(b, word.p[i]);
+	}
+	buf_append_byte(b, '\'');
 }
 
 void buf_append_shell_word(struct buf *b, const char *word)
 {
+	if (shell_word_needs_escapes(slice_of_str(word))) {
+		buf_append_escaped_word(b, slice_of_str(word));
+		return;
+	}
 	if (*word && !strpbrk(word, " \t\n$&;|<>()[]{}*?`\"'\\#~!=^%")) {
 		buf_append_str(b, word);
 		return;

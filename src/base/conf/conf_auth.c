@@ -146,6 +146,19 @@ void conf_read_responses(struct conf_read *r, const struct conf_row *row, const 
 	}
 }
 
+static void permissions_check_viewer(struct conf_read *r, const struct conf_member *m, const struct conf_permissions *p)
+{
+	bool allows_more = p->read_stations.at || p->write_stations.at || p->publish.allow.count ||
+			   p->subscribe.allow.count || p->allow_responses;
+	bool names_payloads = false; /* `view_payloads: false` alone must not give a user without restrictions */
+	for (const struct conf_member *key = m->value->first; key; key = key->next)
+		names_payloads |= slice_eq_nocase(slice_of_str(key->name), SLICE("view_payloads"));
+	if (p->view_stations.at && allows_more)
+		conf_error(r->report, m->place, "view_stations can only be combined with view_payloads and deny lists");
+	if (!p->view_stations.at && names_payloads)
+		conf_error(r->report, m->place, "view_payloads needs view_stations");
+}
+
 static const struct conf_permissions *read_permissions(
 	struct conf_read *r, const struct conf_row *row, const struct conf_member *m)
 {
@@ -154,6 +167,7 @@ static const struct conf_permissions *read_permissions(
 	conf_read_defaults(r, SECTION_RESPONSES, p);
 	p->responses_expires_ns = (int64_t)SECONDS(120);
 	conf_read_map(r, row->block, m->value, p);
+	permissions_check_viewer(r, m, p);
 	/* allow_responses without an allow list allows nothing else. */
 	if (p->allow_responses) p->publish.allow_is_set = true;
 	return p;
@@ -175,6 +189,12 @@ void conf_read_account_permissions(
 	struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)
 {
 	((struct conf_account *)base)->default_permissions = read_permissions(r, row, m);
+}
+
+void conf_read_oidc_permissions(
+	struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)
+{
+	((struct conf_oidc_role *)base)->permissions = read_permissions(r, row, m);
 }
 
 /* ---- users ---- */

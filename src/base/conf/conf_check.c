@@ -219,7 +219,8 @@ static void check_auth(struct conf_read *r)
 	map_deinit(&users);
 	map_deinit(&accounts);
 	c->is_open_to_global = is_open_to_global(r);
-	if (is_set(r, SECTION_AUTHORIZATION, "users") && c->accounts[0].user_count == 0 && r->report->error_count == 0)
+	if (is_set(r, SECTION_AUTHORIZATION, "users") && c->accounts[0].user_count == 0 &&
+		c->oidc.provider_count == 0 && r->report->error_count == 0)
 		conf_warn(r->report, authorization(r, "users"), "users: the list is empty, so everybody may connect");
 }
 
@@ -457,6 +458,7 @@ void conf_check(struct conf_read *r)
 	r->conf->http_base_path = base_path_normalize(r, r->conf->http_base_path);
 	conf_check_trust(r);
 	check_auth(r);
+	conf_check_oidc(r);
 	conf_check_sharing(r);
 	conf_check_streaming(r);
 	check_storage(r);
@@ -468,6 +470,7 @@ void conf_check(struct conf_read *r)
 	check_networks(r, SECTION_TOP, "outbound_allow", &r->conf->outbound_allow);
 	check_web(r);
 	check_backup_key(r);
+	conf_check_encryption(r);
 	conf_check_cluster(r);
 	conf_check_websocket(r);
 	check_tls_files(r, SECTION_WEBSOCKET_TLS, &r->conf->websocket.tls);

@@ -36,8 +36,9 @@ static bool permissions_eq(const struct conf_permissions *a, const struct conf_p
 	if (!a || !b) return a == b;
 	return subjects_eq(&a->publish, &b->publish) && subjects_eq(&a->subscribe, &b->subscribe) &&
 	       a->allow_responses == b->allow_responses && a->responses_max == b->responses_max &&
-	       a->responses_expires_ns == b->responses_expires_ns &&
-	       stations_eq(&a->read_stations, &b->read_stations) && stations_eq(&a->write_stations, &b->write_stations);
+	       a->responses_expires_ns == b->responses_expires_ns && a->view_payloads == b->view_payloads &&
+	       stations_eq(&a->view_stations, &b->view_stations) && stations_eq(&a->read_stations, &b->read_stations) &&
+	       stations_eq(&a->write_stations, &b->write_stations);
 }
 
 static bool user_eq(const struct conf_user *a, const struct conf_user *b)
@@ -78,6 +79,24 @@ static bool differ_accounts(const struct conf *a, const struct conf *b)
 	if (a->is_open_to_global != b->is_open_to_global) return true;
 	for (size_t i = 1; i < a->account_count; i++)
 		if (!account_eq(&a->accounts[i], &b->accounts[i])) return true;
+	return false;
+}
+
+static bool oidc_provider_eq(const struct conf_oidc_provider *a, const struct conf_oidc_provider *b)
+{
+	if (a->role_count != b->role_count || conf_keys_differ(SECTION_OIDC_PROVIDER, a, b)) return false;
+	for (size_t i = 0; i < a->role_count; i++)
+		if (conf_keys_differ(SECTION_OIDC_ROLE, &a->roles[i], &b->roles[i]) ||
+			!permissions_eq(a->roles[i].permissions, b->roles[i].permissions))
+			return false;
+	return true;
+}
+
+static bool differ_oidc(const struct conf *a, const struct conf *b)
+{
+	if (a->oidc.provider_count != b->oidc.provider_count) return true;
+	for (size_t i = 0; i < a->oidc.provider_count; i++)
+		if (!oidc_provider_eq(&a->oidc.providers[i], &b->oidc.providers[i])) return true;
 	return false;
 }
 
@@ -196,6 +215,7 @@ static const struct custom_row {
 	{ SECTION_TOP, "trusted", differ_never },
 	{ SECTION_TOP, "resolver", conf_resolvers_differ },
 	{ SECTION_TOP, "aws_role_grants", conf_role_grants_differ },
+	{ SECTION_OIDC, "providers", differ_oidc },
 	{ SECTION_RESOLVER, "type", differ_never },
 	{ SECTION_TOP, "resolver_preload", conf_preloads_differ },
 	{ SECTION_TLS, "handshake_first", differ_handshake_first },
@@ -259,7 +279,7 @@ bool conf_keys_differ(enum conf_section section, const void *a, const void *b)
 
 /* ---- notifications ---- */
 
-static void value_print(struct buf *out, const struct conf_row *row, const void *field)
+void conf_row_print_value(struct buf *out, const struct conf_row *row, const void *field)
 {
 	const struct conf_listen *listen = field;
 	const struct conf_strings *strings = field;
@@ -298,7 +318,7 @@ static void change_print(struct buf *out, const struct conf_row *row, const stru
 	buf_append_str(out, row->name);
 	if (!is_plain) return;
 	buf_append_str(out, " = ");
-	value_print(out, row, (const char *)c + row->offset);
+	conf_row_print_value(out, row, (const char *)c + row->offset);
 }
 
 static bool is_of_conf(const struct conf_row *row)

@@ -95,7 +95,8 @@ static void value_describe(struct buf *out, const struct conf_value *v)
 /* Messages never contain secrets. */
 static bool is_secret(const struct conf_member *m)
 {
-	static const char *const names[] = { "password", "pass", "token" };
+	static const char *const names[] = { "password", "pass", "token", "key", "ek", "encryption_key", "prev_key",
+		"prev_ek", "prev_encryption_key" };
 	for (size_t i = 0; i < COUNT_OF(names); i++)
 		if (slice_eq_nocase(slice_of_str(m->name), slice_of_str(names[i]))) return true;
 	return false;

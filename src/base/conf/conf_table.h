@@ -187,8 +187,10 @@ void conf_print_syntax(struct buf *out);
 
 /* Checks across keys (spec §3.3, last point), and derived values. */
 void conf_check(struct conf_read *r);
+void conf_check_encryption(struct conf_read *r);
 void conf_check_cluster(struct conf_read *r);
 void conf_check_websocket(struct conf_read *r);
+void conf_check_oidc(struct conf_read *r); /* after the check of accounts */
 void conf_check_sharing(struct conf_read *r);
 void conf_check_streaming(struct conf_read *r); /* before the check of storage */
 bool conf_channels_differ(const struct conf *a, const struct conf *b);
@@ -197,6 +199,7 @@ void conf_check_leaf(struct conf_read *r);
 bool conf_leaf_remotes_differ(const struct conf *a, const struct conf *b);
 bool conf_leaf_users_differ(const struct conf *a, const struct conf *b);
 bool conf_role_grants_differ(const struct conf *a, const struct conf *b);
+void conf_row_print_value(struct buf *out, const struct conf_row *row, const void *field); /* of a KEY row */
 /* Compares the KEY rows of a section in two of its structs. */
 bool conf_keys_differ(enum conf_section section, const void *a, const void *b);
 void conf_check_trust(struct conf_read *r); /* before the checks of accounts and storage */

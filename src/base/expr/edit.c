@@ -3,6 +3,7 @@
  * and each edit keeps it valid: the functions that scan it check no syntax. */
 #include "expr_internal.h"
 
+#include "thebes/expr_field.h"
 #include "thebes/wire.h"
 
 enum { SCAN_WORK = 4 }; /* for a byte */
@@ -29,6 +30,11 @@ bool expr_edits_add(struct expr_edits *edits, enum expr_edit_kind kind, struct s
 	struct expr *x = expr_compile_edit(text, kind, error);
 	if (x) edits->edits[edits->count++] = x;
 	return x != NULL;
+}
+
+const struct expr *expr_edits_at(const struct expr_edits *edits, size_t index)
+{
+	return edits && index < edits->count ? edits->edits[index] : NULL;
 }
 
 /* ---- scanning valid JSON ---- */
@@ -68,12 +74,16 @@ static size_t scan_value(struct slice json, size_t at)
 	return at;
 }
 
-/* Returns the text of a value on the tape, which has values and keys in the order of the text. */
+/* Returns the text of a value on a tape, which has values and keys in the order of the text. Empty beyond the budget. */
 static struct slice scan_to_container(struct expr_input *in, const struct json_value *container)
 {
-	struct slice json = in->payload;
+	const struct expr_found *found = in->lookups.found;
+	while (found && (uintptr_t)container - (uintptr_t)found->tape.values >= found->tape.count * sizeof *container)
+		found = found->next;
+	const struct slice json = found ? found->value : in->json;
+	if (!input_spend(in, SCAN_WORK * (uint64_t)json.n)) return SLICE_NULL;
 	size_t at = scan_blanks(json, 0);
-	for (const struct json_value *v = in->tape.values; v < container; v++)
+	for (const struct json_value *v = found ? found->tape.values : in->tape.values; v < container; v++)
 		at = scan_past(json, v->kind >= KIND_ARRAY ? at + 1 : scan_value(json, at), " \t\r\n,:]}");
 	return slice_of(json.p + at, scan_value(json, at) - at);
 }
@@ -121,6 +131,7 @@ struct editor {
 	struct expr_input *in;
 	struct expr_edited *out; /* the message so far */
 	bool is_replaced;        /* the whole payload was set, and need not be JSON */
+	struct slice document;   /* valid JSON, which is printed in place of NULL; may be empty */
 };
 
 static bool editor_fail(struct editor *ed, const char *problem)
@@ -151,10 +162,9 @@ static void editor_splice(struct editor *ed, size_t from, size_t to, struct slic
 static void editor_print(struct editor *ed, struct expr_value v, struct buf *to)
 {
 	if (v.type == TYPE_NULL) {
-		buf_append_str(to, "null");
+		buf_append_slice(to, ed->document.n ? ed->document : SLICE("null"));
 	} else if (v.type == TYPE_CONTAINER) {
-		if (input_spend(ed->in, SCAN_WORK * (uint64_t)ed->in->payload.n))
-			buf_append_slice(to, scan_to_container(ed->in, v.json));
+		buf_append_slice(to, scan_to_container(ed->in, v.json));
 	} else if (!value_is_text(v)) {
 		buf_append_slice(to, value_to_string(v).text);
 	} else if (input_spend(ed->in, 6 * (uint64_t)v.text.n)) { /* an escape has six bytes */
@@ -191,6 +201,7 @@ static bool editor_edit_field(struct editor *ed, const struct expr_step *step, c
 {
 	if (ed->is_replaced) return editor_fail(ed, "a field cannot be edited after the whole payload was set");
 	if (!input_root(ed->in)) return editor_fail(ed, "the payload is not JSON");
+	if (ed->out->payload.p == ed->in->payload.p) ed->out->payload = ed->in->json;
 	struct slice json = ed->out->payload;
 	struct buf *text = &ed->in->text;
 	struct entry e = { .value = scan_blanks(json, 0), .end = json.n };
@@ -283,4 +294,36 @@ bool expr_edits_apply(const struct expr_edits *edits, struct expr_input *in, str
 bool expr_edits_apply_to_headers(const struct expr_edits *edits, struct expr_input *in, struct expr_edited *out)
 {
 	return edits_apply(edits, true, in, out);
+}
+
+/* ---- a document as a field ---- */
+
+struct expr *expr_field_compile(struct slice text)
+{
+	struct expr *x = expr_compile_edit(text, EXPR_REMOVE, &(struct expr_error) { 0 });
+	if (x && x->root->op == OP_FIELD) return x;
+	expr_free(x);
+	return NULL;
+}
+
+struct slice expr_payload_json(struct expr_input *in) { return input_root(in) ? in->json : SLICE_NULL; }
+
+bool expr_field_put(const struct expr *field, struct expr_input *in, struct slice payload, struct slice document,
+	struct expr_edited *out)
+{
+	const struct expr_value null = VALUE_NULL;
+	struct editor ed = { .in = in, .out = out };
+	ASSERT(!in->source.schema);
+	*out = (struct expr_edited) { .payload = payload, .problem = "it is not JSON" };
+	expr_input_set(in, SLICE_NULL, SLICE_NULL, document);
+	if (input_root(in)) {
+		const size_t start = scan_blanks(document, 0);
+		ed.document = slice_of(document.p + start, scan_value(document, start) - start);
+		out->problem = NULL;
+		expr_input_set(in, SLICE_NULL, SLICE_NULL, payload);
+		buf_clear(&in->text);
+		(void)editor_edit_field(&ed, field->root->steps, &null);
+	}
+	if (schema_budget_is_spent(&in->budget)) out->problem = expr_input_problem(in);
+	return !out->problem;
 }

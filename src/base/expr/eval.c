@@ -72,13 +72,34 @@ static const struct json_value *step_to_item(
 	return item;
 }
 
+static const struct expr_found *lookup_find(const struct expr_node *lookup, struct expr_input *in)
+{
+	const struct expr_value key = value_to_string(node_eval(lookup->first, in));
+	return key.type == TYPE_NULL ? NULL : input_look_up(in, lookup->value.text, key.text);
+}
+
+static const struct json_value *field_root(const struct expr_node *field, struct expr_input *in)
+{
+	if (field->op == OP_FIELD) return field->item ? in->items[field->item] : input_root(in);
+	ASSERT(field->op == OP_LOOKUP);
+	const struct expr_found *found = lookup_find(field, in);
+	return found && found->is_json ? found->tape.values : NULL;
+}
+
 static const struct json_value *field_find(const struct expr_node *field, struct expr_input *in)
 {
-	ASSERT(field->op == OP_FIELD);
-	const struct json_value *json = field->item ? in->items[field->item] : input_root(in);
+	const struct json_value *json = field_root(field, in);
 	for (const struct expr_step *step = field->steps; step && json; step = step->next)
 		json = step->name.p ? step_to_member(step, json, in) : step_to_item(step, json, in);
 	return json;
+}
+
+static struct expr_value eval_lookup(const struct expr_node *n, struct expr_input *in)
+{
+	if (n->steps) return value_of_json(field_find(n, in));
+	const struct expr_found *found = lookup_find(n, in);
+	if (!found) return VALUE_NULL;
+	return found->is_json ? value_of_json(found->tape.values) : value_of_text(TYPE_UNTYPED, found->value);
 }
 
 static struct expr_value eval_header(const struct expr_node *n, struct expr_input *in)
@@ -204,6 +225,7 @@ static struct expr_value eval_coalesce(const struct expr_node *n, struct expr_in
 static struct expr_value eval_exists(const struct expr_node *field, struct expr_input *in)
 {
 	if (field->op == OP_HEADER) return value_of_bool(eval_header(field, in).type != TYPE_NULL);
+	if (field->op == OP_LOOKUP && !field->steps) return value_of_bool(lookup_find(field, in) != NULL);
 	return value_of_bool(field_find(field, in) != NULL);
 }
 
@@ -233,13 +255,15 @@ static struct expr_value eval_call(const struct expr_node *n, struct expr_input 
 	size_t i = 0;
 	for (const struct expr_node *argument = n->first; argument; argument = argument->next, i++) {
 		ASSERT(i < FUNCTION_ARGUMENTS_MAX);
-		char kind = n->function->parameters[i];
+		const int kind = n->function->parameters[i] | 0x20;
 		struct expr_value v = node_eval(argument, in);
-		if (kind == 'n' || kind == 'N') v = value_to_number(v, in);
-		if (v.type == TYPE_NULL || (kind == 't' && !value_is_text(v))) return VALUE_NULL;
+		if (kind == 'n') v = value_to_number(v, in);
+		if (kind == 's') v = value_to_string(v);
+		if (v.type == TYPE_NULL || (kind != 'n' && kind != 'v' && !value_is_text(v))) return VALUE_NULL;
 		/* This pays for one pass over each argument. */
 		if (v.type >= TYPE_NUMBER && v.type <= TYPE_UNTYPED && !input_spend(in, 2 * (uint64_t)v.text.n))
 			return VALUE_NULL;
+		if (kind == 'p') v.regex = argument->regex;
 		arguments[i] = v;
 	}
 	return n->function->call(arguments, in);
@@ -251,6 +275,9 @@ struct expr_value node_eval(const struct expr_node *n, struct expr_input *in)
 	switch (n->op) {
 	case OP_LITERAL: return n->value;
 	case OP_SUBJECT: return value_of_text(TYPE_STRING, in->subject);
+	case OP_SOURCE: return in->source.name.n ? value_of_text(TYPE_STRING, in->source.name) : VALUE_NULL;
+	case OP_STORED_TIME: return in->stored_ns ? value_of_time(in->stored_ns, in) : VALUE_NULL;
+	case OP_LOOKUP: return eval_lookup(n, in);
 	case OP_PAYLOAD: return value_of_text(TYPE_UNTYPED, in->payload);
 	case OP_HEADER: return eval_header(n, in);
 	case OP_FIELD: return value_of_json(field_find(n, in));
@@ -280,6 +307,16 @@ enum expr_truth expr_test(const struct expr *x, struct expr_input *in)
 {
 	enum expr_truth truth = node_test(x->root, in);
 	return schema_budget_is_spent(&in->budget) ? EXPR_UNKNOWN : truth;
+}
+
+bool expr_rehearse(const struct expr *x, struct expr_input *in, enum expr_truth *truth)
+{
+	in->lookups.left_at_unread = -1;
+	*truth = node_test(x->root->next ? x->root->next : x->root, in);
+	if (schema_budget_is_spent(&in->budget)) *truth = EXPR_UNKNOWN;
+	if (in->lookups.left_at_unread < 0) return true;
+	in->budget.left = in->lookups.left_at_unread;
+	return false;
 }
 
 bool expr_text(const struct expr *x, struct expr_input *in, struct buf *to)

@@ -5,6 +5,7 @@
 
 #include "thebes/expr.h"
 #include "thebes/json_tape.h"
+#include "thebes/regex.h"
 
 /* ---- values ---- */
 
@@ -29,7 +30,8 @@ struct expr_value {
 	bool is_true;
 	union {
 		struct slice text;             /* borrowed from the message, the tree or the input's arena */
-		const struct json_value *json; /* TYPE_CONTAINER: on the input's tape */
+		const struct json_value *json; /* TYPE_CONTAINER: on a tape of the input */
+		const struct regex *regex;     /* only as the argument for a pattern */
 	};
 };
 #define VALUE_NULL ((struct expr_value) { .type = TYPE_NULL })
@@ -48,6 +50,9 @@ static inline bool value_is_text(struct expr_value v) { return v.type == TYPE_ST
 enum expr_op {
 	OP_LITERAL,
 	OP_SUBJECT,
+	OP_SOURCE,
+	OP_STORED_TIME,
+	OP_LOOKUP,  /* value.text is the bucket, the operand is the key; steps from the root of its value */
 	OP_PAYLOAD, /* its bytes */
 	OP_HEADER,  /* value.text is the name */
 	OP_FIELD,   /* steps from the root of the payload, or from an item of ANY or ALL */
@@ -86,9 +91,11 @@ struct expr_node {
 	struct json_decimal decimal; /* of a literal number */
 	struct expr_step *steps;
 	const struct expr_function *function;
-	uint8_t item;   /* OP_FIELD, OP_ANY, OP_ALL: the number of the item, from 1; 0: the payload */
-	uint8_t orders; /* OP_COMPARE: those for which it is true */
-	uint8_t symbol; /* OP_ARITHMETIC: the operator. OP_LIKE: the escape character, or 0 */
+	struct regex *regex;           /* owned: of a literal that is a pattern */
+	struct expr_node *next_listed; /* in expr.patterns or expr.lookups */
+	uint8_t item;                  /* OP_FIELD, OP_ANY, OP_ALL: the number of the item, from 1; 0: the payload */
+	uint8_t orders;                /* OP_COMPARE: those for which it is true */
+	uint8_t symbol;                /* OP_ARITHMETIC: the operator. OP_LIKE: the escape character, or 0 */
 	bool ignores_case;
 };
 
@@ -96,6 +103,8 @@ struct expr {
 	struct arena arena; /* the source, the nodes and their texts */
 	struct slice source;
 	struct expr_node *root;
+	struct expr_node *patterns, *lookups;
+	unsigned needs;
 };
 
 /* ---- lex.c ---- */
@@ -134,8 +143,29 @@ struct expr *expr_compile_edit(struct slice text, enum expr_edit_kind kind, stru
 
 /* ---- input.c ---- */
 
+/* A key that the expressions of this message have read. */
+struct expr_found {
+	struct expr_found *next;
+	struct slice bucket, key, value; /* in the arena, except for the value */
+	bool exists, is_json;
+	struct json_tape tape;
+};
+
 struct expr_input {
 	struct slice subject, header, payload;
+	int64_t stored_ns;
+	struct expr_source source;
+	struct buf source_name;
+	struct slice json; /* the text of `tape`: the payload, or `decoded` */
+	struct buf decoded;
+	struct schema_scratch *scratch; /* owned, like `matcher`; NULL before the first use */
+	struct regex_matcher *matcher;
+	struct {
+		expr_lookup_fn *read;
+		void *arg;
+		struct expr_found *found; /* in the arena; the tapes are owned */
+		int64_t left_at_unread;   /* of the budget; -1: no key was unread */
+	} lookups;
 	struct schema_budget budget;
 	const char *problem;
 	enum { PAYLOAD_UNREAD, PAYLOAD_PARSED, PAYLOAD_INVALID } payload_state;
@@ -150,6 +180,12 @@ const struct json_value *input_root(struct expr_input *in);
 /* Returns memory that lasts until the next message, or NULL beyond the budget. */
 uint8_t *input_alloc(struct expr_input *in, uint64_t n);
 struct expr_value input_copy(struct expr_input *in, enum expr_type type, struct slice text);
+
+/* ---- lookup.c ---- */
+
+/* Returns NULL if the key has no value, and beyond the budget. */
+const struct expr_found *input_look_up(struct expr_input *in, struct slice bucket, struct slice key);
+void input_forget_lookups(struct expr_input *in);
 
 /* ---- eval.c ---- */
 
@@ -180,12 +216,21 @@ struct expr_value number_round(struct slice number, int32_t places, enum number_
 enum { FUNCTION_ARGUMENTS_MAX = 3 };
 struct expr_function {
 	const char *name;
-	/* A letter for each: t text, n number, v any value. Upper case: optional. */
+	/* A letter for each: t text, n number, v any value, s any scalar as text, p a constant pattern,
+	 * f a format of times, u a unit of time, z an offset from UTC. Upper case: optional. */
 	const char *parameters;
 	unsigned types;
 	/* The arguments have the types of their parameters; one that was left out is NULL. */
 	struct expr_value (*call)(const struct expr_value *arguments, struct expr_input *in);
 };
 const struct expr_function *expr_function_find(struct slice name); /* NULL */
+unsigned expr_function_needs(const struct expr_function *f);
+
+/* ---- times.c, patterns.c, hashes.c: further functions. Each table ends with a row without a name ---- */
+
+extern const struct expr_function expr_time_functions[], expr_pattern_functions[], expr_hash_functions[];
+struct expr_value value_of_time(__int128 ns, struct expr_input *in);
+/* Returns what was expected in the place of a text for a parameter f, u or z; NULL if it is valid. */
+const char *time_argument_problem(char kind, struct slice text);
 
 #endif

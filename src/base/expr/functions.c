@@ -181,5 +181,18 @@ const struct expr_function *expr_function_find(struct slice name)
 {
 	for (size_t i = 0; i < COUNT_OF(functions); i++)
 		if (slice_eq_nocase(name, slice_of_str(functions[i].name))) return &functions[i];
+	const struct expr_function *const tables[] = { expr_time_functions, expr_pattern_functions,
+		expr_hash_functions };
+	for (size_t i = 0; i < COUNT_OF(tables); i++)
+		for (const struct expr_function *f = tables[i]; f->name; f++)
+			if (slice_eq_nocase(name, slice_of_str(f->name))) return f;
 	return NULL;
+}
+
+/* Servers of every format level have the functions of this file. */
+unsigned expr_function_needs(const struct expr_function *f)
+{
+	for (size_t i = 0; i < COUNT_OF(functions); i++)
+		if (f == &functions[i]) return 0;
+	return EXPR_NEEDS_LEVEL;
 }

@@ -2,6 +2,8 @@
 /* The message that expressions read, with its budget and memory. */
 #include "expr_internal.h"
 
+#include "thebes/schema_read.h"
+
 enum { KEEP_BYTES = 1024 * 1024, ALLOC_WORK = 30, NOT_JSON_WORK = 200 };
 
 struct expr_input *expr_input_new(void)
@@ -18,12 +20,17 @@ static void input_free_edited(struct expr_input *in)
 		buf_deinit(&in->headers[i]);
 	}
 	buf_deinit(&in->text);
+	buf_deinit(&in->decoded);
 }
 
 void expr_input_free(struct expr_input *in)
 {
 	if (!in) return;
 	json_tape_deinit(&in->tape);
+	input_forget_lookups(in);
+	schema_scratch_free(in->scratch);
+	regex_matcher_free(in->matcher);
+	buf_deinit(&in->source_name);
 	arena_deinit(&in->arena);
 	input_free_edited(in);
 	mem_free(in);
@@ -36,12 +43,25 @@ void expr_input_set(struct expr_input *in, struct slice subject, struct slice he
 	in->payload = payload;
 	in->budget.left = EXPR_WORK_MAX;
 	in->problem = NULL;
+	in->stored_ns = 0;
+	input_forget_lookups(in);
 	in->payload_state = PAYLOAD_UNREAD;
 	json_tape_trim(&in->tape);
-	if (in->payloads[0].cap + in->payloads[1].cap + in->text.cap > KEEP_BYTES) input_free_edited(in);
+	if (in->payloads[0].cap + in->payloads[1].cap + in->text.cap + in->decoded.cap > KEEP_BYTES)
+		input_free_edited(in);
 	if (!in->arena.head) return;
 	arena_deinit(&in->arena);
 	arena_init(&in->arena, 0);
+}
+
+void expr_input_set_time(struct expr_input *in, int64_t stored_ns) { in->stored_ns = stored_ns; }
+
+void expr_input_set_source(struct expr_input *in, const struct expr_source *source)
+{
+	buf_clear(&in->source_name);
+	buf_append_slice(&in->source_name, source->name);
+	in->source = *source;
+	in->source.name = buf_slice(&in->source_name);
 }
 
 uint64_t expr_input_work(const struct expr_input *in)
@@ -55,13 +75,41 @@ const char *expr_input_problem(const struct expr_input *in)
 						   : in->problem;
 }
 
-static void input_parse(struct expr_input *in)
+static bool input_parse_json(struct expr_input *in, struct slice json)
 {
 	struct schema_error error;
+	in->json = json;
+	return json_tape_parse(&in->tape, json, &in->budget, &error);
+}
+
+static bool text_begins_container(struct slice text)
+{
+	size_t at = 0;
+	while (at < text.n && text.p[at] <= ' ') at++;
+	return at < text.n && (text.p[at] == '{' || text.p[at] == '[');
+}
+
+/* A station with a binary schema may have JSON too: older messages, or Avro as the Memphis SDKs send it. */
+static bool input_decode(struct expr_input *in)
+{
+	struct schema_error error;
+	if (text_begins_container(in->payload) && input_parse_json(in, in->payload)) return true;
+	if (!input_spend(in, in->payload.n)) return false;
+	if (!in->scratch) in->scratch = schema_scratch_new();
+	buf_clear(&in->decoded);
+	const enum schema_result result = schema_read(
+		in->source.schema, in->scratch, in->payload, (uint64_t)in->budget.left, &in->decoded, &error);
+	return input_spend(in, schema_work_used(in->scratch) + (result == SCHEMA_OUT_OF_BUDGET)) &&
+	       result == SCHEMA_VALID && input_parse_json(in, buf_slice(&in->decoded));
+}
+
+static void input_parse(struct expr_input *in)
+{
+	const bool has_schema = in->source.schema && (in->payload.n || !in->source.has_tombstones);
 	in->payload_state = PAYLOAD_PARSED;
-	if (json_tape_parse(&in->tape, in->payload, &in->budget, &error)) return;
+	if (has_schema ? input_decode(in) : input_parse_json(in, in->payload)) return;
 	in->payload_state = PAYLOAD_INVALID;
-	in->problem = "the payload is not JSON";
+	in->problem = has_schema ? "the payload is not JSON, and does not match the schema" : "the payload is not JSON";
 	(void)input_spend(in, NOT_JSON_WORK);
 }
 

@@ -3,11 +3,14 @@
  * can never fit. After an error it still returns nodes, which are thrown away. */
 #include "expr_internal.h"
 
-enum { HEIGHT_MAX = 200 }; /* bounds the recursion of node_eval */
+enum { HEIGHT_MAX = 200 };                    /* bounds the recursion of node_eval */
+enum { PATTERNS_WORK_MAX = 2 * 1000 * 1000 }; /* for compiling those of one expression */
 
 struct expr_parser {
 	struct expr_lexer lexer;
 	unsigned depth;
+	bool allows_lookups;
+	uint64_t patterns_work;
 	uint8_t item_count;
 	struct slice item_names[EXPR_DEPTH_MAX + 2]; /* from 1 */
 };
@@ -114,6 +117,7 @@ static struct expr_node *parse_field(struct expr_parser *p, uint8_t item, uint32
 	n->item = item;
 	for (struct expr_step **link = &n->steps; (*link = parse_step(p)) != NULL;) link = &(*link)->next;
 	if (item == 0 && !n->steps) n->op = OP_PAYLOAD;
+	if (item == 0 && n->steps) p->lexer.x->needs |= EXPR_NEEDS_FIELDS;
 	return n;
 }
 
@@ -137,7 +141,9 @@ static struct expr_node *parse_array(struct expr_parser *p)
 {
 	struct expr_node *n = parse_nested(p, parse_or);
 	if (n->op == OP_PAYLOAD) n->op = OP_FIELD;
-	if (n->op != OP_FIELD) lexer_fail(&p->lexer, n->offset, "expected a field with an array, such as payload.tags");
+	if (n->op == OP_FIELD) p->lexer.x->needs |= EXPR_NEEDS_FIELDS;
+	if (n->op != OP_FIELD && n->op != OP_LOOKUP)
+		lexer_fail(&p->lexer, n->offset, "expected a field with an array, such as payload.tags");
 	return n;
 }
 
@@ -194,9 +200,66 @@ static struct expr_node *parse_coalesce(struct expr_parser *p, uint32_t offset)
 static struct expr_node *parse_exists(struct expr_parser *p, uint32_t offset)
 {
 	struct expr_node *field = parse_nested(p, parse_or);
-	if (field->op != OP_FIELD && field->op != OP_HEADER)
+	if (field->op != OP_FIELD && field->op != OP_HEADER && field->op != OP_LOOKUP)
 		lexer_fail(&p->lexer, field->offset, "expected a field or a header");
 	return node_add(p, node_make(p, OP_EXISTS, TYPES_BOOLEAN, offset), field, TYPES_ALL);
+}
+
+/* json(payload) */
+static struct expr_node *parse_document(struct expr_parser *p, uint32_t offset)
+{
+	lexer_expect(&p->lexer, "payload");
+	p->lexer.x->needs |= EXPR_NEEDS_FIELDS | EXPR_NEEDS_LEVEL;
+	return node_make(p, OP_FIELD, TYPES_ALL, offset);
+}
+
+/* lookup('bucket', key).field. The bucket is a constant, so that the right to read it can be checked beforehand. */
+static struct expr_node *parse_lookup(struct expr_parser *p, uint32_t offset)
+{
+	struct expr_lexer *l = &p->lexer;
+	struct expr_node *n = node_make(p, OP_LOOKUP, TYPES_ALL, offset);
+	if (!p->allows_lookups) lexer_fail(l, offset, "lookup() works only on the messages of a flow");
+	if (l->kind != TOKEN_STRING || l->text.n == 0) lexer_fail_expected(l, "the name of a bucket in single quotes");
+	n->value.text = l->text;
+	n->next_listed = l->x->lookups;
+	l->x->lookups = n;
+	l->x->needs |= EXPR_NEEDS_LOOKUPS | EXPR_NEEDS_LEVEL;
+	lexer_next(l);
+	if (!lexer_take(l, ",")) lexer_fail_expected(l, "a comma and the key");
+	node_add(p, n, parse_nested(p, parse_or), TYPES_STRING | TYPES_NUMBER);
+	lexer_expect(l, ")");
+	for (struct expr_step **link = &n->steps; (*link = parse_step(p)) != NULL;) link = &(*link)->next;
+	return n;
+}
+
+static void node_compile_pattern(struct expr_parser *p, struct expr_node *n)
+{
+	struct schema_budget budget = { PATTERNS_WORK_MAX - (int64_t)p->patterns_work };
+	struct schema_error error = { .reason = "the regular expressions are too large" };
+	n->regex = regex_new_capturing(n->value.text, &budget, &error);
+	if (!n->regex) {
+		for (char *c = error.reason; *c; c++) /* it may quote a part of a character */
+			if ((uint8_t)*c >= 0x80) *c = '?';
+		lexer_fail(&p->lexer, n->offset, "%s", error.reason);
+		return;
+	}
+	p->patterns_work = (uint64_t)(PATTERNS_WORK_MAX - budget.left);
+	n->next_listed = p->lexer.x->patterns;
+	p->lexer.x->patterns = n;
+}
+
+/* `kind` is the letter of its parameter, in lower case. */
+static void parse_argument(struct expr_parser *p, struct expr_node *call, char kind)
+{
+	struct expr_node *n = parse_nested(p, parse_or);
+	const bool is_constant = n->op == OP_LITERAL && n->value.type == TYPE_STRING;
+	node_add(p, call, n, kind == 'v' || kind == 's' ? TYPES_ALL : kind == 'n' ? TYPES_NUMBER : TYPES_STRING);
+	if (kind == 'p' && !is_constant)
+		lexer_fail(&p->lexer, n->offset, "expected a regular expression in single quotes");
+	if (!is_constant || p->lexer.has_failed) return;
+	if (kind == 'p') node_compile_pattern(p, n);
+	const char *expected = time_argument_problem(kind, n->value.text);
+	if (expected) lexer_fail(&p->lexer, n->offset, "expected %s", expected);
 }
 
 static struct expr_node *parse_function(struct expr_parser *p, struct slice name, uint32_t offset)
@@ -209,11 +272,11 @@ static struct expr_node *parse_function(struct expr_parser *p, struct slice name
 		return n;
 	}
 	n->function = f;
+	l->x->needs |= expr_function_needs(f);
 	for (const char *kind = f->parameters; *kind; kind++) {
 		if (*kind < 'a' && !lexer_is(l, ",")) break;
 		if (kind > f->parameters && !lexer_take(l, ",")) lexer_fail_expected(l, "a comma and another argument");
-		unsigned types = *kind == 'v' ? TYPES_ALL : *kind == 't' ? TYPES_STRING : TYPES_NUMBER;
-		node_add(p, n, parse_nested(p, parse_or), types);
+		parse_argument(p, n, (char)(*kind | 0x20));
 	}
 	return n;
 }
@@ -222,6 +285,7 @@ static struct expr_node *parse_function(struct expr_parser *p, struct slice name
 static struct expr_node *parse_call(struct expr_parser *p, struct slice name, uint32_t offset)
 {
 	struct expr_node *n;
+	if (slice_eq_nocase(name, SLICE("lookup"))) return parse_lookup(p, offset);
 	if (slice_eq_nocase(name, SLICE("ANY")))
 		n = parse_quantifier(p, OP_ANY, offset);
 	else if (slice_eq_nocase(name, SLICE("ALL")))
@@ -230,6 +294,8 @@ static struct expr_node *parse_call(struct expr_parser *p, struct slice name, ui
 		n = parse_coalesce(p, offset);
 	else if (slice_eq_nocase(name, SLICE("exists")))
 		n = parse_exists(p, offset);
+	else if (slice_eq_nocase(name, SLICE("json")))
+		n = parse_document(p, offset);
 	else
 		n = parse_function(p, name, offset);
 	lexer_expect(&p->lexer, ")");
@@ -279,6 +345,12 @@ static struct expr_node *parse_word(struct expr_parser *p)
 	for (uint8_t item = p->item_count; item > 0; item--)
 		if (slice_eq_nocase(word, p->item_names[item])) return parse_field(p, item, offset);
 	struct slice whole = hyphenated_name(l->x->source, offset);
+	const bool is_source = slice_eq_nocase(word, SLICE("source"));
+	if (!whole.n && (is_source || slice_eq_nocase(word, SLICE("stored_time")))) { /* an item may have these names */
+		l->x->needs |= EXPR_NEEDS_LEVEL;
+		return is_source ? node_make(p, OP_SOURCE, TYPES_STRING, offset)
+				 : node_make(p, OP_STORED_TIME, TYPES_NUMBER, offset);
+	}
 	if (whole.n)
 		lexer_fail(l, offset, "a hyphen subtracts; write ['%.*s'] in place of the dot and that name",
 			SLICE_FMT(whole));
@@ -503,16 +575,16 @@ static struct expr_node *parse_to_end(struct expr_parser *p)
 
 struct expr *expr_compile(struct slice text, enum expr_use use, struct expr_error *error)
 {
-	struct expr_parser p = { 0 };
+	struct expr_parser p = { .allows_lookups = (use & EXPR_WITH_LOOKUPS) != 0 };
 	lexer_start(&p.lexer, text, error);
 	struct expr_node *root = parse_to_end(&p);
-	if (use == EXPR_CONDITION) node_require(&p, root, TYPES_BOOLEAN);
+	if (!(use & EXPR_VALUE)) node_require(&p, root, TYPES_BOOLEAN);
 	return parser_finish(&p, root);
 }
 
 struct expr *expr_compile_edit(struct slice text, enum expr_edit_kind kind, struct expr_error *error)
 {
-	struct expr_parser p = { 0 };
+	struct expr_parser p = { .allows_lookups = true };
 	struct expr_lexer *l = &p.lexer;
 	lexer_start(l, text, error);
 	if (!lexer_is(l, "payload") && !lexer_is(l, "header")) lexer_fail_expected(l, "payload.NAME or header['NAME']");
@@ -526,9 +598,12 @@ struct expr *expr_compile_edit(struct slice text, enum expr_edit_kind kind, stru
 	return parser_finish(&p, target);
 }
 
+unsigned expr_needs(const struct expr *x) { return x ? x->needs : 0; }
+
 void expr_free(struct expr *x)
 {
 	if (!x) return;
+	for (struct expr_node *n = x->patterns; n; n = n->next_listed) regex_free(n->regex);
 	arena_deinit(&x->arena);
 	mem_free(x);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Serves files that are part of the program, so no path of a request reaches the file system. */
 #include "http_internal.h"
+#include "thebes/http_gzip.h"
 
 static const char *file_type(const char *name)
 {
@@ -16,20 +17,11 @@ static const char *file_type(const char *name)
 	return "application/octet-stream";
 }
 
-static bool request_accepts_gzip(const struct http_exchange *x)
-{
-	struct buf codings = { 0 };
-	bool accepts =
-		http_header_join(x, "Accept-Encoding", &codings) && http_list_has(buf_slice(&codings), SLICE("gzip"));
-	buf_deinit(&codings);
-	return accepts;
-}
-
 /* Browsers keep the file and ask again each time, so they get a new one after an upgrade. */
 static void file_reply(struct http_exchange *x, const struct http_file *f)
 {
 	struct buf tag = { 0 }, known = { 0 };
-	bool is_compressed = f->gzip.n && request_accepts_gzip(x);
+	bool is_compressed = f->gzip.n && http_accepts_gzip(x);
 	struct slice content = is_compressed ? f->gzip : f->content;
 	buf_printf(&tag, "\"%016llx\"", (unsigned long long)hash_bytes(content.p, content.n, 0));
 	http_reply_header(x, "ETag", buf_slice(&tag));

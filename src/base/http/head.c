@@ -2,18 +2,21 @@
 /* Checks the header block of a request for what llhttp accepts and this server refuses. */
 #include "http_internal.h"
 
-/* A browser sends the cookies of all applications on a host, so they have a limit of their own. */
+/* A browser sends the cookies of all applications on a host, so they have a limit of their own. The token of an
+ * identity provider may be as large, and shares it. */
 const char *http_head_size_fault(struct slice head)
 {
-	const struct slice cookie = SLICE("Cookie:");
+	const struct slice cookie = SLICE("Cookie:"), token = SLICE("Authorization: Bearer e");
 	size_t cookie_bytes = 0;
 	if (head.n < HTTP_HEAD_BYTES_MAX) return NULL;
 	for (struct slice left = head; left.n;) {
 		size_t before = left.n;
 		struct slice line = http_split(&left, '\n');
-		if (slice_eq_nocase(slice_first(line, cookie.n), cookie)) cookie_bytes += before - left.n;
+		if (slice_eq_nocase(slice_first(line, cookie.n), cookie) ||
+			slice_eq_nocase(slice_first(line, token.n), token))
+			cookie_bytes += before - left.n;
 	}
-	if (cookie_bytes > HTTP_COOKIE_BYTES_MAX) return "the cookies are larger than 48 KiB";
+	if (cookie_bytes > HTTP_COOKIE_BYTES_MAX) return "the cookies and the token are larger than 48 KiB";
 	return head.n - cookie_bytes > HTTP_HEAD_BYTES_MAX ? "the header block is larger than 16 KiB, without cookies"
 							   : NULL;
 }

@@ -226,8 +226,20 @@ enum err io_file_open(struct io *io, const char *path, unsigned flags, struct io
 {
 	ASSERT(flags & (IO_OPEN_READ | IO_OPEN_WRITE));
 	ASSERT((flags & IO_OPEN_WRITE) || !(flags & (IO_OPEN_CREATE | IO_OPEN_TRUNCATE)));
+	if (!(flags & IO_OPEN_SHARED) && io->layer) return io->layer->open(io->layer, io, path, flags, out);
+	return io_layer_open_below(io, path, flags, out);
+}
+
+enum err io_layer_open_below(struct io *io, const char *path, unsigned flags, struct io_file **out)
+{
 	*out = NULL;
 	return io->ops->file_open(io, path, flags, out);
+}
+
+void io_layer_set(struct io *io, struct io_layer *layer)
+{
+	ASSERT(!layer || !io->layer);
+	io->layer = layer;
 }
 
 void io_file_close(struct io_file *f)

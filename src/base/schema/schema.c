@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The table of types, and the public functions, which check what all types have in common and call the type's row. */
 #include "json/json_print.h"
+#include "thebes/schema_read.h"
 
 static const char *const type_names[SCHEMA_TYPE_COUNT] = {
 	[SCHEMA_JSON] = "json",
@@ -97,7 +98,7 @@ static enum schema_result schema_check(const struct schema *schema, struct schem
 	bool is_valid;
 	schema_error_clear(error);
 	if (output) {
-		struct json_printer printer = { output->out, output->end, &work };
+		struct json_printer printer = { output->out, output->end, &work, output->is_for_program };
 		is_valid =
 			ops->decode(schema->program, *of_type, document, &printer, error) || printer_is_full(&printer);
 	} else {
@@ -130,6 +131,20 @@ enum schema_result schema_decode(const struct schema *schema, struct schema_scra
 	ASSERT(schema_type_decodes(schema->type));
 	size_t before = out->n;
 	const struct json_printer output = { .out = out, .end = before + size_min(bytes_max, SIZE_MAX / 2) };
+	enum schema_result result = schema_check(schema, scratch, document, budget, &output, error);
+	if (result != SCHEMA_VALID) out->n = before;
+	return result;
+}
+
+enum schema_result schema_read(const struct schema *schema, struct schema_scratch *scratch, struct slice document,
+	uint64_t budget, struct buf *out, struct schema_error *error)
+{
+	ASSERT(schema_type_decodes(schema->type));
+	size_t before = out->n;
+	/* The budget is used up before the output is full. */
+	const struct json_printer output = {
+		.out = out, .end = before + u64_min(budget, SIZE_MAX / 2) / PRINTER_BYTE_COST, .is_for_program = true
+	};
 	enum schema_result result = schema_check(schema, scratch, document, budget, &output, error);
 	if (result != SCHEMA_VALID) out->n = before;
 	return result;

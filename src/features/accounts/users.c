@@ -6,6 +6,7 @@
  *   parse ─> check against the file and the table ─> a worker hashes ─> catalogue ─> all nodes have applied it */
 #include <jansson.h>
 
+#include "thebes/auth_oidc.h"
 #include "thebes/api_cluster.h"
 #include "thebes/api_secrets.h"
 #include "thebes/auth_accounts.h"
@@ -28,7 +29,7 @@ struct user_change {
 	const struct account *account; /* of the user */
 	enum catalogue_user_change kind;
 	struct stored_user user; /* borrows from the fields below */
-	struct buf name, password, stations[STATION_LISTS];
+	struct buf name, password, stations[STATION_LISTS], view_stations;
 	uint8_t salt[STORED_USER_SALT_BYTES];
 	char hash[STORED_USER_HASH_BYTES + 1]; /* result of the worker; empty: it failed */
 	unsigned refs;                         /* the request and the job */
@@ -46,6 +47,7 @@ static void change_unref(struct user_change *c)
 	buf_deinit(&c->name);
 	secret_deinit(&c->password);
 	for (size_t i = 0; i < STATION_LISTS; i++) buf_deinit(&c->stations[i]);
+	buf_deinit(&c->view_stations);
 	mem_free(c);
 }
 
@@ -66,7 +68,8 @@ static void users_grant(const struct api_arrival *q, struct api_rights *rights, 
 	bool may = from->ops->manages_users && from->ops->manages_users(from, &rights->sender);
 	const struct auth_session *session = sink_origin(from).session;
 	if (q->home->account->is_system) { /* its users manage those of stored accounts */
-		may = session && session->how == AUTH_BY_NAME && auth_session_is_management(session);
+		may = session && (session->how == AUTH_BY_NAME || auth_session_is_oidc(session)) &&
+		      auth_session_is_management(session);
 		format_level = OBJECTS_FORMAT_LEVEL;
 	}
 	rights->granted = may ? RELAY_MAY_MANAGE_USERS : 0;
@@ -138,19 +141,31 @@ static json_t *user_request_open(struct api_request *r, unsigned format_level, c
 	return NULL;
 }
 
+static const char *user_type_name(const struct stored_user *user)
+{
+	return user->view ? "viewer" : user->is_application ? "application" : "management";
+}
+
+static void user_print_list(struct buf *b, const char *key, struct slice list)
+{
+	json_begin_array(b, key);
+	for (struct slice glob; stored_user_next_glob(&list, &glob);) json_put_text(b, NULL, glob);
+	json_end_array(b);
+}
+
+/* A viewer has its four empty lists too: without them, an earlier command would export it with all stations. */
 static void user_print(struct buf *b, const struct api_request *r, const struct stored_user *user)
 {
 	json_put_text(b, "name", user->name);
-	json_put_str(b, "user_type", user->is_application ? "application" : "management");
+	json_put_str(b, "user_type", user_type_name(user));
 	json_key(b, "created");
 	api_time_print(b, user->created_ns);
 	if (auth_file_user_account(r->api->stations->auth, user->name)) json_put_bool(b, "is_overridden", true);
-	for (size_t i = 0; user->is_restricted && i < STATION_LISTS; i++) {
-		struct slice list = user->stations[i], glob;
-		json_begin_array(b, list_keys[i]);
-		while (stored_user_next_glob(&list, &glob)) json_put_text(b, NULL, glob);
-		json_end_array(b);
-	}
+	for (size_t i = 0; user->is_restricted && i < STATION_LISTS; i++)
+		user_print_list(b, list_keys[i], user->stations[i]);
+	if (!user->view) return;
+	user_print_list(b, "view_stations", user->view_stations);
+	json_put_bool(b, "view_payloads", user->view == AUTH_VIEW_PAYLOADS);
 }
 
 void api_user_list(struct api_request *r)
@@ -214,6 +229,13 @@ static bool change_parse_list(struct buf *to, const json_t *list, const char *ke
 	return true;
 }
 
+static bool change_fits_limits(size_t glob_count, size_t bytes, struct js_error *e)
+{
+	return (glob_count <= STORED_USER_GLOBS_MAX && bytes <= STORED_USER_GLOBS_BYTES_MAX) ||
+	       js_error_set(e, JS_USER_REQUEST, "a user has at most %d names of stations, with %d bytes in all",
+		       STORED_USER_GLOBS_MAX, STORED_USER_GLOBS_BYTES_MAX);
+}
+
 /* Lists that are not given are those of `kept`, a restricted user or NULL. Without one, a user with only lists that
  * deny has the rights on all other stations. */
 static bool change_parse_stations(
@@ -231,13 +253,36 @@ static bool change_parse_stations(
 		for (struct slice left = buf_slice(&c->stations[i]), glob; stored_user_next_glob(&left, &glob); count++)
 			bytes += glob.n;
 	}
-	if (count > STORED_USER_GLOBS_MAX || bytes > STORED_USER_GLOBS_BYTES_MAX)
-		return js_error_set(e, JS_USER_REQUEST, "a user has at most %d names of stations, with %d bytes in all",
-			STORED_USER_GLOBS_MAX, STORED_USER_GLOBS_BYTES_MAX);
+	if (!change_fits_limits(count, bytes, e)) return false;
 	for (size_t i = 0; i < STATION_LISTS; i++) {
 		if (c->user.is_restricted && !has_allowed && i <= STATIONS_WRITE) buf_append_str(&c->stations[i], "*,");
 		c->user.stations[i] = buf_slice(&c->stations[i]);
 	}
+	return true;
+}
+
+/* `kept` is a viewer or NULL. The stations have no default, because the restore of an earlier command leaves them out. */
+static bool change_parse_viewer(struct user_change *c, json_t *root, const struct stored_user *kept, struct js_error *e)
+{
+	const char *refusal = log_format_level_refusal(c->request->api->upgrade->log, CATALOGUE_VIEWERS_FORMAT_LEVEL);
+	const json_t *list = json_object_get(root, "view_stations");
+	bool has_payloads = kept && kept->view == AUTH_VIEW_PAYLOADS;
+	const struct js_param params[] = { { "view_payloads", JS_BOOL, &has_payloads } };
+	if (refusal) return js_error_set(e, JS_USER_FORMAT_LEVEL, "%s", refusal);
+	if (!js_json_params(root, params, COUNT_OF(params), e)) return false;
+	for (size_t i = 0; i < STATION_LISTS; i++) {
+		const json_t *other = json_object_get(root, list_keys[i]);
+		if (other && (!json_is_array(other) || json_array_size(other)))
+			return js_error_set(
+				e, JS_USER_REQUEST, "a viewer has no %s: that takes an application user", list_keys[i]);
+	}
+	if (!list && !kept) return js_error_set(e, JS_USER_REQUEST, "a viewer needs view_stations; * stands for all");
+	if (list && !change_parse_list(&c->view_stations, list, "view_stations", e)) return false;
+	if (!change_fits_limits(json_array_size(list), c->view_stations.n - json_array_size(list), e)) return false;
+	if (!list) buf_append_slice(&c->view_stations, kept->view_stations);
+	c->user.is_application = c->user.is_restricted = true;
+	c->user.view = has_payloads ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_FIGURES;
+	c->user.view_stations = buf_slice(&c->view_stations);
 	return true;
 }
 
@@ -249,7 +294,7 @@ static bool change_has_known_keys(const struct user_change *c, json_t *root, str
 	const char *const *keys = c->kind == CATALOGUE_USER_ADD ? of_add : of_update;
 	for (void *at = json_object_iter(root); at; at = json_object_iter_next(root, at)) {
 		const char *key = json_object_iter_key(at);
-		bool is_known = false;
+		bool is_known = strcmp(key, "view_stations") == 0 || strcmp(key, "view_payloads") == 0;
 		for (size_t i = 0; keys[i]; i++) is_known |= strcmp(key, keys[i]) == 0;
 		for (size_t i = 0; i < STATION_LISTS; i++) is_known |= strcmp(key, list_keys[i]) == 0;
 		if (!is_known) return js_error_set(e, JS_USER_REQUEST, "unknown field %.40s", key);
@@ -260,17 +305,21 @@ static bool change_has_known_keys(const struct user_change *c, json_t *root, str
 /* `old` has the rights that stay unless the request names them; NULL for a new user. */
 static bool change_parse_rights(struct user_change *c, json_t *root, const struct stored_user *old, struct js_error *e)
 {
-	struct slice type = old && !old->is_application ? SLICE("management") : SLICE("application");
+	struct slice type = slice_of_str(old ? user_type_name(old) : "application");
 	bool has_all_stations = false;
 	const struct js_param params[] = { { "user_type", JS_TEXT, &type },
 		{ "request_id", JS_U64, &c->user.request_id }, { "all_stations", JS_BOOL, &has_all_stations } };
 	if (!change_has_known_keys(c, root, e) || !js_json_params(root, params, COUNT_OF(params), e)) return false;
+	if (slice_eq(type, SLICE("viewer")))
+		return change_parse_viewer(c, root, old && old->view && !has_all_stations ? old : NULL, e);
+	if (json_object_get(root, "view_stations") || json_object_get(root, "view_payloads"))
+		return js_error_set(e, JS_USER_REQUEST, "only a viewer has view_stations and view_payloads");
 	c->user.is_application = slice_eq(type, SLICE("application"));
 	bool keeps_lists = old && old->is_restricted && c->user.is_application && !has_all_stations;
 	if (!change_parse_stations(c, root, keeps_lists ? old : NULL, e)) return false;
 	if (c->user.is_application) return true;
 	if (!slice_eq(type, SLICE("management")))
-		return js_error_set(e, JS_USER_REQUEST, "user_type must be application or management");
+		return js_error_set(e, JS_USER_REQUEST, "user_type must be application or management, or viewer");
 	return !c->user.is_restricted ||
 	       js_error_set(e, JS_USER_REQUEST, "only an application user can be restricted to stations");
 }

@@ -2,26 +2,21 @@
 /* THEBES.DOCTOR (docs/operate/doctor.md): gathers the report "doctor" from all nodes, leaves out what the user may not see, and
  * keeps one of the findings that several nodes have made. */
 #include "doctor_clocks.h"
+#include "finding_rights.h"
 
 #include "thebes/api_request.h"
-#include "thebes/auth_requests.h"
-#include "thebes/flow.h"
 #include "thebes/json.h"
 #include "thebes/json_writer.h"
-#include "thebes/local.h"
 #include "thebes/report_gather.h"
 #include "thebes/api_handlers.h"
-#include "thebes/station_inbox.h"
-#include "thebes/stored_user.h"
 
 enum { DOCTOR_RUNS_MAX = 16 }; /* of one account on one node */
 enum { FINDINGS_MAX = 1000, STATION_BYTES_MAX = 256 };
 
 struct doctor_run {
 	struct api_extension extension;
-	struct api_request *request; /* owns this */
+	struct asker asker; /* its request owns this */
 	struct report_gathering gathering;
-	struct local_client client; /* has the current rights of the user */
 	uint64_t asked_ns;
 	bool has_station, has_values, has_findings;
 };
@@ -33,61 +28,12 @@ static const char *doctor_member(const json_t *object, const char *key)
 	return json_string_value(json_object_get(object, key));
 }
 
-static bool run_is_for_operator(const struct doctor_run *run)
-{
-	return auth_is_operator(run->request->api->stations->auth, run->request->account);
-}
-
-static bool run_may_request(struct doctor_run *run, const char *request, const char *stream, const char *group)
-{
-	struct buf subject = { 0 };
-	buf_printf(&subject, "$JS.API.%s.%s%s%s", request, stream, group ? "." : "", group ? group : "");
-	bool may = local_may_publish(&run->client, buf_slice(&subject));
-	buf_deinit(&subject);
-	return may;
-}
-
-/* Returns true if `thebes flow info` would answer. `inbox` (may be NULL) must not be left from an earlier flow of that name. */
-static bool run_may_see_flow(struct doctor_run *run, const char *name, const struct station *inbox)
-{
-	const struct api_request *r = run->request;
-	if (auth_session_is_management(&run->client.session)) return true;
-	const struct object *o = object_find(r->api->catalogue, SLICE(FLOW_KIND), r->account->name, slice_of_str(name));
-	struct js_error ignored;
-	return o && r->api->flows && (!inbox || flow_inbox_is_of(inbox, o)) &&
-	       run_may_request(run, "THEBES.FLOW.INFO", name, NULL) &&
-	       flow_object_allows(r->api->flows, &run->client, o, FLOW_SEE, &ignored);
-}
-
-/* The nodes have left out other accounts. A user who only writes to a stream may request its information, too. */
-static bool run_may_read(struct doctor_run *run, const char *stream, const char *group)
-{
-	if (!stream) return run_is_for_operator(run);
-	if (run->request->account->is_system) return true;
-	const struct slice name = slice_of_str(stream);
-	if (stream_name_is_of_inbox(name)) {
-		const struct station *s = stations_find(run->request->api->stations, run->request->account->name, name);
-		if (!s || station_is_inbox(s)) return run_may_see_flow(run, stream + strlen(INBOX_NAME_PREFIX), s);
-		if (!auth_may_see_stream(&run->client.session, name)) return false; /* a stream of an earlier version */
-	}
-	if (group) return run_may_request(run, "CONSUMER.INFO", stream, group);
-	return run_may_request(run, "STREAM.INFO", stream, NULL) &&
-	       (run_may_request(run, "STREAM.MSG.GET", stream, NULL) ||
-		       run_may_request(run, "DIRECT.GET", stream, NULL) ||
-		       run_may_request(run, "CONSUMER.CREATE", stream, NULL));
-}
-
 static bool run_may_see(struct doctor_run *run, const json_t *entry)
 {
 	const char *stream = doctor_member(entry, "stream");
 	const json_t *details = json_object_get(entry, "details");
-	const char *flow = doctor_member(details, "flow");
-	if (run->request->account->is_system) return run_may_read(run, stream, NULL);
-	if (flow && !stream_name_is_of_inbox(slice_of_str(stream))) return run_may_see_flow(run, flow, NULL);
-	if (json_object_get(details, "member") && !(run_may_request(run, "CONSUMER.LIST", stream, NULL) &&
-							  run_may_request(run, "THEBES.CLIENTS", "LIST", NULL)))
-		return false;
-	return run_may_read(run, stream, doctor_member(entry, "group"));
+	if (json_object_get(details, "member") && !asker_may_see_members(&run->asker, stream)) return false;
+	return asker_may_see(&run->asker, stream, doctor_member(entry, "group"), doctor_member(details, "flow"));
 }
 
 /* ---- the answer ---- */
@@ -176,7 +122,7 @@ static void put_nodes(struct buf *b, const struct doctor_run *run, const json_t 
 	json_begin_array(b, "nodes");
 	for (size_t node = 0; node < json_array_size(nodes); node++) {
 		json_t *name = json_object_get(json_array_get(nodes, node), "node");
-		const json_t *values = run_is_for_operator(run) ? report_member(nodes, node, "values") : NULL;
+		const json_t *values = asker_is_operator(&run->asker) ? report_member(nodes, node, "values") : NULL;
 		are_values_cut |= json_is_true(report_member(nodes, node, "values_cut"));
 		if (!report_member(nodes, node, "findings")) {
 			(void)json_array_append(silent, name);
@@ -196,7 +142,7 @@ static void put_nodes(struct buf *b, const struct doctor_run *run, const json_t 
 		json_begin_object(b, NULL);
 		json_put_str(b, "name", name);
 		json_put_bool(b, "answered", false);
-		json_put_bool(b, "is_up", node_is_up(run->request->api, slice_of_str(name)));
+		json_put_bool(b, "is_up", node_is_up(run->asker.request->api, slice_of_str(name)));
 		json_end_object(b);
 	}
 	json_end_array(b);
@@ -211,7 +157,7 @@ static bool run_has_found_station(struct doctor_run *run, const json_t *nodes)
 {
 	for (size_t node = 0; node < json_array_size(nodes); node++) {
 		const char *stream = json_string_value(report_member(nodes, node, "stream"));
-		if (stream && *stream && run_may_read(run, stream, NULL)) return true;
+		if (stream && *stream && asker_may_read(&run->asker, stream, NULL)) return true;
 	}
 	return false;
 }
@@ -219,9 +165,9 @@ static bool run_has_found_station(struct doctor_run *run, const json_t *nodes)
 static void run_gathered(struct report_gathering *g, json_t *nodes, json_t *missing)
 {
 	struct doctor_run *run = CONTAINER_OF(g, struct doctor_run, gathering);
-	struct api_request *r = run->request;
+	struct api_request *r = run->asker.request;
 	struct buf fields = { 0 };
-	if (run->client.authority == LOCAL_ENDED || map_get(&r->api->by_account, r->account->name) != r->home) {
+	if (asker_is_gone(&run->asker)) {
 		api_drop(r); /* the user or the account was removed meanwhile */
 		return;
 	}
@@ -234,7 +180,7 @@ static void run_gathered(struct report_gathering *g, json_t *nodes, json_t *miss
 		doctor_compare_clocks(
 			nodes, r->api->server_name, now_ns, io_now_precise_ns(r->api->io) - run->asked_ns);
 	json_put_time(&fields, "now", now_ns);
-	json_put_bool(&fields, "is_operator", run_is_for_operator(run));
+	json_put_bool(&fields, "is_operator", asker_is_operator(&run->asker));
 	put_nodes(&fields, run, nodes, missing);
 	put_findings(&fields, run, nodes);
 	if (run->has_values) {
@@ -250,7 +196,7 @@ static void doctor_run_free(struct api_extension *x)
 {
 	struct doctor_run *run = CONTAINER_OF(x, struct doctor_run, extension);
 	report_gather_cancel(&run->gathering);
-	local_close(&run->client);
+	local_close(&run->asker.client);
 	mem_free(run);
 }
 
@@ -293,7 +239,7 @@ void api_doctor(struct api_request *r)
 			json_stringn_nocheck((const char *)r->account->name.p, r->account->name.n));
 	struct doctor_run *run = NEW(struct doctor_run);
 	*run = (struct doctor_run) { .extension.free = doctor_run_free,
-		.request = r,
+		.asker.request = r,
 		.gathering.done = run_gathered,
 		.has_station = station.n > 0,
 		.has_values = has_values,
@@ -301,6 +247,6 @@ void api_doctor(struct api_request *r)
 		.asked_ns = io_now_precise_ns(r->api->io) };
 	json_decref(body);
 	r->extension = &run->extension;
-	local_open(&run->client, r->api->stations->locals, r->session);
+	local_open(&run->asker.client, r->api->stations->locals, r->session);
 	report_gather(r->api, &run->gathering, "doctor", question);
 }

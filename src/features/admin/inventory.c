@@ -4,6 +4,7 @@
 
 #include "thebes/report_gather.h"
 #include "thebes/api_handlers.h"
+#include "thebes/group_state.h"
 #include "thebes/station_requests.h"
 
 #define BUCKET_TIMEOUT_NS SECONDS(3)
@@ -87,8 +88,10 @@ static struct inventory_row *run_row(struct inventory_run *run, struct slice str
 	size_t name_bytes = key->n;
 	buf_append_byte(key, ' ');
 	if (consumer.n) consumer_group_print_name(key, consumer);
+	/* The state of a group needs the row of its station, whatever the search is. */
+	const bool is_searched = consumer.n || strcmp(v->view->name, "groups") != 0;
 	if (!inventory_takes_kind(v, slice_first(buf_slice(key), name_bytes), partition) ||
-		!text_contains_nocase(buf_slice(key), v->search))
+		(is_searched && !text_contains_nocase(buf_slice(key), v->search)))
 		return NULL;
 	buf_append_byte(key, partition ? 'S' : 's');
 	struct inventory_row *row = map_get(rows, buf_slice(key));
@@ -111,7 +114,9 @@ static void row_add(struct inventory_row *row, json_t *columns, size_t first)
 	for (enum inventory_figure i = 0; i < FIGURE_COUNT; i++) {
 		uint64_t value = (uint64_t)json_integer_value(json_array_get(columns, first + i)),
 			 *sum = &row->figures[i];
-		bool is_maximum = i == FIGURE_GROUPS || i == FIGURE_MEMBERS || i == FIGURE_LAST_MESSAGE_NS;
+		if (i == FIGURE_STATE && (value == 0 || value >= GROUP_STATE_END)) value = GROUP_UNKNOWN;
+		bool is_maximum =
+			i == FIGURE_STATE || i == FIGURE_GROUPS || i == FIGURE_MEMBERS || i == FIGURE_LAST_MESSAGE_NS;
 		*sum = i == FIGURE_FLAGS ? *sum | value : is_maximum ? u64_max(*sum, value) : *sum + value;
 		if (i != FIGURE_FLAGS) continue;
 		row->listed_count += (value & INVENTORY_LISTED) != 0;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "inventory_run.h"
+#include "thebes/group_state.h"
 #include "thebes/json_writer.h"
 
 enum { OVERVIEW_ROWS = 5, MAP_STATIONS_MAX = 500, MAP_GROUPS_MAX = 2000, MAP_EDGES_MAX = 2000 };
@@ -20,7 +21,8 @@ static const char *const figure_keys[FIGURE_COUNT] = { [FIGURE_FLAGS] = "name",
 	[FIGURE_DEAD_LETTERS] = "dead_letters",
 	[FIGURE_DEAD_LETTERS_TOTAL] = "dead_letters_total",
 	[FIGURE_REDELIVERED] = "redelivered",
-	[FIGURE_MEMBERS] = "members" };
+	[FIGURE_MEMBERS] = "members",
+	[FIGURE_STATE] = "state" };
 
 /* The figures that a station and the totals have in common. */
 static const enum inventory_figure station_figures[] = { FIGURE_MESSAGES, FIGURE_BYTES, FIGURE_GROUPS, FIGURE_LAG,
@@ -138,15 +140,26 @@ static void station_row_print(struct buf *b, const struct inventory *v, const st
 	if (config) put_settings(b, config);
 }
 
+static enum group_health row_group_state(const struct inventory *v, const struct inventory_row *row)
+{
+	struct buf key = { 0 };
+	buf_printf(&key, "%.*s %c", SLICE_FMT(row->name), row->key[row->key_bytes - 1]);
+	const struct inventory_row *station = map_get(&v->stations, buf_slice(&key));
+	buf_deinit(&key);
+	return (enum group_health)u64_max(
+		row->figures[FIGURE_STATE], station && row_lacks_leader(station) ? GROUP_UNKNOWN : 0);
+}
+
 static void group_row_print(struct buf *b, const struct inventory *v, const struct inventory_row *row)
 {
 	static const enum inventory_figure figures[] = { FIGURE_LAG, FIGURE_UNACKNOWLEDGED, FIGURE_REDELIVERED,
 		FIGURE_DEAD_LETTERS, FIGURE_MEMBERS };
-	(void)v;
 	json_put_text(b, "station", row->name);
 	json_put_text(b, "group", row->group);
+	json_put_str(b, "state", group_state_name(row_group_state(v, row)));
 	for (size_t i = 0; i < COUNT_OF(figures); i++)
 		json_put_u64(b, figure_keys[figures[i]], row->figures[figures[i]]);
+	json_put_u64(b, "backlog", row->figures[FIGURE_LAG] + row->figures[FIGURE_UNACKNOWLEDGED]);
 	json_put_u64(b, "deliveries", row->figures[FIGURE_DELIVERED]);
 	if (row->figures[FIGURE_FLAGS] & INVENTORY_PAUSED) json_put_bool(b, "paused", true);
 	if (row->figures[FIGURE_FLAGS] & INVENTORY_TEMPORARY) json_put_bool(b, "temporary", true);
@@ -224,11 +237,12 @@ static void streams_page_print(struct buf *b, struct inventory *v) { put_page(b,
 
 static void put_totals(struct buf *b, const struct inventory *v, uint64_t *unavailable_count)
 {
-	uint64_t totals[FIGURE_COUNT] = { 0 }, damaged_count = 0;
+	uint64_t totals[FIGURE_COUNT] = { 0 }, damaged_count = 0, uncounted_count = 0;
 	const struct inventory_row *row;
 	for (size_t at = 0; (row = map_next(&v->stations, &at)) != NULL;) {
 		for (size_t i = 0; i < FIGURE_COUNT; i++) totals[i] += row->figures[i];
 		*unavailable_count += row_lacks_leader(row);
+		if (row_lacks_leader(row)) uncounted_count += row->listed_count - row->led_count;
 		damaged_count += (row->figures[FIGURE_FLAGS] & INVENTORY_DAMAGED) != 0;
 	}
 	json_begin_object(b, "totals");
@@ -236,6 +250,7 @@ static void put_totals(struct buf *b, const struct inventory *v, uint64_t *unava
 	for (size_t i = 0; i < COUNT_OF(station_figures); i++)
 		json_put_u64(b, figure_keys[station_figures[i]], totals[station_figures[i]]);
 	json_put_u64(b, "unavailable", *unavailable_count);
+	json_put_u64(b, "uncounted_partitions", uncounted_count);
 	json_put_u64(b, "damaged", damaged_count);
 	json_end_object(b);
 }

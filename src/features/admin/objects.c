@@ -7,11 +7,14 @@
 
 #include "thebes/alert.h"
 #include "thebes/api_cluster.h"
+#include "thebes/api_run_as.h"
 #include "thebes/api_secrets.h"
 #include "thebes/auth_accounts.h"
 #include "thebes/auth_requests.h"
+#include "thebes/conf.h"
 #include "thebes/connector.h"
 #include "thebes/flow.h"
+#include "thebes/flow_call.h"
 #include "thebes/objects.h"
 #include "thebes/api_handlers.h"
 #include "thebes/requests/alert.h"
@@ -66,6 +69,7 @@ static bool account_may_be_stored(const struct api_arrival *q, struct js_error *
 
 bool api_rights_change_objects(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
+	api_run_as_grant(q, rights);
 	return objects_grant(q, rights, true, e) && account_may_be_stored(q, e);
 }
 
@@ -125,6 +129,8 @@ void api_object_list(struct api_request *r)
 	json_put_u64(&b, "offset", (size_t)offset);
 	json_put_i64(&b, "limit", OBJECTS_PAGE_MAX);
 	if (is_for_backup) json_put_text(&b, "account", r->account->name);
+	if (is_for_backup && r->api->conf && r->api->conf->jetstream.key.text)
+		json_put_bool(&b, "store_encrypted", true);
 	json_begin_array(&b, "objects");
 	for (size_t i = offset; i < count && i - offset < OBJECTS_PAGE_MAX && b.n < OBJECTS_PAGE_BYTES; i++) {
 		json_begin_object(&b, NULL);
@@ -147,12 +153,21 @@ struct object_call {
 
 static void object_call_free(struct api_extension *x) { mem_free(CONTAINER_OF(x, struct object_call, extension)); }
 
+static bool object_runs_as_user(const struct api_request *r)
+{
+	return strcmp(r->stream, FLOW_KIND) == 0 || strcmp(r->stream, ALERT_KIND) == 0;
+}
+
 static void object_call_answer(struct api_request *r)
 {
 	const struct object_call *c = CONTAINER_OF(r->extension, struct object_call, extension);
 	struct buf b = { 0 };
 	json_put_bool(&b, "success", true);
 	json_put_u64(&b, "revision", c->req.revision);
+	if (object_runs_as_user(r))
+		api_owner_expiry_put(&b, r->account->auth,
+			object_find(r->api->catalogue, slice_of_str(r->stream), r->account->name,
+				slice_of_str(r->consumer)));
 	api_answer(r, &b);
 }
 
@@ -208,7 +223,19 @@ static bool sender_may_name_owner(const struct api_request *r)
 static bool flow_fields_complete(struct api_request *r, const struct object *old, char **fields)
 {
 	json_t *parsed = json_loads(*fields, 0, NULL);
-	bool is_good = flow_naming_complete(parsed, old, r->api->stations, &r->error);
+	bool is_good = flow_aggregation_allows(parsed, old, r->api->stations, &r->error) &&
+		       flow_call_fits_level(parsed, r->api->stations, &r->error) &&
+		       flow_naming_complete(parsed, old, r->api->stations, &r->error);
+	free(*fields);
+	*fields = json_dumps(parsed, JSON_COMPACT);
+	json_decref(parsed);
+	return is_good;
+}
+
+static bool tier_fields_complete(struct api_request *r, const struct object *old, char **fields)
+{
+	json_t *parsed = json_loads(*fields, 0, NULL);
+	bool is_good = tier_keys_complete(r->api->upgrade->log, parsed, old, &r->error);
 	free(*fields);
 	*fields = json_dumps(parsed, JSON_COMPACT);
 	json_decref(parsed);
@@ -227,6 +254,27 @@ static struct slice object_next_owner(const struct api_request *r, const struct 
 	if (old && slice_eq(old->kind, SLICE(FLOW_KIND))) rule = flow_changes_owner;
 	if (old && slice_eq(old->kind, SLICE(ALERT_KIND))) rule = alert_changes_owner;
 	return api_object_owner(r, old, fields, rule);
+}
+
+/* `owner` has the restored owner or is empty, and gets the owner of the put. May replace *fields. Returns false with r->error
+ * set. */
+static bool object_settle_owner(struct api_request *r, const struct object *old, char **fields, struct buf *owner)
+{
+	json_t *parsed = json_loads(*fields, 0, NULL);
+	const bool is_restored = owner->n > 0, keeps_saved = is_restored && sender_may_name_owner(r);
+	struct slice next = keeps_saved ? buf_slice(owner) : object_next_owner(r, old, parsed);
+	bool is_good = true;
+	if (object_runs_as_user(r)) {
+		is_good = is_restored ? api_run_as_restore(r, parsed, next) : api_run_as_put(r, old, parsed, &next);
+		free(*fields);
+		*fields = json_dumps(parsed, JSON_COMPACT);
+	}
+	if (!keeps_saved) {
+		buf_clear(owner);
+		buf_append_slice(owner, next);
+	}
+	json_decref(parsed);
+	return is_good;
 }
 
 static void object_call_start(struct api_request *r, bool is_put)
@@ -248,6 +296,8 @@ static void object_call_start(struct api_request *r, bool is_put)
 		is_good = tier_may_go(r->api->tiers, change.account, change.name, &r->error);
 	const struct object *old = object_find(r->api->catalogue, change.kind, change.account, change.name);
 	if (is_good && is_put && strcmp(r->stream, FLOW_KIND) == 0) is_good = flow_fields_complete(r, old, &fields);
+	if (is_good && is_put && strcmp(r->stream, TIER_KIND) == 0) is_good = tier_fields_complete(r, old, &fields);
+	if (is_good && is_put) is_good = object_settle_owner(r, old, &fields, &owner);
 	if (!is_good) {
 		buf_deinit(&owner);
 		free(fields);
@@ -259,12 +309,7 @@ static void object_call_start(struct api_request *r, bool is_put)
 	r->extension = &c->extension;
 	if (is_put && !old) r->change.action = "create";
 	change.json = slice_of_str(fields);
-	if (is_put && old) {
-		json_t *parsed = json_loads(fields, 0, NULL);
-		change.changed_by = object_next_owner(r, old, parsed);
-		json_decref(parsed);
-	}
-	if (owner.n && sender_may_name_owner(r)) change.changed_by = buf_slice(&owner);
+	if (is_put) change.changed_by = buf_slice(&owner);
 	(is_put ? object_put : object_delete)(r->api->catalogue, &change, &c->req);
 	buf_deinit(&owner);
 	free(fields);

@@ -2,6 +2,7 @@
 /* The alerts of a node: their life, their status, and test messages. */
 #include "alert_internal.h"
 
+#include "thebes/api_run_as.h"
 #include "thebes/dial.h"
 #include "thebes/js_json.h"
 
@@ -138,7 +139,8 @@ static void status_add_ledger(json_t *status, const struct ledger *l)
 {
 	json_t *conditions = json_array(), *condition;
 	const char *id;
-	json_object_foreach(ledger_conditions(l), id, condition)(void) json_array_append(conditions, condition);
+	json_object_foreach(ledger_conditions(l), id, condition)(void)
+		json_array_append_new(conditions, ledger_condition_copy(condition));
 	reply_set(status, "conditions", conditions);
 	reply_set(status, "waiting", json_integer((json_int_t)ledger_change_count(l) + (ledger_message(l) != NULL)));
 	reply_set(status, "sent", json_integer(reply_number(l->state, "sent")));
@@ -174,6 +176,7 @@ json_t *alert_status(const struct alerts *all, const struct object *alert)
 	bool is_paused = t && t->phase == TASK_PAUSED;
 	if (is_paused) status_set_trouble(status, buf_slice(&t->trouble));
 	status_add_definition(status, all, alert);
+	api_owner_expiry_set(status, all->parts.stations->auth, alert);
 	if (w && w->courier.ledger.state) {
 		status_set_trouble(status, watch_trouble(w));
 		status_add_ledger(status, &w->courier.ledger);

@@ -56,6 +56,7 @@ static const struct field {
 	{ "for", JSON_INTEGER, FOR_ALL },
 	{ "quiet", JSON_INTEGER, FOR_ALL },
 	{ "interval", JSON_INTEGER, FOR_ALL },
+	{ "run_as", JSON_STRING, FOR_ALL },
 	{ "target", JSON_STRING, FOR_ALL },
 	{ "url", JSON_STRING, FOR_SLACK | FOR_WEBHOOK | FOR_TEAMS },
 	{ "routing_key", JSON_STRING, FOR_PAGERDUTY },
@@ -72,6 +73,13 @@ static const struct field {
 	{ "refresh_token", JSON_STRING, FOR_EMAIL },
 	{ "scope", JSON_STRING, FOR_EMAIL },
 };
+
+bool alert_field_is_of_target(const char *key)
+{
+	for (size_t i = 0; i < COUNT_OF(known_fields); i++)
+		if (strcmp(key, known_fields[i].key) == 0) return known_fields[i].targets != FOR_ALL;
+	return false;
+}
 
 /* An unknown field is refused, because a misspelt secret would be stored as an ordinary field, and returned. */
 static bool definition_check_field(const struct alert_definition *d, const char *key, json_t *value, struct js_error *e)

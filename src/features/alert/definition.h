@@ -64,6 +64,7 @@ struct alert_definition {
 };
 /* Returns true if the target opens an incident for each condition, and so needs each change by itself. */
 static inline bool alert_tracks_incidents(const struct alert_definition *d) { return d->target == TARGET_PAGERDUTY; }
+bool alert_field_is_of_target(const char *key);
 json_t *alert_fields_load(const struct object *alert); /* owned; with the secrets */
 /* Returns false with *e set. Call alert_definition_deinit in both cases. */
 must_check bool alert_definition_parse(struct alert_definition *d, json_t *fields /* taken */, struct js_error *e);

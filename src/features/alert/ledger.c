@@ -9,7 +9,8 @@
 #include "thebes/base/utf8.h"
 
 enum { NAME_BYTES = 128, TEXT_BYTES = 400, CONDITIONS_BYTES_MAX = 28 * 1024, CHANGES_BYTES_MAX = 12 * 1024 };
-enum { ID_BYTES = 17, CHANGE_BYTES_MAX = 4 * 1024 };
+enum { ID_BYTES = 17, CHANGE_BYTES_MAX = 4 * 1024, GROWTH_BYTES_MAX = 1024 /* of all texts, beyond their budget */ };
+enum { REMEDY_BYTES_MAX = 900 }; /* fits into a change even if JSON escapes every byte of all texts */
 enum { REFUSED_BYTES_MAX = CHANGES_BYTES_MAX - CHANGE_BYTES_MAX }; /* the room that a summary would take */
 /* A stream whose leader changes during a check is reported by no node. So a condition ends only if it is missing twice. */
 #define ABSENT_NS_MIN MILLIS(1)
@@ -79,6 +80,20 @@ static void condition_id(const struct condition *c, char id[ID_BYTES])
 	(void)snprintf(id, ID_BYTES, "%016llx", (unsigned long long)hash);
 }
 
+/* A part of a command could name another object, so a remedy is cut only outside backquotes. */
+static size_t remedy_bytes_kept(const char *remedy)
+{
+	const struct slice text = slice_of_str(remedy);
+	size_t kept = 0;
+	bool is_in_command = false;
+	if (text.n <= REMEDY_BYTES_MAX) return text.n;
+	for (size_t i = 0; i < REMEDY_BYTES_MAX; i++) {
+		is_in_command ^= text.p[i] == '`';
+		if (!is_in_command) kept = i + 1;
+	}
+	return kept;
+}
+
 static json_t *condition_new(const struct condition *c)
 {
 	const struct {
@@ -86,14 +101,24 @@ static json_t *condition_new(const struct condition *c)
 		size_t bytes_max;
 	} members[] = { { "account", c->account, NAME_BYTES }, { "station", c->station, NAME_BYTES },
 		{ "group", c->group, NAME_BYTES }, { "node", c->node, NAME_BYTES }, { "check", c->check, NAME_BYTES },
-		{ "text", c->text, TEXT_BYTES }, { "remedy", c->remedy, TEXT_BYTES } };
+		{ "severity", c->severity, NAME_BYTES }, { "text", c->text, TEXT_BYTES },
+		{ "remedy", c->remedy, remedy_bytes_kept(c->remedy) } };
 	char id[ID_BYTES];
 	condition_id(c, id);
 	json_t *condition = json_pack("{s:s,s:s}", "id", id, "trigger", trigger_rows[c->trigger].word);
 	for (size_t i = 0; i < COUNT_OF(members); i++)
 		if (members[i].text && *members[i].text)
 			reply_set(condition, members[i].key, alert_text_new(members[i].text, members[i].bytes_max));
+	if (c->figure) reply_set(condition, "figure", json_integer(c->figure));
 	return condition;
+}
+
+json_t *ledger_condition_copy(json_t *condition)
+{
+	json_t *copy = json_copy(condition);
+	(void)json_object_del(copy, "figure");
+	(void)json_object_del(copy, "reported");
+	return copy;
 }
 
 static enum trigger condition_trigger(json_t *condition) { return trigger_of_word(reply_text(condition, "trigger")); }
@@ -251,19 +276,24 @@ struct ledger_pass {
 	size_t counts[TRIGGER_COUNT], excess[TRIGGER_COUNT]; /* of those with a place, and without */
 };
 
+static bool ledger_has_room_for_change(const struct ledger *l)
+{
+	json_t *changes = json_object_get(l->state, "changes");
+	return json_array_size(changes) == ledger_change_count(l) && json_array_size(changes) < LEDGER_CHANGES_MAX &&
+	       json_bytes(changes) + CHANGE_BYTES_MAX <= CHANGES_BYTES_MAX;
+}
+
 /* A change that is only counted would leave an incident open, or open none. So such a target's conditions wait for room. */
 static bool ledger_can_change(const struct ledger_pass *p)
 {
-	json_t *changes = json_object_get(p->ledger->state, "changes");
-	return !alert_tracks_incidents(p->definition) ||
-	       (json_array_size(changes) == ledger_change_count(p->ledger) &&
-		       json_array_size(changes) < LEDGER_CHANGES_MAX &&
-		       json_bytes(changes) + CHANGE_BYTES_MAX <= CHANGES_BYTES_MAX);
+	return !alert_tracks_incidents(p->definition) || ledger_has_room_for_change(p->ledger);
 }
 
 static void ledger_note_change(struct ledger_pass *p, json_t *condition, bool is_firing)
 {
-	json_t *state = p->ledger->state, *changes = json_object_get(state, "changes"), *change = json_copy(condition);
+	json_t *state = p->ledger->state, *changes = json_object_get(state, "changes"),
+	       *change = ledger_condition_copy(condition);
+	(void)json_object_del(change, "checked");
 	reply_set(change, "state", json_string(is_firing ? "firing" : "resolved"));
 	if (!is_firing) reply_set(change, "until", alert_time_new(p->clock.wall_ns));
 	bool has_room = json_array_size(changes) == ledger_change_count(p->ledger) &&
@@ -277,10 +307,20 @@ static void ledger_note_change(struct ledger_pass *p, json_t *condition, bool is
 	p->ledger->is_dirty = true;
 }
 
+/* Records what the target is told, and when. */
+static void condition_set_reported(json_t *condition, json_t *found, int64_t wall_ns)
+{
+	reply_set(condition, "reported",
+		json_pack("{s:I,s:O*,s:O*}", "at", (json_int_t)wall_ns, "figure", json_object_get(found, "figure"),
+			"severity", json_object_get(found, "severity")));
+}
+
 static void ledger_begin(struct ledger_pass *p, json_t *found)
 {
 	json_t *condition = json_copy(found);
 	reply_set(condition, "since", alert_time_new(p->clock.wall_ns));
+	reply_set(condition, "checked", alert_time_new(p->clock.wall_ns));
+	condition_set_reported(condition, found, p->clock.wall_ns);
 	reply_set(ledger_conditions(p->ledger), reply_text(found, "id"), condition);
 	p->bytes += json_bytes(condition) + ID_BYTES + 3;
 	ledger_note_change(p, condition, true);
@@ -337,11 +377,71 @@ static void ledger_end_conditions(struct ledger_pass *p)
 	}
 }
 
+/* Returns how the condition has worsened since its last report; NULL if it has not, or if the report must wait. */
+static const char *condition_worsening(json_t *condition, json_t *found, bool is_due)
+{
+	const json_int_t figure = reply_number(found, "figure"), reported = reply_number(condition, "reported.figure");
+	if (reply_is(found, "severity", "critical") && !reply_is(condition, "reported.severity", "critical"))
+		return "critical";
+	if (!is_due || figure <= reported) return NULL;
+	return condition_trigger(found) == TRIGGER_dead_letters || figure / 2 >= reported ? "grown" : NULL;
+}
+
+/* An improvement is not reported, but the next worsening counts from it. A figure must be lower twice, as for ABSENT_NS_MIN. */
+static void condition_note_improvement(json_t *condition, json_t *found, bool is_due)
+{
+	json_t *reported = json_object_get(condition, "reported");
+	const json_int_t now = reply_number(found, "figure"), before = reply_number(condition, "figure");
+	const json_int_t figure = now > before ? now : before;
+	if (condition_trigger(found) == TRIGGER_dead_letters && figure < reply_number(reported, "figure"))
+		reply_set(reported, "figure", json_integer(figure));
+	if (is_due && reply_is(found, "severity", "warning")) reply_set(reported, "severity", json_string("warning"));
+}
+
+/* New figures alone are not stored: a new leader has them after its first check. A text without room keeps its "checked". */
+static void ledger_refresh(struct ledger_pass *p, json_t *condition, json_t *found)
+{
+	if (reply_number(found, "figure") < reply_number(condition, "figure") &&
+		!observation_covers(p->observation, found))
+		return; /* a partition may be missing from the sum */
+	const size_t other_bytes = p->bytes - json_bytes(condition);
+	if (!json_is_object(json_object_get(condition, "reported"))) condition_set_reported(condition, found, 0);
+	/* A report that is ahead of the clock delays nothing. */
+	const bool is_due = (uint64_t)p->clock.wall_ns - (uint64_t)reply_number(condition, "reported.at") >=
+			    p->definition->quiet_ns;
+	const char *worsening =
+		ledger_has_room_for_change(p->ledger) ? condition_worsening(condition, found, is_due) : NULL;
+	if (worsening) condition_set_reported(condition, found, p->clock.wall_ns);
+	condition_note_improvement(condition, found, is_due && !worsening);
+	json_t *fresh = json_copy(condition);
+	(void)json_object_update(fresh, found);
+	reply_set(fresh, "checked", alert_time_new(p->clock.wall_ns));
+	if (other_bytes + json_bytes(fresh) <= u64_max(p->bytes, CONDITIONS_BYTES_MAX + GROWTH_BYTES_MAX))
+		(void)json_object_update(condition, fresh);
+	p->bytes = other_bytes + json_bytes(condition);
+	if (worsening) {
+		reply_set(fresh, "update", json_string(worsening));
+		ledger_note_change(p, fresh, true);
+	}
+	json_decref(fresh);
+}
+
+static void ledger_refresh_conditions(struct ledger_pass *p)
+{
+	const char *id;
+	json_t *condition;
+	p->bytes = json_bytes(ledger_conditions(p->ledger));
+	json_object_foreach(ledger_conditions(p->ledger), id, condition)
+	{
+		json_t *found = json_object_get(p->observation->found, id);
+		if (found) ledger_refresh(p, condition, found);
+	}
+}
+
 static void ledger_begin_conditions(struct ledger_pass *p)
 {
 	json_t *first_found = json_object(), *found;
 	const char *id;
-	p->bytes = json_bytes(ledger_conditions(p->ledger));
 	json_object_foreach(p->observation->found, id, found)
 	{
 		enum trigger t = condition_trigger(found);
@@ -377,6 +477,7 @@ static void ledger_follow_excess(struct ledger_pass *p, enum trigger t)
 	bool has_place = p->counts[t] < LEDGER_CONDITIONS_MAX && p->bytes < CONDITIONS_BYTES_MAX;
 	reply_set(excess, "stands_for_more", json_true());
 	if (p->excess[t] && !is_firing) ledger_begin(p, excess);
+	if (p->excess[t] && is_firing) ledger_refresh(p, json_object_get(ledger_conditions(p->ledger), id), excess);
 	if (!p->excess[t] && is_firing && has_place && p->observation->covered >> t & 1) ledger_end(p, id);
 	json_decref(excess);
 }
@@ -417,6 +518,7 @@ struct ledger_moves ledger_observe(
 	struct ledger_pass p = { .ledger = l, .definition = d, .observation = o, .clock = clock };
 	ledger_repeat_resolves(&p);
 	ledger_end_conditions(&p);
+	ledger_refresh_conditions(&p);
 	ledger_repeat_conditions(&p);
 	ledger_begin_conditions(&p);
 	for (enum trigger t = 0; t < TRIGGER_COUNT; t++)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* ledger — the conditions of one alert, and what its target has yet to be told. No I/O.
  *
- *   observation ─> conditions ─begin, end─> changes ─ledger_compose─> message ─ledger_finish─> nothing */
+ *   observation ─> conditions ─begin, worsen, end─> changes ─ledger_compose─> message ─ledger_finish─> nothing */
 #ifndef THEBES_ALERT_LEDGER_H
 #define THEBES_ALERT_LEDGER_H
 
@@ -30,6 +30,8 @@ struct condition {
 	const char *identity; /* tells it from other conditions with the same names and check */
 	const char *account, *station, *group, *node;
 	const char *check, *text, *remedy; /* check: of the doctor */
+	const char *severity;              /* of the doctor's finding */
+	json_int_t figure;                 /* whose growth is reported; 0: there is none */
 };
 void observation_add(struct observation *o, const struct condition *c);
 /* The event happened, and its condition ends after so long; with 0 it is over. */
@@ -62,6 +64,7 @@ struct ledger_moves ledger_observe(
 
 static inline json_t *ledger_conditions(const struct ledger *l) { return json_object_get(l->state, "conditions"); }
 static inline json_t *ledger_message(const struct ledger *l) { return json_object_get(l->state, "message"); }
+json_t *ledger_condition_copy(json_t *condition); /* without what only the ledger needs */
 size_t ledger_change_count(const struct ledger *l);
 /* Completes the message, which has "id" and "data", with the oldest change. If more changes wait than `allowed_count`
  * messages may be sent now, it becomes a summary of all. */

@@ -24,16 +24,22 @@ static struct slice text_first(struct slice text, size_t n)
 
 /* ---- plain text ---- */
 
-static long long message_count(json_t *message, const char *state, const char *more)
+static const char *change_label(json_t *change)
+{
+	return !reply_is(change, "state", "firing")     ? "RESOLVED"
+	       : reply_is(change, "update", "critical") ? "CRITICAL"
+	       : reply_field(change, "update")          ? "GROWING"
+							: "FIRING";
+}
+
+static long long message_count(json_t *message, const char *label, const char *more)
 {
 	json_t *changes = reply_field(message, "data.changes");
 	long long count = reply_number(message, more);
 	for (size_t i = 0; i < json_array_size(changes); i++)
-		count += reply_is(json_array_get(changes, i), "state", state);
+		count += strcmp(change_label(json_array_get(changes, i)), label) == 0;
 	return count;
 }
-
-static const char *change_label(json_t *change) { return reply_is(change, "state", "firing") ? "FIRING" : "RESOLVED"; }
 
 static void message_print_title(struct buf *b, json_t *message)
 {
@@ -41,8 +47,8 @@ static void message_print_title(struct buf *b, json_t *message)
 	json_t *change = json_array_get(reply_field(message, "data.changes"), 0);
 	if (reply_is(message, "type", "alert.summary"))
 		buf_printf(b, "[SUMMARY] %s: %lld conditions began, %lld ended, %lld are firing", alert,
-			message_count(message, "firing", "data.more_firing"),
-			message_count(message, "resolved", "data.more_resolved"), reply_number(message, "data.firing"));
+			message_count(message, "FIRING", "data.more_firing"),
+			message_count(message, "RESOLVED", "data.more_resolved"), reply_number(message, "data.firing"));
 	else if (change)
 		buf_printf(b, "[%s] %s: %s", change_label(change), alert, reply_text(change, "text"));
 	else
@@ -174,7 +180,8 @@ static json_t *pagerduty_payload_new(json_t *message, json_t *change)
 	struct buf title = { 0 };
 	message_print_title(&title, message);
 	struct slice summary = text_first(buf_slice(&title), PAGERDUTY_SUMMARY_BYTES_MAX);
-	bool is_critical = reply_is(change, "trigger", "node-down") || reply_is(change, "trigger", "damage");
+	bool is_critical = reply_is(change, "trigger", "node-down") || reply_is(change, "trigger", "damage") ||
+			   reply_is(change, "severity", "critical");
 	json_t *payload = json_pack("{s:s%,s:s,s:s,s:O*,s:O*,s:O*,s:O*,s:O}", "summary", summary.p, summary.n, "source",
 		reply_text(data, json_object_get(data, "cluster") ? "cluster" : "sender"), "severity",
 		reply_is(message, "type", "alert.test") ? "info"

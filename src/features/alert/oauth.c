@@ -1,26 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "oauth.h"
 
-#include <ctype.h>
-
-static void form_add(struct buf *form, const char *name, const char *value)
-{
-	if (!*value) return;
-	buf_printf(form, "%s%s=", form->n ? "&" : "", name);
-	for (const uint8_t *c = (const uint8_t *)value; *c; c++)
-		if (isalnum(*c) || strchr("-._", *c))
-			buf_append_byte(form, *c);
-		else
-			buf_printf(form, "%%%02X", *c);
-}
+#include "thebes/http_form.h"
 
 void oauth_print_request(struct buf *form, const struct alert_definition *d)
 {
-	form_add(form, "grant_type", *d->oauth.refresh_token ? "refresh_token" : "client_credentials");
-	form_add(form, "client_id", d->oauth.client_id);
-	form_add(form, "client_secret", d->oauth.client_secret);
-	form_add(form, "refresh_token", d->oauth.refresh_token);
-	form_add(form, "scope", d->oauth.scope);
+	http_form_add(form, "grant_type", *d->oauth.refresh_token ? "refresh_token" : "client_credentials");
+	http_form_add(form, "client_id", d->oauth.client_id);
+	http_form_add(form, "client_secret", d->oauth.client_secret);
+	http_form_add(form, "refresh_token", d->oauth.refresh_token);
+	http_form_add(form, "scope", d->oauth.scope);
 }
 
 static bool oauth_parse_word(struct buf *to, struct slice body, const char *key)

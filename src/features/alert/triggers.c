@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "thebes/backup_record.h"
+#include "thebes/base/command_words.h"
 #include "thebes/base/values.h"
 #include "thebes/flow.h"
 #include "thebes/station_requests.h"
@@ -122,11 +123,8 @@ static void search_print_place(struct search *s, json_t *row)
 static void search_print_command(struct search *s, const char *command, json_t *row, const char *purpose)
 {
 	buf_printf(&s->remedy, "`thebes %s ", command);
-	buf_append_shell_word(&s->remedy, reply_text(row, "station"));
-	if (s->group.n) {
-		buf_append_byte(&s->remedy, ' ');
-		buf_append_shell_word(&s->remedy, buf_str(&s->group));
-	}
+	words_append_name(&s->remedy, reply_text(row, "station"));
+	if (s->group.n) words_append_name(&s->remedy, buf_str(&s->group));
 	buf_printf(&s->remedy, "` %s", purpose);
 }
 
@@ -147,11 +145,14 @@ static struct condition search_take_condition(struct search *s, json_t *row, con
 	return c;
 }
 
-static void search_add(struct search *s, json_t *row)
+static void search_add_figure(struct search *s, json_t *row, json_int_t figure)
 {
-	const struct condition c = search_take_condition(s, row, "name");
+	struct condition c = search_take_condition(s, row, "name");
+	c.figure = figure;
 	observation_add(s->observation, &c);
 }
+
+static void search_add(struct search *s, json_t *row) { search_add_figure(s, row, 0); }
 
 /* Returns the key of a group, or of a station. */
 static json_t *row_key_new(json_t *row, const char *group)
@@ -197,8 +198,9 @@ static void search_add_source_lag(struct search *s, json_t *row)
 	if (bytes) buf_printf(&s->text, "%lld bytes ", bytes);
 	buf_append_str(&s->text, "behind its source");
 	if (held) buf_printf(&s->text, ", and its replication slot holds %lld bytes of WAL", held);
-	buf_printf(&s->remedy, "`thebes flow info %s` shows whether it is paused, waits or catches up", flow);
-	search_add(s, row);
+	buf_printf(&s->remedy, "`thebes flow info %s%s` shows whether it is paused, waits or catches up",
+		options_end_str(flow), flow);
+	search_add_figure(s, row, reply_field(row, "source_lag") ? lag : bytes > held ? bytes : held);
 }
 
 static void triggers_find_lag(struct search *s)
@@ -216,15 +218,17 @@ static void triggers_find_lag(struct search *s)
 		buf_printf(&s->text, " is %lld message%s behind (the alert begins at %llu)", lag, plural(lag),
 			(unsigned long long)s->definition->lag);
 		search_print_command(s, "group info", row, "shows its members and its oldest message");
-		search_add(s, row);
+		search_add_figure(s, row, lag);
 	}
 	json_decref(groups);
 }
 
+/* The growth of a station is that of all its dead letters ever, which goes on when its policy discards the oldest. */
 static void triggers_find_dead_letters(struct search *s)
 {
-	json_t *rows = rows_add_up(
-		search_rows(s, SOURCE_DOCTOR, *s->definition->group ? "groups" : "streams"), "dead_letters");
+	const char *growing = *s->definition->group ? "dead_letters" : "dead_letters_total";
+	json_t *partitions = search_rows(s, SOURCE_DOCTOR, *s->definition->group ? "groups" : "streams");
+	json_t *rows = rows_add_up(partitions, "dead_letters"), *figures = rows_add_up(partitions, growing);
 	for (size_t i = 0; i < json_array_size(rows); i++) {
 		json_t *row = json_array_get(rows, i);
 		long long count = reply_number(row, "dead_letters");
@@ -232,10 +236,11 @@ static void triggers_find_dead_letters(struct search *s)
 		search_print_place(s, row);
 		buf_printf(&s->text, " has %lld dead letter%s", count, plural(count));
 		buf_append_str(&s->remedy, "`thebes dls ls ");
-		buf_append_shell_word(&s->remedy, reply_text(row, "station"));
+		words_append_name(&s->remedy, reply_text(row, "station"));
 		buf_append_str(&s->remedy, "` lists them; resend or remove them");
-		search_add(s, row);
+		search_add_figure(s, row, reply_number(json_array_get(figures, i), growing));
 	}
+	json_decref(figures);
 	json_decref(rows);
 }
 
@@ -303,7 +308,8 @@ static bool search_take_flow(struct search *s, json_t *flow, const char *purpose
 			slice_of_str(json_string_value(json_array_get(from, i))), slice_of_str(s->definition->station));
 	if (!is_watched) return false;
 	buf_printf(&s->text, "flow %s ", reply_text(flow, "name"));
-	buf_printf(&s->remedy, "`thebes flow info %s` shows %s", reply_text(flow, "name"), purpose);
+	buf_printf(&s->remedy, "`thebes flow info %s%s` shows %s", options_end(reply_slice(flow, "name")),
+		reply_text(flow, "name"), purpose);
 	return true;
 }
 
@@ -548,6 +554,7 @@ static void search_add_findings(struct search *s, bool is_critical_only)
 		struct condition c = search_take_condition(s, row, "node");
 		c.identity = finding_identity(row);
 		c.check = reply_text(row, "check");
+		c.severity = reply_text(row, "severity");
 		c.text = reply_text(row, "summary");
 		c.remedy = reply_text(row, "remedy");
 		observation_add(s->observation, &c);

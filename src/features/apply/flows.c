@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Flows. A change never sends `start`, with which the flow would write everything again. */
+/* Flows. With `start` a flow writes everything again, so only a change of its aggregate sends it. */
 #include "job.h"
 
 #include "thebes/flow.h"
+#include "thebes/flow_call.h"
 #include "thebes/flow_ports.h"
 
 #define FLOW_WAIT_NS SECONDS(5) /* the server waits until the flow has its groups */
@@ -12,8 +13,19 @@ static const struct apply_field flow_fields[] = {
 	{ .key = "from", .type = APPLY_TEXTS },
 	{ .key = "start", .type = APPLY_START, .fallback = "all", .is_uncompared = true },
 	{ .key = "where" },
+	{ .key = "group_by", .type = APPLY_TEXTS },
+	{ .key = "window" },
+	{ .key = "every" },
+	{ .key = "time" },
+	{ .key = "grace" },
+	{ .key = "max_keys", .type = APPLY_NUMBER },
+	{ .key = "select", .type = APPLY_TEXTS },
+	{ .key = "having" },
 	{ .key = "set", .type = APPLY_TEXTS },
 	{ .key = "remove", .type = APPLY_TEXTS },
+	{ .key = "call" },
+	{ .key = "into" },
+	{ .key = "parallel", .type = APPLY_NUMBER },
 	{ .key = "function" },
 	{ .key = "inputs", .type = APPLY_MAP },
 	{ .key = "bucket" },
@@ -21,6 +33,7 @@ static const struct apply_field flow_fields[] = {
 	{ .key = "key" },
 	{ .key = "subject" },
 	{ .key = "else" },
+	{ .key = "run_as" },
 	{ .key = "paused", .type = APPLY_FLAG, .fallback = "false", .is_kept = true },
 	{ 0 },
 };
@@ -85,7 +98,7 @@ static void place_need(struct apply_job *job, struct apply_entry *e, const char 
 	const bool is_source = strcmp(key, "from") == 0;
 	json_t *fields = flow_stored_fields(e, apply_entry_outcome(e));
 	struct buf resource = { 0 };
-	if (is_source)
+	if (is_source || strcmp(key, "call") == 0)
 		buf_append_slice(&resource, slice_from(text, (size_t)colon + 1));
 	else
 		flow_sink_resource_print(&resource, fields);
@@ -113,19 +126,33 @@ static void flow_refer(struct apply_job *job, struct apply_entry *e)
 	for (size_t i = 0; i < json_array_size(from); i++) place_need(job, e, "from", json_array_get(from, i));
 	place_need(job, e, "to", json_object_get(fields, "to"));
 	place_need(job, e, "else", json_object_get(fields, "else"));
+	if (!slice_has_prefix(reply_slice(fields, "call"), SLICE(FLOW_CALL_NATS ":")))
+		place_need(job, e, "call", json_object_get(fields, "call"));
 	function_need(job, e, reply_text(fields, "function"));
+	apply_owner_need(job, e);
 }
 
 static void flow_verify(struct apply_job *job, struct apply_entry *e)
 {
-	(void)job;
 	if (e->action == APPLY_REMOVE) apply_note(e, "with its progress");
+	const char *key = e->action == APPLY_UPDATE ? flow_state_difference(e->current, e->wanted) : NULL;
+	if (key && flow_aggregates(e->current) != flow_aggregates(e->wanted))
+		(void)apply_refuse(job, e, key, "select cannot be added or removed: give the flow another name");
+	else if (key && json_object_get(e->lines, "start"))
+		apply_warn(job, e, "a change of %s discards its open windows and totals; it begins again at its start",
+			key);
+	else if (key)
+		(void)apply_refuse(job, e, key,
+			"a change of %s discards the open windows and totals: give `start: first` to compute all "
+			"results again, or `start: new`",
+			key);
 }
 
 static void flow_written(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
 	if (apply_check(job, e, answer) && reply_is(answer, "state", "waiting"))
 		apply_warn(job, e, "it waits: %s", reply_text(answer, "trouble"));
+	apply_owner_warn(job, e, answer);
 }
 
 static void flow_write(struct apply_job *job, struct apply_entry *e)
@@ -138,6 +165,8 @@ static void flow_write(struct apply_job *job, struct apply_entry *e)
 		json_t *value = json_object_get(e->wanted, f->key);
 		if (apply_entry_changes(e, f->key)) reply_set(body, f->key, value ? json_incref(value) : json_null());
 	}
+	if (!is_new && flow_state_difference(e->current, e->wanted))
+		reply_set(body, "start", apply_field_value(apply_field_find(flow_fields, "start"), e->wanted));
 	apply_send(job, e, body, flow_written, "THEBES.FLOW.%s.%s", is_new ? "ADD" : "SET", e->name)->wait_ns =
 		FLOW_WAIT_NS;
 }

@@ -257,6 +257,7 @@ static void list_answered(struct apply_job *job, struct apply_entry *e, json_t *
 		(void)apply_refuse(job, NULL, NULL, "this server has no %s", apply_kinds[kind]->section);
 		return;
 	}
+	if (kind == APPLY_STATION) job->default_replicas = (unsigned)reply_number(answer, "default_replicas");
 	for (size_t i = 0; i < json_array_size(items); i++) apply_kinds[kind]->take(job, json_array_get(items, i));
 	json_int_t next = reply_number(apply_call_body(job), "offset") + (json_int_t)json_array_size(items);
 	if (reply_field(answer, "next_offset"))
@@ -275,6 +276,8 @@ static bool job_needs_list(const struct apply_job *job, enum apply_kind_id kind)
 		needs |= uses[i][1] == kind && job->sections[uses[i][0]].wanted_count > 0;
 		needs |= uses[i][0] == kind && job->sections[uses[i][1]].is_given && job->options.prunes;
 	}
+	if (kind == APPLY_FLOW || kind == APPLY_ALERT) /* they may run as a user who would be pruned */
+		needs |= job->sections[APPLY_USER].is_given && job->options.prunes;
 	return needs && apply_kinds[kind]->list_subject;
 }
 

@@ -91,6 +91,7 @@ struct apply_entry {
 	bool has_read_url;    /* its `url` comes from a reference, so it may have a password */
 	bool is_partial;      /* some partitions lack the group */
 	bool waits;           /* the station changes after its groups */
+	bool is_owner;        /* the user changes before the flows and alerts that run as it */
 	bool has_problems;
 };
 
@@ -113,6 +114,8 @@ extern const struct apply_kind apply_schemas, apply_tiers, apply_stations, apply
 	apply_connectors, apply_flows, apply_alerts, apply_users;
 extern const struct apply_kind *const apply_kinds[APPLY_KIND_COUNT];
 void apply_stations_check_subjects(struct apply_job *job);
+apply_entry_fn apply_owner_need;                                                           /* the user in `run_as` */
+void apply_owner_warn(struct apply_job *job, const struct apply_entry *e, json_t *answer); /* if its login expires */
 void apply_groups_read(struct apply_job *job, struct apply_entry *station);
 bool apply_connector_accepts(
 	const struct apply_entry *e, bool is_source, struct slice resource, struct js_error *error);
@@ -142,6 +145,8 @@ struct apply_job {
 		bool is_unknown; /* the user may not list it */
 		size_t wanted_count;
 	} sections[APPLY_KIND_COUNT];
+	unsigned default_replicas; /* of new stations; 0 unless the server has more than 1 */
+
 	json_t *streams;     /* owned: the subjects of each stream that is no partition */
 	unsigned node_count; /* 0: unknown */
 	struct list calls;   /* the first one is sent */

@@ -60,13 +60,18 @@ static void object_drop_secret(struct apply_entry *e, const char *key)
 	if (!json_object_get(e->references, key)) reply_set(e->references, key, json_null());
 }
 
+static void object_written(struct apply_job *job, struct apply_entry *e, json_t *answer)
+{
+	if (apply_check(job, e, answer)) apply_owner_warn(job, e, answer);
+}
+
 static void object_write(struct apply_job *job, struct apply_entry *e)
 {
 	json_t *fields = json_copy(e->wanted);
 	(void)json_object_update(fields, e->secrets);
 	apply_send(job, e,
 		json_pack("{s:o,s:I}", "fields", fields, "expected_revision", reply_number(e->server, "revision")),
-		NULL, "THEBES.OBJECT.PUT.%s.%s", apply_kinds[e->kind]->word, e->name);
+		object_written, "THEBES.OBJECT.PUT.%s.%s", apply_kinds[e->kind]->word, e->name);
 }
 
 static void object_remove(struct apply_job *job, struct apply_entry *e)
@@ -148,6 +153,7 @@ static const struct apply_field tier_fields[] = {
 	{ .key = "secret", .type = APPLY_SECRET, .bound_to = { "endpoint" } },
 	{ .key = "token", .type = APPLY_SECRET, .bound_to = { "endpoint" } },
 	{ .key = "tls_ca", .type = APPLY_CONTENT },
+	{ .key = "encryption_key", .type = APPLY_SECRET, .has_lines = true },
 	{ 0 },
 };
 
@@ -189,6 +195,7 @@ static const struct apply_field alert_fields[] = {
 	{ .key = "interval", .type = APPLY_DURATION, .fallback = "5s" },
 	{ .key = "region_lag", .type = APPLY_DURATION, .fallback = "1m" },
 	{ .key = "backup_age", .type = APPLY_DURATION, .fallback = "26h" },
+	{ .key = "run_as" },
 	{ .key = "target", .type = APPLY_WORD, .words = "slack|webhook|email|teams|pagerduty" },
 	{ .key = "url", .type = APPLY_SECRET, .bound_to = { "target" } },
 	{ .key = "signing_key", .type = APPLY_SECRET, .bound_to = { "url" } },
@@ -230,6 +237,7 @@ const struct apply_kind apply_alerts = { .word = "alert",
 	.list_key = "objects",
 	.take = alert_take,
 	.settle = alert_settle,
+	.refer = apply_owner_need,
 	.verify = object_verify,
 	.write = object_write,
 	.remove = object_remove };

@@ -221,6 +221,7 @@ void apply_entry_verify(struct apply_job *job, struct apply_entry *e)
 static unsigned entry_stage(const struct apply_entry *e)
 {
 	if (e->action == APPLY_REMOVE) return 4 * APPLY_KIND_COUNT - e->kind;
+	if (e->is_owner) return 2 * APPLY_FLOW - 1;
 	return e->waits ? 2 * APPLY_GROUP + 1 : 2 * e->kind;
 }
 

@@ -185,6 +185,14 @@ static void station_settle_times(json_t *fields)
 	reply_set(fields, "dedup", json_integer((json_int_t)(is_by_age ? u64_min(dedup_ns, age_ns) : dedup_ns)));
 }
 
+/* The server's default is for new stations only. */
+static void station_settle_replicas(const struct apply_job *job, struct apply_entry *e)
+{
+	if (!job->default_replicas || reply_field(e->wanted, "replicas")) return;
+	uint64_t replicas = e->current ? fields_number(e->current, "replicas") : job->default_replicas;
+	reply_set(e->wanted, "replicas", json_integer((json_int_t)replicas));
+}
+
 /* An interrupted change has reached only some partitions: a value that is not the wanted one stands for all. */
 static void station_show_drift(struct apply_entry *e)
 {
@@ -208,6 +216,7 @@ static void station_show_drift(struct apply_entry *e)
 static json_t *station_creation(struct apply_job *job, struct apply_entry *e)
 {
 	struct settings s = { .given = json_copy(e->wanted) };
+	if (!reply_field(s.given, "replicas")) reply_set(s.given, "replicas", json_integer(1)); /* as in the plan */
 	json_t *body = station_settings_to_create(&s, e->name);
 	if (!body) (void)apply_refuse_text(job, e, buf_str(&s.problem));
 	settings_deinit(&s);
@@ -235,6 +244,10 @@ static void station_settle(struct apply_job *job, struct apply_entry *e)
 	buf_deinit(&schema);
 	station_settle_origins(job, e->wanted);
 	station_settle_times(e->wanted);
+	station_settle_replicas(job, e);
+	/* Files of version 0.2 cannot name it, and must not undo `nats stream edit --compression`. */
+	if (!reply_field(e->wanted, "compression") && reply_is(e->current, "compression", "s2"))
+		reply_set(e->wanted, "compression", json_string("s2"));
 	station_show_drift(e);
 }
 

@@ -9,6 +9,8 @@ static const struct apply_field user_fields[] = {
 	{ .key = "write", .type = APPLY_TEXTS, .keeps_empty = true },
 	{ .key = "deny_read", .type = APPLY_TEXTS, .keeps_empty = true },
 	{ .key = "deny_write", .type = APPLY_TEXTS, .keeps_empty = true },
+	{ .key = "view", .type = APPLY_TEXTS, .keeps_empty = true },
+	{ .key = "view_payloads", .type = APPLY_FLAG, .fallback = "false" },
 	{ .key = "management", .type = APPLY_FLAG, .fallback = "false" },
 	{ .key = "password", .type = APPLY_SECRET },
 	{ 0 },
@@ -45,10 +47,11 @@ static void fields_settle_lists(json_t *fields)
 static void user_take(struct apply_job *job, json_t *item)
 {
 	if (job->is_export && reply_flag(item, "is_overridden")) return;
-	json_t *fields = json_pack("{s:b}", "management", reply_is(item, "user_type", "management"));
+	json_t *fields = json_pack("{s:b,s:O*,s:b}", "management", reply_is(item, "user_type", "management"), "view",
+		json_object_get(item, "view_stations"), "view_payloads", reply_flag(item, "view_payloads"));
 	json_t *server =
 		json_pack("{s:[s],s:b}", "secrets", "password", "is_overridden", reply_flag(item, "is_overridden"));
-	for (size_t i = 0; i < STATION_LISTS; i++)
+	for (size_t i = 0; i < STATION_LISTS && !reply_field(fields, "view"); i++)
 		(void)json_object_set(fields, user_fields[i].key, json_object_get(item, list_keys[i]));
 	fields_settle_lists(fields);
 	apply_entry_found(apply_entry_of(job, APPLY_USER, NULL, reply_text(item, "name")), fields, server);
@@ -58,7 +61,7 @@ static void user_take(struct apply_job *job, json_t *item)
 static void user_check_lists(struct apply_job *job, struct apply_entry *e)
 {
 	size_t count = 0;
-	for (size_t i = 0; i < STATION_LISTS; i++) {
+	for (size_t i = 0; user_fields[i].type == APPLY_TEXTS; i++) {
 		const char *key = user_fields[i].key;
 		json_t *list = json_object_get(e->wanted, key);
 		count += json_array_size(list);
@@ -82,6 +85,10 @@ static void user_settle(struct apply_job *job, struct apply_entry *e)
 		(void)apply_refuse(job, e, "password", "it needs a password: {file: PATH} or {env: NAME}");
 	if (reply_flag(e->wanted, "management") && fields_are_restricted(e->wanted))
 		(void)apply_refuse(job, e, "management", "a management user cannot be restricted to stations");
+	if (reply_field(e->wanted, "view") && (reply_flag(e->wanted, "management") || fields_are_restricted(e->wanted)))
+		(void)apply_refuse(job, e, "view", "a viewer has no other rights than view and view_payloads");
+	if (reply_flag(e->wanted, "view_payloads") && !reply_field(e->wanted, "view"))
+		(void)apply_refuse(job, e, "view_payloads", "view_payloads needs view, such as ['*']");
 	if (slice_eq_str(job->options.caller, e->name) && json_object_del(e->references, "password") == 0 &&
 		job->options.updates_secrets)
 		apply_warn(job, e, "its password is kept, because it applies the file: use `thebes user passwd`");
@@ -91,7 +98,7 @@ static void user_settle(struct apply_job *job, struct apply_entry *e)
 
 static bool user_has_station_list(json_t *fields)
 {
-	return json_object_get(fields, "read") || json_object_get(fields, "write");
+	return json_object_get(fields, "read") || json_object_get(fields, "write") || json_object_get(fields, "view");
 }
 
 static void user_verify(struct apply_job *job, struct apply_entry *e)
@@ -107,6 +114,8 @@ static void user_verify(struct apply_job *job, struct apply_entry *e)
 		apply_note(e, "without read and write it gets ALL stations; write `read: []` for none");
 	else if (password && e->current)
 		apply_note(e, "the password closes its connections");
+	if (e->action == APPLY_UPDATE && reply_field(e->current, "view") && !reply_field(e->wanted, "view"))
+		apply_note(e, "without view it is no longer a viewer");
 }
 
 static void user_write(struct apply_job *job, struct apply_entry *e)
@@ -118,6 +127,11 @@ static void user_write(struct apply_job *job, struct apply_entry *e)
 			reply_flag(e->wanted, "management") ? "management" : "application");
 		for (size_t i = 0; i < STATION_LISTS; i++)
 			(void)json_object_set(body, list_keys[i], json_object_get(e->wanted, user_fields[i].key));
+		if (reply_field(e->wanted, "view"))
+			(void)json_object_update_new(
+				body, json_pack("{s:s,s:O,s:b}", "user_type", "viewer", "view_stations",
+					      reply_field(e->wanted, "view"), "view_payloads",
+					      reply_flag(e->wanted, "view_payloads")));
 		reply_set(body, is_new ? "password" : "all_stations", is_new ? json_incref(password) : json_true());
 		apply_send(job, e, body, NULL, is_new ? "USER.ADD" : "USER.UPDATE");
 	}
@@ -129,6 +143,22 @@ static void user_write(struct apply_job *job, struct apply_entry *e)
 static void user_remove(struct apply_job *job, struct apply_entry *e)
 {
 	apply_send(job, e, json_pack("{s:s}", "name", e->name), NULL, "USER.DELETE");
+}
+
+void apply_owner_need(struct apply_job *job, struct apply_entry *e)
+{
+	if (!job->sections[APPLY_USER].is_given) return; /* they were not listed; the server checks the name */
+	struct apply_entry *user =
+		apply_need(job, e, "run_as", APPLY_USER, reply_slice(apply_entry_outcome(e), "run_as"));
+	if (user) user->is_owner = true;
+}
+
+void apply_owner_warn(struct apply_job *job, const struct apply_entry *e, json_t *answer)
+{
+	if (reply_field(answer, "owner_expires"))
+		apply_warn(job, e,
+			"it stops at %.19sZ, when the login of its user expires: name a stored user in run_as",
+			reply_text(answer, "owner_expires"));
 }
 
 const struct apply_kind apply_users = { .word = "user",

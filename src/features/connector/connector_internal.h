@@ -37,6 +37,7 @@ bool connector_accepts(
 struct link *link_new(struct connectors *all, enum connector_role role, struct slice account, struct slice name,
 	struct slice resource);
 bool connector_kind_can_measure(const struct connector_kind *kind);
+bool connector_kind_can_answer(const struct connector_kind *kind); /* NULL allowed */
 void link_free(struct link *l);
 void link_schedule(struct link *l); /* starts the next call soon, if it can */
 void link_close(struct link *l);    /* the call in progress gets no completion */

@@ -3,6 +3,8 @@
 #include <ctype.h>
 
 #include "connector_internal.h"
+#include "thebes/auth_viewer.h"
+#include "thebes/flow_call.h"
 #include "thebes/http.h"
 #include "thebes/js_json.h"
 #include "thebes/js_reply.h"
@@ -96,6 +98,7 @@ bool connector_accepts(
 bool connector_may_be_used(const struct object *connector, const struct auth_session *session)
 {
 	if (!session || auth_session_is_management(session)) return true;
+	if (auth_is_viewer(session)) return false;
 	json_t *fields = js_json_load_reply(connector->json), *users = json_object_get(fields, "users");
 	bool is_listed = false;
 	for (size_t i = 0; i < json_array_size(users) && !is_listed; i++)
@@ -164,7 +167,9 @@ json_t *connector_flows(const struct catalogue *catalogue, struct slice account,
 		if (!memmem(flows[i]->json.p, flows[i]->json.n, name.p, name.n)) continue; /* saves parsing most */
 		json_t *fields = js_json_load_reply(flows[i]->json), *sources = json_object_get(fields, "from");
 		bool is_user = endpoint_is_of(json_object_get(fields, "to"), name) ||
-			       endpoint_is_of(json_object_get(fields, "else"), name);
+			       endpoint_is_of(json_object_get(fields, "else"), name) ||
+			       (!slice_eq(name, SLICE(FLOW_CALL_NATS)) &&
+				       endpoint_is_of(json_object_get(fields, "call"), name));
 		for (size_t k = 0; k < json_array_size(sources); k++)
 			is_user = is_user || endpoint_is_of(json_array_get(sources, k), name);
 		if (is_user)

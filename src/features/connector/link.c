@@ -18,6 +18,8 @@ bool connector_kind_can_measure(const struct connector_kind *kind)
 	return kind->driver ? kind->driver->measure != NULL : kind->link->measure != NULL;
 }
 
+bool connector_kind_can_answer(const struct connector_kind *kind) { return kind && kind->link && kind->link->ask; }
+
 static void link_count(struct link *l, enum counter counter, uint64_t n) { diag_add(l->parts->net->diag, counter, n); }
 
 unsigned link_format_level(const struct link *l) { return log_identity(l->parts->log)->format_level; }
@@ -40,7 +42,7 @@ static void link_vprint(const struct link *l, struct buf *to, const char *format
 	buf_deinit(&text);
 }
 
-static printf_like(3, 4) void link_print(const struct link *l, struct buf *to, const char *format, ...)
+void link_print(const struct link *l, struct buf *to, const char *format, ...)
 {
 	va_list args;
 	va_start(args, format);
@@ -79,7 +81,7 @@ void link_test_end(struct link *l, const char *failure)
 
 void link_passed(struct link *l)
 {
-	if (l->is_probe)
+	if (l->is_probe || l->is_call)
 		flow_port_done(link_end_call(l));
 	else
 		link_test_end(l, "");
@@ -134,7 +136,7 @@ void link_stall(struct link *l, struct slice reason)
 	link_refuse_call(l);
 }
 
-static struct flow_port *link_first_port(const struct link *l)
+struct flow_port *link_first_port(const struct link *l)
 {
 	ASSERT(!list_is_empty(&l->ports));
 	return CONTAINER_OF(l->ports.next, struct connector_port, link_by_link)->port;
@@ -288,7 +290,8 @@ static bool link_load(struct link *l, struct buf *why)
 /* The connector may have become one of another kind since the flow computed the resources of the next call. */
 static bool link_check_rules(const struct link *l, struct buf *why)
 {
-	if (l->is_probe && !connector_kind_can_measure(l->definition.kind))
+	if ((l->is_probe && !connector_kind_can_measure(l->definition.kind)) ||
+		(l->is_call && !connector_kind_can_answer(l->definition.kind)))
 		buf_append_str(why, "its settings have changed");
 	if (l->is_probe && l->definition.kind->driver && workers_are_full(l->parts->workers))
 		buf_append_str(why, "a probe does not displace the worker of another account");
@@ -326,6 +329,10 @@ static bool link_prepare(struct link *l, struct buf *why)
 static void link_start_call(struct link *l)
 {
 	l->caller = CONTAINER_OF(list_pop_front(&l->waiting), struct connector_port, link_by_waiting);
+	if (l->is_call) {
+		link_ops_of(l)->ask(l);
+		return;
+	}
 	if (l->role == CONNECTOR_SINK) {
 		link_ops_of(l)->write(
 			l, l->caller->msgs + l->caller->done_count, l->caller->count - l->caller->done_count);

@@ -46,6 +46,7 @@ struct link {
 	size_t account_payload_bytes_max; /* of a source's account, at its last read */
 	struct link_tls *shared_tls;
 	bool is_computed; /* the resource of a sink */
+	bool is_call;     /* it has the role of a sink, and is the service of a call */
 	bool is_probe;    /* it only measures the lag of a source */
 	bool has_missed;  /* since it was opened */
 	bool is_open, is_stale, is_test_over;
@@ -64,6 +65,8 @@ struct link_ops {
 	void (*synced)(struct link *l); /* the oldest batch is durable; may be NULL */
 	/* As driver_ops.measure, behind l->position: link_set_lag, then link_passed. May be NULL. */
 	void (*measure)(struct link *l);
+	/* As flow_call_ops.ask, for link_first_port. Ends with link_passed. NULL: the kind cannot be called. */
+	void (*ask)(struct link *l);
 };
 extern const struct link_ops process_link_ops;
 
@@ -72,6 +75,9 @@ void link_fail(struct link *l, const char *format, ...) printf_like(2, 3);
 void link_stall(struct link *l, struct slice reason); /* ends the call in the same way, but the link stays open */
 void link_log(struct link *l, const char *format, ...) printf_like(2, 3);
 void link_passed(struct link *l);
+struct flow_port *link_first_port(const struct link *l);
+/* Fills an empty buffer with a text that is short, and has no secrets. */
+void link_print(const struct link *l, struct buf *to, const char *format, ...) printf_like(3, 4);
 unsigned link_format_level(const struct link *l); /* of the store: an older server must be able to read a position */
 
 void link_reject(struct link *l, size_t index, const char *format, ...) printf_like(3, 4); /* makes a dead letter */

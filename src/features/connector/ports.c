@@ -4,6 +4,7 @@
 
 #include "connector_internal.h"
 #include "thebes/flow.h"
+#include "thebes/flow_call.h"
 #include "thebes/http.h"
 
 static const struct object *port_connector(const struct flow_port *port)
@@ -75,12 +76,20 @@ static struct link *sink_link_find(const struct flow_port *port, const char *id)
 	if (!kind || !kind->driver) return NULL;
 	LIST_EACH (at, &all->links) {
 		struct link *l = CONTAINER_OF(at, struct link, link_by_all);
-		if (strcmp(l->id, id) == 0 && l->is_computed == port->is_computed &&
+		if (strcmp(l->id, id) == 0 && !l->is_call && l->is_computed == port->is_computed &&
 			slice_eq(buf_slice(&l->resource), port->resource) &&
 			slice_eq(buf_slice(&l->account), port->account))
 			return l;
 	}
 	return NULL;
+}
+
+static void connector_port_attach(struct flow_port *port, struct link *l)
+{
+	struct connector_port *p = NEW(struct connector_port);
+	*p = (struct connector_port) { .port = port, .link = l };
+	list_push_back(&l->ports, &p->link_by_link);
+	port->state = p;
 }
 
 static void connector_port_open(struct flow_port *port, enum connector_role role)
@@ -94,10 +103,7 @@ static void connector_port_open(struct flow_port *port, enum connector_role role
 		l->is_computed = port->is_computed;
 		memcpy(l->id, id, sizeof id);
 	}
-	struct connector_port *p = NEW(struct connector_port);
-	*p = (struct connector_port) { .port = port, .link = l };
-	list_push_back(&l->ports, &p->link_by_link);
-	port->state = p;
+	connector_port_attach(port, l);
 }
 
 static void connector_port_close(struct flow_port *port)
@@ -145,6 +151,29 @@ static void sink_port_write(struct flow_port *port, const struct flow_msg *msgs,
 
 const struct flow_sink_ops connector_sink_ops = { { sink_port_check, sink_port_open, connector_port_close },
 	sink_port_write, sink_port_rule };
+
+/* ---- a service ---- */
+
+static bool call_port_check(const struct flow_port *port, struct js_error *e)
+{
+	return connector_port_check(port, CONNECTOR_SINK, e) &&
+	       (connector_kind_can_answer(connector_kind_stored(port_connector(port))) ||
+		       js_error_set(e, JS_CONNECTOR_MISUSED, "%.*s: only a connector of the kind http can be called",
+			       SLICE_FMT(port->name)));
+}
+
+static void call_port_open(struct flow_port *port)
+{
+	struct link *l = link_new(port->context, CONNECTOR_SINK, port->account, port->name, port->resource);
+	buf_append_slice(&l->flow, port->flow);
+	l->is_call = true;
+	connector_port_attach(port, l);
+}
+
+static void call_port_ask(struct flow_port *port) { connector_port_call(port->state); }
+
+const struct flow_call_ops connector_call_ops = { { call_port_check, call_port_open, connector_port_close },
+	call_port_ask };
 
 /* ---- a source ---- */
 

@@ -254,4 +254,4 @@ static void process_link_measure(struct link *l)
 }
 
 const struct link_ops process_link_ops = { process_link_open, process_link_close, process_link_test, process_link_write,
-	process_link_read, process_link_synced, process_link_measure };
+	process_link_read, process_link_synced, process_link_measure, NULL };

@@ -1,26 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The kind "http": a signed request for each message, one after the other. */
+#include "webhook_sink.h"
+
 #include <ctype.h>
 
-#include "link.h"
 #include "thebes/http.h"
-#include "thebes/http_fetch.h"
 #include "thebes/webhook.h"
 
 #define CALL_NS SECONDS(1) /* then the flow acknowledges the finished messages */
 #define RETRY_AFTER_NS_MAX SECONDS(3600)
-enum { HEADERS_BYTES_MAX = 15 * 1024, TOKEN_BYTES_MAX = 4096, ANSWER_BYTES_MAX = 64 * 1024 };
+enum { TOKEN_BYTES_MAX = 4096, ANSWER_BYTES_MAX = 64 * 1024 };
 
-struct hook {
-	struct link *link;        /* borrowed */
-	struct http_fetch *fetch; /* borrowed */
-	struct buf url, key;
-	const struct flow_msg *msgs; /* of the write in progress */
-	size_t count;
-	uint64_t began_ns;
-};
-
-static void hook_set_url(struct hook *h, struct slice path)
+void hook_set_url(struct hook *h, struct slice path)
 {
 	struct slice query = slice_of_str(h->link->definition.url), base = http_split(&query, '?');
 	buf_clear(&h->url);
@@ -99,7 +90,7 @@ static void hook_print_header(struct buf *headers, const char *prefix, struct sl
 	buf_append_str(headers, "\r\n");
 }
 
-static void hook_print_headers(struct buf *headers, const struct hook *h, const struct flow_msg *m)
+void hook_print_headers(struct buf *headers, const struct hook *h, const struct flow_msg *m)
 {
 	const struct connector_definition *d = &h->link->definition;
 	struct slice left = m->header, name, value, type = connector_header_find(m->header, "Content-Type");
@@ -117,10 +108,11 @@ static void hook_print_headers(struct buf *headers, const struct hook *h, const 
 	webhook_sign(headers, buf_slice(&h->key), m->key, m->payload, io_wall_ns(h->link->io));
 }
 
-static void hook_fetch(struct hook *h, const char *method, struct slice headers, struct slice body, http_fetch_fn *done)
+struct http_fetch_request hook_request_of(
+	const struct hook *h, const char *method, struct slice headers, struct slice body)
 {
 	const struct link *l = h->link;
-	const struct http_fetch_request q = { .method = method,
+	return (struct http_fetch_request) { .method = method,
 		.url = buf_slice(&h->url),
 		.headers = headers,
 		.body = body,
@@ -130,23 +122,17 @@ static void hook_fetch(struct hook *h, const char *method, struct slice headers,
 		.is_repeatable = true, /* by its Idempotency-Key */
 		.needs_only_status = true,
 		.memory = l->parts->memory };
-	h->fetch = http_fetch(l->parts->net, &q, done, h);
+}
+
+static void hook_fetch(struct hook *h, const char *method, struct slice headers, struct slice body, http_fetch_fn *done)
+{
+	const struct http_fetch_request q = hook_request_of(h, method, headers, body);
+	h->fetch = http_fetch(h->link->parts->net, &q, done, h);
 }
 
 /* ---- writing ---- */
 
 static void hook_send_next(struct hook *h);
-
-/* The login and the method are the same for all messages, and so is a path that is not computed. An answer about those is not
- * about this message. */
-static bool status_refuses_message(unsigned status, bool has_own_path)
-{
-	static const unsigned of_endpoint[] = { 401, 402, 403, 404, 405, 407, 408, 410, 421, 425, 426, 429 };
-	if (has_own_path && (status == 404 || status == 405 || status == 410)) return true;
-	for (size_t i = 0; i < COUNT_OF(of_endpoint); i++)
-		if (status == of_endpoint[i]) return false;
-	return status / 100 == 4;
-}
 
 static const char *status_hint(unsigned status)
 {
@@ -163,6 +149,24 @@ static struct slice answer_text(struct slice body)
 	return SLICE("(no text)");
 }
 
+void hook_print_refusal(struct buf *to, const struct hook *h, const struct http_fetch_result *r)
+{
+	link_print(h->link, to, "HTTP status %u%s%.*s", r->status, r->body.n ? ": " : "",
+		SLICE_FMT(answer_text(slice_first(r->body, ANSWER_BYTES_MAX))));
+}
+
+void hook_note_trouble(struct hook *h, const struct http_fetch_result *r)
+{
+	struct link *l = h->link;
+	if (r->error != OK) {
+		if (h->trouble.n == 0) buf_append_str(&h->trouble, *r->why ? r->why : "no answer");
+		return;
+	}
+	const uint64_t pause_ns = u64_min(http_fetch_retry_after_ns(r, io_wall_ns(l->io)), RETRY_AFTER_NS_MAX);
+	l->closed_until_ns = u64_max(l->closed_until_ns, io_now_ns(l->io) + pause_ns);
+	if (h->trouble.n == 0) buf_printf(&h->trouble, "HTTP status %u%s", r->status, status_hint(r->status));
+}
+
 static void hook_write_done(void *arg, const struct http_fetch_result *r)
 {
 	struct hook *h = arg;
@@ -173,19 +177,19 @@ static void hook_write_done(void *arg, const struct http_fetch_result *r)
 		link_log(l,
 			"the receiver closed a connection without an answer, so it may have got the message %.*s twice",
 			SLICE_FMT(h->msgs[l->done_count].key));
-	if (r->error != OK) {
-		link_fail(l, "%s", r->why);
-	} else if (class == 2 || status_refuses_message(r->status, l->definition.is_computed)) {
-		if (class == 4)
-			link_reject(l, l->done_count, "HTTP status %u%s%.*s", r->status, r->body.n ? ": " : "",
-				SLICE_FMT(answer_text(r->body)));
-		l->done_count++;
-		hook_send_next(h);
-	} else {
-		l->closed_until_ns =
-			io_now_ns(l->io) + u64_min(http_fetch_retry_after_ns(r, io_wall_ns(l->io)), RETRY_AFTER_NS_MAX);
-		link_fail(l, "HTTP status %u%s", r->status, status_hint(r->status));
+	if (r->error != OK || (class != 2 && !flow_status_refuses_message(r->status, l->definition.is_computed))) {
+		hook_note_trouble(h, r);
+		link_fail(l, "%s", buf_str(&h->trouble));
+		return;
 	}
+	if (class == 4) {
+		struct buf reason = { 0 };
+		hook_print_refusal(&reason, h, r);
+		link_reject(l, l->done_count, "%s", buf_str(&reason));
+		buf_deinit(&reason);
+	}
+	l->done_count++;
+	hook_send_next(h);
 }
 
 static void hook_send_next(struct hook *h)
@@ -198,9 +202,9 @@ static void hook_send_next(struct hook *h)
 		buf_clear(&headers);
 		hook_print_headers(&headers, h, m);
 		hook_set_url(h, connector_resource(&l->definition, m));
-		if (headers.n > HEADERS_BYTES_MAX)
-			link_reject(
-				l, l->done_count++, "its headers have more than %d bytes as HTTP", HEADERS_BYTES_MAX);
+		if (headers.n > HOOK_HEADERS_BYTES_MAX)
+			link_reject(l, l->done_count++, "its headers have more than %d bytes as HTTP",
+				HOOK_HEADERS_BYTES_MAX);
 		else if (l->definition.is_computed && h->url.n > HTTP_URL_BYTES_MAX)
 			link_reject(l, l->done_count++, "its URL has more than %d bytes", HTTP_URL_BYTES_MAX);
 		else
@@ -253,6 +257,7 @@ static void hook_open(struct link *l)
 {
 	struct hook *h = l->state = NEW(struct hook);
 	h->link = l;
+	list_init(&h->calls);
 	bool has_key = webhook_key_decode(&h->key, slice_of_str(l->definition.secret));
 	ASSERT(has_key);
 }
@@ -261,6 +266,8 @@ static void hook_close(struct link *l)
 {
 	struct hook *h = l->state;
 	if (h->fetch) http_fetch_cancel(h->fetch);
+	hook_cancel_calls(h);
+	buf_deinit(&h->trouble);
 	buf_deinit(&h->url);
 	buf_deinit(&h->key);
 	mem_free(h);
@@ -274,7 +281,7 @@ static const struct connector_option hook_options[] = {
 	{ 0 },
 };
 static const struct link_ops hook_ops = {
-	.open = hook_open, .close = hook_close, .test = hook_test, .write = hook_write
+	.open = hook_open, .close = hook_close, .test = hook_test, .write = hook_write, .ask = hook_ask
 };
 const struct connector_kind http_kind = { .name = "http",
 	.schemes = hook_schemes,

@@ -3,6 +3,8 @@
  * flow makes the same checks for each batch. */
 #include "flow_internal.h"
 
+#include "thebes/auth_requests.h"
+#include "thebes/auth_viewer.h"
 #include "thebes/station_messages.h"
 #include "thebes/stored_user.h"
 #include "thebes/wire.h"
@@ -48,6 +50,8 @@ static bool access_deny(const struct access_check *a, struct slice subject)
 
 static bool access_may_read(const struct access_check *a, struct slice stream)
 {
+	const struct auth_session *user = &a->client->session;
+	if (a->access == FLOW_SEE && auth_is_viewer(user) && auth_may_list_groups(user, stream)) return true;
 	struct buf denied = { 0 };
 	bool may = !subject_is_valid(stream) || !subject_is_literal(stream) ||
 		   pump_may_read(a->client, stream, buf_slice(&a->group), &denied) ||
@@ -146,6 +150,8 @@ static bool access_check_definition(const struct access_check *a, const struct f
 							   d->fields, &d->from[i], false, a->error)))
 			return false;
 	if (a->access == FLOW_SEE || (a->access == FLOW_RUN && a->is_owner)) return true;
+	if (d->aggregation.aggregate && !access_check_inbox_name(a)) return false;
+	if (!flow_buckets_check(d, a->client, a->error)) return false;
 	port_init_step(&step, a->flows, d);
 	return access_check_place(a, &d->to, false, d->has_subject ? &d->subject : NULL) &&
 	       access_check_place(a, &d->otherwise, false, NULL) && access_check_port(a, &step);

@@ -2,6 +2,8 @@
 /* Decides what becomes of each message, and builds the headers of outputs. */
 #include "batch.h"
 
+#include "call.h"
+#include "thebes/base/command_words.h"
 #include "thebes/base/text.h"
 #include "thebes/station_messages.h"
 #include "thebes/wire.h"
@@ -13,6 +15,7 @@ void flow_batch_reset(struct flow_batch *b)
 	arena_deinit(&b->texts);
 	arena_init(&b->texts, 0);
 	b->sink = NULL;
+	flow_context_reset(&b->context);
 	b->count = b->routed_count = b->output_count = 0;
 }
 
@@ -20,6 +23,7 @@ void flow_batch_deinit(struct flow_batch *b)
 {
 	arena_deinit(&b->texts);
 	expr_input_free(b->input);
+	flow_context_reset(&b->context);
 	for (size_t i = 0; i < COUNT_OF(b->scratch); i++) buf_deinit(&b->scratch[i]);
 	mem_free(b->items);
 	mem_free(b->outputs);
@@ -80,14 +84,20 @@ struct slice flow_item_reason(
 	struct flow_batch *b, const struct flow_item *item, const struct flow_definition *d, struct slice flow)
 {
 	ptrdiff_t colon = slice_find(item->failure, ':');
-	if (!item->is_stepped || (!d->bucket.n && json_object_size(d->inputs) == 0) || colon < 0) return item->failure;
+	const bool has_lookups = flow_expressions_needs(d, EXPRESSIONS_ELSE | EXPRESSIONS_TARGET | EXPRESSIONS_EDITS) &
+				 EXPR_NEEDS_LOOKUPS;
+	const bool may_quote = (has_lookups && !d->aggregation.aggregate) ||
+			       (item->is_stepped && (d->bucket.n || json_object_size(d->inputs) > 0));
+	if (has_lookups && item->is_misdirected)
+		return SLICE("its computed target or subject does not exist; the log of the flow has the details");
+	if (!may_quote || colon < 0) return item->failure;
 	struct slice rest = slice_from(item->failure, (size_t)colon + 2);
 	ptrdiff_t next = slice_find(rest, ':');
 	if (next > 0 && text_is_error_class(slice_first(rest, (size_t)next))) colon += 2 + next;
 	struct buf *text = &b->scratch[0];
 	buf_clear(text);
-	buf_printf(text, "%.*s; `thebes flow logs %.*s` has the details",
-		SLICE_FMT(slice_first(item->failure, (size_t)colon)), SLICE_FMT(flow));
+	buf_printf(text, "%.*s; `thebes flow logs %s%.*s` has the details",
+		SLICE_FMT(slice_first(item->failure, (size_t)colon)), options_end(flow), SLICE_FMT(flow));
 	return flow_batch_copy(b, buf_slice(text));
 }
 
@@ -188,7 +198,7 @@ static void item_choose_way(struct flow_batch *b, struct flow_item *item, const 
 	}
 	if (expr_input_work(b->input) >= EXPR_WORK_MAX)
 		flow_item_fail(b, item, "the expressions need too much work for this message");
-	else if (place->text.n && item->hops == FLOW_HOPS_MAX)
+	else if ((place->text.n || (matches && b->order)) && item->hops == FLOW_HOPS_MAX)
 		flow_item_fail(b, item, "it has passed %d flows, so they probably form a cycle", FLOW_HOPS_MAX);
 	else if (place->text.n && !place->connector.n && !item->target.n)
 		flow_item_fail(b, item, "the target %.*s has no value for this message", SLICE_FMT(place->text));
@@ -214,14 +224,38 @@ static void item_edit(struct flow_batch *b, struct flow_item *item, const struct
 		edited.payload.p == item->in.payload.p ? edited.payload : flow_batch_copy(b, edited.payload);
 }
 
+/* A tombstone has no fields, and takes nothing back from an aggregate. */
+static void item_make_row(struct flow_batch *b, struct flow_item *item, const struct flow_aggregation *g)
+{
+	const struct aggregate_order order = { item->time_ns, b->order->source, b->order->partition, item->seq };
+	struct buf *encoded = &b->scratch[0];
+	if (item->is_tombstone) return;
+	buf_clear(encoded);
+	const char *problem = aggregate_row_make(g->aggregate, b->input, &order, encoded);
+	if (!problem && g->has_time) {
+		struct slice rest = buf_slice(encoded);
+		struct aggregate_row row;
+		const bool is_row = aggregate_row_take(g->aggregate, &rest, &row);
+		ASSERT(is_row);
+		problem = flow_row_time_problem(g, row.time_ns, item->time_ns);
+		item->is_late = problem && row.time_ns < item->time_ns;
+	}
+	if (problem)
+		flow_item_fail(b, item, "%s", problem);
+	else
+		item->row = flow_batch_copy(b, buf_slice(encoded));
+}
+
 bool flow_batch_route(struct flow_batch *b, const struct flow_definition *d)
 {
-	if (!b->input) b->input = expr_input_new();
+	flow_context_enter(b, d);
 	for (uint64_t work = 0; b->routed_count < b->count && work < TURN_WORK; b->routed_count++) {
 		struct flow_item *item = &b->items[b->routed_count];
-		expr_input_set(b->input, item->in.subject, item->in.header, item->in.payload);
+		if (!flow_context_prepare(b, d, &work)) return false;
 		if (item_read_headers(b, item)) item_choose_way(b, item, d);
 		if (item->way == WAY_TO) item_edit(b, item, d);
+		if (item->way == WAY_TO) call_prepare_item(b, item, d);
+		if (item->way == WAY_TO && b->order) item_make_row(b, item, &d->aggregation);
 		item->is_unreadable = !item->is_tombstone && expr_input_problem(b->input) != NULL;
 		work += MSG_WORK + item->in.header.n + expr_input_work(b->input);
 	}

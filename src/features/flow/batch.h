@@ -4,7 +4,7 @@
 #ifndef THEBES_FLOW_BATCH_H
 #define THEBES_FLOW_BATCH_H
 
-#include "definition.h"
+#include "context.h"
 #include "thebes/old_keys.h"
 
 #define FLOW_ERROR_HEADER "Thebes-Flow-Error" /* in the inbox: the message stands for one that could not be stored */
@@ -15,6 +15,7 @@ enum flow_way { WAY_NONE, WAY_TO, WAY_ELSE };
 struct flow_item {
 	struct flow_msg in, edited;
 	uint64_t seq;
+	struct slice stream; /* that has the message; empty: none */
 	enum flow_way way;
 	struct slice target, key, subject; /* subject: empty unless the flow has one */
 	struct slice resource, option;     /* computed for a connector */
@@ -23,7 +24,11 @@ struct flow_item {
 	bool is_tombstone; /* it has no fields to test or edit */
 	bool is_null;      /* it is a tombstone by its source alone, also for a sink */
 	bool is_unreadable;
-	bool is_stepped; /* the function has got it */
+	struct slice row;    /* encoded, for an aggregate; empty: it has none */
+	bool is_late;        /* for all its windows */
+	bool is_misdirected; /* its failure quotes a computed target or subject */
+	bool is_stepped;     /* the function has got it, or the service has refused it */
+	bool is_dropped;     /* the service has given an empty answer */
 	uint32_t first_output, output_count;
 	/* of a running flow */
 	int64_t time_ns;   /* when it was stored */
@@ -32,6 +37,7 @@ struct flow_item {
 	bool is_resent;
 	bool is_stored; /* by an earlier attempt */
 	struct flow_destination *destination;
+	unsigned partition; /* of the target, from 0 */
 };
 
 /* Zeroed before flow_batch_reset. */
@@ -43,7 +49,9 @@ struct flow_batch {
 	size_t output_count, output_capacity;
 	struct arena texts;
 	struct expr_input *input; /* owned */
+	struct flow_context context;
 	struct buf scratch[2];
+	const struct aggregate_order *order; /* borrowed: the source and partition of rows. NULL: none are made */
 	const struct flow_port *sink; /* borrowed: has the rules for computed resources. NULL: they are not computed */
 };
 void flow_batch_reset(struct flow_batch *b);
@@ -58,14 +66,15 @@ void flow_item_fail(struct flow_batch *b, struct flow_item *item, const char *fo
 struct slice flow_item_reason(
 	struct flow_batch *b, const struct flow_item *item, const struct flow_definition *d, struct slice flow);
 /* Chooses the ways and makes the edits, for about half a millisecond. Returns true when all items have theirs. The way,
- * the target and the key depend only on the message and on flow_definition_route. */
+ * the target and the key depend only on the message, the context and flow_definition_route. After false, the context
+ * may be waiting, or have trouble. */
 must_check bool flow_batch_route(struct flow_batch *b, const struct flow_definition *d);
 /* Adds an output with the headers that the target gets. `is_borrowed`: its payload outlives the batch. */
 void flow_batch_output(struct flow_batch *b, struct flow_item *item, struct flow_msg output, bool is_borrowed);
 
 static inline bool flow_item_is_open(const struct flow_item *item)
 {
-	return item->way != WAY_NONE && !item->failure.n && !item->is_stored;
+	return item->way != WAY_NONE && !item->failure.n && !item->is_stored && !item->is_dropped;
 }
 
 /* ---- keys.c ---- */
@@ -104,6 +113,11 @@ struct flow_port_owner {
 	uint32_t epoch;             /* of a sink's messages */
 	struct flow_intake *intake; /* borrowed; of a source */
 	struct source_watch *watch; /* borrowed; of a source or a probe */
+	/* of a step */
+	const struct flow_definition *definition; /* borrowed, like the next two */
+	const struct flows *flows;
+	const struct flow_run *run; /* NULL: the flow is only tested */
+	struct call_step *call;     /* owned; NULL before the first call */
 };
 /* These set the port's names, which are borrowed. */
 void port_init_step(struct flow_port_owner *o, const struct flows *flows, const struct flow_definition *d);
@@ -116,8 +130,9 @@ void port_find_rules(struct flow_port_owner *o, struct flow_batch *b);
 void port_open(struct flow_port_owner *o);  /* unless it is open; port_check has passed */
 void port_close(struct flow_port_owner *o); /* frees its memory; it can be opened again */
 void port_end(struct flow_port_owner *o, enum port_outcome outcome);
-/* Both return false if the batch has nothing for them. A step may shorten the batch. */
+/* These return false if the batch has nothing for them. A step may shorten the batch. */
 must_check bool port_run_step(struct flow_port_owner *o, struct flow_batch *b);
+must_check bool port_run_function(struct flow_port_owner *o, struct flow_batch *b); /* the step without its call */
 must_check bool port_write_sink(struct flow_port_owner *o, struct flow_batch *b, const struct sink_keys *keys);
 
 #endif

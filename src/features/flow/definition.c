@@ -2,6 +2,7 @@
 /* Checks and compiles the fields of a flow (docs/use/flows.md). */
 #include "definition.h"
 
+#include "call.h"
 #include "thebes/js_json.h"
 #include "thebes/wire.h"
 
@@ -67,7 +68,7 @@ static bool expression_parse(
 	struct expr_error error;
 	if (!text) return true;
 	if (!json_is_string(text)) return js_error_set(e, JS_FLOW_INVALID, "%s must be text", key);
-	*out = expr_compile(json_slice(text), use, &error);
+	*out = expr_compile(json_slice(text), use | EXPR_WITH_LOOKUPS, &error);
 	return *out || flow_expression_refuse(e, key, &error);
 }
 
@@ -133,8 +134,8 @@ static bool subject_parse(struct flow_definition *d, struct js_error *e)
 static bool keys_are_known(json_t *fields, struct js_error *e)
 {
 	static const char *const known[] = { "from", "where", "to", "else", "key", "subject", "set", "remove",
-		"function", "inputs", "bucket", "start", "since", "paused", "description", FLOW_NAMING_KEY,
-		"computed" };
+		"function", "inputs", "bucket", "call", "into", "parallel", "start", "since", "paused", "description",
+		FLOW_NAMING_KEY, FLOW_AGGREGATION_KEYS, "computed", "run_as" };
 	const char *key;
 	json_t *value;
 	json_object_foreach(fields, key, value)
@@ -160,8 +161,8 @@ bool flow_definition_init(struct flow_definition *d, const json_t *fields, struc
 		!target_parse(d, e) || !place_parse(&d->otherwise, "else", json_object_get(fields, "else"), e) ||
 		!expression_parse(&d->where, fields, "where", EXPR_CONDITION, e) ||
 		!expression_parse(&d->key, fields, "key", EXPR_VALUE, e) || !edits_parse(d, "set", EXPR_SET, e) ||
-		!edits_parse(d, "remove", EXPR_REMOVE, e) || !subject_parse(d, e) || !step_parse(d, e) ||
-		!start_parse(d, e) ||
+		!edits_parse(d, "remove", EXPR_REMOVE, e) || !subject_parse(d, e) || !call_definition_parse(d, e) ||
+		!step_parse(d, e) || !start_parse(d, e) || !flow_aggregation_parse(&d->aggregation, fields, e) ||
 		!line_parse(json_object_get(fields, "description"), "description", &description, e))
 		return false;
 	if (d->otherwise.text.n && !d->where) return js_error_set(e, JS_FLOW_INVALID, "else needs where");
@@ -176,7 +177,10 @@ void flow_definition_deinit(struct flow_definition *d)
 	flow_template_deinit(&d->subject);
 	expr_free(d->where);
 	expr_free(d->key);
+	expr_free(d->aggregation.having);
+	expr_free(d->call.into);
 	expr_edits_free(d->edits);
+	aggregate_free(d->aggregation.aggregate);
 	json_decref(d->fields);
 	*d = (struct flow_definition) { 0 };
 }
@@ -236,6 +240,10 @@ json_t *flow_fields_merge(const struct object *old, const json_t *change, int64_
 	(void)json_object_del(copy, FLOW_NAMING_KEY);
 	if (to && !json_equal(to, json_object_get(fields, "to")) && !json_object_get(copy, "computed"))
 		(void)json_object_set_new(copy, "computed", json_true());
+	if (value_is_nothing(json_object_get(copy, "call"))) {
+		(void)json_object_del(fields, "into");
+		(void)json_object_del(fields, "parallel");
+	}
 	json_object_foreach(copy, key, value)
 	{
 		if (value_is_nothing(value))
@@ -247,6 +255,8 @@ json_t *flow_fields_merge(const struct object *old, const json_t *change, int64_
 		slice_find(flow_place_of(reply_slice(fields, "to")).resource, '{') < 0)
 		(void)json_object_del(fields, "computed");
 	const json_t *start = json_object_get(copy, "start");
+	if (start && slice_eq(json_slice(start), SLICE("first"))) /* earlier versions read only "all" */
+		(void)json_object_set_new(fields, "start", json_string("all"));
 	if (start && !value_is_nothing(start)) {
 		struct buf time = { 0 };
 		js_json_time_print(&time, now_ns);

@@ -3,6 +3,7 @@
 #ifndef THEBES_FLOW_DEFINITION_H
 #define THEBES_FLOW_DEFINITION_H
 
+#include "thebes/aggregate.h"
 #include "thebes/expr.h"
 #include "thebes/flow.h"
 #include "thebes/flow_ports.h"
@@ -39,6 +40,37 @@ void flow_place_deinit(struct flow_place *p);
 struct flow_place flow_place_of(struct slice text);           /* without compiling its name */
 struct slice flow_place_identity(const struct flow_place *p); /* its text without the options of a connector */
 
+/* ---- aggregation.c ---- */
+
+#define FLOW_AGGREGATION_KEYS "select", "group_by", "having", "window", "every", "time", "grace", "max_keys"
+
+struct flow_aggregation {
+	struct aggregate *aggregate; /* owned; NULL: the flow does not aggregate */
+	int64_t window_ns;           /* 0: running totals */
+	int64_t every_ns;            /* 0: window_ns */
+	int64_t grace_ns;
+	uint64_t max_keys;   /* in all open windows together */
+	struct expr *having; /* owned; only one with lookup(), which is the `where` of the results */
+	bool has_time;
+};
+/* Fills a zeroed struct. Returns false with *e set. */
+must_check bool flow_aggregation_parse(struct flow_aggregation *g, const json_t *fields, struct js_error *e);
+/* Return the fields that apply to the messages of the sources, and to the results. Both are definitions. */
+must_check json_t *flow_fields_of_inputs(const json_t *fields);
+must_check json_t *flow_fields_of_results(const json_t *fields);
+/* Returns a hash of the fields of flow_state_difference; 0 if the flow does not aggregate. Inboxes store it. */
+uint64_t flow_state_hash(const json_t *fields);
+/* Returns NULL, or the reason of the dead letter: the row is late for all its windows, or from the future. */
+const char *flow_row_time_problem(const struct flow_aggregation *g, int64_t time_ns, int64_t stored_ns);
+
+/* ---- definition.c ---- */
+
+struct call_definition {
+	struct slice connector, resource; /* connector: empty without a call; FLOW_CALL_NATS for a subject */
+	struct expr *into;                /* owned; NULL: the answer replaces the payload */
+	uint64_t parallel;
+};
+
 /* Slices are borrowed from `fields`. */
 struct flow_definition {
 	json_t *fields; /* shared (ref) */
@@ -46,10 +78,12 @@ struct flow_definition {
 	size_t from_count;
 	struct expr *where, *key; /* owned, like `edits`; may be NULL */
 	struct expr_edits *edits;
+	struct flow_aggregation aggregation;
 	struct flow_template subject;
 	bool has_subject, is_paused;
 	struct slice function, bucket;
 	const json_t *inputs;
+	struct call_definition call;
 	uint64_t start_seq;
 	int64_t start_ns, since_ns;
 };
@@ -77,6 +111,7 @@ void flow_sources_print(struct buf *names, const struct stations *stations, stru
 bool flow_has_outside_source(const json_t *fields);
 /* Takes the next name from such a list. Returns false at its end. */
 must_check bool flow_names_next(struct slice *names, struct slice *name);
+size_t flow_names_count(struct slice names);
 
 void flow_inbox_describe(struct buf *b, const struct object *o);
 

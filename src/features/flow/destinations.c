@@ -65,6 +65,12 @@ static bool target_is_computed(const struct flow_run *r, const struct flow_item 
 	return (item->way == WAY_TO ? &r->definition.to : &r->definition.otherwise)->name.value_count > 0;
 }
 
+static void item_fail_misdirected(struct flow_run *r, struct flow_item *item, struct buf *why)
+{
+	item->is_misdirected = !item->failure.n;
+	flow_item_fail(&r->batch, item, "%s", buf_str(why));
+}
+
 /* Leaves *out NULL for an item that has failed, or that the plan which is being settled has never placed. */
 static enum placing target_find(struct flow_run *r, struct flow_item *item, struct flow_target **out, struct buf *why)
 {
@@ -80,7 +86,7 @@ static enum placing target_find(struct flow_run *r, struct flow_item *item, stru
 		buf_append_str(why, "there is no station or stream ");
 		buf_append_clean(why, item->target);
 		if (!target_is_computed(r, item)) return PLACING_WAITS;
-		flow_item_fail(&r->batch, item, "%s", buf_str(why));
+		item_fail_misdirected(r, item, why);
 		buf_clear(why);
 		return PLACING_DONE;
 	}
@@ -150,7 +156,7 @@ static bool destination_takes(
 		buf_printf(why, "stream %s does not have the subject ", buf_str(&destination->stream));
 		buf_append_clean(why, item->subject);
 		if (r->definition.subject.value_count == 0) return false;
-		flow_item_fail(&r->batch, item, "%s", buf_str(why));
+		item_fail_misdirected(r, item, why);
 		buf_clear(why);
 		return true;
 	}
@@ -162,7 +168,7 @@ static bool destination_takes(
 	buf_printf(why, "stream %s has no subject without wildcards: give the flow a subject",
 		buf_str(&destination->stream));
 	if (!target_is_computed(r, item)) return false;
-	flow_item_fail(&r->batch, item, "%s", buf_str(why));
+	item_fail_misdirected(r, item, why);
 	buf_clear(why);
 	destination->round = 0;
 	return true;
@@ -188,6 +194,7 @@ enum placing destinations_place(struct flow_run *r, struct buf *why)
 {
 	struct flow_batch *b = &r->batch;
 	r->used_count = 0;
+	if (!choices_begin(r)) return PLACING_NEEDS_PLAN;
 	for (size_t i = 0; i < b->count; i++) {
 		struct flow_item *item = &b->items[i];
 		struct flow_target *target;
@@ -200,11 +207,12 @@ enum placing destinations_place(struct flow_run *r, struct buf *why)
 		}
 		if (placing != PLACING_DONE) return placing;
 		if (!target) continue;
-		item->destination =
-			destination_find(r, target, flow_item_partition(item, target->layout, r->partition));
+		if (!r->is_settling || !r->plan.choices)
+			item->partition = flow_item_partition(item, target->layout, r->partition);
+		item->destination = destination_find(r, target, item->partition);
 		destination_use(r, item->destination, item->is_resent);
 		if (!r->is_settling && !item->failure.n && !destination_takes(r, item->destination, item, why))
 			return PLACING_WAITS;
 	}
-	return PLACING_DONE;
+	return choices_record(r) ? PLACING_DONE : PLACING_NEEDS_PLAN;
 }

@@ -19,9 +19,13 @@ struct flows {
 	const struct flow_step_ops *step;
 	const struct flow_source_ops *source;
 	const struct flow_sink_ops *sink;
+	const struct flow_call_ops *caller;
+	const struct conf *conf; /* borrowed */
 	void *step_context, *connector_context;
-	struct flow_sweep *sweep; /* owned */
-	unsigned probe_count;     /* in progress */
+	struct flow_sweep *sweep;                  /* owned */
+	uint64_t state_bytes, charged_state_bytes; /* of all aggregators; the part in the memory budget */
+	struct list stopped_aggregators;
+	unsigned probe_count; /* in progress */
 };
 
 static inline struct flows *flows_of(const struct task_kind *kind)
@@ -78,6 +82,7 @@ struct flow_plan {
 	uint64_t generation; /* of the origins; 0: there is no plan yet */
 	json_t *route;       /* owned, like the other values: flow_definition_route */
 	json_t *targets;     /* the layout of each name to which it may have written */
+	json_t *choices;     /* see choices.c; NULL: the route always chooses the same */
 	/* The resent dead letters that are being written, as [id, resends]. Their positions follow resent_base. */
 	json_t *resent;
 	uint64_t resent_base;
@@ -120,7 +125,16 @@ struct flow_destination {
 	uint64_t round;
 };
 
-enum run_phase { RUN_IDLE, RUN_CHECKING, RUN_ROUTING, RUN_LOCATING, RUN_STEPPING, RUN_WRITING, RUN_SINKING };
+enum run_phase {
+	RUN_IDLE,
+	RUN_CHECKING,
+	RUN_ROUTING,
+	RUN_LOCATING,
+	RUN_STEPPING,
+	RUN_WRITING,
+	RUN_SINKING,
+	RUN_FEEDING
+};
 
 struct flow_run {
 	struct task *task; /* borrowed, like the next two */
@@ -151,13 +165,19 @@ struct flow_run {
 	struct sink_keys keys;                          /* of the round */
 	struct source_watch *watches[FLOW_SOURCES_MAX]; /* owned, like the next */
 	struct flow_intake *intakes[FLOW_SOURCES_MAX];
-	struct buf trouble; /* why it waits */
+	struct flow_feeder *feeder;         /* owned: on a source of an aggregate; else NULL */
+	struct flow_aggregator *aggregator; /* likewise, on its inbox */
+	struct buf trouble;                 /* why it waits */
+	uint64_t given_up_seq; /* becomes a dead letter when the batch is settled, unless it is stored; 0: none */
+	struct buf given_up_reason;
 	uint64_t retry_ns;
 	struct io_timer timer;
 };
 uint64_t flow_epoch(const struct object *o, const struct flow_definition *d, bool is_inbox); /* of its pumps */
 void run_start(struct task *t, const struct object *o);
 void run_stop(struct task *t);
+/* Returns NULL if the run will give up the message, else why not. */
+const char *run_give_up(struct flow_run *r, uint64_t seq, struct slice reason);
 void run_resume(struct flow_run *r, uint64_t delay_ns);
 void run_log(const struct flow_run *r, enum diag_level level, const char *event, struct slice text); /* of the server */
 /* Sets *trouble, and logs it unless it is the same. Empty: it has ended. */
@@ -176,12 +196,20 @@ static inline struct origin_writer *item_writer(const struct flow_item *item)
 	return &item->destination->writers[item->is_resent].writer;
 }
 
+/* choices.c. The first two come before and after the placing, and return false if the plan has to be settled. */
+must_check bool choices_begin(struct flow_run *r);
+must_check bool choices_record(struct flow_run *r);
+void choices_replay(struct flow_run *r); /* before the routing of a round that settles */
+
 struct flow_intake *intake_new(struct source_watch *watch); /* borrows it */
 void intake_free(struct flow_intake *in);                   /* NULL allowed */
 struct slice intake_trouble(const struct flow_intake *in);  /* NULL allowed */
 /* Of a source that gets only what happens after its first position. A paused flow makes one attempt to store that. */
 enum intake_beginning { INTAKE_BEGUN, INTAKE_BEGINS, INTAKE_NOT_BEGUN };
 enum intake_beginning intake_beginning_of(const struct flow_intake *in); /* NULL allowed */
+
+/* window/aggregator.c: returns false unless the run, which may be NULL, has loaded the state of an aggregate. */
+must_check bool flow_window_figures_of(const struct flow_run *r, struct flow_window_figures *f);
 
 /* claims.c */
 struct flow_source_facts source_facts_of(

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The flows of a node: their kind of task, and the beginning and end of queries. */
 #include "flow_internal.h"
+#include "window/window.h"
 
 static void flow_streams(const struct stations *stations, const struct object *o, struct buf *names)
 {
@@ -25,6 +26,7 @@ struct flows *flows_new(struct stations *stations, struct catalogue *catalogue, 
 		.tasks = tasks };
 	map_init(&flows->activities, stations->auth->seed, flow_activity_key);
 	list_init(&flows->queries);
+	list_init(&flows->stopped_aggregators);
 	tasks_add_kind(tasks, &flows->kind);
 	flows->sweep = flow_sweep_new(flows);
 	return flows;
@@ -39,6 +41,7 @@ void flows_free(struct flows *flows)
 		(void)js_error_set(&q->error, JS_UNAVAILABLE, NULL);
 		q->done(q);
 	}
+	aggregators_free_stopped(flows);
 	flow_sweep_free(flows->sweep);
 	for (size_t at = 0; (activity = map_next(&flows->activities, &at)) != NULL;) flow_activity_free(activity);
 	map_deinit(&flows->activities);

@@ -32,14 +32,16 @@ static void walk_place(struct target_walk *w, const struct flow_place *p)
 
 static void walk_message(struct target_walk *w, const struct flow_definition *d, const struct stream_msg *m)
 {
-	struct flow_batch b = { 0 };
+	struct flow_batch b = { .context = { .stations = w->stations, .account = station_account(w->source)->name } };
 	struct buf external = { 0 };
 	unsigned number;
 	flow_batch_reset(&b);
 	struct flow_item *item = flow_batch_add(
 		&b, m->seq, (struct flow_msg) { .subject = m->subject, .header = m->header, .payload = m->payload });
 	flow_item_note_source(item, w->source);
-	while (!flow_batch_route(&b, d)) continue;
+	item->stream = station_stream_name(w->source);
+	item->time_ns = m->time_ns;
+	while (!flow_batch_route(&b, d) && !b.context.trouble.n) continue;
 	station_name_external(&external, station_stream_name(w->source), &number);
 	const struct flow_layout layout = flow_layout_of(w->stations, station_account(w->source)->name, item->target);
 	if (item->way != WAY_NONE && item->target.n && layout.partitions)
@@ -61,10 +63,14 @@ void flows_each_target(struct flows *flows, const struct station *source, const 
 		if (!tasks_find(flows->tasks, FLOW_KIND, account, objects[i]->name, station_stream_name(source)))
 			continue;
 		json_t *fields = flow_object_fields(objects[i]);
-		bool is_valid = flow_definition_init(&d, fields, &e);
-		if (is_valid && m) walk_message(&w, &d, m);
-		if (is_valid && !m) walk_place(&w, &d.to);
-		if (is_valid && !m) walk_place(&w, &d.otherwise);
+		bool is_valid =
+			flow_definition_init(&d, fields, &e) && !d.aggregation.aggregate; /* no result has one input */
+		/* A bucket may have changed since. */
+		const bool is_routed =
+			is_valid && m && !(flow_expressions_needs(&d, EXPRESSIONS_ROUTE) & EXPR_NEEDS_LOOKUPS);
+		if (is_routed) walk_message(&w, &d, m);
+		if (is_valid && !is_routed) walk_place(&w, &d.to);
+		if (is_valid && !is_routed) walk_place(&w, &d.otherwise);
 		flow_definition_deinit(&d);
 		json_decref(fields);
 	}

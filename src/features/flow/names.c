@@ -82,16 +82,34 @@ bool flow_names_next(struct slice *names, struct slice *name)
 	return true;
 }
 
+size_t flow_names_count(struct slice names)
+{
+	size_t count = 0;
+	for (struct slice name; flow_names_next(&names, &name);) count++;
+	return count;
+}
+
+/* With a new start an aggregate has another description, so the sweep replaces its inbox. */
 void flow_inbox_describe(struct buf *b, const struct object *o)
 {
+	json_t *fields = flow_object_fields(o);
 	buf_printf(b, INBOX_DESCRIPTION "%llu", (unsigned long long)o->first_revision);
+	if (flow_aggregates(fields)) {
+		const struct slice since = reply_slice(fields, "since");
+		const struct slice source = json_slice(json_array_get(json_object_get(fields, "from"), 0));
+		if (since.n) buf_printf(b, ", since %.*s", SLICE_FMT(since));
+		buf_printf(b, INBOX_AGGREGATE_FORMAT, (unsigned long long)flow_state_hash(fields), SLICE_FMT(source));
+	}
+	json_decref(fields);
 }
 
 bool flow_inbox_is_of(const struct station *s, const struct object *o)
 {
 	struct buf wanted = { 0 };
 	flow_inbox_describe(&wanted, o);
-	bool is_same = slice_eq_str(buf_slice(&wanted), station_listed_config(s)->description);
+	const struct slice found = slice_of_str(station_listed_config(s)->description);
+	bool is_same = inbox_is_unclaimed(s) ? slice_eq(inbox_aggregate(buf_slice(&wanted)), inbox_aggregate(found))
+					     : slice_eq(buf_slice(&wanted), found);
 	buf_deinit(&wanted);
 	return is_same;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides as which user a flow runs after a change. */
+#include "definition.h"
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
 #include "thebes/js_reply.h"
@@ -18,8 +19,9 @@ static bool owner_may_save_flow(const struct api_request *r, const struct object
  * it at something that its owner may not use. */
 bool flow_changes_owner(const struct api_request *r, const struct object *old, const json_t *fields)
 {
-	static const char *const places[] = { "from", "to", "else", "subject", "function", "bucket", NULL };
-	static const char *const steps[] = { "where", "key", "set", "remove", "inputs", "start", "since", NULL };
+	static const char *const places[] = { "from", "to", "else", "subject", "function", "bucket", "call", NULL };
+	static const char *const steps[] = { "where", "key", "set", "remove", "inputs", "into", "parallel", "start",
+		"since", "computed", FLOW_AGGREGATION_KEYS, NULL };
 	json_t *before = js_json_load(old->json, &(struct js_error) { 0 });
 	bool moves = api_fields_differ(before, fields, places),
 	     has_other_steps = api_fields_differ(before, fields, steps);

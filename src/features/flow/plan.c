@@ -22,6 +22,7 @@ void plan_init(struct flow_plan *p, struct slice memo)
 	*p = (struct flow_plan) { .generation = json_count(json_object_get(root, "generation")),
 		.route = member_or(root, "route", json_object()),
 		.targets = member_or(root, "targets", json_object()),
+		.choices = json_incref(json_object_get(root, "choices")),
 		.resent = member_or(root, "resent", json_array()),
 		.resent_base = json_count(json_object_get(root, "resent_base")),
 		.ranges = member_or(root, "missed_ranges", json_array()),
@@ -36,6 +37,7 @@ void plan_deinit(struct flow_plan *p)
 	json_decref(p->route);
 	json_decref(p->targets);
 	json_decref(p->resent);
+	json_decref(p->choices);
 	json_decref(p->ranges);
 	*p = (struct flow_plan) { 0 };
 }
@@ -45,6 +47,7 @@ void plan_print(struct buf *b, const struct flow_plan *p)
 	json_t *root = json_pack("{s:I,s:O,s:O,s:O,s:I,s:O,s:I}", "generation", (json_int_t)p->generation, "route",
 		p->route, "targets", p->targets, "resent", p->resent, "resent_base", (json_int_t)p->resent_base,
 		"missed_ranges", p->ranges, "missed", (json_int_t)p->missed_count);
+	if (p->choices) (void)json_object_set(root, "choices", p->choices);
 	if (p->missed_ns) (void)json_object_set_new(root, "missed_ns", json_integer(p->missed_ns));
 	bool is_printed = json_dump_append(b, root, JSON_COMPACT);
 	ASSERT(is_printed);
@@ -65,6 +68,8 @@ void plan_renew(struct flow_plan *p, const struct flow_definition *d, uint64_t g
 	json_decref(p->route);
 	p->route = flow_definition_route(d);
 	(void)json_object_clear(p->targets);
+	json_decref(p->choices);
+	p->choices = NULL;
 	(void)json_array_clear(p->resent);
 	p->resent_base = 0;
 	p->is_changed = true;

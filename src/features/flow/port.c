@@ -2,6 +2,7 @@
 /* The flow's side of its ports (thebes/flow_ports.h). */
 #include "flow_internal.h"
 
+#include "call.h"
 #include "thebes/auth_accounts.h"
 
 void flows_set_step(struct flows *flows, const struct flow_step_ops *ops, void *context)
@@ -22,6 +23,8 @@ void port_init_step(struct flow_port_owner *o, const struct flows *flows, const 
 {
 	o->ops = flows->step ? &flows->step->port : NULL;
 	o->noun = "function";
+	o->definition = d;
+	o->flows = flows;
 	o->port = (struct flow_port) { .context = flows->step_context,
 		.name = d->function,
 		.bucket = d->bucket,
@@ -52,6 +55,7 @@ void port_bind(struct flow_port_owner *o, struct local_client *client, struct sl
 
 bool port_check(const struct flow_port_owner *o, struct js_error *e)
 {
+	if (!call_step_check(o, e)) return false;
 	if (o->port.name.n == 0) return true;
 	if (!o->ops) return js_error_set(e, JS_FLOW_INVALID, "there is no %s %.*s", o->noun, SLICE_FMT(o->port.name));
 	return o->ops->check(&o->port, e);
@@ -75,6 +79,7 @@ void port_open(struct flow_port_owner *o)
 
 void port_close(struct flow_port_owner *o)
 {
+	call_step_close(o);
 	if (o->is_open) o->ops->close(&o->port);
 	if (o->io) io_timer_stop(o->io, &o->timer);
 	buf_deinit(&o->reason);
@@ -127,6 +132,11 @@ static bool port_begin(struct flow_port_owner *o, struct flow_batch *b)
 }
 
 bool port_run_step(struct flow_port_owner *o, struct flow_batch *b)
+{
+	return call_step_start(o, b) || port_run_function(o, b);
+}
+
+bool port_run_function(struct flow_port_owner *o, struct flow_batch *b)
 {
 	o->count = 0;
 	for (size_t i = 0; o->port.name.n && i < b->count; i++)

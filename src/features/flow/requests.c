@@ -4,9 +4,12 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "flow_internal.h"
 #include "thebes/api_cluster.h"
+#include "thebes/api_run_as.h"
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
+#include "thebes/flow_call.h"
 #include "thebes/flow_ports.h"
 #include "thebes/js_reply.h"
 #include "thebes/requests/flow.h"
@@ -73,6 +76,7 @@ static void flow_call_answer(struct flow_query *q)
 bool api_rights_flows(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, OBJECTS_FORMAT_LEVEL);
+	api_run_as_grant(q, rights);
 	return refusal ? js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal) : api_rights_sender(q, rights, e);
 }
 
@@ -189,6 +193,41 @@ void api_flow_status(struct api_request *r)
 
 /* ---- changing ---- */
 
+/* Returns false with r->error set. */
+static bool flow_give_up_begin(struct api_request *r, struct slice name, struct slice reason)
+{
+	struct flows *flows = r->api->flows;
+	const struct object *o = object_find(r->api->catalogue, SLICE(FLOW_KIND), r->account->name, name);
+	if (!o) return js_error_set(&r->error, JS_FLOW_NOT_FOUND, "%.*s", SLICE_FMT(name));
+	if (!flow_object_allows(flows, &flow_call_of(r)->query.client, o, FLOW_RUN, &r->error)) return false;
+	const struct task *t = tasks_find(flows->tasks, FLOW_KIND, o->account, name, slice_of_str(r->stream));
+	const char *problem = t && t->phase == TASK_RUNNING && task_station(t)
+				      ? run_give_up(t->state, r->seq, reason)
+				      : "the flow does not run: `thebes flow info` shows why";
+	return !problem || js_error_set(&r->error, JS_DEAD_LETTER_REQUEST, "%s", problem);
+}
+
+/* Names a stream and the flow's group. The sender polls the outcome with DLS.REFUSE. */
+void api_flow_give_up(struct api_request *r)
+{
+	struct slice reason = SLICE_NULL;
+	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "reason", JS_TEXT, &reason } };
+	const struct slice group = slice_of_str(r->consumer);
+	const bool is_of_flow = slice_has_prefix(group, SLICE(FLOW_PREFIX));
+	struct buf fields = { 0 };
+	json_t *root;
+	if (!flow_call_new(r) || !api_body(r, params, COUNT_OF(params), &root)) return;
+	if (!is_of_flow) {
+		api_refuse(r, JS_DEAD_LETTER_REQUEST, "the group belongs to no flow");
+	} else if (flow_give_up_begin(r, slice_from(group, strlen(FLOW_PREFIX)), reason)) {
+		json_put_str(&fields, "state", "pending");
+		api_answer(r, &fields);
+	} else {
+		api_fail(r);
+	}
+	json_decref(root);
+}
+
 static void flow_on_spread(struct api_request *r)
 {
 	struct buf fields = { 0 };
@@ -253,7 +292,9 @@ static bool flow_may_change(struct api_request *r, const struct object *old, jso
 {
 	struct local_client *client = &flow_call_of(r)->query.client;
 	bool only_pauses = old && json_object_size(change) == 1 && json_object_get(change, "paused");
-	return flow_check(slice_of_str(r->stream), fields, &r->error) && flow_fits_format_level(r, fields) &&
+	return flow_check(slice_of_str(r->stream), fields, &r->error) &&
+	       flow_call_fits_level(fields, r->api->stations, &r->error) && flow_fits_format_level(r, fields) &&
+	       flow_expressions_fit_level(fields, r->api->stations, &r->error) &&
 	       (!old || flow_object_allows(r->api->flows, client, old, FLOW_RUN, &r->error)) &&
 	       (only_pauses ||
 		       flow_allows(r->api->flows, client, slice_of_str(r->stream), fields, FLOW_SAVE, &r->error));
@@ -271,25 +312,62 @@ static bool flow_is_expected(struct api_request *r, const struct object *old, js
 	       js_error_set(&r->error, JS_OBJECT_REVISION, "%llu", (unsigned long long)revision);
 }
 
+static bool flow_count_inbox(struct flow_call *c, const struct object *o);
+
+/* A new start replaces the inbox of a flow that aggregates, with the results in it. Returns as flow_count_inbox does. */
+static bool flow_count_results(struct flow_call *c, const struct object *old, const json_t *fields)
+{
+	if (!old || !flow_aggregates(fields) || c->is_inbox_empty) return false;
+	json_t *before = flow_object_fields(old);
+	const bool keeps_start = slice_eq(reply_slice(before, "since"), reply_slice(fields, "since"));
+	json_decref(before);
+	return !keeps_start && flow_count_inbox(c, old);
+}
+
+/* Returns false with r->error set. Pausing works whatever a named user has lost. */
+static bool flow_settle_owner(struct api_request *r, const struct object *old, const json_t *change,
+	const json_t *fields, struct slice *owner)
+{
+	const json_t *only_paused = old && json_object_size(change) == 1 ? json_object_get(change, "paused") : NULL;
+	*owner = json_is_false(only_paused) ? api_resumed_flow_owner(r, old)
+					    : api_object_owner(r, old, fields, flow_changes_owner);
+	buf_clear(&r->change.details); /* the handler may run twice */
+	if (!api_run_as_put(r, old, fields, owner)) return false;
+	if (only_paused || !json_object_get(fields, RUN_AS_KEY)) return true;
+	struct local_client user = { 0 };
+	if (!local_open_as_user(&user, r->api->stations->locals, r->account, *owner))
+		return js_error_set(&r->error, JS_FLOW_INVALID,
+			"its user %.*s does not exist: name another with --run-as", SLICE_FMT(*owner));
+	const bool may = flow_allows(r->api->flows, &user, slice_of_str(r->stream), fields, FLOW_SAVE, &r->error);
+	local_close(&user);
+	if (may) return true;
+	const struct js_error cause = r->error;
+	return js_error_set(
+		&r->error, JS_STATION_DENIED, "the flow cannot run as %.*s: %s", SLICE_FMT(*owner), cause.text);
+}
+
 static void flow_put(struct api_request *r, const struct object *old)
 {
 	json_t *change = flow_body_load(r);
 	bool is_good = change && flow_is_expected(r, old, change);
+	const bool accepts_loss = json_is_true(json_object_get(change, "accept_loss"));
+	(void)json_object_del(change, "accept_loss");
 	json_t *fields = is_good ? flow_fields_merge(old, change, io_wall_ns(r->api->io)) : NULL;
-	if (is_good && flow_may_change(r, old, change, fields) &&
-		flow_naming_complete(fields, old, r->api->stations, &r->error)) {
+	struct slice owner = SLICE_NULL;
+	is_good = is_good && flow_may_change(r, old, change, fields) &&
+		  flow_settle_owner(r, old, change, fields, &owner) &&
+		  flow_aggregation_allows(fields, old, r->api->stations, &r->error) &&
+		  flow_naming_complete(fields, old, r->api->stations, &r->error);
+	if (!is_good) {
+		api_fail(r);
+	} else if (accepts_loss || !flow_count_results(flow_call_of(r), old, fields)) {
 		struct object_change put = flow_change_of(r, old);
 		char *text = json_dumps(fields, JSON_COMPACT);
-		bool only_resumes =
-			old && json_object_size(change) == 1 && json_is_false(json_object_get(change, "paused"));
 		put.json = slice_of_str(text);
-		put.changed_by = only_resumes ? api_resumed_flow_owner(r, old)
-					      : api_object_owner(r, old, fields, flow_changes_owner);
+		put.changed_by = owner;
 		if (old) flow_call_of(r)->left_claims = flow_claims_new(r->api->flows, old, fields);
 		object_put(r->api->catalogue, &put, &flow_call_of(r)->req);
 		free(text);
-	} else {
-		api_fail(r);
 	}
 	json_decref(change);
 	json_decref(fields);

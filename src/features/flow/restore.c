@@ -65,8 +65,10 @@ bool flow_restored_has_sink(const struct catalogue *catalogue, struct slice acco
 }
 
 void flow_restored_inbox_describe(
-	struct buf *b, const struct catalogue *catalogue, struct slice account, struct slice stream)
+	struct buf *b, const struct catalogue *catalogue, struct slice account, struct slice stream, struct slice saved)
 {
 	const struct object *o = flow_of_name(catalogue, account, stream);
+	const size_t start = b->n;
 	if (o) flow_inbox_describe(b, o);
+	if (!slice_eq(inbox_aggregate(slice_from(buf_slice(b), start)), inbox_aggregate(saved))) b->n = start;
 }

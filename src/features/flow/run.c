@@ -5,11 +5,14 @@
  *              ^──────────┴── the round starts again after a wait, or with another plan ──────┴──────────┘
  *
  * LOCATING reads the positions, and so finds the messages that an earlier attempt has stored. Before the plan changes, a
- * round that only settles routes the whole batch by the old plan, seals those positions, and acknowledges what is stored. */
+ * round that only settles routes the whole batch by the old plan, seals those positions, and acknowledges what is stored.
+ * On a source of an aggregate, FEEDING replaces all phases after ROUTING, and nothing is ever settled. */
 #include "flow_internal.h"
 
+#include "call.h"
 #include "thebes/backoff.h"
 #include "thebes/consumer_owned.h"
+#include "window/window.h"
 
 #define RETRY_MIN_NS MILLIS(100)
 #define RETRY_MAX_NS SECONDS(5)
@@ -23,7 +26,7 @@ void run_resume(struct flow_run *r, uint64_t delay_ns)
 
 static void run_enter(struct flow_run *r, enum run_phase to)
 {
-	ASSERT(to == r->phase + 1 || to <= RUN_CHECKING);
+	ASSERT(to == r->phase + 1 || to <= RUN_CHECKING || (r->phase == RUN_ROUTING && to == RUN_FEEDING));
 	r->phase = to;
 }
 
@@ -97,7 +100,8 @@ static void run_end_item(struct flow_run *r, const struct flow_item *item)
 	if (has_failed)
 		flow_activity_error(r->activity, "message %llu is a dead letter: %.*s", (unsigned long long)item->seq,
 			SLICE_FMT(item->failure));
-	counts[FLOW_COUNT_read]++;
+	if (item->seq == r->given_up_seq) r->given_up_seq = 0;
+	counts[FLOW_COUNT_read] += !r->aggregator; /* a result is no input */
 	counts[FLOW_COUNT_failed] += has_failed;
 	counts[FLOW_COUNT_unreadable] += item->is_unreadable;
 	if (!has_failed) {
@@ -105,6 +109,7 @@ static void run_end_item(struct flow_run *r, const struct flow_item *item)
 		counts[FLOW_COUNT_unmatched] += item->way != WAY_TO;
 		counts[FLOW_COUNT_dropped] += item->way == WAY_TO && !item->is_stored && item->output_count == 0;
 	}
+	call_step_forget(&r->step, item->seq);
 	pump_end(r->pump, item->index,
 		has_failed ? flow_item_reason(&r->batch, item, &r->definition, r->task->name) : SLICE_NULL);
 }
@@ -112,6 +117,40 @@ static void run_end_item(struct flow_run *r, const struct flow_item *item)
 static bool item_has_ended(const struct flow_run *r, const struct flow_item *item)
 {
 	return r->msgs[item->index].has_ended;
+}
+
+/* ---- giving up a message ---- */
+
+/* Returns msg_count if the batch lacks the message, or has ended it. */
+static size_t run_find_open_msg(const struct flow_run *r, uint64_t seq)
+{
+	size_t i = 0;
+	while (i < r->msg_count && (r->msgs[i].seq != seq || r->msgs[i].has_ended)) i++;
+	return i;
+}
+
+const char *run_give_up(struct flow_run *r, uint64_t seq, struct slice reason)
+{
+	if (r->feeder) return "an aggregate never waits for one input: `thebes flow info` shows what it waits for";
+	if (r->definition.is_paused) return "the flow is paused: resume it first";
+	if (r->phase == RUN_IDLE || run_find_open_msg(r, seq) == r->msg_count)
+		return "the flow has not received this message, or has finished it";
+	if (r->given_up_seq && r->given_up_seq != seq) return "the flow is still giving up another message";
+	r->given_up_seq = seq;
+	buf_clear(&r->given_up_reason);
+	buf_append_slice(&r->given_up_reason, reason.n ? reason : SLICE("given up by a user"));
+	if (r->phase != RUN_STEPPING && r->phase != RUN_SINKING) run_resume(r, 0);
+	return NULL;
+}
+
+/* Follows a settling, so no target station has the message, and resending it makes no duplicate. */
+static void run_end_given_up(struct flow_run *r)
+{
+	struct flow_item item = { .seq = r->given_up_seq, .index = run_find_open_msg(r, r->given_up_seq) };
+	r->given_up_seq = 0;
+	if (item.index == r->msg_count) return;
+	flow_item_fail(&r->batch, &item, "%s", buf_str(&r->given_up_reason));
+	run_end_item(r, &item);
 }
 
 /* ---- CHECKING ---- */
@@ -140,6 +179,7 @@ static void run_add_item(struct flow_run *r, size_t index, uint64_t position)
 		(struct flow_msg) { .subject = m->subject, .header = m->header, .payload = m->payload });
 	flow_item_note_source(item, task_station(r->task));
 	item->time_ns = m->time_ns;
+	item->stream = r->task->stream;
 	item->index = index;
 	item->position = position;
 	item->is_resent = m->dead_letter_id != 0;
@@ -236,6 +276,10 @@ static void run_check(struct flow_run *r)
 	bool skips_settling =
 		r->needs_settling && diag_fault(r->task->stations->diag, FAULT_bug_flow_replans_unsettled);
 	if (r->plan.generation == 0 || skips_settling) run_renew_plan(r);
+	if (r->given_up_seq && !r->needs_settling) {
+		run_settle_next(r);
+		return;
+	}
 	r->is_settling = r->needs_settling;
 	flow_definition_deinit(&r->settled_route);
 	if (r->is_settling && !flow_definition_init(&r->settled_route, r->plan.route, &e)) {
@@ -245,6 +289,8 @@ static void run_check(struct flow_run *r)
 	r->round++;
 	run_choose_items(r);
 	if (!r->is_settling) port_find_rules(&r->sink, &r->batch);
+	if (r->is_settling) choices_replay(r);
+	if (r->feeder) feeder_begin(r->feeder);
 	run_enter(r, RUN_ROUTING);
 	run_resume(r, 0);
 }
@@ -255,10 +301,13 @@ static void run_route(struct flow_run *r)
 {
 	struct buf why = { 0 };
 	if (!flow_batch_route(&r->batch, r->is_settling ? &r->settled_route : &r->definition)) {
-		run_resume(r, 0);
+		if (r->batch.context.trouble.n)
+			run_wait(r, buf_slice(&r->batch.context.trouble));
+		else if (!r->batch.context.is_waiting)
+			run_resume(r, 0);
 		return;
 	}
-	enum placing placing = destinations_place(r, &why);
+	enum placing placing = r->feeder ? PLACING_DONE : destinations_place(r, &why);
 	if (placing == PLACING_WAITS) run_wait(r, buf_slice(&why));
 	if (placing == PLACING_NEEDS_PLAN) run_settle_next(r);
 	buf_deinit(&why);
@@ -270,7 +319,7 @@ static void run_route(struct flow_run *r)
 		else if (!origin_writer_knows_position(w))
 			origin_writer_run(w);
 	}
-	run_enter(r, RUN_LOCATING);
+	run_enter(r, r->feeder ? RUN_FEEDING : RUN_LOCATING);
 	if (r->plan.is_changed)
 		run_commit(r);
 	else
@@ -289,7 +338,7 @@ static bool run_writers_rest(struct flow_run *r)
 		rest &= w->state == WRITER_IDLE || w->state == WRITER_OUTDATED;
 		if (w->state == WRITER_WAITING && !waiting) waiting = w;
 	}
-	if (is_outdated) {
+	if (is_outdated || (waiting && r->given_up_seq && !r->is_settling)) {
 		run_settle_next(r);
 		return false;
 	}
@@ -306,8 +355,10 @@ static bool run_writers_rest(struct flow_run *r)
 /* The pump makes the acks durable before the new plan. The other messages are then certainly not stored. */
 static void run_end_settling(struct flow_run *r)
 {
+	if (r->given_up_seq) run_report(r, &r->trouble, SLICE_NULL); /* no other message may be left to end the wait */
 	for (size_t i = 0; i < r->batch.count; i++)
 		if (r->batch.items[i].is_stored) run_end_item(r, &r->batch.items[i]);
+	if (r->given_up_seq) run_end_given_up(r);
 	run_renew_plan(r);
 	run_enter(r, RUN_CHECKING);
 	run_commit(r);
@@ -422,6 +473,13 @@ static void run_after_sink(struct flow_run *r)
 	run_finish(r);
 }
 
+static void run_feed(struct flow_run *r)
+{
+	if (!feeder_run(r->feeder)) return;
+	flow_activity_sample(r->activity);
+	run_after_sink(r);
+}
+
 static void run_on_timer(struct io_timer *timer)
 {
 	static void (*const phases[])(struct flow_run * r) = { [RUN_CHECKING] = run_check,
@@ -429,7 +487,8 @@ static void run_on_timer(struct io_timer *timer)
 		[RUN_LOCATING] = run_locate,
 		[RUN_STEPPING] = run_after_step,
 		[RUN_WRITING] = run_write,
-		[RUN_SINKING] = run_after_sink };
+		[RUN_SINKING] = run_after_sink,
+		[RUN_FEEDING] = run_feed };
 	struct flow_run *r = CONTAINER_OF(timer, struct flow_run, timer);
 	ASSERT(r->phase != RUN_IDLE && !r->is_committing);
 	phases[r->phase](r);
@@ -440,7 +499,7 @@ static void run_handle(struct task *t, struct pump *p, const struct pump_msg *ms
 	struct flow_run *r = run_of(t);
 	if (!r->plan.route) {
 		plan_init(&r->plan, pump_memo(p));
-		r->needs_settling = !plan_has_route(&r->plan, &r->definition);
+		r->needs_settling = !r->feeder && !plan_has_route(&r->plan, &r->definition);
 	}
 	r->msgs = msgs;
 	r->msg_count = count;
@@ -472,6 +531,7 @@ static void run_init_ports(struct flow_run *r)
 	port_init_step(&r->step, r->flows, d);
 	port_init_connector(&r->sink, r->flows, &d->to, false);
 	port_bind(&r->step, &t->client, t->name);
+	r->step.run = r;
 	r->step.port.flow_revision = t->revision;
 	port_bind(&r->sink, &t->client, t->name);
 	for (size_t i = 0; r->is_inbox && i < d->from_count; i++) {
@@ -484,7 +544,7 @@ static void run_init_ports(struct flow_run *r)
 /* A new `since` makes the groups start again. The inbox is a work queue, which has only what is still to do. */
 uint64_t flow_epoch(const struct object *o, const struct flow_definition *d, bool is_inbox)
 {
-	return o->first_revision + (is_inbox ? 0 : (uint64_t)d->since_ns);
+	return o->first_revision + (is_inbox ? 0 : (uint64_t)d->since_ns + flow_state_hash(d->fields));
 }
 
 /* The start is about the partitions that existed when it was given. A restored one has messages from before that. An
@@ -519,6 +579,20 @@ static void run_open_pump(struct flow_run *r, const struct object *o)
 	buf_deinit(&filter);
 }
 
+/* Leaves the run of an aggregate with its half of the definition. Returns false with *e set. */
+static bool run_open_aggregate(struct flow_run *r, const struct object *o, struct js_error *e)
+{
+	if (!r->definition.aggregation.aggregate) return true;
+	if (!flow_aggregation_allows(r->definition.fields, NULL, r->task->stations, e)) return false;
+	json_t *half = (r->is_inbox ? flow_fields_of_results : flow_fields_of_inputs)(r->definition.fields);
+	if (r->is_inbox) r->aggregator = aggregator_new(r, &r->definition);
+	flow_definition_deinit(&r->definition);
+	const bool is_valid = flow_definition_init(&r->definition, half, e);
+	json_decref(half);
+	if (is_valid && !r->is_inbox) r->feeder = feeder_new(r, o);
+	return is_valid;
+}
+
 void run_start(struct task *t, const struct object *o)
 {
 	struct flow_run *r = run_of(t);
@@ -528,6 +602,7 @@ void run_start(struct task *t, const struct object *o)
 	r->flows = flows_of(t->kind);
 	r->activity = flow_activity_of(r->flows, o, t->stream);
 	r->timer.fire = run_on_timer;
+	flow_context_bind(&r->batch.context, t->stations, &t->client, &r->timer);
 	r->source = station_group(task_station(t));
 	buf_printf(&r->group, FLOW_PREFIX "%.*s", SLICE_FMT(t->name));
 	r->is_inbox = slice_eq(t->stream, buf_slice(&r->group));
@@ -536,7 +611,7 @@ void run_start(struct task *t, const struct object *o)
 	buf_deinit(&external);
 	destinations_init(r);
 	json_t *fields = flow_object_fields(o);
-	bool is_valid = flow_definition_init(&r->definition, fields, &e);
+	bool is_valid = flow_definition_init(&r->definition, fields, &e) && run_open_aggregate(r, o, &e);
 	json_decref(fields);
 	if (!is_valid) {
 		task_pause(t, "%s", e.text);
@@ -555,6 +630,8 @@ void run_stop(struct task *t)
 		intake_free(r->intakes[i]);
 		source_watch_free(r->watches[i]);
 	}
+	feeder_free(r->feeder);
+	aggregator_stop(r->aggregator);
 	port_close(&r->step);
 	port_close(&r->sink);
 	destinations_clear(r);
@@ -565,5 +642,6 @@ void run_stop(struct task *t)
 	flow_definition_deinit(&r->settled_route);
 	buf_deinit(&r->group);
 	buf_deinit(&r->trouble);
+	buf_deinit(&r->given_up_reason);
 	mem_free(r->used);
 }

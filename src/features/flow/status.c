@@ -7,7 +7,7 @@
 #include "thebes/json_writer.h"
 
 struct flow_status {
-	const char *state;
+	enum flow_state state;
 	struct slice trouble;
 	struct consumer_status group;
 	struct flow_plan plan;      /* with the messages that are missed by now */
@@ -25,6 +25,7 @@ static struct slice run_trouble(const struct flow_run *r)
 
 static bool run_is_beginning(const struct flow_run *r)
 {
+	if (r->aggregator) return !flow_window_figures_of(r, &(struct flow_window_figures) { 0 });
 	for (size_t i = 0; i < FLOW_SOURCES_MAX; i++)
 		if (intake_beginning_of(r->intakes[i]) == INTAKE_BEGINS || (r->watches[i] && !r->watches[i]->has_gaps))
 			return true;
@@ -58,6 +59,19 @@ static void run_print_sources(struct buf *b, const struct flow_run *r, enum flow
 	json_end_array(b);
 }
 
+static void run_print_aggregate(struct buf *b, const struct flow_run *r)
+{
+	struct flow_window_figures f;
+	if (!flow_window_figures_of(r, &f)) return;
+	json_begin_object(b, "aggregate");
+	json_put_u64(b, "open_keys", f.keys);
+	json_put_u64(b, "state_bytes", f.bytes);
+	if (f.progress_ns) json_put_time(b, "progress", f.progress_ns);
+	if (f.next_close_ns) json_put_time(b, "next_close", f.next_close_ns);
+	if (f.slowest.n) json_put_text(b, "waits_for", f.slowest);
+	json_end_object(b);
+}
+
 static void figure_add(int64_t *sum, int64_t figure)
 {
 	if (figure >= 0) *sum = figure + (*sum > 0 ? *sum : 0);
@@ -88,6 +102,14 @@ struct flow_backlog flow_backlog_of(const struct flows *flows, struct slice name
 	return run_backlog(t && t->phase == TASK_RUNNING ? t->state : NULL);
 }
 
+bool flow_windows_of(
+	const struct flows *flows, struct slice name, const struct station *s, struct flow_window_figures *f)
+{
+	const struct task *t =
+		tasks_find(flows->tasks, FLOW_KIND, station_account(s)->name, name, station_stream_name(s));
+	return flow_window_figures_of(t && t->phase == TASK_RUNNING ? t->state : NULL, f);
+}
+
 /* Messages that the run holds in memory are not missed, even if the stream has removed them. A flow that waits or is paused
  * stores the gap only when it continues, so the activity record has the time for alerts. */
 static void status_add_missed(
@@ -103,9 +125,22 @@ static void status_add_missed(
 	plan_add_missed(&status->plan, range, activity->missed_ns);
 }
 
+/* Decides the state for all views. A paused flow keeps its trouble, but does not count as waiting. */
+static enum flow_state status_judge(const struct flow_status *status, const struct object *flow, bool is_open)
+{
+	if (status->trouble.n) {
+		json_t *fields = flow_object_fields(flow);
+		const bool is_paused = json_is_true(json_object_get(fields, "paused"));
+		json_decref(fields);
+		return is_paused ? FLOW_STATE_PAUSED : FLOW_STATE_WAITING;
+	}
+	if (!is_open || run_is_beginning(status->run)) return FLOW_STATE_STARTING;
+	return status->run->definition.is_paused ? FLOW_STATE_PAUSED : FLOW_STATE_RUNNING;
+}
+
 /* The caller frees status->plan. */
-static void status_take(
-	struct flow_status *status, const struct flows *flows, struct flow_activity *activity, struct station *s)
+static void status_take(struct flow_status *status, const struct flows *flows, const struct object *flow,
+	struct flow_activity *activity, struct station *s)
 {
 	const struct slice name = activity->name, stream = station_stream_name(s);
 	const struct task *t = tasks_find(flows->tasks, FLOW_KIND, station_account(s)->name, name, stream);
@@ -116,10 +151,7 @@ static void status_take(
 	*status = (struct flow_status) { .run = r, .trouble = r ? run_trouble(r) : SLICE_NULL };
 	bool is_open = r && r->pump && pump_consumer(r->pump);
 	if (t && !status->trouble.n && !(is_open && r->definition.is_paused)) status->trouble = buf_slice(&t->trouble);
-	status->state = status->trouble.n                 ? "waiting"
-			: !is_open || run_is_beginning(r) ? "starting"
-			: r->definition.is_paused         ? "paused"
-							  : "running";
+	status->state = status_judge(status, flow, is_open);
 	plan_init(&status->plan, c ? pump_memo_of(c) : SLICE_NULL);
 	if (c) consumer_counts(c, &status->group);
 	const bool is_inbox = slice_eq(stream, buf_slice(&group));
@@ -132,12 +164,16 @@ static void status_take(
 void flow_status_print(
 	struct buf *b, struct flows *flows, const struct object *object, struct station *s, enum flow_detail detail)
 {
+	static const char *const names[] = { [FLOW_STATE_RUNNING] = "running",
+		[FLOW_STATE_PAUSED] = "paused",
+		[FLOW_STATE_STARTING] = "starting",
+		[FLOW_STATE_WAITING] = "waiting" };
 	const struct task *t =
 		tasks_find(flows->tasks, FLOW_KIND, object->account, object->name, station_stream_name(s));
 	struct flow_activity *activity = flow_activity_of(flows, object, station_stream_name(s));
 	struct flow_status status;
-	status_take(&status, flows, activity, s);
-	json_put_str(b, "state", status.state);
+	status_take(&status, flows, object, activity, s);
+	json_put_str(b, "state", names[status.state]);
 	json_put_u64(b, "revision", t ? t->revision : 0);
 	if (status.trouble.n)
 		json_put_text(b, "trouble",
@@ -147,6 +183,7 @@ void flow_status_print(
 	const struct flow_run *r = status.run;
 	if (r && r->is_inbox) run_print_unready(b, r);
 	if (r && r->is_inbox) run_print_sources(b, r, detail);
+	run_print_aggregate(b, r);
 	json_put_u64(b, "lag", consumer_status_lag(&status.group));
 	json_put_u64(b, "position", status.group.floor_sseq);
 	json_put_u64(b, "dead_letters", status.group.dead_letters);
@@ -165,16 +202,16 @@ void flow_status_print(
 	plan_deinit(&status.plan);
 }
 
-bool flow_is_waiting(struct flows *flows, struct slice name, struct station *s, int64_t *since_ns)
+enum flow_state flow_state_of(struct flows *flows, struct slice name, struct station *s, int64_t *since_ns)
 {
 	const struct object *o = object_find(flows->catalogue, SLICE(FLOW_KIND), station_account(s)->name, name);
 	struct flow_status status;
-	if (!o) return false;
+	if (!o) return FLOW_STATE_STARTING;
 	struct flow_activity *activity = flow_activity_of(flows, o, station_stream_name(s));
-	status_take(&status, flows, activity, s);
+	status_take(&status, flows, o, activity, s);
 	plan_deinit(&status.plan);
 	*since_ns = activity->last_error.time_ns;
-	return status.trouble.n > 0;
+	return status.state;
 }
 
 void flows_each(struct flows *flows, void (*each)(void *arg, const struct flow_figures *f), void *arg)
@@ -187,16 +224,23 @@ void flows_each(struct flows *flows, void (*each)(void *arg, const struct flow_f
 		struct flow_status status;
 		if (!o || o->first_revision != activity->first_revision || !s || !stream_is_leader(station_stream(s)))
 			continue;
-		status_take(&status, flows, activity, s);
+		status_take(&status, flows, o, activity, s);
+		struct flow_window_figures window = { 0 };
+		const bool has_state = flow_window_figures_of(status.run, &window);
+		const int64_t overdue_ns = window.next_close_ns ? io_wall_ns(activity->io) - window.next_close_ns : 0;
 		const struct flow_figures figures = { .account = activity->account,
 			.name = activity->name,
 			.stream = activity->stream,
 			.counts = activity->counts,
 			.lag = consumer_status_lag(&status.group),
 			.missed = status.missed_count,
+			.open_keys = window.keys,
+			.state_bytes = window.bytes,
+			.overdue_ns = overdue_ns > 0 ? (uint64_t)overdue_ns : 0,
+			.has_state = has_state,
 			.backlog = run_backlog(status.run),
-			.is_waiting = status.trouble.n > 0,
-			.is_paused = strcmp(status.state, "paused") == 0 };
+			.is_waiting = status.state == FLOW_STATE_WAITING,
+			.is_paused = status.state == FLOW_STATE_PAUSED };
 		each(arg, &figures);
 		plan_deinit(&status.plan);
 	}

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "thebes/api_run_as.h"
 #include "thebes/js_json.h"
 #include "thebes/js_reply.h"
 #include "thebes/stored_user.h"
@@ -56,11 +57,12 @@ static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, 
 	const json_t *from = json_object_get(fields, "from");
 	json_t *claims = flow_claims_new(all, o, NULL);
 	if (claims) reply_set(flow, "claims", claims);
+	api_owner_expiry_set(flow, all->stations->auth, o);
 	buf_printf(&inbox, FLOW_PREFIX "%.*s", SLICE_FMT(o->name));
 	for (size_t i = 0; i < json_array_size(from); i++) {
 		const struct flow_place p = flow_place_of(json_slice(json_array_get(from, i)));
 		const struct station *s = stations_find(all->stations, o->account, buf_slice(&inbox));
-		if (p.connector.n && !(s && flow_inbox_is_of(s, o)))
+		if ((p.connector.n || (i == 0 && flow_aggregates(fields))) && !(s && flow_inbox_is_of(s, o)))
 			reply_set(flow, "trouble", json_sprintf("its inbox %s does not exist yet", buf_str(&inbox)));
 		if (!p.connector.n && !flow_layout_of(all->stations, o->account, p.text).partitions)
 			reply_set(
@@ -152,6 +154,7 @@ static void flow_add_up(json_t *flow)
 	for (size_t i = 0; i < json_array_size(partitions); i++) {
 		json_t *p = json_array_get(partitions, i);
 		if (state_rank(reply_text(p, "state")) > state_rank(state)) state = reply_text(p, "state");
+		if (reply_field(p, "aggregate")) reply_set(flow, "aggregate", json_incref(reply_field(p, "aggregate")));
 		if (reply_field(p, "trouble") && !reply_field(flow, "trouble"))
 			reply_set(flow, "trouble", json_incref(reply_field(p, "trouble")));
 		if (reply_time_ns(p, "last_missed") > reply_time_ns(flow, "last_missed"))

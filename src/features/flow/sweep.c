@@ -60,26 +60,51 @@ static void sweep_request(
 	if (local_request(&w->client, &w->call, &m) != OK) local_close(&w->client);
 }
 
-/* As many as the target has, so that the inbox is not the weaker part. */
-static int inbox_replicas(const struct flows *flows, const struct object *o, const json_t *fields)
+/* Returns NULL if there is no such station or stream. */
+static const struct stream_config *first_partition_config(
+	const struct flows *flows, struct slice account, struct slice name)
 {
-	struct slice to = reply_slice(fields, "to");
 	struct buf stream = { 0 };
-	flow_stream_print(&stream, to, flow_layout_of(flows->stations, o->account, to), 0);
-	const struct station *s = stations_find(flows->stations, o->account, buf_slice(&stream));
+	flow_stream_print(&stream, name, flow_layout_of(flows->stations, account, name), 0);
+	const struct station *s = stations_find(flows->stations, account, buf_slice(&stream));
 	buf_deinit(&stream);
-	return s ? (int)station_listed_config(s)->num_replicas : flows->membership ? 3 : 1;
+	return s ? station_listed_config(s) : NULL;
 }
 
-/* Returns false if the flow lacks no inbox. */
+/* As many as the target has, and the sources of an aggregate, so that the inbox is not the weaker part. A target that is
+ * no station or stream counts with `assumed`. */
+static int inbox_replicas(const struct flows *flows, const struct object *o, const json_t *fields, int assumed)
+{
+	const json_t *from = flow_aggregates(fields) ? json_object_get(fields, "from") : NULL;
+	const struct stream_config *c = first_partition_config(flows, o->account, reply_slice(fields, "to"));
+	int replicas = c ? (int)c->num_replicas : assumed;
+	for (size_t i = 0; i < json_array_size(from); i++) {
+		c = first_partition_config(flows, o->account, json_slice(json_array_get(from, i)));
+		if (c && c->num_replicas > replicas) replicas = (int)c->num_replicas;
+	}
+	return replicas;
+}
+
+/* The inbox of an aggregate comes from another region together with its first source. */
+static bool flow_needs_inbox(const struct flows *flows, const struct object *o, const json_t *fields)
+{
+	if (!flow_aggregates(fields)) return flow_has_outside_source(fields);
+	const struct slice source = json_slice(json_array_get(json_object_get(fields, "from"), 0));
+	const struct stream_config *c = first_partition_config(flows, o->account, source);
+	return c && !c->frozen_settings;
+}
+
+/* Creates the inbox, or claims one that another region has left. Returns false if there is nothing to do. */
 static bool sweep_create_inbox(struct flow_sweep *w, const struct object *o)
 {
 	json_t *fields = flow_object_fields(o);
 	struct account *account = auth_account_load(w->flows->stations->auth, o->account);
 	struct buf name = { 0 }, description = { 0 }, body = { 0 };
 	buf_printf(&name, FLOW_PREFIX "%.*s", SLICE_FMT(o->name));
-	bool is_missing = account && flow_has_outside_source(fields) &&
-			  !stations_find_any(w->flows->stations, o->account, buf_slice(&name));
+	const struct station *s = stations_find_any(w->flows->stations, o->account, buf_slice(&name));
+	bool is_missing = account && (s ? inbox_is_unclaimed(s) && !station_listed_config(s)->frozen_settings &&
+							     flow_inbox_is_of(s, o)
+					: flow_needs_inbox(w->flows, o, fields));
 	if (is_missing) {
 		flow_inbox_describe(&description, o);
 		json_begin(&body);
@@ -90,9 +115,11 @@ static bool sweep_create_inbox(struct flow_sweep *w, const struct object *o)
 		json_end_array(&body);
 		json_put_str(&body, "retention", "workqueue");
 		json_put_bool(&body, "allow_rollup_hdrs", true);
-		json_put_i64(&body, "num_replicas", inbox_replicas(w->flows, o, fields));
+		json_put_i64(&body, "num_replicas",
+			s ? station_listed_config(s)->num_replicas
+			  : inbox_replicas(w->flows, o, fields, w->flows->membership ? 3 : 1));
 		json_end_object(&body);
-		sweep_request(w, account, "CREATE", buf_slice(&name), buf_slice(&body));
+		sweep_request(w, account, s ? "UPDATE" : "CREATE", buf_slice(&name), buf_slice(&body));
 	}
 	buf_deinit(&name);
 	buf_deinit(&description);
@@ -101,10 +128,29 @@ static bool sweep_create_inbox(struct flow_sweep *w, const struct object *o)
 	return is_missing;
 }
 
+/* Adds replicas to the state of an aggregate whose stations have got more. Returns false if there is nothing to do. */
+static bool sweep_replicate_inbox(struct flow_sweep *w, const struct object *o)
+{
+	struct buf text = { 0 };
+	buf_printf(&text, FLOW_PREFIX "%.*s", SLICE_FMT(o->name));
+	const struct station *s = stations_find(w->flows->stations, o->account, buf_slice(&text));
+	buf_deinit(&text);
+	if (!s || station_listed_config(s)->frozen_settings || !flow_inbox_is_of(s, o)) return false;
+	json_t *fields = flow_object_fields(o);
+	struct stream_config wanted = *station_listed_config(s);
+	wanted.num_replicas = flow_aggregates(fields) ? inbox_replicas(w->flows, o, fields, 1) : 1;
+	json_decref(fields);
+	if (wanted.num_replicas <= station_listed_config(s)->num_replicas) return false;
+	stream_config_print(&text, &wanted);
+	sweep_request(w, station_account(s), "UPDATE", station_stream_name(s), buf_slice(&text));
+	buf_deinit(&text);
+	return true;
+}
+
 static bool station_is_orphaned_inbox(const struct flows *flows, const struct station *s)
 {
 	struct slice name = station_stream_name(s);
-	if (!slice_has_prefix(name, SLICE(FLOW_PREFIX)) ||
+	if (!slice_has_prefix(name, SLICE(FLOW_PREFIX)) || inbox_is_unclaimed(s) ||
 		!slice_has_prefix(slice_of_str(station_listed_config(s)->description), SLICE(INBOX_DESCRIPTION)))
 		return false;
 	const struct object *o = object_find(
@@ -125,8 +171,10 @@ static void sweep_inboxes(struct flow_sweep *w, const struct object **objects, s
 		sweep_request(w, station_account(s), "DELETE", station_stream_name(s), SLICE_NULL);
 		return;
 	}
-	for (size_t i = 0; i < count; i++)
-		if (sweep_create_inbox(w, objects[(w->turn + i) % count])) return;
+	for (size_t i = 0; i < count; i++) {
+		const struct object *o = objects[(w->turn + i) % count];
+		if (sweep_create_inbox(w, o) || sweep_replicate_inbox(w, o)) return;
+	}
 	w->checked_index = catalogue_index(flows->catalogue);
 }
 

@@ -37,7 +37,8 @@ static bool template_take_value(
 	*rest = slice_from(*rest, 1);
 	ptrdiff_t end = template_value_end(*rest);
 	if (end < 0) return js_error_set(e, JS_FLOW_INVALID, "%s has a { without its }", key);
-	t->values[t->value_count] = expr_compile(slice_first(*rest, (size_t)end), EXPR_VALUE, &error);
+	t->values[t->value_count] =
+		expr_compile(slice_first(*rest, (size_t)end), EXPR_VALUE | EXPR_WITH_LOOKUPS, &error);
 	if (!t->values[t->value_count]) {
 		error.column += (uint32_t)(text.n - rest->n);
 		return flow_expression_refuse(e, key, &error);

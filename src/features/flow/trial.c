@@ -2,7 +2,7 @@
 /* `thebes flow test`: gets stored messages with the rights of the user, and shows what a flow would do with them. It writes
  * nothing, and calls no sink.
  *
- *   for each partition: STREAM.INFO ─> STREAM.MSG.GET … ─> route ─> step ─> the answer */
+ *   for each partition: STREAM.INFO ─> STREAM.MSG.GET … ─> aggregate ─> route ─> step ─> the answer */
 #include "flow_internal.h"
 
 #include "thebes/base/text.h"
@@ -11,6 +11,7 @@
 #include "thebes/json_writer.h"
 #include "thebes/station_messages.h"
 #include "thebes/wire.h"
+#include "trial_fold.h"
 
 #define CALL_NS SECONDS(2)
 #define TRIAL_NS SECONDS(20)
@@ -27,8 +28,9 @@ struct flow_trial {
 	size_t source_count;
 	uint64_t count_max, from_seq;
 	uint64_t next_seq, left; /* in the current stream; next_seq 0: its state is not known yet */
-	struct flow_batch batch;
-	struct slice streams[FLOW_TEST_MSGS_MAX]; /* of each item */
+	struct trial_fold fold;
+	struct flow_batch batch;   /* the messages, or the results of `fold` */
+	struct flow_batch *inputs; /* borrowed: `batch`, or that of `fold` */
 	struct flow_port_owner step;
 	struct flow_port_owner sink; /* is never opened: it has the rules for computed resources */
 	json_t *log;                 /* owned */
@@ -121,20 +123,36 @@ static void item_print_target(struct buf *b, struct flow_trial *t, struct flow_i
 	buf_deinit(&subject);
 }
 
-static void item_print(struct buf *b, struct flow_trial *t, size_t index)
+static void item_begin_print(struct buf *b, const struct flow_item *item)
 {
-	struct flow_item *item = &t->batch.items[index];
-	if (flow_item_is_open(item) && (item->way == WAY_ELSE || !t->definition.function.n))
-		flow_batch_output(&t->batch, item, item->edited, true);
 	json_begin_object(b, NULL);
-	json_put_text(b, "stream", t->streams[index]);
+	json_put_text(b, "stream", item->stream);
 	json_put_u64(b, "seq", item->seq);
 	json_begin_object(b, "input");
 	json_put_text(b, "subject", item->in.subject);
 	content_print(b, &item->in);
 	json_end_object(b);
+}
+
+static void item_print_folded(struct buf *b, const struct flow_item *item)
+{
+	item_begin_print(b, item);
+	json_put_str(b, "outcome", item->failure.n ? "failed" : item->row.n ? "aggregated" : "unmatched");
+	if (item->failure.n) json_put_text(b, "reason", item->failure);
+	if (item->is_unreadable) json_put_bool(b, "unreadable", true);
+	json_begin_array(b, "outputs");
+	json_end_array(b);
+	json_end_object(b);
+}
+
+static void item_print(struct buf *b, struct flow_trial *t, size_t index)
+{
+	struct flow_item *item = &t->batch.items[index];
+	if (flow_item_is_open(item) && (item->way == WAY_ELSE || !t->definition.function.n))
+		flow_batch_output(&t->batch, item, item->edited, true);
+	item_begin_print(b, item);
 	if (flow_item_is_open(item) && item->output_count && (item->way == WAY_ELSE || t->definition.to.text.n))
-		item_print_target(b, t, item, t->streams[index]);
+		item_print_target(b, t, item, item->stream);
 	json_put_str(b, "outcome",
 		item->failure.n         ? "failed"
 		: item->way == WAY_NONE ? "unmatched"
@@ -142,6 +160,7 @@ static void item_print(struct buf *b, struct flow_trial *t, size_t index)
 		: item->output_count    ? "written"
 					: "dropped");
 	if (item->failure.n) json_put_text(b, "reason", item->failure);
+	if (item->is_dropped) json_put_bool(b, "empty_answer", true);
 	if (item->is_unreadable) json_put_bool(b, "unreadable", true);
 	json_begin_array(b, "outputs");
 	for (uint32_t k = 0; !item->failure.n && k < item->output_count; k++) {
@@ -157,9 +176,14 @@ static void trial_answer(struct flow_trial *t)
 {
 	struct buf b = { 0 };
 	json_begin(&b);
-	json_begin_array(&b, "messages");
+	json_begin_array(&b, t->fold.table ? "results" : "messages");
 	for (size_t i = 0; i < t->batch.count; i++) item_print(&b, t, i);
 	json_end_array(&b);
+	if (t->fold.table) {
+		json_begin_array(&b, "messages");
+		for (size_t i = 0; i < t->inputs->count; i++) item_print_folded(&b, &t->inputs->items[i]);
+		json_end_array(&b);
+	}
 	json_end_object(&b);
 	t->query->result = js_json_load_reply(buf_slice(&b));
 	ASSERT(t->query->result);
@@ -196,21 +220,22 @@ static struct slice trial_decode(struct flow_trial *t, const json_t *base64)
 {
 	struct buf bytes = { 0 };
 	struct slice copy =
-		base64_decode(&bytes, json_slice(base64)) ? flow_batch_copy(&t->batch, buf_slice(&bytes)) : SLICE_NULL;
+		base64_decode(&bytes, json_slice(base64)) ? flow_batch_copy(t->inputs, buf_slice(&bytes)) : SLICE_NULL;
 	buf_deinit(&bytes);
 	return copy;
 }
 
 static void trial_add(struct flow_trial *t, json_t *message)
 {
-	const struct flow_msg m = { .subject = flow_batch_copy(&t->batch, reply_slice(message, "subject")),
+	const struct flow_msg m = { .subject = flow_batch_copy(t->inputs, reply_slice(message, "subject")),
 		.header = trial_decode(t, json_object_get(message, "hdrs")),
 		.payload = trial_decode(t, json_object_get(message, "data")) };
 	uint64_t seq = (uint64_t)reply_number(message, "seq");
-	t->streams[t->batch.count] = t->stream;
 	const struct station *source = stations_find(t->flows->stations, t->query->client.account->name, t->stream);
-	struct flow_item *item = flow_batch_add(&t->batch, seq, m);
+	struct flow_item *item = flow_batch_add(t->inputs, seq, m);
 	if (source) flow_item_note_source(item, source);
+	item->stream = t->stream;
+	if (!js_json_time(json_object_get(message, "time"), &item->time_ns)) item->time_ns = 0;
 	t->next_seq = seq + 1;
 	t->left--;
 }
@@ -238,10 +263,10 @@ static void trial_on_answer(struct local_call *call, enum err result, const stru
 static bool trial_read(struct flow_trial *t)
 {
 	struct buf subject = { 0 }, body = { 0 };
-	if (t->batch.count == t->count_max || t->batch.texts.used_bytes > READ_BYTES_MAX) return false;
+	if (t->inputs->count == t->count_max || t->inputs->texts.used_bytes > READ_BYTES_MAX) return false;
 	if (t->left == 0) {
 		if (!flow_names_next(&t->rest, &t->stream)) return false;
-		t->left = (t->count_max - t->batch.count + t->source_count - 1) / t->source_count;
+		t->left = (t->count_max - t->inputs->count + t->source_count - 1) / t->source_count;
 		t->source_count--;
 		t->next_seq = t->from_seq;
 	}
@@ -261,6 +286,29 @@ static bool trial_read(struct flow_trial *t)
 	return true;
 }
 
+static void trial_route_later(struct flow_trial *t, struct flow_batch *b)
+{
+	if (b->context.trouble.n)
+		trial_fail(t, JS_FLOW_UNAVAILABLE, buf_str(&b->context.trouble));
+	else if (!b->context.is_waiting)
+		io_timer_start(t->io, &t->timer, 0);
+}
+
+/* Returns true when the batch has the results. Otherwise the trial has ended, or is continued later. */
+static bool trial_aggregate(struct flow_trial *t)
+{
+	if (!flow_batch_route(t->inputs, &t->fold.definition)) {
+		trial_route_later(t, t->inputs);
+		return false;
+	}
+	const enum err e = trial_fold_run(&t->fold, &t->batch, io_wall_ns(t->io));
+	if (e == ERR_AGAIN)
+		io_timer_start(t->io, &t->timer, 0);
+	else if (e != OK)
+		trial_fail(t, JS_FLOW_UNAVAILABLE, "the results are too large for a test: test fewer messages");
+	return e == OK;
+}
+
 static void trial_continue(struct io_timer *timer)
 {
 	struct flow_trial *t = CONTAINER_OF(timer, struct flow_trial, timer);
@@ -269,9 +317,10 @@ static void trial_continue(struct io_timer *timer)
 		return;
 	}
 	if (trial_read(t)) return;
-	t->count_max = t->batch.count; /* edits add to the memory, and must not start another read */
+	t->count_max = t->inputs->count; /* edits add to the memory, and must not start another read */
+	if (t->fold.table && !trial_aggregate(t)) return;
 	if (!flow_batch_route(&t->batch, &t->definition))
-		io_timer_start(t->io, &t->timer, 0);
+		trial_route_later(t, &t->batch);
 	else if (!port_run_step(&t->step, &t->batch))
 		trial_answer(t);
 }
@@ -298,7 +347,9 @@ static bool trial_define(struct flow_trial *t, const json_t *change)
 	bool is_allowed = flow_allows(t->flows, &q->client, buf_slice(&t->name), fields, FLOW_TEST, &q->error) &&
 			  flow_definition_init(&t->definition, fields, &q->error) &&
 			  (t->definition.from_count || js_error_set(&q->error, JS_FLOW_INVALID, "it needs from"));
-	if (is_allowed) flow_sources_print(&t->sources, t->flows->stations, account, fields, o);
+	if (is_allowed)
+		flow_sources_print(
+			&t->sources, t->flows->stations, account, fields, flow_aggregates(fields) ? NULL : o);
 	json_decref(fields);
 	return is_allowed;
 }
@@ -311,6 +362,7 @@ bool flow_trial_start(struct flow_query *q, struct flows *flows, struct slice na
 		.flows = flows,
 		.io = flows->stations->io,
 		.count_max = COUNT_DEFAULT,
+		.inputs = &t->batch,
 		.step = { .io = flows->stations->io, .ended = trial_on_step_end, .log = trial_on_step_log },
 		.log = json_array(),
 		.timer.fire = trial_continue,
@@ -323,6 +375,12 @@ bool flow_trial_start(struct flow_query *q, struct flows *flows, struct slice na
 		return js_error_set(&q->error, JS_FLOW_INVALID, "a test has 1 to %d messages", FLOW_TEST_MSGS_MAX);
 	buf_append_slice(&t->name, name);
 	if (!trial_define(t, json_object_get(body, "flow"))) return false;
+	if (t->definition.aggregation.aggregate) {
+		trial_fold_init(&t->fold, &t->definition, buf_slice(&t->name), flows->stations->auth->seed);
+		t->inputs = &t->fold.inputs;
+		flow_context_bind(&t->inputs->context, flows->stations, &q->client, &t->timer);
+	}
+	flow_context_bind(&t->batch.context, flows->stations, &q->client, &t->timer);
 	port_init_step(&t->step, flows, &t->definition);
 	port_bind(&t->step, &q->client, buf_slice(&t->name));
 	port_init_connector(&t->sink, flows, &t->definition.to, false);
@@ -340,6 +398,7 @@ void flow_trial_free(struct flow_trial *t)
 	io_timer_stop(t->io, &t->deadline);
 	port_close(&t->step);
 	flow_batch_deinit(&t->batch);
+	trial_fold_deinit(&t->fold);
 	flow_definition_deinit(&t->definition);
 	buf_deinit(&t->name);
 	buf_deinit(&t->sources);

@@ -2,12 +2,12 @@
 /* function_internal — shared by the files of the module.
  *
  *   functions.c  the node's state and report     pool.c     gives jobs their processes     process.c  runs one job
- *   code.c       the stored versions             lookup.c   reads a bucket                 step.c     the port of flows
- *   text.c       the texts of a runner
+ *   code.c       the stored versions             text.c     the texts of a runner          step.c     the port of flows
  *   runtime.c    in the worker: starts Python or Node.js with a runner of runners/ */
 #ifndef THEBES_FUNCTION_INTERNAL_H
 #define THEBES_FUNCTION_INTERNAL_H
 
+#include "thebes/bucket_lookup.h"
 #include "thebes/function.h"
 
 struct functions {
@@ -53,21 +53,6 @@ void function_text_print(struct buf *to, struct slice text, const struct functio
  * and the place remain. */
 void function_load_error_print(struct buf *to, struct slice reason, const struct function_code *code);
 
-/* ---- lookup.c ---- */
-
-struct function_lookup {
-	/* `value` is NULL if the key has none. `trouble` is NULL unless the bucket cannot be read. */
-	void (*done)(struct function_lookup *l, const struct slice *value, const char *trouble);
-	/* private */
-	const struct function_job *job; /* borrowed */
-	struct local_call call;
-	struct buf key;
-	bool is_direct;
-};
-/* `done` may be called before this returns. */
-void function_lookup_start(struct function_lookup *l, const struct function_job *job, struct slice key);
-void function_lookup_cancel(struct function_lookup *l);
-
 /* ---- process.c ---- */
 
 /*   LOADING ──> BUSY <──> LOOKING_UP         A crash leads back to LOADING, or ends the job and the process.
@@ -83,7 +68,7 @@ struct function_process {
 	struct function_job *job; /* borrowed; NULL while it is idle */
 	enum process_phase phase;
 	struct worker worker;
-	struct function_lookup lookup;
+	struct bucket_lookup lookup;
 	struct io_timer idle_timer;
 	size_t batch_end, batch_output_bytes, output_bytes_max;
 	uint64_t memory_bytes; /* its limit */

@@ -75,7 +75,7 @@ static void job_detach(struct function_process *p)
 void function_process_free(struct function_process *p)
 {
 	job_detach(p);
-	function_lookup_cancel(&p->lookup);
+	bucket_lookup_cancel(&p->lookup);
 	worker_stop(&p->worker);
 	io_timer_stop(p->all->io, &p->idle_timer);
 	list_remove(&p->link);
@@ -211,7 +211,7 @@ static bool process_take_results(struct function_process *p, struct slice body, 
 
 /* ---- lookups: the deadline stands still meanwhile ---- */
 
-static void process_lookup_done(struct function_lookup *l, const struct slice *value, const char *trouble)
+static void process_lookup_done(struct bucket_lookup *l, const struct slice *value, const char *trouble)
 {
 	struct function_process *p = CONTAINER_OF(l, struct function_process, lookup);
 	ASSERT(p->phase == PROCESS_LOOKING_UP);
@@ -232,7 +232,7 @@ static bool process_look_up(struct function_process *p, struct slice key)
 	p->phase = PROCESS_LOOKING_UP;
 	p->time_left_ns = worker_set_deadline(&p->worker, 0);
 	diag_count(p->all->diag, COUNTER_function_lookups);
-	function_lookup_start(&p->lookup, p->job, key);
+	bucket_lookup_start(&p->lookup, p->job->client, p->job->bucket, key);
 	return true;
 }
 
@@ -353,7 +353,7 @@ static void process_on_end(struct worker *w, enum worker_end how, const char *wh
 {
 	struct function_process *p = process_of(w);
 	struct buf reason = { 0 };
-	function_lookup_cancel(&p->lookup);
+	bucket_lookup_cancel(&p->lookup);
 	end_describe(&reason, p, how, why);
 	if (!p->job)
 		function_process_free(p);

@@ -5,6 +5,8 @@
 
 #include "function_internal.h"
 
+#include "thebes/base/command_words.h"
+
 enum { HIDDEN_LINE_BYTES_MIN = 16 }; /* a shorter line, such as `return payload`, could be part of any text */
 
 static struct slice source_next_line(struct slice *source)
@@ -56,6 +58,7 @@ void function_load_error_print(struct buf *to, struct slice reason, const struct
 	while (at > 0 && !slice_has_prefix(slice_from(reason, at), buf_slice(&place))) at--;
 	buf_append_slice(to, kind);
 	if (at > 0) function_text_print(to, slice_from(reason, at), code);
-	buf_printf(to, "; `thebes function test %.*s` has the details", SLICE_FMT(code->name));
+	buf_printf(to, "; `thebes function test %s%.*s` has the details", options_end(buf_slice(&code->name)),
+		SLICE_FMT(code->name));
 	buf_deinit(&place);
 }

@@ -2,9 +2,8 @@
 /* THEBES.TRACE.JOURNEY follows a message backwards and forwards, one call at a time, with the session of its sender.
  * Its answer lists the messages, the requested one first. A step is a JSON object: the `verb`, `stream` and `body` of a
  * call, and the `message` of the answer to which the result belongs. */
-#include "trace.h"
+#include "journey.h"
 
-#include <jansson.h>
 #include <stdlib.h>
 
 #include "thebes/api_rights.h"
@@ -15,18 +14,7 @@
 #include "thebes/station_requests.h"
 
 #define CALL_NS SECONDS(5)
-#define CLOCKS_DIFFER_NS SECONDS(5) /* between two nodes, at most */
 enum { ANSWER_BYTES_MAX = 512 * 1024 };
-
-struct journey {
-	struct api_extension extension; /* of its request, which owns it */
-	struct api_request *request;    /* borrowed */
-	struct local_client client;
-	struct local_call call;
-	json_t *messages, *steps; /* owned; the first step is in flight */
-	uint64_t search_limit;
-	size_t bytes; /* of the answers about messages */
-};
 
 static void journey_free(struct api_extension *x)
 {
@@ -34,6 +22,8 @@ static void journey_free(struct api_extension *x)
 	local_close(&j->client);
 	json_decref(j->messages);
 	json_decref(j->steps);
+	json_decref(j->sweeps.queue);
+	json_decref(j->sweeps.streams);
 	mem_free(j);
 }
 
@@ -46,7 +36,7 @@ static const struct station *journey_stream(const struct journey *j, json_t *lin
 	return s && station_account(s) == j->request->account ? s : NULL;
 }
 
-static bool journey_may_read(struct journey *j, const struct station *s)
+bool journey_may_read(struct journey *j, const struct station *s)
 {
 	struct buf subject = { 0 };
 	buf_printf(&subject, "$JS.API.THEBES.TRACE.MESSAGE.%.*s", SLICE_FMT(station_stream_name(s)));
@@ -70,22 +60,21 @@ static void place_set(json_t *place, struct slice stream)
 	buf_deinit(&name);
 }
 
-static void message_append(json_t *message, const char *key, json_t *item)
+void journey_append(json_t *message, const char *key, json_t *item)
 {
 	if (!json_object_get(message, key)) reply_set(message, key, json_array());
 	(void)json_array_append_new(json_object_get(message, key), item);
 }
 
-/* Adds the message at a link, unless the journey has it or is full. */
-static void journey_visit(struct journey *j, json_t *link, bool goes_back, bool goes_forward)
+bool journey_visit(struct journey *j, json_t *link, bool goes_back, bool goes_forward)
 {
 	for (size_t i = 0; i < json_array_size(j->messages); i++) {
 		json_t *known = json_array_get(j->messages, i);
 		if (reply_is(known, "stream", reply_text(link, "stream")) &&
 			reply_number(known, "seq") == reply_number(link, "seq"))
-			return;
+			return true;
 	}
-	if (json_array_size(j->messages) == TRACE_MESSAGES_MAX || j->bytes > ANSWER_BYTES_MAX) return;
+	if (json_array_size(j->messages) == TRACE_MESSAGES_MAX || j->bytes > ANSWER_BYTES_MAX) return false;
 	json_t *message = json_object();
 	place_set(message, slice_of_str(reply_text(link, "stream")));
 	reply_set(message, "seq", json_integer(reply_number(link, "seq")));
@@ -94,6 +83,7 @@ static void journey_visit(struct journey *j, json_t *link, bool goes_back, bool 
 		j->steps, json_pack("{s:s,s:O,s:{s:O},s:O,s:b,s:b}", "verb", "MESSAGE", "stream",
 				  json_object_get(message, "stream"), "body", "seq", json_object_get(message, "seq"),
 				  "message", message, "goes_back", goes_back, "goes_forward", goes_forward));
+	return true;
 }
 
 /* ---- links ---- */
@@ -104,26 +94,26 @@ static void journey_follow_source(struct journey *j, json_t *link, bool goes_bac
 	(void)json_object_del(link, "stream_id");
 	if (s && journey_may_read(j, s)) {
 		place_set(link, station_stream_name(s));
-		if (goes_back) journey_visit(j, link, true, false);
+		if (goes_back) (void)journey_visit(j, link, true, false);
 	} else {
 		(void)json_object_del(link, "seq");
 		reply_set(link, s ? "hidden" : "removed", json_true());
 	}
 }
 
-static json_t *link_new(struct slice stream, const char *via)
+json_t *journey_link_new(struct slice stream, const char *via)
 {
 	json_t *link = json_pack("{s:s}", "via", via);
 	place_set(link, stream);
 	return link;
 }
 
-static void journey_add_result(struct journey *j, json_t *message, struct slice stream, const char *via, json_int_t seq)
+void journey_add_result(struct journey *j, json_t *message, struct slice stream, const char *via, json_int_t seq)
 {
-	json_t *link = link_new(stream, via);
+	json_t *link = journey_link_new(stream, via);
 	reply_set(link, "seq", json_integer(seq));
-	message_append(message, "led_to", link);
-	journey_visit(j, link, false, true);
+	journey_append(message, "led_to", link);
+	(void)journey_visit(j, link, false, true);
 }
 
 static void journey_add_search(struct journey *j, json_t *message, struct slice stream, json_t *body /* taken */)
@@ -166,7 +156,7 @@ static void journey_describe_flows(struct journey *j, json_t *message)
 	json_t *from = json_object_get(flow, "from");
 	for (size_t i = 0; i < json_array_size(from); i++)
 		if (strchr(json_string_value(json_array_get(from, i)), ':'))
-			message_append(message, "from_connectors", json_incref(json_array_get(from, i)));
+			journey_append(message, "from_connectors", json_incref(json_array_get(from, i)));
 	json_decref(flow);
 	for (size_t i = 0; i < json_array_size(groups); i++) {
 		json_t *group = json_array_get(groups, i);
@@ -185,6 +175,7 @@ static void journey_describe_flows(struct journey *j, json_t *message)
 static void journey_take_message(struct journey *j, json_t *step, json_t *answer)
 {
 	json_t *message = json_object_get(step, "message"), *targets = json_object_get(answer, "targets");
+	if (!applications_confirm_cause(j, step, answer)) return;
 	(void)json_object_update_missing(message, answer);
 	(void)json_object_del(message, "type");
 	(void)json_object_del(message, "targets");
@@ -193,6 +184,7 @@ static void journey_take_message(struct journey *j, json_t *step, json_t *answer
 		journey_follow_source(j, json_object_get(message, "came_from"), reply_flag(step, "goes_back"));
 	for (size_t i = 0; reply_flag(step, "goes_forward") && i < json_array_size(targets); i++)
 		journey_follow_target(j, message, json_array_get(targets, i));
+	applications_follow(j, step);
 }
 
 /* The clock of the target's leader may be behind, so that the copy seems older than its source. */
@@ -225,9 +217,9 @@ static void journey_take_search(struct journey *j, json_t *step, json_t *answer)
 		reply_set(body, "limit", json_integer(left));
 		(void)json_array_append(j->steps, step);
 	} else if (next || reply_field(answer, "error")) {
-		json_t *rest = link_new(stream, reply_text(body, "via"));
+		json_t *rest = journey_link_new(stream, reply_text(body, "via"));
 		reply_set(rest, next ? "from" : "error", json_incref(json_object_get(answer, next ? "next" : "error")));
-		message_append(message, "not_searched", rest);
+		journey_append(message, "not_searched", rest);
 	} else if (j->request->api->membership && reply_field(body, "since") && !reply_flag(body, "is_last")) {
 		journey_search_earlier(j, step);
 	}
@@ -246,6 +238,8 @@ static void journey_take(struct journey *j, enum err result, json_t *answer)
 	}
 	if (reply_is(step, "verb", "MESSAGE"))
 		journey_take_message(j, step, answer);
+	else if (reply_flag(step, "is_sweep"))
+		applications_take_search(j, step, answer);
 	else
 		journey_take_search(j, step, answer);
 	json_decref(answer);
@@ -264,7 +258,8 @@ static void journey_answer(struct journey *j)
 
 static void journey_continue(struct journey *j)
 {
-	for (json_t *step; (step = json_array_get(j->steps, 0)) != NULL;) {
+	while (json_array_size(j->steps) || applications_add_step(j)) {
+		json_t *step = json_array_get(j->steps, 0);
 		struct buf subject = { 0 };
 		char *body = json_dumps(json_object_get(step, "body"), JSON_COMPACT);
 		buf_printf(
@@ -276,6 +271,7 @@ static void journey_continue(struct journey *j)
 		if (e == OK) return;
 		journey_take(j, e, NULL);
 	}
+	applications_link_traces(j);
 	journey_answer(j);
 }
 
@@ -329,12 +325,13 @@ void api_trace_journey(struct api_request *r)
 		.call = { .done = journey_call_done, .timeout_ns = CALL_NS },
 		.messages = json_array(),
 		.steps = json_array(),
+		.sweeps.queue = json_array(),
 		.search_limit = search_limit ? u64_min(search_limit, INT64_MAX) : TRACE_SEARCH_DEFAULT };
 	r->extension = &j->extension;
 	local_open(&j->client, r->api->stations->locals, r->session);
 	json_t *first = json_pack("{s:o,s:I}", "stream", text_new(slice_of_str(r->stream)), "seq",
 		(json_int_t)u64_min(r->seq, INT64_MAX));
-	journey_visit(j, first, true, true);
+	(void)journey_visit(j, first, true, true);
 	json_decref(first);
 	journey_continue(j);
 }

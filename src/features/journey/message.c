@@ -7,6 +7,7 @@
 #include "thebes/base/text.h"
 #include "thebes/consumer_message.h"
 #include "thebes/api_handlers.h"
+#include "thebes/lineage_cause.h"
 #include "thebes/station_requests.h"
 #include "thebes/tracing.h"
 
@@ -32,6 +33,17 @@ static void trace_print_lineage(struct buf *b, const char *client_key, struct sl
 	json_end_object(b);
 }
 
+/* A copy that the server has made still has the header of its original. */
+static void trace_print_cause(struct buf *b, const struct stream_msg *m)
+{
+	struct cause cause;
+	if (lineage_decode(m->lineage).kind > LINEAGE_CLIENT || !cause_parse(m->header, &cause)) return;
+	json_begin_object(b, "cause");
+	json_put_text(b, "name", cause.name);
+	json_put_u64(b, "seq", cause.seq);
+	json_end_object(b);
+}
+
 static void trace_print_message(struct buf *b, const struct stream_msg *m)
 {
 	struct trace_context context;
@@ -45,6 +57,7 @@ static void trace_print_message(struct buf *b, const struct stream_msg *m)
 		json_put_bool(b, "sampled", context.is_sampled);
 	}
 	trace_print_lineage(b, "producer", m->lineage);
+	trace_print_cause(b, m);
 	buf_deinit(&id);
 }
 

@@ -2,6 +2,7 @@
 /* The task of a stream with sources, and its state as clients and monitoring see it. */
 #include "feed.h"
 
+#include "thebes/auth_oidc.h"
 #include "thebes/json_writer.h"
 #include "thebes/stream/schedules.h"
 
@@ -193,6 +194,10 @@ void mirror_info_print(struct buf *b, const struct stations *t, const struct sta
 		json_begin_object(b, is_list ? NULL : "mirror");
 		stream_source_print_members(b, &c->sources[i]);
 		source_print_status(b, &status);
+		const struct stream_source *listed =
+			stream_source_find(stream_catalogue_config(station_stream(s)), c->sources[i].id);
+		if (listed && auth_is_oidc_user(t->auth, slice_of_str(listed->owner)))
+			json_put_bool(b, "needs_login", true);
 		json_end_object(b);
 	}
 	if (is_list) json_end_array(b);

@@ -38,9 +38,9 @@ static bool follow_take_text(struct buf *to, json_t *body, const char *key, size
 /* Stations can only be added: one that is left out would be a copy of nothing. */
 bool region_follow(const struct region_request *q, struct region_state *s, struct js_error *e)
 {
-	static const char *const keys[] = { "url", "user", "password", "ca", "stations", "replicas" };
+	static const char *const keys[] = { "url", "user", "password", "ca", "stations", "replicas", "run_as" };
 	const json_t *stations = json_object_get(q->body, "stations");
-	if (!body_check(q->body, keys, "ssssai", e)) return false;
+	if (!body_check(q->body, keys, "ssssais", e)) return false;
 	if (!follow_take_text(&s->url, q->body, "url", CA_BYTES_MAX) || !leaf_link_urls_are_valid(buf_slice(&s->url)))
 		return js_error_set(e, JS_REGION_REFUSED,
 			"url must be nats-leaf://HOST:PORT or tls://HOST:PORT, or up to 16 of one kind with commas");

@@ -56,6 +56,17 @@ static void schemas_describe(struct buf *b, const struct region_request *q)
 	mem_free(all);
 }
 
+/* A region that ignores `viewer` gets a user without stations, and with a hash that no password has. */
+static void viewer_describe(struct buf *b, const struct stored_user *user)
+{
+	json_put_text(b, "hash", STORED_USER_NO_HASH);
+	json_begin_object(b, "viewer");
+	json_put_text(b, "hash", user->hash);
+	json_put_text(b, "stations", user->view_stations);
+	json_put_bool(b, "payloads", user->view == AUTH_VIEW_PAYLOADS);
+	json_end_object(b);
+}
+
 static void users_describe(struct buf *b, const struct region_request *q)
 {
 	size_t count;
@@ -63,7 +74,10 @@ static void users_describe(struct buf *b, const struct region_request *q)
 	json_begin_object(b, "users");
 	for (size_t i = 0; i < count; i++) {
 		object_begin_named(b, all[i]->name);
-		json_put_text(b, "hash", all[i]->hash);
+		if (all[i]->view)
+			viewer_describe(b, all[i]);
+		else
+			json_put_text(b, "hash", all[i]->hash);
 		json_put_bool(b, "management", !all[i]->is_application);
 		json_put_bool(b, "unrestricted", !all[i]->is_restricted);
 		json_begin_array(b, "stations");

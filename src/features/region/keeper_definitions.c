@@ -46,11 +46,31 @@ static bool user_parse(struct stored_user *out, const struct keeper *k, const ch
 	return is_valid;
 }
 
+/* Below the format level of viewers the user stays as user_parse has read it, and cannot log in. */
+static bool user_parse_viewer(struct stored_user *user, struct keeper *k, json_t *viewer)
+{
+	const char *refusal = log_format_level_refusal(k->task->stations->groups->log, CATALOGUE_VIEWERS_FORMAT_LEVEL);
+	if (!viewer) return true;
+	if (refusal) {
+		keeper_note_trouble(k, "viewer %.*s cannot log in here: %s", SLICE_FMT(user->name), refusal);
+		return true;
+	}
+	*user = (struct stored_user) { .name = user->name,
+		.account = user->account,
+		.hash = reply_slice(viewer, "hash"),
+		.is_restricted = true,
+		.is_application = true,
+		.view = reply_flag(viewer, "payloads") ? AUTH_VIEW_PAYLOADS : AUTH_VIEW_FIGURES,
+		.view_stations = reply_slice(viewer, "stations") };
+	return stored_user_hash_is_valid(user->hash) &&
+	       user->view_stations.n <= 2 * (size_t)STORED_USER_GLOBS_BYTES_MAX && globs_are_valid(user->view_stations);
+}
+
 static bool user_rights_are_equal(const struct stored_user *a, const struct stored_user *b)
 {
 	bool are_equal = a->is_restricted == b->is_restricted && a->is_application == b->is_application;
 	for (size_t i = 0; i < STATION_LISTS; i++) are_equal &= slice_eq(a->stations[i], b->stations[i]);
-	return are_equal;
+	return are_equal && a->view == b->view && slice_eq(a->view_stations, b->view_stations);
 }
 
 static void keeper_change_user(struct keeper *k, enum catalogue_user_change change, const struct stored_user *user)
@@ -67,7 +87,7 @@ static void keeper_follow_user(struct keeper *k, const char *name, json_t *field
 	const struct stored_user *own = catalogue_user_find(k->regions->catalogue, slice_of_str(name));
 	const struct account *in_file = auth_file_user_account(auth, slice_of_str(name));
 	struct stored_user user;
-	if (!user_parse(&user, k, name, fields))
+	if (!user_parse(&user, k, name, fields) || !user_parse_viewer(&user, k, json_object_get(fields, "viewer")))
 		keeper_note_trouble(k, "user %.80s of the other region is invalid", name);
 	else if ((own && !slice_eq(own->account, user.account)) || (in_file && in_file != k->task->client.account))
 		keeper_note_trouble(k, "user %s is not copied, because another account has that name here", name);

@@ -4,7 +4,6 @@
 #include "keeper.h"
 
 #include "thebes/membership.h"
-#include "thebes/station_inbox.h"
 
 enum { SAVED_STEM_BYTES_MAX = 100 };
 
@@ -180,8 +179,7 @@ static void keeper_create_copies(struct keeper *k)
 		struct stream_config c;
 		if (s && station_is_frozen(s)) continue;
 		if (!keeper_may_change(k)) return;
-		if (s || stream_name_is_of_inbox(slice_of_str(name))) continue;
-		if (!globs_match_stream(buf_slice(&k->state.stations), slice_of_str(name))) continue;
+		if (s || !settings_are_in_region(slice_of_str(name), settings, buf_slice(&k->state.stations))) continue;
 		const struct stream_config local = { .num_replicas = keeper_choose_replicas(k, settings) };
 		if (keeper_make_config(k, &c, name, settings, &local, true)) keeper_create_stream(k, &c, "is copied");
 	}

@@ -53,6 +53,8 @@ static inline bool station_is_frozen(const struct station *s)
 }
 bool station_is_saved(const struct station *s); /* it has messages that a switch has left behind */
 bool station_is_in_region(const struct station *s, struct slice globs);
+bool settings_are_in_region(
+	struct slice name, struct slice settings, struct slice globs); /* of a stream of the origin */
 /* Appends the settings with which the stream is writable. */
 void settings_print(struct buf *b, const struct stream_config *c);
 /* Parses the settings with which a frozen stream is writable. Returns false for any other stream. */

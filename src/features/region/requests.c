@@ -4,6 +4,9 @@
 #include <jansson.h>
 
 #include "thebes/api_cluster.h"
+#include "thebes/api_run_as.h"
+#include "thebes/auth_oidc.h"
+#include "thebes/auth_requests.h"
 #include "thebes/region.h"
 #include "thebes/requests/region.h"
 #include "thebes/stored_user.h"
@@ -30,6 +33,7 @@ bool api_rights_see_region(const struct api_arrival *q, struct api_rights *right
 
 bool api_rights_change_region(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
+	api_run_as_grant(q, rights);
 	return region_grant(
 		q, rights, region_allows(sink_origin(q->msg->from).session) && !(q->msg->flags & MSG_FROM_LEAF), e);
 }
@@ -105,6 +109,27 @@ static void region_change_done(struct object_req *q)
 		api_refuse_err(r, q->result);
 }
 
+static const struct object *region_object_find(const struct api_request *r)
+{
+	return object_find(r->api->catalogue, SLICE(REGION_KIND), r->account->name, SLICE(REGION_NAME));
+}
+
+/* A login that expires does not take the tasks from a lasting user. Returns false with r->error set. */
+static bool region_settle_owner(struct api_request *r, const json_t *body, struct slice *owner)
+{
+	const json_t *name = json_object_get(body, RUN_AS_KEY);
+	const struct object *old = region_object_find(r);
+	const struct auth *auth = r->account->auth;
+	if (name)
+		return api_run_as_name(r, name, owner) &&
+		       (auth_user_is_management(r->account, *owner) ||
+			       js_error_set(&r->error, JS_REGION_REFUSED, "run_as must name a management user"));
+	if (old && auth_is_oidc_user(auth, *owner) && !auth_is_oidc_user(auth, old->changed_by) &&
+		auth_user_is_management(r->account, old->changed_by))
+		*owner = old->changed_by;
+	return true;
+}
+
 /* `is_renewed`: the state is stored even if it is the same, so that the tasks run as this user. */
 static void region_change_run(struct api_request *r, region_command_fn *command, api_handler *answer, bool is_renewed)
 {
@@ -114,7 +139,8 @@ static void region_change_run(struct api_request *r, region_command_fn *command,
 	if (!c) return;
 	region_state_load(&s, r->api->catalogue, r->account->name);
 	region_state_print(&before, &s);
-	bool is_good = command(&c->parsed, &s, &r->error);
+	bool is_good = (!is_renewed || region_settle_owner(r, c->parsed.body, &c->parsed.user)) &&
+		       command(&c->parsed, &s, &r->error);
 	region_state_print(&after, &s);
 	bool is_stored = is_good && ((is_renewed && s.revision) || !slice_eq(buf_slice(&before), buf_slice(&after)));
 	c->answer = answer;
@@ -123,7 +149,7 @@ static void region_change_run(struct api_request *r, region_command_fn *command,
 	if (!is_good)
 		api_fail(r);
 	else if (is_stored)
-		region_state_put(&s, r->api->catalogue, r->account->name, buf_slice(&r->sender), &c->req);
+		region_state_put(&s, r->api->catalogue, r->account->name, c->parsed.user, &c->req);
 	else
 		answer(r);
 	region_state_deinit(&s);
@@ -139,6 +165,7 @@ void api_region_status(struct api_request *r)
 		return;
 	}
 	region_status_print(&b, r->api->regions, r->account->name);
+	api_owner_expiry_put(&b, r->account->auth, region_object_find(r));
 	api_answer(r, &b);
 }
 

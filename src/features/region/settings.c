@@ -14,19 +14,44 @@ bool station_is_saved(const struct station *s)
 	return slice_has_prefix(slice_of_str(station_settings_now(s)->description), SLICE(SAVED_DESCRIPTION));
 }
 
+/* Only the inbox of an aggregate is copied, and goes with its first source. */
+static bool globs_match_inbox(struct slice globs, struct slice description)
+{
+	const struct slice source = inbox_first_source(description);
+	return source.n && globs_match_stream(globs, source);
+}
+
+bool settings_are_in_region(struct slice name, struct slice settings, struct slice globs)
+{
+	if (!stream_name_is_of_inbox(name)) return globs_match_stream(globs, name);
+	json_t *config = region_json_load(settings);
+	const bool matches = globs_match_inbox(globs, reply_slice(config, "description"));
+	json_decref(config);
+	return matches;
+}
+
 bool station_is_in_region(const struct station *s, struct slice globs)
 {
-	return !station_is_inbox(s) && !station_is_saved(s) && globs_match_stream(globs, station_stream_name(s));
+	if (station_is_inbox(s)) return globs_match_inbox(globs, slice_of_str(station_settings_now(s)->description));
+	return !station_is_saved(s) && globs_match_stream(globs, station_stream_name(s));
 }
 
 void settings_print(struct buf *b, const struct stream_config *c)
 {
 	struct stream_config borrowed = *c;
+	const struct slice aggregate = inbox_aggregate(slice_of_str(c->description));
+	struct buf unclaimed = { 0 };
 	borrowed.revision = 0;
+	if (aggregate.n && stream_name_is_of_inbox(slice_of_str(c->name))) {
+		buf_printf(&unclaimed, INBOX_UNCLAIMED "%.*s", SLICE_FMT(aggregate));
+		buf_append_byte(&unclaimed, 0);
+		borrowed.description = (char *)unclaimed.p;
+	}
 	if (c->frozen_settings)
 		buf_append_str(b, c->frozen_settings);
 	else
 		stream_config_encode(b, &borrowed);
+	buf_deinit(&unclaimed);
 }
 
 bool settings_parse_frozen(struct stream_config *out, const struct stream *s)

@@ -25,7 +25,10 @@ static const struct {
 	{ { "group", JSON_STRING, 0 }, IN(LIST) | IN_CHANGES },
 	{ { "consumer", JSON_STRING, 0 }, IN(LIST) | IN_CHANGES },
 	{ { "cause", JSON_STRING, 0 }, IN(LIST) | IN_CHANGES },
-	{ { "cursor", JSON_STRING, 0 }, IN(LIST) | IN(COPY) },
+	{ { "where", JSON_STRING, 0 }, IN(LIST) | IN_CHANGES },
+	{ { "since", JSON_STRING, 0 }, IN(LIST) | IN_CHANGES },
+	{ { "until", JSON_STRING, 0 }, IN(LIST) | IN_CHANGES },
+	{ { "cursor", JSON_STRING, 0 }, IN(LIST) | IN_CHANGES },
 	{ { "limit", JSON_INTEGER, PAGE_MAX }, IN(LIST) | IN(COPY) },
 	{ { "total", JSON_TRUE, 0 }, IN(LIST) },
 	{ { "id", JSON_STRING, 0 }, IN(GET) },
@@ -61,6 +64,11 @@ static void selection_check(struct station_job *job)
 	for (size_t i = 0; ids && i < COUNT_OF(of_all); i++)
 		if (reply_field(job->request, of_all[i]))
 			job_fail(job, JS_DEAD_LETTER_REQUEST, "group, cause, limit and cursor go with all");
+	if (ids && letters_request_searches(job->request))
+		job_fail(job, JS_DEAD_LETTER_REQUEST, "where, since and until go with all");
+	if (job->kind != REQUEST_DLS_COPY && reply_field(job->request, "cursor") &&
+		!letters_request_searches(job->request))
+		job_fail(job, JS_STATION_REQUEST, "\"cursor\" goes with where, since or until");
 	if (!ids && reply_flag(job->request, "erase"))
 		job_fail(job, JS_DEAD_LETTER_REQUEST, "erase goes with ids, and not with all");
 }
@@ -134,6 +142,7 @@ static void filters_make(struct station_job *job)
 	if (reply_field(job->request, "group") && reply_field(job->request, "consumer"))
 		job_fail(job, JS_DEAD_LETTER_REQUEST, "give either group or consumer");
 	station_name_internal(&job->consumer, slice_of_str(reply_text(job->request, "group")), 0);
+	letter_search_open(job);
 	job_each(job, 0, job->part_count, filter_make);
 }
 
@@ -154,9 +163,7 @@ static struct station_ref selection_at(const struct station_job *job, unsigned i
 /* Checks all ids before anything changes. */
 static void selection_parse(struct station_job *job)
 {
-	json_t *ids = reply_field(job->request, "ids"), *infos = json_array();
-	for (unsigned i = 0; i < job->part_count; i++)
-		(void)json_array_append_new(infos, json_pack("{s:{s:s}}", "config", "name", job->parts[i].stream));
+	json_t *ids = reply_field(job->request, "ids"), *infos = job_part_names_new(job);
 	for (size_t i = 0; i < (ids ? json_array_size(ids) : 1); i++) {
 		json_t *id = ids ? json_array_get(ids, i) : reply_field(job->request, "id");
 		json_t *text = json_is_string(id) ? json_incref(id) : json_sprintf("%lld", json_integer_value(id));
@@ -202,31 +209,50 @@ static bool list_continue(struct station_job *job, unsigned part)
 	return false;
 }
 
+static uint64_t list_limit(const struct station_job *job)
+{
+	uint64_t limit = (uint64_t)reply_number(job->request, "limit");
+	return limit ? limit : PAGE_DEFAULT;
+}
+
+static void list_take(struct station_job *job, unsigned part, json_t *letter)
+{
+	json_t *reports = reply_field(job->result, "dead_letters");
+	if (reports)
+		(void)json_array_append_new(reports, letter_report(job, part, letter));
+	else
+		selection_add(job, (struct station_ref) { part, (uint64_t)reply_number(letter, "id") });
+}
+
 static void list_answered(struct station_job *job, unsigned part, json_t *answer)
 {
 	if (!job_check(job, answer, NULL)) return;
-	json_t *letters = json_array(), *reports = reply_field(job->result, "dead_letters");
+	json_t *letters = json_array();
 	page_add_answer(&job->page, job->parts[part].stream, answer, letters);
 	for (size_t i = 0; i < json_array_size(letters); i++) {
 		json_t *letter = json_array_get(letters, i);
-		if (reports)
-			(void)json_array_append_new(reports, letter_report(job, part, letter));
+		if (job->search)
+			letter_search_add(job, part, letter);
 		else
-			selection_add(job, (struct station_ref) { part, (uint64_t)reply_number(letter, "id") });
+			list_take(job, part, letter);
 	}
 	json_decref(letters);
 	if (list_continue(job, part + 1)) return;
 	if (reply_flag(job->request, "total"))
 		reply_set(job->result, "total", json_integer((json_int_t)job->page.total));
-	reply_set(job->result, "next", page_next_new(&job->page));
+	if (job->search)
+		letter_search_run(job, list_limit(job), list_take);
+	else
+		reply_set(job->result, "next", page_next_new(&job->page));
 }
 
 static void list_begin(struct station_job *job)
 {
-	uint64_t limit = (uint64_t)reply_number(job->request, "limit");
-	job->page = (struct station_page) { .key = "dead_letters", .limit = limit ? limit : PAGE_DEFAULT };
+	const char *cursor = job->search ? letter_search_cursor(job->search) : reply_text(job->request, "cursor");
+	job->page = (struct station_page) { .key = "dead_letters",
+		.limit = job->search ? SEARCH_LETTERS_MAX : list_limit(job) };
 	if (job->kind == REQUEST_DLS_LIST) reply_set(job->result, "dead_letters", json_array());
-	if (!page_parse_cursor(&job->page, reply_text(job->request, "cursor")))
+	if (!page_parse_cursor(&job->page, cursor))
 		job_fail(job, JS_DEAD_LETTER_REQUEST, PAGE_CURSOR_PROBLEM);
 	else if (!list_continue(job, 0))
 		list_call(job, 0); /* so that a user who may not read dead letters is always refused */
@@ -358,7 +384,7 @@ static void letters_select(struct station_job *job)
 {
 	if (!selects_all(job)) {
 		selection_parse(job);
-	} else if (job->kind == REQUEST_DLS_COPY) {
+	} else if (job->kind == REQUEST_DLS_COPY || job->search) {
 		list_begin(job);
 	} else { /* each partition starts a job, which its leader completes */
 		parts_call(job);

@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Explains why a group does not make progress: which message, which member, and what to do. The doctor watches all
- * groups, and waits a minute before it reports one. These checks are for a user who looks at one group, and wait less. */
+/* Explains why a group does not make progress: which message, which member, and what to do. The leaders have decided
+ * its state (thebes/group_state.h); these checks add the reasons. */
 #include "job.h"
 
+#include "thebes/base/command_words.h"
 #include "thebes/base/values.h"
+#include "thebes/group_state.h"
 
-enum { FAILING_DELIVERIES = 3, EXAMINED_MAX = 100 /* of the oldest unacknowledged messages of a partition */ };
-#define PATIENCE_NS SECONDS(10) /* for the next pull of a member, and for the ack of a message that holds others back */
-#define HANGING_NS SECONDS(60)
+/* A leader of a version without states rules out none. */
+static bool part_may_be(const struct job_part *p, enum group_health state)
+{
+	return !reply_field(p->group, GROUP_STATE_KEY) || reply_is(p->group, GROUP_STATE_KEY, group_state_name(state));
+}
 
 /* ---- the unacknowledged messages ---- */
 
@@ -20,7 +24,7 @@ static void unacknowledged_listed(struct station_job *job, unsigned part, json_t
 static void part_list_unacknowledged(struct station_job *job, unsigned part)
 {
 	if (reply_number(job->parts[part].group, "num_ack_pending") > 0)
-		group_call(job, part, json_pack("{s:i}", "limit", EXAMINED_MAX), unacknowledged_listed,
+		group_call(job, part, json_pack("{s:i}", "limit", GROUP_EXAMINED_MAX), unacknowledged_listed,
 			"THEBES.CONSUMER.UNACKNOWLEDGED");
 }
 
@@ -63,14 +67,20 @@ static void diagnosis_add(struct diagnosis *d, const char *check, bool is_critic
 	buf_clear(&d->remedy);
 }
 
+static void suspect_print_place(struct diagnosis *d, const struct suspect *s)
+{
+	buf_printf(&d->summary, "message %lld", reply_number(s->message, "seq"));
+	if (d->job->part_count > 1)
+		buf_printf(&d->summary, " of partition %u", stream_partition_number(s->part->stream));
+}
+
 /* Appends "message 7 of partition 2 was delivered 3 times in 1m, last to worker at 10.0.0.1:5000". */
 static void suspect_print(struct diagnosis *d, const struct suspect *s)
 {
 	struct buf *b = &d->summary;
 	long long count = reply_number(s->message, "deliveries");
 	const char *client = reply_text(s->message, "member.client"), *user = reply_text(s->message, "member.user");
-	buf_printf(b, "message %lld", reply_number(s->message, "seq"));
-	if (d->job->part_count > 1) buf_printf(b, " of partition %u", stream_partition_number(s->part->stream));
+	suspect_print_place(d, s);
 	if (count > 1)
 		buf_printf(b, " was delivered %lld times in ", count);
 	else
@@ -98,12 +108,13 @@ static struct suspect suspect_find(const struct station_job *job, long long (*we
 	return worst;
 }
 
-static void remedy_give_up(struct diagnosis *d)
+static void remedy_give_up(struct diagnosis *d, const struct suspect *s)
 {
-	buf_printf(&d->remedy,
-		". Give slow work more time with --ack-wait, or give up such messages: `thebes group set %s "
-		"--max-deliveries %d`",
-		buf_str(&d->words), FAILING_DELIVERIES);
+	buf_printf(&d->remedy, ". Raise --ack-wait for slow work, give up this message (`thebes group give-up %s ",
+		buf_str(&d->words));
+	if (d->job->part_count > 1) buf_printf(&d->remedy, "%u:", stream_partition_number(s->part->stream));
+	buf_printf(&d->remedy, "%lld`), or all such: `thebes group set %s %s`", reply_number(s->message, "seq"),
+		WORDS_AND(buf_str(&d->words), "--max-deliveries 3"));
 }
 
 /* ---- the checks ---- */
@@ -125,15 +136,18 @@ static bool group_has_members(const struct diagnosis *d)
 		has_members |= reply_flag(json_array_get(clients, i), "connected");
 	for (const struct job_part *p = d->job->parts; p < d->job->parts + d->job->part_count; p++)
 		has_members |= reply_field(p->group, "delivered.last_active") &&
-			       part_age_ns(p, p->group, "delivered.last_active") < PATIENCE_NS;
+			       part_age_ns(p, p->group, "delivered.last_active") < GROUP_GRACE_NS;
 	return has_members;
 }
 
 static void check_no_members(struct diagnosis *d)
 {
 	long long count = reply_number(d->report, "lag") + reply_number(d->report, "unacknowledged");
-	if (count == 0 || group_has_members(d)) return;
-	buf_printf(&d->summary, "%lld message%s, and the group has no member", count, count == 1 ? " waits" : "s wait");
+	const bool has_members = group_has_members(d);
+	const bool may_lack_members = reply_is(d->report, "state", "stuck") || reply_is(d->report, "state", "unknown");
+	if (!reply_is(d->report, "state", "no_members") && (!may_lack_members || count == 0 || has_members)) return;
+	buf_printf(&d->summary, "%lld message%s, and %s", count, count == 1 ? " waits" : "s wait",
+		has_members ? "no member asks for some of them" : "the group has no member");
 	buf_printf(&d->remedy, "start a member, or remove a group that is no longer used: `thebes group rm %s`",
 		buf_str(&d->words));
 	diagnosis_add(d, "no_members", false, NULL);
@@ -177,19 +191,20 @@ static void check_tier(struct diagnosis *d)
 static long long weight_of_failure(const struct job_part *p, json_t *message)
 {
 	(void)p;
-	return reply_number(message, "deliveries") >= FAILING_DELIVERIES ? reply_number(message, "deliveries") : 0;
+	return reply_number(message, "deliveries") >= GROUP_FAILING_DELIVERIES ? reply_number(message, "deliveries")
+									       : 0;
 }
 
 static long long weight_of_hang(const struct job_part *p, json_t *message)
 {
 	uint64_t age_ns = part_age_ns(p, message, "first_delivery");
-	return age_ns >= HANGING_NS ? (long long)(age_ns / NS_PER_S) : 0;
+	return age_ns >= GROUP_PATIENCE_NS ? (long long)(age_ns / NS_PER_S) : 0;
 }
 
 static long long weight_of_blockage(const struct job_part *p, json_t *message)
 {
 	bool is_late =
-		reply_number(message, "deliveries") > 1 || part_age_ns(p, message, "first_delivery") >= PATIENCE_NS;
+		reply_number(message, "deliveries") > 1 || part_age_ns(p, message, "first_delivery") >= GROUP_GRACE_NS;
 	return is_late ? reply_number(message, "blocks") : 0;
 }
 
@@ -197,12 +212,12 @@ static void check_messages(struct diagnosis *d)
 {
 	struct suspect failing = suspect_find(d->job, weight_of_failure);
 	struct suspect s = failing.message ? failing : suspect_find(d->job, weight_of_hang);
-	if (!s.message) return;
+	if (!s.message || (!failing.message && !part_may_be(s.part, GROUP_STUCK))) return;
 	suspect_print(d, &s);
 	buf_append_str(&d->summary, ", and is not acknowledged");
 	buf_append_str(&d->remedy, failing.message ? "find out why the member fails on it"
 						   : "find out why the member hangs, or start another one");
-	remedy_give_up(d);
+	remedy_give_up(d, &s);
 	diagnosis_add(d, failing.message ? "failing_message" : "hanging_member", false, &s);
 }
 
@@ -214,7 +229,7 @@ static void check_keys(struct diagnosis *d)
 	buf_printf(
 		&d->summary, ", and holds back %lld later message%s with its key", s.weight, s.weight == 1 ? "" : "s");
 	buf_append_str(&d->remedy, "the group is ordered, so they follow when a member acknowledges or refuses it");
-	remedy_give_up(d);
+	remedy_give_up(d, &s);
 	diagnosis_add(d, "key_blocked", true, &s);
 }
 
@@ -222,10 +237,10 @@ static void check_keys(struct diagnosis *d)
 static void check_flow(struct diagnosis *d, struct slice flow)
 {
 	struct suspect s = suspect_find(d->job, weight_of_hang);
-	if (!s.message) return;
-	buf_printf(&d->summary, "flow %.*s has not got past message %lld", SLICE_FMT(flow),
-		reply_number(s.message, "seq"));
-	buf_printf(&d->remedy, "`thebes flow info %.*s` shows the reason", SLICE_FMT(flow));
+	if (s.message ? reply_is(d->report, "state", "paused") : !reply_is(d->report, "state", "waiting")) return;
+	buf_printf(&d->summary, "flow %.*s %s", SLICE_FMT(flow), s.message ? "has not got past " : "waits");
+	if (s.message) suspect_print_place(d, &s);
+	buf_printf(&d->remedy, "`thebes flow info %s%.*s` shows the reason", options_end(flow), SLICE_FMT(flow));
 	diagnosis_add(d, "flow_waits", false, &s);
 }
 
@@ -234,9 +249,8 @@ void group_findings_end(struct station_job *job)
 	if (!reply_flag(job->request, "clients")) return;
 	struct diagnosis d = { .job = job, .report = json_object_get(job->result, "group"), .findings = json_array() };
 	reply_set(job->result, "findings", d.findings);
-	buf_append_shell_word(&d.words, reply_text(d.report, "station"));
-	buf_append_byte(&d.words, ' ');
-	buf_append_shell_word(&d.words, reply_text(d.report, "group"));
+	words_append_name(&d.words, reply_text(d.report, "station"));
+	words_append_name(&d.words, reply_text(d.report, "group"));
 	const struct slice group = slice_of_str(reply_text(d.report, "group")), flow_prefix = SLICE("flow~");
 	if (slice_has_prefix(group, flow_prefix)) {
 		check_flow(&d, slice_from(group, flow_prefix.n));

@@ -3,6 +3,7 @@
 #include "job.h"
 #include "settings.h"
 
+#include "thebes/group_state.h"
 #include "thebes/station_settings.h"
 
 /* ---- the oldest message ---- */
@@ -67,7 +68,7 @@ static const struct {
 	const char *key, *source;
 } report_counters[] = { { "lag", "num_pending" }, { "unacknowledged", "num_ack_pending" },
 	{ "deliveries", "delivered.consumer_seq" }, { "redelivered", "num_redelivered" },
-	{ "dead_letters", "num_dead_letters" } };
+	{ "dead_letters", "num_dead_letters" }, { "backlog", "num_pending" }, { "backlog", "num_ack_pending" } };
 
 static json_t *report_new(const char *station, struct slice consumer, unsigned partition_count)
 {
@@ -117,7 +118,7 @@ static void report_add_partition(json_t *report, json_t *info)
 	for (size_t i = 0; i < COUNT_OF(report_counters); i++) {
 		const char *key = report_counters[i].key;
 		long long count = reply_number(info, report_counters[i].source);
-		reply_set(row, key, json_integer(count));
+		reply_set(row, key, json_integer(reply_number(row, key) + count));
 		reply_set(report, key, json_integer(reply_number(report, key) + count));
 	}
 	if (reply_field(info, "num_unevaluated"))
@@ -127,6 +128,8 @@ static void report_add_partition(json_t *report, json_t *info)
 	long long members = reply_number(info, "num_waiting") + json_is_true(json_object_get(info, "push_bound"));
 	reply_set(row, "members", json_integer(members));
 	if (members > reply_number(report, "members")) reply_set(report, "members", json_integer(members));
+	group_state_raise(row, "state", reply_text(info, GROUP_STATE_KEY));
+	group_state_raise(report, "state", reply_text(row, "state"));
 	reply_set(row, "delivered_seq", json_integer(reply_number(info, "delivered.stream_seq")));
 	json_t *oldest = report_oldest(info, partition), *known = json_object_get(report, "oldest_unacknowledged");
 	reply_set(row, "oldest_unacknowledged", oldest);

@@ -96,6 +96,14 @@ void job_add_partition(struct station_job *job, unsigned number, json_t *info)
 	buf_deinit(&stream);
 }
 
+json_t *job_part_names_new(const struct station_job *job)
+{
+	json_t *infos = json_array();
+	for (unsigned i = 0; i < job->part_count; i++)
+		(void)json_array_append_new(infos, json_pack("{s:{s:s}}", "config", "name", job->parts[i].stream));
+	return infos;
+}
+
 void job_drop_parts(struct station_job *job)
 {
 	while (job->part_count > 0) {
@@ -137,6 +145,12 @@ void job_call_again(struct station_job *job, unsigned item, job_answer_fn *done,
 	va_start(ap, format);
 	call_queue(job, item, done, format, ap)->call.delay_ns = CONFLICT_PAUSE_NS;
 	va_end(ap);
+}
+
+void job_delay_last_call(struct station_job *job)
+{
+	ASSERT(!list_is_empty(&job->queued));
+	CONTAINER_OF(job->queued.prev, struct job_call, link)->call.delay_ns = CONFLICT_PAUSE_NS;
 }
 
 void job_call_pages(
@@ -242,7 +256,8 @@ static const struct job_member members[] = { { "station", JSON_STRING, 0 }, { "g
 	{ "timeout", JSON_INTEGER, INT64_MAX }, { "groups", JSON_TRUE, 0 }, { "stages", JSON_TRUE, 0 },
 	{ "clients", JSON_TRUE, 0 }, { "unambiguous", JSON_TRUE, 0 }, { "compare", JSON_TRUE, 0 },
 	{ "accept_loss", JSON_TRUE, 0 }, { "dry_run", JSON_TRUE, 0 }, { "origins", JSON_OBJECT, 0 },
-	{ "promote", JSON_TRUE, 0 }, { "take_over", JSON_TRUE, 0 } };
+	{ "promote", JSON_TRUE, 0 }, { "take_over", JSON_TRUE, 0 }, { "message", JSON_STRING, 0 },
+	{ "reason", JSON_STRING, 0 } };
 
 static const struct job_member *job_member_find(enum station_request request, const char *key)
 {
@@ -280,6 +295,7 @@ struct station_job *station_job_new(enum station_request request, json_t *body)
 	ASSERT(request < STATION_REQUEST_COUNT);
 	job->kind = request;
 	job->request = body;
+	job->default_replicas = 1;
 	job->result = json_object();
 	job->items = json_array();
 	job->steps = requests[request].steps;
@@ -292,6 +308,14 @@ struct station_job *station_job_new(enum station_request request, json_t *body)
 	return job;
 }
 
+void station_job_set_default_replicas(struct station_job *job, unsigned replicas)
+{
+	ASSERT(replicas >= 1);
+	job->default_replicas = replicas;
+	if (job->kind == REQUEST_STATION_LIST && replicas > 1)
+		reply_set(job->result, "default_replicas", json_integer(replicas));
+}
+
 void station_job_free(struct station_job *job)
 {
 	if (!job) return;
@@ -301,6 +325,7 @@ void station_job_free(struct station_job *job)
 	mem_free(job->parts);
 	buf_deinit(&job->consumer);
 	buf_deinit(&job->page.next);
+	letter_search_free(job->search);
 	json_t *owned[] = { job->request, job->result, job->items, job->model, job->letters.request,
 		job->letters.target_subjects, job->letters.outage };
 	for (size_t i = 0; i < COUNT_OF(owned); i++) json_decref(owned[i]);

@@ -36,6 +36,7 @@ struct station_job {
 	json_t *request, *result; /* owned */
 	struct job_part *parts;   /* owned */
 	unsigned part_count;
+	unsigned default_replicas;
 	bool is_station;        /* else one stream that a NATS client created */
 	bool only_grows;        /* STATION.GROW: the subjects of the request go to the last partition */
 	struct buf consumer;    /* the name of the group's consumers */
@@ -48,6 +49,7 @@ struct station_job {
 		json_t *target_subjects; /* one for each partition */
 		json_t *outage;          /* the answer after which no further dead letter is tried */
 	} letters;
+	struct letter_search *search; /* owned; NULL unless dead letters are selected by a condition or by time */
 	/* private to job.c */
 	job_item_step *each;
 	unsigned each_next, each_end;
@@ -69,6 +71,7 @@ void job_call(struct station_job *job, unsigned item, json_t *body, job_answer_f
 /* Reads something again after a conflict: a stream shows a change a little after the catalogue has it. */
 void job_call_again(struct station_job *job, unsigned item, job_answer_fn *done, const char *format, ...)
 	printf_like(4, 5);
+void job_delay_last_call(struct station_job *job); /* by the pause of job_call_again */
 /* Requests all pages of a list. `done` gets the last answer, with all items in its member `key`. */
 void job_call_pages(struct station_job *job, unsigned item, const char *key, job_answer_fn *done, const char *format,
 	...) printf_like(5, 6);
@@ -82,6 +85,7 @@ void job_check_batches(struct station_job *job, json_t *wanted, json_t *answer);
 void job_count_change(struct station_job *job); /* in the member "changed_partitions" */
 struct job_part *job_add_part(struct station_job *job, const char *stream, json_t *info /* borrowed; may be NULL */);
 void job_add_partition(struct station_job *job, unsigned number, json_t *info);
+json_t *job_part_names_new(const struct station_job *job); /* the `infos` of station_ref_parse */
 void job_drop_parts(struct station_job *job);
 void job_partition_name(struct buf *b, const struct station_job *job, unsigned number);
 
@@ -101,6 +105,17 @@ void job_reset_note(json_t *to, json_t *guard); /* sets the member "reset" */
 /* ---- dead_letters.c ---- */
 
 const struct job_member *letters_member_find(enum station_request request, const char *key); /* NULL: it has none */
+
+/* ---- dead_letter_search.c ---- */
+
+enum { SEARCH_LETTERS_MAX = 1000 }; /* that one request examines */
+job_step letter_search_open;        /* sets `search`, if the request has where, since or until */
+/* Adds a candidate; `take` gets it if it matches. */
+void letter_search_add(struct station_job *job, unsigned part, json_t *letter /* borrowed */);
+/* Passes at most `limit` matches to `take`, with their parts. Sets "next" and "examined" of the result. */
+void letter_search_run(struct station_job *job, uint64_t limit, job_answer_fn *take);
+const char *letter_search_cursor(struct letter_search *search); /* where the list of candidates begins */
+void letter_search_free(struct letter_search *search);          /* accepts NULL */
 
 /* ---- station_copies.c ---- */
 

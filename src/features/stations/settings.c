@@ -137,7 +137,7 @@ void settings_read(json_t *to, const struct setting *table, json_t *config)
 bool position_parse_from(struct position *p, const char *text)
 {
 	*p = (struct position) { .kind = strcmp(text, "new") == 0 ? POSITION_NEW : POSITION_FIRST };
-	if (p->kind == POSITION_NEW || strcmp(text, "first") == 0) return true;
+	if (p->kind == POSITION_NEW || strcmp(text, "first") == 0 || strcmp(text, "all") == 0) return true;
 	p->kind = POSITION_SEQUENCE;
 	return slice_to_u64(slice_of_str(text), &p->seq) == OK && p->seq >= 1 && p->seq <= INT64_MAX;
 }

@@ -102,9 +102,29 @@ static json_t *partition_config(const struct station_job *job, unsigned part, un
 	return config;
 }
 
+static bool request_has_replicas(const struct station_job *job)
+{
+	return reply_field(job->request, "config.num_replicas") != NULL;
+}
+
+/* A station that exists keeps its replicas, so that a request can be repeated after the default has changed. */
+static void model_choose_replicas(struct station_job *job)
+{
+	long long present = reply_number(job->parts[0].info, "config.num_replicas");
+	reply_set(job->model, "num_replicas", json_integer(present ? present : job->default_replicas));
+}
+
+static job_item_step partition_create;
+
 static void partition_compared(struct station_job *job, unsigned part, json_t *answer)
 {
-	(void)part;
+	/* A station that its user cannot see may be older than the default. */
+	if (reply_is_error(answer, JS_STREAM_NAME_EXISTS) && part == 0 && !job->parts[0].info &&
+		!request_has_replicas(job) && reply_number(job->model, "num_replicas") > 1) {
+		reply_set(job->model, "num_replicas", json_integer(1));
+		partition_create(job, part);
+		return;
+	}
 	if (reply_is_error(answer, JS_STREAM_NAME_EXISTS))
 		reply_set(json_object_get(answer, "error"), "description",
 			json_sprintf(
@@ -140,6 +160,7 @@ static void partitions_create(struct station_job *job)
 {
 	json_t *config = json_object_get(job->request, "config");
 	job->model = config ? json_deep_copy(config) : config_default(job);
+	if (!request_has_replicas(job)) model_choose_replicas(job);
 	if (!station_grows(job))
 		job_each(job, 0, partitions_wanted(job), partition_create);
 	else if (reply_flag(job->request, "compare"))

@@ -2,6 +2,8 @@
 /* STATION.INFO, STATION.LIST and GROUP.LIST: the information of streams, and their consumers. */
 #include "job.h"
 
+#include "thebes/group_state.h"
+
 /* ---- groups and stages of a stream ---- */
 
 static void consumers_listed(struct station_job *job, unsigned part, json_t *answer)
@@ -53,10 +55,10 @@ void job_add_clients(struct station_job *job)
 
 static void parts_add_details(struct station_job *job) { job_each(job, 0, job->part_count, part_add_details); }
 
-/* Sets "groups", and "lag", that of the slowest one. */
+/* Sets "groups", "group_states" and "lag", that of the slowest one. */
 static void info_set_groups(json_t *info, json_t *consumers)
 {
-	json_t *groups = json_array();
+	json_t *groups = json_array(), *states = json_object();
 	json_int_t lag = 0;
 	for (size_t i = 0; i < json_array_size(consumers); i++) {
 		json_t *consumer = json_array_get(consumers, i);
@@ -67,10 +69,12 @@ static void info_set_groups(json_t *info, json_t *consumers)
 		(void)json_array_append_new(
 			groups, json_pack("{s:s,s:I,s:I}", "group", buf_str(&name), "lag", pending, "unacknowledged",
 					(json_int_t)reply_number(consumer, "num_ack_pending")));
+		group_state_raise(states, buf_str(&name), reply_text(consumer, GROUP_STATE_KEY));
 		if (pending > lag) lag = pending;
 		buf_deinit(&name);
 	}
 	reply_set(info, "groups", groups);
+	reply_set(info, "group_states", states);
 	reply_set(info, "lag", json_integer(lag));
 }
 

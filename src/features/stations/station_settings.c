@@ -211,6 +211,7 @@ static json_t *station_new_config(struct settings *s, const char *station)
 	json_t *config = json_loadb((const char *)text.p, text.n, 0, NULL);
 	buf_deinit(&text);
 	stream_config_deinit(&c);
+	if (!settings_have(s, "replicas")) (void)json_object_del(config, "num_replicas"); /* the server chooses */
 	config_set_stages(config, s, false);
 	if (*reply_text(s->given, "tier") && !settings_have(s, "retention") && !settings_have(s, "max_age"))
 		reply_set(config, "max_age", json_integer(0)); /* the default would remove messages before they move */

@@ -4,7 +4,11 @@
 #include "pump_internal.h"
 
 #include "thebes/auth_accounts.h"
+#include "thebes/auth_oidc.h"
+#include "thebes/js_json.h"
+#include "thebes/json.h"
 #include "thebes/auth_requests.h"
+#include "thebes/base/command_words.h"
 #include "thebes/membership.h"
 
 #define CHECK_NS MILLIS(100)
@@ -148,6 +152,26 @@ static void task_start_for_stream(struct task *t)
 	t->kind->start(t, NULL);
 }
 
+static void task_print_missing_owner(struct buf *why, const struct task *t, const struct object *o)
+{
+	json_t *fields = js_json_load(o->json, &(struct js_error) { 0 });
+	if (json_object_get(fields, "run_as")) {
+		buf_printf(why, "its user \"%.*s\" does not exist: add that user, or name another with --run-as",
+			SLICE_FMT(o->changed_by));
+	} else if (auth_is_oidc_user(t->stations->auth, o->changed_by)) {
+		buf_printf(why,
+			"the login of its user \"%.*s\" has ended: it continues when that user logs in again, or when "
+			"a management user names a stored user with --run-as",
+			SLICE_FMT(o->changed_by));
+	} else {
+		buf_printf(why, "the user \"%.*s\", who changed it last, cannot log in: save it again as another user",
+			SLICE_FMT(o->changed_by));
+		if (strcmp(t->kind->object_kind, "flow") == 0)
+			buf_printf(why, ", with `thebes flow resume %s%.*s`", options_end(t->name), SLICE_FMT(t->name));
+	}
+	json_decref(fields);
+}
+
 static void task_start(struct task *t)
 {
 	if (t->kind->stream_revision) {
@@ -161,10 +185,7 @@ static void task_start(struct task *t)
 	if (!account || !account->is_configured ||
 		!local_open_as_user(&t->client, t->stations->locals, account, o->changed_by)) {
 		struct buf why = { 0 };
-		buf_printf(&why, "the user \"%.*s\", who changed it last, cannot log in: save it again as another user",
-			SLICE_FMT(o->changed_by));
-		if (strcmp(t->kind->object_kind, "flow") == 0)
-			buf_printf(&why, ", with `thebes flow resume %.*s`", SLICE_FMT(t->name));
+		task_print_missing_owner(&why, t, o);
 		task_enter_pause(t, &why);
 		return;
 	}

@@ -41,6 +41,8 @@ struct decode_job {
 	struct tier_row *rows; /* owned; consecutive, the first one begins `stored` */
 	struct tier_part **parts;
 	uint32_t count, decoded;
+	struct tier_cipher cipher;
+	bool lacks_key;
 };
 
 static struct load *load_of(struct list *at) { return CONTAINER_OF(at, struct load, link); }
@@ -162,8 +164,11 @@ static void decode_job_run(struct io_job *job)
 	for (; j->decoded < j->count; j->decoded++) {
 		const struct tier_row *row = &j->rows[j->decoded];
 		struct slice stored = slice_from(j->stored, row->offset - j->rows[0].offset);
-		j->parts[j->decoded] = tier_part_decode(row, slice_first(stored, row->stored_bytes));
-		if (!j->parts[j->decoded]) break;
+		stored = slice_first(stored, row->stored_bytes);
+		j->parts[j->decoded] = tier_part_decode(row, stored, &j->cipher);
+		if (j->parts[j->decoded]) continue;
+		j->lacks_key = tier_part_lacks_key(row, stored, &j->cipher);
+		break;
 	}
 	buf_deinit(&j->answer);
 }
@@ -177,7 +182,9 @@ static void decode_job_done(struct tier_job *base)
 	size_t bytes = 0;
 	l->job = NULL;
 	if (j->decoded == 0) {
-		load_failed(l, "the object is damaged");
+		load_failed(l, j->lacks_key ? "the object is intact, but the tier lacks its key: give it with `thebes "
+					      "tier set --key-file`"
+					    : "the object is damaged");
 		return;
 	}
 	l->parts = j->parts;
@@ -200,6 +207,7 @@ static void decode_job_deinit(struct tier_job *base)
 	struct decode_job *j = CONTAINER_OF(base, struct decode_job, base);
 	parts_free(j->parts, j->decoded);
 	buf_deinit(&j->answer);
+	tier_cipher_deinit(&j->cipher);
 	mem_free(j->rows);
 }
 
@@ -221,6 +229,7 @@ static void load_decode(struct load *l, const struct s3_result *r, uint64_t offs
 	};
 	j->rows = mem_dup(rows, j->count * sizeof *rows);
 	j->parts = mem_alloc(j->count * sizeof(struct tier_part *));
+	tier_cipher_init(&j->cipher, l->tiers, &l->place, &l->object);
 	j->stored = slice_from(r->body, offset);
 	j->answer = *r->body_owner;
 	*r->body_owner = (struct buf) { 0 };

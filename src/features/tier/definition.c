@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 
+#include "keys.h"
 #include "thebes/dial.h"
 #include "thebes/http.h"
 #include "thebes/json.h"
@@ -31,7 +32,9 @@ static const char *tier_definition_take_texts(struct tier_definition *d, const j
 	} rows[] = { { "url", &d->url, "" }, { "endpoint", &d->endpoint, "" }, { "region", &d->region, "us-east-1" },
 		{ "style", &d->style, "path" }, { "access_key", &d->access_key, "" }, { "secret", &d->secret, "" },
 		{ "token", &d->token, "" }, { "tls_ca", &d->tls_ca, "" } };
+	static const char *const of_keys[] = { "encryption_key", "known_keys", "encrypted" };
 	size_t known_count = 0;
+	for (size_t i = 0; i < COUNT_OF(of_keys); i++) known_count += json_object_get(fields, of_keys[i]) != NULL;
 	for (size_t i = 0; i < COUNT_OF(rows); i++) {
 		const json_t *value = json_object_get(fields, rows[i].key);
 		bool is_pem = rows[i].to == &d->tls_ca;
@@ -43,7 +46,7 @@ static const char *tier_definition_take_texts(struct tier_definition *d, const j
 		if (!is_pem && !text_is_visible(text)) return "the fields have only ASCII characters, and no blanks";
 	}
 	if (known_count == json_object_size(fields)) return NULL;
-	return "the fields are url, endpoint, region, style, access_key, secret, token and tls_ca";
+	return "the fields are url, endpoint, region, style, access_key, secret, token, tls_ca and encryption_key";
 }
 
 static const char *tier_definition_take_url(struct tier_definition *d)
@@ -91,9 +94,12 @@ const char *tier_definition_parse(struct tier_definition *d, const json_t *field
 bool tier_check(struct slice name, const json_t *fields, struct js_error *e)
 {
 	struct tier_definition d;
+	struct tier_keys keys = { 0 };
 	const char *problem = name.n > STREAM_TIER_NAME_MAX || !text_has_only(name, "-_")
 				      ? "the name of a tier has at most 64 letters, digits, '_' and '-'"
 				      : tier_definition_parse(&d, fields);
+	if (!problem) problem = tier_keys_parse(&keys, fields);
+	tier_keys_deinit(&keys);
 	return !problem || js_error_set(e, JS_OBJECT_INVALID, "%s", problem);
 }
 

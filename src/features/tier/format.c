@@ -7,11 +7,62 @@
 
 #define MAGIC "THEBEST1"
 enum { MAGIC_BYTES = 8, FIXED_BYTES = 32, ROW_BYTES = 24, CRC_BYTES = 4 };
-enum { CODEC_NONE, CODEC_LZ4 };
+enum { CODEC_NONE, CODEC_LZ4, CODEC_ENCRYPTED = 0x100 /* a flag */ };
+enum { SEAL_BYTES = TIER_KEY_ID_BYTES + CIPHER_OVERHEAD_BYTES };
 enum { KIND_MESSAGE = 1 };    /* the stream's RECORD_MSG */
 enum { LZ4_RATIO_MAX = 256 }; /* a block expands to less than so many times its size */
 
 size_t tier_head_bytes(uint32_t part_count) { return FIXED_BYTES + (size_t)part_count * ROW_BYTES + CRC_BYTES; }
+
+/* ---- encryption ---- */
+
+void tier_cipher_deinit(struct tier_cipher *c)
+{
+	tier_keys_deinit(&c->keys);
+	buf_deinit(&c->path);
+}
+
+/* Each part has a key of its own, so it opens in no other place. */
+static struct cipher_gcm *part_gcm_new(
+	const struct tier_cipher *c, const struct tier_key *key, uint64_t first, uint64_t last)
+{
+	struct buf label = { 0 };
+	struct cipher_key own;
+	buf_append_le64(&label, first);
+	buf_append_le64(&label, last);
+	buf_append_slice(&label, buf_slice(&c->path));
+	cipher_key_derive(&key->secret, buf_slice(&label), &own);
+	struct cipher_gcm *gcm = cipher_gcm_new(&own);
+	cipher_key_wipe(&own);
+	buf_deinit(&label);
+	return gcm;
+}
+
+/* Replaces the bytes from `at` on. */
+static void part_encrypt(struct buf *out, size_t at, const struct tier_cipher *c, uint64_t first, uint64_t last)
+{
+	const struct tier_key *key = &c->keys.items[0];
+	struct cipher_gcm *gcm = part_gcm_new(c, key, first, last);
+	uint8_t nonce[CIPHER_NONCE_BYTES] = { 0 };
+	struct buf sealed = { 0 };
+	le64_put(nonce, c->nonce);
+	cipher_gcm_seal(gcm, nonce, SLICE_NULL, slice_from(buf_slice(out), at), &sealed);
+	out->n = at;
+	buf_append(out, key->id, sizeof key->id);
+	buf_append_slice(out, buf_slice(&sealed));
+	buf_deinit(&sealed);
+	cipher_gcm_free(gcm);
+}
+
+static bool part_decrypt(const struct tier_row *row, struct slice stored, const struct tier_cipher *c, struct buf *to)
+{
+	const struct tier_key *key = tier_keys_find(&c->keys, slice_first(stored, TIER_KEY_ID_BYTES));
+	if (!key) return false;
+	struct cipher_gcm *gcm = part_gcm_new(c, key, row->first, row->last);
+	bool is_open = cipher_gcm_open(gcm, SLICE_NULL, slice_from(stored, TIER_KEY_ID_BYTES), to);
+	cipher_gcm_free(gcm);
+	return is_open;
+}
 
 /* ---- writing ---- */
 
@@ -59,21 +110,28 @@ void tier_builder_finish(struct tier_builder *b, struct tier_object *o, struct b
 {
 	ASSERT(b->part_count > 0 && b->part_count <= TIER_PARTS_MAX && b->last_seq <= o->last && out->n == 0);
 	size_t head_bytes = tier_head_bytes(b->part_count);
-	(void)buf_reserve(out, head_bytes + b->plain_bytes + (size_t)b->part_count * BATCH_HEAD_BYTES);
+	(void)buf_reserve(out, head_bytes + b->plain_bytes + (size_t)b->part_count * (BATCH_HEAD_BYTES + SEAL_BYTES));
 	buf_append(out, MAGIC, MAGIC_BYTES);
 	buf_append_le64(out, o->first);
 	buf_append_le64(out, o->last);
 	buf_append_le32(out, b->part_count);
 	buf_append_le32(out, b->msgs);
 	out->n = head_bytes;
+	uint64_t first = o->first;
 	for (uint32_t i = 0; i < b->part_count; i++) {
 		struct batch_head batch;
 		size_t at = out->n;
 		enum err e = batch_open(buf_slice(&b->parts[i]), &batch, &(struct slice) { 0 });
 		ASSERT(e == OK);
 		uint32_t codec = part_append(out, buf_slice(&b->parts[i]));
+		uint64_t last = i + 1 == b->part_count ? o->last : batch.seq_last;
+		if (b->cipher.keys.encrypts) {
+			part_encrypt(out, at, &b->cipher, first, last);
+			codec |= CODEC_ENCRYPTED;
+		}
+		first = last + 1;
 		uint8_t *row = out->p + FIXED_BYTES + (size_t)i * ROW_BYTES;
-		le64_put(row, i + 1 == b->part_count ? o->last : batch.seq_last);
+		le64_put(row, last);
 		le32_put(row + 8, (uint32_t)(out->n - at));
 		le32_put(row + 12, (uint32_t)b->parts[i].n);
 		le32_put(row + 16, crc32c(0, out->p + at, out->n - at));
@@ -93,6 +151,7 @@ void tier_builder_deinit(struct tier_builder *b)
 {
 	for (uint32_t i = 0; i < b->part_count; i++) buf_deinit(&b->parts[i]);
 	mem_free(b->parts);
+	tier_cipher_deinit(&b->cipher);
 	*b = (struct tier_builder) { 0 };
 }
 
@@ -101,8 +160,9 @@ void tier_builder_deinit(struct tier_builder *b)
 static bool row_is_valid(const struct tier_row *r)
 {
 	if (r->first > r->last || r->last == UINT64_MAX) return false;
-	if (r->stored_bytes == 0 || r->stored_bytes > r->plain_bytes) return false;
-	return r->codec == CODEC_NONE ? r->stored_bytes == r->plain_bytes
+	uint32_t added = r->is_encrypted ? SEAL_BYTES : 0;
+	if (r->stored_bytes <= added || r->stored_bytes - added > r->plain_bytes) return false;
+	return r->codec == CODEC_NONE ? r->stored_bytes - added == r->plain_bytes
 				      : r->codec == CODEC_LZ4 && r->plain_bytes <= LZ4_MAX_INPUT_SIZE &&
 						r->plain_bytes / LZ4_RATIO_MAX <= r->stored_bytes;
 }
@@ -120,8 +180,9 @@ struct tier_row *tier_head_parse(struct slice bytes, const struct tier_object *o
 	bool is_valid = true;
 	for (uint32_t i = 0; i < o->part_count && is_valid; i++) {
 		const uint8_t *at = p + FIXED_BYTES + (size_t)i * ROW_BYTES;
+		uint32_t codec = le32_get(at + 20);
 		rows[i] = (struct tier_row) { first, le64_get(at), offset, le32_get(at + 8), le32_get(at + 12),
-			le32_get(at + 16), le32_get(at + 20) };
+			le32_get(at + 16), codec & ~(uint32_t)CODEC_ENCRYPTED, (codec & CODEC_ENCRYPTED) != 0 };
 		is_valid = row_is_valid(&rows[i]);
 		first = rows[i].last + 1;
 		offset += rows[i].stored_bytes;
@@ -143,9 +204,8 @@ static bool part_is_valid(const struct tier_part *p)
 	return e == ERR_EOF;
 }
 
-struct tier_part *tier_part_decode(const struct tier_row *row, struct slice stored)
+static struct tier_part *part_expand(const struct tier_row *row, struct slice stored)
 {
-	if (stored.n != row->stored_bytes || crc32c(0, stored.p, stored.n) != row->crc) return NULL;
 	struct tier_part *p = NEW(struct tier_part);
 	*p = (struct tier_part) { .refs = 1,
 		.first = row->first,
@@ -157,6 +217,27 @@ struct tier_part *tier_part_decode(const struct tier_row *row, struct slice stor
 	if (is_whole && part_is_valid(p)) return p;
 	tier_part_unref(p);
 	return NULL;
+}
+
+static bool part_is_intact(const struct tier_row *row, struct slice stored)
+{
+	return stored.n == row->stored_bytes && crc32c(0, stored.p, stored.n) == row->crc;
+}
+
+struct tier_part *tier_part_decode(const struct tier_row *row, struct slice stored, const struct tier_cipher *c)
+{
+	struct buf opened = { 0 };
+	if (!part_is_intact(row, stored)) return NULL;
+	if (!row->is_encrypted) return part_expand(row, stored);
+	struct tier_part *p = part_decrypt(row, stored, c, &opened) ? part_expand(row, buf_slice(&opened)) : NULL;
+	buf_deinit(&opened);
+	return p;
+}
+
+bool tier_part_lacks_key(const struct tier_row *row, struct slice stored, const struct tier_cipher *c)
+{
+	return row->is_encrypted && part_is_intact(row, stored) &&
+	       !tier_keys_find(&c->keys, slice_first(stored, TIER_KEY_ID_BYTES));
 }
 
 /* ---- names ---- */

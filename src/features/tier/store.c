@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Turns a tier into the bucket of a request: keeps its parsed fields and its TLS context, and chooses its credentials. */
 #include "thebes/http.h"
+#include "thebes/base/command_words.h"
 #include "thebes/tls_client.h"
 #include "tier_internal.h"
 
@@ -13,6 +14,7 @@ struct tier_store {
 	uint64_t revision;
 	json_t *fields; /* owned, with the secrets */
 	struct tier_definition definition;
+	struct tier_keys keys;
 	struct buf problem;
 	struct tls_context *tls;  /* shared (ref) */
 	struct tier_job *tls_job; /* borrowed */
@@ -104,6 +106,7 @@ static void tier_store_reset(struct tier_store *s)
 	s->tls = NULL;
 	json_decref(s->fields);
 	s->fields = NULL;
+	tier_keys_deinit(&s->keys);
 	buf_deinit(&s->problem);
 }
 
@@ -116,12 +119,13 @@ static void tier_store_load(struct tiers *t, struct tier_store *s, const struct 
 	(void)json_object_update(s->fields, secrets);
 	json_decref(secrets);
 	const char *problem = tier_definition_parse(&s->definition, s->fields);
+	if (!problem) problem = tier_keys_parse(&s->keys, s->fields);
 	if (problem) {
 		buf_append_str(&s->problem, problem);
 	} else if (*s->definition.access_key && !*s->definition.secret) {
 		buf_printf(&s->problem,
-			"the tier has no secret key: give it with `thebes tier set %.*s --secret-file FILE`",
-			SLICE_FMT(o->name));
+			"the tier has no secret key: give it with `thebes tier set --secret-file FILE %s%.*s`",
+			options_end(o->name), SLICE_FMT(o->name));
 	} else if (s->definition.origin.is_secure) {
 		struct tls_job *j = NEW(struct tls_job);
 		j->base = (struct tier_job) {
@@ -155,6 +159,13 @@ static const struct object *tier_store_object(const struct tiers *t, const struc
 struct tier_activity *tier_activity(struct tiers *t, const struct tier_place *p)
 {
 	return &tier_store_get(t, p)->activity;
+}
+
+void tier_cipher_init(struct tier_cipher *c, struct tiers *t, const struct tier_place *p, const struct tier_object *o)
+{
+	tier_keys_copy(&c->keys, &tier_store_get(t, p)->keys);
+	tier_key_print(&c->path, p, o);
+	if (c->keys.encrypts) io_random(t->io, &c->nonce, sizeof c->nonce);
 }
 
 void tier_stores_trim(struct tiers *t)

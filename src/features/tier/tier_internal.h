@@ -71,6 +71,8 @@ void tier_key_print(struct buf *to, const struct tier_place *p, const struct tie
 /* Sets *out for the next request. ERR_AGAIN: certificates or credentials are being loaded. ERR_INVALID: *why has the reason,
  * borrowed like *out. */
 must_check enum err tier_bucket(struct tiers *t, const struct tier_place *p, struct s3_bucket *out, const char **why);
+/* Gives the zeroed `c` the keys that the tier had at the last tier_bucket. */
+void tier_cipher_init(struct tier_cipher *c, struct tiers *t, const struct tier_place *p, const struct tier_object *o);
 struct tier_activity { /* in progress on this node */
 	unsigned uploads, cleanings;
 };

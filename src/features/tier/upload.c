@@ -147,6 +147,7 @@ static void upload_pack(struct mover *m)
 		mover_abandon_upload(m);
 		return;
 	}
+	if (!upload_find_bucket(m, &(struct s3_bucket) { 0 })) return; /* loads the present keys */
 	struct pack_job *j = NEW(struct pack_job);
 	*j = (struct pack_job) {
 		.base = { .job.run = pack_job_run, .owner = m, .done = pack_job_done, .deinit = pack_job_deinit },
@@ -158,6 +159,7 @@ static void upload_pack(struct mover *m)
 		j->object.term = m->term;
 		j->object.attempt = (uint32_t)io_random_u64(m->tiers->io);
 	}
+	tier_cipher_init(&j->builder.cipher, m->tiers, &m->place, &j->object);
 	u->builder = (struct tier_builder) { 0 };
 	mover_enter(m, MOVER_PACKING);
 	tier_job_submit(m->tiers, u->job = &j->base);

@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `thebes alert add`, `ls`, `test` and `rm`. The server checks the settings. */
+/* `thebes alert add`, `set`, `ls`, `test` and `rm`. The server checks the settings. */
 #include "forward.h"
+#include "owners.h"
 
 #include <errno.h>
 #include <openssl/rand.h>
 
+#include "thebes/alert.h"
+#include "thebes/base/command_words.h"
 #include "thebes/base/text.h"
 #include "thebes/json.h"
 
@@ -59,15 +62,15 @@ static void fields_set_conditions(json_t *fields, const struct options *o)
 		const char *key, *text;
 		uint64_t number;
 	} rows[] = { { OPTION_station, "station", o->station, 0 }, { OPTION_group, "group", o->group, 0 },
-		{ OPTION_severity, "severity", o->severity, 0 }, { OPTION_lag, "lag", NULL, o->lag },
-		{ OPTION_lag_bytes, "lag_bytes", NULL, o->lag_bytes },
+		{ OPTION_run_as, "run_as", o->run_as, 0 }, { OPTION_severity, "severity", o->severity, 0 },
+		{ OPTION_lag, "lag", NULL, o->lag }, { OPTION_lag_bytes, "lag_bytes", NULL, o->lag_bytes },
 		{ OPTION_disk_percent, "disk_percent", NULL, o->disk_percent },
 		{ OPTION_memory_percent, "memory_percent", NULL, o->memory_percent },
 		{ OPTION_for_ns, "for", NULL, o->for_ns }, { OPTION_quiet_ns, "quiet", NULL, o->quiet_ns },
 		{ OPTION_region_lag_ns, "region_lag", NULL, o->region_lag_ns },
 		{ OPTION_backup_age_ns, "backup_age", NULL, o->backup_age_ns },
 		{ OPTION_interval_ns, "interval", NULL, o->interval_ns } };
-	reply_set(fields, "triggers", list_new(o->triggers));
+	if (option_is_given(o, OPTION_triggers)) reply_set(fields, "triggers", list_new(o->triggers));
 	for (size_t i = 0; i < COUNT_OF(rows); i++)
 		if (option_is_given(o, rows[i].option))
 			reply_set(fields, rows[i].key,
@@ -111,35 +114,49 @@ static int alert_target_count(const struct options *o)
 	return count;
 }
 
-/* A new target keeps no secret of the former one. Returns false after an error message. */
-static bool fields_set_target(json_t *fields, const struct options *o, json_t *old_secrets)
+/* Sets the options of the target that are given. `kept` has the fields that stay, or is NULL. Returns false after an error
+ * message. */
+static bool fields_set_target(json_t *fields, const struct options *o, json_t *kept)
 {
-	const char *const texts[][2] = { { "smtp", o->smtp }, { "from", o->from }, { "login", o->login },
-		{ "token_url", o->token_url }, { "client_id", o->client_id }, { "scope", o->oauth_scope },
-		{ "events_url", o->events_url } };
+	const struct {
+		unsigned option;
+		const char *key, *text;
+	} texts[] = { { OPTION_smtp, "smtp", o->smtp }, { OPTION_from, "from", o->from },
+		{ OPTION_login, "login", o->login }, { OPTION_token_url, "token_url", o->token_url },
+		{ OPTION_client_id, "client_id", o->client_id }, { OPTION_oauth_scope, "scope", o->oauth_scope },
+		{ OPTION_events_url, "events_url", o->events_url } };
 	const char *value = "", *key = *o->pagerduty ? "routing_key" : "url";
-	for (size_t i = 0; i < json_array_size(old_secrets); i++)
-		if (json_is_string(json_array_get(old_secrets, i)))
-			reply_set(fields, json_string_value(json_array_get(old_secrets, i)), json_null());
-	reply_set(fields, "target", json_string(alert_target(o, &value, &(int) { 0 })));
+	const char *target = alert_target(o, &value, &(int) { 0 });
+	if (target) reply_set(fields, "target", json_string(target));
 	for (size_t i = 0; i < COUNT_OF(texts); i++)
-		if (*texts[i][1]) reply_set(fields, texts[i][0], text_new(slice_of_str(texts[i][1])));
+		if (*texts[i].text || (kept && option_is_given(o, texts[i].option)))
+			reply_set(fields, texts[i].key, text_new(slice_of_str(texts[i].text)));
 	if (*o->email)
 		reply_set(fields, "to", list_new(o->email));
-	else if (*value != '@')
+	else if (target && *value != '@')
 		reply_set(fields, key, text_new(slice_of_str(value)));
-	else if (!fields_read_secret(fields, key, o, value + 1))
+	else if (target && !fields_read_secret(fields, key, o, value + 1))
 		return false;
 	if (*o->refresh_token_file && !fields_read_secret(fields, "refresh_token", o, o->refresh_token_file))
 		return false;
+	const bool is_email = reply_is(target ? fields : kept, "target", "email");
+	const bool has_oauth = *reply_text(option_is_given(o, OPTION_token_url) ? fields : kept, "token_url");
 	if (*o->secret_file)
 		return fields_read_secret(fields,
-			*o->token_url ? "client_secret"
-			: *o->email   ? "password"
-				      : "signing_key",
+			!is_email   ? "signing_key"
+			: has_oauth ? "client_secret"
+				    : "password",
 			o, o->secret_file);
 	if (*o->webhook) reply_set(fields, "signing_key", signing_key_new());
 	return true;
+}
+
+/* A new target keeps no secret of the former one. */
+static void fields_drop_secrets(json_t *fields, json_t *names)
+{
+	for (size_t i = 0; i < json_array_size(names); i++)
+		if (json_is_string(json_array_get(names, i)))
+			reply_set(fields, json_string_value(json_array_get(names, i)), json_null());
 }
 
 /* The server keeps the secrets while these fields stay the same. */
@@ -172,7 +189,7 @@ static const char *alert_options_problem(const struct options *o)
 	return NULL;
 }
 
-/* ---- add ---- */
+/* ---- add and set ---- */
 
 /* Returns a page of alerts, or NULL after an error message. */
 json_t *alerts_request(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
@@ -210,36 +227,46 @@ static int alert_show_added(struct nats_conn *conn, const struct options *o, jso
 		(void)output_json(result);
 		json_decref(result);
 	} else {
-		output_line(
-			"%s alert %s; try it with: thebes alert test %s", is_new ? "added" : "replaced", name, name);
+		output_line("%s alert %s; try it with: thebes alert test %s%s",
+			is_new       ? "added"
+			: o->replace ? "replaced"
+				     : "changed",
+			name, options_end_str(name), name);
 		if (*key) output_line("its requests are signed with this key, which is not shown again: %s", key);
 	}
 	json_t *reply = api_try(
 		conn, o, json_pack("{s:s}", "name", name), &(struct api_failure) { 0 }, "THEBES.OBJECT.STATUS.alert");
 	const char *trouble = reply_text(json_array_get(json_object_get(reply, "objects"), 0), "trouble");
 	if (*trouble) cli_warn(o, "%s", trouble);
+	owner_warn_of_expiry(o, "alert", json_array_get(json_object_get(reply, "objects"), 0));
 	json_decref(reply);
 	return EXIT_DONE;
 }
 
-static int alert_put(struct nats_conn *conn, const struct options *o, json_t *old)
+static int alert_send(struct nats_conn *conn, const struct options *o, json_t *fields, json_t *old)
 {
 	struct api_failure f;
+	json_t *body = json_pack("{s:O,s:I}", "fields", fields, "expected_revision", reply_number(old, "revision"));
+	json_t *reply = api_try(conn, o, body, &f, "THEBES.OBJECT.PUT.alert.%s", o->args[0]);
+	int code = reply ? alert_show_added(conn, o, fields, json_is_null(old))
+			 : noun_fail(&alert_noun, o, o->args[0], &f);
+	json_decref(reply);
+	return code;
+}
+
+static int alert_put(struct nats_conn *conn, const struct options *o, json_t *old)
+{
 	json_t *fields = json_object();
 	int code = EXIT_FAILED;
 	bool has_target = alert_target_count(o) > 0;
+	(void)json_object_set(fields, "run_as", reply_field(old, "fields.run_as"));
 	fields_set_conditions(fields, o);
+	if (option_is_given(o, OPTION_run_as) && !*o->run_as) (void)json_object_del(fields, "run_as");
 	if (!has_target) fields_keep_target(fields, json_object_get(old, "fields"));
 	json_t *events_url = reply_field(old, "fields.events_url"); /* a new key stays in its region */
 	if (*o->pagerduty && events_url) reply_set(fields, "events_url", json_incref(events_url));
-	if (!has_target || fields_set_target(fields, o, json_object_get(old, "secrets"))) {
-		json_t *body =
-			json_pack("{s:O,s:I}", "fields", fields, "expected_revision", reply_number(old, "revision"));
-		json_t *reply = api_try(conn, o, body, &f, "THEBES.OBJECT.PUT.alert.%s", o->args[0]);
-		code = reply ? alert_show_added(conn, o, fields, json_is_null(old))
-			     : noun_fail(&alert_noun, o, o->args[0], &f);
-		json_decref(reply);
-	}
+	if (has_target) fields_drop_secrets(fields, json_object_get(old, "secrets"));
+	if (!has_target || fields_set_target(fields, o, NULL)) code = alert_send(conn, o, fields, old);
 	json_decref(fields);
 	return code;
 }
@@ -261,11 +288,42 @@ int cli_alert_add(struct nats_conn *conn, const struct options *o)
 	return code;
 }
 
+static int alert_change(struct nats_conn *conn, const struct options *o, json_t *old)
+{
+	json_t *changes = json_object();
+	int code = EXIT_FAILED;
+	fields_set_conditions(changes, o);
+	if (fields_set_target(changes, o, json_object_get(old, "fields"))) {
+		json_t *fields = alert_fields_patch(old, changes);
+		code = json_object_size(changes) ? alert_send(conn, o, fields, old)
+						 : cli_usage_error(o, "give a setting to change, such as --lag 5000");
+		json_decref(fields);
+	}
+	json_decref(changes);
+	return code;
+}
+
+int cli_alert_set(struct nats_conn *conn, const struct options *o)
+{
+	if (alert_target_count(o) > 1) return cli_usage_error(o, "an alert has only one target");
+	if (!noun_check_name(&alert_noun, o, o->args[0])) return EXIT_USAGE;
+	json_t *old = alert_find(conn, o);
+	if (json_is_null(old)) return cli_fail(o, "there is no alert %s: `thebes alert ls` lists them", o->args[0]);
+	int code = old ? alert_change(conn, o, old) : EXIT_FAILED;
+	json_decref(old);
+	return code;
+}
+
 /* ---- ls ---- */
+
+static void condition_show(json_t *condition)
+{
+	output_line("  since %s: %s (as of %s)", reply_text(condition, "since"), reply_text(condition, "text"),
+		reply_text(condition, reply_field(condition, "checked") ? "checked" : "since"));
+}
 
 void alert_show(const struct options *o, json_t *status)
 {
-	(void)o;
 	if (!status) {
 		output_line("%-20s %-7s %6s  %-32s %s", "ALERT", "STATE", "SENT", "TARGET", "TRIGGERS");
 		return;
@@ -282,9 +340,9 @@ void alert_show(const struct options *o, json_t *status)
 	if (*station) buf_printf(&watched, " of %s", station);
 	output_line("%-20s %-7s %6lld  %-32s %s", reply_text(status, "name"), reply_text(status, "state"),
 		reply_number(status, "sent"), buf_str(&target), buf_str(&watched));
-	for (size_t i = 0; i < json_array_size(conditions); i++)
-		output_line("  since %s: %s", reply_text(json_array_get(conditions, i), "since"),
-			reply_text(json_array_get(conditions, i), "text"));
+	for (size_t i = 0; i < json_array_size(conditions); i++) condition_show(json_array_get(conditions, i));
+	if (reply_field(status, "fields.run_as")) output_line("  runs as %s", reply_text(status, "fields.run_as"));
+	owner_warn_of_expiry(o, "alert", status);
 	if (reply_field(status, "trouble")) output_line("  trouble: %s", reply_text(status, "trouble"));
 	if (reply_field(status, "trouble") && reply_number(status, "waiting"))
 		output_line("  changes that wait to be sent: %lld", reply_number(status, "waiting"));

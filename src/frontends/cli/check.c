@@ -2,11 +2,13 @@
 /* `thebes check DIR`: the offline check of a store (log_check), printed as text or JSON. Exit code 0: intact, 1:
  * damaged, 2: not checked because of an error. */
 #include "cli_internal.h"
+#include "key_file.h"
 
 #include <stdio.h>
 #include <unistd.h>
 
 #include "thebes/auth.h"
+#include "thebes/base/command_words.h"
 #include "thebes/io_uv.h"
 #include "thebes/log.h"
 #include "thebes/catalogue.h"
@@ -93,7 +95,7 @@ static void print_advice(const struct checking *c, uint64_t group)
 	if (stream) {
 		buf_append_str(&line, " is damaged. Start the server; then this shows which messages are lost: thebes "
 				      "station recover ");
-		buf_append_shell_word(&line, stream);
+		words_append_name(&line, stream);
 	} else if (group == CATALOGUE_GROUP) {
 		buf_append_str(&line,
 			" is damaged. Start the server; then this shows the consequences: thebes catalogue recover");
@@ -130,12 +132,11 @@ static void check_store_dir(struct buf *dir, const char *named)
 	buf_append_str(dir, named);
 }
 
-int cli_check(struct nats_conn *conn, const struct options *o)
+static int checking_run(const struct options *o, const char *key)
 {
 	struct io *io;
 	struct log_check_report report;
 	char why[600];
-	(void)conn;
 	if (io_uv_new(&io) != OK) {
 		(void)cli_fail(o, "no event loop: %s", err_text(ERR_FILES));
 		return EXIT_UNCHECKED;
@@ -145,7 +146,7 @@ int cli_check(struct nats_conn *conn, const struct options *o)
 	struct checking c = { .o = o };
 	catalogue_names_init(&c.names);
 	const struct log_visitor look = { CATALOGUE_GROUP, catalogue_names_value, catalogue_names_command, &c.names };
-	enum err e = log_check(io, buf_str(&dir), &state_lmdb, &look, print_finding, &c, &report, why, sizeof why);
+	enum err e = log_check(io, buf_str(&dir), key, &state_lmdb, &look, print_finding, &c, &report, why, sizeof why);
 	for (size_t i = 0; i < c.damaged_count && !why[0] && !o->json; i++) print_advice(&c, c.damaged[i]);
 	catalogue_names_deinit(&c.names);
 	mem_free(c.damaged);
@@ -157,4 +158,13 @@ int cli_check(struct nats_conn *conn, const struct options *o)
 	}
 	check_print_report(o, e == OK, &report);
 	return e == OK ? EXIT_WHOLE : EXIT_DAMAGED;
+}
+
+int cli_check(struct nats_conn *conn, const struct options *o)
+{
+	struct buf key = { 0 };
+	(void)conn;
+	int code = cli_key_read(o, o->key_file, &key) ? checking_run(o, cli_key_text(&key)) : EXIT_UNCHECKED;
+	buf_deinit(&key);
+	return code;
 }

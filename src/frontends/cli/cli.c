@@ -248,6 +248,9 @@ static bool option_take_arg(struct options *o, struct repeats *repeats, int argc
 		value = argv[*at][2] ? argv[*at] + 2 : NULL;
 	}
 	if (!d) return unknown_option(o, argv[*at]);
+	if (d == &cli_options[OPTION_window] && o->arg_count > 0 &&
+		(strcmp(o->args[0], "flow") == 0 || strcmp(o->args[0], "query") == 0))
+		d = &cli_options[OPTION_window_span]; /* has the same name */
 	if (is_apply && d == &cli_options[OPTION_file] && o->given[OPTION_file]) {
 		(void)cli_usage_error(o, "thebes apply takes one file: join several, with a line --- between them");
 		return false;
@@ -340,6 +343,27 @@ static int unknown_command(const struct options *o)
 	return EXIT_USAGE;
 }
 
+/* Most commands have a verb as their second word, so users type one where `backup`, `restore` and `check` take a path.
+ * Returns false after an error message. */
+static bool path_argument_check(const struct options *o, const struct command *c)
+{
+	static const char verbs[] =
+		"status|ls|verify|list|info|show|check|help|add|create|start|stop|cancel|rm|remove|delete|restore";
+	if (o->arg_count == 0 || strchr(c->words, ' ') || !is_word_of("LOCATION|DIR", slice_of_str(c->arguments)))
+		return true;
+	const char *word = o->args[0];
+	if (strcmp(c->words, "backup") == 0 && is_word_of("status|ls|verify", slice_of_str(word))) {
+		(void)cli_usage_error(
+			o, "did you mean `thebes backups %s`? For a directory of that name, write ./%s", word, word);
+		return false;
+	}
+	if (!is_word_of(verbs, slice_of_str(word)) || access(word, F_OK) == 0) return true;
+	(void)cli_usage_error(o,
+		"`thebes %s %s` is no command: see thebes help %s. For a directory of that name, write ./%s", c->words,
+		word, c->words, word);
+	return false;
+}
+
 /* Returns false after an error message: wrong number of arguments, or an option that the command does not use. */
 static bool arguments_fit(const struct options *o, const struct command *c)
 {
@@ -404,6 +428,15 @@ static bool inbox_prefix_check(const struct options *o)
 	return false;
 }
 
+/* Connectors and tiers have a --token-file of their own. */
+static void token_file_assign(struct options *o, const struct command *c)
+{
+	if (!o->given[OPTION_login_token_file] || !cli_option_is_for(OPTION_token_file, c->id)) return;
+	o->token_file = o->login_token_file;
+	o->given[OPTION_token_file] = true;
+	o->given[OPTION_login_token_file] = false;
+}
+
 static int command_line_run(struct options *o, struct repeats *repeats, int argc, char **argv)
 {
 	if (!options_parse(o, repeats, argc, argv)) return EXIT_USAGE;
@@ -415,7 +448,8 @@ static int command_line_run(struct options *o, struct repeats *repeats, int argc
 	}
 	const struct command *c = find_command(o);
 	if (!c) return unknown_command(o);
-	if (!arguments_fit(o, c) || !options_set_defaults(o)) return EXIT_USAGE;
+	token_file_assign(o, c);
+	if (!path_argument_check(o, c) || !arguments_fit(o, c) || !options_set_defaults(o)) return EXIT_USAGE;
 	if (c->connects && !context_apply(o)) return EXIT_FAILED;
 	if (!inbox_prefix_check(o)) return EXIT_USAGE;
 	repeats_apply(repeats, o, c);

@@ -278,6 +278,8 @@ json_t *station_request(struct nats_conn *conn, const struct options *o, enum st
 /* The same without asking the server to run it. */
 json_t *station_request_here(struct nats_conn *conn, const struct options *o, enum station_request request,
 	json_t *body /* taken */, struct api_failure *failure);
+/* Returns the answer of the server, or an error whose "text" is the message of the connection. */
+json_t *job_call_send(struct nats_conn *conn, const struct options *o, struct station_call *call);
 /* Sets *f from the member "error" of a result, or of a part of it. */
 void station_failure_of(struct nats_conn *conn, json_t *result, struct api_failure *f);
 

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <openssl/rand.h>
 
+#include "thebes/base/command_words.h"
 #include "thebes/connector.h"
 #include "thebes/json.h"
 
@@ -158,8 +159,8 @@ static int connector_put(struct nats_conn *conn, const struct options *o, json_t
 		(void)output_json(result);
 		json_decref(result);
 	} else if (reply) {
-		output_line("%s connector %s; try it with: thebes connector test %s", old ? "changed" : "added", name,
-			name);
+		output_line("%s connector %s; try it with: thebes connector test %s%s", old ? "changed" : "added", name,
+			options_end_str(name), name);
 		if (key) output_line("its requests are signed with this key, which is not shown again: %s", key);
 	} else if (code == EXIT_DONE) {
 		code = EXIT_FAILED;

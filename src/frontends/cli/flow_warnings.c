@@ -4,6 +4,7 @@
 
 #include <strings.h>
 
+#include "thebes/base/command_words.h"
 #include "thebes/station.h"
 #include "thebes/station_keys.h"
 
@@ -51,8 +52,8 @@ void flows_warn_of_removal(struct nats_conn *conn, const struct options *o, cons
 		if (flow_reads(flow, f))
 			cli_warn(o,
 				"flow %s reads %s, and loses the messages that it has not handled: see `thebes flow "
-				"info %s`",
-				name, f->label, name);
+				"info %s%s`",
+				name, f->label, options_end_str(name), name);
 		else if (place_is(reply_field(flow, "definition.to"), f) ||
 			 place_is(reply_field(flow, "definition.else"), f))
 			cli_warn(o, "flow %s writes to %s, and waits while that is missing: see `thebes flow info %s`",
@@ -88,6 +89,7 @@ void flow_warn_of_tombstones(struct nats_conn *conn, const struct options *o, js
 {
 	json_t *from = json_object_get(definition, "from");
 	bool has_else = reply_field(definition, "else"), has_keys = false;
+	if (reply_field(definition, "select")) return;
 	if (!has_else && !reply_field(definition, "function") && !reply_field(definition, "key") &&
 		!strchr(reply_text(definition, "to"), '{'))
 		return;
@@ -114,7 +116,7 @@ void flow_warn_of_literal_braces(const struct options *o, json_t *definition)
 
 void flow_warn_of_replaced_lists(const struct options *o, json_t *before, json_t *after)
 {
-	static const char *const lists[] = { "from", "set", "remove" };
+	static const char *const lists[] = { "from", "set", "remove", "select" };
 	const char *key;
 	json_t *value;
 	json_object_foreach(json_object_get(before, "inputs"), key, value)

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes flow add`, `ls`, `info`, `set`, `pause`, `resume`, `rm`, `logs` and `test`. */
 #include "forward.h"
+#include "owners.h"
 
 #include <time.h>
 
 #include "flow_warnings.h"
+#include "thebes/base/command_words.h"
 #include "thebes/expr.h"
 
 #define START_WAIT_NS SECONDS(5) /* the server waits until the flow has its groups */
@@ -36,7 +38,7 @@ static bool expression_refuse(
 static bool expression_check(const struct options *o, const char *option, const char *text, enum expr_use use)
 {
 	struct expr_error error;
-	struct expr *x = *text ? expr_compile(slice_of_str(text), use, &error) : NULL;
+	struct expr *x = *text ? expr_compile(slice_of_str(text), use | EXPR_WITH_LOOKUPS, &error) : NULL;
 	bool is_valid = x || !*text;
 	expr_free(x);
 	return is_valid || expression_refuse(o, option, text, &error);
@@ -61,6 +63,20 @@ static bool fields_take_edits(json_t *fields, const struct options *o, const cha
 	return is_valid;
 }
 
+/* The server checks these, because a select may repeat the group_by of the stored flow. */
+static bool fields_take_list(json_t *fields, const struct options *o, const char *key, const struct texts *texts)
+{
+	if (texts->count) reply_set(fields, key, json_array());
+	for (unsigned i = 0; i < texts->count; i++) {
+		const char *text = texts->at[i];
+		if (*text && json_array_append_new(json_object_get(fields, key), json_string(text)) != 0) {
+			(void)cli_usage_error(o, "%s is not UTF-8", key);
+			return false;
+		}
+	}
+	return true;
+}
+
 static bool fields_take_inputs(json_t *fields, const struct options *o)
 {
 	if (o->inputs.count) reply_set(fields, "inputs", json_object());
@@ -80,14 +96,16 @@ static bool fields_take_start(json_t *fields, const struct options *o)
 	uint64_t seq;
 	int64_t time_ns;
 	if (!option_is_given(o, OPTION_start)) return true;
-	if (strcmp(o->start, "all") == 0 || strcmp(o->start, "new") == 0)
+	if (strcmp(o->start, "first") == 0)
+		reply_set(fields, "start", json_string("all"));
+	else if (strcmp(o->start, "all") == 0 || strcmp(o->start, "new") == 0)
 		reply_set(fields, "start", json_string(o->start));
 	else if (slice_to_u64(slice_of_str(o->start), &seq) == OK && seq > 0 && seq <= INT64_MAX)
 		reply_set(fields, "start", json_integer((json_int_t)seq));
 	else if (value_parse_time(o->start, (int64_t)SECONDS((uint64_t)time(NULL)), &time_ns))
 		reply_set(fields, "start", reply_time_new(time_ns));
 	else
-		(void)cli_usage_error(o, "--start must be all, new, a sequence or a time, not \"%s\"", o->start);
+		(void)cli_usage_error(o, "--start must be first, new, a sequence or a time, not \"%s\"", o->start);
 	return json_object_get(fields, "start") != NULL;
 }
 
@@ -100,11 +118,19 @@ static json_t *fields_of_options(const struct options *o)
 	} texts[] = { { "where", o->where, OPTION_where }, { "to", o->to, OPTION_to },
 		{ "else", o->otherwise, OPTION_otherwise }, { "key", o->key, OPTION_key },
 		{ "subject", o->subject, OPTION_subject }, { "function", o->function, OPTION_function },
-		{ "bucket", o->bucket, OPTION_bucket }, { "description", o->description, OPTION_description } };
+		{ "call", o->call, OPTION_call }, { "into", o->into, OPTION_into },
+		{ "bucket", o->bucket, OPTION_bucket }, { "having", o->having, OPTION_having },
+		{ "window", o->window_span, OPTION_window_span }, { "every", o->every, OPTION_every },
+		{ "time", o->event_time, OPTION_event_time }, { "grace", o->grace, OPTION_grace },
+		{ "run_as", o->run_as, OPTION_run_as }, { "description", o->description, OPTION_description } };
 	json_t *fields = json_object();
 	struct slice rest = slice_of_str(o->from), source;
 	bool is_valid = expression_check(o, "where", o->where, EXPR_CONDITION) &&
 			expression_check(o, "key", o->key, EXPR_VALUE) &&
+			expression_check(o, "having", o->having, EXPR_CONDITION) &&
+			expression_check(o, "time", o->event_time, EXPR_VALUE) &&
+			fields_take_list(fields, o, "select", &o->selects) &&
+			fields_take_list(fields, o, "group_by", &o->group_by) &&
 			fields_take_edits(fields, o, "set", &o->sets, EXPR_SET) &&
 			fields_take_edits(fields, o, "remove", &o->removals, EXPR_REMOVE) &&
 			fields_take_inputs(fields, o) && fields_take_start(fields, o);
@@ -117,6 +143,10 @@ static json_t *fields_of_options(const struct options *o)
 	while (value_next_item(&rest, &source))
 		(void)json_array_append_new(
 			json_object_get(fields, "from"), json_stringn((const char *)source.p, source.n));
+	if (option_is_given(o, OPTION_max_keys))
+		reply_set(fields, "max_keys", json_integer((json_int_t)u64_min(o->max_keys, INT64_MAX)));
+	if (option_is_given(o, OPTION_parallel))
+		reply_set(fields, "parallel", json_integer((json_int_t)u64_min(o->parallel, INT32_MAX)));
 	if (o->paused) reply_set(fields, "paused", json_true());
 	if (is_valid) return fields;
 	json_decref(fields);
@@ -152,8 +182,9 @@ void flow_show_row(const struct options *o, json_t *f)
 
 static void definition_show(json_t *definition)
 {
-	static const char *const keys[] = { "description", "from", "where", "set", "remove", "function", "inputs",
-		"bucket", "to", "key", "subject", "else", "start" };
+	static const char *const keys[] = { "description", "from", "where", "group_by", "window", "every", "time",
+		"grace", "max_keys", "select", "having", "set", "remove", "call", "into", "parallel", "function",
+		"inputs", "bucket", "to", "key", "subject", "else", "start", "run_as" };
 	for (size_t i = 0; i < COUNT_OF(keys); i++) {
 		json_t *value = json_object_get(definition, keys[i]), *text;
 		const char *name;
@@ -176,10 +207,10 @@ static void partition_show(json_t *flow, json_t *p)
 		output_line("  %-12s missed %lld to %lld, which were removed before the flow had handled them", "",
 			reply_number(json_array_get(ranges, i), "first"),
 			reply_number(json_array_get(ranges, i), "last"));
-	buf_append_shell_word(&word, reply_text(p, "stream"));
+	words_append_name(&word, reply_text(p, "stream"));
 	if (reply_number(p, "dead_letters"))
-		output_line("  %-12s %lld dead letters: thebes dls ls %s --exact --group flow~%s", "",
-			reply_number(p, "dead_letters"), buf_str(&word), reply_text(flow, "name"));
+		output_line("  %-12s %lld dead letters: thebes dls ls --exact --group flow~%s %s", "",
+			reply_number(p, "dead_letters"), reply_text(flow, "name"), buf_str(&word));
 	buf_deinit(&word);
 }
 
@@ -205,6 +236,24 @@ static void source_show(json_t *source)
 	buf_deinit(&figures);
 }
 
+static void aggregation_show(json_t *flow, json_t *state)
+{
+	output_line("  %-12s %lld open, in %lld bytes of memory", "keys", reply_number(state, "open_keys"),
+		reply_number(state, "state_bytes"));
+	if (reply_field(state, "next_close"))
+		output_line("  %-12s %.19sZ", "next close", reply_text(state, "next_close"));
+	/* A quiet partition reports its progress only when a window is due. */
+	const bool is_due = reply_field(state, "waits_for") &&
+			    reply_time_ns(state, "next_close") < (int64_t)SECONDS((uint64_t)time(NULL));
+	if (is_due && reply_field(state, "progress"))
+		output_line("  %-12s %s, read up to %.19sZ", "slowest", reply_text(state, "waits_for"),
+			reply_text(state, "progress"));
+	else if (is_due)
+		output_line("  %-12s %s, which has reported no progress", "slowest", reply_text(state, "waits_for"));
+	output_line("  %-12s %lld late, %lld over a limit", "refused", reply_number(flow, "late"),
+		reply_number(flow, "over_limit"));
+}
+
 static bool sources_have_uncounted_gap(json_t *sources)
 {
 	for (size_t i = 0; i < json_array_size(sources); i++) {
@@ -217,7 +266,7 @@ static bool sources_have_uncounted_gap(json_t *sources)
 
 void flow_show(const struct options *o, json_t *f)
 {
-	(void)o;
+	owner_warn_of_expiry(o, "flow", f);
 	json_t *partitions = json_object_get(f, "partitions"), *claims = json_object_get(f, "claims");
 	json_t *sources = json_object_get(f, "sources");
 	output_line("flow %s", reply_text(f, "name"));
@@ -234,6 +283,11 @@ void flow_show(const struct options *o, json_t *f)
 	output_line("  %-12s %lld read, %lld written, %lld unmatched, %lld dropped, %lld failed, %lld not JSON",
 		"messages", reply_number(f, "read"), reply_number(f, "written"), reply_number(f, "unmatched"),
 		reply_number(f, "dropped"), reply_number(f, "failed"), reply_number(f, "unreadable"));
+	if (reply_number(f, "calls"))
+		output_line("  %-12s %lld, of which %lld failed; %.1f ms on average", "calls", reply_number(f, "calls"),
+			reply_number(f, "call_errors"),
+			(double)reply_number(f, "call_us") / 1000 / (double)reply_number(f, "calls"));
+	if (reply_field(f, "aggregate")) aggregation_show(f, reply_field(f, "aggregate"));
 	if (sources_have_uncounted_gap(sources))
 		output_line("  %-12s an unknown number of messages", "missed");
 	else if (reply_number(f, "missed"))
@@ -268,7 +322,7 @@ static void flow_warn_of_start(const struct options *o, json_t *definition, bool
 		else
 			has_station = true;
 	}
-	if (has_station && to[strcspn(to, ":{")] == ':' && !is_new)
+	if (has_station && to[strcspn(to, ":{")] == ':' && !is_new && !reply_field(definition, "select"))
 		cli_warn(o, "messages that are read again keep their ids, so %s ignores them if it drops repeats", to);
 }
 
@@ -290,6 +344,7 @@ static void flow_warn_of_outcome(const struct options *o, json_t *reply, const c
 	}
 	if (option_is_given(o, OPTION_start))
 		flow_warn_of_start(o, json_object_get(reply, "definition"), strcmp(verb, "ADD") == 0);
+	owner_warn_of_expiry(o, "flow", reply);
 	if (reply_is(reply, "state", "waiting")) cli_warn(o, "the flow waits: %s", reply_text(reply, "trouble"));
 }
 
@@ -332,6 +387,7 @@ int cli_flow_add(struct nats_conn *conn, const struct options *o)
 int cli_flow_set(struct nats_conn *conn, const struct options *o)
 {
 	json_t *fields = fields_of_options(o);
+	if (fields && o->accept_loss) reply_set(fields, "accept_loss", json_true());
 	return fields ? flow_change(conn, o, "SET", fields, "changed") : EXIT_USAGE;
 }
 
@@ -356,8 +412,9 @@ int cli_flow_rm(struct nats_conn *conn, const struct options *o)
 	struct buf loss = { 0 };
 	json_t *flow = o->yes ? NULL : flow_find_quietly(conn, o);
 	inbox_print_content(&loss, flow);
+	const char *state = reply_number(flow, "aggregate.open_keys") ? " and its open windows or totals" : "";
 	json_decref(flow);
-	bool is_confirmed = cli_confirm(o, "remove flow %s with its progress%s?", o->args[0], buf_str(&loss));
+	bool is_confirmed = cli_confirm(o, "remove flow %s with its progress%s%s?", o->args[0], state, buf_str(&loss));
 	bool accepts_loss = o->accept_loss || loss.n;
 	buf_deinit(&loss);
 	if (!is_confirmed) return EXIT_FAILED;
@@ -399,24 +456,38 @@ static void content_show(const char *label, json_t *m, bool with_headers)
 		output_line("  %-4s %lld bytes that are not text", label, reply_number(m, "size"));
 }
 
-static void outcome_show(json_t *m)
+static void outcome_show(json_t *m, bool is_result)
 {
 	json_t *outputs = json_object_get(m, "outputs");
 	struct buf line = { 0 };
 	if (reply_is(m, "outcome", "failed"))
 		buf_printf(&line, "dead letter: %s", reply_text(m, "reason"));
+	else if (reply_is(m, "outcome", "aggregated"))
+		buf_append_str(&line, "aggregated");
 	else if (reply_is(m, "outcome", "dropped"))
-		buf_append_str(&line, "dropped by the function");
+		buf_append_str(&line, reply_flag(m, "empty_answer") ? "dropped: the answer of the service is empty"
+								    : "dropped by the function");
 	else
 		buf_append_str(&line, reply_is(m, "outcome", "written") ? "match" : "no match");
 	if (reply_field(m, "target") && json_array_size(outputs)) buf_printf(&line, ", to %s", reply_text(m, "target"));
 	if (reply_number(m, "partition")) buf_printf(&line, ", partition %lld", reply_number(m, "partition"));
 	if (reply_flag(m, "unreadable")) buf_append_str(&line, " (the payload is not JSON)");
 	if (reply_field(m, "waits")) buf_printf(&line, "; the flow would wait: %s", reply_text(m, "waits"));
-	output_line("%s #%lld: %s", reply_text(m, "stream"), reply_number(m, "seq"), buf_str(&line));
-	content_show("in", json_object_get(m, "input"), false);
+	output_line(
+		"%s #%lld: %s", is_result ? "result" : reply_text(m, "stream"), reply_number(m, "seq"), buf_str(&line));
+	if (!is_result || json_array_size(outputs) == 0) content_show("in", json_object_get(m, "input"), false);
 	for (size_t i = 0; i < json_array_size(outputs); i++) content_show("out", json_array_get(outputs, i), true);
 	buf_deinit(&line);
+}
+
+static void outcomes_show(const struct options *o, json_t *outcomes, bool are_results)
+{
+	for (size_t i = 0; i < json_array_size(outcomes); i++) {
+		if (o->json)
+			(void)output_json(json_array_get(outcomes, i));
+		else
+			outcome_show(json_array_get(outcomes, i), are_results);
+	}
 }
 
 int cli_flow_test(struct nats_conn *conn, const struct options *o)
@@ -436,12 +507,8 @@ int cli_flow_test(struct nats_conn *conn, const struct options *o)
 	if (!reply) return EXIT_FAILED;
 	for (size_t i = 0; !o->json && i < json_array_size(log); i++)
 		(void)fprintf(stderr, "log: %s\n", json_string_value(json_array_get(log, i)));
-	for (size_t i = 0; i < json_array_size(messages); i++) {
-		if (o->json)
-			(void)output_json(json_array_get(messages, i));
-		else
-			outcome_show(json_array_get(messages, i));
-	}
+	outcomes_show(o, messages, false);
+	outcomes_show(o, json_object_get(reply, "results"), true);
 	if (json_array_size(messages) == 0) cli_warn(o, "the sources have no stored messages to test with");
 	json_decref(reply);
 	return EXIT_DONE;

@@ -77,12 +77,13 @@ int answer_print(const struct options *o, json_t *answer /* taken */, show_fn *s
 
 /* The functions that rows name. */
 send_fn alerts_request, tier_request_removal;
-prepare_fn function_prepare_add, function_prepare_version, scrub_prepare_start;
+prepare_fn function_prepare_add, function_prepare_version, oidc_prepare_test, scrub_prepare_start;
 show_fn account_show, alert_show, balance_show, connector_show, flow_show, flow_show_row, flow_warn_of_state,
 	function_show, function_show_added, function_show_row, function_warn_of_nodes, function_warn_of_problem,
 	function_warn_of_source, leaf_show_list, region_show, scrub_show_start, scrub_show_status, tier_show,
 	tier_show_test, user_show;
-verdict_fn balance_verdict, scrub_verdict, tier_claim_verdict, tier_test_verdict;
+show_fn oidc_show_test, system_show_account, system_show_settings, system_warn_of_missing;
+verdict_fn balance_verdict, oidc_test_verdict, scrub_verdict, tier_claim_verdict, tier_test_verdict;
 
 /* ---- logs.c ---- */
 

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 
+#include "thebes/base/command_words.h"
 #include "thebes/json.h"
 
 enum { SOURCE_READ_BYTES_MAX = 128 * 1024 }; /* more than the server accepts */
@@ -83,7 +84,8 @@ void function_show_added(const struct options *o, json_t *reply)
 		output_line("version %lld of function %s has this source already%s", version, name,
 			version == active ? ", and is active" : "");
 	if (version != active)
-		output_line("version %lld stays active until: thebes function activate %s %lld", active, name, version);
+		output_line("version %lld stays active until: thebes function activate %s%s %lld", active,
+			options_end_str(name), name, version);
 }
 
 int function_prepare_add(const struct options *o, json_t *body)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes region follow`, `status`, `promote` and `forget`. */
 #include "forward.h"
+#include "owners.h"
 
 #include "thebes/js_reply.h"
 
@@ -84,8 +85,8 @@ void region_show(const struct options *o, json_t *s)
 {
 	json_t *saved = json_object_get(s, "saved");
 	long long more = reply_number(s, "stream_count") - (long long)json_array_size(json_object_get(s, "streams"));
-	(void)o;
 	region_print_role(s);
+	if (*reply_text(s, "url")) owner_warn_of_expiry(o, "the connection to", s);
 	if (reply_field(s, "trouble") && !reply_flag(s, "fence_pending"))
 		output_line("trouble: %s", reply_text(s, "trouble"));
 	region_print_copies(s);
@@ -115,6 +116,8 @@ static json_t *region_follow_body(const struct options *o)
 		return NULL;
 	}
 	if (*o->login) reply_set(body, "user", json_string(o->login));
+	json_t *owner = *o->run_as ? json_string(o->run_as) : NULL;
+	if (*o->run_as) reply_set(body, "run_as", owner ? owner : json_false()); /* the server refuses false */
 	if (option_is_given(o, OPTION_replicas)) reply_set(body, "replicas", json_integer((json_int_t)o->replicas));
 	if ((!*o->secret_file || fields_read_file(body, "password", true, o, o->secret_file)) &&
 		(!*o->tls_ca_file || fields_read_file(body, "ca", false, o, o->tls_ca_file)))

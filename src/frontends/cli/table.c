@@ -12,7 +12,8 @@
 static const uint16_t *const further_uses[OPTION_COUNT] = {
 	[OPTION_replicas] = COMMAND_LIST(FOR(region_follow) FOR(restore) FOR(move_mirror) FOR(move_switch)),
 	[OPTION_origin_domain] = COMMAND_LIST(FOR(move_mirror) FOR(move_switch)),
-	[OPTION_where] = COMMAND_LIST(FOR(flow_add) FOR(flow_set) FOR(flow_test) FOR(consume)),
+	[OPTION_where] = COMMAND_LIST(FOR(query) FOR(flow_add) FOR(flow_set) FOR(flow_test) FOR(consume) FOR(dls_ls)
+			FOR(dls_resend) FOR(dls_copy) FOR(dls_rm)),
 };
 
 const struct option cli_options[OPTION_COUNT] = {
@@ -55,6 +56,9 @@ bool cli_option_is_common(size_t option) { return cli_options[option].uses[0] ==
 
 bool cli_option_is_for(size_t option, unsigned command)
 {
+	if (option == OPTION_login_token_file && command != COMMAND_ANY &&
+		command_is_listed(cli_options[OPTION_token_file].uses, command))
+		return false;
 	return command_is_listed(cli_options[option].uses, command) || command_is_listed(further_uses[option], command);
 }
 

@@ -4,6 +4,9 @@
 
 #include <poll.h>
 
+#include "key_file.h"
+#include "thebes/base/command_words.h"
+
 enum { REMOVAL_TRIES_MAX = 90, REMOVAL_PAUSE_MS = 500 };
 
 const struct noun tier_noun = {
@@ -22,6 +25,23 @@ static void tier_field_set(json_t *fields, const char *key, const char *text)
 	if (!*text) (void)json_object_del(fields, key);
 }
 
+/* An empty path stops the encryption of an existing tier. */
+static bool tier_fields_read_key(json_t *fields, const struct options *o, bool is_new)
+{
+	struct buf key = { 0 };
+	if (is_new && !*o->key_file) {
+		(void)cli_fail(o, "--key-file names no file");
+		return false;
+	}
+	bool is_read = cli_key_read(o, o->key_file, &key);
+	if (key.n)
+		tier_field_set(fields, "encryption_key", buf_str(&key));
+	else
+		reply_set(fields, "encryption_key", json_null());
+	buf_deinit(&key);
+	return is_read;
+}
+
 static bool tier_fields_take_options(json_t *fields, const struct options *o, bool is_new)
 {
 	if (o->arg_count > 1) tier_field_set(fields, "url", o->args[1]);
@@ -31,6 +51,7 @@ static bool tier_fields_take_options(json_t *fields, const struct options *o, bo
 	if (option_is_given(o, OPTION_access_key)) tier_field_set(fields, "access_key", o->access_key);
 	if (!json_object_get(fields, "access_key"))
 		(void)json_object_update_new(fields, json_pack("{s:n,s:n}", "secret", "token"));
+	if (option_is_given(o, OPTION_key_file) && !tier_fields_read_key(fields, o, is_new)) return false;
 	return (!option_is_given(o, OPTION_secret_file) ||
 		       fields_read_file(fields, "secret", true, o, o->secret_file)) &&
 	       (!option_is_given(o, OPTION_token_file) || fields_read_file(fields, "token", true, o, o->token_file)) &&
@@ -61,17 +82,20 @@ static int tier_put(struct nats_conn *conn, const struct options *o, json_t *old
 			json_pack("{s:O,s:I}", "fields", fields, "expected_revision", reply_number(old, "revision")));
 	if (reply && json_object_get(fields, "access_key") && !json_is_string(json_object_get(fields, "secret")) &&
 		!reply_is(old, "fields.endpoint", reply_text(fields, "endpoint")))
-		cli_warn(
-			o, "the tier has no secret key for this endpoint: thebes tier set %s --secret-file FILE", name);
+		cli_warn(o, "the tier has no secret key for this endpoint: thebes tier set --secret-file FILE %s%s",
+			options_end_str(name), name);
 	if (reply && old && !reply_is(old, "fields.endpoint", reply_text(fields, "endpoint")))
 		tier_warn_of_stations(conn, o, old);
+	if (reply && json_is_null(json_object_get(fields, "encryption_key")))
+		cli_warn(o, "new objects of tier %s are not encrypted", name);
 	if (reply && o->json) {
 		json_t *result = json_pack(
 			"{s:s,s:b,s:I}", "name", name, "created", !old, "revision", reply_number(reply, "revision"));
 		(void)output_json(result);
 		json_decref(result);
 	} else if (reply) {
-		output_line("%s tier %s; try it with: thebes tier test %s", old ? "changed" : "added", name, name);
+		output_line("%s tier %s; try it with: thebes tier test %s%s", old ? "changed" : "added", name,
+			options_end_str(name), name);
 	}
 	int code = reply ? EXIT_DONE : EXIT_FAILED;
 	json_decref(reply);
@@ -129,6 +153,14 @@ static void tier_show_removed(json_t *removed)
 	}
 }
 
+static bool tier_has_secret_key(json_t *info)
+{
+	json_t *names = json_object_get(info, "secrets");
+	for (size_t i = 0; i < json_array_size(names); i++)
+		if (slice_eq(json_slice(json_array_get(names, i)), SLICE("secret"))) return true;
+	return false;
+}
+
 void tier_show(const struct options *o, json_t *info)
 {
 	(void)o;
@@ -140,7 +172,8 @@ void tier_show(const struct options *o, json_t *info)
 	output_line("  endpoint     %s", reply_text(info, "fields.endpoint"));
 	if (reply_field(info, "fields.region")) output_line("  region       %s", reply_text(info, "fields.region"));
 	output_line("  access key   %s%s", *key ? key : "that of the server's configuration, if it covers the bucket",
-		*key && !json_array_size(json_object_get(info, "secrets")) ? ", without its secret key" : "");
+		*key && !tier_has_secret_key(info) ? ", without its secret key" : "");
+	output_line("  new objects  %s", reply_flag(info, "fields.encrypted") ? "encrypted" : "not encrypted");
 	output_line("  changed      %.19sZ%s%s", reply_text(info, "changed"), *by ? " by " : "", by);
 	output_line(
 		"%s", json_array_size(streams) ? "streams" : "no station uses it: thebes station add NAME --tier TIER");

@@ -144,10 +144,25 @@ static void user_set_lists(json_t *body, const struct options *o)
 	user_set_list(body, "write_stations", option_is_given(o, OPTION_write), o->write);
 	user_set_list(body, "deny_read_stations", option_is_given(o, OPTION_deny_read), o->deny_read);
 	user_set_list(body, "deny_write_stations", option_is_given(o, OPTION_deny_write), o->deny_write);
+	user_set_list(body, "view_stations", option_is_given(o, OPTION_view), o->view);
+	if (option_is_given(o, OPTION_view)) reply_set(body, "user_type", json_string("viewer"));
+	if (o->payloads || o->no_payloads) reply_set(body, "view_payloads", json_boolean(o->payloads));
+}
+
+/* Returns NULL if the options fit together. */
+static const char *user_options_conflict(const struct options *o)
+{
+	if (o->management && o->application) return "give --management or --application, not both";
+	if (o->payloads && o->no_payloads) return "give --payloads or --no-payloads, not both";
+	if (option_is_given(o, OPTION_view) && (o->management || o->application || o->all_stations))
+		return "--view makes a viewer, who has no other rights";
+	return NULL;
 }
 
 int cli_user_add(struct nats_conn *conn, const struct options *o)
 {
+	if (user_options_conflict(o)) return cli_usage_error(o, "%s", user_options_conflict(o));
+	if (o->payloads && !option_is_given(o, OPTION_view)) return cli_usage_error(o, "--payloads needs --view");
 	json_t *body = user_body_with_password(conn, o);
 	if (!body) return EXIT_FAILED;
 	reply_set(body, "user_type", json_string(o->management ? "management" : "application"));
@@ -206,7 +221,7 @@ static void user_print_rights(struct buf *to, json_t *user)
 	static const struct {
 		const char *key, *word;
 	} lists[] = { { "read_stations", "read" }, { "write_stations", "write" }, { "deny_read_stations", "deny-read" },
-		{ "deny_write_stations", "deny-write" } };
+		{ "deny_write_stations", "deny-write" }, { "view_stations", "view" } };
 	struct buf rights = { 0 };
 	for (size_t i = 0; i < COUNT_OF(lists); i++) {
 		json_t *globs = json_object_get(user, lists[i].key);
@@ -216,6 +231,8 @@ static void user_print_rights(struct buf *to, json_t *user)
 				SLICE_FMT(slice_of_str(json_string_value(json_array_get(globs, k)))));
 	}
 	if (!rights.n) buf_append_str(&rights, json_object_get(user, "read_stations") ? "none" : "all");
+	if (reply_is(user, "user_type", "viewer"))
+		buf_append_str(&rights, reply_flag(user, "view_payloads") ? "; with payloads" : "; without payloads");
 	if (json_object_get(user, "is_overridden")) buf_append_str(&rights, " (overridden by the configuration file)");
 	buf_append_slice(to, buf_slice(&rights));
 	buf_deinit(&rights);
@@ -238,7 +255,7 @@ static void user_show_changed(const struct options *o, json_t *user)
 
 int cli_user_set(struct nats_conn *conn, const struct options *o)
 {
-	if (o->management && o->application) return cli_usage_error(o, "give --management or --application, not both");
+	if (user_options_conflict(o)) return cli_usage_error(o, "%s", user_options_conflict(o));
 	json_t *body = json_object();
 	if (o->management || o->application)
 		reply_set(body, "user_type", json_string(o->management ? "management" : "application"));

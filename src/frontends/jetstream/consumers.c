@@ -6,8 +6,20 @@
 #include <jansson.h>
 
 #include "thebes/auth_requests.h"
+#include "thebes/group_state.h"
+#include "thebes/local.h"
 #include "thebes/requests/audit.h"
 #include "thebes/requests/stations.h"
+
+/* NATS clients get no additional member. The reply subject identifies the server's own requests, because a relayed request
+ * has no header, and older nodes refuse a body. */
+static void consumer_put_state(struct buf *b, const struct api_request *r, struct station *s, struct consumer *c)
+{
+	struct consumer_status status;
+	if (!slice_has_prefix(api_reply(r), SLICE(LOCAL_INBOX_PREFIX))) return;
+	consumer_counts(c, &status);
+	json_put_str(b, GROUP_STATE_KEY, group_state_name(group_judge(r->api, s, c, &status, 0).state));
+}
 
 static void num_pending_counted(struct num_pending_waiter *w, struct consumer *c)
 {
@@ -18,7 +30,8 @@ static void num_pending_counted(struct num_pending_waiter *w, struct consumer *c
 		return;
 	}
 	consumer_info_print(&b, c);
-	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	if (s) consumer_put_state(&b, r, s, c);
 	if (s) station_cluster_print(&b, s);
 	if (s) api_identity_answer(r, s, c);
 	if (r->consumer_req.reset_seq) json_put_u64(&b, "reset_seq", r->consumer_req.reset_seq);
@@ -200,7 +213,8 @@ void api_consumer_info(struct api_request *r)
 
 struct listing {
 	struct buf b;
-	const struct station *station;
+	const struct api_request *request;
+	struct station *station;
 	uint64_t offset, total, shown, limit;
 	bool names, is_exact;       /* is_exact: show the number as far as it is known */
 	struct slice waited_for;    /* the last consumer whose count was awaited; those after it are complete */
@@ -219,6 +233,7 @@ static bool consumer_list_one(void *arg, struct consumer *c)
 	} else {
 		json_begin(&l->b);
 		consumer_info_print(&l->b, c);
+		consumer_put_state(&l->b, l->request, l->station, c);
 		station_cluster_print(&l->b, l->station);
 		json_end_object(&l->b);
 	}
@@ -246,7 +261,7 @@ static void wait_for_num_pending(struct api_request *r, struct consumer *c)
 
 static void list_consumers(struct api_request *r, bool names)
 {
-	struct listing l = { .names = names, .limit = names ? NAMES_LIMIT : LIST_LIMIT };
+	struct listing l = { .request = r, .names = names, .limit = names ? NAMES_LIMIT : LIST_LIMIT };
 	struct station *s = api_station(r);
 	if (!s) return;
 	l.station = s;

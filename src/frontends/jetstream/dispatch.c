@@ -6,6 +6,7 @@
 #include "thebes/api_cluster.h"
 #include "thebes/auth_delegation.h"
 #include "thebes/sharing_guest.h"
+#include "thebes/auth_oidc.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/requests/flow.h"
 #include "thebes/requests/mirror.h"
@@ -244,7 +245,10 @@ static bool request_accept(const struct api_row *row, struct api_arrival q)
 	if (m->reply.n && !request_check_rights(row, &q, &rights)) return true;
 	request_name_viewer(row, m, &rights);
 	const struct auth_session *session = a->account->auth->resolver ? sink_origin(m->from).session : NULL;
-	if (session && (rights.sender.name.n || row->runs_on == API_ON_ANY_NODE)) auth_session_store_grant(session);
+	/* A pod that only binds to a consumer keeps its owner's grant alive, and the audit log looks a person up by name. */
+	bool is_by_provider = session && !row->receiver && auth_session_is_oidc(session);
+	if (session && (rights.sender.name.n || row->runs_on == API_ON_ANY_NODE || is_by_provider))
+		auth_session_store_grant(session);
 	if (m->reply.n && request_relay(row, &q, &rights)) return true;
 	q.sender = rights.sender.name;
 	if (row->receiver) return row->receiver(&q);
@@ -335,9 +339,15 @@ void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *
 	list_init(&a->gatherings);
 }
 
+struct served_api_account {
+	struct api_account account;
+	struct sub history_sub; /* of the system account */
+};
+
 static struct api_account *account_open(struct api *a, struct account *account)
 {
-	struct api_account *x = NEW(struct api_account);
+	struct served_api_account *served = NEW(struct served_api_account);
+	struct api_account *x = &served->account;
 	*x = (struct api_account) { .api = a,
 		.account = account,
 		.api_sink = { &api_sink_ops },
@@ -361,8 +371,11 @@ static struct api_account *account_open(struct api *a, struct account *account)
 		ASSERT(e == OK);
 		e = router_subscribe(&account->router, &x->audit_sub, SLICE("$JS.API.THEBES.AUDIT.LIST"), SLICE_NULL);
 		ASSERT(e == OK);
-		x->doctor_sub = (struct sub) { .sink = &x->api_sink, .is_private = true };
+		served->history_sub = x->doctor_sub = (struct sub) { .sink = &x->api_sink, .is_private = true };
 		e = router_subscribe(&account->router, &x->doctor_sub, SLICE("$JS.API.THEBES.DOCTOR"), SLICE_NULL);
+		ASSERT(e == OK);
+		e = router_subscribe(
+			&account->router, &served->history_sub, SLICE("$JS.API.THEBES.HISTORY.*"), SLICE_NULL);
 		ASSERT(e == OK);
 	} else if (a->stations->domain) {
 		struct buf subject = { 0 };
@@ -389,6 +402,7 @@ static void account_free(struct api_account *x)
 	api_restores_end(x->api, x->account);
 	router_unsubscribe(&x->api_sub);
 	router_unsubscribe(&x->audit_sub);
+	router_unsubscribe(&CONTAINER_OF(x, struct served_api_account, account)->history_sub);
 	router_unsubscribe(&x->ack_sub);
 	router_unsubscribe(&x->flow_control_sub);
 	if (sub_is_active(&x->domain_sub)) router_unsubscribe(&x->domain_sub);

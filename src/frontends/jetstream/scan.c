@@ -3,12 +3,14 @@
  * needs the rights of a get, and changes nothing. A position is the place before the message with that sequence.
  *
  *   forward    reads from the position until the answer is full or the work is used up
- *   backward   reads a window that ends at the position, and keeps its last matches */
+ *   backward   reads a window that ends at the position, and keeps its last matches
+ *   query      reads forward, and returns rows in the place of the messages (thebes/query.h) */
 #include "jetstream_internal.h"
 
 #include <jansson.h>
 
-#include "thebes/expr.h"
+#include "thebes/query.h"
+#include "thebes/station_input.h"
 #include "thebes/station_messages.h"
 
 enum {
@@ -21,6 +23,7 @@ enum {
 	SCAN_READ_BYTES = 512 * 1024,
 	SCAN_WAIT_STEP_MS = 40,
 	SCAN_WAIT_S_MAX = 5,
+	SCAN_SCHEMA_WAIT_MS = 2000,
 	/* Work of an expression, in about nanoseconds: before other clients get a turn, and for a request. */
 	SCAN_STEP_WORK = 2 * 1000 * 1000,
 	SCAN_WORK_MAX = 50 * 1000 * 1000,
@@ -39,12 +42,14 @@ struct scan {
 	json_t *body;                /* owned; the texts below point into it */
 	struct slice subject, header_name, header_text, key, text;
 	struct expr *where;       /* owned; may be NULL */
-	struct expr_input *input; /* owned, with `where` */
+	struct expr_input *input; /* owned, with `where` or `query` */
+	struct query_part *query; /* owned; may be NULL */
 	uint64_t work, rest_from; /* rest_from: the position at which reading continues after the timer */
 	bool is_backward;
+	unsigned schema_wait_count;
 	uint64_t msgs_max, bytes_max, payload_bytes_max, wait_until_ns;
 	struct io_timer timer;
-	uint64_t start, window_start, window_end; /* positions */
+	uint64_t start, stop, window_start, window_end; /* positions */
 	uint64_t examined_count, examined_bytes;
 	int64_t reached_ns;  /* the time of the examined message that is farthest from the start */
 	struct list matches; /* of struct scan_match (owned), by rising sequence */
@@ -75,6 +80,7 @@ static void scan_free(struct api_extension *x)
 	while (t->match_count) scan_drop_first_match(t);
 	json_decref(t->body);
 	expr_free(t->where);
+	query_part_free(t->query);
 	expr_input_free(t->input);
 	buf_deinit(&t->folded);
 	mem_free(t);
@@ -110,6 +116,7 @@ static bool scan_header_matches(struct scan *t, struct slice block)
 static bool scan_where_matches(struct scan *t, const struct stream_msg *m)
 {
 	expr_input_set(t->input, m->subject, m->header, m->payload);
+	expr_input_set_time(t->input, m->time_ns);
 	bool matches = expr_test(t->where, t->input) == EXPR_TRUE;
 	t->work += expr_input_work(t->input);
 	return matches;
@@ -125,7 +132,8 @@ static bool scan_matches(struct scan *t, const struct stream_msg *m)
 
 static bool scan_has_filter(const struct scan *t)
 {
-	return t->subject.n || t->key.n || t->header_name.n || t->text.n || t->where || t->request->sender.n;
+	return t->subject.n || t->key.n || t->header_name.n || t->text.n || t->where || t->query ||
+	       t->request->sender.n;
 }
 
 /* ---- reading ---- */
@@ -156,7 +164,11 @@ static void scan_examine(struct scan *t, const struct stream_msg *m)
 	if (!t->is_backward || t->examined_count == 0) t->reached_ns = m->time_ns;
 	t->examined_count++;
 	t->examined_bytes += m->header.n + m->payload.n;
-	if (scan_matches(t, m)) scan_keep(t, m);
+	if (!scan_matches(t, m)) return;
+	if (t->query)
+		t->work += query_part_add(t->query, t->input, m);
+	else
+		scan_keep(t, m);
 	while (t->is_backward && t->match_count > 1 &&
 		(t->match_count > t->msgs_max || t->match_bytes > t->bytes_max)) {
 		scan_drop_first_match(t);
@@ -168,6 +180,7 @@ static void scan_examine(struct scan *t, const struct stream_msg *m)
 /* A window is always read to its end. */
 static bool scan_is_full(const struct scan *t)
 {
+	if (t->query && query_part_is_full(t->query)) return true;
 	return !t->is_backward && (t->match_count >= t->msgs_max || t->match_bytes >= t->bytes_max ||
 					  t->examined_count >= SCAN_EXAMINED_MAX ||
 					  t->examined_bytes >= SCAN_EXAMINED_BYTES || t->work >= SCAN_WORK_MAX);
@@ -188,6 +201,7 @@ static void scan_answer(struct scan *t, const struct stream_state *state, uint64
 	json_put_u64(&b, "next", next);
 	if (t->examined_count) json_put_time(&b, "reached", t->reached_ns);
 	json_put_u64(&b, "remaining", u64_min(remaining, state->msgs));
+	if (t->query) query_part_finish(t->query, t->request->api->diag, &b);
 	api_answer_message(t->request, &b);
 }
 
@@ -229,11 +243,29 @@ static void scan_on_rested(struct io_timer *timer)
 	scan_read(t, t->rest_from);
 }
 
+/* Returns false if the station's schema is not ready. The read is then released, and repeated or refused. */
+static bool scan_bind_input(struct scan *t, struct stream_read *q)
+{
+	struct api_request *r = t->request;
+	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	const char *trouble = s ? station_bind_input(s, t->input) : "the station is gone";
+	if (!trouble) return true;
+	t->rest_from = u64_min(q->msgs[0].seq, t->window_end);
+	stream_read_release(q);
+	t->timer.fire = scan_on_rested;
+	if (++t->schema_wait_count * SCAN_WAIT_STEP_MS > SCAN_SCHEMA_WAIT_MS)
+		api_refuse(r, JS_STORE_FAILED, trouble);
+	else
+		io_timer_start(r->api->io, &t->timer, MILLIS(SCAN_WAIT_STEP_MS));
+	return false;
+}
+
 static void scan_read_done(struct stream_read *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, read);
 	struct scan *t = scan_of(r);
 	enum err result = q->result;
+	if (result == OK && q->count && t->input && !scan_bind_input(t, q)) return;
 	uint64_t next = result == OK ? q->next : t->window_end;
 	uint64_t step_end = (t->work / SCAN_STEP_WORK + 1) * SCAN_STEP_WORK;
 	for (uint32_t i = 0; result == OK && i < q->count; i++) {
@@ -296,7 +328,7 @@ static void scan_set_window(struct scan *t, const struct stream *s, const struct
 	uint64_t average_bytes = state->msgs ? state->bytes / state->msgs + 1 : 1;
 	uint64_t count = scan_has_filter(t) ? SCAN_EXAMINED_MAX : t->msgs_max;
 	t->window_start = t->start;
-	t->window_end = t->is_backward ? t->start : state->last_seq + 1;
+	t->window_end = t->is_backward ? t->start : u64_min(state->last_seq + 1, t->stop);
 	if (t->is_backward && state->msgs)
 		t->window_start = scan_window_start(
 			s, state->first_seq, t->start, u64_min(count, SCAN_EXAMINED_BYTES / average_bytes + 1));
@@ -362,21 +394,35 @@ static bool scan_compile(struct scan *t, struct slice where)
 	return false;
 }
 
+static bool scan_compile_query(struct scan *t, json_t *fields)
+{
+	struct api_request *r = t->request;
+	t->query = query_part_new(fields, io_random_u64(r->api->io), &r->error);
+	if (!t->query) {
+		api_fail(r);
+		return false;
+	}
+	if (!t->input) t->input = expr_input_new();
+	return true;
+}
+
 void api_scan(struct api_request *r, struct station *s, json_t *body)
 {
 	struct scan *t = NEW(struct scan);
+	json_t *query = js_json_get(body, "query");
 	uint64_t wait_ns = 0;
 	struct slice where = SLICE_NULL;
 	*t = (struct scan) { .extension.free = scan_free,
 		.request = r,
 		.body = json_incref(body),
+		.stop = UINT64_MAX,
 		.msgs_max = SCAN_MSGS_MAX,
 		.bytes_max = SCAN_ANSWER_BYTES_MAX,
 		.payload_bytes_max = UINT64_MAX,
 		.timer.fire = scan_on_timer };
 	list_init(&t->matches);
 	r->extension = &t->extension;
-	const struct js_param params[] = { { "from", JS_U64, &r->seq },
+	const struct js_param params[] = { { "from", JS_U64, &r->seq }, { "to", JS_U64, &t->stop },
 		{ "time", JS_TIME, &r->get.time_search.time_ns }, { "backward", JS_BOOL, &t->is_backward },
 		{ "limit", JS_U64, &t->msgs_max }, { "max_bytes", JS_U64, &t->bytes_max },
 		{ "payload_bytes", JS_U64, &t->payload_bytes_max }, { "wait", JS_U64, &wait_ns },
@@ -384,11 +430,12 @@ void api_scan(struct api_request *r, struct station *s, json_t *body)
 		{ "header", JS_TEXT, &t->header_name }, { "header_text", JS_TEXT, &t->header_text },
 		{ "text", JS_TEXT, &t->text }, { "where", JS_TEXT, &where } };
 	if (!json_is_object(body) || !js_json_params(body, params, COUNT_OF(params), &r->error) || t->msgs_max == 0 ||
-		t->bytes_max == 0 || (t->subject.n && !subject_is_valid(t->subject))) {
+		t->bytes_max == 0 || (query && t->is_backward) || (t->subject.n && !subject_is_valid(t->subject))) {
 		api_refuse(r, JS_BAD_REQUEST, NULL);
 		return;
 	}
 	if (where.n && !scan_compile(t, where)) return;
+	if (query && !scan_compile_query(t, query)) return;
 	r->get.has_start_time = js_json_get(body, "time") != NULL;
 	t->msgs_max = u64_min(t->msgs_max, SCAN_MSGS_MAX);
 	t->bytes_max = u64_min(t->bytes_max, SCAN_ANSWER_BYTES_MAX);

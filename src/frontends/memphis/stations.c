@@ -229,7 +229,9 @@ void sdk_station_ensure(struct sdk_request *r, sdk_step *then)
 		return;
 	}
 	r->partitions = 1;
-	station_create(r, &(struct station_options) { 0 }, metadata_new(true, true));
+	const struct memphis_parts *parts = &r->tenant->memphis->parts;
+	unsigned replicas = stations_default_replicas(parts->stations, r->tenant->account, parts->conf);
+	station_create(r, &(struct station_options) { .replicas = (int)replicas }, metadata_new(true, true));
 }
 
 /* ---- the settings of a request ---- */

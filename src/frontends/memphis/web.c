@@ -45,10 +45,11 @@ static void attempt_cancel(void *arg)
 static void attempt_accept(struct login_attempt *a, const struct auth_session *user)
 {
 	struct buf token = { 0 };
-	if (web_token_issue(a->memphis->parts.web, user, WEB_TOKEN_ACCESS, LOGIN_LIFE_NS, &token))
+	uint64_t life_ns = web_token_life_ns(a->memphis->parts.web, user, LOGIN_LIFE_NS);
+	if (web_token_issue(a->memphis->parts.web, user, WEB_TOKEN_ACCESS, life_ns, &token))
 		web_respond(a->exchange, 200,
 			json_pack("{s:s,s:I,s:o,s:s}", "jwt", buf_str(&token), "expires_in",
-				(json_int_t)(LOGIN_LIFE_NS / NS_PER_MS), "username",
+				(json_int_t)(life_ns / NS_PER_MS), "username",
 				sdk_json_text(sdk_name_without_tenant(auth_session_name(user))), "user_type",
 				auth_session_is_management(user) ? "management" : "application"));
 	else

@@ -7,6 +7,7 @@
 #include "station_walk.h"
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
+#include "thebes/group_state.h"
 #include "thebes/log_space.h"
 #include "thebes/station_requests.h"
 #include "thebes/stored_user.h"
@@ -113,6 +114,7 @@ static void stocktaking_on_group(struct station_walk *w, const struct walk_item 
 		[FIGURE_DEAD_LETTERS] = g->dead_letters,
 		[FIGURE_REDELIVERED] = g->redelivered,
 		[FIGURE_MEMBERS] = g->waiting ? g->waiting : g->has_receiver,
+		[FIGURE_STATE] = group_judge(w->monitor->store.api, item->station, item->consumer, g, 0).state,
 	};
 	row_append(&t->groups, buf_slice(&t->stream), name, figures);
 }
@@ -125,10 +127,12 @@ static void stocktaking_put_node(struct buf *b, const struct stocktaking *t, con
 	bool is_management = auth_session_is_management(&t->viewer);
 	json_begin_object(b, "node");
 	json_put_bool(b, "disk_full", space.total_bytes && space.usable_bytes < m->conf->max_payload_bytes);
-	if (is_management) json_put_u64(b, "clients", account->connection_count);
+	if (is_management)
+		json_put_u64(b, "clients", account->is_system ? m->clients->open_count : account->connection_count);
 	if (auth_is_operator(m->auth, account) || (is_management && slice_eq(account->name, AUTH_ACCOUNT_GLOBAL))) {
 		json_put_u64(b, "disk_total", space.total_bytes);
 		json_put_u64(b, "disk_free", space.free_bytes);
+		json_put_bool(b, "encrypted", m->store.log && m->conf->jetstream.key.text);
 		json_put_u64(b, "memory_used", m->memory->used_bytes);
 		json_put_u64(b, "memory_budget", m->memory->limit_bytes);
 	}

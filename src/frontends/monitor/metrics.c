@@ -9,9 +9,11 @@
 #include "thebes/auth_accounts.h"
 #include "thebes/stan.h"
 #include "thebes/flow.h"
+#include "thebes/history_sampler.h"
 #include "thebes/log_scrub.h"
 #include "thebes/log_space.h"
 #include "thebes/monitor.h"
+#include "thebes/oidc.h"
 #include "thebes/raft_repair.h"
 #include "thebes/station_status.h"
 
@@ -191,6 +193,15 @@ static void metric_stage_messages(const struct monitor *m, struct metric_reading
 	}
 }
 
+static void metric_oidc_keys(const struct monitor *m, struct metric_reading *r)
+{
+	const struct oidc_provider *p;
+	for (size_t i = 0; (p = oidc_provider_at(oidc_of(m->auth), i)) != NULL; i++) {
+		r->sample.labels[0] = p->conf->name;
+		metric_emit(r, p->key_count, NULL);
+	}
+}
+
 static void metric_stage_times(const struct monitor *m, struct metric_reading *r)
 {
 	for (unsigned i = 0; i < STAGE_COUNT; i++) {
@@ -200,7 +211,17 @@ static void metric_stage_times(const struct monitor *m, struct metric_reading *r
 }
 
 /* `figure` is a value of enum flow_count, or one of these. */
-enum { FLOW_LAG = FLOW_COUNT_KINDS, FLOW_MISSED, FLOW_WAITING, FLOW_SOURCE_LAG, FLOW_SOURCE_BYTES, FLOW_HELD };
+enum {
+	FLOW_LAG = FLOW_COUNT_KINDS,
+	FLOW_MISSED,
+	FLOW_WAITING,
+	FLOW_SOURCE_LAG,
+	FLOW_SOURCE_BYTES,
+	FLOW_HELD,
+	FLOW_KEYS,
+	FLOW_KEY_BYTES,
+	FLOW_OVERDUE
+};
 struct flow_reading {
 	struct metric_reading *reading;
 	unsigned figure;
@@ -212,15 +233,16 @@ static void metric_emit_flow(void *arg, const struct flow_figures *f)
 	const struct slice names[] = { f->account, f->name, f->stream };
 	const uint64_t unknown = (uint64_t)-1;
 	const uint64_t others[] = { f->lag, f->missed, f->is_waiting, (uint64_t)f->backlog.msgs,
-		(uint64_t)f->backlog.bytes, (uint64_t)f->backlog.held_bytes };
+		(uint64_t)f->backlog.bytes, (uint64_t)f->backlog.held_bytes, f->open_keys, f->state_bytes,
+		f->overdue_ns / SECONDS(1) };
 	const uint64_t value = w->figure < FLOW_LAG ? f->counts[w->figure] : others[w->figure - FLOW_LAG];
 	struct buf labels[COUNT_OF(names)] = { 0 };
-	if (value == unknown) return;
+	if (value == unknown || (w->figure >= FLOW_KEYS && !f->has_state)) return;
 	for (size_t i = 0; i < COUNT_OF(names); i++) {
 		buf_append_slice(&labels[i], names[i]);
 		w->reading->sample.labels[i] = buf_str(&labels[i]);
 	}
-	metric_emit(w->reading, value, NULL);
+	metric_emit(w->reading, w->figure == FLOW_COUNT_call_us ? value / 1000000 : value, NULL);
 	for (size_t i = 0; i < COUNT_OF(names); i++) {
 		w->reading->sample.labels[i] = NULL;
 		buf_deinit(&labels[i]);

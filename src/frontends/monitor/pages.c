@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The monitoring port: the handlers of the MONITOR rows of routes.def. */
 #include "report_run.h"
+#include "thebes/http_gzip.h"
 
 enum { LONG_PAGES_MAX = 64 }; /* that are being sent in parts; beyond that: 503 */
 
@@ -43,7 +44,8 @@ struct page {
 	struct report_run run;
 	struct http_exchange *exchange; /* borrowed */
 	struct json_indenter indenter;
-	struct buf text; /* not sent yet */
+	struct http_gzip *gzip; /* owned; may be NULL */
+	struct buf text;        /* not sent yet */
 	bool is_streamed;
 };
 
@@ -52,6 +54,7 @@ static void page_free(void *arg)
 	struct page *p = arg;
 	p->run.monitor->long_page_count -= p->is_streamed;
 	report_run_end(&p->run);
+	http_gzip_free(p->gzip);
 	buf_deinit(&p->text);
 	mem_free(p);
 }
@@ -69,6 +72,8 @@ static void page_take_text(struct page *p)
 	size_t n = r->body.n - (r->rest && r->body.n); /* the next step looks at the last byte */
 	if (r->is_json && p->run.row->layout == REPORT_INDENTED)
 		json_indent(&p->indenter, &p->text, slice_first(buf_slice(&r->body), n));
+	else if (p->gzip)
+		http_gzip_append(p->gzip, &p->text, slice_first(buf_slice(&r->body), n), !r->rest);
 	else
 		buf_append(&p->text, r->body.p, n);
 	if (n) buf_consume(&r->body, n);
@@ -81,6 +86,7 @@ static bool page_flush(struct report_run *run)
 	if (r->rest && !p->is_streamed && r->body.n == 0) return true;
 	if (r->rest && !p->is_streamed && run->monitor->long_page_count == LONG_PAGES_MAX)
 		report_abandon(r, 503, "too many long pages are being read");
+	if (!p->is_streamed && !r->is_json && r->status == 200) p->gzip = http_gzip_new(p->exchange);
 	if (r->rest && !p->is_streamed) {
 		p->is_streamed = true;
 		run->monitor->long_page_count++;

@@ -100,19 +100,28 @@ bool call_admit_body(struct call *k)
 	return !web_has_ended(c);
 }
 
-/* While the memory budget is used up, no connection of any account is read. A single body always passes. */
-bool call_admit_part(struct call *k, size_t bytes)
+uint64_t web_memory_share(const struct web_call *c)
 {
-	struct web_call *c = &k->public;
+	return c->parts->memory->limit_bytes ? c->parts->memory->limit_bytes / BODIES_BUDGET_PARTS : UINT64_MAX;
+}
+
+/* While the memory budget is used up, no connection of any account is read. */
+bool web_hold_memory(struct web_call *c, size_t bytes)
+{
+	struct call *k = call_of(c);
 	struct slice account = c->client.account->name;
-	uint64_t held = fair_held(&k->web->bodies, account),
-		 bytes_max = c->parts->memory->limit_bytes / BODIES_BUDGET_PARTS;
-	if (!body_fits(c, k->body.n + bytes)) return false;
-	if (bytes_max && held > k->body_claim.amount && held + bytes > bytes_max) {
-		web_fail(c, 429, "the account sends too many large bodies at once: try again shortly");
-		return false;
-	}
+	uint64_t held = fair_held(&k->web->bodies, account);
+	if (held > k->body_claim.amount && held + bytes > web_memory_share(c)) return false;
 	fair_take(&k->web->bodies, &k->body_claim, account, bytes);
 	mem_quota_charge_unchecked(c->parts->memory, bytes);
 	return true;
+}
+
+bool call_admit_part(struct call *k, size_t bytes)
+{
+	struct web_call *c = &k->public;
+	if (!body_fits(c, k->body.n + bytes)) return false;
+	if (web_hold_memory(c, bytes)) return true;
+	web_fail(c, 429, "the account sends too many large bodies at once: try again shortly");
+	return false;
 }

@@ -3,6 +3,7 @@
 #include "web_internal.h"
 
 #include "expiry.h"
+#include "thebes/auth_oidc.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_resume.h"
 
@@ -22,8 +23,9 @@ static void presented_deinit(struct presented *p)
 static void presented_read_bearer(const struct web *w, struct slice token, struct presented *p)
 {
 	const struct auth *a = w->parts.auth;
-	bool is_password = (auth_has_token(a) || auth_has_operator(a) || auth_has_callout(a)) && token.n &&
-			   !slice_has_prefix(token, TOKEN_PREFIX);
+	bool is_password =
+		(auth_has_token(a) || auth_has_operator(a) || auth_has_callout(a) || auth_is_oidc_token(a, token)) &&
+		token.n && !slice_has_prefix(token, TOKEN_PREFIX);
 	p->how = is_password ? CALL_BY_PASSWORD : CALL_BY_TOKEN;
 	p->secret = token;
 }
@@ -85,6 +87,7 @@ static void call_accept(struct call *k, const struct auth_session *session, unsi
 static void call_accept_verdict(struct call *k, struct verdict v)
 {
 	k->expiry_ns = v.expiry_ns;
+	k->token_id = v.token_id;
 	call_accept(k, v.session, v.status, v.why);
 }
 
@@ -124,7 +127,7 @@ void call_log_in(struct call *k, web_handler_fn *then)
 		struct verdict v = presented_check_token(k->web, c->exchange, &p);
 		/* No page can add a header to a request to another site, unless that site allows it. */
 		if (v.session && p.how == CALL_BY_COOKIE && strcmp(c->route->method, "GET") != 0 &&
-			!web_header(c, CONSOLE_HEADER).p)
+			!web_header(c, CONSOLE_HEADER).p && !k->is_logout)
 			v = (struct verdict) { .status = 403,
 				.why = "with a cookie, a change needs the header " CONSOLE_HEADER };
 		k->login = p.how;
@@ -156,9 +159,7 @@ bool web_fail_expired(struct web_call *c)
 
 uint64_t web_token_print(struct web_call *c, struct buf *token, enum web_token_kind kind, uint64_t life_ns)
 {
-	life_ns = u64_min(life_ns, WEB_TOKEN_LIFE_NS_MAX);
-	int64_t ends_s = c->client.session.ends_s, left_s = ends_s - io_wall_ns(c->parts->io) / (int64_t)NS_PER_S;
-	if (ends_s > 0 && left_s < (int64_t)(life_ns / NS_PER_S)) life_ns = SECONDS(left_s > 1 ? left_s - 1 : 0);
+	life_ns = web_token_life_ns(call_of(c)->web, &c->client.session, life_ns);
 	size_t at = token->n;
 	bool is_issued = web_token_issue(call_of(c)->web, &c->client.session, kind, life_ns, token);
 	if (is_issued && token->n - at <= TOKEN_TEXT_BYTES_MAX) return life_ns;

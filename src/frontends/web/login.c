@@ -9,6 +9,7 @@
 
 #include <stdio.h>
 
+#include "thebes/auth_oidc.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_requests.h"
 #include "thebes/auth_resume.h"
@@ -29,6 +30,7 @@ struct login {
 	uint8_t digest[WEB_DIGEST_BYTES]; /* of what was presented */
 	struct auth_session session;      /* a copy */
 	int64_t expiry_ns;                /* 0: never */
+	struct token_id token_id;
 };
 
 static struct verdict verdict_refused(unsigned status, const char *why)
@@ -113,7 +115,7 @@ static struct verdict login_admit(struct web *w, struct http_exchange *x, struct
 	auth_session_store_grant(&l->session); /* reports know their viewer by name */
 	auth_session_describe(
 		&l->session, x->server == &w->http ? SLICE("REST API") : SLICE("HTTP API of Memphis"), &client);
-	return (struct verdict) { .session = &l->session, .expiry_ns = l->expiry_ns };
+	return (struct verdict) { .session = &l->session, .expiry_ns = l->expiry_ns, .token_id = l->token_id };
 }
 
 struct verdict login_without_credentials(struct web *w, struct http_exchange *x)
@@ -156,6 +158,14 @@ struct slice login_cookie_name(struct web *w) { return login_make_key(w) ? slice
 static struct token_signer login_signer(const struct web *w, const struct auth_session *session)
 {
 	return (struct token_signer) { w->key, session->account->name, auth_session_secret(session) };
+}
+
+uint64_t web_token_life_ns(const struct web *w, const struct auth_session *session, uint64_t wanted_ns)
+{
+	uint64_t life_ns = u64_min(wanted_ns, WEB_TOKEN_LIFE_NS_MAX);
+	int64_t left_s = session->ends_s - io_wall_ns(w->parts.io) / (int64_t)NS_PER_S;
+	if (session->ends_s <= 0 || left_s > (int64_t)(life_ns / NS_PER_S)) return life_ns;
+	return SECONDS(left_s > 1 ? left_s - 1 : 0);
 }
 
 bool web_token_issue(struct web *w, const struct auth_session *session, enum web_token_kind kind, uint64_t life_ns,
@@ -211,6 +221,9 @@ struct verdict login_by_token(struct web *w, struct http_exchange *x, struct sli
 	struct login *l = login_find(w, digest);
 	if (!l && login_verify_token(w, token, kind, digest, &l) == AUTH_UNAVAILABLE)
 		return verdict_refused(503, NOT_YET);
+	if (l && !l->token_id.text[0] && !token_id_parse(token, &l->token_id)) l = NULL;
+	if (l && revocations_have(w, &l->token_id)) return verdict_refused(401, TOKEN_REVOKED);
+	if (l && !revocations_are_known(w)) return verdict_refused(503, NOT_YET);
 	return l ? login_admit(w, x, l)
 		 : verdict_refused(401, "the login has ended, or the token is invalid: log in again");
 }
@@ -262,11 +275,14 @@ static void attempt_fail(struct web_attempt *a)
 	guard_client_address(w, a->exchange, &client);
 	throttle_count_failure(&w->throttle, a->throttle_key, io_now_ns(w->parts.io));
 	diag_count(w->parts.diag, COUNTER_web_logins_failed);
-	auth_report_denial(w->parts.auth, buf_slice(&a->user), &client);
+	auth_report_login_denial(w->parts.auth, &a->check, buf_slice(&a->user), &client);
 	const char *why = auth_has_token(w->parts.auth) ? "wrong token" : "wrong user or password";
 	if (auth_has_operator(w->parts.auth))
 		why = "the login is refused; this port accepts a user's JWT only if it is a bearer token (nsc edit "
 		      "user --bearer) that is neither expired nor revoked";
+	/* The reasons of an authorization service are only for the log. */
+	if (a->check.why && auth_has_oidc(w->parts.auth) && (a->check.person.n || !auth_has_callout(w->parts.auth)))
+		why = a->check.why;
 	if (a->check.why)
 		diag_line(w->parts.diag, DIAG_ERROR, "%s - web login is refused: %s", client.host, a->check.why);
 	attempt_end(a, verdict_refused(401, why));
@@ -297,9 +313,10 @@ static void attempt_decided(struct auth_login *check, enum auth_verdict v)
 	struct web_attempt *a = CONTAINER_OF(check, struct web_attempt, check);
 	if (attempt_is_throttled(a)) return;
 	if (v == AUTH_PASS) {
-		bool is_by_callout = slice_has_prefix(auth_session_grant(&a->session), SLICE("callout "));
+		bool is_checked_again = slice_has_prefix(auth_session_grant(&a->session), SLICE("callout ")) ||
+					auth_session_is_oidc(&a->session);
 		struct login *l = login_remember(a->web, a->digest, &a->session,
-			is_by_callout ? io_wall_ns(a->web->parts.io) + (int64_t)CALLOUT_MEMORY_NS : 0);
+			is_checked_again ? io_wall_ns(a->web->parts.io) + (int64_t)CALLOUT_MEMORY_NS : 0);
 		attempts_share_success(a);
 		attempt_end(a, login_admit(a->web, a->exchange, l));
 	} else if (v == AUTH_DENIED) {
@@ -307,7 +324,7 @@ static void attempt_decided(struct auth_login *check, enum auth_verdict v)
 	} else {
 		attempt_end(a, v == AUTH_ACCOUNT_FULL
 				       ? verdict_refused(429, "the account has reached its limit of connections")
-				       : verdict_refused(503, NOT_YET));
+				       : verdict_refused(503, check->why ? check->why : NOT_YET));
 	}
 }
 
@@ -328,8 +345,12 @@ void web_attempt_start(
 	struct login *l = login_find(w, a->digest);
 	/* A connection that has proved this password is not slowed down by the failures of others. */
 	if (!l || memcmp(http_connection_note(x), a->digest, sizeof a->digest) != 0) {
+		/* A signature cannot be guessed, and one expired token must not lock out the others of its address. */
+		bool is_signed = user.n == 0 && !is_delegated && auth_is_oidc_token(w->parts.auth, password);
 		a->throttle_key = throttle_key(&w->throttle, slice_of_str(client.host),
-			auth_has_token(w->parts.auth) ? SLICE_NULL : stored_user_name(user));
+			is_signed                       ? slice_of(a->digest, sizeof a->digest)
+			: auth_has_token(w->parts.auth) ? SLICE_NULL
+							: stored_user_name(user));
 		if (attempt_is_throttled(a)) return;
 	}
 	if (l) {

@@ -174,6 +174,11 @@ static void response_print(struct buf *b, unsigned status, const char *type, con
 	json_end_object(b);
 }
 
+static bool route_omits_status(const struct web_route *r, unsigned status)
+{
+	return r->is_public && (status == 404 || status == 409 || status == 504 || status == 507);
+}
+
 static void responses_print(struct buf *b, const struct web_route *r)
 {
 	static const char *const types[] = { [WEB_ANSWER_JSON] = HTTP_TYPE_JSON,
@@ -188,12 +193,13 @@ static void responses_print(struct buf *b, const struct web_route *r)
 		unsigned status = error_texts[i].status;
 		if (route_succeeds_with(r, status)) continue;
 		if (r->body == WEB_BODY_NONE && (status == 408 || status == 415)) continue;
-		if (r->is_public && (status == 404 || status == 409 || status == 504 || status == 507)) continue;
+		if (route_omits_status(r, status)) continue;
 		json_key_u64(b, status);
 		buf_printf(b, "{\"$ref\":\"#/components/responses/%s%u\"}", error, status);
 	}
 	for (size_t i = 0; i < WEB_STATUSES_MAX && r->errors[i]; i++)
-		if (!status_is_usual(r->errors[i])) response_print(b, r->errors[i], HTTP_TYPE_JSON, error);
+		if (!status_is_usual(r->errors[i]) || route_omits_status(r, r->errors[i]))
+			response_print(b, r->errors[i], HTTP_TYPE_JSON, error);
 	json_end_object(b);
 }
 

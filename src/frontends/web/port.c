@@ -92,6 +92,7 @@ struct web *web_new(const struct web_parts *parts)
 	fair_init(&w->streams);
 	fair_init(&w->bodies);
 	logins_init(w);
+	revocations_open(w);
 	size_t route_count = port_make_routes(w);
 	w->site = (struct http_site) { .routes = w->routes,
 		.route_count = route_count,
@@ -119,6 +120,7 @@ void web_close(struct web *w)
 {
 	http_close(&w->http);
 	calls_close(w);
+	revocations_close(w);
 }
 
 bool web_is_closed(const struct web *w) { return http_is_closed(&w->http); }
@@ -129,6 +131,7 @@ void web_free(struct web *w)
 	web_close(w);
 	http_deinit(&w->http);
 	logins_deinit(w);
+	revocations_deinit(w);
 	schemas_deinit(w);
 	buf_deinit(&w->document);
 	for (size_t i = web_route_count; i < w->site.route_count; i++)

@@ -3,7 +3,9 @@
 #include "web_internal.h"
 
 #include "thebes/auth_jwt.h"
+#include "thebes/auth_oidc.h"
 #include "thebes/auth_resume.h"
+#include "thebes/auth_viewer.h"
 #include "thebes/stored_user.h"
 
 /* ---- the session ---- */
@@ -16,6 +18,11 @@ static void session_print_rights(struct buf *b, struct web_call *c)
 	json_put_bool(b, "manage_users", auth_session_manages_users(s));
 	json_put_bool(b, "operator", auth_is_operator(c->parts->auth, s->account));
 	json_put_bool(b, "system", s->account->is_system);
+	json_end_object(b);
+	if (auth_has_oidc(c->parts->auth)) json_put_bool(b, "oidc", true);
+	if (!auth_is_viewer(s)) return;
+	json_begin_object(b, "viewer");
+	json_put_bool(b, "payloads", !auth_hides_payloads(s));
 	json_end_object(b);
 }
 
@@ -64,6 +71,7 @@ static void session_reply(struct web_call *c, struct slice token)
 	struct buf b = { 0 };
 	json_begin(&b);
 	if (token.n) json_put_text(&b, "token", token);
+	if (k->token_id.text[0]) json_put_str(&b, "token_id", k->token_id.text);
 	json_put_text(&b, "user", auth_session_name(s));
 	json_put_text(&b, "account", s->account->name);
 	json_put_str(&b, "login", logins[s->how == AUTH_BY_DEFAULT ? CALL_BY_NOTHING : k->login]);
@@ -98,7 +106,8 @@ uint64_t web_payload_bytes_max(const struct web_call *c)
 
 /* ---- logging in and out ---- */
 
-/* Without a Path, the cookie belongs to the folder of this route as the browser sees it, under any prefix of a proxy. */
+/* Without a Path, the cookie belongs to the folder of this route as the browser sees it, under any prefix of a proxy.
+ * So each route that sets it lies directly in /api/v1. */
 static void cookie_set(struct web_call *c, struct slice token, uint64_t life_ns)
 {
 	struct web *w = call_of(c)->web;
@@ -110,16 +119,14 @@ static void cookie_set(struct web_call *c, struct slice token, uint64_t life_ns)
 	buf_deinit(&value);
 }
 
-static void login_passed(struct web_call *c)
+void session_begin(struct web_call *c, bool is_cookie, uint64_t life_ns)
 {
 	struct call *k = call_of(c);
 	struct buf token = { 0 };
-	bool is_cookie = reply_flag(c->json, "cookie");
-	uint64_t life_ns = SECONDS(reply_number(c->json, "lifetime_seconds"));
-	if (life_ns == 0 || (is_cookie && life_ns > c->parts->conf->web.login_lifetime_ns))
-		life_ns = c->parts->conf->web.login_lifetime_ns;
 	life_ns = web_token_print(c, &token, WEB_TOKEN_ACCESS, life_ns);
 	if (!web_has_ended(c)) {
+		bool has_id = token_id_parse(buf_slice(&token), &k->token_id);
+		ASSERT(has_id);
 		k->login = is_cookie ? CALL_BY_COOKIE : CALL_BY_TOKEN;
 		k->expiry_ns = (io_wall_ns(c->parts->io) + (int64_t)life_ns) / (int64_t)NS_PER_MS * (int64_t)NS_PER_MS;
 		if (is_cookie) cookie_set(c, buf_slice(&token), life_ns);
@@ -128,16 +135,34 @@ static void login_passed(struct web_call *c)
 	buf_deinit(&token);
 }
 
+static void login_passed(struct web_call *c)
+{
+	bool is_cookie = reply_flag(c->json, "cookie");
+	uint64_t life_ns = SECONDS(reply_number(c->json, "lifetime_seconds"));
+	if (life_ns == 0 || (is_cookie && life_ns > c->parts->conf->web.login_lifetime_ns))
+		life_ns = c->parts->conf->web.login_lifetime_ns;
+	session_begin(c, is_cookie, life_ns);
+}
+
 void rest_login(struct web_call *c)
 {
 	web_log_in(c, slice_of_str(reply_text(c->json, "user")), slice_of_str(reply_text(c->json, "password")),
 		login_passed);
 }
 
+static void logout_refused(struct web_call *c, unsigned status, const char *why)
+{
+	(void)status;
+	(void)why;
+	revocations_log_out(c);
+}
+
 void rest_logout(struct web_call *c)
 {
 	cookie_set(c, SLICE_NULL, 0);
-	web_reply(c, NULL);
+	call_of(c)->is_logout = true;
+	call_of(c)->on_refusal = logout_refused;
+	call_log_in(call_of(c), revocations_log_out);
 }
 
 static void login_state_reply(struct web_call *c, bool is_logged_in, struct slice refusal)
@@ -148,8 +173,10 @@ static void login_state_reply(struct web_call *c, bool is_logged_in, struct slic
 	json_put_bool(&b, "logged_in", is_logged_in);
 	json_put_str(&b, "method",
 		auth_has_token(auth) || (auth_has_operator(auth) && !auth_has_default_sentinel(auth)) ? "token"
-		: auth_has_users(auth) || auth_has_operator(auth)                                     ? "password"
-												      : "none");
+		: auth_has_users(auth) || auth_has_operator(auth) || (auth_is_required(auth) && auth->stored.has_any)
+			? "password"
+			: "none");
+	sign_in_print_providers(&b, c);
 	if (refusal.n) json_put_text(&b, "refusal", refusal);
 	json_end_object(&b);
 	web_reply_text(c, 200, buf_slice(&b));

@@ -44,6 +44,10 @@ uint64_t web_payload_bytes_max(const struct web_call *c); /* of a message with i
 
 /* Allocates c->state, zeroed, once for a call. `deinit` may be NULL; it does not free the state itself. */
 void *web_state(struct web_call *c, size_t bytes, void (*deinit)(void *state));
+/* Charges memory to the node's budget until the call ends. Returns false if the calls of the account would exceed its
+ * share; a single call always passes. */
+must_check bool web_hold_memory(struct web_call *c, size_t bytes);
+uint64_t web_memory_share(const struct web_call *c);
 /* Calls `then` after a time; 0: in the next turn. A call has one timer, so this replaces an earlier web_after. */
 void web_after(struct web_call *c, uint64_t delay_ns, web_handler_fn *then);
 

@@ -6,12 +6,23 @@
 #include <openssl/evp.h>
 
 #include "headers.h"
+#include "thebes/objects.h"
+#include "thebes/revoked_tokens.h"
 #include "throttle.h"
 #include "token.h"
 #include "web_call.h"
 
 #define CONSOLE_HEADER "X-Thebes-Console"
 enum { WEB_JSON_DEPTH_MAX = 32, WEB_RETRY_AFTER_S = THROTTLE_INTERVAL_NS / NS_PER_S };
+
+struct revocations {
+	struct map by_id;         /* of struct revocation */
+	struct list all, logouts; /* of struct revocation and struct logout (owned) */
+	size_t unstored_count, logout_count;
+	uint64_t pruned_ns, known_ns; /* known_ns: until then, a new node waits for the catalogue */
+	struct object_watch watch;
+	struct io_task task;
+};
 
 struct web {
 	struct web_parts parts;
@@ -20,6 +31,8 @@ struct web {
 	struct http_route *routes;        /* owned: one for each of web_routes */
 	struct list calls;                /* of struct call */
 	struct fair_pool streams, bodies; /* of each account: its event streams, and the bytes of its large bodies */
+	struct revocations revocations;
+	size_t sign_in_count; /* that wait for their provider */
 	/* login.c */
 	struct list attempts;
 	struct map logins;       /* digest -> struct login (owned) */
@@ -60,6 +73,7 @@ bool guard_answer_preflight(const struct web *w, struct http_exchange *x);
 struct verdict {
 	struct auth_session *session; /* borrowed until the next login; NULL: refused */
 	int64_t expiry_ns;            /* of a token, since 1970 */
+	struct token_id token_id;
 	unsigned status;
 	const char *why;
 };
@@ -70,6 +84,22 @@ struct verdict login_by_token(struct web *w, struct http_exchange *x, struct sli
 struct verdict login_without_credentials(struct web *w, struct http_exchange *x);
 /* Depends on the key, because browsers send a cookie to all ports of its host. Empty while there is no key. */
 struct slice login_cookie_name(struct web *w);
+
+/* ---- revocations.c ---- */
+
+#define TOKEN_REVOKED "the login was ended by a logout or a revocation: log in again"
+void revocations_open(struct web *w);
+void revocations_close(struct web *w); /* may be called again */
+void revocations_deinit(struct web *w);
+bool revocations_have(const struct web *w, const struct token_id *id);
+bool revocations_are_known(struct web *w);    /* false while a node that has just started may lack some */
+void revocations_log_out(struct web_call *c); /* revokes the call's token, and replies */
+
+/* ---- session.c and sign_in.c ---- */
+
+/* Replies with the session of a call that has just logged in, and a new token or cookie. */
+void session_begin(struct web_call *c, bool is_cookie, uint64_t life_ns);
+void sign_in_print_providers(struct buf *b, const struct web_call *c);
 
 /* ---- call.c ---- */
 
@@ -110,6 +140,8 @@ struct call {
 	/* the login */
 	enum call_login login;
 	int64_t expiry_ns; /* since 1970; 0: never */
+	struct token_id token_id;
+	bool is_logout; /* needs no CONSOLE_HEADER */
 	struct web_attempt attempt;
 	web_handler_fn *on_login;
 	void (*on_refusal)(struct web_call *c, unsigned status, const char *why); /* NULL: the call fails */

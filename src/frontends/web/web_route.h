@@ -88,6 +88,7 @@ enum web_answer { WEB_ANSWER_JSON, WEB_ANSWER_EMPTY, WEB_ANSWER_EVENTS, WEB_ANSW
 #define COMMANDS(words) .commands = words /* of the command line that do the same: "station add,station set" */
 #define DETAILS(text) .details = text     /* sentences after the summary */
 #define NO_LOGIN .is_public = true
+#define REVOKES .revokes = true /* is answered even if the token of the call is revoked meanwhile */
 #define PROBE .is_public = true, .is_probe = true /* is also served under any host name */
 /* A route of Memphis's gateway: takes `?authorization=`, ignores unknown parameters, and has errors of its own form. */
 #define GATEWAY .is_gateway = true
@@ -103,7 +104,7 @@ struct web_route {
 	const char *body_schema, *answer_schema;
 	uint64_t body_bytes_max;
 	unsigned statuses[WEB_STATUSES_MAX], errors[WEB_STATUSES_MAX];
-	bool is_public, is_gateway, is_probe, is_message;
+	bool is_public, is_gateway, is_probe, is_message, revokes;
 	web_handler_fn *handler;
 };
 

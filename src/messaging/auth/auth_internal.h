@@ -8,6 +8,7 @@
 
 #include "thebes/auth.h"
 #include "thebes/auth_jwt.h"
+#include "thebes/auth_oidc.h"
 #include "thebes/auth_requests.h"
 #include "thebes/stored_user.h"
 #include "thebes/wire.h"
@@ -65,6 +66,7 @@ struct permissions {
 	struct patterns publish_allow, publish_deny, subscribe_allow, subscribe_deny;
 	struct station_globs stations[STATION_LISTS];
 	struct slice domain_prefix; /* that of the policy */
+	enum auth_view view;        /* a viewer sees stations[STATIONS_READ], and its allow lists are empty */
 	bool has_station_rights;
 	bool allow_responses;
 	int64_t responses_max, responses_expires_ns; /* negative: no limit */
@@ -101,6 +103,12 @@ bool station_rights_cover_stream(const struct permissions *p, struct slice strea
 bool station_rights_print_missing(const struct permissions *p, struct slice subject, struct buf *to);
 /* Returns the last token of `SCHEMA.INFO.<schema>`; empty for other subjects, and without rights on stations. */
 struct slice station_rights_schema_read(const struct permissions *p, struct slice subject);
+/* Returns true if viewers without payloads have the request, which is a subject without its names. */
+bool station_rights_show_figures(struct slice request);
+
+/* ---- viewer.c ---- */
+
+bool viewer_accepts(const struct permissions *p, const struct msg *m);
 
 /* ---- policy.c ---- */
 
@@ -115,7 +123,13 @@ struct auth_user {
 	bool is_subject_ambiguous; /* another user has the same subject_key */
 	bool is_application;       /* a stored user that may not manage users */
 };
-/* An account that has users in the file. */
+/* As struct auth_role_conf, in the policy's arena. */
+struct auth_role {
+	struct slice provider, name, account;
+	struct permissions *permissions;
+	uint64_t selection_hash;
+};
+/* An account that has users or roles in the file. */
 struct policy_home {
 	struct slice account;         /* borrowed from the policy's arena */
 	struct permissions *fallback; /* borrowed from the policy: the account's default permissions, or NULL */
@@ -138,7 +152,7 @@ struct auth_policy {
 	struct auth_grant *grant;           /* in the arena; NULL: none */
 	struct auth_policy *websocket;      /* shared (ref): replaces this one for WebSocket connections; may be NULL */
 	struct auth_policy *websocket_leaf; /* the same for leaf connections over WebSocket */
-	struct map defaults;                /* account -> struct policy_home, for all accounts if there is a callout */
+	struct map defaults; /* account -> struct policy_home, for all accounts with a callout or roles */
 	struct arena arena;
 	struct map homes;                /* account -> struct policy_home (in the arena) */
 	struct map users;                /* name -> struct auth_user (in the arena) */
@@ -158,6 +172,8 @@ struct auth_policy {
 	size_t trusted_key_count;
 	struct jwt_texts pinned_accounts;
 	struct slice default_sentinel;
+	struct auth_role *roles;
+	size_t role_count;
 	struct {
 		struct slice issuer, account;
 		struct jwt_texts accounts;
@@ -236,6 +252,18 @@ const struct jwt_rights *grant_rights(const struct grant_parts *g);
 bool sources_allow(const struct ip_range *sources, size_t count, const struct io_addr *peer);
 bool grant_session_of_user(struct auth_session *s, struct account *account, struct slice name);
 bool grant_session_renew(struct auth *a, struct auth_session *s);
+void grant_session_make(struct auth *a, struct auth_policy *p /* taken */, struct auth_session *copy);
+struct slice grant_next_word(struct slice *text);
+
+/* ---- oidc_login.c ---- */
+
+bool identity_of_grant(struct slice text, struct oidc_identity *who); /* false for other kinds of grants */
+/* Returns one reference, or NULL. */
+struct auth_policy *identity_policy_new(struct auth *a, const struct oidc_identity *who, struct grant_refusal *refusal);
+void identity_store_grant(const struct auth_session *s, const struct oidc_identity *who);
+/* Returns false, and leaves *v, unless the credentials have a token of a configured issuer. */
+bool oidc_login(struct auth *a, struct auth_login *l, const struct auth_credentials *c, enum auth_verdict *v);
+bool oidc_session_renew(struct auth *a, struct auth_session *s, const struct auth_credentials *c);
 
 /* ---- jwt_login.c, waits.c, zones.c ---- */
 
@@ -278,8 +306,7 @@ bool replies_use(struct auth_replies *r, struct slice subject, uint64_t now_ns);
 
 /* ---- secret.c ---- */
 
-/* No password has this hash, whose cost is that of stored_user_hash. */
-#define SECRET_DECOY SLICE("$2b$10$.....................................................")
+#define SECRET_DECOY STORED_USER_NO_HASH
 
 /* Slow by design: for a worker. `hash` must pass auth_is_bcrypt. */
 bool secret_matches_bcrypt(struct slice given, struct slice hash);

@@ -95,7 +95,8 @@ bool streaming_allows_publish(const struct auth_session *s, struct slice subject
 {
 	static const char *const requests[] = { "discover", "pub", "sub", "unsub", "subclose", "close" };
 	struct slice rest, verb = streaming_verb(s, subject, &rest);
-	if (verb.n == 0 || channel_list_has(&s->permissions->publish_deny, subject)) return false;
+	if (verb.n == 0 || s->permissions->view || channel_list_has(&s->permissions->publish_deny, subject))
+		return false;
 	for (size_t i = 0; i < COUNT_OF(requests); i++)
 		if (slice_eq_str(verb, requests[i])) return s->permissions->has_station_rights;
 	return slice_eq(verb, SLICE("ack")) || slice_eq(verb, SLICE("hb"));
@@ -103,7 +104,7 @@ bool streaming_allows_publish(const struct auth_session *s, struct slice subject
 
 bool streaming_is_inbox(const struct auth_session *s, struct slice subject)
 {
-	return s->auth->streaming_id.n && s->permissions->has_station_rights &&
+	return s->auth->streaming_id.n && s->permissions->has_station_rights && !s->permissions->view &&
 	       slice_has_prefix(subject, SLICE("_STAN.acks.")) && subject_is_literal(subject);
 }
 

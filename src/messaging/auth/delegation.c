@@ -21,6 +21,7 @@ static const struct delegation delegations[] = {
 	{ .request = "THEBES.TRACE.SEARCH.", .needs = { "STREAM.MSG.GET.", "DLS.GET." } },
 	{ .request = "THEBES.TRACE." },
 	{ .request = "THEBES.DOCTOR" },
+	{ .request = "THEBES.HISTORY." },
 	{ .request = "THEBES.STAN.LIST" },
 	{ .request = "THEBES.CLIENTS.LIST" },
 	{ .request = "THEBES.CONNECTOR.LIST" },
@@ -29,6 +30,7 @@ static const struct delegation delegations[] = {
 	{ .request = "THEBES.CLIENTS.", .is_for_management = true },
 	{ .request = "THEBES.CONNECTOR.", .is_for_management = true },
 	{ .request = "THEBES.LEAF.", .is_for_management = true },
+	{ .request = "THEBES.OIDC.", .is_for_management = true },
 	{ .request = "THEBES.TIER.", .is_for_management = true },
 };
 

@@ -45,7 +45,7 @@ static bool grant_is_refused_by_file(const struct grant_parts *g, struct grant_r
 	else if (!g->account->is_configured)
 		refusal->why = "the account in the user's JWT does not exist";
 	else if ((namesake && namesake->account == g->account && !policy_delegates(file, namesake)) ||
-		 (stored && slice_eq(stored->account, g->account->name)))
+		 (stored && slice_eq(stored->account, g->account->name)) || auth_is_oidc_user(a, g->user->name))
 		refusal->why = "the name in the user's JWT is that of a user who logs in without the callout";
 	return refusal->why != NULL;
 }
@@ -169,7 +169,7 @@ struct auth_policy *grant_policy_new(const struct grant_parts *g, struct grant_r
 
 /* ---- from the text ---- */
 
-static struct slice grant_next_word(struct slice *text)
+struct slice grant_next_word(struct slice *text)
 {
 	ptrdiff_t blank = slice_find(*text, ' ');
 	struct slice word = blank < 0 ? *text : slice_first(*text, (size_t)blank);
@@ -190,6 +190,8 @@ static struct auth_policy *grant_policy_of_text(struct auth *a, struct slice tex
 	struct jwt user;
 	struct slice name;
 	struct grant_parts g = { .user = &user };
+	struct oidc_identity who;
+	if (identity_of_grant(text, &who)) return identity_policy_new(a, &who, refusal);
 	*refusal = (struct grant_refusal) { WIRE_ERROR_AUTHORIZATION, NULL };
 	if (grant_parse(text, &g.is_by_callout, &name, &user)) g.account = auth_account_load(a, name);
 	struct auth_policy *p = g.account ? grant_policy_new(&g, refusal) : NULL;
@@ -204,6 +206,10 @@ bool auth_grant_is_over(struct slice grant, int64_t now_s)
 	struct jwt user;
 	struct slice account;
 	bool is_by_callout;
+	struct oidc_identity who;
+	/* An expired one gives no rights. It stays so that the person's next login renews it, and waiting work goes on. */
+	enum { IDENTITY_KEPT_S = 30 * 24 * 3600 };
+	if (identity_of_grant(grant, &who)) return who.expires_s <= now_s - IDENTITY_KEPT_S;
 	bool is_over =
 		!grant_parse(grant, &is_by_callout, &account, &user) || (user.expires_s > 0 && user.expires_s <= now_s);
 	jwt_deinit(&user);
@@ -214,7 +220,12 @@ bool auth_session_of_grant(struct auth *a, struct slice grant, struct auth_sessi
 {
 	struct grant_refusal refusal;
 	struct auth_policy *p = grant_policy_of_text(a, grant, &refusal);
-	if (!p) return false;
+	if (p) grant_session_make(a, p, copy);
+	return p != NULL;
+}
+
+void grant_session_make(struct auth *a, struct auth_policy *p, struct auth_session *copy)
+{
 	const struct auth_user *user = &p->grant->user;
 	*copy = (struct auth_session) { .auth = a,
 		.account = user->account,
@@ -224,7 +235,6 @@ bool auth_session_of_grant(struct auth *a, struct slice grant, struct auth_sessi
 		.how = AUTH_BY_JWT,
 		.ends_s = p->grant->expires_s };
 	trust_check_at(a, copy->ends_s);
-	return true;
 }
 
 bool grant_session_of_user(struct auth_session *s, struct account *account, struct slice name)
@@ -250,6 +260,11 @@ void auth_session_store_grant(const struct auth_session *s)
 	if (s->how != AUTH_BY_JWT || !s->auth->resolver || s->policy->grant->was_stored) return;
 	struct auth_resolver *r = s->auth->resolver;
 	struct auth_grant *g = s->policy->grant;
+	struct oidc_identity who;
+	if (identity_of_grant(g->text, &who)) {
+		identity_store_grant(s, &who);
+		return;
+	}
 	if (!slice_eq(r->find_grant(r, s->account->name, s->user->name), g->text))
 		r->store_grant(r, s->account->name, s->user->name, g->text);
 	g->was_stored = true;

@@ -55,6 +55,8 @@ bool credentials_prove_key(const struct auth_credentials *c, struct slice key)
 
 static bool user_allows_type(const struct auth_user *user, enum auth_connection_type type)
 {
+	/* Answers are not masked for a leaf connection. */
+	if (user && user->permissions && user->permissions->view && type >= AUTH_CONNECTION_LEAFNODE) return false;
 	return !user || !user->connection_types || user->connection_types & 1U << type;
 }
 
@@ -166,7 +168,7 @@ bool auth_session_of_user(struct auth_session *s, struct account *account, struc
 	const struct stored_user *stored = !user && a->stored.find ? stored_user_find(a, name) : NULL;
 	bool is_in_file = user && user->account == account && !policy_delegates(file, user);
 	bool is_stored = stored && slice_eq(stored->account, account->name);
-	if (auth_has_operator(a) || (auth_has_callout(a) && !is_in_file && !is_stored)) {
+	if (auth_has_operator(a) || auth_is_oidc_user(a, name) || (auth_has_callout(a) && !is_in_file && !is_stored)) {
 		if (!grant_session_of_user(s, account, name)) return false;
 		(void)lineage_encode_client(&s->actor, name, SLICE_NULL, SLICE_NULL);
 		return true;
@@ -295,6 +297,7 @@ bool auth_session_renew(struct auth *a, struct auth_session *s, const struct aut
 {
 	const struct auth_user *user;
 	struct auth_policy *p = policy_for(a, s->connection_type);
+	if (auth_session_is_oidc(s)) return oidc_session_renew(a, s, c);
 	if (s->how == AUTH_BY_JWT) return grant_session_renew(a, s);
 	if (s->how != AUTH_BY_NOTHING && s->account->settings && !s->account->is_configured) return false;
 	if (s->policy == p) return true;
@@ -335,6 +338,14 @@ void auth_report_denial(struct auth *a, struct slice user, const struct io_addr 
 	const struct stored_user *stored = !account && user.n && a->stored.find ? stored_user_find(a, user) : NULL;
 	if (stored) account = auth_account(a, stored->account);
 	a->on_denied(a->on_denied_arg, account, account ? user : SLICE_NULL, peer->host);
+}
+
+void auth_report_login_denial(struct auth *a, const struct auth_login *l, struct slice user, const struct io_addr *peer)
+{
+	if (l->person.n && a->on_denied)
+		a->on_denied(a->on_denied_arg, NULL, l->person, peer->host);
+	else
+		auth_report_denial(a, user, peer);
 }
 
 /* ---- bcrypt on a worker ---- */
@@ -488,15 +499,9 @@ static bool login_is_delegated(const struct auth *a, const struct auth_policy *p
 	return policy_delegates(p, user) && (user || !a->stored.find || !stored_user_find(a, c->user));
 }
 
-enum auth_verdict auth_login(
-	struct auth *a, struct auth_login *l, const struct auth_credentials *c, struct auth_session *session)
+static enum auth_verdict login_by_policy(struct auth *a, struct auth_login *l, const struct auth_credentials *c)
 {
-	ASSERT(!l->check && !l->wait && session->how == AUTH_BY_NOTHING);
 	struct auth_policy *p = policy_for(a, c->connection_type);
-	l->session = session;
-	l->connection_type = c->connection_type;
-	l->why = NULL;
-	if (auth_has_operator(a)) return jwt_login(a, l, c);
 	struct claim claim = claim_of(p, c);
 	if (login_is_delegated(a, p, claim.user, c)) return wait_ask(a, l, c, auth_account(a, p->callout.account));
 	if (claim.how == AUTH_BY_NAME && !claim.user && stored_user_may_exist(a, c->user, c->pass))
@@ -505,6 +510,23 @@ enum auth_verdict auth_login(
 	bool passes = claim.is_proven || auth_secret_equals(claim.given, claim.expected);
 	if (claim.how == AUTH_BY_NAME && !claim.user) passes = false;
 	return passes ? session_open(a, p, claim.user, claim.how, l) : AUTH_DENIED;
+}
+
+enum auth_verdict auth_login(
+	struct auth *a, struct auth_login *l, const struct auth_credentials *c, struct auth_session *session)
+{
+	ASSERT(!l->check && !l->wait && session->how == AUTH_BY_NOTHING);
+	enum auth_verdict v;
+	l->session = session;
+	l->connection_type = c->connection_type;
+	l->why = NULL;
+	l->person = SLICE_NULL;
+	if (auth_has_operator(a)) return jwt_login(a, l, c);
+	if (oidc_login(a, l, c, &v)) return v;
+	/* A token of another issuer may be a password, or meant for the callout. Its reason does not outlast a wait. */
+	v = login_by_policy(a, l, c);
+	if (v != AUTH_DENIED) l->why = NULL;
+	return v;
 }
 
 void auth_login_cancel(struct auth_login *l)

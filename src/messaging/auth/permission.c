@@ -221,6 +221,9 @@ bool auth_can_subscribe(const struct auth_session *s, struct slice subject, stru
 	if (filtered) *filtered = callout_is_hidden_from(s) && !subject_is_literal(subject);
 	const struct permissions *p = s->permissions;
 	if (!p) return true;
+	if (p->view && queue.n) return false; /* it would take messages from the other members */
+	/* A push consumer takes a literal subscription on any node for its receiver, and would lose its messages. */
+	if (p->view && subject_is_literal(subject)) return false;
 	if (p->subscribe_allow.is_set && !station_rights_allow_subscribe(p, subject) &&
 		!streaming_is_inbox(s, subject)) {
 		struct coverage allow = coverage_of(&p->subscribe_allow, subject, queue);

@@ -99,6 +99,9 @@ bool permissions_make(struct auth_policy *p, const struct auth_permissions_conf 
 	made->publish_allow.is_set = c->publish.allow_is_set || c->has_station_rights;
 	made->subscribe_allow.is_set = c->subscribe.allow_is_set || c->has_station_rights;
 	made->has_station_rights = c->has_station_rights;
+	made->view = c->view;
+	ASSERT(!c->view ||
+		(c->has_station_rights && !c->publish.allow_count && !c->subscribe.allow_count && !c->allow_responses));
 	made->allow_responses = c->allow_responses;
 	made->responses_max = c->responses_max ? c->responses_max : RESPONSES_DEFAULT;
 	made->responses_expires_ns =
@@ -204,9 +207,27 @@ static bool users_add(struct auth_policy *p, const struct auth_conf *c, uint64_t
 			fallback = fallbacks[c->account_count];
 		if (!user_add(p, c, &c->users[i], fallback, seed, why)) return false;
 	}
-	for (size_t i = 0; i < c->account_count && c->callout.issuer.n; i++)
+	for (size_t i = 0; i < c->account_count && (c->callout.issuer.n || c->role_count); i++)
 		home_add(p, &p->defaults, policy_copy(p, c->accounts[i].name), fallbacks[i]);
 	p->is_open_to_global = c->is_open_to_global && !p->maps_certificates && !c->callout.issuer.n;
+	return true;
+}
+
+static bool roles_add(struct auth_policy *p, const struct auth_conf *c, uint64_t seed, struct buf *why)
+{
+	p->role_count = c->role_count;
+	p->roles = policy_alloc(p, c->role_count * sizeof *p->roles + 1);
+	for (size_t i = 0; i < c->role_count; i++) {
+		const struct auth_role_conf *from = &c->roles[i];
+		struct auth_role *role = &p->roles[i];
+		*role = (struct auth_role) { .provider = policy_copy(p, from->provider),
+			.name = policy_copy(p, from->name),
+			.account = policy_copy(p, from->account),
+			.selection_hash = from->selection_hash };
+		if (!permissions_make(p, from->permissions, seed, &role->permissions, why)) return false;
+		if (account_is_known(p, c, role->account))
+			home_add(p, &p->homes, role->account, policy_default_permissions(p, role->account));
+	}
 	return true;
 }
 
@@ -272,6 +293,7 @@ static bool policy_fill(struct auth_policy *p, const struct auth_conf *c, uint64
 	if (!accounts_add(p, c, why) || !users_add(p, c, seed, why)) return false;
 	const struct auth_user_conf single = { .user = c->user, .password = c->password };
 	if (c->user.n && !user_add(p, c, &single, NULL, seed, why)) return false;
+	if (!roles_add(p, c, seed, why)) return false;
 	p->token = policy_copy(p, c->token);
 	if (c->no_auth_user.n == 0 || p->maps_certificates) return true;
 	p->no_auth_user = policy_user(p, c->no_auth_user);
@@ -386,11 +408,12 @@ bool policy_delegates(const struct auth_policy *p, const struct auth_user *user)
 static bool stored_permissions_make(
 	struct auth_policy *p, const struct stored_user *from, uint64_t seed, struct permissions **out)
 {
-	static const struct auth_permissions_conf only_stations = { .has_station_rights = true };
+	const struct auth_permissions_conf only_stations = { .has_station_rights = true, .view = from->view };
 	struct buf why = { 0 };
 	bool is_good = permissions_make(p, &only_stations, seed, out, &why);
 	for (size_t i = 0; is_good && i < STATION_LISTS; i++) {
-		struct slice globs[STORED_USER_GLOBS_MAX], list = from->stations[i];
+		struct slice globs[STORED_USER_GLOBS_MAX];
+		struct slice list = from->view && i == STATIONS_READ ? from->view_stations : from->stations[i];
 		size_t count = 0;
 		while (count < COUNT_OF(globs) && stored_user_next_glob(&list, &globs[count])) count++;
 		is_good = list.n == 0 && globs_parse(p, globs, count, &(*out)->stations[i], &why);
@@ -409,6 +432,8 @@ struct auth_policy *policy_new_stored(
 	p->file = policy_ref(a->policy);
 	p->domain_prefix = p->file->domain_prefix;
 	p->stored.is_restricted = from->is_restricted;
+	p->stored.view = from->view;
+	p->stored.view_stations = policy_copy(p, from->view_stations);
 	p->stored.is_application = from->is_application;
 	for (size_t i = 0; i < STATION_LISTS; i++) p->stored.stations[i] = policy_copy(p, from->stations[i]);
 	*u = (struct auth_user) { .name = policy_copy(p, from->name),
@@ -429,6 +454,7 @@ bool policy_has_rights_of(const struct auth_policy *p, const struct stored_user 
 {
 	for (size_t i = 0; i < STATION_LISTS; i++)
 		if (!slice_eq(p->stored.stations[i], user->stations[i])) return false;
+	if (p->stored.view != user->view || !slice_eq(p->stored.view_stations, user->view_stations)) return false;
 	return p->stored.is_restricted == user->is_restricted && p->stored.is_application == user->is_application;
 }
 
@@ -476,5 +502,5 @@ const struct auth_user *policy_first_tenant_user(const struct auth_policy *p, st
 bool policy_is_empty(const struct auth_policy *p)
 {
 	return p->users.count == 0 && p->token.n == 0 && p->trusted_key_count == 0 && p->callout.issuer.n == 0 &&
-	       !p->grant;
+	       p->role_count == 0 && !p->grant;
 }

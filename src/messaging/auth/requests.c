@@ -104,7 +104,8 @@ bool auth_can_receive(const struct auth_session *s, const struct msg *delivery)
 {
 	static const struct slice acks = SLICE("$JS.ACK.");
 	const struct permissions *p = s->permissions;
-	if (!p || !p->has_station_rights || !slice_has_prefix(delivery->reply, acks)) return true;
+	if (p && p->view) return viewer_accepts(p, delivery);
+	if (!p || !p->has_station_rights || !delivery->to.n || !slice_has_prefix(delivery->reply, acks)) return true;
 	struct slice stream;
 	size_t at = acks.n;
 	if (!subject_next(delivery->reply, &at, &stream) || station_rights_cover_stream(p, stream, true)) return true;

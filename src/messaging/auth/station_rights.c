@@ -4,11 +4,14 @@
  * documented in docs/operate/permissions.md. */
 #include "auth_internal.h"
 
-enum right { EVERYBODY, READ = 1, WRITE = 2, READ_OR_WRITE = READ | WRITE };
+enum right { EVERYBODY, READ = 1, WRITE = 2, READ_OR_WRITE = READ | WRITE, READ_BUCKET = 4 };
+
+#define BUCKET_PREFIX SLICE("KV_")
 
 /* In a form, `*` and `>` are the wildcards of NATS. A token may end with a placeholder:
  *   %P  a partition of a station with the right: `orders#eu$2`
  *   %S  such a station: `orders#eu`
+ *   %B  the stream of a bucket with the right: `KV_Prices`
  *   %L  any literal token */
 struct rule {
 	enum right right;
@@ -20,6 +23,10 @@ static const struct rule publish_rules[] = {
 	{ READ, "$JS.ACK.%P.>" },
 	{ READ, "$JS.FC.%P.>" },
 	{ READ, "$GROUP.%S.>" }, /* the channels of its groups */
+	{ READ_BUCKET, "$JS.API.STREAM.INFO.%B" },
+	{ READ_BUCKET, "$JS.API.STREAM.MSG.GET.%B" },
+	{ READ_BUCKET, "$JS.API.DIRECT.GET.%B" },
+	{ READ_BUCKET, "$JS.API.DIRECT.GET.%B.>" },
 #define GRANT(right, form) { right, "$JS.API." form },
 #include "thebes/operations.def"
 	{ EVERYBODY, "$memphis_station_creations" },
@@ -37,10 +44,21 @@ static const struct rule publish_rules[] = {
 	{ EVERYBODY, "$memphis_notifications" },
 };
 
-static const struct rule subscribe_rules[] = {
+static const struct viewer_rule {
+	enum auth_view view;
+	struct rule rule;
+} viewer_rules[] = {
+#define VIEW(view, right, form) { AUTH_VIEW_##view, { right, "$JS.API." form } },
+#include "viewer_rights.def"
+};
+
+static const struct rule inbox_rules[] = {
 	/* Not `_INBOX.>`: that would receive the messages which are delivered to other users. */
 	{ EVERYBODY, "_INBOX.%L" },
 	{ EVERYBODY, "_INBOX.%L.>" },
+};
+
+static const struct rule subscribe_rules[] = {
 	{ EVERYBODY, "$memphis_sdk_clients_updates" },
 	{ READ_OR_WRITE, "$memphis_schema_updates_%S" },
 	{ READ_OR_WRITE, "$memphis_functions_updates_%S" },
@@ -65,14 +83,14 @@ bool station_glob_is_valid(struct slice glob)
 }
 
 /* Matches the whole internal name. After a mismatch only the last `*` needs to take one more byte. */
-static bool glob_matches(struct slice glob, struct slice name)
+static bool glob_matches(struct slice glob, struct slice name, bool keeps_case)
 {
 	size_t g = 0, n = 0, after_star = 0, star_end = 0;
 	while (n < name.n) {
 		if (g < glob.n && glob.p[g] == '*') {
 			after_star = ++g;
 			star_end = n;
-		} else if (g < glob.n && glob_byte(glob.p[g]) == name.p[n]) {
+		} else if (g < glob.n && (keeps_case ? glob.p[g] : glob_byte(glob.p[g])) == name.p[n]) {
 			g++;
 			n++;
 		} else if (after_star) {
@@ -86,12 +104,12 @@ static bool glob_matches(struct slice glob, struct slice name)
 	return g == glob.n;
 }
 
-bool station_glob_matches(struct slice glob, struct slice name) { return glob_matches(glob, name); }
+bool station_glob_matches(struct slice glob, struct slice name) { return glob_matches(glob, name, false); }
 
 static bool globs_match(const struct station_globs *globs, struct slice name)
 {
 	for (size_t i = 0; i < globs->count; i++)
-		if (glob_matches(globs->at[i], name)) return true;
+		if (glob_matches(globs->at[i], name, false)) return true;
 	return false;
 }
 
@@ -102,9 +120,22 @@ static bool name_is_valid(struct slice name)
 	return name.n > 0 && name.n <= NAME_BYTES_MAX;
 }
 
+/* Only an entry with the prefix allows a bucket, so `*` does not. Every entry that matches denies it. */
+static bool lists_allow_bucket(const struct station_globs *lists, struct slice stream)
+{
+	const struct station_globs *allowed = &lists[STATIONS_READ], *denied = &lists[STATIONS_DENY_READ];
+	for (size_t i = 0; i < denied->count; i++)
+		if (glob_matches(denied->at[i], stream, true)) return false;
+	for (size_t i = 0; i < allowed->count; i++)
+		if (slice_has_prefix(allowed->at[i], BUCKET_PREFIX) && glob_matches(allowed->at[i], stream, true))
+			return true;
+	return false;
+}
+
 static bool has_right(const struct permissions *p, enum right right, struct slice name)
 {
 	const struct station_globs *lists = p->stations;
+	if (right == READ_BUCKET) return lists_allow_bucket(lists, name);
 	if ((right & READ) && globs_match(&lists[STATIONS_READ], name) &&
 		!globs_match(&lists[STATIONS_DENY_READ], name))
 		return true;
@@ -130,6 +161,10 @@ static bool form_token_covers(struct slice form, struct slice token, struct slic
 	if (!slice_has_prefix(token, slice_first(form, (size_t)at))) return false;
 	token = slice_from(token, (size_t)at);
 	if (form.p[at + 1] == 'L') return !slice_eq(token, SLICE("*"));
+	if (form.p[at + 1] == 'B') {
+		*name = token;
+		return slice_has_prefix(token, BUCKET_PREFIX) && slice_find(token, '$') < 0;
+	}
 	*name = form.p[at + 1] == 'S' ? token : partition_station(token);
 	return name_is_valid(*name);
 }
@@ -169,14 +204,41 @@ static bool rules_cover(const struct permissions *p, const struct rule *rules, s
 	return false;
 }
 
+/* Returns the row with the subject's form, whatever the viewer sees; NULL if there is none. */
+static const struct viewer_rule *viewer_rule_find(const struct permissions *p, struct slice subject, struct slice *name)
+{
+	for (size_t i = 0; i < COUNT_OF(viewer_rules); i++)
+		if (rule_applies(p, &viewer_rules[i].rule, subject, name)) return &viewer_rules[i];
+	return NULL;
+}
+
+static bool viewer_rules_cover(const struct permissions *p, struct slice subject)
+{
+	struct slice name = SLICE_NULL;
+	const struct viewer_rule *row = viewer_rule_find(p, subject, &name);
+	return row && row->view <= p->view && (row->rule.right == EVERYBODY || has_right(p, READ, name));
+}
+
+bool station_rights_show_figures(struct slice request)
+{
+	for (size_t i = 0; i < COUNT_OF(viewer_rules); i++) {
+		struct slice form = slice_of_str(viewer_rules[i].rule.form);
+		if (slice_has_prefix(form, request) && (form.n == request.n || form.p[request.n] == '.'))
+			return viewer_rules[i].view == AUTH_VIEW_FIGURES;
+	}
+	return false;
+}
+
 bool station_rights_allow_publish(const struct permissions *p, struct slice subject)
 {
+	if (p->view) return viewer_rules_cover(p, subject);
 	return rules_cover(p, publish_rules, COUNT_OF(publish_rules), subject);
 }
 
 bool station_rights_allow_subscribe(const struct permissions *p, struct slice subject)
 {
-	return rules_cover(p, subscribe_rules, COUNT_OF(subscribe_rules), subject);
+	return rules_cover(p, inbox_rules, COUNT_OF(inbox_rules), subject) ||
+	       (!p->view && rules_cover(p, subscribe_rules, COUNT_OF(subscribe_rules), subject));
 }
 
 bool station_rights_cover_stream(const struct permissions *p, struct slice stream, bool needs_read)
@@ -194,21 +256,47 @@ struct slice station_rights_schema_read(const struct permissions *p, struct slic
 	return p->has_station_rights && rule_applies(p, &read, subject, &name) ? name : SLICE_NULL;
 }
 
+static void right_print_name(struct buf *to, struct slice name)
+{
+	for (size_t i = 0; i < name.n; i++) buf_append_byte(to, name.p[i] == '#' ? '.' : name.p[i]);
+}
+
+static void viewer_print_missing(const struct permissions *p, struct slice subject, struct buf *to)
+{
+	struct slice name = SLICE_NULL;
+	const struct viewer_rule *row = viewer_rule_find(p, subject, &name);
+	if (row && row->view > p->view) {
+		buf_append_str(to, "see payloads");
+	} else if (row && row->rule.right == READ) {
+		bool is_schema = station_rights_schema_read(p, subject).n > 0;
+		buf_append_str(to, is_schema ? "view a station with the schema " : "view station ");
+		right_print_name(to, name);
+	} else {
+		buf_append_str(to, "do more than view stations");
+	}
+}
+
 static void right_print(struct buf *to, enum right right, struct slice request, struct slice name)
 {
 	static const char *const verbs[] = { [READ] = "read", [WRITE] = "write", [READ_OR_WRITE] = "read or write" };
-	if (slice_has_prefix(request, SLICE("SCHEMA.INFO.")))
+	if (right == READ_BUCKET)
+		buf_append_str(to, "read the bucket ");
+	else if (slice_has_prefix(request, SLICE("SCHEMA.INFO.")))
 		buf_append_str(to, "read or write a station with the schema ");
 	else if (slice_has_prefix(request, SLICE("SCHEMA.ADD.")) ||
 		 slice_has_prefix(request, SLICE("SCHEMA.ACTIVATE.")))
 		buf_append_str(to, "write the schema ");
 	else
 		buf_printf(to, "%s station ", verbs[right]);
-	for (size_t i = 0; i < name.n; i++) buf_append_byte(to, name.p[i] == '#' ? '.' : name.p[i]);
+	right_print_name(to, name);
 }
 
 bool station_rights_print_missing(const struct permissions *p, struct slice subject, struct buf *to)
 {
+	if (p->view) {
+		viewer_print_missing(p, subject, to);
+		return true;
+	}
 	struct slice request = request_of(p, subject);
 	for (size_t i = 0; i < COUNT_OF(publish_rules); i++) {
 		struct slice name = SLICE_NULL;

@@ -51,6 +51,8 @@ bool auth_account_has_tenant(
 	const struct auth_user *u;
 	*other = SLICE_NULL;
 	if (account_is_stored(account)) return tenant.n == 0;
+	for (size_t i = 0; tenant.n == 0 && i < a->policy->role_count; i++)
+		if (slice_eq(a->policy->roles[i].account, account->name)) return true;
 	for (size_t i = 0; (u = map_next(&a->policy->users, &i)) != NULL;) {
 		if (u->account != account) continue;
 		*other = stored_user_tenant(u->name);
@@ -109,6 +111,8 @@ bool auth_session_is_management(const struct auth_session *s)
 
 bool auth_session_manages_users(const struct auth_session *s)
 {
+	if (auth_session_is_oidc(s))
+		return auth_session_is_management(s) && !s->account->is_system && !s->policy->base->maps_certificates;
 	if (s->how != AUTH_BY_NAME || (!s->user->is_nkey && (s->user->password.n == 0 || s->is_password_empty)))
 		return false;
 	return auth_session_is_management(s) && !s->account->is_system && !s->policy->maps_certificates;

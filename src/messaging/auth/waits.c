@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* waits — logins by JWT that wait: for the resolver, for the file of a time zone, or for the authorization service. Each
+/* waits — logins by JWT that wait: for the resolver, the file of a time zone, a provider's keys, or the authorization service. Each
  * has a copy of its credentials and a timer, from which it is decided again. */
 #include "auth_internal.h"
 
@@ -12,7 +12,7 @@ struct auth_wait {
 	struct auth_login *login; /* borrowed */
 	struct io_timer timer;
 	uint64_t held_until_ns;            /* 0: it has not been held */
-	char awaited[NKEY_TEXT_BYTES + 1]; /* the account for which it is held */
+	char awaited[NKEY_TEXT_BYTES + 1]; /* the account or provider for which it is held */
 	enum { WAIT_HELD, WAIT_ASKED, WAIT_ANSWERED } state;
 	struct auth_question question; /* unless it is WAIT_HELD */
 	struct jwt sentinel;
@@ -43,7 +43,10 @@ static void wait_timer_fired(struct io_timer *t)
 	struct auth_login *l = w->login;
 	enum auth_verdict v = AUTH_DENIED;
 	if (w->state == WAIT_ASKED) l->why = "the authorization service has not answered in time";
-	if (w->state == WAIT_HELD)
+	if (w->state == WAIT_HELD) l->why = NULL;
+	if (w->state == WAIT_HELD && !auth_has_operator(w->auth))
+		(void)oidc_login(w->auth, l, &w->who, &v);
+	else if (w->state == WAIT_HELD)
 		v = jwt_login(w->auth, l, &w->who);
 	else if (w->state == WAIT_ANSWERED)
 		v = callout_login(l, &w->question, buf_slice(&w->answer));

@@ -3,6 +3,7 @@
  * and passes it on. */
 #include "client_internal.h"
 
+#include "thebes/auth_oidc.h"
 #include "thebes/auth_requests.h"
 #include "thebes/msg_trace.h"
 #include "thebes/nkey.h"
@@ -39,6 +40,7 @@ static void client_leave_account(struct io_timer *t)
 	struct auth_credentials who = client_credentials(c);
 	/* The configuration may have changed meanwhile. */
 	bool is_welcome = auth_session_renew(c->clients->auth, &c->session, &who);
+	c->login.person = SLICE_NULL;
 	client_login_done(&c->login, is_welcome ? AUTH_PASS : AUTH_DENIED);
 }
 
@@ -59,7 +61,8 @@ static bool client_enter_account(struct client *c)
 static void client_log_denial(struct client *c)
 {
 	struct buf who = { 0 };
-	if (c->connect.user.n) buf_printf(&who, " - User \"%.*s\"", SLICE_FMT(c->connect.user));
+	struct slice user = c->login.person.n ? c->login.person : c->connect.user;
+	if (user.n) buf_printf(&who, " - User \"%.*s\"", SLICE_FMT(user));
 	if (nkey_is_public(c->connect.nkey, NKEY_USER))
 		buf_printf(&who, " - Nkey \"%.*s\"", SLICE_FMT(c->connect.nkey));
 	struct slice names = conn_peer_names(&c->conn);
@@ -82,7 +85,7 @@ static void client_login_decided(struct client *c, enum auth_verdict v)
 		return;
 	case AUTH_DENIED:
 		client_log_denial(c);
-		auth_report_denial(c->clients->auth, c->connect.user, &c->peer);
+		auth_report_login_denial(c->clients->auth, &c->login, c->connect.user, &c->peer);
 		client_error(c, WIRE_ERROR_AUTHORIZATION, SLICE_NULL, SLICE_NULL);
 		return;
 	case AUTH_ACCOUNT_FULL: client_error(c, WIRE_ERROR_ACCOUNT_CONNECTIONS, SLICE_NULL, SLICE_NULL); return;
@@ -91,9 +94,8 @@ static void client_login_decided(struct client *c, enum auth_verdict v)
 		client_error(c, WIRE_ERROR_AUTH_TIMEOUT, SLICE_NULL, SLICE_NULL);
 		return;
 	case AUTH_UNAVAILABLE:
-		client_line(c, DIAG_WARN,
-			"login of user \"%.*s\" is not checked: this node's catalogue is not in service, see /healthz",
-			SLICE_FMT(c->connect.user));
+		client_line(c, DIAG_WARN, "login of user \"%.*s\" is not checked: %s", SLICE_FMT(c->connect.user),
+			c->login.why ? c->login.why : "this node's catalogue is not in service, see /healthz");
 		client_close_flushed(c, CLOSE_AUTH_TIMEOUT);
 		return;
 	case AUTH_PASS:

@@ -4,6 +4,7 @@
 #include "client_internal.h"
 
 #include "thebes/auth_requests.h"
+#include "thebes/auth_viewer.h"
 
 static struct slice client_sub_sid(const struct client_sub *cs) { return slice_of(cs->sid, cs->sid_bytes); }
 
@@ -191,11 +192,9 @@ static void client_note_delivery(struct client *c, struct slice reply)
 		client_roles_note(&c->roles, &role, SLICE_NULL, io_now_ns(c->clients->io));
 }
 
-static bool client_deliver(struct sink *sink, struct sub *s, const struct msg *m)
+static inline __attribute__((always_inline)) bool client_deliver_accepted(
+	struct client *c, struct client_sub *cs, const struct msg *m)
 {
-	struct client *c = CONTAINER_OF(sink, struct client, sink);
-	struct client_sub *cs = CONTAINER_OF(s, struct client_sub, sub);
-	if (!client_accepts(c, cs, m)) return false;
 	struct wire_msg out = {
 		.subject = m->subject,
 		.sid = client_sub_sid(cs),
@@ -220,6 +219,29 @@ static bool client_deliver(struct sink *sink, struct sub *s, const struct msg *m
 	if (net_is_flooded(c->clients->mem_quota))
 		net_end_slowest(c->clients->net); /* possibly this client, with its subscriptions */
 	return true;
+}
+
+static __attribute__((noinline)) bool client_deliver_to_viewer(
+	struct client *c, struct client_sub *cs, const struct msg *m)
+{
+	struct msg shown = *m;
+	struct buf masked = { 0 };
+	if (auth_mask_answer(&c->session, m, &masked)) {
+		shown.payload = buf_slice(&masked);
+		shown.tail = SLICE_NULL;
+	}
+	bool is_delivered = client_deliver_accepted(c, cs, &shown);
+	buf_deinit(&masked);
+	return is_delivered;
+}
+
+static bool client_deliver(struct sink *sink, struct sub *s, const struct msg *m)
+{
+	struct client *c = CONTAINER_OF(sink, struct client, sink);
+	struct client_sub *cs = CONTAINER_OF(s, struct client_sub, sub);
+	if (!client_accepts(c, cs, m)) return false;
+	if (c->session.permissions && auth_is_viewer(&c->session)) return client_deliver_to_viewer(c, cs, m);
+	return client_deliver_accepted(c, cs, m);
 }
 
 struct msg_trace_peer client_trace_peer(const struct client *c)

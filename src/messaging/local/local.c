@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "thebes/auth_receive.h"
+#include "thebes/auth_viewer.h"
 #include "thebes/stored_user.h"
 
 /* ---- copies of messages ---- */
@@ -37,7 +38,12 @@ struct local_copy *local_copy_new(const struct local_client *c, const struct loc
 struct local_copy *local_copy_received(const struct local_client *c, const struct msg *m)
 {
 	unsigned status = m->header.n ? header_status(m->header, NULL) : 0;
-	return local_copy_new(c, &(struct local_msg) { m->subject, m->reply, m->header, m->payload, status });
+	struct buf masked = { 0 };
+	struct slice payload = auth_mask_answer(&c->session, m, &masked) ? buf_slice(&masked) : m->payload;
+	struct local_copy *copy =
+		local_copy_new(c, &(struct local_msg) { m->subject, m->reply, m->header, payload, status });
+	buf_deinit(&masked);
+	return copy;
 }
 
 void local_copy_free(struct local_copy *copy)
@@ -52,7 +58,7 @@ void local_copy_free(struct local_copy *copy)
 struct slice local_inbox_prefix(struct local_clients *all)
 {
 	if (!all->inbox_prefix[0])
-		(void)snprintf(all->inbox_prefix, sizeof all->inbox_prefix, "_GR_.local.%016llx.",
+		(void)snprintf(all->inbox_prefix, sizeof all->inbox_prefix, LOCAL_INBOX_PREFIX "%016llx.",
 			(unsigned long long)io_random_u64(all->auth->io));
 	return slice_of_str(all->inbox_prefix);
 }
@@ -136,6 +142,8 @@ bool local_send(struct local_client *c, const struct local_msg *m)
 		out.header = slice_of(to, header_strip(to, m->header, HEADER_EDGE_PUBLISH));
 	}
 	if (slice_eq(m->subject, AUTH_CALLOUT_SUBJECT)) out.audience = MSG_FOR_CLIENTS; /* no stream stores passwords */
+	if (slice_has_prefix(m->subject, SLICE("_GR_.")))
+		out.audience = MSG_FOR_CLIENTS; /* nor the server's own requests */
 	bool is_received = account_publish(c->account, &out) > 0;
 	buf_deinit(&stripped);
 	return is_received;

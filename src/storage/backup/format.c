@@ -2,7 +2,9 @@
 /* Encodes, checks and reads the files of a backup.
  *
  *   manifest    "thebes-backup VERSION SHA-256\n" | JSON, which that digest covers
- *   other file  "THEBESB1" | u32 bytes of the content | the content as one block of LZ4 */
+ *   other file  "THEBESB1" | u32 bytes of the content | the content as one block of LZ4
+ *
+ * With a key, the JSON is sealed, and another file is "THEBESB2" | the sealed plain file. */
 #include "thebes/backup_format.h"
 #include "thebes/json.h"
 
@@ -11,6 +13,7 @@
 #include <stdlib.h>
 
 #define FILE_MAGIC "THEBESB1"
+#define SEALED_MAGIC "THEBESB2"
 #define MANIFEST_MAGIC "thebes-backup "
 enum { MAGIC_BYTES = sizeof FILE_MAGIC - 1, FILE_HEAD_BYTES = MAGIC_BYTES + 4, LZ4_RATIO_MAX = 255 };
 enum { TOKEN_BYTES_MAX = 255 };
@@ -33,7 +36,7 @@ static bool digest_is(struct slice bytes, struct slice expected)
 
 /* ---- files ---- */
 
-json_t *backup_file_encode(struct buf *to, struct slice content)
+json_t *backup_file_encode(struct buf *to, struct slice content, struct backup_key *key)
 {
 	struct buf name = { 0 };
 	ASSERT(to->n == 0 && content.n > 0 && content.n <= BACKUP_FILE_BYTES_MAX);
@@ -44,16 +47,21 @@ json_t *backup_file_encode(struct buf *to, struct slice content)
 	int n = LZ4_compress_default((const char *)content.p, block, (int)content.n, bound);
 	ASSERT(n > 0);
 	to->n += (size_t)n;
+	if (key) {
+		struct buf plain = *to;
+		*to = (struct buf) { 0 };
+		buf_append_str(to, SEALED_MAGIC);
+		backup_key_seal(key, 0, buf_slice(&plain), to);
+		buf_deinit(&plain);
+	}
 	digest_print(&name, buf_slice(to));
 	json_t *file = json_pack("{s:s,s:I}", "name", buf_str(&name), "bytes", (json_int_t)to->n);
 	buf_deinit(&name);
 	return file;
 }
 
-const char *backup_file_decode(struct slice file, const char *name, struct buf *content)
+static const char *file_decompress(struct slice file, struct buf *content)
 {
-	buf_clear(content);
-	if (!digest_is(file, slice_of_str(name))) return "its checksum is wrong";
 	if (file.n <= FILE_HEAD_BYTES || file.n > BACKUP_FILE_BYTES_MAX || !slice_has_prefix(file, SLICE(FILE_MAGIC)))
 		return "it is no file of a backup";
 	uint32_t n = le32_get(file.p + MAGIC_BYTES);
@@ -64,6 +72,19 @@ const char *backup_file_decode(struct slice file, const char *name, struct buf *
 		return "it cannot be decompressed";
 	content->n = n;
 	return NULL;
+}
+
+const char *backup_file_decode(struct slice file, const char *name, struct backup_key *key, struct buf *content)
+{
+	struct buf plain = { 0 };
+	buf_clear(content);
+	if (!digest_is(file, slice_of_str(name))) return "its checksum is wrong";
+	if (!key) return file_decompress(file, content);
+	bool is_open = slice_has_prefix(file, SLICE(SEALED_MAGIC)) &&
+		       backup_key_open(key, 0, slice_from(file, MAGIC_BYTES), &plain) == OK;
+	const char *problem = is_open ? file_decompress(buf_slice(&plain), content) : "it cannot be decrypted";
+	buf_deinit(&plain);
+	return problem;
 }
 
 bool backup_file_name_is_valid(struct slice name)
@@ -120,18 +141,22 @@ static bool stream_is_valid(const json_t *stream)
 
 static bool text_is_valid(const json_t *text) { return json_is_string(text); }
 
-void backup_manifest_encode(struct buf *to, const json_t *manifest)
+void backup_manifest_encode(struct buf *to, const json_t *manifest, struct backup_key *key)
 {
+	struct buf sealed = { 0 };
 	char *text = json_dumps(manifest, JSON_COMPACT);
 	ASSERT(text);
-	buf_printf(to, MANIFEST_MAGIC "%d ", BACKUP_FORMAT_VERSION);
-	digest_print(to, slice_of_str(text));
+	if (key) backup_key_seal(key, reply_count(manifest, "number"), slice_of_str(text), &sealed);
+	struct slice body = key ? buf_slice(&sealed) : slice_of_str(text);
+	buf_printf(to, MANIFEST_MAGIC "%d ", key ? BACKUP_FORMAT_VERSION_ENCRYPTED : BACKUP_FORMAT_VERSION);
+	digest_print(to, body);
 	buf_append_byte(to, '\n');
-	buf_append_str(to, text);
+	buf_append_slice(to, body);
+	buf_deinit(&sealed);
 	free(text);
 }
 
-static const char *manifest_take_head(struct slice *file)
+static const char *manifest_take_head(struct slice *file, bool *is_encrypted)
 {
 	ptrdiff_t end = slice_find(*file, '\n');
 	uint64_t version;
@@ -140,20 +165,41 @@ static const char *manifest_take_head(struct slice *file)
 	ptrdiff_t blank = slice_find(head, ' ');
 	if (blank < 0 || slice_to_u64(slice_first(head, (size_t)blank), &version) != OK)
 		return "it is no manifest of a backup";
-	if (version != BACKUP_FORMAT_VERSION) return "it has the format of another version of Thebes";
+	*is_encrypted = version == BACKUP_FORMAT_VERSION_ENCRYPTED;
+	if (version != BACKUP_FORMAT_VERSION && !*is_encrypted) return "it has the format of another version of Thebes";
 	*file = slice_from(*file, (size_t)end + 1);
 	return digest_is(*file, slice_from(head, (size_t)blank + 1)) ? NULL : "its checksum is wrong";
 }
 
-json_t *backup_manifest_decode(struct slice file, const char **problem)
+/* Appends the JSON. A key refuses a plain manifest, which anybody could have written. */
+static struct backup_problem manifest_open(struct slice file, uint64_t number, struct backup_key *key, struct buf *json)
 {
-	*problem = manifest_take_head(&file);
-	if (*problem) return NULL;
-	json_t *root = json_loadb((const char *)file.p, file.n, JSON_REJECT_DUPLICATES, NULL);
+	bool is_encrypted = false;
+	const char *damage = manifest_take_head(&file, &is_encrypted);
+	if (damage) return (struct backup_problem) { damage, false };
+	if (is_encrypted && !key)
+		return (struct backup_problem) { "it is encrypted: give its key with --key-file", true };
+	if (!is_encrypted && key)
+		return (struct backup_problem) { "it is not encrypted, but --key-file is given", true };
+	if (!key) buf_append_slice(json, file);
+	enum err e = key ? backup_key_open(key, number, file, json) : OK;
+	if (e == ERR_INVALID)
+		return (struct backup_problem) { "the key is wrong: it was encrypted with another one", true };
+	return (struct backup_problem) { e == OK ? NULL : "it was changed or renamed after it was encrypted", false };
+}
+
+json_t *backup_manifest_decode(
+	struct slice file, uint64_t number, struct backup_key *key, struct backup_problem *problem)
+{
+	struct buf json = { 0 };
+	*problem = manifest_open(file, number, key, &json);
+	json_t *root = json.n ? json_loadb((const char *)json.p, json.n, JSON_REJECT_DUPLICATES, NULL) : NULL;
+	buf_deinit(&json);
+	if (problem->text) return NULL;
 	if (file_is_valid(json_object_get(root, "definitions")) && each_is_valid(root, "streams", stream_is_valid) &&
 		each_is_valid(root, "missing", text_is_valid))
 		return root;
-	*problem = "its content is invalid";
+	problem->text = "its content is invalid";
 	json_decref(root);
 	return NULL;
 }

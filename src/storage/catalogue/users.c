@@ -17,16 +17,20 @@ struct user_entry {
 
 static struct slice *user_field(struct stored_user *user, size_t i)
 {
+	if (user->view && i == 3) return &user->view_stations;
 	return i == 0 ? &user->name : i == 1 ? &user->account : i == 2 ? &user->hash : &user->stations[i - 3];
 }
 
 enum err user_row_decode(struct slice in, struct stored_user *out)
 {
-	if (in.n < USER_ROW_HEAD_BYTES || in.n > UINT16_MAX || in.p[16] > 1 || in.p[17] > 1) return ERR_CORRUPT;
+	if (in.n < USER_ROW_HEAD_BYTES || in.n > UINT16_MAX || in.p[16] > 1 || in.p[17] > 1 + AUTH_VIEW_PAYLOADS)
+		return ERR_CORRUPT;
 	*out = (struct stored_user) { .created_ns = (int64_t)le64_get(in.p),
 		.request_id = le64_get(in.p + 8),
 		.is_restricted = in.p[16],
-		.is_application = in.p[17] };
+		.is_application = in.p[17],
+		.view = in.p[17] ? (enum auth_view)(in.p[17] - 1) : AUTH_NO_VIEWER };
+	if (out->view && !out->is_restricted) return ERR_CORRUPT;
 	struct slice rest = slice_from(in, USER_ROW_HEAD_BYTES);
 	for (size_t i = 0; i < USER_FIELDS; i++) {
 		size_t n = le16_get(in.p + AT_LENGTHS + 2 * i);
@@ -45,7 +49,8 @@ void user_row_encode(struct buf *b, const struct stored_user *user)
 	le64_put(head, (uint64_t)user->created_ns);
 	le64_put(head + 8, user->request_id);
 	head[16] = user->is_restricted;
-	head[17] = user->is_application;
+	ASSERT(!user->view || (user->is_application && user->is_restricted));
+	head[17] = (uint8_t)(user->is_application + user->view);
 	for (size_t i = 0; i < USER_FIELDS; i++)
 		le16_put(head + AT_LENGTHS + 2 * i, (uint16_t)user_field(&fields, i)->n);
 	buf_append(b, head, sizeof head);

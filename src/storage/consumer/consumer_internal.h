@@ -240,7 +240,7 @@ struct where {                    /* the filter (where.c) */
 	struct expr *condition;   /* owned; NULL: there is no filter */
 	struct expr_input *input; /* owned, with `condition` */
 	uint64_t skipped_in_a_row;
-	bool has_unlogged_skips;
+	bool has_unlogged_skips, awaits_schema;
 	/* Skipped messages that could not be evaluated: as the leader counts them, and as in applied records. */
 	uint64_t unevaluated_count, logged_unevaluated_count;
 };
@@ -392,6 +392,7 @@ struct consumers {
 	struct io_timer sweep_timer; /* starts a failed sweep again */
 	struct job_release release;
 	void (*wake)(void *arg);
+	bool (*bind_filter)(void *arg, struct expr_input *in); /* may be NULL */
 	void *wake_arg;
 	int64_t max_consumers, max_ack_pending, max_request_batch; /* of the account; <= 0: no limit */
 	bool leading, stopped;
@@ -668,6 +669,8 @@ void where_free(struct consumer *c);
  * next new one, or a resent dead letter that expired before the filter saw it. */
 must_check bool where_skips_new(struct consumer *c, const struct stream_msg *m, uint64_t *work);
 must_check bool where_skips_resent(struct pending *p, const struct stream_msg *m, uint64_t *work);
+/* Prepares the filter for the current callback. Returns false while it cannot read their fields. */
+must_check bool where_bind(struct consumer *c);
 bool where_awaits_acks(const struct consumer *c); /* too many acks of skipped messages are in flight to read on */
 /* status.c */
 void consumer_forget_oldest(struct consumer *c); /* its read borrows the filters */

@@ -51,9 +51,10 @@ static void arm_due(struct consumer *c)
 	uint64_t now = io_now_ns(c->set->io), at = can_give_up(c) ? first_due(&c->last_deliveries) : UINT64_MAX;
 	bool may_deliver = can_deliver(c) && consumer_has_turn(c) && !order_first_unread(c);
 	may_deliver &= !is_confirming(&c->confirmation); /* its end wakes the consumer */
+	may_deliver &= !c->where.awaits_schema;
 	if (may_deliver) at = u64_min(at, first_due(&c->due));
 	if (may_deliver && c->replay_due_ns) at = u64_min(at, c->replay_due_ns);
-	if (c->is_congested && can_deliver(c)) at = u64_min(at, now + CONGESTED_NS);
+	if ((c->is_congested || c->where.awaits_schema) && can_deliver(c)) at = u64_min(at, now + CONGESTED_NS);
 	if (at == UINT64_MAX) {
 		io_timer_stop(c->set->io, &c->due_timer);
 		return;
@@ -406,7 +407,7 @@ static void delivery_read_done(struct stream_read *r)
 	c->reading = false;
 	if (r->result == ERR_CLOSED) return;
 	struct pending *again = again_seq ? pending_find(c, again_seq) : NULL;
-	if (c->set->leading && (!again_seq || (again && !again->acking))) {
+	if (c->set->leading && (!again_seq || (again && !again->acking)) && where_bind(c)) {
 		if (r->result == OK || (again && r->result == ERR_NOT_FOUND)) deliver_read(c, r, again);
 	}
 	enum err e = r->result;
@@ -542,7 +543,7 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 	if (consumer_is_frozen(c)) return false;
 	consumer_push_update(c);
 	uint64_t given = u64_min(*work, CONSUMER_WORK);
-	bool awaits_count = can_deliver(c) && consumer_awaits_count(c), has_more = !awaits_count;
+	bool is_unready = can_deliver(c) && (consumer_awaits_count(c) || !where_bind(c)), has_more = !is_unready;
 	c->work = given;
 	c->is_congested = false;
 	end_last_deliveries(c);
@@ -565,7 +566,7 @@ bool consumer_deliver(struct consumer *c, uint64_t *work)
 	bool more = can_deliver(c) && has_more;
 	/* requests wait if messages exist that cannot be sent yet, but not for the retry of a held key */
 	bool is_blocked = c->is_congested || where_awaits_acks(c) || (!has_ack_capacity(c) && !order_is_full(c));
-	bool is_withheld = awaits_count || c->replay_due_ns || (is_blocked && consumer_num_pending(c) > 0);
+	bool is_withheld = is_unready || c->replay_due_ns || (is_blocked && consumer_num_pending(c) > 0);
 	bool has_ended = !c->reading && !more && !is_confirming(&c->confirmation);
 	if (has_ended)
 		c->was_blocked = !can_deliver(c) || !has_ack_capacity(c) || c->replay_due_ns || !consumer_has_turn(c);

@@ -8,6 +8,7 @@
  * A resent dead letter becomes a pending message when a request has space for it. Its sequence may be anywhere, and its
  * message need not be in the stream any more. */
 #include "consumer_internal.h"
+#include "thebes/consumer_message.h"
 
 #include <stdlib.h>
 
@@ -117,6 +118,18 @@ bool consumer_refuse_message(struct consumer *c, uint64_t sseq, struct slice rea
 	}
 	consumer_wake(c);
 	return true;
+}
+
+const char *consumer_give_up_message(struct consumer *c, uint64_t seq, struct slice reason, bool accepts_loss)
+{
+	struct pending *p = pending_find(c, seq);
+	if (c->config.memo) return "the server reads this group itself, as for a flow: use `thebes group give-up`";
+	if (!c->set->leading || c->deleting || !p || p->acking) return "the group does not hold this message";
+	if (!pending_fail(p, DEAD_REFUSED, reason) && !accepts_loss) return "dead letters are off";
+	if (p->trace) pending_end_span(p, "term", "a user has given it up");
+	consumer_end_pending(p);
+	consumer_wake(c);
+	return NULL;
 }
 
 /* ---- expiry ---- */

@@ -5,7 +5,7 @@
  * remove messages from the stream does that record also name each skipped message. */
 #include "consumer_internal.h"
 
-#include "thebes/expr.h"
+#include "thebes/consumer_filter.h"
 #include "thebes/json.h"
 #include "thebes/stream/sources.h"
 
@@ -43,11 +43,15 @@ bool where_config_check(const struct consumer_config *c, const struct stream_con
 	return true;
 }
 
-/* Filters came with the same format level as sources. */
+/* Filters came with the same format level as sources. An older node would ignore one with a later function. */
 bool where_level_check(const struct consumer_config *c, const struct stream *s, struct js_error *e)
 {
 	bool has_filter = c->metadata && strstr(c->metadata, "\"" WHERE_KEY "\"");
 	const char *refusal = has_filter ? stream_sources_refusal(s) : NULL;
+	struct expr_error error;
+	struct expr *x = where_compile(c, &error);
+	if (!refusal && expr_needs(x) & EXPR_NEEDS_LEVEL) refusal = stream_level_refusal(s, EXPR_FORMAT_LEVEL);
+	expr_free(x);
 	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 }
 
@@ -68,11 +72,25 @@ void where_configure(struct consumer *c)
 	if (c->where.condition) c->where.input = expr_input_new();
 }
 
+void consumers_set_filter_source(struct consumers *consumers, bool (*bind)(void *arg, struct expr_input *in))
+{
+	consumers->bind_filter = bind;
+}
+
+bool where_bind(struct consumer *c)
+{
+	struct where *w = &c->where;
+	w->awaits_schema = w->condition && c->set->bind_filter && !c->set->bind_filter(c->set->wake_arg, w->input) &&
+			   expr_needs(w->condition) & EXPR_NEEDS_FIELDS;
+	return !w->awaits_schema;
+}
+
 /* Counts a message that does not match, and adds the cost to *work. */
 static bool where_matches(struct consumer *c, const struct stream_msg *m, uint64_t *work)
 {
 	struct where *w = &c->where;
 	expr_input_set(w->input, m->subject, m->header, m->payload);
+	expr_input_set_time(w->input, m->time_ns);
 	bool matches = expr_test(w->condition, w->input) == EXPR_TRUE;
 	*work += SKIP_WORK + expr_input_work(w->input);
 	if (!matches) diag_count(c->set->diag, COUNTER_filter_skips);

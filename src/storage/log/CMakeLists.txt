@@ -8,8 +8,9 @@ thebes_module(log
 		scrub/scrub.c scrub/scrub_files.c scrub/scrub_journal.c scrub/scrub_segments.c scrub/scrub_findings.c scrub/findings.c
 		state/state_batch.c state/state_copy.c state/state_lmdb.c state/state_lmdb_check.c
 		state/state_lmdb_child.c state/state_repair.c
+		encryption/keys.c encryption/files.c encryption/values.c encryption/convert.c
 		recovery/recover.c recovery/recover_slots.c recovery/recover_state.c recovery/recover_installs.c
 		recovery/create_store.c recovery/replay.c recovery/replay_entries.c recovery/partial.c
 		recovery/orphans.c recovery/check.c
-	DEPS base io diag
+	DEPS base io cipher diag
 	PRIVATE_DEPS PkgConfig::LMDB)

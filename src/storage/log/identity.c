@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* identity — the ids and the journal's geometry of a store (docs/internals/STORAGE.md#identity). They are in two
  * copies of one small file, which are written when the store is created, when a cluster uuid is adopted, when the
- * format level rises and when the journal grows. One undamaged copy is enough. The newer undamaged copy is used, and
- * repairs the other. */
+ * format level rises, when the journal grows and when the key changes. One undamaged copy is enough. The newer
+ * undamaged copy is used, and repairs the other. */
 #include <stdio.h>
 
 #include "identity.h"
@@ -22,14 +22,19 @@ enum {
 	AT_SECRET = 72,
 	AT_CRC = 88,
 	AT_ZERO_END = 92,
+	AT_WRAPPED_KEY = IDENTITY_BYTES,
+	AT_KEY_CRC = AT_WRAPPED_KEY + IDENTITY_WRAPPED_KEY_BYTES,
+	AT_END = AT_KEY_CRC + 4,
 };
 enum { FLAG_LEFT_LEVEL_5 = 1 };
+/* A bit of the level, because versions without encryption ignore unknown flags, and refuse a higher level (S20). */
+#define LEVEL_ENCRYPTED 0x10000u
 _Static_assert(AT_ZERO_END + 4 == IDENTITY_BYTES, "docs/internals/STORAGE.md#identity");
 
 void identity_encode(const struct identity *i, uint8_t out[IDENTITY_BYTES])
 {
 	le32_put(out + AT_MAGIC, IDENTITY_MAGIC);
-	le32_put(out + AT_LEVEL, i->id.format_level);
+	le32_put(out + AT_LEVEL, i->id.format_level | (i->is_encrypted ? LEVEL_ENCRYPTED : 0));
 	le64_put(out + AT_COUNTER, i->counter);
 	le64_put(out + AT_SLOT_BYTES, i->slot_bytes);
 	le32_put(out + AT_SLOT_COUNT, i->slot_count);
@@ -46,13 +51,15 @@ enum err identity_decode(const uint8_t in[IDENTITY_BYTES], struct identity *out)
 {
 	if (le32_get(in + AT_MAGIC) != IDENTITY_MAGIC) return ERR_CORRUPT;
 	if (le32_get(in + AT_CRC) != crc32c(0, in, AT_CRC)) return ERR_CORRUPT;
-	if (le32_get(in + AT_LEVEL) > log_format_level_max()) return ERR_FORMAT;
+	const unsigned level = le32_get(in + AT_LEVEL) & ~LEVEL_ENCRYPTED;
+	if (level > log_format_level_max()) return ERR_FORMAT;
 	*out = (struct identity) {
 		.counter = le64_get(in + AT_COUNTER),
 		.slot_bytes = le64_get(in + AT_SLOT_BYTES),
 		.slot_count = le32_get(in + AT_SLOT_COUNT),
 		.has_left_level_5 = (le32_get(in + AT_FLAGS) & FLAG_LEFT_LEVEL_5) != 0,
-		.id.format_level = le32_get(in + AT_LEVEL),
+		.is_encrypted = (le32_get(in + AT_LEVEL) & LEVEL_ENCRYPTED) != 0,
+		.id.format_level = level,
 		.id.raft_id = le64_get(in + AT_RAFT_ID),
 	};
 	memcpy(out->id.cluster_uuid, in + AT_CLUSTER, 16);
@@ -61,6 +68,30 @@ enum err identity_decode(const uint8_t in[IDENTITY_BYTES], struct identity *out)
 	bool is_sane = out->slot_bytes && out->slot_bytes % BLOCK_ALIGN == 0 && out->slot_count >= LOG_SLOTS_MIN &&
 		       out->slot_count <= LOG_SLOTS_MAX && out->id.raft_id;
 	return is_sane ? OK : ERR_CORRUPT;
+}
+
+/* The checksum before the key is left out: with it, the result would not depend on the bytes that it covers. */
+static uint32_t identity_key_crc(const uint8_t *file)
+{
+	return crc32c(crc32c(0, file, AT_CRC), file + AT_WRAPPED_KEY, IDENTITY_WRAPPED_KEY_BYTES);
+}
+
+void identity_file_encode(const struct identity *i, uint8_t out[IDENTITY_FILE_BYTES])
+{
+	memset(out, 0, IDENTITY_FILE_BYTES);
+	identity_encode(i, out);
+	if (!i->is_encrypted) return;
+	memcpy(out + AT_WRAPPED_KEY, i->wrapped_key, sizeof i->wrapped_key);
+	le32_put(out + AT_KEY_CRC, identity_key_crc(out));
+}
+
+enum err identity_file_decode(struct slice in, struct identity *out)
+{
+	enum err e = in.n >= IDENTITY_BYTES ? identity_decode(in.p, out) : ERR_CORRUPT;
+	if (e != OK || !out->is_encrypted) return e;
+	if (in.n < AT_END || le32_get(in.p + AT_KEY_CRC) != identity_key_crc(in.p)) return ERR_CORRUPT;
+	memcpy(out->wrapped_key, in.p + AT_WRAPPED_KEY, sizeof out->wrapped_key);
+	return OK;
 }
 
 uint64_t identity_store_low(const struct identity *i) { return le64_get(i->id.store_uuid); }
@@ -77,12 +108,12 @@ static enum err identity_read(struct io *io, const char *path, struct identity *
 	struct io_file *f = NULL;
 	enum err e = io_file_open(io, path, IO_OPEN_READ, &f);
 	if (e != OK) return e;
-	uint8_t bytes[IDENTITY_BYTES];
+	uint8_t bytes[AT_END];
 	size_t got = 0;
 	e = io_file_sync(f); /* S5: read from the device, not from the page cache */
 	if (e == OK) e = io_file_drop_cache(f);
 	if (e == OK) e = io_file_read(f, 0, bytes, sizeof bytes, &got);
-	if (e == OK) e = got == sizeof bytes ? identity_decode(bytes, out) : ERR_CORRUPT;
+	if (e == OK) e = identity_file_decode(slice_of(bytes, got), out);
 	io_file_close(f);
 	return e;
 }
@@ -92,8 +123,8 @@ static enum err identity_write(struct io *io, const char *path, const struct ide
 	struct io_file *f = NULL;
 	enum err e = io_file_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &f);
 	if (e != OK) return e;
-	uint8_t *bytes = mem_zalloc(IDENTITY_FILE_BYTES);
-	identity_encode(i, bytes);
+	uint8_t *bytes = mem_alloc(IDENTITY_FILE_BYTES);
+	identity_file_encode(i, bytes);
 	struct slice v = slice_of(bytes, IDENTITY_FILE_BYTES);
 	e = io_file_write(f, 0, &v, 1);
 	if (e == OK) e = io_file_sync(f);
@@ -130,12 +161,12 @@ enum err identity_store_copy(struct io *io, const char *dir, unsigned copy, cons
 	return e == OK ? io_dir_sync(io, dir) : e;
 }
 
-enum err identity_load(struct io *io, const char *dir, struct identity *out, bool *repaired)
+enum err identity_find(struct io *io, const char *dir, struct identity *out, int *stale)
 {
 	struct buf path = { 0 };
 	struct identity copy[2];
 	enum err e[2];
-	*repaired = false;
+	*stale = -1;
 	for (unsigned i = 0; i < 2; i++) e[i] = identity_read(io, identity_path(&path, dir, i), &copy[i]);
 	buf_deinit(&path);
 	for (unsigned i = 0; i < 2; i++)
@@ -147,6 +178,14 @@ enum err identity_load(struct io *io, const char *dir, struct identity *out, boo
 	if (e[0] == OK && e[1] == OK && copy[0].counter == copy[1].counter) return OK;
 	/* One copy is damaged, or a crash came between the two writes. Only the other copy is written, never the
 	 * good one. */
-	*repaired = true;
-	return identity_store_copy(io, dir, 1 - good, out);
+	*stale = !good;
+	return OK;
+}
+
+enum err identity_load(struct io *io, const char *dir, struct identity *out, bool *repaired)
+{
+	int stale;
+	enum err e = identity_find(io, dir, out, &stale);
+	*repaired = stale >= 0;
+	return *repaired ? identity_store_copy(io, dir, (unsigned)stale, out) : e;
 }

@@ -122,7 +122,7 @@ enum err log_open(struct io *io, struct diag *diag, const struct log_options *op
 uint64_t log_entry_bytes_max(const struct log *l) { return l->options.entry_bytes_max; }
 const struct log_identity *log_identity(const struct log *l) { return &l->identity.id; }
 
-struct state *log_state(struct log *l) { return l->state; }
+struct state *log_state(struct log *l) { return l->encryption ? &l->encryption->view : l->state; }
 
 /* ---- a store that is an older copy of itself (S22) ---- */
 
@@ -315,6 +315,8 @@ void log_free(struct log *l)
 	}
 	if (l->state) l->state->ops->close(l->state);
 	state_copy_deinit(&l->state_copy);
+	if (l->encryption) io_layer_set(l->io, NULL);
+	encryption_free(l->encryption);
 	io_file_close(l->lock);
 	mem_free(l->space.dir);
 	mem_free((char *)(uintptr_t)l->options.dir);

@@ -13,6 +13,7 @@
 #define THEBES_LOG_INTERNAL_H
 
 #include "checkpoint/checkpoints.h"
+#include "encryption/encryption.h"
 #include "identity.h"
 #include "journal/journal.h"
 #include "state/state_copy.h"
@@ -62,6 +63,7 @@ struct log {
 	struct block_key key; /* secret; use is set per call */
 	struct state *state;  /* owned */
 	struct state_copy state_copy;
+	struct encryption *encryption; /* owned; NULL: the store has no key */
 
 	struct log_group **groups; /* owned, in order of id */
 	uint32_t groups_count, groups_cap;

@@ -286,9 +286,12 @@ void operator_leave(struct io *io, struct diag *diag, const struct leave_options
 {
 	struct leave *l = NEW(struct leave);
 	*l = (struct leave) { .io = io, .diag = diag, .options = options, .timer.fire = leave_step };
-	const struct log_options log_options = {
-		.dir = options->dir, .state = options->state, .fatal = leave_on_fatal, .fatal_arg = l
-	};
+	const struct log_options log_options = { .dir = options->dir,
+		.state = options->state,
+		.fatal = leave_on_fatal,
+		.fatal_arg = l,
+		.key = options->key,
+		.key_setting = "--key-file" };
 	if (log_open(io, diag, &log_options, &l->log, l->why, sizeof l->why) == OK)
 		leave_begin(l);
 	else

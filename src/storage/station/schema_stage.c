@@ -3,6 +3,9 @@
 #include <stdio.h>
 
 #include "schema_internal.h"
+#include "thebes/station_inbox.h"
+#include "thebes/station_input.h"
+#include "thebes/stream/sources.h"
 
 /* Validation counts twice as work of the publisher's connection, in units of 100 ns. So the clients' share of a turn
  * ends before SCHEMA_TURN_WORK is used up, and their small messages are not copied into the backlog. */
@@ -110,6 +113,41 @@ void station_schema_close(struct station *s, bool answers)
 	compiled_schema_unref(s->stations, s->checks->compiled);
 	mem_free(s->checks);
 	s->checks = NULL;
+}
+
+/* ---- expressions ---- */
+
+/* Below EXPR_FORMAT_LEVEL no node reads by the schema, because the next leader may be unable to. */
+const char *station_input_source(struct station *s, struct buf *name, struct expr_source *out)
+{
+	const struct stream_config *config = station_next_config(s);
+	struct station_schema found;
+	buf_clear(name);
+	if (!station_is_inbox(s)) station_name_external(name, station_stream_name(s), NULL);
+	*out = (struct expr_source) { .name = buf_slice(name),
+		.has_tombstones = config->stages.keys.is_on || slice_has_prefix(station_stream_name(s), SLICE("KV_")) };
+	if (!config->stages.schema.name[0] || stream_level_refusal(s->stream, EXPR_FORMAT_LEVEL)) return NULL;
+	if (s->is_closing || !checks_resolve(station_checks_get(s), config))
+		return "this node does not have the station's schema yet";
+	const struct compiled_schema *compiled = s->checks->compiled;
+	if (!compiled || !attachment_find(s, &config->stages.schema, &found) ||
+		!schema_type_decodes(found.schema->type))
+		return NULL;
+	if (compiled->state == COMPILED_PENDING) return "the station's schema is being compiled";
+	if (compiled->state == COMPILED_FAILED)
+		return "the station's schema cannot be compiled: activate another version";
+	out->schema = compiled->schema;
+	return NULL;
+}
+
+const char *station_bind_input(struct station *s, struct expr_input *in)
+{
+	struct buf name = { 0 };
+	struct expr_source source;
+	const char *trouble = station_input_source(s, &name, &source);
+	expr_input_set_source(in, &source);
+	buf_deinit(&name);
+	return trouble;
 }
 
 /* ---- the stage ---- */

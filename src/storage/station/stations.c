@@ -5,6 +5,8 @@
 
 #include <stdlib.h>
 
+#include "thebes/consumer_filter.h"
+#include "thebes/station_input.h"
 #include "thebes/consumer_copy.h"
 #include "thebes/station_inbox.h"
 
@@ -138,6 +140,8 @@ static void stream_applied(void *arg)
 	station_mark_dirty(arg);
 }
 
+static bool station_bind_filter(void *arg, struct expr_input *in) { return station_bind_input(arg, in) == NULL; }
+
 static void station_attach(void *user, struct stream *stream)
 {
 	struct station *s = user;
@@ -145,6 +149,7 @@ static void station_attach(void *user, struct stream *stream)
 	stream_on_applied(stream, stream_applied, s);
 	stream_on_marker(stream, station_store_unanswered, s);
 	s->consumers = consumers_open(t->io, t->diag, stream, s->account, stream_applied, s);
+	consumers_set_filter_source(s->consumers, station_bind_filter);
 	consumers_set_tracer(s->consumers, t->tracer);
 	station_limit_consumers(s);
 }

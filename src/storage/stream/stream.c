@@ -2,6 +2,8 @@
 /* Opens and closes a stream, and implements the operations that its group calls: load, apply, capture, lead. */
 #include "stream_internal.h"
 
+#include "thebes/base/command_words.h"
+
 /* ---- operations of the group ---- */
 
 /* A stored state while it is loaded. A worker fills it, so it shares nothing with the loop. */
@@ -359,7 +361,7 @@ static void stream_on_accepted(void *owner, uint64_t index, uint64_t seq_bound, 
 static void stream_on_remedy(void *owner, struct buf *command)
 {
 	buf_append_str(command, "thebes station recover ");
-	buf_append_shell_word(command, ((struct stream *)owner)->catalogue_config.name);
+	words_append_name(command, ((struct stream *)owner)->catalogue_config.name);
 }
 
 static const struct group_ops stream_group_ops = {

@@ -2,6 +2,7 @@
 """The authorization callout, with and without an operator. The test is the service."""
 import concurrent.futures
 import time
+from datetime import datetime
 
 from harness import until
 from jwt_tools import UNLIMITED, Account, Key, Operator, Raw, User, claims_of, login_error
@@ -68,6 +69,10 @@ def test_service_in_the_file_decides_account_and_rights(make_server):
         session = pool.submit(Web(server, "ann", "secret").get, "session")
         assert service.answer(user=shop)["nats"]["connect_opts"]["pass"] == "secret"
         assert (session.result().json["user"], session.result().json["account"]) == ("ann", "SHOP")
+        ends = int(time.time()) + 600
+        login = pool.submit(Web(server).post, "login", json={"user": "ann", "password": "other", "lifetime_seconds": 86400})
+        service.answer(user={**shop, "exp": ends})
+        assert datetime.fromisoformat(login.result().json["expires"]).timestamp() <= ends + 1
     assert "not today" in server.log_text() and "secret" not in server.log_text()
     with Raw(server, waits=False):  # the server stops while a login waits
         service.next_message()

@@ -248,7 +248,7 @@ async def test_follow_sub_and_request(run, connect, server):
     while subscriber.poll() is None:
         await nc.publish("s.x", b"seen", headers={"K": "v"})
         await nc.flush()
-    assert json.loads(subscriber.stdout.read()) == {"subject": "s.x", "data": "seen", "headers": {"K": "v"}}
+    assert json.loads(subscriber.stdout.read()) == {"subject": "s.x", "data": "seen", "payload": "seen", "headers": {"K": "v"}}
     subscriber.stdout.close()
 
     async def answer(msg):

@@ -14,7 +14,7 @@ def test_alert_goes_from_pagerduty_to_mail_with_oauth(demo, visit):
 
     page = visit(demo, "/alerts")
     press(page, "New alert")
-    submit(page, "Create", {"Name": "pager", "There are dead letters": False, "Behind by (messages)": "999999999", "Target": ["pagerduty"],
+    submit(page, "Create", {"Name": "pager", "There are dead letters": False, "Backlog (messages)": "999999999", "Target": ["pagerduty"],
                             "Integration key": "0123456789abcdef", "Events API outside the US region": NOWHERE},
            f"thebes alert add pager --on lag --lag 999999999 --pagerduty @key.txt --events-url {NOWHERE}")
     assert (stored()["secrets"], stored()["host"]) == (["routing_key"], "127.0.0.1")

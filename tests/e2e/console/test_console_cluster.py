@@ -94,3 +94,18 @@ def test_balance_page_drains_a_node_and_undoes_that(make_server, visit):
     press(node, "Undo the drain")
     submit(page, "Undo the drain", {}, "thebes cluster undrain n1")
     expect(node).not_to_contain_text("draining")
+
+
+@pytest.mark.bulk
+def test_form_proposes_three_replicas_and_sends_the_number_that_it_shows(make_server, visit):
+    site = Site(Nodes(make_server, config=ACCOUNTS + "\nstations { default_replicas: 2 }").start()[0])
+    for name, replicas in (("orders", 3), ("logs", 1)):
+        page = visit(site, "/stations")
+        page.get_by_role("button", name="Create station").first.click()
+        form = page.get_by_role("dialog")
+        expect(form.get_by_label("Replicas")).to_have_value("3")
+        form.get_by_label("Name", exact=True).fill(name)
+        form.get_by_label("Replicas").fill(str(replicas))
+        form.get_by_role("button", name="Create", exact=True).click()
+        expect(form).to_be_hidden()
+        assert site.api("GET", f"stations/{name}")["settings"]["replicas"] == replicas

@@ -4,6 +4,7 @@ import pytest
 from playwright.sync_api import expect
 
 from connectors.connector_tools import PASSWORD, Redis
+from connectors.http_tools import KeepingReceiver
 from console_site import check_accessibility, settled
 from steps import MARKUP, choose, expect_text_only, fill, press, rows, submit
 
@@ -17,6 +18,8 @@ def test_flow_is_previewed_created_shown_on_the_map_and_removed(make_site, visit
         site.api("POST", "stations/orders/messages", {"total": total, "note": MARKUP})
     page = visit(site, "/new-flow")
     page.allowed.append("400")
+    page.get_by_text("Examples of expressions").click()
+    expect(page.get_by_text("lookup('customers'")).to_be_visible()
     fill(page, {"Name": "large", "From": "orders", "Where": "payload.total >", "To": "big"})
     press(page, "Preview")
     expect(page.get_by_role("main")).to_contain_text("column 16")
@@ -41,6 +44,37 @@ def test_flow_is_previewed_created_shown_on_the_map_and_removed(make_site, visit
 
 
 @pytest.mark.bulk
+def test_aggregate_is_previewed_created_and_changed(make_site, visit):
+    site = make_site(users=False)
+    for name in ("orders", "sales"):
+        site.api("POST", "stations", {"name": name})
+    for shop, total in (("north", 50), ("north", 150), (MARKUP, 1)):
+        site.api("POST", "stations/orders/messages", {"shop": shop, "total": total})
+    page = visit(site, "/new-flow")
+    main = page.get_by_role("main")
+    page.get_by_label("Writes").select_option("aggregates")
+    fill(page, {"Name": "sums", "From": "orders", "Select": "total = sum(payload.total)", "Group by": "payload.shop", "Window": "none", "To": "sales"})
+    press(page, "Preview")
+    expect(rows(page, "Results")).to_contain_text(['{"key":"north","total":200}', '"total":1'])
+    expect(main).to_contain_text("--window none --to sales --group-by payload.shop --select 'total = sum(payload.total)'")
+    expect_text_only(page, MARKUP)
+    check_accessibility(settled(page))
+    press(page, "Create")
+    expect(main).to_contain_text("Open keys2, in")
+    check_accessibility(settled(page))
+
+    page.get_by_role("link", name="Edit").click()
+    page.allowed.append("400")
+    fill(page, {"Window": "1h"})
+    press(page, "Save")
+    expect(main).to_contain_text("a change of window needs a start")
+    fill(page, {"Window": "none", "Having": "payload.total > 1"})
+    expect(main).to_contain_text("thebes flow set sums --having 'payload.total > 1'")
+    press(page, "Save")
+    expect(main).to_contain_text("None: running totals")
+
+
+@pytest.mark.bulk
 def test_source_outside_shows_its_gaps(make_site, visit, tmp_path):
     site = make_site(users=False, config="max_payload: 10000")
     with Redis(tmp_path) as redis:
@@ -58,3 +92,26 @@ def test_source_outside_shows_its_gaps(make_site, visit, tmp_path):
         del flow["sources"][0]["gaps"][0]["count"]
         page.route("**/v1/flows/f", lambda route: route.fulfill(json=flow))
         expect(page.get_by_role("main")).to_contain_text("An unknown number of messages missed")
+
+
+@pytest.mark.bulk
+def test_flow_calls_a_service_and_the_journey_passes_an_application(make_site, visit):
+    site = make_site(users=False)
+    for name in ("orders", "scored", "invoices"):
+        site.api("POST", "stations", {"name": name})
+    site.api("POST", "stations/orders/messages", {"total": 50})
+    with KeepingReceiver() as service:
+        service.answer = lambda request: b'HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"low"'
+        site.cli("connector", "add", "risk", service.url)
+        site.cli("flow", "add", "score", "--from", "orders", "--call", "risk:score", "--to", "scored")
+        page = visit(site, "/flows/score/edit")
+        fill(page, {"Answer into": "payload.risk", "Parallel calls": "4"})
+        press(page, "Preview")
+        expect(rows(page, "Preview")).to_contain_text(['"risk":"low"'])
+        expect(page.get_by_role("main")).to_contain_text("thebes flow set score --into payload.risk --parallel 4")
+        press(page, "Save")
+        expect(page.get_by_role("main")).to_contain_text("of which 0 failed")
+        site.cli("consume", "scored", "--follow", "-n", "1")
+    site.cli("produce", "invoices", "{}", "-H", "Thebes-Cause: scored:1")
+    page.evaluate("location.hash = '/stations/orders/messages/1/journey'")
+    expect(page.get_by_role("link", name="By an application")).to_contain_text("invoices")

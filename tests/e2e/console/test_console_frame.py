@@ -191,7 +191,7 @@ def test_banner_reports_a_lost_connection_until_the_server_is_back(make_site, vi
     expect(page.get_by_text("Live", exact=True)).to_be_visible()
     page.allowed.append("net::ERR_")
     site.server.kill()
-    expect(page.locator(".banner")).to_contain_text("The server does not answer")
+    expect(page.locator(".banner")).to_contain_text(re.compile("The server does not answer.*As of"))
     expect(page.locator("h1")).to_have_text("jobs")
     site.server.start()
     site.cli("produce", "jobs", "after the restart")
@@ -211,7 +211,7 @@ def test_console_works_on_a_full_disk(on_tmpfs, visit):
 
     page = visit(site, "/", user=None)
     log_in(page, "root")
-    expect(page.locator(".banner")).to_contain_text("The disk is full")
+    expect(page.locator(".banner").first).to_contain_text("The disk is full")
     check_accessibility(page)
     page.get_by_role("link", name="logs", exact=True).click()
     expect(page.locator(".message-row")).to_contain_text("stored in time")
@@ -246,7 +246,7 @@ def test_console_goes_on_while_a_peer_of_its_node_is_killed(make_server, visit):
 
     page.allowed.append("status of 50[34]")  # while the station has no leader
     nodes["n1"].kill()
-    expect(page.locator(".banner")).to_contain_text("1 node of 3 is down: n1")
+    expect(page.locator(".banner").first).to_contain_text("1 node of 3 is down: n1")
     harness.until(lambda: site.api("GET", "stations")["stations"][0]["status"] == "ok", "a new leader", pause=0.1)
     site.cli("produce", "orders", "after")
     expect(page.get_by_role("table", name="Messages").locator(".preview")).to_have_text(["after", "before"])
@@ -277,7 +277,7 @@ def test_keyboard_alone_reaches_pages_menus_and_dialogs(demo, visit):
     expect(page.get_by_label("Search by name")).to_be_focused()
 
     keys.press("Control+k")
-    expect(page.get_by_role("combobox", name="Station or page")).to_be_focused()
+    expect(page.get_by_role("combobox", name="Object or page")).to_be_focused()
     check_accessibility(page)
     keys.type("shipm")
     keys.press("Enter")

@@ -72,6 +72,16 @@ def test_stuck_group_names_the_message_and_what_to_do(demo, visit):
     expect(page.get_by_text("Every delivered message is acknowledged")).to_be_visible()
 
 
+def test_list_shows_an_abandoned_group_and_a_waiting_flow(demo, visit):
+    demo.api("POST", "stations", {"name": "postcards", "groups": ["forgotten"]})
+    demo.api("POST", "stations", {"name": "outbox", "retention": "ack"})
+    produce(demo, "postcards", "a")
+    demo.api("POST", "flows/post", {"from": ["postcards"], "to": "outbox"})
+    page = visit(demo, "/groups?search=postcards")
+    expect(rows(page, "Groups")).to_contain_text(["Waiting", "No members"])
+    demo.api("DELETE", "flows/post")
+
+
 def test_reset_that_would_remove_messages_needs_consent(demo, visit):
     demo.api("POST", "stations", {"name": "jobs", "retention": "ack", "groups": ["workers"]})
     produce(demo, "jobs", "abc")

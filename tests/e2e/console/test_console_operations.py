@@ -98,7 +98,7 @@ def test_alert_is_added_tested_changed_until_it_fires_and_removed(demo, visit, w
     assert received == ["alert.test"]
 
     choose(page, "Actions for slow", "Change")
-    submit(page, "Save", {"Behind by (messages)": "2"})
+    submit(page, "Save", {"Backlog (messages)": "2"})
     expect(card).to_contain_text("3 messages behind")
     expect(card.locator(".summary")).to_contain_text("1 message")
     assert received == ["alert.test", "alert.firing"]

@@ -23,6 +23,12 @@ def test_tier_is_added_tested_shown_and_removed(demo, visit):
     submit(page, "Save", {"Region": "eu-west-1"})
     stored = demo.api("GET", "tiers/spare")
     assert (stored["fields"]["region"], stored["secrets"]) == ("eu-west-1", ["secret"])
+    choose(page, "Actions for spare", "Change")
+    submit(page, "Save", {"Encryption key": "geheim-1" * 4})
+    expect(page.get_by_text("spare: s3://lake/a (encrypted)")).to_be_visible()
+    choose(page, "Actions for spare", "Change")
+    submit(page, "Save", {"Region": "eu-west-2"})
+    assert demo.api("GET", "tiers/spare")["fields"]["encrypted"] and "geheim" not in page.content()
     choose(page, "Actions for spare", "Remove")
     submit(page, "Remove")
 

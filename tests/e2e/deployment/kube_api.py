@@ -20,7 +20,7 @@ class Kubernetes(contextlib.ExitStack):
         self.config, self.authority = directory / "kubeconfig", directory / "apiserver.crt"
         self.job_phase = "Succeeded"  # in which the pods of Jobs end
 
-    def start(self):
+    def start_api(self, *flags, issuer="test"):
         directory, client, peer = self.directory, f"http://127.0.0.1:{free_port()}", f"http://127.0.0.1:{free_port()}"
         key, tokens = directory / "accounts.key", directory / "tokens.csv"
         output("openssl", "genrsa", "-out", key, "2048")
@@ -28,9 +28,12 @@ class Kubernetes(contextlib.ExitStack):
         self.spawn("etcd", f"--data-dir={directory}/etcd", f"--listen-client-urls={client}", f"--advertise-client-urls={client}",
                    f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}")
         self.spawn("kube-apiserver", f"--etcd-servers={client}", "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", f"--secure-port={self.port}",
-                   "--endpoint-reconciler-type=none", f"--cert-dir={directory}", f"--token-auth-file={tokens}", "--service-account-issuer=test",
-                   f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}", "--service-cluster-ip-range=10.96.0.0/24")
+                   "--endpoint-reconciler-type=none", f"--cert-dir={directory}", f"--token-auth-file={tokens}", f"--service-account-issuer={issuer}",
+                   f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}", "--service-cluster-ip-range=10.96.0.0/24", *flags)
         until(self.is_ready, "the API server", seconds=400, pause=0.3)
+
+    def start(self):
+        self.start_api()
         self.config.write_text(json.dumps({
             "apiVersion": "v1", "kind": "Config", "current-context": "test",
             "clusters": [{"name": "test", "cluster": {"server": f"https://127.0.0.1:{self.port}", "certificate-authority": str(self.authority)}}],
@@ -53,7 +56,7 @@ class Kubernetes(contextlib.ExitStack):
     def request(self, path, method="GET", body=None):
         context = ssl.create_default_context(cafile=self.authority)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
-        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/merge-patch+json"}
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"}
         with opener.open(urllib.request.Request(f"https://127.0.0.1:{self.port}{path}", body and json.dumps(body).encode(), headers, method=method),
                          timeout=120) as answer:
             return answer.read()

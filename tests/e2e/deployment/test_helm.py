@@ -221,6 +221,34 @@ def test_notes(tmp_path):
     assert "tls://x-thebes.prod.svc:4222" in text and "Warning: every client" not in text and "no volume claim" in text and "Add --server" in text
 
 
+USERS = {"users": [{"user": "a", "password": "b"}]}
+
+
+@pytest.mark.parametrize("config, warns", [
+    ({"merge": {"max_payload": 1024, "authorization": {"timeout": 3}, "limits$include": "limits.conf"}}, True),
+    ({"patch": [{"op": "add", "path": "/debug", "value": True}]}, True),
+    ({"merge": {"accounts": {"SYS": USERS}, "system_account": "SYS"}}, True),
+    ({"merge": {"accounts": {"A": USERS}, "no_auth_user": "a"}}, True),
+    ({"merge": {"accounts": {"A": USERS}}}, False),
+    ({"merge": {"operator": "operator.jwt"}}, False),
+    ({"patch": [{"op": "add", "path": "/authorization", "value": {"token": "t"}}]}, False)])
+def test_notes_warn_unless_the_configuration_requires_a_login(tmp_path, config, warns):
+    assert ("Warning: every client" in notes(tmp_path, {"config": config})) == warns
+
+
+def test_only_a_new_cluster_gets_three_replicas_by_default():
+    def default(*options, **cluster):
+        objects = render(*options, values={"config": {"cluster": cluster}})
+        return re.findall(r"default_replicas: (\d)", one(objects, "ConfigMap")["data"]["nats.conf"])
+    assert default(enabled=True) == default("--is-upgrade", enabled=True, defaultReplicas=3) == ["3"]
+    assert default() == default("--is-upgrade", enabled=True) == default(enabled=True, defaultReplicas=1) == []
+
+
+def test_pod_monitor_can_leave_out_series():
+    monitor = one(render(values={"podMonitor": {"enabled": True, "groups": False}}), "PodMonitor")
+    assert monitor["spec"]["podMetricsEndpoints"][0]["params"] == {"prefix": ["nats"], "groups": ["false"]}
+
+
 # ---- the rendered containers ----
 
 

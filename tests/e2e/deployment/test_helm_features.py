@@ -152,6 +152,17 @@ async def test_streaming_answers_under_its_cluster_id_and_tiering_has_its_creden
         assert "aws_access_key_id" in credentials.read()
 
 
+def test_the_store_gets_its_keys_from_a_secret(make_pod):
+    encryption = {"secretName": "store", "key": "new", "previousKey": "old"}
+    config = SMALL["config"] | {"jetstream": SMALL["config"].get("jetstream", {}) | {"encryption": encryption}}
+    pod = make_pod(render(values={"config": config}), {"store": {"new": "n" * 32, "old": "o" * 32}})
+    serve(pod)
+    settings = dict(re.findall(r'(\w+): "(.*)"', (pod.volume("config") / "nats.conf").read_text()))
+    assert settings["key_file"].endswith("/new") and settings["prev_key_file"].endswith("/old")
+    with open(settings["store_dir"] + "/jetstream/journal/00", "rb") as slot:
+        assert slot.read(4) not in (b"TBLK", bytes(4))
+
+
 def test_the_manuals_values_annotate_the_service_account_and_grant_its_role():
     (example,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/operate/aws-roles.md").read_text(), re.S)
     objects = render(values=yaml.safe_load(example))

@@ -57,7 +57,7 @@ class Machine:
 
     def configure(self, old, new):
         """Replaces text in the configuration file, as an administrator does."""
-        text = (self.root / CONF).read_text()
+        text = self.run("cat", f"/{CONF}")
         assert text.count(old) == 1
         run(*as_root("tee", str(self.root / CONF)), input=text.replace(old, new))
 
@@ -128,6 +128,7 @@ def test_package_follows_the_policy_of_debian(package):
 def test_installed_service_and_commands_work(installed, tmp_path):
     machine = installed
     assert machine.run("stat", "-c", "%U:%G %a", "/var/lib/thebes") == "thebes:thebes 700\n"
+    assert machine.run("stat", "-c", "%U:%G %a", f"/{CONF}") == "root:thebes 640\n"
     machine.run("systemd-analyze", "verify", "thebes.service")
     assert "is valid" in machine.run("thebes", "server", "-t", "-c", f"/{CONF}")
     machine.configure("#port: 4222", f"port: {machine.port}")
@@ -177,8 +178,11 @@ def test_upgrade_and_removal_keep_data_and_changed_configuration(machine, packag
     machine.start(tmp_path / "log")
     machine.run("thebes", "station", "add", "orders")
     machine.run("thebes", "produce", "orders", "before the upgrade")
+    machine.run("chown", "root:root", f"/{CONF}")  # as in version 0.2
+    machine.run("chmod", "644", f"/{CONF}")
     machine.install(package)
-    assert f"\nport: {machine.port}\n" in (machine.root / CONF).read_text()
+    assert machine.run("stat", "-c", "%U:%G %a", f"/{CONF}") == "root:thebes 640\n"
+    assert f"\nport: {machine.port}\n" in machine.run("cat", f"/{CONF}")
     machine.stop()
     machine.start(tmp_path / "log")
     assert machine.run("thebes", "consume", "orders") == "before the upgrade\n"

@@ -99,6 +99,7 @@ def test_cluster_with_every_port_is_applied_changed_and_destroyed(project, kuber
 
     # Another file is applied by a new Job, and restarts no server.
     project.apply(**{**variables, "apply_file": "stations:\n  invoices:\n"})
+    assert "default_replicas: 3" in kubernetes.objects("all", "configmaps")["broker-config"]["data"]["nats.conf"]
     assert kubernetes.objects("all", "configmaps")["broker-apply"]["data"] == {"thebes.yaml": "stations:\n  invoices:\n"}
     assert kubernetes.objects("all", "batch/jobs")["broker-apply"]["metadata"]["uid"] != job["metadata"]["uid"]
     assert servers.items() <= {name: pod["metadata"]["uid"] for name, pod in kubernetes.objects("all", "pods").items()}.items()
@@ -133,6 +134,7 @@ def test_release_of_the_previous_chart_is_upgraded_and_keeps_its_volumes(project
     assert outputs["console_url"] == f"http://thebes.{namespace}.svc:9000"
     until(lambda: [(chart != old[0][0], image) for chart, image in versions()] == [(True, "thebes:new")] * nodes, "the new pods", seconds=120, pause=0.3)
     assert (uids("persistentvolumeclaims"), uids("apps/statefulsets"), uids("services")) == before
+    assert "default_replicas" not in kubernetes.objects(namespace, "configmaps")["thebes-config"]["data"]["nats.conf"]
     assert project.destroy(namespace) == [f"thebes-js-thebes-{i}" for i in range(nodes)]
 
 

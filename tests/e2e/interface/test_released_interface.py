@@ -7,11 +7,21 @@ from interface_record import observe
 
 pytestmark = pytest.mark.thebes
 
+# Results that a release got wrong: (record, subject, recorded statement, the statement that must hold instead).
+CORRECTED_RESULTS = [
+    # `version --json` ignored the option, and printed a line of text that was no JSON.
+    ("09fe2aa6/features.facts", "thebes version", "out[] string", "out[].version string"),
+]
+
 
 @pytest.mark.parametrize("path", sorted(HERE.glob("*/*.facts")), ids=lambda path: f"{path.parent.name}-{path.stem}")
 def test_recorded_facts_hold(path, tmp_path):
     recorded = read(path)
     assert recorded
+    for record, subject, wrong, right in CORRECTED_RESULTS:
+        if path == HERE / record:
+            recorded.remove((subject, wrong))
+            recorded.add((subject, right))
     observed = observe(path.stem, tmp_path, recorded)
     if lost := broken(recorded, observed):
         names = {(subject, line.split()[0]) for subject, line in lost}

@@ -5,8 +5,9 @@ import contextlib
 import copy
 
 from cli_run import thebes
+from model.aggregates import counted_numbers
 from model.ledger import Difference
-from model.plan import COPIES
+from model.plan import AGGREGATES, COPIES
 from model.sites import SINGLE, Retry, Site, patiently
 from model.trial import ORIGIN, OWNER
 from model.views import messages_of
@@ -167,7 +168,9 @@ async def right(trial):
         revoked = trial.ledger.tick()
         await load.advances(30)
     for kind, stream in await trial.copy_streams():
-        if leaked := [w for m in await messages_of(site, stream) if (w := trial.ledger.write_of(m, stream)).sent > revoked]:
+        messages, ledger = await messages_of(site, stream), trial.ledger
+        copied = [ledger.writes[n] for n in counted_numbers(messages)] if kind in AGGREGATES else [ledger.write_of(m, stream) for m in messages]
+        if leaked := [w for w in copied if w.sent > revoked]:
             raise Difference(f"the {kind} {stream} has got {len(leaked)} messages after its owner lost the right to read them, such as {leaked[0]}")
     await site.command("user", "set", OWNER, "--read", f"{ORIGIN},{targets}")
 
@@ -178,5 +181,6 @@ async def copies_have_stopped(trial):
         for origin in info.get("sources") or [info["mirror"]]:
             if origin.get("error", {}).get("err_code") != RIGHT_IS_LOST:
                 raise Retry(f"the {kind} {stream} does not stop when its owner loses the right to read the origin: {origin}")
-    if "flow" in trial.copies and (info := await trial.flow_info())["state"] != "waiting":
-        raise Retry(f"the flow does not wait when its owner loses the right to read its source: {info}")
+    for flow in trial.flows:
+        if (info := await trial.flow_info(flow))["state"] != "waiting":
+            raise Retry(f"the flow does not wait when its owner loses the right to read its source: {info}")

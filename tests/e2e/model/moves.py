@@ -7,7 +7,6 @@ from model.link import Link
 from model.load import GROUP
 from model.plan import BACKLOG
 from model.sites import PASSWORD, Retry, patiently
-from model.trial import FLOW
 
 
 async def backup(trial):
@@ -28,8 +27,8 @@ async def backup(trial):
     trial.site = await trial.add_site(trial.plan.other_nodes)
     await trial.site.command("restore", location)
     await trial.compare_copy_of_site(safe, are_streams_apart=False)
-    if "flow" in trial.copies:
-        await trial.site.command("flow", "resume", FLOW, user=trial.owner)
+    for flow in trial.flows:
+        await trial.site.command("flow", "resume", flow, user=trial.owner)
 
 
 async def planned(trial):
@@ -80,7 +79,7 @@ async def following(trial):
     async with Link(old.leaf_ports[old.entry]) as link:
         await new.command("region", "follow", f"nats-leaf://127.0.0.1:{link.port}", "--login", "admin", "--secret-file", "-", input=PASSWORD)
         streams = await trial.all_streams()
-        groups = [f"{stream}.{group}" for stream in trial.writers for group in [GROUP] + [f"flow~{FLOW}"] * ("flow" in trial.copies)]
+        groups = [f"{stream}.{group}" for stream in trial.writers for group in [GROUP, *(f"flow~{flow}" for flow in trial.flows)]]
 
         async def has_everything():
             there, here = await asyncio.gather(positions(old, streams, groups), positions(new, streams, groups))
@@ -109,5 +108,5 @@ async def take_over(trial, old, new):
 
 async def continue_flow(trial):
     """Flows are not copied. One of the same name continues at the copied position."""
-    if "flow" in trial.copies:
-        await trial.add_flow()
+    for flow in trial.flows:
+        await trial.add_flow(flow)

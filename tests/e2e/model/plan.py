@@ -5,7 +5,9 @@ from dataclasses import dataclass
 
 OPERATIONS = ("backup", "planned", "unplanned", "leave", "recover", "partitions", "replicas", "right")
 RETENTIONS = ("age", "messages", "bytes", "ack", "workqueue", "key")
-COPIES = {"mirror": "archive", "source": "all", "flow": "out"}  # the station that each kind of copy fills
+COPIES = {"mirror": "archive", "source": "all", "flow": "out", "windows": "counts", "totals": "sums"}  # the station that each kind of copy fills
+AGGREGATES = ("windows", "totals")
+FLOWS = ("flow", *AGGREGATES)  # each is also the name of its flow
 BACKLOG = 300  # messages of a burst, and keys
 
 
@@ -90,9 +92,10 @@ def draw_features(rng, operations, retention, is_station, size):
             "tier": 0.5 if retention in ("age", "messages", "bytes") and size >= 1500 else 0}
     features = {feature for feature, chance in odds.items() if rng.random() < chance}
     if "right" in operations and not features & set(COPIES):
-        features.add(rng.choice(list(COPIES)))
+        features.add(rng.choice(("mirror", "source", "flow")))
+    features |= {kind for kind in AGGREGATES if rng.random() < 0.25}
     if retention == "workqueue":
-        features.discard("flow")  # its group would overlap with the workers
+        features -= set(FLOWS)  # their groups would overlap with the workers
     if "counters" in features:
         features -= {"delays", "tier"}
     if "recover" in operations and retention in ("messages", "bytes"):

@@ -4,17 +4,17 @@ import asyncio
 import contextlib
 import json
 
+from model.aggregates import aggregate_differences, aggregate_options, counted_numbers
 from model.compare import copy_differences, drained_differences, stream_differences
 from model.ledger import Difference, Ledger
 from model.load import GROUP, Load, drain
-from model.plan import COPIES
+from model.plan import AGGREGATES, COPIES, FLOWS
 from model.sites import PASSWORD, Retry, Site, patiently
 from model.views import view_of, waiting_of
 from model.writer import Writer
 from tiering.tier_tools import Bucket
 
 ORIGIN = "orders"
-FLOW = "copy"
 OWNER = "ann"
 DAY_NS = 86_400 * 10**9
 TIER_LOCAL_BYTES = 64 * 1024
@@ -34,6 +34,10 @@ class Trial:
         self.owner = OWNER if "right" in plan.operations else "admin"  # of the copies
         self.mirror_may_stop = False
         self.phase = "the set-up"
+
+    @property
+    def flows(self):
+        return [kind for kind in self.copies if kind in FLOWS]
 
     async def add_site(self, nodes):
         site = Site(self.directory / f"site{len(self.sites)}")
@@ -84,10 +88,10 @@ class Trial:
         await patiently(attempt)
 
     async def add_copy(self, kind):
-        origin = {"mirror": ["--mirror", ORIGIN], "source": ["--sources", ORIGIN], "flow": []}[kind]
+        origin = {"mirror": ["--mirror", ORIGIN], "source": ["--sources", ORIGIN]}.get(kind, [])
         await self.site.command("station", "add", COPIES[kind], "--max-age", "1d", "--replicas", self.plan.replicas, *origin, user=self.owner)
-        if kind == "flow":
-            await self.add_flow()
+        if kind in FLOWS:
+            await self.add_flow(kind)
         if kind == "source":  # message ids would hide a repeat
             await self.site.command("station", "set", COPIES[kind], "--dedup", "100ms", user=self.owner)
 
@@ -96,17 +100,18 @@ class Trial:
         for stream in self.writers if self.plan.waits_for_acks else ():
             await self.site.api_until(f"STREAM.INFO.{stream}", lambda info: info["state"]["consumer_count"] > len(self.copies), "a consumer for each copy")
 
-    async def add_flow(self):
-        await self.create(self.site, "flow", "add", FLOW, "--from", ORIGIN, "--to", COPIES["flow"], user=self.owner)
+    async def add_flow(self, kind):
+        options = aggregate_options(kind) if kind in AGGREGATES else []
+        await self.create(self.site, "flow", "add", kind, "--from", ORIGIN, "--to", COPIES[kind], *options, user=self.owner)
 
-    async def flow_info(self):
-        return json.loads(await self.site.command("flow", "info", FLOW, "--json"))
+    async def flow_info(self, kind):
+        return json.loads(await self.site.command("flow", "info", kind, "--json"))
 
     async def copy_streams(self, kinds=None):
         return [(kind, stream) for kind in self.copies if kind in (kinds or COPIES) for stream in await self.site.streams(COPIES[kind])]
 
     async def all_streams(self):
-        return [*self.writers, *(stream for _, stream in await self.copy_streams())]
+        return [*self.writers, *(stream for _, stream in await self.copy_streams()), *(f"flow~{kind}" for kind in self.copies if kind in AGGREGATES)]
 
     # ---- Copies that lag
 
@@ -141,7 +146,7 @@ class Trial:
             if are_streams_apart:
                 write.may_repeat |= set(COPIES) if write.delay or not write.seq else set()
                 is_kept_for_copies = write.number in present or self.plan.has("full-copy")
-                write.may_miss |= {"flow"} if is_kept_for_copies else set(COPIES)
+                write.may_miss |= set(FLOWS) if is_kept_for_copies else set(COPIES)
         for view in views:
             self.ledger.cut(view, safe, may_group_lag)
         self.mirror_may_stop = are_streams_apart
@@ -162,9 +167,9 @@ class Trial:
             await writer.repeat_unknown(self.site)
             await waiting_of(self.site, stream)
         await asyncio.gather(*(drain(self.site, self.ledger, stream) for stream in self.writers))
-        if "flow" in self.copies:
+        for flow in self.flows:
             for stream in self.writers:
-                await self.site.api_until(f"CONSUMER.INFO.{stream}.flow~{FLOW}", lambda info: not info["num_pending"] and not info["num_ack_pending"],
+                await self.site.api_until(f"CONSUMER.INFO.{stream}.flow~{flow}", lambda info: not info["num_pending"] and not info["num_ack_pending"],
                                           "the end of the flow's work")
         await patiently(self.compare_settled)
         self.mirror_may_stop = False
@@ -184,15 +189,16 @@ class Trial:
                 self.copies = [other for other in self.copies if other != kind]
                 raise Retry("the mirror was ahead of its origin")
             origins = [views[name] for name in views if kind != "mirror" or name in view.origins]
-            differences += [f"{text} {errors or ''}".strip() for text in copy_differences(plan, ledger, kind, view, origins)]
+            compare = aggregate_differences if kind in AGGREGATES else copy_differences
+            differences += [f"{text} {errors or ''}".strip() for text in compare(plan, ledger, kind, view, origins)]
         if "mirror" in self.copies and sum(kind == "mirror" for kind, _ in copies) < len(views):
             differences.append("the mirror lacks partitions of its origin")
         differences += [text for view in views.values() for text in drained_differences(plan, ledger, view)]
         if differences:
             raise Retry("; ".join(differences))
         for kind, view in copies:
-            for message in view.messages:
-                ledger.writes[message.number].seen_in.add(kind)
+            for number in counted_numbers(view.messages) if kind in AGGREGATES else (message.number for message in view.messages):
+                ledger.writes[number].seen_in.add(kind)
         for message in (letter for view in views.values() for letter in view.letters):
             ledger.writes[message.number].has_letter = True
 

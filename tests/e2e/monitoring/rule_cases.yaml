@@ -22,14 +22,14 @@ tests:
         eval_time: 30m
         exp_samples:
           - { labels: 'ALERTS{alertname="ThebesDiskWillBeFull",alertstate="firing",severity="critical",instance="a"}', value: 1 }
-  - name: a target that is no Thebes does not count as a node
+  - name: a node stays down, and a target that is no Thebes does not count as a node
     interval: 1m
     input_series:
-      - { series: 'up{job="j",instance="a"}', values: 1 0x10 }
+      - { series: 'up{job="j",instance="a"}', values: 1 0x90 }
       - { series: 'thebes_start_time_seconds{job="j",instance="a"}', values: 5 stale }
-      - { series: 'up{job="other",instance="b"}', values: 1 0x10 }
+      - { series: 'up{job="other",instance="b"}', values: 1 0x90 }
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 8m
+        eval_time: 80m
         exp_samples:
           - { labels: 'ALERTS{alertname="ThebesNodeDown",alertstate="firing",severity="critical",job="j",instance="a"}', value: 1 }

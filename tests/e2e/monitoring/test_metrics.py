@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """/metrics, and the dashboard and rules of monitoring/ with a real Prometheus."""
 import asyncio
+import gzip
 import json
 import re
 import time
 import urllib.error
+import urllib.request
 
 import pytest
 import yaml
@@ -110,10 +112,31 @@ def test_the_prefix_of_the_exporter_can_be_changed_and_wrong_parameters_are_refu
     assert {name.partition("_")[0] for name, _, _ in m.samples} == {"nats", "thebes"}
     assert m.value("nats_varz_in_msgs") == 0 and m.value("nats_server_jetstream_disabled") == 1
     assert promtool("check", "metrics", input=m.text) == ""
-    for query in ("prefix=a%0Ab", "prefix=thebes", "prefix=1", "limit=100001", "limit=-1"):
+    for query in ("prefix=a%0Ab", "prefix=thebes", "prefix=1", "limit=100001", "limit=-1", "groups=maybe", "exporter=2"):
         with pytest.raises(urllib.error.HTTPError) as e:
             Scrape(server, f"?{query}")
         assert e.value.code == 400 and query.partition("=")[0] in e.value.read().decode()
+
+
+async def test_a_scrape_can_be_compressed_and_leave_out_the_exporter_and_the_groups(server, nc):
+    await nc.jetstream(timeout=30).add_stream(name="S")
+    await asyncio.gather(*(add_group(nc, "S", f"g{i}") for i in range(150)))
+
+    def names(query):
+        return {name for name, _, _ in Scrape(server, query).samples}
+    every = names("")
+    of_groups = {name for name in every if name.startswith(("thebes_group_", "jetstream_consumer_"))}
+    assert names("?exporter=false") == {name for name in every if name.startswith("thebes_")} != every
+    assert of_groups and names("?groups=false") == every - of_groups
+    assert Scrape(server, "?groups=false&limit=0").value("thebes_omitted_groups") == 0
+
+    def get(query, coding):
+        with urllib.request.urlopen(urllib.request.Request(f"{server.monitoring}/metrics{query}", headers={"Accept-Encoding": coding}), timeout=60) as answer:
+            return answer.headers["Content-Encoding"], answer.read()
+    for query in ("", "?groups=false"):  # only the first is too large for one turn
+        (coding, packed), (no_coding, plain) = get(query, "br, gzip"), get(query, "gzip;q=0")
+        assert (coding, no_coding) == ("gzip", None) and len(packed) < len(plain) / 3
+        assert re.sub(rb" \S+\n", b"\n", gzip.decompress(packed)) == re.sub(rb" \S+\n", b"\n", plain)
 
 
 def test_promtool_accepts_the_rules_and_they_fire_as_intended():
@@ -138,6 +161,11 @@ async def test_prometheus_scrapes_three_nodes_and_every_query_of_the_dashboard_r
             assert m.value("thebes_group_lag") == (1 if is_leader else None) and m.value("thebes_members_online") == 3
             assert m.find("jetstream_stream_last_seq", stream_leader=leader, is_stream_leader=str(is_leader).lower(), cluster="c")
 
+        flow = ["flow", "add", "f", "--from", "in", "--to", "out", "--select", "n = count(*)", "--window", "1m"]
+        for words in (["station", "add", "in"], ["station", "add", "out"], flow, ["backup", tmp_path / "backup"]):
+            code, _, error = await asyncio.to_thread(thebes, *words, "--server", three[0].url(), "--timeout", "30s")
+            assert code == 0, error
+
         def filled(query):
             return re.sub(r"\$(job|instance|station)", ".+", query).replace("$__rate_interval", "1m")
         queries = [filled(target["expr"]) for panel in dashboard["panels"] for target in panel.get("targets", [])]
@@ -146,6 +174,7 @@ async def test_prometheus_scrapes_three_nodes_and_every_query_of_the_dashboard_r
             await publish(js, "s.a", str(time.time()))
             return await asyncio.to_thread(lambda: [query for query in queries if not prometheus.query(query)])
         until(lambda: prometheus.query("count(thebes_start_time_seconds)") == [3], "three targets", pause=0.2)
+        until(lambda: prometheus.query("count(thebes_flow_open_keys)"), "the state of the flow", pause=0.2)
         await eventually(without_data, lambda left: left == [], "data for every query", pause=0.5)
         assert len(queries) > 25 and prometheus.query("sum(scrape_samples_scraped) - count({job='thebes',__name__!~'up|scrape_.*|ALERTS.*'})") == [0]
         for variable in dashboard["templating"]["list"][1:]:
@@ -153,7 +182,8 @@ async def test_prometheus_scrapes_three_nodes_and_every_query_of_the_dashboard_r
             assert prometheus.api(f"label/{label}/values", **{"match[]": series})
 
         rules = [rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]]
-        assert {name for rule in rules for name in re.findall(r"thebes_\w+", rule["expr"])} <= set(prometheus.api("label/__name__/values"))
+        of_connectors = set(re.findall(r"thebes_flow_source_\w+", (ROOT / "docs/reference/metrics.md").read_text()))
+        assert {name for rule in rules for name in re.findall(r"thebes_\w+", rule["expr"])} <= set(prometheus.api("label/__name__/values")) | of_connectors
         three[2].kill()
         until(lambda: prometheus.query('count(ALERTS{alertname=~"ThebesNodeDown|ThebesMemberUnreachable"})') == [3], "the alerts", pause=0.2)
         assert {rule["health"] for group in prometheus.api("rules")["groups"] for rule in group["rules"]} == {"ok"}

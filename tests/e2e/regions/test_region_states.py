@@ -131,8 +131,9 @@ async def test_delayed_messages_that_became_due_behind_a_backlog_come_once(east,
     assert state.get("subjects") == {"s.due": 10}
 
 
-async def test_a_backlog_waits_in_a_file_and_survives_a_lost_connection(east, make_region, link):
-    west = await make_region("west", more="failpoints: true", env={"THEBES_FAILPOINT": "region_spool_on_disk"})
+@pytest.mark.parametrize("key", [pytest.param("", id="plain"), pytest.param("jetstream { key: secret }", id="encrypted", marks=pytest.mark.bulk)])
+async def test_a_backlog_waits_in_a_file_and_survives_a_lost_connection(east, make_region, link, key):
+    west = await make_region("west", more=f"failpoints: true\n{key}", env={"THEBES_FAILPOINT": "region_spool_on_disk"})
     await east.add("s", max_msgs_per_subject=1)
     await west.follow(link)
     link.budget = 0

@@ -188,7 +188,8 @@ async def test_kills_and_power_cuts(run, make_server, connect, tmp_path):
     rng = random.Random(seed)
     cuts = harness.is_thebes() and run % 4 != 3  # the calls of a static Go binary cannot be intercepted, and one run in four only kills
     rig = Rig(tmp_path / "server0" / "store", tmp_path)
-    server = make_server(jetstream=True, env=rig.env() if cuts else {})
+    key = f'jetstream {{ key: "{seed:032}" }}' if harness.is_thebes() and seed % 3 == 0 else None
+    server = make_server(jetstream=True, config=key, env=rig.env() if cuts else {})
     await create(connect, server)
     publishers, worker = make_publishers(), Client("worker", sys.executable, HERE / "worker.py")
     history = []

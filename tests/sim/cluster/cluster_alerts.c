@@ -32,6 +32,11 @@ struct alert_world {
 static void webhook_note_change(struct alert_world *aw, json_t *change)
 {
 	bool is_firing = reply_is(change, "state", "firing"), was_firing = aw->firing_count > aw->resolved_count;
+	if (reply_field(change, "update")) {
+		if (!was_firing && !aw->may_repeat)
+			world_violated(aw->world, "ALERT: a condition grows that is not firing");
+		return;
+	}
 	if (is_firing == was_firing) {
 		if (!aw->may_repeat)
 			world_violated(aw->world, "ALERT: %s is reported twice", reply_text(change, "state"));

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Scenarios with disks that do not fail cleanly: one that hangs, and several with damage in different places. */
 #include "sim/cluster/cluster_world.h"
+#include "sim/sim_store.h"
 
 /* ---- a disk that hangs ---- */
 
@@ -37,7 +38,7 @@ static void file_damage(void *arg, const char *path, uint64_t bytes)
 	uint8_t *content = mem_alloc(bytes + 1);
 	size_t got = 0;
 	if (strstr(path, ".seg") || strstr(path, "/journal/"))
-		(void)!sim_disk_read(d->machine->sim, path, 0, content, bytes, true, &got);
+		(void)!sim_store_read(d->machine->sim, path, 0, content, bytes, true, &got);
 	for (const uint8_t *at = content; (at = memmem(at, got - (size_t)(at - content), d->text.p, d->text.n)); at++) {
 		uint64_t offset = (uint64_t)(at - content), before = RECORD_HEAD_BYTES + BATCH_HEAD_BYTES + 30;
 		bool hits_entry = d->hits_entry && strstr(path, ".seg");

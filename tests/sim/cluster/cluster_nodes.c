@@ -3,6 +3,7 @@
  * has a disk that lost durable data. */
 #include "sim/cluster/cluster_world.h"
 #include "sim/sim_state.h"
+#include "sim/sim_store.h"
 
 /* ---- processes ---- */
 
@@ -40,15 +41,17 @@ static enum err read_conf(void *arg, const char *path, struct buf *out)
 	const struct machine *m = arg;
 	(void)path;
 	buf_printf(out,
-		"server_name: n%u\nlogtime: false\njetstream { store_dir: \"data\"%s }\nmax_payload: 4KB\n"
+		"server_name: n%u\nlogtime: false\njetstream { store_dir: \"data\"%s%s }\nmax_payload: 4KB\n"
 		"journal { slot_size: 256KB, slot_count: 4 }\n"
 		"cluster { listen: 6222, ping_interval: \"2s\", authorization { user: c, password: p }, routes: [",
-		sim_node_index(m->sim), m->world->has_zones ? ", unique_tag: \"zone:\"" : "");
+		sim_node_index(m->sim), sim_store_key_setting(m->world->sim, m->world->bug),
+		m->world->has_zones ? ", unique_tag: \"zone:\"" : "");
 	for (unsigned i = 0; i < m->world->machine_count; i++)
 		buf_printf(out, "\"10.0.0.%u:6222\", ", m->world->first_node + i + 1);
 	buf_printf(out, "] }\nhttp: %d\n", MONITOR_PORT);
 	if (m->world->has_regions) buf_append_str(out, "leafnodes { port: 7422 }\noutbound_allow: [\"10.0.0.0/24\"]\n");
 	if (m->world->has_zones) balance_conf_print(out, m);
+	if (sim_seed(m->world->sim) % 4 == 3) buf_append_str(out, "history { interval: \"1s\" }\n");
 	if (m->world->scrubs) buf_append_str(out, "scrub { interval: \"2s\", rate: 2MB }\n");
 	return OK;
 }

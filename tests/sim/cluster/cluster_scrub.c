@@ -6,6 +6,7 @@
 #include "sim/cluster/cluster_world.h"
 #include "thebes/log_scrub.h"
 #include "thebes/raft_repair.h"
+#include "sim/sim_store.h"
 
 /* ---- texts on disks ---- */
 
@@ -24,7 +25,7 @@ static void file_search(void *arg, const char *path, uint64_t bytes)
 	if (!strstr(path, s->files)) return;
 	uint8_t *content = mem_alloc(bytes + 1);
 	size_t got = 0, n = strlen(s->text);
-	(void)!sim_disk_read(s->machine->sim, path, 0, content, bytes, true, &got);
+	(void)!sim_store_read(s->machine->sim, path, 0, content, bytes, true, &got);
 	for (const uint8_t *at = content; (at = memmem(at, got - (size_t)(at - content), s->text, n)); at++) {
 		uint64_t offset = (uint64_t)(at - content);
 		/* In the head of the entry, if the message is its first one. */

@@ -23,6 +23,7 @@
  *   flows      with --pump 1: two chained flows pass each message of Q0 once, and in order (cluster_flows.c)
  *   balance    with --balance 1 or 2: zones, bounded moves, even leaders, rebuilds, drains, holds (cluster_balance.c)
  *   tier       with --tier 1: a bucket fails, and messages that have left the disks are read, removed and erased (cluster_tiers.c)
+ *   windows    with --pump 1: aggregates count each message once, and write each window once (cluster_windows.c)
  *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
  *   regions    with --regions 1: two clusters switch over and back, planned and unplanned (cluster_regions.c)
  *   alerts     in the same seeds: a webhook is told each begin and end of a lag once (cluster_alerts.c)
@@ -307,6 +308,7 @@ static void audit(struct world *w)
 	for (unsigned i = 0; i < PUBLISHERS; i++) audit_order(w, &w->publishers[i]);
 	for (unsigned i = 0; i < w->machine_count; i++)
 		for (unsigned k = 0; k < STREAMS; k++) audit_replica(w, &w->machines[i], &w->queues[k]);
+	if (w->has_windows && !w->violation[0]) window_world_audit(w);
 }
 
 /* ---- a seed ---- */
@@ -397,20 +399,20 @@ static bool violation_counts(const struct world *w)
 		const char *bug, *violation;
 	} proofs[] = { { "bug_dead_letter_outlives_ack", "BOTH: " }, { "bug_s26_dead_taken", "RETURNED: " },
 		{ "bug_dead_letter_moved_early", "VANISHED: message " }, { "bug_pump_overtakes", "PUMP: " },
-		{ "bug_flow_acks_early", "FLOW LOST: " }, { "bug_flow_replans_unsettled", "FLOW DOUBLED: " },
-		{ "bug_region_position_apart", "REGION APART: " }, { "bug_region_origin_by_name", "REGION MIXED: " },
-		{ "bug_region_floor_unbounded", "REGION AHEAD: " }, { "bug_region_stores_each_chunk", "REGION TORN: " },
-		{ "bug_region_promotes_undrained", "REGION " }, { "bug_mirror_closes_gaps", "MIRROR: " },
-		{ "bug_copy_takes_job", "MIRROR: " }, { "bug_alert_state_unsaved", "ALERT: " },
-		{ "bug_rebuild_without_leader", "ABANDONED: " }, { "bug_rebuild_at_once", "EARLY: " },
-		{ "bug_zones_ignored", "ZONES: " }, { "bug_moves_unbounded", "MOVES: " },
-		{ "bug_hold_ignored", "HOLD: " }, { "bug_drain_ends_early", "DRAIN: " },
-		{ "bug_tier_key_reused", "TIER OVERWRITTEN: " }, { "bug_tier_released_early", "TIER MISSING: " },
-		{ "bug_tier_deletes_unknown", "TIER MISSING: " }, { "bug_tier_deletes_first", "TIER MISSING: " },
-		{ "bug_tier_counted_twice", "TIER LOST: " }, { "bug_tier_erase_skipped", "TIER NOT ERASED: " },
-		{ "bug_tier_retired_forgotten", "TIER LEAKED: " }, { "bug_tier_unknown_deleted", "TIER SHARED: " },
-		{ "bug_tier_inherited_deleted", "TIER SHARED: " }, { "bug_s27_finding_forgotten", "FORGOTTEN: " },
-		{ "bug_tier_foreign_deleted", "TIER FOREIGN: " },
+		{ "bug_window_folds_repeats", "WINDOW DOUBLED: " }, { "bug_flow_acks_early", "FLOW LOST: " },
+		{ "bug_flow_replans_unsettled", "FLOW DOUBLED: " }, { "bug_region_position_apart", "REGION APART: " },
+		{ "bug_region_origin_by_name", "REGION MIXED: " }, { "bug_region_floor_unbounded", "REGION AHEAD: " },
+		{ "bug_region_stores_each_chunk", "REGION TORN: " }, { "bug_region_promotes_undrained", "REGION " },
+		{ "bug_mirror_closes_gaps", "MIRROR: " }, { "bug_copy_takes_job", "MIRROR: " },
+		{ "bug_alert_state_unsaved", "ALERT: " }, { "bug_rebuild_without_leader", "ABANDONED: " },
+		{ "bug_rebuild_at_once", "EARLY: " }, { "bug_zones_ignored", "ZONES: " },
+		{ "bug_moves_unbounded", "MOVES: " }, { "bug_hold_ignored", "HOLD: " },
+		{ "bug_drain_ends_early", "DRAIN: " }, { "bug_tier_key_reused", "TIER OVERWRITTEN: " },
+		{ "bug_tier_released_early", "TIER MISSING: " }, { "bug_tier_deletes_unknown", "TIER MISSING: " },
+		{ "bug_tier_deletes_first", "TIER MISSING: " }, { "bug_tier_counted_twice", "TIER LOST: " },
+		{ "bug_tier_erase_skipped", "TIER NOT ERASED: " }, { "bug_tier_retired_forgotten", "TIER LEAKED: " },
+		{ "bug_tier_unknown_deleted", "TIER SHARED: " }, { "bug_tier_inherited_deleted", "TIER SHARED: " },
+		{ "bug_s27_finding_forgotten", "FORGOTTEN: " }, { "bug_tier_foreign_deleted", "TIER FOREIGN: " },
 		{ "bug_dead_letter_copy_unconfirmed", "UNCOPIED: F lacks " } };
 	for (size_t i = 0; w->bug && i < COUNT_OF(proofs); i++)
 		if (strcmp(w->bug, proofs[i].bug) == 0)
@@ -459,6 +461,8 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	else
 		scenario_run(w, b->variant ? (enum scenario)b->variant : scenarios[seed % COUNT_OF(scenarios)]);
 	if (w->pump && (!w->bug || strstr(w->bug, "_flow_"))) w->flows = flow_world_new(w);
+	w->has_windows = w->pump && (!w->bug || strstr(w->bug, "bug_window_"));
+	if (w->has_windows) window_world_create(w);
 	if (w->pump && (!w->bug || strcmp(w->bug, "bug_alert_state_unsaved") == 0)) w->alerts = alert_world_new(w);
 	if (!b->variant || b->variant == SCENARIO_DEAD_LETTERS || b->variant == SCENARIO_WRITERS || w->pump || w->tier)
 		world_run(w, b->variant == SCENARIO_TIER_BRIEF ? FAULTS_NS / 3 : FAULTS_NS, true);
@@ -543,6 +547,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_tier_inherited_deleted", 10, SCENARIO_TIER_BRIEF },
 	{ "bug_tier_foreign_deleted", 3, SCENARIO_TIER_BRIEF },
 	{ "bug_pump_overtakes", 10, SCENARIO_PUMP },
+	{ "bug_window_folds_repeats", 10, SCENARIO_PUMP },
 	{ "bug_flow_acks_early", 10, SCENARIO_PUMP },
 	{ "bug_flow_replans_unsettled", 10, SCENARIO_PUMP },
 	{ "bug_region_position_apart", 2, SCENARIO_REGIONS },
@@ -597,6 +602,7 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 	if (strcmp(name, "--pump") == 0 && value == 1) {
 		static const struct batch_floor pump_floors[] = { { "output of the pump", 200 },
 			{ "object of the pump changed", 1 }, { "output of a flow", 200 }, { "flow changed", 3 },
+			{ "input of an aggregate", 200 }, { "input refused by an aggregate", 10 },
 			{ "mirrored message", 100 }, { "alert about lag", 1 } };
 		b->variant = SCENARIO_PUMP;
 		b->floors = pump_floors;

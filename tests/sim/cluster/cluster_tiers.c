@@ -5,12 +5,18 @@
  *   at any time   no key is written twice; every object of the newest manifest exists; another cluster's objects stay;
  *                 a get returns the right message, and "not found" only for one that may be removed
  *   in the end    every replica reads what retention has to keep; the bucket has only the objects of T's manifest, and no
- *                 securely deleted message */
+ *                 securely deleted message
+ *
+ * With one seed in three, the client also gives the tier encryption keys, changes and removes them. */
 #include "sim/cluster/cluster_bucket.h"
+
+#include "format.h"
+#include "thebes/json.h"
 
 #define REQUEST_NS SECONDS(4)
 #define FOREIGN_KEY SLICE("t/00000000000000000000000000000000/9-1/0/00000000000000000001-00000000000000000009-1-1")
 enum { TIER_SEQS_MAX = 20000, KEPT_MSGS = 2500, BURST = 4, PAYLOAD_BYTES = 24, LOCAL_BYTES = 16384, PEER_INDEX = 170 };
+enum { KEY_COUNT = 4 };
 enum erasure_state { NOT_ERASED, MAY_BE_ERASED, IS_ERASED };
 
 struct tier_world {
@@ -157,6 +163,35 @@ static void client_publish_burst(struct tier_world *tw)
 	}
 }
 
+/* The number KEY_COUNT stands for no key. */
+static json_t *key_fields_new(uint64_t number)
+{
+	return json_pack(
+		"{s:o}", "encryption_key", number < KEY_COUNT ? json_sprintf("%032u", (unsigned)number) : json_null());
+}
+
+static void client_on_key_changed(struct peer_call *call, const struct wire_op *op)
+{
+	struct tier_world *tw = call->a;
+	tw->others--;
+	if (answer_code(op) == 0) sim_count(tw->bucket.world->sim, "tier: key changed");
+}
+
+static void client_change_key(struct tier_world *tw)
+{
+	json_t *fields = key_fields_new(sim_below(tw->bucket.world->sim, KEY_COUNT + 1));
+	json_t *root = json_pack("{s:o}", "fields", fields);
+	struct buf body = { 0 };
+	reply_set(fields, "url", json_string("s3://lake/t"));
+	reply_set(fields, "endpoint", json_sprintf("http://%s:%d", sim_node_host(tw->bucket.machine), BUCKET_PORT));
+	(void)json_dump_append(&body, root, JSON_COMPACT);
+	(void)client_call(
+		tw, "$JS.API.THEBES.OBJECT.PUT.tier.cold", SLICE_NULL, buf_slice(&body), client_on_key_changed);
+	tw->others++;
+	buf_deinit(&body);
+	json_decref(root);
+}
+
 static bool seq_may_be_removed(const struct tier_world *tw, uint64_t seq)
 {
 	return tw->erasure[seq] != NOT_ERASED || seq + KEPT_MSGS <= tw->sent;
@@ -262,6 +297,8 @@ void tier_world_step(struct tier_world *tw)
 	if (!tw->client.has_greeted) return;
 	if (tw->publishes == 0 && tw->acked < TIER_SEQS_MAX) client_publish_burst(tw);
 	if (tw->others < 8 && tw->acked && !w->is_ending && sim_chance(w->sim, PPM / 8)) client_ask_about_one(tw);
+	bool has_keys = !w->bug && sim_seed(w->sim) % 3 == 1;
+	if (has_keys && tw->others < 8 && !w->is_ending && sim_chance(w->sim, PPM / 200)) client_change_key(tw);
 	if (tw->others < 8 && !tw->is_tx_deleted && now >= tw->tx_deletion_ns) {
 		(void)client_call(tw, "$JS.API.STREAM.DELETE.TX", SLICE_NULL, SLICE_NULL, client_on_tx_deleted);
 		tw->others++;
@@ -295,6 +332,38 @@ static bool bucket_has_message(const struct bucket *b, uint64_t seq)
 	return false;
 }
 
+/* Opens the object of the sequence with each key. Objects are so small that they have one part. */
+static bool bucket_has_encrypted_message(const struct bucket *b, const struct stream *s, uint64_t seq)
+{
+	const struct tier_object *o = stream_tier_object_from(s, seq);
+	struct tier_cipher cipher = { 0 };
+	struct tier_state state;
+	uint8_t bytes[PAYLOAD_BYTES];
+	bool is_found = false;
+	if (!o || o->first > seq) return false;
+	stream_tier_state(s, &state);
+	buf_append_slice(&cipher.path, slice_from(state.folder, strlen("lake/")));
+	tier_name_print(&cipher.path, o);
+	const struct bucket_object *stored = bucket_find(b, buf_slice(&cipher.path));
+	struct tier_row *row = stored ? tier_head_parse(buf_slice(&stored->bytes), o) : NULL;
+	struct tier_part *part = NULL;
+	for (uint64_t number = 0; row && row->is_encrypted && !part; number++) {
+		ASSERT(number < KEY_COUNT);
+		json_t *fields = key_fields_new(number);
+		(void)tier_keys_parse(&cipher.keys, fields);
+		part = tier_part_decode(row, slice_from(buf_slice(&stored->bytes), row->offset), &cipher);
+		tier_keys_deinit(&cipher.keys);
+		json_decref(fields);
+	}
+	if (part) {
+		is_found = memmem(part->body.p, part->body.n, payload_of(seq, bytes).p, PAYLOAD_BYTES) != NULL;
+		tier_part_unref(part);
+	}
+	mem_free(row);
+	tier_cipher_deinit(&cipher);
+	return is_found;
+}
+
 static bool tier_lacks_order(struct world *w, struct buf *what)
 {
 	struct tier_world *tw = w->tier;
@@ -309,7 +378,8 @@ static bool tier_lacks_order(struct world *w, struct buf *what)
 	else if (state.kept_count || state.retired_count > TIER_RETIRED_MAX / 2)
 		buf_append_str(what, "TIER LEAKED: T reports objects that it has not deleted");
 	for (uint64_t seq = 1; seq <= tw->acked && !what->n; seq++)
-		if (tw->erasure[seq] == IS_ERASED && bucket_has_message(&tw->bucket, seq))
+		if (tw->erasure[seq] == IS_ERASED &&
+			(bucket_has_message(&tw->bucket, seq) || bucket_has_encrypted_message(&tw->bucket, s, seq)))
 			buf_printf(what, "TIER NOT ERASED: sequence %llu", (unsigned long long)seq);
 	for (unsigned i = 0; i < w->machine_count && !what->n; i++) {
 		const struct stream *other = replica_of(&w->machines[i], "T");

@@ -78,6 +78,7 @@ struct world {
 	struct schema_world *schemas;     /* owned; NULL until the stream V exists */
 	struct user_world *users;         /* owned; NULL in seeds without stored users */
 	bool has_tasks;                   /* its nodes know the task of cluster_pump.c */
+	bool has_windows;                 /* of cluster_windows.c */
 	struct pump_world *pump;          /* owned; NULL until the stream P exists */
 	struct flow_world *flows;         /* owned; NULL in seeds without flows */
 	struct alert_world *alerts;       /* owned; NULL in seeds without alerts */
@@ -225,6 +226,11 @@ uint64_t pump_world_outputs(const struct world *w, bool only_mirrored); /* that 
 struct flow_world *flow_world_new(struct world *w);
 void flow_world_step(struct flow_world *fw);
 void flow_world_audit(struct flow_world *fw);
+
+/* ---- cluster_windows.c ---- */
+
+void window_world_create(struct world *w); /* when P exists */
+void window_world_audit(struct world *w);  /* the last audit, because it moves the clocks */
 
 /* ---- cluster_mirrors.c ---- */
 

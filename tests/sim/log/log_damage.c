@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "sim/log/log_sim.h"
+#include "sim/sim_store.h"
 
 bool damage_excuses(const struct world *w, unsigned at)
 {
@@ -173,7 +174,7 @@ static void audit_slot(struct world *w, struct audit *a, struct block_key key, u
 	struct buf bytes = { 0 };
 	size_t got = 0;
 	slot_path(w, slot, path, sizeof path);
-	if (sim_disk_read(w->node, path, 0, buf_reserve(&bytes, w->log.slot_bytes), w->log.slot_bytes, true, &got) !=
+	if (sim_store_read(w->node, path, 0, buf_reserve(&bytes, w->log.slot_bytes), w->log.slot_bytes, true, &got) !=
 		OK)
 		got = 0;
 	key.use = got >= BLOCK_HEAD_BYTES ? block_head_use(bytes.p) : 0;
@@ -268,6 +269,7 @@ static void level_up(struct world *w)
 	uint8_t bytes[BLOCK_HEAD_BYTES], seen[BLOCK_HEAD_BYTES];
 	size_t got = 0;
 	struct block_head h;
+	if (w->log.key) return; /* head_change flips plain bits */
 	if (audit_run(w, &a) && audit_key(w, &key)) {
 		const struct audit_block *b = &a.blocks[a.count - 1];
 		slot_path(w, b->slot, w->newer_path, sizeof w->newer_path);

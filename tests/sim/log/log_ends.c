@@ -3,6 +3,7 @@
  * histories cover the difficult cases. It reads the fields of the log and the disk. */
 #include "sim/log/log_sim.h"
 #include "checkpoint/checkpoint.h"
+#include "sim/sim_store.h"
 
 /* ---- in which step of a checkpoint ---- */
 
@@ -44,7 +45,7 @@ static bool in_flight_is_safe(const struct actor *a)
 	struct buf device = { 0 };
 	slot_path(a->world, (uint32_t)((b->use - 1) % a->log->journal.slot_count), path, sizeof path);
 	enum err e =
-		sim_disk_read(a->world->node, path, b->offset, buf_reserve(&device, b->bytes), b->bytes, true, &got);
+		sim_store_read(a->world->node, path, b->offset, buf_reserve(&device, b->bytes), b->bytes, true, &got);
 	bool is_safe = e == OK && got == b->bytes && memcmp(device.p, b->p, b->bytes) == 0;
 	buf_deinit(&device);
 	return is_safe;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "sim/log/log_sim.h"
+#include "sim/sim_store.h"
 
 /* The limits in virtual time for expected events. */
 #define WEDGE_NS SECONDS(120)
@@ -119,6 +120,12 @@ static void world_boot(struct world *w)
 	if (!w->is_draining && w->boots && world_chance(w, 15)) {
 		uint64_t calls = 1 + world_below(w, 80);
 		sim_disk_crash_at(w->node, calls, SIM_SOMETIME, world_chance(w, 50) ? SIM_KILL : SIM_POWER);
+	}
+	if (sim_store_has_key(w->sim, w->options.bug)) {
+		bool is_other = w->boots % 4 >= 2; /* every second start is a rotation */
+		w->log.key = is_other ? SIM_STORE_OTHER_KEY : SIM_STORE_KEY;
+		w->log.previous_key = is_other ? SIM_STORE_KEY : SIM_STORE_OTHER_KEY;
+		world_count(w, "log start with a key");
 	}
 	note(w, "boot %u", w->boots);
 	w->boots++;

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "log_internal.h"
+#include "sim/sim_store.h"
 
 /* ---- crashes ---- */
 
@@ -177,7 +178,7 @@ bool faults_flip(struct world *w, char *where, size_t room)
 	for (unsigned tries = 0; tries < 20; tries++) {
 		at = sim_below(w->s, v.bytes);
 		bool is_used = false;
-		if (sim_disk_read(w->n, v.path, at & ~(uint64_t)511, around, sizeof around, true, &got) != OK)
+		if (sim_store_read(w->n, v.path, at & ~(uint64_t)511, around, sizeof around, true, &got) != OK)
 			return false;
 		for (size_t i = 0; i < got; i++) is_used |= around[i] != 0;
 		if (is_used) break;
@@ -237,7 +238,7 @@ static void hit_file(void *arg, const char *path, uint64_t bytes)
 	struct hit *h = arg;
 	size_t got = 0;
 	buf_clear(&h->file);
-	if (sim_disk_read(h->w->n, path, 0, buf_reserve(&h->file, bytes + 1), bytes, false, &got) != OK) return;
+	if (sim_store_read(h->w->n, path, 0, buf_reserve(&h->file, bytes + 1), bytes, false, &got) != OK) return;
 	h->file.n = got;
 	for (const uint8_t *p = h->file.p;
 		(p = memmem(p, got - (size_t)(p - h->file.p), h->needle.p, h->needle.n)) != NULL; p++) {
@@ -296,7 +297,7 @@ static void note_file(void *arg, const char *path, uint64_t bytes)
 	struct entry_head head;
 	struct slice body;
 	size_t got = 0;
-	if (sim_disk_read(w->n, path, 0, buf_reserve(&file, bytes + 1), bytes, false, &got) == OK) file.n = got;
+	if (sim_store_read(w->n, path, 0, buf_reserve(&file, bytes + 1), bytes, false, &got) == OK) file.n = got;
 	for (size_t i = 0; i + ENTRY_HEAD_BYTES <= file.n; i += 8) {
 		struct slice in = slice_from(buf_slice(&file), i);
 		if (entry_next(&in, &head, &body) == OK && head.kind == ENTRY_COMMAND) note_entries(w, &head, body);
@@ -319,7 +320,7 @@ static void catalogue_file(void *arg, const char *path, uint64_t bytes)
 	struct entry_head head;
 	struct slice body;
 	size_t got = 0;
-	if (sim_disk_read(h->w->n, path, 0, buf_reserve(&file, bytes + 1), bytes, false, &got) == OK) file.n = got;
+	if (sim_store_read(h->w->n, path, 0, buf_reserve(&file, bytes + 1), bytes, false, &got) == OK) file.n = got;
 	for (size_t i = 0; i + ENTRY_HEAD_BYTES <= file.n; i += 8) {
 		struct slice in = slice_from(buf_slice(&file), i);
 		bool is_its = entry_next(&in, &head, &body) == OK && head.group == CATALOGUE_GROUP &&

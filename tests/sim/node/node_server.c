@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "sim/sim_state.h"
+#include "sim/sim_store.h"
 
 struct server {
 	struct world *w;
@@ -59,8 +60,10 @@ static enum err read_conf(void *arg, const char *path, struct buf *out)
 	(void)path;
 	buf_printf(out,
 		"port: 4222\nserver_name: sim\nlogtime: false\ndebug: %s\nping_interval: \"30s\"\n"
-		"jetstream { store_dir: \"data\" }\njournal { slot_size: %llu, slot_count: %u }\n",
-		w->is_traced ? "true" : "false", (unsigned long long)w->slot_bytes, w->slot_count);
+		"jetstream { store_dir: \"data\"%s }\njournal { slot_size: %llu, slot_count: %u }\n",
+		w->is_traced ? "true" : "false", sim_store_key_setting(w->s, w->bug), (unsigned long long)w->slot_bytes,
+		w->slot_count);
+	if (sim_seed(w->s) % 4 == 3) buf_append_str(out, "history { interval: \"100ms\" }\n"); /* saves meet faults */
 	return OK;
 }
 

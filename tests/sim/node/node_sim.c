@@ -18,6 +18,7 @@
 
 #include "sim/node/node_world.h"
 #include "sim/sim_batch.h"
+#include "sim/sim_store.h"
 
 /* ---- running the world ---- */
 
@@ -296,7 +297,7 @@ static void look_into(void *arg, const char *path, uint64_t bytes)
 	struct erased_look *k = arg;
 	size_t got = 0;
 	buf_clear(&k->file);
-	if (sim_disk_read(k->w->n, path, 0, buf_reserve(&k->file, bytes + 1), bytes, false, &got) != OK) return;
+	if (sim_store_read(k->w->n, path, 0, buf_reserve(&k->file, bytes + 1), bytes, false, &got) != OK) return;
 	for (size_t at = 0; at < k->needles.n; at += ERASE_NEEDLE)
 		if (memmem(k->file.p, got, k->needles.p + at, ERASE_NEEDLE))
 			(void)snprintf(k->found, sizeof k->found, "%.*s in %s", ERASE_NEEDLE, k->needles.p + at, path);

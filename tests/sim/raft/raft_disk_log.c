@@ -7,6 +7,7 @@
 
 #include "sim/raft/raft_disk.h"
 #include "sim/sim_state.h"
+#include "sim/sim_store.h"
 
 enum { BLOCK_HEAD_BYTES = 64, BLOCK_ALIGN = 4096 };
 static const uint32_t BLOCK_MAGIC = 0x4b4c4254; /* "TBLK", docs/internals/STORAGE.md#block */
@@ -40,6 +41,7 @@ void raft_disk_options(const struct raft_machine *m, struct log_options *o)
 		.space_low_bytes = 256 * KIB,
 		.space_none_bytes = 128 * KIB,
 		.state = &state_sim,
+		.key = sim_store_has_key(m->world->s, m->world->bug) ? SIM_STORE_KEY : NULL,
 	};
 }
 
@@ -95,7 +97,7 @@ static void block_each(void *arg, const char *path, uint64_t bytes)
 	for (uint64_t at = 0; at + BLOCK_HEAD_BYTES <= bytes; at += BLOCK_ALIGN) {
 		uint8_t head[BLOCK_HEAD_BYTES];
 		size_t got = 0;
-		if (sim_disk_read(b->m->n, path, at, head, sizeof head, true, &got) != OK || got < sizeof head)
+		if (sim_store_read(b->m->n, path, at, head, sizeof head, true, &got) != OK || got < sizeof head)
 			continue;
 		if (le32_get(head) != BLOCK_MAGIC) continue;
 		uint64_t number = le64_get(head + 16);
@@ -132,7 +134,7 @@ static void flip_each(void *arg, const char *path, uint64_t bytes)
 	for (uint64_t at = 0; at + BLOCK_HEAD_BYTES <= bytes; at += BLOCK_ALIGN) {
 		uint8_t head[BLOCK_HEAD_BYTES];
 		size_t got = 0;
-		if (sim_disk_read(b->m->n, path, at, head, sizeof head, true, &got) != OK || got < sizeof head)
+		if (sim_store_read(b->m->n, path, at, head, sizeof head, true, &got) != OK || got < sizeof head)
 			continue;
 		uint64_t number = le64_get(head + 16);
 		if (le32_get(head) == BLOCK_MAGIC && number >= b->below && number < b->newest)

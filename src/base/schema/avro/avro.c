@@ -55,8 +55,10 @@ static bool avro_decode(const void *compiled, void *tape, struct slice document,
 	const struct avro_type *binary_type;
 	bool is_valid = avro_validate_with(compiled, tape, document, printer->budget, error, &binary_type);
 	json_tape_trim(tape);
-	return is_valid &&
-	       (binary_type ? avro_print_binary(binary_type, document, printer) : printer_raw(printer, document));
+	const struct avro_type *root = ((const struct avro_schema *)compiled)->root;
+	const struct avro_type *wanted = printer->is_for_program && binary_type != root ? root : NULL;
+	return is_valid && (binary_type ? avro_print_binary(binary_type, wanted, document, printer)
+					: printer_raw(printer, document));
 }
 
 /* ---- earlier versions ---- */

@@ -76,11 +76,18 @@ void avro_free(void *program);
 bool avro_is_compatible(const void *older, const void *newer, struct schema_error *error);
 /* The same within a budget, and without an error. */
 bool avro_can_read(const struct avro_schema *reader, const struct avro_schema *writer, struct schema_budget *budget);
+/* Return the type or branch of `reader` that takes a value of `writer`, which is no union; and the field of the record
+ * `writer` that a reader's field takes. NULL: there is none. */
+const struct avro_type *avro_reading_type(
+	const struct avro_type *writer, const struct avro_type *reader, struct schema_budget *budget);
+const struct avro_field *avro_written_field(
+	const struct avro_type *writer, const struct avro_field *field, struct schema_budget *budget);
 
 bool avro_check_binary(
 	const struct avro_type *type, struct slice document, struct schema_budget *budget, struct schema_error *error);
-/* Prints a datum that avro_check_binary has accepted. */
-bool avro_print_binary(const struct avro_type *type, struct slice document, struct json_printer *printer);
+/* Prints a datum that avro_check_binary has accepted, with the field names and defaults of `wanted`, which may be NULL. */
+bool avro_print_binary(const struct avro_type *type, const struct avro_type *wanted, struct slice document,
+	struct json_printer *printer);
 /* The path of the error is relative to `value`. */
 bool avro_check_json(const struct avro_type *type, const struct json_value *value, struct schema_budget *budget,
 	struct schema_error *error);

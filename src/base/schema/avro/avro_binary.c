@@ -162,7 +162,8 @@ bool avro_check_binary(
 
 enum { DECIMAL_BYTES_MAX = 32, DECIMAL_DIGITS_MAX = 80, COST_DECIMAL = 10000 };
 
-static bool avro_print_value(struct avro_reader *reader, const struct avro_type *type, struct json_printer *p);
+static bool avro_print_value(struct avro_reader *reader, const struct avro_type *type, const struct avro_type *wanted,
+	struct json_printer *p);
 
 /* The bytes are a big-endian two's complement number, which is divided by ten for each digit. */
 static bool avro_print_decimal(struct json_printer *p, struct slice bytes, size_t scale)
@@ -196,7 +197,8 @@ static bool avro_print_bytes(struct json_printer *p, const struct avro_type *typ
 	return is_decimal ? avro_print_decimal(p, bytes, (size_t)type->scale) : printer_base64(p, bytes);
 }
 
-static bool avro_print_blocks(struct avro_reader *reader, const struct avro_type *type, struct json_printer *p)
+static bool avro_print_blocks(struct avro_reader *reader, const struct avro_type *type, const struct avro_type *wanted,
+	struct json_printer *p)
 {
 	bool is_map = type->kind == AVRO_MAP;
 	int64_t count, size;
@@ -208,7 +210,8 @@ static bool avro_print_blocks(struct avro_reader *reader, const struct avro_type
 		for (int64_t left = count < 0 ? -count : count; left > 0; left--) {
 			bool has_begun =
 				is_map ? avro_read_sized(reader, &key) && printer_key(p, key) : printer_separate(p);
-			if (!has_begun || !avro_print_value(reader, type->element, p)) return false;
+			if (!has_begun || !avro_print_value(reader, type->element, wanted ? wanted->element : NULL, p))
+				return false;
 		}
 	}
 	return false;
@@ -218,15 +221,42 @@ static bool avro_print_record(struct avro_reader *reader, const struct avro_type
 {
 	if (!printer_raw(p, SLICE("{"))) return false;
 	for (const struct avro_field *field = type->fields; field < type->fields + type->count; field++)
-		if (!printer_key(p, json_value_text(field->name)) || !avro_print_value(reader, field->type, p))
+		if (!printer_key(p, json_value_text(field->name)) || !avro_print_value(reader, field->type, NULL, p))
 			return false;
 	return printer_raw(p, SLICE("}"));
 }
 
-static bool avro_print_value(struct avro_reader *reader, const struct avro_type *type, struct json_printer *p)
+/* Prints the fields of `wanted`, from a record that an earlier version has written. */
+static bool avro_print_resolved(struct avro_reader *reader, const struct avro_type *type,
+	const struct avro_type *wanted, struct json_printer *p)
+{
+	struct slice *starts = mem_alloc((type->count + 1) * sizeof *starts);
+	bool is_good = printer_raw(p, SLICE("{"));
+	for (uint32_t i = 0; is_good && i < type->count; i++) {
+		starts[i] = reader->rest;
+		is_good = avro_read_value(reader, type->fields[i].type);
+	}
+	const struct slice end = reader->rest;
+	for (uint32_t i = 0; is_good && i < wanted->count; i++) {
+		const struct avro_field *field = &wanted->fields[i],
+					*written = avro_written_field(type, field, p->budget);
+		if (!written && !field->default_value) continue;
+		if (written) reader->rest = starts[written - type->fields];
+		is_good = printer_key(p, json_value_text(field->name)) &&
+			  (written ? avro_print_value(reader, written->type, field->type, p)
+				   : printer_value(p, field->default_value));
+	}
+	reader->rest = end;
+	mem_free(starts);
+	return is_good && printer_raw(p, SLICE("}"));
+}
+
+static bool avro_print_value(struct avro_reader *reader, const struct avro_type *type, const struct avro_type *wanted,
+	struct json_printer *p)
 {
 	int64_t integer;
 	struct slice bytes;
+	if (wanted && type->kind != AVRO_UNION) wanted = avro_reading_type(type, wanted, p->budget);
 	switch (type->kind) {
 	case AVRO_NULL: return printer_raw(p, SLICE("null"));
 	case AVRO_BOOLEAN:
@@ -243,17 +273,23 @@ static bool avro_print_value(struct avro_reader *reader, const struct avro_type 
 		return avro_read_index(reader, type, &integer) &&
 		       printer_text(p, json_value_text(type->symbols + integer));
 	case AVRO_UNION:
-		return avro_read_index(reader, type, &integer) && avro_print_value(reader, type->branches[integer], p);
+		return avro_read_index(reader, type, &integer) &&
+		       avro_print_value(reader, type->branches[integer], wanted, p);
 	case AVRO_ARRAY:
-	case AVRO_MAP: return avro_print_blocks(reader, type, p);
-	case AVRO_RECORD: return avro_print_record(reader, type, p);
+	case AVRO_MAP: return avro_print_blocks(reader, type, wanted, p);
+	case AVRO_RECORD:
+		return wanted ? avro_print_resolved(reader, type, wanted, p) : avro_print_record(reader, type, p);
 	}
 	UNREACHABLE();
 }
 
-bool avro_print_binary(const struct avro_type *type, struct slice document, struct json_printer *printer)
+bool avro_print_binary(const struct avro_type *type, const struct avro_type *wanted, struct slice document,
+	struct json_printer *printer)
 {
 	struct schema_error ignored;
-	struct avro_reader reader = { .rest = document, .budget = printer->budget, .error = &ignored };
-	return avro_print_value(&reader, type, printer);
+	schema_error_clear(&ignored);
+	struct avro_reader reader = {
+		.rest = document, .budget = printer->budget, .error = &ignored, .values_left = UINT64_MAX
+	};
+	return avro_print_value(&reader, type, wanted, printer);
 }

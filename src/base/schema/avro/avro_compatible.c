@@ -134,6 +134,24 @@ static bool avro_resolve(struct avro_resolution *check, const struct avro_type *
 	return is_readable;
 }
 
+const struct avro_type *avro_reading_type(
+	const struct avro_type *writer, const struct avro_type *reader, struct schema_budget *budget)
+{
+	struct avro_resolution check = { .budget = *budget };
+	if (reader->kind == AVRO_UNION) reader = avro_select_branch(&check, writer, reader);
+	*budget = check.budget;
+	return reader && reader->kind == writer->kind ? reader : NULL;
+}
+
+const struct avro_field *avro_written_field(
+	const struct avro_type *writer, const struct avro_field *field, struct schema_budget *budget)
+{
+	struct avro_resolution check = { .budget = *budget };
+	const struct avro_field *written = avro_writer_field(&check, writer, field);
+	*budget = check.budget;
+	return written;
+}
+
 bool avro_can_read(const struct avro_schema *reader, const struct avro_schema *writer, struct schema_budget *budget)
 {
 	struct schema_error ignored = { 0 };

@@ -5,10 +5,13 @@
 
 #include "schema_impl.h"
 
+enum { PRINTER_BYTE_COST = 6 };
+
 struct json_printer {
 	struct buf *out;              /* borrowed */
 	size_t end;                   /* the output is full when it is longer; bytes from here on may be wrong */
 	struct schema_budget *budget; /* borrowed */
+	bool is_for_program;          /* schema_read */
 };
 static inline bool printer_is_full(const struct json_printer *p) { return p->out->n > p->end; }
 
@@ -17,6 +20,7 @@ bool printer_separate(struct json_printer *p);               /* a comma, unless 
 bool printer_key(struct json_printer *p, struct slice name); /* with its comma and its colon */
 bool printer_text(struct json_printer *p, struct slice text);
 bool printer_base64(struct json_printer *p, struct slice bytes);
+bool printer_value(struct json_printer *p, const struct json_value *value);
 bool printer_integer(struct json_printer *p, uint64_t bits, bool is_signed);
 /* Prints a little-endian float or double with as many digits as identify it; "NaN" and "Infinity" are strings. */
 bool printer_real(struct json_printer *p, struct slice bytes);

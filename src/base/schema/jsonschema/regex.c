@@ -92,7 +92,7 @@ static pcre2_code *regex_compile_with(
 {
 	options |= PCRE2_UTF | PCRE2_DOLLAR_ENDONLY | PCRE2_MATCH_UNSET_BACKREF | PCRE2_ALLOW_EMPTY_CLASS |
 		   PCRE2_NEVER_BACKSLASH_C | PCRE2_AUTO_CALLOUT;
-	if (!translation->has_backreference) options |= PCRE2_NO_AUTO_CAPTURE;
+	if (!translation->has_backreference && !translation->is_capturing) options |= PCRE2_NO_AUTO_CAPTURE;
 	pcre2_compile_context *context = pcre2_compile_context_create(NULL);
 	ASSERT(context);
 	pcre2_set_compile_extra_options(context, PCRE2_EXTRA_ALT_BSUX | PCRE2_EXTRA_ALLOW_SURROGATE_ESCAPES);
@@ -142,13 +142,15 @@ static struct regex *regex_of_code(pcre2_code *code, struct slice pattern, struc
 	return NULL;
 }
 
-struct regex *regex_new(struct slice pattern, struct schema_budget *budget, struct schema_error *error)
+static struct regex *regex_make(
+	struct slice pattern, bool is_capturing, struct schema_budget *budget, struct schema_error *error)
 {
 	if (pattern.n > REGEX_BYTES_MAX) {
 		schema_error_set(error, "the regular expression is longer than %d bytes", REGEX_BYTES_MAX);
 		return NULL;
 	}
 	struct regex_translation translation = { 0 };
+	translation.is_capturing = is_capturing;
 	pcre2_code *code = NULL;
 	if (regex_translate(pattern, &translation, error) &&
 		schema_budget_spend(budget, COST_COMPILE + COST_PATTERN_BYTE * translation.text.n +
@@ -157,6 +159,16 @@ struct regex *regex_new(struct slice pattern, struct schema_budget *budget, stru
 	struct regex *regex = code ? regex_of_code(code, buf_slice(&translation.text), budget) : NULL;
 	buf_deinit(&translation.text);
 	return regex;
+}
+
+struct regex *regex_new(struct slice pattern, struct schema_budget *budget, struct schema_error *error)
+{
+	return regex_make(pattern, false, budget, error);
+}
+
+struct regex *regex_new_capturing(struct slice pattern, struct schema_budget *budget, struct schema_error *error)
+{
+	return regex_make(pattern, true, budget, error);
 }
 
 void regex_free(struct regex *regex)
@@ -207,7 +219,7 @@ static struct regex_matcher *regex_matcher_new(void)
 {
 	struct regex_matcher *matcher = NEW(struct regex_matcher);
 	pcre2_general_context *allocator = pcre2_general_context_create(regex_on_alloc, regex_on_free, matcher);
-	matcher->data = pcre2_match_data_create(1, allocator);
+	matcher->data = pcre2_match_data_create(REGEX_GROUPS_MAX + 1, allocator);
 	matcher->context = pcre2_match_context_create(allocator);
 	pcre2_general_context_free(allocator);
 	pcre2_set_callout(matcher->context, regex_on_step, matcher);
@@ -224,19 +236,30 @@ void regex_matcher_free(struct regex_matcher *matcher)
 	mem_free(matcher);
 }
 
-enum regex_result regex_search(const struct regex *regex, struct regex_matcher **matcher, struct slice subject,
-	bool is_ascii, struct schema_budget *budget)
+/* `count` is the result of pcre2_match: 0 if there are more groups than places. */
+static void regex_take_groups(struct regex_match *match, pcre2_match_data *data, size_t count)
 {
-	if (!schema_budget_spend(budget, COST_SEARCH + subject.n)) return REGEX_UNDECIDED;
+	const PCRE2_SIZE *pair = pcre2_get_ovector_pointer(data);
+	for (size_t i = 0; i <= REGEX_GROUPS_MAX; i++, pair += 2) {
+		bool is_set = (count == 0 || i < count) && pair[0] != PCRE2_UNSET;
+		match->groups[i] = is_set ? slice_of(match->subject.p + pair[0], pair[1] - pair[0]) : SLICE_NULL;
+	}
+}
+
+/* `match` may be NULL. */
+static enum regex_result regex_run(const struct regex *regex, struct regex_matcher **matcher, struct slice subject,
+	bool is_ascii, struct regex_match *match, struct schema_budget *budget)
+{
 	if (!*matcher) *matcher = regex_matcher_new();
 	struct regex_matcher *search = *matcher;
 	search->regex = regex;
 	search->budget = budget;
 	search->is_ascii = is_ascii;
-	search->position = 0;
+	search->position = match ? match->from : 0;
 	search->byte_cost = 0;
-	int status =
-		pcre2_match(regex->code, subject.p, subject.n, 0, PCRE2_NO_UTF_CHECK, search->data, search->context);
+	int status = pcre2_match(
+		regex->code, subject.p, subject.n, search->position, PCRE2_NO_UTF_CHECK, search->data, search->context);
+	if (match && status >= 0) regex_take_groups(match, search->data, (size_t)status);
 	/* Each search begins with the same memory, so that its work does not depend on earlier searches. */
 	if (search->has_grown) {
 		regex_matcher_free(search);
@@ -244,4 +267,20 @@ enum regex_result regex_search(const struct regex *regex, struct regex_matcher *
 	}
 	if (status >= 0) return REGEX_MATCH;
 	return status == PCRE2_ERROR_NOMATCH ? REGEX_NO_MATCH : REGEX_UNDECIDED;
+}
+
+enum regex_result regex_search(const struct regex *regex, struct regex_matcher **matcher, struct slice subject,
+	bool is_ascii, struct schema_budget *budget)
+{
+	if (!schema_budget_spend(budget, COST_SEARCH + subject.n)) return REGEX_UNDECIDED;
+	return regex_run(regex, matcher, subject, is_ascii, NULL, budget);
+}
+
+/* For a first letter with two cases, PCRE2 may run memchr over the whole rest. */
+enum regex_result regex_find(const struct regex *regex, struct regex_matcher **matcher, struct regex_match *match,
+	struct schema_budget *budget)
+{
+	ASSERT(match->subject.p && match->from <= match->subject.n);
+	if (!schema_budget_spend(budget, COST_SEARCH + (match->subject.n - match->from) / 32)) return REGEX_UNDECIDED;
+	return regex_run(regex, matcher, match->subject, match->is_ascii, match, budget);
 }

@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Prints a valid document as JSON, by the JSON mapping of proto3 with the names of the .proto file. Well-known types are
- * printed like other messages, and unknown fields are left out.
+ * printed like other messages, and unknown fields are left out. thebes/schema_read.h has the exceptions.
  *
  * The fields of a message may come in any order and repeatedly, so they are put on a stack and sorted. */
+#include <stdio.h>
 #include <stdlib.h>
+#include <time.h>
 
 #include "json/json_print.h"
 #include "proto.h"
 
-enum { OCCURRENCES_MAX = 1024 * 1024, COST_OCCURRENCE = 200 };
+enum { OCCURRENCES_MAX = 1024 * 1024, COST_OCCURRENCE = 200, COST_MEMBER = 10, COST_TIMESTAMP = 500 };
 
 struct occurrence {
 	const struct proto_decl *field; /* NULL: the document */
@@ -101,7 +103,7 @@ static bool scalar_print(struct json_printer *p, const struct proto_field *field
 	if (field->type == PROTO_TYPE_ENUM) return enum_print(p, field->target, bits);
 	if (field->type == PROTO_TYPE_DOUBLE) return printer_real(p, slice_of(bytes, 8));
 	if (field->type == PROTO_TYPE_FLOAT) return printer_real(p, slice_of(bytes, 4));
-	struct slice quote = is_key || info->integer_bits == 64 ? SLICE("\"") : SLICE_NULL;
+	struct slice quote = is_key || (info->integer_bits == 64 && !p->is_for_program) ? SLICE("\"") : SLICE_NULL;
 	return printer_raw(p, quote) &&
 	       (field->type == PROTO_TYPE_BOOL ? printer_raw(p, bits ? SLICE("true") : SLICE("false"))
 					       : printer_integer(p, bits, info->is_signed)) &&
@@ -156,11 +158,62 @@ static bool field_print(struct proto_decoder *d, const struct proto_decl *decl, 
 	return printer_raw(d->printer, field->is_map ? SLICE("}") : SLICE("]"));
 }
 
-/* Of a oneof, only the last member counts. */
-static bool message_print(struct proto_decoder *d, const struct proto_decl *message, size_t first, size_t end)
+/* ---- for a program. The fields of the message are on the stack from `base` on ---- */
+
+/* A writer leaves out a field without presence if it has the default value. */
+static bool field_has_presence(const struct proto_decl *decl)
 {
-	size_t base = occurrence_count(d);
-	if (!occurrences_collect(d, message, first, end) || !printer_raw(d->printer, SLICE("{"))) return false;
+	const struct proto_field *field = &decl->field;
+	if (decl->kind == PROTO_EXTENSION) return true;
+	return field->label != PROTO_REPEATED &&
+	       (!decl->parent->is_proto3 || field->oneof || field->is_proto3_optional ||
+		       field->type == PROTO_TYPE_MESSAGE);
+}
+
+static bool defaults_print(struct proto_decoder *d, const struct proto_decl *message, size_t base)
+{
+	const struct proto_decls *members = &message->index.members;
+	const size_t top = occurrence_count(d);
+	if (!schema_budget_spend(d->printer->budget, COST_MEMBER * members->count)) return false;
+	for (size_t i = 0, at = base; i < members->count; i++) {
+		const struct proto_decl *decl = members->items[i];
+		while (at < top && occurrence_at(d, at)->slot < decl->number) at++;
+		if (field_has_presence(decl) || (at < top && occurrence_at(d, at)->field == decl)) continue;
+		if (!field_print(d, decl, top, top)) return false;
+	}
+	return true;
+}
+
+/* Prints null for a time outside the years 1 to 9999, which the type forbids. */
+static bool timestamp_print(struct proto_decoder *d, size_t base)
+{
+	int64_t seconds = 0, nanos = 0;
+	for (size_t at = base; at < occurrence_count(d); at++) {
+		struct occurrence o = *occurrence_at(d, at);
+		*(o.slot == 1 ? &seconds : &nanos) = (int64_t)number_take(o.field->field.type, &o.content);
+	}
+	struct tm t;
+	char text[100];
+	if (seconds < -62135596800 || seconds > 253402300799 || nanos < 0 || nanos >= (int64_t)NS_PER_S ||
+		!gmtime_r(&(time_t) { seconds }, &t))
+		return printer_raw(d->printer, SLICE("null"));
+	size_t n = (size_t)snprintf(text, sizeof text, "%04d-%02d-%02dT%02d:%02d:%02d.%09d", t.tm_year + 1900,
+		t.tm_mon + 1, t.tm_mday, t.tm_hour, t.tm_min, t.tm_sec, (int)nanos);
+	while (text[n - 1] == '0') n--;
+	n -= nanos == 0;
+	text[n++] = 'Z';
+	return schema_budget_spend(d->printer->budget, COST_TIMESTAMP) && printer_text(d->printer, slice_of(text, n));
+}
+
+static bool message_is_wrapper(const struct proto_decl *message)
+{
+	return message->index.members.count == 1 && slice_eq(message->index.members.items[0]->name, SLICE("value"));
+}
+
+/* Of a oneof, only the last member counts. */
+static bool fields_print(struct proto_decoder *d, const struct proto_decl *message, size_t base)
+{
+	if (!printer_raw(d->printer, SLICE("{"))) return false;
 	size_t top = occurrence_count(d);
 	for (size_t run = base, at = base; at < top; at++) {
 		struct occurrence o = *occurrence_at(d, at);
@@ -168,8 +221,23 @@ static bool message_print(struct proto_decoder *d, const struct proto_decl *mess
 		if (at + 1 < top && occurrence_at(d, at + 1)->slot == o.slot) continue;
 		if (!field_print(d, o.field, run, at + 1)) return false;
 	}
+	return (!d->printer->is_for_program || defaults_print(d, message, base)) && printer_raw(d->printer, SLICE("}"));
+}
+
+static bool message_print(struct proto_decoder *d, const struct proto_decl *message, size_t first, size_t end)
+{
+	const size_t base = occurrence_count(d);
+	const bool is_well_known = d->printer->is_for_program && message->is_imported;
+	bool is_good;
+	if (!occurrences_collect(d, message, first, end)) return false;
+	if (is_well_known && slice_eq(message->name, SLICE("Timestamp")))
+		is_good = timestamp_print(d, base);
+	else if (is_well_known && message_is_wrapper(message))
+		is_good = value_print(d, &message->index.members.items[0]->field, base, occurrence_count(d), false);
+	else
+		is_good = fields_print(d, message, base);
 	d->stack.n = base * sizeof(struct occurrence);
-	return printer_raw(d->printer, SLICE("}"));
+	return is_good;
 }
 
 bool proto_decode(const void *compiled, void *scratch, struct slice document, struct json_printer *printer,

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "thebes/api_cluster.h"
+#include "thebes/base/command_words.h"
 #include "thebes/report_gather.h"
 #include "thebes/api_handlers.h"
 
@@ -195,8 +196,8 @@ static void add_store(struct function_change *c)
 	uint64_t equal = add_find_equal(c), version = equal ? equal : (uint64_t)reply_number(c->fields, "last") + 1;
 	if (!equal && json_array_size(json_object_get(c->fields, "versions")) >= FUNCTION_VERSIONS_MAX) {
 		(void)js_error_set(&r->error, JS_OBJECT_LIMIT,
-			"a function has at most %d versions: `thebes function rm %s VERSION` removes one",
-			FUNCTION_VERSIONS_MAX, r->stream);
+			"a function has at most %d versions: `thebes function rm %s%s VERSION` removes one",
+			FUNCTION_VERSIONS_MAX, options_end_str(r->stream), r->stream);
 		api_fail(r);
 		return;
 	}

@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "thebes/bucket_lookup.h"
 #include "thebes/auth_accounts.h"
 #include "thebes/json.h"
 #include "thebes/api_handlers.h"
@@ -145,7 +146,7 @@ static bool trial_take_bucket(struct trial *t, struct slice bucket, struct js_er
 	buf_append_slice(&t->bucket, bucket);
 	t->job.bucket = buf_slice(&t->bucket);
 	t->job.client = &t->client;
-	return function_bucket_check(&t->client, bucket, e);
+	return bucket_check(&t->client, bucket, JS_FUNCTION_INVALID, e);
 }
 
 static bool trial_take_body(struct trial *t, json_t *root, struct js_error *e)

@@ -5,6 +5,7 @@
 
 #include "thebes/api_request.h"
 #include "thebes/api_handlers.h"
+#include "thebes/consumer_message.h"
 
 static void report_stored(struct stream_req *q)
 {
@@ -18,15 +19,40 @@ static void report_stored(struct stream_req *q)
 	api_answer(r, &b);
 }
 
+/* The record of a refusal may wait for a read of the message, so the answer has the state that is applied by now. */
+static void give_up_synced(struct stream_req *q)
+{
+	struct api_request *r = CONTAINER_OF(q, struct api_request, stream_req);
+	struct buf b = { 0 };
+	struct station *s;
+	if (q->result != OK) {
+		api_refuse_err(r, q->result);
+		return;
+	}
+	const struct consumer *c = api_consumer(r, &s);
+	if (!c) return;
+	json_put_str(&b, "state", message_state_name(consumer_message_progress(c, r->seq, NULL).state));
+	api_answer(r, &b);
+}
+
 void api_dls_refuse(struct api_request *r)
 {
 	struct slice reason = SLICE_NULL;
-	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "reason", JS_TEXT, &reason } };
+	bool gives_up = false, accepts_loss = false, is_poll = false;
+	const struct js_param params[] = { { "seq", JS_U64, &r->seq }, { "reason", JS_TEXT, &reason },
+		{ "give_up", JS_BOOL, &gives_up }, { "accept_loss", JS_BOOL, &accepts_loss },
+		{ "poll", JS_BOOL, &is_poll } };
 	struct station *s;
 	struct consumer *c = api_consumer(r, &s);
 	json_t *root;
 	if (!c || !api_may_change(r, s) || !api_body(r, params, COUNT_OF(params), &root)) return;
-	if (consumer_refuse_message(c, r->seq, reason))
+	r->change.is_settled = !gives_up; /* the audit log leaves out the refusals of members */
+	const char *problem = gives_up ? consumer_give_up_message(c, r->seq, reason, accepts_loss) : NULL;
+	if (problem)
+		api_refuse(r, JS_DEAD_LETTER_REQUEST, problem);
+	else if (gives_up || is_poll)
+		api_after_sync(r, s, give_up_synced);
+	else if (consumer_refuse_message(c, r->seq, reason))
 		api_after_sync(r, s, report_stored);
 	else
 		api_refuse(r, JS_DEAD_LETTER_REQUEST, "dead letters are off, or the group does not hold this message");

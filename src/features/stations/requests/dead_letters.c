@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "thebes/requests/stations.h"
+#include "thebes/station_input.h"
 #include "thebes/station_partitions.h"
 
 enum { DLS_LIST_DEFAULT = 100, DLS_NAME_BYTES_MAX = 255 };
@@ -237,12 +238,49 @@ void api_dls_list(struct api_request *r) { dls_begin(r, false, dls_list_synced);
 
 /* ---- get and copy ---- */
 
-static void dls_answer_message(struct api_request *r, const struct dead_letter *l, const struct stream_msg *m)
+struct dls_condition {
+	struct api_extension extension;
+	struct buf text;
+};
+
+static void dls_condition_free(struct api_extension *x)
+{
+	struct dls_condition *c = CONTAINER_OF(x, struct dls_condition, extension);
+	buf_deinit(&c->text);
+	mem_free(c);
+}
+
+/* Prints nothing unless the station has a binary schema: the sender can test the message itself then. */
+static void dls_print_match(struct buf *b, struct station *s, struct slice where, const struct stream_msg *m)
+{
+	struct buf name = { 0 };
+	struct expr_source source;
+	const char *trouble = station_input_source(s, &name, &source);
+	struct expr *x = source.schema ? expr_compile(where, EXPR_CONDITION, &(struct expr_error) { 0 }) : NULL;
+	if (source.schema && !x) trouble = "the leader cannot compile the condition";
+	if (trouble) json_put_str(b, "undecided", trouble);
+	if (x) {
+		struct expr_input *in = expr_input_new();
+		expr_input_set_source(in, &source);
+		expr_input_set(in, m->subject, m->header, m->payload);
+		expr_input_set_time(in, m->time_ns);
+		json_put_bool(b, "matches", expr_test(x, in) == EXPR_TRUE);
+		expr_input_free(in);
+	}
+	expr_free(x);
+	buf_deinit(&name);
+}
+
+static void dls_answer_message(
+	struct api_request *r, struct station *s, const struct dead_letter *l, const struct stream_msg *m)
 {
 	struct buf b = { 0 };
 	json_key(&b, "dead_letter");
 	dls_print_letter(&b, l);
 	api_message_print(&b, m, true);
+	if (r->extension)
+		dls_print_match(
+			&b, s, buf_slice(&CONTAINER_OF(r->extension, struct dls_condition, extension)->text), m);
 	api_answer_message(r, &b);
 }
 
@@ -250,7 +288,7 @@ static void dls_read_done(struct stream_read *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, read);
 	struct stream_read read = *q; /* the answer frees the request */
-	const struct station *s = read.result == ERR_CLOSED ? NULL : api_station(r);
+	struct station *s = read.result == ERR_CLOSED ? NULL : api_station(r);
 	const struct dead_letter *l = s ? dls_letter(r, s) : NULL;
 	if (read.result == ERR_CLOSED)
 		api_refuse_closed(r);
@@ -259,7 +297,7 @@ static void dls_read_done(struct stream_read *q)
 	else if (l && r->dls.is_copy)
 		api_dls_copy_message(r, s, l, &read.msgs[0]);
 	else if (l)
-		dls_answer_message(r, l, &read.msgs[0]);
+		dls_answer_message(r, s, l, &read.msgs[0]);
 	stream_read_release(&read);
 }
 
@@ -273,7 +311,20 @@ static void dls_read_synced(struct stream_req *q)
 	stream_read_start(station_stream(s), &r->read);
 }
 
-void api_dls_get(struct api_request *r) { dls_begin(r, false, dls_read_synced); }
+void api_dls_get(struct api_request *r)
+{
+	struct slice where = SLICE_NULL;
+	json_t *root;
+	if (!api_station(r) || !api_body(r, &(struct js_param) { "where", JS_TEXT, &where }, 1, &root)) return;
+	if (where.n && !r->extension) {
+		struct dls_condition *c = NEW(struct dls_condition);
+		c->extension.free = dls_condition_free;
+		buf_append_slice(&c->text, slice_first(where, EXPR_TEXT_BYTES_MAX + 1));
+		r->extension = &c->extension;
+	}
+	json_decref(root);
+	dls_begin(r, false, dls_read_synced);
+}
 
 static void dls_copy_synced(struct stream_req *q)
 {

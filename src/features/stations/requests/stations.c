@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "thebes/auth_requests.h"
+#include "thebes/conf.h"
 #include "thebes/local.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_requests.h"
@@ -130,6 +131,13 @@ bool api_rights_station_request(const struct api_arrival *q, struct api_rights *
 		e, JS_STATION_DENIED, "over a leaf connection or an import, send $JS.API.DLS.* to each partition");
 }
 
+unsigned stations_default_replicas(struct stations *t, const struct account *account, const struct conf *conf)
+{
+	if (!conf || !conf->cluster.listen.is_on) return 1;
+	unsigned replicas = (unsigned)conf->stations.default_replicas;
+	return stations_limits(t, account)->refused_replicas >> replicas & 1 ? 1 : replicas;
+}
+
 void api_station_request(struct api_request *r)
 {
 	json_t *body;
@@ -160,6 +168,8 @@ void api_station_request(struct api_request *r)
 	run->pending.done = run_call_done;
 	run->pending.timeout_ns = timeout_ns > 0 ? u64_min((uint64_t)timeout_ns, CALL_MAX_NS) : CALL_DEFAULT_NS;
 	run->job = station_job_new(request_of_row(r->row), body ? body : json_object());
+	station_job_set_default_replicas(
+		run->job, stations_default_replicas(r->api->stations, r->session->account, r->api->conf));
 	r->extension = &run->extension;
 	list_push_back(&r->home->station_runs, &run->link);
 	local_open(&run->client, r->api->stations->locals, r->session);

@@ -14,6 +14,8 @@ struct location {
 	const struct options *options;  /* borrowed */
 	int fd;                         /* of the directory, which is locked; -1: none */
 	struct location_bucket *bucket; /* owned; NULL: a directory */
+	struct backup_key *key;         /* owned; NULL: its backups are not encrypted */
+	bool has_other_key;             /* that is why the last manifest_load has failed */
 	/* Called before each file, and each second while a request to a bucket lasts, so that the broker does not give up.
 	 * May be NULL. */
 	void (*on_wait)(void *arg);
@@ -89,6 +91,7 @@ struct transfer {
 	uint64_t written_bytes, subject_count;
 	json_t *controls; /* owned, may be NULL: its keys are the subjects of the holds and snapshots to keep alive */
 	uint64_t kept_alive_ns;
+	bool is_store_encrypted; /* on a node that has answered */
 };
 /* Opens t->location, and keeps the connection alive while that waits. */
 must_check bool transfer_open(struct transfer *t, bool writes);

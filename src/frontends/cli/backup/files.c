@@ -47,10 +47,11 @@ json_t *manifest_load(struct location *l, uint64_t number)
 {
 	const struct manifest_name name = manifest_name_of(number);
 	struct buf file = { 0 };
-	const char *problem = NULL;
+	struct backup_problem problem = { 0 };
 	bool is_read = location_get(l, MANIFEST_FOLDER, name.text, &file) == OK;
-	json_t *manifest = is_read ? backup_manifest_decode(buf_slice(&file), &problem) : NULL;
-	if (problem) (void)location_fail_file(l, MANIFEST_FOLDER, name.text, "cannot be used", problem);
+	json_t *manifest = is_read ? backup_manifest_decode(buf_slice(&file), number, l->key, &problem) : NULL;
+	l->has_other_key = problem.is_of_key;
+	if (problem.text) (void)location_fail_file(l, MANIFEST_FOLDER, name.text, "cannot be used", problem.text);
 	if (manifest) reply_set(manifest, "number", json_integer((json_int_t)number));
 	buf_deinit(&file);
 	return manifest;
@@ -60,7 +61,8 @@ json_t *manifest_choose(struct location *l, const struct options *o)
 {
 	if (option_is_given(o, OPTION_backup_number)) {
 		json_t *chosen = manifest_load(l, o->backup_number);
-		if (!chosen) buf_printf(&l->why, "; `thebes backups ls %s` lists the backups", l->text);
+		if (!chosen && !l->has_other_key)
+			buf_printf(&l->why, "; `thebes backups ls %s` lists the backups", l->text);
 		return chosen;
 	}
 	json_t *numbers = manifest_numbers(l);
@@ -68,7 +70,8 @@ json_t *manifest_choose(struct location *l, const struct options *o)
 	json_t *manifest =
 		count ? manifest_load(l, (uint64_t)json_integer_value(json_array_get(numbers, count - 1))) : NULL;
 	if (numbers && count == 0) (void)location_fail(l, "%s has no backup of `thebes backup`", l->text);
-	if (count > 1 && !manifest) buf_append_str(&l->why, "; --number chooses an earlier backup");
+	if (count > 1 && !manifest && !l->has_other_key)
+		buf_append_str(&l->why, "; --number chooses an earlier backup");
 	json_decref(numbers);
 	return manifest;
 }
@@ -77,7 +80,7 @@ bool manifest_store(struct location *l, json_t *manifest)
 {
 	uint64_t number = (uint64_t)reply_number(manifest, "number");
 	struct buf file = { 0 };
-	backup_manifest_encode(&file, manifest);
+	backup_manifest_encode(&file, manifest, l->key);
 	bool is_stored = file.n <= BACKUP_FILE_BYTES_MAX
 				 ? location_put(l, MANIFEST_FOLDER, manifest_name_of(number).text, buf_slice(&file))
 				 : location_fail(l, "the backup has too many files for one manifest");
@@ -107,10 +110,11 @@ json_t *manifest_summary(json_t *manifest)
 		bytes += files_bytes(json_object_get(stream, "index")) +
 			 files_bytes(json_object_get(stream, "messages"));
 	}
-	return json_pack("{s:I,s:s,s:s,s:I,s:I,s:I,s:O,s:O*}", "number", reply_number(manifest, "number"), "started",
-		reply_text(manifest, "started"), "account", reply_text(manifest, "account"), "streams",
+	return json_pack("{s:I,s:s,s:s,s:I,s:I,s:I,s:O,s:O*,s:O*}", "number", reply_number(manifest, "number"),
+		"started", reply_text(manifest, "started"), "account", reply_text(manifest, "account"), "streams",
 		(json_int_t)json_array_size(streams), "messages", (json_int_t)messages, "bytes", bytes, "missing",
-		json_object_get(manifest, "missing"), "omitted", json_object_get(manifest, "omitted"));
+		json_object_get(manifest, "missing"), "omitted", json_object_get(manifest, "omitted"), "encrypted",
+		json_object_get(manifest, "encrypted"));
 }
 
 /* ---- data files ---- */
@@ -122,7 +126,7 @@ json_t *data_store(struct location *l, struct slice content)
 		(void)location_fail(l, "a file of the backup would have %s", size_text_of(content.n).text);
 		return NULL;
 	}
-	json_t *file = backup_file_encode(&bytes, content);
+	json_t *file = backup_file_encode(&bytes, content, l->key);
 	bool is_stored = location_put(l, DATA_FOLDER, reply_text(file, "name"), buf_slice(&bytes));
 	buf_deinit(&bytes);
 	if (is_stored) return file;
@@ -132,10 +136,11 @@ json_t *data_store(struct location *l, struct slice content)
 
 bool data_load(void *location, const json_t *file, struct buf *content)
 {
+	const struct location *l = location;
 	const char *name = json_string_value(json_object_get(file, "name"));
 	struct buf bytes = { 0 };
 	bool is_read = location_get(location, DATA_FOLDER, name, &bytes) == OK;
-	const char *problem = is_read ? backup_file_decode(buf_slice(&bytes), name, content) : NULL;
+	const char *problem = is_read ? backup_file_decode(buf_slice(&bytes), name, l->key, content) : NULL;
 	buf_deinit(&bytes);
 	return problem ? location_fail_file(location, DATA_FOLDER, name, "is damaged", problem) : is_read;
 }
@@ -231,8 +236,8 @@ bool backups_prune(struct location *l, const struct options *o, uint64_t *remove
 		json_t *manifest = manifest_load(l, number);
 		manifest_strike_files(unnamed, manifest);
 		if (i == count - 1) manifest_list_last_seqs(last_seqs, manifest);
-		bool stays = i >= old_count || !manifest_is_continued(manifest, last_seqs);
-		if (stays && i < old_count)
+		bool stays = i >= old_count || l->has_other_key || !manifest_is_continued(manifest, last_seqs);
+		if (stays && manifest && i < old_count)
 			cli_warn(o,
 				"backup %llu stays, because the server has lost all its streams: restore it with "
 				"--number %llu, or delete %s/" MANIFEST_FOLDER "/%s",

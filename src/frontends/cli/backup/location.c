@@ -5,9 +5,12 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <openssl/rand.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
+
+#include "key_file.h"
 
 enum { PATH_BYTES = 128 }; /* inside the directory */
 
@@ -38,9 +41,22 @@ static bool folder_sync(const struct location *l, const char *folder)
 	return is_synced;
 }
 
+/* An empty path, as from a variable that is not set, must not give a plain backup. */
+static bool location_read_key(struct location *l, const struct options *o)
+{
+	struct backup_key_random random;
+	struct buf text = { 0 };
+	if (RAND_bytes((uint8_t *)&random, sizeof random) != 1)
+		return location_fail(l, "the system has no random numbers");
+	if (cli_key_read(o, o->key_file, &text)) l->key = backup_key_new(buf_slice(&text), &random);
+	buf_deinit(&text);
+	return l->key || location_fail(l, "--key-file gives no key; `openssl rand -hex 32` makes one");
+}
+
 bool location_open(struct location *l, const struct options *o, bool writes)
 {
 	*l = (struct location) { .text = o->args[0], .options = o, .fd = -1 };
+	if (option_is_given(o, OPTION_key_file) && !location_read_key(l, o)) return false;
 	if (slice_has_prefix(slice_of_str(l->text), SLICE("s3://"))) return location_bucket_open(l, o);
 	if (!*l->text || strstr(l->text, "://")) return location_fail(l, "name a directory, or s3://BUCKET/PREFIX");
 	if (writes && mkdir(l->text, 0700) != 0 && errno != EEXIST)
@@ -60,6 +76,7 @@ void location_close(struct location *l)
 {
 	if (l->bucket) location_bucket_close(l);
 	if (l->fd >= 0) (void)close(l->fd);
+	backup_key_free(l->key);
 	buf_deinit(&l->why);
 }
 

@@ -21,6 +21,17 @@ static bool run_fail_location(struct backup_run *r)
 	return transfer_fail(&r->transfer, "%s", buf_str(&r->transfer.location.why));
 }
 
+/* The newest intact manifest decides. With several keys in a location, nobody could tell which files are unused. */
+static bool run_check_key(struct backup_run *r, json_t *numbers)
+{
+	struct location *l = &r->transfer.location;
+	json_t *intact = NULL;
+	for (size_t i = json_array_size(numbers); !intact && !l->has_other_key && i-- > 0;)
+		intact = manifest_load(l, (uint64_t)json_integer_value(json_array_get(numbers, i)));
+	json_decref(intact);
+	return !l->has_other_key || transfer_fail(&r->transfer, "%s; a new key needs a new location", buf_str(&l->why));
+}
+
 static bool run_open(struct backup_run *r)
 {
 	struct location *l = &r->transfer.location;
@@ -29,7 +40,11 @@ static bool run_open(struct backup_run *r)
 	if (!numbers) return run_fail_location(r);
 	json_int_t last = json_integer_value(json_array_get(numbers, json_array_size(numbers) - 1));
 	json_t *before = last ? manifest_load(l, (uint64_t)last) : NULL, *streams = json_object_get(before, "streams");
-	if (last && !before) cli_warn(o, "%s; everything is saved again", buf_str(&l->why));
+	if (last && !before && !l->has_other_key) cli_warn(o, "%s; everything is saved again", buf_str(&l->why));
+	if (!before && !run_check_key(r, numbers)) {
+		json_decref(numbers);
+		return false;
+	}
 	for (size_t i = 0; !o->full && i < json_array_size(streams); i++)
 		(void)json_object_set(
 			r->bases, reply_text(json_array_get(streams, i), "name"), json_array_get(streams, i));
@@ -37,6 +52,7 @@ static bool run_open(struct backup_run *r)
 	r->manifest = json_pack("{s:I,s:o,s:s,s:s,s:[],s:[],s:[]}", "number", last + 1, "started",
 		reply_time_new(reply_now_ns(NULL)), "written_by", "thebes " THEBES_VERSION, "account", "", "streams",
 		"missing", "omitted");
+	if (l->key) reply_set(r->manifest, "encrypted", json_true());
 	json_decref(before);
 	json_decref(numbers);
 	r->present = o->quick ? location_list(l, DATA_FOLDER) : NULL;
@@ -140,6 +156,8 @@ static int run_finish(struct backup_run *r)
 	if (reply_flag(r->manifest, "lacks_secrets"))
 		cli_warn(o, "the backup has no secrets of connectors, tiers and alerts: set backup_key in the server's "
 			    "configuration");
+	if (t->is_store_encrypted && !t->location.key)
+		cli_warn(o, "the store is encrypted, but this backup is not: use --key-file, with a new location");
 	if (missing_count + json_array_size(omitted) == 0 && *reply_text(r->manifest, "account"))
 		run_record(r, summary);
 	if (missing_count == 0 && !backups_prune(&t->location, o, &removed_count))
@@ -149,12 +167,13 @@ static int run_finish(struct backup_run *r)
 		(void)output_json(summary);
 	else
 		output_line("backup %lld in %s is %s: %lld streams, %lld messages, %lld schemas, %lld users, %lld "
-			    "objects; %s, of which %s are new",
+			    "objects; %s, of which %s are new%s",
 			reply_number(summary, "number"), t->location.text, missing_count ? "incomplete" : "verified",
 			reply_number(summary, "streams"), reply_number(summary, "messages"),
 			reply_number(summary, "schemas"), reply_number(summary, "users"),
 			reply_number(summary, "objects"), size_text_of((uint64_t)reply_number(summary, "bytes")).text,
-			size_text_of(u64_min(t->written_bytes, (uint64_t)reply_number(summary, "bytes"))).text);
+			size_text_of(u64_min(t->written_bytes, (uint64_t)reply_number(summary, "bytes"))).text,
+			t->location.key ? "; encrypted" : "");
 	if (removed_count && !o->json)
 		output_line("removed %llu earlier backup%s", (unsigned long long)removed_count,
 			removed_count == 1 ? "" : "s");

@@ -43,6 +43,7 @@ bool stream_cut(struct transfer *t, struct stream_job *j)
 		"thebes_saved_through", (json_int_t)u64_min(stream_saved_through(j->base), INT64_MAX),
 		"thebes_deferred", true);
 	j->snapshot = api_try(t->conn, t->options, body, &t->failure, "STREAM.SNAPSHOT.%s", stream_job_name(j));
+	if (reply_flag(j->snapshot, "thebes_store_encrypted")) t->is_store_encrypted = true;
 	return j->snapshot && control_add(t, reply_text(j->snapshot, BACKUP_CONTROL_KEY));
 }
 

@@ -50,6 +50,7 @@ static bool objects_read(const struct reading *r, const char *kind)
 	/* A version without objects does not know the request. */
 	if (!objects) return is_denied || reading_finds_none(r) || transfer_has_failed_with(t, JS_BAD_REQUEST);
 	reply_set(r->manifest, "account", json_string(reply_text(page, "account")));
+	if (reply_flag(page, "store_encrypted")) t->is_store_encrypted = true;
 	if (strcmp(kind, "account") == 0) reply_set(r->manifest, "is_system", json_true());
 	for (size_t i = 0; i < json_array_size(objects); i++) {
 		json_t *object = json_array_get(objects, i);

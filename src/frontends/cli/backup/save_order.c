@@ -4,6 +4,7 @@
  * goes first, so what it counts as done is in the other one's backup.
  *
  *   the source of a flow, and its inbox  before the flow's targets
+ *   the sources of an aggregate          before its inbox
  *   a stream that copies dead letters    before the stream that stores the copies
  *   a mirror, or a stream with sources   before its origins; but after an origin that removes what was copied */
 #include "backup.h"
@@ -81,13 +82,15 @@ static void ordering_follow_flow(struct ordering *o, json_t *flow)
 	struct buf pattern = { 0 };
 	unsigned rank = 0;
 	size_t first_source = o->count;
-	buf_printf(&pattern, "flow~%s", reply_text(flow, "name"));
 	for (size_t k = 0; k <= json_array_size(from); k++) {
-		const char *source = k ? json_string_value(json_array_get(from, k - 1)) : NULL;
-		if (source) place_print_pattern(&pattern, source);
+		const char *source = json_string_value(json_array_get(from, k));
+		place_print_pattern(&pattern, source ? source : "flow~");
+		if (!source) buf_append_str(&pattern, reply_text(flow, "name"));
 		for (size_t i = 0; i < o->count; i++) {
-			is_source[i] |= ordering_matches(o, i, buf_str(&pattern));
-			if (is_source[i] && o->ranks[i] >= rank) rank = o->ranks[i] + 1;
+			if (!ordering_matches(o, i, buf_str(&pattern))) continue;
+			is_source[i] = true;
+			if (!source && reply_field(flow, "fields.select")) ordering_raise(o, i, rank);
+			if (o->ranks[i] >= rank) rank = o->ranks[i] + 1;
 		}
 	}
 	for (size_t i = 0; i < o->count; i++) {

@@ -2,6 +2,7 @@
 /* `thebes cluster leave DIR`: turns the store of a stopped member into that of a single node. Without --accept-loss it
  * reports which streams the store has. */
 #include "cli_internal.h"
+#include "key_file.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -70,19 +71,18 @@ static bool store_find(struct buf *dir, const char *named)
 	return dir->n > 0;
 }
 
-int cli_cluster_leave(struct nats_conn *conn, const struct options *o)
+static int leaving_run(const struct options *o, const char *key)
 {
 	struct leaving l = { .o = o, .code = EXIT_DONE };
 	struct buf dir = { 0 };
 	struct diag diag;
-	(void)conn;
 	if (!store_find(&dir, o->args[0])) return cli_fail(o, "%s is not a store of Thebes", o->args[0]);
 	if (io_uv_new(&l.io) != OK) {
 		buf_deinit(&dir);
 		return cli_fail(o, "no event loop: %s", err_text(ERR_FILES));
 	}
 	const struct leave_options options = { buf_str(&dir), &state_lmdb, o->accept_loss, leaving_on_stream,
-		leaving_done, &l };
+		leaving_done, &l, key };
 	diag_init(&diag, DIAG_ERROR, leaving_on_log_line, &l);
 	operator_leave(l.io, &diag, &options);
 	io_uv_run(l.io);
@@ -90,4 +90,13 @@ int cli_cluster_leave(struct nats_conn *conn, const struct options *o)
 	diag_deinit(&diag);
 	buf_deinit(&dir);
 	return l.code;
+}
+
+int cli_cluster_leave(struct nats_conn *conn, const struct options *o)
+{
+	struct buf key = { 0 };
+	(void)conn;
+	int code = cli_key_read(o, o->key_file, &key) ? leaving_run(o, cli_key_text(&key)) : EXIT_FAILED;
+	buf_deinit(&key);
+	return code;
 }

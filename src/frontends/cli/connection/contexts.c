@@ -2,18 +2,18 @@
 /* Saved connections: JSON files in the format of the contexts of `nats`, whose own files are read too and never changed.
  *
  *   $XDG_CONFIG_HOME/thebes/context/NAME.json, thebes/context.txt (the selected one), nats/context/NAME.json */
-#include "cli_internal.h"
+#include "sign_in.h"
 
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "thebes/json.h"
 
-enum { CONTEXT_NAME_BYTES_MAX = 128 };
 enum field_kind { FIELD_PLAIN, FIELD_PATH, FIELD_LOGIN, FIELD_LOGIN_PATH };
 
 static const struct context_field {
@@ -25,6 +25,7 @@ static const struct context_field {
 	{ "user", OPTION_user, FIELD_LOGIN },
 	{ "password", OPTION_password, FIELD_LOGIN },
 	{ "token", OPTION_token, FIELD_LOGIN },
+	{ "token_file", OPTION_login_token_file, FIELD_LOGIN_PATH },
 	{ "creds", OPTION_creds, FIELD_LOGIN_PATH },
 	{ "nkey", OPTION_nkey, FIELD_LOGIN_PATH },
 	{ "user_jwt", OPTION_jwt, FIELD_LOGIN_PATH },
@@ -61,13 +62,12 @@ static const char *config_path(struct buf *path, const char *owner, const char *
 	return buf_str(path);
 }
 
-static bool context_name_is_valid(const char *name)
+bool context_name_is_valid(const char *name)
 {
 	return *name && *name != '.' && strlen(name) <= CONTEXT_NAME_BYTES_MAX && !strpbrk(name, "/\\\r\n");
 }
 
-/* Returns NULL if there is none, or it is no JSON object. */
-static json_t *context_load(const char *name, const char **owner)
+json_t *context_load(const char *name, const char **owner)
 {
 	struct buf path = { 0 };
 	json_t *context = NULL;
@@ -88,8 +88,7 @@ static int context_fail_unknown(const struct options *o, const char *name)
 	return cli_fail(o, "there is no readable saved connection \"%s\" (thebes context ls lists them)", name);
 }
 
-/* Empty if none is selected. */
-static void context_read_selected(char name[CONTEXT_NAME_BYTES_MAX + 2])
+void context_read_selected(char name[CONTEXT_NAME_BYTES_MAX + 2])
 {
 	struct buf path = { 0 };
 	FILE *f = fopen(config_path(&path, "thebes", "context.txt", NULL), "re");
@@ -121,6 +120,26 @@ static int config_write(const struct options *o, const char *rest, const char *n
 	return code;
 }
 
+int context_save(const struct options *o, const char *name, const json_t *context)
+{
+	char *text = json_dumps(context, JSON_INDENT(2));
+	int code = config_write(o, "context", name, text);
+	free(text);
+	return code;
+}
+
+int context_select(const struct options *o, const char *name) { return config_write(o, "context.txt", NULL, name); }
+
+/* Locks the folder, because its files are replaced. */
+int contexts_lock(void)
+{
+	struct buf path = { 0 };
+	int fd = open(config_path(&path, "thebes", "context", NULL), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (fd >= 0) (void)flock(fd, LOCK_EX);
+	buf_deinit(&path);
+	return fd;
+}
+
 /* ---- using a saved connection ---- */
 
 /* Ignoring one of these would reach another server, or other streams, than `nats` does. */
@@ -133,7 +152,7 @@ static const char *context_unsupported_key(const json_t *context)
 }
 
 /* A login is taken as a whole, so that a password of the environment does not go to the saved server. */
-static void context_fill_options(struct options *o)
+void context_fill_options(struct options *o)
 {
 	const char *home = getenv("HOME");
 	bool has_login = false;
@@ -169,6 +188,7 @@ bool context_apply(struct options *o)
 	if ((key = context_unsupported_key(o->saved)) != NULL)
 		return cli_fail(o, "the saved connection \"%s\" sets %s, which thebes does not support", name, key) ==
 		       EXIT_DONE;
+	json_object_set_new(o->saved, "name", json_string(name));
 	context_fill_options(o);
 	return true;
 }
@@ -187,6 +207,30 @@ static int context_report(const struct options *o, const char *name, const char 
 	return code;
 }
 
+/* The caller frees it; NULL: the value stays. Kubernetes rotates a token by changing links, so those are not resolved. */
+static char *field_absolute_path(const struct options *o, const struct context_field *f)
+{
+	const char *path = field_value(o, f);
+	if (f->option != OPTION_login_token_file) return realpath(path, NULL);
+	char *folder = *path && *path != '/' ? getcwd(NULL, 0) : NULL, *absolute = NULL;
+	if (folder && asprintf(&absolute, "%s/%s", folder, path) < 0) absolute = NULL;
+	free(folder);
+	return absolute;
+}
+
+json_t *context_of_options(const struct options *o)
+{
+	json_t *context = json_pack("{s:b,s:b}", "tls", o->tls, "tls_first", o->tls_first);
+	for (size_t i = 0; i < COUNT_OF(context_fields); i++) {
+		const struct context_field *f = &context_fields[i];
+		if (!option_is_given(o, f->option) && f->option != OPTION_server) continue;
+		char *absolute = field_is_path(f) ? field_absolute_path(o, f) : NULL;
+		json_object_set_new(context, f->key, json_string(absolute ? absolute : field_value(o, f)));
+		free(absolute);
+	}
+	return context;
+}
+
 int cli_context_add(struct nats_conn *conn, const struct options *o)
 {
 	const char *name = o->args[0];
@@ -194,17 +238,8 @@ int cli_context_add(struct nats_conn *conn, const struct options *o)
 	if (!context_name_is_valid(name))
 		return cli_usage_error(
 			o, "a name has 1 to %d bytes, no slash, and no dot at its start", CONTEXT_NAME_BYTES_MAX);
-	json_t *context = json_pack("{s:b,s:b}", "tls", o->tls, "tls_first", o->tls_first);
-	for (size_t i = 0; i < COUNT_OF(context_fields); i++) {
-		const struct context_field *f = &context_fields[i];
-		if (!option_is_given(o, f->option) && f->option != OPTION_server) continue;
-		char *absolute = field_is_path(f) ? realpath(field_value(o, f), NULL) : NULL;
-		json_object_set_new(context, f->key, json_string(absolute ? absolute : field_value(o, f)));
-		free(absolute);
-	}
-	char *text = json_dumps(context, JSON_INDENT(2));
-	int code = config_write(o, "context", name, text);
-	free(text);
+	json_t *context = context_of_options(o);
+	int code = context_save(o, name, context);
 	json_decref(context);
 	return code == EXIT_DONE ? context_report(o, name, "saved") : code;
 }
@@ -216,7 +251,7 @@ int cli_context_use(struct nats_conn *conn, const struct options *o)
 	(void)conn;
 	if (*name && !context) return context_fail_unknown(o, name);
 	json_decref(context);
-	int code = config_write(o, "context.txt", NULL, name);
+	int code = context_select(o, name);
 	return code == EXIT_DONE ? context_report(o, *name ? name : "(none)", "selected") : code;
 }
 
@@ -255,6 +290,7 @@ static void context_show(const struct options *o, const char *name, const char *
 	for (size_t i = 0; i < COUNT_OF(context_fields); i++)
 		if (field_is_login(&context_fields[i]) && *reply_text(context, context_fields[i].key))
 			login = context_fields[i].key;
+	if (reply_field(context, "oidc")) login = "oidc";
 	urls_print_public(&urls, reply_text(context, "url"));
 	json_t *row = json_pack("{s:s,s:s,s:s,s:s,s:b}", "context", name, "server", buf_str(&urls), "login", login,
 		"source", owner, "selected", is_selected);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A NATS client connection. Output is buffered, and sent before the client waits for anything. */
-#include "cli_internal.h"
+#include "sign_in.h"
 
 #include <sys/random.h>
 
@@ -267,7 +267,8 @@ static bool nats_conn_upgrade(struct nats_conn *conn, const struct options *o, c
 	return channel_secure(&conn->channel, o, t, until, conn->why);
 }
 
-static bool nats_conn_login(struct nats_conn *conn, const struct options *o, const struct target *t, uint64_t until)
+static bool nats_conn_login(
+	struct nats_conn *conn, const struct options *o, const struct target *t, struct slice token, uint64_t until)
 {
 	struct wire_op op;
 	if (o->tls_first && !channel_secure(&conn->channel, o, t, until, conn->why)) return false;
@@ -289,7 +290,10 @@ static bool nats_conn_login(struct nats_conn *conn, const struct options *o, con
 	c.name = SLICE("thebes");
 	c.lang = SLICE("c");
 	c.version = SLICE(THEBES_VERSION);
-	choose_credentials(&c, o, t);
+	if (token.n && (!*t->user || option_is_given(o, OPTION_login_token_file)))
+		c.auth_token = token;
+	else
+		choose_credentials(&c, o, t);
 	struct key_login keys = { 0 };
 	bool is_prepared = key_login_prepare(&keys, o, conn->info.nonce, &c, conn->why);
 	if (is_prepared) wire_connect_append(&conn->out, &c);
@@ -299,7 +303,7 @@ static bool nats_conn_login(struct nats_conn *conn, const struct options *o, con
 	return flush_or_explain(conn) && nats_conn_wait_for(conn, WIRE_PONG, until, &op);
 }
 
-static bool try_target(struct nats_conn *conn, const struct options *o, const struct target *t)
+static bool try_target(struct nats_conn *conn, const struct options *o, const struct target *t, struct slice token)
 {
 	uint64_t random = 0, until = deadline(o->timeout_ns);
 	*conn = (struct nats_conn) { .channel.fd = -1, .sid_next = 1, .timeout_ns = o->timeout_ns };
@@ -310,13 +314,12 @@ static bool try_target(struct nats_conn *conn, const struct options *o, const st
 	if (getrandom(&random, sizeof random, 0) != (ssize_t)sizeof random) random = clock_ns();
 	(void)snprintf(conn->id, sizeof conn->id, "%016llx", (unsigned long long)random);
 	(void)snprintf(conn->inbox, sizeof conn->inbox, "%s.%016llx", o->inbox_prefix, (unsigned long long)random);
-	return channel_dial(&conn->channel, t, until, conn->why) && nats_conn_login(conn, o, t, until);
+	return channel_dial(&conn->channel, t, until, conn->why) && nats_conn_login(conn, o, t, token, until);
 }
 
-bool nats_conn_open(struct nats_conn *conn, const struct options *o)
+static bool try_targets(struct nats_conn *conn, const struct options *o, struct slice token)
 {
 	struct slice left = slice_of_str(o->server);
-	*conn = (struct nats_conn) { .channel.fd = -1 };
 	do {
 		struct target t;
 		ptrdiff_t comma = slice_find(left, ',');
@@ -329,9 +332,18 @@ bool nats_conn_open(struct nats_conn *conn, const struct options *o)
 			return nats_conn_fail(conn,
 				"--server is not a valid address: nats://[user[:password]@]host[:port], or tls://… "
 				"(a % or @ in a password is written %25 or %40)");
-		if (try_target(conn, o, &t)) return true;
+		if (try_target(conn, o, &t, token)) return true;
 	} while (left.n);
 	return false;
+}
+
+bool nats_conn_open(struct nats_conn *conn, const struct options *o)
+{
+	struct buf token = { 0 };
+	*conn = (struct nats_conn) { .channel.fd = -1 };
+	bool is_open = token_for_connect(o, &token, conn->why) && try_targets(conn, o, buf_slice(&token));
+	buf_deinit(&token);
+	return is_open;
 }
 
 void nats_conn_close(struct nats_conn *conn)

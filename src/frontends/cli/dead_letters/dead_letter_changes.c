@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `thebes dls resend`, `copy`, `rm` and `cancel`. With --all, resend and rm start a job on each partition, which the
- * server completes whether or not the command waits for it. */
+ * server completes whether or not the command waits for it. With --where, --since or --until they go page by page. */
 #include "dead_letters/dead_letters.h"
 
 #include <poll.h>
@@ -13,14 +13,17 @@ enum { DLS_POLL_MS = 50, DLS_OUTAGE_S = 30 };
 /* ---- selecting ---- */
 
 /* The ids begin with argument `first`. Returns false after cli_usage_error. */
-static bool dls_selection_check(const struct options *o, unsigned first)
+static bool dls_selection_check(const struct nats_conn *conn, const struct options *o, unsigned first)
 {
 	bool has_ids = o->arg_count > first;
 	if (has_ids == o->all)
 		return cli_usage_error(o, "give either ids, as `thebes dls ls` shows them, or --all") == EXIT_DONE;
 	if (has_ids && (option_is_given(o, OPTION_group) || option_is_given(o, OPTION_cause)))
 		return cli_usage_error(o, "--group and --cause go with --all") == EXIT_DONE;
-	return true;
+	if (dls_has_search(o) && (has_ids || o->no_wait))
+		return cli_usage_error(o, "--where, --since and --until go with --all, and not with --no-wait") ==
+		       EXIT_DONE;
+	return dls_search_check(conn, o);
 }
 
 /* Returns a body with --all or the ids from argument `first` on; NULL after cli_usage_error. */
@@ -42,8 +45,12 @@ static void dls_print_change(struct dls_run *t, json_t *change)
 {
 	const char *outcome = reply_flag(change, "duplicate") ? "was copied before" : t->outcome;
 	t->duplicate_count += reply_flag(change, "duplicate");
+	t->printed_count++;
+	t->failed_count += reply_field(change, "error") != NULL;
 	if (t->o->json)
 		dls_print_json(t, change, change);
+	else if (reply_field(change, "error"))
+		output_line("dead letter %s: %s", dls_id_of(t, change), reply_text(change, "error.description"));
 	else if (reply_number(change, "seq"))
 		output_line("dead letter %s %s as sequence %lld", dls_id_of(t, change), outcome,
 			reply_number(change, "seq"));
@@ -115,8 +122,8 @@ static int dls_jobs_run(struct dls_run *t, enum station_request request, json_t 
 	}
 	json_decref(result);
 	if (code != EXIT_DONE || skipped == 0) return code;
-	return cli_fail(t->o, "%lld dead letters were skipped and stay: `thebes dls resend %s ID%s` shows the reason",
-		skipped, t->station.word, t->o->to_station ? " --to-station" : "");
+	return cli_fail(t->o, "%lld dead letters were skipped and stay: `thebes dls resend %s%s ID` shows the reason",
+		skipped, t->o->to_station ? "--to-station " : "", t->station.word);
 }
 
 /* The text leaves out a job that had ended before. */
@@ -145,16 +152,21 @@ static int dls_change(struct dls_run *t, enum station_request request, const cha
 {
 	json_t *body = dls_selection_body(t, 1);
 	if (!body) return EXIT_USAGE;
-	if (t->o->all) return dls_jobs_run(t, request, body);
+	if (t->o->all && !dls_has_search(t->o)) return dls_jobs_run(t, request, body);
+	if (t->o->all) reply_set(body, "keep_going", json_true());
 	t->outcome = outcome;
-	return dls_print_all(t, request, body, "results", dls_print_change) ? EXIT_DONE : dls_exit_code(t);
+	if (!dls_print_all(t, request, body, "results", dls_print_change)) return dls_exit_code(t);
+	if (t->printed_count == 0 && !t->o->json) output_line("%s has no such dead letters", t->station.label);
+	if (t->failed_count == 0) return EXIT_DONE;
+	return cli_fail(t->o, "the command failed for %llu of %llu dead letters", (unsigned long long)t->failed_count,
+		(unsigned long long)t->printed_count);
 }
 
 int cli_dls_resend(struct nats_conn *conn, const struct options *o)
 {
 	struct dls_run t;
 	int code = EXIT_FAILED;
-	if (!dls_selection_check(o, 1)) return EXIT_USAGE;
+	if (!dls_selection_check(conn, o, 1)) return EXIT_USAGE;
 	if (dls_open(&t, conn, o, STATION_FIND_TO_CHANGE)) {
 		flows_warn_of_resend(conn, o, &t.station);
 		code = dls_change(
@@ -188,7 +200,7 @@ int cli_dls_copy(struct nats_conn *conn, const struct options *o)
 	struct station_found target = { 0 };
 	struct options of_target = *o;
 	int code = EXIT_FAILED;
-	if (!dls_selection_check(o, 2)) return EXIT_USAGE;
+	if (!dls_selection_check(conn, o, 2)) return EXIT_USAGE;
 	of_target.args[0] = o->args[1];
 	if (dls_open(&t, conn, o, STATION_FIND_TO_READ) &&
 		station_find(&target, conn, &of_target, STATION_FIND_TO_CHANGE))
@@ -201,8 +213,7 @@ int cli_dls_copy(struct nats_conn *conn, const struct options *o)
 static int dls_remove(struct dls_run *t)
 {
 	const struct options *o = t->o;
-	bool is_filtered = option_is_given(o, OPTION_group) || option_is_given(o, OPTION_cause);
-	if (o->all && !cli_confirm(o, "remove all %sdead letters of %s for good?", is_filtered ? "such " : "",
+	if (o->all && !cli_confirm(o, "remove all %sdead letters of %s for good?", dls_has_filter(o) ? "such " : "",
 			      t->station.label))
 		return EXIT_FAILED;
 	return dls_change(t, REQUEST_DLS_DROP, o->erase ? "is removed, and its message is being erased" : "is removed");
@@ -211,7 +222,7 @@ static int dls_remove(struct dls_run *t)
 int cli_dls_rm(struct nats_conn *conn, const struct options *o)
 {
 	struct dls_run t;
-	if (!dls_selection_check(o, 1)) return EXIT_USAGE;
+	if (!dls_selection_check(conn, o, 1)) return EXIT_USAGE;
 	if (o->all && o->erase) return cli_usage_error(o, "--erase goes with ids, and not with --all");
 	if (o->all && !cli_can_confirm(o))
 		return cli_usage_error(

@@ -6,10 +6,39 @@ enum { DLS_PAGE_LETTERS = 500 };
 
 /* ---- names and requests ---- */
 
+bool dls_has_search(const struct options *o)
+{
+	return option_is_given(o, OPTION_where) || option_is_given(o, OPTION_since) || option_is_given(o, OPTION_until);
+}
+
+bool dls_has_filter(const struct options *o)
+{
+	return option_is_given(o, OPTION_group) || option_is_given(o, OPTION_cause) || dls_has_search(o);
+}
+
+static bool dls_time_check(const struct options *o, const char *name, const char *text)
+{
+	int64_t ns;
+	if (value_parse_time(text, 0, &ns)) return true;
+	(void)cli_usage_error(o,
+		"option --%s: \"%s\" is not a duration such as 24h, or a time such as '2026-03-01 14:30'", name, text);
+	return false;
+}
+
+bool dls_search_check(const struct nats_conn *conn, const struct options *o)
+{
+	if (option_is_given(o, OPTION_where) && !*o->where) return cli_usage_error(o, "--where is empty") == EXIT_DONE;
+	return where_option_check(conn, o) &&
+	       (!option_is_given(o, OPTION_since) || dls_time_check(o, "since", o->since)) &&
+	       (!option_is_given(o, OPTION_until) || dls_time_check(o, "until", o->until));
+}
+
 bool dls_open(struct dls_run *t, struct nats_conn *conn, const struct options *o, enum station_find_to to)
 {
 	*t = (struct dls_run) { .conn = conn, .o = o };
-	return station_find(&t->station, conn, o, to);
+	if (!station_find(&t->station, conn, o, to)) return false;
+	t->now_ns = reply_now_ns(json_array_get(t->station.infos, 0));
+	return true;
 }
 
 bool dls_id_check(const struct dls_run *t, const char *text)
@@ -33,13 +62,23 @@ static json_t *dls_filter_text(const char *text)
 	return value ? value : json_string("");
 }
 
+static json_t *dls_filter_time(const struct dls_run *t, const char *text)
+{
+	int64_t ns;
+	return value_parse_time(text, t->now_ns, &ns) ? reply_time_new(ns) : json_string("");
+}
+
 json_t *dls_body(const struct dls_run *t)
 {
 	const struct station_found *f = &t->station;
 	json_t *body = json_pack("{s:s,s:b}", "station", f->name, "exact", !f->is_station);
-	if (f->is_station && !f->missing) reply_set(body, "known_partitions", json_integer(f->count));
+	bool needs_clocks = t->o->to_station && dls_has_search(t->o); /* of the partitions, which the lookup reads */
+	if (f->is_station && !f->missing && !needs_clocks) reply_set(body, "known_partitions", json_integer(f->count));
 	if (option_is_given(t->o, OPTION_cause)) reply_set(body, "cause", dls_filter_text(t->o->cause));
 	if (option_is_given(t->o, OPTION_group)) reply_set(body, "group", dls_filter_text(t->o->group));
+	if (option_is_given(t->o, OPTION_where)) reply_set(body, "where", dls_filter_text(t->o->where));
+	if (option_is_given(t->o, OPTION_since)) reply_set(body, "since", dls_filter_time(t, t->o->since));
+	if (option_is_given(t->o, OPTION_until)) reply_set(body, "until", dls_filter_time(t, t->o->until));
 	return body;
 }
 
@@ -101,12 +140,12 @@ static void dls_print_row(struct dls_run *t, json_t *row)
 int cli_dls_ls(struct nats_conn *conn, const struct options *o)
 {
 	struct dls_run t;
+	if (!dls_search_check(conn, o)) return EXIT_USAGE;
 	int code = dls_open(&t, conn, o, STATION_FIND_TO_READ) ? EXIT_DONE : EXIT_FAILED;
 	if (code == EXIT_DONE && !dls_print_all(&t, REQUEST_DLS_LIST, dls_body(&t), "dead_letters", dls_print_row))
 		code = dls_exit_code(&t);
-	bool is_filtered = option_is_given(o, OPTION_group) || option_is_given(o, OPTION_cause);
 	if (code == EXIT_DONE && t.printed_count == 0 && !o->json)
-		output_line("%s has no %sdead letters", t.station.label, is_filtered ? "such " : "");
+		output_line("%s has no %sdead letters", t.station.label, dls_has_filter(o) ? "such " : "");
 	station_found_deinit(&t.station);
 	return code;
 }

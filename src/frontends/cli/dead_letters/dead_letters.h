@@ -12,15 +12,20 @@ struct dls_run {
 	struct station_found station;
 	struct api_failure failure; /* of the last request */
 	const char *outcome;        /* static: what has happened to a dead letter that a command has changed */
-	uint64_t printed_count, duplicate_count;
+	uint64_t printed_count, duplicate_count, failed_count;
+	int64_t now_ns; /* durations in --since and --until count back from it */
 };
 
 /* dead_letters.c */
+bool dls_has_search(const struct options *o); /* --where, --since or --until */
+bool dls_has_filter(const struct options *o); /* one of these, --group or --cause */
+must_check bool dls_search_check(
+	const struct nats_conn *conn, const struct options *o); /* false after cli_usage_error */
 /* Both return false after an error message. Call station_found_deinit in any case. */
 must_check bool dls_open(struct dls_run *t, struct nats_conn *conn, const struct options *o, enum station_find_to to);
 must_check bool dls_id_check(const struct dls_run *t, const char *text);
 const char *dls_id_of(const struct dls_run *t, json_t *letter); /* as users write it; borrowed from `letter` */
-json_t *dls_body(const struct dls_run *t);                      /* returns one with the station, --group and --cause */
+json_t *dls_body(const struct dls_run *t);                      /* returns one with the station and the filters */
 /* Returns the result, owned by the caller, also after a failure. Prints nothing. */
 json_t *dls_request(struct dls_run *t, enum station_request request, json_t *body /* taken */);
 int dls_exit_code(const struct dls_run *t); /* of the last request; prints its failure */

@@ -2,6 +2,7 @@
 /* The names of one group, requests about it and its consumers, and the messages for their failures. */
 #include "groups/consumer_group.h"
 
+#include "thebes/base/command_words.h"
 #include "thebes/station.h"
 
 /* ---- names ---- */
@@ -35,7 +36,7 @@ static void consumer_group_set_consumer(struct consumer_group *g, const char *co
 	buf_printf(&text, "group %s of %s", g->name, g->station.label);
 	name_replace(&g->label, &text);
 	buf_printf(&text, "%s ", g->station.word);
-	buf_append_shell_word(&text, g->name);
+	words_append_name(&text, g->name);
 	name_replace(&g->words, &text);
 	buf_deinit(&text);
 }
@@ -155,7 +156,8 @@ void consumer_group_print_reset(struct buf *to, const char *words, bool is_runni
 	if (is_running)
 		buf_append_str(to, "a reset is running");
 	else
-		buf_printf(to, "a reset was interrupted; complete it with `thebes group reset %s %s`", words, position);
+		buf_printf(to, "a reset was interrupted; complete it with `thebes group reset %s %s`",
+			WORDS_AND(words, position));
 }
 
 static int consumer_group_fail_guarded(const struct consumer_group *g, bool is_running, const char *position)

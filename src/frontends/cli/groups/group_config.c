@@ -6,7 +6,7 @@
 
 bool position_is_given(const struct options *o)
 {
-	return option_is_given(o, OPTION_from) || option_is_given(o, OPTION_since);
+	return option_is_given(o, OPTION_from) || option_is_given(o, OPTION_since) || option_is_given(o, OPTION_start);
 }
 
 static bool position_of_option(struct position *p, const struct options *o)
@@ -17,9 +17,25 @@ static bool position_of_option(struct position *p, const struct options *o)
 	return false;
 }
 
+/* Takes the values that the option has for flows. */
+static bool position_of_start(struct position *p, const struct options *o, int64_t now_ns)
+{
+	int64_t time_ns;
+	if (option_is_given(o, OPTION_from) || option_is_given(o, OPTION_since))
+		return cli_usage_error(o, "--start is another name of --from and --since: use one of them") ==
+		       EXIT_DONE;
+	if (position_parse_from(p, o->start)) return true;
+	if (strcmp(o->start, "0") == 0 || !value_parse_time(o->start, now_ns, &time_ns))
+		return cli_usage_error(o, "--start must be first, new, a sequence or a time, not \"%s\"", o->start) ==
+		       EXIT_DONE;
+	*p = position_at_time(time_ns);
+	return true;
+}
+
 bool position_parse(struct position *p, const struct options *o, int64_t now_ns)
 {
 	*p = (struct position) { .kind = POSITION_FIRST };
+	if (option_is_given(o, OPTION_start)) return position_of_start(p, o, now_ns);
 	if (option_is_given(o, OPTION_from) && option_is_given(o, OPTION_since)) {
 		(void)cli_usage_error(o, "--from and --since both give the first message: use one of them");
 		return false;

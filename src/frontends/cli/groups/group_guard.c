@@ -14,6 +14,8 @@
 
 #include <stdlib.h>
 
+#include "thebes/base/command_words.h"
+
 enum { REPLACE_ATTEMPTS = 5 };
 
 struct guarded_reset {
@@ -129,7 +131,7 @@ static int guarded_reset_run(struct guarded_reset *r)
 	return cli_fail(g->o,
 		"the reset of %s is incomplete: %s. Its messages and settings are kept: complete it with `thebes group "
 		"reset %s %s`",
-		g->label, r->failure.text, g->words, r->options);
+		g->label, r->failure.text, WORDS_AND(g->words, r->options));
 }
 
 int consumer_group_reset_with_guards(struct consumer_group *g, json_t *plan, const char *options)

@@ -3,6 +3,7 @@
  * partitions. The text is printed from the same object. */
 #include "groups/consumer_group.h"
 
+#include "thebes/base/command_words.h"
 #include "thebes/station.h"
 
 /* ---- reports ---- */
@@ -10,9 +11,8 @@
 /* Appends "orders billing". */
 static void report_print_words(struct buf *to, json_t *report)
 {
-	buf_append_shell_word(to, reply_text(report, "station"));
-	buf_append_byte(to, ' ');
-	buf_append_shell_word(to, reply_text(report, "group"));
+	words_append_name(to, reply_text(report, "station"));
+	words_append_name(to, reply_text(report, "group"));
 }
 
 /* Replaces the position of a reset with guards by a remark. Returns the report. */
@@ -60,10 +60,12 @@ static void report_print_remark(struct buf *to, json_t *report)
 	}
 }
 
+static const char *row_state(json_t *row) { return reply_field(row, "state") ? reply_text(row, "state") : "unknown"; }
+
 static void report_print_heading(const char *first)
 {
-	output_line("%s %10s %9s %11s %11s %8s %11s %10s", first, "LAG", "UNACKED", "DELIVERIES", "REDELIVERED",
-		"MEMBERS", "OLDEST SEQ", "AGE");
+	output_line("%s %10s %9s %11s %11s %8s %11s %10s  %s", first, "LAG", "UNACKED", "DELIVERIES", "REDELIVERED",
+		"MEMBERS", "OLDEST SEQ", "AGE", "STATE");
 }
 
 /* Appends the columns of a report or of one of its partitions. */
@@ -74,9 +76,9 @@ static void report_print_columns(struct buf *to, json_t *row)
 	char seq[24] = "-";
 	if (!json_is_null(oldest)) (void)snprintf(seq, sizeof seq, "%lld", reply_number(oldest, "seq"));
 	report_print_age(&age, oldest);
-	buf_printf(to, " %10lld %9lld %11lld %11lld %8lld %11s %10s", reply_number(row, "lag"),
+	buf_printf(to, " %10lld %9lld %11lld %11lld %8lld %11s %10s  %s", reply_number(row, "lag"),
 		reply_number(row, "unacknowledged"), reply_number(row, "deliveries"), reply_number(row, "redelivered"),
-		reply_number(row, "members"), seq, buf_str(&age));
+		reply_number(row, "members"), seq, buf_str(&age), row_state(row));
 	buf_deinit(&age);
 }
 
@@ -127,9 +129,12 @@ static void report_print(json_t *report)
 {
 	json_t *rows = json_object_get(report, "partitions");
 	struct buf text = { 0 };
+	output_line("  state                  %s", row_state(report));
 	output_line("  lag                    %lld", reply_number(report, "lag"));
 	output_line("  unacknowledged         %lld, %lld of them redelivered", reply_number(report, "unacknowledged"),
 		reply_number(report, "redelivered"));
+	output_line(
+		"  backlog                %lld", reply_number(report, "lag") + reply_number(report, "unacknowledged"));
 	report_print_oldest(report);
 	output_line("  deliveries             %lld", reply_number(report, "deliveries"));
 	output_line("  dead letters           %lld", reply_number(report, "dead_letters"));
@@ -200,6 +205,7 @@ static void report_print_row(json_t *report, bool is_first)
 	buf_printf(&text, "%-20s %-20s", reply_text(report, "station"), reply_text(report, "group"));
 	report_print_columns(&text, report);
 	report_print_remark(&remark, report);
+	if (slice_eq_str(buf_slice(&remark), row_state(report))) buf_clear(&remark);
 	output_line("%s%s%s", buf_str(&text), remark.n ? "  " : "", buf_str(&remark));
 	buf_deinit(&text);
 	buf_deinit(&remark);

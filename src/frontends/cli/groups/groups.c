@@ -2,6 +2,8 @@
 /* `thebes group add`, `set`, `pause`, `resume`, `rm` and `reset`. */
 #include "groups/consumer_group.h"
 
+#include "thebes/base/command_words.h"
+
 /* ---- add ---- */
 
 int consumer_groups_add(struct nats_conn *conn, const struct options *o, json_t *names)
@@ -33,8 +35,12 @@ static int group_print_added(const struct consumer_group *g, json_t *result)
 	bool is_new = reply_flag(result, "created");
 	reply_set(report, "created", json_boolean(is_new));
 	if (g->o->json) return output_json(report);
-	output_line("%s %s, lag %lld: thebes consume %s --group %s", g->label, is_new ? "is ready" : "exists already",
-		reply_number(report, "lag"), g->station.word, g->name);
+	struct buf option = { 0 };
+	buf_append_str(&option, "--group ");
+	buf_append_shell_word(&option, g->name);
+	output_line("%s %s, lag %lld: thebes consume %s %s", g->label, is_new ? "is ready" : "exists already",
+		reply_number(report, "lag"), WORDS_AND(g->station.word, buf_str(&option)));
+	buf_deinit(&option);
 	return EXIT_DONE;
 }
 
@@ -198,11 +204,15 @@ static int reset_fail(const struct reset *r, json_t *result)
 {
 	const struct consumer_group *g = &r->group;
 	if (!reply_is_error(result, JS_STATION_LOSS)) return consumer_group_fail(g, "reset", result, &r->failure);
-	return cli_fail(g->o,
+	struct buf options = { 0 };
+	buf_printf(&options, "%.*s --accept-loss", SLICE_FMT(buf_slice(&r->options)));
+	const int code = cli_fail(g->o,
 		"%s was not reset: it would skip messages without acknowledging them, and the station removes those "
 		"that no "
-		"other group needs. To drop them, run `thebes group reset %s %.*s --accept-loss`",
-		g->label, g->words, SLICE_FMT(buf_slice(&r->options)));
+		"other group needs. To drop them, run `thebes group reset %s %s`",
+		g->label, WORDS_AND(g->words, buf_str(&options)));
+	buf_deinit(&options);
+	return code;
 }
 
 static int reset_prepare(struct reset *r, struct nats_conn *conn, const struct options *o)

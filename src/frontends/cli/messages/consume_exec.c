@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "thebes/backoff.h"
+#include "thebes/lineage_cause.h"
 
 enum { RETRY_S_FIRST = 1, RETRY_S_MAX = 600, PROGRESS_MS_MIN = 5, PROGRESS_MS_MAX = 5000 };
 enum { SHELL_CANNOT_EXECUTE = 126, SHELL_NOT_FOUND = 127 };
@@ -125,6 +126,9 @@ static void environment_describe(struct buf *variables, const struct consume_run
 	environment_add(variables, "THEBES_SEQUENCE=%llu", (unsigned long long)m->delivery.seq);
 	environment_add(variables, "THEBES_DELIVERY=%llu", (unsigned long long)m->delivery.count);
 	environment_add(variables, "THEBES_TIME=%s", buf_str(&text));
+	buf_clear(&text);
+	cause_print(&text, slice_of_str(t->group.parts[m->part].stream), m->delivery.seq);
+	environment_add(variables, CAUSE_VARIABLE "=%s", buf_str(&text));
 	if (!environment_add_headers(variables, buf_slice(&m->header))) {
 		buf_clear(&text);
 		held_print(&text, t, m);

@@ -6,6 +6,7 @@
 #include <poll.h>
 
 #include "thebes/backoff.h"
+#include "thebes/base/command_words.h"
 
 enum { PAUSE_MS_MIN = 20, PAUSE_MS_MAX = 2000, RESET_PAUSE_MS = 50, RESET_NOTICE_S = 2, TEMPORARY_IDLE_S = 60 };
 
@@ -40,8 +41,8 @@ static bool temporary_check(struct consume_run *t, json_t *stream)
 	const struct station_found *s = &t->group.station;
 	bool is_queue = reply_is(stream, "config.retention", "workqueue");
 	if (!is_queue && !stream_keeps_nothing(stream)) return true;
-	consume_fail(t, "%s %s, so reading would remove its messages: use `thebes consume %s --group NAME`", s->label,
-		is_queue ? "is a work queue" : "has retention ack and no group", s->word);
+	consume_fail(t, "%s %s, so reading would remove its messages: use `thebes consume %s %s`", s->label,
+		is_queue ? "is a work queue" : "has retention ack and no group", WORDS_AND(s->word, "--group NAME"));
 	return false;
 }
 
@@ -198,15 +199,15 @@ bool consume_join(struct consume_run *t)
 	if (join_partitions(&j) != JOINED) return false;
 	const char *where = config_metadata(json_object_get(g->parts[0].info, "config"), GROUP_WHERE_KEY);
 	if (*t->o->where && !slice_eq_str(slice_of_str(where), t->o->where)) {
-		consume_fail(t, "%s has %s filter; `thebes group set %s --where CONDITION` changes it for all members",
-			g->label, where ? "another" : "no", g->words);
+		consume_fail(t, "%s has %s filter; `thebes group set %s %s` changes it for all members", g->label,
+			where ? "another" : "no", WORDS_AND(g->words, "--where CONDITION"));
 		return false;
 	}
 	if (!t->is_temporary && !j.has_created && position_is_given(t->o)) {
 		struct buf position = { 0 };
 		position_print(&position, &t->position);
 		cli_warn(t->o, "%s exists, so it continues where it stopped; `thebes group reset %s %s` moves it",
-			g->label, g->words, buf_str(&position));
+			g->label, WORDS_AND(g->words, buf_str(&position)));
 		buf_deinit(&position);
 	}
 	return true;

@@ -5,7 +5,10 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <unistd.h>
+
+#include "thebes/lineage_cause.h"
 
 enum { READ_BYTES = 64 * 1024 };
 
@@ -39,11 +42,30 @@ static bool add_key(const struct options *o, struct buf *to)
 	return false;
 }
 
+/* Returns false if the variable is empty, or if an option has given the header. */
+static bool add_inherited(struct buf *to, struct slice name, const char *variable)
+{
+	const struct slice inherited = slice_of_str(getenv(variable));
+	struct slice key, value;
+	for (size_t at = 0; header_next(buf_slice(to), &at, &key, &value);)
+		if (slice_eq_nocase(key, name)) return false;
+	return inherited.n && header_append(to, name, inherited);
+}
+
+/* A command of `thebes consume --exec` continues the journey and the trace of its message. */
+static void add_cause(struct buf *to)
+{
+	if (add_inherited(to, SLICE(CAUSE_HEADER), CAUSE_VARIABLE) &&
+		add_inherited(to, SLICE("traceparent"), "THEBES_HEADER_TRACEPARENT"))
+		(void)add_inherited(to, SLICE("tracestate"), "THEBES_HEADER_TRACESTATE");
+}
+
 bool input_header(const struct options *o, struct buf *to, uint64_t id_number)
 {
 	buf_clear(to);
 	for (unsigned i = 0; i < o->headers.count; i++)
 		if (!add_header(o, to, o->headers.at[i])) return false;
+	add_cause(to);
 	if (option_is_given(o, OPTION_key) && !add_key(o, to)) return false;
 	if (!schedule_header_add(o, to)) return false;
 	if (*o->id && !add_id(o, to, slice_of_str(o->id))) return false;

@@ -10,6 +10,7 @@
 #include <poll.h>
 #include <unistd.h>
 
+#include "thebes/base/command_words.h"
 #include "thebes/js_error.h"
 #include "thebes/js_settings.h"
 #include "thebes/stream/schedules.h"
@@ -118,9 +119,9 @@ static bool find_subjects(struct producer *p)
 		if (good && p->o->atomic && !reply_flag(info, "config.allow_atomic")) {
 			good = false;
 			(void)cli_fail(p->o,
-				"nothing was stored: %s does not accept atomic batches: run `thebes station set %s "
-				"--batches atomic` first",
-				f.label, f.word);
+				"nothing was stored: %s does not accept atomic batches: run `thebes station set %s %s` "
+				"first",
+				f.label, WORDS_AND(f.word, "--batches atomic"));
 		}
 		if (!good || !stream_keeps_nothing(info)) continue;
 		good = false; /* the server would acknowledge each message and drop it */

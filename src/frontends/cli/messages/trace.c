@@ -68,11 +68,10 @@ static void trace_print_origin(json_t *message)
 	json_t *producer = json_object_get(message, "producer");
 	struct buf text = { 0 };
 	trace_client_print(&text, producer);
-	if (reply_field(message, "came_from"))
-		trace_print_link("came from", json_object_get(message, "came_from"));
-	else if (producer)
+	if (reply_field(message, "came_from")) trace_print_link("came from", json_object_get(message, "came_from"));
+	if (producer)
 		output_line("  producer     %s", buf_str(&text));
-	else if (!reply_field(message, "from_connectors"))
+	else if (!reply_field(message, "came_from") && !reply_field(message, "from_connectors"))
 		output_line("  producer     not recorded%s",
 			reply_flag(message, "lineage") ? ""
 						       : ": `thebes station set` with --lineage records later ones");

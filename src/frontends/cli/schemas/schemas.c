@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "thebes/base/command_words.h"
 #include "thebes/station.h"
 
 /* The server answers a change when the leaders of all streams have confirmed it, which may include an election. */
@@ -99,7 +100,8 @@ static void show_added(json_t *reply)
 	if (version == active)
 		output_line("; it is active");
 	else
-		output_line("; version %lld stays active until: thebes schema activate %s %lld", active, name, version);
+		output_line("; version %lld stays active until: thebes schema activate %s%s %lld", active,
+			options_end_str(name), name, version);
 }
 
 /* Returns NULL if the server must take the type of the existing schema. */

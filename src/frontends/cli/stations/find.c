@@ -2,6 +2,8 @@
 /* The streams that a NAME on the command line means, and the words for them in messages. */
 #include "cli_internal.h"
 
+#include "thebes/base/command_words.h"
+
 static void station_find_fail(const struct options *o, json_t *result, const struct api_failure *failure)
 {
 	const char *name = o->args[0], *stream = reply_text(result, "stream");
@@ -38,7 +40,7 @@ static void station_found_describe(struct station_found *f, const struct options
 	f->label = mem_strdup(buf_str(&text));
 	buf_clear(&text);
 	if (o->exact) buf_append_str(&text, "--exact ");
-	buf_append_shell_word(&text, f->name);
+	words_append_name(&text, f->name);
 	f->word = mem_strdup(buf_str(&text));
 	buf_deinit(&text);
 }

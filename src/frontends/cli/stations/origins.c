@@ -21,6 +21,8 @@ static void origin_print_state(struct buf *line, json_t *source)
 	if (missed)
 		buf_printf(line, "; the origin removed %lld before they were copied, last sequences %lld to %lld",
 			missed, reply_number(source, "last_gap.first_seq"), reply_number(source, "last_gap.last_seq"));
+	if (reply_flag(source, "needs_login"))
+		buf_append_str(line, "; it stops whenever the login of its user expires");
 	if (reply_field(source, "recreated"))
 		buf_printf(line, "; the origin was found recreated at %s", reply_text(source, "recreated"));
 }

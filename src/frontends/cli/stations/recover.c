@@ -5,6 +5,7 @@
 
 #include <stdio.h>
 
+#include "thebes/base/command_words.h"
 #include "thebes/json.h"
 
 enum { RECOVER_SECONDS = 3600 }; /* the server reads and rewrites all intact data */
@@ -156,8 +157,13 @@ int cli_station_recover(struct nats_conn *conn, const struct options *o)
 	if (!r.damaged)
 		return cli_fail(o, "%s is not in doubt: it is in service, so there is nothing to recover", o->args[0]);
 	if (o->accept_loss) return EXIT_DONE;
-	return cli_fail(o, "nothing was changed. To accept the loss: thebes station recover %s%s --accept-loss",
-		o->exact ? "--exact " : "", o->args[0]);
+	struct buf words = { 0 };
+	if (o->exact) buf_append_str(&words, "--exact");
+	words_append_name(&words, o->args[0]);
+	(void)cli_fail(o, "nothing was changed. To accept the loss: thebes station recover %s %s",
+		WORDS_AND(buf_str(&words), "--accept-loss"));
+	buf_deinit(&words);
+	return EXIT_FAILED;
 }
 
 int cli_catalogue_recover(struct nats_conn *conn, const struct options *o)

@@ -62,8 +62,7 @@ struct settings settings_of_options(const struct options *o)
 	return s;
 }
 
-/* Returns the answer of the server, or an error whose "text" is the message of the connection. */
-static json_t *job_call_send(struct nats_conn *conn, const struct options *o, struct station_call *call)
+json_t *job_call_send(struct nats_conn *conn, const struct options *o, struct station_call *call)
 {
 	struct api_failure f;
 	if (call->delay_ns) (void)poll(NULL, 0, (int)(call->delay_ns / NS_PER_MS));

@@ -88,6 +88,10 @@ static void station_print_added(const struct options *o, json_t *info, json_t *g
 		output_line("%s: thebes produce %s hello --key greeting", buf_str(&text), name);
 	else
 		output_line("%s: thebes produce %s hello", buf_str(&text), name);
+	if (*reply_text(info, "cluster.name") && reply_number(config, "num_replicas") == 1 &&
+		!option_is_given(o, OPTION_replicas))
+		output_line(
+			"it is not replicated, so it fails with its node: thebes station set %s --replicas 3", name);
 	buf_deinit(&text);
 }
 
@@ -125,11 +129,25 @@ static int station_add_fail(const struct options *o, json_t *result, const struc
 		name, name, name);
 }
 
+static void station_warn_of_login(const struct options *o, json_t *info)
+{
+	json_t *sources = json_object_get(info, "sources");
+	bool needs_login = reply_flag(info, "mirror.needs_login");
+	for (size_t i = 0; i < json_array_size(sources); i++)
+		needs_login |= reply_flag(json_array_get(sources, i), "needs_login");
+	if (needs_login)
+		cli_warn(o,
+			"the copying stops whenever the login of its user expires. A management user prevents that "
+			"with `thebes station set %s --take-over`",
+			o->args[0]);
+}
+
 static void station_add_warn(const struct options *o, json_t *result)
 {
 	const char *name = o->args[0];
 	unsigned long long before = (unsigned long long)reply_number(result, "previous_partitions");
 	json_t *copies = json_object_get(result, "lacking_copies");
+	station_warn_of_login(o, json_object_get(result, "last_partition"));
 	if (reply_flag(result, "groups_denied"))
 		cli_warn(o,
 			"the new partitions lack the groups of %s, which this user may not list: `thebes group add %s "

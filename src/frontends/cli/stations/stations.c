@@ -179,6 +179,8 @@ static void show_settings(json_t *config, bool of_retention)
 		if (!value || slice_eq(slice_of_str(row->needs), SLICE("retention")) != of_retention) continue;
 		if (row->info.label) show_setting(row, value, config);
 		if (strcmp(row->key, "tier") == 0) show_tier(config);
+		if (strcmp(row->key, "compression") == 0 && reply_is(settings, row->key, "s2"))
+			output_line("  compression  s2");
 		if (strcmp(row->key, "batches") == 0)
 			output_line("  batches      %s",
 				reply_is(settings, row->key, "all") ? "atomic and fast" : json_string_value(value));

@@ -691,7 +691,8 @@ static void restore_created(struct catalogue_req *r)
 static void config_describe_inbox(const struct api_request *r, json_t *config)
 {
 	struct buf description = { 0 };
-	flow_restored_inbox_describe(&description, r->api->catalogue, r->account->name, slice_of_str(r->stream));
+	flow_restored_inbox_describe(&description, r->api->catalogue, r->account->name, slice_of_str(r->stream),
+		slice_of_str(json_string_value(json_object_get(config, "description"))));
 	if (description.n) (void)json_object_set_new(config, "description", json_string(buf_str(&description)));
 	buf_deinit(&description);
 }

@@ -326,6 +326,8 @@ static void snapshot_begin(struct api_request *r, struct station *s, const struc
 	stream_config_print(&fields, stream_config(station_stream(s)));
 	json_put_raw(&fields, "state", buf_slice(&state));
 	if (w->is_deferred) json_put_text(&fields, BACKUP_CONTROL_KEY, buf_slice(&w->ack_prefix));
+	if (w->is_deferred && r->api->conf && r->api->conf->jetstream.key.text)
+		json_put_bool(&fields, "thebes_store_encrypted", true);
 	buf_deinit(&state);
 	api_answer(r, &fields);
 }

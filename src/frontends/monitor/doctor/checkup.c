@@ -77,8 +77,10 @@ static void finding_put_id(struct buf *b, const struct finding *f, const char *n
 
 bool finding_init(struct finding *f, struct checkup *k, enum check check, const struct walk_item *item)
 {
-	if (!k->has_findings || k->found[check]++ >= FINDINGS_PER_CHECK_MAX) return false;
-	*f = (struct finding) { .check = check, .item = item };
+	const bool is_taken = k->observer ? k->observer->takes_finding(k->observer_arg, check_names[check], item)
+					  : k->has_findings && k->found[check]++ < FINDINGS_PER_CHECK_MAX;
+	if (!is_taken) return false;
+	*f = (struct finding) { .check = check, .item = item, .stations = k->walk.monitor->store.stations };
 	json_begin(&f->details);
 	return true;
 }
@@ -141,7 +143,8 @@ static void checkup_add_group_values(struct checkup *k, const struct walk_item *
 	if ((consumer_status_lag(g) < k->lag_min && !g->dead_letters && !has_backlog) || !value_begin(k, b, item))
 		return;
 	backlog_put_figures(b, &backlog);
-	json_put_u64(b, "lag", consumer_status_lag(g));
+	json_put_u64(b, "lag", consumer_status_lag(g)); /* the earlier name of the next */
+	json_put_u64(b, "backlog", consumer_status_lag(g));
 	json_put_u64(b, "unread", g->unread);
 	json_put_u64(b, "unacknowledged", g->unacknowledged);
 	json_put_u64(b, "oldest_age", checkup_age_ns(k, g->oldest.time_ns));
@@ -189,6 +192,7 @@ static bool checkup_on_station(struct station_walk *w, const struct walk_item *i
 {
 	struct checkup *k = CONTAINER_OF(w, struct checkup, walk);
 	checkup_note_stream(k, item->stream);
+	if (k->observer) k->observer->on_station(k->observer_arg, item);
 	if (!checkup_covers(k, item->station)) return false;
 	if (!k->first_stream.n) buf_append_slice(&k->first_stream, station_stream_name(item->station));
 	checkup_check_stream(k, item);

@@ -17,6 +17,12 @@ enum check {
 	CHECK_COUNT
 };
 
+/* Follows a checkup, and chooses its findings in place of the limit for each check. */
+struct checkup_observer {
+	void (*on_station)(void *arg, const struct walk_item *item);
+	bool (*takes_finding)(void *arg, const char *check, const struct walk_item *item /* NULL: a node */);
+};
+
 struct checkup {
 	struct report_rest rest;
 	struct station_walk walk;
@@ -25,6 +31,8 @@ struct checkup {
 	uint64_t stuck_after_ns;     /* 0: the default */
 	uint64_t lag_min;
 	bool has_findings, has_values;
+	const struct checkup_observer *observer; /* borrowed; may be NULL */
+	void *observer_arg;
 	/* results: the beginnings of JSON arrays */
 	struct buf findings, streams, groups;
 	uint64_t found[CHECK_COUNT], value_count; /* also those beyond the limits */
@@ -43,6 +51,7 @@ struct finding {
 	bool is_critical;
 	const struct walk_item *item; /* NULL: it is about a node */
 	const char *node;             /* that it is about; NULL: this one */
+	struct stations *stations;    /* borrowed */
 	const char *part;             /* tells several findings of one check and node apart; may be NULL */
 	bool is_about_station;        /* all partitions are one finding */
 	int64_t since_ns;             /* 0: not known */
@@ -69,6 +78,9 @@ void checkup_check_group(struct checkup *k, const struct walk_item *item);
 struct flow_backlog checkup_backlog(const struct checkup *k, const struct walk_item *item); /* of any group */
 void backlog_put_figures(struct buf *b, const struct flow_backlog *backlog); /* the known ones, as members */
 void finding_print_kept_remedy(struct buf *b, struct slice tier);
+
+/* aggregate_checks.c */
+void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, struct slice flow); /* for its group */
 
 /* node_checks.c */
 void checkup_note_stream(struct checkup *k, const struct station_status *stream); /* of any account */

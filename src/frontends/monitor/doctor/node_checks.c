@@ -2,9 +2,12 @@
 /* The doctor's checks of this node, and of the other nodes as it sees them. */
 #include "checkup.h"
 
+#include "thebes/cipher.h"
+#include "thebes/base/command_words.h"
 #include "thebes/log_scrub.h"
 #include "thebes/base/ip_range.h"
 #include "thebes/log_space.h"
+#include "thebes/oidc.h"
 #include "thebes/tier.h"
 
 #define HOURS(n) SECONDS((uint64_t)(n)*3600)
@@ -78,7 +81,7 @@ static void check_members(struct checkup *k, const struct monitor *m)
 		buf_printf(&f.summary, "node %s is down, or %s does not reach it", member->name, m->server_name);
 		buf_append_str(
 			&f.remedy, "start it, or check the network. If it is lost for good: `thebes cluster remove ");
-		buf_append_shell_word(&f.remedy, member->name);
+		words_append_name(&f.remedy, member->name);
 		buf_append_byte(&f.remedy, '`');
 		checkup_add(k, &f);
 	}
@@ -328,6 +331,55 @@ static void check_leaf_password(struct checkup *k, const struct monitor *m)
 	checkup_add(k, &f);
 }
 
+/* ---- identity providers ---- */
+
+static void check_provider(struct checkup *k, const struct monitor *m, const struct oidc_provider *p)
+{
+	const struct conf_oidc_role *homeless = NULL;
+	struct finding f;
+	for (const struct conf_oidc_role *role = p->conf->roles; role < p->conf->roles + p->conf->role_count; role++) {
+		const struct account *account = auth_account(m->auth, slice_of_str(role->account));
+		if (!account || !account->is_configured) homeless = role;
+	}
+	if ((p->problem.n == 0 && !homeless) || !finding_init(&f, k, CHECK_oidc_failing, NULL)) return;
+	f.part = p->conf->name;
+	buf_printf(&f.summary, "identity provider %s on node %s: ", p->conf->name, m->server_name);
+	if (p->problem.n) {
+		f.is_critical = p->key_count == 0;
+		buf_printf(&f.summary, "%.*s; %s", SLICE_FMT(buf_slice(&p->problem)),
+			f.is_critical ? "its users cannot log in" : "only tokens with known keys are accepted");
+		buf_append_str(&f.remedy, "check the provider and its settings under `oidc`; the node keeps trying");
+	} else {
+		buf_printf(&f.summary, "account %s of role %s does not exist", homeless->account, homeless->name);
+		buf_append_str(&f.remedy, "add the account, or correct the role under `oidc`");
+	}
+	json_put_str(&f.details, "provider", p->conf->name);
+	json_put_u64(&f.details, "keys", p->key_count);
+	checkup_add(k, &f);
+}
+
+static void check_providers(struct checkup *k, const struct monitor *m)
+{
+	const struct oidc_provider *p;
+	for (size_t i = 0; (p = oidc_provider_at(oidc_of(m->auth), i)) != NULL; i++) check_provider(k, m, p);
+}
+
+static void check_encryption(struct checkup *k, const struct monitor *m)
+{
+	const struct conf_store_key *key = &m->conf->jetstream.key;
+	struct slice dir = slice_of_str(m->conf->jetstream.store_dir);
+	struct finding f;
+	while (dir.n && dir.p[dir.n - 1] == '/') dir.n--;
+	bool is_short = key->text && strlen(key->text) < CIPHER_TEXT_BYTES_STRONG;
+	bool is_beside = key->file && slice_has_prefix(slice_of_str(key->file), dir) && key->file[dir.n] == '/';
+	if (!(is_short || is_beside) || !finding_init(&f, k, CHECK_weak_encryption, NULL)) return;
+	buf_printf(&f.summary, "the key of the store of node %s %s", m->server_name,
+		is_beside ? "lies in store_dir, and would be stolen with it" : "is short enough to be guessed");
+	buf_append_str(&f.remedy, "put the output of `openssl rand -hex 32` into a jetstream.key_file on another disk, "
+				  "and restart once with the old key as prev_key");
+	checkup_add(k, &f);
+}
+
 /* ---- leaf connections ---- */
 
 static void check_remotes(struct checkup *k, const struct monitor *m)
@@ -358,12 +410,14 @@ void checkup_check_node(struct checkup *k)
 	check_password(k, m);
 	check_leaf_password(k, m);
 	check_remotes(k, m);
+	check_providers(k, m);
 	monitor_each_certificate(m, check_certificate, k);
 	check_limit(k, CHECK_memory_full, "memory_budget", m->memory->used_bytes, (int64_t)m->memory->limit_bytes,
 		"find the slow subscriber (/connz?sort=pending) or disk");
 	check_loop(k, m);
 	if (!m->store.api) return;
 	check_store(k, m);
+	check_encryption(k, m);
 	tier_leftovers_each(m->store.api->tiers, check_leftover, k);
 	check_disk(k, m);
 	check_storage_limits(k, m->store.stations);

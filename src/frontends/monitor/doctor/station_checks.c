@@ -3,65 +3,91 @@
 #include "checkup.h"
 
 #include "thebes/api.h"
-#include "thebes/consumer_owned.h"
+#include "thebes/base/command_words.h"
 #include "thebes/flow.h"
+#include "thebes/group_state.h"
 #include "thebes/lineage.h"
 #include "thebes/mirror.h"
 #include "thebes/raft_repair.h"
 #include "thebes/station_requests.h"
 
-#define STUCK_AFTER_DEFAULT_NS SECONDS(60)
 #define HELD_WARNING_BYTES ((int64_t)(1024 * MIB))
 #define HELD_CRITICAL_BYTES (10 * HELD_WARNING_BYTES)
-enum { STUCK_DELIVERIES = 3, RETENTION_WARNING_PERCENT = 80, RETENTION_CRITICAL_PERCENT = 95 };
+enum { RETENTION_WARNING_PERCENT = 80, RETENTION_CRITICAL_PERCENT = 95 };
 
 /* ---- names in sentences and commands ---- */
 
+/* Returns the partition; 0 for a plain stream, and for the only partition of a station. */
+static unsigned finding_partition(const struct finding *f)
+{
+	struct buf station = { 0 }, second = { 0 };
+	unsigned partition;
+	station_name_external(&station, station_stream_name(f->item->station), &partition);
+	if (partition == 1) {
+		station_name_internal(&second, buf_slice(&station), 2);
+		if (!stations_find(f->stations, station_account(f->item->station)->name, buf_slice(&second)))
+			partition = 0;
+	}
+	buf_deinit(&station);
+	buf_deinit(&second);
+	return partition;
+}
+
 /* Appends "station orders", "station orders (partition 2)" or "stream ORDERS". */
-static void print_place(struct buf *b, const struct finding *f)
+static void print_station(struct buf *b, const struct finding *f)
 {
 	struct slice stream = station_stream_name(f->item->station);
 	struct buf station = { 0 };
 	unsigned partition;
 	station_name_external(&station, stream, &partition);
+	buf_printf(b, "%s %.*s", partition ? "station" : "stream", SLICE_FMT(partition ? buf_slice(&station) : stream));
+	if (!f->is_about_station && finding_partition(f)) buf_printf(b, " (partition %u)", partition);
+	buf_deinit(&station);
+}
+
+static void print_place(struct buf *b, const struct finding *f)
+{
 	if (f->item->consumer) {
 		buf_append_str(b, "group ");
 		consumer_group_print_name(b, consumer_name(f->item->consumer));
 		buf_append_str(b, " of ");
 	}
-	buf_printf(b, "%s %.*s", partition ? "station" : "stream", SLICE_FMT(partition ? buf_slice(&station) : stream));
-	if (partition > 1 && !f->is_about_station) buf_printf(b, " (partition %u)", partition);
-	buf_deinit(&station);
+	print_station(b, f);
 }
 
 /* Appends a command for the station or stream of the finding, and for its group if the command is one for groups. */
-static void print_command(struct finding *f, const char *words, const char *options)
+static void print_command(struct finding *f, const char *words, const char *rest /* options, or an argument */)
 {
-	struct buf word = { 0 };
+	struct buf word = { 0 }, names = { 0 };
 	unsigned partition;
 	station_name_external(&word, station_stream_name(f->item->station), &partition);
-	buf_printf(&f->remedy, "`thebes %s ", words);
-	buf_append_shell_word(&f->remedy, partition ? buf_str(&word) : f->item->stream->config->name);
+	words_append_name(&names, partition ? buf_str(&word) : f->item->stream->config->name);
 	if (slice_has_prefix(slice_of_str(words), SLICE("group ")) && f->item->consumer) {
 		buf_clear(&word);
 		consumer_group_print_name(&word, consumer_name(f->item->consumer));
-		buf_append_byte(&f->remedy, ' ');
-		buf_append_shell_word(&f->remedy, buf_str(&word));
+		words_append_name(&names, buf_str(&word));
 	}
-	buf_printf(&f->remedy, "%s%s`", *options ? " " : "", options);
+	if (*rest == '-')
+		buf_printf(&f->remedy, "`thebes %s %s %s`", words, WORDS_AND(buf_str(&names), rest));
+	else
+		buf_printf(&f->remedy, "`thebes %s %s%s%s`", words, buf_str(&names), *rest ? " " : "", rest);
+	buf_deinit(&names);
 	buf_deinit(&word);
 }
 
 /* Returns the name of the flow to which the group belongs; empty for other groups, and for streams. */
 static struct slice item_flow(const struct walk_item *item)
 {
-	if (!item->consumer || !consumer_memo(item->consumer).n || consumer_awaits_pump(item->consumer))
-		return SLICE_NULL;
-	struct slice group = consumer_name(item->consumer);
-	return slice_has_prefix(group, SLICE(FLOW_PREFIX)) ? slice_from(group, strlen(FLOW_PREFIX)) : SLICE_NULL;
+	return item->consumer ? group_flow_name(item->consumer) : SLICE_NULL;
 }
 
 static const char *plural(uint64_t count) { return count == 1 ? "" : "s"; }
+
+static void finding_put_backlog(struct finding *f, uint64_t count)
+{
+	json_put_u64(&f->details, "backlog", count);
+	json_put_u64(&f->details, "lag", count); /* its earlier name */
+}
 
 /* ---- retention ---- */
 
@@ -126,14 +152,14 @@ static void check_retention(
 	buf_printf(&f.summary, ", and retention removes the oldest (sequence %llu) ", (unsigned long long)seq);
 	threat_print(&f.summary, &t);
 	if (item_flow(item).n)
-		buf_printf(&f.remedy, "find out why the flow is behind (`thebes flow info %.*s`)",
-			SLICE_FMT(item_flow(item)));
+		buf_printf(&f.remedy, "find out why the flow is behind (`thebes flow info %s%.*s`)",
+			options_end(item_flow(item)), SLICE_FMT(item_flow(item)));
 	else
 		buf_append_str(&f.remedy, item->consumer ? "start more members of the group" : "start a consumer");
 	buf_append_str(&f.remedy, ", or keep messages longer: ");
 	print_command(&f, "station set", options[t.limit]);
 	json_put_u64(&f.details, "seq", seq);
-	json_put_u64(&f.details, "lag", unread);
+	finding_put_backlog(&f, unread);
 	json_put_str(&f.details, "limit", limits[t.limit]);
 	json_put_u64(&f.details, "left", t.left);
 	checkup_add(k, &f);
@@ -228,8 +254,8 @@ static void check_tier(struct checkup *k, const struct walk_item *item)
 	f.is_critical = checkup_age_ns(k, f.since_ns) >= TIER_CRITICAL_NS;
 	print_place(&f.summary, &f);
 	buf_printf(&f.summary, " cannot use tier %s: %s", name, tier->trouble);
-	buf_printf(&f.remedy, "`thebes tier test %s` tries the bucket; new messages stay on the disks until it works",
-		name);
+	buf_printf(&f.remedy, "`thebes tier test %s%s` tries the bucket; new messages stay on the disks until it works",
+		options_end_str(name), name);
 	json_put_str(&f.details, "tier", name);
 	checkup_add(k, &f);
 }
@@ -238,8 +264,8 @@ void finding_print_kept_remedy(struct buf *b, struct slice tier)
 {
 	buf_printf(b,
 		"they may have removed or erased messages; if no copy or fork of this store is in use, `thebes tier "
-		"claim %.*s` deletes them",
-		SLICE_FMT(tier));
+		"claim %s%.*s` deletes them",
+		options_end(tier), SLICE_FMT(tier));
 }
 
 static void check_kept_objects(struct checkup *k, const struct walk_item *item)
@@ -334,20 +360,21 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 
 /* ---- groups ---- */
 
-static bool group_is_stuck(const struct checkup *k, const struct consumer_status *g)
+static void print_message_command(struct finding *f, const char *words, uint64_t seq)
 {
-	uint64_t patience_ns =
-		k->stuck_after_ns ? k->stuck_after_ns : u64_max(STUCK_AFTER_DEFAULT_NS, (uint64_t)g->ack_wait_ns);
-	return g->oldest.deliveries >= STUCK_DELIVERIES ||
-	       (g->oldest.deliveries && checkup_age_ns(k, g->oldest.first_delivery_ns) >= patience_ns);
+	struct buf message = { 0 };
+	if (finding_partition(f)) buf_printf(&message, "%u:", finding_partition(f));
+	buf_printf(&message, "%llu", (unsigned long long)seq);
+	print_command(f, words, buf_str(&message));
+	buf_deinit(&message);
 }
 
-static void finding_add_member(struct finding *f, const struct consumer_status *g)
+static void finding_add_member(struct finding *f, const struct consumer_status *g, const struct consumer_delivery *m)
 {
-	const struct lineage member = lineage_decode(g->oldest.member);
-	const char *to = g->oldest.deliveries > 1 ? ", last to" : " to";
+	const struct lineage member = lineage_decode(m->member);
+	const char *to = m->count > 1 ? ", last to" : " to";
 	if (member.kind != LINEAGE_CLIENT) {
-		if (g->deliver_subject.n)
+		if (g->deliver_subject.n) /* auth/viewer.c masks the subject by these words */
 			buf_printf(&f->summary, " to the subject %.*s", SLICE_FMT(g->deliver_subject));
 		return;
 	}
@@ -361,44 +388,42 @@ static void finding_add_member(struct finding *f, const struct consumer_status *
 	json_end_object(&f->details);
 }
 
-static void report_stuck_group(struct checkup *k, const struct walk_item *item)
+static void report_stuck_group(struct checkup *k, const struct walk_item *item, const struct consumer_delivery *m)
 {
 	const struct consumer_status *g = item->group;
 	struct finding f;
 	if (!finding_init(&f, k, CHECK_group_stuck, item)) return;
 	f.is_critical = g->is_full && g->unread;
-	f.since_ns = g->oldest.first_delivery_ns;
+	f.since_ns = m->first_ns;
 	print_place(&f.summary, &f);
-	buf_printf(&f.summary, " has been stuck at message %llu for ", (unsigned long long)g->oldest.seq);
+	buf_printf(&f.summary, " has been stuck at message %llu for ", (unsigned long long)m->seq);
 	finding_print_duration(&f.summary, checkup_age_ns(k, f.since_ns));
-	buf_printf(&f.summary, ": it was delivered %u time%s", g->oldest.deliveries, plural(g->oldest.deliveries));
-	finding_add_member(&f, g);
+	buf_printf(&f.summary, ": it was delivered %u time%s", m->count, plural(m->count));
+	finding_add_member(&f, g, m);
 	buf_append_str(&f.summary, ", and not acknowledged");
 	if (f.is_critical)
 		buf_printf(&f.summary, "; %llu more cannot be delivered until then", (unsigned long long)g->unread);
-	buf_append_str(&f.remedy, g->oldest.deliveries > 1 ? "find out why the member fails on it"
-							   : "find out why the member hangs, or start another one");
+	buf_append_str(&f.remedy, m->count > 1 ? "find out why the member fails on it"
+					       : "find out why the member hangs, or start another one");
 	buf_append_str(&f.remedy, " (");
+	print_message_command(&f, "trace", m->seq);
+	buf_append_str(&f.remedy, ", ");
 	print_command(&f, "group info", "");
-	buf_append_str(
-		&f.remedy, " lists the members). Give slow work more time with --ack-wait, or give up such messages: ");
+	buf_append_str(&f.remedy, "). Raise --ack-wait for slow work, give up this message (");
+	print_message_command(&f, "group give-up", m->seq);
+	buf_append_str(&f.remedy, "), or all such: ");
 	print_command(&f, "group set", "--max-deliveries 3");
-	json_put_u64(&f.details, "seq", g->oldest.seq);
-	json_put_u64(&f.details, "deliveries", g->oldest.deliveries);
-	json_put_time(&f.details, "last_delivery", g->oldest.last_delivery_ns);
-	json_put_u64(&f.details, "lag", consumer_status_lag(g));
+	json_put_u64(&f.details, "seq", m->seq);
+	json_put_u64(&f.details, "deliveries", m->count);
+	json_put_time(&f.details, "last_delivery", m->last_ns);
+	finding_put_backlog(&f, consumer_status_lag(g));
 	checkup_add(k, &f);
 }
 
-static void check_unread_group(struct checkup *k, const struct walk_item *item)
+static void report_unread_group(struct checkup *k, const struct walk_item *item, int64_t since_ns)
 {
 	const struct consumer_status *g = item->group;
-	int64_t since_ns = g->oldest.time_ns;
 	struct finding f;
-	if (g->created_ns > since_ns) since_ns = g->created_ns;
-	if (g->delivered_ns > since_ns) since_ns = g->delivered_ns;
-	uint64_t patience_ns = k->stuck_after_ns ? k->stuck_after_ns : STUCK_AFTER_DEFAULT_NS;
-	if (!g->unread || !g->oldest.time_ns || g->has_receiver || checkup_age_ns(k, since_ns) < patience_ns) return;
 	if (!finding_init(&f, k, CHECK_group_unread, item)) return;
 	f.since_ns = since_ns;
 	print_place(&f.summary, &f);
@@ -408,7 +433,7 @@ static void check_unread_group(struct checkup *k, const struct walk_item *item)
 	buf_append_str(&f.remedy, "start a member, or remove a group that is no longer used: ");
 	print_command(&f, "group rm", "");
 	json_put_u64(&f.details, "seq", g->oldest.seq);
-	json_put_u64(&f.details, "lag", consumer_status_lag(g));
+	finding_put_backlog(&f, consumer_status_lag(g));
 	checkup_add(k, &f);
 }
 
@@ -448,7 +473,7 @@ static void finding_add_backlog(struct finding *f, const struct flow_backlog *ba
 static void check_flow_sources(struct checkup *k, const struct walk_item *item, struct slice name)
 {
 	const struct flow_backlog backlog = checkup_backlog(k, item);
-	const uint64_t patience_ns = k->stuck_after_ns ? k->stuck_after_ns : STUCK_AFTER_DEFAULT_NS;
+	const uint64_t patience_ns = k->stuck_after_ns ? k->stuck_after_ns : GROUP_PATIENCE_NS;
 	const bool is_behind = backlog.large_since_ns && checkup_age_ns(k, backlog.large_since_ns) >= patience_ns;
 	struct finding f;
 	if ((!is_behind && backlog.held_bytes < HELD_WARNING_BYTES) ||
@@ -460,34 +485,30 @@ static void check_flow_sources(struct checkup *k, const struct walk_item *item, 
 		backlog.large_since_ns ? "lags behind its source" : "takes disk space at its source");
 	json_put_text(&f.details, "flow", name);
 	finding_add_backlog(&f, &backlog);
-	buf_printf(&f.remedy, "`thebes flow info %.*s` shows whether it is paused, waits or catches up%s",
-		SLICE_FMT(name),
+	buf_printf(&f.remedy, "`thebes flow info %s%.*s` shows whether it is paused, waits or catches up%s",
+		options_end(name), SLICE_FMT(name),
 		backlog.held_bytes > 0 ? "; a long transaction in the database also keeps the WAL" : "");
 	checkup_add(k, &f);
 }
 
-/* Leaves out the reason, which only users who control the flow may read. */
-static void check_flow(struct checkup *k, const struct walk_item *item, struct slice name)
+/* Has the kind of cause, but not the error, which only users who control the flow may read. */
+static void report_waiting_flow(struct checkup *k, const struct walk_item *item, struct slice name, int64_t since_ns)
 {
-	const struct api *api = k->walk.monitor->store.api;
-	const struct consumer_status *g = item->group;
-	uint64_t patience_ns = k->stuck_after_ns ? k->stuck_after_ns : STUCK_AFTER_DEFAULT_NS,
-		 lag = consumer_status_lag(g);
-	int64_t since_ns;
+	const uint64_t lag = consumer_status_lag(item->group);
 	struct finding f;
-	if (!api || !api->flows || !flow_is_waiting(api->flows, name, item->station, &since_ns)) return;
-	if (g->oldest.deliveries && g->oldest.first_delivery_ns < since_ns) since_ns = g->oldest.first_delivery_ns;
-	if ((since_ns && checkup_age_ns(k, since_ns) < patience_ns) || !finding_init(&f, k, CHECK_flow_waits, item))
-		return;
+	if (!finding_init(&f, k, CHECK_flow_waits, item)) return;
 	f.since_ns = since_ns;
 	buf_printf(&f.summary, "flow %.*s waits", SLICE_FMT(name));
-	if (lag)
-		buf_printf(&f.summary, ", and is %llu message%s behind on %s", (unsigned long long)lag, plural(lag),
-			item->stream->config->name);
-	buf_printf(&f.remedy, "`thebes flow info %.*s` shows the reason; the flow continues when that has ended",
-		SLICE_FMT(name));
+	if (lag) buf_printf(&f.summary, ", and is %llu message%s behind", (unsigned long long)lag, plural(lag));
+	if (lag || finding_partition(&f)) {
+		buf_append_str(&f.summary, " on ");
+		print_station(&f.summary, &f);
+	}
+	buf_printf(&f.remedy, "`thebes flow info %s%.*s` shows the reason; the flow continues when that has ended",
+		options_end(name), SLICE_FMT(name));
 	json_put_text(&f.details, "flow", name);
-	json_put_u64(&f.details, "lag", lag);
+	finding_put_backlog(&f, lag);
+	json_put_str(&f.details, "cause", flow_wait_cause(k->walk.monitor->store.api, name, item->station));
 	const struct flow_backlog backlog = checkup_backlog(k, item);
 	finding_add_backlog(&f, &backlog);
 	checkup_add(k, &f);
@@ -497,15 +518,14 @@ void checkup_check_group(struct checkup *k, const struct walk_item *item)
 {
 	const struct consumer_status *g = item->group;
 	struct slice flow = item_flow(item);
-	if (stream_config(station_stream(item->station))->frozen_settings)
-		return; /* its members are in another region */
-	if (flow.n) check_flow(k, item, flow);
+	const struct group_verdict v =
+		group_judge(k->walk.monitor->store.api, item->station, item->consumer, g, k->stuck_after_ns);
+	if (v.state == GROUP_STANDBY) return;
+	if (v.is_stalled && v.state == GROUP_WAITING) report_waiting_flow(k, item, flow, v.since_ns);
 	if (flow.n) check_flow_sources(k, item, flow);
-	if (!g->oldest.seq) return;
-	if (g->is_durable) check_retention(k, item, g->oldest.seq, g->oldest.time_ns, consumer_status_lag(g));
-	if (g->is_paused || flow.n) return;
-	if (group_is_stuck(k, g))
-		report_stuck_group(k, item);
-	else if (g->is_durable)
-		check_unread_group(k, item);
+	if (flow.n && v.state != GROUP_PAUSED) checkup_check_aggregate(k, item, flow);
+	if (g->oldest.seq && g->is_durable)
+		check_retention(k, item, g->oldest.seq, g->oldest.time_ns, consumer_status_lag(g));
+	if (v.is_stalled && v.state == GROUP_STUCK) report_stuck_group(k, item, &v.message);
+	if (v.is_stalled && v.state == GROUP_NO_MEMBERS) report_unread_group(k, item, v.since_ns);
 }

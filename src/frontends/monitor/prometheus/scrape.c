@@ -15,6 +15,7 @@ struct scrape {
 	struct station_walk walk;
 	enum { SCRAPE_WALKING, SCRAPE_METRICS, SCRAPE_SERIES } phase;
 	uint64_t limit, groups_taken;
+	bool has_exporter_names, has_groups;
 	struct buf prefix; /* of the exporter's names; empty: its own */
 	struct series_totals totals;
 	struct series_table tables[SERIES_SCOPE_COUNT];
@@ -73,18 +74,20 @@ static bool scrape_on_station(struct station_walk *w, const struct walk_item *it
 	s->totals.bytes += stream->state.bytes;
 	if (s->totals.replicas++ >= s->limit) {
 		s->totals.omitted_streams++;
-		s->totals.omitted_groups += stream->state.consumer_count;
+		if (s->has_groups) s->totals.omitted_groups += stream->state.consumer_count;
 		return false;
 	}
 	struct series_source v = scrape_source(s);
 	v.station = item->station;
 	v.stream = stream;
-	labels_of_replica(&s->tables[SERIES_REPLICA].labels, item);
-	series_table_add(&s->tables[SERIES_REPLICA], SERIES_REPLICA, &v);
-	if (!stream->is_leader) return true;
+	if (s->has_exporter_names) {
+		labels_of_replica(&s->tables[SERIES_REPLICA].labels, item);
+		series_table_add(&s->tables[SERIES_REPLICA], SERIES_REPLICA, &v);
+	}
+	if (!stream->is_leader) return s->has_groups && s->has_exporter_names;
 	labels_of_stream(&s->tables[SERIES_STREAM].labels, item);
 	series_table_add(&s->tables[SERIES_STREAM], SERIES_STREAM, &v);
-	return true;
+	return s->has_groups;
 }
 
 static bool scrape_takes_group(struct station_walk *w)
@@ -101,12 +104,14 @@ static void scrape_on_group(struct station_walk *w, const struct walk_item *item
 	struct series_table *consumers = &s->tables[SERIES_CONSUMER], *groups = &s->tables[SERIES_GROUP];
 	struct series_source v = scrape_source(s);
 	v.group = item->group;
-	labels_of_replica(&consumers->labels, item);
-	LABEL(&consumers->labels, "consumer_name", consumer_name(item->consumer));
-	LABEL(&consumers->labels, "consumer_leader", slice_of_str(item->stream->leader));
-	LABEL(&consumers->labels, "is_consumer_leader", truth_text(item->stream->is_leader));
-	LABEL(&consumers->labels, "consumer_desc", item->group->description);
-	series_table_add(consumers, SERIES_CONSUMER, &v);
+	if (s->has_exporter_names) {
+		labels_of_replica(&consumers->labels, item);
+		LABEL(&consumers->labels, "consumer_name", consumer_name(item->consumer));
+		LABEL(&consumers->labels, "consumer_leader", slice_of_str(item->stream->leader));
+		LABEL(&consumers->labels, "is_consumer_leader", truth_text(item->stream->is_leader));
+		LABEL(&consumers->labels, "consumer_desc", item->group->description);
+		series_table_add(consumers, SERIES_CONSUMER, &v);
+	}
 	if (!item->stream->is_leader || !item->group->is_durable) return;
 	labels_of_stream(&groups->labels, item);
 	LABEL(&groups->labels, "group", consumer_name(item->consumer));
@@ -159,11 +164,12 @@ static void scrape_add_node(struct scrape *s, const struct monitor *m)
 {
 	struct series_source v = scrape_source(s);
 	if (m->usage) m->usage(m->usage_arg, &v.usage);
-	if (m->store.stations) scrape_add_accounts(s, m->store.stations);
+	if (m->store.stations && s->has_exporter_names) scrape_add_accounts(s, m->store.stations);
 	LABEL(&s->tables[SERIES_VARZ].shared_labels, "server_id", slice_of_str(m->server_id));
 	for (enum series_scope scope = SERIES_JSZ; scope < SERIES_SCOPE_COUNT; scope++)
 		labels_of_server(&s->tables[scope].shared_labels, m);
 	series_table_add(&s->tables[SERIES_NODE], SERIES_NODE, &v);
+	if (!s->has_exporter_names) return;
 	series_table_add(&s->tables[SERIES_VARZ], SERIES_VARZ, &v);
 	series_table_add(&s->tables[SERIES_JSZ], SERIES_JSZ, &v);
 }
@@ -215,7 +221,8 @@ static void scrape_print_metric(void *arg, const struct metric_sample *sample)
 		prometheus_histogram(p->out, buf_slice(&name), buf_slice(&labels), sample->histogram);
 	else
 		prometheus_sample(p->out, buf_slice(&name), buf_slice(&labels), SLICE_NULL, (double)sample->value);
-	if (exporter_path && labels.n == 0) print_as_exporter(p, sample, exporter_path);
+	if (exporter_path && labels.n == 0 && p->scrape->has_exporter_names)
+		print_as_exporter(p, sample, exporter_path);
 	buf_deinit(&name);
 	buf_deinit(&labels);
 }
@@ -268,6 +275,10 @@ json_t *report_metrics(const struct monitor *m, const json_t *params, struct rep
 	};
 	struct slice prefix = reply_slice(params, "prefix"), limit_text = reply_slice(params, "limit");
 	uint64_t limit = SCRAPE_LIMIT_DEFAULT;
+	bool has_exporter_names = true, has_groups = true;
+	if (reply_slice(params, "exporter").n && !report_flag(params, "exporter", &has_exporter_names, out))
+		return NULL;
+	if (reply_slice(params, "groups").n && !report_flag(params, "groups", &has_groups, out)) return NULL;
 	if (limit_text.n && (slice_to_u64(limit_text, &limit) != OK || limit > SCRAPE_LIMIT_MAX))
 		buf_printf(&out->body, "'limit' must be a number from 0 to %d", SCRAPE_LIMIT_MAX);
 	else if (!prefix_is_valid(prefix))
@@ -282,6 +293,8 @@ json_t *report_metrics(const struct monitor *m, const json_t *params, struct rep
 	struct scrape *s = NEW(struct scrape);
 	s->rest = (struct report_rest) { .step = scrape_step, .free = scrape_free };
 	s->limit = limit;
+	s->has_exporter_names = has_exporter_names;
+	s->has_groups = has_groups;
 	buf_append_slice(&s->prefix, prefix);
 	station_walk_init(&s->walk, m, &ops);
 	out->rest = &s->rest;

@@ -5,6 +5,7 @@
 #include <openssl/rand.h>
 #include <stdlib.h>
 
+#include "thebes/alert.h"
 #include "thebes/station.h"
 
 enum { SIGNING_KEY_BYTES = 32 };
@@ -94,8 +95,9 @@ static void alert_show_stored(struct web_call *c, json_t *answer)
 {
 	json_t *key = json_object_get(work_of(c)->settings.given, "signing_key");
 	bool is_made = json_is_string(key) && !json_object_get(c->json, "signing_key");
-	web_reply(c, json_pack("{s:s,s:I,s:O*}", "name", web_text(c, "alert"), "revision",
-			     reply_number(answer, "revision"), "signing_key", is_made ? key : NULL));
+	web_reply(c, json_pack("{s:s,s:I,s:O*,s:O*}", "name", web_text(c, "alert"), "revision",
+			     reply_number(answer, "revision"), "signing_key", is_made ? key : NULL, "owner_expires",
+			     reply_field(answer, "owner_expires")));
 }
 
 static json_t *signing_key_new(void)
@@ -124,7 +126,7 @@ static void fields_settle_secrets(json_t *fields)
 		reply_set(fields, "signing_key", signing_key_new());
 }
 
-void rest_alert_put(struct web_call *c)
+static void alert_store(struct web_call *c, json_t *expected_revision)
 {
 	static const char *const durations[] = { "for", "quiet", "interval", "backup_age", "region_lag" };
 	struct settings *s = &work_of(c)->settings;
@@ -141,9 +143,29 @@ void rest_alert_put(struct web_call *c)
 	fields_settle_secrets(s->given);
 	c->timeout_ns = WEB_TIMEOUT_NS;
 	web_api(c, alert_show_stored,
-		json_pack("{s:O,s:O*}", "fields", s->given, "expected_revision",
-			json_object_get(c->json, "expected_revision")),
+		json_pack("{s:O,s:O*}", "fields", s->given, "expected_revision", expected_revision),
 		"THEBES.OBJECT.PUT.alert.%s", web_text(c, "alert"));
+}
+
+void rest_alert_put(struct web_call *c) { alert_store(c, json_object_get(c->json, "expected_revision")); }
+
+static void alert_change_found(struct web_call *c, json_t *answer)
+{
+	json_t *alert = json_array_get(json_object_get(answer, "objects"), 0);
+	json_t *expected = json_object_get(c->json, "expected_revision");
+	struct settings *s = &work_of(c)->settings;
+	if (!alert) {
+		web_fail(c, 404, "there is no alert %s", web_text(c, "alert"));
+		return;
+	}
+	json_decref(s->given);
+	s->given = alert_fields_patch(alert, c->json);
+	alert_store(c, expected ? expected : json_object_get(alert, "revision"));
+}
+
+void rest_alert_change(struct web_call *c)
+{
+	web_api(c, alert_change_found, json_pack("{s:s}", "name", web_text(c, "alert")), "THEBES.OBJECT.STATUS.alert");
 }
 
 /* ---- backups ---- */
@@ -156,9 +178,9 @@ void backup_show_last(struct web_call *c, json_t *list)
 	web_reply(c, json_pack("{s:O*}", "last", last));
 }
 
-/* ---- the audit log ---- */
+/* ---- the audit log and the timeline ---- */
 
-void rest_audit_list(struct web_call *c)
+static void call_forward_with_range(struct web_call *c, const char *request)
 {
 	static const char *const bounds[] = { "since", "until" };
 	json_t *body = call_members(c);
@@ -168,6 +190,9 @@ void rest_audit_list(struct web_call *c)
 		if (*web_text(c, bounds[i]) && call_parse_time(c, bounds[i], web_text(c, bounds[i]), &ns))
 			reply_set(body, bounds[i], reply_time_new(ns));
 	}
-	if (!web_has_ended(c)) web_api(c, NULL, json_incref(body), "THEBES.AUDIT.LIST");
+	if (!web_has_ended(c)) web_api(c, NULL, json_incref(body), "%s", request);
 	json_decref(body);
 }
+
+void rest_audit_list(struct web_call *c) { call_forward_with_range(c, "THEBES.AUDIT.LIST"); }
+void rest_history_events(struct web_call *c) { call_forward_with_range(c, "THEBES.HISTORY.EVENTS"); }

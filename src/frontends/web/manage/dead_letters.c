@@ -16,9 +16,25 @@ static json_t *letters_body(const struct web_call *c)
 	return body;
 }
 
+/* Runs a request whose since and until may be durations. */
+static void letters_run(struct web_call *c, enum station_request request, json_t *body, web_answer_fn *then)
+{
+	static const char *const times[] = { "since", "until" };
+	for (size_t i = 0; i < COUNT_OF(times); i++) {
+		int64_t ns;
+		if (!reply_field(body, times[i])) continue;
+		if (!call_parse_time(c, times[i], reply_text(body, times[i]), &ns)) {
+			json_decref(body);
+			return;
+		}
+		reply_set(body, times[i], reply_time_new(ns));
+	}
+	work_run(c, request, body, then);
+}
+
 static void letters_show(struct web_call *c, json_t *result)
 {
-	static const char *const members[] = { "total", "next", "dead_letters", NULL };
+	static const char *const members[] = { "total", "examined", "next", "dead_letters", NULL };
 	json_t *page = json_object();
 	members_copy(page, result, members);
 	web_reply(c, page);
@@ -28,7 +44,7 @@ void rest_dead_letters_list(struct web_call *c)
 {
 	json_t *body = letters_body(c);
 	reply_set(body, "total", json_true());
-	work_run(c, REQUEST_DLS_LIST, body, letters_show);
+	letters_run(c, REQUEST_DLS_LIST, body, letters_show);
 }
 
 static void letters_show_info(struct web_call *c, json_t *result)
@@ -75,7 +91,7 @@ static void changes_show(struct web_call *c, json_t *result)
 	}
 	if (!changes)
 		job_show(c, result);
-	else if (count && failed == count)
+	else if (count && failed == count && !reply_field(result, "examined"))
 		web_fail_answer(c, json_array_get(changes, 0));
 	else
 		web_reply(c, json_pack("{s:I,s:I,s:O?,s:O}", "done", count - failed, "failed", failed, "next",
@@ -85,7 +101,7 @@ static void changes_show(struct web_call *c, json_t *result)
 static void changes_run(struct web_call *c, enum station_request request, json_t *body)
 {
 	reply_set(body, "keep_going", json_true());
-	work_run(c, request, body, changes_show);
+	letters_run(c, request, body, changes_show);
 }
 
 void rest_dead_letters_resend(struct web_call *c) { changes_run(c, REQUEST_DLS_RESEND, letters_body(c)); }

@@ -2,6 +2,8 @@
 /* The report of a station: the answer to STATION.INFO, added up over its partitions. */
 #include "manage.h"
 
+#include "thebes/group_state.h"
+
 static bool call_may(struct web_call *c, const char *prefix, const char *name)
 {
 	struct buf subject = { 0 };
@@ -55,6 +57,18 @@ static void report_add_groups(json_t *report, json_t *by_name, json_t *groups)
 	}
 }
 
+static void report_add_group_states(json_t *report, json_t *states)
+{
+	const char *group;
+	json_t *state;
+	if (!json_object_get(report, "group_states")) reply_set(report, "group_states", json_object());
+	json_object_foreach(states, group, state)
+	{
+		if (json_is_string(state))
+			group_state_raise(json_object_get(report, "group_states"), group, json_string_value(state));
+	}
+}
+
 static void report_add_schema(json_t *report, json_t *attached)
 {
 	static const char *const counts[] = { "valid", "invalid", NULL }, *const texts[] = { "last_violation", NULL };
@@ -95,6 +109,7 @@ json_t *station_report_new(struct web_call *c, json_t *found)
 	for (size_t i = 0; i < json_array_size(infos); i++) {
 		report_add_partition(report, json_array_get(infos, i));
 		report_add_groups(report, groups, json_object_get(json_array_get(infos, i), "groups"));
+		report_add_group_states(report, json_object_get(json_array_get(infos, i), "group_states"));
 	}
 	json_decref(groups);
 	return report;

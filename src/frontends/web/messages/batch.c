@@ -192,7 +192,7 @@ static bool parser_partition(struct parser *p)
 static bool parser_message_member(struct parser *p)
 {
 	struct slice name = buf_slice(&p->name);
-	if (slice_eq(name, SLICE("payload"))) {
+	if (slice_eq(name, SLICE("payload")) || slice_eq(name, SLICE("data"))) {
 		p->has_payload = true;
 		return parser_span(p, &p->item.payload);
 	}

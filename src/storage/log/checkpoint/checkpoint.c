@@ -150,9 +150,12 @@ static enum err checkpoint_commit(struct checkpoint *r)
 	for (uint32_t i = 0; i < r->count; i++) changes[i] = checkpoint_group_change(r->groups[i]);
 	for (uint32_t i = 0; i < r->drops_count; i++)
 		changes[r->count + i] = (struct state_change) { .group = r->drops[i], .drop = true };
+	struct state_batch sealed = { 0 };
+	encryption_seal_changes(r->encryption, changes, count, &sealed);
 	struct state_commit commit = { changes, count, { .checkpoint = r->number } };
 	enum err e = state_copy_commit(r->state_copy, r->job.io, r->state, &commit);
 	r->head = commit.head;
+	state_batch_deinit(&sealed);
 	mem_free(changes);
 	return e;
 }

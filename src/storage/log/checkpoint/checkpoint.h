@@ -65,6 +65,7 @@ struct checkpoint {
 	struct io_file **files; /* owned array of borrowed files: the slots */
 	uint32_t slot_count;
 	struct state *state;
+	struct encryption *encryption; /* borrowed; may be NULL */
 	struct state_copy *state_copy; /* borrowed from the log; during the job only the checkpoint lane uses it */
 	uint64_t segment_bytes_max;
 	uint64_t block_bytes_mean; /* of the journal, when the checkpoint began */

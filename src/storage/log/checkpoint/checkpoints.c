@@ -193,6 +193,7 @@ static void checkpoint_work(struct log *l)
 	r->groups_dir = mem_strdup(buf_str(&groups_dir));
 	buf_deinit(&groups_dir);
 	r->state = l->state;
+	r->encryption = l->encryption;
 	r->state_copy = &l->state_copy;
 	r->segment_bytes_max = l->options.segment_bytes_max;
 	r->block_bytes_mean = l->journal.block_bytes_mean;

@@ -22,7 +22,7 @@ struct state_file {
 
 struct check {
 	struct io *io;
-	const char *dir;
+	const char *dir, *key;
 	const struct state_ops *ops;
 	log_finding_fn *each;
 	void *arg;
@@ -127,7 +127,7 @@ static enum err check_identity_copy(struct check *c, const char *name, struct id
 		report_file(c, true, name, 0, "a copy of the identity is missing");
 		return ERR_CORRUPT;
 	}
-	if (e == OK) e = got >= IDENTITY_BYTES ? identity_decode(bytes, out) : ERR_CORRUPT;
+	if (e == OK) e = identity_file_decode(slice_of(bytes, got), out);
 	if (e == ERR_FORMAT) return check_fail(c, e, "the store is of a higher format level than this binary supports");
 	if (e == ERR_CORRUPT || e == ERR_IO) {
 		report_file(c, true, name, 0, "a copy of the identity is damaged");
@@ -135,8 +135,8 @@ static enum err check_identity_copy(struct check *c, const char *name, struct id
 	}
 	if (e != OK) return check_fail(c, e, "%s/%s cannot be read: %s", c->dir, name, err_text(e));
 	c->report->bytes += IDENTITY_BYTES;
-	uint8_t whole[IDENTITY_FILE_BYTES] = { 0 };
-	identity_encode(out, whole);
+	uint8_t whole[IDENTITY_FILE_BYTES];
+	identity_file_encode(out, whole);
 	if (got < sizeof whole || memcmp(whole, bytes, sizeof whole) != 0)
 		report_file(c, false, name, IDENTITY_BYTES, "the zeros behind the identity are damaged");
 	return OK;
@@ -161,7 +161,11 @@ static enum err check_identity(struct check *c)
 	struct log *l = c->log;
 	l->identity = copy[good];
 	memcpy(l->key.secret, l->identity.secret, sizeof l->key.secret);
-	return OK;
+	if (l->identity.is_encrypted ? log_unlock(l, c->key) : !c->key) return OK;
+	if (!c->key)
+		return check_fail(c, ERR_INVALID, "the store %s is encrypted: give its key with --key-file", c->dir);
+	return check_fail(c, ERR_INVALID, "the store %s is %s", c->dir,
+		l->identity.is_encrypted ? "encrypted with another key" : "not encrypted");
 }
 
 /* ---- slots ---- */
@@ -506,10 +510,11 @@ static enum err check_installed(struct check *c, const struct log_group *g, cons
 
 static void show_values(const struct check *c, const char *path)
 {
-	struct state *state;
-	if (c->ops->open(c->io, path, &state) != OK) return;
-	(void)!c->ops->each(state, c->look->group, SLICE_NULL, SLICE_NULL, c->look->value, c->look->arg);
-	c->ops->close(state);
+	struct log *l = c->log;
+	if (c->ops->open(c->io, path, &l->state) != OK) return;
+	(void)!state_group_each(log_state(l), c->look->group, SLICE_NULL, SLICE_NULL, c->look->value, c->look->arg);
+	c->ops->close(l->state);
+	l->state = NULL;
 }
 
 static void show_commands(const struct check *c, struct log_group *g)
@@ -580,8 +585,9 @@ static struct log *log_to_throw_away(struct check *c)
 	return l;
 }
 
-enum err log_check(struct io *io, const char *dir, const struct state_ops *state, const struct log_visitor *look,
-	log_finding_fn *each, void *arg, struct log_check_report *report, char *why, size_t why_bytes)
+enum err log_check(struct io *io, const char *dir, const char *key, const struct state_ops *state,
+	const struct log_visitor *look, log_finding_fn *each, void *arg, struct log_check_report *report, char *why,
+	size_t why_bytes)
 {
 	static enum err (*const steps[])(struct check * c) = { check_dir, check_identity, check_slots, check_state,
 		check_journal, check_groups };
@@ -591,6 +597,7 @@ enum err log_check(struct io *io, const char *dir, const struct state_ops *state
 	struct check *c = NEW(struct check);
 	*c = (struct check) { .io = io,
 		.dir = dir,
+		.key = key,
 		.ops = state,
 		.look = look,
 		.each = each,

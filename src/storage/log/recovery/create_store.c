@@ -92,6 +92,7 @@ static void create_identity(struct log *l)
 	io_random(l->io, i->id.store_uuid, sizeof i->id.store_uuid);
 	io_random(l->io, i->secret, sizeof i->secret);
 	while (i->id.raft_id == 0) i->id.raft_id = io_random_u64(l->io);
+	if (l->options.key) log_take_encryption(l, encryption_create(l->io, &l->options, i));
 }
 
 /* Syncs the parent directory, so that the store's name survives a power cut, even if another program created the
@@ -150,6 +151,55 @@ static enum err raise_old_level(struct recovery *s)
 	return recovery_fail(s, e, "the identity cannot be written: %s", err_text(e));
 }
 
+/* Without the right key everything would look damaged, so this comes before the first write. */
+static enum err recover_key(struct recovery *s, bool *has_previous_key)
+{
+	struct log *l = s->log;
+	const struct log_options *o = &l->options;
+	const char *setting = o->key_setting ? o->key_setting : "jetstream.key";
+	if (l->encryption || (!l->identity.is_encrypted && !o->key)) return OK;
+	if (!l->identity.is_encrypted)
+		return recovery_fail(s, ERR_INVALID,
+			"is not encrypted, but %s is set. Nothing was changed. To convert the store, see: thebes "
+			"encrypt --help",
+			setting);
+	if (!o->key)
+		return recovery_fail(s, ERR_INVALID, "is encrypted, but %s is not set. Nothing was changed", setting);
+	if (log_unlock(l, o->key)) return OK;
+	*has_previous_key = log_unlock(l, o->previous_key);
+	if (*has_previous_key) return OK;
+	return recovery_fail(s, ERR_INVALID, "is encrypted with another key than %s%s. Nothing was changed", setting,
+		o->previous_key ? " and prev_key" : "");
+}
+
+/* Both copies of the identity must be intact, so that a power cut leaves one with either key. */
+static enum err recover_rotate_key(struct recovery *s)
+{
+	struct log *l = s->log;
+	l->identity.counter++;
+	identity_wrap_key(&l->identity, s->io, l->options.key, &l->encryption->key);
+	enum err e = identity_store(s->io, s->dir, &l->identity);
+	if (e == OK) diag_line(l->diag, DIAG_INFO, "log store %s has the new key: prev_key can be removed", s->dir);
+	return recovery_fail(s, e, "the new key cannot be stored; keep both keys: %s", err_text(e));
+}
+
+static enum err recover_load_identity(struct recovery *s)
+{
+	struct log *l = s->log;
+	bool has_previous_key = false, is_repaired = false;
+	int stale;
+	enum err e = identity_find(s->io, s->dir, &l->identity, &stale);
+	if (e == OK) e = recover_key(s, &has_previous_key);
+	if (e == OK && stale >= 0) {
+		e = identity_store_copy(s->io, s->dir, (unsigned)stale, &l->identity);
+		is_repaired = e == OK;
+	}
+	if (is_repaired)
+		diag_line(l->diag, DIAG_WARN, "log store %s: one copy of the identity was bad and has been rewritten",
+			s->dir);
+	return e == OK && has_previous_key ? recover_rotate_key(s) : e;
+}
+
 enum err recover_identity(struct recovery *s)
 {
 	struct log *l = s->log;
@@ -168,11 +218,7 @@ enum err recover_identity(struct recovery *s)
 		e = create_store(s);
 	}
 	if (e != OK) return e;
-	bool repaired = false;
-	e = identity_load(s->io, s->dir, &l->identity, &repaired);
-	if (repaired && e == OK)
-		diag_line(l->diag, DIAG_WARN, "log store %s: one copy of the identity was bad and has been rewritten",
-			s->dir);
+	e = recover_load_identity(s);
 	if (e == ERR_NOT_FOUND)
 		return recovery_fail(s, ERR_INVALID,
 			"is not empty and has no identity: not a Thebes store, or one that was damaged");

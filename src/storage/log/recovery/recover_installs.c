@@ -44,7 +44,10 @@ static enum err move_commit(struct recovery *s, struct move *m)
 	struct log *l = s->log;
 	struct checkpoints *t = &l->checkpoints;
 	struct state_head head = { .checkpoint = t->checkpoint_next };
+	struct state_batch sealed = { 0 };
+	encryption_seal_changes(l->encryption, m->changes, m->count, &sealed);
 	enum err e = l->options.state->commit(l->state, m->changes, m->count, &head);
+	state_batch_deinit(&sealed);
 	if (e != OK) return e;
 	struct checkpoint_record next = {
 		.checkpoint = head.checkpoint,

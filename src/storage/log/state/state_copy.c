@@ -46,7 +46,7 @@ static bool fill_value(void *arg, struct slice key, struct slice value)
 {
 	struct fill *f = arg;
 	struct state_head head;
-	state_batch_put(&f->batch, key, value);
+	state_batch_put_stored(&f->batch, key, value);
 	if (f->batch.ops.n >= FILL_BYTES) f->result = fill_commit(f, SLICE_NULL, 0, &head);
 	return f->result == OK;
 }

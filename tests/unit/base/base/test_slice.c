@@ -149,7 +149,7 @@ static void words_for_a_shell_are_quoted_where_needed(void **state)
 	static const struct {
 		const char *in, *out;
 	} cases[] = { { "orders", "orders" }, { "ORDERS-1_b", "ORDERS-1_b" }, { "orders$1", "'orders$1'" },
-		{ "", "''" }, { "a b", "'a b'" }, { "it's", "'it'\\''s'" } };
+		{ "", "''" }, { "a b", "'a b'" }, { "`1'", "$'\\1401\\047'" }, { "it's", "'it'\\''s'" } };
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct buf b = { 0 };
 		buf_append_shell_word(&b, cases[i].in);

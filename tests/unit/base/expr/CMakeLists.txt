@@ -1,1 +1,2 @@
 thebes_test(unit_expr SOURCES test_expr.c MODULES expr)
+thebes_test(unit_expr_functions SOURCES test_functions.c MODULES expr)

@@ -180,8 +180,8 @@ static void bed_see_lag(struct bed *b, const char *station)
 static void bed_expect(struct bed *b, unsigned begun, unsigned ended)
 {
 	b->now_ns += SECONDS(1);
-	struct ledger_moves moves =
-		ledger_observe(&b->ledger, &b->definition, &b->seen, (struct ledger_clock) { b->now_ns, 0 });
+	struct ledger_moves moves = ledger_observe(
+		&b->ledger, &b->definition, &b->seen, (struct ledger_clock) { b->now_ns, (int64_t)b->now_ns });
 	observation_deinit(&b->seen);
 	observation_init(&b->seen);
 	b->seen.covered = b->definition.triggers;
@@ -203,6 +203,45 @@ static const char *bed_compose(struct bed *b, size_t allowed_count)
 	if (ledger_message(&b->ledger)) ledger_finish(&b->ledger, true, "", 0);
 	ledger_compose(&b->ledger, json_of("{'id':'1','data':{}}"), allowed_count);
 	return reply_text(ledger_message(&b->ledger), "type");
+}
+
+/* Finds the condition in so many checks, and returns the number of all changes so far. */
+static size_t bed_hold(struct bed *b, enum trigger t, json_int_t figure, const char *severity, unsigned seconds)
+{
+	while (seconds--) {
+		observation_add(&b->seen,
+			&(struct condition) { .trigger = t, .text = "t", .figure = figure, .severity = severity });
+		bed_expect(b, json_object_size(ledger_conditions(&b->ledger)) == 0, 0);
+	}
+	return ledger_change_count(&b->ledger);
+}
+
+static void new_dead_letters_are_reported_once_in_the_quiet_time(void **state)
+{
+	struct bed *b = *state;
+	for (int count = 1; count <= 10; count++)
+		assert_int_equal(bed_hold(b, TRIGGER_dead_letters, count, NULL, 1), 1);
+	bed_change_leader(b);
+	assert_int_equal(bed_hold(b, TRIGGER_dead_letters, 10, NULL, 30), 2);
+	assert_int_equal(bed_hold(b, TRIGGER_dead_letters, 4, NULL, 1), 2); /* a partition changes its leader */
+	assert_int_equal(bed_hold(b, TRIGGER_dead_letters, 10, NULL, 1), 2);
+	assert_int_equal(bed_hold(b, TRIGGER_dead_letters, 4, NULL, 2), 2);
+	assert_int_equal(bed_hold(b, TRIGGER_dead_letters, 5, NULL, 1), 3);
+}
+
+static void lag_is_reported_again_when_it_has_doubled(void **state)
+{
+	assert_int_equal(bed_hold(*state, TRIGGER_lag, 100, NULL, 1), 1);
+	assert_int_equal(bed_hold(*state, TRIGGER_lag, 199, NULL, 30), 1);
+	assert_int_equal(bed_hold(*state, TRIGGER_lag, 200, NULL, 30), 2);
+}
+
+static void flapping_severity_is_reported_once_in_the_quiet_time(void **state)
+{
+	for (int i = 0; i < 7; i++) {
+		(void)bed_hold(*state, TRIGGER_tier, 0, "warning", 1);
+		assert_int_equal(bed_hold(*state, TRIGGER_tier, 0, "critical", 1), i < 6 ? 2 : 3);
+	}
 }
 
 static void condition_ends_when_two_complete_checks_miss_it(void **state)
@@ -283,7 +322,7 @@ static void state_fits_an_object_with_the_longest_texts(void **state)
 		for (int i = 0; i < 500; i++) {
 			(void)snprintf(text + sizeof text - 8, 8, "%d", i + 500 * (round / 4));
 			observation_add(&b->seen, &(struct condition) { i % TRIGGER_COUNT, text, text, text, text, text,
-							  text, text, text });
+							  text, text, text, "critical", INT64_MAX });
 		}
 		b->now_ns += SECONDS(5);
 		(void)ledger_observe(&b->ledger, &b->definition, &b->seen, (struct ledger_clock) { b->now_ns, 0 });
@@ -380,6 +419,9 @@ int main(void)
 		cmocka_unit_test(retry_after_is_seconds_or_a_date),
 		WITH_BED(waiting_mails_follow_their_address_to_a_replaced_alert),
 		WITH_BED(waiting_summaries_are_shortened_before_a_mail_is_dropped),
+		WITH_BED(new_dead_letters_are_reported_once_in_the_quiet_time),
+		WITH_BED(lag_is_reported_again_when_it_has_doubled),
+		WITH_BED(flapping_severity_is_reported_once_in_the_quiet_time),
 		WITH_BED(condition_ends_when_two_complete_checks_miss_it),
 		WITH_BED(condition_begins_when_it_has_lasted_without_a_break),
 		WITH_BED(event_ends_after_the_quiet_time_also_under_a_new_leader),

@@ -34,8 +34,9 @@ static uint64_t object_read(struct slice bytes, const struct tier_object *o, siz
 	struct tier_row *rows = tier_head_parse(bytes, o);
 	uint64_t count = 0;
 	for (uint32_t i = 0; rows && i < o->part_count; i++) {
-		struct tier_part *p = tier_part_decode(
-			&rows[i], slice_first(slice_from(bytes, rows[i].offset), rows[i].stored_bytes));
+		struct tier_part *p =
+			tier_part_decode(&rows[i], slice_first(slice_from(bytes, rows[i].offset), rows[i].stored_bytes),
+				&(struct tier_cipher) { 0 });
 		struct slice records;
 		if (!p) {
 			count = 0;

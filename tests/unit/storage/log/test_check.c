@@ -31,7 +31,8 @@ static enum err check_dir(const char *dir, struct findings *all)
 	struct io *io;
 	*all = (struct findings) { 0 };
 	assert_int_equal(io_uv_new(&io), OK);
-	enum err e = log_check(io, dir, &state_lmdb, NULL, finding_add, all, &all->report, all->why, sizeof all->why);
+	enum err e =
+		log_check(io, dir, NULL, &state_lmdb, NULL, finding_add, all, &all->report, all->why, sizeof all->why);
 	io_uv_free(io);
 	unsigned damages = 0;
 	for (unsigned i = 0; i < all->count; i++) damages += all->rows[i].is_damage;

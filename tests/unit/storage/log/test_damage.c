@@ -567,8 +567,8 @@ static void damage_try(struct sweep *s, struct damage d)
 	if (s->number++ % s->parts != s->part) return;
 	image_restore(s);
 	damage_apply(s, &d);
-	v.check = log_check(
-		s->f.io, s->f.dir, is_quick ? &s->quick : &state_lmdb, NULL, check_told, &v, &report, why, sizeof why);
+	v.check = log_check(s->f.io, s->f.dir, NULL, is_quick ? &s->quick : &state_lmdb, NULL, check_told, &v, &report,
+		why, sizeof why);
 	if (v.check != OK && v.check != ERR_CORRUPT) complain(&v, 0, why);
 	store_open(s, is_quick);
 	for (uint64_t id = 1; id <= GROUPS; id++) {

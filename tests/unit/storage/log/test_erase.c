@@ -195,7 +195,7 @@ static void check_whole(struct fixture *f)
 	struct log_check_report report;
 	struct io *io;
 	assert_int_equal(io_uv_new(&io), OK);
-	enum err e = log_check(io, f->dir, &state_lmdb, NULL, say_finding, NULL, &report, f->why, sizeof f->why);
+	enum err e = log_check(io, f->dir, NULL, &state_lmdb, NULL, say_finding, NULL, &report, f->why, sizeof f->why);
 	if (e != OK) (void)fprintf(stderr, "# %s\n", f->why);
 	assert_int_equal(e, OK);
 	assert_int_equal(report.damages, 0);

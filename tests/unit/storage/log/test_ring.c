@@ -7,11 +7,12 @@ enum { SLOTS = 4 };
 
 /* Fills the journal with entries of group 1, without checkpoints. Then damages its second entry: the others are after a
  * gap. */
-static void fill_with_entries_after_a_gap(struct fixture *f)
+static void fill_with_entries_after_a_gap(struct fixture *f, const char *key)
 {
 	struct owner a, b;
 	fixture_init(f);
 	f->options.slot_count = SLOTS;
+	f->options.key = key;
 	fixture_open(f);
 	owner_make(&a, f, 1);
 	owner_make(&b, f, 2);
@@ -27,8 +28,11 @@ static void fill_with_entries_after_a_gap(struct fixture *f)
 		owner_apply(&a);
 	}
 	io_timer_stop(f->io, &f->log->checkpoints.retry);
+	const struct entry_location second = *locations_at(&a.g->locations, 2);
+	char slot[32];
 	kill_quietly(f);
-	entry_flip(f, 1, 2);
+	(void)snprintf(slot, sizeof slot, "journal/%02u", (unsigned)((second.use - 1) % SLOTS));
+	file_flip(path_in(f, slot), (size_t)second.offset_div8 * 8 + 1000, 2);
 }
 
 static bool is_admitted_soon(struct fixture *f, uint64_t bytes)
@@ -53,14 +57,13 @@ static void go_on(struct fixture *f, struct owner *b)
 	}
 }
 
-static void other_groups_continue_beside_entries_after_a_gap(void **state)
+static void continue_beside_entries_after_a_gap(const char *key)
 {
-	(void)state;
 	struct fixture f;
 	struct owner b;
 	struct log_group_info info;
 	uint64_t last_readable_index = 0;
-	fill_with_entries_after_a_gap(&f);
+	fill_with_entries_after_a_gap(&f, key);
 	for (unsigned start = 0; start < 3; start++) {
 		fixture_open(&f);
 		assert_true(in_doubt(&f, 1));
@@ -77,6 +80,13 @@ static void other_groups_continue_beside_entries_after_a_gap(void **state)
 		fixture_kill(&f);
 	}
 	fixture_deinit(&f);
+}
+
+static void other_groups_continue_beside_entries_after_a_gap(void **state)
+{
+	(void)state;
+	continue_beside_entries_after_a_gap(NULL);
+	continue_beside_entries_after_a_gap("renamed slots are read with this key");
 }
 
 /* A crash while slots are renamed from their names by use to the final ones, before and after the new count is

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the value of a key in a bucket as a NATS client does, with the rights of the job's client: by a direct get, or by
+/* Reads the value of a key in a bucket as a NATS client does, with the rights of a local client: by a direct get, or by
  * STREAM.MSG.GET if the bucket or the permissions do not allow that. */
 #include <jansson.h>
 
-#include "function_internal.h"
+#include "thebes/bucket_lookup.h"
 #include "thebes/js_json.h"
 #include "thebes/json_writer.h"
 #include "thebes/wire.h"
@@ -21,9 +21,9 @@ static bool text_has_only(struct slice text, const char *besides_letters_and_dig
 	return text.n > 0;
 }
 
-static bool key_is_valid(struct slice key)
+bool bucket_key_is_valid(struct slice key)
 {
-	return key.n <= FUNCTION_KEY_BYTES_MAX && text_has_only(key, "-/_=.") && key.p[0] != '.' &&
+	return key.n <= BUCKET_KEY_BYTES_MAX && text_has_only(key, "-/_=.") && key.p[0] != '.' &&
 	       key.p[key.n - 1] != '.' && !memmem(key.p, key.n, "..", 2);
 }
 
@@ -34,12 +34,12 @@ static void request_subject_print(struct buf *to, struct slice bucket, struct sl
 	if (is_direct) buf_printf(to, ".$KV.%.*s.%.*s", SLICE_FMT(bucket), SLICE_FMT(key));
 }
 
-bool function_bucket_check(struct local_client *client, struct slice bucket, struct js_error *e)
+bool bucket_check(struct local_client *client, struct slice bucket, enum js_error_id invalid, struct js_error *e)
 {
 	struct buf subject = { 0 };
 	bool may_read = false;
 	if (bucket.n > BUCKET_BYTES_MAX || !text_has_only(bucket, "-_"))
-		return js_error_set(e, JS_FUNCTION_INVALID, "the name of a bucket has letters, digits, '_' and '-'");
+		return js_error_set(e, invalid, "the name of a bucket has letters, digits, '_' and '-'");
 	for (int is_direct = 0; is_direct <= 1 && !may_read; is_direct++) {
 		request_subject_print(&subject, bucket, SLICE("key"), is_direct);
 		may_read = local_may_publish(client, buf_slice(&subject));
@@ -49,21 +49,21 @@ bool function_bucket_check(struct local_client *client, struct slice bucket, str
 	       js_error_set(e, JS_OBJECT_DENIED, "the permission to read the bucket %.*s", SLICE_FMT(bucket));
 }
 
-void function_lookup_cancel(struct function_lookup *l)
+void bucket_lookup_cancel(struct bucket_lookup *l)
 {
 	local_call_cancel(&l->call);
 	buf_deinit(&l->key);
 }
 
-static void lookup_fail(struct function_lookup *l, const char *why)
+static void lookup_fail(struct bucket_lookup *l, const char *why)
 {
 	struct buf trouble = { 0 };
-	buf_printf(&trouble, "the bucket %.*s cannot be read: %s", SLICE_FMT(l->job->bucket), why);
+	buf_printf(&trouble, "the bucket %.*s cannot be read: %s", SLICE_FMT(l->bucket), why);
 	l->done(l, NULL, buf_str(&trouble));
 	buf_deinit(&trouble);
 }
 
-static void lookup_found(struct function_lookup *l, struct slice header, struct slice value)
+static void lookup_found(struct bucket_lookup *l, struct slice header, struct slice value)
 {
 	struct slice operation = header_get(header, SLICE("KV-Operation"));
 	bool is_removed = slice_eq(operation, SLICE("DEL")) || slice_eq(operation, SLICE("PURGE")) ||
@@ -71,7 +71,7 @@ static void lookup_found(struct function_lookup *l, struct slice header, struct 
 	l->done(l, is_removed ? NULL : &value, NULL);
 }
 
-static void lookup_take_json(struct function_lookup *l, struct slice answer)
+static void lookup_take_json(struct bucket_lookup *l, struct slice answer)
 {
 	json_t *root = js_json_load_reply(answer);
 	const json_t *message = json_object_get(root, "message"), *error = json_object_get(root, "error");
@@ -94,18 +94,18 @@ static void lookup_take_json(struct function_lookup *l, struct slice answer)
 	json_decref(root);
 }
 
-static enum err lookup_send(struct function_lookup *l, bool is_direct)
+static enum err lookup_send(struct bucket_lookup *l, bool is_direct)
 {
 	struct buf subject = { 0 }, body = { 0 };
-	request_subject_print(&subject, l->job->bucket, buf_slice(&l->key), is_direct);
+	request_subject_print(&subject, l->bucket, buf_slice(&l->key), is_direct);
 	if (!is_direct) {
 		json_begin(&body);
-		json_put_format(&body, "last_by_subj", "$KV.%.*s.%.*s", SLICE_FMT(l->job->bucket), SLICE_FMT(l->key));
+		json_put_format(&body, "last_by_subj", "$KV.%.*s.%.*s", SLICE_FMT(l->bucket), SLICE_FMT(l->key));
 		json_end_object(&body);
 	}
 	l->is_direct = is_direct;
 	const struct local_msg request = { .subject = buf_slice(&subject), .payload = buf_slice(&body) };
-	enum err e = local_request(l->job->client, &l->call, &request);
+	enum err e = local_request(l->client, &l->call, &request);
 	buf_deinit(&subject);
 	buf_deinit(&body);
 	return e;
@@ -113,7 +113,7 @@ static enum err lookup_send(struct function_lookup *l, bool is_direct)
 
 static void lookup_call_done(struct local_call *call, enum err result, const struct local_msg *answer)
 {
-	struct function_lookup *l = CONTAINER_OF(call, struct function_lookup, call);
+	struct bucket_lookup *l = CONTAINER_OF(call, struct bucket_lookup, call);
 	if (result != OK)
 		lookup_fail(l, err_text(result));
 	else if (!l->is_direct)
@@ -126,14 +126,15 @@ static void lookup_call_done(struct local_call *call, enum err result, const str
 		lookup_fail(l, "it does not answer direct gets");
 }
 
-void function_lookup_start(struct function_lookup *l, const struct function_job *job, struct slice key)
+void bucket_lookup_start(struct bucket_lookup *l, struct local_client *client, struct slice bucket, struct slice key)
 {
 	ASSERT(!local_call_is_pending(&l->call));
-	if (!key_is_valid(key)) {
+	if (!bucket_key_is_valid(key)) {
 		l->done(l, NULL, NULL); /* no client can store such a key */
 		return;
 	}
-	l->job = job;
+	l->client = client;
+	l->bucket = bucket;
 	l->call = (struct local_call) { .done = lookup_call_done, .timeout_ns = LOOKUP_TIMEOUT_NS };
 	buf_clear(&l->key);
 	buf_append_slice(&l->key, key);

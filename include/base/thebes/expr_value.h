@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* expr_value — the value of an expression with its type, for callers that store or compare it. */
+#ifndef THEBES_EXPR_VALUE_H
+#define THEBES_EXPR_VALUE_H
+
+#include "thebes/expr.h"
+
+/* Stored in the rows of aggregates, and in the order in which min and max compare them. */
+enum expr_kind {
+	EXPR_KIND_NULL,
+	EXPR_KIND_BOOLEAN,
+	EXPR_KIND_NUMBER,
+	EXPR_KIND_TEXT,
+	EXPR_KIND_CONTAINER,
+};
+
+/* Appends a text as it is, nothing for NULL, and any other value as JSON without spaces. The whole `payload` is its
+ * JSON value if it has one. With `wants_number`, text without a type is converted, and any other type is NULL. */
+enum expr_kind expr_value_append(const struct expr *x, struct expr_input *in, bool wants_number, struct buf *to);
+bool expr_is_number(struct slice text); /* in the syntax of JSON */
+
+#endif

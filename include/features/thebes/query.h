@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* query — selects and aggregates over stored messages (docs/use/queries.md, docs/internals/QUERIES.md).
+ *
+ * A query does no I/O. Its owner sends its calls with the rights of the user, one at a time:
+ *
+ *   query_new ─> query_step ─call─> a scan on the leader, with a query_part ─> query_answer
+ *                  │  ^─────────────────────────────────────────────────────────────┘
+ *                  └─> query_error, or the rows */
+#ifndef THEBES_QUERY_H
+#define THEBES_QUERY_H
+
+#include "thebes/station_requests.h"
+
+enum {
+	QUERY_STATIONS_MAX = 64,
+	QUERY_TEXT_BYTES_MAX = 15 * 1024, /* of all expressions, which each scan compiles */
+	QUERY_MESSAGES_DEFAULT = 10 * 1000 * 1000,
+	QUERY_ROW_BYTES_MAX = 2 * 1024 * 1024,
+	QUERY_REST_ROWS_DEFAULT = 1000,
+	QUERY_REST_ROWS_MAX = 10000,
+	QUERY_REST_ANSWER_BYTES_MAX = 8 * 1024 * 1024,
+	QUERY_REST_MEMORY_BYTES = 64 * 1024 * 1024,
+	QUERY_CLI_MEMORY_BYTES = 1024 * 1024 * 1024,
+};
+
+struct query;
+/* Takes over `request`, a QueryRequest of the REST API; without "limit" all rows are returned. An invalid request gives
+ * a query that has failed. */
+struct query *query_new(json_t *request, uint64_t memory_bytes_max, uint64_t hash_seed);
+void query_free(struct query *q); /* accepts NULL */
+
+/* Works for about a millisecond. Returns a call, borrowed until its answer; NULL if this step needs none. */
+struct station_call *query_step(struct query *q);
+/* Takes over `answer`, as station_job_answer does. `now_ns` is monotonic, and bounds the repeats of a failed scan. */
+void query_answer(struct query *q, json_t *answer, uint64_t now_ns);
+json_t *query_error(const struct query *q); /* {"error":{…}}, borrowed; NULL unless the query has failed */
+
+struct query_progress {
+	uint64_t examined, total, matched; /* messages; total is an upper bound until the end */
+	uint64_t incomplete;               /* messages for which an expression had a problem, and gave NULL */
+	const char *first_incomplete;      /* borrowed: such a message, and its problem */
+	uint64_t memory_bytes, row_count;
+	bool has_ended, has_more; /* has_more: the limit has left rows out */
+};
+struct query_progress query_progress(const struct query *q);
+
+/* After a successful end. Both are borrowed from the query. */
+json_t *query_columns(const struct query *q);                /* an array of names */
+struct slice query_row(const struct query *q, size_t index); /* a JSON object with these members */
+/* Takes the next member off a row, and returns its value as JSON. */
+struct slice query_cell_take(struct slice *row);
+
+/* ---- the work of one scan ---- */
+
+struct diag;
+struct expr_input;
+struct stream_msg;
+struct query_part;
+/* `fields` is the scan's member "query". Returns NULL and sets *e if it is invalid. */
+struct query_part *query_part_new(json_t *fields, uint64_t hash_seed, struct js_error *e);
+void query_part_free(struct query_part *p); /* accepts NULL */
+/* Returns the work, as expr_input_work does. */
+uint64_t query_part_add(struct query_part *p, struct expr_input *in, const struct stream_msg *m);
+bool query_part_is_full(const struct query_part *p);
+/* Appends the member "query" of the answer, and counts the work. */
+void query_part_finish(struct query_part *p, struct diag *diag, struct buf *to);
+
+#endif

@@ -1,0 +1,1 @@
+thebes_module(aggregate SOURCES compile.c select.c sum.c accumulator.c row.c result.c table.c DEPS base schema wire expr)

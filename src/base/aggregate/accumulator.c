@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Encodes and merges accumulators. Each merge is associative and commutative. */
+#include "aggregate_internal.h"
+
+enum { VARINT_BYTES_MAX = 10 };
+
+static void row_write_u64(struct buf *to, uint64_t v)
+{
+	uint8_t *out = buf_reserve(to, VARINT_BYTES_MAX);
+	for (; v >= 0x80; v >>= 7) *out++ = (uint8_t)(v | 0x80);
+	*out++ = (uint8_t)v;
+	to->n = (size_t)(out - to->p);
+}
+
+static uint64_t row_read_u64(struct row_reader *r, uint64_t max)
+{
+	uint64_t v = 0;
+	for (size_t i = 0; i < r->rest.n && i < VARINT_BYTES_MAX; i++) {
+		uint8_t byte = r->rest.p[i];
+		v |= (uint64_t)(byte & 0x7f) << (7 * i);
+		if (byte & 0x80) continue;
+		if (v > max || (i > 0 && byte == 0) || (i == VARINT_BYTES_MAX - 1 && byte > 1)) break;
+		r->rest = slice_from(r->rest, i + 1);
+		return v;
+	}
+	*r = (struct row_reader) { .has_failed = true };
+	return 0;
+}
+
+void row_write_text(struct buf *to, struct slice text)
+{
+	row_write_u64(to, text.n);
+	buf_append_slice(to, text);
+}
+
+struct slice row_read_text(struct row_reader *r)
+{
+	size_t n = row_read_u64(r, AGGREGATE_ROW_BYTES_MAX);
+	if (n > r->rest.n) *r = (struct row_reader) { .has_failed = true };
+	struct slice text = slice_first(r->rest, n);
+	r->rest = slice_from(r->rest, n);
+	return text;
+}
+
+void accumulator_write(enum fold_function function, const struct accumulator *c, struct buf *to)
+{
+	if (function < FOLD_MIN) {
+		row_write_u64(to, c->count);
+		for (size_t i = 0; function != FOLD_COUNT && c->count && i < SUM_LIMBS; i++) {
+			int64_t limb = c->sum.limbs[i];
+			row_write_u64(to, (uint64_t)(limb < 0 ? -2 * limb - 1 : 2 * limb));
+		}
+		return;
+	}
+	row_write_u64(to, c->kind);
+	if (c->kind == EXPR_KIND_NULL) return;
+	row_write_text(to, c->text);
+	if (function < FOLD_FIRST) return;
+	row_write_u64(to, (uint64_t)c->order.stored_ns);
+	row_write_u64(to, c->order.source);
+	row_write_u64(to, c->order.partition);
+	row_write_u64(to, c->order.seq);
+}
+
+void accumulator_read(enum fold_function function, struct row_reader *r, struct accumulator *out)
+{
+	*out = (struct accumulator) { 0 };
+	if (function < FOLD_MIN) {
+		out->count = row_read_u64(r, INT64_MAX);
+		for (size_t i = 0; function != FOLD_COUNT && out->count && i < SUM_LIMBS; i++) {
+			int64_t code = (int64_t)row_read_u64(r, SUM_BASE - 1);
+			out->sum.limbs[i] = code % 2 ? -(code + 1) / 2 : code / 2;
+		}
+		return;
+	}
+	out->kind = (enum expr_kind)row_read_u64(r, function < FOLD_FIRST ? EXPR_KIND_TEXT : EXPR_KIND_CONTAINER);
+	if (out->kind == EXPR_KIND_NULL) return;
+	out->text = row_read_text(r);
+	if (function < FOLD_FIRST) return;
+	out->order.stored_ns = (int64_t)row_read_u64(r, UINT64_MAX);
+	out->order.source = (uint32_t)row_read_u64(r, UINT32_MAX);
+	out->order.partition = (uint32_t)row_read_u64(r, UINT32_MAX);
+	out->order.seq = row_read_u64(r, UINT64_MAX);
+}
+
+/* A total order: by the place of the message, which min and max do not have, then by value, then by spelling. */
+static int accumulator_compare(const struct accumulator *a, const struct accumulator *b)
+{
+	const struct aggregate_order *x = &a->order, *y = &b->order;
+	if (x->stored_ns != y->stored_ns) return x->stored_ns < y->stored_ns ? -1 : 1;
+	if (x->source != y->source) return x->source < y->source ? -1 : 1;
+	if (x->partition != y->partition) return x->partition < y->partition ? -1 : 1;
+	if (x->seq != y->seq) return x->seq < y->seq ? -1 : 1;
+	if (a->kind != b->kind) return a->kind < b->kind ? -1 : 1;
+	if (a->kind == EXPR_KIND_NUMBER) {
+		struct json_decimal left = json_decimal_of(a->text), right = json_decimal_of(b->text);
+		int order = json_decimal_compare(&left, &right);
+		if (order) return order;
+	}
+	return slice_cmp(a->text, b->text);
+}
+
+static void accumulator_merge(enum fold_function function, struct accumulator *to, const struct accumulator *other)
+{
+	if (function < FOLD_MIN) {
+		to->count = u64_min(to->count + other->count, INT64_MAX);
+		if (function != FOLD_COUNT) sum_add(&to->sum, &other->sum);
+	} else if (other->kind != EXPR_KIND_NULL) {
+		bool keeps_lowest = function == FOLD_MIN || function == FOLD_FIRST;
+		if (to->kind == EXPR_KIND_NULL || (accumulator_compare(other, to) < 0) == keeps_lowest) *to = *other;
+	}
+}
+
+void accumulators_merge(const struct aggregate *a, struct slice left, struct slice right, struct buf *to)
+{
+	struct row_reader l = { .rest = left }, r = { .rest = right };
+	for (size_t i = 0; i < a->call_count; i++) {
+		enum fold_function function = a->calls[i].function;
+		struct accumulator merged, other;
+		accumulator_read(function, &l, &merged);
+		accumulator_read(function, &r, &other);
+		accumulator_merge(function, &merged, &other);
+		accumulator_write(function, &merged, to);
+	}
+	ASSERT(!l.has_failed && !r.has_failed && l.rest.n == 0 && r.rest.n == 0);
+}

@@ -1,0 +1,1 @@
+thebes_module(cipher SOURCES cipher.c file.c DEPS base io PRIVATE_DEPS PkgConfig::OPENSSL)

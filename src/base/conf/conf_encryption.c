@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* conf_encryption — the keys of the store, which may come from files. */
+#include "conf_table.h"
+#include "thebes/cipher.h"
+
+static void store_key_load(struct conf_read *r, struct conf_store_key *key, const char *name, const char *file_name)
+{
+	if (!key->file) return;
+	const struct conf_place at = conf_place_of(r, SECTION_JETSTREAM, file_name);
+	struct buf content = { 0 };
+	enum err e = r->source && r->source->read_file ? r->source->read_file(r->source->arg, key->file, &content)
+						       : ERR_NOT_FOUND;
+	const struct slice text = cipher_text_of_file(buf_slice(&content));
+	if (key->text)
+		conf_error(r->report, at, "jetstream.%s: expected only one of %s and %s", file_name, name, file_name);
+	else if (e != OK)
+		conf_error(r->report, at, "jetstream.%s: %.200s cannot be read: %s", file_name, key->file, err_text(e));
+	else if (text.n == 0)
+		conf_error(r->report, at, "jetstream.%s: expected 1 to %d bytes of text in %.200s", file_name,
+			CIPHER_TEXT_BYTES_MAX, key->file);
+	else
+		key->text = arena_strndup(r->arena, text.p, text.n);
+	buf_deinit(&content);
+}
+
+static bool cipher_is_known(const char *name)
+{
+	static const char *const names[] = { "aes", "chacha", "chachapoly" };
+	for (size_t i = 0; i < COUNT_OF(names); i++)
+		if (slice_eq_nocase(slice_of_str(name), slice_of_str(names[i]))) return true;
+	return false;
+}
+
+void conf_check_encryption(struct conf_read *r)
+{
+	struct conf_store_key *key = &r->conf->jetstream.key, *previous = &r->conf->jetstream.prev_key;
+	const char *cipher = r->conf->jetstream.cipher;
+	/* An empty variable must not leave a new store readable. */
+	if (key->text && !*key->text)
+		conf_error(r->report, conf_place_of(r, SECTION_JETSTREAM, "key"),
+			"jetstream.key: expected a key, found an empty text");
+	if (previous->text && !*previous->text) previous->text = NULL;
+	store_key_load(r, key, "key", "key_file");
+	store_key_load(r, previous, "prev_key", "prev_key_file");
+	if (previous->text && !key->text && !key->file)
+		conf_error(r->report,
+			conf_place_of(r, SECTION_JETSTREAM, previous->file ? "prev_key_file" : "prev_key"),
+			"jetstream.prev_key: expected the new key too, as key or key_file");
+	if (cipher && !cipher_is_known(cipher))
+		conf_error(r->report, conf_place_of(r, SECTION_JETSTREAM, "cipher"),
+			"jetstream.cipher: expected aes, chacha or chachapoly, found \"%.40s\"", cipher);
+}

@@ -1,0 +1,374 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The functions for times. A time is a number of seconds since 1970 with up to nine decimal places, in the years 1 to 9999.
+ * Nothing depends on the node's clock, locale or files of time zones. */
+#include "expr_internal.h"
+
+#include "thebes/base/time_zone.h"
+
+enum { TIME_WORK = 400, FORMAT_BYTE_WORK = 100, BILLION = 1000 * 1000 * 1000, DAYS_IN_2000_YEARS = 5 * 146097 };
+#define FIRST_S (-62135596800LL)
+#define END_S 253402300800LL
+#define DAY_NS 86400000000000LL
+
+/* ---- the calendar ---- */
+
+enum time_part { PART_YEAR, PART_MONTH, PART_DAY, PART_HOUR, PART_MINUTE, PART_SECOND, PART_WEEKDAY, PART_COUNT };
+struct local_time {
+	int parts[PART_COUNT]; /* the weekday is 1 for Monday */
+	int ns, offset_s;
+};
+
+static __int128 time_floor(__int128 ns, int64_t step) { return ns - (ns % step + step) % step; }
+
+static bool time_is_in_range(__int128 ns)
+{
+	return ns >= (__int128)FIRST_S * BILLION && ns < (__int128)END_S * BILLION;
+}
+
+/* Dates and weekdays repeat after 400 years. */
+static struct local_time local_time_of(__int128 ns, int offset_s)
+{
+	ns += (__int128)offset_s * BILLION + (__int128)DAYS_IN_2000_YEARS * DAY_NS;
+	const struct civil_date date = civil_of_day((int64_t)(ns / DAY_NS));
+	const int s = (int)(ns % DAY_NS / BILLION);
+	return (struct local_time) { { date.year - 2000, date.month, date.day, s / 3600, s / 60 % 60, s % 60,
+					     date.weekday ? date.weekday : 7 },
+		(int)(ns % BILLION), offset_s };
+}
+
+static int month_days(int year, int month)
+{
+	static const uint8_t days[] = { 31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31 };
+	ASSERT(month >= 1 && month <= 12);
+	return days[month - 1] + (month == 2 && year % 4 == 0 && (year % 100 != 0 || year % 400 == 0));
+}
+
+static __int128 local_time_ns(const struct local_time *t)
+{
+	const int64_t years = t->parts[PART_YEAR] - 1;
+	int64_t days = years * 365 + years / 4 - years / 100 + years / 400 + t->parts[PART_DAY] - 1;
+	for (int month = 1; month < t->parts[PART_MONTH]; month++) days += month_days(t->parts[PART_YEAR], month);
+	const int s = t->parts[PART_HOUR] * 3600 + t->parts[PART_MINUTE] * 60 + t->parts[PART_SECOND] - t->offset_s;
+	return (__int128)(FIRST_S + days * DAY_S + s) * BILLION + t->ns;
+}
+
+/* ---- formats ---- */
+
+static const char *const month_names[] = { "January", "February", "March", "April", "May", "June", "July", "August",
+	"September", "October", "November", "December" };
+static const char *const weekday_names[] = { "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday",
+	"Sunday" };
+
+static const struct time_directive {
+	uint8_t letter;
+	enum time_part part;
+	int width, least, most; /* width: the digits, or the most letters of a name */
+	const char *const *names;
+} directives[] = {
+	{ 'Y', PART_YEAR, 4, 1, 9999, NULL },
+	{ 'm', PART_MONTH, 2, 1, 12, NULL },
+	{ 'b', PART_MONTH, 3, 1, 12, month_names },
+	{ 'B', PART_MONTH, 9, 1, 12, month_names },
+	{ 'd', PART_DAY, 2, 1, 31, NULL },
+	{ 'H', PART_HOUR, 2, 0, 23, NULL },
+	{ 'M', PART_MINUTE, 2, 0, 59, NULL },
+	{ 'S', PART_SECOND, 2, 0, 60, NULL },
+	{ 'u', PART_WEEKDAY, 1, 1, 7, NULL },
+	{ 'a', PART_WEEKDAY, 3, 1, 7, weekday_names },
+	{ 'A', PART_WEEKDAY, 9, 1, 7, weekday_names },
+};
+
+static const struct time_directive *directive_find(uint8_t letter)
+{
+	for (size_t i = 0; i < COUNT_OF(directives); i++)
+		if (directives[i].letter == letter) return &directives[i];
+	return NULL;
+}
+
+static struct slice directive_name(const struct time_directive *d, int value)
+{
+	return slice_first(slice_of_str(d->names[value - 1]), (size_t)d->width);
+}
+
+static bool time_format_is_valid(struct slice format)
+{
+	for (size_t at = 0; at < format.n; at++) {
+		if (format.p[at] != '%') continue;
+		if (++at == format.n) return false;
+		if (!directive_find(format.p[at]) && slice_find(SLICE("fz%"), format.p[at]) < 0) return false;
+	}
+	return true;
+}
+
+/* ---- reading: each function takes its part off the text ---- */
+
+static bool time_take_byte(struct slice *text, uint8_t c)
+{
+	if (text->n == 0 || text->p[0] != c) return false;
+	*text = slice_from(*text, 1);
+	return true;
+}
+
+/* Returns the number of digits. */
+static int time_take_digits(struct slice *text, int count_max, int *value)
+{
+	int count = 0;
+	for (*value = 0; count < count_max && text->n && text->p[0] >= '0' && text->p[0] <= '9'; count++) {
+		*value = *value * 10 + text->p[0] - '0';
+		*text = slice_from(*text, 1);
+	}
+	return count;
+}
+
+static bool time_take_fraction(struct slice *text, int *ns)
+{
+	int ignored;
+	const int count = time_take_digits(text, 9, ns);
+	for (int i = count; i < 9; i++) *ns *= 10;
+	while (time_take_digits(text, 9, &ignored)) continue;
+	return count > 0;
+}
+
+/* Z, +01, +0100 or +01:00 */
+static bool time_take_offset(struct slice *text, int *offset_s)
+{
+	int hours, minutes;
+	*offset_s = 0;
+	if (time_take_byte(text, 'Z') || time_take_byte(text, 'z')) return true;
+	const bool is_west = time_take_byte(text, '-');
+	if ((!is_west && !time_take_byte(text, '+')) || time_take_digits(text, 2, &hours) != 2) return false;
+	const bool has_colon = time_take_byte(text, ':');
+	const int count = time_take_digits(text, 2, &minutes);
+	*offset_s = (hours * 60 + minutes) * (is_west ? -60 : 60);
+	return hours < 24 && minutes < 60 && (count == 2 || (count == 0 && !has_colon));
+}
+
+static bool time_take_part(struct slice *text, uint8_t letter, struct local_time *t)
+{
+	if (letter == 'f') return time_take_fraction(text, &t->ns);
+	if (letter == 'z') return time_take_offset(text, &t->offset_s);
+	const struct time_directive *d = directive_find(letter);
+	if (!d) return time_take_byte(text, letter);
+	int *value = &t->parts[d->part];
+	if (!d->names)
+		return time_take_digits(text, d->width, value) >= (d->part == PART_YEAR ? 4 : 1) &&
+		       *value >= d->least && *value <= d->most;
+	for (*value = d->least; *value <= d->most; ++*value) {
+		const struct slice name = directive_name(d, *value);
+		if (!slice_eq_nocase(slice_first(*text, name.n), name)) continue;
+		*text = slice_from(*text, name.n);
+		return true;
+	}
+	return false;
+}
+
+static bool time_take_format(struct slice *text, struct slice format, struct local_time *t)
+{
+	for (size_t at = 0; at < format.n; at++) {
+		const bool is_part = format.p[at] == '%';
+		at += is_part;
+		if (!(is_part ? time_take_part(text, format.p[at], t) : time_take_byte(text, format.p[at])))
+			return false;
+	}
+	return true;
+}
+
+/* RFC 3339, also with a space for the T, and without the offset, the seconds or the time of day. */
+static bool time_take_standard(struct slice *text, struct local_time *t)
+{
+	if (!time_take_format(text, SLICE("%Y-%m-%d"), t)) return false;
+	if (!time_take_byte(text, 'T') && !time_take_byte(text, 't') && !time_take_byte(text, ' ')) return true;
+	if (!time_take_format(text, SLICE("%H:%M"), t)) return false;
+	if (time_take_byte(text, ':') &&
+		(!time_take_part(text, 'S', t) || (time_take_byte(text, '.') && !time_take_fraction(text, &t->ns))))
+		return false;
+	return text->n == 0 || time_take_offset(text, &t->offset_s);
+}
+
+/* `format` is valid, or NULL. */
+static bool time_from_text(struct slice text, const struct slice *format, int offset_s, __int128 *ns)
+{
+	struct local_time t = { .parts = { 1970, 1, 1 }, .offset_s = offset_s };
+	if (!(format ? time_take_format(&text, *format, &t) : time_take_standard(&text, &t)) || text.n) return false;
+	*ns = local_time_ns(&t);
+	return t.parts[PART_DAY] <= month_days(t.parts[PART_YEAR], t.parts[PART_MONTH]) && time_is_in_range(*ns);
+}
+
+/* With `guesses_unit`, 12 to 14 digits are milliseconds, 15 to 17 microseconds, and more are nanoseconds. */
+static bool time_from_number(struct slice text, bool guesses_unit, __int128 *ns)
+{
+	const struct json_decimal d = json_decimal_of(text);
+	int digits = d.sign ? d.exponent : 0;
+	for (int i = 0; guesses_unit && i < 3 && digits > 11; i++) digits -= 3;
+	if (digits > 12) return false;
+	*ns = 0;
+	digits += 9;
+	for (size_t at = 0; at < text.n && (text.p[at] | 0x20) != 'e' && digits > 0; at++) {
+		if (text.p[at] < '0' || (text.p[at] == '0' && *ns == 0))
+			continue; /* the sign, the point, leading zeros */
+		*ns = *ns * 10 + text.p[at] - '0';
+		digits--;
+	}
+	for (; digits > 0; digits--) *ns *= 10;
+	*ns *= d.sign;
+	return time_is_in_range(*ns);
+}
+
+static bool time_from_value(struct expr_value v, bool guesses_unit, struct expr_input *in, __int128 *ns)
+{
+	const struct expr_value number = value_to_number(v, in);
+	if (!input_spend(in, TIME_WORK)) return false;
+	if (number.type == TYPE_NUMBER) return time_from_number(number.text, guesses_unit, ns);
+	return value_is_text(v) && time_from_text(v.text, NULL, 0, ns);
+}
+
+static bool time_offset_from_value(struct expr_value v, int *offset_s)
+{
+	*offset_s = 0;
+	return v.type == TYPE_NULL || slice_eq_nocase(v.text, SLICE("UTC")) ||
+	       (time_take_offset(&v.text, offset_s) && v.text.n == 0);
+}
+
+/* ---- printing ---- */
+
+static void time_print_fraction(struct buf *to, int ns)
+{
+	int digits = 9;
+	if (ns == 0) return;
+	for (; ns % 10 == 0; ns /= 10) digits--;
+	buf_printf(to, ".%0*d", digits, ns);
+}
+
+static void time_print_offset(struct buf *to, int offset_s)
+{
+	const int minutes = (offset_s < 0 ? -offset_s : offset_s) / 60;
+	buf_printf(to, "%c%02d%02d", offset_s < 0 ? '-' : '+', minutes / 60, minutes % 60);
+}
+
+static void time_print_format(struct buf *to, struct slice format, const struct local_time *t)
+{
+	for (size_t at = 0; at < format.n; at++) {
+		const uint8_t letter = format.p[at] == '%' ? format.p[++at] : 0;
+		const struct time_directive *d = directive_find(letter);
+		if (d && d->names)
+			buf_append_slice(to, directive_name(d, t->parts[d->part]));
+		else if (d)
+			buf_printf(to, "%0*d", d->width, t->parts[d->part]);
+		else if (letter == 'f')
+			buf_printf(to, "%06d", t->ns / 1000);
+		else if (letter == 'z')
+			time_print_offset(to, t->offset_s);
+		else
+			buf_append_byte(to, format.p[at]);
+	}
+}
+
+struct expr_value value_of_time(__int128 ns, struct expr_input *in)
+{
+	struct buf text = { 0 };
+	if (!input_spend(in, TIME_WORK) || !time_is_in_range(ns)) return VALUE_NULL;
+	if (ns < 0) {
+		buf_append_byte(&text, '-');
+		ns = -ns;
+	}
+	buf_append_u64(&text, (uint64_t)(ns / BILLION));
+	time_print_fraction(&text, (int)(ns % BILLION));
+	const struct expr_value v = input_copy(in, TYPE_NUMBER, buf_slice(&text));
+	buf_deinit(&text);
+	return v;
+}
+
+/* ---- the functions ---- */
+
+struct time_unit {
+	const char *name;
+	int64_t ns, origin_ns;
+	int months;
+};
+
+static bool time_unit_parse(struct slice text, struct time_unit *out)
+{
+	static const struct time_unit units[] = { { "second", SECONDS(1), 0, 0 }, { "minute", SECONDS(60), 0, 0 },
+		{ "hour", SECONDS(3600), 0, 0 }, { "day", DAY_NS, 0, 0 },
+		{ "week", 7 * DAY_NS, 4 * DAY_NS /* a Monday */, 0 }, { "month", 0, 0, 1 }, { "quarter", 0, 0, 3 },
+		{ "year", 0, 0, 12 } };
+	for (size_t i = 0; i < COUNT_OF(units); i++) {
+		*out = units[i];
+		if (slice_eq_nocase(text, slice_of_str(out->name))) return true;
+	}
+	*out = (struct time_unit) { 0 };
+	return text.n <= 64 && duration_parse(text, &out->ns) == OK && out->ns > 0;
+}
+
+const char *time_argument_problem(char kind, struct slice text)
+{
+	struct time_unit unit;
+	int offset_s;
+	if (kind == 'f' && !time_format_is_valid(text))
+		return "a format with %Y %m %b %B %d %H %M %S %f %z %u %a %A or %%";
+	if (kind == 'u' && !time_unit_parse(text, &unit))
+		return "second, minute, hour, day, week, month, quarter, year, or a duration such as '15m'";
+	if (kind == 'z' && !time_offset_from_value(value_of_text(TYPE_STRING, text), &offset_s))
+		return "an offset from UTC, such as '+01:00'";
+	return NULL;
+}
+
+static bool time_format_accept(struct slice format, struct expr_input *in)
+{
+	return input_spend(in, FORMAT_BYTE_WORK * (uint64_t)format.n) && time_format_is_valid(format);
+}
+
+static struct expr_value call_parse_time(const struct expr_value *a, struct expr_input *in)
+{
+	__int128 ns;
+	int offset_s;
+	if (a[1].type == TYPE_NULL)
+		return time_from_value(value_of_text(TYPE_UNTYPED, a[0].text), true, in, &ns) ? value_of_time(ns, in)
+											      : VALUE_NULL;
+	if (!time_format_accept(a[1].text, in) || !time_offset_from_value(a[2], &offset_s)) return VALUE_NULL;
+	return time_from_text(a[0].text, &a[1].text, offset_s, &ns) ? value_of_time(ns, in) : VALUE_NULL;
+}
+
+static struct expr_value call_format_time(const struct expr_value *a, struct expr_input *in)
+{
+	const bool is_standard = a[1].type == TYPE_NULL;
+	const struct slice format = is_standard ? SLICE("%Y-%m-%dT%H:%M:%S") : a[1].text;
+	__int128 ns;
+	int offset_s;
+	if (!time_from_value(a[0], false, in, &ns) || !time_format_accept(format, in) ||
+		!time_offset_from_value(a[2], &offset_s))
+		return VALUE_NULL;
+	const struct local_time t = local_time_of(ns, offset_s);
+	struct buf text = { 0 };
+	time_print_format(&text, format, &t);
+	if (is_standard) {
+		time_print_fraction(&text, t.ns);
+		buf_append_byte(&text, 'Z');
+	}
+	const struct expr_value v = input_copy(in, TYPE_UNTYPED, buf_slice(&text));
+	buf_deinit(&text);
+	return v;
+}
+
+static struct expr_value call_truncate_time(const struct expr_value *a, struct expr_input *in)
+{
+	struct time_unit unit;
+	__int128 ns;
+	int offset_s;
+	if (!time_from_value(a[0], false, in, &ns) || !time_unit_parse(a[1].text, &unit) ||
+		!time_offset_from_value(a[2], &offset_s))
+		return VALUE_NULL;
+	const int64_t origin_ns = unit.origin_ns - (int64_t)offset_s * BILLION;
+	if (unit.months == 0) return value_of_time(time_floor(ns - origin_ns, unit.ns) + origin_ns, in);
+	const struct local_time t = local_time_of(ns, offset_s);
+	const int month = t.parts[PART_MONTH] - (t.parts[PART_MONTH] - 1) % unit.months;
+	const struct local_time first = { .parts = { t.parts[PART_YEAR], month, 1 }, .offset_s = offset_s };
+	return value_of_time(local_time_ns(&first), in);
+}
+
+const struct expr_function expr_time_functions[] = {
+	{ "format_time", "vFZ", TYPES_SCALAR, call_format_time },
+	{ "parse_time", "sFZ", TYPES_NUMBER, call_parse_time },
+	{ "truncate_time", "vuZ", TYPES_NUMBER, call_truncate_time },
+	{ 0 },
+};

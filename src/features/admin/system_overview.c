@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* THEBES.CLUSTER.ACCOUNTS and THEBES.CLUSTER.SETTINGS: the use of all accounts and the settings of all nodes, for the system
+ * account (docs/operate/accounts.md). */
+#include "thebes/api_handlers.h"
+#include "thebes/api_reports.h"
+#include "thebes/auth_accounts.h"
+#include "thebes/jwt.h"
+#include "thebes/station_page.h"
+
+#include <stdlib.h>
+
+enum { TENANTS_PER_PAGE = 256 };
+
+static bool system_overview_is_allowed(struct api_request *r)
+{
+	if (r->session && r->account->is_system) return true;
+	api_refuse(r, JS_STATION_DENIED, "only users of the system account may see all accounts and the settings");
+	return false;
+}
+
+/* Returns the report of a node. A node of an earlier version has none, and is added to `missing`. */
+static json_t *system_overview_part(json_t *node, json_t *missing)
+{
+	json_t *data = reply_field(node, "data");
+	if (json_is_object(data)) return data;
+	(void)json_array_append(missing, json_object_get(node, "node"));
+	return NULL;
+}
+
+/* ---- settings ---- */
+
+static void settings_gathered(struct api_request *r, json_t *nodes, json_t *missing)
+{
+	json_t *rows = json_array();
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		json_t *node = json_array_get(nodes, i), *settings = system_overview_part(node, missing);
+		if (settings)
+			(void)json_array_append_new(
+				rows, json_pack("{s:s,s:O}", "node", reply_text(node, "node"), "settings", settings));
+	}
+	api_answer_report(r, json_pack("{s:o,s:O}", "nodes", rows, "missing", missing));
+}
+
+void api_cluster_settings(struct api_request *r)
+{
+	if (system_overview_is_allowed(r)) api_gather_report(r, "settings", json_object(), settings_gathered);
+}
+
+/* ---- accounts ---- */
+
+static json_t *tenant_row_new(const struct api_request *r, const char *name)
+{
+	const struct account *a = auth_account(r->api->stations->auth, slice_of_str(name));
+	const struct jwt *claims = a ? account_claims(a) : NULL;
+	json_t *title = claims && claims->name.n ? json_stringn((const char *)claims->name.p, claims->name.n) : NULL;
+	return json_pack(
+		"{s:s,s:o*,s:b,s:i}", "name", name, "title", title, "is_system", a && a->is_system, "streams", 0);
+}
+
+static void tenants_gathered(struct api_request *r, json_t *nodes, json_t *missing)
+{
+	static const char *const counts[] = { "connections", "measured_streams", "consumers", "messages", "bytes",
+		"dead_letters", NULL };
+	json_t *rows = json_array(), *by_name = json_object(), *part;
+	const char *name;
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		json_t *parts = system_overview_part(json_array_get(nodes, i), missing);
+		json_object_foreach(parts, name, part)
+		{
+			json_t *row = json_object_get(by_name, name);
+			if (!row) {
+				row = tenant_row_new(r, name);
+				(void)json_array_append(rows, row);
+				reply_set(by_name, name, row);
+			}
+			members_add_up(row, part, counts);
+			if (reply_number(part, "streams") > reply_number(row, "streams"))
+				(void)json_object_set(row, "streams", json_object_get(part, "streams"));
+		}
+	}
+	json_decref(by_name);
+	api_answer_report(r,
+		json_pack("{s:I,s:o,s:O}", "total", (json_int_t)r->list_total, "accounts", rows, "missing", missing));
+}
+
+static int tenant_name_compare(const void *a, const void *b)
+{
+	return slice_cmp(*(const struct slice *)a, *(const struct slice *)b);
+}
+
+/* Returns the names of the requested page, and sets r->list_total. */
+static json_t *tenants_page_new(struct api_request *r)
+{
+	struct list *accounts = &r->api->stations->auth->account_list;
+	size_t room = 1, count = 0;
+	LIST_EACH (at, accounts) room++;
+	struct slice *names = mem_alloc(room * sizeof *names);
+	json_t *page = json_array();
+	LIST_EACH (at, accounts) {
+		const struct account *a = CONTAINER_OF(at, struct account, link);
+		if (a->is_configured) names[count++] = a->name;
+	}
+	qsort(names, count, sizeof *names, tenant_name_compare);
+	for (uint64_t i = r->list_offset; i < count && i - r->list_offset < TENANTS_PER_PAGE; i++)
+		(void)json_array_append_new(page, json_stringn((const char *)names[i].p, names[i].n));
+	r->list_total = count;
+	mem_free(names);
+	return page;
+}
+
+void api_cluster_accounts(struct api_request *r)
+{
+	const struct js_param params[] = { { "offset", JS_U64, &r->list_offset } };
+	json_t *body;
+	if (!system_overview_is_allowed(r) || !api_body(r, params, COUNT_OF(params), &body)) return;
+	json_decref(body);
+	api_gather_report(r, "tenants", json_pack("{s:o}", "accounts", tenants_page_new(r)), tenants_gathered);
+}

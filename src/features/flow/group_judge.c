@@ -1,0 +1,136 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Decides the state of a group on one partition. */
+#include "flow_internal.h"
+
+#include "thebes/api.h"
+#include "thebes/consumer_owned.h"
+#include "thebes/group_state.h"
+#include "thebes/stream/tier.h"
+
+struct judgement {
+	const struct consumer_status *group;
+	int64_t now_ns;
+	uint64_t patience_ns, ack_patience_ns;
+	unsigned examined_count;
+	bool has_blocked_key;
+	struct group_verdict verdict;
+};
+
+static bool judgement_is_after(const struct judgement *j, int64_t since_ns, uint64_t span_ns)
+{
+	return j->now_ns > since_ns && (uint64_t)(j->now_ns - since_ns) >= span_ns;
+}
+
+static bool judgement_examine(void *arg, const struct consumer_delivery *d)
+{
+	struct judgement *j = arg;
+	if (d->count >= GROUP_FAILING_DELIVERIES || judgement_is_after(j, d->first_ns, j->ack_patience_ns)) {
+		j->verdict = (struct group_verdict) { GROUP_STUCK, true, d->first_ns, *d };
+		return false;
+	}
+	j->has_blocked_key |= d->held_count && (d->count > 1 || judgement_is_after(j, d->first_ns, GROUP_GRACE_NS));
+	return ++j->examined_count < GROUP_EXAMINED_MAX;
+}
+
+static enum group_health state_of_counts(const struct consumer_status *g)
+{
+	return g->redelivered ? GROUP_RETRYING : consumer_status_lag(g) ? GROUP_WORKING : GROUP_UP_TO_DATE;
+}
+
+static struct group_verdict judgement_of_flow(
+	const struct judgement *j, struct flows *flows, struct slice name, struct station *s)
+{
+	const struct consumer_oldest *oldest = &j->group->oldest;
+	int64_t since_ns = 0;
+	const enum flow_state state = flows ? flow_state_of(flows, name, s, &since_ns) : FLOW_STATE_STARTING;
+	if (state == FLOW_STATE_STARTING) return (struct group_verdict) { .state = GROUP_STARTING };
+	if (state == FLOW_STATE_PAUSED) return (struct group_verdict) { .state = GROUP_PAUSED };
+	/* Without an error it may be slow, or collect a batch, so this is no stall. */
+	if (state == FLOW_STATE_RUNNING && j->verdict.is_stalled &&
+		judgement_is_after(j, j->verdict.since_ns, j->patience_ns))
+		return (struct group_verdict) { .state = GROUP_BLOCKED };
+	if (state == FLOW_STATE_RUNNING) return (struct group_verdict) { .state = state_of_counts(j->group) };
+	if (oldest->deliveries && oldest->first_delivery_ns < since_ns) since_ns = oldest->first_delivery_ns;
+	return (struct group_verdict) { .state = GROUP_WAITING,
+		.is_stalled = !since_ns || judgement_is_after(j, since_ns, j->patience_ns),
+		.since_ns = since_ns };
+}
+
+/* A member that works on a message has no pull request waiting, so it counts as present until the ack wait ends. */
+static bool judgement_find_no_members(struct judgement *j)
+{
+	const struct consumer_status *g = j->group;
+	int64_t since_ns = g->delivered_ns > g->acked_ns ? g->delivered_ns : g->acked_ns;
+	const uint64_t grace_ns =
+		u64_max(u64_min(GROUP_GRACE_NS, j->patience_ns), g->unacknowledged ? (uint64_t)g->ack_wait_ns : 0);
+	if (!consumer_status_lag(g) || g->has_receiver || (since_ns && !judgement_is_after(j, since_ns, grace_ns)))
+		return false;
+	if (g->created_ns > since_ns) since_ns = g->created_ns;
+	if (g->oldest.time_ns > since_ns) since_ns = g->oldest.time_ns;
+	j->verdict = (struct group_verdict) { .state = GROUP_NO_MEMBERS,
+		.is_stalled = g->is_durable && g->unread && g->oldest.time_ns &&
+			      judgement_is_after(j, since_ns, j->patience_ns),
+		.since_ns = g->oldest.time_ns ? since_ns : 0 };
+	return true;
+}
+
+static bool group_needs_failing_tier(const struct consumer_status *g, const struct stream *stream)
+{
+	struct tier_state tier;
+	stream_tier_state(stream, &tier);
+	return slice_has_prefix(slice_of_str(tier.trouble), SLICE("reading:")) && consumer_status_lag(g) &&
+	       g->floor_sseq < tier.released_to;
+}
+
+struct slice group_flow_name(const struct consumer *c)
+{
+	const struct slice group = consumer_name(c);
+	const bool is_of_flow =
+		consumer_memo(c).n && !consumer_awaits_pump(c) && slice_has_prefix(group, SLICE(FLOW_PREFIX));
+	return is_of_flow ? slice_from(group, strlen(FLOW_PREFIX)) : SLICE_NULL;
+}
+
+struct group_verdict group_judge(const struct api *api, struct station *s, struct consumer *c,
+	const struct consumer_status *status, uint64_t patience_ns)
+{
+	struct judgement j = { .group = status,
+		.now_ns = io_wall_ns(api->io),
+		.patience_ns = patience_ns ? patience_ns : GROUP_PATIENCE_NS,
+		.ack_patience_ns =
+			patience_ns ? patience_ns : u64_max(GROUP_PATIENCE_NS, (uint64_t)status->ack_wait_ns) };
+	const struct stream *stream = station_stream(s);
+	if (!stream_is_leader(stream)) return (struct group_verdict) { .state = GROUP_UNKNOWN };
+	if (stream_config(stream)->frozen_settings) return (struct group_verdict) { .state = GROUP_STANDBY };
+	if (group_flow_name(c).n) j.ack_patience_ns = j.patience_ns;
+	consumer_each_unacknowledged(c, 0, judgement_examine, &j);
+	if (group_flow_name(c).n) return judgement_of_flow(&j, api->flows, group_flow_name(c), s);
+	if (status->is_paused) return (struct group_verdict) { .state = GROUP_PAUSED };
+	if (j.verdict.is_stalled || judgement_find_no_members(&j)) return j.verdict;
+	const bool is_blocked =
+		j.has_blocked_key || (status->is_full && status->unread) || group_needs_failing_tier(status, stream);
+	return (struct group_verdict) { .state = is_blocked ? GROUP_BLOCKED : state_of_counts(status) };
+}
+
+const char *flow_wait_cause(const struct api *api, struct slice flow, const struct station *s)
+{
+	static const char *const causes[][2] = {
+		{ "it cannot write to ", "a target station does not accept its messages" },
+		{ "there is no station ", "a target station does not exist" },
+		{ "there is no ", "its function or connector does not exist" },
+		{ "stream ", "a target stream lacks the subject" },
+		{ "user ", "its user lacks a right, or does not exist" },
+		{ "its user ", "its user lacks a right, or does not exist" },
+		{ "function ", "its function cannot run" },
+		{ "connector ", "a connector cannot write to the other system" },
+	};
+	const struct task *t =
+		tasks_find(api->flows->tasks, FLOW_KIND, station_account(s)->name, flow, station_stream_name(s));
+	if (!t) return "it has not started";
+	const struct flow_run *r = t->phase == TASK_RUNNING ? t->state : NULL;
+	const bool is_in_round = r && r->trouble.n;
+	const struct slice trouble = buf_slice(is_in_round ? &r->trouble : &t->trouble);
+	if (!trouble.n) return "a connector cannot take in the messages of the other system";
+	for (size_t i = 0; i < COUNT_OF(causes); i++)
+		if (slice_has_prefix(trouble, slice_of_str(causes[i][0]))) return causes[i][1];
+	return is_in_round ? "one of its steps cannot run" : "it cannot read its source, or store its progress";
+}

@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Keys, and the records of the file. Numbers are variable-length integers, and a text follows its length.
+ *
+ *   key     kind (one byte) | group | incarnation | account | stream | name
+ *   record  key | code of the activity | number of tracks | for each: number of points, points
+ *
+ * A record with all tracks replaces the recording; one with a single track adds samples. */
+#include "series.h"
+#include "thebes/archive.h"
+#include "thebes/history_file.h"
+
+void history_key_append(struct buf *to, const struct history_key *key)
+{
+	const struct slice texts[] = { key->account, key->stream, key->name };
+	buf_append_byte(to, (uint8_t)key->kind);
+	if (key->kind == HISTORY_NODE) return;
+	uvarint_append(to, key->group);
+	uvarint_append(to, key->incarnation);
+	for (size_t i = 0; i < COUNT_OF(texts); i++) {
+		uvarint_append(to, texts[i].n);
+		buf_append_slice(to, texts[i]);
+	}
+}
+
+bool history_key_take(struct slice *in, struct history_key *key)
+{
+	struct slice *const texts[] = { &key->account, &key->stream, &key->name };
+	if (in->n == 0 || in->p[0] >= HISTORY_KINDS) return false;
+	*key = (struct history_key) { .kind = (enum history_kind)in->p[0] };
+	*in = slice_from(*in, 1);
+	if (key->kind == HISTORY_NODE) return true;
+	if (uvarint_take(in, &key->group) != OK || uvarint_take(in, &key->incarnation) != OK) return false;
+	for (size_t i = 0; i < COUNT_OF(texts); i++) {
+		uint64_t length;
+		if (uvarint_take(in, &length) != OK || length > in->n) return false;
+		*texts[i] = slice_first(*in, length);
+		*in = slice_from(*in, length);
+	}
+	return true;
+}
+
+void series_record_append(struct buf *to, struct history_series *s, bool is_whole)
+{
+	struct recording *r = s->recording;
+	struct buf body = { 0 };
+	if (!r || (is_whole ? r->tracks[0].count : r->unsaved_count) == 0) return;
+	unsigned track_count = is_whole ? HISTORY_LEVELS : 1;
+	buf_append(&body, s->key, s->key_bytes);
+	uvarint_append(&body, figure_encode(s->activity));
+	uvarint_append(&body, track_count);
+	for (unsigned level = 0; level < track_count; level++)
+		track_print(&body, &r->tracks[level], is_whole ? r->tracks[level].count : r->unsaved_count);
+	history_block_append(to, buf_slice(&body));
+	buf_deinit(&body);
+	r->unsaved_count = 0;
+}
+
+static bool recording_load_track(struct recording *r, struct slice *in, unsigned level, bool is_whole)
+{
+	struct track_point p = { 0 };
+	uint64_t count;
+	if (uvarint_take(in, &count) != OK || count > history_levels[level].step_count) return false;
+	while (count--) {
+		if (!track_point_take(in, &p)) return false;
+		if (is_whole)
+			track_add(&r->tracks[level], &p, history_levels[level].step_count);
+		else
+			recording_add(r, &p);
+	}
+	return true;
+}
+
+bool series_record_load(struct history_table *t, struct slice body)
+{
+	struct slice in = body;
+	struct history_key key;
+	uint64_t activity, track_count;
+	if (!history_key_take(&in, &key)) return false;
+	struct slice key_bytes = slice_first(body, body.n - in.n);
+	if (uvarint_take(&in, &activity) != OK || activity > UINT16_MAX || uvarint_take(&in, &track_count) != OK)
+		return false;
+	bool is_whole = track_count == HISTORY_LEVELS, is_valid = is_whole || track_count == 1;
+	struct history_series *s = is_valid ? history_table_get(t, key_bytes) : NULL;
+	if (!s) return is_valid;
+	s->activity = figure_decode((uint16_t)activity);
+	t->recording_bytes -= recording_bytes(s->recording);
+	if (is_whole || !s->recording) {
+		recording_free(s->recording);
+		s->recording = NEW(struct recording);
+	}
+	for (unsigned level = 0; is_valid && level < track_count; level++)
+		is_valid = recording_load_track(s->recording, &in, level, is_whole);
+	if (is_whole) recording_reopen(s->recording);
+	s->recording->unsaved_count = 0;
+	t->recording_bytes += recording_bytes(s->recording);
+	if (history_table_bytes(t) > t->bytes_max) history_table_balance(t);
+	return is_valid && in.n == 0;
+}

@@ -1,0 +1,290 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Continues a journey through applications: by the header that names a cause, and by the trace id. No configuration shows
+ * where an application writes, so a sweep searches each stream around the time of the message. */
+#include "journey.h"
+
+#include "thebes/flow.h"
+#include "thebes/js_reply.h"
+#include "thebes/station_requests.h"
+
+/* These bounds, and the reaches, grow with a search limit above the default. */
+#define SWEEPS_NS SECONDS(5)
+enum { SCALE_MAX = 1000, TIME_SCALE_MAX = 10 };
+enum { REQUEST_COST = 50, SWEEP_FORMAT_LEVEL = 6 };
+
+static struct stations *journey_stations(const struct journey *j) { return j->request->api->stations; }
+static int64_t journey_skew_ns(const struct journey *j)
+{
+	return j->request->api->membership ? (int64_t)CLOCKS_DIFFER_NS : 0;
+}
+
+static uint64_t journey_scale(const struct journey *j)
+{
+	return u64_min((j->search_limit + TRACE_SEARCH_DEFAULT - 1) / TRACE_SEARCH_DEFAULT, SCALE_MAX);
+}
+
+const struct station *trace_cause_stream(const struct api_request *r, struct slice name)
+{
+	const struct station *s = stations_find(r->api->stations, r->account->name, name);
+	struct buf partition = { 0 };
+	if (s) return s;
+	station_name_internal(&partition, name, 1);
+	s = stations_find(r->api->stations, r->account->name, buf_slice(&partition));
+	buf_deinit(&partition);
+	return s;
+}
+
+/* ---- backwards ---- */
+
+/* Anybody can write a name into the header, so a restricted user does not learn whether it exists. */
+static void cause_follow(struct journey *j, json_t *message, bool goes_back)
+{
+	const struct station *s = trace_cause_stream(j->request, slice_of_str(reply_text(message, "cause.name")));
+	const size_t step_count = json_array_size(j->steps);
+	if (!s || !journey_may_read(j, s)) {
+		const char *why = s || j->client.session.permissions ? "hidden" : "removed";
+		reply_set(message, "came_from", json_pack("{s:s,s:b}", "via", TRACE_VIA_CAUSE, why, true));
+		return;
+	}
+	json_t *link = journey_link_new(station_stream_name(s), TRACE_VIA_CAUSE);
+	reply_set(link, "seq", json_integer(reply_number(message, "cause.seq")));
+	reply_set(message, "came_from", link);
+	if (goes_back) (void)journey_visit(j, link, true, false);
+	if (json_array_size(j->steps) > step_count)
+		reply_set(json_array_get(j->steps, step_count), "effect", json_incref(message));
+}
+
+/* A message that is newer than its effect belongs to a later station with the same name. */
+bool applications_confirm_cause(struct journey *j, json_t *step, json_t *answer)
+{
+	json_t *effect = json_object_get(step, "effect");
+	size_t index = 0;
+	if (!effect || !reply_field(answer, "time") ||
+		reply_time_ns(answer, "time") <= reply_time_ns(effect, "time") + journey_skew_ns(j))
+		return true;
+	reply_set(effect, "came_from", json_pack("{s:s,s:b}", "via", TRACE_VIA_CAUSE, "removed", true));
+	while (json_array_get(j->messages, index) != json_object_get(step, "message")) index++;
+	(void)json_array_remove(j->messages, index);
+	return false;
+}
+
+/* ---- planning sweeps ---- */
+
+static void sweep_add(struct journey *j, json_t *message, json_t *body /* taken */, int before, int reach)
+{
+	if (reply_field(message, "time")) reply_set(body, "since", json_incref(reply_field(message, "time")));
+	reply_set(body, "before", json_integer(before * (json_int_t)journey_scale(j)));
+	reply_set(body, "reach", json_integer(reach * (json_int_t)journey_scale(j)));
+	(void)json_array_append_new(j->sweeps.queue,
+		json_pack("{s:s,s:b,s:o,s:O}", "verb", "SEARCH", "is_sweep", true, "body", body, "message", message));
+}
+
+/* Without the time of the message, the newest messages are searched. */
+static void sweep_add_effects(struct journey *j, json_t *message)
+{
+	const struct station *s = stations_find(
+		journey_stations(j), j->request->account->name, slice_of_str(reply_text(message, "stream")));
+	if (!s) return;
+	json_t *body = json_pack("{s:s,s:I,s:I}", "via", TRACE_VIA_CAUSE, "source_id", (json_int_t)station_group(s),
+		"source_seq", reply_number(message, "seq"));
+	if (!reply_field(message, "time")) {
+		sweep_add(j, message, body, TRACE_CONTEXT_REACH, TRACE_CAUSE_REACH);
+		return;
+	}
+	reply_set(body, "earliest", reply_time_new(reply_time_ns(message, "time") - journey_skew_ns(j)));
+	sweep_add(j, message, body, journey_skew_ns(j) ? TRACE_CAUSE_REACH : 0, TRACE_CAUSE_REACH);
+}
+
+static bool messages_share_trace(json_t *a, json_t *b)
+{
+	return reply_field(a, "trace_id") && json_equal(reply_field(a, "trace_id"), reply_field(b, "trace_id"));
+}
+
+static bool message_begins_trace(const struct journey *j, json_t *message)
+{
+	for (size_t i = 0; i < json_array_size(j->messages); i++)
+		if (messages_share_trace(json_array_get(j->messages, i), message))
+			return json_array_get(j->messages, i) == message;
+	return false;
+}
+
+void applications_follow(struct journey *j, json_t *step)
+{
+	const struct api *a = j->request->api;
+	json_t *message = json_object_get(step, "message");
+	if (reply_field(message, "cause")) cause_follow(j, message, reply_flag(step, "goes_back"));
+	(void)json_object_del(message, "cause");
+	if (reply_field(message, "error") ||
+		(a->membership && log_format_level_refusal(a->upgrade->log, SWEEP_FORMAT_LEVEL)))
+		return;
+	if (reply_flag(step, "goes_forward")) sweep_add_effects(j, message);
+	if (message_begins_trace(j, message))
+		sweep_add(j, message,
+			json_pack("{s:s,s:O}", "via", TRACE_VIA_CONTEXT, "trace_id", reply_field(message, "trace_id")),
+			TRACE_CONTEXT_REACH, TRACE_CONTEXT_REACH);
+}
+
+/* ---- running sweeps ---- */
+
+/* Applications do not publish to a mirror, or to a stream of a flow. Streams with --lineage come first. */
+static void sweeps_begin(struct journey *j)
+{
+	json_t *others = json_array();
+	const struct station *s;
+	j->sweeps.streams = json_array();
+	j->sweeps.began_ns = io_now_ns(journey_stations(j)->io);
+	for (size_t at = 0; (s = map_next(&journey_stations(j)->by_name, &at)) != NULL;) {
+		const struct stream_config *c = station_listed_config(s);
+		if (station_account(s) != j->request->account || c->subject_count == 0 ||
+			slice_has_prefix(station_stream_name(s), SLICE(FLOW_PREFIX)) ||
+			slice_has_prefix(station_stream_name(s), SLICE("OBJ_")))
+			continue;
+		(void)json_array_append_new(
+			c->stages.has_lineage ? j->sweeps.streams : others, json_integer((json_int_t)station_group(s)));
+	}
+	(void)json_array_extend(j->sweeps.streams, others);
+	json_decref(others);
+}
+
+static bool sweeps_are_spent(const struct journey *j)
+{
+	return j->sweeps.cost >= TRACE_SWEEPS_COST_MAX * journey_scale(j) ||
+	       io_now_ns(journey_stations(j)->io) - j->sweeps.began_ns >=
+		       SWEEPS_NS * u64_min(journey_scale(j), TIME_SCALE_MAX);
+}
+
+/* Returns false if the message has no room for more gaps. */
+static bool sweep_note_gap(json_t *step, const char *key, json_t *value /* taken */)
+{
+	json_t *message = json_object_get(step, "message");
+	const bool has_room = json_array_size(json_object_get(message, "not_searched")) < TRACE_TARGETS_MAX;
+	json_t *gap = journey_link_new(slice_of_str(reply_text(step, "stream")), reply_text(step, "body.via"));
+	reply_set(gap, key, value);
+	if (has_room) journey_append(message, "not_searched", json_incref(gap));
+	json_decref(gap);
+	return has_room;
+}
+
+/* Returns true if the journey has a message of this trace and station. Others there are its siblings, such as a batch. */
+static bool sweep_has_station(const struct journey *j, json_t *sweep, json_t *place)
+{
+	for (size_t i = 0; i < (size_t)reply_number(sweep, "known_count"); i++) {
+		json_t *known = json_array_get(j->messages, i);
+		if (messages_share_trace(json_object_get(sweep, "body"), known) &&
+			reply_is(known, "station", reply_text(place, "station")))
+			return true;
+	}
+	return false;
+}
+
+/* Returns the step for the next stream; NULL if that one is not searched. */
+static json_t *sweep_step_new(struct journey *j, json_t *sweep)
+{
+	const json_t *id = json_array_get(j->sweeps.streams, j->sweeps.next);
+	const struct station *s = stations_find_group(journey_stations(j), (uint64_t)json_integer_value(id));
+	if (j->sweeps.next == 0)
+		reply_set(sweep, "known_count", json_integer((json_int_t)json_array_size(j->messages)));
+	if (!s || !journey_may_read(j, s)) {
+		/* Later sweeps do not check it again. */
+		(void)json_array_set_new(j->sweeps.streams, j->sweeps.next, json_integer(0));
+		return NULL;
+	}
+	json_t *step = journey_link_new(station_stream_name(s), "");
+	(void)json_object_update(step, sweep);
+	reply_set(step, "body", json_copy(json_object_get(sweep, "body")));
+	if (!sweep_has_station(j, sweep, step)) return step;
+	json_decref(step);
+	return NULL;
+}
+
+bool applications_add_step(struct journey *j)
+{
+	struct journey_sweeps *all = &j->sweeps;
+	for (json_t *sweep; (sweep = json_array_get(all->queue, 0)) != NULL; all->next = 0) {
+		if (!all->streams) sweeps_begin(j);
+		for (bool goes_on = true; goes_on && all->next < json_array_size(all->streams);) {
+			json_t *step = sweep_step_new(j, sweep);
+			all->next++;
+			if (step && !sweeps_are_spent(j)) {
+				(void)json_array_append_new(j->steps, step);
+				return true;
+			}
+			goes_on = !step || sweep_note_gap(step, "from", json_integer(1));
+			json_decref(step);
+		}
+		(void)json_array_remove(all->queue, 0);
+	}
+	return false;
+}
+
+/* Returns false if there is no room for the message. */
+static bool sweep_take_found(struct journey *j, json_t *step, json_t *seq)
+{
+	json_t *message = json_object_get(step, "message");
+	if (reply_is(step, "body.via", TRACE_VIA_CONTEXT)) {
+		reply_set(step, "seq", json_incref(seq));
+		return journey_visit(j, step, true, true);
+	}
+	if (json_array_size(json_object_get(message, "led_to")) >= TRACE_MESSAGES_MAX) return false;
+	journey_add_result(
+		j, message, slice_of_str(reply_text(step, "stream")), TRACE_VIA_CAUSE, json_integer_value(seq));
+	return true;
+}
+
+void applications_take_search(struct journey *j, json_t *step, json_t *answer)
+{
+	json_t *body = json_object_get(step, "body"), *found = json_object_get(answer, "found");
+	json_t *next = json_object_get(answer, "next"), *error = json_object_get(answer, "error");
+	const json_int_t cost = reply_number(step, "cost") + reply_number(answer, "cost");
+	j->sweeps.cost += REQUEST_COST + (uint64_t)reply_number(answer, "cost");
+	for (size_t i = 0; i < json_array_size(found); i++) {
+		if (sweep_take_found(j, step, json_array_get(found, i))) continue;
+		(void)sweep_note_gap(step, "error",
+			json_pack(
+				"{s:i,s:s}", "code", 400, "description", "the journey has no room for more messages"));
+		return;
+	}
+	if (next && !sweeps_are_spent(j) && (uint64_t)cost < TRACE_SEARCH_DEFAULT * journey_scale(j)) {
+		reply_set(step, "cost", json_integer(cost));
+		reply_set(body, "from", json_incref(next));
+		reply_set(body, "end", json_integer(reply_number(answer, "end")));
+		(void)json_array_append(j->steps, step);
+	} else if (next || error) {
+		(void)sweep_note_gap(step, next ? "from" : "error", json_incref(next ? next : error));
+	}
+}
+
+/* ---- the order inside a trace ---- */
+
+/* Only the collector has the spans of applications, so the last earlier message of another station counts as the cause. */
+static json_t *trace_find_predecessor(const struct journey *j, json_t *message)
+{
+	json_t *last = NULL;
+	for (size_t i = 0; i < json_array_size(j->messages); i++) {
+		json_t *other = json_array_get(j->messages, i);
+		if (!messages_share_trace(message, other) || reply_is(other, "station", reply_text(message, "station")))
+			continue;
+		const int64_t time_ns = reply_time_ns(other, "time");
+		if (time_ns < reply_time_ns(message, "time") && (!last || time_ns > reply_time_ns(last, "time")))
+			last = other;
+	}
+	return last;
+}
+
+static json_t *trace_link_new(json_t *message)
+{
+	json_t *link = journey_link_new(slice_of_str(reply_text(message, "stream")), TRACE_VIA_CONTEXT);
+	reply_set(link, "seq", json_integer(reply_number(message, "seq")));
+	return link;
+}
+
+void applications_link_traces(struct journey *j)
+{
+	for (size_t i = 0; i < json_array_size(j->messages); i++) {
+		json_t *message = json_array_get(j->messages, i);
+		json_t *before = reply_field(message, "came_from") ? NULL : trace_find_predecessor(j, message);
+		if (!before) continue;
+		reply_set(message, "came_from", trace_link_new(before));
+		journey_append(before, "led_to", trace_link_new(message));
+	}
+}

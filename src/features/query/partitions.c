@@ -1,0 +1,211 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The calls of a query: finds the partitions and their ranges, and scans them one after the other. */
+#include "query_internal.h"
+
+#include <inttypes.h>
+
+#define QUERY_REPEAT_NS MILLIS(250)
+#define QUERY_PATIENCE_NS SECONDS(20) /* for a partition without a leader */
+
+/* ---- finding ---- */
+
+static void query_add_partition(struct query *q, json_t *info)
+{
+	const char *stream = reply_text(info, "config.name");
+	uint64_t end = reply_count(info, "state.last_seq") + 1, stored = reply_count(info, "state.messages");
+	uint64_t first = stored ? u64_min(reply_count(info, "state.first_seq"), end) : end;
+	bool ends_early = aggregate_is_plain(q->plan.aggregate) && q->rows.order_count == 0;
+	q->partitions[q->partition_count++] = (struct query_partition) { .stream = mem_strdup(stream),
+		.source = (uint32_t)q->at,
+		.number = stream_partition_number(stream),
+		.next = first,
+		.end = end,
+		.stored = stored,
+		.holes = end - first - u64_min(stored, end - first),
+		.wanted = ends_early ? q->rows.limit + 1 : UINT64_MAX,
+		.lacks_since = q->plan.since_ns > 0,
+		.lacks_until = q->plan.until_ns != INT64_MAX };
+}
+
+static void query_add_station(struct query *q, json_t *found)
+{
+	json_t *infos = reply_field(found, "partitions");
+	const char *name = reply_text(found, "station");
+	if (reply_field(found, "error")) query_fail_with(q, json_incref(found));
+	if (reply_field(found, "missing_partition"))
+		query_fail(q, 409, "partition %lld of %s is missing; name the streams of the others to read them",
+			reply_number(found, "missing_partition"), name);
+	for (size_t i = 0; i < q->partition_count; i++) {
+		size_t same = json_array_size(infos) > 1 ? (size_t)q->partitions[i].number - 1 : 0;
+		if (reply_is(json_array_get(infos, same), "config.name", q->partitions[i].stream))
+			query_fail(q, 400, "%s is named twice", name);
+	}
+	if (q->error) return;
+	q->partitions =
+		mem_realloc(q->partitions, (q->partition_count + json_array_size(infos)) * sizeof *q->partitions);
+	for (size_t i = 0; i < json_array_size(infos); i++) query_add_partition(q, json_array_get(infos, i));
+}
+
+void query_find_step(struct query *q)
+{
+	json_t *name = json_array_get(reply_field(q->request, "from"), q->at);
+	if (!name) {
+		query_advance(q);
+		return;
+	}
+	if (!q->finder)
+		q->finder = station_job_new(REQUEST_STATION_INFO,
+			json_pack("{s:O,s:b}", "station", name, "exact", reply_flag(q->request, "exact")));
+	q->call = station_job_next(q->finder);
+	if (q->call) return;
+	query_add_station(q, station_job_result(q->finder));
+	station_job_free(q->finder);
+	q->finder = NULL;
+	q->at++;
+}
+
+/* ---- scans ---- */
+
+static json_t *query_count_new(uint64_t count) { return json_integer((json_int_t)u64_min(count, INT64_MAX)); }
+
+static void query_call_scan(struct query *q, json_t *scan /* taken */)
+{
+	buf_clear(&q->scan.subject);
+	buf_printf(&q->scan.subject, "STREAM.MSG.GET.%s", q->partitions[q->at].stream);
+	json_decref(q->scan.body);
+	q->scan.body = json_pack("{s:o}", "thebes_scan", scan);
+	q->scan.delay_ns = q->give_up_ns ? QUERY_REPEAT_NS : 0;
+	q->call = &q->scan;
+}
+
+static void query_check_work(struct query *q, uint64_t messages)
+{
+	if (messages > q->messages_max)
+		query_fail(q, 422,
+			"the query has to read more than %" PRIu64 " messages (up to %" PRIu64
+			"), so it has no result: "
+			"narrow it with since and until, or raise max_messages (--max-messages)",
+			q->messages_max, q->progress.total);
+}
+
+static void query_estimate_work(struct query *q)
+{
+	uint64_t least = 0;
+	for (const struct query_partition *p = q->partitions; p < q->partitions + q->partition_count; p++) {
+		uint64_t span = p->end - p->next;
+		q->progress.total += u64_min(span, p->stored);
+		least += u64_min(span - u64_min(p->holes, span), p->wanted);
+	}
+	query_check_work(q, least);
+}
+
+void query_locate_step(struct query *q)
+{
+	for (; q->at < q->partition_count; q->at++) {
+		const struct query_partition *p = &q->partitions[q->at];
+		if (!p->lacks_since && !p->lacks_until) continue;
+		json_t *time = reply_field(q->fields, p->lacks_since ? "since" : "until");
+		query_call_scan(q, json_pack("{s:O,s:i}", "time", time, "to", 0));
+		return;
+	}
+	query_advance(q);
+	query_estimate_work(q);
+}
+
+static void query_take_position(struct query_partition *p, json_t *answer)
+{
+	uint64_t position = u64_min(u64_max(reply_count(answer, "start"), p->next), p->end);
+	if (p->lacks_since) {
+		p->next = position;
+		p->lacks_since = false;
+	} else {
+		p->end = position;
+		p->lacks_until = false;
+	}
+}
+
+/* An empty partition is scanned too, so that a missing right is always an error. */
+void query_scan_step(struct query *q)
+{
+	if (q->partitions[q->at].is_read && ++q->at == q->partition_count) {
+		q->progress.total = q->progress.examined;
+		query_advance(q);
+		return;
+	}
+	const struct query_partition *p = &q->partitions[q->at];
+	json_t *fields = json_copy(q->fields);
+	reply_set(fields, "source", json_integer(p->source));
+	reply_set(fields, "partition", json_integer(p->number));
+	reply_set(fields, "max_messages", query_count_new(q->messages_max - q->progress.examined + 1));
+	reply_set(fields, "max_matches", query_count_new(p->wanted));
+	query_call_scan(q, json_pack("{s:o,s:o,s:o}", "from", query_count_new(p->next), "to", query_count_new(p->end),
+				   "query", fields));
+}
+
+static const char *query_print_problem(const struct query *q, json_t *problem, struct buf *to)
+{
+	const struct query_partition *p = &q->partitions[q->at];
+	buf_clear(to);
+	buf_append_str(to, "message ");
+	if (p->number) buf_printf(to, "%u:", p->number);
+	buf_printf(to, "%lld of %s: %s", reply_number(problem, "seq"),
+		json_string_value(json_array_get(reply_field(q->request, "from"), p->source)),
+		reply_text(problem, "reason"));
+	return buf_str(to);
+}
+
+static void query_take_rows(struct query *q, struct query_partition *p, json_t *answer)
+{
+	json_t *part = reply_field(answer, "query"), *incomplete = reply_field(part, "incomplete");
+	uint64_t next = reply_count(answer, "next");
+	buf_clear(&q->received);
+	if (!part)
+		query_fail(
+			q, 503, "the leader of %s cannot run queries: upgrade it to this version of Thebes", p->stream);
+	else if (reply_field(part, "failure"))
+		query_fail(q, 422, "%s; leave such messages out with where",
+			query_print_problem(q, reply_field(part, "failure"), &q->result));
+	else if (next <= p->next && p->next < p->end)
+		query_fail(q, 409, "%s was replaced while the query ran: run it again", p->stream);
+	else if (!base64_decode(&q->received, reply_slice(part, "rows")))
+		query_fail(q, 503, "the leader of %s has sent an invalid answer", p->stream);
+	if (incomplete && !q->progress.incomplete)
+		q->progress.first_incomplete = query_print_problem(q, incomplete, &q->first_incomplete);
+	q->unfolded = buf_slice(&q->received);
+	q->progress.incomplete += reply_count(incomplete, "count");
+	q->progress.examined += reply_count(part, "examined");
+	q->progress.matched += reply_count(part, "matched");
+	p->wanted -= u64_min(reply_count(part, "matched"), p->wanted);
+	p->next = next;
+	p->is_read = next >= p->end || p->wanted == 0;
+	query_check_work(q, q->progress.examined);
+}
+
+static bool answer_lacks_leader(json_t *answer)
+{
+	return reply_is_error(answer, JS_UNAVAILABLE) || reply_is_error(answer, JS_STATION_NO_ANSWER) ||
+	       (reply_number(answer, "error.err_code") == 0 && reply_number(answer, "error.code") >= 503);
+}
+
+void query_answer(struct query *q, json_t *answer, uint64_t now_ns)
+{
+	struct station_call *call = q->call;
+	ASSERT(call && q->phase <= QUERY_SCAN);
+	q->call = NULL;
+	if (q->phase == QUERY_FIND) {
+		station_job_answer(q->finder, call, answer);
+		return;
+	}
+	if (reply_field(answer, "error") &&
+		!reply_is_error(answer, JS_BAD_REQUEST)) { /* that one: a server without scans */
+		if (!q->give_up_ns) q->give_up_ns = now_ns + QUERY_PATIENCE_NS;
+		if (!answer_lacks_leader(answer) || now_ns >= q->give_up_ns) query_fail_with(q, json_incref(answer));
+	} else if (q->phase == QUERY_LOCATE && reply_field(answer, "start")) {
+		q->give_up_ns = 0;
+		query_take_position(&q->partitions[q->at], answer);
+	} else {
+		q->give_up_ns = 0;
+		query_take_rows(q, &q->partitions[q->at], answer);
+	}
+	json_decref(answer);
+}

@@ -1,0 +1,197 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Selects dead letters by a condition and by time. The job reads one candidate after the other with the rights of its
+ * sender, and changes name ids, so a leader of an earlier version cannot ignore a filter. A leader that has the schema of its
+ * station tests the condition itself. */
+#include "job.h"
+
+#include "thebes/expr.h"
+#include "thebes/station_dead_letters.h"
+
+/* A request ends after the message with which it reaches one of these. */
+enum { SEARCH_READ_BYTES_MAX = 8 * 1024 * 1024, SEARCH_CONDITION_WORK_MAX = 2 * EXPR_WORK_MAX };
+enum { SEARCH_SCHEMA_WAITS_MAX = 60 };
+
+struct letter_search {
+	struct expr *condition;   /* owned; may be NULL */
+	struct expr_input *input; /* owned */
+	int64_t since_ns, until_ns;
+	/* Of a resend to the station, else 0. Its messages may fail again and match again, so later failures are left out. The
+	 * cursor carries the time to the next request, as PARTITION:FROM@TIME. */
+	uint64_t began_ns;
+	struct buf cursor;  /* without that time */
+	json_t *candidates; /* owned: [{"part", "letter"}] */
+	size_t at;          /* in `candidates` */
+	uint64_t room, read_bytes, work;
+	job_answer_fn *take;
+	unsigned schema_wait_count;
+};
+
+static void letter_search_parse_time(struct station_job *job, const char *key, int64_t *ns)
+{
+	json_t *time = reply_field(job->request, key);
+	if (time && !js_json_time(time, ns)) job_fail(job, JS_DEAD_LETTER_REQUEST, "%s is not an RFC 3339 time", key);
+}
+
+static void letter_search_parse_cursor(struct station_job *job)
+{
+	struct letter_search *search = job->search;
+	struct slice cursor = reply_slice(job->request, "cursor");
+	ptrdiff_t mark = cursor.n ? slice_find(cursor, '@') : -1;
+	buf_append_slice(&search->cursor, mark < 0 ? cursor : slice_first(cursor, (size_t)mark));
+	if (mark >= 0 && slice_to_u64(slice_from(cursor, (size_t)mark + 1), &search->began_ns) != OK)
+		job_fail(job, JS_DEAD_LETTER_REQUEST, PAGE_CURSOR_PROBLEM);
+	if (mark >= 0 || !reply_is(job->request, "to", "station")) return;
+	for (unsigned i = 0; i < job->part_count; i++) {
+		int64_t now_ns;
+		json_t *now = reply_field(job->parts[i].info, "ts");
+		if (now && js_json_time(now, &now_ns)) search->began_ns = u64_max(search->began_ns, (uint64_t)now_ns);
+	}
+}
+
+void letter_search_open(struct station_job *job)
+{
+	if (!letters_request_searches(job->request)) return;
+	struct letter_search *search = job->search = NEW(struct letter_search);
+	struct expr_error error;
+	struct buf problem = { 0 };
+	*search =
+		(struct letter_search) { .input = expr_input_new(), .until_ns = INT64_MAX, .candidates = json_array() };
+	letter_search_parse_time(job, "since", &search->since_ns);
+	letter_search_parse_time(job, "until", &search->until_ns);
+	letter_search_parse_cursor(job);
+	if (!reply_field(job->request, "where")) return;
+	search->condition = expr_compile(reply_slice(job->request, "where"), EXPR_CONDITION, &error);
+	if (search->condition) return;
+	expr_error_print(&problem, &error);
+	job_fail(job, JS_DEAD_LETTER_REQUEST, "where: %s", buf_str(&problem));
+	buf_deinit(&problem);
+}
+
+bool letters_request_searches(json_t *request)
+{
+	return reply_field(request, "where") || reply_field(request, "since") || reply_field(request, "until");
+}
+
+const char *letter_search_cursor(struct letter_search *search) { return buf_str(&search->cursor); }
+
+void letter_search_add(struct station_job *job, unsigned part, json_t *letter)
+{
+	(void)json_array_append_new(
+		job->search->candidates, json_pack("{s:i,s:O}", "part", (int)part, "letter", letter));
+}
+
+static bool letter_is_in_period(const struct letter_search *search, json_t *letter)
+{
+	json_t *time = reply_field(letter, "time");
+	int64_t ns;
+	return time && js_json_time(time, &ns) && ns >= search->since_ns && ns < search->until_ns &&
+	       (!search->began_ns || (uint64_t)ns <= search->began_ns);
+}
+
+static bool letter_search_test(struct letter_search *search, const char *stream, json_t *answer)
+{
+	json_t *message = reply_field(answer, "message"), *matches = reply_field(answer, "matches");
+	if (matches) {
+		search->read_bytes += reply_slice(message, "hdrs").n + reply_slice(message, "data").n;
+		return json_is_true(matches);
+	}
+	struct buf header = { 0 }, payload = { 0 }, name = { 0 };
+	station_name_external(&name, slice_of_str(stream), NULL);
+	expr_input_set_source(search->input, &(struct expr_source) { .name = buf_slice(&name) });
+	buf_deinit(&name);
+	bool is_read = base64_decode(&header, reply_slice(message, "hdrs")) &&
+		       base64_decode(&payload, reply_slice(message, "data"));
+	expr_input_set(search->input, reply_slice(message, "subject"), buf_slice(&header), buf_slice(&payload));
+	json_t *time = reply_field(message, "time");
+	int64_t stored_ns;
+	if (time && js_json_time(time, &stored_ns)) expr_input_set_time(search->input, stored_ns);
+	bool is_match = message && is_read && expr_test(search->condition, search->input) == EXPR_TRUE;
+	search->read_bytes += header.n + payload.n;
+	search->work += expr_input_work(search->input);
+	buf_deinit(&header);
+	buf_deinit(&payload);
+	return is_match;
+}
+
+static json_t *letter_search_current(const struct letter_search *search) /* NULL after the last candidate */
+{
+	return reply_field(json_array_get(search->candidates, search->at), "letter");
+}
+
+static void letter_search_advance(struct station_job *job, unsigned part, bool is_match)
+{
+	struct letter_search *search = job->search;
+	if (is_match) search->take(job, part, letter_search_current(search));
+	search->room -= is_match;
+	search->at++;
+}
+
+static void letter_search_end(struct station_job *job)
+{
+	const struct letter_search *search = job->search;
+	json_t *rest = letter_search_current(search);
+	struct buf *next = &job->page.next;
+	if (rest) {
+		buf_clear(next);
+		buf_printf(next, "%lld:%lld", reply_number(rest, "partition"), reply_number(rest, "id"));
+	}
+	if (next->n && search->began_ns) buf_printf(next, "@%llu", (unsigned long long)search->began_ns);
+	reply_set(job->result, "next", page_next_new(&job->page));
+	reply_set(job->result, "examined", json_integer((json_int_t)search->at));
+}
+
+static job_answer_fn letter_search_read_done;
+
+static void letter_search_continue(struct station_job *job)
+{
+	struct letter_search *search = job->search;
+	bool has_budget = search->read_bytes < SEARCH_READ_BYTES_MAX && search->work < SEARCH_CONDITION_WORK_MAX;
+	for (json_t *letter; has_budget && search->room && (letter = letter_search_current(search)) != NULL;) {
+		unsigned part = (unsigned)reply_number(json_array_get(search->candidates, search->at), "part");
+		bool is_in_period = letter_is_in_period(search, letter);
+		if (is_in_period && search->condition) {
+			job_call(job, part,
+				json_pack("{s:I,s:O}", "id", reply_number(letter, "id"), "where",
+					reply_field(job->request, "where")),
+				letter_search_read_done, "DLS.GET.%s", job->parts[part].stream);
+			return;
+		}
+		letter_search_advance(job, part, is_in_period);
+	}
+	letter_search_end(job);
+}
+
+static void letter_search_read_done(struct station_job *job, unsigned part, json_t *answer)
+{
+	bool is_gone = reply_is_error(answer, JS_DEAD_LETTER_NOT_FOUND);
+	if (!is_gone && !job_check(job, answer, NULL)) return;
+	const char *trouble = json_string_value(reply_field(answer, "undecided"));
+	if (trouble && ++job->search->schema_wait_count > SEARCH_SCHEMA_WAITS_MAX) {
+		job_fail(job, JS_STORE_FAILED, "%s", trouble);
+		return;
+	}
+	if (trouble) {
+		letter_search_continue(job); /* reads the same letter again */
+		job_delay_last_call(job);
+		return;
+	}
+	letter_search_advance(job, part, !is_gone && letter_search_test(job->search, job->parts[part].stream, answer));
+	letter_search_continue(job);
+}
+
+void letter_search_run(struct station_job *job, uint64_t limit, job_answer_fn *take)
+{
+	job->search->room = limit;
+	job->search->take = take;
+	letter_search_continue(job);
+}
+
+void letter_search_free(struct letter_search *search)
+{
+	if (!search) return;
+	expr_free(search->condition);
+	expr_input_free(search->input);
+	buf_deinit(&search->cursor);
+	json_decref(search->candidates);
+	mem_free(search);
+}

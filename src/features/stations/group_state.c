@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The names of the states of a group, and their sum over partitions. */
+#include "thebes/group_state.h"
+
+#include "thebes/js_reply.h"
+
+const char *group_state_name(enum group_health state)
+{
+	static const char *const names[GROUP_STATE_END] = { [GROUP_UP_TO_DATE] = "up_to_date",
+		[GROUP_WORKING] = "working",
+		[GROUP_RETRYING] = "retrying",
+		[GROUP_UNKNOWN] = "unknown",
+		[GROUP_STANDBY] = "standby",
+		[GROUP_STARTING] = "starting",
+		[GROUP_PAUSED] = "paused",
+		[GROUP_BLOCKED] = "blocked",
+		[GROUP_NO_MEMBERS] = "no_members",
+		[GROUP_STUCK] = "stuck",
+		[GROUP_WAITING] = "waiting" };
+	ASSERT(state >= GROUP_UP_TO_DATE && state < GROUP_STATE_END);
+	return names[state];
+}
+
+enum group_health group_state_of_name(const char *name)
+{
+	for (enum group_health state = GROUP_UP_TO_DATE; state < GROUP_STATE_END; state++)
+		if (strcmp(name, group_state_name(state)) == 0) return state;
+	return GROUP_UNKNOWN;
+}
+
+void group_state_raise(json_t *object, const char *key, const char *name)
+{
+	const enum group_health state = group_state_of_name(name);
+	const char *known = json_string_value(json_object_get(object, key));
+	if (!known || state > group_state_of_name(known)) reply_set(object, key, json_string(group_state_name(state)));
+}

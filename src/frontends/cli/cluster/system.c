@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The output of `thebes cluster accounts` and `thebes cluster settings`. */
+#include "forward.h"
+
+void system_warn_of_missing(const struct options *o, json_t *answer)
+{
+	json_t *missing = reply_field(answer, "missing");
+	for (size_t i = 0; i < json_array_size(missing); i++)
+		cli_warn(o, "node %s is left out: it is down, or runs an earlier version",
+			json_string_value(json_array_get(missing, i)));
+}
+
+void system_show_account(const struct options *o, json_t *row)
+{
+	(void)o;
+	if (!row) {
+		output_line("%-24s %11s %8s %9s %12s %14s %12s", "ACCOUNT", "CONNECTIONS", "STREAMS", "CONSUMERS",
+			"MESSAGES", "BYTES", "DEAD LETTERS");
+		return;
+	}
+	output_line("%-24s %11lld %8lld %9lld %12lld %14lld %12lld%s",
+		reply_text(row, reply_field(row, "title") ? "title" : "name"), reply_number(row, "connections"),
+		reply_number(row, "streams"), reply_number(row, "consumers"), reply_number(row, "messages"),
+		reply_number(row, "bytes"), reply_number(row, "dead_letters"),
+		reply_number(row, "measured_streams") < reply_number(row, "streams") ? "  (incomplete)" : "");
+}
+
+static const char *system_setting_of(json_t *nodes, size_t node, const char *key)
+{
+	const char *value =
+		json_string_value(json_object_get(reply_field(json_array_get(nodes, node), "settings"), key));
+	return value ? value : "(unknown key)";
+}
+
+/* Prints one line if the nodes agree, else one for each node. */
+static void system_show_setting(json_t *nodes, const char *key)
+{
+	bool differs = false;
+	for (size_t i = 1; i < json_array_size(nodes); i++)
+		differs |= strcmp(system_setting_of(nodes, i, key), system_setting_of(nodes, 0, key)) != 0;
+	if (!differs) output_line("%-44s %s", key, system_setting_of(nodes, 0, key));
+	for (size_t i = 0; differs && i < json_array_size(nodes); i++)
+		output_line("%-44s %s  (on %s)", key, system_setting_of(nodes, i, key),
+			reply_text(json_array_get(nodes, i), "node"));
+}
+
+void system_show_settings(const struct options *o, json_t *answer)
+{
+	json_t *nodes = reply_field(answer, "nodes"), *keys = json_object();
+	(void)o;
+	for (size_t i = 0; i < json_array_size(nodes); i++)
+		(void)json_object_update(keys, reply_field(json_array_get(nodes, i), "settings"));
+	for (void *at = json_object_iter(keys); at; at = json_object_iter_next(keys, at))
+		system_show_setting(nodes, json_object_iter_key(at));
+	json_decref(keys);
+}

@@ -1,0 +1,142 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The token of a connection that is about to log in: from --token-file, or from `thebes login`. */
+#include "sign_in.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "thebes/http_form.h"
+#include "thebes/json.h"
+
+enum { TOKEN_FILE_BYTES_MAX = 64 * 1024, RENEW_EARLY_S_MAX = 1800 };
+
+/* ---- the provider ---- */
+
+json_t *provider_post(const struct options *o, const json_t *oidc, const char *endpoint, struct buf *form,
+	unsigned *status, char *why)
+{
+	struct buf headers = { 0 };
+	const char *client_id = reply_text(oidc, "client_id"), *secret = reply_text(oidc, "client_secret");
+	buf_append_str(&headers, HTTP_FORM_HEADERS);
+	if (*secret) http_form_client_header(&headers, client_id, secret);
+	http_form_add(form, "client_id", client_id);
+	struct cli_fetch f = { .url = reply_text(oidc, endpoint),
+		.ca_file = reply_text(oidc, "ca"),
+		.headers = buf_slice(&headers),
+		.form = buf_slice(form),
+		.timeout_ns = o->timeout_ns };
+	json_t *answer = cli_fetch_json(&f, why);
+	const char *error = reply_text(answer, "error"), *description = reply_text(answer, "error_description");
+	if (*error)
+		(void)snprintf(why, WHY_BYTES, "the provider refuses: %.60s%s%.300s", error, *description ? ": " : "",
+			description);
+	*status = f.status;
+	buf_deinit(&headers);
+	buf_deinit(form);
+	return answer;
+}
+
+/* Returns 0 if the text is no JWT with both times. The server checks the token, not this command. */
+static long long id_token_life_s(const char *token)
+{
+	struct buf text = { 0 };
+	const char *dot = strchr(token, '.');
+	bool is_decoded = dot && base64url_decode(&text, slice_of(dot + 1, strcspn(dot + 1, ".")));
+	json_t *claims = is_decoded ? json_loadb((const char *)text.p, text.n, 0, NULL) : NULL;
+	double issued = json_number_value(reply_field(claims, "iat"));
+	double life = json_number_value(reply_field(claims, "exp")) - issued;
+	json_decref(claims);
+	buf_deinit(&text);
+	return issued > 0 && life > 0 && life < INT32_MAX ? (long long)life : 0;
+}
+
+/* A connection ends with its token, so it is renewed long before that. The times are those of this machine's clock. */
+bool tokens_take(json_t *oidc, const json_t *answer, char *why)
+{
+	long long life_s = id_token_life_s(reply_text(answer, "id_token")), expires_s = time(NULL) + life_s;
+	if (*reply_text(answer, "refresh_token"))
+		reply_set(oidc, "refresh_token", json_string(reply_text(answer, "refresh_token")));
+	if (life_s == 0) {
+		(void)snprintf(why, WHY_BYTES, "the provider sent no ID token: the client needs the scope openid");
+		return false;
+	}
+	reply_set(oidc, "id_token", json_string(reply_text(answer, "id_token")));
+	reply_set(oidc, "expires_at", json_integer(expires_s));
+	reply_set(oidc, "renew_at",
+		json_integer(expires_s - (long long)u64_min((uint64_t)life_s / 2, RENEW_EARLY_S_MAX)));
+	return true;
+}
+
+void tokens_forget(json_t *oidc)
+{
+	static const char *const keys[] = { "id_token", "refresh_token", "expires_at", "renew_at" };
+	for (size_t i = 0; i < COUNT_OF(keys); i++) (void)json_object_del(oidc, keys[i]);
+}
+
+static void tokens_renew(const struct options *o, const char *name, json_t *context, char *why)
+{
+	json_t *oidc = json_object_get(context, "oidc");
+	struct buf form = { 0 };
+	unsigned status;
+	http_form_add(&form, "grant_type", "refresh_token");
+	http_form_add(&form, "refresh_token", reply_text(oidc, "refresh_token"));
+	json_t *answer = provider_post(o, oidc, "token_endpoint", &form, &status, why);
+	if (status == 200 && (tokens_take(oidc, answer, why) || *reply_text(answer, "refresh_token")))
+		(void)context_save(o, name, context);
+	json_decref(answer);
+}
+
+/* A provider ends the login if a refresh token is used twice, so commands renew one at a time, from the current file. A
+ * token that has not expired is used even if the renewal fails. */
+static bool token_of_context(const struct options *o, const char *name, struct buf *token, char *why)
+{
+	char reason[WHY_BYTES] = "the provider gave no refresh token";
+	const char *owner;
+	int lock = contexts_lock();
+	json_t *context = context_load(name, &owner);
+	/* Since the command began, the name may have been given to another server. */
+	bool is_same = reply_is(context, "url", reply_text(o->saved, "url"));
+	const json_t *oidc = is_same ? json_object_get(context, "oidc") : NULL;
+	if (time(NULL) >= reply_number(oidc, "renew_at") && *reply_text(oidc, "refresh_token"))
+		tokens_renew(o, name, context, reason);
+	if (lock >= 0) (void)close(lock);
+	if (!*reply_text(oidc, "id_token"))
+		(void)snprintf(why, WHY_BYTES, "you are signed out: run thebes login --context %s", name);
+	else if (time(NULL) >= reply_number(oidc, "expires_at"))
+		(void)snprintf(
+			why, WHY_BYTES, "your login has expired (%.380s): run thebes login --context %s", reason, name);
+	else
+		buf_append_str(token, reply_text(oidc, "id_token"));
+	json_decref(context);
+	return token->n > 0;
+}
+
+/* ---- a file ---- */
+
+static bool token_of_file(const char *path, struct buf *token, char *why)
+{
+	FILE *f = fopen(path, "re");
+	if (!f) {
+		(void)snprintf(why, WHY_BYTES, "can not read %s, the file of --token-file (%s)", path, strerror(errno));
+		return false;
+	}
+	token->n = fread(buf_reserve(token, TOKEN_FILE_BYTES_MAX), 1, TOKEN_FILE_BYTES_MAX, f);
+	(void)fclose(f);
+	bool is_whole = token->n < TOKEN_FILE_BYTES_MAX;
+	while (token->n && isspace(token->p[token->n - 1])) token->n--;
+	if (is_whole && token->n && slice_find(buf_slice(token), '\n') < 0) return true;
+	(void)snprintf(why, WHY_BYTES, "%s, the file of --token-file, must have one line of less than 64 KiB", path);
+	return false;
+}
+
+bool token_for_connect(const struct options *o, struct buf *token, char *why)
+{
+	static const unsigned other_logins[] = { OPTION_user, OPTION_token, OPTION_creds, OPTION_nkey, OPTION_jwt };
+	ASSERT(token->n == 0);
+	for (size_t i = 0; i < COUNT_OF(other_logins); i++)
+		if (option_is_given(o, other_logins[i]) && !option_is_given(o, OPTION_login_token_file)) return true;
+	if (*o->login_token_file) return token_of_file(o->login_token_file, token, why);
+	return !reply_field(o->saved, "oidc") || token_of_context(o, reply_text(o->saved, "name"), token, why);
+}

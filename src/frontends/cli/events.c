@@ -1,0 +1,111 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes history events`: fetches the newest matching events of the timeline, and prints the oldest first. */
+#include "cli_internal.h"
+
+enum { EVENTS_COUNT_DEFAULT = 100, EVENTS_PAGE = 500 };
+
+/* Returns the exit code. */
+static int events_prepare(const struct options *o, json_t *body)
+{
+	const struct {
+		unsigned option;
+		const char *text;
+	} filters[] = { { OPTION_since, o->since }, { OPTION_until, o->until }, { OPTION_kind, o->kind },
+		{ OPTION_station, o->station }, { OPTION_group, o->group }, { OPTION_flow, o->flow },
+		{ OPTION_node, o->node }, { OPTION_account, o->account } };
+	for (size_t i = 0; i < COUNT_OF(filters); i++) {
+		const char *name = cli_options[filters[i].option].name, *text = filters[i].text;
+		const bool is_time = filters[i].option == OPTION_since || filters[i].option == OPTION_until;
+		int64_t ns = 0;
+		if (!option_is_given(o, filters[i].option)) continue;
+		if (is_time && !value_parse_time(text, reply_now_ns(NULL), &ns))
+			return cli_usage_error(
+				o, "--%s: \"%s\" is not a time such as 24h, 7d or '2026-03-01 14:30'", name, text);
+		if (!*text || !utf8_is_valid(slice_of_str(text)))
+			return cli_usage_error(o, "--%s is empty, or is not UTF-8", name);
+		reply_set(body, name, is_time ? reply_time_new(ns) : json_string(text));
+	}
+	return EXIT_DONE;
+}
+
+static void events_warn_of_nodes(const struct options *o, const json_t *missing, json_t *warned)
+{
+	for (size_t i = 0; i < json_array_size(missing); i++) {
+		const char *node = json_string_value(json_array_get(missing, i));
+		if (!node || json_object_get(warned, node)) continue;
+		reply_set(warned, node, json_true());
+		cli_warn(o, "the events of node %s are missing: it is down, or records no history", node);
+	}
+}
+
+/* Appends the events, the newest first. */
+static int events_fetch(struct nats_conn *conn, const struct options *o, json_t *body, json_t *events)
+{
+	const uint64_t wanted = !option_is_given(o, OPTION_count) ? EVENTS_COUNT_DEFAULT
+				: o->count                        ? o->count
+								  : UINT64_MAX;
+	json_t *warned = json_object();
+	int code = EXIT_DONE;
+	for (bool has_more = true; code == EXIT_DONE && has_more && json_array_size(events) < wanted;) {
+		struct api_failure f;
+		reply_set(body, "limit",
+			json_integer((json_int_t)u64_min(wanted - json_array_size(events), EVENTS_PAGE)));
+		json_t *page = api_exchange(conn, o, json_incref(body), &f, "THEBES.HISTORY.EVENTS");
+		if (page) api_failure_of(&f, json_object_get(page, "error"));
+		if (page && !reply_is(page, "type", "io.nats.jetstream.api.v1.history_events_response"))
+			code = cli_fail(o, "this server has no timeline: it needs a later version of Thebes");
+		else if (f.code)
+			code = cli_fail(o, "%s", f.text);
+		(void)json_array_extend(events, json_object_get(page, "events"));
+		events_warn_of_nodes(o, json_object_get(page, "missing"), warned);
+		has_more = *reply_text(page, "next") != '\0';
+		reply_set(body, "before", json_string(reply_text(page, "next")));
+		json_decref(page);
+	}
+	json_decref(warned);
+	return code;
+}
+
+static bool events_span_accounts(const json_t *events)
+{
+	const char *first = "";
+	for (size_t i = 0; i < json_array_size(events); i++) {
+		const char *account = reply_text(json_array_get(events, i), "account");
+		if (!*first) first = account;
+		if (*account && strcmp(account, first) != 0) return true;
+	}
+	return false;
+}
+
+static void events_print_row(const json_t *event, bool with_account)
+{
+	struct buf what = { 0 };
+	if (with_account && reply_field(event, "account"))
+		buf_printf(&what, "account %s: ", reply_text(event, "account"));
+	buf_append_str(&what, reply_text(event, "text"));
+	if (reply_number(event, "count") > 1) buf_printf(&what, " (%lld times)", reply_number(event, "count"));
+	output_line("%.19sZ %-8s %-15s %s", reply_text(event, "time"), reply_text(event, "severity"),
+		reply_text(event, "kind"), buf_str(&what));
+	if (*reply_text(event, "reason")) output_line("%45s %s", "reason:", reply_text(event, "reason"));
+	buf_deinit(&what);
+}
+
+int cli_history_events(struct nats_conn *conn, const struct options *o)
+{
+	json_t *body = json_object(), *events = json_array();
+	int code = events_prepare(o, body);
+	if (code == EXIT_DONE) code = events_fetch(conn, o, body, events);
+	size_t count = code == EXIT_DONE ? json_array_size(events) : 0;
+	const bool with_account = events_span_accounts(events);
+	if (code == EXIT_DONE && !o->json && count == 0) output_line("the timeline has no such events");
+	if (!o->json && count) output_line("%-20s %-8s %-15s %s", "TIME", "SEVERITY", "KIND", "WHAT");
+	while (count--) {
+		if (o->json)
+			(void)output_json(json_array_get(events, count));
+		else
+			events_print_row(json_array_get(events, count), with_account);
+	}
+	json_decref(body);
+	json_decref(events);
+	return code;
+}

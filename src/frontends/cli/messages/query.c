@@ -1,0 +1,187 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* thebes query: runs a query over the connection, and prints its rows as a table, as JSON or as CSV. */
+#include "cli_internal.h"
+
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "thebes/query.h"
+
+#define PROGRESS_INTERVAL_NS MILLIS(250)
+enum { COLUMN_WIDTH_MAX = 60, OUTPUT_BYTES = 64 * 1024 }; /* a wider cell is whole, and shifts the rest of its line */
+
+/* ---- the request. The query checks the texts, also for UTF-8 ---- */
+
+static void query_request_add_list(json_t *request, const char *key, const struct texts *texts)
+{
+	json_t *list = json_array();
+	for (unsigned i = 0; i < texts->count; i++)
+		(void)json_array_append_new(list, json_string_nocheck(texts->at[i]));
+	reply_set(request, key, list);
+}
+
+static bool query_request_add_time(json_t *request, const struct options *o, const char *key, const char *text)
+{
+	int64_t time_ns;
+	if (!*text) return true;
+	if (!value_parse_time(text, reply_now_ns(NULL), &time_ns)) {
+		(void)cli_usage_error(
+			o, "--%s takes a time such as 24h, '2026-03-01 14:30' or 2026-03-01T14:30:00Z", key);
+		return false;
+	}
+	reply_set(request, key, reply_time_new(time_ns));
+	return true;
+}
+
+/* Returns NULL after an error message. */
+static json_t *query_request_new(const struct options *o)
+{
+	const char *const texts[][2] = { { "where", o->where }, { "having", o->having }, { "window", o->window_span },
+		{ "every", o->every }, { "time", o->event_time } };
+	json_t *from = json_array();
+	json_t *request = json_pack("{s:o,s:b,s:I,s:I}", "from", from, "exact", o->exact, "limit",
+		(json_int_t)u64_min(o->count, INT64_MAX), "max_messages",
+		(json_int_t)u64_min(o->max_messages, INT64_MAX));
+	for (unsigned i = 0; i < o->arg_count; i++)
+		for (struct slice list = slice_of_str(o->args[i]), item; value_next_item(&list, &item);)
+			(void)json_array_append_new(from, json_stringn_nocheck((const char *)item.p, item.n));
+	for (size_t i = 0; i < COUNT_OF(texts); i++) reply_set(request, texts[i][0], json_string_nocheck(texts[i][1]));
+	query_request_add_list(request, "select", &o->selects);
+	query_request_add_list(request, "group_by", &o->group_by);
+	query_request_add_list(request, "order_by", &o->order_by);
+	if (query_request_add_time(request, o, "since", o->since) &&
+		query_request_add_time(request, o, "until", o->until))
+		return request;
+	json_decref(request);
+	return NULL;
+}
+
+/* ---- running ---- */
+
+static void query_show_progress(const struct query *q)
+{
+	struct query_progress p = query_progress(q);
+	char line[128];
+	(void)snprintf(line, sizeof line, "read %" PRIu64 " of %" PRIu64 " messages (%" PRIu64 "%%), %" PRIu64 " match",
+		p.examined, p.total, 100 * p.examined / u64_max(p.total, 1), p.matched);
+	terminal_replace_line(slice_of_str(line));
+}
+
+static int query_run_here(struct query *q, struct nats_conn *conn, const struct options *o)
+{
+	bool shows_progress = isatty(STDERR_FILENO) && !o->json;
+	struct api_failure failure;
+	for (uint64_t show_ns = 0; !query_progress(q).has_ended && !conn->is_broken;) {
+		struct station_call *call = query_step(q);
+		json_t *answer = call ? job_call_send(conn, o, call) : NULL;
+		if (call) query_answer(q, answer, clock_ns());
+		if (!shows_progress || clock_ns() < show_ns || !query_progress(q).examined) continue;
+		query_show_progress(q);
+		show_ns = clock_ns() + PROGRESS_INTERVAL_NS;
+	}
+	if (shows_progress) terminal_replace_line(SLICE(""));
+	if (!query_progress(q).has_ended) return cli_fail_conn(o, conn);
+	json_t *error = query_error(q);
+	if (!error) return EXIT_DONE;
+	if (!reply_field(error, "error.err_code")) return cli_fail(o, "%s", reply_text(error, "error.description"));
+	station_failure_of(conn, error, &failure);
+	return cli_fail(o, "%s", failure.text);
+}
+
+/* ---- printing ---- */
+
+struct query_sheet {
+	json_t *columns; /* borrowed */
+	size_t *widths;  /* owned: of the widest cell so far */
+	bool is_csv;
+	struct buf out, text;
+};
+
+/* RFC 4180. An empty text has quotes, which NULL has not. */
+static void sheet_add_csv_cell(struct buf *to, struct slice text)
+{
+	bool is_quoted = text.n == 0;
+	for (size_t i = 0; i < text.n; i++) is_quoted |= text.p[i] < ' ' || text.p[i] == ',' || text.p[i] == '"';
+	if (is_quoted) buf_append_byte(to, '"');
+	for (size_t i = 0; i < text.n; i++) {
+		if (text.p[i] == '"') buf_append_byte(to, '"');
+		buf_append_byte(to, text.p[i]);
+	}
+	if (is_quoted) buf_append_byte(to, '"');
+}
+
+static void sheet_add_table_cell(struct query_sheet *s, size_t column, struct slice text)
+{
+	size_t start = s->out.n, width = 0;
+	buf_append_clean(&s->out, text);
+	for (size_t i = start; i < s->out.n; i++) width += (s->out.p[i] & 0xc0) != 0x80;
+	s->widths[column] = size_max(s->widths[column], size_min(width, COLUMN_WIDTH_MAX));
+	for (; width < s->widths[column] && column + 1 < json_array_size(s->columns); width++)
+		buf_append_byte(&s->out, ' ');
+}
+
+/* An empty row stands for the names of the columns. */
+static void sheet_add_line(struct query_sheet *s, struct slice row)
+{
+	bool is_heading = row.n == 0;
+	for (size_t i = 0; i < json_array_size(s->columns); i++) {
+		struct slice text = is_heading ? json_slice(json_array_get(s->columns, i)) : query_cell_take(&row);
+		bool is_null = !is_heading && slice_eq(text, SLICE("null"));
+		buf_clear(&s->text);
+		if (!is_heading && slice_has_prefix(text, SLICE("\"")) && json_string_parse(&text, &s->text))
+			text = buf_slice(&s->text);
+		if (i > 0) buf_append_str(&s->out, s->is_csv ? "," : "  ");
+		if (!s->is_csv)
+			sheet_add_table_cell(s, i, is_null ? SLICE("NULL") : text);
+		else if (!is_null)
+			sheet_add_csv_cell(&s->out, text);
+	}
+	buf_append_byte(&s->out, '\n');
+}
+
+static int query_print(const struct query *q, const struct options *o)
+{
+	size_t count = query_progress(q).row_count;
+	struct query_sheet s = { .columns = query_columns(q), .is_csv = o->csv };
+	int status = EXIT_DONE;
+	s.widths = mem_zalloc(json_array_size(s.columns) * sizeof *s.widths);
+	for (size_t i = 0; i < count && !o->json && !o->csv; i++, buf_clear(&s.out))
+		sheet_add_line(&s, query_row(q, i));
+	if (!o->json) sheet_add_line(&s, SLICE_NULL);
+	stop_catch_signals();
+	for (size_t i = 0; i < count && status == EXIT_DONE; i++) {
+		struct slice row = query_row(q, i);
+		if (o->json)
+			buf_printf(&s.out, "%.*s\n", SLICE_FMT(row));
+		else
+			sheet_add_line(&s, row);
+		if (s.out.n < OUTPUT_BYTES) continue;
+		status = output_write(o, buf_slice(&s.out));
+		buf_clear(&s.out);
+	}
+	if (s.out.n) status = output_write(o, buf_slice(&s.out));
+	mem_free(s.widths);
+	buf_deinit(&s.out);
+	buf_deinit(&s.text);
+	return status;
+}
+
+int cli_query(struct nats_conn *conn, const struct options *o)
+{
+	if (o->csv && o->json) return cli_usage_error(o, "give either --csv or --json");
+	json_t *request = query_request_new(o);
+	if (!request) return EXIT_USAGE;
+	struct query *q = query_new(request, QUERY_CLI_MEMORY_BYTES, hash_bytes(conn->id, sizeof conn->id, 0));
+	int status = query_error(q) ? cli_usage_error(o, "%s", reply_text(query_error(q), "error.description"))
+				    : query_run_here(q, conn, o);
+	if (status == EXIT_DONE) status = query_print(q, o);
+	struct query_progress p = query_progress(q);
+	if (status == EXIT_DONE && p.has_more) cli_warn(o, "there are more rows than the first %" PRIu64, p.row_count);
+	if (status == EXIT_DONE && p.incomplete)
+		cli_warn(o,
+			"in %" PRIu64 " of %" PRIu64
+			" messages a value could not be computed and counts as NULL, first in %s",
+			p.incomplete, p.examined, p.first_incomplete);
+	query_free(q);
+	return status;
+}

@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes oidc test`. The token comes from a file, because other users of a machine can read a command's arguments. */
+#include "forward.h"
+
+#include <errno.h>
+
+#include "thebes/auth_oidc.h"
+
+/* A token that is too large is cut above the limit, for the server to refuse. */
+int oidc_prepare_test(const struct options *o, json_t *body)
+{
+	enum { READ_BYTES_MAX = OIDC_TOKEN_BYTES_MAX + 64 };
+	const char *path = o->args[0];
+	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+	if (!file && strncmp(path, "ey", 2) == 0)
+		return cli_usage_error(o, "expected a file with the token, or - for standard input");
+	if (!file) return cli_fail(o, "cannot read %s: %s", path, strerror(errno));
+	struct buf text = { 0 };
+	size_t n = fread(buf_reserve(&text, READ_BYTES_MAX), 1, READ_BYTES_MAX, file);
+	if (file != stdin) (void)fclose(file);
+	while (n && text.p[n - 1] <= ' ') n--;
+	json_t *token = n ? json_text_new(slice_of(text.p, n)) : NULL;
+	buf_deinit(&text);
+	if (!token) return cli_fail(o, "there is no token in %s", strcmp(path, "-") == 0 ? "standard input" : path);
+	reply_set(body, "token", token);
+	return EXIT_DONE;
+}
+
+void oidc_show_test(const struct options *o, json_t *answer)
+{
+	const json_t *roles = reply_field(answer, "roles"), *provider = reply_field(answer, "provider");
+	struct buf claims = { 0 };
+	(void)o;
+	if (json_dump_append(&claims, reply_field(answer, "claims"), JSON_ENSURE_ASCII))
+		output_line("claims    %s", buf_str(&claims));
+	buf_deinit(&claims);
+	if (provider)
+		output_line("provider  %s (keys: %lld)", reply_text(provider, "name"), reply_number(provider, "keys"));
+	if (reply_field(provider, "problem")) output_line("problem   %s", reply_text(provider, "problem"));
+	for (size_t i = 0; i < json_array_size(roles); i++) {
+		const json_t *role = json_array_get(roles, i);
+		output_line("role      %s %s: %s", reply_text(role, "name"),
+			reply_flag(role, "matches") ? "matches" : "does not match", reply_text(role, "when"));
+	}
+	if (reply_flag(answer, "accepted"))
+		output_line("accepted as %s with role %s in account %s, until %s", reply_text(answer, "user"),
+			reply_text(answer, "role"), reply_text(answer, "account"), reply_text(answer, "expires"));
+}
+
+int oidc_test_verdict(const struct options *o, json_t *answer)
+{
+	if (reply_flag(answer, "accepted")) return EXIT_DONE;
+	return o->json ? EXIT_FAILED : cli_fail(o, "refused: %s", reply_text(answer, "reason"));
+}

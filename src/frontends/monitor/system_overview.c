@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A node's part of THEBES.CLUSTER.SETTINGS and THEBES.CLUSTER.ACCOUNTS (src/features/admin/system_overview.c). */
+#include "report.h"
+
+#include "thebes/conf_effective.h"
+#include "thebes/js_reply.h"
+
+static void effective_setting_put(void *settings, const char *key, const char *value)
+{
+	put_text(settings, key, slice_of_str(value));
+}
+
+json_t *report_effective_settings(const struct monitor *m, const json_t *params, struct report *out)
+{
+	json_t *settings = json_object();
+	(void)params;
+	(void)out;
+	conf_each_effective(m->conf, effective_setting_put, settings);
+	return settings;
+}
+
+static void tenant_count(json_t *row, const char *key, uint64_t count)
+{
+	put_u64(row, key, (uint64_t)reply_number(row, key) + count);
+}
+
+/* Every node lists all streams. Only the leader counts the content of one, so that the reports can be added up. */
+static void tenant_add_stream(json_t *row, const struct stations *all, const struct station *s)
+{
+	struct stream_state state;
+	tenant_count(row, "streams", 1);
+	if (!stream_group(station_stream(s)) || station_is_restoring(s)) return;
+	if (all->relay && relay_leader(all->relay, station_group(s)) != all->self) return;
+	stream_state(station_stream(s), &state);
+	tenant_count(row, "measured_streams", 1);
+	tenant_count(row, "consumers", state.consumer_count);
+	tenant_count(row, "messages", state.msgs);
+	tenant_count(row, "bytes", state.bytes);
+	tenant_count(row, "dead_letters", dead_letters_state(stream_dead_letters(station_stream(s)))->count);
+}
+
+/* Returns an object with a member for each name in the parameter "accounts". */
+json_t *report_tenants(const struct monitor *m, const json_t *params, struct report *out)
+{
+	json_t *rows = json_object(), *names = json_object_get(params, "accounts");
+	const struct station *s;
+	(void)out;
+	for (size_t i = 0; i < json_array_size(names); i++) {
+		const char *name = json_string_value(json_array_get(names, i));
+		const struct account *a = name ? auth_account(m->auth, slice_of_str(name)) : NULL;
+		if (a) reply_set(rows, name, json_pack("{s:I}", "connections", (json_int_t)a->connection_count));
+	}
+	for (size_t at = 0; m->store.api && (s = map_next(&m->store.stations->by_name, &at)) != NULL;) {
+		struct slice account = station_account(s)->name;
+		json_t *row = json_object_getn(rows, (const char *)account.p, account.n);
+		if (row) tenant_add_stream(row, m->store.stations, s);
+	}
+	return rows;
+}

@@ -1,0 +1,42 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The page that runs a query."""
+import json
+
+import pytest
+from playwright.sync_api import expect
+
+from console_site import check_accessibility, run_shown
+from steps import MARKUP, expect_text_only, fill, press, produce, rows
+
+pytestmark = [pytest.mark.console, pytest.mark.bulk]
+
+
+def test_a_query_shows_exact_rows_or_why_it_has_none(make_site, visit):
+    site = make_site()
+    site.cli("station", "add", "sales")
+    produce(site, "sales", [*(json.dumps({"shop": shop, "n": n}) for shop, n in ((MARKUP, 2**63), (MARKUP, 1), ("paris", 0.5))), "text"])
+    page = visit(site, "/query?from=sales")
+    page.allowed.append("400")
+    main = page.get_by_role("main")
+    fill(page, {"Select": "n = count(*)\ntotal = sum(payload.n)", "Group by": "payload.shop", "Order by": "total desc", "Since": "24h"})
+    press(page, "Run")
+    expect(rows(page, "Rows")).to_contain_text([str(2**63 + 1), "paris", "NULL"])
+    expect(main).to_contain_text("the payload is not JSON")
+    expect_text_only(page, MARKUP)
+    check_accessibility(page)
+    assert str(2**63 + 1) in run_shown(site, main)
+    with page.expect_download() as saved:
+        press(page, "Download")
+    assert json.loads(saved.value.path().read_text().splitlines()[0]) == {"key": MARKUP, "n": 2, "total": 2**63 + 1}
+
+    page.reload()
+    expect(page.get_by_label("Group by")).to_have_value("payload.shop")
+    for select, problem in (("total = summ(1)", "column 9"), ("total = count(*) + 1e40", "cannot be computed")):
+        fill(page, {"Select": select})
+        press(page, "Run")
+        expect(main).to_contain_text(problem)
+    page.route("**/query/events", lambda route: None)
+    press(page, "Run")
+    press(page, "Stop")
+    expect(main).to_contain_text("You have stopped it")
+    expect(rows(page, "Rows")).to_have_count(0)

@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A blocking NATS connection for the benchmarks of flows, which takes little processor time from the server."""
+import json
+import socket
+import time
+from typing import Any
+
+
+class Client:
+    def __init__(self, port: int) -> None:
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=600)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.lines = self.socket.makefile("rb")
+        self.socket.sendall(b'CONNECT {"verbose":false}\r\nSUB r 1\r\n')
+
+    def wait_for(self, verb: bytes) -> None:
+        while not (line := self.lines.readline()).startswith(verb):
+            if not line:
+                raise ConnectionError("the server has closed the connection")
+            if line.startswith(b"PING"):
+                self.socket.sendall(b"PONG\r\n")
+
+    def request(self, subject: str, body: object = b"") -> dict[str, Any]:
+        text = body if isinstance(body, bytes) else json.dumps(body).encode()
+        self.socket.sendall(b"PUB %s r %d\r\n%s\r\n" % (subject.encode(), len(text), text))
+        self.wait_for(b"MSG")
+        answer: dict[str, Any] = json.loads(self.lines.readline())
+        if "error" in answer:
+            raise RuntimeError(f"{subject}: {answer['error']}")
+        return answer
+
+    def ping_seconds(self) -> float:
+        sent = time.perf_counter()
+        self.socket.sendall(b"PING\r\n")
+        self.wait_for(b"PONG")
+        return time.perf_counter() - sent

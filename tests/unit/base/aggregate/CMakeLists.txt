@@ -1,0 +1,1 @@
+thebes_test(unit_aggregate SOURCES test_aggregate.c MODULES aggregate)

@@ -139,8 +139,11 @@ static bool publishers_run(struct publisher *publishers, unsigned n, const struc
 			fds[i] = (struct pollfd) { .fd = publishers[i].conn.channel.fd, .events = POLLIN };
 		}
 		if (done) return true;
-		if (*count != before) idle_since = clock_ns();
-		before = *count;
+		if (*count != before) { /* a window has room again, and may be empty: nothing would end the poll */
+			idle_since = clock_ns();
+			before = *count;
+			continue;
+		}
 		if (clock_ns() - idle_since > o->timeout_ns)
 			return cli_fail(o, "no acknowledgement in time after %llu messages",
 				       (unsigned long long)*count) == 0;

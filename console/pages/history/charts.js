@@ -55,7 +55,7 @@ export function storedCharts(range, scope, panels, events) {
 		const span = { from: report.start_ms, to: report.start_ms + Math.max(1, report.count) * report.step_ms, step: report.step_ms };
 		// An event may be newer than the last finished step.
 		const marks = marksOf(events).filter(({ time }) => time >= span.from && (!range.end || time <= range.end));
-		const shaded = scope.station || scope.flow ? partialTimes(report) : [];
+		const shaded = scope.node ? [] : partialTimes(report);
 		const onZoom = (/** @type {number} */ from, /** @type {number} */ to) => range.page.setQuery(TimeRange.between(from, to));
 		const objects = report.series.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
 		/** @param {Panel} panel */

@@ -116,6 +116,9 @@ def test_chart_shows_gaps_events_and_missing_nodes_and_keeps_its_range_in_the_ur
         press(page, "6h")
     press(page, "Now")
     expect(page).to_have_url(re.compile(r"orders\?range=6h$"))
+    page.goto(f"{demo.base}#/history")  # the total of the account
+    expect(page.locator("h1")).to_have_text("History")
+    expect(settled(page).get_by_role("main")).to_contain_text("some partitions were not measured")
 
 
 @pytest.mark.bulk

@@ -71,8 +71,8 @@ struct aggregate_row {
 	struct slice accumulators;
 };
 /* Appends the encoded row of the input's message. Returns NULL, or why nothing was appended (static memory): no valid
- * time, a key or value beyond its limit, too much work. The fields of a payload that is not JSON are NULL here; see
- * expr_input_problem. */
+ * time, a key or value beyond its limit, a value that cannot be computed. The fields of a payload that is not JSON are
+ * NULL here; see expr_input_problem. */
 must_check const char *aggregate_row_make(
 	struct aggregate *a, struct expr_input *in, const struct aggregate_order *order, struct buf *to);
 void aggregate_row_encode(const struct aggregate_row *row, struct buf *to);
@@ -90,7 +90,8 @@ struct aggregate_windows aggregate_windows_of(const struct aggregate *a, int64_t
 int64_t aggregate_window_end(const struct aggregate *a, int64_t start_ns); /* INT64_MAX without windows */
 
 /* Appends the JSON of an entry's row: key (with group_by), window_start and window_end (with windows), and the selects.
- * Returns false and appends nothing if `having` is not true. One with lookup() is left to the caller. */
+ * Returns false and appends nothing if `having` is not true, unless the result has a problem. A `having` with lookup() is
+ * left to the caller. */
 must_check bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, struct buf *to);
 /* Of the last result: its work, in about nanoseconds; and why a select or `having` was incomplete and gave NULL, as from
  * expr_input_problem. */

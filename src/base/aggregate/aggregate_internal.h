@@ -102,7 +102,5 @@ void accumulators_merge(const struct aggregate *a, struct slice left, struct sli
 /* ---- result.c ---- */
 
 void aggregate_value_print(enum expr_kind kind, struct slice text, struct buf *to); /* as JSON */
-/* Returns the problem of an input whose budget is used up, else NULL. */
-const char *aggregate_work_problem(const struct expr_input *in);
 
 #endif

@@ -23,11 +23,6 @@ void aggregate_key_print(struct slice key, struct buf *to)
 		buf_append_slice(to, key);
 }
 
-const char *aggregate_work_problem(const struct expr_input *in)
-{
-	return expr_input_work(in) >= EXPR_WORK_MAX ? expr_input_problem(in) : NULL;
-}
-
 static void result_put_value(
 	struct aggregate *a, const struct aggregate_select *s, struct expr_input *in, struct buf *to)
 {
@@ -44,7 +39,7 @@ const char *aggregate_plain_result(struct aggregate *a, struct expr_input *in, s
 	json_begin(to);
 	for (size_t i = 0; i < a->select_count; i++) result_put_value(a, &a->selects[i], in, to);
 	json_end_object(to);
-	const char *problem = aggregate_work_problem(in);
+	const char *problem = expr_input_work(in) >= EXPR_WORK_MAX ? expr_input_problem(in) : NULL;
 	if (problem) to->n = start;
 	return problem;
 }
@@ -104,8 +99,9 @@ bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, stru
 	bool matches = expr_test(a->having, a->input) == EXPR_TRUE;
 	a->result_work += expr_input_work(a->input);
 	if (!a->result_problem) a->result_problem = expr_input_problem(a->input);
-	if (!matches) to->n = start;
-	return matches;
+	if (matches || a->result_problem) return true;
+	to->n = start;
+	return false;
 }
 
 uint64_t aggregate_result_work(const struct aggregate *a) { return a->result_work; }

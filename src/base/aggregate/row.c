@@ -86,7 +86,7 @@ const char *aggregate_row_make(
 		problem = row_make_accumulator(a, &a->calls[i], in, &c);
 		if (!problem) accumulator_write(a->calls[i].function, &c, &a->values);
 	}
-	if (aggregate_work_problem(in)) return aggregate_work_problem(in);
+	if (expr_input_failure(in)) return expr_input_failure(in); /* its NULL would be skipped */
 	if (!problem)
 		aggregate_row_encode(
 			&(struct aggregate_row) { time_ns, buf_slice(&a->key), buf_slice(&a->values) }, to);

@@ -44,7 +44,7 @@ enum expr_kind expr_value_append(const struct expr *x, struct expr_input *in, bo
 	struct expr_value v = x->root->op == OP_PAYLOAD ? export_payload(x->root, in) : node_eval(x->root, in);
 	if (wants_number) v = value_to_number(v, in);
 	if (v.type == TYPE_NUMBER && !expr_is_number(v.text)) { /* the longest literal, with a sign */
-		in->problem = "a number is too long";
+		in->failure = "a number is too long";
 		return EXPR_KIND_NULL;
 	}
 	if (v.type == TYPE_NULL) return EXPR_KIND_NULL;

@@ -167,7 +167,7 @@ struct expr_input {
 		int64_t left_at_unread;   /* of the budget; -1: no key was unread */
 	} lookups;
 	struct schema_budget budget;
-	const char *problem;
+	const char *problem, *failure; /* why the payload has no fields; why a value could not be computed */
 	enum { PAYLOAD_UNREAD, PAYLOAD_PARSED, PAYLOAD_INVALID } payload_state;
 	struct json_tape tape;
 	struct arena arena;                                 /* computed texts of this message */

@@ -18,7 +18,7 @@ static struct expr_value text_digest(
 	if (key ? !HMAC(type, key->n ? (const void *)key->p : "", (int)key->n, text.p, text.n, digest, &n)
 		: !EVP_Digest(text.p, text.n, digest, &n, type, NULL)) {
 		ERR_clear_error();
-		in->problem = "the OpenSSL of this server refuses the hash function";
+		in->failure = "the OpenSSL of this server refuses the hash function";
 		return VALUE_NULL;
 	}
 	struct buf hex = { 0 };

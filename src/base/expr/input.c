@@ -2,6 +2,7 @@
 /* The message that expressions read, with its budget and memory. */
 #include "expr_internal.h"
 
+#include "thebes/expr_value.h"
 #include "thebes/schema_read.h"
 
 enum { KEEP_BYTES = 1024 * 1024, ALLOC_WORK = 30, NOT_JSON_WORK = 200 };
@@ -42,7 +43,7 @@ void expr_input_set(struct expr_input *in, struct slice subject, struct slice he
 	in->header = header;
 	in->payload = payload;
 	in->budget.left = EXPR_WORK_MAX;
-	in->problem = NULL;
+	in->problem = in->failure = NULL;
 	in->stored_ns = 0;
 	input_forget_lookups(in);
 	in->payload_state = PAYLOAD_UNREAD;
@@ -69,10 +70,15 @@ uint64_t expr_input_work(const struct expr_input *in)
 	return (uint64_t)(EXPR_WORK_MAX - (in->budget.left > 0 ? in->budget.left : 0));
 }
 
-const char *expr_input_problem(const struct expr_input *in)
+const char *expr_input_failure(const struct expr_input *in)
 {
 	return schema_budget_is_spent(&in->budget) ? "the message needs more work than expressions may use"
-						   : in->problem;
+						   : in->failure;
+}
+
+const char *expr_input_problem(const struct expr_input *in)
+{
+	return expr_input_failure(in) ? expr_input_failure(in) : in->problem;
 }
 
 static bool input_parse_json(struct expr_input *in, struct slice json)

@@ -88,7 +88,7 @@ bool number_to_i32(struct slice number, int32_t *out)
 
 static struct expr_value number_fail(struct expr_input *in)
 {
-	in->problem = "a number is too long or too large for arithmetic";
+	in->failure = "a number is too long or too large for arithmetic";
 	return VALUE_NULL;
 }
 

@@ -101,6 +101,15 @@ struct slice flow_item_reason(
 	return flow_batch_copy(b, buf_slice(text));
 }
 
+void flow_result_mark_problem(struct buf *header, const struct aggregate *a)
+{
+	struct buf reason = { 0 };
+	if (!aggregate_result_problem(a)) return;
+	buf_printf(&reason, "its selects or having cannot be computed: %s", aggregate_result_problem(a));
+	(void)header_append(header, SLICE(FLOW_ERROR_HEADER), buf_slice(&reason));
+	buf_deinit(&reason);
+}
+
 /* ---- routing ---- */
 
 /* Returns the text of a template, borrowed from the batch or the definition; empty if it has a NULL or is too long. */

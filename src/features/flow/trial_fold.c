@@ -52,6 +52,7 @@ static void trial_fold_close(
 		aggregate_key_print(row->key, &key);
 		if (message_key_is_valid(buf_slice(&key)))
 			(void)header_append(&header, SLICE(KEY_HEADER), buf_slice(&key));
+		flow_result_mark_problem(&header, f->definition.aggregation.aggregate);
 		const struct flow_msg m = { .subject = buf_slice(&f->subject),
 			.header = flow_batch_copy(results, buf_slice(&header)),
 			.payload = flow_batch_copy(results, buf_slice(&payload)) };

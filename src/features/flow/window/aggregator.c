@@ -350,7 +350,7 @@ static bool aggregator_has_backlog(const struct flow_aggregator *g, const struct
 	return lag >= BACKLOG_MAX || (lag && stored.bytes > g->store.cost + BACKLOG_BYTES_MAX);
 }
 
-/* A result that no entry can hold is replaced by a note, which becomes its dead letter. */
+/* An incomplete result becomes a dead letter. So does the note that replaces a result which no entry can hold. */
 static void aggregator_add_result(struct flow_aggregator *g, struct buf *header, struct slice key, struct slice result)
 {
 	char hops[U64_TEXT_MAX];
@@ -360,6 +360,8 @@ static void aggregator_add_result(struct flow_aggregator *g, struct buf *header,
 	if (result.n > g->store.piece_bytes) {
 		(void)header_append(header, SLICE(FLOW_ERROR_HEADER), SLICE("the result is too large to be stored"));
 		result = SLICE_NULL;
+	} else {
+		flow_result_mark_problem(header, g->state.aggregate);
 	}
 	window_store_add_result(&g->store, buf_slice(header), result);
 }

@@ -90,12 +90,16 @@ static void aggregates_have_exact_values(void **state)
 		"a number to add has more than 36 digits before its point{\"sum(payload)\":1}");
 }
 
-static void a_number_beyond_the_parser_is_null(void **state)
+static void a_value_that_cannot_be_computed_refuses_its_message(void **state)
 {
 	char select[1100];
 	(void)state;
 	(void)snprintf(select, sizeof select, "v = min(-1%0999d)", 0);
-	assert_results((struct aggregate_spec) { TEXTS(slice_of_str(select)), .select_count = 1 }, "1", "{\"v\":null}");
+	assert_results((struct aggregate_spec) { TEXTS(slice_of_str(select)), .select_count = 1 }, "1",
+		"a number is too long");
+	assert_results(
+		(struct aggregate_spec) { TEXTS(SLICE("v = sum(payload * payload * payload)")), .select_count = 1 },
+		"2 0.30000000000000004 x", "a number is too long or too large for arithmetic{\"v\":8}");
 }
 
 static void equal_values_share_a_key(void **state)
@@ -272,8 +276,9 @@ static void entries_depend_neither_on_order_nor_on_copies(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = { cmocka_unit_test(aggregates_have_exact_values),
-		cmocka_unit_test(a_number_beyond_the_parser_is_null), cmocka_unit_test(equal_values_share_a_key),
-		cmocka_unit_test(times_choose_windows), cmocka_unit_test(errors_name_their_place),
+		cmocka_unit_test(a_value_that_cannot_be_computed_refuses_its_message),
+		cmocka_unit_test(equal_values_share_a_key), cmocka_unit_test(times_choose_windows),
+		cmocka_unit_test(errors_name_their_place),
 		cmocka_unit_test(late_rows_and_keys_beyond_the_limit_change_nothing),
 		cmocka_unit_test(entries_depend_neither_on_order_nor_on_copies) };
 	return cmocka_run_group_tests(tests, NULL, NULL);

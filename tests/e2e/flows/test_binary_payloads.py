@@ -33,6 +33,13 @@ Order = message_factory.GetMessageClass(descriptor_pool.Default().AddSerializedF
 ORDERS = [order.SerializeToString() for order in (
     Order(id=2**62 + 1, total=150.1, tags=["gift"], at={"seconds": 1709210090, "nanos": 250_000_000}, points={"value": 0}),
     Order(id=2, total=0.2, state="PAID", at={"seconds": 0}), Order())]
+MAPS = """name: "maps.proto" syntax: "proto3" message_type { name: "Maps"
+  nested_type { name: "NamesEntry" options { map_entry: true } field { name: "key" number: 1 type: TYPE_STRING } field { name: "value" number: 2 type: TYPE_INT32 } }
+  nested_type { name: "NumbersEntry" options { map_entry: true } field { name: "key" number: 1 type: TYPE_INT32 } field { name: "value" number: 2 type: TYPE_INT32 } }
+  field { name: "names" number: 1 type: TYPE_MESSAGE type_name: ".Maps.NamesEntry" label: LABEL_REPEATED }
+  field { name: "numbers" number: 2 type: TYPE_MESSAGE type_name: ".Maps.NumbersEntry" label: LABEL_REPEATED } }"""
+MAPS_FILE = text_format.Parse(MAPS, descriptor_pb2.FileDescriptorProto())
+Maps = message_factory.GetMessageClass(descriptor_pool.Default().AddSerializedFile(MAPS_FILE.SerializeToString()).message_types_by_name["Maps"])
 WHERE = "payload.state = 'NEW' AND payload.id > 1 AND format_time(payload.at, '%Y') = 2024 AND source = 'orders' AND stored_time > 1e9"
 
 
@@ -68,6 +75,20 @@ async def test_protobuf_is_read_by_flows_groups_searches_and_dead_letters(make_s
     await site.flow(lambda flow: flow["dead_letters"] == 3, "fails")
     for command in (("consume", "orders", "--group", "g"), ("dls", "ls", "orders")):
         assert [json.loads(line)["seq"] for line in (await site.command(*command, "--where", WHERE, "--json")).splitlines()] == [1]
+
+
+async def test_the_last_entry_of_a_repeated_protobuf_map_key_counts(shop):
+    """A merge of messages is their concatenation."""
+    def message(**maps):
+        return Maps(**maps).SerializeToString()
+
+    await attach(shop, 'syntax = "proto3"; message Maps { map<string, int32> names = 1; map<int32, int32> numbers = 2; }', "protobuf")
+    merged = message(names={"a": 1, "b": 2, "": 3}, numbers={-1: 1, 0: 2}) + message(names={"a": 4}, numbers={-1: 5, 7: 6}) + b"\x0a\x00\x12\x00"
+    await shop.produce(merged)
+    read = Maps.FromString(merged)
+    row = json.loads(await shop.command("query", "orders", "--select", "maps = json(payload)", "--json"))
+    assert row["maps"] == {"names": dict(read.names), "numbers": {str(key): value for key, value in read.numbers.items()}}
+    assert row["maps"]["names"] == {"a": 4, "b": 2, "": 0}
 
 
 def avro(schema, datum):

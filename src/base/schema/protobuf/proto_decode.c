@@ -17,6 +17,7 @@ struct occurrence {
 	struct slice content;           /* the bytes of the value, without a tag and a length */
 	uint32_t slot;                  /* the field number; the fields of a oneof share one */
 	uint32_t order;
+	bool is_replaced; /* an entry of a map, by a later one with its key */
 };
 
 struct proto_decoder {
@@ -110,6 +111,53 @@ static bool scalar_print(struct json_printer *p, const struct proto_field *field
 	       printer_raw(p, quote);
 }
 
+/* ---- keys of maps. A writer may repeat one, as when it joins two messages, and then the last entry counts ---- */
+
+struct map_entry_key {
+	struct slice text;
+	uint64_t number;
+	size_t at; /* on the stack */
+};
+
+static int map_entry_key_compare(const void *left, const void *right)
+{
+	const struct map_entry_key *a = left, *b = right;
+	if (a->number != b->number) return a->number < b->number ? -1 : 1;
+	const int order = slice_cmp(a->text, b->text);
+	return order ? order : (a->at > b->at) - (a->at < b->at);
+}
+
+static bool map_entry_key_read(struct proto_decoder *d, enum proto_type type, size_t at, struct map_entry_key *key)
+{
+	*key = (struct map_entry_key) { .at = at };
+	for (struct slice rest = occurrence_at(d, at)->content, content; rest.n > 0;) {
+		uint32_t number;
+		if (!proto_take_field(&rest, d->printer->budget, &number, &content)) return false;
+		if (number == 1 && type == PROTO_TYPE_STRING)
+			key->text = content;
+		else if (number == 1)
+			key->number = number_take(type, &content);
+	}
+	if (type == PROTO_TYPE_BOOL) key->number = key->number != 0;
+	return true;
+}
+
+static bool map_entries_mark_replaced(struct proto_decoder *d, const struct proto_decl *entry, size_t first, size_t end)
+{
+	const enum proto_type type = proto_field_find(entry, 1)->field.type;
+	const size_t count = end - first;
+	if (count < 2) return true;
+	struct map_entry_key *keys = mem_alloc(count * sizeof *keys);
+	bool is_good = true;
+	for (size_t i = 0; is_good && i < count; i++) is_good = map_entry_key_read(d, type, first + i, &keys[i]);
+	if (is_good) qsort(keys, count, sizeof *keys, map_entry_key_compare);
+	for (size_t i = 0; is_good && i + 1 < count; i++)
+		occurrence_at(d, keys[i].at)->is_replaced =
+			keys[i].number == keys[i + 1].number && slice_eq(keys[i].text, keys[i + 1].text);
+	mem_free(keys);
+	return is_good;
+}
+
 /* ---- messages. Validation has bounded the recursion ---- */
 
 static bool message_print(struct proto_decoder *d, const struct proto_decl *message, size_t first, size_t end);
@@ -153,8 +201,10 @@ static bool field_print(struct proto_decoder *d, const struct proto_decl *decl, 
 	if (!printer_key(d->printer, decl->kind == PROTO_EXTENSION ? decl->full_name : decl->name)) return false;
 	if (field->label != PROTO_REPEATED) return value_print(d, field, first, end, false);
 	if (!printer_raw(d->printer, field->is_map ? SLICE("{") : SLICE("["))) return false;
+	if (field->is_map && d->printer->is_for_program && !map_entries_mark_replaced(d, field->target, first, end))
+		return false;
 	for (size_t at = first; at < end; at++)
-		if (!elements_print(d, field, at)) return false;
+		if (!occurrence_at(d, at)->is_replaced && !elements_print(d, field, at)) return false;
 	return printer_raw(d->printer, field->is_map ? SLICE("}") : SLICE("]"));
 }
 

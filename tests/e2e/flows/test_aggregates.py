@@ -91,6 +91,18 @@ async def test_a_message_or_result_that_cannot_be_computed_becomes_a_dead_letter
 
 
 @pytest.mark.bulk
+async def test_a_window_is_shown_as_open_until_its_results_count_as_lag(shop):
+    await shop.add_flow()
+    for hour in range(1, 21):
+        await shop.produce(sale("a"))
+        flow = await shop.has_keys(1)
+        shop.set_clock(hour)
+        while "next_close" in flow["aggregate"] or flow["lag"]:  # without a pause, to meet the commit
+            flow = await shop.api("THEBES.FLOW.INFO.f")
+        assert await shop.last_seq("sales$1") == hour
+
+
+@pytest.mark.bulk
 async def test_overlapping_windows_close_one_by_one_and_a_replay_gives_the_same(shop):
     await shop.add_flow(window="2h", every="1h")
     await shop.produce(sale("a", 1))

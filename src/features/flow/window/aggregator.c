@@ -48,7 +48,9 @@ struct flow_aggregator {
 	struct slice absent_source; /* borrowed from the definition; empty: all exist */
 	int64_t progress_ns;        /* the lowest of the feeds */
 	uint64_t totals_due_ns;
-	uint64_t hops; /* of the last request */
+	int64_t closing_end_ns; /* of the window whose results were taken last */
+	uint64_t closing_count; /* of applied entries, from which on those results count as lag */
+	uint64_t hops;          /* of the last request */
 	struct io_timer timer;
 };
 
@@ -371,6 +373,8 @@ static void aggregator_emit(struct flow_aggregator *g)
 	struct window_taking taking = { 0 };
 	struct buf result = { 0 }, key = { 0 }, header = { 0 };
 	const uint64_t work_end = g->state.work + WINDOW_TURN_WORK / RESULT_WORK;
+	g->closing_end_ns = aggregator_oldest_end(g);
+	g->closing_count = g->store.proposed_count + 1;
 	while (g->state.work < work_end && !window_store_is_full(&g->store) && aggregator_has_due_result(g) &&
 		window_take(&g->state, &taking, &result, &key)) {
 		if (result.n) aggregator_add_result(g, &header, buf_slice(&key), buf_slice(&result));
@@ -437,8 +441,9 @@ bool flow_window_figures_of(const struct flow_run *r, struct flow_window_figures
 	const struct aggregate_usage usage = aggregate_table_usage(s->table);
 	*f = (struct flow_window_figures) { .keys = usage.entries, .bytes = usage.memory_bytes };
 	f->keys_max = g->definition.aggregation.max_keys;
-	if (!s->every_ns || usage.entries == 0) return true;
-	f->next_close_ns = aggregator_oldest_end(g) + s->grace_ns;
+	const bool is_closing = g->store.applied_count < g->closing_count;
+	if (!s->every_ns || (usage.entries == 0 && !is_closing)) return true;
+	f->next_close_ns = (is_closing ? g->closing_end_ns : aggregator_oldest_end(g)) + s->grace_ns;
 	f->progress_ns = aggregator_find_slowest(g, &f->slowest);
 	return true;
 }

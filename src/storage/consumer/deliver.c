@@ -268,6 +268,8 @@ static void note_delivery(struct consumer *c, const struct stream_msg *m, struct
 	if (!list_is_linked(&p->link_by_log)) list_push_back(&c->unlogged, &p->link_by_log);
 	if (c->config.ack_policy == ACK_NONE) {
 		consumer_end_pending(p);
+	} else if (c->config.memo) {
+		consumer_unschedule(p); /* a pump asks for redeliveries itself */
 	} else {
 		consumer_schedule(p, 0);
 	}

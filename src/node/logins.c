@@ -34,6 +34,7 @@ static void node_open_resolver(struct node *n)
 		.diag = &n->diag,
 		.locals = &n->locals,
 		.catalogue = n->jetstream.catalogue,
+		.log = n->jetstream.log,
 		.cluster = n->conf.cluster.listen.is_on ? &n->cluster : NULL,
 		.server_id = n->server_id,
 		.server_name = n->server_name });

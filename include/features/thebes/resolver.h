@@ -17,6 +17,7 @@
 enum { RESOLVER_CHANGES_MAX = 4096, ACCOUNT_GRANTS_MAX = 65536 };
 
 struct cluster;
+struct log;
 struct resolver;
 
 /* All are borrowed. */
@@ -25,6 +26,7 @@ struct resolver_parts {
 	struct diag *diag;
 	struct local_clients *locals;
 	struct catalogue *catalogue;   /* NULL without JetStream */
+	const struct log *log;         /* the same */
 	const struct cluster *cluster; /* NULL on a single node */
 	const char *server_id, *server_name;
 };

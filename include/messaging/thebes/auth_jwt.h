@@ -2,7 +2,7 @@
 /* auth_jwt — what logins by JWT need from the modules resolver and callout. Part of the auth module. Loop thread only.
  *
  * A grant is the text of such a login: its account and the user's claims, without a signature. It is no credential. Work
- * that knows its user only by name, on any node, finds the user's rights in the stored grant. */
+ * that knows its user only by a principal (auth_principal.h), on any node, finds the rights in the stored grant. */
 #ifndef THEBES_AUTH_JWT_H
 #define THEBES_AUTH_JWT_H
 
@@ -20,9 +20,10 @@ enum auth_resolver_state {
 /* Embedded in its owner, which sets auth.resolver. Texts are empty if there is none, and borrowed for this turn. */
 struct auth_resolver {
 	struct slice (*find_account)(struct auth_resolver *r, struct slice account);
-	struct slice (*find_grant)(struct auth_resolver *r, struct slice account, struct slice user);
-	void (*store_grant)(struct auth_resolver *r, struct slice account, struct slice user, struct slice grant);
+	struct slice (*find_grant)(struct auth_resolver *r, struct slice account, struct slice key);
+	void (*store_grant)(struct auth_resolver *r, struct slice account, struct slice key, struct slice grant);
 	enum auth_resolver_state state;
+	bool stores_principals; /* the store has PRINCIPALS_FORMAT_LEVEL */
 };
 /* Asks the resolver again for an account that is in use; for all of them if the name is empty. Continues the logins that
  * wait for it. */
@@ -34,7 +35,7 @@ bool auth_trusts_key(struct auth *a, struct slice key);
 
 /* Returns the grant of a login by JWT or callout; else it is empty. Borrowed from the session. */
 struct slice auth_session_grant(const struct auth_session *s);
-/* Stores the session's grant, unless it has none or that is stored already. Call it before the user's name is passed on. */
+/* Stores the session's grant, unless it has none or that is stored already. Call it before the principal is passed on. */
 void auth_session_store_grant(const struct auth_session *s);
 /* Makes a session like auth_session_copy, without any proof. Returns false if the grant has expired or is revoked. */
 must_check bool auth_session_of_grant(struct auth *a, struct slice grant, struct auth_session *copy);

@@ -23,6 +23,7 @@ enum relay_right {
 	RELAY_MAY_PUBLISH = 2,            /* to the subjects to which its request makes the server publish */
 	RELAY_MAY_MANAGE_USERS = 4,       /* of its account */
 	RELAY_MAY_PUBLISH_TO_STATION = 8, /* also to the other partitions of that station; older nodes ignore it */
+	RELAY_BY_MANAGEMENT = 16,         /* its token or JWT is that of a management user; for the audit log */
 };
 /* A message of RELAY_API whose `what` is lower than this is a client's. It has `rights` and `sender` in the place of
  * `flags`, `stream` and `header`. */

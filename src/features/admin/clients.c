@@ -2,6 +2,7 @@
 /* THEBES.CLIENTS.LIST and THEBES.CLIENTS.KICK: the connections of the sender's account on all nodes (docs/operate/clients.md). Each
  * node looks the user up by name, and leaves out the stations that the user may not read. */
 #include "thebes/api_reports.h"
+#include "thebes/auth_principal.h"
 #include "thebes/js_reply.h"
 #include "thebes/api_handlers.h"
 #include "thebes/stored_user.h"
@@ -18,7 +19,7 @@ static json_t *clients_params(struct api_request *r, const struct js_param *memb
 	}
 	if (!api_body(r, members, count, &body)) return NULL;
 	json_t *params = body ? body : json_object();
-	struct slice user = r->session ? auth_session_name(r->session) : SLICE_NULL;
+	struct slice user = r->session ? auth_session_principal(r->session) : SLICE_NULL;
 	json_t *name = json_text_new(user);
 	json_t *account = json_stringn((const char *)r->account->name.p, r->account->name.n);
 	bool is_known = r->session && name && account;

@@ -2,6 +2,7 @@
 /* THEBES.CLUSTER.INVENTORY: gathers the report "inventory" for each bucket, and adds up its rows as they arrive. */
 #include "inventory_run.h"
 
+#include "thebes/auth_principal.h"
 #include "thebes/report_gather.h"
 #include "thebes/api_handlers.h"
 #include "thebes/group_state.h"
@@ -238,7 +239,7 @@ static void run_start(struct inventory_run *run, struct api_request *r)
 {
 	const struct inventory_view *view = run->inventory.view;
 	bool has_details = view->is_of_streams || view->groups == INVENTORY_ALL_GROUPS;
-	struct slice user = auth_session_name(r->session);
+	struct slice user = auth_session_principal(r->session);
 	run->bucket_count =
 		1 + r->api->stations->by_name.count / (has_details ? BUCKET_STREAMS_WITH_DETAILS : BUCKET_STREAMS);
 	run->question = json_pack("{s:s%,s:s%,s:s,s:I,s:i,s:b}", "account", (const char *)r->account->name.p,

@@ -10,6 +10,7 @@
 #include "thebes/api_run_as.h"
 #include "thebes/api_secrets.h"
 #include "thebes/auth_accounts.h"
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/conf.h"
 #include "thebes/connector.h"
@@ -23,7 +24,6 @@
 #include "thebes/stored_user.h"
 #include "thebes/tier.h"
 
-enum { OWNER_BYTES_MAX = 255 };
 enum { OBJECTS_PAGE_MAX = 256, OBJECTS_PAGE_BYTES = 256 * 1024, OBJECT_BODY_BYTES_MAX = OBJECT_JSON_BYTES_MAX + 1024 };
 
 /* ---- rights ---- */
@@ -135,6 +135,8 @@ void api_object_list(struct api_request *r)
 	for (size_t i = offset; i < count && i - offset < OBJECTS_PAGE_MAX && b.n < OBJECTS_PAGE_BYTES; i++) {
 		json_begin_object(&b, NULL);
 		object_print(&b, objects[i]);
+		if (is_for_backup && principal_tag(objects[i]->changed_by).n)
+			json_put_text(&b, "principal", objects[i]->changed_by);
 		if (is_for_backup) api_sealed_secrets_print(&b, r->api, objects[i]);
 		json_end_object(&b);
 	}
@@ -202,7 +204,7 @@ static bool object_body_parse(
 	const char *saved_owner = creates ? json_string_value(json_object_get(root, "restored_owner")) : NULL;
 	buf_append_slice(owner, slice_of_str(saved_owner));
 	bool is_good =
-		json_is_object(root) && owner->n <= OWNER_BYTES_MAX &&
+		json_is_object(root) && owner->n <= PRINCIPAL_BYTES_MAX &&
 		json_object_size(root) == (size_t)(revision != NULL) + (fields != NULL) + (saved_owner != NULL) &&
 		(!fields || json_is_object(given)) &&
 		(!revision || (json_is_integer(revision) && js_json_u64(revision, expected_revision)));

@@ -4,6 +4,7 @@
 #include "alert_internal.h"
 
 #include "thebes/auth_accounts.h"
+#include "thebes/local_owner.h"
 #include "thebes/membership.h"
 
 #define MINORITY_NS SECONDS(3)    /* without a leader and a majority */
@@ -51,7 +52,7 @@ static bool alert_owner_may(const struct alerts *all, const struct object *alert
 	struct account *account = auth_account_load(all->parts.stations->auth, alert->account);
 	struct local_client owner = { 0 };
 	bool may = account && account->is_configured &&
-		   local_open_as_user(&owner, all->parts.stations->locals, account, alert->changed_by) &&
+		   local_open_as_owner(&owner, all->parts.stations->locals, account, alert->changed_by) &&
 		   local_may_publish(&owner, subject);
 	local_close(&owner);
 	return may;

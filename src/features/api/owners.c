@@ -5,7 +5,7 @@
 #include <jansson.h>
 
 #include "thebes/api_rights.h"
-#include "thebes/auth_requests.h"
+#include "thebes/auth_principal.h"
 
 bool api_fields_differ(const json_t *a, const json_t *b, const char *const *keys)
 {
@@ -19,7 +19,7 @@ bool api_fields_differ(const json_t *a, const json_t *b, const char *const *keys
 bool api_owner_exists(const struct api_request *r, const struct object *o)
 {
 	struct auth_session session;
-	if (!auth_session_of_user(&session, r->account, o->changed_by)) return false;
+	if (!auth_session_of_owner(&session, r->account, o->changed_by)) return false;
 	auth_session_release(&session);
 	return true;
 }

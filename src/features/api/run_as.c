@@ -6,7 +6,7 @@
 #include <jansson.h>
 
 #include "thebes/auth_accounts.h"
-#include "thebes/auth_requests.h"
+#include "thebes/auth_principal.h"
 #include "thebes/js_reply.h"
 #include "thebes/stored_user.h"
 
@@ -102,7 +102,7 @@ int64_t api_owner_expiry_ns(struct auth *auth, const struct object *o)
 	struct account *account =
 		o && auth->resolver && !auth_has_operator(auth) ? auth_account(auth, o->account) : NULL;
 	struct auth_session owner;
-	if (!account || !auth_session_of_user(&owner, account, o->changed_by)) return 0;
+	if (!account || !auth_session_of_owner(&owner, account, o->changed_by)) return 0;
 	const int64_t ends_s = owner.ends_s, second_ns = (int64_t)SECONDS(1);
 	auth_session_release(&owner);
 	return ends_s > 0 && ends_s < INT64_MAX / second_ns ? ends_s * second_ns : 0;

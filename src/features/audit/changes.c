@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "thebes/audit.h"
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/consumer_message.h"
 #include "thebes/js_reply.h"
@@ -189,7 +190,9 @@ static enum audit_section change_section(
 	bool is_bucket = slice_has_prefix(stream, SLICE("KV_")) || slice_has_prefix(stream, SLICE("OBJ_"));
 	bool is_use = row->kind == CHANGE_IS_USE || (row->target == CHANGE_OF_STREAM && is_bucket &&
 							    json_string_length(js_json_get(request, "filter")));
-	if (auth_user_is_management(r->account, lineage_decode(buf_slice(&r->change.actor)).user))
+	struct slice user = lineage_decode(buf_slice(&r->change.actor)).user;
+	if (r->rights & RELAY_BY_MANAGEMENT ||
+		(!auth_needs_principal(r->account, user) && auth_user_is_management(r->account, user)))
 		return is_use ? AUDIT_USE : AUDIT_SETUP;
 	return is_use ? AUDIT_OTHERS_USE : AUDIT_OTHERS_SETUP;
 }

@@ -3,6 +3,7 @@
  * flow makes the same checks for each batch. */
 #include "flow_internal.h"
 
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/auth_viewer.h"
 #include "thebes/station_messages.h"
@@ -184,7 +185,8 @@ bool flow_object_allows(struct flows *flows, struct local_client *client, const 
 		.client = client,
 		.name = object->name,
 		.access = access,
-		.is_owner = object->changed_by.n && slice_eq(object->changed_by, auth_session_name(&client->session)),
+		.is_owner = object->changed_by.n &&
+			    principal_is_owner(auth_session_principal(&client->session), object->changed_by),
 		.error = e };
 	json_t *fields = flow_object_fields(object);
 	bool is_allowed = access_check_fields(a, fields);

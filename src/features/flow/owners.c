@@ -1,15 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides as which user a flow runs after a change. */
 #include "definition.h"
+#include "thebes/auth_oidc.h"
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
 #include "thebes/js_reply.h"
+#include "thebes/local_owner.h"
 #include "thebes/requests/flow.h"
 
 static bool owner_may_save_flow(const struct api_request *r, const struct object *old, const json_t *fields)
 {
 	struct local_client owner = { 0 };
-	bool may = r->api->flows && local_open_as_user(&owner, r->api->stations->locals, r->account, old->changed_by) &&
+	bool may = r->api->flows &&
+		   local_open_as_owner(&owner, r->api->stations->locals, r->account, old->changed_by) &&
 		   flow_allows(r->api->flows, &owner, old->name, fields, FLOW_SAVE, &(struct js_error) { 0 });
 	local_close(&owner);
 	return may;
@@ -31,11 +34,19 @@ bool flow_changes_owner(const struct api_request *r, const struct object *old, c
 	return moves && !owner_may_save_flow(r, old, fields);
 }
 
+/* An owner whose token has expired, or who has not logged in since a restore, may come back. */
+static bool owner_is_expected(const struct api_request *r, const struct object *old)
+{
+	const struct slice name = principal_name(old->changed_by);
+	return auth_is_oidc_user(r->account->auth, name) || slice_eq(name, principal_name(buf_slice(&r->sender))) ||
+	       api_owner_exists(r, old);
+}
+
 /* Ending a pause keeps an owner who exists. Resuming a flow that is not paused has no other meaning than to take it over. */
 struct slice api_resumed_flow_owner(const struct api_request *r, const struct object *old)
 {
 	json_t *fields = js_json_load(old->json, &(struct js_error) { 0 });
-	bool is_kept = reply_flag(fields, "paused") && old->changed_by.n && api_owner_exists(r, old);
+	bool is_kept = reply_flag(fields, "paused") && old->changed_by.n && owner_is_expected(r, old);
 	json_decref(fields);
 	return is_kept ? old->changed_by : buf_slice(&r->sender);
 }

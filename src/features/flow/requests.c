@@ -7,6 +7,7 @@
 #include "flow_internal.h"
 #include "thebes/api_cluster.h"
 #include "thebes/api_run_as.h"
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
 #include "thebes/flow_call.h"
@@ -449,8 +450,8 @@ void api_flow_delete(struct api_request *r)
 	struct flow_call *c = flow_call_new(r);
 	if (!c) return;
 	const struct object *old = flow_find(r, r->stream);
-	bool is_owner =
-		old && r->sender.n && slice_eq(old->changed_by, buf_slice(&r->sender)); /* whatever it has lost */
+	bool is_owner = old && r->sender.n &&
+			principal_is_owner(buf_slice(&r->sender), old->changed_by); /* whatever it has lost */
 	if (!is_owner && (!old || !flow_object_allows(r->api->flows, &c->query.client, old, FLOW_RUN, &r->error))) {
 		api_fail(r);
 		return;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "thebes/api_run_as.h"
+#include "thebes/auth_principal.h"
 #include "thebes/js_json.h"
 #include "thebes/js_reply.h"
 #include "thebes/stored_user.h"
@@ -53,7 +54,7 @@ static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, 
 			partitions, json_pack("{s:o,s:s}", "stream", text_new(stream), "state", "unknown"));
 	json_t *flow = json_pack("{s:o,s:I,s:o,s:o,s:o,s:o}", "name", text_new(o->name), "revision",
 		(json_int_t)o->revision, "changed", reply_time_new(o->changed_ns), "changed_by",
-		text_new(o->changed_by), "definition", fields, "partitions", partitions);
+		text_new(principal_name(o->changed_by)), "definition", fields, "partitions", partitions);
 	const json_t *from = json_object_get(fields, "from");
 	json_t *claims = flow_claims_new(all, o, NULL);
 	if (claims) reply_set(flow, "claims", claims);

@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/backoff.h"
 
@@ -97,11 +98,11 @@ bool feed_check_right(struct feed *f)
 	const struct stream_source *s = f->source;
 	if (!s->owner) return true;
 	const struct auth_consumer reader = { .stream = s->is_external ? SLICE("*") : slice_of_str(s->name) };
-	if (auth_user_may_create(f->task->client.account, slice_of_str(s->owner), &reader)) return true;
+	if (auth_owner_may_create(f->task->client.account, slice_of_str(s->owner), &reader)) return true;
 	feed_fail(f, JS_SOURCE_DENIED,
-		"user \"%s\" may no longer read the origin: give the right back, or run `thebes station set "
+		"user \"%.*s\" may no longer read the origin: give the right back, or run `thebes station set "
 		"--take-over`",
-		s->owner);
+		SLICE_FMT(principal_name(slice_of_str(s->owner))));
 	feed_restart(f);
 	return false;
 }

@@ -2,13 +2,13 @@
 /* Decides as which user a mirror or source runs after a change of its stream. */
 #include <jansson.h>
 
-#include "thebes/auth_requests.h"
+#include "thebes/auth_principal.h"
 #include "thebes/requests/mirror.h"
 #include "thebes/stream/sources.h"
 
 static bool user_may_copy(struct account *account, struct slice user, const struct stream_source *s)
 {
-	return auth_user_may_create(account, user, &(struct auth_consumer) { .stream = slice_of_str(s->name) });
+	return auth_owner_may_create(account, user, &(struct auth_consumer) { .stream = slice_of_str(s->name) });
 }
 
 /* Returns true if the two streams are the same, or partitions of one station. */

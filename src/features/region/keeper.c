@@ -4,6 +4,8 @@
 
 #include <stdlib.h>
 
+#include "thebes/auth_principal.h"
+
 #define TICK_NS MILLIS(500)
 #define TICK_SWITCHING_NS MILLIS(50)
 #define TICK_EACH_STREAM_NS (NS_PER_MS / 2)
@@ -96,7 +98,8 @@ static void keeper_store_role(struct keeper *k, struct region_state *next, const
 	struct catalogue_req *req = keeper_change(
 		k, "%s (epoch %llu): %s", region_role_name(next->role), (unsigned long long)next->epoch, why);
 	k->is_ending = true;
-	region_state_put(next, k->regions->catalogue, k->task->account, auth_session_name(&k->task->client.session),
+	region_state_put(next, k->regions->catalogue, k->task->account,
+		auth_session_principal(&k->task->client.session),
 		&CONTAINER_OF(req, struct keeper_change, req)->object);
 	region_state_deinit(next);
 }

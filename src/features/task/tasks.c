@@ -9,6 +9,7 @@
 #include "thebes/json.h"
 #include "thebes/auth_requests.h"
 #include "thebes/base/command_words.h"
+#include "thebes/local_owner.h"
 #include "thebes/membership.h"
 
 #define CHECK_NS MILLIS(100)
@@ -155,17 +156,19 @@ static void task_start_for_stream(struct task *t)
 static void task_print_missing_owner(struct buf *why, const struct task *t, const struct object *o)
 {
 	json_t *fields = js_json_load(o->json, &(struct js_error) { 0 });
+	const struct slice name = principal_name(o->changed_by);
 	if (json_object_get(fields, "run_as")) {
 		buf_printf(why, "its user \"%.*s\" does not exist: add that user, or name another with --run-as",
-			SLICE_FMT(o->changed_by));
+			SLICE_FMT(name));
 	} else if (auth_is_oidc_user(t->stations->auth, o->changed_by)) {
 		buf_printf(why,
-			"the login of its user \"%.*s\" has ended: it continues when that user logs in again, or when "
-			"a management user names a stored user with --run-as",
-			SLICE_FMT(o->changed_by));
+			"the login of its user \"%.*s\" has ended: it continues when that user logs in again with the "
+			"role "
+			"%.*s, or when a management user names a stored user with --run-as",
+			SLICE_FMT(name), SLICE_FMT(principal_tag(o->changed_by)));
 	} else {
 		buf_printf(why, "the user \"%.*s\", who changed it last, cannot log in: save it again as another user",
-			SLICE_FMT(o->changed_by));
+			SLICE_FMT(name));
 		if (strcmp(t->kind->object_kind, "flow") == 0)
 			buf_printf(why, ", with `thebes flow resume %s%.*s`", options_end(t->name), SLICE_FMT(t->name));
 	}
@@ -183,7 +186,7 @@ static void task_start(struct task *t)
 	struct account *account = auth_account_load(t->stations->auth, t->account);
 	ASSERT(o && o->revision == t->revision && t->term);
 	if (!account || !account->is_configured ||
-		!local_open_as_user(&t->client, t->stations->locals, account, o->changed_by)) {
+		!local_open_as_owner(&t->client, t->stations->locals, account, o->changed_by)) {
 		struct buf why = { 0 };
 		task_print_missing_owner(&why, t, o);
 		task_enter_pause(t, &why);

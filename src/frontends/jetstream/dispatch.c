@@ -5,6 +5,7 @@
 
 #include "thebes/api_cluster.h"
 #include "thebes/auth_delegation.h"
+#include "thebes/auth_principal.h"
 #include "thebes/sharing_guest.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_jwt.h"
@@ -13,6 +14,7 @@
 #include "thebes/requests/region.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_schema.h"
+#include "thebes/stored_user.h"
 
 /* ---- order of requests ---- */
 
@@ -245,10 +247,13 @@ static bool request_accept(const struct api_row *row, struct api_arrival q)
 	if (m->reply.n && !request_check_rights(row, &q, &rights)) return true;
 	request_name_viewer(row, m, &rights);
 	const struct auth_session *session = a->account->auth->resolver ? sink_origin(m->from).session : NULL;
-	/* A pod that only binds to a consumer keeps its owner's grant alive, and the audit log looks a person up by name. */
+	/* A pod that only binds to a consumer keeps its owner's grant alive. */
 	bool is_by_provider = session && !row->receiver && auth_session_is_oidc(session);
 	if (session && (rights.sender.name.n || row->runs_on == API_ON_ANY_NODE || is_by_provider))
 		auth_session_store_grant(session);
+	if (session && !row->receiver && principal_tag(sink_origin(m->from).user).n &&
+		auth_session_is_management(session))
+		rights.granted |= RELAY_BY_MANAGEMENT;
 	if (m->reply.n && request_relay(row, &q, &rights)) return true;
 	q.sender = rights.sender.name;
 	if (row->receiver) return row->receiver(&q);

@@ -3,6 +3,7 @@
  * for each of their roles. Open connections come in pages, by id. The first page also has those that left last. */
 #include "report.h"
 
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/js_reply.h"
 #include "thebes/station_requests.h"
@@ -287,6 +288,6 @@ json_t *report_kick(const struct monitor *m, const json_t *params, struct report
 	client_facts_of(c, &f);
 	json_t *row = client_row(m, &f);
 	json_object_set_new(row, "connected", json_false());
-	client_kick(c, reply_slice(params, "user"));
+	client_kick(c, principal_name(reply_slice(params, "user")));
 	return json_pack("{s:o}", "kicked", row);
 }

@@ -4,6 +4,8 @@
 
 #include <stdio.h>
 
+#include "thebes/auth_principal.h"
+
 enum { CLIENT_OPS_MAX = 4096, TICKS_PER_REVIEW = 2, TICKS_PER_IDLE_CHECK = 5 };
 
 static stan_step *const first_steps[STAN_VERB_COUNT] = {
@@ -111,7 +113,7 @@ static void stan_client_free(struct stan_client *c)
 
 bool op_is_of_owner(const struct stan_op *op)
 {
-	return op->client->is_registered && slice_eq(buf_slice(&op->client->user), op->envelope.user);
+	return op->client->is_registered && principal_is_owner(op->envelope.user, buf_slice(&op->client->user));
 }
 
 void stan_op_fail(struct stan_op *op, const char *format, ...)
@@ -231,10 +233,11 @@ void leader_on_notice(struct stan_account *a, const struct stan_request *envelop
 {
 	struct stan_member *m = envelope->verb == STAN_ACK ? map_get(&a->leader->members, envelope->token) : NULL;
 	struct stan_client *c = envelope->verb == STAN_HEARTBEAT ? map_get(&a->leader->clients, envelope->token) : NULL;
-	if (m && slice_eq(buf_slice(&m->client->user), envelope->user) &&
+	if (m && principal_is_owner(envelope->user, buf_slice(&m->client->user)) &&
 		slice_eq(buf_slice(&m->feed->channel), q->channel))
 		deliveries_ack(m, q->seq);
-	if (c && c->is_registered && slice_eq(buf_slice(&c->user), envelope->user)) stan_client_on_heartbeat(c);
+	if (c && c->is_registered && principal_is_owner(envelope->user, buf_slice(&c->user)))
+		stan_client_on_heartbeat(c);
 }
 
 /* A deposed leader gives no answer: that its clients are unknown may be wrong already. */

@@ -3,6 +3,7 @@
  * asked one after the other. A channel without a leader is listed without its figures. Inboxes are never listed. */
 #include "stan_internal.h"
 
+#include "thebes/auth_principal.h"
 #include "thebes/json.h"
 #include "thebes/stored_user.h"
 
@@ -108,12 +109,14 @@ static void listing_read_objects(struct stan_listing *l)
 	all = objects_list(catalogue, SLICE(STAN_CLIENT_KIND), account, &count);
 	for (size_t i = 0; i < count; i++) {
 		const struct object *o = all[i];
-		if (!auth_session_is_management(user) && !slice_eq(o->changed_by, auth_session_name(user))) continue;
+		if (!auth_session_is_management(user) &&
+			!principal_is_owner(auth_session_principal(user), o->changed_by))
+			continue;
 		json_t *subscriptions = json_object_getn(counts, (const char *)o->name.p, o->name.n);
 		listing_add_row(l, "clients",
 			json_pack("{s:o,s:o?,s:o,s:I}", "id", json_text_new(o->name), "user",
-				json_text_new(o->changed_by), "connected", reply_time_new(o->changed_ns),
-				"subscriptions", json_integer_value(subscriptions)));
+				json_text_new(principal_name(o->changed_by)), "connected",
+				reply_time_new(o->changed_ns), "subscriptions", json_integer_value(subscriptions)));
 	}
 	mem_free(all);
 	json_decref(counts);

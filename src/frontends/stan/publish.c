@@ -5,6 +5,7 @@
  * the answer for each message, which costs as much as storing it. */
 #include "stan_internal.h"
 
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 
 #define PUB_ACK_WAIT_NS SECONDS(10)
@@ -265,7 +266,7 @@ static struct slice publisher_key(const void *item) { return buf_slice(&((const 
 static struct sink_origin publisher_origin(struct sink *sink)
 {
 	const struct auth_session *user = &CONTAINER_OF(sink, struct publisher, sink)->client.session;
-	return (struct sink_origin) { auth_session_name(user), user, lineage_slice(&user->actor) };
+	return (struct sink_origin) { auth_session_principal(user), user, lineage_slice(&user->actor) };
 }
 
 static struct publisher *publisher_get(struct stan_account *a, const struct auth_session *user, struct slice key)

@@ -2,6 +2,7 @@
 /* Follows the objects of clients on every node, so that a publish is checked without asking the leader. */
 #include "stan_internal.h"
 
+#include "thebes/auth_principal.h"
 #include "thebes/base/text.h"
 
 bool stan_object_check(struct slice name, const json_t *fields, struct js_error *e)
@@ -16,8 +17,8 @@ json_t *stan_object_fields(const struct object *o) { return json_loadb((const ch
 /* With the user in the key, nobody can use or displace the client of another user. */
 void registration_key_print(struct buf *to, struct slice user, struct slice client_id, struct slice conn_id)
 {
-	buf_append_le32(to, (uint32_t)user.n);
-	buf_append_slice(to, user);
+	buf_append_le32(to, (uint32_t)principal_name(user).n);
+	buf_append_slice(to, principal_name(user));
 	buf_append_byte(to, conn_id.n ? 'c' : 'i');
 	buf_append_slice(to, conn_id.n ? conn_id : client_id);
 }

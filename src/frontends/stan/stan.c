@@ -4,6 +4,7 @@
 #include "stan_internal.h"
 
 #include "thebes/auth_jwt.h"
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/js_json.h"
 #include "thebes/log.h"
@@ -202,7 +203,7 @@ static void request_accept(
 		return;
 	}
 	if (verb == STAN_SUBSCRIBE) {
-		auth_session_store_grant(user); /* the leader finds the user's rights by name */
+		auth_session_store_grant(user); /* the leader finds the user's rights by its principal */
 		envelope->shares_subject = auth_may_share_channel(user, q->channel);
 	}
 	forward_request(a, envelope, to);
@@ -229,7 +230,7 @@ static bool request_deliver(struct sink *sink, struct sub *sub, const struct msg
 		publish_accept(a, m, user, &q, token);
 	} else if (is_decoded && (verb != STAN_PING || m->payload.n)) {
 		struct stan_request envelope = { .verb = (int32_t)verb,
-			.user = auth_session_name(user),
+			.user = auth_session_principal(user),
 			.token = token,
 			.data = verb == STAN_HEARTBEAT ? SLICE_NULL : m->payload };
 		if (verb == STAN_ACK || verb == STAN_HEARTBEAT)

@@ -112,7 +112,7 @@ static struct verdict login_admit(struct web *w, struct http_exchange *x, struct
 	guard_client_address(w, x, &client);
 	if (!auth_session_allows_peer(&l->session, &client))
 		return verdict_refused(403, "the JWT does not allow this address");
-	auth_session_store_grant(&l->session); /* reports know their viewer by name */
+	auth_session_store_grant(&l->session); /* reports know their viewer by its principal */
 	auth_session_describe(
 		&l->session, x->server == &w->http ? SLICE("REST API") : SLICE("HTTP API of Memphis"), &client);
 	return (struct verdict) { .session = &l->session, .expiry_ns = l->expiry_ns, .token_id = l->token_id };

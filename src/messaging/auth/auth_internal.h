@@ -9,6 +9,7 @@
 #include "thebes/auth.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_oidc.h"
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/stored_user.h"
 #include "thebes/wire.h"
@@ -136,14 +137,16 @@ struct policy_home {
 };
 /* The one user of a policy that was made of a JWT. */
 struct auth_grant {
-	struct slice text, title; /* borrowed from the policy's arena */
+	struct slice text, title, principal; /* borrowed from the policy's arena */
 	struct auth_user user;
 	int64_t expires_s, max_subscriptions, max_payload;
 	uint64_t account_revision, scope_hash; /* of the claims that it was made of */
 	struct ip_range *sources;              /* in the arena */
 	size_t source_count;
 	bool needs_callout; /* the JWT only leads to the authorization service */
-	bool was_stored;
+	bool is_of_provider;
+	bool is_looked_up; /* it was made of stored grants, not by a login */
+	bool was_stored, was_stored_by_tag;
 };
 struct auth_policy {
 	uint32_t refs;
@@ -205,8 +208,16 @@ struct slice policy_copy(struct auth_policy *p, struct slice s);
 bool permissions_make(struct auth_policy *p, const struct auth_permissions_conf *c, uint64_t seed,
 	struct permissions **out, struct buf *why);
 
+/* ---- intersection.c ---- */
+
+/* Narrows *own to what `limit` allows too. Both are NULL or live as long as `p`. Returns false for different rights on
+ * stations, which are not compared. */
+must_check bool permissions_intersect(struct auth_policy *p, struct permissions **own, struct permissions *limit);
+
 /* ---- login.c ---- */
 
+/* Returns true if the rights of the user are those of tokens or JWTs. */
+bool user_has_grants(const struct account *account, struct slice name);
 /* Opens l->session, unless the account is full or the user may not have this type of connection. */
 enum auth_verdict session_open(
 	struct auth *a, struct auth_policy *p, const struct auth_user *user, enum auth_how how, struct auth_login *l);
@@ -250,17 +261,37 @@ struct auth_policy *grant_policy_new(const struct grant_parts *g, struct grant_r
 /* Returns those of the signing key's scope, or else the user's own. */
 const struct jwt_rights *grant_rights(const struct grant_parts *g);
 bool sources_allow(const struct ip_range *sources, size_t count, const struct io_addr *peer);
-bool grant_session_of_user(struct auth_session *s, struct account *account, struct slice name);
+static inline struct slice grant_user_name(const struct jwt *user, bool is_by_callout)
+{
+	return is_by_callout && user->name.n ? user->name : user->subject;
+}
+/* The caller calls jwt_deinit, also after a failure. */
+bool grant_parse(struct slice text, bool *is_by_callout, struct slice *account, struct jwt *user);
+/* Returns one reference, or NULL. */
+struct auth_policy *grant_policy_of_text(struct auth *a, struct slice text, struct grant_refusal *refusal);
+/* Narrows the policy to the permissions in another grant of its user, which may be expired or revoked. Returns false if
+ * these are not known. */
+must_check bool grant_narrow(struct auth_policy *p, struct slice text);
 bool grant_session_renew(struct auth *a, struct auth_session *s);
 void grant_session_make(struct auth *a, struct auth_policy *p /* taken */, struct auth_session *copy);
 struct slice grant_next_word(struct slice *text);
+
+/* ---- principal.c ---- */
+
+void grant_set_principal(struct auth_policy *p, struct slice tag, bool is_owner);
+/* Sets the principal of a login by JWT. `scope_key` is the signing key that gives the permissions, or empty. */
+void grant_tag_permissions(struct auth_policy *p, const struct jwt_permissions *permissions, struct slice scope_key);
+/* After a login: lets stored work go on with it. Writes nothing for a user without a stored grant. */
+void grant_extend(const struct auth_session *s);
+/* Returns one reference, or NULL. */
+struct auth_policy *principal_policy_new(struct account *account, struct slice principal, bool is_owner);
 
 /* ---- oidc_login.c ---- */
 
 bool identity_of_grant(struct slice text, struct oidc_identity *who); /* false for other kinds of grants */
 /* Returns one reference, or NULL. */
 struct auth_policy *identity_policy_new(struct auth *a, const struct oidc_identity *who, struct grant_refusal *refusal);
-void identity_store_grant(const struct auth_session *s, const struct oidc_identity *who);
+uint64_t identity_selection(struct slice text); /* the selection_hash by which the token got its role */
 /* Returns false, and leaves *v, unless the credentials have a token of a configured issuer. */
 bool oidc_login(struct auth *a, struct auth_login *l, const struct auth_credentials *c, enum auth_verdict *v);
 bool oidc_session_renew(struct auth *a, struct auth_session *s, const struct auth_credentials *c);

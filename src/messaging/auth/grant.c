@@ -81,7 +81,7 @@ static struct auth_subjects_conf subjects_of_claims(const struct jwt_texts *allo
 		.allow_is_set = allow->at && deny->count };
 }
 
-/* A user without permissions has the default ones of the account. */
+/* Also sets the principal. A user without permissions has the default ones of the account. */
 static bool grant_make_permissions(const struct grant_parts *g, struct auth_policy *p, struct permissions **out)
 {
 	const struct jwt *claims = account_claims(g->account);
@@ -91,6 +91,11 @@ static bool grant_make_permissions(const struct grant_parts *g, struct auth_poli
 	struct buf why = { 0 };
 	arena_init(&expanded, 0);
 	bool is_good = rights == &g->user->user || jwt_template_expand(&from, g->user, claims, &expanded);
+	/* The key of a callout's user without a name is new for each login, so it needs no tag. */
+	if (g->is_by_callout && g->user->name.n == 0)
+		grant_set_principal(p, SLICE_NULL, false);
+	else if (is_good)
+		grant_tag_permissions(p, &from, rights == &g->user->user ? SLICE_NULL : g->user->issuer);
 	if (claims && permissions_are_empty(&from)) from = claims->account.default_permissions;
 	const struct auth_permissions_conf conf = {
 		.publish = subjects_of_claims(&from.lists[JWT_PUBLISH_ALLOW], &from.lists[JWT_PUBLISH_DENY]),
@@ -127,7 +132,7 @@ static void grant_fill(struct auth_policy *p, const struct grant_parts *g)
 	bool is_service = has_callout && jwt_texts_contain(&claims->account.callout_users, user->subject);
 	*p->grant = (struct auth_grant) { .text = grant_print(p, g),
 		.title = policy_copy(p, g->is_by_callout ? SLICE_NULL : user->name),
-		.user = { .name = policy_copy(p, g->is_by_callout && user->name.n ? user->name : user->subject),
+		.user = { .name = policy_copy(p, grant_user_name(user, g->is_by_callout)),
 			.account_name = g->account->name,
 			.account = g->account,
 			.is_callout_service = is_service },
@@ -159,6 +164,8 @@ struct auth_policy *grant_policy_new(const struct grant_parts *g, struct grant_r
 		why = "the JWT requires a trusted proxy, which this server does not support";
 	else if (g->is_by_callout && (g->user->name.n > GRANT_NAME_BYTES_MAX))
 		why = "the name in the user's JWT is too long";
+	else if (g->is_by_callout && slice_find(g->user->name, PRINCIPAL_SEPARATOR) >= 0)
+		why = "the name in the user's JWT has the control character 0x1f";
 	if (why) return grant_refuse(refusal, WIRE_ERROR_AUTHORIZATION, why);
 	struct auth_policy *p = policy_new_granted(a);
 	grant_fill(p, g);
@@ -177,7 +184,7 @@ struct slice grant_next_word(struct slice *text)
 	return word;
 }
 
-static bool grant_parse(struct slice text, bool *is_by_callout, struct slice *account, struct jwt *user)
+bool grant_parse(struct slice text, bool *is_by_callout, struct slice *account, struct jwt *user)
 {
 	const char *why;
 	*is_by_callout = slice_eq(grant_next_word(&text), SLICE("callout"));
@@ -185,7 +192,7 @@ static bool grant_parse(struct slice text, bool *is_by_callout, struct slice *ac
 	return jwt_read_payload(user, text, &why) && user->type == JWT_USER;
 }
 
-static struct auth_policy *grant_policy_of_text(struct auth *a, struct slice text, struct grant_refusal *refusal)
+struct auth_policy *grant_policy_of_text(struct auth *a, struct slice text, struct grant_refusal *refusal)
 {
 	struct jwt user;
 	struct slice name;
@@ -199,6 +206,23 @@ static struct auth_policy *grant_policy_of_text(struct auth *a, struct slice tex
 	if (!p || !p->grant->needs_callout) return p;
 	policy_unref(p);
 	return NULL;
+}
+
+/* A JWT without any claim about rights had those of its signing key's scope, which went with the key. */
+bool grant_narrow(struct auth_policy *p, struct slice text)
+{
+	struct auth_user *own = &p->grant->user;
+	struct jwt user;
+	struct slice account;
+	struct permissions *limit;
+	struct grant_parts g = { .user = &user, .account = own->account };
+	bool is_known =
+		grant_parse(text, &g.is_by_callout, &account, &user) && slice_eq(account, own->account->name) &&
+		slice_eq(grant_user_name(&user, g.is_by_callout), own->name) &&
+		(!user.user.is_empty || !account_claims(g.account) || account_has_issuer(g.account, user.issuer)) &&
+		grant_make_permissions(&g, p, &limit);
+	jwt_deinit(&user);
+	return is_known && permissions_intersect(p, &own->permissions, limit);
 }
 
 bool auth_grant_is_over(struct slice grant, int64_t now_s)
@@ -237,16 +261,6 @@ void grant_session_make(struct auth *a, struct auth_policy *p, struct auth_sessi
 	trust_check_at(a, copy->ends_s);
 }
 
-bool grant_session_of_user(struct auth_session *s, struct account *account, struct slice name)
-{
-	struct auth *a = account->auth;
-	struct slice text = a->resolver ? a->resolver->find_grant(a->resolver, account->name, name) : SLICE_NULL;
-	if (text.n == 0 || !auth_session_of_grant(a, text, s)) return false;
-	if (s->account == account && slice_eq(s->user->name, name)) return true;
-	auth_session_release(s);
-	return false;
-}
-
 /* ---- sessions ---- */
 
 struct slice auth_session_grant(const struct auth_session *s)
@@ -254,26 +268,10 @@ struct slice auth_session_grant(const struct auth_session *s)
 	return s->how == AUTH_BY_JWT ? s->policy->grant->text : SLICE_NULL;
 }
 
-/* Once for each login: else two connections of a user would replace each other's grant with every request. */
-void auth_session_store_grant(const struct auth_session *s)
-{
-	if (s->how != AUTH_BY_JWT || !s->auth->resolver || s->policy->grant->was_stored) return;
-	struct auth_resolver *r = s->auth->resolver;
-	struct auth_grant *g = s->policy->grant;
-	struct oidc_identity who;
-	if (identity_of_grant(g->text, &who)) {
-		identity_store_grant(s, &who);
-		return;
-	}
-	if (!slice_eq(r->find_grant(r, s->account->name, s->user->name), g->text))
-		r->store_grant(r, s->account->name, s->user->name, g->text);
-	g->was_stored = true;
-}
-
 bool grant_session_renew(struct auth *a, struct auth_session *s)
 {
 	const struct auth_grant *old = s->policy->grant;
-	struct grant_refusal refusal;
+	struct grant_refusal refusal = { WIRE_ERROR_AUTHORIZATION, NULL };
 	s->error = WIRE_ERROR_USER_EXPIRED;
 	if (s->ends_s > 0 && s->ends_s <= trust_now_s(a)) return false;
 	trust_check_at(a, s->ends_s);
@@ -281,11 +279,13 @@ bool grant_session_renew(struct auth *a, struct auth_session *s)
 	if (s->policy->base == a->policy &&
 		old->account_revision == (s->account->trust ? s->account->trust->revision : 0))
 		return true;
-	struct auth_policy *p = grant_policy_of_text(a, old->text, &refusal);
+	struct auth_policy *p = old->is_looked_up ? principal_policy_new(s->account, old->principal, false)
+						  : grant_policy_of_text(a, old->text, &refusal);
 	/* A scope also has conditions that only a login checks. */
 	bool goes_on = p && p->grant->scope_hash == old->scope_hash;
 	if (goes_on) {
 		p->grant->was_stored = old->was_stored;
+		p->grant->was_stored_by_tag = old->was_stored_by_tag && slice_eq(p->grant->principal, old->principal);
 		session_move(s, p, &p->grant->user);
 	} else {
 		s->error = (uint8_t)refusal.error;

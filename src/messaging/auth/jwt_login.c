@@ -71,18 +71,16 @@ static enum auth_verdict attempt_check_connection(const struct attempt *t, const
 	return attempt_check_hours(t, rights, ends_s);
 }
 
-/* A new login replaces the stored grant of its user, so that stored work goes on with the new JWT. */
 static enum auth_verdict attempt_open(const struct attempt *t, struct auth_policy *p, int64_t ends_s)
 {
 	struct auth_session *s = t->login->session;
-	struct auth_resolver *r = t->auth->resolver;
 	if (p->grant->max_subscriptions == 0 || p->grant->user.account->max_subscriptions == 0)
 		return attempt_deny(t, "the limit of subscriptions is 0, or is missing in the JWT");
 	enum auth_verdict v = session_open(t->auth, p, &p->grant->user, AUTH_BY_JWT, t->login);
 	if (v != AUTH_PASS) return v;
 	s->ends_s = ends_s;
 	trust_check_at(t->auth, ends_s);
-	if (r && r->find_grant(r, s->account->name, s->user->name).n) auth_session_store_grant(s);
+	grant_extend(s);
 	return AUTH_PASS;
 }
 

@@ -157,22 +157,39 @@ void auth_session_release(struct auth_session *copy)
 	*copy = (struct auth_session) { 0 };
 }
 
-bool auth_session_of_user(struct auth_session *s, struct account *account, struct slice name)
+static struct auth_policy *policy_of_name(const struct auth *a, struct slice name)
 {
-	struct auth *a = account->auth;
-	struct auth_policy *file = a->policy->websocket && name.n && !policy_user(a->policy, name) &&
-						   policy_user(a->policy->websocket, name)
-					   ? a->policy->websocket
-					   : a->policy;
+	struct auth_policy *websocket = a->policy->websocket;
+	return websocket && name.n && !policy_user(a->policy, name) && policy_user(websocket, name) ? websocket
+												    : a->policy;
+}
+
+bool user_has_grants(const struct account *account, struct slice name)
+{
+	const struct auth *a = account->auth;
+	if (auth_has_operator(a) || auth_is_oidc_user(a, name)) return true;
+	if (!auth_has_callout(a)) return false;
+	const struct auth_policy *file = policy_of_name(a, name);
 	const struct auth_user *user = policy_user(file, name);
 	const struct stored_user *stored = !user && a->stored.find ? stored_user_find(a, name) : NULL;
 	bool is_in_file = user && user->account == account && !policy_delegates(file, user);
-	bool is_stored = stored && slice_eq(stored->account, account->name);
-	if (auth_has_operator(a) || auth_is_oidc_user(a, name) || (auth_has_callout(a) && !is_in_file && !is_stored)) {
-		if (!grant_session_of_user(s, account, name)) return false;
-		(void)lineage_encode_client(&s->actor, name, SLICE_NULL, SLICE_NULL);
+	return !is_in_file && !(stored && slice_eq(stored->account, account->name));
+}
+
+/* A principal with a tag is never that of a user with a password, who may have got the name since. */
+static bool session_of_principal(struct auth_session *s, struct account *account, struct slice name, bool is_owner)
+{
+	struct auth *a = account->auth;
+	if (user_has_grants(account, principal_name(name))) {
+		struct auth_policy *granted = principal_policy_new(account, name, is_owner);
+		if (!granted) return false;
+		grant_session_make(a, granted, s);
+		(void)lineage_encode_client(&s->actor, auth_session_name(s), SLICE_NULL, SLICE_NULL);
 		return true;
 	}
+	struct auth_policy *file = policy_of_name(a, name);
+	const struct auth_user *user = policy_user(file, name);
+	const struct stored_user *stored = !user && a->stored.find ? stored_user_find(a, name) : NULL;
 	struct auth_policy *p = stored ? policy_new_stored(a, stored, &user) : policy_ref(file);
 	bool needs_no_user =
 		p &&
@@ -189,6 +206,16 @@ bool auth_session_of_user(struct auth_session *s, struct account *account, struc
 		.how = user ? AUTH_BY_NAME : AUTH_BY_DEFAULT };
 	(void)lineage_encode_client(&s->actor, auth_session_name(s), SLICE_NULL, SLICE_NULL);
 	return true;
+}
+
+bool auth_session_of_user(struct auth_session *s, struct account *account, struct slice name)
+{
+	return session_of_principal(s, account, name, false);
+}
+
+bool auth_session_of_owner(struct auth_session *s, struct account *account, struct slice owner)
+{
+	return session_of_principal(s, account, owner, true);
 }
 
 enum auth_verdict auth_session_resume(struct auth *a, enum auth_how how, struct slice name, struct auth_session *copy)

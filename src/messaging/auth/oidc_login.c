@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* oidc_login — turns the identity in a provider's token into a session with the rights of its role. The grant is:
  *
- *   `oidc`, a blank, the expiry, a blank, the role, a blank, the provider, a colon, the name */
+ *   `oidc`, a blank, the expiry, a blank, the role, a blank, its selection_hash, a blank, the provider, a colon, the name */
 #include "auth_internal.h"
 
 bool auth_has_oidc(const struct auth *a) { return a->policy->role_count > 0; }
@@ -29,11 +29,19 @@ bool identity_of_grant(struct slice text, struct oidc_identity *who)
 	if (!slice_eq(grant_next_word(&text), SLICE("oidc"))) return false;
 	if (slice_to_i64(grant_next_word(&text), &who->expires_s) != OK) return false;
 	who->role = grant_next_word(&text);
+	(void)grant_next_word(&text);
 	ptrdiff_t colon = slice_find(text, ':');
 	if (colon < 0) return false;
 	who->provider = slice_first(text, (size_t)colon);
 	who->name = slice_from(text, (size_t)colon + 1);
 	return true;
+}
+
+uint64_t identity_selection(struct slice text)
+{
+	uint64_t hash = 0;
+	for (int i = 0; i < 3; i++) (void)grant_next_word(&text);
+	return slice_to_u64(grant_next_word(&text), &hash) == OK ? hash : 0;
 }
 
 bool auth_session_identity(const struct auth_session *s, struct oidc_identity *who)
@@ -43,8 +51,7 @@ bool auth_session_identity(const struct auth_session *s, struct oidc_identity *w
 
 bool auth_session_is_oidc(const struct auth_session *s)
 {
-	struct oidc_identity who;
-	return auth_session_identity(s, &who);
+	return s->how == AUTH_BY_JWT && s->policy->grant->is_of_provider;
 }
 
 static const struct auth_role *identity_role(const struct auth_policy *p, const struct oidc_identity *who)
@@ -70,7 +77,8 @@ struct auth_policy *identity_policy_new(struct auth *a, const struct oidc_identi
 	}
 	struct auth_policy *p = policy_new_granted(a);
 	struct buf text = { 0 };
-	buf_printf(&text, "oidc %lld %.*s ", (long long)who->expires_s, SLICE_FMT(who->role));
+	buf_printf(&text, "oidc %lld %.*s %llu ", (long long)who->expires_s, SLICE_FMT(who->role),
+		(unsigned long long)role->selection_hash);
 	size_t name_at = text.n;
 	buf_printf(&text, "%.*s:%.*s", SLICE_FMT(who->provider), SLICE_FMT(who->name));
 	struct slice copy = policy_copy(p, buf_slice(&text));
@@ -84,7 +92,9 @@ struct auth_policy *identity_policy_new(struct auth *a, const struct oidc_identi
 		.expires_s = who->expires_s,
 		.max_subscriptions = -1,
 		.max_payload = -1,
-		.scope_hash = role->selection_hash };
+		.scope_hash = role->selection_hash,
+		.is_of_provider = true };
+	grant_set_principal(p, who->role, false);
 	return p;
 }
 
@@ -94,24 +104,6 @@ const char *auth_session_of_identity(struct auth *a, const struct oidc_identity 
 	struct auth_policy *p = identity_policy_new(a, who, &refusal);
 	if (p) grant_session_make(a, p, copy);
 	return refusal.why;
-}
-
-/* Many pods share a name, so a shorter token must not replace a longer one. Another role always replaces the stored one,
- * because the request that follows is checked against it. */
-void identity_store_grant(const struct auth_session *s, const struct oidc_identity *who)
-{
-	struct auth_resolver *r = s->auth->resolver;
-	struct oidc_identity stored;
-	if (!identity_of_grant(r->find_grant(r, s->account->name, s->user->name), &stored) ||
-		!slice_eq(stored.role, who->role) || stored.expires_s < who->expires_s)
-		r->store_grant(r, s->account->name, s->user->name, s->policy->grant->text);
-}
-
-/* Stored work of the user goes on with the new token. */
-static void identity_extend_grant(const struct auth_session *s)
-{
-	struct auth_resolver *r = s->auth->resolver;
-	if (r && r->find_grant(r, s->account->name, s->user->name).n) auth_session_store_grant(s);
 }
 
 /* ---- logins ---- */
@@ -134,7 +126,7 @@ static enum auth_verdict identity_admit(struct auth *a, struct auth_login *l, co
 	if (v != AUTH_PASS) return v;
 	l->session->ends_s = who->expires_s;
 	trust_check_at(a, who->expires_s);
-	identity_extend_grant(l->session);
+	grant_extend(l->session);
 	return AUTH_PASS;
 }
 
@@ -172,7 +164,7 @@ bool oidc_session_renew(struct auth *a, struct auth_session *s, const struct aut
 	if (goes_on) {
 		s->error = WIRE_ERROR_NONE;
 		session_move(s, p, &p->grant->user);
-		identity_extend_grant(s);
+		grant_extend(s);
 	}
 	policy_unref(p);
 	return goes_on;

@@ -263,20 +263,31 @@ bool auth_user_is_management(struct account *a, struct slice user)
 	return is_management;
 }
 
-bool auth_user_may_create(struct account *a, struct slice user, const struct auth_consumer *c)
+/* Releases the session. */
+static bool session_may_create(struct auth_session *s, const struct auth_consumer *c)
 {
-	struct auth_session s;
 	struct buf b = { 0 }, denied = { 0 };
 	bool may = false;
-	if (!auth_session_of_user(&s, a, user)) return false;
 	for (enum consumer_form form = 0; form < FORM_COUNT && !may; form++) {
 		struct slice subject = consumer_subject(&b, c, form);
-		may = session_may_request(&s, subject) && !auth_denies_consumer(&s, subject, c, &denied) &&
-		      (!c->deliver_subject.n || !auth_is_confined(&s, subject) ||
-			      auth_may_deliver_to(&s, c->deliver_subject));
+		may = session_may_request(s, subject) && !auth_denies_consumer(s, subject, c, &denied) &&
+		      (!c->deliver_subject.n || !auth_is_confined(s, subject) ||
+			      auth_may_deliver_to(s, c->deliver_subject));
 	}
 	buf_deinit(&b);
 	buf_deinit(&denied);
-	auth_session_release(&s);
+	auth_session_release(s);
 	return may;
+}
+
+bool auth_user_may_create(struct account *a, struct slice user, const struct auth_consumer *c)
+{
+	struct auth_session s;
+	return auth_session_of_user(&s, a, user) && session_may_create(&s, c);
+}
+
+bool auth_owner_may_create(struct account *account, struct slice owner, const struct auth_consumer *c)
+{
+	struct auth_session s;
+	return auth_session_of_owner(&s, account, owner) && session_may_create(&s, c);
 }

@@ -3,6 +3,7 @@
  * conn's output. The checks here run for every copy of a message, so the common case is a few loads. */
 #include "client_internal.h"
 
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/auth_viewer.h"
 
@@ -291,7 +292,7 @@ static bool client_manages_users(struct sink *sink, struct sink_user *user)
 static struct sink_origin client_origin(struct sink *sink)
 {
 	const struct auth_session *session = &CONTAINER_OF(sink, struct client, sink)->session;
-	return (struct sink_origin) { auth_session_name(session), session, lineage_slice(&session->actor) };
+	return (struct sink_origin) { auth_session_principal(session), session, lineage_slice(&session->actor) };
 }
 
 /* A producer of a Memphis SDK does not register again after a reconnect, but names itself in each message. */

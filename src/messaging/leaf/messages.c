@@ -4,6 +4,7 @@
  * groups. A receiver may publish while it is served, so the collection is a stack. */
 #include "leaf_internal.h"
 
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/msg_trace.h"
 
@@ -241,7 +242,7 @@ static enum msg_audience leaf_audience(struct sink *sink, struct slice reply)
 static struct sink_origin leaf_origin(struct sink *sink)
 {
 	const struct auth_session *session = &CONTAINER_OF(sink, struct leaf, sink)->session;
-	return (struct sink_origin) { auth_session_name(session), session, lineage_slice(&session->actor) };
+	return (struct sink_origin) { auth_session_principal(session), session, lineage_slice(&session->actor) };
 }
 
 static struct sink_leaf leaf_identify(struct sink *sink, const struct sub *s)

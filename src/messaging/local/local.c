@@ -9,6 +9,7 @@
 
 #include "thebes/auth_receive.h"
 #include "thebes/auth_viewer.h"
+#include "thebes/local_owner.h"
 #include "thebes/stored_user.h"
 
 /* ---- copies of messages ---- */
@@ -84,7 +85,8 @@ static struct sink_origin local_origin(struct sink *sink)
 {
 	const struct local_client *c = CONTAINER_OF(sink, struct local_client, sink);
 	if (c->authority == LOCAL_SERVER) return (struct sink_origin) { 0 };
-	return (struct sink_origin) { auth_session_name(&c->session), &c->session, lineage_slice(&c->session.actor) };
+	return (struct sink_origin) { auth_session_principal(&c->session), &c->session,
+		lineage_slice(&c->session.actor) };
 }
 
 /* ---- publishing ---- */
@@ -201,6 +203,14 @@ bool local_open_as_user(struct local_client *c, struct local_clients *all, struc
 	return true;
 }
 
+bool local_open_as_owner(struct local_client *c, struct local_clients *all, struct account *account, struct slice owner)
+{
+	ASSERT(c->authority == LOCAL_CLOSED);
+	if (!auth_session_of_owner(&c->session, account, owner)) return false;
+	local_attach(c, all, account, LOCAL_USER);
+	return true;
+}
+
 void local_open_as_server(struct local_client *c, struct local_clients *all, struct account *account)
 {
 	local_attach(c, all, account, LOCAL_SERVER);
@@ -222,7 +232,7 @@ static bool local_renew(struct local_client *c)
 {
 	if (c->authority == LOCAL_SESSION) return auth_session_renew_copy(&c->session);
 	struct auth_session current;
-	if (!auth_session_of_user(&current, c->account, auth_session_name(&c->session))) return false;
+	if (!auth_session_of_user(&current, c->account, auth_session_principal(&c->session))) return false;
 	auth_session_release(&c->session);
 	c->session = current;
 	return true;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "catalogue_internal.h"
+#include "thebes/auth_principal.h"
 #include "thebes/js_json.h"
 #include "thebes/json.h"
 #include "thebes/wire.h"
@@ -79,7 +80,7 @@ void object_print(struct buf *b, const struct object *object)
 	json_put_u64(b, "revision", object->revision);
 	json_key(b, "changed");
 	js_json_time_print(b, object->changed_ns);
-	json_put_text(b, "changed_by", object->changed_by);
+	json_put_text(b, "changed_by", principal_name(object->changed_by));
 	json_put_raw(b, "fields", object->json);
 	json_begin_array(b, "secrets");
 	for (void *at = json_object_iter(secrets); at; at = json_object_iter_next(secrets, at)) {

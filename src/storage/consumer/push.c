@@ -9,6 +9,7 @@
  * when the window is full. Each answer doubles the window. Where the answers are the acks, a request is outstanding as long as a message is. */
 #include "consumer_internal.h"
 
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/backoff.h"
 #include "thebes/stream/schedules.h"
@@ -110,14 +111,19 @@ static void push_interest_changed(struct router_watch *w, bool interested)
 
 /* ---- the owner ---- */
 
-bool consumer_is_allowed_to(const struct consumer *c, struct slice user)
+static struct auth_consumer consumer_for_auth(const struct consumer *c)
 {
 	const struct consumer_config *config = &c->config;
-	const struct auth_consumer asked = { .stream = slice_of_str(stream_config(c->set->stream)->name),
+	return (struct auth_consumer) { .stream = slice_of_str(stream_config(c->set->stream)->name),
 		.name = consumer_name(c),
 		.filter = config->filter_count == 1 ? slice_of_str(config->filters[0]) : SLICE_NULL,
 		.deliver_subject = slice_of_str(config->deliver_subject),
 		.is_durable = config->durable != NULL };
+}
+
+bool consumer_is_allowed_to(const struct consumer *c, struct slice user)
+{
+	const struct auth_consumer asked = consumer_for_auth(c);
 	return user.n == 0 || auth_user_may_create(c->set->account, user, &asked);
 }
 
@@ -125,14 +131,17 @@ bool consumer_is_allowed_to(const struct consumer *c, struct slice user)
 void consumer_push_check_owner(struct consumer *c)
 {
 	struct push *p = c->push;
-	if (!p || p->is_suspended != consumer_is_allowed_to(c, slice_of_str(c->config.owner))) return;
+	if (!p) return;
+	const struct auth_consumer asked = consumer_for_auth(c);
+	const struct slice owner = slice_of_str(c->config.owner);
+	if (p->is_suspended != (owner.n == 0 || auth_owner_may_create(c->set->account, owner, &asked))) return;
 	p->is_suspended = !p->is_suspended;
 	diag_line(c->set->diag, p->is_suspended ? DIAG_WARN : DIAG_INFO,
 		p->is_suspended
-			? "push consumer %s of stream %s is suspended, because user \"%s\" has lost the right to "
+			? "push consumer %s of stream %s is suspended, because user \"%.*s\" has lost the right to "
 			  "it: remove it, or create it again as another user"
-			: "push consumer %s of stream %s delivers again, because user \"%s\" has the right to it",
-		c->config.name, stream_config(c->set->stream)->name, c->config.owner);
+			: "push consumer %s of stream %s delivers again, because user \"%.*s\" has the right to it",
+		c->config.name, stream_config(c->set->stream)->name, SLICE_FMT(principal_name(owner)));
 	consumer_push_update(c);
 	push_interest_changed(&p->watch, consumer_push_is_bound(c));
 }

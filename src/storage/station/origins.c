@@ -4,6 +4,7 @@
 #include "origin_request.h"
 #include "publishing_internal.h"
 #include "schema_internal.h"
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/stream/sources.h"
 
@@ -224,7 +225,7 @@ static const struct stream_source *copy_find_confined_source(
 	struct auth_session owner;
 	struct buf pattern = { 0 };
 	if (!source || !source->owner) return NULL;
-	if (!auth_session_of_user(&owner, s->account, slice_of_str(source->owner))) return source;
+	if (!auth_session_of_owner(&owner, s->account, slice_of_str(source->owner))) return source;
 	subject_transform_pattern(republish, &pattern);
 	bool may_publish = auth_audience(&owner, buf_slice(&pattern), io_now_ns(s->stations->io)) == MSG_FOR_ALL;
 	buf_deinit(&pattern);

@@ -45,6 +45,16 @@ class User:
         return self
 
 
+def run_briefly(server, provider, name, *words):
+    """Runs a command with a token that expires soon after it, and returns its warnings."""
+    for seconds in 4, 8, 16:
+        code, _, err = User(server, token=provider.token(name, seconds=seconds)).run(*words)
+        if code == 0:
+            break
+    assert code == 0, err
+    return err
+
+
 @pytest.fixture
 def server(make_server):
     return make_server(*WEB, config=USERS, jetstream=True)
@@ -124,8 +134,7 @@ async def test_the_user_stays_through_changes_files_and_a_restore(server, make_s
 
 @pytest.mark.bulk
 def test_work_outlasts_a_token_on_three_nodes(make_server, provider):
-    roles = "".join(role(name, "account: shop, management: true") for name in ("ops", "brief"))
-    nodes = Nodes(make_server, config=USERS + provider.config(roles)).start()
+    nodes = Nodes(make_server, config=USERS + provider.config(role("ops", "account: shop, management: true"))).start()
     admin = User(nodes[0], "admin").prepare("--replicas", 3)
     for i, node in enumerate(nodes.nodes):
         ann, flow = User(node, token=provider.token()), ("flow", "add", f"f{i}", *FLOW[3:], "--run-as", "etl")
@@ -133,15 +142,13 @@ def test_work_outlasts_a_token_on_three_nodes(make_server, provider):
         for words in flow, ("alert", "add", f"a{i}", *ALERT[3:], "--run-as", "etl"):
             assert ann.run(*words)[::2] == (0, "")
     for words in FLOW, ALERT:
-        code, _, err = ann.run(*words)
-        assert code == 0 and "stops at" in err and "--run-as" in err, err
+        err = run_briefly(nodes[1], provider, "tim", *words)
+        assert "stops at" in err and "--run-as" in err, err
     until(lambda: any("corp:ann" in line and "run_as etl" in line for line in admin("audit").splitlines()), "the entry")
 
     def ask(*words):
         return admin.run(*words)[1]
 
-    # The token of another role replaces the longer one.
-    until(lambda: User(nodes[1], token=provider.token(groups=["brief"], seconds=3)).run("flow", "ls")[0] == 0, "a login")
     until(lambda: "has ended" in ask("flow", "info", "f") and "has ended" in ask("alert", "ls"), "the expiry", pause=0.3)
     assert ask("alert", "ls").count("trouble") == 1
     admin("produce", "in", input="1\n2\n")
@@ -161,11 +168,9 @@ def test_work_outlasts_a_token_on_three_nodes(make_server, provider):
 @pytest.mark.bulk
 def test_a_mirror_of_a_restricted_token_waits_for_the_next_login(make_server, provider):
     rights = 'account: shop, permissions: { read_stations: "*", write_stations: copy }'
-    server = make_server(config=USERS + provider.config(role("ops", rights) + role("brief", rights)), jetstream=True)
+    server = make_server(config=USERS + provider.config(role("ops", rights)), jetstream=True)
     admin, ann = User(server, "admin").prepare(), User(server, token=provider.token())
-    code, _, err = ann.run("station", "add", "copy", "--mirror", "in")
-    assert code == 0 and "--take-over" in err, err
-    until(lambda: User(server, token=provider.token(groups=["brief"], seconds=2)).run("flow", "ls")[0] == 0, "a login")
+    assert "--take-over" in run_briefly(server, provider, "ann", "station", "add", "copy", "--mirror", "in")
     until(lambda: "not copying" in admin("station", "info", "copy"), "the expiry", pause=0.3)
     admin("produce", "in", "late")
     assert ann("consume", "copy", "--group", "g", "--count", 1, "--follow") == "late\n"

@@ -6,6 +6,7 @@ import pytest
 
 from cli_run import good, lines, thebes
 from harness import eventually, until
+from identity_provider import Provider, role
 from replicas import request
 from stan_wire import CLUSTER, Client, encode, refusal
 from web_client import Web
@@ -104,6 +105,18 @@ async def test_right_to_subscribe_to_a_subject_does_not_let_the_server_send_ther
     assert await (await watcher.subscribe("news")).take(2) == [1, 2]
     await admin.nc.publish("service", b"first")
     assert (await service.next_msg(timeout=30)).data == b"first"
+
+
+@pytest.mark.bulk
+async def test_a_token_with_another_role_cannot_act_for_a_client(streaming, connect, tmp_path):
+    with Provider(tmp_path) as provider:
+        server = streaming(config=provider.config(role("ops") + role("readers", 'permissions { read_stations: "orders*" }')))
+        wide, narrow = [await connect(server, token=provider.token(groups=[group])) for group in ("ops", "readers")]
+        owner, reader = await Client(wide, "owner").connect(), await Client(narrow, "reader").connect()
+        await owner.fill("orders", 1)
+        assert await (await reader.subscribe("orders")).take(1) == [1]
+        assert await refusal(Client(narrow, "owner").close()) == "stan: unknown clientID"
+        await owner.close()
 
 
 async def test_another_user_cannot_act_for_a_client(streaming, join):

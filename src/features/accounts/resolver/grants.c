@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores the grants of users whose names appear in work: as the owner of a consumer, or as the last one to change an
+/* Stores the grants of users whose principals appear in work: as the owner of a consumer, or as the last one to change an
  * object. A grant goes to all nodes before the request that names its user, and counts there at once. The catalogue's
  * leader stores it, and deletes it when it has expired.
  *
@@ -9,20 +9,22 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "thebes/auth_principal.h"
+#include "thebes/log.h"
 #include "thebes/report_gather.h"
 
 #define GRANT_SUBJECT SLICE("grant")
 #define SWEEP_NS SECONDS(600)
 enum { SWEEP_DELETIONS_MAX = RESOLVER_CHANGES_MAX / 2 };
 
-/* A callout may give any name. A collision gives no rights, because the grant has the name too. */
-static void grant_object_name(struct buf *to, struct slice user)
+/* A callout may give any name. A collision gives no rights of another user, because the grant has the name too. */
+static void grant_object_name(struct buf *to, struct slice key)
 {
-	if (nkey_is_public(user, NKEY_USER))
-		buf_append_slice(to, user);
+	if (nkey_is_public(key, NKEY_USER))
+		buf_append_slice(to, key);
 	else
-		buf_printf(to, "%016llx%016llx", (unsigned long long)hash_bytes(user.p, user.n, 1),
-			(unsigned long long)hash_bytes(user.p, user.n, 2));
+		buf_printf(to, "%016llx%016llx", (unsigned long long)hash_bytes(key.p, key.n, 1),
+			(unsigned long long)hash_bytes(key.p, key.n, 2));
 }
 
 static struct slice grant_of_json(struct resolver *r, struct slice json)
@@ -32,11 +34,11 @@ static struct slice grant_of_json(struct resolver *r, struct slice json)
 										     : SLICE_NULL;
 }
 
-static struct slice grants_find(struct auth_resolver *public, struct slice account, struct slice user)
+static struct slice grants_find(struct auth_resolver *public, struct slice account, struct slice key)
 {
 	struct resolver *r = CONTAINER_OF(public, struct resolver, public);
 	struct buf name = { 0 };
-	grant_object_name(&name, user);
+	grant_object_name(&name, key);
 	const struct resolver_change *waiting = changes_find(r, account, buf_slice(&name));
 	const struct object *stored =
 		r->parts.catalogue ? object_find(r->parts.catalogue, SLICE(GRANT_KIND), account, buf_slice(&name))
@@ -45,12 +47,12 @@ static struct slice grants_find(struct auth_resolver *public, struct slice accou
 	return grant_of_json(r, waiting ? waiting->change.json : stored ? stored->json : SLICE_NULL);
 }
 
-static void grants_store(struct auth_resolver *public, struct slice account, struct slice user, struct slice grant)
+static void grants_store(struct auth_resolver *public, struct slice account, struct slice key, struct slice grant)
 {
 	struct resolver *r = CONTAINER_OF(public, struct resolver, public);
 	struct buf b = { 0 };
 	buf_printf(&b, "%.*s ", SLICE_FMT(account));
-	grant_object_name(&b, user);
+	grant_object_name(&b, key);
 	buf_append_str(&b, " {\"grant\":\"");
 	base64url_encode(&b, grant);
 	buf_append_str(&b, "\"}");
@@ -115,6 +117,16 @@ static int grants_newest_first(const void *a, const void *b)
 	return order ? order : (x->revision < y->revision) - (x->revision > y->revision);
 }
 
+static bool grant_is_obsolete(struct resolver *r, const struct object *o, int64_t now_s)
+{
+	struct buf grant = { 0 }; /* a copy, because auth looks up another grant */
+	buf_append_slice(&grant, grant_of_json(r, o->json));
+	bool is_obsolete =
+		auth_grant_is_over(buf_slice(&grant), now_s) && !auth_grant_limits_work(r->auth, buf_slice(&grant));
+	buf_deinit(&grant);
+	return is_obsolete;
+}
+
 /* A revoked grant stays, because a revocation can be undone. Only a random part of a large table is read each time. */
 static void grants_sweep(struct io_timer *t)
 {
@@ -130,9 +142,7 @@ static void grants_sweep(struct io_timer *t)
 	for (size_t i = 0; i < count && deleted_count < SWEEP_DELETIONS_MAX; i++) {
 		const struct object *o = all[i];
 		rank = i > 0 && slice_eq(o->account, all[i - 1]->account) ? rank + 1 : 0;
-		if (rank < ACCOUNT_GRANTS_MAX &&
-			(i % step != phase || !auth_grant_is_over(grant_of_json(r, o->json), now_s)))
-			continue;
+		if (rank < ACCOUNT_GRANTS_MAX && (i % step != phase || !grant_is_obsolete(r, o, now_s))) continue;
 		const struct object_change change = { .kind = SLICE(GRANT_KIND),
 			.account = o->account,
 			.name = o->name,
@@ -145,12 +155,19 @@ static void grants_sweep(struct io_timer *t)
 
 /* ---- life ---- */
 
+void grants_check_format_level(struct resolver *r)
+{
+	r->public.stores_principals =
+		r->parts.log && log_identity(r->parts.log)->format_level >= PRINCIPALS_FORMAT_LEVEL;
+}
+
 void grants_open(struct resolver *r)
 {
 	static const struct sink_ops ops = { .deliver = grants_deliver };
 	struct account *nodes = auth_account_get(r->auth, GATHER_ACCOUNT);
 	r->public.find_grant = grants_find;
 	r->public.store_grant = grants_store;
+	grants_check_format_level(r);
 	local_open_as_server(&r->grants.nodes, r->parts.locals, nodes);
 	r->grants.sink.ops = &ops;
 	r->grants.sub.sink = &r->grants.sink;

@@ -100,6 +100,7 @@ void changes_free(struct resolver *r);
 
 void requests_open(struct resolver *r);
 void grants_open(struct resolver *r);
+void grants_check_format_level(struct resolver *r);
 void grants_close(struct resolver *r);
 void connections_open(struct resolver *r);
 void connections_close(struct resolver *r);

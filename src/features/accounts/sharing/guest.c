@@ -5,6 +5,7 @@
 #include "sharing_internal.h"
 
 #include "thebes/auth_delegation.h"
+#include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/client.h"
 #include "thebes/sharing_guest.h"
@@ -120,7 +121,7 @@ static void details_put(const struct sharing *s, struct sink *sink, struct buf *
 {
 	const struct client *c = client_of_sink(sink);
 	const struct conf *conf = s->parts.conf;
-	put_unless_empty(to, "user", sink_origin(sink).user);
+	put_unless_empty(to, "user", principal_name(sink_origin(sink).user));
 	json_put_str(to, "server", s->parts.server_name);
 	if (conf->cluster.listen.is_on) json_put_str(to, "cluster", conf->cluster.name);
 	if (!c) return;

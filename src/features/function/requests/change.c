@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "thebes/api_cluster.h"
+#include "thebes/auth_principal.h"
 #include "thebes/base/command_words.h"
 #include "thebes/report_gather.h"
 #include "thebes/api_handlers.h"
@@ -175,7 +176,7 @@ static void add_store_version(struct function_change *c, uint64_t version)
 	(void)json_array_append_new(json_object_get(c->fields, "versions"),
 		json_pack("{s:I,s:s,s:I,s:o,s:o*}", "version", (json_int_t)version, "language", language, "bytes",
 			(json_int_t)c->code->source.n, "added", reply_time_new(io_wall_ns(r->api->io)), "added_by",
-			r->sender.n ? json_string(buf_str(&r->sender)) : NULL));
+			r->sender.n ? json_text_new(principal_name(buf_slice(&r->sender))) : NULL));
 	json_t *source = json_pack(
 		"{s:s,s:s%}", "language", language, "source", (const char *)c->code->source.p, c->code->source.n);
 	function_source_name_print(&name, change_name(c), version);

@@ -4,6 +4,7 @@
 #include "series.h"
 #include "thebes/api_handlers.h"
 #include "thebes/api_reports.h"
+#include "thebes/auth_principal.h"
 #include "thebes/base/values.h"
 #include "thebes/conf.h"
 #include "thebes/json.h"
@@ -181,7 +182,8 @@ static bool series_parse(struct api_request *r, json_t *question)
 			     : texts[GROUP].n ? HISTORY_GROUP
 					      : HISTORY_STREAM));
 	reply_set(question, "account", json_text_new(r->account->name));
-	if (auth_session_name(r->session).n) reply_set(question, "user", json_text_new(auth_session_name(r->session)));
+	if (auth_session_name(r->session).n)
+		reply_set(question, "user", json_text_new(auth_session_principal(r->session)));
 	const char *problem = series_choose_steps(question, r->api, texts[SINCE], texts[UNTIL]);
 	if (subject_count > 1) problem = "give only one of station, stream, flow and node";
 	if (texts[GROUP].n && !texts[STATION].n && !texts[STREAM].n) problem = "a group needs its station or stream";

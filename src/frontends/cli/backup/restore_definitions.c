@@ -114,8 +114,8 @@ static bool object_send(struct transfer *t, json_t *object, json_t *fields, json
 /* A server before 0.3 refuses the request for its owner. */
 static bool object_create(struct transfer *t, json_t *object, json_t *fields, json_t *sealed_secrets)
 {
-	const char *owner = reply_text(object, "changed_by");
-	if (object_send(t, object, fields, sealed_secrets, owner)) return true;
+	const char *owner = reply_text(object, "changed_by"), *principal = reply_text(object, "principal");
+	if (object_send(t, object, fields, sealed_secrets, *principal ? principal : owner)) return true;
 	if (!*owner || !transfer_has_failed_with(t, JS_OBJECT_INVALID) ||
 		!strstr(t->failure.text, "only fields and an optional expected_revision") ||
 		!object_send(t, object, fields, sealed_secrets, ""))

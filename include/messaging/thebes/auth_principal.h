@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* auth_principal — names a user together with the rights of one login (docs/internals/OIDC.md). Part of the auth module.
+ * Loop thread only.
+ *
+ * Tokens and JWTs with one name can have different rights. So requests between nodes and stored work have a principal in
+ * the place of the name: the name, PRINCIPAL_SEPARATOR and a tag. The tag is the role of a provider's token, or a digest of
+ * the permissions in a JWT. For all other users the principal is the name. auth_session_of_user takes a principal. */
+#ifndef THEBES_AUTH_PRINCIPAL_H
+#define THEBES_AUTH_PRINCIPAL_H
+
+#include "thebes/auth_requests.h"
+
+enum {
+	PRINCIPAL_SEPARATOR = 0x1f, /* no name of a token or JWT has it */
+	PRINCIPAL_BYTES_MAX = 512,
+	PRINCIPALS_FORMAT_LEVEL = 6, /* for JWTs, whose users older nodes look up by name */
+};
+
+/* Returns the name for people to read. */
+static inline struct slice principal_name(struct slice principal)
+{
+	ptrdiff_t end = slice_find(principal, PRINCIPAL_SEPARATOR);
+	return end < 0 ? principal : slice_first(principal, (size_t)end);
+}
+
+static inline struct slice principal_tag(struct slice principal)
+{
+	size_t name_bytes = principal_name(principal).n;
+	return name_bytes == principal.n ? SLICE_NULL : principal_name(slice_from(principal, name_bytes + 1));
+}
+
+/* An owner without a tag was stored below PRINCIPALS_FORMAT_LEVEL, or has only one set of rights. */
+static inline bool principal_is_owner(struct slice principal, struct slice owner)
+{
+	return slice_eq(principal_name(principal), principal_name(owner)) &&
+	       (principal_tag(owner).n == 0 || slice_eq(principal_tag(principal), principal_tag(owner)));
+}
+
+/* Valid while the session is open; empty without a user. */
+struct slice auth_session_principal(const struct auth_session *s);
+/* Returns true if the name alone does not identify the rights of a login. */
+bool auth_needs_principal(const struct account *account, struct slice name);
+
+/* These are auth_session_of_user and auth_user_may_create for the owner of stored work. An owner also loses rights that
+ * an open connection keeps: by a later login with a narrower JWT, and by new conditions of its role. */
+must_check bool auth_session_of_owner(struct auth_session *s, struct account *account, struct slice owner);
+bool auth_owner_may_create(struct account *account, struct slice owner, const struct auth_consumer *c);
+
+/* Returns true for a JWT's grant that has expired, but still limits the work of a user who has a later one. */
+bool auth_grant_limits_work(struct auth *a, struct slice grant);
+
+#endif

@@ -30,9 +30,12 @@ must_check const char *backup_file_decode(
 bool backup_file_name_is_valid(struct slice name);
 
 void backup_manifest_encode(struct buf *to, const json_t *manifest, struct backup_key *key);
+#define BACKUP_LACKS_KEY "it is encrypted: give its key with --key-file"
+#define BACKUP_NEEDS_NO_KEY "it is not encrypted, but --key-file is given"
 struct backup_problem {
 	const char *text; /* static */
 	bool is_of_key;   /* the file is intact, and the key is missing, wrong or not needed */
+	bool is_damage;   /* no version can read the file, with any key */
 };
 /* Both return a value that the caller owns, or NULL with *problem set. */
 json_t *backup_manifest_decode(

@@ -12,6 +12,7 @@
 #include "thebes/auth_accounts.h"
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
+#include "thebes/catalogue_users.h"
 #include "thebes/conf.h"
 #include "thebes/connector.h"
 #include "thebes/flow.h"
@@ -110,6 +111,17 @@ static size_t objects_drop_denied(const struct api_request *r, const struct obje
 	return kept;
 }
 
+static void objects_print_for_backup(struct buf *b, const struct api_request *r)
+{
+	const struct conf *conf = r->api->conf;
+	size_t user_count = 0;
+	json_put_text(b, "account", r->account->name);
+	if (conf && conf->jetstream.key.text) json_put_bool(b, "store_encrypted", true);
+	/* With a no_auth_user, INFO looks like that of a server without logins, whose backup needs no users. */
+	if (conf && conf->no_auth_user) mem_free(catalogue_users(r->api->catalogue, r->account->name, &user_count));
+	if (user_count) json_put_bool(b, "has_users", true);
+}
+
 void api_object_list(struct api_request *r)
 {
 	uint64_t offset = 0;
@@ -128,9 +140,7 @@ void api_object_list(struct api_request *r)
 	json_put_u64(&b, "total", count);
 	json_put_u64(&b, "offset", (size_t)offset);
 	json_put_i64(&b, "limit", OBJECTS_PAGE_MAX);
-	if (is_for_backup) json_put_text(&b, "account", r->account->name);
-	if (is_for_backup && r->api->conf && r->api->conf->jetstream.key.text)
-		json_put_bool(&b, "store_encrypted", true);
+	if (is_for_backup) objects_print_for_backup(&b, r);
 	json_begin_array(&b, "objects");
 	for (size_t i = offset; i < count && i - offset < OBJECTS_PAGE_MAX && b.n < OBJECTS_PAGE_BYTES; i++) {
 		json_begin_object(&b, NULL);

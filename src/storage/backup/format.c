@@ -156,36 +156,37 @@ void backup_manifest_encode(struct buf *to, const json_t *manifest, struct backu
 	free(text);
 }
 
-static const char *manifest_take_head(struct slice *file, bool *is_encrypted)
+static struct backup_problem manifest_take_head(struct slice *file, bool *is_encrypted)
 {
+	const struct backup_problem foreign = { "it is no manifest of a backup", .is_damage = true };
 	ptrdiff_t end = slice_find(*file, '\n');
 	uint64_t version;
-	if (end < 0 || !slice_has_prefix(*file, SLICE(MANIFEST_MAGIC))) return "it is no manifest of a backup";
+	if (end < 0 || !slice_has_prefix(*file, SLICE(MANIFEST_MAGIC))) return foreign;
 	struct slice head = slice_from(slice_first(*file, (size_t)end), strlen(MANIFEST_MAGIC));
 	ptrdiff_t blank = slice_find(head, ' ');
-	if (blank < 0 || slice_to_u64(slice_first(head, (size_t)blank), &version) != OK)
-		return "it is no manifest of a backup";
+	if (blank < 0 || slice_to_u64(slice_first(head, (size_t)blank), &version) != OK) return foreign;
 	*is_encrypted = version == BACKUP_FORMAT_VERSION_ENCRYPTED;
-	if (version != BACKUP_FORMAT_VERSION && !*is_encrypted) return "it has the format of another version of Thebes";
+	if (version != BACKUP_FORMAT_VERSION && !*is_encrypted)
+		return (struct backup_problem) { .text = "it has the format of another version of Thebes" };
 	*file = slice_from(*file, (size_t)end + 1);
-	return digest_is(*file, slice_from(head, (size_t)blank + 1)) ? NULL : "its checksum is wrong";
+	if (digest_is(*file, slice_from(head, (size_t)blank + 1))) return (struct backup_problem) { 0 };
+	return (struct backup_problem) { "its checksum is wrong", .is_damage = true };
 }
 
 /* Appends the JSON. A key refuses a plain manifest, which anybody could have written. */
 static struct backup_problem manifest_open(struct slice file, uint64_t number, struct backup_key *key, struct buf *json)
 {
 	bool is_encrypted = false;
-	const char *damage = manifest_take_head(&file, &is_encrypted);
-	if (damage) return (struct backup_problem) { damage, false };
-	if (is_encrypted && !key)
-		return (struct backup_problem) { "it is encrypted: give its key with --key-file", true };
-	if (!is_encrypted && key)
-		return (struct backup_problem) { "it is not encrypted, but --key-file is given", true };
+	const struct backup_problem of_head = manifest_take_head(&file, &is_encrypted);
+	if (of_head.text) return of_head;
+	if (is_encrypted && !key) return (struct backup_problem) { BACKUP_LACKS_KEY, .is_of_key = true };
+	if (!is_encrypted && key) return (struct backup_problem) { BACKUP_NEEDS_NO_KEY, .is_of_key = true };
 	if (!key) buf_append_slice(json, file);
 	enum err e = key ? backup_key_open(key, number, file, json) : OK;
 	if (e == ERR_INVALID)
-		return (struct backup_problem) { "the key is wrong: it was encrypted with another one", true };
-	return (struct backup_problem) { e == OK ? NULL : "it was changed or renamed after it was encrypted", false };
+		return (struct backup_problem) { "the key is wrong: it was encrypted with another one",
+			.is_of_key = true };
+	return (struct backup_problem) { .text = e == OK ? NULL : "it was changed or renamed after it was encrypted" };
 }
 
 json_t *backup_manifest_decode(

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Backups with --key-file. With THEBES_OLDER_BIN, a released binary must refuse them."""
+"""Backups with --key-file. With THEBES_PREVIOUS_BIN, the previous release must leave them alone."""
 import hashlib
 import os
+import re
 import shutil
 import subprocess
 
@@ -46,6 +47,7 @@ def test_no_file_has_the_text_and_only_the_key_restores(start, tmp_path, key):
     assert second["encrypted"] and second["removed_backups"] == 1 and second["written_bytes"] < second["bytes"] / 4
     assert "the store is encrypted, but this backup is not" in old.run("backup", tmp_path / "plain")[2]
     saved = files(place)
+    assert not any(re.fullmatch(r"\d{8}|[0-9a-f]{64}", path.name) for path in saved), "version 0.2 removes files with such names"
     for text in (lines[0][60:100], lines[-1][60:100], STATION, "h3yq8ncu5t"):
         assert text.encode() in b"".join(files(tmp_path / "plain").values()) and text.encode() not in b"".join(saved.values())
 
@@ -80,7 +82,7 @@ def test_a_cut_swapped_or_changed_file_is_noticed(start, tmp_path, key):
     admin, place = start(), tmp_path / "backup"
     save(admin, place, *key)
     admin("backup", tmp_path / "plain")
-    data, manifest = files(place / "data"), place / "backups/00000001"
+    data, manifest = files(place / "data"), place / "backups/00000001.encrypted"
 
     def refused(path, content, reason):
         intact = path.read_bytes()
@@ -100,10 +102,10 @@ def test_a_cut_swapped_or_changed_file_is_noticed(start, tmp_path, key):
         refused(manifest, b"thebes-backup 2 %s\n%s" % (hashlib.sha256(wrong).hexdigest().encode(), wrong), "was changed")
     refused(manifest, (tmp_path / "plain/backups/00000001").read_bytes(), "is not encrypted")
     bad(admin.run("backup", tmp_path / "plain", *key), 1, "new location")
-    shutil.copy(manifest, place / "backups/00000002")
+    shutil.copy(manifest, place / "backups/00000002.encrypted")
     bad(thebes("backups", "verify", place, *key), 1, "renamed")
 
-    (place / "backups/00000002").write_text("damaged")
+    (place / "backups/00000002.encrypted").write_text("damaged")
     code, _, err = admin.run("backup", place, "--keep", 1)
     assert code == 1 and "is encrypted" in err and files(place / "data") == data
     assert admin.json("backup", place, *key, "--keep", 1)["removed_backups"] == 2
@@ -111,10 +113,24 @@ def test_a_cut_swapped_or_changed_file_is_noticed(start, tmp_path, key):
 
 
 @pytest.mark.bulk
-@pytest.mark.skipif("THEBES_OLDER_BIN" not in os.environ, reason="needs THEBES_OLDER_BIN")
-def test_a_released_binary_refuses_it(start, tmp_path, key):
-    admin = start()
-    save(admin, tmp_path / "backup", *key)
-    argv = [os.environ["THEBES_OLDER_BIN"], "restore", tmp_path / "backup", "--server", admin.server.url(*admin.login)]
-    done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
-    assert done.returncode == 1 and "another version" in done.stderr
+@pytest.mark.parametrize("writer", ["copy", "previous release"])
+def test_plain_backups_beside_encrypted_ones_harm_neither(start, tmp_path, key, writer):
+    if writer != "copy" and "THEBES_PREVIOUS_BIN" not in os.environ:
+        pytest.skip("needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")
+    admin, place = start(), tmp_path / "backup"
+    save(admin, place, *key)
+    encrypted = files(place)
+    if writer == "copy":
+        admin("backup", tmp_path / "plain")
+        shutil.copytree(tmp_path / "plain", place, dirs_exist_ok=True)
+    else:
+        argv = [os.environ["THEBES_PREVIOUS_BIN"], "backup", place, "--keep", "1", "--server", admin.server.url(*admin.login)]
+        subprocess.run(argv, timeout=60, check=True)
+    assert encrypted.items() < files(place).items()
+    plain = files(place).items() - encrypted.items()
+    bad(admin.run("backup", place, "--keep", 1), 1, "is encrypted")
+    code, out, err = admin.run("backup", place, *key, "--keep", 1, "--quick")
+    assert code == 0 and "removed 1 earlier backup" in out and "also has plain backups" in err and plain < files(place).items()
+    good(thebes("backups", "verify", place, *key))
+    code, _, err = thebes("backups", "verify", place)
+    assert code == 0 and "also has encrypted backups" in err

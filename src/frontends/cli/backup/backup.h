@@ -15,7 +15,7 @@ struct location {
 	int fd;                         /* of the directory, which is locked; -1: none */
 	struct location_bucket *bucket; /* owned; NULL: a directory */
 	struct backup_key *key;         /* owned; NULL: its backups are not encrypted */
-	bool has_other_key;             /* that is why the last manifest_load has failed */
+	struct backup_problem problem;  /* of the last manifest_load; zeroed if the file could not be read */
 	/* Called before each file, and each second while a request to a bucket lasts, so that the broker does not give up.
 	 * May be NULL. */
 	void (*on_wait)(void *arg);
@@ -66,11 +66,15 @@ struct size_text size_text_of(uint64_t bytes);
 #define MANIFEST_FOLDER "backups"
 #define DATA_FOLDER "data"
 
-json_t *manifest_numbers(struct location *l); /* returns an array, in rising order */
+/* Returns the numbers of the encrypted backups if the location has a key, else those of the plain ones: an array, in rising
+ * order. Fails if the location has only the other kind, or if a plain backup would be written beside encrypted ones. */
+json_t *manifest_numbers(struct location *l, bool writes);
 json_t *manifest_load(struct location *l, uint64_t number);
 json_t *manifest_choose(struct location *l, const struct options *o); /* that of --number, else the newest */
 must_check bool manifest_store(struct location *l, json_t *manifest); /* and reads it back */
 json_t *manifest_summary(json_t *manifest);
+json_t *manifest_streams_by_name(json_t *manifest /* may be NULL */);
+json_t *data_list(struct location *l); /* like location_list, with the names that manifests use */
 json_t *data_store(struct location *l, struct slice content); /* returns the description of the file */
 bool data_load(void *location, const json_t *file, struct buf *content);
 json_t *definitions_load(struct location *l, json_t *manifest);
@@ -78,7 +82,7 @@ void walk_explain(struct location *l, const struct backup_walk *w, enum err e);
 /* Reads all files of a stream, and finds each of its messages. */
 must_check bool saved_stream_verify(struct location *l, json_t *stream, struct progress *p);
 /* Removes the backups that --keep does not keep, and the files that no other one needs. */
-must_check bool backups_prune(struct location *l, const struct options *o, uint64_t *removed_count);
+must_check bool backups_prune(struct location *l, json_t *newest /* manifest */, uint64_t *removed_count);
 
 /* ---- a backup or a restore in progress ---- */
 
@@ -92,6 +96,7 @@ struct transfer {
 	json_t *controls; /* owned, may be NULL: its keys are the subjects of the holds and snapshots to keep alive */
 	uint64_t kept_alive_ns;
 	bool is_store_encrypted; /* on a node that has answered */
+	bool has_users;          /* stored ones, although the server requires no login */
 };
 /* Opens t->location, and keeps the connection alive while that waits. */
 must_check bool transfer_open(struct transfer *t, bool writes);

@@ -17,7 +17,7 @@ static void summary_show(json_t *summary)
 int cli_backups_ls(struct nats_conn *conn, const struct options *o)
 {
 	struct location l;
-	json_t *numbers = location_open(&l, o, false) ? manifest_numbers(&l) : NULL;
+	json_t *numbers = location_open(&l, o, false) ? manifest_numbers(&l, false) : NULL;
 	int code = numbers ? EXIT_DONE : cli_fail(o, "%s", buf_str(&l.why));
 	(void)conn;
 	if (numbers && !o->json)

@@ -5,16 +5,35 @@
 #include <stdlib.h>
 
 enum { NUMBER_DIGITS = 8 };
+/* Version 0.2 ignores names with this end. It would take the files for damaged ones, and remove them. */
+#define ENCRYPTED_SUFFIX ".encrypted"
 
-struct manifest_name {
-	char text[24];
+struct file_name {
+	char text[BACKUP_NAME_BYTES + sizeof ENCRYPTED_SUFFIX];
 };
 
-static struct manifest_name manifest_name_of(uint64_t number)
+static struct file_name manifest_name_of(uint64_t number, bool is_encrypted)
 {
-	struct manifest_name name;
-	(void)snprintf(name.text, sizeof name.text, "%0*llu", NUMBER_DIGITS, (unsigned long long)number);
+	struct file_name name;
+	(void)snprintf(name.text, sizeof name.text, "%0*llu%s", NUMBER_DIGITS, (unsigned long long)number,
+		is_encrypted ? ENCRYPTED_SUFFIX : "");
 	return name;
+}
+
+static struct file_name data_name_of(const struct location *l, const char *digest)
+{
+	struct file_name name;
+	(void)snprintf(
+		name.text, sizeof name.text, "%.*s%s", BACKUP_NAME_BYTES, digest, l->key ? ENCRYPTED_SUFFIX : "");
+	return name;
+}
+
+/* Returns the name without the suffix of this kind of backup; empty if it lacks the suffix. */
+static struct slice file_name_stem(const char *text, bool is_encrypted)
+{
+	const struct slice name = slice_of_str(text), suffix = is_encrypted ? SLICE(ENCRYPTED_SUFFIX) : SLICE("");
+	bool has_suffix = name.n > suffix.n && slice_eq(slice_from(name, name.n - suffix.n), suffix);
+	return slice_first(name, has_suffix ? name.n - suffix.n : 0);
 }
 
 static int numbers_compare(const void *a, const void *b)
@@ -23,13 +42,11 @@ static int numbers_compare(const void *a, const void *b)
 	return x < y ? -1 : x > y;
 }
 
-json_t *manifest_numbers(struct location *l)
+static json_t *numbers_of_files(json_t *files, bool is_encrypted)
 {
-	json_t *files = location_list(l, MANIFEST_FOLDER);
 	struct buf found = { 0 };
-	if (!files) return NULL;
 	for (void *at = json_object_iter(files); at; at = json_object_iter_next(files, at)) {
-		struct slice name = slice_of_str(json_object_iter_key(at));
+		struct slice name = file_name_stem(json_object_iter_key(at), is_encrypted);
 		uint64_t number;
 		if (name.n == NUMBER_DIGITS && slice_to_u64(name, &number) == OK && number)
 			buf_append_le64(&found, number);
@@ -39,18 +56,52 @@ json_t *manifest_numbers(struct location *l)
 	for (size_t at = 0; at < found.n; at += sizeof(uint64_t))
 		(void)json_array_append_new(numbers, json_integer((json_int_t)le64_get(found.p + at)));
 	buf_deinit(&found);
+	return numbers;
+}
+
+static uint64_t numbers_last(json_t *numbers) /* 0: none */
+{
+	return (uint64_t)json_integer_value(json_array_get(numbers, json_array_size(numbers) - 1));
+}
+
+/* Like manifest_numbers, without regard to the other kind. */
+static json_t *manifest_numbers_own(struct location *l)
+{
+	json_t *files = location_list(l, MANIFEST_FOLDER), *numbers = files ? numbers_of_files(files, l->key) : NULL;
 	json_decref(files);
 	return numbers;
 }
 
+json_t *manifest_numbers(struct location *l, bool writes)
+{
+	json_t *files = location_list(l, MANIFEST_FOLDER);
+	if (!files) return NULL;
+	json_t *numbers = numbers_of_files(files, l->key), *others = numbers_of_files(files, !l->key);
+	const uint64_t other = numbers_last(others);
+	json_decref(others);
+	json_decref(files);
+	if (other == 0) return numbers;
+	if (json_array_size(numbers) && (l->key || !writes)) {
+		cli_warn(l->options, "%s also has %s", l->text,
+			l->key ? "plain backups, which anybody can read and --keep does not remove"
+			       : "encrypted backups, which need --key-file");
+		return numbers;
+	}
+	json_decref(numbers);
+	l->problem = (struct backup_problem) { l->key ? BACKUP_NEEDS_NO_KEY : BACKUP_LACKS_KEY, .is_of_key = true };
+	(void)location_fail_file(
+		l, MANIFEST_FOLDER, manifest_name_of(other, !l->key).text, "cannot be used", l->problem.text);
+	return NULL;
+}
+
 json_t *manifest_load(struct location *l, uint64_t number)
 {
-	const struct manifest_name name = manifest_name_of(number);
+	const struct file_name name = manifest_name_of(number, l->key);
 	struct buf file = { 0 };
 	struct backup_problem problem = { 0 };
 	bool is_read = location_get(l, MANIFEST_FOLDER, name.text, &file) == OK;
 	json_t *manifest = is_read ? backup_manifest_decode(buf_slice(&file), number, l->key, &problem) : NULL;
-	l->has_other_key = problem.is_of_key;
+	l->problem = problem;
 	if (problem.text) (void)location_fail_file(l, MANIFEST_FOLDER, name.text, "cannot be used", problem.text);
 	if (manifest) reply_set(manifest, "number", json_integer((json_int_t)number));
 	buf_deinit(&file);
@@ -59,21 +110,33 @@ json_t *manifest_load(struct location *l, uint64_t number)
 
 json_t *manifest_choose(struct location *l, const struct options *o)
 {
-	if (option_is_given(o, OPTION_backup_number)) {
-		json_t *chosen = manifest_load(l, o->backup_number);
-		if (!chosen && !l->has_other_key)
-			buf_printf(&l->why, "; `thebes backups ls %s` lists the backups", l->text);
-		return chosen;
-	}
-	json_t *numbers = manifest_numbers(l);
-	size_t count = json_array_size(numbers);
-	json_t *manifest =
-		count ? manifest_load(l, (uint64_t)json_integer_value(json_array_get(numbers, count - 1))) : NULL;
-	if (numbers && count == 0) (void)location_fail(l, "%s has no backup of `thebes backup`", l->text);
-	if (count > 1 && !manifest && !l->has_other_key)
-		buf_append_str(&l->why, "; --number chooses an earlier backup");
+	json_t *numbers = manifest_numbers(l, false);
+	if (!numbers) return NULL;
+	const bool is_chosen = option_is_given(o, OPTION_backup_number);
+	const size_t count = json_array_size(numbers);
+	const uint64_t number = is_chosen ? o->backup_number : numbers_last(numbers);
 	json_decref(numbers);
-	return manifest;
+	if (!is_chosen && count == 0) {
+		(void)location_fail(l, "%s has no backup of `thebes backup`", l->text);
+		return NULL;
+	}
+	json_t *manifest = manifest_load(l, number);
+	if (manifest || l->problem.is_of_key) return manifest;
+	if (is_chosen)
+		buf_printf(&l->why, "; `thebes backups ls %s` lists the backups", l->text);
+	else if (count > 1)
+		buf_append_str(&l->why, "; --number chooses an earlier backup");
+	return NULL;
+}
+
+/* A bucket has no lock. Another run may have taken the number, or removed files that this one has taken over. */
+static bool manifest_is_next(struct location *l, uint64_t number)
+{
+	json_t *numbers = manifest_numbers_own(l);
+	bool is_next = numbers && (numbers_last(numbers) < number ||
+					  location_fail(l, "another backup was written to %s meanwhile", l->text));
+	json_decref(numbers);
+	return is_next;
 }
 
 bool manifest_store(struct location *l, json_t *manifest)
@@ -82,7 +145,9 @@ bool manifest_store(struct location *l, json_t *manifest)
 	struct buf file = { 0 };
 	backup_manifest_encode(&file, manifest, l->key);
 	bool is_stored = file.n <= BACKUP_FILE_BYTES_MAX
-				 ? location_put(l, MANIFEST_FOLDER, manifest_name_of(number).text, buf_slice(&file))
+				 ? manifest_is_next(l, number) &&
+					   location_put(l, MANIFEST_FOLDER, manifest_name_of(number, l->key).text,
+						   buf_slice(&file))
 				 : location_fail(l, "the backup has too many files for one manifest");
 	json_t *read = is_stored ? manifest_load(l, number) : NULL;
 	bool is_equal =
@@ -119,6 +184,18 @@ json_t *manifest_summary(json_t *manifest)
 
 /* ---- data files ---- */
 
+json_t *data_list(struct location *l)
+{
+	json_t *all = location_list(l, DATA_FOLDER), *own = all ? json_object() : NULL;
+	for (void *at = json_object_iter(all); at; at = json_object_iter_next(all, at)) {
+		const struct slice name = file_name_stem(json_object_iter_key(at), l->key);
+		if (backup_file_name_is_valid(name))
+			(void)json_object_setn(own, (const char *)name.p, name.n, json_object_iter_value(at));
+	}
+	json_decref(all);
+	return own;
+}
+
 json_t *data_store(struct location *l, struct slice content)
 {
 	struct buf bytes = { 0 };
@@ -127,7 +204,8 @@ json_t *data_store(struct location *l, struct slice content)
 		return NULL;
 	}
 	json_t *file = backup_file_encode(&bytes, content, l->key);
-	bool is_stored = location_put(l, DATA_FOLDER, reply_text(file, "name"), buf_slice(&bytes));
+	bool is_stored =
+		location_put(l, DATA_FOLDER, data_name_of(l, reply_text(file, "name")).text, buf_slice(&bytes));
 	buf_deinit(&bytes);
 	if (is_stored) return file;
 	json_decref(file);
@@ -137,12 +215,13 @@ json_t *data_store(struct location *l, struct slice content)
 bool data_load(void *location, const json_t *file, struct buf *content)
 {
 	const struct location *l = location;
-	const char *name = json_string_value(json_object_get(file, "name"));
+	const char *digest = json_string_value(json_object_get(file, "name"));
+	const struct file_name name = data_name_of(l, digest);
 	struct buf bytes = { 0 };
-	bool is_read = location_get(location, DATA_FOLDER, name, &bytes) == OK;
-	const char *problem = is_read ? backup_file_decode(buf_slice(&bytes), name, l->key, content) : NULL;
+	bool is_read = location_get(location, DATA_FOLDER, name.text, &bytes) == OK;
+	const char *problem = is_read ? backup_file_decode(buf_slice(&bytes), digest, l->key, content) : NULL;
 	buf_deinit(&bytes);
-	return problem ? location_fail_file(location, DATA_FOLDER, name, "is damaged", problem) : is_read;
+	return problem ? location_fail_file(location, DATA_FOLDER, name.text, "is damaged", problem) : is_read;
 }
 
 json_t *definitions_load(struct location *l, json_t *manifest)
@@ -151,7 +230,9 @@ json_t *definitions_load(struct location *l, json_t *manifest)
 	struct buf content = { 0 };
 	const char *problem = NULL;
 	json_t *root = data_load(l, file, &content) ? backup_definitions_decode(buf_slice(&content), &problem) : NULL;
-	if (problem) (void)location_fail_file(l, DATA_FOLDER, reply_text(file, "name"), "is damaged", problem);
+	if (problem)
+		(void)location_fail_file(
+			l, DATA_FOLDER, data_name_of(l, reply_text(file, "name")).text, "is damaged", problem);
 	buf_deinit(&content);
 	return root;
 }
@@ -198,65 +279,98 @@ static void manifest_strike_files(json_t *unused, json_t *manifest)
 	}
 }
 
+/* Returns true if the stream was created again: it has other messages under the old one's sequences. */
+static bool stream_is_replaced(json_t *old, json_t *now)
+{
+	return reply_number(now, "state.messages") > 0 &&
+	       reply_number(now, "state.first_seq") <= reply_number(old, "state.last_seq") &&
+	       reply_time_ns(now, "state.first_ts") > reply_time_ns(old, "state.last_ts") &&
+	       !reply_is(now, "created", reply_text(old, "created"));
+}
+
 /* Returns true if the newest backup has a stream of the old one, with its sequences, or the old one has no messages. A
  * server that has lost its store has none. */
-static bool manifest_is_continued(json_t *old, json_t *last_seqs)
+static bool manifest_is_continued(json_t *old, json_t *newest_streams)
 {
 	json_t *streams = json_object_get(old, "streams");
 	bool has_messages = false;
 	for (size_t i = 0; i < json_array_size(streams); i++) {
 		json_t *stream = json_array_get(streams, i);
-		json_int_t now = json_integer_value(json_object_get(last_seqs, reply_text(stream, "name")));
+		json_t *now = json_object_get(newest_streams, reply_text(stream, "name"));
 		if (reply_number(stream, "state.messages") == 0) continue;
-		if (now >= reply_number(stream, "state.last_seq")) return true;
+		if (reply_number(now, "state.last_seq") >= reply_number(stream, "state.last_seq") &&
+			!stream_is_replaced(stream, now))
+			return true;
 		has_messages = true;
 	}
 	return !has_messages;
 }
 
-static void manifest_list_last_seqs(json_t *last_seqs, json_t *manifest)
+static bool manifest_omits(json_t *manifest, json_t *what)
 {
-	json_t *streams = json_object_get(manifest, "streams");
-	for (size_t i = 0; i < json_array_size(streams); i++) {
-		json_t *stream = json_array_get(streams, i);
-		reply_set(last_seqs, reply_text(stream, "name"), json_integer(reply_number(stream, "state.last_seq")));
-	}
+	json_t *omitted = json_object_get(manifest, "omitted");
+	for (size_t i = 0; i < json_array_size(omitted); i++)
+		if (json_equal(json_array_get(omitted, i), what)) return true;
+	return false;
 }
 
-/* Nothing is removed while a manifest that stays cannot be read, because its files are unknown. A bucket has no lock, so
- * its recent files that no manifest names may be those of a backup in progress. */
-bool backups_prune(struct location *l, const struct options *o, uint64_t *removed_count)
+/* Returns why the newest backup cannot take the place of the old one; NULL if it can. */
+static const char *manifest_reason_to_stay(json_t *old, json_t *newest, json_t *newest_streams)
 {
-	json_t *unused = location_list(l, DATA_FOLDER), *numbers = unused ? manifest_numbers(l) : NULL;
-	json_t *unnamed = json_copy(unused), *last_seqs = json_object();
+	json_t *omitted = json_object_get(newest, "omitted");
+	if (!manifest_is_continued(old, newest_streams)) return "the server has lost all its streams";
+	for (size_t i = 0; i < json_array_size(omitted); i++)
+		if (!manifest_omits(old, json_array_get(omitted, i)))
+			return "the newest one lacks its users or definitions";
+	return NULL;
+}
+
+json_t *manifest_streams_by_name(json_t *manifest)
+{
+	json_t *streams = json_object_get(manifest, "streams"), *by_name = json_object();
+	for (size_t i = 0; i < json_array_size(streams); i++)
+		(void)json_object_set(
+			by_name, reply_text(json_array_get(streams, i), "name"), json_array_get(streams, i));
+	return by_name;
+}
+
+/* Nothing more is removed after a manifest that cannot be read, because its files and its worth are unknown. Only an old
+ * one that is certainly damaged goes. A bucket has no lock, so its recent files that no manifest names may be those of a
+ * backup in progress. */
+bool backups_prune(struct location *l, json_t *newest, uint64_t *removed_count)
+{
+	const struct options *o = l->options;
+	json_t *unused = data_list(l), *numbers = unused ? manifest_numbers_own(l) : NULL;
+	json_t *unnamed = json_copy(unused), *newest_streams = manifest_streams_by_name(newest);
 	size_t count = json_array_size(numbers), old_count = o->keep && count > o->keep ? count - o->keep : 0;
-	bool is_good = numbers != NULL;
+	bool is_good = numbers && (numbers_last(numbers) == (uint64_t)reply_number(newest, "number") ||
+					  location_fail(l, "the list of %s does not end with this backup", l->text));
 	for (size_t i = count; is_good && i-- > 0;) {
 		uint64_t number = (uint64_t)json_integer_value(json_array_get(numbers, i));
+		const struct file_name name = manifest_name_of(number, l->key);
 		json_t *manifest = manifest_load(l, number);
+		const char *reason =
+			manifest && i < old_count ? manifest_reason_to_stay(manifest, newest, newest_streams) : NULL;
+		bool stays = i >= old_count || reason || (!manifest && !l->problem.is_damage);
 		manifest_strike_files(unnamed, manifest);
-		if (i == count - 1) manifest_list_last_seqs(last_seqs, manifest);
-		bool stays = i >= old_count || l->has_other_key || !manifest_is_continued(manifest, last_seqs);
-		if (stays && manifest && i < old_count)
+		if (reason)
 			cli_warn(o,
-				"backup %llu stays, because the server has lost all its streams: restore it with "
-				"--number %llu, or delete %s/" MANIFEST_FOLDER "/%s",
-				(unsigned long long)number, (unsigned long long)number, l->text,
-				manifest_name_of(number).text);
+				"backup %llu stays, because %s: restore it with --number %llu, or delete "
+				"%s/" MANIFEST_FOLDER "/%s",
+				(unsigned long long)number, reason, (unsigned long long)number, l->text, name.text);
 		if (stays) manifest_strike_files(unused, manifest);
-		is_good = stays ? manifest != NULL : location_remove(l, MANIFEST_FOLDER, manifest_name_of(number).text);
+		is_good = stays ? manifest != NULL : location_remove(l, MANIFEST_FOLDER, name.text);
 		*removed_count += is_good && !stays;
 		json_decref(manifest);
 	}
 	for (void *at = json_object_iter(unused); is_good && at; at = json_object_iter_next(unused, at)) {
 		const char *name = json_object_iter_key(at);
-		if (backup_file_name_is_valid(slice_of_str(name)) &&
-			!reply_flag(json_object_get(unnamed, name), "is_recent"))
-			is_good = location_remove(l, DATA_FOLDER, name);
+		if (!reply_flag(json_object_get(unnamed, name), "is_recent"))
+			is_good = location_remove(l, DATA_FOLDER, data_name_of(l, name).text);
 	}
 	json_decref(unused);
 	json_decref(unnamed);
-	json_decref(last_seqs);
+	json_decref(newest_streams);
 	json_decref(numbers);
 	return is_good;
 }

@@ -149,7 +149,10 @@ json_t *location_list(struct location *l, const char *folder)
 	json_t *files = json_object();
 	for (const struct dirent *entry; dir && (errno = 0, entry = readdir(dir)) != NULL;) {
 		struct stat status;
-		if (fstatat(fd, entry->d_name, &status, 0) == 0 && S_ISREG(status.st_mode))
+		bool is_found = fstatat(fd, entry->d_name, &status, 0) == 0;
+		/* A manifest that the list lacks would be overwritten, or lose its files. */
+		if (!is_found && errno != ENOENT) break;
+		if (is_found && S_ISREG(status.st_mode))
 			(void)json_object_set_new(
 				files, entry->d_name, json_pack("{s:I}", "bytes", (json_int_t)status.st_size));
 	}

@@ -21,41 +21,39 @@ static bool run_fail_location(struct backup_run *r)
 	return transfer_fail(&r->transfer, "%s", buf_str(&r->transfer.location.why));
 }
 
-/* The newest intact manifest decides. With several keys in a location, nobody could tell which files are unused. */
-static bool run_check_key(struct backup_run *r, json_t *numbers)
+/* Returns the newest intact manifest, or NULL. It decides about the key and the account of the location: with several
+ * keys, nobody could tell which files are unused. */
+static json_t *manifest_load_intact(struct location *l, json_t *numbers)
 {
-	struct location *l = &r->transfer.location;
 	json_t *intact = NULL;
-	for (size_t i = json_array_size(numbers); !intact && !l->has_other_key && i-- > 0;)
+	for (size_t i = json_array_size(numbers); !intact && !l->problem.is_of_key && i-- > 0;) {
 		intact = manifest_load(l, (uint64_t)json_integer_value(json_array_get(numbers, i)));
-	json_decref(intact);
-	return !l->has_other_key || transfer_fail(&r->transfer, "%s; a new key needs a new location", buf_str(&l->why));
+		if (!intact && !l->problem.is_of_key && i + 1 == json_array_size(numbers))
+			cli_warn(l->options, "%s; everything is saved again", buf_str(&l->why));
+	}
+	return intact;
 }
 
 static bool run_open(struct backup_run *r)
 {
 	struct location *l = &r->transfer.location;
 	const struct options *o = r->transfer.options;
-	json_t *numbers = transfer_open(&r->transfer, true) ? manifest_numbers(l) : NULL;
-	if (!numbers) return run_fail_location(r);
+	json_t *numbers = transfer_open(&r->transfer, true) ? manifest_numbers(l, true) : NULL;
+	json_t *before = manifest_load_intact(l, numbers);
 	json_int_t last = json_integer_value(json_array_get(numbers, json_array_size(numbers) - 1));
-	json_t *before = last ? manifest_load(l, (uint64_t)last) : NULL, *streams = json_object_get(before, "streams");
-	if (last && !before && !l->has_other_key) cli_warn(o, "%s; everything is saved again", buf_str(&l->why));
-	if (!before && !run_check_key(r, numbers)) {
-		json_decref(numbers);
-		return false;
-	}
-	for (size_t i = 0; !o->full && i < json_array_size(streams); i++)
-		(void)json_object_set(
-			r->bases, reply_text(json_array_get(streams, i), "name"), json_array_get(streams, i));
+	const bool is_listed = numbers != NULL;
+	json_decref(numbers);
+	if (l->problem.is_of_key)
+		return transfer_fail(&r->transfer, "%s; a new key needs a new location", buf_str(&l->why));
+	if (!is_listed) return run_fail_location(r);
+	r->bases = manifest_streams_by_name(!o->full && reply_number(before, "number") == last ? before : NULL);
 	buf_append_str(&r->account, reply_text(before, "account"));
 	r->manifest = json_pack("{s:I,s:o,s:s,s:s,s:[],s:[],s:[]}", "number", last + 1, "started",
 		reply_time_new(reply_now_ns(NULL)), "written_by", "thebes " THEBES_VERSION, "account", "", "streams",
 		"missing", "omitted");
 	if (l->key) reply_set(r->manifest, "encrypted", json_true());
 	json_decref(before);
-	json_decref(numbers);
-	r->present = o->quick ? location_list(l, DATA_FOLDER) : NULL;
+	r->present = o->quick ? data_list(l) : NULL;
 	return !o->quick || r->present || run_fail_location(r);
 }
 
@@ -160,7 +158,7 @@ static int run_finish(struct backup_run *r)
 		cli_warn(o, "the store is encrypted, but this backup is not: use --key-file, with a new location");
 	if (missing_count + json_array_size(omitted) == 0 && *reply_text(r->manifest, "account"))
 		run_record(r, summary);
-	if (missing_count == 0 && !backups_prune(&t->location, o, &removed_count))
+	if (missing_count == 0 && !backups_prune(&t->location, r->manifest, &removed_count))
 		cli_warn(o, "old backups stay: %s", buf_str(&t->location.why));
 	reply_set(summary, "removed_backups", json_integer((json_int_t)removed_count));
 	if (o->json)
@@ -186,8 +184,7 @@ static int run_finish(struct backup_run *r)
 int cli_backup(struct nats_conn *conn, const struct options *o)
 {
 	struct backup_run r = {
-		.transfer = { .conn = conn, .options = o, .progress.options = o, .controls = json_object() },
-		.bases = json_object()
+		.transfer = { .conn = conn, .options = o, .progress.options = o, .controls = json_object() }
 	};
 	bool is_saved = run_open(&r) && run_read_definitions(&r) && run_save_definitions(&r) && run_save_streams(&r) &&
 			(manifest_store(&r.transfer.location, r.manifest) || run_fail_location(&r));

@@ -51,6 +51,7 @@ static bool objects_read(const struct reading *r, const char *kind)
 	if (!objects) return is_denied || reading_finds_none(r) || transfer_has_failed_with(t, JS_BAD_REQUEST);
 	reply_set(r->manifest, "account", json_string(reply_text(page, "account")));
 	if (reply_flag(page, "store_encrypted")) t->is_store_encrypted = true;
+	if (reply_flag(page, "has_users")) t->has_users = true;
 	if (strcmp(kind, "account") == 0) reply_set(r->manifest, "is_system", json_true());
 	for (size_t i = 0; i < json_array_size(objects); i++) {
 		json_t *object = json_array_get(objects, i);
@@ -96,7 +97,7 @@ static bool users_read(const struct reading *r, const char *account)
 		"USER.LIST", "users", NULL);
 	bool is_denied = t->failure.code == API_DENIED || transfer_has_failed_with(t, JS_USER_DENIED);
 	bool is_good = users || is_denied || reading_finds_none(r);
-	if (is_denied && t->conn->info.auth_required) reading_omit(r, "users");
+	if (is_denied && (t->conn->info.auth_required || t->has_users)) reading_omit(r, "users");
 	for (size_t i = 0; is_good && i < json_array_size(users); i++) {
 		json_t *user = json_array_get(users, i);
 		if (account) reply_set(user, "account", json_string(account));

@@ -6,13 +6,16 @@
 #include "machine.h"
 #include "remains.h"
 
+enum { FIRST_CODEC_AT = 52 };
+
 static void object_read(struct slice input, const struct tier_cipher *cipher)
 {
 	if (input.n < tier_head_bytes(1)) return;
 	struct tier_object o = { .first = le64_get(input.p + 8),
 		.last = le64_get(input.p + 16),
 		.part_count = le32_get(input.p + 24),
-		.bytes = (uint32_t)input.n };
+		.bytes = (uint32_t)input.n,
+		.is_encrypted = input.p[FIRST_CODEC_AT + 1] != 0 };
 	size_t head_bytes = tier_head_bytes(o.part_count);
 	uint8_t *copy = mem_dup(input.p, input.n);
 	if (head_bytes <= input.n) le32_put(copy + head_bytes - 4, o.head_crc = crc32c(0, copy, head_bytes - 4));

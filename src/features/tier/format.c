@@ -142,6 +142,7 @@ void tier_builder_finish(struct tier_builder *b, struct tier_object *o, struct b
 	le32_put(out->p + head_bytes - CRC_BYTES, o->head_crc);
 	o->bytes = (uint32_t)out->n;
 	o->part_count = b->part_count;
+	o->is_encrypted = b->cipher.keys.encrypts;
 	o->msgs = b->msgs;
 	o->first_time_ns = b->first_time_ns;
 	o->last_time_ns = b->last_time_ns;
@@ -183,7 +184,7 @@ struct tier_row *tier_head_parse(struct slice bytes, const struct tier_object *o
 		uint32_t codec = le32_get(at + 20);
 		rows[i] = (struct tier_row) { first, le64_get(at), offset, le32_get(at + 8), le32_get(at + 12),
 			le32_get(at + 16), codec & ~(uint32_t)CODEC_ENCRYPTED, (codec & CODEC_ENCRYPTED) != 0 };
-		is_valid = row_is_valid(&rows[i]);
+		is_valid = row_is_valid(&rows[i]) && rows[i].is_encrypted == o->is_encrypted;
 		first = rows[i].last + 1;
 		offset += rows[i].stored_bytes;
 	}

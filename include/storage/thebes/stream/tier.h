@@ -24,6 +24,7 @@ struct tier_object {
 	/* In the manifest: 0, or the number of the last secure delete whose message it may still have. In a proposal:
 	 * tier_state.erase_count from before its messages were read. */
 	uint32_t erased_at;
+	bool is_encrypted; /* a reader then refuses plain parts, which anybody could have written */
 };
 static inline bool tier_object_is_same(const struct tier_object *a, const struct tier_object *b)
 {

@@ -40,19 +40,23 @@ const struct tier_object *manifest_object_from(const struct manifest *t, uint64_
 
 /* ---- encoding ---- */
 
+#define PARTS_ENCRYPTED 0x80000000u /* a bit of the stored part_count, from format level 6 on */
+
 void tier_object_encode(struct buf *b, const struct tier_object *o)
 {
 	const uint64_t wide[] = { o->first, o->last, o->term, (uint64_t)o->first_time_ns, (uint64_t)o->last_time_ns };
-	const uint32_t narrow[] = { o->attempt, o->bytes, o->head_crc, o->part_count, o->msgs, o->erased_at };
+	const uint32_t parts = o->part_count | (o->is_encrypted ? PARTS_ENCRYPTED : 0);
+	const uint32_t narrow[] = { o->attempt, o->bytes, o->head_crc, parts, o->msgs, o->erased_at };
 	for (size_t i = 0; i < COUNT_OF(wide); i++) buf_append_le64(b, wide[i]);
 	for (size_t i = 0; i < COUNT_OF(narrow); i++) buf_append_le32(b, narrow[i]);
 }
 
 struct tier_object tier_object_decode(const uint8_t *p)
 {
+	const uint32_t parts = le32_get(p + 52);
 	return (struct tier_object) { le64_get(p), le64_get(p + 8), le64_get(p + 16), (int64_t)le64_get(p + 24),
-		(int64_t)le64_get(p + 32), le32_get(p + 40), le32_get(p + 44), le32_get(p + 48), le32_get(p + 52),
-		le32_get(p + 56), le32_get(p + 60) };
+		(int64_t)le64_get(p + 32), le32_get(p + 40), le32_get(p + 44), le32_get(p + 48),
+		parts & ~PARTS_ENCRYPTED, le32_get(p + 56), le32_get(p + 60), (parts & PARTS_ENCRYPTED) != 0 };
 }
 
 static bool tier_range_is_valid(const struct tier_object *o)

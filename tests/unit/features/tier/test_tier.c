@@ -91,6 +91,34 @@ static void damaged_or_other_object_is_refused(void **state)
 	buf_deinit(&other);
 }
 
+/* The checksums are no protection, because anybody can make them fit. */
+static void plain_object_is_refused_in_the_place_of_an_encrypted_one(void **state)
+{
+	struct buf plain = { 0 }, sealed = { 0 }, stored = { 0 };
+	struct tier_builder b = { 0 };
+	struct tier_object o = { .first = 1, .last = 2 };
+	const struct stream_msg m = msg_of(2, 30);
+	json_t *fields = json_pack("{s:s}", "encryption_key", "0123456789abcdef0123456789abcdef");
+	(void)state;
+	assert_null(tier_keys_parse(&b.cipher.keys, fields));
+	tier_builder_add(&b, &m);
+	tier_builder_finish(&b, &o, &sealed);
+	tier_object_encode(&stored, &o);
+	o = tier_object_decode(stored.p);
+	struct tier_row *rows = tier_head_parse(buf_slice(&sealed), &o);
+	assert_non_null(rows);
+	const struct tier_object forged = object_make(&plain, 2, 30);
+	o.head_crc = forged.head_crc;
+	o.bytes = forged.bytes;
+	assert_null(tier_head_parse(buf_slice(&plain), &o));
+	mem_free(rows);
+	json_decref(fields);
+	tier_builder_deinit(&b);
+	buf_deinit(&plain);
+	buf_deinit(&sealed);
+	buf_deinit(&stored);
+}
+
 static void only_printed_names_parse(void **state)
 {
 	struct tier_object o;
@@ -179,6 +207,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(object_has_its_messages_in_less_space),
 		cmocka_unit_test(damaged_or_other_object_is_refused),
+		cmocka_unit_test(plain_object_is_refused_in_the_place_of_an_encrypted_one),
 		cmocka_unit_test(only_printed_names_parse),
 		cmocka_unit_test(fields_are_checked),
 		cmocka_unit_test(only_own_objects_are_deleted),

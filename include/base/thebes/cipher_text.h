@@ -13,4 +13,14 @@ static inline void cipher_text_append_bare(struct buf *to, struct slice text)
 		if (slice_find(SLICE(" \t\r\n"), text.p[i]) < 0) buf_append_byte(to, text.p[i]);
 }
 
+static inline size_t cipher_text_bare_bytes(struct slice text)
+{
+	struct buf bare = { 0 };
+	cipher_text_append_bare(&bare, text);
+	const size_t n = bare.n;
+	if (n) explicit_bzero(bare.p, n);
+	buf_deinit(&bare);
+	return n;
+}
+
 #endif

@@ -5,6 +5,8 @@
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 
+#include "thebes/cipher_text.h"
+
 enum { SHORT_TEXT_ROUNDS = 600000, SECTOR_BLOCKS = CIPHER_SECTOR_BYTES / CIPHER_BLOCK_BYTES };
 _Static_assert(sizeof(struct cipher_xts_key) == (size_t)2 * CIPHER_KEY_BYTES, "OpenSSL takes both halves as one key");
 
@@ -37,7 +39,7 @@ struct slice cipher_text_of_file(struct slice content)
 {
 	if (content.n > CIPHER_TEXT_BYTES_MAX) return SLICE_NULL;
 	while (content.n && (content.p[content.n - 1] == '\n' || content.p[content.n - 1] == '\r')) content.n--;
-	return content.n && !memchr(content.p, 0, content.n) ? content : SLICE_NULL;
+	return cipher_text_bare_bytes(content) && !memchr(content.p, 0, content.n) ? content : SLICE_NULL;
 }
 
 void cipher_key_from_text(struct slice text, struct slice salt, struct cipher_key *out)

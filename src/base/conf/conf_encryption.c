@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* conf_encryption — the keys of the store, which may come from files. */
 #include "conf_table.h"
-#include "thebes/cipher.h"
+#include "thebes/cipher_text.h"
 
 static void store_key_load(struct conf_read *r, struct conf_store_key *key, const char *name, const char *file_name)
 {
@@ -16,7 +16,7 @@ static void store_key_load(struct conf_read *r, struct conf_store_key *key, cons
 	else if (e != OK)
 		conf_error(r->report, at, "jetstream.%s: %.200s cannot be read: %s", file_name, key->file, err_text(e));
 	else if (text.n == 0)
-		conf_error(r->report, at, "jetstream.%s: expected 1 to %d bytes of text in %.200s", file_name,
+		conf_error(r->report, at, "jetstream.%s: expected 1 to %d bytes of UTF-8 text in %.200s", file_name,
 			CIPHER_TEXT_BYTES_MAX, key->file);
 	else
 		key->text = arena_strndup(r->arena, text.p, text.n);
@@ -36,7 +36,7 @@ void conf_check_encryption(struct conf_read *r)
 	struct conf_store_key *key = &r->conf->jetstream.key, *previous = &r->conf->jetstream.prev_key;
 	const char *cipher = r->conf->jetstream.cipher;
 	/* An empty variable must not leave a new store readable. */
-	if (key->text && !*key->text)
+	if (key->text && cipher_text_bare_bytes(slice_of_str(key->text)) == 0)
 		conf_error(r->report, conf_place_of(r, SECTION_JETSTREAM, "key"),
 			"jetstream.key: expected a key, found an empty text");
 	if (previous->text && !*previous->text) previous->text = NULL;

@@ -15,7 +15,7 @@ bool cli_key_read(const struct options *o, const char *path, struct buf *key)
 	if (!file || ferror(file))
 		(void)cli_fail(o, "%s cannot be read: %s", path, strerror(errno));
 	else if (text.n == 0)
-		(void)cli_fail(o, "%s has no key: expected 1 to %d bytes of text", path, CIPHER_TEXT_BYTES_MAX);
+		(void)cli_fail(o, "%s has no key: expected 1 to %d bytes of UTF-8 text", path, CIPHER_TEXT_BYTES_MAX);
 	else
 		buf_append_slice(key, text);
 	if (file && file != stdin) (void)fclose(file);

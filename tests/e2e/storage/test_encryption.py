@@ -284,6 +284,18 @@ async def test_a_backup_of_a_plain_node_is_restored_under_a_short_key_that_the_l
     assert "s3cr3t" not in server.log_text()
 
 
+@pytest.mark.bulk
+def test_a_key_file_that_an_editor_has_saved_again_opens_the_store(make_server, tmp_path):
+    lines, path = f"{KEY}\n{NEW_KEY}\n", tmp_path / "key"
+    path.write_text("\ufeff" + lines)
+    server = make_server(jetstream=True, config=config(key_file=path))
+    server.stop()
+    for text in (lines, lines.replace("\n", "\r\n"), f"\n {lines} \n"):
+        good(offline("check", server.store, key=text))
+    bad(offline("check", server.store, key=KEY), 2, "another key")
+    configure(server, key=KEY + NEW_KEY).start()
+
+
 @pytest.mark.skipif(not PREVIOUS, reason="needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")
 def test_the_previous_release_refuses_an_encrypted_store_of_its_own_level(make_server):
     server = make_server(jetstream=True, config=config("journal { slot_size: 8MB }"), binary=Path(PREVIOUS))
@@ -293,7 +305,7 @@ def test_the_previous_release_refuses_an_encrypted_store_of_its_own_level(make_s
 
 
 @pytest.mark.parametrize("settings, error", [
-    ({"key": 314159}, "expected a string"), ({"key_file": "/dev/null"}, "1 to 4096 bytes"), ({"key_file": "missing"}, "cannot be read"), ({"key": ""}, "empty"),
+    ({"key": 314159}, "expected a string"), ({"key_file": "/dev/null"}, "1 to 4096 bytes"), ({"key_file": "missing"}, "cannot be read"), ({"key": " "}, "empty"),
     ({"key": "314159x", "key_file": "/dev/null"}, "only one"), ({"prev_key": "314159x"}, "the new key too"), ({"cipher": "des"}, "expected aes")])
 def test_a_bad_setting_is_refused_without_showing_the_key(tmp_path, settings, error):
     (tmp_path / "conf").write_text(config("", **settings))

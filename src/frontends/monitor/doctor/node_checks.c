@@ -2,7 +2,7 @@
 /* The doctor's checks of this node, and of the other nodes as it sees them. */
 #include "checkup.h"
 
-#include "thebes/cipher.h"
+#include "thebes/cipher_text.h"
 #include "thebes/base/command_words.h"
 #include "thebes/log_scrub.h"
 #include "thebes/base/ip_range.h"
@@ -370,7 +370,7 @@ static void check_encryption(struct checkup *k, const struct monitor *m)
 	struct slice dir = slice_of_str(m->conf->jetstream.store_dir);
 	struct finding f;
 	while (dir.n && dir.p[dir.n - 1] == '/') dir.n--;
-	bool is_short = key->text && strlen(key->text) < CIPHER_TEXT_BYTES_STRONG;
+	bool is_short = key->text && cipher_text_bare_bytes(slice_of_str(key->text)) < CIPHER_TEXT_BYTES_STRONG;
 	bool is_beside = key->file && slice_has_prefix(slice_of_str(key->file), dir) && key->file[dir.n] == '/';
 	if (!(is_short || is_beside) || !finding_init(&f, k, CHECK_weak_encryption, NULL)) return;
 	buf_printf(&f.summary, "the key of the store of node %s %s", m->server_name,

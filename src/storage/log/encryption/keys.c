@@ -2,6 +2,7 @@
 /* keys — the random key of a store, which its identity keeps under the operator's key. */
 #include "encryption/encryption.h"
 #include "log_internal.h"
+#include "thebes/cipher_text.h"
 
 _Static_assert(IDENTITY_WRAPPED_KEY_BYTES == CIPHER_SALT_BYTES + CIPHER_KEY_BYTES + CIPHER_OVERHEAD_BYTES,
 	"salt | sealed key");
@@ -9,7 +10,11 @@ _Static_assert(IDENTITY_WRAPPED_KEY_BYTES == CIPHER_SALT_BYTES + CIPHER_KEY_BYTE
 static struct cipher_gcm *identity_gcm_new(const struct identity *i, const char *text)
 {
 	struct cipher_key key;
-	cipher_key_from_text(slice_of_str(text), slice_of(i->wrapped_key, CIPHER_SALT_BYTES), &key);
+	struct buf bare = { 0 };
+	cipher_text_append_bare(&bare, slice_of_str(text));
+	cipher_key_from_text(buf_slice(&bare), slice_of(i->wrapped_key, CIPHER_SALT_BYTES), &key);
+	if (bare.n) explicit_bzero(bare.p, bare.n);
+	buf_deinit(&bare);
 	struct cipher_gcm *gcm = cipher_gcm_new(&key);
 	cipher_key_wipe(&key);
 	return gcm;

@@ -86,6 +86,7 @@ static void a_key_file_loses_only_its_last_line_ends(void **state)
 	(void)state;
 	assert_true(slice_eq(cipher_text_of_file(SLICE(" a\nb \r\n\n")), SLICE(" a\nb ")));
 	assert_int_equal(cipher_text_of_file(SLICE("\n")).n, 0);
+	assert_int_equal(cipher_text_of_file(SLICE("\xef\xbb\xbf \n")).n, 0);
 	assert_int_equal(cipher_text_of_file(SLICE("a\0b")).n, 0);
 }
 

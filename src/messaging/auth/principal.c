@@ -47,7 +47,7 @@ void grant_tag_permissions(struct auth_policy *p, const struct jwt_permissions *
 	for (const struct jwt_texts *list = permissions->lists; list < permissions->lists + JWT_LISTS; list++) {
 		buf_append_byte(&input, list->at != NULL);
 		buf_append_le32(&input, (uint32_t)list->count);
-		for (size_t i = 0; i < list->count; i++) digest_add(&input, list->at[i]);
+		for (size_t i = 0; list->at && i < list->count; i++) digest_add(&input, list->at[i]);
 	}
 	buf_append_byte(&input, permissions->has_responses);
 	base64url_encode(&tag, slice_of(SHA256(input.p, input.n, digest), TAG_BYTES));

@@ -172,6 +172,20 @@ def test_a_reload_applies_to_open_connections_and_they_end_with_their_token(make
 
 
 @pytest.mark.bulk
+def test_event_streams_and_web_tokens_end_with_the_token(make_server, provider):
+    server = make_server(config=WEB + provider.config())
+    assert login(server, provider.token()).error is None
+    for seconds in 3, 10, 25:
+        token = provider.token(seconds=seconds)
+        made = Web(server).post("login", json={"user": "any", "password": token, "lifetime_seconds": 3600})
+        with Web(server, token=token).open("subjects/news/events") as events:
+            if events.status == 200:
+                assert b'"status":401' in events.read() and Web(server, token=made.json["token"]).get("session").status == 401
+                return
+    pytest.fail("each token expired before its request")
+
+
+@pytest.mark.bulk
 async def test_nats_py_changes_its_token_as_the_manual_says(make_server, provider, connect):
     server, tokens = make_server(config=PORTS + provider.config()), [provider.token("first")]
     assert login(server, provider.token()).error is None

@@ -5,8 +5,9 @@
 
 #include "sim/sim.h"
 
-#define SIM_STORE_KEY "the key of every simulated store"
-#define SIM_STORE_OTHER_KEY "another key for a simulated store"
+/* Both have CIPHER_TEXT_BYTES_STRONG bytes without blanks, because a shorter key makes each start slow. */
+#define SIM_STORE_KEY "the-key-of-every-simulated-store"
+#define SIM_STORE_OTHER_KEY "another-key-for-a-simulated-store"
 
 static inline bool sim_store_has_key(struct sim *s, const char *planted_bug)
 {

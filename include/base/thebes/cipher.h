@@ -50,8 +50,9 @@ must_check bool cipher_gcm_open(struct cipher_gcm *g, struct slice context, stru
 struct cipher_xts_key {
 	struct cipher_key data, tweak; /* they must differ */
 };
-/* Both work in place on n bytes, a multiple of CIPHER_BLOCK_BYTES, which begin with the sector of that number. */
+/* All work on a multiple of CIPHER_BLOCK_BYTES, which begin with the sector of that number; in place, except the copy. */
 void cipher_xts_encrypt(const struct cipher_xts_key *key, uint64_t sector, uint8_t *p, size_t n);
+void cipher_xts_encrypt_copy(const struct cipher_xts_key *key, uint64_t sector, struct slice plain, uint8_t *to);
 /* A block of zeros stays zeros, so that a hole of a file reads as it does without encryption. */
 void cipher_xts_decrypt(const struct cipher_xts_key *key, uint64_t sector, uint8_t *p, size_t n);
 

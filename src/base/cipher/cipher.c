@@ -107,21 +107,27 @@ bool cipher_gcm_open(struct cipher_gcm *g, struct slice context, struct slice se
 
 /* ---- sectors ---- */
 
-static void xts_run_sector(EVP_CIPHER_CTX *context, uint64_t sector, uint8_t *p, size_t n)
+static void xts_run_sector(EVP_CIPHER_CTX *context, uint64_t sector, struct slice in, uint8_t *out)
 {
 	uint8_t tweak[CIPHER_BLOCK_BYTES] = { 0 };
-	ASSERT(n % CIPHER_BLOCK_BYTES == 0);
+	ASSERT(in.n % CIPHER_BLOCK_BYTES == 0);
 	le64_put(tweak, sector);
 	cipher_require(EVP_CipherInit_ex(context, NULL, NULL, NULL, tweak, -1));
-	cipher_update(context, p, slice_of(p, n));
+	cipher_update(context, out, in);
+}
+
+void cipher_xts_encrypt_copy(const struct cipher_xts_key *key, uint64_t sector, struct slice plain, uint8_t *to)
+{
+	EVP_CIPHER_CTX *context = cipher_context_new(EVP_aes_256_xts(), key, true);
+	for (size_t at = 0; at < plain.n; at += CIPHER_SECTOR_BYTES)
+		xts_run_sector(context, sector++, slice_of(plain.p + at, size_min(CIPHER_SECTOR_BYTES, plain.n - at)),
+			to + at);
+	EVP_CIPHER_CTX_free(context);
 }
 
 void cipher_xts_encrypt(const struct cipher_xts_key *key, uint64_t sector, uint8_t *p, size_t n)
 {
-	EVP_CIPHER_CTX *context = cipher_context_new(EVP_aes_256_xts(), key, true);
-	for (size_t at = 0; at < n; at += CIPHER_SECTOR_BYTES)
-		xts_run_sector(context, sector++, p + at, size_min(CIPHER_SECTOR_BYTES, n - at));
-	EVP_CIPHER_CTX_free(context);
+	cipher_xts_encrypt_copy(key, sector, slice_of(p, n), p);
 }
 
 static void xts_decrypt_sector(EVP_CIPHER_CTX *context, uint64_t sector, uint8_t *p, size_t n)
@@ -130,8 +136,8 @@ static void xts_decrypt_sector(EVP_CIPHER_CTX *context, uint64_t sector, uint8_t
 	size_t count = 0;
 	if (p[0] == 0 && memcmp(p, p + 1, n - 1) == 0) return;
 	for (size_t at = 0; at < n; at += CIPHER_BLOCK_BYTES)
-		if (p[at] == 0 && (le64_get(p + at) | le64_get(p + at + 8)) == 0) zeros[count++] = (uint16_t)at;
-	xts_run_sector(context, sector, p, n);
+		if (le64_get(p + at) == 0 && le64_get(p + at + 8) == 0) zeros[count++] = (uint16_t)at;
+	xts_run_sector(context, sector, slice_of(p, n), p);
 	for (size_t i = 0; i < count; i++) memset(p + zeros[i], 0, CIPHER_BLOCK_BYTES);
 }
 

@@ -36,6 +36,9 @@ static void piece_place(struct piece *piece, uint64_t at, uint64_t n)
 	memset(piece->p, 0, piece->from);
 }
 
+/* Returns true if the cipher can work on the caller's bytes, which saves a copy. */
+static bool piece_is_aligned(const struct piece *piece) { return piece->from == 0 && piece->to == piece->last; }
+
 static enum err cipher_file_size(struct io_file *file, uint64_t *bytes)
 {
 	struct cipher_file *f = cipher_file_of(file);
@@ -52,12 +55,13 @@ static enum err cipher_file_read_blocks(struct cipher_file *f, uint64_t at, uint
 	for (*got = 0; *got < n;) {
 		size_t stored = 0;
 		piece_place(&piece, at + *got, n - *got);
+		uint8_t *blocks = piece_is_aligned(&piece) ? p + *got : piece.p;
 		e = io_file_read(
-			f->stored, piece.at + piece.first, piece.p + piece.first, piece.last - piece.first, &stored);
+			f->stored, piece.at + piece.first, blocks + piece.first, piece.last - piece.first, &stored);
 		if (e != OK || stored < BLOCK) break;
 		size_t end = piece.first + stored - stored % BLOCK, bytes = size_min(end, piece.to) - piece.from;
-		cipher_xts_decrypt(&f->key, piece.at / SECTOR, piece.p, end);
-		memcpy(p + *got, piece.p + piece.from, bytes);
+		cipher_xts_decrypt(&f->key, piece.at / SECTOR, blocks, end);
+		if (blocks == piece.p) memcpy(p + *got, piece.p + piece.from, bytes);
 		*got += bytes;
 		if (end < piece.last) break;
 	}
@@ -99,6 +103,13 @@ static enum err piece_write(struct cipher_file *f, const struct piece *piece)
 	return e;
 }
 
+static enum err piece_write_aligned(struct cipher_file *f, const struct piece *piece, const uint8_t *plain)
+{
+	const struct slice bytes = slice_of(piece->p, piece->to);
+	cipher_xts_encrypt_copy(&f->key, piece->at / SECTOR, slice_of(plain, piece->to), piece->p);
+	return io_file_write(f->stored, piece->at, &bytes, 1);
+}
+
 static enum err cipher_file_write(struct io_file *file, uint64_t at, const struct slice *v, unsigned count)
 {
 	struct cipher_file *f = cipher_file_of(file);
@@ -109,8 +120,12 @@ static enum err cipher_file_write(struct io_file *file, uint64_t at, const struc
 	ASSERT(f->layout == CIPHER_LAYOUT_APPENDED || (at % BLOCK == 0 && n % BLOCK == 0));
 	for (uint64_t done = 0; e == OK && done < n; done += piece.to - piece.from) {
 		piece_place(&piece, at + done, n - done);
-		slices_copy(v, done, piece.p + piece.from, piece.to - piece.from);
-		e = piece_write(f, &piece);
+		if (count == 1 && piece_is_aligned(&piece)) {
+			e = piece_write_aligned(f, &piece, v->p + done);
+		} else {
+			slices_copy(v, done, piece.p + piece.from, piece.to - piece.from);
+			e = piece_write(f, &piece);
+		}
 	}
 	mem_free(piece.p);
 	return e;

@@ -104,16 +104,20 @@ static void file_follows_model(struct io_file *f, enum cipher_layout layout)
 		uint64_t size;
 		if (layout == CIPHER_LAYOUT_BLOCKS) {
 			at = round_up(draw(&seed, end + 9000), CIPHER_BLOCK_BYTES);
+			if (step % 3 == 0) at -= at % CIPHER_SECTOR_BYTES;
 			n = round_up(n, CIPHER_BLOCK_BYTES);
 		}
 		for (size_t i = 0; i < n; i++) model[at + i] = (uint8_t)(step + i % 251);
 		const struct slice parts[] = { slice_of(model + at, n / 3), SLICE_NULL,
 			slice_of(model + at + n / 3, n - n / 3) };
-		assert_int_equal(io_file_write(f, at, parts, COUNT_OF(parts)), OK);
+		const struct slice whole = slice_of(model + at, n);
+		assert_int_equal(
+			step % 2 ? io_file_write(f, at, parts, COUNT_OF(parts)) : io_file_write(f, at, &whole, 1), OK);
 		end = (size_t)u64_max(end, at + n);
 		assert_int_equal(io_file_size(f, &size), OK);
 		assert_int_equal(size, end);
 		at = draw(&seed, end + 20);
+		if (step % 3 == 0) at -= at % CIPHER_SECTOR_BYTES;
 		n = step % 4 ? draw_length(&seed) : MODEL_BYTES;
 		assert_int_equal(io_file_read(f, at, seen, n, &got), OK);
 		assert_int_equal(got, at < end ? size_min(n, end - at) : 0);

@@ -110,3 +110,15 @@ def test_the_slower_of_two_runs_in_a_bucket_fails(start, bucket, others):
     bucket.objects.on_get = overtake
     code, _, err = admin.run("backup", *bucket.place, "--keep", 1, env=AWS)
     assert code == 1 and "another backup was written" in err and made.items() <= bucket.objects.items()
+
+
+def test_incomplete_backups_do_not_count_as_kept(make_server, tmp_path):
+    users = ", ".join(f'{{user: {name}, password: secret, permissions {{ publish {{ deny: "{denied}" }} }} }}'
+                      for name, denied in [("whole", "other"), ("partial", "$JS.API.STREAM.INFO.>")])
+    server, place = make_server(config=SMALL + f"authorization {{ users: [{users}] }}", jetstream=True), tmp_path / "place"
+    whole = Admin(server, "whole", "secret")
+    whole.produce("jobs", range(10))
+    whole("backup", place)
+    code, _, err = Admin(server, "partial", "secret").run("backup", place)
+    assert code == 1 and "the backup lacks 1 stream" in err, err
+    assert [whole.json("backup", place, "--keep", 2)["removed_backups"] for _ in range(2)] == [0, 2]

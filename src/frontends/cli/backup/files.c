@@ -342,16 +342,18 @@ bool backups_prune(struct location *l, json_t *newest, uint64_t *removed_count)
 	const struct options *o = l->options;
 	json_t *unused = data_list(l), *numbers = unused ? manifest_numbers_own(l) : NULL;
 	json_t *unnamed = json_copy(unused), *newest_streams = manifest_streams_by_name(newest);
-	size_t count = json_array_size(numbers), old_count = o->keep && count > o->keep ? count - o->keep : 0;
+	uint64_t complete_count = 0; /* of the newer backups */
 	bool is_good = numbers && (numbers_last(numbers) == (uint64_t)reply_number(newest, "number") ||
 					  location_fail(l, "the list of %s does not end with this backup", l->text));
-	for (size_t i = count; is_good && i-- > 0;) {
+	for (size_t i = json_array_size(numbers); is_good && i-- > 0;) {
+		const bool is_old = o->keep && complete_count >= o->keep;
 		uint64_t number = (uint64_t)json_integer_value(json_array_get(numbers, i));
 		const struct file_name name = manifest_name_of(number, l->key);
 		json_t *manifest = manifest_load(l, number);
 		const char *reason =
-			manifest && i < old_count ? manifest_reason_to_stay(manifest, newest, newest_streams) : NULL;
-		bool stays = i >= old_count || reason || (!manifest && !l->problem.is_damage);
+			manifest && is_old ? manifest_reason_to_stay(manifest, newest, newest_streams) : NULL;
+		bool stays = !is_old || reason || (!manifest && !l->problem.is_damage);
+		complete_count += json_array_size(json_object_get(manifest, "missing")) == 0;
 		manifest_strike_files(unnamed, manifest);
 		if (reason)
 			cli_warn(o,

@@ -333,11 +333,11 @@ static void print_report(const char *name, const char *what, const struct buf *l
 	}
 }
 
-/* -t: reports whether the configuration is valid. Warnings count as errors. */
+/* -t: reports whether the configuration is valid. As with nats-server, the warnings of that server count as errors. */
 static int report_validity(const char *name, const struct conf *conf, const struct conf_report *report)
 {
 	print_report(name, "", &report->warnings);
-	if (report->warning_count) return 1;
+	if (report->fails_test) return 1;
 	(void)fprintf(
 		stderr, "%s: configuration file %s is valid (%s)\n", name, conf->file ? conf->file : "", conf->digest);
 	return 0;

@@ -58,12 +58,30 @@ enum err files_write_pid(struct node *n)
 }
 
 /* Prints one address of each kind that can be used on this machine: a wildcard address cannot be connected to. */
-static void ports_print(struct buf *text, const char *kind, const char *scheme, const struct io_addr *addr)
+static void ports_print_url(struct buf *text, const char *scheme, const struct io_addr *addr)
 {
 	bool is_any = strcmp(addr->host, "0.0.0.0") == 0 || strcmp(addr->host, "::") == 0;
-	buf_printf(text, "\"%s\":[\"%s://", kind, scheme);
+	buf_printf(text, "\"%s://", scheme);
 	node_addr_print(text, is_any ? "127.0.0.1" : addr->host, addr->port);
-	buf_append_str(text, "\"]");
+	buf_append_byte(text, '"');
+}
+
+static void ports_print(struct buf *text, const char *kind, const char *scheme, const struct io_addr *addr)
+{
+	buf_printf(text, "\"%s\":[", kind);
+	ports_print_url(text, scheme, addr);
+	buf_append_byte(text, ']');
+}
+
+static void ports_print_monitoring(struct buf *text, const struct http *h)
+{
+	buf_append_str(text, "\"monitoring\":[");
+	ports_print_url(text, h->tls ? "https" : "http", &h->addr);
+	if (listener_is_open(&h->plain_listener)) {
+		buf_append_byte(text, ',');
+		ports_print_url(text, "http", &h->plain_addr);
+	}
+	buf_append_byte(text, ']');
 }
 
 void files_make_ports(struct node *n, struct node_file *file)
@@ -75,7 +93,7 @@ void files_make_ports(struct node *n, struct node_file *file)
 	ports_print(&file->text, "nats", n->conf.tls.is_on && !n->conf.allow_non_tls ? "tls" : "nats", &addr);
 	if (listener_is_open(&n->monitor.http.listener)) {
 		buf_append_byte(&file->text, ',');
-		ports_print(&file->text, "monitoring", n->conf.https.is_on ? "https" : "http", &n->monitor.http.addr);
+		ports_print_monitoring(&file->text, &n->monitor.http);
 	}
 	if (listener_is_open(&n->websocket.http.listener)) {
 		buf_append_byte(&file->text, ',');

@@ -33,11 +33,26 @@ static void node_open_resolver(struct node *n)
 	n->resolver = resolver_new(&(struct resolver_parts) { .conf = &n->conf,
 		.diag = &n->diag,
 		.locals = &n->locals,
+		.net = &n->net,
 		.catalogue = n->jetstream.catalogue,
 		.log = n->jetstream.log,
 		.cluster = n->conf.cluster.listen.is_on ? &n->cluster : NULL,
 		.server_id = n->server_id,
 		.server_name = n->server_name });
+}
+
+static enum err node_open_resolver_tls(struct node *n)
+{
+	struct tls_context *t;
+	struct buf why = { 0 };
+	enum err e = settings_resolver_tls(n->io, &n->conf, &t, &why);
+	if (e == OK)
+		resolver_set_tls(n->resolver, t);
+	else
+		diag_line(&n->diag, DIAG_FATAL, "%s", buf_str(&why));
+	tls_context_unref(t);
+	buf_deinit(&why);
+	return e;
 }
 
 enum err node_logins_open(struct node *n)
@@ -58,6 +73,7 @@ enum err node_logins_open(struct node *n)
 		.server_name = n->server_name,
 		.version = n->clients.info.version });
 	node_open_resolver(n);
+	if (n->conf.trust.resolver == CONF_RESOLVER_URL) return node_open_resolver_tls(n);
 	if (auth_has_operator(&n->auth) && n->auth.system->name.n == NKEY_TEXT_BYTES && !account_claims(n->auth.system))
 		diag_line(&n->diag, DIAG_WARN,
 			"The system account %.*s has no valid JWT, so its users cannot log in: add it to "
@@ -68,10 +84,10 @@ enum err node_logins_open(struct node *n)
 
 void node_logins_reload(struct node *n, const struct node_reloaded *r)
 {
-	(void)r;
 	sharing_reload(n->sharing);
 	if (n->stored_accounts) stored_accounts_reload(n->stored_accounts);
 	if (auth_has_oidc(&n->auth)) node_open_resolver(n);
+	if (n->resolver) resolver_set_tls(n->resolver, r->resolver_tls);
 	if (n->resolver) resolver_reload(n->resolver);
 }
 

@@ -6,6 +6,7 @@
 #include "task_kinds.h"
 #include "thebes/history_sampler.h"
 #include "thebes/http_fetch.h"
+#include "thebes/proxy.h"
 #include "thebes/stan.h"
 #include "thebes/timeline_recorder.h"
 
@@ -28,6 +29,8 @@ static void node_turn_end(struct io_turn_hook *h)
 	n->diag.now_ns = io_now_ns(n->io);
 	assert_context_set(diag_trace_print, &n->diag);
 	assert_note_set(jetstream_crashed, &n->jetstream);
+	node_stapling_turn_end(n);
+	node_reload_turn_end(n);
 	if (n->state == NODE_STARTING) node_begin_serving(n);
 	jetstream_turn_end(&n->jetstream);
 	node_users_turn_end(n);
@@ -233,10 +236,15 @@ static enum err node_serve(struct node *n)
 	return OK;
 }
 
-/* Accepts clients only when JetStream is ready, so that stored messages are available from the first connection on. */
+/* Stored messages and OCSP staples should be available from the first connection on. */
+static bool node_can_serve(struct node *n)
+{
+	return jetstream_is_ready(&n->jetstream) && stapler_has_tried_all(n->stapler);
+}
+
 static void node_begin_serving(struct node *n)
 {
-	if (!jetstream_is_ready(&n->jetstream) || node_serve(n) == OK) return;
+	if (!node_can_serve(n) || node_serve(n) == OK) return;
 	n->exit_code = 1;
 	node_stop(n, true);
 }
@@ -282,7 +290,7 @@ enum err node_start(struct node *n, struct io *io, const struct node_host *host,
 	if (e == OK) e = services_open(n, SERVICE_AT_START);
 	if (e == OK) e = files_write_pid(n);
 	if (e == OK) n->state = NODE_STARTING;
-	if (e == OK && jetstream_is_ready(&n->jetstream)) e = node_serve(n);
+	if (e == OK && node_can_serve(n)) e = node_serve(n);
 	return e == OK ? OK : node_start_failed(n, e);
 }
 
@@ -296,12 +304,14 @@ void node_deinit(struct node *n)
 		recorder_free(&n->monitor);
 		history_sampler_free(&n->monitor);
 		if (n->web) web_close(n->web);
+		proxy_free(n->proxy);
 		leafs_free(n->leafs);
 		n->monitor.leafs = NULL;
 		memphis_free(n->memphis);
 		stan_free(n->jetstream.api.stan);
 		web_free(n->web);
 		n->monitor.web = NULL;
+		node_stapling_close(n);
 		node_tasks_close(n);
 		node_logins_close(n);
 		jetstream_deinit(&n->jetstream);

@@ -5,6 +5,7 @@
 
 #include "log_sink.h"
 #include "memory_limit.h"
+#include "thebes/stapler.h"
 
 /* ---- settings.c: options of each module, from the configuration ---- */
 
@@ -21,6 +22,8 @@ must_check enum err settings_tls(
 	struct io *io, const struct conf_tls *c, const char *title, struct tls_context **out, struct buf *why);
 /* The same for the monitoring port, which requests no certificates. */
 must_check enum err settings_monitor_tls(
+	struct io *io, const struct conf *c, struct tls_context **out, struct buf *why);
+must_check enum err settings_resolver_tls(
 	struct io *io, const struct conf *c, struct tls_context **out, struct buf *why);
 /* Returns the host for INFO, and its port: client_advertise if it is set. The caller owns the host. */
 char *settings_info_host(const struct conf *c, int64_t port_bound, int64_t *port);
@@ -49,6 +52,7 @@ must_check enum err services_open(struct node *n, enum service_phase phase);
 struct node_reloaded {
 	struct tls_context *tls, *cluster_tls, *monitor_tls, *web_tls, *websocket_tls; /* NULL: none */
 	struct leaf_files *leaf_files;                                                 /* taken over */
+	struct tls_context *resolver_tls;
 };
 /* Applies n->conf, which is the new configuration. */
 void services_reload(struct node *n, const struct node_reloaded *r);
@@ -63,6 +67,21 @@ void node_logins_reload(struct node *n, const struct node_reloaded *r);
 void node_logins_close(struct node *n);
 bool node_logins_are_closed(const struct node *n);
 void node_logins_free(struct node *n); /* after jetstream_deinit */
+
+/* ---- stapling.c ---- */
+
+/* The contexts of the tls maps with OCSP stapling. Borrowed; each may be NULL. */
+struct stapled_contexts {
+	struct tls_context *clients, *websocket, *cluster;
+};
+/* Returns NULL if `c` has no stapling. */
+struct stapler *node_stapler_new(struct node *n, const struct conf *c, const struct stapled_contexts *contexts);
+/* Returns why a server must not run with the certificates of the stapler, which may be NULL; else NULL. */
+const char *node_stapler_refusal(struct stapler *s, const struct conf *c);
+void node_stapler_replace(struct node *n, struct stapler *fresh /* taken; may be NULL */);
+must_check enum err node_stapling_open(struct node *n);
+void node_stapling_close(struct node *n);
+void node_stapling_turn_end(struct node *n);
 
 /* ---- files.c ---- */
 
@@ -86,6 +105,8 @@ void files_remove_ports(struct node *n);
 /* ---- reload.c ---- */
 
 void node_reload_free(struct node_reload *r);
+/* Continues a reload that waits for the OCSP status of its certificates. */
+void node_reload_turn_end(struct node *n);
 /* Starts a delayed reload. */
 void node_reload_if_requested(struct node *n);
 

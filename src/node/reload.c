@@ -18,7 +18,9 @@ struct node_reload {
 	struct conf conf;
 	struct conf_report report;
 	struct tls_context *tls, *cluster_tls, *monitor_tls, *web_tls, *websocket_tls; /* shared (ref); NULL: none */
+	struct tls_context *resolver_tls; /* the same */
 	struct leaf_files leaf_files;
+	struct stapler *stapler; /* owned; not NULL while the reload waits for it */
 	struct buf why;        /* for errors that the report does not contain, or less precisely */
 	uint64_t memory_bytes; /* current limit of the process */
 	enum err error;
@@ -37,6 +39,8 @@ void node_reload_free(struct node_reload *r)
 	tls_context_unref(r->monitor_tls);
 	tls_context_unref(r->web_tls);
 	tls_context_unref(r->websocket_tls);
+	tls_context_unref(r->resolver_tls);
+	stapler_free(r->stapler);
 	leaf_files_deinit(&r->leaf_files);
 	buf_deinit(&r->why);
 	buf_deinit(&r->pid.path);
@@ -101,6 +105,7 @@ static void reload_run(struct io_job *j)
 	if (r->error == OK) r->error = settings_tls(r->io, &r->conf.web.tls, "web.tls", &r->web_tls, &r->why);
 	if (r->error == OK)
 		r->error = settings_tls(r->io, &r->conf.websocket.tls, "websocket.tls", &r->websocket_tls, &r->why);
+	if (r->error == OK) r->error = settings_resolver_tls(r->io, &r->conf, &r->resolver_tls, &r->why);
 	if (r->error == OK) r->error = leaf_files_read(r->io, &r->conf.leaf, &r->leaf_files, &r->why);
 	if (r->error == OK) r->error = reload_try_log(r);
 	r->memory_bytes = memory_limit_read(r->io, r->host->system_root, r->host->memory_bytes);
@@ -188,9 +193,11 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	n->clients.info.host = slice_of_str(n->info_host);
 	n->clients.info.domain = slice_of_str(n->conf.jetstream.domain);
 	n->clients.info.cluster = slice_of_str(n->conf.cluster.listen.is_on ? n->conf.cluster.name : NULL);
+	node_stapler_replace(n, r->stapler);
+	r->stapler = NULL;
 	oidc_reload(n->oidc); /* before the services, which check their sessions again */
 	services_reload(n, &(struct node_reloaded) { r->tls, r->cluster_tls, r->monitor_tls, r->web_tls,
-				   r->websocket_tls, &r->leaf_files });
+				   r->websocket_tls, &r->leaf_files, r->resolver_tls });
 	mem_free(old_host);
 	reload_make_files(n, r, &old);
 	conf_deinit(&old);
@@ -205,6 +212,12 @@ static bool reload_apply(struct node *n, struct node_reload *r)
 		return false;
 	}
 	if (conf_diff(&n->conf, &r->conf, reload_log_refused, n) > 0) return false;
+	const char *refusal = stapler_missing(r->stapler);
+	if (!refusal) refusal = node_stapler_refusal(r->stapler, &r->conf);
+	if (refusal) {
+		reload_failed(n, refusal);
+		return false;
+	}
 	struct buf why = { 0 };
 	enum err e = settings_auth(&n->auth, &r->conf, &why);
 	if (e == OK)
@@ -234,10 +247,8 @@ static void reload_files_written(struct io_job *j)
 	reload_end(n, r);
 }
 
-static void reload_done(struct io_job *j)
+static void reload_finish(struct node *n, struct node_reload *r)
 {
-	struct node_reload *r = CONTAINER_OF(j, struct node_reload, job);
-	struct node *n = r->node;
 	if (n->state != NODE_SERVING || !reload_apply(n, r)) {
 		reload_end(n, r);
 		return;
@@ -248,6 +259,22 @@ static void reload_done(struct io_job *j)
 		io_job_submit(n->io, IO_LANE_CPU, &r->job);
 	else
 		reload_files_written(&r->job);
+}
+
+static void reload_done(struct io_job *j)
+{
+	struct node_reload *r = CONTAINER_OF(j, struct node_reload, job);
+	struct node *n = r->node;
+	if (r->error == OK && n->state == NODE_SERVING)
+		r->stapler = node_stapler_new(
+			n, &r->conf, &(struct stapled_contexts) { r->tls, r->websocket_tls, r->cluster_tls });
+	if (stapler_has_tried_all(r->stapler)) reload_finish(n, r);
+}
+
+void node_reload_turn_end(struct node *n)
+{
+	struct node_reload *r = n->reload;
+	if (r && r->stapler && (n->state != NODE_SERVING || stapler_has_tried_all(r->stapler))) reload_finish(n, r);
 }
 
 void node_reload_if_requested(struct node *n)

@@ -4,6 +4,7 @@
 #include "observers.h"
 #include "task_kinds.h"
 #include "thebes/history_sampler.h"
+#include "thebes/proxy.h"
 #include "thebes/region.h"
 #include "thebes/stan.h"
 #include "thebes/timeline_recorder.h"
@@ -66,6 +67,10 @@ static enum err node_open_http(struct node *n, const char *host, uint16_t port)
 {
 	return http_open(&n->monitor.http, host, port);
 }
+static enum err node_open_plain_http(struct node *n, const char *host, uint16_t port)
+{
+	return http_open_plain(&n->monitor.http, host, port);
+}
 static enum err node_open_clients(struct node *n, const char *host, uint16_t port)
 {
 	return listener_open(&n->listener, &n->net, host, port);
@@ -101,6 +106,10 @@ static enum err node_listen_http(struct node *n)
 	if (e != OK) return node_listen_failed(n, "monitoring port", l, e);
 	node_log_listening(n, n->conf.https.is_on ? "Starting https monitor on" : "Starting http monitor on", l->host,
 		n->monitor.http.addr.port);
+	if (!n->conf.https.is_on || !n->conf.http.is_on) return OK;
+	e = node_listen(n, &n->conf.http, node_open_plain_http);
+	if (e != OK) return node_listen_failed(n, "monitoring port", &n->conf.http, e);
+	node_log_listening(n, "Starting http monitor on", n->conf.http.host, n->monitor.http.plain_addr.port);
 	return OK;
 }
 
@@ -180,13 +189,33 @@ static struct cluster_websocket node_websocket_address(const struct node *n)
 static void node_on_route(
 	struct cluster *c, struct slice node_id, struct slice node_name, enum cluster_channel channel, bool is_open)
 {
-	peers_on_route(&CONTAINER_OF(c, struct node, cluster)->jetstream.peers, node_id, node_name, channel, is_open);
+	struct node *n = CONTAINER_OF(c, struct node, cluster);
+	if (n->jetstream.membership) peers_on_route(&n->jetstream.peers, node_id, node_name, channel, is_open);
+	if (channel == CLUSTER_MESSAGES) proxy_on_route(n->proxy, node_id, is_open);
 }
 
 static void node_on_data(struct cluster *c, struct slice node_id, enum cluster_channel channel, struct slice data)
 {
-	(void)channel;
-	peers_on_data(&CONTAINER_OF(c, struct node, cluster)->jetstream.peers, node_id, data);
+	struct node *n = CONTAINER_OF(c, struct node, cluster);
+	if (channel == CLUSTER_MESSAGES && data.n && data.p[0] == PEER_PROXY)
+		proxy_on_data(n->proxy, node_id, data);
+	else if (n->jetstream.membership)
+		peers_on_data(&n->jetstream.peers, node_id, data);
+}
+
+static enum proxy_readiness node_proxy_readiness(struct cluster *c)
+{
+	const struct node *n = CONTAINER_OF(c, struct node, cluster);
+	const struct jetstream *js = &n->jetstream;
+	if (n->state != NODE_SERVING || membership_is_removed(js->membership)) return PROXY_LEAVING;
+	return membership_is_current(js->membership) && relay_leader(&js->relay, CATALOGUE_GROUP) ? PROXY_READY
+												  : PROXY_NOT_READY;
+}
+
+static enum proxy_role node_proxy_role(const struct node *n)
+{
+	if (!n->jetstream.membership) return PROXY_SENDS;
+	return n->conf.trust.has_own_store ? PROXY_ABSTAINS : PROXY_SERVES;
 }
 
 static enum err node_open_cluster(struct node *n)
@@ -217,10 +246,11 @@ static enum err node_open_cluster(struct node *n)
 		.on_urls = node_on_urls,
 		.on_websocket_urls = node_on_websocket_urls,
 		.websocket = node_websocket_address(n),
-		.on_route = stores ? node_on_route : NULL,
-		.on_data = stores ? node_on_data : NULL,
+		.on_route = node_on_route,
+		.on_data = node_on_data,
 	};
 	cluster_init(&n->cluster, &host, t);
+	n->proxy = proxy_new(&n->cluster, node_proxy_role(n), node_proxy_readiness);
 	tls_context_unref(t);
 	diag_line(&n->diag, DIAG_INFO, "Cluster name is %s", n->conf.cluster.name);
 	e = node_listen(n, l, node_open_routes);
@@ -507,8 +537,14 @@ static void cluster_on_reload(struct node *n, const struct node_reloaded *r)
 {
 	n->cluster.host.websocket = node_websocket_address(n);
 	cluster_reload(&n->cluster, r->cluster_tls, n->info_host, (uint16_t)n->clients.info.port);
+	proxy_reload(n->proxy);
 }
-static void cluster_on_close(struct node *n) { cluster_close(&n->cluster); }
+static void cluster_on_close(struct node *n)
+{
+	proxy_free(n->proxy);
+	n->proxy = NULL;
+	cluster_close(&n->cluster);
+}
 static bool cluster_has_closed(const struct node *n) { return cluster_is_closed(&n->cluster); }
 
 static enum err node_open_timeline(struct node *n)
@@ -538,6 +574,7 @@ static const struct service {
 	void (*close)(struct node *n); /* JetStream has none: node_stop_step closes it after the last client */
 	bool (*is_closed)(const struct node *n);
 } services[] = {
+	{ SERVICE_AT_START, node_stapling_open, NULL, node_stapling_close, NULL },
 	{ SERVICE_AT_START, node_listen_http, monitor_on_reload, monitor_on_close, monitor_has_closed },
 	{ SERVICE_AT_START, node_open_jetstream, jetstream_on_reload, NULL, jetstream_has_closed },
 	{ SERVICE_AT_START, node_observers_open, NULL, node_observers_close, node_observers_are_closed },

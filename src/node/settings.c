@@ -57,6 +57,7 @@ struct client_options settings_client(const struct conf *c)
 		.no_headers = c->no_header_support,
 		.tls_first = c->tls.is_first,
 		.tls_fallback_ns = c->tls.fallback_ns,
+		.handshakes_per_s_max = c->handshakes_per_s_max,
 		.tls_verify = c->tls.verify,
 		.allow_non_tls = c->allow_non_tls,
 		.tls_by_proxy = c->tls.is_by_proxy,
@@ -77,6 +78,7 @@ static const struct {
 	[TLS_CIPHERS] = { "cipher_suites", "names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256" },
 	[TLS_CURVES] = { "curve_preferences", "names such as X25519 or CurveP256" },
 	[TLS_PINS] = { "pinned_certs", "SHA-256 digests of 64 hex digits" },
+	[TLS_STAPLING] = { "cert_file", "a certificate whose status can be checked" },
 };
 
 static const char *tls_path(const struct conf_tls *c, enum tls_part part)
@@ -118,6 +120,9 @@ static enum err tls_context_make(
 		.ciphers = { c->cipher_suites.at, c->cipher_suites.count },
 		.curves = { c->curve_preferences.at, c->curve_preferences.count },
 		.pins = { c->pinned_certs.at, c->pinned_certs.count },
+		.stapling = c->ocsp == CONF_OCSP_NEVER    ? TLS_STAPLE_NONE
+			    : c->ocsp == CONF_OCSP_ALWAYS ? TLS_STAPLE_ALL
+							  : TLS_STAPLE_MARKED,
 	};
 	enum err e = tls_context_new(out, &o, part, why);
 	mem_free(others);
@@ -196,6 +201,13 @@ enum err settings_monitor_tls(struct io *io, const struct conf *c, struct tls_co
 	tls.is_on = c->https.is_on;
 	tls.verify = tls.verify_and_map = false;
 	return settings_tls(io, &tls, "tls", out, why);
+}
+
+enum err settings_resolver_tls(struct io *io, const struct conf *c, struct tls_context **out, struct buf *why)
+{
+	struct conf_tls tls = c->trust.tls;
+	tls.verify = !c->trust.is_insecure;
+	return settings_tls(io, &tls, "resolver_tls", out, why);
 }
 
 #define UNBUDGETED_BYTES (64 * MIB)

@@ -42,6 +42,8 @@ struct conf_subjects {
 	struct conf_strings allow, deny; /* subscribe also has "subject queue" */
 	bool allow_is_set;               /* an empty allow list allows only the subjects of allow_responses */
 };
+/* Returns true if the subject is allowed and not denied. Wildcards in it count as plain tokens. */
+bool conf_subjects_allow(const struct conf_subjects *rules, struct slice subject);
 struct conf_permissions {
 	struct conf_subjects publish, subscribe;
 	bool allow_responses;
@@ -104,6 +106,28 @@ struct conf_pair {
 	const char *key, *value;
 };
 
+enum conf_ocsp_mode { CONF_OCSP_NEVER, CONF_OCSP_AUTO, CONF_OCSP_MUST, CONF_OCSP_ALWAYS };
+
+/* TLS for one kind of connection (spec §1.9, §3.3). */
+struct conf_tls {
+	bool is_on;          /* certificate and key are set, and TLS is not switched off */
+	bool enabled;        /* as configured; a tls map without `enabled` is on */
+	bool verify;         /* require client certificates */
+	bool verify_and_map; /* the certificate selects the user; sets `verify` */
+	/* An empty map with allow_non_tls: a proxy in front of the server terminates TLS, and INFO announces TLS. */
+	bool is_by_proxy;
+	bool is_client;                             /* this server dials; certificate and key may be NULL */
+	const char *cert_file, *key_file, *ca_file; /* PEM; ca_file may be NULL */
+	struct conf_strings
+		certs; /* of `certs`: each certificate, then its key; the first two are also cert_file and key_file */
+	struct conf_strings cipher_suites, curve_preferences, pinned_certs;
+	const char *min_version; /* "1.2" or "1.3" */
+	uint64_t timeout_ns;     /* for the handshake */
+	bool is_first;           /* the handshake precedes INFO */
+	uint64_t fallback_ns;    /* with is_first: a client that is silent for this long gets INFO first; 0: never */
+	enum conf_ocsp_mode ocsp;
+};
+
 struct conf_trusted_key {
 	const char *key;
 	int64_t expires_s; /* of its operator; 0: never */
@@ -114,7 +138,11 @@ struct conf_trust {
 	struct conf_trusted_key *keys; /* owned; none: there is no operator */
 	size_t key_count;
 	const char *system_account; /* that the operators name */
-	enum { CONF_RESOLVER_NONE, CONF_RESOLVER_MEMORY, CONF_RESOLVER_FULL } resolver;
+	enum { CONF_RESOLVER_NONE, CONF_RESOLVER_MEMORY, CONF_RESOLVER_FULL, CONF_RESOLVER_CACHE, CONF_RESOLVER_URL } resolver;
+	const char *url;     /* of the account server; it may have a user and a password */
+	struct conf_tls tls; /* for it; always on, because it may redirect to https */
+	bool is_insecure;
+	uint64_t ttl_ns; /* 0: no limit */
 	const char *dir;
 	bool allow_delete;
 	bool has_own_store;          /* the store is open only for the resolver: no account has JetStream */
@@ -151,25 +179,6 @@ static inline bool conf_oidc_needs_discovery(const struct conf_oidc_provider *p)
 {
 	return p->client_id || p->cli_client_id || !(p->jwks_url || p->jwks_file);
 }
-
-/* TLS for one kind of connection (spec §1.9, §3.3). */
-struct conf_tls {
-	bool is_on;          /* certificate and key are set, and TLS is not switched off */
-	bool enabled;        /* as configured; a tls map without `enabled` is on */
-	bool verify;         /* require client certificates */
-	bool verify_and_map; /* the certificate selects the user; sets `verify` */
-	/* An empty map with allow_non_tls: a proxy in front of the server terminates TLS, and INFO announces TLS. */
-	bool is_by_proxy;
-	bool is_client;                             /* this server dials; certificate and key may be NULL */
-	const char *cert_file, *key_file, *ca_file; /* PEM; ca_file may be NULL */
-	struct conf_strings
-		certs; /* of `certs`: each certificate, then its key; the first two are also cert_file and key_file */
-	struct conf_strings cipher_suites, curve_preferences, pinned_certs;
-	const char *min_version; /* "1.2" or "1.3" */
-	uint64_t timeout_ns;     /* for the handshake */
-	bool is_first;           /* the handshake precedes INFO */
-	uint64_t fallback_ns;    /* with is_first: a client that is silent for this long gets INFO first; 0: never */
-};
 
 /* The address of another node. */
 struct conf_route {
@@ -262,7 +271,7 @@ struct conf {
 	size_t server_metadata_count;
 
 	/* monitoring */
-	struct conf_listen http, https; /* of the monitoring pages; at most one is on */
+	struct conf_listen http, https; /* of the monitoring pages */
 	const char *http_base_path;     /* never NULL: "" or "/x" */
 
 	/* logging */
@@ -299,6 +308,11 @@ struct conf {
 
 	struct conf_tls tls; /* for clients */
 	bool allow_non_tls;  /* accept plain connections beside TLS */
+	int64_t handshakes_per_s_max; /* of clients; <= 0: no limit */
+	struct {
+		enum conf_ocsp_mode mode;
+		struct conf_strings urls;
+	} ocsp;
 
 	/* links to other nodes (spec §3.3 cluster) */
 	struct {
@@ -313,6 +327,7 @@ struct conf {
 		int64_t connect_retries, ping_max;
 		uint64_t ping_interval_ns, auth_timeout_ns;
 		struct conf_tls tls; /* with `verify`, always */
+		const struct conf_permissions *permissions; /* owned; NULL: none. Imports are in `publish` */
 	} cluster;
 	struct conf_leaf leaf;
 
@@ -458,6 +473,7 @@ struct conf_source {
 struct conf_report {
 	struct buf errors, warnings; /* owned */
 	size_t error_count, warning_count;
+	bool fails_test; /* one of the warnings also makes -t of nats-server fail */
 	bool is_syntax; /* the files were read, but have syntax errors */
 };
 void conf_report_deinit(struct conf_report *r);

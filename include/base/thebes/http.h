@@ -65,6 +65,8 @@ struct http {
 	struct mem_quota *memory;     /* borrowed: charged for input and output; may be NULL */
 	struct listener listener;
 	struct io_addr addr; /* that was bound */
+	struct listener plain_listener; /* of http_open_plain */
+	struct io_addr plain_addr;
 	struct list open;    /* of connections, private */
 	uint64_t count;
 	struct http_places {
@@ -84,9 +86,11 @@ void http_deinit(struct http *h);
 void http_set_tls(struct http *h, struct tls_context *t);
 /* Listens on a numeric address. Errors of listener_open. */
 must_check enum err http_open(struct http *h, const char *host, uint16_t port);
+/* Listens on a second address, whose connections have no TLS. */
+must_check enum err http_open_plain(struct http *h, const char *host, uint16_t port);
 /* Stops listening, cancels all exchanges and closes all connections. */
 void http_close(struct http *h);
-static inline bool http_is_closed(const struct http *h) { return h->count == 0 && !h->listener.inner; }
+static inline bool http_is_closed(const struct http *h) { return h->count == 0 && !h->listener.inner && !h->plain_listener.inner; }
 
 /* ---- a request and its response ---- */
 

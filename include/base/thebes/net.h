@@ -77,6 +77,7 @@ struct net {
 	unsigned dial_count; /* lookups and dials that have not ended */
 	struct net_proxies proxies;
 	struct list idle_channels; /* private to http_fetch */
+	struct list staples;       /* private to ocsp.h */
 };
 void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_deadline_ns);
 /* Derives the output that is collected for one write from the memory budget, and from the pending output at which
@@ -225,6 +226,8 @@ struct tls_names {
 	const char *const *at;
 	size_t count;
 };
+/* Which certificates need an OCSP status (ocsp.h). */
+enum tls_stapling { TLS_STAPLE_NONE, TLS_STAPLE_MARKED /* with Must-Staple */, TLS_STAPLE_ALL };
 struct tls_options {
 	/* PEM, borrowed for the call: the server's chain, its key, and the authorities for client certificates (may
 	 * be empty). */
@@ -238,8 +241,9 @@ struct tls_options {
 	/* As nats-server names them. Empty: OpenSSL's defaults. The cipher suites of TLS 1.3 cannot be chosen. */
 	struct tls_names ciphers, curves;
 	struct tls_names pins; /* the peer's public key must have one of these SHA-256 digests, in hex */
+	enum tls_stapling stapling;
 };
-enum tls_part { TLS_CERT, TLS_KEY, TLS_CA, TLS_OTHERS, TLS_CIPHERS, TLS_CURVES, TLS_PINS };
+enum tls_part { TLS_CERT, TLS_KEY, TLS_CA, TLS_OTHERS, TLS_CIPHERS, TLS_CURVES, TLS_PINS, TLS_STAPLING };
 /* The certificates of a server or client; shared by its conns. May be created on any thread; its references belong to the
  * loop. On an error, `part` names the wrong part and `why` has OpenSSL's message. ERR_INVALID, ERR_NO_MEMORY. */
 must_check enum err tls_context_new(

@@ -64,4 +64,7 @@ void api_gather_on_answer(struct api *a, const struct relay_msg *m);
 void api_gathered_parse(struct slice answer, struct api_usage *usage, struct buf *infos, size_t count);
 void api_gatherings_end(struct api *a); /* without answers */
 
+/* Returns false if cluster.permissions stops a client's request. Those of local clients always pass. */
+bool api_may_cross(const struct api_account *a, enum cluster_way way, struct slice subject, struct slice reply);
+
 #endif

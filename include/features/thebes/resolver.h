@@ -4,6 +4,8 @@
  *   resolver_preload, files in resolver.dir ─────────────────────────┐
  *   nsc push ──$SYS.REQ.CLAIMS──> every node ──leader──> catalogue ──┴──the newest──> auth_accounts_refresh
  *
+ * The resolvers URL and cache have no catalogue, and look each account up elsewhere when it is first needed.
+ *
  * Loop thread only. */
 #ifndef THEBES_RESOLVER_H
 #define THEBES_RESOLVER_H
@@ -14,17 +16,20 @@
 #include "thebes/local.h"
 #include "thebes/objects.h"
 
-enum { RESOLVER_CHANGES_MAX = 4096, ACCOUNT_GRANTS_MAX = 65536 };
+enum { RESOLVER_CHANGES_MAX = 4096, ACCOUNT_GRANTS_MAX = 65536, RESOLVER_UNKNOWN_MAX = 256 };
 
 struct cluster;
 struct log;
+struct net;
 struct resolver;
+struct tls_context;
 
 /* All are borrowed. */
 struct resolver_parts {
 	const struct conf *conf;
 	struct diag *diag;
 	struct local_clients *locals;
+	struct net *net;
 	struct catalogue *catalogue;   /* NULL without JetStream */
 	const struct log *log;         /* the same */
 	const struct cluster *cluster; /* NULL on a single node */
@@ -34,6 +39,7 @@ struct resolver_parts {
 struct resolver *resolver_new(const struct resolver_parts *parts);
 /* is_current: this node's catalogue has all that the cluster has stored. */
 void resolver_turn_end(struct resolver *r, bool is_current);
+void resolver_set_tls(struct resolver *r, struct tls_context *t); /* for URL; takes a reference; may be NULL */
 void resolver_reload(struct resolver *r);
 void resolver_close(struct resolver *r); /* NULL allowed, also a second time */
 void resolver_free(struct resolver *r);  /* after the catalogue; NULL allowed */

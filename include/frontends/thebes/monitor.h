@@ -14,6 +14,7 @@
 #include "thebes/leaf.h"
 #include "thebes/membership.h"
 #include "thebes/metric_names.h"
+#include "thebes/stapler.h"
 
 struct process_usage {
 	uint64_t memory_bytes; /* resident */
@@ -32,6 +33,7 @@ struct monitor {
 	struct auth *auth;
 	const struct cluster *cluster; /* NULL: the node is not part of one */
 	const struct leafs *leafs;     /* may be NULL */
+	struct stapler *stapler;       /* may be NULL */
 	struct monitor_store {         /* zeroed unless JetStream is open */
 		struct log *log;
 		struct catalogue *catalogue;

@@ -320,6 +320,7 @@ struct auth_session {
 	enum auth_connection_type connection_type;
 	int64_t ends_s;             /* since 1970; 0: never */
 	uint8_t error;              /* see auth_session_error */
+	bool carries_callout;       /* see auth_session_bind_callout */
 	bool is_password_empty;     /* the user's bcrypt hash is that of the empty password */
 	struct lineage_bytes actor; /* user and connection, for the audit log and the lineage of messages */
 };

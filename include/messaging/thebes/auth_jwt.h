@@ -22,6 +22,8 @@ struct auth_resolver {
 	struct slice (*find_account)(struct auth_resolver *r, struct slice account);
 	struct slice (*find_grant)(struct auth_resolver *r, struct slice account, struct slice key);
 	void (*store_grant)(struct auth_resolver *r, struct slice account, struct slice key, struct slice grant);
+	/* Is called for each login. Returns true if the account's JWT is too old to admit one. May be NULL. */
+	bool (*is_outdated)(struct auth_resolver *r, const struct account *account);
 	enum auth_resolver_state state;
 	bool stores_principals; /* the store has PRINCIPALS_FORMAT_LEVEL */
 };

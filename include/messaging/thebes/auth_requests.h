@@ -102,10 +102,15 @@ static inline bool auth_accepts(struct auth_session *s, const struct msg *m, str
 must_check bool auth_session_of_user(struct auth_session *s, struct account *account, struct slice name);
 /* The same without a user and with all permissions: for a leaf connection that the configuration gives the account. */
 void auth_session_of_account(struct auth_session *s, struct account *account);
-/* The same for the requests that another account sends through its imports. The subjects must be valid. A copy of this
+/* Lets such a connection lead to the authorization service, if its user in leafnodes.authorization is one of auth_users, or
+ * if the account exists only for the service. `user` may be empty. */
+void auth_session_bind_callout(struct auth_session *s, struct slice user);
+/* Like auth_session_of_account, for the requests that another account sends through its imports. The subjects must be valid. A copy of this
  * session is never renewed. */
 void auth_session_of_importer(struct auth_session *s, struct account *account, struct slice importer,
 	const struct auth_permissions_conf *permissions);
+/* Returns a value that is the same on two nodes if both give the session the same rights. */
+uint64_t auth_session_digest(const struct auth_session *s);
 /* auth_session_renew for a copy, which has no credentials. */
 bool auth_session_renew_copy(struct auth_session *copy);
 

@@ -42,6 +42,7 @@ struct client_options {
 	bool no_headers;          /* neither announce nor accept headers */
 	bool tls_first;           /* the TLS handshake precedes INFO */
 	uint64_t tls_fallback_ns; /* with tls_first: a client that is silent for this long gets INFO first */
+	int64_t handshakes_per_s_max;
 	bool tls_verify;          /* INFO announces that client certificates are required */
 	bool allow_non_tls;       /* accept plain connections beside TLS */
 	bool tls_by_proxy;        /* INFO announces TLS, which a proxy in front of the server terminates */
@@ -105,6 +106,9 @@ struct clients {
 	struct map closed_by_id;
 	struct list watches; /* of client_watch.link */
 	/* private */
+	struct {
+		uint64_t until_ns, count, refused_count;
+	} handshakes; /* in the current second */
 	uint64_t now_ns;                      /* time of the last input of any client */
 	const struct stream_preview *preview; /* of the message being published; may be NULL */
 	bool should_stall;                    /* the message being published reached a consumer that is too slow */

@@ -85,6 +85,8 @@ struct cluster {
 	unsigned own_addr_count;
 	char refused_text[160]; /* the last logged refusal, and its time */
 	uint64_t refused_ns;
+	uint64_t denied_ns; /* the last logged refusal of cluster_permits_request */
+	bool had_permissions; /* before a reload */
 	struct buf body, queues;    /* scratch: the body of a frame; the queues of a message */
 	struct forward_pick *picks; /* owned: remote receivers of the messages being published, a stack */
 	size_t pick_count, pick_cap;
@@ -117,12 +119,25 @@ bool cluster_send(struct cluster *c, struct slice node_id, enum cluster_channel 
 /* Returns a host of `routes` at which neither this node nor a connected one was found, and its port; NULL: none. */
 const char *cluster_missing_route(const struct cluster *c, uint16_t *port);
 
+/* Records that a connected node has no JetStream, so that only CLUSTER_MESSAGES is opened to it. Returns true if that is
+ * new for the current route. */
+bool cluster_note_no_jetstream(struct cluster *c, struct slice node_id);
+
+/* ---- cluster.permissions ---- */
+
+enum cluster_way { CLUSTER_IMPORT, CLUSTER_EXPORT };
+/* Returns true if a publish or request may cross a route this way, and its answer the other way. `reply` may be empty.
+ * Counts and logs a refusal. Also for a zeroed cluster. */
+bool cluster_permits_request(struct cluster *c, enum cluster_way way, const struct account *account,
+	struct slice subject, struct slice reply);
+
 /* ---- for monitoring ---- */
 
 struct cluster_node {
 	struct slice node_id, node_name;
 	struct io_addr addr; /* of the connection */
 	bool is_accepted;    /* the other node connected */
+	bool has_no_jetstream; /* see cluster_note_no_jetstream */
 	size_t pending_bytes, sub_count;
 	struct cluster_stats stats;
 	int64_t start_wall_ns;

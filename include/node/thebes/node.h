@@ -116,6 +116,8 @@ struct node {
 	struct oidc *oidc;                       /* owned */
 	struct sharing *sharing;                 /* owned */
 	struct stored_accounts *stored_accounts; /* owned; NULL without JetStream */
+	struct stapler *stapler;                 /* owned; NULL without OCSP stapling */
+	struct proxy *proxy;                     /* owned; NULL on a single node */
 	struct auth_watch auth_watch;
 	struct listener listener; /* for clients */
 	struct io_turn_hook hook;

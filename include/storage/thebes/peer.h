@@ -22,11 +22,14 @@ enum peer_frame_kind {
 	PEER_STATUS = 1,
 	PEER_LEADER,     /* of the relay module */
 	PEER_MESSAGE,    /* of the relay module */
+	PEER_PROXY = 'P', /* of the proxy module, which gets it without this one */
 	PEER_RAFT = 'T', /* the first byte of every frame of the raft module */
 };
 
 /* What the owner of `struct peers` announces about its node. */
 struct peer_claims {
+	/* What its store is for. A version that does not claim it has PEER_PURPOSE_UNKNOWN. */
+	enum peer_purpose { PEER_PURPOSE_UNKNOWN, PEER_PURPOSE_STREAMS, PEER_PURPOSE_RESOLVER } purpose;
 	bool has_catalogue;       /* without a cluster: the store was used by a single node */
 	bool is_ready;            /* it votes, and its catalogue is current */
 	bool is_leaving;          /* it is about to stop */

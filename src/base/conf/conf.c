@@ -44,8 +44,10 @@ static void load_file(struct conf_read *r, const char *file, const struct conf_s
 	parse.on_bytes_arg = digest;
 	const struct conf_value *map = conf_parse_file(&parse, file);
 	if (map) conf_read_map(r, SECTION_TOP, map, r->conf);
-	if (map && parse.bytes == 0) /* possibly truncated by a full disk */
+	if (map && parse.bytes == 0) { /* possibly truncated by a full disk */
 		conf_warn(r->report, map->place, "the file is empty: everybody may connect, and nothing is stored");
+		r->report->fails_test = true;
+	}
 	r->report->is_syntax = !map && !parse.is_unreadable;
 	digest_print(digest, r->conf);
 	EVP_MD_CTX_free(digest);
@@ -75,6 +77,7 @@ static void load_defaults(struct conf_read *r)
 		SECTION_FUNCTIONS,
 		SECTION_TIERING,
 		SECTION_TLS,
+		SECTION_RESOLVER_TLS,
 		SECTION_CLUSTER,
 		SECTION_CLUSTER_AUTHORIZATION,
 		SECTION_CLUSTER_TLS,

@@ -197,6 +197,28 @@ void conf_read_oidc_permissions(
 	((struct conf_oidc_role *)base)->permissions = read_permissions(r, row, m);
 }
 
+static bool subjects_have_queue(const struct conf_strings *list)
+{
+	for (size_t i = 0; i < list->count; i++)
+		if (strchr(list->at[i], ' ')) return true;
+	return false;
+}
+
+void conf_read_cluster_permissions(
+	struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)
+{
+	struct conf *c = base;
+	const struct conf_permissions *p = read_permissions(r, row, m);
+	if (!p) return;
+	if (p->allow_responses || p->read_stations.at || p->write_stations.at || p->view_stations.at ||
+		subjects_have_queue(&p->subscribe.allow) || subjects_have_queue(&p->subscribe.deny))
+		conf_error(r->report, m->place, "%s: expected only import and export, with subjects", m->name);
+	if (row->section == SECTION_CLUSTER || !c->cluster.permissions) c->cluster.permissions = p;
+	if (row->section == SECTION_CLUSTER) return;
+	conf_warn(r->report, m->place, "%s: deprecated in cluster.authorization; move it to cluster", m->name);
+	r->report->fails_test = true;
+}
+
 /* ---- users ---- */
 
 void conf_read_user_name(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)

@@ -399,11 +399,13 @@ static void check_https(struct conf_read *r)
 	struct conf *c = r->conf;
 	const char *key = c->https.host ? "https" : "https_port";
 	if (!c->https.host) c->https.host = c->client.host;
-	if (c->https.is_on && c->http.is_on)
-		conf_error(r->report, top(r, key),
-			"%s: expected either http or https for the monitoring pages, not both", key);
-	else if (c->https.is_on && !c->tls.is_on)
+	if (c->https.is_on && !c->tls.is_on)
 		conf_error(r->report, top(r, key), "%s: expected tls with cert_file and key_file beside it", key);
+	else if (c->https.is_on && c->http.is_on && c->https.port && c->https.port == c->http.port &&
+		 strcmp(c->https.host, c->http.host) == 0)
+		conf_error(r->report, top(r, key), "%s: expected another address than that of http", key);
+	else if (c->https.is_on && c->http.is_on)
+		conf_warn(r->report, top(r, key), "%s: http serves the same monitoring pages without TLS", key);
 }
 
 void conf_check_tls(struct conf_read *r, enum conf_section section, const struct conf_tls *tls, struct conf_place at)
@@ -454,6 +456,7 @@ static void check_tls_files(struct conf_read *r, enum conf_section section, cons
 void conf_check(struct conf_read *r)
 {
 	check_tls(r);
+	conf_check_ocsp(r);
 	check_network(r);
 	r->conf->http_base_path = base_path_normalize(r, r->conf->http_base_path);
 	conf_check_trust(r);
@@ -479,4 +482,5 @@ void conf_check(struct conf_read *r)
 	check_tls_files(r, SECTION_CLUSTER_TLS, &r->conf->cluster.tls);
 	check_tls_files(r, SECTION_LEAF_TLS, &r->conf->leaf.tls);
 	check_tls_files(r, SECTION_WEB_TLS, &r->conf->web.tls);
+	check_tls_files(r, SECTION_RESOLVER_TLS, &r->conf->trust.tls);
 }

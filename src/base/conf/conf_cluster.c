@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* conf_cluster — addresses of nodes in the cluster block and its flags, and the checks of that block. */
 #include "conf_table.h"
+#include "thebes/wire.h"
 
 enum { CLUSTER_PORT = 6222, FOUNDERS_MIN = 3, FOUNDERS_MAX = 15 };
 
@@ -161,6 +162,33 @@ static void check_cluster_members(struct conf_read *r)
 					names->at[i]);
 }
 
+static bool subjects_match(const struct conf_strings *list, struct slice subject)
+{
+	for (size_t i = 0; i < list->count; i++)
+		if (subject_match(slice_of_str(list->at[i]), subject)) return true;
+	return false;
+}
+
+bool conf_subjects_allow(const struct conf_subjects *rules, struct slice subject)
+{
+	return (!rules->allow_is_set || subjects_match(&rules->allow, subject)) &&
+	       !subjects_match(&rules->deny, subject);
+}
+
+static void check_cluster_permissions(struct conf_read *r)
+{
+	const struct conf_permissions *p = r->conf->cluster.permissions;
+	if (!p || !r->conf->jetstream.enabled || r->conf->trust.has_own_store) return;
+	const struct slice needed[] = { SLICE("_INBOX.x.x"), SLICE("$JS.API.STREAM.INFO.x") };
+	for (size_t i = 0; i < COUNT_OF(needed); i++) {
+		if (conf_subjects_allow(&p->publish, needed[i]) && conf_subjects_allow(&p->subscribe, needed[i]))
+			continue;
+		conf_warn(r->report, cluster_place(r, "permissions"),
+			"cluster.permissions: clients of streams need _INBOX.> and $JS.API.> in import and export");
+		return;
+	}
+}
+
 void conf_check_cluster(struct conf_read *r)
 {
 	struct conf *c = r->conf;
@@ -181,4 +209,5 @@ void conf_check_cluster(struct conf_read *r)
 			"disk is replaced");
 	check_cluster_members(r);
 	check_cluster_tls(r);
+	check_cluster_permissions(r);
 }

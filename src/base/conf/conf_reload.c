@@ -177,6 +177,12 @@ static bool differ_routes(const struct conf *a, const struct conf *b)
 	return false;
 }
 
+static bool differ_cluster_permissions(const struct conf *a, const struct conf *b)
+{
+	return !permissions_eq(a->cluster.permissions, b->cluster.permissions);
+}
+static bool differ_ocsp_mode(const struct conf *a, const struct conf *b) { return a->ocsp.mode != b->ocsp.mode; }
+
 static bool differ_leaf_listen(const struct conf *a, const struct conf *b)
 {
 	return !listen_eq(&a->leaf.listen, &b->leaf.listen);
@@ -229,6 +235,8 @@ static const struct custom_row {
 	{ SECTION_CLUSTER, "listen", differ_cluster_listen },
 	{ SECTION_CLUSTER, "advertise", differ_cluster_advertise },
 	{ SECTION_CLUSTER, "routes", differ_routes },
+	{ SECTION_CLUSTER, "permissions", differ_cluster_permissions },
+	{ SECTION_OCSP, "mode", differ_ocsp_mode },
 	{ SECTION_WEBSOCKET, "advertise", differ_websocket_advertise },
 	{ SECTION_WEBSOCKET, "headers", differ_websocket_headers },
 	{ SECTION_LEAFNODES, "listen", differ_leaf_listen },

@@ -221,6 +221,7 @@ bool conf_read_duration(struct conf_read *r, const struct conf_member *m, bool s
 	}
 	if (!is_number || seconds_are_fine) return true;
 	int64_t meant;
+	r->report->fails_test = true;
 	if (v->kind == CONF_KIND_INT && duration_parse(slice_of_str(v->text), &meant) == OK && meant != 0) {
 		conf_warn(r->report, m->place, "%s: without quotes %s is %lld seconds; write \"%s\"", m->name, v->text,
 			(long long)v->integer, v->text);

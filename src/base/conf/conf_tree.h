@@ -18,6 +18,7 @@ enum {
 
 /* Adds a line to the report. A place without a line is a flag: "flag -p: …". */
 void conf_error(struct conf_report *r, struct conf_place at, const char *fmt, ...) printf_like(3, 4);
+/* -t passes despite a warning, unless the caller also sets fails_test. */
 void conf_warn(struct conf_report *r, struct conf_place at, const char *fmt, ...) printf_like(3, 4);
 
 /* ---- values ---- */

@@ -97,9 +97,24 @@ void conf_read_resolver_type(struct conf_read *r, const struct conf_row *row, co
 		t->resolver = CONF_RESOLVER_MEMORY;
 	else if (slice_eq_nocase(name, SLICE("full")))
 		t->resolver = CONF_RESOLVER_FULL;
+	else if (slice_eq_nocase(name, SLICE("cache")))
+		t->resolver = CONF_RESOLVER_CACHE;
 	else if (text)
-		conf_error(r->report, m->place,
-			"%s: expected MEMORY or the type full; the resolvers URL and cache are not supported", m->name);
+		conf_error(r->report, m->place, "%s: expected MEMORY, URL(…), or the type full or cache", m->name);
+}
+
+/* Reads URL(ADDRESS), in which the address may have quotes. The message does not show it: it may have a password. */
+static void trust_read_url(struct conf_read *r, const struct conf_member *m)
+{
+	const char *start = m->value->text + strlen("URL(");
+	start += strspn(start, " \t\"");
+	struct slice url = slice_of(start, strcspn(start, " \t\")"));
+	const char *end = start + url.n + strspn(start + url.n, " \t\"");
+	bool has_scheme = slice_has_prefix(url, SLICE("http://")) || slice_has_prefix(url, SLICE("https://"));
+	if (*end != ')' || !has_scheme)
+		conf_error(r->report, m->place, "%s: expected URL(http://…) or URL(https://…)", m->name);
+	r->conf->trust.resolver = CONF_RESOLVER_URL;
+	r->conf->trust.url = trust_copy(r, url);
 }
 
 void conf_read_resolver(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)
@@ -107,6 +122,9 @@ void conf_read_resolver(struct conf_read *r, const struct conf_row *row, const s
 	((struct conf *)base)->trust.resolver = CONF_RESOLVER_FULL;
 	if (m->value->kind == CONF_KIND_MAP)
 		conf_read_map(r, row->block, m->value, base);
+	else if (m->value->kind == CONF_KIND_STRING &&
+		 slice_eq_nocase(slice_first(slice_of_str(m->value->text), strlen("URL(")), SLICE("URL(")))
+		trust_read_url(r, m);
 	else
 		conf_read_resolver_type(r, row, m, base);
 }
@@ -204,7 +222,7 @@ static void trust_check_system_account(struct conf_read *r)
 	if (text_is_key(c->system_account, NKEY_ACCOUNT) && !c->accounts_are_set && !r->no_system_account)
 		conf_account_init(r, &c->accounts[c->account_count++], c->system_account,
 			(struct conf_place) { .file = "operator" });
-	else if (is_named || c->trust.resolver == CONF_RESOLVER_FULL)
+	else if (is_named || c->trust.resolver == CONF_RESOLVER_FULL || c->trust.resolver == CONF_RESOLVER_CACHE)
 		trust_error(
 			r, "system_account", "expected the public key of an account, here or in the operator's JWT");
 }
@@ -217,6 +235,22 @@ static void trust_check_store(struct conf_read *r)
 	if (!c->trust.dir) trust_error(r, "resolver", "expected dir, or a jetstream block: the JWTs need a store");
 	c->jetstream.enabled = c->trust.has_own_store = true;
 	c->jetstream.store_dir = c->trust.dir;
+}
+
+static void trust_check_resolver(struct conf_read *r)
+{
+	struct conf_trust *t = &r->conf->trust;
+	if (t->ttl_ns && t->resolver != CONF_RESOLVER_CACHE)
+		trust_error(r, "resolver", "expected ttl only with the type cache");
+	if (t->resolver != CONF_RESOLVER_URL) return;
+	if (!t->tls.cert_file != !t->tls.key_file)
+		trust_error(r, "resolver_tls", "expected both or neither of cert_file and key_file");
+	if (strcmp(t->tls.min_version, "1.2") != 0 && strcmp(t->tls.min_version, "1.3") != 0)
+		trust_error(r, "resolver_tls", "expected \"1.2\" or \"1.3\" as min_version");
+	if (t->is_insecure)
+		conf_warn(r->report, conf_place_of(r, SECTION_RESOLVER_TLS, "insecure"),
+			"resolver_tls.insecure: the account server's certificate is not verified");
+	t->tls.is_on = t->tls.is_client = t->tls.verify = true;
 }
 
 static void trust_check_operator(struct conf_read *r)
@@ -235,6 +269,7 @@ static void trust_check_operator(struct conf_read *r)
 		if (!text_is_key(c->trust.pinned_accounts.at[i], NKEY_ACCOUNT))
 			trust_error(
 				r, "resolver_pinned_accounts", "expected public keys of accounts, which begin with A");
+	trust_check_resolver(r);
 	trust_check_sentinel(r);
 	trust_check_system_account(r);
 	trust_check_store(r);
@@ -285,7 +320,8 @@ bool conf_trusted_keys_differ(const struct conf *a, const struct conf *b)
 
 bool conf_resolvers_differ(const struct conf *a, const struct conf *b)
 {
-	return a->trust.resolver != b->trust.resolver;
+	return a->trust.resolver != b->trust.resolver ||
+	       !slice_eq(slice_of_str(a->trust.url), slice_of_str(b->trust.url));
 }
 
 bool conf_preloads_differ(const struct conf *a, const struct conf *b)

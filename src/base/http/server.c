@@ -336,7 +336,7 @@ static void http_timed_out(struct io_timer *t)
 		conn_close(&hc->conn);
 }
 
-static void http_conn_open(struct http *h, struct io_stream *s)
+static void http_conn_open(struct http *h, struct io_stream *s, struct tls_context *tls)
 {
 	static const struct conn_ops ops = {
 		.on_data = http_on_data, .on_end = http_on_end, .on_closed = http_on_closed
@@ -350,27 +350,39 @@ static void http_conn_open(struct http *h, struct io_stream *s)
 	http_place_move(hc, HTTP_STRANGER);
 	http_request_reset(hc);
 	conn_open(&hc->conn, h->net, s, &ops, h->memory);
-	if (h->tls) conn_secure(&hc->conn, h->tls);
+	if (tls) conn_secure(&hc->conn, tls);
 	http_timer_start(hc, hc->exchange.http->request_ns);
 }
 
-/* The port is full, or the process has few descriptors left. */
-static void http_on_crowded(struct listener *l, struct io_stream *s)
+/* is_crowded: the process has few descriptors left. */
+static void http_admit(struct http *h, struct io_stream *s, struct tls_context *tls, bool is_crowded)
 {
-	struct http *h = CONTAINER_OF(l, struct http, listener);
-	if (http_places_make_room(&h->places))
-		http_conn_open(h, s);
-	else
+	if ((is_crowded || http_places_are_full(&h->places)) && !http_places_make_room(&h->places))
 		io_stream_close(s);
+	else
+		http_conn_open(h, s, tls);
 }
 
 static void http_on_accept(struct listener *l, struct io_stream *s)
 {
 	struct http *h = CONTAINER_OF(l, struct http, listener);
-	if (http_places_are_full(&h->places))
-		http_on_crowded(l, s);
-	else
-		http_conn_open(h, s);
+	http_admit(h, s, h->tls, false);
+}
+
+static void http_on_crowded(struct listener *l, struct io_stream *s)
+{
+	struct http *h = CONTAINER_OF(l, struct http, listener);
+	http_admit(h, s, h->tls, true);
+}
+
+static void http_on_plain_accept(struct listener *l, struct io_stream *s)
+{
+	http_admit(CONTAINER_OF(l, struct http, plain_listener), s, NULL, false);
+}
+
+static void http_on_plain_crowded(struct listener *l, struct io_stream *s)
+{
+	http_admit(CONTAINER_OF(l, struct http, plain_listener), s, NULL, true);
 }
 
 void http_init(struct http *h, struct net *n, const struct http_site *site, const char *base_path)
@@ -407,8 +419,19 @@ enum err http_open(struct http *h, const char *host, uint16_t port)
 	return e;
 }
 
+enum err http_open_plain(struct http *h, const char *host, uint16_t port)
+{
+	h->plain_listener = (struct listener) {
+		.on_accept = http_on_plain_accept, .on_refuse = http_on_plain_crowded, .what = "http"
+	};
+	enum err e = listener_open(&h->plain_listener, h->net, host, port);
+	if (e == OK) listener_addr(&h->plain_listener, &h->plain_addr);
+	return e;
+}
+
 void http_close(struct http *h)
 {
+	listener_close(&h->plain_listener);
 	listener_close(&h->listener);
 	LIST_EACH (at, &h->open) http_conn_drop(CONTAINER_OF(at, struct http_conn, link));
 }

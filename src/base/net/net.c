@@ -23,6 +23,7 @@ void net_init(struct net *n, struct io *io, struct diag *diag, uint64_t write_de
 	n->trim.fire = chunk_trim;
 	list_init(&n->lingering);
 	list_init(&n->idle_channels);
+	list_init(&n->staples);
 	n->linger_timer.fire = net_linger_timer_fired;
 	n->scratch = mem_alloc(NET_SCRATCH_HEAD + NET_SCRATCH_BYTES);
 }

@@ -13,6 +13,7 @@
 #include "chunk.h"
 #include "conn.h"
 #include "thebes/dial.h"
+#include "thebes/ocsp.h"
 #include "thebes/tls_verify.h"
 #include "tls.h"
 #include "tls_context.h"
@@ -27,6 +28,7 @@ struct tls_peer {
 
 struct tls {
 	struct tls_context *context; /* shared (ref) */
+	struct staple_set *staples;  /* owned; may be NULL */
 	/* the session */
 	SSL *ssl; /* owned, with both BIOs */
 	BIO *from_peer, *to_peer;
@@ -120,6 +122,7 @@ void conn_secure(struct conn *c, struct tls_context *t)
 	conn_flush(c);
 	ASSERT(!c->out_head || c->broken || c->is_offloaded);
 	c->tls = tls_new(t);
+	c->tls->staples = staple_set_new(c->net, t, c->tls->ssl);
 	tls_charge(c);
 }
 
@@ -140,6 +143,7 @@ void tls_free(struct tls *t)
 {
 	if (!t) return;
 	SSL_free(t->ssl);
+	staple_set_free(t->staples);
 	X509_free(t->peer.certificate);
 	sk_X509_pop_free(t->peer.verified_chain, X509_free);
 	buf_deinit(&t->peer.names);
@@ -157,6 +161,12 @@ bool conn_is_secure(const struct conn *c) { return c->tls && c->tls->is_done; }
 bool conn_matches_pins(const struct conn *c, const struct tls_context *t)
 {
 	return !t || !conn_is_secure(c) || tls_context_has_pin(t, c->tls->peer.certificate);
+}
+
+bool ocsp_peer_is_good(const struct conn *c, struct slice response)
+{
+	return conn_is_secure(c) &&
+	       ocsp_chain_is_good(c->tls->peer.verified_chain, response, io_wall_ns(c->net->io) / (int64_t)NS_PER_S);
 }
 
 struct slice conn_peer_names(const struct conn *c)
@@ -291,6 +301,8 @@ static enum err session_handshake(void *session)
 	if (r != 1) return session_error(t, r);
 	if (!tls_context_has_pin(t->context, SSL_get0_peer_certificate(t->ssl)))
 		return session_fail(t, "the key of the certificate is not in pinned_certs");
+	if (!staple_set_covers(t->staples, t->ssl))
+		return session_fail(t, "the own certificate has no current OCSP status");
 	session_record_peer(t);
 	t->is_established = true;
 	return OK;

@@ -235,10 +235,23 @@ static enum err context_fill(SSL_CTX *ctx, const struct tls_options *o, enum tls
 	return OK;
 }
 
+static bool context_use_stapling(struct tls_context *t, enum tls_stapling which, struct buf *why)
+{
+	for (size_t i = 0; which != TLS_STAPLE_NONE && i <= t->other_count; i++) {
+		if (stapled_certificate_add(t, identity_at(t, i), which)) continue;
+		buf_append_str(why, "ocsp needs the issuer of each certificate, in its chain or in ca_file");
+		return false;
+	}
+	if (t->stapled_count) SSL_CTX_set_tlsext_status_cb(t->ctx, staple_on_status_request);
+	return true;
+}
+
 static enum err context_choose(struct tls_context *t, const struct tls_options *o, enum tls_part *part, struct buf *why)
 {
 	*part = TLS_OTHERS;
 	if (!context_use_others(t, o, why)) return ERR_INVALID;
+	*part = TLS_STAPLING;
+	if (!context_use_stapling(t, o->stapling, why)) return ERR_INVALID;
 	*part = TLS_CIPHERS;
 	if (!context_use_ciphers(t->ctx, o->ciphers, why)) return ERR_INVALID;
 	*part = TLS_CURVES;
@@ -316,6 +329,8 @@ void tls_context_unref(struct tls_context *t)
 	SSL_CTX_free(t->ctx);
 	for (size_t i = 0; i < t->other_count; i++) SSL_CTX_free(t->others[i]);
 	mem_free((void *)t->others);
+	for (size_t i = 0; i < t->stapled_count; i++) X509_free(t->stapled[i].issuer);
+	mem_free(t->stapled);
 	buf_deinit(&t->pins);
 	mem_free(t);
 }

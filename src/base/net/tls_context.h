@@ -7,14 +7,39 @@
 
 #include "thebes/net.h"
 
+/* A certificate that is presented only with an OCSP status. */
+struct stapled_certificate {
+	X509 *certificate; /* borrowed from the context */
+	X509 *issuer;      /* shared (ref) */
+};
+
 struct tls_context {
 	SSL_CTX *ctx;     /* owned */
 	SSL_CTX **others; /* owned: each only holds a further certificate */
 	size_t other_count;
 	struct buf pins; /* SHA-256 digests */
+	struct stapled_certificate *stapled; /* owned */
+	size_t stapled_count;
 	unsigned refs;
 };
 /* Returns true without pins, or if the key of the certificate, which may be NULL, is one of them. */
 bool tls_context_has_pin(const struct tls_context *t, const X509 *cert);
+
+/* ---- ocsp.c ---- */
+
+/* Adds the certificate of `holder` to t->stapled if it needs a status. Returns false if its issuer is not known. */
+must_check bool stapled_certificate_add(struct tls_context *t, SSL_CTX *holder, enum tls_stapling which);
+/* `chain` is the verified one of a peer. */
+bool ocsp_chain_is_good(const STACK_OF(X509) * chain, struct slice response, int64_t now_s);
+
+/* ---- staple.c: the responses that were current when a conn began its handshake ---- */
+
+struct staple_set;
+/* Returns NULL if the context staples nothing. The set does not change, so an I/O thread may read it. */
+struct staple_set *staple_set_new(struct net *n, const struct tls_context *t, SSL *ssl);
+void staple_set_free(struct staple_set *set); /* NULL allowed */
+/* Returns false if the certificate that the session presents needs a status, and has none. `set` may be NULL. */
+bool staple_set_covers(const struct staple_set *set, const SSL *ssl);
+int staple_on_status_request(SSL *ssl, void *arg);
 
 #endif

@@ -6,6 +6,8 @@
  *   a committed create or update ──all nodes have applied it──> the leader of the stream, which answers */
 #include "thebes/api_cluster.h"
 
+#include "thebes/local.h"
+
 #define SPREAD_WAIT_NS SECONDS(1)
 #define ELECTION_WAIT_NS SECONDS(5) /* for the first leader of a new stream */
 enum { HOPS_MAX = 4 };
@@ -21,6 +23,12 @@ bool api_is_clustered(struct api_request *r)
 }
 
 /* ---- relaying ---- */
+
+bool api_may_cross(const struct api_account *a, enum cluster_way way, struct slice subject, struct slice reply)
+{
+	return !a->api->membership || slice_has_prefix(reply, SLICE(LOCAL_INBOX_PREFIX)) ||
+	       cluster_permits_request(api_relay_of(a->api)->peers->cluster, way, a->account, subject, reply);
+}
 
 struct msg api_relayed_as_msg(struct api_account *a, const struct relay_msg *m)
 {

@@ -12,6 +12,8 @@
 static bool api_handle_relayed(struct api_account *a, const struct relay_msg *m)
 {
 	const struct msg in = api_relayed_as_msg(a, m);
+	bool is_request = m->what <= API_RELAYED_READ || m->what == API_RELAYED_GET_OFFER;
+	if (is_request && m->from && !api_may_cross(a, CLUSTER_IMPORT, m->subject, m->reply)) return false;
 	switch (m->what) {
 	case API_RELAYED_REQUEST:
 	case API_RELAYED_READ: return api_handle_request(a, m->number, &in);

@@ -285,14 +285,16 @@ static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	size_t prefix_n = sub->subject.n - 1; /* length of `$JS.API.` or `$JS.DOMAIN.API.` */
 	struct api_account *a = CONTAINER_OF(sink, struct api_account, api_sink);
 	if (request_is_private(slice_from(m->subject, prefix_n))) return false; /* see account_publish */
-	return is_request(m) && api_handle_request(a, a->account->is_system ? strlen("$JS.API.") : prefix_n, m);
+	if (!is_request(m) || !api_may_cross(a, CLUSTER_EXPORT, m->subject, m->reply)) return false;
+	return api_handle_request(a, a->account->is_system ? strlen("$JS.API.") : prefix_n, m);
 }
 
 static bool api_deliver_user_request(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	(void)sub;
 	if (!slice_has_prefix(m->subject, SLICE("$JS.API."))) return false; /* not served under a domain */
-	return api_handle_request(CONTAINER_OF(sink, struct api_account, user_sink), strlen("$JS.API."), m);
+	struct api_account *a = CONTAINER_OF(sink, struct api_account, user_sink);
+	return api_may_cross(a, CLUSTER_EXPORT, m->subject, m->reply) && api_handle_request(a, strlen("$JS.API."), m);
 }
 
 static bool api_deliver_ack(struct sink *sink, struct sub *sub, const struct msg *m)

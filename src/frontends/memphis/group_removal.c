@@ -28,7 +28,9 @@ static void removal_give_up(struct sdk_request *r, const char *why)
 
 bool sdk_node_next(const struct memphis *m, const struct list **at, struct cluster_node *out)
 {
-	return m->parts.cluster->is_open && cluster_next(m->parts.cluster, at, out);
+	while (m->parts.cluster->is_open && cluster_next(m->parts.cluster, at, out))
+		if (!out->has_no_jetstream) return true;
+	return false;
 }
 
 static bool nodes_are_connected(const struct memphis *m)

@@ -94,6 +94,8 @@ static void check_health(const struct monitor *m, const struct question *q, stru
 		p.text = "\"stream\" must not be empty when checking consumer health";
 	if (!p.text && !m->is_accepting_clients)
 		p = (struct problem) { .kind = PROBLEM_CONNECTION, .text = "not accepting connections" };
+	const char *missing_status = p.text ? NULL : stapler_missing(m->stapler);
+	if (missing_status) p = (struct problem) { .kind = PROBLEM_CONNECTION, .text = missing_status };
 	if (p.text) {
 		add_problem(a, &p);
 		return;

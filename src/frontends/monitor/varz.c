@@ -65,8 +65,8 @@ static void varz_identity(json_t *o, const struct monitor *m)
 	put_true(o, "tls_required", m->clients->info.tls_required);
 	put_true(o, "tls_available", m->clients->info.tls_available);
 	put_true(o, "tls_verify", m->clients->info.tls_verify);
-	put_str(o, "http_host", c->https.is_on ? c->https.host : c->http.host);
-	put_i64(o, "http_port", c->https.is_on ? 0 : m->http.addr.port);
+	put_str(o, "http_host", c->https.is_on && !c->http.is_on ? c->https.host : c->http.host);
+	put_i64(o, "http_port", c->https.is_on ? m->http.plain_addr.port : m->http.addr.port);
 	put_str(o, "http_base_path", c->http_base_path);
 	put_i64(o, "https_port", c->https.is_on ? m->http.addr.port : 0);
 	if (m->web)

@@ -64,6 +64,7 @@ struct permissions {
 	struct permissions *next;       /* borrowed: next in the policy's list */
 	struct verdict_entry *verdicts; /* owned: VERDICT_ENTRIES entries, allocated at the first publish */
 	uint64_t seed;
+	uint64_t digest; /* of the configured entries */
 	struct patterns publish_allow, publish_deny, subscribe_allow, subscribe_deny;
 	struct station_globs stations[STATION_LISTS];
 	struct slice domain_prefix; /* that of the policy */
@@ -179,7 +180,7 @@ struct auth_policy {
 	size_t role_count;
 	struct {
 		struct slice issuer, account;
-		struct jwt_texts accounts;
+		struct jwt_texts accounts, users;
 		uint64_t timeout_ns;
 	} callout;
 };

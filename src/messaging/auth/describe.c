@@ -52,6 +52,27 @@ void auth_session_of_account(struct auth_session *s, struct account *account)
 	};
 }
 
+static bool account_has_only_service(const struct account *account)
+{
+	const struct auth_user *u;
+	for (size_t at = 0; (u = map_next(&account->auth->policy->users, &at)) != NULL;)
+		if (u->account == account && !u->is_callout_service) return false;
+	return account != account->auth->global;
+}
+
+void auth_session_bind_callout(struct auth_session *s, struct slice user)
+{
+	s->carries_callout = s->account->hosts_callout && (jwt_texts_contain(&s->auth->policy->callout.users, user) ||
+								  account_has_only_service(s->account));
+}
+
+uint64_t auth_session_digest(const struct auth_session *s)
+{
+	const uint8_t flags[] = { s->permissions != NULL, s->how == AUTH_BY_JWT, auth_session_is_stored(s),
+		auth_session_is_management(s), auth_is_operator(s->auth, s->account) };
+	return hash_bytes(flags, sizeof flags, s->permissions ? s->permissions->digest : 0);
+}
+
 /* Rights on stations also let requests about inboxes pass, which the API checks later. */
 static bool session_may_request(const struct auth_session *s, const char *prefix, struct slice stream)
 {

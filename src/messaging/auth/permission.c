@@ -58,7 +58,7 @@ bool subject_is_gateway(struct slice subject)
 /* Requests to the authorization service have passwords, and its answers have JWTs. */
 static bool callout_is_hidden_from(const struct auth_session *s)
 {
-	return s->account->hosts_callout && !(s->user && s->user->is_callout_service);
+	return s->account->hosts_callout && !s->carries_callout && !(s->user && s->user->is_callout_service);
 }
 
 static bool subject_is_of_callout(struct slice subject)

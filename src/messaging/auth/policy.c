@@ -86,6 +86,24 @@ static bool globs_parse(
 	return true;
 }
 
+/* The order of the entries in a list does not matter. */
+static uint64_t permissions_digest(const struct auth_permissions_conf *c)
+{
+	const struct {
+		const struct slice *at;
+		size_t count;
+	} lists[] = { { c->publish.allow, c->publish.allow_count }, { c->publish.deny, c->publish.deny_count },
+		{ c->subscribe.allow, c->subscribe.allow_count }, { c->subscribe.deny, c->subscribe.deny_count },
+		{ c->read_stations, c->read_station_count }, { c->write_stations, c->write_station_count } };
+	const uint8_t flags[] = { c->publish.allow_is_set, c->subscribe.allow_is_set, c->allow_responses,
+		c->has_station_rights, (uint8_t)c->view };
+	uint64_t digest = hash_bytes(flags, sizeof flags, 0);
+	for (size_t i = 0; i < COUNT_OF(lists); i++)
+		for (size_t k = 0; k < lists[i].count; k++)
+			digest += hash_bytes(lists[i].at[k].p, lists[i].at[k].n, i + 1);
+	return digest;
+}
+
 bool permissions_make(struct auth_policy *p, const struct auth_permissions_conf *c, uint64_t seed,
 	struct permissions **out, struct buf *why)
 {
@@ -94,6 +112,7 @@ bool permissions_make(struct auth_policy *p, const struct auth_permissions_conf 
 	struct permissions *made = policy_alloc(p, sizeof *made);
 	made->next = p->permissions;
 	made->seed = seed;
+	made->digest = permissions_digest(c);
 	made->domain_prefix = p->domain_prefix;
 	p->permissions = *out = made;
 	made->publish_allow.is_set = c->publish.allow_is_set || c->has_station_rights;
@@ -281,6 +300,7 @@ static void policy_set_trust(struct auth_policy *p, const struct auth_conf *c)
 	p->callout.issuer = policy_copy(p, c->callout.issuer);
 	p->callout.account = policy_copy(p, c->callout.account);
 	p->callout.accounts = policy_copy_texts(p, c->callout.accounts, c->callout.account_count);
+	p->callout.users = policy_copy_texts(p, c->callout.users, c->callout.user_count);
 	p->callout.timeout_ns = c->callout.timeout_ns;
 }
 

@@ -36,6 +36,7 @@ static enum close_reason client_reason_of(enum wire_error e)
 		[WIRE_ERROR_TLS_REQUIRED] = CLOSE_TLS_HANDSHAKE,
 		[WIRE_ERROR_CONNECTIONS] = CLOSE_MAX_CONNECTIONS,
 		[WIRE_ERROR_ACCOUNT_CONNECTIONS] = CLOSE_MAX_ACCOUNT_CONNECTIONS,
+		[WIRE_ERROR_THROTTLED] = CLOSE_MAX_CONNECTIONS,
 		[WIRE_ERROR_STALE] = CLOSE_STALE,
 		[WIRE_ERROR_ROUTE_PORT] = CLOSE_WRONG_PORT,
 		[WIRE_ERROR_LEAF_PORT] = CLOSE_WRONG_PORT,
@@ -213,6 +214,29 @@ static void client_refuse(struct client *c, enum wire_error e, struct slice in)
 	client_error(c, e, SLICE_NULL, SLICE_NULL);
 }
 
+/* Begins the handshake, or closes the session if this second has had tls.connection_rate_limit of them. */
+static void client_start_tls(struct client *c)
+{
+	struct clients *s = c->clients;
+	int64_t limit = s->options.handshakes_per_s_max;
+	uint64_t now_ns = io_now_ns(s->io);
+	if (now_ns >= s->handshakes.until_ns) {
+		s->handshakes.until_ns = now_ns + SECONDS(1);
+		s->handshakes.count = s->handshakes.refused_count = 0;
+	}
+	if (limit <= 0 || s->handshakes.count < (uint64_t)limit) {
+		s->handshakes.count++;
+		conn_secure(&c->conn, s->tls);
+		return;
+	}
+	if (s->handshakes.refused_count++ == 0)
+		diag_line(s->diag, DIAG_WARN,
+			"Rejected connections due to TLS rate limiting: tls.connection_rate_limit is %lld",
+			(long long)limit);
+	diag_count(s->diag, COUNTER_handshakes_throttled);
+	client_error(c, WIRE_ERROR_THROTTLED, SLICE_NULL, SLICE_NULL);
+}
+
 /* If both plain and TLS connections are allowed, the first byte decides: a TLS handshake record or a letter. A
  * reload after INFO may have disabled one of the two. */
 static bool client_detect_tls(struct client *c, uint8_t first)
@@ -222,7 +246,7 @@ static bool client_detect_tls(struct client *c, uint8_t first)
 	c->is_tls_pending = c->clients->tls && (first == TLS_HANDSHAKE_RECORD || !c->clients->options.allow_non_tls);
 	if (c->needs_info && !c->is_tls_pending) client_send_info(c);
 	client_timer_arm_hello(c);
-	if (c->is_tls_pending) conn_secure(&c->conn, c->clients->tls);
+	if (c->is_tls_pending) client_start_tls(c);
 	return c->is_tls_pending;
 }
 
@@ -404,8 +428,8 @@ void client_await_hello(struct client *c)
 	const struct clients *s = c->clients;
 	c->tls_open = s->tls && (c->needs_info ? s->options.tls_fallback_ns > 0 : s->options.allow_non_tls);
 	c->is_tls_pending = s->tls && !c->tls_open;
-	if (c->is_tls_pending) conn_secure(&c->conn, s->tls);
 	client_timer_arm_hello(c);
+	if (c->is_tls_pending) client_start_tls(c);
 }
 
 void clients_accept(struct clients *s, struct io_stream *stream)

@@ -385,6 +385,8 @@ void leaf_bind(struct leaf *l, struct account *account)
 {
 	leaf_end_session(l);
 	auth_session_of_account(&l->session, account);
+	if (l->is_dialed || l->opening.own_user.account)
+		auth_session_bind_callout(&l->session, auth_session_name(&l->opening.own_user));
 	auth_session_describe(&l->session, buf_slice(&l->other.name), &l->peer);
 	l->is_bound = true;
 }

@@ -59,7 +59,8 @@ static bool leaf_may_send(struct leaf *l, const struct sub *s, const struct msg 
 	if (m->from == &l->sink || (from.n && slice_eq(from, buf_slice(&l->other.cluster)))) return false;
 	if (m->audience == MSG_FOR_NOBODY || leaf_keeps(l, subject) || !leaf_passes(l, &l->sends, subject))
 		return false;
-	if (!l->session.permissions) return true;
+	if (!l->session.permissions)
+		return !l->home->account->hosts_callout || auth_can_deliver(&l->session, subject, s->queue);
 	l->conn.net->work += PERMISSION_WORK;
 	/* Rights on stations allow an inbox only to a subscription that spells its random token out. */
 	if (auth_has_station_rights(&l->session) && slice_has_prefix(subject, SLICE("_INBOX.")) &&
@@ -406,6 +407,7 @@ void leaf_on_message(struct leaf *l, const struct leaf_op *op)
 		.account = account,
 		.flags = MSG_FROM_LEAF | (l->is_spoke ? MSG_FROM_HUB : 0) };
 	if (!leaf_check_message(l, &m)) return;
+	if (slice_eq(m.subject, AUTH_CALLOUT_SUBJECT)) m.audience = MSG_FOR_CLIENTS; /* no stream stores passwords */
 	if (op->queues.n || op->header.n)
 		leaf_publish_prepared(l, &m, op->queues);
 	else

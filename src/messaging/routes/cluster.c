@@ -92,6 +92,7 @@ void cluster_start(struct cluster *c, const char *client_host, uint16_t client_p
 {
 	cluster_set_clients(c, client_host, client_port);
 	c->is_open = true;
+	c->had_permissions = c->host.conf->cluster.permissions != NULL;
 	interest_watch_accounts(c);
 	cluster_warn_open(c);
 	links_start(c);
@@ -116,6 +117,8 @@ void cluster_reload(struct cluster *c, struct tls_context *tls, const char *clie
 	}
 	cluster_add_configured(c);
 	interest_watch_accounts(c);
+	if (c->had_permissions || c->host.conf->cluster.permissions) interest_reload(c);
+	c->had_permissions = c->host.conf->cluster.permissions != NULL;
 	nodes_update_urls(c);
 }
 
@@ -162,6 +165,15 @@ bool cluster_send(struct cluster *c, struct slice node_id, enum cluster_channel 
 	return true;
 }
 
+bool cluster_note_no_jetstream(struct cluster *c, struct slice node_id)
+{
+	struct route *r = route_find(c, node_id, CLUSTER_MESSAGES);
+	if (!r || r->has_no_jetstream) return false;
+	r->has_no_jetstream = true;
+	diag_line(c->diag, DIAG_INFO, "Node %s runs without JetStream", r->node_name);
+	return true;
+}
+
 /* ---- monitoring and log ---- */
 
 bool cluster_next(const struct cluster *c, const struct list **at, struct cluster_node *out)
@@ -176,6 +188,7 @@ bool cluster_next(const struct cluster *c, const struct list **at, struct cluste
 			.node_name = slice_of_str(r->node_name),
 			.addr = r->addr,
 			.is_accepted = r->is_accepted,
+			.has_no_jetstream = r->has_no_jetstream,
 			.pending_bytes = route_pending_bytes(r),
 			.sub_count = r->subs.count,
 			.stats = r->stats,

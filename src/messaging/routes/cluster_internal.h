@@ -105,7 +105,8 @@ struct route {
 	char *client_url;       /* NULL: clients are not told */
 	char *websocket_url;    /* the same */
 	struct io_addr listens; /* where other nodes can connect to it */
-	bool is_lame;
+	bool is_lame, has_no_jetstream;
+	bool has_good_status; /* it has sent a good OCSP status of its certificate */
 	uint16_t version;
 	bool has_links;         /* CLUSTER_RAFT: it has sent ROUTE_LINKS */
 	struct far_link *links; /* owned */
@@ -147,6 +148,7 @@ void route_write_body(struct route *r, enum route_frame_kind kind);
 void hello_write(struct route *r);
 /* Handles the other side's HELLO. Opens the route, or refuses the node. */
 void hello_on_frame(struct route *r, struct slice body);
+void hello_on_status(struct route *r, struct slice body);
 /* Refuses the other node, and closes the route after that has been sent. */
 void route_refuse(struct route *r, enum refusal why, const char *text);
 
@@ -201,9 +203,25 @@ void interest_watch_accounts(struct cluster *c);
 void interest_free_accounts(struct cluster *c);
 /* Sends all local interest to a new route. */
 void interest_send_all(struct route *r);
+/* Applies changed cluster.permissions to the interest of both sides. */
+void interest_reload(struct cluster *c);
 void interest_on_frame(struct route *r, struct slice body);
 /* Removes as much of a closed route's interest as fits in a turn. Returns true when none is left. */
 bool remote_subs_drop(struct route *r);
+
+/* ---- permissions.c ---- */
+
+/* `subject` is that of a message, or the pattern of a subscription. */
+bool permissions_let_pass(
+	const struct cluster *c, enum cluster_way way, const struct account *account, struct slice subject);
+/* The same for a message; counts a refusal. */
+static inline bool permissions_let_msg_pass(
+	struct cluster *c, enum cluster_way way, const struct account *account, struct slice subject)
+{
+	if (!c->host.conf->cluster.permissions || permissions_let_pass(c, way, account, subject)) return true;
+	diag_count(c->diag, COUNTER_route_msgs_denied);
+	return false;
+}
 
 /* ---- forward.c ---- */
 

@@ -227,5 +227,7 @@ static void dialer_timer_fired(struct io_timer *t)
 	struct cluster *c = d->cluster;
 	if (d->route || d->lookup || !c->is_open) return;
 	if (d->node_id && route_find_direct(c, slice_of_str(d->node_id), d->channel)) return; /* dialers_wake follows */
+	const struct route *messages = d->node_id ? route_find(c, slice_of_str(d->node_id), CLUSTER_MESSAGES) : NULL;
+	if (messages && messages->has_no_jetstream && d->channel != CLUSTER_MESSAGES) return; /* the same */
 	d->lookup = net_lookup(c->host.net, d->host, d->port, dialer_lookup_done, d);
 }

@@ -79,6 +79,8 @@ static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *
 	/* A stored consumer can have a deliver subject that is refused for a new one. */
 	if (m->subject.n > SUBJECT_BYTES_MAX || m->to.n > SUBJECT_BYTES_MAX || m->reply.n > SUBJECT_BYTES_MAX)
 		return false;
+	const struct account *account = CONTAINER_OF(s, struct remote_sub, sub)->account->account;
+	if (!permissions_let_msg_pass(c, CLUSTER_EXPORT, account, m->to.n ? m->to : m->subject)) return false;
 	if (!forward_has_space(r, m, m->header.n + m->payload.n)) return false;
 	if (c->pick_count == c->pick_cap) {
 		c->pick_cap = c->pick_cap ? c->pick_cap * 2 : 16;
@@ -206,6 +208,7 @@ void forward_on_frame(struct route *r, struct slice body)
 		return;
 	}
 	struct account *account = message_account(r, in.account)->account;
+	if (!permissions_let_msg_pass(c, CLUSTER_IMPORT, account, in.to.n ? in.to : in.subject)) return;
 	/* Receivers may publish to other nodes, which uses cluster.queues. */
 	struct slice few[8],
 		*queues = in.queue_count <= COUNT_OF(few) ? few : mem_alloc(in.queue_count * sizeof *queues);

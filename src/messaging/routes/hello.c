@@ -7,6 +7,23 @@
 #include "cluster_internal.h"
 
 #include "thebes/auth_certificate.h"
+#include "thebes/ocsp.h"
+
+/* OpenSSL cannot staple for a client, so both sides send the status of their certificates in frames. */
+static void hello_write_statuses(struct route *r)
+{
+	const struct cluster *c = r->cluster;
+	for (size_t i = 0; i < ocsp_certificate_count(c->tls); i++) {
+		const struct slice response = ocsp_staple_find(c->host.net, c->tls, i);
+		if (response.n) route_write(r, ROUTE_OCSP, &response, 1);
+	}
+}
+
+void hello_on_status(struct route *r, struct slice body)
+{
+	if (ocsp_certificate_count(r->cluster->tls) && !route_is_bridged(r) && !r->has_good_status)
+		r->has_good_status = ocsp_peer_is_good(&r->conn, body);
+}
 
 void hello_write(struct route *r)
 {
@@ -29,6 +46,7 @@ void hello_write(struct route *r)
 		h.user = slice_of_str(d->user ? d->user : conf->cluster.user);
 		h.password = slice_of_str(d->user ? d->password : conf->cluster.password);
 	}
+	if (!route_is_bridged(r)) hello_write_statuses(r);
 	buf_clear(&c->body);
 	route_hello_append(&c->body, &h);
 	route_write_body(r, ROUTE_HELLO);
@@ -41,7 +59,8 @@ void route_refuse(struct route *r, enum refusal why, const char *text)
 	buf_clear(&c->body);
 	route_refuse_append(&c->body, &(struct route_refuse) { why, slice_of_str(text) });
 	route_write_body(r, ROUTE_REFUSE);
-	if (why != REFUSED_DUPLICATE && r->is_accepted) cluster_log_refused(c, &r->addr, text);
+	bool is_expected = why == REFUSED_DUPLICATE || r->channel >= c->host.channel_count;
+	if (!is_expected && r->is_accepted) cluster_log_refused(c, &r->addr, text);
 	route_close_flushed(r, text);
 }
 
@@ -58,6 +77,8 @@ static const char *hello_access_error(const struct route *r, const struct route_
 	const struct cluster *c = r->cluster;
 	const struct conf *conf = c->host.conf;
 	if (route_is_bridged(r)) return NULL; /* the carrier has checked both nodes */
+	if (ocsp_certificate_count(c->tls) && !r->has_good_status)
+		return "the node has presented no good OCSP status of its certificate (ocsp)";
 	if (conf->cluster.user && !conf->cluster.password)
 		return certificate_names_user(conn_peer_names(&r->conn), slice_of_str(conf->cluster.user))
 			       ? NULL

@@ -13,11 +13,21 @@ struct slice remote_sub_key(const void *item)
 
 /* ---- local interest ---- */
 
-static void interest_send(struct cluster *c, const struct route_interest *i)
+/* Leaf connections detect loops by interest in these subjects, which carry no messages. */
+static bool interest_may_pass(const struct cluster_account *a, enum cluster_way way, struct slice subject)
 {
+	return permissions_let_pass(a->cluster, way, a->account, subject) || slice_has_prefix(subject, SLICE("$LDS."));
+}
+
+/* Interest that may not be imported is announced as none, which withdraws it after a reload. */
+static void interest_send(struct cluster_account *a, const struct route_interest *i)
+{
+	struct cluster *c = a->cluster;
+	struct route_interest sent = *i;
 	if (i->account.n > UINT16_MAX || i->subject.n > UINT16_MAX || i->queue.n > UINT16_MAX) return;
+	if (!interest_may_pass(a, CLUSTER_IMPORT, i->subject)) sent.count = 0;
 	buf_clear(&c->body);
-	route_interest_append(&c->body, i);
+	route_interest_append(&c->body, &sent);
 	LIST_EACH (at, &c->routes) {
 		struct route *r = CONTAINER_OF(at, struct route, link);
 		if (r->state != ROUTE_OPEN || r->channel != CLUSTER_MESSAGES) continue;
@@ -32,7 +42,7 @@ static void interest_announce(struct interest_watch *w, struct slice subject, st
 	const struct route_interest i = {
 		.count = count, .account = a->account->name, .subject = subject, .queue = queue
 	};
-	interest_send(a->cluster, &i);
+	interest_send(a, &i);
 }
 
 /* The interest of each leaf connection is announced apart, because no message may return to the cluster that sent it. */
@@ -46,7 +56,7 @@ static void interest_announce_leaf(struct interest_watch *w, const struct sub *s
 		.queue = s->queue,
 		.leaf = s->leaf == SUB_HUB ? SUB_PEER_HUB : SUB_PEER_SPOKE,
 		.source = sink_leaf(s->sink, s) };
-	interest_send(a->cluster, &i);
+	interest_send(a, &i);
 }
 
 struct cluster_account *cluster_account_get(struct cluster *c, struct slice name)
@@ -98,6 +108,17 @@ static void remote_sub_free(struct remote_sub *s)
 	mem_free(s);
 }
 
+/* Interest that may not be exported is kept outside the router, for a reload that allows it. */
+static void remote_sub_apply(struct remote_sub *s, const struct route_interest *i)
+{
+	if (!interest_may_pass(s->account, CLUSTER_EXPORT, i->subject)) {
+		router_unsubscribe(&s->sub);
+	} else if (!sub_is_active(&s->sub)) {
+		enum err e = router_subscribe(&s->account->account->router, &s->sub, i->subject, i->queue);
+		ASSERT(e == OK); /* the subject was checked */
+	}
+}
+
 static void remote_sub_add(struct route *r, const struct route_interest *i)
 {
 	struct remote_sub *s = mem_zalloc(sizeof *s + i->key.n);
@@ -110,8 +131,33 @@ static void remote_sub_add(struct route *r, const struct route_interest *i)
 	s->sub.leaf = (uint8_t)i->leaf;
 	s->source = (struct sink_leaf) { slice_from(remote_sub_key(s), i->key.n - i->source.cluster.n), i->source.id };
 	map_put(&r->subs, s); /* first, because the router may notify watchers at once */
-	enum err e = router_subscribe(&s->account->account->router, &s->sub, i->subject, i->queue);
-	ASSERT(e == OK); /* the subject was checked */
+	remote_sub_apply(s, i);
+}
+
+static void remote_subs_apply(struct route *r)
+{
+	struct buf body = { 0 };
+	struct remote_sub *s;
+	for (size_t at = 0; (s = map_next(&r->subs, &at)) != NULL;) {
+		struct route_interest i;
+		buf_clear(&body);
+		buf_append_le32(&body, s->sub.weight);
+		buf_append_slice(&body, remote_sub_key(s));
+		bool is_valid = route_interest_decode(buf_slice(&body), &i);
+		ASSERT(is_valid);
+		remote_sub_apply(s, &i);
+	}
+	buf_deinit(&body);
+}
+
+void interest_reload(struct cluster *c)
+{
+	LIST_EACH (at, &c->routes) {
+		struct route *r = CONTAINER_OF(at, struct route, link);
+		if (r->state != ROUTE_OPEN || r->channel != CLUSTER_MESSAGES) continue;
+		remote_subs_apply(r);
+		interest_send_all(r);
+	}
 }
 
 void interest_on_frame(struct route *r, struct slice body)

@@ -43,6 +43,7 @@ enum route_frame_kind {
 	ROUTE_LINKS,     /* the nodes that the sender reaches directly */
 	ROUTE_BRIDGE,    /* part of a route between two nodes that a third one carries */
 	ROUTE_WEBSOCKET, /* a route_node: the sender's address for WebSocket clients; its host may be a wildcard */
+	ROUTE_OCSP,      /* before HELLO, only with stapling: an OCSP response about a certificate of the sender */
 	ROUTE_FRAME_KIND_END,
 };
 

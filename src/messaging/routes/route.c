@@ -193,12 +193,13 @@ void route_on_frame(struct route *r, const struct route_frame *f)
 		route_on_refuse(r, f->body);
 		return;
 	}
-	if ((r->state == ROUTE_OPEN) == (f->kind == ROUTE_HELLO)) {
+	if ((r->state == ROUTE_OPEN) == (f->kind == ROUTE_HELLO || f->kind == ROUTE_OCSP)) {
 		route_close(r, "it sent a frame that is not expected now");
 		return;
 	}
 	switch (f->kind) {
 	case ROUTE_HELLO: hello_on_frame(r, f->body); return;
+	case ROUTE_OCSP: hello_on_status(r, f->body); return;
 	case ROUTE_PING: route_write(r, ROUTE_PONG, NULL, 0); return;
 	case ROUTE_PONG: return;
 	case ROUTE_NODE: nodes_on_frame(r, f->body); return;

@@ -29,6 +29,17 @@ static bool birth_has_catalogue(const struct membership *m)
 
 bool birth_is_over(const struct membership *m) { return birth_has_cluster(m) && birth_has_catalogue(m); }
 
+enum peer_purpose birth_purpose(const struct membership *m)
+{
+	return m->conf->trust.has_own_store ? PEER_PURPOSE_RESOLVER : PEER_PURPOSE_STREAMS;
+}
+
+/* A node whose store is only for the full resolver must neither vote for streams nor get replicas. */
+static bool peer_has_other_purpose(const struct membership *m, const struct peer_node *p)
+{
+	return p->claims.purpose != PEER_PURPOSE_UNKNOWN && p->claims.purpose != birth_purpose(m);
+}
+
 void birth_init(struct membership *m)
 {
 	m->birth = (struct birth) { .state = birth_has_cluster(m) ? BIRTH_ADOPTED : BIRTH_WAITING };
@@ -83,7 +94,7 @@ static bool birth_join(struct membership *m)
 	const struct peer_node *member = NULL;
 	LIST_EACH (at, &m->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
-		if (slice_is_zero(slice_of(p->cluster, sizeof p->cluster))) continue;
+		if (slice_is_zero(slice_of(p->cluster, sizeof p->cluster)) || peer_has_other_purpose(m, p)) continue;
 		if (member && memcmp(member->cluster, p->cluster, sizeof p->cluster) != 0) {
 			buf_printf(
 				&m->birth.waits, "nodes %s and %s belong to different clusters", member->name, p->name);
@@ -141,7 +152,7 @@ static bool birth_misses_node(const struct membership *m, struct buf *why)
 		if (!birth_has_heard(m, slice_of_str(names->at[i])))
 			buf_printf(why, "node %s (cluster.members) does not answer", names->at[i]);
 	for (const struct list *at = NULL; !why->n && cluster_next(cluster, &at, &node);)
-		if (!birth_has_heard(m, node.node_name))
+		if (!node.has_no_jetstream && !birth_has_heard(m, node.node_name))
 			buf_printf(
 				why, "node %.*s does not answer, or runs without JetStream", SLICE_FMT(node.node_name));
 	return why->n > 0;
@@ -151,12 +162,21 @@ static bool birth_misses_node(const struct membership *m, struct buf *why)
 static bool founders_collect(const struct membership *m, struct founders *f, struct buf *why)
 {
 	if (!m->birth.is_forced && birth_misses_node(m, why)) return false;
+	const char *stranger = NULL;
 	founders_add(f, m->self, birth_has_catalogue(m));
 	LIST_EACH (at, &m->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
-		if (p->id && is_founder(m, p->name)) founders_add(f, p->id, p->claims.has_catalogue);
+		if (peer_has_other_purpose(m, p))
+			stranger = p->name;
+		else if (p->id && is_founder(m, p->name))
+			founders_add(f, p->id, p->claims.has_catalogue);
 	}
-	if (!is_founder(m, m->conf->server_name))
+	if (stranger && birth_purpose(m) == PEER_PURPOSE_RESOLVER)
+		buf_printf(why,
+			"node %s has JetStream, and this one only the full resolver. Enable JetStream here, or give "
+			"the resolver the type cache",
+			stranger);
+	else if (!is_founder(m, m->conf->server_name))
 		buf_append_str(
 			why, "it is not in cluster.members, and waits until these nodes have founded the cluster");
 	else if (f->count < CLUSTER_NODES_MIN)
@@ -174,7 +194,8 @@ static bool founders_agree(const struct membership *m, struct buf *why)
 {
 	LIST_EACH (at, &m->peers->nodes) {
 		const struct peer_node *p = CONTAINER_OF(at, struct peer_node, link);
-		if (!is_founder(m, p->name) || p->claims.founders == m->birth.founders) continue;
+		if (!is_founder(m, p->name) || peer_has_other_purpose(m, p) || p->claims.founders == m->birth.founders)
+			continue;
 		buf_printf(why, "node %s sees other founders than this one; its log says which are missing", p->name);
 		return false;
 	}

@@ -225,6 +225,7 @@ void membership_turn_end(struct membership *m)
 	else if (!m->ready_ns)
 		m->ready_ns = io_now_ns(m->io);
 	peers_claim(m->peers, &(struct peer_claims) { .has_catalogue = has_catalogue,
+				      .purpose = birth_purpose(m),
 				      .is_ready = membership_is_ready(m),
 				      .is_leaving = membership_is_leaving(m),
 				      .is_full = m->is_full,

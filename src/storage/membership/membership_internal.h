@@ -126,6 +126,7 @@ void departure_enter(struct membership *m, enum departure to); /* the only funct
 
 /* ---- birth.c ---- */
 
+enum peer_purpose birth_purpose(const struct membership *m);
 void birth_init(struct membership *m);
 bool birth_is_over(const struct membership *m); /* the store belongs to a cluster, and has the catalogue's group */
 void birth_step(struct membership *m);

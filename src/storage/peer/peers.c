@@ -101,7 +101,8 @@ bool peers_have_level(void *arg, uint64_t id, unsigned level)
 static bool peer_claims_differ(const struct peer_claims *a, const struct peer_claims *b)
 {
 	return a->has_catalogue != b->has_catalogue || a->is_ready != b->is_ready || a->is_leaving != b->is_leaving ||
-	       a->is_full != b->is_full || a->is_hanging != b->is_hanging || a->founders != b->founders;
+	       a->is_full != b->is_full || a->is_hanging != b->is_hanging || a->founders != b->founders ||
+	       a->purpose != b->purpose;
 }
 
 void peers_claim(struct peers *peers, const struct peer_claims *claims)

@@ -2,7 +2,7 @@
 #include "status.h"
 
 enum { AT_FLAGS = 1, AT_OWN = 8, AT_CLUSTER = 32, AT_FOUNDERS = 48, AT_INDEX = 56, AT_REMEMBERED = 64 };
-enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3 };
+enum { AT_STORE_LEVEL = 2, AT_BINARY_LEVEL = 3, AT_PURPOSE = 4 };
 enum { FLAG_CATALOGUE = 1, FLAG_READY = 2, FLAG_LEAVING = 4 };
 enum { FLAG_HANGING = 64, FLAG_FULL = 128 };
 
@@ -27,6 +27,7 @@ void peer_status_encode(uint8_t out[STATUS_BYTES], const struct peer_status *s)
 				  (c->is_leaving ? FLAG_LEAVING : 0));
 	out[AT_STORE_LEVEL] = s->levels.store;
 	out[AT_BINARY_LEVEL] = s->levels.binary;
+	out[AT_PURPOSE] = (uint8_t)c->purpose;
 	if (c->is_full) out[AT_FLAGS] |= FLAG_FULL;
 	if (c->is_hanging) out[AT_FLAGS] |= FLAG_HANGING;
 	store_mark_put(out + AT_OWN, &s->own);
@@ -51,6 +52,7 @@ bool peer_status_decode(struct slice in, struct peer_status *out)
 		.levels = { in.p[AT_STORE_LEVEL], in.p[AT_BINARY_LEVEL] },
 		.remembered = store_mark_get(in.p + AT_REMEMBERED),
 	};
+	if (in.p[AT_PURPOSE] <= PEER_PURPOSE_RESOLVER) out->claims.purpose = (enum peer_purpose)in.p[AT_PURPOSE];
 	memcpy(out->cluster, in.p + AT_CLUSTER, sizeof out->cluster);
 	return out->own.id != 0;
 }

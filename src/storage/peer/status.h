@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* status — the heartbeat between two nodes as bytes. Pure functions; little-endian.
  *
- *    0 u8 PEER_STATUS, u8 flags, u8 format level of the store, u8 of the binary, 4 × zero
+ *    0 u8 PEER_STATUS, u8 flags, u8 format level of the store, u8 of the binary, u8 purpose, 3 × zero
  *    8 u64 raft id     16 u64 run                24 u64 block    32 cluster (16)
  *   48 u64 founders    56 u64 catalogue index    64 u64 id, 72 u64 run, 80 u64 block of the receiver
  *

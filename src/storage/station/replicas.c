@@ -109,6 +109,11 @@ static void stations_on_relayed(void *arg, const struct relay_msg *m)
 		station_accept_origin(s, m->payload, (struct reply_to) { m->reply, m->audience });
 		return;
 	}
+	if (m->from &&
+		!cluster_permits_request(t->relay->peers->cluster, CLUSTER_IMPORT, s->account, m->subject, m->reply)) {
+		stations_on_refused(t, m);
+		return;
+	}
 	const struct msg in = { .subject = m->subject,
 		.reply = m->reply,
 		.header = m->header,

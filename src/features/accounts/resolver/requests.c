@@ -123,17 +123,18 @@ static void push_store(struct push *p, struct slice account, const char *member,
 static struct slice resolver_coming_jwt(struct resolver *r, struct slice account)
 {
 	const struct resolver_change *waiting = changes_find(r, account, ACCOUNT_OBJECT);
+	if (!r->is_full) return resolver_find_local(r, account);
 	return waiting ? object_member_text(waiting->change.json, "jwt") : resolver_find_account(r, account);
 }
 
 /* An older JWT would undo revocations. */
-static const char *update_refusal(struct resolver *r, const struct jwt *j, struct slice text, struct slice named)
+const char *update_refusal(struct resolver *r, const struct jwt *j, struct slice text, struct slice named)
 {
 	int64_t limit = r->parts.conf->trust.limit;
 	if (j->type != JWT_ACCOUNT) return "the JWT is not that of an account";
 	if (named.n && !slice_eq(named, j->subject)) return "subject does not match jwt content";
 	if (!auth_trusts_key(r->auth, j->issuer)) return "account JWT issuer is not trusted";
-	if (text.n > OBJECT_JSON_BYTES_MAX - 16) return "the JWT is larger than 64 KiB";
+	if (text.n > OBJECT_JSON_BYTES_MAX - 16 && !resolver_looks_up(r)) return "the JWT is larger than 64 KiB";
 	struct slice known = resolver_coming_jwt(r, j->subject);
 	if (known.n && jwt_issue_time_s(known) > j->issued_s) return "the server has a newer JWT of this account";
 	return known.n == 0 && limit > 0 && r->stored_count >= (size_t)limit ? "the resolver has reached its limit"
@@ -167,12 +168,13 @@ static void request_update(struct local_sub *s, const struct local_msg *m)
 	why = update_refusal(r, &j, text, subject_account(m->subject));
 	struct buf problem = { 0 };
 	if (!why && !share_jwt_is_valid(&j, &(bool) { false }, &problem)) why = buf_str(&problem);
-	if (!why && !r->is_full && resolver_find_account(r, j.subject).n == 0) {
+	if (!why && !r->is_full && resolver_find_local(r, j.subject).n == 0) {
 		answer_status(r, m->reply, j.subject, "jwt update skipped", NULL);
 	} else {
 		struct push *p = push_new(r, m->reply, j.type == JWT_ACCOUNT ? j.subject : SLICE("n/a"));
 		if (!why && r->is_full) push_store(p, j.subject, "jwt", text);
 		if (!why && !r->is_full) resolver_keep(r, j.subject, text);
+		if (!why && resolver_looks_up(r)) lookups_on_push(r, j.subject);
 		if (!why && !r->is_full) auth_accounts_refresh(r->auth, j.subject);
 		push_release(p, why);
 	}
@@ -186,7 +188,7 @@ static const char *deletion_refusal(struct resolver *r, const struct jwt *j)
 	if (!slice_eq(j->issuer, j->subject)) return "not self signed";
 	if (!auth_trusts_key(r->auth, j->issuer)) return "not trusted";
 	if (!jwt_is_current(j, io_wall_ns(r->io) / (int64_t)NS_PER_S)) return "the request has expired";
-	if (!r->parts.conf->trust.allow_delete) return "delete must be enabled in server config";
+	if (r->is_full && !r->parts.conf->trust.allow_delete) return "delete must be enabled in server config";
 	for (size_t i = 0; i < j->deleted_accounts.count; i++) {
 		struct slice account = j->deleted_accounts.at[i];
 		if (!nkey_is_public(account, NKEY_ACCOUNT)) return "malformed request";
@@ -206,8 +208,13 @@ static void request_delete(struct local_sub *s, const struct local_msg *m)
 	const char *why;
 	why = jwt_decode(&j, m->payload, &why) ? deletion_refusal(r, &j) : "malformed request";
 	buf_printf(&time, "%lld", (long long)j.issued_s);
-	for (size_t i = 0; !why && i < j.deleted_accounts.count; i++)
-		push_store(p, j.deleted_accounts.at[i], "deleted", buf_slice(&time));
+	for (size_t i = 0; !why && i < j.deleted_accounts.count; i++) {
+		if (r->is_full)
+			push_store(p, j.deleted_accounts.at[i], "deleted", buf_slice(&time));
+		else
+			lookups_on_delete(r, j.deleted_accounts.at[i]);
+		p->done_count += !r->is_full;
+	}
 	push_release(p, why);
 	buf_deinit(&time);
 	jwt_deinit(&j);
@@ -215,9 +222,12 @@ static void request_delete(struct local_sub *s, const struct local_msg *m)
 
 /* ---- reads ---- */
 
+/* A catalogue that is not current may have an outdated JWT, or lack the account. */
 static void request_look_up(struct local_sub *s, const struct local_msg *m)
 {
-	resolver_send(resolver_of(s), m->reply, resolver_find_account(resolver_of(s), subject_account(m->subject)));
+	struct resolver *r = resolver_of(s);
+	if (r->public.state != AUTH_RESOLVER_STARTING)
+		resolver_send(r, m->reply, resolver_find_account(r, subject_account(m->subject)));
 }
 
 static void request_list(struct local_sub *s, const struct local_msg *m)
@@ -257,15 +267,15 @@ static void request_pack(struct local_sub *s, const struct local_msg *m)
 static const struct {
 	const char *subject, *queue;
 	void (*handle)(struct local_sub *s, const struct local_msg *m);
-	bool needs_full;
+	enum { FOR_ALL, FOR_FULL_AND_CACHE, FOR_FULL } types;
 } endpoint_rows[RESOLVER_ENDPOINTS] = {
-	{ "$SYS.REQ.ACCOUNT.*.CLAIMS.UPDATE", NULL, request_update, false },
-	{ "$SYS.ACCOUNT.*.CLAIMS.UPDATE", NULL, request_update, false },
-	{ "$SYS.REQ.CLAIMS.UPDATE", NULL, request_update, true },
-	{ "$SYS.REQ.CLAIMS.DELETE", NULL, request_delete, true },
-	{ "$SYS.REQ.ACCOUNT.*.CLAIMS.LOOKUP", NULL, request_look_up, true },
-	{ "$SYS.REQ.CLAIMS.LIST", NULL, request_list, true },
-	{ "$SYS.REQ.CLAIMS.PACK", "responder", request_pack, true },
+	{ "$SYS.REQ.ACCOUNT.*.CLAIMS.UPDATE", NULL, request_update, FOR_ALL },
+	{ "$SYS.ACCOUNT.*.CLAIMS.UPDATE", NULL, request_update, FOR_ALL },
+	{ "$SYS.REQ.CLAIMS.UPDATE", NULL, request_update, FOR_FULL_AND_CACHE },
+	{ "$SYS.REQ.CLAIMS.DELETE", NULL, request_delete, FOR_FULL_AND_CACHE },
+	{ "$SYS.REQ.ACCOUNT.*.CLAIMS.LOOKUP", NULL, request_look_up, FOR_FULL },
+	{ "$SYS.REQ.CLAIMS.LIST", NULL, request_list, FOR_FULL },
+	{ "$SYS.REQ.CLAIMS.PACK", "responder", request_pack, FOR_FULL },
 };
 
 /* A subscription ends when a flood of requests makes it drop one. */
@@ -283,8 +293,10 @@ static void endpoint_subscribe(struct local_sub *s, enum err why)
 
 void requests_open(struct resolver *r)
 {
+	bool is_cache = r->parts.conf->trust.resolver == CONF_RESOLVER_CACHE;
 	for (size_t i = 0; i < RESOLVER_ENDPOINTS; i++) {
 		r->endpoints[i].resolver = r;
-		if (r->is_full || !endpoint_rows[i].needs_full) endpoint_subscribe(&r->endpoints[i].sub, OK);
+		if (r->is_full || endpoint_rows[i].types <= (is_cache ? FOR_FULL_AND_CACHE : FOR_ALL))
+			endpoint_subscribe(&r->endpoints[i].sub, OK);
 	}
 }

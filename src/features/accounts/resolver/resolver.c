@@ -38,12 +38,17 @@ static struct slice jwt_newer(struct slice first, struct slice second)
 	return slice_eq(first, second) || jwt_issue_time_s(first) >= jwt_issue_time_s(second) ? first : second;
 }
 
-struct slice resolver_find_account(struct resolver *r, struct slice account)
+struct slice resolver_find_local(const struct resolver *r, struct slice account)
 {
 	const struct kept_jwt *kept = map_get(&r->kept, account);
-	const struct object *object = resolver_object(r, account);
-	struct slice local = jwt_newer(kept ? slice_of(kept->text, kept->bytes) : SLICE_NULL,
+	return jwt_newer(kept ? slice_of(kept->text, kept->bytes) : SLICE_NULL,
 		slice_of_str(conf_preloaded_jwt(r->parts.conf, account)));
+}
+
+struct slice resolver_find_account(struct resolver *r, struct slice account)
+{
+	const struct object *object = resolver_object(r, account);
+	struct slice local = lookups_hide(r, account) ? SLICE_NULL : resolver_find_local(r, account);
 	int64_t deleted_s;
 	if (!object) return local;
 	if (slice_to_i64(object_member_text(object->json, "deleted"), &deleted_s) != OK)
@@ -53,7 +58,9 @@ struct slice resolver_find_account(struct resolver *r, struct slice account)
 
 static struct slice resolver_find_for_auth(struct auth_resolver *public, struct slice account)
 {
-	return resolver_find_account(CONTAINER_OF(public, struct resolver, public), account);
+	struct resolver *r = CONTAINER_OF(public, struct resolver, public);
+	if (resolver_looks_up(r)) lookups_follow(r, account);
+	return resolver_find_account(r, account);
 }
 
 static struct slice kept_jwt_key(const void *item)
@@ -226,6 +233,7 @@ struct resolver *resolver_new(const struct resolver_parts *parts)
 	r->auth->resolver = &r->public;
 	if (!auth_has_operator(r->auth)) return r;
 	local_open_as_server(&r->system, parts->locals, r->auth->system);
+	if (resolver_looks_up(r)) lookups_open(r);
 	requests_open(r);
 	if (parts->cluster) connections_open(r);
 	resolver_reload(r);
@@ -244,6 +252,7 @@ void resolver_close(struct resolver *r)
 	object_unwatch(&r->account_watch);
 	grants_close(r);
 	connections_close(r);
+	lookups_close(r);
 	local_close(&r->system);
 }
 

@@ -15,7 +15,7 @@
 
 enum { RESOLVER_ENDPOINTS = 7 };
 
-/* A JWT in memory: from resolver.dir, or pushed to the memory resolver. */
+/* A JWT in memory: from resolver.dir, from a lookup, or pushed to a resolver without a catalogue. */
 struct kept_jwt {
 	char account[NKEY_TEXT_BYTES];
 	size_t bytes;
@@ -52,6 +52,16 @@ struct resolver {
 		struct buf found;
 		struct io_timer sweep_timer;
 	} grants;
+	/* lookups.c */
+	struct {
+		struct map by_account;   /* of struct lookup (owned) */
+		size_t unknown_count;    /* those for accounts that nothing but a login has named */
+		struct tls_context *tls; /* shared (ref) */
+		struct buf url, headers; /* for URL: up to the account; with the credentials */
+		struct buf inbox;        /* for cache: up to the account */
+		struct local_sub answers;
+		uint64_t logged_ns;
+	} lookups;
 	/* connections.c */
 	struct {
 		struct local_sub sub;
@@ -64,6 +74,8 @@ struct resolver {
 
 /* Returns the newest JWT of the account; empty if there is none. */
 struct slice resolver_find_account(struct resolver *r, struct slice account);
+/* Returns the newest one in memory, also of a deleted account. */
+struct slice resolver_find_local(const struct resolver *r, struct slice account);
 void resolver_keep(struct resolver *r, struct slice account, struct slice jwt);
 /* Returns 0 for a text that is no JWT. */
 int64_t jwt_issue_time_s(struct slice text);
@@ -96,7 +108,26 @@ void changes_note_applied(struct resolver *r, const struct object *object);
 void changes_step(struct resolver *r);
 void changes_free(struct resolver *r);
 
+/* ---- lookups.c: the resolvers URL and cache ---- */
+
+static inline bool resolver_looks_up(const struct resolver *r)
+{
+	return r->parts.conf->trust.resolver == CONF_RESOLVER_URL ||
+	       r->parts.conf->trust.resolver == CONF_RESOLVER_CACHE;
+}
+void lookups_open(struct resolver *r);
+void lookups_close(struct resolver *r);
+/* Keeps the account's JWT current from now on, and asks for it soon if there is none. */
+void lookups_follow(struct resolver *r, struct slice account);
+/* Returns true if the account was deleted. Its JWT is kept, so that no older one is accepted later. */
+bool lookups_hide(const struct resolver *r, struct slice account);
+void lookups_on_push(struct resolver *r, struct slice account);
+void lookups_on_delete(struct resolver *r, struct slice account);
+
 /* ---- the other files ---- */
+
+/* Returns the reason why a decoded JWT must not become that of the account `named`, or NULL. `named` may be empty. */
+const char *update_refusal(struct resolver *r, const struct jwt *j, struct slice text, struct slice named);
 
 void requests_open(struct resolver *r);
 void grants_open(struct resolver *r);

@@ -1,0 +1,1 @@
+thebes_module(proxy SOURCES proxy.c frame.c send.c upstreams.c offers.c serve.c DEPS base io diag wire conf router auth routes peer stream)

@@ -1,0 +1,256 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* On a node without JetStream: the nodes that have it, and the one to which all messages go, so that they stay in order.
+ *
+ * The answer to a message comes from a leader, which may get the message through the upstream before it gets the interest
+ * in the reply subject from this node. So after new interest, messages are held until all upstreams have answered a PING,
+ * which follows the interest on each route. */
+#include "proxy_internal.h"
+
+#define TICK_NS MILLIS(250)
+#define HOLD_NS MILLIS(250) /* checked at each tick and each PONG */
+#define HELD_BYTES_SLOW (1 * MIB)
+enum {
+	LATE_TICKS_MAX = 2,     /* no message waits for an upstream that is later */
+	TROUBLE_TICKS_MAX = 10, /* longer than an election: an upstream that is late or not ready is replaced then */
+};
+
+struct upstream {
+	struct list link; /* in proxy.upstreams */
+	struct buf node_id;
+	struct map offers; /* of struct proxy_sub (shared, ref) */
+	enum proxy_readiness readiness;
+	uint64_t answered, awaited; /* numbers of PINGs; answered 0: it has sent only offers */
+	unsigned late_ticks, unready_ticks;
+	bool is_closed;
+};
+
+struct held_frame {
+	struct list link;
+	uint64_t ping_number, until_ns;
+	size_t bytes;
+	uint8_t frame[];
+};
+
+/* ---- choosing ---- */
+
+/* Returns 0 for one that cannot be used; a higher number is better. */
+static unsigned upstream_rank(const struct upstream *u)
+{
+	if (u->is_closed || u->answered == 0) return 0;
+	if (u->late_ticks >= TROUBLE_TICKS_MAX) return 1;
+	if (u->readiness == PROXY_LEAVING) return 2;
+	return u->unready_ticks >= TROUBLE_TICKS_MAX ? 3 : 4;
+}
+
+/* Keeps the upstream unless another is better. Nodes choose different ones among equals. */
+static void upstreams_choose(struct proxy *p)
+{
+	unsigned best = p->chosen ? upstream_rank(p->chosen) : 0, kept = best, equal_count = 0;
+	if (best == 0) p->chosen = NULL;
+	LIST_EACH (at, &p->upstreams) {
+		struct upstream *u = CONTAINER_OF(at, struct upstream, link);
+		unsigned rank = upstream_rank(u);
+		if (rank <= kept || rank < best) continue;
+		equal_count = rank > best ? 1 : equal_count + 1;
+		best = rank;
+		if (io_random_u64(p->io) % equal_count == 0) p->chosen = u;
+	}
+}
+
+/* ---- sending ---- */
+
+static void upstreams_ping(struct proxy *p)
+{
+	const struct proxy_frame ping = { .op = PROXY_PING, .number = ++p->ping_number };
+	LIST_EACH (at, &p->upstreams) {
+		const struct upstream *u = CONTAINER_OF(at, struct upstream, link);
+		if (!u->is_closed) (void)proxy_send(p, buf_slice(&u->node_id), &ping, SIZE_MAX);
+	}
+}
+
+static bool upstreams_have_answered(const struct proxy *p, uint64_t ping_number)
+{
+	LIST_EACH (at, &p->upstreams) {
+		const struct upstream *u = CONTAINER_OF(at, struct upstream, link);
+		if (!u->is_closed && u->answered < ping_number && u->late_ticks < LATE_TICKS_MAX) return false;
+	}
+	return true;
+}
+
+/* Without an upstream the messages are lost, as those in flight are. */
+static void upstreams_release(struct proxy *p)
+{
+	for (struct list *first; (first = list_first(&p->held)) != NULL;) {
+		struct held_frame *h = CONTAINER_OF(first, struct held_frame, link);
+		const struct slice frame = slice_of(h->frame, h->bytes);
+		if (io_now_ns(p->io) < h->until_ns && !upstreams_have_answered(p, h->ping_number)) return;
+		if (p->chosen)
+			(void)cluster_send(p->cluster, buf_slice(&p->chosen->node_id), CLUSTER_MESSAGES, &frame, 1,
+				p->cluster->host.conf->max_pending_bytes);
+		list_remove(first);
+		p->held_bytes -= sizeof *h + h->bytes;
+		mem_free(h);
+	}
+}
+
+static void upstreams_hold(struct proxy *p, const struct proxy_frame *f, uint64_t ping_number)
+{
+	buf_clear(&p->head);
+	proxy_frame_append(&p->head, f);
+	struct held_frame *h = mem_alloc(sizeof *h + p->head.n + f->payload.n);
+	*h = (struct held_frame) {
+		.ping_number = ping_number, .until_ns = io_now_ns(p->io) + HOLD_NS, .bytes = p->head.n + f->payload.n
+	};
+	memcpy(h->frame, p->head.p, p->head.n);
+	if (f->payload.n) memcpy(h->frame + p->head.n, f->payload.p, f->payload.n);
+	p->held_bytes += sizeof *h + h->bytes;
+	list_push_back(&p->held, &h->link);
+}
+
+static void sender_slow(struct sink *from)
+{
+	if (from && from->ops->slow) from->ops->slow(from);
+}
+
+bool upstreams_send(struct proxy *p, const struct proxy_frame *f, bool needs_sync, struct sink *from)
+{
+	uint64_t limit = p->cluster->host.conf->max_pending_bytes;
+	if (needs_sync || !list_is_empty(&p->held)) {
+		if (p->held_bytes >= u64_min(HELD_BYTES_SLOW, limit / 4)) sender_slow(from);
+		if (p->held_bytes >= limit / 2) return false;
+		if (needs_sync) upstreams_ping(p);
+		upstreams_hold(p, f, needs_sync ? p->ping_number : 0);
+		return true;
+	}
+	const struct slice node_id = buf_slice(&p->chosen->node_id); /* a closed upstream is freed in a later turn */
+	if (proxy_send(p, node_id, f, limit / 4)) return true;
+	sender_slow(from);
+	return proxy_send(p, node_id, f, limit);
+}
+
+/* ---- upstreams come and go ---- */
+
+static struct slice upstream_offer_key(const void *item)
+{
+	const struct proxy_sub *s = item;
+	return slice_of(s->key, s->key_bytes);
+}
+
+static struct upstream *upstream_find(const struct proxy *p, struct slice node_id)
+{
+	LIST_EACH (at, &p->upstreams) {
+		struct upstream *u = CONTAINER_OF(at, struct upstream, link);
+		if (!u->is_closed && slice_eq(buf_slice(&u->node_id), node_id)) return u;
+	}
+	return NULL;
+}
+
+static struct upstream *upstream_new(struct proxy *p, struct slice node_id)
+{
+	struct upstream *u = NEW(struct upstream);
+	u->unready_ticks = TROUBLE_TICKS_MAX;
+	buf_append_slice(&u->node_id, node_id);
+	map_init(&u->offers, p->auth->seed, upstream_offer_key);
+	list_push_back(&p->upstreams, &u->link);
+	if (!io_timer_is_armed(&p->tick)) io_timer_start(p->io, &p->tick, TICK_NS);
+	proxy_activate(p);
+	return u;
+}
+
+static void upstream_free(struct upstream *u)
+{
+	struct proxy_sub *s;
+	list_remove(&u->link);
+	for (size_t at = 0; (s = map_next(&u->offers, &at)) != NULL;) proxy_sub_unref(s);
+	map_deinit(&u->offers);
+	buf_deinit(&u->node_id);
+	mem_free(u);
+}
+
+/* A route may close in the middle of a delivery, so the subs are removed later. */
+static void upstreams_reap(struct io_timer *t)
+{
+	struct proxy *p = CONTAINER_OF(t, struct proxy, reap);
+	LIST_EACH_SAFE (at, &p->upstreams) {
+		struct upstream *u = CONTAINER_OF(at, struct upstream, link);
+		if (u->is_closed) upstream_free(u);
+	}
+	upstreams_release(p);
+}
+
+static void upstreams_tick(struct io_timer *t)
+{
+	struct proxy *p = CONTAINER_OF(t, struct proxy, tick);
+	upstreams_ping(p);
+	LIST_EACH (at, &p->upstreams) {
+		struct upstream *u = CONTAINER_OF(at, struct upstream, link);
+		bool is_late = u->answered < u->awaited;
+		u->late_ticks = is_late ? u->late_ticks + (u->late_ticks < TROUBLE_TICKS_MAX) : 0;
+		if (!is_late) u->awaited = p->ping_number;
+		if (u->readiness != PROXY_READY && u->unready_ticks < TROUBLE_TICKS_MAX) u->unready_ticks++;
+	}
+	upstreams_choose(p);
+	upstreams_release(p);
+	if (!list_is_empty(&p->upstreams)) io_timer_start(p->io, t, TICK_NS);
+}
+
+/* Only a node with JetStream answers the first PING. */
+void upstreams_on_route(struct proxy *p, struct slice node_id, bool is_open)
+{
+	struct upstream *u = upstream_find(p, node_id);
+	if (is_open) {
+		const struct proxy_frame ping = { .op = PROXY_PING, .number = ++p->ping_number };
+		(void)proxy_send(p, node_id, &ping, SIZE_MAX);
+	} else if (u) {
+		u->is_closed = true;
+		upstreams_choose(p);
+		io_timer_start(p->io, &p->reap, 0);
+	}
+}
+
+/* A stream counts from its first offer on, so the offer of its leader precedes the answer to its creation. */
+static void upstream_on_offer(struct proxy *p, struct upstream *u, const struct proxy_frame *f)
+{
+	struct proxy_account *a = proxy_account_get(p, auth_account_get(p->auth, f->account));
+	struct proxy_sub *s = proxy_sub_get(a, f->pattern);
+	bool was_offered = (f->op == PROXY_OFFER ? map_put(&u->offers, s) : map_del(&u->offers, upstream_offer_key(s)));
+	if (was_offered) proxy_sub_unref(s);
+	if (f->op == PROXY_WITHDRAW) proxy_sub_unref(s);
+}
+
+void upstreams_on_frame(struct proxy *p, struct slice node_id, const struct proxy_frame *f)
+{
+	if (f->op == PROXY_PING || f->op == PROXY_MESSAGE) return;
+	struct upstream *u = upstream_find(p, node_id);
+	if (!u) u = upstream_new(p, node_id);
+	if (f->op != PROXY_PONG) {
+		upstream_on_offer(p, u, f);
+		return;
+	}
+	bool had_none = !p->chosen;
+	u->answered = f->number;
+	u->readiness = (enum proxy_readiness)f->code;
+	if (u->readiness == PROXY_READY) u->unready_ticks = 0;
+	upstreams_choose(p);
+	if (had_none && p->chosen)
+		diag_line(p->cluster->diag, DIAG_INFO, "Clients of this node can use JetStream on other nodes");
+	upstreams_release(p);
+}
+
+void upstreams_open(struct proxy *p)
+{
+	list_init(&p->upstreams);
+	list_init(&p->held);
+	p->tick.fire = upstreams_tick;
+	p->reap.fire = upstreams_reap;
+}
+
+void upstreams_close(struct proxy *p)
+{
+	LIST_EACH (at, &p->held) CONTAINER_OF(at, struct held_frame, link)->until_ns = 0;
+	upstreams_release(p);
+	p->chosen = NULL;
+	LIST_EACH_SAFE (at, &p->upstreams) upstream_free(CONTAINER_OF(at, struct upstream, link));
+	io_timer_stop(p->io, &p->tick);
+	io_timer_stop(p->io, &p->reap);
+}

@@ -18,11 +18,11 @@ struct node_reload {
 	struct conf conf;
 	struct conf_report report;
 	struct tls_context *tls, *cluster_tls, *monitor_tls, *web_tls, *websocket_tls; /* shared (ref); NULL: none */
-	struct tls_context *resolver_tls; /* the same */
+	struct tls_context *resolver_tls;                                              /* the same */
 	struct leaf_files leaf_files;
 	struct stapler *stapler; /* owned; not NULL while the reload waits for it */
-	struct buf why;        /* for errors that the report does not contain, or less precisely */
-	uint64_t memory_bytes; /* current limit of the process */
+	struct buf why;          /* for errors that the report does not contain, or less precisely */
+	uint64_t memory_bytes;   /* current limit of the process */
 	enum err error;
 	/* for a second job, after the new configuration was applied, if the paths changed */
 	struct node_file pid, ports;

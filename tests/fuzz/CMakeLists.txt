@@ -48,6 +48,7 @@ thebes_fuzz(fuzz_archive SOURCES fuzz_archive.c MODULES backup PRIVATE_OF backup
 thebes_fuzz(fuzz_backup SOURCES fuzz_backup.c MODULES backup)
 thebes_fuzz(fuzz_calendar SOURCES fuzz_calendar.c MODULES station PRIVATE_OF station)
 thebes_fuzz(fuzz_peer SOURCES fuzz_peer.c MODULES api PRIVATE_OF catalogue membership peer relay)
+thebes_fuzz(fuzz_proxy SOURCES fuzz_proxy.c MODULES proxy PRIVATE_OF proxy)
 thebes_fuzz(fuzz_objects SOURCES fuzz_objects.c MODULES catalogue PRIVATE_OF catalogue)
 thebes_fuzz(fuzz_region SOURCES fuzz_region.c MODULES region PRIVATE_OF region)
 thebes_fuzz(fuzz_window SOURCES fuzz_window.c MODULES flow PRIVATE_OF flow)

@@ -138,7 +138,13 @@ struct conf_trust {
 	struct conf_trusted_key *keys; /* owned; none: there is no operator */
 	size_t key_count;
 	const char *system_account; /* that the operators name */
-	enum { CONF_RESOLVER_NONE, CONF_RESOLVER_MEMORY, CONF_RESOLVER_FULL, CONF_RESOLVER_CACHE, CONF_RESOLVER_URL } resolver;
+	enum {
+		CONF_RESOLVER_NONE,
+		CONF_RESOLVER_MEMORY,
+		CONF_RESOLVER_FULL,
+		CONF_RESOLVER_CACHE,
+		CONF_RESOLVER_URL
+	} resolver;
 	const char *url;     /* of the account server; it may have a user and a password */
 	struct conf_tls tls; /* for it; always on, because it may redirect to https */
 	bool is_insecure;
@@ -306,8 +312,8 @@ struct conf {
 		struct conf_strings users, accounts;
 	} callout;
 
-	struct conf_tls tls; /* for clients */
-	bool allow_non_tls;  /* accept plain connections beside TLS */
+	struct conf_tls tls;          /* for clients */
+	bool allow_non_tls;           /* accept plain connections beside TLS */
 	int64_t handshakes_per_s_max; /* of clients; <= 0: no limit */
 	struct {
 		enum conf_ocsp_mode mode;
@@ -326,7 +332,7 @@ struct conf {
 		bool no_advertise, connect_backoff;
 		int64_t connect_retries, ping_max;
 		uint64_t ping_interval_ns, auth_timeout_ns;
-		struct conf_tls tls; /* with `verify`, always */
+		struct conf_tls tls;                        /* with `verify`, always */
 		const struct conf_permissions *permissions; /* owned; NULL: none. Imports are in `publish` */
 	} cluster;
 	struct conf_leaf leaf;
@@ -474,7 +480,7 @@ struct conf_report {
 	struct buf errors, warnings; /* owned */
 	size_t error_count, warning_count;
 	bool fails_test; /* one of the warnings also makes -t of nats-server fail */
-	bool is_syntax; /* the files were read, but have syntax errors */
+	bool is_syntax;  /* the files were read, but have syntax errors */
 };
 void conf_report_deinit(struct conf_report *r);
 

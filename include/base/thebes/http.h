@@ -64,10 +64,10 @@ struct http {
 	struct tls_context *tls;      /* shared (ref); NULL: plain */
 	struct mem_quota *memory;     /* borrowed: charged for input and output; may be NULL */
 	struct listener listener;
-	struct io_addr addr; /* that was bound */
+	struct io_addr addr;            /* that was bound */
 	struct listener plain_listener; /* of http_open_plain */
 	struct io_addr plain_addr;
-	struct list open;    /* of connections, private */
+	struct list open; /* of connections, private */
 	uint64_t count;
 	struct http_places {
 		struct list strangers, resting; /* of connections, the one that has waited longest first */
@@ -90,7 +90,10 @@ must_check enum err http_open(struct http *h, const char *host, uint16_t port);
 must_check enum err http_open_plain(struct http *h, const char *host, uint16_t port);
 /* Stops listening, cancels all exchanges and closes all connections. */
 void http_close(struct http *h);
-static inline bool http_is_closed(const struct http *h) { return h->count == 0 && !h->listener.inner && !h->plain_listener.inner; }
+static inline bool http_is_closed(const struct http *h)
+{
+	return h->count == 0 && !h->listener.inner && !h->plain_listener.inner;
+}
 
 /* ---- a request and its response ---- */
 

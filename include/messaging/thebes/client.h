@@ -108,7 +108,7 @@ struct clients {
 	/* private */
 	struct {
 		uint64_t until_ns, count, refused_count;
-	} handshakes; /* in the current second */
+	} handshakes;                         /* in the current second */
 	uint64_t now_ns;                      /* time of the last input of any client */
 	const struct stream_preview *preview; /* of the message being published; may be NULL */
 	bool should_stall;                    /* the message being published reached a consumer that is too slow */

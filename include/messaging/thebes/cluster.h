@@ -85,8 +85,8 @@ struct cluster {
 	unsigned own_addr_count;
 	char refused_text[160]; /* the last logged refusal, and its time */
 	uint64_t refused_ns;
-	uint64_t denied_ns; /* the last logged refusal of cluster_permits_request */
-	bool had_permissions; /* before a reload */
+	uint64_t denied_ns;         /* the last logged refusal of cluster_permits_request */
+	bool had_permissions;       /* before a reload */
 	struct buf body, queues;    /* scratch: the body of a frame; the queues of a message */
 	struct forward_pick *picks; /* owned: remote receivers of the messages being published, a stack */
 	size_t pick_count, pick_cap;
@@ -135,8 +135,8 @@ bool cluster_permits_request(struct cluster *c, enum cluster_way way, const stru
 
 struct cluster_node {
 	struct slice node_id, node_name;
-	struct io_addr addr; /* of the connection */
-	bool is_accepted;    /* the other node connected */
+	struct io_addr addr;   /* of the connection */
+	bool is_accepted;      /* the other node connected */
 	bool has_no_jetstream; /* see cluster_note_no_jetstream */
 	size_t pending_bytes, sub_count;
 	struct cluster_stats stats;

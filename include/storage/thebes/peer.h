@@ -20,10 +20,10 @@
 /* The first byte of the data on a route. */
 enum peer_frame_kind {
 	PEER_STATUS = 1,
-	PEER_LEADER,     /* of the relay module */
-	PEER_MESSAGE,    /* of the relay module */
+	PEER_LEADER,      /* of the relay module */
+	PEER_MESSAGE,     /* of the relay module */
 	PEER_PROXY = 'P', /* of the proxy module, which gets it without this one */
-	PEER_RAFT = 'T', /* the first byte of every frame of the raft module */
+	PEER_RAFT = 'T',  /* the first byte of every frame of the raft module */
 };
 
 /* What the owner of `struct peers` announces about its node. */

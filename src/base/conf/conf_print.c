@@ -157,7 +157,8 @@ void conf_print_syntax(struct buf *out)
 		"  file.\n\n"
 		"An unknown key, a value of the wrong type or a value outside its bounds is an error that names file, "
 		"line, column and\n"
-		"key. `-t` checks a file and exits. It prints all warnings, and fails for those that nats-server gives too: an empty\n"
+		"key. `-t` checks a file and exits. It prints all warnings, and fails for those that nats-server gives "
+		"too: an empty\n"
 		"file, a number in the place of a duration, and `cluster.authorization.permissions`.\n");
 }
 

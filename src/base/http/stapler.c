@@ -39,10 +39,7 @@ struct status_watch {
 	struct io_timer timer;
 };
 
-static int64_t watch_now_s(const struct status_watch *w)
-{
-	return io_wall_ns(w->stapler->net->io) / (int64_t)NS_PER_S;
-}
+static int64_t watch_now_s(const struct status_watch *w) { return io_wall_ns(w->stapler->net->io) / (int64_t)NS_PER_S; }
 
 static const char *watch_verdict(const struct status_watch *w)
 {
@@ -85,8 +82,8 @@ static void watch_round_failed(struct status_watch *w)
 			buf_str(&w->why), (long long)left_s);
 	else
 		diag_line(n->diag, DIAG_ERROR,
-			"No OCSP status for the certificate of %s: %s. Its handshakes fail until there is one", w->title,
-			buf_str(&w->why));
+			"No OCSP status for the certificate of %s: %s. Its handshakes fail until there is one",
+			w->title, buf_str(&w->why));
 	io_timer_start(n->io, &w->timer, pause_ns);
 }
 
@@ -119,8 +116,7 @@ static void url_append_request(struct buf *url, struct slice request)
 	struct buf text = { 0 };
 	base64_encode(&text, request);
 	if (url->n && url->p[url->n - 1] != '/') buf_append_byte(url, '/');
-	for (size_t i = 0; i < text.n; i++)
-		buf_printf(url, strchr("+/=", text.p[i]) ? "%%%02X" : "%c", text.p[i]);
+	for (size_t i = 0; i < text.n; i++) buf_printf(url, strchr("+/=", text.p[i]) ? "%%%02X" : "%c", text.p[i]);
 	buf_deinit(&text);
 }
 

@@ -9,7 +9,7 @@
 #include "tls_context.h"
 
 enum {
-	CLOCK_SKEW_S = 300,           /* by which a responder's clock may be ahead */
+	CLOCK_SKEW_S = 300,             /* by which a responder's clock may be ahead */
 	UNDATED_LIFETIME_S = 24 * 3600, /* of a response without nextUpdate */
 };
 
@@ -90,7 +90,8 @@ static bool response_is_signed_for(OCSP_BASICRESP *response, X509 *issuer, int64
 {
 	X509_STORE *trusted = X509_STORE_new();
 	STACK_OF(X509) *signers = sk_X509_new_null();
-	bool is_ready = trusted && signers && X509_STORE_add_cert(trusted, issuer) == 1 && sk_X509_push(signers, issuer);
+	bool is_ready =
+		trusted && signers && X509_STORE_add_cert(trusted, issuer) == 1 && sk_X509_push(signers, issuer);
 	ASSERT(is_ready);
 	X509_STORE_set_flags(trusted, X509_V_FLAG_PARTIAL_CHAIN);
 	X509_VERIFY_PARAM_set_time(X509_STORE_get0_param(trusted), (time_t)now_s);

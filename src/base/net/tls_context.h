@@ -17,7 +17,7 @@ struct tls_context {
 	SSL_CTX *ctx;     /* owned */
 	SSL_CTX **others; /* owned: each only holds a further certificate */
 	size_t other_count;
-	struct buf pins; /* SHA-256 digests */
+	struct buf pins;                     /* SHA-256 digests */
 	struct stapled_certificate *stapled; /* owned */
 	size_t stapled_count;
 	unsigned refs;

@@ -13,7 +13,7 @@ enum proxy_op {
 	PROXY_PONG,     /* `number`: of the PING; `code`: enum proxy_readiness */
 	PROXY_OFFER,    /* a stream or the API of `account` has subscribed to `pattern` */
 	PROXY_WITHDRAW, /* the last of them has unsubscribed */
-	PROXY_MESSAGE,  /* `code`: enum msg_audience of the reply; `number`: auth_session_digest, with PROXY_NAMES_USER */
+	PROXY_MESSAGE, /* `code`: enum msg_audience of the reply; `number`: auth_session_digest, with PROXY_NAMES_USER */
 };
 
 enum proxy_flag {

@@ -89,6 +89,7 @@ void offers_account_close(struct proxy_account *a)
 {
 	struct offer *o;
 	for (size_t at = 0; (o = map_next(&a->patterns, &at)) != NULL;) offer_free(o);
+	if (a->stranger.account) auth_session_release(&a->stranger);
 }
 
 void offers_send_all(struct proxy *p, struct slice node_id)

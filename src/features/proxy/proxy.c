@@ -69,7 +69,9 @@ static void proxy_on_ping(struct proxy *p, struct slice node_id, uint64_t number
 	bool is_first = cluster_note_no_jetstream(p->cluster, node_id);
 	if (p->role != PROXY_SERVES) return;
 	if (is_first) offers_send_all(p, node_id);
-	const struct proxy_frame pong = { .op = PROXY_PONG, .number = number, .code = (uint8_t)p->readiness(p->cluster) };
+	const struct proxy_frame pong = {
+		.op = PROXY_PONG, .number = number, .code = (uint8_t)p->readiness(p->cluster)
+	};
 	(void)proxy_send(p, node_id, &pong, SIZE_MAX);
 }
 

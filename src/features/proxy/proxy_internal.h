@@ -15,6 +15,8 @@ struct proxy_account {
 	/* PROXY_SENDS */
 	struct sink private_sink; /* account.user_api */
 	bool has_new_interest;    /* since the last PING that a message waited for */
+	/* PROXY_SERVES */
+	struct auth_session stranger; /* without any right; zeroed until it is needed */
 };
 
 struct proxy {

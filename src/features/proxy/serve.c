@@ -22,11 +22,11 @@ struct granted_session {
 /* The sender of the message that is being delivered. */
 struct remote_sender {
 	struct sink sink;
+	struct proxy *proxy;             /* borrowed */
 	const struct proxy_frame *frame; /* borrowed */
 	struct account *account;         /* borrowed */
-	struct auth_session *session;    /* borrowed: `own` or a granted one; NULL: not made yet */
+	struct auth_session *session;    /* borrowed: `own` or a granted one; NULL: the user is not known */
 	struct auth_session own;
-	bool is_known; /* `session` is that of the user; else it has no rights */
 };
 
 /* ---- sessions ---- */
@@ -83,20 +83,20 @@ static void sender_find_user(struct proxy *p, struct remote_sender *s)
 		auth_session_of_account(found, s->account); /* the file of the other node binds the connection */
 	else if (!auth_session_of_user(found, s->account, f->user))
 		found = NULL;
-	s->is_known = found && found->account == s->account && auth_session_digest(found) == f->number;
-	if (s->is_known)
+	if (found && found->account == s->account && auth_session_digest(found) == f->number)
 		s->session = found;
 	else if (found == &s->own)
 		auth_session_release(found);
 }
 
-static const struct auth_session *sender_session(struct remote_sender *s)
+/* No session would be the server's own authority, so an unknown user gets one without rights. */
+static const struct auth_session *sender_session(const struct remote_sender *s)
 {
 	static const struct auth_permissions_conf nothing = { .has_station_rights = true };
 	if (s->session || !(s->frame->flags & PROXY_HAS_SESSION)) return s->session;
-	auth_session_of_importer(&s->own, s->account, s->account->name, &nothing);
-	s->session = &s->own;
-	return s->session;
+	struct auth_session *stranger = &proxy_account_get(s->proxy, s->account)->stranger;
+	if (!stranger->account) auth_session_of_importer(stranger, s->account, s->account->name, &nothing);
+	return stranger;
 }
 
 /* ---- the sender, as streams and the API see it ---- */
@@ -105,13 +105,13 @@ static enum msg_audience sender_audience(struct sink *sink, struct slice subject
 {
 	const struct remote_sender *s = CONTAINER_OF(sink, struct remote_sender, sink);
 	if (s->frame->reply.n && slice_eq(subject, s->frame->reply)) return (enum msg_audience)s->frame->code;
-	return s->is_known ? auth_audience(s->session, subject, io_now_ns(s->account->auth->io)) : MSG_FOR_NOBODY;
+	return s->session ? auth_audience(s->session, subject, io_now_ns(s->account->auth->io)) : MSG_FOR_NOBODY;
 }
 
 static struct sink_origin sender_origin(struct sink *sink)
 {
-	struct remote_sender *s = CONTAINER_OF(sink, struct remote_sender, sink);
-	return (struct sink_origin) { s->is_known ? auth_session_principal(s->session) : SLICE_NULL, sender_session(s),
+	const struct remote_sender *s = CONTAINER_OF(sink, struct remote_sender, sink);
+	return (struct sink_origin) { s->session ? auth_session_principal(s->session) : SLICE_NULL, sender_session(s),
 		s->frame->actor };
 }
 
@@ -119,7 +119,7 @@ static bool sender_manages_users(struct sink *sink, struct sink_user *user)
 {
 	const struct remote_sender *s = CONTAINER_OF(sink, struct remote_sender, sink);
 	*user = (struct sink_user) { 0 }; /* a node without a store has no stored users */
-	return s->is_known && s->frame->flags & PROXY_MANAGES_USERS && auth_session_manages_users(s->session);
+	return s->session && s->frame->flags & PROXY_MANAGES_USERS && auth_session_manages_users(s->session);
 }
 
 /* ---- answers ---- */
@@ -159,8 +159,8 @@ static bool sender_may_request(struct remote_sender *s)
 {
 	struct slice subject = s->frame->subject;
 	if (!(s->frame->flags & PROXY_HAS_SENDER)) return true; /* the API ignores it */
-	return s->is_known && auth_check_publish(s->session, &subject, SLICE_NULL, io_now_ns(s->account->auth->io)) ==
-				      AUTH_PUBLISH_ALLOWED;
+	return s->session && auth_check_publish(s->session, &subject, SLICE_NULL, io_now_ns(s->account->auth->io)) ==
+				     AUTH_PUBLISH_ALLOWED;
 }
 
 /* A receiver may unsubscribe any sub, so the offer is looked up again for each. */
@@ -189,11 +189,14 @@ void serve_message(struct proxy *p, const struct proxy_frame *f)
 	static const struct sink_ops ops = {
 		.audience = sender_audience, .origin = sender_origin, .manages_users = sender_manages_users
 	};
-	struct remote_sender s = { .sink = { &ops }, .frame = f, .account = auth_account_load(p->auth, f->account) };
+	struct remote_sender s = {
+		.sink = { &ops }, .proxy = p, .frame = f, .account = auth_account_load(p->auth, f->account)
+	};
 	if (!s.account) return; /* so nobody has subscribed to the reply */
 	uint64_t work = s.account->router.stats.work;
 	const struct slice request = subject_api_request(f->subject);
-	bool may_cross = s.account->is_configured && proxy_may_cross(p, CLUSTER_IMPORT, s.account, f->subject, f->reply);
+	bool may_cross =
+		s.account->is_configured && proxy_may_cross(p, CLUSTER_IMPORT, s.account, f->subject, f->reply);
 	if (may_cross && f->flags & PROXY_NAMES_USER) sender_find_user(p, &s);
 	if (may_cross && request.n && !sender_may_request(&s))
 		sender_refuse_request(&s, request);

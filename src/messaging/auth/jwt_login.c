@@ -118,8 +118,8 @@ static enum auth_verdict attempt_find_account(const struct attempt *t, struct gr
 	g->account = auth_account_load(a, name);
 	bool is_known = g->account && g->account->trust;
 	bool may_change = state == AUTH_RESOLVER_STARTING || (state == AUTH_RESOLVER_LAGGING && !is_known);
-	bool is_outdated =
-		is_known && a->resolver && a->resolver->is_outdated && a->resolver->is_outdated(a->resolver, g->account);
+	bool is_outdated = is_known && a->resolver && a->resolver->is_outdated &&
+			   a->resolver->is_outdated(a->resolver, g->account);
 	if ((may_change || is_outdated) && wait_hold(a, t->login, t->who, name)) return AUTH_LATER;
 	if (is_outdated && account_claims(g->account)) {
 		t->login->why = "no server has confirmed the account's JWT within resolver.ttl";

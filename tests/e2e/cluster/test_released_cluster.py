@@ -13,7 +13,8 @@ from nats.js.errors import APIError
 
 from cli_run import thebes
 from harness import binary_under_test, eventually, until
-from replicas import RETRIED, Load, Nodes, all_current, lead_at, read_all
+from replicas import RETRIED, Load, Nodes, all_current, lead_at, publish, read_all
+from test_mixed import USABLE, start_edge
 
 PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.release,
@@ -137,3 +138,18 @@ async def test_cluster_of_the_previous_release_is_upgraded_under_load(make_serve
         await all_current(clients[0])
         await lead_at(clients[0], name)
         assert await read_all(clients[0]) == acked
+
+
+async def test_a_node_without_jetstream_gets_streams_from_the_first_upgraded_node(make_server, connect):
+    nodes = Nodes(lambda **options: make_server(binary=Path(PREVIOUS), **options)).start()
+    edge = start_edge(make_server, nodes, "")
+    until(lambda: edge.log_text().count("is open") == 3, "the routes")
+    nc = await connect(edge)
+    await (await connect(nodes[1])).jetstream(timeout=30).add_stream(name="S", subjects=["s.>"], num_replicas=3)
+    assert nodes[0].stop() == 0
+    nodes[0].binary = binary_under_test()
+    nodes.ready([nodes[0].start()])
+    until(lambda: USABLE in edge.log_text(), "an upstream")
+    await lead_at(nc, "n1")
+    await publish(nc.jetstream(), "s.a", "one")
+    assert await read_all(nc) == {1: "one"}

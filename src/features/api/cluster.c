@@ -7,6 +7,7 @@
 #include "thebes/api_cluster.h"
 
 #include "thebes/local.h"
+#include "thebes/stream/sources.h"
 
 #define SPREAD_WAIT_NS SECONDS(1)
 #define ELECTION_WAIT_NS SECONDS(5) /* for the first leader of a new stream */
@@ -26,7 +27,9 @@ bool api_is_clustered(struct api_request *r)
 
 bool api_may_cross(const struct api_account *a, enum cluster_way way, struct slice subject, struct slice reply)
 {
-	return !a->api->membership || slice_has_prefix(reply, SLICE(LOCAL_INBOX_PREFIX)) ||
+	bool is_own = slice_has_prefix(reply, SLICE(LOCAL_INBOX_PREFIX)) ||
+		      slice_has_prefix(reply, SLICE(SOURCE_LOCAL_INBOX "."));
+	return !a->api->membership || is_own ||
 	       cluster_permits_request(api_relay_of(a->api)->peers->cluster, way, a->account, subject, reply);
 }
 

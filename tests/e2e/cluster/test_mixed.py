@@ -205,3 +205,23 @@ async def test_permissions_leave_replication_alone_and_no_denied_message_is_stor
     await all_current(other)
     assert sorted((await read_all(other)).values()) == ["from n0 to n0", "from n0 to n1", "from n1 to n0", "from n1 to n1"]
     assert thebes("cluster", "status", "--server", nodes[0].url())[0] == 0
+
+
+async def test_a_mirror_copies_on_a_node_that_allows_only_other_subjects(make_server, connect):
+    nodes = Nodes(make_server, config="healing { balance_leaders: false }")
+    allowed = '["$JS.API.STREAM.>", "_INBOX.>"]'  # for this client, and nothing about consumers
+    plain, rules = nodes.text, f"permissions {{ import: {allowed}, export: {allowed} }}"
+    nodes.text = lambda index: plain(index).replace("name: c,", f"name: c, {rules if index == 0 else ''}\n")
+    nodes.start()
+    nc = await connect(nodes[1])
+    js = nc.jetstream(timeout=30)
+    await js.add_stream(name="M", mirror={"name": "S"}, num_replicas=3)
+    await all_current(nc, "M")
+    await lead_at(nc, "n0", "M")
+    await js.add_stream(name="S", subjects=["closed"], num_replicas=3)
+    await all_current(nc)
+    await lead_at(nc, "n1")
+    for leader in ("n1", "n0"):  # a new leader of the mirror asks for a new consumer
+        await lead_at(nc, leader, "M")
+    await publish(js, "closed", "copied")
+    await eventually(lambda: js.stream_info("M"), lambda info: info.state.messages == 1, "the message in the mirror")

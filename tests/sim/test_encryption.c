@@ -68,7 +68,7 @@ static void a_rotation_survives_a_power_cut_at_each_call_also_with_a_damaged_ide
 		uint64_t call = 0;
 		for (enum err e = ERR_CRASHED; e != OK;) {
 			struct bed b;
-			bed_init(&b, kind * 1000 + ++call, NULL);
+			bed_init(&b, (uint64_t)kind * 1000 + ++call, NULL);
 			const struct cipher_key before = b.store_key;
 			if (damaged[kind / 3])
 				assert_int_equal(

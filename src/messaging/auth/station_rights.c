@@ -252,7 +252,7 @@ bool station_rights_cover_stream(const struct permissions *p, struct slice strea
 struct slice station_rights_schema_read(const struct permissions *p, struct slice subject)
 {
 	static const struct rule read = { EVERYBODY, "$JS.API.SCHEMA.INFO.%S" };
-	struct slice name;
+	struct slice name = SLICE_NULL;
 	return p->has_station_rights && rule_applies(p, &read, subject, &name) ? name : SLICE_NULL;
 }
 

@@ -97,7 +97,7 @@ static size_t draw_length(unsigned *seed) { return 1 + draw(seed, draw(seed, 50)
 
 static void file_follows_model(struct io_file *f, enum cipher_layout layout)
 {
-	uint8_t *model = mem_zalloc(2 * MODEL_BYTES), *seen = mem_alloc(MODEL_BYTES);
+	uint8_t *model = mem_zalloc((size_t)2 * MODEL_BYTES), *seen = mem_alloc(MODEL_BYTES);
 	unsigned seed = 1;
 	for (size_t end = 0, step = 0; end < MODEL_BYTES && step < 1000; step++) {
 		size_t at = end, n = draw_length(&seed), got;

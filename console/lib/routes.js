@@ -59,6 +59,7 @@ export const ROUTES = [
 	{ path: "/alerts", module: "alerts", title: "Alerts", section: "Operations", icon: "alert", rights: ["management", "system"] },
 	{ path: "/apply", module: "apply", title: "Apply", section: "Operations", icon: "upload", rights: ["change"] },
 	{ path: "/audit", module: "audit", title: "Audit log", section: "Operations", icon: "audit", rights: ["management", "system"] },
+	{ path: "/tags", module: "tags", title: "Tags", section: "Operations", icon: "tag", rights: ["management"] },
 	{ path: "/tiers", module: "tiers", title: "Tiers", section: "Operations", icon: "history", rights: ["management"] },
 	{ path: "/region", module: "region", title: "Region", section: "Operations", icon: "map", rights: ["management"] },
 	{ path: "/backups", module: "backups", title: "Backups", section: "Operations", icon: "history", rights: ["management", "system"] },

@@ -107,6 +107,8 @@ const settings = (group) =>
 				["Maximum deliveries", group.max_deliveries > 0 ? count(group.max_deliveries) : "No limit"],
 				["Filter", group.where ? h("code", group.where) : "All messages"],
 				group.unevaluated && ["Not evaluated", `${plural(group.unevaluated, "message")} skipped: not JSON, or beyond a limit`],
+				group.local && ["Local", "Only this region has the group. Retention does not wait for it."],
+				group.local && ["Missed", `${plural(group.missed ?? 0, "message")} removed before the ack`],
 				["Channel", h("code", group.channel)],
 				["Ordered by", group.ordered_by?.replace("header:Thebes-Key", "key") ?? "Not ordered"],
 			]),

@@ -6,7 +6,7 @@ import { h } from "../lib/dom.js";
 import { count, dateTime, duration } from "../lib/format.js";
 import { button } from "../ui/controls.js";
 import { confirm, formDialog } from "../ui/dialog.js";
-import { card, facts, notice, pageHeader, tile, tiles } from "../ui/layout.js";
+import { badge, card, facts, notice, pageHeader, tile, tiles } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { optional } from "./common.js";
@@ -28,14 +28,15 @@ const follow = (region) =>
 			{ name: "url", label: "Its leaf port", value: region.url, required: true, mono: true, placeholder: "tls://east.example.com:7422" },
 			{ name: "user", label: "Management user there", half: true },
 			{ name: "password", label: "Password", type: "password", autocomplete: "new-password", half: true },
+			{ name: "credentials", label: "Or its credentials", type: "textarea", rows: 3, mono: true, advanced: true, hint: "The JWT and seed of a user, for the account of an operator." },
 			{ name: "stations", label: "Stations", placeholder: "orders*, payments", hint: "Without names, all of them." },
 			runAsField(),
 		],
 		command: (values) =>
-			command("region follow", [values.url || "URL"], { login: values.user, "secret-file": values.password && "password.txt", stations: values.stations, "run-as": values.run_as }),
+			command("region follow", [values.url || "URL"], { login: values.user, "secret-file": values.password && "password.txt", "login-creds": values.credentials && "user.creds", stations: values.stations, "run-as": values.run_as }),
 		run: (values) => {
 			const stations = values.stations ? values.stations.split(",").map((name) => name.trim()) : undefined;
-			return send("POST", "region/follow", { body: { url: values.url, user: optional(values.user), password: optional(values.password), stations, run_as: optional(values.run_as) } });
+			return send("POST", "region/follow", { body: { url: values.url, user: optional(values.user), password: optional(values.password), credentials: optional(values.credentials), stations, run_as: optional(values.run_as) } });
 		},
 		done: "The server connects to the other region",
 	});
@@ -77,6 +78,57 @@ const streamsCard = (region) =>
 				{ title: "Copied up to", cell: (row) => count(row.copied_seq), numeric: true },
 				{ title: "Messages behind", cell: (row) => count(row.lag_messages ?? row.origin_seq - row.copied_seq), numeric: true },
 				!region.unplanned && { title: "Lag", cell: (row) => lagTime(row.lag_seconds), numeric: true },
+				!region.unplanned && { title: "Local groups", cell: (row) => count(row.local_groups ?? 0), numeric: true, wide: true },
+				!region.unplanned && { title: "They missed", cell: (row) => count(row.missed ?? 0), numeric: true, wide: true },
+			],
+		}),
+	);
+
+/** @typedef {{ name: string, role: string, isHere?: boolean, contact?: string, lag_messages?: number, lag_seconds?: number }} Side */
+
+/** The writable side comes first. @param {Api.Region} region */
+function sidesCard(region) {
+	/** @type {Side[]} */
+	const sides = [{ name: region.name ?? "", role: ROLES[region.role] ?? "Connecting", isHere: true, lag_messages: region.lag_messages, lag_seconds: region.lag_seconds }];
+	if (region.url && !region.writable) {
+		const role = !region.connected ? "Not reached" : region.origin_fenced ? ROLES.fenced : ROLES.primary;
+		sides.unshift({ name: region.origin_name ?? region.url, role, contact: region.last_contact });
+	}
+	for (const copy of region.copies ?? []) {
+		sides.push({ ...copy, name: copy.name ?? "Without a name", role: copy.connected ? ROLES.following : "Not reached", contact: copy.last_contact });
+	}
+	return card(
+		{ title: "Regions", flush: true },
+		table({
+			label: "Regions",
+			rows: sides,
+			key: (side) => sides.indexOf(side),
+			columns: [
+				{ title: "Region", cell: (side) => h("span.row", h("span.name", side.name), side.isHere && badge("This one")) },
+				{ title: "Role", cell: (side) => side.role },
+				{ title: "Messages behind", cell: (side) => side.lag_messages !== undefined && count(side.lag_messages), numeric: true },
+				{ title: "Lag", cell: (side) => side.lag_seconds !== undefined && lagTime(side.lag_seconds), numeric: true },
+				{ title: "Last contact", cell: (side) => side.contact && dateTime(side.contact), numeric: true, wide: true },
+			],
+		}),
+	);
+}
+
+/** @type {Record<string, string>} */
+const DEFINITION_STATES = { copied: "Copied", own: "Only in this region", lacks_secrets: "Lacks its secrets", outdated: "Outdated", missing: "Not copied" };
+
+/** @param {Api.Region} region */
+const definitionsCard = (region) =>
+	card(
+		{ title: "Flows, connectors, alerts and other definitions", flush: true },
+		table({
+			label: "Definitions",
+			rows: region.definitions ?? [],
+			key: (row) => `${row.kind} ${row.name}`,
+			columns: [
+				{ title: "Name", cell: (row) => h("span.name", row.name) },
+				{ title: "Kind", cell: (row) => row.kind },
+				{ title: "State", cell: (row) => [badge(DEFINITION_STATES[row.state], row.trouble && "warn"), row.trouble && h("div.small", row.trouble)] },
 			],
 		}),
 	);
@@ -95,6 +147,8 @@ function details(region) {
 			region.lag_messages !== undefined && tile({ label: "Messages behind", value: count(region.lag_messages), hint: region.up_to_date ? "up to date" : "at the last contact" }),
 			region.lag_seconds !== undefined && tile({ label: "Lag", value: lagTime(region.lag_seconds) }),
 		]),
+		region.definitions_missing && notice("warn", "Flows, connectors and alerts are not copied", "Finish the upgrade of both regions."),
+		sidesCard(region),
 		(region.url || region.last_contact) &&
 			card(
 				{ title: "The other region" },
@@ -105,6 +159,7 @@ function details(region) {
 				]),
 			),
 		Boolean(region.streams?.length) && streamsCard(region),
+		Boolean(region.definitions?.length) && definitionsCard(region),
 		region.saved.length > 0 &&
 			card(
 				{ title: "Messages that only this region had" },

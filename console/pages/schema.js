@@ -17,6 +17,7 @@ import { stationHref } from "./common.js";
 import { activate, attach, detach, removeSchema } from "./schema/dialogs.js";
 import { createCheck, createTrial } from "./schema/trial.js";
 import { typeLabel } from "./schema/types.js";
+import { tagBadges } from "./tag-badges.js";
 
 /** @param {Api.Schema} schema */
 function stations(schema) {
@@ -160,7 +161,7 @@ export default function schemaPage(page) {
 			pageHeader({
 				title: name,
 				crumbs: [["Schemas", href`/schemas`]],
-				badges: info.data && badge(typeLabel(info.data.schema_type)),
+				badges: info.data && [badge(typeLabel(info.data.schema_type)), tagBadges(page, "schemas", name)],
 				actions: info.data && [
 					button("New version", { icon: "plus", kind: "primary", href: next }),
 					menu("More actions", [{ label: "Remove schema", icon: "trash", danger: true, onclick: () => removeSchema(name) }]),

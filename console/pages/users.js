@@ -11,6 +11,7 @@ import { badge, card, pageHeader, timeAgo } from "../ui/layout.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { commaList, PASSWORD_FIELDS } from "./common.js";
+import { tagBadges } from "./tag-badges.js";
 import { tokenTestButton } from "./token-test.js";
 
 const USERS_A_PAGE = 100;
@@ -205,6 +206,7 @@ export default function usersPage(page) {
 							h("span.strong", user.name),
 							user.name === session.user && badge("You"),
 							user.is_overridden && badge("Overridden by the file", "warn"),
+							tagBadges(page, "users", user.name),
 						),
 				},
 				{ title: "Type", cell: typeBadge },

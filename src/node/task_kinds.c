@@ -10,6 +10,7 @@
 #include "thebes/function.h"
 #include "thebes/region.h"
 #include "thebes/s3_role.h"
+#include "thebes/tag.h"
 #include "thebes/tier.h"
 
 #define TASK(name) extern const struct task_kind name;
@@ -23,7 +24,8 @@ void node_tasks_open(struct node *n)
 #define TASK(name) tasks_add_kind(n->tasks, &(name));
 #include "tasks.def"
 #undef TASK
-	js->api.regions = n->regions = regions_new(&js->stations, js->catalogue, js->membership, n->tasks);
+	js->api.regions = n->regions = regions_new(&js->api, n->server_name, js->membership, n->tasks);
+	n->tags = tags_new(&js->stations, js->catalogue);
 	js->api.flows = flows_new(&js->stations, js->catalogue, js->membership, n->tasks);
 	const struct alerts_parts parts = { &n->conf, n->server_name, &n->net, &js->stations, js->catalogue,
 		js->membership, n->tasks };
@@ -51,6 +53,8 @@ void node_tasks_close(struct node *n)
 	tasks_free(n->tasks);
 	n->tasks = NULL;
 	regions_close(n->regions);
+	tags_free(n->tags);
+	n->tags = NULL;
 	flows_free(n->jetstream.api.flows);
 	n->jetstream.api.flows = NULL;
 	alerts_close(n->alerts);

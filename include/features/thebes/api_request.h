@@ -98,8 +98,9 @@ struct api_request {
 	char *replica_subject;   /* owned: the subject of a DIRECT.GET that a follower answers; else NULL */
 	size_t replica_prefix_n; /* the length of its `$JS.API.` */
 	bool did_create, no_erase;
-	bool reports_later_partition;      /* with the error "stream not found" */
-	uint8_t rights;                    /* enum relay_right, as the row's function has granted them */
+	bool is_read_only;            /* a region has frozen the stream: the handler may change only local groups */
+	bool reports_later_partition; /* with the error "stream not found" */
+	uint8_t rights;               /* enum relay_right, as the row's function has granted them */
 	struct buf sender, sender_version; /* struct sink_user, if that function has set it */
 	bool in_catalogue, has_changed;    /* the configuration is being written to the catalogue; it was written */
 };

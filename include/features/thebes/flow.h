@@ -69,6 +69,10 @@ must_check bool flow_aggregation_allows(
  * format level does not allow theirs. */
 must_check bool flow_naming_complete(
 	struct json_t *fields, const struct object *old, const struct stations *stations, struct js_error *e);
+/* Adds the field `naming` to the fields of a flow that lacks it, so that its names stay the same in another region. */
+void flow_naming_pin(struct json_t *fields, const struct object *o);
+/* Appends its sources and targets that are no connectors, as it names them. A newline follows each. */
+void flow_stations_print(struct buf *names, const struct object *o);
 /* Returns the number that tells a source, given without its options, from the same one in other installations. */
 uint64_t flow_naming_seed(const struct object *o, struct slice connector, struct slice resource);
 

@@ -2,7 +2,7 @@
 /* region — keeps an account as a read-only copy of one in another cluster, and switches between the two
  * (docs/internals/REGIONS.md). The side that follows makes all requests, over a private leaf connection:
  *
- *   keeper, on the catalogue's leader ──DESCRIBE, SCHEMA, FENCE──> the other catalogue's leader
+ *   keeper, on the catalogue's leader ──DESCRIBE, FENCE, …──────> the other catalogue's leader
  *   copier, on each stream's leader   ──READ──────────────────────> the other stream's leader
  *
  * The account's role is an object. Loop thread only. */
@@ -13,18 +13,19 @@
 
 #define REGION_KIND "region"
 #define REGION_NAME "self"
-enum { REGION_STATIONS_MAX = 64, REGION_LISTED_MAX = 1000 };
+enum { REGION_STATIONS_MAX = 64, REGION_LISTED_MAX = 1000, REGION_PEERS_MAX = 16 };
 /* Of chunks that wait until they add up to a state of the origin: in memory for one stream, and for all. */
 enum { REGION_SPOOL_MEMORY_BYTES = 8 * 1024 * 1024, REGION_SPOOLS_MEMORY_BYTES = 128 * 1024 * 1024 };
 /* Above this size a first copy stores them at once. Others begin again at so many times the origin's messages. */
 enum { REGION_UPDATE_BYTES_LARGE = 64 * 1024 * 1024, REGION_UPDATE_EXCESS_MAX = 8 };
 
+struct api;
 struct leafs;
 struct regions;
 
 /* Everything is borrowed; `membership` is NULL on a single node. */
 struct regions *regions_new(
-	struct stations *stations, struct catalogue *catalogue, struct membership *membership, struct tasks *tasks);
+	const struct api *api, const char *server_name, struct membership *membership, struct tasks *tasks);
 void regions_connect(struct regions *all, struct leafs *leafs); /* these close before regions_free */
 void regions_close(struct regions *all);                        /* after tasks_free. NULL allowed, as in the next two */
 bool regions_are_closed(const struct regions *all);
@@ -49,7 +50,7 @@ struct region_state {
 	bool is_joining;      /* it becomes FOLLOWING when the other side has answered */
 	bool is_unplanned;    /* the last promotion was */
 	bool owes_fence;      /* and the old side has not been reached since */
-	struct buf url, user, password, ca;
+	struct buf url, user, password, credentials, ca;
 	struct buf stations; /* globs; a comma follows each */
 	uint64_t revision;   /* of the object; 0: there is none */
 };
@@ -87,8 +88,9 @@ must_check bool region_schema_print(
 void region_status_print(
 	struct buf *b, const struct regions *all, struct slice account); /* on the catalogue's leader */
 /* On the stream's leader, after stream_sync. `was_frozen`: before it. Also removes the consumers that a switch has left
- * without their mirror. */
-void region_stream_status_print(struct buf *b, const struct regions *all, struct station *s, bool was_frozen);
+ * without their mirror. `request` is the keeper's body, and may be empty. */
+void region_stream_status_print(
+	struct buf *b, const struct regions *all, struct station *s, bool was_frozen, struct slice request);
 
 /* ---- READ (serve.c) ---- */
 

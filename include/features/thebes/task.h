@@ -51,7 +51,7 @@ struct task {
 	struct tasks *tasks; /* borrowed */
 	struct buf key;
 	uint64_t revision, group, term, resume_at_ns;
-	bool is_wanted;
+	bool is_wanted, is_on_standby;
 };
 
 /* Stops the task, which starts again in a second. The reason is logged unless it is that of the last pause. The caller
@@ -68,6 +68,11 @@ struct station *task_station(const struct task *t);
 struct tasks *tasks_new(struct stations *stations, struct catalogue *catalogue, const struct membership *membership);
 void tasks_add_kind(struct tasks *tasks, const struct task_kind *kind);
 void tasks_free(struct tasks *tasks); /* stops all tasks; call it before stations and catalogue close. NULL allowed */
+/* An object is on standby while its tasks run in another region. `fn` decides that, by the catalogue alone. */
+typedef bool standby_fn(const struct catalogue *catalogue, const struct object *object);
+void tasks_set_standby(struct tasks *tasks, standby_fn *fn);
+bool object_is_on_standby(const struct tasks *tasks /* may be NULL */, const struct object *object);
+#define STANDBY_TEXT "it runs in the writable region, and here after `thebes region promote`"
 /* Returns the task on this node, whether or not it runs here; NULL if there is none. */
 const struct task *tasks_find(const struct tasks *tasks, const char *object_kind, struct slice account,
 	struct slice name, struct slice stream);

@@ -27,7 +27,8 @@ struct leaf_link;
 struct leaf_link_options { /* copied */
 	struct slice urls; /* `nats-leaf://host:port` or `tls://host:port`, separated by commas */
 	struct slice account, user, password;
-	struct slice ca; /* PEM; empty: the authorities of the system */
+	struct slice credentials; /* a JWT and its seed, or a seed, as in a file; may be empty */
+	struct slice ca;          /* PEM; empty: the authorities of the system */
 };
 bool leaf_link_urls_are_valid(struct slice urls);
 /* Dials until it is freed. Each address is checked against the operator's list. The URLs must be valid. */

@@ -106,6 +106,7 @@ struct node {
 	struct functions *functions;             /* the same */
 	struct connectors *connectors;           /* the same */
 	struct tiers *tiers;                     /* the same */
+	struct tags *tags;                       /* the same */
 	struct s3_role *role;                    /* the same */
 	struct audit *audit;                     /* owned; NULL without JetStream */
 	struct tracer *tracer;                   /* owned; NULL unless it is configured */

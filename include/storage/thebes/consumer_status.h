@@ -12,6 +12,7 @@ struct consumer_status {
 	uint64_t delivered_cseq, delivered_sseq, floor_cseq, floor_sseq;
 	uint64_t unread, unacknowledged, redelivered, dead_letters;
 	uint64_t unevaluated;                       /* skipped, because the filter could not be evaluated */
+	uint64_t missed;                            /* of a local group: removed before its ack */
 	uint64_t waiting;                           /* pull requests */
 	int64_t created_ns, delivered_ns, acked_ns; /* the last two: the latest under this leader, or 0 */
 	int64_t ack_wait_ns;

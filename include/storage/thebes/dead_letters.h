@@ -28,6 +28,12 @@ enum {
 };
 
 enum { DEAD_RESTORE_LEVEL = 3, DEAD_COPY_LEVEL = 3 }; /* format levels (log.h) of the two kinds of records */
+enum { LOCAL_GROUPS_FORMAT_LEVEL = 6 };
+
+/* The dead letters of local groups (thebes/consumer_local.h) have ids and orders above this number, which JavaScript keeps
+ * exact. They have a policy of their own, and no region copies them. */
+#define DEAD_LOCAL_BASE UINT64_C(1000000000000000)
+static inline bool dead_id_is_local(uint64_t id) { return id >= DEAD_LOCAL_BASE; }
 
 /* Where the last requested copy of a dead letter was stored. */
 struct dead_copy {
@@ -71,6 +77,11 @@ struct dead_letters_state {
 	uint64_t discarded; /* by the policy, ever */
 	uint64_t copied_id; /* those up to this id were copied to the subject of copy_to */
 	struct dead_job job;
+	struct dead_local_state {
+		uint64_t count, bytes; /* are part of those above */
+		uint64_t last;         /* the last id or order, less DEAD_LOCAL_BASE */
+		uint64_t discarded;
+	} local;
 };
 
 struct dead_letters_policy {
@@ -86,6 +97,7 @@ struct dead_letters *stream_dead_letters(struct stream *s); /* borrowed for the 
 const struct dead_letters_state *dead_letters_state(const struct dead_letters *d);
 uint64_t dead_letters_count(const struct dead_letters *d, const struct dead_letter_filter *f);
 uint64_t dead_letters_resent_count(const struct dead_letters *d, struct slice group);
+uint64_t dead_letters_local_count(const struct dead_letters *d, struct slice group);
 const struct dead_letter *dead_letters_get(const struct dead_letters *d, uint64_t id);                       /* NULL */
 const struct dead_letter *dead_letters_find(const struct dead_letters *d, struct slice group, uint64_t seq); /* NULL */
 bool dead_letters_hold(const struct dead_letters *d, uint64_t seq); /* a dead letter names this message */
@@ -102,6 +114,9 @@ must_check enum err dead_letters_drop(struct stream *s, const uint64_t *ids, siz
 must_check enum err dead_letters_resend(struct stream *s, const uint64_t *ids, size_t count, struct stream_req *r);
 /* Has no effect if a job is running by then. Otherwise the job's started_ns equals r->time_ns. */
 must_check enum err dead_job_start(
+	struct stream *s, enum dead_job_action action, const struct dead_letter_filter *f, struct stream_req *r);
+/* The same for the dead letters of a local group, which the other jobs leave out. */
+must_check enum err dead_job_start_local(
 	struct stream *s, enum dead_job_action action, const struct dead_letter_filter *f, struct stream_req *r);
 must_check enum err dead_job_cancel(struct stream *s, struct stream_req *r);
 
@@ -144,6 +159,9 @@ must_check enum err dead_letters_propose_reason(
 /* While a record is applied: adds a dead letter (ignores id, resent_ns and resends), or renews the one that the group
  * has for this message. */
 void dead_letters_apply_failure(struct dead_letters *d, const struct dead_letter *l);
+void dead_letters_apply_local_failure(struct dead_letters *d, const struct dead_letter *l);
+/* While a record is applied: gives the local dead letters of a group to the name `to`, which has none. */
+void dead_letters_rename_local(struct dead_letters *d, struct slice from, struct slice to);
 /* While a record is applied: removes the group's dead letter for this message, if there is one. */
 void dead_letters_apply_ack(struct dead_letters *d, struct slice group, uint64_t seq);
 

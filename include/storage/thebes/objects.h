@@ -56,6 +56,8 @@ struct object_kind {
 void object_kind_add(struct catalogue *catalogue, const struct object_kind *kind);
 const struct object_kind *object_kind_find(const struct catalogue *catalogue, struct slice name); /* NULL: unknown */
 
+bool object_kind_has_secret(const struct object_kind *kind, struct slice field);
+
 /* ---- reading this node's replica ---- */
 
 /* Returns NULL if there is none. */

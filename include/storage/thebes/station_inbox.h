@@ -23,7 +23,7 @@ static inline bool station_is_inbox(const struct station *s)
 }
 
 /* The description of an aggregate's inbox continues with "; aggregate HASH from FIRST-SOURCE". Revisions differ between
- * regions, so a copy has this beginning until a flow with that aggregate claims it. */
+ * regions, so a copy has this beginning until a flow with that name and aggregate claims it. */
 #define INBOX_UNCLAIMED INBOX_DESCRIPTION "0"
 #define INBOX_AGGREGATE_FORMAT "; aggregate %016llx from %.*s"
 
@@ -41,7 +41,9 @@ static inline struct slice inbox_first_source(struct slice description)
 
 static inline bool inbox_is_unclaimed(const struct station *s)
 {
-	return slice_has_prefix(slice_of_str(station_listed_config(s)->description), SLICE(INBOX_UNCLAIMED ";"));
+	const struct slice description = slice_of_str(station_listed_config(s)->description);
+	return slice_eq(description, SLICE(INBOX_UNCLAIMED)) ||
+	       slice_has_prefix(description, SLICE(INBOX_UNCLAIMED ";"));
 }
 
 #endif

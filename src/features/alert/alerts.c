@@ -175,6 +175,11 @@ json_t *alert_status(const struct alerts *all, const struct object *alert)
 	buf_deinit(&text);
 	bool is_paused = t && t->phase == TASK_PAUSED;
 	if (is_paused) status_set_trouble(status, buf_slice(&t->trouble));
+	if (object_is_on_standby(all->parts.tasks, alert)) {
+		is_paused = true;
+		reply_set(status, "standby", json_true());
+		status_set_trouble(status, SLICE(STANDBY_TEXT));
+	}
 	status_add_definition(status, all, alert);
 	api_owner_expiry_set(status, all->parts.stations->auth, alert);
 	if (w && w->courier.ledger.state) {

@@ -109,7 +109,7 @@ static void alarms_add(struct alerts *all)
 		struct js_error e;
 		LIST_EACH (at, &all->isolation.alarms)
 			exists |= CONTAINER_OF(at, struct alarm, link)->revision == alerts[i]->revision;
-		if (exists) continue;
+		if (exists || object_is_on_standby(all->parts.tasks, alerts[i])) continue;
 		struct alarm *a = NEW(struct alarm);
 		a->revision = alerts[i]->revision;
 		list_push_back(&all->isolation.alarms, &a->link);

@@ -56,20 +56,16 @@ void api_sealed_secrets_print(struct buf *b, const struct api *a, const struct o
 	buf_deinit(&context);
 }
 
-/* Returns NULL unless the text was sealed for this object under this server's key. */
-static json_t *secrets_open(const struct api_request *r, const json_t *fields, const char *text)
+json_t *api_secrets_unseal(const struct api *a, const struct object *o, const json_t *fields, const char *text)
 {
-	const struct object o = {
-		.account = r->account->name, .kind = slice_of_str(r->stream), .name = slice_of_str(r->consumer)
-	};
 	struct buf sealed = { 0 }, context = { 0 };
 	uint8_t key[KEY_BYTES];
 	json_t *secrets = NULL;
 	if (base64_decode(&sealed, slice_of_str(text)) && sealed.n > NONCE_BYTES + TAG_BYTES &&
-		backup_key_derive(r->api, key)) {
+		backup_key_derive(a, key)) {
 		size_t n = sealed.n - NONCE_BYTES - TAG_BYTES;
 		uint8_t *plain = mem_alloc(n);
-		seal_context_print(&context, &o, fields);
+		seal_context_print(&context, o, fields);
 		if (crypto_aead_xchacha20poly1305_ietf_decrypt(plain, NULL, NULL, sealed.p + NONCE_BYTES,
 			    sealed.n - NONCE_BYTES, context.p, context.n, sealed.p, key) == 0)
 			secrets = json_loadb((const char *)plain, n, 0, NULL);
@@ -91,7 +87,10 @@ bool api_sealed_secrets_open(struct api_request *r)
 	json_t *fields = json_object_get(root, "fields");
 	const char *sealed = json_string_value(json_object_get(root, "sealed_secrets"));
 	bool is_sealed = sealed && json_is_object(fields);
-	json_t *secrets = is_sealed ? secrets_open(r, fields, sealed) : NULL;
+	const struct object o = {
+		.account = r->account->name, .kind = slice_of_str(r->stream), .name = slice_of_str(r->consumer)
+	};
+	json_t *secrets = is_sealed ? api_secrets_unseal(r->api, &o, fields, sealed) : NULL;
 	bool is_open = secrets && json_object_update_new(fields, secrets) == 0;
 	if (is_open) {
 		(void)json_object_del(root, "sealed_secrets");

@@ -12,6 +12,7 @@ const struct apply_kind *const apply_kinds[APPLY_KIND_COUNT] = { [APPLY_SCHEMA] 
 	[APPLY_CONNECTOR] = &apply_connectors,
 	[APPLY_FLOW] = &apply_flows,
 	[APPLY_ALERT] = &apply_alerts,
+	[APPLY_TAG] = &apply_tags,
 	[APPLY_USER] = &apply_users };
 
 /* ---- entries ---- */
@@ -252,6 +253,10 @@ static void list_answered(struct apply_job *job, struct apply_entry *e, json_t *
 {
 	enum apply_kind_id kind = (enum apply_kind_id)(job->at - 1);
 	json_t *items = json_object_get(answer, apply_kinds[kind]->list_key);
+	if (reply_is_error(answer, JS_OBJECT_KIND) && !job->sections[kind].is_given) { /* an earlier version */
+		job->sections[kind].is_unknown = true;
+		return;
+	}
 	if (!apply_check_read(job, kind, e, answer)) return;
 	if (!json_is_array(items)) {
 		(void)apply_refuse(job, NULL, NULL, "this server has no %s", apply_kinds[kind]->section);

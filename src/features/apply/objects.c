@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connectors, tiers and alerts: objects of the catalogue, which the server's own checks examine before anything is sent. */
+/* Connectors, tiers, alerts and tags: objects of the catalogue, which the server's own checks examine before anything is sent. */
 #include "job.h"
 
 #include "thebes/alert.h"
 #include "thebes/connector.h"
+#include "thebes/tag.h"
 #include "thebes/tier.h"
 
 /* For a check, this stands for a secret that the server keeps. It is valid as a URL and as a key. */
@@ -49,6 +50,7 @@ static void object_verify(struct apply_job *job, struct apply_entry *e)
 	if (e->action == APPLY_REMOVE) return;
 	json_t *fields = object_outcome(e);
 	object_check_fn *check = e->kind == APPLY_ALERT  ? alert_check
+				 : e->kind == APPLY_TAG  ? tag_check
 				 : e->kind == APPLY_TIER ? tier_check
 							 : connector_check;
 	if (!check(slice_of_str(e->name), fields, &error)) (void)apply_refuse_text(job, e, error.text);
@@ -238,6 +240,29 @@ const struct apply_kind apply_alerts = { .word = "alert",
 	.take = alert_take,
 	.settle = alert_settle,
 	.refer = apply_owner_need,
+	.verify = object_verify,
+	.write = object_write,
+	.remove = object_remove };
+
+/* ---- tags ---- */
+
+static const struct apply_field tag_fields[] = {
+	{ .key = "color", .fallback = "#6557ff" },
+	{ .key = "stations", .type = APPLY_TEXTS },
+	{ .key = "schemas", .type = APPLY_TEXTS },
+	{ .key = "users", .type = APPLY_TEXTS },
+	{ 0 },
+};
+
+static void tag_take(struct apply_job *job, json_t *item) { object_take(job, APPLY_TAG, item); }
+
+const struct apply_kind apply_tags = { .word = "tag",
+	.section = "tags",
+	.fields = tag_fields,
+	.name_problem = apply_token_problem,
+	.list_subject = "THEBES.OBJECT.LIST.tag",
+	.list_key = "objects",
+	.take = tag_take,
 	.verify = object_verify,
 	.write = object_write,
 	.remove = object_remove };

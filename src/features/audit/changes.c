@@ -141,6 +141,7 @@ static void event_name_target(struct audit_event *event, enum change_target targ
 		[CHANGE_OF_SCHEMA] = "schema",
 		[CHANGE_OF_FUNCTION] = "function",
 		[CHANGE_OF_FLOW] = "flow",
+		[CHANGE_OF_TAG] = "tag",
 		[CHANGE_OF_TIER] = "tier",
 		[CHANGE_OF_USER] = "user",
 		[CHANGE_OF_NODE] = "node",
@@ -162,6 +163,7 @@ static void event_name_target(struct audit_event *event, enum change_target targ
 		event->name = buf_slice(name);
 		break;
 	case CHANGE_OF_FLOW:
+	case CHANGE_OF_TAG:
 	case CHANGE_OF_TIER:
 	case CHANGE_OF_FUNCTION: event->name = slice_of_str(r->stream); break;
 	case CHANGE_OF_USER: event->name = slice_of_str(reply_text(answer, "name")); break;

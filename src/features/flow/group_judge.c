@@ -3,6 +3,7 @@
 #include "flow_internal.h"
 
 #include "thebes/api.h"
+#include "thebes/consumer_local.h"
 #include "thebes/consumer_owned.h"
 #include "thebes/group_state.h"
 #include "thebes/stream/tier.h"
@@ -100,7 +101,8 @@ struct group_verdict group_judge(const struct api *api, struct station *s, struc
 			patience_ns ? patience_ns : u64_max(GROUP_PATIENCE_NS, (uint64_t)status->ack_wait_ns) };
 	const struct stream *stream = station_stream(s);
 	if (!stream_is_leader(stream)) return (struct group_verdict) { .state = GROUP_UNKNOWN };
-	if (stream_config(stream)->frozen_settings) return (struct group_verdict) { .state = GROUP_STANDBY };
+	if (stream_config(stream)->frozen_settings && !consumer_is_local(c))
+		return (struct group_verdict) { .state = GROUP_STANDBY };
 	if (group_flow_name(c).n) j.ack_patience_ns = j.patience_ns;
 	consumer_each_unacknowledged(c, 0, judgement_examine, &j);
 	if (group_flow_name(c).n) return judgement_of_flow(&j, api->flows, group_flow_name(c), s);

@@ -73,6 +73,22 @@ bool flow_has_outside_source(const json_t *fields)
 	return false;
 }
 
+static void place_print_station(struct buf *names, struct slice place)
+{
+	if (place.n && !flow_place_of(place).connector.n) buf_printf(names, "%.*s\n", SLICE_FMT(place));
+}
+
+void flow_stations_print(struct buf *names, const struct object *o)
+{
+	json_t *fields = flow_object_fields(o);
+	const json_t *from = json_object_get(fields, "from");
+	for (size_t i = 0; i < json_array_size(from); i++)
+		place_print_station(names, json_slice(json_array_get(from, i)));
+	place_print_station(names, reply_slice(fields, "to"));
+	place_print_station(names, reply_slice(fields, "else"));
+	json_decref(fields);
+}
+
 bool flow_names_next(struct slice *names, struct slice *name)
 {
 	ptrdiff_t end = slice_find(*names, '\n');

@@ -60,6 +60,15 @@ bool flow_naming_complete(json_t *fields, const struct object *old, const struct
 	return true;
 }
 
+void flow_naming_pin(json_t *fields, const struct object *o)
+{
+	json_t *naming = json_object_get(fields, FLOW_NAMING_KEY) ? NULL : naming_of_stored_new(o);
+	if (!naming) return;
+	const uint64_t seed = hash_bytes(o->json.p, o->json.n, (uint64_t)o->changed_ns) >> 11;
+	reply_set(naming, "seed", json_integer((json_int_t)seed));
+	reply_set(fields, FLOW_NAMING_KEY, naming);
+}
+
 uint64_t flow_naming_seed(const struct object *o, struct slice connector, struct slice resource)
 {
 	json_t *fields = flow_object_fields(o), *naming = json_object_get(fields, FLOW_NAMING_KEY);

@@ -151,7 +151,7 @@ static void status_take(struct flow_status *status, const struct flows *flows, c
 	*status = (struct flow_status) { .run = r, .trouble = r ? run_trouble(r) : SLICE_NULL };
 	bool is_open = r && r->pump && pump_consumer(r->pump);
 	if (t && !status->trouble.n && !(is_open && r->definition.is_paused)) status->trouble = buf_slice(&t->trouble);
-	status->state = status_judge(status, flow, is_open);
+	status->state = t && t->is_on_standby ? FLOW_STATE_PAUSED : status_judge(status, flow, is_open);
 	plan_init(&status->plan, c ? pump_memo_of(c) : SLICE_NULL);
 	if (c) consumer_counts(c, &status->group);
 	const bool is_inbox = slice_eq(stream, buf_slice(&group));

@@ -69,6 +69,10 @@ static json_t *flow_outline_new(struct flows *all, struct local_client *viewer, 
 			reply_set(
 				flow, "trouble", json_sprintf("there is no station or stream %.*s", SLICE_FMT(p.text)));
 	}
+	if (object_is_on_standby(all->tasks, o)) {
+		reply_set(flow, "standby", json_true());
+		reply_set(flow, "trouble", json_string(STANDBY_TEXT));
+	}
 	buf_deinit(&names);
 	buf_deinit(&inbox);
 	return flow;
@@ -163,7 +167,8 @@ static void flow_add_up(json_t *flow)
 		if (reply_time_ns(p, "last_error.time") > reply_time_ns(flow, "last_error.time"))
 			reply_set(flow, "last_error", json_incref(reply_field(p, "last_error")));
 	}
-	reply_set(flow, "state", json_string(reply_flag(flow, "definition.paused") ? "paused" : state));
+	if (reply_flag(flow, "definition.paused") || reply_flag(flow, "standby")) state = "paused";
+	reply_set(flow, "state", json_string(state));
 	for (size_t i = 0; i < COUNT_OF(counts); i++) flow_add_count(flow, counts[i]);
 	for (enum flow_count c = 0; c < FLOW_COUNT_KINDS; c++) flow_add_count(flow, flow_count_name(c));
 	flow_add_rate(flow, "read_rate");

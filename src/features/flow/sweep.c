@@ -173,6 +173,7 @@ static void sweep_inboxes(struct flow_sweep *w, const struct object **objects, s
 	}
 	for (size_t i = 0; i < count; i++) {
 		const struct object *o = objects[(w->turn + i) % count];
+		if (object_is_on_standby(flows->tasks, o)) continue; /* its inbox is copied */
 		if (sweep_create_inbox(w, o) || sweep_replicate_inbox(w, o)) return;
 	}
 	w->checked_index = catalogue_index(flows->catalogue);

@@ -136,6 +136,7 @@ static bool item_take_letter(struct slice in, struct item *out)
 	out->letter.subject = subject;
 	out->letter.bytes = (uint32_t)bytes;
 	out->order = a.order;
+	if (dead_id_is_local(a.letter.id) || dead_id_is_local(a.order)) return false;
 	return in.n == 0 && bytes <= UINT32_MAX && time_is_valid(a.letter.time_ns) && time_is_valid(a.letter.resent_ns);
 }
 

@@ -2,7 +2,10 @@
 /* The requests that change the role of an account. They only change its state; the keeper does the rest. */
 #include "keeper.h"
 
+#include "thebes/nkey.h"
+
 enum { LOGIN_BYTES_MAX = 1024, CA_BYTES_MAX = 32 * 1024, PATIENCE_MS = 10 * 1000, PATIENCE_MAX_MS = 86400 * 1000 };
+enum { CREDENTIALS_BYTES_MAX = 16 * 1024 };
 #define EPOCH_MAX ((uint64_t)1 << 52)
 
 static uint64_t region_new_id(const struct region_request *q)
@@ -35,12 +38,31 @@ static bool follow_take_text(struct buf *to, json_t *body, const char *key, size
 	return text.n <= bytes_max;
 }
 
+static bool follow_take_credentials(const struct region_request *q, struct region_state *s, struct js_error *e)
+{
+	const char *refusal = regions_level_refusal(q->regions);
+	struct slice jwt, seed;
+	struct nkey_pair key;
+	const bool fits = follow_take_text(&s->credentials, q->body, "credentials", CREDENTIALS_BYTES_MAX);
+	if (s->credentials.n == 0) return true;
+	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "credentials: %s", refusal);
+	if (s->user.n || s->password.n)
+		return js_error_set(e, JS_REGION_REFUSED, "credentials exclude user and password");
+	creds_parse(buf_slice(&s->credentials), &jwt, &seed);
+	if (!fits || !nkey_seed_parse(seed, &key))
+		return js_error_set(
+			e, JS_REGION_REFUSED, "credentials must be a user's JWT and seed, of at most 16 KiB");
+	nkey_pair_wipe(&key);
+	return true;
+}
+
 /* Stations can only be added: one that is left out would be a copy of nothing. */
 bool region_follow(const struct region_request *q, struct region_state *s, struct js_error *e)
 {
-	static const char *const keys[] = { "url", "user", "password", "ca", "stations", "replicas", "run_as" };
+	static const char *const keys[] = { "url", "user", "password", "ca", "stations", "replicas", "run_as",
+		"credentials" };
 	const json_t *stations = json_object_get(q->body, "stations");
-	if (!body_check(q->body, keys, "ssssais", e)) return false;
+	if (!body_check(q->body, keys, "ssssaiss", e)) return false;
 	if (!follow_take_text(&s->url, q->body, "url", CA_BYTES_MAX) || !leaf_link_urls_are_valid(buf_slice(&s->url)))
 		return js_error_set(e, JS_REGION_REFUSED,
 			"url must be nats-leaf://HOST:PORT or tls://HOST:PORT, or up to 16 of one kind with commas");
@@ -48,6 +70,7 @@ bool region_follow(const struct region_request *q, struct region_state *s, struc
 		!follow_take_text(&s->password, q->body, "password", LOGIN_BYTES_MAX) ||
 		!follow_take_text(&s->ca, q->body, "ca", CA_BYTES_MAX))
 		return js_error_set(e, JS_REGION_REFUSED, "user, password or ca is too long");
+	if (!follow_take_credentials(q, s, e)) return false;
 	if (s->ca.n && !slice_has_prefix(buf_slice(&s->url), SLICE("tls://")))
 		return js_error_set(e, JS_REGION_REFUSED, "ca needs a URL with tls://");
 	if (s->role == REGION_NONE) buf_clear(&s->stations);
@@ -79,8 +102,8 @@ void region_take_over(struct region_state *s, bool is_unplanned, int64_t contact
 
 void region_drop_address(struct region_state *s)
 {
-	if (s->password.n) explicit_bzero(s->password.p, s->password.n);
-	s->url.n = s->user.n = s->password.n = s->ca.n = 0;
+	region_wipe_login(s);
+	s->url.n = s->user.n = s->password.n = s->credentials.n = s->ca.n = 0;
 }
 
 bool region_promote(const struct region_request *q, struct region_state *s, struct js_error *e)
@@ -126,7 +149,7 @@ bool region_forget(const struct region_request *q, struct region_state *s, struc
 /* ---- from the other side ---- */
 
 /* An origin that has lost its store must not make its copy remove everything. */
-static bool region_check_id(const struct region_request *q, const struct region_state *s, struct js_error *e)
+bool region_check_id(const struct region_request *q, const struct region_state *s, struct js_error *e)
 {
 	return (s->id && reply_count(q->body, "id") == s->id) ||
 	       js_error_set(e, JS_REGION_REFUSED,

@@ -311,6 +311,8 @@ static void copier_sync_done(struct stream_req *r)
 static void copier_begin_round(struct copier *c, struct station *s)
 {
 	copier_enter(c, COPIER_SYNCING);
+	if (!c->has_checked_time && !copy_position_get(station_stream(s)).writer)
+		(void)local_groups_restore(regions_of(c->task), s);
 	c->sync = NEW(struct copier_sync);
 	*c->sync = (struct copier_sync) { .copier = c, .req.done = copier_sync_done };
 	stream_sync(station_stream(s), &c->sync->req);

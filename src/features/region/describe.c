@@ -1,21 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the origin's catalogue has of an account: the answers to DESCRIBE, FENCE and SCHEMA. */
+/* What the origin's catalogue has of an account: the answers to DESCRIBE, FENCE, SCHEMA and OBJECT. */
 #include "keeper.h"
 
-static void streams_describe(struct buf *b, const struct region_request *q)
+#include "thebes/api_secrets.h"
+#include "thebes/conf.h"
+#include "thebes/flow.h"
+
+/* Loads the state of this side, with the stations that the request names. */
+static void view_load(struct region_state *view, const struct region_request *q)
 {
-	struct buf globs = { 0 }, settings = { 0 };
+	region_state_load(view, q->regions->catalogue, q->account);
+	buf_clear(&view->stations);
+	(void)!globs_add(&view->stations, json_object_get(q->body, "stations"));
+}
+
+static bool request_takes_objects(const struct region_request *q)
+{
+	return reply_flag(q->body, "takes_objects") && !regions_level_refusal(q->regions);
+}
+
+static void streams_describe(struct buf *b, const struct region_request *q, const struct region_state *view)
+{
+	struct buf settings = { 0 };
 	size_t count;
 	struct station **all = region_stations(q->regions->stations, q->account, &count);
-	(void)!globs_add(&globs, json_object_get(q->body, "stations"));
 	json_begin_object(b, "streams");
 	for (size_t i = 0; i < count; i++, buf_clear(&settings)) {
-		if (!station_is_in_region(all[i], buf_slice(&globs))) continue;
+		if (!station_is_in_region(q->regions, all[i], view)) continue;
+		if (station_is_plain_inbox(all[i]) && !request_takes_objects(q)) continue;
 		settings_print(&settings, station_settings_now(all[i]));
 		json_put_text(b, station_settings_now(all[i])->name, buf_slice(&settings));
 	}
 	json_end_object(b);
-	buf_deinit(&globs);
 	buf_deinit(&settings);
 	mem_free(all);
 }
@@ -89,12 +105,88 @@ static void users_describe(struct buf *b, const struct region_request *q)
 	mem_free(all);
 }
 
+/* ---- definitions ---- */
+
+static bool object_is_offered(const struct regions *all, const struct object *o, const struct region_state *view)
+{
+	return definition_is_copied(o, buf_slice(&view->stations)) &&
+	       mark_get(all->catalogue, view->side, o).sharing != SHARING_OWN;
+}
+
+/* No digest of the secrets leaves the server. With a new backup_key a copy fetches them again. */
+static void object_version_print(struct buf *b, const struct regions *all, const struct object *o, uint64_t side)
+{
+	const bool is_sealed = o->secrets.n && all->api->conf && all->api->conf->backup_key;
+	const uint64_t words[] = { side, o->revision, (uint64_t)o->changed_ns, is_sealed };
+	json_put_u64(b, "version", region_json_digest(hash_bytes(words, sizeof words, 0)));
+	json_put_bool(b, "shared", mark_get(all->catalogue, side, o).sharing == SHARING_SHARED);
+}
+
+static void objects_describe(struct buf *b, const struct region_request *q, const struct region_state *view)
+{
+	json_begin_object(b, "objects");
+	for (const char *const *kind = copied_kinds; *kind; kind++) {
+		size_t count;
+		const struct object **all =
+			objects_list(q->regions->catalogue, slice_of_str(*kind), q->account, &count);
+		json_begin_object(b, *kind);
+		for (size_t i = 0; i < count; i++) {
+			if (!object_is_offered(q->regions, all[i], view)) continue;
+			object_begin_named(b, all[i]->name);
+			object_version_print(b, q->regions, all[i], view->side);
+			json_end_object(b);
+		}
+		json_end_object(b);
+		mem_free(all);
+	}
+	json_end_object(b);
+}
+
+const struct object *region_offered_object(const struct region_request *q, uint64_t *side, struct js_error *e)
+{
+	struct region_state view;
+	const struct object *o = object_find(
+		q->regions->catalogue, reply_slice(q->body, "kind"), q->account, reply_slice(q->body, "name"));
+	view_load(&view, q);
+	*side = view.side;
+	const bool is_offered = region_check_id(q, &view, e) &&
+				((o && !regions_level_refusal(q->regions) && !region_role_copies(view.role) &&
+					 object_is_offered(q->regions, o, &view)) ||
+					js_error_set(e, JS_REGION_REFUSED, "this region shares no such definition"));
+	region_state_deinit(&view);
+	return is_offered ? o : NULL;
+}
+
+void region_object_print(struct buf *b, const struct regions *all, const struct object *o, uint64_t side)
+{
+	json_t *fields = region_json_load(o->json), *secrets = region_json_load(o->secrets);
+	struct buf text = { 0 };
+	if (slice_eq(o->kind, SLICE(FLOW_KIND))) flow_naming_pin(fields, o);
+	(void)json_dump_append(&text, fields, JSON_COMPACT);
+	json_put_text(b, "kind", o->kind);
+	json_put_text(b, "name", o->name);
+	json_put_text(b, "owner", o->changed_by);
+	json_put_raw(b, "fields", buf_slice(&text));
+	object_version_print(b, all, o, side);
+	json_begin_array(b, "secrets");
+	for (void *at = json_object_iter(secrets); at; at = json_object_iter_next(secrets, at))
+		json_put_str(b, NULL, json_object_iter_key(at));
+	json_end_array(b);
+	api_sealed_secrets_print(b, all->api, o);
+	buf_deinit(&text);
+	json_decref(fields);
+	json_decref(secrets);
+}
+
+/* ---- the whole ---- */
+
 /* The content is left out if the request has its digest. */
 void region_description_print(struct buf *b, const struct region_request *q, bool is_settled)
 {
 	struct region_state s;
 	struct buf content = { 0 };
-	region_state_load(&s, q->regions->catalogue, q->account);
+	view_load(&s, q);
+	json_put_text(b, "name", region_own_name(q->regions));
 	json_put_str(b, "role", region_role_name(s.role));
 	json_put_u64(b, "id", s.id);
 	json_put_u64(b, "epoch", s.epoch);
@@ -102,9 +194,10 @@ void region_description_print(struct buf *b, const struct region_request *q, boo
 	json_put_u64(b, "index", catalogue_index(q->regions->catalogue));
 	json_put_bool(b, "settled", is_settled);
 	json_put_bool(b, "sends_sources", true);
-	streams_describe(&content, q);
+	streams_describe(&content, q, &s);
 	schemas_describe(&content, q);
 	users_describe(&content, q);
+	if (request_takes_objects(q)) objects_describe(&content, q, &s);
 	uint64_t digest = region_json_digest(hash_bytes(content.p, content.n, 0));
 	json_put_u64(b, "digest", digest);
 	if (digest != reply_count(q->body, "digest")) buf_append_slice(b, buf_slice(&content));

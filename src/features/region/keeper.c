@@ -16,7 +16,7 @@ enum { CHANGES_MAX = 32 };
 
 static struct io *keeper_io(const struct keeper *k) { return k->task->stations->io; }
 
-static void keeper_pass_soon(struct keeper *k)
+void keeper_pass_soon(struct keeper *k)
 {
 	if (!io_timer_is_armed(&k->pass_timer)) io_timer_start(keeper_io(k), &k->pass_timer, MILLIS(2));
 }
@@ -49,7 +49,7 @@ static void change_end(struct keeper_change *c, enum err result)
 		ASSERT(k->change_count > 0);
 		list_remove(&c->link);
 		k->change_count--;
-		if (result == OK) keeper_log(k, DIAG_INFO, buf_slice(&c->event));
+		if (result == OK && c->event.n) keeper_log(k, DIAG_INFO, buf_slice(&c->event));
 		if (result == OK) keeper_pass_soon(k);
 		if (result != OK) k->is_ending = false;
 	}
@@ -60,7 +60,9 @@ static void change_end(struct keeper_change *c, enum err result)
 static void change_done(struct catalogue_req *r) { change_end(CONTAINER_OF(r, struct keeper_change, req), r->result); }
 static void change_object_done(struct object_req *r)
 {
-	change_end(CONTAINER_OF(r, struct keeper_change, object), r->result);
+	struct keeper_change *c = CONTAINER_OF(r, struct keeper_change, object);
+	if (c->keeper && c->refused && r->result == ERR_INVALID) c->refused(c->keeper, &r->error);
+	change_end(c, r->result);
 }
 
 struct catalogue_req *keeper_change(struct keeper *k, const char *format, ...)
@@ -75,6 +77,14 @@ struct catalogue_req *keeper_change(struct keeper *k, const char *format, ...)
 	k->change_count++;
 	k->is_equal = false;
 	return &c->req;
+}
+
+void keeper_delete_object(struct keeper *k, const struct object *o, struct catalogue_req *req)
+{
+	const struct object_change change = {
+		.kind = o->kind, .account = o->account, .name = o->name, .expected_revision = o->revision
+	};
+	object_delete(k->regions->catalogue, &change, keeper_object_change(req));
 }
 
 bool keeper_may_change(struct keeper *k)
@@ -99,8 +109,7 @@ static void keeper_store_role(struct keeper *k, struct region_state *next, const
 		k, "%s (epoch %llu): %s", region_role_name(next->role), (unsigned long long)next->epoch, why);
 	k->is_ending = true;
 	region_state_put(next, k->regions->catalogue, k->task->account,
-		auth_session_principal(&k->task->client.session),
-		&CONTAINER_OF(req, struct keeper_change, req)->object);
+		auth_session_principal(&k->task->client.session), keeper_object_change(req));
 	region_state_deinit(next);
 }
 
@@ -229,6 +238,8 @@ static void keeper_call(struct keeper *k)
 	json_t *body = json_pack("{s:I,s:I,s:I,s:I,s:o}", "id", (json_int_t)s->id, "side", (json_int_t)s->side, "epoch",
 		(json_int_t)s->epoch + (s->role == REGION_PROMOTING), "digest",
 		(json_int_t)reply_count(k->origin, "digest"), "stations", globs_to_json(buf_slice(&s->stations)));
+	if (!regions_level_refusal(k->regions)) reply_set(body, "takes_objects", json_true());
+	keeper_report_self(k, body);
 	char *text = json_dumps(body, JSON_COMPACT);
 	if (!region_call(k->link, &k->call, fences ? SLICE("FENCE") : SLICE("DESCRIBE"), slice_of_str(text)))
 		region_failure_print(&k->link_trouble, k->link, SLICE_NULL);
@@ -252,6 +263,12 @@ json_t *keeper_report(const struct keeper *k, const struct station *s)
 {
 	const struct stream_report *r = map_get(&k->reports, station_stream_name(s));
 	return r && reply_count(r->status, "group") == station_group(s) ? r->status : NULL;
+}
+
+void keeper_set_request(struct keeper *k, const struct station *s, const char *request)
+{
+	struct stream_report *r = map_get(&k->reports, station_stream_name(s));
+	if (r) r->request = request;
 }
 
 bool keeper_awaits_copier(const struct keeper *k, const struct station *s)
@@ -290,9 +307,11 @@ static void keeper_ask_leader(struct keeper *k, const struct station *s)
 	r->is_wanted = true;
 	json_t *last = keeper_report(k, s);
 	bool is_final = last && !reply_flag(last, "frozen") && !reply_flag(last, "has_strays") && !station_is_frozen(s);
-	if (local_call_is_pending(&r->call) || is_final) return;
+	if (local_call_is_pending(&r->call) || (is_final && !r->request)) return;
 	buf_printf(&subject, REGION_API "STREAM.%s", buf_str(&r->name));
-	(void)!local_request(&k->task->client, &r->call, &(struct local_msg) { .subject = buf_slice(&subject) });
+	(void)!local_request(&k->task->client, &r->call,
+		&(struct local_msg) { .subject = buf_slice(&subject), .payload = slice_of_str(r->request) });
+	r->request = NULL;
 	buf_deinit(&subject);
 }
 
@@ -303,7 +322,7 @@ static void keeper_ask_leaders(struct keeper *k)
 	struct stream_report *r, **gone = mem_alloc((k->reports.count + 1) * sizeof(struct stream_report *));
 	for (size_t at = 0; (r = map_next(&k->reports, &at)) != NULL;) r->is_wanted = false;
 	for (size_t i = 0; i < count; i++)
-		if (station_is_frozen(all[i]) || station_is_in_region(all[i], buf_slice(&k->state.stations)))
+		if (station_is_frozen(all[i]) || station_is_in_region(k->regions, all[i], &k->state))
 			keeper_ask_leader(k, all[i]);
 	for (size_t at = 0; (r = map_next(&k->reports, &at)) != NULL;)
 		if (!r->is_wanted) gone[gone_count++] = r;
@@ -374,7 +393,9 @@ static void keeper_pass(struct io_timer *t)
 	k->is_equal = true;
 	if (k->origin) keeper_adjust_schemas(k);
 	if (k->origin) keeper_adjust_users(k);
+	keeper_adjust_objects(k);
 	keeper_adjust_streams(k);
+	keeper_adjust_kept_groups(k);
 	if (k->is_equal && k->origin) k->equal_ns = k->contact_ns;
 	if (k->state.role == REGION_PROMOTING) keeper_try_promotion(k);
 	keeper_log_trouble(k);
@@ -404,6 +425,7 @@ void keeper_start(struct task *t, const struct object *object)
 		.regions = regions_of(t),
 		.call.done = keeper_on_answer,
 		.schema_call.done = keeper_on_schema,
+		.objects = { .call.done = keeper_on_object, .progress = json_object() },
 		.timer.fire = keeper_on_timer,
 		.pass_timer.fire = keeper_pass,
 		.started_ns = io_now_ns(t->stations->io) };
@@ -425,6 +447,9 @@ void keeper_stop(struct task *t)
 	io_timer_stop(keeper_io(k), &k->pass_timer);
 	region_call_cancel(&k->call);
 	region_call_cancel(&k->schema_call);
+	region_call_cancel(&k->objects.call);
+	json_decref(k->objects.progress);
+	buf_deinit(&k->objects.putting);
 	region_link_unref(k->link);
 	region_state_deinit(&k->state);
 	json_decref(k->origin);

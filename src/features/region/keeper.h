@@ -18,6 +18,7 @@ struct stream_report {
 	json_t *status; /* owned; NULL: no answer yet */
 	uint64_t answered_ns;
 	struct local_call call;
+	const char *request; /* static: the body of the next call, for local groups; may be NULL */
 	bool is_wanted;
 };
 
@@ -27,7 +28,8 @@ struct keeper_change {
 	struct keeper *keeper; /* borrowed; NULL: the task has stopped */
 	struct catalogue_req req;
 	struct object_req object;
-	struct buf event; /* for the log */
+	struct buf event;                                            /* for the log; may be empty */
+	void (*refused)(struct keeper *k, const struct js_error *e); /* of an object; may be NULL */
 };
 
 struct keeper {
@@ -36,6 +38,13 @@ struct keeper {
 	struct region_state state;
 	struct region_link *link; /* shared (ref); may be NULL */
 	struct region_call call, schema_call;
+	struct {
+		struct region_call call;
+		json_t *progress;   /* owned: keeper_objects.c */
+		struct buf putting; /* the key of the last put */
+		uint64_t equal_index,
+			equal_digest; /* of the catalogue and the description, when nothing was left to do */
+	} objects;
 	struct io_timer timer, pass_timer;
 	struct list changes; /* of struct keeper_change (owned) */
 	size_t change_count;
@@ -54,6 +63,13 @@ void keeper_start(struct task *t, const struct object *object);
 void keeper_stop(struct task *t);
 /* Returns the request for a change, and logs the text when it is made. The pass has then found a difference. */
 struct catalogue_req *keeper_change(struct keeper *k, const char *format, ...) printf_like(2, 3);
+static inline struct object_req *keeper_object_change(struct catalogue_req *req) /* for that result */
+{
+	return &CONTAINER_OF(req, struct keeper_change, req)->object;
+}
+void keeper_delete_object(struct keeper *k, const struct object *o, struct catalogue_req *req);
+void keeper_pass_soon(struct keeper *k);
+void keeper_set_request(struct keeper *k, const struct station *s, const char *request); /* stream_report.request */
 bool keeper_may_change(struct keeper *k); /* false while many changes are in flight */
 void keeper_note_trouble(struct keeper *k, const char *format, ...) printf_like(2, 3);
 bool keeper_copies_positions(const struct keeper *k);                   /* of mirrors and sources */
@@ -72,7 +88,22 @@ void keeper_on_schema(struct region_call *q, struct slice answer);
 must_check bool region_check_empty(const struct regions *all, struct slice account, const struct region_state *s,
 	struct slice user, struct js_error *e);
 
+/* keeper_objects.c */
+bool keeper_copies_objects(const struct keeper *k); /* both regions have the format level */
+void keeper_adjust_objects(struct keeper *k);
+void keeper_on_object(struct region_call *q, struct slice text);
+void keeper_objects_print(struct buf *b, const struct keeper *k);
+
+/* local_groups.c */
+/* Returns true once the catalogue has the local groups of a stream that is to be copied again, at most at `common`. */
+bool keeper_has_kept_groups(struct keeper *k, const struct station *s, json_t *report, uint64_t common);
+void keeper_adjust_kept_groups(struct keeper *k);
+
+/* status.c */
+void keeper_report_self(const struct keeper *k, json_t *body); /* adds what the origin shows of this copy */
+
 /* commands.c */
+must_check bool region_check_id(const struct region_request *q, const struct region_state *s, struct js_error *e);
 void region_take_over(struct region_state *s, bool is_unplanned, int64_t contact_ns);
 void region_drop_address(struct region_state *s);
 

@@ -2,13 +2,15 @@
 /* Makes the stored users and the schemas of an account those of its origin. */
 #include "keeper.h"
 
+#include "thebes/auth_accounts.h"
+
 bool region_check_empty(const struct regions *all, struct slice account, const struct region_state *s,
 	struct slice user, struct js_error *e)
 {
 	size_t count, others = 0;
 	if (s->id) return true;
 	struct station **stations = region_stations(all->stations, account, &count);
-	for (size_t i = 0; i < count; i++) others += station_is_in_region(stations[i], buf_slice(&s->stations));
+	for (size_t i = 0; i < count; i++) others += station_is_in_region(all, stations[i], s);
 	mem_free(stations);
 	const struct stored_user **users = catalogue_users(all->catalogue, account, &count);
 	for (size_t i = 0; i < count; i++) others += !slice_eq(users[i]->name, stored_user_name(user));
@@ -116,7 +118,10 @@ void keeper_adjust_users(struct keeper *k)
 			!slice_eq(own[i]->name, stored_user_name(auth_session_name(&k->task->client.session))))
 			keeper_change_user(k, CATALOGUE_USER_DELETE, own[i]);
 	mem_free(own);
-	if (json_object_size(theirs) > STORED_USERS_MAX)
+	if (json_object_size(theirs) && auth_has_operator(k->task->stations->auth))
+		keeper_note_trouble(
+			k, "the other region has stored users, which the account of an operator cannot have");
+	else if (json_object_size(theirs) > STORED_USERS_MAX)
 		keeper_note_trouble(k, "the other region has too many users");
 	else
 		json_object_foreach(theirs, name, fields) keeper_follow_user(k, name, fields);

@@ -135,6 +135,13 @@ static void keeper_remove_stream(struct keeper *k, const struct station *s, json
 
 /* ---- copies ---- */
 
+static void keeper_replace_stream(struct keeper *k, const struct station *s, json_t *report, const char *why)
+{
+	const uint64_t common = reply_flag(report, "diverged") ? reply_count(report, "common") : 0;
+	k->is_equal = false;
+	if (keeper_has_kept_groups(k, s, report, common)) keeper_remove_stream(k, s, report, why);
+}
+
 static void keeper_follow_stream(struct keeper *k, const struct station *s)
 {
 	const struct stream_config *now = station_settings_now(s);
@@ -144,13 +151,13 @@ static void keeper_follow_stream(struct keeper *k, const struct station *s)
 	if (settings.n == 0) {
 		keeper_remove_stream(k, s, report, "the other region does not have it");
 	} else if (reply_flag(report, "diverged")) {
-		keeper_remove_stream(k, s, report, "the other region has other messages, and it is copied again");
+		keeper_replace_stream(k, s, report, "the other region has other messages, and it is copied again");
 	} else if (slice_eq_str(settings, now->frozen_settings) ||
 		   !keeper_make_config(k, &next, now->name, settings, now, true)) {
 		return;
 	} else if (next.storage != now->storage) {
 		stream_config_deinit(&next);
-		keeper_remove_stream(k, s, report, "the other region has created it again");
+		keeper_replace_stream(k, s, report, "the other region has created it again");
 	} else if (keeper_subjects_are_free(k, &next)) {
 		keeper_update_stream(k, &next, "has the settings of its origin");
 	} else {
@@ -178,8 +185,12 @@ static void keeper_create_copies(struct keeper *k)
 		struct slice settings = json_slice(value);
 		struct stream_config c;
 		if (s && station_is_frozen(s)) continue;
+		const bool is_inbox = settings_are_of_plain_inbox(slice_of_str(name), settings);
+		if (is_inbox && !inbox_is_shared(k->regions, k->task->account, slice_of_str(name), &k->state)) continue;
 		if (!keeper_may_change(k)) return;
-		if (s || !settings_are_in_region(slice_of_str(name), settings, buf_slice(&k->state.stations))) continue;
+		if (s || (!is_inbox &&
+				 !settings_are_in_region(slice_of_str(name), settings, buf_slice(&k->state.stations))))
+			continue;
 		const struct stream_config local = { .num_replicas = keeper_choose_replicas(k, settings) };
 		if (keeper_make_config(k, &c, name, settings, &local, true)) keeper_create_stream(k, &c, "is copied");
 	}
@@ -189,7 +200,7 @@ static void keeper_adjust_stream(struct keeper *k, const struct station *s)
 {
 	const char *saves = station_settings_now(s)->frozen_saves;
 	if (!station_is_frozen(s)) {
-		if (region_role_is_frozen(k->state.role) && station_is_in_region(s, buf_slice(&k->state.stations)))
+		if (region_role_is_frozen(k->state.role) && station_is_in_region(k->regions, s, &k->state))
 			keeper_set_frozen(k, s, true);
 	} else if (!region_role_is_frozen(k->state.role)) {
 		k->is_equal = false;

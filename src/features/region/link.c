@@ -3,6 +3,7 @@
  * of the login, and always answers. So the side that dials needs no time-out but that of a silent connection. */
 #include "region_internal.h"
 
+#include "thebes/auth_accounts.h"
 #include "thebes/stored_user.h"
 
 #define ANSWER_NS SECONDS(5)
@@ -124,7 +125,7 @@ static struct region_link *link_new(struct regions *all, struct slice account, c
 {
 	static const struct leaf_link_ops ops = { link_on_answer, link_on_close };
 	const struct leaf_link_options o = { buf_slice(&s->url), account, buf_slice(&s->user), buf_slice(&s->password),
-		buf_slice(&s->ca) };
+		buf_slice(&s->credentials), buf_slice(&s->ca) };
 	struct region_link *k = NEW(struct region_link);
 	*k = (struct region_link) { .regions = all, .timer.fire = link_on_timer };
 	k->leaf = leaf_link_new(all->leafs, &o, &ops, k);
@@ -137,7 +138,7 @@ static struct region_link *link_new(struct regions *all, struct slice account, c
 struct region_link *region_link_ref(struct regions *all, struct slice account, const struct region_state *s)
 {
 	const struct slice parts[] = { account, buf_slice(&s->url), buf_slice(&s->user), buf_slice(&s->password),
-		buf_slice(&s->ca) };
+		buf_slice(&s->credentials), buf_slice(&s->ca) };
 	struct region_link *k = NULL;
 	struct buf key = { 0 };
 	if (!all->leafs || !leaf_link_urls_are_valid(parts[1])) return NULL;
@@ -250,6 +251,8 @@ static void guest_on_close(void *arg)
 bool region_allows(const struct auth_session *user)
 {
 	if (!user || !user->account || user->account->is_system || !auth_session_is_management(user)) return false;
+	if (user->how == AUTH_BY_JWT && auth_has_operator(user->account->auth))
+		return true; /* it has no stored users */
 	return auth_session_manages_users(user) ||
 	       (user->account == user->account->auth->global && auth_is_open(user->account->auth));
 }

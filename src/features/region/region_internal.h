@@ -17,7 +17,13 @@
 /* Of the positions of sources in a copy. Version 0.2 would copy on without advancing them, and trust them later. */
 enum { COPIED_POSITIONS_FORMAT_LEVEL = 6 };
 
+/* Of copied flows and alerts, which version 0.2 would run in both regions, and of logins with credentials. */
+enum { SHARING_FORMAT_LEVEL = 6 };
+
 struct regions {
+	const struct api *api;   /* borrowed */
+	const char *server_name; /* borrowed */
+	json_t *peers;           /* owned: peers.c */
 	struct task_kind keeper_kind, copier_kind;
 	struct stations *stations;     /* borrowed */
 	struct catalogue *catalogue;   /* borrowed */
@@ -40,6 +46,52 @@ bool globs_match_stream(struct slice globs, struct slice stream);
 /* Adds the names of a JSON array. Returns false if it is invalid, or there would be too many. */
 must_check bool globs_add(struct buf *globs, const json_t *names);
 json_t *globs_to_json(struct slice globs);
+void region_wipe_login(struct region_state *s);
+/* Appends the name of an object of the server that belongs to a pair of names. */
+void region_record_name_print(struct buf *b, struct slice first, struct slice second);
+
+/* ---- marks.c: which definitions, such as flows and alerts, the regions share ---- */
+
+#define MARK_KIND "region_mark"
+extern const char *const copied_kinds[]; /* each follows those that it names; ends with NULL */
+
+enum sharing { SHARING_NONE, SHARING_OWN, SHARING_SHARED };
+struct mark {
+	enum sharing sharing;
+	uint64_t version;   /* SHARED: that of the origin's object which the copy has stored; 0: none */
+	bool lacks_secrets; /* that version had secrets that could not be opened */
+};
+/* `o` needs only its kind, account and name. */
+struct mark mark_get(const struct catalogue *catalogue, uint64_t side, const struct object *o);
+/* The same, and the first revision for SHARING_OWN. */
+void mark_put(
+	struct catalogue *catalogue, uint64_t side, const struct object *o, struct mark mark, struct object_req *r);
+/* Returns true if a copy of these stations gets the definition, unless it is a region's own. */
+bool definition_is_copied(const struct object *o, struct slice globs);
+standby_fn definition_is_on_standby;
+bool inbox_is_shared(
+	const struct regions *all, struct slice account, struct slice stream, const struct region_state *s);
+
+/* ---- describe.c: the answer to OBJECT ---- */
+
+/* Returns the definition that the request names; NULL with *e set unless the description lists it. */
+const struct object *region_offered_object(const struct region_request *q, uint64_t *side, struct js_error *e);
+void region_object_print(struct buf *b, const struct regions *all, const struct object *o, uint64_t side);
+
+/* ---- peers.c: the regions that call this one, in the memory of the catalogue's leader ---- */
+
+void peers_note_call(struct regions *all, const struct region_request *q);
+void peers_status_print(struct buf *b, const struct regions *all, struct slice account);
+struct slice region_own_name(const struct regions *all);
+
+/* ---- local_groups.c ---- */
+
+/* On the leader of a stream that was copied again: proposes the local groups of its predecessor. Returns true if it has
+ * them all already. */
+bool local_groups_restore(const struct regions *all, struct station *s);
+/* The stream's part of a report. `request` is that of the keeper. */
+void local_groups_report(
+	struct buf *b, const struct regions *all, struct station *s, struct slice request, uint64_t common);
 
 /* ---- settings.c ---- */
 
@@ -51,8 +103,11 @@ static inline bool station_is_frozen(const struct station *s)
 {
 	return station_settings_now(s)->frozen_settings != NULL;
 }
-bool station_is_saved(const struct station *s); /* it has messages that a switch has left behind */
-bool station_is_in_region(const struct station *s, struct slice globs);
+bool station_is_saved(const struct station *s);       /* it has messages that a switch has left behind */
+bool station_is_plain_inbox(const struct station *s); /* of a flow without an aggregate */
+bool settings_are_of_plain_inbox(struct slice name, struct slice settings);
+/* `state` gives the names of the stations, and the side. */
+bool station_is_in_region(const struct regions *all, const struct station *s, const struct region_state *state);
 bool settings_are_in_region(
 	struct slice name, struct slice settings, struct slice globs); /* of a stream of the origin */
 /* Appends the settings with which the stream is writable. */
@@ -136,6 +191,7 @@ static inline struct regions *regions_of(const struct task *t)
 	size_t offset = t->stream.n ? offsetof(struct regions, copier_kind) : offsetof(struct regions, keeper_kind);
 	return (struct regions *)((uintptr_t)t->kind - offset);
 }
+const char *regions_level_refusal(const struct regions *all); /* for SHARING_FORMAT_LEVEL */
 /* Returns the state of the running keeper (no stream) or copier; NULL if there is none on this node. */
 void *region_task_state(const struct stations *t, struct slice account, struct slice stream);
 /* Returns the stations of the account in order of name. The caller frees the array. */

@@ -3,6 +3,8 @@
 #include "copier.h"
 #include "keeper.h"
 
+#include "thebes/api.h"
+
 json_t *region_json_load(struct slice text)
 {
 	json_t *root = text.n ? json_loadb((const char *)text.p, text.n, JSON_REJECT_DUPLICATES, NULL) : NULL;
@@ -49,8 +51,13 @@ static void regions_list_copied(const struct stations *stations, const struct ob
 	json_decref(fields);
 }
 
+const char *regions_level_refusal(const struct regions *all)
+{
+	return log_format_level_refusal(all->stations->groups->log, SHARING_FORMAT_LEVEL);
+}
+
 struct regions *regions_new(
-	struct stations *stations, struct catalogue *catalogue, struct membership *membership, struct tasks *tasks)
+	const struct api *api, const char *server_name, struct membership *membership, struct tasks *tasks)
 {
 	struct regions *all = NEW(struct regions);
 	*all = (struct regions) { .keeper_kind = { .object_kind = REGION_KIND,
@@ -62,8 +69,11 @@ struct regions *regions_new(
 			.state_bytes = sizeof(struct copier),
 			.start = copier_start,
 			.stop = copier_stop },
-		.stations = stations,
-		.catalogue = catalogue,
+		.api = api,
+		.server_name = server_name,
+		.stations = api->stations,
+		.catalogue = api->catalogue,
+		.peers = json_object(),
 		.membership = membership,
 		.service = region_link_service };
 	list_init(&all->links);
@@ -71,6 +81,7 @@ struct regions *regions_new(
 	list_init(&all->spools);
 	tasks_add_kind(tasks, &all->keeper_kind);
 	tasks_add_kind(tasks, &all->copier_kind);
+	tasks_set_standby(tasks, definition_is_on_standby);
 	return all;
 }
 
@@ -95,5 +106,6 @@ void regions_free(struct regions *all)
 	if (!all) return;
 	ASSERT(list_is_empty(&all->links) && list_is_empty(&all->updates));
 	spools_free(all);
+	json_decref(all->peers);
 	mem_free(all);
 }

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The requests under $JS.API.THEBES.REGION (docs/operate/regions.md), and the refusal of changes in a read-only account. They bypass
+/* The requests under $JS.API.THEBES.REGION (docs/operate/regions.md). They bypass
  * the router, because they carry a password (account_publish). Those under LINK come from another region. */
 #include <jansson.h>
 
+#include "region_internal.h"
 #include "thebes/api_cluster.h"
 #include "thebes/api_run_as.h"
 #include "thebes/auth_oidc.h"
@@ -192,6 +193,7 @@ static void region_answer_description(struct api_request *r)
 		api_drop(r);
 		return;
 	}
+	peers_note_call(r->api->regions, &region_change_of(r)->parsed);
 	region_description_print(&b, &region_change_of(r)->parsed, region_is_settled(r));
 	api_change_record(r, SLICE_NULL, false);
 	api_answer_message(r, &b);
@@ -211,6 +213,38 @@ void api_region_schema(struct api_request *r)
 		api_answer_message(r, &b);
 	else if (c)
 		api_refuse(r, JS_REGION_REFUSED, "the schema has no such version");
+}
+
+static void region_answer_object(struct api_request *r)
+{
+	struct buf b = { 0 };
+	uint64_t side;
+	if (!r->api->regions) {
+		api_drop(r);
+		return;
+	}
+	const struct object *o = region_offered_object(&region_change_of(r)->parsed, &side, &r->error);
+	if (!o) {
+		api_fail(r);
+		return;
+	}
+	region_object_print(&b, r->api->regions, o, side);
+	api_answer_message(r, &b);
+}
+
+/* With `share` the definition is marked first, so that it stops here when this region is fenced. */
+void api_region_object(struct api_request *r)
+{
+	struct region_change *c = region_change_open(r);
+	uint64_t side;
+	if (!c) return;
+	const struct object *o = region_offered_object(&c->parsed, &side, &r->error);
+	c->answer = region_answer_object;
+	c->req.done = region_change_done;
+	if (o && reply_flag(c->parsed.body, "share") && mark_get(r->api->catalogue, side, o).sharing != SHARING_SHARED)
+		mark_put(r->api->catalogue, side, o, (struct mark) { .sharing = SHARING_SHARED }, &c->req);
+	else
+		region_answer_object(r);
 }
 
 struct region_read {
@@ -267,7 +301,7 @@ static void region_stream_synced(struct stream_req *q)
 	}
 	struct station *s = api_station(r);
 	if (!s) return;
-	region_stream_status_print(&b, r->api->regions, s, r->has_changed);
+	region_stream_status_print(&b, r->api->regions, s, r->has_changed, buf_slice(&r->body));
 	api_answer_message(r, &b);
 }
 
@@ -277,31 +311,4 @@ void api_region_stream(struct api_request *r)
 	if (!s) return;
 	r->has_changed = stream_config(station_stream(s))->frozen_settings != NULL;
 	api_after_sync(r, s, region_stream_synced);
-}
-
-/* ---- a read-only account ---- */
-
-/* Consumers and publishes are refused by their stream. */
-bool api_region_refuses(struct api_request *r)
-{
-	static const char *const of_stream[] = { "STREAM.CREATE", "STREAM.UPDATE", "STREAM.DELETE", "STREAM.PURGE",
-		"STREAM.RESTORE", "STREAM.MSG.DELETE", "THEBES.SCHEDULE.CANCEL", "SCHEMA.ATTACH", "SCHEMA.DETACH",
-		"DLS.RESEND", "DLS.COPY", "DLS.DROP", "DLS.REFUSE", "DLS.REJECT", "DLS.CANCEL" };
-	static const char *const of_account[] = { "SCHEMA.ADD", "SCHEMA.ACTIVATE", "SCHEMA.DELETE", "USER.ADD",
-		"USER.UPDATE", "USER.PASSWORD", "USER.DELETE" };
-	const struct catalogue *catalogue = r->api->catalogue;
-	bool is_refused = false;
-	if (!object_find(catalogue, SLICE(REGION_KIND), r->account->name, SLICE(REGION_NAME))) return false;
-	for (size_t i = 0; i < COUNT_OF(of_account); i++)
-		if (strcmp(r->row->subject, of_account[i]) == 0)
-			is_refused = region_is_read_only(r->api->stations, catalogue, r->account->name, SLICE_NULL);
-	for (size_t i = 0; i < COUNT_OF(of_stream); i++)
-		if (strcmp(r->row->subject, of_stream[i]) == 0)
-			is_refused = region_is_read_only(
-				r->api->stations, catalogue, r->account->name, slice_of_str(r->stream));
-	if (!is_refused) return false;
-	if (r->body.n) explicit_bzero(r->body.p, r->body.n); /* it may have a password */
-	buf_clear(&r->body);
-	api_refuse(r, JS_REGION_READ_ONLY, NULL);
-	return true;
 }

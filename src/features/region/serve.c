@@ -78,6 +78,7 @@ static uint64_t stream_applied_index(const struct stream *s)
 
 static void reading_append_letter(void *arg, const struct dead_letter *l, uint64_t order)
 {
+	if (dead_id_is_local(l->id)) return;
 	item_append(arg, &(struct item) { .kind = ITEM_LETTER, .letter = *l, .order = order });
 }
 
@@ -255,8 +256,12 @@ static void reading_append_message(struct region_reading *r, struct stream *s, c
 			      : stream_next_delayed(s, m->seq) == m->seq ? ITEM_DELAYED
 									 : ITEM_HELD;
 	ASSERT(m->seq > r->head.through);
-	if (kind == ITEM_HELD && !dead_letters_hold(letters, m->seq)) return; /* removed during the read */
+	const size_t before = r->items.n;
 	dead_letters_each_of_message(letters, m->seq, reading_append_letter, &r->items);
+	if (kind == ITEM_HELD && r->items.n == before) { /* removed during the read, or kept for a local group */
+		(void)reading_pass_removed(r, s, m->seq);
+		return;
+	}
 	item_append(&r->items, &(struct item) { .kind = kind, .msg = *m });
 	r->head.through = m->seq;
 	r->is_in_batch = header_leaves_batch_open(m->header);

@@ -11,8 +11,8 @@ static const size_t window_ranges[SET_COUNT] = { [SET_LIVE] = 256, [SET_DELAYED]
 uint64_t set_count(const struct set_view *v)
 {
 	struct stream *s = v->stream;
-	uint64_t count =
-		v->set == SET_DELAYED ? stream_delayed_count(s) : dead_letters_state(stream_dead_letters(s))->count;
+	const struct dead_letters_state *letters = dead_letters_state(stream_dead_letters(s));
+	uint64_t count = v->set == SET_DELAYED ? stream_delayed_count(s) : letters->count - letters->local.count;
 	if (v->set == SET_LIVE) {
 		struct stream_state state;
 		stream_state(s, &state);

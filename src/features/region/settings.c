@@ -14,7 +14,7 @@ bool station_is_saved(const struct station *s)
 	return slice_has_prefix(slice_of_str(station_settings_now(s)->description), SLICE(SAVED_DESCRIPTION));
 }
 
-/* Only the inbox of an aggregate is copied, and goes with its first source. */
+/* The inbox of an aggregate goes with its first source, and any other with its flow. */
 static bool globs_match_inbox(struct slice globs, struct slice description)
 {
 	const struct slice source = inbox_first_source(description);
@@ -30,8 +30,30 @@ bool settings_are_in_region(struct slice name, struct slice settings, struct sli
 	return matches;
 }
 
-bool station_is_in_region(const struct station *s, struct slice globs)
+static bool description_is_of_plain_inbox(struct slice description)
 {
+	return slice_has_prefix(description, SLICE(INBOX_DESCRIPTION)) && inbox_aggregate(description).n == 0;
+}
+
+bool station_is_plain_inbox(const struct station *s)
+{
+	return station_is_inbox(s) && description_is_of_plain_inbox(slice_of_str(station_settings_now(s)->description));
+}
+
+bool settings_are_of_plain_inbox(struct slice name, struct slice settings)
+{
+	json_t *config = stream_name_is_of_inbox(name) ? region_json_load(settings) : NULL;
+	const bool are = description_is_of_plain_inbox(reply_slice(config, "description"));
+	json_decref(config);
+	return are;
+}
+
+bool station_is_in_region(const struct regions *all, const struct station *s, const struct region_state *state)
+{
+	const struct slice globs = buf_slice(&state->stations);
+	if (station_is_plain_inbox(s))
+		return station_is_frozen(s) ||
+		       inbox_is_shared(all, station_account(s)->name, station_stream_name(s), state);
 	if (station_is_inbox(s)) return globs_match_inbox(globs, slice_of_str(station_settings_now(s)->description));
 	return !station_is_saved(s) && globs_match_stream(globs, station_stream_name(s));
 }
@@ -42,8 +64,10 @@ void settings_print(struct buf *b, const struct stream_config *c)
 	const struct slice aggregate = inbox_aggregate(slice_of_str(c->description));
 	struct buf unclaimed = { 0 };
 	borrowed.revision = 0;
-	if (aggregate.n && stream_name_is_of_inbox(slice_of_str(c->name))) {
-		buf_printf(&unclaimed, INBOX_UNCLAIMED "%.*s", SLICE_FMT(aggregate));
+	if (stream_name_is_of_inbox(slice_of_str(c->name)) &&
+		slice_has_prefix(slice_of_str(c->description), SLICE(INBOX_DESCRIPTION))) {
+		buf_append_str(&unclaimed, INBOX_UNCLAIMED);
+		buf_append_slice(&unclaimed, aggregate);
 		buf_append_byte(&unclaimed, 0);
 		borrowed.description = (char *)unclaimed.p;
 	}

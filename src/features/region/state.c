@@ -28,7 +28,7 @@ static const struct state_field {
 	FIELD(fenced_by, STATE_NUMBER), FIELD(replicas, STATE_NUMBER), FIELD(patience_ms, STATE_NUMBER),
 	FIELD(contact_ns, STATE_NUMBER), FIELD(is_joining, STATE_FLAG), FIELD(is_unplanned, STATE_FLAG),
 	FIELD(owes_fence, STATE_FLAG), FIELD(url, STATE_TEXT), FIELD(user, STATE_TEXT), FIELD(password, STATE_TEXT),
-	FIELD(ca, STATE_TEXT), FIELD(stations, STATE_TEXT) };
+	FIELD(credentials, STATE_TEXT), FIELD(ca, STATE_TEXT), FIELD(stations, STATE_TEXT) };
 #undef FIELD
 
 static void state_read_fields(struct region_state *s, const json_t *fields)
@@ -56,9 +56,15 @@ void region_state_load(struct region_state *out, const struct catalogue *catalog
 	json_decref(secrets);
 }
 
-void region_state_deinit(struct region_state *s)
+void region_wipe_login(struct region_state *s)
 {
 	if (s->password.n) explicit_bzero(s->password.p, s->password.n);
+	if (s->credentials.n) explicit_bzero(s->credentials.p, s->credentials.n);
+}
+
+void region_state_deinit(struct region_state *s)
+{
+	region_wipe_login(s);
 	for (const struct state_field *f = state_fields; f < state_fields + COUNT_OF(state_fields); f++)
 		if (f->kind == STATE_TEXT) buf_deinit((void *)((char *)s + f->offset));
 }
@@ -98,6 +104,20 @@ bool region_check(struct slice name, const json_t *fields, struct js_error *e)
 	struct slice url = reply_slice(fields, "url");
 	return (slice_eq(name, SLICE(REGION_NAME)) && (url.n == 0 || leaf_link_urls_are_valid(url))) ||
 	       js_error_set(e, JS_OBJECT_INVALID, "it is no region");
+}
+
+object_check_fn region_record_check;
+bool region_record_check(struct slice name, const json_t *fields, struct js_error *e)
+{
+	(void)name;
+	return reply_count(fields, "side") || js_error_set(e, JS_OBJECT_INVALID, "it belongs to no region");
+}
+
+void region_record_name_print(struct buf *b, struct slice first, struct slice second)
+{
+	const uint64_t seeds[] = { hash_bytes(first.p, first.n, 1), hash_bytes(first.p, first.n, 2) };
+	for (size_t i = 0; i < COUNT_OF(seeds); i++)
+		buf_printf(b, "%016llx", (unsigned long long)hash_bytes(second.p, second.n, seeds[i]));
 }
 
 bool region_is_read_only(

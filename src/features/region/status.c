@@ -15,7 +15,8 @@ static double lag_seconds(uint64_t ns)
 #define CONNECTED_NS SECONDS(3)
 enum { FAILURES_UNREPORTED = 3 };
 
-void region_stream_status_print(struct buf *b, const struct regions *all, struct station *station, bool was_frozen)
+void region_stream_status_print(
+	struct buf *b, const struct regions *all, struct station *station, bool was_frozen, struct slice request)
 {
 	const struct stations *t = all->stations;
 	const struct copier *c = region_task_state(t, station_account(station)->name, station_stream_name(station));
@@ -42,6 +43,7 @@ void region_stream_status_print(struct buf *b, const struct regions *all, struct
 	json_put_bool(b, "has_strays", region_remove_strays(all, station));
 	json_put_bool(b, "storing", regions_are_storing(all, station));
 	json_put_bool(b, "drained", c && c->is_drained);
+	local_groups_report(b, all, station, request, common);
 	json_put_u64(b, "revision", c ? c->state.revision : 0);
 	if (c && c->failures > FAILURES_UNREPORTED)
 		json_put_text(b, "trouble", buf_slice(&c->trouble));
@@ -100,6 +102,22 @@ bool region_lag_get(const struct stations *t, struct slice account, struct regio
 	return k && k->state.role != REGION_NONE;
 }
 
+void keeper_report_self(const struct keeper *k, json_t *body)
+{
+	const struct slice name = region_own_name(k->regions);
+	const struct stream_report *r;
+	struct region_lag lag;
+	uint64_t local_groups = 0;
+	if (!region_role_copies(k->state.role)) return;
+	keeper_lag(k, &lag);
+	for (size_t at = 0; (r = map_next(&k->reports, &at)) != NULL;)
+		local_groups += reply_count(r->status, "local_groups");
+	if (name.n) (void)json_object_set_new(body, "name", json_stringn((const char *)name.p, name.n));
+	reply_set(body, "lag_messages", json_integer((json_int_t)u64_min(lag.msgs, INT64_MAX)));
+	reply_set(body, "lag_ms", json_integer((json_int_t)((lag.ns + NS_PER_MS - 1) / NS_PER_MS)));
+	reply_set(body, "local_groups", json_integer((json_int_t)local_groups));
+}
+
 /* ---- the status ---- */
 
 static void stream_names_print(struct buf *b, const struct station *s)
@@ -125,6 +143,10 @@ static void copy_status_print(struct buf *b, const struct keeper *k, const struc
 	if (region_role_copies(k->state.role)) {
 		json_put_u64(b, "lag_messages", reply_count(report, "lag"));
 		json_put_double(b, "lag_seconds", lag_seconds(copy_lag_ns(k, s, report)));
+	}
+	if (reply_count(report, "local_groups")) {
+		json_put_u64(b, "local_groups", reply_count(report, "local_groups"));
+		json_put_u64(b, "missed", reply_count(report, "missed"));
 	}
 	if (reply_flag(report, "mixed")) json_put_bool(b, "mixed", true);
 	if (*error) json_put_str(b, "trouble", error);
@@ -179,7 +201,7 @@ static bool keeper_is_settled(const struct keeper *k, struct station **all, size
 		return false;
 	for (size_t i = 0; i < count; i++) {
 		json_t *report = keeper_report(k, all[i]);
-		if (station_is_in_region(all[i], buf_slice(&k->state.stations)) &&
+		if (station_is_in_region(k->regions, all[i], &k->state) &&
 			(!report || reply_flag(report, "frozen") != is_frozen ||
 				station_is_frozen(all[i]) != is_frozen))
 			return false;
@@ -221,6 +243,10 @@ static void keeper_status_print(struct buf *b, const struct keeper *k, struct st
 		json_put_bool(b, "up_to_date", lag.ns == 0);
 		if (keeper_lacks_sources(k, all, count)) json_put_bool(b, "sources_missing", true);
 		json_put_bool(b, "origin_fenced", reply_is(k->origin, "role", "fenced"));
+		if (reply_field(k->origin, "name"))
+			json_put_text(b, "origin_name", slice_first(reply_slice(k->origin, "name"), 128));
+		if (k->origin && !keeper_copies_objects(k)) json_put_bool(b, "definitions_missing", true);
+		keeper_objects_print(b, k);
 	}
 	copies_print(b, k, all, count);
 }
@@ -236,6 +262,7 @@ void region_status_print(struct buf *b, const struct regions *all, struct slice 
 	region_state_load(&s, all->catalogue, account);
 	int64_t contact_ns =
 		k && k->contact_wall_ns && region_role_copies(s.role) ? k->contact_wall_ns : (int64_t)s.contact_ns;
+	json_put_text(b, "name", region_own_name(all));
 	json_put_str(b, "role", region_role_name(s.role));
 	json_put_u64(b, "epoch", s.epoch);
 	json_put_bool(b, "writable", !region_role_is_frozen(s.role));
@@ -255,6 +282,7 @@ void region_status_print(struct buf *b, const struct regions *all, struct slice 
 		if (t && t->phase == TASK_PAUSED) json_put_text(b, "trouble", buf_slice(&t->trouble));
 	}
 	saved_print(b, stations, count);
+	peers_status_print(b, all, account);
 	region_state_deinit(&s);
 	mem_free(stations);
 }

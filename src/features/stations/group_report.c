@@ -124,6 +124,11 @@ static void report_add_partition(json_t *report, json_t *info)
 	if (reply_field(info, "num_unevaluated"))
 		reply_set(report, "unevaluated",
 			json_integer(reply_number(report, "unevaluated") + reply_number(info, "num_unevaluated")));
+	if (reply_flag(info, "thebes_local")) {
+		reply_set(report, "local", json_true());
+		reply_set(report, "missed",
+			json_integer(reply_number(report, "missed") + reply_number(info, "num_missed")));
+	}
 	/* a member waits on every partition, so members are not added up */
 	long long members = reply_number(info, "num_waiting") + json_is_true(json_object_get(info, "push_bound"));
 	reply_set(row, "members", json_integer(members));

@@ -28,8 +28,9 @@ struct tasks {
 	struct stations *stations;
 	struct catalogue *catalogue;
 	const struct membership *membership;
-	struct list kinds; /* of struct watched_kind (owned) */
-	struct map by_key; /* of struct task (owned) */
+	standby_fn *is_on_standby; /* may be NULL */
+	struct list kinds;         /* of struct watched_kind (owned) */
+	struct map by_key;         /* of struct task (owned) */
 	struct io_timer timer, sweep_timer;
 	uint64_t sweep_delay_ns;
 	uint64_t listed_index; /* of the catalogue, when the tasks were made from its objects */
@@ -114,6 +115,7 @@ void task_note_progress(struct task *t)
 /* Returns 0 unless this node leads. */
 static uint64_t task_leader_term(const struct task *t)
 {
+	if (t->is_on_standby) return 0;
 	if (t->stream.n == 0) return catalogue_is_leader(t->tasks->catalogue);
 	const struct station *s = stations_find(t->stations, t->account, t->stream);
 	if (!s || !stream_is_leader(station_stream(s)) || (t->tasks->membership && !station_is_trusted(s))) return 0;
@@ -251,6 +253,7 @@ static void tasks_want(struct tasks *tasks, const struct task_kind *kind, const 
 	if (t->revision != o->revision && t->phase != TASK_IDLE) task_enter(t, TASK_IDLE);
 	t->revision = o->revision;
 	t->is_wanted = true;
+	t->is_on_standby = !kind->stream_revision && object_is_on_standby(tasks, o);
 	buf_deinit(&key);
 }
 
@@ -380,6 +383,13 @@ void tasks_add_kind(struct tasks *tasks, const struct task_kind *kind)
 	list_push_back(&tasks->kinds, &k->link);
 	if (!kind->stream_revision) object_watch(tasks->catalogue, &k->watch);
 	tasks_list_soon(tasks);
+}
+
+void tasks_set_standby(struct tasks *tasks, standby_fn *fn) { tasks->is_on_standby = fn; }
+
+bool object_is_on_standby(const struct tasks *tasks, const struct object *object)
+{
+	return tasks && tasks->is_on_standby && tasks->is_on_standby(tasks->catalogue, object);
 }
 
 void tasks_free(struct tasks *tasks)

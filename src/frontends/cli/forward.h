@@ -21,7 +21,7 @@ struct noun {
 		const char *text; /* a template with {name} and {error} */
 	} refusals[2];
 };
-extern const struct noun account_noun, alert_noun, connector_noun, flow_noun, function_noun, tier_noun;
+extern const struct noun account_noun, alert_noun, connector_noun, flow_noun, function_noun, tag_noun, tier_noun;
 
 /* Returns false after a usage error, unless the name is one token of a subject. */
 must_check bool noun_check_name(const struct noun *noun, const struct options *o, const char *name);
@@ -82,6 +82,8 @@ show_fn account_show, alert_show, balance_show, connector_show, flow_show, flow_
 	function_show, function_show_added, function_show_row, function_warn_of_nodes, function_warn_of_problem,
 	function_warn_of_source, leaf_show_list, region_show, scrub_show_start, scrub_show_status, tier_show,
 	tier_show_test, user_show;
+prepare_fn tag_prepare_change, tag_prepare_list;
+show_fn tag_show;
 show_fn oidc_show_test, system_show_account, system_show_settings, system_warn_of_missing;
 verdict_fn balance_verdict, oidc_test_verdict, scrub_verdict, tier_claim_verdict, tier_test_verdict;
 

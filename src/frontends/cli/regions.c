@@ -34,6 +34,8 @@ static void region_print_role(json_t *s)
 	if (reply_flag(s, "sources_missing"))
 		output_line("the positions of mirrors and sources are not copied: finish the upgrade of both regions "
 			    "first");
+	if (reply_flag(s, "definitions_missing"))
+		output_line("flows, connectors and alerts are not copied: finish the upgrade of both regions first");
 	if (reply_flag(s, "joining")) output_line("it follows %s as soon as that answers", url);
 	if (reply_is(s, "role", "following") && reply_flag(s, "origin_fenced"))
 		output_line("that region is fenced, so neither is writable: run `thebes region promote`");
@@ -56,6 +58,54 @@ static void region_print_copies(json_t *s)
 			reply_number(row, "copied_seq"), reply_number(row, "lag_messages"),
 			json_number_value(json_object_get(row, "lag_seconds")), reply_field(row, "trouble") ? "  " : "",
 			reply_text(row, "trouble"));
+	}
+}
+
+static void region_print_local_groups(json_t *s)
+{
+	json_t *rows = json_object_get(s, "streams");
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i);
+		if (reply_number(row, "local_groups"))
+			output_line("local groups of %s: %lld, with %lld missed messages", reply_text(row, "stream"),
+				reply_number(row, "local_groups"), reply_number(row, "missed"));
+	}
+}
+
+static void region_print_definitions(json_t *s, bool only_trouble)
+{
+	json_t *rows = json_object_get(s, "definitions");
+	size_t copied = 0;
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i);
+		const char *kind = reply_text(row, "kind"), *name = reply_text(row, "name");
+		copied += reply_is(row, "state", "copied");
+		if (reply_is(row, "state", "missing") || reply_is(row, "state", "outdated"))
+			output_line("%s %s is %s here: %s", kind, name, reply_text(row, "state"),
+				reply_text(row, "trouble"));
+		else if (reply_field(row, "trouble"))
+			output_line("%s %s: %s", kind, name, reply_text(row, "trouble"));
+		else if (reply_is(row, "state", "own") && !only_trouble)
+			output_line("%s %s belongs to this region alone", kind, name);
+	}
+	if (copied && !only_trouble)
+		output_line("copied definitions: %zu; flows and alerts among them wait for a promotion", copied);
+}
+
+static void region_print_peers(json_t *s)
+{
+	json_t *rows = json_object_get(s, "copies");
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		json_t *row = json_array_get(rows, i);
+		const char *name = reply_field(row, "name") ? reply_text(row, "name") : "without a name";
+		if (!reply_flag(row, "connected"))
+			output_line("the copy %s has not called since %s", name, reply_text(row, "last_contact"));
+		else if (reply_field(row, "lag_messages"))
+			output_line("the copy %s reports a lag of %lld messages, %.1f seconds", name,
+				reply_number(row, "lag_messages"),
+				json_number_value(json_object_get(row, "lag_seconds")));
+		else
+			output_line("the copy %s is connected", name);
 	}
 }
 
@@ -90,6 +140,9 @@ void region_show(const struct options *o, json_t *s)
 	if (reply_field(s, "trouble") && !reply_flag(s, "fence_pending"))
 		output_line("trouble: %s", reply_text(s, "trouble"));
 	region_print_copies(s);
+	region_print_local_groups(s);
+	region_print_definitions(s, false);
+	region_print_peers(s);
 	region_print_missing(s);
 	if (more > 0) output_line("and %lld more streams", more);
 	for (size_t i = 0; i < json_array_size(saved); i++) {
@@ -120,6 +173,7 @@ static json_t *region_follow_body(const struct options *o)
 	if (*o->run_as) reply_set(body, "run_as", owner ? owner : json_false()); /* the server refuses false */
 	if (option_is_given(o, OPTION_replicas)) reply_set(body, "replicas", json_integer((json_int_t)o->replicas));
 	if ((!*o->secret_file || fields_read_file(body, "password", true, o, o->secret_file)) &&
+		(!*o->region_creds || fields_read_file(body, "credentials", false, o, o->region_creds)) &&
 		(!*o->tls_ca_file || fields_read_file(body, "ca", false, o, o->tls_ca_file)))
 		return body;
 	json_decref(body);
@@ -170,12 +224,21 @@ static void region_note_progress(const struct options *o, json_t *s)
 		*trouble ? "; " : "", trouble);
 }
 
+static bool region_lacks_definitions(json_t *s)
+{
+	json_t *rows = json_object_get(s, "definitions");
+	for (size_t i = 0; i < json_array_size(rows); i++)
+		if (!reply_is(json_array_get(rows, i), "state", "copied") &&
+			!reply_is(json_array_get(rows, i), "state", "own"))
+			return true;
+	return false;
+}
+
 int cli_region_promote(struct nats_conn *conn, const struct options *o)
 {
 	json_t *before = region_ask_status(conn, o);
 	if (!before) return EXIT_FAILED;
 	bool lacks_sources = reply_flag(before, "sources_missing");
-	json_decref(before);
 	json_t *body = json_pack("{s:b,s:b,s:I}", "force", o->region_force, "planned", o->region_planned, "wait_ms",
 		(json_int_t)u64_max(o->region_wait_ns / NS_PER_MS, 1));
 	json_t *status = cluster_request(conn, o, "THEBES.REGION.PROMOTE", body);
@@ -193,12 +256,16 @@ int cli_region_promote(struct nats_conn *conn, const struct options *o)
 		cluster_pause(conn);
 		status = region_ask_status(conn, o);
 	}
+	const bool lacks_definitions = region_lacks_definitions(before);
 	bool is_done = reply_is(status, "role", "primary"), is_planned = is_done && !reply_flag(status, "unplanned");
 	int code = answer_print(o, status, region_show);
 	if (was_copy && is_planned && !o->json)
 		output_line("the old side is fenced, and %s",
 			lacks_sources ? "all its messages are here. This region lacks the positions of mirrors and "
 					"sources, which may lack or repeat messages"
-				      : "nothing is missing");
+			: lacks_definitions ? "all its messages are here"
+					    : "nothing is missing");
+	if (is_done && !o->json) region_print_definitions(before, true);
+	json_decref(before);
 	return code != EXIT_DONE || is_done || o->no_wait ? code : cli_fail(o, "the role has changed meanwhile");
 }

@@ -102,6 +102,8 @@ struct leaf_link *leaf_link_new(
 		.first_info_timeout_ns = LINK_TIMEOUT_NS,
 		.dial_timeout_ns = LINK_TIMEOUT_NS };
 	ASSERT(k->conf.url_count > 0);
+	if (o->credentials.n) k->conf.credentials = "the credentials of the region"; /* no file is read for a link */
+	buf_append_slice(&k->files.credentials, o->credentials);
 	for (size_t i = 0; i < k->conf.url_count; i++) {
 		k->urls[i].host = link_keep_text(&k->hosts[i], hosts[i]);
 		k->urls[i].path = "";
@@ -126,6 +128,8 @@ void leaf_link_free(struct leaf_link *k)
 	remote_free(k->remote, "Remote Removed or Changed");
 	tls_context_unref(k->files.tls);
 	if (k->password.n) explicit_bzero(k->password.p, k->password.n);
+	if (k->files.credentials.n) explicit_bzero(k->files.credentials.p, k->files.credentials.n);
+	buf_deinit(&k->files.credentials);
 	for (size_t i = 0; i < LINK_URLS_MAX; i++) buf_deinit(&k->hosts[i]);
 	buf_deinit(&k->account);
 	buf_deinit(&k->user);

@@ -118,6 +118,14 @@ static bool secret_field_next(struct slice *list, struct secret_field *out)
 	return true;
 }
 
+bool object_kind_has_secret(const struct object_kind *kind, struct slice field)
+{
+	struct slice list = slice_of_str(kind->secrets);
+	for (struct secret_field f; secret_field_next(&list, &f);)
+		if (slice_eq(f.name, field)) return true;
+	return false;
+}
+
 static struct slice secret_binding_next(struct slice *left)
 {
 	ptrdiff_t at = slice_find(*left, '@');

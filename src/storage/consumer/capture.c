@@ -4,7 +4,7 @@
  * Key: 'k' + id (4, big-endian) + chunk (4, big-endian)
  *   id 0           u64 interest_version | u64 interest_swept | u64 only_finished
  *   chunk 0        i64 created | u64 delivered cseq, sseq | u64 floor cseq, sseq | u64 bound | u32 config n |
- *                  u32 pendings | u64 extra | config JSON | pending …
+ *                  u32 pendings | u64 extra | config JSON | pending … | of a local group: u64 missed messages
  *     extra        with a memo the ended sseq; else the number of messages that the filter could not evaluate
  *   chunk 1, 2, …  pending …: those beyond PENDING_CHUNK
  *   from LAST_PER_SUBJECT on, from GIVEN_UP on: the consumer's sets of these names, in parts (seq_set.h)
@@ -12,6 +12,8 @@
  *
  * redeliver_after_ms: delay of the redelivery after `time`; 0: the ordinary ack wait. */
 #include "consumer_internal.h"
+
+#include "thebes/stream/sources.h"
 
 enum { KEY_BYTES = 9, CHUNK_HEAD = 64, PENDING_CHUNK = 512, PENDING_BYTES = 32, PART_BYTES = 256 * 1024 };
 #define LAST_PER_SUBJECT ((uint32_t)1 << 31)
@@ -86,6 +88,7 @@ static void capture_one(struct consumer *c, struct state_batch *batch)
 	buf_append_le64(&b, c->config.memo ? c->ended_sseq : c->where.logged_unevaluated_count);
 	buf_append_slice(&b, buf_slice(&json));
 	append_pendings(&b, &at, &c->pending_by_seq, PENDING_CHUNK);
+	if (c->config.is_local) buf_append_le64(&b, c->missed_count);
 	state_batch_put(batch, state_key(key, c->id, 0), buf_slice(&b));
 	for (uint32_t left = pendings; left > PENDING_CHUNK; left -= PENDING_CHUNK, chunk++) {
 		buf_clear(&b);
@@ -169,15 +172,16 @@ static void restore_set(struct seq_set *set, struct stored_keys *keys, uint32_t 
 }
 
 /* Restores the first chunk, which has everything but further pending messages and sets. */
-static struct consumer *restore_head(struct consumers *consumers, uint32_t id, struct slice v)
+static struct consumer *restore_head(struct consumers *consumers, uint32_t id, struct slice v, bool is_record)
 {
 	if (v.n < CHUNK_HEAD) return NULL;
 	uint64_t config_n = le32_get(v.p + 48), pendings = le32_get(v.p + 52);
 	struct consumer_config config;
-	if (v.n != CHUNK_HEAD + config_n + pendings * PENDING_BYTES ||
-		!consumer_config_parse_stored(&config, slice_of(v.p + CHUNK_HEAD, config_n)))
-		return NULL;
-	if (!config.name || consumers_find(consumers, slice_of_str(config.name))) {
+	const uint64_t end = CHUNK_HEAD + config_n + pendings * PENDING_BYTES;
+	if (v.n < end || !consumer_config_parse_stored(&config, slice_of(v.p + CHUNK_HEAD, config_n))) return NULL;
+	const bool is_valid = config.name && v.n - end == (config.is_local ? sizeof(uint64_t) : 0);
+	if (is_valid && is_record && !config.is_local) locals_vacate(consumers, slice_of_str(config.name));
+	if (!is_valid || consumers_find(consumers, slice_of_str(config.name))) {
 		consumer_config_deinit(&config);
 		return NULL;
 	}
@@ -190,6 +194,7 @@ static struct consumer *restore_head(struct consumers *consumers, uint32_t id, s
 	c->floor_cseq = le64_get(v.p + 24);
 	c->floor_sseq = le64_get(v.p + 32);
 	c->last_per_subject_bound = le64_get(v.p + 40);
+	if (config.is_local) c->missed_count = le64_get(v.p + end);
 	if (config.memo)
 		c->ended_sseq = le64_get(v.p + 56);
 	else
@@ -199,10 +204,11 @@ static struct consumer *restore_head(struct consumers *consumers, uint32_t id, s
 	return c;
 }
 
-struct consumer *consumers_restore_chunk(struct consumers *consumers, uint32_t id, uint32_t chunk, struct slice v)
+struct consumer *consumers_restore_chunk(
+	struct consumers *consumers, uint32_t id, uint32_t chunk, struct slice v, bool is_record)
 {
 	struct consumer *c = consumer_by_id(consumers, id);
-	if (chunk == 0) return c ? NULL : restore_head(consumers, id, v);
+	if (chunk == 0) return c ? NULL : restore_head(consumers, id, v, is_record);
 	if (!c) return NULL;
 	if (chunk >= GIVEN_UP) {
 		restore_set(&c->given_up, &c->given_up_parts, chunk & ~GIVEN_UP, v);
@@ -222,7 +228,7 @@ void consumers_restore(struct consumers *consumers, struct slice key, struct sli
 	if (id == 0)
 		interest_restore(consumers, v);
 	else
-		(void)consumers_restore_chunk(consumers, id, consumer_key_u32(key.p + 5), v);
+		(void)consumers_restore_chunk(consumers, id, consumer_key_u32(key.p + 5), v, false);
 }
 
 /* ---- consumers of a backup ---- */
@@ -257,13 +263,23 @@ static void propose_head(struct backup_writer *w)
 	const struct consumer_backup *from = w->from;
 	const uint64_t words[6] = { (uint64_t)from->created_ns, from->delivered_cseq, from->delivered_sseq,
 		from->floor_cseq, from->floor_sseq, 0 };
-	struct buf b = { 0 };
+	const bool is_local = from->is_local && !from->is_owned &&
+			      !stream_level_refusal(w->consumers->stream, LOCAL_GROUPS_FORMAT_LEVEL);
+	struct buf b = { 0 }, config = { 0 };
+	buf_append_str(&config, from->config);
+	if (is_local) {
+		config.n--; /* the closing brace */
+		json_put_bool(&config, LOCAL_KEY, true);
+		json_end_object(&config);
+	}
 	for (size_t i = 0; i < COUNT_OF(words); i++) buf_append_le64(&b, words[i]);
-	buf_append_le32(&b, (uint32_t)strlen(from->config));
+	buf_append_le32(&b, (uint32_t)config.n);
 	buf_append_le32(&b, 0);
 	buf_append_le64(&b, from->is_owned ? from->floor_sseq : 0);
-	buf_append_str(&b, from->config);
+	buf_append_slice(&b, buf_slice(&config));
+	if (is_local) buf_append_le64(&b, from->missed_count);
 	propose_chunk(w, 0, buf_slice(&b), NULL);
+	buf_deinit(&config);
 	buf_deinit(&b);
 }
 

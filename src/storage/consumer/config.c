@@ -278,6 +278,7 @@ bool consumer_config_parse_stored(struct consumer_config *c, struct slice json)
 	bool good = root && parse_config(c, root, &e);
 	if (good) c->owner = consumer_strdup(json_string_value(json_object_get(root, OWNER_KEY)));
 	if (good) c->memo = consumer_strdup(json_string_value(json_object_get(root, MEMO_KEY)));
+	if (good) c->is_local = json_is_true(json_object_get(root, LOCAL_KEY));
 	json_decref(root);
 	if (!good) consumer_config_deinit(c);
 	return good;
@@ -581,6 +582,7 @@ void consumer_config_print_stored(struct buf *b, const struct consumer_config *c
 	b->n--; /* the closing brace */
 	if (c->owner) json_put_str(b, OWNER_KEY, c->owner);
 	if (c->memo) json_put_str(b, MEMO_KEY, c->memo);
+	if (c->is_local) json_put_bool(b, LOCAL_KEY, true);
 	buf_append_byte(b, '}');
 }
 

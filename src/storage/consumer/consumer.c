@@ -34,6 +34,7 @@ void consumer_set_config(struct consumer *c, struct consumer_config *taken)
 	c->set->direct_count += (uint64_t)taken->direct - c->config.direct;
 	c->set->source_count += (uint64_t)consumer_serves_source(taken) - consumer_serves_source(&c->config);
 	c->set->owned_count += (uint64_t)(taken->memo != NULL) - (c->config.memo != NULL);
+	c->set->local_count += (uint64_t)taken->is_local - c->config.is_local;
 	consumer_stop_reading(c); /* the read borrows the filters */
 	consumer_forget_oldest(c);
 	consumer_pending_changed(c);
@@ -70,6 +71,7 @@ void consumer_free(struct consumer *c)
 	map_deinit(&c->pending);
 	c->set->direct_count -= c->config.direct;
 	c->set->source_count -= consumer_serves_source(&c->config);
+	c->set->local_count -= c->config.is_local;
 	c->set->owned_count -= c->config.memo != NULL;
 	if (c->name.n && map_get(&c->set->by_name, c->name) == c) (void)map_del(&c->set->by_name, c->name);
 	list_remove(&c->link_by_id);

@@ -62,6 +62,7 @@ struct consumer_config {
 	bool headers_only, mem_storage, flow_control;
 	bool direct;   /* requested by a server for a mirror or source: ephemeral, and neither listed nor counted */
 	bool sourcing; /* the same, and durable where messages need acks (sourcing.c) */
+	bool is_local; /* local.c. Stored like the owner */
 };
 enum consumer_action { ACTION_ANY, ACTION_CREATE, ACTION_UPDATE };
 struct create_request { /* a request to create or update a consumer */
@@ -107,8 +108,24 @@ void consumer_ack_through(struct consumer *c, uint64_t sseq);
 /* Returns true for the consumers that a region copies. Readers create the others again. */
 static inline bool consumer_config_is_copied(const struct consumer_config *c)
 {
+	if (c->is_local) return false;
 	return consumer_serves_source(c) ? c->sourcing && c->durable : c->durable || c->ack_policy != ACK_NONE;
 }
+
+/* local.c */
+#define LOCAL_KEY "thebes_local" /* in the stored configuration */
+#define CONSUMER_FROZEN_STATUS "409 Consumer is read-only in this region"
+/* Decides whether the requested consumer is local, and whether a frozen stream takes it. `old` may be NULL. */
+must_check bool local_config_adapt(struct consumer_config *config, const struct consumers *consumers,
+	const struct consumer *old, bool is_of_pump, struct js_error *e);
+must_check bool local_config_check(const struct consumer_config *config, struct js_error *e);
+bool local_name_is_free(const struct consumers *consumers, struct slice name); /* no other dead letter has it */
+/* Call these two before the stream removes the messages, and before the pending ones are freed. */
+void locals_on_removed(struct consumers *consumers, uint64_t seq, struct slice subject);
+void local_on_purged(struct consumer *c, uint64_t first_seq);
+/* For struct stream_consumer_ops. The second renames a local group, and local dead letters, that have the name. */
+void locals_on_skipped(void *arg, uint64_t first_seq, uint64_t last_seq);
+void locals_vacate(void *arg, struct slice name);
 
 /* owned.c */
 #define OWNED_COPY_MEMO "copied" /* replaces the memo, which has meaning only in its own region */
@@ -258,8 +275,9 @@ struct consumer {
 	/* replicated state */
 	uint64_t delivered_cseq, delivered_sseq; /* as in applied records */
 	uint64_t floor_cseq, floor_sseq;
-	uint64_t ended_sseq; /* consumer_ended_seq; 0 without a memo */
-	struct map pending;  /* sseq -> struct pending (owned) */
+	uint64_t ended_sseq;   /* consumer_ended_seq; 0 without a memo */
+	uint64_t missed_count; /* of a local group */
+	struct map pending;    /* sseq -> struct pending (owned) */
 	struct list pending_by_seq;
 	struct pending *last_inserted; /* borrowed: the last one that was not added at the back; or NULL */
 	/* Deliver policy last_per_subject: the messages below last_per_subject_bound that are delivered. All exist. */
@@ -367,7 +385,8 @@ struct consumers {
 	struct account *account;
 	struct map by_name; /* struct consumer (owned) */
 	struct list by_id;
-	uint64_t direct_count, owned_count, source_count; /* of by_name */
+	uint64_t direct_count, owned_count, source_count, local_count; /* of by_name */
+	uint64_t closed_to_local_until_ns;
 	/* interest.c: struct consumer by id; filter sets by their filters, and filters by their literal beginning (owned) */
 	struct map by_number, filter_sets, heads;
 	struct list off_filter; /* consumers with pending messages that their filters may not match */
@@ -557,8 +576,10 @@ seq_set_mask_fn live_mask_of; /* its argument is a struct stream */
 void consumers_capture(struct consumers *consumers, struct state_batch *batch, bool all);
 void consumers_checkpointed(struct consumers *consumers);
 void consumers_restore(struct consumers *consumers, struct slice key, struct slice value);
-/* Restores one chunk of a consumer. Returns the consumer, or NULL if the value is invalid or the name is taken. */
-struct consumer *consumers_restore_chunk(struct consumers *consumers, uint32_t id, uint32_t chunk, struct slice value);
+/* Restores one chunk of a consumer. Returns the consumer, or NULL if the value is invalid or the name is taken. With
+ * `is_record` a local group gives way. */
+struct consumer *consumers_restore_chunk(
+	struct consumers *consumers, uint32_t id, uint32_t chunk, struct slice value, bool is_record);
 /* deliver.c */
 /* Begins or ends leadership. At its end, state that no record contains is discarded, and requests are dropped
  * without an answer. */

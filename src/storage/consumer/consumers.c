@@ -321,6 +321,8 @@ static void print_info(struct buf *b, struct consumer *c, bool with_config, bool
 	if (consumer_serves_source(&c->config))
 		json_put_time(b, "thebes_stream_created", stream_created_ns(c->set->stream));
 	if (c->where.unevaluated_count) json_put_u64(b, "num_unevaluated", c->where.unevaluated_count);
+	if (c->config.is_local) json_put_bool(b, LOCAL_KEY, true);
+	if (c->config.is_local) json_put_u64(b, "num_missed", c->missed_count);
 	if (consumer_push_is_bound(c)) json_put_bool(b, "push_bound", true);
 	if (consumer_push_is_suspended(c)) json_put_bool(b, "suspended", true);
 	consumer_pause_print(b, c);

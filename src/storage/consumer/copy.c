@@ -139,6 +139,7 @@ enum err consumers_replace(
 	struct consumers *consumers, struct slice name, struct consumer_backup *b, struct stream_req *r)
 {
 	struct consumer *old = consumers_find(consumers, name);
+	if (old && old->config.is_local) old = NULL; /* it is renamed when the record is applied */
 	b->id = old ? old->id : 0;
 	enum err e = old ? consumer_copy_delete(old) : OK;
 	return e == OK ? consumers_restore_backup(consumers, b, r) : e;

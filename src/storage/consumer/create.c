@@ -324,6 +324,7 @@ static bool check_no_overlap(
 {
 	if (strcmp(other->name, config->name) == 0 || consumer_serves_source(config) || consumer_serves_source(other))
 		return true;
+	if (config->is_local || other->is_local) return true;
 	if (config->filter_count == 0) return js_error_set(e, JS_WORKQUEUE_NOT_UNIQUE, NULL);
 	if (other->filter_count == 0) return js_error_set(e, JS_WORKQUEUE_FILTER_NOT_UNIQUE, NULL);
 	for (size_t i = 0; i < config->filter_count; i++)
@@ -345,20 +346,6 @@ static bool check_unique(const struct consumers *consumers, const struct consume
 	while ((in_flight = next_create_in_flight(consumers, &at)) != NULL)
 		if (!check_no_overlap(config, in_flight, e)) return false;
 	return true;
-}
-
-/* A frozen stream takes only readers. After a promotion, a reader of a work queue would remove what it reads. */
-static bool check_frozen(const struct consumer_config *config, const struct stream_config *s, struct js_error *e)
-{
-	struct stream_config thawed;
-	if (!s->frozen_settings) return true;
-	bool is_refused = consumer_config_is_copied(config);
-	if (!is_refused && !consumer_serves_source(config) &&
-		stream_config_parse(&thawed, slice_of_str(s->frozen_settings), e)) {
-		is_refused = thawed.retention == STREAM_WORKQUEUE;
-		stream_config_deinit(&thawed);
-	}
-	return !is_refused || js_error_set(e, JS_REGION_READ_ONLY, NULL);
 }
 
 static bool is_create_in_flight(const struct consumers *consumers, const char *name)
@@ -542,12 +529,13 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 		good = js_error_set(e, JS_CONFIG_CHANGED, NULL);
 	if (old && old->deleting) old = NULL; /* its deletion is applied before the record of this request */
 	good = good && !owned_refuses(old, e);
-	good = good && check_frozen(config, stream_config(consumers->stream), e);
+	good = good && local_config_adapt(config, consumers, old, r->memo.n > 0, e);
 	if (good) js_settings_keep(&config->metadata, old ? old->config.metadata : NULL, json, "config");
 	good = good && where_level_check(config, consumers->stream, e);
 	good = good && check_deliver_subject(consumers, config, e) &&
 	       consumer_config_check(config, stream_config(consumers->stream), e) &&
-	       check_ack_pending(consumers, config, requested, e) && check_request_batch(consumers, config, e);
+	       check_ack_pending(consumers, config, requested, e) && check_request_batch(consumers, config, e) &&
+	       local_config_check(config, e);
 	if (good && r->memo.n) owned_config_adapt(config, consumers, r->memo);
 	bool rewinds = good && old && config->sourcing && config->durable;
 	uint64_t asked_seq = config->opt_start_seq;

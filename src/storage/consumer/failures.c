@@ -100,7 +100,8 @@ void consumer_apply_outcome(struct consumer *c, const struct dead_letter *outcom
 	}
 	bool is_kept = stream_is_live(c->set->stream, outcome->seq) || dead_letters_hold(d, outcome->seq);
 	if (!c->set->leading && diag_fault(c->set->diag, FAULT_bug_dead_letter_not_replayed)) return;
-	if (is_kept && outcome->subject.n) dead_letters_apply_failure(d, outcome);
+	if (is_kept && outcome->subject.n)
+		(c->config.is_local ? dead_letters_apply_local_failure : dead_letters_apply_failure)(d, outcome);
 }
 
 bool consumer_refuse_message(struct consumer *c, uint64_t sseq, struct slice reason)

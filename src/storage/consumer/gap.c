@@ -118,7 +118,7 @@ static bool has_finished(struct consumer *c, void *arg)
 {
 	uint64_t seq = *(const uint64_t *)arg;
 	const struct gap *gap = gap_find(c->set, c->id);
-	if (!gap || seq_set_has(&gap->acked, seq)) return true;
+	if (!gap || c->config.is_local || seq_set_has(&gap->acked, seq)) return true;
 	if (gap_keeps(c, seq) || seq_set_has(&gap->open, seq) || seq_set_has(&c->given_up, seq)) return false;
 	if (seq > gap->sseq) return seq < consumer_first_new_seq(c) && !seq_set_has(&c->last_per_subject, seq);
 	return !pending_find(c, seq);

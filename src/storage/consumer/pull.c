@@ -326,7 +326,7 @@ void consumer_pull(struct consumer *c, struct slice body, struct slice reply, st
 			      : c->config.deliver_subject     ? "409 Consumer is push based"
 							      : parse_pull(c, body, &p, text, sizeof text);
 	if (!refused && c->config.memo && (!from || from != c->claimed_by)) refused = "409 Consumer belongs to a flow";
-	if (!refused && consumer_is_frozen(c)) refused = "409 Consumer is read-only in this region";
+	if (!refused && consumer_is_frozen(c)) refused = CONSUMER_FROZEN_STATUS;
 	if (!refused) refused = check_waiting(c, &p);
 	if (refused) {
 		/* Clients repeat a refused request at once. Without a status they wait until they miss heartbeats. */

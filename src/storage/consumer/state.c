@@ -188,7 +188,7 @@ static void consumer_apply_create(struct consumers *consumers, uint32_t id, stru
 		!consumer_config_parse_stored(&config, slice_of(in.p + CREATE_HEAD, config_n)))
 		return;
 	struct slice last_per_subject = slice_from(in, CREATE_HEAD + (size_t)config_n);
-	if (!config.name ||
+	if (!config.name || (config.is_local && !local_name_is_free(consumers, slice_of_str(config.name))) ||
 		map_get(&consumers->by_name, slice_of_str(config.name))) { /* another request created the name first */
 		consumer_config_deinit(&config);
 		return;
@@ -215,7 +215,7 @@ static void consumer_apply_create(struct consumers *consumers, uint32_t id, stru
 static void consumer_apply_restore(struct consumers *consumers, uint32_t id, struct slice in)
 {
 	if (in.n < 8) return;
-	struct consumer *c = consumers_restore_chunk(consumers, id, le32_get(in.p), slice_from(in, 8));
+	struct consumer *c = consumers_restore_chunk(consumers, id, le32_get(in.p), slice_from(in, 8), true);
 	if (!c) return;
 	consumer_mark_changed(c);
 	if (le32_get(in.p + 4) && consumers->leading) consumer_lead(c, true);
@@ -233,6 +233,10 @@ static void consumer_apply_update(struct consumer *c, struct slice in)
 {
 	struct consumer_config config;
 	if (!consumer_config_parse_stored(&config, in)) return;
+	if (c->config.is_local && !slice_eq_str(c->name, config.name ? config.name : "")) { /* it was renamed since */
+		consumer_config_deinit(&config);
+		return;
+	}
 	if (c->config.memo && config.memo) { /* only the memo changes, and deliveries go on undisturbed */
 		mem_free(c->config.memo);
 		c->config.memo = mem_strdup(config.memo);
@@ -261,7 +265,7 @@ static void consumer_apply_update(struct consumer *c, struct slice in)
 	}
 	consumer_mark_if_waiting(c);
 	consumer_restart_idle_timer(c);
-	if (is_narrowed) consumers_interest_shrank(c->set);
+	if (is_narrowed && !c->config.is_local) consumers_interest_shrank(c->set);
 }
 
 static void deleted_consumer_add(struct consumers *consumers, const struct consumer *c)
@@ -280,12 +284,13 @@ static void deleted_consumer_add(struct consumers *consumers, const struct consu
 static void consumer_apply_delete(struct consumer *c)
 {
 	struct consumers *consumers = c->set;
+	const bool was_local = c->config.is_local;
 	deleted_consumer_add(consumers, c);
 	work_queue_on_deleted(c);
 	if (c->is_rewinding && !c->push) consumer_hand_over_requests(c);
 	consumer_end_requests(c, "409 Consumer Deleted");
 	consumer_free(c);
-	consumers_interest_shrank(consumers);
+	if (!was_local) consumers_interest_shrank(consumers);
 }
 
 static void consumer_apply_delivery(struct consumer *c, const uint8_t *p, int64_t time_ns)
@@ -330,6 +335,7 @@ static void consumer_apply_end(
 	} else {
 		seq_set_remove(&c->given_up, sseq);
 	}
+	if (c->config.is_local) return;
 	enum stream_retention retention = stream_config(consumers->stream)->retention;
 	/* When this ack was proposed, acks did not remove messages from the stream. The retention has changed since. */
 	bool lacks_msg_meta = ending == ENDING_ACKED && subject.n == 0 && stream_is_live(consumers->stream, sseq);

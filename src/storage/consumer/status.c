@@ -129,6 +129,7 @@ void consumer_counts(struct consumer *c, struct consumer_status *out)
 		.redelivered = c->redelivered_count,
 		.dead_letters = c->set->dead_letters ? dead_letters_count(c->set->dead_letters, &own) : 0,
 		.unevaluated = c->where.unevaluated_count,
+		.missed = c->missed_count,
 		.created_ns = c->created_ns,
 		.delivered_ns = c->active_ns,
 		.acked_ns = c->acked_ns,

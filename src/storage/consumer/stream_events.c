@@ -106,6 +106,7 @@ static void consumers_on_removed(void *arg, uint64_t seq, struct slice subject)
 {
 	struct consumers *consumers = arg;
 	struct stream_event m = { seq, subject };
+	locals_on_removed(consumers, seq, subject);
 	if (subject.n) {
 		(void)interest_each_set(consumers, subject, filter_set_on_removed, &m);
 	} else { /* the subject is lost because of damage */
@@ -123,6 +124,7 @@ static void consumers_on_purged(void *arg, uint64_t first_seq)
 	struct consumers *consumers = arg;
 	LIST_EACH (node, &consumers->by_id) {
 		struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
+		if (c->config.is_local) local_on_purged(c, first_seq);
 		consumer_pending_changed(c);
 		LIST_EACH_SAFE (at, &c->pending_by_seq) {
 			struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
@@ -140,6 +142,7 @@ static void consumers_on_purged(void *arg, uint64_t first_seq)
 
 bool consumer_needs(const struct consumer *c, uint64_t seq)
 {
+	if (c->config.is_local) return false;
 	/* It reached max_deliver and is not acknowledged: the stream keeps it, so that the failure can be examined. */
 	if (seq_set_has(&c->given_up, seq) && !diag_fault(c->set->diag, FAULT_bug_max_deliver_loses)) return true;
 	const struct dead_letter *l = consumer_dead_letter(c, seq);
@@ -163,7 +166,7 @@ static bool consumers_on_has_interest(void *arg, uint64_t seq, struct slice subj
 static bool is_never_delivered(struct consumer *c, void *arg)
 {
 	const struct stream_event *m = arg;
-	return !consumer_will_deliver(c, m->seq, m->subject);
+	return c->config.is_local || !consumer_will_deliver(c, m->seq, m->subject);
 }
 
 static bool consumers_on_may_remove(void *arg, uint64_t seq, struct slice subject)
@@ -206,7 +209,8 @@ static uint64_t consumers_on_hash(void *arg)
 	uint64_t sum = consumers->interest_version * 31 + consumers->interest_swept;
 	LIST_EACH (node, &consumers->by_id) {
 		const struct consumer *c = CONTAINER_OF(node, struct consumer, link_by_id);
-		uint64_t words[6] = { c->id, c->delivered_cseq, c->delivered_sseq, c->floor_cseq, c->floor_sseq, 0 };
+		uint64_t words[6] = { c->id, c->delivered_cseq, c->delivered_sseq, c->floor_cseq, c->floor_sseq,
+			c->missed_count };
 		LIST_EACH (at, &c->pending_by_seq) {
 			const struct pending *p = CONTAINER_OF(at, struct pending, link_by_seq);
 			if (p->logged) words[5] += p->sseq * 31 + p->cseq;
@@ -241,6 +245,8 @@ const struct stream_consumer_ops consumer_stream_ops = {
 	.expiring_count = consumers_expiring_count,
 	.resend = consumers_on_resend,
 	.resend_ended = consumers_on_resend_ended,
+	.skipped = locals_on_skipped,
+	.vacate = locals_vacate,
 	.gap = consumers_gap,
 	.gap_inspect = consumers_gap_inspect,
 	.gap_range = consumers_gap_range,

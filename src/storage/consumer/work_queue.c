@@ -38,7 +38,7 @@ struct job_search {
 static bool consumer_has_passed_job(struct consumer *c, void *arg)
 {
 	struct job_search *q = arg;
-	if (c == q->acking) return true;
+	if (c == q->acking || c->config.is_local) return true;
 	q->is_taken |= !c->deleting && q->seq >= c->config.opt_start_seq && !c->config.opt_start_time_ns;
 	return !consumer_awaits_job(c, q->seq);
 }

@@ -164,6 +164,7 @@ static struct dead_letter_copier *copier_new(struct station *s)
 static void copier_take(void *arg, const struct dead_letter *l)
 {
 	struct dead_letter_copier *c = arg;
+	if (dead_id_is_local(l->id)) return;
 	if (c->id != l->id) local_call_cancel(&c->call);
 	c->id = l->id;
 	c->is_reading = true;

@@ -309,7 +309,9 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 	case 'i': return restore_fingerprints(&m->ids, key, value);
 	case 'p': return restore_fingerprints(&m->payloads, key, value);
 	case 'h': return restore_header(m, value);
-	case 'j': return key.n == 1 ? dead_letters_restore_head(&m->dead_letters, value) : ERR_CORRUPT;
+	case 'j':
+		if (slice_eq(key, SLICE("jl"))) return dead_letters_restore_local_head(&m->dead_letters, value);
+		return key.n == 1 ? dead_letters_restore_head(&m->dead_letters, value) : ERR_CORRUPT;
 	case 'l':
 		return key.n == 9 ? dead_letters_restore(&m->dead_letters, state_key_number(key), value) : ERR_CORRUPT;
 	case 'm':

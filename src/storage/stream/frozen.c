@@ -129,7 +129,7 @@ uint64_t stream_next_delayed(const struct stream *s, uint64_t from)
 uint64_t dead_letters_next_id(const struct dead_letters *d, uint64_t from)
 {
 	const struct dead_entry *e = sorted_map_next(&d->by_id, from);
-	return e ? e->letter.id : 0;
+	return e && !dead_id_is_local(e->letter.id) ? e->letter.id : 0;
 }
 
 const struct dead_letter *dead_letters_next_changed(const struct dead_letters *d, uint64_t *order)

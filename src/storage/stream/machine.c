@@ -120,14 +120,20 @@ static void remember_id(struct machine *m, const struct record *r)
 	buf_append_slice(&m->last_msg_id, id);
 }
 
+static void note_skipped(struct machine *m, uint64_t first_seq, uint64_t last_seq)
+{
+	if (m->config.frozen_settings && first_seq <= last_seq && m->consumers && m->consumers->skipped)
+		m->consumers->skipped(m->consumers_arg, first_seq, last_seq);
+}
+
 /* The origin of a copy had accepted the message, unless a schema has refused it. */
-static void remember_id_of_held(struct machine *m, const struct record *r)
+static void note_held(struct machine *m, const struct record *r)
 {
 	const struct dead_entry *held = sorted_map_get(&m->dead_letters.by_seq, r->seq);
 	struct record original = *r;
-	if (held && held->letter.cause != DEAD_SCHEMA &&
-		rejected_split(r->headers, &(struct slice) { 0 }, &original.headers))
-		remember_id(m, &original);
+	if (!held || held->letter.cause == DEAD_SCHEMA) return;
+	note_skipped(m, r->seq, r->seq);
+	if (rejected_split(r->headers, &(struct slice) { 0 }, &original.headers)) remember_id(m, &original);
 }
 
 static void remember_payload(struct machine *m, const struct record *r)
@@ -405,6 +411,7 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 	case RECORD_SKIP:
 		if (r->seq != m->seqs.last_seq + 1) return ERR_CORRUPT;
 		seq_index_skip(&m->seqs, r->seq);
+		note_skipped(m, r->seq, r->seq);
 		remember_id(m, r);
 		if (r->trailer.n) dedup_add(&m->ids, fingerprint_get(r->trailer.p), r->seq, r->time_ns); /* frozen.c */
 		m->last_time_ns = r->time_ns;
@@ -417,7 +424,7 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 		seq_index_skip(&m->seqs, r->seq);
 		buf_clear(&m->last_msg_id);
 		note_unused_from(m, r->seq);
-		if (m->config.frozen_settings) remember_id_of_held(m, r);
+		if (m->config.frozen_settings) note_held(m, r);
 		dead_letters_apply_rejected(m, r);
 		break;
 	case RECORD_DEAD_LETTERS: dead_letters_apply(m, r); break;
@@ -432,6 +439,7 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 	case RECORD_SKIP_TO:
 		if (r->seq == UINT64_MAX) return ERR_CORRUPT;
 		if (m->config.is_mirror) note_unused_from(m, m->seqs.last_seq + 1);
+		note_skipped(m, m->seqs.last_seq + 1, r->seq);
 		seq_index_skip_to(&m->seqs, r->seq);
 		break;
 	case RECORD_CONFIG: e = apply_config(m, r->payload); break;

@@ -3,6 +3,7 @@
  * the records follow each other without a gap that a refused batch could leave. */
 #include "sweep.h"
 #include "thebes/stream/schedules.h"
+#include "thebes/stream/sources.h"
 
 /* Checks that nothing was refused since the caller's last message. `refusals`: value of stream.refusals before the call
  * reserved space. */
@@ -102,6 +103,7 @@ enum err dead_letters_restore_letter(struct stream *s, const struct dead_letter 
 {
 	struct buf value = { 0 };
 	if (!is_restorable_time(l->time_ns) || !is_restorable_time(l->resent_ns)) return ERR_INVALID;
+	if (dead_id_is_local(l->id) && stream_level_refusal(s, LOCAL_GROUPS_FORMAT_LEVEL)) return ERR_INVALID;
 	dead_letter_encode(&value, l, order);
 	enum err e =
 		dead_restore_propose(s, DEAD_OP_RESTORE, (const uint64_t[]) { l->id, order }, 2, buf_slice(&value));

@@ -34,7 +34,7 @@ struct stream_view {
 	struct view_held *held;    /* owned, in rising order */
 	size_t block_count, held_count;
 	struct erasures erased;
-	uint64_t last_letter_id;
+	uint64_t last_letter_id, last_local_letter_id;
 	struct sorted_map letters; /* by sequence: of struct saved_letter (owned) */
 	struct mem_quota memory;
 };
@@ -170,10 +170,15 @@ static bool saved_letters_have(const struct saved_letter *first, uint64_t id)
 	return false;
 }
 
+static bool view_includes_id(const struct stream_view *v, uint64_t id)
+{
+	return id <= (dead_id_is_local(id) ? v->last_local_letter_id : v->last_letter_id);
+}
+
 static void view_save_letter(struct stream_view *v, const struct dead_letter *l, uint64_t order)
 {
 	struct saved_letter *others = sorted_map_get(&v->letters, l->seq);
-	if (l->id > v->last_letter_id || !view_covers(v, l->seq) || saved_letters_have(others, l->id)) return;
+	if (!view_includes_id(v, l->id) || !view_covers(v, l->seq) || saved_letters_have(others, l->id)) return;
 	struct saved_letter *saved = mem_alloc(saved_letter_bytes(l));
 	*saved = (struct saved_letter) { .next = others, .letter = *l, .order = order };
 	if (l->group.n) memcpy(saved->text, l->group.p, l->group.n);
@@ -196,7 +201,7 @@ void stream_view_each_dead_letter(const struct stream_view *v, uint64_t seq, dea
 	const struct saved_letter *saved = sorted_map_get(&v->letters, seq);
 	const struct dead_entry *e = sorted_map_get(&v->stream->machine.dead_letters.by_seq, seq);
 	for (; e; e = e->next_of_seq)
-		if (e->letter.id <= v->last_letter_id && !saved_letters_have(saved, e->letter.id))
+		if (view_includes_id(v, e->letter.id) && !saved_letters_have(saved, e->letter.id))
 			each(arg, &e->letter, e->order);
 	for (; saved; saved = saved->next) each(arg, &saved->letter, saved->order);
 }
@@ -254,7 +259,8 @@ struct stream_view *stream_view_open(struct stream *s)
 		.index = m->index,
 		.pinned_from = 1,
 		.erased.max = UINT32_MAX, /* joined ranges would take further messages out of the view */
-		.last_letter_id = m->dead_letters.state.last_id };
+		.last_letter_id = m->dead_letters.state.last_id,
+		.last_local_letter_id = DEAD_LOCAL_BASE + m->dead_letters.state.local.last };
 	mem_quota_init(&v->memory, s->options.memory, 0);
 	uint64_t bytes = view_bytes_max(m);
 	if (bytes <= SMALL_VIEW_BYTES) {

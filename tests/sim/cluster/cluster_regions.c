@@ -8,7 +8,8 @@
  *   unplanned  both sides take messages. Afterwards each is in the new history, or saved on the old side
  *
  * No group of a copy is ever beyond its last message, nor its position behind it, and after each part all replicas of both
- * sides are equal. cluster_region_states.c checks the states of the stream B. */
+ * sides are equal. cluster_region_states.c checks the states of the stream B, and cluster_region_locals.c local
+ * groups. */
 #include "sim/cluster/cluster_world.h"
 #include "thebes/consumer_copy.h"
 #include "thebes/origins.h"
@@ -44,6 +45,8 @@ struct region_world {
 	unsigned switch_count;
 	bool publishes, works, is_planned, is_asking, may_save, has_promoted;
 	struct buf answer;
+	struct region_locals *locals; /* NULL until they exist */
+	uint64_t locals_began_after;  /* a sequence of K */
 };
 
 /* ---- clients ---- */
@@ -201,6 +204,7 @@ static void regions_step(struct region_world *rw)
 		}
 	}
 	publishers_step(rw);
+	region_locals_step(rw->locals);
 	if (rw->second.violation[0]) world_violated(rw->w, "%s", rw->second.violation);
 }
 
@@ -302,7 +306,7 @@ static void replica_summarize(struct buf *b, const struct machine *m, const char
 	const struct dead_letters_state *letters = dead_letters_state(stream_dead_letters(s));
 	buf_printf(b, "%llu messages of %llu bytes up to %llu, %llu dead letters up to %llu, a group at %llu/%llu",
 		(unsigned long long)st.msgs, (unsigned long long)st.bytes, (unsigned long long)st.last_seq,
-		(unsigned long long)letters->count, (unsigned long long)letters->last_id,
+		(unsigned long long)(letters->count - letters->local.count), (unsigned long long)letters->last_id,
 		(unsigned long long)position[1], (unsigned long long)position[0]);
 }
 
@@ -323,8 +327,15 @@ static void regions_find_difference(struct region_world *rw, struct buf *what)
 	for (unsigned i = 0; i < 3 && !what->n; i++)
 		if (!region_states_check(rw->w, &rw->sides[rw->primary ^ 1].world->machines[i], true))
 			buf_printf(what, "the copy of B stays between two states");
+	region_locals_find_lag(rw->locals, what);
 	buf_deinit(&first);
 	buf_deinit(&other);
+}
+
+static void letter_note_shared(void *is_shared, const struct dead_letter *l, uint64_t order)
+{
+	(void)order;
+	*(bool *)is_shared |= !dead_id_is_local(l->id);
 }
 
 /* Returns a hash of the stored messages, and marks their numbers in `found` unless that is NULL. */
@@ -335,7 +346,12 @@ static uint64_t replica_hash_messages(struct machine *m, const char *name, bool 
 		struct stream_read read = { .from = seq, .with_dead = true, .max_msgs = 256, .max_bytes = MIB };
 		bool is_read = replica_read(m, replica_of(m, name), &read);
 		for (const struct stream_msg *msg = read.msgs; is_read && msg < read.msgs + read.count; msg++) {
-			hash = hash_bytes(msg->payload.p, msg->payload.n, hash ^ msg->seq ^ (uint64_t)msg->time_ns);
+			bool is_shared = stream_is_live(replica_of(m, name), msg->seq);
+			dead_letters_each_of_message(
+				stream_dead_letters(replica_of(m, name)), msg->seq, letter_note_shared, &is_shared);
+			if (is_shared)
+				hash = hash_bytes(
+					msg->payload.p, msg->payload.n, hash ^ msg->seq ^ (uint64_t)msg->time_ns);
 			if (found) found[le32_get(msg->payload.p) % MESSAGES_MAX] = true;
 			seq = msg->seq;
 		}
@@ -364,6 +380,7 @@ static void regions_compare(struct region_world *rw)
 				hash)
 				world_violated(rw->w, "REGION MIXED: %s has other messages on n%u", stream_names[k], i);
 	}
+	if (rw->locals && !rw->w->violation[0]) region_locals_check(rw->locals, rw->w, rw->locals_began_after);
 }
 
 struct saved_search {
@@ -402,12 +419,29 @@ static void side_check_kept(struct region_world *rw, unsigned side, const char *
 
 /* ---- the parts of a seed ---- */
 
+static void side_add_local_groups(struct region_world *rw, unsigned side)
+{
+	static const char body[] = "{\"stream_name\":\"%c\",\"config\":{\"durable_name\":\"V\",\"ack_policy\":"
+				   "\"explicit\",\"ack_wait\":1000000000}}";
+	for (const char *name = "LK"; *name; name++) {
+		char subject[48], text[160];
+		(void)snprintf(subject, sizeof subject, "$JS.API.CONSUMER.CREATE.%c.V", *name);
+		(void)snprintf(text, sizeof text, body, *name);
+		side_request(rw, side, subject, text, "thebes_local", "");
+	}
+	const char *position = strstr(buf_str(&rw->answer), "\"stream_seq\":");
+	if (position) (void)!json_number(slice_of_str(position), "stream_seq", &rw->locals_began_after);
+	rw->locals = region_locals_new(rw->sides[side].world, &rw->sides[side].worker);
+}
+
 static void regions_switch_planned(struct region_world *rw)
 {
 	unsigned next = rw->primary ^ 1;
 	side_follow(rw, next);
 	regions_run(rw, SECONDS(6), true);
 	side_await(rw, next, "\"role\":\"following\"");
+	if (rw->switch_count == 1) side_add_local_groups(rw, next);
+	regions_run(rw, SECONDS(2), true);
 	regions_cut_link(rw); /* so that there is something to drain */
 	regions_run(rw, sim_below(rw->w->sim, SECONDS(4)), false);
 	rw->has_promoted = true;

@@ -403,16 +403,18 @@ static bool violation_counts(const struct world *w)
 		{ "bug_flow_replans_unsettled", "FLOW DOUBLED: " }, { "bug_region_position_apart", "REGION APART: " },
 		{ "bug_region_origin_by_name", "REGION MIXED: " }, { "bug_region_floor_unbounded", "REGION AHEAD: " },
 		{ "bug_region_stores_each_chunk", "REGION TORN: " }, { "bug_region_promotes_undrained", "REGION " },
-		{ "bug_mirror_closes_gaps", "MIRROR: " }, { "bug_copy_takes_job", "MIRROR: " },
-		{ "bug_alert_state_unsaved", "ALERT: " }, { "bug_rebuild_without_leader", "ABANDONED: " },
-		{ "bug_rebuild_at_once", "EARLY: " }, { "bug_zones_ignored", "ZONES: " },
-		{ "bug_moves_unbounded", "MOVES: " }, { "bug_hold_ignored", "HOLD: " },
-		{ "bug_drain_ends_early", "DRAIN: " }, { "bug_tier_key_reused", "TIER OVERWRITTEN: " },
-		{ "bug_tier_released_early", "TIER MISSING: " }, { "bug_tier_deletes_unknown", "TIER MISSING: " },
-		{ "bug_tier_deletes_first", "TIER MISSING: " }, { "bug_tier_counted_twice", "TIER LOST: " },
-		{ "bug_tier_erase_skipped", "TIER NOT ERASED: " }, { "bug_tier_retired_forgotten", "TIER LEAKED: " },
-		{ "bug_tier_unknown_deleted", "TIER SHARED: " }, { "bug_tier_inherited_deleted", "TIER SHARED: " },
-		{ "bug_s27_finding_forgotten", "FORGOTTEN: " }, { "bug_tier_foreign_deleted", "TIER FOREIGN: " },
+		{ "bug_region_local_group_dropped", "REGION DIFFERS: the local group" },
+		{ "bug_region_local_misses_uncounted", "REGION SKIPPED: " }, { "bug_mirror_closes_gaps", "MIRROR: " },
+		{ "bug_copy_takes_job", "MIRROR: " }, { "bug_alert_state_unsaved", "ALERT: " },
+		{ "bug_rebuild_without_leader", "ABANDONED: " }, { "bug_rebuild_at_once", "EARLY: " },
+		{ "bug_zones_ignored", "ZONES: " }, { "bug_moves_unbounded", "MOVES: " },
+		{ "bug_hold_ignored", "HOLD: " }, { "bug_drain_ends_early", "DRAIN: " },
+		{ "bug_tier_key_reused", "TIER OVERWRITTEN: " }, { "bug_tier_released_early", "TIER MISSING: " },
+		{ "bug_tier_deletes_unknown", "TIER MISSING: " }, { "bug_tier_deletes_first", "TIER MISSING: " },
+		{ "bug_tier_counted_twice", "TIER LOST: " }, { "bug_tier_erase_skipped", "TIER NOT ERASED: " },
+		{ "bug_tier_retired_forgotten", "TIER LEAKED: " }, { "bug_tier_unknown_deleted", "TIER SHARED: " },
+		{ "bug_tier_inherited_deleted", "TIER SHARED: " }, { "bug_s27_finding_forgotten", "FORGOTTEN: " },
+		{ "bug_tier_foreign_deleted", "TIER FOREIGN: " },
 		{ "bug_dead_letter_copy_unconfirmed", "UNCOPIED: F lacks " } };
 	for (size_t i = 0; w->bug && i < COUNT_OF(proofs); i++)
 		if (strcmp(w->bug, proofs[i].bug) == 0)
@@ -555,6 +557,8 @@ static const struct batch_bug bugs[] = {
 	{ "bug_region_floor_unbounded", 2, SCENARIO_REGIONS },
 	{ "bug_region_stores_each_chunk", 2, SCENARIO_REGIONS },
 	{ "bug_region_promotes_undrained", 5, SCENARIO_REGIONS },
+	{ "bug_region_local_group_dropped", 2, SCENARIO_REGIONS },
+	{ "bug_region_local_misses_uncounted", 2, SCENARIO_REGIONS },
 	{ "bug_mirror_closes_gaps", 2, SCENARIO_PUMP },
 	{ "bug_copy_takes_job", 10, SCENARIO_PUMP },
 	{ "bug_alert_state_unsaved", 10, SCENARIO_PUMP },
@@ -592,8 +596,8 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 	}
 	if (strcmp(name, "--regions") == 0 && value == 1) {
 		static const struct batch_floor region_floors[] = { { "message in a region", 1000 },
-			{ "repeat in a region", 50 }, { "planned switch", 1.9 }, { "saved stream", 1.5 },
-			{ "fault: crash", 1 } };
+			{ "repeat in a region", 50 }, { "planned switch", 1.9 }, { "refusal of a local group", 20 },
+			{ "saved stream", 1.5 }, { "fault: crash", 1 } };
 		b->variant = SCENARIO_REGIONS;
 		b->floors = region_floors;
 		b->floor_count = COUNT_OF(region_floors);

@@ -317,4 +317,10 @@ void schema_world_step(struct schema_world *sw);
 /* Returns true, and appends the reason, while requests are open or the nodes disagree with the model. */
 bool schema_world_lacks(struct world *w, struct buf *what);
 
+/* cluster_region_locals.c. `l` may be NULL in the second and third. */
+struct region_locals *region_locals_new(struct world *world, struct peer *worker);
+void region_locals_step(struct region_locals *l);
+void region_locals_find_lag(struct region_locals *l, struct buf *what); /* appends nothing once the groups are done */
+void region_locals_check(struct region_locals *l, struct world *w, uint64_t k_began_after);
+
 #endif

@@ -32,6 +32,10 @@ struct stream_consumer_ops {
 	/* The dead letter is about to be resent. Returns false if its group cannot receive it. */
 	bool (*resend)(void *arg, const struct dead_letter *l);
 	void (*resend_ended)(void *arg, const struct dead_letter *l); /* a resent one is about to be removed */
+	/* For the local groups of a frozen stream; both may be NULL. `skipped`: the origin had removed these sequences before
+	 * they were copied. `vacate`: a group of the origin needs this name. */
+	void (*skipped)(void *arg, uint64_t first_seq, uint64_t last_seq);
+	void (*vacate)(void *arg, struct slice name);
 	/* Used after damage, when an operator accepts or examines the loss of records. `gap`: records
 	 * are missing before the next one; is_first: it is the first gap. `gap_inspect` reads the next record without
 	 * applying it, and calls `removed` for each message that the record removes. `gap_range` ends that: messages

@@ -41,7 +41,7 @@ uint64_t stream_live_count_after(const struct stream *s, uint64_t seq);
 /* These return the lowest sequence or id from `from` on; 0: none. */
 uint64_t stream_next_live(const struct stream *s, uint64_t from);
 uint64_t stream_next_delayed(const struct stream *s, uint64_t from);
-uint64_t dead_letters_next_id(const struct dead_letters *d, uint64_t from);
+uint64_t dead_letters_next_id(const struct dead_letters *d, uint64_t from); /* of those that are not local */
 
 /* Returns the dead letter with the lowest order above *order, which it advances; NULL if there is none. Each failure and
  * each resend gives a dead letter the next order. */

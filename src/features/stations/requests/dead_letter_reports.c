@@ -5,6 +5,7 @@
 
 #include "thebes/api_request.h"
 #include "thebes/api_handlers.h"
+#include "thebes/consumer_local.h"
 #include "thebes/consumer_message.h"
 
 static void report_stored(struct stream_req *q)
@@ -45,6 +46,10 @@ void api_dls_refuse(struct api_request *r)
 	struct station *s;
 	struct consumer *c = api_consumer(r, &s);
 	json_t *root;
+	if (c && r->is_read_only && !consumer_is_local(c)) {
+		api_refuse(r, JS_REGION_READ_ONLY, NULL);
+		return;
+	}
 	if (!c || !api_may_change(r, s) || !api_body(r, params, COUNT_OF(params), &root)) return;
 	r->change.is_settled = !gives_up; /* the audit log leaves out the refusals of members */
 	const char *problem = gives_up ? consumer_give_up_message(c, r->seq, reason, accepts_loss) : NULL;

@@ -4,6 +4,7 @@
 #include <jansson.h>
 #include <stdio.h>
 
+#include "thebes/consumer_local.h"
 #include "thebes/requests/stations.h"
 #include "thebes/station_input.h"
 #include "thebes/station_partitions.h"
@@ -96,6 +97,19 @@ static const char *dls_body_take(struct api_request *r, const struct dls_body *b
 	return NULL;
 }
 
+static struct dead_letters *dls_of(const struct station *s) { return stream_dead_letters(station_stream(s)); }
+
+/* Returns true if the request selects only dead letters of a local group. */
+static bool dls_selects_local(const struct api_request *r, const struct station *s)
+{
+	const struct dead_letter_filter group = { .group = slice_of_str(r->consumer) };
+	if (!r->dls.is_all) return dead_id_is_local(r->dls.id);
+	if (group.group.n == 0) return false;
+	const uint64_t count = dead_letters_local_count(dls_of(s), group.group);
+	return consumer_is_local(consumers_find(station_consumers(s), group.group)) ||
+	       (count && count == dead_letters_count(dls_of(s), &group));
+}
+
 /* Parses the body, which has the same members in all requests, and calls `then` when the stream is up to date. */
 static void dls_begin(struct api_request *r, bool changes, void (*then)(struct stream_req *q))
 {
@@ -111,6 +125,8 @@ static void dls_begin(struct api_request *r, bool changes, void (*then)(struct s
 	json_decref(root);
 	if (problem)
 		api_refuse(r, JS_DEAD_LETTER_REQUEST, problem);
+	else if (r->is_read_only && (r->dls.is_to_station || !dls_selects_local(r, s)))
+		api_refuse(r, JS_REGION_READ_ONLY, NULL);
 	else if (!changes || api_may_change(r, s))
 		api_after_sync(r, s, then);
 }
@@ -126,8 +142,6 @@ static struct api_request *dls_resume(struct stream_req *q, struct station **s)
 	*s = api_station(r);
 	return *s ? r : NULL;
 }
-
-static struct dead_letters *dls_of(const struct station *s) { return stream_dead_letters(station_stream(s)); }
 
 static struct dead_letter_filter dls_filter(const struct api_request *r)
 {
@@ -187,7 +201,7 @@ static void dls_info_synced(struct stream_req *q)
 		json_put_u64(&b, dead_cause_name(cause),
 			dead_letters_count(dls_of(s), &(struct dead_letter_filter) { .cause = cause }));
 	json_end_object(&b);
-	json_put_u64(&b, "discarded", state->discarded);
+	json_put_u64(&b, "discarded", state->discarded + state->local.discarded);
 	json_put_u64(&b, "max_age", (uint64_t)policy.max_age_ns);
 	json_put_u64(&b, "max_count", policy.max_count);
 	json_put_u64(&b, "max_bytes", policy.max_bytes);
@@ -360,8 +374,10 @@ static void dls_job_applied(struct stream_req *q)
 static void dls_job_start(struct api_request *r, struct station *s, enum dead_job_action action)
 {
 	const struct dead_letter_filter filter = dls_filter(r);
+	const bool is_local = r->is_read_only || dls_selects_local(r, s); /* the group may have been renamed since */
 	r->stream_req = (struct stream_req) { .done = dls_job_applied };
-	dls_proposed(r, s, dead_job_start(station_stream(s), action, &filter, &r->stream_req));
+	dls_proposed(r, s,
+		(is_local ? dead_job_start_local : dead_job_start)(station_stream(s), action, &filter, &r->stream_req));
 }
 
 static void dls_cancel_synced(struct stream_req *q)

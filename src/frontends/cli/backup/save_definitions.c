@@ -8,7 +8,7 @@
 
 /* In the order of a restore: each comes after those that it names. */
 static const char *const object_kinds[] = { "account", "tier", "connector", "function_source", "function", "alert",
-	"flow" };
+	"flow", "tag" };
 
 struct reading {
 	struct transfer *transfer; /* borrowed, like the others */
@@ -33,6 +33,7 @@ static bool reading_finds_none(const struct reading *r)
 {
 	return transfer_has_failed_with(r->transfer, JS_FORMAT_LEVEL) ||
 	       transfer_has_failed_with(r->transfer, JS_USER_FORMAT_LEVEL) ||
+	       transfer_has_failed_with(r->transfer, JS_OBJECT_KIND) ||
 	       transfer_has_failed_with(r->transfer, JS_NOT_ENABLED_FOR_ACCOUNT);
 }
 

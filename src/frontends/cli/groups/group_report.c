@@ -130,6 +130,10 @@ static void report_print(json_t *report)
 	json_t *rows = json_object_get(report, "partitions");
 	struct buf text = { 0 };
 	output_line("  state                  %s", row_state(report));
+	if (reply_flag(report, "local")) {
+		output_line("  local                  only this region has it, and retention does not wait for it");
+		output_line("  missed                 %lld, removed before their ack", reply_number(report, "missed"));
+	}
 	output_line("  lag                    %lld", reply_number(report, "lag"));
 	output_line("  unacknowledged         %lld, %lld of them redelivered", reply_number(report, "unacknowledged"),
 		reply_number(report, "redelivered"));

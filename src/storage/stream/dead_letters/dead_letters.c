@@ -66,6 +66,7 @@ void dead_letters_deinit(struct dead_letters *d)
 	sorted_map_deinit(&d->by_id);
 	sorted_map_deinit(&d->by_seq);
 	for (size_t i = 0; i < RANK_COUNT; i++) sorted_map_deinit(&d->by_order[i]);
+	sorted_map_deinit(&d->local_by_order);
 	buf_deinit(&d->job_group);
 	dirty_set_deinit(&d->dirty);
 }
@@ -81,6 +82,7 @@ static uint64_t dead_entry_hash(const struct dead_entry *e)
 
 static struct sorted_map *dead_entry_rank(struct dead_letters *d, const struct dead_entry *e)
 {
+	if (dead_id_is_local(e->letter.id)) return &d->local_by_order;
 	return &d->by_order[e->letter.cause == DEAD_EXPIRED && !e->letter.resent_ns ? RANK_EXPIRED : RANK_FAILED];
 }
 
@@ -104,6 +106,11 @@ static void dead_entry_link(struct dead_letters *d, struct dead_entry *e)
 	d->state.count++;
 	d->state.bytes += l->bytes;
 	d->hash += dead_entry_hash(e);
+	if (!dead_id_is_local(l->id)) return;
+	e->group->local_count++;
+	d->local_by_cause[l->cause]++;
+	d->state.local.count++;
+	d->state.local.bytes += l->bytes;
 }
 
 static void dead_entry_unlink_seq(struct dead_letters *d, const struct dead_entry *e)
@@ -132,6 +139,12 @@ void dead_letters_remove(struct dead_letters *d, struct dead_entry *e)
 	d->state.count--;
 	d->state.bytes -= l->bytes;
 	d->hash -= dead_entry_hash(e);
+	if (dead_id_is_local(l->id)) {
+		e->group->local_count--;
+		d->local_by_cause[l->cause]--;
+		d->state.local.count--;
+		d->state.local.bytes -= l->bytes;
+	}
 	if (--e->group->count == 0) dead_group_free(map_del(&d->groups, l->group));
 	mem_free(e);
 }
@@ -152,6 +165,19 @@ void dead_letters_put(struct dead_letters *d, const struct dead_letter *l, uint6
 	dead_entry_link(d, e);
 }
 
+void dead_letters_rename_local(struct dead_letters *d, struct slice from, struct slice to)
+{
+	const struct dead_group *g;
+	const struct dead_entry *e;
+	ASSERT(!map_get(&d->groups, to));
+	for (uint64_t seq = 0; (g = map_get(&d->groups, from)) && (e = sorted_map_next(&g->by_seq, seq + 1));) {
+		struct dead_letter l = e->letter;
+		seq = l.seq;
+		l.group = to;
+		if (dead_id_is_local(l.id)) dead_letters_put(d, &l, e->order);
+	}
+}
+
 /* ---- queries ---- */
 
 static const struct dead_letter *dead_letter_of(const struct dead_entry *e) { return e ? &e->letter : NULL; }
@@ -170,6 +196,12 @@ uint64_t dead_letters_resent_count(const struct dead_letters *d, struct slice gr
 {
 	const struct dead_group *g = d->state.count ? map_get(&d->groups, group) : NULL;
 	return g ? g->resent.count : 0;
+}
+
+uint64_t dead_letters_local_count(const struct dead_letters *d, struct slice group)
+{
+	const struct dead_group *g = d->state.local.count ? map_get(&d->groups, group) : NULL;
+	return g ? g->local_count : 0;
 }
 
 const struct dead_letter *dead_letters_get(const struct dead_letters *d, uint64_t id)
@@ -220,6 +252,14 @@ struct dead_entry *dead_letters_oldest(const struct dead_letters *d)
 	struct dead_entry *expired = sorted_map_next(&d->by_order[RANK_EXPIRED], 0);
 	struct dead_entry *failed = sorted_map_next(&d->by_order[RANK_FAILED], 0);
 	return !failed || (expired && expired->order < failed->order) ? expired : failed;
+}
+
+struct dead_entry *dead_letters_local_excess(
+	const struct dead_letters *d, int64_t kept_from_ns, uint64_t max_count, uint64_t max_bytes)
+{
+	struct dead_entry *oldest = sorted_map_next(&d->local_by_order, 0);
+	const bool fits = d->state.local.count <= max_count && d->state.local.bytes <= max_bytes;
+	return oldest && (!fits || dead_letter_age_from_ns(&oldest->letter) < kept_from_ns) ? oldest : NULL;
 }
 
 uint64_t dead_letters_list(const struct dead_letters *d, const struct dead_letter_filter *f, uint64_t from, size_t max,

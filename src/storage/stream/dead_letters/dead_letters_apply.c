@@ -6,8 +6,8 @@
  *   DROP, RESEND  ids
  *   MOVED         id, job (0: none)              follows the new message, in the same entry
  *   REASON        sequence, bytes of the group   text: group, reason
- *   TRIM          oldest time to keep, max_count, max_bytes
- *   JOB_START     action, cause                  text: group
+ *   TRIM          oldest time to keep, max_count, max_bytes; with a further number it concerns the local ones (level 6)
+ *   JOB_START     action, cause; likewise        text: group
  *   JOB_STEP      job, next id, skipped          the last two only for DEAD_JOB_TO_STATION
  *   JOB_CANCEL    job
  *   COPIED        id                             of the last dead letter that was copied to another stream
@@ -43,14 +43,35 @@ void dead_record_encode(struct buf *b, enum dead_op op, const uint64_t *numbers,
 
 /* ---- failures ---- */
 
-void dead_letters_apply_failure(struct dead_letters *d, const struct dead_letter *l)
+static uint64_t dead_letters_take_order(struct dead_letters *d, bool is_local)
 {
-	const struct dead_entry *old = l->group.n ? dead_entry_find(d, l->group, l->seq) : NULL;
+	return is_local ? DEAD_LOCAL_BASE + ++d->state.local.last : ++d->last_order;
+}
+
+/* A group may find the dead letter of a removed local group that had its name. */
+static void dead_letters_add_failure(struct dead_letters *d, const struct dead_letter *l, bool is_local)
+{
+	struct dead_entry *old = l->group.n ? dead_entry_find(d, l->group, l->seq) : NULL;
+	const uint64_t order = dead_letters_take_order(d, is_local);
 	struct dead_letter next = *l;
-	next.id = old ? old->letter.id : ++d->state.last_id;
 	next.resends = old ? old->letter.resends : 0;
 	next.resent_ns = 0;
-	dead_letters_put(d, &next, ++d->last_order);
+	if (old && dead_id_is_local(old->letter.id) != is_local) {
+		dead_letters_remove(d, old);
+		old = NULL;
+	}
+	next.id = old ? old->letter.id : is_local ? order : ++d->state.last_id;
+	dead_letters_put(d, &next, order);
+}
+
+void dead_letters_apply_failure(struct dead_letters *d, const struct dead_letter *l)
+{
+	dead_letters_add_failure(d, l, false);
+}
+
+void dead_letters_apply_local_failure(struct dead_letters *d, const struct dead_letter *l)
+{
+	dead_letters_add_failure(d, l, true);
 }
 
 bool rejected_split(struct slice headers, struct slice *reason, struct slice *original)
@@ -78,10 +99,10 @@ static void dead_entry_drop(struct machine *m, struct dead_entry *e)
 	const struct dead_letter l = e->letter;
 	struct buf subject = { 0 };
 	bool releases = l.cause == DEAD_MAX_DELIVER && m->config.retention == STREAM_INTEREST && m->consumers &&
-			seq_index_is_live(&m->seqs, l.seq);
+			!dead_id_is_local(l.id) && seq_index_is_live(&m->seqs, l.seq);
 	if (releases) buf_append_slice(&subject, l.subject);
 	if (e->letter.resent_ns && m->consumers) m->consumers->resend_ended(m->consumers_arg, &e->letter);
-	removal_log_note(&m->removals, SET_LETTERS, l.id, m->time_ns);
+	if (!dead_id_is_local(l.id)) removal_log_note(&m->removals, SET_LETTERS, l.id, m->time_ns);
 	dead_letters_remove(&m->dead_letters, e);
 	if (releases && !m->consumers->has_interest(m->consumers_arg, l.seq, buf_slice(&subject)))
 		machine_remove(m, l.seq, buf_slice(&subject), l.bytes);
@@ -102,7 +123,7 @@ static bool dead_entry_resend(struct machine *m, const struct dead_entry *e, int
 	if (l.resent_ns) return true;
 	l.resent_ns = time_ns;
 	l.resends++;
-	dead_letters_put(&m->dead_letters, &l, ++m->dead_letters.last_order);
+	dead_letters_put(&m->dead_letters, &l, dead_letters_take_order(&m->dead_letters, dead_id_is_local(l.id)));
 	return true;
 }
 
@@ -162,9 +183,14 @@ static void dead_op_restore(struct machine *m, const struct dead_record *r)
 {
 	struct dead_letters *d = &m->dead_letters;
 	uint64_t id = dead_record_number(r, 0), order = dead_record_number(r, 1);
-	if (id > DEAD_RESTORED_ID_MAX || order > DEAD_RESTORED_ID_MAX || dead_letters_get(d, id)) return;
-	d->state.last_id = u64_max(d->state.last_id, id);
-	d->last_order = u64_max(d->last_order, order);
+	const uint64_t base = dead_id_is_local(id) ? DEAD_LOCAL_BASE : 0;
+	if (id - base > DEAD_RESTORED_ID_MAX || order - base > DEAD_RESTORED_ID_MAX || dead_letters_get(d, id)) return;
+	if (base) {
+		d->state.local.last = u64_max(d->state.local.last, u64_max(id, order) - base);
+	} else {
+		d->state.last_id = u64_max(d->state.last_id, id);
+		d->last_order = u64_max(d->last_order, order);
+	}
 	(void)!dead_letters_restore(d, id, r->text);
 }
 
@@ -175,7 +201,8 @@ static void dead_op_replace(struct machine *m, const struct dead_record *r)
 	struct dead_record restore = *r;
 	struct dead_entry *e;
 	uint64_t group_n = dead_record_number(r, 3);
-	if (group_n > r->text.n) return;
+	if (group_n > r->text.n || dead_id_is_local(dead_record_number(r, 0))) return;
+	if (m->consumers && m->consumers->vacate) m->consumers->vacate(m->consumers_arg, slice_first(r->text, group_n));
 	if ((e = sorted_map_get(&d->by_id, dead_record_number(r, 0))) != NULL) dead_entry_drop(m, e);
 	for (size_t rank = 0; rank < RANK_COUNT; rank++)
 		if ((e = sorted_map_get(&d->by_order[rank], dead_record_number(r, 1))) != NULL) dead_entry_drop(m, e);
@@ -197,19 +224,23 @@ static void dead_op_restore_counters(struct machine *m, const struct dead_record
 /* Returns the next dead letter that the policy of a TRIM record discards, or NULL. */
 static struct dead_entry *dead_trim_next(const struct dead_letters *d, const struct dead_record *r)
 {
+	const uint64_t max_count = dead_record_number(r, 1), max_bytes = dead_record_number(r, 2);
+	if (r->count > 3) return dead_letters_local_excess(d, (int64_t)dead_record_number(r, 0), max_count, max_bytes);
 	struct dead_entry *oldest = dead_letters_oldest(d);
 	if (!oldest || dead_letter_age_from_ns(&oldest->letter) < (int64_t)dead_record_number(r, 0)) return oldest;
-	if (d->state.count <= dead_record_number(r, 1) && d->state.bytes <= dead_record_number(r, 2)) return NULL;
+	if (d->state.count - d->state.local.count <= max_count && d->state.bytes - d->state.local.bytes <= max_bytes)
+		return NULL;
 	struct dead_entry *expired = sorted_map_next(&d->by_order[RANK_EXPIRED], 0);
 	return expired ? expired : oldest;
 }
 
 static void dead_op_trim(struct machine *m, const struct dead_record *r)
 {
+	struct dead_letters_state *state = &m->dead_letters.state;
 	struct dead_entry *e;
 	for (unsigned i = 0; i < DEAD_STEP_MAX && (e = dead_trim_next(&m->dead_letters, r)) != NULL; i++) {
+		*(dead_id_is_local(e->letter.id) ? &state->local.discarded : &state->discarded) += 1;
 		dead_entry_drop(m, e);
-		m->dead_letters.state.discarded++;
 	}
 }
 
@@ -237,6 +268,12 @@ static void dead_op_job_start(struct machine *m, const struct dead_record *r)
 		.last_id = d->state.last_id,
 		.started_ns = r->time_ns };
 	job->total = dead_letters_count(d, &job->filter);
+	if (r->count > 2) {
+		job->next_id = DEAD_LOCAL_BASE;
+		job->last_id = DEAD_LOCAL_BASE + d->state.local.last;
+	} else if (job->filter.group.n == 0) {
+		job->total -= cause ? d->local_by_cause[cause] : d->state.local.count;
+	}
 	if (job->total == 0) dead_job_end(job, DEAD_JOB_DONE, r->time_ns);
 }
 

@@ -3,6 +3,7 @@
  *
  *   'j'           u64 × 15: last id, last order, discarded; of the job: number, state, action, cause, next id, last id,
  *                 total, done, skipped, start, end; last copied id | the job's group
+ *   'jl'          u64 × 2, of local groups: last id or order above their base, discarded (format level 6)
  *   'l' + id (8)  u64 sequence | u64 order | i64 time | i64 time of the resend | u32 deliveries | u32 resends |
  *                 u32 bytes | u32 cause | u32 group n | u32 subject n | group | subject | reason
  *                 If the cause has the bit DEAD_HAS_COPY, u64 group | u64 sequence of the copy precede the texts. */
@@ -46,7 +47,7 @@ void dead_letters_capture(struct dead_letters *d, struct state_batch *batch, boo
 		(void)dirty_set_mark(&d->dirty, id);
 	}
 	(void)dirty_set_begin_capture(&d->dirty);
-	if (d->state.last_id == 0 && job->number == 0) return;
+	if (d->state.last_id == 0 && job->number == 0 && d->state.local.last == 0) return;
 	const uint64_t words[DEAD_HEAD_WORDS] = { d->state.last_id, d->last_order, d->state.discarded, job->number,
 		job->state, job->action, job->filter.cause, job->next_id, job->last_id, job->total, job->done,
 		job->skipped, (uint64_t)job->started_ns, (uint64_t)job->ended_ns, d->state.copied_id };
@@ -54,7 +55,19 @@ void dead_letters_capture(struct dead_letters *d, struct state_batch *batch, boo
 	for (size_t i = 0; i < COUNT_OF(words); i++) buf_append_le64(&value, words[i]);
 	buf_append_slice(&value, job->filter.group);
 	state_batch_put(batch, SLICE("j"), buf_slice(&value));
+	buf_clear(&value);
+	buf_append_le64(&value, d->state.local.last);
+	buf_append_le64(&value, d->state.local.discarded);
+	if (d->state.local.last) state_batch_put(batch, SLICE("jl"), buf_slice(&value));
 	buf_deinit(&value);
+}
+
+enum err dead_letters_restore_local_head(struct dead_letters *d, struct slice value)
+{
+	if (value.n != 16 || d->state.count || le64_get(value.p) > DEAD_LOCAL_BASE) return ERR_CORRUPT;
+	d->state.local.last = le64_get(value.p);
+	d->state.local.discarded = le64_get(value.p + 8);
+	return OK;
 }
 
 enum err dead_letters_restore_head(struct dead_letters *d, struct slice value)
@@ -62,7 +75,7 @@ enum err dead_letters_restore_head(struct dead_letters *d, struct slice value)
 	uint64_t w[DEAD_HEAD_WORDS];
 	if (value.n < DEAD_HEAD_BYTES || d->state.count) return ERR_CORRUPT;
 	for (size_t i = 0; i < COUNT_OF(w); i++) w[i] = le64_get(value.p + 8 * i);
-	if (w[0] > INT64_MAX || w[1] > INT64_MAX) return ERR_CORRUPT;
+	if (dead_id_is_local(w[0]) || dead_id_is_local(w[1])) return ERR_CORRUPT;
 	if (w[4] >= DEAD_JOB_STATE_COUNT || w[5] >= DEAD_JOB_ACTION_COUNT || w[6] >= DEAD_CAUSE_COUNT)
 		return ERR_CORRUPT;
 	buf_clear(&d->job_group);
@@ -87,13 +100,17 @@ enum err dead_letters_restore_head(struct dead_letters *d, struct slice value)
 
 static bool dead_order_is_free(const struct dead_letters *d, uint64_t order)
 {
+	if (dead_id_is_local(order))
+		return order - DEAD_LOCAL_BASE <= d->state.local.last && !sorted_map_get(&d->local_by_order, order);
 	return order <= d->last_order && !sorted_map_get(&d->by_order[RANK_EXPIRED], order) &&
 	       !sorted_map_get(&d->by_order[RANK_FAILED], order);
 }
 
 enum err dead_letters_restore(struct dead_letters *d, uint64_t id, struct slice value)
 {
-	if (value.n < DEAD_LETTER_BYTES || id == 0 || id > d->state.last_id) return ERR_CORRUPT;
+	const uint64_t last_id = dead_id_is_local(id) ? DEAD_LOCAL_BASE + d->state.local.last : d->state.last_id;
+	if (value.n < DEAD_LETTER_BYTES || id == 0 || id == DEAD_LOCAL_BASE || id > last_id) return ERR_CORRUPT;
+	if (dead_id_is_local(id) != dead_id_is_local(le64_get(value.p + 8))) return ERR_CORRUPT;
 	const uint8_t *p = value.p;
 	uint64_t order = le64_get(p + 8), group_n = le32_get(p + 48), subject_n = le32_get(p + 52);
 	uint32_t cause = le32_get(p + 44);

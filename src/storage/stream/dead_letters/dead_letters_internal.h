@@ -13,7 +13,7 @@
 #include "dead_letters/sorted_map.h"
 
 struct dead_group { /* exists while it has dead letters */
-	uint64_t count, by_cause[DEAD_CAUSE_COUNT];
+	uint64_t count, local_count, by_cause[DEAD_CAUSE_COUNT];
 	struct sorted_map by_seq, resent; /* of struct dead_entry, both by sequence */
 	size_t n;
 	uint8_t name[];
@@ -33,12 +33,12 @@ enum dead_rank { RANK_EXPIRED, RANK_FAILED, RANK_COUNT };
 
 struct dead_letters {
 	struct dead_letters_state state;
-	uint64_t by_cause[DEAD_CAUSE_COUNT];
+	uint64_t by_cause[DEAD_CAUSE_COUNT], local_by_cause[DEAD_CAUSE_COUNT]; /* the first includes the second */
 	uint64_t last_order;
 	uint64_t hash;            /* sum over all entries */
 	struct sorted_map by_id;  /* of struct dead_entry (owned) */
 	struct sorted_map by_seq; /* the first entry of each message */
-	struct sorted_map by_order[RANK_COUNT];
+	struct sorted_map by_order[RANK_COUNT], local_by_order;
 	struct map groups;              /* of struct dead_group (owned) */
 	struct buf job_group;           /* state.job.filter.group */
 	struct dirty_set dirty;         /* by id */
@@ -55,7 +55,10 @@ void dead_letters_remove(struct dead_letters *d, struct dead_entry *e);
 struct dead_entry *dead_entry_find(const struct dead_letters *d, struct slice group, uint64_t seq); /* NULL */
 bool dead_letter_matches(const struct dead_letter *l, const struct dead_letter_filter *f);
 int64_t dead_letter_age_from_ns(const struct dead_letter *l);
-struct dead_entry *dead_letters_oldest(const struct dead_letters *d); /* NULL */
+struct dead_entry *dead_letters_oldest(const struct dead_letters *d); /* NULL; never a local one */
+/* Returns the next local dead letter that the policy discards, or NULL. */
+struct dead_entry *dead_letters_local_excess(
+	const struct dead_letters *d, int64_t kept_from_ns, uint64_t max_count, uint64_t max_bytes);
 struct slice dead_reason_cut(struct slice reason);
 /* Returns the lowest sequence >= from that a dead letter names; 0: none. */
 uint64_t dead_letters_next_seq(const struct dead_letters *d, uint64_t from);
@@ -78,8 +81,8 @@ enum dead_op { /* the values are stored */
 	DEAD_OP_REPLACE, /* format level 5 */
 	DEAD_OP_END
 };
-#define DEAD_RESTORED_ID_MAX ((uint64_t)1 << 62) /* also of an order */
-enum { DEAD_STEP_MAX = 1024 };                   /* dead letters that one record examines */
+#define DEAD_RESTORED_ID_MAX (DEAD_LOCAL_BASE / 2) /* also of an order, and of local ones above their base */
+enum { DEAD_STEP_MAX = 1024 };                     /* dead letters that one record examines */
 /* Builds the payload of a RECORD_DEAD_LETTERS. */
 void dead_record_encode(struct buf *b, enum dead_op op, const uint64_t *numbers, size_t count, struct slice text);
 bool dead_record_is_whole(struct slice payload);
@@ -95,6 +98,7 @@ void dead_letter_encode(struct buf *b, const struct dead_letter *l, uint64_t ord
 void dead_letters_write(const struct dead_letters *d, uint64_t id, struct state_batch *batch); /* also if it is gone */
 void dead_letters_capture(struct dead_letters *d, struct state_batch *batch, bool all);
 must_check enum err dead_letters_restore_head(struct dead_letters *d, struct slice value);
+must_check enum err dead_letters_restore_local_head(struct dead_letters *d, struct slice value);
 must_check enum err dead_letters_restore(struct dead_letters *d, uint64_t id, struct slice value);
 
 /* dead_letters_propose.c */

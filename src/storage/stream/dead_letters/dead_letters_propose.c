@@ -86,6 +86,13 @@ enum err dead_job_start(
 	return dead_op_propose(s, DEAD_OP_JOB_START, (const uint64_t[]) { action, f->cause }, 2, f->group, r);
 }
 
+enum err dead_job_start_local(
+	struct stream *s, enum dead_job_action action, const struct dead_letter_filter *f, struct stream_req *r)
+{
+	if (f->group.n > UINT8_MAX) return ERR_TOO_LARGE;
+	return dead_op_propose(s, DEAD_OP_JOB_START, (const uint64_t[]) { action, f->cause, 1 }, 3, f->group, r);
+}
+
 enum err dead_job_cancel(struct stream *s, struct stream_req *r)
 {
 	return dead_op_propose(s, DEAD_OP_JOB_CANCEL, &s->machine.dead_letters.state.job.number, 1, SLICE_NULL, r);
@@ -115,7 +122,8 @@ enum err dead_letters_propose_rejected(
 {
 	if (!s->leading) return ERR_NOT_LEADER;
 	if (m->subject.n == 0 || m->subject.n > UINT16_MAX) return ERR_TOO_LARGE;
-	if (s->machine.dead_letters.state.count > dead_letters_policy(&s->machine.config).max_count + DEAD_EXCESS_MAX)
+	const struct dead_letters_state *state = &s->machine.dead_letters.state;
+	if (state->count - state->local.count > dead_letters_policy(&s->machine.config).max_count + DEAD_EXCESS_MAX)
 		return ERR_FULL;
 	stream_propose_first_seq(s);
 	struct buf headers = { 0 };
@@ -242,10 +250,10 @@ static uint64_t dead_letters_excess(
 	const struct dead_letters *d = &s->machine.dead_letters;
 	const struct dead_entry *oldest = dead_letters_oldest(d);
 	if (!oldest) return 0;
-	uint64_t excess = d->state.count - u64_min(d->state.count, policy->max_count);
-	if (d->state.bytes > policy->max_bytes)
-		excess = u64_max(excess,
-			(d->state.bytes - policy->max_bytes) / (d->state.bytes / u64_max(d->state.count, 1) + 1) + 1);
+	const uint64_t count = d->state.count - d->state.local.count, bytes = d->state.bytes - d->state.local.bytes;
+	uint64_t excess = count - u64_min(count, policy->max_count);
+	if (bytes > policy->max_bytes)
+		excess = u64_max(excess, (bytes - policy->max_bytes) / (bytes / u64_max(count, 1) + 1) + 1);
 	int64_t at_ns = dead_letter_age_from_ns(&oldest->letter) + policy->max_age_ns;
 	if (at_ns < now_ns) return u64_max(excess, 1);
 	if (bound_left_ns < at_ns - now_ns) at_ns = now_ns + bound_left_ns;
@@ -253,27 +261,51 @@ static uint64_t dead_letters_excess(
 	return excess;
 }
 
+/* Applies the policy to the dead letters of local groups, also in a frozen stream. Returns how long their oldest one may
+ * stay, and arms the timer for it; INT64_MAX: there is none. Negative: some are being discarded. */
+static int64_t dead_letters_trim_local(struct stream *s, const struct dead_letters_policy *policy, int64_t now_ns)
+{
+	const struct dead_letters *d = &s->machine.dead_letters;
+	const struct dead_entry *oldest = sorted_map_next(&d->local_by_order, 0);
+	const int64_t kept_from_ns = now_ns - policy->max_age_ns;
+	if (!oldest) return INT64_MAX;
+	if (dead_letters_local_excess(d, kept_from_ns, policy->max_count, policy->max_bytes)) {
+		const uint64_t limits[] = { (uint64_t)kept_from_ns, policy->max_count, policy->max_bytes, 1 };
+		s->dead_leader.is_in_flight = dead_op_propose(s, DEAD_OP_TRIM, limits, COUNT_OF(limits), SLICE_NULL,
+						      &s->dead_leader.req) == OK;
+		return -1;
+	}
+	const int64_t left_ns = dead_letter_age_from_ns(&oldest->letter) - kept_from_ns;
+	dead_timer_start(s, now_ns + left_ns, (uint64_t)left_ns + MILLIS(DEAD_AGE_SLACK_MS));
+	return left_ns;
+}
+
 void dead_letters_turn_end(struct stream *s)
 {
 	const struct dead_letters_state *state = &s->machine.dead_letters.state;
 	struct dead_letters_leader *l = &s->dead_leader;
-	bool has_step = state->job.state == DEAD_JOB_RUNNING && state->job.action != DEAD_JOB_TO_STATION;
+	const bool is_frozen = s->machine.config.frozen_settings != NULL;
+	bool has_step = state->job.state == DEAD_JOB_RUNNING && state->job.action != DEAD_JOB_TO_STATION &&
+			(!is_frozen || dead_id_is_local(state->job.last_id));
 	if (!s->leading || l->is_in_flight || (state->count == 0 && !has_step)) return;
 	if (s->machine.config.is_restoring) return; /* a dead letter may still wait for its message */
-	if (s->machine.config.frozen_settings) return;
+	if (is_frozen && state->local.count == 0 && !has_step) return;
 	if (io_now_ns(s->options.io) < l->not_before_ns) {
 		dead_timer_start(s, 0, l->not_before_ns - io_now_ns(s->options.io));
 		return;
 	}
 	const struct dead_letters_policy policy = dead_letters_policy(&s->machine.config);
 	int64_t now_ns = io_wall_ns(s->options.io);
-	int64_t bound_left_ns = dead_letters_bound_left_ns(s, policy.max_age_ns, now_ns);
 	l->req = (struct stream_req) { .done = dead_round_done };
+	const int64_t local_left_ns = dead_letters_trim_local(s, &policy, now_ns);
+	if (local_left_ns < 0) return;
+	int64_t bound_left_ns = is_frozen ? INT64_MAX : dead_letters_bound_left_ns(s, policy.max_age_ns, now_ns);
 	if (bound_left_ns < 0) {
 		l->is_in_flight = dead_letters_drop_bounded(s, &l->req) == OK;
 		return;
 	}
-	uint64_t excess = dead_letters_excess(s, &policy, now_ns, bound_left_ns);
+	if (local_left_ns < bound_left_ns) bound_left_ns = local_left_ns;
+	uint64_t excess = is_frozen ? 0 : dead_letters_excess(s, &policy, now_ns, bound_left_ns);
 	uint64_t trims = u64_min((excess + DEAD_STEP_MAX - 1) / DEAD_STEP_MAX, DEAD_TRIMS_MAX);
 	if (trims == 0 && !has_step) return;
 	const uint64_t limits[] = { (uint64_t)(now_ns - policy.max_age_ns), policy.max_count, policy.max_bytes };

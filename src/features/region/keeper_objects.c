@@ -1,0 +1,372 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Makes the shared definitions of an account those of its origin: functions, connectors, flows, alerts and tags. It takes
+ * one at a time, and each step is a pass:
+ *
+ *   fetch ─> check ─> the origin marks it ─> this side marks it ─> put ─> the mark gets its version
+ *
+ * A definition that cannot be stored here is not marked, and keeps running in the other region after a switch. It does not
+ * hold a switch up; the status names it. */
+#include "keeper.h"
+
+#include "thebes/api_secrets.h"
+#include "thebes/auth_principal.h"
+
+/* keeper.objects.progress has an entry for each "KIND.NAME", with these members:
+ *   version   of the origin's object
+ *   answer    to OBJECT, until the entry is done
+ *   secrets   their names at the origin
+ *   replaces  the revision of this region's object before the put; 0: there was none
+ *   done, refusal */
+static json_t *progress_find(const struct keeper *k, const struct object *id, struct buf *key)
+{
+	buf_clear(key);
+	buf_printf(key, "%.*s.%.*s", SLICE_FMT(id->kind), SLICE_FMT(id->name));
+	return json_object_get(k->objects.progress, buf_str(key));
+}
+
+static void progress_end(json_t *entry, const char *refusal /* may be NULL */)
+{
+	(void)json_object_del(entry, "answer");
+	reply_set(entry, "done", json_true());
+	if (refusal) reply_set(entry, "refusal", json_string_nocheck(refusal));
+}
+
+static json_t *keeper_listed(const struct keeper *k, struct slice kind, struct slice name)
+{
+	json_t *of_kind = json_object_getn(json_object_get(k->origin, "objects"), (const char *)kind.p, kind.n);
+	return name.n ? json_object_getn(of_kind, (const char *)name.p, name.n) : NULL;
+}
+
+/* ---- fetching ---- */
+
+void keeper_on_object(struct region_call *q, struct slice text)
+{
+	struct keeper *k = CONTAINER_OF(q, struct keeper, objects.call);
+	json_t *answer = region_json_load(text);
+	const struct object id = { .kind = reply_slice(answer, "kind"), .name = reply_slice(answer, "name") };
+	const uint64_t version = reply_count(answer, "version");
+	struct buf key = { 0 };
+	if (version && id.kind.n && version == reply_count(keeper_listed(k, id.kind, id.name), "version") &&
+		json_is_object(json_object_get(answer, "fields"))) {
+		(void)progress_find(k, &id, &key);
+		reply_set(k->objects.progress, buf_str(&key),
+			json_pack("{s:I,s:O,s:O*}", "version", (json_int_t)version, "answer", answer, "secrets",
+				json_object_get(answer, "secrets")));
+		keeper_pass_soon(k);
+	}
+	buf_deinit(&key);
+	json_decref(answer);
+}
+
+static void keeper_fetch_object(struct keeper *k, const struct object *id, bool shares)
+{
+	struct buf text = { 0 };
+	if (k->objects.call.link) return;
+	json_t *body = json_pack("{s:I,s:s%,s:s%,s:b,s:o}", "id", (json_int_t)k->state.id, "kind",
+		(const char *)id->kind.p, id->kind.n, "name", (const char *)id->name.p, id->name.n, "share", shares,
+		"stations", globs_to_json(buf_slice(&k->state.stations)));
+	(void)json_dump_append(&text, body, JSON_COMPACT);
+	(void)!region_call(k->link, &k->objects.call, SLICE("OBJECT"), buf_slice(&text));
+	json_decref(body);
+	buf_deinit(&text);
+}
+
+/* ---- storing ---- */
+
+/* An answer, with its secrets opened. */
+struct fetched {
+	json_t *fields;  /* borrowed from the answer */
+	json_t *secrets; /* owned; NULL: it has none, or they cannot be opened */
+	struct slice owner;
+	bool lacks_secrets;
+};
+
+static struct fetched fetched_open(const struct keeper *k, const struct object *id, json_t *answer)
+{
+	struct fetched f = { json_object_get(answer, "fields"), NULL, reply_slice(answer, "owner"), false };
+	f.secrets = api_secrets_unseal(k->regions->api, id, f.fields, reply_text(answer, "sealed_secrets"));
+	f.lacks_secrets = !f.secrets && json_array_size(json_object_get(answer, "secrets")) > 0;
+	return f;
+}
+
+/* Without opened secrets the put keeps those that `own` has, as far as their addresses stay the same. */
+static json_t *fetched_fields_new(const struct fetched *f, const struct object *own)
+{
+	json_t *fields = json_copy(f->fields), *old = own && f->secrets ? region_json_load(own->secrets) : NULL;
+	for (void *at = json_object_iter(old); at; at = json_object_iter_next(old, at))
+		reply_set(fields, json_object_iter_key(at), json_null());
+	if (f->secrets) (void)json_object_update(fields, f->secrets);
+	json_decref(old);
+	return fields;
+}
+
+static bool fetched_equals(const struct fetched *f, const struct object *own)
+{
+	json_t *fields = region_json_load(own->json), *secrets = region_json_load(own->secrets);
+	const bool is_equal = json_equal(fields, f->fields) && slice_eq(own->changed_by, f->owner) &&
+			      (!f->secrets || json_equal(secrets, f->secrets));
+	json_decref(fields);
+	json_decref(secrets);
+	return is_equal;
+}
+
+static bool fetched_check(const struct keeper *k, const struct fetched *f, const struct object *id, struct js_error *e)
+{
+	json_t *fields = fetched_fields_new(f, NULL);
+	const bool is_valid = object_kind_find(k->regions->catalogue, id->kind)->check(id->name, fields, e);
+	json_decref(fields);
+	return is_valid;
+}
+
+static void keeper_on_put_refused(struct keeper *k, const struct js_error *e)
+{
+	json_t *entry = json_object_get(k->objects.progress, buf_str(&k->objects.putting));
+	if (entry && e->id != JS_OBJECT_REVISION) progress_end(entry, e->text);
+}
+
+static void keeper_put_object(
+	struct keeper *k, const struct fetched *f, const struct object *id, const struct object *own)
+{
+	json_t *fields = fetched_fields_new(f, own);
+	struct buf text = { 0 };
+	(void)json_dump_append(&text, fields, JSON_COMPACT);
+	const struct object_change change = { id->kind, id->account, id->name, buf_slice(&text), f->owner,
+		own ? own->revision : 0 };
+	struct catalogue_req *req = keeper_change(k, "%.*s %.*s is copied", SLICE_FMT(id->kind), SLICE_FMT(id->name));
+	CONTAINER_OF(req, struct keeper_change, req)->refused = keeper_on_put_refused;
+	reply_set(progress_find(k, id, &k->objects.putting), "replaces",
+		json_integer((json_int_t)change.expected_revision));
+	object_put(k->regions->catalogue, &change, keeper_object_change(req));
+	explicit_bzero(text.p, text.n);
+	buf_deinit(&text);
+	json_decref(fields);
+}
+
+static void keeper_put_mark(struct keeper *k, const struct object *o, struct mark mark)
+{
+	mark_put(k->regions->catalogue, k->state.side, o, mark, keeper_object_change(keeper_change(k, "%s", "")));
+}
+
+/* Takes the next step with a fetched definition. */
+static void keeper_store_object(struct keeper *k, json_t *entry, const struct object *id, struct mark mark)
+{
+	const struct object *own = object_find(k->regions->catalogue, id->kind, id->account, id->name);
+	json_t *answer = json_object_get(entry, "answer");
+	struct fetched f = fetched_open(k, id, answer);
+	const struct mark last = { SHARING_SHARED, reply_count(entry, "version"), f.lacks_secrets };
+	const bool is_put = own && reply_field(entry, "replaces") && own->revision != reply_count(entry, "replaces");
+	struct js_error e;
+	if (f.owner.n > PRINCIPAL_BYTES_MAX) {
+		progress_end(entry, "the name of its owner is too long");
+	} else if (!own && mark.sharing != SHARING_SHARED && !fetched_check(k, &f, id, &e)) {
+		progress_end(entry,
+			f.lacks_secrets ? "it needs its secrets: give both regions the same backup_key" : e.text);
+	} else if (!reply_flag(answer, "shared")) {
+		keeper_fetch_object(k, id, true);
+	} else if (mark.sharing != SHARING_SHARED) {
+		keeper_put_mark(k, id, (struct mark) { .sharing = SHARING_SHARED });
+	} else if (!is_put && (!own || !fetched_equals(&f, own))) {
+		keeper_put_object(k, &f, id, own);
+	} else if (mark.version != last.version || mark.lacks_secrets != last.lacks_secrets) {
+		keeper_put_mark(k, id, last);
+	} else {
+		progress_end(entry, NULL);
+	}
+	json_decref(f.secrets);
+}
+
+/* The versions of a function, NAME-NUMBER, belong to whom the function belongs. */
+static bool keeper_has_own(const struct keeper *k, struct object id)
+{
+	const struct catalogue *catalogue = k->regions->catalogue;
+	if (object_find(catalogue, id.kind, id.account, id.name) &&
+		mark_get(catalogue, k->state.side, &id).sharing != SHARING_SHARED)
+		return true;
+	if (!slice_eq(id.kind, SLICE("function_source"))) return false;
+	while (id.name.n && id.name.p[--id.name.n] != '-') continue;
+	id.kind = SLICE("function");
+	return object_find(catalogue, id.kind, id.account, id.name) &&
+	       mark_get(catalogue, k->state.side, &id).sharing != SHARING_SHARED;
+}
+
+/* Returns false while it is being worked on. */
+static bool keeper_follow_object(struct keeper *k, const struct object *id, json_t *listed, struct buf *key)
+{
+	const uint64_t version = reply_count(listed, "version");
+	json_t *entry = progress_find(k, id, key);
+	if (entry && reply_count(entry, "version") != version) entry = NULL;
+	if (!reply_flag(entry, "done")) {
+		if (keeper_has_own(k, *id)) return true;
+		const struct mark mark = mark_get(k->regions->catalogue, k->state.side, id);
+		if (entry) {
+			keeper_store_object(k, entry, id, mark);
+		} else if (mark.version == version && !mark.lacks_secrets && reply_flag(listed, "shared")) {
+			entry = json_pack("{s:I,s:b}", "version", (json_int_t)version, "done", true);
+			reply_set(k->objects.progress, buf_str(key), entry);
+		} else {
+			keeper_fetch_object(k, id, false);
+		}
+	}
+	/* The description that lists it as shared also has the inbox of a flow. */
+	if (!reply_flag(listed, "shared") && !reply_field(entry, "refusal")) k->is_equal = false;
+	return reply_flag(entry, "done");
+}
+
+static bool keeper_follow_kind(struct keeper *k, const char *kind)
+{
+	struct buf key = { 0 };
+	const char *name;
+	json_t *listed;
+	bool is_done = true;
+	json_object_foreach(json_object_get(json_object_get(k->origin, "objects"), kind), name, listed)
+	{
+		const struct object id = {
+			.kind = slice_of_str(kind), .account = k->task->account, .name = slice_of_str(name)
+		};
+		if (id.name.n && id.name.n <= OBJECT_NAME_BYTES_MAX)
+			is_done = keeper_follow_object(k, &id, listed, &key);
+		if (!is_done) break;
+	}
+	buf_deinit(&key);
+	return is_done;
+}
+
+/* ---- what the origin does not list ---- */
+
+static void keeper_review_kind(struct keeper *k, const char *kind)
+{
+	size_t count;
+	const struct object **all = objects_list(k->regions->catalogue, slice_of_str(kind), k->task->account, &count);
+	for (const struct object **o = all; o < all + count; o++) {
+		const enum sharing sharing = mark_get(k->regions->catalogue, k->state.side, *o).sharing;
+		const bool is_listed = keeper_listed(k, (*o)->kind, (*o)->name) != NULL;
+		if (sharing == SHARING_NONE && keeper_may_change(k))
+			keeper_put_mark(k, *o, (struct mark) { .sharing = SHARING_OWN });
+		else if (sharing == SHARING_SHARED && !is_listed &&
+			 definition_is_copied(*o, buf_slice(&k->state.stations)) && keeper_may_change(k))
+			keeper_delete_object(
+				k, *o, keeper_change(k, "%s %.*s is removed", kind, SLICE_FMT((*o)->name)));
+	}
+	mem_free(all);
+}
+
+static void keeper_remove_stale_marks(struct keeper *k)
+{
+	size_t count;
+	const struct object **marks = objects_list(k->regions->catalogue, SLICE(MARK_KIND), k->task->account, &count);
+	for (size_t i = 0; i < count; i++) {
+		json_t *fields = region_json_load(marks[i]->json);
+		const struct slice kind = reply_slice(fields, "kind"), name = reply_slice(fields, "name");
+		if (!object_find(k->regions->catalogue, kind, k->task->account, name) &&
+			!keeper_listed(k, kind, name) && keeper_may_change(k))
+			keeper_delete_object(k, marks[i], keeper_change(k, "%s", ""));
+		json_decref(fields);
+	}
+	mem_free(marks);
+}
+
+static void keeper_forget_unlisted(struct keeper *k)
+{
+	const char *key;
+	json_t *entry;
+	void *next;
+	json_object_foreach_safe(k->objects.progress, next, key, entry)
+	{
+		const struct slice text = slice_of_str(key);
+		const size_t dot = (size_t)slice_find(text, '.');
+		if (!keeper_listed(k, slice_first(text, dot), slice_from(text, dot + 1)))
+			(void)json_object_del(k->objects.progress, key);
+	}
+}
+
+bool keeper_copies_objects(const struct keeper *k)
+{
+	return json_is_object(json_object_get(k->origin, "objects")) && !regions_level_refusal(k->regions);
+}
+
+void keeper_adjust_objects(struct keeper *k)
+{
+	const uint64_t index = catalogue_index(k->regions->catalogue), digest = reply_count(k->origin, "digest");
+	const bool was_equal = k->is_equal, copies = keeper_copies_objects(k);
+	if (k->objects.equal_index == index && k->objects.equal_digest == digest) return;
+	k->is_equal = true;
+	if (copies) keeper_forget_unlisted(k);
+	for (const char *const *kind = copied_kinds; copies && *kind; kind++) {
+		if (keeper_follow_kind(k, *kind)) continue;
+		k->is_equal = false;
+		return;
+	}
+	for (const char *const *kind = copied_kinds; copies && *kind; kind++) keeper_review_kind(k, *kind);
+	if (copies || k->state.role == REGION_PRIMARY) keeper_remove_stale_marks(k);
+	k->objects.equal_index = k->is_equal ? index : 0;
+	k->objects.equal_digest = digest;
+	k->is_equal &= was_equal;
+}
+
+/* ---- the status ---- */
+
+static void definition_row_print(
+	struct buf *b, struct slice kind, struct slice name, const char *state, const char *why)
+{
+	json_begin_object(b, NULL);
+	json_put_text(b, "kind", kind);
+	json_put_text(b, "name", name);
+	json_put_str(b, "state", state);
+	if (*why) json_put_str(b, "trouble", why);
+	json_end_object(b);
+}
+
+static bool object_lacks_secrets(const struct object *o, const json_t *names)
+{
+	json_t *secrets = json_array_size(names) ? region_json_load(o->secrets) : NULL;
+	bool lacks = false;
+	for (size_t i = 0; i < json_array_size(names); i++) {
+		const char *name = json_string_value(json_array_get(names, i));
+		lacks |= name && !json_object_get(secrets, name);
+	}
+	json_decref(secrets);
+	return lacks;
+}
+
+static void definition_print(struct buf *b, const struct keeper *k, const struct object *o, struct buf *key)
+{
+	json_t *entry = progress_find(k, o, key);
+	if (!definition_is_on_standby(k->regions->catalogue, o))
+		definition_row_print(b, o->kind, o->name, "own",
+			keeper_listed(k, o->kind, o->name)
+				? "the other region has another one of this name, which is not copied"
+				: "");
+	else if (reply_field(entry, "refusal"))
+		definition_row_print(b, o->kind, o->name, "outdated", reply_text(entry, "refusal"));
+	else if (object_lacks_secrets(o, json_object_get(entry, "secrets")))
+		definition_row_print(b, o->kind, o->name, "lacks_secrets",
+			"it lacks its secrets: set them here, or give both regions the same backup_key");
+	else
+		definition_row_print(b, o->kind, o->name, "copied", "");
+}
+
+void keeper_objects_print(struct buf *b, const struct keeper *k)
+{
+	struct buf key = { 0 };
+	const char *name;
+	json_t *entry;
+	size_t count, listed = 0;
+	json_begin_array(b, "definitions");
+	json_object_foreach(k->objects.progress, name, entry)
+	{
+		const struct slice text = slice_of_str(name), kind = slice_first(text, (size_t)slice_find(text, '.'));
+		const struct slice own = slice_from(text, kind.n + 1);
+		if (reply_field(entry, "refusal") && !object_find(k->regions->catalogue, kind, k->task->account, own) &&
+			listed++ < REGION_LISTED_MAX)
+			definition_row_print(b, kind, own, "missing", reply_text(entry, "refusal"));
+	}
+	for (const char *const *kind = copied_kinds + 1; *kind; kind++) { /* a function stands for its sources */
+		const struct object **all =
+			objects_list(k->regions->catalogue, slice_of_str(*kind), k->task->account, &count);
+		for (size_t i = 0; i < count && listed < REGION_LISTED_MAX; i++, listed++)
+			definition_print(b, k, all[i], &key);
+		mem_free(all);
+	}
+	json_end_array(b);
+	buf_deinit(&key);
+}

@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Carries local groups over the replacement of their stream. Each waits in an object of the catalogue meanwhile.
+ *
+ *   the old stream's leader reports them ─> the keeper stores them ─> removes and creates the stream ─> its leader proposes
+ *   them, before it copies a message ─> the keeper removes the objects */
+#include "keeper.h"
+
+#include "thebes/consumer_local.h"
+
+#define KEPT_KIND "region_group"
+#define ASK_TO_LIST "list"
+#define ASK_TO_RESTORE "restore"
+
+/* ---- on the stream's leader ---- */
+
+static bool station_will_be_queue(const struct station *s)
+{
+	struct stream_config c;
+	if (!settings_parse_frozen(&c, station_stream(s)))
+		return stream_config(station_stream(s))->retention == STREAM_WORKQUEUE;
+	const bool is_queue = c.retention == STREAM_WORKQUEUE;
+	stream_config_deinit(&c);
+	return is_queue;
+}
+
+bool local_groups_restore(const struct regions *all, struct station *s)
+{
+	struct region_state state;
+	size_t count;
+	bool has_all = true;
+	const struct object **kept = objects_list(all->catalogue, SLICE(KEPT_KIND), station_account(s)->name, &count);
+	if (count && station_will_be_queue(s)) count = 0;
+	region_state_load(&state, all->catalogue, count ? station_account(s)->name : SLICE_NULL);
+	for (size_t i = 0; i < count; i++) {
+		json_t *group = region_json_load(kept[i]->json);
+		if (slice_eq(reply_slice(group, "stream"), station_stream_name(s)) &&
+			reply_count(group, "side") == state.side &&
+			reply_count(group, "stream_id") != station_group(s) &&
+			!consumers_find(station_consumers(s), reply_slice(group, "name"))) {
+			has_all = false;
+			(void)!consumers_restore_local(station_consumers(s), group); /* the keeper asks again */
+			station_mark_dirty(s);
+		}
+		json_decref(group);
+	}
+	region_state_deinit(&state);
+	mem_free(kept);
+	return has_all;
+}
+
+struct local_listing {
+	struct buf *out;
+	uint64_t common;
+};
+
+static bool local_listing_add(void *arg, struct consumer *c)
+{
+	const struct local_listing *listing = arg;
+	if (!consumer_is_local(c)) return true;
+	json_begin_object(listing->out, NULL);
+	consumer_local_print(listing->out, c, listing->common);
+	json_end_object(listing->out);
+	return true;
+}
+
+void local_groups_report(
+	struct buf *b, const struct regions *all, struct station *s, struct slice request, uint64_t common)
+{
+	const struct local_totals totals = consumers_local_totals(station_consumers(s));
+	json_put_u64(b, "local_groups", totals.count);
+	json_put_u64(b, "missed", totals.missed);
+	if (slice_eq(request, SLICE(ASK_TO_RESTORE))) json_put_bool(b, "has_kept_groups", local_groups_restore(all, s));
+	if (!slice_eq(request, SLICE(ASK_TO_LIST))) return;
+	consumers_close_to_local(station_consumers(s));
+	json_begin_array(b, "groups");
+	consumers_each(station_consumers(s), local_listing_add, &(struct local_listing) { b, common });
+	json_end_array(b);
+}
+
+/* ---- the keeper ---- */
+
+static void keeper_keep_group(struct keeper *k, const struct station *s, json_t *group, struct slice name)
+{
+	struct buf text = { 0 };
+	const uint64_t letters = reply_count(group, "dead_letters");
+	(void)json_dump_append(&text, group, JSON_COMPACT);
+	const struct object_change change = { .kind = SLICE(KEPT_KIND),
+		.account = k->task->account,
+		.name = name,
+		.json = buf_slice(&text),
+		.expected_revision = OBJECT_ANY_REVISION };
+	object_put(k->regions->catalogue, &change,
+		keeper_object_change(keeper_change(k, "local group %s of stream %s is reset to sequence %llu%s",
+			reply_text(group, "name"), station_settings_now(s)->name,
+			(unsigned long long)reply_count(group, "position") + 1,
+			letters ? ". Its dead letters are removed, and count as missed" : "")));
+	buf_deinit(&text);
+}
+
+bool keeper_has_kept_groups(struct keeper *k, const struct station *s, json_t *report, uint64_t common)
+{
+	json_t *groups = json_object_get(report, "groups");
+	bool has_all = groups != NULL;
+	if (regions_level_refusal(k->regions) ||
+		diag_fault(k->task->stations->diag, FAULT_bug_region_local_group_dropped))
+		return true;
+	keeper_set_request(k, s, ASK_TO_LIST);
+	for (size_t i = 0; i < json_array_size(groups); i++) {
+		json_t *group = json_array_get(groups, i);
+		struct buf name = { 0 };
+		region_record_name_print(&name, station_stream_name(s), reply_slice(group, "name"));
+		const struct object *o =
+			object_find(k->regions->catalogue, SLICE(KEPT_KIND), k->task->account, buf_slice(&name));
+		json_t *kept = o ? region_json_load(o->json) : NULL;
+		const bool is_kept = reply_count(kept, "stream_id") == station_group(s) &&
+				     reply_count(kept, "side") == k->state.side &&
+				     reply_count(kept, "position") <= common;
+		has_all &= is_kept;
+		if (!is_kept && keeper_may_change(k)) {
+			reply_set(group, "position",
+				json_integer((json_int_t)u64_min(reply_count(group, "position"), common)));
+			reply_set(group, "side", json_integer((json_int_t)k->state.side));
+			reply_set(group, "stream", json_string(station_settings_now(s)->name));
+			reply_set(group, "stream_id", json_integer((json_int_t)station_group(s)));
+			keeper_keep_group(k, s, group, buf_slice(&name));
+		}
+		json_decref(kept);
+		buf_deinit(&name);
+	}
+	return has_all;
+}
+
+/* Returns why the object is not needed any more; NULL while it is. */
+static const char *keeper_review_kept(struct keeper *k, json_t *group)
+{
+	const char *stream = reply_text(group, "stream");
+	const struct station *s = stations_find(k->task->stations, k->task->account, slice_of_str(stream));
+	const bool is_writable = !region_role_is_frozen(k->state.role);
+	if (reply_count(group, "side") != k->state.side) return "is dropped, because its region was forgotten";
+	if (!s && (is_writable || (k->origin && !json_object_get(json_object_get(k->origin, "streams"), stream))))
+		return "is dropped, because the stream is gone";
+	if (!s) return NULL;
+	if (station_group(s) == reply_count(group, "stream_id")) return is_writable ? "stays as it was" : NULL;
+	if (station_will_be_queue(s)) return "is dropped, because the stream is a work queue now";
+	k->is_equal = false;
+	if (reply_flag(keeper_report(k, s), "has_kept_groups")) return "continues in the new copy";
+	keeper_set_request(k, s, ASK_TO_RESTORE);
+	return NULL;
+}
+
+void keeper_adjust_kept_groups(struct keeper *k)
+{
+	size_t count;
+	const struct object **kept = objects_list(k->regions->catalogue, SLICE(KEPT_KIND), k->task->account, &count);
+	for (size_t i = 0; i < count; i++) {
+		json_t *group = region_json_load(kept[i]->json);
+		const char *outcome = keeper_review_kept(k, group);
+		if (outcome && keeper_may_change(k))
+			keeper_delete_object(k, kept[i],
+				keeper_change(k, "local group %s of stream %s %s", reply_text(group, "name"),
+					reply_text(group, "stream"), outcome));
+		json_decref(group);
+	}
+	mem_free(kept);
+}

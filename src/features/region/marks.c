@@ -1,0 +1,111 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A mark records whether a definition exists in both regions. Each side writes its own before the copy stores the
+ * definition, so whichever is read-only later keeps it on standby.
+ *
+ *   NONE ──a copy fetches it──> SHARED        NONE ──found in a region that follows──> OWN: never copied
+ *
+ * A mark counts only with the side that wrote it, so `region forget` ends all of them. */
+#include "region_internal.h"
+
+#include "thebes/flow.h"
+#include "thebes/station_inbox.h"
+#include "thebes/stored_user.h"
+
+const char *const copied_kinds[] = { "function_source", "function", "connector", FLOW_KIND, "alert", "tag", NULL };
+
+struct mark mark_get(const struct catalogue *catalogue, uint64_t side, const struct object *o)
+{
+	struct buf name = { 0 };
+	struct mark mark = { SHARING_NONE, 0, false };
+	region_record_name_print(&name, o->kind, o->name);
+	const struct object *record = object_find(catalogue, SLICE(MARK_KIND), o->account, buf_slice(&name));
+	buf_deinit(&name);
+	if (!record) return mark;
+	json_t *fields = region_json_load(record->json);
+	const struct object *now = object_find(catalogue, o->kind, o->account, o->name);
+	const uint64_t own = reply_count(fields, "own");
+	if (reply_count(fields, "side") == side && own == 0)
+		mark = (struct mark) { SHARING_SHARED, reply_count(fields, "version"),
+			reply_flag(fields, "lacks_secrets") };
+	else if (reply_count(fields, "side") == side && now && now->first_revision == own)
+		mark.sharing = SHARING_OWN;
+	json_decref(fields);
+	return mark;
+}
+
+void mark_put(
+	struct catalogue *catalogue, uint64_t side, const struct object *o, struct mark mark, struct object_req *r)
+{
+	struct buf name = { 0 }, json = { 0 };
+	ASSERT(mark.sharing == SHARING_SHARED || (mark.sharing == SHARING_OWN && o->first_revision));
+	region_record_name_print(&name, o->kind, o->name);
+	json_begin(&json);
+	json_put_u64(&json, "side", side);
+	json_put_text(&json, "kind", o->kind);
+	json_put_text(&json, "name", o->name);
+	json_put_u64(&json, "own", mark.sharing == SHARING_OWN ? o->first_revision : 0);
+	json_put_u64(&json, "version", mark.version);
+	json_put_bool(&json, "lacks_secrets", mark.lacks_secrets);
+	json_end_object(&json);
+	const struct object_change change = { .kind = SLICE(MARK_KIND),
+		.account = o->account,
+		.name = buf_slice(&name),
+		.json = buf_slice(&json),
+		.expected_revision = OBJECT_ANY_REVISION };
+	object_put(catalogue, &change, r);
+	buf_deinit(&name);
+	buf_deinit(&json);
+}
+
+/* A flow from one connector to another belongs to a copy of all stations. */
+static bool flow_is_copied(const struct object *o, struct slice globs)
+{
+	struct buf names = { 0 };
+	flow_stations_print(&names, o);
+	bool is_copied = names.n > 0;
+	struct slice rest = buf_slice(&names);
+	for (ptrdiff_t end; (end = slice_find(rest, '\n')) >= 0; rest = slice_from(rest, (size_t)end + 1))
+		is_copied &= globs_match_stream(globs, slice_first(rest, (size_t)end));
+	for (struct slice glob; stored_user_next_glob(&globs, &glob);) is_copied |= slice_eq(glob, SLICE("*"));
+	buf_deinit(&names);
+	return is_copied;
+}
+
+static bool alert_watches_region(const struct object *o)
+{
+	json_t *fields = region_json_load(o->json);
+	const json_t *triggers = json_object_get(fields, "triggers");
+	bool watches = false;
+	for (size_t i = 0; i < json_array_size(triggers); i++)
+		watches |= slice_eq(json_slice(json_array_get(triggers, i)), SLICE("region"));
+	json_decref(fields);
+	return watches;
+}
+
+bool definition_is_copied(const struct object *o, struct slice globs)
+{
+	if (slice_eq(o->kind, SLICE(FLOW_KIND))) return flow_is_copied(o, globs);
+	if (slice_eq(o->kind, SLICE("alert"))) return !alert_watches_region(o);
+	for (const char *const *kind = copied_kinds; *kind; kind++)
+		if (slice_eq_str(o->kind, *kind)) return true;
+	return false;
+}
+
+bool definition_is_on_standby(const struct catalogue *catalogue, const struct object *o)
+{
+	struct region_state s;
+	if (slice_eq(o->kind, SLICE(REGION_KIND))) return false;
+	region_state_load(&s, catalogue, o->account);
+	const bool is = region_role_is_frozen(s.role) && mark_get(catalogue, s.side, o).sharing == SHARING_SHARED &&
+			(o->json.n == 0 || definition_is_copied(o, buf_slice(&s.stations)));
+	region_state_deinit(&s);
+	return is;
+}
+
+bool inbox_is_shared(const struct regions *all, struct slice account, struct slice stream, const struct region_state *s)
+{
+	const struct object *flow =
+		object_find(all->catalogue, SLICE(FLOW_KIND), account, slice_from(stream, strlen(INBOX_NAME_PREFIX)));
+	return flow && mark_get(all->catalogue, s->side, flow).sharing == SHARING_SHARED &&
+	       flow_is_copied(flow, buf_slice(&s->stations));
+}

@@ -35,6 +35,9 @@ class Region:
     def run(self, *words, **how):
         return thebes(*words, "--server", self.server.url("admin", PASSWORD), **how)
 
+    def run_as(self, user, password, *words):
+        return thebes(*words, "--server", self.server.url(user, password))
+
     def follow_command(self, other, *words, user="admin", password=PASSWORD):
         return self.run("region", "follow", other.url, "--login", user, "--secret-file", "-", *words, input=password)
 

@@ -268,7 +268,7 @@ json_t *keeper_report(const struct keeper *k, const struct station *s)
 void keeper_set_request(struct keeper *k, const struct station *s, const char *request)
 {
 	struct stream_report *r = map_get(&k->reports, station_stream_name(s));
-	if (r) r->request = request;
+	if (r && !r->request) r->request = request;
 }
 
 bool keeper_awaits_copier(const struct keeper *k, const struct station *s)

@@ -97,6 +97,8 @@ void keeper_objects_print(struct buf *b, const struct keeper *k);
 /* local_groups.c */
 /* Returns true once the catalogue has the local groups of a stream that is to be copied again, at most at `common`. */
 bool keeper_has_kept_groups(struct keeper *k, const struct station *s, json_t *report, uint64_t common);
+/* Returns true once it has those of the first partition for a new one. */
+bool keeper_has_groups_for_partition(struct keeper *k, const char *stream);
 void keeper_adjust_kept_groups(struct keeper *k);
 
 /* status.c */

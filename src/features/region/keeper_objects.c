@@ -238,7 +238,7 @@ static void keeper_review_kind(struct keeper *k, const char *kind)
 	size_t count;
 	const struct object **all = objects_list(k->regions->catalogue, slice_of_str(kind), k->task->account, &count);
 	for (const struct object **o = all; o < all + count; o++) {
-		const enum sharing sharing = mark_get(k->regions->catalogue, k->state.side, *o).sharing;
+		const enum mark_sharing sharing = mark_get(k->regions->catalogue, k->state.side, *o).sharing;
 		const bool is_listed = keeper_listed(k, (*o)->kind, (*o)->name) != NULL;
 		if (sharing == SHARING_NONE && keeper_may_change(k))
 			keeper_put_mark(k, *o, (struct mark) { .sharing = SHARING_OWN });

@@ -191,6 +191,7 @@ static void keeper_create_copies(struct keeper *k)
 		if (s || (!is_inbox &&
 				 !settings_are_in_region(slice_of_str(name), settings, buf_slice(&k->state.stations))))
 			continue;
+		if (!keeper_has_groups_for_partition(k, name)) continue;
 		const struct stream_config local = { .num_replicas = keeper_choose_replicas(k, settings) };
 		if (keeper_make_config(k, &c, name, settings, &local, true)) keeper_create_stream(k, &c, "is copied");
 	}

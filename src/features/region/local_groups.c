@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Carries local groups over the replacement of their stream. Each waits in an object of the catalogue meanwhile.
+/* Carries local groups over the replacement of their stream, and to new partitions. Each waits in an object of the catalogue meanwhile.
  *
  *   the old stream's leader reports them ─> the keeper stores them ─> removes and creates the stream ─> its leader proposes
  *   them, before it copies a message ─> the keeper removes the objects */
@@ -9,6 +9,7 @@
 
 #define KEPT_KIND "region_group"
 #define ASK_TO_LIST "list"
+#define ASK_TO_CLOSE "close" /* and to list */
 #define ASK_TO_RESTORE "restore"
 
 /* ---- on the stream's leader ---- */
@@ -70,8 +71,12 @@ void local_groups_report(
 	json_put_u64(b, "local_groups", totals.count);
 	json_put_u64(b, "missed", totals.missed);
 	if (slice_eq(request, SLICE(ASK_TO_RESTORE))) json_put_bool(b, "has_kept_groups", local_groups_restore(all, s));
-	if (!slice_eq(request, SLICE(ASK_TO_LIST))) return;
-	consumers_close_to_local(station_consumers(s));
+	if (slice_eq(request, SLICE(ASK_TO_CLOSE))) {
+		consumers_close_to_local(station_consumers(s));
+		json_put_bool(b, "closed", true);
+	} else if (!slice_eq(request, SLICE(ASK_TO_LIST))) {
+		return;
+	}
 	json_begin_array(b, "groups");
 	consumers_each(station_consumers(s), local_listing_add, &(struct local_listing) { b, common });
 	json_end_array(b);
@@ -79,53 +84,108 @@ void local_groups_report(
 
 /* ---- the keeper ---- */
 
-static void keeper_keep_group(struct keeper *k, const struct station *s, json_t *group, struct slice name)
+/* Returns the fields of the object for a group of this stream, or NULL. The caller frees them. */
+static json_t *keeper_kept_new(const struct keeper *k, const char *stream, json_t *group)
 {
-	struct buf text = { 0 };
-	const uint64_t letters = reply_count(group, "dead_letters");
-	(void)json_dump_append(&text, group, JSON_COMPACT);
+	struct buf name = { 0 };
+	region_record_name_print(&name, slice_of_str(stream), reply_slice(group, "name"));
+	const struct object *o =
+		object_find(k->regions->catalogue, SLICE(KEPT_KIND), k->task->account, buf_slice(&name));
+	buf_deinit(&name);
+	return o ? region_json_load(o->json) : NULL;
+}
+
+/* Stores a group that `from` has listed, for the next stream with the name `stream`. */
+static void keeper_keep_group(
+	struct keeper *k, const struct station *from, const char *stream, json_t *group, uint64_t common)
+{
+	struct buf name = { 0 }, text = { 0 };
+	const uint64_t position = u64_min(reply_count(group, "position"), common);
+	if (!keeper_may_change(k)) return;
+	json_t *fields = json_copy(group);
+	reply_set(fields, "position", json_integer((json_int_t)position));
+	reply_set(fields, "side", json_integer((json_int_t)k->state.side));
+	reply_set(fields, "stream", json_string(stream));
+	reply_set(fields, "stream_id", json_integer((json_int_t)station_group(from)));
+	(void)json_dump_append(&text, fields, JSON_COMPACT);
+	region_record_name_print(&name, slice_of_str(stream), reply_slice(group, "name"));
 	const struct object_change change = { .kind = SLICE(KEPT_KIND),
 		.account = k->task->account,
-		.name = name,
+		.name = buf_slice(&name),
 		.json = buf_slice(&text),
 		.expected_revision = OBJECT_ANY_REVISION };
 	object_put(k->regions->catalogue, &change,
-		keeper_object_change(keeper_change(k, "local group %s of stream %s is reset to sequence %llu%s",
-			reply_text(group, "name"), station_settings_now(s)->name,
-			(unsigned long long)reply_count(group, "position") + 1,
-			letters ? ". Its dead letters are removed, and count as missed" : "")));
+		keeper_object_change(keeper_change(k, "local group %s of stream %s is set to sequence %llu%s",
+			reply_text(group, "name"), stream, (unsigned long long)position + 1,
+			reply_count(group, "dead_letters") ? ". Its dead letters are removed, and count as missed"
+							   : "")));
+	json_decref(fields);
+	buf_deinit(&name);
 	buf_deinit(&text);
 }
 
+/* Asks also if the last report has no local group, because the request closes the stream to new ones. */
 bool keeper_has_kept_groups(struct keeper *k, const struct station *s, json_t *report, uint64_t common)
 {
+	const char *stream = station_settings_now(s)->name;
 	json_t *groups = json_object_get(report, "groups");
 	bool has_all = groups != NULL;
 	if (regions_level_refusal(k->regions) ||
 		diag_fault(k->task->stations->diag, FAULT_bug_region_local_group_dropped))
 		return true;
-	keeper_set_request(k, s, ASK_TO_LIST);
+	keeper_set_request(k, s, ASK_TO_CLOSE);
+	if (!reply_flag(report, "closed")) return false;
 	for (size_t i = 0; i < json_array_size(groups); i++) {
-		json_t *group = json_array_get(groups, i);
-		struct buf name = { 0 };
-		region_record_name_print(&name, station_stream_name(s), reply_slice(group, "name"));
-		const struct object *o =
-			object_find(k->regions->catalogue, SLICE(KEPT_KIND), k->task->account, buf_slice(&name));
-		json_t *kept = o ? region_json_load(o->json) : NULL;
+		json_t *group = json_array_get(groups, i), *kept = keeper_kept_new(k, stream, group);
 		const bool is_kept = reply_count(kept, "stream_id") == station_group(s) &&
 				     reply_count(kept, "side") == k->state.side &&
 				     reply_count(kept, "position") <= common;
+		if (!is_kept) keeper_keep_group(k, s, stream, group, common);
 		has_all &= is_kept;
-		if (!is_kept && keeper_may_change(k)) {
-			reply_set(group, "position",
-				json_integer((json_int_t)u64_min(reply_count(group, "position"), common)));
-			reply_set(group, "side", json_integer((json_int_t)k->state.side));
-			reply_set(group, "stream", json_string(station_settings_now(s)->name));
-			reply_set(group, "stream_id", json_integer((json_int_t)station_group(s)));
-			keeper_keep_group(k, s, group, buf_slice(&name));
-		}
 		json_decref(kept);
-		buf_deinit(&name);
+	}
+	return has_all;
+}
+
+/* A consumer with a filter or a deliver subject is about its own stream. */
+static bool group_spans_station(json_t *group)
+{
+	json_t *config = region_json_load(reply_slice(group, "config"));
+	const bool spans = reply_field(config, "durable_name") && !reply_field(config, "deliver_subject") &&
+			   !reply_field(config, "filter_subject") && !reply_field(config, "filter_subjects");
+	json_decref(config);
+	return spans;
+}
+
+static const struct station *keeper_first_partition(const struct keeper *k, const char *stream)
+{
+	struct buf station = { 0 }, name = { 0 };
+	unsigned partition;
+	station_name_external(&station, slice_of_str(stream), &partition);
+	station_name_internal(&name, buf_slice(&station), 1);
+	const struct station *first =
+		partition > 1 ? stations_find(k->task->stations, k->task->account, buf_slice(&name)) : NULL;
+	buf_deinit(&station);
+	buf_deinit(&name);
+	return first;
+}
+
+bool keeper_has_groups_for_partition(struct keeper *k, const char *stream)
+{
+	static const char *const progress[] = { "deliveries", "missed", "dead_letters" };
+	const struct station *first = keeper_first_partition(k, stream);
+	json_t *report = first ? keeper_report(k, first) : NULL, *groups = json_object_get(report, "groups");
+	bool has_all = groups != NULL;
+	if (reply_count(report, "local_groups") == 0) return true;
+	keeper_set_request(k, first, ASK_TO_LIST);
+	for (size_t i = 0; i < json_array_size(groups); i++) {
+		json_t *group = json_copy(json_array_get(groups, i)), *kept = keeper_kept_new(k, stream, group);
+		const bool is_due = !kept && group_spans_station(group);
+		for (size_t n = 0; n < COUNT_OF(progress); n++) (void)json_object_del(group, progress[n]);
+		if (is_due) keeper_keep_group(k, first, stream, group, 0);
+		has_all &= !is_due;
+		json_decref(group);
+		json_decref(kept);
 	}
 	return has_all;
 }

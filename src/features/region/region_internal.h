@@ -55,9 +55,9 @@ void region_record_name_print(struct buf *b, struct slice first, struct slice se
 #define MARK_KIND "region_mark"
 extern const char *const copied_kinds[]; /* each follows those that it names; ends with NULL */
 
-enum sharing { SHARING_NONE, SHARING_OWN, SHARING_SHARED };
+enum mark_sharing { SHARING_NONE, SHARING_OWN, SHARING_SHARED };
 struct mark {
-	enum sharing sharing;
+	enum mark_sharing sharing;
 	uint64_t version;   /* SHARED: that of the origin's object which the copy has stored; 0: none */
 	bool lacks_secrets; /* that version had secrets that could not be opened */
 };

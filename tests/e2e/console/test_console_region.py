@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The page of a second region."""
+"""The pages of a second region, and of tags."""
 import pytest
 from playwright.sync_api import expect
 
@@ -12,6 +12,7 @@ def test_page_follows_another_region_and_switches(make_site, visit):
     port = free_port()
     east, west = make_site(users=False, config=f'\nleafnodes {{ listen: "127.0.0.1:{port}" }}'), make_site(users=False)
     east.cli("station", "add", "orders")
+    east.cli("tag", "add", "billing", "station", "orders")
     page = visit(west, "/region")
     main = page.get_by_role("main")
     expect(main).to_contain_text("No second region")
@@ -20,7 +21,26 @@ def test_page_follows_another_region_and_switches(make_site, visit):
     page.get_by_role("dialog").get_by_role("button", name="Follow").click()
     expect(main).to_contain_text("Read-only copy")
     expect(main).to_contain_text("orders$1")
+    expect(main.get_by_role("table", name="Regions").get_by_role("row")).to_have_count(3)
+    expect(main.get_by_role("table", name="Definitions")).to_contain_text("billing")
     check_accessibility(settled(page))
     main.get_by_role("button", name="Switch to this region").click()
     page.get_by_role("dialog").get_by_role("button", name="Switch").click()
     expect(main).to_contain_text("Writable")
+
+
+@pytest.mark.bulk
+def test_a_tag_is_made_and_shown_on_its_station(make_site, visit):
+    site = make_site(users=False)
+    site.cli("station", "add", "orders")
+    page = visit(site, "/tags")
+    main = page.get_by_role("main")
+    main.get_by_role("button", name="New tag").click()
+    page.get_by_label("Name", exact=True).fill("billing")
+    page.get_by_label("Their names").fill("orders")
+    page.get_by_role("dialog").get_by_role("button", name="Create").click()
+    expect(main.get_by_role("table", name="Tags")).to_contain_text("billing")
+    check_accessibility(settled(page))
+    main.get_by_role("link", name="orders").click()
+    expect(main.get_by_role("heading", name="orders", level=1)).to_be_visible()
+    expect(main.locator(".page-header")).to_contain_text("billing")

@@ -83,18 +83,17 @@ async def test_another_region_continues_the_open_windows(shop, make_shop, how):
         for stream in ("orders$1", "flow~f"):
             last = await shop.last_seq(stream)
             await other.api_until(f"STREAM.INFO.{stream}", lambda info, last=last: info["state"]["last_seq"] >= last, "a complete copy")
+        await other.flow()
         await shop.end()
     await other.command("region", "promote", how)
-    await other.add_flow()
     await check_first_hour(other, sale("purged"))
 
 
-async def test_a_flow_that_both_regions_define_keeps_its_window_there_and_back(shop, make_shop):
+async def test_a_copied_flow_keeps_its_window_there_and_back(shop, make_shop):
     await shop.add_flow(start="new")
     await shop.produce(sale("a", 1))
     other = await make_shop()
     await follow(other, shop)
-    await other.add_flow(start="new")
     for site, key in ((other, "b"), (shop, "c")):
         if site is shop:
             await follow(shop, other)
@@ -142,7 +141,6 @@ async def test_open_windows_follow_their_station_to_another_region_and_back(shop
                             "--login", "admin", "--secret-file", "-", input=PASSWORD)
     for stream in ("orders$1", "sales$1", "flow~f"):
         await other.api_until(f"STREAM.INFO.{stream}", lambda info: "state" in info, "the copy")
-    await other.api("THEBES.FLOW.ADD.f", (await shop.flow())["definition"])
     await other.command("region", "promote", "--planned")
     await other.produce(sale("there"))
     await other.has_keys(21)

@@ -11,13 +11,13 @@ from model.views import Message
 GROUP = "workers"
 
 
-async def pull(site, stream, count):
+async def pull(site, stream, count, group=GROUP):
     """Returns the messages that the group has ready. Each pull has its own inbox, so none of them was sent before this call."""
     messages = []
     with contextlib.suppress(*NO_ANSWER):
         client = await site.connection()
         inbox = await client.subscribe(client.new_inbox())
-        await client.publish(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{GROUP}", json.dumps({"batch": count, "no_wait": True}).encode(), reply=inbox.subject)
+        await client.publish(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{group}", json.dumps({"batch": count, "no_wait": True}).encode(), reply=inbox.subject)
         with contextlib.suppress(*NO_ANSWER):
             while len(messages) < count and (message := await inbox.next_msg(timeout=3)).reply:
                 messages.append(message)

@@ -4,9 +4,11 @@ import asyncio
 import contextlib
 
 from model.link import Link
-from model.load import GROUP
+from model.load import GROUP, pull
 from model.plan import BACKLOG
-from model.sites import PASSWORD, Retry, patiently
+from model.sites import NO_ANSWER, PASSWORD, Retry, patiently
+
+LOCAL_GROUP = "local-readers"
 
 
 async def backup(trial):
@@ -44,7 +46,7 @@ async def planned(trial):
     await trial.compare_streams()
     for write in trial.ledger.recent():
         write.may_repeat.add("flow")
-    await continue_flow(trial)
+    await remove_local_groups(trial)
 
 
 async def unplanned(trial):
@@ -67,7 +69,7 @@ async def unplanned(trial):
     await new.command("region", "promote", "--force")
     await take_over(trial, old, new)
     await trial.compare_copy_of_site(safe, are_streams_apart=True, may_group_lag=not trial.plan.waits_for_acks)
-    await continue_flow(trial)
+    await remove_local_groups(trial)
 
 
 @contextlib.asynccontextmanager
@@ -86,7 +88,34 @@ async def following(trial):
             if there != here:
                 raise Retry(f"the copy does not catch up with a resting region: {here} instead of {there}")
         await patiently(has_everything)
-        yield new, link
+        await new.api_until("THEBES.REGION.STATUS", lambda status: status["settled"], "the copy of the flows")
+        readers = [asyncio.create_task(read_locally(new, stream)) for stream in await add_local_groups(trial, new)]
+        try:
+            yield new, link
+        finally:
+            for reader in readers:
+                reader.cancel()
+
+
+async def add_local_groups(trial, site):
+    """The model knows nothing of them, so any effect on the copy is a difference. Returns their streams."""
+    streams = [stream for stream in trial.writers if (await site.api(f"STREAM.INFO.{stream}"))["config"]["retention"] != "workqueue"]
+    for stream in streams:
+        await site.api(f"CONSUMER.CREATE.{stream}.{LOCAL_GROUP}", {"stream_name": stream, "config": {"durable_name": LOCAL_GROUP, "ack_policy": "explicit"}})
+    return streams
+
+
+async def read_locally(site, stream):
+    """Acknowledges a third of the messages, refuses a third, and leaves the others open."""
+    while True:
+        for number, message in enumerate(await pull(site, stream, 30, LOCAL_GROUP)):
+            with contextlib.suppress(*NO_ANSWER):
+                await (message.ack, message.term, message.in_progress)[number % 3]()
+        await asyncio.sleep(0.05)
+
+
+async def local_group_streams(trial):
+    return [stream for stream in trial.writers if LOCAL_GROUP in (await trial.site.api(f"CONSUMER.NAMES.{stream}"))["consumers"]]
 
 
 async def positions(site, streams, groups):
@@ -104,9 +133,12 @@ async def take_over(trial, old, new):
     await old.end()
     trial.site = new
     await new.command("region", "forget", "-y")
+    for stream in await local_group_streams(trial):
+        await new.api(f"DLS.DROP.{stream}", {"all": True, "group": LOCAL_GROUP})
+        await new.api_until(f"CONSUMER.INFO.{stream}.{LOCAL_GROUP}", lambda info: "num_dead_letters" not in info, "the removal of local dead letters")
 
 
-async def continue_flow(trial):
-    """Flows are not copied. One of the same name continues at the copied position."""
-    for flow in trial.flows:
-        await trial.add_flow(flow)
+async def remove_local_groups(trial):
+    """A later partition would get them as ordinary groups."""
+    for stream in await local_group_streams(trial):
+        await trial.site.api(f"CONSUMER.DELETE.{stream}.{LOCAL_GROUP}")

@@ -68,7 +68,7 @@ async def test_a_copy_refuses_changes_and_serves_readers(east, west):
     assert (await west.send("s.a", "no"))["error"]["err_code"] == READ_ONLY
     for subject, body in [("STREAM.CREATE.t", {"name": "t"}), ("STREAM.UPDATE.s", {"name": "s"}), ("STREAM.DELETE.s", None),
                           ("STREAM.PURGE.s", None), ("STREAM.MSG.DELETE.s", {"seq": 1}), ("CONSUMER.DELETE.s.g", None),
-                          ("CONSUMER.RESET.s.g", {"seq": 2}), ("CONSUMER.CREATE.s.h", {"stream_name": "s", "config": {"durable_name": "h"}}),
+                          ("CONSUMER.RESET.s.g", {"seq": 2}), ("CONSUMER.CREATE.s.g", {"stream_name": "s", "config": {"durable_name": "g"}}),
                           ("USER.ADD", {"name": "eve", "password": "12345678"}), ("SCHEMA.DELETE.x", None)]:
         assert await west.refusal(subject, body) == READ_ONLY, subject
     assert "read-only" in (await west.nc.request("$JS.API.CONSUMER.MSG.NEXT.s.g", b"1")).headers["Description"]
@@ -192,7 +192,7 @@ async def test_the_link_grants_nothing_to_other_users(east, west, connect):
         assert not [s for s in subjects if "REGION" in s or s.startswith("_GR_")]
         assert ("core" in subjects) == (spy is spies[0])
         await sub.unsubscribe()
-        for verb in ("STATUS", "FOLLOW", "PROMOTE", "FORGET", "LINK.DESCRIBE", "LINK.FENCE", "LINK.READ.s"):
+        for verb in ("STATUS", "FOLLOW", "PROMOTE", "FORGET", "LINK.DESCRIBE", "LINK.FENCE", "LINK.OBJECT", "LINK.READ.s"):
             assert b"15951" in (await spy.request(f"$JS.API.THEBES.REGION.{verb}", b"{}")).data
     assert await east.refusal("THEBES.REGION.LINK.DESCRIBE", {"stations": ["*"]}) == 15951
     assert await west.refusal("THEBES.OBJECT.GET.region.self")

@@ -1,0 +1,168 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Flows, connectors and alerts in a copy; accounts of an operator; a region of the previous release."""
+import asyncio
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from cli_run import bad, good, thebes
+from connectors.connector_tools import PASSWORD as REDIS_PASSWORD
+from connectors.connector_tools import Redis
+from harness import eventually, free_port, until
+from jwt_tools import JETSTREAM, Account, Operator, User
+from monitoring.targets import Hooks
+from region_sites import READ_ONLY, become_equal, messages_of
+
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+
+KEY = f'backup_key: "{"k" * 32}"'
+PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
+
+
+async def definitions(side, **wanted):
+    def states(status):
+        return {row["name"]: row["state"] for row in status.get("definitions", [])}
+    await side.status(lambda status: status["settled"] and states(status) == wanted, f"the definitions {wanted}")
+
+
+async def flow(side, name, **wanted):
+    return await eventually(lambda: side.ask(f"THEBES.FLOW.INFO.{name}"), lambda info: wanted.items() <= info.items(), f"{wanted} of flow {name}")
+
+
+async def test_flows_and_alerts_run_in_the_writable_region_alone(make_region):
+    east, west = [await make_region(name, more=KEY) for name in ("east", "west")]
+    for name in "in", "out":
+        await east.add(name)
+    await east.add_group("in", "idle")
+    with Hooks() as hooks:
+        def alert(side, name, *triggers):
+            good(side.run("alert", "add", name, *triggers, "--interval", "100ms", "--webhook", hooks.url(name)))
+        alert(east, "lag", "--on", "lag", "--lag", "3", "--group", "idle")
+        alert(east, "copy", "--on", "region")
+        alert(west, "disk", "--on", "node-down")
+        good(east.run("flow", "add", "f", "--from", "in", "--to", "out", "--subject", "out.a"))
+        good(east.run("flow", "add", "gone", "--from", "in", "--to", "out", "--subject", "out.b", "--paused"))
+        await west.follow(east)
+        await definitions(west, f="copied", gone="copied", lag="copied", disk="own")
+        good(east.run("flow", "rm", "gone", "-y"))
+        good(east.run("flow", "set", "f", "--where", "payload <> '2'"))
+        await eventually(lambda: flow(west, "f", state="paused", standby=True), lambda info: "where" in info["definition"], "the change")
+        await definitions(west, f="copied", lag="copied", disk="own")
+        for subject, body in [("THEBES.FLOW.SET.f", {"paused": True}), ("THEBES.FLOW.DELETE.f", None), ("THEBES.OBJECT.DELETE.alert.lag", None)]:
+            assert await west.refusal(subject, body) == READ_ONLY, subject
+        await east.fill("in.a", range(4))
+        await flow(east, "f", lag=0, read=4)
+        hooks.changes("lag", 1)
+        assert [copy["name"] for copy in (await east.status(lambda s: s["copies"]))["copies"]] == ["west"]
+
+        async def standing_by(side):
+            return {row["name"] for row in (await side.do("THEBES.OBJECT.STATUS.alert"))["objects"] if row.get("standby")}
+        assert (await standing_by(east), await standing_by(west), len(hooks.changes("lag"))) == (set(), {"lag"}, 1)
+        assert "nothing is missing" in good(west.run("region", "promote"))
+        assert (await standing_by(east), await standing_by(west)) == ({"lag"}, set())
+        hooks.changes("lag", 2)  # with the secret URL
+    await west.fill("in.a", [4])
+    await flow(west, "f", state="running", lag=0, read=1)
+    await flow(east, "f", standby=True)
+    await east.follow(west)
+    await definitions(east, f="copied", lag="copied", copy="own")
+    await become_equal(east, west, "out")
+    assert len(await messages_of(east.nc, "out")) == 4
+
+
+@pytest.mark.bulk
+async def test_a_source_continues_from_the_copied_inbox_with_a_secret_that_is_given_here(east, west, tmp_path):
+    good(east.run("station", "add", "out", "--retention", "ack"))  # without a group, the flow keeps its messages in the inbox
+    with Redis(tmp_path) as redis:
+        good(east.run("connector", "add", "cache", redis.url, "--secret-file", "-", input=REDIS_PASSWORD))
+        good(east.run("alert", "add", "hook", "--on", "lag", "--webhook", "http://127.0.0.1:1/secret-path"))
+        good(east.run("flow", "add", "f", "--from", "cache:in", "--to", "out"))
+        redis.add("in", range(3))
+        await flow(east, "f", lag=3)
+        await west.follow(east)
+        await definitions(west, cache="lacks_secrets", f="copied", hook="missing")
+        bad(west.run("connector", "set", "cache", "redis://127.0.0.1:1"), 1, "read-only")
+        good(west.run("connector", "set", "cache", "--secret-file", "-", input=REDIS_PASSWORD))
+        await definitions(west, cache="copied", f="copied", hook="missing")
+        assert "alert hook is missing here" in good(west.run("region", "promote"))
+        assert not (await east.do("THEBES.OBJECT.STATUS.alert"))["objects"][0].get("standby")
+        redis.cli("XTRIM", "in", "MAXLEN", "0")
+        got = []
+        for side, other, numbers in ((west, east, range(3, 6)), (east, west, range(6, 9))):
+            if side is east:
+                await east.follow(west)
+                await east.promote()
+            redis.add("in", numbers)
+            good(side.run("group", "add", "out", "g"))
+            until(lambda side=side, numbers=numbers: got.extend(good(side.run("consume", "out", "--group", "g")).split()) or len(got) >= numbers.stop, "the messages")
+            await flow(side, "f", lag=0)
+            await flow(other, "f", standby=True)
+    assert got == [str(n) for n in range(9)]
+    assert "secret-path" not in west.server.log_text() + json.dumps(await west.status())
+
+
+@pytest.mark.bulk
+async def test_a_copied_flow_has_the_rights_of_its_owner_and_takes_its_function_along(east, west, tmp_path):
+    (source := tmp_path / "same.py").write_text("def handler(payload, headers, inputs):\n    return payload, headers\n")
+    for name in "orders", "out", "logs":
+        good(east.run("station", "add", name))
+    await east.do("USER.ADD", {"name": "ann", "password": "ann-secret", "read_stations": ["orders"], "write_stations": ["out"]})
+    good(east.run("function", "add", "same", source))
+    good(east.run_as("ann", "ann-secret", "flow", "add", "f", "--from", "orders", "--to", "out"))
+    good(east.run("flow", "add", "stays", "--from", "logs", "--to", "out", "--paused"))
+    await west.follow(east, stations=["orders", "out"])
+    await definitions(west, f="copied", same="copied")
+    assert (await west.do("THEBES.OBJECT.LIST.function_source"))["total"] == 1
+    bad(west.run("function", "rm", "same", "-y"), 1, "read-only")
+    await east.do("USER.UPDATE", {"name": "ann", "read_stations": ["nothing"]})
+    await west.promote()
+    assert "ann" in (await flow(west, "f", state="waiting", changed_by="ann"))["trouble"]
+    assert "standby" not in await flow(east, "stays")
+
+
+@pytest.mark.bulk
+async def test_the_account_of_an_operator_is_followed(make_server, tmp_path):
+    operator = Operator()
+    account = Account(operator, limits=JETSTREAM)
+    admin, app = User(account, "admin").creds(tmp_path), User(account, "app", pub={"deny": ["x"]}).creds(tmp_path)
+    port = free_port()
+    east, west = (make_server(jetstream=True, config=operator.config(account) + more) for more in
+                  (f'leafnodes {{ listen: "127.0.0.1:{port}", no_advertise: true }}', 'outbound_allow: ["127.0.0.1"]'))
+
+    def run(server, *words, creds=admin):
+        return thebes(*words, "--server", server.url(), "--creds", creds)
+    follow = "region", "follow", f"nats-leaf://127.0.0.1:{port}", "--login-creds"
+    good(run(east, "station", "add", "orders"))
+    good(run(east, "produce", "orders", "first"))
+    bad(run(west, *follow, admin, creds=app), 1, "management user")
+    bad(run(west, *follow, app), 1, "management user")
+    assert "read-only copy" in good(run(west, *follow, admin))
+    assert "USER NKEY" not in good(run(west, "region", "status", "--json")) + good(run(west, "audit")) + west.log_text()
+    assert west.stop() == 0
+    good(run(east, "produce", "orders", "second"))
+    west.start()
+    assert "nothing is missing" in good(await asyncio.to_thread(run, west, "region", "promote", "--planned"))
+    assert good(run(west, "consume", "orders", "--group", "g")).split() == ["first", "second"]
+
+
+@pytest.mark.bulk
+@pytest.mark.skipif(not PREVIOUS, reason="needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")
+async def test_the_previous_release_switches_in_both_directions(make_region, west):
+    east = await make_region("east", binary=Path(PREVIOUS))
+    for name in "in", "out":
+        await east.add(name, metadata={"thebes.dead_letters": "on"})
+    await east.do("THEBES.FLOW.ADD.f", {"from": ["in"], "to": "out", "subject": "out.a"})
+    await east.fill("in.a", range(3))
+    assert (await west.follow(east))["definitions_missing"]
+    await west.add_group("in", "v")
+    for message in await west.fetch("in", "v", 3):
+        await message.term()
+    await west.promote()
+    good(west.run("flow", "add", "g", "--from", "in", "--to", "out", "--subject", "out.b", "--paused"))
+    await west.do("STREAM.PURGE.in")
+    await east.follow(west)
+    await east.promote()
+    assert (await east.do("DLS.LIST.in"))["total"] == 0 and (await west.do("DLS.LIST.in"))["total"] == 3
+    assert [row["name"] for row in (await east.do("THEBES.FLOW.LIST"))["flows"]] == ["f"]

@@ -104,7 +104,8 @@ async def test_a_source_continues_from_the_copied_inbox_with_a_secret_that_is_gi
 
 
 @pytest.mark.bulk
-async def test_a_copied_flow_has_the_rights_of_its_owner_and_takes_its_function_along(east, west, tmp_path):
+async def test_a_copied_flow_has_the_rights_of_its_owner_and_takes_its_function_along(make_region, tmp_path):
+    east, west = [await make_region(name, more="functions { enabled: true }") for name in ("east", "west")]
     (source := tmp_path / "same.py").write_text("def handler(payload, headers, inputs):\n    return payload, headers\n")
     for name in "orders", "out", "logs":
         good(east.run("station", "add", name))

@@ -163,7 +163,7 @@ async def test_rights_new_partitions_and_a_backup(east, west, make_region, tmp_p
     assert good(ann("consume", "orders", "--group", "v", "--count", "1")).split() == ["1"]
     bad(ann("group", "add", "payroll", "v"), 1)
     await finish(await west.fetch("orders$1", "v", 1), refused={2})
-    good(east.run("station", "set", "orders", "--partitions", "2"))
+    good(east.run("station", "add", "orders", "--partitions", "2"))
     await east.send("orders$2.final", "3")
     assert [m.data for m in await west.fetch("orders$2", "v", 1)] == [b"3"]
     await east.do("USER.UPDATE", {"name": "ann", "read_stations": ["nothing"]})

@@ -165,6 +165,7 @@ async def test_rights_new_partitions_and_a_backup(east, west, make_region, tmp_p
     await finish(await west.fetch("orders$1", "v", 1), refused={2})
     good(east.run("station", "add", "orders", "--partitions", "2"))
     await east.send("orders$2.final", "3")
+    await eventually(lambda: west.refusal("CONSUMER.INFO.orders$2.v"), lambda code: code is None, "the group on the new partition")
     assert [m.data for m in await west.fetch("orders$2", "v", 1)] == [b"3"]
     await east.do("USER.UPDATE", {"name": "ann", "read_stations": ["nothing"]})
     await eventually(lambda: asyncio.to_thread(ann, "consume", "orders", "--group", "v"), lambda result: result[0] == 1, "the loss of the right")

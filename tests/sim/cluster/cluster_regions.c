@@ -429,8 +429,9 @@ static void side_add_local_groups(struct region_world *rw, unsigned side)
 		(void)snprintf(text, sizeof text, body, *name);
 		side_request(rw, side, subject, text, "thebes_local", "");
 	}
-	const char *position = strstr(buf_str(&rw->answer), "\"stream_seq\":");
-	if (position) (void)!json_number(slice_of_str(position), "stream_seq", &rw->locals_began_after);
+	/* What was removed before the group existed is not missed. */
+	side_request(rw, side, "$JS.API.STREAM.INFO.K", "", "last_seq", "");
+	(void)!json_number(buf_slice(&rw->answer), "last_seq", &rw->locals_began_after);
 	rw->locals = region_locals_new(rw->sides[side].world, &rw->sides[side].worker);
 }
 

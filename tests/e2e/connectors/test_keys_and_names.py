@@ -218,17 +218,16 @@ async def test_keys_survive_a_promotion(make_older, make_server, connect, hook, 
         Operator(east.server, "operator", "p")("cluster", "finish-upgrade")
     send(there, hook, range(8, 12), TIMED_KEY if finishes else OLD_KEY)
     await become_equal(west, east, "sales$1", "sales$2")
-    await west.status(lambda status: status["settled"] and len(status["definitions"]) == 2 * finishes, "the definitions")
+    wanted = {"f": "copied", "hook": "missing"} if finishes else {}  # this connector is not valid without its secret
+    await west.status(lambda status: status["settled"] and {row["name"]: row["state"] for row in status["definitions"]} == wanted, "the definitions")
     assert west.server.stop() == 0
     send(there, hook, range(20, 24), TIMED_KEY if finishes else OLD_KEY)  # the copy never gets these
     east.server.kill()
     west.server.start()
     await west.open()
     await west.promote(force=True)
-    if finishes:  # both were copied, without the secret
-        here("connector", "set", "hook", "--secret-file", "-", input=SECRET)
-    else:
-        here.connector("hook", hook.url, secret=SECRET)
+    here.connector("hook", hook.url, secret=SECRET)
+    if not finishes:
         here("flow", "add", "f", "--from", "sales", "--to", "hook:")
     send(here, hook, range(30, 34), TIMED_KEY)
     repeat(here, hook, range(12))

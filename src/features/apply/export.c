@@ -178,6 +178,15 @@ static void section_write(struct writer *w, enum apply_kind_id kind)
 	writer_end(w);
 }
 
+/* Without tags their section is left out, so that version 0.2 can apply the file. */
+static bool section_is_exported(const struct apply_job *job, enum apply_kind_id kind)
+{
+	if (kind != APPLY_TAG) return kind != APPLY_GROUP && !job->sections[kind].is_unknown;
+	for (size_t i = 0; i < job->entry_count; i++)
+		if (job->entries[i]->kind == APPLY_TAG) return true;
+	return false;
+}
+
 void apply_export(struct apply_job *job, struct buf *to)
 {
 	struct writer w = { .job = job, .variables = json_object() };
@@ -191,7 +200,7 @@ void apply_export(struct apply_job *job, struct buf *to)
 	writer_emit(&w, &event, yaml_document_start_event_initialize(&event, NULL, NULL, NULL, 1));
 	writer_begin(&w, NULL, YAML_BLOCK_MAPPING_STYLE);
 	for (enum apply_kind_id kind = 0; kind < APPLY_KIND_COUNT; kind++)
-		if (kind != APPLY_GROUP && !job->sections[kind].is_unknown) section_write(&w, kind);
+		if (section_is_exported(job, kind)) section_write(&w, kind);
 	writer_end(&w);
 	writer_emit(&w, &event, yaml_document_end_event_initialize(&event, 1));
 	writer_emit(&w, &event, yaml_stream_end_event_initialize(&event));

@@ -558,7 +558,7 @@ static const struct batch_bug bugs[] = {
 	{ "bug_region_stores_each_chunk", 2, SCENARIO_REGIONS },
 	{ "bug_region_promotes_undrained", 5, SCENARIO_REGIONS },
 	{ "bug_region_local_group_dropped", 2, SCENARIO_REGIONS },
-	{ "bug_region_local_misses_uncounted", 2, SCENARIO_REGIONS },
+	{ "bug_region_local_misses_uncounted", 5, SCENARIO_REGIONS },
 	{ "bug_mirror_closes_gaps", 2, SCENARIO_PUMP },
 	{ "bug_copy_takes_job", 10, SCENARIO_PUMP },
 	{ "bug_alert_state_unsaved", 10, SCENARIO_PUMP },

@@ -80,7 +80,7 @@ static bool local_status(const struct machine *m, const char *name, struct consu
 void region_locals_find_lag(struct region_locals *l, struct buf *what)
 {
 	for (unsigned kind = 0; l && kind < LOCAL_KINDS && !what->n; kind++) {
-		struct consumer_status first = { 0 }, other;
+		struct consumer_status first = { 0 }, other = { 0 };
 		struct stream_state state;
 		for (unsigned i = 0; i < l->world->machine_count && !what->n; i++) {
 			const struct machine *m = &l->world->machines[i];

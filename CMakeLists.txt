@@ -41,7 +41,7 @@ find_library(CMOCKA_LIBRARY cmocka REQUIRED)
 
 # A module may depend only on those before it (docs/internals/ARCHITECTURE.md).
 thebes_layer(base base jwt schema io cipher diag wire share expr conf worker aggregate net http s3 tracing)
-thebes_layer(messaging router auth event local routes leaf callout oidc client websocket)
+thebes_layer(messaging router auth event local routes leaf gateway callout oidc client websocket)
 thebes_layer(storage log raft peer relay stream consumer backup catalogue station membership)
 thebes_layer(features api proxy stations audit registry tier task flow mirror region accounts function connector alert tag apply query journey history admin)
 thebes_layer(frontends stan jetstream monitor web memphis cli)

@@ -14,6 +14,7 @@ import { listQuery, pager, table } from "../ui/table.js";
 import { finishUpgrade, foundCluster, recoverCatalogue, recoverCluster, removeNode, stepDown } from "./cluster/actions.js";
 import { balanceView } from "./cluster/balance.js";
 import { doctorView, problemCount } from "./cluster/doctor.js";
+import { gatewaysView } from "./cluster/gateways.js";
 import { leafsView } from "./cluster/leafs.js";
 import { scrubView } from "./cluster/scrub.js";
 import { diskUsed, noMatch, none, stationHref, withCode } from "./common.js";
@@ -174,6 +175,7 @@ export default function clusterPage(page) {
 		const showsScrub = can("operator") && page.query.tab === "scrub";
 		const showsBalance = cluster.is_cluster && can("management") && page.query.tab === "balance";
 		const showsLeafs = can("management") && page.query.tab === "leafs";
+		const showsGateways = can("operator") && page.query.tab === "gateways";
 		return [
 			troubles(cluster, mayRecoverCatalogue() ? page.get("catalogue", undefined, { every: 10_000 }).data?.doubt : undefined),
 			h(
@@ -187,15 +189,18 @@ export default function clusterPage(page) {
 				{
 					label: "Doctor",
 					href: page.link({ tab: null, search: null, offset: null }),
-					current: !showsStreams && !showsBalance && !showsScrub && !showsLeafs,
+					current: !showsStreams && !showsBalance && !showsScrub && !showsLeafs && !showsGateways,
 					count: problemCount(page),
 				},
 				cluster.is_cluster && { label: "Replicas", href: page.link({ tab: "replicas" }), current: showsStreams },
 				cluster.is_cluster && can("management") && { label: "Balance", href: page.link({ tab: "balance" }), current: showsBalance },
 				can("operator") && { label: "Scrub", href: page.link({ tab: "scrub" }), current: showsScrub },
 				can("management") && { label: "Leaf nodes", href: page.link({ tab: "leafs" }), current: showsLeafs },
+				can("operator") && { label: "Gateways", href: page.link({ tab: "gateways" }), current: showsGateways },
 			]),
-			showsStreams ? streams() : showsBalance ? balanceView(page) : showsScrub ? scrubView(page) : showsLeafs ? leafsView(page) : doctorView(page),
+			showsGateways
+				? gatewaysView(page)
+				: showsStreams ? streams() : showsBalance ? balanceView(page) : showsScrub ? scrubView(page) : showsLeafs ? leafsView(page) : doctorView(page),
 		];
 	}
 

@@ -156,6 +156,22 @@ config:
     merge: {} # of the map `leafnodes` in the configuration
     patch: []
 
+  # The port for other clusters (docs/operate/gateways.md), under the name config.cluster.name. Put `authorization` and `gateways` into `merge`, and
+  # `advertise` if the other clusters do not reach the addresses of these pods.
+  gateway:
+    enabled: false
+    port: 7222
+    tls: # needs tlsCA
+      enabled: false
+      secretName: ""
+      dir: /etc/nats-certs/gateway
+      cert: tls.crt
+      key: tls.key
+      merge: {}
+      patch: []
+    merge: {} # of the map `gateway` in the configuration
+    patch: []
+
   # Accounts that `nsc push` sends (docs/operate/jwt.md). They are stored with the streams. Put operator, system_account and resolver_preload into `merge` below.
   resolver:
     enabled: false
@@ -221,6 +237,7 @@ container:
     web: {}
     websocket: {}
     leafnodes: {}
+    gateway: {}
 
   # Environment by name; a value is a string, or a map such as { valueFrom: { secretKeyRef: { name: nats-auth, key: token } } }.
   # There is no GOMEMLIMIT: the server reads resources.limits.memory by itself and uses half of it for messages in progress. config.merge.memory_budget
@@ -272,6 +289,8 @@ service:
       enabled: true # with config.websocket.enabled
     leafnodes:
       enabled: true # with config.leafnodes.enabled
+    gateway:
+      enabled: true # with config.gateway.enabled
   name: "" # <full name>
   merge: {}
   patch: []

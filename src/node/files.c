@@ -113,6 +113,11 @@ void files_make_ports(struct node *n, struct node_file *file)
 		listener_addr(&n->cluster.listener, &addr);
 		ports_print(&file->text, "cluster", "nats", &addr);
 	}
+	if (gateways_addr(n->gateways)) {
+		buf_append_byte(&file->text, ',');
+		ports_print(
+			&file->text, "gateway", n->conf.gateway.tls.is_on ? "tls" : "nats", gateways_addr(n->gateways));
+	}
 	if (leafs_addr(n->leafs)) {
 		buf_append_byte(&file->text, ',');
 		ports_print(&file->text, "leafnode", n->conf.leaf.tls.is_on ? "tls" : "nats", leafs_addr(n->leafs));

@@ -305,6 +305,8 @@ void node_deinit(struct node *n)
 		history_sampler_free(&n->monitor);
 		if (n->web) web_close(n->web);
 		proxy_free(n->proxy);
+		gateways_free(n->gateways);
+		n->monitor.gateways = NULL;
 		leafs_free(n->leafs);
 		n->monitor.leafs = NULL;
 		memphis_free(n->memphis);

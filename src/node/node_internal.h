@@ -40,6 +40,12 @@ void node_set_outbound(struct node *n); /* applies outbound_allow and the settin
 must_check enum err leaf_files_read(struct io *io, const struct conf_leaf *c, struct leaf_files *out, struct buf *why);
 leaf_remote_read_fn leaf_remote_read;
 
+/* ---- gateway_files.c ---- */
+
+/* Blocking, like settings_tls. On an error *out is empty, and *why gets the reason. */
+must_check enum err gateway_files_read(
+	struct io *io, const struct conf_gateway *c, struct gateway_files *out, struct buf *why);
+
 /* ---- services.c ---- */
 
 enum service_phase {
@@ -53,6 +59,7 @@ struct node_reloaded {
 	struct tls_context *tls, *cluster_tls, *monitor_tls, *web_tls, *websocket_tls; /* NULL: none */
 	struct leaf_files *leaf_files;                                                 /* taken over */
 	struct tls_context *resolver_tls;
+	struct gateway_files *gateway_files; /* taken over */
 };
 /* Applies n->conf, which is the new configuration. */
 void services_reload(struct node *n, const struct node_reloaded *r);

@@ -20,6 +20,7 @@ struct node_reload {
 	struct tls_context *tls, *cluster_tls, *monitor_tls, *web_tls, *websocket_tls; /* shared (ref); NULL: none */
 	struct tls_context *resolver_tls;                                              /* the same */
 	struct leaf_files leaf_files;
+	struct gateway_files gateway_files;
 	struct stapler *stapler; /* owned; not NULL while the reload waits for it */
 	struct buf why;          /* for errors that the report does not contain, or less precisely */
 	uint64_t memory_bytes;   /* current limit of the process */
@@ -42,6 +43,7 @@ void node_reload_free(struct node_reload *r)
 	tls_context_unref(r->resolver_tls);
 	stapler_free(r->stapler);
 	leaf_files_deinit(&r->leaf_files);
+	gateway_files_deinit(&r->gateway_files);
 	buf_deinit(&r->why);
 	buf_deinit(&r->pid.path);
 	buf_deinit(&r->pid.text);
@@ -107,6 +109,7 @@ static void reload_run(struct io_job *j)
 		r->error = settings_tls(r->io, &r->conf.websocket.tls, "websocket.tls", &r->websocket_tls, &r->why);
 	if (r->error == OK) r->error = settings_resolver_tls(r->io, &r->conf, &r->resolver_tls, &r->why);
 	if (r->error == OK) r->error = leaf_files_read(r->io, &r->conf.leaf, &r->leaf_files, &r->why);
+	if (r->error == OK) r->error = gateway_files_read(r->io, &r->conf.gateway, &r->gateway_files, &r->why);
 	if (r->error == OK) r->error = reload_try_log(r);
 	r->memory_bytes = memory_limit_read(r->io, r->host->system_root, r->host->memory_bytes);
 }
@@ -192,12 +195,12 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	n->info_host = settings_info_host(&n->conf, n->monitor.client_addr.port, &n->clients.info.port);
 	n->clients.info.host = slice_of_str(n->info_host);
 	n->clients.info.domain = slice_of_str(n->conf.jetstream.domain);
-	n->clients.info.cluster = slice_of_str(n->conf.cluster.listen.is_on ? n->conf.cluster.name : NULL);
+	n->clients.info.cluster = slice_of_str(conf_cluster_name(&n->conf));
 	node_stapler_replace(n, r->stapler);
 	r->stapler = NULL;
 	oidc_reload(n->oidc); /* before the services, which check their sessions again */
 	services_reload(n, &(struct node_reloaded) { r->tls, r->cluster_tls, r->monitor_tls, r->web_tls,
-				   r->websocket_tls, &r->leaf_files, r->resolver_tls });
+				   r->websocket_tls, &r->leaf_files, r->resolver_tls, &r->gateway_files });
 	mem_free(old_host);
 	reload_make_files(n, r, &old);
 	conf_deinit(&old);

@@ -6,6 +6,7 @@
 #include "thebes/history_sampler.h"
 #include "thebes/proxy.h"
 #include "thebes/region.h"
+#include "thebes/report_gather.h"
 #include "thebes/stan.h"
 #include "thebes/timeline_recorder.h"
 
@@ -321,6 +322,47 @@ static void leafs_on_reload(struct node *n, const struct node_reloaded *r)
 static void leafs_on_close(struct node *n) { leafs_close(n->leafs); }
 static bool leafs_have_closed(const struct node *n) { return leafs_are_closed(n->leafs); }
 
+/* ---- gateways ---- */
+
+static enum err node_open_gateway_port(struct node *n, const char *host, uint16_t port)
+{
+	return gateways_listen(n->gateways, host, port);
+}
+
+static enum err node_open_gateways(struct node *n)
+{
+	const struct conf_listen *l = &n->conf.gateway.listen;
+	struct gateway_files files;
+	struct buf why = { 0 };
+	if (!l->is_on) return OK;
+	enum err e = gateway_files_read(n->io, &n->conf.gateway, &files, &why);
+	if (e != OK) diag_line(&n->diag, DIAG_FATAL, "%s", buf_str(&why));
+	buf_deinit(&why);
+	if (e != OK) return e;
+	const struct gateway_host host = { .conf = &n->conf,
+		.net = &n->net,
+		.auth = &n->auth,
+		.memory = &n->memory,
+		.info = &n->clients.info,
+		.id_last = &n->clients.id_last,
+		.route_addr = &n->cluster.route_local,
+		.nodes = auth_account_get(&n->auth, GATHER_ACCOUNT) };
+	n->monitor.gateways = n->gateways = gateways_new(&host, &files);
+	n->clients.info.cluster = slice_of_str(n->conf.cluster.name);
+	diag_line(&n->diag, DIAG_INFO, "Gateway name is %s", n->conf.gateway.name);
+	e = node_listen(n, l, node_open_gateway_port);
+	if (e != OK) return node_listen_failed(n, "gateway port", l, e);
+	node_log_listening(n, "Listening for gateways connections on", l->host, gateways_addr(n->gateways)->port);
+	return OK;
+}
+
+static void gateways_on_reload(struct node *n, const struct node_reloaded *r)
+{
+	gateways_reload(n->gateways, r->gateway_files);
+}
+static void gateways_on_close(struct node *n) { gateways_close(n->gateways); }
+static bool gateways_have_closed(const struct node *n) { return gateways_are_closed(n->gateways); }
+
 /* ---- JetStream ---- */
 
 static void node_fatal(void *arg, const char *why)
@@ -589,6 +631,7 @@ static const struct service {
 	{ SERVICE_WHEN_READY, node_listen_websocket, websocket_on_reload, NULL, websocket_has_closed },
 	{ SERVICE_WHEN_READY, node_open_cluster, cluster_on_reload, cluster_on_close, cluster_has_closed },
 	{ SERVICE_WHEN_READY, node_open_leafs, leafs_on_reload, leafs_on_close, leafs_have_closed },
+	{ SERVICE_WHEN_READY, node_open_gateways, gateways_on_reload, gateways_on_close, gateways_have_closed },
 };
 
 enum err services_open(struct node *n, enum service_phase phase)

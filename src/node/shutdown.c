@@ -102,6 +102,7 @@ void node_lame_duck(struct node *n)
 	monitor_lame_duck(&n->monitor);
 	node_close_listeners(n);
 	leafs_lame_duck(n->leafs);
+	gateways_lame_duck(n->gateways);
 	cluster_lame_duck(&n->cluster); /* before INFO, which contains the other nodes only */
 	clients_announce_ldm(&n->clients);
 	jetstream_hand_over(&n->jetstream);

@@ -112,7 +112,7 @@ static void check_output(const struct fake_stream *s)
 static void bed_turn(struct bed *b, uint64_t ns)
 {
 	struct leaf_remote *remote = b->leafs->remote_count ? b->leafs->remotes[0] : NULL;
-	if (remote) io_timer_stop(&b->fake.io, &remote->timer); /* there is nobody to dial */
+	if (remote) io_timer_stop(&b->fake.io, &remote->redial.timer); /* there is nobody to dial */
 	fake_pass(&b->fake, ns);
 	net_turn_end(&b->net);
 }

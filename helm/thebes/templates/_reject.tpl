@@ -5,7 +5,6 @@
 {{- $values := .Values -}}
 {{- $found := list -}}
 {{- $reasons := dict
-  "config.gateway" "clusters cannot be connected to each other"
   "config.mqtt" "there is no MQTT"
   "config.profiling" "the server has no profiles of the Go runtime"
   "config.monitor.tls" "the monitoring pages have no TLS"
@@ -35,6 +34,9 @@
 {{- range $name, $port := include "thebes.morePorts" . | fromJson -}}
   {{- if and $port.tls.enabled (not $port.tls.secretName) -}}
     {{- $found = append $found (printf "config.%s.tls.enabled: needs config.%s.tls.secretName." $name $name) -}}
+  {{- end -}}
+  {{- if and (eq $name "gateway") $port.tls.enabled (not $values.tlsCA.enabled) -}}
+    {{- $found = append $found "config.gateway.tls.enabled: needs tlsCA to verify the other clusters." -}}
   {{- end -}}
   {{- with $port.ingress -}}
     {{- if and .enabled (not (and .hosts $values.service.enabled (dig $name "enabled" true $values.service.ports))) -}}

@@ -29,7 +29,7 @@ spec:
     {{- range $name, $values := include "thebes.morePorts" $root | fromJson }}
     {{- $port := get $ports $name | default (dict "enabled" true) }}
     {{- if $port.enabled }}
-    {{- $protocol := eq $name "leafnodes" | ternary "tcp" ($values.tls.enabled | empty | ternary "http" "https") }}
+    {{- $protocol := ne $name "websocket" | ternary "tcp" ($values.tls.enabled | empty | ternary "http" "https") }}
     - {{- merge (omit $port "enabled") (dict "name" $name "port" (int $values.port) "targetPort" $name "appProtocol" $protocol) | toYaml | nindent 6 }}
     {{- end }}
     {{- end }}

@@ -231,6 +231,26 @@ struct conf_leaf {
 	uint64_t auth_timeout_ns, reconnect_ns, dial_timeout_ns;
 };
 
+/* Another cluster that the gateway map lists. */
+struct conf_gateway_remote {
+	const char *name;
+	struct conf_leaf_url *urls; /* owned; at least one */
+	size_t url_count;
+	struct conf_tls tls; /* is_on: replaces gateway.tls for this cluster */
+	struct conf_place place;
+};
+struct conf_gateway {
+	struct conf_listen listen, advertise; /* listen.is_on: this node has gateways */
+	const char *name;                     /* then equal to cluster.name */
+	const char *user, *password;
+	struct conf_tls tls;                 /* with `verify`, always */
+	struct conf_gateway_remote *remotes; /* owned; without this cluster */
+	size_t remote_count;
+	bool rejects_unknown, connect_backoff;
+	int64_t connect_retries, ping_max;
+	uint64_t auth_timeout_ns, ping_interval_ns;
+};
+
 /* Limits of channels of NATS Streaming; 0: none. With a pattern, -1 and UINT64_MAX leave the wider limit as it is. */
 struct conf_channel {
 	const char *pattern;
@@ -336,6 +356,7 @@ struct conf {
 		const struct conf_permissions *permissions; /* owned; NULL: none. Imports are in `publish` */
 	} cluster;
 	struct conf_leaf leaf;
+	struct conf_gateway gateway;
 
 	/* storage (spec §3.3 jetstream, and keys of this server) */
 	struct {
@@ -433,6 +454,12 @@ struct conf {
 	bool failpoints;       /* THEBES_FAILPOINT in the environment may inject faults */
 };
 
+/* Returns NULL for a server that has neither other nodes nor gateways. */
+static inline const char *conf_cluster_name(const struct conf *c)
+{
+	return c->cluster.listen.is_on || c->gateway.listen.is_on ? c->cluster.name : NULL;
+}
+
 /* ---- the command line (spec §3.4) ---- */
 
 enum conf_verdict {
@@ -510,6 +537,7 @@ size_t conf_diff(const struct conf *old, const struct conf *new, conf_change_fn 
 
 /* Returns true if a connection that was made with one of them can stay under the other. */
 bool conf_leaf_remote_is_same(const struct conf_leaf_remote *a, const struct conf_leaf_remote *b);
+bool conf_gateway_remote_is_same(const struct conf_gateway_remote *a, const struct conf_gateway_remote *b);
 
 /* ---- documentation, from the table ---- */
 

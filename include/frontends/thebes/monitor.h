@@ -10,6 +10,7 @@
 #include "thebes/client.h"
 #include "thebes/cluster.h"
 #include "thebes/conf.h"
+#include "thebes/gateway.h"
 #include "thebes/http.h"
 #include "thebes/leaf.h"
 #include "thebes/membership.h"
@@ -31,10 +32,11 @@ struct monitor {
 	const struct mem_quota *memory;
 	struct clients *clients;
 	struct auth *auth;
-	const struct cluster *cluster; /* NULL: the node is not part of one */
-	const struct leafs *leafs;     /* may be NULL */
-	struct stapler *stapler;       /* may be NULL */
-	struct monitor_store {         /* zeroed unless JetStream is open */
+	const struct cluster *cluster;   /* NULL: the node is not part of one */
+	const struct leafs *leafs;       /* may be NULL */
+	const struct gateways *gateways; /* may be NULL */
+	struct stapler *stapler;         /* may be NULL */
+	struct monitor_store {           /* zeroed unless JetStream is open */
 		struct log *log;
 		struct catalogue *catalogue;
 		struct stations *stations;

@@ -13,7 +13,7 @@
 enum { MSG_TRACE_REPORT_BYTES_MAX = 512 * 1024 }; /* of the events in one report; later ones are left out */
 
 /* The numbers are those of the report. */
-enum msg_trace_kind { MSG_TRACE_CLIENT = 0, MSG_TRACE_ROUTE = 1, MSG_TRACE_LEAF = 4 };
+enum msg_trace_kind { MSG_TRACE_CLIENT = 0, MSG_TRACE_ROUTE = 1, MSG_TRACE_GATEWAY = 2, MSG_TRACE_LEAF = 4 };
 
 /* The other end of a connection. Borrowed for the call. */
 struct msg_trace_peer {

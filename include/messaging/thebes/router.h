@@ -27,15 +27,18 @@ struct queue_group;
 struct match;
 
 enum msg_flags {
-	MSG_FROM_PEER = 1,    /* received over a link: only for local subs, and for the queue groups in `queues` */
-	MSG_RECEIPT = 2,      /* a PubAck or a consumer's status: small, and never dropped for a slow link */
-	MSG_FROM_LEAF = 4,    /* received over a leaf connection: of the queue groups, only for those in `queues` */
-	MSG_FROM_HUB = 8,     /* with MSG_FROM_LEAF: for no other node and no hub, which get copies of their own */
-	MSG_NOT_PRIVATE = 16, /* from a leaf connection or another account: not for private subs */
-	MSG_TO_HUB = 32,      /* with MSG_FROM_PEER: also for the hubs of this node (SUB_PEER_HUB) */
-	MSG_TRACE_ONLY = 64,  /* with `trace`: only sinks with a `trace` function get it, and do not deliver it */
-	MSG_BY_STREAM = 128,  /* from another account, by the import of a stream */
-	MSG_BY_SERVICE = 256, /* the same by that of a service: a request or a response */
+	MSG_FROM_PEER = 1,       /* received over a link: only for local subs, and for the queue groups in `queues` */
+	MSG_RECEIPT = 2,         /* a PubAck or a consumer's status: small, and never dropped for a slow link */
+	MSG_FROM_LEAF = 4,       /* received over a leaf connection: of the queue groups, only for those in `queues` */
+	MSG_FROM_HUB = 8,        /* with MSG_FROM_LEAF: for no other node and no hub, which get copies of their own */
+	MSG_NOT_PRIVATE = 16,    /* from a leaf connection or another account: not for private subs */
+	MSG_TO_HUB = 32,         /* with MSG_FROM_PEER: also for the hubs of this node (SUB_PEER_HUB) */
+	MSG_TRACE_ONLY = 64,     /* with `trace`: only sinks with a `trace` function get it, and do not deliver it */
+	MSG_BY_STREAM = 128,     /* from another account, by the import of a stream */
+	MSG_BY_SERVICE = 256,    /* the same by that of a service: a request or a response */
+	MSG_FROM_GATEWAY = 512,  /* from another cluster: for no gateway and no hub. Arrives with MSG_FROM_LEAF */
+	MSG_IMPORTS_DONE = 1024, /* with MSG_FROM_GATEWAY: that cluster has applied the imports of streams */
+	MSG_NEEDS_NO_ACK = 2048, /* a consumer's delivery whose reply subject only describes it */
 };
 
 /* Who may receive a message that the server publishes on behalf of a requester. The server has all permissions; the
@@ -104,8 +107,8 @@ struct sink_ops {
 	bool (*deliver)(struct sink *sink, struct sub *s, const struct msg *m);
 	/* Replaces `deliver` for a message with `trace`. NULL: the sink does not show in traces. */
 	bool (*trace)(struct sink *sink, struct sub *s, const struct msg *m);
-	/* Called when all receivers of a message are chosen: for the last link and the last leaf connection whose
-	 * remote subs accepted it. NULL: not needed. */
+	/* Called when all receivers of a message are chosen: for the last link, the last leaf connection and the
+	 * last gateway whose remote subs accepted it. NULL: not needed. */
 	void (*chosen)(struct sink *sink, const struct msg *m);
 	/* A receiver cannot keep up with this publisher (msg.from), which should pause for some milliseconds. NULL:
 	 * not supported. */
@@ -133,6 +136,8 @@ struct sink_ops {
 	/* Returns the leaf connection behind a sub of this sink, or with NULL behind the message that it publishes.
 	 * NULL: there never is one. */
 	struct sink_leaf (*leaf)(struct sink *sink, const struct sub *s);
+	uint64_t (*round_trip_ns)(struct sink *sink); /* required for SUB_GATEWAY */
+	bool imports_stream;                          /* its SUB_PASSIVE subs pass messages to another account */
 };
 /* Embedded in every receiver: client, link, consumer, API endpoint. */
 struct sink {
@@ -163,6 +168,7 @@ enum sub_leaf {
 	SUB_HUB,
 	SUB_PEER_SPOKE, /* another node has the connection */
 	SUB_PEER_HUB,   /* the same; only for messages of the server itself that no SUB_HUB has accepted */
+	SUB_GATEWAY,    /* no leaf connection, but another cluster (docs/internals/GATEWAYS.md) */
 };
 
 /* What a sub stands for. */
@@ -235,8 +241,10 @@ struct router {
 	/* Borrowed: the sinks of the last remote subs that accepted the current message. */
 	struct router_chosen {
 		struct sink *route, *leaf;
-		bool has_hub;
+		uint8_t outside; /* a bit for SUB_SPOKE, SUB_HUB and SUB_GATEWAY if such a sub has accepted it */
 	} chosen;
+	struct sink *chosen_gateway; /* the same, or that of a nested message: it acts for all gateways */
+	bool is_only_receiver;       /* for its sink_ops.chosen: a single sub has accepted the message */
 	struct list interest_watches;
 	struct list *watch_buckets; /* owned, NULL until the first watch */
 	size_t watch_count;
@@ -256,8 +264,8 @@ void router_unsubscribe(struct sub *s);
 void router_weight_set(struct sub *s, uint32_t weight);
 
 /* Delivers m to every matching plain sub and to one member of each matching queue group (groups of one name over all
- * patterns are one group). Local members are tried from a random start, then remote ones by weight, until one
- * accepts (spec §1.6). Returns the number of deliveries: 0 means "no responders" if the message has a reply subject.
+ * patterns are one group). Local members are tried from a random start, then remote ones by weight, then
+ * other clusters by their round trip, until one accepts (spec §1.6). Returns the number of deliveries: 0 means "no responders" if the message has a reply subject.
  * A subject with an empty token matches nothing. */
 size_t router_publish(struct router *r, const struct msg *m);
 /* Shows up to MSG_PREVIEWS_MAX messages to their receivers, before any is published. Changes nothing that a client could

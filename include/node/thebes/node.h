@@ -97,8 +97,9 @@ struct node {
 	struct local_clients locals;
 	struct workers workers;
 	struct monitor monitor;
-	struct cluster cluster; /* zeroed if the node is not part of one */
-	struct leafs *leafs;    /* owned; NULL until leafnodes has a listener or a remote */
+	struct cluster cluster;    /* zeroed if the node is not part of one */
+	struct leafs *leafs;       /* owned; NULL until leafnodes has a listener or a remote */
+	struct gateways *gateways; /* owned; NULL without a gateway map */
 	struct jetstream jetstream;
 	struct tasks *tasks;                     /* owned; NULL unless JetStream is open */
 	struct regions *regions;                 /* owned; NULL without JetStream */

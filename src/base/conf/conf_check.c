@@ -464,6 +464,7 @@ void conf_check(struct conf_read *r)
 	conf_check_oidc(r);
 	conf_check_sharing(r);
 	conf_check_streaming(r);
+	conf_check_gateway(r);
 	check_storage(r);
 	check_memphis(r);
 	check_https(r);
@@ -480,6 +481,7 @@ void conf_check(struct conf_read *r)
 	conf_check_leaf(r);
 	check_tls_files(r, SECTION_TLS, &r->conf->tls);
 	check_tls_files(r, SECTION_CLUSTER_TLS, &r->conf->cluster.tls);
+	check_tls_files(r, SECTION_GATEWAY_TLS, &r->conf->gateway.tls);
 	check_tls_files(r, SECTION_LEAF_TLS, &r->conf->leaf.tls);
 	check_tls_files(r, SECTION_WEB_TLS, &r->conf->web.tls);
 	check_tls_files(r, SECTION_RESOLVER_TLS, &r->conf->trust.tls);

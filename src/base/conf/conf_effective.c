@@ -17,6 +17,8 @@ static const struct conf_row shown_custom_rows[] = {
 	SHOWN(CLUSTER, "listen", CONF_LISTEN, cluster.listen),
 	SHOWN(CLUSTER, "advertise", CONF_LISTEN, cluster.advertise),
 	SHOWN(WEBSOCKET, "advertise", CONF_LISTEN, websocket.advertise),
+	SHOWN(GATEWAY, "listen", CONF_LISTEN, gateway.listen),
+	SHOWN(GATEWAY, "advertise", CONF_LISTEN, gateway.advertise),
 	SHOWN(LEAFNODES, "listen", CONF_LISTEN, leaf.listen),
 	SHOWN(LEAFNODES, "advertise", CONF_LISTEN, leaf.advertise),
 #undef SHOWN

@@ -36,7 +36,7 @@ static struct slice url_read_login(struct conf_read *r, struct slice text, struc
 
 static bool url_read_address(struct conf_read *r, struct slice text, struct conf_leaf_url *url)
 {
-	uint64_t port = !url->is_websocket ? LEAF_PORT : url->is_secure ? WSS_PORT : WS_PORT;
+	uint64_t port = !url->is_websocket ? url->port : url->is_secure ? WSS_PORT : WS_PORT;
 	ptrdiff_t slash = slice_find(text, '/');
 	struct slice path = slash < 0 ? SLICE("") : slice_from(text, (size_t)slash);
 	struct slice host = slice_first(text, text.n - path.n);
@@ -67,17 +67,25 @@ static bool url_read(struct conf_read *r, const char *text, struct conf_leaf_url
 }
 
 /* The error does not repeat the URL, which may have a password. */
+void conf_read_urls(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, uint16_t default_port,
+	struct conf_leaf_url **urls, size_t *count)
+{
+	struct conf_strings texts = { 0 };
+	conf_read_strings(r, m, &texts);
+	struct conf_leaf_url *all = conf_alloc_array(r, *count + texts.count + 1, sizeof *all);
+	if (*count) memcpy(all, *urls, *count * sizeof *all);
+	*urls = all;
+	for (size_t i = 0; i < texts.count; i++) {
+		all[*count].port = default_port;
+		if (!texts.at[i] || !url_read(r, texts.at[i], &all[(*count)++]))
+			conf_error(r->report, m->place, "%s: expected %s", m->name, row->expects);
+	}
+}
+
 void conf_read_leaf_urls(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, void *base)
 {
 	struct conf_leaf_remote *remote = base;
-	struct conf_strings texts = { 0 };
-	conf_read_strings(r, m, &texts);
-	struct conf_leaf_url *urls = conf_alloc_array(r, remote->url_count + texts.count + 1, sizeof *urls);
-	if (remote->url_count) memcpy(urls, remote->urls, remote->url_count * sizeof *urls);
-	remote->urls = urls;
-	for (size_t i = 0; i < texts.count; i++)
-		if (!texts.at[i] || !url_read(r, texts.at[i], &urls[remote->url_count++]))
-			conf_error(r->report, m->place, "%s: expected %s", m->name, row->expects);
+	conf_read_urls(r, row, m, LEAF_PORT, &remote->urls, &remote->url_count);
 }
 
 /* ---- other readers ---- */
@@ -282,7 +290,7 @@ void conf_check_leaf(struct conf_read *r)
 
 static bool leaf_text_is_same(const char *a, const char *b) { return a == b || (a && b && strcmp(a, b) == 0); }
 
-static bool url_is_same(const struct conf_leaf_url *a, const struct conf_leaf_url *b)
+bool conf_url_is_same(const struct conf_leaf_url *a, const struct conf_leaf_url *b)
 {
 	return leaf_text_is_same(a->host, b->host) && a->port == b->port && leaf_text_is_same(a->user, b->user) &&
 	       leaf_text_is_same(a->password, b->password) && leaf_text_is_same(a->path, b->path) &&
@@ -293,7 +301,7 @@ bool conf_leaf_remote_is_same(const struct conf_leaf_remote *a, const struct con
 {
 	if (a->url_count != b->url_count || a->has_tls != b->has_tls || a->is_insecure != b->is_insecure) return false;
 	for (size_t i = 0; i < a->url_count; i++)
-		if (!url_is_same(&a->urls[i], &b->urls[i])) return false;
+		if (!conf_url_is_same(&a->urls[i], &b->urls[i])) return false;
 	return !conf_keys_differ(SECTION_LEAF_REMOTE, a, b);
 }
 

@@ -182,6 +182,14 @@ static bool differ_cluster_permissions(const struct conf *a, const struct conf *
 	return !permissions_eq(a->cluster.permissions, b->cluster.permissions);
 }
 static bool differ_ocsp_mode(const struct conf *a, const struct conf *b) { return a->ocsp.mode != b->ocsp.mode; }
+static bool differ_gateway_listen(const struct conf *a, const struct conf *b)
+{
+	return !listen_eq(&a->gateway.listen, &b->gateway.listen);
+}
+static bool differ_gateway_advertise(const struct conf *a, const struct conf *b)
+{
+	return !listen_eq(&a->gateway.advertise, &b->gateway.advertise);
+}
 
 static bool differ_leaf_listen(const struct conf *a, const struct conf *b)
 {
@@ -239,6 +247,9 @@ static const struct custom_row {
 	{ SECTION_OCSP, "mode", differ_ocsp_mode },
 	{ SECTION_WEBSOCKET, "advertise", differ_websocket_advertise },
 	{ SECTION_WEBSOCKET, "headers", differ_websocket_headers },
+	{ SECTION_GATEWAY, "listen", differ_gateway_listen },
+	{ SECTION_GATEWAY, "advertise", differ_gateway_advertise },
+	{ SECTION_GATEWAY, "gateways", conf_gateway_remotes_differ },
 	{ SECTION_LEAFNODES, "listen", differ_leaf_listen },
 	{ SECTION_LEAFNODES, "advertise", differ_leaf_advertise },
 	{ SECTION_LEAFNODES, "remotes", conf_leaf_remotes_differ },

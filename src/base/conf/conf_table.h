@@ -196,6 +196,12 @@ void conf_check_sharing(struct conf_read *r);
 void conf_check_streaming(struct conf_read *r); /* before the check of storage */
 bool conf_channels_differ(const struct conf *a, const struct conf *b);
 bool conf_mappings_differ(const struct conf *a, const struct conf *b);
+void conf_check_gateway(struct conf_read *r); /* before the checks of storage and of the cluster */
+bool conf_gateway_remotes_differ(const struct conf *a, const struct conf *b);
+/* Appends the URLs of a member to a list. */
+void conf_read_urls(struct conf_read *r, const struct conf_row *row, const struct conf_member *m, uint16_t default_port,
+	struct conf_leaf_url **urls, size_t *count);
+bool conf_url_is_same(const struct conf_leaf_url *a, const struct conf_leaf_url *b);
 void conf_check_leaf(struct conf_read *r);
 bool conf_leaf_remotes_differ(const struct conf *a, const struct conf *b);
 bool conf_leaf_users_differ(const struct conf *a, const struct conf *b);

@@ -74,12 +74,32 @@ static void place_add_coming(const struct api_request *r, struct place_request *
 	}
 }
 
+/* With gateways, nats-server would create the stream in the named cluster. Without them the name is ignored. */
+static bool place_is_in_this_cluster(struct api_request *r)
+{
+	const struct conf *conf = r->api->conf;
+	if (!conf || !conf->gateway.listen.is_on || !r->config.placement) return true;
+	json_t *placement = js_json_load(slice_of_str(r->config.placement), &(struct js_error) { 0 });
+	const char *name = json_string_value(js_json_get(placement, "cluster"));
+	bool is_here = !name || !*name || strcmp(name, conf->gateway.name) == 0;
+	if (!is_here)
+		(void)js_error_set(&r->error, JS_STREAM_CONFIG,
+			"placement.cluster is %.100s, but this is cluster %.100s: send the request to the JetStream "
+			"domain "
+			"of the other cluster",
+			name, conf->gateway.name);
+	json_decref(placement);
+	if (!is_here) api_fail(r);
+	return is_here;
+}
+
 bool api_place(struct api_request *r)
 {
 	struct membership *m = r->api->membership;
-	if (!m) return true;
 	const struct catalogue_stream *row =
 		catalogue_find(r->api->catalogue, r->account->name, slice_of_str(r->stream));
+	if (!row && !place_is_in_this_cluster(r)) return false;
+	if (!m) return true;
 	struct place_request q = { .account = r->account->name,
 		.config = &r->config,
 		.placed = row ? catalogue_placed_on(&row->placement) : 0 };

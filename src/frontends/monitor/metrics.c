@@ -25,6 +25,7 @@ struct metric_reading {
 	/* Sums that several rows use. */
 	struct client_stats clients;
 	struct leaf_stats leafs;
+	struct gateway_stats gateways;
 	struct api_usage usage;
 	uint64_t station_count, doubt_count;
 };
@@ -91,8 +92,8 @@ void monitor_each_certificate(const struct monitor *m, certificate_fn *each, voi
 		const char *listener;
 		const struct tls_context *tls;
 	} all[] = { { "client", m->clients->tls }, { "cluster", m->cluster ? m->cluster->tls : NULL },
-		{ "monitoring", m->http.tls }, { "web", m->web ? m->web->tls : NULL },
-		{ "leaf", leafs_tls(m->leafs) } };
+		{ "monitoring", m->http.tls }, { "web", m->web ? m->web->tls : NULL }, { "leaf", leafs_tls(m->leafs) },
+		{ "gateway", gateways_tls(m->gateways) } };
 	for (size_t i = 0; i < COUNT_OF(all); i++)
 		if (all[i].tls) each(arg, all[i].listener, tls_context_expiry_s(all[i].tls));
 }
@@ -283,6 +284,7 @@ void metrics_each(const struct monitor *m, enum metric_group group, metric_fn *e
 	struct metric_reading r = { .each = each, .arg = arg };
 	if (group == METRICS_ALL || group == METRICS_TRAFFIC) r.clients = clients_stats(m->clients);
 	r.leafs = leafs_stats(m->leafs);
+	r.gateways = gateways_stats(m->gateways);
 	if ((group == METRICS_ALL || group == METRICS_JETSTREAM) && m->store.api)
 		api_usage(m->store.api, SLICE_NULL, &r.usage);
 	if ((group == METRICS_ALL || group == METRICS_STORE) && m->store.api)

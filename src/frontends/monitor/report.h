@@ -84,6 +84,7 @@ void put_router_stats(json_t *o, const struct monitor *m, struct slice account /
 bool account_has_jetstream(const struct monitor *m, const struct account *a /* may be NULL */);
 /* JetStream must be open for these three. */
 json_t *jetstream_stats(const struct monitor *m);
+json_t *varz_gateway(const struct monitor *m);
 json_t *varz_leaf(const struct monitor *m);
 void put_jetstream_settings(json_t *o, const struct monitor *m);
 void put_meta_cluster(json_t *o, const char *key, const struct monitor *m); /* nothing on a single node */

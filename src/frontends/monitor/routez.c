@@ -37,13 +37,3 @@ json_t *report_routez(const struct monitor *m, const json_t *params, struct repo
 	json_object_set_new(o, "routes", routes);
 	return o;
 }
-
-/* There are no gateways, but tools request this report of every server. */
-json_t *report_gatewayz(const struct monitor *m, const json_t *params, struct report *out)
-{
-	json_t *o = report_head(m);
-	(void)params;
-	(void)out;
-	json_object_update_new(o, json_pack("{s:{},s:{}}", "outbound_gateways", "inbound_gateways"));
-	return o;
-}

@@ -59,7 +59,7 @@ json_t *system_server_info(struct system *s)
 	put_str(o, "name", m->server_name);
 	put_str(o, "host", m->conf->client.host);
 	put_str(o, "id", m->server_id);
-	if (m->cluster) put_str(o, "cluster", m->conf->cluster.name);
+	if (conf_cluster_name(m->conf)) put_str(o, "cluster", m->conf->cluster.name);
 	put_text_if_any(o, "domain", slice_of_str(m->conf->jetstream.domain));
 	put_str(o, "ver", m->nats_version);
 	put_server_labels(o, m->conf);
@@ -294,7 +294,7 @@ static bool filters_accept(const struct monitor *m, const json_t *params)
 		if (!server_has_tag(m->conf, json_string_value(json_array_get(tags, i)))) return false;
 	return filter_accepts(params, "server_name", m->server_name, is_exact) &&
 	       filter_accepts(params, "host", m->conf->client.host, is_exact) &&
-	       filter_accepts(params, "cluster", m->cluster ? m->conf->cluster.name : NULL, is_exact) &&
+	       filter_accepts(params, "cluster", conf_cluster_name(m->conf), is_exact) &&
 	       filter_accepts(params, "domain", m->conf->jetstream.domain, true);
 }
 

@@ -107,10 +107,10 @@ static void varz_machine(json_t *o, const struct monitor *m)
 	json_object_set_new(o, "cpu", json_real(usage.cpu_percent));
 }
 
-static json_t *varz_by_kind(json_t *traffic, const char *key, uint64_t leafs)
+static json_t *varz_by_kind(json_t *traffic, const char *key, uint64_t gateways, uint64_t leafs)
 {
-	return json_pack("{s:O,s:i,s:i,s:I}", "clients", json_object_get(traffic, key), "routes", 0, "gateways", 0,
-		"leafs", (json_int_t)leafs);
+	return json_pack("{s:O,s:i,s:I,s:I}", "clients", json_object_get(traffic, key), "routes", 0, "gateways",
+		(json_int_t)gateways, "leafs", (json_int_t)leafs);
 }
 
 static void varz_traffic(json_t *o, const struct monitor *m)
@@ -120,8 +120,11 @@ static void varz_traffic(json_t *o, const struct monitor *m)
 	metrics_each(m, METRICS_TRAFFIC, varz_put_metric, o);
 	for (size_t i = 0; i < COUNT_OF(same); i++) json_object_set(o, same[i][0], json_object_get(o, same[i][1]));
 	const struct leaf_stats leafs = leafs_stats(m->leafs);
-	json_object_set_new(o, "slow_consumer_stats", varz_by_kind(o, "slow_consumers", leafs.slow_count));
-	json_object_set_new(o, "stale_connection_stats", varz_by_kind(o, "stale_connections", leafs.stale_count));
+	const struct gateway_stats gateways = gateways_stats(m->gateways);
+	json_object_set_new(
+		o, "slow_consumer_stats", varz_by_kind(o, "slow_consumers", gateways.slow_count, leafs.slow_count));
+	json_object_set_new(o, "stale_connection_stats",
+		varz_by_kind(o, "stale_connections", gateways.stale_count, leafs.stale_count));
 }
 
 static void varz_requests(json_t *o, const struct http *h)
@@ -246,8 +249,9 @@ static void varz_settings(json_t *o, const struct monitor *m)
 	varz_identity(o, m);
 	varz_limits(o, m->conf);
 	/* Present and empty: clients read them without checking. */
-	static const char *const absent[] = { "gateway", "mqtt" };
+	static const char *const absent[] = { "mqtt" };
 	json_object_set_new(o, "cluster", varz_cluster(m));
+	json_object_set_new(o, "gateway", varz_gateway(m));
 	json_object_set_new(o, "leaf", varz_leaf(m));
 	json_object_set_new(o, "websocket", varz_websocket(m));
 	for (size_t i = 0; i < COUNT_OF(absent); i++) json_object_set_new(o, absent[i], json_object());

@@ -94,7 +94,9 @@ static bool leaf_announces(const struct leaf *l, const struct sub *s)
 	if (l->is_spoke && s->is_remote && s->leaf != SUB_SPOKE && !(s->leaf == SUB_HUB && is_for_loops)) return false;
 	if (s->leaf != SUB_NO_LEAF) {
 		struct slice cluster = sink_leaf(s->sink, s).cluster;
-		if (l->is_isolated || (cluster.n && slice_eq(cluster, buf_slice(&l->other.cluster)))) return false;
+		if ((l->is_isolated && s->leaf != SUB_GATEWAY) ||
+			(cluster.n && slice_eq(cluster, buf_slice(&l->other.cluster))))
+			return false;
 	}
 	return is_for_loops ? s->subject.n <= LEAF_NAME_BYTES_MAX && s->queue.n == 0
 			    : leaf_can_announce(l, s->subject, s->queue);
@@ -105,8 +107,17 @@ static struct slice leaf_stream_queue(const struct leaf *l)
 	return l->shares_streams ? buf_slice(&l->leafs->stream_queue) : SLICE_NULL;
 }
 
+/* Each message would take both ways. A watch must not close a connection, so its timer does. */
+static void leaf_check_gateway(struct leaf *l, const struct sub *s)
+{
+	if (!slice_eq(sink_leaf(s->sink, s).cluster, buf_slice(&l->other.cluster))) return;
+	l->is_beside_gateway = true;
+	io_timer_start(l->leafs->io, &l->timer, 0);
+}
+
 static void leaf_count_sub(struct leaf *l, const struct sub *s, uint32_t before, uint32_t now)
 {
+	if (s->leaf == SUB_GATEWAY && now) leaf_check_gateway(l, s);
 	if (!leaf_announces(l, s)) return;
 	struct slice queue =
 		s->is_private && s->queue.n == 0 && s->role != SUB_SHADOW ? leaf_stream_queue(l) : s->queue;

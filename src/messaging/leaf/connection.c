@@ -164,7 +164,7 @@ void leaf_refuse(struct leaf *l, const char *reason, const char *format, ...)
 	buf_vprintf(&text, format, ap);
 	va_end(ap);
 	leaf_line(l, DIAG_ERROR, "%s", text.n ? buf_str(&text) : reason);
-	if (l->remote && text.n) remote_note_error(l->remote, "%s", buf_str(&text));
+	if (l->remote && text.n) redial_note_error(&l->remote->redial, "%s", buf_str(&text));
 	buf_append_str(&line, "-ERR '");
 	buf_append_clean(&line, buf_slice(&text));
 	buf_append_str(&line, "'\r\n");
@@ -198,10 +198,11 @@ static void leaf_on_end(struct conn *conn, enum conn_end why)
 	struct leaf *l = CONTAINER_OF(conn, struct leaf, conn);
 	l->leafs->stats.slow_count += why == CONN_END_DEADLINE || why == CONN_END_SLOW;
 	if (why == CONN_END_TLS && l->remote)
-		remote_note_error(l->remote, "TLS handshake error: %s", conn_tls_error(conn));
+		redial_note_error(&l->remote->redial, "TLS handshake error: %s", conn_tls_error(conn));
 	else if (why == CONN_END_TLS)
 		leaf_line(l, DIAG_ERROR, "TLS leafnode handshake error: %s", conn_tls_error(conn));
-	if (why == CONN_END_EOF && l->remote) remote_note_error(l->remote, "the other server closed the connection");
+	if (why == CONN_END_EOF && l->remote)
+		redial_note_error(&l->remote->redial, "the other server closed the connection");
 	leaf_detach(l, reasons[why]);
 }
 
@@ -232,10 +233,12 @@ static void leaf_ping(struct leaf *l)
 static void leaf_on_timer(struct io_timer *t)
 {
 	struct leaf *l = CONTAINER_OF(t, struct leaf, timer);
-	if (l->state == LEAF_OPEN) {
+	if (l->state == LEAF_OPEN && l->is_beside_gateway) {
+		leaf_on_loop(l);
+	} else if (l->state == LEAF_OPEN) {
 		leaf_ping(l);
 	} else if (l->remote) {
-		remote_note_error(l->remote, "%s",
+		redial_note_error(&l->remote->redial, "%s",
 			l->opening.is_tls_pending    ? "the TLS handshake has timed out"
 			: l->state == LEAF_INFO_WAIT ? "no INFO in time (first_info_timeout); does it expect TLS first?"
 						     : "no answer in time");

@@ -7,14 +7,14 @@
 #ifndef THEBES_LEAF_INTERNAL_H
 #define THEBES_LEAF_INTERNAL_H
 
-#include "protocol.h"
-#include "rules.h"
 #include "thebes/auth_accounts.h"
-#include "thebes/dial.h"
 #include "thebes/leaf_link.h"
+#include "thebes/leaf_protocol.h"
+#include "thebes/leaf_rules.h"
+#include "thebes/notices.h"
+#include "thebes/redial.h"
 
 #define LOOP_PREFIX "$LDS."
-#define RESERVED_QUEUE SLICE("_sys_")
 #define ERROR_LOOP "Loop detected"
 #define ERROR_SAME_CLUSTER "remote leafnode has same cluster name"
 #define ERROR_MIN_VERSION "connection rejected since minimum version required is"
@@ -22,29 +22,6 @@
 
 enum { LEAF_NAME_BYTES_MAX = 256 };     /* of the names that a server gives itself */
 enum { LEAF_ACK_SUBJECTS_MAX = 10000 }; /* of one connection */
-
-/* ---- notices.c: short texts that the nodes of a cluster show to each other ---- */
-
-/* A notice is a subscription, which routes announce and withdraw with the rest of the interest. Its subject is the prefix
- * and the text. Its queue is the reserved one, so no client can post a notice. */
-struct notices {
-	struct io *io;
-	struct router *router;
-	struct slice prefix; /* static */
-	struct interest_watch watch;
-	struct list texts;     /* of struct notice (owned): those of all nodes */
-	struct io_timer timer; /* fires after a change */
-};
-struct notice {
-	struct list link;
-	const struct sub *sub; /* borrowed */
-	struct slice text;     /* borrowed from sub */
-};
-void notices_init(
-	struct notices *n, struct io *io, struct router *r, struct slice prefix, void (*on_change)(struct io_timer *t));
-void notices_deinit(struct notices *n); /* also for a zeroed one */
-/* Posts the text until router_unsubscribe(s), in place of an earlier one of s. Invalid texts are not posted. */
-void notices_post(struct notices *n, struct sub *s, struct slice text);
 
 /* ---- ack_routes.c: the consumers that accept acks from another side, beyond the end of a connection ---- */
 
@@ -106,7 +83,6 @@ static inline const struct conf_leaf *leafs_conf(const struct leafs *s) { return
 static inline bool leafs_are_clustered(const struct leafs *s) { return s->host.conf->cluster.listen.is_on; }
 /* Returns the name of the cluster; a single server is a cluster with its own name. */
 struct slice leafs_cluster_name(const struct leafs *s);
-extern const struct sink_ops leafs_idle_sink_ops;
 void leaf_remote_files_deinit(struct leaf_remote_files *f);
 
 /* ---- connection.c ---- */
@@ -163,6 +139,7 @@ struct leaf {
 	int64_t start_wall_ns;
 	struct leaf_remote *remote; /* borrowed; NULL: accepted, or closed */
 	bool is_dialed, is_spoke, is_isolated, is_websocket, has_yielded;
+	bool is_beside_gateway;               /* a gateway joins the same account of both clusters */
 	bool is_private;                      /* link.c: it has no `home` */
 	const struct leaf_link_ops *link_ops; /* borrowed; may be NULL */
 	void *link_arg;
@@ -250,30 +227,21 @@ struct leaf_remote {
 	struct leaf_remote_files *files;     /* the same */
 	struct leaf_reread *reread;          /* borrowed; NULL: none is in flight */
 	bool was_dialed, has_unreadable_file;
-	struct leaf *leaf;               /* borrowed; NULL: none */
-	struct net_dial *dial;           /* borrowed; NULL: none */
-	struct io_timer timer;           /* the next attempt */
-	size_t turn;                     /* counts attempts, from a random start */
-	const struct conf_leaf_url *url; /* borrowed from conf: scheme and credentials of this attempt */
-	struct buf host;                 /* of this attempt */
-	uint16_t port;
-	struct buf learned;                 /* "host:port" of other nodes of the hub, each followed by a NUL */
-	size_t learned_count, learned_from; /* learned_from: index of the URL whose server has named them */
-	uint64_t down_since_ns, pause_ns;   /* pause_ns: before the next attempt, if not the usual one */
-	struct buf error, logged;           /* why the last attempt failed, and the last reason in the log */
-	bool has_error;                     /* this attempt has */
-	uint64_t error_logged_ns;
+	struct leaf *leaf; /* borrowed; NULL: none */
+	struct redial redial;
+	size_t turn;                          /* counts attempts, from a random start */
+	const struct conf_leaf_url *url;      /* borrowed from conf: scheme and credentials of this attempt */
+	struct buf learned;                   /* "host:port" of other nodes of the hub, each followed by a NUL */
+	size_t learned_count, learned_from;   /* learned_from: index of the URL whose server has named them */
+	uint64_t pause_ns;                    /* before the next attempt, if not the usual one */
 	const struct leaf_link_ops *link_ops; /* borrowed; NULL unless it dials a private connection */
 	void *link_arg;
 };
 struct leaf_remote *remote_new(struct leafs *s, const struct conf_leaf_remote *conf); /* the caller sets `files` */
 void remote_free(struct leaf_remote *r, const char *reason);                          /* NULL allowed */
-must_check bool remote_address_split(struct slice text, struct slice *host, uint16_t *port);
 /* Makes the remotes follow the configuration. */
 void remotes_update(struct leafs *s);
 void remotes_free(struct leafs *s);
-/* Records why the attempt fails; the first reason of an attempt counts. */
-void remote_note_error(struct leaf_remote *r, const char *format, ...) printf_like(2, 3);
 void remote_on_closed(struct leaf_remote *r, const char *reason, bool was_open);
 void remote_learn_urls(struct leaf_remote *r, const struct json_t *urls);
 /* Returns how many remotes of the same account precede it. */
@@ -330,6 +298,8 @@ struct leaf_sub {
 	uint8_t key[]; /* "subject" or "subject queue" */
 };
 map_key_fn leaf_sub_key;
+/* Closes a connection that would bring messages a second time. */
+void leaf_on_loop(struct leaf *l);
 void leaf_on_interest(struct leaf *l, const struct leaf_op *op);
 /* Removes as many subs of a closed connection as fit in a turn. Returns true when none is left. */
 bool leaf_subs_drop(struct leaf *l);

@@ -22,7 +22,8 @@ void leaf_files_deinit(struct leaf_files *f)
 
 struct slice leafs_cluster_name(const struct leafs *s)
 {
-	return leafs_are_clustered(s) ? slice_of_str(s->host.conf->cluster.name) : s->host.info->server_name;
+	const char *name = conf_cluster_name(s->host.conf);
+	return name ? slice_of_str(name) : s->host.info->server_name;
 }
 
 /* ---- addresses of the cluster ---- */

@@ -58,7 +58,7 @@ static bool link_url_parse(struct slice text, struct slice *host, struct conf_le
 	url->port = LINK_PORT;
 	for (size_t i = 0; i < text.n; i++)
 		if (text.p[i] <= ' ' || text.p[i] > '~' || strchr("@/?#", text.p[i])) return false;
-	if (slice_find(text, ':') >= 0) return remote_address_split(text, host, &url->port);
+	if (slice_find(text, ':') >= 0) return redial_address_split(text, host, &url->port);
 	return text.n > 0 && text.n <= LEAF_NAME_BYTES_MAX;
 }
 
@@ -117,7 +117,7 @@ struct leaf_link *leaf_link_new(
 	k->remote->link_ops = ops;
 	k->remote->link_arg = arg;
 	if (k->conf.is_disabled)
-		buf_printf(&k->remote->error, "the certificate authority is invalid: %s", buf_str(&why));
+		buf_printf(&k->remote->redial.error, "the certificate authority is invalid: %s", buf_str(&why));
 	buf_deinit(&why);
 	return k;
 }
@@ -142,12 +142,12 @@ struct leaf *leaf_link_connection(const struct leaf_link *k)
 	return k->remote->leaf && k->remote->leaf->state == LEAF_OPEN ? k->remote->leaf : NULL;
 }
 
-struct slice leaf_link_error(const struct leaf_link *k) { return buf_slice(&k->remote->error); }
+struct slice leaf_link_error(const struct leaf_link *k) { return buf_slice(&k->remote->redial.error); }
 uint64_t leaf_link_input_ns(const struct leaf_link *k) { return k->remote->leaf->ping.input_ns; }
 
 void leaf_link_redial(struct leaf_link *k, const char *why)
 {
 	if (!k->remote->leaf) return;
-	remote_note_error(k->remote, "%s", why);
+	redial_note_error(&k->remote->redial, "%s", why);
 	leaf_close(k->remote->leaf, "Stale Connection");
 }

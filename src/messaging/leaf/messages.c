@@ -10,7 +10,7 @@
 
 #define STALLED_NS MILLIS(250) /* a write that waits for so long does not slow down publishers */
 #define DENIAL_LINE_NS SECONDS(10)
-enum { PERMISSION_WORK = 2, RULE_BYTES_EACH_WORK = 64, GATEWAY_PREFIX_BYTES = sizeof "_GR_.123456.123456." - 1 };
+enum { PERMISSION_WORK = 2, RULE_BYTES_EACH_WORK = 64 };
 
 struct leaf_pick {
 	const struct msg *msg;        /* borrowed during router_publish; identifies the message */
@@ -264,24 +264,6 @@ const struct sink_ops leaf_sink_ops = { .deliver = leaf_deliver,
 
 /* ---- from the other side ---- */
 
-/* Besides the reply subjects of clients, a server uses those of its consumers, backups and imported services. A hub
- * with gateways puts the way back before the subject, and knows that way without it too. */
-static bool leaf_check_reply(const struct leaf *l, struct msg *m)
-{
-	struct slice ack, stored_subject;
-	if (m->reply.n > GATEWAY_PREFIX_BYTES && slice_has_prefix(m->reply, SLICE("_GR_.")))
-		m->reply = slice_from(m->reply, GATEWAY_PREFIX_BYTES);
-	if (leaf_reply_split(m->reply, &ack, &stored_subject)) {
-		m->to = m->subject;
-		m->subject = stored_subject;
-		m->reply = ack;
-		return true;
-	}
-	return leaf_subject_is_ack(m->reply) || slice_has_prefix(m->reply, SLICE("$JS.SNAPSHOT.ACK.")) ||
-	       slice_has_prefix(m->reply, SLICE("_R_.")) ||
-	       (auth_can_reply(m->reply) && !account_is_sdk_subject(l->home->account, m->reply));
-}
-
 static bool leaf_check_message(struct leaf *l, struct msg *m)
 {
 	struct slice subject = m->subject;
@@ -296,7 +278,7 @@ static bool leaf_check_message(struct leaf *l, struct msg *m)
 		leaf_deny(l, "Publish Violation - Subject", subject);
 		return false;
 	}
-	if (m->reply.n == 0 || leaf_check_reply(l, m)) return true;
+	if (m->reply.n == 0 || leaf_reply_accept(m)) return true;
 	leaf_deny(l, "Publish Violation - Reply", m->reply);
 	return false;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "protocol.h"
+#include "thebes/leaf_protocol.h"
 
 enum { SIZE_DIGITS_MAX = 9, ACK_DOTS_MIN = 8 };
 
@@ -109,21 +109,25 @@ static bool interest_parse(struct slice args, struct leaf_op *op)
 	return op->subject.n && word_take_first(&args).n == 0;
 }
 
-static enum wire_result control_parse(const struct leaf_parser *p, struct slice in, struct leaf_op *op)
+static enum wire_result control_parse(
+	const struct leaf_parser *p, struct slice in, bool has_account, struct leaf_op *op)
 {
 	static const struct {
-		const char *name;
+		const char *names[2]; /* by has_account */
 		enum leaf_verb verb;
-	} verbs[] = { { "LS+", LEAF_SUB }, { "LS-", LEAF_UNSUB }, { "PING", LEAF_PING }, { "PONG", LEAF_PONG },
-		{ "INFO", LEAF_INFO }, { "CONNECT", LEAF_CONNECT }, { "+OK", LEAF_OK }, { "-ERR", LEAF_ERR },
-		{ "LMSG", LEAF_MSG }, { "HMSG", LEAF_MSG } };
+	} verbs[] = { { { "LS+", "RS+" }, LEAF_SUB }, { { "LS-", "RS-" }, LEAF_UNSUB },
+		{ { "PING", "PING" }, LEAF_PING }, { { "PONG", "PONG" }, LEAF_PONG }, { { "INFO", "INFO" }, LEAF_INFO },
+		{ { "CONNECT", "CONNECT" }, LEAF_CONNECT }, { { "+OK", "+OK" }, LEAF_OK }, { { "+OK", "A+" }, LEAF_OK },
+		{ { "+OK", "A-" }, LEAF_OK }, { { "-ERR", "-ERR" }, LEAF_ERR }, { { "LMSG", "RMSG" }, LEAF_MSG },
+		{ { "HMSG", "HMSG" }, LEAF_MSG } };
 	struct slice args = slice_first(in, op->bytes - 1), name = word_take_first(&args);
 	size_t i = 0;
-	while (i < COUNT_OF(verbs) && !slice_eq_nocase(name, slice_of_str(verbs[i].name))) i++;
+	while (i < COUNT_OF(verbs) && !slice_eq_nocase(name, slice_of_str(verbs[i].names[has_account]))) i++;
 	if (i == COUNT_OF(verbs)) return op_fail(op, WIRE_ERROR_UNKNOWN_OP);
 	op->verb = verbs[i].verb;
 	if (op->verb != LEAF_INFO && op->bytes > LEAF_LINE_BYTES_MAX) return op_fail(op, WIRE_ERROR_CONTROL_LINE);
-	if (op->verb == LEAF_MSG) return message_parse(p, in, args, verbs[i].name[0] == 'H', op);
+	if (has_account && op->verb <= LEAF_UNSUB) op->account = word_take_first(&args);
+	if (op->verb == LEAF_MSG) return message_parse(p, in, args, verbs[i].names[0][0] == 'H', op);
 	if (op->verb == LEAF_SUB || op->verb == LEAF_UNSUB)
 		return interest_parse(args, op) ? WIRE_OP : op_fail(op, WIRE_ERROR_PROTOCOL);
 	op->args = text_trim(args);
@@ -132,7 +136,8 @@ static enum wire_result control_parse(const struct leaf_parser *p, struct slice 
 	return WIRE_OP;
 }
 
-enum wire_result leaf_parse(struct leaf_parser *p, struct slice in, struct leaf_op *op)
+static inline __attribute__((always_inline)) enum wire_result op_parse(
+	struct leaf_parser *p, struct slice in, bool has_account, struct leaf_op *op)
 {
 	ASSERT(p->scanned <= in.n);
 	/* One by one, because an initializer costs more than the rest of a small message. */
@@ -144,10 +149,23 @@ enum wire_result leaf_parse(struct leaf_parser *p, struct slice in, struct leaf_
 	op->bytes = (size_t)(lf - in.p) + 1;
 	if (op->bytes > p->line_bytes_max) return op_fail(op, WIRE_ERROR_CONTROL_LINE);
 	if (op->bytes > 5 && op->bytes <= LEAF_LINE_BYTES_MAX && memcmp(in.p + 1, "MSG ", 4) == 0 &&
-		(in.p[0] == 'L' || in.p[0] == 'H'))
-		return message_parse(p, in, slice_of(in.p + 5, op->bytes - 6), in.p[0] == 'H', op);
-	op->subject = op->header = op->payload = op->args = SLICE_NULL;
-	return control_parse(p, in, op);
+		(in.p[0] == (has_account ? 'R' : 'L') || in.p[0] == 'H')) {
+		struct slice args = slice_of(in.p + 5, op->bytes - 6);
+		if (has_account) op->account = word_take_first(&args);
+		return message_parse(p, in, args, in.p[0] == 'H', op);
+	}
+	op->account = op->subject = op->header = op->payload = op->args = SLICE_NULL;
+	return control_parse(p, in, has_account, op);
+}
+
+enum wire_result leaf_parse(struct leaf_parser *p, struct slice in, struct leaf_op *op)
+{
+	return op_parse(p, in, false, op);
+}
+
+enum wire_result leaf_parse_with_account(struct leaf_parser *p, struct slice in, struct leaf_op *op)
+{
+	return op_parse(p, in, true, op);
 }
 
 bool leaf_reply_split(struct slice reply, struct slice *ack, struct slice *stored_subject)
@@ -172,10 +190,9 @@ static inline uint8_t *bytes_put(uint8_t *to, struct slice s)
 	return to + s.n;
 }
 
-/* Writes everything before the sizes. */
-static inline uint8_t *message_head_put(uint8_t *to, const struct leaf_msg *m)
+/* Writes everything from the subject to the sizes. */
+static inline uint8_t *message_receivers_put(uint8_t *to, const struct leaf_msg *m)
 {
-	to = bytes_put(to, m->header.n ? SLICE("HMSG ") : SLICE("LMSG "));
 	to = bytes_put(to, m->subject);
 	*to++ = ' ';
 	if (m->queues.n) to = bytes_put(to, m->reply.n ? SLICE("+ ") : SLICE("| "));
@@ -188,15 +205,31 @@ static inline uint8_t *message_head_put(uint8_t *to, const struct leaf_msg *m)
 	return bytes_put(to, m->queues);
 }
 
-size_t leaf_msg_line(uint8_t *to, const struct leaf_msg *m)
+static inline uint8_t *message_head_put(uint8_t *to, const struct leaf_msg *m)
 {
-	uint8_t *at = message_head_put(to, m);
+	return message_receivers_put(bytes_put(to, m->header.n ? SLICE("HMSG ") : SLICE("LMSG ")), m);
+}
+
+static inline uint8_t *message_sizes_put(uint8_t *at, const struct leaf_msg *m)
+{
 	if (m->header.n) {
 		at += wire_u64_print(at, m->header.n);
 		*at++ = ' ';
 	}
 	at += wire_u64_print(at, m->header.n + m->payload.n);
-	return (size_t)(bytes_put(at, WIRE_CRLF) - to);
+	return bytes_put(at, WIRE_CRLF);
+}
+
+size_t leaf_msg_line(uint8_t *to, const struct leaf_msg *m)
+{
+	return (size_t)(message_sizes_put(message_head_put(to, m), m) - to);
+}
+
+size_t leaf_msg_line_with_account(uint8_t *to, struct slice account, const struct leaf_msg *m)
+{
+	uint8_t *at = bytes_put(bytes_put(to, m->header.n ? SLICE("HMSG ") : SLICE("RMSG ")), account);
+	*at++ = ' ';
+	return (size_t)(message_sizes_put(message_receivers_put(at, m), m) - to);
 }
 
 size_t leaf_msg_encode(uint8_t *to, const struct leaf_msg *m)

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "rules.h"
+#include "thebes/leaf_rules.h"
 
-#include "protocol.h"
+#include "thebes/auth.h"
+#include "thebes/leaf_protocol.h"
 
 void leaf_rules_deinit(struct leaf_rules *r)
 {
@@ -49,6 +50,25 @@ bool leaf_subject_is_local(struct slice subject, bool is_system_account)
 	       slice_has_prefix(subject, SLICE("$OBJ.")) || slice_has_prefix(subject, SLICE("$NRG.")) ||
 	       slice_has_prefix(subject, SLICE("$GR.")) ||
 	       (is_system_account && slice_has_prefix(subject, SLICE("$JSC.")));
+}
+
+bool leaf_reply_accept(struct msg *m)
+{
+	struct slice ack, stored_subject;
+	if (leaf_subject_has_return_path(m->reply)) m->reply = slice_from(m->reply, RETURN_PATH_BYTES);
+	if (leaf_reply_split(m->reply, &ack, &stored_subject)) {
+		m->to = m->subject;
+		m->subject = stored_subject;
+		m->reply = ack;
+		return true;
+	}
+	return leaf_subject_is_ack(m->reply) || leaf_reply_is_inbox(m->account, m->reply);
+}
+
+bool leaf_reply_is_inbox(const struct account *account, struct slice reply)
+{
+	return slice_has_prefix(reply, SLICE("$JS.SNAPSHOT.ACK.")) || slice_has_prefix(reply, SLICE("_R_.")) ||
+	       (auth_can_reply(reply) && !account_is_sdk_subject(account, reply));
 }
 
 struct slice leaf_ack_prefix(struct slice subject)

@@ -11,7 +11,7 @@ enum { UPGRADE_BYTES_MAX = 16 * 1024, WEBSOCKET_KEY_BYTES = 16 };
 
 static void solicit_fail(struct leaf *l, const char *reason, const char *why)
 {
-	remote_note_error(l->remote, "%s", why);
+	redial_note_error(&l->remote->redial, "%s", why);
 	leaf_close(l, reason);
 }
 
@@ -19,7 +19,7 @@ static void solicit_fail(struct leaf *l, const char *reason, const char *why)
 static void solicit_start_tls(struct leaf *l)
 {
 	struct leaf_remote *r = l->remote;
-	const char *name = buf_str(&r->host);
+	const char *name = buf_str(&r->redial.host);
 	if (net_host_is_numeric(name) && !net_host_is_numeric(r->url->host)) name = r->url->host;
 	l->opening.is_tls_pending = true;
 	conn_secure_as_client(&l->conn, r->files->tls, &name, 1);
@@ -77,7 +77,7 @@ size_t solicit_on_upgrade(struct leaf *l, struct slice in)
 	if (!end && is_http && in.n < UPGRADE_BYTES_MAX) return 0;
 	struct slice head = slice_first(in, end ? (size_t)(end - in.p) + 4 : in.n);
 	if (!end || !upgrade_is_accepted(l, head)) {
-		remote_note_error(l->remote, "the WebSocket handshake was answered with \"%.*s\"",
+		redial_note_error(&l->remote->redial, "the WebSocket handshake was answered with \"%.*s\"",
 			SLICE_FMT(slice_first(slice_first(head, (size_t)slice_find(head, '\r')), 40)));
 		leaf_close(l, "Protocol Violation");
 		return in.n;
@@ -217,9 +217,7 @@ void solicit_on_info(struct leaf *l, struct slice json)
 
 void solicit_on_accepted(struct leaf *l)
 {
-	buf_clear(&l->remote->error);
-	l->remote->has_error = false;
-	buf_clear(&l->remote->logged);
+	redial_note_success(&l->remote->redial);
 	leaf_open(l);
 }
 
@@ -236,7 +234,7 @@ static void error_report(struct leaf *l, struct slice text)
 		secrets_add(&secrets, slice_of_str(l->remote->conf->urls[i].password));
 	secrets_hide(&hidden, &secrets, text);
 	if (l->state == LEAF_OPEN) leaf_line(l, DIAG_ERROR, "Leafnode Error '%s'", buf_str(&hidden));
-	if (l->remote) remote_note_error(l->remote, "%s", buf_str(&hidden));
+	if (l->remote) redial_note_error(&l->remote->redial, "%s", buf_str(&hidden));
 	secrets_deinit(&secrets);
 	buf_deinit(&hidden);
 }

@@ -31,7 +31,7 @@ static bool leaf_has_space_for_sub(struct leaf *l)
 	return false;
 }
 
-static void leaf_on_loop(struct leaf *l)
+void leaf_on_loop(struct leaf *l)
 {
 	l->leafs->stats.loop_count++;
 	if (l->remote) l->remote->pause_ns = REFUSED_PAUSE_NS;

@@ -107,10 +107,14 @@ void router_weight_set(struct sub *s, uint32_t weight)
 
 /* ---- publishing ---- */
 
-static void chosen_note(struct router_chosen *chosen, struct sink *sink, enum sub_leaf leaf)
+static inline void chosen_note(struct router *r, struct sink *sink, enum sub_leaf leaf)
 {
-	*(leaf == SUB_SPOKE || leaf == SUB_HUB ? &chosen->leaf : &chosen->route) = sink;
-	chosen->has_hub |= leaf == SUB_HUB;
+	if (leaf == SUB_NO_LEAF || leaf == SUB_PEER_SPOKE || leaf == SUB_PEER_HUB) {
+		r->chosen.route = sink;
+		return;
+	}
+	*(leaf == SUB_GATEWAY ? &r->chosen_gateway : &r->chosen.leaf) = sink;
+	r->chosen.outside |= (uint8_t)(1u << leaf);
 }
 
 __attribute__((cold)) static bool sub_deliver_traced(struct sub *s, const struct msg *m)
@@ -130,7 +134,7 @@ static inline __attribute__((always_inline)) bool sub_deliver(struct router *r, 
 	enum sub_leaf leaf = s->leaf;
 	if (!(m->trace ? sub_deliver_traced(s, m) : s->sink->ops->deliver(s->sink, s, m)))
 		return false; /* may free s */
-	if (remote) chosen_note(&r->chosen, remote, leaf);
+	if (remote) chosen_note(r, remote, leaf);
 	r->stats.out_msgs++;
 	r->stats.out_bytes += m->header.n + m->payload.n;
 	return true;
@@ -148,19 +152,23 @@ static bool local_deliver(struct router *r, const uint32_t *slots, uint32_t coun
 	return false;
 }
 
-/* A message takes at most one hop inside a cluster. Each node of a cluster has its own connection to a hub. */
-static bool remote_is_reachable(const struct sub *s, const struct msg *m)
+/* A message takes at most one hop inside a cluster. Each node of a cluster has its own connection to a hub, and to
+ * each other cluster. */
+static inline bool remote_is_reachable(const struct sub *s, const struct msg *m)
 {
+	if (s->leaf == SUB_NO_LEAF) return !(m->flags & (MSG_FROM_PEER | MSG_FROM_HUB));
 	if (s->leaf == SUB_SPOKE) return true;
 	if (s->leaf == SUB_HUB && (m->flags & MSG_FROM_PEER)) return s->queue.n || (m->flags & MSG_TO_HUB);
 	if (m->flags & (MSG_FROM_PEER | MSG_FROM_HUB)) return false;
+	if (m->flags & MSG_FROM_GATEWAY) return s->leaf == SUB_PEER_SPOKE;
 	return s->leaf != SUB_PEER_HUB || !m->from || !m->from->ops->origin;
 }
 
 /* Returns 0 for a member that is gone, cannot be reached, or is of the other kind. */
 static uint32_t member_weight(const struct sub *s, const struct msg *m, bool of_leafs)
 {
-	return s && (s->leaf != SUB_NO_LEAF) == of_leafs && remote_is_reachable(s, m) ? sub_members_count(s) : 0;
+	if (!s || (of_leafs ? s->leaf == SUB_NO_LEAF || s->leaf == SUB_GATEWAY : s->leaf != SUB_NO_LEAF)) return 0;
+	return remote_is_reachable(s, m) ? sub_members_count(s) : 0;
 }
 
 /* Tries the remote members inside or outside the cluster; the chance to be first is proportional to their weight. */
@@ -178,6 +186,30 @@ static bool remote_deliver(struct router *r, const uint32_t *slots, uint32_t cou
 		if (member_weight(s, m, of_leafs) && sub_deliver(r, s, m)) return true;
 	}
 	return false;
+}
+
+/* Tries the members in other clusters, the nearest first. Of equally near ones, the earlier slot is first. */
+static __attribute__((noinline)) bool nearest_deliver(
+	struct router *r, const uint32_t *slots, uint32_t count, const struct msg *m)
+{
+	uint64_t tried_ns = 0;
+	for (uint32_t tried_end = 0;;) {
+		uint64_t best_ns = 0;
+		uint32_t best = count;
+		for (uint32_t i = 0; i < count; i++) {
+			const struct sub *s = r->slots[slots[i]];
+			if (!s || s->leaf != SUB_GATEWAY || !remote_is_reachable(s, m)) continue;
+			uint64_t ns = s->sink->ops->round_trip_ns(s->sink);
+			bool is_tried = ns < tried_ns || (ns == tried_ns && i < tried_end);
+			if (is_tried || (best < count && ns >= best_ns)) continue;
+			best = i;
+			best_ns = ns;
+		}
+		if (best == count) return false;
+		if (sub_deliver(r, r->slots[slots[best]], m)) return true;
+		tried_ns = best_ns;
+		tried_end = best + 1;
+	}
 }
 
 /* Returns true if m->queues names the group. The name is read from a remaining member; without one there is no
@@ -198,7 +230,7 @@ static __attribute__((noinline)) bool queue_deliver(
 	uint32_t remote_count = g->count - g->local_count;
 	if (m->flags & (MSG_FROM_PEER | MSG_FROM_LEAF) && !group_is_named(r, slots, g->count, m)) return false;
 	return local_deliver(r, slots, g->local_count, m) || remote_deliver(r, remote, remote_count, m, false) ||
-	       remote_deliver(r, remote, remote_count, m, true);
+	       remote_deliver(r, remote, remote_count, m, true) || nearest_deliver(r, remote, remote_count, m);
 }
 
 /* Sends an answer of the server to a hub through another node. The request came through that node, and the interest
@@ -225,9 +257,17 @@ static size_t match_deliver(struct router *r, const struct match *match, const s
 		else
 			taken += sub_deliver(r, s, m);
 	}
-	if (has_detour && !r->chosen.has_hub) taken += detour_deliver(r, match, m);
+	if (has_detour && !(r->chosen.outside & 1u << SUB_HUB)) taken += detour_deliver(r, match, m);
 	for (uint32_t i = 0; i < match->group_count; i++) taken += queue_deliver(r, match, &match->groups[i], m);
 	return taken;
+}
+
+static inline void chosen_notify_outside(struct router *r, const struct msg *m, size_t taken)
+{
+	if (r->chosen.leaf) r->chosen.leaf->ops->chosen(r->chosen.leaf, m);
+	if (!(r->chosen.outside & 1u << SUB_GATEWAY)) return;
+	r->is_only_receiver = taken == 1;
+	r->chosen_gateway->ops->chosen(r->chosen_gateway, m);
 }
 
 enum { BYTES_EACH_WORK = 1024 }; /* copied to a receiver and to the kernel in one unit of work */
@@ -249,7 +289,7 @@ size_t router_publish(struct router *r, const struct msg *m)
 	r->depth++;
 	size_t taken = match_deliver(r, match, m);
 	if (r->chosen.route && r->chosen.route->ops->chosen) r->chosen.route->ops->chosen(r->chosen.route, m);
-	if (r->chosen.leaf) r->chosen.leaf->ops->chosen(r->chosen.leaf, m);
+	if (r->chosen.outside) chosen_notify_outside(r, m, taken);
 	r->chosen = outer;
 	if (--r->depth == 0) {
 		r->slot_free_count += r->slot_held_count;

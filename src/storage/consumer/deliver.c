@@ -306,7 +306,8 @@ static enum sent send_msg(struct consumer *c, const struct stream_msg *m, struct
 		.header = m->header,
 		.payload = m->payload,
 		.from = consumer_push_sink(c),
-		.account = c->set->account };
+		.account = c->set->account,
+		.flags = c->config.ack_policy == ACK_NONE ? MSG_NEEDS_NO_ACK : 0 };
 	if (c->config.headers_only) {
 		strip_body(m, &out, &header);
 	} else if (header_has_status(m->header)) { /* stored by an earlier version */

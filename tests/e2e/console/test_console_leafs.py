@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The console's list of leaf connections."""
+"""The console's lists of leaf connections and gateways."""
+import pytest
 from playwright.sync_api import expect
 
 from console_site import Site, check_accessibility
+from gateway_sites import Mesh, joined, listing
 from harness import free_port
 from leaf_sites import Sites
 from steps import rows
@@ -15,4 +17,17 @@ def test_cluster_page_lists_leaf_connections_and_remotes_that_are_down(make_serv
     page = visit(Site(hub, users=False), "/cluster?tab=leafs")
     expect(rows(page, "Leaf connections")).to_contain_text("shopSpoke")
     expect(page.get_by_text(f"127.0.0.1:{nowhere}: connection refused")).to_be_visible()
+    check_accessibility(page)
+
+
+@pytest.mark.bulk
+def test_cluster_page_lists_gateways_and_clusters_that_are_down(make_server, visit):
+    mesh = Mesh(make_server)
+    west = mesh.cluster("west", "nats")
+    east = mesh.cluster("east", gateway=listing(west), config='web { listen: "127.0.0.1:-1" }', jetstream=True)
+    joined(east, west)
+    page = visit(Site(east[0], users=False), "/cluster?tab=gateways")
+    expect(rows(page, "Gateways")).to_contain_text("westeast1Connected")
+    west[0].kill()
+    expect(page.get_by_text("east1 cannot connect to cluster west")).to_be_visible()
     check_accessibility(page)

@@ -78,6 +78,16 @@ async def test_browsers_and_leaf_nodes_reach_their_ports(make_pod, make_server, 
         await eventually(exchange, lambda received: b"from the shop" in received, "the message of the leaf node")
 
 
+def test_another_cluster_joins_through_the_service(make_pod, make_server):
+    login = {"authorization": {"user": "mesh", "password": "secret"}}
+    objects = render("--set", "config.cluster.name=east", "--set-json", f"config.gateway={json.dumps({'enabled': True, 'merge': login})}", values=SMALL)
+    pod = make_pod(objects, {})
+    serve(pod)
+    url = f"nats://mesh:secret@{pod.address}:{pod.port(service_port(objects, 'gateway'))}"
+    west = make_server(config=f'gateway {{ name: west, listen: "127.0.0.1:-1", gateways: [{{ name: east, url: "{url}" }}] }}')
+    until(lambda: 'Outbound gateway connection to "east"' in west.log_text(), "the connection", pause=0.02)
+
+
 def test_the_job_waits_for_the_server_and_applies_the_file(make_pod):
     secrets = USERS | {"thebes-passwords": {"admin": "first", "billing": "a second password"}}
 
@@ -177,7 +187,7 @@ def test_features_are_enabled_in_a_release_whose_values_lack_their_defaults(tmp_
     chart = shutil.copytree(CHART, tmp_path / "chart")
     defaults = yaml.safe_load((chart / "values.yaml").read_text())
     del defaults["apply"]
-    for name in ("websocket", "leafnodes"):
+    for name in ("websocket", "leafnodes", "gateway"):
         del defaults["config"][name], defaults["container"]["ports"][name], defaults["service"]["ports"][name]
     for name in ("streaming", "tiering", "zones"):
         del defaults["config"][name]
@@ -194,7 +204,7 @@ def test_pod_is_replaced_for_keys_of_these_maps_that_cannot_be_reloaded():
     page = (ROOT / "docs/reference/config.md").read_text()
     tiering = {"endpoint": "e", "buckets": ["b"], "secretName": "s"}
     cases = []
-    for name in ("websocket", "leafnodes", "streaming", "tiering", "functions"):
+    for name in ("websocket", "leafnodes", "gateway", "streaming", "tiering", "functions"):
         table = page.split(f"\n## `{name}`\n")[1].split("\n## ")[0]
         for names, kind, reload in re.findall(r"^\| (`.*?`) \| (.*?) \|.*?\|.*?\| (yes)? ?\| ", table, re.M):
             cases += [(name, key, reload == "yes") for key in re.findall(r"`(\w+)`", names)[:1] if kind != "map"]

@@ -123,7 +123,7 @@ static void details_put(const struct sharing *s, struct sink *sink, struct buf *
 	const struct conf *conf = s->parts.conf;
 	put_unless_empty(to, "user", principal_name(sink_origin(sink).user));
 	json_put_str(to, "server", s->parts.server_name);
-	if (conf->cluster.listen.is_on) json_put_str(to, "cluster", conf->cluster.name);
+	if (conf_cluster_name(conf)) json_put_str(to, "cluster", conf->cluster.name);
 	if (!c) return;
 	json_put_time(to, "start", c->start_wall_ns);
 	json_put_str(to, "host", c->peer.host);

@@ -58,7 +58,7 @@ static bool mapper_apply(struct account *account, struct slice subject, struct b
 static void mapping_init(struct mapping *m, struct party *p, const struct share_mapping *rule)
 {
 	const struct conf *conf = p->sharing->parts.conf;
-	struct slice own = slice_of_str(conf->cluster.listen.is_on ? conf->cluster.name : NULL), cluster = SLICE_NULL;
+	struct slice own = slice_of_str(conf_cluster_name(conf)), cluster = SLICE_NULL;
 	struct buf why = { 0 };
 	*m = (struct mapping) { .sub = { .sink = &p->sharing->idle, .is_private = true, .role = SUB_PASSIVE },
 		.choices = mem_alloc((rule->destination_count + 1) * sizeof *m->choices) };

@@ -121,7 +121,7 @@ static bool service_link_deliver(struct sink *sink, struct sub *sub, const struc
 	struct account *exporter = l->exporter->account;
 	struct buf scratch = { 0 }, mapped = { 0 };
 	(void)sub;
-	if (m->flags & (MSG_FROM_PEER | MSG_BY_STREAM) || m->audience != MSG_FOR_ALL ||
+	if (m->flags & (MSG_FROM_PEER | MSG_FROM_GATEWAY | MSG_BY_STREAM) || m->audience != MSG_FOR_ALL ||
 		!subject_may_cross(msg_target(m)))
 		return false;
 	if (!link_enter(l)) {

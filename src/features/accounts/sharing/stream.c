@@ -26,8 +26,8 @@ static bool stream_link_deliver(struct sink *sink, struct sub *sub, const struct
 	struct buf scratch = { 0 }, header = { 0 };
 	bool is_received = false;
 	(void)sub;
-	if (m->flags & (MSG_FROM_PEER | MSG_BY_STREAM | MSG_BY_SERVICE) || m->audience == MSG_FOR_NOBODY ||
-		!subject_may_cross(msg_target(m)))
+	if (m->flags & (MSG_FROM_PEER | MSG_IMPORTS_DONE | MSG_BY_STREAM | MSG_BY_SERVICE) ||
+		m->audience == MSG_FOR_NOBODY || !subject_may_cross(msg_target(m)))
 		return false;
 	struct slice target = share_names_translate(&l->names, SHARE_IMPORTER, msg_target(m), &scratch);
 	bool may_cross = subject_may_cross(target);
@@ -37,7 +37,7 @@ static bool stream_link_deliver(struct sink *sink, struct sub *sub, const struct
 	}
 	if (may_cross && (l->rule->allows_trace || !(m->flags & MSG_TRACE_ONLY))) {
 		struct msg out = msg_crossed(m, l->importer->account, target, l->rule->allows_trace, &header);
-		out.flags |= MSG_BY_STREAM;
+		out.flags |= MSG_BY_STREAM | (m->flags & MSG_FROM_GATEWAY);
 		is_received = crossing_forward(s, l->exporter->account, m->from, &out);
 	}
 	if (is_received) diag_count(s->parts.diag, COUNTER_imported_messages);
@@ -61,7 +61,10 @@ static bool stream_link_has_interest(struct sink *sink, struct slice subject)
 }
 
 const struct sink_ops stream_sink_ops = {
-	.deliver = stream_link_deliver, .trace = stream_link_deliver, .has_interest = stream_link_has_interest
+	.deliver = stream_link_deliver,
+	.trace = stream_link_deliver,
+	.has_interest = stream_link_has_interest,
+	.imports_stream = true,
 };
 
 /* ---- shadows ---- */

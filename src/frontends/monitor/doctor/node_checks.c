@@ -404,12 +404,69 @@ static void check_remotes(struct checkup *k, const struct monitor *m)
 	}
 }
 
+/* ---- gateways ---- */
+
+/* A cluster that connects has all accounts, whatever users they have. */
+static void check_gateway_password(struct checkup *k, const struct monitor *m)
+{
+	const struct io_addr *bound = gateways_addr(m->gateways);
+	struct finding f;
+	if (!bound || m->conf->gateway.password || m->conf->gateway.tls.is_on) return;
+	if (address_reach(bound->host) == REACH_MACHINE || !finding_init(&f, k, CHECK_no_password, NULL)) return;
+	f.part = "gateway";
+	f.is_critical = address_reach(bound->host) == REACH_PUBLIC;
+	buf_printf(&f.summary, "node %s accepts other clusters without a password on port %u, into all accounts",
+		m->server_name, bound->port);
+	buf_append_str(&f.remedy, "configure `gateway.authorization` or `gateway.tls`");
+	json_put_str(&f.details, "host", bound->host);
+	json_put_u64(&f.details, "port", bound->port);
+	checkup_add(k, &f);
+}
+
+static void check_gateway(struct checkup *k, const struct monitor *m, const struct gateway_remote_facts *remote)
+{
+	const char *domain = m->conf->jetstream.domain;
+	bool is_down = remote->error.n > 0;
+	struct finding f;
+	if (!is_down && !(domain && slice_eq_str(remote->outbound.domain, domain))) return;
+	if (!finding_init(&f, k, is_down ? CHECK_gateway_down : CHECK_gateway_same_domain, NULL)) return;
+	struct buf name = { 0 };
+	buf_append_slice(&name, remote->name);
+	f.part = buf_str(&name);
+	json_put_text(&f.details, "cluster", remote->name);
+	if (is_down) {
+		f.is_critical = remote->is_configured && remote->down_ns >= LEAF_CRITICAL_NS;
+		f.since_ns = checkup_now_ns(k) - (int64_t)remote->down_ns;
+		buf_printf(&f.summary, "node %s has no gateway to cluster %s at %.*s", m->server_name, f.part,
+			SLICE_FMT(remote->error));
+		buf_append_str(&f.remedy, "check the other cluster, the network, and gateway.gateways");
+		json_put_text(&f.details, "error", remote->error);
+	} else {
+		buf_printf(&f.summary,
+			"node %s and cluster %s both have the JetStream domain %s, so neither reaches the "
+			"streams of the other",
+			m->server_name, f.part, domain);
+		buf_append_str(&f.remedy, "remove jetstream.domain, or give each cluster one of its own");
+	}
+	checkup_add(k, &f);
+	buf_deinit(&name);
+}
+
+static void check_gateways(struct checkup *k, const struct monitor *m)
+{
+	struct gateway_remote_facts remote;
+	check_gateway_password(k, m);
+	for (const struct list *at = NULL; gateways_next_remote(m->gateways, &at, &remote);)
+		check_gateway(k, m, &remote);
+}
+
 void checkup_check_node(struct checkup *k)
 {
 	const struct monitor *m = k->walk.monitor;
 	check_password(k, m);
 	check_leaf_password(k, m);
 	check_remotes(k, m);
+	check_gateways(k, m);
 	check_providers(k, m);
 	monitor_each_certificate(m, check_certificate, k);
 	check_limit(k, CHECK_memory_full, "memory_budget", m->memory->used_bytes, (int64_t)m->memory->limit_bytes,

@@ -338,6 +338,31 @@ static void check_sources(struct checkup *k, const struct walk_item *item)
 	}
 }
 
+static void check_other_clusters(struct checkup *k, const struct walk_item *item)
+{
+	const struct gateways *gateways = k->walk.monitor->gateways;
+	const struct stream_config *c = item->stream->config;
+	struct slice cluster, subject;
+	struct finding f;
+	for (size_t i = 0; gateways && i < c->subject_count; i++) {
+		if (!gateways_find_stored(
+			    gateways, station_account(item->station), slice_of_str(c->subjects[i]), &cluster, &subject))
+			continue;
+		if (!finding_init(&f, k, CHECK_subject_stored_twice, item)) return;
+		f.is_about_station = true;
+		print_place(&f.summary, &f);
+		buf_printf(&f.summary,
+			" stores %s, and cluster %.*s stores %.*s: both keep each message, and both answer",
+			c->subjects[i], SLICE_FMT(cluster), SLICE_FMT(subject));
+		buf_append_str(
+			&f.remedy, "give each cluster subjects or names of its own, and copy with a mirror or source");
+		json_put_text(&f.details, "cluster", cluster);
+		json_put_text(&f.details, "subject", subject);
+		checkup_add(k, &f);
+		return;
+	}
+}
+
 void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 {
 	const struct stream_state *state = &item->stream->state;
@@ -347,6 +372,7 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	if (!item->stream->is_leader) return;
 	check_replicas(k, item);
 	check_sources(k, item);
+	check_other_clusters(k, item);
 	check_tier(k, item);
 	check_kept_objects(k, item);
 	if (state->consumer_count || state->msgs == 0) return;

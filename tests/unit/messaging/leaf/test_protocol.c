@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "check.h"
-#include "protocol.h"
-#include "rules.h"
+#include "thebes/leaf_protocol.h"
+#include "thebes/leaf_rules.h"
 
 static enum wire_result parse(struct slice in, struct leaf_op *op)
 {
@@ -87,6 +87,28 @@ static void pattern_is_announced_if_some_of_its_subjects_may_cross(void **state)
 	leaf_rules_deinit(&r);
 }
 
+static void lines_of_a_gateway_have_an_account(void **state)
+{
+	static const char *const refused[] = { "LMSG A a 0\r\n\r\n", "RMSG A 0\r\n\r\n", "LS+ A a\r\n", "RS+ A\r\n" };
+	const struct slice line = SLICE("HMSG A a.b + back q 3 4\r\n");
+	struct leaf_parser p = { .line_bytes_max = LEAF_LOGIN_BYTES_MAX, .body_bytes_max = 100 };
+	struct leaf_op op;
+	uint8_t out[128];
+	(void)state;
+	assert_int_equal(leaf_parse_with_account(&p, SLICE("HMSG A a.b + back q 3 4\r\nhdrx\r\n"), &op), WIRE_OP);
+	const struct leaf_msg m = { .subject = op.subject,
+		.reply = op.reply,
+		.queues = SLICE("q "),
+		.header = op.header,
+		.payload = op.payload };
+	assert_true(slice_eq(slice_of(out, leaf_msg_line_with_account(out, op.account, &m)), line));
+	assert_int_equal(leaf_parse_with_account(&p, SLICE("RS- A a q\r\n"), &op), WIRE_OP);
+	assert_true(op.verb == LEAF_UNSUB && slice_eq_str(op.account, "A") && slice_eq_str(op.queues, "q"));
+	for (size_t i = 0; i < COUNT_OF(refused); i++)
+		assert_int_equal(leaf_parse_with_account(&p, slice_of_str(refused[i]), &op), WIRE_BAD);
+	assert_int_equal(parse(SLICE("A+ A\r\n"), &op), WIRE_BAD);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -95,6 +117,7 @@ int main(void)
 		cmocka_unit_test(malformed_lines_are_refused),
 		cmocka_unit_test(reply_of_a_delivery_is_split_after_the_names),
 		cmocka_unit_test(pattern_is_announced_if_some_of_its_subjects_may_cross),
+		cmocka_unit_test(lines_of_a_gateway_have_an_account),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

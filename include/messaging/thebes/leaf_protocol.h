@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* protocol — the lines of a leaf connection (spec §6.4). Pure functions.
+/* leaf_protocol — the lines of a leaf connection (spec §6.4) and of a gateway. Pure functions; part of the module leaf.
  *
  *   LS+ subject [queue members]        LMSG subject [reply] bytes
  *   LS- subject [queue]                LMSG subject + reply queue... bytes
  *   INFO {…}   CONNECT {…}             LMSG subject | queue... bytes
- *   PING  PONG  +OK  -ERR 'text'       HMSG: the same, with the bytes of the header before those of the whole body */
+ *   PING  PONG  +OK  -ERR 'text'       HMSG: the same, with the bytes of the header before those of the whole body
+ *
+ * A gateway has RS+, RS- and RMSG instead, and an account before each subject. Its A+ and A- count as +OK. */
 #ifndef THEBES_LEAF_PROTOCOL_H
 #define THEBES_LEAF_PROTOCOL_H
 
@@ -29,6 +31,7 @@ struct leaf_parser {
 struct leaf_op {
 	enum leaf_verb verb;
 	enum wire_error error; /* WIRE_BAD only */
+	struct slice account;  /* leaf_parse_with_account only */
 	struct slice subject, reply;
 	struct slice queues; /* names between blanks (leaf_word_next); one name for LS+ and LS- */
 	struct slice header, payload;
@@ -40,6 +43,7 @@ struct leaf_op {
 
 /* Parses the first operation of `in`, like wire_parse. After WIRE_MORE and WIRE_BODY, call it again with more bytes. */
 enum wire_result leaf_parse(struct leaf_parser *p, struct slice in, struct leaf_op *op);
+enum wire_result leaf_parse_with_account(struct leaf_parser *p, struct slice in, struct leaf_op *op); /* of a gateway */
 /* Returns the first word of *text and removes it; empty if there is none. */
 struct slice leaf_word_next(struct slice *text);
 
@@ -56,6 +60,8 @@ static inline size_t leaf_line_bytes_max(const struct leaf_msg *m)
 }
 /* Writes the line of a message, and returns its size. Header, payload and CRLF must follow. */
 size_t leaf_msg_line(uint8_t *to, const struct leaf_msg *m);
+/* The same for a gateway. It needs account.n + 1 bytes more. */
+size_t leaf_msg_line_with_account(uint8_t *to, struct slice account, const struct leaf_msg *m);
 /* Writes the whole message: at most leaf_line_bytes_max and the bytes of header and payload. */
 size_t leaf_msg_encode(uint8_t *to, const struct leaf_msg *m);
 

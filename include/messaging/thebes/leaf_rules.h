@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* rules — the subjects that may cross a leaf connection in one direction, apart from the permissions of a login. */
+/* leaf_rules — the subjects that may cross a leaf connection, apart from the permissions of a login. Part of the module
+ * leaf; gateways use it too. */
 #ifndef THEBES_LEAF_RULES_H
 #define THEBES_LEAF_RULES_H
 
+#include "thebes/router.h"
 #include "thebes/wire.h"
 
 /* Zeroed: everything is allowed. */
@@ -31,5 +33,17 @@ static inline bool leaf_subject_is_ack(struct slice subject)
 }
 /* Returns `$JS.ACK.stream.consumer.` or the same with FC; empty if the subject is too short. */
 struct slice leaf_ack_prefix(struct slice subject);
+
+/* A server with gateways may put `_GR_.CLUSTER.SERVER.` before a reply subject. It knows the way back without it too. */
+enum { RETURN_PATH_BYTES = sizeof "_GR_.123456.123456." - 1 };
+static inline bool leaf_subject_has_return_path(struct slice subject)
+{
+	return subject.n > RETURN_PATH_BYTES && slice_has_prefix(subject, SLICE("_GR_."));
+}
+/* Returns true for the reply subjects of clients, backups and imported services. */
+bool leaf_reply_is_inbox(const struct account *account, struct slice reply);
+/* Returns false unless the reply subject of a message from another server is an inbox or an ack. Removes a return path,
+ * and turns `reply@subject` into a consumer's delivery. */
+must_check bool leaf_reply_accept(struct msg *m);
 
 #endif

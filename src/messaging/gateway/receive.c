@@ -1,0 +1,205 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* receive — messages from other clusters. The sender's cluster has checked the subject against the sender's permissions.
+ * Receivers that check more, such as the API, get a session with only those rights that the marks name. */
+#include "gateway_internal.h"
+
+#include "thebes/auth_requests.h"
+
+enum { SESSION_WORK = 50 };
+
+/* The publisher of one message, on the stack. */
+struct sender {
+	struct sink sink;
+	const struct gateway_arrival *in;
+	struct slice subject, reply; /* as they are published */
+	struct auth_session session; /* zeroed until a receiver asks for it */
+};
+
+/* ---- the sender, as receivers see it ---- */
+
+static void sender_open_restricted(struct sender *x)
+{
+	static const struct slice pulls = { (const uint8_t *)"$JS.API.CONSUMER.MSG.NEXT.>", 27 };
+	const struct gateway_arrival *in = x->in;
+	struct slice allowed[2];
+	struct auth_permissions_conf rights = { .publish = { .allow = allowed, .allow_is_set = true } };
+	if (subject_is_literal(x->subject)) allowed[rights.publish.allow_count++] = x->subject;
+	if (in->marks.rights != RIGHTS_SUBJECT)
+		allowed[rights.publish.allow_count++] =
+			in->marks.rights == RIGHTS_WHOLE_API ? SLICE("$JS.API.>") : SLICE(">");
+	/* The body of an ack can be a pull request. */
+	if (in->marks.rights == RIGHTS_SUBJECT && leaf_subject_is_ack(x->subject)) {
+		rights.publish.deny = &pulls;
+		rights.publish.deny_count = 1;
+	}
+	auth_session_of_importer(&x->session, in->account->account, in->account->account->name, &rights);
+	in->account->account->router.stats.work += SESSION_WORK;
+}
+
+static const struct auth_session *sender_session(struct sender *x)
+{
+	const struct gateway *g = x->in->gateway;
+	if (x->session.account) return &x->session;
+	if (x->in->marks.rights == RIGHTS_ALL)
+		auth_session_of_account(&x->session, x->in->account->account);
+	else
+		sender_open_restricted(x);
+	if (g) auth_session_describe(&x->session, buf_slice(&g->other.cluster), &g->peer);
+	return &x->session;
+}
+
+static struct sink_origin sender_origin(struct sink *sink)
+{
+	const struct auth_session *session = sender_session(CONTAINER_OF(sink, struct sender, sink));
+	return (struct sink_origin) { .session = session, .actor = lineage_slice(&session->actor) };
+}
+
+static enum msg_audience sender_audience(struct sink *sink, struct slice reply)
+{
+	struct sender *x = CONTAINER_OF(sink, struct sender, sink);
+	if (x->reply.n && slice_eq(reply, x->reply)) return x->in->marks.reply_audience;
+	return x->in->marks.rights == RIGHTS_ALL ? MSG_FOR_ALL : auth_audience(sender_session(x), reply, 0);
+}
+
+static void sender_slow(struct sink *sink)
+{
+	struct gateway *g = CONTAINER_OF(sink, struct sender, sink)->in->gateway;
+	if (g && g->state == GATEWAY_OPEN) conn_stall(&g->conn, MILLIS(2) + io_random_u64(g->gateways->io) % MILLIS(3));
+}
+
+/* Routes carry the name, by which the other nodes know that an ack subject is not one of this cluster. */
+static struct sink_leaf sender_identify(struct sink *sink, const struct sub *s)
+{
+	const struct gateway *g = CONTAINER_OF(sink, struct sender, sink)->in->gateway;
+	(void)s;
+	return g ? (struct sink_leaf) { buf_slice(&g->other.cluster), g->id } : (struct sink_leaf) { 0 };
+}
+
+static const struct sink_ops sender_ops = {
+	.slow = sender_slow, .audience = sender_audience, .origin = sender_origin, .leaf = sender_identify
+};
+
+bool gateway_is_sender(const struct sink *from) { return from && from->ops == &sender_ops; }
+
+/* ---- publishing ---- */
+
+/* Turns the subjects that name this cluster into those of its own API. Returns false for any other ack: that is meant
+ * for a consumer behind a leaf connection, or has only met a subscriber with wildcards. */
+static bool msg_respell(const struct gateways *s, struct msg *m, struct buf *text)
+{
+	if (m->to.n || m->subject.p[0] != '$') return true;
+	if (slice_has_prefix(m->subject, buf_slice(&s->ack_prefix))) {
+		buf_printf(text, "$JS.ACK.%.*s", SLICE_FMT(slice_from(m->subject, s->ack_prefix.n)));
+		m->subject = buf_slice(text);
+		return true;
+	}
+	if (s->domain_prefix.n && slice_has_prefix(m->subject, buf_slice(&s->domain_prefix)) &&
+		slice_has_prefix(slice_from(m->subject, s->domain_prefix.n), SLICE("$KV.")))
+		m->subject = slice_from(m->subject, s->domain_prefix.n);
+	return !slice_has_prefix(m->subject, SLICE("$JS.ACK."));
+}
+
+/* An account with a JWT may so far be in use on other nodes only. */
+static bool account_is_served(struct account *account)
+{
+	if (!account->is_configured) (void)auth_account_load(account->auth, account->name);
+	return account->is_configured;
+}
+
+static uint32_t arrival_flags(const struct gateway_arrival *in)
+{
+	if (in->is_answer) return 0;
+	return MSG_FROM_LEAF | MSG_FROM_GATEWAY | (in->gateway->other.is_thebes ? MSG_IMPORTS_DONE : 0);
+}
+
+/* Receivers use the scratch buffers, so a message has its own. */
+void gateway_publish(const struct gateway_arrival *in)
+{
+	struct gateways *s = in->account->gateways;
+	struct account *account = in->account->account;
+	struct sender x = { .sink = { &sender_ops }, .in = in };
+	struct msg m = { .subject = in->subject,
+		.reply = in->reply,
+		.header = in->header,
+		.payload = in->payload,
+		.tail = in->tail,
+		.from = &x.sink,
+		.account = account,
+		.flags = arrival_flags(in),
+		.audience = in->marks.audience };
+	if (m.reply.n && !leaf_reply_accept(&m)) {
+		if (in->gateway) gateway_note_drop(in->gateway, "The reply subject is reserved", in->subject);
+		return;
+	}
+	if (m.reply.n && gateway_subject_is_local(s, m.reply)) m.reply = SLICE_NULL; /* it means another subject here */
+	struct slice few[8],
+		queues = in->queues,
+		*names = queues.n <= 2 * COUNT_OF(few) ? few : mem_alloc((queues.n / 2 + 1) * sizeof *names);
+	struct buf subject = { 0 };
+	for (struct slice name; queues.n && (name = leaf_word_next(&queues)).n;) names[m.queue_count++] = name;
+	m.queues = names;
+	bool is_for_server = msg_respell(s, &m, &subject) && account_is_served(account);
+	if (!is_for_server || (m.audience != MSG_FOR_ALL && gateway_subject_is_request(in->subject)))
+		m.flags |= MSG_NOT_PRIVATE;
+	x.subject = m.subject;
+	x.reply = m.reply;
+	uint64_t work = account->router.stats.work;
+	/* The subject of a delivery has not been checked, so it must not be taken for a request. */
+	(void)(m.to.n ? router_publish(&account->router, &m) : account_publish(account, &m));
+	s->host.net->work += m.queue_count + account->router.stats.work - work;
+	if (x.session.account) auth_session_release(&x.session);
+	if (subject.p) buf_deinit(&subject);
+	if (names != few) mem_free(names);
+}
+
+/* ---- arrival ---- */
+
+static struct gateway_account *arrival_account(struct gateway *g, struct slice name)
+{
+	if (!g->account_last || !slice_eq(g->account_last->account->name, name))
+		g->account_last = map_get(&g->gateways->accounts, name);
+	return g->account_last;
+}
+
+/* The permissions of nats-server's users are not known. */
+static void arrival_take_marks(struct gateway_arrival *in)
+{
+	if (!in->gateway->other.is_thebes)
+		in->marks = (struct gateway_marks) { .rights = RIGHTS_SUBJECT, .reply_audience = MSG_FOR_CLIENTS };
+	else if (slice_has_prefix(in->queues, GATEWAY_QUEUE_PREFIX))
+		in->marks = gateway_marks_parse(slice_from(leaf_word_next(&in->queues), GATEWAY_QUEUE_PREFIX.n));
+}
+
+void gateway_on_message(struct gateway *g, const struct leaf_op *op)
+{
+	struct gateways *s = g->gateways;
+	struct gateway_arrival in = { .account = arrival_account(g, op->account),
+		.gateway = g,
+		.subject = op->subject,
+		.reply = op->reply,
+		.queues = op->queues,
+		.header = op->header,
+		.payload = op->payload,
+		.tail = op->tail };
+	g->traffic.in_msgs++;
+	g->traffic.in_bytes += op->header.n + op->payload.n;
+	if (diag_is_on(s->diag, DIAG_TRACE))
+		gateway_line(g, DIAG_TRACE, "<<- [RMSG %.*s %.*s %zu]", SLICE_FMT(op->account), SLICE_FMT(op->subject),
+			op->header.n + op->payload.n);
+	if (op->payload.n > s->host.conf->max_payload_bytes) {
+		gateway_note_drop(g, "Larger than max_payload", op->subject);
+		return;
+	}
+	bool is_answer = leaf_subject_has_return_path(op->subject);
+	/* nats-server sends its own subjects to a subscriber with wildcards, so this is no error. */
+	if (!in.account || !in.account->is_shared || (!is_answer && gateway_subject_is_local(s, op->subject))) {
+		s->stats.dropped_msgs++;
+		return;
+	}
+	arrival_take_marks(&in);
+	if (leaf_subject_has_return_path(in.reply)) replies_expect(&in);
+	if (is_answer)
+		replies_return(in);
+	else
+		gateway_publish(&in);
+}

@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* rules — the subjects that cross, and the marks with which a message takes the limits of its sender along. */
+#include "gateway_internal.h"
+
+#include <openssl/sha.h>
+
+#include "thebes/auth_delegation.h"
+#include "thebes/stored_user.h"
+
+/* ---- subjects ---- */
+
+/* Each cluster serves these by itself, so a request would run twice. */
+bool gateway_subject_is_local(const struct gateways *s, struct slice subject)
+{
+	if (subject.p[0] != '$' && subject.p[0] != '_') return false;
+	return leaf_subject_is_local(subject, false) || slice_has_prefix(subject, SLICE("$SYS.")) ||
+	       slice_has_prefix(subject, SLICE("$memphis_")) || slice_has_prefix(subject, SLICE("$MQTT.")) ||
+	       (s->host.conf->streaming.cluster_id && slice_has_prefix(subject, SLICE("_STAN.")));
+}
+
+bool gateway_keeps(const struct gateways *s, struct slice subject)
+{
+	if (subject.p[0] != '$' && subject.p[0] != '_') return false;
+	return gateway_subject_is_local(s, subject) || slice_has_prefix(subject, buf_slice(&s->ack_prefix)) ||
+	       (s->domain_prefix.n && slice_has_prefix(subject, buf_slice(&s->domain_prefix)));
+}
+
+bool gateway_subject_is_request(struct slice subject)
+{
+	return subject.p[0] == '$' && (leaf_subject_is_ack(subject) || subject_api_request(subject).n > 0);
+}
+
+void gateway_hash_print(struct buf *to, struct slice name)
+{
+	static const char digits[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+	uint8_t digest[SHA256_DIGEST_LENGTH];
+	(void)SHA256(name.p, name.n, digest);
+	for (size_t i = 0; i < GATEWAY_HASH_BYTES; i++)
+		buf_append_byte(to, (uint8_t)digits[digest[i] % (sizeof digits - 1)]);
+}
+
+/* ---- marks ---- */
+
+static enum gateway_rights sender_rights(const struct msg *m)
+{
+	const struct auth_session *session = sink_origin(m->from).session;
+	if (!session || auth_session_is_management(session)) return RIGHTS_ALL;
+	struct slice request = subject_api_request(m->subject);
+	if (request.n == 0 && m->header.n == 0) return RIGHTS_SUBJECT; /* no receiver asks for more */
+	if (auth_audience(session, SLICE(">"), 0) == MSG_FOR_ALL) return RIGHTS_ALL_SUBJECTS;
+	if (request.n == 0) return RIGHTS_SUBJECT;
+	struct buf api = { 0 };
+	buf_printf(&api, "%.*s>", SLICE_FMT(slice_first(m->subject, m->subject.n - request.n)));
+	bool has_api = subject_is_valid(buf_slice(&api)) && auth_audience(session, buf_slice(&api), 0) == MSG_FOR_ALL;
+	buf_deinit(&api);
+	return has_api ? RIGHTS_WHOLE_API : RIGHTS_SUBJECT;
+}
+
+/* No stream stores a consumer's delivery. Nor one whose sender could not get the PubAck, and would send it again. */
+struct gateway_marks gateway_marks_of(const struct msg *m)
+{
+	struct gateway_marks marks = { .audience = m->audience };
+	if (m->to.n || slice_has_prefix(m->reply, SLICE("_GR_."))) marks.audience = MSG_FOR_CLIENTS;
+	if (m->to.n || (m->reply.n == 0 && m->header.n == 0 && m->subject.p[0] != '$')) return marks;
+	marks.rights = sender_rights(m);
+	if (m->reply.n) marks.reply_audience = sink_audience(m->from, m->reply);
+	return marks;
+}
+
+void gateway_marks_print(struct buf *to, struct gateway_marks marks)
+{
+	if (marks.rights != RIGHTS_ALL) buf_append_byte(to, (uint8_t)marks.rights);
+	if (marks.audience != MSG_FOR_ALL) buf_append_byte(to, 'c');
+	if (marks.reply_audience != MSG_FOR_ALL)
+		buf_append_byte(to, marks.reply_audience == MSG_FOR_CLIENTS ? 'C' : 'N');
+}
+
+/* Unknown letters are left to later versions. */
+struct gateway_marks gateway_marks_parse(struct slice letters)
+{
+	struct gateway_marks marks = { 0 };
+	for (size_t i = 0; i < letters.n; i++) {
+		uint8_t c = letters.p[i];
+		if (c == RIGHTS_ALL_SUBJECTS || c == RIGHTS_WHOLE_API || c == RIGHTS_SUBJECT)
+			marks.rights = (enum gateway_rights)c;
+		if (c == 'c') marks.audience = MSG_FOR_CLIENTS;
+		if (c == 'C' || c == 'N') marks.reply_audience = c == 'C' ? MSG_FOR_CLIENTS : MSG_FOR_NOBODY;
+	}
+	return marks;
+}

@@ -1,0 +1,248 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* send — messages to other clusters. The router offers a message to each remote sub that matches. These are collected,
+ * and when all receivers are chosen, each cluster gets the message once, with the names of its queue groups. A receiver
+ * may publish while it is served, so the collection is a stack. */
+#include "gateway_internal.h"
+
+#include "thebes/msg_trace.h"
+
+#define STALLED_NS MILLIS(250) /* a write that waits for so long does not slow down publishers */
+#define ACK_PREFIX SLICE("$JS.ACK.")
+enum {
+	SUBJECTS_BYTES_MAX = LEAF_LINE_BYTES_MAX / 2 - 2048, /* of a line, which also has an account and prefixes */
+	QUEUES_BYTES_MAX = LEAF_LINE_BYTES_MAX / 2,
+	SHORT_ACK_TOKENS = 9,
+};
+
+/* Borrowed during router_publish: only the input and the timers of its connection free a sub. */
+struct gateway_pick {
+	const struct msg *msg;         /* identifies the message */
+	const struct gateway_sub *sub; /* NULL: already sent */
+};
+
+static struct gateway *gateway_of_sink(struct sink *sink) { return CONTAINER_OF(sink, struct gateway, sink); }
+static struct slice msg_wire_subject(const struct msg *m) { return m->to.n ? m->to : m->subject; }
+
+/* ---- choosing ---- */
+
+static bool gateway_may_send(const struct gateway *g, struct sub *s, const struct msg *m)
+{
+	struct slice subject = msg_wire_subject(m);
+	if (g->state != GATEWAY_OPEN || !CONTAINER_OF(s, struct gateway_sub, sub)->account->is_shared) return false;
+	if (m->audience == MSG_FOR_NOBODY || gateway_keeps(g->gateways, subject)) return false;
+	/* nats-server imports streams where the subscriber is, so it gets the message in the exporter's account. */
+	if ((m->flags & MSG_BY_STREAM) && !g->other.is_thebes) return false;
+	/* The other side takes everything for a request. But no permission was checked for the subject of a delivery, an
+	 * answer, or a republished message. */
+	return !gateway_subject_is_request(subject) || (m->to.n == 0 && m->from && m->from->ops->origin);
+}
+
+/* The other side would close the connection for a line or a message that is too long. */
+static bool gateway_can_carry(struct gateway *g, const struct msg *m)
+{
+	size_t bytes = m->payload.n + (g->other.is_thebes ? 0 : m->header.n);
+	if (m->subject.n + m->to.n + m->reply.n <= SUBJECTS_BYTES_MAX &&
+		(g->other.payload_bytes_max == 0 || bytes <= g->other.payload_bytes_max))
+		return true;
+	gateway_note_drop(g, "Too large for the other cluster (its max_payload)", m->subject);
+	return false;
+}
+
+static bool gateway_has_space(struct gateway *g, const struct msg *m)
+{
+	const struct conf *conf = g->gateways->host.conf;
+	size_t bytes = m->header.n + m->payload.n;
+	if (conn_pending_bytes_max(&g->conn) + bytes <= conf->max_pending_bytes / 2) return true;
+	size_t pending = conn_pending_bytes(&g->conn) + bytes;
+	bool may_stall = !conf->no_fast_producer_stall && conn_blocked_ns(&g->conn) <= STALLED_NS;
+	if (pending > conf->max_pending_bytes / 4 * 3 && may_stall && m->from && m->from->ops->slow)
+		m->from->ops->slow(m->from);
+	return gateway_check_pending(g, pending);
+}
+
+static bool gateway_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	struct gateway *g = gateway_of_sink(sink);
+	struct gateways *s = g->gateways;
+	if (!gateway_may_send(g, sub, m) || !gateway_can_carry(g, m) || !gateway_has_space(g, m)) return false;
+	if (s->pick_count == s->pick_cap) {
+		s->pick_cap = s->pick_cap ? s->pick_cap * 2 : 16;
+		s->picks = mem_realloc(s->picks, s->pick_cap * sizeof *s->picks);
+	}
+	s->picks[s->pick_count++] = (struct gateway_pick) { m, CONTAINER_OF(sub, struct gateway_sub, sub) };
+	return true;
+}
+
+static struct msg_trace_peer gateway_trace_peer(const struct gateway *g)
+{
+	return (struct msg_trace_peer) { MSG_TRACE_GATEWAY, g->id, buf_slice(&g->other.server_name) };
+}
+
+/* A trace ends at the gateway. */
+static bool gateway_deliver_traced(struct sink *sink, struct sub *s, const struct msg *m)
+{
+	const struct gateway *g = gateway_of_sink(sink);
+	return gateway_may_send(g, s, m) && msg_trace_may_hop(m, gateway_trace_peer(g), false) &&
+	       gateway_deliver(sink, s, m);
+}
+
+/* ---- sending ---- */
+
+/* The other cluster publishes a message with a return path afresh, also to this one. So the path is used only if nobody
+ * else has the message, and never for one that has come by such a path. */
+static struct slice send_subject(struct gateway *g, const struct gateway_sub *sub, const struct msg *m)
+{
+	struct buf *subject = &g->gateways->subject;
+	if (sub->is_announced || !sub->sub.router->is_only_receiver ||
+		(m->flags & (MSG_FROM_LEAF | MSG_BY_STREAM | MSG_BY_SERVICE)) || gateway_is_sender(m->from))
+		return msg_wire_subject(m);
+	buf_clear(subject);
+	buf_printf(subject, "_GR_.%s.%.*s.", buf_str(&g->other.hash),
+		SLICE_FMT(slice_of(sub->server, sizeof sub->server)));
+	buf_append_slice(subject, msg_wire_subject(m));
+	return buf_slice(subject);
+}
+
+/* The acks of this cluster's consumers get the long form, which names the cluster: the short one would also reach a
+ * consumer of the same name where the client is. But the ordered consumers of nats-py, which do not acknowledge, read
+ * only the short form. */
+static struct slice send_reply(struct gateway_account *a, const struct msg *m)
+{
+	struct gateways *s = a->gateways;
+	struct slice prefix, rest = m->reply;
+	if (rest.n == 0 || slice_has_prefix(rest, SLICE("_GR_."))) return SLICE_NULL; /* no answer could come back */
+	if (slice_has_prefix(rest, ACK_PREFIX)) {
+		if ((m->flags & (MSG_FROM_LEAF | MSG_NEEDS_NO_ACK)) || gateway_is_sender(m->from) ||
+			subject_token_count(rest) != SHORT_ACK_TOKENS)
+			return rest;
+		prefix = buf_slice(&s->ack_prefix);
+		rest = slice_from(rest, ACK_PREFIX.n);
+	} else if (announce_is_recent(a, rest) && leaf_reply_is_inbox(a->account, rest)) {
+		prefix = buf_slice(&s->return_path);
+	} else {
+		return rest;
+	}
+	buf_clear(&s->reply);
+	buf_append_slice(&s->reply, prefix);
+	buf_append_slice(&s->reply, rest);
+	return buf_slice(&s->reply);
+}
+
+/* Returns the marks, and the queues of all picks of the connection from `first` on, which then count as sent. */
+static struct slice send_queues(struct gateway *g, struct gateway_pick *first, struct gateway_marks marks)
+{
+	struct gateways *s = g->gateways;
+	size_t count = 1;
+	buf_clear(&s->queues);
+	if (g->other.is_thebes && (marks.rights || marks.audience || marks.reply_audience)) {
+		buf_append_slice(&s->queues, GATEWAY_QUEUE_PREFIX);
+		gateway_marks_print(&s->queues, marks);
+		buf_append_byte(&s->queues, ' ');
+	}
+	for (struct gateway_pick *p = first; p < s->picks + s->pick_count; p++) {
+		if (!p->sub || p->sub->sub.sink != &g->sink) continue;
+		struct slice queue = p->sub->sub.queue;
+		p->sub = NULL;
+		if (queue.n == 0 || count == LEAF_QUEUES_MAX || s->queues.n + queue.n >= QUEUES_BYTES_MAX) continue;
+		buf_append_slice(&s->queues, queue);
+		buf_append_byte(&s->queues, ' ');
+		count++;
+	}
+	return buf_slice(&s->queues);
+}
+
+static void gateway_write_msg(struct gateway *g, struct slice account, const struct leaf_msg *out)
+{
+	size_t line_bytes = leaf_line_bytes_max(out) + account.n + 1, body_bytes = out->header.n + out->payload.n;
+	g->traffic.out_msgs++;
+	g->traffic.out_bytes += body_bytes;
+	if (line_bytes + body_bytes <= CONN_RESERVE_MAX) {
+		uint8_t *to = conn_reserve(&g->conn, line_bytes + body_bytes);
+		size_t n = leaf_msg_line_with_account(to, account, out);
+		if (out->header.n) memcpy(to + n, out->header.p, out->header.n);
+		if (out->payload.n) memcpy(to + n + out->header.n, out->payload.p, out->payload.n);
+		to[n + body_bytes] = '\r';
+		to[n + body_bytes + 1] = '\n';
+		conn_commit(&g->conn, n + body_bytes + 2);
+		return;
+	}
+	struct buf *line = &g->gateways->line;
+	buf_clear(line);
+	line->n = leaf_msg_line_with_account(buf_reserve(line, line_bytes), account, out);
+	conn_write(&g->conn, buf_slice(line));
+	conn_write(&g->conn, out->header);
+	conn_write(&g->conn, out->payload);
+	conn_write(&g->conn, WIRE_CRLF);
+}
+
+static void gateway_send(
+	struct gateway_pick *first, const struct msg *m, struct slice reply, struct gateway_marks marks)
+{
+	const struct gateway_sub *sub = first->sub;
+	struct gateway *g = gateway_of_sink(sub->sub.sink);
+	struct leaf_msg out = { .subject = send_subject(g, sub, m),
+		.reply = reply,
+		.queues = send_queues(g, first, marks),
+		.header = m->header,
+		.payload = m->payload };
+	struct buf traced_header = { 0 };
+	if (g->state != GATEWAY_OPEN) return;
+	if (m->to.n && slice_has_prefix(reply, ACK_PREFIX)) out.stored_subject = m->subject;
+	if (m->trace) out.header = msg_trace_hop(m, gateway_trace_peer(g), false, &traced_header);
+	if (!g->other.has_headers) out.header = SLICE_NULL;
+	gateway_write_msg(g, sub->account->account->name, &out);
+	if (diag_is_on(g->gateways->diag, DIAG_TRACE))
+		gateway_line(g, DIAG_TRACE, "->> [RMSG %.*s %.*s %zu]", SLICE_FMT(sub->account->account->name),
+			SLICE_FMT(out.subject), out.header.n + out.payload.n);
+	if (m->trace) buf_deinit(&traced_header);
+}
+
+static void gateway_chosen(struct sink *sink, const struct msg *m)
+{
+	struct gateways *s = gateway_of_sink(sink)->gateways;
+	size_t first = s->pick_count;
+	while (first > 0 && s->picks[first - 1].msg == m) first--;
+	ASSERT(first < s->pick_count);
+	const struct gateway_marks marks = gateway_marks_of(m);
+	const struct slice reply = send_reply(s->picks[first].sub->account, m);
+	for (struct gateway_pick *p = &s->picks[first]; p < s->picks + s->pick_count; p++)
+		if (p->sub) gateway_send(p, m, reply, marks);
+	s->pick_count = first;
+	if (net_is_flooded(s->host.memory)) net_end_slowest(s->host.net);
+}
+
+/* ---- questions of the router ---- */
+
+static bool gateway_is_congested(struct sink *sink)
+{
+	const struct gateway *g = gateway_of_sink(sink);
+	uint64_t limit = g->gateways->host.conf->max_pending_bytes / 2;
+	if (g->state != GATEWAY_OPEN) return true; /* its interest is about to be removed */
+	return conn_pending_bytes_max(&g->conn) > limit && conn_pending_bytes(&g->conn) > limit;
+}
+
+static bool gateway_has_interest(struct sink *sink, struct slice subject)
+{
+	return subject.n && !gateway_keeps(gateway_of_sink(sink)->gateways, subject);
+}
+
+static struct sink_leaf gateway_identify(struct sink *sink, const struct sub *s)
+{
+	const struct gateway *g = gateway_of_sink(sink);
+	(void)s;
+	return (struct sink_leaf) { buf_slice(&g->other.cluster), g->id };
+}
+
+static uint64_t gateway_round_trip_ns(struct sink *sink)
+{
+	uint64_t ns = gateway_of_sink(sink)->ping.rtt_ns;
+	return ns ? ns : UINT64_MAX;
+}
+
+const struct sink_ops gateway_sink_ops = { .deliver = gateway_deliver,
+	.trace = gateway_deliver_traced,
+	.chosen = gateway_chosen,
+	.is_congested = gateway_is_congested,
+	.has_interest = gateway_has_interest,
+	.leaf = gateway_identify,
+	.round_trip_ns = gateway_round_trip_ns };

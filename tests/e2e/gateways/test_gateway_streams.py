@@ -1,0 +1,163 @@
+# SPDX-License-Identifier: Apache-2.0
+"""JetStream across gateways: domains, acks, mirrors, and the rights of users."""
+import json
+
+import nats
+import pytest
+
+from gateway_sites import joined, listing
+from harness import eventually, until
+from leaf_sites import drain, page, settle
+from mirroring import add, fill, holds, numbers
+from replicas import request, stream_info
+
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
+USERS = """outbound_allow: ["127.0.0.1"]
+system_account: SYS
+accounts {
+    A { jetstream: enabled, users: [{ user: admin, password: admin },
+        { user: few, password: few, permissions: { publish: ["$JS.west.API.STREAM.>", "$JS.west.API.THEBES.>", "mine"] } },
+        { user: api, password: api, permissions: { publish: ["$JS.west.API.>"] } }] }
+    SYS { users: [{ user: sys, password: sys }] }
+}"""
+
+
+async def ask(nc, domain, subject, body=None):
+    return json.loads((await nc.request(f"$JS.{domain}.API.{subject}", json.dumps(body).encode() if body else b"", timeout=30)).data)
+
+
+async def created(nc, name, **config):
+    """Waits until the cluster has a leader."""
+    async def attempt():
+        try:
+            return await request(nc, f"STREAM.CREATE.{name}", {"name": name, **config}, timeout=5)
+        except nats.errors.Error as error:
+            return {"error": error}
+
+    await eventually(attempt, lambda answer: "error" not in answer, f"stream {name}", seconds=120, pause=0.1)
+
+
+@pytest.mark.parametrize("size", [1, pytest.param(3, marks=pytest.mark.bulk)])
+async def test_each_cluster_has_its_own_streams_and_reaches_the_others_by_domain(mesh, connect, size):
+    west = mesh.cluster("west", size=size, jetstream=True)
+    east = mesh.cluster("east", size=size, jetstream=True, gateway=listing(west))
+    joined(east, west)
+    at_east, at_west = await connect(east[-1]), await connect(west[0])
+    for nc, subject in (at_east, "e"), (at_west, "w"):
+        await created(nc, "S", subjects=[subject], num_replicas=size, retention="workqueue")
+        await nc.jetstream(timeout=30).add_consumer("S", durable_name="g", ack_wait=600)
+    observer = await at_west.subscribe(">")
+    await settle(at_east, at_west)
+    for subject, domain in ("e", "east"), ("w", "west"):
+        for n in range(3):
+            ack = await at_east.jetstream(timeout=30).publish(subject, subject.encode())
+            assert (ack.domain, ack.seq) == (domain, n + 1)
+
+    # Both consumers have one name and the same sequences.
+    near = await (await at_east.jetstream(timeout=30).pull_subscribe_bind("g", "S")).fetch(3, timeout=30)
+    far = await (await at_east.jetstream(domain="west", timeout=30).pull_subscribe_bind("g", "S")).fetch(3, timeout=30)
+    assert [(m.subject, m.metadata.domain, m.metadata.stream, m.metadata.sequence.stream) for m in far] == [("w", "west", "S", n) for n in (1, 2, 3)]
+    await near[0].ack_sync(timeout=30)
+    await settle(at_east, at_west)
+    await far[1].ack_sync(timeout=30)
+    await far[2].ack_sync(timeout=30)
+    assert [(await holds(nc, "S", count))["state"]["first_seq"] for nc, count in ((at_east, 2), (at_west, 1))] == [2, 1]
+
+    await created(at_west, "O", subjects=["o"], num_replicas=size)
+    await created(at_east, "M", mirror={"name": "O", "external": {"api": "$JS.west.API"}}, num_replicas=size)
+    await settle(at_east, at_west)
+    await fill(at_east, "o", range(3000), size=1000)
+    await holds(at_east, "M", 3000)
+    assert await numbers(at_east, "M") == list(range(3000))
+    bucket = await at_east.jetstream(timeout=30).create_key_value(bucket="b")
+    await at_west.jetstream(timeout=30).create_key_value(bucket="b")
+    await bucket.put("k", b"east")
+    await at_east.request("$JS.west.API.$KV.b.other", b"west", timeout=30)
+    assert [await (await at_east.jetstream(domain=name, timeout=30).key_value("b")).keys() for name in ("east", "west")] == [["k"], ["other"]]
+    published = [m.subject for m in await drain(observer) if not m.reply.startswith("$JS.ACK.")]
+    assert "$KV.b.other" in published and not [subject for subject in published if subject.startswith(("_GR_", "$KV.b.k", "$JS.API.STREAM.CREATE.M"))]
+
+    refused = await request(at_east, "STREAM.CREATE.P", {"name": "P", "placement": {"cluster": "west"}})
+    assert "JetStream domain" in refused["error"]["description"]
+    await add(at_east, "P", subjects=["w"], placement={"cluster": "east"})
+    until(lambda: "stores w, and cluster west stores w" in json.dumps([page(node, "/doctor") for node in east]), "the finding", pause=0.1)
+    for node in west:
+        node.kill()
+    assert (await at_east.jetstream(timeout=30).publish("e")).seq == 4
+    await add(at_east, "N")
+
+
+async def test_a_user_gets_no_more_rights_in_the_other_cluster(mesh, connect):
+    west = mesh.cluster("west", jetstream=True, config=USERS)
+    east = mesh.cluster("east", jetstream=True, config=USERS, gateway=listing(west))
+    joined(east, west)
+    admin, few, api, system = [await connect(east[0], user=name, password=name) for name in ("admin", "few", "api", "sys")]
+    there = await connect(west[0], user="admin", password="admin")
+    await add(there, "FAR", subjects=["far"])
+    await add(there, "MINE", subjects=["mine"])
+    await add(admin, "NEAR", subjects=["near"])
+    await settle(admin, there)
+    await settle(there, admin)
+
+    # An answer is stored only where the requester may publish.
+    for nc, count in (few, 0), (admin, 2):
+        for reply in "near", "far":
+            await nc.publish("$JS.west.API.STREAM.INFO.MINE", reply=reply)
+            await nc.publish("mine", reply=reply)
+        await nc.jetstream(timeout=30).publish("mine")
+        await settle(there, admin)
+        await holds(admin, "NEAR", count)
+        await holds(there, "FAR", count)
+
+    copying = {"name": "R", "subjects": ["r"], "republish": {"src": "r", "dest": "far"}}
+    assert "error" in await ask(few, "west", "STREAM.CREATE.R", copying)
+    assert "error" in await ask(api, "west", "STREAM.CREATE.R", copying)
+    assert "error" not in await ask(admin, "west", "STREAM.CREATE.R", copying)
+    assert "error" not in await ask(few, "west", "STREAM.CREATE.PLAIN", {"name": "PLAIN"})
+    assert "error" not in await ask(admin, "west", "THEBES.CLIENTS.LIST")
+    await few.publish("$JS.west.API.THEBES.STATION.LIST", reply="_INBOX.x")
+    await eventually(few.flush, lambda _: "permissions violation" in str(few.last_error), "the refusal")
+    assert "error" not in await ask(api, "west", "THEBES.STATION.LIST")
+
+    # What the server publishes by itself is no request, and a delivery is not stored.
+    await admin.jetstream(timeout=30).add_consumer("NEAR", deliver_subject="far", ack_policy="none", idle_heartbeat=0.1)
+    seen = await there.subscribe("far")
+    while (await seen.next_msg(30)).data:
+        pass
+    await request(admin, "STREAM.CREATE.T", {"name": "T", "subjects": ["t"], "republish": {"src": "t", "dest": "$JS.west.API.$KV.b.k"}})
+    bucket = await there.jetstream(timeout=30).create_key_value(bucket="b")
+    await admin.publish("t", b"x")
+    await settle(admin, there)
+    assert (await bucket.status()).values == 0 and (await stream_info(there, "FAR"))["state"]["messages"] == 2
+
+    with pytest.raises(nats.errors.NoRespondersError):
+        await admin.request("$JS.west.API.USER.ADD", b'{"name": "x", "password": "secret12"}', timeout=30)
+    with pytest.raises(nats.errors.NoRespondersError):
+        await system.request(f"$SYS.REQ.SERVER.{west[0].info()['server_id']}.VARZ", timeout=30)
+
+
+@pytest.mark.bulk
+async def test_a_jetstream_cluster_of_nats_server_keeps_its_leader_and_mirrors_thebes(mesh, connect):
+    old = mesh.cluster("old", "nats", size=3, jetstream=True)
+    new = mesh.cluster("new", jetstream=True, gateway=listing(old))
+    joined(old, new)
+    at_old, at_new = await connect(old[1]), await connect(new[0])
+    await created(at_old, "OLD", subjects=["old"], num_replicas=3)
+    await add(at_new, "NEW", subjects=["new"])
+    await at_old.subscribe(">")
+    await at_new.subscribe(">")
+    await settle(at_old, at_new)
+    await settle(at_new, at_old)
+    await fill(at_new, "old", range(10))
+    await fill(at_old, "new", range(3000), size=1000)
+    await created(at_old, "M", mirror={"name": "NEW", "external": {"api": "$JS.new.API"}})
+    await holds(at_old, "M", 3000)
+    await holds(at_old, "OLD", 10)
+    assert [(await request(nc, "STREAM.NAMES"))["streams"] for nc in (at_old, at_new)] == [["M", "OLD"], ["NEW"]]
+
+    js = at_old.jetstream(domain="new", timeout=30)
+    messages = await (await js.pull_subscribe("new", "g", stream="NEW")).fetch(5, timeout=30)
+    for m in messages:
+        await m.ack_sync(timeout=30)
+    assert (await js.consumer_info("NEW", "g")).ack_floor.stream_seq == 5
+    assert "error" in await ask(at_old, "new", "THEBES.AUDIT.LIST")

@@ -44,7 +44,7 @@ thebes_layer(base base jwt schema io cipher diag wire share expr conf worker agg
 thebes_layer(messaging router auth event local routes leaf gateway callout oidc client websocket)
 thebes_layer(storage log raft peer relay stream consumer backup catalogue station membership)
 thebes_layer(features api proxy stations audit registry tier task flow mirror region accounts function connector alert tag apply query journey history admin)
-thebes_layer(frontends stan jetstream monitor web memphis cli)
+thebes_layer(frontends stan mqtt jetstream monitor web memphis cli)
 list(APPEND THEBES_INCLUDES ${CMAKE_SOURCE_DIR}/include/node)
 add_subdirectory(src/node)
 

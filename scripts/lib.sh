@@ -299,7 +299,7 @@ servers_install() {
 # driver_servers: installs Kafka, PostgreSQL, Mosquitto and RabbitMQ, and their clients for Python. Debian has no Kafka; its jars come from Maven.
 driver_servers() {
 	local pom=tests/e2e/connectors/kafka-pom.xml
-	servers_install postgresql-15 mosquitto rabbitmq-server default-jre-headless:java maven:mvn &&
+	servers_install postgresql-15 mosquitto mosquitto-clients rabbitmq-server default-jre-headless:java maven:mvn &&
 		conda_tools postgresql-18 "the tests with PostgreSQL 18" postgresql=18 &&
 		conda_tools rabbitmq-4 "the tests with RabbitMQ 4" rabbitmq-server=4.2 &&
 		"$VENV/bin/pip" install --quiet --disable-pip-version-check -r tests/e2e/connectors/requirements.txt || return 1

@@ -30,7 +30,8 @@ stage_tools() {
 	conda_tools seaweedfs "the tests with S3" seaweedfs=4.18 && deployment_tools && driver_servers || return 1
 	venv_make tests/e2e/functions/requirements.txt "$BUILD/functions-venv" || return 1
 	venv_make tests/e2e/web/requirements.txt "$BUILD/openapi-venv" || return 1 # schemathesis needs a newer pytest
-	browser_tools && npm_install tests/e2e/node && npm_config_ignore_scripts=true npm_install tests/e2e/stan && chart_tools && prometheus_tools && peer_servers &&
+	browser_tools && npm_install tests/e2e/node && npm_config_ignore_scripts=true npm_install tests/e2e/stan && npm_install tests/e2e/mqtt &&
+		chart_tools && prometheus_tools && peer_servers &&
 		go -C tests/e2e/go test -c -o "$TOOLS/bin/nats_go_test" . &&
 		go -C tests/e2e/go build -o "$TOOLS/bin/nats_go_publisher" ./publisher &&
 		go -C tests/e2e/go build -o "$TOOLS/bin/nats_go_archive" ./archive &&

@@ -54,6 +54,7 @@ export const ROUTES = [
 
 	{ path: "/clients", module: "clients", title: "Clients", section: "Operations", icon: "client" },
 	{ path: "/streaming", module: "streaming", title: "NATS Streaming", under: "/clients", rights: ["change"] },
+	{ path: "/mqtt", module: "mqtt", title: "MQTT sessions", under: "/clients", rights: ["change"] },
 	{ path: "/users", module: "users", title: "Users", section: "Operations", icon: "user", rights: ["management"] },
 	{ path: "/accounts", module: "accounts", title: "Accounts", section: "Operations", icon: "key", rights: ["system"] },
 	{ path: "/alerts", module: "alerts", title: "Alerts", section: "Operations", icon: "alert", rights: ["management", "system"] },

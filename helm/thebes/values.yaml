@@ -141,6 +141,21 @@ config:
     merge: {} # of the map `websocket` in the configuration
     patch: []
 
+  # The port for MQTT clients (docs/use/mqtt-clients.md). Needs config.jetstream. In a cluster, put `stream_replicas: 3` into `merge`.
+  mqtt:
+    enabled: false
+    port: 1883
+    tls:
+      enabled: false
+      secretName: ""
+      dir: /etc/nats-certs/mqtt
+      cert: tls.crt
+      key: tls.key
+      merge: {}
+      patch: []
+    merge: {} # of the map `mqtt` in the configuration
+    patch: []
+
   # The port for leaf nodes (docs/operate/leaf-nodes.md). Put `authorization`, and the `remotes` to which these pods connect, into `merge`.
   leafnodes:
     enabled: false
@@ -236,6 +251,7 @@ container:
     monitor: {}
     web: {}
     websocket: {}
+    mqtt: {}
     leafnodes: {}
     gateway: {}
 
@@ -287,6 +303,8 @@ service:
       enabled: true # with config.web.enabled
     websocket:
       enabled: true # with config.websocket.enabled
+    mqtt:
+      enabled: true # with config.mqtt.enabled
     leafnodes:
       enabled: true # with config.leafnodes.enabled
     gateway:

@@ -99,6 +99,10 @@ void files_make_ports(struct node *n, struct node_file *file)
 		buf_append_byte(&file->text, ',');
 		ports_print(&file->text, "websocket", n->websocket.http.tls ? "wss" : "ws", &n->websocket.http.addr);
 	}
+	if (mqtt_address(n->jetstream.api.mqtt, &addr)) {
+		buf_append_byte(&file->text, ',');
+		ports_print(&file->text, "mqtt", n->conf.mqtt.tls.is_on ? "mqtts" : "mqtt", &addr);
+	}
 	if (n->monitor.web) {
 		buf_append_byte(&file->text, ',');
 		ports_print(&file->text, "web", n->monitor.web->tls ? "https" : "http", &n->monitor.web->addr);

@@ -23,6 +23,7 @@ static void node_on_sessions(struct auth_watch *w)
 {
 	struct node *n = CONTAINER_OF(w, struct node, auth_watch);
 	clients_check_stored_users(&n->clients);
+	mqtt_check_users(n->jetstream.api.mqtt);
 	local_clients_check_users(&n->locals);
 	if (n->jetstream.state == JETSTREAM_OPEN) api_check_owners(&n->jetstream.api);
 }

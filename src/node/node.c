@@ -311,6 +311,7 @@ void node_deinit(struct node *n)
 		n->monitor.leafs = NULL;
 		memphis_free(n->memphis);
 		stan_free(n->jetstream.api.stan);
+		mqtt_free(n->jetstream.api.mqtt);
 		web_free(n->web);
 		n->monitor.web = NULL;
 		node_stapling_close(n);

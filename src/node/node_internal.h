@@ -5,6 +5,7 @@
 
 #include "log_sink.h"
 #include "memory_limit.h"
+#include "thebes/mqtt.h"
 #include "thebes/stapler.h"
 
 /* ---- settings.c: options of each module, from the configuration ---- */
@@ -60,6 +61,7 @@ struct node_reloaded {
 	struct leaf_files *leaf_files;                                                 /* taken over */
 	struct tls_context *resolver_tls;
 	struct gateway_files *gateway_files; /* taken over */
+	struct tls_context *mqtt_tls;
 };
 /* Applies n->conf, which is the new configuration. */
 void services_reload(struct node *n, const struct node_reloaded *r);
@@ -79,7 +81,7 @@ void node_logins_free(struct node *n); /* after jetstream_deinit */
 
 /* The contexts of the tls maps with OCSP stapling. Borrowed; each may be NULL. */
 struct stapled_contexts {
-	struct tls_context *clients, *websocket, *cluster;
+	struct tls_context *clients, *websocket, *cluster, *mqtt;
 };
 /* Returns NULL if `c` has no stapling. */
 struct stapler *node_stapler_new(struct node *n, const struct conf *c, const struct stapled_contexts *contexts);

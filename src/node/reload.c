@@ -19,6 +19,7 @@ struct node_reload {
 	struct conf_report report;
 	struct tls_context *tls, *cluster_tls, *monitor_tls, *web_tls, *websocket_tls; /* shared (ref); NULL: none */
 	struct tls_context *resolver_tls;                                              /* the same */
+	struct tls_context *mqtt_tls;                                                  /* the same */
 	struct leaf_files leaf_files;
 	struct gateway_files gateway_files;
 	struct stapler *stapler; /* owned; not NULL while the reload waits for it */
@@ -42,6 +43,7 @@ void node_reload_free(struct node_reload *r)
 	tls_context_unref(r->websocket_tls);
 	tls_context_unref(r->resolver_tls);
 	stapler_free(r->stapler);
+	tls_context_unref(r->mqtt_tls);
 	leaf_files_deinit(&r->leaf_files);
 	gateway_files_deinit(&r->gateway_files);
 	buf_deinit(&r->why);
@@ -108,6 +110,7 @@ static void reload_run(struct io_job *j)
 	if (r->error == OK)
 		r->error = settings_tls(r->io, &r->conf.websocket.tls, "websocket.tls", &r->websocket_tls, &r->why);
 	if (r->error == OK) r->error = settings_resolver_tls(r->io, &r->conf, &r->resolver_tls, &r->why);
+	if (r->error == OK) r->error = settings_tls(r->io, &r->conf.mqtt.tls, "mqtt.tls", &r->mqtt_tls, &r->why);
 	if (r->error == OK) r->error = leaf_files_read(r->io, &r->conf.leaf, &r->leaf_files, &r->why);
 	if (r->error == OK) r->error = gateway_files_read(r->io, &r->conf.gateway, &r->gateway_files, &r->why);
 	if (r->error == OK) r->error = reload_try_log(r);
@@ -200,7 +203,7 @@ static void reload_commit(struct node *n, struct node_reload *r)
 	r->stapler = NULL;
 	oidc_reload(n->oidc); /* before the services, which check their sessions again */
 	services_reload(n, &(struct node_reloaded) { r->tls, r->cluster_tls, r->monitor_tls, r->web_tls,
-				   r->websocket_tls, &r->leaf_files, r->resolver_tls, &r->gateway_files });
+				   r->websocket_tls, &r->leaf_files, r->resolver_tls, &r->gateway_files, r->mqtt_tls });
 	mem_free(old_host);
 	reload_make_files(n, r, &old);
 	conf_deinit(&old);
@@ -269,8 +272,8 @@ static void reload_done(struct io_job *j)
 	struct node_reload *r = CONTAINER_OF(j, struct node_reload, job);
 	struct node *n = r->node;
 	if (r->error == OK && n->state == NODE_SERVING)
-		r->stapler = node_stapler_new(
-			n, &r->conf, &(struct stapled_contexts) { r->tls, r->websocket_tls, r->cluster_tls });
+		r->stapler = node_stapler_new(n, &r->conf,
+			&(struct stapled_contexts) { r->tls, r->websocket_tls, r->cluster_tls, r->mqtt_tls });
 	if (stapler_has_tried_all(r->stapler)) reload_finish(n, r);
 }
 

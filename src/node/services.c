@@ -514,6 +514,52 @@ static void stan_on_close(struct node *n)
 	n->jetstream.api.stan = NULL;
 }
 
+/* ---- MQTT ---- */
+
+static enum err node_open_mqtt_port(struct node *n, const char *host, uint16_t port)
+{
+	return mqtt_listen(n->jetstream.api.mqtt, host, port);
+}
+
+static void node_on_websocket_mqtt(
+	struct websocket_port *p, struct conn *conn, const struct io_addr *peer, const struct client_cookies *cookies)
+{
+	mqtt_accept_websocket(CONTAINER_OF(p, struct node, websocket)->jetstream.api.mqtt, conn, peer, cookies);
+}
+
+/* A node without the port may still lead the store of an account. A port that cannot be opened does not stop the server,
+ * because earlier versions ignored the map. */
+static enum err node_open_mqtt(struct node *n)
+{
+	const struct conf_mqtt *c = &n->conf.mqtt;
+	struct tls_context *t = NULL;
+	struct buf why = { 0 };
+	struct io_addr bound;
+	if (!n->conf.jetstream.enabled) return OK;
+	struct mqtt_server *m = mqtt_new(&(struct mqtt_parts) { &n->conf, &n->clients, &n->jetstream.stations });
+	n->jetstream.api.mqtt = m;
+	if (!c->listen.is_on) return OK;
+	enum err e = settings_tls(n->io, &c->tls, "mqtt.tls", &t, &why);
+	if (e == OK) e = node_listen(n, &c->listen, node_open_mqtt_port);
+	if (e != OK && why.n == 0) buf_printf(&why, "port %u: %s", c->listen.port, err_text(e));
+	if (e != OK) diag_line(&n->diag, DIAG_WARN, "MQTT is not served: %s", buf_str(&why));
+	if (mqtt_address(m, &bound)) {
+		mqtt_reload(m, t);
+		n->websocket.on_mqtt = node_on_websocket_mqtt;
+		node_log_listening(n, t ? "Listening for MQTT clients with TLS on" : "Listening for MQTT clients on",
+			c->listen.host, bound.port);
+	}
+	tls_context_unref(t);
+	buf_deinit(&why);
+	return OK;
+}
+
+static void mqtt_on_reload(struct node *n, const struct node_reloaded *r)
+{
+	mqtt_reload(n->jetstream.api.mqtt, r->mqtt_tls);
+}
+static void mqtt_on_close(struct node *n) { mqtt_close(n->jetstream.api.mqtt); }
+
 /* ---- reloading and closing ---- */
 
 static void monitor_on_reload(struct node *n, const struct node_reloaded *r)
@@ -629,6 +675,7 @@ static const struct service {
 	{ SERVICE_WHEN_READY, node_open_stan, stan_on_reload, stan_on_close, NULL },
 	{ SERVICE_WHEN_READY, node_listen_clients, clients_on_reload, clients_on_close, clients_have_closed },
 	{ SERVICE_WHEN_READY, node_listen_websocket, websocket_on_reload, NULL, websocket_has_closed },
+	{ SERVICE_WHEN_READY, node_open_mqtt, mqtt_on_reload, mqtt_on_close, NULL },
 	{ SERVICE_WHEN_READY, node_open_cluster, cluster_on_reload, cluster_on_close, cluster_has_closed },
 	{ SERVICE_WHEN_READY, node_open_leafs, leafs_on_reload, leafs_on_close, leafs_have_closed },
 	{ SERVICE_WHEN_READY, node_open_gateways, gateways_on_reload, gateways_on_close, gateways_have_closed },

@@ -316,7 +316,9 @@ static size_t auth_user_count(const struct conf *c)
 _Static_assert(CONF_CONNECTION_STANDARD == 1 << AUTH_CONNECTION_STANDARD &&
 		       CONF_CONNECTION_WEBSOCKET == 1 << AUTH_CONNECTION_WEBSOCKET &&
 		       CONF_CONNECTION_LEAFNODE == 1 << AUTH_CONNECTION_LEAFNODE &&
-		       CONF_CONNECTION_LEAFNODE_WS == 1 << AUTH_CONNECTION_LEAFNODE_WS,
+		       CONF_CONNECTION_LEAFNODE_WS == 1 << AUTH_CONNECTION_LEAFNODE_WS &&
+		       CONF_CONNECTION_MQTT == 1 << AUTH_CONNECTION_MQTT &&
+		       CONF_CONNECTION_MQTT_WS == 1 << AUTH_CONNECTION_MQTT_WS,
 	"conf and auth have the same bits");
 
 static void auth_add_trust(struct arena *a, const struct conf *c, struct auth_conf *to)
@@ -421,6 +423,10 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 		to.websocket.no_auth_user = slice_of_str(c->websocket.no_auth_user);
 		to.websocket.maps_certificates = c->websocket.tls.verify_and_map;
 	}
+	to.mqtt.maps_certificates = to.maps_certificates;
+	if (c->mqtt.listen.is_on)
+		to.mqtt = (struct auth_port_conf) { slice_of_str(c->mqtt.user), slice_of_str(c->mqtt.password),
+			slice_of_str(c->mqtt.token), slice_of_str(c->mqtt.no_auth_user), c->mqtt.tls.verify_and_map };
 	for (size_t i = 0; i < c->account_count; i++) auth_add_account(&a, &c->accounts[i], &to, &accounts[i], users);
 	auth_add_trust(&a, c, &to);
 	auth_add_roles(&a, &c->oidc, &to);

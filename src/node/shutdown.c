@@ -14,6 +14,7 @@ static void node_close_listeners(struct node *n)
 {
 	n->monitor.is_accepting_clients = false;
 	listener_close(&n->listener);
+	mqtt_stop_listening(n->jetstream.api.mqtt);
 	if (n->websocket.clients) http_close(&n->websocket.http);
 }
 

@@ -129,6 +129,7 @@ class Server:
         self.monitoring = next(iter(ports.get("monitoring", [])), None)
         self.web = next(iter(ports.get("web", [])), None)
         self.websocket = next(iter(ports.get("websocket", [])), None)
+        self.mqtt = next(iter(ports.get("mqtt", [])), None)
         self.memphis_http = next(iter(ports.get("memphis", [])), None)
         return self
 

@@ -69,6 +69,7 @@ thebes_fuzz(fuzz_pgoutput SOURCES fuzz_pgoutput.c MODULES connector PRIVATE_OF c
 thebes_fuzz(fuzz_postgres_row SOURCES fuzz_postgres_row.c MODULES connector PRIVATE_OF connector)
 thebes_fuzz(fuzz_history_series SOURCES fuzz_history_series.c MODULES history PRIVATE_OF history)
 thebes_fuzz(fuzz_stan SOURCES fuzz_stan.c MODULES stan PRIVATE_OF stan)
+thebes_fuzz(fuzz_mqtt_server SOURCES fuzz_mqtt_server.c MODULES mqtt PRIVATE_OF mqtt)
 thebes_fuzz(fuzz_smtp SOURCES fuzz_smtp.c MODULES alert PRIVATE_OF alert)
 thebes_fuzz(fuzz_url SOURCES fuzz_url.c MODULES http PRIVATE_OF http)
 thebes_fuzz(fuzz_web_headers SOURCES fuzz_web_headers.c MODULES web PRIVATE_OF web)

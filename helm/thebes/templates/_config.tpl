@@ -257,11 +257,12 @@ include {{ toRawJson $value }}
   {{- if kindIs "map" $value }}{{ $value = pick $value "cluster_id" "id" "cid" "dir" "datastore" }}{{ end -}}
   {{- $_ := set $fixed $name $value -}}
 {{- end -}}
-{{- range $name := list "gateway" "leafnodes" "websocket" -}}
+{{- range $name := list "gateway" "leafnodes" "mqtt" "websocket" -}}
   {{- with get $config $name -}}
-    {{- $listener := pick . "port" "host" "net" "listen" "advertise" "no_advertise" "no_tls" "isolate_leafnode_interest" "isolate" -}}
+    {{- $map := kindIs "map" . | ternary . (dict "listen" .) -}}
+    {{- $listener := pick $map "port" "host" "net" "listen" "advertise" "no_advertise" "no_tls" "isolate_leafnode_interest" "isolate" -}}
     {{- if eq $name "gateway" }}{{ $listener = merge $listener (pick . "name" "authorization") (dict "maps" (dig "tls" "verify_and_map" false .)) }}{{ end -}}
-    {{- $_ := set $fixed $name (list $listener (hasKey . "tls")) -}}
+    {{- $_ := set $fixed $name (list $listener (hasKey $map "tls")) -}}
   {{- end -}}
 {{- end -}}
 {{- toJson $fixed -}}

@@ -1,9 +1,9 @@
-{{- /* The ports for WebSocket clients, for leaf nodes and for other clusters. */}}
+{{- /* The ports for WebSocket and MQTT clients, for leaf nodes and for other clusters. */}}
 
 {{- /* The values of those that are enabled, by name, as JSON. `helm upgrade --reuse-values` of an older release has no defaults for them. */}}
 {{- define "thebes.morePorts" -}}
 {{- $enabled := dict -}}
-{{- range $name, $port := dict "gateway" 7222 "leafnodes" 7422 "websocket" 8080 -}}
+{{- range $name, $port := dict "gateway" 7222 "leafnodes" 7422 "mqtt" 1883 "websocket" 8080 -}}
   {{- $defaults := dict "port" $port "tls" (dict "dir" (printf "/etc/nats-certs/%s" $name) "cert" "tls.crt" "key" "tls.key") -}}
   {{- $values := mergeOverwrite $defaults (get $.Values.config $name | default dict) -}}
   {{- if $values.enabled }}{{ $_ := set $enabled $name $values }}{{ end -}}

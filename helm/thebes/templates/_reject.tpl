@@ -5,7 +5,6 @@
 {{- $values := .Values -}}
 {{- $found := list -}}
 {{- $reasons := dict
-  "config.mqtt" "there is no MQTT"
   "config.profiling" "the server has no profiles of the Go runtime"
   "config.monitor.tls" "the monitoring pages have no TLS"
   "natsBox" "the image contains the command line: kubectl exec POD -c nats -- thebes --help"

@@ -409,6 +409,15 @@ struct conf {
 		const char *jwt_cookie, *user_cookie, *pass_cookie, *token_cookie;
 		uint64_t auth_timeout_ns, handshake_timeout_ns, ping_interval_ns; /* 0: the usual one */
 	} websocket;
+	struct conf_mqtt {
+		struct conf_listen listen; /* off if the map cannot be served */
+		struct conf_tls tls;
+		const char *problem; /* the first error in the map; NULL: none */
+		const char *user, *password, *token, *no_auth_user, *domain;
+		uint64_t auth_timeout_ns, keepalive_ns_max, session_expiry_ns_max; /* 0: the usual one; no limit */
+		int64_t in_flight_max, replicas, queued_msgs_max, memory_bytes_max;
+		bool rejects_qos2, downgrades_qos2;
+	} mqtt;
 	struct conf_web {
 		struct conf_listen listen;
 		struct conf_tls tls;

@@ -18,6 +18,7 @@
 struct alerts;
 struct regions;
 struct flows;
+struct mqtt_server;
 struct stan;
 struct api_account;
 struct api_request;
@@ -39,6 +40,7 @@ struct api {
 	struct upgrade *upgrade;       /* borrowed; set after api_init */
 	struct audit *audit;           /* borrowed; set after api_init. NULL: no change is recorded */
 	struct stan *stan;             /* owned by the node; NULL unless NATS Streaming is on */
+	struct mqtt_server *mqtt;      /* owned by the node; NULL until it serves */
 	struct flows *flows;           /* owned by the node's tasks; NULL while they are closed */
 	struct regions *regions;       /* borrowed; NULL until the tasks are open */
 	struct alerts *alerts;         /* borrowed; NULL until the tasks are open */

@@ -40,7 +40,13 @@ enum auth_connection_type {
 	AUTH_CONNECTION_WEBSOCKET,
 	AUTH_CONNECTION_LEAFNODE,
 	AUTH_CONNECTION_LEAFNODE_WS,
+	AUTH_CONNECTION_MQTT,
+	AUTH_CONNECTION_MQTT_WS,
 };
+static inline bool auth_connection_is_leaf(enum auth_connection_type type)
+{
+	return type == AUTH_CONNECTION_LEAFNODE || type == AUTH_CONNECTION_LEAFNODE_WS;
+}
 struct auth_user_conf {
 	struct slice user, password;                     /* password plain or bcrypt; may be empty */
 	struct slice account;                            /* empty: $G */
@@ -81,11 +87,11 @@ struct auth_conf {
 	/* `ann` and `ann$1` name the same user, and a token may be sent as `user::token`. */
 	bool has_memphis_logins;
 	struct slice domain; /* of JetStream; empty: none */
-	/* If one of these is set, they replace those above for WebSocket connections. */
-	struct {
+	/* If one of these is set, they replace those above for the connections of that port. */
+	struct auth_port_conf {
 		struct slice user, password, token, no_auth_user;
 		bool maps_certificates; /* always replaces the one above */
-	} websocket;
+	} websocket, mqtt;
 	const struct auth_trusted_key *trusted_keys; /* with these, users and accounts are those of JWTs */
 	const struct slice *pinned_accounts;
 	size_t trusted_key_count, pinned_account_count;

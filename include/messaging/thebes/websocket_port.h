@@ -17,6 +17,9 @@ struct websocket_port {
 	const struct conf *conf; /* borrowed */
 	/* Takes the held conn with conn_move, and resumes it. NULL: such a request is refused. Set by the owner. */
 	void (*on_leaf)(struct websocket_port *p, struct conn *conn, const struct io_addr *peer);
+	/* The same for a path that ends in /mqtt. */
+	void (*on_mqtt)(struct websocket_port *p, struct conn *conn, const struct io_addr *peer,
+		const struct client_cookies *cookies);
 };
 void websocket_port_init(struct websocket_port *p, struct clients *clients, const struct conf *conf);
 /* Applies the configuration, once the port is open and after each reload. Takes a reference of `tls`, which may be NULL. */

@@ -15,7 +15,7 @@
 #include "thebes/peer.h"
 #include "thebes/router.h"
 
-enum relay_kind { RELAY_PUBLISH, RELAY_API, RELAY_MEMBERSHIP, RELAY_AUDIT, RELAY_KINDS };
+enum relay_kind { RELAY_PUBLISH, RELAY_API, RELAY_MEMBERSHIP, RELAY_AUDIT, RELAY_MQTT, RELAY_KINDS };
 
 /* What the node of a client has found out about the client's permissions. */
 enum relay_right {

@@ -106,7 +106,10 @@ struct stations {
 	struct map zones;                  /* the time zones of schedules, by name; zeroed until the first one */
 	struct map copying;                /* the part of by_name that has a mirror or sources in the catalogue */
 	void (*on_copying)(struct stations *t); /* that part, or one of its configurations, has changed; may be NULL */
-	struct io_timer next_turn;              /* fires at once: more is left to deliver than one turn allows */
+	/* The store of MQTT of an account has opened; may be NULL. */
+	void (*on_mqtt_store)(void *arg, struct account *account);
+	void *on_mqtt_store_arg;
+	struct io_timer next_turn; /* fires at once: more is left to deliver than one turn allows */
 	struct pool publishes;
 	struct stream_preview previews[MSG_PREVIEWS_MAX]; /* by the message's index in router_preview */
 	struct schema_cache *schemas;                     /* owned */

@@ -90,6 +90,9 @@ static void load_defaults(struct conf_read *r)
 		SECTION_WEBSOCKET,
 		SECTION_WEBSOCKET_AUTHORIZATION,
 		SECTION_WEBSOCKET_TLS,
+		SECTION_MQTT,
+		SECTION_MQTT_AUTHORIZATION,
+		SECTION_MQTT_TLS,
 	};
 	struct conf *c = r->conf;
 	for (size_t i = 0; i < COUNT_OF(of_conf); i++) conf_read_defaults(r, of_conf[i], c);

@@ -478,6 +478,7 @@ void conf_check(struct conf_read *r)
 	conf_check_cluster(r);
 	conf_check_websocket(r);
 	check_tls_files(r, SECTION_WEBSOCKET_TLS, &r->conf->websocket.tls);
+	conf_check_mqtt(r);
 	conf_check_leaf(r);
 	check_tls_files(r, SECTION_TLS, &r->conf->tls);
 	check_tls_files(r, SECTION_CLUSTER_TLS, &r->conf->cluster.tls);

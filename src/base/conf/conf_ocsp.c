@@ -30,7 +30,7 @@ void conf_read_ocsp(struct conf_read *r, const struct conf_row *row, const struc
 void conf_check_ocsp(struct conf_read *r)
 {
 	struct conf *c = r->conf;
-	c->tls.ocsp = c->websocket.tls.ocsp = c->cluster.tls.ocsp = c->ocsp.mode;
+	c->tls.ocsp = c->websocket.tls.ocsp = c->cluster.tls.ocsp = c->mqtt.tls.ocsp = c->ocsp.mode;
 	for (size_t i = 0; i < c->ocsp.urls.count; i++) {
 		struct slice url = slice_of_str(c->ocsp.urls.at[i]);
 		if (!slice_has_prefix(url, SLICE("http://")) && !slice_has_prefix(url, SLICE("https://")))

@@ -295,6 +295,7 @@ static void example_print(struct buf *out, bool for_service)
 	example_block(out, "jetstream", SECTION_JETSTREAM, 0, for_service);
 	example_block(out, "journal", SECTION_JOURNAL, 0, for_service);
 	example_block(out, "websocket", SECTION_WEBSOCKET, 0, for_service);
+	example_block(out, "mqtt", SECTION_MQTT, 0, for_service);
 	example_block(out, "web", SECTION_WEB, 0, for_service);
 	example_block(out, "memphis", SECTION_MEMPHIS, 0, for_service);
 	example_block(out, "tracing", SECTION_TRACING, 0, for_service);

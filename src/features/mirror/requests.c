@@ -5,6 +5,7 @@
 #include "thebes/auth_requests.h"
 #include "thebes/mirror.h"
 #include "thebes/requests/mirror.h"
+#include "thebes/mqtt_store_name.h"
 #include "thebes/station_inbox.h"
 #include "thebes/stream/sources.h"
 
@@ -68,6 +69,9 @@ bool api_check_sources(struct api_request *r, const struct station *s)
 	for (size_t i = 0; i < r->config.source_count; i++)
 		if (stream_name_is_of_inbox(slice_of_str(r->config.sources[i].name)))
 			return js_error_set(&r->error, JS_SOURCE_DENIED, "the inbox of a flow cannot be copied");
+	for (size_t i = 0; i < r->config.source_count; i++)
+		if (stream_name_is_of_mqtt(slice_of_str(r->config.sources[i].name)))
+			return js_error_set(&r->error, JS_SOURCE_DENIED, "the store of MQTT cannot be copied");
 	bool requested_direct = r->config.mirror_direct;
 	if (!sources_check(&r->config, &lookup, &r->error)) return false;
 	api_sources_set_owners(r, s ? stream_catalogue_config(station_stream(s)) : NULL);

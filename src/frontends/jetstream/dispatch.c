@@ -9,6 +9,7 @@
 #include "thebes/sharing_guest.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_jwt.h"
+#include "thebes/mqtt_store_name.h"
 #include "thebes/requests/flow.h"
 #include "thebes/requests/mirror.h"
 #include "thebes/requests/region.h"
@@ -163,6 +164,21 @@ static void request_name_viewer(const struct api_row *row, const struct msg *m, 
 	if (origin.session && origin.session->permissions) rights->sender.name = origin.user;
 }
 
+/* Only the server reads and changes the content of the store of MQTT. Management users look after the stream as a whole. */
+static bool request_spares_mqtt(const struct api_row *row, const struct api_arrival *q, struct js_error *e)
+{
+	static const char *const upkeep[] = { "THEBES.MQTT.", "STREAM.DELETE", "STREAM.SNAPSHOT", "STREAM.RESTORE",
+		"STREAM.LEADER.", "STREAM.PEER.", "CONSUMER.LIST", "CONSUMER.NAMES", "DLS.INFO", "DLS.LIST",
+		"THEBES.STREAM.", "THEBES.REGION." };
+	const struct slice request = slice_of(row->subject, row->subject_bytes);
+	if (row->names == 0 || !stream_name_is_of_mqtt(first_token(q->names))) return true;
+	const struct auth_session *session = sink_origin(q->msg->from).session;
+	if (!session || slice_eq(request, SLICE("STREAM.INFO"))) return true;
+	for (size_t i = 0; i < COUNT_OF(upkeep) && auth_session_is_management(session); i++)
+		if (slice_has_prefix(request, slice_of_str(upkeep[i]))) return true;
+	return js_error_set(e, JS_STATION_DENIED, "%s is reserved for the sessions of MQTT", MQTT_STORE_NAME);
+}
+
 /* Repeats the checks for the user behind an import, and leaves in `rights` what both the import and the user have. */
 static bool request_check_importing_user(
 	const struct api_row *row, struct api_arrival q, struct api_rights *rights, struct js_error *e)
@@ -174,7 +190,8 @@ static bool request_check_importing_user(
 	struct msg as_user = *q.msg;
 	as_user.from = user;
 	q.msg = &as_user;
-	if (!api_inbox_allows(row, &q, e) || !row->rights(&q, &own, e)) return false;
+	if (!request_spares_mqtt(row, &q, e) || !api_inbox_allows(row, &q, e) || !row->rights(&q, &own, e))
+		return false;
 	rights->granted = (rights->granted & own.granted) | ((rights->granted | own.granted) & RELAY_READ_DENIED);
 	return true;
 }
@@ -184,7 +201,7 @@ static bool request_check_rights(const struct api_row *row, const struct api_arr
 {
 	struct js_error e;
 	if (api_relayed_rights(q->home->api, q->msg, rights) ||
-		(api_inbox_allows(row, q, &e) && row->rights(q, rights, &e) &&
+		(request_spares_mqtt(row, q, &e) && api_inbox_allows(row, q, &e) && row->rights(q, rights, &e) &&
 			request_check_importing_user(row, *q, rights, &e)))
 		return true;
 	struct api_request *r = api_request_new(q->home, q->msg);

@@ -7,6 +7,7 @@
 #include "thebes/connector.h"
 #include "thebes/function.h"
 #include "thebes/auth_accounts.h"
+#include "thebes/mqtt.h"
 #include "thebes/stan.h"
 #include "thebes/flow.h"
 #include "thebes/history_sampler.h"

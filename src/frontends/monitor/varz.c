@@ -4,6 +4,8 @@
  * published. */
 #include "report.h"
 
+#include "thebes/api.h"
+#include "thebes/mqtt.h"
 #include "thebes/nats_version.h"
 
 /* A histogram without samples has zeroes. */
@@ -244,17 +246,25 @@ static json_t *varz_websocket(const struct monitor *m)
 	return o;
 }
 
+static json_t *varz_mqtt(const struct monitor *m)
+{
+	json_t *o = json_object();
+	struct io_addr bound;
+	if (!m->store.api || !mqtt_address(m->store.api->mqtt, &bound)) return o;
+	put_str(o, "host", m->conf->mqtt.listen.host);
+	put_u64(o, "port", bound.port);
+	return o;
+}
+
 static void varz_settings(json_t *o, const struct monitor *m)
 {
 	varz_identity(o, m);
 	varz_limits(o, m->conf);
-	/* Present and empty: clients read them without checking. */
-	static const char *const absent[] = { "mqtt" };
 	json_object_set_new(o, "cluster", varz_cluster(m));
 	json_object_set_new(o, "gateway", varz_gateway(m));
 	json_object_set_new(o, "leaf", varz_leaf(m));
 	json_object_set_new(o, "websocket", varz_websocket(m));
-	for (size_t i = 0; i < COUNT_OF(absent); i++) json_object_set_new(o, absent[i], json_object());
+	json_object_set_new(o, "mqtt", varz_mqtt(m));
 	json_object_set_new(o, "jetstream", varz_jetstream(m));
 }
 

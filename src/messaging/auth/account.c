@@ -71,6 +71,7 @@ enum err auth_configure(struct auth *a, const struct auth_conf *c, struct buf *w
 	users_resolve_accounts(a, p);
 	if (p->websocket) users_resolve_accounts(a, p->websocket);
 	if (p->websocket_leaf) users_resolve_accounts(a, p->websocket_leaf);
+	if (p->mqtt) users_resolve_accounts(a, p->mqtt);
 	return OK;
 }
 

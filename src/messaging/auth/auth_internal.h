@@ -156,6 +156,7 @@ struct auth_policy {
 	struct auth_grant *grant;           /* in the arena; NULL: none */
 	struct auth_policy *websocket;      /* shared (ref): replaces this one for WebSocket connections; may be NULL */
 	struct auth_policy *websocket_leaf; /* the same for leaf connections over WebSocket */
+	struct auth_policy *mqtt;           /* the same for MQTT, also over WebSocket */
 	struct map defaults; /* account -> struct policy_home, for all accounts with a callout or roles */
 	struct arena arena;
 	struct map homes;                /* account -> struct policy_home (in the arena) */

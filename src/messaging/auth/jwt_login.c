@@ -29,7 +29,7 @@ static enum auth_verdict attempt_deny_with(const struct attempt *t, const char *
 
 static bool rights_allow_type(const struct jwt_rights *rights, enum auth_connection_type type)
 {
-	static const char *const names[] = { "STANDARD", "WEBSOCKET", "LEAFNODE", "LEAFNODE_WS" };
+	static const char *const names[] = { "STANDARD", "WEBSOCKET", "LEAFNODE", "LEAFNODE_WS", "MQTT", "MQTT_WS" };
 	for (size_t i = 0; i < rights->connection_types.count; i++)
 		if (slice_eq_nocase(rights->connection_types.at[i], slice_of_str(names[type]))) return true;
 	return rights->connection_types.count == 0;

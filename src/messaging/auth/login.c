@@ -55,7 +55,7 @@ bool credentials_prove_key(const struct auth_credentials *c, struct slice key)
 
 static bool user_allows_type(const struct auth_user *user, enum auth_connection_type type)
 {
-	/* Answers are not masked for a leaf connection. */
+	/* Answers are not masked for a leaf connection, nor for MQTT. */
 	if (user && user->permissions && user->permissions->view && type >= AUTH_CONNECTION_LEAFNODE) return false;
 	return !user || !user->connection_types || user->connection_types & 1U << type;
 }
@@ -113,7 +113,7 @@ void session_move(struct auth_session *s, struct auth_policy *p, const struct au
 
 static uint64_t *account_count_of(struct account *account, enum auth_connection_type type)
 {
-	return type >= AUTH_CONNECTION_LEAFNODE ? &account->leaf_node_count : &account->connection_count;
+	return auth_connection_is_leaf(type) ? &account->leaf_node_count : &account->connection_count;
 }
 
 enum auth_verdict session_open(
@@ -123,7 +123,7 @@ enum auth_verdict session_open(
 	ASSERT(s->how == AUTH_BY_NOTHING);
 	if (!user_allows_type(user, l->connection_type)) return AUTH_DENIED;
 	struct account *account = user ? user->account : a->global;
-	bool is_leaf = l->connection_type >= AUTH_CONNECTION_LEAFNODE;
+	bool is_leaf = auth_connection_is_leaf(l->connection_type);
 	uint64_t *count = account_count_of(account, l->connection_type);
 	int64_t limit = is_leaf ? account->max_leaf_nodes : account->max_connections;
 	if (limit >= 0 && *count + (is_leaf ? 0 : account->remote_connection_count) >= (uint64_t)limit)
@@ -159,9 +159,10 @@ void auth_session_release(struct auth_session *copy)
 
 static struct auth_policy *policy_of_name(const struct auth *a, struct slice name)
 {
-	struct auth_policy *websocket = a->policy->websocket;
-	return websocket && name.n && !policy_user(a->policy, name) && policy_user(websocket, name) ? websocket
-												    : a->policy;
+	struct auth_policy *const ports[] = { a->policy->websocket, a->policy->mqtt };
+	for (size_t i = 0; i < COUNT_OF(ports); i++)
+		if (ports[i] && name.n && !policy_user(a->policy, name) && policy_user(ports[i], name)) return ports[i];
+	return a->policy;
 }
 
 bool user_has_grants(const struct account *account, struct slice name)

@@ -88,7 +88,8 @@ struct auth_policy *identity_policy_new(struct auth *a, const struct oidc_identi
 			.account_name = account->name,
 			.account = account,
 			.permissions = role->permissions,
-			.connection_types = 1U << AUTH_CONNECTION_STANDARD | 1U << AUTH_CONNECTION_WEBSOCKET },
+			.connection_types = 1U << AUTH_CONNECTION_STANDARD | 1U << AUTH_CONNECTION_WEBSOCKET |
+					    1U << AUTH_CONNECTION_MQTT | 1U << AUTH_CONNECTION_MQTT_WS },
 		.expires_s = who->expires_s,
 		.max_subscriptions = -1,
 		.max_payload = -1,

@@ -355,23 +355,31 @@ static bool policy_add_websocket_leaf(struct auth_policy *p, const struct auth_c
 	return p->websocket_leaf != NULL;
 }
 
-/* Listed users can also use a WebSocket port that has a user or a token of its own. */
+/* Leaves *out NULL if the port has no logins of its own. Listed users can also use a port that has a user or a token. */
+static bool policy_add_port(struct auth_policy **out, const struct auth_conf *c, const struct auth_port_conf *port,
+	uint64_t seed, struct buf *why)
+{
+	bool has_own_login = port->user.n || port->token.n || port->no_auth_user.n;
+	if (!has_own_login && port->maps_certificates == c->maps_certificates) return true;
+	struct auth_conf other = *c;
+	if (has_own_login) {
+		other.user = port->user;
+		other.password = port->password;
+		other.token = port->token;
+		other.no_auth_user = port->no_auth_user;
+		other.is_open_to_global = false;
+	}
+	other.maps_certificates = port->maps_certificates;
+	*out = policy_new_filled(&other, seed, why);
+	return *out != NULL;
+}
+
 struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct buf *why)
 {
 	struct auth_policy *p = has_one_mode(c, why) ? policy_new_filled(c, seed, why) : NULL;
-	bool has_own_login = c->websocket.user.n || c->websocket.token.n || c->websocket.no_auth_user.n;
-	if (!p || (!has_own_login && c->websocket.maps_certificates == c->maps_certificates)) return p;
-	struct auth_conf other = *c;
-	if (has_own_login) {
-		other.user = c->websocket.user;
-		other.password = c->websocket.password;
-		other.token = c->websocket.token;
-		other.no_auth_user = c->websocket.no_auth_user;
-		other.is_open_to_global = false;
-	}
-	other.maps_certificates = c->websocket.maps_certificates;
-	p->websocket = policy_new_filled(&other, seed, why);
-	if (p->websocket && policy_add_websocket_leaf(p, c, seed, why)) return p;
+	if (p && policy_add_port(&p->websocket, c, &c->websocket, seed, why) &&
+		policy_add_websocket_leaf(p, c, seed, why) && policy_add_port(&p->mqtt, c, &c->mqtt, seed, why))
+		return p;
 	policy_unref(p);
 	return NULL;
 }
@@ -379,7 +387,9 @@ struct auth_policy *policy_new(const struct auth_conf *c, uint64_t seed, struct 
 struct auth_policy *policy_for(const struct auth *a, enum auth_connection_type type)
 {
 	if (type == AUTH_CONNECTION_LEAFNODE_WS && a->policy->websocket_leaf) return a->policy->websocket_leaf;
-	return type == AUTH_CONNECTION_WEBSOCKET && a->policy->websocket ? a->policy->websocket : a->policy;
+	if (type >= AUTH_CONNECTION_MQTT && a->policy->mqtt) return a->policy->mqtt;
+	bool is_websocket = type == AUTH_CONNECTION_WEBSOCKET || type == AUTH_CONNECTION_MQTT_WS;
+	return is_websocket && a->policy->websocket ? a->policy->websocket : a->policy;
 }
 
 struct auth_policy *policy_new_granted(const struct auth *a)
@@ -502,6 +512,7 @@ void policy_unref(struct auth_policy *p)
 	policy_unref(p->base);
 	policy_unref(p->websocket);
 	policy_unref(p->websocket_leaf);
+	policy_unref(p->mqtt);
 	policy_free(p);
 }
 

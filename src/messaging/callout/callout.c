@@ -46,7 +46,8 @@ static void request_print_server(struct buf *b, const struct callout_parts *p, c
 static void request_print_client(struct buf *b, const struct auth_question *q)
 {
 	const struct auth_credentials *who = q->who;
-	bool is_leaf = who->connection_type >= AUTH_CONNECTION_LEAFNODE;
+	bool is_leaf = auth_connection_is_leaf(who->connection_type),
+	     is_mqtt = who->connection_type >= AUTH_CONNECTION_MQTT;
 	struct slice user = q->sentinel->subject.n ? q->sentinel->subject : who->nkey.n ? who->nkey : who->user;
 	json_begin_object(b, "client_info");
 	json_put_str(b, "host", who->peer->host);
@@ -58,7 +59,12 @@ static void request_print_client(struct buf *b, const struct auth_question *q)
 	for (size_t i = 0; i < q->sentinel->tags.count; i++) json_put_text(b, NULL, q->sentinel->tags.at[i]);
 	json_end_array(b);
 	json_put_str(b, "kind", is_leaf ? "Leafnode" : "Client");
-	if (!is_leaf) json_put_str(b, "type", who->connection_type == AUTH_CONNECTION_WEBSOCKET ? "websocket" : "nats");
+	if (is_mqtt) json_put_if_any(b, "mqtt_id", who->name);
+	if (!is_leaf)
+		json_put_str(b, "type",
+			is_mqtt                                             ? "mqtt"
+			: who->connection_type == AUTH_CONNECTION_WEBSOCKET ? "websocket"
+									    : "nats");
 	if (who->signature.n) json_put_if_any(b, "nonce", who->nonce);
 	json_end_object(b);
 }

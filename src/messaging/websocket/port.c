@@ -100,7 +100,7 @@ static void handshake_refuse(struct http_exchange *x, unsigned status, const cha
 	buf_deinit(&text);
 }
 
-static void handshake_accept(struct http_exchange *x, bool is_leaf)
+static void handshake_accept(struct http_exchange *x, bool is_leaf, bool is_mqtt)
 {
 	struct websocket_port *p = port_of(x);
 	const struct conf_websocket *conf = &p->conf->websocket;
@@ -119,10 +119,12 @@ static void handshake_accept(struct http_exchange *x, bool is_leaf)
 	request_peer(x, &peer);
 	for (size_t i = 0; i < conf->headers.count; i += 2)
 		http_reply_header(x, conf->headers.at[i], slice_of_str(conf->headers.at[i + 1]));
-	if (!http_upgrade_websocket(x, NULL, options, &conn, NULL, p->http.memory)) return;
+	if (!http_upgrade_websocket(x, is_mqtt ? "mqtt" : NULL, options, &conn, NULL, p->http.memory)) return;
 	conn_hold(&conn);
 	if (is_leaf)
 		p->on_leaf(p, &conn, &peer);
+	else if (is_mqtt)
+		p->on_mqtt(p, &conn, &peer, &cookies);
 	else
 		clients_accept_websocket(p->clients, &conn, &peer, &cookies);
 	ASSERT(conn.state == CONN_CLOSED);
@@ -132,15 +134,15 @@ static void handshake(struct http_exchange *x)
 {
 	const struct websocket_port *p = port_of(x);
 	const char *setting = origin_refusal(x, &p->conf->websocket);
-	bool is_leaf = path_ends_with(x->path, SLICE("/leafnode"));
+	bool is_leaf = path_ends_with(x->path, SLICE("/leafnode")), is_mqtt = path_ends_with(x->path, SLICE("/mqtt"));
 	if (setting)
 		handshake_refuse(x, 403, "the origin of the page is refused by websocket.", setting);
-	else if (path_ends_with(x->path, SLICE("/mqtt")))
-		handshake_refuse(x, 404, "this server has no MQTT", "");
+	else if (is_mqtt && !p->on_mqtt)
+		handshake_refuse(x, 404, "this server has no MQTT without ", "mqtt.port");
 	else if (is_leaf && !p->on_leaf)
 		handshake_refuse(x, 404, "this server accepts no leaf nodes without ", "leafnodes.port");
 	else
-		handshake_accept(x, is_leaf);
+		handshake_accept(x, is_leaf, is_mqtt);
 }
 
 void websocket_port_init(struct websocket_port *p, struct clients *clients, const struct conf *conf)

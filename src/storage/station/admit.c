@@ -3,6 +3,7 @@
  * (spec §5.4). A check sees the stream including messages in flight. */
 #include "fast_batch_reply.h"
 #include "station_internal.h"
+#include "thebes/mqtt_store_name.h"
 
 enum { HEADER_BYTES_MAX = UINT16_MAX };
 
@@ -103,6 +104,10 @@ static enum admit_verdict check_sealed(struct station *s, const struct msg *m, s
 	(void)m;
 	(void)a;
 	if (stream_config(s->stream)->frozen_settings) return reject(js_error_set(e, JS_REGION_READ_ONLY, NULL));
+	if (stream_name_is_of_mqtt(
+		    station_stream_name(s))) /* for flows and copies of dead letters, which need no subscription */
+		return reject(
+			js_error_set(e, JS_STATION_DENIED, "%s is reserved for the sessions of MQTT", MQTT_STORE_NAME));
 	return stream_config(s->stream)->sealed ? reject(js_error_set(e, JS_STREAM_SEALED, NULL)) : ADMIT_PASS;
 }
 

@@ -46,7 +46,7 @@ void station_send_ack(struct station *s, struct reply_to to, uint64_t seq, bool 
 	s->ack.n = prefix_n;
 }
 
-static void send_error(struct station *s, struct reply_to to, const struct js_error *e)
+static void send_error_with_seq(struct station *s, struct reply_to to, const struct js_error *e, uint64_t seq)
 {
 	struct buf b = { 0 };
 	buf_printf(&b, "{\"error\":{\"code\":%u,\"err_code\":%u,\"description\":\"", js_error_http(e->id),
@@ -57,9 +57,14 @@ static void send_error(struct station *s, struct reply_to to, const struct js_er
 	}
 	buf_append_str(&b, "\"},\"stream\":");
 	json_string_print(&b, slice_of_str(stream_config(s->stream)->name));
-	buf_append_str(&b, ",\"seq\":0}");
+	buf_printf(&b, ",\"seq\":%llu}", (unsigned long long)seq);
 	station_reply(s, to, buf_slice(&b));
 	buf_deinit(&b);
+}
+
+static void send_error(struct station *s, struct reply_to to, const struct js_error *e)
+{
+	send_error_with_seq(s, to, e, 0);
 }
 
 bool station_error_of_log(const struct station *s, enum err result, struct js_error *e)
@@ -134,7 +139,9 @@ static void publish_answer(struct publish *p)
 		if (r->result == OK && p->duplicate && !is_stored(s, p->duplicate_of)) p->req.result = ERR_FULL;
 		fast_batch_on_stored(p, publish_reply_to(p));
 	} else if (r->result == OK && p->rejection) {
-		send_error(s, publish_reply_to(p), p->rejection);
+		/* The server's own publishers also get the sequence of a dead letter, which shows that it is stored. */
+		const bool is_own = slice_has_prefix(publish_reply_to(p).subject, SLICE("_GR_."));
+		send_error_with_seq(s, publish_reply_to(p), p->rejection, is_own && p->is_dead_letter ? r->seq : 0);
 	} else if (r->result == OK && p->duplicate && !is_stored(s, p->duplicate_of)) {
 		(void)js_error_set(&e, JS_UNAVAILABLE, NULL);
 		send_error(s, publish_reply_to(p), &e);
@@ -217,6 +224,7 @@ void station_keep_rejected(
 {
 	struct publish *p = publish_make(s, to);
 	p->rejection = mem_dup(e, sizeof *e);
+	p->is_dead_letter = true;
 	if (station_store_dead_letter(s, m, slice_of_str(e->text), &p->req) == OK) return;
 	publish_free(s->stations, p);
 	send_error(s, to, e);

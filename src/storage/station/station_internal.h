@@ -16,7 +16,7 @@ struct publish {
 	struct list link;        /* in station.publishes, while in flight */
 	char *reply_long;        /* owned, for a long reply subject */
 	uint16_t reply_n;
-	bool duplicate;
+	bool duplicate, is_dead_letter;
 	uint64_t duplicate_of;
 	struct republish *republish; /* owned; NULL: the message is not republished */
 	struct js_error *rejection;  /* owned: the answer once `req` is applied; NULL: a PubAck */

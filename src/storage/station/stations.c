@@ -8,6 +8,7 @@
 #include "thebes/consumer_filter.h"
 #include "thebes/station_input.h"
 #include "thebes/consumer_copy.h"
+#include "thebes/mqtt_store_name.h"
 #include "thebes/station_inbox.h"
 
 /* The work of all consumers in one turn, in about nanoseconds. Other events are handled after it. */
@@ -69,6 +70,7 @@ static void subscribe(struct station *s)
 	unsubscribe(s);
 	s->is_subscribed = can_answer(s);
 	if (s->store_account->is_disabled || !s->is_subscribed || c->is_restoring || station_is_inbox(s)) return;
+	if (stream_name_is_of_mqtt(station_stream_name(s))) return;
 	s->subs = mem_zalloc((c->subject_count + 1) * sizeof *s->subs);
 	for (size_t i = 0; i < c->subject_count; i++) {
 		s->subs[i].sink = &s->sink;
@@ -236,6 +238,7 @@ enum err stations_add_replica(struct stations *t, const struct catalogue_stream 
 	station_list(s);
 	station_list_sources(s);
 	if (t->relay) station_mark_dirty(s); /* a stream that is read-only has to be announced */
+	if (t->on_mqtt_store && stream_name_is_of_mqtt(row->name)) t->on_mqtt_store(t->on_mqtt_store_arg, account);
 	return OK;
 }
 

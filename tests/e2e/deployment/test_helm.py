@@ -135,8 +135,8 @@ def test_patch(patch, result):
 
 
 @pytest.mark.parametrize("values, messages", [
-    ({"config": {"cluster": {"enabled": True, "replicas": 2}, "mqtt": {"enabled": True}}, "natsBox": {"enabled": True}},
-     ["config.cluster.replicas: a cluster has at least 3 nodes.", "config.mqtt.enabled: ", "natsBox.enabled: "]),
+    ({"config": {"cluster": {"enabled": True, "replicas": 2}, "profiling": {"enabled": True}}, "natsBox": {"enabled": True}},
+     ["config.cluster.replicas: a cluster has at least 3 nodes.", "config.profiling.enabled: ", "natsBox.enabled: "]),
     ({"config": {"cluster": {"enabled": True, "tls": {"enabled": True}, "routeURLs": {"user": "u"}}}}, ["cluster.tls.enabled: needs", "cluster.routeURLs"]),
     ({"promExporter": {"enabled": True}}, ["promExporter.enabled: the server has /metrics itself"]),
     ({"podMonitor": {"enabled": True}, "config": {"monitor": {"enabled": False}}}, ["podMonitor.enabled: needs config.monitor.enabled"]),
@@ -172,6 +172,13 @@ def test_values_of_the_nats_chart_may_stay_switched_off():
     values = {"config": config, "natsBox": off, "promExporter": off, "extraResources": [], "reloader": {"image": None},
               "container": {"image": {"tag": None}, "ports": {"mqtt": {}}}, "service": {"ports": {"leafnodes": {"enabled": True}}}}
     assert render(values=values) == render()
+
+
+def test_mqtt_gets_its_map_and_its_port():
+    objects = render(values={"config": {"mqtt": {"enabled": True, "merge": {"stream_replicas": 3}}}})
+    assert 1883 in [port["containerPort"] for port in one(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]["ports"]]
+    assert "mqtt" in [port["name"] for port in one(objects, "Service", "x-thebes")["spec"]["ports"]]
+    assert any("stream_replicas" in text for o in objects if o["kind"] == "ConfigMap" for text in o["data"].values())
 
 
 def config_keys():

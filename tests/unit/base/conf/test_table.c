@@ -182,7 +182,8 @@ static void keys_without_effect_give_a_warning(void **state)
 	} cases[] = {
 		{ "remote_syslog: \"udp://h\"", "main.conf:1:1: remote_syslog: not implemented yet and ignored.",
 			false },
-		{ "mqtt { port: 1883 }", "main.conf:1:1: mqtt: not implemented yet and ignored.", false },
+		{ "mqtt { port: 1883 }", "main.conf:1:1: MQTT is not served: it needs jetstream on this server",
+			false },
 		{ "tls { cert_file: x, ocsp_peer: true }",
 			"main.conf:1:21: ocsp_peer: not implemented yet, and ignoring it would not be harmless.",
 			true },

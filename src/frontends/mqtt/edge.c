@@ -1,0 +1,290 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The requests of the connections of one account, and their link to its leader. */
+#include "edge.h"
+
+#include <jansson.h>
+
+#include "thebes/js_json.h"
+#include "thebes/json.h"
+
+#define IDLE_NS SECONDS(30)                                    /* without connections, until the link closes */
+enum { REQUESTS_MAX = 2048, REQUEST_BYTES_MAX = 1024 * 1024 }; /* of a connection, beyond which it is not read */
+enum { EDGE_REQUEST_BYTES_MAX = 64 * 1024 * 1024 };
+
+static struct io *edge_io(const struct mqtt_edge *e) { return e->account->server->io; }
+
+/* ---- requests ---- */
+
+static struct mqtt_request *edge_request_add(
+	struct mqtt_connection *c, struct slice frame, enum mqtt_type reply, uint16_t id)
+{
+	struct mqtt_request *q = mem_alloc(sizeof *q + frame.n);
+	*q = (struct mqtt_request) { .number = c->last_request, .reply = reply, .id = id, .frame_bytes = frame.n };
+	if (frame.n) memcpy(q->frame, frame.p, frame.n);
+	list_push_back(&c->requests, &q->link);
+	c->request_count++;
+	c->request_bytes += frame.n;
+	c->edge->request_bytes += frame.n;
+	if (c->phase == PHASE_OPEN && (c->request_count >= REQUESTS_MAX || c->request_bytes >= REQUEST_BYTES_MAX))
+		conn_hold(&c->conn);
+	return q;
+}
+
+static struct mqtt_request *edge_request_take_first(struct mqtt_connection *c)
+{
+	struct mqtt_request *q = CONTAINER_OF(list_pop_front(&c->requests), struct mqtt_request, link);
+	c->request_count--;
+	c->request_bytes -= q->frame_bytes;
+	c->edge->request_bytes -= q->frame_bytes;
+	return q;
+}
+
+static void edge_request_free(struct mqtt_request *q)
+{
+	buf_deinit(&q->late_answer);
+	mem_free(q);
+}
+
+void mqtt_edge_request(struct mqtt_connection *c, struct mqtt_item *frame, enum mqtt_type reply, uint16_t id)
+{
+	struct buf *encoded = &c->server->frame;
+	frame->connection = c->id;
+	frame->request = ++c->last_request;
+	buf_clear(encoded);
+	mqtt_item_put(encoded, frame);
+	(void)edge_request_add(c, buf_slice(encoded), reply, id);
+	if (c->edge->is_up) mqtt_link_put_encoded(&c->edge->link, buf_slice(encoded));
+}
+
+void mqtt_edge_answer_here(
+	struct mqtt_connection *c, enum mqtt_type reply, uint16_t id, enum mqtt_reason reason, const char *why)
+{
+	const struct mqtt_item answer = { FRAME_MQTT_ANSWER, .reason = reason, .name = slice_of_str(why) };
+	if (list_is_empty(&c->requests)) {
+		mqtt_output_answer(c, reply, id, &answer);
+		return;
+	}
+	c->last_request++;
+	struct mqtt_request *q = edge_request_add(c, SLICE_NULL, reply, id);
+	q->is_answered = true;
+	mqtt_item_put(&q->late_answer, &answer);
+}
+
+bool mqtt_edge_is_busy(const struct mqtt_edge *e)
+{
+	return !e->is_up || e->request_bytes > EDGE_REQUEST_BYTES_MAX || mqtt_link_is_congested(&e->link);
+}
+
+/* Forgets a connection for which the leader has no session, or will soon have none. It may be freed. */
+static void edge_drop(struct mqtt_connection *c, enum mqtt_reason why)
+{
+	while (!list_is_empty(&c->requests)) edge_request_free(edge_request_take_first(c));
+	(void)map_del(&c->edge->by_id, map_key_u64(&c->id));
+	list_remove(&c->link_by_edge);
+	c->edge = NULL;
+	mqtt_connection_end(c, why, NULL);
+	mqtt_connection_free_if_done(c);
+}
+
+static void edge_drop_all(struct mqtt_edge *e, enum mqtt_reason why)
+{
+	while (!list_is_empty(&e->members))
+		edge_drop(CONTAINER_OF(e->members.next, struct mqtt_connection, link_by_edge), why);
+}
+
+/* Packets are answered in the order of their arrival. */
+static void edge_on_answer(struct mqtt_connection *c, const struct mqtt_item *answer)
+{
+	struct mqtt_request *q = NULL;
+	for (struct list *at = c->requests.next; at != &c->requests && !(q && q->number == answer->request);
+		at = at->next)
+		q = CONTAINER_OF(at, struct mqtt_request, link);
+	if (!q || q->number != answer->request || q->is_answered) return;
+	q->is_answered = true;
+	if (&q->link != c->requests.next) mqtt_item_put(&q->late_answer, answer);
+	while (!list_is_empty(&c->requests) && CONTAINER_OF(c->requests.next, struct mqtt_request, link)->is_answered) {
+		struct mqtt_item late;
+		q = edge_request_take_first(c);
+		struct slice kept = buf_slice(&q->late_answer);
+		if (q->reply) mqtt_output_answer(c, q->reply, q->id, mqtt_item_take(&kept, &late) ? &late : answer);
+		edge_request_free(q);
+	}
+	if (c->phase == PHASE_ENDED && list_is_empty(&c->requests))
+		edge_drop(c, MQTT_SUCCESS);
+	else if (c->phase == PHASE_OPEN && c->conn.paused & CONN_PAUSE_HELD && c->request_count < REQUESTS_MAX / 2 &&
+		 c->request_bytes < REQUEST_BYTES_MAX / 2)
+		conn_resume(&c->conn);
+}
+
+/* ---- the link ---- */
+
+static void edge_unlink(struct mqtt_edge *e)
+{
+	mqtt_link_close(&e->link);
+	e->is_up = false;
+}
+
+static void edge_resume(struct mqtt_edge *e)
+{
+	e->is_up = true;
+	e->down_since_ns = 0;
+	LIST_EACH (at, &e->members) {
+		const struct mqtt_connection *c = CONTAINER_OF(at, struct mqtt_connection, link_by_edge);
+		const struct mqtt_request *first =
+			list_is_empty(&c->requests) ? NULL : CONTAINER_OF(c->requests.next, struct mqtt_request, link);
+		if (!first || first->reply != MQTT_CONNACK)
+			mqtt_link_put(&e->link, &(struct mqtt_item) { FRAME_MQTT_RESUME, .connection = c->id,
+							.position = c->position, .window = c->terms.window });
+		LIST_EACH (each, &c->requests) {
+			const struct mqtt_request *q = CONTAINER_OF(each, struct mqtt_request, link);
+			if (!q->is_answered) mqtt_link_put_encoded(&e->link, slice_of(q->frame, q->frame_bytes));
+		}
+	}
+	mqtt_link_put(&e->link, &(struct mqtt_item) { .kind = FRAME_MQTT_SYNCED });
+}
+
+static void edge_keep_body(struct mqtt_edge *e, struct slice encoded)
+{
+	buf_clear(&e->body_bytes);
+	buf_append_slice(&e->body_bytes, encoded);
+	encoded = buf_slice(&e->body_bytes);
+	const bool is_valid = mqtt_item_take(&encoded, &e->body);
+	ASSERT(is_valid);
+	buf_clear(&e->topic);
+	mqtt_topic_print(&e->topic, e->body.subject);
+}
+
+static void edge_on_frame(struct mqtt_edge *e, const struct mqtt_item *frame)
+{
+	struct mqtt_connection *c = map_get(&e->by_id, map_key_u64(&frame->connection));
+	if (c && frame->kind == FRAME_MQTT_ANSWER) edge_on_answer(c, frame);
+	if (c && frame->kind == FRAME_MQTT_DELIVER) mqtt_output_delivery(c, frame);
+	if (c && frame->kind == FRAME_MQTT_CLOSE) edge_drop(c, (enum mqtt_reason)(uint8_t)frame->reason);
+}
+
+void mqtt_edge_on_chunk(struct mqtt_edge *e, const struct mqtt_chunk *chunk)
+{
+	struct mqtt_item frame;
+	struct slice left;
+	if (chunk->link != e->link.id) return;
+	if (chunk->kind == CHUNK_LOADING) e->down_since_ns = 0;
+	if (chunk->kind != CHUNK_TO_EDGE || !mqtt_link_accept(&e->link, chunk, &left)) {
+		edge_unlink(e);
+		return;
+	}
+	if (!e->is_up) edge_resume(e);
+	for (struct slice before = left; mqtt_item_take(&left, &frame); before = left) {
+		if (frame.kind == FRAME_MQTT_BODY)
+			edge_keep_body(e, slice_first(before, before.n - left.n));
+		else
+			edge_on_frame(e, &frame);
+	}
+	if (left.n) edge_unlink(e);
+}
+
+/* ---- finding the leader ---- */
+
+static void edge_store_created(struct local_call *call, enum err result, const struct local_msg *answer)
+{
+	struct mqtt_edge *e = CONTAINER_OF(call, struct mqtt_edge, creation);
+	json_t *reply = result == OK && answer->payload.n ? js_json_load_reply(answer->payload) : NULL;
+	const uint64_t code = reply_count(reply, "error.err_code");
+	if (code && code != js_error_code(JS_STREAM_NAME_EXISTS) && code != js_error_code(JS_UNAVAILABLE)) {
+		mqtt_account_warn(e->account, "clients are refused, because the stream %s cannot be created: %.*s",
+			MQTT_STORE_NAME, SLICE_FMT(reply_slice(reply, "error.description")));
+		edge_drop_all(e, MQTT_UNAVAILABLE);
+	}
+	json_decref(reply);
+}
+
+static uint64_t edge_find_leader(const struct mqtt_edge *e, const struct station *store)
+{
+	const struct stations *stations = e->account->server->stations;
+	if (!store) return 0;
+	return stations->relay ? relay_leader(stations->relay, station_group(store)) : stations->self;
+}
+
+static void edge_connect(struct mqtt_edge *e)
+{
+	const struct stations *stations = e->account->server->stations;
+	const char *refusal = log_format_level_refusal(stations->groups->log, MQTT_FORMAT_LEVEL);
+	const struct station *store = mqtt_account_store(e->account);
+	const uint64_t leader = edge_find_leader(e, store);
+	if (!refusal && store && station_listed_config(store)->frozen_settings)
+		refusal = "it is a read-only copy of a region";
+	if (refusal) {
+		mqtt_account_warn(e->account, "clients are refused: %s", refusal);
+		edge_drop_all(e, MQTT_UNAVAILABLE);
+	} else if (leader) {
+		mqtt_link_open(&e->link, leader, io_random_u64(edge_io(e)) | 1);
+	} else if (!store && !local_call_is_pending(&e->creation)) {
+		mqtt_account_request_store(e->account, &e->client, &e->creation, "CREATE", 1);
+	}
+}
+
+void mqtt_edge_tick(struct mqtt_edge *e)
+{
+	const uint64_t now_ns = io_now_ns(edge_io(e));
+	if (!list_is_empty(&e->members)) e->used_ns = now_ns;
+	if (e->link.id && (!mqtt_link_tick(&e->link) || now_ns - e->used_ns > IDLE_NS ||
+				  e->link.node != edge_find_leader(e, mqtt_account_store(e->account))))
+		edge_unlink(e);
+	if (e->is_up || list_is_empty(&e->members)) {
+		e->down_since_ns = 0;
+		return;
+	}
+	if (!e->down_since_ns) e->down_since_ns = now_ns;
+	if (now_ns - e->down_since_ns >= MQTT_GRACE_NS) {
+		mqtt_account_warn(e->account,
+			"connections are closed, because the stream %s has no leader in reach: "
+			"run `thebes doctor`",
+			MQTT_STORE_NAME);
+		edge_drop_all(e, MQTT_UNAVAILABLE);
+	} else if (!e->link.id) {
+		edge_connect(e);
+	}
+}
+
+/* ---- life ---- */
+
+static struct slice edge_member_key(const void *item)
+{
+	return map_key_u64(&((const struct mqtt_connection *)item)->id);
+}
+
+static struct mqtt_edge *edge_new(struct mqtt_account *a)
+{
+	struct mqtt_edge *e = NEW(struct mqtt_edge);
+	*e = (struct mqtt_edge) {
+		.account = a, .link = { .account = a, .sends = CHUNK_TO_LEADER }, .creation.done = edge_store_created
+	};
+	list_init(&e->members);
+	map_init(&e->by_id, a->server->seed, edge_member_key);
+	local_open_as_server(&e->client, a->server->stations->locals, a->account);
+	return e;
+}
+
+void mqtt_edge_join(struct mqtt_connection *c)
+{
+	struct mqtt_server *m = c->server;
+	struct mqtt_account *a = mqtt_account_get(m, c->session.account);
+	if (!a->edge) a->edge = edge_new(a);
+	if (!m->last_connection) m->last_connection = io_random_u64(m->io) >> 1;
+	c->id = ++m->last_connection;
+	c->edge = a->edge;
+	if (!c->edge->link.id && list_is_empty(&c->edge->members)) io_timer_start(m->io, &m->tick, 0);
+	list_push_back(&c->edge->members, &c->link_by_edge);
+	map_put(&c->edge->by_id, c);
+}
+
+void mqtt_edge_free(struct mqtt_edge *e)
+{
+	if (!e) return;
+	edge_drop_all(e, MQTT_SHUTTING_DOWN);
+	mqtt_link_close(&e->link);
+	local_close(&e->client);
+	map_deinit(&e->by_id);
+	buf_deinit(&e->body_bytes);
+	buf_deinit(&e->topic);
+	mem_free(e);
+}

@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* edge — the connections of a node. The edge checks packets, logins and permissions, and stores nothing. It keeps each
+ * request until the leader has answered, and repeats it over a new link, so connections outlast a change of leader.
+ *
+ *   GREETING ──CONNECT──> CHECKING ──login──> JOINING ──the leader answers: CONNACK──> OPEN ──> ENDED
+ *
+ * An ENDED connection is freed when its socket has closed and the leader has answered its last request. */
+#ifndef THEBES_MQTT_EDGE_H
+#define THEBES_MQTT_EDGE_H
+
+#include "server.h"
+
+enum { MQTT_RECEIVE_MAXIMUM = 1024, MQTT_ALIASES_MAX = 64 };
+
+struct mqtt_edge {
+	struct mqtt_account *account; /* borrowed */
+	struct mqtt_link link;
+	bool is_up;             /* the leader has accepted the link */
+	uint64_t down_since_ns; /* 0: it is up, or not needed */
+	uint64_t used_ns;       /* when it last had a connection */
+	struct list members;    /* of mqtt_connection.link_by_edge */
+	struct map by_id;
+	size_t request_bytes;
+	struct buf body_bytes; /* the last BODY */
+	struct mqtt_item body; /* into body_bytes */
+	struct buf topic;      /* of the body */
+	struct local_client client;
+	struct local_call creation;
+};
+
+struct mqtt_request {
+	struct list link;
+	uint64_t number;
+	uint8_t reply; /* enum mqtt_type of the packet that its answer causes; 0: none */
+	uint16_t id;
+	bool is_answered;
+	size_t frame_bytes;
+	struct buf late_answer; /* if an earlier request is still unanswered */
+	uint8_t frame[];
+};
+
+enum mqtt_phase { PHASE_GREETING, PHASE_CHECKING, PHASE_JOINING, PHASE_OPEN, PHASE_ENDED };
+
+/* What CONNECT and the settings have fixed. */
+struct mqtt_terms_of_client {
+	bool is_v5, has_assigned_id, hides_problems, rejects_qos2;
+	bool has_own_keepalive, has_own_expiry; /* the server has replaced the client's */
+	uint16_t keepalive_s, window, alias_count_max;
+	uint32_t expiry_s, packet_bytes_max;
+};
+
+struct mqtt_connection {
+	struct conn conn;
+	struct mqtt_server *server; /* borrowed */
+	struct mqtt_edge *edge;     /* borrowed; NULL unless the leader may have a session for it */
+	struct list link, link_by_edge;
+	enum mqtt_phase phase;
+	bool has_connack, has_yielded, is_socket_closed;
+	uint64_t id; /* unique in the cluster, also over restarts */
+	struct io_addr peer;
+	struct auth_login login;
+	struct auth_session session;
+	struct mqtt_terms_of_client terms;
+	struct buf client_id, user, password, token, jwt;
+	struct buf hello; /* the body of CONNECT, during the login */
+	struct io_timer timer;
+	uint64_t heard_ns;
+	struct list requests; /* owned, oldest first */
+	uint64_t last_request;
+	size_t request_count, request_bytes;
+	uint64_t position;                    /* of the last delivery */
+	struct buf *aliases_in, *aliases_out; /* owned: MQTT_ALIASES_MAX topics each; NULL until the first */
+};
+
+/* ---- edge.c ---- */
+
+void mqtt_edge_join(struct mqtt_connection *c);
+/* Sends a frame that the leader answers. `reply` and `id` are those of the packet that follows the answer. */
+void mqtt_edge_request(struct mqtt_connection *c, struct mqtt_item *frame, enum mqtt_type reply, uint16_t id);
+/* Answers a packet without the leader, after all earlier ones. */
+void mqtt_edge_answer_here(
+	struct mqtt_connection *c, enum mqtt_type reply, uint16_t id, enum mqtt_reason reason, const char *why);
+bool mqtt_edge_is_busy(const struct mqtt_edge *e); /* input has to wait */
+
+/* ---- connection.c ---- */
+
+void mqtt_connection_log(const struct mqtt_connection *c, enum diag_level level, const char *format, ...)
+	printf_like(3, 4);
+/* Closes the socket, and reports the reason if the protocol has a way. `detach` is the frame for the leader; NULL: the will
+ * is published. Does nothing for an ended connection. `c` stays valid until the current event ends. */
+void mqtt_connection_end(struct mqtt_connection *c, enum mqtt_reason why, struct mqtt_item *detach);
+void mqtt_connection_free_if_done(struct mqtt_connection *c);
+void mqtt_connection_open(struct mqtt_connection *c); /* after CONNACK */
+size_t mqtt_connection_packet_bytes_max(const struct mqtt_connection *c);
+
+/* ---- input.c ---- */
+
+/* Builds the PUBLISH frame of a message or a will in the server's scratch, and checks the permission. Its subject is empty
+ * if a mapping drops it. *why explains a refusal. */
+must_check enum mqtt_reason mqtt_input_message(struct mqtt_connection *c, const struct mqtt_delivery *message,
+	const struct mqtt_properties *properties, struct mqtt_item *out, const char **why);
+void mqtt_input_run(struct mqtt_connection *c, const struct mqtt_packet *packet);
+bool mqtt_may_subscribe(const struct mqtt_connection *c, const struct mqtt_pattern *pattern);
+
+/* ---- output.c ---- */
+
+/* These do nothing for an ended connection, and may end it. */
+void mqtt_output_answer(struct mqtt_connection *c, enum mqtt_type type, uint16_t id, const struct mqtt_item *answer);
+void mqtt_output_delivery(struct mqtt_connection *c, const struct mqtt_item *delivery);
+void mqtt_output_refusal(
+	struct mqtt_connection *c, enum mqtt_reason why); /* CONNACK or DISCONNECT; it does not end it */
+
+#endif

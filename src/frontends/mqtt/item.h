@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* item — the one encoding of the records in the store and of the frames between nodes: a kind, a bit for each field that is
+ * not zero or empty, and these fields. Numbers have 7 bits in a byte, lowest first. The values of kinds and flags and the
+ * order of the fields are stored. Pure functions. */
+#ifndef THEBES_MQTT_ITEM_H
+#define THEBES_MQTT_ITEM_H
+
+#include "thebes/base.h"
+
+enum mqtt_kind {
+	/* Records. `flags` of a subscription are its options. */
+	RECORD_MQTT_SESSION =
+		1,       /* session name user node connection expiry_s delay_s time_ms position sent flags payload */
+	RECORD_MQTT_END, /* session */
+	RECORD_MQTT_SUBSCRIBE,   /* session name flags id */
+	RECORD_MQTT_UNSUBSCRIBE, /* session name */
+	RECORD_MQTT_MESSAGE,     /* message qos flags time_ms subject properties payload */
+	RECORD_MQTT_ENQUEUE,     /* session position message qos flags group ids. Without a message it is released */
+	RECORD_MQTT_RELEASE,     /* session position */
+	RECORD_MQTT_DEQUEUE,     /* session position */
+	RECORD_MQTT_RECEIVED,    /* session id */
+	RECORD_MQTT_COMPLETED,   /* session id */
+	RECORD_MQTT_RETAIN,      /* message subject */
+	RECORD_MQTT_UNRETAIN,    /* message */
+	RECORD_MQTT_INTENT,      /* message name session id */
+	RECORD_MQTT_FINISHED,    /* message */
+
+	/* Frames to the leader. All but SYNCED have `connection`; those with `request` get an ANSWER. */
+	FRAME_MQTT_RESUME = 32, /* position window */
+	FRAME_MQTT_SYNCED,      /* all connections of the node have been named */
+	FRAME_MQTT_CONNECT,     /* name user flags expiry_s delay_s window payload (the will, as a PUBLISH) */
+	FRAME_MQTT_DETACH,      /* flags expiry_s */
+	FRAME_MQTT_PUBLISH,     /* id qos flags expiry_s subject properties payload */
+	FRAME_MQTT_PUBREL,      /* id */
+	FRAME_MQTT_PUBREC,      /* id */
+	FRAME_MQTT_ACK,         /* id; with ITEM_REVOKED also group */
+	FRAME_MQTT_SUBSCRIBE,   /* id window (most subscriptions) payload (items with name flags reason) */
+	FRAME_MQTT_UNSUBSCRIBE, /* payload (items with name) */
+
+	/* Frames from the leader. */
+	FRAME_MQTT_ANSWER = 64, /* connection request reason flags name (of the reason) payload (reasons of filters) */
+	FRAME_MQTT_BODY,        /* flags expiry_s subject properties payload; for the next deliveries */
+	FRAME_MQTT_DELIVER,     /* connection position qos flags group name (its filter) ids */
+	FRAME_MQTT_CLOSE,       /* connection reason */
+};
+
+enum mqtt_item_flag {
+	ITEM_RETAINED = 0x01,
+	ITEM_EXPIRES = 0x02, /* expiry_s counts */
+	ITEM_DUPLICATE = 0x04,
+	ITEM_RELEASED = 0x08, /* a PUBREL is due, not a PUBLISH */
+	ITEM_CLEAN = 0x10,
+	ITEM_PRESENT = 0x20,     /* the connection has found its session */
+	ITEM_COPY = 0x40,        /* the records of the session's subscriptions and queue follow again */
+	ITEM_NO_WILL = 0x80,     /* the client has ended the connection normally */
+	ITEM_REVOKED = 0x100,    /* the user may no longer be a member of the shared subscription */
+	ITEM_DEAD_LETTER = 0x200 /* the refused message is stored as one */
+};
+
+/* Slices are borrowed. */
+struct mqtt_item {
+	enum mqtt_kind kind;
+	uint64_t connection, request, session, message, position, id, qos, flags;
+	uint64_t reason, group, node, sent, window, expiry_s, delay_s, time_ms;
+	struct slice subject, properties, payload, name, user;
+	struct slice ids; /* subscription identifiers, as properties */
+};
+
+void mqtt_item_put(struct buf *to, const struct mqtt_item *item);
+/* Removes an item from *left. Returns false, and leaves *left as it is, if it does not begin with a valid one. */
+must_check bool mqtt_item_take(struct slice *left, struct mqtt_item *out);
+
+#endif

@@ -1,0 +1,334 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* leader — the sessions, subscriptions, queues and retained messages of an account, on the node that leads its store. A
+ * function that changes them also appends a record to the open batch, and loading calls the same functions. Nothing that
+ * depends on a change leaves the leader before the batch of that change is committed. If a batch fails, the leader is
+ * freed, and a new one loads the store.
+ *
+ *   SETTLING ──nothing is in flight──> LOADING ──> SERVING ──> BROKEN */
+#ifndef THEBES_MQTT_LEADER_H
+#define THEBES_MQTT_LEADER_H
+
+#include "server.h"
+
+struct mqtt_level;
+struct mqtt_writer;
+
+/* Where an answer goes. */
+struct mqtt_asker {
+	uint64_t node, link, connection, request; /* request 0: nobody waits */
+};
+
+/* A message that a station has to store before subscribers get it. */
+struct mqtt_intent {
+	struct mqtt_writer *writer; /* borrowed */
+	uint64_t batch, session;
+	uint16_t id; /* with QoS 2 */
+	struct mqtt_asker asker;
+};
+
+struct mqtt_message {
+	uint64_t id;
+	uint64_t seq;           /* of the part with its record; 0: it is not stored */
+	uint32_t offset, bytes; /* of that record */
+	uint64_t expires_ms;    /* 0: never */
+	uint32_t refs;
+	uint8_t qos;
+	bool is_retained;           /* as published */
+	bool is_stationed;          /* a station has stored it */
+	uint8_t *pinned;            /* owned: a copy of the record; NULL: only the store has it */
+	struct mqtt_level *level;   /* borrowed: it is the retained message there */
+	struct mqtt_intent *intent; /* owned */
+	struct list link_by_seq;    /* in leader.stored */
+	struct list link;           /* in writer.intents or batch.messages, which have a reference */
+};
+
+/* A delivery that a session is owed. */
+struct mqtt_entry {
+	struct list link;
+	struct mqtt_message *message; /* shared (ref); NULL: the client has sent PUBREC */
+	uint64_t position;            /* 0 with QoS 0, which is not stored */
+	uint64_t batch;               /* it is sent when this one is committed */
+	uint64_t group;               /* the session of its shared subscription, or 0 */
+	uint16_t ids_bytes;
+	uint8_t qos;
+	bool is_retained, is_sent;
+	uint8_t ids[];
+};
+
+/* A node that has connections. */
+struct mqtt_node {
+	struct list link;
+	uint64_t id;
+	struct mqtt_link connection;
+	uint64_t heard_ns;
+	struct list resumed, unresumed; /* of mqtt_session.link_by_node: named over the present link, or not */
+	struct list blocked;            /* of mqtt_session.link_by_wait, while the link is congested */
+};
+
+struct mqtt_will {
+	uint32_t delay_s;
+	struct slice owner, frame; /* into text */
+	uint8_t text[];
+};
+
+/* The queue of a session. */
+struct mqtt_queue {
+	struct list sent, waiting; /* of struct mqtt_entry (owned) */
+	uint64_t last_position;
+	uint64_t sent_position; /* entries up to it may have reached a client */
+	bool is_sent_unknown;   /* an earlier leader may have sent more */
+	uint32_t count, sent_count, volatile_count, unsynced_acks;
+	uint64_t sent_bytes, volatile_bytes;
+	uint64_t ack_batch;
+};
+
+/* The session of a client, or the queue of a shared subscription. */
+struct mqtt_session {
+	uint64_t number;
+	uint64_t connection;    /* 0: offline */
+	struct mqtt_node *node; /* borrowed; NULL: offline */
+	bool is_resumed, was_present, has_overflowed;
+	uint16_t window;
+	uint32_t expiry_s;
+	uint64_t offline_ms;
+	uint64_t batch;         /* of its CONNACK */
+	struct mqtt_will *will; /* owned */
+	struct list subscriptions;
+	uint32_t subscription_count, shared_count;
+	struct mqtt_queue queue;
+	struct buf received; /* of uint16_t: packet ids with QoS 2 that await their PUBREL */
+	struct list link, link_by_node, link_by_wait;
+	struct heap_node link_by_deadline;
+	uint64_t match_message; /* publish.c: the last message that has matched, */
+	size_t match_index;     /* and its place among the receivers */
+	struct slice name;      /* into text: user, NUL, client id; or MQTT_GROUP_MARK and the filter */
+	uint8_t text[];
+};
+enum { MQTT_GROUP_MARK = 0xff };
+
+struct mqtt_filter {
+	struct mqtt_leader *leader; /* borrowed */
+	struct list subscriptions;  /* of mqtt_subscription.link_by_filter; a shared one takes them in turn */
+	uint32_t count;
+	struct sink sink;
+	struct sub subs[2];            /* in the leader's router, and in that of the account */
+	struct sub *parent_subs;       /* owned: the same for mqtt_pattern.parent; may be NULL */
+	struct slice group_name, name; /* into text; the first has MQTT_GROUP_MARK before the second */
+	uint8_t text[];
+};
+
+struct mqtt_subscription {
+	struct mqtt_session *session; /* borrowed; with `filter` the key */
+	struct mqtt_filter *filter;   /* borrowed */
+	struct list link_by_session, link_by_filter;
+	uint32_t id;
+	uint8_t options;
+};
+
+/* The records of one event, which take effect together. */
+struct mqtt_batch {
+	struct list link;
+	uint64_t number;
+	struct buf answers;
+	struct list messages; /* for NATS subscribers */
+};
+
+struct mqtt_store {
+	uint64_t group, term;
+	uint64_t next_seq, last_id;
+	uint64_t last_batch, committed;
+	struct list batches;    /* owned, oldest first */
+	struct mqtt_part *open; /* borrowed: the last part of the open batch; NULL: none is open */
+	struct map parts;       /* seq -> struct mqtt_part */
+	struct list unproposed, proposed, cached;
+	size_t cached_bytes;
+	struct stream_read read;
+	bool is_reading;
+};
+
+struct mqtt_compaction {
+	uint64_t start_seq;  /* 0: none is running */
+	uint64_t batch;      /* of its last step */
+	uint64_t left_bytes; /* of the stream, after the last one */
+	bool is_copied, is_urgent;
+	struct list sessions;     /* that are not copied yet */
+	struct mqtt_purge *purge; /* borrowed while it is in flight */
+};
+
+enum mqtt_leader_phase { LEADER_SETTLING, LEADER_LOADING, LEADER_SERVING, LEADER_BROKEN };
+
+struct mqtt_leader {
+	struct mqtt_account *account; /* borrowed */
+	struct mqtt_server *server;   /* borrowed */
+	enum mqtt_leader_phase phase;
+	struct mqtt_store store;
+	struct mqtt_compaction compaction;
+	struct mqtt_loader *loader; /* owned while it loads */
+	struct list link_by_due;
+	struct list nodes, sessions, stored, retained, writers;
+	struct list ready, uncommitted,
+		unread; /* of mqtt_session.link_by_wait: can send, or wait for a batch or a read */
+	struct map by_name, by_number, by_connection, filters, subscriptions, levels;
+	struct heap deadlines;
+	struct mqtt_level *root; /* owned */
+	struct router router;    /* has the filters */
+	struct buf matches, receivers, ids, scratch;
+	struct sink sink; /* the publisher of its messages in the account */
+	struct local_client client;
+	struct local_call update;
+	uint64_t update_ns;
+	struct {
+		uint64_t queued, retained, memory_bytes, stored_bytes;
+	} totals;
+};
+
+static inline bool mqtt_session_is_group(const struct mqtt_session *s) { return s->name.p[0] == MQTT_GROUP_MARK; }
+static inline uint64_t mqtt_now_ms(const struct mqtt_leader *l)
+{
+	return (uint64_t)io_wall_ns(l->server->io) / NS_PER_MS;
+}
+static inline bool mqtt_message_is_expired(const struct mqtt_leader *l, const struct mqtt_message *m)
+{
+	return m->expires_ms && m->expires_ms <= mqtt_now_ms(l);
+}
+
+/* ---- leader.c ---- */
+
+struct station *mqtt_leader_station(const struct mqtt_leader *l); /* NULL: it does not lead any more */
+void mqtt_leader_wake(struct mqtt_leader *l);                     /* lets it work after the current event */
+/* Ends the leader at the next tick. `why` is logged, unless it is a change of leader. */
+void mqtt_leader_break(struct mqtt_leader *l, const char *doing, enum err why);
+struct mqtt_node *mqtt_node_get(struct mqtt_leader *l, uint64_t id);
+bool mqtt_leader_has_memory(const struct mqtt_leader *l);
+/* Returns false if a limit of memory or storage allows no further message of this size. */
+bool mqtt_leader_has_room(struct mqtt_leader *l, size_t bytes);
+
+/* ---- store.c ---- */
+
+void mqtt_store_init(struct mqtt_leader *l, const struct station *station);
+void mqtt_store_deinit(struct mqtt_leader *l);
+struct mqtt_batch *mqtt_store_batch(struct mqtt_leader *l); /* opens one if necessary */
+/* Appends the record, unless the leader loads or is broken. Returns the number of its batch, or 0. */
+uint64_t mqtt_store_put(struct mqtt_leader *l, const struct mqtt_item *record);
+void mqtt_store_answer(struct mqtt_leader *l, struct mqtt_asker to, struct mqtt_item answer); /* after the commit */
+void mqtt_store_flush(struct mqtt_leader *l);                                                 /* proposes the batch */
+
+enum { MQTT_PART_FIRST = 1, MQTT_PART_LAST = 2, MQTT_PART_VERSION = 1, MQTT_PART_HEAD_BYTES = 10 };
+
+/* Returns one reference. With a record the message is pinned. */
+struct mqtt_message *mqtt_message_new(struct mqtt_leader *l, uint64_t id, const struct mqtt_item *record);
+void mqtt_message_unref(struct mqtt_leader *l, struct mqtt_message *m); /* NULL allowed */
+void mqtt_message_place(struct mqtt_leader *l, struct mqtt_message *m, uint64_t seq, size_t offset, size_t bytes);
+/* Appends the record of the message, which mqtt_message_view has just returned, or NULL for a pinned one. */
+void mqtt_message_store(struct mqtt_leader *l, struct mqtt_message *m, const struct mqtt_item *record);
+/* Gets the record, borrowed until the next view. Returns false if it has to be read: the leader is woken after that. */
+must_check bool mqtt_message_view(struct mqtt_leader *l, const struct mqtt_message *m, struct mqtt_item *out);
+must_check bool mqtt_message_pin(struct mqtt_leader *l, struct mqtt_message *m); /* false like the view */
+void mqtt_message_unpin(struct mqtt_leader *l, struct mqtt_message *m);          /* if it is stored */
+
+/* ---- load.c, compact.c ---- */
+
+void mqtt_load_start(struct mqtt_leader *l);
+void mqtt_loader_free(struct mqtt_leader *l);
+void mqtt_compaction_consider(struct mqtt_leader *l);
+void mqtt_compaction_step(struct mqtt_leader *l);
+void mqtt_compaction_stop(struct mqtt_leader *l);
+
+/* ---- sessions.c ---- */
+
+void mqtt_sessions_init(struct mqtt_leader *l);
+void mqtt_sessions_deinit(struct mqtt_leader *l);
+struct mqtt_session *mqtt_session_find(const struct mqtt_leader *l, uint64_t number);
+struct mqtt_session *mqtt_session_new(struct mqtt_leader *l, uint64_t number, struct slice name);
+void mqtt_session_free(struct mqtt_leader *l, struct mqtt_session *s);
+void mqtt_session_record(struct mqtt_leader *l, const struct mqtt_session *s, unsigned flags);
+void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t node, uint64_t connection); /* 0: none */
+void mqtt_session_set_will(
+	struct mqtt_leader *l, struct mqtt_session *s, struct slice frame, struct slice owner, uint64_t delay_s);
+void mqtt_session_schedule(struct mqtt_leader *l, struct mqtt_session *s); /* its will or its end */
+/* Takes the session from its connection, which is closed with the reason unless that is MQTT_SUCCESS. Returns false if that
+ * has ended the session. */
+bool mqtt_session_detach(struct mqtt_leader *l, struct mqtt_session *s, enum mqtt_reason why);
+void mqtt_session_end(struct mqtt_leader *l, struct mqtt_session *s, enum mqtt_reason why);
+bool mqtt_session_follow_clock(struct mqtt_leader *l, struct mqtt_session *s); /* false: it has ended */
+bool mqtt_session_has_received(const struct mqtt_session *s, uint16_t id);
+void mqtt_session_set_received(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id, bool on);
+
+/* ---- filters.c ---- */
+
+void mqtt_filters_init(struct mqtt_leader *l);
+void mqtt_filters_deinit(struct mqtt_leader *l);
+struct mqtt_subscription *mqtt_subscription_find(
+	const struct mqtt_leader *l, struct mqtt_session *s, struct slice filter);
+/* Adds or changes the subscription. Returns NULL if the filter is invalid. */
+struct mqtt_subscription *mqtt_subscription_set(
+	struct mqtt_leader *l, struct mqtt_session *s, struct slice filter, uint8_t options, uint32_t id);
+void mqtt_subscription_record(struct mqtt_leader *l, const struct mqtt_subscription *u);
+/* While the leader serves, this also ends the queue of a shared subscription that has no further member. */
+void mqtt_subscription_remove(struct mqtt_leader *l, struct mqtt_subscription *u);
+/* Returns the filters that match, borrowed until the next call. */
+size_t mqtt_filters_match(struct mqtt_leader *l, struct slice subject, struct mqtt_filter *const **out);
+
+/* ---- queue.c ---- */
+
+/* `how` has the fields of RECORD_MQTT_ENQUEUE; without a position the entry gets the next one. */
+void mqtt_queue_add(
+	struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_message *m, struct mqtt_item how, uint64_t batch);
+void mqtt_queue_add_for(struct mqtt_leader *l, const struct mqtt_subscription *u, struct mqtt_message *m,
+	struct mqtt_item how, uint64_t batch);
+void mqtt_queue_put_id(struct buf *ids, uint32_t id); /* nothing for 0 */
+void mqtt_queue_record(struct mqtt_leader *l, const struct mqtt_session *s, const struct mqtt_entry *e);
+struct mqtt_entry *mqtt_queue_find(const struct mqtt_session *s, uint64_t position);
+struct mqtt_entry *mqtt_queue_find_id(const struct mqtt_session *s, uint16_t id); /* among those that may be sent */
+void mqtt_queue_release(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e);
+void mqtt_queue_remove(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e);
+void mqtt_queue_clear(struct mqtt_leader *l, struct mqtt_session *s); /* without records */
+/* Drops the entries with QoS 0, and takes those up to the position for sent on the present connection. */
+void mqtt_queue_rewind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t position);
+/* Removes the entry, and puts its message back into the queue of its shared subscription, if that exists. */
+void mqtt_queue_hand_back(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e);
+void mqtt_queue_wake(struct mqtt_leader *l, struct mqtt_session *s);
+void mqtt_queue_serve(struct mqtt_leader *l, struct mqtt_session *s); /* sends what it can */
+void mqtt_queue_drop_expired(struct mqtt_leader *l, struct mqtt_session *s);
+/* Returns the next member in turn that can take a message now, or NULL. */
+struct mqtt_subscription *mqtt_group_next_member(struct mqtt_filter *f, bool needs_room);
+
+/* ---- publish.c ---- */
+
+/* Takes the message of a PUBLISH frame. `from` is NULL for a will. */
+void mqtt_publish_accept(
+	struct mqtt_leader *l, struct mqtt_session *from, const struct mqtt_item *frame, struct mqtt_asker asker);
+/* Gives a pinned message to the subscribers, and retains it. Returns false if nobody has subscribed. */
+bool mqtt_publish_finish(struct mqtt_leader *l, struct mqtt_message *m, uint64_t publisher);
+void mqtt_publish_route(struct mqtt_leader *l, struct mqtt_message *m); /* to NATS subscribers; it is pinned */
+void mqtt_publish_header(const struct mqtt_leader *l, struct buf *to, const struct mqtt_item *record);
+bool mqtt_publish_from_nats(struct mqtt_leader *l, const struct mqtt_filter *f, const struct msg *m);
+void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s); /* and removes it, without a record */
+
+/* ---- retained.c ---- */
+
+void mqtt_retained_init(struct mqtt_leader *l);
+void mqtt_retained_deinit(struct mqtt_leader *l);
+void mqtt_retained_set(struct mqtt_leader *l, struct slice subject, struct mqtt_message *m); /* NULL: removes it */
+void mqtt_retained_remove(struct mqtt_leader *l, struct mqtt_message *m);
+void mqtt_retained_enqueue(struct mqtt_leader *l, const struct mqtt_subscription *u);
+void mqtt_retained_sweep(struct mqtt_leader *l);
+
+/* ---- station_writer.c ---- */
+
+/* Returns false if the station has not answered for long. */
+bool mqtt_writer_is_working(struct mqtt_leader *l, struct slice station);
+void mqtt_intent_add(
+	struct mqtt_leader *l, struct mqtt_message *m, struct slice station, uint64_t session, uint16_t id);
+void mqtt_intent_record(struct mqtt_leader *l, const struct mqtt_message *m);
+void mqtt_intent_remove(struct mqtt_leader *l, struct mqtt_message *m);
+struct mqtt_intent *mqtt_intent_find(const struct mqtt_leader *l, uint64_t session, uint16_t id);
+void mqtt_writers_run(struct mqtt_leader *l);
+void mqtt_writers_free(struct mqtt_leader *l);
+
+/* ---- requests.c ---- */
+
+void mqtt_request_run(struct mqtt_leader *l, struct mqtt_node *node, const struct mqtt_item *frame);
+void mqtt_node_detach_unresumed(struct mqtt_leader *l, struct mqtt_node *node);
+
+#endif

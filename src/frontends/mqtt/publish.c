@@ -1,0 +1,285 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The way of a message through the leader: to its station, into the queues of its subscribers, and to NATS clients. */
+#include "leader.h"
+
+#include "thebes/auth_principal.h"
+#include "thebes/station_inbox.h"
+
+/* A session with several matching subscriptions gets one copy. */
+struct receiver {
+	struct mqtt_session *session;
+	uint8_t qos;
+	bool keeps_retain;
+	struct buf ids;
+};
+
+static struct mqtt_item publish_record_of(struct mqtt_leader *l, const struct mqtt_message *m)
+{
+	struct mqtt_item record;
+	const bool is_viewed = m->pinned && mqtt_message_view(l, m, &record);
+	ASSERT(is_viewed);
+	return record;
+}
+
+/* ---- MQTT subscribers ---- */
+
+static void publish_add_receiver(struct mqtt_leader *l, const struct mqtt_message *m, const struct mqtt_subscription *u)
+{
+	enum { IDS_BYTES_MAX = 16 * 1024 };
+	struct mqtt_session *s = u->session;
+	if (s->match_message != m->id) {
+		s->match_message = m->id;
+		s->match_index = l->receivers.n / sizeof(struct receiver);
+		buf_append(&l->receivers, &(struct receiver) { .session = s }, sizeof(struct receiver));
+	}
+	struct receiver *r = (struct receiver *)(void *)l->receivers.p + s->match_index;
+	r->qos = (uint8_t)u64_max(r->qos, u64_min(m->qos, u->options & MQTT_OPTION_QOS));
+	r->keeps_retain |= (u->options & MQTT_OPTION_KEEP_RETAIN) != 0;
+	if (r->ids.n < IDS_BYTES_MAX) mqtt_queue_put_id(&r->ids, u->id);
+}
+
+static void publish_to_group(struct mqtt_leader *l, struct mqtt_message *m, struct mqtt_filter *f, uint64_t batch)
+{
+	struct mqtt_session *group = map_get(&l->by_name, f->group_name);
+	const struct mqtt_subscription *u = group && m->qos == 0 ? mqtt_group_next_member(f, false) : NULL;
+	if (u) mqtt_queue_add_for(l, u, m, (struct mqtt_item) { .group = group->number }, batch);
+	if (group && m->qos) mqtt_queue_add(l, group, m, (struct mqtt_item) { .qos = m->qos }, batch);
+}
+
+/* Returns false if no filter matches. Deliveries with QoS 0 wait for `batch`. */
+static bool publish_distribute(
+	struct mqtt_leader *l, struct mqtt_message *m, struct slice subject, uint64_t publisher, uint64_t batch)
+{
+	struct mqtt_filter *const *filters;
+	const size_t count = mqtt_filters_match(l, subject, &filters);
+	buf_clear(&l->receivers);
+	for (size_t i = 0; i < count; i++) {
+		if (filters[i]->group_name.n) {
+			publish_to_group(l, m, filters[i], batch);
+			continue;
+		}
+		LIST_EACH (at, &filters[i]->subscriptions) {
+			const struct mqtt_subscription *u = CONTAINER_OF(at, struct mqtt_subscription, link_by_filter);
+			if (!(u->options & MQTT_OPTION_NO_LOCAL) || u->session->number != publisher)
+				publish_add_receiver(l, m, u);
+		}
+	}
+	for (size_t at = 0; at < l->receivers.n; at += sizeof(struct receiver)) {
+		struct receiver *r = (struct receiver *)(void *)(l->receivers.p + at);
+		mqtt_queue_add(l, r->session, m,
+			(struct mqtt_item) { .qos = r->qos,
+				.flags = m->is_retained && r->keeps_retain ? ITEM_RETAINED : 0,
+				.ids = buf_slice(&r->ids) },
+			batch);
+		buf_deinit(&r->ids);
+	}
+	l->server->clients->net->work += l->receivers.n / sizeof(struct receiver);
+	return count > 0;
+}
+
+static void publish_retain(struct mqtt_leader *l, struct mqtt_message *m, const struct mqtt_item *record)
+{
+	if (!m->is_retained) return;
+	if (record->payload.n && !m->seq) mqtt_message_store(l, m, record);
+	mqtt_retained_set(l, record->subject, record->payload.n ? m : NULL);
+}
+
+bool mqtt_publish_finish(struct mqtt_leader *l, struct mqtt_message *m, uint64_t publisher)
+{
+	const struct mqtt_item record = publish_record_of(l, m);
+	struct mqtt_batch *b = mqtt_store_batch(l);
+	publish_retain(l, m, &record);
+	m->refs++;
+	list_push_back(&b->messages, &m->link);
+	return publish_distribute(l, m, record.subject, publisher, b->number);
+}
+
+/* ---- NATS clients ---- */
+
+void mqtt_publish_header(const struct mqtt_leader *l, struct buf *to, const struct mqtt_item *record)
+{
+	const uint64_t left_ms = record->time_ms - u64_min(record->time_ms, mqtt_now_ms(l));
+	mqtt_header_print(to, record->properties, (unsigned)record->qos,
+		record->time_ms ? (int64_t)((left_ms + 999) / 1000) : -1);
+}
+
+void mqtt_publish_route(struct mqtt_leader *l, struct mqtt_message *m)
+{
+	const struct mqtt_item record = publish_record_of(l, m);
+	struct account *account = l->account->account;
+	struct buf header = { 0 };
+	mqtt_publish_header(l, &header, &record);
+	(void)account_publish(account, &(struct msg) { .subject = record.subject,
+					       .header = buf_slice(&header),
+					       .payload = record.payload,
+					       .from = &l->sink,
+					       .account = account,
+					       .audience = m->is_stationed ? MSG_FOR_CLIENTS : MSG_FOR_ALL });
+	buf_deinit(&header);
+}
+
+static struct mqtt_message *publish_new_message(struct mqtt_leader *l, const struct mqtt_item *frame)
+{
+	const uint64_t id = ++l->store.last_id;
+	return mqtt_message_new(l, id,
+		&(struct mqtt_item) { RECORD_MQTT_MESSAGE, .message = id, .qos = frame->qos,
+			.flags = frame->flags & ITEM_RETAINED,
+			.time_ms =
+				frame->flags & ITEM_EXPIRES ? mqtt_now_ms(l) + u64_max(frame->expiry_s * 1000, 500) : 0,
+			.subject = frame->subject, .properties = frame->properties, .payload = frame->payload });
+}
+
+/* The account's router calls once for each filter that matches. */
+static bool publish_is_first_filter(struct mqtt_leader *l, const struct mqtt_filter *f, struct slice subject)
+{
+	struct mqtt_filter *const *filters;
+	const size_t count = mqtt_filters_match(l, subject, &filters);
+	for (size_t i = 0; i < count; i++)
+		if ((uintptr_t)filters[i] < (uintptr_t)f) return false;
+	return true;
+}
+
+/* The deliveries of consumers are left out: they need further rights, and an acknowledgement that MQTT does not have. */
+bool mqtt_publish_from_nats(struct mqtt_leader *l, const struct mqtt_filter *f, const struct msg *in)
+{
+	if (in->from == &l->sink || l->phase != LEADER_SERVING || in->to.n || in->audience == MSG_FOR_NOBODY)
+		return false;
+	if (slice_has_prefix(in->subject, SLICE("_GR_.")) || slice_eq(in->subject, AUTH_CALLOUT_SUBJECT)) return false;
+	if (!subject_is_literal(in->subject) || in->subject.n > MQTT_SUBJECT_BYTES_MAX) return false;
+	if (!publish_is_first_filter(l, f, in->subject)) return true;
+	const struct slice qos = in->header.n ? header_get(in->header, MQTT_QOS_HEADER) : SLICE_NULL;
+	struct mqtt_item frame = { .subject = in->subject, .payload = in->payload };
+	struct buf properties = { 0 };
+	const bool has_reply = auth_can_reply(in->reply) || slice_has_prefix(in->reply, SLICE("_R_."));
+	const int64_t expiry_s = mqtt_properties_of_header(&properties, in->header, has_reply ? in->reply : SLICE_NULL);
+	frame.qos = slice_eq(qos, SLICE("2")) ? 2 : slice_eq(qos, SLICE("1"));
+	frame.properties = buf_slice(&properties);
+	frame.flags = expiry_s >= 0 ? ITEM_EXPIRES : 0;
+	frame.expiry_s = expiry_s >= 0 ? (uint64_t)expiry_s : 0;
+	const size_t bytes = frame.payload.n + properties.n;
+	const bool fits = bytes <= l->server->clients->options.max_payload_bytes + 64 * KIB &&
+			  (frame.qos == 0 || mqtt_leader_has_room(l, bytes));
+	if (fits) {
+		struct mqtt_message *m = publish_new_message(l, &frame);
+		(void)publish_distribute(l, m, in->subject, 0, frame.qos ? mqtt_store_batch(l)->number : 0);
+		mqtt_message_unpin(l, m);
+		mqtt_message_unref(l, m);
+	} else {
+		diag_count(l->server->diag, COUNTER_mqtt_dropped);
+	}
+	buf_deinit(&properties);
+	return fits;
+}
+
+/* ---- publishes of MQTT clients ---- */
+
+/* Nobody awaits an answer, so only a change of the retained message is stored. */
+static void publish_at_once(struct mqtt_leader *l, const struct mqtt_item *frame, uint64_t publisher)
+{
+	struct mqtt_message *m = publish_new_message(l, frame);
+	const struct mqtt_item record = publish_record_of(l, m);
+	if (m->is_retained && record.payload.n && !mqtt_leader_has_room(l, m->bytes))
+		diag_count(l->server->diag, COUNTER_mqtt_refused);
+	else
+		publish_retain(l, m, &record);
+	(void)publish_distribute(l, m, record.subject, publisher, 0);
+	mqtt_publish_route(l, m);
+	mqtt_message_unpin(l, m);
+	mqtt_message_unref(l, m);
+}
+
+/* Returns the stream that takes the subject; empty if there is none. The inbox of a flow takes no published messages. */
+static struct slice publish_find_station(const struct mqtt_leader *l, struct slice subject)
+{
+	const struct stations *stations = l->server->stations;
+	const struct slice account = l->account->account->name;
+	const struct slice name = slice_of_str(stations_overlap(stations, account, subject, SLICE(MQTT_STORE_NAME)));
+	const struct station *inbox = stream_name_is_of_inbox(name) ? stations_find_any(stations, account, name) : NULL;
+	return inbox && station_is_inbox(inbox) ? SLICE_NULL : name;
+}
+
+/* Returns true if a repeated packet with QoS 2 gets the answer that the first one still awaits. On the same connection and
+ * link it needs none of its own for that, because the edge answers in order. */
+static bool publish_takes_over_intent(
+	struct mqtt_leader *l, const struct mqtt_session *from, uint16_t id, struct mqtt_asker asker)
+{
+	struct mqtt_intent *intent = mqtt_intent_find(l, from->number, id);
+	if (!intent || (intent->asker.link == asker.link && intent->asker.connection == asker.connection)) return false;
+	intent->asker = asker;
+	return true;
+}
+
+void mqtt_publish_accept(
+	struct mqtt_leader *l, struct mqtt_session *from, const struct mqtt_item *frame, struct mqtt_asker asker)
+{
+	const uint64_t publisher = from ? from->number : 0;
+	const uint16_t id = from && frame->qos == 2 ? (uint16_t)frame->id : 0;
+	if (!subject_is_literal(frame->subject)) return;
+	if (from && frame->qos == 0) {
+		publish_at_once(l, frame, publisher);
+		return;
+	}
+	if (id && mqtt_session_has_received(from, id)) {
+		if (!publish_takes_over_intent(l, from, id, asker))
+			mqtt_store_answer(l, asker, (struct mqtt_item) { 0 });
+		return;
+	}
+	const struct slice station = frame->qos ? publish_find_station(l, frame->subject) : SLICE_NULL;
+	const bool frees_room = !from || (frame->flags & ITEM_RETAINED && frame->payload.n == 0);
+	const bool has_room = frees_room || mqtt_leader_has_room(l, frame->payload.n + frame->properties.n);
+	if (!has_room || (from && station.n && !mqtt_writer_is_working(l, station))) {
+		diag_count(l->server->diag, COUNTER_mqtt_refused);
+		mqtt_store_answer(l, asker,
+			(struct mqtt_item) { .reason = has_room ? MQTT_FAILED : MQTT_QUOTA_EXCEEDED,
+				.name = has_room ? SLICE("the station of this topic has no leader")
+						 : SLICE("a limit of memory or storage is reached") });
+		return;
+	}
+	struct mqtt_message *m = publish_new_message(l, frame);
+	if (id) mqtt_session_set_received(l, from, id, true);
+	if (station.n) {
+		mqtt_message_store(l, m, NULL);
+		mqtt_intent_add(l, m, station, publisher, id);
+		m->intent->asker = asker;
+	} else {
+		const bool is_wanted = mqtt_publish_finish(l, m, publisher) || frame->qos == 2 ||
+				       router_has_interest(&l->account->account->router, frame->subject, SLICE_NULL);
+		mqtt_store_answer(
+			l, asker, (struct mqtt_item) { .reason = is_wanted ? MQTT_SUCCESS : MQTT_NO_SUBSCRIBERS });
+	}
+	mqtt_message_unref(l, m);
+}
+
+/* ---- wills ---- */
+
+/* A login with the token of the MQTT port has no user, and all rights. */
+static bool will_is_allowed(struct mqtt_leader *l, struct slice owner, struct slice subject)
+{
+	struct account *account = l->account->account;
+	const struct conf *conf = l->server->conf;
+	struct auth_session session;
+	if (owner.n == 0 && account == account->auth->global && (conf->mqtt.token || conf->websocket.token))
+		return true;
+	if (!auth_session_of_owner(&session, account, owner)) return false;
+	const bool is_allowed = auth_can_publish(&session, subject, io_now_ns(l->server->io));
+	auth_session_release(&session);
+	return is_allowed;
+}
+
+void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s)
+{
+	struct slice encoded = s->will ? s->will->frame : SLICE_NULL;
+	struct mqtt_item frame;
+	if (!s->will) return;
+	if (mqtt_item_take(&encoded, &frame) && subject_is_literal(frame.subject) &&
+		will_is_allowed(l, s->will->owner, frame.subject)) {
+		diag_count(l->server->diag, COUNTER_mqtt_wills);
+		mqtt_publish_accept(l, NULL, &frame, (struct mqtt_asker) { 0 });
+	} else {
+		diag_count(l->server->diag, COUNTER_mqtt_refused);
+		mqtt_account_warn(l->account,
+			"a will is not published, because user \"%.*s\" is gone or has lost the right",
+			SLICE_FMT(principal_name(s->will->owner)));
+	}
+	mqtt_session_set_will(l, s, SLICE_NULL, SLICE_NULL, 0);
+}

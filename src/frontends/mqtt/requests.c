@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The frames of an edge, on the leader. An edge repeats its unanswered requests over a new link, as a client repeats its
+ * packets over a new connection, so each request may come twice. */
+#include "leader.h"
+
+static void request_close(struct mqtt_node *node, const struct mqtt_item *frame, enum mqtt_reason why)
+{
+	mqtt_link_put(&node->connection,
+		&(struct mqtt_item) { FRAME_MQTT_CLOSE, .connection = frame->connection, .reason = why });
+}
+
+/* ---- connections ---- */
+
+static void request_resume(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_item *frame)
+{
+	list_remove(&s->link_by_node);
+	list_push_back(&s->node->resumed, &s->link_by_node);
+	list_remove_if_linked(&s->link_by_wait);
+	s->is_resumed = true;
+	s->window = (uint16_t)u64_min(u64_max(frame->window, 1), MQTT_WINDOW_MAX);
+	s->queue.is_sent_unknown = false;
+	mqtt_queue_rewind(l, s, frame->position);
+	mqtt_queue_wake(l, s);
+}
+
+/* Returns NULL if there is no room for another session. */
+static struct mqtt_session *request_take_session(
+	struct mqtt_leader *l, struct mqtt_node *node, const struct mqtt_item *frame)
+{
+	struct mqtt_session *s = map_get(&l->by_name, frame->name);
+	if (s && frame->flags & ITEM_CLEAN) {
+		mqtt_session_end(l, s, MQTT_TAKEN_OVER);
+		s = NULL;
+	} else if (s &&
+		   !(s->connection ? mqtt_session_detach(l, s, MQTT_TAKEN_OVER) : mqtt_session_follow_clock(l, s))) {
+		s = NULL;
+	}
+	/* A client without a stored session can still connect to a full account, and remove retained messages. */
+	if (!s && frame->expiry_s && !mqtt_leader_has_room(l, frame->name.n + frame->payload.n)) return NULL;
+	const bool was_present = s != NULL;
+	if (!s) s = mqtt_session_new(l, ++l->store.last_id, frame->name);
+	s->was_present = was_present;
+	s->expiry_s = (uint32_t)frame->expiry_s;
+	s->offline_ms = 0;
+	mqtt_session_bind(l, s, node->id, frame->connection);
+	mqtt_session_set_will(l, s, frame->payload, frame->user, frame->delay_s);
+	mqtt_session_schedule(l, s);
+	mqtt_session_record(l, s, 0);
+	return s;
+}
+
+static void request_connect(struct mqtt_leader *l, struct mqtt_node *node, struct mqtt_session *s,
+	const struct mqtt_item *frame, struct mqtt_asker asker)
+{
+	if (!s && frame->connection && slice_find(frame->name, 0) >= 0 && frame->name.p[0] != MQTT_GROUP_MARK)
+		s = request_take_session(l, node, frame);
+	if (!s) {
+		request_close(node, frame, MQTT_QUOTA_EXCEEDED);
+		return;
+	}
+	s->batch = mqtt_store_batch(l)->number;
+	request_resume(l, s, frame);
+	mqtt_store_answer(l, asker, (struct mqtt_item) { .flags = s->was_present ? ITEM_PRESENT : 0 });
+}
+
+static void request_detach(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_item *frame)
+{
+	if (frame->flags & ITEM_EXPIRES) s->expiry_s = (uint32_t)frame->expiry_s;
+	if (frame->flags & ITEM_NO_WILL) mqtt_session_set_will(l, s, SLICE_NULL, SLICE_NULL, 0);
+	(void)mqtt_session_detach(l, s, MQTT_SUCCESS);
+}
+
+void mqtt_node_detach_unresumed(struct mqtt_leader *l, struct mqtt_node *node)
+{
+	while (!list_is_empty(&node->unresumed))
+		(void)mqtt_session_detach(
+			l, CONTAINER_OF(node->unresumed.next, struct mqtt_session, link_by_node), MQTT_SUCCESS);
+}
+
+/* ---- acknowledgements ---- */
+
+static void request_ack(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_item *frame)
+{
+	const struct mqtt_session *group = frame->flags & ITEM_REVOKED ? mqtt_session_find(l, frame->group) : NULL;
+	struct mqtt_subscription *u = group ? mqtt_subscription_find(l, s, slice_from(group->name, 1)) : NULL;
+	struct mqtt_entry *e = frame->id ? mqtt_queue_find_id(s, (uint16_t)frame->id) : NULL;
+	if (e && group && e->group == group->number)
+		mqtt_queue_hand_back(l, s, e);
+	else if (e)
+		mqtt_queue_remove(l, s, e);
+	if (u) mqtt_subscription_remove(l, u);
+}
+
+static enum mqtt_reason request_pubrec(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id)
+{
+	struct mqtt_entry *e = mqtt_queue_find_id(s, id);
+	if (!e || e->qos != 2) return MQTT_ID_NOT_FOUND;
+	mqtt_queue_release(l, s, e);
+	return MQTT_SUCCESS;
+}
+
+/* ---- subscriptions ---- */
+
+static uint8_t request_subscribe(
+	struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_item *frame, const struct mqtt_item *filter)
+{
+	const bool is_new = !mqtt_subscription_find(l, s, filter->name);
+	const uint8_t options = (uint8_t)filter->flags;
+	if ((is_new && s->subscription_count >= frame->window) ||
+		s->queue.count >= l->server->conf->mqtt.queued_msgs_max || !mqtt_leader_has_memory(l))
+		return MQTT_QUOTA_EXCEEDED;
+	const struct mqtt_subscription *u = mqtt_subscription_set(l, s, filter->name, options, (uint32_t)frame->id);
+	if (!u) return MQTT_FILTER_INVALID;
+	if (!u->filter->group_name.n && !(options & MQTT_OPTION_NO_RETAINED) &&
+		(is_new || !(options & MQTT_OPTION_RETAINED_IF_NEW)))
+		mqtt_retained_enqueue(l, u);
+	return options & MQTT_OPTION_QOS;
+}
+
+static uint8_t request_unsubscribe(struct mqtt_leader *l, struct mqtt_session *s, struct slice filter)
+{
+	struct mqtt_subscription *u = mqtt_subscription_find(l, s, filter);
+	if (!u) return MQTT_NO_SUBSCRIPTION;
+	mqtt_subscription_remove(l, u);
+	return MQTT_SUCCESS;
+}
+
+static void request_filters(
+	struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_item *frame, struct buf *reasons)
+{
+	struct mqtt_item filter;
+	for (struct slice left = frame->payload; mqtt_item_take(&left, &filter);)
+		buf_append_byte(reasons, filter.reason ? (uint8_t)filter.reason
+					 : frame->kind == FRAME_MQTT_SUBSCRIBE
+						 ? request_subscribe(l, s, frame, &filter)
+						 : request_unsubscribe(l, s, filter.name));
+}
+
+/* ---- all frames ---- */
+
+static void request_run_in_session(
+	struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_item *frame, struct mqtt_asker asker)
+{
+	struct buf reasons = { 0 };
+	enum mqtt_reason reason = MQTT_SUCCESS;
+	mqtt_queue_wake(l, s);
+	switch (frame->kind) {
+	case FRAME_MQTT_RESUME: request_resume(l, s, frame); break;
+	case FRAME_MQTT_DETACH: request_detach(l, s, frame); break;
+	case FRAME_MQTT_PUBREL: mqtt_session_set_received(l, s, (uint16_t)frame->id, false); break;
+	case FRAME_MQTT_PUBREC: reason = request_pubrec(l, s, (uint16_t)frame->id); break;
+	case FRAME_MQTT_ACK: request_ack(l, s, frame); break;
+	case FRAME_MQTT_SUBSCRIBE:
+	case FRAME_MQTT_UNSUBSCRIBE: request_filters(l, s, frame, &reasons); break;
+	default: break;
+	}
+	mqtt_store_answer(l, asker, (struct mqtt_item) { .reason = reason, .payload = buf_slice(&reasons) });
+	buf_deinit(&reasons);
+}
+
+void mqtt_request_run(struct mqtt_leader *l, struct mqtt_node *node, const struct mqtt_item *frame)
+{
+	const struct mqtt_asker asker = { node->id, node->connection.id, frame->connection, frame->request };
+	struct mqtt_session *s = map_get(&l->by_connection, map_key_u64(&frame->connection));
+	if (frame->kind == FRAME_MQTT_SYNCED)
+		mqtt_node_detach_unresumed(l, node);
+	else if (frame->kind == FRAME_MQTT_CONNECT && (!s || s->node == node))
+		request_connect(l, node, s, frame, asker);
+	else if (!s || s->node != node)
+		request_close(node, frame, frame->kind == FRAME_MQTT_RESUME ? MQTT_UNAVAILABLE : MQTT_TAKEN_OVER);
+	else if (frame->kind == FRAME_MQTT_PUBLISH)
+		mqtt_publish_accept(l, s, frame, asker);
+	else
+		request_run_in_session(l, s, frame, asker);
+}

@@ -1,0 +1,232 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Sessions: their connections, their wills and their ends. A clean session is stored like any other, and ends with its
+ * connection. */
+#include "leader.h"
+
+enum { SESSION_COST_BYTES = sizeof(struct mqtt_session) + 96, RECEIVED_COST_BYTES = 16 };
+
+static struct slice session_name_key(const void *item) { return ((const struct mqtt_session *)item)->name; }
+static struct slice session_number_key(const void *item)
+{
+	return map_key_u64(&((const struct mqtt_session *)item)->number);
+}
+static struct slice session_connection_key(const void *item)
+{
+	return map_key_u64(&((const struct mqtt_session *)item)->connection);
+}
+
+struct mqtt_session *mqtt_session_find(const struct mqtt_leader *l, uint64_t number)
+{
+	return number ? map_get(&l->by_number, map_key_u64(&number)) : NULL;
+}
+
+struct mqtt_session *mqtt_session_new(struct mqtt_leader *l, uint64_t number, struct slice name)
+{
+	struct mqtt_session *s = mem_zalloc(sizeof *s + name.n);
+	s->number = number;
+	s->name = slice_of(memcpy(s->text, name.p, name.n), name.n);
+	list_init(&s->subscriptions);
+	list_init(&s->queue.sent);
+	list_init(&s->queue.waiting);
+	list_push_back(&l->sessions, &s->link);
+	map_put(&l->by_name, s);
+	map_put(&l->by_number, s);
+	l->totals.memory_bytes += SESSION_COST_BYTES + name.n;
+	return s;
+}
+
+void mqtt_session_free(struct mqtt_leader *l, struct mqtt_session *s)
+{
+	while (!list_is_empty(&s->subscriptions))
+		mqtt_subscription_remove(
+			l, CONTAINER_OF(s->subscriptions.next, struct mqtt_subscription, link_by_session));
+	(void)mqtt_store_put(l, &(struct mqtt_item) { RECORD_MQTT_END, .session = s->number });
+	mqtt_queue_clear(l, s);
+	mqtt_session_bind(l, s, 0, 0);
+	mqtt_session_set_will(l, s, SLICE_NULL, SLICE_NULL, 0);
+	if (heap_is_linked(&s->link_by_deadline)) heap_remove(&l->deadlines, &s->link_by_deadline);
+	(void)map_del(&l->by_name, s->name);
+	(void)map_del(&l->by_number, session_number_key(s));
+	list_remove(&s->link);
+	l->totals.memory_bytes -= SESSION_COST_BYTES + s->name.n + RECEIVED_COST_BYTES * (s->received.n / 2);
+	buf_deinit(&s->received);
+	mem_free(s);
+}
+
+void mqtt_session_record(struct mqtt_leader *l, const struct mqtt_session *s, unsigned flags)
+{
+	const struct mqtt_will *will = s->will ? s->will : &(const struct mqtt_will) { 0 };
+	(void)mqtt_store_put(
+		l, &(struct mqtt_item) { RECORD_MQTT_SESSION, .session = s->number, .name = s->name,
+			   .node = s->node ? s->node->id : 0, .connection = s->connection, .expiry_s = s->expiry_s,
+			   .time_ms = s->offline_ms, .position = s->queue.last_position, .sent = s->queue.sent_position,
+			   .flags = flags | (s->was_present ? ITEM_PRESENT : 0), .user = will->owner,
+			   .payload = will->frame, .delay_s = will->delay_s });
+}
+
+void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t node, uint64_t connection)
+{
+	if (s->connection) (void)map_del(&l->by_connection, session_connection_key(s));
+	list_remove_if_linked(&s->link_by_node);
+	list_remove_if_linked(&s->link_by_wait);
+	s->connection = connection;
+	s->node = connection ? mqtt_node_get(l, node) : NULL;
+	s->is_resumed = false;
+	if (!connection) return;
+	map_put(&l->by_connection, s);
+	list_push_back(&s->node->unresumed, &s->link_by_node);
+}
+
+void mqtt_session_set_will(
+	struct mqtt_leader *l, struct mqtt_session *s, struct slice frame, struct slice owner, uint64_t delay_s)
+{
+	if (s->will) l->totals.memory_bytes -= sizeof *s->will + s->will->frame.n + s->will->owner.n;
+	mem_free(s->will);
+	s->will = NULL;
+	if (frame.n == 0) return;
+	struct mqtt_will *w = s->will = mem_alloc(sizeof *w + frame.n + owner.n);
+	*w = (struct mqtt_will) { (uint32_t)delay_s, slice_of(w->text + frame.n, owner.n), slice_of(w->text, frame.n) };
+	memcpy(w->text, frame.p, frame.n);
+	if (owner.n) memcpy(w->text + frame.n, owner.p, owner.n);
+	l->totals.memory_bytes += sizeof *w + frame.n + owner.n;
+}
+
+/* ---- time ---- */
+
+static uint64_t session_end_ms(const struct mqtt_session *s)
+{
+	if (s->has_overflowed) return 0;
+	if (s->connection || s->expiry_s == MQTT_NEVER_EXPIRES) return UINT64_MAX;
+	return s->expiry_s ? s->offline_ms + (uint64_t)s->expiry_s * 1000 : 0;
+}
+
+static uint64_t session_will_ms(const struct mqtt_session *s)
+{
+	if (!s->will || s->connection) return UINT64_MAX;
+	return s->will->delay_s ? s->offline_ms + (uint64_t)s->will->delay_s * 1000 : 0;
+}
+
+void mqtt_session_schedule(struct mqtt_leader *l, struct mqtt_session *s)
+{
+	const uint64_t due_ms = u64_min(session_end_ms(s), session_will_ms(s));
+	if (heap_is_linked(&s->link_by_deadline)) heap_remove(&l->deadlines, &s->link_by_deadline);
+	if (due_ms != UINT64_MAX) heap_insert(&l->deadlines, &s->link_by_deadline, due_ms);
+}
+
+/* Gives the other members of shared subscriptions what this client has not received. When its session ends, that
+ * includes unacknowledged messages with QoS 1, but not with QoS 2 (MQTT-4.8.2-5). */
+static void session_hand_back(struct mqtt_leader *l, struct mqtt_session *s, bool is_ending)
+{
+	if (!is_ending && s->shared_count == 0) return;
+	LIST_EACH_SAFE (at, &s->queue.waiting) {
+		struct mqtt_entry *e = CONTAINER_OF(at, struct mqtt_entry, link);
+		if (e->group && (e->position > s->queue.sent_position || (is_ending && e->qos == 1)))
+			mqtt_queue_hand_back(l, s, e);
+	}
+}
+
+static void session_disconnect(struct mqtt_leader *l, struct mqtt_session *s, enum mqtt_reason why)
+{
+	if (!s->connection) return;
+	if (why)
+		mqtt_link_put(&s->node->connection,
+			&(struct mqtt_item) { FRAME_MQTT_CLOSE, .connection = s->connection, .reason = why });
+	if (s->queue.is_sent_unknown) s->queue.sent_position = s->queue.last_position;
+	s->queue.is_sent_unknown = false;
+	s->offline_ms = mqtt_now_ms(l);
+	mqtt_session_bind(l, s, 0, 0);
+	mqtt_queue_rewind(l, s, 0);
+}
+
+void mqtt_session_end(struct mqtt_leader *l, struct mqtt_session *s, enum mqtt_reason why)
+{
+	session_disconnect(l, s, why);
+	session_hand_back(l, s, true);
+	mqtt_publish_will(l, s);
+	mqtt_session_free(l, s);
+}
+
+bool mqtt_session_follow_clock(struct mqtt_leader *l, struct mqtt_session *s)
+{
+	const uint64_t now_ms = mqtt_now_ms(l);
+	if (s->has_overflowed) {
+		const size_t user_bytes = (size_t)slice_find(s->name, 0);
+		diag_count(l->server->diag, COUNTER_mqtt_sessions_overflowed);
+		diag_line(l->server->diag, DIAG_WARN,
+			"MQTT in account %.*s: the session of client \"%.*s\" is ended and its %u messages are "
+			"discarded, "
+			"because they exceed mqtt.max_queued_messages",
+			SLICE_FMT(l->account->account->name), SLICE_FMT(slice_from(s->name, user_bytes + 1)),
+			s->queue.count);
+	}
+	if (session_end_ms(s) <= now_ms) {
+		mqtt_session_end(l, s, MQTT_QUOTA_EXCEEDED);
+		return false;
+	}
+	if (session_will_ms(s) <= now_ms) {
+		mqtt_publish_will(l, s);
+		mqtt_session_record(l, s, 0);
+	}
+	mqtt_session_schedule(l, s);
+	return true;
+}
+
+bool mqtt_session_detach(struct mqtt_leader *l, struct mqtt_session *s, enum mqtt_reason why)
+{
+	session_disconnect(l, s, why);
+	session_hand_back(l, s, false);
+	if (s->expiry_s) mqtt_session_record(l, s, 0);
+	return mqtt_session_follow_clock(l, s);
+}
+
+/* ---- packet ids with QoS 2 ---- */
+
+static size_t session_find_received(const struct mqtt_session *s, uint16_t id)
+{
+	size_t at = 0;
+	while (at < s->received.n && le16_get(s->received.p + at) != id) at += 2;
+	return at;
+}
+
+bool mqtt_session_has_received(const struct mqtt_session *s, uint16_t id)
+{
+	return session_find_received(s, id) < s->received.n;
+}
+
+void mqtt_session_set_received(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id, bool on)
+{
+	struct buf *ids = &s->received;
+	const size_t at = session_find_received(s, id);
+	if ((at < ids->n) == on) return;
+	(void)mqtt_store_put(l, &(struct mqtt_item) { on ? RECORD_MQTT_RECEIVED : RECORD_MQTT_COMPLETED,
+					.session = s->number, .id = id });
+	if (on) {
+		le16_put(buf_reserve(ids, 2), id);
+		ids->n += 2;
+		l->totals.memory_bytes += RECEIVED_COST_BYTES;
+		return;
+	}
+	ids->n -= 2;
+	memmove(ids->p + at, ids->p + at + 2, ids->n - at);
+	l->totals.memory_bytes -= RECEIVED_COST_BYTES;
+	if (ids->n == 0) buf_deinit(ids);
+}
+
+/* ---- all sessions ---- */
+
+void mqtt_sessions_init(struct mqtt_leader *l)
+{
+	list_init(&l->sessions);
+	map_init(&l->by_name, l->server->seed, session_name_key);
+	map_init(&l->by_number, l->server->seed, session_number_key);
+	map_init(&l->by_connection, l->server->seed, session_connection_key);
+}
+
+void mqtt_sessions_deinit(struct mqtt_leader *l)
+{
+	while (!list_is_empty(&l->sessions))
+		mqtt_session_free(l, CONTAINER_OF(l->sessions.next, struct mqtt_session, link));
+	map_deinit(&l->by_name);
+	map_deinit(&l->by_number);
+	map_deinit(&l->by_connection);
+}

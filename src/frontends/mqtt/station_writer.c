@@ -1,0 +1,321 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Stores messages with QoS 1 and 2 in their stations, exactly once and in order. A message is first committed to the store as
+ * an intent, and then written with its id as the position of an origin (thebes/origins.h). When the station has that
+ * position, the subscribers get the message, and the publisher its answer.
+ *
+ *   intent, committed ──write──┬─ stored ──> subscribers, answer
+ *                              └─ refused ──> its end, committed ──> a dead letter, if the station keeps them ──> answer */
+#include "leader.h"
+
+#include <jansson.h>
+
+#include "thebes/js_json.h"
+#include "thebes/json.h"
+#include "thebes/origins.h"
+
+#define ANSWER_WAIT_NS SECONDS(2)
+#define RETRY_NS MILLIS(100)
+enum { WRITE_BYTES = 256 * 1024 };
+
+struct mqtt_writer {
+	struct list link;
+	struct mqtt_leader *leader; /* borrowed */
+	struct buf station;
+	struct list intents; /* of mqtt_message.link, by id */
+	uint64_t position;   /* as the station has last reported it */
+	uint64_t pause_until_ns, silent_since_ns;
+	struct local_call call;
+	struct {                              /* nothing behind this message is written until its end is committed */
+		struct mqtt_message *message; /* shared (ref); NULL: none */
+		uint64_t batch;
+		struct mqtt_asker asker;
+		struct js_error error;
+	} refused;
+};
+
+static struct mqtt_message *writer_first(const struct mqtt_writer *w)
+{
+	return list_is_empty(&w->intents) ? NULL : CONTAINER_OF(w->intents.next, struct mqtt_message, link);
+}
+
+static struct station *writer_station(const struct mqtt_writer *w)
+{
+	return stations_find(w->leader->server->stations, w->leader->account->account->name, buf_slice(&w->station));
+}
+
+static struct mqtt_writer *writer_get(struct mqtt_leader *l, struct slice station)
+{
+	LIST_EACH (at, &l->writers) {
+		struct mqtt_writer *w = CONTAINER_OF(at, struct mqtt_writer, link);
+		if (slice_eq(buf_slice(&w->station), station)) return w;
+	}
+	struct mqtt_writer *w = NEW(struct mqtt_writer);
+	*w = (struct mqtt_writer) { .leader = l, .call.timeout_ns = ANSWER_WAIT_NS };
+	buf_append_slice(&w->station, station);
+	list_init(&w->intents);
+	list_push_back(&l->writers, &w->link);
+	return w;
+}
+
+bool mqtt_writer_is_working(struct mqtt_leader *l, struct slice station)
+{
+	const struct mqtt_writer *w = writer_get(l, station);
+	return !w->silent_since_ns || !writer_first(w) || io_now_ns(l->server->io) - w->silent_since_ns < MQTT_GRACE_NS;
+}
+
+/* ---- intents ---- */
+
+void mqtt_intent_record(struct mqtt_leader *l, const struct mqtt_message *m)
+{
+	const struct mqtt_intent *i = m->intent;
+	(void)mqtt_store_put(l, &(struct mqtt_item) { RECORD_MQTT_INTENT, .message = m->id,
+					.name = buf_slice(&i->writer->station), .session = i->session, .id = i->id });
+}
+
+/* A compaction may have copied an older intent behind a newer one. */
+void mqtt_intent_add(struct mqtt_leader *l, struct mqtt_message *m, struct slice station, uint64_t session, uint16_t id)
+{
+	struct mqtt_writer *w = writer_get(l, station);
+	struct list *next = &w->intents;
+	m->intent = NEW(struct mqtt_intent);
+	*m->intent = (struct mqtt_intent) { .writer = w, .session = session, .id = id };
+	m->refs++;
+	while (next->prev != &w->intents && CONTAINER_OF(next->prev, struct mqtt_message, link)->id > m->id)
+		next = next->prev;
+	list_insert_before(next, &m->link);
+	mqtt_intent_record(l, m);
+	m->intent->batch = l->store.last_batch;
+}
+
+void mqtt_intent_remove(struct mqtt_leader *l, struct mqtt_message *m)
+{
+	(void)mqtt_store_put(l, &(struct mqtt_item) { RECORD_MQTT_FINISHED, .message = m->id });
+	list_remove(&m->link);
+	mem_free(m->intent);
+	m->intent = NULL;
+	mqtt_message_unref(l, m);
+}
+
+struct mqtt_intent *mqtt_intent_find(const struct mqtt_leader *l, uint64_t session, uint16_t id)
+{
+	LIST_EACH (each, &l->writers)
+		LIST_EACH (at, &CONTAINER_OF(each, struct mqtt_writer, link)->intents) {
+			struct mqtt_intent *i = CONTAINER_OF(at, struct mqtt_message, link)->intent;
+			if (i->session == session && i->id == id) return i;
+		}
+	return NULL;
+}
+
+/* The message is pinned. */
+static void intent_finish(struct mqtt_leader *l, struct mqtt_message *m, bool is_stationed)
+{
+	const struct mqtt_intent intent = *m->intent;
+	m->refs++;
+	m->is_stationed = is_stationed;
+	mqtt_intent_remove(l, m);
+	(void)mqtt_publish_finish(l, m, intent.session);
+	mqtt_store_answer(l, intent.asker, (struct mqtt_item) { 0 });
+	mqtt_message_unref(l, m);
+}
+
+/* ---- refusals ---- */
+
+/* A station with retention ack and without a group drops a message of a NATS client too, and confirms it. */
+static void writer_refuse(struct mqtt_writer *w, struct mqtt_message *m, const struct js_error *e)
+{
+	struct mqtt_leader *l = w->leader;
+	struct mqtt_session *s = mqtt_session_find(l, m->intent->session);
+	if (e->id == JS_STATION_NO_GROUP) {
+		intent_finish(l, m, true);
+		return;
+	}
+	if (s && m->intent->id) mqtt_session_set_received(l, s, m->intent->id, false);
+	diag_count(l->server->diag, COUNTER_mqtt_refused);
+	m->refs++;
+	w->refused.message = m;
+	w->refused.asker = m->intent->asker;
+	w->refused.error = *e;
+	mqtt_intent_remove(l, m);
+	w->refused.batch = l->store.last_batch;
+}
+
+static void writer_answer_refusal(struct mqtt_writer *w, bool is_dead_letter)
+{
+	const struct js_error *e = &w->refused.error;
+	const bool is_limit = e->id == JS_STORE_FAILED || e->id == JS_STORAGE_RESOURCES ||
+			      e->id == JS_MEMORY_RESOURCES || e->id == JS_ACCOUNT_RESOURCES ||
+			      e->id == JS_MESSAGE_TOO_LARGE;
+	mqtt_store_answer(w->leader, w->refused.asker,
+		(struct mqtt_item) { .reason = e->id == JS_SCHEMA_VIOLATION ? MQTT_PAYLOAD_INVALID
+					       : is_limit                   ? MQTT_QUOTA_EXCEEDED
+									    : MQTT_IMPLEMENTATION_ERROR,
+			.flags = is_dead_letter ? ITEM_DEAD_LETTER : 0,
+			.name = slice_of_str(e->text) });
+	mqtt_message_unref(w->leader, w->refused.message);
+	w->refused.message = NULL;
+}
+
+static void writer_dead_letter_done(struct local_call *call, enum err result, const struct local_msg *answer)
+{
+	struct mqtt_writer *w = CONTAINER_OF(call, struct mqtt_writer, call);
+	json_t *reply = result == OK && answer->payload.n ? js_json_load_reply(answer->payload) : NULL;
+	writer_answer_refusal(w, reply_count(reply, "seq") != 0);
+	json_decref(reply);
+	mqtt_leader_wake(w->leader);
+}
+
+/* The write of an origin makes no dead letter, so the message is published once more, as by a NATS client. */
+static void writer_report_refusal(struct mqtt_writer *w)
+{
+	struct mqtt_leader *l = w->leader;
+	struct station *s = writer_station(w);
+	struct mqtt_item record;
+	struct buf header = { 0 };
+	if (!s || w->refused.error.id != JS_SCHEMA_VIOLATION ||
+		station_listed_config(s)->stages.schema.mode != STREAM_SCHEMA_DEAD_LETTER ||
+		!mqtt_message_view(l, w->refused.message, &record)) {
+		writer_answer_refusal(w, false);
+		return;
+	}
+	mqtt_publish_header(l, &header, &record);
+	w->call.done = writer_dead_letter_done;
+	station_publish(s,
+		&(struct msg) { .subject = record.subject,
+			.header = buf_slice(&header),
+			.payload = record.payload,
+			.account = l->account->account },
+		local_expect(&l->client, &w->call));
+	buf_deinit(&header);
+}
+
+/* ---- writes ---- */
+
+static void writer_pause(struct mqtt_writer *w)
+{
+	const uint64_t now_ns = io_now_ns(w->leader->server->io);
+	w->pause_until_ns = now_ns + RETRY_NS;
+	if (!w->silent_since_ns) w->silent_since_ns = now_ns;
+}
+
+/* The messages of the write are the first intents. */
+static void writer_on_answer(struct mqtt_writer *w, const struct origin_answer *a)
+{
+	const enum js_error_id id = a->error.id;
+	struct list *at = w->intents.next;
+	if (id == JS_UNAVAILABLE || id == JS_INSUFFICIENT_RESOURCES || id == JS_STREAM_NOT_FOUND) {
+		writer_pause(w);
+		return;
+	}
+	w->silent_since_ns = 0;
+	if (id == JS_OK || id == JS_ORIGIN_POSITION) {
+		w->position = a->stored.position;
+		return;
+	}
+	for (int i = 0; i < a->refused_output && at->next != &w->intents; i++) at = at->next;
+	struct mqtt_message *m = CONTAINER_OF(at, struct mqtt_message, link);
+	if (m->pinned) writer_refuse(w, m, &a->error);
+}
+
+static void writer_write_done(struct local_call *call, enum err result, const struct local_msg *answer)
+{
+	struct mqtt_writer *w = CONTAINER_OF(call, struct mqtt_writer, call);
+	struct origin_answer parsed;
+	if (w->leader->phase != LEADER_SERVING) return;
+	if (result == OK && answer->payload.n && origin_answer_parse(answer->payload, &parsed))
+		writer_on_answer(w, &parsed);
+	else
+		writer_pause(w);
+	mqtt_leader_wake(w->leader);
+}
+
+/* Returns the number of outputs, which is at least one, and sets the position of the last. */
+static size_t writer_collect(
+	struct mqtt_writer *w, struct origin_output *outputs, struct buf *headers, uint64_t *position)
+{
+	struct mqtt_leader *l = w->leader;
+	const size_t bytes_max = size_min(WRITE_BYTES, l->server->stations->groups->options.entry_bytes_max / 4);
+	size_t count = 0, bytes = 0;
+	LIST_EACH (at, &w->intents) {
+		struct mqtt_message *m = CONTAINER_OF(at, struct mqtt_message, link);
+		struct mqtt_item record;
+		bytes += m->bytes;
+		if (count == ORIGIN_OUTPUTS_MAX || (count && bytes > bytes_max) ||
+			m->intent->batch > l->store.committed)
+			break;
+		if (!mqtt_message_pin(l, m) || !mqtt_message_view(l, m, &record)) break;
+		mqtt_publish_header(l, &headers[count], &record);
+		outputs[count] = (struct origin_output) {
+			.subject = record.subject, .header = buf_slice(&headers[count]), .payload = record.payload
+		};
+		*position = m->id;
+		count++;
+	}
+	return count;
+}
+
+static void writer_write(struct mqtt_writer *w, struct station *s, const struct station *store)
+{
+	struct mqtt_leader *l = w->leader;
+	struct origin_output outputs[ORIGIN_OUTPUTS_MAX];
+	struct buf headers[ORIGIN_OUTPUTS_MAX] = { 0 };
+	struct origin_answer refusal = { 0 };
+	struct origin_request request = { .op = ORIGIN_WRITE,
+		.origin = { SLICE(MQTT_STORE_NAME),
+			l->store.group ^ (uint64_t)stream_created_ns(station_stream(store)) },
+		.to.generation = 1,
+		.predecessor = w->position,
+		.outputs = outputs };
+	request.output_count = writer_collect(w, outputs, headers, &request.to.position);
+	w->call.done = writer_write_done;
+	if (!station_origin_send(
+		    s, &l->client.sink, &request, local_expect(&l->client, &w->call).subject, &refusal.error)) {
+		local_call_cancel(&w->call);
+		writer_on_answer(w, &refusal);
+	}
+	for (size_t i = 0; i < request.output_count; i++) buf_deinit(&headers[i]);
+}
+
+/* Returns false if the writer has to wait. */
+static bool writer_step(struct mqtt_writer *w)
+{
+	struct mqtt_leader *l = w->leader;
+	struct mqtt_message *m = writer_first(w);
+	if (local_call_is_pending(&w->call) || w->refused.batch > l->store.committed) return false;
+	if (w->refused.message) {
+		writer_report_refusal(w);
+		return true;
+	}
+	if (!m || m->intent->batch > l->store.committed || !mqtt_message_pin(l, m)) return false;
+	if (m->id <= w->position) {
+		intent_finish(l, m, true);
+		return true;
+	}
+	struct station *s = writer_station(w), *store = mqtt_leader_station(l);
+	if (!store || io_now_ns(l->server->io) < w->pause_until_ns) return false;
+	if (s)
+		writer_write(w, s, store);
+	else if (w->silent_since_ns && io_now_ns(l->server->io) - w->silent_since_ns >= MQTT_GRACE_NS)
+		writer_refuse(
+			w, m, &(struct js_error) { JS_STREAM_NOT_FOUND, "the station of this topic was removed" });
+	else
+		writer_pause(w); /* this node's catalogue may be behind */
+	return true;
+}
+
+void mqtt_writers_run(struct mqtt_leader *l)
+{
+	LIST_EACH (at, &l->writers)
+		while (l->phase == LEADER_SERVING && writer_step(CONTAINER_OF(at, struct mqtt_writer, link))) {}
+}
+
+void mqtt_writers_free(struct mqtt_leader *l)
+{
+	for (struct list *at; (at = list_pop_front(&l->writers)) != NULL;) {
+		struct mqtt_writer *w = CONTAINER_OF(at, struct mqtt_writer, link);
+		local_call_cancel(&w->call);
+		while (writer_first(w)) mqtt_intent_remove(l, writer_first(w));
+		mqtt_message_unref(l, w->refused.message);
+		buf_deinit(&w->station);
+		mem_free(w);
+	}
+}

@@ -127,10 +127,7 @@ static void account_on_sub(struct interest_watch *w, const struct sub *s, uint32
 	bool is_of_server = s->is_private && s->role == SUB_RECEIVER;
 	if (kinds == 0) return;
 	if (is_of_server && slice_eq(s->subject, SLICE("$JS.ACK.>"))) {
-		struct buf acks = { 0 };
-		buf_printf(&acks, "%.*s>", SLICE_FMT(buf_slice(&a->gateways->ack_prefix)));
-		account_count(a, buf_slice(&acks), SLICE_NULL, kinds, now > 0);
-		buf_deinit(&acks);
+		account_count(a, buf_slice(&a->gateways->ack_pattern), SLICE_NULL, kinds, now > 0);
 		return;
 	}
 	account_count(a, s->subject, s->queue, kinds, now > 0);

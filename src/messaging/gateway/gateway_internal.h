@@ -54,6 +54,7 @@ struct gateways {
 	/* fixed texts */
 	struct buf return_path;   /* `_GR_.CLUSTER.SERVER.` */
 	struct buf ack_prefix;    /* `$JS.ACK.DOMAIN.CLUSTER.` */
+	struct buf ack_pattern;   /* `$JS.ACK.*.CLUSTER.>` */
 	struct buf domain_prefix; /* `$JS.DOMAIN.API.`; empty without JetStream */
 	/* scratch */
 	struct buf line, key, subject, reply, queues;
@@ -85,6 +86,9 @@ struct gateway_marks gateway_marks_parse(struct slice letters);
 bool gateway_subject_is_local(const struct gateways *s, struct slice subject);
 /* Returns true if this cluster sends no message with the subject to another. */
 bool gateway_keeps(const struct gateways *s, struct slice subject);
+/* Returns what follows `$JS.ACK.DOMAIN.CLUSTER.` if that names this cluster, else nothing. The domain does not count,
+ * because a node without JetStream does not know it. */
+struct slice gateway_own_ack(const struct gateways *s, struct slice subject);
 /* Returns true for the requests and acks of any JetStream. */
 bool gateway_subject_is_request(struct slice subject);
 /* Appends the hash by which return paths name a cluster or a server. */

@@ -77,6 +77,7 @@ static void gateways_make_prefixes(struct gateways *s)
 	gateway_hash_print(&s->return_path, s->host.info->server_id);
 	buf_append_byte(&s->return_path, '.');
 	buf_printf(&s->ack_prefix, "$JS.ACK.%s.%s.", domain ? domain : "_", buf_str(&cluster));
+	buf_printf(&s->ack_pattern, "$JS.ACK.*.%s.>", buf_str(&cluster));
 	if (domain) buf_printf(&s->domain_prefix, "$JS.%s.API.", domain);
 	buf_deinit(&cluster);
 }
@@ -176,8 +177,8 @@ void gateways_free(struct gateways *s)
 	announce_free_accounts(s);
 	auth_deinit(&s->users);
 	gateway_files_deinit(&s->files);
-	struct buf *buffers[] = { &s->return_path, &s->ack_prefix, &s->domain_prefix, &s->line, &s->key, &s->subject,
-		&s->reply, &s->queues };
+	struct buf *buffers[] = { &s->return_path, &s->ack_prefix, &s->ack_pattern, &s->domain_prefix, &s->line,
+		&s->key, &s->subject, &s->reply, &s->queues };
 	for (size_t i = 0; i < COUNT_OF(buffers); i++) buf_deinit(buffers[i]);
 	mem_free(s->picks);
 	mem_free(s);

@@ -88,8 +88,9 @@ bool gateway_is_sender(const struct sink *from) { return from && from->ops == &s
 static bool msg_respell(const struct gateways *s, struct msg *m, struct buf *text)
 {
 	if (m->to.n || m->subject.p[0] != '$') return true;
-	if (slice_has_prefix(m->subject, buf_slice(&s->ack_prefix))) {
-		buf_printf(text, "$JS.ACK.%.*s", SLICE_FMT(slice_from(m->subject, s->ack_prefix.n)));
+	struct slice ack = gateway_own_ack(s, m->subject);
+	if (ack.n) {
+		buf_printf(text, "$JS.ACK.%.*s", SLICE_FMT(ack));
 		m->subject = buf_slice(text);
 		return true;
 	}

@@ -18,10 +18,18 @@ bool gateway_subject_is_local(const struct gateways *s, struct slice subject)
 	       (s->host.conf->streaming.cluster_id && slice_has_prefix(subject, SLICE("_STAN.")));
 }
 
+struct slice gateway_own_ack(const struct gateways *s, struct slice subject)
+{
+	struct slice prefix = slice_has_prefix(subject, SLICE("$JS.ACK.")) ? leaf_ack_prefix(subject) : SLICE_NULL;
+	const struct slice cluster = slice_from(buf_slice(&s->ack_prefix), s->ack_prefix.n - GATEWAY_HASH_BYTES - 2);
+	bool is_own = prefix.n > cluster.n && slice_eq(slice_from(prefix, prefix.n - cluster.n), cluster);
+	return is_own ? slice_from(subject, prefix.n) : SLICE_NULL;
+}
+
 bool gateway_keeps(const struct gateways *s, struct slice subject)
 {
 	if (subject.p[0] != '$' && subject.p[0] != '_') return false;
-	return gateway_subject_is_local(s, subject) || slice_has_prefix(subject, buf_slice(&s->ack_prefix)) ||
+	return gateway_subject_is_local(s, subject) || gateway_own_ack(s, subject).n ||
 	       (s->domain_prefix.n && slice_has_prefix(subject, buf_slice(&s->domain_prefix)));
 }
 

@@ -7,7 +7,7 @@ import pytest
 
 from gateway_sites import joined, listing
 from harness import eventually, until
-from leaf_sites import drain, page, settle
+from leaf_sites import cluster_of, drain, page, settle
 from mirroring import add, fill, holds, numbers
 from replicas import request, stream_info
 
@@ -134,6 +134,24 @@ async def test_a_user_gets_no_more_rights_in_the_other_cluster(mesh, connect):
         await admin.request("$JS.west.API.USER.ADD", b'{"name": "x", "password": "secret12"}', timeout=30)
     with pytest.raises(nats.errors.NoRespondersError):
         await system.request(f"$SYS.REQ.SERVER.{west[0].info()['server_id']}.VARZ", timeout=30)
+
+
+@pytest.mark.bulk
+async def test_a_node_without_jetstream_passes_on_what_its_gateway_receives(mesh, connect):
+    west = [mesh.node("west", f"west{i}", "thebes", "", f"{USERS}\n{routes.replace('name: west', 'members: [west1, west2, west3]')}", jetstream=i > 0)
+            for i, routes in enumerate(cluster_of("west", 4))]
+    east = mesh.cluster("east", config=USERS, gateway=listing(west))
+    joined(east, west)
+    admin, few, there = [await connect(node, user=name, password=name) for node, name in ((east[0], "admin"), (east[0], "few"), (west[1], "admin"))]
+    await created(there, "S", subjects=["mine"], retention="workqueue")
+    await settle(admin, west_edge := await connect(west[0], user="admin", password="admin"))
+    await eventually(lambda: request(west_edge, "STREAM.NAMES"), lambda answer: answer.get("streams"), "the stream")
+    await settle(admin, west_edge)
+    await few.jetstream(timeout=30).publish("mine")
+    (message,) = await (await admin.jetstream(domain="west", timeout=30).pull_subscribe("mine", "g", stream="S")).fetch(1, timeout=30)
+    await message.ack_sync(timeout=30)
+    await holds(there, "S", 0)
+    assert (await ask(few, "west", "STREAM.DELETE.S"))["error"]["code"] == 403
 
 
 @pytest.mark.bulk

@@ -34,7 +34,8 @@ static bool responder_deliver(struct sink *sink, struct sub *s, const struct msg
 {
 	(void)sink;
 	if (!m->from || m->reply.n == 0) return true;
-	ASSERT(sink_origin(m->from).session->account == m->account);
+	const struct auth_session *session = sink_origin(m->from).session;
+	ASSERT(session && session->account == m->account);
 	(void)router_publish(s->router,
 		&(struct msg) {
 			.subject = m->reply, .account = m->account, .audience = sink_audience(m->from, m->reply) });

@@ -8,6 +8,9 @@
 
 #define MQTT_STORE_NAME "mqtt~store"
 
+/* In msg.flags, above those of the router: the station of this account and cluster has stored the message already. */
+enum { MSG_STORED_BY_MQTT = 1 << 30 };
+
 static inline bool stream_name_is_of_mqtt(struct slice name) { return slice_eq(name, SLICE(MQTT_STORE_NAME)); }
 
 #endif

@@ -114,7 +114,7 @@ void mqtt_publish_route(struct mqtt_leader *l, struct mqtt_message *m)
 					       .payload = record.payload,
 					       .from = &l->sink,
 					       .account = account,
-					       .audience = m->is_stationed ? MSG_FOR_CLIENTS : MSG_FOR_ALL });
+					       .flags = m->is_stationed ? MSG_STORED_BY_MQTT : 0 });
 	buf_deinit(&header);
 }
 

@@ -7,6 +7,7 @@
 #include "publishing_internal.h"
 
 #include "thebes/js_json.h"
+#include "thebes/mqtt_store_name.h"
 
 enum { PATTERN_ROLLUPS_MAX = 64 }; /* in flight for one station: each reads the stream */
 
@@ -485,7 +486,7 @@ bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	(void)sub;
 	/* Deliveries to a client are not published messages. An answer to a user must not be stored with the rights
 	 * of the sender. A message from another node was offered to the station of that node. */
-	if (m->to.n || m->audience != MSG_FOR_ALL || m->flags & MSG_FROM_PEER) return false;
+	if (m->to.n || m->audience != MSG_FOR_ALL || m->flags & (MSG_FROM_PEER | MSG_STORED_BY_MQTT)) return false;
 	/* Also if this node leads the stream, whose replicas and readers may be anywhere. */
 	if (relay && m->from &&
 		!cluster_permits_request(relay->peers->cluster, CLUSTER_EXPORT, s->account, m->subject, m->reply))

@@ -7,7 +7,7 @@ import urllib.request
 import pytest
 
 from cli_run import bad, good, lines, thebes
-from harness import ROOT, eventually, until
+from harness import ROOT, eventually, free_port, until
 from mqtt_wire import CONFIG, PUBACK, PUBLISH, PUBREC, PUBREL, port_config
 from region_sites import PASSWORD, Region
 from replicas import request
@@ -246,3 +246,30 @@ async def test_storage_limit_refuses_messages_until_they_are_read(serve, join, c
     until(lambda: sender.publish("t", b"x" * 20000).reason == 0, "room", pause=0.05)
     nc = await connect(server, url=server.url("a", "a"))
     assert (await request(nc, "STREAM.INFO.mqtt~store"))["state"]["bytes"] < 100_000
+
+
+@pytest.mark.bulk
+async def test_stored_message_also_reaches_imports_and_other_clusters(serve, join, connect):
+    ports = {"east": free_port(), "west": free_port()}
+    remotes = ", ".join(f'{{ name: {name}, url: "nats://127.0.0.1:{port}" }}' for name, port in ports.items())
+    accounts = """accounts {
+        A { users: [{user: a, password: a}], jetstream: enabled, exports: [{stream: "t.>"}], imports: [{service: {account: C, subject: "t.>"}}] }
+        B { users: [{user: b, password: b}], jetstream: enabled, imports: [{stream: {account: A, subject: "t.>"}}] }
+        C { users: [{user: c, password: c}], jetstream: enabled, exports: [{service: "t.>"}] } }\n"""
+    east, west = [serve(accounts + f'gateway {{ name: {name}, listen: "127.0.0.1:{port}", gateways: [{remotes}] }}') for name, port in ports.items()]
+    clients = [await connect(server, url=server.url(user, user)) for server, user in ((east, "a"), (east, "b"), (east, "c"), (west, "a"))]
+    for nc in clients:
+        assert "error" not in await request(nc, "STREAM.CREATE.S", {"name": "S", "subjects": ["t.>"]})
+
+    async def counts(subject):
+        return [(await request(nc, "STREAM.INFO.S", {"subjects_filter": subject}))["state"].get("subjects", {}).get(subject, 0) for nc in clients]
+
+    async def probe():
+        await clients[0].publish("t.probe")
+        return await counts("t.probe")
+
+    await eventually(probe, all, "the interest of the other cluster", pause=0.05)
+    assert join(east, user="a").publish("t/reading", "x", qos=2).reason == 0
+    await clients[0].publish("t.mark")
+    await eventually(lambda: counts("t.mark"), all, "the later message")
+    assert await counts("t.reading") == [1, 1, 1, 1]

@@ -100,6 +100,8 @@ size_t mqtt_connection_packet_bytes_max(const struct mqtt_connection *c);
 must_check enum mqtt_reason mqtt_input_message(struct mqtt_connection *c, const struct mqtt_delivery *message,
 	const struct mqtt_properties *properties, struct mqtt_item *out, const char **why);
 void mqtt_input_run(struct mqtt_connection *c, const struct mqtt_packet *packet);
+/* auth_can_subscribe, without the inboxes that only rights on stations allow. */
+bool mqtt_may_read(const struct mqtt_connection *c, struct slice subject, struct slice share, bool *is_filtered);
 bool mqtt_may_subscribe(const struct mqtt_connection *c, const struct mqtt_pattern *pattern);
 
 /* ---- output.c ---- */

@@ -127,12 +127,23 @@ static void denial_search_step(void *arg, const char *action, const char *verdic
 		search->is_found |= subject_overlaps(subject, search->pattern);
 }
 
+/* Rights on stations allow any inbox whose name the user knows. But a stored subscription may have a wildcard from a time
+ * with more rights, and a delivery does not name its filter. */
+bool mqtt_may_read(const struct mqtt_connection *c, struct slice subject, struct slice share, bool *is_filtered)
+{
+	const bool is_inbox =
+		slice_has_prefix(subject, SLICE("_INBOX.")) || slice_has_prefix(subject, SLICE("_STAN.acks."));
+	if (!auth_can_subscribe(&c->session, subject, share, is_filtered)) return false;
+	return !is_inbox || !auth_has_station_rights(&c->session) ||
+	       auth_may_record(&c->session, SLICE(MQTT_STORE_NAME), subject);
+}
+
 /* A member of a shared subscription that may not read some of its topics would take these messages from the others. */
 bool mqtt_may_subscribe(const struct mqtt_connection *c, const struct mqtt_pattern *pattern)
 {
 	struct denial_search search = { .pattern = pattern->subject };
 	bool is_filtered;
-	if (!auth_can_subscribe(&c->session, pattern->subject, pattern->share, &is_filtered)) return false;
+	if (!mqtt_may_read(c, pattern->subject, pattern->share, &is_filtered)) return false;
 	if (is_filtered && pattern->share.n) auth_permissions_each(&c->session, denial_search_step, &search);
 	return !search.is_found;
 }

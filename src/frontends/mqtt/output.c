@@ -195,7 +195,7 @@ static bool output_is_allowed(struct mqtt_connection *c, const struct mqtt_item 
 	if (c->session.permissions && delivery->name.n &&
 		mqtt_pattern_parse(delivery->name, &c->server->subject, &pattern))
 		*is_revoked = !mqtt_may_subscribe(c, &pattern);
-	return !*is_revoked && auth_can_subscribe(&c->session, subject, pattern.share, NULL) &&
+	return !*is_revoked && mqtt_may_read(c, subject, pattern.share, NULL) &&
 	       auth_can_deliver(&c->session, subject, pattern.share);
 }
 

@@ -161,3 +161,14 @@ def test_stored_user_has_rights_on_stations_until_it_is_removed(serve, join):
         assert thebes(*words, *as_device)[0] == 1, words
     good(run("user", "rm", "device", "-y"))
     assert device.last_words() == 0x87
+
+
+def test_wildcard_of_earlier_rights_gets_no_inboxes_of_others(serve, join):
+    server = serve(users(device=""))
+    admin, device = join(server, user="admin"), join(server, user="device")
+    device.subscribe("#")
+    reload(server, users(device='permissions { write_stations: readings, subscribe: ["mark.>", "_INBOX.own.>"] }'))
+    for topic in "_INBOX/other/1", "_INBOX/own/1":
+        admin.publish(topic, topic)
+    assert device.payloads(admin) == ["_INBOX/own/1"]
+    assert device.subscribe("_INBOX/other/1", "_INBOX/own/1") == [0x87, 1]

@@ -310,6 +310,7 @@ void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s); /* and re
 void mqtt_retained_init(struct mqtt_leader *l);
 void mqtt_retained_deinit(struct mqtt_leader *l);
 void mqtt_retained_set(struct mqtt_leader *l, struct slice subject, struct mqtt_message *m); /* NULL: removes it */
+bool mqtt_retained_exists(struct mqtt_leader *l, struct slice subject);
 void mqtt_retained_remove(struct mqtt_leader *l, struct mqtt_message *m);
 void mqtt_retained_enqueue(struct mqtt_leader *l, const struct mqtt_subscription *u);
 void mqtt_retained_sweep(struct mqtt_leader *l);

@@ -225,7 +225,8 @@ void mqtt_publish_accept(
 		return;
 	}
 	const struct slice station = frame->qos ? publish_find_station(l, frame->subject) : SLICE_NULL;
-	const bool frees_room = !from || (frame->flags & ITEM_RETAINED && frame->payload.n == 0);
+	const bool frees_room = !from || (frame->flags & ITEM_RETAINED && frame->payload.n == 0 &&
+						 mqtt_retained_exists(l, frame->subject));
 	const bool has_room = frees_room || mqtt_leader_has_room(l, frame->payload.n + frame->properties.n);
 	if (!has_room || (from && station.n && !mqtt_writer_is_working(l, station))) {
 		diag_count(l->server->diag, COUNTER_mqtt_refused);

@@ -273,3 +273,11 @@ async def test_stored_message_also_reaches_imports_and_other_clusters(serve, joi
     await clients[0].publish("t.mark")
     await eventually(lambda: counts("t.mark"), all, "the later message")
     assert await counts("t.reading") == [1, 1, 1, 1]
+
+
+def test_empty_retained_messages_do_not_pass_the_memory_limit(serve, join):
+    server = serve(mqtt="max_memory: 10KB")
+    sleeper, sender = join(server, "sleeper", keep=True), join(server)
+    sleeper.subscribe("$share/g/t")
+    sleeper.disconnect()
+    assert any(sender.publish("t", retain=True).reason == 0x97 for _ in range(200))

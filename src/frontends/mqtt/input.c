@@ -64,6 +64,8 @@ enum mqtt_reason mqtt_input_message(struct mqtt_connection *c, const struct mqtt
 	*why = "the user may not publish to this topic";
 	if (subject_is_of_server(out->subject) || !auth_can_publish(&c->session, out->subject, io_now_ns(m->io)))
 		return MQTT_NOT_AUTHORIZED;
+	*why = "cluster.permissions denies the export of this topic";
+	if (!mqtt_may_cross(m, c->session.account, CLUSTER_EXPORT, out->subject)) return MQTT_NOT_AUTHORIZED;
 	*why = "the message with its headers exceeds max_payload";
 	return input_fits_nats(c, out) ? MQTT_SUCCESS : MQTT_QUOTA_EXCEEDED;
 }

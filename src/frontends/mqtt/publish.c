@@ -146,6 +146,9 @@ bool mqtt_publish_from_nats(struct mqtt_leader *l, const struct mqtt_filter *f, 
 		return false;
 	if (slice_has_prefix(in->subject, SLICE("_GR_.")) || slice_eq(in->subject, AUTH_CALLOUT_SUBJECT)) return false;
 	if (!subject_is_literal(in->subject) || in->subject.n > MQTT_SUBJECT_BYTES_MAX) return false;
+	if (!(in->flags & MSG_FROM_PEER) &&
+		!mqtt_may_cross(l->server, l->account->account, CLUSTER_EXPORT, in->subject))
+		return false;
 	if (!publish_is_first_filter(l, f, in->subject)) return true;
 	const struct slice qos = in->header.n ? header_get(in->header, MQTT_QOS_HEADER) : SLICE_NULL;
 	struct mqtt_item frame = { .subject = in->subject, .payload = in->payload };
@@ -215,6 +218,14 @@ void mqtt_publish_accept(
 	const uint64_t publisher = from ? from->number : 0;
 	const uint16_t id = from && frame->qos == 2 ? (uint16_t)frame->id : 0;
 	if (!subject_is_literal(frame->subject)) return;
+	if (from && asker.node != l->server->stations->self && !(id && mqtt_session_has_received(from, id)) &&
+		!mqtt_may_cross(l->server, l->account->account, CLUSTER_IMPORT, frame->subject)) {
+		diag_count(l->server->diag, COUNTER_mqtt_refused);
+		mqtt_store_answer(l, asker,
+			(struct mqtt_item) { .reason = MQTT_NOT_AUTHORIZED,
+				.name = SLICE("cluster.permissions denies the import of this topic") });
+		return;
+	}
 	if (from && frame->qos == 0) {
 		publish_at_once(l, frame, publisher);
 		return;

@@ -28,6 +28,13 @@ struct station *mqtt_account_store(const struct mqtt_account *a)
 	return stations_find(a->server->stations, a->account->name, SLICE(MQTT_STORE_NAME));
 }
 
+bool mqtt_may_cross(
+	const struct mqtt_server *m, const struct account *account, enum cluster_way way, struct slice subject)
+{
+	const struct relay *relay = m->stations->relay;
+	return !relay || cluster_permits_request(relay->peers->cluster, way, account, subject, SLICE_NULL);
+}
+
 void mqtt_account_warn(struct mqtt_account *a, const char *format, ...)
 {
 	const uint64_t now_ns = io_now_ns(a->server->io);

@@ -6,6 +6,7 @@
 
 #include "item.h"
 #include "packet.h"
+#include "thebes/cluster.h"
 #include "thebes/local.h"
 #include "thebes/mqtt.h"
 #include "thebes/mqtt_store_name.h"
@@ -59,6 +60,9 @@ struct mqtt_account {
 
 struct mqtt_account *mqtt_account_get(struct mqtt_server *m, struct account *account);
 struct station *mqtt_account_store(const struct mqtt_account *a); /* NULL: none, or it is being restored */
+/* Applies cluster.permissions. As for a stream, a message counts as exported even if this node leads the store. */
+bool mqtt_may_cross(
+	const struct mqtt_server *m, const struct account *account, enum cluster_way way, struct slice subject);
 /* Logs a warning about the account, at most one in ten seconds. */
 void mqtt_account_warn(struct mqtt_account *a, const char *format, ...) printf_like(2, 3);
 /* Sends the request that creates or updates the store, with at least `replicas_min` replicas. */

@@ -171,3 +171,21 @@ async def test_kills_and_changes_of_leader_lose_and_double_nothing(make_server, 
         for log in received + [stored] * sender.topic.startswith("stored"):
             numbers = [number for topic, number in log if topic == sender.topic]
             assert (numbers if sender.qos == 2 else list(dict.fromkeys(numbers))) == list(range(sender.sent)), sender.topic
+
+
+@pytest.mark.bulk
+async def test_permissions_of_routes_hold_for_mqtt(make_server, connect, join):
+    class Guarded(Nodes):
+        def text(self, index):
+            return super().text(index).replace("name: c,", 'name: c, permissions: { export: { deny: "kept.>" }, import: { deny: "foreign.>" } },')
+
+    nodes = Guarded(make_server, config=REPLICATED + port_config()).start()
+    join(nodes[0])
+    leader = await leader_of(nodes, await connect(nodes[0]))
+    sender, reader = [join(node) for node in nodes.others(leader)]
+    reader.subscribe("#")
+    nc = await connect(leader)
+    await nc.publish("kept.a", b"of NATS")
+    await nc.flush()
+    assert [sender.publish(topic, topic).reason for topic in ("kept/a", "foreign/a", "open")] == [0x87, 0x87, 0]
+    assert reader.payloads() == ["open"]

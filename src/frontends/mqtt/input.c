@@ -31,7 +31,8 @@ static bool input_fits_nats(const struct mqtt_connection *c, const struct mqtt_i
 	return fits;
 }
 
-/* As for NATS clients, the permissions are checked for the mapped subject. Returns false if it is too long. */
+/* As for NATS clients, the permissions are checked for the mapped subject. Returns false if it is too long, or a
+ * mapping has made a wildcard of a part of the topic. */
 static bool input_subject_print(struct mqtt_connection *c, struct buf *subject, struct slice topic)
 {
 	struct buf mapped = { 0 };
@@ -42,7 +43,7 @@ static bool input_subject_print(struct mqtt_connection *c, struct buf *subject, 
 		buf_append_slice(subject, buf_slice(&mapped));
 	}
 	buf_deinit(&mapped);
-	return subject->n <= MQTT_SUBJECT_BYTES_MAX;
+	return subject->n == 0 || (subject->n <= MQTT_SUBJECT_BYTES_MAX && subject_is_literal(buf_slice(subject)));
 }
 
 enum mqtt_reason mqtt_input_message(struct mqtt_connection *c, const struct mqtt_delivery *message,
@@ -51,7 +52,7 @@ enum mqtt_reason mqtt_input_message(struct mqtt_connection *c, const struct mqtt
 	struct mqtt_server *m = c->server;
 	*why = "QoS 2 is switched off";
 	if (message->qos == 2 && c->terms.rejects_qos2) return MQTT_QOS_UNSUPPORTED;
-	*why = "the topic is too long, or has too many levels";
+	*why = "the topic is too long, has too many levels, or is mapped to an invalid subject";
 	if (!input_subject_print(c, &m->subject, message->topic)) return MQTT_TOPIC_INVALID;
 	buf_clear(&m->properties);
 	mqtt_properties_forward(&m->properties, properties->all);

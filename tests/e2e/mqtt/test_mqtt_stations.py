@@ -281,3 +281,9 @@ def test_empty_retained_messages_do_not_pass_the_memory_limit(serve, join):
     sleeper.subscribe("$share/g/t")
     sleeper.disconnect()
     assert any(sender.publish("t", retain=True).reason == 0x97 for _ in range(200))
+
+
+def test_topic_that_is_mapped_to_a_wildcard_is_refused(serve, join):
+    device = join(serve('mappings { "old.*": "new.{{split(1,-)}}" }'))
+    device.socket.settimeout(10)
+    assert [device.publish(topic).reason for topic in ("old/a-*", "old/a-b")] == [0x90, 0x10]

@@ -147,6 +147,8 @@ bool mqtt_may_subscribe(const struct mqtt_connection *c, const struct mqtt_patte
 	struct denial_search search = { .pattern = pattern->subject };
 	bool is_filtered;
 	if (!mqtt_may_read(c, pattern->subject, pattern->share, &is_filtered)) return false;
+	if (pattern->share.n && pattern->parent.n && !mqtt_may_read(c, pattern->parent, pattern->share, NULL))
+		return false;
 	if (is_filtered && pattern->share.n) auth_permissions_each(&c->session, denial_search_step, &search);
 	return !search.is_found;
 }

@@ -172,3 +172,9 @@ def test_wildcard_of_earlier_rights_gets_no_inboxes_of_others(serve, join):
         admin.publish(topic, topic)
     assert device.payloads(admin) == ["_INBOX/own/1"]
     assert device.subscribe("_INBOX/other/1", "_INBOX/own/1") == [0x87, 1]
+
+
+def test_member_of_a_shared_subscription_needs_the_parent_topic(serve, join):
+    server = serve(users(some='permissions { subscribe: "jobs.>" }', every='permissions { subscribe: ["jobs.>", jobs] }'))
+    assert join(server, user="some").subscribe("$share/g/jobs/#", "$share/g/jobs/+", "jobs/#") == [0x87, 1, 1]
+    assert join(server, user="every").subscribe("$share/g/jobs/#") == [1]

@@ -36,10 +36,13 @@ void mqtt_leader_break(struct mqtt_leader *l, const char *doing, enum err why)
 
 /* ---- limits ---- */
 
+/* NATS clients wait for no answer, so only this limits their records that wait for the disk. */
 bool mqtt_leader_has_memory(const struct mqtt_leader *l)
 {
 	const int64_t limit = l->server->conf->mqtt.memory_bytes_max;
-	return limit < 0 || l->totals.memory_bytes < (uint64_t)limit;
+	return limit < 0 ||
+	       (l->totals.memory_bytes < (uint64_t)limit &&
+		       l->store.unproposed_bytes < (uint64_t)limit + (uint64_t)2 * MQTT_UNPROPOSED_BYTES_MAX);
 }
 
 bool mqtt_leader_has_room(struct mqtt_leader *l, size_t bytes)

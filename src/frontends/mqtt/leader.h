@@ -10,6 +10,8 @@
 
 #include "server.h"
 
+enum { MQTT_UNPROPOSED_BYTES_MAX = 16 * 1024 * 1024 }; /* beyond it, the disk is slower than the publishers */
+
 struct mqtt_level;
 struct mqtt_writer;
 
@@ -141,7 +143,7 @@ struct mqtt_store {
 	struct mqtt_part *open; /* borrowed: the last part of the open batch; NULL: none is open */
 	struct map parts;       /* seq -> struct mqtt_part */
 	struct list unproposed, proposed, cached;
-	size_t cached_bytes;
+	size_t cached_bytes, unproposed_bytes; /* the second: of their records */
 	struct stream_read read;
 	bool is_reading;
 };

@@ -181,7 +181,8 @@ static void publish_at_once(struct mqtt_leader *l, const struct mqtt_item *frame
 {
 	struct mqtt_message *m = publish_new_message(l, frame);
 	const struct mqtt_item record = publish_record_of(l, m);
-	if (m->is_retained && record.payload.n && !mqtt_leader_has_room(l, m->bytes))
+	if (m->is_retained && record.payload.n &&
+		(l->store.unproposed_bytes > MQTT_UNPROPOSED_BYTES_MAX || !mqtt_leader_has_room(l, m->bytes)))
 		diag_count(l->server->diag, COUNTER_mqtt_refused);
 	else
 		publish_retain(l, m, &record);

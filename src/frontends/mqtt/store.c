@@ -79,6 +79,7 @@ static size_t store_append(struct mqtt_leader *l, const struct mqtt_item *record
 		part_begin(l, 0);
 	const size_t offset = t->open->bytes.n;
 	mqtt_item_put(&t->open->bytes, record);
+	t->unproposed_bytes += t->open->bytes.n - offset;
 	return offset;
 }
 
@@ -163,6 +164,7 @@ static bool part_propose(struct mqtt_leader *l, struct stream *stream, struct mq
 	if (e != OK && e != ERR_FULL) mqtt_leader_break(l, "writing", e);
 	if (e != OK) return false;
 	ASSERT(seq == p->seq);
+	l->store.unproposed_bytes -= p->bytes.n - MQTT_PART_HEAD_BYTES;
 	list_remove(&p->link);
 	list_push_back(&l->store.proposed, &p->link);
 	return true;

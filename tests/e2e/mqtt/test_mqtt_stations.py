@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """MQTT beside NATS clients and stations, and the life of its store."""
 import json
+import os
 import socket
 import urllib.request
 
@@ -287,3 +288,20 @@ def test_topic_that_is_mapped_to_a_wildcard_is_refused(serve, join):
     device = join(serve('mappings { "old.*": "new.{{split(1,-)}}" }'))
     device.socket.settimeout(10)
     assert [device.publish(topic).reason for topic in ("old/a-*", "old/a-b")] == [0x90, 0x10]
+
+
+@pytest.mark.bulk
+def test_retained_messages_with_qos_0_do_not_pile_up_before_the_disk(make_server, join):
+    server = make_server(jetstream=True, config=CONFIG + port_config(), env={"ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=1"})
+    sender = join(server)
+
+    def peak_bytes():
+        with open(f"/proc/{server.process.pid}/status") as status:
+            return next(int(line.split()[1]) for line in status if line.startswith("VmHWM")) * 1024
+
+    before = peak_bytes()
+    burst = sender.message("r", b"x" * 60000, retain=True) * 50
+    for _ in range(100):
+        sender.send(burst)
+    assert peak_bytes() - before < 150e6
+    assert sender.publish("r", "last", retain=True).reason == 0x10

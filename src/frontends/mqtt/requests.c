@@ -23,11 +23,20 @@ static void request_resume(struct mqtt_leader *l, struct mqtt_session *s, const 
 	mqtt_queue_wake(l, s);
 }
 
+/* A will is published and queued whatever the limits are. A full account still needs its subscribers, which may have
+ * wills, so these are refused only far beyond the limit. */
+static bool request_has_room_for_will(const struct mqtt_leader *l)
+{
+	const int64_t limit = l->server->conf->mqtt.memory_bytes_max;
+	return limit < 0 || l->totals.memory_bytes / 2 < (uint64_t)limit;
+}
+
 /* Returns NULL if there is no room for another session. */
 static struct mqtt_session *request_take_session(
 	struct mqtt_leader *l, struct mqtt_node *node, const struct mqtt_item *frame)
 {
 	struct mqtt_session *s = map_get(&l->by_name, frame->name);
+	if (frame->payload.n && !request_has_room_for_will(l)) return NULL;
 	if (s && frame->flags & ITEM_CLEAN) {
 		mqtt_session_end(l, s, MQTT_TAKEN_OVER);
 		s = NULL;

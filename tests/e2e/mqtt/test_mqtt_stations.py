@@ -305,3 +305,12 @@ def test_retained_messages_with_qos_0_do_not_pile_up_before_the_disk(make_server
         sender.send(burst)
     assert peak_bytes() - before < 150e6
     assert sender.publish("r", "last", retain=True).reason == 0x10
+
+
+def test_wills_do_not_fill_the_memory(serve, join, dial):
+    server = serve(mqtt="max_memory: 4KB")
+    sleeper = join(server, "sleeper", keep=True)
+    sleeper.subscribe("$share/g/t")
+    sleeper.disconnect()
+    assert any(dial(server).connect("device", will=("t", "x")).connack.reason == 0x97 for _ in range(100))
+    assert join(server, "sleeper", keep=True).receive().payload == b"x"

@@ -275,8 +275,9 @@ static void removal_check(struct station_job *job)
 	json_t *guard = NULL;
 	for (unsigned i = 0; i < job->part_count && !guard; i++) guard = job->parts[i].guard;
 	if (reply_flag(guard, "push_bound")) group_refuse_guard(job);
-	bool is_last =
-		reply_number(first->info, "state.consumer_count") <= (first->group != NULL) + (first->guard != NULL);
+	const long long awaited =
+		reply_number(first->info, "state.consumer_count") - reply_number(first->info, "thebes_local_consumers");
+	bool is_last = awaited <= (first->group && !reply_flag(first->group, "thebes_local")) + (first->guard != NULL);
 	reply_set(job->result, "is_last_group", json_boolean(is_last));
 	if (reply_flag(job->request, "dry_run")) job_finish(job);
 }

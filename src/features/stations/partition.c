@@ -61,5 +61,6 @@ void stream_print_subject(struct buf *to, json_t *info)
 
 bool stream_keeps_nothing(json_t *info)
 {
-	return reply_is(info, "config.retention", "interest") && reply_number(info, "state.consumer_count") == 0;
+	return reply_is(info, "config.retention", "interest") &&
+	       reply_number(info, "state.consumer_count") <= reply_number(info, "thebes_local_consumers");
 }

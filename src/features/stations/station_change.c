@@ -64,7 +64,8 @@ static void partition_plan(struct station_job *job, unsigned part)
 	const char *station = reply_text(job->result, "station");
 	json_decref(p->config);
 	p->config = partition_changed_config(job, part);
-	if (partition_turns_to_ack(p->info, p->config) && reply_number(p->info, "state.consumer_count") == 0)
+	if (partition_turns_to_ack(p->info, p->config) &&
+		reply_number(p->info, "state.consumer_count") <= reply_number(p->info, "thebes_local_consumers"))
 		job_fail(job, JS_STATION_NO_GROUP, "%s", station);
 	else if (!reply_flag(job->request, "accept_loss") && partition_would_remove(p->info, p->config))
 		job_fail(job, JS_STATION_LOSS, "%s", station);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "thebes/api_cluster.h"
+#include "thebes/consumer_local.h"
 #include "thebes/js_settings.h"
 #include "thebes/mirror.h"
 #include "thebes/requests/audit.h"
@@ -111,6 +112,13 @@ static void print_doubt(struct buf *b, const struct stream *s)
 	json_end_object(b);
 }
 
+static void print_local_count(struct buf *b, const struct station *s)
+{
+	const struct consumers *consumers = station_consumers(s);
+	const uint64_t count = consumers ? consumers_local_totals(consumers).count : 0;
+	if (count) json_put_u64(b, "thebes_local_consumers", count);
+}
+
 static void print_info(
 	struct buf *b, struct station *s, const struct stations *stations, const struct info_request *request)
 {
@@ -120,6 +128,7 @@ static void print_info(
 	api_time_print(b, stream_created_ns(station_stream(s)));
 	json_key(b, "state");
 	print_state(b, station_stream(s), request);
+	print_local_count(b, s);
 	print_doubt(b, station_stream(s));
 	station_schema_print(b, s);
 	stream_tier_print(b, station_stream(s));

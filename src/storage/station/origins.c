@@ -6,6 +6,7 @@
 #include "schema_internal.h"
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
+#include "thebes/consumer_local.h"
 #include "thebes/stream/sources.h"
 
 /* ---- answers ---- */
@@ -172,8 +173,8 @@ static bool copy_is_current(const struct station *s, const struct origin_request
 	return request->mode != ORIGIN_MIRRORS || before >= stream_inflight_last_seq(s->stream);
 }
 
-/* With retention ack and no group the stream would confirm the outputs and drop them. A mirror or a source copies anyway,
- * as in NATS. */
+/* With retention ack and no group, or only local ones, the stream would confirm the outputs and drop them. A mirror or a
+ * source copies anyway, as in NATS. */
 static bool outputs_are_kept(const struct station *s, const struct origin_request *request, struct js_error *e)
 {
 	struct stream_state state;
@@ -181,7 +182,8 @@ static bool outputs_are_kept(const struct station *s, const struct origin_reques
 		stream_config(s->stream)->retention != STREAM_INTEREST)
 		return true;
 	stream_state(s->stream, &state);
-	return state.consumer_count > 0 || js_error_set(e, JS_STATION_NO_GROUP, "it");
+	return (state.consumer_count && state.consumer_count > consumers_local_totals(station_consumers(s)).count) ||
+	       js_error_set(e, JS_STATION_NO_GROUP, "it");
 }
 
 /* Returns ADMIT_PASS, ADMIT_WAIT, or ADMIT_REJECT with the answer's error set. An output that the schema would make a

@@ -122,7 +122,7 @@ static void remember_id(struct machine *m, const struct record *r)
 
 static void note_skipped(struct machine *m, uint64_t first_seq, uint64_t last_seq)
 {
-	if (m->config.frozen_settings && first_seq <= last_seq && m->consumers && m->consumers->skipped)
+	if (first_seq <= last_seq && m->consumers && m->consumers->skipped)
 		m->consumers->skipped(m->consumers_arg, first_seq, last_seq);
 }
 
@@ -411,7 +411,7 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 	case RECORD_SKIP:
 		if (r->seq != m->seqs.last_seq + 1) return ERR_CORRUPT;
 		seq_index_skip(&m->seqs, r->seq);
-		note_skipped(m, r->seq, r->seq);
+		note_skipped(m, r->seq, r->seq); /* also after a promotion, when no other group needs the message */
 		remember_id(m, r);
 		if (r->trailer.n) dedup_add(&m->ids, fingerprint_get(r->trailer.p), r->seq, r->time_ns); /* frozen.c */
 		m->last_time_ns = r->time_ns;
@@ -439,7 +439,7 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 	case RECORD_SKIP_TO:
 		if (r->seq == UINT64_MAX) return ERR_CORRUPT;
 		if (m->config.is_mirror) note_unused_from(m, m->seqs.last_seq + 1);
-		note_skipped(m, m->seqs.last_seq + 1, r->seq);
+		if (m->config.frozen_settings) note_skipped(m, m->seqs.last_seq + 1, r->seq);
 		seq_index_skip_to(&m->seqs, r->seq);
 		break;
 	case RECORD_CONFIG: e = apply_config(m, r->payload); break;

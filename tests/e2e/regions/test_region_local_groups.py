@@ -10,6 +10,7 @@ from harness import eventually
 from memphis_sdks import sdk as sdk  # a fixture
 from memphis_sdks import texts
 from region_sites import PASSWORD, READ_ONLY, content_of, messages_of
+from web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -81,6 +82,34 @@ async def test_a_local_group_changes_neither_the_copy_nor_the_promoted_station(e
     assert list((await content_of(east.nc, "s"))["groups"]) == ["g"] and await letters(east, "s") == [(1, "g", 2)]
     await west.do("DLS.DROP.s", {"all": True, "group": "v"})
     await has(west, "s", num_dead_letters=1)
+
+
+@pytest.mark.bulk
+async def test_a_promoted_station_with_only_local_groups_drops_nothing_silently(east, make_region):
+    west = await make_region("west", more='web { listen: "127.0.0.1:-1" }')
+    for name, retention in ("in", "age"), ("out", "ack"):
+        good(east.run("station", "add", name, "--retention", retention))
+    good(east.run("group", "add", "out", "g"))
+    good(east.run("flow", "add", "f", "--from", "in", "--to", "out"))
+    await west.follow(east)
+    for name in "in", "out":
+        await has(west, f"{name}$1", consumer_count=1)
+        await west.add_group(f"{name}$1", "v")
+    await west.promote()
+    removal = good(west.run("group", "rm", "out", "g", "-y"))
+    assert (await west.send("out$1.final", "as in NATS"))["seq"] == 1
+    missed = (await west.do("CONSUMER.INFO.out$1.v"))["num_missed"]
+    command = west.run("produce", "out", "by the command")
+    rest = Web(west.server, "admin", PASSWORD).post("stations/out/messages", data=b"by REST")
+    good(west.run("produce", "in", "by the flow"))
+    flow = await eventually(lambda: west.do("THEBES.FLOW.INFO.f"), lambda f: "no group" in f.get("trouble", "") or (f["read"] and not f["lag"]), "the flow")
+    assert (missed, command[0], rest.status, flow["lag"], "keeps no messages" in removal) == (1, 1, 409, 1, True)
+    good(west.run("group", "add", "out", "g"))
+    assert [m.data for m in await west.fetch("out$1", "g", 1)] == [b"by the flow"]
+
+    good(west.run("flow", "rm", "f", "-y"))
+    await has(west, "in$1", consumer_count=1)
+    bad(west.run("station", "set", "in", "--retention", "ack", "-y"), 1, "no group")
 
 
 @pytest.mark.bulk

@@ -127,8 +127,10 @@ static bool find_subjects(struct producer *p)
 		good = false; /* the server would acknowledge each message and drop it */
 		(void)cli_fail(p->o,
 			"nothing was stored: %s keeps messages only for its groups (retention ack), and has no group "
-			"yet%s: run `thebes group add %s NAME` first",
-			f.label, i ? " on some partitions" : "", f.word);
+			"yet%s%s: run `thebes group add %s NAME` first",
+			f.label, i ? " on some partitions" : "",
+			reply_number(info, "thebes_local_consumers") ? " (it does not wait for local groups)" : "",
+			f.word);
 	}
 	station_found_deinit(&f);
 	return good;

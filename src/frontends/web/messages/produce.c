@@ -5,6 +5,7 @@
 #include "messages/message.h"
 #include "thebes/auth_requests.h"
 #include "thebes/base/values.h"
+#include "thebes/consumer_local.h"
 #include "thebes/station_dead_letters.h"
 #include "thebes/station_messages.h"
 
@@ -243,14 +244,14 @@ static bool produce_route(struct produce *p, struct partition_choice choice, str
 
 /* ---- the start ---- */
 
-/* A stream with retention by interest and no consumer acknowledges each message, and drops it. Without a replica here,
- * only the leader knows. */
+/* A stream with retention by interest and no consumer, or only local ones, acknowledges each message, and drops it.
+ * Without a replica here, only the leader knows. */
 static bool stream_may_keep_nothing(const struct station *s)
 {
 	struct stream_state state;
 	if (station_listed_config(s)->retention != STREAM_INTEREST) return false;
 	stream_state(station_stream(s), &state);
-	return state.consumer_count == 0;
+	return state.consumer_count == 0 || state.consumer_count == consumers_local_totals(station_consumers(s)).count;
 }
 
 static web_outcome_fn produce_interest_known;

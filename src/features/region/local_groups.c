@@ -176,6 +176,7 @@ bool keeper_has_groups_for_partition(struct keeper *k, const char *stream)
 	const struct station *first = keeper_first_partition(k, stream);
 	json_t *report = first ? keeper_report(k, first) : NULL, *groups = json_object_get(report, "groups");
 	bool has_all = groups != NULL;
+	if (first && !report) return false; /* its leader has not answered yet, and it may have local groups */
 	if (reply_count(report, "local_groups") == 0) return true;
 	keeper_set_request(k, first, ASK_TO_LIST);
 	for (size_t i = 0; i < json_array_size(groups); i++) {

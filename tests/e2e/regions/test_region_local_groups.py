@@ -5,11 +5,12 @@ import json
 
 import pytest
 
-from cli_run import bad, good
+from cli_run import bad, good, thebes
 from harness import eventually
 from memphis_sdks import sdk as sdk  # a fixture
 from memphis_sdks import texts
 from region_sites import PASSWORD, READ_ONLY, content_of, messages_of
+from replicas import Nodes, leader_of, request
 from web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
@@ -110,6 +111,25 @@ async def test_a_promoted_station_with_only_local_groups_drops_nothing_silently(
     good(west.run("flow", "rm", "f", "-y"))
     await has(west, "in$1", consumer_count=1)
     bad(west.run("station", "set", "in", "--retention", "ack", "-y"), 1, "no group")
+
+
+@pytest.mark.bulk
+async def test_a_new_partition_waits_for_the_local_groups_of_the_first(east, make_server, connect):
+    nodes = Nodes(make_server, config='outbound_allow: ["127.0.0.1"]').start()
+    good(east.run("station", "add", "orders"))
+    good(thebes("region", "follow", east.url, "--login", "admin", "--secret-file", "-", "--server", nodes[0].url(), input=PASSWORD))
+    holder = nodes[await leader_of(await connect(nodes[0]), "orders$1")]
+    good(thebes("group", "add", "orders", "v", "--server", holder.url()))
+    for node in nodes.nodes:
+        assert node.stop() == 0
+    good(east.run("station", "add", "orders", "--partitions", "2"))
+    good(east.run("station", "add", "witness"))
+    for node in nodes.others(holder):
+        node.start()
+    await leader_of(nc := await connect(nodes.others(holder)[0]), "witness$1")
+    holder.start()
+    await leader_of(nc, "orders$2")
+    await eventually(lambda: request(nc, "CONSUMER.INFO.orders$2.v"), lambda info: info.get("thebes_local"), "the group on the new partition")
 
 
 @pytest.mark.bulk

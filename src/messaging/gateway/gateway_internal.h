@@ -19,6 +19,7 @@ enum {
 	GATEWAY_HASH_BYTES = 6,
 };
 #define GATEWAY_RECENT_NS SECONDS(2) /* until new interest has surely reached all nodes of the other clusters */
+#define GATEWAY_ACK_PREFIX SLICE("$JS.ACK.")
 /* Queue names of Thebes' own, which are no groups: marks of a message, and interest that only names a stream's subject. */
 #define GATEWAY_QUEUE_PREFIX SLICE("_sys_.")
 #define GATEWAY_STREAM_QUEUE SLICE("_sys_.stream")
@@ -54,7 +55,7 @@ struct gateways {
 	/* fixed texts */
 	struct buf return_path;   /* `_GR_.CLUSTER.SERVER.` */
 	struct buf ack_prefix;    /* `$JS.ACK.DOMAIN.CLUSTER.` */
-	struct buf ack_pattern;   /* `$JS.ACK.*.CLUSTER.>` */
+	struct buf ack_pattern;   /* the same with `>` */
 	struct buf domain_prefix; /* `$JS.DOMAIN.API.`; empty without JetStream */
 	/* scratch */
 	struct buf line, key, subject, reply, queues;
@@ -86,9 +87,11 @@ struct gateway_marks gateway_marks_parse(struct slice letters);
 bool gateway_subject_is_local(const struct gateways *s, struct slice subject);
 /* Returns true if this cluster sends no message with the subject to another. */
 bool gateway_keeps(const struct gateways *s, struct slice subject);
-/* Returns what follows `$JS.ACK.DOMAIN.CLUSTER.` if that names this cluster, else nothing. The domain does not count,
- * because a node without JetStream does not know it. */
+/* Returns what follows `$JS.ACK.DOMAIN.CLUSTER.` if that names this cluster, else nothing. The domain must match too:
+ * any other word in its place could be a stream for which the sender may acknowledge. */
 struct slice gateway_own_ack(const struct gateways *s, struct slice subject);
+/* Returns true for an ack subject that names no cluster. */
+bool gateway_ack_is_short(struct slice subject);
 /* Returns true for the requests and acks of any JetStream. */
 bool gateway_subject_is_request(struct slice subject);
 /* Appends the hash by which return paths name a cluster or a server. */

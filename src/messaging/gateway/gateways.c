@@ -67,6 +67,13 @@ static void gateways_on_account(struct auth_watch *w, struct account *account)
 	announce_new_accounts(CONTAINER_OF(w, struct gateways, watch));
 }
 
+/* A node without JetStream passes acks on, so it assumes the default domain of the other nodes. */
+static const char *gateways_ack_domain(const struct conf *conf)
+{
+	if (conf->jetstream.domain) return conf->jetstream.domain;
+	return strpbrk(conf->gateway.name, ".*>") ? "_" : conf->gateway.name;
+}
+
 static void gateways_make_prefixes(struct gateways *s)
 {
 	const struct conf *conf = s->host.conf;
@@ -76,8 +83,8 @@ static void gateways_make_prefixes(struct gateways *s)
 	buf_printf(&s->return_path, "_GR_.%s.", buf_str(&cluster));
 	gateway_hash_print(&s->return_path, s->host.info->server_id);
 	buf_append_byte(&s->return_path, '.');
-	buf_printf(&s->ack_prefix, "$JS.ACK.%s.%s.", domain ? domain : "_", buf_str(&cluster));
-	buf_printf(&s->ack_pattern, "$JS.ACK.*.%s.>", buf_str(&cluster));
+	buf_printf(&s->ack_prefix, "$JS.ACK.%s.%s.", gateways_ack_domain(conf), buf_str(&cluster));
+	buf_printf(&s->ack_pattern, "%s>", buf_str(&s->ack_prefix));
 	if (domain) buf_printf(&s->domain_prefix, "$JS.%s.API.", domain);
 	buf_deinit(&cluster);
 }

@@ -20,10 +20,13 @@ bool gateway_subject_is_local(const struct gateways *s, struct slice subject)
 
 struct slice gateway_own_ack(const struct gateways *s, struct slice subject)
 {
-	struct slice prefix = slice_has_prefix(subject, SLICE("$JS.ACK.")) ? leaf_ack_prefix(subject) : SLICE_NULL;
-	const struct slice cluster = slice_from(buf_slice(&s->ack_prefix), s->ack_prefix.n - GATEWAY_HASH_BYTES - 2);
-	bool is_own = prefix.n > cluster.n && slice_eq(slice_from(prefix, prefix.n - cluster.n), cluster);
-	return is_own ? slice_from(subject, prefix.n) : SLICE_NULL;
+	return slice_has_prefix(subject, buf_slice(&s->ack_prefix)) ? slice_from(subject, s->ack_prefix.n) : SLICE_NULL;
+}
+
+bool gateway_ack_is_short(struct slice subject)
+{
+	enum { SHORT_ACK_TOKENS = 9 };
+	return slice_has_prefix(subject, GATEWAY_ACK_PREFIX) && subject_token_count(subject) == SHORT_ACK_TOKENS;
 }
 
 bool gateway_keeps(const struct gateways *s, struct slice subject)

@@ -7,11 +7,9 @@
 #include "thebes/msg_trace.h"
 
 #define STALLED_NS MILLIS(250) /* a write that waits for so long does not slow down publishers */
-#define ACK_PREFIX SLICE("$JS.ACK.")
 enum {
 	SUBJECTS_BYTES_MAX = LEAF_LINE_BYTES_MAX / 2 - 2048, /* of a line, which also has an account and prefixes */
 	QUEUES_BYTES_MAX = LEAF_LINE_BYTES_MAX / 2,
-	SHORT_ACK_TOKENS = 9,
 };
 
 /* Borrowed during router_publish: only the input and the timers of its connection free a sub. */
@@ -111,12 +109,12 @@ static struct slice send_reply(struct gateway_account *a, const struct msg *m)
 	struct gateways *s = a->gateways;
 	struct slice prefix, rest = m->reply;
 	if (rest.n == 0 || slice_has_prefix(rest, SLICE("_GR_."))) return SLICE_NULL; /* no answer could come back */
-	if (slice_has_prefix(rest, ACK_PREFIX)) {
+	if (slice_has_prefix(rest, GATEWAY_ACK_PREFIX)) {
 		if ((m->flags & (MSG_FROM_LEAF | MSG_NEEDS_NO_ACK)) || gateway_is_sender(m->from) ||
-			subject_token_count(rest) != SHORT_ACK_TOKENS)
+			!gateway_ack_is_short(rest))
 			return rest;
 		prefix = buf_slice(&s->ack_prefix);
-		rest = slice_from(rest, ACK_PREFIX.n);
+		rest = slice_from(rest, GATEWAY_ACK_PREFIX.n);
 	} else if (announce_is_recent(a, rest) && leaf_reply_is_inbox(a->account, rest)) {
 		prefix = buf_slice(&s->return_path);
 	} else {
@@ -187,7 +185,7 @@ static void gateway_send(
 		.payload = m->payload };
 	struct buf traced_header = { 0 };
 	if (g->state != GATEWAY_OPEN) return;
-	if (m->to.n && slice_has_prefix(reply, ACK_PREFIX)) out.stored_subject = m->subject;
+	if (m->to.n && slice_has_prefix(reply, GATEWAY_ACK_PREFIX)) out.stored_subject = m->subject;
 	if (m->trace) out.header = msg_trace_hop(m, gateway_trace_peer(g), false, &traced_header);
 	if (!g->other.has_headers) out.header = SLICE_NULL;
 	gateway_write_msg(g, sub->account->account->name, &out);

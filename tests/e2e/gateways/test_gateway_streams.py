@@ -17,6 +17,7 @@ system_account: SYS
 accounts {
     A { jetstream: enabled, users: [{ user: admin, password: admin },
         { user: few, password: few, permissions: { publish: ["$JS.west.API.STREAM.>", "$JS.west.API.THEBES.>", "mine"] } },
+        { user: acker, password: acker, permissions: { publish: ["$JS.ACK.MINE.>", "settle.>"] } },
         { user: api, password: api, permissions: { publish: ["$JS.west.API.>"] } }] }
     SYS { users: [{ user: sys, password: sys }] }
 }"""
@@ -179,3 +180,22 @@ async def test_a_jetstream_cluster_of_nats_server_keeps_its_leader_and_mirrors_t
         await m.ack_sync(timeout=30)
     assert (await js.consumer_info("NEW", "g")).ack_floor.stream_seq == 5
     assert "error" in await ask(at_old, "new", "THEBES.AUDIT.LIST")
+
+
+@pytest.mark.bulk
+async def test_a_right_to_acknowledge_one_stream_covers_none_in_another_cluster(mesh, connect):
+    west = mesh.cluster("west", jetstream=True, config=USERS)
+    east = mesh.cluster("east", jetstream=True, config=USERS, gateway=listing(west))
+    joined(east, west)
+    admin, acker = [await connect(east[0], user=name, password=name) for name in ("admin", "acker")]
+    there = await connect(west[0], user="admin", password="admin")
+    await add(there, "JOBS", subjects=["jobs"], retention="workqueue")
+    await fill(there, "jobs", range(3))
+    await there.subscribe(">")  # so that each ack crosses
+    await settle(admin, there)
+    jobs = await (await admin.jetstream(domain="west", timeout=30).pull_subscribe("jobs", "g", stream="JOBS")).fetch(3, timeout=30)
+    await acker.publish(jobs[0].reply.replace(".west.", ".MINE."))
+    await settle(acker, there)
+    assert acker.last_error is None
+    await jobs[2].ack_sync(timeout=30)
+    assert (await there.jetstream(timeout=30).consumer_info("JOBS", "g")).num_ack_pending == 2

@@ -52,7 +52,8 @@ void gateway_enter(struct gateway *g, enum gateway_state to)
 static void gateway_free(struct gateway *g)
 {
 	struct gateway_other *o = &g->other;
-	struct buf *texts[] = { &o->cluster, &o->server_id, &o->server_name, &o->domain, &o->version, &o->hash };
+	struct buf *texts[] = { &o->cluster, &o->server_id, &o->server_name, &o->domain, &o->version, &o->hash,
+		&o->ack_prefix };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) buf_deinit(texts[i]);
 	map_deinit(&g->subs);
 	list_remove(&g->link);

@@ -116,6 +116,7 @@ enum gateway_state {
 struct gateway_other {
 	struct buf cluster, server_id, server_name, domain, version;
 	struct buf hash;            /* of `cluster` */
+	struct buf ack_prefix;      /* `$JS.ACK._.HASH.`, which the acks of nats-server have in this cluster */
 	uint64_t payload_bytes_max; /* 0: not known */
 	bool has_headers, is_thebes;
 };

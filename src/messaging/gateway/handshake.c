@@ -100,6 +100,7 @@ static bool handshake_read_other(struct gateway *g, const json_t *info)
 	o->has_headers = reply_flag(info, "headers");
 	o->is_thebes = reply_slice(info, "thebes").n > 0;
 	gateway_hash_print(&o->hash, buf_slice(&o->cluster));
+	buf_printf(&o->ack_prefix, "$JS.ACK._.%s.", buf_str(&o->hash));
 	if (cluster.n == 0)
 		gateway_refuse(g, "it is not a port for gateways");
 	else if (!slice_eq(cluster, buf_slice(&o->cluster)))

@@ -171,6 +171,18 @@ static void arrival_take_marks(struct gateway_arrival *in)
 		in->marks = gateway_marks_parse(slice_from(leaf_word_next(&in->queues), GATEWAY_QUEUE_PREFIX.n));
 }
 
+/* Names the cluster in an ack subject of nats-server. The short form would also reach a consumer of the same name here. */
+static void arrival_lengthen_ack(struct gateway_arrival *in, struct buf *text)
+{
+	struct slice reply = slice_from(in->reply, leaf_subject_has_return_path(in->reply) ? RETURN_PATH_BYTES : 0);
+	struct slice ack = reply, stored_subject = SLICE_NULL;
+	(void)leaf_reply_split(reply, &ack, &stored_subject);
+	if (!gateway_ack_is_short(ack)) return;
+	buf_append_slice(text, buf_slice(&in->gateway->other.ack_prefix));
+	buf_append_slice(text, slice_from(reply, GATEWAY_ACK_PREFIX.n));
+	in->reply = buf_slice(text);
+}
+
 void gateway_on_message(struct gateway *g, const struct leaf_op *op)
 {
 	struct gateways *s = g->gateways;
@@ -197,10 +209,13 @@ void gateway_on_message(struct gateway *g, const struct leaf_op *op)
 		s->stats.dropped_msgs++;
 		return;
 	}
+	struct buf ack = { 0 };
 	arrival_take_marks(&in);
+	if (!g->other.is_thebes && in.reply.n) arrival_lengthen_ack(&in, &ack);
 	if (leaf_subject_has_return_path(in.reply)) replies_expect(&in);
 	if (is_answer)
 		replies_return(in);
 	else
 		gateway_publish(&in);
+	if (ack.p) buf_deinit(&ack);
 }

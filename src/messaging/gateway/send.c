@@ -30,6 +30,8 @@ static bool gateway_may_send(const struct gateway *g, struct sub *s, const struc
 	if (m->audience == MSG_FOR_NOBODY || gateway_keeps(g->gateways, subject)) return false;
 	/* nats-server imports streams where the subscriber is, so it gets the message in the exporter's account. */
 	if ((m->flags & MSG_BY_STREAM) && !g->other.is_thebes) return false;
+	/* It would also take a short ack for one of its own consumer with the same name. */
+	if (!g->other.is_thebes && gateway_ack_is_short(subject)) return false;
 	/* The other side takes everything for a request. But no permission was checked for the subject of a delivery, an
 	 * answer, or a republished message. */
 	return !gateway_subject_is_request(subject) || (m->to.n == 0 && m->from && m->from->ops->origin);
@@ -91,6 +93,12 @@ static bool gateway_deliver_traced(struct sink *sink, struct sub *s, const struc
 static struct slice send_subject(struct gateway *g, const struct gateway_sub *sub, const struct msg *m)
 {
 	struct buf *subject = &g->gateways->subject;
+	if (!g->other.is_thebes && slice_has_prefix(msg_wire_subject(m), buf_slice(&g->other.ack_prefix))) {
+		buf_clear(subject); /* undoes arrival_lengthen_ack */
+		buf_append_slice(subject, GATEWAY_ACK_PREFIX);
+		buf_append_slice(subject, slice_from(msg_wire_subject(m), g->other.ack_prefix.n));
+		return buf_slice(subject);
+	}
 	if (sub->is_announced || !sub->sub.router->is_only_receiver ||
 		(m->flags & (MSG_FROM_LEAF | MSG_BY_STREAM | MSG_BY_SERVICE)) || gateway_is_sender(m->from))
 		return msg_wire_subject(m);

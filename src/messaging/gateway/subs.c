@@ -68,8 +68,23 @@ static void gateway_sub_add(struct gateway *g, struct slice key, const struct le
 		gateway_sub_subscribe(s, op->queues);
 }
 
+/* The acks for nats-server name its cluster here, so its own interest does not match them. One sub stands for all
+ * consumers of the account, until the connection ends. */
+static void gateway_sub_add_acks(struct gateway *g, struct slice account)
+{
+	struct buf pattern = { 0 };
+	buf_printf(&pattern, "%s>", buf_str(&g->other.ack_prefix));
+	const struct leaf_op op = { .verb = LEAF_SUB, .account = account, .subject = buf_slice(&pattern) };
+	struct slice key = sub_key_make(g->gateways, account, op.subject, SLICE_NULL);
+	if (!map_get(&g->subs, key)) gateway_sub_add(g, key, &op);
+	buf_deinit(&pattern);
+}
+
 void gateway_on_interest(struct gateway *g, const struct leaf_op *op)
 {
+	if (!g->other.is_thebes && op->verb == LEAF_SUB && slice_has_prefix(op->subject, GATEWAY_ACK_PREFIX))
+		gateway_sub_add_acks(g, op->account);
+	if (g->state != GATEWAY_OPEN) return; /* a watcher has made it too slow */
 	struct slice key = sub_key_make(g->gateways, op->account, op->subject, op->queues);
 	struct gateway_sub *s = map_get(&g->subs, key);
 	g->conn.net->work += 4 + op->subject.n / 8; /* as for a client's subscription */

@@ -199,3 +199,26 @@ async def test_a_right_to_acknowledge_one_stream_covers_none_in_another_cluster(
     assert acker.last_error is None
     await jobs[2].ack_sync(timeout=30)
     assert (await there.jetstream(timeout=30).consumer_info("JOBS", "g")).num_ack_pending == 2
+
+
+@pytest.mark.bulk
+async def test_an_ack_reaches_only_its_own_of_two_consumers_with_one_name_in_thebes_and_nats_server(mesh, connect):
+    old = mesh.cluster("old", "nats", size=3, jetstream=True)
+    new = mesh.cluster("new", jetstream=True, gateway=listing(old))
+    joined(old, new)
+    at_old, at_new = await connect(old[0]), await connect(new[0])
+    received = {}
+    for nc, name in (at_old, "old"), (at_new, "new"):
+        await created(nc, "S", subjects=[name])
+        await fill(nc, name, range(3))
+        sub = await at_new.subscribe(f"to.{name}")
+        await settle(at_old, at_new)
+        await nc.jetstream(timeout=30).add_consumer("S", durable_name="g", deliver_subject=f"to.{name}", ack_wait=600)
+        received[name] = [await sub.next_msg(30) for _ in range(3)]
+    await settle(at_new, await connect(old[1]))
+    assert [(m.subject, m.metadata.stream, m.metadata.sequence.stream) for m in received["old"]] == [("old", "S", n) for n in (1, 2, 3)]
+    for m in received["old"][0], received["new"][1], received["new"][2]:
+        await m.ack_sync(timeout=30)
+    await settle(at_new, at_old)
+    infos = [await nc.jetstream(timeout=30).consumer_info("S", "g") for nc in (at_old, at_new)]
+    assert [(info.num_ack_pending, info.ack_floor.stream_seq) for info in infos] == [(2, 1), (1, 0)]

@@ -32,6 +32,8 @@ static void sender_open_restricted(struct sender *x)
 		rights.publish.deny = &pulls;
 		rights.publish.deny_count = 1;
 	}
+	/* The sender may have rights on stations, and a stream checks the subjects of a schedule only for those. */
+	rights.has_station_rights = in->marks.rights == RIGHTS_SUBJECT && !gateway_subject_is_request(x->subject);
 	auth_session_of_importer(&x->session, in->account->account, in->account->account->name, &rights);
 	in->account->account->router.stats.work += SESSION_WORK;
 }

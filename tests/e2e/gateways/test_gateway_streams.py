@@ -18,6 +18,7 @@ accounts {
     A { jetstream: enabled, users: [{ user: admin, password: admin },
         { user: few, password: few, permissions: { publish: ["$JS.west.API.STREAM.>", "$JS.west.API.THEBES.>", "mine"] } },
         { user: acker, password: acker, permissions: { publish: ["$JS.ACK.MINE.>", "settle.>"] } },
+        { user: worker, password: worker, permissions: { write_stations: "mine" } },
         { user: api, password: api, permissions: { publish: ["$JS.west.API.>"] } }] }
     SYS { users: [{ user: sys, password: sys }] }
 }"""
@@ -222,3 +223,21 @@ async def test_an_ack_reaches_only_its_own_of_two_consumers_with_one_name_in_the
     await settle(at_new, at_old)
     infos = [await nc.jetstream(timeout=30).consumer_info("S", "g") for nc in (at_old, at_new)]
     assert [(info.num_ack_pending, info.ack_floor.stream_seq) for info in infos] == [(2, 1), (1, 0)]
+
+
+@pytest.mark.bulk
+async def test_a_schedule_from_another_cluster_writes_only_where_its_sender_may(mesh, connect):
+    west = mesh.cluster("west", jetstream=True, config=USERS)
+    east = mesh.cluster("east", jetstream=True, config=USERS, gateway=listing(west))
+    joined(east, west)
+    admin, far = [await connect(east[0], user=name, password=name) for name in ("admin", "worker")]
+    there, near = [await connect(west[0], user=name, password=name) for name in ("admin", "worker")]
+    await add(there, "SHARED", subjects=["mine$1.>", "secret"], allow_msg_schedules=True)
+    await settle(admin, there)
+
+    async def answer(nc, headers):
+        return json.loads((await nc.request("mine$1.x", headers=headers, timeout=30)).data)
+
+    schedule = {"Nats-Schedule": "@every 1h", "Nats-Schedule-Target": "secret"}
+    assert [(await answer(nc, schedule)).get("error", {}).get("code") for nc in (near, far, admin)] == [403, 403, None]
+    assert "error" not in await answer(far, {"Nats-Msg-Id": "1"})

@@ -27,10 +27,21 @@ void conf_read_ocsp(struct conf_read *r, const struct conf_row *row, const struc
 		conf_expected(r, m, row->expects);
 }
 
+static void ocsp_warn_unstapled(struct conf_read *r, struct conf_place at, const char *title)
+{
+	if (r->conf->ocsp.mode == CONF_OCSP_NEVER || !at.file) return;
+	conf_warn(r->report, at,
+		"%s: ocsp does not apply to it. No status is stapled, and a revoked certificate of the other side is "
+		"accepted",
+		title);
+}
+
 void conf_check_ocsp(struct conf_read *r)
 {
 	struct conf *c = r->conf;
 	c->tls.ocsp = c->websocket.tls.ocsp = c->cluster.tls.ocsp = c->mqtt.tls.ocsp = c->ocsp.mode;
+	ocsp_warn_unstapled(r, conf_place_of(r, SECTION_GATEWAY, "tls"), "gateway.tls");
+	ocsp_warn_unstapled(r, conf_place_of(r, SECTION_LEAFNODES, "tls"), "leafnodes.tls");
 	for (size_t i = 0; i < c->ocsp.urls.count; i++) {
 		struct slice url = slice_of_str(c->ocsp.urls.at[i]);
 		if (!slice_has_prefix(url, SLICE("http://")) && !slice_has_prefix(url, SLICE("https://")))

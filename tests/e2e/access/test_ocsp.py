@@ -9,7 +9,7 @@ import urllib.parse
 
 import pytest
 
-from harness import BUILD, free_port, until
+from harness import BUILD, binary_under_test, free_port, until
 from replicas import trouble
 
 pytestmark = pytest.mark.thebes
@@ -154,3 +154,12 @@ def test_a_node_without_a_good_status_gets_no_route(make_server, ca):
     until(lambda: "no good OCSP status" in revoked.log_text(), "the refusal of the node that dials")
     until(lambda: f"{ports['silent']}: the node has presented no good OCSP status" in a.log_text(), "the refusal of the node that is dialed")
     assert "node revoked is open" not in a.log_text() and "node silent is open" not in a.log_text()
+
+
+@pytest.mark.parametrize("is_on", [True, False])
+def test_a_tls_map_without_stapling_is_reported(tmp_path, ca, is_on):
+    tls = f"port: -1, tls {{ {ca.issue('server')} }}"
+    (tmp_path / "f.conf").write_text(f"ocsp: {str(is_on).lower()}\ngateway {{ name: east, {tls} }}\nleafnodes {{ {tls} }}\n")
+    done = subprocess.run([binary_under_test(), "server", "-t", "-c", tmp_path / "f.conf"], capture_output=True, text=True, timeout=60)
+    assert done.returncode == 0, done.stderr
+    assert [f"{title}.tls: ocsp does not apply" in done.stderr for title in ("gateway", "leafnodes")] == [is_on, is_on]

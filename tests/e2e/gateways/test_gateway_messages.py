@@ -36,7 +36,7 @@ async def numbers(sub):
     return [int(m.data) for m in await drain(sub)]
 
 
-@pytest.mark.parametrize("kind", [*KINDS, pytest.param("nats-2.10", marks=pytest.mark.bulk)])
+@pytest.mark.parametrize("kind", [*KINDS, *(pytest.param(kind, marks=pytest.mark.bulk) for kind in ("nats-2.10", "nats-2.9"))])
 async def test_three_clusters_find_each_other_and_deliver_each_message_once(mesh, connect, kind):
     middle = mesh.cluster("middle", kind, size=2)
     east, west = mesh.cluster("east", size=2, gateway=listing(middle)), mesh.cluster("west", gateway=listing(middle))

@@ -203,8 +203,9 @@ async def test_a_right_to_acknowledge_one_stream_covers_none_in_another_cluster(
 
 
 @pytest.mark.bulk
-async def test_an_ack_reaches_only_its_own_of_two_consumers_with_one_name_in_thebes_and_nats_server(mesh, connect):
-    old = mesh.cluster("old", "nats", size=3, jetstream=True)
+@pytest.mark.parametrize("kind", ["nats", "nats-2.9"])
+async def test_an_ack_reaches_only_its_own_of_two_consumers_with_one_name_in_thebes_and_nats_server(mesh, connect, kind):
+    old = mesh.cluster("old", kind, size=3, jetstream=True)
     new = mesh.cluster("new", jetstream=True, gateway=listing(old))
     joined(old, new)
     at_old, at_new = await connect(old[0]), await connect(new[0])

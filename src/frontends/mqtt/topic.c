@@ -15,7 +15,7 @@ static uint8_t topic_escape_value(struct slice text)
 {
 	if (text.n < 3 || text.p[0] != '%' || text.p[1] >= 'a' || text.p[2] >= 'a') return 0;
 	const int high = hex_digit_value(text.p[1]), low = hex_digit_value(text.p[2]);
-	const uint8_t c = high < 0 || low < 0 ? 0 : (uint8_t)(high << 4 | low);
+	const uint8_t c = (uint8_t)(high < 0 || low < 0 ? 0 : high << 4 | low);
 	return topic_byte_is_blank(c) || c == '*' || c == '>' || c == '%' ? c : 0;
 }
 

@@ -53,7 +53,9 @@ static void an_mqtt_packet_is_taken_only_when_it_is_whole(void **state)
 
 static void control_characters_of_mqtt_keep_their_bytes_in_headers(void **state)
 {
-	const struct mqtt_packet packet = { MQTT_PUBLISH, 2, SLICE("\0\3x\ty\0\7\x0e\2\0\0\0\1\x26\0\1n\0\3x\0yz"), 0 };
+	const struct mqtt_packet packet = {
+		.type = MQTT_PUBLISH, .flags = 2, .body = SLICE("\0\3x\ty\0\7\x0e\2\0\0\0\1\x26\0\1n\0\3x\0yz")
+	};
 	struct mqtt_delivery delivery;
 	struct buf block = { 0 }, scratch = { 0 };
 	(void)state;

@@ -96,7 +96,8 @@ static void metrics_of_jetstream_are_skipped_without_it(void **state)
 	struct clients clients = { .open_count = 0 };
 	const struct diag diag = { .counter[COUNTER_turns] = 7 };
 	const struct mem_quota memory = { .limit_bytes = 9 };
-	const struct monitor m = { .diag = &diag, .memory = &memory, .clients = &clients };
+	struct auth auth = { .oidc = NULL };
+	const struct monitor m = { .diag = &diag, .memory = &memory, .clients = &clients, .auth = &auth };
 	json_t *values = json_object();
 	list_init(&clients.open);
 	metrics_each(&m, METRICS_ALL, collect, values);

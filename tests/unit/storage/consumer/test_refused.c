@@ -32,6 +32,7 @@ void __wrap_stream_sync(struct stream *s, struct stream_req *r);
 const char *__wrap_stream_doubt(const struct stream *s);
 bool __wrap_stream_is_live(const struct stream *s, uint64_t seq);
 const struct stream_config *__wrap_stream_config(const struct stream *s);
+const struct stream_config *__wrap_stream_catalogue_config(const struct stream *s);
 size_t __wrap_router_publish(struct router *r, const struct msg *m);
 void __wrap_stream_sweep_without_interest(struct stream *s, struct stream_req *r);
 bool __wrap_router_has_interest(struct router *r, struct slice subject, struct slice queue);
@@ -63,6 +64,7 @@ bool __wrap_stream_is_live(const struct stream *s, uint64_t seq)
 }
 
 const struct stream_config *__wrap_stream_config(const struct stream *s) { return &bed_of(s)->config; }
+const struct stream_config *__wrap_stream_catalogue_config(const struct stream *s) { return __wrap_stream_config(s); }
 
 size_t __wrap_router_publish(struct router *r, const struct msg *m)
 {

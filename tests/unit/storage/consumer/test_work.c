@@ -38,6 +38,7 @@ const char *__wrap_stream_doubt(const struct stream *s);
 bool __wrap_group_needs_confirmation(const struct group *g);
 bool __wrap_stream_is_live(const struct stream *s, uint64_t seq);
 const struct stream_config *__wrap_stream_config(const struct stream *s);
+const struct stream_config *__wrap_stream_catalogue_config(const struct stream *s);
 void __wrap_stream_state(const struct stream *s, struct stream_state *out);
 size_t __wrap_router_publish(struct router *r, const struct msg *m);
 bool __wrap_router_has_interest(struct router *r, struct slice subject, struct slice queue);
@@ -71,6 +72,7 @@ const char *__wrap_stream_doubt(const struct stream *s)
 
 bool __wrap_stream_is_live(const struct stream *s, uint64_t seq) { return seq && seq <= bed_of(s)->last_seq; }
 const struct stream_config *__wrap_stream_config(const struct stream *s) { return &bed_of(s)->config; }
+const struct stream_config *__wrap_stream_catalogue_config(const struct stream *s) { return __wrap_stream_config(s); }
 void __wrap_stream_state(const struct stream *s, struct stream_state *out)
 {
 	*out = (struct stream_state) { .last_seq = bed_of(s)->last_seq };

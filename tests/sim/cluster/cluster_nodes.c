@@ -50,6 +50,7 @@ static enum err read_conf(void *arg, const char *path, struct buf *out)
 		buf_printf(out, "\"10.0.0.%u:6222\", ", m->world->first_node + i + 1);
 	buf_printf(out, "] }\nhttp: %d\n", MONITOR_PORT);
 	if (m->world->has_regions) buf_append_str(out, "leafnodes { port: 7422 }\noutbound_allow: [\"10.0.0.0/24\"]\n");
+	if (m->world->has_mqtt) buf_printf(out, "mqtt { port: %d, stream_replicas: 3 }\n", DEVICE_PORT);
 	if (m->world->has_zones) balance_conf_print(out, m);
 	if (sim_seed(m->world->sim) % 4 == 3) buf_append_str(out, "history { interval: \"1s\" }\n");
 	if (m->world->scrubs) buf_append_str(out, "scrub { interval: \"2s\", rate: 2MB }\n");

@@ -27,6 +27,7 @@
  *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
  *   regions    with --regions 1: two clusters switch over and back, planned and unplanned (cluster_regions.c)
  *   alerts     in the same seeds: a webhook is told each begin and end of a lag once (cluster_alerts.c)
+ *   mqtt       with --mqtt 1: sessions and a station get each acknowledged message in order, with QoS 2 once (cluster_devices.c)
  *
  * A planted bug with a variant runs only that scenario. Options: sim_batch.h. */
 #include "sim/cluster/cluster_world.h"
@@ -96,6 +97,7 @@ void world_step(struct world *w, bool with_load)
 	if (w->tier) tier_world_step(w->tier);
 	if (w->flows) flow_world_step(w->flows);
 	if (w->alerts) alert_world_step(w->alerts);
+	if (w->devices) device_world_step(w->devices);
 }
 
 void world_run(struct world *w, uint64_t ns, bool with_faults)
@@ -166,6 +168,13 @@ struct stream *replica_of(const struct machine *m, const char *name)
 	const struct node *n = machine_node(m);
 	const struct station *s = n ? stations_find(&n->jetstream.stations, SLICE("$G"), slice_of_str(name)) : NULL;
 	return s && stream_group(station_stream(s)) ? station_stream(s) : NULL;
+}
+
+struct machine *stream_leader_machine(struct world *w, const char *name)
+{
+	for (struct machine *m = w->machines; m < w->machines + w->machine_count; m++)
+		if (replica_of(m, name) && stream_is_leader(replica_of(m, name))) return m;
+	return NULL;
 }
 
 static void replicas_compare(struct world *w, const struct queue *q, struct buf *what)
@@ -293,6 +302,7 @@ static void audit(struct world *w)
 	if (w->pump) pump_world_audit(w->pump);
 	if (w->tier) tier_world_audit(w->tier);
 	if (w->flows) flow_world_audit(w->flows);
+	if (w->devices) device_world_audit(w->devices);
 	if (w->alerts) world_await(w, true, alert_world_lacks);
 	if (w->origins) world_await(w, true, origin_world_lacks);
 	if (w->schedules) schedule_world_reach_times(w->schedules);
@@ -448,6 +458,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->has_zones = b->variant >= SCENARIO_BALANCE && b->variant <= SCENARIO_BALANCE_FAULTS;
 	if (w->has_zones) w->machine_count = MACHINES_MAX;
 	w->has_tasks = b->variant == SCENARIO_PUMP;
+	w->has_mqtt = b->variant == SCENARIO_MQTT;
 	bool has_tier = b->variant == SCENARIO_TIER || b->variant == SCENARIO_TIER_BRIEF;
 	birth(w);
 	if ((seed % 4 == 2 && !has_tier) || b->variant == SCENARIO_DEAD_LETTERS) w->dead = dead_world_new(w);
@@ -460,13 +471,16 @@ static bool seed_run(struct batch *b, uint64_t seed)
 		w->tier = tier_world_new(w);
 	else if (w->has_tasks)
 		w->pump = pump_world_new(w);
+	else if (w->has_mqtt)
+		w->devices = device_world_new(w);
 	else
 		scenario_run(w, b->variant ? (enum scenario)b->variant : scenarios[seed % COUNT_OF(scenarios)]);
 	if (w->pump && (!w->bug || strstr(w->bug, "_flow_"))) w->flows = flow_world_new(w);
 	w->has_windows = w->pump && (!w->bug || strstr(w->bug, "bug_window_"));
 	if (w->has_windows) window_world_create(w);
 	if (w->pump && (!w->bug || strcmp(w->bug, "bug_alert_state_unsaved") == 0)) w->alerts = alert_world_new(w);
-	if (!b->variant || b->variant == SCENARIO_DEAD_LETTERS || b->variant == SCENARIO_WRITERS || w->pump || w->tier)
+	if (!b->variant || b->variant == SCENARIO_DEAD_LETTERS || b->variant == SCENARIO_WRITERS || w->pump ||
+		w->tier || w->devices)
 		world_run(w, b->variant == SCENARIO_TIER_BRIEF ? FAULTS_NS / 3 : FAULTS_NS, true);
 	audit(w);
 	count_installs(w);
@@ -611,6 +625,16 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		b->variant = SCENARIO_PUMP;
 		b->floors = pump_floors;
 		b->floor_count = COUNT_OF(pump_floors);
+		return true;
+	}
+	if (strcmp(name, "--mqtt") == 0 && value == 1) {
+		static const struct batch_floor mqtt_floors[] = { { "mqtt: message acknowledged", 300 },
+			{ "mqtt: session resumed", 10 }, { "mqtt: PUBLISH resent", 10 }, { "mqtt: PUBREL resent", 2 },
+			{ "mqtt: repeat with QoS 2 recognised", 2 }, { "mqtt: retained message read", 50 },
+			{ "mqtt: leader with a compaction", 2 } };
+		b->variant = SCENARIO_MQTT;
+		b->floors = mqtt_floors;
+		b->floor_count = COUNT_OF(mqtt_floors);
 		return true;
 	}
 	if (strcmp(name, "--schemas") != 0 || value != 1) return false;

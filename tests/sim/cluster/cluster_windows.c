@@ -34,17 +34,10 @@ struct window_audit {
 	struct buf name;
 };
 
-static struct machine *leader_of(struct world *w, const char *stream)
-{
-	for (struct machine *m = w->machines; m < w->machines + w->machine_count; m++)
-		if (replica_of(m, stream) && stream_is_leader(replica_of(m, stream))) return m;
-	return NULL;
-}
-
 static void audit_each(struct window_audit *a, const char *stream,
 	void (*each)(struct window_audit *a, struct stream *s, const struct stream_msg *m))
 {
-	struct machine *m = leader_of(a->world, stream);
+	struct machine *m = stream_leader_machine(a->world, stream);
 	struct stream_state state = { 0 };
 	if (m) stream_state(replica_of(m, stream), &state);
 	for (uint64_t seq = 1; seq <= state.last_seq;) {
@@ -138,7 +131,7 @@ void window_world_audit(struct world *w)
 	for (unsigned i = 0; jumps && i < w->machine_count; i++)
 		sim_node_wall_jump(w->machines[i].sim, (int64_t)(jumps * SECONDS(60)));
 	world_await(w, true, windows_lack_results);
-	const struct machine *m = leader_of(w, "flow~W");
+	const struct machine *m = stream_leader_machine(w, "flow~W");
 	if (m && stream_inflight_subject(replica_of(m, "flow~W"), SLICE("flow~W.state.base"), NULL))
 		sim_count(w->sim, "state of an aggregate copied");
 }

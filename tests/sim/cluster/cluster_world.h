@@ -67,7 +67,7 @@ struct world {
 	char violation[600];
 	unsigned machine_count;
 	unsigned first_node; /* of the simulation; not 0 in a second cluster */
-	bool has_regions;
+	bool has_regions, has_mqtt;
 	struct machine machines[MACHINES_MAX];
 	uint64_t unreliable_until_ns; /* a disk has lost data: no other one does before */
 	bool scrubs;                  /* every two seconds */
@@ -90,6 +90,7 @@ struct world {
 	struct schedule_world *schedules; /* owned; NULL in the same seeds */
 	struct backup_world *backups;     /* owned; NULL in the same seeds */
 	struct tier_world *tier;          /* owned; NULL in seeds without a tier */
+	struct device_world *devices;     /* owned; NULL in seeds without MQTT */
 	struct peer admin;
 	struct peer readers[MACHINES_MAX];
 	struct sim_client *page_readers[MACHINES_MAX]; /* owned; NULL between two requests */
@@ -137,6 +138,7 @@ enum scenario {
 	SCENARIO_WRITERS,    /* only random faults, with cluster_objects.c and cluster_origins.c */
 	SCENARIO_TIER,       /* only random faults, with cluster_tiers.c */
 	SCENARIO_TIER_BRIEF, /* the same for a third of the time */
+	SCENARIO_MQTT,       /* only random faults, with cluster_devices.c */
 };
 void scenario_run(struct world *w, enum scenario scenario);
 void machine_switch_off(struct machine *m); /* until faults_heal */
@@ -177,7 +179,8 @@ void balance_meets_faults(struct world *w);
 
 void links_break(struct world *w); /* slows a link down, breaks it, and checks that clients are served meanwhile */
 
-struct stream *replica_of(const struct machine *m, const char *name); /* NULL */
+struct stream *replica_of(const struct machine *m, const char *name);     /* NULL */
+struct machine *stream_leader_machine(struct world *w, const char *name); /* NULL */
 /* Reads from this replica's own log. Returns true if the first message is read->from; release `read` then. */
 bool replica_read(struct machine *m, struct stream *s, struct stream_read *read);
 
@@ -231,6 +234,13 @@ void flow_world_audit(struct flow_world *fw);
 
 void window_world_create(struct world *w); /* when P exists */
 void window_world_audit(struct world *w);  /* the last audit, because it moves the clocks */
+
+/* ---- cluster_devices.c ---- */
+
+enum { DEVICE_PORT = 1883 };
+struct device_world *device_world_new(struct world *w);
+void device_world_step(struct device_world *dw);
+void device_world_audit(struct device_world *dw);
 
 /* ---- cluster_mirrors.c ---- */
 

@@ -78,7 +78,7 @@ async def leave(trial):
 def fork_of(trial, node):
     """Returns a trial with a model of its own for this node."""
     fork = copy.copy(trial)
-    fork.ledger, fork.writers = copy.deepcopy((trial.ledger, trial.writers))
+    fork.ledger, fork.writers, fork.devices = copy.deepcopy((trial.ledger, trial.writers, trial.devices))
     fork.site = Site(node.directory)
     fork.site.nodes = [node]
     trial.resources.push_async_callback(fork.site.end)

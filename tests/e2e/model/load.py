@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The steady load: for each stream a writer, and a worker that is a member of its group."""
+"""The steady load: for each stream a writer, and a worker that is a member of its group. In some seeds an MQTT device publishes too."""
 import asyncio
 import contextlib
 import json
@@ -70,8 +70,8 @@ def pause_after(steps):
 class Load:
     """Runs from `async with` to its end, which leaves the writes in flight with an unknown outcome."""
 
-    def __init__(self, site, ledger, writers):
-        self.site, self.ledger, self.writers = site, ledger, list(writers)
+    def __init__(self, site, ledger, writers, devices):
+        self.site, self.ledger, self.writers, self.devices = site, ledger, list(writers), devices
         self.steps = {}
         self.tasks = []
         self.is_over = False
@@ -79,6 +79,9 @@ class Load:
     async def __aenter__(self):
         for writer in self.writers:
             self.add(writer)
+        if self.devices:
+            self.steps[self.devices] = 0
+            self.tasks.append(asyncio.create_task(self.publish()))
         return self
 
     async def __aexit__(self, *_):
@@ -99,6 +102,15 @@ class Load:
             await writer.step(self.site)
             self.steps[writer.stream] += 1
             await asyncio.sleep(pause_after(self.steps[writer.stream]))
+
+    async def publish(self):
+        try:
+            while not self.is_over:
+                await self.devices.step(self.site)
+                self.steps[self.devices] += 1
+                await asyncio.sleep(pause_after(self.steps[self.devices]))
+        finally:
+            self.devices.rest()
 
     async def consume(self, stream):
         steps = 0

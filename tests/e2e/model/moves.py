@@ -43,6 +43,8 @@ async def planned(trial):
             await load.advances(20)
             await new.command("region", "promote", "--planned")
     await take_over(trial, old, new)
+    if trial.devices:
+        trial.devices.switch()
     await trial.compare_streams()
     for write in trial.ledger.recent():
         write.may_repeat.add("flow")

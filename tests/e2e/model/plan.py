@@ -72,7 +72,7 @@ def draw(seed):
     return Plan(seed=seed, operations=operations, nodes=nodes, other_nodes=3 if rng.random() < 0.2 else 1,
                 replicas=1 if "replicas" in operations else nodes, is_station=is_station,
                 partitions=2 if is_station and size <= 1500 and rng.random() < 0.3 else 1, retention=retention,
-                limit=rng.choice((100, BACKLOG)), size=size, features=draw_features(rng, operations, retention, is_station, size))
+                limit=rng.choice((100, BACKLOG)), size=size, features=draw_features(rng, operations, retention, is_station, size) | draw_devices(seed))
 
 
 def draw_operations(rng, first):
@@ -83,6 +83,11 @@ def draw_operations(rng, first):
     if first in ("recover", "replicas"):
         seconds += ["leave", "recover"]
     return first, rng.choice(seconds)
+
+
+def draw_devices(seed):
+    """Has a generator of its own, and so changes no other draw."""
+    return {"mqtt"} if random.Random(repr((seed, "mqtt"))).random() < 0.35 else set()
 
 
 def draw_features(rng, operations, retention, is_station, size):

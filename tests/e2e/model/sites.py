@@ -17,6 +17,7 @@ PASSWORD = "model-secret"
 NO_ANSWER = (nats.errors.Error, asyncio.TimeoutError, OSError)
 CONFIG = f"""outbound_allow: ["127.0.0.1"]
     backup_key: "0123456789abcdef0123456789abcdef"
+    mqtt {{ listen: "127.0.0.1:-1", stream_replicas: 3 }}
     accounts {{
         shop {{ jetstream: enabled, users: [{{ user: admin, password: "{PASSWORD}" }}] }}
         SYS {{ users: [{{ user: operator, password: "{PASSWORD}" }}] }}

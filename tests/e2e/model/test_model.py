@@ -20,6 +20,7 @@ from model.trial import Trial
 pytestmark = [pytest.mark.release, pytest.mark.jetstream, pytest.mark.thebes]
 SEED, SECONDS = os.environ.get("THEBES_MODEL_SEED"), os.environ.get("THEBES_MODEL_SECONDS")
 DEFAULT_SEEDS = (424, 3481, 378, 43, 620, 3053, 286, 207)
+MQTT_SEEDS = [pytest.param(seed, marks=pytest.mark.bulk) for seed in (121, 10, 52)]  # the operations that no default seed has with MQTT
 SEED_SECONDS_MAX = 540  # below the time-out of pytest, which would print no report
 OPERATIONS = {operation.__name__: operation for operation in (
     moves.backup, moves.planned, moves.unplanned, changes.leave, changes.recover, changes.partitions, changes.replicas, changes.right)}
@@ -68,7 +69,7 @@ async def run_seed(seed, directory):
 
 
 @pytest.mark.skipif(bool(SECONDS), reason="THEBES_MODEL_SECONDS is set")
-@pytest.mark.parametrize("seed", [int(SEED)] if SEED else DEFAULT_SEEDS, ids=lambda seed: f"{seed}-{'-'.join(draw(seed).operations)}")
+@pytest.mark.parametrize("seed", [int(SEED)] if SEED else [*DEFAULT_SEEDS, *MQTT_SEEDS], ids=lambda seed: f"{seed}-{'-'.join(draw(seed).operations)}")
 async def test_nothing_is_lost_or_doubled_during_an_operation(seed, tmp_path):
     _, report = await run_seed(seed, tmp_path / f"seed{seed}")
     if report:

@@ -6,6 +6,7 @@ import json
 
 from model.aggregates import aggregate_differences, aggregate_options, counted_numbers
 from model.compare import copy_differences, drained_differences, stream_differences
+from model.devices import STATION, STORE, Devices
 from model.ledger import Difference, Ledger
 from model.load import GROUP, Load, drain
 from model.plan import AGGREGATES, COPIES, FLOWS
@@ -30,6 +31,7 @@ class Trial:
         self.sites = []
         self.site = None  # where the clients are
         self.writers = {}
+        self.devices = Devices(self.ledger) if plan.has("mqtt") else None
         self.copies = plan.copies
         self.owner = OWNER if "right" in plan.operations else "admin"  # of the copies
         self.mirror_may_stop = False
@@ -46,7 +48,7 @@ class Trial:
         return await site.start(nodes)
 
     def load(self):
-        return Load(self.site, self.ledger, self.writers.values())
+        return Load(self.site, self.ledger, self.writers.values(), self.devices)
 
     async def burst(self):
         await asyncio.gather(*(writer.burst(self.site) for writer in self.writers.values()))
@@ -78,6 +80,8 @@ class Trial:
         for kind in self.copies:
             await self.add_copy(kind)
         await self.copies_attach()
+        if self.devices:
+            await self.devices.set_up(site)
 
     async def create(self, site, *words, **how):
         """Runs a command that refuses a repeat, although the answer to its first run may be lost."""
@@ -111,7 +115,8 @@ class Trial:
         return [(kind, stream) for kind in self.copies if kind in (kinds or COPIES) for stream in await self.site.streams(COPIES[kind])]
 
     async def all_streams(self):
-        return [*self.writers, *(stream for _, stream in await self.copy_streams()), *(f"flow~{kind}" for kind in self.copies if kind in AGGREGATES)]
+        of_devices = [STORE, *await self.site.streams(STATION)] if self.devices else []
+        return [*self.writers, *of_devices, *(stream for _, stream in await self.copy_streams()), *(f"flow~{kind}" for kind in self.copies if kind in AGGREGATES)]
 
     # ---- Copies that lag
 
@@ -149,6 +154,8 @@ class Trial:
                 write.may_miss |= set(FLOWS) if is_kept_for_copies else set(COPIES)
         for view in views:
             self.ledger.cut(view, safe, may_group_lag)
+        if self.devices:
+            self.devices.cut(safe)
         self.mirror_may_stop = are_streams_apart
         await self.compare_streams(views)
 
@@ -160,6 +167,11 @@ class Trial:
             for message in view.messages[-2:]:
                 if not (write := self.ledger.writes[message.number]).delay:
                     await self.writers[view.name].repeat_stored(self.site, write)
+        await self.compare_devices()
+
+    async def compare_devices(self):
+        if self.devices:
+            await self.devices.compare(self.site)
 
     async def settle(self):
         """Completes all writes and all work, waits for the copies, and compares everything."""
@@ -172,6 +184,7 @@ class Trial:
                 await self.site.api_until(f"CONSUMER.INFO.{stream}.flow~{flow}", lambda info: not info["num_pending"] and not info["num_ack_pending"],
                                           "the end of the flow's work")
         await patiently(self.compare_settled)
+        await self.compare_devices()
         self.mirror_may_stop = False
         await self.empty_source()
         self.ledger.settled = self.ledger.tick()

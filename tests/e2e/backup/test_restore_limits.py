@@ -98,7 +98,8 @@ async def test_an_archive_cannot_forge_lines_or_a_status_for_subscribers(nc):
 
 
 async def test_sparse_ids_of_dead_letters_are_restored(nc, server, connect):
-    ids = [i * 262080 for i in range(600, 0, -1)] + [2**62]
+    ids = [i * 262080 for i in range(600, 0, -1)] + [5 * 10**14]  # the highest; local groups have those from 10**15 on
+    assert "damaged" in (await send_archive(nc, CONFIG, archive(*dead_letters([ids[-1] + 1]))))["error"]["description"]
     assert "error" not in await send_archive(nc, CONFIG, archive(*dead_letters(ids)))
     assert server.stop() == 0
     assert [letter["id"] for letter in await letters(await connect(server.start()))] == sorted(ids)

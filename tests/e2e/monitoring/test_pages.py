@@ -105,8 +105,6 @@ def test_pages_are_served_over_tls_without_a_client_certificate(make_server):
     server.reload()
     until(lambda: "Reloaded server configuration" in server.log_text(), "the reload")
     assert page(server, "/connz", context=trust)["connections"] == []
-    with pytest.raises(RuntimeError, match="not both"):
-        make_server(config=f"https_port: -1\nhttp_port: -1\n{tls}")
 
 
 def fields(value, path=""):

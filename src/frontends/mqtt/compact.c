@@ -31,6 +31,7 @@ void mqtt_compaction_consider(struct mqtt_leader *l)
 	if (state.bytes <= needed + allowed) return;
 	mqtt_store_flush(l);
 	c->start_seq = l->store.next_seq;
+	mqtt_stamp_record(l, 0);
 	c->is_copied = false;
 	list_splice_back(&c->sessions, &l->sessions);
 }

@@ -49,6 +49,7 @@ void mqtt_connection_free_if_done(struct mqtt_connection *c)
 	for (size_t i = 0; i < COUNT_OF(texts); i++) connection_forget(texts[i]);
 	connection_free_aliases(c->aliases_in);
 	connection_free_aliases(c->aliases_out);
+	mem_free(c->doubtful_ids);
 	mem_free(c);
 }
 

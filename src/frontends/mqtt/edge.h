@@ -70,6 +70,8 @@ struct mqtt_connection {
 	size_t request_count, request_bytes;
 	uint64_t position;                    /* of the last delivery */
 	struct buf *aliases_in, *aliases_out; /* owned: MQTT_ALIASES_MAX topics each; NULL until the first */
+	/* owned: a bit for each packet id whose last PUBREL ends no delivery; NULL until the first */
+	uint8_t *doubtful_ids;
 };
 
 /* ---- edge.c ---- */

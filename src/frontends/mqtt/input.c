@@ -233,6 +233,6 @@ void mqtt_input_run(struct mqtt_connection *c, const struct mqtt_packet *packet)
 		mqtt_edge_request(c, &(struct mqtt_item) { FRAME_MQTT_PUBREL, .id = in.id }, MQTT_PUBCOMP, in.id);
 	else if (type == MQTT_PUBREC && in.reason < MQTT_FAILED)
 		mqtt_edge_request(c, &(struct mqtt_item) { FRAME_MQTT_PUBREC, .id = in.id }, MQTT_PUBREL, in.id);
-	else
+	else if (type != MQTT_PUBCOMP || !c->doubtful_ids || !(c->doubtful_ids[in.id / 8] & 1U << in.id % 8))
 		mqtt_edge_request(c, &(struct mqtt_item) { FRAME_MQTT_ACK, .id = in.id }, 0, 0);
 }

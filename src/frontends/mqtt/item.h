@@ -9,9 +9,10 @@
 
 enum mqtt_kind {
 	/* Records. `flags` of a subscription are its options. */
-	RECORD_MQTT_SESSION =
-		1,       /* session name user node connection expiry_s delay_s time_ms position sent flags payload */
-	RECORD_MQTT_END, /* session */
+	/* session name user node connection expiry_s delay_s time_ms position sent flags payload; message and id (the
+	 * position before the doubtful packet ids, and their number) */
+	RECORD_MQTT_SESSION = 1,
+	RECORD_MQTT_END,         /* session */
 	RECORD_MQTT_SUBSCRIBE,   /* session name flags id */
 	RECORD_MQTT_UNSUBSCRIBE, /* session name */
 	RECORD_MQTT_MESSAGE,     /* message qos flags time_ms subject properties payload */
@@ -24,6 +25,7 @@ enum mqtt_kind {
 	RECORD_MQTT_UNRETAIN,    /* message */
 	RECORD_MQTT_INTENT,      /* message name session id */
 	RECORD_MQTT_FINISHED,    /* message */
+	RECORD_MQTT_STAMP,       /* group (the stream) request (the epoch) position (missing parts) */
 
 	/* Frames to the leader. All but SYNCED have `connection`; those with `request` get an ANSWER. */
 	FRAME_MQTT_RESUME = 32, /* position window */
@@ -40,8 +42,10 @@ enum mqtt_kind {
 	/* Frames from the leader. */
 	FRAME_MQTT_ANSWER = 64, /* connection request reason flags name (of the reason) payload (reasons of filters) */
 	FRAME_MQTT_BODY,        /* flags expiry_s subject properties payload; for the next deliveries */
-	FRAME_MQTT_DELIVER,     /* connection position qos flags group name (its filter) ids */
-	FRAME_MQTT_CLOSE,       /* connection reason */
+	/* connection position qos flags group name (its filter) ids; sent and id (the position before the doubtful
+	 * packet ids that get a PUBREL first, and their number) */
+	FRAME_MQTT_DELIVER,
+	FRAME_MQTT_CLOSE, /* connection reason */
 };
 
 enum mqtt_item_flag {

@@ -79,6 +79,9 @@ struct mqtt_queue {
 	uint64_t last_position;
 	uint64_t sent_position; /* entries up to it may have reached a client */
 	bool is_sent_unknown;   /* an earlier leader may have sent more */
+	/* After a rollback, the client may hold the packet ids of the positions in (doubt_after, doubt_last]. */
+	uint64_t doubt_after, doubt_last;
+	uint64_t qos2_position; /* of the last entry with QoS 2 that was sent on the present connection */
 	uint32_t count, sent_count, volatile_count, unsynced_acks;
 	uint64_t sent_bytes, volatile_bytes;
 	uint64_t ack_batch;
@@ -157,6 +160,19 @@ struct mqtt_compaction {
 	struct mqtt_purge *purge; /* borrowed while it is in flight */
 };
 
+/* Where a leader writes the store. */
+struct mqtt_stamp {
+	uint64_t stream; /* differs after a restore, a promotion and a fork (thebes/raft_fork.h) */
+	uint64_t epoch;  /* of the region */
+};
+
+struct mqtt_rollback {
+	struct mqtt_stamp stamp;      /* the last one in the store */
+	uint64_t last_seq;            /* of the last part that was loaded */
+	uint64_t missing_count;       /* of sequences between the loaded parts */
+	uint64_t known_missing_count; /* those of them that an earlier leader has found */
+};
+
 enum mqtt_leader_phase { LEADER_SETTLING, LEADER_LOADING, LEADER_SERVING, LEADER_BROKEN };
 
 struct mqtt_leader {
@@ -165,6 +181,7 @@ struct mqtt_leader {
 	enum mqtt_leader_phase phase;
 	struct mqtt_store store;
 	struct mqtt_compaction compaction;
+	struct mqtt_rollback rollback;
 	struct mqtt_loader *loader; /* owned while it loads */
 	struct list link_by_due;
 	struct list nodes, sessions, stored, retained, writers;
@@ -235,6 +252,13 @@ void mqtt_loader_free(struct mqtt_leader *l);
 void mqtt_compaction_consider(struct mqtt_leader *l);
 void mqtt_compaction_step(struct mqtt_leader *l);
 void mqtt_compaction_stop(struct mqtt_leader *l);
+
+/* ---- rollback.c ---- */
+
+void mqtt_rollback_on_part(struct mqtt_leader *l, uint64_t seq); /* for each part that is loaded */
+void mqtt_rollback_on_stamp(struct mqtt_leader *l, const struct mqtt_item *record);
+void mqtt_rollback_check(struct mqtt_leader *l, const struct stream *stream); /* when the leader begins to serve */
+void mqtt_stamp_record(struct mqtt_leader *l, uint64_t missing_count);
 
 /* ---- sessions.c ---- */
 

@@ -51,6 +51,8 @@ static bool loader_apply_session(struct mqtt_leader *l, const struct mqtt_item *
 	s->was_present = r->flags & ITEM_PRESENT;
 	s->queue.last_position = u64_max(s->queue.last_position, r->position);
 	s->queue.sent_position = r->sent;
+	s->queue.doubt_after = r->message;
+	s->queue.doubt_last = r->message + r->id;
 	return true;
 }
 
@@ -90,6 +92,10 @@ static bool loader_apply_to_message(struct mqtt_leader *l, const struct mqtt_ite
 
 static bool loader_apply(struct mqtt_leader *l, const struct mqtt_item *r, uint64_t seq, size_t offset, size_t bytes)
 {
+	if (r->kind == RECORD_MQTT_STAMP) {
+		mqtt_rollback_on_stamp(l, r);
+		return true;
+	}
 	if (r->kind < RECORD_MQTT_SESSION || r->kind > RECORD_MQTT_FINISHED) return false;
 	if (r->kind == RECORD_MQTT_SESSION) return loader_apply_session(l, r);
 	if (r->kind >= RECORD_MQTT_RETAIN) return loader_apply_to_message(l, r);
@@ -123,6 +129,7 @@ static bool loader_add_part(struct mqtt_leader *l, const struct stream_msg *m)
 	struct mqtt_loader *d = l->loader;
 	if (m->payload.n < MQTT_PART_HEAD_BYTES || m->payload.p[0] != MQTT_PART_VERSION) return false;
 	const uint8_t flags = m->payload.p[1];
+	mqtt_rollback_on_part(l, m->seq);
 	if (flags & MQTT_PART_FIRST)
 		buf_clear(&d->parts);
 	else if (m->seq != d->next_seq)
@@ -169,6 +176,7 @@ static void loader_finish(struct mqtt_leader *l, const struct stream *stream)
 	if (lost)
 		mqtt_account_warn(l->account, "%llu queued messages are lost, because the stream %s lacks them",
 			(unsigned long long)lost, MQTT_STORE_NAME);
+	mqtt_rollback_check(l, stream);
 	mqtt_leader_wake(l);
 }
 

@@ -112,6 +112,8 @@ static void entry_free(struct mqtt_leader *l, struct mqtt_queue *q, struct mqtt_
 void mqtt_queue_remove(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e)
 {
 	struct mqtt_queue *q = &s->queue;
+	/* The client has answered the PUBREL of this entry, so it has read the earlier ones. */
+	if (!e->message) q->doubt_after = u64_max(q->doubt_after, u64_min(e->position, q->doubt_last));
 	if (e->qos) {
 		q->unsynced_acks = q->ack_batch > l->store.committed ? q->unsynced_acks + 1 : 1;
 		q->ack_batch = mqtt_store_put(
@@ -144,6 +146,7 @@ static void queue_mark_sent(struct mqtt_queue *q, struct mqtt_entry *e)
 	q->sent_count++;
 	q->sent_bytes += entry_weight(e);
 	q->sent_position = u64_max(q->sent_position, e->position);
+	if (e->qos == 2) q->qos2_position = e->position;
 }
 
 void mqtt_queue_rewind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t position)
@@ -152,6 +155,7 @@ void mqtt_queue_rewind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t p
 	LIST_EACH (at, &q->sent) CONTAINER_OF(at, struct mqtt_entry, link)->is_sent = false;
 	q->sent_count = 0;
 	q->sent_bytes = 0;
+	q->qos2_position = 0;
 	list_splice_back(&q->sent, &q->waiting);
 	list_splice_back(&q->waiting, &q->sent);
 	for (struct list *at = q->waiting.next; q->volatile_count;) {
@@ -234,13 +238,24 @@ static bool queue_send_body(struct mqtt_leader *l, struct mqtt_link *link, const
 	return true;
 }
 
+/* Returns the number of doubtful packet ids that get a PUBREL before the entry, and sets the position before them. They
+ * include those of expired entries and of entries with QoS 1, which may come again with QoS 2. */
+static uint64_t queue_doubtful_ids(const struct mqtt_queue *q, const struct mqtt_entry *e, uint64_t *after)
+{
+	const uint64_t last = u64_min(q->doubt_last, e->message ? e->position : e->position - 1);
+	*after = u64_max(q->doubt_after, q->qos2_position);
+	return e->qos == 2 && last > *after ? last - *after : 0;
+}
+
 static void queue_send(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e)
 {
 	const struct mqtt_session *group = mqtt_session_find(l, e->group);
 	const bool is_repeated = e->qos && e->position <= s->queue.sent_position;
+	uint64_t doubt_after = 0;
+	const uint64_t doubt_count = queue_doubtful_ids(&s->queue, e, &doubt_after);
 	mqtt_link_put(&s->node->connection,
 		&(struct mqtt_item) { FRAME_MQTT_DELIVER, .connection = s->connection, .position = e->position,
-			.qos = e->qos,
+			.qos = e->qos, .sent = doubt_count ? doubt_after : 0, .id = doubt_count,
 			.flags = (e->is_retained ? ITEM_RETAINED : 0) | (is_repeated ? ITEM_DUPLICATE : 0) |
 				 (e->message ? 0 : ITEM_RELEASED),
 			.group = e->group, .name = group ? slice_from(group->name, 1) : SLICE_NULL,

@@ -56,12 +56,14 @@ void mqtt_session_free(struct mqtt_leader *l, struct mqtt_session *s)
 void mqtt_session_record(struct mqtt_leader *l, const struct mqtt_session *s, unsigned flags)
 {
 	const struct mqtt_will *will = s->will ? s->will : &(const struct mqtt_will) { 0 };
+	const uint64_t doubt_count = s->queue.doubt_last - s->queue.doubt_after;
 	(void)mqtt_store_put(
 		l, &(struct mqtt_item) { RECORD_MQTT_SESSION, .session = s->number, .name = s->name,
 			   .node = s->node ? s->node->id : 0, .connection = s->connection, .expiry_s = s->expiry_s,
 			   .time_ms = s->offline_ms, .position = s->queue.last_position, .sent = s->queue.sent_position,
 			   .flags = flags | (s->was_present ? ITEM_PRESENT : 0), .user = will->owner,
-			   .payload = will->frame, .delay_s = will->delay_s });
+			   .payload = will->frame, .delay_s = will->delay_s,
+			   .message = doubt_count ? s->queue.doubt_after : 0, .id = doubt_count });
 }
 
 void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t node, uint64_t connection)

@@ -536,8 +536,8 @@ static enum err node_open_mqtt(struct node *n)
 	struct buf why = { 0 };
 	struct io_addr bound;
 	if (!n->conf.jetstream.enabled) return OK;
-	n->jetstream.stations.catalogue = n->jetstream.catalogue; /* also on a single node: it has the region's epoch */
-	struct mqtt_server *m = mqtt_new(&(struct mqtt_parts) { &n->conf, &n->clients, &n->jetstream.stations });
+	struct mqtt_server *m = mqtt_new(
+		&(struct mqtt_parts) { &n->conf, &n->clients, &n->jetstream.stations, n->jetstream.catalogue });
 	n->jetstream.api.mqtt = m;
 	if (!c->listen.is_on) return OK;
 	enum err e = settings_tls(n->io, &c->tls, "mqtt.tls", &t, &why);

@@ -22,6 +22,7 @@ struct mqtt_parts {
 	const struct conf *conf; /* read again after a reload */
 	struct clients *clients; /* for the network, and the limits that all connections share */
 	struct stations *stations;
+	const struct catalogue *catalogue;
 };
 struct mqtt_server *mqtt_new(const struct mqtt_parts *parts);
 /* Closes the port and all connections, and stops to lead. Sessions stay stored. Call it before the stations close. */

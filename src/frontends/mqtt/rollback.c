@@ -71,7 +71,7 @@ void mqtt_rollback_check(struct mqtt_leader *l, const struct stream *stream)
 	le64_put(identity, l->store.group);
 	le64_put(identity + 8, (uint64_t)stream_created_ns(stream));
 	le64_put(identity + 16, raft_fork_of(l->store.term));
-	region_state_load(&region, l->server->stations->catalogue, l->account->account->name);
+	region_state_load(&region, l->server->catalogue, l->account->account->name);
 	r->stamp.stream = hash_bytes(identity, sizeof identity, 0) | 1;
 	r->stamp.epoch = u64_max(region.epoch, 1); /* the first copy begins epoch 1, while the leader serves */
 	mqtt_rollback_on_part(l, l->store.next_seq);

@@ -165,6 +165,7 @@ struct mqtt_server *mqtt_new(const struct mqtt_parts *parts)
 	*m = (struct mqtt_server) { .conf = parts->conf,
 		.clients = parts->clients,
 		.stations = parts->stations,
+		.catalogue = parts->catalogue,
 		.io = parts->stations->io,
 		.diag = parts->stations->diag,
 		.seed = parts->stations->auth->seed,

@@ -26,11 +26,12 @@ struct mqtt_edge;
 struct mqtt_leader;
 
 struct mqtt_server {
-	const struct conf *conf;   /* borrowed */
-	struct clients *clients;   /* borrowed */
-	struct stations *stations; /* borrowed */
-	struct io *io;             /* borrowed */
-	struct diag *diag;         /* borrowed */
+	const struct conf *conf;           /* borrowed */
+	struct clients *clients;           /* borrowed */
+	struct stations *stations;         /* borrowed */
+	const struct catalogue *catalogue; /* borrowed */
+	struct io *io;                     /* borrowed */
+	struct diag *diag;                 /* borrowed */
 	uint64_t seed;
 	struct map accounts;      /* name -> struct mqtt_account (owned) */
 	struct list account_list; /* the same */

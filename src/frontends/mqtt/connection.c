@@ -72,7 +72,7 @@ void mqtt_connection_end(struct mqtt_connection *c, enum mqtt_reason why, struct
 	if (why) {
 		const bool is_usual =
 			why == MQTT_SHUTTING_DOWN || why == MQTT_UNAVAILABLE || why == MQTT_KEEPALIVE_OVER;
-		mqtt_reason_print(&text, why);
+		mqtt_reason_print(&text, (uint8_t)why);
 		mqtt_connection_log(c, is_usual ? DIAG_DEBUG : DIAG_INFO, "connection closed: %s", buf_str(&text));
 		buf_deinit(&text);
 		mqtt_output_refusal(c, why);

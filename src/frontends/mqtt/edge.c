@@ -19,7 +19,9 @@ static struct mqtt_request *edge_request_add(
 	struct mqtt_connection *c, struct slice frame, enum mqtt_type reply, uint16_t id)
 {
 	struct mqtt_request *q = mem_alloc(sizeof *q + frame.n);
-	*q = (struct mqtt_request) { .number = c->last_request, .reply = reply, .id = id, .frame_bytes = frame.n };
+	*q = (struct mqtt_request) {
+		.number = c->last_request, .reply = (uint8_t)reply, .id = id, .frame_bytes = frame.n
+	};
 	if (frame.n) memcpy(q->frame, frame.p, frame.n);
 	list_push_back(&c->requests, &q->link);
 	c->request_count++;

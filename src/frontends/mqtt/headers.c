@@ -48,7 +48,7 @@ static bool property_add_once(struct buf *to, uint64_t *present, enum mqtt_prope
 {
 	if (*present >> id & 1 || value.n > MQTT_TEXT_BYTES_MAX) return false;
 	*present |= (uint64_t)1 << id;
-	buf_append_byte(to, id);
+	buf_append_byte(to, (uint8_t)id);
 	if (id == MQTT_PROPERTY_PAYLOAD_FORMAT)
 		buf_append_byte(to, value.p[0] == '1');
 	else

@@ -28,7 +28,7 @@ static void output_send(struct mqtt_connection *c, const struct buf *packet)
 
 static void output_put_property(struct buf *to, enum mqtt_property_id id, uint64_t number, unsigned bytes)
 {
-	buf_append_byte(to, id);
+	buf_append_byte(to, (uint8_t)id);
 	mqtt_put_number(to, (uint32_t)number, bytes);
 }
 
@@ -56,9 +56,9 @@ void mqtt_output_refusal(struct mqtt_connection *c, enum mqtt_reason why)
 	const enum mqtt_reason of_disconnect = why == MQTT_UNAVAILABLE ? MQTT_BUSY : why;
 	if (c->phase == PHASE_GREETING) return;
 	if (c->has_connack && c->terms.is_v5)
-		conn_write(&c->conn, slice_of((uint8_t[]) { MQTT_DISCONNECT << 4, 2, of_disconnect, 0 }, 4));
+		conn_write(&c->conn, slice_of((uint8_t[]) { MQTT_DISCONNECT << 4, 2, (uint8_t)of_disconnect, 0 }, 4));
 	else if (c->terms.is_v5)
-		conn_write(&c->conn, slice_of((uint8_t[]) { MQTT_CONNACK << 4, 3, 0, of_connack, 0 }, 5));
+		conn_write(&c->conn, slice_of((uint8_t[]) { MQTT_CONNACK << 4, 3, 0, (uint8_t)of_connack, 0 }, 5));
 	else if (!c->has_connack && output_old_code(of_connack))
 		conn_write(&c->conn, slice_of((uint8_t[]) { MQTT_CONNACK << 4, 2, 0, output_old_code(of_connack) }, 4));
 }
@@ -142,7 +142,7 @@ void mqtt_output_answer(struct mqtt_connection *c, enum mqtt_type type, uint16_t
 		mqtt_connection_log(c, DIAG_WARN, "a message is refused: %.*s", SLICE_FMT(answer->name));
 		mqtt_connection_end(c, reason, NULL);
 	} else {
-		output_ack(c, type, id, reason, answer->name);
+		output_ack(c, type, id, (uint8_t)reason, answer->name);
 	}
 }
 

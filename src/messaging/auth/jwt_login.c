@@ -122,7 +122,8 @@ static enum auth_verdict attempt_find_account(const struct attempt *t, struct gr
 			   a->resolver->is_outdated(a->resolver, g->account);
 	if ((may_change || is_outdated) && wait_hold(a, t->login, t->who, name)) return AUTH_LATER;
 	if (is_outdated && account_claims(g->account)) {
-		t->login->why = "no server has confirmed the account's JWT within resolver.ttl";
+		t->login->why = "the resolver's source has not confirmed the account's JWT since the start, or within "
+				"resolver.ttl";
 		return AUTH_UNAVAILABLE;
 	}
 	if (is_known) return attempt_admit(t, g);

@@ -6,10 +6,12 @@ import threading
 import time
 
 import pytest
+from nats.js.errors import APIError
 
-from harness import ROOT, until
-from jwt_tools import Account, Key, Operator, Raw, User, login_error
+from harness import ROOT, eventually, until
+from jwt_tools import JETSTREAM, Account, Key, Operator, Raw, User, login_error
 from leaf_sites import Sites
+from replicas import Nodes, all_current, lead_at, publish, request
 from test_callout import REFUSED, Service
 
 pytestmark = pytest.mark.thebes
@@ -18,11 +20,13 @@ CERTS = ROOT / "tests/wire/certs"
 
 @pytest.fixture
 def account_server():
-    """Serves .jwts over TLS, to clients with a certificate. With .is_down it answers 503."""
+    """Serves .jwts over TLS, to clients with a certificate. With .is_down it answers 503, also after it has served the account .last."""
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
-            text = server.jwts.get(self.path.removeprefix("/accounts/"), "").encode()
+            account = self.path.removeprefix("/accounts/")
+            text = server.jwts.get(account, "").encode()
             self.send_response(401 if self.headers["Authorization"] != "Basic YTpiQA==" else 503 if server.is_down else 200 if text else 404)
+            server.is_down |= account == server.last
             self.send_header("Content-Length", str(len(text)))
             self.end_headers()
             self.wfile.write(text)
@@ -35,10 +39,17 @@ def account_server():
     context.load_cert_chain(CERTS / "server.pem", CERTS / "server-key.pem")
     context.verify_mode = ssl.CERT_REQUIRED
     server.socket, server.jwts, server.is_down = context.wrap_socket(server.socket, server_side=True), {}, False
+    server.last = None
     threading.Thread(target=server.serve_forever, daemon=True).start()
     yield server
     server.shutdown()
     server.server_close()
+
+
+def url_config(operator, account_server):
+    return f"""operator: "{operator.jwt}"
+        resolver: URL(https://a:b%40@localhost:{account_server.server_port}/accounts)
+        resolver_tls {{ cert_file: "{CERTS}/client.pem", key_file: "{CERTS}/client-key.pem", ca_file: "{CERTS}/ca.pem" }}\n"""
 
 
 def errors_of(server, users):
@@ -55,9 +66,7 @@ async def test_url_resolver_admits_only_what_the_operator_has_signed(make_server
     shop, late, swapped, unknown, foreign = [Account(operator) for _ in range(4)] + [Account(Key("O"))]
     expired = Account(operator, claims={"iat": 1, "exp": 2})
     account_server.jwts = {a.public: a.jwt for a in (operator.system, shop, foreign, expired)} | {swapped.public: shop.jwt}
-    config = f"""operator: "{operator.jwt}"
-        resolver: URL(https://a:b%40@localhost:{account_server.server_port}/accounts)
-        resolver_tls {{ cert_file: "{CERTS}/client.pem", key_file: "{CERTS}/client-key.pem", ca_file: "{CERTS}/ca.pem" }}"""
+    config = url_config(operator, account_server)
     server, distrustful = make_server(config=config), make_server(config=config.replace("/ca.pem", "/elsewhere.pem"))
     doubted = Raw(distrustful, User(shop), waits=False)
     until(lambda: login_error(server, User(shop)) is None, "the first login")
@@ -78,6 +87,53 @@ async def test_url_resolver_admits_only_what_the_operator_has_signed(make_server
         assert system.request(f"$SYS.REQ.ACCOUNT.{shop.public}.CLAIMS.UPDATE", shop.jwt)["data"]["code"] == 200
         assert revoked.next_error() == "User Authentication Revoked"
     assert server.stop() == 0
+
+
+@pytest.mark.jetstream
+async def test_leaders_serve_an_account_that_only_the_node_of_the_client_could_fetch(make_server, account_server, connect):
+    operator = Operator()
+    nodes = Nodes(make_server, config=url_config(operator, account_server)).start()
+    for node in nodes.nodes:  # two of them do not lead the catalogue
+        shop = Account(operator, limits={**JETSTREAM, "streams": 1})
+        account_server.jwts[shop.public], account_server.last, account_server.is_down = shop.jwt, shop.public, False
+        nc = await connect(node, **User(shop).options())
+        assert "error" not in await request(nc, "STREAM.CREATE.S", {"name": "S", "num_replicas": 3}, timeout=30)
+        assert (await request(nc, "STREAM.CREATE.T", {"name": "T"}, timeout=30))["error"]["err_code"] == 10027
+
+
+@pytest.mark.bulk
+@pytest.mark.jetstream
+async def test_a_node_that_starts_during_an_outage_keeps_limits_and_revocations(make_server, account_server, connect):
+    operator = Operator()
+    limits = {**JETSTREAM, "disk_storage": 20_000}
+    shop, removed = Account(operator, limits=limits, claims={"iat": 5}), Account(operator, limits=JETSTREAM)
+    ann, revoked = User(shop), User(shop, claims={"iat": 6})
+    account_server.jwts = {a.public: a.jwt for a in (operator.system, shop, removed)}
+    nodes = Nodes(make_server, config=url_config(operator, account_server) + "healing { balance_leaders: false }").start()
+    nc, other = await connect(nodes[0], **ann.options()), await connect(nodes[0], **User(removed).options())
+    js = nc.jetstream(timeout=30)
+    await other.jetstream(timeout=30).add_stream(name="S", num_replicas=3)
+    await js.add_stream(name="S", num_replicas=3)
+    await js.add_stream(name="M", mirror={"name": "S"}, num_replicas=3)
+    with Raw(nodes[0], User(operator.system)) as system:  # the account server does not get this JWT
+        system.request(f"$SYS.REQ.ACCOUNT.{shop.public}.CLAIMS.UPDATE", shop.edit(limits, revocations={revoked.public: 7}).jwt, count=3)
+
+    account_server.is_down = True
+    nodes[1].again()
+    until(lambda: errors_of(nodes[1], [ann, User(removed)]) == ["closed"] * 2, "JWTs that admit no login")
+    for name in "SM":
+        await all_current(nc, name)
+        await lead_at(nc, "n1", name)
+    await publish(js, "S", "first")
+    await eventually(lambda: js.stream_info("M"), lambda info: info.state.messages == 1, "the message in the mirror")
+    with pytest.raises(APIError, match="resource limits exceeded"):
+        for _ in range(30):
+            await js.publish("S", b"x" * 1000)
+
+    del account_server.jwts[removed.public]
+    account_server.is_down = False
+    until(lambda: errors_of(nodes[1], [ann, revoked, User(removed)]) == [None, REFUSED, REFUSED], "the end of the outage")
+    assert nodes[1].stop() == 0
 
 
 @pytest.mark.bulk

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The resolvers URL and cache: ask an account server, or the servers with the full resolver, for the JWT of an account.
  * They ask again regularly, because a push can be missed. An answer is checked like a push, and nothing is kept on disk,
- * where it would outlast a revocation.
+ * where it would outlast a revocation. A JWT from another node (exchange.c) serves streams and stored work, and admits
+ * logins only when the source has confirmed the account.
  *
  *   IDLE ──timer──> ASKING ─┬─ a valid JWT ─────────────────> IDLE, until the next refresh
  *                           └─ an error, or no JWT in time ──> IDLE, for a growing pause; freed if nothing uses the account */
@@ -28,7 +29,8 @@ struct lookup {
 	struct http_fetch *fetch; /* borrowed while asking an account server */
 	bool is_asking;
 	bool is_unknown;    /* counted in unknown_count */
-	bool was_not_found; /* a full resolver has answered this lookup without a JWT */
+	bool was_not_found; /* the source has answered this lookup, and does not have the account */
+	bool is_copy;       /* only other nodes have given a JWT */
 	bool is_deleted;
 	uint64_t asked_ns, confirmed_ns; /* confirmed_ns: of the last valid JWT */
 	uint64_t failure_count;
@@ -66,7 +68,7 @@ static void lookup_confirm(struct lookup *l)
 	if (l->fetch) http_fetch_cancel(l->fetch);
 	l->fetch = NULL;
 	r->lookups.unknown_count -= l->is_unknown;
-	l->is_asking = l->is_unknown = l->is_deleted = false;
+	l->is_asking = l->is_unknown = l->is_copy = l->is_deleted = false;
 	l->failure_count = 0;
 	l->confirmed_ns = io_now_ns(r->io);
 	uint64_t pause_ns = ttl_ns ? u64_max(u64_min(ttl_ns / 2, REFRESH_NS), RETRY_FIRST_NS) : REFRESH_NS;
@@ -86,6 +88,7 @@ static void lookup_fail(struct lookup *l, const char *why)
 	io_timer_start(r->io, &l->timer,
 		l->is_unknown ? LOGIN_PAUSE_NS : backoff_delay(l->failure_count, RETRY_FIRST_NS, RETRY_NS_MAX));
 	l->failure_count++;
+	if (!l->was_not_found && resolver_find_local(r, lookup_key(l)).n == 0) exchange_ask(r, lookup_key(l));
 }
 
 /* Returns false, with the reason, if the text is not the current JWT of the account. */
@@ -94,7 +97,7 @@ static bool lookup_take(struct lookup *l, struct slice answer, struct buf *why)
 	struct resolver *r = l->resolver;
 	struct slice account = lookup_key(l), text, seed;
 	struct jwt j = { 0 };
-	const char *refusal;
+	const char *refusal = NULL;
 	creds_parse(answer, &text, &seed);
 	if (!jwt_decode(&j, text, &refusal))
 		buf_printf(why, "the JWT %s", refusal);
@@ -103,9 +106,12 @@ static bool lookup_take(struct lookup *l, struct slice answer, struct buf *why)
 	else if (!share_jwt_is_valid(&j, &(bool) { false }, why) && why->n == 0)
 		buf_append_str(why, "its imports or exports are invalid");
 	jwt_deinit(&j);
-	if (why->n) return false;
-	resolver_keep(r, account, text);
+	/* The other nodes may have a push that the source lacks. The older JWT still confirms that the account exists. */
+	if (why->n && !(l->is_copy && refusal == update_is_older)) return false;
+	bool is_new = why->n == 0 && !slice_eq(text, resolver_find_account(r, account));
+	if (why->n == 0) resolver_keep(r, account, text);
 	lookup_confirm(l);
+	if (is_new) exchange_send(r, account);
 	(void)auth_account_load(r->auth, account);
 	auth_accounts_refresh(r->auth, account);
 	return true;
@@ -118,12 +124,14 @@ static void lookup_fetch_done(void *arg, const struct http_fetch_result *result)
 	struct lookup *l = arg;
 	struct buf why = { 0 };
 	l->fetch = NULL;
+	l->was_not_found = result->error == OK && result->status == 404;
 	if (result->error != OK)
 		buf_append_str(&why, result->why);
 	else if (result->status != 200)
 		buf_printf(&why, "the account server answers with the status %u", result->status);
 	if (result->error != OK || result->status != 200 || !lookup_take(l, result->body, &why))
 		lookup_fail(l, buf_str(&why));
+	if (l->was_not_found && l->is_copy && !l->is_deleted) lookups_on_delete(l->resolver, lookup_key(l));
 	buf_deinit(&why);
 }
 
@@ -212,7 +220,8 @@ static void lookup_request(struct lookup *l)
 /* An account that the full resolvers no longer have was deleted while this server was out of reach. */
 static void lookup_request_expired(struct lookup *l)
 {
-	bool was_deleted = l->was_not_found && l->confirmed_ns && !l->is_deleted && !lookup_is_preloaded(l);
+	bool was_deleted =
+		l->was_not_found && (l->confirmed_ns || l->is_copy) && !l->is_deleted && !lookup_is_preloaded(l);
 	lookup_fail(l, l->was_not_found ? "the full resolver does not have it" : "no server has answered with one");
 	if (was_deleted) lookups_on_delete(l->resolver, lookup_key(l));
 }
@@ -270,12 +279,12 @@ static bool lookups_is_outdated(struct auth_resolver *public, const struct accou
 	uint64_t ttl_ns = r->parts.conf->trust.ttl_ns;
 	if (!l) return false;
 	bool is_old = ttl_ns && !lookup_is_preloaded(l) && io_now_ns(r->io) - l->confirmed_ns > ttl_ns;
-	if (!is_old && account_claims(account)) return false;
+	if (!is_old && !l->is_copy && account_claims(account)) return false;
 	lookup_hurry(l);
 	return true;
 }
 
-/* ---- pushes and deletions ---- */
+/* ---- pushes, deletions and copies ---- */
 
 bool lookups_hide(const struct resolver *r, struct slice account)
 {
@@ -301,6 +310,31 @@ void lookups_on_delete(struct resolver *r, struct slice account)
 	auth_accounts_refresh(r->auth, account);
 }
 
+void lookups_on_copy(struct resolver *r, struct slice text)
+{
+	struct jwt j = { 0 };
+	struct buf ignored = { 0 };
+	const char *why;
+	bool is_valid = jwt_decode(&j, text, &why) && !update_refusal(r, &j, text, SLICE_NULL) &&
+			nkey_is_public(j.subject, NKEY_ACCOUNT) && share_jwt_is_valid(&j, &(bool) { false }, &ignored);
+	struct slice known = is_valid ? resolver_find_local(r, j.subject) : SLICE_NULL;
+	bool is_first = known.n == 0;
+	if (is_valid && (is_first || jwt_issue_time_s(known) < j.issued_s)) {
+		resolver_keep(r, j.subject, text);
+		lookups_follow(r, j.subject);
+		struct lookup *l = lookup_find(r, j.subject);
+		ASSERT(l);
+		r->lookups.unknown_count -= l->is_unknown;
+		l->is_unknown = false;
+		l->is_copy |= is_first;
+		(void)auth_account_load(r->auth, j.subject);
+		buf_append_slice(&r->changed, j.subject); /* sessions must not end inside a delivery */
+		resolver_wake(r);
+	}
+	buf_deinit(&ignored);
+	jwt_deinit(&j);
+}
+
 /* ---- life ---- */
 
 void resolver_set_tls(struct resolver *r, struct tls_context *t)
@@ -315,6 +349,7 @@ void lookups_open(struct resolver *r)
 	map_init(&r->lookups.by_account, r->auth->seed, lookup_key);
 	r->public.state = AUTH_RESOLVER_LAGGING;
 	r->public.is_outdated = lookups_is_outdated;
+	exchange_open(r);
 	if (r->parts.conf->trust.resolver == CONF_RESOLVER_URL) {
 		lookups_read_url(r, r->parts.conf->trust.url);
 		return;
@@ -328,6 +363,7 @@ void lookups_close(struct resolver *r)
 {
 	struct lookup *l;
 	if (!r->public.is_outdated) return;
+	exchange_close(r);
 	for (size_t at = 0; (l = map_next(&r->lookups.by_account, &at)) != NULL;) lookup_free(l);
 	map_deinit(&r->lookups.by_account);
 	resolver_set_tls(r, NULL);

@@ -127,6 +127,8 @@ static struct slice resolver_coming_jwt(struct resolver *r, struct slice account
 	return waiting ? object_member_text(waiting->change.json, "jwt") : resolver_find_account(r, account);
 }
 
+const char update_is_older[] = "the server has a newer JWT of this account";
+
 /* An older JWT would undo revocations. */
 const char *update_refusal(struct resolver *r, const struct jwt *j, struct slice text, struct slice named)
 {
@@ -136,7 +138,7 @@ const char *update_refusal(struct resolver *r, const struct jwt *j, struct slice
 	if (!auth_trusts_key(r->auth, j->issuer)) return "account JWT issuer is not trusted";
 	if (text.n > OBJECT_JSON_BYTES_MAX - 16 && !resolver_looks_up(r)) return "the JWT is larger than 64 KiB";
 	struct slice known = resolver_coming_jwt(r, j->subject);
-	if (known.n && jwt_issue_time_s(known) > j->issued_s) return "the server has a newer JWT of this account";
+	if (known.n && jwt_issue_time_s(known) > j->issued_s) return update_is_older;
 	return known.n == 0 && limit > 0 && r->stored_count >= (size_t)limit ? "the resolver has reached its limit"
 									     : NULL;
 }

@@ -62,6 +62,11 @@ struct resolver {
 		struct local_sub answers;
 		uint64_t logged_ns;
 	} lookups;
+	/* exchange.c */
+	struct {
+		struct sink sink;
+		struct sub jwts, questions;
+	} exchange;
 	/* connections.c */
 	struct {
 		struct local_sub sub;
@@ -123,11 +128,21 @@ void lookups_follow(struct resolver *r, struct slice account);
 bool lookups_hide(const struct resolver *r, struct slice account);
 void lookups_on_push(struct resolver *r, struct slice account);
 void lookups_on_delete(struct resolver *r, struct slice account);
+/* Takes a JWT from another node, if it is valid and newer than this node's. */
+void lookups_on_copy(struct resolver *r, struct slice text);
+
+/* ---- exchange.c: JWTs between the nodes that have these resolvers ---- */
+
+void exchange_open(struct resolver *r);
+void exchange_close(struct resolver *r);
+void exchange_send(struct resolver *r, struct slice account); /* its JWT, if there is one, to all nodes */
+void exchange_ask(struct resolver *r, struct slice account);
 
 /* ---- the other files ---- */
 
 /* Returns the reason why a decoded JWT must not become that of the account `named`, or NULL. `named` may be empty. */
 const char *update_refusal(struct resolver *r, const struct jwt *j, struct slice text, struct slice named);
+extern const char update_is_older[]; /* the reason for a JWT that has no other fault */
 
 void requests_open(struct resolver *r);
 void grants_open(struct resolver *r);

@@ -371,8 +371,8 @@ static bool parse_close(struct conf_parse *p, struct scope *s, const struct conf
 	if (!is_file) return true;
 	conf_lex_skip_to_item(l);
 	if (conf_lex_is_at_end(l)) return true;
-	conf_error(p->report, conf_lex_place(l), "expected the end of the file behind the last }, found %s",
-		conf_lex_found(l));
+	conf_error(p->report, conf_lex_place(l), "expected the end of the file behind the last }, found %s%s",
+		conf_lex_found(l), conf_lex_peek(l) == '}' ? "; a value that contains } needs quotes" : "");
 	return false;
 }
 

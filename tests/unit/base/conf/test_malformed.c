@@ -50,7 +50,9 @@ static const struct {
 		"main.conf:1:1: the map that opens here is never closed, expected } before the end of the file" },
 	{ "port: 1 } ping_max: 2",
 		"main.conf:1:11: expected the end of the file behind the last }, found 'ping_max:'" },
-	{ "port: 1 } }", "main.conf:1:11: expected the end of the file behind the last }, found '}'" },
+	{ "mappings { a.* b.{{wildcard(1)}}\n}", "main.conf:2:1: expected the end of the file behind the last }, found "
+						 "'}'; a value that contains } needs "
+						 "quotes" },
 	{ "authorization { token: x",
 		"main.conf:1:15: the map that opens here is never closed, expected } before the end of the file" },
 	{ "a: 1\naccounts {\n A {\n}\n",

@@ -31,6 +31,8 @@ def users(differing):
 async def test_clients_of_a_node_without_jetstream_use_streams_with_their_own_rights(make_server, connect):
     nodes = Nodes(make_server, config=users("") + "jetstream { domain: hub }")
     edge = start_edge(make_server, nodes, users(', permissions { publish { deny: "copies.>" } }'))
+    code, _, error = thebes("station", "ls", "--server", edge.url("admin", "p"))
+    assert code != 0 and "no other has answered" in error and "start it with -js" not in error
     nodes.start()  # the founders do not wait for it
     until(lambda: USABLE in edge.log_text(), "an upstream")
     admin, careful, differs = [await connect(edge, user=name, password="p") for name in ("admin", "careful", "differs")]

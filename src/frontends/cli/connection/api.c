@@ -48,6 +48,14 @@ void api_failure_of(struct api_failure *failure, json_t *error)
 	buf_deinit(&reason);
 }
 
+/* A node of a cluster may be meant to have no storage, and -js would make it a member. */
+static const char *no_storage_text(const struct nats_conn *conn)
+{
+	if (conn->info.cluster.n == 0) return "the server has no storage: start it with -js (thebes server -js)";
+	return "this node has no storage, and no other has answered: check that nodes with -js run, and that "
+	       "cluster.permissions allows $JS.API.> and the inboxes";
+}
+
 json_t *api_exchange(
 	struct nats_conn *conn, const struct options *o, json_t *body, struct api_failure *failure, const char *subject)
 {
@@ -62,8 +70,8 @@ json_t *api_exchange(
 		NATS_MSG) {
 		bool has_reason = conn->is_denied || conn->info.jetstream || conn->channel.fd < 0;
 		failure->code = conn->is_denied ? API_DENIED : API_NO_REPLY;
-		(void)snprintf(failure->text, sizeof failure->text, "%s",
-			has_reason ? conn->why : "the server has no storage: start it with -js (thebes server -js)");
+		(void)snprintf(
+			failure->text, sizeof failure->text, "%s", has_reason ? conn->why : no_storage_text(conn));
 	} else if (reply = json_loadb((const char *)op.payload.p, op.payload.n, 0, NULL), !json_is_object(reply)) {
 		failure->code = API_INVALID_REPLY;
 		(void)snprintf(failure->text, sizeof failure->text, "invalid reply to %s", buf_str(&whole));

@@ -1,13 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """The lag and the gaps of RabbitMQ's queues, and what a full store does to a quorum queue."""
 import json
-import re
-import urllib.request
 
 import pytest
 
 from cli_run import good
 from connector_tools import Receiver
+from exposition import RULE_SERIES_OF_SOURCES, Scrape
 from harness import free_port
 from pipeline import Pipeline
 from test_amqp_waits import QUORUM, STREAM, Queues
@@ -54,8 +53,8 @@ def test_lag_of_a_paused_flow_is_shown_everywhere(rabbit, make_server, kind):
     rabbit.send(queue, range(10, 1510))
     p.until(lambda: p.info().get("source_lag") == 1500, "the lag")
     assert f"c:{queue}: lag 1500 messages" in p.story()
-    metrics = urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=60).read().decode()
-    assert re.search(r'^thebes_flow_source_lag\{.*flow="f".*\} 1500$', metrics, re.M) and "thebes_flow_source_held_bytes{" not in metrics
+    metrics = Scrape(p.server)
+    assert metrics.value(RULE_SERIES_OF_SOURCES["amqp"], flow="f") == 1500 and not metrics.find(RULE_SERIES_OF_SOURCES["postgres"])
     findings = json.loads(p.run("doctor", "--stuck-after", "1ms", "--json")[1])["findings"]
     assert [f["details"]["source_lag"] for f in findings if f["check"] == "flow_source_lags"] == [1500]
     with Receiver() as hook:

@@ -6,6 +6,7 @@ import pytest
 
 from brokers import PASSWORD, Postgres
 from connector_tools import Operator, Receiver, Redis
+from exposition import RULE_SERIES_OF_SOURCES, Scrape
 from harness import until
 from replicas import Nodes
 from web_client import WEB, Web
@@ -97,7 +98,7 @@ def test_next_leader_has_the_gaps(make_server, tmp_path):
 @pytest.mark.bulk
 @pytest.mark.xdist_group("postgres")
 def test_wal_that_the_slot_of_a_paused_flow_holds_and_a_lost_slot(make_server):
-    run = Operator(make_server(*WEB, config=LIMITS, jetstream=True))
+    run = Operator(make_server(*WEB, config=LIMITS + 'http: "127.0.0.1:-1"', jetstream=True))
     with Postgres() as db:
         db.sql("CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE other (note text); CREATE PUBLICATION p FOR TABLE t")
         run("station", "add", "out")
@@ -111,6 +112,8 @@ def test_wal_that_the_slot_of_a_paused_flow_holds_and_a_lost_slot(make_server):
         until(lambda: info(run).get("source_lag_bytes", 0) > 20e6, "the lag", SECONDS, 0.1)
         (source,) = Web(run.server).get("flows/f").json["sources"]
         assert source["held_bytes"] >= source["source_lag_bytes"] > 20e6 and "source_lag" not in source
+        metrics = Scrape(run.server)
+        assert metrics.value(RULE_SERIES_OF_SOURCES["postgres"], flow="f") >= metrics.value("thebes_flow_source_lag_bytes", flow="f") > 20e6
         assert "its slot holds" in run("flow", "info", "f")
         assert "its replication slot holds" in run.run("doctor", "--stuck-after", "1ms")[1]
         with Receiver() as hook:

@@ -6,10 +6,13 @@ import subprocess
 import urllib.parse
 import urllib.request
 
-from harness import BUILD, free_port, until
+from harness import BUILD, ROOT, free_port, until
 
 TOOLS = BUILD / "tools/bin"
 LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
+RULES = ROOT / "monitoring/prometheus-rules.yaml"
+# Series of the rules that only flows from other systems have. The tests of these connectors look for them.
+RULE_SERIES_OF_SOURCES = {"amqp": "thebes_flow_source_lag", "postgres": "thebes_flow_source_held_bytes"}
 
 
 def promtool(*words, input=None):

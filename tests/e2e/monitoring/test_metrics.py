@@ -12,12 +12,11 @@ import pytest
 import yaml
 
 from cli_run import good, thebes
-from exposition import Prometheus, Scrape, promtool
+from exposition import RULE_SERIES_OF_SOURCES, RULES, Prometheus, Scrape, promtool
 from harness import ROOT, eventually, until
 from replicas import Nodes, all_current, leader_of, publish, request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
-RULES = ROOT / "monitoring/prometheus-rules.yaml"
 CERTS = ROOT / "tests/wire/certs"
 CONFIG = 'http: "127.0.0.1:-1"\njournal { slot_size: 1MB, slot_count: 4 }\n'
 
@@ -182,8 +181,8 @@ async def test_prometheus_scrapes_three_nodes_and_every_query_of_the_dashboard_r
             assert prometheus.api(f"label/{label}/values", **{"match[]": series})
 
         rules = [rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]]
-        of_connectors = set(re.findall(r"thebes_flow_source_\w+", (ROOT / "docs/reference/metrics.md").read_text()))
-        assert {name for rule in rules for name in re.findall(r"thebes_\w+", rule["expr"])} <= set(prometheus.api("label/__name__/values")) | of_connectors
+        named = {name for rule in rules for name in re.findall(r"thebes_\w+", rule["expr"])}
+        assert named - set(prometheus.api("label/__name__/values")) == set(RULE_SERIES_OF_SOURCES.values())
         three[2].kill()
         until(lambda: prometheus.query('count(ALERTS{alertname=~"ThebesNodeDown|ThebesMemberUnreachable"})') == [3], "the alerts", pause=0.2)
         assert {rule["health"] for group in prometheus.api("rules")["groups"] for rule in group["rules"]} == {"ok"}

@@ -8,6 +8,7 @@
  *   stream.c    publish with acknowledgement; fetch with explicit acks
  *   deliver.c   messages of a push consumer; single messages by subject
  *   process.c   memory of the server, idle connections, time to start
+ *   disk.c      writes and syncs without a server
  *   frames.c    the same connection over WebSocket
  *   hist.c      latencies
  *
@@ -32,15 +33,17 @@ struct options {
 	unsigned clients;  /* publishers or fetching connections */
 	unsigned window;   /* publishes that wait for their ack, per publisher */
 	unsigned rate;  /* publish: messages per second of all publishers together; 0: as many as the windows allow */
+	unsigned burst; /* with `rate`: so many messages of a publisher are due at the same time */
 	unsigned batch; /* messages per fetch */
 	unsigned keys;  /* publish, get: the stream is a key-value bucket with so many keys; 0: it is not */
 	unsigned
 		repeats; /* publish: payloads are numbered, and so many percent repeat any earlier one; 0: not numbered */
 	int pid;         /* the server's process id, to measure its memory */
 	const char *stream;
-	bool last;   /* push: only the last message of each subject */
-	bool keep;   /* publish: use the existing stream; start: leave the server running */
-	char **argv; /* start: the server's command line, NULL-terminated */
+	const char *file; /* disk: the path of a new file */
+	bool last;        /* push: only the last message of each subject */
+	bool keep;        /* publish: use the existing stream; start: leave the server running */
+	char **argv;      /* start: the server's command line, NULL-terminated */
 };
 
 __attribute__((noreturn, format(printf, 1, 2))) void die(const char *format, ...);
@@ -56,6 +59,18 @@ struct hist {
 void hist_add(struct hist *h, uint64_t ns);
 /* Returns the value below which `share` (0..1) of the latencies are, in microseconds. */
 double hist_us(const struct hist *h, double share);
+
+/* The percentiles of each period of five seconds. Their medians leave out rare stalls of the machine. */
+#define PERIODS_MAX 720
+struct periods {
+	struct hist current;
+	uint64_t ends_ns;
+	unsigned count;
+	double p99_us[PERIODS_MAX], p999_us[PERIODS_MAX];
+};
+void periods_add(struct periods *p, uint64_t at_ns, uint64_t ns);
+/* Prints the medians as members of a JSON object, each followed by a comma. Leaves out an incomplete last period. */
+void periods_print(struct periods *p, const char *prefix);
 
 /* ---- a connection ---- */
 
@@ -129,6 +144,7 @@ void run_push(const struct options *o);
 void run_get(const struct options *o);
 void run_idle(const struct options *o);
 void run_memory(const struct options *o);
+void run_disk(const struct options *o);
 void run_start(const struct options *o);
 
 #endif

@@ -25,6 +25,7 @@ static const struct mode {
 		run_push },
 	{ "get", "reads the last messages of its --keys: --clients, each one request at a time", run_get },
 	{ "idle", "opens --count connections and looks at the memory of --pid", run_idle },
+	{ "disk", "writes --rate messages a second to a new --file and syncs them, without a server", run_disk },
 	{ "memory", "the memory of --pid", run_memory },
 	{ "start", "starts the command behind -- and waits until it accepts; with --stream until that stream is served",
 		run_start },
@@ -37,7 +38,8 @@ static void usage(FILE *to)
 	fputs("usage: loadgen MODE [--host 127.0.0.1] [--port 4222] [--seconds 1] [--warmup 0.3] [--count N] [--size "
 	      "128] [--clients 4]\n"
 	      "               [--window 1000] [--rate N] [--batch 500] [--pid PID] [--stream load0] [--keep] [--last]\n"
-	      "               [--websocket] [--keys N] [--repeats PERCENT] [-- COMMAND ...]\n\n",
+	      "               [--websocket] [--keys N] [--repeats PERCENT] [--burst 1] [--file PATH] [-- COMMAND "
+	      "...]\n\n",
 		to);
 	for (unsigned i = 0; i < MODES; i++) fprintf(to, "  %-8s %s\n", modes[i].name, modes[i].help);
 }
@@ -54,11 +56,13 @@ enum {
 	OPT_CLIENTS,
 	OPT_WINDOW,
 	OPT_RATE,
+	OPT_BURST,
 	OPT_BATCH,
 	OPT_KEYS,
 	OPT_REPEATS,
 	OPT_PID,
 	OPT_STREAM,
+	OPT_FILE,
 	OPT_KEEP,
 	OPT_LAST
 };
@@ -71,6 +75,7 @@ static const struct option option_table[] = { { "host", required_argument, NULL,
 	{ "batch", required_argument, NULL, OPT_BATCH }, { "pid", required_argument, NULL, OPT_PID },
 	{ "stream", required_argument, NULL, OPT_STREAM }, { "keep", no_argument, NULL, OPT_KEEP },
 	{ "last", no_argument, NULL, OPT_LAST }, { "keys", required_argument, NULL, OPT_KEYS },
+	{ "burst", required_argument, NULL, OPT_BURST }, { "file", required_argument, NULL, OPT_FILE },
 	{ "repeats", required_argument, NULL, OPT_REPEATS },
 	{ "receiver-port", required_argument, NULL, OPT_RECEIVER_PORT },
 	{ "websocket", no_argument, NULL, OPT_WEBSOCKET }, { 0 } };
@@ -98,11 +103,13 @@ static void option_set(struct options *o, int option)
 	case OPT_CLIENTS: o->clients = (unsigned)number(optarg, 64); break;
 	case OPT_WINDOW: o->window = (unsigned)number(optarg, 100000); break;
 	case OPT_RATE: o->rate = (unsigned)number(optarg, 10000000); break;
+	case OPT_BURST: o->burst = (unsigned)number(optarg, 100000); break;
 	case OPT_BATCH: o->batch = (unsigned)number(optarg, 100000); break;
 	case OPT_KEYS: o->keys = (unsigned)number(optarg, 1000000000); break;
 	case OPT_REPEATS: o->repeats = (unsigned)number(optarg, 99); break;
 	case OPT_PID: o->pid = (int)number(optarg, 1 << 22); break;
 	case OPT_STREAM: o->stream = optarg; break;
+	case OPT_FILE: o->file = optarg; break;
 	case OPT_KEEP: o->keep = true; break;
 	case OPT_LAST: o->last = true; break;
 	default: usage(stderr); exit(2);
@@ -118,6 +125,7 @@ int main(int argc, char **argv)
 		.size = 128,
 		.clients = 4,
 		.window = 1000,
+		.burst = 1,
 		.batch = 500 };
 	const struct mode *mode = NULL;
 	for (unsigned i = 0; i < MODES && argc > 1; i++)
@@ -134,9 +142,10 @@ int main(int argc, char **argv)
 		return 2;
 	}
 	if (mode->run != run_start && !o.stream) o.stream = "load0";
-	if (!o.clients || !o.window || !o.batch || (mode->run == run_idle && !o.count))
-		die("--clients, --window, --batch and --count are at least 1");
+	if (!o.clients || !o.window || !o.batch || !o.burst || (mode->run == run_idle && !o.count))
+		die("--clients, --window, --batch, --burst and --count are at least 1");
 	if (mode->run == run_get && !o.keys) die("get needs --keys");
+	if (mode->run == run_disk && (!o.file || !o.rate || !o.size)) die("disk needs --file, --rate and --size");
 	if (o.repeats && o.size < sizeof(uint64_t)) die("--repeats needs a --size of at least 8");
 	signal(SIGPIPE, SIG_IGN);
 	mode->run(&o);

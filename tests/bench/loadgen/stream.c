@@ -22,14 +22,16 @@ struct numbering {
 
 struct publisher {
 	struct numbering *numbering;
+	struct periods *periods; /* with --rate */
 	struct link *link;
 	char *frames; /* one prepared publish per slot, frame_n bytes each */
 	size_t frame_n;
 	uint64_t *sent_ns; /* per slot */
 	unsigned *free_slots;
 	unsigned free_n;
-	double due_ns, interval_ns; /* with --rate: time of the next message, and from one to the next */
-	size_t key_at;              /* with --keys: offset of the key's digits in a frame */
+	double due_ns, interval_ns; /* with --rate: time of the next message, and from one burst to the next */
+	unsigned burst, burst_at;
+	size_t key_at; /* with --keys: offset of the key's digits in a frame */
 	unsigned key, key_step, key_count;
 };
 
@@ -155,7 +157,8 @@ static uint64_t publisher_send_due(struct publisher *p, uint64_t allowed)
 	for (double at = (double)now_ns(); p->free_n && n < allowed && p->due_ns <= at; n++) {
 		unsigned slot = p->free_slots[--p->free_n];
 		p->sent_ns[slot] = (uint64_t)p->due_ns;
-		p->due_ns += p->interval_ns;
+		p->burst_at = (p->burst_at + 1) % p->burst;
+		if (p->burst_at == 0) p->due_ns += p->interval_ns;
 		publisher_put(p, slot);
 	}
 	link_flush(p->link);
@@ -167,7 +170,8 @@ static void publishers_pace(struct publisher *pubs, const struct options *o, uin
 {
 	prctl(PR_SET_TIMERSLACK, 1);
 	for (unsigned i = 0; i < o->clients; i++) {
-		pubs[i].interval_ns = 1e9 * o->clients / o->rate;
+		pubs[i].burst = o->burst;
+		pubs[i].interval_ns = 1e9 * o->burst * o->clients / o->rate;
 		pubs[i].due_ns = (double)start + 1e9 * i / o->rate;
 	}
 }
@@ -200,6 +204,7 @@ static uint64_t publisher_receive(struct publisher *p, unsigned window, struct h
 		if (p->numbering->repeats && memmem(m.payload, m.payload_n, "\"duplicate\"", 11))
 			p->numbering->duplicates++;
 		hist_add(h, at - p->sent_ns[slot]);
+		if (p->periods) periods_add(p->periods, at, at - p->sent_ns[slot]);
 		p->sent_ns[slot] = 0;
 		p->free_slots[p->free_n++] = slot;
 	}
@@ -212,13 +217,15 @@ void run_publish(const struct options *o)
 	struct link *links = calloc(o->clients, sizeof *links);
 	struct publisher *pubs = calloc(o->clients, sizeof *pubs);
 	struct hist *h = calloc(1, sizeof *h);
-	if (!links || !pubs || !h) die("out of memory");
+	struct periods *periods = calloc(1, sizeof *periods);
+	if (!links || !pubs || !h || !periods) die("out of memory");
 	link_open(&control, o);
 	if (!o->keep) stream_create(&control, o);
 	struct numbering numbering = { .repeats = o->repeats, .size = o->size };
 	for (unsigned i = 0; i < o->clients; i++) {
 		publisher_open(&pubs[i], &links[i], i, o);
 		pubs[i].numbering = &numbering;
+		pubs[i].periods = o->rate ? periods : NULL;
 	}
 
 	uint64_t start = now_ns(), begin = 0, end = UINT64_MAX, sent = 0, acked = 0, first = 0;
@@ -258,7 +265,9 @@ void run_publish(const struct options *o)
 	if (control.jetstream && !o->keep && !o->keys && stream_messages(&control, o->stream) != sent)
 		die("%llu messages are acknowledged, the stream has %llu", (unsigned long long)acked,
 			(unsigned long long)stream_messages(&control, o->stream));
-	printf("{\"mode\":\"publish\",\"size\":%u,\"publishers\":%u,\"window\":%u,\"messages\":%llu,\"seconds\":%.3f,"
+	putchar('{');
+	if (o->rate) periods_print(periods, "");
+	printf("\"mode\":\"publish\",\"size\":%u,\"publishers\":%u,\"window\":%u,\"messages\":%llu,\"seconds\":%.3f,"
 	       "\"rate\":%.0f,"
 	       "\"mb_per_s\":%.1f,\"p50_us\":%.0f,\"p99_us\":%.0f,\"p999_us\":%.0f,\"max_us\":%.0f,"
 	       "\"duplicates\":%llu}\n",
@@ -271,6 +280,7 @@ void run_publish(const struct options *o)
 	free(pubs);
 	free(h);
 	free(rest);
+	free(periods);
 }
 
 /* ---- fetch ---- */

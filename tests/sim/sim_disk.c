@@ -292,6 +292,12 @@ enum err sim_call_size(struct io_file *file, uint64_t *bytes)
 	return fate.e;
 }
 
+bool sim_call_is_last_reference(struct io_file *file)
+{
+	const struct sim_inode *inode = file_of(file)->inode;
+	return inode->links == 0 && inode->opens == 1;
+}
+
 enum err sim_call_truncate(struct io_file *file, uint64_t bytes)
 {
 	struct sim_file *f = file_of(file);

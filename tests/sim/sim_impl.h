@@ -109,7 +109,8 @@ struct sim_fiber {
 	bool is_started, is_finished;
 	/* for a job */
 	struct io_job *job; /* NULL: the start of the process */
-	struct sim_ready done;
+	struct sim_ready done, paused;
+	struct io_pause *pause; /* borrowed while the job pauses */
 	enum io_lane lane;
 };
 /* Runs the fiber until it waits or ends. Call it on the scheduler's stack. */
@@ -328,6 +329,7 @@ enum err sim_call_write(struct io_file *f, uint64_t at, const struct slice *v, u
 enum err sim_call_read(struct io_file *f, uint64_t at, void *p, size_t n, size_t *got);
 enum err sim_call_sync(struct io_file *f);
 enum err sim_call_size(struct io_file *f, uint64_t *bytes);
+bool sim_call_is_last_reference(struct io_file *f);
 enum err sim_call_truncate(struct io_file *f, uint64_t bytes);
 enum err sim_call_allocate(struct io_file *f, uint64_t at, uint64_t n);
 enum err sim_call_drop_cache(struct io_file *f);

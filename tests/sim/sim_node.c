@@ -230,6 +230,34 @@ void sim_job_submit(struct io *io, enum io_lane lane, struct io_job *j)
 	lane_pump(p, lane);
 }
 
+static void job_paused_run(struct sim_ready *r)
+{
+	struct io_job *notice = &CONTAINER_OF(r, struct sim_fiber, paused)->pause->notice;
+	notice->done(notice);
+}
+
+static void process_job_pause(struct io *io, struct io_pause *pause)
+{
+	struct sim_io *p = sim_io_of(io);
+	struct sim_fiber *f = p->node->s->fiber_current;
+	ASSERT(f && f->job && f->process == p);
+	if (io->is_dead) return;
+	ASSERT(!pause->waiter);
+	pause->waiter = f;
+	f->pause = pause;
+	f->paused.run = job_paused_run;
+	sim_process_ready(p, &f->paused);
+	sim_fiber_leave(f);
+}
+
+static void process_job_resume(struct io *io, struct io_pause *pause)
+{
+	struct sim_fiber *f = pause->waiter;
+	ASSERT(f && f->pause == pause && f->s->fiber_current == NULL);
+	pause->waiter = NULL;
+	if (!io->is_dead) sim_event_at(f->s, &f->wake, f->s->now_ns + sim_draw(f->s, JOB_START_MAX_NS));
+}
+
 /* ---- start and end of a process ---- */
 
 static const struct io_ops process_ops = {
@@ -251,6 +279,8 @@ static const struct io_ops process_ops = {
 	.spawn = sim_child_spawn,
 	.child_close = sim_child_close,
 	.job_submit = sim_job_submit,
+	.job_pause = process_job_pause,
+	.job_resume = process_job_resume,
 	.file_open = sim_call_open,
 	.file_close = sim_call_close,
 	.file_write = sim_call_write,
@@ -260,6 +290,7 @@ static const struct io_ops process_ops = {
 	.file_truncate = sim_call_truncate,
 	.file_allocate = sim_call_allocate,
 	.file_drop_cache = sim_call_drop_cache,
+	.file_is_last_reference = sim_call_is_last_reference,
 	.path_unlink = sim_call_unlink,
 	.path_rename = sim_call_rename,
 	.dir_make = sim_call_dir_make,

@@ -6,6 +6,7 @@
 #ifndef THEBES_IO_IMPL_H
 #define THEBES_IO_IMPL_H
 
+#include "thebes/io_background.h"
 #include "thebes/io_layer.h"
 #include "thebes/io_threads.h"
 
@@ -44,6 +45,9 @@ struct io_ops {
 	void (*child_close)(struct io_child *c);
 
 	void (*job_submit)(struct io *io, enum io_lane lane, struct io_job *j);
+	/* NULL: jobs never pause. */
+	void (*job_pause)(struct io *io, struct io_pause *p);
+	void (*job_resume)(struct io *io, struct io_pause *p);
 
 	enum err (*file_open)(struct io *io, const char *path, unsigned flags, struct io_file **out);
 	void (*file_close)(struct io_file *f);
@@ -56,6 +60,7 @@ struct io_ops {
 	enum err (*file_truncate)(struct io_file *f, uint64_t bytes);
 	enum err (*file_allocate)(struct io_file *f, uint64_t at, uint64_t n);
 	enum err (*file_drop_cache)(struct io_file *f);
+	bool (*file_is_last_reference)(struct io_file *f); /* NULL: not known */
 	enum err (*path_unlink)(struct io *io, const char *path);
 	enum err (*path_rename)(struct io *io, const char *from, const char *to);
 	enum err (*dir_make)(struct io *io, const char *path);

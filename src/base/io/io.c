@@ -222,6 +222,14 @@ void io_job_submit(struct io *io, enum io_lane lane, struct io_job *j)
 	io->ops->job_submit(io, lane, j);
 }
 
+void io_job_pause(struct io *io, struct io_pause *p)
+{
+	ASSERT(p->notice.done && !p->notice.run);
+	if (io->ops->job_pause) io->ops->job_pause(io, p);
+}
+
+void io_job_resume(struct io *io, struct io_pause *p) { io->ops->job_resume(io, p); }
+
 enum err io_file_open(struct io *io, const char *path, unsigned flags, struct io_file **out)
 {
 	ASSERT(flags & (IO_OPEN_READ | IO_OPEN_WRITE));
@@ -270,6 +278,12 @@ enum err io_file_data_end(struct io_file *f, uint64_t *bytes)
 enum err io_file_truncate(struct io_file *f, uint64_t bytes) { return f->io->ops->file_truncate(f, bytes); }
 enum err io_file_allocate(struct io_file *f, uint64_t at, uint64_t n) { return f->io->ops->file_allocate(f, at, n); }
 enum err io_file_drop_cache(struct io_file *f) { return f->io->ops->file_drop_cache(f); }
+
+bool io_file_is_last_reference(struct io_file *f)
+{
+	return f->io->ops->file_is_last_reference && f->io->ops->file_is_last_reference(f);
+}
+
 enum err io_path_unlink(struct io *io, const char *path) { return io->ops->path_unlink(io, path); }
 enum err io_path_rename(struct io *io, const char *from, const char *to) { return io->ops->path_rename(io, from, to); }
 enum err io_dir_make(struct io *io, const char *path) { return io->ops->dir_make(io, path); }

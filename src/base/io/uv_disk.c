@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <linux/fs.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
@@ -232,6 +233,17 @@ enum err uv_disk_drop_cache(struct io_file *f)
 {
 	const int r = posix_fadvise(file_fd(f), 0, 0, POSIX_FADV_DONTNEED); /* returns errno */
 	return r == 0 ? OK : uv_err(r);
+}
+
+/* Linux grants a write lease only to the sole opener of a file. An open during the lease would raise SIGIO, which ends the
+ * process, so the lease gets a signal that is ignored. */
+bool uv_disk_is_last_reference(struct io_file *f)
+{
+	const int fd = file_fd(f);
+	struct stat st;
+	if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || st.st_nlink > 0) return false;
+	if (fcntl(fd, F_SETSIG, SIGURG) != 0 || fcntl(fd, F_SETLEASE, F_WRLCK) != 0) return false;
+	return fcntl(fd, F_SETLEASE, F_UNLCK) == 0;
 }
 
 /* ---- names ---- */

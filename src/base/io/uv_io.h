@@ -89,7 +89,8 @@ struct uv_io {
 	size_t job_count;             /* submitted and not done */
 	struct io_timer thread_retry; /* retries after a lane could not start its first thread */
 	pthread_mutex_t done_mutex;
-	struct list done; /* of io_job.link; guarded by done_mutex */
+	struct list done;       /* of io_job.link; guarded by done_mutex, like io_pause.waiter */
+	pthread_cond_t resumed; /* a paused job may continue */
 };
 
 static inline struct uv_io *uv_io_of(struct io *io) { return CONTAINER_OF(io, struct uv_io, io); }
@@ -124,6 +125,8 @@ void uv_work_deinit(struct uv_io *u);
 /* Returns the time until which the loop should poll for the end of the journal's job, or 0. */
 uint64_t uv_work_poll_deadline(const struct uv_io *u);
 void uv_work_done(uv_async_t *async);
+void uv_work_pause(struct io *io, struct io_pause *p);
+void uv_work_resume(struct io *io, struct io_pause *p);
 void uv_work_submit(struct io *io, enum io_lane lane, struct io_job *j);
 
 enum err uv_net_connect(struct io *io, const char *host, uint16_t port, const struct io_stream_ops *ops, void *owner,
@@ -154,6 +157,7 @@ void uv_disk_close(struct io_file *f);
 enum err uv_disk_write(struct io_file *f, uint64_t at, const struct slice *v, unsigned count);
 enum err uv_disk_read(struct io_file *f, uint64_t at, void *p, size_t n, size_t *got);
 enum err uv_disk_sync(struct io_file *f);
+bool uv_disk_is_last_reference(struct io_file *f);
 enum err uv_disk_size(struct io_file *f, uint64_t *bytes);
 enum err uv_disk_data_end(struct io_file *f, uint64_t *bytes);
 enum err uv_disk_truncate(struct io_file *f, uint64_t bytes);

@@ -142,6 +142,30 @@ void uv_work_submit(struct io *io, enum io_lane lane_id, struct io_job *j)
 	if (!lane_grow(lane) && lane->thread_count == 0) io_timer_start(io, &u->thread_retry, MILLIS(100));
 }
 
+void uv_work_pause(struct io *io, struct io_pause *p)
+{
+	struct uv_io *u = uv_io_of(io);
+	pthread_mutex_lock(&u->done_mutex);
+	ASSERT(!p->waiter);
+	p->waiter = u;
+	list_push_back(&u->done, &p->notice.link);
+	pthread_mutex_unlock(&u->done_mutex);
+	ASSERT(uv_async_send(&u->async) == 0);
+	pthread_mutex_lock(&u->done_mutex);
+	while (p->waiter) pthread_cond_wait(&u->resumed, &u->done_mutex);
+	pthread_mutex_unlock(&u->done_mutex);
+}
+
+void uv_work_resume(struct io *io, struct io_pause *p)
+{
+	struct uv_io *u = uv_io_of(io);
+	pthread_mutex_lock(&u->done_mutex);
+	ASSERT(p->waiter);
+	p->waiter = NULL;
+	pthread_mutex_unlock(&u->done_mutex);
+	pthread_cond_broadcast(&u->resumed);
+}
+
 /* Runs on the loop; one wake-up may stand for many jobs. */
 void uv_work_done(uv_async_t *async)
 {
@@ -156,7 +180,8 @@ void uv_work_done(uv_async_t *async)
 	while ((node = list_pop_front(&done)) != NULL) {
 		struct io_job *j = CONTAINER_OF(node, struct io_job, link);
 		ASSERT(u->job_count > 0);
-		if (--u->job_count == 0) uv_unref((uv_handle_t *)&u->async);
+		/* The notice of a pause has no `run`, and its job continues. */
+		if (j->run && --u->job_count == 0) uv_unref((uv_handle_t *)&u->async);
 		if (j == u->journal_poll.job) journal_poll_done(&u->journal_poll);
 		j->done(j);
 	}
@@ -183,6 +208,7 @@ void uv_work_init(struct uv_io *u)
 	u->thread_retry.fire = thread_retry_fired;
 	list_init(&u->done);
 	ASSERT(pthread_mutex_init(&u->done_mutex, NULL) == 0);
+	ASSERT(pthread_cond_init(&u->resumed, NULL) == 0);
 }
 
 void uv_work_deinit(struct uv_io *u)
@@ -199,5 +225,6 @@ void uv_work_deinit(struct uv_io *u)
 		pthread_cond_destroy(&lane->has_work);
 		pthread_mutex_destroy(&lane->mutex);
 	}
+	pthread_cond_destroy(&u->resumed);
 	pthread_mutex_destroy(&u->done_mutex);
 }

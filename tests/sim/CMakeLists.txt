@@ -18,6 +18,7 @@ add_library(thebes_sim_store STATIC sim_store.c)
 target_include_directories(thebes_sim_store PRIVATE ${CMAKE_SOURCE_DIR}/src/storage/log)
 target_link_libraries(thebes_sim_store PUBLIC thebes_sim thebes_log PRIVATE thebes_warnings)
 thebes_test(sim_encryption SOURCES test_encryption.c sim_state.c LIBS thebes_sim MODULES log PRIVATE_OF log)
+thebes_test(sim_pacer SOURCES test_pacer.c sim_state.c LIBS thebes_sim MODULES log PRIVATE_OF log)
 
 # The log alone: random histories against a reference model.
 add_library(thebes_log_sim STATIC sim_state.c log/log_model.c log/log_world.c log/log_actor.c log/log_owner.c log/log_machine.c log/log_raft.c log/log_catalogue.c

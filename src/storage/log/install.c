@@ -20,12 +20,13 @@ struct log_install {
 	bool is_working, is_aborted, is_recorded;
 	bool is_waiting; /* the files are durable; INSTALL waits for space in the journal */
 	struct io_job job;
+	struct pace pace;
 	char *dir; /* owned: used by `place` */
 	/* used by the worker while a job runs */
 	struct segment_place place;
 	struct segment_writer writer;
 	struct io_file *state; /* owned; NULL before the first chunk of state */
-	uint64_t state_bytes;
+	uint64_t state_bytes, state_unsynced_bytes;
 	uint32_t state_crc;
 	struct term_ranges terms;
 	uint64_t seq_last;
@@ -62,8 +63,10 @@ enum err install_read_state(
 
 /* ---- on the worker ---- */
 
+/* Begins every job. */
 static enum err install_make(struct log_install *i, struct io *io)
 {
+	pace_work(&i->pace, LOG_WORK_INSTALL);
 	if (i->is_made) return OK;
 	/* An earlier attempt may have left files, for instance one that a crash ended. */
 	enum err e = segment_dir_remove(io, &i->place);
@@ -117,11 +120,15 @@ static void state_run(struct io_job *job)
 			IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_TRUNCATE, &i->state);
 		buf_deinit(&path);
 	}
-	if (i->result != OK || i->chunk.n == 0) return;
-	struct slice v = buf_slice(&i->chunk);
-	i->result = io_file_write(i->state, i->state_bytes, &v, 1);
-	i->state_bytes += v.n;
-	i->state_crc = crc32c(i->state_crc, v.p, v.n);
+	for (struct slice rest = buf_slice(&i->chunk); i->result == OK && rest.n;) {
+		struct slice v = slice_first(rest, (size_t)u64_min(rest.n, pace_piece_bytes(&i->pace)));
+		i->result = io_file_write(i->state, i->state_bytes, &v, 1);
+		i->state_bytes += v.n;
+		i->state_crc = crc32c(i->state_crc, v.p, v.n);
+		i->state_unsynced_bytes += v.n;
+		if (i->result == OK) i->result = pace_sync(&i->pace, i->state, &i->state_unsynced_bytes);
+		rest = slice_from(rest, v.n);
+	}
 }
 
 static void install_commit_run(struct io_job *job)
@@ -188,6 +195,7 @@ enum err log_install_begin(struct log_group *g, struct log_install **out)
 	i->dir = mem_strdup(l->options.dir);
 	log_group_place(g, &i->place);
 	i->place.dir = i->dir;
+	i->place.pace = &i->pace;
 	g->generation_tried = u64_max(g->generation_tried, g->generation) + 1;
 	i->place.generation = g->generation_tried;
 	struct segment_list none = { 0 };
@@ -206,6 +214,7 @@ static void install_work(struct log_install *i, struct log_install_req *req, voi
 	i->req = req;
 	i->is_working = true;
 	i->job = (struct io_job) { .run = run, .done = install_done };
+	pace_init(&i->pace, i->log);
 	log_job(i->log, IO_LANE_CHECKPOINT, &i->job);
 }
 
@@ -349,6 +358,7 @@ static void install_done(struct io_job *job)
 	struct log_install *i = CONTAINER_OF(job, struct log_install, job);
 	struct log *l = i->log;
 	bool is_commit = job->run == install_commit_run;
+	pace_end(&i->pace);
 	i->is_working = false;
 	if (!l->is_dead) {
 		if (is_commit && !is_install_error(i->result))

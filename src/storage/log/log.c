@@ -83,6 +83,7 @@ static enum err log_start(struct io *io, struct diag *diag, const struct log_opt
 	list_init(&l->installs);
 	list_init(&l->journal.ready);
 	checkpoints_init(l);
+	pacer_init(l);
 	enum err e = options_take(l, options, why, why_bytes) ? OK : ERR_INVALID;
 	if (e == OK) e = recover_store(l, why, why_bytes);
 	if (e != OK && why[0] == '\0') (void)snprintf(why, why_bytes, "store %s: %s", options->dir, err_text(e));
@@ -302,6 +303,7 @@ void log_free(struct log *l)
 {
 	if (!l) return;
 	disk_watch_stop(l);
+	pacer_deinit(l);
 	scrub_free(l);
 	install_deinit(l);
 	read_deinit(l);

@@ -16,6 +16,7 @@
 #include "encryption/encryption.h"
 #include "identity.h"
 #include "journal/journal.h"
+#include "pacer/pacer.h"
 #include "state/state_copy.h"
 #include "thebes/log_space.h"
 
@@ -72,6 +73,8 @@ struct log {
 	struct checkpoints checkpoints;
 	struct space space;
 	struct disk_watch disk_watch;
+	struct pacer pacer;
+	struct delays delays;
 	struct erase erase;
 	struct scrub *scrub;                            /* owned; NULL until log_scrub_configure */
 	uint64_t unapplied_bytes, uncheckpointed_bytes; /* of all groups */

@@ -4,6 +4,7 @@
 
 #include "thebes/cipher_text.h"
 #include "thebes/base/command_words.h"
+#include "thebes/log_delays.h"
 #include "thebes/log_scrub.h"
 #include "thebes/base/ip_range.h"
 #include "thebes/log_space.h"
@@ -17,7 +18,8 @@
 #define CERTIFICATE_CRITICAL_NS HOURS(7 * 24)
 #define LEAF_CRITICAL_NS SECONDS(60)
 enum { FULL_WARNING_PERCENT = 90, FULL_CRITICAL_PERCENT = 98 };
-enum { LAG_ENTRIES = 1000 }; /* more than a healthy follower has in flight */
+enum { SLOW_MINUTES_MIN = 3 }; /* every shared disk stalls now and then */
+enum { LAG_ENTRIES = 1000 };   /* more than a healthy follower has in flight */
 
 static bool reaches_percent(uint64_t used, uint64_t limit, unsigned percent)
 {
@@ -136,6 +138,28 @@ static void check_store(struct checkup *k, const struct monitor *m)
 	f.is_critical = true;
 	buf_printf(&f.summary, "on node %s %s", m->server_name, hang);
 	buf_printf(&f.remedy, "check the device of %s, and the kernel's log", m->conf->jetstream.store_dir);
+	checkup_add(k, &f);
+}
+
+static void check_delays(struct checkup *k, const struct monitor *m)
+{
+	struct log_delays d = log_delays(m->store.log);
+	struct finding f;
+	if (d.slow_minutes < SLOW_MINUTES_MIN || !finding_init(&f, k, CHECK_journal_delayed, NULL)) return;
+	buf_printf(&f.summary, "on node %s %llu writes of the journal were slow in the last %d minutes, the longest ",
+		m->server_name, (unsigned long long)d.count, LOG_DELAY_MINUTES);
+	finding_print_duration(&f.summary, d.longest_ns);
+	buf_printf(&f.summary, ", mostly while %s ran", log_work_text(d.main_work));
+	if (d.main_work == LOG_WORK_NONE)
+		buf_append_str(&f.remedy, "find other programs that use the disk, and check the limits of the volume");
+	else if (d.main_work == LOG_WORK_SCRUB)
+		buf_append_str(&f.remedy, "lower scrub.rate and reload");
+	else
+		buf_append_str(&f.remedy, "use a faster disk");
+	buf_append_str(&f.remedy, ", or give the journal a device of its own with journal.dir");
+	json_put_u64(&f.details, "blocks", d.count);
+	json_put_u64(&f.details, "longest", d.longest_ns);
+	json_put_str(&f.details, "job", log_work_name(d.main_work));
 	checkup_add(k, &f);
 }
 
@@ -474,6 +498,7 @@ void checkup_check_node(struct checkup *k)
 	check_loop(k, m);
 	if (!m->store.api) return;
 	check_store(k, m);
+	check_delays(k, m);
 	check_encryption(k, m);
 	tier_leftovers_each(m->store.api->tiers, check_leftover, k);
 	check_disk(k, m);

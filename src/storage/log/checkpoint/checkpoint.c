@@ -3,7 +3,7 @@
  * syncs the segments, and commits the state store, in this order (S13). It uses only the checkpoint and the files. */
 #include "checkpoint/checkpoint.h"
 
-enum { SINGLE_SYNCS_MAX = 8, SYNC_BYTES_MAX = 4 * 1024 * 1024 };
+enum { SINGLE_SYNCS_MAX = 8 };
 
 static void checkpoint_group_add_damage(struct checkpoint_group *rg, uint64_t from, uint64_t to)
 {
@@ -100,22 +100,30 @@ static enum err checkpoint_group_read_state(struct io *io, struct checkpoint_gro
 	return OK;
 }
 
+static enum err checkpoint_group_rewrite(struct checkpoint *r, struct checkpoint_group *rg)
+{
+	rg->rewrite->place.pace = &r->pace;
+	pace_work(&r->pace, LOG_WORK_COMPACTION);
+	enum err e = rewrite_apply(r->job.io, rg->rewrite, &rg->meta.segments);
+	pace_work(&r->pace, LOG_WORK_CHECKPOINT);
+	return e;
+}
+
 static enum err checkpoint_group_run(struct checkpoint *r, struct checkpoint_group *rg)
 {
 	struct io *io = r->job.io;
 	enum err e = OK;
+	rg->place.pace = &r->pace;
 	if (rg->needs_dir && rg->copies.count)
 		e = r->syncs_tree ? segment_dir_make_unsynced(io, &rg->place) : segment_dir_make(io, &rg->place);
 	if (e == OK && rg->is_installed) e = checkpoint_group_read_state(io, rg);
-	if (e == OK && rg->rewrite) e = rewrite_apply(io, rg->rewrite, &rg->meta.segments);
+	if (e == OK && rg->rewrite) e = checkpoint_group_rewrite(r, rg);
 	if (e != OK) return e;
 	struct segment_writer w;
 	/* The list of segments must fit into one value of the state store, so a long list gets larger segments. */
 	uint64_t bytes_max = r->segment_bytes_max << u64_min(rg->meta.segments.count / 4096, 16);
 	segment_writer_init(&w, io, &rg->place, bytes_max, &rg->meta.segments);
 	w.defers_sync = r->syncs_tree;
-	/* Beside large blocks a longer sync is hardly noticed, and with fewer syncs the checkpoint keeps up with them. */
-	w.sync_bytes = u64_max(w.sync_bytes, u64_min(4 * r->block_bytes_mean, SYNC_BYTES_MAX));
 	if (rg->seals_tail) e = segment_writer_seal(&w);
 	if (e == OK && rg->copies.count) e = checkpoint_group_copy(r, rg, &w);
 	if (e == OK && rg->copies.count) e = segment_writer_sync(&w);
@@ -152,7 +160,7 @@ static enum err checkpoint_commit(struct checkpoint *r)
 		changes[r->count + i] = (struct state_change) { .group = r->drops[i], .drop = true };
 	struct state_batch sealed = { 0 };
 	encryption_seal_changes(r->encryption, changes, count, &sealed);
-	struct state_commit commit = { changes, count, { .checkpoint = r->number } };
+	struct state_commit commit = { changes, count, { .checkpoint = r->number }, &r->pace };
 	enum err e = state_copy_commit(r->state_copy, r->job.io, r->state, &commit);
 	r->head = commit.head;
 	state_batch_deinit(&sealed);
@@ -160,16 +168,30 @@ static enum err checkpoint_commit(struct checkpoint *r)
 	return e;
 }
 
+/* Writes and syncs the segments of all groups. For many files one sync of the file system is cheaper than a sync of each.
+ * But the journal then waits for all unwritten data, also that of other programs. So only a hurried checkpoint uses it. */
+static enum err checkpoint_write_segments(struct checkpoint *r)
+{
+	struct io *io = r->job.io;
+	uint32_t files_left = 0;
+	enum err e = OK;
+	for (uint32_t i = 0; i < r->count; i++) files_left += r->groups[i]->copies.count > 0;
+	for (uint32_t i = 0; e == OK && i < r->count; i++) {
+		if (!r->syncs_tree && files_left > SINGLE_SYNCS_MAX && pace_is_hurried(&r->pace))
+			r->syncs_tree = io_tree_watch(io, r->groups_dir) == OK;
+		files_left -= r->groups[i]->copies.count > 0;
+		e = checkpoint_group_run(r, r->groups[i]);
+	}
+	if (e != OK || !r->syncs_tree) return e;
+	pace_work(&r->pace, LOG_WORK_TREE_SYNC);
+	return io_tree_sync(io, r->groups_dir);
+}
+
 void checkpoint_run(struct io_job *job)
 {
 	struct checkpoint *r = CONTAINER_OF(job, struct checkpoint, job);
-	r->result = OK;
-	uint32_t files = 0;
-	for (uint32_t i = 0; i < r->count; i++) files += r->groups[i]->copies.count > 0;
-	/* Each sync flushes the device's cache. For more than SINGLE_SYNCS_MAX files, one sync for all is cheaper. */
-	r->syncs_tree = files > SINGLE_SYNCS_MAX && io_tree_watch(job->io, r->groups_dir) == OK;
-	for (uint32_t i = 0; r->result == OK && i < r->count; i++) r->result = checkpoint_group_run(r, r->groups[i]);
-	if (r->result == OK && r->syncs_tree) r->result = io_tree_sync(job->io, r->groups_dir);
+	pace_work(&r->pace, LOG_WORK_CHECKPOINT);
+	r->result = checkpoint_write_segments(r);
 	if (r->result == OK && !r->has_found_damage) {
 		r->result = checkpoint_commit(r);
 		r->is_state_failure = r->result != OK;

@@ -48,6 +48,7 @@ struct checkpoint_group {
 
 struct checkpoint {
 	struct io_job job;
+	struct pace pace;
 	struct log *log;
 	uint64_t number, use, begun_ns;
 	uint64_t moves_bytes; /* upper limit for the bytes of moved entries, determined at the beginning */
@@ -61,15 +62,14 @@ struct checkpoint {
 	uint32_t count, cap;
 	/* for the worker */
 	char *groups_dir;       /* owned */
-	bool syncs_tree;        /* one sync for all files of the checkpoint */
+	bool syncs_tree;        /* one sync for the remaining files of the checkpoint */
 	struct io_file **files; /* owned array of borrowed files: the slots */
 	uint32_t slot_count;
 	struct state *state;
 	struct encryption *encryption; /* borrowed; may be NULL */
 	struct state_copy *state_copy; /* borrowed from the log; during the job only the checkpoint lane uses it */
 	uint64_t segment_bytes_max;
-	uint64_t block_bytes_mean; /* of the journal, when the checkpoint began */
-	uint64_t *drops;           /* owned: groups whose state is deleted */
+	uint64_t *drops; /* owned: groups whose state is deleted */
 	uint32_t drops_count;
 	struct state_head head;
 	enum err result;
@@ -103,6 +103,7 @@ struct rewrite_row {
 };
 struct rewrite_plan {
 	struct io_job job;
+	struct pace pace; /* of the job that makes the plan */
 	struct log *log;
 	/* borrowed, used only by the loop; NULL once the group was deleted, installed or detached */
 	struct log_group *g;

@@ -35,8 +35,7 @@ static bool has_uses_to_free(const struct log *l)
 	return j->use >= 3 && u64_min(l->checkpoints.checkpointed_use, j->use - 2) >= j->oldest_use;
 }
 
-/* Returns true if more than half of the space for clients is in use, or at most one slot is free. */
-static bool is_short_of_slots(const struct log *l)
+bool checkpoints_lack_slots(const struct log *l)
 {
 	const struct journal *j = &l->journal;
 	if (journal_free_slots(l) <= 1) return true;
@@ -68,7 +67,7 @@ static uint64_t checkpoint_use(const struct log *l)
 		unsigned unasked = u > held + 1;
 		if (bytes <= (u - held) * (l->journal.slot_bytes / 4) && relocation_fits(l, u, 0, unasked)) use = u;
 	}
-	if (use > held || full <= held || has_uses_to_free(l) || !is_short_of_slots(l)) return use;
+	if (use > held || full <= held || has_uses_to_free(l) || !checkpoints_lack_slots(l)) return use;
 	if (relocates_without_gain(l)) return held;
 	return relocation_frees_space(l, full) && relocation_fits(l, held + 1, 0, 0) ? held + 1 : held;
 }
@@ -91,7 +90,7 @@ static bool is_due(struct log *l)
 	bool is_requested = checkpoint_is_requested(l); /* may rotate */
 	if (is_requested || checkpoint_use(l) > l->checkpoints.checkpointed_use || any_group_is_installed(l))
 		return true;
-	bool frees = is_short_of_slots(l) && has_uses_to_free(l) &&
+	bool frees = checkpoints_lack_slots(l) && has_uses_to_free(l) &&
 		     relocation_fits(l, l->checkpoints.checkpointed_use, 0, 0);
 	return frees || rewrite_is_ready(l, NULL) || compact_needs_checkpoint(l);
 }
@@ -196,7 +195,7 @@ static void checkpoint_work(struct log *l)
 	r->encryption = l->encryption;
 	r->state_copy = &l->state_copy;
 	r->segment_bytes_max = l->options.segment_bytes_max;
-	r->block_bytes_mean = l->journal.block_bytes_mean;
+	pace_init(&r->pace, l);
 	r->job = (struct io_job) { .run = checkpoint_run, .done = checkpoint_done };
 	t->phase = CHECKPOINT_WORK;
 	log_job(l, IO_LANE_CHECKPOINT, &r->job);
@@ -437,6 +436,7 @@ static void checkpoint_done(struct io_job *job)
 {
 	struct checkpoint *r = CONTAINER_OF(job, struct checkpoint, job);
 	struct log *l = r->log;
+	pace_end(&r->pace);
 	if (!l->is_dead) {
 		ASSERT(l->checkpoints.phase == CHECKPOINT_WORK && l->checkpoints.checkpoint == r);
 		state_copy_committed(l, r->is_state_failure && r->result == ERR_CORRUPT);

@@ -55,6 +55,8 @@ void checkpoints_deinit(struct log *l);
 /* Starts a checkpoint if one is due, or continues the current one. Called at the end of every turn. */
 void checkpoints_step(struct log *l);
 bool checkpoints_is_busy(const struct log *l);
+/* Returns true if more than half of the space for clients is in use, or at most one slot is free. */
+bool checkpoints_lack_slots(const struct log *l);
 /* Drops the group's data from the checkpoint in progress. Called when the group is removed. */
 void checkpoints_forget_group(struct log *l, struct log_group *g);
 /* Stops calling the owner's functions. Called when the owner is detached. */

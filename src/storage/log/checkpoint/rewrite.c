@@ -49,12 +49,14 @@ static bool plan_row(void *arg, const struct entry_head *h, struct slice entry)
 		.is_erased = is_erased,
 	};
 	p->bytes += entry.n;
+	pace_spend_reading(&p->pace, entry.n);
 	return true;
 }
 
 static void plan_run(struct io_job *job)
 {
 	struct rewrite_plan *p = CONTAINER_OF(job, struct rewrite_plan, job);
+	pace_work(&p->pace, LOG_WORK_COMPACTION);
 	for (uint32_t i = 0; p->result == OK && i < p->from.count; i++) {
 		struct segment_reader reader;
 		p->result = segment_open(&reader, job->io, &p->place, &p->from.rows[i]);
@@ -74,6 +76,7 @@ static void plan_done(struct io_job *job)
 {
 	struct rewrite_plan *p = CONTAINER_OF(job, struct rewrite_plan, job);
 	struct log *l = p->log;
+	pace_end(&p->pace);
 	p->is_reading = false;
 	if (!l->is_dead) {
 		bool has_nothing = p->erases && p->result == OK && p->erase_count == 0;
@@ -104,6 +107,7 @@ static void plan_begin(struct log *l, struct rewrite_plan *p)
 {
 	p->is_reading = true;
 	l->checkpoints.rewrite = p;
+	pace_init(&p->pace, l);
 	log_job(l, IO_LANE_DISK, &p->job);
 }
 

@@ -13,6 +13,7 @@ enum { UNLINKS_PER_JOB = 64, CLOSING_MS_MAX = 2000 };
 
 struct unlink_job {
 	struct io_job job;
+	struct pace pace;
 	struct log *log;
 	char *dir; /* owned */
 	uint64_t store;
@@ -100,11 +101,14 @@ static enum err unlink_sync(struct io *io, const struct segment_place *place)
 static void unlink_run(struct io_job *job)
 {
 	struct unlink_job *w = CONTAINER_OF(job, struct unlink_job, job);
+	pace_work(&w->pace, LOG_WORK_UNLINKING);
 	for (unsigned i = 0; w->result == OK && i < w->count; i++) {
 		const struct pending_unlink *v = w->pending_unlinks[i];
-		struct segment_place place = {
-			.dir = w->dir, .group = v->group, .generation = v->generation, .store = w->store
-		};
+		struct segment_place place = { .dir = w->dir,
+			.group = v->group,
+			.generation = v->generation,
+			.store = w->store,
+			.pace = &w->pace };
 		w->result = unlink_unlink(job->io, v, &place);
 		if (w->result == OK && w->syncs && v->kind == UNLINK_SEGMENT && !goes_on(w, i))
 			w->result = unlink_sync(job->io, &place);
@@ -115,6 +119,7 @@ static void unlink_done(struct io_job *job)
 {
 	struct unlink_job *w = CONTAINER_OF(job, struct unlink_job, job);
 	struct log *l = w->log;
+	pace_end(&w->pace);
 	l->checkpoints.unlink_job = NULL;
 	/* Files that could not be unlinked only use space. The next start tries again. */
 	if (w->result != OK && !l->is_dead)
@@ -185,6 +190,7 @@ void unlink_step(struct log *l)
 	/* S15: if a power failure restored an unlinked name, the erased data would return with it. */
 	w->syncs = l->erase.phase != ERASE_IDLE || io_timer_is_armed(&l->erase.begin);
 	t->unlink_job = w;
+	pace_init(&w->pace, l);
 	log_job(l, IO_LANE_CHECKPOINT, &w->job);
 }
 

@@ -5,6 +5,7 @@
 
 #include "journal/block.h"
 #include "log_group.h"
+#include "pacer/pacer.h"
 
 /* ---- the current use of the journal, and the groups with records in it (mark.c) ---- */
 
@@ -65,12 +66,14 @@ struct journal_job {
 	struct block *block;              /* used by the worker until done */
 	uint64_t chain_before, chain;
 	uint64_t started_ns;
+	struct block_times times;
 	uint16_t level;
 	bool is_unsynced; /* planted bug S1 */
 	enum err result;
 };
 struct zero_job {
 	struct io_job job;
+	struct pace pace;
 	struct log *log;
 	struct io_file *file;   /* borrowed */
 	uint64_t use, from, to; /* the slot's first use, and the range to zero */

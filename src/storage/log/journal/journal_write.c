@@ -123,11 +123,14 @@ static void journal_run(struct io_job *job)
 	block_head_encode(&w->key, &h, b->p);
 	w->chain = block_chain(&h);
 	struct slice v = slice_of(b->p, b->bytes), mark = slice_of(b->mark, MARK_BYTES);
+	uint64_t begun_ns = io_now_precise_ns(job->io);
 	w->result = w->begins ? slot_restore_file(job->io, w) : OK;
 	if (w->result == OK && b->mark) w->result = io_file_write(w->mark_file, 0, &mark, 1);
 	if (w->result == OK && b->mark) w->result = io_file_sync(w->mark_file);
 	if (w->result == OK) w->result = io_file_write(w->file, b->offset, &v, 1);
+	uint64_t written_ns = io_now_precise_ns(job->io);
 	if (w->result == OK && !w->is_unsynced) w->result = io_file_sync(w->file);
+	w->times = (struct block_times) { written_ns - begun_ns, io_now_precise_ns(job->io) - written_ns };
 }
 
 static void journal_done(struct io_job *job);
@@ -188,6 +191,7 @@ enum err journal_write_now(struct log *l)
 	for (struct list *node; e == OK && (node = list_pop_front(&j->waiting)) != NULL;) {
 		struct block *b = CONTAINER_OF(node, struct block, link_by_order);
 		struct journal_job w = {
+			.job.io = l->io,
 			.key = journal_key(l, b->use),
 			.file = journal_slot(l, b->use)->file,
 			.mark_file = j->mark_file,
@@ -297,6 +301,7 @@ static void journal_done(struct io_job *job)
 		return;
 	}
 	ASSERT(j->in_flight == b);
+	pacer_block_done(l, b->bytes, w->times);
 	j->in_flight = NULL;
 	j->chain = w->chain;
 	diag_count(l->diag, COUNTER_log_blocks);
@@ -313,6 +318,7 @@ static void journal_done(struct io_job *job)
 	}
 	/* Submit the next block before the callbacks run, so that the disk does not wait for them. */
 	journal_submit(l);
+	pacer_resume_next(l);
 	if (!journal_last(j) && !j->is_closing_last) io_timer_start(l->io, &j->idle, MILLIS(CLOSING_MS));
 	reqs_done(&reqs);
 	log_job_done(l);

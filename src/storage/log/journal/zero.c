@@ -11,8 +11,8 @@ enum {
 	ZERO_MARGIN_MIN = 64 * 1024,      /* from the open block to the zeroes; grows with the journal */
 	ZERO_AHEAD_MIN = 2 * 1024 * 1024, /* length of the zeroes; grows with the journal */
 	ZERO_AHEAD = 32 * 1024 * 1024,
-	ZERO_AHEAD_CHUNK = 256 * 1024, /* the sync of a block in the same file also waits for the chunk */
-	ZERO_BLOCK_MAX = 64 * 1024,    /* for larger blocks, writing the zeroes takes longer than it saves */
+	ZERO_AHEAD_CHUNK_MAX = 256 * 1024, /* the sync of a block in the same file also waits for the chunk */
+	ZERO_BLOCK_MAX = 64 * 1024,        /* for larger blocks, writing the zeroes takes longer than it saves */
 };
 
 /* ---- zeroes ahead of the journal: the first write to a part of a file is slower than later ones ---- */
@@ -25,6 +25,7 @@ static void zero_run(struct io_job *job)
 	unsigned count = 0;
 	for (uint64_t at = z->from; at < z->to; at += ZERO_PIECE)
 		pieces[count++] = slice_of(zeroes, (size_t)u64_min(ZERO_PIECE, z->to - at));
+	pace_work(&z->pace, LOG_WORK_ZEROING);
 	z->result = io_file_write(z->file, z->from, pieces, count);
 	z->sync_result = io_file_sync(z->file);
 }
@@ -49,6 +50,7 @@ static void zero_done(struct io_job *job)
 {
 	struct zero_job *z = CONTAINER_OF(job, struct zero_job, job);
 	struct log *l = z->log;
+	pace_end(&z->pace);
 	z->is_running = false;
 	if (z->is_erasing) zero_erased(l, z);
 	/* A full disk is no failure of the journal here, because the range contains nothing that is needed. A failed
@@ -57,6 +59,14 @@ static void zero_done(struct io_job *job)
 	if (e != OK && !l->is_dead) log_fail_stop(l, "journal: a slot could not be zeroed ahead: %s", err_text(e));
 	journal_submit(l);
 	log_job_done(l);
+}
+
+static void zero_submit(struct log *l)
+{
+	struct zero_job *z = &l->journal.zero;
+	ASSERT(z->from <= z->to && z->to - z->from <= ZERO_CHUNK);
+	pace_init(&z->pace, l);
+	log_job(l, IO_LANE_DISK, &z->job);
 }
 
 /* Starts to write the next chunk of zeroes ahead of the journal. Returns true if none is due. */
@@ -83,11 +93,11 @@ static bool zero_ahead(struct log *l)
 		.file = journal_slot(l, use)->file,
 		.use = use,
 		.from = at,
-		.to = u64_min(at + ZERO_AHEAD_CHUNK, j->slot_bytes),
+		.to = u64_min(at + u64_min(pacer_piece_bytes(l), ZERO_AHEAD_CHUNK_MAX), j->slot_bytes),
 		.is_running = true,
 	};
 	j->zeroed_pos = journal_pos(l, use, j->zero.to);
-	log_job(l, IO_LANE_DISK, &j->zero.job);
+	zero_submit(l);
 	return false;
 }
 
@@ -137,12 +147,12 @@ static void zero_marked_slot(struct log *l)
 		.log = l,
 		.file = slot->file,
 		.use = use + j->slot_count, /* the next use: its blocks wait for the zeroes */
-		.from = slot->written_to > ZERO_CHUNK ? slot->written_to - ZERO_CHUNK : 0,
+		.from = saturating_sub(slot->written_to, u64_min(pacer_piece_bytes(l), ZERO_CHUNK)),
 		.to = slot->written_to,
 		.is_running = true,
 		.is_erasing = true,
 	};
-	log_job(l, IO_LANE_DISK, &j->zero.job);
+	zero_submit(l);
 }
 
 void zero_step(struct log *l)

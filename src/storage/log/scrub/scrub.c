@@ -210,7 +210,8 @@ static void scrub_run(struct io_timer *timer)
 	if (s->log->is_dead) return;
 	if (s->is_cancelled) pass_clear(s);
 	if (s->phase == SCRUB_IDLE) scrub_begin_due(s, now);
-	s->slice_bytes = u64_min(u64_max(s->options.rate_bytes / SLICES_PER_S, SLICE_BYTES_MIN), SLICE_BYTES_MAX);
+	s->slice_bytes = u64_min(s->options.rate_bytes / SLICES_PER_S, 2 * pacer_piece_bytes(s->log));
+	s->slice_bytes = u64_min(u64_max(s->slice_bytes, SLICE_BYTES_MIN), SLICE_BYTES_MAX);
 	while (s->phase != SCRUB_IDLE) {
 		enum scrub_step step = phase_is_skipped(s) ? SCRUB_PHASE_ENDS : steps[s->phase](s);
 		if (step == SCRUB_WAITS) scrub_wake_at(s, now + WAIT_NS);
@@ -254,14 +255,24 @@ void scrub_job_done(struct scrub *s)
 static void scrub_read_done(struct io_job *job)
 {
 	struct scrub *s = CONTAINER_OF(job, struct scrub, job);
+	pace_end(&s->pace);
 	scrub_job_done(s);
 	log_job_done(s->log);
+}
+
+static void scrub_read_run(struct io_job *job)
+{
+	struct scrub *s = CONTAINER_OF(job, struct scrub, job);
+	pace_work(&s->pace, LOG_WORK_SCRUB);
+	s->job_read(job);
 }
 
 enum scrub_step scrub_submit(struct scrub *s, void (*run)(struct io_job *job), void (*take)(struct scrub *s))
 {
 	scrub_job_begin(s, take);
-	s->job = (struct io_job) { .run = run, .done = scrub_read_done };
+	s->job = (struct io_job) { .run = scrub_read_run, .done = scrub_read_done };
+	s->job_read = run;
+	pace_init(&s->pace, s->log);
 	log_job(s->log, IO_LANE_DISK, &s->job);
 	return SCRUB_READS;
 }

@@ -93,6 +93,8 @@ struct scrub {
 	/* While is_reading, the worker owns the parts below. */
 	bool is_reading, is_cancelled, is_requested;
 	struct io_job job;
+	struct pace pace;
+	void (*job_read)(struct io_job *job);
 	uint64_t job_begun_ns, job_bytes, slice_bytes;
 	enum err job_result;
 	void (*job_take)(struct scrub *s);

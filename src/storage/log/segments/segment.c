@@ -262,12 +262,6 @@ enum err segment_dir_make_unsynced(struct io *io, const struct segment_place *p)
 	return e == ERR_EXISTS ? OK : e;
 }
 
-static enum err path_unlink_if_there(struct io *io, const char *path)
-{
-	enum err e = io_path_unlink(io, path);
-	return e == ERR_NOT_FOUND ? OK : e;
-}
-
 /* Appends a directory entry to a list of names: a byte 'd' or 'f', the name, a NUL. */
 static void names_add(void *arg, const char *name, bool is_dir)
 {
@@ -287,7 +281,7 @@ static const char *names_next(const struct buf *names, size_t *at, bool *is_dir)
 }
 
 /* Unlinks the files of one directory and the directory itself. */
-static enum err dir_remove_flat(struct io *io, const char *dir)
+static enum err dir_remove_flat(struct io *io, struct pace *pace, const char *dir)
 {
 	struct buf names = { 0 }, path = { 0 };
 	enum err e = io_dir_list(io, dir, names_add, &names);
@@ -296,7 +290,7 @@ static enum err dir_remove_flat(struct io *io, const char *dir)
 	for (size_t at = 0; e == OK && (name = names_next(&names, &at, &is_dir)) != NULL;) {
 		buf_clear(&path);
 		buf_printf(&path, "%s/%s", dir, name);
-		if (!is_dir) e = path_unlink_if_there(io, buf_str(&path));
+		if (!is_dir) e = segment_file_remove(io, pace, buf_str(&path));
 	}
 	if (e == OK) e = io_dir_remove(io, dir);
 	buf_deinit(&names);
@@ -305,7 +299,7 @@ static enum err dir_remove_flat(struct io *io, const char *dir)
 }
 
 /* Removes every generation of the group. */
-static enum err dir_remove_generations(struct io *io, const char *group)
+static enum err dir_remove_generations(struct io *io, struct pace *pace, const char *group)
 {
 	struct buf names = { 0 }, path = { 0 };
 	enum err e = io_dir_list(io, group, names_add, &names);
@@ -314,7 +308,7 @@ static enum err dir_remove_generations(struct io *io, const char *group)
 	for (size_t at = 0; e == OK && (name = names_next(&names, &at, &is_dir)) != NULL;) {
 		buf_clear(&path);
 		buf_printf(&path, "%s/%s", group, name);
-		e = is_dir ? dir_remove_flat(io, buf_str(&path)) : path_unlink_if_there(io, buf_str(&path));
+		e = is_dir ? dir_remove_flat(io, pace, buf_str(&path)) : segment_file_remove(io, pace, buf_str(&path));
 	}
 	buf_deinit(&names);
 	buf_deinit(&path);
@@ -332,8 +326,8 @@ enum err segment_dir_remove(struct io *io, const struct segment_place *p)
 {
 	struct buf group = { 0 }, generation = { 0 };
 	path_of_group(p, &group);
-	enum err e = p->generation ? dir_remove_flat(io, segment_dir_path(p, &generation))
-				   : dir_remove_generations(io, buf_str(&group));
+	enum err e = p->generation ? dir_remove_flat(io, p->pace, segment_dir_path(p, &generation))
+				   : dir_remove_generations(io, p->pace, buf_str(&group));
 	bool has_more = false;
 	if (e == OK) e = io_dir_list(io, buf_str(&group), any_add, &has_more);
 	if (e == OK && !has_more) e = io_dir_remove(io, buf_str(&group));
@@ -346,8 +340,8 @@ enum err segment_dir_remove(struct io *io, const struct segment_place *p)
 enum err segment_unlink(struct io *io, const struct segment_place *p, const struct segment_info *s)
 {
 	struct buf path = { 0 };
-	enum err e = path_unlink_if_there(io, segment_path(p, s, SEGMENT_FILE_SEG, &path));
-	if (e == OK) e = path_unlink_if_there(io, segment_path(p, s, SEGMENT_FILE_IDX, &path));
+	enum err e = segment_file_remove(io, p->pace, segment_path(p, s, SEGMENT_FILE_SEG, &path));
+	if (e == OK) e = segment_file_remove(io, p->pace, segment_path(p, s, SEGMENT_FILE_IDX, &path));
 	buf_deinit(&path);
 	return e;
 }
@@ -410,7 +404,7 @@ enum err segment_dir_clean(
 		if (is_named) continue;
 		buf_clear(&path);
 		buf_printf(&path, "%s/%s", buf_str(&dir), name);
-		e = path_unlink_if_there(io, buf_str(&path));
+		e = segment_file_remove(io, p->pace, buf_str(&path));
 	}
 	buf_deinit(&dir);
 	buf_deinit(&names);

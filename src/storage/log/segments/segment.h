@@ -29,7 +29,8 @@ enum { SEGMENT_HEAD_BYTES = 64, SEGMENT_INFO_BYTES = 64, SEGMENT_ROW_BYTES = 32,
 struct segment_place {
 	const char *dir; /* of the store; borrowed while the place is used */
 	uint64_t group, generation;
-	uint64_t store; /* low half of the store uuid: first 8 bytes, little-endian */
+	uint64_t store;    /* low half of the store uuid: first 8 bytes, little-endian */
+	struct pace *pace; /* borrowed: of the job that writes or removes the files; NULL: no pacing */
 };
 
 enum { SEGMENT_SEALED = 1 };
@@ -111,7 +112,6 @@ struct segment_writer {
 	struct io *io;
 	struct segment_place place;
 	uint64_t bytes_max;
-	uint64_t sync_bytes;      /* written between two syncs; may be raised after _init */
 	bool defers_sync;         /* set after _init: the caller syncs everything at once, with io_tree_sync */
 	struct segment_list list; /* for the meta, once _sync has returned OK */
 	struct segment_range bad; /* damage found while writing: the segment is sealed anyway, the group is in doubt */

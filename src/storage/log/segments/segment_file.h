@@ -7,6 +7,7 @@
 #ifndef THEBES_LOG_SEGMENT_FILE_H
 #define THEBES_LOG_SEGMENT_FILE_H
 
+#include "pacer/pacer.h"
 #include "segments/segment.h"
 
 enum { SEGMENT_LEVEL = 1 };
@@ -76,6 +77,9 @@ must_check enum err segment_reader_row(struct segment_reader *r, uint32_t k, str
 must_check enum err segment_reader_row_agrees(struct segment_reader *r, const struct segment_row *row, bool *agrees);
 /* Finds the position of the first row whose index (or sequence) is at least `value`. */
 must_check enum err segment_reader_search(struct segment_reader *r, bool by_seq, uint64_t value, uint32_t *k);
+
+/* Unlinks the file, if it exists. Frees the blocks of a large one in steps (segment_shrink.c). */
+must_check enum err segment_file_remove(struct io *io, struct pace *pace, const char *path);
 
 /* Renames a file or directory to NAME.damaged-N, so that its name is free and its content can be examined. */
 must_check enum err segment_set_aside(struct io *io, const char *path);

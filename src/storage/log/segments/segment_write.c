@@ -11,14 +11,16 @@
  * begins. `bad` has the range that may be missing. */
 #include "segments/segment_file.h"
 
-enum { SYNC_BYTES = 1024 * 1024 }; /* limits how long a journal block waits for a checkpoint */
+/* Returns the bytes to buffer before a write. */
+static uint64_t flush_bytes(const struct pace *pace) { return u64_min(SEGMENT_CHUNK, pace_piece_bytes(pace)); }
 
 /* ---- rebuilding an .idx ---- */
 
 struct rows_out {
 	struct io_file *file;
+	struct pace *pace;
 	struct buf rows;
-	uint64_t at;
+	uint64_t at, unsynced_bytes;
 	uint32_t count, crc;
 };
 
@@ -28,8 +30,9 @@ static enum err rows_flush(struct rows_out *o)
 	struct slice v = buf_slice(&o->rows);
 	enum err e = io_file_write(o->file, o->at, &v, 1);
 	o->at += o->rows.n;
+	o->unsynced_bytes += o->rows.n;
 	buf_clear(&o->rows);
-	return e;
+	return e == OK ? pace_sync(o->pace, o->file, &o->unsynced_bytes) : e;
 }
 
 static enum err rows_add(struct rows_out *o, const struct segment_row *row)
@@ -39,14 +42,14 @@ static enum err rows_add(struct rows_out *o, const struct segment_row *row)
 	o->crc = crc32c(o->crc, p, SEGMENT_ROW_BYTES);
 	o->rows.n += SEGMENT_ROW_BYTES;
 	o->count++;
-	return o->rows.n >= SEGMENT_CHUNK ? rows_flush(o) : OK;
+	return o->rows.n >= flush_bytes(o->pace) ? rows_flush(o) : OK;
 }
 
 /* Scans the open segment, writes its rows and head to an open, empty .idx, and syncs the .idx. */
 static enum err index_write(struct io_file *seg, struct io_file *idx, const struct segment_place *p,
 	const struct segment_info *info, struct segment_range *bad)
 {
-	struct rows_out o = { .file = idx, .at = segment_row_at(0) };
+	struct rows_out o = { .file = idx, .pace = p->pace, .at = segment_row_at(0) };
 	struct segment_scan s;
 	struct entry_head h;
 	struct slice entry;
@@ -62,6 +65,7 @@ static enum err index_write(struct io_file *seg, struct io_file *idx, const stru
 		if (s.may_hide_entries) missed.to = h.index - 1;
 		struct segment_row row = { h.index, h.seq_last, offset, (uint32_t)entry.n, (uint32_t)h.term };
 		if ((e = rows_add(&o, &row)) != OK) break;
+		pace_spend_reading(p->pace, entry.n);
 	}
 	if (e == ERR_CORRUPT) {
 		struct segment_range rest = segment_rest(info, s.index_last ? s.index_last + 1 : info->first_index);
@@ -138,7 +142,7 @@ enum err segment_index_rebuild(
 void segment_writer_init(struct segment_writer *w, struct io *io, const struct segment_place *place, uint64_t bytes_max,
 	const struct segment_list *from)
 {
-	*w = (struct segment_writer) { .io = io, .place = *place, .bytes_max = bytes_max, .sync_bytes = SYNC_BYTES };
+	*w = (struct segment_writer) { .io = io, .place = *place, .bytes_max = bytes_max };
 	segment_list_copy(&w->list, from);
 }
 
@@ -291,10 +295,7 @@ static enum err writer_flush(struct segment_writer *w, bool all)
 	w->unsynced_bytes += n;
 	buf_consume(&w->out, n);
 	buf_clear(&w->rows);
-	/* Syncs in small steps, because one large sync would delay the journal's writes. */
-	if (w->defers_sync || w->unsynced_bytes < w->sync_bytes) return OK;
-	w->unsynced_bytes = 0;
-	return io_file_sync(w->seg);
+	return w->defers_sync || all ? OK : pace_sync(w->place.pace, w->seg, &w->unsynced_bytes);
 }
 
 /* Makes the tail's data durable (unless defers_sync is set), padded to whole sectors. The next entry begins in a new
@@ -307,8 +308,11 @@ static enum err writer_sync_tail(struct segment_writer *w)
 	w->out.n += pad;
 	enum err e = writer_flush(w, true);
 	if (e == OK && !w->defers_sync) e = io_file_sync(w->seg);
-	if (e == OK) w->is_dirty = false;
-	return e;
+	if (e != OK) return e;
+	w->is_dirty = false;
+	w->unsynced_bytes = 0;
+	if (!w->defers_sync) pace_spend_piece(w->place.pace);
+	return OK;
 }
 
 /* Seals the tail. Its data must be durable. */
@@ -363,7 +367,7 @@ static enum err writer_take(struct segment_writer *w, const struct entry_head *h
 	t->entry_count++;
 	t->live_bytes += entry.n;
 	w->is_dirty = true;
-	return w->out.n >= SEGMENT_CHUNK ? writer_flush(w, false) : OK;
+	return w->out.n >= flush_bytes(w->place.pace) ? writer_flush(w, false) : OK;
 }
 
 static void writer_check(const struct segment_writer *w, const struct entry_head *h, struct slice entry)
@@ -414,6 +418,7 @@ static bool rewrite_entry(void *arg, const struct entry_head *h, struct slice en
 {
 	struct rewrite *r = arg;
 	struct entry_head kept = *h;
+	pace_spend_reading(r->w->place.pace, entry.n);
 	if (!r->keep(r->arg, &kept, &entry)) return true;
 	if (r->w->list.count == 0) r->result = writer_create(r->w, kept.index, r->number);
 	if (r->result == OK) r->result = writer_take(r->w, &kept, entry);

@@ -115,6 +115,7 @@ static enum err state_copy_attach(struct state_copy *c, struct io *io, struct st
 static void attach_run(struct io_job *job)
 {
 	struct state_copy *c = CONTAINER_OF(job, struct state_copy, job);
+	pace_work(&c->pace, LOG_WORK_STATE);
 	c->result = state_copy_attach(c, job->io, c->log->state);
 }
 
@@ -134,6 +135,7 @@ static void attach_done(struct io_job *job)
 {
 	struct state_copy *c = CONTAINER_OF(job, struct state_copy, job);
 	struct log *l = c->log;
+	pace_end(&c->pace);
 	c->is_busy = false;
 	if (c->result == OK) {
 		c->was_reported = false;
@@ -173,6 +175,7 @@ void state_copy_step(struct log *l)
 	c->log = l;
 	c->is_busy = true;
 	c->job = (struct io_job) { .run = attach_run, .done = attach_done };
+	pace_init(&c->pace, l);
 	log_job(l, IO_LANE_CHECKPOINT, &c->job);
 }
 
@@ -197,10 +200,12 @@ enum err state_copy_commit(struct state_copy *c, struct io *io, struct state *us
 {
 	const struct state_ops *ops = used->ops;
 	struct state_head copied = { .checkpoint = x->head.checkpoint }, there;
+	pace_work(x->pace, LOG_WORK_STATE);
 	enum err e = ops->commit(used, x->changes, x->count, &x->head);
 	bool is_lost = is_file_lost(e);
 	if (is_lost) e = ERR_CORRUPT;
 	if ((e != OK && !is_lost) || !c->store) return e;
+	pace_spend_piece(x->pace);
 	enum err copy_e = c->store->ops->commit(c->store, x->changes, x->count, &copied);
 	if (copy_e == ERR_CRASHED) return copy_e;
 	if (!is_lost && copy_e == OK && copied.sum == x->head.sum) return OK;
@@ -251,6 +256,7 @@ static void verification_run(struct io_job *job)
 	struct state_copy *c = CONTAINER_OF(job, struct state_copy, job);
 	struct state_verification *v = &c->verification;
 	struct state *used = c->log->state;
+	pace_work(&c->pace, LOG_WORK_SCRUB);
 	enum err used_e = state_file_verify(used->ops, job->io, c->path_used, &v->bytes);
 	enum err copy_e = c->store ? state_file_verify(used->ops, job->io, c->path, &v->bytes) : ERR_NOT_FOUND;
 	v->is_damaged[c->used] = used_e == ERR_CORRUPT;
@@ -265,6 +271,7 @@ static void verification_run(struct io_job *job)
 static void verification_done(struct io_job *job)
 {
 	struct state_copy *c = CONTAINER_OF(job, struct state_copy, job);
+	pace_end(&c->pace);
 	c->is_busy = false;
 	c->is_there = c->verification.has_copy;
 	c->verification.done(c->log);
@@ -284,6 +291,7 @@ void state_copy_verify(struct log *l, bool repairs, void (*done)(struct log *l))
 	c->is_busy = true;
 	c->verification = (struct state_verification) { .repairs = repairs, .done = done };
 	c->job = (struct io_job) { .run = verification_run, .done = verification_done };
+	pace_init(&c->pace, l);
 	log_job(l, IO_LANE_CHECKPOINT, &c->job);
 }
 

@@ -14,6 +14,7 @@
 #ifndef THEBES_LOG_STATE_COPY_H
 #define THEBES_LOG_STATE_COPY_H
 
+#include "pacer/pacer.h"
 #include "thebes/io.h"
 #include "thebes/state.h"
 
@@ -43,6 +44,7 @@ struct state_copy {
 	bool was_reported;   /* the failure was logged */
 	uint64_t retry_ns;   /* no new attempt before this time */
 	struct io_job job;
+	struct pace pace;
 	struct log *log;
 	char *path, *path_used; /* owned */
 	enum err result;
@@ -60,6 +62,7 @@ struct state_commit {
 	const struct state_change *changes; /* borrowed for the call */
 	unsigned count;
 	struct state_head head;
+	struct pace *pace; /* borrowed for the call; may be NULL */
 };
 /* Commits the changes to the state store and to the copy. If the store's file is damaged and the copy is not, they
  * exchange their files, and the result is OK. ERR_CORRUPT: no file is undamaged. Other errors are those of the store's

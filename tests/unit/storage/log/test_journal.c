@@ -114,6 +114,8 @@ static void full_disk_delays_the_journal(void **state)
 	assert_int_equal(io_file_open(f.io, "/dev/full", IO_OPEN_READ | IO_OPEN_WRITE, &full), OK);
 	file = &journal_slot(f.log, f.log->journal.use)->file;
 	struct io_file *slot = *file;
+	/* The zeroing would sync the device, which it does not support. */
+	f.log->journal.zeroed_pos = journal_pos(f.log, f.options.slot_count + 1, 0);
 	*file = full;
 	owner_append(&o, 1, 100, &w);
 	while (!log_is_stalled(f.log)) {

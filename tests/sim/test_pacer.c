@@ -167,7 +167,7 @@ static void a_block_meets_one_small_piece_also_with_many_groups(void **state)
 		assert_in_range(counter[COUNTER_log_pieces_paced], 8 * SLOT_BYTES / PIECE_BYTES / 2,
 			counter[COUNTER_log_blocks]);
 		/* A piece of the checkpoint, one of zeroes, and the .idx files. */
-		assert_true(b.dirty_bytes_max <= 3 * PIECE_BYTES + group_count * 4 * KIB);
+		assert_true(b.dirty_bytes_max <= PIECE_BYTES * (uint64_t)3 + 4 * KIB * group_count);
 		assert_int_equal(counter[COUNTER_log_blocks_slow], 0);
 		bed_deinit(&b);
 	}

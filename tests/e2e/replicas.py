@@ -127,7 +127,8 @@ async def read_all(nc, name="S"):
 class Load:
     """Publishers that each wait for a PubAck before their next message, and retry under its message id."""
 
-    def __init__(self, clients, each=4):
+    def __init__(self, clients, each=4, subject="s.load", pause=0):
+        self.subject, self.pause = subject, pause
         self.acked = {}
         self.is_over = False
         self.tasks = [asyncio.create_task(self.run(nc.jetstream(), f"p{i}-{k}")) for i, nc in enumerate(clients) for k in range(each)]
@@ -136,9 +137,11 @@ class Load:
         number = 0
         while not self.is_over:
             text = f"{name}:{number}"
-            ack = await publish(js, "s.load", text)
+            ack = await publish(js, self.subject, text)
             assert self.acked.setdefault(ack.seq, text) == text, "two messages have one sequence"
             number += 1
+            if self.pause:
+                await asyncio.sleep(self.pause)
 
     async def advances(self, count=200):
         async def acked():

@@ -19,6 +19,7 @@ RUN cpack -G TGZ --config build/release/CPackConfig.cmake
 FROM scratch AS tarball
 COPY --from=pack /src/build/release/thebes-*.tar.gz /
 
+# scripts/release builds this stage too, without Docker (packaging/release/image.py).
 FROM debian:12-slim
 # For functions: docker build --build-arg RUNTIMES="python3 nodejs" -t thebes .
 ARG RUNTIMES=""

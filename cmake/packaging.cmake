@@ -38,6 +38,11 @@ add_dependencies(generate_setting_rows thebes_generate)
 add_dependencies(generate generate_setting_rows)
 add_test(NAME reference_setting_rows COMMAND ${run} check ${rows})
 
+# So is the version of the Helm chart, which is also the tag of its image.
+add_custom_target(generate_chart VERBATIM
+	COMMAND sed -i -E "s/^(version|appVersion): .*/\\1: ${THEBES_VERSION}/" ${CMAKE_SOURCE_DIR}/helm/thebes/Chart.yaml)
+add_dependencies(generate generate_chart)
+
 install(TARGETS thebes RUNTIME DESTINATION bin)
 install(CODE "set(SOURCE \"${CMAKE_SOURCE_DIR}\")\nset(GENERATED \"${CMAKE_BINARY_DIR}/packaging\")")
 install(SCRIPT packaging/install.cmake)

@@ -22,7 +22,7 @@ if(THEBES_SANITIZE OR THEBES_TSAN OR THEBES_FUZZ)
 	return()
 endif()
 
-# A new library also needs a row in packaging/tarball/licences.cmake.
+# A new library also needs a row in packaging/libraries.txt.
 set(missing_archives)
 portable_library(PkgConfig::UV uv)
 portable_library(PkgConfig::OPENSSL ssl crypto)

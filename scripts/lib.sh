@@ -307,11 +307,18 @@ driver_servers() {
 	rm -rf "$TOOLS/kafka" && mvn --quiet --batch-mode --file $pom dependency:copy-dependencies -DoutputDirectory="$TOOLS/kafka" && cp $pom "$TOOLS/.kafka.pom"
 }
 
+helm_install() { go_tool helm.sh/helm/v3/cmd/helm "$HELM_VERSION" helm; }
+
+# release_tools: installs the tools of scripts/release, except Helm.
+release_tools() {
+	packages_install file:file dpkg-dev mmdebstrap:mmdebstrap umoci:umoci skopeo:skopeo python3-venv &&
+		venv_make packaging/release/requirements.txt "$TOOLS/release-venv"
+}
+
 # chart_tools: installs what the tests of the Helm chart need: helm, kubeconform, and the schemas of Kubernetes' objects.
 chart_tools() {
 	local source
-	go_tool helm.sh/helm/v3/cmd/helm "$HELM_VERSION" helm &&
-		go_tool github.com/yannh/kubeconform/cmd/kubeconform "$KUBECONFORM_VERSION" kubeconform || return 1
+	helm_install && go_tool github.com/yannh/kubeconform/cmd/kubeconform "$KUBECONFORM_VERSION" kubeconform || return 1
 	source=$(go mod download -json "k8s.io/kubernetes@$KUBERNETES_VERSION" | sed -n 's/^\t"Dir": "\(.*\)",$/\1/p')
 	python3 tests/e2e/kube_schemas.py "$source/api/openapi-spec/swagger.json" "$TOOLS/kube-schemas"
 }

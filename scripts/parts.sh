@@ -7,8 +7,8 @@ PART_SECONDS_MAX=1800
 SEARCH_SECONDS=1200 # of a part that draws seeds or inputs until its time is over
 
 # These files of tests/e2e take long, so each is a part of its own.
-E2E_LONG=(cluster/test_chaos.py deployment/test_tarball.py regions/test_region_switches.py schemas/test_hostile_schemas.py storage/test_damage.py
-	storage/test_durability.py tiering/test_tier_volume.py web/test_web_openapi.py)
+E2E_LONG=(cluster/test_chaos.py deployment/test_release.py deployment/test_tarball.py regions/test_region_switches.py
+	schemas/test_hostile_schemas.py storage/test_damage.py storage/test_durability.py tiering/test_tier_volume.py web/test_web_openapi.py)
 
 # Prints one line for each part: its name, then the function part_… that runs it and the arguments of that function.
 parts_table() {

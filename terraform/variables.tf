@@ -1,5 +1,5 @@
 variable "image" {
-  description = "The image of Thebes with its tag or digest, such as registry.example.com/thebes:0.3.0-dev."
+  description = "The image of Thebes with its tag or digest, such as registry.example.com/thebes:VERSION."
   type        = string
 }
 

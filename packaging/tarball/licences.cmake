@@ -1,20 +1,7 @@
 # Checks what the tarball's executable needs and contains, and installs the licences of that. Runs in cpack, after packaging/install.cmake.
 
-# name | static libraries, without lib and .a | Debian's package | licence of the part that is linked
-set(COMPONENTS
-	"Jansson|jansson|libjansson-dev|MIT"
-	"libraft|raft|libraft-dev|LGPL-3.0-only WITH LGPL-3.0-linking-exception"
-	"libsodium|sodium|libsodium-dev|ISC, with parts under BSD-2-Clause, CC0-1.0 or in the public domain"
-	"libuv|uv,uv_a|libuv1-dev|MIT, with parts under BSD-2-Clause and ISC"
-	"libxcrypt|crypt|libcrypt-dev|public domain: only its file crypt-bcrypt.c"
-	"LibYAML|yaml|libyaml-dev|MIT"
-	"llhttp||node-llhttp|MIT"
-	"LMDB|lmdb|liblmdb-dev|OLDAP-2.8"
-	"LZ4|lz4|liblz4-dev|BSD-2-Clause"
-	"OpenSSL|ssl,crypto|libssl-dev|Apache-2.0"
-	"PCRE2|pcre2-8|libpcre2-dev|BSD-3-Clause, with parts under BSD-2-Clause"
-	"xxHash||libxxhash-dev|BSD-2-Clause"
-	"zlib|z|zlib1g-dev|Zlib")
+set(table ${SOURCE}/packaging/libraries.txt)
+file(STRINGS ${table} COMPONENTS REGEX "^[^#]")
 # Parts of the compiler and of glibc that every program contains. Their exceptions impose no terms on the program.
 set(known_archives gcc c_nonshared)
 
@@ -50,7 +37,7 @@ foreach(member ${members})
 	set(archive ${CMAKE_MATCH_1})
 	set(object ${CMAKE_MATCH_2})
 	if(NOT archive IN_LIST known_archives)
-		message(FATAL_ERROR "The tarball's executable contains lib${archive}.a. Check its licence, and add it to ${CMAKE_CURRENT_LIST_FILE}.")
+		message(FATAL_ERROR "The tarball's executable contains lib${archive}.a. Check its licence, and add it to ${table}.")
 	elseif(archive STREQUAL crypt AND NOT object MATCHES "crypt-bcrypt\\.o$")
 		message(FATAL_ERROR "The tarball's executable contains ${object} of libxcrypt, which may be under the LGPL 2.1: see bcrypt.c.")
 	endif()

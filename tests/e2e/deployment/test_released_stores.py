@@ -1,10 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Stores of released versions keep opening. Each archive in stores/ was written by the commit in its name, which was then killed:
+"""Stores of released versions keep opening. Each archive in stores/ was written by the commit in its name, which was then killed.
 
-    build/venv/bin/python tests/e2e/deployment/test_released_stores.py PATH/TO/thebes tests/e2e/stores/COMMIT.tar.xz
+scripts/archive-store makes an archive. From format level 6 on it also has the stores of store_samples.py. THEBES_STORE_ARCHIVE names an archive that
+is tested in place of those in stores/.
 """
 import asyncio
+import contextlib
+import itertools
 import json
+import os
 import re
 import subprocess
 import sys
@@ -20,14 +24,33 @@ import harness
 from cli_run import bad, good, lines, thebes
 from dead_letters import add_group, add_stream, fetch, letters, payload, refuse, settings
 from replicas import eventually, request
+from store_samples import SAMPLES, check_sample, write_sample
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release]
+pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.release, pytest.mark.filterwarnings("ignore:(read|open)_text is deprecated")]
 
 CONFIG = "max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }\n"
 COUNT, FETCHED, ACKED, DELETED = 500, 100, 90, 200
 STREAMS = {"LOG": "limits", "QUEUE": "workqueue"}
-LEVELS = {"5715a45.tar.xz": 1, "c4ab2bd8.tar.xz": 2, "0f997898.tar.xz": 3, "5ba8b3bb.tar.xz": 4, "4e850cb1.tar.xz": 5}
+GIVEN = os.environ.get("THEBES_STORE_ARCHIVE")
+ARCHIVES = [Path(GIVEN)] if GIVEN else sorted((Path(__file__).parents[1] / "stores").glob("*.tar.xz"))
+IDENTITY = "jetstream/identity.0"
 USERS = "authorization { users: [{user: root, password: p}] }\naccounts { SYS { users: [{user: admin, password: p}] } }\nsystem_account: SYS"
+
+
+def level_in(identity):
+    return int.from_bytes(identity[4:8], "little")
+
+
+def level_of(archive):
+    with tarfile.open(archive) as tar:
+        return level_in(tar.extractfile(f"store/{IDENTITY}").read())
+
+
+def samples_in(archive):
+    """The samples come first, so an archive without any is not unpacked."""
+    with tarfile.open(archive) as tar:
+        members = itertools.takewhile(lambda member: member.name != "store", tar)
+        return [member.name.split("/")[1] for member in members if re.fullmatch("samples/[^/]+", member.name)]
 
 
 def body(number):
@@ -103,15 +126,17 @@ def unpack(archive, tmp_path):
     subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", tmp_path / "server0"], check=True)
 
 
-async def write_store(binary, archive):
+async def write_store(archive):
     """Older messages are in segments, the newest ones only in the journal."""
-    with tempfile.TemporaryDirectory() as directory:
-        server = harness.Server(directory, jetstream=True, config=CONFIG, binary=binary).start()
+    with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as undo:
+        server = harness.Server(directory, jetstream=True, config=CONFIG).start()
+        undo.callback(server.end)
+        level = level_in((server.store / IDENTITY).read_bytes())
         nc = await nats.connect(server.url())
         js = nc.jetstream()
-        if LEVELS[Path(archive).name] >= 2:
+        if level >= 2:
             await add_features_of_level_2(nc)
-        if LEVELS[Path(archive).name] >= 5:
+        if level >= 5:
             await add_features_of_level_5(nc, server)
         for name, retention in STREAMS.items():
             await js.add_stream(name=name, subjects=[f"{name}.*"], retention=retention)
@@ -126,21 +151,27 @@ async def write_store(binary, archive):
         await js.delete_msg("LOG", DELETED)
         await nc.close()
         server.kill()
-        with tarfile.open(archive, "w:xz") as tar:
+        samples = list(SAMPLES) if level >= 6 else []
+        for name in samples:
+            await write_sample(name, Path(directory, name))
+        with tarfile.open(archive, "x:xz") as tar:
+            for name in samples:
+                tar.add(Path(directory, name), f"samples/{name}")
             tar.add(server.store, "store")
 
 
-@pytest.mark.parametrize("archive", sorted((Path(__file__).parents[1] / "stores").glob("*.tar.xz")), ids=lambda path: path.name)
+@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name)
 async def test_store_opens_with_all_messages_and_positions(archive, make_server, connect, tmp_path):
+    level = level_of(archive)
     unpack(archive, tmp_path)
     server = make_server(jetstream=True, config=CONFIG)
     live = {"LOG": set(range(1, COUNT + 1)) - {DELETED}, "QUEUE": set(range(ACKED + 1, COUNT + 1))}
     for added in (0, 1):
         nc = await connect(server)
         js = nc.jetstream(timeout=20)
-        if LEVELS[archive.name] >= 2:
+        if level >= 2:
             await check_features_of_level_2(nc)
-        if LEVELS[archive.name] >= 5 and not added:
+        if level >= 5 and not added:
             await check_features_of_level_5(nc, server)
         for name, numbers in live.items():
             assert (await js.stream_info(name)).state.messages == len(numbers) + added
@@ -152,10 +183,25 @@ async def test_store_opens_with_all_messages_and_positions(archive, make_server,
             assert (await js.publish(f"{name}.new", b"")).seq == COUNT + 1 + added
         assert server.stop() == 0
         server.start()
-    assert server.log_text().count("format level 1 becomes 2") == (LEVELS[archive.name] == 1)
+    assert server.log_text().count("format level 1 becomes 2") == (level == 1)
     assert not re.search(r"has format level \d+ now", server.log_text())
-    assert all(int(level) <= max(2, LEVELS[archive.name]) for level in re.findall(r"has format level (\d+)", server.log_text()))
+    assert all(int(logged) <= max(2, level) for logged in re.findall(r"has format level (\d+)", server.log_text()))
     assert "[ERR]" not in server.log_text() and "[WRN]" not in server.log_text()
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("archive, name", [pytest.param(a, name, id=f"{a.name}-{name}") for a in ARCHIVES for name in samples_in(a)])
+async def test_archived_sample_continues(archive, name, tmp_path):
+    unpack(archive, tmp_path)
+    await check_sample(name, tmp_path / "server0/samples" / name)
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("name", SAMPLES)
+async def test_sample_of_this_version_continues(name, tmp_path):
+    """The next archive can be written."""
+    await write_sample(name, tmp_path / name)
+    await check_sample(name, tmp_path / name)
 
 
 def test_store_of_level_2_gets_users_when_the_upgrade_is_finished(make_server, tmp_path):
@@ -168,4 +214,4 @@ def test_store_of_level_2_gets_users_when_the_upgrade_is_finished(make_server, t
 
 
 if __name__ == "__main__":
-    asyncio.run(write_store(Path(sys.argv[1]), sys.argv[2]))
+    asyncio.run(write_store(sys.argv[1]))

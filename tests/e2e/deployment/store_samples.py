@@ -1,0 +1,476 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Small stores with the records and files of format level 6. `write` makes a sample, and `check` continues its work in a later version.
+
+An archived sample never changes, so neither may the expectations of its `check`. A later level adds samples of its own.
+"""
+import base64
+import contextlib
+import json
+import random
+import re
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+import nats
+
+from connectors.brokers import Kafka, Postgres
+from connectors.connector_tools import PASSWORD, Receiver, Redis
+from harness import ROOT, Server, eventually, free_port, read_files, until
+from jwt_tools import Account, Operator, User
+from mqtt.mqtt_wire import PUBCOMP, PUBREC, PUBREL, Client, port_config
+from replicas import request
+from shifted_clock import Clock
+from tiering.tier_tools import Admin, Bucket
+from web_client import Web
+
+SMALL = "max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }\n"
+USERS = "authorization { users: [{user: root, password: p}] }\naccounts { SYS { users: [{user: admin, password: p}] } }\nsystem_account: SYS\n"
+KEY = "0123456789abcdef" * 4
+HOUR = 3600
+
+
+class Site(contextlib.ExitStack):
+    """The servers of a sample, which are killed at its end. `notes` are archived with their stores."""
+
+    def __init__(self, folder, notes):
+        super().__init__()
+        self.folder, self.notes, self.servers = folder, notes, []
+        self.scratch = folder / "scratch"
+        self.scratch.mkdir(parents=True)
+        self.clock = Clock(self.scratch / "clock", int(notes["time"] - time.time()) + 2 if notes else 0)
+
+    def start(self, config="", name="node", users=USERS, may_connect=True):
+        """Stops the server of that name if it runs. An archived store has ports that are no longer ours, so it may not connect until they are changed."""
+        for server in self.servers:
+            if server.directory.name == name and server.is_running():
+                assert server.stop() == 0, server.log_text()
+        (self.folder / name).mkdir(exist_ok=True)
+        allowed = 'outbound_allow: ["127.0.0.1"]\n' if may_connect else ""
+        self.servers.append(Server(self.folder / name, jetstream=True, config=SMALL + users + allowed + config, env=self.clock.env).start())
+        self.callback(self.servers[-1].end)
+        return Admin(self.servers[-1], "root", "p")
+
+    def discard(self, admin):
+        admin.server.kill()
+        shutil.rmtree(admin.server.directory)
+
+
+def stations(admin, *names):
+    for name in names:
+        admin("station", "add", name, "--max-age", "30d")
+
+
+def stored(admin, station, count):
+    """Returns all payloads once there are at least so many."""
+    return until(lambda: len(found := admin("consume", station, "--from", "1").splitlines()) >= count and found, f"{count} messages in {station}", pause=0.1)
+
+
+def flow_shows(admin, name, **wanted):
+    return until(lambda: wanted.items() <= (info := admin.json("flow", "info", name)).items() and info, f"{wanted} of the flow {name}", pause=0.1)
+
+
+@contextlib.asynccontextmanager
+async def connected(admin):
+    nc = await nats.connect(admin.server.url(*admin.login), connect_timeout=30)
+    try:
+        yield nc
+    finally:
+        await nc.close()
+
+
+async def do(nc, subject, body=None):
+    assert "error" not in (answer := await request(nc, subject, body, timeout=30)), answer
+    return answer
+
+
+async def take(nc, stream, group, ack):
+    """Answers the group's next message."""
+    (message,) = await (await nc.jetstream(timeout=30).pull_subscribe_bind(group, stream)).fetch(1, timeout=30)
+    await nc.request(message.reply, ack, timeout=30)
+    return message.data
+
+
+class Flows:
+    """Running totals, an open window, a call, a computed target, and a newer function of expressions under a stored user."""
+
+    async def write(self, site):
+        admin, hook = site.start(), site.enter_context(Receiver())
+        stations(admin, "orders", "totals", "days", "scored", "hashed")
+        admin("user", "add", "etl", "--management", input=PASSWORD)
+        admin.connector("hook", hook.url, secret=KEY)
+        sums = ("--from", "orders", "--group-by", "payload.shop", "--select", "n = count(*)", "--select", "total = sum(payload.total)")
+        admin("flow", "add", "totals", *sums, "--window", "none", "--to", "totals")
+        admin("flow", "add", "days", *sums, "--window", "1d", "--time", "payload.at", "--grace", "1h", "--to", "days")
+        admin("flow", "add", "score", "--from", "orders", "--call", "nats:risk", "--into", "payload.risk", "--to", "scored", "--paused")
+        admin("flow", "add", "post", "--from", "orders", "--to", "hook:shops/{payload.shop}")
+        admin("flow", "add", "hash", "--from", "orders", "--set", "payload.from = source", "--to", "hashed", "--run-as", "etl")
+        site.notes["at"] = int(time.time())
+        for count in (1, 2):  # the first is in a checkpoint, the second in the journal
+            admin = site.start()
+            admin("produce", "orders", json.dumps({"shop": "north", "total": 1.25, "at": site.notes["at"]}))
+            until(lambda: json.loads(stored(admin, "totals", 1)[-1])["n"] == count, "the total", pause=0.1)
+            for name in ("days", "post", "hash"):
+                flow_shows(admin, name, lag=0)
+
+    async def check(self, site):
+        hook = site.enter_context(Receiver())
+        site.start(may_connect=False)("connector", "set", "hook", hook.url)
+        admin = site.start()
+        admin("produce", "orders", json.dumps({"shop": "north", "total": 10, "at": site.notes["at"]}))
+        until(lambda: json.loads(stored(admin, "totals", 1)[-1]) == {"key": "north", "n": 3, "total": 12.5}, "the total", pause=0.1)
+        assert until(lambda: hook.accepted, "the request")[-1].path == "/shops/north"
+        assert [json.loads(line)["from"] for line in stored(admin, "hashed", 3)] == ["orders"] * 3
+        assert admin.json("flow", "info", "hash")["definition"]["run_as"] == "etl"
+        async with connected(admin) as nc:
+            await nc.subscribe("risk", cb=self.answer)
+            await do(nc, "THEBES.FLOW.INFO.score")
+            admin("flow", "resume", "score")
+            await eventually(lambda: do(nc, "STREAM.INFO.scored$1"), lambda info: info["state"]["messages"] == 3, "the answers")
+        assert [json.loads(line)["risk"] for line in stored(admin, "scored", 3)] == [7] * 3
+        flow_shows(admin, "days", lag=0)
+        site.clock.shift(int(site.notes["time"] - time.time()) + 26 * HOUR)
+        assert [(row["n"], row["total"]) for row in map(json.loads, stored(admin, "days", 1))] == [(3, 12.5)]
+
+    async def answer(self, message):
+        await message.respond(b"7")
+
+
+class Encrypted:
+    """An encrypted store with compressed messages, tags, a viewer, a revoked token, alerts, the history and the timeline."""
+    CONFIG = f'jetstream {{ key: "{KEY}" }}\nweb {{ listen: "127.0.0.1:-1", secret: "{KEY}" }}\n'
+    TEXT = "confidential " * 100
+
+    async def write(self, site):
+        admin, hook = site.start(self.CONFIG), site.enter_context(Receiver())
+        admin("station", "add", "orders", "--max-age", "30d", "--compression", "s2")
+        admin("produce", "orders", self.TEXT)
+        admin("user", "add", "support", "--view", "orders", input=PASSWORD)
+        admin("tag", "add", "billing", "station", "orders", "--color", "#00a5ff")
+        site.notes["tokens"] = [Web(admin.server).post("login", json={"user": "root", "password": "p"}).json["token"] for _ in range(2)]
+        admin("token", "revoke", site.notes["tokens"][0])
+        never = ("--on", "lag", "--lag-bytes", "5GiB")
+        admin("alert", "add", "teams", *never, "--teams", hook.url)
+        admin("alert", "add", "pager", *never, "--pagerduty", KEY[:32], "--events-url", hook.url)
+        admin("alert", "add", "mail", *never, "--email", "ops@example.com", "--from", "thebes@example.com", "--smtp", f"smtp://127.0.0.1:{hook.server_port}",
+              "--login", "thebes", "--token-url", hook.url.replace("http", "https"), "--client-id", "thebes", "--secret-file", "-", input=PASSWORD)
+        until(lambda: self.has_history(admin), "two steps of the history", pause=1)  # the first alone is not saved
+        admin = site.start(self.CONFIG)
+        admin("produce", "orders", "second")
+        site.notes["alerts"] = self.alerts(admin)
+        site.notes["event"] = admin("history", "events", "--json").splitlines()[0]
+
+    def has_history(self, admin):
+        return any(series["figures"]["messages"].count(1) >= 2 for series in admin.json("history", "station", "orders")["series"])
+
+    def alerts(self, admin):
+        return [admin.api(f"THEBES.OBJECT.GET.alert.{name}")["fields"] for name in ("teams", "pager", "mail")]
+
+    async def check(self, site):
+        assert not any(b"confidential" in path.read_bytes() for path in site.folder.rglob("*") if path.is_file())
+        admin = site.start(self.CONFIG, may_connect=False)
+        assert self.has_history(admin)
+        assert json.loads(site.notes["event"]).items() <= json.loads(admin("history", "events", "--json").splitlines()[0]).items()
+        assert stored(admin, "orders", 2) == [self.TEXT, "second"] and admin.info("orders$1")["config"]["compression"] == "s2"
+        assert "billing" in admin("tag", "ls", "station", "orders")
+        viewer = Admin(admin.server, "support", PASSWORD)
+        assert "orders" in viewer("station", "ls") and viewer.run("produce", "orders", "refused")[0] == 1
+        assert [Web(admin.server, token=token).get("session").status for token in site.notes["tokens"]] == [401, 200]
+        assert all(then.items() <= now.items() for then, now in zip(site.notes["alerts"], self.alerts(admin), strict=True))
+
+
+class Mqtt:
+    """A session with a queue, a retained message, and a message with QoS 2 that its publisher has not released."""
+
+    def join(self, site, admin, name):
+        client = Client(admin.server).connect(name, keep=True, user="root", password="p")
+        site.callback(client.drop)
+        return client
+
+    async def write(self, site):
+        admin = site.start(port_config())
+        reader = self.join(site, admin, "reader")
+        reader.subscribe("rooms/#", options=2)
+        reader.disconnect()
+        self.join(site, admin, "sensor").publish("rooms/hall", "retained", retain=True, content_type="text/plain")
+        sensor = self.join(site, site.start(port_config()), "sensor")
+        sensor.send(sensor.message("rooms/cellar", "once", qos=2, id=77))
+        assert sensor.expect(PUBREC).reason == 0
+
+    async def check(self, site):
+        admin = site.start(port_config())
+        sensor, reader, new = (self.join(site, admin, name) for name in ("sensor", "reader", "new"))
+        assert [client.connack.present for client in (sensor, reader, new)] == [True, True, False]
+        sensor.send(sensor.message("rooms/cellar", "once", qos=2, id=77, dup=True))
+        sensor.expect(PUBREC)
+        sensor.ack(PUBREL, 77)
+        sensor.expect(PUBCOMP)
+        sensor.publish("rooms/attic", "later")
+        assert reader.payloads() == ["retained", "once", "later"]
+        new.subscribe("rooms/#")
+        assert [(p.payload, p.retain, p.properties["content_type"]) for p in new.drain()] == [(b"retained", True, "text/plain")]
+
+
+class Tier:
+    """Plain and encrypted objects. The manifest has retired objects and an announced one, and a removed station has left its file."""
+
+    def line(self, number):
+        return f"{number}-{base64.b64encode(random.Random(number).randbytes(30)).decode()}"
+
+    def fill(self, admin, first, station="events"):
+        admin.produce(station, map(self.line, range(first, first + 10)))
+
+    async def write(self, site):
+        admin, bucket = site.start(), site.enter_context(Bucket())
+        admin.tier(bucket)
+        for name in ("events", "gone"):
+            admin("station", "add", name, "--tier", "cold", "--local-max-age", "1s")
+            self.fill(admin, 1, name)
+        admin.tiered(10, "gone$1")
+        admin.tiered(10)
+        site.notes["doomed"] = list(bucket.objects)
+        self.fill(admin, 11)
+        admin.tiered(20)
+        admin("tier", "set", "cold", "--key-file", "-", input=KEY)
+        self.fill(admin, 21)
+        admin.tiered(30)
+        assert bucket.has(self.line(20)[3:]) and not bucket.has(self.line(30)[3:])
+        bucket.refused, bucket.unanswered = {"DELETE"}, {"PUT"}
+        self.fill(admin, 31)
+        until(lambda: bucket.held, "an upload without an answer")
+        admin.api("STREAM.PURGE.events$1", {"seq": 11})
+        admin("station", "rm", "gone", "-y")
+        until(lambda: list(admin.server.store.glob("jetstream/tier-removed-*[0-9]")), "the file of the removed station")
+        admin.server.kill()
+        site.notes["objects"] = {key: base64.b64encode(data).decode() for key, data in bucket.objects.items()}
+
+    async def check(self, site):
+        assert list(site.folder.rglob("tier-removed-*[0-9]"))
+        bucket = site.enter_context(Bucket())
+        bucket.objects = {key: base64.b64decode(data) for key, data in site.notes["objects"].items()}
+        assert set(site.notes["doomed"]) < set(bucket.objects)
+        site.start(may_connect=False)("tier", "set", "cold", "--endpoint", f"http://127.0.0.1:{bucket.port}", "--secret-file", "-", input=PASSWORD)
+        admin = site.start()
+        admin.tiered(40)
+        assert stored(admin, "events", 30) == [self.line(number) for number in range(11, 41)]
+        until(lambda: not set(site.notes["doomed"]) & set(bucket.objects), "the deletions")
+        until(lambda: len(bucket.objects) == admin.info()["tier"]["objects"], "a bucket without left-over objects", pause=0.1)
+
+
+class Findings:
+    """The scrub has found a damaged message that was already removed, and has not repaired its segment."""
+    REPORTS_ONLY = "scrub { enabled: false, repair: false }"
+
+    def scrub(self, admin):
+        return Admin(admin.server, "admin", "p").json("scrub", "status")["nodes"][0]
+
+    async def write(self, site):
+        admin = site.start(self.REPORTS_ONLY)
+        stations(admin, "orders")
+        admin("produce", "orders", "<removed>")  # in an entry of its own
+        admin.produce("orders", (f"kept {number}" for number in range(9)))
+        admin("station", "add", "filler", "--retention", "messages", "--max-msgs", 1)
+
+        def segments():
+            admin.produce("filler", ["x" * 50_000] * 10)
+            return [path for path, data in read_files(admin.server.store, Path.read_bytes, "*.seg").items() if b"<removed>" in data]
+        (segment,) = until(segments, "the message in a segment")
+        admin.api("STREAM.PURGE.orders$1", {"seq": 2})
+        with open(segment, "r+b") as file:
+            file.seek(segment.read_bytes().index(b"<removed>"))
+            file.write(b"=")
+        Admin(admin.server, "admin", "p")("scrub", "start")
+        until((admin.server.store / "jetstream/findings").exists, "the file of findings")
+
+    async def check(self, site):
+        admin = site.start(self.REPORTS_ONLY)
+        assert self.scrub(admin)["unrepaired"] == 1
+        admin = site.start("scrub { enabled: false }")
+        until(lambda: self.scrub(admin)["unrepaired"] == 0, "the repair", pause=0.1)
+        assert stored(admin, "orders", 9) == [f"kept {number}" for number in range(9)]
+
+
+class Region:
+    """The copy of a lost region: a local group with a missed message and a dead letter, a flow with a gap, and the position of a mirror."""
+
+    async def write(self, site):
+        port = free_port()
+        east, west = site.start(f'leafnodes {{ listen: "127.0.0.1:{port}", no_advertise: true }}', "east"), site.start()
+        stations(east, "orders", "copies")
+        east("flow", "add", "copy", "--from", "orders", "--to", "copies", "--paused")
+        east.produce("orders", range(1, 5))
+        east.api("STREAM.PURGE.orders$1", {"seq": 2})
+        east("flow", "resume", "copy")
+        east("station", "add", "mirror", "--mirror", "copies", "--max-age", "30d")
+        stored(east, "mirror", 3)
+        flow_shows(east, "copy", lag=0, missed=1)
+        west("region", "follow", f"nats-leaf://127.0.0.1:{port}", "--login", "root", "--secret-file", "-", input="p")
+        until(lambda: west.json("region", "status")["up_to_date"] and west.run("flow", "info", "copy")[0] == 0, "the copy", pause=0.1)
+        west("group", "add", "orders", "reports")
+        east.api("STREAM.PURGE.orders$1", {"seq": 3})
+        until(lambda: west.api("CONSUMER.INFO.orders$1.reports")["num_missed"] == 1, "the missed message", pause=0.1)
+        async with connected(west) as nc:
+            assert await take(nc, "orders$1", "reports", b"+TERM") == b"3"
+        site.discard(east)
+
+    async def check(self, site):
+        admin = site.start(may_connect=False)
+        assert admin.json("flow", "info", "copy")["standby"]
+        group = admin.api("CONSUMER.INFO.orders$1.reports")
+        assert (group["thebes_local"], group["num_missed"]) == (True, 1)
+        assert [(row["id"], row["seq"]) for row in admin.api("DLS.LIST.orders$1")["dead_letters"]] == [(10**15 + 1, 3)]
+        assert admin.all("reports", "orders") == ["4"]
+        admin("region", "promote", "--force")
+        admin.produce("orders", [5])
+        assert stored(admin, "copies", 4) == stored(admin, "mirror", 4) == ["2", "3", "4", "5"]
+        flow_shows(admin, "copy", lag=0, missed=1)
+
+
+class Jwt:
+    """An operator's account: a flow keeps the rights of its user's JWT, and a region has credentials."""
+
+    def run(self, site, admin, *words, **how):
+        (site.scratch / "creds").write_text(site.notes["creds"])
+        return Admin(admin.server)(*words, "--creds", site.scratch / "creds", **how)
+
+    async def write(self, site):
+        operator, port = Operator(), free_port()
+        account = Account(operator, limits={"mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1})
+        site.notes.update(users=operator.config(account), creds=User(account, "admin").creds(site.scratch).read_text())
+        east = site.start(f'leafnodes {{ listen: "127.0.0.1:{port}", no_advertise: true }}', "east", site.notes["users"])
+        west = site.start(users=site.notes["users"])
+        for name in ("own", "copies"):
+            self.run(site, west, "station", "add", name, "--max-age", "30d")
+        self.run(site, west, "flow", "add", "copy", "--from", "own", "--to", "copies")
+        self.run(site, east, "station", "add", "orders", "--max-age", "30d")
+        self.run(site, east, "produce", "orders", "first")
+        self.run(site, west, "region", "follow", f"nats-leaf://127.0.0.1:{port}", "--login-creds", site.scratch / "creds", "--stations", "orders")
+        until(lambda: json.loads(self.run(site, west, "region", "status", "--json"))["up_to_date"], "the copy", pause=0.1)
+        site.discard(east)
+
+    async def check(self, site):
+        admin = site.start(users=site.notes["users"], may_connect=False)
+        assert json.loads(self.run(site, admin, "region", "status", "--json"))["role"] == "following"
+        assert self.run(site, admin, "consume", "orders", "--from", "1") == "first\n"
+        self.run(site, admin, "produce", "own", "second")
+        assert self.run(site, admin, "consume", "copies", "--follow", "--count", 1) == "second\n"
+
+
+class WorkQueue:
+    """A job has become a dead letter, and waits for a copy of its queue."""
+
+    async def write(self, site):
+        async with connected(site.start()) as nc:
+            await do(nc, "STREAM.CREATE.JOBS", {"name": "JOBS", "subjects": ["job"], "retention": "workqueue", "metadata": {"thebes.dead_letters": "on"}})
+            for name, more in (("worker", {"ack_policy": "explicit"}),
+                               ("copy", {"ack_policy": "flow_control", "deliver_subject": "copied", "flow_control": True, "idle_heartbeat": 10**9})):
+                await do(nc, f"CONSUMER.CREATE.JOBS.{name}", {"stream_name": "JOBS", "config": {"durable_name": name, "sourcing": name == "copy", **more}})
+            await nc.request("job", b"refused", timeout=30)
+            await take(nc, "JOBS", "worker", b"+TERM")
+
+    async def check(self, site):
+        async with connected(site.start()) as nc:
+            assert (await do(nc, "STREAM.INFO.JOBS"))["state"]["messages"] == 1
+            assert [(row["group"], row["seq"]) for row in (await do(nc, "DLS.LIST.JOBS"))["dead_letters"]] == [("worker", 1)]
+            copied = await nc.subscribe("copied")
+            await eventually(lambda: copied.next_msg(timeout=30), lambda message: message.data == b"refused", "the job at the copy")
+
+
+class Upgraded:
+    """A store of level 5 has got the object `level_end`, so its older messages keep their keys against repeats."""
+
+    async def write(self, site):
+        (site.folder / "node").mkdir()
+        subprocess.run(["tar", "--no-same-owner", "-xf", ROOT / "tests/e2e/stores/4e850cb1.tar.xz", "-C", site.folder / "node"], check=True)
+        admin = site.start()
+        for stream in ("LOG", "QUEUE"):
+            admin.api(f"STREAM.DELETE.{stream}")
+        stations(admin, "sales")
+        admin.produce("sales", [1])
+        Admin(admin.server, "admin", "p")("cluster", "finish-upgrade", "--timeout", "30s")
+        admin.produce("sales", [2])
+        site.notes["keys"] = self.keys(site, admin)
+
+    def keys(self, site, admin):
+        hook = site.enter_context(Receiver())
+        admin.connector("hook", hook.url, secret=KEY)
+        admin("flow", "add", "f", "--from", "sales", "--to", "hook:")
+        until(lambda: len({r.body for r in hook.accepted}) == 2, "both requests")
+        admin("flow", "rm", "f", "-y")
+        admin("connector", "rm", "hook", "-y")
+        return [key for _, key in sorted({(r.body, r.headers["Idempotency-Key"]) for r in hook.accepted})]
+
+    async def check(self, site):
+        old, timed = keys = self.keys(site, site.start())
+        assert keys == site.notes["keys"] and re.fullmatch(r"f:\d+:1:0", old) and re.fullmatch(r"f:\d+:2:\d{19}:0", timed)
+
+
+class Sources:
+    """Positions in Redis, S3, Kafka and PostgreSQL. The check gives new servers the same content, and one more message."""
+    KINDS = ("redis", "s3", "kafka")
+
+    def serve(self, site, count):
+        from kafka import KafkaAdminClient, KafkaProducer
+        from kafka.admin import NewTopic
+
+        redis, bucket, kafka, db = (site.enter_context(server) for server in (Redis(site.scratch), Bucket(), Kafka(), Postgres()))
+        address = f"127.0.0.1:{kafka.port}"
+        with contextlib.closing(KafkaAdminClient(bootstrap_servers=address)) as client:
+            client.create_topics([NewTopic("in", 1, 1, topic_configs={"retention.ms": "-1"})])
+        with contextlib.closing(KafkaProducer(bootstrap_servers=address, acks="all")) as producer:
+            for number in range(1, count + 1):
+                producer.send("in", b"%d" % number, timestamp_ms=number).get(120)
+                redis.cli("XADD", "in", f"{number}-0", "payload", number)
+                bucket.objects[f"in/{(0, 2, 3, 1)[number]}"] = b"%d\n" % number  # the last one sorts first, so only the sketch finds it
+        db.sql(f"ALTER ROLE shop PASSWORD '{PASSWORD}'")
+        db.sql("CREATE TABLE orders (id int PRIMARY KEY); CREATE PUBLICATION orders FOR TABLE orders; INSERT INTO orders VALUES (1)")
+        return {"redis": redis.url, "s3": f"s3+http://shop@127.0.0.1:{bucket.port}/lake", "kafka": f"kafka://{address}",
+                "postgres": f"postgres://shop@127.0.0.1:{db.port}/postgres"}
+
+    async def write(self, site):
+        admin = site.start()
+        resources = {"redis": "in", "s3": "in/?order=name&interval_ms=100", "kafka": "in", "postgres": "orders?snapshot=initial"}
+        for kind, url in self.serve(site, 2).items():
+            stations(admin, kind)
+            admin("connector", "add", kind, url, *self.secret(kind), input=PASSWORD)
+            admin("flow", "add", kind, "--from", f"{kind}:{resources[kind]}", "--to", kind, "--timeout", "60s")
+            stored(admin, kind, 1 if kind == "postgres" else 2)
+        site.notes["slot"] = re.search(r"thebes_[0-9a-z_]+", admin("flow", "info", "postgres"))[0]
+        assert admin.server.stop() == 0
+
+    def secret(self, kind):
+        return () if kind == "kafka" else ("--secret-file", "-")
+
+    async def check(self, site):
+        admin = site.start(may_connect=False)
+        for kind, url in self.serve(site, 3).items():
+            admin("connector", "set", kind, url, *self.secret(kind), input=PASSWORD)
+        admin = site.start()
+        for kind in self.KINDS:
+            stored(admin, kind, 3)
+            flow_shows(admin, kind, lag=0, missed=0)
+            assert stored(admin, kind, 3) == ["1", "2", "3"]
+        admin.waits("postgres", site.notes["slot"])  # a source without a position would create the slot, and copy the table again
+        assert len(stored(admin, "postgres", 1)) == 1
+
+
+SAMPLES = {"flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
+           "work-queue": WorkQueue(), "upgraded": Upgraded(), "sources": Sources()}
+
+
+async def write_sample(name, folder):
+    with Site(folder, {}) as site:
+        await SAMPLES[name].write(site)
+    shutil.rmtree(site.scratch)
+    for path in folder.glob("*/*"):
+        if path.name != "store":
+            path.unlink()
+    (folder / "notes.json").write_text(json.dumps({**site.notes, "time": time.time()}, indent=1))
+
+
+async def check_sample(name, folder):
+    with Site(folder, json.loads((folder / "notes.json").read_text())) as site:
+        await SAMPLES[name].check(site)
+    for server in site.servers:
+        assert not re.search("runtime error:|ERROR: AddressSanitizer", server.log_text()), server.log_text()[-5000:]

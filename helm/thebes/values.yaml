@@ -85,6 +85,16 @@ config:
         merge: {}
         patch: []
       maxSize: "" # limit for all streams on disk; the size of the volume claim if not set
+    # A second volume for the journal (docs/operate/kubernetes.md#volume). Choose it before the first installation.
+    journal:
+      dir: /journal
+      pvc:
+        enabled: false
+        size: 1Gi # the journal has 384 MiB, unless config.merge.journal sets other sizes
+        storageClassName: ""
+        name: "" # <full name>-journal
+        merge: {}
+        patch: []
     memoryStore:
       enabled: false
       maxSize: 1Gi

@@ -10,6 +10,7 @@
 #include "memory_stations.h"
 #include "object_kinds.h"
 #include "poison.h"
+#include "thebes/log_place.h"
 #include "thebes/operator.h"
 #include "thebes/station_schema.h"
 
@@ -378,6 +379,7 @@ static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_
 		.previous_key = conf->jetstream.prev_key.text,
 		.key_setting = conf->jetstream.key.file ? "jetstream.key_file" : NULL,
 		.side_dir = buf_str(&history),
+		.journal_dir = conf->journal.dir,
 	};
 	enum err e = make_dirs(js->io, o.dir);
 	if (e != OK) {
@@ -539,6 +541,7 @@ enum err jetstream_open(struct jetstream *js, struct io *io, struct diag *diag, 
 	if (e == OK && is_catalogue_unstored(js)) store_catalogue_soon(js);
 	diag_line(diag, DIAG_INFO, "Starting JetStream");
 	diag_line(diag, DIAG_INFO, "  Store Directory: \"%s/jetstream\"", conf->jetstream.store_dir);
+	if (conf->journal.dir) diag_line(diag, DIAG_INFO, "  Journal Directory: \"%s\"", log_journal_dir(js->log));
 	if (conf->jetstream.key.text)
 		diag_line(diag, DIAG_INFO, "  Encryption: AES-256%s",
 			conf->jetstream.cipher ? ", for every value of jetstream.cipher" : "");

@@ -375,7 +375,7 @@ static void node_fatal(void *arg, const char *why)
 
 static enum err node_open_jetstream(struct node *n)
 {
-	char why[512] = "";
+	char why[1024] = "";
 	if (!n->conf.jetstream.enabled) return OK;
 	if (n->host->file_bytes_max)
 		diag_line(&n->diag, DIAG_WARN,

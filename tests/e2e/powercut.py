@@ -63,9 +63,11 @@ def read_log(path):
 
 
 class Rig:
-    """The directory for the log and the shadow names of one store. It is beside the store, on the same file system."""
+    """The directory for the log and the shadow names of one store. It is beside the store, on the same file system.
+    `second_device` is a directory in the store whose names are kept or lost independently of the others."""
 
-    def __init__(self, store, directory):
+    def __init__(self, store, directory, second_device=None):
+        self.second_device = second_device
         self.store, self.log, self.shadow = Path(store), Path(directory) / "undo.log", Path(directory) / "shadow"
         self.store.mkdir(parents=True, exist_ok=True)
         self.shadow.mkdir(parents=True, exist_ok=True)
@@ -85,9 +87,11 @@ class Rig:
         for ino, undo in pending_bytes.items():
             if ino in inodes:
                 revert_bytes(inodes[ino], undo, rng, keep)
-        kept = {"nothing": 0, "all": len(pending_names)}.get(keep, rng.randint(0, len(pending_names)))
-        for record in reversed(pending_names[kept:]):
-            self._revert_name(record)
+        for is_second in (False, True):
+            names = [r for r in pending_names if bool(self.second_device and Path(r.path).is_relative_to(self.second_device)) == is_second]
+            kept = {"nothing": 0, "all": len(names)}.get(keep, rng.randint(0, len(names)))
+            for record in reversed(names[kept:]):
+                self._revert_name(record)
         shutil.rmtree(self.shadow)
         self.shadow.mkdir()
         self.log.unlink(missing_ok=True)

@@ -17,6 +17,7 @@ thebes_test(sim_net SOURCES test_sim_net.c LIBS thebes_sim)
 add_library(thebes_sim_store STATIC sim_store.c)
 target_include_directories(thebes_sim_store PRIVATE ${CMAKE_SOURCE_DIR}/src/storage/log)
 target_link_libraries(thebes_sim_store PUBLIC thebes_sim thebes_log PRIVATE thebes_warnings)
+thebes_test(sim_journal_dir SOURCES test_journal_dir.c sim_state.c LIBS thebes_sim MODULES log PRIVATE_OF log)
 thebes_test(sim_encryption SOURCES test_encryption.c sim_state.c LIBS thebes_sim MODULES log PRIVATE_OF log)
 thebes_test(sim_pacer SOURCES test_pacer.c sim_state.c LIBS thebes_sim MODULES log PRIVATE_OF log)
 

@@ -17,7 +17,9 @@ static bool store_find_key(struct sim_node *n, const char *path, struct cipher_x
 		struct cipher_key key;
 		enum cipher_layout layout;
 		size_t got = 0;
-		(void)snprintf(name, sizeof name, "%.*s/identity.%u", (int)(slash - path), path, copy);
+		struct slice store = slice_of(path, (size_t)(slash - path));
+		if (slice_eq_str(store, SIM_JOURNAL_DIR)) store = SLICE("/store");
+		(void)snprintf(name, sizeof name, "%.*s/identity.%u", SLICE_FMT(store), copy);
 		if (sim_disk_read(n, name, 0, bytes, sizeof bytes, false, &got) != OK) continue;
 		if (identity_file_decode(slice_of(bytes, got), &i) != OK || !i.is_encrypted) continue;
 		bool is_known = identity_unwrap_key(&i, SIM_STORE_KEY, &key) ||

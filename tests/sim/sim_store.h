@@ -9,6 +9,9 @@
 #define SIM_STORE_KEY "the-key-of-every-simulated-store"
 #define SIM_STORE_OTHER_KEY "another-key-for-a-simulated-store"
 
+/* One seed in four of log_sim has the journal of its store "/store" in this directory. */
+#define SIM_JOURNAL_DIR "/fast"
+
 static inline bool sim_store_has_key(struct sim *s, const char *planted_bug)
 {
 	return !planted_bug && sim_seed(s) % 5 == 2;

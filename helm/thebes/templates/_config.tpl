@@ -60,6 +60,10 @@ streaming:
 tiering:
   {{- include "thebes.changed" (list (toYaml $made) .) | nindent 2 }}
 {{- end }}
+{{- with include "thebes.journal" . | fromJson }}
+journal:
+  dir: {{ .dir | quote }}
+{{- end }}
 {{- if include "thebes.zoneLabel" . }}
 server_tags: [<< $ZONE_TAG >>]
 {{- end }}

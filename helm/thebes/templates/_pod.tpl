@@ -178,6 +178,10 @@ volumeMounts:
   - name: {{ $config.jetstream.fileStore.pvc.enabled | ternary (include "thebes.claimName" .) "data" }}
     mountPath: {{ $config.jetstream.fileStore.dir | quote }}
   {{- end }}
+  {{- with include "thebes.journal" . | fromJson }}
+  - name: {{ .name | quote }}
+    mountPath: {{ .dir | quote }}
+  {{- end }}
 resources:
   {{- toYaml .Values.container.resources | nindent 2 }}
 {{ include "thebes.confined" . }}
@@ -246,6 +250,17 @@ securityContext:
 
 {{- define "thebes.claimName" -}}
 {{ include "thebes.objectName" (list . .Values.config.jetstream.fileStore.pvc "-js") }}
+{{- end }}
+
+{{- /* The name, the directory and the claim of the journal's volume, as JSON; empty without one. */}}
+{{- define "thebes.journal" -}}
+{{- $journal := .Values.config.jetstream.journal | default dict -}}
+{{- if and .Values.config.jetstream.enabled ($journal.pvc | default dict).enabled -}}
+  {{- $pvc := merge (deepCopy $journal.pvc) (dict "size" "1Gi") -}}
+  {{- dict "name" (include "thebes.objectName" (list . $pvc "-journal")) "dir" ($journal.dir | default "/journal") "pvc" $pvc | toJson -}}
+{{- else -}}
+{}
+{{- end -}}
 {{- end }}
 
 {{- /* The secrets and ConfigMaps that users name, each with the volume's name and its directory, as JSON. */}}

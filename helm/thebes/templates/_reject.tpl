@@ -78,9 +78,17 @@
 {{- end -}}
 {{- with $values.config -}}
   {{- $size := include "thebes.text" .jetstream.fileStore.pvc.size -}}
-  {{- $isQuantity := regexMatch "^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[kMGTPE]|[eE][+-]?[0-9]+)?$" $size -}}
+  {{- $quantity := "^[+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([KMGTPE]i|[kMGTPE]|[eE][+-]?[0-9]+)?$" -}}
+  {{- $isQuantity := regexMatch $quantity $size -}}
   {{- if and .jetstream.enabled .jetstream.fileStore.pvc.enabled (not $isQuantity) -}}
     {{- $found = append $found (printf "config.jetstream.fileStore.pvc.size: expected a quantity of Kubernetes such as 10Gi, found %q." $size) -}}
+  {{- end -}}
+  {{- $journal := (include "thebes.journal" $ | fromJson).pvc -}}
+  {{- if and $journal (not .jetstream.fileStore.pvc.enabled) -}}
+    {{- $found = append $found "config.jetstream.journal.pvc.enabled: needs config.jetstream.fileStore.pvc.enabled, because a journal cannot be used without its store." -}}
+  {{- end -}}
+  {{- if and $journal (not (regexMatch $quantity (include "thebes.text" $journal.size))) -}}
+    {{- $found = append $found (printf "config.jetstream.journal.pvc.size: expected a quantity of Kubernetes such as 1Gi, found %q." (include "thebes.text" $journal.size)) -}}
   {{- end -}}
   {{- if and .nats.tls.enabled (not .nats.tls.secretName) (not $values.container.merge) (not $values.container.patch) -}}
     {{- $found = append $found "config.nats.tls.enabled: needs config.nats.tls.secretName, a secret with the certificate." -}}

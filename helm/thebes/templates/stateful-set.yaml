@@ -16,17 +16,21 @@ spec:
   {{- with .Values.config.jetstream }}
   {{- if and .enabled .fileStore.pvc.enabled }}
   volumeClaimTemplates:
-    - {{- include "thebes.changed" (list (include "thebes.claim" $) .fileStore.pvc) | nindent 6 }}
+    - {{- include "thebes.changed" (list (include "thebes.claim" (list (include "thebes.claimName" $) .fileStore.pvc)) .fileStore.pvc) | nindent 6 }}
+    {{- with include "thebes.journal" $ | fromJson }}
+    - {{- include "thebes.changed" (list (include "thebes.claim" (list .name .pvc)) .pvc) | nindent 6 }}
+    {{- end }}
   {{- end }}
   {{- end }}
 {{- end }}
 
+{{- /* Gets a list: the name, and the values of `pvc`. */}}
 {{- define "thebes.claim" -}}
 metadata:
-  name: {{ include "thebes.claimName" . | quote }}
+  name: {{ index . 0 | quote }}
 spec:
   accessModes: [ReadWriteOnce]
-  {{- with .Values.config.jetstream.fileStore.pvc }}
+  {{- with index . 1 }}
   resources:
     requests:
       storage: {{ include "thebes.text" .size | quote }}

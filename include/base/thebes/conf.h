@@ -393,6 +393,7 @@ struct conf {
 	struct {
 		uint64_t slot_bytes;
 		int64_t slot_count;
+		const char *dir; /* NULL: the journal is in the store */
 	} journal;
 	struct {
 		bool enabled;

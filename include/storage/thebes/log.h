@@ -52,13 +52,17 @@ struct log_options {
 	const char *previous_key; /* if the store has this one, it gets `key` */
 	const char *key_setting;  /* how the operator gives the key, for messages. Default jetstream.key */
 	const char *side_dir;     /* another directory whose files are encrypted while the log is open */
+	/* The place of the journal (S28); borrowed for log_open. */
+	const char *journal_dir;  /* absolute, exists, and contains the folder `journal`. NULL: `dir` contains it */
+	const char *journal_flag; /* for messages: the flag that gives journal_dir. NULL: the setting does */
+	bool finds_journal;       /* if `dir` contains no journal, use the journal_dir of the last start */
 };
 
 /* Opens a store, or creates one. Takes the lock, reads the identity, syncs the slots and reads them again from the
  * device (S5), replays the slots that are not checkpointed, and checks and opens the state store. Blocking.
  * On failure *out is NULL, and `why` (a buffer of why_bytes) contains one sentence with the problem and its remedy.
- * Errors: ERR_LOCKED, ERR_CORRUPT (identity), ERR_FORMAT (S20), ERR_INVALID (not a store, not empty, wrong key),
- * ERR_NO_SPACE, ERR_IO.
+ * Errors: ERR_LOCKED, ERR_CORRUPT (identity), ERR_FORMAT (S20), ERR_INVALID (not a store, not empty, wrong key,
+ * wrong journal), ERR_NO_SPACE, ERR_IO.
  * Damage to single groups is not a failure: log_group_doubt reports it for each group. */
 must_check enum err log_open(struct io *io, struct diag *diag, const struct log_options *options, struct log **out,
 	char *why, size_t why_bytes);

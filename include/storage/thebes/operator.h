@@ -39,6 +39,8 @@ struct leave_options {
 	void (*done)(void *arg, const char *why);
 	void *arg;
 	const char *key; /* NULL: the store is not encrypted */
+	/* NULL: the journal is in the store. It is never looked up, because a copy of a store names the original's. */
+	const char *journal_dir;
 };
 /* Opens the store, blocking, and continues when the loop runs. The options are borrowed until `done`. */
 void operator_leave(struct io *io, struct diag *diag, const struct leave_options *options);

@@ -234,6 +234,8 @@ static void check_storage(struct conf_read *r)
 		conf_error(r->report, place_of(r, SECTION_JETSTREAM, "domain"),
 			"jetstream.domain: expected a name without dots, wildcards and spaces, found \"%.40s\"",
 			c->jetstream.domain);
+	if (c->journal.dir && c->journal.dir[0] != '/')
+		conf_error(r->report, place_of(r, SECTION_JOURNAL, "dir"), "journal.dir: expected an absolute path");
 	if (c->journal.slot_bytes % 4096)
 		conf_error(r->report, place_of(r, SECTION_JOURNAL, "slot_size"),
 			"journal.slot_size: expected a multiple of 4096, found %llu",

@@ -7,11 +7,13 @@
 
 #include "thebes/io_uv.h"
 #include "thebes/log_encrypt.h"
+#include "thebes/log_place.h"
 
 /* A store_dir of the server. */
 struct store_place {
 	const char *root;
 	struct buf store, history, key, path;
+	struct buf journal; /* its folder, if that lies apart */
 };
 
 static void place_init(struct store_place *p, const char *root)
@@ -25,6 +27,7 @@ static void place_deinit(struct store_place *p)
 {
 	buf_deinit(&p->store);
 	buf_deinit(&p->history);
+	buf_deinit(&p->journal);
 	buf_deinit(&p->key);
 	buf_deinit(&p->path);
 }
@@ -56,10 +59,12 @@ static int encrypt_copy(
 	const struct log_options options = { .dir = buf_str(&to->store),
 		.side_dir = place_has(from, "history") ? buf_str(&to->history) : NULL,
 		.key = buf_str(&to->key) };
+	if (log_journal_is_apart(log)) buf_append_str(&from->journal, log_journal_dir(log));
 	enum err e = io_dir_make(io, to->root);
 	const bool is_new = e == OK;
 	if (!is_new && e != ERR_EXISTS) return cli_fail(o, "%s cannot be made: %s", to->root, err_text(e));
-	if (path_is_within(to->root, buf_str(&from->store)) || path_is_within(to->root, buf_str(&from->history))) {
+	if (path_is_within(to->root, buf_str(&from->store)) || path_is_within(to->root, buf_str(&from->history)) ||
+		path_is_within(to->root, log_journal_dir(log))) {
 		if (is_new) (void)!io_dir_remove(io, to->root);
 		return cli_fail(o, "%s lies within the store", to->root);
 	}
@@ -88,6 +93,7 @@ static int encrypt_run(const struct options *o, struct store_place *from, struct
 		.side_dir = buf_str(&from->history),
 		.key = cli_key_text(&from->key),
 		.key_setting = "--prev-key-file",
+		.finds_journal = true,
 		.state = &state_lmdb,
 		.fatal = encrypt_on_fatal,
 		.fatal_arg = &o };
@@ -114,11 +120,16 @@ int cli_encrypt(struct nats_conn *conn, const struct options *o)
 	int code = encrypt_run(o, &from, &to);
 	if (code == EXIT_DONE && o->json) {
 		json_t *result = json_pack("{sb}", "encrypted", true);
+		if (from.journal.n)
+			(void)json_object_set_new(result, "old_journal", json_string(buf_str(&from.journal)));
 		code = output_json(result);
 		json_decref(result);
 	} else if (code == EXIT_DONE) {
 		output_line("%s is the encrypted copy. Start the server on it with the key, then delete %s and %s.",
 			to.root, buf_str(&from.store), buf_str(&from.history));
+		if (from.journal.n)
+			output_line("The copy contains its journal. Before that start, replace %s by %s/journal.",
+				buf_str(&from.journal), buf_str(&to.store));
 	}
 	place_deinit(&from);
 	place_deinit(&to);

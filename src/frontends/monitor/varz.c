@@ -5,6 +5,7 @@
 #include "report.h"
 
 #include "thebes/api.h"
+#include "thebes/log_place.h"
 #include "thebes/mqtt.h"
 #include "thebes/nats_version.h"
 
@@ -200,6 +201,7 @@ static json_t *varz_thebes(const struct monitor *m)
 	json_t *o = json_object(), *now = varz_metrics(m, METRICS_NODE);
 	metrics_each(m, METRICS_STORE, varz_put_metric, now);
 	put_str(o, "version", THEBES_VERSION);
+	if (m->store.api && m->conf->journal.dir) put_str(o, "journal_dir", log_journal_dir(m->store.log));
 	json_object_set_new(o, "now", now);
 	json_object_set_new(o, "counters", varz_metrics(m, METRICS_COUNTERS));
 	json_object_set_new(o, "histograms", varz_metrics(m, METRICS_HISTOGRAMS));

@@ -1,7 +1,7 @@
 thebes_module(log
 	SOURCES log.c log_group.c record.c identity.c format_level.c encode.c entry_locations.c admission.c read.c install.c disk_watch.c space_trend.c store_file.c
 		journal/journal.c journal/block.c journal/mark.c journal/ring.c journal/zero.c journal/journal_read.c
-		journal/journal_capacity.c journal/journal_write.c journal/block_cache.c
+		journal/journal_capacity.c journal/journal_write.c journal/block_cache.c journal/place.c
 		checkpoint/checkpoints.c checkpoint/examine.c checkpoint/checkpoint.c checkpoint/compact.c checkpoint/rewrite.c
 		checkpoint/repair.c checkpoint/relocation.c checkpoint/secure_erase.c checkpoint/abandoned_data.c checkpoint/unlink_queue.c
 		segments/segment.c segments/segment_read.c segments/segment_write.c segments/segment_intact.c segments/segment_verify.c segments/segment_shrink.c
@@ -12,6 +12,6 @@ thebes_module(log
 		encryption/keys.c encryption/files.c encryption/values.c encryption/convert.c
 		recovery/recover.c recovery/recover_slots.c recovery/recover_state.c recovery/recover_installs.c
 		recovery/create_store.c recovery/replay.c recovery/replay_entries.c recovery/partial.c
-		recovery/orphans.c recovery/check.c
+		recovery/recover_place.c recovery/orphans.c recovery/check.c
 	DEPS base io cipher diag
 	PRIVATE_DEPS PkgConfig::LMDB)

@@ -2,6 +2,7 @@
 /* disk_watch — notices a disk that does not answer. A timer runs while the log has jobs, and compares their progress with
  * that of its last tick. It counts ticks, not time: a process that was paused has completions to read first. */
 #include "log_internal.h"
+#include "thebes/log_place.h"
 
 #define TICK_NS MILLIS(500)
 
@@ -33,6 +34,12 @@ static uint64_t disk_wait_position(const struct log *l, enum disk_wait kind)
 	UNREACHABLE();
 }
 
+/* Reads are mostly those of segments, so only a sync is attributed to a journal that lies apart. */
+static const char *log_hang_dir(const struct log *l, const char *hang)
+{
+	return hang == kinds[DISK_WAIT_SYNC].text ? l->place.root : l->options.dir;
+}
+
 static void disk_watch_tick(struct io_timer *t)
 {
 	struct log *l = CONTAINER_OF(t, struct log, disk_watch.timer);
@@ -47,7 +54,7 @@ static void disk_watch_tick(struct io_timer *t)
 	if (hang && !w->hang) {
 		w->hang_ns = io_now_ns(l->io);
 		diag_count(l->diag, COUNTER_log_disk_hangs);
-		diag_line(l->diag, DIAG_ERROR, "JetStream: %s. Check the device of %s", hang, l->options.dir);
+		diag_line(l->diag, DIAG_ERROR, "JetStream: %s. Check the device of %s", hang, log_hang_dir(l, hang));
 	} else if (!hang && w->hang) {
 		diag_line(l->diag, DIAG_WARN, "JetStream: the disk answers again, %llu s later",
 			(unsigned long long)((io_now_ns(l->io) - w->hang_ns) / NS_PER_S));
@@ -67,3 +74,4 @@ void disk_watch_start(struct log *l)
 void disk_watch_stop(struct log *l) { io_timer_stop(l->io, &l->disk_watch.timer); }
 
 const char *log_disk_hang(const struct log *l) { return l->disk_watch.hang; }
+const char *log_disk_hang_dir(const struct log *l) { return log_hang_dir(l, l->disk_watch.hang); }

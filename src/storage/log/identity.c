@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* identity — the ids and the journal's geometry of a store (docs/internals/STORAGE.md#identity). They are in two
  * copies of one small file, which are written when the store is created, when a cluster uuid is adopted, when the
- * format level rises, when the journal grows and when the key changes. One undamaged copy is enough. The newer
+ * format level rises, when the journal grows or moves, and when the key changes. One undamaged copy is enough. The newer
  * undamaged copy is used, and repairs the other. */
 #include <stdio.h>
 
@@ -27,14 +27,16 @@ enum {
 	AT_END = AT_KEY_CRC + 4,
 };
 enum { FLAG_LEFT_LEVEL_5 = 1 };
-/* A bit of the level, because versions without encryption ignore unknown flags, and refuse a higher level (S20). */
+/* Bits of the level, because older versions ignore unknown flags, and refuse a higher level (S20). */
 #define LEVEL_ENCRYPTED 0x10000u
+#define LEVEL_JOURNAL_APART 0x20000u
 _Static_assert(AT_ZERO_END + 4 == IDENTITY_BYTES, "docs/internals/STORAGE.md#identity");
 
 void identity_encode(const struct identity *i, uint8_t out[IDENTITY_BYTES])
 {
 	le32_put(out + AT_MAGIC, IDENTITY_MAGIC);
-	le32_put(out + AT_LEVEL, i->id.format_level | (i->is_encrypted ? LEVEL_ENCRYPTED : 0));
+	le32_put(out + AT_LEVEL, i->id.format_level | (i->is_encrypted ? LEVEL_ENCRYPTED : 0) |
+					 (i->has_journal_apart ? LEVEL_JOURNAL_APART : 0));
 	le64_put(out + AT_COUNTER, i->counter);
 	le64_put(out + AT_SLOT_BYTES, i->slot_bytes);
 	le32_put(out + AT_SLOT_COUNT, i->slot_count);
@@ -51,7 +53,7 @@ enum err identity_decode(const uint8_t in[IDENTITY_BYTES], struct identity *out)
 {
 	if (le32_get(in + AT_MAGIC) != IDENTITY_MAGIC) return ERR_CORRUPT;
 	if (le32_get(in + AT_CRC) != crc32c(0, in, AT_CRC)) return ERR_CORRUPT;
-	const unsigned level = le32_get(in + AT_LEVEL) & ~LEVEL_ENCRYPTED;
+	const unsigned level = le32_get(in + AT_LEVEL) & ~(LEVEL_ENCRYPTED | LEVEL_JOURNAL_APART);
 	if (level > log_format_level_max()) return ERR_FORMAT;
 	*out = (struct identity) {
 		.counter = le64_get(in + AT_COUNTER),
@@ -59,6 +61,7 @@ enum err identity_decode(const uint8_t in[IDENTITY_BYTES], struct identity *out)
 		.slot_count = le32_get(in + AT_SLOT_COUNT),
 		.has_left_level_5 = (le32_get(in + AT_FLAGS) & FLAG_LEFT_LEVEL_5) != 0,
 		.is_encrypted = (le32_get(in + AT_LEVEL) & LEVEL_ENCRYPTED) != 0,
+		.has_journal_apart = (le32_get(in + AT_LEVEL) & LEVEL_JOURNAL_APART) != 0,
 		.id.format_level = level,
 		.id.raft_id = le64_get(in + AT_RAFT_ID),
 	};

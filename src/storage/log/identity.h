@@ -12,7 +12,7 @@ struct identity {
 	uint64_t counter; /* raised by each rewrite */
 	uint64_t slot_bytes;
 	uint32_t slot_count;
-	bool has_left_level_5, is_encrypted;
+	bool has_left_level_5, is_encrypted, has_journal_apart;
 	struct log_identity id;
 	uint8_t secret[16];
 	uint8_t wrapped_key[IDENTITY_WRAPPED_KEY_BYTES];

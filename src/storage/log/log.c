@@ -52,6 +52,7 @@ static bool options_take(struct log *l, const struct log_options *from, char *wh
 	struct log_options *o = &l->options;
 	*o = *from;
 	o->dir = mem_strdup(from->dir);
+	journal_place_set(l, o->journal_dir);
 	options_default(&o->slot_bytes, 64 * MIB);
 	if (o->slot_count == 0) o->slot_count = 6;
 	options_default(&o->segment_bytes_max, 64 * MIB);
@@ -66,6 +67,8 @@ static bool options_take(struct log *l, const struct log_options *from, char *wh
 		wrong = "the size of a journal slot must be a multiple of 4096 from 32 KiB to 16 GiB";
 	else if (o->slot_count < LOG_SLOTS_MIN || o->slot_count > LOG_SLOTS_MAX)
 		wrong = "the journal needs 4 to 64 slots";
+	else if (o->journal_dir && (o->journal_dir[0] != '/' || path_after(l->place.dir, o->dir)))
+		wrong = "the directory for the journal must be an absolute path outside the store's folder jetstream";
 	if (wrong) (void)snprintf(why, why_bytes, "%s", wrong);
 	return !wrong;
 }
@@ -264,6 +267,7 @@ void log_turn_end(struct log *l)
 	state_copy_step(l);
 	journal_turn_end(l);
 	space_step(l);
+	journal_place_step(l);
 	if (l->is_closing) log_close_step(l);
 }
 
@@ -309,6 +313,7 @@ void log_free(struct log *l)
 	read_deinit(l);
 	checkpoints_deinit(l);
 	journal_deinit(l);
+	journal_place_deinit(l);
 	for (uint32_t i = 0; i < l->groups_count; i++) log_group_free(l->groups[i]);
 	mem_free(l->groups);
 	if (l->adopting) {

@@ -17,6 +17,7 @@
 #include "identity.h"
 #include "journal/journal.h"
 #include "pacer/pacer.h"
+#include "journal/place.h"
 #include "state/state_copy.h"
 #include "thebes/log_space.h"
 
@@ -70,6 +71,7 @@ struct log {
 	uint32_t groups_count, groups_cap;
 
 	struct journal journal;
+	struct journal_place place;
 	struct checkpoints checkpoints;
 	struct space space;
 	struct disk_watch disk_watch;

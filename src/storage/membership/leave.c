@@ -291,7 +291,9 @@ void operator_leave(struct io *io, struct diag *diag, const struct leave_options
 		.fatal = leave_on_fatal,
 		.fatal_arg = l,
 		.key = options->key,
-		.key_setting = "--key-file" };
+		.key_setting = "--key-file",
+		.journal_dir = options->journal_dir,
+		.journal_flag = "--journal-dir" };
 	if (log_open(io, diag, &log_options, &l->log, l->why, sizeof l->why) == OK)
 		leave_begin(l);
 	else

@@ -157,6 +157,8 @@ def test_patch(patch, result):
     ({"config": {"cluster": {"enable": True, "replica": 5, "tls": {"enabld": True}}}}, ["enable", "replica", "enabld"]),
     ({"config": {"jetstream": {"fileStore": {"pvc": {"size": "10GB"}}}}}, ["fileStore.pvc.size: expected a quantity"]),
     ({"config": {"jetstream": {"memoryStore": {"enabled": True, "maxSize": "1 Gi"}}}}, ["memoryStore.maxSize: expected a size"]),
+    ({"config": {"jetstream": {"journal": {"pvc": {"enabled": True, "size": "1GB"}}, "fileStore": {"pvc": {"enabled": False}}}}},
+     ["journal.pvc.size: expected a quantity", "journal.pvc.enabled: needs"]),
     ({"config": {"jetstream": {"fileStore": {"size": "1Gi"}}}}, ["size", "config"]),
     ({"config": {"nats": {"port": "4222"}}}, ["port", "integer"]),
     ({"statefulSet": {"patch": [{"op": "move", "from": "/a", "path": "/b"}]}}, ["statefulSet", "op"]),
@@ -407,6 +409,18 @@ def test_each_spelling_of_a_size_runs(make_pod, size, count):
     jetstream = {"fileStore": {"pvc": {"size": size}}, "memoryStore": {"enabled": True, "maxSize": size}}
     limits = varz(make_pod({"config": {"jetstream": jetstream, "merge": {"journal": {"slot_size": "<< 8MB >>"}}}}))["jetstream"]["config"]
     assert (limits["max_storage"], limits["max_memory"]) == (count, count)
+
+
+@pytest.mark.bulk
+def test_journal_on_a_second_volume_runs(make_pod):
+    journal = {"pvc": {"enabled": True, "storageClassName": "nvme"}}
+    values = {"config": {"jetstream": {"journal": journal}, "merge": {"journal": {"slot_size": "<< 8MB >>"}}}}
+    store, second = one(render(values=values), "StatefulSet")["spec"]["volumeClaimTemplates"]
+    assert second["spec"] == {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, "storageClassName": "nvme"}
+    pod = make_pod(values)
+    folder = pod.volume(second["metadata"]["name"]) / "journal"
+    assert varz(pod)["thebes"]["journal_dir"] == str(folder) and (folder / "00").stat().st_size == 8 * 2**20
+    assert not (pod.volume(store["metadata"]["name"]) / "jetstream/journal").exists()
 
 
 async def test_three_pods_become_ready_together_and_replicate(tmp_path, connect):

@@ -127,7 +127,7 @@ struct audit {
 
 void slot_path(const struct world *w, uint32_t k, char *path, size_t n)
 {
-	(void)snprintf(path, n, "%s/journal/%02u", w->log.dir, k);
+	(void)snprintf(path, n, "%s/journal/%02u", w->log.journal_dir ? w->log.journal_dir : w->log.dir, k);
 }
 
 static bool audit_key(struct world *w, struct block_key *k)

@@ -82,6 +82,7 @@ static const struct batch_floor floors[] = {
 	{ "log doubt entered", 0.4 },
 	{ "log doubt left", 0.4 },
 	{ "log level up", 0.1 },
+	{ "log start with the journal apart", 1 },
 };
 
 static const struct batch_bug bugs[] = {

@@ -59,6 +59,7 @@ static void world_shape(struct world *w)
 	/* One draw a statement: the order of draws inside an expression is the compiler's choice. */
 	w->log = (struct log_options) {
 		.dir = "/store",
+		.journal_dir = !w->options.bug && w->options.seed % 4 == 1 ? SIM_JOURNAL_DIR : NULL,
 		.slot_bytes = slot_bytes,
 		.space_low_bytes = 256 * KIB,
 		.space_none_bytes = 128 * KIB,
@@ -127,6 +128,7 @@ static void world_boot(struct world *w)
 		w->log.previous_key = is_other ? SIM_STORE_KEY : SIM_STORE_OTHER_KEY;
 		world_count(w, "log start with a key");
 	}
+	if (w->log.journal_dir) world_count(w, "log start with the journal apart");
 	note(w, "boot %u", w->boots);
 	w->boots++;
 	w->booted_ns = sim_now_ns(w->sim);

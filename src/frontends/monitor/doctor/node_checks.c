@@ -7,6 +7,7 @@
 #include "thebes/log_delays.h"
 #include "thebes/log_scrub.h"
 #include "thebes/base/ip_range.h"
+#include "thebes/log_place.h"
 #include "thebes/log_space.h"
 #include "thebes/oidc.h"
 #include "thebes/tier.h"
@@ -137,7 +138,7 @@ static void check_store(struct checkup *k, const struct monitor *m)
 	if (!hang || !finding_init(&f, k, CHECK_disk_hangs, NULL)) return;
 	f.is_critical = true;
 	buf_printf(&f.summary, "on node %s %s", m->server_name, hang);
-	buf_printf(&f.remedy, "check the device of %s, and the kernel's log", m->conf->jetstream.store_dir);
+	buf_printf(&f.remedy, "check the device of %s, and the kernel's log", log_disk_hang_dir(m->store.log));
 	checkup_add(k, &f);
 }
 
@@ -213,6 +214,19 @@ static void check_disk(struct checkup *k, const struct monitor *m)
 	json_put_u64(&f.details, "total", space.total_bytes);
 	json_put_u64(&f.details, "usable", space.usable_bytes);
 	if (space.full_in_ns) json_put_u64(&f.details, "full_in", space.full_in_ns);
+	checkup_add(k, &f);
+}
+
+static void check_journal_device(struct checkup *k, const struct monitor *m)
+{
+	struct finding f;
+	if (!log_journal_shares_device(m->store.log) || !finding_init(&f, k, CHECK_journal_shares_disk, NULL)) return;
+	buf_printf(&f.summary,
+		"the journal of node %s is on the same file system as its store, although journal.dir is set",
+		m->server_name);
+	buf_printf(&f.remedy, "stop the node, and move %s to the second device, which may not be mounted",
+		log_journal_dir(m->store.log));
+	json_put_str(&f.details, "journal_dir", log_journal_dir(m->store.log));
 	checkup_add(k, &f);
 }
 
@@ -502,6 +516,7 @@ void checkup_check_node(struct checkup *k)
 	check_encryption(k, m);
 	tier_leftovers_each(m->store.api->tiers, check_leftover, k);
 	check_disk(k, m);
+	check_journal_device(k, m);
 	check_storage_limits(k, m->store.stations);
 	if (!m->store.membership) return;
 	check_members(k, m);

@@ -2,7 +2,7 @@
 /* convert — files are copied byte for byte, with any damage. The state store is written anew, which changes its sum. So it
  * gets the next checkpoint's number, and the first start records that checkpoint as it does after a crash (S13). */
 #include "encryption/encryption.h"
-#include "log_internal.h"
+#include "recovery/recover.h"
 #include "thebes/log_encrypt.h"
 
 enum { COPY_BYTES = 1 << 20, COMMIT_BYTES = 8 << 20 };
@@ -78,7 +78,7 @@ static enum err conversion_copy_file(struct conversion *c)
 	struct io *io = c->log->io;
 	struct io_file *from = NULL, *to = NULL;
 	const struct slice name = slice_of_str(conversion_name(c));
-	if (slice_has_prefix(name, SLICE("identity."))) return OK;
+	if (slice_has_prefix(name, SLICE("identity.")) || slice_has_prefix(name, SLICE(JOURNAL_PLACE_FILE))) return OK;
 	for (unsigned i = 0; i < STATE_FILES; i++)
 		if (slice_has_prefix(name, slice_of_str(state_file_names[i]))) return OK;
 	enum err e = io_file_open(io, buf_str(&c->from), IO_OPEN_READ, &from);
@@ -94,7 +94,7 @@ static enum err conversion_copy_file(struct conversion *c)
 static void conversion_note_name(void *arg, const char *name, bool is_dir)
 {
 	(void)is_dir; /* false for a link to a directory, such as a journal on another disk */
-	buf_append(arg, name, strlen(name) + 1);
+	if (strcmp(name, "lost+found") != 0) buf_append(arg, name, strlen(name) + 1);
 }
 
 /* Copies a file, or a directory with its content. */
@@ -106,7 +106,7 @@ static void conversion_copy_tree(struct conversion *c)
 	enum err e = io_dir_list(io, buf_str(&c->from), conversion_note_name, &names);
 	if (e != OK) {
 		(void)conversion_note(c, conversion_copy_file(c));
-	} else if (conversion_note(c, io_dir_make(io, buf_str(&c->to)))) {
+	} else if (conversion_note(c, ok_if(io_dir_make(io, buf_str(&c->to)), ERR_EXISTS))) {
 		for (size_t at = 0; c->result == OK && at < names.n; at += strlen((char *)names.p + at) + 1) {
 			conversion_enter(c, (char *)names.p + at);
 			conversion_copy_tree(c);
@@ -176,9 +176,15 @@ enum err log_encrypt(struct log *l, const struct log_options *to, struct buf *wh
 		return ERR_BUSY;
 	}
 	struct identity identity = l->identity;
+	identity.has_journal_apart = false;
 	struct conversion c = { .log = l, .encryption = encryption_create(l->io, to, &identity), .what = what };
 	conversion_set_paths(&c, l->options.dir, to->dir);
 	conversion_copy_tree(&c);
+	if (c.result == OK && l->place.is_apart) {
+		conversion_set_paths(&c, l->place.root, to->dir);
+		conversion_enter(&c, JOURNAL_FOLDER);
+		conversion_copy_tree(&c);
+	}
 	if (c.result == OK && to->side_dir) {
 		conversion_set_paths(&c, l->options.side_dir, to->side_dir);
 		conversion_copy_tree(&c);

@@ -13,6 +13,7 @@ struct encryption {
 	struct cipher_key key; /* the store key */
 	struct io_layer layer;
 	char *dir, *side_dir;              /* owned; side_dir may be NULL */
+	char *const *journal_dir;          /* borrowed from the log; NULL: the journal is in `dir` */
 	struct state view;                 /* decrypts `*stored`; it has only `each` and `get` */
 	struct state *const *stored;       /* borrowed */
 	uint8_t nonce[CIPHER_NONCE_BYTES]; /* the last one used; belongs to the checkpoint lane */
@@ -33,6 +34,8 @@ must_check bool log_unlock(struct log *l, const char *text);
 
 /* ---- files.c ---- */
 
+/* Returns the rest of the path from the slash after the directory; NULL if the path is not in it. */
+const char *path_after(const char *path, const char *dir);
 /* Returns false if the file of this name, relative to the store's directory, is not encrypted as a whole. */
 bool encryption_of_file(
 	const struct cipher_key *store_key, const char *name, struct cipher_xts_key *key, enum cipher_layout *layout);

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* files — chooses the key and the layout of a file by its name. A name that is not listed here is encrypted. */
 #include "encryption/encryption.h"
+#include "journal/place.h"
 #include "thebes/store_file.h"
 
 /* These have only numbers, or encrypted values. A signal handler writes `poison`. */
 static bool file_is_plain(struct slice name)
 {
 	static const char *const prefixes[] = { "lock", "birth", "identity.", "state.lmdb", "state-copy.lmdb", "peers",
-		"poison" };
+		"poison", JOURNAL_FOLDER "/lock", JOURNAL_FOLDER "/birth" };
 	for (size_t i = 0; i < COUNT_OF(prefixes); i++)
 		if (slice_has_prefix(name, slice_of_str(prefixes[i]))) return true;
 	return false;
@@ -39,8 +40,7 @@ bool encryption_of_file(
 	return true;
 }
 
-/* Returns the rest of the path from the slash after the directory; NULL if the path is not in it. */
-static const char *path_after(const char *path, const char *dir)
+const char *path_after(const char *path, const char *dir)
 {
 	size_t n = dir ? strlen(dir) : 0;
 	return n && strncmp(path, dir, n) == 0 && path[n] == '/' ? path + n : NULL;
@@ -52,6 +52,9 @@ enum err encryption_open_file(
 	const struct encryption *c = CONTAINER_OF(layer, struct encryption, layer);
 	/* Names in the side directory keep their slash, and so differ from all names in the store. */
 	const char *own = path_after(path, c->dir), *name = own ? own + 1 : path_after(path, c->side_dir);
+	/* The files of the journal have the same names wherever their folder lies, so that it can be moved. */
+	const char *in_journal = c->journal_dir ? path_after(path, *c->journal_dir) : NULL;
+	if (in_journal) name = in_journal - strlen(JOURNAL_FOLDER);
 	struct cipher_xts_key key;
 	enum cipher_layout layout;
 	if (!name || !encryption_of_file(&c->key, name, &key, &layout))

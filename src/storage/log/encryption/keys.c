@@ -88,6 +88,7 @@ void log_take_encryption(struct log *l, struct encryption *c)
 	ASSERT(!l->encryption);
 	l->encryption = c;
 	c->stored = &l->state;
+	c->journal_dir = &l->place.dir;
 	io_layer_set(l->io, &c->layer);
 }
 

@@ -62,10 +62,9 @@ static enum err slot_restore_file(struct io *io, struct journal_job *w)
 {
 	const struct log *l = w->log;
 	struct io_file *f = NULL;
-	struct buf dir = { 0 }, path = { 0 };
+	struct buf path = { 0 };
 	uint64_t bytes = 0, whole = l->identity.slot_bytes;
-	buf_printf(&dir, "%s/journal", l->options.dir);
-	buf_printf(&path, "%s/%02u", buf_str(&dir), (unsigned)((w->block->use - 1) % l->identity.slot_count));
+	(void)journal_slot_path(l, (uint32_t)((w->block->use - 1) % l->identity.slot_count), &path);
 	enum err e = io_file_open(io, buf_str(&path), IO_OPEN_READ | IO_OPEN_WRITE, &f);
 	bool is_gone = e == ERR_NOT_FOUND;
 	if (is_gone) e = io_file_open(io, buf_str(&path), IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &f);
@@ -73,7 +72,7 @@ static enum err slot_restore_file(struct io *io, struct journal_job *w)
 	/* If the disk is full, the write that follows reports it. */
 	if (e == OK && bytes < whole) e = io_file_allocate(f, bytes, whole - bytes);
 	if (e == ERR_NO_SPACE) e = OK;
-	if (e == OK && is_gone) e = io_dir_sync(io, buf_str(&dir));
+	if (e == OK && is_gone) e = io_dir_sync(io, l->place.dir);
 	if (e == OK && is_gone) {
 		w->file = w->new_file = f;
 	} else {
@@ -81,7 +80,6 @@ static enum err slot_restore_file(struct io *io, struct journal_job *w)
 		if (is_gone && e != ERR_CRASHED)
 			(void)!io_path_unlink(io, buf_str(&path)); /* the next use of the slot creates it */
 	}
-	buf_deinit(&dir);
 	buf_deinit(&path);
 	return e == ERR_CRASHED ? e : OK; /* after other errors the open file is used */
 }
@@ -91,9 +89,8 @@ static void slot_replace_file(struct log *l, struct journal_job *w)
 {
 	struct slot *slot = journal_slot(l, w->block->use);
 	if (!w->new_file) return;
-	diag_line(l->diag, DIAG_WARN,
-		"the file %s/journal/%02u was missing and is created again: nothing in it was needed", l->options.dir,
-		(unsigned)((w->block->use - 1) % l->identity.slot_count));
+	diag_line(l->diag, DIAG_WARN, "the file %s/%02u was missing and is created again: nothing in it was needed",
+		l->place.dir, (unsigned)((w->block->use - 1) % l->identity.slot_count));
 	io_file_close(slot->old_file);
 	slot->old_file = slot->file;
 	slot->file = w->new_file;
@@ -263,9 +260,9 @@ static bool journal_stalls(struct log *l, const struct journal_job *w)
 			"the disk of %s is full: the journal cannot be written. Publishes are refused until there is "
 			"room; "
 			"free some, nothing has to be restarted",
-			l->options.dir);
+			l->place.root);
 	if (j->is_stalled && w->result == OK)
-		diag_line(l->diag, DIAG_INFO, "the journal in %s is written again", l->options.dir);
+		diag_line(l->diag, DIAG_INFO, "the journal in %s is written again", l->place.root);
 	j->is_stalled = is_full;
 	if (is_full) io_timer_start(l->io, &j->retry, MILLIS(AGAIN_MS));
 	return is_full;

@@ -17,24 +17,10 @@
 
 enum { RING_SPARE = 5 }; /* slots beyond those for the entries that cannot leave */
 
-static const char *ring_path(const char *dir, const char *name, struct buf *out)
-{
-	buf_clear(out);
-	buf_printf(out, "%s/journal/%s", dir, name);
-	return buf_str(out);
-}
-
-static const char *ring_slot_path(const char *dir, uint32_t k, struct buf *out)
-{
-	buf_clear(out);
-	buf_printf(out, "%s/journal/%02u", dir, k);
-	return buf_str(out);
-}
-
 static const char *ring_new_path(const char *dir, uint32_t i, struct buf *out)
 {
 	buf_clear(out);
-	buf_printf(out, "%s/journal/new-%u", dir, i);
+	buf_printf(out, "%s/new-%u", dir, i);
 	return buf_str(out);
 }
 
@@ -76,12 +62,12 @@ static void ring_move(struct ring_moves *m, const char *prefix, uint64_t number,
 	move->to = to;
 }
 
-enum err ring_plan(struct io *io, const char *dir, uint32_t count, struct ring_moves *out)
+enum err ring_plan(const struct log *l, struct ring_moves *out)
 {
+	const uint32_t count = l->identity.slot_count;
 	struct ring_names r = { 0 };
-	struct buf path = { 0 };
 	*out = (struct ring_moves) { 0 };
-	enum err e = ok_if(io_dir_list(io, ring_path(dir, "", &path), ring_name, &r), ERR_NOT_FOUND);
+	enum err e = ok_if(io_dir_list(l->io, l->place.dir, ring_name, &r), ERR_NOT_FOUND);
 	for (size_t at = 0; e == OK && at < r.uses.n; at += 8) {
 		uint64_t use = le64_get(r.uses.p + at);
 		uint32_t k = (uint32_t)((use - 1) % count);
@@ -95,22 +81,22 @@ enum err ring_plan(struct io *io, const char *dir, uint32_t count, struct ring_m
 		ring_move(out, "new-", i, k < count ? k++ : RING_DELETED);
 	}
 	buf_deinit(&r.uses);
-	buf_deinit(&path);
 	return e;
 }
 
-static enum err ring_finish(struct io *io, const char *dir, uint32_t count)
+static enum err ring_finish(const struct log *l)
 {
+	struct io *io = l->io;
 	struct ring_moves moves;
 	struct buf from = { 0 }, to = { 0 };
-	enum err e = ring_plan(io, dir, count, &moves);
+	enum err e = ring_plan(l, &moves);
 	for (uint32_t i = 0; e == OK && i < moves.count; i++) {
 		const struct ring_move *m = &moves.p[i];
-		const char *path = ring_path(dir, m->from, &from);
+		const char *path = journal_file_path(l, m->from, &from);
 		e = m->to == RING_DELETED ? io_path_unlink(io, path)
-					  : io_path_rename(io, path, ring_slot_path(dir, m->to, &to));
+					  : io_path_rename(io, path, journal_slot_path(l, m->to, &to));
 	}
-	if (e == OK && moves.count) e = io_dir_sync(io, ring_path(dir, "", &from));
+	if (e == OK && moves.count) e = io_dir_sync(io, l->place.dir);
 	mem_free(moves.p);
 	buf_deinit(&from);
 	buf_deinit(&to);
@@ -119,8 +105,8 @@ static enum err ring_finish(struct io *io, const char *dir, uint32_t count)
 
 enum err recover_ring(struct recovery *s)
 {
-	return recovery_fail(s, ring_finish(s->io, s->dir, s->log->identity.slot_count),
-		"the journal, whose slots were being renamed, cannot be put in order");
+	return recovery_fail(
+		s, ring_finish(s->log), "the journal, whose slots were being renamed, cannot be put in order");
 }
 
 /* ---- more slots ---- */
@@ -165,10 +151,10 @@ static enum err ring_name_uses(const struct log *l)
 	enum err e = OK;
 	for (; e == OK && use >= lowest; use--) {
 		(void)snprintf(name, sizeof name, "use-%llu", (unsigned long long)use);
-		e = io_path_rename(l->io, ring_slot_path(l->options.dir, (uint32_t)((use - 1) % count), &from),
-			ring_path(l->options.dir, name, &to));
+		e = io_path_rename(l->io, journal_slot_path(l, (uint32_t)((use - 1) % count), &from),
+			journal_file_path(l, name, &to));
 	}
-	if (e == OK) e = io_dir_sync(l->io, ring_path(l->options.dir, "", &from));
+	if (e == OK) e = io_dir_sync(l->io, l->place.dir);
 	buf_deinit(&from);
 	buf_deinit(&to);
 	return e;
@@ -180,7 +166,7 @@ enum err ring_grow(struct log *l, uint32_t count)
 	struct buf path = { 0 };
 	enum err e = OK;
 	for (uint32_t k = 0; e == OK && k < count - i.slot_count; k++)
-		e = slot_make(l->io, ring_new_path(l->options.dir, k, &path), i.slot_bytes);
+		e = slot_make(l->io, ring_new_path(l->place.dir, k, &path), i.slot_bytes);
 	buf_deinit(&path);
 	if (e == OK) e = ring_name_uses(l);
 	i.counter++;

@@ -170,6 +170,20 @@ static enum err check_identity(struct check *c)
 
 /* ---- slots ---- */
 
+/* Finds a journal that lies apart, and refuses a wrong one as a start does. */
+static enum err check_place(struct check *c)
+{
+	struct recovery s = { .log = c->log,
+		.io = c->io,
+		.dir = c->dir,
+		.why = c->why,
+		.why_bytes = c->why_bytes,
+		.place.only_reads = true };
+	enum err e = c->log->identity.has_journal_apart ? recover_place(&s) : OK;
+	buf_deinit(&s.path);
+	return e;
+}
+
 struct slot_name {
 	char text[40];
 };
@@ -188,7 +202,8 @@ static enum err check_slot(struct check *c, uint32_t k)
 	struct log *l = c->log;
 	struct slot_state *state = &c->replay.slots[k];
 	struct slot_name name = slot_name(c, k);
-	enum err e = io_file_open(c->io, check_path(c, name.text), IO_OPEN_READ, &l->journal.slots[k].file);
+	const char *path = journal_file_path(l, name.text + strlen(JOURNAL_FOLDER "/"), &c->path);
+	enum err e = io_file_open(c->io, path, IO_OPEN_READ, &l->journal.slots[k].file);
 	if (e == ERR_NOT_FOUND) {
 		state->is_missing = true;
 		return OK;
@@ -198,13 +213,13 @@ static enum err check_slot(struct check *c, uint32_t k)
 	if (e == OK) e = io_file_drop_cache(l->journal.slots[k].file);
 	if (e == OK) e = io_file_data_end(l->journal.slots[k].file, &state->data_end);
 	state->is_short = e == OK && state->bytes < l->journal.slot_bytes;
-	return check_fail(c, e, "%s/%s cannot be read: %s", c->dir, name.text, err_text(e));
+	return check_fail(c, e, "%s cannot be read: %s", path, err_text(e));
 }
 
 static enum err check_mark(struct check *c)
 {
 	struct io_file *f = NULL;
-	enum err e = io_file_open(c->io, check_path(c, "journal/current"), IO_OPEN_READ, &f);
+	enum err e = io_file_open(c->io, journal_file_path(c->log, "current", &c->path), IO_OPEN_READ, &f);
 	if (e == OK) e = mark_read(&c->log->key, f, &c->replay.mark);
 	io_file_close(f);
 	return segment_is_lost(e) ? OK : e;
@@ -217,7 +232,7 @@ static enum err check_slots(struct check *c)
 	c->replay.log = c->log;
 	c->replay.slots = mem_zalloc(c->log->journal.slot_count * sizeof *c->replay.slots);
 	enum err e = check_mark(c);
-	if (e == OK) e = ring_plan(c->io, c->dir, c->log->journal.slot_count, &c->moves);
+	if (e == OK) e = ring_plan(c->log, &c->moves);
 	if (c->moves.count)
 		report_file(c, false, "journal", 0,
 			"a change of the number of slots was interrupted; the next start finishes it");
@@ -578,6 +593,8 @@ static struct log *log_to_throw_away(struct check *c)
 	l->diag = &c->diag;
 	l->options.dir = mem_strdup(c->dir);
 	l->options.state = c->ops;
+	l->options.finds_journal = true;
+	journal_place_set(l, NULL);
 	list_init(&l->reads);
 	list_init(&l->installs);
 	list_init(&l->journal.ready);
@@ -589,8 +606,8 @@ enum err log_check(struct io *io, const char *dir, const char *key, const struct
 	const struct log_visitor *look, log_finding_fn *each, void *arg, struct log_check_report *report, char *why,
 	size_t why_bytes)
 {
-	static enum err (*const steps[])(struct check * c) = { check_dir, check_identity, check_slots, check_state,
-		check_journal, check_groups };
+	static enum err (*const steps[])(struct check * c) = { check_dir, check_identity, check_place, check_slots,
+		check_state, check_journal, check_groups };
 	ASSERT(why_bytes > 0 && state->verify);
 	*report = (struct log_check_report) { 0 };
 	why[0] = '\0';

@@ -3,7 +3,7 @@
 #include "recovery/recover.h"
 
 struct found {
-	bool is_unfinished, has_other, has_state;
+	bool is_unfinished, has_other, has_state, is_journal_lost;
 	unsigned groups;
 };
 
@@ -11,6 +11,7 @@ static void create_note_file(void *arg, const char *name, bool is_dir)
 {
 	struct found *f = arg;
 	(void)is_dir;
+	f->is_journal_lost |= strcmp(name, JOURNAL_LOST_FILE) == 0;
 	if (strcmp(name, "birth") == 0)
 		f->is_unfinished = true;
 	else if (strncmp(name, "state.lmdb", 10) == 0)
@@ -50,11 +51,11 @@ static void creation_file(void *arg, const char *name, bool is_dir)
 static enum err create_remove_old(struct recovery *s)
 {
 	struct creation_files w = { 0 };
-	enum err e = ok_if(io_dir_list(s->io, recovery_path(s, "journal"), creation_file, &w), ERR_NOT_FOUND);
+	enum err e = ok_if(io_dir_list(s->io, recovery_path(s, JOURNAL_FOLDER), creation_file, &w), ERR_NOT_FOUND);
 	struct buf path = { 0 };
 	for (size_t at = 0; e == OK && at < w.names.n; at += strlen((char *)w.names.p + at) + 1) {
 		buf_clear(&path);
-		buf_printf(&path, "%s/journal/%s", s->dir, (char *)w.names.p + at);
+		buf_printf(&path, "%s/" JOURNAL_FOLDER "/%s", s->dir, (char *)w.names.p + at);
 		e = io_path_unlink(s->io, buf_str(&path));
 	}
 	static const char *const names[] = { "identity.0", "identity.1" };
@@ -68,7 +69,7 @@ static enum err create_remove_old(struct recovery *s)
 static enum err create_slots(struct recovery *s)
 {
 	struct journal *j = &s->log->journal;
-	enum err e = ok_if(io_dir_make(s->io, recovery_path(s, "journal")), ERR_EXISTS);
+	enum err e = ok_if(io_dir_make(s->io, s->log->place.dir), ERR_EXISTS);
 	if (e == OK) e = ok_if(io_dir_make(s->io, recovery_path(s, "groups")), ERR_EXISTS);
 	for (uint32_t k = 0; e == OK && k < j->slot_count; k++) {
 		e = io_file_open(s->io, recovery_slot_path(s, k), IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE,
@@ -78,7 +79,7 @@ static enum err create_slots(struct recovery *s)
 	if (e == OK) e = recover_mark_open(s);
 	/* Sync after all slots have been created: then only the first sync has much to write. */
 	for (uint32_t k = 0; e == OK && k < j->slot_count; k++) e = io_file_sync(j->slots[k].file);
-	if (e == OK) e = io_dir_sync(s->io, recovery_path(s, "journal"));
+	if (e == OK) e = io_dir_sync(s->io, s->log->place.dir);
 	return e == OK ? io_dir_sync(s->io, s->dir) : e;
 }
 
@@ -88,6 +89,7 @@ static void create_identity(struct log *l)
 	*i = (struct identity) {
 		.counter = 1, .slot_bytes = l->options.slot_bytes, .slot_count = l->options.slot_count
 	};
+	i->has_journal_apart = l->place.is_apart;
 	i->id.format_level = (unsigned)u64_max(l->options.format_level, LOG_FORMAT_LEVEL_MIN);
 	io_random(l->io, i->id.store_uuid, sizeof i->id.store_uuid);
 	io_random(l->io, i->secret, sizeof i->secret);
@@ -116,7 +118,8 @@ static enum err create_sync_parent(struct recovery *s)
 static enum err create_store(struct recovery *s)
 {
 	struct log *l = s->log;
-	enum err e = create_sync_parent(s);
+	enum err e = recover_place_create(s);
+	if (e == OK) e = create_sync_parent(s);
 	if (e == OK) e = create_mark(s);
 	if (e == OK) e = create_remove_old(s);
 	if (e != OK) return recovery_fail(s, e, "cannot be made: %s", err_text(e));
@@ -125,6 +128,8 @@ static enum err create_store(struct recovery *s)
 	journal_init(l);
 	e = create_slots(s);
 	if (e == OK) e = journal_write_now(l);
+	if (l->place.is_apart)
+		e = recovery_fail(s, e, "the journal cannot be made in %s: %s", l->place.dir, err_text(e));
 	if (e == OK) e = identity_store(l->io, s->dir, &l->identity);
 	if (e == OK) e = io_path_unlink(s->io, recovery_path(s, "birth"));
 	if (e == OK) e = io_dir_sync(s->io, s->dir);
@@ -190,6 +195,7 @@ static enum err recover_load_identity(struct recovery *s)
 	int stale;
 	enum err e = identity_find(s->io, s->dir, &l->identity, &stale);
 	if (e == OK) e = recover_key(s, &has_previous_key);
+	if (e == OK) e = recover_place(s);
 	if (e == OK && stale >= 0) {
 		e = identity_store_copy(s->io, s->dir, (unsigned)stale, &l->identity);
 		is_repaired = e == OK;
@@ -218,6 +224,7 @@ enum err recover_identity(struct recovery *s)
 		e = create_store(s);
 	}
 	if (e != OK) return e;
+	s->place.is_given_up = f.is_journal_lost && !l->options.finds_journal;
 	e = recover_load_identity(s);
 	if (e == ERR_NOT_FOUND)
 		return recovery_fail(s, ERR_INVALID,

@@ -2,9 +2,9 @@
 /* recover — opens a store (docs/internals/STORAGE.md#start). This file has the order of the steps and recovers the
  * groups. create_store.c creates a new store.
  *
- *   lock ─> identity ─> slots: synced, dropped from the cache (S5) ─> state store checked (S10) ─> journal replayed
- *        ─> state store and journal compared (S13) ─> segments compared with the directories ─> doubts recorded
- *        ─> installs finished (S19) ─> ready
+ *   lock ─> identity ─> folder of the journal verified (S28) ─> slots: synced, dropped from the cache (S5)
+ *        ─> state store checked (S10) ─> journal replayed ─> state store and journal compared (S13)
+ *        ─> segments compared with the directories ─> doubts recorded ─> installs finished (S19) ─> ready
  *
  * Apart from the names of the segments, a start reads nothing whose size grows with the stored data. Blocking. */
 #include <stdio.h>
@@ -19,12 +19,12 @@ const char *recovery_path(struct recovery *s, const char *name)
 	return buf_str(&s->path);
 }
 
-const char *recovery_slot_path(struct recovery *s, uint32_t k)
+const char *recovery_journal_path(struct recovery *s, const char *name)
 {
-	buf_clear(&s->path);
-	buf_printf(&s->path, "%s/journal/%02u", s->dir, k);
-	return buf_str(&s->path);
+	return journal_file_path(s->log, name, &s->path);
 }
+
+const char *recovery_slot_path(struct recovery *s, uint32_t k) { return journal_slot_path(s->log, k, &s->path); }
 
 enum err recovery_fail(struct recovery *s, enum err e, const char *fmt, ...)
 {
@@ -208,7 +208,7 @@ enum err recover_write(struct log *l)
 	if (e != ERR_NO_SPACE) return e;
 	/* This block is written first when there is space again. Until then the streams are read-only. */
 	diag_line(l->diag, DIAG_ERROR, "the disk of %s is full: streams are served as soon as there is room",
-		l->options.dir);
+		l->place.root);
 	l->journal.is_stalled = true;
 	return OK;
 }
@@ -285,10 +285,10 @@ static enum err recover_space(struct recovery *s)
 
 enum err recover_store(struct log *l, char *why, size_t why_bytes)
 {
-	static enum err (*const steps[])(struct recovery * s) = { recover_lock, recover_identity, recover_ring,
-		recover_options, recover_init, recover_slots, recover_state, recover_groups, recover_position,
-		recover_checkpoint_record, recover_partials, recover_record, recover_slot_sizes, recover_installs,
-		recover_orphans, recover_space };
+	static enum err (*const steps[])(struct recovery * s) = { recover_lock, recover_identity, recover_place_replace,
+		recover_ring, recover_options, recover_init, recover_slots, recover_state, recover_groups,
+		recover_position, recover_checkpoint_record, recover_place_commit, recover_partials, recover_record,
+		recover_slot_sizes, recover_place_finish, recover_installs, recover_orphans, recover_space };
 	struct recovery s = { .log = l, .io = l->io, .dir = l->options.dir, .why = why, .why_bytes = why_bytes };
 	enum err e = OK;
 	for (size_t i = 0; e == OK && i < COUNT_OF(steps); i++) e = steps[i](&s);

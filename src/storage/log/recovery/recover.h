@@ -2,6 +2,7 @@
 /* recover — the steps that open a store. They are in these files:
  *
  *   create_store.c      the lock, a new store, the identity
+ *   recover_place.c     the folder of the journal
  *   recover_slots.c     the files of the journal
  *   recover_state.c     the state store
  *   partial.c           damaged entries of the journal
@@ -31,12 +32,21 @@ struct ring_moves {
 	struct ring_move *p; /* owned */
 	uint32_t count;
 };
-/* Returns the steps that give `count` slots their final names. Changes nothing. The caller frees out->p. */
-must_check enum err ring_plan(struct io *io, const char *dir, uint32_t count, struct ring_moves *out);
+/* Returns the steps that give the slots their final names. Changes nothing. The caller frees out->p. */
+must_check enum err ring_plan(const struct log *l, struct ring_moves *out);
 /* Finds orphaned files in DIR/groups while starting, and queues them to be unlinked (orphans.c). */
 must_check enum err orphans_unlink_later(struct log *l);
 
 /* ---- shared by the steps ---- */
+
+struct recovery_place {
+	bool only_reads;    /* for log_check */
+	bool is_given_up;   /* the store contains JOURNAL_LOST_FILE … */
+	bool begins_anew;   /* … and the folder contains no journal */
+	bool is_unfinished; /* the folder contains `birth` */
+	bool has_moved;     /* the last start used another folder */
+	uint64_t block;     /* from JOURNAL_PLACE_FILE; 0: none */
+};
 
 struct recovery {
 	struct log *log;
@@ -45,14 +55,16 @@ struct recovery {
 	char *why;
 	size_t why_bytes;
 	struct buf path; /* owned */
+	struct recovery_place place;
 	struct replay replay;
 	struct state_head head;
 	bool is_surveyed;   /* replay_survey has run */
 	bool state_is_lost; /* both files of the state store are lost */
 };
 
-/* Return paths inside the store. A path is valid until the next call of either function. */
+/* Return paths in the store, and in the folder of the journal. A path is valid until the next call of any of them. */
 const char *recovery_path(struct recovery *s, const char *name);
+const char *recovery_journal_path(struct recovery *s, const char *name);
 const char *recovery_slot_path(struct recovery *s, uint32_t k);
 /* Returns `e`. If it is an error, stores the message as the reason why the start fails. Only the first message is
  * kept. */
@@ -65,6 +77,18 @@ static inline enum err ok_if(enum err e, enum err also) { return e == also ? OK 
  * the identity (S4). */
 must_check enum err recover_lock(struct recovery *s);
 must_check enum err recover_identity(struct recovery *s);
+/* recover_place.c (S28), in the order of their calls. recover_place_create claims the folder for a new store.
+ * recover_place finds, locks and verifies it, and changes nothing. recover_place_replace begins an empty journal if the
+ * operator has given up the old one. */
+must_check enum err recover_place_create(struct recovery *s);
+must_check enum err recover_place(struct recovery *s);
+must_check enum err recover_place_replace(struct recovery *s);
+/* Fails if the journal lies or lay apart. The state store is undamaged, and has a checkpoint that it does not allow. */
+must_check enum err recover_place_refuse_state(struct recovery *s, uint64_t checkpoint);
+/* Removes JOURNAL_PLACE_FILE, before a change after which a crash would leave a store that looks like an older copy. */
+must_check enum err recover_place_forget(struct recovery *s);
+must_check enum err recover_place_commit(struct recovery *s); /* before the first write to the journal */
+must_check enum err recover_place_finish(struct recovery *s);
 /* ring.c: finishes a change of the number of slots that a crash interrupted. */
 must_check enum err recover_ring(struct recovery *s);
 /* recover_slots.c: recover_slots opens the files of the journal (S5). recover_slot_sizes restores the size of missing

@@ -8,10 +8,10 @@ enum err recover_mark_open(struct recovery *s)
 	struct io_file **file = &s->log->journal.mark_file;
 	const unsigned flags = IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE;
 	uint64_t bytes = 0;
-	enum err e = io_file_open(s->io, recovery_path(s, "journal/current"), flags, file);
+	enum err e = io_file_open(s->io, recovery_journal_path(s, "current"), flags, file);
 	if (e == ERR_INVALID) { /* a directory has this name */
-		e = segment_set_aside(s->io, recovery_path(s, "journal/current"));
-		if (e == OK) e = io_file_open(s->io, recovery_path(s, "journal/current"), flags, file);
+		e = segment_set_aside(s->io, recovery_journal_path(s, "current"));
+		if (e == OK) e = io_file_open(s->io, recovery_journal_path(s, "current"), flags, file);
 	}
 	if (e == OK) e = io_file_size(*file, &bytes);
 	/* Allocate the block of a new file now, so that it can be written when the disk is full. */
@@ -52,12 +52,12 @@ static enum err slot_open(struct recovery *s, uint32_t k)
 enum err recover_slots(struct recovery *s)
 {
 	struct log *l = s->log;
-	enum err e = ok_if(io_dir_make(s->io, recovery_path(s, "journal")), ERR_EXISTS);
-	if (e == OK) e = ok_if(io_dir_make(s->io, recovery_path(s, "groups")), ERR_EXISTS);
+	enum err e = ok_if(io_dir_make(s->io, recovery_path(s, "groups")), ERR_EXISTS);
 	if (e == OK) e = mark_load(s);
 	/* S5 applies to names too: files that an earlier process created and did not sync are durable only now. */
-	if (e == OK) e = io_dir_sync(s->io, recovery_path(s, "journal"));
+	if (e == OK) e = io_dir_sync(s->io, s->log->place.dir);
 	if (e == OK) e = io_dir_sync(s->io, s->dir);
+	if (e == OK && l->place.is_apart) e = io_dir_sync(s->io, l->place.root);
 	for (uint32_t k = 0; e == OK && k < l->journal.slot_count; k++) e = slot_open(s, k);
 	return recovery_fail(s, e, "the journal cannot be opened: %s", err_text(e));
 }
@@ -75,11 +75,11 @@ static void slot_log_damage(const struct recovery *s, uint32_t k)
 	const char *what = state->is_missing ? "was missing" : "was too short";
 	if (state->is_needed && has_lost(s))
 		diag_line(s->log->diag, DIAG_ERROR,
-			"the file %s/journal/%02u %s: its content is lost, and the affected streams are read-only",
-			s->dir, k, what);
+			"the file %s/%02u %s: its content is lost, and the affected streams are read-only",
+			s->log->place.dir, k, what);
 	else
-		diag_line(s->log->diag, DIAG_WARN,
-			"the file %s/journal/%02u %s and is created again: nothing in it was needed", s->dir, k, what);
+		diag_line(s->log->diag, DIAG_WARN, "the file %s/%02u %s and is created again: nothing in it was needed",
+			s->log->place.dir, k, what);
 }
 
 /* Restores the size of missing and short slots. Runs after replay, which detects missing parts by the size, and
@@ -105,6 +105,6 @@ enum err recover_slot_sizes(struct recovery *s)
 		if (e == ERR_NO_SPACE) e = OK;
 		any = true;
 	}
-	if (e == OK && any) e = io_dir_sync(s->io, recovery_path(s, "journal"));
+	if (e == OK && any) e = io_dir_sync(s->io, s->log->place.dir);
 	return recovery_fail(s, e, "a slot of the journal cannot be created again: %s", err_text(e));
 }

@@ -243,6 +243,13 @@ static bool candidate_is_possible(const struct recovery *s, const struct candida
 	return c->kind == CANDIDATE_CURRENT || (v->is_damaged && s->log->options.state->repair);
 }
 
+/* No file fits the journal. If none is damaged either, the store and its journal may be copies of different times. */
+static enum err state_refuse_other_time(struct recovery *s, const struct verdict v[STATE_FILES])
+{
+	if (v[0].is_damaged || v[1].is_damaged || v[0].is_missing) return OK;
+	return recover_place_refuse_state(s, u64_max(v[0].checkpoint, v[1].checkpoint));
+}
+
 enum err recover_state(struct recovery *s)
 {
 	static const struct candidate candidates[] = { { 0, CANDIDATE_CURRENT }, { 1, CANDIDATE_CURRENT },
@@ -263,11 +270,10 @@ enum err recover_state(struct recovery *s)
 			c->kind == CANDIDATE_REPAIRED ? "" : ", nothing is lost");
 		return state_set_aside(s, 0, &verdicts[0]);
 	}
-	for (unsigned i = 0; i < STATE_FILES; i++) {
-		enum err e = state_set_aside(s, i, &verdicts[i]);
-		if (e != OK) return e;
-	}
-	enum err e = state_begin_empty(s);
+	enum err e = state_refuse_other_time(s, verdicts);
+	if (e == OK) e = recover_place_forget(s);
+	for (unsigned i = 0; e == OK && i < STATE_FILES; i++) e = state_set_aside(s, i, &verdicts[i]);
+	if (e == OK) e = state_begin_empty(s);
 	if (e != OK || !s->state_is_lost) return e;
 	for (unsigned i = 0; i < STATE_FILES; i++)
 		diag_line(s->log->diag, DIAG_ERROR, "log %s", verdict_text(s, i, &verdicts[i]));

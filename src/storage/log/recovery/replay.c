@@ -502,6 +502,18 @@ static bool is_next_lost(struct replay *r)
 	return r->mark.use != r->newest || r->newest == 0;
 }
 
+bool replay_has_block(struct replay *r, uint64_t number)
+{
+	struct block_head h;
+	uint64_t at;
+	return r->newest && head_search(r, r->newest, 0, number, &at, &h);
+}
+
+bool replay_end_is_damaged(struct replay *r)
+{
+	return r->unreadable_pos || is_next_lost(r) || (r->newest && slot_is_cut(r, r->newest));
+}
+
 void replay_pass_checkpointed(struct replay *r, const struct state_head *h)
 {
 	const struct checkpoint_record *t = &r->checkpoint_record;

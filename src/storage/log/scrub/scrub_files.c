@@ -76,17 +76,14 @@ static bool file_is_missing(struct io *io, const char *path)
 }
 
 /* Returns NULL after an error, and leaves no file then, so that the next pass tries again. */
-static struct io_file *mark_file_create(struct io *io, const char *store, const char *path)
+static struct io_file *mark_file_create(struct io *io, const struct journal_place *place, const char *path)
 {
 	struct io_file *f = NULL;
-	struct buf dir = { 0 };
-	buf_printf(&dir, "%s/journal", store);
-	enum err e = io_dir_make(io, buf_str(&dir));
-	if (e == OK || e == ERR_EXISTS) e = io_dir_sync(io, store);
+	enum err e = io_dir_make(io, place->dir);
+	if (e == OK || e == ERR_EXISTS) e = io_dir_sync(io, place->root);
 	if (e == OK) e = io_file_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &f);
 	if (e == OK) e = io_file_allocate(f, 0, MARK_BYTES);
-	if (e == OK) e = io_dir_sync(io, buf_str(&dir));
-	buf_deinit(&dir);
+	if (e == OK) e = io_dir_sync(io, place->dir);
 	if (e == OK) return f;
 	io_file_close(f);
 	if (f && e != ERR_CRASHED) (void)!io_path_unlink(io, path);
@@ -100,14 +97,11 @@ static void names_verify_run(struct io_job *job)
 	const struct log *l = s->log;
 	struct buf path = { 0 };
 	for (uint64_t use = w->first_use; use <= w->last_use; use++) {
-		buf_printf(&path, "%s/journal/%02u", l->options.dir, (unsigned)((use - 1) % l->journal.slot_count));
-		if (file_is_missing(job->io, buf_str(&path))) w->missing_use = use;
-		buf_clear(&path);
+		uint32_t slot = (uint32_t)((use - 1) % l->journal.slot_count);
+		if (file_is_missing(job->io, journal_slot_path(l, slot, &path))) w->missing_use = use;
 	}
-	buf_printf(&path, "%s/journal/current", l->options.dir);
-	w->lacks_mark = file_is_missing(job->io, buf_str(&path));
-	if (w->lacks_mark && w->creates_mark)
-		w->new_mark_file = mark_file_create(job->io, l->options.dir, buf_str(&path));
+	w->lacks_mark = file_is_missing(job->io, journal_file_path(l, "current", &path));
+	if (w->lacks_mark && w->creates_mark) w->new_mark_file = mark_file_create(job->io, &l->place, buf_str(&path));
 	buf_deinit(&path);
 }
 

@@ -117,6 +117,7 @@ static const struct {
 	{ "jetstream { limits { foo: 1 } }", "main.conf:1:22: unknown field \"foo\" in jetstream.limits" },
 	{ "websocket { foo: 1 }", "main.conf:1:13: unknown field \"foo\" in websocket" },
 	{ "leafnodes { foo: 1 }", "main.conf:1:13: unknown field \"foo\" in leafnodes" },
+	{ "journal { dir: fast }", "main.conf:1:11: journal.dir: expected an absolute path" },
 	{ "journal { slots: 1 }", "main.conf:1:11: unknown field \"slots\" in journal" },
 	/* unusable files: the message names their key */
 	{ "port: 1\ntls {\n  cert_file: bad.pem\n  key_file: k.pem\n}",

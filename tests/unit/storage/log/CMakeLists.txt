@@ -6,7 +6,7 @@ thebes_test(unit_log_state_batch SOURCES test_state_batch.c MODULES log)
 thebes_test(unit_log_state_lmdb SOURCES test_state_lmdb.c MODULES log PRIVATE_OF log)
 thebes_test(unit_log_state_damage SOURCES test_state_damage.c MODULES log PRIVATE_OF log)
 thebes_test(unit_log_state_child SOURCES test_state_child.c MODULES log PRIVATE_OF log)
-foreach(part log identity block meta entry_locations start ring torn vanished state_copy directories journal checkpoint compact read install check erase shrink)
+foreach(part log identity block meta entry_locations start place ring torn vanished state_copy directories journal checkpoint compact read install check erase shrink)
 	thebes_test(unit_log_${part} SOURCES test_${part}.c MODULES log io PRIVATE_OF log)
 endforeach()
 # With THEBES_TEST_FULL every byte of a whole store, some of them with a child process each.

@@ -19,7 +19,7 @@ struct fixture {
 	struct log *log;
 	struct io_turn_hook hook;
 	struct log_options options;
-	char why[300];
+	char why[600];
 	bool is_quiet, has_died;
 	char said[300]; /* the last line of the log */
 	unsigned done;
@@ -156,7 +156,8 @@ static inline void fixture_kill(struct fixture *f)
 	io_turn_hook_remove(f->io, &f->hook);
 	f->log->is_dead = true;
 	io_timer_stop(f->io, &f->log->checkpoints.compact.rest); /* as the next turn would: the loop waits for timers */
-	io_uv_run(f->io);                                        /* until the workers are done */
+	io_timer_stop(f->io, &f->log->place.timer);
+	io_uv_run(f->io); /* until the workers are done */
 	assert_int_equal(f->log->jobs, 0);
 	log_free(f->log);
 	f->log = NULL;

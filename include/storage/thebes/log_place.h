@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* log_place — where the journal of an open store lies. Part of the log module. Loop thread only. */
+#ifndef THEBES_LOG_PLACE_H
+#define THEBES_LOG_PLACE_H
+
+#include "thebes/log.h"
+
+const char *log_journal_dir(const struct log *l); /* the folder with the slots */
+bool log_journal_is_apart(const struct log *l);   /* that folder lies outside the store */
+/* Returns true if it lies outside the store, and the start found both on one file system. */
+bool log_journal_shares_device(const struct log *l);
+/* Returns the directory whose device hangs, while log_disk_hang reports one. */
+const char *log_disk_hang_dir(const struct log *l);
+
+#endif

@@ -111,7 +111,7 @@ async def test_kills_scrub_and_secure_delete_on_a_second_device(make_server, con
     nc = await connect(server)
     assert await read_all(nc) == texts(400) and "journal_shares_disk" not in doctor(server)
 
-    await fill(nc, 401, 401)
+    await nc.jetstream(timeout=60).publish("s.a", text(401).encode())
     assert holders(b"planted 401.", other_device)
     await nc.jetstream(timeout=60).delete_msg("S", 401)
     until(lambda: not holders(b"planted 401.", other_device, server.store), "the erasure", 60, 0.2)

@@ -82,7 +82,7 @@ static int leaving_run(const struct options *o, const char *key)
 		return cli_fail(o, "no event loop: %s", err_text(ERR_FILES));
 	}
 	const struct leave_options options = { buf_str(&dir), &state_lmdb, o->accept_loss, leaving_on_stream,
-		leaving_done, &l, key, o->journal_dir };
+		leaving_done, &l, key, o->journal_dir[0] ? o->journal_dir : NULL };
 	diag_init(&diag, DIAG_ERROR, leaving_on_log_line, &l);
 	operator_leave(l.io, &diag, &options);
 	io_uv_run(l.io);

@@ -174,7 +174,7 @@ static void store_with_a_full_journal_leaves(void **state)
 	assert_int_equal(log_replace_cluster(b.log, cluster), OK);
 	store_close(&b);
 
-	const struct leave_options options = { "store", &state_sim, true, on_stream, leave_done, &b, NULL };
+	const struct leave_options options = { "store", &state_sim, true, on_stream, leave_done, &b, NULL, NULL };
 	bed_boot(&b);
 	operator_leave(b.io, &b.diag, &options);
 	bed_wait(&b);

@@ -338,7 +338,7 @@ enum err machine_restored(struct machine *m)
 	dirty_set_deinit(&m->schedules.dirty);
 	dirty_set_deinit(&m->delayed.dirty);
 	dirty_set_deinit(&m->dead_letters.dirty);
-	subjects_restored(&m->subjects);
+	if (subjects_restored(&m->subjects) != OK) return ERR_CORRUPT;
 	manifest_count_released(m);
 	dedup_index_build(&m->ids);
 	dedup_index_build(&m->payloads);

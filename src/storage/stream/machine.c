@@ -176,6 +176,7 @@ static enum err apply_msg(struct machine *m, const struct record *r, struct mach
 	/* For other subjects, version 0.1 may have stored a last sequence that is too low. */
 	seq_index_store_after(&m->seqs, r->seq, id, bytes, subject_is_kept(e) ? subject_last_seq(e) : r->seq);
 	subjects_added(&m->subjects, e, r->seq, bytes, machine_keeps(m));
+	bool has_older = subject_msg_count(e) > 1;
 	machine_note_expiry(m, &m->expiries, r, id);
 	m->last_time_ns = r->time_ns;
 	if (was_empty) m->first_time_ns = r->time_ns;
@@ -183,11 +184,8 @@ static enum err apply_msg(struct machine *m, const struct record *r, struct mach
 	remember_payload(m, r);
 	if (m->consumers) m->consumers->stored(m->consumers_arg, r->seq, r->subject);
 	int64_t limit = m->config.max_msgs_per_subject;
-	if (r->flags & MACHINE_ROLLUP_SUBJECT) {
-		keep_newest(m, r->subject, 1);
-	} else if (limit > 0) {
-		keep_newest(m, r->subject, (uint64_t)limit);
-	}
+	if (r->flags & MACHINE_ROLLUP_SUBJECT) limit = 1;
+	if (has_older && limit > 0) keep_newest(m, r->subject, (uint64_t)limit);
 	if (m->schedules.count) schedules_apply_cancellation(m, r);
 	return OK;
 }

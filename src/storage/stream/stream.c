@@ -167,11 +167,23 @@ static void apply_record(struct stream *s, uint64_t index, const struct record *
 	if (ev.kind == RECORD_CONFIG) subject_limit_check_all(s);
 }
 
+static void records_prefetch_subjects(const struct subject_table *t, const struct record *r, size_t count)
+{
+	_Static_assert((int)PREFETCHED_RECORDS <= (int)SUBJECT_PREFETCH_MAX, "one call takes all their subjects");
+	struct slice names[PREFETCHED_RECORDS];
+	size_t found = 0;
+	for (size_t i = 0; i < count; i++)
+		if (r[i].kind == RECORD_MSG) names[found++] = r[i].subject;
+	if (found) subject_table_prefetch(t, names, found);
+}
+
 /* Loads memory for several records at the same time. */
 static void records_prefetch(const struct stream *s, const struct record *r, size_t count)
 {
 	struct fingerprint f[DEDUP_PREFETCH_MAX];
 	size_t found = 0;
+	const struct subject_table *subjects = &s->machine.subjects.table;
+	if (subject_table_is_large(subjects)) records_prefetch_subjects(subjects, r, count);
 	if (s->machine.payloads.inflight.count) return; /* they are indexed already */
 	for (size_t i = 0; i < count; i++)
 		if (r[i].trailer.n) f[found++] = fingerprint_get(r[i].trailer.p);

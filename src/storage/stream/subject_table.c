@@ -48,15 +48,51 @@ static uint32_t subject_table_hash(const struct subject_table *t, struct slice n
 	return (uint32_t)hash_bytes(name.p, name.n, t->seed);
 }
 
-struct subject_entry *subject_table_find(const struct subject_table *t, struct slice name)
+static struct subject_entry *subject_bucket_find(const struct subject_table *t, uint32_t hash, struct slice name)
 {
-	if (t->count == 0) return NULL;
-	uint32_t hash = subject_table_hash(t, name);
 	for (uint32_t link = *subject_bucket(t, hash); link; link = t->entries[link - 1].next) {
 		struct subject_entry *e = &t->entries[link - 1];
 		if (e->hash == hash && slice_eq(subject_table_name(t, e), name)) return e;
 	}
 	return NULL;
+}
+
+struct subject_entry *subject_table_find(const struct subject_table *t, struct slice name)
+{
+	return t->count ? subject_bucket_find(t, subject_table_hash(t, name), name) : NULL;
+}
+
+/* Loads the chains of entries that begin with these links, all at the same time. Overwrites the links. */
+static void subject_chains_prefetch(const struct subject_table *t, uint32_t *links, size_t count)
+{
+	while (count) {
+		size_t left = 0;
+		for (size_t i = 0; i < count; i++) {
+			links[left] = links[i];
+			left += links[i] != 0;
+		}
+		count = left;
+		for (size_t i = 0; i < count; i++) __builtin_prefetch(&t->entries[links[i] - 1].next);
+		for (size_t i = 0; i < count; i++) links[i] = t->entries[links[i] - 1].next;
+		__asm__ volatile(""); /* or the compiler removes the loop, which has no result */
+	}
+}
+
+void subject_table_prefetch(const struct subject_table *t, const struct slice *names, size_t count)
+{
+	const uint32_t *buckets[SUBJECT_PREFETCH_MAX];
+	uint32_t links[2 * SUBJECT_PREFETCH_MAX];
+	ASSERT(count <= SUBJECT_PREFETCH_MAX && t->id_next > 0);
+	for (size_t i = 0; i < count; i++) {
+		buckets[i] = subject_bucket(t, subject_table_hash(t, names[i]));
+		__builtin_prefetch(buckets[i]);
+	}
+	uint32_t half = highest_bit(t->id_next);
+	for (size_t i = 0; i < count; i++) {
+		links[2 * i] = *buckets[i];
+		links[2 * i + 1] = t->buckets[(t->id_next + i) & (half - 1)]; /* a new id splits this bucket */
+	}
+	subject_chains_prefetch(t, links, 2 * count);
 }
 
 /* ---- names ---- */
@@ -80,6 +116,8 @@ static void subject_names_add(struct subject_table *t, uint32_t id, struct slice
 {
 	uint32_t page = id / SUBJECT_PAGE_IDS, n = (uint32_t)name.n;
 	struct subject_names *names = &t->names[page];
+	/* A new page probably needs as much space as the one before. */
+	if (!names->p && page) subject_names_pack(t, page, (uint32_t)u64_max(n, t->names[page - 1].live));
 	if (n > names->cap - names->used) subject_names_pack(t, page, n + names->live / 2);
 	memcpy(names->p + names->used, name.p, n);
 	t->entries[id].name_at = names->used & 0x3fffffff;
@@ -103,7 +141,7 @@ static void subject_table_extend(struct subject_table *t)
 	if (id % SUBJECT_PAGE_IDS == 0) {
 		t->names[page] = (struct subject_names) { 0 };
 		/* Where subjects are only added, the page before needs no more space. */
-		if (page && t->names[page - 1].p) subject_names_pack(t, page - 1, 0);
+		if (page && t->names[page - 1].cap > t->names[page - 1].live) subject_names_pack(t, page - 1, 0);
 	}
 	t->entries[id] = (struct subject_entry) { 0 };
 	t->buckets[id] = 0;
@@ -111,15 +149,46 @@ static void subject_table_extend(struct subject_table *t)
 	if (id) subject_bucket_split(t, id - highest_bit(id));
 }
 
-struct subject_entry *subject_table_add(struct subject_table *t, struct slice name, uint32_t id)
+struct subject_entry *subject_table_load(struct subject_table *t, struct slice name, uint32_t id)
 {
 	ASSERT(name.n > 0 && name.n <= UINT16_MAX && id < UINT32_MAX && !subject_table_at(t, id));
 	while (t->id_next <= id) subject_table_extend(t);
 	t->entries[id].hash = subject_table_hash(t, name);
 	subject_names_add(t, id, name);
-	subject_bucket_add(t, id);
 	t->count++;
 	return &t->entries[id];
+}
+
+struct subject_entry *subject_table_add(struct subject_table *t, struct slice name, uint32_t id)
+{
+	struct subject_entry *e = subject_table_load(t, name, id);
+	subject_bucket_add(t, id);
+	return e;
+}
+
+/* Indexes the ids from `first` to before `end`, at most SUBJECT_PREFETCH_MAX. Returns false if a name occurs twice. */
+static bool subject_table_index_some(struct subject_table *t, uint32_t first, uint32_t end)
+{
+	uint32_t links[SUBJECT_PREFETCH_MAX];
+	for (uint32_t id = first; id < end; id++) __builtin_prefetch(subject_bucket(t, t->entries[id].hash));
+	for (uint32_t id = first; id < end; id++) links[id - first] = *subject_bucket(t, t->entries[id].hash);
+	subject_chains_prefetch(t, links, end - first);
+	for (uint32_t id = first; id < end; id++) {
+		const struct subject_entry *e = subject_table_at(t, id);
+		if (!e) continue;
+		if (subject_bucket_find(t, e->hash, subject_table_name(t, e))) return false;
+		subject_bucket_add(t, id);
+	}
+	return true;
+}
+
+bool subject_table_index(struct subject_table *t)
+{
+	for (uint32_t first = 0, end; first < t->id_next; first = end) {
+		end = (uint32_t)u64_min((uint64_t)first + SUBJECT_PREFETCH_MAX, t->id_next);
+		if (!subject_table_index_some(t, first, end)) return false;
+	}
+	return true;
 }
 
 void subject_table_remove(struct subject_table *t, struct subject_entry *e)

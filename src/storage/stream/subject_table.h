@@ -12,7 +12,7 @@
 
 #include "thebes/base.h"
 
-enum { SUBJECT_PAGE_IDS = 256 };
+enum { SUBJECT_PAGE_IDS = 256, SUBJECT_PREFETCH_MAX = 64 };
 
 /* Pointers to entries and their names are borrowed until the next subject is added to the table. */
 struct subject_entry {
@@ -50,6 +50,14 @@ struct subject_entry *subject_table_find(const struct subject_table *t, struct s
 /* Adds a name of 1 to 65,535 bytes that the table does not have, under a free id. Any id from id_next on is free. */
 struct subject_entry *subject_table_add(struct subject_table *t, struct slice name, uint32_t id);
 void subject_table_remove(struct subject_table *t, struct subject_entry *e);
+/* Fills a new table: adds a name like subject_table_add, but lookups do not find it before subject_table_index. */
+struct subject_entry *subject_table_load(struct subject_table *t, struct slice name, uint32_t id);
+/* Puts all loaded names into their buckets. Returns false if a name occurs twice. */
+must_check bool subject_table_index(struct subject_table *t);
+/* Returns true if the table exceeds the processor's caches, so that each lookup waits for memory. */
+static inline bool subject_table_is_large(const struct subject_table *t) { return t->count >= 128 * 1024; }
+/* Loads the memory for finding or adding up to SUBJECT_PREFETCH_MAX names at the same time. The table is not empty. */
+void subject_table_prefetch(const struct subject_table *t, const struct slice *names, size_t count);
 
 static inline struct subject_entry *subject_table_at(const struct subject_table *t, uint32_t id) /* NULL: it is free */
 {

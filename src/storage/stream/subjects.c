@@ -21,19 +21,25 @@ static struct subject_history *history_open(struct subject_entry *e, uint32_t ke
 	return e->msgs.history = h;
 }
 
+/* Stores the subject's only message in its entry, without a history. Returns false if the entry cannot describe it. */
+static bool subject_set_only(struct subject_entry *e, struct subject_kept only, bool is_kept)
+{
+	if (only.seq == 0 || only.bytes > UINT32_MAX) return false;
+	e->has_history = false;
+	e->is_kept = is_kept;
+	e->bytes = (uint32_t)only.bytes;
+	e->msgs.seq = only.seq;
+	return true;
+}
+
 /* Frees the history if the entry can describe the subject's only message. */
 static void history_close(struct subject_entry *e)
 {
 	struct subject_history *h = e->msgs.history;
-	if (h->count != 1 || h->kept_count > 1 || h->last_seq == 0) return;
+	if (h->count != 1 || h->kept_count > 1) return;
 	struct subject_kept only =
 		h->kept_count ? h->kept[h->kept_head] : (struct subject_kept) { h->first_seq_hint, 0 };
-	if (only.seq != h->last_seq || only.bytes > UINT32_MAX) return;
-	e->has_history = false;
-	e->is_kept = h->kept_count == 1;
-	e->bytes = (uint32_t)only.bytes;
-	e->msgs.seq = only.seq;
-	mem_free(h);
+	if (only.seq == h->last_seq && subject_set_only(e, only, h->kept_count == 1)) mem_free(h);
 }
 
 static void history_free(struct subject_entry *e)
@@ -137,12 +143,13 @@ void subjects_write(const struct subjects *t, uint32_t id, struct state_batch *b
 	if (value != few) mem_free(value);
 }
 
-static struct subject_entry *subject_new(struct subjects *t, struct slice name, uint32_t id)
+static struct subject_entry *subject_init(struct subjects *t, struct subject_entry *e)
 {
-	struct subject_entry *e = subject_table_add(&t->table, name, id);
 	e->incarnation = ++t->incarnation_next & 0xffffffffffff; /* nine years at a million new subjects a second */
 	return e;
 }
+
+static struct subject_kept kept_decode(const uint8_t *p) { return (struct subject_kept) { le64_get(p), le64_get(p + 8) }; }
 
 enum err subjects_restore(struct subjects *t, uint32_t id, struct slice value)
 {
@@ -151,23 +158,28 @@ enum err subjects_restore(struct subjects *t, uint32_t id, struct slice value)
 	uint64_t name_at = VALUE_HEAD_BYTES + (uint64_t)kept_count * VALUE_KEPT_BYTES;
 	if (value.n != name_at + n || n == 0 || n > UINT16_MAX) return ERR_CORRUPT;
 	struct slice name = slice_from(value, name_at);
-	if (subjects_by_id(t, id) || subjects_find(t, name)) return ERR_CORRUPT;
-	struct subject_entry *e = subject_new(t, name, id);
+	if (subjects_by_id(t, id)) return ERR_CORRUPT;
+	struct subject_entry *e = subject_init(t, subject_table_load(&t->table, name, id));
+	if (kept_count == 1 && le64_get(value.p) == 1) { /* a key of a bucket needs no allocation */
+		struct subject_kept only = kept_decode(value.p + VALUE_HEAD_BYTES);
+		if (only.seq == le64_get(value.p + 16) && subject_set_only(e, only, true)) return OK;
+	}
 	struct subject_history *h = history_open(e, kept_count);
 	h->count = le64_get(value.p);
 	h->first_seq_hint = le64_get(value.p + 8);
 	h->last_seq = le64_get(value.p + 16);
 	for (const uint8_t *p = value.p + VALUE_HEAD_BYTES; p < name.p; p += VALUE_KEPT_BYTES)
-		h->kept[h->kept_count++] = (struct subject_kept) { le64_get(p), le64_get(p + 8) };
+		h->kept[h->kept_count++] = kept_decode(p);
 	history_close(e);
 	return OK;
 }
 
-void subjects_restored(struct subjects *t)
+enum err subjects_restored(struct subjects *t)
 {
 	ASSERT(t->free_count == 0);
 	for (uint32_t i = 0; i < t->table.id_next; i++)
 		if (!subjects_by_id(t, i)) free_push(t, i);
+	return subject_table_index(&t->table) ? OK : ERR_CORRUPT;
 }
 
 /* ---- changes ---- */
@@ -184,12 +196,14 @@ struct subject_entry *subjects_get(struct subjects *t, struct slice name)
 	if (e) return e;
 	uint32_t id = t->free_count ? free_pop(t) : t->table.id_next;
 	subject_touch(t, id);
-	return subject_new(t, name, id);
+	return subject_init(t, subject_table_add(&t->table, name, id));
 }
 
 void subjects_added(struct subjects *t, struct subject_entry *e, uint64_t seq, uint64_t bytes, bool keep)
 {
 	subject_touch(t, subjects_id(t, e));
+	bool is_new = !e->has_history && e->msgs.seq == 0;
+	if (is_new && subject_set_only(e, (struct subject_kept) { seq, keep ? bytes : 0 }, keep)) return;
 	struct subject_history *h = history_open(e, keep ? 2 : 0);
 	if (h->count++ == 0) h->first_seq_hint = seq;
 	h->last_seq = seq;

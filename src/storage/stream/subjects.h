@@ -101,6 +101,7 @@ bool subjects_free_some(struct subjects *t, uint32_t most);
 void subjects_write(const struct subjects *t, uint32_t id, struct state_batch *batch);
 /* Adds a subject from its stored value, in any order; call subjects_restored at the end. ERR_CORRUPT. */
 must_check enum err subjects_restore(struct subjects *t, uint32_t id, struct slice value);
-void subjects_restored(struct subjects *t);
+/* Makes the restored subjects available by name. ERR_CORRUPT: a name occurs twice. */
+must_check enum err subjects_restored(struct subjects *t);
 
 #endif

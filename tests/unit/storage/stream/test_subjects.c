@@ -114,10 +114,10 @@ static void restart(struct subjects *t, uint64_t seed)
 		struct slice in = buf_slice(&batch.ops);
 		assert_int_equal(state_batch_next(&in, &is_put, &key, &value), OK);
 		if (is_put) assert_int_equal(subjects_restore(&fresh, id, value), OK);
-		if (is_put) assert_int_equal(subjects_restore(&fresh, id + NAMES, value), ERR_CORRUPT);
+		if (is_put) assert_int_equal(subjects_restore(&fresh, id, value), ERR_CORRUPT);
 		state_batch_deinit(&batch);
 	}
-	subjects_restored(&fresh);
+	assert_int_equal(subjects_restored(&fresh), OK);
 	subjects_deinit(t);
 	*t = fresh;
 }
@@ -152,6 +152,50 @@ static void agrees_with_a_model(void **state)
 {
 	(void)state;
 	for (uint64_t seed = 1; seed <= 8; seed++) run_model(seed);
+}
+
+static void restore_refuses_a_name_under_two_ids(void **state)
+{
+	static const uint32_t second_ids[] = { 1, SUBJECT_PREFETCH_MAX, 1000 };
+	struct subjects t, fresh;
+	struct state_batch batch = { 0 };
+	struct slice key, value;
+	bool is_put;
+	(void)state;
+	subjects_init(&t, 1);
+	subjects_added(&t, subjects_get(&t, SLICE("a")), 1, 100, true);
+	subjects_write(&t, 0, &batch);
+	struct slice in = buf_slice(&batch.ops);
+	assert_int_equal(state_batch_next(&in, &is_put, &key, &value), OK);
+	for (size_t i = 0; i < COUNT_OF(second_ids); i++) {
+		subjects_init(&fresh, 2);
+		assert_int_equal(subjects_restore(&fresh, 0, value), OK);
+		assert_int_equal(subjects_restore(&fresh, second_ids[i], value), OK);
+		assert_int_equal(subjects_restored(&fresh), ERR_CORRUPT);
+		subjects_deinit(&fresh);
+	}
+	state_batch_deinit(&batch);
+	subjects_deinit(&t);
+}
+
+static void prefetch_changes_no_lookup(void **state)
+{
+	struct subjects t;
+	uint64_t numbers[SUBJECT_PREFETCH_MAX];
+	struct slice names[SUBJECT_PREFETCH_MAX];
+	(void)state;
+	subjects_init(&t, 1);
+	for (uint64_t i = 0; i < 600; i++) { /* every size, across several powers of two */
+		subjects_added(&t, subjects_get(&t, slice_of(&i, sizeof i)), i + 1, 1, true);
+		for (size_t k = 0; k < COUNT_OF(names); k++) {
+			numbers[k] = 10 * k;
+			names[k] = slice_of(&numbers[k], sizeof numbers[k]);
+		}
+		subject_table_prefetch(&t.table, names, COUNT_OF(names));
+		for (size_t k = 0; k < COUNT_OF(names); k++)
+			assert_ptr_equal(subjects_find(&t, names[k]), subjects_by_id(&t, (uint32_t)numbers[k]));
+	}
+	subjects_deinit(&t);
 }
 
 static void unkept_newest_stays_a_bound(void **state)
@@ -197,6 +241,8 @@ int main(void)
 		cmocka_unit_test(many_are_freed_in_steps),
 		cmocka_unit_test(counts_and_ends),
 		cmocka_unit_test(agrees_with_a_model),
+		cmocka_unit_test(restore_refuses_a_name_under_two_ids),
+		cmocka_unit_test(prefetch_changes_no_lookup),
 		cmocka_unit_test(unkept_newest_stays_a_bound),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

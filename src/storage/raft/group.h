@@ -301,6 +301,8 @@ struct frame_out *group_frame(struct group *g, enum frame_kind kind, uint64_t to
 /* Sends the frame just built, or defers it until the vote before it is durable. Returns false if it is lost. */
 bool group_send(struct group *g, uint64_t to, enum raft_traffic traffic);
 void schedule_early_election(struct group *g, uint64_t delay_ms);
+/* Runs a scheduled early election at the next millisecond. */
+void advance_early_election(struct group *g);
 /* Records how many bytes of entries a peer's journal can take; 0: unknown. */
 void budget_received(struct raft_groups *r, uint64_t peer, uint64_t capacity_bytes);
 uint64_t budget_capacity(struct raft_groups *r, uint64_t peer);

@@ -174,16 +174,32 @@ void group_wake(struct group *g)
 }
 
 /* Elections follow a rank that differs from group to group, so that new leaders spread over the nodes and votes do
- * not split. */
+ * not split. Returns UINT64_MAX if `id` is no member. */
+static uint64_t election_rank(const struct group *g, uint64_t id)
+{
+	const struct raft_configuration *c = &g->raft.configuration;
+	for (unsigned i = 0; i < c->n; i++)
+		if (c->servers[i].id == id) return (i + g->id) % c->n;
+	return UINT64_MAX;
+}
+
 void schedule_early_election(struct group *g, uint64_t delay_ms)
 {
-	uint64_t rank = 0, n = g->raft.configuration.n;
-	for (unsigned i = 0; i < n; i++)
-		if (g->raft.configuration.servers[i].id == g->set->options.self) rank = (i + g->id) % n;
+	uint64_t rank = election_rank(g, g->set->options.self);
+	if (rank == UINT64_MAX) rank = 0;
+	/* The first round skips the lost leader. Later the members may disagree about it, and would get equal ranks. */
+	if (delay_ms == 0 && election_rank(g, group_leader(g)) < rank) rank--;
 	g->clock.early_election_at_ms = set_now_ms(g->set) + delay_ms + 20 + 40 * rank;
 	g->clock.early_election_step_ms = delay_ms;
 	g->clock.early_election_term = g->term;
 	io_timer_start(g->set->io, &g->set->timer, MILLIS(1)); /* computes the delay */
+}
+
+void advance_early_election(struct group *g)
+{
+	if (!g->clock.early_election_at_ms) return;
+	g->clock.early_election_at_ms = set_now_ms(g->set);
+	timer_arm(g->set, 1);
 }
 
 /* ---- budgets: journal slots of peers differ, and an entry must fit into those of all voters ---- */

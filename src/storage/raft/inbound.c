@@ -293,6 +293,18 @@ static bool ack_noted(struct group *g, struct follower *p, struct frame_append_r
 	return true;
 }
 
+/* libraft sends one probe for each heartbeat. So a new leader would commit nothing for that long if the follower that it
+ * needs lacks an entry, as is common under load. Makes the second probe of the term due at once. */
+static void probe_again_now(struct group *g, const struct follower *p, uint64_t rejected)
+{
+	if (p->acked || g->role.noop_term != g->raft.current_term || rejected + 1 != g->role.noop_index) return;
+	const struct raft_server *server = group_server(g, p->id);
+	if (!server) return;
+	struct raft_progress *progress = &g->raft.leader_state.progress[server - g->raft.configuration.servers];
+	if (progress->next_index == g->role.noop_index)
+		progress->last_send = g->io.time(&g->io) - g->raft.heartbeat_timeout;
+}
+
 static bool rejection_noted(struct group *g, struct follower *p, const struct frame_append_result *a)
 {
 	p->hint = a->last_index;
@@ -307,6 +319,7 @@ static bool rejection_noted(struct group *g, struct follower *p, const struct fr
 		group_step_down(g);
 		return false;
 	}
+	probe_again_now(g, p, a->rejected);
 	backfill_rejected(p, a->rejected);
 	return true;
 }
@@ -383,11 +396,22 @@ static void yield_to_better_log(struct group *g, const struct frame_vote *v)
 	g->clock.yield_until_ms = set_now_ms(g->set) + 5 * (uint64_t)g->set->options.election_ms / 2;
 }
 
+/* Of three voters without their leader, this replica alone can win if the candidate lacks entries. So it does not wait
+ * for its rank. With more voters, several replicas would campaign at once. */
+static void overtake_worse_log(struct group *g, const struct frame_vote *v)
+{
+	uint64_t last_term = group_term_at(g, g->last), leader = group_leader(g);
+	bool is_worse = v->last_term < last_term || (v->last_term == last_term && v->last_index < g->last);
+	if (v->pre_vote && is_worse && group_voters(g) == 3 && leader && set_peer_is_down(g->set, leader))
+		advance_early_election(g);
+}
+
 static void on_vote(struct group *g, struct frame *f)
 {
 	const struct frame_vote *v = &f->vote;
 	if (!group_may_grant_vote(g)) return;
 	yield_to_better_log(g, v);
+	overtake_worse_log(g, v);
 	/* G4: the target of a leadership transfer gets no second vote in a term. */
 	bool voted_other = !v->pre_vote && v->term == g->term && g->vote != 0 && g->vote != f->from;
 	if (voted_other && !group_has_bug(g, FAULT_bug_g4_second_vote)) return;

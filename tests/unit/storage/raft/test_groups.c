@@ -84,6 +84,48 @@ static void fail_over(bool is_quiesced)
 static void test_fail_over(void **state) { (void)state, fail_over(false); }
 static void test_fail_over_asleep(void **state) { (void)state, fail_over(true); }
 
+/* Returns the milliseconds from the loss of the leader until its successor has applied a proposal. The follower `behind`
+ * has missed so many entries, unless it is the leader itself. */
+static unsigned fail_over_ms(unsigned leader, unsigned behind, unsigned missed)
+{
+	struct fixture f;
+	struct raft_options o = { .heartbeat_ms = 300, .election_ms = 2500, .tick_ms = 50, .recent_bytes_max = 2048 };
+	fixture_open_with(&f, 3, 3, NULL, &o);
+	struct replica *l = fixture_elect(&f);
+	if (l->index != leader) fixture_change(&f, l, GROUP_TRANSFER, leader + 1);
+	fixture_run(&f, 1000);
+	l = fixture_elect(&f);
+	assert_int_equal(l->index, leader);
+	f.cut[leader][behind] = true;
+	fixture_fill(&f, l, missed);
+	fixture_run(&f, 20);
+	fixture_stop(&f, leader);
+	for (unsigned i = 0; i < 3; i++)
+		if (f.node[i].up) raft_peer_down(&f.node[i].groups, leader + 1);
+	struct asked *asked = NULL;
+	unsigned ms = 0;
+	for (; ms < 10000 && !(asked && asked->done); ms++) {
+		if (!asked && is_led_by_another(&f))
+			assert_int_equal(fixture_propose(&f, fixture_leader(&f), &asked), OK);
+		fixture_run(&f, 1);
+	}
+	assert_string_equal(f.oracle.violation, "");
+	fixture_close(&f);
+	return ms;
+}
+
+/* The first turn takes 20 ms. No election waits for the turn of the lost leader or of a replica that lacks entries, and
+ * the new leader does not wait for a heartbeat to send these entries. */
+static void test_fail_over_takes_one_turn(void **state)
+{
+	static const unsigned missed[] = { 1, 50 }; /* within libraft's memory, and beyond */
+	(void)state;
+	for (unsigned leader = 0; leader < 3; leader++)
+		for (unsigned behind = 0; behind < 3; behind++)
+			for (size_t i = 0; i < COUNT_OF(missed); i++)
+				assert_in_range(fail_over_ms(leader, behind, missed[i]), 20, 55);
+}
+
 /* One replica loses its link, the others still have the leader: it is not deposed. */
 static void test_false_alarm(void **state)
 {
@@ -220,6 +262,7 @@ int main(void)
 		cmocka_unit_test(test_quiesce_by_default),
 		cmocka_unit_test(test_fail_over),
 		cmocka_unit_test(test_fail_over_asleep),
+		cmocka_unit_test(test_fail_over_takes_one_turn),
 		cmocka_unit_test(test_false_alarm),
 		cmocka_unit_test(test_mute),
 		cmocka_unit_test(test_door),

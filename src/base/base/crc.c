@@ -110,6 +110,12 @@ uint32_t crc32c(uint32_t crc, const void *p, size_t n)
 	}
 	for (; n >= 8; n -= 8, b += 8) c = crc_word(c, b);
 	uint32_t rest = (uint32_t)c;
+	if (n >= 4) {
+		uint32_t half;
+		memcpy(&half, b, sizeof half);
+		rest = _mm_crc32_u32(rest, half);
+		n -= 4, b += 4;
+	}
 	for (; n; n--, b++) rest = _mm_crc32_u8(rest, *b);
 	return ~rest;
 }

@@ -149,7 +149,10 @@ static struct subject_entry *subject_init(struct subjects *t, struct subject_ent
 	return e;
 }
 
-static struct subject_kept kept_decode(const uint8_t *p) { return (struct subject_kept) { le64_get(p), le64_get(p + 8) }; }
+static struct subject_kept kept_decode(const uint8_t *p)
+{
+	return (struct subject_kept) { le64_get(p), le64_get(p + 8) };
+}
 
 enum err subjects_restore(struct subjects *t, uint32_t id, struct slice value)
 {

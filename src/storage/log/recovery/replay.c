@@ -14,6 +14,8 @@
 #include "recovery/replay.h"
 
 enum { WINDOW_BYTES_MIN = 64 * 1024, WINDOW_BYTES = 1024 * 1024, SEARCH_BLANK_BYTES = 8 * 1024 * 1024 };
+/* On AMD Zen 3 the kernel copies a file five times slower to an address 16 bytes after a page, which malloc returns. */
+enum { WINDOW_ALIGN = 64 };
 
 /* ---- bytes of a slot ---- */
 
@@ -61,12 +63,13 @@ static struct slice slot_bytes(struct replay *r, uint64_t use, uint64_t at, uint
 		 * single head gets a small one. */
 		bool goes_on = r->file == file && at >= r->window_at && at <= r->window_at + r->window.n;
 		uint64_t want = u64_min(u64_max(n, goes_on ? WINDOW_BYTES : WINDOW_BYTES_MIN), end - at);
-		buf_clear(&r->window);
-		r->window.n = slot_read(r, use, at, buf_reserve(&r->window, want), want);
+		uint8_t *p = buf_reserve(&r->window_memory, want + WINDOW_ALIGN);
+		p += -(uintptr_t)p % WINDOW_ALIGN;
+		r->window = slice_of(p, slot_read(r, use, at, p, want));
 		r->window_at = at;
 		r->file = file;
 	}
-	return slice_first(slice_from(buf_slice(&r->window), at - r->window_at), n);
+	return slice_first(slice_from(r->window, at - r->window_at), n);
 }
 
 static struct block_key replay_key(const struct replay *r, uint64_t use)
@@ -591,7 +594,7 @@ bool replay_is_torn(const struct replay *r, struct replay_place *out)
 void replay_deinit(struct replay *r)
 {
 	mem_free(r->slots);
-	buf_deinit(&r->window);
+	buf_deinit(&r->window_memory);
 	buf_deinit(&r->last_ids);
 	*r = (struct replay) { 0 };
 }

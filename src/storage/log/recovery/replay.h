@@ -35,8 +35,9 @@ struct replay {
 	struct buf last_ids;         /* owned: ids of the groups in the last block, u64 each */
 	uint32_t last_count;         /* or BLOCK_GROUPS_ALL */
 	uint16_t last_flags;
-	struct io_file *file; /* borrowed: the slot whose bytes are in `window` */
-	struct buf window;    /* owned */
+	struct io_file *file;     /* borrowed: the slot whose bytes are in `window` */
+	struct slice window;      /* borrowed from window_memory */
+	struct buf window_memory; /* owned */
 	uint64_t window_at;
 	uint64_t unreadable_pos; /* position of an unreadable sector; 0: none */
 	enum err error;          /* a read error that ends the start, such as ERR_CRASHED */

@@ -476,6 +476,15 @@ static enum err lmdb_commit(
 
 /* ---- reading ---- */
 
+/* Loads the memory of later keys. LMDB fills a page from its end, and the processor does not predict that order. */
+static void node_prefetch_next(MDB_val key)
+{
+	enum { PAGE_BYTES = 4096, LINE_BYTES = 64 };
+	uintptr_t ahead = (uintptr_t)key.mv_data + PAGE_BYTES;
+	__builtin_prefetch((const void *)ahead);
+	__builtin_prefetch((const void *)(ahead + LINE_BYTES));
+}
+
 /* A read transaction with a cursor. */
 struct view {
 	struct state_of_lmdb *s;
@@ -508,6 +517,7 @@ static enum err view_move(struct view *v, struct slice *key, struct slice *value
 	int rc = mdb_cursor_get(v->cursor, &k, &stored, op);
 	if (rc) return state_lmdb_err(rc);
 	*key = slice_of_val(k);
+	node_prefetch_next(k);
 	return state_value_open(*key, slice_of_val(stored), value, &crc) ? OK : ERR_CORRUPT;
 }
 
@@ -583,6 +593,7 @@ static int walk_values(MDB_txn *txn, MDB_dbi dbi, uint64_t *sum)
 		rc = mdb_cursor_get(cursor, &k, &stored, MDB_NEXT)) {
 		struct slice value;
 		uint32_t crc;
+		node_prefetch_next(k);
 		if (!state_value_open(slice_of_val(k), slice_of_val(stored), &value, &crc)) break;
 		if (!state_key_is_head(slice_of_val(k))) *sum += crc;
 	}

@@ -19,7 +19,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -60,7 +59,7 @@ struct walk {
 	uint64_t sum, values;
 	struct state_head head;
 	bool has_head;
-	struct buf key_last; /* owned: of the previous leaf entry */
+	struct buf key_last; /* owned: the last key of the previous leaf */
 	struct buf *metas;   /* borrowed, or NULL */
 	struct buf *bad;     /* borrowed: collects keys of damaged owner values; NULL: such a value ends the walk */
 	uint64_t at;         /* file offset of the current page */
@@ -153,15 +152,6 @@ static uint32_t page_bytes_find(int fd)
 
 /* ---- pages ---- */
 
-struct node {
-	uint16_t at, bytes;
-};
-
-static int node_compare(const void *a, const void *b)
-{
-	return ((const struct node *)a)->at - ((const struct node *)b)->at;
-}
-
 static uint32_t node_data_bytes(const uint8_t *node)
 {
 	return (uint32_t)le16_get(node) | (uint32_t)le16_get(node + 2) << 16;
@@ -185,8 +175,10 @@ static bool page_nodes_check(struct walk *w, const uint8_t *page, bool is_leaf, 
 	if (lower < PAGE_HEAD_BYTES || lower % 2 || lower > upper || upper > size)
 		return walk_fail(w, "a page's bounds are damaged");
 	*count = (lower - PAGE_HEAD_BYTES) / 2;
-	struct node nodes[TREE_PAGE_BYTES_MAX / (NODE_HEAD_BYTES + 2)];
-	if (*count == 0 || *count > COUNT_OF(nodes)) return walk_fail(w, "a page's number of entries is damaged");
+	if (*count == 0 || *count > size / (NODE_HEAD_BYTES + 2))
+		return walk_fail(w, "a page's number of entries is damaged");
+	uint16_t node_bytes[TREE_PAGE_BYTES_MAX / 2]; /* by half of the offset; 0: no node begins there */
+	memset(node_bytes, 0, size / 2 * sizeof *node_bytes);
 	for (unsigned i = 0; i < *count; i++) {
 		uint32_t at = le16_get(page + PAGE_HEAD_BYTES + 2 * (size_t)i);
 		if (at < upper || at % 2 || at + NODE_HEAD_BYTES > size)
@@ -195,12 +187,11 @@ static bool page_nodes_check(struct walk *w, const uint8_t *page, bool is_leaf, 
 		uint64_t data = !is_leaf ? 0 : le16_get(node + 4) & NODE_BIG ? 8 : node_data_bytes(node);
 		uint64_t bytes = round_up(NODE_HEAD_BYTES + (uint64_t)le16_get(node + 6) + data, 2);
 		if (bytes > size - at) return walk_fail(w, "an entry is longer than its page");
-		nodes[i] = (struct node) { (uint16_t)at, (uint16_t)bytes };
+		node_bytes[at / 2] = (uint16_t)bytes;
 	}
-	qsort(nodes, *count, sizeof *nodes, node_compare);
 	uint32_t next = upper;
-	for (unsigned i = 0; i < *count; next += nodes[i].bytes, i++)
-		if (nodes[i].at != next) return walk_fail(w, "entries of a page overlap");
+	for (unsigned i = 0; i < *count; next += node_bytes[next / 2], i++)
+		if (next == size || node_bytes[next / 2] == 0) return walk_fail(w, "entries of a page overlap");
 	return next == size || walk_fail(w, "a page's entries do not fill it");
 }
 
@@ -284,16 +275,16 @@ static bool big_check(struct walk *w, struct slice key, uint64_t first, uint32_t
 
 static bool leaf_check(struct walk *w, const uint8_t *page, unsigned count, struct slice low)
 {
+	struct slice before = buf_slice(&w->key_last);
 	for (unsigned i = 0; i < count; i++) {
 		const uint8_t *node = page + le16_get(page + PAGE_HEAD_BYTES + 2 * (size_t)i);
 		struct slice key = node_key(node);
-		if (w->counted.entries && key_compare(w, buf_slice(&w->key_last), key) >= 0)
+		if (w->counted.entries && key_compare(w, before, key) >= 0)
 			return walk_fail(w, "keys are out of order");
 		if (i == 0 && low.p && key_compare(w, key, low) < 0)
 			return walk_fail(w, "a key lies outside of its branch");
 		w->counted.entries++;
-		buf_clear(&w->key_last);
-		buf_append_slice(&w->key_last, key);
+		before = key;
 		const uint8_t *data = key.p + key.n;
 		uint32_t bytes = node_data_bytes(node);
 		uint16_t flags = le16_get(node + 4);
@@ -303,6 +294,8 @@ static bool leaf_check(struct walk *w, const uint8_t *page, unsigned count, stru
 						: free_list_check(w, key, slice_of(data, bytes));
 		if (!is_good) return false;
 	}
+	buf_clear(&w->key_last);
+	buf_append_slice(&w->key_last, before);
 	return true;
 }
 
@@ -356,9 +349,11 @@ static void pages_prefetch(int fd, const struct meta *m)
 	uint64_t pages = m->last_page + 1, used = t->branches + t->leaves + t->overflows;
 	uint64_t memory = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
 	if (used < pages / PREFETCH_USED_PART || pages * m->page_bytes > memory / 2) return;
-	uint8_t *range = mem_alloc(PREFETCH_BYTES);
-	for (uint64_t at = 0; at < pages * m->page_bytes; at += PREFETCH_BYTES)
-		if (pread(fd, range, PREFETCH_BYTES, (off_t)at) <= 0) break; /* the walk reports the error */
+	/* On AMD Zen 3 the kernel copies a file five times slower to an address 16 bytes after a page, which malloc returns. */
+	size_t range_bytes = u64_min(PREFETCH_BYTES, pages * m->page_bytes);
+	uint8_t *range = mem_zalloc_aligned(range_bytes, TREE_PAGE_BYTES_MIN);
+	for (uint64_t at = 0; at < pages * m->page_bytes; at += range_bytes)
+		if (pread(fd, range, range_bytes, (off_t)at) <= 0) break; /* the walk reports the error */
 	mem_free(range);
 }
 

@@ -292,15 +292,16 @@ static enum err lmdb_remove(struct io *io, const char *path)
 struct commit {
 	MDB_txn *txn;
 	MDB_dbi dbi;
+	/* Freed with the transaction. Most keys of a batch are in order, and a cursor searches its own page first. */
+	MDB_cursor *cursor;
 	uint64_t sum, bytes;
 };
 
-/* Subtracts the checksum of the value stored under the key from the sum. */
+/* Moves the cursor to the key, and subtracts the checksum of its value from the sum. MDB_NOTFOUND: it has no value. */
 static int commit_forget(struct commit *c, MDB_val *key)
 {
 	MDB_val old;
-	int rc = mdb_get(c->txn, c->dbi, key, &old);
-	if (rc == MDB_NOTFOUND) return 0;
+	int rc = mdb_cursor_get(c->cursor, key, &old, MDB_SET);
 	if (rc == 0 && old.mv_size < STATE_CRC_BYTES) return MDB_CORRUPTED;
 	if (rc == 0) c->sum -= le32_get(old.mv_data);
 	return rc;
@@ -311,7 +312,7 @@ static int commit_put(struct commit *c, struct slice key, struct slice value)
 	uint32_t crc = state_value_crc(key, value);
 	MDB_val k = val_of(key), v = { STATE_CRC_BYTES + value.n, NULL };
 	int rc = commit_forget(c, &k);
-	if (rc == 0) rc = mdb_put(c->txn, c->dbi, &k, &v, MDB_RESERVE);
+	if (rc == 0 || rc == MDB_NOTFOUND) rc = mdb_cursor_put(c->cursor, &k, &v, MDB_RESERVE);
 	if (rc) return rc;
 	le32_put(v.mv_data, crc);
 	if (value.n) memcpy((uint8_t *)v.mv_data + STATE_CRC_BYTES, value.p, value.n);
@@ -324,7 +325,7 @@ static int commit_del(struct commit *c, struct slice key)
 {
 	MDB_val k = val_of(key);
 	int rc = commit_forget(c, &k);
-	if (rc == 0) rc = mdb_del(c->txn, c->dbi, &k, NULL);
+	if (rc == 0) rc = mdb_cursor_del(c->cursor, 0);
 	c->bytes += key.n;
 	return rc == MDB_NOTFOUND ? 0 : rc;
 }
@@ -392,7 +393,8 @@ static int commit_run(struct state_of_lmdb *s, const struct state_change *change
 	struct state_head before = { 0 };
 	int rc = mdb_txn_begin(s->env, NULL, 0, &c.txn);
 	if (rc) return rc;
-	rc = head_get(c.txn, c.dbi, &before);
+	rc = mdb_cursor_open(c.txn, c.dbi, &c.cursor);
+	if (rc == 0) rc = head_get(c.txn, c.dbi, &before);
 	/* LMDB silently returns to the previous commit if the newer meta page is damaged. */
 	bool is_last = before.checkpoint == s->head.checkpoint && before.sum == s->head.sum;
 	if (rc == 0 && s->head.checkpoint && !is_last) rc = MDB_CORRUPTED;

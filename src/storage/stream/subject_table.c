@@ -116,8 +116,10 @@ static void subject_names_add(struct subject_table *t, uint32_t id, struct slice
 {
 	uint32_t page = id / SUBJECT_PAGE_IDS, n = (uint32_t)name.n;
 	struct subject_names *names = &t->names[page];
-	/* A new page probably needs as much space as the one before. */
-	if (!names->p && page) subject_names_pack(t, page, (uint32_t)u64_max(n, t->names[page - 1].live));
+	if (!names->p) { /* a new page probably needs as much space as the one before */
+		uint32_t cap = (uint32_t)u64_max(n, page ? t->names[page - 1].live : 0);
+		*names = (struct subject_names) { .p = mem_alloc(cap), .cap = cap };
+	}
 	if (n > names->cap - names->used) subject_names_pack(t, page, n + names->live / 2);
 	memcpy(names->p + names->used, name.p, n);
 	t->entries[id].name_at = names->used & 0x3fffffff;

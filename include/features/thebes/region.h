@@ -13,6 +13,8 @@
 
 #define REGION_KIND "region"
 #define REGION_NAME "self"
+/* The origin under which a copy stores its position (thebes/origins.h). */
+#define REGION_ORIGIN ((struct origin) { SLICE("~region"), 0 })
 enum { REGION_STATIONS_MAX = 64, REGION_LISTED_MAX = 1000, REGION_PEERS_MAX = 16 };
 /* Of chunks that wait until they add up to a state of the origin: in memory for one stream, and for all. */
 enum { REGION_SPOOL_MEMORY_BYTES = 8 * 1024 * 1024, REGION_SPOOLS_MEMORY_BYTES = 128 * 1024 * 1024 };
@@ -60,6 +62,9 @@ void region_state_print(struct buf *b, const struct region_state *s); /* with th
 /* Stores the state, unless the object has changed since it was loaded. */
 void region_state_put(const struct region_state *s, struct catalogue *catalogue, struct slice account,
 	struct slice user, struct object_req *r);
+
+/* Returns the epoch of the object's account, at least 1. Sets *is_shared if the object runs only in the writable region. */
+uint64_t region_epoch_of_object(const struct catalogue *catalogue, const struct object *o, bool *is_shared);
 
 /* Returns true for a user who may manage users, or on a server without any. A region reads and writes their hashes. */
 bool region_allows(const struct auth_session *user);

@@ -49,7 +49,7 @@ struct alert_delivery *delivery_start(struct alerts *all, const struct alert_def
 void delivery_cancel(struct alert_delivery *v);
 void deliveries_fail(struct alerts *all); /* completes all, because the node stops */
 
-/* ---- courier.c: tells the target what the ledger has ---- */
+/* ---- courier.c: sends the ledger's changes to the target ---- */
 
 #define ATTEMPT_TIMEOUT_NS SECONDS(30)
 
@@ -99,7 +99,7 @@ const char *source_request(
 	enum source source, const struct alert_definition *d, const struct answers *a, json_t *previous, json_t **body);
 /* Returns true if the error of a request only means that there is nothing to report. */
 bool source_error_is_empty(json_t *answer);
-/* Returns what kept it from seeing everything, as far as the user can mend that; else NULL. */
+/* Returns the reason for an incomplete check, if the user can mend it; else NULL. */
 const char *triggers_find(struct observation *o, const struct alert_definition *d, struct answers *answers);
 
 /* ---- watch.c: the task ---- */
@@ -126,7 +126,7 @@ void watch_writes_free(struct alerts *all);
 /* Deletes the states whose alert is gone, on the catalogue's leader. Returns false if there are none. */
 bool watch_sweep_states(struct alerts *all);
 
-/* ---- isolation.c: what a node reports by itself ---- */
+/* ---- isolation.c: the reports of a node without a leader ---- */
 
 void isolation_check(struct alerts *all); /* each second */
 void isolation_end(struct alerts *all);

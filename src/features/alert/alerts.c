@@ -100,7 +100,7 @@ static const struct task *alert_task(const struct alerts *all, const struct obje
 	return t && t->revision == alert->revision ? t : NULL;
 }
 
-/* Returns what keeps a running alert from doing its job; empty if nothing does. */
+/* Returns the trouble of a running alert; empty if it has none. */
 static struct slice watch_trouble(const struct watch *w)
 {
 	const struct slice troubles[] = { buf_slice(&w->courier.trouble), buf_slice(&w->check_trouble),

@@ -16,7 +16,7 @@ struct alarm {
 	uint64_t revision; /* of the alert */
 };
 
-/* What is wrong on this node; the texts are empty if nothing is. */
+/* The faults of this node; the texts are empty without any. */
 struct isolation {
 	struct buf majority, damage;
 };

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state fits one object whatever users call their stations and clients: texts are cut, and the conditions, the changes
+/* The state fits one object with any names of stations and clients: texts are cut, and the conditions, the changes
  * and the message each have a budget of bytes. */
 #include "ledger.h"
 
@@ -24,7 +24,7 @@ json_t *alert_time_new(int64_t wall_ns)
 	return time;
 }
 
-/* These break a line, or reorder what follows them. */
+/* These break a line, or reorder the text after them. */
 static bool rune_is_control(uint32_t r)
 {
 	return r < ' ' || (r >= 0x7f && r < 0xa0) || (r >= 0x2028 && r <= 0x202e) || (r >= 0x2066 && r <= 0x2069);
@@ -179,7 +179,7 @@ static void state_forget_failure(json_t *state)
 	(void)json_object_del(state, "is_failure_final");
 }
 
-/* Covers the fields that decide who receives a message. Some are secrets, so the hash is one-way. */
+/* Covers the fields that name the receiver of a message. Some are secrets, so the hash is one-way. */
 static json_t *receiver_digest_new(const struct object *alert)
 {
 	static const char *const keys[] = { "target", "url", "routing_key", "events_url", "smtp" };
@@ -215,7 +215,7 @@ static bool ledger_is_queued(const struct ledger *l, const char *id)
 		       changes_have_condition(reply_field(message, "data.changes"), id));
 }
 
-/* Lists what is to be queued again. Conditions keep their "since", which is part of the key of an incident. */
+/* Lists the conditions to queue again. They keep their "since", which is part of the key of an incident. */
 static void ledger_plan_repeats(struct ledger *l)
 {
 	json_t *ids = json_array(), *condition;
@@ -254,6 +254,23 @@ void ledger_init(struct ledger *l, const struct object *alert, struct slice stor
 	}
 	reply_set(state, "receiver", receiver);
 	reply_set(state, "revision", json_integer((json_int_t)alert->revision));
+}
+
+void ledger_set_epoch(struct ledger *l, uint64_t epoch, bool is_shared)
+{
+	const uint64_t stored = u64_max(reply_count(l->state, "epoch"), 1);
+	const char *id;
+	json_t *condition;
+	if (epoch == stored) return;
+	reply_set(l->state, "epoch", json_integer((json_int_t)epoch));
+	l->is_dirty = true;
+	if (!is_shared) return;
+	ledger_plan_repeats(l);
+	json_object_foreach(ledger_conditions(l), id, condition)
+	{
+		/* An old event ends with the first check, unless it has happened again. */
+		if (trigger_rows[condition_trigger(condition)].is_event) reply_set(l->ends_at, id, json_integer(0));
+	}
 }
 
 void ledger_deinit(struct ledger *l)
@@ -307,7 +324,7 @@ static void ledger_note_change(struct ledger_pass *p, json_t *condition, bool is
 	p->ledger->is_dirty = true;
 }
 
-/* Records what the target is told, and when. */
+/* Records the reported figures, and their time. */
 static void condition_set_reported(json_t *condition, json_t *found, int64_t wall_ns)
 {
 	reply_set(condition, "reported",

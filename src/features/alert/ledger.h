@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* ledger — the conditions of one alert, and what its target has yet to be told. No I/O.
+/* ledger — the conditions of one alert, and its unsent changes. No I/O.
  *
  *   observation ─> conditions ─begin, worsen, end─> changes ─ledger_compose─> message ─ledger_finish─> nothing */
 #ifndef THEBES_ALERT_LEDGER_H
@@ -13,7 +13,7 @@ enum {
 	LEDGER_SINGLES_MAX = 5,     /* more waiting changes become a summary */
 };
 
-/* ---- what one check has found ---- */
+/* ---- the findings of one check ---- */
 
 struct observation {
 	json_t *found;    /* id -> condition */
@@ -50,6 +50,9 @@ struct ledger {
 };
 /* Continues a stored state, if it is that of this alert. `stored` may be empty. */
 void ledger_init(struct ledger *l, const struct object *alert, struct slice stored);
+/* Records the epoch of the account's regions. A shared alert has run in another region since an earlier one, and may have
+ * resolved the stored conditions there: those that still hold are reported again. */
+void ledger_set_epoch(struct ledger *l, uint64_t epoch, bool is_shared);
 void ledger_deinit(struct ledger *l);
 
 struct ledger_clock {
@@ -64,7 +67,7 @@ struct ledger_moves ledger_observe(
 
 static inline json_t *ledger_conditions(const struct ledger *l) { return json_object_get(l->state, "conditions"); }
 static inline json_t *ledger_message(const struct ledger *l) { return json_object_get(l->state, "message"); }
-json_t *ledger_condition_copy(json_t *condition); /* without what only the ledger needs */
+json_t *ledger_condition_copy(json_t *condition); /* without the ledger's own fields */
 size_t ledger_change_count(const struct ledger *l);
 /* Completes the message, which has "id" and "data", with the oldest change. If more changes wait than `allowed_count`
  * messages may be sent now, it becomes a summary of all. */

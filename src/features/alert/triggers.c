@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The requests of a check, and the conditions in their answers. The server has left out what the owner may not see. */
+/* The requests of a check, and the conditions in their answers. The answers have only the rows that the owner may see. */
 #include "alert_internal.h"
 
 #include <stdlib.h>
@@ -565,7 +565,7 @@ static void triggers_find_damage(struct search *s) { search_add_findings(s, fals
 static void triggers_find_tier(struct search *s) { search_add_findings(s, false); }
 static void triggers_find_doctor(struct search *s) { search_add_findings(s, s->definition->is_critical_only); }
 
-/* ---- what a check has not seen ---- */
+/* ---- the gaps of a check ---- */
 
 static bool names_have(json_t *names, const char *name)
 {

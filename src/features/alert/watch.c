@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The task of an alert. It checks with the requests that its owner could send, so it finds only what the owner may see. It
+/* The task of an alert. It checks with the requests that its owner could send, so it sees no more than the owner. It
  * stores its ledger with an expected revision, which fences a former leader. */
 #include "alert_internal.h"
 
@@ -7,6 +7,7 @@
 
 #include "thebes/js_json.h"
 #include "thebes/log.h"
+#include "thebes/region.h"
 
 enum { CHECKS_MAX = 4 }; /* at a time, on one node */
 #define REQUEST_TIMEOUT_NS SECONDS(10)
@@ -45,7 +46,7 @@ static struct state_write *state_write_find(const struct alerts *all, struct sli
 	return NULL;
 }
 
-/* A full or damaged store is what an alert is there to report, so its messages do not wait for one. */
+/* An alert must be able to report a full or damaged store, so its messages do not wait for one. */
 static void watch_on_written(struct watch *w, const struct object_req *r)
 {
 	bool is_fenced = r->result == ERR_NOT_LEADER || r->result == ERR_UNKNOWN_OUTCOME || r->result == ERR_CLOSED ||
@@ -111,6 +112,9 @@ static bool watch_load(struct watch *w)
 	if (!alert || alert->revision != t->revision || state_write_find(all, t->account, t->name)) return false;
 	w->state_revision = state ? state->revision : 0;
 	ledger_init(&w->courier.ledger, alert, state ? state->json : SLICE_NULL);
+	bool is_shared;
+	const uint64_t epoch = region_epoch_of_object(all->parts.catalogue, alert, &is_shared);
+	ledger_set_epoch(&w->courier.ledger, epoch, is_shared);
 	return true;
 }
 

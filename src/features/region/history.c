@@ -1,15 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Which messages two streams share. A writer is a stream from the end of its last copying on. A copy stores the writer of
+/* The shared messages of two streams. A writer is a stream from the end of its last copying on. A copy stores the writer of
  * its origin with its position, as an origin position, and keeps both after a promotion. */
 #include "region_internal.h"
 
 enum position_word { WORD_WRITER, WORD_ORDER, WORD_ORIGIN_LAST, WORD_CURRENT, WORD_WHOLE };
-#define POSITION_ORIGIN ((struct origin) { SLICE("~region"), 0 })
 
 struct copy_position copy_position_get(const struct stream *s)
 {
-	const struct origin_note note = stream_origin_note(s, POSITION_ORIGIN);
-	return (struct copy_position) { .through = stream_origin(s, POSITION_ORIGIN).position,
+	const struct origin_note note = stream_origin_note(s, REGION_ORIGIN);
+	return (struct copy_position) { .through = stream_origin(s, REGION_ORIGIN).position,
 		.writer = note.words[WORD_WRITER],
 		.order = note.words[WORD_ORDER],
 		.origin_last = note.words[WORD_ORIGIN_LAST],
@@ -20,7 +19,7 @@ struct copy_position copy_position_get(const struct stream *s)
 void copy_position_propose(struct stream *s, const struct copy_position *p, struct stream_req *r)
 {
 	const struct origin_request request = { .op = ORIGIN_WRITE,
-		.origin = POSITION_ORIGIN,
+		.origin = REGION_ORIGIN,
 		.to = { 1, p->through },
 		.mode = p->through >= stream_inflight_last_seq(s) ? ORIGIN_MIRRORS : ORIGIN_COPIES,
 		.note = { { [WORD_WRITER] = p->writer,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A mark records whether a definition exists in both regions. Each side writes its own before the copy stores the
- * definition, so whichever is read-only later keeps it on standby.
+ * definition, so the side that is read-only later keeps it on standby.
  *
  *   NONE ──a copy fetches it──> SHARED        NONE ──found in a region that follows──> OWN: never copied
  *
@@ -71,24 +71,33 @@ static bool flow_is_copied(const struct object *o, struct slice globs)
 	return is_copied;
 }
 
-static bool alert_watches_region(const struct object *o)
+/* A station that is not copied stays writable after a fence, so its alert must go on. */
+static bool alert_is_copied(const struct object *o, struct slice globs)
 {
 	json_t *fields = region_json_load(o->json);
 	const json_t *triggers = json_object_get(fields, "triggers");
-	bool watches = false;
+	const struct slice station = reply_slice(fields, "station");
+	bool is_copied = station.n == 0 || globs_match_stream(globs, station);
 	for (size_t i = 0; i < json_array_size(triggers); i++)
-		watches |= slice_eq(json_slice(json_array_get(triggers, i)), SLICE("region"));
+		is_copied &= !slice_eq(json_slice(json_array_get(triggers, i)), SLICE("region"));
 	json_decref(fields);
-	return watches;
+	return is_copied;
 }
 
 bool definition_is_copied(const struct object *o, struct slice globs)
 {
 	if (slice_eq(o->kind, SLICE(FLOW_KIND))) return flow_is_copied(o, globs);
-	if (slice_eq(o->kind, SLICE("alert"))) return !alert_watches_region(o);
+	if (slice_eq(o->kind, SLICE("alert"))) return alert_is_copied(o, globs);
 	for (const char *const *kind = copied_kinds; *kind; kind++)
 		if (slice_eq_str(o->kind, *kind)) return true;
 	return false;
+}
+
+static bool definition_is_shared(
+	const struct catalogue *catalogue, const struct region_state *s, const struct object *o)
+{
+	return mark_get(catalogue, s->side, o).sharing == SHARING_SHARED &&
+	       (o->json.n == 0 || definition_is_copied(o, buf_slice(&s->stations)));
 }
 
 bool definition_is_on_standby(const struct catalogue *catalogue, const struct object *o)
@@ -96,10 +105,19 @@ bool definition_is_on_standby(const struct catalogue *catalogue, const struct ob
 	struct region_state s;
 	if (slice_eq(o->kind, SLICE(REGION_KIND))) return false;
 	region_state_load(&s, catalogue, o->account);
-	const bool is = region_role_is_frozen(s.role) && mark_get(catalogue, s.side, o).sharing == SHARING_SHARED &&
-			(o->json.n == 0 || definition_is_copied(o, buf_slice(&s.stations)));
+	const bool is = region_role_is_frozen(s.role) && definition_is_shared(catalogue, &s, o);
 	region_state_deinit(&s);
 	return is;
+}
+
+uint64_t region_epoch_of_object(const struct catalogue *catalogue, const struct object *o, bool *is_shared)
+{
+	struct region_state s;
+	region_state_load(&s, catalogue, o->account);
+	const uint64_t epoch = u64_max(s.epoch, 1);
+	*is_shared = definition_is_shared(catalogue, &s, o);
+	region_state_deinit(&s);
+	return epoch;
 }
 
 bool inbox_is_shared(const struct regions *all, struct slice account, struct slice stream, const struct region_state *s)

@@ -8,7 +8,7 @@
 #include "thebes/raft_fork.h"
 #include "thebes/region.h"
 
-#define COPY_ORIGIN ((struct origin) { SLICE("~region"), 0 }) /* as in src/features/region/history.c */
+#define COPY_ORIGIN REGION_ORIGIN
 
 void mqtt_rollback_on_part(struct mqtt_leader *l, uint64_t seq)
 {

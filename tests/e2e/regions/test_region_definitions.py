@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Flows, connectors and alerts in a copy; accounts of an operator; a region of the previous release."""
 import asyncio
+import base64
 import json
 import os
 from pathlib import Path
@@ -70,6 +71,39 @@ async def test_flows_and_alerts_run_in_the_writable_region_alone(make_region):
     await definitions(east, f="copied", lag="copied", copy="own")
     await become_equal(east, west, "out")
     assert len(await messages_of(east.nc, "out")) == 4
+
+
+@pytest.mark.bulk
+async def test_alerts_flows_and_sinks_continue_after_a_switch_back(make_region, tmp_path):
+    east, west = [await make_region(name, more=KEY) for name in ("east", "west")]
+    for name in "in", "out", "logs":
+        await east.add(name)
+    await east.add_group("in", "idle")
+    await east.add_group("logs", "idle")
+    with Hooks() as hooks, Redis(tmp_path) as redis:
+        for name in "in", "logs":
+            good(east.run("alert", "add", name, "--on", "lag", "--lag", "2", "--station", name, "--group", "idle", "--interval", "100ms",
+                          "--webhook", hooks.url(name)))
+        good(east.run("connector", "add", "cache", redis.url, "--secret-file", "-", input=REDIS_PASSWORD))
+        good(east.run("flow", "add", "f", "--from", "in", "--to", "out", "--subject", "out.a"))
+        good(east.run("flow", "add", "sink", "--from", "in", "--to", "cache:out"))
+        await west.follow(east, stations=["in", "out"])
+        await definitions(west, **dict.fromkeys(["in", "cache", "f", "sink"], "copied"))
+        for turn, (side, other) in enumerate([(east, west), (west, east)] * 2):
+            if turn > 1:
+                await side.follow(other, stations=["in", "out"])
+            if turn > 0:
+                await side.promote()
+            await side.fill("in.a", [2 * turn, 2 * turn + 1])
+            for name in "f", "sink":
+                await flow(side, name, state="running", lag=0)
+                await flow(other, name, standby=True)
+            await eventually(lambda: asyncio.to_thread(hooks.changes, "in"), lambda found, turn=turn: [c["state"] for c in found].count("firing") == turn + 1,
+                             "the alert of the writable region")
+            assert [base64.b64decode(m["data"]) for m in await messages_of(side.nc, "out")] == [b"%d" % n for n in range(2 * turn + 2)]
+        assert len(redis.entries("out")) == 8
+        await east.fill("logs.a", range(2))  # it is not copied, so the fence has left its alert running
+        hooks.changes("logs", 1)
 
 
 @pytest.mark.bulk

@@ -13,6 +13,7 @@
 #include "sim/cluster/cluster_world.h"
 #include "thebes/consumer_copy.h"
 #include "thebes/origins.h"
+#include "thebes/region.h"
 
 #define STEP_NS MILLIS(10)
 #define CALL_NS SECONDS(2)
@@ -179,8 +180,7 @@ static void machine_check_copies(struct region_world *rw, const struct machine *
 		if (!s || !group_position(m, stream_names[kind], position)) continue;
 		stream_state(s, &state);
 		bool is_first_copy = rw->switch_count == 0 && m->world != rw->w && stream_config(s)->frozen_settings;
-		if (is_first_copy &&
-			stream_origin(s, (struct origin) { SLICE("~region"), 0 }).position != state.last_seq)
+		if (is_first_copy && stream_origin(s, REGION_ORIGIN).position != state.last_seq)
 			world_violated(
 				rw->w, "REGION APART: the position on n%u is not its end", sim_node_index(m->sim));
 		if (position[0] > state.last_seq)

@@ -81,7 +81,7 @@ void node_logins_free(struct node *n); /* after jetstream_deinit */
 
 /* The contexts of the tls maps with OCSP stapling. Borrowed; each may be NULL. */
 struct stapled_contexts {
-	struct tls_context *clients, *websocket, *cluster, *mqtt;
+	struct tls_context *clients, *websocket, *cluster, *mqtt, *gateway;
 };
 /* Returns NULL if `c` has no stapling. */
 struct stapler *node_stapler_new(struct node *n, const struct conf *c, const struct stapled_contexts *contexts);

@@ -273,7 +273,8 @@ static void reload_done(struct io_job *j)
 	struct node *n = r->node;
 	if (r->error == OK && n->state == NODE_SERVING)
 		r->stapler = node_stapler_new(n, &r->conf,
-			&(struct stapled_contexts) { r->tls, r->websocket_tls, r->cluster_tls, r->mqtt_tls });
+			&(struct stapled_contexts) {
+				r->tls, r->websocket_tls, r->cluster_tls, r->mqtt_tls, r->gateway_files.tls });
 	if (stapler_has_tried_all(r->stapler)) reload_finish(n, r);
 }
 

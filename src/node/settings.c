@@ -413,7 +413,7 @@ enum err settings_auth(struct auth *auth, const struct conf *c, struct buf *why)
 		.is_open_to_global = c->is_open_to_global,
 		.maps_certificates = c->tls.verify_and_map,
 		.has_memphis_logins = c->memphis.enabled,
-		.domain = slice_of_str(c->jetstream.domain),
+		.domain = slice_of_str(gateways_domain(c)),
 	};
 	to.websocket.maps_certificates = to.maps_certificates;
 	if (c->websocket.listen.is_on) {

@@ -10,6 +10,7 @@ struct stapler *node_stapler_new(struct node *n, const struct conf *c, const str
 	stapler_add(s, contexts->websocket, "websocket.tls");
 	stapler_add(s, contexts->cluster, "cluster.tls");
 	stapler_add(s, contexts->mqtt, "mqtt.tls");
+	stapler_add(s, contexts->gateway, "gateway.tls");
 	return s;
 }
 
@@ -24,7 +25,7 @@ void node_stapler_replace(struct node *n, struct stapler *fresh)
 	n->monitor.stapler = n->stapler = fresh;
 }
 
-/* The ports for WebSocket, MQTT and routes open later, with contexts of their own for the same certificates. */
+/* The ports for WebSocket, MQTT, routes and gateways open later, with contexts of their own for the same certificates. */
 enum err node_stapling_open(struct node *n)
 {
 	struct stapled_contexts contexts = { .clients = n->clients.tls };
@@ -33,6 +34,7 @@ enum err node_stapling_open(struct node *n)
 	enum err e = settings_tls(n->io, &n->conf.websocket.tls, "websocket.tls", &contexts.websocket, &why);
 	if (e == OK) e = settings_tls(n->io, &n->conf.cluster.tls, "cluster.tls", &contexts.cluster, &why);
 	if (e == OK) e = settings_tls(n->io, &n->conf.mqtt.tls, "mqtt.tls", &contexts.mqtt, &why);
+	if (e == OK) e = settings_tls(n->io, &n->conf.gateway.tls, "gateway.tls", &contexts.gateway, &why);
 	if (e == OK)
 		node_stapler_replace(n, node_stapler_new(n, &n->conf, &contexts));
 	else
@@ -40,6 +42,7 @@ enum err node_stapling_open(struct node *n)
 	tls_context_unref(contexts.websocket);
 	tls_context_unref(contexts.cluster);
 	tls_context_unref(contexts.mqtt);
+	tls_context_unref(contexts.gateway);
 	buf_deinit(&why);
 	return e;
 }

@@ -21,7 +21,7 @@ function content({ gateways }) {
 				columns: [
 					{ title: "Cluster", cell: (row) => row.name },
 					{ title: "From node", cell: (row) => row.node },
-					{ title: "State", cell: (row) => badge(row.connected ? "Connected" : "Down") },
+					{ title: "State", cell: (row) => (row.connected ? badge("Connected", "good") : badge("Down", "bad")) },
 					{ title: "Domain", cell: (row) => row.domain ?? none(), wide: true },
 					{ title: "Round trip", cell: (row) => row.rtt ?? none(), wide: true },
 					{ title: "Received", numeric: true, cell: (row) => count(row.in_msgs), wide: true },

@@ -33,7 +33,8 @@ struct auth_permissions_conf {
 	const struct slice *read_stations, *write_stations;
 	size_t read_station_count, write_station_count;
 	bool has_station_rights;
-	enum auth_view view; /* read_stations are then the stations that the viewer sees */
+	bool stays_in_domain; /* auth_stays_in_domain (thebes/auth_delegation.h) */
+	enum auth_view view;  /* read_stations are then the stations that the viewer sees */
 };
 enum auth_connection_type {
 	AUTH_CONNECTION_STANDARD,

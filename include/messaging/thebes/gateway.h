@@ -38,6 +38,10 @@ struct gateway_host {
 	struct account *nodes;            /* in which the nodes of the cluster talk, and no user is */
 };
 
+/* Returns the JetStream domain of the node's cluster, or NULL. A node with gateways and without JetStream passes requests
+ * on, so it assumes the default domain of the other nodes. */
+const char *gateways_domain(const struct conf *conf);
+
 /* Takes over *files, and starts to dial the listed clusters. gateways_listen must follow in the same turn. */
 struct gateways *gateways_new(const struct gateway_host *host, struct gateway_files *files);
 must_check enum err gateways_listen(struct gateways *s, const char *host, uint16_t port); /* errors of listener_open */

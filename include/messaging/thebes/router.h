@@ -36,7 +36,7 @@ enum msg_flags {
 	MSG_TRACE_ONLY = 64,     /* with `trace`: only sinks with a `trace` function get it, and do not deliver it */
 	MSG_BY_STREAM = 128,     /* from another account, by the import of a stream */
 	MSG_BY_SERVICE = 256,    /* the same by that of a service: a request or a response */
-	MSG_FROM_GATEWAY = 512,  /* from another cluster: for no gateway and no hub. Arrives with MSG_FROM_LEAF */
+	MSG_FROM_GATEWAY = 512,  /* from another cluster: for no gateway, no hub, and only the groups in `queues` */
 	MSG_IMPORTS_DONE = 1024, /* with MSG_FROM_GATEWAY: that cluster has applied the imports of streams */
 	MSG_NEEDS_NO_ACK = 2048, /* a consumer's delivery whose reply subject only describes it */
 };
@@ -58,7 +58,7 @@ struct msg {
 	struct slice tail;          /* wire_op.tail for header and payload as received, or empty; opaque here */
 	struct sink *from;          /* the publisher, for echo; NULL: the server itself */
 	struct account *account;    /* the account of the router; opaque here */
-	const struct slice *queues; /* MSG_FROM_PEER, MSG_FROM_LEAF: groups of which one member each receives it */
+	const struct slice *queues; /* with a flag MSG_FROM_…: groups of which one member each receives it */
 	size_t queue_count;
 	uint32_t flags; /* enum msg_flags */
 	enum msg_audience audience;
@@ -174,8 +174,9 @@ enum sub_leaf {
 /* What a sub stands for. */
 enum sub_role {
 	SUB_RECEIVER,
-	SUB_SHADOW,  /* receivers in another account, which get their messages through a further sub */
-	SUB_PASSIVE, /* an import or a mapping, which is no interest for a router_watch */
+	SUB_SHADOW,          /* receivers in another account, which get their messages through a further sub */
+	SUB_PASSIVE,         /* an import or a mapping, which is no interest for a router_watch */
+	SUB_IMPORTING_GROUP, /* a shadow for members of a queue group in this cluster; only gateways announce it */
 };
 
 /* One subscription, owned by the subscriber, zeroed before first use. Set `sink`, and for interest announced by a
@@ -218,6 +219,8 @@ struct router_trie;
 struct router {
 	struct router_stats stats;
 	size_t sub_count;
+	struct buf
+		*served_groups; /* borrowed, or NULL: gets the queue groups that accept a message with MSG_BY_STREAM */
 	/* private from here on */
 	uint64_t seed;
 	struct prng prng;
@@ -242,9 +245,11 @@ struct router {
 	struct router_chosen {
 		struct sink *route, *leaf;
 		uint8_t outside; /* a bit for SUB_SPOKE, SUB_HUB and SUB_GATEWAY if such a sub has accepted it */
+		uint32_t imported_bytes; /* its part of `imported`, at the end */
 	} chosen;
 	struct sink *chosen_gateway; /* the same, or that of a nested message: it acts for all gateways */
 	bool is_only_receiver;       /* for its sink_ops.chosen: a single sub has accepted the message */
+	struct buf imported;         /* a stack: the groups of router_note_imported, for the messages in delivery */
 	struct list interest_watches;
 	struct list *watch_buckets; /* owned, NULL until the first watch */
 	size_t watch_count;
@@ -271,6 +276,11 @@ size_t router_publish(struct router *r, const struct msg *m);
 /* Shows up to MSG_PREVIEWS_MAX messages to their receivers, before any is published. Changes nothing that a client could
  * observe. Returns true if one of them got a preview. */
 bool router_preview(struct router *r, struct msg_ahead *msgs, size_t count);
+
+/* For `deliver` of an import: records the `served_groups` of the importer's router until the current message is delivered. */
+void router_note_imported(struct router *r, struct slice groups);
+/* For `deliver` of a queue sub: returns true if a group of that name has received the current message through an import. */
+bool router_was_imported(const struct router *r, struct slice queue);
 
 /* Returns true if a sub matches `subject`. With a queue, only members of that group count. */
 bool router_has_interest(struct router *r, struct slice subject, struct slice queue);

@@ -94,7 +94,7 @@ static void gateway_check_login(struct conf_read *r, struct conf_place at)
 	conf_check_tls(r, SECTION_GATEWAY_TLS, &g->tls, tls_at);
 }
 
-/* Returns what the entry lacks, or NULL. The first `earlier_count` entries are the valid ones before it. */
+/* Returns the missing part of the entry, or NULL. The first `earlier_count` entries are the valid ones before it. */
 static const char *gateway_remote_lack(
 	const struct conf_gateway *g, const struct conf_gateway_remote *remote, size_t earlier_count)
 {

@@ -25,6 +25,16 @@ bool api_sources_stay_inside(
 	return true;
 }
 
+bool api_sources_stay_in_domain(const struct stream_config *old, const struct stream_config *c, struct js_error *e)
+{
+	for (const struct stream_source *s = c->sources; s < c->sources + c->source_count; s++)
+		if (s->is_external && !stream_source_is_kept(old, s))
+			return js_error_set(e, JS_SOURCE_DENIED,
+				"from another cluster, `external` needs a user of Thebes who may publish to every "
+				"subject");
+	return true;
+}
+
 /* ---- checks ---- */
 
 /* Streams that are being written to the catalogue count, so that two requests cannot form a cycle together. */

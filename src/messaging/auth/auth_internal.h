@@ -69,7 +69,7 @@ struct permissions {
 	struct station_globs stations[STATION_LISTS];
 	struct slice domain_prefix; /* that of the policy */
 	enum auth_view view;        /* a viewer sees stations[STATIONS_READ], and its allow lists are empty */
-	bool has_station_rights;
+	bool has_station_rights, stays_in_domain;
 	bool allow_responses;
 	int64_t responses_max, responses_expires_ns; /* negative: no limit */
 };

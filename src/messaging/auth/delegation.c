@@ -115,6 +115,11 @@ bool auth_is_own_api(const struct auth_session *s, struct slice subject)
 	return subject_is_of_own_api(s->auth->policy->domain_prefix, subject);
 }
 
+bool auth_stays_in_domain(const struct auth_session *s)
+{
+	return s && s->permissions && s->permissions->stays_in_domain;
+}
+
 bool delegation_allows_publish(const struct permissions *p, struct slice subject)
 {
 	return subject_is_of_own_api(p->domain_prefix, subject) || permissions_allow_delegation(p, subject, subject);

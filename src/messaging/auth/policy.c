@@ -114,6 +114,7 @@ bool permissions_make(struct auth_policy *p, const struct auth_permissions_conf 
 	made->seed = seed;
 	made->digest = permissions_digest(c);
 	made->domain_prefix = p->domain_prefix;
+	made->stays_in_domain = c->stays_in_domain;
 	p->permissions = *out = made;
 	made->publish_allow.is_set = c->publish.allow_is_set || c->has_station_rights;
 	made->subscribe_allow.is_set = c->subscribe.allow_is_set || c->has_station_rights;

@@ -107,7 +107,7 @@ static void account_count(
 	if (!x->counts[PEER_NATS] && !x->counts[PEER_THEBES]) mem_free(map_del(&a->announced, announcement_key(x)));
 }
 
-/* Returns to whom a sub is announced. The result is the same when it is added and removed. */
+/* Returns the kinds of peers that a sub is announced to. The result is the same when it is added and removed. */
 static unsigned sub_peer_kinds(const struct gateways *all, const struct sub *s)
 {
 	enum { REST_OF_LINE_BYTES = GATEWAY_NAME_BYTES_MAX + 64 };
@@ -117,6 +117,7 @@ static unsigned sub_peer_kinds(const struct gateways *all, const struct sub *s)
 	if (gateway_subject_is_local(all, s->subject)) return 0;
 	if (s->role == SUB_RECEIVER) return FOR_NATS | FOR_THEBES;
 	/* Imports and mappings apply in the publisher's cluster. But nats-server leaves the import of a stream to this one. */
+	if (s->role == SUB_IMPORTING_GROUP) return FOR_NATS;
 	return (s->role == SUB_SHADOW ? s->queue.n == 0 : s->sink->ops->imports_stream) ? FOR_NATS : 0;
 }
 

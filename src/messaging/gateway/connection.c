@@ -5,7 +5,7 @@
 
 #define DROP_LINE_NS SECONDS(10)
 enum {
-	ADDED_HEADER_BYTES = 64 * 1024,     /* beyond max_payload: a server adds headers to what it has stored */
+	ADDED_HEADER_BYTES = 64 * 1024,     /* beyond max_payload: a server adds headers to stored messages */
 	WORK_MIN = 16 * NET_INPUT_WORK_MIN, /* in any case: a gateway has the messages of many clients */
 };
 
@@ -43,7 +43,10 @@ void gateway_enter(struct gateway *g, enum gateway_state to)
 		[GATEWAY_CLOSED] = (1u << GATEWAY_CLOSED) - 1,
 	};
 	ASSERT(sources[to] & 1u << g->state);
-	if (!g->is_outbound && g->state < GATEWAY_OPEN && to >= GATEWAY_OPEN) g->gateways->opening_count--;
+	if (!g->is_outbound && g->state < GATEWAY_OPEN && to >= GATEWAY_OPEN) {
+		ASSERT(g->gateways->opening_count > 0);
+		g->gateways->opening_count--;
+	}
 	g->state = to;
 }
 
@@ -54,6 +57,7 @@ static void gateway_free(struct gateway *g)
 	struct gateway_other *o = &g->other;
 	struct buf *texts[] = { &o->cluster, &o->server_id, &o->server_name, &o->domain, &o->version, &o->hash,
 		&o->ack_prefix };
+	ASSERT(g->state == GATEWAY_CLOSED && !g->remote && g->subs_bytes == 0 && list_is_empty(&g->expected));
 	for (size_t i = 0; i < COUNT_OF(texts); i++) buf_deinit(texts[i]);
 	map_deinit(&g->subs);
 	list_remove(&g->link);
@@ -210,7 +214,7 @@ static void gateway_run(struct gateway *g, const struct leaf_op *op)
 				g->state == GATEWAY_CONNECT_WAIT ? WIRE_ERROR_AUTHORIZATION : WIRE_ERROR_UNKNOWN_OP));
 		return;
 	}
-	/* No line confirms a login: whatever follows it does, except an error. */
+	/* No special line confirms a login: any further operation does, except an error. */
 	if (g->state == GATEWAY_ACCEPTANCE_WAIT && op->verb != LEAF_ERR && op->verb != LEAF_INFO) gateway_open(g);
 	if (op->verb == LEAF_INFO || op->verb == LEAF_CONNECT) g->conn.net->work += JSON_WORK + op->args.n / 4;
 	switch (op->verb) {

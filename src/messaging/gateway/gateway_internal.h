@@ -57,25 +57,26 @@ struct gateways {
 	struct buf ack_prefix;    /* `$JS.ACK.DOMAIN.CLUSTER.` */
 	struct buf ack_pattern;   /* the same with `>` */
 	struct buf domain_prefix; /* `$JS.DOMAIN.API.`; empty without JetStream */
+	struct buf bucket_prefix; /* `$JS.DOMAIN.API.$KV.`, also without JetStream; empty without a domain */
 	/* scratch */
 	struct buf line, key, subject, reply, queues;
 	struct gateway_pick *picks; /* owned: the receivers of the messages that are being published, a stack */
 	size_t pick_count, pick_cap;
 };
 static inline const struct conf_gateway *gateways_conf(const struct gateways *s) { return &s->host.conf->gateway; }
-/* Appends where other clusters reach this node. Returns false if that is not known; `local` may then serve. */
+/* Appends the address at which other clusters reach this node. Returns false if that is not known; `local` may then serve. */
 bool gateways_print_url(const struct gateways *s, const struct io_addr *local, struct buf *to);
 
 /* ---- rules.c ---- */
 
-/* What the sender of a message may do in its own cluster. The values are the letters of the marks. */
+/* The rights of a message's sender in its own cluster. The values are the letters of the marks. */
 enum gateway_rights {
 	RIGHTS_ALL = 0,            /* a management user, or the server */
 	RIGHTS_ALL_SUBJECTS = 'e', /* may publish to every subject */
 	RIGHTS_WHOLE_API = 'a',    /* may send every request to the domain of this one */
 	RIGHTS_SUBJECT = 'r',      /* may publish to the subject of this message; nothing else is known */
 };
-/* What Thebes tells Thebes about a message, in a word among its queues. Zeroed: no restriction. */
+/* The restrictions of a message between clusters of Thebes, in a word among its queues. Zeroed: no restriction. */
 struct gateway_marks {
 	enum gateway_rights rights;
 	enum msg_audience audience, reply_audience;
@@ -87,7 +88,7 @@ struct gateway_marks gateway_marks_parse(struct slice letters);
 bool gateway_subject_is_local(const struct gateways *s, struct slice subject);
 /* Returns true if this cluster sends no message with the subject to another. */
 bool gateway_keeps(const struct gateways *s, struct slice subject);
-/* Returns what follows `$JS.ACK.DOMAIN.CLUSTER.` if that names this cluster, else nothing. The domain must match too:
+/* Returns the tokens after `$JS.ACK.DOMAIN.CLUSTER.` if that names this cluster, else nothing. The domain must match too:
  * any other word in its place could be a stream for which the sender may acknowledge. */
 struct slice gateway_own_ack(const struct gateways *s, struct slice subject);
 /* Returns true for an ack subject that names no cluster. */
@@ -149,6 +150,7 @@ struct gateway {
 	struct sink sink;
 	struct map subs; /* of struct gateway_sub (owned) */
 	size_t subs_at;
+	size_t subs_bytes;    /* an estimate of their memory */
 	struct list expected; /* of gateway_sub.link, the first to expire first */
 	size_t expected_count;
 	struct io_timer expiry_timer;
@@ -211,7 +213,7 @@ bool remotes_reject(const struct gateways *s, struct slice name); /* by reject_u
 /* Adds a cluster that another server has named, or addresses of a known one. `urls` is an array. */
 void remotes_discover(struct gateways *s, struct slice name, const struct json_t *urls, bool is_complete);
 void remotes_on_notices(struct io_timer *t);
-/* Tells an inbound connection, or with NULL all, about the clusters that this node is connected to. */
+/* Sends the addresses of the connected clusters to an inbound connection, or with NULL to all. */
 void remotes_gossip(struct gateways *s, struct gateway *to);
 void remote_on_gateway_open(struct gateway_remote *r);
 void remote_on_gateway_closed(struct gateway_remote *r, const char *reason, bool was_open);

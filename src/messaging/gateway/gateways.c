@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* gateways — all gateway connections of a node: start, reload and end, and the addresses that other clusters are told. */
+/* gateways — all gateway connections of a node: start, reload and end, and the addresses that it announces. */
 #include "gateway_internal.h"
 
 #define URL_PREFIX SLICE("gateway.url.")
@@ -67,25 +67,26 @@ static void gateways_on_account(struct auth_watch *w, struct account *account)
 	announce_new_accounts(CONTAINER_OF(w, struct gateways, watch));
 }
 
-/* A node without JetStream passes acks on, so it assumes the default domain of the other nodes. */
-static const char *gateways_ack_domain(const struct conf *conf)
+const char *gateways_domain(const struct conf *conf)
 {
-	if (conf->jetstream.domain) return conf->jetstream.domain;
-	return strpbrk(conf->gateway.name, ".*>") ? "_" : conf->gateway.name;
+	if (conf->jetstream.domain || !conf->gateway.listen.is_on) return conf->jetstream.domain;
+	return strpbrk(conf->gateway.name, ".*>") ? NULL : conf->gateway.name;
 }
 
 static void gateways_make_prefixes(struct gateways *s)
 {
 	const struct conf *conf = s->host.conf;
-	const char *domain = conf->jetstream.enabled ? conf->jetstream.domain : NULL;
+	const char *domain = gateways_domain(conf);
 	struct buf cluster = { 0 };
 	gateway_hash_print(&cluster, slice_of_str(conf->gateway.name));
 	buf_printf(&s->return_path, "_GR_.%s.", buf_str(&cluster));
 	gateway_hash_print(&s->return_path, s->host.info->server_id);
 	buf_append_byte(&s->return_path, '.');
-	buf_printf(&s->ack_prefix, "$JS.ACK.%s.%s.", gateways_ack_domain(conf), buf_str(&cluster));
+	buf_printf(&s->ack_prefix, "$JS.ACK.%s.%s.", domain ? domain : "_", buf_str(&cluster));
 	buf_printf(&s->ack_pattern, "%s>", buf_str(&s->ack_prefix));
-	if (domain) buf_printf(&s->domain_prefix, "$JS.%s.API.", domain);
+	if (domain) buf_printf(&s->bucket_prefix, "$JS.%s.API.$KV.", domain);
+	if (conf->jetstream.enabled && conf->jetstream.domain)
+		buf_printf(&s->domain_prefix, "$JS.%s.API.", conf->jetstream.domain);
 	buf_deinit(&cluster);
 }
 
@@ -180,12 +181,13 @@ void gateways_free(struct gateways *s)
 	if (!s) return;
 	gateways_close(s);
 	ASSERT(gateways_are_closed(s));
+	ASSERT(s->remote_count == 0 && s->opening_count == 0 && s->pick_count == 0 && list_is_empty(&s->inbound));
 	auth_watch_remove(&s->watch);
 	announce_free_accounts(s);
 	auth_deinit(&s->users);
 	gateway_files_deinit(&s->files);
-	struct buf *buffers[] = { &s->return_path, &s->ack_prefix, &s->ack_pattern, &s->domain_prefix, &s->line,
-		&s->key, &s->subject, &s->reply, &s->queues };
+	struct buf *buffers[] = { &s->return_path, &s->ack_prefix, &s->ack_pattern, &s->domain_prefix,
+		&s->bucket_prefix, &s->line, &s->key, &s->subject, &s->reply, &s->queues };
 	for (size_t i = 0; i < COUNT_OF(buffers); i++) buf_deinit(buffers[i]);
 	mem_free(s->picks);
 	mem_free(s);

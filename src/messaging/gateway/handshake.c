@@ -207,7 +207,7 @@ void handshake_on_connect(struct gateway *g, struct slice text)
 	json_decref(json);
 }
 
-/* A server dials once, so it has lost its earlier connection. What is still unread there would arrive out of order. */
+/* A server dials once, so it has lost its earlier connection. Its unread messages would arrive out of order. */
 static void accept_close_earlier(const struct gateway *g)
 {
 	LIST_EACH_SAFE (at, &g->gateways->inbound) {
@@ -243,6 +243,7 @@ static const struct conf_leaf_url *dialed_url(const struct gateway_remote *r)
 void handshake_dialed(struct gateway_remote *r, struct io_stream *stream)
 {
 	struct gateways *s = r->gateways;
+	ASSERT(!r->outbound); /* a second connection would carry each message again */
 	struct gateway *g = r->outbound = gateway_new(s, r, stream);
 	struct tls_context *own = r->conf ? s->files.remotes[r->conf - gateways_conf(s)->remotes] : NULL;
 	uint64_t tls_ns = own ? r->conf->tls.timeout_ns : gateways_conf(s)->tls.timeout_ns;

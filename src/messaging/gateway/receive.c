@@ -34,6 +34,8 @@ static void sender_open_restricted(struct sender *x)
 	}
 	/* The sender may have rights on stations, and a stream checks the subjects of a schedule only for those. */
 	rights.has_station_rights = in->marks.rights == RIGHTS_SUBJECT && !gateway_subject_is_request(x->subject);
+	/* A mirror here could otherwise copy a stream that the sender's own cluster denies it. */
+	rights.stays_in_domain = in->marks.rights != RIGHTS_ALL_SUBJECTS;
 	auth_session_of_importer(&x->session, in->account->account, in->account->account->name, &rights);
 	in->account->account->router.stats.work += SESSION_WORK;
 }
@@ -96,9 +98,8 @@ static bool msg_respell(const struct gateways *s, struct msg *m, struct buf *tex
 		m->subject = buf_slice(text);
 		return true;
 	}
-	if (s->domain_prefix.n && slice_has_prefix(m->subject, buf_slice(&s->domain_prefix)) &&
-		slice_has_prefix(slice_from(m->subject, s->domain_prefix.n), SLICE("$KV.")))
-		m->subject = slice_from(m->subject, s->domain_prefix.n);
+	if (s->bucket_prefix.n && slice_has_prefix(m->subject, buf_slice(&s->bucket_prefix)))
+		m->subject = slice_from(m->subject, s->bucket_prefix.n - strlen("$KV."));
 	return !slice_has_prefix(m->subject, SLICE("$JS.ACK."));
 }
 
@@ -120,6 +121,7 @@ void gateway_publish(const struct gateway_arrival *in)
 {
 	struct gateways *s = in->account->gateways;
 	struct account *account = in->account->account;
+	ASSERT(in->account->is_shared && (in->gateway || in->is_answer));
 	struct sender x = { .sink = { &sender_ops }, .in = in };
 	struct msg m = { .subject = in->subject,
 		.reply = in->reply,
@@ -196,6 +198,7 @@ void gateway_on_message(struct gateway *g, const struct leaf_op *op)
 		.header = op->header,
 		.payload = op->payload,
 		.tail = op->tail };
+	ASSERT(g->state == GATEWAY_OPEN && !g->is_outbound);
 	g->traffic.in_msgs++;
 	g->traffic.in_bytes += op->header.n + op->payload.n;
 	if (diag_is_on(s->diag, DIAG_TRACE))

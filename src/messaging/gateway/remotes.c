@@ -89,6 +89,7 @@ static void remote_attempt(struct io_timer *t)
 {
 	struct gateway_remote *r = CONTAINER_OF(t, struct gateway_remote, redial.timer);
 	struct slice host;
+	ASSERT(!r->outbound && r->url_count > 0);
 	router_unsubscribe(&r->notice);
 	if (remote_is_given_up(r)) {
 		diag_line(r->gateways->diag, DIAG_INFO, "The discovered cluster %s is not dialed any more",

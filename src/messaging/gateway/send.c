@@ -30,6 +30,8 @@ static bool gateway_may_send(const struct gateway *g, struct sub *s, const struc
 	if (m->audience == MSG_FOR_NOBODY || gateway_keeps(g->gateways, subject)) return false;
 	/* nats-server imports streams where the subscriber is, so it gets the message in the exporter's account. */
 	if ((m->flags & MSG_BY_STREAM) && !g->other.is_thebes) return false;
+	/* There it would go to a second member of an importer's queue group. */
+	if (s->queue.n && !g->other.is_thebes && router_was_imported(s->router, s->queue)) return false;
 	/* It would also take a short ack for one of its own consumer with the same name. */
 	if (!g->other.is_thebes && gateway_ack_is_short(subject)) return false;
 	/* The other side takes everything for a request. But no permission was checked for the subject of a delivery, an
@@ -64,6 +66,7 @@ static bool gateway_deliver(struct sink *sink, struct sub *sub, const struct msg
 {
 	struct gateway *g = gateway_of_sink(sink);
 	struct gateways *s = g->gateways;
+	ASSERT(g->is_outbound && !(m->flags & (MSG_FROM_GATEWAY | MSG_FROM_PEER | MSG_FROM_HUB))); /* it crosses once */
 	if (!gateway_may_send(g, sub, m) || !gateway_can_carry(g, m) || !gateway_has_space(g, m)) return false;
 	if (s->pick_count == s->pick_cap) {
 		s->pick_cap = s->pick_cap ? s->pick_cap * 2 : 16;

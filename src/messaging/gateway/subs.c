@@ -4,6 +4,8 @@
 #include "gateway_internal.h"
 
 enum { GATEWAY_EXPECTED_MAX = 100000, GATEWAY_STORED_COMPARED_MAX = 10000 };
+enum { GATEWAY_INTEREST_MIB_MAX = 2048 }; /* of one connection */
+#define EXCESS_PAUSE_NS SECONDS(30)
 
 struct slice gateway_sub_key(const void *item)
 {
@@ -22,10 +24,19 @@ static struct slice sub_key_make(struct gateways *s, struct slice account, struc
 	return buf_slice(&s->key);
 }
 
+/* The router has a second copy of the texts, and a node for each token of a pattern. */
+static size_t gateway_sub_bytes(const struct gateway_sub *s)
+{
+	enum { SUB_BYTES = 384, TOKEN_BYTES = 96 };
+	const size_t tokens = subject_is_literal(s->subject) ? 0 : subject_token_count(s->subject);
+	return SUB_BYTES + 2 * s->key_bytes + tokens * TOKEN_BYTES;
+}
+
 /* The sub is not subscribed yet, because the router may notify watchers at once. */
 static struct gateway_sub *gateway_sub_new(
 	struct gateway *g, struct gateway_account *a, struct slice key, size_t subject_bytes)
 {
+	ASSERT(g->is_outbound && a->is_shared && a->account->name.n + 1 + subject_bytes <= key.n);
 	struct gateway_sub *s = mem_zalloc(sizeof *s + key.n);
 	s->sub = (struct sub) { .sink = &g->sink, .is_remote = true, .leaf = SUB_GATEWAY };
 	s->account = a;
@@ -33,6 +44,7 @@ static struct gateway_sub *gateway_sub_new(
 	memcpy(s->key, key.p, key.n);
 	s->subject = slice_of(s->key + a->account->name.n + 1, subject_bytes);
 	map_put(&g->subs, s);
+	g->subs_bytes += gateway_sub_bytes(s);
 	return s;
 }
 
@@ -44,6 +56,10 @@ static void gateway_sub_subscribe(struct gateway_sub *s, struct slice queue)
 
 static void gateway_sub_free(struct gateway_sub *s)
 {
+	struct gateway *g = CONTAINER_OF(s->sub.sink, struct gateway, sink);
+	const size_t bytes = gateway_sub_bytes(s);
+	ASSERT(g->subs_bytes >= bytes);
+	g->subs_bytes -= bytes;
 	list_remove_if_linked(&s->link);
 	router_unsubscribe(&s->sub);
 	mem_free(s);
@@ -80,11 +96,29 @@ static void gateway_sub_add_acks(struct gateway *g, struct slice account)
 	buf_deinit(&pattern);
 }
 
+/* A connection with a part of the interest would lose messages silently. A closed one shows as down, with this reason. */
+static void gateway_refuse_excess(struct gateway *g)
+{
+	struct gateway_remote *r = g->remote;
+	gateway_line(g, DIAG_ERROR,
+		"Cluster %s has %zu subscriptions, which take more than %d MiB here. It gets no messages from this "
+		"node "
+		"until it has fewer",
+		buf_str(&g->other.cluster), g->subs.count, GATEWAY_INTEREST_MIB_MAX);
+	gateway_refuse(g, "the subscriptions of cluster %s exceed the limit of %d MiB", buf_str(&g->other.cluster),
+		GATEWAY_INTEREST_MIB_MAX);
+	if (r) redial_wait(&r->redial, EXCESS_PAUSE_NS);
+}
+
 void gateway_on_interest(struct gateway *g, const struct leaf_op *op)
 {
 	if (!g->other.is_thebes && op->verb == LEAF_SUB && slice_has_prefix(op->subject, GATEWAY_ACK_PREFIX))
 		gateway_sub_add_acks(g, op->account);
 	if (g->state != GATEWAY_OPEN) return; /* a watcher has made it too slow */
+	if (op->verb == LEAF_SUB && g->subs_bytes > (size_t)GATEWAY_INTEREST_MIB_MAX << 20) {
+		gateway_refuse_excess(g);
+		return;
+	}
 	struct slice key = sub_key_make(g->gateways, op->account, op->subject, op->queues);
 	struct gateway_sub *s = map_get(&g->subs, key);
 	g->conn.net->work += 4 + op->subject.n / 8; /* as for a client's subscription */
@@ -101,6 +135,7 @@ bool gateway_subs_drop(struct gateway *g)
 	enum { BYTES_MAX = 64 * 1024, BYTES_EACH = 16 };
 	struct gateway_sub *s;
 	size_t bytes = 0;
+	ASSERT(g->state == GATEWAY_CLOSED);
 	while (bytes < BYTES_MAX && (s = map_next(&g->subs, &g->subs_at)) != NULL) {
 		bytes += BYTES_EACH + s->key_bytes;
 		gateway_sub_free(s);
@@ -112,7 +147,9 @@ bool gateway_subs_drop(struct gateway *g)
 
 static void gateway_end_oldest_expected(struct gateway *g)
 {
+	ASSERT(g->expected_count > 0 && !list_is_empty(&g->expected));
 	struct gateway_sub *s = CONTAINER_OF(list_pop_front(&g->expected), struct gateway_sub, link);
+	ASSERT(s->expires_ns > 0);
 	g->expected_count--;
 	s->expires_ns = 0;
 	if (!s->is_announced) gateway_sub_free(map_del(&g->subs, gateway_sub_key(s)));
@@ -136,6 +173,7 @@ void gateway_expire(struct io_timer *t)
 void gateway_expect(struct gateway *g, struct gateway_account *a, struct slice reply, struct slice server)
 {
 	struct io *io = g->gateways->io;
+	ASSERT(server.n == GATEWAY_HASH_BYTES && g->expected_count <= GATEWAY_EXPECTED_MAX);
 	if (!a->is_shared) return;
 	if (g->expected_count == GATEWAY_EXPECTED_MAX) gateway_end_oldest_expected(g);
 	if (g->state != GATEWAY_OPEN) return; /* a watcher has made it too slow */

@@ -89,7 +89,7 @@ static bool private_sub_is_served(const struct sub *s)
 static bool leaf_announces(const struct leaf *l, const struct sub *s)
 {
 	bool is_for_loops = slice_has_prefix(s->subject, SLICE(LOOP_PREFIX));
-	if (s->sink == &l->sink || s->leaf == SUB_PEER_HUB) return false;
+	if (s->sink == &l->sink || s->leaf == SUB_PEER_HUB || s->role == SUB_IMPORTING_GROUP) return false;
 	if (s->is_private && (!l->serves_streams || !private_sub_is_served(s))) return false;
 	if (l->is_spoke && s->is_remote && s->leaf != SUB_SPOKE && !(s->leaf == SUB_HUB && is_for_loops)) return false;
 	if (s->leaf != SUB_NO_LEAF) {

@@ -25,6 +25,7 @@ void router_deinit(struct router *r)
 	mem_free(r->slots);
 	mem_free(r->slots_free);
 	mem_free(r->watch_buckets);
+	buf_deinit(&r->imported);
 	*r = (struct router) { 0 };
 }
 
@@ -212,14 +213,37 @@ static __attribute__((noinline)) bool nearest_deliver(
 	}
 }
 
-/* Returns true if m->queues names the group. The name is read from a remaining member; without one there is no
- * receiver. */
+/* Reads the name from a remaining member. Without one it is empty, and there is no receiver. */
+static struct slice match_group_name(const struct router *r, const uint32_t *slots, uint32_t count)
+{
+	for (uint32_t i = 0; i < count; i++)
+		if (r->slots[slots[i]]) return r->slots[slots[i]]->queue;
+	return SLICE_NULL;
+}
+
+/* Returns true if m->queues names the group. */
 static bool group_is_named(const struct router *r, const uint32_t *slots, uint32_t count, const struct msg *m)
 {
-	const struct sub *s = NULL;
-	for (uint32_t i = 0; i < count && !s; i++) s = r->slots[slots[i]];
-	for (size_t i = 0; s && i < m->queue_count; i++)
-		if (slice_eq(s->queue, m->queues[i])) return true;
+	const struct slice name = match_group_name(r, slots, count);
+	for (size_t i = 0; name.n && i < m->queue_count; i++)
+		if (slice_eq(name, m->queues[i])) return true;
+	return false;
+}
+
+/* A delivery may free the name, so `served_groups` and `imported` have hashes. */
+static uint64_t queue_hash(struct slice name) { return name.n ? hash_bytes(name.p, name.n, 0) : 0; }
+
+void router_note_imported(struct router *r, struct slice groups)
+{
+	ASSERT(r->depth > 0 && groups.n % sizeof(uint64_t) == 0);
+	buf_append_slice(&r->imported, groups);
+	r->chosen.imported_bytes += (uint32_t)groups.n;
+}
+
+bool router_was_imported(const struct router *r, struct slice queue)
+{
+	for (size_t at = r->imported.n - r->chosen.imported_bytes; at < r->imported.n; at += sizeof(uint64_t))
+		if (le64_get(r->imported.p + at) == queue_hash(queue)) return true;
 	return false;
 }
 
@@ -228,9 +252,15 @@ static __attribute__((noinline)) bool queue_deliver(
 {
 	const uint32_t *slots = match->slots + g->from, *remote = slots + g->local_count;
 	uint32_t remote_count = g->count - g->local_count;
-	if (m->flags & (MSG_FROM_PEER | MSG_FROM_LEAF) && !group_is_named(r, slots, g->count, m)) return false;
-	return local_deliver(r, slots, g->local_count, m) || remote_deliver(r, remote, remote_count, m, false) ||
-	       remote_deliver(r, remote, remote_count, m, true) || nearest_deliver(r, remote, remote_count, m);
+	if (m->flags & (MSG_FROM_PEER | MSG_FROM_LEAF | MSG_FROM_GATEWAY) && !group_is_named(r, slots, g->count, m))
+		return false;
+	struct buf *served = m->flags & MSG_BY_STREAM ? r->served_groups : NULL;
+	const uint64_t hash = served ? queue_hash(match_group_name(r, slots, g->count)) : 0;
+	const bool is_taken =
+		local_deliver(r, slots, g->local_count, m) || remote_deliver(r, remote, remote_count, m, false) ||
+		remote_deliver(r, remote, remote_count, m, true) || nearest_deliver(r, remote, remote_count, m);
+	if (is_taken && served) buf_append_le64(served, hash);
+	return is_taken;
 }
 
 /* Sends an answer of the server to a hub through another node. The request came through that node, and the interest
@@ -290,6 +320,7 @@ size_t router_publish(struct router *r, const struct msg *m)
 	size_t taken = match_deliver(r, match, m);
 	if (r->chosen.route && r->chosen.route->ops->chosen) r->chosen.route->ops->chosen(r->chosen.route, m);
 	if (r->chosen.outside) chosen_notify_outside(r, m, taken);
+	r->imported.n -= r->chosen.imported_bytes;
 	r->chosen = outer;
 	if (--r->depth == 0) {
 		r->slot_free_count += r->slot_held_count;

@@ -9,7 +9,9 @@ import urllib.parse
 
 import pytest
 
+from gateway_sites import Mesh, gatewayz, joined, listing
 from harness import BUILD, binary_under_test, free_port, until
+from leaf_sites import reconfigure
 from replicas import trouble
 
 pytestmark = pytest.mark.thebes
@@ -156,10 +158,29 @@ def test_a_node_without_a_good_status_gets_no_route(make_server, ca):
     assert "node revoked is open" not in a.log_text() and "node silent is open" not in a.log_text()
 
 
+@pytest.mark.bulk
+def test_the_port_for_gateways_staples_and_clusters_still_join(make_server, ca):
+    mesh, files = Mesh(make_server), {name: ca.issue(name) for name in ("east", "west", "renewed")}
+    west = mesh.cluster("west", gateway=f"tls {{ {files['west']} }}", config="ocsp { mode: always }")
+    east = mesh.cluster("east", gateway=f"tls {{ {files['east']} }}\n{listing(west)}", config="ocsp { mode: always }")
+    joined(east, west)
+
+    def status():
+        words = "-connect", f"127.0.0.1:{west[0].gateway_port}", "-status", "-cert", ca.directory / "east.pem", "-key", ca.directory / "east.key"
+        return openssl("s_client", *words, input=b"", timeout=60).decode()
+    assert "Cert Status: good" in status()
+    reconfigure(west[0], f"tls {{ {files['renewed']} }}")
+    assert "Cert Status: good" in status() and f"Serial Number: {ca.serials['renewed']:02X}" in status()
+
+    # nats-server accepts the status of this port, and demands one of the node that dials it back.
+    old = mesh.cluster("old", "nats", gateway=f"tls {{ {ca.issue('old')} }}\n{listing(west)}", config="ocsp { mode: always }")[0]
+    until(lambda: "west" in gatewayz(old)["outbound_gateways"] and "missing OCSP Staple" in old.log_text(), "one direction", pause=0.1)
+
+
 @pytest.mark.parametrize("is_on", [True, False])
 def test_a_tls_map_without_stapling_is_reported(tmp_path, ca, is_on):
     tls = f"port: -1, tls {{ {ca.issue('server')} }}"
     (tmp_path / "f.conf").write_text(f"ocsp: {str(is_on).lower()}\ngateway {{ name: east, {tls} }}\nleafnodes {{ {tls} }}\n")
     done = subprocess.run([binary_under_test(), "server", "-t", "-c", tmp_path / "f.conf"], capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr
-    assert [f"{title}.tls: ocsp does not apply" in done.stderr for title in ("gateway", "leafnodes")] == [is_on, is_on]
+    assert [f"{title}.tls: ocsp does not apply" in done.stderr for title in ("gateway", "leafnodes")] == [False, is_on]

@@ -28,6 +28,8 @@ def test_cluster_page_lists_gateways_and_clusters_that_are_down(make_server, vis
     joined(east, west)
     page = visit(Site(east[0], users=False), "/cluster?tab=gateways")
     expect(rows(page, "Gateways")).to_contain_text("westeast1Connected")
+    expect(page.locator(".badge.good", has_text="Connected")).to_be_visible()
     west[0].kill()
     expect(page.get_by_text("east1 cannot connect to cluster west")).to_be_visible()
+    expect(page.locator(".badge.bad", has_text="Down")).to_be_visible()
     check_accessibility(page)

@@ -205,3 +205,20 @@ async def test_other_clusters_move_when_a_node_stops_or_reads_nothing(mesh, conn
     until(lambda: not gatewayz(east[0])["outbound_gateways"], "the end of the connection")
     west[1].process.send_signal(signal.SIGCONT)
     await settle(nc, staying)
+
+
+@pytest.mark.bulk
+async def test_a_cluster_with_too_much_interest_is_closed_and_shown_as_down(mesh, connect):
+    long = b"*." * 30000  # each pattern counts as 2.9 MiB, although they share their memory
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        node = mesh.cluster("here", gateway=f'gateways: [{{ name: played, url: "nats://127.0.0.1:{listener.getsockname()[1]}" }}], ping_max: 1000')[0]
+        played = listener.accept()[0]
+        with played, contextlib.suppress(ConnectionError):
+            played.sendall(b'INFO {"gateway":"played","gateway_nrp":true,"gateway_iom":true}\r\n')
+            for n in range(1000):
+                played.sendall(b"RS+ $G %s%d\r\n" % (long, n))
+            while played.recv(65536):
+                pass
+        assert "exceed the limit of 2048 MiB" in error_of(node, "played") and "It gets no messages from this node" in node.log_text()
+    await (await connect(node)).flush()
+    assert node.stop() == 0

@@ -128,6 +128,33 @@ async def test_accounts_stay_apart_and_imports_apply_once(mesh, connect, kind):
     await settle_all([await connect(node, user="c", password="c") for node in here + there])
 
 
+@pytest.mark.parametrize("kinds", [("thebes", "nats"), *(pytest.param(kinds, marks=pytest.mark.bulk) for kinds in
+                                                         [("nats", "nats"), ("thebes", "thebes"), ("thebes", "nats", "thebes")])], ids="-".join)
+async def test_a_queue_group_gets_an_imported_message_once(mesh, connect, kinds):
+    clusters = []
+    for i, kind in enumerate(kinds):
+        config = accounts(kind).replace('subject: "news.>" }', 'subject: "news.>" }, prefix: in')
+        clusters.append(mesh.cluster(f"c{i}", kind, gateway=listing(*clusters), config=config))
+    joined(*clusters)
+    a, b = [[await connect(nodes[0], user=name, password=name) for nodes in clusters] for name in "ab"]
+    everywhere = [await nc.subscribe(subject, "all") for nc, subject in zip(b, ["*.*.x", "in.news.x", "*.news.>"], strict=False)]
+    alone = [await nc.subscribe("in.news.*", f"only{i}") for i, nc in enumerate(b)]
+    ends = [await b[i].subscribe("in.>", "ends") for i in (0, -1)]
+    await b[0].subscribe("*.news.other", "only1")  # must attract no message
+    for clients in a, b:
+        await settle_all(clients)
+    for i, nc in enumerate(a):
+        await nc.publish("news.x", b"%d" % i)
+    for clients in a, b:
+        await settle_all(clients)
+
+    async def imported(*subs):
+        return sorted([int(m.data) for sub in subs for m in await drain(sub) if m.subject == "in.news.x"])
+    sent = list(range(len(kinds)))
+    assert [await imported(sub) for sub in everywhere] == [[i] for i in sent]
+    assert [await imported(sub) for sub in alone] == [sent] * len(kinds) and await imported(*ends) == sent
+
+
 async def test_a_queue_group_is_served_by_the_nearest_cluster(mesh, connect):
     port = free_port()
     far, near = mesh.cluster("far", gateway=f'advertise: "127.0.0.1:{port}"'), mesh.cluster("near")

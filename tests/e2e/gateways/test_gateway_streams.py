@@ -6,8 +6,8 @@ import nats
 import pytest
 
 from gateway_sites import joined, listing
-from harness import eventually, until
-from leaf_sites import cluster_of, drain, page, settle
+from harness import eventually, free_port, until
+from leaf_sites import BINARIES, cluster_of, drain, page, settle
 from mirroring import add, fill, holds, numbers
 from replicas import request, stream_info
 
@@ -19,6 +19,8 @@ accounts {
         { user: few, password: few, permissions: { publish: ["$JS.west.API.STREAM.>", "$JS.west.API.THEBES.>", "mine"] } },
         { user: acker, password: acker, permissions: { publish: ["$JS.ACK.MINE.>", "settle.>"] } },
         { user: worker, password: worker, permissions: { write_stations: "mine" } },
+        { user: denied, password: denied, permissions: { publish: { deny: ["$JS.API.>", "$KV.>", "$JS.ACK.SECRET.>"] } } },
+        { user: nowhere, password: nowhere, permissions: { publish: { deny: ["$JS.*.API.STREAM.DELETE.*", "$JS.*.API.$KV.b.>"] } } },
         { user: api, password: api, permissions: { publish: ["$JS.west.API.>"] } }] }
     SYS { users: [{ user: sys, password: sys }] }
 }"""
@@ -139,6 +141,56 @@ async def test_a_user_gets_no_more_rights_in_the_other_cluster(mesh, connect):
 
 
 @pytest.mark.bulk
+async def test_a_deny_entry_holds_in_the_own_cluster_under_every_name(mesh, connect):
+    west = mesh.cluster("west", jetstream=True, config=USERS)
+    east = mesh.cluster("east", jetstream=True, config=USERS, gateway=listing(west))
+    joined(east, west)
+    admin, there = [await connect(nodes[0], user="admin", password="admin") for nodes in (east, west)]
+    assert "error" not in await request(admin, "USER.ADD", {"name": "stored", "password": "stored-secret", "deny_read_stations": ["secret"]})
+    await add(admin, "SECRET", subjects=["secret"])
+    await fill(admin, "secret", range(1))
+    await there.subscribe(">")
+    await settle(admin, there)
+    await settle(there, admin)
+    for user, subject in [("denied", "$JS.east.API.STREAM.DELETE.SECRET"), ("denied", "$JS.east.API.$KV.b.k"), ("stored", "$JS.west.API.STREAM.INFO.open$1"),
+                          ("stored", "$JS.ACK.west.x.open$1.g.1.1.1.1.0"), ("nowhere", "$JS.API.STREAM.DELETE.SECRET"),
+                          ("nowhere", "$JS.west.API.STREAM.DELETE.S"), ("nowhere", "$JS.west.API.$KV.b.k")]:
+        nc = await connect(east[0], user=user, password="stored-secret" if user == "stored" else user)
+        await nc.publish(subject)
+        await eventually(nc.flush, lambda _, nc=nc: "permissions violation" in str(nc.last_error), f"the refusal of {subject}")
+
+    # The long ack subject of the own cluster is no second name for a denied ack.
+    denied, api = [await connect(east[0], user=name, password=name) for name in ("denied", "api")]
+    (held,) = await (await there.jetstream(domain="east", timeout=30).pull_subscribe("secret", "g", stream="SECRET")).fetch(1, timeout=30)
+    await denied.publish(held.reply)
+    await settle(denied, there)
+    await settle(there, admin)
+    assert (await admin.jetstream(timeout=30).consumer_info("SECRET", "g")).num_ack_pending == 1
+
+    # The other cluster serves the user, but does not read the own one for it.
+    origin = {"name": "SECRET", "external": {"api": "$JS.east.API"}}
+    assert "error" not in await ask(denied, "west", "STREAM.CREATE.S", {"name": "S"})
+    for nc, subject, body in [(denied, "STREAM.CREATE.M", {"name": "M", "mirror": origin}), (denied, "STREAM.UPDATE.S", {"name": "S", "sources": [origin]}),
+                              (denied, "STREAM.RESTORE.M", {"config": {"name": "M", "mirror": origin}, "state": {}}),
+                              (api, "STREAM.CREATE.M", {"name": "M", "mirror": origin})]:
+        assert "every subject" in (await ask(nc, "west", subject, body)).get("error", {}).get("description", ""), subject
+    assert "error" not in await ask(admin, "west", "STREAM.CREATE.M", {"name": "M", "mirror": origin})
+    assert "error" not in await ask(denied, "west", "STREAM.UPDATE.M", {"name": "M", "mirror": origin, "max_msgs": 5})
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("kind", ["thebes", "nats"])
+async def test_a_deny_entry_does_not_cover_the_domain_of_a_hub_in_either_server(make_server, connect, kind):
+    port = free_port()
+    hub = make_server(jetstream=True, binary=BINARIES[kind], config=f'jetstream {{ domain: hub }}\nleafnodes {{ listen: "127.0.0.1:{port}" }}')
+    spoke = make_server(binary=BINARIES[kind], config=f"""leafnodes {{ remotes: [{{ url: "nats-leaf://127.0.0.1:{port}" }}] }}
+        authorization {{ users: [{{ user: u, password: u, permissions: {{ publish: {{ deny: "$JS.API.>" }} }} }}] }}""")
+    nc = await connect(spoke, user="u", password="u")
+    await settle(nc, await connect(hub))
+    assert "error" not in await ask(nc, "hub", "STREAM.CREATE.S", {"name": "S"})
+
+
+@pytest.mark.bulk
 async def test_a_node_without_jetstream_passes_on_what_its_gateway_receives(mesh, connect):
     west = [mesh.node("west", f"west{i}", "thebes", "", f"{USERS}\n{routes.replace('name: west', 'members: [west1, west2, west3]')}", jetstream=i > 0)
             for i, routes in enumerate(cluster_of("west", 4))]
@@ -154,6 +206,11 @@ async def test_a_node_without_jetstream_passes_on_what_its_gateway_receives(mesh
     await message.ack_sync(timeout=30)
     await holds(there, "S", 0)
     assert (await ask(few, "west", "STREAM.DELETE.S"))["error"]["code"] == 403
+
+    await created(there, "KV_b", subjects=["$KV.b.>"])
+    await eventually(lambda: request(west_edge, "STREAM.NAMES"), lambda answer: "KV_b" in answer["streams"], "the bucket")
+    for seq, nc in enumerate([admin, west_edge], 1):
+        assert json.loads((await nc.request("$JS.west.API.$KV.b.k", b"v", timeout=30)).data).get("seq") == seq
 
 
 @pytest.mark.bulk

@@ -4,7 +4,10 @@
  * A push consumer waits for a subscription to exactly its deliver subject. So each such subscription of the importer has
  * a shadow in the exporter's account, which shows the interest and receives nothing. The link itself is no interest for a
  * consumer of this server. Other servers cannot tell it from a subscriber, so the link of an import without wildcards
- * subscribes only while the importer has a receiver. */
+ * subscribes only while the importer has a receiver.
+ *
+ * nats-server chooses the member of an importer's queue group in the exporter's account. So such a group has a shadow of
+ * the role SUB_IMPORTING_GROUP there, and the link reports which groups it has served (docs/internals/GATEWAYS.md). */
 #include "sharing_internal.h"
 
 struct shadow {
@@ -17,6 +20,23 @@ struct shadow {
 static struct link *link_of_stream_sink(struct sink *sink) { return CONTAINER_OF(sink, struct link, sink); }
 
 /* ---- messages ---- */
+
+static bool stream_link_forward(struct link *l, const struct msg *m, struct msg *out)
+{
+	struct router *importer = &l->importer->account->router;
+	struct buf served = { 0 }, *outer = importer->served_groups;
+	out->flags |= MSG_BY_STREAM | (m->flags & MSG_FROM_GATEWAY);
+	if (m->flags & MSG_FROM_GATEWAY) {
+		out->queues = m->queues;
+		out->queue_count = m->queue_count;
+	}
+	importer->served_groups = &served;
+	const bool is_received = crossing_forward(l->importer->sharing, l->exporter->account, m->from, out);
+	importer->served_groups = outer;
+	if (served.n) router_note_imported(&l->exporter->account->router, buf_slice(&served));
+	buf_deinit(&served);
+	return is_received;
+}
 
 /* Follows a stream export. A message that an import has brought into the exporter's account is not exported again. */
 static bool stream_link_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
@@ -37,8 +57,7 @@ static bool stream_link_deliver(struct sink *sink, struct sub *sub, const struct
 	}
 	if (may_cross && (l->rule->allows_trace || !(m->flags & MSG_TRACE_ONLY))) {
 		struct msg out = msg_crossed(m, l->importer->account, target, l->rule->allows_trace, &header);
-		out.flags |= MSG_BY_STREAM | (m->flags & MSG_FROM_GATEWAY);
-		is_received = crossing_forward(s, l->exporter->account, m->from, &out);
+		is_received = stream_link_forward(l, m, &out);
 	}
 	if (is_received) diag_count(s->parts.diag, COUNTER_imported_messages);
 	buf_deinit(&scratch);
@@ -81,10 +100,10 @@ static void shadow_free(struct shadow *shadow)
 	mem_free(shadow);
 }
 
-static void shadow_add(struct link *l, struct slice key, struct slice subject, struct slice queue)
+static void shadow_add(struct link *l, struct slice key, struct slice subject, struct slice queue, enum sub_role role)
 {
 	struct shadow *shadow = mem_zalloc(sizeof *shadow + key.n);
-	shadow->sub = (struct sub) { .sink = &l->importer->sharing->idle, .is_private = true, .role = SUB_SHADOW };
+	shadow->sub = (struct sub) { .sink = &l->importer->sharing->idle, .is_private = true, .role = (uint8_t)role };
 	shadow->count = 1;
 	shadow->key_bytes = key.n;
 	memcpy(shadow->key, key.p, key.n);
@@ -93,19 +112,19 @@ static void shadow_add(struct link *l, struct slice key, struct slice subject, s
 	ASSERT(e == OK);
 }
 
-/* `local` is the literal subject that the importer receives through the link. */
-static void shadow_count(struct link *l, struct slice local, struct slice queue, bool is_added)
+/* `local` is a subject that the importer receives through the link; for SUB_SHADOW a literal one. */
+static void shadow_count(struct link *l, struct slice local, struct slice queue, enum sub_role role, bool is_added)
 {
 	struct buf scratch = { 0 }, key = { 0 };
 	struct slice subject = share_names_translate(&l->names, SHARE_EXPORTER, local, &scratch);
 	buf_append_slice(&key, subject);
-	buf_printf(&key, " %.*s", SLICE_FMT(queue));
+	buf_printf(&key, " %d %.*s", (int)role, SLICE_FMT(queue));
 	struct shadow *shadow = map_get(&l->shadows, buf_slice(&key));
 	bool is_own_shadow = l->exporter == l->importer && slice_eq(subject, local);
 	if (shadow && is_added)
 		shadow->count++;
 	else if (is_added && !is_own_shadow && subject_may_cross(subject))
-		shadow_add(l, buf_slice(&key), subject, queue);
+		shadow_add(l, buf_slice(&key), subject, queue, role);
 	else if (shadow && --shadow->count == 0)
 		shadow_free(map_del(&l->shadows, buf_slice(&key)));
 	buf_deinit(&scratch);
@@ -118,20 +137,48 @@ static void link_subscribe(struct link *l)
 	ASSERT(e == OK);
 }
 
+/* Appends the pattern of the subjects that match two overlapping patterns. */
+static void patterns_print_common(struct buf *to, struct slice a, struct slice b)
+{
+	struct slice of_a, of_b;
+	for (size_t at_a = 0, at_b = 0; subject_next(a, &at_a, &of_a) && subject_next(b, &at_b, &of_b);) {
+		if (to->n) buf_append_byte(to, '.');
+		if (slice_eq(of_a, SLICE(">")) || slice_eq(of_b, SLICE(">"))) {
+			buf_append_slice(to, slice_eq(of_a, SLICE(">")) ? slice_from(b, (size_t)(of_b.p - b.p))
+									: slice_from(a, (size_t)(of_a.p - a.p)));
+			return;
+		}
+		buf_append_slice(to, slice_eq(of_a, SLICE("*")) ? of_b : of_a);
+	}
+}
+
+/* A message from a gateway reaches no member behind a hub or another gateway. */
+static void link_count_member(struct link *l, const struct sub *s, bool is_added)
+{
+	const struct slice local = buf_slice(&l->names.patterns[SHARE_IMPORTER]);
+	struct buf common = { 0 };
+	if (s->leaf == SUB_GATEWAY || s->leaf == SUB_HUB || s->leaf == SUB_PEER_HUB) return;
+	if (!subject_overlaps(local, s->subject)) return;
+	patterns_print_common(&common, local, s->subject);
+	shadow_count(l, buf_slice(&common), s->queue, SUB_IMPORTING_GROUP, is_added);
+	buf_deinit(&common);
+}
+
 /* A private sub, such as that of a stream, accepts no deliveries of a consumer, and gets no shadow. */
 static void link_count_sub(struct link *l, const struct sub *s, bool is_added)
 {
 	struct slice local = buf_slice(&l->names.patterns[SHARE_IMPORTER]);
+	if (s->queue.n) link_count_member(l, s, is_added);
 	if (!subject_is_literal(l->rule->subject)) {
 		if (!s->is_private && subject_is_literal(s->subject) && subject_match(local, s->subject))
-			shadow_count(l, s->subject, s->queue, is_added);
+			shadow_count(l, s->subject, s->queue, SUB_SHADOW, is_added);
 		return;
 	}
 	if (!subject_match(s->subject, local)) return;
 	ASSERT(is_added || l->receiver_count > 0);
 	if (is_added && l->receiver_count++ == 0) link_subscribe(l);
-	if (!s->is_private) shadow_count(l, local, SLICE_NULL, is_added);
-	if (!s->is_private && s->queue.n) shadow_count(l, local, s->queue, is_added);
+	if (!s->is_private) shadow_count(l, local, SLICE_NULL, SUB_SHADOW, is_added);
+	if (!s->is_private && s->queue.n) shadow_count(l, local, s->queue, SUB_SHADOW, is_added);
 	if (!is_added && --l->receiver_count == 0) router_unsubscribe(&l->sub);
 }
 

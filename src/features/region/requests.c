@@ -58,12 +58,19 @@ bool api_rights_copy_stream(const struct api_arrival *q, struct api_rights *righ
 
 /* ---- changes of the role ---- */
 
+#define JOURNAL_RETRY_NS MILLIS(2)
+#define JOURNAL_WAIT_NS SECONDS(8)
+
 struct region_change {
 	struct api_extension extension; /* of its request, which owns it */
 	struct api_request *request;    /* borrowed */
 	struct region_request parsed;
 	struct object_req req;
 	api_handler *answer;
+	struct region_state state; /* to be stored */
+	struct buf owner;
+	struct io_timer timer; /* ends the pause before another attempt */
+	uint64_t until_ns;
 };
 
 static struct region_change *region_change_of(const struct api_request *r)
@@ -74,6 +81,9 @@ static struct region_change *region_change_of(const struct api_request *r)
 static void region_change_free(struct api_extension *x)
 {
 	struct region_change *c = CONTAINER_OF(x, struct region_change, extension);
+	io_timer_stop(c->request->api->io, &c->timer);
+	region_state_deinit(&c->state);
+	buf_deinit(&c->owner);
 	json_decref(c->parsed.body);
 	mem_free(c);
 }
@@ -97,6 +107,17 @@ static struct region_change *region_change_open(struct api_request *r)
 	return NULL;
 }
 
+static void region_change_put(struct io_timer *t)
+{
+	struct region_change *c = CONTAINER_OF(t, struct region_change, timer);
+	struct api_request *r = c->request;
+	if (r->api->closing)
+		api_refuse_err(r, ERR_CLOSED);
+	else
+		region_state_put(&c->state, r->api->catalogue, r->account->name, buf_slice(&c->owner), &c->req);
+}
+
+/* A copy that catches up keeps the journal full, so a promotion waits for space as its entries do. */
 static void region_change_done(struct object_req *q)
 {
 	struct region_change *c = CONTAINER_OF(q, struct region_change, req);
@@ -106,6 +127,8 @@ static void region_change_done(struct object_req *q)
 		api_after_spread(r, c->answer);
 	else if (q->result == ERR_INVALID)
 		api_fail(r);
+	else if (q->result == ERR_FULL && !r->api->closing && io_now_ns(r->api->io) < c->until_ns)
+		io_timer_start(r->api->io, &c->timer, JOURNAL_RETRY_NS);
 	else
 		api_refuse_err(r, q->result);
 }
@@ -135,25 +158,27 @@ static bool region_settle_owner(struct api_request *r, const json_t *body, struc
 static void region_change_run(struct api_request *r, region_command_fn *command, api_handler *answer, bool is_renewed)
 {
 	struct region_change *c = region_change_open(r);
-	struct region_state s;
 	struct buf before = { 0 }, after = { 0 };
 	if (!c) return;
-	region_state_load(&s, r->api->catalogue, r->account->name);
-	region_state_print(&before, &s);
+	region_state_load(&c->state, r->api->catalogue, r->account->name);
+	region_state_print(&before, &c->state);
 	bool is_good = (!is_renewed || region_settle_owner(r, c->parsed.body, &c->parsed.user)) &&
-		       command(&c->parsed, &s, &r->error);
-	region_state_print(&after, &s);
-	bool is_stored = is_good && ((is_renewed && s.revision) || !slice_eq(buf_slice(&before), buf_slice(&after)));
+		       command(&c->parsed, &c->state, &r->error);
+	region_state_print(&after, &c->state);
+	bool is_stored =
+		is_good && ((is_renewed && c->state.revision) || !slice_eq(buf_slice(&before), buf_slice(&after)));
 	c->answer = answer;
 	c->req.done = region_change_done;
+	c->timer.fire = region_change_put;
+	c->until_ns = io_now_ns(r->api->io) + JOURNAL_WAIT_NS;
+	buf_append_slice(&c->owner, c->parsed.user);
 	if (!is_stored) r->change.is_settled = true;
 	if (!is_good)
 		api_fail(r);
 	else if (is_stored)
-		region_state_put(&s, r->api->catalogue, r->account->name, c->parsed.user, &c->req);
+		region_change_put(&c->timer);
 	else
 		answer(r);
-	region_state_deinit(&s);
 	buf_deinit(&before);
 	buf_deinit(&after);
 }

@@ -2,11 +2,13 @@
 """TLS, the REST routes, the metrics and the alert of a region; large backlogs, and flows."""
 import asyncio
 import json
+from pathlib import Path
 
 import pytest
 
 from cli_run import bad, good
 from harness import eventually
+from hostile_schemas import compiled
 from monitoring.targets import Hooks
 from region_sites import PASSWORD, become_equal, messages_of
 from web_client import Web
@@ -67,6 +69,27 @@ async def test_a_backlog_with_scattered_removals_is_copied(east, west):
         assert here == there
     await west.send("keys.1", "new")
     assert (await west.do("STREAM.INFO.keys"))["state"]["messages"] == 30000
+
+
+@pytest.mark.bulk
+async def test_a_promotion_waits_for_space_in_the_journal(east, make_region, tmp_path):
+    switch = tmp_path / "hang"
+    library = compiled("hanging_sync.so", [Path(__file__).parents[1] / "hostile" / "hanging_sync.c"], "-fPIC", "-shared")
+    west = await make_region("west", env={"LD_PRELOAD": str(library), "HANGING_SYNC_FILE": str(switch), "ASAN_OPTIONS": "verify_asan_link_order=0"})
+    await west.follow(east, stations=["other"])
+    counts = {60000: 80, 2000: 100, 1: 300}  # by size: each stream fills the space that is too small for the one before
+    for size in counts:
+        await west.add(f"s{size}")
+    switch.touch()
+    for size, count in counts.items():
+        for _ in range(count):
+            await west.nc.publish(f"s{size}.a", b"x" * size)
+            await west.nc.flush()
+    answers = await west.nc.subscribe(west.nc.new_inbox())
+    await west.nc.publish("$JS.API.THEBES.REGION.PROMOTE", b'{"planned": true}', reply=answers.subject)
+    await west.nc.flush()
+    switch.unlink()
+    assert "error" not in json.loads((await answers.next_msg(60)).data)
 
 
 @pytest.mark.bulk

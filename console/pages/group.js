@@ -108,7 +108,6 @@ const settings = (group) =>
 				["Filter", group.where ? h("code", group.where) : "All messages"],
 				group.unevaluated && ["Not evaluated", `${plural(group.unevaluated, "message")} skipped: not JSON, or beyond a limit`],
 				group.local && ["Local", "Only this region has the group. Retention does not wait for it."],
-				group.local && ["Missed", `${plural(group.missed ?? 0, "message")} removed before the ack`],
 				["Channel", h("code", group.channel)],
 				["Ordered by", group.ordered_by?.replace("header:Thebes-Key", "key") ?? "Not ordered"],
 			]),
@@ -225,6 +224,13 @@ export default function groupPage(page) {
 					tone: group.dead_letters ? "bad" : undefined,
 					href: deadLettersHref(station, { group: name }),
 				}),
+				group.local &&
+					tile({
+						label: "Missed",
+						value: count(group.missed ?? 0),
+						hint: "removed before their ack",
+						tone: group.missed ? "warn" : undefined,
+					}),
 			]),
 			historySection(page, { station, group: name }, PANELS.group, measuredCharts(group, info)),
 			group.partitions.length > 1 && partitions(group),
@@ -244,7 +250,7 @@ export default function groupPage(page) {
 					["Stations", href`/stations`],
 					[station, stationHref(station)],
 				],
-				badges: group && !isUnavailable && [badge(...groupState(group)), group.temporary && badge("Temporary")],
+				badges: group && !isUnavailable && [badge(...groupState(group)), group.temporary && badge("Temporary"), group.local && badge("Local", "info")],
 				actions: group && can("change") && [
 					group.paused
 						? button("Resume", { icon: "play", kind: "primary", onclick: () => resumeGroup(station, name) })

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The rounds of a copier: its requests, and what their answers show about the origin. */
+/* The rounds of a copier: its requests, and the origin's state in their answers. */
 #include "copier.h"
 
 #include "thebes/backoff.h"
@@ -36,7 +36,7 @@ static void copier_rest(struct copier *c, uint64_t ns)
 	io_timer_start(copier_io(c), &c->timer, ns);
 }
 
-/* What the searches have found is lost with it. */
+/* The results of the searches are lost with it. */
 static void copier_discard_update(struct copier *c)
 {
 	ASSERT(!c->update || !list_is_linked(&c->update->storing.link));
@@ -116,7 +116,7 @@ static void copier_store(struct copier *c, struct station *s, const struct updat
 	io_timer_start(copier_io(c), &c->timer, 0);
 }
 
-/* The request was made with what the copy had of another writer, so the chunk is dropped. */
+/* The request was made with the copy's position in another writer, so the chunk is dropped. */
 static void copier_adopt_writer(struct copier *c, struct station *station, const struct chunk_head *h)
 {
 	struct stream_state state;
@@ -337,7 +337,7 @@ static void copier_end_storing(struct copier *c)
 		buf_append_slice(&c->known, buf_slice(&u->known));
 		c->near_end_since_ns = 0;
 	} else if (!plan->is_divisible) {
-		memset(c->searches, 0, sizeof c->searches); /* what they have found is not stored */
+		memset(c->searches, 0, sizeof c->searches); /* their results are not stored */
 	}
 	c->position = plan->position;
 	c->lag = u->head.lag;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the origin's catalogue has of an account: the answers to DESCRIBE, FENCE, SCHEMA and OBJECT. */
+/* An account's part of the origin's catalogue: the answers to DESCRIBE, FENCE, SCHEMA and OBJECT. */
 #include "keeper.h"
 
 #include "thebes/api_secrets.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* keeper — the task on the leader of the catalogue. It changes the role when the other side has answered, and makes
- * streams, schemas and users what the role and the origin's description demand. Each pass compares everything again, so a
+ * streams, schemas and users match the role and the origin's description. Each pass compares everything again, so a
  * new leader continues without a record of progress.
  *
  *   timer ──> a call to the other side, and one to each stream's leader ──> a pass ──> changes of the catalogue ──> a pass */
@@ -11,7 +11,7 @@
 #include "thebes/catalogue_schemas.h"
 #include "thebes/catalogue_users.h"
 
-/* What the leader of a stream has answered last. */
+/* The last answer of a stream's leader. */
 struct stream_report {
 	struct keeper *keeper; /* borrowed */
 	struct buf name;
@@ -99,10 +99,11 @@ void keeper_objects_print(struct buf *b, const struct keeper *k);
 bool keeper_has_kept_groups(struct keeper *k, const struct station *s, json_t *report, uint64_t common);
 /* Returns true once it has those of the first partition for a new one. */
 bool keeper_has_groups_for_partition(struct keeper *k, const char *stream);
+void keeper_remind_of_partition(struct keeper *k, const char *stream); /* after its creation is proposed */
 void keeper_adjust_kept_groups(struct keeper *k);
 
 /* status.c */
-void keeper_report_self(const struct keeper *k, json_t *body); /* adds what the origin shows of this copy */
+void keeper_report_self(const struct keeper *k, json_t *body); /* adds this copy's name and lag */
 
 /* commands.c */
 must_check bool region_check_id(const struct region_request *q, const struct region_state *s, struct js_error *e);

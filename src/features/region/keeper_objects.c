@@ -175,7 +175,7 @@ static void keeper_store_object(struct keeper *k, json_t *entry, const struct ob
 	json_decref(f.secrets);
 }
 
-/* The versions of a function, NAME-NUMBER, belong to whom the function belongs. */
+/* The versions of a function, NAME-NUMBER, belong to the same region as the function. */
 static bool keeper_has_own(const struct keeper *k, struct object id)
 {
 	const struct catalogue *catalogue = k->regions->catalogue;
@@ -231,7 +231,7 @@ static bool keeper_follow_kind(struct keeper *k, const char *kind)
 	return is_done;
 }
 
-/* ---- what the origin does not list ---- */
+/* ---- definitions that the origin does not list ---- */
 
 static void keeper_review_kind(struct keeper *k, const char *kind)
 {

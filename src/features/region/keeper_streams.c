@@ -193,7 +193,9 @@ static void keeper_create_copies(struct keeper *k)
 			continue;
 		if (!keeper_has_groups_for_partition(k, name)) continue;
 		const struct stream_config local = { .num_replicas = keeper_choose_replicas(k, settings) };
+		const size_t earlier_count = k->change_count;
 		if (keeper_make_config(k, &c, name, settings, &local, true)) keeper_create_stream(k, &c, "is copied");
+		if (k->change_count > earlier_count) keeper_remind_of_partition(k, name);
 	}
 }
 

@@ -2,7 +2,10 @@
 /* Carries local groups over the replacement of their stream, and to new partitions. Each waits in an object of the catalogue meanwhile.
  *
  *   the old stream's leader reports them ─> the keeper stores them ─> removes and creates the stream ─> its leader proposes
- *   them, before it copies a message ─> the keeper removes the objects */
+ *   them, before it copies a message ─> the keeper removes the objects
+ *
+ * A group may be added to the first partition while another one is created. So an object without a group's name, the
+ * *reminder*, follows the new partition, and stays until the first one has listed its groups once more. */
 #include "keeper.h"
 
 #include "thebes/consumer_local.h"
@@ -11,6 +14,8 @@
 #define ASK_TO_LIST "list"
 #define ASK_TO_CLOSE "close" /* and to list */
 #define ASK_TO_RESTORE "restore"
+
+static bool kept_is_reminder(json_t *kept) { return reply_slice(kept, "name").n == 0; }
 
 /* ---- on the stream's leader ---- */
 
@@ -34,7 +39,7 @@ bool local_groups_restore(const struct regions *all, struct station *s)
 	region_state_load(&state, all->catalogue, count ? station_account(s)->name : SLICE_NULL);
 	for (size_t i = 0; i < count; i++) {
 		json_t *group = region_json_load(kept[i]->json);
-		if (slice_eq(reply_slice(group, "stream"), station_stream_name(s)) &&
+		if (!kept_is_reminder(group) && slice_eq(reply_slice(group, "stream"), station_stream_name(s)) &&
 			reply_count(group, "side") == state.side &&
 			reply_count(group, "stream_id") != station_group(s) &&
 			!consumers_find(station_consumers(s), reply_slice(group, "name"))) {
@@ -70,6 +75,7 @@ void local_groups_report(
 	const struct local_totals totals = consumers_local_totals(station_consumers(s));
 	json_put_u64(b, "local_groups", totals.count);
 	json_put_u64(b, "missed", totals.missed);
+	json_put_u64(b, "catalogue_index", catalogue_index(all->catalogue));
 	if (slice_eq(request, SLICE(ASK_TO_RESTORE))) json_put_bool(b, "has_kept_groups", local_groups_restore(all, s));
 	if (slice_eq(request, SLICE(ASK_TO_CLOSE))) {
 		consumers_close_to_local(station_consumers(s));
@@ -84,44 +90,49 @@ void local_groups_report(
 
 /* ---- the keeper ---- */
 
-/* Returns the fields of the object for a group of this stream, or NULL. The caller frees them. */
+/* Returns the fields of the object for a group of this stream, or NULL. Without `group` it is the reminder. */
 static json_t *keeper_kept_new(const struct keeper *k, const char *stream, json_t *group)
 {
 	struct buf name = { 0 };
-	region_record_name_print(&name, slice_of_str(stream), reply_slice(group, "name"));
+	region_record_name_print(&name, slice_of_str(stream), slice_of_str(reply_text(group, "name")));
 	const struct object *o =
 		object_find(k->regions->catalogue, SLICE(KEPT_KIND), k->task->account, buf_slice(&name));
 	buf_deinit(&name);
 	return o ? region_json_load(o->json) : NULL;
 }
 
-/* Stores a group that `from` has listed, for the next stream with the name `stream`. */
-static void keeper_keep_group(
-	struct keeper *k, const struct station *from, const char *stream, json_t *group, uint64_t common)
+static void keeper_put_kept(struct keeper *k, const char *stream, json_t *fields /* taken */, struct catalogue_req *req)
 {
 	struct buf name = { 0 }, text = { 0 };
-	const uint64_t position = u64_min(reply_count(group, "position"), common);
-	if (!keeper_may_change(k)) return;
-	json_t *fields = json_copy(group);
-	reply_set(fields, "position", json_integer((json_int_t)position));
 	reply_set(fields, "side", json_integer((json_int_t)k->state.side));
 	reply_set(fields, "stream", json_string(stream));
-	reply_set(fields, "stream_id", json_integer((json_int_t)station_group(from)));
 	(void)json_dump_append(&text, fields, JSON_COMPACT);
-	region_record_name_print(&name, slice_of_str(stream), reply_slice(group, "name"));
+	region_record_name_print(&name, slice_of_str(stream), slice_of_str(reply_text(fields, "name")));
 	const struct object_change change = { .kind = SLICE(KEPT_KIND),
 		.account = k->task->account,
 		.name = buf_slice(&name),
 		.json = buf_slice(&text),
 		.expected_revision = OBJECT_ANY_REVISION };
-	object_put(k->regions->catalogue, &change,
-		keeper_object_change(keeper_change(k, "local group %s of stream %s is set to sequence %llu%s",
-			reply_text(group, "name"), stream, (unsigned long long)position + 1,
-			reply_count(group, "dead_letters") ? ". Its dead letters are removed, and count as missed"
-							   : "")));
+	object_put(k->regions->catalogue, &change, keeper_object_change(req));
 	json_decref(fields);
 	buf_deinit(&name);
 	buf_deinit(&text);
+}
+
+/* Stores a group that `from` has listed, for the next stream with the name `stream`. */
+static void keeper_keep_group(
+	struct keeper *k, const struct station *from, const char *stream, json_t *group, uint64_t common)
+{
+	const uint64_t position = u64_min(reply_count(group, "position"), common);
+	if (!keeper_may_change(k)) return;
+	json_t *fields = json_copy(group);
+	reply_set(fields, "position", json_integer((json_int_t)position));
+	reply_set(fields, "stream_id", json_integer((json_int_t)station_group(from)));
+	keeper_put_kept(k, stream, fields,
+		keeper_change(k, "local group %s of stream %s is set to sequence %llu%s", reply_text(group, "name"),
+			stream, (unsigned long long)position + 1,
+			reply_count(group, "dead_letters") ? ". Its dead letters are removed, and count as missed"
+							   : ""));
 }
 
 /* Asks also if the last report has no local group, because the request closes the stream to new ones. */
@@ -191,8 +202,43 @@ bool keeper_has_groups_for_partition(struct keeper *k, const char *stream)
 	return has_all;
 }
 
+void keeper_remind_of_partition(struct keeper *k, const char *stream)
+{
+	if (keeper_first_partition(k, stream) && !regions_level_refusal(k->regions))
+		keeper_put_kept(k, stream, json_object(), keeper_change(k, "%s", ""));
+}
+
+/* Returns true if the stream's leader had the object in its catalogue when it made the report. After a recovery
+ * of the catalogue, a revision may be above its index. */
+static bool report_follows(const struct keeper *k, json_t *report, const struct object *o)
+{
+	return reply_count(report, "catalogue_index") >= u64_min(o->revision, catalogue_index(k->regions->catalogue));
+}
+
+/* Returns true once the catalogue has each group that the first partition had when the new one was created. A later
+ * group finds the partition by itself (src/features/stations/groups.c). */
+static bool keeper_review_reminder(struct keeper *k, const struct object *o, json_t *reminder)
+{
+	const char *stream = reply_text(reminder, "stream");
+	const struct station *first = keeper_first_partition(k, stream);
+	if (!first || reply_count(reminder, "side") != k->state.side ||
+		!stations_find_any(k->task->stations, k->task->account, slice_of_str(stream)))
+		return true;
+	k->is_equal = false;
+	keeper_set_request(k, first, ASK_TO_LIST);
+	return report_follows(k, keeper_report(k, first), o) && keeper_has_groups_for_partition(k, stream);
+}
+
+static bool keeper_has_reminder(const struct keeper *k, const char *stream)
+{
+	json_t *reminder = keeper_kept_new(k, stream, NULL);
+	const bool has = reminder != NULL;
+	json_decref(reminder);
+	return has;
+}
+
 /* Returns why the object is not needed any more; NULL while it is. */
-static const char *keeper_review_kept(struct keeper *k, json_t *group)
+static const char *keeper_review_kept(struct keeper *k, const struct object *o, json_t *group)
 {
 	const char *stream = reply_text(group, "stream");
 	const struct station *s = stations_find(k->task->stations, k->task->account, slice_of_str(stream));
@@ -204,7 +250,9 @@ static const char *keeper_review_kept(struct keeper *k, json_t *group)
 	if (station_group(s) == reply_count(group, "stream_id")) return is_writable ? "stays as it was" : NULL;
 	if (station_will_be_queue(s)) return "is dropped, because the stream is a work queue now";
 	k->is_equal = false;
-	if (reply_flag(keeper_report(k, s), "has_kept_groups")) return "continues in the new copy";
+	json_t *report = keeper_report(k, s);
+	if (reply_flag(report, "has_kept_groups") && report_follows(k, report, o) && !keeper_has_reminder(k, stream))
+		return "continues in the new copy";
 	keeper_set_request(k, s, ASK_TO_RESTORE);
 	return NULL;
 }
@@ -215,7 +263,9 @@ void keeper_adjust_kept_groups(struct keeper *k)
 	const struct object **kept = objects_list(k->regions->catalogue, SLICE(KEPT_KIND), k->task->account, &count);
 	for (size_t i = 0; i < count; i++) {
 		json_t *group = region_json_load(kept[i]->json);
-		const char *outcome = keeper_review_kept(k, group);
+		const char *outcome = kept_is_reminder(group) ? NULL : keeper_review_kept(k, kept[i], group);
+		if (kept_is_reminder(group) && keeper_review_reminder(k, kept[i], group) && keeper_may_change(k))
+			keeper_delete_object(k, kept[i], keeper_change(k, "%s", ""));
 		if (outcome && keeper_may_change(k))
 			keeper_delete_object(k, kept[i],
 				keeper_change(k, "local group %s of stream %s %s", reply_text(group, "name"),

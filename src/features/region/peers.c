@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the origin shows of its copies. Each reports on itself in its calls. regions.peers has an object for each account, and
+/* The origin's list of its copies. Each reports on itself in its calls. regions.peers has an object for each account, and
  * in that one for each side. */
 #include "region_internal.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Refuses the requests that would change what a region has made read-only. Consumers and publishes are refused by
+/* Refuses the requests that would change the read-only parts of a region. Consumers and publishes are refused by
  * their stream. */
 #include "region_internal.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Collects chunks, and finds out what they add up to. */
+/* Collects chunks, and finds out whether they form a state. */
 #include "update.h"
 
 #include "thebes/stream/schedules.h"
@@ -137,7 +137,7 @@ bool update_add(struct update *u, struct stream *s, const struct chunk_head *hea
 	return has_all;
 }
 
-/* ---- what the chunks add up to ---- */
+/* ---- the state that the chunks form ---- */
 
 bool update_has_set(const struct update *u, struct stream *s, enum copy_set set)
 {
@@ -145,7 +145,7 @@ bool update_has_set(const struct update *u, struct stream *s, enum copy_set set)
 	return set_count(&view) == u->head.counts[set];
 }
 
-/* Returns true if the origin has removed none of the copy's messages, or only what its limits will remove here too. The
+/* Returns true if the origin has removed none of the copy's messages, or only those that its limits remove here too. The
  * copy may have twice as many as the origin. */
 static bool update_only_trims(const struct update *u, struct stream *s, const struct stream_config *c)
 {

@@ -133,8 +133,39 @@ static void part_create(struct station_job *job, unsigned part)
 
 static void parts_create(struct station_job *job) { job_each(job, 0, job->part_count, part_create); }
 
+static job_answer_fn later_partition_found;
+
+static void later_partition_find(struct station_job *job)
+{
+	const unsigned number = stream_partition_number(job->parts[job->part_count - 1].stream) + 1;
+	struct buf stream = { 0 };
+	job_partition_name(&stream, job, number);
+	if (number <= STATION_PARTITIONS_MAX)
+		job_call(job, number, NULL, later_partition_found, "STREAM.INFO.%s", buf_str(&stream));
+	buf_deinit(&stream);
+}
+
+static void later_partition_found(struct station_job *job, unsigned number, json_t *answer)
+{
+	if (reply_is_error(answer, JS_STREAM_NOT_FOUND) || !job_check(job, answer, "find")) return;
+	json_t *config = json_deep_copy(json_object_get(job->parts[0].group, "config"));
+	(void)json_object_del(config, "filter_subject"); /* that of an SDK names another partition */
+	config_set_start(config, NULL);
+	job_add_partition(job, number, answer);
+	group_write(job, job->part_count - 1, config, NULL, group_created);
+	later_partition_find(job);
+}
+
+/* A region gives a new partition the local groups that exist by then. It may have created one since this job counted them. */
+static void local_group_extend(struct station_job *job)
+{
+	if (job->is_station && job->parts[0].info && reply_flag(job->parts[0].group, "thebes_local") &&
+		reply_number(job->result, "changed_partitions"))
+		later_partition_find(job);
+}
+
 job_step *const group_create_steps[] = { STATION_FIND_STEPS(to_read), group_set_name, group_load, group_refuse_guard,
-	group_plan, parts_create, group_report_begin, group_report_end, NULL };
+	group_plan, parts_create, local_group_extend, group_report_begin, group_report_end, NULL };
 
 /* ---- join: a member declares its group at each start ---- */
 
@@ -195,7 +226,8 @@ static void part_join(struct station_job *job, unsigned part)
 }
 static void parts_join(struct station_job *job) { job_each(job, 0, job->part_count, part_join); }
 
-job_step *const group_join_steps[] = { STATION_FIND_STEPS(to_read), group_set_name, parts_join, NULL };
+job_step *const group_join_steps[] = { STATION_FIND_STEPS(to_read), group_set_name, parts_join, local_group_extend,
+	NULL };
 
 /* ---- update ---- */
 

@@ -71,6 +71,7 @@ void consumer_free(struct consumer *c)
 	map_deinit(&c->pending);
 	c->set->direct_count -= c->config.direct;
 	c->set->source_count -= consumer_serves_source(&c->config);
+	ASSERT(c->set->local_count >= c->config.is_local);
 	c->set->local_count -= c->config.is_local;
 	c->set->owned_count -= c->config.memo != NULL;
 	if (c->name.n && map_get(&c->set->by_name, c->name) == c) (void)map_del(&c->set->by_name, c->name);

@@ -125,6 +125,9 @@ void locals_on_removed(struct consumers *consumers, uint64_t seq, struct slice s
 void local_on_purged(struct consumer *c, uint64_t first_seq);
 /* For struct stream_consumer_ops. The second renames a local group, and local dead letters, that have the name. */
 void locals_on_skipped(void *arg, uint64_t first_seq, uint64_t last_seq);
+/* A reset deletes and creates a group in one entry. These two carry its missed messages over. */
+void local_on_deleted(const struct consumer *c, uint64_t index);
+void local_on_created(struct consumer *c /* may be NULL */, uint64_t index);
 void locals_vacate(void *arg, struct slice name);
 
 /* owned.c */
@@ -387,6 +390,9 @@ struct consumers {
 	struct list by_id;
 	uint64_t direct_count, owned_count, source_count, local_count; /* of by_name */
 	uint64_t closed_to_local_until_ns;
+	struct {
+		uint64_t index, name_hash, missed_count;
+	} deleted_local; /* the last one, and the entry of its deletion */
 	/* interest.c: struct consumer by id; filter sets by their filters, and filters by their literal beginning (owned) */
 	struct map by_number, filter_sets, heads;
 	struct list off_filter; /* consumers with pending messages that their filters may not match */

@@ -40,7 +40,7 @@ static bool frozen_stream_is_queue(const struct stream_config *s)
 	return is_queue;
 }
 
-/* A work queue takes no reader either, which would remove what it reads after a promotion. */
+/* A work queue takes no reader either, which would remove the messages that it reads after a promotion. */
 bool local_config_adapt(struct consumer_config *config, const struct consumers *consumers, const struct consumer *old,
 	bool is_of_pump, struct js_error *e)
 {
@@ -77,6 +77,7 @@ bool local_config_check(const struct consumer_config *config, struct js_error *e
 
 static void local_add_missed(struct consumer *c, uint64_t count)
 {
+	ASSERT(c->config.is_local && c->set->local_count > 0);
 	c->missed_count += count;
 	if (count) consumer_mark_changed(c);
 }
@@ -109,6 +110,7 @@ void locals_on_removed(struct consumers *consumers, uint64_t seq, struct slice s
 void local_on_purged(struct consumer *c, uint64_t first_seq)
 {
 	const struct stream *s = c->set->stream;
+	ASSERT(c->config.is_local);
 	if (c->delivered_sseq + 1 < first_seq)
 		local_add_missed(
 			c, stream_live_count_after(s, c->delivered_sseq) - stream_live_count_after(s, first_seq - 1));
@@ -128,6 +130,21 @@ void locals_on_skipped(void *arg, uint64_t first_seq, uint64_t last_seq)
 		const uint64_t passed = u64_max(c->delivered_sseq, first_seq - 1);
 		if (c->config.is_local && passed < last_seq) local_add_missed(c, last_seq - passed);
 	}
+}
+
+void local_on_deleted(const struct consumer *c, uint64_t index)
+{
+	if (!c->config.is_local) return;
+	c->set->deleted_local.index = index;
+	c->set->deleted_local.name_hash = hash_bytes(c->name.p, c->name.n, 0);
+	c->set->deleted_local.missed_count = c->missed_count;
+}
+
+void local_on_created(struct consumer *c, uint64_t index)
+{
+	if (consumer_is_local(c) && c->set->deleted_local.index == index &&
+		c->set->deleted_local.name_hash == hash_bytes(c->name.p, c->name.n, 0))
+		local_add_missed(c, c->set->deleted_local.missed_count);
 }
 
 /* ---- a name that the origin takes ---- */
@@ -150,6 +167,7 @@ static void displaced_name_print(struct buf *b, const struct consumers *consumer
 static void local_rename(struct consumer *c, struct slice name)
 {
 	struct consumer_config config;
+	ASSERT(c->config.is_local && !consumers_find(c->set, name));
 	if (c->set->leading)
 		diag_line(c->set->diag, DIAG_WARN,
 			"local group %s of stream %s is now named %.*s, because the other region has a group of that "
@@ -184,6 +202,7 @@ void locals_vacate(void *arg, struct slice name)
 		consumer_reschedule(c);
 		consumer_restart_idle_timer(c);
 	}
+	ASSERT(!consumer_is_local(consumers_find(consumers, name)));
 	buf_deinit(&next);
 }
 

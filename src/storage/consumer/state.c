@@ -431,7 +431,6 @@ void consumers_apply(void *arg, uint64_t index, int64_t time_ns, struct slice bo
 	if (body.n < HEAD) return;
 	enum record_kind kind = (enum record_kind)le32_get(body.p);
 	uint32_t id = le32_get(body.p + 4);
-	(void)index;
 	struct slice rest = slice_from(body, HEAD);
 	if (consumers->gaps.count) consumers_gap_record(consumers, body);
 	if (kind == SWEPT) {
@@ -440,12 +439,15 @@ void consumers_apply(void *arg, uint64_t index, int64_t time_ns, struct slice bo
 	}
 	struct consumer *c = consumer_by_id(consumers, id);
 	if (kind == CREATE) {
-		if (!c) consumer_apply_create(consumers, id, rest);
+		if (c) return;
+		consumer_apply_create(consumers, id, rest);
+		local_on_created(consumer_by_id(consumers, id), index);
 		return;
 	}
 	if (kind == RESTORE) consumer_apply_restore(consumers, id, rest);
 	if (!c) return;
 	if (kind == UPDATE) consumer_apply_update(c, rest);
+	if (kind == DELETE) local_on_deleted(c, index);
 	if (kind == DELETE) consumer_apply_delete(c);
 	if (kind == PAUSE && rest.n >= 8) consumer_apply_pause(c, (int64_t)le64_get(rest.p));
 	if (kind == LATE_ACKS) consumer_apply_late_acks(c, rest);

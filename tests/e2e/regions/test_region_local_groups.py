@@ -133,6 +133,25 @@ async def test_a_new_partition_waits_for_the_local_groups_of_the_first(east, mak
 
 
 @pytest.mark.bulk
+async def test_a_group_that_is_added_beside_a_new_partition_gets_it(east, west):
+    stations = [f"s{n}" for n in range(4)]
+    for station in stations:
+        await east.add(f"{station}$1")
+    await west.follow(east)
+    await asyncio.sleep(3)  # the keeper then asks the streams only twice a second
+    for station in stations:
+        await east.add(f"{station}$2")
+        names = []
+        while len(names) < 200 and (not names or await west.refusal(f"STREAM.INFO.{station}$2")):
+            names.append(f"g{len(names)}")
+            while code := await west.refusal("THEBES.GROUP.CREATE", {"station": station, "group": names[-1]}):
+                assert code == 10008  # the new partition is being opened
+            await asyncio.sleep(0.02)
+        await has(west, f"{station}$2", consumer_count=len(names))
+    await west.status(lambda status: status["settled"])
+
+
+@pytest.mark.bulk
 async def test_messages_that_never_reach_the_copy_are_missed(east, west):
     await east.add("s", max_msgs=5)
     await east.add("many")
@@ -151,6 +170,15 @@ async def test_messages_that_never_reach_the_copy_are_missed(east, west):
     await shows(west, "s.v", num_missed=15, num_pending=5)
     assert "missed                 15" in good(west.run("group", "info", "s", "v"))
     assert sorted(west.metric("group_missed_total")) == [15, 9997]
+    assert good(west.run("group", "ls", "s")).endswith("  local, 15 missed\n")
+    good(west.run("group", "reset", "s", "v", "--from", "new", "-y"))
+    await west.do("CONSUMER.RESET.many.v")
+    await restart(west)
+    await shows(west, "s.v", thebes_local=True, num_missed=15, num_pending=0)
+    await shows(west, "many.v", thebes_local=True, num_missed=9997)
+    await west.do("CONSUMER.DELETE.s.v")
+    await west.add_group("s", "v")
+    await shows(west, "s.v", num_missed=0)
 
 
 @pytest.mark.bulk

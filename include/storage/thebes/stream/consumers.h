@@ -32,8 +32,9 @@ struct stream_consumer_ops {
 	/* The dead letter is about to be resent. Returns false if its group cannot receive it. */
 	bool (*resend)(void *arg, const struct dead_letter *l);
 	void (*resend_ended)(void *arg, const struct dead_letter *l); /* a resent one is about to be removed */
-	/* For the local groups of a frozen stream; both may be NULL. `skipped`: the origin had removed these sequences before
-	 * they were copied. `vacate`: a group of the origin needs this name. */
+	/* For local groups; both may be NULL. `skipped`: these sequences get no live message, because the origin removed them
+	 * before they were copied, or because interest retention drops them at once. `vacate`: a group of the origin needs
+	 * this name. */
 	void (*skipped)(void *arg, uint64_t first_seq, uint64_t last_seq);
 	void (*vacate)(void *arg, struct slice name);
 	/* Used after damage, when an operator accepts or examines the loss of records. `gap`: records

@@ -42,7 +42,7 @@ static void report_print_age(struct buf *to, json_t *oldest)
 		buf_append_str(to, json_is_null(oldest) ? "-" : "?");
 }
 
-/* Appends what needs the attention of the user, if anything. */
+/* Appends a remark if the group needs the user's attention. */
 static void report_print_remark(struct buf *to, json_t *report)
 {
 	if (json_object_get(report, "reset")) {
@@ -210,6 +210,7 @@ static void report_print_row(json_t *report, bool is_first)
 	report_print_columns(&text, report);
 	report_print_remark(&remark, report);
 	if (slice_eq_str(buf_slice(&remark), row_state(report))) buf_clear(&remark);
+	if (reply_flag(report, "local")) buf_printf(&text, "  local, %lld missed", reply_number(report, "missed"));
 	output_line("%s%s%s", buf_str(&text), remark.n ? "  " : "", buf_str(&remark));
 	buf_deinit(&text);
 	buf_deinit(&remark);

@@ -85,6 +85,9 @@ bool permissions_allow_publish_all(const struct permissions *p, struct slice pat
 /* Returns false for a request to the API of another domain or account that could exceed the permissions. It is checked
  * when it is published, because it may reach a leaf connection through another node, which has no session. */
 bool delegation_allows_publish(const struct permissions *p, struct slice subject);
+/* Returns true if the subject names the store of MQTT, except for STREAM.INFO under any prefix. That stream has the messages
+ * of all topics. Flows, mirrors and queries are checked with these subjects too. */
+bool subject_opens_mqtt_store(struct slice subject);
 /* Returns true for a request to another domain that only management users may send. */
 bool delegation_needs_management(const struct auth_session *s, struct slice subject);
 

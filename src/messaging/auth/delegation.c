@@ -4,6 +4,7 @@
 #include "auth_internal.h"
 
 #include "thebes/auth_delegation.h"
+#include "thebes/mqtt_store_name.h"
 
 struct delegation {
 	const char *request;    /* its beginning, after the prefix of the API */
@@ -52,10 +53,23 @@ static const struct delegation *delegation_of_request(struct slice request)
 	return NULL;
 }
 
+bool subject_opens_mqtt_store(struct slice subject)
+{
+	const struct slice info = SLICE(".STREAM.INFO." MQTT_STORE_NAME);
+	struct slice token;
+	for (size_t at = 0; subject_next(subject, &at, &token);)
+		if (stream_name_is_of_mqtt(token))
+			return subject.n < info.n || token.p + token.n != subject.p + subject.n ||
+			       !slice_eq(slice_from(subject, subject.n - info.n), info);
+	return false;
+}
+
 /* Sets *request to the subject without its prefix. An import, also one of another server, may have any prefix. */
 static const struct delegation *delegation_find(struct slice subject, struct slice *request)
 {
+	static const struct delegation of_mqtt_store = { .request = "", .is_for_management = true };
 	*request = subject_api_request(subject);
+	if (subject_opens_mqtt_store(subject)) return &of_mqtt_store;
 	if (request->n) return delegation_of_request(*request);
 	*request = subject;
 	for (ptrdiff_t dot; (dot = slice_find(*request, '.')) >= 0;) {
@@ -127,6 +141,8 @@ bool delegation_allows_publish(const struct permissions *p, struct slice subject
 
 bool delegation_needs_management(const struct auth_session *s, struct slice subject)
 {
-	const struct delegation *d = delegation_of_request(subject_api_request(subject));
-	return d && d->is_for_management && !auth_is_own_api(s, subject);
+	const struct slice request = subject_api_request(subject);
+	const struct delegation *d = delegation_of_request(request);
+	return (subject_opens_mqtt_store(request.n ? subject : SLICE_NULL) || (d && d->is_for_management)) &&
+	       !auth_is_own_api(s, subject);
 }

@@ -6,7 +6,6 @@
 
 #include "thebes/auth_receive.h"
 #include "thebes/auth_requests.h"
-#include "thebes/mqtt_store_name.h"
 
 static bool pattern_is_any(void *arg, const struct pattern *p)
 {
@@ -19,18 +18,6 @@ static bool pattern_has_no_queue(void *arg, const struct pattern *p)
 {
 	(void)arg;
 	return p->queue.n == 0;
-}
-
-/* That stream has the messages of all topics. Flows, mirrors and queries are checked with these subjects too. */
-static bool subject_opens_mqtt_store(struct slice subject)
-{
-	struct slice token;
-	if (!slice_has_prefix(subject, SLICE("$JS.")) ||
-		slice_eq(subject, SLICE("$JS.API.STREAM.INFO." MQTT_STORE_NAME)))
-		return false;
-	for (size_t at = 0; subject_next(subject, &at, &token);)
-		if (stream_name_is_of_mqtt(token)) return true;
-	return false;
 }
 
 static bool publish_look_up(const struct permissions *p, struct slice subject)

@@ -1,13 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """Logins and permissions of MQTT clients, also after a right is lost."""
 import asyncio
+import json
 import ssl
 
 import pytest
+from nats.errors import NoRespondersError
 
 from cli_run import good, thebes
-from harness import ROOT, until
+from harness import ROOT, eventually, until
 from jwt_tools import Account, Operator, User
+from leaf_sites import Sites
 from mqtt_wire import CONFIG, PUBLISH, PUBREL, port_config
 from replicas import request
 
@@ -178,3 +181,32 @@ def test_member_of_a_shared_subscription_needs_the_parent_topic(serve, join):
     server = serve(users(some='permissions { subscribe: "jobs.>" }', every='permissions { subscribe: ["jobs.>", jobs] }'))
     assert join(server, user="some").subscribe("$share/g/jobs/#", "$share/g/jobs/+", "jobs/#") == [0x87, 1, 1]
     assert join(server, user="every").subscribe("$share/g/jobs/#") == [1]
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("user, prefix", [("application", "$JS.hub.API"), ("narrow", "$JS.hub.API"), ("guest", "hub")])
+async def test_only_management_users_reach_the_store_over_a_leaf_connection(make_server, join, connect, user, prefix):
+    sites = Sites(make_server)
+    hub = sites.hub(config=port_config(), domain="hub")
+    spoke = sites.spoke("thebes", hub, remote="account: A", domain="spoke", config="""accounts {
+        A { jetstream: enabled, exports: [{ service: "$JS.hub.API.>" }], users: [{ user: admin, password: admin },
+            { user: narrow, password: "a long password", permissions { publish: "$JS.hub.API.>" } }] }
+        B { imports: [{ service: { account: A, subject: "$JS.hub.API.>" }, to: "hub.>" }],
+            users: [{ user: guest, password: "a long password", permissions { publish: "hub.>" } }] } }""")
+    join(hub)
+    admin = await connect(spoke, user="admin", password="admin")
+    assert "error" not in await request(admin, "USER.ADD", {"name": "application", "password": "a long password", "user_type": "application"})
+    errors = asyncio.Queue()
+    nc = await connect(spoke, user=user, password="a long password", error_cb=errors.put)
+
+    async def has_store():
+        try:
+            return "error" not in json.loads((await nc.request(f"{prefix}.STREAM.INFO.mqtt~store", timeout=60)).data)
+        except NoRespondersError:
+            return None
+
+    await eventually(has_store, bool, "the API of the hub")
+    for verb in "SNAPSHOT", "DELETE":
+        await nc.publish(f"{prefix}.STREAM.{verb}.mqtt~store", reply=nc.new_inbox())
+        assert await has_store() and "permissions violation" in str(errors.get_nowait())
+    assert json.loads((await admin.request("$JS.hub.API.STREAM.DELETE.mqtt~store", timeout=60)).data)["success"]

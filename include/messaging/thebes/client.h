@@ -26,6 +26,7 @@ enum close_reason {
 	CLOSE_REASON_COUNT
 };
 const char *close_reason_text(enum close_reason r);
+enum close_reason close_reason_of_end(enum conn_end why);
 
 /* ---- all sessions ---- */
 
@@ -70,16 +71,17 @@ struct client_stats {
 };
 
 struct client;
+struct client_facts;
 
 enum client_event {
 	CLIENT_EVENT_CONNECTED,    /* it has logged in */
-	CLIENT_EVENT_LOGIN_FAILED, /* connect.user is the name that it tried; it has no account */
-	CLIENT_EVENT_DISCONNECTED, /* after it had logged in; it still has its session and its roles */
+	CLIENT_EVENT_LOGIN_FAILED, /* `user` is the name that it tried; it has no account */
+	CLIENT_EVENT_DISCONNECTED, /* after it had logged in; it still has its account and its roles */
 };
 struct client_watch {
 	struct list link; /* in clients.watches */
 	/* May run inside a delivery, so it must not publish, subscribe or close. */
-	void (*on_event)(struct client_watch *w, const struct client *c, enum client_event e);
+	void (*on_event)(struct client_watch *w, const struct client_facts *f, enum client_event e);
 };
 
 struct clients {
@@ -99,6 +101,9 @@ struct clients {
 	struct map by_id;
 	uint64_t open_count; /* in `open` */
 	uint64_t count;      /* with ended sessions whose conn has not closed yet */
+	struct list entries; /* of client_entry.link, oldest first */
+	struct map entries_by_id;
+	struct client_roles no_roles; /* of all entries; stays empty */
 	uint64_t id_last;
 	struct client_stats stats; /* traffic counts ended sessions only; clients_stats adds the open ones */
 	struct list closed;        /* of client_closed.link, newest first */
@@ -190,8 +195,6 @@ struct client {
 };
 /* Closes a session at once and logs a debug line. */
 void client_close(struct client *c, enum close_reason why);
-/* Closes a session for an operator, and logs who that is. */
-void client_kick(struct client *c, struct slice by);
 /* Sends INFO with ldm to this client alone. Returns false if it would not understand that. */
 bool client_ask_to_leave(struct client *c);
 
@@ -219,12 +222,29 @@ struct client_facts {
 	struct slice name, lang, version, user;
 	const char *tls_version, *tls_cipher; /* NULL without TLS */
 	bool is_websocket;
+	const char *mqtt_protocol; /* with its version; NULL for a NATS client */
+	struct slice mqtt_client;
 	const struct account *account; /* NULL without a login */
 	const struct client_roles *roles;
 };
+/* Returns nats-server's name for the kind of connection. */
+static inline const char *client_facts_type(const struct client_facts *f)
+{
+	return f->mqtt_protocol ? "mqtt" : f->is_websocket ? "websocket" : "nats";
+}
 void client_facts_of(const struct client *c, struct client_facts *f);
 /* Returns false if the session is neither open nor among the ended ones that are kept. */
 must_check bool clients_facts(const struct clients *s, uint64_t id, struct client_facts *f);
+
+/* Returns the number of open connections, with the entries of other protocols. */
+static inline uint64_t clients_connection_count(const struct clients *s)
+{
+	return s->open_count + s->entries_by_id.count;
+}
+/* Writes the ids of these connections to `ids`, which has room for all, in rising order. Returns their number. */
+size_t clients_open_ids(const struct clients *s, uint64_t *ids);
+/* Closes an open connection for an operator, and logs the operator's name. */
+void clients_kick(struct clients *s, uint64_t id, struct slice by);
 
 struct client_closed {
 	struct list link;
@@ -232,5 +252,27 @@ struct client_closed {
 	struct client_roles roles;
 	char text[];
 };
+
+/* ---- connections of other protocols ---- */
+
+struct client_entry;
+struct client_entry_ops {
+	/* Sets all facts but id, reason, stop_wall_ns and roles. */
+	void (*describe)(const struct client_entry *e, struct client_facts *f);
+	struct slice (*claimed_user)(const struct client_entry *e); /* of a login that has failed */
+	void (*kick)(struct client_entry *e, struct slice by);      /* must call client_entry_remove */
+};
+
+/* Gives a connection of another module an id, and a place in the lists, counters and events of clients. */
+struct client_entry {
+	struct list link;
+	struct clients *clients; /* borrowed */
+	const struct client_entry_ops *ops;
+	uint64_t id;
+	bool has_login;
+};
+void client_entry_add(struct client_entry *e, struct clients *s, const struct client_entry_ops *ops);
+void client_entry_report_login(struct client_entry *e);
+void client_entry_remove(struct client_entry *e, enum close_reason why); /* before its login is released */
 
 #endif

@@ -8,9 +8,8 @@
 
 #define MQTT_STORE_NAME "mqtt~store"
 
-/* In msg.flags, above those of the router: the station of this account and cluster has stored the message already. */
-enum { MSG_STORED_BY_MQTT = 1 << 30 };
-
 static inline bool stream_name_is_of_mqtt(struct slice name) { return slice_eq(name, SLICE(MQTT_STORE_NAME)); }
+/* The subject of the store only labels its records, so other streams may overlap it. */
+static inline bool stream_name_claims_subjects(struct slice name) { return !stream_name_is_of_mqtt(name); }
 
 #endif

@@ -39,6 +39,7 @@ enum msg_flags {
 	MSG_FROM_GATEWAY = 512,  /* from another cluster: for no gateway, no hub, and only the groups in `queues` */
 	MSG_IMPORTS_DONE = 1024, /* with MSG_FROM_GATEWAY: that cluster has applied the imports of streams */
 	MSG_NEEDS_NO_ACK = 2048, /* a consumer's delivery whose reply subject only describes it */
+	MSG_STORED_BY_MQTT = 4096, /* the station of this account and cluster has stored it already */
 };
 
 /* Who may receive a message that the server publishes on behalf of a requester. The server has all permissions; the

@@ -2,6 +2,7 @@
 /* Stations. Their fields are the settings of thebes/station_settings.h. No change removes a stored message. */
 #include "job.h"
 
+#include "thebes/mqtt_store_name.h"
 #include "thebes/station.h"
 #include "thebes/station_keys.h"
 #include "thebes/station_requests.h"
@@ -95,6 +96,7 @@ static void station_take(struct apply_job *job, json_t *info)
 	station_name_external(&name, slice_of_str(reply_text(config, "name")), &partition);
 	if (!partition || station_name_problem(buf_slice(&name))) {
 		json_t *subjects = json_object_get(config, "subjects");
+		if (!stream_name_claims_subjects(slice_of_str(reply_text(config, "name")))) subjects = NULL;
 		reply_set(job->streams, reply_text(config, "name"), subjects ? json_incref(subjects) : json_array());
 		buf_deinit(&name);
 		return;

@@ -4,6 +4,7 @@
 #include "keeper.h"
 
 #include "thebes/membership.h"
+#include "thebes/mqtt_store_name.h"
 
 enum { SAVED_STEM_BYTES_MAX = 100 };
 
@@ -50,6 +51,7 @@ static void keeper_set_frozen(struct keeper *k, const struct station *s, bool is
 static bool keeper_subjects_are_free(struct keeper *k, const struct stream_config *c)
 {
 	struct stations *t = k->task->stations;
+	if (!stream_name_claims_subjects(slice_of_str(c->name))) return true;
 	for (size_t i = 0; i < c->subject_count; i++) {
 		const char *other =
 			stations_overlap(t, k->task->account, slice_of_str(c->subjects[i]), slice_of_str(c->name));

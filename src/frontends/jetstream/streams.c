@@ -9,6 +9,7 @@
 #include "thebes/consumer_local.h"
 #include "thebes/js_settings.h"
 #include "thebes/mirror.h"
+#include "thebes/mqtt_store_name.h"
 #include "thebes/requests/audit.h"
 #include "thebes/requests/mirror.h"
 #include "thebes/requests/registry.h"
@@ -349,6 +350,7 @@ static bool overlaps_in_progress(const struct api_request *r, struct slice subje
 	LIST_EACH (node, &r->api->requests) {
 		const struct api_request *other = CONTAINER_OF(node, struct api_request, link);
 		if (other->in_catalogue && other->account == r->account && strcmp(other->stream, r->stream) != 0 &&
+			stream_name_claims_subjects(slice_of_str(other->stream)) &&
 			stream_config_overlaps(&other->config, subject))
 			return true;
 	}
@@ -357,6 +359,7 @@ static bool overlaps_in_progress(const struct api_request *r, struct slice subje
 
 static bool overlaps(struct api_request *r)
 {
+	if (!stream_name_claims_subjects(slice_of_str(r->config.name))) return false;
 	for (size_t i = 0; i < r->config.subject_count; i++) {
 		struct slice subject = slice_of_str(r->config.subjects[i]);
 		if (!stations_overlap(r->api->stations, r->account->name, subject, slice_of_str(r->config.name)) &&

@@ -56,24 +56,26 @@ json_t *report_accountz(const struct monitor *m, const json_t *params, struct re
 
 /* ---- traffic ---- */
 
-void traffic_add(struct account_traffic *t, const struct client *c)
+void traffic_add(struct account_traffic *t, const struct client_facts *f)
 {
-	t->in_msgs += c->in_msgs;
-	t->in_bytes += c->in_bytes;
-	t->out_msgs += c->out_msgs;
-	t->out_bytes += c->out_bytes;
-	t->slow_consumers += c->reason == CLOSE_SLOW_PENDING || c->reason == CLOSE_SLOW_DEADLINE;
+	t->in_msgs += f->in_msgs;
+	t->in_bytes += f->in_bytes;
+	t->out_msgs += f->out_msgs;
+	t->out_bytes += f->out_bytes;
+	t->slow_consumers += f->reason == CLOSE_SLOW_PENDING || f->reason == CLOSE_SLOW_DEADLINE;
 }
 
 void accounts_sum_traffic(const struct monitor *m)
 {
+	uint64_t *ids = mem_alloc((clients_connection_count(m->clients) + 1) * sizeof *ids);
 	struct served_account *a;
 	for (size_t at = 0; (a = map_next(&m->system->accounts, &at)) != NULL;) a->traffic = a->closed_traffic;
-	LIST_EACH (at, &m->clients->open) {
-		const struct client *c = CONTAINER_OF(at, struct client, link);
-		a = served_account_find(m->system, c->session.account);
-		if (a) traffic_add(&a->traffic, c);
+	for (size_t i = 0, count = clients_open_ids(m->clients, ids); i < count; i++) {
+		struct client_facts f;
+		a = clients_facts(m->clients, ids[i], &f) ? served_account_find(m->system, f.account) : NULL;
+		if (a) traffic_add(&a->traffic, &f);
 	}
+	mem_free(ids);
 }
 
 json_t *account_stats(const struct served_account *served)

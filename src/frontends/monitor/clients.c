@@ -37,13 +37,14 @@ static json_t *client_row(const struct monitor *m, const struct client_facts *f)
 	json_t *o = json_object();
 	put_str(o, "node", m->server_name);
 	put_u64(o, "id", f->id);
-	put_text(o, "name", slice_first(f->name, CLIENT_TEXT_BYTES_MAX));
+	put_text(o, "name", slice_first(f->mqtt_protocol ? f->mqtt_client : f->name, CLIENT_TEXT_BYTES_MAX));
 	put_text(o, "user", f->user);
 	buf_printf(&text, strchr(f->peer.host, ':') ? "[%s]:%u" : "%s:%u", f->peer.host, f->peer.port);
 	put_text(o, "address", buf_slice(&text));
 	buf_clear(&text);
 	buf_printf(
 		&text, "%.*s%s%.*s", SLICE_FMT(f->lang), f->lang.n && f->version.n ? " " : "", SLICE_FMT(f->version));
+	if (f->mqtt_protocol) buf_append_str(&text, f->mqtt_protocol);
 	put_text(o, "client", slice_first(buf_slice(&text), CLIENT_TEXT_BYTES_MAX));
 	json_object_set_new(o, "connected", json_boolean(f->reason == CLOSE_NONE));
 	put_time(o, "since", f->start_wall_ns);
@@ -226,13 +227,10 @@ static void census_take_ids(struct census *c, const struct monitor *m)
 {
 	const struct clients *s = m->clients;
 	const json_t *from = json_object_get(c->params, "from"), *first = json_object_get(from, m->server_name);
-	c->ids = mem_alloc((s->open_count + s->closed_count + 1) * sizeof *c->ids);
+	c->ids = mem_alloc((clients_connection_count(s) + s->closed_count + 1) * sizeof *c->ids);
 	if (from && !first) return; /* this node has sent its last page */
-	LIST_EACH (at, &s->open) {
-		const struct client *client = CONTAINER_OF(at, struct client, link);
-		if (client->session.account == c->account && client->id >= (uint64_t)json_integer_value(first))
-			c->ids[c->count++] = client->id;
-	}
+	for (size_t i = 0, count = clients_open_ids(s, c->ids); i < count; i++)
+		if (c->ids[i] >= (uint64_t)json_integer_value(first)) c->ids[c->count++] = c->ids[i];
 	c->open_count = c->count;
 	for (struct list *at = s->closed.next; !from && c->left_wanted && at != &s->closed; at = at->next)
 		c->ids[c->count++] = CONTAINER_OF(at, struct client_closed, link)->facts.id;
@@ -279,15 +277,14 @@ json_t *report_kick(const struct monitor *m, const json_t *params, struct report
 	uint64_t id;
 	if (node.n && !slice_eq_str(node, m->server_name)) return json_object();
 	if (!report_number(params, "id", &id, out)) return NULL;
-	struct client *c = clients_find(m->clients, id);
-	if (!c || !c->session.account || !slice_eq(c->session.account->name, reply_slice(params, "account"))) {
+	if (!clients_facts(m->clients, id, &f) || f.reason != CLOSE_NONE || !f.account ||
+		!slice_eq(f.account->name, reply_slice(params, "account"))) {
 		(void)report_refuse(
 			out, 404, "your account has no connection %llu on that node", (unsigned long long)id);
 		return NULL;
 	}
-	client_facts_of(c, &f);
 	json_t *row = client_row(m, &f);
 	json_object_set_new(row, "connected", json_false());
-	client_kick(c, principal_name(reply_slice(params, "user")));
+	clients_kick(m->clients, id, principal_name(reply_slice(params, "user")));
 	return json_pack("{s:o}", "kicked", row);
 }

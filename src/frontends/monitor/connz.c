@@ -21,9 +21,12 @@ struct client_list {
 
 static struct client_list client_list_new(const struct clients *s, bool with_open, bool with_closed)
 {
-	struct client_list l = { mem_alloc((s->open_count + s->closed_count + 1) * sizeof *l.at), 0 };
-	for (struct list *at = s->open.next; with_open && at != &s->open; at = at->next)
-		l.at[l.count++] = (struct ranked_client) { 0, CONTAINER_OF(at, struct client, link)->id };
+	const size_t open_count = clients_connection_count(s);
+	struct client_list l = { mem_alloc((open_count + s->closed_count + 1) * sizeof *l.at), 0 };
+	uint64_t *ids = mem_alloc((open_count + 1) * sizeof *ids);
+	for (size_t count = with_open ? clients_open_ids(s, ids) : 0; l.count < count; l.count++)
+		l.at[l.count] = (struct ranked_client) { 0, ids[l.count] };
+	mem_free(ids);
 	for (struct list *at = s->closed.next; with_closed && at != &s->closed; at = at->next)
 		l.at[l.count++] = (struct ranked_client) { 0, CONTAINER_OF(at, struct client_closed, link)->facts.id };
 	return l;
@@ -78,7 +81,7 @@ enum connz_sort {
 struct connz {
 	struct report_rest rest;
 	enum { CONNZ_SELECTING, CONNZ_PRINTING, CONNZ_LISTING } phase;
-	struct slice account, user, subject; /* filters, borrowed from the parameters */
+	struct slice account, user, subject, mqtt_client; /* filters, borrowed from the parameters */
 	uint64_t cid, offset, limit;
 	enum connz_state state;
 	enum connz_sort sort;
@@ -113,6 +116,7 @@ static bool connz_parse(struct connz *z, const json_t *params, struct report *ou
 {
 	z->account = reply_slice(params, "acc");
 	z->user = reply_slice(params, "user");
+	z->mqtt_client = reply_slice(params, "mqtt_client");
 	z->subject = reply_slice(params, "filter_subject");
 	z->shows_details = slice_eq_nocase(reply_slice(params, "subs"), SLICE("detail"));
 	if (slice_eq(z->subject, SLICE(">"))) z->subject = SLICE_NULL;
@@ -166,7 +170,8 @@ static bool connz_find(const struct connz *z, const struct monitor *m, struct cl
 	uint64_t id = z->list.at[z->next].id;
 	return (!z->cid || z->cid == id) && clients_facts(m->clients, id, f) &&
 	       (z->state != CONNZ_OPEN || f->reason == CLOSE_NONE) && account_is_named(f->account, z->account) &&
-	       (z->user.n == 0 || slice_eq(f->user, z->user));
+	       (z->user.n == 0 || slice_eq(f->user, z->user)) &&
+	       (z->mqtt_client.n == 0 || slice_eq(f->mqtt_client, z->mqtt_client));
 }
 
 static void connz_select(struct connz *z, const struct monitor *m)
@@ -201,8 +206,8 @@ static void connz_begin_printing(struct connz *z, const struct monitor *m, struc
 
 static json_t *connz_connection(const struct connz *z, const struct monitor *m, const struct client_facts *f)
 {
-	json_t *o = json_pack("{s:I,s:s,s:s}", "cid", (json_int_t)f->id, "kind", "Client", "type",
-		f->is_websocket ? "websocket" : "nats");
+	json_t *o =
+		json_pack("{s:I,s:s,s:s}", "cid", (json_int_t)f->id, "kind", "Client", "type", client_facts_type(f));
 	int64_t now = io_wall_ns(m->io), end = f->stop_wall_ns ? f->stop_wall_ns : now;
 	int64_t active = now - (int64_t)(io_now_ns(m->io) - f->last_in_ns);
 	put_str(o, "ip", f->peer.host);
@@ -226,6 +231,7 @@ static json_t *connz_connection(const struct connz *z, const struct monitor *m, 
 	put_text_if_any(o, "version", f->version);
 	put_text_if_any(o, "tls_version", slice_of_str(f->tls_version));
 	put_text_if_any(o, "tls_cipher_suite", slice_of_str(f->tls_cipher));
+	put_text_if_any(o, "mqtt_client", f->mqtt_client);
 	if (!z->shows_users) return o;
 	put_text_if_any(o, "authorized_user", f->user);
 	if (f->account && f->account != m->auth->global) put_text(o, "account", f->account->name);
@@ -238,7 +244,8 @@ static void connz_print(struct connz *z, const struct monitor *m, struct report 
 	struct client_facts f;
 	bool is_there = connz_find(z, m, &f);
 	z->printed_count += is_there;
-	if (is_there && (z->shows_subs || z->shows_details) && f.sub_count && f.reason == CLOSE_NONE) {
+	if (is_there && (z->shows_subs || z->shows_details) && f.sub_count && !f.mqtt_protocol &&
+		f.reason == CLOSE_NONE) {
 		report_open(out, connz_connection(z, m, &f),
 			z->shows_details ? "subscriptions_list_detail" : "subscriptions_list");
 		z->sub_at = 0;
@@ -293,9 +300,7 @@ json_t *report_connz(const struct monitor *m, const json_t *params, struct repor
 	struct connz options = { .rest = { .step = connz_step, .free = connz_free }, .now_wall_ns = io_wall_ns(m->io) };
 	if (!connz_parse(&options, params, out)) return NULL;
 	struct connz *z = mem_dup(&options, sizeof options);
-	bool is_for_mqtt = reply_slice(params, "mqtt_client").n > 0; /* there are no such clients */
-	z->list = client_list_new(
-		m->clients, !is_for_mqtt && z->state != CONNZ_CLOSED, !is_for_mqtt && z->state != CONNZ_OPEN);
+	z->list = client_list_new(m->clients, z->state != CONNZ_CLOSED, z->state != CONNZ_OPEN);
 	out->rest = &z->rest;
 	return NULL;
 }

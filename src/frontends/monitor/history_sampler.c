@@ -233,7 +233,7 @@ static void sampler_record_node(struct history_sampler *s)
 	sample.values[HISTORY_OUT] = clients.out_msgs;
 	sample.values[HISTORY_CPU] = io_load(m->io).cpu_ns;
 	sample.values[HISTORY_LATENCY] = sampler_commit_latency(s);
-	sample.values[HISTORY_CLIENTS] = m->clients->open_count;
+	sample.values[HISTORY_CLIENTS] = clients_connection_count(m->clients);
 	sample.values[HISTORY_MEMORY] = usage.memory_bytes;
 	sample.values[HISTORY_DISK_USED] = space.total_bytes - u64_min(space.total_bytes, space.free_bytes);
 	sample.values[HISTORY_DISK_FREE] = space.free_bytes;

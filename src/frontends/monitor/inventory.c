@@ -128,7 +128,8 @@ static void stocktaking_put_node(struct buf *b, const struct stocktaking *t, con
 	json_begin_object(b, "node");
 	json_put_bool(b, "disk_full", space.total_bytes && space.usable_bytes < m->conf->max_payload_bytes);
 	if (is_management)
-		json_put_u64(b, "clients", account->is_system ? m->clients->open_count : account->connection_count);
+		json_put_u64(b, "clients",
+			account->is_system ? clients_connection_count(m->clients) : account->connection_count);
 	if (auth_is_operator(m->auth, account) || (is_management && slice_eq(account->name, AUTH_ACCOUNT_GLOBAL))) {
 		json_put_u64(b, "disk_total", space.total_bytes);
 		json_put_u64(b, "disk_free", space.free_bytes);

@@ -53,7 +53,7 @@ json_t *system_connections_event(struct served_account *a);
 
 /* ---- accountz.c ---- */
 
-void traffic_add(struct account_traffic *t, const struct client *c);
+void traffic_add(struct account_traffic *t, const struct client_facts *f);
 void accounts_sum_traffic(const struct monitor *m);
 json_t *account_stats(const struct served_account *served);
 /* Returns the name in the JWT of the account, or else its own. */

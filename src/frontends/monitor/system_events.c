@@ -133,35 +133,34 @@ void monitor_lame_duck(struct monitor *m) { events_announce(m->system, "LAMEDUCK
 
 /* ---- connections ---- */
 
-static json_t *event_client(const struct client *c, const struct client_facts *f)
+static json_t *event_client(const struct client_facts *f)
 {
 	json_t *o = json_object();
 	put_time(o, "start", f->start_wall_ns);
 	put_str(o, "host", f->peer.host);
 	put_u64(o, "id", f->id);
 	if (f->account) put_text(o, "acc", f->account->name);
-	put_text_if_any(o, "user", f->account ? f->user : c->connect.user);
+	put_text_if_any(o, "user", f->user);
 	put_text_if_any(o, "name", f->name);
 	put_text_if_any(o, "lang", f->lang);
 	put_text_if_any(o, "ver", f->version);
 	if (f->rtt_ns) put_u64(o, "rtt", f->rtt_ns);
 	if (f->stop_wall_ns) put_time(o, "stop", f->stop_wall_ns);
 	put_str(o, "kind", "Client");
-	put_str(o, "client_type", f->is_websocket ? "websocket" : "nats");
+	put_str(o, "client_type", client_facts_type(f));
+	put_text_if_any(o, "client_id", f->mqtt_client);
 	return o;
 }
 
 /* `sent` and `received` are from the client's point of view. */
-static json_t *event_of_connection(struct system *s, const struct client *c, bool has_ended)
+static json_t *event_of_connection(struct system *s, const struct client_facts *f, bool has_ended)
 {
-	struct client_facts f;
 	json_t *o = event_body(s, has_ended ? "client_disconnect" : "client_connect");
-	client_facts_of(c, &f);
-	json_object_set_new(o, "client", event_client(c, &f));
+	json_object_set_new(o, "client", event_client(f));
 	if (!has_ended) return o;
-	put_traffic(o, "sent", f.in_msgs, f.in_bytes);
-	put_traffic(o, "received", f.out_msgs, f.out_bytes);
-	put_str(o, "reason", close_reason_text(f.reason));
+	put_traffic(o, "sent", f->in_msgs, f->in_bytes);
+	put_traffic(o, "received", f->out_msgs, f->out_bytes);
+	put_str(o, "reason", close_reason_text(f->reason));
 	return o;
 }
 
@@ -171,21 +170,21 @@ static void events_note_change(struct system *s, struct served_account *a)
 	if (!io_timer_is_armed(&s->count_timer)) io_timer_start(s->monitor->io, &s->count_timer, COUNT_DELAY_NS);
 }
 
-static void events_on_client(struct client_watch *w, const struct client *c, enum client_event what)
+static void events_on_client(struct client_watch *w, const struct client_facts *f, enum client_event what)
 {
 	struct system *s = CONTAINER_OF(w, struct system, watch);
-	struct served_account *a = served_account_find(s, c->session.account);
+	struct served_account *a = served_account_find(s, f->account);
 	bool has_ended = what != CLIENT_EVENT_CONNECTED;
 	struct event *e = NULL;
 	if (what == CLIENT_EVENT_LOGIN_FAILED) {
 		e = event_new(s, "$SYS.SERVER.%s.CLIENT.AUTH.ERR", s->monitor->server_id);
 	} else if (a) {
-		if (has_ended) traffic_add(&a->closed_traffic, c);
+		if (has_ended) traffic_add(&a->closed_traffic, f);
 		events_note_change(s, a);
 		e = event_new(
 			s, "$SYS.ACCOUNT.%.*s.%s", SLICE_FMT(a->account->name), has_ended ? "DISCONNECT" : "CONNECT");
 	}
-	if (e) event_queue(s, e, event_of_connection(s, c, has_ended));
+	if (e) event_queue(s, e, event_of_connection(s, f, has_ended));
 }
 
 static json_t *event_of_leaf(struct system *s, const struct leaf_facts *f)

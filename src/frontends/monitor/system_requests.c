@@ -94,30 +94,41 @@ static json_t *request_unsupported(const struct monitor *m, const json_t *params
 	return NULL;
 }
 
-static struct client *request_client(const struct monitor *m, const json_t *params, struct report *out)
+/* Returns false if the request is refused. */
+static bool request_find_client(
+	const struct monitor *m, const json_t *params, struct client_facts *f, struct report *out)
 {
 	uint64_t id;
-	if (!report_number(params, "cid", &id, out)) return NULL;
-	struct client *c = clients_find(m->clients, id);
-	if (!c) (void)report_refuse(out, 404, "no such client or leafnode id");
-	return c;
+	if (!report_number(params, "cid", &id, out)) return false;
+	if (clients_facts(m->clients, id, f) && f->reason == CLOSE_NONE) return true;
+	(void)report_refuse(out, 404, "no such client or leafnode id");
+	return false;
+}
+
+/* Returns NULL if the request is refused, also for a connection of another protocol. */
+static struct client *request_client(const struct monitor *m, const json_t *params, struct report *out)
+{
+	struct client_facts f;
+	if (!request_find_client(m, params, &f, out)) return NULL;
+	if (f.mqtt_protocol) (void)report_refuse(out, 400, "this request is only for NATS clients");
+	return clients_find(m->clients, f.id);
 }
 
 static json_t *request_kick(const struct monitor *m, const json_t *params, struct report *out)
 {
-	struct client *c = request_client(m, params, out);
-	if (!c) return NULL;
-	if (m->store.api && c->state == CLIENT_OPEN) {
+	struct client_facts f;
+	if (!request_find_client(m, params, &f, out)) return NULL;
+	if (m->store.api && f.account) {
 		struct buf details = { 0 };
-		buf_printf(&details, "id %llu, by the system account", (unsigned long long)c->id);
-		audit_record(m->store.api->audit, &(struct audit_event) { .account = c->session.account->name,
+		buf_printf(&details, "id %llu, by the system account", (unsigned long long)f.id);
+		audit_record(m->store.api->audit, &(struct audit_event) { .account = f.account->name,
 							  .section = AUDIT_USE,
 							  .action = "kick",
 							  .kind = "client",
 							  .details = buf_slice(&details) });
 		buf_deinit(&details);
 	}
-	client_kick(c, SLICE("the system account"));
+	clients_kick(m->clients, f.id, SLICE("the system account"));
 	return json_null();
 }
 

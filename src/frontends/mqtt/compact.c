@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Frees the disk: writes everything that is still needed once more, in steps, and then purges the stream below the first of
+/* Frees the disk: writes the live state once more, in steps, and then purges the stream below the first of
  * these records. It begins when less than half of the stream is needed, so each byte is copied about once. */
 #include "leader.h"
 
@@ -43,9 +43,7 @@ static void compaction_copy_session(struct mqtt_leader *l, const struct mqtt_ses
 		mqtt_subscription_record(l, CONTAINER_OF(at, struct mqtt_subscription, link_by_session));
 	LIST_EACH (at, &s->queue.sent) mqtt_queue_record(l, s, CONTAINER_OF(at, struct mqtt_entry, link));
 	LIST_EACH (at, &s->queue.waiting) mqtt_queue_record(l, s, CONTAINER_OF(at, struct mqtt_entry, link));
-	for (size_t at = 0; at < s->received.n; at += 2)
-		(void)mqtt_store_put(l, &(struct mqtt_item) { RECORD_MQTT_RECEIVED, .session = s->number,
-						.id = le16_get(s->received.p + at) });
+	mqtt_received_record_all(l, s);
 }
 
 /* Returns false if the message has to be read first. */
@@ -61,7 +59,7 @@ static bool compaction_copy_message(struct mqtt_leader *l, struct mqtt_message *
 	return true;
 }
 
-/* Returns false if nothing more can be copied now. */
+/* Returns false if no further record can be copied now. */
 static bool compaction_copy_next(struct mqtt_leader *l)
 {
 	struct mqtt_compaction *c = &l->compaction;
@@ -94,6 +92,7 @@ static void compaction_purge(struct mqtt_leader *l)
 {
 	struct mqtt_compaction *c = &l->compaction;
 	struct station *s = mqtt_leader_station(l);
+	ASSERT(c->is_copied && list_is_empty(&c->sessions) && c->batch <= l->store.committed);
 	if (!s) return;
 	c->purge = NEW(struct mqtt_purge);
 	*c->purge = (struct mqtt_purge) { .req.done = compaction_purged, .leader = l };

@@ -49,13 +49,14 @@ void mqtt_connection_free_if_done(struct mqtt_connection *c)
 	for (size_t i = 0; i < COUNT_OF(texts); i++) connection_forget(texts[i]);
 	connection_free_aliases(c->aliases_in);
 	connection_free_aliases(c->aliases_out);
-	mem_free(c->doubtful_ids);
 	mem_free(c);
 }
 
 /* Releases everything but the socket. */
-static void connection_detach(struct mqtt_connection *c, struct mqtt_item *detach)
+static void connection_detach(struct mqtt_connection *c, enum close_reason why, struct mqtt_item *detach)
 {
+	ASSERT(c->phase != PHASE_ENDED);
+	client_entry_remove(&c->entry, why);
 	c->phase = PHASE_ENDED;
 	io_timer_stop(c->server->io, &c->timer);
 	auth_login_cancel(&c->login);
@@ -77,7 +78,7 @@ void mqtt_connection_end(struct mqtt_connection *c, enum mqtt_reason why, struct
 		buf_deinit(&text);
 		mqtt_output_refusal(c, why);
 	}
-	connection_detach(c, detach);
+	connection_detach(c, mqtt_listing_reason(c, why), detach);
 	conn_close_flushed(&c->conn);
 }
 
@@ -87,7 +88,7 @@ static void connection_on_end(struct conn *conn, enum conn_end why)
 	if (why == CONN_END_TLS) mqtt_connection_log(c, DIAG_ERROR, "TLS handshake error: %s", conn_tls_error(conn));
 	if (why == CONN_END_DEADLINE || why == CONN_END_SLOW)
 		mqtt_connection_log(c, DIAG_INFO, "Slow Consumer Detected");
-	if (c->phase != PHASE_ENDED) connection_detach(c, NULL);
+	if (c->phase != PHASE_ENDED) connection_detach(c, close_reason_of_end(why), NULL);
 }
 
 static void connection_on_closed(struct conn *conn)
@@ -119,6 +120,7 @@ static void connection_on_timer(struct io_timer *t)
 
 void mqtt_connection_open(struct mqtt_connection *c)
 {
+	ASSERT(c->phase == PHASE_JOINING);
 	c->phase = PHASE_OPEN;
 	c->heard_ns = io_now_ns(c->server->io);
 	diag_count(c->server->diag, COUNTER_mqtt_connects);
@@ -209,6 +211,7 @@ static void connection_on_login(struct auth_login *l, enum auth_verdict v)
 			&(struct mqtt_packet) { .type = MQTT_CONNECT, .body = buf_slice(&c->hello) }, &hello);
 		ASSERT(reason == MQTT_SUCCESS);
 		auth_session_describe(&c->session, buf_slice(&c->client_id), &c->peer);
+		client_entry_report_login(&c->entry);
 		connection_join(c, &hello);
 	} else if (v == AUTH_DENIED) {
 		mqtt_connection_log(c, DIAG_ERROR, "authentication error - User \"%.*s\"%s%s",
@@ -347,6 +350,7 @@ static struct mqtt_connection *connection_new(struct mqtt_server *m)
 	list_init(&c->requests);
 	list_push_back(&m->connections, &c->link);
 	m->connection_count++;
+	mqtt_listing_add(c);
 	io_timer_start(m->io, &c->timer, m->conf->mqtt.auth_timeout_ns);
 	return c;
 }

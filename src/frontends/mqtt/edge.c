@@ -50,11 +50,12 @@ static void edge_request_free(struct mqtt_request *q)
 void mqtt_edge_request(struct mqtt_connection *c, struct mqtt_item *frame, enum mqtt_type reply, uint16_t id)
 {
 	struct buf *encoded = &c->server->frame;
+	ASSERT(c->edge && c->phase >= PHASE_JOINING);
 	frame->connection = c->id;
 	frame->request = ++c->last_request;
 	buf_clear(encoded);
 	mqtt_item_put(encoded, frame);
-	(void)edge_request_add(c, buf_slice(encoded), reply, id);
+	edge_request_add(c, buf_slice(encoded), reply, id)->is_sent = c->edge->is_up;
 	if (c->edge->is_up) mqtt_link_put_encoded(&c->edge->link, buf_slice(encoded));
 }
 
@@ -126,6 +127,18 @@ static void edge_unlink(struct mqtt_edge *e)
 	e->is_up = false;
 }
 
+/* Marks a request that may have had its effect over an earlier link. */
+static void edge_repeat(struct mqtt_edge *e, struct mqtt_request *q)
+{
+	struct slice encoded = slice_of(q->frame, q->frame_bytes);
+	struct mqtt_item frame;
+	const bool is_valid = mqtt_item_take(&encoded, &frame);
+	ASSERT(is_valid);
+	if (q->is_sent) frame.flags |= ITEM_DUPLICATE;
+	q->is_sent = true;
+	mqtt_link_put(&e->link, &frame);
+}
+
 static void edge_resume(struct mqtt_edge *e)
 {
 	e->is_up = true;
@@ -138,8 +151,8 @@ static void edge_resume(struct mqtt_edge *e)
 			mqtt_link_put(&e->link, &(struct mqtt_item) { FRAME_MQTT_RESUME, .connection = c->id,
 							.position = c->position, .window = c->terms.window });
 		LIST_EACH (each, &c->requests) {
-			const struct mqtt_request *q = CONTAINER_OF(each, struct mqtt_request, link);
-			if (!q->is_answered) mqtt_link_put_encoded(&e->link, slice_of(q->frame, q->frame_bytes));
+			struct mqtt_request *q = CONTAINER_OF(each, struct mqtt_request, link);
+			if (!q->is_answered) edge_repeat(e, q);
 		}
 	}
 	mqtt_link_put(&e->link, &(struct mqtt_item) { .kind = FRAME_MQTT_SYNCED });
@@ -161,6 +174,7 @@ static void edge_on_frame(struct mqtt_edge *e, const struct mqtt_item *frame)
 	struct mqtt_connection *c = map_get(&e->by_id, map_key_u64(&frame->connection));
 	if (c && frame->kind == FRAME_MQTT_ANSWER) edge_on_answer(c, frame);
 	if (c && frame->kind == FRAME_MQTT_DELIVER) mqtt_output_delivery(c, frame);
+	if (c && frame->kind == FRAME_MQTT_PROBE) mqtt_output_probe(c, frame);
 	if (c && frame->kind == FRAME_MQTT_CLOSE) edge_drop(c, (enum mqtt_reason)(uint8_t)frame->reason);
 }
 
@@ -283,6 +297,7 @@ void mqtt_edge_free(struct mqtt_edge *e)
 {
 	if (!e) return;
 	edge_drop_all(e, MQTT_SHUTTING_DOWN);
+	ASSERT(e->request_bytes == 0 && e->by_id.count == 0);
 	mqtt_link_close(&e->link);
 	local_close(&e->client);
 	map_deinit(&e->by_id);

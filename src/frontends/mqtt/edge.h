@@ -33,7 +33,7 @@ struct mqtt_request {
 	uint64_t number;
 	uint8_t reply; /* enum mqtt_type of the packet that its answer causes; 0: none */
 	uint16_t id;
-	bool is_answered;
+	bool is_sent, is_answered;
 	size_t frame_bytes;
 	struct buf late_answer; /* if an earlier request is still unanswered */
 	uint8_t frame[];
@@ -41,7 +41,7 @@ struct mqtt_request {
 
 enum mqtt_phase { PHASE_GREETING, PHASE_CHECKING, PHASE_JOINING, PHASE_OPEN, PHASE_ENDED };
 
-/* What CONNECT and the settings have fixed. */
+/* The options of a connection, from its CONNECT and the settings. */
 struct mqtt_terms_of_client {
 	bool is_v5, has_assigned_id, hides_problems, rejects_qos2;
 	bool has_own_keepalive, has_own_expiry; /* the server has replaced the client's */
@@ -70,8 +70,12 @@ struct mqtt_connection {
 	size_t request_count, request_bytes;
 	uint64_t position;                    /* of the last delivery */
 	struct buf *aliases_in, *aliases_out; /* owned: MQTT_ALIASES_MAX topics each; NULL until the first */
-	/* owned: a bit for each packet id whose last PUBREL ends no delivery; NULL until the first */
-	uint8_t *doubtful_ids;
+	struct client_entry entry;            /* in the lists of connections */
+	struct {
+		int64_t start_wall_ns;
+		uint64_t in_msgs, in_bytes, out_msgs, out_bytes; /* bytes of payloads */
+		uint32_t subscription_count;
+	} stats;
 };
 
 /* ---- edge.c ---- */
@@ -95,6 +99,11 @@ void mqtt_connection_free_if_done(struct mqtt_connection *c);
 void mqtt_connection_open(struct mqtt_connection *c); /* after CONNACK */
 size_t mqtt_connection_packet_bytes_max(const struct mqtt_connection *c);
 
+/* ---- listing.c ---- */
+
+void mqtt_listing_add(struct mqtt_connection *c);
+enum close_reason mqtt_listing_reason(const struct mqtt_connection *c, enum mqtt_reason why);
+
 /* ---- input.c ---- */
 
 /* Builds the PUBLISH frame of a message or a will in the server's scratch, and checks the permission. Its subject is empty
@@ -111,6 +120,7 @@ bool mqtt_may_subscribe(const struct mqtt_connection *c, const struct mqtt_patte
 /* These do nothing for an ended connection, and may end it. */
 void mqtt_output_answer(struct mqtt_connection *c, enum mqtt_type type, uint16_t id, const struct mqtt_item *answer);
 void mqtt_output_delivery(struct mqtt_connection *c, const struct mqtt_item *delivery);
+void mqtt_output_probe(struct mqtt_connection *c, const struct mqtt_item *probe);
 void mqtt_output_refusal(
 	struct mqtt_connection *c, enum mqtt_reason why); /* CONNACK or DISCONNECT; it does not end it */
 

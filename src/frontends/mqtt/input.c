@@ -85,6 +85,15 @@ static enum mqtt_reason input_apply_alias(struct mqtt_connection *c, uint32_t al
 	return topic->n ? MQTT_SUCCESS : MQTT_PROTOCOL_ERROR;
 }
 
+/* Leaves out the subject, which a mapping may choose anew, and the expiry, which a client may count down. */
+static uint64_t input_fingerprint(const struct mqtt_delivery *message, struct slice properties)
+{
+	const struct slice parts[] = { message->topic, properties, message->payload };
+	uint64_t hash = message->is_retained;
+	for (size_t i = 0; i < COUNT_OF(parts); i++) hash = hash_bytes(parts[i].p, parts[i].n, hash);
+	return hash;
+}
+
 static void input_publish(struct mqtt_connection *c, struct mqtt_input *in)
 {
 	const uint32_t alias = in->properties.numbers[MQTT_PROPERTY_ALIAS];
@@ -93,6 +102,8 @@ static void input_publish(struct mqtt_connection *c, struct mqtt_input *in)
 	struct mqtt_item frame;
 	const char *why = NULL;
 	diag_count(c->server->diag, COUNTER_mqtt_published);
+	c->stats.in_msgs++;
+	c->stats.in_bytes += in->message.payload.n;
 	if (refusal) {
 		mqtt_connection_end(c, refusal, NULL);
 		return;
@@ -102,6 +113,10 @@ static void input_publish(struct mqtt_connection *c, struct mqtt_input *in)
 		diag_count(c->server->diag, COUNTER_mqtt_refused);
 		mqtt_connection_log(c, DIAG_ERROR, "Publish Violation - User \"%.*s\", Topic \"%.*s\": %s",
 			SLICE_FMT(auth_session_name(&c->session)), SLICE_FMT(slice_first(in->message.topic, 256)), why);
+	}
+	if (!refusal && in->message.qos == 2) {
+		frame.message = input_fingerprint(&in->message, frame.properties);
+		if (in->message.is_duplicate) frame.flags |= ITEM_DUPLICATE;
 	}
 	/* The leader may hold the id of an earlier attempt, which a refusal frees for the client's next message. */
 	if (refusal && c->terms.is_v5 && in->message.qos == 2 && in->message.is_duplicate)
@@ -233,6 +248,8 @@ void mqtt_input_run(struct mqtt_connection *c, const struct mqtt_packet *packet)
 		mqtt_edge_request(c, &(struct mqtt_item) { FRAME_MQTT_PUBREL, .id = in.id }, MQTT_PUBCOMP, in.id);
 	else if (type == MQTT_PUBREC && in.reason < MQTT_FAILED)
 		mqtt_edge_request(c, &(struct mqtt_item) { FRAME_MQTT_PUBREC, .id = in.id }, MQTT_PUBREL, in.id);
-	else if (type != MQTT_PUBCOMP || !c->doubtful_ids || !(c->doubtful_ids[in.id / 8] & 1U << in.id % 8))
-		mqtt_edge_request(c, &(struct mqtt_item) { FRAME_MQTT_ACK, .id = in.id }, 0, 0);
+	else
+		mqtt_edge_request(c,
+			&(struct mqtt_item) { type == MQTT_PUBCOMP ? FRAME_MQTT_PUBCOMP : FRAME_MQTT_ACK, .id = in.id },
+			0, 0);
 }

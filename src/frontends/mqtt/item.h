@@ -19,33 +19,36 @@ enum mqtt_kind {
 	RECORD_MQTT_ENQUEUE,     /* session position message qos flags group ids. Without a message it is released */
 	RECORD_MQTT_RELEASE,     /* session position */
 	RECORD_MQTT_DEQUEUE,     /* session position */
-	RECORD_MQTT_RECEIVED,    /* session id */
+	RECORD_MQTT_RECEIVED,    /* session id message (the fingerprint) */
 	RECORD_MQTT_COMPLETED,   /* session id */
 	RECORD_MQTT_RETAIN,      /* message subject */
 	RECORD_MQTT_UNRETAIN,    /* message */
 	RECORD_MQTT_INTENT,      /* message name session id */
 	RECORD_MQTT_FINISHED,    /* message */
 	RECORD_MQTT_STAMP,       /* group (the stream) request (the epoch) position (missing parts) */
+	RECORD_MQTT_DOUBT,       /* session position id (the number of doubtful packet ids after it) */
 
 	/* Frames to the leader. All but SYNCED have `connection`; those with `request` get an ANSWER. */
 	FRAME_MQTT_RESUME = 32, /* position window */
 	FRAME_MQTT_SYNCED,      /* all connections of the node have been named */
 	FRAME_MQTT_CONNECT,     /* name user flags expiry_s delay_s window payload (the will, as a PUBLISH) */
 	FRAME_MQTT_DETACH,      /* flags expiry_s */
-	FRAME_MQTT_PUBLISH,     /* id qos flags expiry_s subject properties payload */
+	FRAME_MQTT_PUBLISH,     /* id qos flags expiry_s subject properties payload message (the fingerprint) */
 	FRAME_MQTT_PUBREL,      /* id */
 	FRAME_MQTT_PUBREC,      /* id */
 	FRAME_MQTT_ACK,         /* id; with ITEM_REVOKED also group */
 	FRAME_MQTT_SUBSCRIBE,   /* id window (most subscriptions) payload (items with name flags reason) */
 	FRAME_MQTT_UNSUBSCRIBE, /* payload (items with name) */
+	FRAME_MQTT_PUBCOMP,     /* id */
 
 	/* Frames from the leader. */
-	FRAME_MQTT_ANSWER = 64, /* connection request reason flags name (of the reason) payload (reasons of filters) */
-	FRAME_MQTT_BODY,        /* flags expiry_s subject properties payload; for the next deliveries */
-	/* connection position qos flags group name (its filter) ids; sent and id (the position before the doubtful
-	 * packet ids that get a PUBREL first, and their number) */
-	FRAME_MQTT_DELIVER,
-	FRAME_MQTT_CLOSE, /* connection reason */
+	/* connection request reason flags name (of the reason) payload (reasons of filters); window (the number of
+	 * subscriptions) after CONNECT, SUBSCRIBE and UNSUBSCRIBE */
+	FRAME_MQTT_ANSWER = 64,
+	FRAME_MQTT_BODY,    /* flags expiry_s subject properties payload; for the next deliveries */
+	FRAME_MQTT_DELIVER, /* connection position qos flags group name (its filter) ids */
+	FRAME_MQTT_CLOSE,   /* connection reason */
+	FRAME_MQTT_PROBE,   /* connection position id (the number of packet ids after it that get a PUBREL) */
 };
 
 enum mqtt_item_flag {

@@ -45,12 +45,18 @@ bool mqtt_leader_has_memory(const struct mqtt_leader *l)
 		       l->store.unproposed_bytes < (uint64_t)limit + (uint64_t)2 * MQTT_UNPROPOSED_BYTES_MAX);
 }
 
-bool mqtt_leader_has_room(struct mqtt_leader *l, size_t bytes)
+bool mqtt_leader_has_storage(struct mqtt_leader *l, size_t bytes)
 {
 	const struct station *s = mqtt_account_store(l->account);
 	enum js_error_id id;
 	const bool has_storage = !s || station_can_store(s, bytes, &id);
 	l->compaction.is_urgent |= !has_storage;
+	return has_storage;
+}
+
+bool mqtt_leader_has_room(struct mqtt_leader *l, size_t bytes)
+{
+	const bool has_storage = mqtt_leader_has_storage(l, bytes);
 	if (has_storage && mqtt_leader_has_memory(l)) return true;
 	mqtt_account_warn(l->account, "messages are refused, because %s is reached: see `thebes mqtt ls`",
 		has_storage ? "mqtt.max_memory" : "a limit of JetStream's storage");
@@ -178,6 +184,7 @@ void mqtt_leader_tick(struct mqtt_leader *l)
 	if (!s || l->phase != LEADER_SERVING) return;
 	LIST_EACH (at, &l->nodes) leader_watch_node(l, CONTAINER_OF(at, struct mqtt_node, link));
 	leader_sweep(l);
+	mqtt_doubts_tick(l);
 	leader_add_replicas(l, s);
 	mqtt_compaction_consider(l);
 	mqtt_leader_wake(l);
@@ -208,7 +215,7 @@ static struct mqtt_leader *leader_new(struct mqtt_account *a, const struct stati
 		.account = a, .server = a->server, .sink = { &ops }, .update.done = leader_updated
 	};
 	struct list *const lists[] = { &l->nodes, &l->stored, &l->writers, &l->ready, &l->uncommitted, &l->unread,
-		&l->compaction.sessions };
+		&l->probing, &l->compaction.sessions };
 	for (size_t i = 0; i < COUNT_OF(lists); i++) list_init(lists[i]);
 	mqtt_store_init(l, s);
 	mqtt_sessions_init(l);
@@ -235,7 +242,8 @@ void mqtt_leader_free(struct mqtt_leader *l)
 		mqtt_link_close(&CONTAINER_OF(at, struct mqtt_node, link)->connection);
 		mem_free(CONTAINER_OF(at, struct mqtt_node, link));
 	}
-	ASSERT(list_is_empty(&l->stored) && l->totals.memory_bytes == 0 && l->totals.queued == 0);
+	ASSERT(list_is_empty(&l->stored) && list_is_empty(&l->probing));
+	ASSERT(!l->totals.memory_bytes && !l->totals.stored_bytes && !l->totals.queued && !l->totals.retained);
 	buf_deinit(&l->receivers);
 	buf_deinit(&l->ids);
 	buf_deinit(&l->scratch);

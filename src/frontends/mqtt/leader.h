@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* leader — the sessions, subscriptions, queues and retained messages of an account, on the node that leads its store. A
- * function that changes them also appends a record to the open batch, and loading calls the same functions. Nothing that
- * depends on a change leaves the leader before the batch of that change is committed. If a batch fails, the leader is
+ * function that changes them also appends a record to the open batch, and loading calls the same functions. No answer
+ * or delivery leaves the leader before the changes on which it depends are committed. If a batch fails, the leader is
  * freed, and a new one loads the store.
  *
  *   SETTLING ──nothing is in flight──> LOADING ──> SERVING ──> BROKEN */
@@ -11,11 +11,12 @@
 #include "server.h"
 
 enum { MQTT_UNPROPOSED_BYTES_MAX = 16 * 1024 * 1024 }; /* beyond it, the disk is slower than the publishers */
+enum { MQTT_PROBE_AHEAD_MAX = 1024 };                  /* positions from the next delivery on */
 
 struct mqtt_level;
 struct mqtt_writer;
 
-/* Where an answer goes. */
+/* The receiver of an answer. */
 struct mqtt_asker {
 	uint64_t node, link, connection, request; /* request 0: nobody waits */
 };
@@ -79,12 +80,28 @@ struct mqtt_queue {
 	uint64_t last_position;
 	uint64_t sent_position; /* entries up to it may have reached a client */
 	bool is_sent_unknown;   /* an earlier leader may have sent more */
-	/* After a rollback, the client may hold the packet ids of the positions in (doubt_after, doubt_last]. */
-	uint64_t doubt_after, doubt_last;
-	uint64_t qos2_position; /* of the last entry with QoS 2 that was sent on the present connection */
 	uint32_t count, sent_count, volatile_count, unsynced_acks;
 	uint64_t sent_bytes, volatile_bytes;
 	uint64_t ack_batch;
+};
+
+/* The client may hold the packet ids of the `count` positions after `after`, from before a rollback. */
+struct mqtt_doubt {
+	uint64_t after;
+	uint64_t probe_last; /* the ids up to this position have had their PUBREL; 0: no probe is running */
+	uint64_t witness;    /* the position of the delivery whose PUBREC ends the probe, or 0 */
+	uint64_t due_tick;
+	struct list link; /* in leader.probing, until due_tick */
+	uint16_t count;
+	bool is_unrecorded; /* the store has the range from before the load */
+	bool is_ignored;    /* the client has not answered a probe on the present connection */
+};
+
+/* A packet id with QoS 2 that awaits its PUBREL. */
+struct mqtt_received {
+	uint64_t fingerprint; /* of its message */
+	uint16_t id;
+	bool is_loaded;
 };
 
 /* The session of a client, or the queue of a shared subscription. */
@@ -96,12 +113,13 @@ struct mqtt_session {
 	uint16_t window;
 	uint32_t expiry_s;
 	uint64_t offline_ms;
-	uint64_t batch;         /* of its CONNACK */
+	uint64_t batch;         /* its deliveries wait for this one */
 	struct mqtt_will *will; /* owned */
 	struct list subscriptions;
 	uint32_t subscription_count, shared_count;
 	struct mqtt_queue queue;
-	struct buf received; /* of uint16_t: packet ids with QoS 2 that await their PUBREL */
+	struct mqtt_doubt doubt;
+	struct buf received; /* of struct mqtt_received */
 	struct list link, link_by_node, link_by_wait;
 	struct heap_node link_by_deadline;
 	uint64_t match_message; /* publish.c: the last message that has matched, */
@@ -160,7 +178,7 @@ struct mqtt_compaction {
 	struct mqtt_purge *purge; /* borrowed while it is in flight */
 };
 
-/* Where a leader writes the store. */
+/* The identity of the stream to which a leader writes. */
 struct mqtt_stamp {
 	uint64_t stream; /* differs after a restore, a promotion and a fork (thebes/raft_fork.h) */
 	uint64_t epoch;  /* of the region */
@@ -186,7 +204,10 @@ struct mqtt_leader {
 	struct list link_by_due;
 	struct list nodes, sessions, stored, retained, writers;
 	struct list ready, uncommitted,
-		unread; /* of mqtt_session.link_by_wait: can send, or wait for a batch or a read */
+		unread;      /* of mqtt_session.link_by_wait: can send, or wait for a batch or a read */
+	struct list probing; /* of mqtt_doubt.link, by due_tick */
+	uint64_t tick_count;
+	uint64_t will_excess_bytes; /* stored for wills since a limit of storage was reached */
 	struct map by_name, by_number, by_connection, filters, subscriptions, levels;
 	struct heap deadlines;
 	struct mqtt_level *root; /* owned */
@@ -219,6 +240,7 @@ void mqtt_leader_wake(struct mqtt_leader *l);                     /* lets it wor
 void mqtt_leader_break(struct mqtt_leader *l, const char *doing, enum err why);
 struct mqtt_node *mqtt_node_get(struct mqtt_leader *l, uint64_t id);
 bool mqtt_leader_has_memory(const struct mqtt_leader *l);
+bool mqtt_leader_has_storage(struct mqtt_leader *l, size_t bytes); /* if not, a compaction is requested */
 /* Returns false if a limit of memory or storage allows no further message of this size. */
 bool mqtt_leader_has_room(struct mqtt_leader *l, size_t bytes);
 
@@ -277,8 +299,28 @@ void mqtt_session_schedule(struct mqtt_leader *l, struct mqtt_session *s); /* it
 bool mqtt_session_detach(struct mqtt_leader *l, struct mqtt_session *s, enum mqtt_reason why);
 void mqtt_session_end(struct mqtt_leader *l, struct mqtt_session *s, enum mqtt_reason why);
 bool mqtt_session_follow_clock(struct mqtt_leader *l, struct mqtt_session *s); /* false: it has ended */
-bool mqtt_session_has_received(const struct mqtt_session *s, uint16_t id);
-void mqtt_session_set_received(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id, bool on);
+
+/* ---- received.c ---- */
+
+bool mqtt_received_is_repeat(const struct mqtt_session *s, const struct mqtt_item *frame); /* a PUBLISH with QoS 2 */
+/* Adds the id, or gives it to another message. */
+void mqtt_received_add(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id, uint64_t fingerprint);
+void mqtt_received_remove(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id);
+void mqtt_received_forget_all(struct mqtt_leader *l, struct mqtt_session *s);
+void mqtt_received_record_all(struct mqtt_leader *l, const struct mqtt_session *s);
+
+/* ---- doubt.c ---- */
+
+/* Makes all packet ids doubtful, without a record. Deliveries up to the position need no probe, unless they did before. */
+void mqtt_doubt_begin(struct mqtt_session *s, uint64_t sent_max);
+void mqtt_doubt_on_entry(struct mqtt_leader *l, struct mqtt_session *s); /* before the record of one with QoS 2 */
+/* Returns false if the next entry has to wait for the client. Begins a probe if the entry needs one. */
+bool mqtt_doubt_allows(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e);
+void mqtt_doubt_on_sent(struct mqtt_session *s, const struct mqtt_entry *e);
+void mqtt_doubt_on_answer(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e, bool is_pubrec);
+void mqtt_doubt_on_pubcomp(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id); /* that ends no delivery */
+void mqtt_doubt_cancel_probe(struct mqtt_session *s);
+void mqtt_doubts_tick(struct mqtt_leader *l);
 
 /* ---- filters.c ---- */
 
@@ -314,7 +356,7 @@ void mqtt_queue_rewind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t p
 /* Removes the entry, and puts its message back into the queue of its shared subscription, if that exists. */
 void mqtt_queue_hand_back(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e);
 void mqtt_queue_wake(struct mqtt_leader *l, struct mqtt_session *s);
-void mqtt_queue_serve(struct mqtt_leader *l, struct mqtt_session *s); /* sends what it can */
+void mqtt_queue_serve(struct mqtt_leader *l, struct mqtt_session *s); /* sends the entries that are ready */
 void mqtt_queue_drop_expired(struct mqtt_leader *l, struct mqtt_session *s);
 /* Returns the next member in turn that can take a message now, or NULL. */
 struct mqtt_subscription *mqtt_group_next_member(struct mqtt_filter *f, bool needs_room);
@@ -349,7 +391,8 @@ void mqtt_intent_add(
 	struct mqtt_leader *l, struct mqtt_message *m, struct slice station, uint64_t session, uint16_t id);
 void mqtt_intent_record(struct mqtt_leader *l, const struct mqtt_message *m);
 void mqtt_intent_remove(struct mqtt_leader *l, struct mqtt_message *m);
-struct mqtt_intent *mqtt_intent_find(const struct mqtt_leader *l, uint64_t session, uint16_t id);
+/* Returns the message whose intent has this packet id, or NULL. */
+struct mqtt_message *mqtt_intent_find(const struct mqtt_leader *l, uint64_t session, uint16_t id);
 void mqtt_writers_run(struct mqtt_leader *l);
 void mqtt_writers_free(struct mqtt_leader *l);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Builds the state of a new leader from the whole stream. The stream may begin anywhere before the start of the last
- * compaction, so a record about something unknown is no error: that has ended, or is copied later. */
+ * compaction, so a record about an unknown session or message is no error: it has ended, or is copied later. */
 #include "leader.h"
 
 enum { READ_PARTS = 256, READ_BYTES = 512 * 1024 };
@@ -51,8 +51,8 @@ static bool loader_apply_session(struct mqtt_leader *l, const struct mqtt_item *
 	s->was_present = r->flags & ITEM_PRESENT;
 	s->queue.last_position = u64_max(s->queue.last_position, r->position);
 	s->queue.sent_position = r->sent;
-	s->queue.doubt_after = r->message;
-	s->queue.doubt_last = r->message + r->id;
+	s->doubt.after = r->message;
+	s->doubt.count = (uint16_t)r->id;
 	return true;
 }
 
@@ -68,8 +68,10 @@ static bool loader_apply_to_session(struct mqtt_leader *l, struct mqtt_session *
 		if (r->qos == 0 || r->position == 0 || r->ids.n > UINT16_MAX) return false;
 		mqtt_queue_add(l, s, r->message ? loader_get_message(l, r->message) : NULL, *r, 0);
 	}
-	if (r->kind == RECORD_MQTT_RECEIVED || r->kind == RECORD_MQTT_COMPLETED)
-		mqtt_session_set_received(l, s, (uint16_t)r->id, r->kind == RECORD_MQTT_RECEIVED);
+	if (r->kind == RECORD_MQTT_RECEIVED) mqtt_received_add(l, s, (uint16_t)r->id, r->message);
+	if (r->kind == RECORD_MQTT_COMPLETED) mqtt_received_remove(l, s, (uint16_t)r->id);
+	if (r->kind == RECORD_MQTT_DOUBT)
+		s->doubt = (struct mqtt_doubt) { .after = r->position, .count = (uint16_t)r->id };
 	if (e && r->kind == RECORD_MQTT_RELEASE) mqtt_queue_release(l, s, e);
 	if (e && r->kind == RECORD_MQTT_DEQUEUE) mqtt_queue_remove(l, s, e);
 	if (u) mqtt_subscription_remove(l, u);
@@ -84,6 +86,7 @@ static bool loader_apply_to_message(struct mqtt_leader *l, const struct mqtt_ite
 	if (r->kind == RECORD_MQTT_RETAIN && !subject_is_literal(r->subject)) return false;
 	if (r->kind == RECORD_MQTT_RETAIN) mqtt_retained_set(l, r->subject, m);
 	if (r->kind == RECORD_MQTT_UNRETAIN && m && m->level) mqtt_retained_remove(l, m);
+	if (r->kind == RECORD_MQTT_INTENT && m && m->intent) m->intent->id = (uint16_t)r->id;
 	if (r->kind == RECORD_MQTT_INTENT && m && !m->intent)
 		mqtt_intent_add(l, m, r->name, r->session, (uint16_t)r->id);
 	if (r->kind == RECORD_MQTT_FINISHED && m && m->intent) mqtt_intent_remove(l, m);
@@ -96,9 +99,9 @@ static bool loader_apply(struct mqtt_leader *l, const struct mqtt_item *r, uint6
 		mqtt_rollback_on_stamp(l, r);
 		return true;
 	}
-	if (r->kind < RECORD_MQTT_SESSION || r->kind > RECORD_MQTT_FINISHED) return false;
+	if (r->kind < RECORD_MQTT_SESSION || r->kind > RECORD_MQTT_DOUBT || r->position > INT64_MAX) return false;
 	if (r->kind == RECORD_MQTT_SESSION) return loader_apply_session(l, r);
-	if (r->kind >= RECORD_MQTT_RETAIN) return loader_apply_to_message(l, r);
+	if (r->kind >= RECORD_MQTT_RETAIN && r->kind <= RECORD_MQTT_FINISHED) return loader_apply_to_message(l, r);
 	if (r->kind != RECORD_MQTT_MESSAGE) {
 		struct mqtt_session *s = mqtt_session_find(l, r->session);
 		return !s || loader_apply_to_session(l, s, r);
@@ -160,6 +163,7 @@ static uint64_t loader_settle_session(struct mqtt_leader *l, struct mqtt_session
 		lost++;
 	}
 	s->queue.is_sent_unknown = s->connection != 0;
+	mqtt_doubt_begin(s, diag_fault(l->server->diag, FAULT_bug_mqtt_probes_sent_ids) ? 0 : s->queue.last_position);
 	mqtt_session_schedule(l, s);
 	return lost;
 }

@@ -107,7 +107,6 @@ static void output_ack(struct mqtt_connection *c, enum mqtt_type type, uint16_t 
 	enum { HEAD_BYTES_MAX = 12 };
 	struct buf *packet = output_begin(c);
 	if (!c->terms.is_v5) reason = MQTT_SUCCESS;
-	if (type == MQTT_PUBREL && c->doubtful_ids) c->doubtful_ids[id / 8] &= (uint8_t) ~(1U << id % 8);
 	const bool has_text = reason && why.n && !c->terms.hides_problems && mqtt_text_is_printable(why) &&
 			      HEAD_BYTES_MAX + why.n <= c->terms.packet_bytes_max;
 	const size_t properties_bytes = has_text ? 3 + why.n : 0;
@@ -131,6 +130,8 @@ void mqtt_output_answer(struct mqtt_connection *c, enum mqtt_type type, uint16_t
 	const enum mqtt_reason reason = (enum mqtt_reason)(uint8_t)answer->reason;
 	const bool is_refusal = (type == MQTT_PUBACK || type == MQTT_PUBREC) && reason >= MQTT_FAILED;
 	if (c->phase == PHASE_ENDED) return;
+	if (type == MQTT_CONNACK || type == MQTT_SUBACK || type == MQTT_UNSUBACK)
+		c->stats.subscription_count = (uint32_t)answer->window;
 	if (type == MQTT_CONNACK) {
 		output_connack(c, answer->flags & ITEM_PRESENT);
 	} else if (type == MQTT_PINGRESP) {
@@ -184,6 +185,8 @@ static bool output_publish(struct mqtt_connection *c, const struct mqtt_item *de
 		return false;
 	if (known && known->n == 0) buf_append_slice(known, topic);
 	diag_count(c->server->diag, COUNTER_mqtt_delivered);
+	c->stats.out_msgs++;
+	c->stats.out_bytes += body->payload.n;
 	output_send(c, packet);
 	return true;
 }
@@ -213,22 +216,16 @@ static void output_withhold(struct mqtt_connection *c, const struct mqtt_item *d
 			0, 0);
 }
 
-/* Makes the client drop packet ids that it may hold from before a rollback. Its PUBCOMPs are ignored. */
-static void output_release_doubtful(struct mqtt_connection *c, uint64_t after, uint64_t count)
+void mqtt_output_probe(struct mqtt_connection *c, const struct mqtt_item *probe)
 {
-	if (count && !c->doubtful_ids) c->doubtful_ids = mem_zalloc(UINT16_MAX / 8 + 1);
-	for (uint64_t i = 1; i <= u64_min(count, UINT16_MAX) && c->phase == PHASE_OPEN; i++) {
-		const uint16_t id = mqtt_packet_id(after + i);
-		output_ack(c, MQTT_PUBREL, id, MQTT_SUCCESS, SLICE_NULL);
-		c->doubtful_ids[id / 8] |= (uint8_t)(1U << id % 8);
-	}
+	for (uint64_t i = 1; i <= u64_min(probe->id, UINT16_MAX) && c->phase == PHASE_OPEN; i++)
+		output_ack(c, MQTT_PUBREL, mqtt_packet_id(probe->position + i), MQTT_SUCCESS, SLICE_NULL);
 }
 
 void mqtt_output_delivery(struct mqtt_connection *c, const struct mqtt_item *delivery)
 {
 	const uint16_t id = delivery->qos ? mqtt_packet_id(delivery->position) : 0;
 	bool is_revoked = false;
-	output_release_doubtful(c, delivery->sent, delivery->id);
 	if (c->phase != PHASE_OPEN) return;
 	if (id) c->position = delivery->position;
 	if (delivery->flags & ITEM_RELEASED) {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the packets of clients, and refuses what either specification calls malformed or a protocol error. */
+/* Parses the packets of clients, and refuses those that are malformed or a protocol error in either specification. */
 #include "packet.h"
 
 #define BIT(name) ((uint64_t)1 << MQTT_PROPERTY_##name)

@@ -86,6 +86,7 @@ static void publish_retain(struct mqtt_leader *l, struct mqtt_message *m, const 
 
 bool mqtt_publish_finish(struct mqtt_leader *l, struct mqtt_message *m, uint64_t publisher)
 {
+	ASSERT(!m->intent && !list_is_linked(&m->link));
 	const struct mqtt_item record = publish_record_of(l, m);
 	struct mqtt_batch *b = mqtt_store_batch(l);
 	publish_retain(l, m, &record);
@@ -197,7 +198,7 @@ static struct slice publish_find_station(const struct mqtt_leader *l, struct sli
 {
 	const struct stations *stations = l->server->stations;
 	const struct slice account = l->account->account->name;
-	const struct slice name = slice_of_str(stations_overlap(stations, account, subject, SLICE(MQTT_STORE_NAME)));
+	const struct slice name = slice_of_str(stations_overlap(stations, account, subject, SLICE_NULL));
 	const struct station *inbox = stream_name_is_of_inbox(name) ? stations_find_any(stations, account, name) : NULL;
 	return inbox && station_is_inbox(inbox) ? SLICE_NULL : name;
 }
@@ -207,7 +208,8 @@ static struct slice publish_find_station(const struct mqtt_leader *l, struct sli
 static bool publish_takes_over_intent(
 	struct mqtt_leader *l, const struct mqtt_session *from, uint16_t id, struct mqtt_asker asker)
 {
-	struct mqtt_intent *intent = mqtt_intent_find(l, from->number, id);
+	const struct mqtt_message *m = mqtt_intent_find(l, from->number, id);
+	struct mqtt_intent *intent = m ? m->intent : NULL;
 	if (!intent || (intent->asker.link == asker.link && intent->asker.connection == asker.connection)) return false;
 	intent->asker = asker;
 	return true;
@@ -218,8 +220,9 @@ void mqtt_publish_accept(
 {
 	const uint64_t publisher = from ? from->number : 0;
 	const uint16_t id = from && frame->qos == 2 ? (uint16_t)frame->id : 0;
+	const bool is_repeat = id && mqtt_received_is_repeat(from, frame);
 	if (!subject_is_literal(frame->subject)) return;
-	if (from && asker.node != l->server->stations->self && !(id && mqtt_session_has_received(from, id)) &&
+	if (from && asker.node != l->server->stations->self && !is_repeat &&
 		!mqtt_may_cross(l->server, l->account->account, CLUSTER_IMPORT, frame->subject)) {
 		diag_count(l->server->diag, COUNTER_mqtt_refused);
 		mqtt_store_answer(l, asker,
@@ -231,7 +234,7 @@ void mqtt_publish_accept(
 		publish_at_once(l, frame, publisher);
 		return;
 	}
-	if (id && mqtt_session_has_received(from, id)) {
+	if (is_repeat) {
 		if (!publish_takes_over_intent(l, from, id, asker))
 			mqtt_store_answer(l, asker, (struct mqtt_item) { 0 });
 		return;
@@ -249,7 +252,11 @@ void mqtt_publish_accept(
 		return;
 	}
 	struct mqtt_message *m = publish_new_message(l, frame);
-	if (id) mqtt_session_set_received(l, from, id, true);
+	if (from && diag_fault(l->server->diag, FAULT_bug_mqtt_ack_before_commit))
+		mqtt_link_put(
+			&from->node->connection, &(struct mqtt_item) { FRAME_MQTT_ANSWER,
+							 .connection = asker.connection, .request = asker.request });
+	if (id) mqtt_received_add(l, from, id, frame->message);
 	if (station.n) {
 		mqtt_message_store(l, m, NULL);
 		mqtt_intent_add(l, m, station, publisher, id);
@@ -265,6 +272,8 @@ void mqtt_publish_accept(
 
 /* ---- wills ---- */
 
+enum { WILL_EXCESS_BYTES_MAX = 4 * 1024 * 1024, WILL_COST_BYTES = 256 };
+
 /* A login with the token of the MQTT port has no user, and all rights. */
 static bool will_is_allowed(struct mqtt_leader *l, struct slice owner, struct slice subject)
 {
@@ -279,6 +288,30 @@ static bool will_is_allowed(struct mqtt_leader *l, struct slice owner, struct sl
 	return is_allowed;
 }
 
+/* A will has no second attempt, so it may exceed a limit of storage. But a client can leave any number of them. */
+static bool will_has_storage(struct mqtt_leader *l, size_t bytes)
+{
+	if (mqtt_leader_has_storage(l, bytes))
+		l->will_excess_bytes = 0;
+	else if (l->will_excess_bytes + WILL_COST_BYTES + bytes <= WILL_EXCESS_BYTES_MAX)
+		l->will_excess_bytes += WILL_COST_BYTES + bytes;
+	else
+		return false;
+	return true;
+}
+
+/* Lowers the will to a message that only connected subscribers get, unless it may be stored. */
+static void will_apply_limits(struct mqtt_leader *l, struct mqtt_item *frame)
+{
+	const bool is_stored = frame->qos || (frame->flags & ITEM_RETAINED && frame->payload.n);
+	if (!is_stored || will_has_storage(l, frame->subject.n + frame->properties.n + frame->payload.n)) return;
+	diag_count(l->server->diag, COUNTER_mqtt_refused);
+	mqtt_account_warn(l->account, "wills are sent with QoS 0 and not retained, because a limit of JetStream's "
+				      "storage is reached: see `thebes mqtt ls`");
+	frame->qos = 0;
+	if (frame->payload.n) frame->flags &= ~(uint64_t)ITEM_RETAINED;
+}
+
 void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s)
 {
 	struct slice encoded = s->will ? s->will->frame : SLICE_NULL;
@@ -287,6 +320,7 @@ void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s)
 	if (mqtt_item_take(&encoded, &frame) && subject_is_literal(frame.subject) &&
 		will_is_allowed(l, s->will->owner, frame.subject)) {
 		diag_count(l->server->diag, COUNTER_mqtt_wills);
+		will_apply_limits(l, &frame);
 		mqtt_publish_accept(l, NULL, &frame, (struct mqtt_asker) { 0 });
 	} else {
 		diag_count(l->server->diag, COUNTER_mqtt_refused);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The queue of a session, and what is sent from it. The queue of a shared subscription passes each message on to a member
+/* The queue of a session, and its deliveries. The queue of a shared subscription passes each message on to a member
  * that has room for it. */
 #include "leader.h"
 
@@ -12,7 +12,8 @@ enum {
 	SPAN_MAX = 32768,
 	UNSYNCED_ACKS_MAX = 8192,
 };
-_Static_assert(SPAN_MAX + UNSYNCED_ACKS_MAX + MQTT_WINDOW_MAX < UINT16_MAX, "packet ids are unique");
+_Static_assert(
+	SPAN_MAX + UNSYNCED_ACKS_MAX + MQTT_WINDOW_MAX + MQTT_PROBE_AHEAD_MAX < UINT16_MAX, "packet ids are unique");
 
 static struct mqtt_entry *entry_at(const struct list *head)
 {
@@ -67,12 +68,12 @@ void mqtt_queue_add(
 	l->totals.queued++;
 	l->totals.memory_bytes += ENTRY_COST_BYTES + e->ids_bytes;
 	if (l->phase != LEADER_SERVING) return;
+	ASSERT(m && (e->qos == 0 || m->seq));
+	if (e->qos == 2) mqtt_doubt_on_entry(l, s);
 	mqtt_queue_record(l, s, e);
 	if (e->qos) e->batch = l->store.last_batch;
 	mqtt_queue_wake(l, s);
-	if (s->has_overflowed || mqtt_session_is_group(s) ||
-		q->count - q->volatile_count <= l->server->conf->mqtt.queued_msgs_max)
-		return;
+	if (s->has_overflowed || q->count - q->volatile_count <= l->server->conf->mqtt.queued_msgs_max) return;
 	s->has_overflowed = true;
 	mqtt_session_schedule(l, s);
 }
@@ -112,9 +113,8 @@ static void entry_free(struct mqtt_leader *l, struct mqtt_queue *q, struct mqtt_
 void mqtt_queue_remove(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e)
 {
 	struct mqtt_queue *q = &s->queue;
-	/* The client has answered the PUBREL of this entry, so it has read the earlier ones. */
-	if (!e->message) q->doubt_after = u64_max(q->doubt_after, u64_min(e->position, q->doubt_last));
 	if (e->qos) {
+		mqtt_doubt_on_answer(l, s, e, false);
 		q->unsynced_acks = q->ack_batch > l->store.committed ? q->unsynced_acks + 1 : 1;
 		q->ack_batch = mqtt_store_put(
 			l, &(struct mqtt_item) { RECORD_MQTT_DEQUEUE, .session = s->number, .position = e->position });
@@ -136,6 +136,7 @@ void mqtt_queue_clear(struct mqtt_leader *l, struct mqtt_session *s)
 {
 	list_splice_back(&s->queue.sent, &s->queue.waiting);
 	LIST_EACH_SAFE (at, &s->queue.sent) entry_free(l, &s->queue, CONTAINER_OF(at, struct mqtt_entry, link));
+	ASSERT(!s->queue.count && !s->queue.sent_count && !s->queue.volatile_count);
 }
 
 static void queue_mark_sent(struct mqtt_queue *q, struct mqtt_entry *e)
@@ -146,7 +147,6 @@ static void queue_mark_sent(struct mqtt_queue *q, struct mqtt_entry *e)
 	q->sent_count++;
 	q->sent_bytes += entry_weight(e);
 	q->sent_position = u64_max(q->sent_position, e->position);
-	if (e->qos == 2) q->qos2_position = e->position;
 }
 
 void mqtt_queue_rewind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t position)
@@ -155,7 +155,7 @@ void mqtt_queue_rewind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t p
 	LIST_EACH (at, &q->sent) CONTAINER_OF(at, struct mqtt_entry, link)->is_sent = false;
 	q->sent_count = 0;
 	q->sent_bytes = 0;
-	q->qos2_position = 0;
+	mqtt_doubt_cancel_probe(s);
 	list_splice_back(&q->sent, &q->waiting);
 	list_splice_back(&q->waiting, &q->sent);
 	for (struct list *at = q->waiting.next; q->volatile_count;) {
@@ -238,24 +238,15 @@ static bool queue_send_body(struct mqtt_leader *l, struct mqtt_link *link, const
 	return true;
 }
 
-/* Returns the number of doubtful packet ids that get a PUBREL before the entry, and sets the position before them. They
- * include those of expired entries and of entries with QoS 1, which may come again with QoS 2. */
-static uint64_t queue_doubtful_ids(const struct mqtt_queue *q, const struct mqtt_entry *e, uint64_t *after)
-{
-	const uint64_t last = u64_min(q->doubt_last, e->message ? e->position : e->position - 1);
-	*after = u64_max(q->doubt_after, q->qos2_position);
-	return e->qos == 2 && last > *after ? last - *after : 0;
-}
-
 static void queue_send(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e)
 {
 	const struct mqtt_session *group = mqtt_session_find(l, e->group);
 	const bool is_repeated = e->qos && e->position <= s->queue.sent_position;
-	uint64_t doubt_after = 0;
-	const uint64_t doubt_count = queue_doubtful_ids(&s->queue, e, &doubt_after);
+	ASSERT(s->is_resumed && !e->is_sent && e->batch <= l->store.committed);
+	mqtt_doubt_on_sent(s, e);
 	mqtt_link_put(&s->node->connection,
 		&(struct mqtt_item) { FRAME_MQTT_DELIVER, .connection = s->connection, .position = e->position,
-			.qos = e->qos, .sent = doubt_count ? doubt_after : 0, .id = doubt_count,
+			.qos = e->qos,
 			.flags = (e->is_retained ? ITEM_RETAINED : 0) | (is_repeated ? ITEM_DUPLICATE : 0) |
 				 (e->message ? 0 : ITEM_RELEASED),
 			.group = e->group, .name = group ? slice_from(group->name, 1) : SLICE_NULL,
@@ -286,6 +277,7 @@ static struct list *queue_send_all(struct mqtt_leader *l, struct mqtt_session *s
 			(q->unsynced_acks >= UNSYNCED_ACKS_MAX && q->ack_batch > l->store.committed))
 			return &l->uncommitted;
 		if (mqtt_link_is_congested(&s->node->connection)) return &s->node->blocked;
+		if (!mqtt_doubt_allows(l, s, e)) return NULL;
 		if (e->message && !queue_send_body(l, &s->node->connection, e->message)) return &l->unread;
 		queue_send(l, s, e);
 	}

@@ -11,19 +11,21 @@ static void request_close(struct mqtt_node *node, const struct mqtt_item *frame,
 
 /* ---- connections ---- */
 
+/* The commit of the batch shows that this node still leads. A deposed leader could probe ids that are in use. */
 static void request_resume(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_item *frame)
 {
 	list_remove(&s->link_by_node);
 	list_push_back(&s->node->resumed, &s->link_by_node);
 	list_remove_if_linked(&s->link_by_wait);
 	s->is_resumed = true;
+	s->batch = mqtt_store_batch(l)->number;
 	s->window = (uint16_t)u64_min(u64_max(frame->window, 1), MQTT_WINDOW_MAX);
 	s->queue.is_sent_unknown = false;
 	mqtt_queue_rewind(l, s, frame->position);
 	mqtt_queue_wake(l, s);
 }
 
-/* A will is published and queued whatever the limits are. A full account still needs its subscribers, which may have
+/* A will is queued also beyond the limit of memory. A full account still needs its subscribers, which may have
  * wills, so these are refused only far beyond the limit. */
 static bool request_has_room_for_will(const struct mqtt_leader *l)
 {
@@ -58,18 +60,29 @@ static struct mqtt_session *request_take_session(
 	return s;
 }
 
+/* The first attempt of a repeated CONNECT may have succeeded, and its connection may have ended since. A second success
+ * would publish its will again, and take the session from a newer connection or discard it. */
+static bool request_may_be_outdated(const struct mqtt_leader *l, const struct mqtt_item *frame)
+{
+	return frame->flags & ITEM_DUPLICATE && (frame->payload.n || map_get(&l->by_name, frame->name));
+}
+
 static void request_connect(struct mqtt_leader *l, struct mqtt_node *node, struct mqtt_session *s,
 	const struct mqtt_item *frame, struct mqtt_asker asker)
 {
+	if (!s && request_may_be_outdated(l, frame)) {
+		request_close(node, frame, MQTT_UNAVAILABLE);
+		return;
+	}
 	if (!s && frame->connection && slice_find(frame->name, 0) >= 0 && frame->name.p[0] != MQTT_GROUP_MARK)
 		s = request_take_session(l, node, frame);
 	if (!s) {
 		request_close(node, frame, MQTT_QUOTA_EXCEEDED);
 		return;
 	}
-	s->batch = mqtt_store_batch(l)->number;
 	request_resume(l, s, frame);
-	mqtt_store_answer(l, asker, (struct mqtt_item) { .flags = s->was_present ? ITEM_PRESENT : 0 });
+	mqtt_store_answer(l, asker,
+		(struct mqtt_item) { .flags = s->was_present ? ITEM_PRESENT : 0, .window = s->subscription_count });
 }
 
 static void request_detach(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_item *frame)
@@ -104,8 +117,18 @@ static enum mqtt_reason request_pubrec(struct mqtt_leader *l, struct mqtt_sessio
 {
 	struct mqtt_entry *e = mqtt_queue_find_id(s, id);
 	if (!e || e->qos != 2) return MQTT_ID_NOT_FOUND;
+	mqtt_doubt_on_answer(l, s, e, true);
 	mqtt_queue_release(l, s, e);
 	return MQTT_SUCCESS;
+}
+
+static void request_pubcomp(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id)
+{
+	struct mqtt_entry *e = mqtt_queue_find_id(s, id);
+	if (e && !e->message)
+		mqtt_queue_remove(l, s, e);
+	else
+		mqtt_doubt_on_pubcomp(l, s, id);
 }
 
 /* ---- subscriptions ---- */
@@ -151,19 +174,23 @@ static void request_run_in_session(
 	struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_item *frame, struct mqtt_asker asker)
 {
 	struct buf reasons = { 0 };
-	enum mqtt_reason reason = MQTT_SUCCESS;
+	struct mqtt_item answer = { 0 };
 	mqtt_queue_wake(l, s);
 	switch (frame->kind) {
 	case FRAME_MQTT_RESUME: request_resume(l, s, frame); break;
 	case FRAME_MQTT_DETACH: request_detach(l, s, frame); break;
-	case FRAME_MQTT_PUBREL: mqtt_session_set_received(l, s, (uint16_t)frame->id, false); break;
-	case FRAME_MQTT_PUBREC: reason = request_pubrec(l, s, (uint16_t)frame->id); break;
+	case FRAME_MQTT_PUBREL: mqtt_received_remove(l, s, (uint16_t)frame->id); break;
+	case FRAME_MQTT_PUBREC: answer.reason = request_pubrec(l, s, (uint16_t)frame->id); break;
+	case FRAME_MQTT_PUBCOMP: request_pubcomp(l, s, (uint16_t)frame->id); break;
 	case FRAME_MQTT_ACK: request_ack(l, s, frame); break;
 	case FRAME_MQTT_SUBSCRIBE:
-	case FRAME_MQTT_UNSUBSCRIBE: request_filters(l, s, frame, &reasons); break;
+	case FRAME_MQTT_UNSUBSCRIBE:
+		request_filters(l, s, frame, &reasons);
+		answer = (struct mqtt_item) { .payload = buf_slice(&reasons), .window = s->subscription_count };
+		break;
 	default: break;
 	}
-	mqtt_store_answer(l, asker, (struct mqtt_item) { .reason = reason, .payload = buf_slice(&reasons) });
+	mqtt_store_answer(l, asker, answer);
 	buf_deinit(&reasons);
 }
 

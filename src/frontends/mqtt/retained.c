@@ -101,7 +101,7 @@ void mqtt_retained_set(struct mqtt_leader *l, struct slice subject, struct mqtt_
 
 /* ---- new subscriptions ---- */
 
-/* `pattern` is what the filter has below this level; NULL: nothing. The depth is at most that of a subject. */
+/* `pattern` is the rest of the filter below this level, and may be empty. The depth is at most that of a subject. */
 static void level_enqueue(
 	struct mqtt_leader *l, const struct mqtt_subscription *u, const struct mqtt_level *v, struct slice pattern)
 {

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A rollback is a loss of committed records: by a restore, an unplanned switch of regions, or a recovery. The clients have
  * not gone back with the store, so either side may hold a packet id with QoS 2 that the other has released, and would drop
- * the next message with that id. A new leader detects a rollback by missing parts, or by the stamp of the last leader. */
+ * the next message with that id. received.c and doubt.c guard against that after each load. This file takes
+ * further steps if missing parts, or the stamp of the last leader, show a rollback. */
 #include "leader.h"
 
 #include "thebes/origins.h"
@@ -38,15 +39,14 @@ static bool stamp_continues(const struct mqtt_stamp *now, const struct mqtt_stam
 	return !was_copy || now->epoch <= last->epoch;
 }
 
-/* Forgets the ids that the client has used, and marks all ids of deliveries as doubtful. */
+/* Forgets the ids that the client has used, and lets queued deliveries wait for a probe too. */
 static void rollback_reset_session(struct mqtt_leader *l, struct mqtt_session *s)
 {
 	struct mqtt_queue *q = &s->queue;
 	struct list *first = list_first(&q->waiting);
 	if (mqtt_session_is_group(s)) return;
-	while (s->received.n) mqtt_session_set_received(l, s, le16_get(s->received.p), false);
-	q->doubt_after = first ? CONTAINER_OF(first, struct mqtt_entry, link)->position - 1 : q->last_position;
-	q->doubt_last = q->doubt_after + UINT16_MAX;
+	mqtt_received_forget_all(l, s);
+	mqtt_doubt_begin(s, first ? CONTAINER_OF(first, struct mqtt_entry, link)->position - 1 : q->last_position);
 	mqtt_session_record(l, s, 0);
 }
 

@@ -75,7 +75,7 @@ unsigned mqtt_account_replicas(const struct mqtt_account *a); /* as configured, 
 
 enum mqtt_chunk_kind { CHUNK_TO_LEADER, CHUNK_TO_EDGE, CHUNK_REFUSED, CHUNK_LOADING };
 
-/* What one message between the nodes carries. */
+/* One message between the nodes. */
 struct mqtt_chunk {
 	enum mqtt_chunk_kind kind;
 	uint64_t node; /* of the sender */

@@ -3,7 +3,7 @@
  * connection. */
 #include "leader.h"
 
-enum { SESSION_COST_BYTES = sizeof(struct mqtt_session) + 96, RECEIVED_COST_BYTES = 16 };
+enum { SESSION_COST_BYTES = sizeof(struct mqtt_session) + 96 };
 
 static struct slice session_name_key(const void *item) { return ((const struct mqtt_session *)item)->name; }
 static struct slice session_number_key(const void *item)
@@ -22,6 +22,7 @@ struct mqtt_session *mqtt_session_find(const struct mqtt_leader *l, uint64_t num
 
 struct mqtt_session *mqtt_session_new(struct mqtt_leader *l, uint64_t number, struct slice name)
 {
+	ASSERT(name.n && !map_get(&l->by_name, name));
 	struct mqtt_session *s = mem_zalloc(sizeof *s + name.n);
 	s->number = number;
 	s->name = slice_of(memcpy(s->text, name.p, name.n), name.n);
@@ -48,7 +49,7 @@ void mqtt_session_free(struct mqtt_leader *l, struct mqtt_session *s)
 	(void)map_del(&l->by_name, s->name);
 	(void)map_del(&l->by_number, session_number_key(s));
 	list_remove(&s->link);
-	l->totals.memory_bytes -= SESSION_COST_BYTES + s->name.n + RECEIVED_COST_BYTES * (s->received.n / 2);
+	l->totals.memory_bytes -= SESSION_COST_BYTES + s->name.n + s->received.n;
 	buf_deinit(&s->received);
 	mem_free(s);
 }
@@ -56,14 +57,13 @@ void mqtt_session_free(struct mqtt_leader *l, struct mqtt_session *s)
 void mqtt_session_record(struct mqtt_leader *l, const struct mqtt_session *s, unsigned flags)
 {
 	const struct mqtt_will *will = s->will ? s->will : &(const struct mqtt_will) { 0 };
-	const uint64_t doubt_count = s->queue.doubt_last - s->queue.doubt_after;
 	(void)mqtt_store_put(
 		l, &(struct mqtt_item) { RECORD_MQTT_SESSION, .session = s->number, .name = s->name,
 			   .node = s->node ? s->node->id : 0, .connection = s->connection, .expiry_s = s->expiry_s,
 			   .time_ms = s->offline_ms, .position = s->queue.last_position, .sent = s->queue.sent_position,
 			   .flags = flags | (s->was_present ? ITEM_PRESENT : 0), .user = will->owner,
 			   .payload = will->frame, .delay_s = will->delay_s,
-			   .message = doubt_count ? s->queue.doubt_after : 0, .id = doubt_count });
+			   .message = s->doubt.count ? s->doubt.after : 0, .id = s->doubt.count });
 }
 
 void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t node, uint64_t connection)
@@ -73,8 +73,10 @@ void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t n
 	list_remove_if_linked(&s->link_by_wait);
 	s->connection = connection;
 	s->node = connection ? mqtt_node_get(l, node) : NULL;
-	s->is_resumed = false;
+	s->is_resumed = s->doubt.is_ignored = false;
+	mqtt_doubt_cancel_probe(s);
 	if (!connection) return;
+	ASSERT(!map_get(&l->by_connection, session_connection_key(s)));
 	map_put(&l->by_connection, s);
 	list_push_back(&s->node->unresumed, &s->link_by_node);
 }
@@ -115,7 +117,7 @@ void mqtt_session_schedule(struct mqtt_leader *l, struct mqtt_session *s)
 	if (due_ms != UINT64_MAX) heap_insert(&l->deadlines, &s->link_by_deadline, due_ms);
 }
 
-/* Gives the other members of shared subscriptions what this client has not received. When its session ends, that
+/* Gives the other members of shared subscriptions the messages that this client has not received. When its session ends, that
  * includes unacknowledged messages with QoS 1, but not with QoS 2 (MQTT-4.8.2-5). */
 static void session_hand_back(struct mqtt_leader *l, struct mqtt_session *s, bool is_ending)
 {
@@ -148,9 +150,35 @@ void mqtt_session_end(struct mqtt_leader *l, struct mqtt_session *s, enum mqtt_r
 	mqtt_session_free(l, s);
 }
 
+/* A missing session is the only sign of discarded messages that a client gets, so the members' sessions end too. The end
+ * of the last one frees the queue. */
+static void group_end_overflowed(struct mqtt_leader *l, struct mqtt_session *group)
+{
+	const uint64_t number = group->number;
+	diag_line(l->server->diag, DIAG_WARN,
+		"MQTT in account %.*s: the sessions of the members of \"%.*s\" are ended and its %u messages are "
+		"discarded, because they exceed mqtt.max_queued_messages",
+		SLICE_FMT(l->account->account->name), SLICE_FMT(slice_from(group->name, 1)), group->queue.count);
+	while (mqtt_session_find(l, number)) {
+		const struct mqtt_filter *f = map_get(&l->filters, slice_from(group->name, 1));
+		if (!f) {
+			mqtt_session_free(l, group); /* an accepted loss has taken its members */
+			return;
+		}
+		diag_count(l->server->diag, COUNTER_mqtt_sessions_overflowed);
+		mqtt_session_end(l,
+			CONTAINER_OF(f->subscriptions.next, struct mqtt_subscription, link_by_filter)->session,
+			MQTT_QUOTA_EXCEEDED);
+	}
+}
+
 bool mqtt_session_follow_clock(struct mqtt_leader *l, struct mqtt_session *s)
 {
 	const uint64_t now_ms = mqtt_now_ms(l);
+	if (s->has_overflowed && mqtt_session_is_group(s)) {
+		group_end_overflowed(l, s);
+		return false;
+	}
 	if (s->has_overflowed) {
 		const size_t user_bytes = (size_t)slice_find(s->name, 0);
 		diag_count(l->server->diag, COUNTER_mqtt_sessions_overflowed);
@@ -179,39 +207,6 @@ bool mqtt_session_detach(struct mqtt_leader *l, struct mqtt_session *s, enum mqt
 	session_hand_back(l, s, false);
 	if (s->expiry_s) mqtt_session_record(l, s, 0);
 	return mqtt_session_follow_clock(l, s);
-}
-
-/* ---- packet ids with QoS 2 ---- */
-
-static size_t session_find_received(const struct mqtt_session *s, uint16_t id)
-{
-	size_t at = 0;
-	while (at < s->received.n && le16_get(s->received.p + at) != id) at += 2;
-	return at;
-}
-
-bool mqtt_session_has_received(const struct mqtt_session *s, uint16_t id)
-{
-	return session_find_received(s, id) < s->received.n;
-}
-
-void mqtt_session_set_received(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id, bool on)
-{
-	struct buf *ids = &s->received;
-	const size_t at = session_find_received(s, id);
-	if ((at < ids->n) == on) return;
-	(void)mqtt_store_put(l, &(struct mqtt_item) { on ? RECORD_MQTT_RECEIVED : RECORD_MQTT_COMPLETED,
-					.session = s->number, .id = id });
-	if (on) {
-		le16_put(buf_reserve(ids, 2), id);
-		ids->n += 2;
-		l->totals.memory_bytes += RECEIVED_COST_BYTES;
-		return;
-	}
-	ids->n -= 2;
-	memmove(ids->p + at, ids->p + at + 2, ids->n - at);
-	l->totals.memory_bytes -= RECEIVED_COST_BYTES;
-	if (ids->n == 0) buf_deinit(ids);
 }
 
 /* ---- all sessions ---- */

@@ -77,6 +77,7 @@ void mqtt_intent_add(struct mqtt_leader *l, struct mqtt_message *m, struct slice
 {
 	struct mqtt_writer *w = writer_get(l, station);
 	struct list *next = &w->intents;
+	ASSERT(m->seq && !m->intent);
 	m->intent = NEW(struct mqtt_intent);
 	*m->intent = (struct mqtt_intent) { .writer = w, .session = session, .id = id };
 	m->refs++;
@@ -96,12 +97,12 @@ void mqtt_intent_remove(struct mqtt_leader *l, struct mqtt_message *m)
 	mqtt_message_unref(l, m);
 }
 
-struct mqtt_intent *mqtt_intent_find(const struct mqtt_leader *l, uint64_t session, uint16_t id)
+struct mqtt_message *mqtt_intent_find(const struct mqtt_leader *l, uint64_t session, uint16_t id)
 {
 	LIST_EACH (each, &l->writers)
 		LIST_EACH (at, &CONTAINER_OF(each, struct mqtt_writer, link)->intents) {
-			struct mqtt_intent *i = CONTAINER_OF(at, struct mqtt_message, link)->intent;
-			if (i->session == session && i->id == id) return i;
+			struct mqtt_message *m = CONTAINER_OF(at, struct mqtt_message, link);
+			if (m->intent->session == session && m->intent->id == id) return m;
 		}
 	return NULL;
 }
@@ -129,7 +130,7 @@ static void writer_refuse(struct mqtt_writer *w, struct mqtt_message *m, const s
 		intent_finish(l, m, true);
 		return;
 	}
-	if (s && m->intent->id) mqtt_session_set_received(l, s, m->intent->id, false);
+	if (s && m->intent->id) mqtt_received_remove(l, s, m->intent->id);
 	diag_count(l->server->diag, COUNTER_mqtt_refused);
 	m->refs++;
 	w->refused.message = m;

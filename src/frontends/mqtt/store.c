@@ -122,6 +122,7 @@ static void batch_free_with(struct mqtt_leader *l, struct mqtt_batch *b, bool is
 static void store_commit(struct mqtt_leader *l)
 {
 	struct mqtt_batch *b = CONTAINER_OF(list_pop_front(&l->store.batches), struct mqtt_batch, link);
+	ASSERT(b->number == l->store.committed + 1);
 	l->store.committed = b->number;
 	for (struct slice left = buf_slice(&b->answers); left.n;) {
 		struct mqtt_link *link = &mqtt_node_get(l, le64_get(left.p))->connection;
@@ -222,6 +223,7 @@ struct mqtt_message *mqtt_message_new(struct mqtt_leader *l, uint64_t id, const 
 
 void mqtt_message_unref(struct mqtt_leader *l, struct mqtt_message *m)
 {
+	ASSERT(!m || m->refs);
 	if (!m || --m->refs) return;
 	ASSERT(!m->level && !m->intent && !list_is_linked(&m->link));
 	message_drop_pin(l, m);

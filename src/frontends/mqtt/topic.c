@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Topics and subjects. A level is a token, a dot in it becomes `//`, and an empty level becomes `/`, as in nats-server. What a
- * subject cannot hold is written as %XX. Each topic has a subject of its own. */
+/* Topics and subjects. A level is a token, a dot in it becomes `//`, and an empty level becomes `/`, as in nats-server. Bytes that a
+ * subject cannot hold are written as %XX. Each topic has a subject of its own. */
 #include "packet.h"
 
 bool mqtt_topic_is_valid(struct slice topic)

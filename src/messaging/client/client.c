@@ -111,16 +111,12 @@ static void client_detach(struct client *c, enum close_reason why)
 {
 	ASSERT(c->state != CLIENT_CLOSED && why != CLOSE_NONE);
 	bool was_open = c->state == CLIENT_OPEN;
+	struct client_facts f;
 	c->state = CLIENT_CLOSED;
 	c->reason = why;
-	if (was_open || why == CLOSE_AUTH_FAILURE || why == CLOSE_AUTH_TIMEOUT)
-		clients_report_event(c, was_open ? CLIENT_EVENT_DISCONNECTED : CLIENT_EVENT_LOGIN_FAILED);
-	c->clients->stats.in_msgs += c->in_msgs;
-	c->clients->stats.in_bytes += c->in_bytes;
-	c->clients->stats.out_msgs += c->out_msgs;
-	c->clients->stats.out_bytes += c->out_bytes;
 	client_line(c, DIAG_DEBUG, "Client connection closed: %s", close_reason_text(why));
-	closed_clients_add(c->clients, c);
+	client_facts_of(c, &f);
+	clients_note_end(c->clients, f, was_open, c->connect.user, &c->roles);
 	client_roles_clear(&c->roles);
 	io_timer_stop(c->clients->io, &c->timer);
 	auth_login_cancel(&c->login);
@@ -147,13 +143,12 @@ void client_close_flushed(struct client *c, enum close_reason why)
 void client_kick(struct client *c, struct slice by)
 {
 	client_line(c, DIAG_INFO, "Connection of user \"%.*s\" closed at the request of %.*s",
-		SLICE_FMT(client_user(c)), SLICE_FMT(by.n ? by : SLICE("a client")));
+		SLICE_FMT(client_user(c)), SLICE_FMT(by));
 	client_close_flushed(c, CLOSE_KICKED);
 }
 
-static void client_on_end(struct conn *conn, enum conn_end why)
+enum close_reason close_reason_of_end(enum conn_end why)
 {
-	struct client *c = CONTAINER_OF(conn, struct client, conn);
 	static const uint8_t reasons[] = {
 		[CONN_END_EOF] = CLOSE_CLIENT,
 		[CONN_END_READ] = CLOSE_READ_ERROR,
@@ -163,6 +158,12 @@ static void client_on_end(struct conn *conn, enum conn_end why)
 		[CONN_END_MEMORY] = CLOSE_READ_ERROR,
 		[CONN_END_SLOW] = CLOSE_SLOW_PENDING,
 	};
+	return reasons[why];
+}
+
+static void client_on_end(struct conn *conn, enum conn_end why)
+{
+	struct client *c = CONTAINER_OF(conn, struct client, conn);
 	if (why == CONN_END_DEADLINE) {
 		c->clients->stats.slow_consumers++;
 		c->clients->stats.slow_deadline++;
@@ -177,7 +178,7 @@ static void client_on_end(struct conn *conn, enum conn_end why)
 			conn_pending_bytes(conn));
 	}
 	if (why == CONN_END_TLS) client_line(c, DIAG_ERROR, "TLS handshake error: %s", conn_tls_error(conn));
-	if (c->state != CLIENT_CLOSED) client_detach(c, reasons[why]);
+	if (c->state != CLIENT_CLOSED) client_detach(c, close_reason_of_end(why));
 }
 
 static void client_on_closed(struct conn *conn)
@@ -331,9 +332,11 @@ void client_parser_arm(struct client *c)
 
 void client_opened(struct client *c)
 {
+	struct client_facts f;
 	c->state = CLIENT_OPEN;
 	client_parser_arm(c);
-	clients_report_event(c, CLIENT_EVENT_CONNECTED);
+	client_facts_of(c, &f);
+	clients_report_event(c->clients, &f, CLIENT_EVENT_CONNECTED);
 	c->conn.net->work += c->subs.count;
 	client_subs_recheck(c);
 }

@@ -78,12 +78,21 @@ void client_timer_arm_first_ping(struct client *c);
 void client_timer_fired(struct io_timer *t);
 void client_pong(struct client *c);
 
+/* ---- client.c, entries.c ---- */
+
+void client_kick(struct client *c, struct slice by);
+map_key_fn client_entry_key;
+void client_entry_facts(const struct client_entry *e, struct client_facts *f);
+
 /* ---- closed.c ---- */
 
 /* Keeps the monitoring data of a session that has just ended. */
-void closed_clients_add(struct clients *s, struct client *c);
+/* Reports the end of a connection, adds its traffic to the sums, and keeps its facts. Takes the latest of
+ * `roles`, which may be NULL. */
+void clients_note_end(struct clients *s, struct client_facts f, bool had_login, struct slice claimed_user,
+	struct client_roles *roles);
 map_key_fn closed_client_key;
-void clients_report_event(struct client *c, enum client_event e); /* to the watches */
+void clients_report_event(struct clients *s, const struct client_facts *f, enum client_event e); /* to the watches */
 /* Drops all but the newest `keep`. */
 void closed_clients_trim(struct clients *s, uint64_t keep);
 

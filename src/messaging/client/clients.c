@@ -22,9 +22,12 @@ void clients_init(struct clients *s, struct net *n, struct auth *a, const struct
 		.net = n, .auth = a, .diag = n->diag, .io = n->io, .mem_quota = mem_quota, .options = *o, .info = *info
 	};
 	list_init(&s->open);
+	list_init(&s->entries);
 	list_init(&s->closed);
 	list_init(&s->watches);
 	map_init(&s->by_id, io_random_u64(n->io), client_id_key);
+	map_init(&s->entries_by_id, s->by_id.seed, client_entry_key);
+	client_roles_init(&s->no_roles, 0);
 	map_init(&s->closed_by_id, s->by_id.seed, closed_client_key);
 	clients_info_update(s);
 }
@@ -32,10 +35,11 @@ void clients_init(struct clients *s, struct net *n, struct auth *a, const struct
 void clients_deinit(struct clients *s)
 {
 	if (!s->net) return;
-	ASSERT(s->count == 0 && list_is_empty(&s->open));
+	ASSERT(s->count == 0 && list_is_empty(&s->open) && list_is_empty(&s->entries));
 	closed_clients_trim(s, 0);
 	tls_context_unref(s->tls);
 	map_deinit(&s->by_id);
+	map_deinit(&s->entries_by_id);
 	map_deinit(&s->closed_by_id);
 	buf_deinit(&s->line);
 	buf_deinit(&s->header);
@@ -63,6 +67,14 @@ struct client_stats clients_stats(const struct clients *s)
 		sum.in_bytes += c->in_bytes;
 		sum.out_msgs += c->out_msgs;
 		sum.out_bytes += c->out_bytes;
+	}
+	LIST_EACH (at, &s->entries) {
+		struct client_facts f;
+		client_entry_facts(CONTAINER_OF(at, struct client_entry, link), &f);
+		sum.in_msgs += f.in_msgs;
+		sum.in_bytes += f.in_bytes;
+		sum.out_msgs += f.out_msgs;
+		sum.out_bytes += f.out_bytes;
 	}
 	return sum;
 }

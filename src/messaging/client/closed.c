@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What monitoring shows of sessions. Ended ones are kept newest first, at most max_closed. */
+/* The facts of connections, for monitoring. Ended ones are kept newest first, at most max_closed. */
 #include "client_internal.h"
 
 void client_facts_of(const struct client *c, struct client_facts *f)
@@ -31,17 +31,19 @@ void client_facts_of(const struct client *c, struct client_facts *f)
 bool clients_facts(const struct clients *s, uint64_t id, struct client_facts *f)
 {
 	const struct client *c = clients_find(s, id);
-	const struct client_closed *ended = c ? NULL : map_get(&s->closed_by_id, map_key_u64(&id));
+	const struct client_entry *entry = c ? NULL : map_get(&s->entries_by_id, map_key_u64(&id));
+	const struct client_closed *ended = c || entry ? NULL : map_get(&s->closed_by_id, map_key_u64(&id));
+	if (entry) client_entry_facts(entry, f);
 	if (c) client_facts_of(c, f);
 	if (ended) *f = ended->facts;
-	return c || ended;
+	return c || entry || ended;
 }
 
-void clients_report_event(struct client *c, enum client_event e)
+void clients_report_event(struct clients *s, const struct client_facts *f, enum client_event e)
 {
-	LIST_EACH (at, &c->clients->watches) {
+	LIST_EACH (at, &s->watches) {
 		struct client_watch *w = CONTAINER_OF(at, struct client_watch, link);
-		w->on_event(w, c, e);
+		w->on_event(w, f, e);
 	}
 }
 
@@ -50,26 +52,41 @@ struct slice closed_client_key(const void *item)
 	return map_key_u64(&((const struct client_closed *)item)->facts.id);
 }
 
-void closed_clients_add(struct clients *s, struct client *c)
+static void closed_clients_add(struct clients *s, struct client_facts f, struct client_roles *roles)
 {
-	struct client_facts f;
 	if (s->options.max_closed <= 0) return;
-	client_facts_of(c, &f);
-	struct client_closed *ended = mem_zalloc(sizeof *ended + f.name.n + f.lang.n + f.version.n + f.user.n);
-	struct slice *texts[] = { &f.name, &f.lang, &f.version, &f.user };
+	struct client_closed *ended =
+		mem_zalloc(sizeof *ended + f.name.n + f.lang.n + f.version.n + f.user.n + f.mqtt_client.n);
+	struct slice *texts[] = { &f.name, &f.lang, &f.version, &f.user, &f.mqtt_client };
 	char *at = ended->text;
 	for (size_t i = 0; i < COUNT_OF(texts); at += texts[i++]->n) {
 		if (texts[i]->n) memcpy(at, texts[i]->p, texts[i]->n);
 		*texts[i] = slice_of(at, texts[i]->n);
 	}
 	client_roles_init(&ended->roles, 0);
-	client_roles_retire(&ended->roles, &c->roles);
+	if (roles) client_roles_retire(&ended->roles, roles);
 	ended->facts = f;
 	ended->facts.roles = &ended->roles;
 	list_push_front(&s->closed, &ended->link);
 	map_put(&s->closed_by_id, ended);
 	s->closed_count++;
 	closed_clients_trim(s, (uint64_t)s->options.max_closed);
+}
+
+void clients_note_end(
+	struct clients *s, struct client_facts f, bool had_login, struct slice claimed_user, struct client_roles *roles)
+{
+	struct client_facts refused = f;
+	if (!f.account) refused.user = claimed_user;
+	if (had_login)
+		clients_report_event(s, &f, CLIENT_EVENT_DISCONNECTED);
+	else if (f.reason == CLOSE_AUTH_FAILURE || f.reason == CLOSE_AUTH_TIMEOUT)
+		clients_report_event(s, &refused, CLIENT_EVENT_LOGIN_FAILED);
+	s->stats.in_msgs += f.in_msgs;
+	s->stats.in_bytes += f.in_bytes;
+	s->stats.out_msgs += f.out_msgs;
+	s->stats.out_bytes += f.out_bytes;
+	closed_clients_add(s, f, roles);
 }
 
 void closed_clients_trim(struct clients *s, uint64_t keep)

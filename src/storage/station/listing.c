@@ -3,6 +3,7 @@
  * stream is checked against the others without a visit to each. They follow station_listed_config. */
 #include "station_internal.h"
 
+#include "thebes/mqtt_store_name.h"
 #include "thebes/station_status.h"
 
 static void reservation_add(struct station *s, uint64_t bytes, uint64_t by_replicas)
@@ -48,7 +49,7 @@ void station_list(struct station *s)
 		.tier = station_config_tier(c),
 		.reserved = station_config_reserved_bytes(c),
 		.reserved_by_replicas = bytes_of_all_replicas(c, station_config_reserved_bytes(c)) };
-	for (size_t i = 0; i < c->subject_count; i++)
+	for (size_t i = 0; i < c->subject_count && stream_name_claims_subjects(station_stream_name(s)); i++)
 		subject_index_add(&a->subjects, slice_of_str(c->subjects[i]), s, &l->subjects);
 	if (name_fold(&name, station_stream_name(s)) == 0)
 		subject_index_add(&a->plain_names, buf_slice(&name), s, &l->name);

@@ -7,7 +7,6 @@
 #include "publishing_internal.h"
 
 #include "thebes/js_json.h"
-#include "thebes/mqtt_store_name.h"
 
 enum { PATTERN_ROLLUPS_MAX = 64 }; /* in flight for one station: each reads the stream */
 

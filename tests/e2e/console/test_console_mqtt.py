@@ -17,6 +17,7 @@ def test_page_lists_and_ends_sessions(make_server, visit):
         s.sendall(CONNECT)
         assert s.recv(4) == b"\x20\x02\x00\x00"
         page = visit(Site(server, users=False), "/clients")
+        expect(rows(page, "Clients").filter(has_text="sensor")).to_contain_text("MQTT 3.1.1")
         page.get_by_role("link", name="MQTT sessions").click()
         expect(rows(page, "MQTT sessions")).to_contain_text("sensor")
         check_accessibility(page)

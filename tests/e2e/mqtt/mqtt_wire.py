@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""An MQTT client that sends single packets, and answers nothing by itself."""
+"""An MQTT client that sends single packets, and answers by itself only the PUBRELs before a message."""
 import socket
 import struct
 import uuid
@@ -162,7 +162,16 @@ class Client:
         return p
 
     def expect(self, kind):
-        """Returns the next packet of this kind, and keeps those before it."""
+        """Returns the next packet of this kind, and keeps those before it. A PUBLISH may wait for the answers to PUBRELs."""
+        while kind == PUBLISH:
+            p = next((p for p in self.early if p.kind in (PUBLISH, PUBREL)), None)
+            if not p:
+                self.early.append(self.read())
+                continue
+            self.early.remove(p)
+            if p.kind == PUBLISH:
+                return p
+            self.ack(PUBCOMP, p.id)
         for p in self.early:
             if p.kind == kind:
                 self.early.remove(p)
@@ -212,7 +221,9 @@ class Client:
         if p.qos:
             self.ack(PUBACK if p.qos == 1 else PUBREC, p.id)
         if p.qos == 2:
-            assert self.expect(PUBREL).id == p.id
+            while (released := self.expect(PUBREL).id) != p.id:
+                assert released > p.id  # of a later message
+                self.ack(PUBCOMP, released)
             self.ack(PUBCOMP, p.id)
         return p
 

@@ -1,9 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """The store goes back in time, and its clients do not: no message with QoS 2 is dropped for its packet id."""
+import json
+import shutil
+import subprocess
+from pathlib import Path
+from urllib.parse import urlparse
+
 import pytest
+from paho.mqtt import client as paho
 
 from cli_run import good, thebes
-from harness import eventually, until
+from harness import BUILD, eventually, until
 from mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, packet, port_config, unique
 from region_sites import PASSWORD, Region
 from replicas import Nodes, request, stream_info, wipe
@@ -30,6 +37,10 @@ def read_queue(reader, held):
             reader.ack(PUBREC if p.qos == 2 else PUBACK, p.id)
     reader.sync()
     return taken[:-1]
+
+
+def next_packets(client, count):
+    return [(p.kind, p.id) for p in (client.read() for _ in range(count))]
 
 
 def begin(join, server, **login):
@@ -70,21 +81,86 @@ def restored(serve, join, tmp_path):
     return second, held
 
 
+def copy_files(servers):
+    for server in servers:
+        server.kill()
+    for server in servers:
+        shutil.copytree(server.store, server.directory / "copy")
+        server.start()
+
+
+def put_back_files(servers):
+    for server in servers:
+        server.kill()
+    for server in servers:
+        shutil.rmtree(server.store)
+        (server.directory / "copy").rename(server.store)
+        server.start()
+
+
+@pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.bulk)])
+def test_copies_of_files_drop_no_message(make_server, serve, join, count):
+    nodes = Nodes(make_server, config="stations { default_replicas: 3 }\n" + port_config()).start() if count > 1 else None
+    servers = nodes.nodes if nodes else [serve()]
+    begin(join, servers[0])
+    counter = join(servers[0], "counter", keep=True)
+    counter.send(counter.message("t", "pulse", 2, id=1))
+    counter.expect(PUBREC)
+    copy_files(servers)
+    if nodes:
+        nodes.ready()
+    meter, counter, reader = (join(servers[0], name, keep=True) for name in ("meter", "counter", "reader"))
+    for client in meter, counter:
+        client.ack(PUBREL, 1)
+        client.expect(PUBCOMP)
+    meter.publish("t", "forgotten", 2)
+    held = {[reader.expect(PUBLISH) for _ in range(3)][2].id}
+    put_back_files(servers)
+    if nodes:
+        nodes.ready()
+    join(servers[0], "meter", keep=True).publish("t", "another payload", 2, id=1, dup=True)
+    join(servers[0], "counter", keep=True).publish("t", "pulse", 2, id=1)
+    lazy = join(servers[0], "reader", keep=True)
+    assert held == {3} and next_packets(lazy, 3) == [(PUBLISH, 1), (PUBLISH, 2), (PUBREL, 3)]  # as if the network lost them
+    assert read_queue(join(servers[0], "reader", keep=True), held) == ["old", "pulse", "another payload", "pulse"]
+
+
+@pytest.mark.bulk
+def test_all_packet_ids_are_released_once_after_a_start(serve, join):
+    server = serve()
+    join(server, "reader", keep=True).subscribe("t", options=2)
+    reader, sender = join(server.again(), "reader", keep=True), join(server)
+    sender.publish("t", "first", 2)
+    assert next_packets(reader, 32) == [(PUBREL, id) for id in range(1, 33)]
+    reader.ack(PUBCOMP, 32)
+    assert reader.receive().id == 1
+    for _ in range(66):
+        sender.send(b"".join(sender.message("t", qos=1) for _ in range(1000)))
+        assert all(sender.read().kind == PUBACK for _ in range(1000))
+        reader.send(b"".join(packet(PUBACK, reader.read().id.to_bytes(2, "big")) for _ in range(1000)))
+    sender.publish("t", "after a full turn of the ids", 2)
+    assert next_packets(reader, 65503) == [(PUBREL, id) for id in range(33, 65536)]
+    reader.ack(PUBCOMP, 65535)
+    assert (reader.receive().id, reader.early) == (467, [])
+    sender.publish("t", "without a probe", 2)
+    assert next_packets(reader, 1) == [(PUBLISH, 468)]
+
+
 def test_restore_drops_no_message_and_later_kills_double_none(serve, join, tmp_path):
     server, held = restored(serve, join, tmp_path)
     join(server).sync()
     server.again()
     expect_no_loss(join, server, held)
-    for _ in range(2):
+    for is_repeat in False, True:
         meter = join(server, "meter", keep=True)
-        meter.send(meter.message("t", "once", 2, id=1))
+        meter.send(meter.message("t", "once", 2, id=1, dup=is_repeat))
         meter.expect(PUBREC)
         server.again()
     assert read_queue(join(server, "reader", keep=True), held) == ["once"]
 
 
 @pytest.mark.bulk
-def test_doubtful_ids_outlast_a_compaction_and_end_with_a_delivery(serve, join, tmp_path):
+def test_doubtful_ids_outlast_a_compaction_and_end_with_the_last_pubcomp(serve, join, tmp_path):
     server, _ = restored(serve, join, tmp_path)
     sender = join(server, "sender", keep=True)
     sender.publish("t", "with QoS 1")
@@ -94,18 +170,23 @@ def test_doubtful_ids_outlast_a_compaction_and_end_with_a_delivery(serve, join, 
         for _ in range(50):
             sender.publish("garbage", b"x" * 60000, retain=True)
     server.again()
-    join(server, "sender", keep=True).publish("t", "with QoS 2", 2, id=9)
+    join(server, "sender", keep=True).publish("t", "with QoS 2", 2, id=9, dup=True)
     reader = join(server, "reader", keep=True)
-    assert [(p.kind, p.id) for p in (reader.read() for _ in range(6))] == [(PUBREL, 1), (PUBLISH, 1), (PUBLISH, 2), (PUBREL, 2), (PUBREL, 3), (PUBLISH, 3)]
-    for id in (1, 2, 3):
+    assert next_packets(reader, 32) == [(PUBREL, id) for id in range(1, 33)]
+    for id in range(1, 32):
         reader.ack(PUBCOMP, id)
     reader.disconnect()
     reader = join(server, "reader", keep=True)
-    assert read_queue(reader, set()) == ["old", "with QoS 1", "with QoS 2"]
+    assert next_packets(reader, 32) == [(PUBREL, id) for id in range(1, 33)]
+    reader.ack(PUBCOMP, 32)
+    assert next_packets(reader, 3) == [(PUBLISH, 1), (PUBLISH, 2), (PUBLISH, 3)]
+    server.again()
+    reader = join(server, "reader", keep=True)
+    assert read_queue(reader, {1, 3}) == ["with QoS 1"]
     server.again()
     reader = join(server, "reader", keep=True)
     join(server).publish("t", "next", 2)
-    assert [(p.kind, p.id) for p in (reader.read() for _ in range(3))] == [(PUBREL, 4), (PUBREL, 5), (PUBLISH, 5)]
+    assert next_packets(reader, 32) == [(PUBREL, id) for id in range(5, 37)]
 
 
 @pytest.mark.bulk
@@ -161,9 +242,67 @@ def test_recovery_of_a_damaged_store_drops_no_message_and_later_kills_double_non
             path.write_bytes(data.replace(mark, mark.upper()))
     server.start()
     until(lambda: thebes("station", "recover", "mqtt~store", "--accept-loss", "--server", server.url())[0] == 0, "the recovery", 20, 0.2)
-    for _ in range(2):
+    for is_repeat in False, True:
         meter = join(server, "meter", keep=True)
-        meter.send(meter.message("t", "new", 2, id=1))
+        meter.send(meter.message("t", "new", 2, id=1, dup=is_repeat))
         meter.expect(PUBREC)
         server.again()
     assert read_queue(join(server, "reader", keep=True), set()) == ["old", "new"]
+
+
+NUMBERS = [str(n) for n in range(40)]
+
+
+def queue_numbers(server, join):
+    sender = join(server)
+    for payload in [*NUMBERS, "end"]:
+        sender.publish("t", payload, 2)
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("protocol, acknowledges_itself", [(paho.MQTTv311, False), (paho.MQTTv5, False), (paho.MQTTv311, True)])
+def test_paho_gives_up_its_packet_ids(serve, join, protocol, acknowledges_itself):
+    """With manual_ack, Paho answers no PUBREL for an id that it does not hold."""
+    server, log, payloads = serve(), [], []
+    join(server, "reader", keep=True).subscribe("t", options=2)
+    copy_files([server])
+    client = paho.Client(paho.CallbackAPIVersion.VERSION2, "reader", protocol=protocol, manual_ack=acknowledges_itself,
+                         **({} if protocol == paho.MQTTv5 else {"clean_session": False}))
+    client.on_log = lambda _client, _data, _level, line: log.append(line)
+    client.on_message = lambda _client, _data, message: (payloads.append(message.payload.decode()), client.ack(message.mid, message.qos))
+
+    def resume_until(is_done):
+        lasting = paho.Properties(paho.PacketTypes.CONNECT)
+        lasting.SessionExpiryInterval = 3600
+        client.connect("127.0.0.1", urlparse(server.mqtt).port, **({"clean_start": False, "properties": lasting} if protocol == paho.MQTTv5 else {}))
+        until(lambda: client.loop(0.1) == paho.MQTT_ERR_SUCCESS and is_done(), "Paho's messages", 60, 0)
+
+    join(server).publish("t", "forgotten", 2)
+    resume_until(lambda: any(line.startswith("Received PUBLISH") for line in log))
+    assert payloads == []
+    put_back_files([server])
+    queue_numbers(server, join)
+    resume_until(lambda: "end" in payloads)
+    client.disconnect()
+    assert payloads == ["forgotten", *NUMBERS, "end"]
+
+
+@pytest.mark.bulk
+@pytest.mark.other_client
+@pytest.mark.parametrize("version", [4, 5])
+def test_mqtt_js_and_mosquitto_answer_the_extra_pubrels(serve, join, tmp_path, version):
+    first, server = serve(), serve()
+    for name in "js", "mosquitto":
+        join(first, name, keep=True).subscribe("t", options=2)
+    queue_numbers(first, join)
+    good(thebes("backup", tmp_path / "backup", "--server", first.url()))
+    good(thebes("restore", tmp_path / "backup", "--server", server.url()))
+
+    def output(*argv, **how):
+        return subprocess.run(list(map(str, argv)), stdout=subprocess.PIPE, text=True, timeout=60, check=True, **how).stdout
+
+    script = Path(__file__).with_name("subscriber.mjs").read_text()
+    assert json.loads(output("node", "--input-type=module", "-", server.mqtt, version, "js", input=script, cwd=BUILD / "e2e-mqtt")) == {"payloads": NUMBERS, "releases": 82}
+    log = output("mosquitto_sub", "-h", "127.0.0.1", "-p", urlparse(server.mqtt).port, "-V", {4: "311", 5: "5"}[version], "-i", "mosquitto", "-c", "-t", "nothing",
+                 "-C", 41, "-d").splitlines()
+    assert [line for line in log if line.isalnum()] == [*NUMBERS, "end"] and sum("sending PUBCOMP" in line for line in log) >= 81

@@ -160,6 +160,49 @@ def test_limits_refuse_messages_or_end_a_session(serve, join, dial):
     assert sender.last_words() == 0x9b
 
 
+def test_shared_subscription_with_too_many_messages_ends_its_members(serve, join):
+    server = serve(mqtt="max_queued_messages: 5")
+    sender, sleeper, slow = join(server), join(server, "sleeper", keep=True), join(server, window=1)
+    for member in sleeper, slow:
+        member.subscribe("$share/g/t")
+    sleeper.disconnect()
+    for _ in range(6):
+        sender.publish("t")
+    assert metric(server, "mqtt_queued") == 6
+    sender.publish("t")
+    assert slow.last_words() == 0x97 and not join(server, "sleeper", keep=True).connack.present
+    assert metric(server, "mqtt_queued") == 0 and 'members of "$share/g/t" are ended and its 6 messages' in server.log_text()
+
+
+@pytest.mark.bulk
+def test_wills_exceed_a_limit_of_storage_by_a_bounded_amount(serve, join):
+    server = serve("accounts { A { users: [{ user: a, password: a }], jetstream { max_file: 1MB } } }\nno_auth_user: a")
+    watcher, sender = join(server), join(server)
+    watcher.subscribe("will/+")
+    next(n for n in range(100) if sender.publish(f"r/{n}", b"x" * 60000, retain=True).reason == 0x97)
+    levels = []
+    for n in range(80):
+        join(server, will=(f"will/{n}", b"x" * 60000, 1, True)).drop()
+        levels.append(watcher.receive().qos)
+    stored = levels.count(1)
+    assert 69 <= stored < 80 and levels == sorted(levels, reverse=True)
+    assert metric(server, "mqtt_retained") < stored + 18 and metric(server, "mqtt_refused") == 81 - stored
+
+
+@pytest.mark.parametrize("subject, is_first", [("$MQTT.>", True), pytest.param(">", False, marks=pytest.mark.bulk)])
+async def test_stream_may_overlap_the_subject_of_the_store(serve, join, connect, subject, is_first):
+    server = serve()
+    nc = await connect(server)
+    if not is_first:
+        join(server)
+    assert "error" not in await request(nc, "STREAM.CREATE.all", {"name": "all", "subjects": [subject], "no_ack": subject == ">"})
+    device = join(server)
+    device.subscribe("$MQTT/store/parts")
+    assert device.publish("$MQTT/store/parts", "own", 2).reason == 0 and device.receive().payload == b"own"
+    info = await request(nc, "STREAM.INFO.all", {"subjects_filter": "$MQTT.>"})
+    assert info["state"]["subjects"] == {"$MQTT.store.parts": 1}
+
+
 def test_operator_lists_and_ends_sessions(serve, join):
     server = serve('web { listen: "127.0.0.1:-1" }')
 

@@ -100,6 +100,7 @@ static void metrics_of_jetstream_are_skipped_without_it(void **state)
 	const struct monitor m = { .diag = &diag, .memory = &memory, .clients = &clients, .auth = &auth };
 	json_t *values = json_object();
 	list_init(&clients.open);
+	list_init(&clients.entries);
 	metrics_each(&m, METRICS_ALL, collect, values);
 	assert_int_equal(json_integer_value(json_object_get(values, "turns")), 7);
 	assert_int_equal(json_integer_value(json_object_get(values, "memory_budget")), 9);

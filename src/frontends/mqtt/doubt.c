@@ -1,0 +1,123 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The packet ids of deliveries with QoS 2, after a load. A store that was put back from copies of its files looks like any
+ * other, and a client may then hold any id from the lost time. So each id is doubtful until the client has read a PUBREL
+ * for it. A probe sends these PUBRELs for a range of positions, before the first of them is delivered with QoS 2.
+ *
+ *   doubtful ──probe──┬─ the last PUBCOMP ───────────────────────────────┬──> free, committed ──> deliveries
+ *                     └─ no answer ──> one delivery, the witness: PUBREC ─┘
+ *
+ * A probe is repeated over a new connection. That doubles no message but a witness. */
+#include "leader.h"
+
+enum {
+	PROBE_AHEAD_MIN = 32,
+	/* Longer than a link may be silent, so that a lost answer does not make a witness. Ticks stand still while the
+	 * process does. */
+	PROBE_WAIT_TICKS = 60,
+};
+
+static void doubt_record(struct mqtt_leader *l, struct mqtt_session *s)
+{
+	s->doubt.is_unrecorded = false;
+	(void)mqtt_store_put(l, &(struct mqtt_item) { RECORD_MQTT_DOUBT, .session = s->number,
+					.position = s->doubt.after, .id = s->doubt.count });
+}
+
+/* A session that ends with its connection cannot outlast a rollback. */
+void mqtt_doubt_begin(struct mqtt_session *s, uint64_t sent_max)
+{
+	struct mqtt_doubt *d = &s->doubt;
+	if (mqtt_session_is_group(s) || s->expiry_s == 0) return;
+	d->after = d->count ? u64_min(d->after, sent_max) : sent_max;
+	d->count = UINT16_MAX;
+	d->is_unrecorded = true;
+}
+
+void mqtt_doubt_on_entry(struct mqtt_leader *l, struct mqtt_session *s)
+{
+	if (s->doubt.is_unrecorded) doubt_record(l, s);
+}
+
+void mqtt_doubt_cancel_probe(struct mqtt_session *s)
+{
+	list_remove_if_linked(&s->doubt.link);
+	s->doubt.probe_last = s->doubt.witness = 0;
+}
+
+/* The probe includes the ids of earlier entries with QoS 1, which may come again with QoS 2. */
+static void doubt_probe(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e)
+{
+	struct mqtt_doubt *d = &s->doubt;
+	const uint64_t ahead =
+		u64_min(u64_max(s->queue.last_position - e->position + 1, PROBE_AHEAD_MIN), MQTT_PROBE_AHEAD_MAX);
+	if (d->count == UINT16_MAX)
+		d->after = e->position - 1; /* all ids are doubtful, so the range may begin anywhere */
+	d->probe_last = u64_min(e->position - 1 + ahead, d->after + d->count);
+	mqtt_link_put(&s->node->connection, &(struct mqtt_item) { FRAME_MQTT_PROBE, .connection = s->connection,
+						    .position = d->after, .id = d->probe_last - d->after });
+	if (d->is_ignored) return;
+	d->due_tick = l->tick_count + PROBE_WAIT_TICKS;
+	list_push_back(&l->probing, &d->link);
+}
+
+static bool doubt_concerns(const struct mqtt_doubt *d, const struct mqtt_entry *e)
+{
+	return e->qos == 2 && e->message && d->count && e->position > d->after;
+}
+
+bool mqtt_doubt_allows(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e)
+{
+	struct mqtt_doubt *d = &s->doubt;
+	if (!doubt_concerns(d, e)) return true;
+	if (d->is_ignored && !d->witness && d->probe_last < e->position) mqtt_doubt_cancel_probe(s);
+	if (!d->probe_last) doubt_probe(l, s, e);
+	return d->is_ignored && !d->witness;
+}
+
+void mqtt_doubt_on_sent(struct mqtt_session *s, const struct mqtt_entry *e)
+{
+	if (!doubt_concerns(&s->doubt, e)) return;
+	ASSERT(s->doubt.probe_last && s->doubt.is_ignored && !s->doubt.witness);
+	s->doubt.witness = e->position;
+}
+
+/* Deliveries wait for the record. Otherwise the next leader could probe an id that is in use. */
+static void doubt_end_probe(struct mqtt_leader *l, struct mqtt_session *s)
+{
+	struct mqtt_doubt *d = &s->doubt;
+	ASSERT(d->probe_last > d->after && d->probe_last - d->after <= d->count);
+	d->count = (uint16_t)(d->count - (d->probe_last - d->after));
+	d->after = d->probe_last;
+	mqtt_doubt_cancel_probe(s);
+	doubt_record(l, s);
+	s->batch = l->store.last_batch;
+}
+
+void mqtt_doubt_on_pubcomp(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id)
+{
+	if (!s->doubt.probe_last || mqtt_packet_id(s->doubt.probe_last) != id) return;
+	s->doubt.is_ignored = false;
+	doubt_end_probe(l, s);
+}
+
+void mqtt_doubt_on_answer(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e, bool is_pubrec)
+{
+	if (e->position != s->doubt.witness) return;
+	if (is_pubrec)
+		doubt_end_probe(l, s);
+	else
+		s->doubt.witness = 0;
+}
+
+/* Paho for Python answers no PUBREL with an unknown id if its application acknowledges messages. */
+void mqtt_doubts_tick(struct mqtt_leader *l)
+{
+	l->tick_count++;
+	for (struct list *at; (at = list_first(&l->probing)) != NULL;) {
+		struct mqtt_session *s = CONTAINER_OF(at, struct mqtt_session, doubt.link);
+		if (s->doubt.due_tick > l->tick_count) return;
+		list_remove(at);
+		s->doubt.is_ignored = true;
+		mqtt_queue_wake(l, s);
+	}
+}

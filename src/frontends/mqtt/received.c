@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The packet ids of a client's publishes with QoS 2, from the PUBLISH to the PUBREL. After a rollback the store may hold an
+ * id that the client has released and used again, so the id alone does not prove a repeat. */
+#include "leader.h"
+
+static size_t received_count(const struct mqtt_session *s) { return s->received.n / sizeof(struct mqtt_received); }
+static struct mqtt_received *received_all(const struct mqtt_session *s)
+{
+	return (struct mqtt_received *)(void *)s->received.p;
+}
+
+static struct mqtt_received *received_find(const struct mqtt_session *s, uint16_t id)
+{
+	for (size_t i = 0; i < received_count(s); i++)
+		if (received_all(s)[i].id == id) return &received_all(s)[i];
+	return NULL;
+}
+
+static void received_record(struct mqtt_leader *l, const struct mqtt_session *s, const struct mqtt_received *r)
+{
+	(void)mqtt_store_put(l, &(struct mqtt_item) { RECORD_MQTT_RECEIVED, .session = s->number, .id = r->id,
+					.message = r->fingerprint });
+}
+
+/* Some clients never set DUP, so its absence counts only for an id that may be from before a rollback. */
+bool mqtt_received_is_repeat(const struct mqtt_session *s, const struct mqtt_item *frame)
+{
+	const struct mqtt_received *r = received_find(s, (uint16_t)frame->id);
+	return r && r->fingerprint == frame->message && (frame->flags & ITEM_DUPLICATE || !r->is_loaded);
+}
+
+/* The earlier message with this id may still wait for its station. Its end must not affect the next one. */
+static void received_disown_intent(struct mqtt_leader *l, const struct mqtt_session *s, uint16_t id)
+{
+	struct mqtt_message *m = l->phase == LEADER_SERVING ? mqtt_intent_find(l, s->number, id) : NULL;
+	if (!m) return;
+	m->intent->id = 0;
+	mqtt_intent_record(l, m);
+}
+
+void mqtt_received_add(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id, uint64_t fingerprint)
+{
+	const struct mqtt_received added = { fingerprint, id, l->phase == LEADER_LOADING };
+	struct mqtt_received *held = received_find(s, id);
+	if (held) {
+		received_disown_intent(l, s, id);
+		*held = added;
+	} else {
+		buf_append(&s->received, &added, sizeof added);
+		l->totals.memory_bytes += sizeof added;
+	}
+	received_record(l, s, &added);
+}
+
+void mqtt_received_remove(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id)
+{
+	struct mqtt_received *r = received_find(s, id);
+	if (!r) return;
+	(void)mqtt_store_put(l, &(struct mqtt_item) { RECORD_MQTT_COMPLETED, .session = s->number, .id = id });
+	s->received.n -= sizeof *r;
+	memmove(r, r + 1, (size_t)(received_all(s) + received_count(s) - r) * sizeof *r);
+	l->totals.memory_bytes -= sizeof *r;
+	if (s->received.n == 0) buf_deinit(&s->received);
+}
+
+void mqtt_received_forget_all(struct mqtt_leader *l, struct mqtt_session *s)
+{
+	while (s->received.n) {
+		const uint16_t id = received_all(s)->id;
+		received_disown_intent(l, s, id);
+		mqtt_received_remove(l, s, id);
+	}
+}
+
+void mqtt_received_record_all(struct mqtt_leader *l, const struct mqtt_session *s)
+{
+	for (size_t i = 0; i < received_count(s); i++) received_record(l, s, &received_all(s)[i]);
+}

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* MQTT devices in cluster_sim. Each has a persistent session, publishes with QoS 1 and 2, and subscribes to the topics of
  * all. It often moves to another node, and then resends as section 4.4 of MQTT 5 demands. The stream DEV takes half of
- * the topics. A visitor with a clean session reads the retained messages again and again. */
+ * the topics. A visitor with a clean session reads the retained messages again and again. Two workers share
+ * a subscription to all topics. Each connection of a device leaves a will, to which the devices subscribe too. */
 #include "leader.h"
 #include "sim/cluster/cluster_world.h"
 
 #define CONNACK_WAIT_NS SECONDS(3)
 enum { DEVICES = 4, TOPICS_EACH = 4, TOPICS = DEVICES * TOPICS_EACH, FLIGHTS_MAX = 6, RETAIN_EVERY = 4 };
+enum { WORKERS = 2, WILLS_MAX = 2048 };
 
 enum outcome { OUTCOME_UNKNOWN, OUTCOME_ACKNOWLEDGED, OUTCOME_REFUSED };
 
@@ -17,9 +19,10 @@ struct device_topic {
 	bool may_be_late[NUMBERS_MAX];
 };
 
-/* What a subscriber or the station has received. */
+/* The messages that a subscriber, the workers or the station have received. */
 struct arrivals {
 	char name[16];
+	bool is_unordered;
 	unsigned last[TOPICS];
 	bool has[TOPICS][NUMBERS_MAX];
 };
@@ -42,15 +45,19 @@ struct device {
 	unsigned flight_count;
 	bool holds[UINT16_MAX + 1]; /* the ids of deliveries that await their PUBREL */
 	struct arrivals arrivals;
+	unsigned will; /* the number of the present connection's will; 0: none */
+	bool has_will[WILLS_MAX];
 };
 
 struct device_world {
 	struct world *world;
 	struct device_topic topics[TOPICS];
-	struct device devices[DEVICES], visitor;
+	struct device devices[DEVICES], workers[WORKERS], visitor;
 	unsigned owed[TOPICS]; /* the oldest retained message that the visitor may get; 0: it awaits none */
 	bool is_last_visit, has_visited;
-	struct arrivals station;
+	struct arrivals station, shared;
+	unsigned last_will;
+	bool is_will_owed[WILLS_MAX];    /* its connection has had a CONNACK, and has ended */
 	uint64_t refusals[MACHINES_MAX]; /* the counter of each node at the last step */
 };
 
@@ -58,7 +65,9 @@ static unsigned topic_qos(unsigned topic) { return 1 + topic % 2; }
 static bool topic_is_stored(unsigned topic) { return topic % TOPICS_EACH >= 2; }
 static bool device_is_visitor(const struct device *d) { return d == &d->all->visitor; }
 
-/* ---- what was promised ---- */
+static bool device_is_worker(const struct device *d) { return d->index > DEVICES; }
+
+/* ---- promises ---- */
 
 /* Returns false, and reports a violation, if no device has sent this payload. */
 static bool payload_parse(struct device_world *dw, struct slice payload, unsigned *topic, unsigned *number)
@@ -81,7 +90,7 @@ static void arrivals_add(struct device_world *dw, struct arrivals *a, struct sli
 		sim_count(dw->world->sim, "mqtt: repeat with QoS 1");
 	else if (number > a->last[topic])
 		a->last[topic] = number;
-	else if (!dw->topics[topic].may_be_late[number])
+	else if (!a->is_unordered && !dw->topics[topic].may_be_late[number])
 		world_violated(dw->world, "MQTT REORDERED: %s gets message %u of topic %u after %u", a->name, number,
 			topic, a->last[topic]);
 	a->has[topic][number] = true;
@@ -123,8 +132,31 @@ static bool devices_are_idle(const struct device_world *dw)
 static bool devices_are_subscribed(const struct device_world *dw)
 {
 	for (unsigned i = 0; i < DEVICES; i++)
-		if (!dw->devices[i].is_subscribed) return false;
+		if (!dw->devices[i].is_subscribed || !dw->workers[i % WORKERS].is_subscribed) return false;
 	return true;
+}
+
+static void device_on_will(struct device *d, struct slice payload)
+{
+	struct mqtt_reader r = { .left = payload };
+	const unsigned will = mqtt_take_number(&r, 2);
+	if (will == 0 || will > d->all->last_will) {
+		world_violated(d->all->world, "MQTT INVENTED: will %u", will);
+		return;
+	}
+	if (d->has_will[will]) world_violated(d->all->world, "MQTT DOUBLED: %s gets will %u", d->arrivals.name, will);
+	d->has_will[will] = true;
+	sim_count(d->all->world->sim, "mqtt: will received");
+}
+
+/* A device may not have noticed the end of its connection yet, so the second rule holds only after the last fault. */
+static void wills_compare(const struct device_world *dw, const struct device *d, struct buf *what)
+{
+	for (unsigned will = 1; will <= dw->last_will && !what->n; will++)
+		if (dw->is_will_owed[will] && !d->has_will[will])
+			buf_printf(what, "MQTT WILL: %s lacks will %u", d->arrivals.name, will);
+	if (!what->n && d->has_will[d->will])
+		buf_printf(what, "MQTT WILL: that of %s is published too early", d->arrivals.name);
 }
 
 /* ---- packets to the server ---- */
@@ -186,27 +218,40 @@ static void device_subscribe(struct device *d)
 	struct buf body = { 0 };
 	mqtt_put_number(&body, UINT16_MAX, 2);
 	if (d->is_v5) mqtt_put_varint(&body, 0);
-	mqtt_put_text(&body, SLICE("dev/#"));
+	if (d->index < DEVICES) {
+		mqtt_put_text(&body, SLICE("will"));
+		buf_append_byte(&body, 2);
+	}
+	mqtt_put_text(&body, device_is_worker(d) ? SLICE("$share/all/dev/#") : SLICE("dev/#"));
 	buf_append_byte(&body, device_is_visitor(d) ? 1 : 2);
 	device_send(d, MQTT_SUBSCRIBE, 2, &body);
 }
 
 static void device_connect(struct device *d)
 {
-	enum { CLEAN_START = 2 };
+	enum { CLEAN_START = 2, WILL_WITH_QOS_2 = 0x14 };
 	struct world *w = d->all->world;
 	struct buf body = { 0 };
 	d->machine = &w->machines[sim_below(w->sim, w->machine_count)];
 	d->client = sim_client_new(w->sim, sim_node_host(d->machine->sim), DEVICE_PORT);
 	d->due_ns = sim_now_ns(w->sim) + CONNACK_WAIT_NS;
+	if (d->index < DEVICES && devices_are_subscribed(d->all) && d->all->last_will + 1 < WILLS_MAX)
+		d->will = ++d->all->last_will;
+	const uint8_t flags = device_is_visitor(d) ? CLEAN_START : d->will ? WILL_WITH_QOS_2 : 0;
 	mqtt_put_text(&body, SLICE("MQTT"));
-	buf_append(&body, (uint8_t[]) { d->is_v5 ? 5 : 4, device_is_visitor(d) ? CLEAN_START : 0, 0, 0 }, 4);
+	buf_append(&body, (uint8_t[]) { d->is_v5 ? 5 : 4, flags, 0, 0 }, 4);
 	if (d->is_v5) {
 		buf_append(&body, (uint8_t[]) { 8, MQTT_PROPERTY_RECEIVE_MAXIMUM, 0, 20, MQTT_PROPERTY_SESSION_EXPIRY },
 			5);
 		mqtt_put_number(&body, MQTT_NEVER_EXPIRES, 4);
 	}
 	mqtt_put_text(&body, slice_of_str(d->arrivals.name));
+	if (d->will) {
+		if (d->is_v5) mqtt_put_varint(&body, 0);
+		mqtt_put_text(&body, SLICE("will"));
+		mqtt_put_number(&body, 2, 2);
+		mqtt_put_number(&body, d->will, 2);
+	}
 	device_send(d, MQTT_CONNECT, 0, &body);
 }
 
@@ -216,6 +261,8 @@ static void device_close(struct device *d)
 	world_trace(d->all->world, "%s leaves n%u", d->arrivals.name, sim_node_index(d->machine->sim));
 	sim_client_free(d->client);
 	d->client = NULL;
+	d->all->is_will_owed[d->will] = d->is_open;
+	d->will = 0;
 	d->is_open = false;
 	d->leaves_ns = 0;
 	d->due_ns = sim_now_ns(s) + sim_below(s, sim_chance(s, PPM / 5) ? SECONDS(5) : MILLIS(100));
@@ -280,8 +327,11 @@ static void device_on_publish(struct device *d, const struct mqtt_packet *p)
 		visitor_on_message(d->all, &m);
 	else if (m.qos == 2 && d->holds[m.id])
 		sim_count(d->all->world->sim, "mqtt: repeat with QoS 2 recognised");
+	else if (slice_eq(m.topic, SLICE("will")))
+		device_on_will(d, m.payload);
 	else
-		arrivals_add(d->all, &d->arrivals, m.payload);
+		arrivals_add(d->all, device_is_worker(d) ? &d->all->shared : &d->arrivals, m.payload);
+	if (device_is_worker(d)) sim_count(d->all->world->sim, "mqtt: shared message received");
 	if (m.qos == 2) d->holds[m.id] = true;
 	device_send_ack(d, m.qos == 2 ? MQTT_PUBREC : MQTT_PUBACK, m.id);
 }
@@ -321,6 +371,7 @@ static bool device_on_packet(struct device *d, const struct mqtt_packet *p)
 	case MQTT_SUBACK: return d->is_subscribed = p->body.p[p->body.n - 1] < MQTT_FAILED;
 	case MQTT_PUBLISH: device_on_publish(d, p); return true;
 	case MQTT_PUBREL:
+		if (!d->holds[head]) sim_count(d->all->world->sim, "mqtt: PUBREL for a free id");
 		d->holds[head] = false;
 		device_send_ack(d, MQTT_PUBCOMP, head);
 		return true;
@@ -358,7 +409,8 @@ static void device_step(struct device *d)
 		if (now_ns >= d->due_ns) device_connect(d);
 		return;
 	}
-	if (!d->leaves_ns && !w->is_ending && sim_chance(w->sim, d->index < 2 ? PPM / 150 : PPM / 2000))
+	if (!d->leaves_ns && !w->is_ending &&
+		sim_chance(w->sim, d->index < 2 || device_is_worker(d) ? PPM / 150 : PPM / 2000))
 		d->leaves_ns = now_ns + (sim_chance(w->sim, PPM / 2) ? sim_below(w->sim, SECONDS(2)) : 0);
 	if (d->leaves_ns ? now_ns >= d->leaves_ns : !device_read(d) || (!d->is_open && now_ns >= d->due_ns)) {
 		device_close(d);
@@ -369,7 +421,7 @@ static void device_step(struct device *d)
 		sim_client_send(d->client, slice_of((uint8_t[]) { MQTT_PINGREQ << 4, 0 }, 2));
 		d->due_ns = now_ns + SECONDS(1);
 	}
-	if (device_is_visitor(d) || w->is_ending || !devices_are_subscribed(d->all) || !sim_chance(w->sim, PPM / 16))
+	if (d->index >= DEVICES || w->is_ending || !devices_are_subscribed(d->all) || !sim_chance(w->sim, PPM / 16))
 		return;
 	for (uint64_t burst = 1 + sim_below(w->sim, 3); burst > 0; burst--) device_publish(d);
 }
@@ -401,6 +453,7 @@ void device_world_step(struct device_world *dw)
 	struct world *w = dw->world;
 	devices_note_refusals(dw);
 	for (unsigned i = 0; i < DEVICES; i++) device_step(&dw->devices[i]);
+	for (unsigned i = 0; i < WORKERS; i++) device_step(&dw->workers[i]);
 	visitor_step(dw);
 	if (!w->is_ending && !w->is_asking && sim_chance(w->sim, PPM / 500))
 		admin_ask(w, "$JS.API.STREAM.LEADER.STEPDOWN." MQTT_STORE_NAME, "");
@@ -413,14 +466,18 @@ struct device_world *device_world_new(struct world *w)
 	world_request(w, "$JS.API.STREAM.CREATE.DEV",
 		"{\"name\":\"DEV\",\"subjects\":[\"dev.stored.*\"],\"num_replicas\":3}", "config");
 	dw->world = w;
-	for (unsigned i = 0; i <= DEVICES; i++) {
-		struct device *d = i < DEVICES ? &dw->devices[i] : &dw->visitor;
+	for (unsigned i = 0; i <= DEVICES + WORKERS; i++) {
+		struct device *d = i < DEVICES    ? &dw->devices[i]
+				   : i == DEVICES ? &dw->visitor
+						  : &dw->workers[i - DEVICES - 1];
 		d->all = dw;
 		d->index = i;
 		d->is_v5 = i % 2;
 		(void)snprintf(d->arrivals.name, sizeof d->arrivals.name, "device%u", i);
 	}
 	(void)snprintf(dw->station.name, sizeof dw->station.name, "DEV");
+	(void)snprintf(dw->shared.name, sizeof dw->shared.name, "$share/all");
+	dw->shared.is_unordered = true;
 	return dw;
 }
 
@@ -433,6 +490,8 @@ static bool devices_lack_messages(struct world *w, struct buf *what)
 		buf_append_str(what, "MQTT STUCK: a device gets no answer");
 	for (unsigned i = 0; i < DEVICES * TOPICS; i++)
 		arrivals_compare(dw, &dw->devices[i / TOPICS].arrivals, i % TOPICS, what);
+	for (unsigned topic = 0; topic < TOPICS; topic++) arrivals_compare(dw, &dw->shared, topic, what);
+	for (unsigned i = 0; i < DEVICES; i++) wills_compare(dw, &dw->devices[i], what);
 	if (!what->n && !dw->has_visited) buf_append_str(what, "MQTT RETAINED: the visitor does not get all messages");
 	if (!what->n && !stream_leader_machine(w, "DEV")) buf_append_str(what, "MQTT STUCK: DEV has no leader");
 	return what->n > 0;

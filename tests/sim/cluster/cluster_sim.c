@@ -424,7 +424,8 @@ static bool violation_counts(const struct world *w)
 		{ "bug_tier_counted_twice", "TIER LOST: " }, { "bug_tier_erase_skipped", "TIER NOT ERASED: " },
 		{ "bug_tier_retired_forgotten", "TIER LEAKED: " }, { "bug_tier_unknown_deleted", "TIER SHARED: " },
 		{ "bug_tier_inherited_deleted", "TIER SHARED: " }, { "bug_s27_finding_forgotten", "FORGOTTEN: " },
-		{ "bug_tier_foreign_deleted", "TIER FOREIGN: " },
+		{ "bug_tier_foreign_deleted", "TIER FOREIGN: " }, { "bug_mqtt_ack_before_commit", "MQTT RETAINED: " },
+		{ "bug_mqtt_probes_sent_ids", "MQTT DOUBLED: " },
 		{ "bug_dead_letter_copy_unconfirmed", "UNCOPIED: F lacks " } };
 	for (size_t i = 0; w->bug && i < COUNT_OF(proofs); i++)
 		if (strcmp(w->bug, proofs[i].bug) == 0)
@@ -576,6 +577,8 @@ static const struct batch_bug bugs[] = {
 	{ "bug_mirror_closes_gaps", 2, SCENARIO_PUMP },
 	{ "bug_copy_takes_job", 10, SCENARIO_PUMP },
 	{ "bug_alert_state_unsaved", 10, SCENARIO_PUMP },
+	{ "bug_mqtt_ack_before_commit", 5, SCENARIO_MQTT },
+	{ "bug_mqtt_probes_sent_ids", 5, SCENARIO_MQTT },
 };
 
 static bool option_variant(struct batch *b, const char *name, uint64_t value)
@@ -631,7 +634,8 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		static const struct batch_floor mqtt_floors[] = { { "mqtt: message acknowledged", 300 },
 			{ "mqtt: session resumed", 10 }, { "mqtt: PUBLISH resent", 10 }, { "mqtt: PUBREL resent", 2 },
 			{ "mqtt: repeat with QoS 2 recognised", 2 }, { "mqtt: retained message read", 50 },
-			{ "mqtt: leader with a compaction", 2 } };
+			{ "mqtt: leader with a compaction", 2 }, { "mqtt: will received", 20 },
+			{ "mqtt: shared message received", 300 }, { "mqtt: PUBREL for a free id", 300 } };
 		b->variant = SCENARIO_MQTT;
 		b->floors = mqtt_floors;
 		b->floor_count = COUNT_OF(mqtt_floors);

@@ -93,7 +93,8 @@ static int encrypt_run(const struct options *o, struct store_place *from, struct
 		.side_dir = buf_str(&from->history),
 		.key = cli_key_text(&from->key),
 		.key_setting = "--prev-key-file",
-		.finds_journal = true,
+		.journal_dir = o->journal_dir[0] ? o->journal_dir : NULL,
+		.journal_flag = "--journal-dir",
 		.state = &state_lmdb,
 		.fatal = encrypt_on_fatal,
 		.fatal_arg = &o };

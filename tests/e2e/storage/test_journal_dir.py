@@ -152,7 +152,9 @@ async def test_the_journal_is_encrypted_also_after_a_conversion_and_a_rotation(m
     server = make_server(jetstream=True, config=config(fast))
     await fill(await connect(server), 100)
     assert server.stop() == 0 and holders(b"planted", fast)
-    code, out, error = thebes("encrypt", server.store, tmp_path / "copy", "--key-file", "-", input=KEY)
+    code, _, error = thebes("encrypt", server.store, tmp_path / "copy", "--key-file", "-", input=KEY)
+    assert code == 1 and "--journal-dir" in error
+    code, out, error = thebes("encrypt", server.store, tmp_path / "copy", "--journal-dir", fast, "--key-file", "-", input=KEY)
     assert code == 0 and f"replace {fast}/journal by" in out, error
     wipe(server)
     (tmp_path / "copy").rename(server.store)

@@ -142,12 +142,14 @@ static void zero_marked_slot(struct log *l)
 	if (use == 0 || (j->erase_retry && io_now_ns(l->io) < j->erase_retry)) return;
 	struct slot *slot = journal_slot(l, use);
 	j->erase_retry = 0;
+	uint64_t bytes =
+		pacer_is_overdue(l, l->erase.begun_ns) ? ZERO_CHUNK : u64_min(pacer_piece_bytes(l), ZERO_CHUNK);
 	j->zero = (struct zero_job) {
 		.job = { .run = zero_run, .done = zero_done },
 		.log = l,
 		.file = slot->file,
 		.use = use + j->slot_count, /* the next use: its blocks wait for the zeroes */
-		.from = saturating_sub(slot->written_to, u64_min(pacer_piece_bytes(l), ZERO_CHUNK)),
+		.from = saturating_sub(slot->written_to, bytes),
 		.to = slot->written_to,
 		.is_running = true,
 		.is_erasing = true,

@@ -90,9 +90,14 @@ static void pace_add_overlap(const struct pace *p, uint64_t now_ns)
 	l->pacer.overlap_ns[p->work] += saturating_sub(now_ns, u64_max(p->resumed_ns, l->journal.job.started_ns));
 }
 
+bool pacer_is_overdue(const struct log *l, uint64_t begun_ns)
+{
+	return saturating_sub(io_now_ns(l->io), begun_ns) >= PACED_NS;
+}
+
 static bool pace_must_hurry(const struct pace *p)
 {
-	return saturating_sub(io_now_ns(p->io), p->begun_ns) >= PACED_NS || pacer_must_hurry(p->log);
+	return pacer_is_overdue(p->log, p->begun_ns) || pacer_must_hurry(p->log);
 }
 
 static void pace_resume(struct pace *p)

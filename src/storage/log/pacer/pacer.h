@@ -60,6 +60,8 @@ void pacer_init(struct log *l);
 void pacer_deinit(struct log *l);
 /* Returns the size of a piece for a job that consists of one. */
 uint64_t pacer_piece_bytes(const struct log *l);
+/* Returns true if work that began at this time has been paced for long enough. */
+bool pacer_is_overdue(const struct log *l, uint64_t begun_ns);
 
 /* The times of a block on its worker. */
 struct block_times {

@@ -179,7 +179,8 @@ static enum err check_place(struct check *c)
 		.why = c->why,
 		.why_bytes = c->why_bytes,
 		.place.only_reads = true };
-	enum err e = c->log->identity.has_journal_apart ? recover_place(&s) : OK;
+	enum err e = recover_place(&s);
+	c->replay.lacks_blocks = s.replay.lacks_blocks;
 	buf_deinit(&s.path);
 	return e;
 }

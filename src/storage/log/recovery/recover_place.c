@@ -168,6 +168,7 @@ static enum err probe_judge(struct recovery *s, struct probe *p)
 			dir);
 	/* Damage to the last block counts as a torn end, as it does for a journal in the store. */
 	bool is_behind = s->place.block > 1 && !replay_has_block(r, s->place.block - 1);
+	s->replay.lacks_blocks = is_behind;
 	if (r->error != OK || !is_behind || replay_end_is_damaged(r)) return r->error;
 	return recovery_fail(s, ERR_INVALID,
 		"the journal in %s is an older copy, or has lost its end: it lacks block %llu" UNCHANGED
@@ -353,6 +354,9 @@ static enum err marker_remove(struct recovery *s, const char *dir, const char *n
 enum err recover_place_finish(struct recovery *s)
 {
 	struct log *l = s->log;
+	if (s->place.begins_anew && l->journal.is_stalled)
+		return recovery_fail(
+			s, ERR_NO_SPACE, "the new journal in %s cannot be written: its disk is full", l->place.dir);
 	/* The operator's file goes also if the journal was there: it must not give up a journal at some later start. */
 	enum err e = s->place.is_given_up ? marker_remove(s, s->dir, JOURNAL_LOST_FILE) : OK;
 	if (e == OK && s->place.is_unfinished) e = marker_remove(s, l->place.dir, "birth");

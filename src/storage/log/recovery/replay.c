@@ -573,6 +573,8 @@ enum err replay_run(struct replay *r)
 	if (r->unreadable_pos && r->unreadable_pos >= journal_pos(r->log, r->end_use, r->end_at))
 		replay_set_all_in_doubt(r, "the end of the journal cannot be read");
 	if (is_next_lost(r)) doubt_newest(r, r->newest + 1);
+	if (r->lacks_blocks && !is_next_lost(r) && !(r->newest && is_cut_at_end(r, r->newest, r->end_at)))
+		replay_set_all_in_doubt(r, "the journal is damaged, and lacks its newest blocks");
 	if (!r->has_base) replay_set_all_in_doubt(r, "no table of the journal is readable");
 	return r->error;
 }

@@ -25,6 +25,7 @@ struct replay {
 	bool has_base;                              /* a table was read: groups that are not in it do not exist */
 	bool store_is_touched;                      /* damage may have hidden a CHECKPOINT */
 	bool all_are_in_doubt;
+	bool lacks_blocks; /* set before replay_run: the store has recorded a block that the journal does not have (S28) */
 	bool lacks_groups;   /* a lost record may have created a group … */
 	bool lacks_recorded; /* … and the journal has a record of this */
 	uint32_t damaged_blocks;

@@ -321,6 +321,25 @@ static void a_lost_journal_is_given_up_once_and_never_accepted_again(void **stat
 	}
 }
 
+static void an_older_copy_with_a_short_slot_is_in_doubt(void **state)
+{
+	struct site s;
+	(void)state;
+	site_init(&s);
+	site_fill(&s);
+	site_copy(&s, "fast", "old");
+	site_append(&s, 0);
+	fixture_close(&s.f);
+	site_swap(&s, "fast", "old");
+	assert_int_equal(truncate(path_in(&s.f, "fast/journal/00"), (off_t)s.f.options.slot_bytes - 4096), 0);
+	for (unsigned start = 0; start < 2; start++) {
+		fixture_open(&s.f);
+		assert_true(in_doubt(&s.f, 1));
+		fixture_kill(&s.f);
+	}
+	fixture_deinit(&s.f);
+}
+
 static void damage_to_the_right_journal_is_a_doubt_and_no_refusal(void **state)
 {
 	struct site s;
@@ -382,6 +401,7 @@ int main(void)
 		cmocka_unit_test(an_older_copy_of_the_journal_is_refused_after_a_kill),
 		cmocka_unit_test(an_older_copy_of_the_store_is_completed_or_refused),
 		cmocka_unit_test(a_lost_journal_is_given_up_once_and_never_accepted_again),
+		cmocka_unit_test(an_older_copy_with_a_short_slot_is_in_doubt),
 		cmocka_unit_test(damage_to_the_right_journal_is_a_doubt_and_no_refusal),
 		cmocka_unit_test(the_level_in_the_identity_shows_a_journal_apart),
 		cmocka_unit_test(an_interrupted_growth_is_finished_apart),

@@ -42,7 +42,7 @@ static inline int setup(void **state)
 	buf_printf(&path, "%s/groups", f->dir);
 	assert_int_equal(io_dir_make(f->io, buf_str(&path)), OK);
 	buf_deinit(&path);
-	f->place = (struct segment_place) { f->dir, 7, 1, 0x1122334455667788 };
+	f->place = (struct segment_place) { f->dir, 7, 1, 0x1122334455667788, NULL };
 	prng_init(&f->rng, 42);
 	*state = f;
 	return 0;
@@ -52,7 +52,7 @@ static inline int teardown(void **state)
 {
 	struct fixture *f = *state;
 	struct buf path = { 0 };
-	assert_int_equal(segment_dir_remove(f->io, &(struct segment_place) { f->dir, 7, 0, 0 }), OK);
+	assert_int_equal(segment_dir_remove(f->io, &(struct segment_place) { f->dir, 7, 0, 0, NULL }), OK);
 	buf_printf(&path, "%s/groups", f->dir);
 	assert_int_equal(io_dir_remove(f->io, buf_str(&path)), OK);
 	assert_int_equal(io_dir_remove(f->io, f->dir), OK);

@@ -6,11 +6,13 @@
  *   doubtful ──probe──┬─ the last PUBCOMP ───────────────────────────────┬──> free, committed ──> deliveries
  *                     └─ no answer ──> one delivery, the witness: PUBREC ─┘
  *
- * A probe is repeated over a new connection. That doubles no message but a witness. */
+ * A probe is repeated over a new connection or link. That doubles no message but a witness. Its frame is too small to
+ * congest the link, so each node has a limit for the ids of its unanswered probes. */
 #include "leader.h"
 
 enum {
 	PROBE_AHEAD_MIN = 32,
+	NODE_PROBED_IDS_MAX = 128 * 1024, /* the last probe may exceed it */
 	/* Longer than a link may be silent, so that a lost answer does not make a witness. Ticks stand still while the
 	 * process does. */
 	PROBE_WAIT_TICKS = 60,
@@ -38,24 +40,37 @@ void mqtt_doubt_on_entry(struct mqtt_leader *l, struct mqtt_session *s)
 	if (s->doubt.is_unrecorded) doubt_record(l, s);
 }
 
+bool mqtt_node_can_probe(const struct mqtt_node *n) { return n->probed_id_count < NODE_PROBED_IDS_MAX; }
+
+static void doubt_stop_waiting(struct mqtt_session *s)
+{
+	struct mqtt_doubt *d = &s->doubt;
+	if (!list_is_linked(&d->link)) return;
+	ASSERT(s->node->probed_id_count >= d->probe_last - d->after);
+	s->node->probed_id_count -= d->probe_last - d->after;
+	list_remove(&d->link);
+}
+
 void mqtt_doubt_cancel_probe(struct mqtt_session *s)
 {
-	list_remove_if_linked(&s->doubt.link);
+	doubt_stop_waiting(s);
 	s->doubt.probe_last = s->doubt.witness = 0;
 }
 
-/* The probe includes the ids of earlier entries with QoS 1, which may come again with QoS 2. */
+/* The probe includes the ids of earlier entries with QoS 1, which may come again with QoS 2. Half of the node's limit is
+ * kept for short probes, so that a few silent clients with long queues do not delay all others. */
 static void doubt_probe(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e)
 {
 	struct mqtt_doubt *d = &s->doubt;
-	const uint64_t ahead =
-		u64_min(u64_max(s->queue.last_position - e->position + 1, PROBE_AHEAD_MIN), MQTT_PROBE_AHEAD_MAX);
+	const uint64_t ahead_max =
+		s->node->probed_id_count < NODE_PROBED_IDS_MAX / 2 ? MQTT_PROBE_AHEAD_MAX : PROBE_AHEAD_MIN;
+	const uint64_t ahead = u64_min(u64_max(s->queue.last_position - e->position + 1, PROBE_AHEAD_MIN), ahead_max);
 	if (d->count == UINT16_MAX)
 		d->after = e->position - 1; /* all ids are doubtful, so the range may begin anywhere */
 	d->probe_last = u64_min(e->position - 1 + ahead, d->after + d->count);
 	mqtt_link_put(&s->node->connection, &(struct mqtt_item) { FRAME_MQTT_PROBE, .connection = s->connection,
 						    .position = d->after, .id = d->probe_last - d->after });
-	if (d->is_ignored) return;
+	s->node->probed_id_count += d->probe_last - d->after;
 	d->due_tick = l->tick_count + PROBE_WAIT_TICKS;
 	list_push_back(&l->probing, &d->link);
 }
@@ -65,13 +80,14 @@ static bool doubt_concerns(const struct mqtt_doubt *d, const struct mqtt_entry *
 	return e->qos == 2 && e->message && d->count && e->position > d->after;
 }
 
-bool mqtt_doubt_allows(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e)
+enum mqtt_doubt_verdict mqtt_doubt_check(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e)
 {
 	struct mqtt_doubt *d = &s->doubt;
-	if (!doubt_concerns(d, e)) return true;
+	if (!doubt_concerns(d, e)) return DOUBT_SEND;
 	if (d->is_ignored && !d->witness && d->probe_last < e->position) mqtt_doubt_cancel_probe(s);
+	if (!d->probe_last && !mqtt_node_can_probe(s->node)) return DOUBT_WAIT_FOR_NODE;
 	if (!d->probe_last) doubt_probe(l, s, e);
-	return d->is_ignored && !d->witness;
+	return d->is_ignored && !d->witness ? DOUBT_SEND : DOUBT_WAIT_FOR_CLIENT;
 }
 
 void mqtt_doubt_on_sent(struct mqtt_session *s, const struct mqtt_entry *e)
@@ -86,6 +102,7 @@ static void doubt_end_probe(struct mqtt_leader *l, struct mqtt_session *s)
 {
 	struct mqtt_doubt *d = &s->doubt;
 	ASSERT(d->probe_last > d->after && d->probe_last - d->after <= d->count);
+	doubt_stop_waiting(s);
 	d->count = (uint16_t)(d->count - (d->probe_last - d->after));
 	d->after = d->probe_last;
 	mqtt_doubt_cancel_probe(s);
@@ -116,7 +133,7 @@ void mqtt_doubts_tick(struct mqtt_leader *l)
 	for (struct list *at; (at = list_first(&l->probing)) != NULL;) {
 		struct mqtt_session *s = CONTAINER_OF(at, struct mqtt_session, doubt.link);
 		if (s->doubt.due_tick > l->tick_count) return;
-		list_remove(at);
+		doubt_stop_waiting(s);
 		s->doubt.is_ignored = true;
 		mqtt_queue_wake(l, s);
 	}

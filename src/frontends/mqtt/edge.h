@@ -70,7 +70,11 @@ struct mqtt_connection {
 	size_t request_count, request_bytes;
 	uint64_t position;                    /* of the last delivery */
 	struct buf *aliases_in, *aliases_out; /* owned: MQTT_ALIASES_MAX topics each; NULL until the first */
-	struct client_entry entry;            /* in the lists of connections */
+	struct {
+		uint64_t after, last;   /* the positions of the latest probe */
+		uint64_t qos2_position; /* of the last delivery with QoS 2 */
+	} probe;
+	struct client_entry entry; /* in the lists of connections */
 	struct {
 		int64_t start_wall_ns;
 		uint64_t in_msgs, in_bytes, out_msgs, out_bytes; /* bytes of payloads */

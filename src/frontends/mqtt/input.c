@@ -229,6 +229,13 @@ static void input_disconnect(struct mqtt_connection *c, const struct mqtt_input 
 		mqtt_connection_end(c, MQTT_SUCCESS, &detach);
 }
 
+/* Returns true if only a probe has released the id, and not as its last. The leader has no use for that PUBCOMP. */
+static bool input_is_inside_probe(const struct mqtt_connection *c, uint16_t id)
+{
+	const uint64_t first = u64_max(c->probe.after, c->probe.qos2_position) + 1;
+	return first + ((uint64_t)id + UINT16_MAX - mqtt_packet_id(first)) % UINT16_MAX < c->probe.last;
+}
+
 void mqtt_input_run(struct mqtt_connection *c, const struct mqtt_packet *packet)
 {
 	struct mqtt_input in;
@@ -248,8 +255,8 @@ void mqtt_input_run(struct mqtt_connection *c, const struct mqtt_packet *packet)
 		mqtt_edge_request(c, &(struct mqtt_item) { FRAME_MQTT_PUBREL, .id = in.id }, MQTT_PUBCOMP, in.id);
 	else if (type == MQTT_PUBREC && in.reason < MQTT_FAILED)
 		mqtt_edge_request(c, &(struct mqtt_item) { FRAME_MQTT_PUBREC, .id = in.id }, MQTT_PUBREL, in.id);
-	else
-		mqtt_edge_request(c,
-			&(struct mqtt_item) { type == MQTT_PUBCOMP ? FRAME_MQTT_PUBCOMP : FRAME_MQTT_ACK, .id = in.id },
-			0, 0);
+	else if (type != MQTT_PUBCOMP)
+		mqtt_edge_request(c, &(struct mqtt_item) { FRAME_MQTT_ACK, .id = in.id }, 0, 0);
+	else if (!input_is_inside_probe(c, in.id))
+		mqtt_edge_request(c, &(struct mqtt_item) { FRAME_MQTT_PUBCOMP, .id = in.id }, 0, 0);
 }

@@ -74,16 +74,23 @@ struct mqtt_node *mqtt_node_get(struct mqtt_leader *l, uint64_t id)
 	list_init(&n->resumed);
 	list_init(&n->unresumed);
 	list_init(&n->blocked);
+	list_init(&n->unprobed);
 	list_push_back(&l->nodes, &n->link);
 	return n;
 }
 
+/* Probes end, because a client is not silent while its answer cannot arrive. */
 static void leader_unlink(struct mqtt_node *n)
 {
 	mqtt_link_close(&n->connection);
-	LIST_EACH (at, &n->resumed) CONTAINER_OF(at, struct mqtt_session, link_by_node)->is_resumed = false;
+	LIST_EACH (at, &n->resumed) {
+		struct mqtt_session *s = CONTAINER_OF(at, struct mqtt_session, link_by_node);
+		s->is_resumed = false;
+		mqtt_doubt_cancel_probe(s);
+	}
+	ASSERT(n->probed_id_count == 0);
 	list_splice_back(&n->unresumed, &n->resumed);
-	while (list_pop_front(&n->blocked)) {}
+	while (list_pop_front(&n->blocked) || list_pop_front(&n->unprobed)) {}
 }
 
 static void leader_receive(struct mqtt_leader *l, const struct mqtt_chunk *chunk)
@@ -127,9 +134,16 @@ static void leader_watch_node(struct mqtt_leader *l, struct mqtt_node *n)
 
 /* ---- work ---- */
 
-/* Sessions wait for one read at a time. */
+static void leader_serve_unprobed(struct mqtt_leader *l, struct mqtt_node *n)
+{
+	while (l->phase == LEADER_SERVING && mqtt_node_can_probe(n) && !list_is_empty(&n->unprobed))
+		mqtt_queue_serve(l, CONTAINER_OF(list_pop_front(&n->unprobed), struct mqtt_session, link_by_wait));
+}
+
+/* Sessions get room for a probe in the order of their arrival, and wait for one read at a time. */
 static void leader_serve_sessions(struct mqtt_leader *l)
 {
+	LIST_EACH (at, &l->nodes) leader_serve_unprobed(l, CONTAINER_OF(at, struct mqtt_node, link));
 	for (struct list *at; l->phase == LEADER_SERVING;) {
 		at = l->store.is_reading ? NULL : list_pop_front(&l->unread);
 		if (!at) at = list_pop_front(&l->ready);

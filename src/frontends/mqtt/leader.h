@@ -66,6 +66,8 @@ struct mqtt_node {
 	uint64_t heard_ns;
 	struct list resumed, unresumed; /* of mqtt_session.link_by_node: named over the present link, or not */
 	struct list blocked;            /* of mqtt_session.link_by_wait, while the link is congested */
+	struct list unprobed;           /* the same, while the node has no room for another probe */
+	uint64_t probed_id_count;       /* of its sessions in leader.probing */
 };
 
 struct mqtt_will {
@@ -314,12 +316,14 @@ void mqtt_received_record_all(struct mqtt_leader *l, const struct mqtt_session *
 /* Makes all packet ids doubtful, without a record. Deliveries up to the position need no probe, unless they did before. */
 void mqtt_doubt_begin(struct mqtt_session *s, uint64_t sent_max);
 void mqtt_doubt_on_entry(struct mqtt_leader *l, struct mqtt_session *s); /* before the record of one with QoS 2 */
-/* Returns false if the next entry has to wait for the client. Begins a probe if the entry needs one. */
-bool mqtt_doubt_allows(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e);
+enum mqtt_doubt_verdict { DOUBT_SEND, DOUBT_WAIT_FOR_CLIENT, DOUBT_WAIT_FOR_NODE };
+/* Begins a probe if the next entry needs one, and the session's node has room for it. */
+enum mqtt_doubt_verdict mqtt_doubt_check(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e);
 void mqtt_doubt_on_sent(struct mqtt_session *s, const struct mqtt_entry *e);
 void mqtt_doubt_on_answer(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e, bool is_pubrec);
 void mqtt_doubt_on_pubcomp(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id); /* that ends no delivery */
-void mqtt_doubt_cancel_probe(struct mqtt_session *s);
+void mqtt_doubt_cancel_probe(struct mqtt_session *s); /* before the session leaves its node */
+bool mqtt_node_can_probe(const struct mqtt_node *n);
 void mqtt_doubts_tick(struct mqtt_leader *l);
 
 /* ---- filters.c ---- */

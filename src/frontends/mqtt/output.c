@@ -218,7 +218,10 @@ static void output_withhold(struct mqtt_connection *c, const struct mqtt_item *d
 
 void mqtt_output_probe(struct mqtt_connection *c, const struct mqtt_item *probe)
 {
-	for (uint64_t i = 1; i <= u64_min(probe->id, UINT16_MAX) && c->phase == PHASE_OPEN; i++)
+	const uint64_t count = u64_min(probe->id, UINT16_MAX);
+	c->probe.after = probe->position;
+	c->probe.last = probe->position + count;
+	for (uint64_t i = 1; i <= count && c->phase == PHASE_OPEN; i++)
 		output_ack(c, MQTT_PUBREL, mqtt_packet_id(probe->position + i), MQTT_SUCCESS, SLICE_NULL);
 }
 
@@ -228,6 +231,7 @@ void mqtt_output_delivery(struct mqtt_connection *c, const struct mqtt_item *del
 	bool is_revoked = false;
 	if (c->phase != PHASE_OPEN) return;
 	if (id) c->position = delivery->position;
+	if (delivery->qos == 2) c->probe.qos2_position = delivery->position;
 	if (delivery->flags & ITEM_RELEASED) {
 		output_ack(c, MQTT_PUBREL, id, MQTT_SUCCESS, SLICE_NULL);
 	} else if (!id && conn_pending_bytes_max(&c->conn) > c->server->clients->options.max_pending_bytes / 2) {

@@ -277,7 +277,8 @@ static struct list *queue_send_all(struct mqtt_leader *l, struct mqtt_session *s
 			(q->unsynced_acks >= UNSYNCED_ACKS_MAX && q->ack_batch > l->store.committed))
 			return &l->uncommitted;
 		if (mqtt_link_is_congested(&s->node->connection)) return &s->node->blocked;
-		if (!mqtt_doubt_allows(l, s, e)) return NULL;
+		const enum mqtt_doubt_verdict verdict = mqtt_doubt_check(l, s, e);
+		if (verdict != DOUBT_SEND) return verdict == DOUBT_WAIT_FOR_NODE ? &s->node->unprobed : NULL;
 		if (e->message && !queue_send_body(l, &s->node->connection, e->message)) return &l->unread;
 		queue_send(l, s, e);
 	}

@@ -71,10 +71,10 @@ void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t n
 	if (s->connection) (void)map_del(&l->by_connection, session_connection_key(s));
 	list_remove_if_linked(&s->link_by_node);
 	list_remove_if_linked(&s->link_by_wait);
+	mqtt_doubt_cancel_probe(s);
 	s->connection = connection;
 	s->node = connection ? mqtt_node_get(l, node) : NULL;
 	s->is_resumed = s->doubt.is_ignored = false;
-	mqtt_doubt_cancel_probe(s);
 	if (!connection) return;
 	ASSERT(!map_get(&l->by_connection, session_connection_key(s)));
 	map_put(&l->by_connection, s);

@@ -1,8 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """The store goes back in time, and its clients do not: no message with QoS 2 is dropped for its packet id."""
 import json
+import resource
 import shutil
+import signal
+import socket
 import subprocess
+import time
 from pathlib import Path
 from urllib.parse import urlparse
 
@@ -11,9 +15,23 @@ from paho.mqtt import client as paho
 
 from cli_run import good, thebes
 from harness import BUILD, eventually, until
-from mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, packet, port_config, unique
+from leaf_sites import page
+from mqtt_wire import (
+    PINGREQ,
+    PINGRESP,
+    PUBACK,
+    PUBCOMP,
+    PUBLISH,
+    PUBREC,
+    PUBREL,
+    SUBSCRIBE,
+    packet,
+    port_config,
+    text,
+    unique,
+)
 from region_sites import PASSWORD, Region
-from replicas import Nodes, request, stream_info, wipe
+from replicas import Nodes, all_current, lead_at, request, stream_info, wipe
 
 pytestmark = pytest.mark.thebes
 
@@ -144,6 +162,97 @@ def test_all_packet_ids_are_released_once_after_a_start(serve, join):
     assert (reader.receive().id, reader.early) == (467, [])
     sender.publish("t", "without a probe", 2)
     assert next_packets(reader, 1) == [(PUBLISH, 468)]
+
+
+def test_only_the_last_pubcomp_of_a_probe_reaches_the_store(serve, join):
+    def last_seq():
+        return json.loads(good(thebes("request", "$JS.API.STREAM.INFO.mqtt~store", "", "--server", server.url())))["state"]["last_seq"]
+
+    server = serve()
+    join(server, "reader", keep=True).subscribe("t", options=2)
+    reader, sender = join(server.again(), "reader", keep=True), join(server)
+    sender.publish("t", "x", 2)
+    assert next_packets(reader, 32) == [(PUBREL, id) for id in range(1, 33)]
+    before = last_seq()
+    for id in range(1, 32):
+        reader.ack(PUBCOMP, id)
+        reader.send(packet(PINGREQ))
+        reader.expect(PINGRESP)
+    reader.sync()
+    assert last_seq() == before + 1
+    reader.ack(PUBCOMP, 32)
+    assert reader.receive().id == 1
+    reader.disconnect()
+    reader = join(server, "reader", keep=True)
+    reader.sync()
+    assert reader.early == []  # the PUBCOMP of the delivery has counted
+
+
+@pytest.mark.bulk
+def test_unanswered_probes_of_a_node_are_bounded(serve, join, dial):
+    def unread(client):
+        client.socket.setblocking(False)
+        try:
+            return client.socket.recv(1 << 16, socket.MSG_PEEK)
+        except BlockingIOError:
+            return b""
+        finally:
+            client.socket.settimeout(60)
+
+    def join_all():
+        clients = [dial(server) for _ in topics]
+        for n, client in enumerate(clients):
+            client.send(client.hello(f"r{n}", keep=True, window=1))
+        assert all(client.read().reason == 0 for client in clients)
+        return clients
+
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    server, topics = serve(), ["long"] * 70 + ["short"] * 2100
+    readers = join_all()
+    for reader, topic in zip(readers, topics, strict=True):
+        reader.send(packet(SUBSCRIBE, b"\0\1\0" + text(topic) + b"\2", 2))
+    for reader in readers:
+        assert reader.read().payload == b"\2"
+        reader.drop()
+    sender, readers = join(server.again()), join_all()
+    sender.publish("long", "fills the window, so that the probes begin together")
+    sender.send(b"".join(sender.message("long", qos=2) for _ in range(1024)))
+    assert all(sender.read().kind == PUBREC for _ in range(1024))
+    for reader in readers[:70]:
+        reader.receive()
+    sender.sync()
+    sender.publish("short", "x", 2)
+    sender.sync()
+    # A probe that has timed out is followed by a message, and gives its room to a later reader. So these are counted first.
+    waiting = [data for data in map(unread, reversed(readers)) if set(data[::4]) == {PUBREL << 4 | 2}]
+    assert sum(map(len, waiting)) // 4 <= 131072
+    for reader in readers[:35]:
+        reader.drop()
+    assert all(reader.expect(PUBLISH).qos == 2 for reader in readers[35:])
+    assert server.stop() == 0
+
+
+@pytest.mark.bulk
+async def test_failed_link_does_not_count_as_silence_of_the_client(make_server, connect, join):
+    nodes = Nodes(make_server, config="stations { default_replicas: 3 }\nhealing { balance_leaders: false }\n" + port_config()).start()
+    join(nodes[0], "reader", keep=True).subscribe("t", options=2)
+    nc = await connect(nodes[0])
+    await all_current(nc, "mqtt~store")
+    leader = nodes.others(nodes[(await stream_info(nc, "mqtt~store"))["cluster"]["leader"]])[0]
+    await lead_at(nc, f"n{nodes.nodes.index(leader)}", "mqtt~store")
+    edge = next(node for node in nodes.others(leader) if node is not nodes[page(leader, "/jsz")["meta_cluster"]["leader"]])
+    join(edge).sync()  # a CONNECT that is repeated for the new leader would be refused
+    reader, probe = join(edge, "reader", keep=True), [(PUBREL, id) for id in range(1, 33)]
+    join(leader).publish("t", "x", 2)
+    assert next_packets(reader, 32) == probe
+    edge.process.send_signal(signal.SIGSTOP)
+    time.sleep(8)  # longer than a probe waits, and shorter than a session keeps its connection
+    edge.process.send_signal(signal.SIGCONT)
+    assert next_packets(reader, 32) == probe
+    reader.sync()
+    assert reader.early == []
+    reader.ack(PUBCOMP, 32)
+    assert reader.receive().payload == b"x"
 
 
 def test_restore_drops_no_message_and_later_kills_double_none(serve, join, tmp_path):

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The resolvers URL and cache, and an authorization service behind a leaf connection."""
+import asyncio
 import http.server
 import ssl
 import threading
@@ -166,6 +167,38 @@ def test_cache_resolver_follows_a_full_one_behind_a_leaf_connection(make_server,
         until(lambda: login_error(edge, User(shop)) is None, "the hub's return")
         assert revoked.next_error() == "User Authentication Revoked"
     assert edge.stop() == 0
+
+
+@pytest.mark.bulk
+@pytest.mark.jetstream
+@pytest.mark.parametrize("newer", ["first copy", "later copy", "push"])
+async def test_lagging_source_keeps_confirming_a_newer_jwt(make_server, connect, tmp_path, newer):
+    operator = Operator()
+    shop = Account(operator, claims={"iat": 5})
+    ann, revoked, old = User(shop), User(shop, claims={"iat": 6}), shop.jwt
+    new = shop.edit(revocations={revoked.public: 7}).jwt
+    nodes = Nodes(make_server, config=operator.config(resolver=f'{{ type: cache, dir: "{tmp_path}/cache", ttl: "1s" }}')).start()
+    system, ahead = await connect(nodes[0], **User(operator.system).options()), nodes[0].info()["server_id"]
+    jwts = {ahead: new} if newer == "first copy" else {}
+
+    async def answer(m):
+        await m.respond(jwts.get(m.reply.split(".")[2], old).encode())
+
+    async def expect(node, errors):
+        await eventually(lambda: asyncio.to_thread(errors_of, node, [ann, revoked]), lambda found: found == errors, "the logins", seconds=15)
+
+    await system.subscribe(f"$SYS.REQ.ACCOUNT.{shop.public}.CLAIMS.LOOKUP", cb=answer)
+    if newer == "first copy":
+        await expect(nodes[0], [None, REFUSED])
+    else:
+        await expect(nodes[1], [None, None])
+    if newer == "later copy":
+        jwts[ahead] = new
+    if newer == "push":
+        await system.request(f"$SYS.REQ.ACCOUNT.{shop.public}.CLAIMS.UPDATE", new.encode(), 30)
+    await expect(nodes[1], [None, REFUSED])
+    await asyncio.sleep(1.5)  # beyond the ttl
+    await expect(nodes[1], [None, REFUSED])
 
 
 def heard_by(listener, speaker):

@@ -31,6 +31,7 @@ struct lookup {
 	bool is_unknown;    /* counted in unknown_count */
 	bool was_not_found; /* the source has answered this lookup, and does not have the account */
 	bool is_copy;       /* only other nodes have given a JWT */
+	bool is_ahead;      /* the JWT is from another node or a push, and the source has not given it yet */
 	bool is_deleted;
 	uint64_t asked_ns, confirmed_ns; /* confirmed_ns: of the last valid JWT */
 	uint64_t failure_count;
@@ -106,8 +107,11 @@ static bool lookup_take(struct lookup *l, struct slice answer, struct buf *why)
 	else if (!share_jwt_is_valid(&j, &(bool) { false }, why) && why->n == 0)
 		buf_append_str(why, "its imports or exports are invalid");
 	jwt_deinit(&j);
-	/* The other nodes may have a push that the source lacks. The older JWT still confirms that the account exists. */
-	if (why->n && !(l->is_copy && refusal == update_is_older)) return false;
+	/* The source may lack a push. Its older JWT still confirms the account, but does not undo a deletion of a
+	 * confirmed one. */
+	bool may_lag = l->is_copy || (l->is_ahead && !l->is_deleted);
+	if (why->n && !(may_lag && refusal == update_is_older)) return false;
+	l->is_ahead = why->n != 0;
 	bool is_new = why->n == 0 && !slice_eq(text, resolver_find_account(r, account));
 	if (why->n == 0) resolver_keep(r, account, text);
 	lookup_confirm(l);
@@ -295,7 +299,9 @@ bool lookups_hide(const struct resolver *r, struct slice account)
 void lookups_on_push(struct resolver *r, struct slice account)
 {
 	struct lookup *l = lookup_find(r, account);
-	if (l) lookup_confirm(l);
+	if (!l) return;
+	l->is_ahead = true;
+	lookup_confirm(l);
 }
 
 void lookups_on_delete(struct resolver *r, struct slice account)
@@ -327,6 +333,7 @@ void lookups_on_copy(struct resolver *r, struct slice text)
 		r->lookups.unknown_count -= l->is_unknown;
 		l->is_unknown = false;
 		l->is_copy |= is_first;
+		l->is_ahead = true;
 		(void)auth_account_load(r->auth, j.subject);
 		buf_append_slice(&r->changed, j.subject); /* sessions must not end inside a delivery */
 		resolver_wake(r);

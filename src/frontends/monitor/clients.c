@@ -223,14 +223,37 @@ static void census_set_station(struct census *c, const struct monitor *m)
 	buf_deinit(&first);
 }
 
+static int census_compare_ids(const void *a, const void *b)
+{
+	const uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+	return (x > y) - (x < y);
+}
+
+/* Walks the lists, because a lookup of each id would cost much more on a node with large accounts. */
+static void census_take_open_ids(struct census *c, const struct clients *s, uint64_t id_min)
+{
+	LIST_EACH (at, &s->open) {
+		const struct client *client = CONTAINER_OF(at, struct client, link);
+		if (client->session.account == c->account && client->id >= id_min) c->ids[c->count++] = client->id;
+	}
+	const size_t nats_count = c->count;
+	LIST_EACH (at, &s->entries) {
+		const struct client_entry *e = CONTAINER_OF(at, struct client_entry, link);
+		struct client_facts f;
+		if (e->id < id_min) continue;
+		e->ops->describe(e, &f);
+		if (f.account == c->account) c->ids[c->count++] = e->id;
+	}
+	if (nats_count && c->count > nats_count) qsort(c->ids, c->count, sizeof *c->ids, census_compare_ids);
+}
+
 static void census_take_ids(struct census *c, const struct monitor *m)
 {
 	const struct clients *s = m->clients;
 	const json_t *from = json_object_get(c->params, "from"), *first = json_object_get(from, m->server_name);
 	c->ids = mem_alloc((clients_connection_count(s) + s->closed_count + 1) * sizeof *c->ids);
 	if (from && !first) return; /* this node has sent its last page */
-	for (size_t i = 0, count = clients_open_ids(s, c->ids); i < count; i++)
-		if (c->ids[i] >= (uint64_t)json_integer_value(first)) c->ids[c->count++] = c->ids[i];
+	census_take_open_ids(c, s, (uint64_t)json_integer_value(first));
 	c->open_count = c->count;
 	for (struct list *at = s->closed.next; !from && c->left_wanted && at != &s->closed; at = at->next)
 		c->ids[c->count++] = CONTAINER_OF(at, struct client_closed, link)->facts.id;

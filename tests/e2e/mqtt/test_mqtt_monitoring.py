@@ -10,7 +10,7 @@ from cli_run import bad, good, lines, thebes
 from harness import BUILD, free_port, until
 from leaf_sites import page
 from mqtt_wire import port_config
-from replicas import Nodes
+from replicas import Nodes, request
 
 pytestmark = pytest.mark.thebes
 ACCOUNTS = """system_account: SYS
@@ -83,6 +83,19 @@ def test_operator_lists_and_kicks_the_connections_of_its_account(serve, join):
     good(run("a", "kick", ids["sensor", "MQTT 5", None]))
     assert device.last_words() == 0x98 and watcher.receive().payload == b"kicked" and ("sensor", "MQTT 5", "Kicked") in devices()
     foreign.sync()
+
+
+async def test_pages_name_no_connection_of_another_account(serve, join, connect):
+    server = serve(ACCOUNTS)
+    for n in range(256):
+        join(server, f"d{n}", user="a")
+    join(server, "foreign", user="b")
+    await connect(server, user="b", password="b")
+    nc = await connect(server, user="a", password="a", name="last")
+    first = await request(nc, "THEBES.CLIENTS.LIST", {})
+    assert [row["name"] for row in first["clients"]] == [f"d{n}" for n in range(256)]
+    last, = (await request(nc, "THEBES.CLIENTS.LIST", {"from": first["next"]}))["clients"]
+    assert (last["name"], first["next"]) == ("last", {last["node"]: last["id"]})
 
 
 @pytest.mark.bulk

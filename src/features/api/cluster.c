@@ -173,6 +173,7 @@ void api_answer_change(struct api_request *r)
 	const struct relay_msg out = { .kind = RELAY_API,
 		.what = API_RELAYED_CHANGE,
 		.flags = (uint8_t)((r->did_create ? CHANGE_CREATES : 0) | (r->has_changed ? CHANGE_WAS_WRITTEN : 0)),
+		.hops = 1, /* the request may have come from another node */
 		.audience = r->audience,
 		.group = station_group(s),
 		.number = r->catalogue_index,

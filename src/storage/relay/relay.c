@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The leader of each group, and the messages that wait for one. */
+/* The leader of each group, and the messages that wait for one or for the interest in their reply subject. */
 #include "envelope.h"
 #include "thebes/auth_accounts.h"
 
@@ -14,13 +14,14 @@ struct relay_group {
 	uint64_t own_term;            /* 0: this node does not lead */
 	uint64_t leader, leader_term; /* the newest announcement of another node; 0: none */
 	struct list held;             /* of struct held_msg (owned) */
+	struct list early;            /* the same, for requests that relay_is_early; they delay no others */
 	struct list link_by_holding;
 	bool is_releasing;
 };
 
 struct held_msg {
 	struct list link;
-	uint64_t until_ns;
+	uint64_t until_ns, from;
 	size_t bytes;
 	uint8_t frame[];
 };
@@ -41,15 +42,21 @@ static struct relay_group *relay_group_get(struct relay *relay, uint64_t id)
 	g = NEW(struct relay_group);
 	g->id = id;
 	list_init(&g->held);
+	list_init(&g->early);
 	map_put(&relay->groups, g);
 	return g;
+}
+
+static bool relay_group_is_empty(const struct relay_group *g)
+{
+	return list_is_empty(&g->held) && list_is_empty(&g->early);
 }
 
 /* Releases the held messages in the next turn, or frees a group that is not needed any more. */
 static void relay_group_changed(struct relay *relay, struct relay_group *g)
 {
 	ASSERT((g->leader == 0) == (g->leader_term == 0));
-	ASSERT(list_is_linked(&g->link_by_holding) || list_is_empty(&g->held));
+	ASSERT(list_is_linked(&g->link_by_holding) || relay_group_is_empty(g));
 	if (list_is_linked(&g->link_by_holding)) {
 		io_timer_start(relay->peers->io, &relay->timer, 0);
 	} else if (!g->own_term && !g->leader) {
@@ -162,23 +169,6 @@ static void relay_refuse(struct relay *relay, const struct relay_msg *m)
 	h->refuse(h->arg, m);
 }
 
-enum { MESSAGE_WORK = 15 }; /* estimated cost of a delivery, in units of net.work */
-
-static bool relay_on_frame(void *arg, const struct peer_node *p, struct slice frame)
-{
-	struct relay *relay = arg;
-	struct relay_msg m;
-	if (leader_frame_decode(frame, &m.group, &m.term)) {
-		relay_on_leader(relay, p->id, m.group, m.term);
-		return true;
-	}
-	if (!envelope_decode(frame, &m)) return false;
-	m.from = p->id;
-	relay->peers->cluster->host.net->work += MESSAGE_WORK;
-	if (!relay->is_closing && relay->handlers[m.kind].deliver) relay_deliver(relay, &m);
-	return true;
-}
-
 void relay_answer_no_responders(struct relay *relay, const struct relay_msg *m)
 {
 	struct account *account = auth_account_load(relay->auth, m->account);
@@ -219,7 +209,8 @@ static bool relay_forward(struct relay *relay, const struct relay_group *g, cons
 	       relay_transmit(relay, leader, g->leader_term, m, LINK_PENDING_BYTES_MAX);
 }
 
-static void relay_hold(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns)
+/* The caller links the copy into a list of relay_group_holding. */
+static struct held_msg *held_new(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns)
 {
 	ASSERT(!relay->is_closing && relay->held_bytes < HELD_BYTES_MAX);
 	struct envelope e;
@@ -227,16 +218,35 @@ static void relay_hold(struct relay *relay, const struct relay_msg *m, uint64_t 
 	envelope_encode(&e, m);
 	for (size_t i = 0; i < ENVELOPE_PARTS; i++) bytes += e.parts[i].n;
 	struct held_msg *h = mem_alloc(sizeof *h + bytes);
-	*h = (struct held_msg) { .until_ns = io_now_ns(relay->peers->io) + hold_ns };
+	*h = (struct held_msg) { .until_ns = io_now_ns(relay->peers->io) + hold_ns, .from = m->from };
 	for (size_t i = 0; i < ENVELOPE_PARTS; h->bytes += e.parts[i++].n)
 		if (e.parts[i].n) memcpy(h->frame + h->bytes, e.parts[i].p, e.parts[i].n);
 	relay->held_bytes += sizeof *h + bytes;
-	struct relay_group *g = relay_group_get(relay, m->group);
-	list_push_back(&g->held, &h->link);
-	if (list_is_linked(&g->link_by_holding)) return;
-	list_push_back(&relay->holding, &g->link_by_holding);
-	raft_wake(relay->peers->groups, g->id);
+	return h;
+}
+
+static void held_remove(struct relay *relay, struct held_msg *h)
+{
+	ASSERT(relay->held_bytes >= sizeof *h + h->bytes);
+	list_remove(&h->link);
+	relay->held_bytes -= sizeof *h + h->bytes;
+}
+
+/* Returns the group, which the timer visits from now on. */
+static struct relay_group *relay_group_holding(struct relay *relay, uint64_t id)
+{
+	struct relay_group *g = relay_group_get(relay, id);
+	if (!list_is_linked(&g->link_by_holding)) list_push_back(&relay->holding, &g->link_by_holding);
 	if (!io_timer_is_armed(&relay->timer)) io_timer_start(relay->peers->io, &relay->timer, RETRY_NS);
+	return g;
+}
+
+static void relay_hold(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns)
+{
+	struct relay_group *g = relay_group_holding(relay, m->group);
+	bool is_first = list_is_empty(&g->held);
+	list_push_back(&g->held, &held_new(relay, m, hold_ns)->link);
+	if (is_first) raft_wake(relay->peers->groups, g->id);
 }
 
 bool relay_send(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns)
@@ -255,14 +265,13 @@ bool relay_send(struct relay *relay, const struct relay_msg *m, uint64_t hold_ns
 static bool relay_release_first(struct relay *relay, struct relay_group *g)
 {
 	struct held_msg *h = CONTAINER_OF(g->held.next, struct held_msg, link);
-	ASSERT(g->is_releasing && relay->held_bytes >= sizeof *h + h->bytes);
+	ASSERT(g->is_releasing);
 	struct relay_msg m;
 	bool is_valid = envelope_decode(slice_of(h->frame, h->bytes), &m);
 	bool is_local = relay_is_local(relay, g->id);
 	bool is_sent = is_valid && !is_local && relay_forward(relay, g, &m);
 	if (!is_local && !is_sent && io_now_ns(relay->peers->io) < h->until_ns) return false;
-	list_remove(&h->link);
-	relay->held_bytes -= sizeof *h + h->bytes;
+	held_remove(relay, h);
 	m.term = g->own_term;
 	if (is_valid && is_local)
 		relay_deliver(relay, &m);
@@ -270,6 +279,52 @@ static bool relay_release_first(struct relay *relay, struct relay_group *g)
 		relay_refuse(relay, &m);
 	mem_free(h);
 	return true;
+}
+
+/* ---- receiving ---- */
+
+/* A request that a second node has passed on can overtake the interest in its reply subject, which the client's node
+ * sends directly. Its answer would be lost. */
+static bool relay_is_early(struct relay *relay, const struct relay_msg *m)
+{
+	struct account *account = m->hops > 1 && m->reply.n ? auth_account(relay->auth, m->account) : NULL;
+	return account && !router_has_interest(&account->router, m->reply, SLICE_NULL);
+}
+
+enum { MESSAGE_WORK = 15 }; /* estimated cost of a delivery, in units of net.work */
+
+static bool relay_on_frame(void *arg, const struct peer_node *p, struct slice frame)
+{
+	struct relay *relay = arg;
+	struct relay_msg m;
+	if (leader_frame_decode(frame, &m.group, &m.term)) {
+		relay_on_leader(relay, p->id, m.group, m.term);
+		return true;
+	}
+	if (!envelope_decode(frame, &m)) return false;
+	m.from = p->id;
+	relay->peers->cluster->host.net->work += MESSAGE_WORK;
+	if (relay->is_closing || !relay->handlers[m.kind].deliver) return true;
+	if (relay->held_bytes < HELD_BYTES_MAX && relay_is_early(relay, &m))
+		list_push_back(&relay_group_holding(relay, m.group)->early, &held_new(relay, &m, RELAY_HOLD_NS)->link);
+	else
+		relay_deliver(relay, &m);
+	return true;
+}
+
+static void relay_release_early(struct relay *relay, struct relay_group *g)
+{
+	LIST_EACH_SAFE (at, &g->early) {
+		struct held_msg *h = CONTAINER_OF(at, struct held_msg, link);
+		struct relay_msg m;
+		bool is_valid = envelope_decode(slice_of(h->frame, h->bytes), &m);
+		ASSERT(is_valid && h->from);
+		if (io_now_ns(relay->peers->io) < h->until_ns && relay_is_early(relay, &m)) continue;
+		held_remove(relay, h);
+		m.from = h->from;
+		relay_deliver(relay, &m);
+		mem_free(h);
+	}
 }
 
 static void relay_timer_fired(struct io_timer *t)
@@ -280,7 +335,8 @@ static void relay_timer_fired(struct io_timer *t)
 		g->is_releasing = true;
 		while (!list_is_empty(&g->held) && relay_release_first(relay, g)) continue;
 		g->is_releasing = false;
-		if (!list_is_empty(&g->held)) continue;
+		relay_release_early(relay, g);
+		if (!relay_group_is_empty(g)) continue;
 		list_remove(&g->link_by_holding);
 		relay_group_changed(relay, g);
 	}
@@ -306,7 +362,7 @@ void relay_close(struct relay *relay)
 	io_timer_stop(relay->peers->io, &relay->timer);
 	for (struct list *at; (at = list_pop_front(&relay->holding)) != NULL;) {
 		struct relay_group *g = CONTAINER_OF(at, struct relay_group, link_by_holding);
-		for (struct list *h; (h = list_pop_front(&g->held)) != NULL;)
+		for (struct list *h; (h = list_pop_front(&g->held)) || (h = list_pop_front(&g->early));)
 			mem_free(CONTAINER_OF(h, struct held_msg, link));
 	}
 	relay->held_bytes = 0;

@@ -3,6 +3,7 @@
 #include "sim/cluster/cluster_world.h"
 
 enum { CLIENT_PORT = 4222, LARGE_BYTES = 4000, LARGE_COUNT = 150, SMALL_COUNT = 50, FLOOD_COUNT = 300 };
+#define LARGE_CONFIG "{\"name\":\"L\",\"subjects\":[\"l.*\"]}"
 
 /* ---- a slow link ---- */
 
@@ -69,10 +70,26 @@ static void link_overflow(struct world *w, struct machine *leader, struct machin
 	sim_client_free(c);
 }
 
+/* The leader of the catalogue passes a repeated create on to the leader of L, which has not learned of the inbox yet. */
+static void link_overtake(struct world *w, struct machine *leader, struct machine *far)
+{
+	struct sim_client *c = raw_client_new(far, "");
+	struct buf b = { 0 };
+	sim_net_cut(w->sim, far->sim, leader->sim, SIM_CUT_STALL);
+	buf_printf(
+		&b, "SUB late 1\r\nPUB $JS.API.STREAM.CREATE.L late %zu\r\n%s\r\n", strlen(LARGE_CONFIG), LARGE_CONFIG);
+	sim_client_send(c, buf_slice(&b));
+	buf_deinit(&b);
+	sim_run_for(w->sim, MILLIS(200));
+	sim_net_cut(w->sim, far->sim, leader->sim, SIM_CUT_NONE);
+	raw_await(w, c, "stream_create_response", 1);
+	sim_client_free(c);
+}
+
 /* Creates the stream L with one replica, and returns its node. */
 static struct machine *large_stream_create(struct world *w)
 {
-	world_request(w, "$JS.API.STREAM.CREATE.L", "{\"name\":\"L\",\"subjects\":[\"l.*\"]}", "config");
+	world_request(w, "$JS.API.STREAM.CREATE.L", LARGE_CONFIG, "config");
 	world_request(w, "$JS.API.CONSUMER.DURABLE.CREATE.L.C",
 		"{\"stream_name\":\"L\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"none\",\"filter_subject\":"
 		"\"l.large\"}}",
@@ -130,6 +147,7 @@ void links_break(struct world *w)
 	enum sim_cut cut = sim_chance(s, PPM / 2) ? SIM_CUT_STALL : SIM_CUT_RESET;
 	uint64_t directions = 1 + sim_below(s, 3);
 	world_run(w, SECONDS(2), false);
+	link_overtake(w, a, b);
 	link_overflow(w, a, b);
 	world_trace(w, "the link between n%u and n%u breaks", sim_node_index(a->sim), sim_node_index(b->sim));
 	if (directions & 1) sim_net_cut(s, a->sim, b->sim, cut);

@@ -48,19 +48,25 @@ parts_check() {
 
 # parts_run [NAME...]: runs these parts, or all.
 parts_run() {
-	local lines line words started seconds remark
+	local commit lines line words started seconds remark failed_before result
 	# The tests check only whether THEBES_TEST_FULL is set, not its value.
 	export THEBES_TEST_FULL=1 THEBES_DURABILITY_RUNS=30
 	mapfile -t lines < <(parts_table)
+	commit=$(git describe --always --abbrev=8 --dirty --exclude '*')
 	for line in "${lines[@]}"; do
 		read -r -a words <<<"$line"
 		if [ $# -gt 0 ] && [[ " $* " != *" ${words[0]} "* ]]; then continue; fi
 		say "part ${words[0]}"
+		LOGS=$BUILD/log/${words[0]} STEP_NUMBER=0 failed_before=$STEPS_FAILED
+		rm -rf "$LOGS" && mkdir "$LOGS"
 		started=$SECONDS
 		"part_${words[1]}" "${words[@]:2}"
 		seconds=$((SECONDS - started)) remark=''
 		if [ $seconds -gt $PART_SECONDS_MAX ]; then remark=", more than $PART_SECONDS_MAX: divide it in scripts/parts.sh"; fi
-		CLOSING_LINES+=("part ${words[0]}: $seconds s$remark")
+		result=passed
+		if [ "$STEPS_FAILED" -gt "$failed_before" ]; then result=FAILED; fi
+		CLOSING_LINES+=("part ${words[0]}: $result, $seconds s$remark")
+		say "$(date -u +%FT%RZ) $commit ${words[0]} $result $seconds s" >>"$BUILD/log/parts.txt"
 	done
 }
 
@@ -104,12 +110,17 @@ part_e2e() {
 	done
 	step "release build (LTO)" preset_build release || return
 	step "dev build (gcc, ASan, UBSan)" preset_build dev thebes thebes-next-level || return
-	step "clients and servers for the tests" stage_tools || return
+	tools_step || return
 	release_step THEBES_PREVIOUS_BIN "$PREVIOUS_RELEASE" "tests/e2e/$1"
 	release_step THEBES_LEVEL_4_BIN 5ba8b3bb "tests/e2e/$1"
 	pytest_step "end to end, release build" stage_e2e release '' "${tests[@]}"
 	# At its full size, a long file would take hours under the sanitizers.
 	pytest_step "end to end, sanitized build" sanitized_e2e "$1" "${tests[@]}"
+}
+
+tools_step() {
+	if [ -n "${HAS_TOOLS:-}" ]; then return 0; fi
+	step "clients and servers for the tests" stage_tools && HAS_TOOLS=1
 }
 
 # pytest exits with 5 if all tests need the release build.
@@ -129,7 +140,7 @@ release_step() {
 
 part_model() {
 	step "release build (LTO)" preset_build release || return
-	step "clients and servers for the tests" stage_tools || return
+	tools_step || return
 	THEBES_MODEL_SECONDS=$SEARCH_SECONDS E2E_PROCESSES=0 pytest_step "model test" stage_e2e release '' tests/e2e/model
 }
 

@@ -148,14 +148,15 @@ export CCACHE_BASEDIR=$ROOT CCACHE_NOHASHDIR=1 CCACHE_COMPILERCHECK=content
 
 cores() { nproc 2>/dev/null || echo 2; }
 
-# preset_build PRESET [TARGET...]
-preset_build() {
+# preset_build PRESET [TARGET...]: waits while another script builds this preset.
+preset_build() (
 	local preset=$1 launcher=()
 	shift
+	mkdir -p "$BUILD" && exec 9>"$BUILD/.$preset.lock" && flock 9 || return 1
 	if has_command ccache; then launcher=(-DCMAKE_C_COMPILER_LAUNCHER=ccache); fi
 	cmake --preset "$preset" "${launcher[@]}" || return 1
 	cmake --build "$BUILD/$preset" --parallel "$(cores)" ${1:+--target "$@"} -- -k 0 # later stages must not run old binaries
-}
+)
 
 fuzz_targets() { find "$BUILD/fuzz/tests/fuzz" -maxdepth 2 -name 'fuzz_*' -type f -executable | sort; }
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034 # scripts/lib.sh uses STEP_NUMBER
 #
 # The parts of `scripts/test --full`. Each builds what it needs, and is meant to take at most 30 minutes on two cores with warm caches.
 

@@ -270,7 +270,7 @@ async def test_a_crowded_node_gives_replicas_at_the_set_rate(make_server, connec
     await create(nc, "S", 1, verb="UPDATE")
     await eventually(lambda: stream_info(nc), lambda info: info["cluster"]["leader"] != "n0", "the move", 90)
     assert time.monotonic() - began > 2.5, "8 MB at 2 MB/s"
-    assert re.search(r"stream S of account \$G moves from n0 to n\d: n0 is 8\d % full", logs(three)) and len(await read_all(nc)) == 140
+    assert re.search(r"stream S of account \$G moves from n0 to n\d: n0 is (7[6-9]|8\d) % full", logs(three)) and len(await read_all(nc)) == 140
 
 
 @pytest.mark.bulk

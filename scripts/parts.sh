@@ -16,6 +16,7 @@ parts_table() {
 	say "source source"
 	divided unit 2
 	divided sweep 4
+	say "sweep-state sweep_state"
 	for name in store nodes features bugs; do say "sim-$name sim $name"; done
 	divided fuzz 3
 	for name in $(git ls-files -co --exclude-standard -- 'tests/e2e/*/test_*.py' | cut -d / -f 3 | sort -u); do say "e2e-$name e2e $name"; done
@@ -89,6 +90,12 @@ part_sweep() {
 	step "sweep of damage" sweep_run "$1" "$2"
 }
 sweep_run() { seq $((2 * $1 - 2)) $((2 * $1 - 1)) | xargs -P 2 -I{} env THEBES_DAMAGE_PART="{}/$((2 * $2))" "$BUILD/dev/tests/unit/storage/log/unit_log_damage"; }
+
+# A process for each byte would take an hour under the sanitizers.
+part_sweep_state() {
+	step "sim build (optimised)" preset_build sim unit_log_state_damage || return
+	step "sweep of the state store" "$BUILD/sim/tests/unit/storage/log/unit_log_state_damage"
+}
 
 part_sim() {
 	step "sim build (optimised)" preset_build sim tests/sim/all || return

@@ -96,16 +96,14 @@ static void file_make(struct fixture *f, struct model *before, struct buf *bytes
 	bytes->n = walked.pages * walked.page_bytes;
 }
 
-/* Tests only one in so many places if a fork is slow. 1 in a full run, and without sanitizers. */
-static size_t thrift(void)
-{
-	if (getenv("THEBES_TEST_FULL")) return 1;
 #if defined(__SANITIZE_ADDRESS__)
-	return 8;
+enum { IS_FORK_SLOW = 1 };
 #else
-	return 1;
+enum { IS_FORK_SLOW = 0 };
 #endif
-}
+
+/* Tests only one in so many places if a fork is slow. 1 in a full run, and without sanitizers. */
+static size_t thrift(void) { return IS_FORK_SLOW && !getenv("THEBES_TEST_FULL") ? 8 : 1; }
 
 static void every_cut_is_found(void **state)
 {
@@ -133,7 +131,7 @@ static void every_flip_is_found_or_harmless(void **state)
 	file_make(f, &before, &bytes);
 	unsigned seen[4] = { 0 };
 	/* Damages every byte of meta pages and page heads, and one in `stride` of the other bytes. */
-	size_t stride = getenv("THEBES_TEST_FULL") ? 1 : 1021 * thrift();
+	size_t stride = !getenv("THEBES_TEST_FULL") ? 1021 * thrift() : IS_FORK_SLOW ? 61 : 1;
 	for (size_t at = 0; at < bytes.n; at++) {
 		bool is_head = at < 8192 ? at % 4096 < 160 : at % 4096 < 16 && at / 4096 % thrift() == 0;
 		if (!is_head && (at + at / 4096) % stride) continue;

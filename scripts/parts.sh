@@ -53,13 +53,13 @@ parts_run() {
 	# The tests check only whether THEBES_TEST_FULL is set, not its value.
 	export THEBES_TEST_FULL=1 THEBES_DURABILITY_RUNS=30
 	mapfile -t lines < <(parts_table)
-	commit=$(git describe --always --abbrev=8 --dirty --exclude '*')
 	for line in "${lines[@]}"; do
 		read -r -a words <<<"$line"
 		if [ $# -gt 0 ] && [[ " $* " != *" ${words[0]} "* ]]; then continue; fi
 		say "part ${words[0]}"
 		LOGS=$BUILD/log/${words[0]} STEP_NUMBER=0 failed_before=$STEPS_FAILED
 		rm -rf "$LOGS" && mkdir "$LOGS"
+		commit=$(git describe --always --abbrev=8 --dirty --exclude '*')
 		started=$SECONDS
 		"part_${words[1]}" "${words[@]:2}"
 		seconds=$((SECONDS - started)) remark=''

@@ -285,7 +285,6 @@ static void startup_cleanup(struct jetstream *js)
 	rows_reset(&rows);
 	/* Every row has its group now. Missing groups were made in doubt; groups from now on are new. */
 	if (log_may_miss_groups(js->log)) log_groups_restored(js->log, NULL);
-	api_delete_unfinished_restores(&js->api);
 	js->is_cleaned_up = true;
 }
 
@@ -574,6 +573,7 @@ bool jetstream_is_ready(struct jetstream *js)
 	if (all) stations_each(&js->stations, SLICE_NULL, station_is_leadership_final, &all);
 	bool late = io_now_ns(js->io) > js->opened_ns + SECONDS(READY_MAX_S);
 	if ((all || late) && !js->are_stations_purged) {
+		if (js->is_cleaned_up) api_delete_unfinished_restores(&js->api); /* needs the streams' applied logs */
 		memory_stations_purge(js);
 		all = all && js->resets_in_flight == 0;
 	}

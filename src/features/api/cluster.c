@@ -164,7 +164,10 @@ void api_answer_change(struct api_request *r)
 {
 	struct api *a = r->api;
 	r->change.is_settled = true;
-	const struct station *s = a->membership ? api_station(r) : NULL;
+	const struct station *s =
+		a->membership ? stations_find_any(a->stations, r->account->name, slice_of_str(r->stream)) : NULL;
+	/* A kept restore stays hidden until it has applied the update. */
+	if (a->membership && !(s && r->has_changed && station_is_restoring(s))) s = api_station(r);
 	if (a->membership && !s) return;
 	if (!s || relay_is_local(api_relay_of(a), station_group(s))) {
 		api_wait(r);

@@ -28,6 +28,8 @@ void api_snapshots_check_owners(struct api *a);
 void api_snapshots_end(struct api *a, const struct account *account); /* ends the backups of the account */
 void api_restores_end(struct api *a, const struct account *account);  /* the same for restores */
 void api_restores_free(struct api *a);
+/* Like api_station, but also finds a hidden stream that is kept because the end of its restore may be lost. */
+struct station *api_station_or_kept(struct api_request *r);
 /* Returns true if `from` may publish to all subjects to which the stream in a request to restore republishes. */
 bool api_may_restore(const struct api_account *a, struct slice body, struct sink *from);
 /* Parses r->body, the configuration of a new stream, into r->config. Returns false if the request is answered, because

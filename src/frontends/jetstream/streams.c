@@ -485,7 +485,7 @@ static void log_changed_settings(const struct api_request *r, const struct stati
 void api_stream_update(struct api_request *r)
 {
 	if (!check_expected_config(r) || !parse_stream_config(r)) return;
-	struct station *s = api_station(r);
+	struct station *s = api_station_or_kept(r);
 	if (!s || !api_may_change(r, s)) return;
 	r->config.mirror_direct &= r->config.is_mirror; /* a promotion may leave it set */
 	if (!stream_config_can_update(station_listed_config(s), &r->config, &r->error)) {
@@ -531,7 +531,7 @@ static void api_stream_deleted(struct catalogue_req *q)
 
 void api_stream_delete(struct api_request *r)
 {
-	const struct station *s = api_station(r);
+	const struct station *s = api_station_or_kept(r);
 	if (!s) return;
 	mirror_leftovers_list(&r->leftovers, r->api->stations, s, NULL);
 	r->catalogue_req = (struct catalogue_req) { .done = api_stream_deleted };

@@ -6,6 +6,7 @@
  * row as in the record; 'm' + number (1) = a member as in the record; 's' + id = a version of a schema (schemas.h);
  * 'u' + name = a user (users.h); 'o' + … = an object (object_table.h). */
 #include "catalogue_internal.h"
+#include "thebes/catalogue_loss.h"
 
 enum { CATALOGUE_VERSION = 1 };
 
@@ -570,6 +571,13 @@ void catalogue_free(struct catalogue *catalogue)
 bool catalogue_is_leader(const struct catalogue *catalogue) { return catalogue->leading; }
 
 bool catalogue_lost_rows(const struct catalogue *catalogue) { return catalogue->lost_rows; }
+
+/* Each accepted loss skips ID_JUMP ids. So many new streams count as a loss too, which is the safe mistake. */
+bool catalogue_row_may_be_old(const struct catalogue *catalogue, const struct catalogue_stream *row)
+{
+	return catalogue->lost_rows && catalogue->next_group - row->group > ID_JUMP;
+}
+
 enum err catalogue_accept_loss(struct catalogue *catalogue, struct group_accept_loss *a)
 {
 	return group_accept_loss(catalogue->group, a);

@@ -418,7 +418,11 @@ struct station *stations_find_any(const struct stations *t, struct slice account
 	return s;
 }
 
-bool station_is_restoring(const struct station *s) { return stream_config(s->stream)->is_restoring; }
+/* A damaged stream may have lost the end of its restore. It is shown, so that an operator can recover or delete it. */
+bool station_is_restoring(const struct station *s)
+{
+	return stream_config(s->stream)->is_restoring && !stream_doubt(s->stream);
+}
 
 struct station *stations_find(const struct stations *t, struct slice account, struct slice name)
 {

@@ -169,11 +169,34 @@ void rebuild_gap(struct stream *s)
 	s->rebuild.has_gap = true;
 }
 
+/* The operator puts the stream into service, so no start may take it for an interrupted restore. */
+static void rebuild_end_restore(struct stream *s, uint64_t index)
+{
+	struct stream_config borrowed = s->catalogue_config;
+	struct buf json = { 0 };
+	struct machine_event ev;
+	if (borrowed.is_restoring)
+		diag_line(s->options.diag, DIAG_WARN,
+			"stream %s was being restored: it may lack messages and consumers of the backup. Set its "
+			"limits "
+			"of age, messages and bytes again",
+			borrowed.name);
+	borrowed.is_restoring = false;
+	stream_config_encode(&json, &borrowed);
+	const struct record r = {
+		.kind = RECORD_CONFIG, .time_ns = s->machine.last_time_ns, .payload = buf_slice(&json)
+	};
+	enum err e = machine_apply(&s->machine, index, &r, &ev);
+	ASSERT(e == OK); /* the configuration was parsed before */
+	buf_deinit(&json);
+}
+
 void rebuild_capture(struct stream *s, uint64_t index, uint64_t seq_bound, struct state_batch *batch)
 {
 	if (s->rebuild.has_gap && s->machine.consumers && s->machine.consumers->gap_end)
 		s->machine.consumers->gap_end(s->machine.consumers_arg);
 	s->rebuild.has_gap = false;
+	if (s->machine.config.is_restoring) rebuild_end_restore(s, index);
 	machine_skip_to(&s->machine, seq_bound);
 	s->machine.index = index;
 	s->rebuild.is_past_gap = false;

@@ -413,7 +413,9 @@ static void config_done(struct stream_req *r)
 
 static void propose_catalogue_config(struct stream *s)
 {
-	if (s->options.keeps_config) return;
+	/* A restore comes first in the life of a stream: of two configurations, the one with its mark is the older. */
+	bool is_restoring = s->machine.config.is_restoring;
+	if (!is_restoring && (s->options.keeps_config || s->catalogue_config.is_restoring)) return;
 	if (s->config_proposed || stream_config_is_applied(s)) return;
 	s->config_req = (struct stream_req) { .done = config_done };
 	s->config_proposed = stream_propose_config(s, &s->catalogue_config, &s->config_req) == OK;

@@ -225,9 +225,10 @@ static void set_end(struct survey *v, struct stream_survey *out)
 	out->known_to = v->last_seq;
 	if (info.lost_from && !info.lost_to && !v->is_from_nothing)
 		survey_on_gap(v); /* the log ends before the lost entries */
-	if (info.seq_bound <= v->last_seq) return;
-	out->is_end_unknown = info.lost_to == 0;
-	if (!out->is_end_unknown) sequences_missing(v, info.seq_bound);
+	if (info.seq_bound > v->last_seq && info.lost_to) sequences_missing(v, info.seq_bound);
+	/* An interrupted restore lacks the rest of its backup. */
+	bool may_be_partial = v->stream->machine.config.is_restoring && v->stream->catalogue_config.is_restoring;
+	out->is_end_unknown = may_be_partial || (info.seq_bound > v->last_seq && info.lost_to == 0);
 }
 
 /* Returns the range of messages that may be delivered again. */

@@ -638,6 +638,29 @@ static void restore_begin(struct restore *w)
 	api_answer(r, &fields);
 }
 
+static void restore_marked(struct stream_req *r)
+{
+	struct restore *w = CONTAINER_OF(r, struct restore, stream_req);
+	if (!restore_continues(w)) return;
+	w->is_marked = r->result == OK;
+	if (r->result == OK || r->result == ERR_FULL)
+		restore_step_soon(w, w->is_marked ? 0 : MILLIS(STEP_MS));
+	else
+		restore_fail_err(w, r->result);
+}
+
+/* Logs the restoring configuration in the stream, as a cluster does anyway. Otherwise a start would take it from the
+ * row, and a stream could go into service with no record of its own that the restore has ended. */
+static void restore_mark(struct restore *w, struct stream *stream)
+{
+	w->in_progress = true;
+	w->stream_req = (struct stream_req) { .done = restore_marked };
+	enum err e = stream_propose_config(stream, stream_catalogue_config(stream), &w->stream_req);
+	if (e == OK) return;
+	w->in_progress = false;
+	restore_fail_err(w, e);
+}
+
 static void restore_step(struct io_timer *t)
 {
 	struct restore *w = CONTAINER_OF(t, struct restore, step_timer);
@@ -655,7 +678,12 @@ static void restore_step(struct io_timer *t)
 		return;
 	}
 	switch (w->stage) {
-	case RESTORE_CREATES: restore_begin(w); break;
+	case RESTORE_CREATES:
+		if (w->is_marked || w->api->membership)
+			restore_begin(w);
+		else
+			restore_mark(w, station_stream(s));
+		break;
 	case RESTORE_RECEIVES:
 		w->stream_req = (struct stream_req) { .done = restore_records_applied };
 		restore_take_input(w, s);

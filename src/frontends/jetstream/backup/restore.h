@@ -45,6 +45,7 @@ struct restore {
 	bool resumes_flows;          /* flows continue from their groups and inboxes in the backup */
 	bool has_sink;               /* one of those writes to a connector */
 	bool changes_keys;           /* that connector gets the saved messages with other keys than before */
+	bool is_marked;              /* the stream has logged that it is being restored */
 	struct restore_owners owners;
 	struct json_t *state; /* owned: the archive's StreamState; NULL: none yet */
 	int64_t created_ns;   /* of the saved stream, according to the request; 0: not known */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The nodes at the other end of the routes for raft: greets them, notices their silence, and passes frames. */
+#include "thebes/log_place.h"
 #include "witness.h"
 
 #define TICK_NS MILLIS(250)
@@ -324,7 +325,7 @@ void peers_open(struct peers *peers, struct io *io, struct diag *diag, struct cl
 		.groups = groups,
 		.witness = witness_open(io, diag, dir),
 		.run = io_random_u64(io) | 1,
-		.start_block = log_durable_block(log),
+		.start_block = log_durable_block(log) - log_journal_added_blocks(log),
 		.tick.fire = peers_tick,
 		.reap.fire = peers_reap };
 	list_init(&peers->nodes);

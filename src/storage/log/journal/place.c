@@ -49,6 +49,7 @@ const char *journal_slot_path(const struct log *l, uint32_t slot, struct buf *ou
 
 const char *log_journal_dir(const struct log *l) { return l->place.dir; }
 bool log_journal_is_apart(const struct log *l) { return l->place.is_apart; }
+unsigned log_journal_added_blocks(const struct log *l) { return l->place.added_blocks; }
 bool log_journal_shares_device(const struct log *l) { return l->place.shares_device; }
 
 /* ---- the file in the store ---- */

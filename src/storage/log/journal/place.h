@@ -14,6 +14,7 @@ struct journal_place {
 	char *dir;            /* owned: root/journal. Both are fixed before the first job, so workers may read them */
 	struct io_file *lock; /* owned; only apart */
 	bool is_apart, shares_device;
+	unsigned added_blocks; /* empty ones, by a start at a new place */
 
 	uint64_t block; /* in the last write of JOURNAL_PLACE_FILE, whatever its result */
 	bool is_writing, has_failed;

@@ -351,6 +351,21 @@ static enum err marker_remove(struct recovery *s, const char *dir, const char *n
 	return recovery_fail(s, e, "%s/%s cannot be removed: %s", dir, name, err_text(e));
 }
 
+/* A copy that stayed at the last place must lack blocks that JOURNAL_PLACE_FILE names, before anything is acknowledged.
+ * One block is not enough: the loss of the last one counts as a torn end. */
+static enum err place_outdate_copies(struct recovery *s)
+{
+	enum { BLOCK_COUNT = 2 };
+	struct log *l = s->log;
+	enum err e = OK;
+	if (!s->place.has_moved) return OK;
+	while (e == OK && l->place.added_blocks < BLOCK_COUNT && log_admit(l, LOG_ADMIT_FREES, BLOCK_ALIGN) == OK) {
+		e = recover_write(l);
+		if (!l->journal.is_stalled) l->place.added_blocks++;
+	}
+	return recovery_fail(s, e, "the journal cannot be written: %s", err_text(e));
+}
+
 enum err recover_place_finish(struct recovery *s)
 {
 	struct log *l = s->log;
@@ -360,6 +375,7 @@ enum err recover_place_finish(struct recovery *s)
 	/* The operator's file goes also if the journal was there: it must not give up a journal at some later start. */
 	enum err e = s->place.is_given_up ? marker_remove(s, s->dir, JOURNAL_LOST_FILE) : OK;
 	if (e == OK && s->place.is_unfinished) e = marker_remove(s, l->place.dir, "birth");
+	if (e == OK && l->place.is_apart) e = place_outdate_copies(s);
 	if (e != OK || !l->place.is_apart) return e;
 	l->place.shares_device = place_shares_device(s);
 	l->place.block = l->journal.durable_number;

@@ -390,6 +390,34 @@ static void an_interrupted_growth_is_finished_apart(void **state)
 	fixture_deinit(&s.f);
 }
 
+static void a_copy_from_before_a_move_is_refused_after_a_kill(void **state)
+{
+	(void)state;
+	for (unsigned was_inside = 0; was_inside < 2; was_inside++) {
+		struct site s;
+		site_init(&s);
+		const char *first = was_inside ? NULL : s.fast, *folder = was_inside ? "store/journal" : "fast/journal";
+		s.f.options.journal_dir = first;
+		site_fill(&s);
+		site_copy(&s, folder, "other/journal");
+		site_move(&s, folder, "old");
+		s.f.options.journal_dir = s.other;
+		fixture_open(&s.f);
+		site_copy(&s, "store/" JOURNAL_PLACE_FILE, "place");
+		owner_attach(&s.owner, &s.f, 1);
+		owner_append_now(&s.owner, 10, 100);
+		fixture_kill(&s.f);
+		site_move(&s, "place", "store/" JOURNAL_PLACE_FILE); /* the kill came within a second of the start */
+		site_move(&s, "old", folder);
+		s.f.options.journal_dir = first;
+		assert_refused(&s, "is an older copy");
+		site_remove(&s, folder);
+		s.f.options.journal_dir = s.other;
+		assert_has(&s, 20);
+		fixture_deinit(&s.f);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -405,6 +433,7 @@ int main(void)
 		cmocka_unit_test(damage_to_the_right_journal_is_a_doubt_and_no_refusal),
 		cmocka_unit_test(the_level_in_the_identity_shows_a_journal_apart),
 		cmocka_unit_test(an_interrupted_growth_is_finished_apart),
+		cmocka_unit_test(a_copy_from_before_a_move_is_refused_after_a_kill),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

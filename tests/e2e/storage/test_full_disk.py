@@ -1,15 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """Dead letters, schemas, duplicates and stored users on a full disk. The store is on a tmpfs in a private mount namespace, whose size the test changes."""
 import asyncio
+import os
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 from nats.js.errors import APIError
 
+from cli_run import thebes
 from dead_letters import add_group, add_stream, done, error_of, fetch, letters, payload, refuse, settings
 from harness import Server, eventually, until
-from replicas import request
+from replicas import request, stream_info
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 NO_SPACE = 10047
@@ -50,6 +53,46 @@ def on_tmpfs(tmp_path):
         finally:
             server.end()
     assert "Sanitizer" not in server.log_text() and "runtime error" not in server.log_text(), server.log_text()
+
+
+@pytest.mark.bulk
+@pytest.mark.parametrize("ahead, size, free", [(1, 0, 0), (1, 0, 300_000), (1, 300_000, 0), (0, 300_000, 0)])
+async def test_a_full_journal_device_with_a_short_slot_is_no_damage(on_tmpfs, connect, tmp_path, ahead, size, free):
+    server, device = on_tmpfs, on_tmpfs.store / "fast"
+    seen = Path(f"/proc/{server.holder.pid}/root{device}")
+
+    def inside(*words):
+        subprocess.run([*server.inside, *map(str, words)], check=True)
+
+    await (await connect(server)).jetstream(timeout=60).add_stream(name="S", subjects=["s.*"])
+    assert server.stop() == 0
+    seen.mkdir()
+    inside("mount", "-t", "tmpfs", "-o", "size=5M", "fast", device)
+    inside("mv", server.store / "jetstream/journal", device)
+    (tmp_path / "server.conf").write_text(f'journal {{ dir: "{device}" }}')
+    assert server.start().stop() == 0
+    use = int.from_bytes((seen / "journal/current").read_bytes()[8:16], "little")
+    os.truncate(seen / f"journal/{(use - 1 + ahead) % 4:02}", size)
+    (seen / "filler").write_bytes(bytes(shutil.disk_usage(seen).free - free))
+
+    nc = await connect(server.start())
+    acked = 0
+    while "the journal cannot be written" not in server.log_text():
+        assert acked < 500 and "damaged" not in server.log_text()
+        sent = asyncio.create_task(publish_error(nc.jetstream(timeout=60), bytes(8000)))
+        while not sent.done() and "the journal cannot be written" not in server.log_text():
+            await asyncio.sleep(0.002)
+        acked += sent.done() and sent.result() is None
+        sent.cancel()
+    findings = thebes("doctor", "--json", "--server", server.url())[1]
+
+    state = await request(await connect(server.again()), "STREAM.INFO.S")
+    assert "doubt" not in state and "damaged" not in server.log_text()
+    assert "disk_full" in findings and str(device) in findings
+    (seen / "filler").unlink()
+    nc = await connect(server)
+    await eventually(lambda: stream_info(nc), lambda info: info["state"]["messages"] >= acked, "the messages")
+    assert await publish_error((await connect(server.again())).jetstream(timeout=60), b"new") is None
 
 
 async def publish_error(js, data):

@@ -183,6 +183,18 @@ static void check_leftover(void *arg, const struct tier_leftover *l)
 	buf_deinit(&part);
 }
 
+static void report_stalled_journal(struct checkup *k, const struct monitor *m)
+{
+	struct finding f;
+	if (!finding_init(&f, k, CHECK_disk_full, NULL)) return;
+	f.part = "journal";
+	f.is_critical = true;
+	buf_printf(&f.summary, "the disk of the journal of node %s is full, and messages are refused", m->server_name);
+	buf_printf(&f.remedy, "free space on the volume of %s, or enlarge it", log_journal_dir(m->store.log));
+	json_put_str(&f.details, "journal_dir", log_journal_dir(m->store.log));
+	checkup_add(k, &f);
+}
+
 static void check_disk(struct checkup *k, const struct monitor *m)
 {
 	struct log_space space = log_space(m->store.log);
@@ -190,6 +202,8 @@ static void check_disk(struct checkup *k, const struct monitor *m)
 	bool is_filling = space.full_in_ns && space.full_in_ns < DISK_WARNING_NS;
 	bool is_full = space.usable_bytes < m->conf->max_payload_bytes;
 	struct finding f;
+	if (log_is_stalled(m->store.log) && (!is_full || log_journal_is_apart(m->store.log)))
+		report_stalled_journal(k, m);
 	if (!is_filling && !reaches_percent(used, space.total_bytes, FULL_WARNING_PERCENT)) return;
 	if (!finding_init(&f, k, CHECK_disk_full, NULL)) return;
 	f.is_critical = reaches_percent(used, space.total_bytes, FULL_CRITICAL_PERCENT) ||

@@ -36,6 +36,7 @@ struct slot {
 	struct io_file *old_file;
 	uint64_t unapplied_bytes; /* of unapplied entries in it */
 	uint64_t written_to;      /* the slot contains only zeros after this offset */
+	bool is_short;            /* the disk had no space for the whole file */
 	bool needs_zeroing;       /* S15: may contain records to erase: zeroed once it is free */
 };
 
@@ -62,6 +63,7 @@ struct journal_job {
 	struct block_key key;
 	struct io_file *file, *mark_file; /* borrowed */
 	bool begins;                      /* the block begins a use of the slot */
+	bool is_short;                    /* the slot's file may be; updated by the worker */
 	struct io_file *new_file;         /* or NULL: replaces the slot's file, which was unlinked */
 	struct block *block;              /* used by the worker until done */
 	uint64_t chain_before, chain;

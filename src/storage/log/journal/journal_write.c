@@ -69,7 +69,8 @@ static enum err slot_restore_file(struct io *io, struct journal_job *w)
 	bool is_gone = e == ERR_NOT_FOUND;
 	if (is_gone) e = io_file_open(io, buf_str(&path), IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &f);
 	if (e == OK) e = io_file_size(f, &bytes);
-	/* If the disk is full, the write that follows reports it. */
+	/* If the disk is full, slot_extend reports it. */
+	w->is_short |= e == OK && bytes < whole;
 	if (e == OK && bytes < whole) e = io_file_allocate(f, bytes, whole - bytes);
 	if (e == ERR_NO_SPACE) e = OK;
 	if (e == OK && is_gone) e = io_dir_sync(io, l->place.dir);
@@ -82,6 +83,20 @@ static enum err slot_restore_file(struct io *io, struct journal_job *w)
 	}
 	buf_deinit(&path);
 	return e == ERR_CRASHED ? e : OK; /* after other errors the open file is used */
+}
+
+/* Makes a short slot reach beyond the block, before the block or its mark is written. A start takes a file that ends
+ * at or in its last block for one that has lost data (S4), and a full disk must not look like that. */
+static enum err slot_extend(struct journal_job *w)
+{
+	const uint64_t whole = w->log->identity.slot_bytes;
+	const uint64_t need = u64_min(w->block->offset + w->block->bytes + BLOCK_ALIGN, whole);
+	uint64_t bytes = 0;
+	enum err e = io_file_size(w->file, &bytes);
+	if (e == OK && bytes < need) e = io_file_allocate(w->file, bytes, need - bytes);
+	if (e == OK) e = io_file_sync(w->file);
+	if (e == OK) w->is_short = u64_max(bytes, need) < whole;
+	return e;
 }
 
 /* Replaces the file of a slot with the one that slot_restore_file created. Runs on the loop thread. */
@@ -122,6 +137,7 @@ static void journal_run(struct io_job *job)
 	struct slice v = slice_of(b->p, b->bytes), mark = slice_of(b->mark, MARK_BYTES);
 	uint64_t begun_ns = io_now_precise_ns(job->io);
 	w->result = w->begins ? slot_restore_file(job->io, w) : OK;
+	if (w->result == OK && w->is_short) w->result = slot_extend(w);
 	if (w->result == OK && b->mark) w->result = io_file_write(w->mark_file, 0, &mark, 1);
 	if (w->result == OK && b->mark) w->result = io_file_sync(w->mark_file);
 	if (w->result == OK) w->result = io_file_write(w->file, b->offset, &v, 1);
@@ -156,6 +172,7 @@ static void block_write(struct log *l, struct block *b)
 		.file = journal_slot(l, b->use)->file,
 		.mark_file = j->mark_file,
 		.begins = b->offset == 0,
+		.is_short = journal_slot(l, b->use)->is_short,
 		.level = (uint16_t)l->identity.id.format_level,
 		.block = b,
 		.chain_before = j->chain,
@@ -189,6 +206,8 @@ enum err journal_write_now(struct log *l)
 		struct block *b = CONTAINER_OF(node, struct block, link_by_order);
 		struct journal_job w = {
 			.job.io = l->io,
+			.log = l,
+			.is_short = journal_slot(l, b->use)->is_short,
 			.key = journal_key(l, b->use),
 			.file = journal_slot(l, b->use)->file,
 			.mark_file = j->mark_file,
@@ -293,6 +312,7 @@ static void journal_done(struct io_job *job)
 	list_init(&reqs);
 	struct block *b = w->block;
 	slot_replace_file(l, w);
+	journal_slot(l, b->use)->is_short = w->is_short;
 	if (l->is_dead || journal_stalls(l, w) || journal_failed(l, w)) {
 		log_job_done(l);
 		return;

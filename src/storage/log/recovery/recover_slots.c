@@ -100,9 +100,16 @@ enum err recover_slot_sizes(struct recovery *s)
 		if (e == OK && have < l->journal.slot_bytes)
 			e = io_file_allocate(f, have, l->journal.slot_bytes - have);
 		if (e == OK) e = io_file_sync(f);
-		/* The slot stays short. The journal writes past its end when there is space, and the next start
-		 * checks it again. */
-		if (e == ERR_NO_SPACE) e = OK;
+		/* The slot stays short, and the journal extends it block by block. It must not do that ahead of
+		 * doubts that still wait for space. */
+		if (e == ERR_NO_SPACE) {
+			l->journal.slots[k].is_short = !l->journal.is_stalled || !has_lost(s);
+			diag_line(l->diag, DIAG_WARN,
+				"the disk of %s is full: %s/%02u stays too short, and publishes are refused when the "
+				"journal reaches its end. Free some space",
+				l->place.root, l->place.dir, k);
+			e = OK;
+		}
 		any = true;
 	}
 	if (e == OK && any) e = io_dir_sync(s->io, s->log->place.dir);

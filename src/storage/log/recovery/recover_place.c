@@ -18,7 +18,8 @@
 
 struct folder {
 	bool exists, has_journal, is_unfinished;
-	struct buf *names; /* borrowed, may be NULL: receives the journal's files, NUL-terminated */
+	unsigned file_count; /* of the journal */
+	struct buf *names;   /* borrowed, may be NULL: receives the journal's files, NUL-terminated */
 };
 
 static void folder_note(void *arg, const char *name, bool is_dir)
@@ -31,6 +32,7 @@ static void folder_note(void *arg, const char *name, bool is_dir)
 	f->is_unfinished |= strcmp(name, "birth") == 0;
 	if (!is_slot && strcmp(name, "current") != 0) return;
 	f->has_journal = true;
+	f->file_count++;
 	if (f->names) buf_append(f->names, name, s.n + 1);
 }
 
@@ -200,19 +202,26 @@ static bool folder_is_also_inside(struct recovery *s)
 	return e == ERR_LOCKED;
 }
 
-static enum err refuse_inside(struct recovery *s, bool has_other)
+static enum err refuse_inside(struct recovery *s, const struct folder *inside, const struct folder *apart)
 {
 	const struct log *l = s->log;
-	if (!has_other)
+	const bool was_apart = l->identity.has_journal_apart;
+	if (!apart->has_journal)
 		return recovery_fail(s, ERR_INVALID,
 			"journal.dir is set, but the journal is in the store" UNCHANGED
 			"Remove the setting, or move the journal: mv %s/" JOURNAL_FOLDER " %s/",
 			s->dir, l->place.root);
+	/* Between two devices, mv copies all files and then deletes the originals. */
+	if (was_apart ? apart->file_count < inside->file_count : inside->file_count < apart->file_count)
+		return recovery_fail(s, ERR_INVALID,
+			"has a folder " JOURNAL_FOLDER ", and %s contains a journal too" UNCHANGED
+			"The one %s the store lacks files. If a move was interrupted, keep the one %s the store, %s",
+			l->place.dir, was_apart ? "outside" : "in", was_apart ? "in" : "outside",
+			was_apart ? "move the other one away, and remove journal.dir" : "and move the other one away");
 	return recovery_fail(s, ERR_INVALID,
 		"has a folder " JOURNAL_FOLDER ", and %s contains a journal too" UNCHANGED
 		"The last start used %s. Put that one at %s, and move the other one away",
-		l->place.dir, l->identity.has_journal_apart ? "one outside the store" : "the one in the store",
-		l->place.dir);
+		l->place.dir, was_apart ? "one outside the store" : "the one in the store", l->place.dir);
 }
 
 static enum err refuse_absent(struct recovery *s, struct buf *last_root)
@@ -249,7 +258,7 @@ static enum err place_find(struct recovery *s, struct buf *last_root)
 	if (e == OK && apart.exists) e = folder_lock(s);
 	if (e != OK) return e;
 	if (p->is_apart && inside.has_journal && !inside.is_unfinished && !folder_is_also_inside(s))
-		return refuse_inside(s, apart.has_journal);
+		return refuse_inside(s, &inside, &apart);
 	const struct folder *f = p->is_apart ? &apart : &inside;
 	s->place.is_unfinished = f->is_unfinished;
 	s->place.begins_anew = s->place.is_given_up && (!f->has_journal || f->is_unfinished);

@@ -418,6 +418,32 @@ static void a_copy_from_before_a_move_is_refused_after_a_kill(void **state)
 	}
 }
 
+static void an_interrupted_move_names_the_complete_copy(void **state)
+{
+	struct site s;
+	(void)state;
+	site_init(&s);
+	s.f.options.journal_dir = NULL;
+	site_fill(&s);
+	s.f.options.journal_dir = s.fast;
+	site_copy(&s, "store/journal", "fast/journal");
+	site_move(&s, "fast/journal/00", "00");
+	assert_refused(&s, "The last start used the one in the store. Put that one");
+	site_move(&s, "00", "fast/journal/00");
+	site_remove(&s, "store/journal/00");
+	assert_refused(&s, "keep the one outside the store");
+	site_remove(&s, "store/journal");
+	assert_has(&s, 10);
+
+	site_copy(&s, "fast/journal", "store/journal");
+	site_remove(&s, "fast/journal/00");
+	assert_refused(&s, "keep the one in the store");
+	site_remove(&s, "fast/journal");
+	s.f.options.journal_dir = NULL;
+	assert_has(&s, 10);
+	fixture_deinit(&s.f);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -434,6 +460,7 @@ int main(void)
 		cmocka_unit_test(the_level_in_the_identity_shows_a_journal_apart),
 		cmocka_unit_test(an_interrupted_growth_is_finished_apart),
 		cmocka_unit_test(a_copy_from_before_a_move_is_refused_after_a_kill),
+		cmocka_unit_test(an_interrupted_move_names_the_complete_copy),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -386,7 +386,14 @@ static enum err open_log(struct jetstream *js, const struct conf *conf, bool is_
 		add_advice(e, why, why_bytes);
 	} else {
 		e = log_open(js->io, js->diag, &o, &js->log, why, why_bytes);
-		if (e != ERR_INVALID) add_advice(e, why, why_bytes); /* the log's own ERR_INVALID has other causes */
+		const size_t n = e == OK ? 0 : strlen(why);
+		if (e == ERR_NO_SPACE && o.journal_dir)
+			(void)snprintf(why + n, why_bytes - n,
+				" (the device of journal.dir needs journal.slot_count times journal.slot_size and a "
+				"few "
+				"KiB; that of a new store needs 192 MiB)");
+		else if (e != ERR_INVALID) /* the log's own ERR_INVALID has other causes */
+			add_advice(e, why, why_bytes);
 	}
 	buf_deinit(&history);
 	buf_deinit(&dir);

@@ -154,6 +154,8 @@ async def test_the_journal_is_encrypted_also_after_a_conversion_and_a_rotation(m
     assert server.stop() == 0 and holders(b"planted", fast)
     code, _, error = thebes("encrypt", server.store, tmp_path / "copy", "--key-file", "-", input=KEY)
     assert code == 1 and "--journal-dir" in error
+    code, _, error = thebes("encrypt", server.store, tmp_path / "copy", "--journal-dir", fast / "journal", "--key-file", "-", input=KEY)
+    assert code == 1 and "Give --journal-dir the directory that contains" in error
     code, out, error = thebes("encrypt", server.store, tmp_path / "copy", "--journal-dir", fast, "--key-file", "-", input=KEY)
     assert code == 0 and f"replace {fast}/journal by" in out, error
     wipe(server)

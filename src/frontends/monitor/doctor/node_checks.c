@@ -157,7 +157,8 @@ static void check_delays(struct checkup *k, const struct monitor *m)
 		buf_append_str(&f.remedy, "lower scrub.rate and reload");
 	else
 		buf_append_str(&f.remedy, "use a faster disk");
-	buf_append_str(&f.remedy, ", or give the journal a device of its own with journal.dir");
+	if (!log_journal_is_apart(m->store.log))
+		buf_append_str(&f.remedy, ", or give the journal a device of its own with journal.dir");
 	json_put_u64(&f.details, "blocks", d.count);
 	json_put_u64(&f.details, "longest", d.longest_ns);
 	json_put_str(&f.details, "job", log_work_name(d.main_work));

@@ -242,7 +242,12 @@ static enum err recover_record(struct recovery *s)
 	}
 	l->lacks_groups = s->replay.lacks_groups;
 	if (l->lacks_groups) {
-		diag_line(l->diag, DIAG_ERROR, "log groups may be missing: groups that are created now are in doubt");
+		diag_line(l->diag, s->replay.lacks_recorded ? DIAG_WARN : DIAG_ERROR,
+			"log groups may be missing %s: listed streams that the store lacks are created again, in "
+			"doubt. "
+			"This ends by itself at a start with an intact catalogue. Run `thebes doctor` to see what is "
+			"left to recover",
+			s->replay.lacks_recorded ? "since earlier damage" : "after this damage");
 		if (!s->replay.lacks_recorded) log_record_missing_groups(l);
 	}
 	recover_record_loss(s);

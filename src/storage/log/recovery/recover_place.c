@@ -40,6 +40,7 @@ static enum err folder_read(struct recovery *s, const char *dir, struct folder *
 {
 	enum err e = io_dir_list(s->io, dir, folder_note, f);
 	f->exists = e == OK;
+	if (e == ERR_INVALID) return recovery_fail(s, e, "%s is not a directory, and the journal needs one", dir);
 	return recovery_fail(s, ok_if(e, ERR_NOT_FOUND), "%s cannot be read: %s", dir, err_text(e));
 }
 
@@ -232,6 +233,11 @@ static enum err refuse_absent(struct recovery *s, struct buf *last_root)
 		return recovery_fail(s, ERR_INVALID,
 			"has its journal in %s" UNCHANGED "Name the journal of this very store with %s",
 			last_root->n ? buf_str(last_root) : "another directory", l->options.journal_flag);
+	if (p->is_apart && l->options.journal_flag)
+		return recovery_fail(s, ERR_INVALID,
+			"its journal is not in %s" UNCHANGED
+			"Give %s the directory that contains the folder " JOURNAL_FOLDER ", as journal.dir does",
+			p->dir, l->options.journal_flag);
 	if (l->identity.has_journal_apart && s->place.has_moved)
 		return recovery_fail(s, ERR_INVALID,
 			"had its journal in %s, and there is none in %s" UNCHANGED

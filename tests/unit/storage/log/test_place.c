@@ -137,6 +137,9 @@ static void a_device_that_is_not_mounted_is_refused(void **state)
 	site_init(&s);
 	site_remove(&s, "fast");
 	assert_refused(&s, "does not exist");
+	file_write(path_in(&s.f, "fast"), "");
+	assert_refused(&s, "is not a directory");
+	site_remove(&s, "fast");
 	site_mkdir(&s, "fast");
 	site_mkdir(&s, "fast/lost+found");
 	site_mkdir(&s, "fast/journal");

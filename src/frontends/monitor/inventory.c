@@ -127,7 +127,8 @@ static void stocktaking_put_node(struct buf *b, const struct stocktaking *t, con
 	bool is_management = auth_session_is_management(&t->viewer);
 	json_begin_object(b, "node");
 	json_put_bool(b, "disk_full",
-		log_is_stalled(m->store.log) || (space.total_bytes && space.usable_bytes < m->conf->max_payload_bytes));
+		(m->store.log && log_is_stalled(m->store.log)) ||
+			(space.total_bytes && space.usable_bytes < m->conf->max_payload_bytes));
 	if (is_management)
 		json_put_u64(b, "clients",
 			account->is_system ? clients_connection_count(m->clients) : account->connection_count);

@@ -36,6 +36,12 @@ def is_thebes(binary=None):
     return not (binary or binary_under_test()).name.startswith("nats-server")
 
 
+def is_sanitized():
+    """Sanitizers make figures of time and memory meaningless."""
+    program = binary_under_test().read_bytes()
+    return b"__asan_init" in program or b"__tsan_init" in program
+
+
 def until(happened, what, seconds=START_SECONDS, pause=0.005):
     """Waits until happened() returns a true value, and returns it."""
     deadline = time.monotonic() + seconds

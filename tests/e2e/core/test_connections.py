@@ -38,13 +38,6 @@ def anonymous_bytes(server):
         return next(int(line.split()[1]) for line in f if line.startswith("Anonymous:")) * 1024
 
 
-def is_sanitized(server):
-    """Skips the test with a sanitizer, whose memory would be counted too."""
-    with open(f"/proc/{server.process.pid}/exe", "rb") as f:
-        program = f.read()
-    return b"__asan_init" in program or b"__tsan_init" in program
-
-
 def join(server, sockets, count, text_of):
     for i in range(count):
         s = socket.create_connection(("127.0.0.1", server.port), timeout=20)
@@ -75,7 +68,7 @@ def server_has_read(server, sockets):
 @pytest.mark.release
 def test_ten_thousand_half_lines_cost_little(many_files, sockets, make_server):
     server = make_server()
-    if is_sanitized(server):
+    if harness.is_sanitized():
         pytest.skip("memory is measured without sanitizers")
     before = anonymous_bytes(server)
     join(server, sockets, COUNT, lambda i: HALF_LINES[i % len(HALF_LINES)])

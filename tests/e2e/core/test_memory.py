@@ -28,7 +28,7 @@ RING = "" if FULL else "journal { slot_size: 1MB, slot_count: 4 }"
 RING_BYTES = 6 * 64 * 2**20 if FULL else 4 * 10**6
 PAYLOAD = b"x" * 128
 MIB_ALLOWED = 2**20 * (1 if FULL else 3)
-SANITIZED = any(name in harness.binary_under_test().read_bytes() for name in (b"__asan_init", b"__tsan_init"))  # the sanitizer's shadow memory would be counted
+SANITIZED = harness.is_sanitized()  # the sanitizer's shadow memory would be counted
 if SANITIZED:
     UNANSWERED = 100_000
 

@@ -21,7 +21,7 @@ from memphis_wire import login as login  # a fixture
 FULL = bool(os.environ.get("THEBES_TEST_FULL"))
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.timeout(7200 if FULL else 600)]
 
-IS_MEASURED = FULL and b"__asan_init" not in harness.binary_under_test().read_bytes()
+IS_MEASURED = FULL and not harness.is_sanitized()
 CASES, FIRST_SEED = int(os.environ.get("THEBES_HOSTILE_CASES", 10_000 if FULL else 34)), int(os.environ.get("THEBES_HOSTILE_SEED", 0))
 SIZE_BITS = 19 if IS_MEASURED else 4
 CLIENTS = 4

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Duplicate payloads and message ids, and the counts of the publish pipeline. THEBES_TEST_FULL runs 10 million messages and checks speed.
+"""Duplicate payloads and message ids, and the counts of the publish pipeline. THEBES_TEST_FULL runs 10 million messages and checks speed, without sanitizers.
 
 The store with ids of format level 1 was written by the commit in its name:
 
@@ -30,7 +30,7 @@ from replicas import RETRIED, Nodes, all_current, lead_at, request, wipe
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
-FULL = bool(os.environ.get("THEBES_TEST_FULL"))
+FULL = bool(os.environ.get("THEBES_TEST_FULL")) and not harness.is_sanitized()
 SMALL_JOURNAL = "max_payload: 100KB\njournal { slot_size: 1MB, slot_count: 4 }\n"
 
 

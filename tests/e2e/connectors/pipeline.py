@@ -78,7 +78,7 @@ class Pipeline:
         self.until(lambda: text in self.story(), f"the text {text!r}")
 
     def await_written(self, dead_letters=0):
-        self.until(lambda: (info := self.info())["lag"] == 0 and info["state"] == "running", "the flow's end")
+        self.until(lambda: (info := self.info())["lag"] == 0 and info["state"] == "running" and info["dead_letters"] >= dead_letters, "the flow's end")
         assert self.info()["dead_letters"] == dead_letters, self.story()
 
     def await_missed(self, count, reason):

@@ -482,11 +482,30 @@ static void log_changed_settings(const struct api_request *r, const struct stati
 	buf_deinit(&changes);
 }
 
+/* Applications declare their streams with updates, and must not put a part of a backup into service. Returns false if the
+ * request is answered. */
+static bool check_accepts_partial(struct api_request *r, const struct station *s)
+{
+	json_t *root;
+	if (!station_is_restoring(s)) return true;
+	if (!api_body(r, NULL, 0, &root)) return false;
+	bool is_accepted = json_is_true(js_json_get(root, "thebes_accept_partial"));
+	json_decref(root);
+	if (is_accepted)
+		diag_line(r->api->diag, DIAG_WARN, "stream %s was being restored: an operator accepts it as it is",
+			r->stream);
+	else
+		api_refuse(r, JS_BAD_REQUEST,
+			"the restore of this stream may not have been finished: see "
+			"docs/operate/recovery.md#a-stream-that-was-being-restored");
+	return is_accepted;
+}
+
 void api_stream_update(struct api_request *r)
 {
 	if (!check_expected_config(r) || !parse_stream_config(r)) return;
 	struct station *s = api_station_or_kept(r);
-	if (!s || !api_may_change(r, s)) return;
+	if (!s || !api_may_change(r, s) || !check_accepts_partial(r, s)) return;
 	r->config.mirror_direct &= r->config.is_mirror; /* a promotion may leave it set */
 	if (!stream_config_can_update(station_listed_config(s), &r->config, &r->error)) {
 		api_fail(r);

@@ -177,9 +177,8 @@ static void rebuild_end_restore(struct stream *s, uint64_t index)
 	struct machine_event ev;
 	if (borrowed.is_restoring)
 		diag_line(s->options.diag, DIAG_WARN,
-			"stream %s was being restored: it may lack messages and consumers of the backup. Set its "
-			"limits "
-			"of age, messages and bytes again",
+			"stream %s was being restored: it may lack messages and consumers of the backup. Update "
+			"it with its limits of age, messages and bytes; in a cluster it accepts no messages until then",
 			borrowed.name);
 	borrowed.is_restoring = false;
 	stream_config_encode(&json, &borrowed);

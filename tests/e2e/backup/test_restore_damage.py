@@ -181,6 +181,7 @@ async def test_an_operator_decides_after_the_recovery_of_a_cluster(make_server, 
         assert (await request(nc, "STREAM.DELETE.S"))["success"]
         await assert_restored_again(nc, archive)
     else:
-        assert "error" not in await request(nc, "STREAM.UPDATE.S", CONFIG | {"num_replicas": 3})
+        assert "may not have been finished" in (await request(nc, "STREAM.UPDATE.S", CONFIG))["error"]["description"]
+        assert "error" not in await request(nc, "STREAM.UPDATE.S", CONFIG | {"num_replicas": 3, "thebes_accept_partial": True})
         seq = await publish(nc, "new")
         assert (await read_all(nc))[seq] == "new"

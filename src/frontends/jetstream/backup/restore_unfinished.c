@@ -60,7 +60,9 @@ static bool note_unfinished(void *arg, const struct catalogue_stream *row)
 /* `stream` NULL: it is not open here. */
 static enum verdict unfinished_judge(const struct api *a, const struct catalogue_stream *row, struct stream *stream)
 {
-	if (stream && !stream_config(stream)->is_restoring) return VERDICT_FINISHED;
+	/* Another replica may lack a later configuration, and its limits would remove messages. */
+	if (stream && !stream_config(stream)->is_restoring)
+		return stream_is_leader(stream) ? VERDICT_FINISHED : VERDICT_UNKNOWN;
 	if (!catalogue_row_may_be_old(a->catalogue, row)) return VERDICT_INTERRUPTED;
 	/* A leader has applied its whole log. In a cluster, other replicas may have continued without this one. */
 	return !a->membership && stream && stream_is_leader(stream) ? VERDICT_INTERRUPTED : VERDICT_UNKNOWN;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "sim/mem/mem_log_impl.h"
+#include "thebes/log_place.h"
 
 /* ---- the store ---- */
 
@@ -97,6 +98,12 @@ unsigned log_format_level_max(void) { return LOG_FORMAT_LEVEL; }
 void log_raise_format_level(struct log *l, unsigned level) { l->identity.format_level = level; }
 
 /* S22 belongs to the peer module, which is linked with stations but never opened on this log. */
+unsigned log_journal_added_blocks(const struct log *l)
+{
+	(void)l;
+	UNREACHABLE();
+}
+
 uint64_t log_durable_block(const struct log *l)
 {
 	(void)l;

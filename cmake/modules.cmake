@@ -73,8 +73,8 @@ function(thebes_test name)
 	if(NOT TEST_TIMEOUT)
 		set(TEST_TIMEOUT 900) # ends a test that hangs, not one on a slow machine
 	endif()
-	if(THEBES_TSAN)
-		# Tests run many times slower, especially if they start processes: each process sets up its shadow memory.
+	if(THEBES_TSAN OR CMAKE_CROSSCOMPILING)
+		# Tests run many times slower. With ThreadSanitizer each process sets up its shadow memory, and qemu visits each page that LMDB maps.
 		math(EXPR TEST_TIMEOUT "20 * ${TEST_TIMEOUT}")
 	endif()
 	set_tests_properties(${name} PROPERTIES TIMEOUT ${TEST_TIMEOUT})

@@ -96,13 +96,13 @@ static void file_make(struct fixture *f, struct model *before, struct buf *bytes
 	bytes->n = walked.pages * walked.page_bytes;
 }
 
-#if defined(__SANITIZE_ADDRESS__)
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__) || defined(IS_EMULATED)
 enum { IS_FORK_SLOW = 1 };
 #else
 enum { IS_FORK_SLOW = 0 };
 #endif
 
-/* Tests only one in so many places if a fork is slow. 1 in a full run, and without sanitizers. */
+/* Tests only one in so many places if a fork is slow. 1 in a full run. */
 static size_t thrift(void) { return IS_FORK_SLOW && !getenv("THEBES_TEST_FULL") ? 8 : 1; }
 
 static void every_cut_is_found(void **state)

@@ -195,6 +195,23 @@ static inline void run(struct fixture *f)
 	while (f->done == before && !f->has_died) io_uv_run(f->io);
 }
 
+struct nap {
+	struct io_timer timer;
+	struct fixture *f;
+};
+static inline void nap_end(struct io_timer *t) { io_uv_stop(CONTAINER_OF(t, struct nap, timer)->f->io); }
+
+/* Only jobs of the checkpoint lane may use the state store. A test that uses it waits until none does. */
+static inline void fixture_await_state(struct fixture *f)
+{
+	struct nap n = { .timer.fire = nap_end, .f = f };
+	while (f->log->state_copy.is_busy || f->log->checkpoints.phase == CHECKPOINT_WORK) {
+		io_timer_start(f->io, &n.timer, MILLIS(1));
+		io_uv_run(f->io);
+		io_timer_stop(f->io, &n.timer);
+	}
+}
+
 /* Waits, as raft and producers do, until so many bytes may be appended. Does not call the log meanwhile, to test that
  * it continues by itself. */
 static inline void wait_admitted(struct fixture *f, enum log_admission what, uint64_t bytes)
@@ -320,6 +337,7 @@ static inline void owner_attach(struct owner *o, struct fixture *f, uint64_t id)
 {
 	struct log_group_info info;
 	struct buf value = { 0 };
+	fixture_await_state(f);
 	*o = (struct owner) { .f = f, .g = log_group_find(f->log, id) };
 	assert_non_null(o->g);
 	log_group_info(o->g, &info);

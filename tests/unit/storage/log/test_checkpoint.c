@@ -363,6 +363,7 @@ static void a_doubt_is_durable_before_the_state_is(void **state)
 	append_applied(&f, &o, 10, 1000);
 	const struct entry_location third = *locations_at(&o.g->locations, 3);
 	location_flip(&f, &third);
+	fixture_await_state(&f);
 	f.log->state->ops = &fails;
 	log_checkpoint_now(f.log, wait_on(&w, &f));
 	run(&f);
@@ -401,6 +402,7 @@ static void checkpoints_that_starts_record_give_slots_back(void **state)
 	owner_make(&o, &f, 1);
 	append_applied(&f, &o, 5, 1000);
 	for (unsigned i = 0; i < LOG_SLOTS_MIN * LOG_SLOT_BYTES_MIN / BLOCK_ALIGN; i++) {
+		fixture_await_state(&f);
 		f.log->state->ops = &fails;
 		log_checkpoint_now(f.log, wait_on(&w, &f));
 		run(&f);

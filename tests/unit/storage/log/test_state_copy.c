@@ -8,7 +8,7 @@
 
 enum { ENTRIES = 200 };
 
-static bool copy_is_there(const struct fixture *f) { return f->log->state_copy.store && !f->log->state_copy.is_busy; }
+static bool copy_is_there(const struct fixture *f) { return !f->log->state_copy.is_busy && f->log->state_copy.store; }
 
 static void wait_for_copy(struct fixture *f)
 {

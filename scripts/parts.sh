@@ -120,6 +120,7 @@ part_e2e() {
 	tools_step || return
 	release_step THEBES_PREVIOUS_BIN "$PREVIOUS_RELEASE" "tests/e2e/$1"
 	release_step THEBES_LEVEL_4_BIN 5ba8b3bb "tests/e2e/$1"
+	release_step THEBES_LEVEL_5_BIN 09fe2aa6 "tests/e2e/$1"
 	pytest_step "end to end, release build" stage_e2e release '' "${tests[@]}"
 	# At its full size, a long file would take hours under the sanitizers.
 	pytest_step "end to end, sanitized build" sanitized_e2e "$1" "${tests[@]}"

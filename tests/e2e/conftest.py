@@ -65,7 +65,7 @@ def pytest_report_collectionfinish(config):
 
 @pytest.fixture(scope="session", autouse=True)
 def flush_waits_for_the_server():
-    """nats-py sends the PING of flush() ahead of its buffered commands. One loop still reads these before what another client sends next; I/O threads may not."""
+    """nats-py sends the PING of flush() ahead of its buffered commands, so only a second PONG proves that the server has read them."""
     flush = nats.NATS.flush
 
     async def flush_twice(*arguments, **options):
@@ -73,8 +73,7 @@ def flush_waits_for_the_server():
         await flush(*arguments, **options)
 
     with pytest.MonkeyPatch.context() as patch:
-        if harness.IO_THREADS:
-            patch.setattr(nats.NATS, "flush", flush_twice)
+        patch.setattr(nats.NATS, "flush", flush_twice)
         yield
 
 

@@ -79,7 +79,7 @@ stage_e2e() {
 # Runs the tests of the sanitized build with I/O threads. Reports go to files, because most servers are killed and so have no exit code. One test
 # at a time: the server is so slow that clients would time out beside others.
 stage_e2e_tsan() {
-	local reports=$BUILD/tsan/reports status=0
+	local reports=$LOGS/tsan-reports status=0
 	preset_build tsan thebes && stage_tools && rm -rf "$reports" && mkdir "$reports" || return 1
 	E2E_PROCESSES=1 THEBES_E2E_IO_THREADS=2 TSAN_OPTIONS="suppressions=$ROOT/tests/tsan.supp log_path=$reports/report" \
 		stage_e2e tsan "not ($NOT_SANITIZED) and not bulk" || status=1

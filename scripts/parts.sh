@@ -89,7 +89,11 @@ part_sweep() {
 	step "dev build (gcc, ASan, UBSan)" preset_build dev unit_log_damage || return
 	step "sweep of damage" sweep_run "$1" "$2"
 }
-sweep_run() { seq $((2 * $1 - 2)) $((2 * $1 - 1)) | xargs -P 2 -I{} env THEBES_DAMAGE_PART="{}/$((2 * $2))" "$BUILD/dev/tests/unit/storage/log/unit_log_damage"; }
+# Each fork copies the page tables of the sanitizer's quarantine, so that is kept small.
+sweep_run() {
+	seq $((2 * $1 - 2)) $((2 * $1 - 1)) | xargs -P 2 -I{} env THEBES_DAMAGE_PART="{}/$((2 * $2))" \
+		ASAN_OPTIONS="$ASAN_OPTIONS:quarantine_size_mb=16" "$BUILD/dev/tests/unit/storage/log/unit_log_damage"
+}
 
 # A process for each byte would take an hour under the sanitizers.
 part_sweep_state() {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* state — the state store: the applied states of all groups, as small values under small keys. Each checkpoint commits
  * them once. Each value has a crc, and the sum of all crcs is compared with the CHECKPOINT record of the journal. A
- * child process reads the whole file before this process maps it (S10). The loop never accesses the file.
+ * child process reads the whole file before this process maps it (S10). The loop reads it only to open a group.
  *
  *   state_ops: LMDB in production (state_lmdb.c), the simulated disk in simulations (tests/sim/sim_state.c)
  *

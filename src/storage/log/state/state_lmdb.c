@@ -3,9 +3,10 @@
  * checkpoint.
  *
  * Order of calls: state_lmdb_check (a child process checks the file) -> open -> one commit per checkpoint; get and
- * each run in jobs of the checkpoint lane.
+ * each run in jobs of the checkpoint lane. The loop also reads when it opens a group after the log's first turn: for a
+ * row that a single node applies late, and for the catalogue in `cluster leave`.
  *
- * Flags: NOLOCK, because DIR/lock keeps other processes out and one lane runs all transactions; so there is one file
+ * Flags: NOLOCK, because DIR/lock keeps other processes out and a mutex other threads; so there is one file
  * less that can be damaged. NOTLS, because LMDB must not keep state in a lane's thread. NORDAHEAD, because values
  * are small and far apart. Never NOSYNC, NOMETASYNC or WRITEMAP: a commit is durable when it returns, and a stray
  * write of this process cannot reach the file.
@@ -16,6 +17,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <lmdb.h>
+#include <pthread.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -26,9 +28,10 @@ enum { MAP_BYTES_MIN = 1 << 30, REOPEN_AFTER_BYTES = 4 << 20, RESERVE_BYTES = 1 
 
 struct state_of_lmdb {
 	struct state base;
-	MDB_env *env;         /* owned */
-	int fd;               /* of the same file: reserves space */
-	uint64_t reserved_to; /* blocks are reserved up to this offset */
+	pthread_mutex_t mutex; /* of the members below; recursive, because a callback of `each` may read */
+	MDB_env *env;          /* owned */
+	int fd;                /* of the same file: reserves space */
+	uint64_t reserved_to;  /* blocks are reserved up to this offset */
 	MDB_dbi dbi;
 	char *path; /* owned */
 	uint64_t map_bytes;
@@ -228,6 +231,7 @@ static void lmdb_close(struct state *state)
 {
 	struct state_of_lmdb *s = lmdb_of(state);
 	ASSERT(s->views == 0);
+	pthread_mutex_destroy(&s->mutex);
 	if (s->env) mdb_env_close(s->env);
 	if (s->fd >= 0) (void)close(s->fd);
 	mem_free(s->path);
@@ -239,6 +243,7 @@ enum err state_lmdb_open_sized(struct io *io, const char *path, uint64_t map_byt
 	*out = NULL;
 	struct state_of_lmdb *s = NEW(struct state_of_lmdb);
 	s->base.ops = &state_lmdb;
+	s->mutex = (pthread_mutex_t)PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
 	s->fd = -1;
 	s->path = mem_strdup(path);
 	s->map_bytes = map_bytes;
@@ -256,12 +261,18 @@ static enum err lmdb_open(struct io *io, const char *path, struct state **out)
 	return state_lmdb_open_sized(io, path, STATE_MAP_BYTES, out);
 }
 
+/* Only the worker knows `b`, so its mutex is not needed. */
 static void lmdb_exchange(struct state *a, struct state *b)
 {
-	struct state_of_lmdb was = *lmdb_of(a);
-	ASSERT(a->ops == b->ops && was.views == 0 && lmdb_of(b)->views == 0);
-	*lmdb_of(a) = *lmdb_of(b);
-	*lmdb_of(b) = was;
+	enum { FILE_AT = offsetof(struct state_of_lmdb, env), FILE_BYTES = sizeof(struct state_of_lmdb) - FILE_AT };
+	struct state_of_lmdb *x = lmdb_of(a), *y = lmdb_of(b);
+	uint8_t was[FILE_BYTES];
+	pthread_mutex_lock(&x->mutex);
+	ASSERT(a->ops == b->ops && x->views == 0 && y->views == 0);
+	memcpy(was, (uint8_t *)x + FILE_AT, FILE_BYTES);
+	memcpy((uint8_t *)x + FILE_AT, (uint8_t *)y + FILE_AT, FILE_BYTES);
+	memcpy((uint8_t *)y + FILE_AT, was, FILE_BYTES);
+	pthread_mutex_unlock(&x->mutex);
 }
 
 static enum err lmdb_set_aside(struct io *io, const char *path)
@@ -449,10 +460,9 @@ static bool disk_is_full(const struct state_of_lmdb *s, uint64_t bytes)
 	return fstatvfs(s->fd, &vfs) == 0 && (uint64_t)vfs.f_bavail * vfs.f_frsize < 2 * bytes + RESERVE_BYTES;
 }
 
-static enum err lmdb_commit(
-	struct state *state, const struct state_change *changes, unsigned count, struct state_head *head)
+static enum err store_commit(
+	struct state_of_lmdb *s, const struct state_change *changes, unsigned count, struct state_head *head)
 {
-	struct state_of_lmdb *s = lmdb_of(state);
 	uint64_t bytes = 0;
 	ASSERT(s->views == 0);
 	enum err e = store_ensure(s);
@@ -476,6 +486,16 @@ static enum err lmdb_commit(
 	return state_lmdb_err(rc);
 }
 
+static enum err lmdb_commit(
+	struct state *state, const struct state_change *changes, unsigned count, struct state_head *head)
+{
+	struct state_of_lmdb *s = lmdb_of(state);
+	pthread_mutex_lock(&s->mutex);
+	enum err e = store_commit(s, changes, count, head);
+	pthread_mutex_unlock(&s->mutex);
+	return e;
+}
+
 /* ---- reading ---- */
 
 /* Loads the memory of later keys. LMDB fills a page from its end, and the processor does not predict that order. */
@@ -497,6 +517,7 @@ struct view {
 static enum err view_begin(struct view *v, struct state *state)
 {
 	*v = (struct view) { .s = lmdb_of(state) };
+	pthread_mutex_lock(&v->s->mutex);
 	v->s->views++;
 	enum err e = store_ensure(v->s);
 	if (e == OK) e = state_lmdb_err(mdb_txn_begin(v->s->env, NULL, MDB_RDONLY, &v->txn));
@@ -509,6 +530,7 @@ static void view_end(struct view *v)
 	if (v->cursor) mdb_cursor_close(v->cursor);
 	if (v->txn) mdb_txn_abort(v->txn);
 	v->s->views--;
+	pthread_mutex_unlock(&v->s->mutex);
 }
 
 /* Moves the cursor and returns the key and the checked value. Returns ERR_NOT_FOUND at the end. */

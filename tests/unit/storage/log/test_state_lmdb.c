@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The state store on LMDB: against a model through random checkpoints, through a full map. */
 #include <fcntl.h>
+#include <pthread.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 
@@ -77,6 +78,55 @@ static void walks_begin_and_end_where_asked(void **state)
 	assert_int_equal(state_get(s, 5, SLICE("b2y"), &got), ERR_NOT_FOUND);
 	assert_int_equal(state_get(s, 4, SLICE("a"), &got), ERR_NOT_FOUND);
 	state_batch_deinit(&b);
+	buf_deinit(&got);
+	state_lmdb.close(s);
+}
+
+enum { SHARED_COMMITS = 200 };
+
+/* Each commit gives two keys its number. Returns NULL after an error. */
+static void *commits_run(void *arg)
+{
+	struct state *s = arg;
+	enum err e = OK;
+	for (uint8_t number = 1; e == OK && number <= SHARED_COMMITS; number++) {
+		struct state_batch b = { 0 };
+		state_batch_put(&b, SLICE("a"), slice_of(&number, 1));
+		state_batch_put(&b, SLICE("b"), slice_of(&number, 1));
+		const struct state_change change = { .group = 5, .batch = buf_slice(&b.ops) };
+		e = state_lmdb.commit(s, &change, 1, &(struct state_head) { .checkpoint = number });
+		state_batch_deinit(&b);
+	}
+	return e == OK ? s : NULL;
+}
+
+static bool collect_value(void *arg, struct slice key, struct slice value)
+{
+	(void)key;
+	buf_append_slice(arg, value);
+	usleep(100); /* lets the other thread run during the read */
+	return true;
+}
+
+static void reads_beside_commits_see_whole_commits(void **state)
+{
+	struct fixture *f = *state;
+	struct state *s;
+	struct buf got = { 0 };
+	pthread_t worker;
+	void *result;
+	assert_int_equal(state_lmdb.open(f->io, f->path, &s), OK);
+	assert_int_equal(pthread_create(&worker, NULL, commits_run, s), 0);
+	for (unsigned i = 0; i < SHARED_COMMITS; i++) {
+		buf_clear(&got);
+		assert_int_equal(state_group_each(s, 5, SLICE_NULL, SLICE_NULL, collect_value, &got), OK);
+		assert_true(got.n == 0 || (got.n == 2 && got.p[0] == got.p[1]));
+		usleep(100);
+	}
+	assert_int_equal(pthread_join(worker, &result), 0);
+	assert_non_null(result);
+	assert_int_equal(state_get(s, 5, SLICE("b"), &got), OK);
+	assert_int_equal(got.p[0], SHARED_COMMITS);
 	buf_deinit(&got);
 	state_lmdb.close(s);
 }
@@ -181,6 +231,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(checkpoints_match_the_model),
 		TEST(walks_begin_and_end_where_asked),
+		TEST(reads_beside_commits_see_whole_commits),
 		TEST(full_map_leaves_no_trace),
 		TEST(full_disk_leaves_no_trace),
 		TEST(damaged_files_are_set_aside),

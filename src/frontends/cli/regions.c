@@ -243,7 +243,9 @@ int cli_region_promote(struct nats_conn *conn, const struct options *o)
 		(json_int_t)u64_max(o->region_wait_ns / NS_PER_MS, 1));
 	json_t *status = cluster_request(conn, o, "THEBES.REGION.PROMOTE", body);
 	uint64_t note_ns = clock_ns() + NOTE_NS;
-	bool was_copy = reply_is(status, "role", "promoting");
+	/* The switch may be complete before its request is answered. */
+	bool was_copy = reply_is(status, "role", "promoting") || reply_is(before, "role", "promoting") ||
+			reply_is(before, "role", "following");
 	while (status && !o->no_wait &&
 		(reply_is(status, "role", "promoting") ||
 			(reply_is(status, "role", "primary") && !reply_flag(status, "settled")))) {

@@ -69,7 +69,7 @@ class Census:
         if path.suffix == ".seg":
             if not found:
                 return "catalogue"
-            return "segment-growing" if path == max(path.parent.glob("*.seg")) else "segment-sealed"
+            return "segment-growing" if path == max(p for p in self.messages if p.parent == path.parent and p.suffix == ".seg") else "segment-sealed"
         if path.parent.name == "history":
             return "history"  # monitoring/test_history.py damages it
         if path.suffix == ".idx":

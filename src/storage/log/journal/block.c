@@ -92,6 +92,13 @@ uint64_t block_head_use(const uint8_t in[BLOCK_HEAD_BYTES])
 	return le32_get(in + HEAD_AT_MAGIC) == BLOCK_MAGIC ? le64_get(in + HEAD_AT_USE) : 0;
 }
 
+/* The two pairs of fields are in different blocks of the cipher, so one flipped bit cannot change both. */
+bool block_head_resembles(const uint8_t in[BLOCK_HEAD_BYTES], uint64_t use, uint64_t number, uint64_t offset)
+{
+	return block_head_use(in) == use ||
+	       (number && le64_get(in + HEAD_AT_NUMBER) == number && le64_get(in + HEAD_AT_OFFSET) == offset);
+}
+
 /* ---- frames ---- */
 
 static uint32_t frame_seal(const struct block_key *k, uint64_t offset, uint32_t word, const uint8_t *entry)

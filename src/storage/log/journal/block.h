@@ -32,6 +32,8 @@ must_check enum err block_head_decode(
 	const struct block_key *k, uint64_t offset, const uint8_t in[BLOCK_HEAD_BYTES], struct block_head *out);
 /* Returns the use number in the head without checking the head; 0 if there is no magic. */
 uint64_t block_head_use(const uint8_t in[BLOCK_HEAD_BYTES]);
+/* Returns true if these bytes were the head of that block, although a part of them may be damaged. */
+bool block_head_resembles(const uint8_t in[BLOCK_HEAD_BYTES], uint64_t use, uint64_t number, uint64_t offset);
 static inline uint64_t block_chain(const struct block_head *h) { return (uint64_t)h->crc_body << 32 | h->crc_head; }
 static inline uint32_t block_list_bytes(uint32_t count) { return count == BLOCK_GROUPS_ALL ? 0 : count * 8; }
 /* Returns the size on disk, in whole sectors (S2). */

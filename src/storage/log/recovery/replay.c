@@ -487,14 +487,16 @@ static void doubt_newest(struct replay *r, uint64_t use)
 }
 
 /* Returns true if something may be missing at the end of this use: the block there, or the space for a head, extends
- * past the end of the file. */
+ * past the end of the file. Without the head after it, a damaged block would look torn. */
 static bool is_cut_at_end(struct replay *r, uint64_t use, uint64_t end)
 {
 	struct block_head h;
 	uint64_t have = r->slots[slot_of(r, use)].bytes, need = end + BLOCK_HEAD_BYTES;
 	if (need > r->log->journal.slot_bytes) return false;
-	if (head_at(r, use, end, &h) == OK) need = end + block_bytes(&h);
-	return need > have;
+	if (head_at(r, use, end, &h) == OK) return u64_min(need + block_bytes(&h), r->log->journal.slot_bytes) > have;
+	if (need > have) return true;
+	return slot_is_cut(r, use) &&
+	       block_head_resembles(slot_bytes(r, use, end, BLOCK_HEAD_BYTES).p, use, r->next_number, end);
 }
 
 /* Returns true if a newer use may have begun in a slot that has lost its content (S4). */
@@ -509,7 +511,9 @@ bool replay_has_block(struct replay *r, uint64_t number)
 {
 	struct block_head h;
 	uint64_t at;
-	return r->newest && head_search(r, r->newest, 0, number, &at, &h);
+	/* After a failed sync, the survey may have seen a first block that was only in the cache, and is gone now. */
+	return (r->newest && head_search(r, r->newest, 0, number, &at, &h)) ||
+	       (r->newest > 1 && head_search(r, r->newest - 1, 0, number, &at, &h));
 }
 
 bool replay_end_is_damaged(struct replay *r)

@@ -50,7 +50,7 @@ struct replay {
 /* Reads the heads of all slots and determines the newest and the oldest use. Returns ERR_FORMAT (S20) or errors of
  * io. */
 must_check enum err replay_survey(struct replay *r);
-/* Returns true if the newest use has a block with this number or a higher one. Called after replay_survey. */
+/* Returns true if the journal has a block with this number or a higher one. Called after replay_survey. */
 must_check bool replay_has_block(struct replay *r, uint64_t number);
 /* Returns true if the end of the journal is missing or unreadable, which replay_run treats as damage. */
 must_check bool replay_end_is_damaged(struct replay *r);

@@ -456,6 +456,15 @@ static void keep_recorded_missing(struct log_group *g, uint64_t commit)
 	g->replay.maybe_replaced = (struct segment_range) { 0 };
 }
 
+/* Returns true if the DOUBT record is about other damage, and is older than the damage that this replay found before
+ * it. A start that knows of lost records doubts the log's end, and takes no commit index from behind them. */
+static bool is_before_damage(const struct log_group *g, const struct entry_head *record)
+{
+	if (!g->replay.has_new_doubt || !g->replay.maybe_replaced.to) return false;
+	return record->term & (DOUBT_CHECKPOINTED | DOUBT_APPLIED_ONLY) ||
+	       record->commit > u64_max(g->replay.maybe_replaced.from - 1, g->state_index);
+}
+
 static void apply_doubt(const struct applied *a)
 {
 	if (a->h->group == 0) {
@@ -472,7 +481,7 @@ static void apply_doubt(const struct applied *a)
 	g->replay.is_recorded_applied_only = (a->h->term & DOUBT_APPLIED_ONLY) != 0;
 	g->replay.maybe_replaced = maybe_replaced;
 	g->replay.has_new_doubt = has_new_doubt;
-	keep_recorded_missing(g, a->h->commit);
+	if (!is_before_damage(g, a->h)) keep_recorded_missing(g, a->h->commit);
 	g->doubt_from = u64_min(g->doubt_from, a->h->index);
 	if (a->h->term & DOUBT_ENTRIES) note_recorded_doubt(g, a->h->index);
 	g->recorded_doubt_to = a->h->term & DOUBT_CHECKPOINTED ? g->checkpointed_index : 0;

@@ -163,6 +163,23 @@ static void slot_truncated_after_its_blocks_is_repaired(void **state)
 	}
 }
 
+/* No successor is left that proves that the block was durable. */
+static void slot_truncated_behind_a_damaged_block_is_a_loss(void **state)
+{
+	(void)state;
+	for (long into = 0; into <= BLOCK_HEAD_BYTES; into += 4) {
+		struct fixture f;
+		long at[32];
+		two_groups(&f, true);
+		unsigned count = blocks_of(&f, "journal/00", at, COUNT_OF(at));
+		block_flip(&f, 4, into);
+		assert_int_equal(truncate(path_in(&f, "journal/00"), at[count - 3]), 0);
+		fixture_open(&f);
+		assert_true(in_doubt(&f, 1) && in_doubt(&f, 2));
+		fixture_end(&f);
+	}
+}
+
 static void missing_segment_puts_its_group_in_doubt(void **state)
 {
 	(void)state;
@@ -179,6 +196,48 @@ static void missing_segment_puts_its_group_in_doubt(void **state)
 	assert_int_equal(info.contiguous_from, 21);
 	assert_int_equal(info.state_index, 20);
 	fixture_end(&f);
+}
+
+/* The journal has a record of the first doubt behind the place that is damaged later. */
+static void older_doubt_does_not_commit_replaced_entries(void **state)
+{
+	(void)state;
+	struct fixture f;
+	struct owner a;
+	struct waiter w;
+	struct log_group_info info;
+	struct buf body = { 0 };
+	checkpointed_groups(&f);
+	fixture_open(&f);
+	owner_attach(&a, &f, 1);
+	owner_append_now(&a, 1, 100);
+	const uint64_t index = last_of(&f, 1);
+	log_truncate(a.g, index);
+	body_of(&body, 9, index, 100);
+	log_append(a.g, wait_on(&w, &f), &(struct log_entry) { ENTRY_COMMAND, 2, buf_slice(&body) }, 1);
+	run(&f);
+	log_commit(a.g, index);
+	owner_append_now(&a, 1, 100);
+	kill_quietly(&f);
+	assert_int_equal(unlink(path_in(&f, FIRST_SEGMENT)), 0);
+	fixture_open(&f);
+	assert_true(in_doubt(&f, 1));
+	kill_quietly(&f);
+
+	/* Takes the truncation and the entry that replaced the first one. */
+	const size_t heads = ENTRY_HEAD_BYTES + BATCH_HEAD_BYTES + RECORD_HEAD_BYTES;
+	entry_flip_at(&f, 9, index, heads);
+	entry_flip_at(&f, 9, index, heads + FRAME_HEAD_BYTES + ENTRY_HEAD_BYTES);
+	for (unsigned start = 0; start < 2; start++) {
+		fixture_open(&f);
+		log_group_info(log_group_find(f.log, 1), &info);
+		assert_true(info.in_doubt);
+		assert_int_equal(log_term_at(log_group_find(f.log, 1), index), 1);
+		assert_in_range(info.commit_index, 0, index - 1);
+		kill_quietly(&f);
+	}
+	buf_deinit(&body);
+	fixture_deinit(&f);
 }
 
 static void state_store_unlink(struct fixture *f)
@@ -258,6 +317,8 @@ int main(void)
 		cmocka_unit_test(slot_that_was_not_started_may_be_missing),
 		cmocka_unit_test(missing_slot_affects_groups_with_records_in_it),
 		cmocka_unit_test(slot_truncated_after_its_blocks_is_repaired),
+		cmocka_unit_test(slot_truncated_behind_a_damaged_block_is_a_loss),
+		cmocka_unit_test(older_doubt_does_not_commit_replaced_entries),
 		cmocka_unit_test(missing_group_is_created_in_doubt),
 		cmocka_unit_test(unneeded_slot_may_be_missing),
 		cmocka_unit_test(missing_segment_puts_its_group_in_doubt),

@@ -245,7 +245,10 @@ static void hit_file(void *arg, const char *path, uint64_t bytes)
 		size_t at = (size_t)(p - h->file.p);
 		unsigned bit = (unsigned)sim_below(h->w->s, 8);
 		h->is_known &= note_entry(h, at);
-		if (sim_disk_flip(h->w->n, path, at + sim_below(h->w->s, NEEDLE_BYTES), bit) != OK) h->is_known = false;
+		/* With a key, a flip changes a whole block of the cipher, which must not reach into the next record. */
+		size_t into = sim_below(h->w->s, NEEDLE_BYTES);
+		if (sim_store_has_key(h->w->s, NULL)) into = size_min(into, NEEDLE_BYTES - CIPHER_BLOCK_BYTES);
+		if (sim_disk_flip(h->w->n, path, at + into, bit) != OK) h->is_known = false;
 		h->copies++;
 		(void)snprintf(h->where, sizeof h->where, "%s at %zu", path, at);
 		world_trace(h->w, "hit %s", h->where);

@@ -170,6 +170,7 @@ def test_components_are_valid_and_match_the_files(release, image, tmp_path):
     run("tar", "-C", tmp_path, "--strip-components=1", "-xf", tarball)
     linked = parts[tarball.name]
     assert set(linked) == set(re.findall(r"(?m)^\| \[(\w+)\]", (tmp_path / "share/doc/thebes/licences/README.md").read_text()))
+    assert linked["OpenSSL"]["version"] == in_image["libssl3"]["version"]  # which has Debian's security updates
     assert linked["OpenSSL"]["version"].partition("-")[0].encode() + b"\0" in (tmp_path / "bin/thebes").read_bytes()
 
 

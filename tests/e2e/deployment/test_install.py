@@ -151,6 +151,7 @@ def test_installed_documents_name_existing_files(installed):
     documents = installed.root / "usr/share/doc/thebes"
     links = [(path, link) for path in documents.rglob("*.md") for link in re.findall(r"\]\(([^)#:]+)[^):]*\)", path.read_text())]
     assert links and [(path, link) for path, link in links if not (path.parent / link).exists()] == []
+    assert (documents / "operate/upgrade.md", "../CHANGELOG.md") in links
 
 
 COMPLETED = [

@@ -36,6 +36,8 @@
 #define STEP_NS MILLIS(10)
 #define FAULTS_NS SECONDS(60)
 #define PROGRESS_NS SECONDS(15) /* from the last fault until every message is acknowledged */
+/* A replica that was removed while it received a snapshot is deleted only after it has waited so long for the rest. */
+#define SNAPSHOT_SILENCE_NS SECONDS(40)
 /* For everything else. A replica in doubt is silent for 5 s, and each election that follows takes up to 5 s. */
 #define REPAIR_NS SECONDS(30)
 
@@ -113,6 +115,7 @@ void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w,
 {
 	struct buf what = { 0 };
 	uint64_t until = sim_now_ns(w->sim) + (lacks == lacks_acks ? PROGRESS_NS : REPAIR_NS);
+	if (lacks == lacks_equality) until += SNAPSHOT_SILENCE_NS;
 	while (!w->violation[0] && lacks(w, &what)) {
 		if (sim_now_ns(w->sim) > until) world_violated(w, "%s", buf_str(&what));
 		buf_clear(&what);

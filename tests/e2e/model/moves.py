@@ -91,12 +91,13 @@ async def following(trial):
                 raise Retry(f"the copy does not catch up with a resting region: {here} instead of {there}")
         await patiently(has_everything)
         await new.api_until("THEBES.REGION.STATUS", lambda status: status["settled"], "the copy of the flows")
-        readers = [asyncio.create_task(read_locally(new, stream)) for stream in await add_local_groups(trial, new)]
+        is_over = asyncio.Event()  # nats-py may swallow a cancellation
+        readers = [asyncio.create_task(read_locally(new, stream, is_over)) for stream in await add_local_groups(trial, new)]
         try:
             yield new, link
         finally:
-            for reader in readers:
-                reader.cancel()
+            is_over.set()
+            await asyncio.gather(*readers)
 
 
 async def add_local_groups(trial, site):
@@ -107,9 +108,9 @@ async def add_local_groups(trial, site):
     return streams
 
 
-async def read_locally(site, stream):
+async def read_locally(site, stream, is_over):
     """Acknowledges a third of the messages, refuses a third, and leaves the others open."""
-    while True:
+    while not is_over.is_set():
         for number, message in enumerate(await pull(site, stream, 30, LOCAL_GROUP)):
             with contextlib.suppress(*NO_ANSWER):
                 await (message.ack, message.term, message.in_progress)[number % 3]()

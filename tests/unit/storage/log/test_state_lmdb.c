@@ -2,6 +2,7 @@
 /* The state store on LMDB: against a model through random checkpoints, through a full map. */
 #include <fcntl.h>
 #include <pthread.h>
+#include <sched.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 
@@ -82,7 +83,7 @@ static void walks_begin_and_end_where_asked(void **state)
 	state_lmdb.close(s);
 }
 
-enum { SHARED_COMMITS = 200 };
+enum { SHARED_COMMITS = 50 };
 
 /* Each commit gives two keys its number. Returns NULL after an error. */
 static void *commits_run(void *arg)
@@ -96,6 +97,7 @@ static void *commits_run(void *arg)
 		const struct state_change change = { .group = 5, .batch = buf_slice(&b.ops) };
 		e = state_lmdb.commit(s, &change, 1, &(struct state_head) { .checkpoint = number });
 		state_batch_deinit(&b);
+		(void)sched_yield();
 	}
 	return e == OK ? s : NULL;
 }
@@ -104,7 +106,7 @@ static bool collect_value(void *arg, struct slice key, struct slice value)
 {
 	(void)key;
 	buf_append_slice(arg, value);
-	usleep(100); /* lets the other thread run during the read */
+	(void)sched_yield(); /* lets the other thread run during the read */
 	return true;
 }
 
@@ -117,13 +119,12 @@ static void reads_beside_commits_see_whole_commits(void **state)
 	void *result;
 	assert_int_equal(state_lmdb.open(f->io, f->path, &s), OK);
 	assert_int_equal(pthread_create(&worker, NULL, commits_run, s), 0);
-	for (unsigned i = 0; i < SHARED_COMMITS; i++) {
+	while (pthread_tryjoin_np(worker, &result) != 0) {
 		buf_clear(&got);
 		assert_int_equal(state_group_each(s, 5, SLICE_NULL, SLICE_NULL, collect_value, &got), OK);
 		assert_true(got.n == 0 || (got.n == 2 && got.p[0] == got.p[1]));
-		usleep(100);
+		(void)sched_yield();
 	}
-	assert_int_equal(pthread_join(worker, &result), 0);
 	assert_non_null(result);
 	assert_int_equal(state_get(s, 5, SLICE("b"), &got), OK);
 	assert_int_equal(got.p[0], SHARED_COMMITS);

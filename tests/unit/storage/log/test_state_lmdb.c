@@ -119,12 +119,13 @@ static void reads_beside_commits_see_whole_commits(void **state)
 	void *result;
 	assert_int_equal(state_lmdb.open(f->io, f->path, &s), OK);
 	assert_int_equal(pthread_create(&worker, NULL, commits_run, s), 0);
-	while (pthread_tryjoin_np(worker, &result) != 0) {
+	for (unsigned i = 0; i < 4 * SHARED_COMMITS; i++) {
 		buf_clear(&got);
 		assert_int_equal(state_group_each(s, 5, SLICE_NULL, SLICE_NULL, collect_value, &got), OK);
 		assert_true(got.n == 0 || (got.n == 2 && got.p[0] == got.p[1]));
 		(void)sched_yield();
 	}
+	assert_int_equal(pthread_join(worker, &result), 0);
 	assert_non_null(result);
 	assert_int_equal(state_get(s, 5, SLICE("b"), &got), OK);
 	assert_int_equal(got.p[0], SHARED_COMMITS);

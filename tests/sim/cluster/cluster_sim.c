@@ -111,12 +111,32 @@ void world_run(struct world *w, uint64_t ns, bool with_faults)
 	}
 }
 
+static bool world_is_installing(const struct world *w)
+{
+	for (unsigned i = 0; i < w->machine_count; i++) {
+		const struct node *n = machine_node(&w->machines[i]);
+		struct log *log = n ? n->jetstream.log : NULL;
+		for (const struct log_group *lg = log ? log_group_after(log, 0) : NULL; lg;
+			lg = log_group_after(log, log_group_id(lg))) {
+			const struct group *g = raft_group_find(&n->jetstream.groups, log_group_id(lg));
+			struct group_status status = { 0 };
+			if (g) group_status(g, &status);
+			if (status.installing) return true;
+		}
+	}
+	return false;
+}
+
 void world_await(struct world *w, bool with_load, bool (*lacks)(struct world *w, struct buf *what))
 {
 	struct buf what = { 0 };
 	uint64_t until = sim_now_ns(w->sim) + (lacks == lacks_acks ? PROGRESS_NS : REPAIR_NS);
-	if (lacks == lacks_equality) until += SNAPSHOT_SILENCE_NS;
+	bool may_extend = lacks == lacks_equality;
 	while (!w->violation[0] && lacks(w, &what)) {
+		if (may_extend && sim_now_ns(w->sim) > until && world_is_installing(w)) {
+			until += SNAPSHOT_SILENCE_NS;
+			may_extend = false;
+		}
 		if (sim_now_ns(w->sim) > until) world_violated(w, "%s", buf_str(&what));
 		buf_clear(&what);
 		world_step(w, with_load);

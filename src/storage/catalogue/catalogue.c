@@ -204,6 +204,7 @@ static bool catalogue_on_apply(void *owner, uint64_t index, uint64_t term, struc
 	struct slice records;
 	struct record r;
 	(void)term;
+	if (catalogue->loss.reloaded) catalogue = catalogue->loss.reloaded;
 	if (batch_open(body, &head, &records) != OK || !records_are_known(records)) return false;
 	enum err e;
 	while ((e = record_next(&records, &r)) == OK) {
@@ -364,11 +365,29 @@ static enum err catalogue_on_load(struct group_load *l)
 	return e == OK ? r->result : e;
 }
 
+static struct catalogue *catalogue_new(struct diag *diag, uint64_t seed)
+{
+	struct catalogue *catalogue = NEW(struct catalogue);
+	*catalogue = (struct catalogue) { .diag = diag, .next_group = CATALOGUE_GROUP + 1 };
+	map_init(&catalogue->rows, seed, row_map_key);
+	catalogue->schemas = schema_table_new(seed);
+	catalogue->users = user_table_new(seed);
+	catalogue->objects.table = object_table_new(seed);
+	list_init(&catalogue->objects.watches);
+	list_init(&catalogue->requests);
+	return catalogue;
+}
+
 static enum err catalogue_on_take(void *owner, struct group_load *l)
 {
 	struct catalogue *catalogue = owner;
 	struct rows_load *r = l->loaded;
 	if (l->is_partial && catalogue->is_replicated) return OK; /* the peers have all rows, and entries may follow */
+	if (catalogue->loss.request) {                            /* it has failed */
+		ASSERT(!catalogue->loss.reloaded);
+		catalogue->loss.reloaded = catalogue_new(catalogue->diag, l->seed);
+		catalogue = catalogue->loss.reloaded;
+	}
 	rows_free(&catalogue->rows);
 	catalogue->rows = r->rows;
 	row_order_replace(&catalogue->order, &catalogue->rows);
@@ -385,8 +404,6 @@ static enum err catalogue_on_take(void *owner, struct group_load *l)
 	catalogue->hash = r->hash;
 	catalogue->lost_rows = r->lost_rows;
 	catalogue->deleted_count = catalogue->deleted_captured = 0; /* they belong to the old state */
-	if (catalogue->is_rebuilt) catalogue->serving = true;       /* accepting the loss has failed */
-	catalogue->is_rebuilt = false;
 	l->loaded = NULL;
 	mem_free(r);
 	if (catalogue->serving && catalogue->is_replicated) catalogue->ops->replaced(catalogue->arg);
@@ -433,7 +450,6 @@ static void catalogue_on_lead(void *owner, bool leading, uint64_t term)
 static void catalogue_on_rebuilt(void *owner)
 {
 	struct catalogue *catalogue = owner;
-	catalogue->is_rebuilt = catalogue->serving;
 	catalogue->serving = false; /* rows found behind the gap are opened by the next start */
 }
 
@@ -459,7 +475,6 @@ static void catalogue_on_accepted(void *owner, uint64_t index, uint64_t seq_boun
 	catalogue_on_capture(catalogue, batch);
 	while (!catalogue_on_capture_more(catalogue, batch)) continue;
 	catalogue->serving = true;
-	catalogue->is_rebuilt = false;
 }
 
 static uint64_t catalogue_on_state_hash(void *owner) { return catalogue_hash(owner); }
@@ -503,15 +518,11 @@ enum err catalogue_make(struct catalogue *catalogue, uint64_t founder)
 enum err catalogue_open(struct raft_groups *groups, struct io *io, struct diag *diag, uint64_t self,
 	const struct catalogue_ops *ops, void *arg, struct catalogue **out)
 {
-	struct catalogue *catalogue = NEW(struct catalogue);
-	*catalogue = (struct catalogue) { .groups = groups, .io = io, .diag = diag, .ops = ops, .arg = arg };
-	map_init(&catalogue->rows, io_random_u64(io), row_map_key);
-	catalogue->schemas = schema_table_new(catalogue->rows.seed);
-	catalogue->users = user_table_new(catalogue->rows.seed);
-	catalogue->objects.table = object_table_new(catalogue->rows.seed);
-	list_init(&catalogue->objects.watches);
-	list_init(&catalogue->requests);
-	catalogue->next_group = CATALOGUE_GROUP + 1;
+	struct catalogue *catalogue = catalogue_new(diag, io_random_u64(io));
+	catalogue->groups = groups;
+	catalogue->io = io;
+	catalogue->ops = ops;
+	catalogue->arg = arg;
 	catalogue->is_replicated = self == 0;
 	enum err e = OK;
 	struct log_group *known = log_group_find(groups->log, CATALOGUE_GROUP);
@@ -576,11 +587,6 @@ bool catalogue_lost_rows(const struct catalogue *catalogue) { return catalogue->
 bool catalogue_row_may_be_old(const struct catalogue *catalogue, const struct catalogue_stream *row)
 {
 	return catalogue->lost_rows && catalogue->next_group - row->group > ID_JUMP;
-}
-
-enum err catalogue_accept_loss(struct catalogue *catalogue, struct group_accept_loss *a)
-{
-	return group_accept_loss(catalogue->group, a);
 }
 
 const char *catalogue_doubt(const struct catalogue *catalogue)

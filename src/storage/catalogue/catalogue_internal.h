@@ -33,6 +33,14 @@ struct catalogue_objects {
 	size_t inflight_count, inflight_bytes; /* that the puts in flight add */
 };
 
+/* An operator's request to accept a loss (accept_loss.c). */
+struct catalogue_loss {
+	struct group_accept_loss *request; /* borrowed; NULL: none is in progress */
+	struct group_accept_loss own;
+	struct catalogue *reloaded; /* owned: gets the stored state and the entries after a failure; else NULL */
+	uint64_t index_before;      /* of the state that a failure restores */
+};
+
 struct catalogue {
 	struct raft_groups *groups;
 	struct io *io;
@@ -56,9 +64,9 @@ struct catalogue {
 	bool leading, serving;
 	bool is_replicated;     /* part of a cluster */
 	struct io_task closing; /* without a group */
-	bool is_rebuilt;        /* the accepted loss is not durable yet: changes are not reported to `ops` */
 	bool lost_rows;         /* rows were lost: a group without a row may be a stream */
 	bool has_left;          /* the state store may still have members */
+	struct catalogue_loss loss;
 	void (*closed)(void *arg);
 	void *closed_arg;
 };

@@ -449,6 +449,71 @@ static void a_failed_recovery_is_asked_again(void **state)
 	assert_true(recoveries_that_fail(SIM_CALL_OPEN, ERR_FILES, 4) >= 2);
 }
 
+/* After the failure the catalogue applies its entries again, among them the deletion of an earlier stream S. */
+static void a_failed_recovery_of_the_catalogue_deletes_no_stream(void **state)
+{
+	static const char recover[] = "$JS.API.THEBES.CATALOGUE.RECOVER";
+	struct bed b;
+	unsigned failed = 0;
+	(void)state;
+	for (unsigned skip = 0; skip < 4; skip++) {
+		bed_open(&b);
+		bed_make(&b, "", NULL);
+		sim_run_for(b.w.s, SECONDS(2)); /* later changes of the catalogue stay in the journal */
+		bed_ask_for(&b, "$JS.API.STREAM.DELETE.S", "", "\"success\":true");
+		bed_make(&b, "", NULL);
+		bed_ask_for(&b, "s.a", "the first one", "\"seq\":1");
+		bed_ask_for(&b, "$JS.API.STREAM.CREATE.T", "{\"name\":\"T\",\"description\":\"the rotten one\"}",
+			"\"did_create\":true");
+		bed_stop(&b);
+		rot_of(&b, "the rotten one");
+		bed_boot(&b);
+		bed_ask_for(&b, "$JS.API.THEBES.CATALOGUE.INFO", "", "\"doubt\":{");
+		sim_disk_fail(b.w.n, SIM_CALL_WRITE, "groups/", skip, 1, ERR_NO_SPACE);
+		bool fails = !strstr(bed_ask(&b, recover, ACCEPTED), "\"success\":true");
+		sim_disk_fail_clear(b.w.n);
+		failed += fails;
+		bed_ask_for(&b, "s.a", "the second one", "\"seq\":2");
+		if (fails) bed_ask_for(&b, recover, ACCEPTED, "\"success\":true");
+		bed_restart(&b);
+		bed_ask_for(&b, "$JS.API.STREAM.MSG.GET.S", "{\"seq\":1}", "dGhlIGZpcnN0IG9uZQ==");
+		bed_ask_for(&b, "$JS.API.STREAM.DELETE.S", "", "\"success\":true");
+		bed_close(&b);
+	}
+	assert_true(failed >= 2);
+}
+
+/* S26: the stored state covers the damaged entry, so a checkpoint passes it before the operator acts. */
+static void a_checkpoint_keeps_the_rest_of_a_damaged_entry(void **state)
+{
+	struct bed b;
+	(void)state;
+	bed_open_with_slots(&b, 8); /* a journal that is short of space takes one message at a time */
+	bed_make(&b, "", NULL);
+	bed_ask_for(&b, "$JS.API.STREAM.CREATE.T", "{\"name\":\"T\",\"subjects\":[\"t\"]}", "\"did_create\":true");
+	sim_run_for(b.w.s, SECONDS(2));
+	/* The checkpoint of the first slot is delayed until the second one has the entry. */
+	sim_disk_fail(b.w.n, SIM_CALL_WRITE, "groups/", 0, 1000, ERR_NO_SPACE);
+	for (unsigned i = 0; i < 16; i++) publish_much(&b, "s.b");
+	struct slice texts[40]; /* so many that the rotten one shares its entry, wherever the network divides them */
+	for (size_t i = 0; i < COUNT_OF(texts); i++) texts[i] = i == 19 ? SLICE("the rotten one") : SLICE("intact");
+	peer_publish_together(&b.p, SLICE("s.a"), texts, COUNT_OF(texts));
+	bed_ask_for(&b, "s.a", "the last one", "\"seq\":57");
+	sim_disk_fail_clear(b.w.n);
+	sim_run_for(b.w.s, SECONDS(2));
+	bed_stop(&b);
+	rot_of(&b, "the rotten one");
+	bed_boot(&b);
+	bed_ask_for(&b, "$JS.API.STREAM.INFO.S", "", "\"last_seq\":57,");
+	for (unsigned i = 0; i < 60; i++) publish_much(&b, "t"); /* checkpoints */
+	bed_restart(&b);
+	bed_ask_for(&b, "$JS.API.STREAM.MSG.GET.S", "{\"seq\":36}", "10077");
+	bed_ask_for(&b, RECOVER, ACCEPTED, "\"lost\":1,");
+	bed_ask_for(&b, "$JS.API.STREAM.MSG.GET.S", "{\"seq\":35}", "aW50YWN0");
+	bed_ask_for(&b, "$JS.API.STREAM.MSG.GET.S", "{\"seq\":37}", "aW50YWN0");
+	bed_close(&b);
+}
+
 static void count_delivery(struct peer_call *c, const struct wire_op *op)
 {
 	if (op && op->reply.n) ++*(unsigned *)c->a;
@@ -501,6 +566,8 @@ int main(void)
 		cmocka_unit_test(a_second_damage_does_not_end_the_first),
 		cmocka_unit_test(a_doubt_does_not_grow_with_starts),
 		cmocka_unit_test(a_failed_recovery_is_asked_again),
+		cmocka_unit_test(a_failed_recovery_of_the_catalogue_deletes_no_stream),
+		cmocka_unit_test(a_checkpoint_keeps_the_rest_of_a_damaged_entry),
 		cmocka_unit_test(a_large_pull_leaves_the_loop_to_others),
 		cmocka_unit_test(what_nobody_wants_goes_after_a_start_too),
 	};

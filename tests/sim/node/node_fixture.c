@@ -45,9 +45,11 @@ void bed_stop(struct bed *b)
 	check_books(b);
 }
 
-void bed_open(struct bed *b)
+void bed_open(struct bed *b) { bed_open_with_slots(b, 4); }
+
+void bed_open_with_slots(struct bed *b, unsigned count)
 {
-	*b = (struct bed) { .w = { .s = sim_new(1), .slot_bytes = 256 * KIB, .slot_count = 4 } };
+	*b = (struct bed) { .w = { .s = sim_new(1), .slot_bytes = 256 * KIB, .slot_count = count } };
 	b->w.n = sim_node_new(b->w.s);
 	peer_init(&b->p, b->w.s, 0, sim_node_host(b->w.n));
 	bed_boot(b);

@@ -26,7 +26,8 @@ struct bed {
 	bool is_pull_over;
 };
 void bed_open(struct bed *b);
-void bed_close(struct bed *b); /* stops the node in an orderly way, which frees everything */
+void bed_open_with_slots(struct bed *b, unsigned count); /* of the journal; bed_open has four */
+void bed_close(struct bed *b);                           /* stops the node in an orderly way, which frees everything */
 void bed_restart(struct bed *b);
 void bed_kill(struct bed *b); /* stops the node and boots it again */
 /* The two halves of bed_restart. */

@@ -130,8 +130,14 @@ bool peer_has_reached(const struct peer *p, uint64_t mark)
 
 void peer_publish(struct peer *p, struct slice subject, struct slice payload)
 {
+	peer_publish_together(p, subject, &payload, 1);
+}
+
+void peer_publish_together(struct peer *p, struct slice subject, const struct slice *payloads, size_t count)
+{
 	struct buf b = { 0 };
-	encode(&b, &(struct wire_msg) { .subject = subject, .payload = payload });
+	for (size_t i = 0; i < count; i++)
+		encode(&b, &(struct wire_msg) { .subject = subject, .payload = payloads[i] });
 	send_text(p, &b);
 }
 

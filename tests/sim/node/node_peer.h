@@ -63,6 +63,8 @@ uint64_t peer_mark(const struct peer *p);
 bool peer_has_reached(const struct peer *p, uint64_t mark);
 /* Publishes without a reply. */
 void peer_publish(struct peer *p, struct slice subject, struct slice payload);
+/* The same for several messages, in one write. */
+void peer_publish_together(struct peer *p, struct slice subject, const struct slice *payloads, size_t count);
 
 /* ---- reading JSON replies: the first member of that name at any depth ---- */
 

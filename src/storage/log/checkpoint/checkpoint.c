@@ -42,7 +42,8 @@ static enum err checkpoint_group_copy(struct checkpoint *r, struct checkpoint_gr
 		struct entry_head h;
 		struct slice entry;
 		const struct fetch_item *item = &rg->copies.p[i];
-		e = fetch_entry(&f, rg->id, item, rg->copies.count - i, &h, &entry);
+		/* Without a use, it is a damaged entry in a file of its own. */
+		e = item->use ? fetch_entry(&f, rg->id, item, rg->copies.count - i, &h, &entry) : ERR_CORRUPT;
 		if (e == ERR_CORRUPT) {
 			/* Only this entry is damaged. No state may count it as checkpointed before the doubt is durable
 			 * (S7). */

@@ -165,6 +165,16 @@ static bool entry_is_dead(const struct log_group *g, uint64_t index)
 	return g->ops->entry_is_dead(g->owner, &h, log_group_seq_at(g, index - 1));
 }
 
+/* A start has found this entry damaged. The worker copies its intact records (S26). */
+static void checkpoint_add_partial(struct checkpoint_group *rg, uint64_t index)
+{
+	struct log_group *g = rg->g;
+	const struct partial_entry *p = partial_find_committed(g, index);
+	if (!p) return;
+	fetch_items_add(&rg->copies, &p->at);
+	seq_set_add_erasable(&rg->erase, g, log_group_seq_at(g, index - 1), p->seq_last);
+}
+
 /* Examines the group's entries, then captures its state. Returns true if the group is finished, false if it
  * continues in the next turn. */
 static bool checkpoint_group_examine(
@@ -185,7 +195,10 @@ static bool checkpoint_group_examine(
 			if (rg->erase.count > before) rg->hole_to = r->cursor_index + 1;
 			continue;
 		}
-		if (location->use) r->dead_count++;
+		if (location->use)
+			r->dead_count++;
+		else
+			checkpoint_add_partial(rg, r->cursor_index);
 		if (!log_has_bug(g->log, FAULT_bug_s14_holes_forgotten)) rg->hole_to = r->cursor_index + 1;
 	}
 	if (!rg->is_captured) checkpoint_group_capture(r, rg, copy_to);

@@ -34,6 +34,8 @@ void seq_set_add_erasable(struct seq_set *set, const struct log_group *g, uint64
 {
 	if (!g->erase_requested && !g->is_erasing) return;
 	if (!g->ops || !g->ops->erase_next || log_has_bug(g->log, FAULT_bug_s15_copied_whole)) return;
+	/* The range of an entry includes those of damaged entries before it, which the set may have already. */
+	if (set->count) before = u64_max(before, set->p[set->count - 1]);
 	for (uint64_t seq = before; seq < last;) {
 		seq = g->ops->erase_next(g->owner, seq + 1, last);
 		if (seq == 0) return;

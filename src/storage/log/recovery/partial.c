@@ -32,6 +32,7 @@ void partial_add(struct log_group *g, const struct entry_head *h, uint64_t use, 
 			.offset_div8 = (uint32_t)(at / 8),
 			.body_bytes = h->body_bytes },
 		.seq_last = h->seq_last,
+		.term = h->term,
 	};
 }
 
@@ -41,6 +42,16 @@ const struct partial_entry *partial_find(const struct log_group *g, uint64_t ind
 	bool has_location = index >= of->first && index - of->first < of->count && locations_at(of, index)->use;
 	for (uint32_t i = 0; !has_location && i < g->partial.count; i++)
 		if (g->partial.p[i].at.index == index) return &g->partial.p[i];
+	return NULL;
+}
+
+/* A leader does not replace its own entries, so a later committed entry of the same term proves this one. */
+const struct partial_entry *partial_find_committed(const struct log_group *g, uint64_t index)
+{
+	const struct partial_entry *p = index <= g->state_index ? partial_find(g, index) : NULL;
+	if (!p || p->term == g->state_term) return p;
+	for (uint64_t later = index + 1; later <= u64_min(g->state_index, g->last_index); later++)
+		if (locations_at(&g->locations, later)->use) return log_term_at(g, later) == p->term ? p : NULL;
 	return NULL;
 }
 

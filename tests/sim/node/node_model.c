@@ -208,11 +208,23 @@ static void put_at(struct model *b, struct model_pub *p, uint64_t seq, const cha
 	if (seq > s->last) s->last = seq;
 }
 
+/* Returns a time at which the message was stored for certain: that of its PubAck, or else of a later message's. */
+static uint64_t stored_by_ns(const struct model_stream *s, const struct model_pub *p)
+{
+	for (uint64_t seq = p->seq; seq <= s->last; seq++) {
+		const struct model_pub *later = s->slots[seq].pub;
+		if (later && later->ended_ns && !later->is_unanswered) return later->ended_ns;
+	}
+	return UINT64_MAX / 2;
+}
+
 /* Returns the longest time that may lie between the storing of two messages. */
-static uint64_t apart_at_most_ns(const struct model_pub *first, const struct model_pub *then)
+static uint64_t apart_at_most_ns(
+	const struct model_stream *s, const struct model_pub *first, const struct model_pub *then)
 {
 	if (first->time_ns && then->time_ns) return (uint64_t)(then->time_ns - first->time_ns);
-	return then->ended_ns - u64_min(first->sent_ns, then->ended_ns);
+	uint64_t latest_ns = stored_by_ns(s, then);
+	return latest_ns - u64_min(first->sent_ns, latest_ns);
 }
 
 /* A payload may be stored again within the window only if damage has destroyed the first one. */
@@ -223,7 +235,7 @@ static void check_payload(struct model *b, const struct model_pub *p)
 	if (!o || o->outcome != MODEL_STORED || !o->ended_ns) return;
 	const struct model_pub *first = o->seq < p->seq ? o : p, *then = o->seq < p->seq ? p : o;
 	if (s->is_damaged || first->seq <= s->given_up) return;
-	if (apart_at_most_ns(first, then) + DUPLICATE_SLACK_NS < s->window_ns)
+	if (apart_at_most_ns(s, first, then) + DUPLICATE_SLACK_NS < s->window_ns)
 		model_violated(b, "TWICE: %s stored one payload at %llu and at %llu, within the window of %.3f s",
 			s->name, ull(first->seq), ull(then->seq), (double)s->window_ns / 1e9);
 }
@@ -236,7 +248,7 @@ static void check_id(struct model *b, const struct model_pub *p)
 		if (o == p || o->stream != p->stream || o->generation != p->generation || o->outcome != MODEL_STORED)
 			continue;
 		const struct model_pub *first = o->seq < p->seq ? o : p, *then = o->seq < p->seq ? p : o;
-		uint64_t at_most = apart_at_most_ns(first, then);
+		uint64_t at_most = apart_at_most_ns(s, first, then);
 		if (at_most + DUPLICATE_SLACK_NS < s->window_ns)
 			model_violated(b,
 				"TWICE: %s stored id %llu at %llu and at %llu, at most %.3f s apart, the window is "
@@ -298,6 +310,7 @@ void model_pub_refused(struct model *b, struct model_pub *p, uint64_t now_ns)
 void model_pub_unknown(struct model *b, struct model_pub *p, uint64_t now_ns)
 {
 	p->ended_ns = now_ns;
+	p->is_unanswered = true;
 	if (p->outcome != MODEL_OPEN || p->generation != b->stream[p->stream].generation) return;
 	p->outcome = MODEL_UNKNOWN;
 	b->stream[p->stream].unknown_count++;

@@ -36,6 +36,7 @@ struct model_pub {
 	bool expires;        /* a second after it was stored */
 	bool is_misdirected; /* it expects another stream */
 	bool is_erased;      /* its secure delete has succeeded: its bytes disappear soon (S15) */
+	bool is_unanswered;  /* the client gave up at ended_ns, and the server may have stored it later */
 	uint64_t expected;   /* a sequence, or an id */
 	uint64_t sent_ns, ended_ns;
 	int64_t time_ns; /* as the server reported it; 0: not yet */

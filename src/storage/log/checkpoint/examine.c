@@ -165,11 +165,11 @@ static bool entry_is_dead(const struct log_group *g, uint64_t index)
 	return g->ops->entry_is_dead(g->owner, &h, log_group_seq_at(g, index - 1));
 }
 
-/* A start has found this entry damaged. The worker copies its intact records (S26). */
+/* A start has found this entry damaged. The worker copies its intact records (S26), unless the doubt has ended. */
 static void checkpoint_add_partial(struct checkpoint_group *rg, uint64_t index)
 {
 	struct log_group *g = rg->g;
-	const struct partial_entry *p = partial_find_committed(g, index);
+	const struct partial_entry *p = log_group_is_in_doubt(g) ? partial_find_committed(g, index) : NULL;
 	if (!p) return;
 	fetch_items_add(&rg->copies, &p->at);
 	seq_set_add_erasable(&rg->erase, g, log_group_seq_at(g, index - 1), p->seq_last);

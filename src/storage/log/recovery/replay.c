@@ -239,6 +239,15 @@ static void doubt_list(struct replay *r, struct slice ids, const char *what)
 	for (; ids.n >= 8; ids = slice_from(ids, 8)) replay_set_in_doubt(r, le64_get(ids.p), what);
 }
 
+/* Notes the groups of the block that was passed last. If the journal ends there, the next block lists them. Without
+ * `ids` they are unknown. */
+static void note_last_groups(struct replay *r, uint32_t count, struct slice ids)
+{
+	r->last_count = ids.p ? count : BLOCK_GROUPS_ALL;
+	buf_clear(&r->last_ids);
+	buf_append_slice(&r->last_ids, slice_first(ids, block_list_bytes(r->last_count)));
+}
+
 /* Puts groups in doubt because the blocks from r->next_number up to `h` are lost. `h` is valid and lists the groups
  * of the block before it. If more than that block is lost, or the list cannot be read, all groups are in doubt. */
 static void damage_before(struct replay *r, const struct block_head *h, const char *what)
@@ -248,12 +257,10 @@ static void damage_before(struct replay *r, const struct block_head *h, const ch
 	(void)block_is_good(r, h, &body, &lists);
 	r->damaged_blocks++;
 	if (one && lists.p) {
-		struct slice ids = slice_from(lists, block_list_bytes(h->groups_count));
-		struct buf copy = { 0 };
-		buf_append_slice(&copy, ids);
-		doubt_list(r, buf_slice(&copy), what);
-		buf_deinit(&copy);
+		note_last_groups(r, h->previous_count, slice_from(lists, block_list_bytes(h->groups_count)));
+		doubt_list(r, buf_slice(&r->last_ids), what);
 	} else {
+		note_last_groups(r, 0, SLICE_NULL);
 		replay_set_all_in_doubt(r, what);
 	}
 }
@@ -366,28 +373,28 @@ static bool has_successor(struct replay *r, uint64_t use, uint64_t at, uint64_t 
 	return head_search(r, use, at, number, &found, h);
 }
 
-static void chain_to(struct replay *r, const struct block_head *h, struct slice lists)
+static void chain_to(struct replay *r, const struct block_head *h)
 {
 	r->next_number = h->number + 1;
 	r->chain = block_chain(h);
 	r->last_flags = h->flags;
-	r->last_count = lists.p ? h->groups_count : BLOCK_GROUPS_ALL;
-	buf_clear(&r->last_ids);
-	buf_append_slice(&r->last_ids, slice_first(lists, block_list_bytes(r->last_count)));
 }
 
 /* Replays the block of a valid head. Returns false if the journal ends before this block. */
 static bool replay_block(struct replay *r, const struct block_head *h)
 {
 	struct slice body = SLICE_NULL, lists = SLICE_NULL;
-	if (r->next_number && h->number > r->next_number)
+	if (r->next_number && h->number > r->next_number) {
 		damage_before(r, h, place_text(r, h->use, h->offset, h->offset));
-	else if (r->next_number && h->chain != r->chain && !r->log->key.is_unseeded)
+		note_last_groups(r, 0, SLICE_NULL); /* if this block is torn, the next one follows another */
+	} else if (r->next_number && h->chain != r->chain && !r->log->key.is_unseeded) {
 		replay_set_all_in_doubt(r, "blocks of the journal do not follow each other");
+	}
 	if (block_is_good(r, h, &body, &lists)) {
 		r->good_bytes += block_bytes(h);
 		apply_block(r, h, body);
-		chain_to(r, h, lists);
+		note_last_groups(r, h->groups_count, lists);
+		chain_to(r, h);
 		return true;
 	}
 	struct block_head next;
@@ -401,15 +408,13 @@ static bool replay_block(struct replay *r, const struct block_head *h)
 	(void)block_is_good(r, h, &body, &lists); /* the search has moved the window, so read the block again */
 	struct buf ids = { 0 };
 	bool is_complete = damaged_groups(r, h, body, &ids);
+	note_last_groups(r, h->groups_count, lists);
 	if (is_complete) {
 		r->damaged_blocks++;
 		doubt_list(r, buf_slice(&ids), what);
 	} else if (lists.p && h->groups_count != BLOCK_GROUPS_ALL) {
-		struct buf copy = { 0 };
-		buf_append_slice(&copy, slice_first(lists, block_list_bytes(h->groups_count)));
 		r->damaged_blocks++;
-		doubt_list(r, buf_slice(&copy), what);
-		buf_deinit(&copy);
+		doubt_list(r, buf_slice(&r->last_ids), what);
 	} else {
 		r->next_number = h->number;
 		damage_before(r, &next, what);
@@ -417,7 +422,7 @@ static bool replay_block(struct replay *r, const struct block_head *h)
 	buf_deinit(&ids);
 	apply_undamaged(
 		r, h->use, h->offset + BLOCK_HEAD_BYTES, h->offset + BLOCK_HEAD_BYTES + h->body_bytes, is_complete);
-	chain_to(r, h, SLICE_NULL);
+	chain_to(r, h);
 	return true;
 }
 

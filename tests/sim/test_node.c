@@ -514,6 +514,39 @@ static void a_checkpoint_keeps_the_rest_of_a_damaged_entry(void **state)
 	bed_close(&b);
 }
 
+static void ignore_answer(struct peer_call *c, const struct wire_op *op)
+{
+	(void)c;
+	(void)op;
+}
+
+/* The last message of a subject is deleted while it is read from the disk, so the read returns the next one. */
+static void last_per_subject_delivers_no_older_message(void **state)
+{
+	struct bed b;
+	(void)state;
+	for (uint64_t delay_ms = 0; delay_ms < 12; delay_ms++) {
+		bed_open(&b);
+		bed_make(&b, "", NULL);
+		bed_publish(&b, "s.a");
+		bed_publish(&b, "s.b");
+		bed_publish(&b, "s.b");
+		for (unsigned i = 0; i < 20; i++) publish_much(&b, "s.c"); /* until the others are in a segment */
+		bed_ask_for(&b, "$JS.API.CONSUMER.CREATE.S.C",
+			"{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\","
+			"\"deliver_policy\":\"last_per_subject\",\"filter_subject\":\"s.*\"}}",
+			"\"num_pending\":3");
+		bed_restart(&b);
+		sim_disk(b.w.n)->delay_min_ns = sim_disk(b.w.n)->delay_max_ns = MILLIS(5);
+		(void)peer_call(&b.p, SLICE("$JS.API.STREAM.MSG.DELETE.S"), SLICE_NULL,
+			SLICE("{\"seq\":1,\"no_erase\":true}"), SECONDS(1), ignore_answer, 0);
+		sim_run_for(b.w.s, MILLIS(delay_ms));
+		bed_pull(&b, "C", "{\"batch\":1}", 1);
+		assert_true(b.got[0].seq == 1 || b.got[0].seq == 3);
+		bed_close(&b);
+	}
+}
+
 static void count_delivery(struct peer_call *c, const struct wire_op *op)
 {
 	if (op && op->reply.n) ++*(unsigned *)c->a;
@@ -568,6 +601,7 @@ int main(void)
 		cmocka_unit_test(a_failed_recovery_is_asked_again),
 		cmocka_unit_test(a_failed_recovery_of_the_catalogue_deletes_no_stream),
 		cmocka_unit_test(a_checkpoint_keeps_the_rest_of_a_damaged_entry),
+		cmocka_unit_test(last_per_subject_delivers_no_older_message),
 		cmocka_unit_test(a_large_pull_leaves_the_loop_to_others),
 		cmocka_unit_test(what_nobody_wants_goes_after_a_start_too),
 	};

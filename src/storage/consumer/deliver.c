@@ -388,9 +388,11 @@ static void deliver_read(struct consumer *c, struct stream_read *r, struct pendi
 		}
 		return;
 	}
-	uint64_t sent_before = c->sent_sseq;
+	uint64_t sent_before = c->sent_sseq, first_new = consumer_first_new_seq(c);
 	for (uint32_t i = 0; i < r->count; i++) {
 		if (r->msgs[i].seq <= c->sent_sseq || !stream_is_live(c->set->stream, r->msgs[i].seq)) continue;
+		/* The read of a last message returns the next one if that was removed meanwhile. */
+		if (r->msgs[i].seq < first_new && !seq_set_has(&c->last_per_subject, r->msgs[i].seq)) continue;
 		if (c->where.condition && c->work == 0 && c->sent_sseq != sent_before) return;
 		if (c->where.condition && is_skipped(c, &r->msgs[i], NULL)) continue;
 		if (!has_ack_capacity(c) || must_wait_for_replay(c, &r->msgs[i])) return;

@@ -213,7 +213,8 @@ enum err recover_write(struct log *l)
 	return OK;
 }
 
-/* Begins a new use if the slot of the previous use is missing or short. Returns true if it did.
+/* Begins a new use if the slot of the previous use is missing or short, or if no table is readable: each start would
+ * then put all groups in doubt again. Returns true if it did.
  *
  * The table of the previous use is the spare for the table of the current use (S4). After the change, the table of
  * the current use is the spare for that of the new use. */
@@ -221,6 +222,7 @@ static bool recover_replace_spare_table(struct recovery *s)
 {
 	struct log *l = s->log;
 	uint64_t use = l->journal.use;
+	if (!s->replay.has_base) return journal_rotate(l);
 	if (use < 2) return false;
 	const struct slot_state *before = &s->replay.slots[(use - 2) % l->journal.slot_count];
 	return (before->is_missing || before->is_short) && journal_rotate(l);

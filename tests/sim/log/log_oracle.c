@@ -442,6 +442,13 @@ static void check_doubted(struct seen *s)
 		m->lost_to = k;
 	}
 	check_state(s);
+	/* A checkpoint keeps the intact records of a damaged entry. Raft finds the loss by the live messages (S26). */
+	for (size_t at = 0; at < o->thinned.n; at += 16) {
+		uint64_t index = le64_get(o->thinned.p + at), seq = le64_get(o->thinned.p + at + 8);
+		if (index < i->lost_from || !seq || !machine_is_live(&o->machine, seq)) continue;
+		m->lost_from = m->lost_from ? u64_min(m->lost_from, index) : index;
+		m->lost_to = u64_max(m->lost_to, index);
+	}
 	/* Unapplied entries cannot be read any more. */
 	if ((m->lost_from && m->lost_to > i->state_index) || !conf_is_right(s)) o->is_lost = true;
 	model_view_copy(&m->base, &v);

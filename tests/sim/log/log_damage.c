@@ -308,6 +308,7 @@ static bool hurt_slot(struct world *w)
 	if (!file_hurt(w, path, world_chance(w, 50) ? HURT_CUT : HURT_REMOVE, what, sizeof what)) return false;
 	damage_begin(w, what);
 	world_count(w, "damage slot");
+	memcpy(w->hurt_use_at_loss, w->hurt_use, sizeof w->hurt_use);
 	w->damage.touches_all = true;
 	return true;
 }

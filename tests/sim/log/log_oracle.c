@@ -111,6 +111,8 @@ void oracle_doubted(struct owner *o, const char *where)
 	struct world *w = o->actor->world;
 	/* Damaged entries that were not replaced are detected again each time. */
 	bool is_known = owner_model(o)->lost_from != 0;
+	const uint64_t old_use = w->hurt_use_at_loss[o->at];
+	is_known |= old_use && old_use + w->log.slot_count > o->actor->log->journal.use;
 	if (!damage_excuses(w, o->at) && !is_known)
 		accuse(w, VERDICT_FALSE_DAMAGE, "group %u is in doubt %s without cause: %s", o->at, where,
 			o->g ? log_group_doubt(o->g) : "");

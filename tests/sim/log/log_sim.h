@@ -107,6 +107,8 @@ struct world {
 	/* The use of the last damaged block with records of the group. It may contain copies of moved entries, which
 	 * are not needed while the originals exist. With the previous state they are the only copies. */
 	uint64_t hurt_use[WORLD_GROUPS_MAX];
+	/* hurt_use when a slot was lost: until that use is overwritten, a start may go back to it for its table */
+	uint64_t hurt_use_at_loss[WORLD_GROUPS_MAX];
 	/* data of the oracle about groups in doubt */
 	bool is_doubted[WORLD_GROUPS_MAX], doubt_is_durable[WORLD_GROUPS_MAX];
 	/* data of log_ends.c that outlives a process */

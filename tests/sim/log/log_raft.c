@@ -206,8 +206,8 @@ bool owner_heal(struct owner *o)
 	if (m->gone_op) return act_gone(o);
 	log_group_info(o->g, &i);
 	/* Entries that the state machine still needs are only provided by an install. The doubt waits for it, as in
-	 * raft (awaits_snapshot). Nor does raft end a doubt while the damage is still in the journal (repair.c). */
-	bool is_needed = i.damaged_from && i.damaged_to > u64_min(o->machine.index, i.checkpointed_index);
+	 * raft (awaits_snapshot). */
+	bool is_needed = i.damaged_from && i.damaged_to > o->machine.index;
 	if (o->is_lost || is_needed || (i.damaged_from && world_chance(w, 75))) {
 		bool has_begun = refill_start(o);
 		if (!has_begun) note(w, "heal group %u: no install can begin", o->at);

@@ -481,7 +481,12 @@ static void apply_doubt(const struct applied *a)
 	g->replay.is_recorded_applied_only = (a->h->term & DOUBT_APPLIED_ONLY) != 0;
 	g->replay.maybe_replaced = maybe_replaced;
 	g->replay.has_new_doubt = has_new_doubt;
-	if (!is_before_damage(g, a->h)) keep_recorded_missing(g, a->h->commit);
+	/* The journal was continued where its end was lost, so only this record still shows that loss. */
+	bool is_loss_unseen = a->h->term & DOUBT_ENDLESS && !maybe_replaced.to;
+	if (is_loss_unseen)
+		g->replay.maybe_replaced =
+			(struct segment_range) { u64_max(a->h->index, g->commit_index + 1), g->last_index };
+	if (is_loss_unseen || !is_before_damage(g, a->h)) keep_recorded_missing(g, a->h->commit);
 	g->doubt_from = u64_min(g->doubt_from, a->h->index);
 	if (a->h->term & DOUBT_ENTRIES) note_recorded_doubt(g, a->h->index);
 	g->recorded_doubt_to = a->h->term & DOUBT_CHECKPOINTED ? g->checkpointed_index : 0;

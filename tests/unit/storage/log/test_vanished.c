@@ -240,6 +240,48 @@ static void older_doubt_does_not_commit_replaced_entries(void **state)
 	fixture_deinit(&f);
 }
 
+/* The stored state covers the entry that replaced another one. The second start no longer sees that a slot was lost. */
+static void lost_slot_does_not_bring_replaced_entries_back(void **state)
+{
+	(void)state;
+	struct fixture f;
+	struct owner a;
+	struct log_group_info info;
+	struct buf body = { 0 };
+	char slot[16];
+	fixture_begin(&f, &a, 1);
+	owner_append_now(&a, 5, 500);
+	owner_apply(&a);
+	owner_append_now(&a, 1, 500);
+	const uint64_t index = last_of(&f, 1);
+	assert_true(journal_rotate(f.log));
+	log_truncate(a.g, index);
+	body_of(&body, 9, index, 100);
+	log_append(a.g, NULL, &(struct log_entry) { ENTRY_COMMAND, 2, buf_slice(&body) }, 1);
+	owner_append(&a, 1, 100, NULL);
+	log_applied(a.g, index + 1, 2, SLICE_NULL, 0);
+	struct nap nap = { .timer.fire = nap_end, .f = &f };
+	do {
+		log_turn_end(f.log);
+		io_timer_start(f.io, &nap.timer, MILLIS(1));
+		io_uv_run(f.io);
+		io_timer_stop(f.io, &nap.timer);
+		log_group_info(a.g, &info);
+	} while (info.state_index <= index);
+	assert_int_equal(info.checkpointed_index, index - 1);
+	(void)snprintf(slot, sizeof slot, "journal/%02u", (unsigned)(f.log->journal.use - 1));
+	kill_quietly(&f);
+	assert_int_equal(unlink(path_in(&f, slot)), 0);
+	for (unsigned start = 0; start < 2; start++) {
+		fixture_open(&f);
+		log_group_info(log_group_find(f.log, 1), &info);
+		assert_int_equal(info.damaged_from, index);
+		kill_quietly(&f);
+	}
+	buf_deinit(&body);
+	fixture_deinit(&f);
+}
+
 static void state_store_unlink(struct fixture *f)
 {
 	for (unsigned i = 0; i < STATE_FILES; i++) (void)unlink(path_in(f, state_file_names[i]));
@@ -319,6 +361,7 @@ int main(void)
 		cmocka_unit_test(slot_truncated_after_its_blocks_is_repaired),
 		cmocka_unit_test(slot_truncated_behind_a_damaged_block_is_a_loss),
 		cmocka_unit_test(older_doubt_does_not_commit_replaced_entries),
+		cmocka_unit_test(lost_slot_does_not_bring_replaced_entries_back),
 		cmocka_unit_test(missing_group_is_created_in_doubt),
 		cmocka_unit_test(unneeded_slot_may_be_missing),
 		cmocka_unit_test(missing_segment_puts_its_group_in_doubt),

@@ -418,6 +418,19 @@ static bool hurt_state(struct world *w)
 	return true;
 }
 
+bool damage_remove_empty_state(struct world *w)
+{
+	char path[64];
+	bool any = false;
+	if (!w->log.journal_dir || !w->damage.touches_all) return false;
+	if (state_checkpoint(w, state_file_names[0]) || state_checkpoint(w, state_file_names[1])) return false;
+	for (unsigned i = 0; i < SIM_STATE_IMAGES; i++) {
+		(void)snprintf(path, sizeof path, "%s/%s.%u", w->log.dir, state_file_names[0], i);
+		any |= sim_disk_remove(w->node, path) == OK;
+	}
+	return any;
+}
+
 /* Damages the current content of one file while the log uses both. The next checkpoint continues with the other file. */
 static bool hurt_state_in_use(struct actor *a)
 {

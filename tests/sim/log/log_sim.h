@@ -263,6 +263,9 @@ void damage_at_rest(struct world *w);    /* called while the machine is down: ma
 void damage_running(struct actor *a);    /* may damage a file, make a call fail, or fill the disk */
 void damage_all_well(struct world *w);   /* faults stop */
 void damage_level_back(struct world *w); /* the store is of our level again */
+/* Both files of the state store were lost, and one is there again and empty. Beside a journal apart, that looks like an
+ * older copy of the store. Removes the file, as an operator would. Returns false if this is not the case. */
+bool damage_remove_empty_state(struct world *w);
 /* Called after a start has read everything: groups that are not in doubt now are not affected by the fault. */
 void damage_was_looked_for(struct world *w);
 bool damage_excuses(const struct world *w, unsigned at); /* may this group be in doubt? */

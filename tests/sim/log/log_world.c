@@ -105,6 +105,8 @@ static void world_judge_start(struct world *w)
 		w->is_low = false;
 	} else if (w->damage.may_die && e == ERR_IO) {
 		sim_disk_fail_clear(w->node);
+	} else if (e == ERR_INVALID && damage_remove_empty_state(w)) {
+		world_count(w, "log empty state removed");
 	} else {
 		accuse(w, VERDICT_FALSE_DAMAGE, "the store is refused without cause: %s (%s)", w->open_why,
 			err_name(e));

@@ -8,7 +8,7 @@
 #include "checkpoint/relocation.h"
 #include "log_internal.h"
 
-enum { SPACE_INTERVAL_MS = 1000, SPACE_INTERVAL_LOW_MS = 100 };
+enum { SPACE_INTERVAL_MS = 1000, SPACE_INTERVAL_LOW_MS = 100, SPACE_INTERVAL_IDLE_MS = 5000 };
 
 static void space_run(struct io_job *job)
 {
@@ -31,7 +31,8 @@ static void space_done(struct io_job *job)
 
 bool space_is_low(const struct log *l) { return l->space.is_known && space_left(l) < l->options.space_low_bytes; }
 
-/* Starts a query of the free disk space if one is due. While nothing is written, none is due, unless space is low. */
+/* Starts a query of the free disk space if one is due. Also while nothing is written: the cause may be that requests are
+ * refused, and an operator frees space meanwhile. */
 void space_step(struct log *l)
 {
 	struct space *s = &l->space;
@@ -39,7 +40,7 @@ void space_step(struct log *l)
 	bool is_low = space_is_low(l);
 	uint64_t now = io_now_ns(l->io), number = journal_last_number(l);
 	if (now - s->asked_ns < MILLIS(is_low ? SPACE_INTERVAL_LOW_MS : SPACE_INTERVAL_MS)) return;
-	if (number == s->asked_number && !is_low) return;
+	if (number == s->asked_number && !is_low && now - s->asked_ns < MILLIS(SPACE_INTERVAL_IDLE_MS)) return;
 	s->asked_ns = now;
 	s->asked_number = number;
 	s->is_asking = true;

@@ -301,6 +301,7 @@ static bool hurt_slot(struct world *w)
 	slot_path(w, (uint32_t)world_below(w, w->log.slot_count), path, sizeof path);
 	struct audit a;
 	bool has_more = audit_run(w, &a);
+	const uint64_t newest = has_more ? a.blocks[a.count - 1].use : 0;
 	/* The slot of the last block may be removed too. Its acknowledged end is then lost, and the name of the fault
 	 * says so. */
 	mem_free(a.blocks);
@@ -308,6 +309,7 @@ static bool hurt_slot(struct world *w)
 	if (!file_hurt(w, path, world_chance(w, 50) ? HURT_CUT : HURT_REMOVE, what, sizeof what)) return false;
 	damage_begin(w, what);
 	world_count(w, "damage slot");
+	w->use_at_loss = newest;
 	memcpy(w->hurt_use_at_loss, w->hurt_use, sizeof w->hurt_use);
 	w->damage.touches_all = true;
 	return true;
@@ -375,6 +377,7 @@ static uint64_t newest_use(struct world *w)
 static void state_damage_touches(struct world *w)
 {
 	uint64_t newest = newest_use(w);
+	w->damage.touches_all |= w->use_at_loss && w->use_at_loss + 1 >= newest;
 	for (unsigned i = 0; i < w->groups_count; i++)
 		w->damage.touches[i] =
 			w->was_hurt[i] || (w->hurt_use[i] && w->hurt_use[i] + w->log.slot_count > newest);

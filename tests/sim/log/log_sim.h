@@ -109,6 +109,7 @@ struct world {
 	uint64_t hurt_use[WORLD_GROUPS_MAX];
 	/* hurt_use when a slot was lost: until that use is overwritten, a start may go back to it for its table */
 	uint64_t hurt_use_at_loss[WORLD_GROUPS_MAX];
+	uint64_t use_at_loss; /* the newest use at that time. The previous state may need the lost slot */
 	/* data of the oracle about groups in doubt */
 	bool is_doubted[WORLD_GROUPS_MAX], doubt_is_durable[WORLD_GROUPS_MAX];
 	/* data of log_ends.c that outlives a process */

@@ -162,6 +162,30 @@ static void purge_frees_space_on_a_full_disk(void **state)
 	fixture_end(&f);
 }
 
+/* S16: the last measurement is above the limit, but leaves no room for the request. So nothing is written. */
+static void freed_space_is_noticed_without_a_write(void **state)
+{
+	(void)state;
+	struct fixture f;
+	struct owner o;
+	struct nap nap = { .timer.fire = nap_end, .f = &f };
+	fixture_begin(&f, &o, 1);
+	struct space *s = &f.log->space;
+	s->free_bytes = f.log->options.space_low_bytes + 100;
+	s->asked_number = journal_last_number(f.log);
+	s->asked_ns = io_now_ns(f.io) - SECONDS(5);
+	assert_int_equal(log_admit(f.log, LOG_ADMIT_GROWS, 1000), ERR_NO_SPACE);
+	space_step(f.log);
+	assert_true(s->is_asking);
+	while (s->is_asking) {
+		io_timer_start(f.io, &nap.timer, MILLIS(1));
+		io_uv_run(f.io);
+		io_timer_stop(f.io, &nap.timer);
+	}
+	assert_int_equal(log_admit(f.log, LOG_ADMIT_GROWS, 1000), OK);
+	fixture_end(&f);
+}
+
 /* S18: a deleted group does not return, and its files are deleted too. */
 static void groups_go(void **state)
 {
@@ -488,6 +512,7 @@ int main(void)
 		cmocka_unit_test(the_dead_are_left_out),
 		cmocka_unit_test(trimmed_segments_go),
 		cmocka_unit_test(purge_frees_space_on_a_full_disk),
+		cmocka_unit_test(freed_space_is_noticed_without_a_write),
 		cmocka_unit_test(groups_go),
 		cmocka_unit_test(a_close_does_not_wait_for_all_files_to_go),
 		cmocka_unit_test(checkpoints_and_life_cross),

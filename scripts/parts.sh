@@ -98,8 +98,9 @@ sweep_run() {
 # A process for each byte would take an hour under the sanitizers.
 part_sweep_state() {
 	step "sim build (optimised)" preset_build sim unit_log_state_damage || return
-	step "sweep of the state store" "$BUILD/sim/tests/unit/storage/log/unit_log_state_damage"
+	step "sweep of the state store" sweep_state_run
 }
+sweep_state_run() { seq 0 1 | xargs -P 2 -I{} env THEBES_DAMAGE_PART={}/2 "$BUILD/sim/tests/unit/storage/log/unit_log_state_damage"; }
 
 part_sim() {
 	step "sim build (optimised)" preset_build sim tests/sim/all || return

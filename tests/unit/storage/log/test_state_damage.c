@@ -132,7 +132,12 @@ static void every_flip_is_found_or_harmless(void **state)
 	unsigned seen[4] = { 0 };
 	/* Damages every byte of meta pages and page heads, and one in `stride` of the other bytes. */
 	size_t stride = !getenv("THEBES_TEST_FULL") ? 1021 * thrift() : IS_FORK_SLOW ? 61 : 1;
-	for (size_t at = 0; at < bytes.n; at++) {
+	size_t part = 0, parts = 1; /* THEBES_DAMAGE_PART=k/n: every n-th byte, from the k-th */
+	char *given = getenv("THEBES_DAMAGE_PART");
+	if (given) part = strtoul(given, &given, 10);
+	if (given && *given == '/') parts = strtoul(given + 1, NULL, 10);
+	assert_true(part < parts);
+	for (size_t at = part; at < bytes.n; at += parts) {
 		bool is_head = at < 8192 ? at % 4096 < 160 : at % 4096 < 16 && at / 4096 % thrift() == 0;
 		if (!is_head && (at + at / 4096) % stride) continue;
 		unsigned bit = (unsigned)prng_below(&f->rng, 8);

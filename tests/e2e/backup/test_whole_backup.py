@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """`thebes backup` and `thebes restore` with real processes."""
 import base64
+import contextlib
 import fcntl
 import hashlib
 import json
@@ -10,6 +11,7 @@ import select
 import signal
 import socket
 import subprocess
+import threading
 import urllib.request
 from pathlib import Path
 
@@ -232,15 +234,22 @@ def fill(admin, station, count):
 
 
 def forward_until(client, server, text):
-    """Passes bytes both ways, until the client sends the text."""
+    """Passes bytes both ways, until the client sends the text. Returns what it has held back. Without a text it ends with the connection."""
     tail = b""
     while True:
         for source in select.select([client, server], [], [])[0]:
             data = source.recv(65536)
-            assert data
-            if source is client and text in (tail := tail[-len(text):] + data):
-                return
+            if not data:
+                assert not text, f"the connection ended before {text}"
+                return None
+            if text and source is client and text in (tail := tail[-len(text):] + data):
+                return data
             (server if source is client else client).sendall(data)
+
+
+def forward_rest(client, server):
+    with contextlib.suppress(OSError, ValueError):  # one side has closed its socket
+        forward_until(client, server, None)
 
 
 @pytest.mark.bulk
@@ -440,23 +449,27 @@ def test_bucket_that_stalls_and_has_a_damaged_object(start, tmp_path):
         env = {"AWS_ACCESS_KEY_ID": "shop", "AWS_SECRET_ACCESS_KEY": PASSWORD, "AWS_SESSION_TOKEN": "", "AWS_REGION": "us-east-1",
                "AWS_ENDPOINT_URL": f"http://127.0.0.1:{lake.port}"}
 
-        def stall(admin, words, begin, seconds):
-            """The bucket stands still for longer than the server waits for its client."""
-            with spawn(*words, "--server", admin.server.url("root", "secret"), env=env, stderr=subprocess.PIPE) as running:
-                until(lambda: begin in admin.server.log_text(), begin)
-                lake.process.send_signal(signal.SIGSTOP)
-                with pytest.raises(subprocess.TimeoutExpired):
-                    running.wait(seconds)
-                lake.process.send_signal(signal.SIGCONT)
-                assert running.wait(300) == 0, running.stderr.read()
+        def stall(admin, words, text, seconds):
+            """From the moment at which the command sends the text, the bucket stands still for longer than the server waits for its client."""
+            with socket.create_server(("127.0.0.1", 0)) as gate, socket.create_connection(("127.0.0.1", admin.server.port)) as server:
+                url = f"nats://root:secret@127.0.0.1:{gate.getsockname()[1]}"
+                with spawn(*words, "--server", url, env=env, stderr=subprocess.PIPE) as running, gate.accept()[0] as client:
+                    held = forward_until(client, server, text)
+                    lake.process.send_signal(signal.SIGSTOP)
+                    server.sendall(held)
+                    threading.Thread(target=forward_rest, args=(client, server), daemon=True).start()
+                    with pytest.raises(subprocess.TimeoutExpired):
+                        running.wait(seconds)
+                    lake.process.send_signal(signal.SIGCONT)
+                    assert running.wait(300) == 0, running.stderr.read()
             assert "failed" not in admin.server.log_text()
 
         bad(old.run("backup", place, env={**env, "AWS_SECRET_ACCESS_KEY": "wrong"}), 1, "403")
-        stall(old, ["backup", place], "backup of stream orders$1 begins", 13)
+        stall(old, ["backup", place], b"$JS.SNAPSHOT.ACK.orders$1.", 13)
         lines += fill(old, "orders", 10)
         made = old.json("backup", place, "--keep", 1, env=env)
         assert (made["number"], made["removed_backups"]) == (2, 1) and made["written_bytes"] < 200_000
-        stall(new, ["restore", place], "restore of stream orders$2 begins", 7)
+        stall(new, ["restore", place], b"$JS.SNAPSHOT.RESTORE.orders$2.", 7)
         assert sorted(new.all("orders")) == sorted(lines)
 
         name = json.loads(lake.request("GET", "shop/daily/backups/00000002")[1].split(b"\n", 1)[1])["streams"][0]["messages"][0]["name"]

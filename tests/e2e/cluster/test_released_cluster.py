@@ -32,7 +32,8 @@ def unless_unavailable():
     except RETRIED:
         pass
     except APIError as e:
-        assert e.code == 503, e
+        # A direct get has the status 500 in its place: clients take 503 for "no responders".
+        assert e.code == 503 or (e.code, e.description) == (500, "JetStream system temporarily unavailable"), e
 
 
 class Readers:

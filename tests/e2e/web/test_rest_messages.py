@@ -39,7 +39,7 @@ class Shop(Web):
         return Shop(self.server, name, "secret")
 
     def api(self, subject, body=None):
-        answer = json.loads(ok(self.post(f"subjects/$JS.API.{subject}/request", json=body))["payload"])
+        answer = json.loads(ok(self.post(f"subjects/$JS.API.{subject}/request?timeout=1m", json=body))["payload"])
         assert "error" not in answer, answer
         return answer
 

@@ -455,8 +455,46 @@ class Sources:
         assert len(stored(admin, "postgres", 1)) == 1
 
 
+class Backups:
+    """A plain and an encrypted backup, each the second in its place, with a schema, a group, a user and a flow. Each is restored on a new server."""
+    KINDS = ("plain", "encrypted")
+
+    def place(self, site, kind):
+        (site.scratch / "key").write_text(KEY)
+        return site.folder / "backups/store" / kind, *(("--key-file", site.scratch / "key") if kind == "encrypted" else ())
+
+    async def write(self, site):
+        admin = site.start()
+        (site.folder / "backups/store").mkdir(parents=True)
+        admin("schema", "add", "number", "-", "--type", "json", input='{"type": "number"}')
+        stations(admin, "orders", "copies")
+        admin("schema", "attach", "number", "orders")
+        admin("user", "add", "etl", "--management", input=PASSWORD)
+        admin("flow", "add", "copy", "--from", "orders", "--to", "copies", "--run-as", "etl")
+        for count in (1, 2):
+            admin("produce", "orders", count)
+            if count == 1:
+                admin("consume", "orders", "--group", "billing", "--count", "1")
+            stored(admin, "copies", count)
+            for kind in self.KINDS:
+                admin("backup", *self.place(site, kind))
+        site.discard(admin)
+
+    async def check(self, site):
+        for kind in self.KINDS:
+            admin = site.start(name=kind)
+            admin("backups", "verify", *self.place(site, kind))
+            admin("restore", *self.place(site, kind))
+            assert stored(admin, "orders", 2) == ["1", "2"]
+            assert admin("consume", "orders", "--group", "billing", "--count", "1").split() == ["2"]
+            assert "does not match schema number" in admin.run("produce", "orders", '"text"')[2]
+            admin("produce", "orders", "3")
+            admin("flow", "resume", "copy")
+            assert stored(admin, "copies", 3) == ["1", "2", "3"]
+
+
 SAMPLES = {"flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
-           "work-queue": WorkQueue(), "upgraded": Upgraded(), "sources": Sources()}
+           "work-queue": WorkQueue(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups()}
 
 
 async def write_sample(name, folder):

@@ -14,15 +14,21 @@ CORRECTED_RESULTS = [
 ]
 
 
-@pytest.mark.parametrize("path", sorted(HERE.glob("*/*.facts")), ids=lambda path: f"{path.parent.name}-{path.stem}")
-def test_recorded_facts_hold(path, tmp_path):
+def corrected(path):
     recorded = read(path)
     assert recorded
     for record, subject, wrong, right in CORRECTED_RESULTS:
         if path == HERE / record:
             recorded.remove((subject, wrong))
             recorded.add((subject, right))
-    observed = observe(path.stem, tmp_path, recorded)
+    return recorded
+
+
+@pytest.mark.parametrize("part", sorted({path.stem for path in HERE.glob("*/*.facts")}))
+def test_recorded_facts_hold(part, tmp_path):
+    """One observation serves the records of all releases."""
+    recorded = set().union(*map(corrected, HERE.glob(f"*/{part}.facts")))
+    observed = observe(part, tmp_path, recorded)
     if lost := broken(recorded, observed):
         names = {(subject, line.split()[0]) for subject, line in lost}
         instead = {(subject, line) for subject, line in observed - recorded if (subject, line.split()[0]) in names}

@@ -106,7 +106,7 @@ static void install_pending(struct fixture *f, struct owner *o)
 }
 
 /* Returns false if the store is not as required: on a loaded machine a checkpoint may have moved the install already,
- * or may have started so late that votes filled the journal. */
+ * or may have started so late that votes filled the journal, or the block with INSTALL may still wait for its write. */
 static bool store_try(struct sweep *s)
 {
 	struct fixture *f = &s->f;
@@ -133,7 +133,9 @@ static bool store_try(struct sweep *s)
 		owner_append_now(&a, 1, 500);
 	}
 	install_pending(f, &c);
-	bool is_match = c.g->is_installed && !f->has_died && f->log->checkpoints.phase < CHECKPOINT_WORK;
+	bool is_submitted = !f->log->journal.open_block && list_is_empty(&f->log->journal.waiting);
+	bool is_match =
+		c.g->is_installed && is_submitted && !f->has_died && f->log->checkpoints.phase < CHECKPOINT_WORK;
 	kill_quietly(f);
 	return is_match &&
 	       f->diag.counter[COUNTER_log_rounds] <= checkpoint_count + 1; /* the second half of the last one */

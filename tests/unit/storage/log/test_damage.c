@@ -47,6 +47,7 @@ struct sweep {
 	struct truth truth[GROUPS + 1]; /* by id */
 	unsigned last_slot;             /* the window: this file … */
 	uint64_t last_from, last_to;    /* … from here to there */
+	struct state_ops lmdb;          /* with a small map */
 	struct state_ops quick;         /* LMDB without a child process, for cases that do not damage its file */
 	bool is_full;
 	unsigned part, parts, number; /* of the cases, every parts-th */
@@ -346,10 +347,16 @@ static enum err quick_verify(struct io *io, const char *path, state_group_fn *ea
 	return OK;
 }
 
+/* qemu never frees its record of a mapped page, and the sweeps open thousands of stores. */
+static enum err small_open(struct io *io, const char *path, struct state **out)
+{
+	return state_lmdb_open_sized(io, path, 16 * MIB, out);
+}
+
 static void store_open(struct sweep *s, bool is_quick)
 {
 	struct fixture *f = &s->f;
-	f->options.state = is_quick ? &s->quick : &state_lmdb;
+	f->options.state = is_quick ? &s->quick : &s->lmdb;
 	f->why[0] = '\0';
 	enum err e = log_open(f->io, &f->diag, &f->options, &f->log, f->why, sizeof f->why);
 	if (e != OK) (void)fprintf(stderr, "# %s: %s\n", err_text(e), f->why);
@@ -569,7 +576,7 @@ static void damage_try(struct sweep *s, struct damage d)
 	if (s->number++ % s->parts != s->part) return;
 	image_restore(s);
 	damage_apply(s, &d);
-	v.check = log_check(s->f.io, s->f.dir, NULL, is_quick ? &s->quick : &state_lmdb, NULL, check_told, &v, &report,
+	v.check = log_check(s->f.io, s->f.dir, NULL, is_quick ? &s->quick : &s->lmdb, NULL, check_told, &v, &report,
 		why, sizeof why);
 	if (v.check != OK && v.check != ERR_CORRUPT) complain(&v, 0, why);
 	store_open(s, is_quick);
@@ -612,7 +619,9 @@ static int setup(void **state)
 	s->files = mem_zalloc(FILES_MAX * sizeof *s->files);
 	store_make(s);
 	assert_int_equal(io_uv_new(&s->f.io), OK);
-	s->quick = state_lmdb;
+	s->lmdb = state_lmdb;
+	s->lmdb.open = small_open;
+	s->quick = s->lmdb;
 	s->quick.check = quick_check;
 	s->quick.verify = quick_verify;
 	image_take(s);

@@ -58,6 +58,12 @@ def files_with(node, seq, suffix=""):
     return found
 
 
+def generations(node, seq):
+    """Returns the folders of the message's segments. A snapshot of the stream makes a new one, and a repair does not. The
+    counter `raft_installs` cannot show that: it also counts the snapshots that a late follower of FILLER needs."""
+    return {path.parent for path, _ in files_with(node, seq, ".seg")}
+
+
 def flip(node, seq, suffix=".seg"):
     places = files_with(node, seq, suffix)
     assert places
@@ -123,10 +129,11 @@ async def test_a_get_that_finds_damage_is_refused_for_now_and_the_replica_is_rep
     three.ready([node.start() for node in three])
     nc = await connect(three[1])
     await lead_at(nc, "n0")
+    before = generations(three[0], 200)
     flip(three[0], 200)
     await served_or_refused(nc, {"seq": 200, "next_by_subj": "s.a"}, 200)
     until(lambda: "is repaired" in three[0].log_text(), "the repair")
-    assert (counter(three[0], "raft_segments_repaired"), counter(three[0], "raft_installs")) == (1, 0)
+    assert (counter(three[0], "raft_segments_repaired"), generations(three[0], 200)) == (1, before)
     await every_replica_has(three, nc, MESSAGES)
 
 

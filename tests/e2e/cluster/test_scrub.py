@@ -12,7 +12,7 @@ from cli_run import bad, good, thebes
 from harness import eventually, until
 from monitoring.targets import Hooks
 from replicas import Nodes, all_current, read_all, request, trouble
-from test_repair import COUNT, MESSAGES, counter, every_replica_has, files_with, flip, stop_all, text
+from test_repair import COUNT, MESSAGES, counter, every_replica_has, files_with, flip, generations, stop_all, text
 from web_client import Web
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
@@ -95,13 +95,13 @@ def await_repairs(three):
 
 async def test_a_bit_flipped_on_each_of_three_nodes_heals_without_a_command_or_a_read(make_server, connect):
     three, nc = await cluster(make_server, connect, OFTEN)
-    for node, seq in zip(three, (10, 150, 290)):
-        path, at = files_with(node, seq, ".seg")[0]
+    places = [(node, seq, *files_with(node, seq, ".seg")[0]) for node, seq in zip(three, (10, 150, 290))]
+    for _, _, path, at in places:
         flip_bit(path, at + 1)
     await_repairs(three)
-    for node, seq in zip(three, (10, 150, 290)):
-        assert files_with(node, seq, ".seg") and "scrub: stream S: entries" in node.log_text()
-        assert counter(node, "raft_installs") == 0 and counter(node, "raft_repair_bytes") > 0
+    for node, seq, path, _ in places:
+        assert "scrub: stream S: entries" in node.log_text()
+        assert generations(node, seq) == {path.parent} and counter(node, "raft_repair_bytes") > 0
     assert [(row["findings"], row["replicas_repaired"], row["replicas_unrepairable"]) for row in status(three[1])] == [(1, 1, 0)] * 3
     assert await read_all(nc) == MESSAGES
     stop_all(three)

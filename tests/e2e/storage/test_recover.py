@@ -15,15 +15,18 @@ STATE, ACKS_AT = 4, 32  # of a consumer's record: its kind, and the offset of th
 
 
 def flip_ack(server, seq):
-    """Flips a bit in the record of the delivery and the ack of `seq` by consumer 1."""
+    """Flips a bit in the record of the ack of `seq` by consumer 1, which has the delivery too if the ack came within 100 ms. Else
+    the delivery has its own record, and this returns True: the message then comes again only after its ack wait."""
     assert flip(server, "journal/*", struct.pack("<IIQQII", STATE, 1, seq, seq, 0, 1), at=ACKS_AT) == 1
+    delivery = struct.pack("<IIQQII", STATE, 1, seq, seq, 1, 0)
+    return any(delivery in slot.read_bytes() for slot in server.store.glob("jetstream/journal/[0-9]*"))
 
 
 async def take(js, stream, count, ack=True):
     sub = await js.pull_subscribe("", "workers", stream=stream)
     taken = []
     for _ in range(count):
-        (message,) = await sub.fetch(1, timeout=5)
+        (message,) = await sub.fetch(1, timeout=60)
         taken.append(message.metadata.sequence.stream)
         if ack:
             await message.ack_sync(timeout=5)
@@ -90,13 +93,14 @@ async def test_a_lost_acknowledgement_comes_again(make_server, connect):
         await js.publish("Q", b"<Q-%d>" % i)
     assert await take(js, "Q", 10) == list(range(1, 11))
     server.kill()
-    flip_ack(server, 5)
+    is_pending = flip_ack(server, 5)
     nc = await connect(server.start())
     answer, text = await recover(server, "Q")
     assert answer["lost"] == 0 and answer["kept"] == 11 and answer["again"] == {"messages": 1, "first": 5, "last": 5}
     assert "redelivered  up to 1 message that may have been acknowledged: sequence 5\n" in text
     js = nc.jetstream(timeout=5)
-    assert await take(js, "Q", 11) == [5, *range(11, 21)]
+    taken = await take(js, "Q", 11)
+    assert (sorted(taken) if is_pending else taken) == [5, *range(11, 21)]
     assert (await js.stream_info("Q")).state.messages == 0
 
 
@@ -112,11 +116,12 @@ async def test_the_newest_acknowledgements_are_lost(make_server, connect):
     assert await take(js, "Q", 4) == [1, 2, 3, 4]
     await js.publish("B", b"behind it")
     server.kill()
-    flip_ack(server, 4)
+    is_pending = flip_ack(server, 4)
     nc = await connect(server.start())
     answer, _ = await recover(server, "Q")
     assert answer["lost"] == 0 and answer["kept"] == 7 and answer["again"] == {"messages": 7, "first": 4, "last": 10}
-    assert await take(nc.jetstream(timeout=5), "Q", 7) == list(range(4, 11))
+    taken = await take(nc.jetstream(timeout=5), "Q", 7)
+    assert (sorted(taken) if is_pending else taken) == list(range(4, 11))
 
 
 async def take_of(js, stream, consumer, count, ack=True):

@@ -514,6 +514,9 @@ bool consumers_on_resend(void *arg, const struct dead_letter *l);
 void consumers_on_resend_ended(void *arg, const struct dead_letter *l);
 /* create.c: returns true while the records that replace this consumer (NULL: any) are in flight. */
 bool consumers_are_resetting(const struct consumers *consumers, const struct consumer *c);
+/* Returns true if the deletion waits for a request of a mirror or source for that consumer. One that is removed sends its
+ * deletion only once, and a consumer that remained would keep every message. */
+bool consumers_defer_delete(struct consumers *consumers, struct slice name, struct consumer_req *r);
 /* consumers.c: proposes the record that deletes the consumer. Returns false if it was refused. */
 bool consumer_propose_delete(struct consumer *c);
 /* state.c */

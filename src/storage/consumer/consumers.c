@@ -239,6 +239,7 @@ void consumers_delete(struct consumers *consumers, struct slice name, struct con
 	struct consumer *c = consumers_find(consumers, name);
 	r->error = (struct js_error) { 0 };
 	r->deleted = c != NULL;
+	if (consumers_defer_delete(consumers, name, r)) return;
 	if (!c) (void)js_error_set(&r->error, JS_CONSUMER_NOT_FOUND, NULL);
 	bool is_ownerless = c && consumer_awaits_pump(c) && !consumer_is_frozen(c);
 	if (!is_ownerless && owned_refuses(c, &r->error)) c = NULL;

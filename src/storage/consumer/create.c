@@ -23,9 +23,51 @@ struct create {
 	bool is_rewound;       /* the reset is the repeated request of a mirror or source */
 	bool is_in_flight;     /* valid, and no other request in progress creates this name */
 	bool keeps_clients;    /* the reset is not announced as a deletion, and pull requests wait on */
+	bool is_sources_last;  /* the last request of a mirror or source for its durable consumer */
+	struct list deletions; /* of struct consumer_req.link: they arrived while it was that */
 	struct slice *filters; /* owned slices over request.config.filters */
 	struct stream_subject_scan walk;
 };
+
+static struct create *create_find_sources_last(const struct consumers *consumers, struct slice name)
+{
+	LIST_EACH (node, &consumers->creates) {
+		struct create *w = CONTAINER_OF(node, struct consumer_req, link)->work;
+		if (w->is_sources_last && slice_eq_str(name, w->request.config.name)) return w;
+	}
+	return NULL;
+}
+
+static void create_mark_sources_last(struct create *w)
+{
+	struct create *earlier = create_find_sources_last(w->set, slice_of_str(w->request.config.name));
+	if (earlier) earlier->is_sources_last = false;
+	w->is_sources_last = true;
+}
+
+bool consumers_defer_delete(struct consumers *consumers, struct slice name, struct consumer_req *r)
+{
+	struct create *w = create_find_sources_last(consumers, name);
+	if (w) list_push_back(&w->deletions, &r->link);
+	return w != NULL;
+}
+
+/* A deletion must not overtake a later request for the consumer: the copy would miss the jobs that end meanwhile. */
+static void create_resume_deletions(struct create *w, enum err result)
+{
+	bool is_wanted = result == OK && w->is_sources_last;
+	w->is_sources_last = false;
+	for (struct list *l; (l = list_pop_front(&w->deletions)) != NULL;) {
+		struct consumer_req *r = CONTAINER_OF(l, struct consumer_req, link);
+		if (is_wanted) {
+			consumers_delete(w->set, slice_of_str(w->request.config.name), r);
+			continue;
+		}
+		r->result = result;
+		(void)js_error_set(&r->error, JS_CONFIG_CHANGED, NULL);
+		r->done(r);
+	}
+}
 
 static void create_end(struct create *w, enum err result)
 {
@@ -45,11 +87,12 @@ static void create_end(struct create *w, enum err result)
 	if (w->keeps_clients) made = NULL;
 	if (made) consumers_advise_action(consumers, "CREATED", "create", made->name);
 	if (made && consumer_is_paused(made)) consumer_advise_pause(made);
+	list_remove(&r->link);
+	create_resume_deletions(w, result);
 	consumer_config_deinit(&w->request.config);
 	mem_free(w->request.stream_name);
 	seq_set_deinit(&w->last_per_subject);
 	mem_free(w->filters);
-	list_remove(&r->link);
 	if (w->replaced_id) consumers_sweep(consumers);
 	mem_free(w);
 	r->work = NULL;
@@ -501,6 +544,7 @@ static struct create *create_new(struct consumers *consumers, struct consumer_re
 	struct create *w = NEW(struct create);
 	w->set = consumers;
 	w->req = r;
+	list_init(&w->deletions);
 	r->work = w;
 	r->consumer = NULL;
 	r->reset_seq = 0;
@@ -547,6 +591,7 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	if (good && old && w->request.action == ACTION_CREATE && !is_unchanged(old, config))
 		good = js_error_set(e, JS_CONSUMER_EXISTS, NULL);
 	if (good && old) good = consumer_config_can_update(&old->config, config, e) && check_unbound(old, config, e);
+	if (good && config->sourcing && config->durable) create_mark_sources_last(w);
 	w->is_in_flight = good && !is_create_in_flight(consumers, config->name);
 	const struct slice owner =
 		good && config->deliver_subject ? push_choose_owner(old, config, r->owner) : SLICE_NULL;

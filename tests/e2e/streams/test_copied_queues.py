@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A work queue keeps a job until its worker and every mirror and source have it."""
+import asyncio
+
 import pytest
 
 from harness import eventually
@@ -54,6 +56,37 @@ async def test_copies_leave_the_jobs_of_a_worker_and_take_the_others(server, con
     await has_consumers(nc, 2)
     assert await work(nc, 10, refuses=[3]) == list(range(10))
     assert (await holds(nc, "Q", 0))["state"]["num_dead_letters"] == 1
+
+
+def ask_as_source(nc, **start):
+    config = {"name": "JS_SRC_x", "deliver_subject": nc.new_inbox(), "ack_policy": "none", "direct": True, "sourcing": True, **start}
+    return request(nc, "CONSUMER.CREATE.Q.JS_SRC_x", {"stream_name": "Q", "config": config}, timeout=60)
+
+
+def delete_as_source(nc):
+    return request(nc, "CONSUMER.DELETE.Q.JS_SRC_x", timeout=60)
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+async def test_a_source_that_is_removed_while_it_asks_for_its_consumer_leaves_none(make_server, connect, replicas):
+    nodes = Nodes(make_server).start() if replicas == 3 else [make_server(jetstream=True)]
+    nc = await connect(nodes[0])
+    await add_queue(nc, num_replicas=replicas)
+    for start in ({}, {"deliver_policy": "by_start_sequence", "opt_start_seq": 1}):
+        for asks_again in (False, True):
+            if asks_again:
+                assert "error" not in await ask_as_source(nc, **start)
+            created, deleted = await asyncio.gather(ask_as_source(nc, **start), delete_as_source(nc))
+            assert "error" not in created and deleted.get("success"), (created, deleted)
+            assert (await request(nc, "CONSUMER.NAMES.Q"))["consumers"] == ["w"]
+    await fill(nc, "q.work", range(3))
+    await work(nc, 3)
+    await holds(nc, "Q", 0)
+
+    # A source that is added again at once keeps its consumer.
+    for _ in range(2):
+        await asyncio.gather(ask_as_source(nc), delete_as_source(nc), ask_as_source(nc))
+        assert (await request(nc, "CONSUMER.NAMES.Q"))["consumers"] == ["JS_SRC_x", "w"]
 
 
 @pytest.mark.parametrize("replicas", [1, 3])

@@ -125,9 +125,10 @@ class Case:
         return True
 
     def look_into_what_was_deleted(self):
-        """Updates the damage: a running server continues to write to a deleted file."""
-        if self.how == "deleted" and self.damage.kept.is_file():
-            written = {(s, n) for _, s, n in messages_in(self.damage.kept.read_bytes())} - Census(self.server.store).checkpointed
+        """Updates the damage: a running server continues to write to a deleted file, and to a directory after the census."""
+        if self.how == "deleted" and (kept := self.damage.kept).exists():
+            files = kept.rglob("*.seg") if kept.is_dir() else [kept]
+            written = {(s, n) for file in files for _, s, n in messages_in(file.read_bytes())} - Census(self.server.store).checkpointed
             self.damage.hit |= written
             if self.kind.startswith("journal"):
                 self.damage.hit -= Census(self.server.store).checkpointed

@@ -154,7 +154,9 @@ async def test_who_asks_for_no_answer_costs_no_memory(make_server, connect):
 def unsent_bytes(server):
     """Returns the size of the server's output in the kernel, which also counts against a container's limit."""
     rows = [line.split() for line in Path(f"/proc/{server.process.pid}/net/tcp").read_text().splitlines()[1:]]
-    return sum(int(row[4].split(":")[0], 16) for row in rows if int(row[1].split(":")[1], 16) == server.port)
+    # The list can repeat a socket if others are opened while it is read.
+    by_peer = {row[2]: int(row[4].split(":")[0], 16) for row in rows if int(row[1].split(":")[1], 16) == server.port}
+    return sum(by_peer.values())
 
 
 def test_who_does_not_read_costs_no_more_than_the_budget(make_server):

@@ -458,8 +458,8 @@ def test_bucket_that_stalls_and_has_a_damaged_object(start, tmp_path):
                     lake.process.send_signal(signal.SIGSTOP)
                     server.sendall(held)
                     threading.Thread(target=forward_rest, args=(client, server), daemon=True).start()
-                    with pytest.raises(subprocess.TimeoutExpired):
-                        running.wait(seconds)
+                    with contextlib.suppress(subprocess.TimeoutExpired):
+                        pytest.fail(f"it ended with {running.wait(seconds)} while the bucket stood still: {running.stderr.read()}")
                     lake.process.send_signal(signal.SIGCONT)
                     assert running.wait(300) == 0, running.stderr.read()
             assert "failed" not in admin.server.log_text()

@@ -125,9 +125,11 @@ async def test_three_nodes_join_the_parts_of_two_leaders_and_name_a_missing_node
     await lead_at(nc, "n0", "orders$1")
     good(user("produce", "orders", "x"))
     user.sees("lag", 8, station="orders", group="billing")
+    user.sees("messages", 8, station="orders")
     await lead_at(nc, "n1", "orders$1")
     good(user("produce", "orders", "x"))
     user.sees("lag", 9, station="orders", group="billing")
+    user.sees("messages", 9, station="orders")
     for since in LEVELS:
         assert set(user.points("partitions", station="orders", since=since).values()) == {1}
     assert [series["name"] for series in user.ask(node="*").json["series"]] == ["n0", "n1", "n2"]

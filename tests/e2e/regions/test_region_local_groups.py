@@ -60,7 +60,7 @@ async def test_a_local_group_changes_neither_the_copy_nor_the_promoted_station(e
     await has(west, "s", messages=1, num_dead_letters=3)
     await shows(west, "s.v", thebes_local=True, num_missed=2, num_ack_pending=0, num_pending=1)
     assert await letters(west, "s") == [(1, "g", 2), (LOCAL_IDS + 1, "v", 1), (LOCAL_IDS + 2, "v", 2)]
-    assert (await west.status(lambda s: s["up_to_date"]))["streams"][1]["local_groups"] == 1
+    await west.status(lambda s: s["up_to_date"] and [row.get("local_groups") for row in s["streams"]] == [None, 1], "the leader's next report")
     assert (await west.nc.request("$JS.API.CONSUMER.MSG.NEXT.s.g", b"1")).headers["Status"] == "409"
     for subject, body in [("DLS.DROP.s", {"id": 1}), ("DLS.DROP.s", {"all": True}), ("DLS.RESEND.s", {"all": True, "group": "g"}),
                           ("DLS.RESEND.s", {"id": LOCAL_IDS + 1, "to": "station"}), ("DLS.REFUSE.s.g", {"seq": 6})]:

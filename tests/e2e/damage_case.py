@@ -21,8 +21,10 @@ A problem is a pair of one of these words and a sentence with details.
     deleted     a segment was deleted, with messages that are not available otherwise
 """
 import asyncio
+import os
 import re
 import shutil
+import signal
 from random import Random
 
 import nats
@@ -72,7 +74,7 @@ class Case:
     async def steps(self):
         if self.when == "running":
             nc = await self.start()
-            if not self.inflict():
+            if not self.inflict_in_a_pause():
                 return False
             self.moment = "running"
             await self.publish(nc)
@@ -123,6 +125,16 @@ class Case:
         self.segments = {path: found for path, found in census.messages.items() if path.suffix == ".seg" and path.exists()}
         self.segments.pop(self.damage.path, None)
         return True
+
+    def inflict_in_a_pause(self):
+        """Pauses the server, so that no checkpoint adds messages to a file between their count and the damage."""
+        process = self.server.process
+        process.send_signal(signal.SIGSTOP)
+        try:
+            os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+            return self.inflict()
+        finally:
+            process.send_signal(signal.SIGCONT)
 
     def look_into_what_was_deleted(self):
         """Updates the damage: a running server continues to write to a deleted file, and to a directory after the census."""

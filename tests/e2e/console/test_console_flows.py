@@ -35,8 +35,10 @@ def test_flow_is_previewed_created_shown_on_the_map_and_removed(make_site, visit
     submit(page, "Pause", command="thebes flow pause large")
 
     page.evaluate("location.hash = '/map'")
-    expect(page.get_by_role("main")).to_contain_text("Paused")
-    page.get_by_role("link", name="large").click()
+    # The name is not enough: the previous page has it too, and so has the flow's group until the map knows the flows.
+    link = page.get_by_role("region", name="Map of stations and groups").locator("a[href='#/flows/large']")
+    expect(link).to_contain_text("Paused")
+    link.click()
     choose(page, "More actions", "Remove")
     page.allowed.append("404")
     submit(page, "Remove", command="thebes flow rm large")

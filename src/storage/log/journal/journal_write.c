@@ -149,11 +149,13 @@ static void journal_run(struct io_job *job)
 static void journal_done(struct io_job *job);
 static void block_durable(struct log *l, struct block *b, struct list *reqs);
 
-/* Returns true while zeroes are being written to bytes of this block. The block has to wait until that ends. */
-static bool journal_is_zeroing(const struct journal *j, const struct block *b)
+/* Returns true while zeroes are being written to bytes of this block. The block has to wait until that ends. Slots are
+ * compared, not uses: the journal may leave a slot early, and return to it before the zeroes are written. */
+static bool journal_is_zeroing(const struct log *l, const struct block *b)
 {
-	const struct zero_job *z = &j->zero;
-	return z->is_running && z->use == b->use && z->from < b->offset + b->bytes && b->offset < z->to;
+	const struct zero_job *z = &l->journal.zero;
+	if (!z->is_running || journal_slot(l, z->use) != journal_slot(l, b->use)) return false;
+	return z->from < b->offset + b->bytes && b->offset < z->to;
 }
 
 static void slot_note_written(const struct log *l, const struct block *b)
@@ -236,7 +238,7 @@ void journal_submit(struct log *l)
 	struct list *node = list_first(&j->waiting);
 	if (!node) return;
 	struct block *b = CONTAINER_OF(node, struct block, link_by_order);
-	if (!journal_is_zeroing(j, b)) block_submit(l, b);
+	if (!journal_is_zeroing(l, b)) block_submit(l, b);
 }
 
 /* Advances durable_index over the entries that lie before the end of the durable journal. Entries that were moved were

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* choose — the nodes for further replicas of a stream. Tags, zones, limits and drains exclude a node. Of the others, one
- * that is ready goes first, then one that is not short of space, then the one with the fewest replicas. */
+ * that is ready goes first, then one whose zone is known, then one that is not short of space, then the one with the
+ * fewest replicas. */
 #include "plan.h"
 
 /* Thousandths. A node is short of space if it is so full, and another candidate is so much emptier. */
@@ -65,7 +66,8 @@ uint16_t plan_candidates(
 	return candidates;
 }
 
-static int candidates_best(const struct plan_cluster *c, uint16_t candidates, uint16_t preferred)
+static int candidates_best(
+	const struct plan_cluster *c, const struct plan_need *need, uint16_t candidates, uint16_t preferred)
 {
 	unsigned least_fill = 1000;
 	uint64_t best_cost = UINT64_MAX;
@@ -77,7 +79,9 @@ static int candidates_best(const struct plan_cluster *c, uint16_t candidates, ui
 		const struct plan_node *n = &c->nodes[i];
 		unsigned fill = plan_fill(n, 0);
 		bool is_short = n->is_full || (fill >= SHORT_FILL && fill >= least_fill + SHORT_LEAD);
-		uint64_t rank = 4 * (uint64_t)n->state + (nodes_have(preferred, i) ? 0 : 2) + is_short;
+		bool may_share_zone = need->spreads && !n->has_known_tags;
+		uint64_t rank = 8 * (uint64_t)n->state + (may_share_zone ? 4 : 0) + (nodes_have(preferred, i) ? 0 : 2) +
+				is_short;
 		uint64_t cost = rank << 32 | n->replica_count;
 		if (!nodes_have(candidates, i) || cost >= best_cost) continue;
 		best = i;
@@ -92,7 +96,7 @@ uint16_t plan_choose(const struct plan_cluster *c, const struct plan_need *need,
 {
 	*why = OBSTACLE_NONE;
 	while (nodes_count(choice.kept) < count) {
-		int best = candidates_best(c, plan_candidates(c, need, choice, why), choice.preferred);
+		int best = candidates_best(c, need, plan_candidates(c, need, choice, why), choice.preferred);
 		if (best == PLAN_NO_NODE) return 0;
 		choice.kept |= node_bit(best);
 	}

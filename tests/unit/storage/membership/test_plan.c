@@ -184,6 +184,24 @@ static void new_streams_follow_zones_space_and_reservations(void **state)
 	mem_free(b);
 }
 
+static void a_node_of_unknown_zone_is_chosen_last(void **state)
+{
+	struct bench *b = bench_new(4, (const char *const[]) { "", "z:a", "z:b", "z:c" }, "z:");
+	struct plan_node *nodes = b->cluster.nodes;
+	const struct plan_choice any = { 0 };
+	enum plan_obstacle why;
+	(void)state;
+	nodes[0].has_known_tags = false;
+	nodes[3].replica_count = 50;
+	plan_read_tags(&b->cluster);
+	struct plan_need need = bench_need(b, "A", "");
+	assert_int_equal(plan_choose(&b->cluster, &need, any, 3, &why), 0x0e);
+	assert_int_equal(plan_choose(&b->cluster, &need, any, 4, &why), 0x0f);
+	nodes[3].state = PLAN_DOWN;
+	assert_int_equal(plan_choose(&b->cluster, &need, any, 3, &why), 0x07);
+	mem_free(b);
+}
+
 /* ---- moves ---- */
 
 static void leaders_become_even_with_the_fewest_moves(void **state)
@@ -340,6 +358,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(tags_select_nodes),
 		cmocka_unit_test(new_streams_follow_zones_space_and_reservations),
+		cmocka_unit_test(a_node_of_unknown_zone_is_chosen_last),
 		cmocka_unit_test(leaders_become_even_with_the_fewest_moves),
 		cmocka_unit_test(small_held_or_recent_imbalances_stay),
 		cmocka_unit_test(a_new_node_gets_its_share_unless_another_is_down),

@@ -44,7 +44,7 @@ static void late_zeroes_spare_the_next_use_of_their_slot(void **state)
 	struct owner o;
 	struct slow_job slow[DISK_THREADS];
 	fixture_init(&f);
-	f.options.slot_bytes = 1024 * 1024;
+	f.options.slot_bytes = (uint64_t)1024 * 1024;
 	fixture_open(&f);
 	owner_make(&o, &f, 1);
 	const struct journal *j = &f.log->journal;

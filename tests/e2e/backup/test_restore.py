@@ -31,7 +31,8 @@ def serve(make_server):
 
 
 def nats_command(server, *words, fails=False):
-    done = subprocess.run([NATS, "--server", server.url(), *map(str, words)], capture_output=True, text=True, timeout=300, stdin=subprocess.DEVNULL)
+    command = [NATS, "--server", server.url(), "--timeout", "60s", *map(str, words)]  # by default a backup ends after 5 s without data
+    done = subprocess.run(command, capture_output=True, text=True, timeout=300, stdin=subprocess.DEVNULL)
     assert (done.returncode != 0) == fails, done.stdout + done.stderr
     return done.stdout + done.stderr
 

@@ -115,7 +115,9 @@ async def test_a_crash_between_the_two_records_and_later_damage_delete_nothing(m
     data = path.read_bytes()
     end = data.rindex(END_OF_RESTORE) // 4096 * 4096
     path.write_bytes(data[:end].ljust(len(data), b"\0"))
-    expected = SAVED | {await publish(await connect(server.start()), "in service"): "in service"}
+    nc = await connect(server.start())
+    await stream_info(nc)  # the stream is served when its record has been written again
+    expected = SAVED | {await publish(nc, "in service"): "in service"}
     server.kill()
     damage(server, END_OF_RESTORE, [0])
     recover(server.start(), "catalogue", "recover")

@@ -25,11 +25,16 @@ class Bucket(http.server.ThreadingHTTPServer):
                 return self.answer(503)
             if self.command == "PUT":
                 bucket.objects[key] = body
-                return bucket.held.append(key) if "PUT" in bucket.unanswered else self.answer(200, ETag='"1"')
+                return self.hold(key) if "PUT" in bucket.unanswered else self.answer(200, ETag='"1"')
             if self.command == "DELETE":
                 bucket.objects.pop(key, None)
                 return self.answer(200)
             return self.read(bucket.objects.get(key)) if key else self.list({name: values[0] for name, values in parse_qs(url.query).items()})
+
+        def hold(self, key):
+            """Waits until the server has left. If the connection ended sooner, the server would give the object up and write another."""
+            self.server.held.append(key)
+            self.rfile.read()
 
         def read(self, stored):
             if stored is None:

@@ -118,7 +118,7 @@ async def test_what_is_stored_costs_neither_memory_nor_start(make_server, connec
     # The journal, which is searched again after its end; the state store, which is verified twice; libraries.
     assert read < 2 * RING_BYTES + 4 * state + 16 * 2**20
     assert segments > 2 * read, "the bound says nothing"
-    if FULL:
+    if FULL and not SANITIZED:
         assert took < 1.0
     if not SANITIZED:
         assert before < 64 * MIB_ALLOWED and memory < 64 * MIB_ALLOWED

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The setting io_threads. With THEBES_E2E_IO_THREADS all other tests run with threads too (harness.py)."""
+import asyncio
 import contextlib
 import json
 import random
@@ -13,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from websockets.sync.client import connect as open_websocket
+from websockets.asyncio.client import connect as open_websocket
 
 from exposition import Scrape
 from harness import ROOT, until
@@ -146,16 +147,17 @@ def test_certificates_select_users_and_are_reloaded(make_server, tmp_path):
         old.ping()
 
 
-def test_websocket_over_tls(make_server):
+async def test_websocket_over_tls(make_server):
+    """Not with websockets.sync: it uses one TLS socket from two threads, and about one of its handshakes in 300 stalls."""
     server = make_server(*THREADS, config=f'websocket {{ listen: "127.0.0.1:-1", compression: true\n{tls()} }}')
     sent = payloads(20)
     expected = b"".join(b"MSG a 1 %d\r\n%b\r\n" % (len(p), p) for p in sent)
-    with open_websocket(server.websocket, ssl=context(), proxy=None, max_size=None, max_queue=None, open_timeout=60) as link:
-        assert link.recv().startswith(b"INFO ")
-        link.send(b'CONNECT {"verbose":false}\r\nSUB a 1\r\n' + b"".join(b"PUB a %d\r\n%b\r\n" % (len(p), p) for p in sent))
+    async with open_websocket(server.websocket, ssl=context(), proxy=None, max_size=None, max_queue=None, open_timeout=60) as link:
+        assert (await link.recv()).startswith(b"INFO ")
+        await link.send(b'CONNECT {"verbose":false}\r\nSUB a 1\r\n' + b"".join(b"PUB a %d\r\n%b\r\n" % (len(p), p) for p in sent))
         received = b""
         while len(received) < len(expected):
-            received += link.recv(timeout=60)
+            received += await asyncio.wait_for(link.recv(), 60)
         assert received == expected
 
 

@@ -77,4 +77,4 @@ def test_every_rule_fires_without_a_gap_during_a_fault_of_thirty_hours(tmp_path)
         (tmp_path / f"{name}.rules").write_text(json.dumps({"groups": [{"name": name, "rules": [rules[name]]}]}))
         case = {"interval": "2m", "input_series": [series(*each) for each in inputs.items()], "promql_expr_test": checks}
         (tmp_path / f"{name}-{number}.yaml").write_text(json.dumps({"rule_files": [f"{name}.rules"], "evaluation_interval": "2m", "tests": [case]}))
-    assert promtool("test", "rules", *tmp_path.glob("*.yaml")).count("SUCCESS") == len(FAULTS)
+        assert "SUCCESS" in promtool("test", "rules", tmp_path / f"{name}-{number}.yaml")

@@ -73,13 +73,14 @@ class Case:
 
     async def steps(self):
         if self.when == "running":
+            checkpointed_before = Census(self.server.store).checkpointed
             nc = await self.start()
             if not self.inflict_in_a_pause():
                 return False
             self.moment = "running"
             await self.publish(nc)
             await self.end(nc)
-            self.look_into_what_was_deleted()
+            self.look_into_what_was_deleted(checkpointed_before)
             if self.kind.startswith("journal"):  # a checkpoint that was under way may have read the messages before the damage
                 self.damage.certain -= Census(self.server.store).checkpointed
         elif not self.inflict():
@@ -136,15 +137,19 @@ class Case:
         finally:
             process.send_signal(signal.SIGCONT)
 
-    def look_into_what_was_deleted(self):
+    def look_into_what_was_deleted(self, checkpointed_before):
         """Updates the damage: a running server continues to write to a deleted file, and to a directory after the census."""
         if self.how == "deleted" and (kept := self.damage.kept).exists():
             files = kept.rglob("*.seg") if kept.is_dir() else [kept]
-            written = {(s, n) for file in files for _, s, n in messages_in(file.read_bytes())} - Census(self.server.store).checkpointed
+            is_journal = self.kind.startswith("journal")
+            # A kill can interrupt a checkpoint. The next start discards its copies in the segments, and needs the journal for them.
+            may_be_interrupted = is_journal and self.server.process.returncode == -signal.SIGKILL
+            safe = checkpointed_before if may_be_interrupted else Census(self.server.store).checkpointed
+            written = {(s, n) for file in files for _, s, n in messages_in(file.read_bytes())} - safe
             self.damage.hit |= written
-            if self.kind.startswith("journal"):
-                self.damage.hit -= Census(self.server.store).checkpointed
-            self.damage.takes_records |= self.kind.startswith("journal") and bool(written)
+            if is_journal:
+                self.damage.hit -= safe
+            self.damage.takes_records |= is_journal and bool(written)
 
     async def publish(self, nc):
         """Publishes a few more messages to each stream. Only acknowledged ones must exist later."""

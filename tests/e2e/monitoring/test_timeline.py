@@ -198,7 +198,8 @@ def test_damage_that_the_scrub_finds_is_recorded(make_server):
     server.start()
     files = (path for path in (server.store / "jetstream/groups").rglob("*") if path.is_file())
     with max(files, key=lambda path: path.stat().st_size).open("r+b") as segment:
-        segment.seek(segment.read().index(b"precious"))
+        data = segment.read()
+        segment.seek(data.index(b"precious", len(data) // 2))  # not the oldest message: the server may read that before the scrub
         segment.write(b"P")
     good(cli(server, "scrub", "start"))
     assert "found damage" in recorded(server, "repair")[0]["text"]

@@ -5,27 +5,37 @@
 """
 import os
 import random
+import re
 import shutil
 import struct
 import subprocess
 from collections import defaultdict
 from pathlib import Path
 
-SOURCE = Path(__file__).parent / "powercut" / "powercut.c"
+SOURCES = Path(__file__).parent / "powercut"
 LIBRARY = Path(__file__).resolve().parents[2] / "build" / "tools" / "powercut.so"
 
 # enum kind and struct record of powercut.c
-WRITE, TRUNCATE, SYNC, SYNC_ONE, SYNC_DIR, CREATE, UNLINK, RENAME, MKDIR, RMDIR, VOID = range(1, 12)
+WRITE, TRUNCATE, SYNC, SYNC_ONE, SYNC_DIR, CREATE, UNLINK, RENAME, MKDIR, RMDIR, VOID, SYNC_FS = range(1, 13)
 RECORD = struct.Struct("<IIQQQQQIIII")
 MAGIC = 0x43575031
 
 
 def build_library():
-    if not LIBRARY.exists() or LIBRARY.stat().st_mtime < SOURCE.stat().st_mtime:
+    if not LIBRARY.exists() or LIBRARY.stat().st_mtime < max(source.stat().st_mtime for source in SOURCES.iterdir()):
         LIBRARY.parent.mkdir(parents=True, exist_ok=True)
+        new = LIBRARY.with_suffix(f".{os.getpid()}")  # parallel tests must not load half of a file
         subprocess.run(["gcc", "-std=gnu11", "-D_GNU_SOURCE", "-O2", "-g", "-Wall", "-Wextra", "-Werror", "-fPIC", "-shared",
-                        "-o", LIBRARY, SOURCE, "-ldl", "-lpthread"], check=True)
+                        "-o", new, *SOURCES.glob("*.c"), "-ldl", "-lpthread"], check=True)
+        new.replace(LIBRARY)
     return LIBRARY
+
+
+def with_call_names(text: str) -> str:
+    """Replaces "system call 162" by "system call sync"."""
+    macros = subprocess.run(["gcc", "-E", "-dM", "-"], input="#include <sys/syscall.h>", capture_output=True, text=True, check=True).stdout
+    names = {number: name for name, number in re.findall(r"#define __NR_(\w+) (\d+)", macros)}
+    return re.sub(r"(?<=system call )\d+", lambda number: names.get(number[0], number[0]), text)
 
 
 class Record:
@@ -33,7 +43,7 @@ class Record:
         _, self.kind, self.ino, self.offset, self.length, self.old_size, self.upto, *_, self.op = fields
         self.position, self.path, self.to, self.data = position, path, to, data
         self.durable = False  # covered by a sync, although an older one of the file is not
-        self.open_ops = {op for op, in struct.iter_unpack("<I", data)} if self.kind in (SYNC, SYNC_DIR) else ()
+        self.open_ops = {op for op, in struct.iter_unpack("<I", data)} if self.kind in (SYNC, SYNC_DIR, SYNC_FS) else ()
 
     def covers(self, other):
         """For a sync: returns whether the other operation had ended when it began."""
@@ -72,23 +82,34 @@ class Rig:
         self.store.mkdir(parents=True, exist_ok=True)
         self.shadow.mkdir(parents=True, exist_ok=True)
 
-    def env(self, ignore_sync=False):
+    def env(self, ignore_sync: bool = False, ignore_syncfs: bool = False, kill: str = "") -> dict[str, str]:
+        """The options are the variables that powercut.c describes."""
         env = {"LD_PRELOAD": str(build_library()), "POWERCUT_DIR": str(self.store), "POWERCUT_LOG": str(self.log),
                "POWERCUT_SHADOW": str(self.shadow)}
-        return {**env, "POWERCUT_IGNORE_SYNC": "1"} if ignore_sync else env
+        options = {"POWERCUT_IGNORE_SYNC": "1" * ignore_sync, "POWERCUT_IGNORE_SYNCFS": "1" * ignore_syncfs, "POWERCUT_KILL": kill}
+        return env | {name: value for name, value in options.items() if value}
+
+    def is_on_second_device(self, path: str) -> bool:
+        return bool(self.second_device and Path(path).is_relative_to(self.second_device))
+
+    def unsynced(self) -> tuple[dict[int, list[Record]], list[Record]]:
+        """Returns the operations that a cut may revert: those on bytes by inode, and those on names. Fails if the library has ended a process."""
+        stopped = Path(f"{self.log}.stopped")
+        if stopped.exists():
+            raise AssertionError(f"powercut: {with_call_names(stopped.read_text())}")
+        records = list(read_log(self.log)) if self.log.exists() else []
+        return unsynced_bytes(records, self.is_on_second_device), unsynced_names(records, self.is_on_second_device)
 
     def cut(self, seed, keep=None):
         """Cuts the power. Returns the numbers of unsynced operations on bytes and on names. keep: "nothing" or "all" instead of a random choice."""
         rng = random.Random(seed)
-        records = list(read_log(self.log)) if self.log.exists() else []
-        pending_bytes = unsynced_bytes(records)
-        pending_names = unsynced_names(records)
+        pending_bytes, pending_names = self.unsynced()
         inodes = self._inodes()
         for ino, undo in pending_bytes.items():
             if ino in inodes:
                 revert_bytes(inodes[ino], undo, rng, keep)
         for is_second in (False, True):
-            names = [r for r in pending_names if bool(self.second_device and Path(r.path).is_relative_to(self.second_device)) == is_second]
+            names = [r for r in pending_names if self.is_on_second_device(r.path) == is_second]
             kept = {"nothing": 0, "all": len(names)}.get(keep, rng.randint(0, len(names)))
             for record in reversed(names[kept:]):
                 self._revert_name(record)
@@ -125,30 +146,35 @@ class Rig:
             os.mkdir(record.path)
 
 
-def unsynced_bytes(records):
+def unsynced_bytes(records, device_of):
     """Returns {inode: [record, oldest first]}, from the first one that no sync of the file covers. Later ones that a sync covers are marked durable."""
     pending = defaultdict(list)
     for r in records:
         if r.kind in (WRITE, TRUNCATE):
             pending[r.ino].append(r)
-        elif r.kind in (SYNC, SYNC_ONE):
-            of_file = pending[r.ino]
-            for w in of_file:
-                w.durable |= w.op == r.op if r.kind == SYNC_ONE else r.covers(w)
-            while of_file and of_file[0].durable:
-                del of_file[0]
+        elif r.kind in (SYNC, SYNC_ONE, SYNC_FS):
+            files = [pending[r.ino]] if r.kind != SYNC_FS else [
+                undo for undo in pending.values() if undo and device_of(undo[0].path) == device_of(r.path)]
+            for of_file in files:
+                for w in of_file:
+                    w.durable |= w.op == r.op if r.kind == SYNC_ONE else r.covers(w)
+                while of_file and of_file[0].durable:
+                    del of_file[0]
     return {ino: undo for ino, undo in pending.items() if undo}
 
 
-def unsynced_names(records):
-    """Returns operations on names that are not covered by syncs of all their directories, oldest first."""
-    syncs = defaultdict(list)
+def unsynced_names(records, device_of):
+    """Returns operations on names that are not covered by syncs of all their directories or by one of their device, oldest first."""
+    syncs, device_syncs = defaultdict(list), defaultdict(list)
     for r in records:
         if r.kind == SYNC_DIR:
             syncs[r.path].append(r)
+        elif r.kind == SYNC_FS:
+            device_syncs[device_of(r.path)].append(r)
     void = {r.upto for r in records if r.kind == VOID}
     return [r for r in records if CREATE <= r.kind < VOID and r.position not in void
-            and not all(any(s.covers(r) for s in syncs[p]) for p in r.parents)]
+            and not all(any(s.covers(r) for s in syncs[p]) for p in r.parents)
+            and not any(s.covers(r) for s in device_syncs[device_of(r.path)])]
 
 
 def revert_bytes(path, undo, rng, keep=None):

@@ -9,30 +9,34 @@
  * remains after the process has ended, and the next process continues it: data that the first one left in the page cache is still unsynced
  * for the second.
  *
- * A name is safe once its directory has been synced; bytes and length are safe once their file has been. A record is in the log before its
- * operation starts; a sync covers the records whose operations had ended when it began. Not tracked: shared writable mappings (the process
- * ends when it makes one of a tracked file) and system calls that no function of libc makes, except through syscall(). */
-#include <dlfcn.h>
+ * A name is safe once its directory has been synced; bytes and length are safe once their file has been; syncfs does both for a whole
+ * device. A record is in the log before its operation starts; a sync covers the records whose operations had ended when it began.
+ * unknown.c and powercut_calls.py detect the calls that are not modelled here.
+ *
+ *   POWERCUT_IGNORE_SYNC    no sync covers anything
+ *   POWERCUT_IGNORE_SYNCFS  syncfs covers nothing
+ *   POWERCUT_KILL           "before syncfs" or "after syncfs": the process kills itself there */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <linux/falloc.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "powercut.h"
+
 /* powercut.py uses these numbers. */
 enum kind {
-	KIND_WRITE = 1, /* bytes at offset: `data` are the old ones */
+	KIND_WRITE = 1, /* bytes of `path` at offset: `data` are the old ones */
 	KIND_TRUNCATE,  /* the same, and the length becomes `offset` */
 	KIND_SYNC, /* everything of this inode before log position `upto`, except the operations in `data`, which had not ended */
 	KIND_SYNC_ONE, /* of this inode, the records of operation `op` */
@@ -42,7 +46,8 @@ enum kind {
 	KIND_RENAME,   /* `path` becomes `to`; shadow/<inode> keeps the replaced file, if there was one */
 	KIND_MKDIR,
 	KIND_RMDIR,
-	KIND_VOID, /* the operation of the record at log position `upto` failed */
+	KIND_VOID,    /* the operation of the record at log position `upto` failed */
+	KIND_SYNC_FS, /* all bytes and names on the device of `path` before `upto`, as KIND_SYNC */
 };
 
 /* The log's records: this, the path, a second path, the old bytes. All-zero old bytes are left out. */
@@ -53,7 +58,7 @@ struct record {
 };
 #define MAGIC 0x43575031u
 
-enum { INFLIGHT_MAX = 256, FDS = 65536, PIECE = 1 << 20 };
+enum { INFLIGHT_MAX = 256, PIECE = 1 << 20 };
 
 /* A preloaded library receives no context, so this variable contains the whole state. */
 static struct {
@@ -64,20 +69,10 @@ static struct {
 	int log;                         /* -1: not configured, everything passes through */
 	uint32_t inflight[INFLIGHT_MAX]; /* operations that have not ended; 0: free */
 	uint32_t op_last;
-	uint8_t fd_class[FDS]; /* cached class of each file descriptor: see fd_is_tracked */
 } g = { .once = PTHREAD_ONCE_INIT, .lock = PTHREAD_MUTEX_INITIALIZER, .log = -1 };
 
-/* The libc's own functions: NEXT(int, fsync, (int)) declares next_fsync. */
-#define NEXT(type, name, args)                                                                                         \
-	static type(*next_##name(void)) args                                                                           \
-	{                                                                                                              \
-		static type(*found) args;                                                                              \
-		if (!found) *(void **)(&found) = dlsym(RTLD_NEXT, #name);                                              \
-		return found;                                                                                          \
-	}
 NEXT(int, open, (const char *, int, ...))
 NEXT(int, openat, (int, const char *, int, ...))
-NEXT(int, close, (int))
 NEXT(int, close_range, (unsigned, unsigned, int))
 NEXT(ssize_t, write, (int, const void *, size_t))
 NEXT(ssize_t, writev, (int, const struct iovec *, int))
@@ -86,23 +81,24 @@ NEXT(ssize_t, pwritev, (int, const struct iovec *, int, off_t))
 NEXT(ssize_t, pwritev2, (int, const struct iovec *, int, off_t, int))
 NEXT(int, fsync, (int))
 NEXT(int, fdatasync, (int))
+NEXT(int, syncfs, (int))
 NEXT(int, ftruncate, (int, off_t))
 NEXT(int, fallocate, (int, int, off_t, off_t))
-NEXT(int, rename, (const char *, const char *))
-NEXT(int, unlink, (const char *))
-NEXT(int, rmdir, (const char *))
-NEXT(int, mkdir, (const char *, mode_t))
-NEXT(void *, mmap, (void *, size_t, int, int, int, off_t))
-NEXT(long, syscall, (long, ...))
+NEXT(int, mkdirat, (int, const char *, mode_t))
+NEXT(int, unlinkat, (int, const char *, int))
+NEXT(int, renameat, (int, const char *, int, const char *))
 
-__attribute__((noreturn, format(printf, 1, 2))) static void stop(const char *format, ...)
+void stop(const char *format, ...)
 {
+	char reason[2 * PATH_MAX], path[PATH_MAX];
 	va_list args;
 	va_start(args, format);
-	fputs("powercut: ", stderr);
-	vfprintf(stderr, format, args);
-	fputc('\n', stderr);
+	vsnprintf(reason, sizeof reason, format, args);
 	va_end(args);
+	fprintf(stderr, "powercut: %s\n", reason);
+	snprintf(path, sizeof path, "%s.stopped", getenv("POWERCUT_LOG"));
+	int fd = next_open()(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+	if (fd >= 0) next_write()(fd, reason, strlen(reason));
 	abort();
 }
 
@@ -119,18 +115,21 @@ static void start(void)
 	/* Far above the descriptors that the server uses. */
 	int high = fcntl(g.log, F_DUPFD_CLOEXEC, 500);
 	if (high >= 0) {
-		next_close()(g.log);
+		close(g.log);
 		g.log = high;
 	}
 }
 
-static bool active(void)
+bool active(void)
 {
 	pthread_once(&g.once, start);
 	return g.log >= 0;
 }
 
 /* ---- the log ---- */
+
+/* Marks the thread's next change or sync of the store as modelled, for powercut_calls.py, which reads the output of strace. */
+static void log_announce(void) { (void)lseek(g.log, 0, SEEK_CUR); }
 
 /* Appends one record and returns its position. The lock is held. */
 static uint64_t log_append(struct record *r, const char *path, const char *to, const void *data)
@@ -159,6 +158,7 @@ static unsigned op_begin(struct record *r, const char *path, const char *to, con
 	g.inflight[slot] = r->op;
 	pthread_mutex_unlock(&g.lock);
 	if (position) *position = at;
+	log_announce();
 	return slot;
 }
 
@@ -178,6 +178,7 @@ static uint64_t covered_now(uint32_t open[INFLIGHT_MAX], uint32_t *count)
 	for (unsigned i = 0; i < INFLIGHT_MAX; i++)
 		if (g.inflight[i]) open[(*count)++] = g.inflight[i];
 	pthread_mutex_unlock(&g.lock);
+	log_announce();
 	return upto;
 }
 
@@ -193,13 +194,6 @@ static void log_note(struct record r, const char *path, const void *data)
 static bool path_is_tracked(const char *path)
 {
 	return !strncmp(path, g.dir, g.dir_n) && (path[g.dir_n] == '/' || !path[g.dir_n]);
-}
-
-/* The lock file of LMDB is shared memory, not stored data. */
-static bool path_is_ignored(const char *path)
-{
-	size_t n = strlen(path);
-	return n >= 4 && !strcmp(path + n - 4, "lock");
 }
 
 /* The absolute path of a name whose directory exists: out has PATH_MAX bytes. */
@@ -225,6 +219,11 @@ static bool path_resolve(int at, const char *name, char *out)
 	return (size_t)snprintf(out, PATH_MAX, "%s/%s", parent, base) < PATH_MAX;
 }
 
+bool name_is_tracked(int at, const char *name, char *path)
+{
+	return active() && path_resolve(at, name, path) && path_is_tracked(path);
+}
+
 static bool fd_path(int fd, char *out)
 {
 	char link[64];
@@ -235,23 +234,11 @@ static bool fd_path(int fd, char *out)
 	return true;
 }
 
-enum { FD_UNKNOWN, FD_OTHER, FD_TRACKED };
-
-/* Returns whether this is a regular file of the store; fills st. Only a negative result is cached. */
-static bool fd_is_tracked(int fd, struct stat *st)
+/* The result is not cached, because libc also opens and closes descriptors without a call of this library. */
+bool fd_is_tracked(int fd, struct stat *st)
 {
-	if (!active() || fd < 0 || fd >= FDS || g.fd_class[fd] == FD_OTHER) return false;
-	if (fstat(fd, st) || !S_ISREG(st->st_mode)) return false;
-	if (g.fd_class[fd] == FD_TRACKED) return true;
 	char path[PATH_MAX];
-	bool tracked = fd_path(fd, path) && path_is_tracked(path) && !path_is_ignored(path);
-	g.fd_class[fd] = tracked ? FD_TRACKED : FD_OTHER;
-	return tracked;
-}
-
-static void fd_forget(int fd)
-{
-	if (fd >= 0 && fd < FDS) g.fd_class[fd] = FD_UNKNOWN;
+	return active() && !fstat(fd, st) && S_ISREG(st->st_mode) && fd_path(fd, path) && path_is_tracked(path);
 }
 
 /* ---- bytes ---- */
@@ -273,10 +260,10 @@ struct undo {
 static struct undo undo_begin(int fd, const struct stat *st, enum kind kind, uint64_t offset, uint64_t n)
 {
 	/* The descriptor may be open for writing only, so the bytes are read through another one. */
-	char link[64], *old = malloc(PIECE);
+	char link[64], path[PATH_MAX], *old = malloc(PIECE);
 	snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
 	int reader = next_open()(link, O_RDONLY | O_CLOEXEC);
-	if (!old || reader < 0) stop("%s cannot be read: %s", link, strerror(errno));
+	if (!old || reader < 0 || !fd_path(fd, path)) stop("%s cannot be read: %s", link, strerror(errno));
 	struct undo u = { .slot = INFLIGHT_MAX };
 	uint64_t size = (uint64_t)st->st_size, done = 0;
 	do {
@@ -288,15 +275,15 @@ static struct undo undo_begin(int fd, const struct stat *st, enum kind kind, uin
 		struct record r = { .kind = kind, .ino = st->st_ino, .offset = at, .length = piece, .old_size = size };
 		r.data_n = all_zero(old, (size_t)got) ? 0 : (uint32_t)got;
 		if (u.slot == INFLIGHT_MAX) {
-			u.slot = op_begin(&r, NULL, NULL, old, NULL);
+			u.slot = op_begin(&r, path, NULL, old, NULL);
 			u.op = r.op;
 		} else {
 			r.op = u.op;
-			log_note(r, NULL, old);
+			log_note(r, path, old);
 		}
 		done += piece;
 	} while (done < n);
-	next_close()(reader);
+	close(reader);
 	free(old);
 	return u;
 }
@@ -434,6 +421,30 @@ static int sync_with(int fd, int (*sync)(int))
 int fsync(int fd) { return sync_with(fd, next_fsync()); }
 int fdatasync(int fd) { return sync_with(fd, next_fdatasync()); }
 
+static void kill_if_requested(const char *moment)
+{
+	const char *requested = getenv("POWERCUT_KILL");
+	if (requested && !strcmp(requested, moment)) raise(SIGKILL);
+}
+
+/* Any descriptor of the store's file system will do, also one outside the store. */
+int syncfs(int fd)
+{
+	struct stat st, store;
+	char path[PATH_MAX];
+	if (!active() || fstat(fd, &st) || stat(g.dir, &store) || st.st_dev != store.st_dev || !fd_path(fd, path))
+		return next_syncfs()(fd);
+	kill_if_requested("before syncfs");
+	uint32_t open[INFLIGHT_MAX], count;
+	uint64_t upto = covered_now(open, &count);
+	int r = next_syncfs()(fd), saved = errno;
+	struct record note = { .kind = KIND_SYNC_FS, .upto = upto, .data_n = count * (uint32_t)sizeof *open };
+	if (!r && !getenv("POWERCUT_IGNORE_SYNC") && !getenv("POWERCUT_IGNORE_SYNCFS")) log_note(note, path, open);
+	kill_if_requested("after syncfs");
+	errno = saved;
+	return r;
+}
+
 /* ---- names ---- */
 
 /* Gives a file that is about to lose its name a second one, so that its inode and bytes stay. Returns its inode, 0 when there is none. */
@@ -476,30 +487,21 @@ static int open_tracked(int at, const char *name, int flags, mode_t mode)
 {
 	char path[PATH_MAX];
 	struct stat st;
-	if (!active() || !(flags & (O_CREAT | O_TRUNC)) || !path_resolve(at, name, path) || !path_is_tracked(path) ||
-		path_is_ignored(path)) {
-		int fd = next_openat()(at, name, flags, mode);
-		fd_forget(fd);
-		return fd;
+	if (!(flags & (O_CREAT | O_TRUNC)) || !name_is_tracked(at, name, path))
+		return next_openat()(at, name, flags, mode);
+	if (stat(path, &st)) {
+		struct name_op op = name_begin(KIND_CREATE, path, NULL, 0);
+		return name_end(op, next_openat()(at, name, flags, mode));
 	}
-	bool exists = !stat(path, &st);
-	if (exists && (flags & O_TRUNC) && !((flags & O_CREAT) && (flags & O_EXCL))) {
+	if ((flags & O_TRUNC) && !((flags & O_CREAT) && (flags & O_EXCL))) {
 		int fd = next_openat()(at, name, O_WRONLY | O_CLOEXEC, 0);
 		if (fd >= 0) {
-			fd_forget(fd);
 			if (ftruncate(fd, 0)) stop("%s: %s", path, strerror(errno));
-			next_close()(fd);
+			close(fd);
 		}
 	}
-	int fd;
-	if (exists) {
-		fd = next_openat()(at, name, flags, mode);
-	} else {
-		struct name_op op = name_begin(KIND_CREATE, path, NULL, 0);
-		fd = name_end(op, next_openat()(at, name, flags, mode));
-	}
-	fd_forget(fd);
-	return fd;
+	log_announce();
+	return next_openat()(at, name, flags, mode);
 }
 
 #define MODE_OF(flags)                                                                                                 \
@@ -525,16 +527,9 @@ int openat(int at, const char *name, int flags, ...)
 
 int creat(const char *name, mode_t mode) { return open_tracked(AT_FDCWD, name, O_CREAT | O_WRONLY | O_TRUNC, mode); }
 
-int close(int fd)
-{
-	fd_forget(fd);
-	return next_close()(fd);
-}
-
 /* The undo log stays open: a child that closes all other descriptors still writes below POWERCUT_DIR. */
 int close_range(unsigned first, unsigned last, int flags)
 {
-	for (unsigned fd = first; fd <= last && fd < FDS; fd++) fd_forget((int)fd);
 	if (!active() || (unsigned)g.log < first || (unsigned)g.log > last)
 		return next_close_range()(first, last, flags);
 	unsigned log = (unsigned)g.log;
@@ -543,52 +538,40 @@ int close_range(unsigned first, unsigned last, int flags)
 	return below ? below : above;
 }
 
-int dup2(int from, int to)
-{
-	fd_forget(to);
-	return (int)next_syscall()(SYS_dup2, from, to);
-}
-
-int dup3(int from, int to, int flags)
-{
-	fd_forget(to);
-	return (int)next_syscall()(SYS_dup3, from, to, flags);
-}
-
-int rename(const char *from, const char *to)
+int renameat(int from_at, const char *from, int to_at, const char *to)
 {
 	char old_path[PATH_MAX], new_path[PATH_MAX];
-	if (!active() || !path_resolve(AT_FDCWD, from, old_path) || !path_resolve(AT_FDCWD, to, new_path) ||
-		!path_is_tracked(new_path))
-		return next_rename()(from, to);
+	if (!active() || !path_resolve(from_at, from, old_path) || !path_resolve(to_at, to, new_path))
+		return next_renameat()(from_at, from, to_at, to);
+	if (!path_is_tracked(new_path)) {
+		if (path_is_tracked(old_path)) stop("rename out of the store is not modelled: %s", old_path);
+		return next_renameat()(from_at, from, to_at, to);
+	}
 	struct name_op op = name_begin(KIND_RENAME, old_path, new_path, shadow_keep(new_path));
-	return name_end(op, next_rename()(from, to));
+	return name_end(op, next_renameat()(from_at, from, to_at, to));
 }
 
-int unlink(const char *name)
+int unlinkat(int at, const char *name, int flags)
 {
 	char path[PATH_MAX];
-	if (!active() || !path_resolve(AT_FDCWD, name, path) || !path_is_tracked(path) || path_is_ignored(path))
-		return next_unlink()(name);
-	struct name_op op = name_begin(KIND_UNLINK, path, NULL, shadow_keep(path));
-	return name_end(op, next_unlink()(name));
+	if (!name_is_tracked(at, name, path)) return next_unlinkat()(at, name, flags);
+	struct name_op op = flags & AT_REMOVEDIR ? name_begin(KIND_RMDIR, path, NULL, 0)
+						 : name_begin(KIND_UNLINK, path, NULL, shadow_keep(path));
+	return name_end(op, next_unlinkat()(at, name, flags));
 }
 
-int rmdir(const char *name)
+int mkdirat(int at, const char *name, mode_t mode)
 {
 	char path[PATH_MAX];
-	if (!active() || !path_resolve(AT_FDCWD, name, path) || !path_is_tracked(path)) return next_rmdir()(name);
-	struct name_op op = name_begin(KIND_RMDIR, path, NULL, 0);
-	return name_end(op, next_rmdir()(name));
-}
-
-int mkdir(const char *name, mode_t mode)
-{
-	char path[PATH_MAX];
-	if (!active() || !path_resolve(AT_FDCWD, name, path) || !path_is_tracked(path)) return next_mkdir()(name, mode);
+	if (!name_is_tracked(at, name, path)) return next_mkdirat()(at, name, mode);
 	struct name_op op = name_begin(KIND_MKDIR, path, NULL, 0);
-	return name_end(op, next_mkdir()(name, mode));
+	return name_end(op, next_mkdirat()(at, name, mode));
 }
+
+int rename(const char *from, const char *to) { return renameat(AT_FDCWD, from, AT_FDCWD, to); }
+int unlink(const char *name) { return unlinkat(AT_FDCWD, name, 0); }
+int rmdir(const char *name) { return unlinkat(AT_FDCWD, name, AT_REMOVEDIR); }
+int mkdir(const char *name, mode_t mode) { return mkdirat(AT_FDCWD, name, mode); }
 
 int remove(const char *name)
 {
@@ -596,54 +579,6 @@ int remove(const char *name)
 	return !lstat(name, &st) && S_ISDIR(st.st_mode) ? rmdir(name) : unlink(name);
 }
 
-int unlinkat(int at, const char *name, int flags)
-{
-	char path[PATH_MAX];
-	if (!path_resolve(at, name, path)) return (int)next_syscall()(SYS_unlinkat, at, name, flags);
-	return flags & AT_REMOVEDIR ? rmdir(path) : unlink(path);
-}
-
-int renameat(int from_at, const char *from, int to_at, const char *to)
-{
-	char old_path[PATH_MAX], new_path[PATH_MAX];
-	if (!path_resolve(from_at, from, old_path) || !path_resolve(to_at, to, new_path))
-		return (int)next_syscall()(SYS_renameat, from_at, from, to_at, to);
-	return rename(old_path, new_path);
-}
-
-/* ---- calls that would bypass the log ---- */
-
-void *mmap(void *hint, size_t n, int protection, int flags, int fd, off_t offset)
-{
-	struct stat st;
-	if ((flags & MAP_SHARED) && (protection & PROT_WRITE) && fd >= 0 && fd_is_tracked(fd, &st))
-		stop("a file of the store is mapped for writing, which is not tracked");
-	return next_mmap()(hint, n, protection, flags, fd, offset);
-}
-
-/* libuv makes some calls itself. */
-long syscall(long number, ...)
-{
-	long a[6];
-	va_list args;
-	va_start(args, number);
-	for (int i = 0; i < 6; i++) a[i] = va_arg(args, long);
-	va_end(args);
-	if (number == SYS_close) return close((int)a[0]);
-	if (number == SYS_pwritev) return pwritev((int)a[0], (const struct iovec *)a[1], (int)a[2], (off_t)a[3]);
-	if (number == SYS_pwritev2)
-		return pwritev2((int)a[0], (const struct iovec *)a[1], (int)a[2], (off_t)a[3], (int)a[5]);
-	if (number == SYS_fdatasync) return fdatasync((int)a[0]);
-	if (number == SYS_fsync) return fsync((int)a[0]);
-	struct stat st;
-	bool copies = number == SYS_copy_file_range || number == SYS_sendfile;
-	if (copies && fd_is_tracked((int)a[number == SYS_copy_file_range ? 2 : 0], &st))
-		stop("system call %ld is not tracked", number);
-	return next_syscall()(number, a[0], a[1], a[2], a[3], a[4], a[5]);
-}
-
-/* Other names of the same functions: with 64-bit offsets, and as the headers' checks call them. */
-#define ALIAS(type, name, args, real) type name args __attribute__((alias(#real)));
 ALIAS(int, open64, (const char *, int, ...), open)
 ALIAS(int, openat64, (int, const char *, int, ...), openat)
 ALIAS(int, creat64, (const char *, mode_t), creat)
@@ -653,7 +588,6 @@ ALIAS(ssize_t, pwritev64v2, (int, const struct iovec *, int, off64_t, int), pwri
 ALIAS(int, ftruncate64, (int, off64_t), ftruncate)
 ALIAS(int, fallocate64, (int, int, off64_t, off64_t), fallocate)
 ALIAS(int, posix_fallocate64, (int, off64_t, off64_t), posix_fallocate)
-ALIAS(void *, mmap64, (void *, size_t, int, int, int, off64_t), mmap)
 
 int __open_2(const char *name, int flags);
 int __open64_2(const char *name, int flags);

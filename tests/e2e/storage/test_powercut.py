@@ -9,7 +9,8 @@ import pytest
 from powercut import Rig
 
 PRELUDE = """
-import os
+import ctypes, os
+libc = ctypes.CDLL(None)
 fd = os.open("a", os.O_RDWR | os.O_CREAT, 0o600)
 here = os.open(".", os.O_RDONLY)
 def sync(): os.fdatasync(fd); os.fsync(here)
@@ -21,8 +22,8 @@ def rig(tmp_path):
     return Rig(tmp_path / "store", tmp_path)
 
 
-def run(rig, code, prelude=PRELUDE):
-    subprocess.run(["/usr/bin/python3", "-c", prelude + textwrap.dedent(code)], cwd=rig.store, check=True, env={**os.environ, **rig.env()})
+def run(rig, code, prelude=PRELUDE, **options):
+    subprocess.run(["/usr/bin/python3", "-c", prelude + textwrap.dedent(code)], cwd=rig.store, check=True, env={**os.environ, **rig.env(**options)})
 
 
 def content(rig, name="a"):
@@ -119,6 +120,55 @@ def test_names_need_a_sync_of_their_directory(rig):
     assert content(rig) == b"new" and (rig.store / "d").is_dir()
     rig.cut(1, keep="nothing")
     assert content(rig) == b"a" and sorted(os.listdir(rig.store)) == ["a"]
+
+
+def test_names_relative_to_a_directory(rig):
+    run(rig, """
+        os.mkdir("old"); sync()
+        os.mkdir("d", dir_fd=here); os.rmdir("old", dir_fd=here)
+        os.rename("a", "b", src_dir_fd=here, dst_dir_fd=here); os.unlink("b", dir_fd=here)
+    """)
+    assert os.listdir(rig.store) == ["d"]
+    rig.cut(1, keep="nothing")
+    assert sorted(os.listdir(rig.store)) == ["a", "old"]
+
+
+@pytest.mark.parametrize("on", [".", ".."])
+def test_syncfs_covers_all_earlier_bytes_and_names(rig, on):
+    run(rig, f"""
+        os.mkdir("d"); os.write(os.open("d/b", os.O_WRONLY | os.O_CREAT), b"b"); os.write(fd, b"kept")
+        assert libc.syncfs(os.open("{on}", os.O_RDONLY)) == 0
+        os.write(fd, b"lost"); os.mkdir("lost")
+    """)
+    rig.cut(1, keep="nothing")
+    assert (content(rig), content(rig, "d/b"), sorted(os.listdir(rig.store))) == (b"kept", b"b", ["a", "d"])
+
+
+def test_syncfs_of_another_file_system_does_not_help(rig):
+    run(rig, 'sync(); os.write(fd, b"lost"); assert libc.syncfs(os.memfd_create("other")) == 0')
+    rig.cut(1, keep="nothing")
+    assert content(rig) == b""
+
+
+@pytest.mark.parametrize("on, left", [(".", {"a": b"a", "fast/a": b"", "new": b""}), ("fast", {"a": b"", "fast/a": b"a", "fast/new": b""})])
+def test_syncfs_covers_one_of_two_devices(tmp_path, on, left):
+    rig = Rig(tmp_path / "store", tmp_path, second_device=tmp_path / "store/fast")
+    rig.second_device.mkdir()
+    run(rig, f"""
+        fast = os.open("fast/a", os.O_RDWR | os.O_CREAT); os.fsync(os.open("fast", os.O_RDONLY)); sync()
+        os.write(fd, b"a"); os.write(fast, b"a"); os.open("new", os.O_CREAT); os.open("fast/new", os.O_CREAT)
+        libc.syncfs(os.open("{on}", os.O_RDONLY))
+    """)
+    rig.cut(1, keep="nothing")
+    assert {str(path.relative_to(rig.store)): path.read_bytes() for path in rig.store.rglob("*") if path.is_file()} == left
+
+
+@pytest.mark.parametrize("moment, left", [("before syncfs", b""), ("after syncfs", b"a")])
+def test_a_process_is_killed_at_its_syncfs(rig, moment, left):
+    with pytest.raises(subprocess.CalledProcessError, match="SIGKILL"):
+        run(rig, 'sync(); os.write(fd, b"a"); libc.syncfs(here); os.write(fd, b"b"); sync()', kill=moment)
+    rig.cut(1, keep="nothing")
+    assert content(rig) == left
 
 
 def test_what_failed_is_not_undone(rig):

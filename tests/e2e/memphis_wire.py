@@ -1,14 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """The requests of the Memphis SDKs, sent with nats-py: for exact replies, and for requests that no current SDK sends. A client of the HTTP API."""
+import functools
 import json
 import uuid
+from collections.abc import Awaitable, Callable
 from urllib.error import HTTPError
 from urllib.parse import urlencode
 from urllib.request import Request, urlopen
 
 import pytest
+from nats import NATS
 
-from harness import until
+from harness import Server, until
 from replicas import request
 
 
@@ -75,11 +78,13 @@ class Wire:
         return json.loads((await self.nc.request(subject, data, headers=headers or None, timeout=30)).data)
 
 
+async def log_in(connect: Callable[..., Awaitable[NATS]], server: Server, user: str = "root", connection: str | None = None, **options: object) -> Wire:
+    return Wire(await connect(server, user=user, password="memphis", name=f"{connection or uuid.uuid4()}::{user}", **options))
+
+
 @pytest.fixture
 def login(connect):
-    async def make(server, user="root", connection=None, **options):
-        return Wire(await connect(server, user=user, password="memphis", name=f"{connection or uuid.uuid4()}::{user}", **options))
-    return make
+    return functools.partial(log_in, connect)
 
 
 async def next_json(sub):

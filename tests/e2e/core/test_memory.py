@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Stored messages cost disk space, not memory or start time: after kill -9 the server starts without reading its segments.
 
-With THEBES_TEST_FULL the test stores 10 million messages and checks the documented times and sizes. The default run stores little in a small journal,
-and allows a multiple of each size: memory in use depends on how the machine schedules the threads."""
+With THEBES_TEST_FULL the test stores 10 million messages and checks the documented sizes. The default run stores little in a small journal,
+and allows a multiple of each size: memory in use depends on how the machine schedules the threads. tests/bench/limits measures the time of the start."""
 import asyncio
 import contextlib
 import json
@@ -95,31 +95,36 @@ def falls_below(server, bound):
     return now()
 
 
-async def test_what_is_stored_costs_neither_memory_nor_start(make_server, connect):
-    server = make_server(jetstream=True, config=RING)
+async def store_messages(server, connect, count):
     js = (await connect(server)).jetstream(timeout=60)
     await js.add_stream(name="S", subjects=["s"])
-    publish_all(server, b"s", MESSAGES)
-    await harness.eventually(lambda: js.stream_info("S"), lambda i: i.state.messages >= MESSAGES, f"{MESSAGES} messages stored", seconds=300)
+    publish_all(server, b"s", count)
+    await harness.eventually(lambda: js.stream_info("S"), lambda i: i.state.messages >= count, f"{count} messages stored", seconds=300)
+
+
+async def serve_again(server, connect, count):
+    """Starts the server, and returns a client of JetStream once the stream has reported all its messages."""
+    js = (await connect(server.start())).jetstream(timeout=60)
+    info = await js.stream_info("S")
+    assert (info.state.messages, info.state.last_seq) == (count, count)
+    return js
+
+
+async def test_what_is_stored_costs_neither_memory_nor_start(make_server, connect):
+    server = make_server(jetstream=True, config=RING)
+    await store_messages(server, connect, MESSAGES)
     before = anonymous_bytes(server.process.pid)
     server.kill()
 
     segments = tree_bytes(server.store, "*.seg")
     state = tree_bytes(server.store, "state.lmdb")
-    began = time.monotonic()
-    server.start()
-    js = (await connect(server)).jetstream(timeout=60)
-    info = await js.stream_info("S")
-    took, read = time.monotonic() - began, read_bytes(server.process.pid)
-    memory = anonymous_bytes(server.process.pid)
-    assert (info.state.messages, info.state.last_seq) == (MESSAGES, MESSAGES)
-    print(f"{segments / 2**20:.0f} MiB in segments; serving after {took * 1e3:.0f} ms and {read / 2**20:.1f} MiB read; "
+    js = await serve_again(server, connect, MESSAGES)
+    read, memory = read_bytes(server.process.pid), anonymous_bytes(server.process.pid)
+    print(f"{segments / 2**20:.0f} MiB in segments; serving after {read / 2**20:.1f} MiB read; "
           f"anonymous memory {before / 2**20:.1f} MiB when stored, {memory / 2**20:.1f} MiB after the start")
     # The journal, which is searched again after its end; the state store, which is verified twice; libraries.
     assert read < 2 * RING_BYTES + 4 * state + 16 * 2**20
     assert segments > 2 * read, "the bound says nothing"
-    if FULL and not SANITIZED:
-        assert took < 1.0
     if not SANITIZED:
         assert before < 64 * MIB_ALLOWED and memory < 64 * MIB_ALLOWED
     # And the messages that were not read exist.

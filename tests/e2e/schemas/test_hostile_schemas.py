@@ -1,38 +1,36 @@
 # SPDX-License-Identifier: Apache-2.0
 """Hostile schemas and documents of all types go through a running server, by the API and by the subjects of Memphis. Each request gets its answer.
 
-With THEBES_TEST_FULL there are 10,000 cases, up to the limits of size, and no turn of the loop may take over 10 ms of processor time; `pytest -s` shows
-the times. THEBES_HOSTILE_CASES and THEBES_HOSTILE_SEED select other cases."""
+With THEBES_TEST_FULL there are 10,000 cases, up to the limits of size. THEBES_HOSTILE_CASES and THEBES_HOSTILE_SEED select other cases.
+tests/bench/limits measures the turns of the loop under the same loads."""
 import asyncio
 import collections
 import json
 import os
 import random
-import time
 import urllib.request
 
 import pytest
 
 import harness
-from hostile_schemas import TYPES, Generator, TurnMeter
+from hostile_schemas import TYPES, Generator
 from memphis_wire import Web
 from memphis_wire import login as login  # a fixture
 
 FULL = bool(os.environ.get("THEBES_TEST_FULL"))
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.timeout(7200 if FULL else 600)]
 
-IS_MEASURED = FULL and not harness.is_sanitized()
+IS_LARGE = FULL and not harness.is_sanitized()
 CASES, FIRST_SEED = int(os.environ.get("THEBES_HOSTILE_CASES", 10_000 if FULL else 34)), int(os.environ.get("THEBES_HOSTILE_SEED", 0))
-SIZE_BITS = 19 if IS_MEASURED else 4
+SIZE_BITS_MAX, BURST_MAX, ACCOUNT_BYTES_MAX = 19, 24, 32 * 2**20
 CLIENTS = 4
-TURN_MS_MAX = 10
 PAYLOAD_BYTES_MAX = 2**20 - 1024  # leaves space for the other members of a request
 VIOLATION, UNCHECKED, INVALID, INCOMPATIBLE, LIMIT, INVALID_JSON = 15100, 15101, 15105, 15107, 15109, 10025
-CONFIG = f"""
-{"" if FULL else "journal { slot_size: 8MB, slot_count: 4 }"}
+SMALL_JOURNAL = "journal { slot_size: 8MB, slot_count: 4 }"
+CONFIG = """
 http: "127.0.0.1:-1"
-memphis {{ enabled: true, http: "127.0.0.1:-1" }}
-authorization {{ user: root, password: memphis }}
+memphis { enabled: true, http: "127.0.0.1:-1" }
+authorization { user: root, password: memphis }
 """
 
 
@@ -46,12 +44,11 @@ def with_text(key, text, is_ascii=False, **members):
 
 
 class Bench:
-    """A server, and the longest turn of its loop for each kind of step."""
+    """A server and, if there is a TurnMeter, the longest turn of its loop for each kind of step."""
 
-    def __init__(self, make_server, directory):
-        self.meter = TurnMeter(directory) if IS_MEASURED else None
-        self.server = make_server(config=CONFIG, jetstream=True, env=self.meter.env if self.meter else {})
-        self.started, self.longest, self.outcomes = time.monotonic(), {}, collections.Counter()
+    def __init__(self, make_server, journal="", meter=None):
+        self.server = make_server(config=journal + CONFIG, jetstream=True, env=meter.env if meter else {})
+        self.meter, self.longest, self.outcomes = meter, {}, collections.Counter()
 
     async def step(self, name, case, action):
         """A long turn is charged to the next step that ends, which may be that of another client."""
@@ -64,22 +61,10 @@ class Bench:
         with urllib.request.urlopen(f"{self.server.monitoring}/varz", timeout=30) as page:
             return json.load(page)["thebes"]["histograms"]
 
-    def report(self):
-        lag = self.histograms()["loop_lag"]
-        print(f"\n{time.monotonic() - self.started:.0f} s;", ", ".join(f"{count} {what}" for what, count in sorted(self.outcomes.items())))
-        print(f"longest turn: {lag['max'] / 1e6:.1f} ms by the clock (loop_lag)")
-        if self.meter:
-            for name, (ms, case) in sorted(self.longest.items()):
-                print(f"{ms:6.1f} ms  {name}, {case}")
-            longest = max(self.longest.values())[0]
-            print(f"longest turn: {longest:.1f} ms of processor time; turns by whole ms: {self.meter.counts()}")
-            print(f"longest turn: {self.meter.longest_unqueued_ms():.1f} ms by the clock, without waiting for a core")
-            assert 0 < longest <= TURN_MS_MAX
-
 
 @pytest.fixture
-def bench(make_server, tmp_path):
-    return Bench(make_server, tmp_path)
+def bench(make_server):
+    return Bench(make_server, "" if FULL else SMALL_JOURNAL)
 
 
 class Story:
@@ -163,8 +148,8 @@ class Story:
         Web(self.bench.server).call("PUT", "schemas/rollBackVersion", schema_name=self.name, version_number=2)
 
 
-async def test_hostile_schemas_and_documents_neither_end_nor_stall_the_server(bench, login):
-    generator, seeds = Generator(SIZE_BITS), iter(range(FIRST_SEED, FIRST_SEED + CASES))
+async def send_hostile_cases(bench, login, count, size_bits):
+    generator, seeds = Generator(size_bits), iter(range(FIRST_SEED, FIRST_SEED + count))
 
     async def client():
         wire = await login(bench.server)
@@ -179,13 +164,12 @@ async def test_hostile_schemas_and_documents_neither_end_nor_stall_the_server(be
     finally:
         generator.end()
     assert (await (await login(bench.server)).api("SCHEMA.LIST"))["total"] == 0
-    bench.report()
     assert all(bench.outcomes[what] for what in ("documents stored", "documents rejected", "versions refused", *(f"{kind} schemas" for kind in TYPES)))
 
 
-async def test_many_large_requests_at_once_are_all_answered(bench, login):
+async def send_large_requests(bench, login, count):
     """Requests about schemas wait for each other, and must not all be parsed in the turn in which the first one ends."""
-    wire, count = await login(bench.server), 24 if IS_MEASURED else 2
+    wire = await login(bench.server)
     text = json.dumps({"title": "\"é" * 60_000}).encode()
     nested = {"enum": [0] * 300_000}  # a mistake of users: the schema as an object, not as a text
 
@@ -206,16 +190,14 @@ async def test_many_large_requests_at_once_are_all_answered(bench, login):
     for subject in ("producer_creations", "consumer_creations"):
         answers = await burst(subject, f"$memphis_{subject}", [b'{"name":"n","station_name":"s","req_version":4}'] * count)
         assert {answer["schema_update"]["active_version"]["schema_content"] for answer in answers} == {text.decode()}
-    bench.report()
 
 
-@pytest.mark.skipif(not IS_MEASURED, reason="only measures time")
-async def test_an_account_full_of_large_schemas_does_not_stall_the_server(bench, login):
+async def fill_account(bench, login, total_bytes):
     """Covers the checkpoint of the catalogue, many slow documents at once, and freeing many compiled schemas together."""
     wire = await login(bench.server)
     properties = {f"p{n}": {"minimum": n} for n in range(9000)}
     text = json.dumps({"properties": properties, "pattern": "^(a+)+$", "title": "x" * 240_000}).encode()
-    names = [f"s{n}" for n in range(32 * 2**20 // len(text))]
+    names = [f"s{n}" for n in range(total_bytes // len(text))]
 
     async def for_all(name, action):
         return await bench.step(name, f"{len(names)} at once", asyncio.gather(*map(action, names)))
@@ -240,4 +222,16 @@ async def test_an_account_full_of_large_schemas_does_not_stall_the_server(bench,
     assert set(await for_all("destroy", lambda name: wire.ask("station_destructions", {"station_name": name}))) == {""}
     assert all(answer["success"] for answer in await for_all("delete", lambda name: wire.api(f"SCHEMA.DELETE.{name}")))
     await bench.step("checkpoint", "at the end", checkpoint())
-    bench.report()
+
+
+async def test_hostile_schemas_and_documents_neither_end_nor_stall_the_server(bench, login):
+    await send_hostile_cases(bench, login, CASES, SIZE_BITS_MAX if IS_LARGE else 4)
+
+
+async def test_many_large_requests_at_once_are_all_answered(bench, login):
+    await send_large_requests(bench, login, BURST_MAX if IS_LARGE else 2)
+
+
+@pytest.mark.skipif(not IS_LARGE, reason="only with THEBES_TEST_FULL, without sanitizers")
+async def test_an_account_full_of_large_schemas_does_not_stall_the_server(bench, login):
+    await fill_account(bench, login, ACCOUNT_BYTES_MAX)

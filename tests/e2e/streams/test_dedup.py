@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Duplicate payloads and message ids, and the counts of the publish pipeline. THEBES_TEST_FULL runs 10 million messages and checks speed, without sanitizers.
+"""Duplicate payloads and message ids, and the counts of the publish pipeline. THEBES_TEST_FULL runs 10 million messages, without sanitizers.
+tests/bench/limits measures the start with so many.
 
 The store with ids of format level 1 was written by the commit in its name:
 
@@ -16,7 +17,6 @@ import subprocess
 import sys
 import tarfile
 import tempfile
-import time
 import urllib.request
 from pathlib import Path
 
@@ -94,13 +94,16 @@ def with_duplicates(chance, stored, count):
     return numbers
 
 
-def cpu_seconds(server):
-    fields = Path(f"/proc/{server.process.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
-def anonymous_mib(server):
-    return int(re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{server.process.pid}/status").read_text())[1]) // 1024
+async def fill_window(server, connect, by, chance, total, step):
+    """Publishes `total` messages, of which a tenth repeats an earlier "payload" or "id". Returns the number of stored ones."""
+    nc = await connect(server)
+    await add_stream(nc, "1h" if by == "payload" else None, duplicate_window=3600)
+    await nc.close()
+    publisher, stored = Publisher(server, by == "id"), 0
+    for _ in range(total // step):
+        stored = publisher.check(with_duplicates(chance, stored, step), stored)
+    assert stored == total * 9 // 10
+    return stored
 
 
 async def test_a_repeated_payload_gets_the_first_sequence(nc):
@@ -215,22 +218,11 @@ async def test_stages_count_for_the_node_and_for_the_station(make_server, connec
 @pytest.mark.parametrize("by", ["payload", "id"])
 async def test_duplicates_from_the_whole_window_are_refused_after_a_crash(make_server, connect, by):
     total, step = (10_000_000, 100_000) if FULL else (20_000, 10_000)
-    server = make_server(jetstream=True, config=None if FULL else SMALL_JOURNAL)
-    nc = await connect(server)
-    await add_stream(nc, "1h" if by == "payload" else None, duplicate_window=3600)
-    await nc.close()
-    publisher, chance, stored = Publisher(server, by == "id"), random.Random(1), 0
-    for _ in range(total // step):
-        stored = publisher.check(with_duplicates(chance, stored, step), stored)
-    assert stored == total * 9 // 10
-    server.kill()
-    began = time.monotonic()
-    nc = await connect(server.start())
+    server, chance = make_server(jetstream=True, config=None if FULL else SMALL_JOURNAL), random.Random(1)
+    stored = await fill_window(server, connect, by, chance, total, step)
+    nc = await connect(server.again())
     assert (await nc.jetstream(timeout=30).stream_info("S")).state.messages == stored
-    seconds = time.monotonic() - began
-    print(f"\n{stored} by {by}: serves {seconds:.2f} s after the start, {cpu_seconds(server):.2f} s of processor, {anonymous_mib(server)} MiB")
     Publisher(server, by == "id").check(with_duplicates(chance, stored, step // 10) + chance.sample(range(1, stored + 1), step), stored)
-    assert not FULL or seconds < 3
 
 
 @pytest.mark.bulk

@@ -377,6 +377,12 @@ static void turn_limits_max_deliver_advisories(void **state)
 	bed_end(&b);
 }
 
+/* tests/bench/limits compares the time with its target. */
+static void print_time_since(clock_t from, const char *test)
+{
+	print_message("%s: %.3f s\n", test, (double)(clock() - from) / CLOCKS_PER_SEC);
+}
+
 /* The client acknowledges every message with policy `all`. An ack must not visit messages that earlier acks ended. */
 static void ack_all_visits_each_message_once(void **state)
 {
@@ -395,7 +401,7 @@ static void ack_all_visits_each_message_once(void **state)
 		assert_true(consumers_ack(&b.set, SLICE("C"), slice_of_str(tokens), SLICE_NULL, SLICE_NULL, NULL));
 		assert_int_equal(c->acking_count, seq);
 	}
-	assert_true(clock() - from < 2 * CLOCKS_PER_SEC);
+	print_time_since(from, __func__);
 	bed_end(&b);
 }
 
@@ -421,7 +427,7 @@ static void stored_message_visits_matching_consumers_only(void **state)
 		consumer_stream_ops.stored(&b.set, ++b.last_seq, slice_of_str(text));
 		if (seq > CONSUMERS) consumer_stream_ops.removed(&b.set, seq - CONSUMERS, slice_of_str(text));
 	}
-	assert_true(clock() - from < CLOCKS_PER_SEC);
+	print_time_since(from, __func__);
 	for (uint32_t i = 1; i <= CONSUMERS; i++)
 		assert_int_equal(consumer_num_pending(consumer_by_id(&b.set, i)), MSGS / CONSUMERS - 1);
 	bed_end(&b);
@@ -452,7 +458,7 @@ static void removed_message_visits_its_consumer_only(void **state)
 		(void)snprintf(text, sizeof text, "s.%u", (unsigned)((seq - 1) % CONSUMERS) + 1);
 		consumer_stream_ops.removed(&b.set, seq, slice_of_str(text));
 	}
-	assert_true(clock() - from < CLOCKS_PER_SEC);
+	print_time_since(from, __func__);
 	for (uint32_t i = 1; i <= CONSUMERS; i++) assert_int_equal(consumer_by_id(&b.set, i)->pending.count, 1);
 	bed_end(&b);
 }

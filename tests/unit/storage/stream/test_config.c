@@ -291,7 +291,8 @@ static void many_subjects(void **state)
 	buf_append_str(&json, "]}");
 	clock_t from = clock();
 	assert_true(stream_config_parse(&c, buf_slice(&json), &e));
-	assert_true(clock() - from < 2 * CLOCKS_PER_SEC);
+	/* tests/bench/limits compares the time with its target. */
+	print_message("%s: %.3f s\n", __func__, (double)(clock() - from) / CLOCKS_PER_SEC);
 	assert_int_equal(c.subject_count, SUBJECTS + 1);
 	stream_config_deinit(&c);
 	buf_deinit(&json);

@@ -39,7 +39,7 @@ static bool line_next(struct slice block, size_t *at, struct slice *line)
 	return true;
 }
 
-static struct slice trim(struct slice s)
+static struct slice header_trim(struct slice s)
 {
 	while (s.n > 0 && (s.p[0] == ' ' || s.p[0] == '\t')) s = slice_of(s.p + 1, s.n - 1);
 	while (s.n > 0 && (s.p[s.n - 1] == ' ' || s.p[s.n - 1] == '\t')) s.n--;
@@ -51,7 +51,7 @@ static bool line_split(struct slice line, struct slice *key, struct slice *value
 	ptrdiff_t colon = slice_find(line, ':');
 	if (colon <= 0 || line.p[0] == ' ' || line.p[0] == '\t') return false;
 	*key = slice_first(line, (size_t)colon);
-	*value = trim(slice_from(line, (size_t)colon + 1));
+	*value = header_trim(slice_from(line, (size_t)colon + 1));
 	return true;
 }
 
@@ -80,13 +80,13 @@ unsigned header_status(struct slice block, struct slice *text)
 	size_t at = 0;
 	if (text) *text = SLICE_NULL;
 	if (!line_next(block, &at, &line) || !slice_has_prefix(line, VERSION)) return 0;
-	line = trim(slice_from(line, VERSION.n));
+	line = header_trim(slice_from(line, VERSION.n));
 	unsigned code = 0;
 	size_t n = 0;
 	for (; n < line.n && n < 3 && line.p[n] >= '0' && line.p[n] <= '9'; n++)
 		code = code * 10 + (line.p[n] - (unsigned)'0');
 	if (n != 3 || (line.n > 3 && line.p[3] != ' ')) return 0;
-	if (text) *text = trim(slice_from(line, 3));
+	if (text) *text = header_trim(slice_from(line, 3));
 	return code;
 }
 
@@ -121,7 +121,7 @@ bool header_is_valid(struct slice block)
 static bool key_is_owned(struct slice key, unsigned edge)
 {
 	/* A blank before the colon would hide the key from the server, but not from every client. */
-	key = trim(key);
+	key = header_trim(key);
 	for (size_t i = 0; i < COUNT_OF(owned); i++)
 		if ((owned[i].edges & edge) && slice_eq_nocase(owned[i].name, key)) return true;
 	return false;

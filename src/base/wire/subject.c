@@ -82,7 +82,7 @@ bool subject_is_subset(struct slice a, struct slice b)
 bool subject_overlaps(struct slice a, struct slice b)
 {
 	size_t at_a = 0, at_b = 0;
-	struct slice ta, tb;
+	struct slice ta = { 0 }, tb = { 0 };
 	for (;;) {
 		bool more_a = subject_next(a, &at_a, &ta), more_b = subject_next(b, &at_b, &tb);
 		if (!more_a || !more_b) return more_a == more_b;

@@ -51,7 +51,7 @@ static void change_unref(struct user_change *c)
 	mem_free(c);
 }
 
-static void change_free(struct api_extension *x) { change_unref(CONTAINER_OF(x, struct user_change, extension)); }
+static void user_change_free(struct api_extension *x) { change_unref(CONTAINER_OF(x, struct user_change, extension)); }
 static void change_job_free(struct schema_job *job) { change_unref(CONTAINER_OF(job, struct user_change, job)); }
 
 static struct user_change *change_of(const struct api_request *r)
@@ -470,7 +470,7 @@ static void change_start(struct api_request *r, enum catalogue_user_change kind)
 		&account);
 	if (!root) return;
 	struct user_change *c = NEW(struct user_change);
-	*c = (struct user_change) { .extension.free = change_free,
+	*c = (struct user_change) { .extension.free = user_change_free,
 		.request = r,
 		.account = account,
 		.kind = kind,

@@ -266,7 +266,7 @@ static void put_highest(
 	mem_free(list.at);
 }
 
-static void put_nodes(struct buf *b, const struct inventory *v, bool is_degraded)
+static void put_inventory_nodes(struct buf *b, const struct inventory *v, bool is_degraded)
 {
 	bool is_disk_full = false;
 	const char *name;
@@ -301,7 +301,7 @@ static void overview_print(struct buf *b, struct inventory *v)
 	put_highest(b, v, "with_dead_letters", false,
 		(struct row_order) { .by = FIGURE_DEAD_LETTERS, .then_by = FIGURE_DEAD_LETTERS });
 	put_highest(b, v, "lagging_groups", true, (struct row_order) { .by = FIGURE_LAG, .then_by = FIGURE_LAG });
-	put_nodes(b, v, unavailable_count > 0);
+	put_inventory_nodes(b, v, unavailable_count > 0);
 }
 
 /* ---- the map ---- */

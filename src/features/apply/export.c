@@ -143,7 +143,7 @@ static void fields_write(struct writer *w, const struct apply_entry *e)
 /* ---- sections ---- */
 
 /* Each station is followed by its groups. */
-static int entry_order(const void *left, const void *right)
+static int export_entry_order(const void *left, const void *right)
 {
 	const struct apply_entry *a = *(struct apply_entry *const *)left, *b = *(struct apply_entry *const *)right;
 	const struct apply_entry *outer_a = a->station ? a->station : a, *outer_b = b->station ? b->station : b;
@@ -191,7 +191,7 @@ void apply_export(struct apply_job *job, struct buf *to)
 {
 	struct writer w = { .job = job, .variables = json_object() };
 	yaml_event_t event;
-	if (job->entry_count) qsort(job->entries, job->entry_count, sizeof(struct apply_entry *), entry_order);
+	if (job->entry_count) qsort(job->entries, job->entry_count, sizeof(struct apply_entry *), export_entry_order);
 	if (!yaml_emitter_initialize(&w.emitter)) mem_abort(sizeof w);
 	yaml_emitter_set_output(&w.emitter, writer_append, to);
 	yaml_emitter_set_unicode(&w.emitter, 1);

@@ -18,9 +18,9 @@
 #include "thebes/backoff.h"
 #include "thebes/wire.h"
 
-#define CALL_NS SECONDS(5)
-#define RETRY_MIN_NS MILLIS(100)
-#define RETRY_MAX_NS SECONDS(5)
+#define INTAKE_CALL_NS SECONDS(5)
+#define INTAKE_RETRY_MIN_NS MILLIS(100)
+#define INTAKE_RETRY_MAX_NS SECONDS(5)
 #define OPENING_NS MILLIS(10)
 #define FULL_NS MILLIS(50)
 #define INBOX_BYTES_MAX (64 * MIB) /* beyond it the source is not read */
@@ -86,7 +86,7 @@ static void intake_resume(struct flow_intake *in, uint64_t delay_ns)
 static void intake_resume_later(struct flow_intake *in, struct slice why)
 {
 	run_report(in->run, &in->trouble, why);
-	in->retry_ns = backoff_next(in->retry_ns, RETRY_MIN_NS, RETRY_MAX_NS);
+	in->retry_ns = backoff_next(in->retry_ns, INTAKE_RETRY_MIN_NS, INTAKE_RETRY_MAX_NS);
 	intake_resume(in, in->retry_ns);
 }
 
@@ -146,7 +146,7 @@ static bool intake_send(
 	struct station *s = task_station(in->run->task);
 	struct local_client *client = &in->watch->client;
 	request.origin = (struct origin) { buf_slice(&in->watch->origin), 0 };
-	call->timeout_ns = CALL_NS;
+	call->timeout_ns = INTAKE_CALL_NS;
 	if (!s) return js_error_set(e, JS_FLOW_UNAVAILABLE, "this node no longer leads its inbox");
 	if (station_origin_send(s, &client->sink, &request, local_expect(client, call).subject, e)) return true;
 	local_call_cancel(call);
@@ -240,7 +240,7 @@ static void intake_repeat_later(struct flow_intake *in, const struct js_error *w
 		return;
 	}
 	if (why) run_report(in->run, &q->trouble, slice_of_str(why->text));
-	q->retry_ns = backoff_next(q->retry_ns, RETRY_MIN_NS, RETRY_MAX_NS);
+	q->retry_ns = backoff_next(q->retry_ns, INTAKE_RETRY_MIN_NS, INTAKE_RETRY_MAX_NS);
 	io_timer_start(in->source.io, &q->timer, q->retry_ns);
 }
 

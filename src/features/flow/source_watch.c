@@ -10,11 +10,11 @@
 #include "thebes/js_reply.h"
 #include "thebes/json_writer.h"
 
-#define CALL_NS SECONDS(5)
-#define OPENING_NS MILLIS(10)
+#define WATCH_CALL_NS SECONDS(5)
+#define WATCH_OPENING_NS MILLIS(10)
 #define TICK_NS SECONDS(1)
-#define BUSY_NS MILLIS(200)     /* while the node has too many probes */
-#define PROBE_MIN_NS SECONDS(6) /* a source reports at least every 5 seconds */
+#define WATCH_BUSY_NS MILLIS(200) /* while the node has too many probes */
+#define PROBE_MIN_NS SECONDS(6)   /* a source reports at least every 5 seconds */
 #define PROBE_MAX_NS SECONDS(60)
 #define LAG_GRACE_NS SECONDS(18) /* for slow probes */
 #define LARGE_LAG_BYTES ((int64_t)(16 * MIB))
@@ -30,7 +30,7 @@ bool source_watch_get(struct source_watch *w, struct local_call *call, struct bu
 	struct buf request = { 0 }, body = { 0 };
 	buf_printf(&request, "$JS.API.STREAM.MSG.GET.%.*s", SLICE_FMT(w->run->task->stream));
 	buf_printf(&body, "{\"last_by_subj\":\"%s\"}", buf_str(subject));
-	call->timeout_ns = CALL_NS;
+	call->timeout_ns = WATCH_CALL_NS;
 	const struct local_msg m = { .subject = buf_slice(&request), .payload = buf_slice(&body) };
 	const bool is_sent = local_request(&w->client, call, &m) == OK;
 	buf_deinit(&request);
@@ -159,7 +159,7 @@ static void watch_start_probe(struct source_watch *w)
 {
 	const struct flow_port *port = &w->probe.port;
 	if (w->run->flows->probe_count == SOURCE_PROBES_MAX) {
-		watch_rest(w, BUSY_NS);
+		watch_rest(w, WATCH_BUSY_NS);
 		return;
 	}
 	w->run->flows->probe_count++;
@@ -183,7 +183,7 @@ static void watch_on_timer(struct io_timer *timer)
 	const struct station *inbox = task_station(w->run->task);
 	if (!inbox) return;                 /* the task ends soon */
 	if (!pump_consumer(w->run->pump)) { /* the entries of earlier leaders may not be applied yet */
-		watch_rest(w, OPENING_NS);
+		watch_rest(w, WATCH_OPENING_NS);
 	} else if (w->needs_gaps) {
 		w->call = (struct local_call) { .done = watch_on_gaps };
 		if (!source_watch_get(w, &w->call, &w->gaps_subject)) watch_rest(w, TICK_NS);

@@ -10,9 +10,9 @@
 #include "thebes/js_reply.h"
 #include "thebes/stored_user.h"
 
-#define CALL_NS MILLIS(1500)
+#define SURVEY_CALL_NS MILLIS(1500)
 #define SURVEY_NS SECONDS(3)
-#define POLL_NS MILLIS(10)
+#define SURVEY_POLL_NS MILLIS(10)
 enum { CALLS_MAX = 32, LOG_LINES_MAX = 500 };
 
 struct survey_call {
@@ -226,9 +226,10 @@ static void survey_finish(struct flow_survey *v)
 {
 	struct flow_query *q = v->query;
 	json_t *first = json_array_get(v->flows, 0);
-	if (v->kind == FLOW_QUERY_STARTED && !flow_has_started(first) && io_now_ns(v->io) + POLL_NS < v->deadline_ns) {
+	if (v->kind == FLOW_QUERY_STARTED && !flow_has_started(first) &&
+		io_now_ns(v->io) + SURVEY_POLL_NS < v->deadline_ns) {
 		if (survey_outline(v))
-			io_timer_start(v->io, &v->timer, POLL_NS);
+			io_timer_start(v->io, &v->timer, SURVEY_POLL_NS);
 		else
 			q->done(q);
 		return;
@@ -270,7 +271,7 @@ static void survey_ask(struct flow_survey *v, json_t *flow, json_t *partition)
 	struct survey_call *c = v->calls;
 	struct buf subject = { 0 };
 	while (local_call_is_pending(&c->call)) c++;
-	*c = (struct survey_call) { { .done = survey_on_answer, .timeout_ns = CALL_NS }, v, partition };
+	*c = (struct survey_call) { { .done = survey_on_answer, .timeout_ns = SURVEY_CALL_NS }, v, partition };
 	buf_printf(&subject, "$JS.API.THEBES.FLOW.STATUS.%s.%s", reply_text(partition, "stream"),
 		reply_text(flow, "name"));
 	const struct local_msg m = { .subject = buf_slice(&subject),
@@ -287,7 +288,7 @@ static void survey_ask(struct flow_survey *v, json_t *flow, json_t *partition)
 static void survey_continue(struct io_timer *timer)
 {
 	struct flow_survey *v = CONTAINER_OF(timer, struct flow_survey, timer);
-	bool is_late = io_now_ns(v->io) >= v->deadline_ns + POLL_NS;
+	bool is_late = io_now_ns(v->io) >= v->deadline_ns + SURVEY_POLL_NS;
 	while (!is_late && v->in_flight < CALLS_MAX && v->next_flow < json_array_size(v->flows)) {
 		json_t *flow = json_array_get(v->flows, v->next_flow);
 		json_t *partition = json_array_get(json_object_get(flow, "partitions"), v->next_partition++);

@@ -11,7 +11,7 @@
 
 #define CHECK_NS SECONDS(1)
 #define IDLE_MAX_NS SECONDS(600)
-#define CALL_NS SECONDS(5)
+#define SWEEP_CALL_NS SECONDS(5)
 #define ORIGINS_NS SECONDS(60) /* an origin is forgotten when two sweeps so far apart find it without its flow */
 enum { SOURCE_CHECKS_MAX = 64 };
 
@@ -55,7 +55,7 @@ static void sweep_request(
 	buf_clear(&w->subject);
 	buf_printf(&w->subject, "$JS.API.STREAM.%s.%.*s", verb, SLICE_FMT(inbox));
 	local_open_as_server(&w->client, w->flows->stations->locals, account);
-	w->call = (struct local_call) { .done = sweep_on_answer, .timeout_ns = CALL_NS };
+	w->call = (struct local_call) { .done = sweep_on_answer, .timeout_ns = SWEEP_CALL_NS };
 	const struct local_msg m = { .subject = buf_slice(&w->subject), .payload = body };
 	if (local_request(&w->client, &w->call, &m) != OK) local_close(&w->client);
 }
@@ -195,7 +195,7 @@ static bool origin_is_orphaned(
 static void origin_forget(struct flows *flows, struct station *s, struct origin origin)
 {
 	struct local_client client = { 0 };
-	struct local_call call = { .done = sweep_on_answer, .timeout_ns = CALL_NS };
+	struct local_call call = { .done = sweep_on_answer, .timeout_ns = SWEEP_CALL_NS };
 	struct js_error ignored; /* the next sweep tries again */
 	const struct origin_request request = { .op = ORIGIN_FORGET,
 		.origin = origin,

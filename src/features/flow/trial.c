@@ -13,9 +13,9 @@
 #include "thebes/wire.h"
 #include "trial_fold.h"
 
-#define CALL_NS SECONDS(2)
+#define TRIAL_CALL_NS SECONDS(2)
 #define TRIAL_NS SECONDS(20)
-enum { COUNT_DEFAULT = 10, READ_BYTES_MAX = 4 * 1024 * 1024, SHOWN_BYTES_MAX = 2048, ANSWER_BYTES_MAX = 512 * 1024 };
+enum { COUNT_DEFAULT = 10, TRIAL_BYTES_MAX = 4 * 1024 * 1024, SHOWN_BYTES_MAX = 2048, ANSWER_BYTES_MAX = 512 * 1024 };
 
 struct flow_trial {
 	struct flow_query *query; /* borrowed, like the next */
@@ -263,7 +263,7 @@ static void trial_on_answer(struct local_call *call, enum err result, const stru
 static bool trial_read(struct flow_trial *t)
 {
 	struct buf subject = { 0 }, body = { 0 };
-	if (t->inputs->count == t->count_max || t->inputs->texts.used_bytes > READ_BYTES_MAX) return false;
+	if (t->inputs->count == t->count_max || t->inputs->texts.used_bytes > TRIAL_BYTES_MAX) return false;
 	if (t->left == 0) {
 		if (!flow_names_next(&t->rest, &t->stream)) return false;
 		t->left = (t->count_max - t->inputs->count + t->source_count - 1) / t->source_count;
@@ -274,7 +274,7 @@ static bool trial_read(struct flow_trial *t)
 	if (t->next_seq)
 		buf_printf(&body, "{\"seq\":%llu,\"next_by_subj\":\"%s\"}", (unsigned long long)t->next_seq,
 			slice_has_prefix(t->stream, SLICE(FLOW_PREFIX)) ? "*.in" : ">");
-	t->call = (struct local_call) { .done = trial_on_answer, .timeout_ns = CALL_NS };
+	t->call = (struct local_call) { .done = trial_on_answer, .timeout_ns = TRIAL_CALL_NS };
 	const struct local_msg m = { .subject = buf_slice(&subject), .payload = buf_slice(&body) };
 	if (local_request(&t->query->client, &t->call, &m) != OK) {
 		(void)js_error_set(

@@ -6,7 +6,7 @@
 #include "thebes/stream/sources.h"
 
 #define POLL_NS MILLIS(10)
-#define REPORT_NS SECONDS(3)
+#define ORDER_REPORT_NS SECONDS(3)
 
 static bool copier_has_mirrored_copy(const struct copier *c)
 {
@@ -58,11 +58,11 @@ bool copier_order_allows(struct copier *c)
 	struct buf subject = { 0 };
 	if (local_call_is_pending(&c->order.call)) return false;
 	if (c->order.may_store || !copier_has_mirrored_copy(c)) return true;
-	c->order.call = (struct local_call) { .done = order_call_done, .timeout_ns = REPORT_NS };
+	c->order.call = (struct local_call) { .done = order_call_done, .timeout_ns = ORDER_REPORT_NS };
 	buf_printf(&subject, REGION_API "STREAM.%s", buf_str(&c->order.mirrored));
 	if (local_request(&c->task->client, &c->order.call, &(struct local_msg) { .subject = buf_slice(&subject) }) !=
 		OK)
-		io_timer_start(c->task->stations->io, &c->timer, REPORT_NS);
+		io_timer_start(c->task->stations->io, &c->timer, ORDER_REPORT_NS);
 	buf_deinit(&subject);
 	return false;
 }

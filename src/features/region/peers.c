@@ -6,7 +6,7 @@
 #include "thebes/api.h"
 #include "thebes/conf.h"
 
-#define CONNECTED_NS SECONDS(10)
+#define PEER_CONNECTED_NS SECONDS(10)
 #define KEPT_NS SECONDS(24 * 3600)
 enum { PEER_NAME_BYTES_MAX = 128 };
 
@@ -67,7 +67,7 @@ void peers_status_print(struct buf *b, const struct regions *all, struct slice a
 		if (s.role != REGION_PRIMARY || reply_count(peer, "id") != s.id || silent_ns > KEPT_NS) continue;
 		json_begin_object(b, NULL);
 		if (reply_field(peer, "name")) json_put_text(b, "name", reply_slice(peer, "name"));
-		json_put_bool(b, "connected", silent_ns < CONNECTED_NS);
+		json_put_bool(b, "connected", silent_ns < PEER_CONNECTED_NS);
 		json_put_time(b, "last_contact", io_wall_ns(io) - (int64_t)silent_ns);
 		if (reply_field(peer, "lag_ms")) {
 			json_put_u64(b, "lag_messages", reply_count(peer, "lag_messages"));

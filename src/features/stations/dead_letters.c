@@ -5,7 +5,7 @@
 
 #include "thebes/station_dead_letters.h"
 
-enum { PAGE_DEFAULT = 100, PAGE_MAX = 1000, IDS_MAX = 10000 };
+enum { LETTERS_PAGE_DEFAULT = 100, LETTERS_PAGE_MAX = 1000, IDS_MAX = 10000 };
 
 /* ---- the request ---- */
 
@@ -29,7 +29,7 @@ static const struct {
 	{ { "since", JSON_STRING, 0 }, IN(LIST) | IN_CHANGES },
 	{ { "until", JSON_STRING, 0 }, IN(LIST) | IN_CHANGES },
 	{ { "cursor", JSON_STRING, 0 }, IN(LIST) | IN_CHANGES },
-	{ { "limit", JSON_INTEGER, PAGE_MAX }, IN(LIST) | IN(COPY) },
+	{ { "limit", JSON_INTEGER, LETTERS_PAGE_MAX }, IN(LIST) | IN(COPY) },
 	{ { "total", JSON_TRUE, 0 }, IN(LIST) },
 	{ { "id", JSON_STRING, 0 }, IN(GET) },
 	{ { "ids", JSON_ARRAY, 0 }, IN_CHANGES },
@@ -212,7 +212,7 @@ static bool list_continue(struct station_job *job, unsigned part)
 static uint64_t list_limit(const struct station_job *job)
 {
 	uint64_t limit = (uint64_t)reply_number(job->request, "limit");
-	return limit ? limit : PAGE_DEFAULT;
+	return limit ? limit : LETTERS_PAGE_DEFAULT;
 }
 
 static void list_take(struct station_job *job, unsigned part, json_t *letter)

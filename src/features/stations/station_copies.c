@@ -3,7 +3,7 @@
  * partitions. It names each of them as a stream, so it would never read the new ones, and yet report that it is up to date. */
 #include "job.h"
 
-static unsigned partitions_before(const struct station_job *job)
+static unsigned copy_partitions_before(const struct station_job *job)
 {
 	return (unsigned)reply_number(job->result, "previous_partitions");
 }
@@ -13,7 +13,7 @@ static unsigned source_partition(const struct station_job *job, json_t *source)
 {
 	const char *origin = reply_text(source, "name");
 	unsigned number = stream_partition_number(origin);
-	if (number == 0 || number > partitions_before(job) || reply_field(source, "external")) return 0;
+	if (number == 0 || number > copy_partitions_before(job) || reply_field(source, "external")) return 0;
 	return strcmp(origin, job->parts[number - 1].stream) == 0 ? number : 0;
 }
 
@@ -82,7 +82,7 @@ static void copies_listed(struct station_job *job, unsigned offset, json_t *answ
 void copies_find(struct station_job *job)
 {
 	(void)json_array_clear(job->items);
-	if (partitions_before(job) < job->part_count && partitions_before(job) > 0 && job->parts[0].info)
+	if (copy_partitions_before(job) < job->part_count && copy_partitions_before(job) > 0 && job->parts[0].info)
 		copies_list_from(job, 0);
 }
 
@@ -125,7 +125,7 @@ static void copy_extend_sources(struct station_job *job, unsigned item, json_t *
 	json_t *body = json_deep_copy(config), *old = json_object_get(config, "sources");
 	json_t *sources = json_object_get(body, "sources");
 	for (size_t i = 0; i < json_array_size(old); i++) {
-		unsigned read = source_partition(job, json_array_get(old, i)), step = partitions_before(job);
+		unsigned read = source_partition(job, json_array_get(old, i)), step = copy_partitions_before(job);
 		for (unsigned number = read + step; read > 0 && number <= job->part_count; number += step) {
 			json_t *source = source_for_new_partition(json_array_get(old, i));
 			reply_set(source, "name", json_string(job->parts[number - 1].stream));
@@ -145,7 +145,7 @@ static void copy_extend(struct station_job *job, unsigned item)
 {
 	json_t *entry = json_array_get(job->items, item), *configs = json_object_get(entry, "streams");
 	json_t *mirror = json_object_get(json_array_get(configs, 0), "mirror");
-	if (json_object_size(json_object_get(entry, "origins")) < partitions_before(job)) return;
+	if (json_object_size(json_object_get(entry, "origins")) < copy_partitions_before(job)) return;
 	if (mirror) copy_extend_mirror(job, item, mirror);
 	for (size_t i = 0; !mirror && i < json_array_size(configs); i++)
 		copy_extend_sources(job, item, json_array_get(configs, i));

@@ -7,7 +7,7 @@
 #include "tier_internal.h"
 
 #define IDLE_NS SECONDS(10)
-#define RETRY_NS MILLIS(100)
+#define LOAD_RETRY_NS MILLIS(100)
 enum { CACHE_BYTES_MAX = 128 * 1024 * 1024, BUDGET_SHARE = 4, LOADS_MAX = 512 };
 enum { STREAM_LOADS_MAX = 8 }; /* in progress */
 enum { AHEAD_OBJECTS = 2, TRIES_MAX = 3 };
@@ -148,7 +148,7 @@ static void load_failed(struct load *l, const char *why)
 	struct buf text = { 0 };
 	diag_add(t->diag, COUNTER_tier_failures, 1);
 	if (++l->tries < TRIES_MAX) {
-		io_timer_start(t->io, &l->timer, RETRY_NS * l->tries * l->tries);
+		io_timer_start(t->io, &l->timer, LOAD_RETRY_NS * l->tries * l->tries);
 		return;
 	}
 	buf_printf(&text, "sequences %llu to %llu: %s", (unsigned long long)l->object.first,
@@ -266,7 +266,7 @@ static void load_request(struct load *l)
 	struct buf key = { 0 };
 	const char *why;
 	enum err e = tier_bucket(l->tiers, &l->place, &bucket, &why);
-	if (e == ERR_AGAIN) io_timer_start(l->tiers->io, &l->timer, RETRY_NS / 10);
+	if (e == ERR_AGAIN) io_timer_start(l->tiers->io, &l->timer, LOAD_RETRY_NS / 10);
 	if (e == ERR_INVALID) load_failed(l, why);
 	if (e != OK) return;
 	tier_key_print(&key, &l->place, &l->object);

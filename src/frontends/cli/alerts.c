@@ -11,7 +11,7 @@
 #include "thebes/base/text.h"
 #include "thebes/json.h"
 
-enum { SECRET_BYTES_MAX = 8 * 1024, SIGNING_KEY_BYTES = 32, OBJECT_ERROR_FIRST = 15400, OBJECT_ERROR_LAST = 15406 };
+enum { SECRET_BYTES_MAX = 8 * 1024, ALERT_KEY_BYTES = 32, OBJECT_ERROR_FIRST = 15400, OBJECT_ERROR_LAST = 15406 };
 
 const struct noun alert_noun = {
 	.words = "an alert",
@@ -80,7 +80,7 @@ static void fields_set_conditions(json_t *fields, const struct options *o)
 
 static json_t *signing_key_new(void)
 {
-	uint8_t random[SIGNING_KEY_BYTES];
+	uint8_t random[ALERT_KEY_BYTES];
 	struct buf text = { 0 };
 	bool is_random = RAND_bytes(random, sizeof random) == 1;
 	ASSERT(is_random);

@@ -9,7 +9,7 @@
 #include "thebes/connector.h"
 #include "thebes/json.h"
 
-enum { FILE_BYTES_MAX = 64 * 1024, SIGNING_KEY_BYTES = 32 };
+enum { SECRET_FILE_BYTES_MAX = 64 * 1024, SIGNING_KEY_BYTES = 32 };
 #define TEST_WAIT_NS SECONDS(30) /* of the server for the other system */
 
 const struct noun connector_noun = {
@@ -37,11 +37,11 @@ bool fields_read_file(json_t *fields, const char *key, bool is_line, const struc
 		(void)json_object_del(fields, key);
 	if (!*path) return true;
 	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
-	for (int c;
-		file && text.n <= FILE_BYTES_MAX && (c = fgetc(file)) != EOF && !(is_line && (c == '\n' || c == '\r'));)
+	for (int c; file && text.n <= SECRET_FILE_BYTES_MAX && (c = fgetc(file)) != EOF &&
+		    !(is_line && (c == '\n' || c == '\r'));)
 		buf_append_byte(&text, (uint8_t)c);
 	if (slice_has_prefix(buf_slice(&text), SLICE("\xef\xbb\xbf"))) buf_consume(&text, 3); /* a byte order mark */
-	bool is_good = file && !ferror(file) && text.n > 0 && text.n <= FILE_BYTES_MAX;
+	bool is_good = file && !ferror(file) && text.n > 0 && text.n <= SECRET_FILE_BYTES_MAX;
 	if (!file || ferror(file))
 		(void)cli_fail(o, "%s cannot be read: %s", path, strerror(errno));
 	else if (!is_good)

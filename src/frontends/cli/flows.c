@@ -9,8 +9,8 @@
 #include "thebes/base/command_words.h"
 #include "thebes/expr.h"
 
-#define START_WAIT_NS SECONDS(5) /* the server waits until the flow has its groups */
-#define TEST_WAIT_NS SECONDS(15) /* in addition */
+#define START_WAIT_NS SECONDS(5)  /* the server waits until the flow has its groups */
+#define TRIAL_WAIT_NS SECONDS(15) /* in addition */
 
 const struct noun flow_noun = {
 	.words = "a flow",
@@ -456,7 +456,7 @@ static void content_show(const char *label, json_t *m, bool with_headers)
 		output_line("  %-4s %lld bytes that are not text", label, reply_number(m, "size"));
 }
 
-static void outcome_show(json_t *m, bool is_result)
+static void trial_outcome_show(json_t *m, bool is_result)
 {
 	json_t *outputs = json_object_get(m, "outputs");
 	struct buf line = { 0 };
@@ -486,7 +486,7 @@ static void outcomes_show(const struct options *o, json_t *outcomes, bool are_re
 		if (o->json)
 			(void)output_json(json_array_get(outcomes, i));
 		else
-			outcome_show(json_array_get(outcomes, i), are_results);
+			trial_outcome_show(json_array_get(outcomes, i), are_results);
 	}
 }
 
@@ -500,7 +500,7 @@ int cli_flow_test(struct nats_conn *conn, const struct options *o)
 	if (o->count) reply_set(body, "count", json_integer((json_int_t)u64_min(o->count, INT32_MAX)));
 	if (o->seq) reply_set(body, "seq", json_integer((json_int_t)u64_min(o->seq, INT64_MAX)));
 	struct options patient = *o;
-	patient.timeout_ns += TEST_WAIT_NS;
+	patient.timeout_ns += TRIAL_WAIT_NS;
 	json_t *reply = noun_request(&flow_noun, conn, &patient, "THEBES.FLOW.TEST", NULL, body),
 	       *messages = json_object_get(reply, "messages");
 	json_t *log = json_object_get(reply, "log");

@@ -281,7 +281,7 @@ int cli_function_logs(struct nats_conn *conn, const struct options *o)
 
 /* ---- rm ---- */
 
-static void show_removed(const struct options *o, json_t *reply)
+static void function_show_removed(const struct options *o, json_t *reply)
 {
 	(void)o;
 	if (reply_field(reply, "version"))
@@ -303,7 +303,7 @@ int cli_function_rm(struct nats_conn *conn, const struct options *o)
 	if (cli_confirm(o, "remove %s of function %s for good?", part, o->args[0]))
 		return answer_print(o,
 			noun_request(&function_noun, conn, o, "THEBES.FUNCTION.DELETE", o->args[0], body),
-			show_removed);
+			function_show_removed);
 	json_decref(body);
 	return EXIT_FAILED;
 }

@@ -211,7 +211,7 @@ void api_consumer_info(struct api_request *r)
 	if (s) api_after_sync(r, s, consumer_info_synced);
 }
 
-struct listing {
+struct consumer_listing {
 	struct buf b;
 	const struct api_request *request;
 	struct station *station;
@@ -223,7 +223,7 @@ struct listing {
 
 static bool consumer_list_one(void *arg, struct consumer *c)
 {
-	struct listing *l = arg;
+	struct consumer_listing *l = arg;
 	if (l->total++ < l->offset || l->shown >= l->limit) return true;
 	bool is_late = !l->names && !l->is_exact && !consumer_is_counted(c); /* also starts the count */
 	if (is_late && (!l->waited_for.n || slice_cmp(consumer_name(c), l->waited_for) < 0)) l->uncounted = c;
@@ -261,7 +261,7 @@ static void wait_for_num_pending(struct api_request *r, struct consumer *c)
 
 static void list_consumers(struct api_request *r, bool names)
 {
-	struct listing l = { .request = r, .names = names, .limit = names ? NAMES_LIMIT : LIST_LIMIT };
+	struct consumer_listing l = { .request = r, .names = names, .limit = names ? NAMES_LIMIT : LIST_LIMIT };
 	struct station *s = api_station(r);
 	if (!s) return;
 	l.station = s;

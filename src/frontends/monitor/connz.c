@@ -75,7 +75,7 @@ enum connz_sort {
 	BY_RTT,
 	BY_STOP,
 	BY_REASON,
-	BY_COUNT
+	CONNZ_SORTS
 };
 
 struct connz {
@@ -103,11 +103,11 @@ static bool connz_parse_state(struct connz *z, const json_t *params, struct repo
 
 static bool connz_parse_sort(struct connz *z, const json_t *params, struct report *out)
 {
-	static const char *const words[BY_COUNT] = { "cid", "start", "subs", "pending", "msgs_to", "msgs_from",
+	static const char *const words[CONNZ_SORTS] = { "cid", "start", "subs", "pending", "msgs_to", "msgs_from",
 		"bytes_to", "bytes_from", "last", "idle", "uptime", "rtt", "stop", "reason" };
 	struct slice text = reply_slice(params, "sort");
-	while (text.n && z->sort < BY_COUNT && !slice_eq_str(text, words[z->sort])) z->sort++;
-	if (z->sort == BY_COUNT) return report_refuse(out, 400, "invalid sorting option: %.*s", SLICE_FMT(text));
+	while (text.n && z->sort < CONNZ_SORTS && !slice_eq_str(text, words[z->sort])) z->sort++;
+	if (z->sort == CONNZ_SORTS) return report_refuse(out, 400, "invalid sorting option: %.*s", SLICE_FMT(text));
 	return z->sort < BY_STOP || z->state == CONNZ_CLOSED ||
 	       report_refuse(out, 400, "sort by %s only valid on closed connections", words[z->sort]);
 }
@@ -143,7 +143,7 @@ static int64_t reason_rank(enum close_reason reason)
 
 static int64_t connz_rank(const struct connz *z, const struct client_facts *f)
 {
-	const uint64_t descending[BY_COUNT] = { [BY_SUBS] = f->sub_count,
+	const uint64_t descending[CONNZ_SORTS] = { [BY_SUBS] = f->sub_count,
 		[BY_PENDING] = f->pending_bytes,
 		[BY_MSGS_TO] = f->out_msgs,
 		[BY_MSGS_FROM] = f->in_msgs,

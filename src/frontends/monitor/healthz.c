@@ -5,12 +5,12 @@
  *     ─> (js-enabled-only ends here) ─> all streams work? With our own parameter `ready`: no replica is catching up? */
 #include "report.h"
 
-struct question {
+struct health_question {
 	bool is_enabled_old, is_enabled_only, is_server_only, has_details;
 	struct problem_scope scope;
 };
 
-static bool question_parse(const json_t *params, struct question *q, struct report *out)
+static bool question_parse(const json_t *params, struct health_question *q, struct report *out)
 {
 	const struct {
 		const char *name;
@@ -85,7 +85,7 @@ static json_t *answer_make(const struct answer *a)
 	return o;
 }
 
-static void check_health(const struct monitor *m, const struct question *q, struct answer *a)
+static void check_health(const struct monitor *m, const struct health_question *q, struct answer *a)
 {
 	struct problem p = { .kind = PROBLEM_REQUEST };
 	if (q->scope.stream.n && !q->scope.account.n)
@@ -110,7 +110,7 @@ static void check_health(const struct monitor *m, const struct question *q, stru
 
 json_t *report_healthz(const struct monitor *m, const json_t *params, struct report *out)
 {
-	struct question question = { 0 };
+	struct health_question question = { 0 };
 	if (!question_parse(params, &question, out)) return NULL;
 	struct answer a = { .response = out, .has_details = question.has_details, .errors = json_array() };
 	check_health(m, &question, &a);

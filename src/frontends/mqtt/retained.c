@@ -2,7 +2,7 @@
 /* Retained messages, in a tree of the levels of their subjects, so that a filter visits only the levels that it matches. */
 #include "leader.h"
 
-enum { LEVEL_COST_BYTES = 160, SWEPT_PER_TICK = 1024 };
+enum { LEVEL_COST_BYTES = 160, RETAINED_SWEPT_PER_TICK = 1024 };
 
 struct mqtt_level {
 	struct list link, children;
@@ -132,7 +132,7 @@ void mqtt_retained_enqueue(struct mqtt_leader *l, const struct mqtt_subscription
 
 void mqtt_retained_sweep(struct mqtt_leader *l)
 {
-	for (uint64_t left = u64_min(l->totals.retained, SWEPT_PER_TICK); left > 0; left--) {
+	for (uint64_t left = u64_min(l->totals.retained, RETAINED_SWEPT_PER_TICK); left > 0; left--) {
 		struct list *at = list_pop_front(&l->retained);
 		struct mqtt_message *m = CONTAINER_OF(at, struct mqtt_level, link_by_sweep)->message;
 		list_push_back(&l->retained, at);

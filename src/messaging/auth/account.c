@@ -3,7 +3,7 @@
  * routers have subscriptions of others. An account that is no longer configured accepts no logins. */
 #include "auth_internal.h"
 
-static struct slice policy_account_key(const void *item) { return ((const struct account *)item)->name; }
+static struct slice account_name_key(const void *item) { return ((const struct account *)item)->name; }
 
 struct account *auth_account_get(struct auth *a, struct slice name)
 {
@@ -79,7 +79,7 @@ void auth_init(struct auth *a, struct io *io, uint64_t seed)
 {
 	static const struct auth_conf nobody;
 	*a = (struct auth) { .io = io, .seed = seed };
-	map_init(&a->accounts, seed, policy_account_key);
+	map_init(&a->accounts, seed, account_name_key);
 	list_init(&a->account_list);
 	list_init(&a->waiting);
 	list_init(&a->stored.held);

@@ -74,7 +74,7 @@ uint64_t auth_session_digest(const struct auth_session *s)
 }
 
 /* Rights on stations also let requests about inboxes pass, which the API checks later. */
-static bool session_may_request(const struct auth_session *s, const char *prefix, struct slice stream)
+static bool session_may_request_about(const struct auth_session *s, const char *prefix, struct slice stream)
 {
 	if (!s->permissions) return true;
 	struct buf subject = { 0 };
@@ -88,10 +88,10 @@ static bool session_may_request(const struct auth_session *s, const char *prefix
 
 bool auth_may_list_groups(const struct auth_session *s, struct slice stream)
 {
-	return session_may_request(s, "$JS.API.CONSUMER.LIST.", stream);
+	return session_may_request_about(s, "$JS.API.CONSUMER.LIST.", stream);
 }
 
 bool auth_may_see_stream(const struct auth_session *s, struct slice stream)
 {
-	return session_may_request(s, "$JS.API.STREAM.INFO.", stream);
+	return session_may_request_about(s, "$JS.API.STREAM.INFO.", stream);
 }

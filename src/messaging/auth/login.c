@@ -9,7 +9,7 @@
 #include "thebes/auth_requests.h"
 #include "thebes/auth_resume.h"
 
-#define HOLD_NS SECONDS(3) /* for the stored users: longer than an election */
+#define LOGIN_HOLD_NS SECONDS(3) /* for the stored users: longer than an election */
 
 /* One bcrypt check, waiting or on a worker. It may outlive its login. */
 struct auth_check {
@@ -503,10 +503,10 @@ static enum auth_verdict login_hold(struct auth *a, struct auth_login *l, struct
 {
 	if (a->stored.held_count >= AUTH_WAITING_MAX) return AUTH_UNAVAILABLE;
 	struct auth_check *c = check_new(a, l, &(struct claim) { .given = password, .expected = name });
-	c->held_until_ns = io_now_ns(a->io) + HOLD_NS;
+	c->held_until_ns = io_now_ns(a->io) + LOGIN_HOLD_NS;
 	list_push_back(&a->stored.held, &c->link);
 	a->stored.timer.fire = held_logins_fire;
-	if (a->stored.held_count++ == 0) io_timer_start(a->io, &a->stored.timer, HOLD_NS);
+	if (a->stored.held_count++ == 0) io_timer_start(a->io, &a->stored.timer, LOGIN_HOLD_NS);
 	return AUTH_LATER;
 }
 

@@ -4,13 +4,13 @@
 
 enum { PACKET = 32, WORDS = 4 };
 
-struct state {
+struct hash_state {
 	uint64_t v0[WORDS], v1[WORDS], mul0[WORDS], mul1[WORDS];
 };
 
 static uint64_t rotate_32(uint64_t v) { return v >> 32 | v << 32; }
 
-static void state_init(struct state *s, const uint8_t key[32])
+static void state_init(struct hash_state *s, const uint8_t key[32])
 {
 	static const uint64_t init0[WORDS] = { 0xdbe6d5d5fe4cce2f, 0xa4093822299f31d0, 0x13198a2e03707344,
 		0x243f6a8885a308d3 };
@@ -35,7 +35,7 @@ static void zipper_merge_add(uint64_t v1, uint64_t v0, uint64_t *add1, uint64_t 
 		 masked(v0, 6) >> 8 | masked(v1, 0) << 48 | masked(v0, 7);
 }
 
-static void update(struct state *s, const uint64_t words[WORDS])
+static void update(struct hash_state *s, const uint64_t words[WORDS])
 {
 	for (size_t i = 0; i < WORDS; i++) {
 		s->v1[i] += s->mul0[i] + words[i];
@@ -49,7 +49,7 @@ static void update(struct state *s, const uint64_t words[WORDS])
 	zipper_merge_add(s->v0[3], s->v0[2], &s->v1[3], &s->v1[2]);
 }
 
-static void update_packet(struct state *s, const uint8_t *p)
+static void update_packet(struct hash_state *s, const uint8_t *p)
 {
 	uint64_t words[WORDS];
 	for (size_t i = 0; i < WORDS; i++) words[i] = le64_get(p + 8 * i);
@@ -59,7 +59,7 @@ static void update_packet(struct state *s, const uint8_t *p)
 static uint32_t rotate_left(uint32_t v, unsigned n) { return n ? v << n | v >> (32 - n) : v; }
 
 /* The last 1 to 31 bytes. */
-static void update_rest(struct state *s, const uint8_t *p, size_t n)
+static void update_rest(struct hash_state *s, const uint8_t *p, size_t n)
 {
 	uint8_t packet[PACKET] = { 0 };
 	size_t whole = n & ~(size_t)3, few = n & 3;
@@ -79,7 +79,7 @@ static void update_rest(struct state *s, const uint8_t *p, size_t n)
 	update_packet(s, packet);
 }
 
-static uint64_t finish(struct state *s)
+static uint64_t finish(struct hash_state *s)
 {
 	for (int i = 0; i < 4; i++) {
 		const uint64_t permuted[WORDS] = { rotate_32(s->v0[2]), rotate_32(s->v0[3]), rotate_32(s->v0[0]),
@@ -91,7 +91,7 @@ static uint64_t finish(struct state *s)
 
 uint64_t highway_hash(const uint8_t key[32], const struct slice *parts, size_t count)
 {
-	struct state s;
+	struct hash_state s;
 	uint8_t packet[PACKET];
 	size_t n = 0;
 	state_init(&s, key);

@@ -35,7 +35,7 @@ struct block {
 };
 
 /* Reads `n` bytes as a number. Returns false if the block ends before. */
-static bool take(struct block *b, size_t n, uint32_t *out)
+static bool block_take(struct block *b, size_t n, uint32_t *out)
 {
 	if ((size_t)(b->end - b->at) < n) return false;
 	*out = le_get(b->at, n);
@@ -46,7 +46,7 @@ static bool take(struct block *b, size_t n, uint32_t *out)
 static bool copy_literal(struct block *b, uint32_t first)
 {
 	uint32_t n = first >> 2;
-	if (n >= 60 && !take(b, n - 59, &n)) return false;
+	if (n >= 60 && !block_take(b, n - 59, &n)) return false;
 	if (n >= b->size - b->n || n >= (size_t)(b->end - b->at)) return false; /* n + 1 bytes follow */
 	memcpy(b->out + b->n, b->at, (size_t)n + 1);
 	b->n += (size_t)n + 1;
@@ -60,7 +60,7 @@ static bool repeat_length(struct block *b, uint32_t *length)
 	static const uint32_t bases[] = { 4, 1 << 8, 1 << 16 };
 	uint32_t kind = *length;
 	if (kind < 5) return true;
-	if (!take(b, kind - 4, length)) return false;
+	if (!block_take(b, kind - 4, length)) return false;
 	*length += bases[kind - 5];
 	return true;
 }
@@ -70,11 +70,11 @@ static bool copy_earlier(struct block *b, uint32_t first)
 	uint32_t length = (first >> 2) + 1, offset;
 	if ((first & 3) == COPY_1) {
 		length = first >> 2 & 7;
-		if (!take(b, 1, &offset)) return false;
+		if (!block_take(b, 1, &offset)) return false;
 		offset |= (first & 0xe0) << 3;
 		if (offset == 0 && !repeat_length(b, &length)) return false;
 		length += 4;
-	} else if (!take(b, (first & 3) == COPY_2 ? 2 : 4, &offset)) {
+	} else if (!block_take(b, (first & 3) == COPY_2 ? 2 : 4, &offset)) {
 		return false;
 	}
 	bool repeats = (first & 3) == COPY_1 && offset == 0;

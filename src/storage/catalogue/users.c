@@ -4,7 +4,7 @@
 
 #include "catalogue_internal.h"
 
-enum { USER_FIELDS = 3 + STATION_LISTS, AT_LENGTHS = 18, USER_ROW_HEAD_BYTES = AT_LENGTHS + 2 * USER_FIELDS };
+enum { USER_FIELDS = 3 + STATION_LISTS, USER_AT_LENGTHS = 18, USER_ROW_HEAD_BYTES = USER_AT_LENGTHS + 2 * USER_FIELDS };
 
 struct user_entry {
 	struct stored_user pub; /* into row */
@@ -33,7 +33,7 @@ enum err user_row_decode(struct slice in, struct stored_user *out)
 	if (out->view && !out->is_restricted) return ERR_CORRUPT;
 	struct slice rest = slice_from(in, USER_ROW_HEAD_BYTES);
 	for (size_t i = 0; i < USER_FIELDS; i++) {
-		size_t n = le16_get(in.p + AT_LENGTHS + 2 * i);
+		size_t n = le16_get(in.p + USER_AT_LENGTHS + 2 * i);
 		if (n > rest.n) return ERR_CORRUPT;
 		*user_field(out, i) = slice_first(rest, n);
 		rest = slice_from(rest, n);
@@ -52,7 +52,7 @@ void user_row_encode(struct buf *b, const struct stored_user *user)
 	ASSERT(!user->view || (user->is_application && user->is_restricted));
 	head[17] = (uint8_t)(user->is_application + user->view);
 	for (size_t i = 0; i < USER_FIELDS; i++)
-		le16_put(head + AT_LENGTHS + 2 * i, (uint16_t)user_field(&fields, i)->n);
+		le16_put(head + USER_AT_LENGTHS + 2 * i, (uint16_t)user_field(&fields, i)->n);
 	buf_append(b, head, sizeof head);
 	for (size_t i = 0; i < USER_FIELDS; i++) buf_append_slice(b, *user_field(&fields, i));
 }

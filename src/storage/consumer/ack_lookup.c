@@ -7,7 +7,7 @@
  *   a double ack of it ───> awaiting_meta_answers ─────────────────────────> answered when that is applied */
 #include "consumer_internal.h"
 
-enum { META_READ_BYTES = 64 * 1024, AGAIN_MS = 1000 };
+enum { META_READ_BYTES = 64 * 1024, LOOKUP_RETRY_MS = 1000 };
 
 bool pending_lacks_msg_meta(const struct pending *p)
 {
@@ -60,7 +60,7 @@ static void ack_meta_read_done(struct stream_read *r)
 		consumer_wake(c);
 	} else {
 		c->meta_timer.fire = meta_read_retry;
-		io_timer_start(c->set->io, &c->meta_timer, MILLIS(AGAIN_MS));
+		io_timer_start(c->set->io, &c->meta_timer, MILLIS(LOOKUP_RETRY_MS));
 	}
 	stream_read_release(r);
 }

@@ -8,17 +8,17 @@
  * that no consumer ever needed remain then (only_finished).
  *
  *   DELETE, UPDATE ─> interest_version++ ─> sweep ─> stream_sweep_without_interest ─OK─> SWEPT ─applied─> interest_swept
- *                                            ^──── AGAIN_MS ────┴── failed ────────────────┘ */
+ *                                            ^──── SWEEP_RETRY_MS ────┴── failed ────────────────┘ */
 #include "consumer_internal.h"
 
-enum { AGAIN_MS = 1000, INTEREST_BYTES_MIN = 16, INTEREST_BYTES = 24 };
+enum { SWEEP_RETRY_MS = 1000, INTEREST_BYTES_MIN = 16, INTEREST_BYTES = 24 };
 
 static void sweep_fire(struct io_timer *t) { consumers_sweep(CONTAINER_OF(t, struct consumers, sweep_timer)); }
 
 static void sweep_retry(struct consumers *consumers)
 {
 	consumers->sweep_timer.fire = sweep_fire;
-	io_timer_start(consumers->io, &consumers->sweep_timer, MILLIS(AGAIN_MS));
+	io_timer_start(consumers->io, &consumers->sweep_timer, MILLIS(SWEEP_RETRY_MS));
 }
 
 static void sweep_logged(struct stream_req *r)

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#define ANSWER_WAIT_NS SECONDS(3)
+#define SURVEY_WAIT_NS SECONDS(3)
 enum { INSPECTION_FORMAT_LEVEL = 5 };
 
 /* ---- the answer of this node ---- */
@@ -230,7 +230,7 @@ void survey_start(struct membership *m, survey_fn *conclude, uint64_t argument, 
 	for (unsigned i = 1; i < s->node_count; i++) (void)relay_send_to(m->relay, s->nodes[i].id, &question);
 	survey_answer_make(m, m->self, buf_slice(&names), &s->nodes[0].answer);
 	buf_deinit(&names);
-	inquiry_expect(&s->inquiry, s->node_count, ANSWER_WAIT_NS);
+	inquiry_expect(&s->inquiry, s->node_count, SURVEY_WAIT_NS);
 	inquiry_count_answer(&s->inquiry); /* of this node */
 }
 

@@ -21,17 +21,17 @@ static unsigned upgrade_target(const struct upgrade *u)
 	return target;
 }
 
-enum obstacle { OBSTACLE_NONE, OBSTACLE_DOWN, OBSTACLE_OLDER };
+enum obstacle { UPGRADE_OBSTACLE_NONE, UPGRADE_OBSTACLE_DOWN, UPGRADE_OBSTACLE_OLDER };
 
 /* Returns the worst obstacle to the target level, and appends a phrase for each one to `why`. */
 static enum obstacle upgrade_obstacles(const struct upgrade *u, struct buf *why)
 {
 	const struct catalogue_members *members = catalogue_members(u->catalogue);
-	enum obstacle worst = OBSTACLE_NONE;
-	if (!u->peers) return OBSTACLE_NONE;
+	enum obstacle worst = UPGRADE_OBSTACLE_NONE;
+	if (!u->peers) return UPGRADE_OBSTACLE_NONE;
 	if (members->count == 0) {
 		buf_append_str(why, "this node belongs to no cluster yet");
-		return OBSTACLE_DOWN;
+		return UPGRADE_OBSTACLE_DOWN;
 	}
 	for (unsigned i = 0; i < members->count; i++) {
 		const struct catalogue_member *member = &members->at[i];
@@ -41,7 +41,7 @@ static enum obstacle upgrade_obstacles(const struct upgrade *u, struct buf *why)
 		if (is_up && (is_self ? log_format_level_max() : p->levels.binary) >= upgrade_target(u)) continue;
 		buf_printf(why, "%snode %s %s", why->n ? ", " : "", member->name,
 			is_up ? "runs an older version" : "is down");
-		if (worst != OBSTACLE_OLDER) worst = is_up ? OBSTACLE_OLDER : OBSTACLE_DOWN;
+		if (worst != UPGRADE_OBSTACLE_OLDER) worst = is_up ? UPGRADE_OBSTACLE_OLDER : UPGRADE_OBSTACLE_DOWN;
 	}
 	return worst;
 }
@@ -49,7 +49,7 @@ static enum obstacle upgrade_obstacles(const struct upgrade *u, struct buf *why)
 bool upgrade_finish(struct upgrade *u, struct buf *why)
 {
 	if (upgrade_level(u) == upgrade_target(u)) return true;
-	if (upgrade_obstacles(u, why) != OBSTACLE_NONE) return false;
+	if (upgrade_obstacles(u, why) != UPGRADE_OBSTACLE_NONE) return false;
 	log_raise_format_level(u->log, log_format_level_max());
 	return true;
 }
@@ -72,12 +72,12 @@ static void upgrade_check(struct io_timer *t)
 	struct buf why = { 0 };
 	enum obstacle obstacle = upgrade_obstacles(u, &why);
 	uint64_t now = u64_max(io_now_ns(u->io), 1);
-	bool is_first = obstacle == OBSTACLE_NONE && !u->possible_since_ns;
+	bool is_first = obstacle == UPGRADE_OBSTACLE_NONE && !u->possible_since_ns;
 	buf_deinit(&why);
-	if (obstacle == OBSTACLE_OLDER) u->possible_since_ns = 0;
+	if (obstacle == UPGRADE_OBSTACLE_OLDER) u->possible_since_ns = 0;
 	if (is_first) u->possible_since_ns = now;
 	/* Only the leader's catalogue is known to have all members. */
-	bool decides = obstacle == OBSTACLE_NONE && catalogue_is_leader(u->catalogue);
+	bool decides = obstacle == UPGRADE_OBSTACLE_NONE && catalogue_is_leader(u->catalogue);
 	if (decides && now >= upgrade_deadline_ns(u))
 		log_raise_format_level(u->log, log_format_level_max());
 	else if (is_first)
@@ -95,7 +95,7 @@ void upgrade_print(struct buf *b, const struct upgrade *u)
 	json_begin_object(b, "format");
 	json_put_u64(b, "level", level_end_is_due(u->log, u->catalogue) ? 5 : upgrade_level(u));
 	json_put_u64(b, "level_max", upgrade_target(u));
-	if (upgrade_level(u) < upgrade_target(u) && upgrade_obstacles(u, &why) != OBSTACLE_NONE) {
+	if (upgrade_level(u) < upgrade_target(u) && upgrade_obstacles(u, &why) != UPGRADE_OBSTACLE_NONE) {
 		json_put_text(b, "waits_because", buf_slice(&why));
 	}
 	json_end_object(b);

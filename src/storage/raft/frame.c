@@ -251,7 +251,7 @@ static const char *fetch_result_decode(struct reader *r, struct frame *f)
 static const struct {
 	const char *(*decode)(struct reader *r, struct frame *f);
 	bool has_no_term;
-} kinds[FRAME_KIND_END] = {
+} frame_kinds[FRAME_KIND_END] = {
 	[FRAME_APPEND] = { .decode = append_decode },
 	[FRAME_APPEND_RESULT] = { .decode = append_result_decode },
 	[FRAME_VOTE] = { .decode = vote_decode },
@@ -286,18 +286,19 @@ enum err frame_decode(struct slice in, struct frame *out, const char **why)
 	if (le16_get(in.p + 10) != 0 || le32_get(in.p + 12) != in.n - FRAME_HEAD_BYTES)
 		return frame_error(why, "the head is malformed", ERR_CORRUPT);
 	uint8_t kind = in.p[9];
-	if (kind >= FRAME_KIND_END || !kinds[kind].decode) return frame_error(why, "of an unknown kind", ERR_FORMAT);
+	if (kind >= FRAME_KIND_END || !frame_kinds[kind].decode)
+		return frame_error(why, "of an unknown kind", ERR_FORMAT);
 	out->kind = (enum frame_kind)kind;
 	out->group = le64_get(in.p + 16);
 	out->from = le64_get(in.p + 24);
 	out->to = le64_get(in.p + 32);
 	struct reader r = { .rest = slice_from(in, FRAME_HEAD_BYTES) };
-	const char *broken = kinds[kind].decode(&r, out);
+	const char *broken = frame_kinds[kind].decode(&r, out);
 	if (r.cut) return frame_error(why, cut, ERR_DENIED);
 	if (broken) return frame_error(why, broken, ERR_DENIED);
 	if (r.rest.n != 0) return frame_error(why, "bytes behind the body", ERR_DENIED);
 	if (out->from == 0 || out->to == 0) return frame_error(why, "from or to nobody", ERR_DENIED);
-	if (kinds[kind].has_no_term) return OK;
+	if (frame_kinds[kind].has_no_term) return OK;
 	if (out->term == 0 || !is_number(out->term)) return frame_error(why, "the term is absurd", ERR_DENIED);
 	return OK;
 }

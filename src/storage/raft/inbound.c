@@ -11,14 +11,14 @@
 /* A peer that was away for a long time may be this far ahead. A higher term is an attack or damage, and would stall
  * the group forever. */
 static const uint64_t TERM_JUMP_MAX = UINT64_C(1024) * RAFT_FORK_TERMS;
-enum { LOG_EVERY_MS = 10000 };
+enum { INBOUND_LOG_EVERY_MS = 10000 };
 
 static void alarm(struct group *g, const struct frame *f, const char *what)
 {
 	uint64_t now = set_now_ms(g->set);
 	diag_count(g->set->diag, COUNTER_raft_frames_alarmed);
 	if (now < g->refusal_logged_ms) return;
-	g->refusal_logged_ms = now + LOG_EVERY_MS;
+	g->refusal_logged_ms = now + INBOUND_LOG_EVERY_MS;
 	diag_line(g->set->diag, DIAG_ERROR, "raft %s: from=%llx dropped a message that no honest peer sends: %s",
 		log_group_label(g->log), (unsigned long long)f->from, what);
 }
@@ -168,7 +168,7 @@ static void log_too_large(struct group *g, size_t bytes)
 {
 	uint64_t now = set_now_ms(g->set);
 	if (now < g->refusal_logged_ms) return;
-	g->refusal_logged_ms = now + LOG_EVERY_MS;
+	g->refusal_logged_ms = now + INBOUND_LOG_EVERY_MS;
 	diag_line(g->set->diag, DIAG_ERROR,
 		"raft %s: cannot follow: an entry has %zu bytes, the slots of this journal take %llu; this node "
 		"needs "

@@ -3,24 +3,24 @@
 
 #include <lz4.h>
 
-enum { HEAD_BYTES = 4, LEAST_BYTES = 128 /* shorter payloads are not tried */ };
+enum { COMPRESSED_HEAD_BYTES = 4, LEAST_BYTES = 128 /* shorter payloads are not tried */ };
 
 bool payload_compress(struct slice payload, struct buf *out)
 {
 	if (payload.n < LEAST_BYTES || payload.n > LZ4_MAX_INPUT_SIZE) return false;
-	int most = (int)(payload.n - payload.n / 8 - HEAD_BYTES); /* LZ4 gives up when it needs more */
-	uint8_t *to = buf_reserve(out, HEAD_BYTES + (size_t)most);
-	int n = LZ4_compress_default((const char *)payload.p, (char *)to + HEAD_BYTES, (int)payload.n, most);
+	int most = (int)(payload.n - payload.n / 8 - COMPRESSED_HEAD_BYTES); /* LZ4 gives up when it needs more */
+	uint8_t *to = buf_reserve(out, COMPRESSED_HEAD_BYTES + (size_t)most);
+	int n = LZ4_compress_default((const char *)payload.p, (char *)to + COMPRESSED_HEAD_BYTES, (int)payload.n, most);
 	if (n <= 0) return false;
 	le32_put(to, (uint32_t)payload.n);
-	out->n += HEAD_BYTES + (size_t)n;
+	out->n += COMPRESSED_HEAD_BYTES + (size_t)n;
 	return true;
 }
 
 size_t payload_bytes(const struct record *r)
 {
 	if (!(r->flags & RECORD_COMPRESSED)) return r->payload.n;
-	return r->payload.n < HEAD_BYTES ? 0 : le32_get(r->payload.p);
+	return r->payload.n < COMPRESSED_HEAD_BYTES ? 0 : le32_get(r->payload.p);
 }
 
 /* LZ4 expands a block to less than 256 times its size. */
@@ -34,6 +34,7 @@ bool payload_is_valid(const struct record *r)
 bool payload_expand(const struct record *r, uint8_t *to)
 {
 	size_t n = payload_bytes(r);
-	return payload_is_valid(r) && LZ4_decompress_safe((const char *)r->payload.p + HEAD_BYTES, (char *)to,
-					      (int)(r->payload.n - HEAD_BYTES), (int)n) == (int)n;
+	return payload_is_valid(r) &&
+	       LZ4_decompress_safe((const char *)r->payload.p + COMPRESSED_HEAD_BYTES, (char *)to,
+		       (int)(r->payload.n - COMPRESSED_HEAD_BYTES), (int)n) == (int)n;
 }

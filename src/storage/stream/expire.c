@@ -97,7 +97,7 @@ static enum err expire_propose_drop(struct stream *s, struct expire_drop *d)
 	return e;
 }
 
-enum { DROP_BYTES_MAX = 48 * 1024 };
+enum { EXPIRY_DROP_BYTES_MAX = 48 * 1024 };
 
 static enum err expire_subject(struct stream *s, const struct expiry *msgs, size_t n, struct expire_drop *d)
 {
@@ -113,7 +113,7 @@ static enum err expire_subject(struct stream *s, const struct expiry *msgs, size
 			drop_add(&d->payload, msgs[i].seq, msgs[i].bytes, buf_slice(&subject));
 			d->msgs++;
 			d->bytes += msgs[i].bytes;
-			if (d->payload.n > DROP_BYTES_MAX) result = expire_propose_drop(s, d);
+			if (d->payload.n > EXPIRY_DROP_BYTES_MAX) result = expire_propose_drop(s, d);
 			d->dead_letters += dead_letters_expiring_count(s, msgs[i].seq, buf_slice(&subject));
 			if (d->dead_letters < DEAD_EXPIRING_MAX || i + 1 == n) continue;
 			(void)!expire_propose_drop(s, d);

@@ -6,7 +6,7 @@
 #include "avro/avro.h"
 #include "json/json_print.h"
 
-enum { COST_VALUE = 12, COST_TEXT_BYTE = 2 };
+enum { COST_BINARY_VALUE = 12, COST_TEXT_BYTE = 2 };
 
 struct avro_reader {
 	struct slice rest;
@@ -78,7 +78,7 @@ static bool avro_read_element(struct avro_reader *reader, const struct avro_type
 	if (type->kind == AVRO_ARRAY)
 		return avro_read_value(reader, type->element) || schema_error_prepend_index(reader->error, index);
 	struct slice key;
-	if (!schema_budget_spend(reader->budget, COST_VALUE) || !avro_read_string(reader, &key)) return false;
+	if (!schema_budget_spend(reader->budget, COST_BINARY_VALUE) || !avro_read_string(reader, &key)) return false;
 	return avro_read_value(reader, type->element) || schema_error_prepend(reader->error, key);
 }
 
@@ -87,7 +87,7 @@ static bool avro_read_blocks(struct avro_reader *reader, const struct avro_type 
 {
 	for (uint64_t index = 0;;) {
 		int64_t count, size = 0;
-		if (!schema_budget_spend(reader->budget, COST_VALUE) || !avro_read_integer(reader, 64, &count))
+		if (!schema_budget_spend(reader->budget, COST_BINARY_VALUE) || !avro_read_integer(reader, 64, &count))
 			return false;
 		if (count == 0) return true;
 		if (count < 0 && !avro_read_integer(reader, 64, &size)) return false;
@@ -124,7 +124,7 @@ static bool avro_read_value(struct avro_reader *reader, const struct avro_type *
 {
 	int64_t integer;
 	struct slice bytes;
-	if (!schema_budget_spend(reader->budget, COST_VALUE)) return false;
+	if (!schema_budget_spend(reader->budget, COST_BINARY_VALUE)) return false;
 	if (reader->values_left-- == 0) return avro_reader_fail_count(reader);
 	switch (type->kind) {
 	case AVRO_NULL: return true;

@@ -6,7 +6,7 @@
 #include "avro/avro.h"
 #include "pair_set.h"
 
-enum { RESOLUTION_DEPTH_MAX = 300, COST_STEP = 20 };
+enum { RESOLUTION_DEPTH_MAX = 300, COST_RESOLUTION_STEP = 20 };
 
 struct avro_resolution {
 	struct pair_set pairs;
@@ -24,7 +24,7 @@ static bool avro_names_match(
 	if (slice_eq(name, avro_short_name(reader->name))) return true;
 	if (!reader->aliases) return false;
 	JSON_EACH_ITEM (alias, reader->aliases) {
-		if (!schema_budget_spend(&check->budget, COST_STEP + alias->size)) return false;
+		if (!schema_budget_spend(&check->budget, COST_RESOLUTION_STEP + alias->size)) return false;
 		if (slice_eq(name, avro_short_name(json_value_text(alias)))) return true;
 	}
 	return false;
@@ -35,7 +35,7 @@ static bool avro_types_match(
 	struct avro_resolution *check, const struct avro_type *writer, const struct avro_type *reader)
 {
 	enum avro_kind from = writer->kind, to = reader->kind;
-	if (!schema_budget_spend(&check->budget, COST_STEP + writer->name.n + reader->name.n)) return false;
+	if (!schema_budget_spend(&check->budget, COST_RESOLUTION_STEP + writer->name.n + reader->name.n)) return false;
 	if (from == to) return !avro_type_is_named(writer) || avro_names_match(check, writer, reader);
 	if (from >= AVRO_INT && from < to && to <= AVRO_DOUBLE) return true;
 	return (from == AVRO_STRING && to == AVRO_BYTES) || (from == AVRO_BYTES && to == AVRO_STRING);
@@ -46,7 +46,7 @@ static const struct avro_field *avro_writer_field(
 {
 	const struct json_set_slot *slot = json_set_find(&writer->names, field->name, &check->budget);
 	for (uint32_t i = 1; !slot && field->aliases && i <= field->aliases->size; i++)
-		if (schema_budget_spend(&check->budget, COST_STEP))
+		if (schema_budget_spend(&check->budget, COST_RESOLUTION_STEP))
 			slot = json_set_find(&writer->names, field->aliases + i, &check->budget);
 	return slot ? &writer->fields[slot->position] : NULL;
 }
@@ -55,7 +55,7 @@ static bool avro_resolve_record(
 	struct avro_resolution *check, const struct avro_type *writer, const struct avro_type *reader)
 {
 	for (const struct avro_field *field = reader->fields; field < reader->fields + reader->count; field++) {
-		if (!schema_budget_spend(&check->budget, COST_STEP)) return false;
+		if (!schema_budget_spend(&check->budget, COST_RESOLUTION_STEP)) return false;
 		const struct avro_field *written = avro_writer_field(check, writer, field);
 		if (written ? avro_resolve(check, written->type, field->type) : field->default_value != NULL) continue;
 		if (!written) schema_error_set(check->error, "the field is new and has no default");

@@ -5,7 +5,7 @@
 
 #include "avro/avro.h"
 
-enum { COST_VALUE = 12, COST_BRANCH = 6 };
+enum { COST_AVRO_JSON_VALUE = 12, COST_BRANCH = 6 };
 
 struct avro_checker {
 	struct schema_budget *budget;
@@ -217,7 +217,7 @@ static bool avro_json_check_union(
 
 static bool avro_json_check(struct avro_checker *checker, const struct avro_type *type, const struct json_value *value)
 {
-	if (!schema_budget_spend(checker->budget, COST_VALUE)) return false;
+	if (!schema_budget_spend(checker->budget, COST_AVRO_JSON_VALUE)) return false;
 	if (!json_value_is(value, avro_json_kinds(type)))
 		return avro_json_fail(
 			checker, value, "expected %.*s, found %s", AVRO_NAME_FMT(type), json_kind_name(value->kind));

@@ -4,7 +4,7 @@
 
 enum {
 	COST_BYTE = 2,
-	COST_VALUE = 20,
+	COST_PARSED_VALUE = 20,
 	COST_SET_SLOT = 30,
 	KEYS_COMPARED_IN_PAIRS = 16, /* larger objects are checked for duplicate keys with a set */
 	TAPE_KEEP_BYTES = 1024 * 1024,
@@ -64,7 +64,7 @@ static bool json_parser_grow(struct json_parser *parser)
 static inline struct json_value *json_parser_push(struct json_parser *parser)
 {
 	struct json_tape *tape = parser->tape;
-	if (!schema_budget_spend(parser->budget, COST_VALUE)) return NULL;
+	if (!schema_budget_spend(parser->budget, COST_PARSED_VALUE)) return NULL;
 	if (tape->count == tape->capacity && !json_parser_grow(parser)) return NULL;
 	return memset(&tape->values[tape->count++], 0, sizeof *tape->values);
 }
@@ -160,7 +160,7 @@ static bool json_parser_unescape(struct json_parser *parser, struct json_value *
 		memcpy(out->p + out->n, from, (size_t)(parser->p - from));
 		out->n += (size_t)(parser->p - from);
 		if (*parser->p == '"') break;
-		if (!schema_budget_spend(parser->budget, COST_VALUE / 2) || !json_parser_escape(parser, value))
+		if (!schema_budget_spend(parser->budget, COST_PARSED_VALUE / 2) || !json_parser_escape(parser, value))
 			return false;
 		from = parser->p;
 		if (!json_parser_characters(parser, value)) return false;

@@ -6,12 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { COST_VALUE = 40, COST_REAL = 3000, COST_SHORT_REAL = 100 };
+enum { COST_PRINTED_VALUE = 40, COST_REAL = 3000, COST_SHORT_REAL = 100 };
 
 /* Charges the bytes from `before` on. */
 static bool printer_charge(struct json_printer *p, size_t before)
 {
-	return schema_budget_spend(p->budget, COST_VALUE + PRINTER_BYTE_COST * (p->out->n - before)) &&
+	return schema_budget_spend(p->budget, COST_PRINTED_VALUE + PRINTER_BYTE_COST * (p->out->n - before)) &&
 	       !printer_is_full(p);
 }
 

@@ -10,7 +10,7 @@
 
 #define NO_BASE "schema:/" /* as in compile.c */
 
-enum { URI_BYTES_MAX = 2048, URIS_BYTES_MAX = 64 * 1024 * 1024 };
+enum { BUNDLE_URI_BYTES_MAX = 2048, URIS_BYTES_MAX = 64 * 1024 * 1024 };
 
 struct bundle_name {
 	struct slice uri;
@@ -93,7 +93,7 @@ static void node_add_names(struct bundler *b, struct bundle_node *node)
 {
 	const struct json_value *id = node_keyword(b, node, node->draft == DRAFT_4 ? KEYWORD_ID_4 : KEYWORD_ID);
 	if (node->draft & DRAFTS_OLD && node->resource != node && node_keyword(b, node, KEYWORD_REF)) return;
-	if (id && id->size <= URI_BYTES_MAX) {
+	if (id && id->size <= BUNDLE_URI_BYTES_MAX) {
 		struct buf uri = { 0 }, anchor = { 0 };
 		struct slice reference = json_value_text(id);
 		uri_decode(uri_take_fragment(&reference), &anchor);
@@ -193,7 +193,7 @@ static void files_list_ids(struct bundler *b)
 			continue;
 		const struct json_value *id = json_value_member(tape.values, SLICE("$id"), &budget);
 		if (!id) id = json_value_member(tape.values, SLICE("id"), &budget);
-		if (!json_value_is(id, KINDS_STRING) || id->size > URI_BYTES_MAX) continue;
+		if (!json_value_is(id, KINDS_STRING) || id->size > BUNDLE_URI_BYTES_MAX) continue;
 		struct slice reference = json_value_text(id);
 		(void)uri_take_fragment(&reference);
 		uri_resolve(SLICE(NO_BASE), reference, &uri);

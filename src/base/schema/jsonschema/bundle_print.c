@@ -136,7 +136,7 @@ static void copy_name_set(
 
 /* ---- subschemas ---- */
 
-static void print_reference(struct bundle_printer *p, struct slice key, const struct bundle_node *target)
+static void bundle_print_reference(struct bundle_printer *p, struct slice key, const struct bundle_node *target)
 {
 	struct buf pointer = { 0 };
 	buf_append_byte(&pointer, '#');
@@ -214,11 +214,11 @@ static void print_node(struct bundle_printer *p, const struct bundle_node *node,
 			(is_top_of_copy && slice_eq(name, SLICE("$schema"))))
 			continue;
 		if (node->targets[0] && keyword == &jsonschema_keywords[KEYWORD_REF]) {
-			print_reference(p, name, node->targets[0]);
+			bundle_print_reference(p, name, node->targets[0]);
 		} else if (node->targets[1] && keyword && keyword->op == RULE_DYNAMIC_REF) {
 			bool has_ref =
 				json_value_member(node->value, SLICE("$ref"), &(struct schema_budget) { INT64_MAX });
-			print_reference(p, has_ref ? name : SLICE("$ref"), node->targets[1]);
+			bundle_print_reference(p, has_ref ? name : SLICE("$ref"), node->targets[1]);
 		} else {
 			print_key(p, name);
 			print_value(p, node->document, key + 1);

@@ -4,7 +4,7 @@
 
 #include "jsonschema/evaluation.h"
 
-enum { COST_STEP = 4, COST_SET_SLOT = 30 };
+enum { COST_STEP = 4, COST_UNIQUE_SLOT = 30 };
 
 /* Charges one pass over the items or members. */
 static bool evaluation_spend_pass(const struct evaluation_frame *frame)
@@ -25,7 +25,7 @@ bool rule_check_unique_items(const struct evaluation_frame *frame, const struct 
 {
 	(void)rule;
 	const struct json_value *array = frame->value;
-	if (!evaluation_spend(frame, COST_SET_SLOT * (uint64_t)array->size)) return false;
+	if (!evaluation_spend(frame, COST_UNIQUE_SLOT * (uint64_t)array->size)) return false;
 	struct json_set set;
 	json_set_init(
 		&set, buf_reserve(&frame->run->scratch->tape.set_memory, json_set_bytes(array->size)), array->size);

@@ -5,7 +5,7 @@
 #include "jsonschema/program.h"
 #include "pair_set.h"
 
-enum { COMPARISON_DEPTH_MAX = 200, COST_STEP = 60, TAG_UNCHANGED = KINDS_ALL + 1 };
+enum { COMPARISON_DEPTH_MAX = 200, COST_COMPARISON_STEP = 60, TAG_UNCHANGED = KINDS_ALL + 1 };
 
 struct comparison {
 	struct pair_set pairs;
@@ -83,7 +83,7 @@ static bool comparison_values_give(struct comparison *check, const struct subsch
 	const struct rule *rule = subschema_values(listing);
 	const struct json_value *value = rule->source + (rule->op == RULE_ENUM);
 	for (; value != json_value_end(rule->source); value = json_value_end(value)) {
-		if (!schema_budget_spend(&check->budget, COST_STEP)) return false;
+		if (!schema_budget_spend(&check->budget, COST_COMPARISON_STEP)) return false;
 		if (json_value_is(value, kinds) && subschema_accepts(listing, value, &check->scratch, &check->budget) &&
 			subschema_accepts(other, value, &check->scratch, &check->budget) != expected)
 			return false;
@@ -98,7 +98,7 @@ static bool comparison_has_discriminator(struct comparison *check, const struct 
 			  *theirs = subschema_rule(b, RULE_PROPERTIES);
 	if (!required || !ours || !theirs) return false;
 	JSON_EACH_ITEM (name, required->source) {
-		if (!schema_budget_spend(&check->budget, COST_STEP)) return false;
+		if (!schema_budget_spend(&check->budget, COST_COMPARISON_STEP)) return false;
 		const struct json_set_slot *our = json_set_find(&ours->set, name, &check->budget);
 		const struct json_set_slot *their = json_set_find(&theirs->set, name, &check->budget);
 		if (!our || !their) continue;
@@ -113,7 +113,7 @@ static bool comparison_has_discriminator(struct comparison *check, const struct 
 static bool comparison_is_disjoint(
 	struct comparison *check, const struct subschema *a, const struct subschema *b, unsigned kinds)
 {
-	if (!schema_budget_spend(&check->budget, COST_STEP)) return false;
+	if (!schema_budget_spend(&check->budget, COST_COMPARISON_STEP)) return false;
 	kinds &= a->possible_kinds & b->possible_kinds;
 	if (!kinds) return true;
 	a = subschema_target(a);
@@ -310,7 +310,8 @@ static bool implied_dependencies(const struct implication *step)
 {
 	const struct subschema *const *child = step->rule->children;
 	JSON_EACH_KEY (name, step->rule->source)
-		if (!schema_budget_spend(&step->check->budget, COST_STEP) || !implied_dependency(step, name, *child++))
+		if (!schema_budget_spend(&step->check->budget, COST_COMPARISON_STEP) ||
+			!implied_dependency(step, name, *child++))
 			return false;
 	return true;
 }
@@ -319,7 +320,8 @@ static bool implied_dependencies(const struct implication *step)
 static bool implied_alternative(const struct implication *step, unsigned kind)
 {
 	const struct rule *rule = step->rule;
-	for (uint32_t i = 0; i < rule->child_count && schema_budget_spend(&step->check->budget, COST_STEP); i++) {
+	for (uint32_t i = 0; i < rule->child_count && schema_budget_spend(&step->check->budget, COST_COMPARISON_STEP);
+		i++) {
 		if (!(rule->children[i]->possible_kinds & kind) ||
 			!subschema_is_included(step->check, step->older, rule->children[i], kind))
 			continue;
@@ -429,7 +431,7 @@ static bool rule_is_implied(struct implication step)
 {
 	struct comparison *check = step.check;
 	step.kinds &= step.older->possible_kinds;
-	if (!comparison_enter(check, COST_STEP)) return false;
+	if (!comparison_enter(check, COST_COMPARISON_STEP)) return false;
 	struct obstacle before = check->obstacle;
 	bool holds = step.kinds == 0;
 	if (!holds && subschema_values(step.older))

@@ -3,7 +3,7 @@
 #include "jsonschema/compiler.h"
 #include "jsonschema/uri.h"
 
-enum { URI_BYTES_MAX = 2048, COST_SUBSCHEMA = 600, COST_URI_BYTE = 30 };
+enum { URI_BYTES_MAX = 2048, COST_COMPILED_SUBSCHEMA = 600, COST_URI_BYTE = 30 };
 
 const struct subschema subschema_any = { .kinds = KINDS_ALL, .possible_kinds = KINDS_ALL };
 
@@ -174,7 +174,7 @@ static struct subschema *subschema_scan(struct jsonschema_compiler *compiler, co
 {
 	struct subschema **slot = subschema_slot(compiler, source);
 	if (*slot) return *slot;
-	if (!schema_budget_spend(&compiler->budget, COST_SUBSCHEMA)) return NULL;
+	if (!schema_budget_spend(&compiler->budget, COST_COMPILED_SUBSCHEMA)) return NULL;
 	if (source->kind != KIND_OBJECT && source->kind != KIND_BOOLEAN) {
 		jsonschema_compiler_fail(compiler, source, "a schema must be an object, true or false");
 		return NULL;

@@ -11,8 +11,8 @@
 
 enum {
 	COST_SEARCH = 80,
-	COST_STEP = 20,
-	COST_BYTE = 3,
+	COST_REGEX_STEP = 20,
+	COST_REGEX_BYTE = 3,
 	COST_COMPILE = 10 * 1000,
 	COST_PATTERN_BYTE = 300,
 	COST_CODE_BYTE = 20,
@@ -73,12 +73,12 @@ static int regex_on_item(pcre2_callout_enumerate_block *block, void *arg)
 	struct regex_item *item = &survey->regex->items[block->pattern_position];
 	if (item->byte_cost[0]) return 0; /* a copy, in a group with a count */
 	struct slice text = slice_first(slice_from(survey->pattern, block->pattern_position), block->next_item_length);
-	item->byte_cost[0] = item->byte_cost[1] = COST_BYTE;
+	item->byte_cost[0] = item->byte_cost[1] = COST_REGEX_BYTE;
 	if (text.n == 0) return 0;
 	/* A class has a bitmap for ASCII. Other characters and properties are searched in a list. */
-	item->byte_cost[0] = (uint16_t)u64_min(COST_BYTE + text.n / 2, UINT16_MAX);
+	item->byte_cost[0] = (uint16_t)u64_min(COST_REGEX_BYTE + text.n / 2, UINT16_MAX);
 	if (regex_text_contains(text, "\\p") || regex_text_contains(text, "\\P"))
-		item->byte_cost[0] = item->byte_cost[1] = (uint16_t)u64_min(COST_BYTE + 2 * text.n, UINT16_MAX);
+		item->byte_cost[0] = item->byte_cost[1] = (uint16_t)u64_min(COST_REGEX_BYTE + 2 * text.n, UINT16_MAX);
 	if (text.p[0] == '(' || text.p[0] == '|') item->skip_cost = (uint16_t)(2 * survey->bar_count);
 	item->repeat_min = text.p[0] == ')' ? 0 : regex_repeat_min(text);
 	item->is_repeated = text.n > 1 && slice_find(SLICE("*+?}"), text.p[text.n - 1]) >= 0;
@@ -133,7 +133,7 @@ static struct regex *regex_of_code(pcre2_code *code, struct slice pattern, struc
 	struct regex *regex = NEW(struct regex);
 	regex->code = code;
 	regex->items = mem_zalloc((pattern.n + 1) * sizeof *regex->items);
-	regex->step_cost = COST_STEP + frame_bytes / 16 + 2 * (uint64_t)lookbehind;
+	regex->step_cost = COST_REGEX_STEP + frame_bytes / 16 + 2 * (uint64_t)lookbehind;
 	struct regex_survey survey = { regex, pattern, 0 };
 	for (size_t i = 0; i < pattern.n; i++) survey.bar_count += pattern.p[i] == '|';
 	pcre2_callout_enumerate(code, regex_on_item, &survey);

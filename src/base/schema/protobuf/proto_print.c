@@ -15,7 +15,7 @@ struct proto_printer {
 
 static void print_members(struct proto_printer *p, const struct proto_decl *scope);
 
-static bool printer_is_full(const struct proto_printer *p) { return p->out->n > SCHEMA_TEXT_BYTES_MAX; }
+static bool proto_printer_is_full(const struct proto_printer *p) { return p->out->n > SCHEMA_TEXT_BYTES_MAX; }
 
 static void print_indent(struct proto_printer *p) { buf_printf(p->out, "%*s", 2 * p->depth, ""); }
 
@@ -205,7 +205,7 @@ static void print_member(struct proto_printer *p, const struct proto_decl *decl)
 static void print_members(struct proto_printer *p, const struct proto_decl *scope)
 {
 	const struct proto_decl *open_oneof = NULL;
-	for (const struct proto_decl *decl = scope->first_child; decl && !printer_is_full(p); decl = decl->next) {
+	for (const struct proto_decl *decl = scope->first_child; decl && !proto_printer_is_full(p); decl = decl->next) {
 		const struct proto_decl *oneof = decl->is_used ? field_declared_oneof(decl) : NULL;
 		if (open_oneof && oneof != open_oneof) print_block_end(p);
 		if (oneof && oneof != open_oneof) print_block_begin(p, "oneof", oneof->name);
@@ -241,7 +241,7 @@ static struct slice inner_package(const struct proto_printer *p, size_t source, 
 static void print_packages(struct proto_printer *p, struct slice outer)
 {
 	struct buf name = { 0 };
-	for (size_t i = 0; i < p->bundle->source_count && !printer_is_full(p); i++) {
+	for (size_t i = 0; i < p->bundle->source_count && !proto_printer_is_full(p); i++) {
 		struct slice package = inner_package(p, i, outer);
 		size_t first = 0;
 		while (package.n && !slice_eq(inner_package(p, first, outer), package)) first++;

@@ -13,6 +13,7 @@ enum { SCRAM_VERSION_MIN = 0x02060100 };
 
 #define SYMBOL(name) { #name, offsetof(struct rdkafka, name) },
 static const struct driver_symbol kafka_symbols[] = { RDKAFKA_FUNCTIONS(SYMBOL) };
+#undef SYMBOL
 static const struct driver_library kafka_library = { "librdkafka.so.1", "librdkafka1", kafka_symbols,
 	COUNT_OF(kafka_symbols) };
 

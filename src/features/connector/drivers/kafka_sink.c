@@ -8,7 +8,7 @@
 #include "kafka.h"
 
 /* Within the library's batch.size (1,000,000) and batch.num.messages (10,000), and the default limit of a topic. */
-enum { FLUSH_BYTES_MAX = 950 * 1000, RECORD_OVERHEAD_BYTES = 100 };
+enum { FLUSH_BYTES_MAX = 950 * 1000, FRAMING_BYTES = 100 };
 /* RD_KAFKA_RESP_ERR__INVALID_DIFFERENT_RECORD of libraries that are newer than the header: another record of the batch is
  * invalid. */
 enum { ERROR_OF_OTHER_RECORD = -138 };
@@ -141,7 +141,7 @@ static rd_kafka_resp_err_t records_send(
 	ASSERT(first < count && k->results[first] && *step > 0);
 	for (; end < count && sent < *step; end++) {
 		if (!k->results[end]) continue;
-		bytes += RECORD_OVERHEAD_BYTES + msgs[end].header.n + msgs[end].payload.n + msgs[end].key.n;
+		bytes += FRAMING_BYTES + msgs[end].header.n + msgs[end].payload.n + msgs[end].key.n;
 		if (sent > 0 && bytes > FLUSH_BYTES_MAX) break;
 		record_send(d, &msgs[end], &k->results[end]);
 		sent++;

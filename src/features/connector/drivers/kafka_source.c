@@ -228,7 +228,7 @@ static bool source_refresh(struct driver *d)
 }
 
 /* Each answer to a fetch has the ends of its partitions, so this sends no request. */
-static void source_report_lag(struct driver *d)
+static void kafka_report_lag(struct driver *d)
 {
 	struct kafka *k = d->state;
 	int64_t lag = 0, behind = 0, first = 0, end = 0;
@@ -249,7 +249,7 @@ static void source_adjust_pace(struct driver *d)
 {
 	struct kafka *k = d->state;
 	const bool is_tick = driver_clock_ms() >= k->tick_at_ms;
-	if (is_tick) source_report_lag(d);
+	if (is_tick) kafka_report_lag(d);
 	k->needs_reconnect |= kafka_pace_adjust(&k->pace, &k->load);
 	if (!is_tick) return;
 	k->load = (struct kafka_load) { 0 };

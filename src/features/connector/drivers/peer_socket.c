@@ -25,6 +25,7 @@ struct peer_tls {
 };
 #define SYMBOL(name) { #name, offsetof(struct peer_tls, name) },
 static const struct driver_symbol session_symbols[] = { SESSION_FUNCTIONS(SYMBOL) };
+#undef SYMBOL
 static const struct driver_library session_library = { LIBSSL_FILE, "libssl3", session_symbols,
 	COUNT_OF(session_symbols) };
 

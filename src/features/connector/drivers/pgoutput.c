@@ -168,7 +168,7 @@ static bool pgoutput_on_relation(struct pgoutput *d, struct slice message)
 /* ---- rows ---- */
 
 /* Returns a value for each column, in `memory`. */
-static struct column_value *row_read(struct fields *f, const struct pgoutput_table *table, struct buf *memory)
+static struct column_value *tuple_read(struct fields *f, const struct pgoutput_table *table, struct buf *memory)
 {
 	struct column_value *values = (void *)buf_reserve(memory, (table->column_count + 1) * sizeof *values);
 	if (fields_number(f, 2) != table->column_count) f->is_bad = true;
@@ -344,10 +344,10 @@ static bool pgoutput_on_row(
 	if (!table || !d->is_in_transaction) return false;
 	uint64_t part = fields_number(f, 1);
 	if (may_have_old && (part == 'K' || part == 'O')) {
-		old_row = row_read(f, table, &d->old_values);
+		old_row = tuple_read(f, table, &d->old_values);
 		if (has_new) part = fields_number(f, 1);
 	}
-	if (has_new && part == 'N') new_row = row_read(f, table, &d->new_values);
+	if (has_new && part == 'N') new_row = tuple_read(f, table, &d->new_values);
 	if (!fields_are_complete(f) || !(has_new ? new_row : old_row)) return false;
 	/* A large value that an update left alone is not sent again, but the old row may have it. */
 	for (size_t i = 0; old_row && new_row && i < table->column_count; i++)

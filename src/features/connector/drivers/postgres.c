@@ -18,6 +18,7 @@
 
 #define SYMBOL(name) { #name, offsetof(struct libpq, name) },
 static const struct driver_symbol postgres_symbols[] = { LIBPQ_FUNCTIONS(SYMBOL) };
+#undef SYMBOL
 static const struct driver_library postgres_library = { "libpq.so.5", "libpq5", postgres_symbols,
 	COUNT_OF(postgres_symbols) };
 

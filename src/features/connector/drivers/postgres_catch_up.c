@@ -10,7 +10,7 @@
 enum { GROUP_MSGS_MAX = 2000, GROUP_BYTES_MAX = 1024 * 1024 };
 
 /* Returns the index of a column of the snapshot's table in the table of a change, or -1. */
-static ptrdiff_t column_find(const struct pgoutput_table *table, const struct pgoutput_column *wanted, size_t likely)
+static ptrdiff_t column_index(const struct pgoutput_table *table, const struct pgoutput_column *wanted, size_t likely)
 {
 	for (size_t i = 0; i < table->column_count; i++) {
 		const size_t at = (likely + i) % table->column_count;
@@ -28,7 +28,7 @@ static bool key_print(struct buf *to, const struct snapshot_table *t, const stru
 	const bool needs_identity = is_old || strcmp(e->operation, "insert") != 0;
 	json_begin_array(to, NULL);
 	for (size_t i = 0; i < t->order_count; i++) {
-		const ptrdiff_t at = column_find(e->table, &t->published->columns[t->order[i]], (size_t)t->order[i]);
+		const ptrdiff_t at = column_index(e->table, &t->published->columns[t->order[i]], (size_t)t->order[i]);
 		if (at < 0 || (needs_identity && !e->table->columns[at].is_key)) return false;
 		if (row[at].state == COLUMN_TEXT)
 			json_put_text(to, NULL, row[at].text);
@@ -87,7 +87,7 @@ static bool row_complete(struct driver *d, const struct pgoutput_event *e)
 	buf_deinit(&sql);
 	buf_deinit(&key);
 	for (size_t i = 0; lib->PQntuples(s->lookup) > 0 && i < e->table->column_count; i++) {
-		const int at = (int)column_find(s->table.published, &e->table->columns[i], i);
+		const int at = (int)column_index(s->table.published, &e->table->columns[i], i);
 		if (e->new_row[i].state != COLUMN_UNCHANGED || at < 0) continue;
 		e->new_row[i] = (struct column_value) { lib->PQgetisnull(s->lookup, 0, at) ? COLUMN_NULL : COLUMN_TEXT,
 			slice_of_str(lib->PQgetvalue(s->lookup, 0, at)) };

@@ -18,7 +18,7 @@
 
 #include "postgres_sink.h"
 
-enum { ENTRY_BYTES = sizeof(uint64_t), ENTRY_IS_REJECTED = 1, HEAD_BYTES = 5 * sizeof(uint64_t) };
+enum { PROGRESS_ENTRY_BYTES = sizeof(uint64_t), ENTRY_IS_REJECTED = 1, PROGRESS_HEAD_BYTES = 5 * sizeof(uint64_t) };
 
 /* ---- the table ---- */
 
@@ -56,10 +56,10 @@ static void progress_id_print(struct sink_write *w)
 static bool progress_take_head(struct sink_progress *progress)
 {
 	const struct slice record = buf_slice(&progress->entries);
-	if (record.n < HEAD_BYTES) return false;
-	struct slice rest = slice_from(record, HEAD_BYTES);
+	if (record.n < PROGRESS_HEAD_BYTES) return false;
+	struct slice rest = slice_from(record, PROGRESS_HEAD_BYTES);
 	if (!stamps_decode(&progress->stamps, &rest) || !table_copies_decode(&progress->copies, &rest) ||
-		rest.n % ENTRY_BYTES)
+		rest.n % PROGRESS_ENTRY_BYTES)
 		return false;
 	progress->last = (struct sink_mark) { le64_get(record.p), le64_get(record.p + 8), le64_get(record.p + 16),
 		le64_get(record.p + 24) };
@@ -162,19 +162,19 @@ static const char refused_earlier[] = "an interrupted attempt has refused it; re
 static const char clock_is_behind[] = "it may be a repeat or new: the server's clock is behind the last applied "
 				      "message. Resend it if the table lacks it";
 
-static uint64_t entry_of(const struct flow_msg *msg)
+static uint64_t progress_entry_of(const struct flow_msg *msg)
 {
 	return hash_bytes(msg->key.p, msg->key.n, msg->epoch) & ~(uint64_t)ENTRY_IS_REJECTED;
 }
 
 static uint64_t entry_get(const struct sink_progress *progress, size_t at)
 {
-	return le64_get(progress->entries.p + at * ENTRY_BYTES);
+	return le64_get(progress->entries.p + at * PROGRESS_ENTRY_BYTES);
 }
 
 static bool entry_is_of(const struct sink_progress *progress, size_t at, const struct flow_msg *msg)
 {
-	return (entry_get(progress, at) & ~(uint64_t)ENTRY_IS_REJECTED) == entry_of(msg);
+	return (entry_get(progress, at) & ~(uint64_t)ENTRY_IS_REJECTED) == progress_entry_of(msg);
 }
 
 /* A rejected message is tried again, as a resent dead letter must be, unless a later one of the write is applied. */
@@ -190,8 +190,8 @@ static void progress_mark_rows(struct sink_write *w, size_t first, size_t count)
 
 static bool progress_has_rejected(const struct sink_progress *progress, const struct flow_msg *msg)
 {
-	const uint64_t rejected = entry_of(msg) | ENTRY_IS_REJECTED;
-	for (size_t at = 0; at < progress->entries.n / ENTRY_BYTES; at++)
+	const uint64_t rejected = progress_entry_of(msg) | ENTRY_IS_REJECTED;
+	for (size_t at = 0; at < progress->entries.n / PROGRESS_ENTRY_BYTES; at++)
 		if (entry_get(progress, at) == rejected) return true;
 	return false;
 }
@@ -221,7 +221,7 @@ bool sink_progress_load(struct sink_write *w)
 	if (!progress->is_kept) return true;
 	progress_id_print(w);
 	if (!progress_read(w)) return false;
-	const size_t stored = progress->entries.n / ENTRY_BYTES;
+	const size_t stored = progress->entries.n / PROGRESS_ENTRY_BYTES;
 	size_t first = 0, count = 0;
 	while (first < stored && !entry_is_of(progress, first, &w->msgs[0])) first++;
 	while (count < w->count && first + count < stored && entry_is_of(progress, first + count, &w->msgs[count]))
@@ -232,10 +232,10 @@ bool sink_progress_load(struct sink_write *w)
 	progress_mark_fork(w);
 	progress->first_entry = first;
 	if (count == w->count) return true; /* the rest of the recorded write may still come */
-	progress->entries.n = (first + count) * ENTRY_BYTES;
+	progress->entries.n = (first + count) * PROGRESS_ENTRY_BYTES;
 	/* A write that begins between two outputs of one input is repeated together with the write before it. */
 	if (!slice_eq(slice_from(w->msgs[0].key, w->msgs[0].key.n - 2), SLICE(":0"))) return true;
-	if (first) buf_consume(&progress->entries, first * ENTRY_BYTES);
+	if (first) buf_consume(&progress->entries, first * PROGRESS_ENTRY_BYTES);
 	progress->first_entry = 0;
 	return true;
 }
@@ -245,10 +245,10 @@ static void progress_print_entries(const struct sink_write *w, size_t end, struc
 	const size_t start = entries->n;
 	buf_append_slice(entries, buf_slice(&w->progress.entries));
 	for (size_t i = 0; i < end; i++) {
-		const size_t offset = start + (w->progress.first_entry + i) * ENTRY_BYTES;
+		const size_t offset = start + (w->progress.first_entry + i) * PROGRESS_ENTRY_BYTES;
 		const bool is_rejected = w->rows[i].failure || w->rows[i].refusal;
 		if (offset == entries->n) buf_append_le64(entries, 0);
-		le64_put(entries->p + offset, entry_of(&w->msgs[i]) | (is_rejected ? ENTRY_IS_REJECTED : 0));
+		le64_put(entries->p + offset, progress_entry_of(&w->msgs[i]) | (is_rejected ? ENTRY_IS_REJECTED : 0));
 	}
 }
 

@@ -3,7 +3,7 @@
  * the values alone, and the same one for other rows. */
 #include "postgres_sink.h"
 
-enum { WITNESSES_MAX = 8, REASON_BYTES_MAX = 4096 };
+enum { WITNESSES_MAX = 8, VERDICT_BYTES_MAX = 4096 };
 
 enum sink_cause sink_result_cause(const struct sink_write *w, const PGresult *error)
 {
@@ -19,7 +19,7 @@ const char *sink_error_take_text(struct sink_write *w, PGresult *error)
 {
 	const char *text = w->postgres->lib.PQresultErrorField(error, PG_DIAG_MESSAGE_PRIMARY);
 	if (!text || !text[0]) text = "PostgreSQL has refused it";
-	text = arena_strndup(&w->planner.memory, text, strnlen(text, REASON_BYTES_MAX));
+	text = arena_strndup(&w->planner.memory, text, strnlen(text, VERDICT_BYTES_MAX));
 	w->postgres->lib.PQclear(error);
 	return text;
 }

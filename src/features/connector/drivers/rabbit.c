@@ -6,6 +6,7 @@ enum { HEARTBEAT_S = 30, CLOSE_S = 2 };
 
 #define SYMBOL(name) { #name, offsetof(struct librabbitmq, name) },
 static const struct driver_symbol rabbit_symbols[] = { RABBITMQ_FUNCTIONS(SYMBOL) };
+#undef SYMBOL
 static const struct driver_library rabbit_library = { "librabbitmq.so.4", "librabbitmq4", rabbit_symbols,
 	COUNT_OF(rabbit_symbols) };
 

@@ -13,7 +13,7 @@
 #include "rabbit.h"
 
 enum {
-	POSITION_MARK = 0x31514d41,
+	RABBIT_POSITION_MARK = 0x31514d41,
 	POSITION_BYTES = 48,
 	HOLD_S = 10,          /* without a read. The broker ends a connection that takes no data for 30 s */
 	CLASSIC_HOLD_S = 600, /* such a queue counts no deliveries, and may be deleted with its last consumer */
@@ -88,7 +88,7 @@ static void source_move(struct driver *d)
 	const struct rabbit_position *p = &s->position;
 	const uint64_t fields[] = { p->tag, p->next_offset, p->digest, p->begun_s, p->blocked_bytes };
 	uint8_t bytes[POSITION_BYTES];
-	le32_put(bytes, POSITION_MARK);
+	le32_put(bytes, RABBIT_POSITION_MARK);
 	le32_put(bytes + 4, p->blocked_count);
 	for (size_t i = 0; i < COUNT_OF(fields); i++) le64_put(bytes + 8 + 8 * i, fields[i]);
 	driver_set_position(d, slice_of(bytes, sizeof bytes));
@@ -99,7 +99,7 @@ static void source_move(struct driver *d)
 /* The position of another kind of connector counts as none. */
 static struct rabbit_position position_parse(struct slice text)
 {
-	if (text.n != POSITION_BYTES || le32_get(text.p) != POSITION_MARK) return (struct rabbit_position) { 0 };
+	if (text.n != POSITION_BYTES || le32_get(text.p) != RABBIT_POSITION_MARK) return (struct rabbit_position) { 0 };
 	return (struct rabbit_position) { le64_get(text.p + 8), le64_get(text.p + 16), le64_get(text.p + 24),
 		le64_get(text.p + 32), le64_get(text.p + 40), le32_get(text.p + 4) };
 }
@@ -111,7 +111,7 @@ static unsigned source_prefetch(const struct driver *d)
 	return (unsigned)connector_option_number(d->definition, "prefetch");
 }
 
-static amqp_bytes_t consumer_name(char text[U64_TEXT_MAX], unsigned number)
+static amqp_bytes_t rabbit_consumer_name(char text[U64_TEXT_MAX], unsigned number)
 {
 	return rabbit_bytes(slice_of(text, u64_text(text, number)));
 }
@@ -128,8 +128,8 @@ static amqp_rpc_reply_t consumer_request(struct driver *d, unsigned window, cons
 	c->first_tag = c->received_tag + 1;
 	if (r->lib.amqp_basic_qos(r->connection, RABBIT_CHANNEL, 0, (uint16_t)window, false))
 		(void)r->lib.amqp_basic_consume(r->connection, RABBIT_CHANNEL,
-			rabbit_bytes(slice_of_str(d->definition->resource)), consumer_name(name, ++c->number), false,
-			false, false, (amqp_table_t) { offset != NULL, &argument });
+			rabbit_bytes(slice_of_str(d->definition->resource)), rabbit_consumer_name(name, ++c->number),
+			false, false, false, (amqp_table_t) { offset != NULL, &argument });
 	return r->lib.amqp_get_rpc_reply(r->connection);
 }
 
@@ -197,7 +197,7 @@ static bool consumer_widen(struct driver *d)
 	if (c->window == prefetch || (window < 2 * c->window && window < prefetch) ||
 		c->received_tag - u64_max(c->acked_tag, c->first_tag - 1) < c->window)
 		return true;
-	amqp_basic_cancel_t old = { consumer_name(name, c->number), .nowait = false };
+	amqp_basic_cancel_t old = { rabbit_consumer_name(name, c->number), .nowait = false };
 	return rabbit_check_reply(d, "the queue cannot be read", consumer_request(d, window, NULL)) &&
 	       rabbit_send(d, RABBIT_CHANNEL, AMQP_BASIC_CANCEL_METHOD, &old);
 }
@@ -251,7 +251,7 @@ static bool delivery_receive(struct driver *d, const amqp_basic_deliver_t *metho
 }
 
 /* Sets *is_idle if nothing has arrived. */
-static bool source_receive(struct driver *d, int wait_ms, bool *is_idle)
+static bool rabbit_source_receive(struct driver *d, int wait_ms, bool *is_idle)
 {
 	amqp_method_t method;
 	struct slice text;
@@ -349,7 +349,7 @@ static void source_unblock(struct rabbit_source *s)
 	s->early_count = 0;
 }
 
-static void source_report_lag(struct driver *d, bool is_at_end)
+static void rabbit_report_lag(struct driver *d, bool is_at_end)
 {
 	struct rabbit *r = d->state;
 	struct rabbit_source *s = r->source;
@@ -379,7 +379,7 @@ static bool source_rest(struct driver *d, bool may_hold)
 		return rabbit_check_status(
 			d, "the connection has ended", r->lib.amqp_send_frame(r->connection, &heartbeat));
 	if (s->consumer.exists && !consumer_end(d)) return false;
-	if (!source_receive(d, 0, &is_idle) || !rabbit_ask_length(d)) return false;
+	if (!rabbit_source_receive(d, 0, &is_idle) || !rabbit_ask_length(d)) return false;
 	if (s->obstacle.n && s->queue != QUEUE_STREAM && r->length.is_new) {
 		if (r->length.count < s->last_count && s->early_count < EARLY_RETRIES_MAX && s->retry_ms) {
 			s->early_count++;
@@ -387,7 +387,7 @@ static bool source_rest(struct driver *d, bool may_hold)
 		}
 		s->last_count = r->length.count;
 	}
-	source_report_lag(d, false);
+	rabbit_report_lag(d, false);
 	return true;
 }
 
@@ -432,7 +432,7 @@ static bool source_on_silence(struct driver *d)
 		source_unblock(s);
 		source_move(d);
 	}
-	source_report_lag(
+	rabbit_report_lag(
 		d, is_settled && !s->unsynced_count && (s->anchor == ANCHOR_NONE || s->anchor == ANCHOR_FOUND));
 	return stream_check_silence(d);
 }
@@ -444,7 +444,7 @@ static bool source_fill_batch(struct driver *d)
 	bool may_wait = !s->delivery.is_present, is_idle = false;
 	for (int i = 0; i < 2 * FLOW_SOURCE_MSGS_MAX && s->consumer.exists; i++) {
 		if (s->delivery.is_present && !source_emit(d)) break;
-		if (!source_receive(d, 0, &is_idle)) return source_on_failure(d);
+		if (!rabbit_source_receive(d, 0, &is_idle)) return source_on_failure(d);
 		if (s->delivery.is_present && !(stream_check_delivery(d) && (!s->consumer.exists || consumer_widen(d))))
 			return false;
 		if (is_idle && !(may_wait && driver_wait(d, r->lib.amqp_get_sockfd(r->connection), DRIVER_READ_MS)))
@@ -471,7 +471,7 @@ bool rabbit_read(struct driver *d)
 	}
 	if (!source_fill_batch(d)) return false;
 	if (s->obstacle.n) return true;
-	source_report_lag(d, false);
+	rabbit_report_lag(d, false);
 	return s->queue == QUEUE_STREAM || rabbit_ask_length(d);
 }
 
@@ -517,7 +517,7 @@ static bool stream_measure(struct driver *d, uint64_t next_offset)
 	s->queue = QUEUE_STREAM;
 	if (!rabbit_check_reply(d, "the queue cannot be read", consumer_request(d, UINT16_MAX, &last))) return false;
 	for (uint64_t end_ms = driver_clock_ms() + EMPTY_MS; !is_idle && driver_clock_ms() < end_ms;) {
-		if (!source_receive(d, end_offset ? DRIVER_READ_MS : EMPTY_MS, &is_idle)) return false;
+		if (!rabbit_source_receive(d, end_offset ? DRIVER_READ_MS : EMPTY_MS, &is_idle)) return false;
 		if (s->delivery.has_offset) end_offset = s->delivery.offset + 1;
 	}
 	if (end_offset >= next_offset)

@@ -25,6 +25,7 @@ struct libssl {
 };
 #define SYMBOL(name) { #name, offsetof(struct libssl, name) },
 static const struct driver_symbol libssl_symbols[] = { LIBSSL_FUNCTIONS(SYMBOL) };
+#undef SYMBOL
 static const struct driver_library libssl_library = { LIBSSL_FILE, "libssl3", libssl_symbols,
 	COUNT_OF(libssl_symbols) };
 

@@ -8,7 +8,7 @@
 #include "thebes/http.h"
 
 #define REQUEST_NS SECONDS(60)
-#define RETRY_AFTER_NS_MAX SECONDS(300)
+#define S3_RETRY_AFTER_NS_MAX SECONDS(300)
 
 /* The connector's path is a folder, so that a flow cannot reach `logs-private` through `logs`. */
 static struct slice store_split_path(const struct connector_definition *d, struct buf *prefix)
@@ -65,7 +65,7 @@ static bool store_compute(const struct flow_parts *parts, struct buf *to, struct
 
 void s3_store_fail(struct store *s, const char *doing, const struct s3_result *r)
 {
-	s->link->closed_until_ns = io_now_ns(s->link->io) + u64_min(r->retry_after_ns, RETRY_AFTER_NS_MAX);
+	s->link->closed_until_ns = io_now_ns(s->link->io) + u64_min(r->retry_after_ns, S3_RETRY_AFTER_NS_MAX);
 	link_fail(s->link, "%s bucket %.*s: %s", doing, SLICE_FMT(s->bucket.name), r->why);
 }
 

@@ -8,9 +8,9 @@
 #include "thebes/consumer_owned.h"
 #include "thebes/consumer_status.h"
 
-#define CALL_NS (2 * AGGREGATOR_ANSWER_NS)
-#define RETRY_MIN_NS MILLIS(10)
-#define RETRY_MAX_NS MILLIS(500)
+#define FEEDER_CALL_NS (2 * AGGREGATOR_ANSWER_NS)
+#define FEEDER_RETRY_MIN_NS MILLIS(10)
+#define FEEDER_RETRY_MAX_NS MILLIS(500)
 #define TROUBLE_NS SECONDS(5) /* an election is no trouble */
 #define REPORT_NS MILLIS(200)
 #define TOTALS_REPORT_NS SECONDS(2)  /* they need no progress, but a report also shows what the state lacks */
@@ -93,7 +93,7 @@ static void feeder_retry(struct flow_feeder *f, const char *trouble)
 	if (!trouble || !f->failing_since_ns) f->failing_since_ns = trouble ? io_now_ns(f->io) : 0;
 	if (!trouble || io_now_ns(f->io) - f->failing_since_ns >= TROUBLE_NS)
 		run_report(r, &r->trouble, slice_of_str(trouble));
-	f->retry_ns = backoff_next(trouble ? f->retry_ns : 0, RETRY_MIN_NS, RETRY_MAX_NS);
+	f->retry_ns = backoff_next(trouble ? f->retry_ns : 0, FEEDER_RETRY_MIN_NS, FEEDER_RETRY_MAX_NS);
 	run_resume(r, f->retry_ns);
 }
 
@@ -287,8 +287,8 @@ struct flow_feeder *feeder_new(struct flow_run *r, const struct object *o)
 		.io = r->task->stations->io,
 		.order = { .source = run_source_index(r), .partition = r->partition },
 		.revision = o->revision,
-		.call = { .done = feeder_call_done, .timeout_ns = CALL_NS },
-		.report = { .done = feeder_report_done, .timeout_ns = CALL_NS },
+		.call = { .done = feeder_call_done, .timeout_ns = FEEDER_CALL_NS },
+		.report = { .done = feeder_report_done, .timeout_ns = FEEDER_CALL_NS },
 		.timer.fire = feeder_on_timer };
 	local_open_as_server(&f->server, r->task->stations->locals, r->task->client.account);
 	if (!r->definition.is_paused) io_timer_start(f->io, &f->timer, REPORT_NS);

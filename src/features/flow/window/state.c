@@ -3,7 +3,7 @@
  * are u64, and a text follows its size. */
 #include "state.h"
 
-enum change_kind {
+enum state_change_kind {
 	CHANGE_INPUTS = 1, /* stream, time, batch, inputs with their verdicts */
 	CHANGE_TAKEN,      /* count and digest of the entries */
 	CHANGE_SUMMARY,    /* of a copy, like the next two: missed messages, their time, closed ranges */
@@ -13,7 +13,7 @@ enum change_kind {
 };
 enum { CHANGE_HEAD_BYTES = 5, WORK_BYTES = 128 };
 
-static size_t change_begin(struct buf *changes, enum change_kind kind)
+static size_t change_begin(struct buf *changes, enum state_change_kind kind)
 {
 	buf_append_byte(changes, (uint8_t)kind);
 	buf_append_le32(changes, 0);

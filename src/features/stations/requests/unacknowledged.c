@@ -8,7 +8,7 @@
 #include "thebes/lineage.h"
 #include "thebes/api_handlers.h"
 
-enum { PAGE_DEFAULT = 100, PAGE_MAX = 1000 };
+enum { UNACKED_PAGE_DEFAULT = 100, UNACKED_PAGE_MAX = 1000 };
 
 struct unacknowledged_page {
 	struct buf *out;
@@ -62,12 +62,12 @@ static void unacknowledged_synced(struct stream_req *q)
 
 void api_consumer_unacknowledged(struct api_request *r)
 {
-	uint64_t limit = PAGE_DEFAULT;
+	uint64_t limit = UNACKED_PAGE_DEFAULT;
 	const struct js_param params[] = { { "from", JS_U64, &r->seq }, { "limit", JS_U64, &limit } };
 	struct station *s = api_station(r);
 	json_t *root;
 	if (!s || !api_body(r, params, COUNT_OF(params), &root)) return;
 	json_decref(root);
-	r->list_total = u64_min(limit, PAGE_MAX);
+	r->list_total = u64_min(limit, UNACKED_PAGE_MAX);
 	api_after_sync(r, s, unacknowledged_synced);
 }

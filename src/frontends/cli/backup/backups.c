@@ -4,7 +4,7 @@
 
 #include "thebes/backup_record.h"
 
-static void summary_show(json_t *summary)
+static void backup_summary_show(json_t *summary)
 {
 	size_t missing = json_array_size(json_object_get(summary, "missing"));
 	size_t omitted = json_array_size(json_object_get(summary, "omitted"));
@@ -32,7 +32,7 @@ int cli_backups_ls(struct nats_conn *conn, const struct options *o)
 		else if (o->json)
 			(void)output_json(summary);
 		else
-			summary_show(summary);
+			backup_summary_show(summary);
 		json_decref(summary);
 		json_decref(manifest);
 	}

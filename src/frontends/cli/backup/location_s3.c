@@ -22,7 +22,7 @@
 #define RECENT_NS ((int64_t)SECONDS(24 * 3600))
 #define WORD_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.+=@/"
 enum { FIRST_ATTEMPTS_MAX = 5, QUIET_ATTEMPTS = 2 };
-enum { PREFIX_BYTES_MAX = 800, RANGE_BYTES = 16 * 1024 * 1024, CA_BYTES_MAX = 4 * 1024 * 1024 };
+enum { PREFIX_BYTES_MAX = 800, RANGE_BYTES = 16 * 1024 * 1024, S3_CA_BYTES_MAX = 4 * 1024 * 1024 };
 
 enum operation { OPERATION_PUT, OPERATION_GET, OPERATION_LIST, OPERATION_DELETE };
 
@@ -243,7 +243,7 @@ static bool bucket_secure(struct location *l)
 	FILE *file = *path ? fopen(path, "re") : NULL;
 	if (*path && !file) return location_fail(l, "AWS_CA_BUNDLE: %s cannot be read: %s", path, strerror(errno));
 	if (file) {
-		ca.n = fread(buf_reserve(&ca, CA_BYTES_MAX), 1, CA_BYTES_MAX, file);
+		ca.n = fread(buf_reserve(&ca, S3_CA_BYTES_MAX), 1, S3_CA_BYTES_MAX, file);
 		(void)fclose(file);
 	}
 	l->bucket->bucket.tls = tls_client_context_new(buf_slice(&ca), NULL, &why);

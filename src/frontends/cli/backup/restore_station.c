@@ -8,22 +8,22 @@
 
 #include "thebes/s2.h"
 
-#define KEEP_ALIVE_NS SECONDS(1)
+#define RESTORE_KEEP_ALIVE_NS SECONDS(1)
 #define ANSWER_NS SECONDS(600)
 #define NAME_WAIT_NS SECONDS(30) /* until the rest of an interrupted restore is deleted */
 #define PADDING SLICE("\xfe\x01\0\0\0")
 #define FIRST_FRAME SLICE("\xff\x06\0\0S2sTwO")
 enum { CHUNK_BYTES = 256 * 1024, FRAME_HEAD_BYTES = 8, CHUNKS_IN_FLIGHT_MAX = 16 };
 
-struct partition {
+struct restored_partition {
 	json_t *stream;     /* borrowed: its part of the manifest */
 	struct buf subject; /* for its chunks; empty: it is not being restored */
 	bool is_present, is_shown;
 };
 
 struct sending {
-	struct transfer *transfer;    /* borrowed */
-	struct partition *partitions; /* owned */
+	struct transfer *transfer;             /* borrowed */
+	struct restored_partition *partitions; /* owned */
 	size_t count;
 	struct buf replies; /* the prefix of their subjects, which end with the partition's index and `c` or `k` */
 	size_t awaited;     /* answers to chunks; padding that keeps a partition alive is not counted */
@@ -45,7 +45,7 @@ static void sending_publish(struct sending *s, size_t index, struct slice chunk,
 
 static void sending_keep_alive(struct sending *s)
 {
-	if (s->has_failed || clock_ns() - s->kept_alive_ns < KEEP_ALIVE_NS / 2) return;
+	if (s->has_failed || clock_ns() - s->kept_alive_ns < RESTORE_KEEP_ALIVE_NS / 2) return;
 	s->kept_alive_ns = clock_ns();
 	for (size_t i = 0; i < s->count; i++)
 		if (s->partitions[i].subject.n && !s->partitions[i].is_shown) sending_publish(s, i, PADDING, false);
@@ -59,7 +59,7 @@ static void sending_take_answer(struct sending *s, const struct wire_op *op)
 	if (!slice_has_prefix(op->subject, buf_slice(&s->replies)) || rest.n < 2 ||
 		slice_to_u64(slice_first(rest, rest.n - 1), &index) != OK || index >= s->count)
 		return;
-	struct partition *p = &s->partitions[index];
+	struct restored_partition *p = &s->partitions[index];
 	json_t *answer = op->payload.n ? js_json_load_reply(op->payload) : NULL;
 	if (rest.p[rest.n - 1] == 'c' && s->awaited) s->awaited--;
 	if (reply_field(answer, "error") && !s->has_reason) {
@@ -95,7 +95,7 @@ static bool sending_wait(struct sending *s, size_t awaited_max)
 	while (s->awaited > (s->has_failed ? 0 : awaited_max)) {
 		struct wire_op op;
 		sending_keep_alive(s);
-		enum nats_next next = nats_conn_next(t->conn, KEEP_ALIVE_NS, &op);
+		enum nats_next next = nats_conn_next(t->conn, RESTORE_KEEP_ALIVE_NS, &op);
 		if (next == NATS_MSG) sending_take_answer(s, &op);
 		if (next == NATS_BROKEN) s->has_failed = !transfer_fail(t, "%s", t->conn->why);
 		if (!s->has_failed && clock_ns() > until_ns)
@@ -195,7 +195,7 @@ static void stream_warn_of_removals(const struct transfer *t, json_t *info, json
 			reply_text(saved, "name"), lacks_messages ? "old messages" : "groups");
 }
 
-static bool partition_look_up(struct transfer *t, struct partition *p)
+static bool partition_look_up(struct transfer *t, struct restored_partition *p)
 {
 	const char *name = reply_text(p->stream, "name");
 	json_t *info = transfer_request(t, NULL, "STREAM.INFO.%s", name);
@@ -215,7 +215,7 @@ static bool partition_look_up(struct transfer *t, struct partition *p)
 static bool sending_begin(struct sending *s, size_t index)
 {
 	struct transfer *t = s->transfer;
-	struct partition *p = &s->partitions[index];
+	struct restored_partition *p = &s->partitions[index];
 	json_t *body = json_pack("{s:O,s:O,s:b,s:O*,s:O*}", "config", json_object_get(p->stream, "config"), "state",
 		json_object_get(p->stream, "state"), "thebes_resume_flows", true, "thebes_created",
 		json_object_get(p->stream, "created"), "thebes_last_seq", json_object_get(p->stream, "mirrored_seq"));

@@ -7,7 +7,7 @@
 
 #include "thebes/backup_control.h"
 
-enum { WINDOW_BYTES = 4 * 1024 * 1024, CHUNK_BYTES = 128 * 1024 };
+enum { SAVE_WINDOW_BYTES = 4 * 1024 * 1024, SAVE_CHUNK_BYTES = 128 * 1024 };
 #define SETTLE_WAIT_NS SECONDS(3) /* the server's two, and the way */
 
 /* The subject comes from the server, and becomes part of a line of the protocol. */
@@ -38,10 +38,10 @@ bool stream_cut(struct transfer *t, struct stream_job *j)
 {
 	(void)snprintf(j->deliver, sizeof j->deliver, "%s.backup.%llu", t->conn->inbox,
 		(unsigned long long)++t->subject_count);
-	json_t *body = json_pack("{s:s,s:i,s:I,s:I,s:b}", "deliver_subject", j->deliver, "window_size", WINDOW_BYTES,
-		"chunk_size", (json_int_t)u64_min(CHUNK_BYTES, (uint64_t)t->conn->info.max_payload),
-		"thebes_saved_through", (json_int_t)u64_min(stream_saved_through(j->base), INT64_MAX),
-		"thebes_deferred", true);
+	json_t *body = json_pack("{s:s,s:i,s:I,s:I,s:b}", "deliver_subject", j->deliver, "window_size",
+		SAVE_WINDOW_BYTES, "chunk_size",
+		(json_int_t)u64_min(SAVE_CHUNK_BYTES, (uint64_t)t->conn->info.max_payload), "thebes_saved_through",
+		(json_int_t)u64_min(stream_saved_through(j->base), INT64_MAX), "thebes_deferred", true);
 	j->snapshot = api_try(t->conn, t->options, body, &t->failure, "STREAM.SNAPSHOT.%s", stream_job_name(j));
 	if (reply_flag(j->snapshot, "thebes_store_encrypted")) t->is_store_encrypted = true;
 	return j->snapshot && control_add(t, reply_text(j->snapshot, BACKUP_CONTROL_KEY));

@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-enum { RECENT_LINES_MAX = 10, POLLS_PER_LINE = 10, BLOCKED_POLLS_MIN = 5, LEADER_POLLS_MAX = 50 };
+enum { RECENT_LINES_MAX = 10, BALANCE_POLLS_PER_LINE = 10, BLOCKED_POLLS_MIN = 5, LEADER_POLLS_MAX = 50 };
 #define NODE_COLUMNS "%-20s %-18s %8s %8s %10s %10s  %s"
 
 /* ---- balance ---- */
@@ -145,7 +145,7 @@ int cli_cluster_drain(struct nats_conn *conn, const struct options *o)
 		if (o->no_wait || remaining == 0 || !reply_flag(answer, "drained") ||
 			blocked_polls >= (leaders ? LEADER_POLLS_MAX : BLOCKED_POLLS_MIN))
 			return drain_end(o, answer);
-		if (!o->json && remaining != shown && polls % POLLS_PER_LINE == 0) {
+		if (!o->json && remaining != shown && polls % BALANCE_POLLS_PER_LINE == 0) {
 			output_line("replicas that still have to move: %lld", shown = remaining);
 			(void)fflush(stdout);
 		}

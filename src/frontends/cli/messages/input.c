@@ -10,7 +10,7 @@
 
 #include "thebes/lineage_cause.h"
 
-enum { READ_BYTES = 64 * 1024 };
+enum { INPUT_READ_BYTES = 64 * 1024 };
 
 /* ---- headers ---- */
 
@@ -90,7 +90,7 @@ bool input_fits(const struct nats_conn *conn, const struct options *o, const cha
 static bool read_whole(const struct nats_conn *conn, const struct options *o, int fd, const char *name, struct buf *to)
 {
 	for (;;) {
-		ssize_t n = read(fd, buf_reserve(to, READ_BYTES), READ_BYTES);
+		ssize_t n = read(fd, buf_reserve(to, INPUT_READ_BYTES), INPUT_READ_BYTES);
 		if (n < 0 && errno == EINTR) continue;
 		if (n < 0) return cli_fail(o, "can not read %s (%s)", name, strerror(errno)) == EXIT_DONE;
 		to->n += (size_t)n;
@@ -171,7 +171,7 @@ enum line_next lines_fill(struct lines *s)
 {
 	buf_consume(&s->in, s->at);
 	s->at = 0;
-	ssize_t n = read(s->fd, buf_reserve(&s->in, READ_BYTES), READ_BYTES);
+	ssize_t n = read(s->fd, buf_reserve(&s->in, INPUT_READ_BYTES), INPUT_READ_BYTES);
 	if (n < 0 && (errno == EINTR || errno == EAGAIN)) return LINE_LATER;
 	if (n < 0) return LINE_FAILED;
 	s->is_over = n == 0;

@@ -293,11 +293,11 @@ int cli_station_info(struct nats_conn *conn, const struct options *o)
 	return good ? EXIT_DONE : EXIT_FAILED;
 }
 
-typedef int show_fn(const struct options *o, const struct station_found *f, const char *stream, json_t *answer);
+typedef int station_show_fn(const struct options *o, const struct station_found *f, const char *stream, json_t *answer);
 
 /* Shows the partitions that were changed, also after a failure. */
 static int change_run(const struct station_found *f, struct nats_conn *conn, const struct options *o,
-	enum station_request request, show_fn *show)
+	enum station_request request, station_show_fn *show)
 {
 	struct api_failure failure;
 	json_t *result = station_request(conn, o, request, station_body(o), &failure);
@@ -308,8 +308,8 @@ static int change_run(const struct station_found *f, struct nats_conn *conn, con
 	return failure.code ? cli_fail(o, "%s", failure.text) : EXIT_DONE;
 }
 
-static int change(
-	struct nats_conn *conn, const struct options *o, const char *verb, enum station_request request, show_fn *show)
+static int change(struct nats_conn *conn, const struct options *o, const char *verb, enum station_request request,
+	station_show_fn *show)
 {
 	struct station_found f;
 	int code = EXIT_FAILED;

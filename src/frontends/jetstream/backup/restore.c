@@ -18,7 +18,7 @@
 
 enum { TIER_PATIENCE_S = 60, TIER_BACKLOG_BYTES_MAX = 64 * 1024 * 1024 };
 enum { IDLE_MAX_S = 5, LEADER_MAX_S = 5, STEP_MS = 2 };
-enum { STEP_BYTES = 1024 * 1024, STEP_ITEMS = 4096, INPUT_BYTES_MAX = 64 * 1024 * 1024 };
+enum { RESTORE_STEP_BYTES = 1024 * 1024, STEP_ITEMS = 4096, INPUT_BYTES_MAX = 64 * 1024 * 1024 };
 
 /* ---- answers ---- */
 
@@ -295,7 +295,7 @@ static enum err take_msg(struct restore *w, struct station *s, const struct arch
 	e = w->dead.seq ? restore_propose_dead_letters(w, stream, m) : OK;
 	if (e != OK) return e;
 	w->step_bytes += bytes;
-	struct stream_req *req = w->step_bytes >= STEP_BYTES ? &w->stream_req : NULL;
+	struct stream_req *req = w->step_bytes >= RESTORE_STEP_BYTES ? &w->stream_req : NULL;
 	e = w->is_next_delayed                        ? stream_restore_delayed(stream, &w->last_seq, m, req)
 	    : w->dead.seq && !w->dead.is_message_live ? dead_letters_restore_message(stream, &w->last_seq, m, req)
 						      : stream_restore_msg(stream, &w->last_seq, m, req);
@@ -370,7 +370,7 @@ static void restore_take_input(struct restore *w, struct station *s)
 			e = decode_more(w);
 			if (e == ERR_AGAIN) break;
 			w->step_bytes += w->raw.n / 4; /* decoding takes time */
-			if (w->step_bytes >= STEP_BYTES) break;
+			if (w->step_bytes >= RESTORE_STEP_BYTES) break;
 			continue;
 		}
 		if (e == OK) e = take_item(w, s, &item);

@@ -106,7 +106,7 @@ void work_on_each(struct web_call *c, const char *request, web_handler_fn *then)
 
 static web_answer_fn page_answered;
 
-static void page_continue(struct web_call *c)
+static void work_page_continue(struct web_call *c)
 {
 	struct station_work *w = c->state;
 	if (work_current(w))
@@ -120,7 +120,7 @@ static void page_answered(struct web_call *c, json_t *answer)
 	struct station_work *w = c->state;
 	page_add_answer(&w->page, work_current(w), answer, w->results);
 	w->at++;
-	page_continue(c);
+	work_page_continue(c);
 }
 
 void work_read_page(struct web_call *c, const char *request, const char *cursor, web_handler_fn *then)
@@ -128,7 +128,7 @@ void work_read_page(struct web_call *c, const char *request, const char *cursor,
 	struct station_work *w = c->state;
 	work_begin(w, request, then);
 	if (page_parse_cursor(&w->page, cursor))
-		page_continue(c);
+		work_page_continue(c);
 	else
 		web_fail(c, 400, PAGE_CURSOR_PROBLEM);
 }

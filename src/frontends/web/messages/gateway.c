@@ -28,7 +28,7 @@ struct token_lives {
 	uint64_t minutes, refresh_minutes; /* 0: the default */
 };
 
-static void token_print(struct web_call *c, struct buf *to, enum web_token_kind kind, uint64_t minutes)
+static void gateway_token_print(struct web_call *c, struct buf *to, enum web_token_kind kind, uint64_t minutes)
 {
 	struct buf token = { 0 };
 	uint64_t life_ns =
@@ -43,8 +43,8 @@ static void tokens_answer(struct web_call *c)
 	const struct token_lives *lives = c->state;
 	struct buf answer = { 0 };
 	json_begin(&answer);
-	token_print(c, &answer, WEB_TOKEN_ACCESS, lives->minutes ? lives->minutes : TOKEN_MINUTES);
-	token_print(
+	gateway_token_print(c, &answer, WEB_TOKEN_ACCESS, lives->minutes ? lives->minutes : TOKEN_MINUTES);
+	gateway_token_print(
 		c, &answer, WEB_TOKEN_REFRESH, lives->refresh_minutes ? lives->refresh_minutes : REFRESH_TOKEN_MINUTES);
 	json_end_object(&answer);
 	web_reply_text(c, 200, buf_slice(&answer));
@@ -275,7 +275,7 @@ static void consumed_headers_print(struct buf *to, struct slice block)
 	json_decref(seen);
 }
 
-static void consume_answer(struct web_call *c)
+static void gateway_consume_answer(struct web_call *c)
 {
 	const struct consume *k = c->state;
 	struct buf answer = { 0 };
@@ -294,7 +294,7 @@ static void consume_answer(struct web_call *c)
 static void consume_from_station(struct web_call *c, json_t *creation, size_t tag)
 {
 	(void)tag;
-	if (!station_creation_has_failed(c, creation)) consume_start(c->state, consume_answer);
+	if (!station_creation_has_failed(c, creation)) consume_start(c->state, gateway_consume_answer);
 }
 
 void rest_gateway_consume(struct web_call *c)

@@ -358,7 +358,7 @@ static void outcome_print(struct buf *to, const struct produce_outcome *o)
 	if (o->value) json_put_str(to, "val", o->value);
 }
 
-static void single_answer(struct web_call *c)
+static void produce_single_answer(struct web_call *c)
 {
 	const struct produce *p = c->state;
 	struct buf answer = { 0 };
@@ -413,7 +413,7 @@ void rest_message_produce(struct web_call *c)
 		item.header = web_batch_keep(&p->batch, buf_slice(&header));
 		item.subject = web_batch_keep(&p->batch, slice_of_str(web_text(c, "subject")));
 		web_batch_add(&p->batch, &item);
-		produce_start(p, single_answer);
+		produce_start(p, produce_single_answer);
 	}
 	buf_deinit(&header);
 }

@@ -4,7 +4,7 @@
 
 #include "messages/message.h"
 
-enum { KEY_BYTES_MAX = 1024, HISTORY_MAX = 64, LISTED_PAYLOAD_BYTES = 256, HISTORY_PAYLOAD_BYTES = 4096 };
+enum { BUCKET_KEY_BYTES_MAX = 1024, HISTORY_MAX = 64, LISTED_PAYLOAD_BYTES = 256, HISTORY_PAYLOAD_BYTES = 4096 };
 
 struct key_call {
 	struct store store;
@@ -28,7 +28,7 @@ static bool key_is_portable(struct slice key)
 		uint8_t c = key.p[i], lower = c | 0x20;
 		if (!(lower >= 'a' && lower <= 'z') && !(c >= '0' && c <= '9') && !strchr("-/_=.", c)) return false;
 	}
-	return key.n <= KEY_BYTES_MAX;
+	return key.n <= BUCKET_KEY_BYTES_MAX;
 }
 
 /* Returns NULL if it has ended the call. */
@@ -41,7 +41,7 @@ static struct key_call *key_open(struct web_call *c, bool is_new_value)
 	buf_append_slice(&k->store.subject, k->key);
 	if (subject_is_literal(buf_slice(&k->store.subject)) && (!is_new_value || key_is_portable(k->key))) return k;
 	web_fail(c, 400, "a key is at most %d letters, digits and - / _ =, with single dots between them",
-		KEY_BYTES_MAX);
+		BUCKET_KEY_BYTES_MAX);
 	return NULL;
 }
 
@@ -74,13 +74,13 @@ static void key_fail_missing(struct web_call *c)
 
 /* ---- reads ---- */
 
-static bool listed_name(struct buf *to, struct slice rest)
+static bool listed_key_name(struct buf *to, struct slice rest)
 {
 	buf_append_slice(to, rest);
 	return true;
 }
 
-static bool listed_print(struct web_call *c, struct buf *to, struct slice key, const struct store_msg *m)
+static bool listed_key_print(struct web_call *c, struct buf *to, struct slice key, const struct store_msg *m)
 {
 	if (entry_removal(m) && !web_flag(c, "deleted")) return false;
 	json_begin_object(to, NULL);
@@ -91,7 +91,7 @@ static bool listed_print(struct web_call *c, struct buf *to, struct slice key, c
 
 void rest_keys_list(struct web_call *c)
 {
-	static const struct store_page_ops ops = { "keys", listed_name, listed_print };
+	static const struct store_page_ops ops = { "keys", listed_key_name, listed_key_print };
 	const char *pattern = web_text(c, "pattern");
 	store_page(c, STORE_BUCKET, ".", pattern[0] ? pattern : ">", &ops);
 }

@@ -15,7 +15,7 @@
  * last one took. */
 #include "checkpoint/checkpoint.h"
 
-enum { BEGIN_MS = 1000, REST_FACTOR = 4, REST_MAX_S = 30, RETRY_MS = 200, FAILED_S = 30, CHECKPOINTS_IN_ROW = 4 };
+enum { BEGIN_MS = 1000, REST_FACTOR = 4, REST_MAX_S = 30, ERASE_RETRY_MS = 200, FAILED_S = 30, CHECKPOINTS_IN_ROW = 4 };
 
 static struct erase *erase_of(struct log *l) { return &l->erase; }
 
@@ -113,7 +113,7 @@ static void erase_retry(struct io_timer *timer)
 static void erase_pause(struct log *l)
 {
 	struct erase *e = erase_of(l);
-	if (!io_timer_is_armed(&e->retry)) io_timer_start(l->io, &e->retry, MILLIS(RETRY_MS));
+	if (!io_timer_is_armed(&e->retry)) io_timer_start(l->io, &e->retry, MILLIS(ERASE_RETRY_MS));
 }
 
 static bool is_idle(const struct log *l)

@@ -76,13 +76,13 @@ static const char *check_path(struct check *c, const char *name)
 
 /* ---- the directory ---- */
 
-struct found {
+struct directory_listing {
 	bool is_unfinished, has_identity, has_any;
 };
 
 static void found_each(void *arg, const char *name, bool is_dir)
 {
-	struct found *f = arg;
+	struct directory_listing *f = arg;
 	(void)is_dir;
 	if (strcmp(name, "birth") == 0) f->is_unfinished = true;
 	if (strncmp(name, "identity.", 9) == 0) f->has_identity = true;
@@ -91,7 +91,7 @@ static void found_each(void *arg, const char *name, bool is_dir)
 
 static enum err check_dir(struct check *c)
 {
-	struct found f = { 0 };
+	struct directory_listing f = { 0 };
 	enum err e = io_dir_list(c->io, c->dir, found_each, &f);
 	if (e != OK) return check_fail(c, e, "%s cannot be read: %s", c->dir, err_text(e));
 	if (!f.has_any) return check_fail(c, ERR_INVALID, "%s is empty: there is nothing to check", c->dir);

@@ -2,14 +2,14 @@
 /* create_store — locks a store, creates a new one in an empty directory (S4), and loads its identity. */
 #include "recovery/recover.h"
 
-struct found {
+struct found_files {
 	bool is_unfinished, has_other, has_state, is_journal_lost;
 	unsigned groups;
 };
 
 static void create_note_file(void *arg, const char *name, bool is_dir)
 {
-	struct found *f = arg;
+	struct found_files *f = arg;
 	(void)is_dir;
 	f->is_journal_lost |= strcmp(name, JOURNAL_LOST_FILE) == 0;
 	if (strcmp(name, "birth") == 0)
@@ -22,7 +22,7 @@ static void create_note_file(void *arg, const char *name, bool is_dir)
 
 static void create_note_group(void *arg, const char *name, bool is_dir)
 {
-	struct found *f = arg;
+	struct found_files *f = arg;
 	(void)name;
 	(void)is_dir;
 	f->groups++;
@@ -209,7 +209,7 @@ static enum err recover_load_identity(struct recovery *s)
 enum err recover_identity(struct recovery *s)
 {
 	struct log *l = s->log;
-	struct found f = { 0 };
+	struct found_files f = { 0 };
 	enum err e = io_dir_list(s->io, s->dir, create_note_file, &f);
 	if (e != OK) return recovery_fail(s, e, "cannot be read: %s", err_text(e));
 	if (f.is_unfinished) {

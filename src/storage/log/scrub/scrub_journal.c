@@ -105,7 +105,7 @@ enum scrub_step scrub_blocks_step(struct scrub *s)
 
 /* ---- entries ---- */
 
-static void entries_run(struct io_job *job)
+static void scrub_entries_run(struct io_job *job)
 {
 	struct scrub *s = CONTAINER_OF(job, struct scrub, job);
 	struct scrub_journal *j = &s->journal;
@@ -188,7 +188,7 @@ enum scrub_step scrub_entries_step(struct scrub *s)
 		if (scrub_can_judge(g)) entries_plan(s, g);
 		if (j->items.count) {
 			journal_job_prepare(s);
-			return scrub_submit(s, entries_run, entries_take);
+			return scrub_submit(s, scrub_entries_run, entries_take);
 		}
 		j->index = j->group_last = 0;
 	}

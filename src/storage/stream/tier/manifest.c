@@ -8,7 +8,7 @@
 #include "machine.h"
 
 enum { OBJECT_BYTES = TIER_OBJECT_ENCODED_BYTES, RECORD_BYTES = 8 + OBJECT_BYTES };
-enum { HEAD_BYTES = 24, TRACKING_BYTES = 16 + OBJECT_BYTES };
+enum { MANIFEST_HEAD_BYTES = 24, TRACKING_BYTES = 16 + OBJECT_BYTES };
 
 void manifest_deinit(struct manifest *t)
 {
@@ -268,12 +268,13 @@ void manifest_write(const struct manifest *t, uint64_t first, struct state_batch
 
 enum err manifest_restore_head(struct manifest *t, struct slice value)
 {
-	if (value.n <= HEAD_BYTES || value.n > HEAD_BYTES + TIER_FOLDER_BYTES_MAX || t->folder.n) return ERR_CORRUPT;
+	if (value.n <= MANIFEST_HEAD_BYTES || value.n > MANIFEST_HEAD_BYTES + TIER_FOLDER_BYTES_MAX || t->folder.n)
+		return ERR_CORRUPT;
 	t->uploaded_to = le64_get(value.p);
 	t->released_to = le64_get(value.p + 8);
 	t->erase_count = le32_get(value.p + 16);
 	t->tail_erased_at = le32_get(value.p + 20);
-	buf_append_slice(&t->folder, slice_from(value, HEAD_BYTES));
+	buf_append_slice(&t->folder, slice_from(value, MANIFEST_HEAD_BYTES));
 	return t->released_to <= t->uploaded_to && t->uploaded_to < UINT64_MAX ? OK : ERR_CORRUPT;
 }
 

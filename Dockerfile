@@ -11,13 +11,13 @@ RUN apt-get update && apt-get install -y --no-install-recommends \
  && rm -rf /var/lib/apt/lists/*
 COPY . /src
 WORKDIR /src
-RUN cmake --preset release && cmake --build --preset release && strip --strip-unneeded build/release/thebes
+RUN cmake --preset package && cmake --build --preset package && strip --strip-unneeded build/package/thebes
 
 # For Linux systems without Docker: docker build --target tarball --output . .
 FROM build AS pack
-RUN cpack -G TGZ --config build/release/CPackConfig.cmake
+RUN cpack -G TGZ --config build/package/CPackConfig.cmake
 FROM scratch AS tarball
-COPY --from=pack /src/build/release/thebes-*.tar.gz /
+COPY --from=pack /src/build/package/thebes-*.tar.gz /
 
 # scripts/release builds this stage too, without Docker (packaging/release/image.py).
 FROM debian:12-slim
@@ -30,7 +30,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends \
  && groupadd --gid 10001 thebes \
  && useradd --uid 10001 --gid thebes --no-create-home --home-dir /data --shell /usr/sbin/nologin thebes \
  && install -d -o thebes -g thebes -m 0700 /data
-COPY --from=build /src/build/release/thebes /usr/bin/thebes
+COPY --from=build /src/build/package/thebes /usr/bin/thebes
 USER 10001:10001
 # Without store_dir the store is a folder of the working directory, as after `docker run thebes -js`.
 WORKDIR /data

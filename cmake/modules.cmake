@@ -2,7 +2,14 @@
 add_library(thebes_warnings INTERFACE)
 target_compile_options(thebes_warnings INTERFACE
 	-Wall -Wextra -Wconversion -Wno-sign-conversion -Wshadow -Wvla -Wmissing-prototypes -Wstrict-prototypes -Wpointer-arith -Wcast-qual
-	-Wwrite-strings -Wundef -Werror -fno-strict-aliasing -fno-common)
+	-Wwrite-strings -Wundef $<$<BOOL:${THEBES_WERROR}>:-Werror> -fno-strict-aliasing -fno-common -pipe)
+if(THEBES_UNITY)
+	# A local name may equal a name of another file. The builds by file check this warning.
+	target_compile_options(thebes_warnings INTERFACE -Wno-shadow)
+endif()
+if(THEBES_PLANTED_BUGS)
+	add_compile_definitions(THEBES_PLANTED_BUGS)
+endif()
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|amd64")
 	# SSE4.2 (2008) for CRC-32C. No newer instructions are needed.
 	target_compile_options(thebes_warnings INTERFACE -msse4.2)
@@ -38,12 +45,18 @@ macro(thebes_layer name)
 	endforeach()
 endmacro()
 
-# thebes_module(name SOURCES a.c b.c [DEPS module ...] [PRIVATE_DEPS target ...])
+# thebes_module(name SOURCES a.c b.c [DEPS module ...] [PRIVATE_DEPS target ...] [APART a.c ...])
 # Defines a module: a static library with a private include path.
 #   DEPS: modules whose public headers it includes. PRIVATE_DEPS: libraries that only this module may use.
+#   APART: sources that remain objects of their own with THEBES_UNITY, because some programs replace them or because they are generated.
 function(thebes_module name)
-	cmake_parse_arguments(MODULE "" "" "SOURCES;DEPS;PRIVATE_DEPS" ${ARGN})
+	cmake_parse_arguments(MODULE "" "" "SOURCES;DEPS;PRIVATE_DEPS;APART" ${ARGN})
 	add_library(thebes_${name} STATIC ${MODULE_SOURCES})
+	set_target_properties(thebes_${name} PROPERTIES UNITY_BUILD ${THEBES_UNITY} UNITY_BUILD_BATCH_SIZE 0)
+	set_source_files_properties(${MODULE_APART} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+	if(NOT name IN_LIST THEBES_HOT_MODULES)
+		target_compile_options(thebes_${name} PRIVATE ${THEBES_COLD_FLAGS})
+	endif()
 	target_include_directories(thebes_${name} PUBLIC ${THEBES_INCLUDES} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 	target_link_libraries(thebes_${name} PRIVATE thebes_warnings)
 	foreach(dep ${MODULE_DEPS})

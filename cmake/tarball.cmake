@@ -18,7 +18,8 @@ function(portable_library target)
 	set_target_properties(${target} PROPERTIES INTERFACE_LINK_LIBRARIES "${items}")
 endfunction()
 
-if(THEBES_SANITIZE OR THEBES_TSAN OR THEBES_FUZZ)
+# The list of licences takes libraft's from the installed package.
+if(THEBES_SANITIZE OR THEBES_TSAN OR THEBES_FUZZ OR THEBES_UNPACKED_LIBRAFT)
 	return()
 endif()
 

@@ -14,7 +14,7 @@ run_ctest() { ctest --test-dir "$BUILD/$1" --parallel $((3 * $(cores))) --output
 
 # Tests named sim_* run in the optimised build, to cover more seeds.
 stage_unit() { run_ctest dev --exclude-regex "^sim_${QUICK:+|_damage\$|_hostile\$}"; }
-stage_simtest() { run_ctest sim --tests-regex '^sim_'; }
+stage_simtest() { run_ctest release --tests-regex '^sim_'; }
 stage_tsan() { preset_build tsan && TSAN_OPTIONS=suppressions=$ROOT/tests/tsan.supp run_ctest tsan --exclude-regex '^sim_' --parallel "$(cores)" "$@"; }
 
 stage_reference() {

@@ -1,6 +1,8 @@
-# One folder per kind of test; each adds itself.
-foreach(kind unit sim wire fuzz reference bench)
-	if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${kind}/CMakeLists.txt)
+# One folder per kind of test.
+add_subdirectory(sim)
+add_subdirectory(bench)
+if(THEBES_TESTS)
+	foreach(kind unit wire fuzz reference)
 		add_subdirectory(${kind})
-	endif()
-endforeach()
+	endforeach()
+endif()

@@ -29,7 +29,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 			dedup_block_append(&b, f, seq, (int64_t)f.high);
 			ASSERT(dedup_block_seq(&b, b.count - 1u) == seq &&
 				!dedup_block_is_older(&b, b.count - 1u, (int64_t)f.high));
-			b.applied += f.low >> 63;
+			b.applied = (uint16_t)(b.applied + (f.low >> 63));
 		}
 		fuzz_round_trip(&b, DEDUP_RUNS_FORMAT_LEVEL);
 		fuzz_round_trip(&b, DEDUP_RUNS_FORMAT_LEVEL - 1);

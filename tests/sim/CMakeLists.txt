@@ -13,6 +13,10 @@ thebes_test(sim_echo SOURCES test_sim_echo.c echo_server.c LIBS thebes_sim)
 thebes_test(sim_node SOURCES test_sim_node.c LIBS thebes_sim)
 thebes_test(sim_net SOURCES test_sim_net.c LIBS thebes_sim)
 
+# Runs the seeds and the planted bugs of a simulator.
+add_library(thebes_sim_batch OBJECT sim_batch.c)
+target_link_libraries(thebes_sim_batch PUBLIC thebes_sim PRIVATE thebes_warnings INTERFACE $<TARGET_OBJECTS:thebes_bug_names>)
+
 # Looks into encrypted stores.
 add_library(thebes_sim_store STATIC sim_store.c)
 target_include_directories(thebes_sim_store PRIVATE ${CMAKE_SOURCE_DIR}/src/storage/log)
@@ -26,27 +30,31 @@ add_library(thebes_log_sim STATIC sim_state.c log/log_model.c log/log_world.c lo
 	log/log_reader.c log/log_refill.c log/log_oracle.c log/log_damage.c log/log_ends.c)
 target_include_directories(thebes_log_sim PUBLIC ${CMAKE_SOURCE_DIR}/src/storage/log)
 target_link_libraries(thebes_log_sim PUBLIC thebes_sim_store thebes_log PRIVATE thebes_warnings)
-add_executable(log_sim log/log_sim.c sim_batch.c)
-target_link_libraries(log_sim PRIVATE thebes_log_sim thebes_warnings)
+add_executable(log_sim log/log_sim.c)
+target_link_libraries(log_sim PRIVATE thebes_sim_batch thebes_log_sim thebes_warnings)
 
 # The whole node: clients, crashes and damage, compared with a reference model.
 add_library(thebes_node_sim STATIC node/node_faults.c node/node_audit.c node/node_ops.c node/node_server.c node/node_peer.c node/node_model.c sim_state.c)
 target_include_directories(thebes_node_sim PUBLIC ${CMAKE_SOURCE_DIR}/src/storage/log)
 target_link_libraries(thebes_node_sim PUBLIC thebes_sim_store thebes_node PRIVATE thebes_warnings)
-add_executable(node_sim node/node_sim.c node/node_recover.c sim_batch.c)
-target_link_libraries(node_sim PRIVATE thebes_node_sim thebes_warnings)
+add_executable(node_sim node/node_sim.c node/node_recover.c)
+target_link_libraries(node_sim PRIVATE thebes_sim_batch thebes_node_sim thebes_warnings)
 thebes_test(sim_node_stories SOURCES test_node.c node/node_fixture.c LIBS thebes_node_sim)
 
 thebes_test(sim_cluster SOURCES test_cluster.c LIBS thebes_sim thebes_node)
 
 # Groups of replicas over the log itself, on the simulated disk and network.
-add_executable(raft_sim raft/raft_sim.c sim_batch.c raft/raft_scenarios.c raft/raft_node.c raft/raft_chain.c raft/raft_links.c raft/raft_disk_log.c sim_state.c)
+add_executable(raft_sim raft/raft_sim.c raft/raft_scenarios.c raft/raft_node.c raft/raft_chain.c raft/raft_links.c raft/raft_disk_log.c sim_state.c)
 target_include_directories(raft_sim PRIVATE ${CMAKE_SOURCE_DIR}/src/storage/raft)
-target_link_libraries(raft_sim PRIVATE thebes_sim_store thebes_raft thebes_log thebes_warnings)
+target_link_libraries(raft_sim PRIVATE thebes_sim_batch thebes_sim_store thebes_raft thebes_log thebes_warnings)
 
 # Three or five whole nodes with replicated streams, and their clients.
 add_executable(cluster_sim cluster/cluster_sim.c cluster/cluster_nodes.c cluster/cluster_clients.c cluster/cluster_links.c cluster/cluster_scenarios.c
 	cluster/cluster_reads.c cluster/cluster_pages.c cluster/cluster_disks.c cluster/cluster_balance.c cluster/cluster_scrub.c cluster/cluster_dead_letters.c cluster/cluster_schemas.c cluster/cluster_users.c
-	cluster/cluster_objects.c cluster/cluster_audit_log.c cluster/cluster_origins.c cluster/cluster_schedules.c cluster/cluster_batches.c cluster/cluster_backups.c cluster/cluster_stations.c cluster/cluster_pump.c cluster/cluster_flows.c cluster/cluster_windows.c cluster/cluster_devices.c cluster/cluster_mirrors.c cluster/cluster_regions.c cluster/cluster_region_states.c cluster/cluster_region_locals.c cluster/cluster_alerts.c cluster/cluster_tiers.c cluster/cluster_tier_forks.c cluster/cluster_bucket.c node/node_peer.c sim_batch.c sim_state.c)
+	cluster/cluster_objects.c cluster/cluster_audit_log.c cluster/cluster_origins.c cluster/cluster_schedules.c cluster/cluster_batches.c cluster/cluster_backups.c cluster/cluster_stations.c cluster/cluster_pump.c cluster/cluster_flows.c cluster/cluster_windows.c cluster/cluster_devices.c cluster/cluster_mirrors.c cluster/cluster_regions.c cluster/cluster_region_states.c cluster/cluster_region_locals.c cluster/cluster_alerts.c cluster/cluster_tiers.c cluster/cluster_tier_forks.c cluster/cluster_bucket.c node/node_peer.c sim_state.c)
 target_include_directories(cluster_sim PRIVATE ${CMAKE_SOURCE_DIR}/src/storage/log ${CMAKE_SOURCE_DIR}/src/features/tier ${CMAKE_SOURCE_DIR}/src/features/region ${CMAKE_SOURCE_DIR}/src/frontends/mqtt)
-target_link_libraries(cluster_sim PRIVATE thebes_sim_store thebes_node PkgConfig::JANSSON thebes_warnings)
+target_link_libraries(cluster_sim PRIVATE thebes_sim_batch thebes_sim_store thebes_node PkgConfig::JANSSON thebes_warnings)
+
+# What scripts/test runs in the optimised build.
+get_property(tests DIRECTORY PROPERTY TESTS)
+add_custom_target(simulators DEPENDS log_sim node_sim raft_sim cluster_sim ${tests})

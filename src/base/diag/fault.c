@@ -8,7 +8,7 @@ static const char *const fault_names[] = {
 #include "thebes/fault.def"
 #undef FAULT
 #undef BUG
-#ifdef THEBES_PLANTED_BUGS
+#ifdef THEBES_BUG_NAMES /* only programs for tests can enable a planted bug */
 #define FAULT(name, text)
 #define BUG(name, text) #name,
 #include "thebes/fault.def"

@@ -21,6 +21,7 @@ function(web_embed table folder gzip)
 		COMMENT "Embedding ${table}"
 		VERBATIM)
 	target_sources(thebes_web PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/${table}.c)
+	set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/${table}.c PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 endfunction()
 
 find_program(GZIP gzip REQUIRED)

@@ -14,4 +14,5 @@ thebes_module(log
 		recovery/create_store.c recovery/replay.c recovery/replay_entries.c recovery/partial.c
 		recovery/recover_place.c recovery/orphans.c recovery/check.c
 	DEPS base io cipher diag
-	PRIVATE_DEPS PkgConfig::LMDB)
+	PRIVATE_DEPS PkgConfig::LMDB
+	APART format_level.c state/state_lmdb.c state/state_lmdb_check.c state/state_lmdb_child.c)

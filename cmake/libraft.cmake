@@ -1,0 +1,17 @@
+# Defines PkgConfig::RAFT, which must be libraft 0.15 (docs/internals/RAFT.md has the reasons). Where the system has another version,
+# scripts/quickstart unpacks Debian 12's static library into build/libraft.
+set(THEBES_LIBRAFT_DIR ${CMAKE_SOURCE_DIR}/build/libraft CACHE PATH "The unpacked package libraft-dev of Debian 12, used if it exists")
+
+file(GLOB THEBES_UNPACKED_LIBRAFT ${THEBES_LIBRAFT_DIR}/usr/lib/${CMAKE_LIBRARY_ARCHITECTURE}/libraft.a)
+if(THEBES_UNPACKED_LIBRAFT)
+	add_library(PkgConfig::RAFT INTERFACE IMPORTED)
+	target_include_directories(PkgConfig::RAFT INTERFACE ${THEBES_LIBRAFT_DIR}/usr/include)
+	target_link_libraries(PkgConfig::RAFT INTERFACE ${THEBES_UNPACKED_LIBRAFT})
+	return()
+endif()
+
+pkg_check_modules(RAFT IMPORTED_TARGET raft)
+if(NOT RAFT_VERSION MATCHES "^0\\.15\\.")
+	message(FATAL_ERROR "Thebes needs libraft 0.15, which this system lacks. Run scripts/quickstart: it unpacks that version under build/ "
+		"(docs/start/installing.md).")
+endif()

@@ -2,7 +2,7 @@
 """The Debian package on a clean Debian 12, and an installation from a clone of the repository.
 
 dpkg installs the package in root directories that are made for these tests. No systemd runs there, so the test starts the command of the
-service itself. Needs root, or sudo without a password.
+service itself; test_systemd.py runs the unit. Needs root, or sudo without a password.
 """
 import os
 import re
@@ -16,6 +16,7 @@ import harness
 pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.timeout(3600), pytest.mark.xdist_group("install")]
 
 CONF = "etc/thebes/thebes.conf"
+VERSION = re.search(r"set\(THEBES_VERSION (\S+)\)", (harness.ROOT / "CMakeLists.txt").read_text())[1]
 
 
 def run(*argv, expect=0, **options):
@@ -77,12 +78,16 @@ class Machine:
             self.server = None
 
 
-@pytest.fixture(scope="module")
-def package(tmp_path_factory):
-    """The package of the build under test."""
-    directory = tmp_path_factory.mktemp("package")
+def make_package(directory):
+    """Returns the package of the build under test."""
     run("cpack", "-G", "DEB", "--config", harness.binary_under_test().parent / "CPackConfig.cmake", "-B", directory)
     (deb,) = directory.glob("*.deb")
+    return deb
+
+
+@pytest.fixture(scope="module")
+def package(tmp_path_factory):
+    deb = make_package(tmp_path_factory.mktemp("package"))
     script("install_root_make", deb)
     return deb
 
@@ -203,19 +208,18 @@ def test_upgrade_and_removal_keep_data_and_changed_configuration(machine, packag
 
 @pytest.mark.bulk
 def test_clone_of_the_repository_builds_and_installs(tmp_path):
-    """Nothing depends on files outside the repository. Linking the release build takes a minute, so only THEBES_TEST_FULL chooses it."""
-    preset = "release" if os.environ.get("THEBES_TEST_FULL") else "dev"
+    """Nothing depends on files outside the repository."""
     clone, target = tmp_path / "clone", tmp_path / "target"
     run("git", "clone", "--quiet", "--depth", "1", f"file://{harness.ROOT}", clone)
-    script("preset_build", preset, "thebes", "thebes_packaging", cwd=clone)
-    run("cmake", "--install", clone / "build" / preset, "--prefix", "/usr", env={**os.environ, "DESTDIR": str(target)})
+    script("preset_build", "release", "thebes", "thebes_packaging", cwd=clone)
+    run("cmake", "--install", clone / "build/release", "--prefix", "/usr", env={**os.environ, "DESTDIR": str(target)})
     assert run(target / "usr/bin/thebes", "version").startswith("thebes: v")
     run(target / "usr/bin/thebes", "server", "-t", "-c", target / CONF)
     assert (target / "lib/systemd/system/thebes.service").exists()
 
     (target / CONF).write_text("port: 4711\n")
-    run("cmake", "--install", clone / "build" / preset, "--prefix", "/usr", env={**os.environ, "DESTDIR": str(target)})
+    run("cmake", "--install", clone / "build/release", "--prefix", "/usr", env={**os.environ, "DESTDIR": str(target)})
     assert (target / CONF).read_text() == "port: 4711\n"
-    run("cmake", "--install", clone / "build" / preset, "--prefix", tmp_path / "home")
+    run("cmake", "--install", clone / "build/release", "--prefix", tmp_path / "home")
     run(tmp_path / "home/bin/thebes", "server", "-t", "-c", tmp_path / "home" / CONF)
     shutil.rmtree(clone)

@@ -19,12 +19,11 @@ from deployment_tools import output
 from harness import BUILD, ROOT, until
 from image_runner import Container, Image, ImagePod
 from test_helm import one, render
-from test_install import machine_of, run, script
+from test_install import VERSION, machine_of, run, script
 
 pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.bulk, pytest.mark.timeout(3600), pytest.mark.xdist_group("install"),
               pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
-VERSION = re.search(r"set\(THEBES_VERSION (\S+)\)", (ROOT / "CMakeLists.txt").read_text())[1]
 LAST_STAGE = (ROOT / "Dockerfile").read_text().split("\nFROM ")[-1].replace("\\\n", "")
 
 
@@ -56,7 +55,7 @@ def release(module_path):
 
 @pytest.fixture(scope="module")
 def image(release, module_path):
-    return Image(only(release, "*.oci.tar"), VERSION, module_path)
+    return Image(f"oci-archive:{only(release, '*.oci.tar')}:{VERSION}", module_path)
 
 
 @pytest.fixture
@@ -247,7 +246,7 @@ def test_image_with_runtimes_runs_functions(image, data, tmp_path):
                "upper.js": "exports.handler = payload => payload.toString().toUpperCase();\n"}
     for name, text in {**sources, "thebes.conf": 'http_port: 8222\njetstream { store_dir: "/data" }\nfunctions { enabled: true }\n'}.items():
         (data / name).write_text(text)
-    with Container(Image(archive, VERSION, tmp_path), {"/data": data}) as container:
+    with Container(Image(f"oci-archive:{archive}:{VERSION}", tmp_path), {"/data": data}) as container:
         container.start(tmp_path / "log", "-c", "thebes.conf")
         for name in sources:
             container.execute("thebes", "function", "add", name[-2:], name)

@@ -68,6 +68,11 @@ function(thebes_module name)
 	target_link_libraries(thebes_${name} PRIVATE ${MODULE_PRIVATE_DEPS})
 endfunction()
 
+# thebes_timed_test(name command ...): defines a test of ctest whose processor time is recorded.
+function(thebes_timed_test name)
+	add_test(NAME ${name} COMMAND ${CMAKE_SOURCE_DIR}/tests/timed ${name} ${ARGN})
+endfunction()
+
 # thebes_test(name SOURCES a.c [MODULES module ...] [LIBS target ...] [PRIVATE_OF module] [TIMEOUT s] [LABELS l])
 # Defines an executable and a test of ctest.
 #   PRIVATE_OF: the test may include private headers of this module.
@@ -82,7 +87,7 @@ function(thebes_test name)
 	endforeach()
 	target_include_directories(${name} PRIVATE ${THEBES_INCLUDES} ${CMAKE_SOURCE_DIR}/tests)
 	target_link_libraries(${name} PRIVATE ${TEST_LIBS} ${CMOCKA_LIBRARY} thebes_warnings)
-	add_test(NAME ${name} COMMAND ${name} ${TEST_ARGS})
+	thebes_timed_test(${name} ${CMAKE_CROSSCOMPILING_EMULATOR} $<TARGET_FILE:${name}> ${TEST_ARGS})
 	if(NOT TEST_TIMEOUT)
 		set(TEST_TIMEOUT 900) # ends a test that hangs, not one on a slow machine
 	endif()

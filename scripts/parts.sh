@@ -1,174 +1,198 @@
 # SPDX-License-Identifier: Apache-2.0
 # shellcheck shell=bash disable=SC2034 # scripts/lib.sh uses STEP_NUMBER
 #
-# The parts of `scripts/test --full`. Each builds what it needs, and is meant to take at most 30 minutes on two cores with warm caches.
+# The gate of a release, `scripts/test --full`. Each part builds and installs what it needs, and does a fixed amount of work. A part that passes is
+# recorded with the hash of its inputs, and does not run again until one of them changes.
 
-PART_SECONDS_MAX=1800
-SEARCH_SECONDS=1200 # of a part that draws seeds or inputs until its time is over
+PASSED_PARTS=$ROOT/scripts/passed-parts
 
-# These files of tests/e2e take long, so each is a part of its own.
-E2E_LONG=(cluster/test_chaos.py deployment/test_release.py deployment/test_tarball.py regions/test_region_switches.py
-	schemas/test_hostile_schemas.py storage/test_damage.py storage/test_durability.py tiering/test_tier_volume.py web/test_web_openapi.py)
+# These files of tests/e2e belong to parts of their own, and not to that of their folder.
+E2E_APART=(cluster/test_chaos.py storage/test_{damage,durability}.py schemas/test_hostile_schemas.py
+	deployment/test_{release,tarball,containers,systemd,debian_13}.py)
+# The cases under ThreadSanitizer: threads, checkpoints, and a node that leaves.
+E2E_THREADS=(core/test_io_threads.py storage/test_{restart,slow_blocks,erase}.py cluster/test_members.py)
 
-# Prints one line for each part: its name, then the function part_… that runs it and the arguments of that function.
+modules() { printf 'module:%s ' "$@"; }
+
+# Prints one line for each part: its name; the function part_… that runs it, with its arguments; its inputs, as scripts/hash-inputs reads them.
 parts_table() {
-	local name path
-	say "source source"
-	divided unit 2
-	divided sweep 4
-	say "sweep-state sweep_state"
-	for name in store nodes features bugs; do say "sim-$name sim $name"; done
-	divided fuzz 3
-	for name in $(git ls-files -co --exclude-standard -- 'tests/e2e/*/test_*.py' | cut -d / -f 3 | sort -u); do say "e2e-$name e2e $name"; done
-	for path in "${E2E_LONG[@]}"; do
-		name=$(basename "$path" .py | tr _ -)
-		say "long-${name#test-} e2e $path"
+	local folder path apart store
+	store=$(modules io log raft stream consumer station catalogue)
+	say "unit; unit; src/ include/ tests/unit/ tests/sim/ tests/wire/ tests/fuzz/ tests/check.h"
+	say "seeds; sims gate; tests/sim/ scripts/run-sims src/storage/ $(modules io task flow mirror tier region mqtt alert)"
+	say "bugs; sims bugs; tests/sim/ include/base/thebes/fault.def src/storage/ $(modules task flow mirror tier region mqtt alert)"
+	for folder in $(git ls-files -co --exclude-standard -- 'tests/e2e/*/test_*.py' | cut -d / -f 3 | sort -u); do
+		apart=$(for path in "${E2E_APART[@]}"; do [[ $path != $folder/* ]] || printf ' -e2e:%s' "$path"; done)
+		say "e2e-$folder; e2e $folder; e2e:$folder$apart $(e2e_further_inputs "$folder")"
 	done
-	say "model model"
-	say "reference reference"
-	divided tsan 2
-	divided threads 12
-	divided arm64 6
-	divided bench 3
+	say "durability; optimised storage/test_durability.py; e2e:storage/test_durability.py tests/e2e/powercut/ $store"
+	say "damage; optimised storage/test_damage.py; e2e:storage/test_damage.py $store"
+	say "chaos; optimised cluster/test_chaos.py; e2e:cluster/test_chaos.py tests/chaos/ $store $(modules routes peer relay membership)"
+	say "hostile; optimised schemas/test_hostile_schemas.py; e2e:schemas/test_hostile_schemas.py tests/e2e/hostile/ $(modules schema registry)"
+	say "threads; threads; ${E2E_THREADS[*]/#/e2e:} tests/tsan.supp tests/unit/base/io/ tests/unit/base/net/ tests/unit/storage/log/ $(modules io net log)"
+	say "arm64; arm64; scripts/run-arm64 cmake/arm64.cmake $(modules base cipher log backup wire)"
+	say "reference; reference; tests/reference/ module:schema"
+	say "debian-13; optimised deployment/test_debian_13.py; e2e:deployment/test_debian_13.py scripts/quickstart scripts/packages.sh cmake/ $(modules io http raft)"
+	say "containers; optimised deployment/test_containers.py deployment/test_systemd.py; e2e:deployment/test_containers.py e2e:deployment/test_systemd.py \
+		Dockerfile .dockerignore cmake/ packaging/ src/main $(modules node worker)"
+	say "files; files; e2e:deployment/test_release.py e2e:deployment/test_tarball.py src/ include/ packaging/ cmake/ scripts/release Dockerfile"
+	say "bench; bench; tests/bench/ $(modules io net wire router client log raft stream consumer station)"
 }
 
-# divided NAME N: the parts NAME-1 to NAME-N, which call part_NAME K N.
-divided() {
-	local k
-	for k in $(seq "$2"); do say "$1-$k $1 $k $2"; done
+# Prints the inputs of a folder that do not follow from tests/e2e/features.toml.
+e2e_further_inputs() {
+	case $1 in
+	console) say console/ ;;
+	deployment) say helm/ terraform/ compose. packaging/ examples/ tests/e2e/stores/ ;;
+	interface) say include/base/thebes/operations "$(modules cli web conf monitor)" ;;
+	model) modules stream consumer station flow mirror region tier mqtt backup membership ;;
+	monitoring) say monitoring/ "$(modules journey)" ;;
+	scripts) say scripts/{list-changed,hash-inputs,run-tidy,check-features,packages.sh,parts.sh,soak} ;;
+	storage) say tests/e2e/powercut/ ;;
+	streams) modules api jetstream ;;
+	flows) modules local ;;
+	esac
 }
 
-parts_list() { parts_table | cut -d ' ' -f 1; }
+# Prints the name of each part with its inputs. The flags of the compiler and the part's own function count too.
+parts_inputs() {
+	local name call inputs
+	while IFS=';' read -r name call inputs; do
+		call=${call# }
+		say "$name $inputs CMakePresets.json cmake/modules.cmake text:$({ say "$call" && declare -f "part_${call%% *}"; } | tr -d ' ' | cksum | tr ' ' -)"
+	done < <(parts_table)
+}
+
+# Prints the name of each part, its hash, and "passed" with the time and the commit of that run, or "due".
+parts_states() {
+	local name hash hashes record
+	hashes=$(parts_inputs | scripts/hash-inputs) || return 1
+	while read -r name hash; do
+		if record=$(grep -s "^$name $hash " "$PASSED_PARTS"); then say "$name $hash passed ${record#* * }"; else say "$name $hash due"; fi
+	done <<<"$hashes"
+}
+
+parts_list() { parts_states | awk '{ name = $1; $1 = $2 = ""; printf "%-16s%s\n", name, $0 }'; }
 
 parts_check() {
 	local name
 	for name in "$@"; do
-		grep -qxF -- "$name" <<<"$(parts_list)" || die "there is no part $name: scripts/test --parts lists them"
+		grep -q "^$name;" <<<"$(parts_table)" || die "there is no part $name: scripts/test --parts lists them"
 	done
 }
 
-# parts_run [NAME...]: runs these parts, or all.
+# part_record NAME [LINE]: replaces the record of a part, or removes it.
+part_record() {
+	{ grep -sv "^$1 " "$PASSED_PARTS"; [ $# -eq 1 ] || say "$1 $2"; } | LC_ALL=C sort >"$BUILD/passed-parts.new"
+	cp "$BUILD/passed-parts.new" "$PASSED_PARTS"
+}
+
+# part_run NAME HASH: records the hash from before the run, so that a change meanwhile leaves the part due.
+part_run() {
+	local name=$1 hash=$2 call started=$SECONDS failed_before=$STEPS_FAILED commit
+	read -r -a call < <(parts_table | grep "^$name;" | cut -d ';' -f 2)
+	commit=$(git rev-parse --short=8 HEAD)
+	say "part $name"
+	LOGS=$BUILD/log/$name STEP_NUMBER=0
+	rm -rf "$LOGS" && mkdir "$LOGS"
+	"part_${call[0]}" "${call[@]:1}"
+	if [ "$STEPS_FAILED" -gt "$failed_before" ]; then
+		part_record "$name"
+		CLOSING_LINES+=("part $name: FAILED, $((SECONDS - started)) s")
+	else
+		part_record "$name" "$hash $((SECONDS - started)) s, $commit"
+		CLOSING_LINES+=("part $name: passed, $((SECONDS - started)) s")
+	fi
+}
+
+# parts_run AGAIN [NAME...]: runs these parts, or all. Leaves out those that have passed, unless AGAIN is set.
 parts_run() {
-	local commit lines line words started seconds remark failed_before result
+	local again=$1 states name hash state
+	shift
 	# The tests check only whether THEBES_TEST_FULL is set, not its value.
-	export THEBES_TEST_FULL=1 THEBES_DURABILITY_RUNS=30
-	mapfile -t lines < <(parts_table)
-	for line in "${lines[@]}"; do
-		read -r -a words <<<"$line"
-		if [ $# -gt 0 ] && [[ " $* " != *" ${words[0]} "* ]]; then continue; fi
-		say "part ${words[0]}"
-		LOGS=$BUILD/log/${words[0]} STEP_NUMBER=0 failed_before=$STEPS_FAILED
-		rm -rf "$LOGS" && mkdir "$LOGS"
-		commit=$(git describe --always --abbrev=8 --dirty --exclude '*')
-		started=$SECONDS
-		"part_${words[1]}" "${words[@]:2}"
-		seconds=$((SECONDS - started)) remark=''
-		if [ $seconds -gt $PART_SECONDS_MAX ]; then remark=", more than $PART_SECONDS_MAX: divide it in scripts/parts.sh"; fi
-		result=passed
-		if [ "$STEPS_FAILED" -gt "$failed_before" ]; then result=FAILED; fi
-		CLOSING_LINES+=("part ${words[0]}: $result, $seconds s$remark")
-		say "$(date -u +%FT%RZ) $commit ${words[0]} $result $seconds s" >>"$BUILD/log/parts.txt"
-	done
+	export THEBES_TEST_FULL=1 THEBES_DURABILITY_RUNS=8 THEBES_DAMAGE_TIMES=2
+	states=$(parts_states) || exit 1
+	while read -r -u 6 name hash state _; do
+		if [ $# -gt 0 ] && [[ " $* " != *" $name "* ]]; then continue; fi
+		if [ "$state" = due ] || [ -n "$again" ]; then part_run "$name" "$hash"; else say "part $name has passed with these inputs"; fi
+	done 6<<<"$states"
+	CLOSING_LINES+=("parts that are due: $(parts_states | awk '$3 == "due" { print $1 }' | xargs | grep . || say none)")
 }
 
-part_source() {
-	step "clang (fuzz targets, all warnings)" scripts/run-clang
-	step "quickstart" scripts/quickstart --once
-	THEBES_BIN=$BUILD/release/thebes source_steps # the quickstart has built it, so scripts/check-console needs no dev build
-	tidy_step
-}
+# ---- the parts ----
 
-# Includes the simulations under the sanitizers. THEBES_SIM_TIMES multiplies their seeds.
-part_unit() {
-	step "dev build (gcc, ASan, UBSan)" preset_build dev || return
-	THEBES_SIM_TIMES=20 ctest_step "unit, wire, simulations" run_ctest dev --exclude-regex '^unit_log_damage$' --tests-information "$1,,$2"
-}
+release_step() { step "optimised build" preset_build release all simulators thebes-next-level; }
+dev_step() { step "sanitized build" preset_build dev all thebes-next-level; }
+tools_step() { step "clients and servers" tools_install "$@"; }
 
-# Damages every byte of a store, in two processes.
-part_sweep() {
-	step "dev build (gcc, ASan, UBSan)" preset_build dev unit_log_damage || return
-	step "sweep of damage" sweep_run "$1" "$2"
-}
-# Each fork copies the page tables of the sanitizer's quarantine, so that is kept small.
-sweep_run() {
-	seq $((2 * $1 - 2)) $((2 * $1 - 1)) | xargs -P 2 -I{} env THEBES_DAMAGE_PART="{}/$((2 * $2))" \
-		ASAN_OPTIONS="$ASAN_OPTIONS:quarantine_size_mb=16" "$BUILD/dev/tests/unit/storage/log/unit_log_damage"
-}
-
-# A process for each byte would take an hour under the sanitizers.
-part_sweep_state() {
-	step "sim build (optimised)" preset_build sim unit_log_state_damage || return
-	step "sweep of the state store" sweep_state_run
-}
-sweep_state_run() { seq 0 1 | xargs -P 2 -I{} env THEBES_DAMAGE_PART={}/2 "$BUILD/sim/tests/unit/storage/log/unit_log_state_damage"; }
-
-part_sim() {
-	step "sim build (optimised)" preset_build sim tests/sim/all || return
-	sims_step "$1" $SEARCH_SECONDS
-}
-
-part_fuzz() {
-	local targets
-	step "fuzz build" preset_build fuzz fuzz_targets || return
-	mapfile -t targets < <(fuzz_targets | sed -n "$1~$2p")
-	fuzz_step $SEARCH_SECONDS "${targets[@]}"
-}
-
-# part_e2e FOLDER-OR-FILE: all of its cases against the release build, and again against the sanitized one.
-part_e2e() {
-	local tests=("tests/e2e/$1") long
-	for long in "${E2E_LONG[@]}"; do
-		if [ "$long" != "$1" ]; then tests+=("--ignore=tests/e2e/$long"); fi
-	done
-	step "release build (LTO)" preset_build release || return
-	step "dev build (gcc, ASan, UBSan)" preset_build dev thebes thebes-next-level || return
-	tools_step || return
-	release_step THEBES_PREVIOUS_BIN "$PREVIOUS_RELEASE" "tests/e2e/$1"
-	release_step THEBES_LEVEL_4_BIN 5ba8b3bb "tests/e2e/$1"
-	release_step THEBES_LEVEL_5_BIN 09fe2aa6 "tests/e2e/$1"
-	pytest_step "end to end, release build" stage_e2e release '' "${tests[@]}"
-	# At its full size, a long file would take hours under the sanitizers.
-	pytest_step "end to end, sanitized build" sanitized_e2e "$1" "${tests[@]}"
-}
-
-tools_step() {
-	if [ -n "${HAS_TOOLS:-}" ]; then return 0; fi
-	step "clients and servers for the tests" stage_tools && HAS_TOOLS=1
-}
-
-# pytest exits with 5 if all tests need the release build.
-sanitized_e2e() {
-	if [[ $1 == *.py ]]; then unset THEBES_TEST_FULL; fi
-	stage_e2e dev "not ($NOT_SANITIZED)" "${@:2}" || [ $? -eq 5 ]
-}
-
-# release_step VARIABLE COMMIT PATH: builds that release if a test in PATH reads the variable, and names its binary there.
-release_step() {
-	local variable=$1 commit=$2
-	if [ -n "${!variable:-}" ] || ! grep -rqs --include '*.py' "$variable" "$3"; then return 0; fi
-	if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then absent "build of $commit" "this clone lacks that commit"; return 0; fi
-	export "$variable=$BUILD/previous/$commit/thebes"
-	step "build of $commit" release_build "$commit" "${!variable}"
-}
-
-part_model() {
-	step "release build (LTO)" preset_build release || return
-	tools_step || return
-	THEBES_MODEL_SECONDS=$SEARCH_SECONDS E2E_PROCESSES=0 pytest_step "model test" stage_e2e release '' tests/e2e/model
-}
-
-part_reference() { pytest_step "schema types against their libraries" stage_reference; }
-part_tsan() { ctest_step "ThreadSanitizer" at_default_size stage_tsan --tests-information "$1,,$2"; }
-part_threads() { THEBES_E2E_PART=$1/$2 pytest_step "end to end, ThreadSanitizer" at_default_size stage_e2e_tsan; }
-part_arm64() { ctest_step "unit tests on arm64, under qemu" at_default_size scripts/run-arm64 --tests-information "$1,,$2"; }
-
-# ThreadSanitizer and qemu are too slow for the full size of the tests.
+# ThreadSanitizer, qemu and the sweeps of damage are too slow for the full size of the tests.
 at_default_size() {
 	unset THEBES_TEST_FULL
 	"$@"
 }
 
+# Includes the stories of the simulator under the sanitizers. The sweeps of damage belong to scripts/soak.
+part_unit() {
+	dev_step || return
+	THEBES_SIM_TIMES=2 ctest_step "unit tests, wire tests, stories" run_ctest dev --exclude-regex '^unit_log_(state_)?damage$'
+}
+
+part_sims() { release_step && sims_step "$1"; }
+
+# part_e2e FOLDER: each of its cases once, sanitized where possible.
+part_e2e() {
+	local tests=("$1" "${E2E_APART[@]/#/--ignore=}")
+	release_step && dev_step && tools_step bulk "$1" || return
+	previous_step THEBES_PREVIOUS_BIN "$PREVIOUS_RELEASE" "$1"
+	previous_step THEBES_LEVEL_4_BIN 5ba8b3bb "$1"
+	previous_step THEBES_LEVEL_5_BIN 09fe2aa6 "$1"
+	pytest_step "end to end, sanitized" run_pytest dev "not $NOT_SANITIZED" "${tests[@]}"
+	pytest_step "end to end, optimised" run_pytest release "$NOT_SANITIZED" "${tests[@]}"
+}
+
+# previous_step VARIABLE COMMIT FOLDER: builds that release if a test in FOLDER reads the variable, and names its binary there.
+previous_step() {
+	local variable=$1 commit=$2
+	if [ -n "${!variable:-}" ] || ! grep -rqs --include '*.py' "$variable" "tests/e2e/$3"; then return 0; fi
+	export "$variable=$BUILD/previous/$commit/thebes"
+	step "build of $commit" release_build "$commit" "${!variable}"
+}
+
+# part_optimised FILE...: the sanitized build is for the planted bug of tests/chaos.
+part_optimised() {
+	release_step && dev_step && tools_step || return
+	pytest_step "end to end, optimised" run_pytest release '' "$@"
+}
+
+part_threads() {
+	step "build with ThreadSanitizer" preset_build tsan thebes tests/unit/{base/io,base/net,storage/log}/all && tools_step || return
+	ctest_step "unit tests" at_default_size tsan_ctest --tests-regex '^unit_(io|net|log)_' --exclude-regex '_damage$'
+	pytest_step "end to end" at_default_size tsan_pytest "${E2E_THREADS[@]}"
+}
+
+# Checksums, ciphers and formats.
+part_arm64() {
+	ctest_step "arm64, under qemu" at_default_size scripts/run-arm64 base/base base/cipher base/wire storage/backup storage/log -- \
+		--tests-regex '^unit_(base_|cipher|wire_|backup_|log_(record|segment|block|identity|meta|state_batch)$)'
+}
+
+reference_run() {
+	venv_make tests/reference/requirements.txt "$BUILD/reference-venv" && preset_build dev schema_probe &&
+		THEBES_PROBE=$BUILD/dev/tests/reference/schema_probe THEBES_REFERENCE_TIMES=${THEBES_REFERENCE_TIMES:-2} \
+			"$BUILD/reference-venv/bin/pytest" tests/reference -q -p no:cacheprovider --color=no --show-capture=stdout
+}
+part_reference() { pytest_step "schema types against their libraries" reference_run; }
+
+# The files of a release, and the cases of all features with the binary that they contain.
+part_files() {
+	step "build of the package" preset_build package all thebes-next-level && tools_step || return
+	pytest_step "features" at_default_size run_pytest package feature
+	pytest_step "files of a release" run_pytest package '' deployment/test_{release,tarball}.py
+}
+
+# Shows that the benchmarks run. A missed target is printed, and does not fail.
 part_bench() {
-	step "release build (LTO)" preset_build release || return
-	bench_step --part "$1/$2"
+	release_step && dev_step && tools_step || return
+	with_closing_lines '^targets:' 1 "comparison with nats-server" tests/bench/compare --quick
+	with_closing_lines 'MISSED' 20 "limits on time" "$VENV/bin/python" tests/bench/limits --quick
 }

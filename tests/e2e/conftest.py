@@ -11,10 +11,13 @@ import pytest
 import harness
 from cli_run import run as run  # a fixture
 
+pytest_plugins = ["case_times"]
+
 
 @pytest.hookimpl(tryfirst=True)  # before -m reads the marks, and before xdist appends groups to the ids
 def pytest_collection_modifyitems(config, items):
     mark_features(items)
+    mark_changed(items)
     select_part(config, items)
     select_for_server(config, items)
 
@@ -25,6 +28,14 @@ def mark_features(items):
     for item in items:
         if item.nodeid in cases or item.nodeid.partition("[")[0] in cases:
             item.add_marker("feature")
+
+
+def mark_changed(items):
+    """THEBES_E2E_CHANGED has the files that test what has changed (scripts/list-changed)."""
+    files = os.environ.get("THEBES_E2E_CHANGED", "").split()
+    for item in items:
+        if item.nodeid.partition("::")[0] in files:
+            item.add_marker("changed")
 
 
 def select_part(config, items):

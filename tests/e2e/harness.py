@@ -43,15 +43,16 @@ def is_sanitized():
 
 
 def until(happened, what, seconds=START_SECONDS, pause=0.005):
-    """Waits until happened() returns a true value, and returns it."""
-    deadline = time.monotonic() + seconds
+    """Waits until happened() returns a true value, and returns it. The pause grows with the wait, up to 100 ms, because some checks start a command."""
+    started = time.monotonic()
+    deadline = started + seconds
     while True:
         result = happened()
         if result:
             return result
         if time.monotonic() > deadline:
             raise TimeoutError(f"{what}: not within {seconds} s")
-        time.sleep(pause)
+        time.sleep(max(pause, min(0.1, (time.monotonic() - started) / 10)))
 
 
 def read_files(directory, read, pattern="*"):

@@ -3,7 +3,7 @@
 #ifndef THEBES_HTTP_INTERNAL_H
 #define THEBES_HTTP_INTERNAL_H
 
-#include <llhttp/llhttp.h>
+#include <llhttp.h>
 
 #include "thebes/http.h"
 #include "url.h"

@@ -17,7 +17,8 @@ pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 NATS = harness.BUILD / "tools" / "bin" / "nats"
 PEERS = {name: harness.BUILD / "tools" / "bin" / f"nats-server-{name}" for name in ("2.10", "2.14", "2.15")}
 PEERS["2.9"] = Path("/usr/sbin/nats-server")  # Debian 12's
-FROM_PEERS = [(name, "thebes") for name in PEERS]
+COSTLY = {name: [] if name in ("2.9", "2.15") else [pytest.mark.costly] for name in PEERS}  # the others must be compiled first
+FROM_PEERS = [pytest.param(name, "thebes", marks=COSTLY[name]) for name in PEERS]
 DIRECTIONS = [("thebes", "thebes"), ("thebes", "2.15"), *FROM_PEERS]
 
 
@@ -182,7 +183,7 @@ async def streams(nc):
     return (await ask(nc, "STREAM.NAMES"))["streams"]
 
 
-@pytest.mark.parametrize("source", ["thebes", *PEERS])
+@pytest.mark.parametrize("source", ["thebes", *(pytest.param(name, marks=COSTLY[name]) for name in PEERS)])
 async def test_nothing_remains_of_a_damaged_archive(serve, connect, tmp_path, source):
     a, b = serve(source), serve("thebes")
     await fill(await connect(a))

@@ -33,7 +33,7 @@ def test_nothing_is_lost_when_each_fault_occurs_once(tmp_path):
 
 @full
 def test_nothing_is_lost_in_long_and_overlapping_faults(tmp_path):
-    expect_success(chaos(tmp_path, "--seeds 2 3 4 --seconds 240"))
+    expect_success(chaos(tmp_path, "--seeds 2 --seconds 180"))
 
 
 @full

@@ -1,5 +1,5 @@
 <!-- SPDX-License-Identifier: Apache-2.0 -->
-<!-- The Kafka broker of the connector's tests. scripts/lib.sh copies its jars to build/tools/kafka.
+<!-- The Kafka broker of the connector's tests. scripts/tools.sh copies its jars to build/tools/kafka.
      Kafka 4 refuses the SCRAM logins of Debian 12's librdkafka. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>

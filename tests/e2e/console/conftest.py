@@ -19,7 +19,7 @@ def pytest_collection_modifyitems(items):
     """Gives the tests of this folder their marks, and one process, so that they share the browser and the server."""
     for item in items:
         if item.path.parent == FOLDER:
-            for mark in (pytest.mark.console, pytest.mark.thebes, pytest.mark.xdist_group("console")):
+            for mark in (pytest.mark.console, pytest.mark.costly, pytest.mark.thebes, pytest.mark.xdist_group("console")):
                 item.add_marker(mark)
 
 

@@ -13,7 +13,7 @@ import pytest
 
 import harness
 
-pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.timeout(3600), pytest.mark.xdist_group("install")]
+pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.costly, pytest.mark.timeout(3600), pytest.mark.xdist_group("install")]
 
 CONF = "etc/thebes/thebes.conf"
 VERSION = re.search(r"set\(THEBES_VERSION (\S+)\)", (harness.ROOT / "CMakeLists.txt").read_text())[1]

@@ -1,48 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The tarball, and scripts/quickstart, on a minimal Debian 13. Needs root."""
+"""The tarball on a minimal Debian 13. Needs root."""
 import os
 import re
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
 import harness
+from debian_13 import fresh as fresh  # a fixture
 from test_helm import CERTS, HASH
-from test_install import run, script
+from test_install import run
 
 pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.bulk, pytest.mark.timeout(3600), pytest.mark.xdist_group("install")]
-
-
-class Debian13:
-    def __init__(self, root):
-        self.root, self.port, self.server = root, harness.free_port(), None
-        root.mkdir()
-        run("tar", "-C", root, "-xf", harness.BUILD / "trixie-root.tar")
-
-    def command(self, *argv):
-        """Workers need /proc. The mount ends with the command."""
-        proxies = [f"{name}={value}" for name, value in os.environ.items() if name.lower().endswith("_proxy")]
-        settings = ["PATH=/usr/local/bin:/usr/sbin:/usr/bin", "LC_ALL=C.UTF-8", f"THEBES_URL=localhost:{self.port}", "THEBES_TIMEOUT=60s", *proxies]
-        return ["unshare", "--mount", f"--mount-proc={self.root}/proc", "chroot", self.root, "env", "-i", *settings, *argv]
-
-    def run(self, *argv, **options):
-        return run(*self.command(*argv), **options)
-
-    def start(self, config):
-        (self.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
-        (self.root / "thebes.conf").write_text(f'listen: "127.0.0.1:{self.port}"\njetstream {{ store_dir: "/data" }}\njournal {{ slot_size: 8MiB }}\n{config}')
-        log = self.root / "log"
-        with open(log, "wb") as file:
-            self.server = subprocess.Popen(self.command("thebes", "server", "-c", "/thebes.conf"), stdout=file, stderr=file)
-        harness.until(lambda: "Server is ready" in log.read_text() or self.server.poll() is not None, "the server")
-        assert self.server.poll() is None, log.read_text()
-
-    def stop(self):
-        self.server.terminate()
-        assert self.server.wait(harness.START_SECONDS) == 0
 
 
 @pytest.fixture(scope="module")
@@ -51,19 +22,6 @@ def tarball(tmp_path_factory):
     run("cpack", "-G", "TGZ", "--config", harness.binary_under_test().parent / "CPackConfig.cmake", "-B", directory)
     (made,) = directory.glob("thebes-*-linux-*.tar.gz")
     return made
-
-
-@pytest.fixture
-def fresh(tmp_path):
-    if os.geteuid() != 0:
-        pytest.skip("needs root")
-    script("trixie_root_make")
-    made = Debian13(tmp_path / "root")
-    yield made
-    if made.server:
-        made.server.kill()
-        made.server.wait()
-    shutil.rmtree(made.root)
 
 
 @pytest.fixture
@@ -120,11 +78,3 @@ def test_connectors_use_tls_through_the_libraries_of_the_system(tarball, tmp_pat
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")} | {"THEBES_BIN": str(tmp_path / "bin/thebes")}
     run(sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/inner", Path(__file__).parent.parent / "connectors",
         "-k", "test_tls_", env=environment)
-
-
-def test_quickstart_refuses_another_libraft_and_names_the_alternatives(fresh):
-    files = run("git", "ls-files", "-co", "--exclude-standard", cwd=harness.ROOT)
-    (fresh.root / "thebes").mkdir()
-    run("cp", "--parents", "-t", fresh.root / "thebes", *[name for name in files.splitlines() if (harness.ROOT / name).exists()], cwd=harness.ROOT)
-    printed = " ".join(fresh.run("/thebes/scripts/quickstart", "--once", expect=1).replace("|", " ").split())
-    assert re.search(r"builds only with libraft 0\.15, as in Debian 12, and this system has 0\.22\.\d+: use the tarball or the container image", printed), printed

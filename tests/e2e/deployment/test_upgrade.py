@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Upgrades to a binary of the next format level, and rollbacks (S20). The sanitized build has that binary."""
+"""Upgrades to a binary of the next format level, and rollbacks (S20)."""
 import json
 
 import pytest
@@ -12,7 +12,7 @@ OLD = binary_under_test()
 NEW = OLD.with_name("thebes-next-level")
 RAISED = "has format level 7 now"
 
-pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.skipif(not NEW.exists(), reason="needs -DTHEBES_NEXT_LEVEL=ON")]
+pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.skipif(not NEW.exists(), reason="needs the target thebes-next-level")]
 
 
 def restart(node, binary):

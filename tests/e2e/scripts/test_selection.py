@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The scripts that choose what is linted and tested, in a clone of the repository."""
+import os
 import shutil
 import subprocess
 
@@ -22,7 +23,20 @@ class Clone:
 
     def append(self, name):
         with open(self.path / name, "a") as file:
-            file.write("/* changed */\n")
+            file.write("# changed\n" if name.endswith(".py") else "/* changed */\n")
+
+    def shell(self, commands, **variables):
+        """Runs commands that may use the functions of the scripts."""
+        return subprocess.run(["bash", "-c", f". scripts/lib.sh; . scripts/stages.sh; . scripts/parts.sh; {commands}"], cwd=self.path,
+                              env={**os.environ, **variables}, capture_output=True, text=True)
+
+    def part_hashes(self):
+        return {tuple(line.split()[:2]) for line in self.shell("parts_states").stdout.splitlines()}
+
+    def parts_that_depend_on(self, name):
+        before = self.part_hashes()
+        self.append(name)
+        return {part for part, _ in self.part_hashes() - before}
 
 
 @pytest.fixture
@@ -45,8 +59,8 @@ def test_changed_sources_and_new_tests_are_linted_but_no_moves_or_older_tests(cl
 def test_a_change_selects_its_module_and_the_dependants(clone):
     clone.append("src/features/tier/cleaner.c")
     plan = set(clone.lines("scripts/list-changed", "HEAD"))
-    assert {"changed tier", "dependant node", "unit tier", "unit jetstream", "e2e tests/e2e/tiering/test_tiers.py"} <= plan
-    assert not {"dependant log", "unit log", "e2e tests/e2e/connectors/test_kafka.py"} & plan
+    assert {"changed tier", "dependant node", "unit tier", "unit jetstream", "file tiering/test_tiers.py", "sim --tier 1"} <= plan
+    assert not {"dependant log", "unit log", "file connectors/test_kafka.py", "sim store"} & plan
 
 
 def test_a_feature_whose_case_did_not_run_is_reported(tmp_path):
@@ -54,3 +68,48 @@ def test_a_feature_whose_case_did_not_run_is_reported(tmp_path):
     done = subprocess.run([ROOT / "scripts/check-features", tmp_path / "report.xml"], capture_output=True, text=True)
     assert done.returncode == 1 and "kafka: connectors/test_kafka.py" in done.stdout and "1 cases passed" in done.stdout
     assert "test_json_everywhere" not in done.stdout and "has no case" not in done.stdout
+
+
+def test_a_mended_test_repeats_one_part_and_a_module_its_own_parts(clone):
+    assert clone.parts_that_depend_on("tests/e2e/stan/test_stan_node.py") == {"e2e-stan"}
+    assert clone.parts_that_depend_on("src/frontends/stan/added.c") == {"e2e-stan", "unit", "files"}
+    assert clone.parts_that_depend_on("README.md") == set()
+
+
+def test_each_module_is_an_input_of_a_part_with_real_servers(clone):
+    listed = clone.shell("parts_inputs | grep ^e2e- | scripts/hash-inputs --list").stdout.split()
+    assert [str(path) for path in clone.path.glob("src/*/*/CMakeLists.txt") if str(path.relative_to(clone.path)) not in listed] == []
+
+
+def test_a_part_runs_until_it_has_passed_with_its_inputs(clone):
+    def runs(*, passes=True, again=""):
+        done = clone.shell(f"""part_reference() {{ step trial "$RESULT"; }}; parts_run '{again}' reference; steps_report""", RESULT=str(passes).lower())
+        assert done.returncode == (not passes), done
+        return "] trial" in done.stdout
+
+    assert [runs(passes=False), runs(), runs(), runs(passes=False, again="1"), runs(), runs()] == [True, True, False, True, True, False]
+    clone.append("src/base/schema/added.c")
+    assert runs()
+
+
+def test_a_failed_check_of_files_is_repeated_and_a_passed_one_is_not(clone):
+    def check():
+        done = clone.shell("check_changed_files trial .clang-format 'grep -l changed' src/main.c")
+        return done.returncode == 0, done.stdout
+
+    assert [check(), check()] == [(False, "")] * 2
+    clone.append("src/main.c")
+    assert [check(), check()] == [(True, "src/main.c\n"), (True, "")]
+
+
+def test_the_quickstart_names_the_alternative_on_another_system(clone, tmp_path):
+    (tmp_path / "os-release").write_text("ID=fedora\nVERSION_ID=42\n")
+    done = clone.shell("scripts/quickstart", THEBES_OS_RELEASE=str(tmp_path / "os-release"))
+    assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1) and "run: docker compose up" in done.stderr
+
+
+def test_a_local_libraft_with_another_checksum_is_refused(clone, tmp_path):
+    (tmp_path / "other.deb").write_text("not the package")
+    done = clone.shell("libraft_unpack", THEBES_LIBRAFT_DEB=str(tmp_path / "other.deb"), PKG_CONFIG_LIBDIR=str(tmp_path))
+    assert done.returncode == 1 and "other.deb is not Debian 12's libraft-dev_0.15.0-1_" in done.stderr
+    assert not (clone.path / "build/libraft").exists()

@@ -32,6 +32,7 @@ def operations(document):
     return [operation for path in document.json["paths"].values() for operation in path.values()]
 
 
+@pytest.mark.costly
 def test_the_document_is_valid(document, tmp_path):
     (tmp_path / "openapi.json").write_bytes(document.body)
     done = subprocess.run([TOOLS / "openapi-spec-validator", tmp_path / "openapi.json"], capture_output=True, text=True)
@@ -80,6 +81,7 @@ def fill(web):
     must(web.put("object-stores/files/objects/a", data=b"content"))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("phases, examples", [("fuzzing", 3), pytest.param("coverage,fuzzing", 30, marks=[pytest.mark.bulk, pytest.mark.timeout(3600)])])
 def test_generated_requests_get_no_server_error_and_only_documented_answers(make_server, tmp_path, phases, examples):
     server = make_server(*WEB, config=CONFIG, jetstream=True)

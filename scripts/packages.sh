@@ -1,0 +1,147 @@
+# SPDX-License-Identifier: Apache-2.0
+# shellcheck shell=bash disable=SC2034 # the scripts use the lists
+#
+# The packages of the system, for scripts/lib.sh.
+
+as_root() {
+	if [ "$(id -u)" -eq 0 ]; then "$@"; else sudo -n "$@" || sudo "$@"; fi
+}
+
+APT_WAIT_SECONDS=1800
+
+# apt_get ARG...: runs apt-get as root, and waits while another program holds one of its locks. apt itself can wait only for those of dpkg.
+apt_get() {
+	local out status deadline=$((SECONDS + APT_WAIT_SECONDS))
+	while :; do
+		out=$(as_root env LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=$APT_WAIT_SECONDS "$@" 2>&1)
+		status=$?
+		if [ $status -eq 0 ] || [[ $out != *"Could not get lock"* ]] || [ $SECONDS -ge $deadline ]; then break; fi
+		grep -m 1 "Could not get lock" <<<"$out" | sed 's/^E: /waiting for apt: /'
+		sleep 3
+	done
+	say "$out"
+	return $status
+}
+
+# packages_missing LINE...: prints the lines that are not installed. A line is "package", "package|alternative" or "package:command"; a package is
+# not missing if its command exists.
+packages_missing() {
+	local line names
+	for line in "$@"; do
+		if [[ $line == *:* ]] && has_command "${line#*:}"; then continue; fi
+		line=${line%%:*}
+		IFS='|' read -r -a names <<<"$line"
+		grep -qx installed < <(dpkg-query -W -f '${db:Status-Status}\n' "${names[@]}" 2>/dev/null) || say "$line"
+	done
+}
+
+# package_choose "PACKAGE|ALTERNATIVE": prints the alternative if apt does not know the package.
+package_choose() {
+	if [[ $1 != *"|"* ]] || apt-cache show "${1%|*}" >/dev/null 2>&1; then say "${1%|*}"; else say "${1#*|}"; fi
+}
+
+packages_install() {
+	local missing line names=()
+	mapfile -t missing < <(packages_missing "$@")
+	if [ ${#missing[@]} -eq 0 ]; then say "nothing to install"; return 0; fi
+	has_command apt-get || die "this script installs what it needs with apt-get: ${missing[*]}"
+	apt_get update || return 1
+	for line in "${missing[@]}"; do names+=("$(package_choose "$line")"); done
+	say "installing: ${names[*]}"
+	apt_get install -y --no-install-recommends "${names[@]}"
+}
+
+enabled_units() { find /etc/systemd/system -path '*.wants/*' -printf '%f\n' 2>/dev/null | sort -u; }
+
+# servers_install LINE...: like packages_install, but the packages' services start neither now nor at the next boot.
+servers_install() {
+	local policy=/usr/sbin/policy-rc.d is_ours='' before status unit
+	before=$(enabled_units)
+	if ! [ -e $policy ]; then
+		is_ours=1
+		printf '#!/bin/sh\nexit 101\n' | as_root tee $policy >/dev/null && as_root chmod 755 $policy || return 1
+	fi
+	packages_install "$@"
+	status=$?
+	if [ -n "$is_ours" ]; then as_root rm $policy; fi
+	has_command systemctl || return $status
+	for unit in $(comm -13 <(say "$before") <(enabled_units)); do as_root systemctl disable "$unit" || status=1; done
+	return $status
+}
+
+# These names exist in Debian 12 and 13, and in Ubuntu 24.04.
+PACKAGES_LIBRARIES=(
+	libuv1-dev libssl-dev liblmdb-dev libjansson-dev liblz4-dev zlib1g-dev libpcre2-dev libxxhash-dev libcrypt-dev libsodium-dev libyaml-dev libcmocka-dev
+	librdkafka-dev libpq-dev librabbitmq-dev # only their headers: workers load the libraries
+)
+PACKAGES_BUILD=(gcc:gcc libc6-dev cmake:cmake ninja-build:ninja pkg-config:pkg-config ccache:ccache git:git ca-certificates 'libllhttp-dev|node-llhttp'
+	"${PACKAGES_LIBRARIES[@]}")
+
+# Prints the system's name and version, such as debian-12.
+system_name() (
+	ID='' VERSION_ID=''
+	# shellcheck source=/dev/null
+	if [ -r "${THEBES_OS_RELEASE:-/etc/os-release}" ]; then . "${THEBES_OS_RELEASE:-/etc/os-release}"; fi
+	say "$ID-$VERSION_ID"
+)
+
+system_check() {
+	case $(system_name) in
+	debian-12 | debian-13 | ubuntu-24.04) ;;
+	*) die "Thebes builds on Debian 12 and 13, and on Ubuntu 24.04; on this system run: docker compose up --detach --wait" ;;
+	esac
+}
+
+# build_packages [LINE...]: installs what the build needs, and these packages.
+build_packages() {
+	if [ "$(system_name)" = debian-12 ]; then
+		packages_install "${PACKAGES_BUILD[@]}" libraft-dev "$@"
+	else
+		packages_install "${PACKAGES_BUILD[@]}" "$@" && libraft_unpack
+	fi
+}
+
+# ---- libraft 0.15, where the system has another version (cmake/libraft.cmake) ----
+
+LIBRAFT_VERSION=0.15.0-1
+
+libraft_checksum() {
+	case $1 in
+	amd64) say d0883ccee61281e1f406dcef1a6a296d6bd80f81abd725d24c704d7950ed4fcc ;;
+	arm64) say f9e6468465f90365b1039ea780ac4cd4705db83d708b58006afba1c9d4b4d305 ;;
+	*) die "Thebes builds for amd64 and arm64, not for $1" ;;
+	esac
+}
+
+# Prints the mirrors of Debian in apt's sources. Without any, as on Ubuntu, prints the default of debootstrap.
+debian_mirrors() {
+	apt_get update >&2
+	apt-get indextargets --format '$(REPO_URI)' 'Origin: Debian' 'Label: Debian' | sort -u | grep . && return 0
+	packages_install debootstrap >&2 && sed -n 's/^[[:space:]]*DEF_MIRROR="\(.*\)"$/\1/p' /usr/sbin/debootstrap
+}
+
+# libraft_download NAME FILE: apt's own downloader follows apt's settings for proxies.
+libraft_download() {
+	local mirror
+	for mirror in $(debian_mirrors); do
+		if /usr/lib/apt/apt-helper download-file "${mirror%/}/pool/main/r/raft/$1" "$2"; then return 0; fi
+	done
+	die "no mirror of Debian had pool/main/r/raft/$1. Get that file, and set THEBES_LIBRAFT_DEB to its path"
+}
+
+# Unpacks Debian 12's libraft-dev into build/libraft. THEBES_LIBRAFT_DEB names a local copy of the package.
+libraft_unpack() {
+	local folder=$BUILD/libraft architecture checksum name file
+	if [ -d "$folder" ] || [[ $(pkg-config --modversion raft 2>/dev/null) == 0.15.* ]]; then return 0; fi
+	architecture=$(dpkg --print-architecture) && checksum=$(libraft_checksum "$architecture") || return 1
+	name=libraft-dev_${LIBRAFT_VERSION}_$architecture.deb
+	rm -rf "$folder.new" && mkdir "$folder.new" || return 1
+
+	file=${THEBES_LIBRAFT_DEB:-$folder.new/$name}
+	if [[ $file != /* ]]; then file=$CALLER_DIR/$file; fi
+	if [ -z "${THEBES_LIBRAFT_DEB:-}" ]; then libraft_download "$name" "$file"; fi
+	[ -f "$file" ] || die "THEBES_LIBRAFT_DEB names $file, which does not exist"
+	[ "$(sha256sum <"$file")" = "$checksum  -" ] || die "$file is not Debian 12's $name, whose SHA-256 is $checksum"
+
+	dpkg-deb --extract "$file" "$folder.new" && mv -T "$folder.new" "$folder" && say "unpacked $name into ${folder#"$ROOT"/}"
+}

@@ -1,0 +1,268 @@
+# SPDX-License-Identifier: Apache-2.0
+# shellcheck shell=bash
+#
+# The clients, servers and root directories of the tests, for scripts/lib.sh. All come from their registries, and are installed under build/.
+
+# The versions of clients and tools are pinned, so that a new release cannot break the tests.
+NATS_CLI_VERSION=${NATS_CLI_VERSION:-v0.5.1}
+NATS_SERVER_VERSION=2.15.3
+NSC_VERSION=v2.15.0
+NATS_EXPORTER_VERSION=${NATS_EXPORTER_VERSION:-v0.20.2}
+HELM_VERSION=${HELM_VERSION:-3.19.0}
+KUBECONFORM_VERSION=${KUBECONFORM_VERSION:-v0.8.0}
+KUBERNETES_VERSION=${KUBERNETES_VERSION:-v1.35.0} # whose objects the Helm chart is checked against
+# shellcheck disable=SC2034
+PREVIOUS_RELEASE=09fe2aa6 # the commit from which tests/e2e/cluster/test_released_cluster.py upgrades
+GO_VERSION_MIN=1.21 # the first that fetches the toolchain a module asks for
+
+# ---- installers ----
+
+# install_root_make DEB: creates build/install-root.tar, a Debian 12 with only the packages that DEB depends on and those that its test uses.
+install_root_make() {
+	local tar=$BUILD/install-root.tar stamp=$BUILD/.install-root packages
+	packages=$(dpkg-deb --field "$1" Depends | sed 's/ *([^)]*)//g; s/ //g'),man-db,systemd
+	if [ -e "$tar" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$packages" ]; then say "up to date"; return 0; fi
+	as_root mmdebstrap --quiet --variant=essential --include="$packages" bookworm "$tar" || return 1
+	say "$packages" >"$stamp"
+}
+
+# trixie_root_make: creates build/trixie-root.tar, a minimal Debian 13 with apt.
+trixie_root_make() {
+	local tar=$BUILD/trixie-root.tar
+	if [ -e "$tar" ]; then say "up to date"; return 0; fi
+	as_root mmdebstrap --quiet --variant=apt trixie "$BUILD/trixie-root.new.tar" && mv -f "$BUILD/trixie-root.new.tar" "$tar"
+}
+
+# conda_tools NAME TESTS PACKAGE...: installs packages of conda-forge in build/tools/NAME. Without micromamba it prints that TESTS are skipped.
+conda_tools() {
+	local prefix=$TOOLS/$1 tests=$2
+	shift 2
+	if [ "$(cat "$prefix/.packages" 2>/dev/null)" = "$*" ]; then say "$*: up to date"; return 0; fi
+	if ! has_command micromamba; then say "no micromamba, so $tests are skipped"; return 0; fi
+	rm -rf "$prefix" && micromamba create -y -q -p "$prefix" -c conda-forge "$@" && say "$*" >"$prefix/.packages"
+}
+
+# venv_make REQUIREMENTS [DIR]: creates a Python environment (build/venv) with exactly these packages, again if the list has changed.
+venv_make() {
+	local wanted=$1 venv=${2:-$VENV} python=/usr/bin/python3
+	local stamp=$venv/.requirements
+	[ -x $python ] || python=python3
+	if cmp -s "$wanted" "$stamp"; then say "up to date"; return 0; fi
+	rm -rf "$venv"
+	"$python" -m venv "$venv" || return 1
+	"$venv/bin/pip" install --quiet --disable-pip-version-check -r "$wanted" || return 1
+	cp "$wanted" "$stamp"
+}
+
+# npm_install DIR: installs the packages of DIR/package.json (and its lock) under build/, with a copy of DIR's scripts, so that node finds them.
+npm_install() {
+	local from=$1 to
+	to=$BUILD/$(basename "$(dirname "$from")")-$(basename "$from")
+	mkdir -p "$to"
+	cp "$from"/*.mjs "$to"/ || return 1
+	if cmp -s "$from/package-lock.json" "$to/.installed"; then say "up to date"; return 0; fi
+	cp "$from/package.json" "$from/package-lock.json" "$to"/
+	(cd "$to" && npm ci --no-audit --no-fund --loglevel=error) || return 1
+	cp "$from/package-lock.json" "$to/.installed"
+}
+
+go_is_new_enough() {
+	has_command go || return 1
+	local have
+	have=$(GOTOOLCHAIN=local go env GOVERSION 2>/dev/null) || return 1
+	have=${have#go}
+	[ "$(printf '%s\n%s\n' "$GO_VERSION_MIN" "${have%% *}" | sort -V | head -n 1)" = "$GO_VERSION_MIN" ]
+}
+
+# go_ensure: installs Go from bookworm-backports if needed. Debian 12's Go (1.19) is too old for the tested clients; the newer one downloads the
+# toolchain that a module requires through the module proxy. apt never selects backports by itself, so adding them changes no other package.
+go_ensure() {
+	local list=/etc/apt/sources.list.d/bookworm-backports.list mirror
+	go_is_new_enough && { go version; return 0; }
+	if ! [ -e $list ]; then
+		mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Codename: bookworm' 2>/dev/null | head -n 1)
+		[ -n "$mirror" ] || die "no Debian 12 (bookworm) source is configured for apt, cannot add its backports for Go"
+		say "deb ${mirror%/} bookworm-backports main" | as_root tee $list
+	fi
+	apt_get update || return 1
+	apt_get install -y --no-install-recommends -t bookworm-backports golang-go || return 1
+	go version
+}
+
+# go_quick VERB ARG...: builds without debug data, and lets the compiler use more memory, which both take less time.
+go_quick() { GOGC=400 go "$1" -gcflags="all=-dwarf=false ${GO_COMPILER_FLAGS:-}" -ldflags='-s -w' "${@:2}"; }
+
+# unoptimised COMMAND...: for large programs whose speed does not matter.
+unoptimised() { GO_COMPILER_FLAGS='-N -l' "$@"; }
+
+# go_program FOLDER VERB FILE PACKAGE: builds a program of the repository.
+go_program() (cd "$1" && go_quick "$2" -o "$3" "${@:4}")
+
+# go_tool PACKAGE VERSION COMMAND: installs a Go program in build/tools/bin, unless this version is there. "latest" is installed every time.
+go_tool() {
+	local package=$1 version=$2 command=$3 stamp=$TOOLS/.$3.version
+	if [ "$version" != latest ] && [ -x "$TOOLS/bin/$command" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$version" ]; then
+		say "$command $version: up to date"
+		return 0
+	fi
+	GOBIN=$TOOLS/bin go_quick install "$package@$version" || return 1
+	say "$version" >"$stamp"
+}
+
+# nats_server_install VERSION: installs it as nats-server-MAJOR.MINOR.
+nats_server_install() {
+	local command=$TOOLS/bin/nats-server-${1%.*}
+	if [ "$("$command" --version 2>/dev/null)" = "nats-server: v$1" ]; then return 0; fi
+	GOBIN=$TOOLS/peer go_quick install "github.com/nats-io/nats-server/v2@v$1" && mv "$TOOLS/peer/nats-server" "$command"
+}
+
+# Compiling Helm takes minutes, so that is done only without micromamba.
+tool_helm() {
+	if [ -x "$TOOLS/bin/helm" ] && [ "$("$TOOLS/bin/helm" version --template '{{.Version}}' | cut -d . -f 1,2)" = "v${HELM_VERSION%.*}" ]; then return 0; fi
+	if has_command micromamba; then
+		conda_tools helm '' "kubernetes-helm=$HELM_VERSION" && ln -sf ../helm/bin/helm "$TOOLS/bin/helm"
+	else
+		go_ensure && unoptimised go_tool helm.sh/helm/v3/cmd/helm "v$HELM_VERSION" helm
+	fi
+}
+
+# release_tools: installs the tools of scripts/release, except Helm.
+release_tools() {
+	packages_install file:file dpkg-dev mmdebstrap:mmdebstrap umoci:umoci skopeo:skopeo python3-venv &&
+		venv_make packaging/release/requirements.txt "$TOOLS/release-venv"
+}
+
+# ---- the tools of the end-to-end tests ----
+
+PACKAGES_TESTS=(
+	python3-venv nodejs:node npm:npm
+	redis-tools # includes the server
+	tzdata # for times of day in JWTs
+	libnats-dev # for the example in C
+	tinyproxy-bin:tinyproxy # for the tests of outbound proxies
+	curl:curl # for the tutorial and the examples of the console
+	iproute2:ip nftables:nft openssl:openssl # for tests/chaos and examples/cluster
+	strace:strace # for the check of tests/e2e/powercut
+	mmdebstrap:mmdebstrap file:file dpkg-dev # for the installed package
+	chromium:chromium fonts-liberation # Playwright downloads no browser of its own
+	postgresql-15 mosquitto mosquitto-clients rabbitmq-server default-jre-headless:java maven:mvn
+)
+
+tool_python() {
+	venv_make tests/e2e/requirements.txt || return 1
+	cat tests/e2e/{connectors,console}/requirements.txt >"$VENV/.further.new"
+	if cmp -s "$VENV/.further.new" "$VENV/.further"; then return 0; fi
+	"$VENV/bin/pip" install --quiet --disable-pip-version-check -r "$VENV/.further.new" && mv "$VENV/.further.new" "$VENV/.further"
+}
+
+tool_node() {
+	npm_install tests/e2e/console && npm_install tests/e2e/sign_in && npm_install tests/e2e/node && npm_install tests/e2e/mqtt &&
+		npm_config_ignore_scripts=true npm_install tests/e2e/stan
+}
+
+tool_go() {
+	local name
+	go_ensure && unoptimised go_tool github.com/nats-io/natscli/nats "$NATS_CLI_VERSION" nats && nats_server_install "$NATS_SERVER_VERSION" || return 1
+	for name in publisher archive secured; do go_program tests/e2e/go build "$TOOLS/bin/nats_go_$name" "./$name" || return 1; done
+	go_program tests/e2e/go test "$TOOLS/bin/nats_go_test" -c . && go_program examples/go build "$TOOLS/bin/go_example" .
+}
+
+# The SDKs need older versions of the NATS clients and of protobuf, so they have environments of their own.
+tool_memphis() {
+	venv_make tests/e2e/memphis/requirements.txt "$BUILD/memphis-venv" && npm_config_ignore_scripts=true npm_install tests/e2e/memphis &&
+		go_program tests/e2e/memphis build "$BUILD/memphis-go" .
+}
+
+# Debian has no Kafka; its jars come from Maven.
+tool_kafka() {
+	local pom=tests/e2e/connectors/kafka-pom.xml
+	if cmp -s $pom "$TOOLS/.kafka.pom"; then return 0; fi
+	rm -rf "$TOOLS/kafka" && mvn --quiet --batch-mode --file $pom dependency:copy-dependencies -DoutputDirectory="$TOOLS/kafka" && cp $pom "$TOOLS/.kafka.pom"
+}
+
+# Unpacks Debian's package, because installing it would start a service.
+tool_prometheus() {
+	local unpacked=$TOOLS/prometheus
+	if [ -x "$TOOLS/bin/promtool" ]; then return 0; fi
+	mkdir -p "$unpacked" && apt_get update && (cd "$unpacked" && apt-get download -q prometheus && dpkg-deb -x prometheus_*.deb .) &&
+		mv "$unpacked"/usr/bin/{prometheus,promtool} "$TOOLS/bin" && rm -r "$unpacked"
+}
+
+tool_seaweedfs() { conda_tools seaweedfs "the tests with S3" seaweedfs=4.18; }
+
+# Docker Compose, OpenTofu with two providers, and the control plane of Kubernetes. Debian 12 has none of them.
+tool_deployment() {
+	conda_tools deployment "the tests of Docker Compose and Terraform" docker-compose opentofu=1.11 terraform-provider-{helm,kubernetes}=3.1 kubernetes-server=1.34 etcd
+}
+
+# kubeconform, and the schemas of Kubernetes' objects.
+tool_kubeconform() {
+	local source stamp=$TOOLS/.kube-schemas.version wanted
+	go_tool github.com/yannh/kubeconform/cmd/kubeconform "$KUBECONFORM_VERSION" kubeconform || return 1
+	wanted="$KUBERNETES_VERSION $(sha256sum <tests/e2e/kube_schemas.py)"
+	if [ "$(cat "$stamp" 2>/dev/null)" = "$wanted" ]; then return 0; fi
+	source=$(go mod download -json "k8s.io/kubernetes@$KUBERNETES_VERSION" | sed -n 's/^\t"Dir": "\(.*\)",$/\1/p')
+	python3 tests/e2e/kube_schemas.py "$source/api/openapi-spec/swagger.json" "$TOOLS/kube-schemas" && say "$wanted" >"$stamp"
+}
+
+tool_older_nats() { nats_server_install 2.10.29 && nats_server_install 2.14.5; }
+tool_newer_servers() { conda_tools postgresql-18 "the tests with PostgreSQL 18" postgresql=18 && conda_tools rabbitmq-4 "the tests with RabbitMQ 4" rabbitmq-server=4.2; }
+tool_function_libraries() { venv_make tests/e2e/functions/requirements.txt "$BUILD/functions-venv"; }
+tool_schemathesis() { venv_make tests/e2e/web/requirements.txt "$BUILD/openapi-venv"; } # it needs a newer pytest
+tool_package_checks() { packages_install lintian:lintian fish:fish zsh:zsh; }
+tool_nsc() { unoptimised go_tool github.com/nats-io/nsc/v2 "$NSC_VERSION" nsc; }
+
+tool_collectors() {
+	go_tool github.com/nats-io/prometheus-nats-exporter "$NATS_EXPORTER_VERSION" prometheus-nats-exporter &&
+		go_program tests/e2e/monitoring/otlp_receiver build "$TOOLS/bin/otlp_receiver" .
+}
+
+tool_keycloak() {
+	local version=26.7.3 home=$TOOLS/keycloak
+	if [ -e "$home/.$version" ]; then return 0; fi
+	rm -rf "$home" && mvn -q -B dependency:copy "-Dartifact=org.keycloak:keycloak-quarkus-dist:$version:tar.gz" "-DoutputDirectory=$home" &&
+		tar -xzf "$home"/*.tar.gz -C "$home" --strip-components=1 || return 1
+	# It would look for SSSD on the machine's bus.
+	DBUS_SYSTEM_BUS_ADDRESS=unix:path=$home/no-bus "$home/bin/kc.sh" build --db dev-file && touch "$home/.$version"
+}
+
+# Prints a line for each function tool_NAME: the name, the mark of the cases that need it (- for the default run), and their folders in tests/e2e.
+tools_table() {
+	cat <<'TABLE'
+python             -
+node               -
+go                 -
+memphis            -
+kafka              -
+prometheus         -
+seaweedfs          -
+helm               -
+deployment         -
+kubeconform        -
+older_nats         costly  backup
+older_nats         bulk    core gateways leaf
+newer_servers      bulk    connectors
+function_libraries bulk    functions
+schemathesis       costly  web
+package_checks     costly  deployment
+nsc                bulk    access
+collectors         bulk    monitoring
+keycloak           bulk    console
+TABLE
+}
+
+# tools_install [MARK FOLDER...]: installs the tools of the default run, and those of the cases in these folders up to that mark (costly, then bulk).
+tools_install() {
+	local name mark folders folder is_wanted started
+	servers_install "${PACKAGES_TESTS[@]}" || return 1
+	while read -r -u 7 name mark folders; do
+		is_wanted=''
+		for folder in "${@:2}"; do
+			if [[ " $folders " == *" $folder "* && ($mark == "$1" || $1 == bulk) ]]; then is_wanted=1; fi
+		done
+		if [ "$mark" != - ] && [ -z "$is_wanted" ]; then continue; fi
+		started=$SECONDS
+		"tool_$name" || return 1
+		say "$name: $((SECONDS - started)) s"
+	done 7< <(tools_table)
+}

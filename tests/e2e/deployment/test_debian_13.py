@@ -1,0 +1,21 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The quickstart, the unit tests and the simulators on a minimal Debian 13, whose libraft Thebes cannot use. Needs root."""
+import pytest
+
+from debian_13 import fresh as fresh  # a fixture
+from harness import ROOT
+from test_install import run
+
+pytestmark = [pytest.mark.thebes, pytest.mark.install, pytest.mark.bulk, pytest.mark.timeout(3600)]
+
+
+def test_quickstart_unit_tests_and_simulators_run(fresh):
+    files = run("git", "ls-files", "-co", "--exclude-standard", cwd=ROOT).splitlines()
+    (fresh.root / "thebes").mkdir()
+    run("cp", "--parents", "-t", fresh.root / "thebes", *[name for name in files if (ROOT / name).exists()], cwd=ROOT)
+    (fresh.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
+
+    assert "Messages were produced and consumed" in fresh.run("/thebes/scripts/quickstart", "--once")
+    assert "libraft" not in fresh.run("ldd", "/thebes/build/release/thebes")
+    assert "run: scripts/test --only unit,sim" in fresh.run("/thebes/scripts/test", expect=1)
+    assert " 0 failed" in fresh.run("/thebes/scripts/test", "--only", "unit,sim").splitlines()[-1]

@@ -99,3 +99,9 @@ function(thebes_test name)
 	cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME folder) # scripts/test --changed selects tests by it
 	set_tests_properties(${name} PROPERTIES LABELS "${folder};${TEST_LABELS}")
 endfunction()
+
+# thebes_costly(test ...): the default run has these tests only if their module, or one that it depends on, has changed.
+function(thebes_costly)
+	cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME folder)
+	set_property(TEST ${ARGN} APPEND PROPERTY LABELS costly-${folder})
+endfunction()

@@ -43,6 +43,7 @@ parts_table() {
 e2e_further_inputs() {
 	case $1 in
 	console) say console/ ;;
+	core) modules base ;;
 	deployment) say helm/ terraform/ compose. packaging/ examples/ tests/e2e/stores/ ;;
 	interface) say include/base/thebes/operations "$(modules cli web conf monitor)" ;;
 	model) modules stream consumer station flow mirror region tier mqtt backup membership ;;
@@ -131,10 +132,11 @@ at_default_size() {
 	"$@"
 }
 
-# Includes the stories of the simulator under the sanitizers. The sweeps of damage belong to scripts/soak.
+# Includes the stories of the simulator under the sanitizers. The complete sweeps of damage belong to scripts/soak.
 part_unit() {
 	dev_step || return
 	THEBES_SIM_TIMES=2 ctest_step "unit tests, wire tests, stories" run_ctest dev --exclude-regex '^unit_log_(state_)?damage$'
+	ctest_step "samples of damage" at_default_size run_ctest dev --tests-regex '^unit_log_(state_)?damage$'
 }
 
 part_sims() { release_step && sims_step "$1"; }

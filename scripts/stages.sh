@@ -48,7 +48,7 @@ E2E_LIGHT='(feature or not (bulk or costly))'
 E2E_DEFAULT="($E2E_LIGHT or (changed and not bulk))"
 E2E_SANITIZED="(feature or (changed and not costly)) and not $NOT_SANITIZED"
 
-e2e_processes() { echo $(($(cores) > 4 ? 12 : 3 * $(cores))); }
+e2e_processes() { echo $(($(cores) > 3 ? 12 : 4 * $(cores))); }
 
 # run_pytest PRESET MARKS [PATH-OR-OPTION...]: runs the tests with real clients against the binary of this build. They wait for half of their time.
 # Paths begin in tests/e2e. pytest exits with 5 if no test has the marks.
@@ -56,7 +56,7 @@ run_pytest() (
 	local preset=$1 marks=$2
 	shift 2
 	cd tests/e2e || return 1
-	THEBES_BIN=$BUILD/$preset/thebes "$VENV/bin/pytest" "$@" -q -ra -p no:cacheprovider --color=no \
+	THEBES_BIN=$BUILD/$preset/thebes "$VENV/bin/pytest" "$@" -q -rfE -p no:cacheprovider --color=no \
 		-n "${E2E_PROCESSES:-$(e2e_processes)}" --dist loadgroup -m "$marks" --junitxml "$LOGS/e2e-$preset.xml" || [ $? -eq 5 ]
 )
 

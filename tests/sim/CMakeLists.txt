@@ -2,6 +2,8 @@
 add_library(thebes_sim STATIC sim.c sim_fiber.c sim_node.c sim_net.c sim_pipe.c sim_client.c sim_child.c sim_page.c sim_tree.c sim_disk.c)
 target_include_directories(thebes_sim PUBLIC ${CMAKE_SOURCE_DIR}/tests ${THEBES_INCLUDES})
 target_link_libraries(thebes_sim PUBLIC thebes_io thebes_base PRIVATE thebes_warnings)
+# The fortified longjmp refuses to switch between the stacks of fibers.
+set_source_files_properties(sim_fiber.c PROPERTIES COMPILE_OPTIONS -U_FORTIFY_SOURCE)
 
 # log.h without a disk. An object library, so that its definitions take precedence over src/storage/log in a test that links both.
 add_library(thebes_mem_log OBJECT mem/mem_log.c mem/mem_disk.c mem/mem_image.c mem/mem_install.c)

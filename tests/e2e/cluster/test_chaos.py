@@ -27,6 +27,7 @@ def expect_success(done):
         pytest.skip(f"passed without some faults: {sorted(lacking)}")
 
 
+@pytest.mark.costly
 def test_nothing_is_lost_when_each_fault_occurs_once(tmp_path):
     expect_success(chaos(tmp_path, "--seconds 0 --hold 0.7 --overlap 0"))
 

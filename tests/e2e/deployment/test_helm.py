@@ -21,7 +21,7 @@ from harness import BUILD, ROOT, binary_under_test, eventually, free_port, until
 from kube_pod import Pod
 from replicas import publish
 
-pytestmark = [pytest.mark.chart, pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.costly, pytest.mark.chart, pytest.mark.thebes, pytest.mark.jetstream]
 
 CHART = ROOT / "helm/thebes"
 EXAMPLES = sorted((ROOT / "helm/examples").glob("*.yaml"))

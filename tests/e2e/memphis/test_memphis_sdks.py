@@ -17,7 +17,7 @@ from memphis_sdks import sdk as sdk
 from memphis_wire import Web
 from replicas import RETRIED, Nodes, all_current, lead_at, leader_of, request
 
-pytestmark = [pytest.mark.other_client, pytest.mark.thebes, pytest.mark.jetstream]
+pytestmark = [pytest.mark.costly, pytest.mark.other_client, pytest.mark.thebes, pytest.mark.jetstream]
 
 WITH_TOKEN = CONFIG + "memphis { enabled: true }\nauthorization { token: secret }\n"
 

@@ -8,7 +8,7 @@ import pytest
 
 from harness import ROOT
 
-pytestmark = pytest.mark.thebes
+pytestmark = [pytest.mark.thebes, pytest.mark.costly]
 
 
 class Clone:
@@ -94,7 +94,7 @@ def test_a_part_runs_until_it_has_passed_with_its_inputs(clone):
 
 def test_a_failed_check_of_files_is_repeated_and_a_passed_one_is_not(clone):
     def check():
-        done = clone.shell("check_changed_files trial .clang-format 'grep -l changed' src/main.c")
+        done = clone.shell("check_changed_files trial .clang-format 'grep -l ^/..changed' src/main.c")
         return done.returncode == 0, done.stdout
 
     assert [check(), check()] == [(False, "")] * 2

@@ -20,7 +20,7 @@ from damage import DAMAGES
 from damage_case import Case
 from harness import Server
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.damage]
+pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes, pytest.mark.damage]
 
 SEED = int(os.environ.get("THEBES_DAMAGE_SEED", 1))
 TIMES = int(os.environ.get("THEBES_DAMAGE_TIMES", 8 if "THEBES_TEST_FULL" in os.environ else 1))

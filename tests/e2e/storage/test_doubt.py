@@ -10,7 +10,7 @@ import nats.js.errors
 import pytest
 from nats.js import api
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes]
 
 SMALL_SLOTS = "journal { slot_size: 1MB, slot_count: 4 }\n"
 

@@ -9,7 +9,7 @@ import pytest
 
 from test_doubt import ask, flip, run
 
-pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
+pytestmark = [pytest.mark.costly, pytest.mark.jetstream, pytest.mark.thebes]
 
 STATE, ACKS_AT = 4, 32  # of a consumer's record: its kind, and the offset of the acknowledged sequences (src/storage/consumer/state.c)
 

@@ -7,3 +7,4 @@ thebes_test(json_suite SOURCES json_suite.c MODULES schema PRIVATE_OF schema ARG
 set_tests_properties(json_suite PROPERTIES SKIP_RETURN_CODE 77)
 thebes_test(unit_schema_graphql SOURCES test_graphql.c MODULES schema)
 thebes_test(unit_schema_protobuf_graphql_hostile SOURCES test_protobuf_graphql_hostile.c MODULES schema LIBS Threads::Threads TIMEOUT 600)
+thebes_costly(unit_schema_hostile)

@@ -15,3 +15,4 @@ endforeach()
 # With THEBES_TEST_FULL every byte of a whole store, some of them with a child process each.
 thebes_test(unit_log_damage SOURCES test_damage.c MODULES log io PRIVATE_OF log TIMEOUT 7200)
 thebes_test(unit_log_space_trend SOURCES test_space_trend.c MODULES log)
+thebes_costly(unit_log_damage unit_log_state_damage unit_log_state_lmdb unit_log_ring unit_log_vanished unit_log_erase unit_log_torn)

@@ -69,6 +69,9 @@ progress_show() {
 	done
 }
 
+# progress_stop PID: after any other signal, a process that has just begun would run the script's trap.
+progress_stop() { disown "$1" && kill -KILL "$1"; }
+
 # step_end NUMBER NAME LOG STATUS: prints the step's line, and records its result.
 step_end() {
 	local log=${3#"$ROOT"/} status=$4 result=ok seconds=0 processor=0
@@ -93,7 +96,7 @@ step() {
 	watcher=$!
 	timed "$STEP_LOG.time" "$@" >"$STEP_LOG" 2>&1 </dev/null
 	status=$?
-	kill $watcher && wait $watcher 2>/dev/null
+	progress_stop $watcher
 	step_end "$STEP_NUMBER" "$name" "$STEP_LOG" $status
 }
 
@@ -114,7 +117,7 @@ step_join() {
 	wait "${BESIDE[0]}"
 	status=$?
 	trap - EXIT
-	kill $watcher && wait $watcher 2>/dev/null
+	progress_stop $watcher
 	STEP_LOG=${BESIDE[3]}
 	step_end "${BESIDE[@]:1}" $status
 }

@@ -54,20 +54,20 @@ packages_install() {
 enabled_units() { find /etc/systemd/system -path '*.wants/*' -printf '%f\n' 2>/dev/null | sort -u; }
 
 # servers_install LINE...: like packages_install, but the packages' services start neither now nor at the next boot.
-servers_install() {
-	local policy=/usr/sbin/policy-rc.d is_ours='' before status unit
+servers_install() (
+	local policy=/usr/sbin/policy-rc.d before status unit
+	if [ -z "$(packages_missing "$@")" ]; then return 0; fi
 	before=$(enabled_units)
 	if ! [ -e $policy ]; then
-		is_ours=1
+		trap 'as_root rm -f /usr/sbin/policy-rc.d' EXIT
 		printf '#!/bin/sh\nexit 101\n' | as_root tee $policy >/dev/null && as_root chmod 755 $policy || return 1
 	fi
 	packages_install "$@"
 	status=$?
-	if [ -n "$is_ours" ]; then as_root rm $policy; fi
 	has_command systemctl || return $status
 	for unit in $(comm -13 <(say "$before") <(enabled_units)); do as_root systemctl disable "$unit" || status=1; done
 	return $status
-}
+)
 
 # These names exist in Debian 12 and 13, and in Ubuntu 24.04.
 PACKAGES_LIBRARIES=(

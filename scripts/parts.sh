@@ -5,6 +5,10 @@
 # recorded with the hash of its inputs, and does not run again until one of them changes.
 
 PASSED_PARTS=$ROOT/scripts/passed-parts
+# The tests check only whether THEBES_TEST_FULL is set, not its value.
+GATE_SIZES=(THEBES_TEST_FULL=1 THEBES_DURABILITY_RUNS=8 THEBES_DAMAGE_TIMES=2)
+# A part stays due if it skipped a case for a reason like these, which lie in the machine.
+MACHINE_SKIPS='^skipped [0-9]+: .*(root|namespace|control groups|IPv6|missing|not installed|SeaweedFS|Keycloak|lacks commit|some faults|open files)'
 
 # These files of tests/e2e belong to parts of their own, and not to that of their folder.
 E2E_APART=(cluster/test_chaos.py storage/test_{damage,durability}.py schemas/test_hostile_schemas.py
@@ -20,30 +24,33 @@ parts_table() {
 	store=$(modules io log raft stream consumer station catalogue)
 	say "unit; unit; src/ include/ tests/unit/ tests/sim/ tests/wire/ tests/fuzz/ tests/check.h"
 	say "seeds; sims gate; tests/sim/ scripts/run-sims src/storage/ $(modules io task flow mirror tier region mqtt alert)"
-	say "bugs; sims bugs; tests/sim/ include/base/thebes/fault.def src/storage/ $(modules task flow mirror tier region mqtt alert)"
+	say "bugs; sims bugs; tests/sim/ scripts/run-sims include/base/thebes/fault.def src/storage/ $(modules task flow mirror tier region mqtt alert)"
 	for folder in $(git ls-files -co --exclude-standard -- 'tests/e2e/*/test_*.py' | cut -d / -f 3 | sort -u); do
 		apart=$(for path in "${E2E_APART[@]}"; do [[ $path != $folder/* ]] || printf ' -e2e:%s' "$path"; done)
 		say "e2e-$folder; e2e $folder; e2e:$folder$apart $(e2e_further_inputs "$folder")"
 	done
-	say "durability; optimised storage/test_durability.py; e2e:storage/test_durability.py tests/e2e/powercut/ $store"
+	say "durability; optimised storage/test_durability.py; e2e:storage/test_durability.py tests/e2e/powercut/ tests/e2e/go/ tests/e2e/node/ $store"
 	say "damage; optimised storage/test_damage.py; e2e:storage/test_damage.py $store"
 	say "chaos; optimised cluster/test_chaos.py; e2e:cluster/test_chaos.py tests/chaos/ $store $(modules routes peer relay membership)"
-	say "hostile; optimised schemas/test_hostile_schemas.py; e2e:schemas/test_hostile_schemas.py tests/e2e/hostile/ $(modules schema registry)"
+	say "hostile; hostile; e2e:schemas/test_hostile_schemas.py tests/e2e/hostile/ $(modules schema registry)"
 	say "threads; threads; ${E2E_THREADS[*]/#/e2e:} tests/tsan.supp tests/unit/base/io/ tests/unit/base/net/ tests/unit/storage/log/ $(modules io net log)"
 	say "arm64; arm64; scripts/run-arm64 cmake/arm64.cmake $(modules base cipher log backup wire)"
 	say "reference; reference; tests/reference/ module:schema"
 	say "debian-13; optimised deployment/test_debian_13.py; e2e:deployment/test_debian_13.py scripts/quickstart scripts/packages.sh cmake/ $(modules io http raft)"
 	say "containers; optimised deployment/test_containers.py deployment/test_systemd.py; e2e:deployment/test_containers.py e2e:deployment/test_systemd.py \
 		Dockerfile .dockerignore cmake/ packaging/ src/main $(modules node worker)"
-	say "files; files; e2e:deployment/test_release.py e2e:deployment/test_tarball.py src/ include/ packaging/ cmake/ scripts/release Dockerfile"
+	say "files; files; e2e:deployment/test_release.py e2e:deployment/test_tarball.py src/ include/ packaging/ cmake/ scripts/release Dockerfile \
+		CMakeLists.txt CHANGELOG.md conf/ console/ helm/ tests/e2e/features.toml"
 	say "bench; bench; tests/bench/ $(modules io net wire router client log raft stream consumer station)"
 }
 
 # Prints the inputs of a folder that do not follow from tests/e2e/features.toml.
 e2e_further_inputs() {
 	case $1 in
-	console) say console/ ;;
-	core) modules base ;;
+	backup) say tests/e2e/go/ tests/e2e/stores/backups/ ;;
+	cluster) modules stream consumer station catalogue ;;
+	console) say console/ tests/e2e/{node,sign_in}/ ;;
+	core) say tests/e2e/{go,node}/ "$(modules base)" ;;
 	deployment) say helm/ terraform/ compose. packaging/ examples/ tests/e2e/stores/ ;;
 	interface) say include/base/thebes/operations "$(modules cli web conf monitor)" ;;
 	model) modules stream consumer station flow mirror region tier mqtt backup membership ;;
@@ -55,12 +62,14 @@ e2e_further_inputs() {
 	esac
 }
 
-# Prints the name of each part with its inputs. The flags of the compiler and the part's own function count too.
+# Prints the name of each part with its inputs. The settings of the build and of the gate, and the part's own function, count too; the version does not.
 parts_inputs() {
-	local name call inputs
+	local name call inputs settings text
+	settings="$(grep -v '^set(THEBES_VERSION' CMakeLists.txt) ${GATE_SIZES[*]} $NOT_SANITIZED $PREVIOUS_RELEASE"
 	while IFS=';' read -r name call inputs; do
 		call=${call# }
-		say "$name $inputs CMakePresets.json cmake/modules.cmake text:$({ say "$call" && declare -f "part_${call%% *}"; } | tr -d ' ' | cksum | tr ' ' -)"
+		text=$({ say "$settings $call" && declare -f "part_${call%% *}"; } | tr -d ' ' | cksum | tr ' ' -)
+		say "$name $inputs CMakePresets.json cmake/modules.cmake tests/CMakeLists.txt text:$text"
 	done < <(parts_table)
 }
 
@@ -100,6 +109,9 @@ part_run() {
 	if [ "$STEPS_FAILED" -gt "$failed_before" ]; then
 		part_record "$name"
 		CLOSING_LINES+=("part $name: FAILED, $((SECONDS - started)) s")
+	elif grep -qE "$MACHINE_SKIPS" "$LOGS"/*.log; then
+		part_record "$name"
+		CLOSING_LINES+=("part $name: incomplete, because this machine cannot run all of its cases")
 	else
 		part_record "$name" "$hash $((SECONDS - started)) s, $commit"
 		CLOSING_LINES+=("part $name: passed, $((SECONDS - started)) s")
@@ -110,8 +122,7 @@ part_run() {
 parts_run() {
 	local again=$1 states name hash state
 	shift
-	# The tests check only whether THEBES_TEST_FULL is set, not its value.
-	export THEBES_TEST_FULL=1 THEBES_DURABILITY_RUNS=8 THEBES_DAMAGE_TIMES=2
+	export "${GATE_SIZES[@]}"
 	states=$(parts_states) || exit 1
 	while read -r -u 6 name hash state _; do
 		if [ $# -gt 0 ] && [[ " $* " != *" $name "* ]]; then continue; fi
@@ -125,6 +136,10 @@ parts_run() {
 release_step() { step "optimised build" preset_build release all simulators thebes-next-level; }
 dev_step() { step "sanitized build" preset_build dev all thebes-next-level; }
 tools_step() { step "clients and servers" tools_install "$@"; }
+
+# For the parts that test a clone of the last commit.
+is_committed() { ! git status --porcelain -- . ':!scripts/passed-parts' | grep .; }
+committed_step() { step "all changes are committed" is_committed; }
 
 # ThreadSanitizer, qemu and the sweeps of damage are too slow for the full size of the tests.
 at_default_size() {
@@ -145,6 +160,7 @@ part_sims() { release_step && sims_step "$1"; }
 part_e2e() {
 	local tests=("$1" "${E2E_APART[@]/#/--ignore=}")
 	release_step && dev_step && tools_step bulk "$1" || return
+	if [ "$1" = deployment ]; then committed_step || return; fi
 	previous_step THEBES_PREVIOUS_BIN "$PREVIOUS_RELEASE" "$1"
 	previous_step THEBES_LEVEL_4_BIN 5ba8b3bb "$1"
 	previous_step THEBES_LEVEL_5_BIN 09fe2aa6 "$1"
@@ -164,6 +180,12 @@ previous_step() {
 part_optimised() {
 	release_step && dev_step && tools_step || return
 	pytest_step "end to end, optimised" run_pytest release '' "$@"
+}
+
+# At its full size the file would take hours under the sanitizers.
+part_hostile() {
+	part_optimised schemas/test_hostile_schemas.py
+	pytest_step "end to end, sanitized" at_default_size run_pytest dev "not $NOT_SANITIZED" schemas/test_hostile_schemas.py
 }
 
 part_threads() {
@@ -187,6 +209,7 @@ part_reference() { pytest_step "schema types against their libraries" reference_
 
 # The files of a release, and the cases of all features with the binary that they contain.
 part_files() {
+	committed_step || return
 	step "build of the package" preset_build package all thebes-next-level && tools_step || return
 	pytest_step "features" at_default_size run_pytest package feature
 	pytest_step "files of a release" run_pytest package '' deployment/test_{release,tarball}.py

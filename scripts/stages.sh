@@ -36,7 +36,7 @@ run_ctest() {
 }
 
 # tsan_ctest OPTION...
-tsan_ctest() { TSAN_OPTIONS=suppressions=$ROOT/tests/tsan.supp run_ctest tsan --exclude-regex '^(sim|fuzz)_' --parallel "$(cores)" "$@"; }
+tsan_ctest() { TSAN_OPTIONS="suppressions='$ROOT/tests/tsan.supp'" run_ctest tsan --exclude-regex '^(sim|fuzz)_' --parallel "$(cores)" "$@"; }
 
 # ---- end-to-end tests ----
 
@@ -73,8 +73,8 @@ stage_e2e_sanitized() {
 tsan_pytest() {
 	local reports=$LOGS/tsan-reports status=0
 	rm -rf "$reports" && mkdir "$reports" || return 1
-	E2E_PROCESSES=1 THEBES_E2E_IO_THREADS=2 TSAN_OPTIONS="suppressions=$ROOT/tests/tsan.supp log_path=$reports/report" \
-		run_pytest tsan "$E2E_LIGHT and not $NOT_SANITIZED" "$@" || status=1
+	E2E_PROCESSES=1 THEBES_E2E_IO_THREADS=2 TSAN_OPTIONS="suppressions='$ROOT/tests/tsan.supp' log_path='$reports/report'" \
+		run_pytest tsan "(feature or not bulk) and not $NOT_SANITIZED" "$@" || status=1
 	if grep -r '' "$reports"; then status=1; fi
 	return $status
 }

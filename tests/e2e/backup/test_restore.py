@@ -320,6 +320,7 @@ async def test_acknowledged_messages_stay_away(serve, connect, tmp_path, source,
         await msg.ack_sync(timeout=30)
 
 
+@pytest.mark.costly
 async def test_a_setting_is_left_out_on_request(serve, connect, tmp_path):
     """The blocks of the stream are compressed, too."""
     a, b = serve("2.14"), serve("thebes")

@@ -25,7 +25,7 @@ LARGE = bytes(range(256)) * 8192
 
 
 @pytest.mark.bulk
-@pytest.mark.skipif(not PYTHON.exists(), reason="build/functions-venv is missing: run scripts/test")
+@pytest.mark.skipif(not PYTHON.exists(), reason="build/functions-venv is missing: scripts/test --full installs it")
 def test_numpy_and_pandas_work_within_the_default_memory_and_without_threads(make_server):
     server = make_server(*WEB, config=JOURNAL + enabled(f'timeout: 60s, python: "{PYTHON}"'), jetstream=True)
     source = """import io, json, threading, numpy, pandas

@@ -44,7 +44,7 @@ def test_one_function_gets_no_more_than_the_limit_leaves(server, code):
     assert "192 MiB" in failure and "the node's limit leaves" in failure
 
 
-@pytest.mark.skipif(not PYTHON.exists(), reason="build/functions-venv is missing: run scripts/test")
+@pytest.mark.skipif(not PYTHON.exists(), reason="build/functions-venv is missing: scripts/test --full installs it")
 def test_pandas_fits(server):
     source = "import pandas\ndef handler(p, h, i): return str((pandas.DataFrame([[1.0] * 200] * 200) @ pandas.Series([1.0] * 200)).sum())"
     assert json.loads(payload_of(trial(server, "python", source))) == 40000

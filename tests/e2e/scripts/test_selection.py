@@ -87,9 +87,14 @@ def test_a_part_runs_until_it_has_passed_with_its_inputs(clone):
         assert done.returncode == (not passes), done
         return "] trial" in done.stdout
 
-    assert [runs(passes=False), runs(), runs(), runs(passes=False, again="1"), runs(), runs()] == [True, True, False, True, True, False]
+    assert [runs(again="1"), runs(), runs(passes=False, again="1"), runs()] == [True, False, True, True]
     clone.append("src/base/schema/added.c")
     assert runs()
+
+
+def test_a_part_that_skipped_a_case_for_the_lack_of_root_stays_due(clone):
+    done = clone.shell("part_reference() { step trial say 'skipped 2: needs root'; }; parts_run 1 reference; steps_report")
+    assert "part reference: incomplete" in done.stdout and " reference " in done.stdout.partition("parts that are due:")[2]
 
 
 def test_a_failed_check_of_files_is_repeated_and_a_passed_one_is_not(clone):

@@ -214,6 +214,7 @@ async def test_stages_count_for_the_node_and_for_the_station(make_server, connec
     assert "stages" not in await request(nc, "STREAM.INFO.S")
 
 
+@pytest.mark.release
 @pytest.mark.timeout(1800 if FULL else 600)
 @pytest.mark.parametrize("by", ["payload", "id"])
 async def test_duplicates_from_the_whole_window_are_refused_after_a_crash(make_server, connect, by):

@@ -438,6 +438,20 @@ class Runner {
   }
 }
 
+/** Node.js 18 does not publish on the channel, and its event `worker` can come after the call has ended. */
+function reportThreads() {
+  THREADS.subscribe(() => sendText(FRAME.THREAD));
+  if (Number.parseInt(process.versions.node) >= 20) return;
+  const threads = require("node:worker_threads");
+  threads.Worker = new Proxy(threads.Worker, {
+    construct(target, parameters, newTarget) {
+      const worker = Reflect.construct(target, parameters, newTarget);
+      sendText(FRAME.THREAD);
+      return worker;
+    },
+  });
+}
+
 async function main() {
   const authorities = process.argv[4];
   if (authorities) process.env.SSL_CERT_FILE = authorities; // for OpenSSL, and not for the function
@@ -451,7 +465,7 @@ async function main() {
     process.exit(1);
   });
   // Timers run only while a handler waits, but a Worker runs at any time. The server ends it with the process.
-  THREADS.subscribe(() => sendText(FRAME.THREAD));
+  reportThreads();
   let handler;
   try {
     handler = runner.load();

@@ -8,6 +8,7 @@
 # If a step fails, the end of its log is shown, and the script continues with the steps that do not depend on it.
 
 set -o nounset -o pipefail
+unset CDPATH # with it, cd prints the folder
 
 CALLER_DIR=$PWD
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -15,8 +16,8 @@ BUILD=$ROOT/build
 LOGS=$BUILD/log
 TOOLS=$BUILD/tools
 VENV=$BUILD/venv
+PASSWORD_PROMPT=$BUILD/.password-prompt # exists while sudo waits for a password
 cd "$ROOT" || exit 1
-mkdir -p "$LOGS" "$TOOLS/bin"
 
 STEP_NUMBER=0
 STEPS_PASSED=0
@@ -29,6 +30,8 @@ die() { printf 'error: %s\n' "$*" >&2; exit 1; }
 has_command() { command -v "$1" >/dev/null 2>&1; }
 
 cores() { nproc 2>/dev/null || echo 2; }
+
+mkdir -p "$LOGS" "$TOOLS/bin" 2>/dev/null && [ -w "$LOGS" ] || die "cannot write to $BUILD: use a checkout that belongs to you"
 
 . "$ROOT/scripts/packages.sh"
 . "$ROOT/scripts/tools.sh"
@@ -53,6 +56,7 @@ step_title() {
 
 # Chooses the number and the log of the next step.
 step_begin() {
+	rm -f "$PASSWORD_PROMPT"
 	STEP_NUMBER=$((STEP_NUMBER + 1))
 	STEP_LOG=$LOGS/$(printf '%02d-%s.log' "$STEP_NUMBER" "$(printf '%s' "$1" | tr -cs 'a-zA-Z0-9\n' '-')")
 }
@@ -64,6 +68,7 @@ progress_show() {
 	if [ -t 1 ]; then pause=2 end='\033[K\r'; fi
 	exec 8<> <(:) # waiting for this pipe leaves no process behind
 	while ! read -r -t $pause -u 8 && kill -0 $$ 2>/dev/null; do
+		if [ -e "$PASSWORD_PROMPT" ]; then continue; fi
 		count=$(tail -c 20000 "$2" | grep -aoE '^\[? *[0-9]+/[0-9]+[] ]|\[ *[0-9]+%\]$' | tail -n 1 | tr -d '[] ')
 		printf '%s       %4d s  %s%b' "$(step_title '' "$1")" $((SECONDS - started)) "$count" "$end"
 	done
@@ -146,15 +151,17 @@ steps_report() {
 
 # With CCACHE_DEPEND a first build preprocesses each file once, not twice.
 export CCACHE_BASEDIR=$ROOT CCACHE_NOHASHDIR=1 CCACHE_COMPILERCHECK=content CCACHE_DEPEND=1
+if ! [ -w "${HOME:-}" ]; then export CCACHE_DIR=${CCACHE_DIR:-$BUILD/ccache}; fi
 
-# preset_configure PRESET [OPTION...]: ninja repeats the configuration by itself, except after a change of the presets.
+# preset_configure PRESET [OPTION...]: ninja repeats the configuration by itself, except after a change of the presets. The old cache is discarded,
+# because it can hold the flags of a failed attempt, or the paths of the checkout from which this one was copied.
 preset_configure() {
 	local preset=$1 options=("${@:2}") stamp=$BUILD/$1/.configured wanted
 	if has_command ccache; then options+=(-DCMAKE_C_COMPILER_LAUNCHER=ccache); fi
 	if [[ $(system_name) != debian-* ]]; then options+=(-DTHEBES_WERROR=OFF); fi # an untested compiler may have further warnings
-	wanted="${options[*]} $(sha256sum <CMakePresets.json)"
+	wanted="$ROOT ${options[*]} $(sha256sum <CMakePresets.json)"
 	if [ "$(cat "$stamp" 2>/dev/null)" = "$wanted" ]; then return 0; fi
-	cmake --preset "$preset" "${options[@]}" && say "$wanted" >"$stamp"
+	cmake --fresh --preset "$preset" "${options[@]}" && say "$wanted" >"$stamp"
 }
 
 # preset_build PRESET [TARGET...]: waits while another script builds this preset.

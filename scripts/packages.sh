@@ -3,8 +3,20 @@
 #
 # The packages of the system, for scripts/lib.sh.
 
+# The progress line of a step would overwrite the prompt.
+password_ask() {
+	local status
+	touch "$PASSWORD_PROMPT" && sudo -v
+	status=$?
+	rm -f "$PASSWORD_PROMPT"
+	return $status
+}
+
 as_root() {
-	if [ "$(id -u)" -eq 0 ]; then "$@"; else sudo -n "$@" || sudo "$@"; fi
+	if [ "$(id -u)" -eq 0 ]; then "$@"; return; fi
+	has_command sudo || { say "this step needs root, and sudo is not installed" >&2; return 1; }
+	sudo -n true 2>/dev/null || password_ask || return 1
+	sudo "$@"
 }
 
 APT_WAIT_SECONDS=1800
@@ -44,7 +56,8 @@ packages_install() {
 	local missing line names=()
 	mapfile -t missing < <(packages_missing "$@")
 	if [ ${#missing[@]} -eq 0 ]; then say "nothing to install"; return 0; fi
-	has_command apt-get || die "this script installs what it needs with apt-get: ${missing[*]}"
+	say "missing packages: ${missing[*]}"
+	has_command apt-get || die "this script installs them with apt-get"
 	apt_get update || return 1
 	for line in "${missing[@]}"; do names+=("$(package_choose "$line")"); done
 	say "installing: ${names[*]}"
@@ -55,8 +68,10 @@ enabled_units() { find /etc/systemd/system -path '*.wants/*' -printf '%f\n' 2>/d
 
 # servers_install LINE...: like packages_install, but the packages' services start neither now nor at the next boot.
 servers_install() (
-	local policy=/usr/sbin/policy-rc.d before status unit
-	if [ -z "$(packages_missing "$@")" ]; then return 0; fi
+	local policy=/usr/sbin/policy-rc.d missing before status unit
+	missing=$(packages_missing "$@" | xargs)
+	if [ -z "$missing" ]; then return 0; fi
+	as_root true || die "cannot install $missing"
 	before=$(enabled_units)
 	if ! [ -e $policy ]; then
 		trap 'as_root rm -f /usr/sbin/policy-rc.d' EXIT

@@ -55,7 +55,7 @@ e2e_further_inputs() {
 	interface) say include/base/thebes/operations "$(modules cli web conf monitor)" ;;
 	model) modules stream consumer station flow mirror region tier mqtt backup membership ;;
 	monitoring) say monitoring/ "$(modules journey)" ;;
-	scripts) say scripts/{list-changed,hash-inputs,run-tidy,check-features,packages.sh,parts.sh,soak} ;;
+	scripts) say scripts/{list-changed,hash-inputs,run-tidy,check-features,lib.sh,packages.sh,parts.sh,quickstart,soak,test} .gitattributes ;;
 	storage) say tests/e2e/powercut/ ;;
 	streams) modules api jetstream ;;
 	flows) modules local ;;

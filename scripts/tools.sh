@@ -47,7 +47,7 @@ venv_make() {
 	local wanted=$1 venv=${2:-$VENV} python=/usr/bin/python3
 	local stamp=$venv/.requirements
 	[ -x $python ] || python=python3
-	if cmp -s "$wanted" "$stamp"; then say "up to date"; return 0; fi
+	if cmp -s "$wanted" "$stamp" && grep -qsF "$venv/bin/python" "$venv/bin/pip"; then say "up to date"; return 0; fi # a moved one does not work
 	rm -rf "$venv"
 	"$python" -m venv "$venv" || return 1
 	"$venv/bin/pip" install --quiet --disable-pip-version-check -r "$wanted" || return 1

@@ -1,0 +1,96 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The scripts as newcomers call them. A small project stands in for the product, so that nothing large is built."""
+import json
+import os
+import pty
+import shutil
+import subprocess
+
+import pytest
+
+from harness import ROOT
+
+pytestmark = pytest.mark.thebes
+
+CMAKE = "cmake_minimum_required(VERSION 3.25)\nproject(small C)\nadd_executable(small main.c)\n"
+PRESETS = {"version": 3, "configurePresets": [{"name": "release", "generator": "Ninja", "binaryDir": "${sourceDir}/build/release"}]}
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    path = tmp_path / "my checkout"
+    shutil.copytree(ROOT / "scripts", path / "scripts")
+    (path / "CMakeLists.txt").write_text(CMAKE)
+    (path / "CMakePresets.json").write_text(json.dumps(PRESETS))
+    (path / "main.c").write_text("int main(void) { return 0; }\n")
+    return path
+
+
+def run(path, *argv, **variables):
+    return subprocess.run(argv, cwd=path, env={**os.environ, **variables}, capture_output=True, text=True)
+
+
+def build(path, **variables):
+    return run(path, "bash", "-c", ". scripts/lib.sh; preset_build release && build/release/small", **variables).returncode
+
+
+def test_a_copied_checkout_builds_its_own_sources(checkout):
+    assert build(checkout) == 0
+    copy = shutil.copytree(checkout, checkout.with_name("copy"))
+    (copy / "main.c").write_text("int main(void) { return 7; }\n")
+    assert build(copy) == 7
+
+
+def test_the_flags_of_a_failed_attempt_are_forgotten(checkout):
+    assert build(checkout, CFLAGS="-mwrong") != 0
+    assert build(checkout) == 0
+
+
+def test_the_build_needs_no_home(checkout):
+    assert build(checkout, HOME="/proc/no-home") == 0
+
+
+@pytest.mark.parametrize("argv", [["sh", "scripts/quickstart"], ["./link"], ["env", "CDPATH=.:/tmp", "scripts/quickstart"]])
+def test_the_quickstart_finds_its_checkout(checkout, argv):
+    (checkout / "link").symlink_to("scripts/quickstart")
+    done = run(checkout, *argv, "--stop")
+    assert (done.returncode, done.stderr) == (0, "")
+    assert (checkout / "build/log").is_dir()
+
+
+@pytest.mark.parametrize("words", ["quickstart --stop now", "test --only", "test --only ,", "test --since", "test --parts unit", "soak 1 nothing"])
+def test_wrong_arguments_get_the_usage(checkout, words):
+    done = run(checkout, "sh", *f"scripts/{words}".split())
+    assert done.returncode == 2
+    assert "usage: scripts/" in done.stderr
+
+
+def test_a_source_archive_is_told_what_it_can_run(checkout):
+    assert run(checkout, "scripts/test", "--parts").stderr.endswith("without one run: scripts/test --only unit,sim\n")
+
+
+def test_a_clone_for_windows_keeps_the_line_ends(checkout):
+    shutil.copy(ROOT / ".gitattributes", checkout)
+    commands = "git init -q && git add . && rm scripts/quickstart && git -c core.autocrlf=true checkout -q scripts && scripts/quickstart --help"
+    assert run(checkout, "sh", "-c", commands).returncode == 0
+
+
+def test_without_sudo_the_missing_packages_are_named(checkout):
+    commands = '. scripts/lib.sh; id() { echo 1000; }; has_command() { [ "$1" != sudo ]; }; packages_install no-such-package'
+    done = run(checkout, "bash", "-c", commands)
+    assert done.returncode == 1
+    assert done.stdout == "missing packages: no-such-package\nthis step needs root, and sudo is not installed\n"
+
+
+def test_the_progress_line_leaves_the_prompt_for_a_password(checkout):
+    """The mock sudo waits longer for its password than the progress line pauses."""
+    sudo = 'sudo() { case $1 in -n) return 1 ;; -v) printf "password:" >&5; sleep 3; printf typed >&5 ;; esac; }'
+    commands = f". scripts/lib.sh; exec 5>&1; id() {{ echo 1000; }}; {sudo}; step packages as_root true"
+    terminal, device = pty.openpty()
+    subprocess.run(["bash", "-c", commands], cwd=checkout, stdout=device, check=True)
+    shown = b""
+    while b"of processor" not in shown:
+        shown += os.read(terminal, 4096)
+    os.close(terminal)
+    os.close(device)
+    assert b"password:typed" in shown

@@ -13,7 +13,7 @@ import harness
 import shop
 from console_site import Site, open_browser, open_page, settled, web_config
 
-PICTURE = harness.ROOT / "docs" / "images" / "console.png"
+PICTURE = harness.ROOT / "docs/images/console.png"
 BYTES_MAX = 200_000
 MEASURING_MS = 30_000  # the small charts need some points
 

@@ -97,10 +97,11 @@ part_record() {
 	cp "$BUILD/passed-parts.new" "$PASSED_PARTS"
 }
 
-# part_run NAME HASH: records the hash from before the run, so that a change meanwhile leaves the part due.
+# part_run NAME: records the hash from the part's start, so that a change meanwhile leaves the part due.
 part_run() {
-	local name=$1 hash=$2 call started=$SECONDS failed_before=$STEPS_FAILED commit
+	local name=$1 hash call started=$SECONDS failed_before=$STEPS_FAILED commit
 	read -r -a call < <(parts_table | grep "^$name;" | cut -d ';' -f 2)
+	hash=$(parts_states | awk -v name="$name" '$1 == name { print $2 }') || exit 1
 	commit=$(git rev-parse --short=8 HEAD)
 	say "part $name"
 	LOGS=$BUILD/log/$name STEP_NUMBER=0
@@ -120,13 +121,13 @@ part_run() {
 
 # parts_run AGAIN [NAME...]: runs these parts, or all. Leaves out those that have passed, unless AGAIN is set.
 parts_run() {
-	local again=$1 states name hash state
+	local again=$1 states name state
 	shift
 	export "${GATE_SIZES[@]}"
 	states=$(parts_states) || exit 1
-	while read -r -u 6 name hash state _; do
+	while read -r -u 6 name _ state _; do
 		if [ $# -gt 0 ] && [[ " $* " != *" $name "* ]]; then continue; fi
-		if [ "$state" = due ] || [ -n "$again" ]; then part_run "$name" "$hash"; else say "part $name has passed with these inputs"; fi
+		if [ "$state" = due ] || [ -n "$again" ]; then part_run "$name"; else say "part $name has passed with these inputs"; fi
 	done 6<<<"$states"
 	CLOSING_LINES+=("parts that are due: $(parts_states | awk '$3 == "due" { print $1 }' | xargs | grep . || say none)")
 }

@@ -118,3 +118,9 @@ def test_a_local_libraft_with_another_checksum_is_refused(clone, tmp_path):
     done = clone.shell("libraft_unpack", THEBES_LIBRAFT_DEB=str(tmp_path / "other.deb"), PKG_CONFIG_LIBDIR=str(tmp_path))
     assert done.returncode == 1 and "other.deb is not Debian 12's libraft-dev_0.15.0-1_" in done.stderr
     assert not (clone.path / "build/libraft").exists()
+
+
+def test_a_mend_counts_for_the_parts_that_begin_after_it(clone):
+    parts = "part_arm64() { echo >>tests/reference/requirements.txt; echo >>cmake/arm64.cmake; }; part_reference() { :; }"
+    due = clone.shell(f"{parts}; parts_run 1 arm64 reference; steps_report").stdout.partition("parts that are due:")[2].split()
+    assert "arm64" in due and "reference" not in due

@@ -22,6 +22,7 @@ INFO is read when a connection opens. At the end the transcript must have read a
 PONG must be the next line. The timeout for each reply is 30 seconds.
 """
 import argparse
+import contextlib
 import json
 import os
 import re
@@ -103,6 +104,14 @@ class Connection:
     def close(self):
         self.socket.close()
 
+    def close_and_wait(self):
+        """Returns when the server has closed its side too, so that the subscriptions of this connection receive nothing more."""
+        with self.socket, contextlib.suppress(OSError):
+            self.socket.shutdown(socket.SHUT_WR)
+            self.socket.settimeout(ANSWER_SECONDS)
+            while self.socket.recv(65536):
+                pass
+
 
 def read_transcripts(path):
     transcripts = []
@@ -145,7 +154,7 @@ def run_step(open_connections, port, step):
     elif kind == "I":
         check_info(connection, text)
     elif kind == "X":
-        connection.close()
+        connection.close_and_wait()
         connection.ended = True
     else:
         line = connection.line()
@@ -172,7 +181,7 @@ def run_transcript(port, transcript):
         return f"line {step[0]}: {e}"
     finally:
         for connection in open_connections.values():
-            connection.close()
+            connection.close_and_wait()
 
 
 def main():

@@ -71,7 +71,7 @@ def test_new_store_gets_the_level_of_its_binary(make_server):
 
 def test_new_cluster_gets_the_level_of_its_binaries(make_server):
     for node in Nodes(make_server).start():
-        until(lambda: "has format level 6 now" in node.log_text(), "the level on all nodes", seconds=30)
+        until(lambda: "has format level 7 now" in node.log_text(), "the level on all nodes", seconds=30)
 
 
 async def test_rolling_upgrade_and_rollback_lose_nothing(make_server, connect):

@@ -3,7 +3,7 @@
 add_executable(thebes_generate EXCLUDE_FROM_ALL
 	packaging/generate/main.c packaging/generate/roff.c packaging/generate/man_commands.c packaging/generate/man_settings.c
 	packaging/generate/complete.c packaging/generate/functions.c packaging/generate/reference.c packaging/generate/routes.c src/frontends/cli/table.c
-	packaging/generate/station_settings.c src/storage/stream/config/setting_table.c)
+	packaging/generate/station_settings.c packaging/generate/chart.c src/storage/stream/config/setting_table.c)
 target_include_directories(thebes_generate PRIVATE ${THEBES_INCLUDES} src/frontends/cli src/base/conf src/frontends/web)
 target_link_libraries(thebes_generate PRIVATE thebes_conf thebes_wire thebes_http PkgConfig::JANSSON thebes_warnings)
 
@@ -37,6 +37,13 @@ add_custom_target(generate_setting_rows COMMAND ${run} write ${rows} VERBATIM)
 add_dependencies(generate_setting_rows thebes_generate)
 add_dependencies(generate generate_setting_rows)
 add_test(NAME reference_setting_rows COMMAND ${run} check ${rows})
+
+# So are the settings whose change does not make the Helm chart replace its pods.
+set(keys ${CMAKE_SOURCE_DIR}/helm/thebes/templates/_reloadable.tpl $<TARGET_FILE:thebes_generate> _reloadable.tpl)
+add_custom_target(generate_reloadable COMMAND ${run} write ${keys} VERBATIM)
+add_dependencies(generate_reloadable thebes_generate)
+add_dependencies(generate generate_reloadable)
+add_test(NAME reference_reloadable COMMAND ${run} check ${keys})
 
 # So is the version of the Helm chart, which is also the tag of its image.
 add_custom_target(generate_chart VERBATIM

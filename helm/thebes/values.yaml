@@ -284,6 +284,13 @@ reloader:
   merge: {}
   patch: []
 
+# Before an upgrade, a Job runs `thebes server -t` with the new image, configuration and secrets. If it fails, so does the command of Helm, and
+# the release stays as it was.
+configCheck:
+  enabled: true
+  merge: {} # of the Job
+  patch: []
+
 # ---- stations from a file ----
 
 # A Job runs `thebes apply` (docs/use/apply.md) after each installation and upgrade. If it fails, so does the command of Helm.

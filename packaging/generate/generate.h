@@ -22,6 +22,10 @@ void console_print_settings(struct buf *out);           /* console/lib/setting-r
 /* Appends text so that Markdown shows it unchanged, also in a table. */
 void reference_print_text(struct buf *out, const char *text);
 
+/* ---- the Helm chart ---- */
+
+void chart_print_reloadable(struct buf *out); /* helm/thebes/templates/_reloadable.tpl */
+
 /* ---- shell completion ---- */
 
 void complete_print_bash(struct buf *out);

@@ -21,6 +21,7 @@ int main(int argc, char **argv)
 		{ "routes.md", reference_print_routes },
 		{ "settings.md", reference_print_station_settings },
 		{ "setting-rows.js", console_print_settings },
+		{ "_reloadable.tpl", chart_print_reloadable },
 		{ "thebes.bash", complete_print_bash },
 		{ "thebes.zsh", complete_print_zsh },
 		{ "thebes.fish", complete_print_fish },

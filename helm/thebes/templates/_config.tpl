@@ -245,28 +245,21 @@ include {{ toRawJson $value }}
 
 {{- /* The part of the configuration that a running server cannot apply. A change of it replaces the pod. */}}
 {{- define "thebes.configFixed" -}}
-{{- $config := include "thebes.config" . | fromYaml -}}
-{{- $fixed := pick $config "port" "host" "net" "listen" "max_sub_tokens" "max_subscription_tokens" "no_header_support" "max_closed_clients"
-  "server_name" "http" "http_port" "https" "https_port" "monitor_port" "http_base_path" "store_dir" "storedir" "system_account" "system" "no_system_account"
-  "no_system" "no_sys_acc" "journal" "busy_poll" "io_threads" "failpoints" "tracing" "resolver" "account_resolver" "accounts_resolver" "memphis" -}}
-{{- $jetstream := $config.jetstream -}}
-{{- if kindIs "map" $jetstream -}}
-{{- $jetstream = pick $jetstream "enabled" "enable" "store_dir" "storedir" "store" "sync" "sync_interval" "domain" "strict"
-  "key" "ek" "encryption_key" "key_file" "cipher" -}}
-{{- end -}}
-{{- $_ := set $fixed "jetstream" $jetstream -}}
-{{- with $config.cluster }}{{ $_ := set $fixed "cluster" (omit . "routes" "no_advertise") }}{{ end -}}
-{{- with $config.web }}{{ $_ := set $fixed "web" (list .listen .path_prefix (hasKey . "tls")) }}{{ end -}}
-{{- range $name, $value := pick $config "streaming" "stan" -}}
-  {{- if kindIs "map" $value }}{{ $value = pick $value "cluster_id" "id" "cid" "dir" "datastore" }}{{ end -}}
-  {{- $_ := set $fixed $name $value -}}
-{{- end -}}
-{{- range $name := list "gateway" "leafnodes" "mqtt" "websocket" -}}
-  {{- with get $config $name -}}
-    {{- $map := kindIs "map" . | ternary . (dict "listen" .) -}}
-    {{- $listener := pick $map "port" "host" "net" "listen" "advertise" "no_advertise" "no_tls" "isolate_leafnode_interest" "isolate" -}}
-    {{- if eq $name "gateway" }}{{ $listener = merge $listener (pick . "name" "authorization") (dict "maps" (dig "tls" "verify_and_map" false .)) }}{{ end -}}
-    {{- $_ := set $fixed $name (list $listener (hasKey $map "tls")) -}}
+{{- include "thebes.fixedMembers" (list (include "thebes.config" . | fromYaml) (include "thebes.reloadable" . | fromYaml)) -}}
+{{- end }}
+
+{{- /* The members of a map that need a restart, as JSON. Unknown keys are among them, since a variable or an included file can set any key. Gets a
+       list: the map, its part of thebes.reloadable. */}}
+{{- define "thebes.fixedMembers" -}}
+{{- $fixed := dict -}}
+{{- $reloadable := index . 1 -}}
+{{- range $key, $value := index . 0 -}}
+  {{- $known := get $reloadable (lower $key) -}}
+  {{- if and (kindIs "map" $known) (kindIs "map" $value) -}}
+    {{- $inner := include "thebes.fixedMembers" (list $value $known) | fromJson -}}
+    {{- if or $inner (not (get $known "$optional")) }}{{ $_ := set $fixed $key $inner }}{{ end -}}
+  {{- else if not (kindIs "bool" $known) -}}
+    {{- $_ := set $fixed $key $value -}}
   {{- end -}}
 {{- end -}}
 {{- toJson $fixed -}}

@@ -198,8 +198,8 @@ failureThreshold: {{ index . 2 }}
 {{- end }}
 
 {{- /* Compares the files under /etc every five seconds, and sends SIGHUP after a change. The first comparison always finds one, because files may have
-       changed while this container did not run. The kubelet prepares new files in directories that begin with two dots. Gets a list: root context, the
-       server's container. */}}
+       changed while this container did not run. Files that the server has rejected are tried again after a minute. The kubelet prepares new files in
+       directories that begin with two dots. Gets a list: root context, the server's container. */}}
 {{- define "thebes.reloader" -}}
 {{- $mounts := list -}}
 {{- $dirs := list -}}
@@ -214,10 +214,12 @@ name: reloader
 command: [bash, -c]
 args:
   - |
-    applied=
+    applied= tried= retry_at=0
     while sleep 5; do
       found=$(find -L {{ join " " $dirs }} -type f -not -path '*/..*' -exec sha256sum {} + | sort)
-      if [ "$found" != "$applied" ] && thebes server --signal reload={{ include "thebes.pidFile" (index . 0) }}; then applied=$found; fi
+      if [ "$found" = "$applied" ] || { [ "$found" = "$tried" ] && ((SECONDS < retry_at)); }; then continue; fi
+      applied= tried=$found
+      if thebes server --signal reload={{ include "thebes.pidFile" (index . 0) }}; then applied=$found; else ((retry_at = SECONDS + 60)); fi
     done
 {{- with (index . 0).Values.reloader.env }}
 env:

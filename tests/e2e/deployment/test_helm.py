@@ -2,6 +2,7 @@
 """The Helm chart: Kubernetes accepts what it renders, and the rendered containers run with the binary under test."""
 import asyncio
 import contextlib
+import functools
 import http.client
 import json
 import os
@@ -10,7 +11,6 @@ import shutil
 import ssl
 import subprocess
 import urllib.request
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import nats
@@ -44,10 +44,11 @@ def template(*options, values=None, chart=CHART):
     return run(TOOLS / "bin/helm", "template", "x", chart, "--namespace", "prod", "-f", "-", *options, input=json.dumps(values or {}))
 
 
-def render(*options, values=None, chart=CHART):
+def render(*options, values=None, chart=CHART, before_upgrade=False):
+    """Returns the objects of the release, or those that Helm creates before an upgrade."""
     code, text, error = template(*options, values=values, chart=chart)
     assert code == 0, error
-    return [o for o in yaml.safe_load_all(text) if o]
+    return [o for o in yaml.safe_load_all(text) if o and before_upgrade == (o.get("metadata", {}).get("annotations", {}).get("helm.sh/hook") == "pre-upgrade")]
 
 
 def one(objects, kind, name=None):
@@ -184,30 +185,52 @@ def test_mqtt_gets_its_map_and_its_port():
 
 
 def config_keys():
-    """Yields each key of the top level and of jetstream in docs/reference/config.md, as a value for config.merge, and whether a running server applies a change."""
-    page = (ROOT / "docs/reference/config.md").read_text()
-    for title, wrap in (("Top level", lambda key: {key: "changed"}), ("`jetstream`", lambda key: {"jetstream": {key: "changed"}})):
-        table = page.split(f"\n## {title}\n")[1].split("\n## ")[0]
-        for names, kind, reload in re.findall(r"^\| (`.*?`) \| (.*?) \|.*?\|.*?\| (yes)? ?\| ", table, re.M):
-            if kind != "map" and "or a map" not in kind or "journal" in names:
+    """Yields the path of each plain key of the file's fixed maps in docs/reference/config.md, and whether a running server applies a change."""
+    for section in (ROOT / "docs/reference/config.md").read_text().split("\n## ")[1:]:
+        title = section.partition("\n")[0].strip("`")
+        if title != "Top level" and (not re.fullmatch(r"[a-z_.]+", title) or title.startswith("permissions")):
+            continue
+        for names, kind, reload in re.findall(r"^\| (`.*?`) \| (.*?) \|.*?\|.*?\| (yes)? ?\| ", section, re.M):
+            if not re.search(r"(^|or a |a )map\b", kind) or kind.startswith("a map of"):
                 for key in re.findall(r"`(\w+)`", names):
-                    yield wrap(key), reload == "yes"
+                    yield (*([] if title == "Top level" else title.split(".")), key), reload == "yes"
 
 
-@pytest.mark.bulk
-def test_pod_is_replaced_for_keys_that_cannot_be_reloaded():
+def nested(paths, value):
+    made = {}
+    for *maps, key in paths:
+        functools.reduce(lambda inner, name: inner.setdefault(name, {}), maps, made)[key] = value
+    return made
+
+
+def test_pod_is_replaced_for_exactly_the_keys_that_cannot_be_reloaded(tmp_path):
+    """A copy of the chart prints the text of the checksum for many values in one run."""
+    keys = dict(config_keys())
+    assert len(keys) > 300 and keys["accounts",] and not keys["history", "max_memory"] and not keys["authorization", "auth_callout", "issuer"]
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    (chart / "cases.json").write_text(json.dumps([nested([path], value) for path in keys for value in ("first", "second")]))
+    (chart / "templates/sums.yaml").write_text("""kind: Sums
+sums:
+{{- $reloadable := include "thebes.reloadable" . | fromYaml }}
+{{- range .Files.Get "cases.json" | fromJsonArray }}
+  - {{ include "thebes.fixedMembers" (list . $reloadable) | quote }}
+{{- end }}""")
+    (sums,) = [o["sums"] for o in render(chart=chart) if o["kind"] == "Sums"]
+    assert {path: first == second for path, first, second in zip(keys, sums[::2], sums[1::2])} == keys
+
+
+@pytest.mark.parametrize("merge, is_replaced", [
+    ({"max_payload": 2000000, "scrub": {"rate": 1000}, "authorization": {"timeout": 3}, "jetstream": {"max_file_store": 1000}}, False),
+    ({"history": {"max_memory": 1000000}}, True),
+    ({"History": {"Max_Memory": 1000000}}, True),
+    ({"streaming": {"store_limits": {"max_msgs": 1}}}, True),  # the map enables it
+    ({"A_VARIABLE": 4}, True),
+    ({"more$include": "more.conf"}, True)])
+def test_the_checksum_of_the_pod_follows_these_keys(merge, is_replaced):
     def annotations(merge):
         return one(render(values={"config": {"merge": merge}}), "StatefulSet")["spec"]["template"]["metadata"]["annotations"]
 
-    keys = list(config_keys())
-    assert len(keys) > 70 and ({"port": "changed"}, False) in keys and ({"accounts": "changed"}, True) in keys
-    unchanged = annotations({})
-    applied = {key: value for merge, reloads in keys if reloads for key, value in merge.items() if key != "jetstream"}
-    applied["jetstream"] = {key: value for merge, reloads in keys if reloads for key, value in merge.get("jetstream", {}).items()}
-    assert annotations(applied) == unchanged
-    fixed = [merge for merge, reloads in keys if not reloads]
-    with ThreadPoolExecutor(4) as pool:
-        assert [] == [merge for merge, made in zip(fixed, pool.map(annotations, fixed)) if made == unchanged]
+    assert (annotations(merge) != annotations({})) == is_replaced
 
 
 def notes(tmp_path, values):
@@ -358,6 +381,23 @@ async def test_tls_and_users_are_reloaded(make_pod, connect):
     await eventually(lambda: may_connect("second"), lambda certificate: certificate != before, "the new certificate", pause=0.1)
     await asyncio.sleep(1)
     assert pod.log("nats").count("Reloaded server configuration") == 3  # only after a change
+    pod.update("thebes-users", {"users.conf": USERS.format("third") + "io_threads: 1"})
+    await eventually(lambda: asyncio.to_thread(pod.log, "reloader"), lambda log: "not supported for io_threads" in log, "the rejection")
+    pod.update("thebes-users", {"users.conf": USERS.format("third")})
+    await eventually(lambda: may_connect("third"), bool, "the corrected file", pause=0.1)
+
+
+@pytest.mark.parametrize("merge, users, error", [
+    ({}, USERS.format("first"), None),
+    ({"max_paylod": 1}, USERS.format("first"), "max_paylod"),
+    ({}, USERS.format("first") + "authorization {", "users.conf")])
+def test_a_job_checks_the_new_configuration_before_an_upgrade(tmp_path, merge, users, error):
+    values = {"config": {"merge": merge | {"max_connections": "<< $LIMIT >>"}}, "container": {"env": {"LIMIT": "10"}}}
+    objects = render("-f", ROOT / "helm/examples/tls-and-users.yaml", values=values, before_upgrade=True)
+    pod = Pod(tmp_path, objects, {"thebes-tls": {"tls.crt": pem("server"), "tls.key": pem("server-key")}, "thebes-users": {"users.conf": users}}, kind="Job")
+    assert pod.start("check").wait(60) == (1 if error else 0) and (error or "is valid") in pod.log("check")
+    assert pod.labels["app.kubernetes.io/component"] == "check"
+    assert render(values={"configCheck": {"enabled": False}}, before_upgrade=True) == []
 
 
 async def test_changed_configuration_runs(make_pod, connect):

@@ -4,7 +4,6 @@ import asyncio
 import json
 import re
 import shutil
-from concurrent.futures import ThreadPoolExecutor
 
 import nats
 import pytest
@@ -186,7 +185,7 @@ def test_features_are_enabled_in_a_release_whose_values_lack_their_defaults(tmp_
     """With `helm upgrade --reuse-values`, the defaults are those of the old chart."""
     chart = shutil.copytree(CHART, tmp_path / "chart")
     defaults = yaml.safe_load((chart / "values.yaml").read_text())
-    del defaults["apply"]
+    del defaults["apply"], defaults["configCheck"]
     for name in ("websocket", "leafnodes", "gateway"):
         del defaults["config"][name], defaults["container"]["ports"][name], defaults["service"]["ports"][name]
     for name in ("streaming", "tiering", "zones"):
@@ -198,22 +197,3 @@ def test_features_are_enabled_in_a_release_whose_values_lack_their_defaults(tmp_
         "websocket": on | {"ingress": on | {"hosts": ["h"]}}, "leafnodes": on | {"tls": on | {"secretName": "t"}}}}
     for given in ({}, values):
         assert render("--kube-version", "1.35.0", values=given, chart=chart) == render("--kube-version", "1.35.0", values=given)
-
-
-def test_pod_is_replaced_for_keys_of_these_maps_that_cannot_be_reloaded():
-    page = (ROOT / "docs/reference/config.md").read_text()
-    tiering = {"endpoint": "e", "buckets": ["b"], "secretName": "s"}
-    cases = []
-    for name in ("websocket", "leafnodes", "gateway", "streaming", "tiering", "functions"):
-        table = page.split(f"\n## `{name}`\n")[1].split("\n## ")[0]
-        for names, kind, reload in re.findall(r"^\| (`.*?`) \| (.*?) \|.*?\|.*?\| (yes)? ?\| ", table, re.M):
-            cases += [(name, key, reload == "yes") for key in re.findall(r"`(\w+)`", names)[:1] if kind != "map"]
-
-    def annotations(name, merge):
-        values = {"config": {name: {"enabled": True, "merge": merge, **(tiering if name == "tiering" else {})}}}
-        return one(render(values=values), "StatefulSet")["spec"]["template"]["metadata"]["annotations"]
-
-    unchanged = {name: annotations(name, {}) for name in {name for name, _, _ in cases}}
-    with ThreadPoolExecutor(2) as pool:
-        found = pool.map(lambda case: (*case[:2], annotations(case[0], {case[1]: "changed"}) == unchanged[case[0]]), cases)
-        assert len(cases) > 40 and list(found) == cases

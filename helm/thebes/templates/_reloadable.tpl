@@ -1,0 +1,420 @@
+{{- /* Generated from src/base/conf/conf.def by the CMake target `generate`. Do not edit.
+       The keys whose changes a running server applies; all others need a restart. With `true` that holds for the
+       whole value. A map lists such keys of its own, and is $optional if an empty one is the same as none. */}}
+{{- define "thebes.reloadable" -}}
+client_advertise: true
+max_connections: true
+max_conn: true
+max_control_line: true
+max_payload: true
+max_pending: true
+max_subscriptions: true
+max_subs: true
+ping_interval: true
+ping_max: true
+write_deadline: true
+no_fast_producer_stall: true
+lame_duck_duration: true
+lame_duck_grace_period: true
+write_timeout: true
+allow_non_tls: true
+proxy_protocol: true
+no_sublist_cache: true
+disable_sublist_cache: true
+server_tags: true
+server_metadata: true
+feature_flags: true
+prof_port: true
+prof_block_rate: true
+debug: true
+trace: true
+trace_verbose: true
+trace_headers: true
+logtime: true
+logtime_utc: true
+log_file: true
+logfile: true
+log_size_limit: true
+logfile_size_limit: true
+log_max_num: true
+logfile_max_num: true
+max_traced_msg_len: true
+syslog: true
+remote_syslog: true
+connect_error_reports: true
+reconnect_error_reports: true
+pid_file: true
+pidfile: true
+ports_file_dir: true
+authorization:
+  $optional: true
+  user: true
+  username: true
+  password: true
+  pass: true
+  token: true
+  timeout: true
+  users: true
+  default_permissions: true
+  default_permission: true
+  permissions: true
+  auth_callout:
+    $optional: true
+  auth_hook:
+    $optional: true
+  proxy_required: true
+oidc: true
+accounts: true
+no_auth_user: true
+operator: true
+operators: true
+root: true
+roots: true
+root_operator: true
+root_operators: true
+trusted: true
+trusted_keys: true
+resolver:
+  $optional: false
+  allow_delete: true
+  limit: true
+  hard_delete: true
+  interval: true
+  timeout: true
+  ttl: true
+account_resolver:
+  $optional: false
+  allow_delete: true
+  limit: true
+  hard_delete: true
+  interval: true
+  timeout: true
+  ttl: true
+accounts_resolver:
+  $optional: false
+  allow_delete: true
+  limit: true
+  hard_delete: true
+  interval: true
+  timeout: true
+  ttl: true
+resolver_tls: true
+resolver_preload: true
+resolver_pinned_accounts: true
+default_sentinel: true
+mappings: true
+maps: true
+proxies: true
+jetstream:
+  $optional: false
+  max_memory_store: true
+  max_mem_store: true
+  max_mem: true
+  max_file_store: true
+  max_file: true
+  unique_tag: true
+  request_queue_limit: true
+  limits: true
+  prev_key: true
+  prev_ek: true
+  prev_encryption_key: true
+  prev_key_file: true
+  tpm: true
+  extension_hint: true
+  info_queue_limit: true
+  max_outstanding_catchup: true
+  max_buffered_size: true
+  max_buffered_msgs: true
+  meta_compact: true
+  meta_compact_size: true
+  meta_compact_sync: true
+  max_concurrent_io: true
+journal:
+  $optional: true
+stations: true
+healing: true
+web:
+  $optional: true
+  allow_anonymous: true
+  allowed_hosts: true
+  allowed_origins: true
+  trusted_proxies: true
+  login_lifetime: true
+  idle_timeout: true
+  secret: true
+  tls: true
+memphis:
+  $optional: true
+streaming:
+  $optional: false
+  replicas: true
+  share_subjects: true
+  hb_interval: true
+  hbi: true
+  server_to_client_hb_interval: true
+  hb_timeout: true
+  hbt: true
+  server_to_client_hb_timeout: true
+  hb_fail_count: true
+  hbf: true
+  server_to_client_hb_fail_count: true
+  replace_durable: true
+  replace_durables: true
+  replace_duplicate_durable: true
+  replace_duplicate_durables: true
+  store_limits: true
+  limits: true
+  storelimits: true
+  store: true
+  st: true
+  store_type: true
+  storetype: true
+  file: true
+  file_options: true
+  sql: true
+  sql_options: true
+  stan_debug: true
+  sd: true
+  stan_trace: true
+  sv: true
+  syslog_name: true
+  cluster: true
+  ft_group: true
+  ft_group_name: true
+  partitioning: true
+  nats_server_url: true
+  ns: true
+  nats_server: true
+  credentials: true
+  secure: true
+  tls: true
+  username: true
+  user: true
+  password: true
+  pass: true
+  token: true
+  nkey_seed_file: true
+  encrypt: true
+  encryption_cipher: true
+  encryption_key: true
+  discover_prefix: true
+stan:
+  $optional: false
+  replicas: true
+  share_subjects: true
+  hb_interval: true
+  hbi: true
+  server_to_client_hb_interval: true
+  hb_timeout: true
+  hbt: true
+  server_to_client_hb_timeout: true
+  hb_fail_count: true
+  hbf: true
+  server_to_client_hb_fail_count: true
+  replace_durable: true
+  replace_durables: true
+  replace_duplicate_durable: true
+  replace_duplicate_durables: true
+  store_limits: true
+  limits: true
+  storelimits: true
+  store: true
+  st: true
+  store_type: true
+  storetype: true
+  file: true
+  file_options: true
+  sql: true
+  sql_options: true
+  stan_debug: true
+  sd: true
+  stan_trace: true
+  sv: true
+  syslog_name: true
+  cluster: true
+  ft_group: true
+  ft_group_name: true
+  partitioning: true
+  nats_server_url: true
+  ns: true
+  nats_server: true
+  credentials: true
+  secure: true
+  tls: true
+  username: true
+  user: true
+  password: true
+  pass: true
+  token: true
+  nkey_seed_file: true
+  encrypt: true
+  encryption_cipher: true
+  encryption_key: true
+  discover_prefix: true
+tracing:
+  $optional: true
+scrub: true
+history:
+  $optional: true
+tiering: true
+aws_role_grants: true
+functions: true
+max_workers: true
+require_landlock: true
+outbound_allow: true
+proxy_from_environment: true
+proxy_allow: true
+backup_key: true
+memory_budget: true
+tls: true
+ocsp: true
+ocsp_cache: true
+cluster:
+  $optional: true
+  routes: true
+  authorization: true
+  tls: true
+  no_advertise: true
+  connect_retries: true
+  connect_backoff: true
+  ping_interval: true
+  ping_max: true
+  permissions: true
+  pool_size: true
+  accounts: true
+  compression: true
+  write_deadline: true
+  write_timeout: true
+gateway:
+  $optional: true
+  authorization:
+    $optional: true
+    timeout: true
+    token: true
+    users: true
+  tls:
+    $optional: true
+    cert_file: true
+    key_file: true
+    ca_file: true
+    min_version: true
+    timeout: true
+    certs: true
+    certificates: true
+    cipher_suites: true
+    curve_preferences: true
+    pinned_certs: true
+    allow_insecure_cipher_suites: true
+    verify: true
+    verify_cert_and_check_known_urls: true
+    insecure: true
+    ocsp_peer: true
+  gateways: true
+  reject_unknown: true
+  reject_unknown_cluster: true
+  connect_retries: true
+  connect_backoff: true
+  ping_interval: true
+  ping_max: true
+  write_deadline: true
+  write_timeout: true
+leafnodes:
+  $optional: true
+  authorization: true
+  tls: true
+  remotes: true
+  reconnect: true
+  reconnect_delay: true
+  reconnect_interval: true
+  dial_timeout: true
+  min_version: true
+  min_ver: true
+  minimum_version: true
+  compression: true
+  write_deadline: true
+  write_timeout: true
+leaf:
+  $optional: true
+  authorization: true
+  tls: true
+  remotes: true
+  reconnect: true
+  reconnect_delay: true
+  reconnect_interval: true
+  dial_timeout: true
+  min_version: true
+  min_ver: true
+  minimum_version: true
+  compression: true
+  write_deadline: true
+  write_timeout: true
+websocket:
+  $optional: true
+  tls: true
+  same_origin: true
+  allowed_origins: true
+  allowed_origin: true
+  allow_origins: true
+  allow_origin: true
+  origins: true
+  origin: true
+  compression: true
+  compress: true
+  authorization: true
+  authentication: true
+  no_auth_user: true
+  jwt_cookie: true
+  user_cookie: true
+  pass_cookie: true
+  token_cookie: true
+  handshake_timeout: true
+  ping_interval: true
+  headers: true
+ws:
+  $optional: true
+  tls: true
+  same_origin: true
+  allowed_origins: true
+  allowed_origin: true
+  allow_origins: true
+  allow_origin: true
+  origins: true
+  origin: true
+  compression: true
+  compress: true
+  authorization: true
+  authentication: true
+  no_auth_user: true
+  jwt_cookie: true
+  user_cookie: true
+  pass_cookie: true
+  token_cookie: true
+  handshake_timeout: true
+  ping_interval: true
+  headers: true
+mqtt:
+  $optional: false
+  tls: true
+  authorization: true
+  authentication: true
+  no_auth_user: true
+  max_ack_pending: true
+  max_pending: true
+  max_inflight: true
+  stream_replicas: true
+  js_domain: true
+  reject_qos2_publish: true
+  downgrade_qos2_subscribe: true
+  consumer_inactive_threshold: true
+  consumer_auto_cleanup: true
+  max_keepalive: true
+  max_queued_messages: true
+  max_memory: true
+  ack_wait: true
+  ackwait: true
+  js_api_timeout: true
+  api_timeout: true
+  consumer_replicas: true
+  consumer_memory_storage: true
+default_js_domain: true
+{{- end }}

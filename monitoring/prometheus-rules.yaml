@@ -46,6 +46,13 @@ groups:
         annotations:
           summary: The {{ $labels.listener }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
           description: Replace the certificate, and reload the server.
+      - alert: ThebesReloadRejected
+        expr: thebes_config_rejected > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has rejected its configuration file, and keeps its previous users and certificates"
+          description: Run `thebes doctor`, which names the error. Correct the file and reload, or restart the node.
       - alert: ThebesSeriesOmitted
         expr: thebes_omitted_streams + thebes_omitted_groups > 0
         for: 15m

@@ -24,6 +24,7 @@
 #include "thebes/node.h"
 #include "main_fatal.h"
 #include "main_notify.h"
+#include "main_reload.h"
 #include "main_signal.h"
 
 enum { PRINT_WAIT_MS = 2000 };
@@ -39,6 +40,7 @@ struct process {
 	uint64_t lines_dropped; /* log lines that were not read */
 	int exit_code;
 	struct main_fatal fatal;
+	struct main_reload reload;
 };
 
 /* ---- functions for the node ---- */
@@ -167,6 +169,13 @@ static void host_ready(void *arg)
 	main_notify("READY=1");
 }
 
+static void host_reload_began(void *arg) { main_reload_begin(&((struct process *)arg)->reload); }
+
+static void host_reload_ended(void *arg, struct slice error)
+{
+	main_reload_end(&((struct process *)arg)->reload, error);
+}
+
 static void host_stopped(void *arg, int exit_code)
 {
 	struct process *p = arg;
@@ -228,6 +237,8 @@ static void process_init_host(struct process *p, const char *program)
 		.private_bytes = host_private_bytes,
 		.malloc_trim = host_malloc_trim,
 		.ready = host_ready,
+		.reload_began = host_reload_began,
+		.reload_ended = host_reload_ended,
 		.stopped = host_stopped,
 		.die = host_die,
 		.arg = p,
@@ -311,12 +322,14 @@ static int serve(struct process *p, const struct conf_command *cmd, struct conf 
 	/* Before other processes can see the server; the loop handles the signals when it runs. */
 	e = process_watch_signals(p);
 	main_fatal_watch(&p->fatal);
+	main_reload_open(&p->reload);
 	if (e == OK) e = node_start(&p->node, p->io, &p->host, cmd, conf, report);
 	if (e == OK)
 		io_uv_run(p->io);
 	else
 		p->exit_code = 1;
 	node_deinit(&p->node);
+	main_reload_close(&p->reload);
 	main_fatal_end(&p->fatal);
 	return p->exit_code;
 }

@@ -11,7 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "thebes/base.h"
+#include "main_reload.h"
 
 enum { SIGNAL_PIDS_MAX = 1024 };
 
@@ -100,6 +100,35 @@ static unsigned pids_of_target(const char *target, pid_t *pids)
 	return pid_parse(target, pids) || pid_of_file(target, pids) ? 1 : 0;
 }
 
+/* Returns true if the server has applied its file. */
+static bool reload_report(const char *prefix, pid_t pid, int socket)
+{
+	struct buf why = { 0 };
+	bool is_applied = main_reload_await(socket, &why);
+	for (const char *line = buf_str(&why); *line; line += strspn(line, "\n")) {
+		int bytes = (int)strcspn(line, "\n");
+		(void)fprintf(stderr, "%s: the reload of %d has failed: %.*s\n", prefix, (int)pid, bytes, line);
+		line += bytes;
+	}
+	buf_deinit(&why);
+	return is_applied;
+}
+
+static bool pid_signal(const char *prefix, pid_t pid, int signum)
+{
+	int socket = signum == SIGHUP ? main_reload_connect(pid) : -1;
+	if (kill(pid, signum) != 0) {
+		(void)fprintf(stderr, "%s: could not signal %d: %s\n", prefix, (int)pid, strerror(errno));
+		if (socket >= 0) (void)close(socket);
+		return false;
+	}
+	if (socket >= 0) return reload_report(prefix, pid, socket);
+	if (signum == SIGHUP)
+		(void)fprintf(stderr, "%s: the signal was sent, but %d reports no result here; see its log\n", prefix,
+			(int)pid);
+	return true;
+}
+
 int main_signal_send(const char *prefix, const char *name, const char *target)
 {
 	pid_t pids[SIGNAL_PIDS_MAX];
@@ -123,10 +152,7 @@ int main_signal_send(const char *prefix, const char *name, const char *target)
 		return 1;
 	}
 	int code = 0;
-	for (unsigned i = 0; i < count; i++) {
-		if (kill(pids[i], signum) == 0) continue;
-		(void)fprintf(stderr, "%s: could not signal %d: %s\n", prefix, (int)pids[i], strerror(errno));
-		code = 1;
-	}
+	for (unsigned i = 0; i < count; i++)
+		if (!pid_signal(prefix, pids[i], signum)) code = 1;
 	return code;
 }

@@ -6,6 +6,8 @@
 
 #include "thebes/oidc.h"
 
+#define RELOAD_STOPPING "the server is shutting down"
+
 struct node_reload {
 	struct node *node; /* borrowed; not for the worker */
 	struct io_job job;
@@ -127,12 +129,13 @@ static void reload_write_files(struct io_job *j)
 
 /* ---- on the loop ---- */
 
-/* Logs each line of the error as one log line. */
+/* Adds the error to the result, and logs each of its lines. */
 static void reload_failed(struct node *n, const char *why)
 {
-	if (n->monitor.reload.error.n == 0) buf_append_str(&n->monitor.reload.error, why);
+	struct buf *error = &n->monitor.reload.error;
 	do {
 		size_t bytes = strcspn(why, "\n");
+		buf_printf(error, "%s%.*s", error->n ? "\n" : "", (int)bytes, why);
 		diag_line(&n->diag, DIAG_ERROR, "Failed to reload server configuration: %.*s", (int)bytes, why);
 		why += bytes;
 		if (*why == '\n') why++;
@@ -234,8 +237,30 @@ static bool reload_apply(struct node *n, struct node_reload *r)
 	return e == OK;
 }
 
+static void reload_begin(struct node *n)
+{
+	buf_clear(&n->monitor.reload.error);
+	if (n->host->reload_began) n->host->reload_began(n->host->arg);
+}
+
+static void reload_report(struct node *n)
+{
+	if (n->host->reload_ended) n->host->reload_ended(n->host->arg, buf_slice(&n->monitor.reload.error));
+}
+
+/* Records whether the file is in effect, for the doctor and the metrics. */
+static void reload_record(struct node *n)
+{
+	struct monitor_reload *state = &n->monitor.reload;
+	if (state->rejection.n == 0) state->rejected_wall_ns = io_wall_ns(n->io);
+	state->rejected_count += state->error.n > 0;
+	buf_clear(&state->rejection);
+	buf_append_slice(&state->rejection, buf_slice(&state->error));
+}
+
 static void reload_end(struct node *n, struct node_reload *r)
 {
+	reload_report(n);
 	n->reload = NULL;
 	node_reload_free(r);
 	node_reload_if_requested(n);
@@ -255,7 +280,14 @@ static void reload_files_written(struct io_job *j)
 
 static void reload_finish(struct node *n, struct node_reload *r)
 {
-	if (n->state != NODE_SERVING || !reload_apply(n, r)) {
+	if (n->state != NODE_SERVING) {
+		buf_append_str(&n->monitor.reload.error, RELOAD_STOPPING);
+		reload_end(n, r);
+		return;
+	}
+	const bool is_applied = reload_apply(n, r);
+	reload_record(n);
+	if (!is_applied) {
 		reload_end(n, r);
 		return;
 	}
@@ -286,21 +318,25 @@ void node_reload_turn_end(struct node *n)
 
 void node_reload_if_requested(struct node *n)
 {
-	if (!n->reload_again || n->state != NODE_SERVING) return;
+	if (!n->reload_again) return;
 	n->reload_again = false;
 	node_reload(n);
 }
 
 void node_reload(struct node *n)
 {
-	if (n->state != NODE_SERVING && n->state != NODE_STARTING) return;
+	if (n->state == NODE_NEW || n->state == NODE_STOPPED) return;
 	if (n->reload || n->state == NODE_STARTING) {
 		n->reload_again = true;
 		return;
 	}
-	buf_clear(&n->monitor.reload.error);
-	if (!n->conf.file) {
+	reload_begin(n);
+	if (n->state != NODE_SERVING)
+		buf_append_str(&n->monitor.reload.error, RELOAD_STOPPING);
+	else if (!n->conf.file)
 		reload_failed(n, "can only reload config when a file is provided using -c or --config");
+	if (n->monitor.reload.error.n) {
+		reload_report(n);
 		return;
 	}
 	struct node_reload *r = NEW(struct node_reload);

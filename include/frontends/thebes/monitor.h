@@ -49,11 +49,14 @@ struct monitor {
 	bool is_accepting_clients; /* the client listener is open and the node is not shutting down */
 	void (*usage)(void *arg, struct process_usage *out); /* node_host.usage; may be NULL */
 	void *usage_arg;
-	struct monitor_reload { /* of the configuration, for $SYS.REQ.SERVER.<id>.RELOAD */
+	struct monitor_reload { /* of the configuration */
 		void (*start)(void *arg);
 		bool (*is_running)(void *arg);
 		void *arg;
-		struct buf error; /* owned: why the last one failed; empty: it did not */
+		struct buf error;         /* owned: why the last one failed, in lines; empty: it did not */
+		struct buf rejection;     /* owned: the same for the last one that read the file */
+		int64_t rejected_wall_ns; /* of the first rejection since the last success */
+		uint64_t rejected_count;
 	} reload;
 	struct http http;       /* the monitoring port */
 	const struct http *web; /* the port of the console; NULL: there is none */

@@ -60,8 +60,10 @@ struct node_host {
 	uint64_t (*private_bytes)(int pid); /* see workers_memory.measure */
 	/* Returns freed memory to the kernel. Called on a worker, after a busy period. */
 	void (*malloc_trim)(void *arg);
-	void (*ready)(void *arg);                  /* clients can connect from now on */
-	void (*stopped)(void *arg, int exit_code); /* required; the node's last call */
+	void (*ready)(void *arg);                            /* clients can connect from now on */
+	void (*reload_began)(void *arg);                     /* before the files are read */
+	void (*reload_ended)(void *arg, struct slice error); /* `error` is empty after a success */
+	void (*stopped)(void *arg, int exit_code);           /* required; the node's last call */
 	/* The store can no longer be trusted (S17): the process must end now, without writing anything. `why` was
 	 * logged. Required with a store. In a simulation it returns, and the simulated machine is dead. */
 	void (*die)(void *arg, const char *why);

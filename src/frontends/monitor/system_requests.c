@@ -526,5 +526,6 @@ void monitor_deinit(struct monitor *m)
 	}
 	mem_free(m->system);
 	buf_deinit(&m->reload.error);
+	buf_deinit(&m->reload.rejection);
 	http_deinit(&m->http);
 }

@@ -306,6 +306,25 @@ static void check_loop(struct checkup *k, const struct monitor *m)
 
 /* ---- access ---- */
 
+/* The error may quote the file, so it stays out of the summary, which the timeline stores. */
+static void check_reload(struct checkup *k, const struct monitor *m)
+{
+	const struct slice error = buf_slice(&m->reload.rejection);
+	struct finding f;
+	if (error.n == 0 || !finding_init(&f, k, CHECK_reload_rejected, NULL)) return;
+	const ptrdiff_t line_end = slice_find(error, '\n');
+	const struct slice first = line_end < 0 ? error : slice_first(error, (size_t)line_end);
+	f.since_ns = m->reload.rejected_wall_ns;
+	buf_printf(&f.summary,
+		"node %s has rejected its configuration file at a reload, and still has the previous users, "
+		"certificates and settings",
+		m->server_name);
+	buf_printf(&f.remedy, "correct the file and reload, or restart the node for a key that needs it: %.*s",
+		SLICE_FMT(first));
+	json_put_text(&f.details, "error", first);
+	checkup_add(k, &f);
+}
+
 static void check_certificate(void *arg, const char *listener, int64_t expiry_s)
 {
 	struct checkup *k = arg;
@@ -521,6 +540,7 @@ void checkup_check_node(struct checkup *k)
 	check_remotes(k, m);
 	check_gateways(k, m);
 	check_providers(k, m);
+	check_reload(k, m);
 	monitor_each_certificate(m, check_certificate, k);
 	check_limit(k, CHECK_memory_full, "memory_budget", m->memory->used_bytes, (int64_t)m->memory->limit_bytes,
 		"find the slow subscriber (/connz?sort=pending) or disk");

@@ -163,8 +163,9 @@ void conditions_observe(struct recorder *r, json_t *beginning)
 	if (is_worse || !c) {
 		put_i64(beginning, "ns", recorder_stamp(r));
 		c = condition_open(r, beginning);
-		/* An alert has waited for its own delay. */
-		if (is_worse || reply_field(beginning, "alert")) condition_record(r, c);
+		/* An alert has waited for its own delay, and a rejected reload does not pass by itself. */
+		if (is_worse || reply_field(beginning, "alert") || reply_is(beginning, "check", "reload_rejected"))
+			condition_record(r, c);
 	}
 	json_decref(beginning);
 }

@@ -6,12 +6,12 @@
 
 #define AUDIT(kind, action, target, of_request, of_answer)                                                             \
 	.audit = &(const struct change_row) { CHANGE_IS_##kind, action, CHANGE_OF_##target, of_request, of_answer }
-#define REQUEST(name, subject, type, names, tail, body, runs_on, order, rights, ...)                                   \
+#define REQUEST(name, subject, type, names, tail, body, runs_on, order, rights, links, ...)                            \
 	{ subject, type, sizeof(subject) - 1, names, API_TAIL_##tail, API_BODY_##body, API_ON_##runs_on,               \
-		API_ORDER_##order, api_rights_##rights, .handler = api_##name, __VA_ARGS__ },
-#define READ_REQUEST(name, subject, names, runs_on, rights)                                                            \
+		API_ORDER_##order, api_rights_##rights, LINKS_##links, .handler = api_##name, __VA_ARGS__ },
+#define READ_REQUEST(name, subject, names, runs_on, rights, links)                                                     \
 	{ subject, "", sizeof(subject) - 1, names, API_TAIL_MORE, API_BODY_ANY, API_ON_##runs_on, API_ORDER_FOLLOWS,   \
-		api_rights_##rights, .receiver = api_##name },
+		api_rights_##rights, LINKS_##links, .receiver = api_##name },
 static const struct api_row rows[] = {
 #include "thebes/operations.def"
 };

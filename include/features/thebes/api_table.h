@@ -2,21 +2,23 @@
 /* api_table — the rows of requests. A row alone decides where its request runs, what it waits for, and which rights are
  * checked. The rows are in the files of operations.def.
  *
- * REQUEST(name, subject after $JS.API., response type, names, tail, body, runs_on, order, rights[, AUDIT(…)])
+ * REQUEST(name, subject after $JS.API., response type, names, tail, body, runs_on, order, rights, links[, AUDIT(…)])
  *   name: api_NAME gets the request where it runs, and answers it
  *   names: number of tokens after the subject: a stream, then a consumer
  *   tail: MORE passes further tokens to the handler; END refuses them. Permissions name subjects, so a request must not
  *     have several
  *   body, runs_on, order: a value of enum api_body, api_runs_on and api_order, without its prefix
  *   rights: api_rights_NAME checks what the permission for the subject does not cover, on the node of the client
+ *   links: a value of enum links_rule, without its prefix: who may send it over a leaf connection, a gateway or an import
  *   AUDIT(kind, action, target, members of the request, members of the answer): see struct change_row; without prefixes
  *
- * READ_REQUEST(name, subject after $JS.API., names, runs_on, rights) is a request that is answered with messages and
- * statuses, not with JSON. api_NAME gets the message itself, with all further tokens. */
+ * READ_REQUEST(name, subject after $JS.API., names, runs_on, rights, links) is a request that is answered with messages
+ * and statuses, not with JSON. api_NAME gets the message itself, with all further tokens. */
 #ifndef THEBES_API_TABLE_H
 #define THEBES_API_TABLE_H
 
 #include "thebes/js_error.h"
+#include "thebes/operation_links.h"
 #include "thebes/router.h"
 
 struct api_account;
@@ -108,6 +110,7 @@ struct api_row {
 	enum api_runs_on runs_on;
 	enum api_order order;
 	api_rights_fn *rights;
+	enum links_rule links;
 	api_handler *handler;           /* of REQUEST */
 	api_receiver *receiver;         /* of READ_REQUEST */
 	const struct change_row *audit; /* NULL: the audit log does not record it */

@@ -13,7 +13,7 @@
 #include "thebes/js_reply.h"
 
 enum station_request {
-#define STATION_REQUEST(name, subject, type, steps) REQUEST_##name,
+#define STATION_REQUEST(name, subject, type, steps, links) REQUEST_##name,
 #include "thebes/operations.def"
 	STATION_REQUEST_COUNT
 };

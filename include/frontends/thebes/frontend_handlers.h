@@ -8,7 +8,7 @@
 #define FRONTEND_REQUEST(name, subject, type, names, tail, body, runs_on, order, rights, ...)                          \
 	api_rights_fn api_rights_##rights;                                                                             \
 	api_handler api_##name;
-#define READ_REQUEST(name, subject, names, runs_on, rights)                                                            \
+#define READ_REQUEST(name, subject, names, runs_on, rights, links)                                                     \
 	api_rights_fn api_rights_##rights;                                                                             \
 	api_receiver api_##name;
 #include "thebes/operations.def"

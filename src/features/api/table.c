@@ -8,6 +8,7 @@ const struct api_row api_row_unknown = { .subject = "",
 	.type = "system_response",
 	.runs_on = API_ON_ANY_NODE,
 	.rights = api_rights_none,
+	.links = LINKS_SUBJECT,
 	.handler = api_refuse_unknown };
 
 const struct api_row *api_row_find(const struct api_table *table, struct slice subject, struct slice *names)

@@ -17,7 +17,7 @@ static const struct {
 	const char *subject;
 	job_step *const *steps;
 } requests[] = {
-#define STATION_REQUEST(name, subject, type, steps) { subject, steps },
+#define STATION_REQUEST(name, subject, type, steps, links) { subject, steps },
 #include "thebes/operations.def"
 };
 

@@ -152,7 +152,7 @@ job_step group_findings_begin, group_findings_end; /* with the clients, they set
 job_step group_report_begin, group_report_end;     /* they set the member "group" of the result */
 job_step group_reports_begin, group_reports_end;   /* "groups", from the consumers of the parts */
 
-#define STATION_REQUEST(name, subject, type, steps) extern job_step *const steps[];
+#define STATION_REQUEST(name, subject, type, steps, links) extern job_step *const steps[];
 #include "thebes/operations.def"
 
 #endif

@@ -17,8 +17,8 @@ from web_client import WEB
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream]
 
-PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
-needs_previous = pytest.mark.skipif(not PREVIOUS, reason="needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")
+LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")
+needs_level_5 = pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
 NO_STATIONS = {"read_stations": [], "write_stations": [], "deny_read_stations": [], "deny_write_stations": []}
 VIEWER = {"name": "ann", "user_type": "viewer", "view_stations": ["ord*"], "view_payloads": True, **NO_STATIONS}
 
@@ -75,10 +75,10 @@ async def test_a_region_copies_a_viewer(east, site):
     await eventually(lambda: users(west), lambda found: found == [VIEWER | {"view_payloads": False}], "the new rights")
 
 
-@needs_previous
+@needs_level_5
 @pytest.mark.bulk
 async def test_a_region_locks_a_viewer_out_until_its_upgrade_is_finished(east, site):
-    west = await site("west", binary=Path(PREVIOUS))
+    west = await site("west", binary=Path(LEVEL_5))
     await west.follow(east)
     assert await users(west) == [{"name": "ann", "user_type": "application", **NO_STATIONS}] and verdict(west.server, "ann") == REFUSED
     assert west.server.stop() == 0
@@ -93,16 +93,16 @@ async def test_a_region_locks_a_viewer_out_until_its_upgrade_is_finished(east, s
     assert await users(west) == [VIEWER] and verdict(west.server, "ann") == ACCEPTED
 
 
-@needs_previous
+@needs_level_5
 @pytest.mark.bulk
-async def test_the_previous_release_gives_a_viewer_no_station(east, site, tmp_path):
+async def test_version_0_2_gives_a_viewer_no_station(east, site, tmp_path):
     def previous(*words):
-        return subprocess.run([PREVIOUS, *words], capture_output=True, text=True, timeout=60)
+        return subprocess.run([LEVEL_5, *words], capture_output=True, text=True, timeout=60)
 
     def at(region):
         return "--server", region.server.url("admin", PASSWORD)
 
-    old, new, backup = await site("old", binary=Path(PREVIOUS)), await site("new"), tmp_path / "backup"
+    old, new, backup = await site("old", binary=Path(LEVEL_5)), await site("new"), tmp_path / "backup"
     assert "read: []" in previous("export", *at(east)).stdout
     assert previous("backup", backup, *at(east)).returncode == 0
     assert old.run("restore", backup)[0] != 0 and old.run("user", "add", "ann", "--view", "*", input=SECRET)[0] != 0
@@ -117,11 +117,11 @@ async def test_the_previous_release_gives_a_viewer_no_station(east, site, tmp_pa
     assert 'unknown field "view_stations"' in previous("server", "-t", "-c", tmp_path / "conf").stderr
 
 
-@needs_previous
+@needs_level_5
 @pytest.mark.bulk
 def test_older_nodes_prevent_stored_viewers_and_show_those_of_the_file_no_payload(make_server):
     without_viewers = "\n".join(line for line in ACCOUNTS.splitlines() if "view_stations" not in line)
-    nodes = Nodes(lambda **options: make_server(*WEB, binary=Path(PREVIOUS), **options), config=without_viewers).start()
+    nodes = Nodes(lambda **options: make_server(*WEB, binary=Path(LEVEL_5), **options), config=without_viewers).start()
     assert nodes[2].stop() == 0
     nodes.config, nodes[2].binary = ACCOUNTS, binary_under_test()
     (nodes[2].directory / "server.conf").write_text(nodes.text(2))

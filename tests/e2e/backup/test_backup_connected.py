@@ -3,11 +3,11 @@
 import asyncio
 import json
 import os
-from pathlib import Path
 
 import pytest
 
 from harness import until
+from releases import earlier_releases
 from replicas import Nodes
 from test_backup import ask
 from test_backup_moment import Snapshot
@@ -15,7 +15,6 @@ from test_restore_limits import archive, entry
 from test_whole_backup import KEY, SMALL, USERS, Admin, manifest, texts
 
 pytestmark = pytest.mark.thebes
-PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
 
 
 @pytest.fixture
@@ -105,9 +104,9 @@ def test_lagging_mirror_finds_its_consumer_after_two_restores(start, tmp_path):
 
 
 @pytest.mark.bulk
-@pytest.mark.skipif(not PREVIOUS, reason="needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")
-def test_backup_of_the_previous_release_is_restored_and_continued(start, tmp_path):
-    old, place = start(binary=Path(PREVIOUS)), tmp_path / "place"
+@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN", "THEBES_LEVEL_5_BIN"))
+def test_backup_of_an_earlier_release_is_restored_and_continued(start, tmp_path, release):
+    old, place = start(binary=release), tmp_path / "place"
     names = fill_lagging_mirror(old)
     old("backup", place)
     restored = start()
@@ -119,7 +118,7 @@ def test_backup_of_the_previous_release_is_restored_and_continued(start, tmp_pat
     old.server.start()
     assert "in full" not in old.run("backup", place)[2]
     assert [saved["messages"] for saved in manifest(place, 2)["streams"]] == [saved["messages"] for saved in manifest(place, 1)["streams"]]
-    for new in (start(), start(binary=Path(PREVIOUS))):
+    for new in (start(), start(binary=release)):
         new("restore", place)
         assert new.state("ARCHIVE")["messages"] == 3
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Backups with --key-file. With THEBES_PREVIOUS_BIN, the previous release must leave them alone."""
+"""Backups with --key-file. With THEBES_LEVEL_5_BIN, version 0.2 must leave them alone."""
 import hashlib
 import os
 import re
@@ -113,10 +113,10 @@ def test_a_cut_swapped_or_changed_file_is_noticed(start, tmp_path, key):
 
 
 @pytest.mark.bulk
-@pytest.mark.parametrize("writer", ["copy", "previous release"])
+@pytest.mark.parametrize("writer", ["copy", "version 0.2"])
 def test_plain_backups_beside_encrypted_ones_harm_neither(start, tmp_path, key, writer):
-    if writer != "copy" and "THEBES_PREVIOUS_BIN" not in os.environ:
-        pytest.skip("needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")
+    if writer != "copy" and "THEBES_LEVEL_5_BIN" not in os.environ:
+        pytest.skip("needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
     admin, place = start(), tmp_path / "backup"
     save(admin, place, *key)
     encrypted = files(place)
@@ -124,7 +124,7 @@ def test_plain_backups_beside_encrypted_ones_harm_neither(start, tmp_path, key, 
         admin("backup", tmp_path / "plain")
         shutil.copytree(tmp_path / "plain", place, dirs_exist_ok=True)
     else:
-        argv = [os.environ["THEBES_PREVIOUS_BIN"], "backup", place, "--keep", "1", "--server", admin.server.url(*admin.login)]
+        argv = [os.environ["THEBES_LEVEL_5_BIN"], "backup", place, "--keep", "1", "--server", admin.server.url(*admin.login)]
         subprocess.run(argv, timeout=60, check=True)
     assert encrypted.items() < files(place).items()
     plain = files(place).items() - encrypted.items()

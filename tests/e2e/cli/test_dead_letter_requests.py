@@ -15,7 +15,7 @@ from web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
-PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
+LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")
 NOT_FOUND, NO_PUBLISH, DENIED = 15201, 15204, 15601
 USERS = """authorization { users: [
     { user: admin, password: x }
@@ -152,9 +152,9 @@ async def test_a_leaf_connection_does_not_lend_its_rights(make_server, connect):
 
 
 @pytest.mark.release
-@pytest.mark.skipif(not PREVIOUS, reason="needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")
-def test_commands_work_with_the_previous_release(make_server):
-    server = make_server(config=USERS, jetstream=True, binary=Path(PREVIOUS))
+@pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
+def test_commands_work_with_version_0_2(make_server):
+    server = make_server(config=USERS, jetstream=True, binary=Path(LEVEL_5))
     fill(server)
     assert len(lines(command_of(server, "reader")("dls", "ls", "jobs", "-j"))) == 6
     use_every_command(command_of(server, "admin"))

@@ -1,18 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """`$JS.API.THEBES.STATION.…` and `GROUP.…` as a NATS client sends them, and the command line where a server lacks them."""
 import asyncio
-import os
-from pathlib import Path
 
 import pytest
 
 from cli_run import good, lines, thebes
 from harness import binary_under_test
+from releases import earlier_releases
 from replicas import Nodes, request
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
-PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
 FIRST = {"deliver_policy": "all"}
 INVALID, DENIED, NO_STATION, LOSS = 15600, 15601, 15603, 15605
 
@@ -100,9 +98,9 @@ async def test_a_request_has_the_rights_of_its_sender(make_server, connect):
 
 
 @pytest.mark.release
-@pytest.mark.skipif(not PREVIOUS, reason="needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")
-def test_commands_work_in_the_middle_of_an_upgrade(make_server):
-    binaries = iter([Path(PREVIOUS), Path(PREVIOUS), binary_under_test()])
+@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN", "THEBES_LEVEL_5_BIN"))
+def test_commands_work_in_the_middle_of_an_upgrade(make_server, release):
+    binaries = iter([release, release, binary_under_test()])
     nodes = Nodes(lambda **how: make_server(binary=next(binaries), **how)).start()
     for node in nodes.nodes[1:]:
         life_of_a_group("-s", node.url())

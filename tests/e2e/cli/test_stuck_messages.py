@@ -13,7 +13,7 @@ from web_client import WEB, Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
-PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
+LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")
 USERS = """authorization { users: [{ user: admin, password: x }, { user: writer, password: x, permissions: { write_stations: jobs } }] }\n"""
 
 
@@ -115,9 +115,9 @@ def test_both_work_with_three_replicas(make_server):
 
 
 @pytest.mark.release
-@pytest.mark.skipif(not PREVIOUS, reason="needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")
-def test_a_leader_of_the_previous_release_changes_only_what_is_selected(make_server):
-    run = command_of(make_server(config=USERS, jetstream=True, binary=Path(PREVIOUS)))
+@pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
+def test_a_leader_of_version_0_2_changes_only_what_is_selected(make_server):
+    run = command_of(make_server(config=USERS, jetstream=True, binary=Path(LEVEL_5)))
     expire(run, 8)
     change_by_filter(run)
     hold(run)

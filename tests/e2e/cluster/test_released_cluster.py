@@ -16,11 +16,12 @@ from nats.js.errors import APIError
 from cli_run import environment, thebes
 from connectors.connector_tools import WEED, Seaweed
 from harness import binary_under_test, eventually, until
+from releases import FORMAT_LEVEL
 from replicas import RETRIED, Load, Nodes, all_current, lead_at, publish, read_all, request, stream_info
 from test_mixed import USABLE, start_edge
 from tiering.tier_tools import Admin
 
-PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
+PREVIOUS, LEVEL_5 = os.environ.get("THEBES_PREVIOUS_BIN"), os.environ.get("THEBES_LEVEL_5_BIN")
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.release,
               pytest.mark.skipif(not PREVIOUS, reason="needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")]
 
@@ -217,7 +218,7 @@ async def test_flows_and_a_tier_go_on_through_an_upgrade_under_load(lake, make_s
             await all_advance()
 
     await asyncio.to_thread(until, lambda: admin.run("cluster", "finish-upgrade", "--timeout", "30s")[0] == 0, "the end of the upgrade")
-    await asyncio.to_thread(until, lambda: all("has format level 6 now" in node.log_text() for node in nodes), "the new level on all nodes")
+    await asyncio.to_thread(until, lambda: all(f"has format level {FORMAT_LEVEL} now" in node.log_text() for node in nodes), "the new level on all nodes")
     for index in range(3):
         await lead((index, index + 1, index + 2))
         await all_advance()
@@ -258,8 +259,9 @@ async def test_flows_and_a_tier_go_on_through_an_upgrade_under_load(lake, make_s
     until(lambda: not objects(), "an empty bucket", 120, 0.5)
 
 
+@pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
 async def test_a_node_without_jetstream_gets_streams_from_the_first_upgraded_node(make_server, connect):
-    nodes = Nodes(lambda **options: make_server(binary=Path(PREVIOUS), **options)).start()
+    nodes = Nodes(lambda **options: make_server(binary=Path(LEVEL_5), **options)).start()
     edge = start_edge(make_server, nodes, "")
     until(lambda: edge.log_text().count("is open") == 3, "the routes")
     nc = await connect(edge)

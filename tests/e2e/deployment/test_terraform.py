@@ -2,6 +2,7 @@
 """The Terraform module: OpenTofu applies it to a real API server of Kubernetes."""
 import json
 import os
+import re
 import shutil
 import subprocess
 
@@ -14,6 +15,7 @@ from kube_api import Kubernetes
 pytestmark = [pytest.mark.thebes, pytest.mark.chart, pytest.mark.bulk, pytest.mark.timeout(3000), pytest.mark.xdist_group("terraform")]
 
 PREVIOUS_RELEASE = output("bash", "-c", ". scripts/lib.sh; echo $PREVIOUS_RELEASE", cwd=ROOT).strip()
+VERSION_0_2 = "09fe2aa6"  # its chart sets no default for the replicas
 OUTPUTS = ("nats_url", "console_url", "websocket_url", "leafnodes_url", "external_urls", "node_ports")
 
 
@@ -110,13 +112,13 @@ def test_cluster_with_every_port_is_applied_changed_and_destroyed(project, kuber
     assert project.destroy("all") == [f"broker-js-broker-{i}" for i in range(3)]
 
 
-@pytest.mark.parametrize("nodes", [1, 3])
-def test_release_of_the_previous_chart_is_upgraded_and_keeps_its_volumes(project, kubernetes, nodes):
-    archive = subprocess.run(["git", "archive", PREVIOUS_RELEASE, "helm/thebes"], cwd=ROOT, capture_output=True)
+@pytest.mark.parametrize("commit, nodes, default_replicas", [(PREVIOUS_RELEASE, 1, []), (PREVIOUS_RELEASE, 3, ["3"]), (VERSION_0_2, 3, [])])
+def test_release_of_an_earlier_chart_is_upgraded_and_keeps_its_volumes(project, kubernetes, commit, nodes, default_replicas):
+    archive = subprocess.run(["git", "archive", commit, "helm/thebes"], cwd=ROOT, capture_output=True)
     if archive.returncode:
-        pytest.skip(f"this clone lacks commit {PREVIOUS_RELEASE}")
+        pytest.skip(f"this clone lacks commit {commit}")
     subprocess.run(["tar", "-x", "-C", project.directory], input=archive.stdout, check=True)
-    namespace = f"upgraded-{nodes}"
+    namespace = f"upgraded-{commit}-{nodes}"
 
     def uids(resource):
         return {name: found["metadata"]["uid"] for name, found in kubernetes.objects(namespace, resource).items()}
@@ -134,7 +136,8 @@ def test_release_of_the_previous_chart_is_upgraded_and_keeps_its_volumes(project
     assert outputs["console_url"] == f"http://thebes.{namespace}.svc:9000"
     until(lambda: [(chart != old[0][0], image) for chart, image in versions()] == [(True, "thebes:new")] * nodes, "the new pods", seconds=120, pause=0.3)
     assert (uids("persistentvolumeclaims"), uids("apps/statefulsets"), uids("services")) == before
-    assert "default_replicas" not in kubernetes.objects(namespace, "configmaps")["thebes-config"]["data"]["nats.conf"]
+    config = kubernetes.objects(namespace, "configmaps")["thebes-config"]["data"]["nats.conf"]
+    assert re.findall(r"default_replicas: (\d)", config) == default_replicas
     assert project.destroy(namespace) == [f"thebes-js-thebes-{i}" for i in range(nodes)]
 
 

@@ -6,11 +6,12 @@ import pytest
 
 from cli_run import thebes
 from harness import binary_under_test, until
+from releases import FORMAT_LEVEL
 from replicas import Load, Nodes, read_all, wipe
 
 OLD = binary_under_test()
 NEW = OLD.with_name("thebes-next-level")
-RAISED = "has format level 7 now"
+RAISED = f"has format level {FORMAT_LEVEL + 1} now"
 
 pytestmark = [pytest.mark.thebes, pytest.mark.jetstream, pytest.mark.skipif(not NEW.exists(), reason="needs the target thebes-next-level")]
 
@@ -44,7 +45,7 @@ async def test_single_node_rolls_back_until_the_upgrade_is_finished(make_server,
         assert await store_one(server, connect) == seq
     until(lambda: "thebes cluster finish-upgrade" in server.log_text(), "the advice in the log")
     code, out, err = finish(server, "--json")
-    assert (code, json.loads(out)) == (0, {"level": 7, "level_max": 7}), err
+    assert (code, json.loads(out)) == (0, {"level": FORMAT_LEVEL + 1, "level_max": FORMAT_LEVEL + 1}), err
     assert_old_binary_is_refused(server)
     assert await store_one(server, connect) == 4
 
@@ -71,7 +72,7 @@ def test_new_store_gets_the_level_of_its_binary(make_server):
 
 def test_new_cluster_gets_the_level_of_its_binaries(make_server):
     for node in Nodes(make_server).start():
-        until(lambda: "has format level 7 now" in node.log_text(), "the level on all nodes", seconds=30)
+        until(lambda: f"has format level {FORMAT_LEVEL} now" in node.log_text(), "the level on all nodes", seconds=30)
 
 
 async def test_rolling_upgrade_and_rollback_lose_nothing(make_server, connect):

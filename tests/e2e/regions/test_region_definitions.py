@@ -19,7 +19,7 @@ from region_sites import READ_ONLY, become_equal, messages_of
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
 KEY = f'backup_key: "{"k" * 32}"'
-PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
+LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")
 
 
 async def definitions(side, **wanted):
@@ -183,9 +183,9 @@ async def test_the_account_of_an_operator_is_followed(make_server, tmp_path):
 
 
 @pytest.mark.bulk
-@pytest.mark.skipif(not PREVIOUS, reason="needs the previous release in THEBES_PREVIOUS_BIN, which scripts/test --full builds")
-async def test_the_previous_release_switches_in_both_directions(make_region, west):
-    east = await make_region("east", binary=Path(PREVIOUS))
+@pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
+async def test_version_0_2_switches_in_both_directions(make_region, west):
+    east = await make_region("east", binary=Path(LEVEL_5))
     for name in "in", "out":
         await east.add(name, metadata={"thebes.dead_letters": "on"})
     await east.do("THEBES.FLOW.ADD.f", {"from": ["in"], "to": "out", "subject": "out.a"})

@@ -2,14 +2,13 @@
 """Whenever a copy is promoted, each stream has a state that its origin had."""
 import asyncio
 import math
-import os
-from pathlib import Path
 
 import pytest
 
 from cli_run import good
 from harness import eventually, read_files
 from region_sites import SlowLink, become_equal, content_of
+from releases import earlier_releases
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
@@ -204,10 +203,10 @@ async def test_a_stalled_copy_is_not_up_to_date(east, west, link):
 
 
 @pytest.mark.bulk
-@pytest.mark.skipif("THEBES_PREVIOUS_BIN" not in os.environ, reason="needs the binary of version 0.2")
+@pytest.mark.parametrize("release", earlier_releases("THEBES_PREVIOUS_BIN", "THEBES_LEVEL_5_BIN"))
 @pytest.mark.parametrize("old", ["east", "west"])
-async def test_a_region_of_the_last_version_copies_and_is_copied(make_region, old):
-    east, west = [await make_region(name, **({"binary": Path(os.environ["THEBES_PREVIOUS_BIN"])} if name == old else {})) for name in ("east", "west")]
+async def test_a_region_of_an_earlier_release_copies_and_is_copied(make_region, old, release):
+    east, west = [await make_region(name, **({"binary": release} if name == old else {})) for name in ("east", "west")]
     link = await SlowLink(east).open()
     await east.add("s", max_msgs_per_subject=1)
     await east.add("jobs", retention="interest")

@@ -20,7 +20,7 @@ from replicas import Nodes, all_current, lead_at, publish, read_all, wipe
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 
-PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
+LEVEL_5 = os.environ.get("THEBES_LEVEL_5_BIN")
 SLOTS = "slot_size: 256KB, slot_count: 4"
 KEY, NEW_KEY = "1" * 32, "2" * 32
 
@@ -236,10 +236,10 @@ async def test_a_cluster_refills_a_node_whose_journal_is_lost(make_server, conne
 
 
 @pytest.mark.bulk
-@pytest.mark.skipif(not PREVIOUS, reason="needs THEBES_PREVIOUS_BIN")
-async def test_the_previous_version_refuses_the_store_until_the_journal_is_back(make_server, connect, fast):
+@pytest.mark.skipif(not LEVEL_5, reason="needs a binary of format level 5 in THEBES_LEVEL_5_BIN")
+async def test_version_0_2_refuses_the_store_until_the_journal_is_back(make_server, connect, fast):
     plain = f"max_payload: 16KB, journal {{ {SLOTS} }}"
-    server = make_server(jetstream=True, config=plain, binary=Path(PREVIOUS))
+    server = make_server(jetstream=True, config=plain, binary=Path(LEVEL_5))
     await fill(await connect(server), 5)
     assert server.stop() == 0
     for journal_dir in (fast, None):
@@ -249,7 +249,7 @@ async def test_the_previous_version_refuses_the_store_until_the_journal_is_back(
         assert await read_all(await connect(configure(server, journal_dir).start())) == texts(5)
         assert server.stop() == 0
         (server.directory / "server.conf").write_text(plain)
-        server.binary = Path(PREVIOUS)
+        server.binary = Path(LEVEL_5)
         if journal_dir:
             assert "higher format level" in refusal(server, fast)
     assert await read_all(await connect(server.start())) == texts(5)

@@ -11,6 +11,7 @@ import pytest
 from cli_run import bad, good, thebes
 from harness import free_port, until
 from jwt_tools import Account, Key, Operator, User
+from releases import FORMAT_LEVEL
 from replicas import Nodes
 from test_callout import Service
 from test_jwt import JETSTREAM, SMALL, hours
@@ -93,7 +94,7 @@ def test_logouts_of_one_user_leave_room_for_others(make_server):
 @pytest.mark.bulk
 def test_a_revocation_reaches_nodes_that_were_down(make_server):
     nodes = Nodes(make_server, config='web { listen: "127.0.0.1:-1" }\nauthorization { users: [{ user: ann, password: secret }] }').start()
-    until(lambda: all("has format level 6 now" in node.log_text() for node in nodes.nodes), "the format level")
+    until(lambda: all(f"has format level {FORMAT_LEVEL} now" in node.log_text() for node in nodes.nodes), "the format level")
     kept, first, second = (token_of(nodes[0], "ann", "secret") for _ in range(3))
     as_ann(nodes[0], "station", "add", "orders", "--replicas", "3")
     with Web(nodes[1], token=first).open("stations/orders/events") as events:

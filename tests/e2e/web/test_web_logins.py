@@ -7,6 +7,7 @@ import pytest
 
 from cli_run import thebes
 from harness import Server, until
+from releases import FORMAT_LEVEL
 from replicas import Nodes
 from test_full_disk import on_tmpfs as on_tmpfs  # a fixture
 from test_web_port import reload
@@ -110,7 +111,7 @@ def test_a_login_of_a_stored_user_holds_on_every_node_and_follows_the_user(make_
     def everywhere(what, is_so):
         for node in nodes.nodes:
             until(lambda node=node: is_so(Web(node, token=token).get("session")), what, pause=0.05)
-    until(lambda: "has format level 6 now" in nodes[0].log_text(), "the format level")
+    until(lambda: f"has format level {FORMAT_LEVEL} now" in nodes[0].log_text(), "the format level")
     as_ann(nodes[0], "user", "add", "bob", "--management", "--new-password-file", "/dev/stdin", input="first password")
     until(lambda: Web(nodes[0], "bob", "first password").get("session").status == 200, "the user", pause=0.2)
     token = token_of(nodes[0], "bob", "first password")

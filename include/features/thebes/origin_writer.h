@@ -13,9 +13,6 @@
 #include "thebes/origins.h"
 #include "thebes/task.h"
 
-/* Positions of inputs are lower. A stored position with this bit is sealed: its generation takes no more inputs. */
-#define ORIGIN_SEALED ((uint64_t)1 << 62)
-
 enum origin_writer_state {
 	WRITER_IDLE, /* everything is stored, and the position is known if it has run */
 	WRITER_BUSY,
@@ -36,6 +33,8 @@ struct origin_writer {
 	enum origin_writer_state state;
 	uint64_t position;         /* of the last input that is stored; 0 in an earlier or a later generation */
 	uint64_t later_generation; /* that the stream has; 0: none */
+	uint64_t shared_seq,
+		lost_seq; /* the source has lost the stored inputs above the first, up to the second; 0: none */
 	uint64_t refused;
 	struct js_error error;
 	struct buf stream;
@@ -43,6 +42,8 @@ struct origin_writer {
 };
 void origin_writer_init(struct origin_writer *w, struct slice stream, struct origin origin); /* copies both */
 void origin_writer_deinit(struct origin_writer *w);
+/* For inputs that are numbered by the sequences of a stream: sets its epochs, before any of its messages up to there is added. */
+void origin_writer_set_epochs(struct origin_writer *w, const struct epochs *of_source);
 bool origin_writer_knows_position(const struct origin_writer *w);
 /* Queues an output while the writer is idle; its slices are borrowed until it is idle again. Positions do not fall, and an
  * input has at most ORIGIN_OUTPUTS_MAX outputs. */

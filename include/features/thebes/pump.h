@@ -23,6 +23,7 @@ struct pump_msg {
 	struct slice subject, header, payload;
 	uint64_t dead_letter_id; /* 0 unless it is a resent dead letter */
 	uint32_t resends;        /* of that dead letter */
+	bool is_new;             /* no earlier pump has got it */
 	bool has_ended;          /* by pump_end */
 };
 

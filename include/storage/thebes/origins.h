@@ -12,6 +12,7 @@
 #define THEBES_ORIGINS_H
 
 #include "thebes/stream.h"
+#include "thebes/stream/epochs.h"
 
 enum { ORIGINS_FORMAT_LEVEL = 5, ORIGIN_NAME_BYTES_MAX = 200, ORIGIN_OUTPUTS_MAX = 100, STREAM_ORIGINS_MAX = 1024 };
 
@@ -23,10 +24,13 @@ struct origin_position {
 	uint64_t generation; /* from 1; 0: the stream has no such origin */
 	uint64_t position;   /* of the last input that was written, from 1 */
 };
+/* Positions of inputs are lower. A stored position with this bit is sealed: its generation takes no more inputs. */
+#define ORIGIN_SEALED ((uint64_t)1 << 62)
 /* What a writer stores with its position. Zeroed: nothing. */
 enum { ORIGIN_NOTE_WORDS = 10 };
 struct origin_note {
 	uint64_t words[ORIGIN_NOTE_WORDS];
+	struct epochs epochs; /* of the source, if the position is one of its sequences. Stored up to the position */
 };
 struct origin_output {
 	struct slice subject, header, payload;
@@ -58,7 +62,7 @@ struct origin_request {
 	enum origin_op op;
 	struct origin origin;
 	struct origin_position to; /* ORIGIN_FORGET takes only the generation */
-	/* The stored position, which is lower than to.position, or equal in a copy without outputs. 0 for the first write of a generation, which ends all
+	/* The stored position, which is lower than to.position, except in a copy without outputs. 0 for the first write of a generation, which ends all
 	 * lower generations. */
 	uint64_t predecessor;
 	/* All are stored, or none; duplicates by id or content are left out. Together they must fit into one entry,
@@ -67,6 +71,8 @@ struct origin_request {
 	size_t output_count;
 	enum origin_mode mode;
 	bool has_lineage; /* with ORIGIN_PUBLISHES: each output is stored as made by a flow from its input */
+	/* With ORIGIN_PUBLISHES only its epochs count, in a read too: the stored position is taken to be at most the last
+	 * sequence that it shares with them. With ORIGIN_MIRRORS the stream takes them over. */
 	struct origin_note note;
 };
 
@@ -85,6 +91,7 @@ struct origin_answer {
 	/* JS_OK. JS_ORIGIN_POSITION: `stored` is not the predecessor. Else an error as in a PubAck. */
 	struct js_error error;
 	struct origin_position stored; /* with these two */
+	uint64_t lost_seq;             /* the stored position, if the source has lost it; else 0 */
 	int refused_output;            /* the index of the output that a stage has refused; -1: none */
 };
 /* Parses the payload of an answer. Returns false if it is none. */
@@ -94,6 +101,8 @@ must_check bool origin_answer_parse(struct slice payload, struct origin_answer *
 
 struct origin_position stream_origin(const struct stream *s, struct origin origin);  /* as applied on this replica */
 struct origin_note stream_origin_note(const struct stream *s, struct origin origin); /* likewise */
+/* Returns the applied position as a writer with these epochs gets it. */
+struct origin_position stream_origin_for(const struct stream *s, struct origin origin, const struct epochs *of_source);
 /* Returns false if the stream has no more origins. The name is borrowed until a record is applied. */
 must_check bool stream_origin_at(const struct stream *s, size_t index, struct origin *out);
 /* Checks a write or a removal against the state including everything in flight. ERR_EXISTS: the stream has another

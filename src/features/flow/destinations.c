@@ -121,6 +121,20 @@ static void destination_on_changed(struct origin_writer *w)
 	run_resume(CONTAINER_OF(w, struct flow_writer, writer)->run, 0);
 }
 
+static void flow_writer_init(struct flow_writer *w, struct flow_run *r, struct slice stream, bool is_resent)
+{
+	struct buf name = { 0 };
+	buf_printf(
+		&name, "%.*s%s", SLICE_FMT(buf_slice(&r->group)), is_resent ? ".resent" : ""); /* no flow has a dot */
+	w->run = r;
+	w->writer = (struct origin_writer) { .task = r->task,
+		.generation = r->plan.generation,
+		.has_lineage = true,
+		.changed = destination_on_changed };
+	origin_writer_init(&w->writer, stream, (struct origin) { buf_slice(&name), r->source });
+	buf_deinit(&name);
+}
+
 static void destination_use(struct flow_run *r, struct flow_destination *destination, bool is_resent)
 {
 	struct flow_writer *w = &destination->writers[is_resent];
@@ -131,18 +145,8 @@ static void destination_use(struct flow_run *r, struct flow_destination *destina
 		r->used = mem_realloc(r->used, r->used_capacity * sizeof(struct flow_writer *));
 	}
 	r->used[r->used_count++] = w;
-	if (w->run) return;
-	struct buf name = { 0 };
-	buf_printf(
-		&name, "%.*s%s", SLICE_FMT(buf_slice(&r->group)), is_resent ? ".resent" : ""); /* no flow has a dot */
-	w->run = r;
-	w->writer = (struct origin_writer) { .task = r->task,
-		.generation = r->plan.generation,
-		.has_lineage = true,
-		.changed = destination_on_changed };
-	origin_writer_init(
-		&w->writer, buf_slice(&destination->stream), (struct origin) { buf_slice(&name), r->source });
-	buf_deinit(&name);
+	if (!w->run) flow_writer_init(w, r, buf_slice(&destination->stream), is_resent);
+	if (!is_resent) origin_writer_set_epochs(&w->writer, &r->epochs);
 }
 
 /* Checks the subject and the right to it; the default subject once in a round. Returns false if the flow must wait. */

@@ -100,7 +100,7 @@ struct flow_layout plan_layout(const struct flow_plan *p, struct slice name); /*
 must_check bool plan_add_target(
 	struct flow_plan *p, struct slice name, struct flow_layout layout);         /* false: it is full */
 uint64_t plan_resent_position(const struct flow_plan *p, const struct pump_msg *m); /* 0: not listed */
-void plan_list_resent(struct flow_plan *p, const struct pump_msg *msgs, size_t count);
+void plan_list_resent(struct flow_plan *p, const struct pump_msg *msgs, size_t count, int64_t now_ns);
 
 struct flow_range {
 	uint64_t first, last; /* first 0: none */
@@ -149,6 +149,8 @@ struct flow_run {
 	const struct pump_msg *msgs; /* borrowed from the pump, outside RUN_IDLE */
 	size_t msg_count;
 	uint64_t handled_seq; /* the highest that this run has ended in order */
+	uint64_t queued_seq;  /* the highest that it has given to a writer */
+	struct epochs epochs; /* of the source, at the beginning of the round */
 	struct flow_batch batch;
 	enum run_phase phase;
 	uint64_t round; /* number of the attempt at a batch */

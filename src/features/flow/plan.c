@@ -108,9 +108,10 @@ uint64_t plan_resent_position(const struct flow_plan *p, const struct pump_msg *
 	return 0;
 }
 
-void plan_list_resent(struct flow_plan *p, const struct pump_msg *msgs, size_t count)
+/* The plan goes back with its stream. The time keeps the positions above those that the targets have got since. */
+void plan_list_resent(struct flow_plan *p, const struct pump_msg *msgs, size_t count, int64_t now_ns)
 {
-	p->resent_base += json_array_size(p->resent);
+	p->resent_base = u64_max(p->resent_base + json_array_size(p->resent), (uint64_t)now_ns / 1000);
 	(void)json_array_clear(p->resent);
 	for (size_t i = 0; i < count && json_array_size(p->resent) < PLAN_RESENT_MAX; i++)
 		if (msgs[i].dead_letter_id)

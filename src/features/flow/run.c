@@ -12,6 +12,8 @@
 #include "call.h"
 #include "thebes/backoff.h"
 #include "thebes/consumer_owned.h"
+#include "thebes/setbacks.h"
+#include "thebes/stream/sources.h"
 #include "window/window.h"
 
 #define RETRY_MIN_NS MILLIS(100)
@@ -203,7 +205,7 @@ static void run_choose_items(struct flow_run *r)
 {
 	flow_batch_reset(&r->batch);
 	if (run_add_resent(r) && r->batch.count == 0 && !r->is_settling) {
-		plan_list_resent(&r->plan, r->msgs, r->msg_count);
+		plan_list_resent(&r->plan, r->msgs, r->msg_count, io_wall_ns(r->task->stations->io));
 		(void)run_add_resent(r);
 	}
 	if (r->batch.count > 0 && !r->is_settling) return;
@@ -287,6 +289,7 @@ static void run_check(struct flow_run *r)
 		return;
 	}
 	r->round++;
+	stream_epochs(station_stream(s), &r->epochs);
 	run_choose_items(r);
 	if (!r->is_settling) port_find_rules(&r->sink, &r->batch);
 	if (r->is_settling) choices_replay(r);
@@ -364,6 +367,28 @@ static void run_end_settling(struct flow_run *r)
 	run_commit(r);
 }
 
+static void run_report_setbacks(const struct flow_run *r, const struct station *source)
+{
+	for (size_t i = 0; i < r->used_count; i++) {
+		struct origin_writer *w = &r->used[i]->writer;
+		if (w->lost_seq)
+			setback_report(source,
+				(struct setback) { SETBACK_FLOW, r->task->name, w->shared_seq, w->lost_seq, 0 });
+		w->lost_seq = 0;
+	}
+}
+
+/* Below format level 7 a source has no epochs. It has gone back if a target claims a message that no run has written. A
+ * mirror gets the same messages again. */
+static bool run_finds_false_repeat(const struct flow_run *r, const struct stream *source)
+{
+	if (!stream_level_refusal(source, EPOCHS_FORMAT_LEVEL) || stream_config(source)->is_mirror) return false;
+	for (const struct flow_item *item = r->batch.items; item < r->batch.items + r->batch.count; item++)
+		if (item->is_stored && !item->is_resent && r->msgs[item->index].is_new && item->seq > r->queued_seq)
+			return true;
+	return false;
+}
+
 static void run_locate(struct flow_run *r)
 {
 	bool acks_early = r->is_settling && diag_fault(r->task->stations->diag, FAULT_bug_flow_acks_early);
@@ -371,6 +396,15 @@ static void run_locate(struct flow_run *r)
 	for (size_t i = 0; i < r->batch.count; i++) {
 		struct flow_item *item = &r->batch.items[i];
 		item->is_stored = item->destination && (acks_early || item->position <= item_writer(item)->position);
+	}
+	const struct station *source = task_station(r->task);
+	if (source) run_report_setbacks(r, source);
+	if (source && !acks_early && run_finds_false_repeat(r, station_stream(source))) {
+		run_log(r, DIAG_WARN, "has gone back, ", SLICE("so its targets may get some earlier messages again"));
+		run_renew_plan(r);
+		run_enter(r, RUN_CHECKING);
+		run_commit(r);
+		return;
 	}
 	if (r->is_settling) {
 		run_end_settling(r);
@@ -395,6 +429,7 @@ static void run_queue_outputs(struct flow_run *r, struct flow_item *item)
 			.seq = item->seq
 		};
 		origin_writer_add(item_writer(item), item->position, &output);
+		r->queued_seq = u64_max(r->queued_seq, item->seq);
 	}
 }
 

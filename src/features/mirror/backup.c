@@ -63,6 +63,7 @@ static void saved_source_print(struct buf *b, struct saved_source *v)
 		if (m->kind == JS_TEXT) json_put_text(b, m->key, *(const struct slice *)m->out);
 		if (m->kind == JS_TIME && *(const int64_t *)m->out) json_put_time(b, m->key, *(const int64_t *)m->out);
 	}
+	if (v->origin.epochs.count) epochs_put(b, "epochs", &v->origin.epochs);
 	json_end_object(b);
 }
 
@@ -72,8 +73,9 @@ static bool saved_source_parse(struct saved_source *v, const json_t *item)
 	*v = (struct saved_source) { 0 };
 	saved_source_members(v, members);
 	return js_json_params(item, members, SOURCE_MEMBER_COUNT, &(struct js_error) { 0 }) &&
-	       v->origin.generation <= UINT32_MAX && v->place.position <= ORIGIN_SEQ_MAX &&
-	       v->place.last_seq <= v->place.position && v->place.last_ns <= ORIGIN_TIME_MAX_NS;
+	       epochs_get(item, "epochs", &v->origin.epochs) && v->origin.generation <= UINT32_MAX &&
+	       v->place.position <= ORIGIN_SEQ_MAX && v->place.last_seq <= v->place.position &&
+	       v->place.last_ns <= ORIGIN_TIME_MAX_NS;
 }
 
 /* Leaves *v zeroed if the backup lacks the source. Returns false if its members are invalid. */

@@ -131,6 +131,7 @@ static void feed_begin_mirror(struct feed *f, const struct stream *s)
 		bool is_known = stream_is_live(s, state.last_seq);
 		f->queue.stored.last_seq = is_known ? state.last_seq : 0;
 		f->queue.stored.last_ns = is_known ? state.last_time_ns : 0;
+		f->origin.epochs = (struct epochs) { 0 };
 	}
 	feed_begin_at(f, u64_min(state.last_seq, ORIGIN_SEQ_MAX));
 }
@@ -158,7 +159,6 @@ static void feed_read_done(struct local_call *q, enum err result, const struct l
 		return;
 	}
 	feed_stored_get(station_stream(s), f->source, &f->origin, &f->queue.stored);
-	f->has_moved |= f->origin.generation && !f->origin.identity;
 	if (f->is_mirror)
 		feed_begin_mirror(f, station_stream(s));
 	else if (f->origin.generation)

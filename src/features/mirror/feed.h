@@ -30,6 +30,7 @@ struct feed_origin {
 	int64_t began_ns;     /* of the generation's first consumer; 0: it had none yet */
 	int64_t recreated_ns; /* 0: never. A mirror is stopped while it is set */
 	bool has_caught_up;
+	struct epochs epochs; /* of the origin, at least up to the position */
 };
 struct feed_place {
 	uint64_t position;
@@ -57,7 +58,8 @@ struct feed_queue {
 	uint64_t start_at, stored_at, sent_at; /* of items.p; behind the stored items; behind those in flight */
 	uint64_t msgs;                         /* that are not stored */
 	struct feed_place stored, sent;
-	struct list writes; /* of struct feed_write (owned), oldest first */
+	uint64_t falls_from; /* the position in the stream, while a lower one waits to be stored; else 0 */
+	struct list writes;  /* of struct feed_write (owned), oldest first */
 	size_t write_count, outputs_max;
 	struct io_timer timer;
 	bool is_refused; /* the stream refuses the oldest message */
@@ -67,10 +69,11 @@ struct feed_queue {
 struct feed_session {
 	char consumer[SOURCE_CONSUMER_BYTES_MAX + 1];
 	uint64_t asked_seq, asked_at_ns, identity;
-	int64_t origin_created_ns;           /* 0: not known */
+	struct epochs epochs;                /* the last that the origin has sent */
 	uint64_t consumer_seq, seq, pending; /* of the last delivery */
 	bool has_acks;
 	bool is_initial; /* the generation's first consumer, until it is idle */
+	bool is_proven;  /* they show that the origin has the history of the position */
 	bool is_suspect; /* the first delivery must be the last message that was copied */
 	/* A request of flow control is answered when the queue is stored up to flow_at. */
 	uint64_t flow_at, flow_consumer_seq, flow_seq;
@@ -85,7 +88,6 @@ struct feed {
 	const struct stream_source *source; /* borrowed from the task's copy of the configuration */
 	bool is_mirror, is_filtered;
 	bool is_legacy; /* the origin does not know `sourcing` */
-	bool has_moved; /* its position is from a backup or from another region, and it has copied nothing since */
 	struct source_limits limits;
 	enum feed_phase phase;
 	struct buf consumer_key; /* from which the names of its consumers are made */
@@ -147,6 +149,17 @@ must_check bool feed_check_right(struct feed *f); /* restarts the feed if its ow
 
 /* mirror.c: returns NULL unless the source's feed runs on this node. */
 const struct feed *feed_find(const struct stations *t, const struct station *s, uint64_t id);
+
+/* history.c */
+bool feed_has_started(const struct feed *f);  /* its position is more than the configured start */
+void feed_note_other_history(struct feed *f); /* while the queue is empty */
+/* Both compare the position with the origin's epochs, from the answer about a consumer or from a later status. They return
+ * false if the feed has to ask for another consumer. Only the first one moves the position. */
+must_check bool feed_accept_epochs(struct feed *f, const struct epochs *theirs);
+must_check bool feed_follow_epochs(struct feed *f, const struct epochs *theirs);
+void feed_adopt_epochs(struct feed *f); /* those of the session become those of the position */
+/* Returns true for a message that is not behind the position, and that cannot have been copied. */
+bool feed_has_passed_uncopied(const struct feed *f, const struct source_delivery *d);
 
 /* receive.c */
 /* Compares the new consumer with the position. Returns false if the feed has to ask for another one. */

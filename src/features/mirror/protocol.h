@@ -3,6 +3,7 @@
 #ifndef THEBES_MIRROR_PROTOCOL_H
 #define THEBES_MIRROR_PROTOCOL_H
 
+#include "thebes/stream/epochs.h"
 #include "thebes/stream/sources.h"
 
 #define SOURCE_HEARTBEAT_NS SECONDS(1)
@@ -32,8 +33,8 @@ struct source_answer {
 	struct js_error error;
 	char consumer[SOURCE_CONSUMER_BYTES_MAX + 1];
 	uint64_t start_seq, pending;
-	uint64_t identity;  /* differs for a recreated stream; 0: the origin sends none */
-	int64_t created_ns; /* of the origin stream; 0: not known */
+	uint64_t identity;    /* differs for a recreated stream; 0: the origin sends none */
+	struct epochs epochs; /* zeroed: likewise */
 	bool has_acks, is_sourcing;
 	bool is_for_request; /* it has the expected deliver subject */
 };

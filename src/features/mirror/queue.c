@@ -53,15 +53,16 @@ _Static_assert((int)NOTE_LAST_TIME == (int)SOURCE_NOTE_LAST_TIME, "the stream re
 struct origin_note feed_note_of(const struct feed_origin *o, const struct feed_place *p)
 {
 	return (struct origin_note) { { [NOTE_IDENTITY] = o->identity,
-		[NOTE_BEGAN] = (uint64_t)o->began_ns,
-		[NOTE_RECREATED] = (uint64_t)o->recreated_ns,
-		[NOTE_CAUGHT_UP] = p->has_caught_up,
-		[NOTE_LAST_SEQ] = p->last_seq,
-		[NOTE_LAST_TIME] = (uint64_t)p->last_ns,
-		[NOTE_MISSED] = p->missed,
-		[NOTE_GAP_FIRST] = p->gap_first,
-		[NOTE_GAP_LAST] = p->gap_last,
-		[NOTE_GAP_TIME] = (uint64_t)p->gap_ns } };
+					      [NOTE_BEGAN] = (uint64_t)o->began_ns,
+					      [NOTE_RECREATED] = (uint64_t)o->recreated_ns,
+					      [NOTE_CAUGHT_UP] = p->has_caught_up,
+					      [NOTE_LAST_SEQ] = p->last_seq,
+					      [NOTE_LAST_TIME] = (uint64_t)p->last_ns,
+					      [NOTE_MISSED] = p->missed,
+					      [NOTE_GAP_FIRST] = p->gap_first,
+					      [NOTE_GAP_LAST] = p->gap_last,
+					      [NOTE_GAP_TIME] = (uint64_t)p->gap_ns },
+		o->epochs };
 }
 
 static void feed_row_get(
@@ -73,7 +74,8 @@ static void feed_row_get(
 		.identity = note.words[NOTE_IDENTITY],
 		.began_ns = (int64_t)note.words[NOTE_BEGAN],
 		.recreated_ns = (int64_t)note.words[NOTE_RECREATED],
-		.has_caught_up = note.words[NOTE_CAUGHT_UP] != 0 };
+		.has_caught_up = note.words[NOTE_CAUGHT_UP] != 0,
+		.epochs = note.epochs };
 	*place = (struct feed_place) { .position = at.position,
 		.last_seq = note.words[NOTE_LAST_SEQ],
 		.last_ns = (int64_t)note.words[NOTE_LAST_TIME],
@@ -143,6 +145,8 @@ void feed_queue_add(struct feed *f, struct feed_item item, const struct local_ms
 	struct buf *b = &q->items;
 	size_t at = b->n;
 	ASSERT(!m || (f->phase == FEED_RECEIVING && !f->session.is_suspect));
+	/* Behind the position no repeat can come, so the times have had their chance to show another history. */
+	if (!f->session.is_proven && f->phase >= FEED_ASKING && item.seq > f->received.position) feed_adopt_epochs(f);
 	buf_append(b, &item, sizeof item);
 	if (m) {
 		queue_append_subject(f, m->subject);
@@ -214,6 +218,7 @@ static void queue_on_stored(struct feed *f, struct feed_write *w)
 	ASSERT(q->stored_at < w->end_at && w->end_at <= q->sent_at);
 	ASSERT(w->place.position >= q->stored.position && w->output_count <= q->msgs);
 	q->stored = w->place;
+	q->falls_from = 0;
 	q->msgs -= w->output_count;
 	q->outputs_max = u64_min(q->outputs_max * 2, ORIGIN_OUTPUTS_MAX);
 	diag_add(f->task->stations->diag, COUNTER_source_messages_copied, w->output_count);
@@ -294,7 +299,7 @@ static bool queue_write(struct feed *f, struct station *s)
 	struct local_client *client = &f->task->client;
 	struct origin_output outputs[ORIGIN_OUTPUTS_MAX];
 	struct origin_request r = { .origin = source_origin(f->source),
-		.predecessor = q->sent.position,
+		.predecessor = q->falls_from ? q->falls_from : q->sent.position,
 		.outputs = outputs,
 		.mode = ORIGIN_COPIES };
 	queue_fill_request(f, &r, outputs);

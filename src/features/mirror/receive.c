@@ -2,46 +2,12 @@
 /* Decides what a delivery is: the next message, a repeat, the end of a gap, or a message of another history. */
 #include "feed.h"
 
-#include "thebes/stream/clock.h"
 #include "thebes/wire.h"
 
 #define GAP_LOG_NS SECONDS(60)
 #define FILTER_STEP_NS SECONDS(5)   /* each step is a write */
 #define QUEUE_BYTES_MAX (128 * MIB) /* flow control keeps it far lower */
-enum { CAUGHT_UP_PENDING = 10 };
-
-/* ---- another history ---- */
-
-/* A mirror stops, because its sequences are taken. A source continues with the messages that are newer than its last one,
- * which is right for a new stream, for one from a backup, and for one that has lost its end. */
-static void feed_note_other_history(struct feed *f)
-{
-	bool is_news = !f->is_mirror || !f->origin.recreated_ns;
-	ASSERT(feed_queue_bytes(f) == 0);
-	if (is_news) {
-		f->origin.recreated_ns = io_wall_ns(feed_io(f));
-		diag_count(f->task->stations->diag, COUNTER_source_origins_recreated);
-	}
-	if (f->is_mirror) {
-		struct js_error e;
-		(void)js_error_set(&e, JS_MIRROR_DIVERGED, "%llu", (unsigned long long)f->received.position);
-		feed_fail(f, e.id, "%s", e.text);
-	} else {
-		feed_log(f, DIAG_WARN,
-			"the origin was created again or has lost messages. Its messages up to sequence %llu were "
-			"copied; "
-			"copying continues with those that are newer",
-			(unsigned long long)f->received.position);
-		f->origin = (struct feed_origin) { .generation = f->origin.generation + 1,
-			.recreated_ns = f->origin.recreated_ns,
-			.has_caught_up = f->origin.has_caught_up };
-		f->queue.stored.position = f->queue.stored.last_seq = 0;
-		/* No message would be newer than one that is ahead of the clock: repeating some is the lesser harm. */
-		if (time_is_ahead(f->queue.stored.last_ns, f->origin.recreated_ns)) f->queue.stored.last_ns = 0;
-		f->received = f->queue.sent = f->queue.stored;
-	}
-	if (is_news) feed_queue_add(f, (struct feed_item) { .seq = f->received.position, .keeps_end = true }, NULL);
-}
+enum { CAUGHT_UP_PENDING = 10, DELETED_GENERATIONS_MAX = 8 };
 
 static void feed_trust_origin(struct feed *f)
 {
@@ -120,26 +86,28 @@ bool feed_accept_consumer(struct feed *f, const struct source_answer *answer)
 	struct feed_session *s = &f->session;
 	const struct feed_place *at = &f->received;
 	bool had_begun = f->origin.began_ns != 0;
-	bool has_started =
-		at->position && (at->last_seq || feed_next_seq(f) > f->source->start_seq || f->origin.generation > 1);
 	ASSERT(f->phase == FEED_ASKING && feed_queue_bytes(f) == 0);
 	memcpy(s->consumer, answer->consumer, sizeof s->consumer);
 	s->is_initial = !had_begun;
 	s->has_acks = answer->has_acks;
 	s->identity = answer->identity ? answer->identity : f->origin.identity;
-	s->origin_created_ns = answer->created_ns;
 	s->pending = answer->pending;
-	s->is_suspect = has_started && ((f->origin.identity && s->identity != f->origin.identity) ||
-					       (f->is_mirror && f->origin.recreated_ns));
+	if (!feed_accept_epochs(f, &answer->epochs)) return false;
+	const bool may_differ = feed_has_started(f) && !s->is_proven;
+	s->is_suspect = may_differ && ((f->origin.identity && s->identity != f->origin.identity) ||
+					      (f->is_mirror && f->origin.recreated_ns));
 	/* A consumer with acks starts behind the last ack. Another one starts earlier than asked if the stream ends there. */
-	bool is_behind = has_started && !s->has_acks && answer->start_seq < s->asked_seq;
+	bool is_behind = may_differ && !s->has_acks && answer->start_seq < s->asked_seq;
 	bool can_compare = !s->has_acks && at->last_seq == answer->start_seq && answer->pending;
 	if (is_behind || (s->is_suspect && !can_compare)) {
 		feed_note_other_history(f);
 		return false;
 	}
 	if (s->is_suspect) return true;
-	if (!had_begun && s->has_acks) feed_delete_consumer(f, &f->task->client, f->origin.generation - 1);
+	/* An origin that was put back may have the consumer of any earlier generation. */
+	for (uint64_t age = 1;
+		!had_begun && s->has_acks && age <= u64_min(f->origin.generation, DELETED_GENERATIONS_MAX); age++)
+		feed_delete_consumer(f, &f->task->client, f->origin.generation - age);
 	feed_trust_origin(f);
 	feed_step_to_start(f, answer);
 	feed_step_over(f, answer->start_seq - 1, had_begun);
@@ -237,11 +205,19 @@ static uint64_t header_number(struct slice header, struct slice key)
 	return slice_to_u64(header_get(header, key), &number) == OK ? u64_min(number, ORIGIN_SEQ_MAX) : 0;
 }
 
-/* A status that only names unused sequences precedes the message behind them. */
+/* A status that only names unused sequences, or epochs, precedes the message that it is about. */
 static void feed_on_heartbeat(struct feed *f, struct slice header)
 {
 	struct slice stalled = header_get(header, SLICE("Nats-Consumer-Stalled"));
 	uint64_t consumer_seq, last_seq, pending = 0;
+	struct epochs epochs;
+	if (!header_get(header, SLICE(SOURCE_UNUSED_FIRST_KEY)).n || header_get(header, SLICE("Nats-Last-Stream")).n) {
+		(void)!epochs_parse(header_get(header, SLICE(SOURCE_EPOCHS_KEY)), &epochs);
+		if (!feed_follow_epochs(f, &epochs)) {
+			feed_reconnect(f);
+			return;
+		}
+	}
 	f->session.unused_first = header_number(header, SLICE(SOURCE_UNUSED_FIRST_KEY));
 	f->session.unused_last = header_number(header, SLICE(SOURCE_UNUSED_LAST_KEY));
 	if (slice_to_u64(header_get(header, SLICE("Nats-Last-Consumer")), &consumer_seq) != OK ||
@@ -275,26 +251,10 @@ static void feed_on_heartbeat(struct feed *f, struct slice header)
 
 /* ---- messages ---- */
 
-/* Returns true if the origin has used the sequence again: it was restored from a backup, or promoted in another region,
- * and ended before the position. */
-static bool feed_is_seq_reused(const struct feed *f, const struct source_delivery *d)
-{
-	const struct feed_place *at = &f->received;
-	int64_t created_ns = f->session.origin_created_ns;
-	bool is_restored = (at->last_ns < created_ns || f->origin.began_ns < created_ns) && d->time_ns >= created_ns;
-	/* The filter of a source that has copied nothing may have moved its position all the same. */
-	bool can_tell = at->last_seq || (!f->is_mirror && f->is_filtered && f->session.has_acks);
-	return (is_restored || f->has_moved) && can_tell && d->seq <= at->position && d->time_ns > at->last_ns;
-}
-
 /* Returns false if the message shows that the origin has another history. */
-static bool feed_compare_history(struct feed *f, const struct source_delivery *d)
+static bool feed_check_message(struct feed *f, const struct source_delivery *d)
 {
-	const struct feed_place *at = &f->received;
-	if (feed_is_seq_reused(f, d)) return false;
-	if (at->last_seq == 0 || d->seq != at->last_seq)
-		return !f->session.is_suspect && (at->last_seq == 0 || d->seq < at->last_seq || d->seq > at->position);
-	if (d->time_ns != at->last_ns) return false;
+	if (feed_has_passed_uncopied(f, d) || (f->session.is_suspect && d->seq != f->received.last_seq)) return false;
 	if (f->session.is_suspect) feed_trust_origin(f);
 	return true;
 }
@@ -307,7 +267,6 @@ static void feed_take_message(struct feed *f, const struct source_delivery *d, c
 		feed_step_over(f, d->seq, false);
 		return;
 	}
-	f->has_moved = false;
 	uint64_t missed = feed_missed_before(f, d);
 	if (missed) feed_report_gap(f, missed, d->seq - 1);
 	feed_queue_add(f, (struct feed_item) { .seq = d->seq, .time_ns = d->time_ns, .missed = missed }, m);
@@ -334,7 +293,7 @@ static void feed_on_message(struct feed *f, const struct source_delivery *d, con
 		feed_reconnect(f);
 		return;
 	}
-	if (!feed_compare_history(f, d)) {
+	if (!feed_check_message(f, d)) {
 		if (feed_queue_bytes(f) == 0) feed_note_other_history(f); /* else the next consumer shows it again */
 		feed_reconnect(f);
 		return;

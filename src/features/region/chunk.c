@@ -10,7 +10,7 @@ enum {
 	CHUNK_MARK = 'C',
 	ITEM_HEAD_BYTES = 5,
 	LETTER_MORE_BYTES = 128,
-	READ_ITEMS_MAX = SET_COUNT + 2
+	READ_ITEMS_MAX = SET_COUNT + 3
 };
 
 /* ---- writing ---- */
@@ -68,15 +68,18 @@ static void item_append_body(struct buf *b, const struct item *t)
 		break;
 	case ITEM_WORDS:
 	case ITEM_WINDOW: words_append(b, (const uint64_t[]) { t->set, t->from, t->end }, 24); break;
-	case ITEM_KNOWN: break;
+	case ITEM_KNOWN:
+	case ITEM_HISTORY: break;
 	case ITEM_REMOVED: buf_append_le64(b, t->set); break;
 	case ITEM_SOURCE:
+		if (t->source.note.epochs.count) epochs_encode(b, &t->source.note.epochs);
 		buf_append_le64(b, t->source.origin.source);
 		words_append(b, &t->source.at, sizeof t->source.at);
-		words_append(b, &t->source.note, sizeof t->source.note);
+		words_append(b, t->source.note.words, sizeof t->source.note.words);
 		buf_append_slice(b, t->source.origin.name);
 		return;
 	case ITEM_CURSOR: words_append(b, &t->cursor, sizeof t->cursor); return;
+	case ITEM_SOURCE_WITH_EPOCHS:
 	case ITEM_KIND_END: UNREACHABLE();
 	}
 	buf_append_slice(b, t->bytes);
@@ -85,10 +88,20 @@ static void item_append_body(struct buf *b, const struct item *t)
 void item_append(struct buf *b, const struct item *item)
 {
 	size_t at = b->n;
-	buf_append_byte(b, (uint8_t)item->kind);
+	const bool has_epochs = item->kind == ITEM_SOURCE && item->source.note.epochs.count;
+	buf_append_byte(b, (uint8_t)(has_epochs ? ITEM_SOURCE_WITH_EPOCHS : item->kind));
 	buf_append_le32(b, 0);
 	item_append_body(b, item);
 	le32_put(b->p + at + 1, (uint32_t)(b->n - at - ITEM_HEAD_BYTES));
+}
+
+void chunk_history_append(struct buf *b, const struct chunk_history *h)
+{
+	struct buf body = { 0 };
+	words_append(&body, (const uint64_t[]) { (uint64_t)h->leader_since_ns, h->newer_seq, h->older_seq }, 24);
+	epochs_encode(&body, &h->epochs);
+	item_append(b, &(struct item) { .kind = ITEM_HISTORY, .bytes = buf_slice(&body) });
+	buf_deinit(&body);
 }
 
 /* ---- reading ---- */
@@ -169,12 +182,19 @@ static bool item_take_removed(struct slice in, struct item *out)
 static bool item_take_source(struct slice in, struct mirror_row *out)
 {
 	if (!words_take(&in, &out->origin.source, 8) || !words_take(&in, &out->at, sizeof out->at) ||
-		!words_take(&in, &out->note, sizeof out->note))
+		!words_take(&in, out->note.words, sizeof out->note.words))
 		return false;
 	out->origin.name = in;
 	bool is_copied = origin_is_of_mirror(out->origin) || origin_is_of_old_keys(out->origin);
 	return in.n <= ORIGIN_NAME_BYTES_MAX && is_copied && out->at.generation > 0 &&
 	       out->at.position <= ORIGIN_SEQ_MAX;
+}
+
+static bool history_take(struct slice in, struct chunk_history *out)
+{
+	return words_take(&in, &out->leader_since_ns, 8) && words_take(&in, &out->newer_seq, 8) &&
+	       words_take(&in, &out->older_seq, 8) && epochs_take(&in, &out->epochs) && in.n == 0 &&
+	       time_is_valid(out->epochs.last_ns);
 }
 
 static bool item_take_body(struct slice in, struct item *out)
@@ -203,6 +223,11 @@ static bool item_take_body(struct slice in, struct item *out)
 	case ITEM_REMOVED: return item_take_removed(in, out);
 	case ITEM_SOURCE: return item_take_source(in, &out->source);
 	case ITEM_CURSOR: return words_take(&in, &out->cursor, sizeof out->cursor) && in.n == 0;
+	case ITEM_HISTORY: out->bytes = in; return history_take(in, &(struct chunk_history) { 0 });
+	case ITEM_SOURCE_WITH_EPOCHS:
+		out->kind = ITEM_SOURCE;
+		return epochs_take(&in, &out->source.note.epochs) && out->source.note.epochs.count &&
+		       item_take_source(in, &out->source);
 	case ITEM_KIND_END: break;
 	}
 	return false;
@@ -234,6 +259,14 @@ struct removals_cursor chunk_cursor(struct slice items)
 	return (struct removals_cursor) { 0 };
 }
 
+bool chunk_history_find(struct slice items, struct chunk_history *out)
+{
+	*out = (struct chunk_history) { 0 };
+	for (struct item item; item_next(&items, &item);)
+		if (item.kind == ITEM_HISTORY) return history_take(item.bytes, out);
+	return false;
+}
+
 bool header_leaves_batch_open(struct slice header)
 {
 	return header.n && header_get(header, SLICE("Nats-Batch-Id")).n &&
@@ -255,7 +288,8 @@ bool read_open(struct slice *in, struct read_head *out)
 	if (!head_take(in, READ_MARK, out, sizeof *out) || out->after > ORIGIN_SEQ_MAX) return false;
 	struct slice rest = *in;
 	for (unsigned count = 0; item_next(&rest, &item); count++)
-		if ((!item_is_only_of_request(&item) && item.kind != ITEM_CURSOR) || count >= READ_ITEMS_MAX)
+		if ((!item_is_only_of_request(&item) && item.kind != ITEM_CURSOR && item.kind != ITEM_HISTORY) ||
+			count >= READ_ITEMS_MAX)
 			return false;
 	return rest.n == 0;
 }

@@ -23,7 +23,8 @@ enum read_flag {
 	READ_CHECKS_TIME = 1, /* asks for the time of the message `after` */
 	READ_SAVES = 2,       /* of this account, for messages that only it has */
 	READ_COLLECTS = 4,    /* the copy collects updates, and knows the items behind ITEM_KNOWN; not in version 0.2 */
-	READ_TAKES_MISSED = 8, /* the copy can store the missed messages of flows with their groups */
+	READ_TAKES_MISSED = 8,  /* the copy can store the missed messages of flows with their groups */
+	READ_TAKES_EPOCHS = 16, /* the copy knows the items behind ITEM_CURSOR; not in version 0.3 */
 };
 struct read_head {
 	uint64_t id, epoch, flags;
@@ -55,18 +56,28 @@ enum item_kind {
 	ITEM_ID,   /* of a removed message */
 	ITEM_LETTER,
 	ITEM_CONSUMER,
-	ITEM_WORDS,   /* the members of a set in a range */
-	ITEM_WINDOW,  /* of a request: digests of ranges of a set */
-	ITEM_KNOWN,   /* of a request: digests of consumers */
-	ITEM_REMOVED, /* members of a set that were removed since the request's cursor */
-	ITEM_SOURCE,  /* a row of the state of a mirror or source, or that of the old keys */
-	ITEM_CURSOR,  /* of a chunk, and of the next request */
+	ITEM_WORDS,              /* the members of a set in a range */
+	ITEM_WINDOW,             /* of a request: digests of ranges of a set */
+	ITEM_KNOWN,              /* of a request: digests of consumers */
+	ITEM_REMOVED,            /* members of a set that were removed since the request's cursor */
+	ITEM_SOURCE,             /* a row of the state of a mirror or source, or that of the old keys */
+	ITEM_CURSOR,             /* of a chunk, and of the next request */
+	ITEM_HISTORY,            /* of a chunk. In a request it asks for the times around the copy's last one */
+	ITEM_SOURCE_WITH_EPOCHS, /* only in bytes: it is read and written as ITEM_SOURCE */
 	ITEM_KIND_END
 };
 /* A place in the removals that a leader of the origin has recorded (stream_removals_watch). */
 struct removals_cursor {
 	uint64_t term, number;
 	uint64_t waited_ns; /* of a chunk: from the arrival of the request to this place */
+};
+/* Zeroed: the other side has sent none. */
+struct chunk_history {
+	int64_t leader_since_ns; /* differs after a start or an election */
+	/* On request: the origin's first message that is later than the copy's last one, or its next sequence; and the message
+	 * before that, or 0. */
+	uint64_t newer_seq, older_seq;
+	struct epochs epochs;
 };
 /* The slices are borrowed. */
 struct item {
@@ -79,7 +90,7 @@ struct item {
 	struct slice name; /* likewise */
 	enum copy_set set; /* of words and windows, with the range in words of 64 members */
 	uint64_t from, end;
-	struct slice bytes; /* the consumer, if the request lacks its digest; pairs of u64; or u64 */
+	struct slice bytes; /* the consumer, if the request lacks its digest; pairs of u64; u64; a history */
 	struct removals_cursor cursor;
 	struct mirror_row source;
 };
@@ -97,6 +108,8 @@ must_check bool item_next(struct slice *in, struct item *out);
 uint64_t item_seq(const struct item *item);              /* that it takes; 0: none */
 uint64_t item_bytes(const struct item *item);            /* of its record, without the overhead that every record has */
 struct removals_cursor chunk_cursor(struct slice items); /* zeroed: they have none */
+void chunk_history_append(struct buf *b, const struct chunk_history *h); /* as an item */
+must_check bool chunk_history_find(struct slice items, struct chunk_history *out);
 /* Returns true for a message of an atomic batch other than its last. */
 bool header_leaves_batch_open(struct slice header);
 

@@ -3,6 +3,7 @@
 #include "copier.h"
 
 #include "thebes/backoff.h"
+#include "thebes/setbacks.h"
 #include "thebes/stored_user.h"
 #include "thebes/stream/sources.h"
 
@@ -58,6 +59,7 @@ static void copier_retry(struct copier *c)
 	c->is_current = c->is_drained = c->has_checked_time = false;
 	c->seen_index = 0;
 	c->cursor = (struct removals_cursor) { 0 };
+	c->asks_for_times = false;
 	c->bytes_max = u64_max(c->bytes_max / 2, BYTES_MIN);
 	buf_clear(&c->known);
 	copier_rest(c, backoff_delay(c->failures++, RETRY_NS, RETRY_MAX_NS));
@@ -91,27 +93,11 @@ static void copier_diverge(struct copier *c, uint64_t common)
 	copier_enter(c, COPIER_DIVERGED);
 }
 
-/* A writer whose disk was set back has other messages under its old sequences. */
-static bool chunk_has_other_time(const struct chunk_head *h, int64_t own_ns)
-{
-	return h->after_time_ns && own_ns && (uint64_t)own_ns != h->after_time_ns;
-}
-
-static uint64_t copier_common(const struct copier *c, const struct stream *s, const struct chunk_head *h)
-{
-	const struct history own = history_get(s);
-	struct stream_state state;
-	stream_state(s, &state);
-	if (diag_fault(c->task->stations->diag, FAULT_bug_region_origin_by_name)) return own.last;
-	uint64_t common = history_common(&own, &h->history);
-	bool can_compare = common == own.last && h->after == own.last && stream_is_live(s, own.last);
-	return can_compare && chunk_has_other_time(h, state.last_time_ns) ? 0 : common;
-}
-
 static void copier_store(struct copier *c, struct station *s, const struct update_plan *plan)
 {
 	copier_enter(c, COPIER_ORDERING);
 	c->plan = *plan;
+	c->plan.position.epochs = c->origin.epochs;
 	copier_order_begin(c, station_stream(s));
 	io_timer_start(copier_io(c), &c->timer, 0);
 }
@@ -173,21 +159,59 @@ static void copier_decide(struct copier *c, struct station *s)
 	copier_discard_update(c);
 }
 
+/* An origin that was put back may have messages again that it had removed, and other dead letters, without a new epoch. So
+ * each of its leaders is compared in full. Returns false if the chunk was requested with what another one had sent. */
+static bool copier_note_history(struct copier *c, struct slice items)
+{
+	const int64_t since_ns = c->origin.leader_since_ns;
+	(void)!chunk_history_find(items, &c->origin);
+	if (since_ns == 0 || since_ns == c->origin.leader_since_ns) return true;
+	copier_discard_update(c);
+	c->cursor = (struct removals_cursor) { 0 };
+	c->has_letters = false;
+	return false;
+}
+
+/* Returns false if the round has ended. */
+static bool copier_check_history(
+	struct copier *c, struct station *station, const struct chunk_head *h, struct slice items)
+{
+	const struct stream *s = station_stream(station);
+	const uint64_t last = history_get(s).last;
+	const bool is_same_leader = copier_note_history(c, items), has_asked = c->asks_for_times;
+	const struct copier_match match = copier_match_history(c, s, h);
+	c->asks_for_times = is_same_leader && match.needs_times && !has_asked;
+	if (!is_same_leader || c->asks_for_times) {
+		copier_rest(c, 0);
+	} else if (match.shared_seq == last) {
+		return true;
+	} else if (copier_awaits_mirror(s, h, match)) {
+		buf_clear(&c->trouble);
+		buf_append_str(&c->trouble, "the mirror in the other region has gone back, and has not caught up yet");
+		copier_retry(c);
+	} else {
+		if (match.is_same_stream)
+			setback_report(station,
+				(struct setback) {
+					.reader = SETBACK_REGION, .shared_seq = match.shared_seq, .last_seq = last });
+		copier_diverge(c, match.shared_seq);
+	}
+	return false;
+}
+
 static void copier_take_chunk(struct copier *c, struct station *station, const struct chunk_head *h, struct slice items)
 {
 	struct stream *s = station_stream(station);
 	const struct update *u = c->update;
 	uint64_t last = history_get(s).last;
 	bool saves = stream_config(s)->frozen_saves != NULL;
-	uint64_t common = saves ? last : copier_common(c, s, h);
-	c->has_checked_time = true;
 	c->answered_ns = io_now_ns(copier_io(c));
 	c->origin_last = h->end_seq;
+	if (!saves && !copier_check_history(c, station, h, items)) return;
+	c->has_checked_time = true;
 	c->cursor = chunk_cursor(items);
 	c->bytes_max = u64_max(BYTES_MIN, u64_min(2 * (h->through >= h->end_seq ? items.n : c->bytes_max), BYTES_MAX));
-	if (common < last) {
-		copier_diverge(c, common);
-	} else if (!saves && h->history.own != c->position.writer) {
+	if (!saves && h->history.own != c->position.writer) {
 		copier_adopt_writer(c, station, h);
 	} else if (h->after > u->after && (h->after > h->history.last || chunk_has_other_time(h, u->last_time_ns))) {
 		copier_discard_update(c);
@@ -230,7 +254,7 @@ static void copier_local_call_done(struct local_call *q, enum err result, const 
 static void copier_print_request(struct buf *b, struct copier *c, struct stream *s)
 {
 	bool saves = stream_config(s)->frozen_saves != NULL;
-	const uint64_t flags = READ_COLLECTS | (c->has_checked_time ? 0 : READ_CHECKS_TIME) |
+	const uint64_t flags = READ_COLLECTS | READ_TAKES_EPOCHS | (c->has_checked_time ? 0 : READ_CHECKS_TIME) |
 			       (stream_level_refusal(s, COPIED_POSITIONS_FORMAT_LEVEL) ? 0 : READ_TAKES_MISSED);
 	const struct read_head head = { .id = c->state.id,
 		.epoch = c->state.epoch,
@@ -243,12 +267,16 @@ static void copier_print_request(struct buf *b, struct copier *c, struct stream 
 	for (enum copy_set set = 0; set < SET_COUNT && !saves; set++) {
 		struct copier_search *search = &c->searches[set];
 		const struct set_view view = update_view(c->update, s, set);
-		bool is_needed = search->differs || !(c->position.is_whole || search->has_ended);
+		bool is_needed = search->differs || !search->has_ended;
 		search->next_word = is_needed ? set_window_append(b, &view, search->word) : 0;
 	}
 	numbers_sort(&c->known);
 	item_append(b, &(struct item) { .kind = ITEM_KNOWN, .bytes = buf_slice(&c->known) });
 	if (c->cursor.term) item_append(b, &(struct item) { .kind = ITEM_CURSOR, .cursor = c->cursor });
+	if (!c->asks_for_times) return;
+	struct chunk_history own = { 0 };
+	stream_epochs(s, &own.epochs);
+	chunk_history_append(b, &own);
 }
 
 /* Loads the position, and makes sure that the update begins at the stream's end. */
@@ -261,7 +289,9 @@ static void copier_open_update(struct copier *c, struct station *station)
 	if (current_ns > c->position.current_ns) c->position.current_ns = current_ns;
 	if (c->update && (c->update->after != after || c->update->term != stream_leader_term(s)))
 		copier_discard_update(c);
-	if (!c->update) c->update = update_new(regions_of(c->task), station, after, &c->timer);
+	if (c->update) return;
+	c->update = update_new(regions_of(c->task), station, after, &c->timer);
+	if (!c->has_letters) c->update->head.order = 0;
 }
 
 static void copier_ask(struct copier *c, struct station *station)
@@ -336,6 +366,7 @@ static void copier_end_storing(struct copier *c)
 		buf_clear(&c->known);
 		buf_append_slice(&c->known, buf_slice(&u->known));
 		c->near_end_since_ns = 0;
+		c->has_letters = true;
 	} else if (!plan->is_divisible) {
 		memset(c->searches, 0, sizeof c->searches); /* their results are not stored */
 	}

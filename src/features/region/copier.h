@@ -16,7 +16,7 @@ enum copier_phase { COPIER_IDLE, COPIER_SYNCING, COPIER_ASKING, COPIER_ORDERING,
 /* The search for the members of a set that the origin has removed. */
 struct copier_search {
 	uint64_t word, next_word; /* of the next window, and of the one after it */
-	bool differs, has_ended;  /* has_ended: a pass over the whole set has, under this writer */
+	bool differs, has_ended;  /* has_ended: a pass over the whole set has, under this leader of the origin */
 };
 
 struct copier {
@@ -43,8 +43,11 @@ struct copier {
 	struct buf known;              /* the digests of the consumers that equal the origin's */
 	uint64_t seen_index, bytes_max;
 	int64_t asked_wall_ns;
-	uint64_t near_end_since_ns; /* chunks have reached history.last since, and no state was stored; 0: none has */
+	uint64_t near_end_since_ns;  /* chunks have reached history.last since, and no state was stored; 0: none has */
+	struct chunk_history origin; /* of the last answer */
 	bool has_checked_time;
+	bool asks_for_times; /* see copier_match */
+	bool has_letters;    /* of this leader of the origin: it may have given their orders to others */
 	bool reaches_origin; /* the update that is being stored makes the copy equal to the origin */
 	/* for its status */
 	uint64_t lag, origin_last;
@@ -60,6 +63,17 @@ struct copier {
 /* copier.c */
 void copier_start(struct task *t, const struct object *object);
 void copier_stop(struct task *t);
+
+/* copier_history.c */
+struct copier_match {
+	uint64_t shared_seq;
+	bool is_same_stream; /* the origin is not one that was created again */
+	bool needs_times;    /* the result holds only after the origin has searched for the copy's last time */
+};
+struct copier_match copier_match_history(const struct copier *c, const struct stream *s, const struct chunk_head *h);
+/* Returns true if the origin is only shorter than the copy, and will get the same messages again. */
+bool copier_awaits_mirror(const struct stream *s, const struct chunk_head *h, struct copier_match match);
+bool chunk_has_other_time(const struct chunk_head *h, int64_t own_ns); /* for the message `after` */
 
 /* copier_order.c */
 void copier_order_begin(struct copier *c, const struct stream *s);

@@ -5,7 +5,7 @@
 
 #define OLD_ORIGIN_PATIENCE_NS SECONDS(2)
 
-/* The copy's sets include the origin's, so equal counts show equal sets. Returns true if all are. */
+/* After one pass the copy's sets are known to include the origin's, so equal counts show equal sets. Returns true if all are. */
 static bool copier_note_sets(struct copier *c, struct stream *s)
 {
 	bool are_equal = true, have_ended = true;
@@ -19,7 +19,7 @@ static bool copier_note_sets(struct copier *c, struct stream *s)
 		/* More removals are likely, and an origin of version 0.2 does not list them. */
 		search->differs |= !c->cursor.term && c->update->gone[set].count > 0;
 	}
-	return are_equal && (have_ended || c->position.is_whole);
+	return are_equal && have_ended;
 }
 
 /* Returns the time at which the origin has made the last chunk, or an earlier one: the link may be slow. Version 0.2

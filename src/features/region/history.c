@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The shared messages of two streams. A writer is a stream from the end of its last copying on. A copy stores the writer of
+/* The position of a copy, and the shared messages of two streams without a common epoch. A writer is a stream from the end of its last copying on. A copy stores the writer of
  * its origin with its position, as an origin position, and keeps both after a promotion. */
 #include "region_internal.h"
 
@@ -13,7 +13,8 @@ struct copy_position copy_position_get(const struct stream *s)
 		.order = note.words[WORD_ORDER],
 		.origin_last = note.words[WORD_ORIGIN_LAST],
 		.current_ns = (int64_t)note.words[WORD_CURRENT],
-		.is_whole = note.words[WORD_WHOLE] != 0 };
+		.is_whole = note.words[WORD_WHOLE] != 0,
+		.epochs = note.epochs };
 }
 
 void copy_position_propose(struct stream *s, const struct copy_position *p, struct stream_req *r)
@@ -23,10 +24,11 @@ void copy_position_propose(struct stream *s, const struct copy_position *p, stru
 		.to = { 1, p->through },
 		.mode = p->through >= stream_inflight_last_seq(s) ? ORIGIN_MIRRORS : ORIGIN_COPIES,
 		.note = { { [WORD_WRITER] = p->writer,
-			[WORD_ORDER] = p->order,
-			[WORD_ORIGIN_LAST] = p->origin_last,
-			[WORD_CURRENT] = (uint64_t)p->current_ns,
-			[WORD_WHOLE] = p->is_whole } } };
+				  [WORD_ORDER] = p->order,
+				  [WORD_ORIGIN_LAST] = p->origin_last,
+				  [WORD_CURRENT] = (uint64_t)p->current_ns,
+				  [WORD_WHOLE] = p->is_whole },
+			p->epochs } };
 	stream_origin_end(s, &request, r);
 }
 

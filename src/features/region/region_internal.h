@@ -152,6 +152,7 @@ struct copy_position {
 	uint64_t origin_last;
 	int64_t current_ns; /* the copy had everything that was stored before; 0: it has never reached the origin's end */
 	bool is_whole;      /* the stream is known to have a state that this writer had */
+	struct epochs epochs; /* of the origin; the stream takes them over for the sequences that an entry adds */
 };
 struct copy_position copy_position_get(const struct stream *s);
 /* Ends an entry of stream_entry_begin, and skips the sequences up to the position. */

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Answers READ on the leader of the origin. Between two requests only the stream's record of removals remains.
  *
- *   WAITING ──the stream changes, or a second passes──> SYNCING ──> READING ──> the rest of the state, at one moment */
+ *   WAITING ──the stream changes, or a second passes──> SYNCING ──> READING ──> the rest of the state, at one moment
+ *                                                          └─> SEARCHING ─┘ on request, for a time */
 #include "region_internal.h"
 
 #include "thebes/consumer_copy.h"
@@ -13,7 +14,7 @@
 enum { CHUNK_BYTES_MAX = 4 * 1024 * 1024, READ_MSGS = 256, CHANGED_LETTERS_MAX = 4096 };
 enum { CONSUMERS_BYTES_MAX = 8 * 1024 * 1024 };
 
-enum reading_phase { READING_WAITS, READING_SYNCS, READING_READS };
+enum reading_phase { READING_WAITS, READING_SYNCS, READING_SEARCHES, READING_READS };
 
 struct region_reading {
 	const struct regions *regions; /* borrowed */
@@ -29,6 +30,7 @@ struct region_reading {
 	bool is_in_batch;       /* its last message leaves an atomic batch open */
 	struct io_timer timer;
 	struct stream_req sync;
+	struct stream_time_search search;
 	struct stream_read read;
 	region_reading_fn *done; /* NULL: cancelled during the sync */
 	void *arg;
@@ -45,6 +47,7 @@ static void reading_free(struct region_reading *r)
 void region_reading_cancel(struct region_reading *r)
 {
 	r->done = NULL;
+	if (r->phase == READING_SEARCHES) stream_read_cancel(&r->search.read);
 	if (r->phase == READING_WAITS) io_timer_stop(r->regions->stations->io, &r->timer);
 	if (r->phase == READING_READS) stream_read_cancel(&r->read);
 	if (r->phase != READING_SYNCS) reading_free(r);
@@ -139,7 +142,10 @@ static bool reading_append_consumer(void *arg, struct consumer *c)
 
 static void reading_append_source(void *arg, const struct mirror_row *row)
 {
-	item_append(arg, &(struct item) { .kind = ITEM_SOURCE, .source = *row });
+	struct region_reading *r = arg;
+	struct item item = { .kind = ITEM_SOURCE, .source = *row };
+	if (!(r->asked.flags & READ_TAKES_EPOCHS)) item.source.note.epochs = (struct epochs) { 0 };
+	item_append(&r->items, &item);
 }
 
 static void reading_append_sources(struct region_reading *r, const struct station *s)
@@ -147,7 +153,7 @@ static void reading_append_sources(struct region_reading *r, const struct statio
 	const struct stream_config *c = stream_config(station_stream(s));
 	struct stream_config thawed;
 	bool is_frozen = settings_parse_frozen(&thawed, station_stream(s));
-	mirror_rows_each(s, is_frozen ? &thawed : c, reading_append_source, &r->items);
+	mirror_rows_each(s, is_frozen ? &thawed : c, reading_append_source, r);
 	if (is_frozen) stream_config_deinit(&thawed);
 }
 
@@ -155,7 +161,7 @@ static void reading_append_old_keys(struct region_reading *r, const struct stati
 {
 	const struct old_keys keys = old_keys_of(r->regions->stations->groups->log, r->regions->catalogue, s);
 	const struct mirror_row row = { OLD_KEYS_ORIGIN, OLD_KEYS_POSITION, old_keys_note(&keys) };
-	if (keys.source) reading_append_source(&r->items, &row);
+	if (keys.source) reading_append_source(r, &row);
 }
 
 static void reading_append_removals(struct region_reading *r, struct stream *s)
@@ -197,6 +203,15 @@ static void reading_append_state(struct region_reading *r, struct station *stati
 	reading_append_old_keys(r, station);
 }
 
+static void reading_append_history(struct region_reading *r, const struct stream *s)
+{
+	struct chunk_history history = { .leader_since_ns = stream_leader_since_ns(s),
+		.newer_seq = r->search.seq,
+		.older_seq = r->search.older_seq };
+	stream_epochs(s, &history.epochs);
+	chunk_history_append(&r->items, &history);
+}
+
 static void reading_finish(struct region_reading *r, struct station *station)
 {
 	struct stream *s = station_stream(station);
@@ -210,6 +225,7 @@ static void reading_finish(struct region_reading *r, struct station *station)
 	h->index = stream_applied_index(s);
 	h->history = history_get(s);
 	if (!(r->asked.flags & READ_SAVES)) reading_append_state(r, station);
+	if (r->asked.flags & READ_TAKES_EPOCHS) reading_append_history(r, s);
 	h->first_seq = state.msgs ? state.first_seq : state.last_seq + 1;
 	h->end_seq = state.last_seq;
 	h->lag = stream_live_count_after(s, h->through);
@@ -329,16 +345,8 @@ static void reading_read_done(struct stream_read *read)
 		reading_read(r, s, reading_next(r, station_stream(s)));
 }
 
-static void reading_synced(struct stream_req *q)
+static void reading_begin(struct region_reading *r, struct station *s)
 {
-	struct region_reading *r = CONTAINER_OF(q, struct region_reading, sync);
-	ASSERT(r->phase == READING_SYNCS && r->items.n == 0);
-	if (!r->done || q->result != OK) {
-		reading_fail(r, "has another leader, or none");
-		return;
-	}
-	struct station *s = reading_station(r);
-	if (!s) return;
 	struct stream *stream = station_stream(s);
 	const struct removals_cursor cursor = chunk_cursor(r->asked_items);
 	if (r->asked.flags & READ_COLLECTS) r->removals_from = stream_removals_watch(stream);
@@ -347,6 +355,36 @@ static void reading_synced(struct stream_req *q)
 	bool checks_time = (r->asked.flags & READ_CHECKS_TIME) && r->asked.after &&
 			   stream_next_stored(stream, r->asked.after) == r->asked.after;
 	reading_read(r, s, checks_time ? r->asked.after : reading_next(r, stream));
+}
+
+static void reading_search_done(struct stream_time_search *q)
+{
+	struct region_reading *r = CONTAINER_OF(q, struct region_reading, search);
+	struct station *s;
+	if (q->result != OK)
+		reading_fail(r, "cannot read a message now");
+	else if ((s = reading_station(r)) != NULL)
+		reading_begin(r, s);
+}
+
+static void reading_synced(struct stream_req *q)
+{
+	struct region_reading *r = CONTAINER_OF(q, struct region_reading, sync);
+	struct chunk_history of_copy;
+	ASSERT(r->phase == READING_SYNCS && r->items.n == 0);
+	if (!r->done || q->result != OK) {
+		reading_fail(r, "has another leader, or none");
+		return;
+	}
+	struct station *s = reading_station(r);
+	if (!s) return;
+	if (chunk_history_find(r->asked_items, &of_copy)) {
+		r->phase = READING_SEARCHES;
+		r->search = (struct stream_time_search) { .time_ns = of_copy.epochs.last_ns + 1,
+			.done = reading_search_done };
+		if (!stream_time_search_start(station_stream(s), &r->search)) return;
+	}
+	reading_begin(r, s);
 }
 
 /* Publishes that were admitted before the stream was frozen are applied after the sync. */

@@ -15,7 +15,7 @@
 #define MEMORY_RETRY_NS MILLIS(10)
 enum { SHORT_ENTRY_ITEMS = 100, SHORT_ENTRY_BYTES = 48 * 1024, UNAPPLIED_BYTES_MAX = 4 * 1024 * 1024 };
 enum { DROPS_BYTES_MAX = 256 * 1024, DROP_RECORD_BYTES = 16 * 1024, DROP_READ_MSGS = 256 };
-enum { SMALL_RECORD_BYTES = 64, SOURCE_RECORD_BYTES = 128 + ORIGIN_NAME_BYTES_MAX };
+enum { SMALL_RECORD_BYTES = 64, SOURCE_RECORD_BYTES = 128 + ORIGIN_NAME_BYTES_MAX + EPOCHS_BYTES_MAX };
 
 /* A proposal, which may outlive its update. */
 struct update_op {
@@ -342,7 +342,9 @@ static bool store_source(struct update *u, struct stream *s, const struct mirror
 	const struct origin_position at = stream_origin(s, row->origin);
 	const struct origin_note note = stream_origin_note(s, row->origin);
 	if (at.generation == row->at.generation && at.position == row->at.position &&
-		memcmp(&note, &row->note, sizeof note) == 0)
+		memcmp(note.words, row->note.words, sizeof note.words) == 0 &&
+		(epochs_have_same_list(&note.epochs, &row->note.epochs) ||
+			stream_level_refusal(s, EPOCHS_FORMAT_LEVEL)))
 		return true;
 	return entry_reserve(u, s, 1, SOURCE_RECORD_BYTES) &&
 	       update_note(u, stream_restore_origin(s, row->origin, row->at, &row->note));
@@ -510,6 +512,7 @@ void update_store(struct update *u, struct station *station, const struct update
 	w->plan = *plan;
 	w->between = copy_position_get(s);
 	w->between.origin_last = plan->position.origin_last;
+	w->between.epochs = plan->position.epochs;
 	w->between.is_whole &= plan->is_divisible;
 	w->last_seq = stream_inflight_last_seq(s);
 	w->entry.is_short = plan->is_divisible || !entry_fits(s, u->item_count, u->bytes);

@@ -24,6 +24,7 @@ struct origin_write {
 struct origin_queue {
 	struct buf name;
 	uint64_t source;
+	struct epochs epochs;          /* of the source; zeroed: the inputs have other numbers */
 	uint64_t target;               /* the group of the stream that has the position; 0: the position is not known */
 	struct origin_output *outputs; /* owned, like the next */
 	uint64_t *positions;
@@ -45,6 +46,13 @@ bool origin_writer_knows_position(const struct origin_writer *w)
 {
 	const struct station *s = writer_target(w);
 	return s && station_group(s) == w->queue->target;
+}
+
+/* A position beyond the source's end is shared only until the source gets another message. */
+void origin_writer_set_epochs(struct origin_writer *w, const struct epochs *of_source)
+{
+	if (w->position > w->queue->epochs.last_seq) w->queue->target = 0;
+	w->queue->epochs = *of_source;
 }
 
 static void writer_resume(struct origin_writer *w, uint64_t delay_ns)
@@ -155,6 +163,10 @@ static void writer_on_answer(struct local_call *call, enum err result, const str
 	}
 	if (answer.error.id != JS_OK) w->position = 0; /* after an accepted loss it may be lower than it was */
 	if (!q->target) q->target = station_group(s);
+	if (answer.lost_seq > (answer.stored.position & ~ORIGIN_SEALED)) {
+		w->shared_seq = answer.stored.position & ~ORIGIN_SEALED;
+		w->lost_seq = answer.lost_seq;
+	}
 	writer_learn(w, answer.stored);
 	if (answer.error.id == JS_OK)
 		q->window = (unsigned)u64_min(2 * (uint64_t)q->window, WINDOW_MAX);
@@ -176,6 +188,7 @@ static bool writer_send(struct origin_writer *w, struct station *target, struct 
 		.first = q->sent,
 		.end = q->sent + request->output_count };
 	request->origin = (struct origin) { buf_slice(&q->name), q->source };
+	request->note.epochs = q->epochs;
 	struct reply_to to = local_expect(&w->task->client, &write->call);
 	q->in_flight++;
 	if (station_origin_send(target, &w->task->client.sink, request, to.subject, &w->error)) return true;

@@ -151,7 +151,7 @@ static bool batch_has(void *arg, uint64_t seq)
 }
 
 /* Returns the number in `$JS.ACK.<stream>.<consumer>.<deliveries>.<sequence>.<delivery>.<time>.…`; 0 if it is malformed. */
-enum delivery_token { DELIVERY_SEQ = 5, DELIVERY_TIME = 7 };
+enum delivery_token { DELIVERY_COUNT = 4, DELIVERY_SEQ = 5, DELIVERY_TIME = 7 };
 static uint64_t delivery_number(struct slice ack_subject, enum delivery_token index)
 {
 	struct slice token = SLICE_NULL;
@@ -169,7 +169,8 @@ static void pump_on_msg(struct local_sub *s, const struct local_msg *in)
 		.time_ns = (int64_t)delivery_number(in->reply, DELIVERY_TIME),
 		.subject = in->subject,
 		.header = in->header,
-		.payload = in->payload };
+		.payload = in->payload,
+		.is_new = delivery_number(in->reply, DELIVERY_COUNT) == 1 };
 	ASSERT(p->state == PUMP_PULLING);
 	if (m.seq == 0 || batch_has(p, m.seq) || p->count == PUMP_MSGS_MAX) return;
 	if (p->count == p->capacity) {

@@ -59,5 +59,7 @@ void api_identity_answer(struct api_request *r, const struct station *s, const s
 	if (r->row->body != API_BODY_SOURCE || !consumer_feeds_source(c)) return;
 	buf_append_str(&r->answer_header, "NATS/1.0\r\n" SOURCE_IDENTITY_KEY ": ");
 	time_print(&r->answer_header, stream_created_ns(station_stream(s)));
-	buf_append_str(&r->answer_header, "\r\n\r\n");
+	buf_append_str(&r->answer_header, "\r\n");
+	stream_print_epochs_header(&r->answer_header, station_stream(s));
+	buf_append_str(&r->answer_header, "\r\n");
 }

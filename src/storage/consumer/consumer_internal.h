@@ -635,6 +635,8 @@ void consumer_push_end(struct consumer *c);
 void consumer_push_update(struct consumer *c);
 /* Notifies a mirror or source if the sequences before this one, which is sent next, have had no message. */
 void consumer_push_explain_gap(struct consumer *c, uint64_t seq);
+/* Before a delivery: sends the stream's epochs to a mirror or source that may lack the newest one. */
+void consumer_push_announce_epochs(struct consumer *c);
 /* Accounts for a message that was sent, and may pause deliveries. The request may be freed. */
 void consumer_push_sent(struct consumer *c, uint64_t size);
 bool consumer_push_is_bound(const struct consumer *c);     /* the deliver subject has a subscriber */

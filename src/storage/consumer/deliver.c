@@ -295,6 +295,7 @@ static enum sent send_msg(struct consumer *c, const struct stream_msg *m, struct
 {
 	char reply[700]; /* `$JS.ACK.`, two names of up to 255 bytes, five numbers */
 	ASSERT(p ? p->sseq == m->seq && !p->acking : m->seq > c->sent_sseq);
+	if (c->push) consumer_push_announce_epochs(c);
 	if (c->push && !p && m->seq > c->sent_sseq + 1) consumer_push_explain_gap(c, m->seq);
 	uint64_t left = consumer_num_pending(c), cseq = c->sent_cseq + 1;
 	if (!p && left) left--;

@@ -12,6 +12,7 @@
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/backoff.h"
+#include "thebes/stream/epochs.h"
 #include "thebes/stream/schedules.h"
 #include "thebes/stream/sources.h"
 
@@ -34,6 +35,7 @@ struct push {
 	bool is_slow;       /* reported since the last message */
 	uint64_t rate_ns;   /* the rate limit allows everything that was sent by then */
 	bool is_suspended;  /* its owner has lost the right to it: it behaves as without a subscriber */
+	uint64_t epoch_id;  /* the newest that the subscriber has got */
 	/* flow control */
 	uint64_t window, unconfirmed; /* bytes; window 0: no flow control */
 	uint64_t asked;               /* bytes that the next answer confirms */
@@ -105,6 +107,7 @@ static void push_interest_changed(struct router_watch *w, bool interested)
 {
 	struct push *p = CONTAINER_OF(w, struct push, watch);
 	if (interested) push_forget_window(p); /* a new subscriber does not know earlier requests */
+	p->epoch_id = 0;
 	consumer_restart_idle_timer(p->consumer);
 	push_wake(p);
 }
@@ -190,6 +193,26 @@ void consumer_push_explain_gap(struct consumer *c, uint64_t seq)
 	buf_deinit(&b);
 }
 
+/* Before version 2.14 nats-server asks without `sourcing`. */
+static bool consumer_sends_details(const struct consumer *c)
+{
+	return consumer_feeds_source(c) && (c->config.sourcing || !c->config.direct);
+}
+
+void consumer_push_announce_epochs(struct consumer *c)
+{
+	struct buf b = { 0 };
+	if (c->push->epoch_id == stream_epoch_id(c->set->stream)) return;
+	c->push->epoch_id = stream_epoch_id(c->set->stream);
+	if (!consumer_sends_details(c)) return;
+	buf_append_str(&b, "NATS/1.0 100 Epochs\r\n");
+	stream_print_epochs_header(&b, c->set->stream);
+	buf_append_str(&b, "\r\n");
+	consumer_send_status(c, (struct reply_to) { slice_of_str(c->config.deliver_subject), MSG_FOR_CLIENTS },
+		SLICE_NULL, buf_slice(&b));
+	buf_deinit(&b);
+}
+
 static void push_send_heartbeat(struct push *p)
 {
 	struct consumer *c = p->consumer;
@@ -198,8 +221,10 @@ static void push_send_heartbeat(struct push *p)
 	buf_printf(&b, "NATS/1.0 100 Idle Heartbeat\r\nNats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n",
 		(unsigned long long)c->sent_cseq, (unsigned long long)passed);
 	(void)push_print_unused(&b, c, passed);
-	if (consumer_feeds_source(c) && (c->config.sourcing || !c->config.direct))
+	if (consumer_sends_details(c)) {
 		buf_printf(&b, SOURCE_PENDING_KEY ": %llu\r\n", (unsigned long long)consumer_num_pending(c));
+		stream_print_epochs_header(&b, c->set->stream);
+	}
 	if (delayed) buf_printf(&b, SOURCE_DELAYED_KEY ": %llu\r\n", (unsigned long long)delayed);
 	if (p->answer_subject.n) /* the subscriber may have missed the request for an answer */
 		buf_printf(&b, "Nats-Consumer-Stalled: %.*s\r\n", SLICE_FMT(buf_slice(&p->answer_subject)));

@@ -41,7 +41,8 @@ const char *origin_request_problem(const struct origin_request *request)
 		return "the name of the origin is empty or too long";
 	if (request->op != ORIGIN_READ && request->to.generation == 0) return "generations begin at 1";
 	bool may_stay = request->mode != ORIGIN_PUBLISHES && request->output_count == 0;
-	if (is_write && request->to.position <= request->predecessor &&
+	bool may_fall = may_stay && request->mode == ORIGIN_COPIES && request->note.epochs.count;
+	if (is_write && request->to.position <= request->predecessor && !may_fall &&
 		!(may_stay && request->to.position == request->predecessor))
 		return "the position must rise";
 	if (request->output_count > (is_write ? ORIGIN_OUTPUTS_MAX : 0)) return "there are too many outputs";
@@ -67,7 +68,7 @@ uint64_t origin_request_bytes(const struct origin_request *request)
 void origin_request_encode(struct buf *b, const struct origin_request *request)
 {
 	const uint8_t head[8] = { (uint8_t)request->op, (uint8_t)request->origin.name.n, (uint8_t)request->output_count,
-		(uint8_t)request->mode, request->has_lineage };
+		(uint8_t)request->mode, request->has_lineage, request->note.epochs.count > 0 };
 	buf_append(b, head, sizeof head);
 	buf_append_le64(b, request->origin.source);
 	buf_append_le64(b, request->to.generation);
@@ -76,6 +77,7 @@ void origin_request_encode(struct buf *b, const struct origin_request *request)
 	buf_append_slice(b, request->origin.name);
 	for (size_t i = 0; request->mode != ORIGIN_PUBLISHES && i < ORIGIN_NOTE_WORDS; i++)
 		buf_append_le64(b, request->note.words[i]);
+	if (request->note.epochs.count) epochs_encode(b, &request->note.epochs);
 	for (size_t i = 0; i < request->output_count; i++) {
 		const struct origin_output *o = &request->outputs[i];
 		const struct slice parts[] = { o->subject, o->header, o->payload };
@@ -121,8 +123,9 @@ bool origin_request_decode(struct slice in, struct origin_decoded *out)
 	struct origin_request *r = &out->request;
 	if (!origin_bytes_take(&in, REQUEST_HEAD_BYTES, &head)) return false;
 	if (head.p[0] > ORIGIN_FORGET || head.p[2] > ORIGIN_OUTPUTS_MAX || head.p[3] > ORIGIN_MIRRORS ||
-		head.p[4] > 1 || !slice_is_zero(slice_of(head.p + 5, 3)))
+		head.p[4] > 1 || head.p[5] > 1 || !slice_is_zero(slice_of(head.p + 6, 2)))
 		return false;
+	const bool has_epochs = head.p[5];
 	*r = (struct origin_request) { .op = (enum origin_op)head.p[0],
 		.origin.source = le64_get(head.p + 8),
 		.to = { le64_get(head.p + 16), le64_get(head.p + 24) },
@@ -136,6 +139,7 @@ bool origin_request_decode(struct slice in, struct origin_decoded *out)
 		if (!origin_bytes_take(&in, 8, &head)) return false;
 		r->note.words[i] = le64_get(head.p);
 	}
+	if (has_epochs && (!epochs_take(&in, &r->note.epochs) || r->note.epochs.count == 0)) return false;
 	for (size_t i = 0; i < r->output_count; i++)
 		if (!origin_output_decode(&in, r, &out->outputs[i])) return false;
 	return in.n == 0 && origin_request_problem(r) == NULL;
@@ -148,6 +152,7 @@ void origin_answer_print(struct buf *b, const struct origin_answer *answer)
 	json_begin(b);
 	json_put_u64(b, "generation", answer->stored.generation);
 	json_put_u64(b, "position", answer->stored.position);
+	if (answer->lost_seq) json_put_u64(b, "lost", answer->lost_seq);
 	if (answer->refused_output >= 0) json_put_i64(b, "output", answer->refused_output);
 	if (answer->error.id != JS_OK) {
 		json_begin_object(b, "error");
@@ -181,6 +186,7 @@ bool origin_answer_parse(struct slice payload, struct origin_answer *out)
 	bool has_position = js_json_u64(json_object_get(root, "generation"), &out->stored.generation) &&
 			    js_json_u64(json_object_get(root, "position"), &out->stored.position);
 	bool is_answer = error ? origin_error_parse(error, &out->error) : has_position;
+	if (!js_json_u64(json_object_get(root, "lost"), &out->lost_seq)) out->lost_seq = 0;
 	if (js_json_u64(json_object_get(root, "output"), &output) && output < ORIGIN_OUTPUTS_MAX)
 		out->refused_output = (int)output;
 	json_decref(root);

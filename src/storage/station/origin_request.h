@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* origin_request — a request about an origin as bytes, for the relay and the backlog. Pure functions; little-endian.
  *
- *   0 u8 op, name bytes, output count, mode, has lineage, 3 × zero   8 u64 source    16 u64 generation    24 u64 position
+ *   0 u8 op, name bytes, output count, mode, has lineage, has epochs, 2 × zero   8 u64 source    16 u64 generation    24 u64 position
  *  32 u64 predecessor    40 name    then for each output: 3 × u32 bytes of subject, header, payload | these three
  *
- * With a mode other than 0 the note follows the name. A mirrored output begins with u64 sequence and i64 time, one
+ * The name is followed by the words of the note, with a mode other than 0, and by the epochs. A mirrored output begins with u64 sequence and i64 time, one
  * with lineage with the u64 sequence of its input. */
 #ifndef THEBES_STATION_ORIGIN_REQUEST_H
 #define THEBES_STATION_ORIGIN_REQUEST_H

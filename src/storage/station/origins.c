@@ -17,17 +17,25 @@ struct origin_call {
 	struct station *station; /* borrowed: its stream completes `req` before it closes */
 	struct origin origin;    /* into text, like `to` */
 	struct reply_to to;
+	struct epochs of_source; /* of a writer that publishes */
 	struct origin_answer answer;
 	bool is_proposed; /* else the answer has the position that is stored when `req` is done */
 	uint8_t text[];
 };
+
+static void origin_call_read(struct origin_call *c)
+{
+	const uint64_t stored_seq = stream_origin(c->station->stream, c->origin).position;
+	c->answer.stored = stream_origin_for(c->station->stream, c->origin, &c->of_source);
+	if (c->answer.stored.position != stored_seq) c->answer.lost_seq = stored_seq & ~ORIGIN_SEALED;
+}
 
 static void origin_call_done(struct stream_req *r)
 {
 	struct origin_call *c = CONTAINER_OF(r, struct origin_call, req);
 	struct buf b = { 0 };
 	if (r->result == OK) {
-		if (!c->is_proposed) c->answer.stored = stream_origin(c->station->stream, c->origin);
+		if (!c->is_proposed) origin_call_read(c);
 		origin_answer_print(&b, &c->answer);
 		station_reply(c->station, c->to, buf_slice(&b));
 	} else {
@@ -295,9 +303,10 @@ static enum err origin_change(const struct origin_request *request, struct origi
 	return e;
 }
 
-static bool station_takes_origins(const struct station *s, struct js_error *e)
+static bool station_takes_origins(const struct station *s, const struct origin_request *request, struct js_error *e)
 {
-	const char *refusal = log_format_level_refusal(s->stations->groups->log, ORIGINS_FORMAT_LEVEL);
+	const unsigned level = request->note.epochs.count ? EPOCHS_FORMAT_LEVEL : ORIGINS_FORMAT_LEVEL;
+	const char *refusal = log_format_level_refusal(s->stations->groups->log, level);
 	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	if (stream_config(s->stream)->frozen_settings) return js_error_set(e, JS_REGION_READ_ONLY, NULL);
 	return (!s->store_account->is_disabled && !station_is_restoring(s)) ||
@@ -309,11 +318,12 @@ bool station_try_origin(struct station *s, struct slice encoded, struct reply_to
 	struct origin_decoded in;
 	struct js_error why = { 0 };
 	if (!origin_request_decode(encoded, &in)) (void)js_error_set(&why, JS_ORIGIN_INVALID, "it is malformed");
-	if (why.id != JS_OK || !station_takes_origins(s, &why) || !stream_is_leader(s->stream)) {
+	if (why.id != JS_OK || !station_takes_origins(s, &in.request, &why) || !stream_is_leader(s->stream)) {
 		station_refuse(s, to, why.id == JS_OK ? NULL : &why);
 		return true;
 	}
 	struct origin_call *c = origin_call_new(s, in.request.origin, to);
+	if (in.request.mode == ORIGIN_PUBLISHES) c->of_source = in.request.note.epochs;
 	enum err e = in.request.op == ORIGIN_READ ? OK : ERR_AGAIN;
 	if (e == OK) stream_sync_confirmed(s->stream, &c->req);
 	while (e == ERR_AGAIN) e = origin_change(&in.request, c);
@@ -356,7 +366,7 @@ bool station_origin_send(struct station *s, struct sink *from, const struct orig
 {
 	struct buf encoded = { 0 };
 	ASSERT(from && reply.n > 0 && reply.n <= SUBJECT_BYTES_MAX);
-	if (!station_takes_origins(s, e) || !origin_request_is_allowed(s, from, request, e)) return false;
+	if (!station_takes_origins(s, request, e) || !origin_request_is_allowed(s, from, request, e)) return false;
 	const struct reply_to to = { reply, MSG_FOR_CLIENTS };
 	const struct relay *relay = s->stations->relay;
 	origin_request_encode(&encoded, request);

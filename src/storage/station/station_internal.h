@@ -160,6 +160,7 @@ stage_fn station_check_schedule;
 void station_schedules_turn_end(struct station *s);
 void station_schedules_deinit(struct station *s);
 void stations_zones_free(struct stations *t);
+void stations_setbacks_free(struct stations *t);
 /* subjects.c */
 /* Returns the subject under which the stream stores the message: `subject`, or a new one in the empty `out`. */
 struct slice station_transform(struct station *s, struct slice subject, struct buf *out);

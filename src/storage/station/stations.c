@@ -350,6 +350,7 @@ void stations_deinit(struct stations *t)
 	map_deinit(&t->copying);
 	schema_cache_free(t->schemas);
 	stations_zones_free(t);
+	stations_setbacks_free(t);
 	stations_accounts_free(t);
 	pool_deinit(&t->publishes);
 	mem_free(t->domain);

@@ -162,9 +162,12 @@ bool rebuild_apply_after_gap(struct stream *s, uint64_t index, struct slice body
 	return true;
 }
 
+/* The gap may have had new epochs, so the known ones must not be extended over it. */
 void rebuild_gap(struct stream *s)
 {
 	const struct stream_consumer_ops *ops = s->machine.consumers;
+	machine_forget_epochs(&s->machine);
+	origin_table_forget_epochs(&s->machine.origins);
 	if (ops && ops->gap) ops->gap(s->machine.consumers_arg, !s->rebuild.has_gap);
 	s->rebuild.has_gap = true;
 }

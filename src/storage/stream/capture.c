@@ -93,6 +93,7 @@ void machine_capture(struct machine *m, struct state_batch *batch, bool all, uns
 	capture_payload_key(m, batch);
 	capture_erasures(m, batch, &value);
 	origin_table_capture(&m->origins, batch, all);
+	machine_capture_epochs(m, batch, all);
 	manifest_capture(&m->manifest, batch, all);
 	buf_deinit(&value);
 	/* Reserve about the size of the batch: a batch that grows to many MiB would be copied each time it doubles. */
@@ -217,6 +218,7 @@ void machine_checkpointed(struct machine *m)
 	if (m->consumers) m->consumers->checkpointed(m->consumers_arg);
 	if (m->config_captured) m->config_dirty = m->config_captured = false;
 	if (m->erasures_captured) m->erasures_dirty = m->erasures_captured = false;
+	if (m->epochs_captured) m->epochs_dirty = m->epochs_captured = false;
 	origin_table_checkpointed(&m->origins);
 	dirty_set_captured(&m->seqs.dirty);
 	dirty_set_captured(&m->subjects.dirty);
@@ -230,7 +232,7 @@ void machine_checkpointed(struct machine *m)
 	dirty_set_captured(&m->level1_ids);
 }
 
-/* ---- restore: keys come in order of their bytes: b, c, d, e, f, h, i, j, k, l, m, n, o, p, s, t, u, v ---- */
+/* ---- restore: keys come in order of their bytes: b, c, d, e, f, g, h, i, j, k, l, m, n, o, p, s, t, u, v ---- */
 
 static enum err restore_header(struct machine *m, struct slice v)
 {
@@ -306,6 +308,7 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 	case 'd': return key.n == 9 ? restore_level1_id(m, state_key_number(key), value) : ERR_CORRUPT;
 	case 'e': return key.n == 1 ? restore_erasures(m, value) : ERR_CORRUPT;
 	case 'f': return key.n == 1 ? restore_payload_key(m, value) : ERR_CORRUPT;
+	case 'g': return key.n == 1 && epochs_take(&value, &m->epochs) && value.n == 0 ? OK : ERR_CORRUPT;
 	case 'i': return restore_fingerprints(&m->ids, key, value);
 	case 'p': return restore_fingerprints(&m->payloads, key, value);
 	case 'h': return restore_header(m, value);

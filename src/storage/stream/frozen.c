@@ -90,13 +90,7 @@ enum err stream_restore_drop(struct stream *s, uint64_t end, struct slice list)
 enum err stream_restore_origin(
 	struct stream *s, struct origin origin, struct origin_position at, const struct origin_note *note)
 {
-	struct buf row = { 0 };
-	origin_row_append(&row, origin, at, note);
-	struct record r = { .kind = RECORD_ORIGIN, .time_ns = stream_next_time(s), .payload = buf_slice(&row) };
-	enum err e = stream_add_record(s, &r, NULL, true);
-	if (e == OK) buf_append_slice(&s->open->origins, buf_slice(&row));
-	buf_deinit(&row);
-	return e;
+	return stream_add_origin(s, origin, at, note, NULL);
 }
 
 /* ---- sequences ---- */

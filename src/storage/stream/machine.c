@@ -382,6 +382,7 @@ enum err machine_check(const struct record *r, uint64_t *last_seq)
 	case RECORD_ORIGIN: good = origin_record_is_whole(r->payload); break;
 	case RECORD_SCHEDULE: good = schedule_record_is_whole(r->payload); break;
 	case RECORD_TIER: good = manifest_record_is_whole(r->payload); break;
+	case RECORD_EPOCHS: good = epochs_record_is_whole(r->payload); break;
 	case RECORD_DROP: good = drop_is_whole(r->payload, *last_seq); break;
 	case RECORD_CONFIG: good = config_is_whole(r->payload); break;
 	case RECORD_JUMP:
@@ -428,6 +429,7 @@ enum err machine_apply(struct machine *m, uint64_t index, const struct record *r
 	case RECORD_DEAD_LETTERS: dead_letters_apply(m, r); break;
 	case RECORD_ORIGIN: origin_table_apply(&m->origins, r->payload); break;
 	case RECORD_TIER: manifest_apply(m, r->payload); break;
+	case RECORD_EPOCHS: machine_apply_epochs(m, r); break;
 	case RECORD_DROP: e = apply_drop(m, r, &ev->removed); break;
 	case RECORD_CLEAR: apply_clear(m, m->seqs.last_seq, &ev->removed); break;
 	case RECORD_JUMP:

@@ -5,13 +5,14 @@
  * Keys in the state store (after the group): 'c' configuration · 'h' header · 'b' + block number (8, big-endian) ·
  * 's' + subject id (4) · 'i', 'p' + block number (8): fingerprints of message ids, of payloads · 'f' the key of the
  * latter · 'd' + sequence (8): a message id of format level 1, only read · 'e' messages to erase on this
- * replica · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
+ * replica · 'g' epochs · 't' + block number (8): messages with a time to live · 'k' + …: the consumer module's ·
  * 'j', 'l' + id (8): dead letters · 'o' positions of origins · 'u', 'v' + block number (8): schedules, delayed messages ·
  * 'm' the head of the manifest · 'n' + first sequence (8): an object in the tier. */
 #ifndef THEBES_STREAM_MACHINE_H
 #define THEBES_STREAM_MACHINE_H
 
 #include "thebes/stream.h"
+#include "thebes/stream/epochs.h"
 #include "dead_letters/dead_letters_internal.h"
 #include "dedup/dedup.h"
 #include "expiries.h"
@@ -44,6 +45,7 @@ enum stream_record_kind {
 	RECORD_DELAYED,      /* like RECORD_MSG, but it is kept apart until it is due (schedules.c) */
 	RECORD_SCHEDULE,     /* payload: schedules.c. It follows the message that has fired */
 	RECORD_TIER,         /* payload: tier/manifest.c */
+	RECORD_EPOCHS,       /* payload: epochs.c. It is in the entry that has their first sequences */
 	RECORD_KIND_END
 };
 static inline bool record_takes_seq(const struct record *r)
@@ -61,6 +63,8 @@ enum machine_drop_flags {         /* record.flags of RECORD_DROP */
 	MACHINE_DROP_ERASES = 4,  /* erase the messages that it names (S15) */
 	MACHINE_DROP_EXPIRES = 8, /* they become dead letters of the consumers that have not acknowledged them */
 };
+
+enum { MACHINE_EPOCHS_REPLACE = 4 }; /* record.flags of RECORD_EPOCHS: the earlier ones are dropped */
 
 /* ---- messages to erase from the disk of this replica (S15; erasures.c) ---- */
 
@@ -97,6 +101,8 @@ struct machine {
 	struct expiries expiries, schedules, delayed;
 	struct dead_letters dead_letters;
 	struct origin_table origins;
+	struct epochs epochs; /* without their end */
+	bool epochs_dirty, epochs_captured;
 	struct manifest manifest;
 	struct erasures erasures; /* in the state store, not in the hash: each replica finishes at its own time */
 	bool erasures_dirty, erasures_captured;
@@ -165,6 +171,13 @@ void machine_rebuild_edge_end(const struct machine *m, struct machine_rebuild *v
 uint64_t machine_rebuilt(struct machine *m, struct machine_rebuild *v);
 /* Skips the sequences up to this one: they were assigned, and their messages are lost. */
 void machine_skip_to(struct machine *m, uint64_t seq);
+
+/* ---- epochs.c ---- */
+
+bool epochs_record_is_whole(struct slice payload);
+void machine_apply_epochs(struct machine *m, const struct record *r);
+void machine_forget_epochs(struct machine *m);
+void machine_capture_epochs(struct machine *m, struct state_batch *batch, bool all);
 
 /* ---- schedules.c ---- */
 

@@ -14,13 +14,19 @@ _Static_assert(STREAM_ORIGINS_MAX * sizeof(struct origin_entry) < STATE_VALUE_MA
 
 /* ---- rows ---- */
 
-void origin_row_append(struct buf *b, struct origin origin, struct origin_position at, const struct origin_note *note)
+enum { ROW_HAS_EPOCHS = 255, ROW_KEEPS_EPOCHS = 254 };
+_Static_assert((int)ORIGIN_NAME_BYTES_MAX < (int)ROW_KEEPS_EPOCHS, "the marks are no sizes of names");
+
+static void origin_row_write(
+	struct buf *b, struct origin origin, struct origin_position at, const struct origin_note *note, bool is_update)
 {
 	ASSERT(origin.name.n > 0 && origin.name.n <= ORIGIN_NAME_BYTES_MAX);
 	buf_append_le64(b, origin.source);
 	buf_append_le64(b, at.generation);
 	buf_append_le64(b, at.position);
-	if (!slice_is_zero(slice_of(note, sizeof *note))) {
+	if (note->epochs.count) buf_append_byte(b, is_update ? ROW_KEEPS_EPOCHS : ROW_HAS_EPOCHS);
+	if (note->epochs.count && !is_update) epochs_encode(b, &note->epochs);
+	if (!slice_is_zero(slice_of(note->words, sizeof note->words))) {
 		buf_append_byte(b, 0);
 		for (size_t i = 0; i < ORIGIN_NOTE_WORDS; i++) buf_append_le64(b, note->words[i]);
 	}
@@ -28,19 +34,46 @@ void origin_row_append(struct buf *b, struct origin origin, struct origin_positi
 	buf_append_slice(b, origin.name);
 }
 
+void origin_row_append(struct buf *b, struct origin origin, struct origin_position at, const struct origin_note *note)
+{
+	origin_row_write(b, origin, at, note, false);
+}
+
+void origin_row_append_update(
+	struct buf *b, struct origin origin, struct origin_position at, const struct origin_note *note)
+{
+	origin_row_write(b, origin, at, note, true);
+}
+
+static bool origin_row_take_mark(struct slice *in, uint8_t mark)
+{
+	const bool is_there = in->n && in->p[0] == mark;
+	if (is_there) *in = slice_from(*in, 1);
+	return is_there;
+}
+
+static bool origin_row_take_words(struct slice *in, struct origin_note *note)
+{
+	if (in->n < sizeof note->words || slice_is_zero(slice_first(*in, sizeof note->words))) return false;
+	for (size_t i = 0; i < ORIGIN_NOTE_WORDS; i++) note->words[i] = le64_get(in->p + 8 * i);
+	*in = slice_from(*in, sizeof note->words);
+	return true;
+}
+
 bool origin_row_next(struct slice *in, struct origin *origin, struct origin_position *at, struct origin_note *note)
 {
 	if (in->n < ORIGIN_ROW_HEAD_BYTES) return false;
-	bool has_note = in->p[ORIGIN_ROW_HEAD_BYTES - 1] == 0;
-	size_t head = ORIGIN_ROW_HEAD_BYTES + (has_note ? ORIGIN_ROW_NOTE_BYTES : 0);
-	size_t n = in->n < head ? 0 : in->p[head - 1];
-	if (n == 0 || n > ORIGIN_NAME_BYTES_MAX || in->n < head + n) return false;
-	for (size_t i = 0; i < ORIGIN_NOTE_WORDS; i++)
-		note->words[i] = has_note ? le64_get(in->p + ORIGIN_ROW_HEAD_BYTES + 8 * i) : 0;
-	if (has_note && slice_is_zero(slice_of(note, sizeof *note))) return false;
-	*origin = (struct origin) { slice_of(in->p + head, n), le64_get(in->p) };
+	struct slice rest = slice_from(*in, ORIGIN_ROW_HEAD_BYTES - 1);
+	*note = (struct origin_note) { 0 };
+	if (!origin_row_take_mark(&rest, ROW_KEEPS_EPOCHS) && origin_row_take_mark(&rest, ROW_HAS_EPOCHS) &&
+		(!epochs_take(&rest, &note->epochs) || note->epochs.count == 0))
+		return false;
+	if (origin_row_take_mark(&rest, 0) && !origin_row_take_words(&rest, note)) return false;
+	const size_t n = rest.n ? rest.p[0] : 0;
+	if (n == 0 || n > ORIGIN_NAME_BYTES_MAX || rest.n <= n) return false;
+	*origin = (struct origin) { slice_of(rest.p + 1, n), le64_get(in->p) };
 	*at = (struct origin_position) { le64_get(in->p + 8), le64_get(in->p + 16) };
-	*in = slice_from(*in, head + n);
+	*in = slice_from(rest, 1 + n);
 	return true;
 }
 
@@ -128,14 +161,23 @@ void origin_table_keep_sources(struct origin_table *t, const struct stream_confi
 	t->is_captured = false;
 }
 
+void origin_table_forget_epochs(struct origin_table *t)
+{
+	for (uint32_t i = 0; i < t->count; i++) t->entries[i].note.epochs = (struct epochs) { 0 };
+	t->is_dirty |= t->count > 0;
+	t->is_captured = false;
+}
+
 void origin_table_apply(struct origin_table *t, struct slice payload)
 {
+	const struct slice row = payload;
 	struct origin origin;
 	struct origin_position at;
 	struct origin_note note;
 	uint32_t i;
 	if (!origin_row_next(&payload, &origin, &at, &note)) return; /* behind a gap, records are not checked first */
 	bool exists = origin_table_search(t, origin, &i);
+	if (exists && row.p[ORIGIN_ROW_HEAD_BYTES - 1] == ROW_KEEPS_EPOCHS) note.epochs = t->entries[i].note.epochs;
 	if (exists && at.generation)
 		t->entries[i].at = at;
 	else if (exists)

@@ -8,8 +8,8 @@
 /* A roll-up without interest takes two records, and so does a mirrored message behind a gap. */
 enum { OUTPUT_RECORDS_MAX = 2, OUTPUT_MORE_BYTES = OUTPUT_RECORDS_MAX * RECORD_HEAD_BYTES + RECORD_TRAILER_MAX + 8 };
 enum {
-	ORIGIN_RECORD_BYTES_MAX =
-		2 * RECORD_HEAD_BYTES + ORIGIN_ROW_HEAD_BYTES + ORIGIN_ROW_NOTE_BYTES + ORIGIN_NAME_BYTES_MAX + 8
+	ORIGIN_RECORD_BYTES_MAX = 2 * RECORD_HEAD_BYTES + ORIGIN_ROW_HEAD_BYTES + ORIGIN_ROW_NOTE_BYTES +
+				  ORIGIN_NAME_BYTES_MAX + 8 + EPOCHS_BYTES_MAX + EPOCHS_RECORD_BYTES_MAX
 };
 _Static_assert(ORIGIN_OUTPUTS_MAX < BATCH_RECORDS_MAX / OUTPUT_RECORDS_MAX, "a write fits into one batch");
 _Static_assert(STREAM_ENTRY_MSGS_MAX < BATCH_RECORDS_ATOMIC_MAX / OUTPUT_RECORDS_MAX, "so does an atomic batch");
@@ -66,9 +66,23 @@ struct origin_position stream_origin_inflight(const struct stream *s, struct ori
 	return stream_origin(s, origin);
 }
 
-static struct origin_position origin_inflight(const struct stream *s, struct origin origin)
+/* A position without epochs was stored before its source had any, so it is older than each of them. */
+static struct origin_position position_in_history(
+	const struct stream *s, struct origin_position at, struct epochs *stored, const struct epochs *of_source)
 {
-	return stream_origin_inflight(s, origin, &(struct origin_note) { 0 });
+	if (of_source->count == 0) return at;
+	stored->last_seq = at.position & ~ORIGIN_SEALED;
+	stored->last_ns = 1;
+	const struct epochs_match match = epochs_compare(stored, of_source);
+	if (match.is_proven && diag_fault(s->options.diag, FAULT_bug_epochs_end_ignored)) return at;
+	if (match.has_diverged) at.position = match.shared_seq | (at.position & ORIGIN_SEALED);
+	return at;
+}
+
+struct origin_position stream_origin_for(const struct stream *s, struct origin origin, const struct epochs *of_source)
+{
+	struct origin_note note = stream_origin_note(s, origin);
+	return position_in_history(s, stream_origin(s, origin), &note.epochs, of_source);
 }
 
 static uint64_t origins_inflight_count(const struct stream *s)
@@ -82,7 +96,9 @@ static uint64_t origins_inflight_count(const struct stream *s)
 enum err stream_origin_check(const struct stream *s, const struct origin_request *request)
 {
 	ASSERT(request->op != ORIGIN_READ && request->to.generation > 0);
-	struct origin_position at = origin_inflight(s, request->origin);
+	struct origin_note note;
+	struct origin_position at = stream_origin_inflight(s, request->origin, &note);
+	if (request->mode == ORIGIN_PUBLISHES) at = position_in_history(s, at, &note.epochs, &request->note.epochs);
 	if (request->to.generation < at.generation) return ERR_EXISTS;
 	if (request->op == ORIGIN_FORGET) return OK;
 	uint64_t position = request->to.generation == at.generation ? at.position : 0;
@@ -101,7 +117,7 @@ static enum err batch_hold(struct stream *s, size_t count, uint64_t bytes)
 	if (BATCH_HEAD_BYTES + bytes > entry_bytes_max) return ERR_TOO_LARGE;
 	stream_propose_first_seq(s);
 	const struct stream_batch *b = s->open;
-	if (b && (b->records + count * OUTPUT_RECORDS_MAX + 2 > BATCH_RECORDS_MAX ||
+	if (b && (b->records + count * OUTPUT_RECORDS_MAX + 3 > BATCH_RECORDS_MAX ||
 			 b->body.n + bytes > u64_min(BATCH_BYTES_MAX, entry_bytes_max) ||
 			 (s->is_out_of_space && !b->grows)))
 		stream_flush(s);
@@ -110,6 +126,7 @@ static enum err batch_hold(struct stream *s, size_t count, uint64_t bytes)
 	if (!mem_quota_charge(&s->memory, bytes)) return ERR_FULL;
 	mem_quota_release(&s->memory, bytes); /* each record is charged when it is added */
 	s->is_batch_held = true;
+	s->held_after_seq = s->inflight.last_seq;
 	return OK;
 }
 
@@ -142,20 +159,41 @@ void stream_origin_skip_to(struct stream *s, uint64_t seq)
 	s->inflight.last_seq = s->open->seq_last = seq;
 }
 
+enum err stream_add_origin(struct stream *s, struct origin origin, struct origin_position at,
+	const struct origin_note *note, struct stream_req *req)
+{
+	struct origin_note before, next = *note;
+	struct buf row = { 0 };
+	(void)stream_origin_inflight(s, origin, &before);
+	epochs_cut(&next.epochs, stream_has_epochs(s) ? at.position & ~ORIGIN_SEALED : 0);
+	next.epochs.last_seq = 0; /* the position is their end */
+	next.epochs.last_ns = 0;
+	/* Outside a held entry the log may refuse the earlier row while this one is added. */
+	const bool is_update = s->is_batch_held && epochs_have_same_list(&before.epochs, &next.epochs);
+	(is_update ? origin_row_append_update : origin_row_append)(&row, origin, at, &next);
+	struct record r = { .kind = RECORD_ORIGIN, .time_ns = stream_next_time(s), .payload = buf_slice(&row) };
+	enum err e = stream_add_record(s, &r, req, true);
+	if (e == OK) origin_row_append(&s->open->origins, origin, at, &next);
+	buf_deinit(&row);
+	return e;
+}
+
 void stream_origin_end(struct stream *s, const struct origin_request *request, struct stream_req *r)
 {
 	ASSERT(s->is_batch_held);
-	bool is_write = request->op == ORIGIN_WRITE;
-	if (is_write && request->mode == ORIGIN_MIRRORS) stream_origin_skip_to(s, request->to.position);
-	struct stream_batch *b = stream_batch_open(s);
-	size_t row_at = b->origins.n;
-	b->new_origins += is_write && origin_inflight(s, request->origin).generation == 0;
-	origin_row_append(
-		&b->origins, request->origin, is_write ? request->to : (struct origin_position) { 0 }, &request->note);
-	struct record record = { .kind = RECORD_ORIGIN,
-		.time_ns = stream_next_time(s),
-		.payload = slice_from(buf_slice(&b->origins), row_at) };
-	enum err e = stream_add_record(s, &record, r, true);
-	ASSERT(e == OK && s->open == b);
+	const bool is_write = request->op == ORIGIN_WRITE;
+	struct origin_note before, next = request->note;
+	if (is_write && request->mode == ORIGIN_MIRRORS) {
+		stream_origin_skip_to(s, request->to.position);
+		stream_copy_epochs(s, &request->note.epochs, request->to.position);
+	}
+	const bool is_new = stream_origin_inflight(s, request->origin, &before).generation == 0;
+	/* A former leader of the source may seal a position that its successor has written. */
+	if (request->mode == ORIGIN_PUBLISHES && (request->to.position & ~ORIGIN_SEALED) > next.epochs.last_seq)
+		next.epochs = before.epochs;
+	enum err e = stream_add_origin(
+		s, request->origin, is_write ? request->to : (struct origin_position) { 0 }, &next, r);
+	ASSERT(e == OK);
+	s->open->new_origins += is_write && is_new;
 	s->is_batch_held = false;
 }

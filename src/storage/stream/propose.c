@@ -55,6 +55,8 @@ void stream_inflight_reset(struct stream *s)
 	s->inflight.last_seq = s->machine.seqs.last_seq;
 	s->inflight.time_ns = time_is_ahead(s->machine.time_ns, io_wall_ns(s->options.io)) ? s->machine.last_time_ns
 											   : s->machine.time_ns;
+	s->inflight.epoch_id = stream_epoch_id(s);
+	s->inflight.has_own_epoch = false;
 	s->inflight.dead_letters = 0;
 	s->inflight.msgs = s->inflight.msg_bytes = s->inflight.unweighed = s->inflight.drops = s->inflight.drop_bytes =
 		0;
@@ -203,6 +205,10 @@ static void batch_take_back(struct stream *s, struct stream_batch *b, struct lis
 	list_remove(&b->link_by_inflight);
 	inflight_subtract(s, b);
 	inflight_remove_batch(s, b);
+	if (b->has_epochs) {
+		s->inflight.epoch_id = EPOCH_ID_UNKNOWN;
+		s->inflight.has_own_epoch = false;
+	}
 	list_push_front(refused, &b->link_by_deferred);
 }
 
@@ -256,7 +262,8 @@ static void batch_reserve(struct stream *s, const struct record *r, bool grows)
 	if (s->is_batch_held) return;
 	const struct stream_batch *b = s->open;
 	uint64_t most = u64_min(BATCH_BYTES_MAX, s->options.groups->options.entry_bytes_max);
-	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + record_bytes(r) > most)) stream_flush(s);
+	uint64_t bytes = record_bytes(r) + (s->inflight.has_own_epoch ? 0 : EPOCHS_RECORD_BYTES_MAX);
+	if (b && (b->records >= BATCH_RECORDS_MAX || b->body.n + bytes > most)) stream_flush(s);
 	if (s->is_out_of_space && s->open && s->open->grows != grows) stream_flush(s);
 }
 
@@ -283,6 +290,14 @@ bool stream_reserve_for_publish(struct stream *s, const struct stream_publish *m
 	return s->refusals == refusals;
 }
 
+/* A mirror, a region's copy and a stream that is being restored have the sequences of another stream. */
+static bool record_needs_epoch(const struct stream *s, const struct record *r)
+{
+	const struct stream_config *c = &s->machine.config;
+	return (record_takes_seq(r) || r->kind == RECORD_JUMP) && !c->is_mirror && !c->frozen_settings &&
+	       !c->is_restoring;
+}
+
 enum err stream_add_record(struct stream *s, struct record *r, struct stream_req *req, bool grows)
 {
 	if (!s->leading) return ERR_NOT_LEADER;
@@ -295,6 +310,7 @@ enum err stream_add_record(struct stream *s, struct record *r, struct stream_req
 		return ERR_FULL;
 	struct stream_batch *b = stream_batch_open(s);
 	b->charged += cost;
+	if (!s->inflight.has_own_epoch && record_needs_epoch(s, r)) stream_begin_epoch(s, r->time_ns);
 	batch_add(&b->body, r);
 	if (s->machine.config.allow_msg_schedules || s->machine.delayed.count) schedules_note_record(b, r);
 	b->records++;

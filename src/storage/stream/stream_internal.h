@@ -27,7 +27,7 @@ struct stream_batch {
 	struct buf ended;           /* u64: the schedules and delayed messages that it removes */
 	uint64_t ends_below;        /* and all schedules below this sequence */
 	size_t charged;             /* to stream.memory */
-	bool grows;
+	bool grows, has_epochs;
 };
 
 /* One of the oldest messages of the stream, as limits.c needs it. */
@@ -108,7 +108,10 @@ struct stream_inflight {
 	int64_t time_ns;            /* of the last record */
 	struct map subjects;        /* of owned struct inflight_subject */
 	struct buf last_id;
+	uint64_t epoch_id;  /* the newest; 0: none. EPOCH_ID_UNKNOWN after the log has refused one */
+	bool has_own_epoch; /* this leader has begun it */
 };
+enum { EPOCH_ID_UNKNOWN = 2 }; /* ids are odd */
 
 /* Subjects with more messages than max_msgs_per_subject (subject_limits.c). */
 struct stream_subject_limit {
@@ -159,6 +162,7 @@ struct stream {
 	void *closed_arg;
 
 	struct stream_batch *open; /* being filled, or NULL */
+	uint64_t held_after_seq;   /* with is_batch_held: the last sequence before the held records */
 	struct buf compressed;     /* payload of the message that is being proposed */
 	struct payload_hasher hasher;
 	struct stream_inflight inflight;
@@ -197,6 +201,14 @@ struct stream {
 
 /* origins.c: returns the position after all proposals, and sets *note to its note. */
 struct origin_position stream_origin_inflight(const struct stream *s, struct origin origin, struct origin_note *note);
+/* Adds a record with the position. Errors as of stream_add_record. */
+must_check enum err stream_add_origin(struct stream *s, struct origin origin, struct origin_position at,
+	const struct origin_note *note, struct stream_req *req);
+/* epochs.c */
+enum { EPOCHS_RECORD_BYTES_MAX = RECORD_HEAD_BYTES + EPOCHS_BYTES_MAX + 8 };
+bool stream_has_epochs(const struct stream *s); /* the store has their format level */
+/* Adds an epoch of this leader to the open batch, from the next sequence on. */
+void stream_begin_epoch(struct stream *s, int64_t time_ns);
 /* former_sources.c: proposes the records that precede the configuration `next`. */
 must_check enum err stream_keep_former_sources(struct stream *s, const struct stream_config *next);
 

@@ -105,6 +105,7 @@ static void look_behind_gap(struct survey *v, const struct record *r)
 	case RECORD_ORIGIN:
 	case RECORD_SCHEDULE:
 	case RECORD_TIER:
+	case RECORD_EPOCHS:
 	case RECORD_KIND_END: break;
 	}
 }

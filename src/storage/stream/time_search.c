@@ -58,6 +58,7 @@ static void time_search_note_earlier(struct stream_time_search *q, int64_t time_
 static void time_search_divide(struct stream_time_search *q, uint64_t seq, int64_t time_ns)
 {
 	if (seq && time_ns < q->time_ns) {
+		q->older_seq = seq;
 		q->low = seq + 1;
 		time_search_note_earlier(q, time_ns);
 		return;
@@ -111,7 +112,7 @@ bool stream_time_search_start(struct stream *s, struct stream_time_search *q)
 	q->result = OK;
 	q->low = u64_max(s->machine.seqs.first_seq, 1);
 	q->seq = q->high = s->machine.seqs.last_seq + 1;
-	q->doubted_seq = 0;
+	q->doubted_seq = q->older_seq = 0;
 	q->probe = (struct time_probe) { .max_ns = io_wall_ns(s->options.io) + CLOCK_SLACK_NS };
 	time_search_note_earlier(q, s->machine.first_time_ns);
 	return time_search_step(q);

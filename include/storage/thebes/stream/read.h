@@ -103,8 +103,9 @@ struct time_probe {
 struct stream_time_search {
 	int64_t time_ns; /* in */
 	void (*done)(struct stream_time_search *q);
-	enum err result; /* OK, or the error of a read */
-	uint64_t seq;    /* the first message that is not older than time_ns; without one, the next sequence */
+	enum err result;    /* OK, or the error of a read */
+	uint64_t seq;       /* the first message that is not older than time_ns; without one, the next sequence */
+	uint64_t older_seq; /* the last message before that; 0: none */
 	/* private */
 	struct stream *stream;
 	struct stream_read read;

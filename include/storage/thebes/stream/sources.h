@@ -29,6 +29,7 @@ enum { FORMER_SOURCES_MAX = 256, SOURCE_NOTE_LAST_TIME = 5 };
 #define SOURCE_UNUSED_FIRST_KEY "Thebes-Unused-First" /* these sequences have had no message, so none is lost */
 #define SOURCE_UNUSED_LAST_KEY "Thebes-Unused-Last"
 #define SOURCE_PENDING_KEY "Thebes-Pending-Count" /* messages that the origin has not sent yet */
+#define SOURCE_EPOCHS_KEY "Thebes-Epochs"         /* epochs_print; also in the answer about the consumer */
 #define SOURCE_DELAYED_KEY "Thebes-Delayed-Count" /* delayed messages that wait in the origin */
 
 /* All texts are owned, and NULL if they are empty. */
@@ -49,6 +50,8 @@ struct stream_source {
 
 struct stream;
 struct stream_req;
+/* Appends the line of SOURCE_EPOCHS_KEY, unless the stream has no epochs. */
+void stream_print_epochs_header(struct buf *b, const struct stream *s);
 const char *stream_level_refusal(const struct stream *s, unsigned level); /* as log_format_level_refusal */
 /* Removes the jobs of a work queue from `first` up to `end` - 1 that stream_consumer_ops.may_remove selects. */
 void stream_sweep_jobs(struct stream *s, uint64_t first, uint64_t end, struct stream_req *r);

@@ -5,6 +5,8 @@
 #include "store.h"
 #include "window.h"
 
+#include "thebes/setbacks.h"
+
 #include "thebes/consumer_status.h"
 #include "thebes/station_messages.h"
 #include "thebes/wire.h"
@@ -287,6 +289,31 @@ static void aggregator_log_mismatch(
 	run_log(g->run, DIAG_WARN, "has ", buf_slice(&g->run->activity->last_error.text));
 }
 
+static struct epochs_match aggregator_match_epochs(
+	struct flow_aggregator *g, const struct window_feed *feed, struct window_source *source)
+{
+	if (source->group != feed->group) window_store_read_epochs(&g->store, source, feed->group);
+	struct epochs own = source->epochs;
+	own.last_seq = source->lanes[0].position;
+	return epochs_compare(&own, &feed->request.epochs);
+}
+
+/* A message in order was added. `before_seq` was the position until then. */
+static void aggregator_note_epochs(
+	struct flow_aggregator *g, const struct window_feed *feed, const struct window_folding *f, uint64_t before_seq)
+{
+	const struct task *t = g->run->task;
+	if (!epochs_have_same_list(&f->source->epochs, &feed->request.epochs)) {
+		f->source->epochs = feed->request.epochs;
+		g->store.moved = f->source;
+	}
+	const struct station *s =
+		f->rewound_count ? stations_find(t->stations, t->account, buf_slice(&feed->stream)) : NULL;
+	if (s && f->rewound_count <= before_seq)
+		setback_report(
+			s, (struct setback) { SETBACK_FLOW, t->name, before_seq - f->rewound_count, before_seq, 0 });
+}
+
 /* Returns false if the request has to wait for other partitions. */
 static bool aggregator_fold_request(struct flow_aggregator *g, struct window_feed *feed)
 {
@@ -299,7 +326,10 @@ static bool aggregator_fold_request(struct flow_aggregator *g, struct window_fee
 	const size_t first = feed->at;
 	struct slice rest = slice_from(buf_slice(&feed->inputs), feed->at);
 	struct window_input in;
+	bool has_added = false;
 	window_folding_begin(&f, now_ns);
+	const uint64_t before_seq = f.source->lanes[0].position;
+	f.match = aggregator_match_epochs(g, feed, f.source);
 	while (g->state.work < work_end && !window_store_is_full(&g->store) &&
 		window_input_take(g->state.aggregate, &rest, &in)) {
 		if (!f.batch.is_resent) feed->progress_ns = time_min(in.stored_ns, feed->request.clock_ns);
@@ -308,11 +338,13 @@ static bool aggregator_fold_request(struct flow_aggregator *g, struct window_fee
 			const bool is_ahead = !f.batch.is_resent && time_min(feed->progress_ns, now_ns) >= bound_ns;
 			if (is_ahead && in.verdict == VERDICT_FOLDED && aggregator_is_crowded(g)) break;
 			aggregator_add(g, &f, &in);
+			has_added = true;
 			if (in.verdict == VERDICT_FOLDED) g->hops = feed->request.hops;
 		}
 		feed->at = feed->inputs.n - rest.n;
 	}
 	window_folding_end(&f);
+	if (has_added && !f.batch.is_resent) aggregator_note_epochs(g, feed, &f, before_seq);
 	aggregator_log_mismatch(g, feed, g->state.missed_count - missed_count, "its results lack");
 	aggregator_log_mismatch(g, feed, f.rewound_count, "its results include, and the source no longer has");
 	if (feed->at == feed->inputs.n) feed->awaited_count = g->store.proposed_count + f.is_changed;

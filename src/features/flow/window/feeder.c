@@ -160,6 +160,7 @@ static void feeder_send_rows(struct flow_feeder *f, struct consumer *c)
 	struct window_request request = feeder_request(f);
 	struct buf body = { 0 };
 	request.batch = feeder_batch(f, c);
+	request.epochs = f->run->epochs;
 	for (size_t i = 0; i < b->count; i++)
 		if (b->items[i].row.n) request.hops = u64_max(request.hops, b->items[i].hops);
 	window_request_encode(&body, &request);

@@ -49,14 +49,17 @@ bool window_batch_take(struct slice *bytes, struct window_batch *out)
 	return true;
 }
 
+#define HOPS_HAS_EPOCHS ((uint64_t)1 << 63) /* they follow the batch */
+
 void window_request_encode(struct buf *to, const struct window_request *q)
 {
 	buf_append_le64(to, q->group);
 	buf_append_le64(to, q->partition_count);
 	buf_append_le64(to, (uint64_t)q->clock_ns);
 	buf_append_le64(to, (uint64_t)q->progress_ns);
-	buf_append_le64(to, q->hops);
+	buf_append_le64(to, q->hops | (q->epochs.count ? HOPS_HAS_EPOCHS : 0));
 	window_batch_encode(to, &q->batch);
+	if (q->epochs.count) epochs_encode(to, &q->epochs);
 }
 
 bool window_request_take(struct slice *bytes, struct window_request *out)
@@ -64,6 +67,11 @@ bool window_request_take(struct slice *bytes, struct window_request *out)
 	uint64_t words[5];
 	if (!window_words_take(bytes, words, COUNT_OF(words)) || words[2] > INT64_MAX || words[3] > INT64_MAX)
 		return false;
-	*out = (struct window_request) { words[0], words[1], (int64_t)words[2], (int64_t)words[3], words[4], { 0 } };
-	return window_batch_take(bytes, &out->batch);
+	*out = (struct window_request) { .group = words[0],
+		.partition_count = words[1],
+		.clock_ns = (int64_t)words[2],
+		.progress_ns = (int64_t)words[3],
+		.hops = words[4] & ~HOPS_HAS_EPOCHS };
+	return window_batch_take(bytes, &out->batch) &&
+	       (!(words[4] & HOPS_HAS_EPOCHS) || (epochs_take(bytes, &out->epochs) && out->epochs.count));
 }

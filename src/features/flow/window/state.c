@@ -147,11 +147,12 @@ void window_folding_begin(struct window_folding *f, int64_t now_ns)
 	window_batch_encode(f->changes, &f->batch);
 }
 
-/* A stream that was restored, promoted or created again may give a known sequence to a newer message. */
+/* A stream that has gone back, or was created again, may give a known sequence to a newer message. */
 bool window_folding_has(const struct window_folding *f, const struct window_input *in)
 {
-	return in->position <= folding_lane(f)->position &&
-	       (f->batch.is_resent || in->stored_ns <= f->source->highest_ns);
+	if (in->position > folding_lane(f)->position) return false;
+	if (f->batch.is_resent) return true;
+	return f->match.is_proven ? in->position <= f->match.shared_seq : in->stored_ns <= f->source->highest_ns;
 }
 
 /* The stored time alone decides to which of its windows a row belongs. It enters all of these, or none. */

@@ -7,6 +7,7 @@
 
 #include "thebes/aggregate.h"
 #include "thebes/base.h"
+#include "thebes/stream/epochs.h"
 
 /* ---- inputs.c: what a source and the aggregator exchange ---- */
 
@@ -50,6 +51,7 @@ struct window_request {
 	int64_t progress_ns; /* without inputs: every message that was stored before this time has a verdict */
 	uint64_t hops;
 	struct window_batch batch;
+	struct epochs epochs; /* of the source, with inputs */
 };
 void window_request_encode(struct buf *to, const struct window_request *q);
 must_check bool window_request_take(struct slice *bytes, struct window_request *out);
@@ -71,6 +73,9 @@ struct window_source {
 		uint64_t position;
 		struct buf refusals; /* from the floor on, by rising position */
 	} lanes[2];                  /* for messages in order, and for resent dead letters */
+	/* Not part of the changes, which move to other streams: the epochs of the messages in order, in this group. */
+	uint64_t group;
+	struct epochs epochs;
 };
 
 struct window_state {
@@ -99,7 +104,8 @@ struct window_folding {
 	struct window_batch batch;
 	size_t start;
 	bool is_changed;
-	uint64_t rewound_count; /* positions that the source has given to other messages */
+	struct epochs_match match; /* of the source's position with the epochs of the request */
+	uint64_t rewound_count;    /* positions that the source has given to other messages */
 };
 void window_folding_begin(struct window_folding *f, int64_t now_ns);
 bool window_folding_has(const struct window_folding *f, const struct window_input *in);

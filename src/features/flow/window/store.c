@@ -3,8 +3,12 @@
  *
  *   flow~NAME.state.log    its number in the log, whole changes; in one entry with the results that they take
  *   flow~NAME.state.copy   its number in the copy, the next bytes of the copy
- *   flow~NAME.state.base   the next number of the log, the first sequence and the count of a complete copy */
+ *   flow~NAME.state.base   the next number of the log, the first sequence and the count of a complete copy
+ *
+ * The epochs of each source are those of the origin flow~NAME.read. */
 #include "store.h"
+
+#include "thebes/stream/frozen.h"
 
 #define BUSY_NS MILLIS(5)
 #define COST_MIN_BYTES (16 * MIB)
@@ -156,7 +160,32 @@ static void store_load(struct window_store *w, struct station *inbox)
 	}
 }
 
+static struct origin store_origin(const struct window_store *w, uint64_t group)
+{
+	return (struct origin) { buf_slice(&w->origin_name), group };
+}
+
+void window_store_read_epochs(struct window_store *w, struct window_source *source, uint64_t group)
+{
+	source->group = group;
+	source->epochs = stream_origin_note(station_stream(task_station(w->task)), store_origin(w, group)).epochs;
+}
+
 /* ---- writing ---- */
+
+/* Sources beyond the limit of origins are compared by their times. */
+static void store_propose_epochs(struct window_store *w, struct stream *s)
+{
+	const struct epochs *epochs = &w->moved->epochs;
+	const struct origin origin = store_origin(w, w->moved->group);
+	w->moved = NULL;
+	if (!stream_origin(s, origin).generation &&
+		stream_origin_at(s, STREAM_ORIGINS_MAX - IN_FLIGHT_MAX, &(struct origin) { 0 }))
+		return;
+	enum err e = stream_restore_origin(s, origin, (struct origin_position) { epochs->count > 0, epochs->last_seq },
+		&(struct origin_note) { .epochs = *epochs });
+	ASSERT(e == OK); /* stream_entry_begin has made space */
+}
 
 void window_store_add_result(struct window_store *w, struct slice header, struct slice payload)
 {
@@ -214,6 +243,7 @@ static uint64_t store_propose(
 	e = stream_propose_msg(s, &m, store_wait_new(w), &seq);
 	ASSERT(e == OK);
 	store_propose_results(w, s);
+	if (w->moved) store_propose_epochs(w, s);
 	stream_entry_end(s);
 	station_mark_dirty(inbox);
 	store_add_cost(w, bytes);
@@ -294,6 +324,7 @@ void window_store_open(struct window_store *w)
 	struct station *inbox = task_station(w->task);
 	for (size_t i = 0; i < STORE_SUBJECTS; i++)
 		buf_printf(&w->subjects[i], "%.*s.%s", SLICE_FMT(w->task->stream), endings[i]);
+	buf_printf(&w->origin_name, "%.*s.read", SLICE_FMT(w->task->stream));
 	w->filter = buf_slice(&w->subjects[STORE_ANY]);
 	w->piece_bytes = stream_entry_bytes_max(station_stream(inbox), 1) / 3;
 	list_init(&w->waits);
@@ -309,4 +340,5 @@ void window_store_close(struct window_store *w)
 	for (size_t i = 0; i < STORE_SUBJECTS; i++) buf_deinit(&w->subjects[i]);
 	buf_deinit(&w->changes);
 	buf_deinit(&w->results);
+	buf_deinit(&w->origin_name);
 }

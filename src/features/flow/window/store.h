@@ -16,10 +16,11 @@ enum store_subject { STORE_LOG, STORE_COPY, STORE_BASE, STORE_ANY, STORE_RESULT,
 
 /* The caller's memory, zeroed except for the first fields. */
 struct window_store {
-	struct task *task;          /* borrowed, like the next two */
-	struct window_state *state; /* empty at first */
-	struct io_timer *timer;     /* the store starts it when window_store_run is due */
-	struct buf changes;         /* the caller appends those of the next entry */
+	struct task *task;                 /* borrowed, like the next two */
+	struct window_state *state;        /* empty at first */
+	struct io_timer *timer;            /* the store starts it when window_store_run is due */
+	struct buf changes;                /* the caller appends those of the next entry */
+	const struct window_source *moved; /* borrowed: the next entry stores its new epochs; may be NULL */
 	/* read only */
 	enum store_phase phase;
 	enum err failure;
@@ -28,6 +29,7 @@ struct window_store {
 	uint64_t cost;                          /* of loading what is stored, in about bytes */
 	/* private */
 	struct buf subjects[STORE_SUBJECTS];
+	struct buf origin_name;
 	struct buf results; /* of the next entry: the sizes of header and payload (u32), and both */
 	size_t result_count;
 	uint64_t log_number; /* of the next message of the log */
@@ -47,6 +49,7 @@ void window_store_close(struct window_store *w);
 /* Does a turn's work of loading, copying or proposing. Returns true if the caller may change the state. */
 must_check bool window_store_run(struct window_store *w, struct station *inbox);
 void window_store_add_result(struct window_store *w, struct slice header, struct slice payload);
+void window_store_read_epochs(struct window_store *w, struct window_source *source, uint64_t group);
 bool window_store_is_full(const struct window_store *w); /* the next entry; until then it takes one more piece */
 /* Begins a copy if the log has outgrown the state. */
 must_check bool window_store_compact(struct window_store *w);

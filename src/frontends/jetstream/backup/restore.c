@@ -441,7 +441,10 @@ static enum err restore_old_keys(struct restore *w, struct station *s)
 
 static void restore_sources(struct restore *w, struct station *s)
 {
-	enum err e = mirror_backup_restore(w->api->stations, s, w->state, w->created_ns);
+	struct epochs epochs;
+	enum err e = epochs_get(w->state, EPOCHS_STATE_KEY, &epochs) ? stream_restore_epochs(station_stream(s), &epochs)
+								     : ERR_CORRUPT;
+	if (e == OK) e = mirror_backup_restore(w->api->stations, s, w->state, w->created_ns);
 	if (e == OK) e = restore_old_keys(w, s);
 	restore_set_source_owners(w);
 	if (e == ERR_FULL) {

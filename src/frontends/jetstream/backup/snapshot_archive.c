@@ -159,13 +159,16 @@ static bool append_consumer(void *arg, struct consumer *c)
 	return true;
 }
 
-/* Readers that do not know the members about sources and keys ignore them. */
+/* Readers that do not know the members about sources, keys and epochs ignore them. */
 static void append_state(struct snapshot *w, const struct station *s, struct slice state, int64_t now_ns)
 {
 	struct buf text = { 0 };
+	struct epochs epochs;
+	stream_epochs(station_stream(s), &epochs);
 	buf_append_slice(&text, slice_first(state, state.n - 1)); /* without the closing brace */
 	mirror_backup_print(&text, w->api->stations, s);
 	old_keys_print(&text, w->api->upgrade->log, w->api->catalogue, s);
+	if (epochs.count) epochs_put(&text, EPOCHS_STATE_KEY, &epochs);
 	json_end_object(&text);
 	append_entry(&w->raw, SLICE("state.json"), now_ns, 0, SLICE_NULL, buf_slice(&text));
 	buf_deinit(&text);

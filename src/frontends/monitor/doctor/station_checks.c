@@ -9,6 +9,7 @@
 #include "thebes/lineage.h"
 #include "thebes/mirror.h"
 #include "thebes/raft_repair.h"
+#include "thebes/setbacks.h"
 #include "thebes/station_requests.h"
 
 #define HELD_WARNING_BYTES ((int64_t)(1024 * MIB))
@@ -338,6 +339,33 @@ static void check_sources(struct checkup *k, const struct walk_item *item)
 	}
 }
 
+/* The node of the reader has the report, whether it leads the stream or not. */
+static void check_setbacks(struct checkup *k, const struct walk_item *item)
+{
+	static const char *const remedies[] = {
+		[SETBACK_FLOW] = "the flow keeps its outputs, and continues with the new messages",
+		[SETBACK_SOURCE] = "the lost messages are still in this copy; a source continues with the new ones, "
+				   "and a mirror stops",
+		[SETBACK_REGION] = "`thebes region status` names the stream in which the lost messages are saved",
+	};
+	const struct setback *found, *latest = NULL;
+	struct finding f;
+	for (size_t cursor = 0; (found = setback_next(item->station, &cursor)) != NULL;) latest = found;
+	if (!latest || checkup_age_ns(k, latest->found_ns) >= SOURCE_GAP_SHOWN_NS ||
+		!finding_init(&f, k, CHECK_stream_went_back, item))
+		return;
+	f.since_ns = latest->found_ns;
+	print_place(&f.summary, &f);
+	buf_append_byte(&f.summary, ' ');
+	setback_print(&f.summary, latest);
+	buf_printf(&f.remedy, "%s; this is shown for a day", remedies[latest->reader]);
+	if (latest->other.n)
+		json_put_text(&f.details, latest->reader == SETBACK_FLOW ? "flow" : "origin", latest->other);
+	json_put_u64(&f.details, "seq", latest->shared_seq);
+	json_put_u64(&f.details, "lost", latest->last_seq - latest->shared_seq);
+	checkup_add(k, &f);
+}
+
 static void check_other_clusters(struct checkup *k, const struct walk_item *item)
 {
 	const struct gateways *gateways = k->walk.monitor->gateways;
@@ -369,6 +397,7 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	check_leader(k, item);
 	check_damage(k, item);
 	check_repair(k, item);
+	check_setbacks(k, item);
 	if (!item->stream->is_leader) return;
 	check_replicas(k, item);
 	check_sources(k, item);

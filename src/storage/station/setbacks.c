@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The setbacks that the readers on this node have found. They are kept by name, because a region replaces its copy. */
+#include "thebes/setbacks.h"
+
+#include "station_internal.h"
+
+struct setback_entry {
+	struct setback found;
+	struct buf account, stream, other;
+};
+
+static bool setback_is_of(const struct setback_entry *e, const struct station *s)
+{
+	return slice_eq(buf_slice(&e->stream), station_stream_name(s)) &&
+	       slice_eq(buf_slice(&e->account), s->account->name);
+}
+
+static void setbacks_remove(struct stations *t, size_t index)
+{
+	struct setback_entry *e = &t->setbacks[index];
+	buf_deinit(&e->account);
+	buf_deinit(&e->stream);
+	buf_deinit(&e->other);
+	memmove(e, e + 1, (--t->setback_count - index) * sizeof *e);
+}
+
+void stations_setbacks_free(struct stations *t)
+{
+	while (t->setback_count) setbacks_remove(t, t->setback_count - 1);
+	mem_free(t->setbacks);
+}
+
+void setback_print(struct buf *b, const struct setback *found)
+{
+	const unsigned long long lost = found->last_seq - found->shared_seq, shared = found->shared_seq;
+	const char *ending = lost == 1 ? "" : "s";
+	if (found->reader == SETBACK_FLOW)
+		buf_printf(b,
+			"has gone back to sequence %llu, and lost at least %llu message%s that flow %.*s had read",
+			shared, lost, ending, SLICE_FMT(found->other));
+	else if (found->reader == SETBACK_SOURCE)
+		buf_printf(b,
+			"copies from %.*s, which has gone back to sequence %llu, and lost at least %llu message%s",
+			SLICE_FMT(found->other), shared, lost, ending);
+	else
+		buf_printf(b,
+			"has gone back to sequence %llu in the other region, which has lost at least %llu message%s",
+			shared, lost, ending);
+}
+
+static void setback_log(const struct station *s, const struct setback *found)
+{
+	struct buf line = { 0 }, clean = { 0 };
+	buf_printf(
+		&line, "stream %.*s of account %.*s ", SLICE_FMT(station_stream_name(s)), SLICE_FMT(s->account->name));
+	setback_print(&line, found);
+	buf_append_clean(&clean, buf_slice(&line));
+	diag_line(s->stations->diag, DIAG_WARN, "%s", buf_str(&clean));
+	buf_deinit(&line);
+	buf_deinit(&clean);
+}
+
+void setback_report(const struct station *s, struct setback found)
+{
+	struct stations *t = s->stations;
+	ASSERT(found.shared_seq < found.last_seq);
+	for (size_t i = 0; i < t->setback_count; i++) {
+		struct setback *known = &t->setbacks[i].found;
+		if (!setback_is_of(&t->setbacks[i], s) || known->reader != found.reader ||
+			!slice_eq(known->other, found.other))
+			continue;
+		if (known->shared_seq == found.shared_seq && known->last_seq >= found.last_seq) return;
+		setbacks_remove(t, i);
+		break;
+	}
+	if (t->setback_count == SETBACKS_MAX) setbacks_remove(t, 0);
+	t->setbacks = mem_realloc(t->setbacks, (t->setback_count + 1) * sizeof *t->setbacks);
+	struct setback_entry *e = &t->setbacks[t->setback_count++];
+	*e = (struct setback_entry) { .found = found };
+	buf_append_slice(&e->account, s->account->name);
+	buf_append_slice(&e->stream, station_stream_name(s));
+	buf_append_slice(&e->other, found.other);
+	e->found.other = buf_slice(&e->other);
+	e->found.found_ns = io_wall_ns(t->io);
+	setback_log(s, &e->found);
+}
+
+const struct setback *setback_next(const struct station *s, size_t *cursor)
+{
+	while (*cursor < s->stations->setback_count) {
+		const struct setback_entry *e = &s->stations->setbacks[(*cursor)++];
+		if (setback_is_of(e, s)) return &e->found;
+	}
+	return NULL;
+}

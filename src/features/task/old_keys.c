@@ -13,7 +13,7 @@ enum { NOTE_SOURCE, NOTE_LAST_SEQ, NOTE_END };
 struct origin_note old_keys_note(const struct old_keys *k)
 {
 	return (struct origin_note) {
-		{ [NOTE_SOURCE] = k->source, [NOTE_LAST_SEQ] = k->last_seq, [NOTE_END] = (uint64_t)k->end_ns }
+		.words = { [NOTE_SOURCE] = k->source, [NOTE_LAST_SEQ] = k->last_seq, [NOTE_END] = (uint64_t)k->end_ns }
 	};
 }
 

@@ -61,8 +61,9 @@ function figures(page, { totals, is_complete }, resource) {
 }
 
 /** @param {Api.Finding} finding */
-function findingView({ id, severity, account, station, group, node, summary, remedy }) {
-	const link = station && !can("system") ? (group ? href`/stations/${station}/groups/${group}` : href`/stations/${station}`) : "#/cluster";
+function findingView({ id, check, severity, account, station, group, node, summary, remedy }) {
+	const elsewhere = check === "region_cut_off" && can("management") ? "#/region" : "#/cluster";
+	const link = station && !can("system") ? (group ? href`/stations/${station}/groups/${group}` : href`/stations/${station}`) : elsewhere;
 	const parts = withCode(sentence(remedy));
 	return h(
 		"div.doctor-row",
@@ -86,8 +87,11 @@ function firstFindings(findings) {
 }
 
 /** @param {Page} page */
+const doctorOf = (page) => page.get("doctor", undefined, { every: DOCTOR_EVERY_MS });
+
+/** @param {Page} page */
 export function findingsCard(page) {
-	const doctor = page.get("doctor", undefined, { every: DOCTOR_EVERY_MS });
+	const doctor = doctorOf(page);
 	const showsAll = page.query.findings === "all";
 	/** @param {Api.Doctor} report */
 	function view({ findings, complete }) {
@@ -176,8 +180,9 @@ export default function overviewPage(page) {
 			whenDrawn(() => page.signal.aborted || go("#/start", { replace: true }));
 			return null;
 		}
+		const isCutOff = doctorOf(page).data?.findings.some(({ check }) => check === "region_cut_off" || check === "copy_stopped");
 		/** @type {[string, import("../ui/layout.js").Tone] | false | undefined} */
-		const trouble = data && (data.disk_full ? ["Disk full", "bad"] : data.totals.damaged ? ["Damaged", "bad"] : data.degraded && ["Degraded", "warn"]);
+		const trouble = data && (data.disk_full ? ["Disk full", "bad"] : data.totals.damaged ? ["Damaged", "bad"] : isCutOff ? ["Cut off", "bad"] : data.degraded && ["Degraded", "warn"]);
 		const where = session.cluster ? `Cluster ${session.cluster}` : "One node";
 		return [
 			pageHeader({

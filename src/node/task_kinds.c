@@ -9,6 +9,7 @@
 #include "thebes/flow_call.h"
 #include "thebes/function.h"
 #include "thebes/region.h"
+#include "thebes/region_health.h"
 #include "thebes/s3_role.h"
 #include "thebes/tag.h"
 #include "thebes/tier.h"
@@ -25,6 +26,7 @@ void node_tasks_open(struct node *n)
 #include "tasks.def"
 #undef TASK
 	js->api.regions = n->regions = regions_new(&js->api, n->server_name, js->membership, n->tasks);
+	js->api.copy_is_stale = copy_is_stale;
 	n->tags = tags_new(&js->stations, js->catalogue);
 	js->api.flows = flows_new(&js->stations, js->catalogue, js->membership, n->tasks);
 	const struct alerts_parts parts = { &n->conf, n->server_name, &n->net, &js->stations, js->catalogue,

@@ -21,6 +21,7 @@ const TITLES = {
 	key_blocked: "A message holds back its key",
 	flow_waits: "The flow waits",
 	tier_unreadable: "Older messages cannot be read from the tier",
+	copy_stale: "The copy is behind the writable region",
 	no_leader: "The station has no leader",
 };
 

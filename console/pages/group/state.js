@@ -13,6 +13,7 @@ const STATES = {
 	no_members: ["No members", "warn"],
 	stuck: ["Stuck", "bad"],
 	waiting: ["Waiting", "bad"],
+	stale: ["Stale copy", "bad"],
 };
 
 /** Returns the word and the tone for the state that the server has decided. @param {{state?: string}} group */

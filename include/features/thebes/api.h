@@ -61,6 +61,7 @@ struct api {
 	void (*print_stream)(struct buf *b, struct station *s, const struct stations *stations);
 	void (*record_change)(
 		struct api_request *r, struct slice answer, bool is_outcome_unknown); /* set with `audit` */
+	bool (*copy_is_stale)(const struct stations *t, const struct station *s);     /* set with `regions` */
 	uint64_t arrivals;
 	uint8_t hops; /* of the relayed request that is being handled */
 	struct io_timer timer;

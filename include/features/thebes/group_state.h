@@ -23,6 +23,7 @@ enum group_health {
 	GROUP_NO_MEMBERS,
 	GROUP_STUCK,
 	GROUP_WAITING,
+	GROUP_STALE, /* a local group that would be up to date, if its copy were */
 	GROUP_STATE_END
 };
 const char *group_state_name(enum group_health state);

@@ -46,7 +46,8 @@ struct task {
 	struct local_client client;         /* open while it runs */
 	void *state;                        /* owned: zeroed before each start */
 	enum task_phase phase;
-	struct buf trouble; /* the reason of the last pause; empty after task_note_progress */
+	struct buf trouble;        /* the reason of the last pause; empty after task_note_progress */
+	uint64_t trouble_since_ns; /* when `trouble` was last empty */
 	/* private */
 	struct tasks *tasks; /* borrowed */
 	struct buf key;

@@ -111,8 +111,9 @@ static bool asker_may_see_event(struct asker *asker, const json_t *event)
 	const struct timeline_kind *kind = timeline_kind_find(reply_slice(event, "kind"));
 	const char *stream = event_name(event, "stream");
 	if (!kind) return asker_is_operator(asker);
-	if (kind->topic == TOPIC_CHANGES) return true;              /* search_add_changes has checked */
-	if (reply_is(event, "check", "timeline_full")) return true; /* it names no object */
+	if (kind->topic == TOPIC_CHANGES) return true; /* search_add_changes has checked */
+	if (reply_is(event, "check", "timeline_full") || reply_is(event, "check", "region_cut_off"))
+		return true; /* it names no object */
 	if (kind->topic == TOPIC_ALERTS)
 		return auth_session_is_management(&asker->client.session) &&
 		       asker_may_request(asker, "THEBES.OBJECT.STATUS", "alert", NULL);

@@ -103,6 +103,8 @@ struct group_verdict group_judge(const struct api *api, struct station *s, struc
 	if (!stream_is_leader(stream)) return (struct group_verdict) { .state = GROUP_UNKNOWN };
 	if (stream_config(stream)->frozen_settings && !consumer_is_local(c))
 		return (struct group_verdict) { .state = GROUP_STANDBY };
+	const bool is_stale =
+		stream_config(stream)->frozen_settings && api->copy_is_stale && api->copy_is_stale(api->stations, s);
 	if (group_flow_name(c).n) j.ack_patience_ns = j.patience_ns;
 	consumer_each_unacknowledged(c, 0, judgement_examine, &j);
 	if (group_flow_name(c).n) return judgement_of_flow(&j, api->flows, group_flow_name(c), s);
@@ -110,7 +112,8 @@ struct group_verdict group_judge(const struct api *api, struct station *s, struc
 	if (j.verdict.is_stalled || judgement_find_no_members(&j)) return j.verdict;
 	const bool is_blocked =
 		j.has_blocked_key || (status->is_full && status->unread) || group_needs_failing_tier(status, stream);
-	return (struct group_verdict) { .state = is_blocked ? GROUP_BLOCKED : state_of_counts(status) };
+	if (is_blocked) return (struct group_verdict) { .state = GROUP_BLOCKED };
+	return (struct group_verdict) { .state = is_stale ? GROUP_STALE : state_of_counts(status) };
 }
 
 const char *flow_wait_cause(const struct api *api, struct slice flow, const struct station *s)

@@ -35,6 +35,8 @@ uint64_t region_link_spare_bytes(const struct region_link *k)
 	return ASKED_BYTES_MAX - u64_min(k ? k->asked_bytes : 0, ASKED_BYTES_MAX);
 }
 
+bool region_link_is_open(const struct region_link *k) { return k && leaf_link_connection(k->leaf); }
+
 void region_call_cancel(struct region_call *q)
 {
 	if (!q->link) return;

@@ -3,6 +3,7 @@
 #include "copier.h"
 #include "keeper.h"
 
+#include "thebes/region_health.h"
 #include "thebes/stream/clock.h"
 
 static double lag_seconds(uint64_t ns)
@@ -13,6 +14,7 @@ static double lag_seconds(uint64_t ns)
 
 #define CURRENT_NS SECONDS(2) /* an idle origin answers each second */
 #define CONNECTED_NS SECONDS(3)
+#define STALE_NS SECONDS(5)
 enum { FAILURES_UNREPORTED = 3 };
 
 void region_stream_status_print(
@@ -116,6 +118,47 @@ void keeper_report_self(const struct keeper *k, json_t *body)
 	reply_set(body, "lag_messages", json_integer((json_int_t)u64_min(lag.msgs, INT64_MAX)));
 	reply_set(body, "lag_ms", json_integer((json_int_t)((lag.ns + NS_PER_MS - 1) / NS_PER_MS)));
 	reply_set(body, "local_groups", json_integer((json_int_t)local_groups));
+}
+
+/* ---- health ---- */
+
+uint64_t region_cut_off_ns(const struct stations *t, const struct catalogue *catalogue, struct slice account)
+{
+	const struct task *task =
+		t->tasks ? tasks_find(t->tasks, REGION_KIND, account, SLICE(REGION_NAME), SLICE_NULL) : NULL;
+	const struct keeper *k = region_task_state(t, account, SLICE_NULL);
+	struct region_lag lag;
+	if (k) {
+		keeper_lag(k, &lag);
+		const uint64_t since_ns = u64_max(k->started_ns, k->origin ? k->contact_ns : k->equal_ns);
+		return lag.is_copy && (!lag.is_connected || !k->origin) ? io_now_ns(t->io) - since_ns : 0;
+	}
+	if (!task || task->phase != TASK_PAUSED) return 0;
+	struct region_state state;
+	region_state_load(&state, catalogue, account);
+	const bool is_copy = region_role_copies(state.role);
+	region_state_deinit(&state);
+	return is_copy ? io_now_ns(t->io) - task->trouble_since_ns : 0;
+}
+
+struct copy_health copy_health_get(const struct stations *t, const struct station *s)
+{
+	if (!station_is_copy(s)) return (struct copy_health) { 0 };
+	const struct slice account = station_account(s)->name, name = station_stream_name(s);
+	const struct copier *c = region_task_state(t, account, name);
+	const int64_t now_ns = io_wall_ns(t->io);
+	int64_t since_ns =
+		c && c->position.current_ns ? c->position.current_ns : copy_position_get(station_stream(s)).current_ns;
+	if (since_ns == 0) since_ns = stream_created_ns(station_stream(s));
+	return (struct copy_health) { .stale_ns = now_ns > since_ns ? (uint64_t)(now_ns - since_ns) : 0,
+		.is_copied = t->tasks && tasks_find(t->tasks, REGION_KIND, account, SLICE(REGION_NAME), name),
+		.is_linked = c && region_link_is_open(c->link),
+		.has_trouble = c && (c->failures > FAILURES_UNREPORTED || c->is_outrun) };
+}
+
+bool copy_is_stale(const struct stations *t, const struct station *s)
+{
+	return copy_health_get(t, s).stale_ns >= STALE_NS;
 }
 
 /* ---- the status ---- */

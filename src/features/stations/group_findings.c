@@ -127,6 +127,15 @@ static void check_pause(struct diagnosis *d)
 	diagnosis_add(d, "paused", false, NULL);
 }
 
+static void check_copy(struct diagnosis *d)
+{
+	if (!reply_is(d->report, "state", "stale")) return;
+	buf_append_str(&d->summary,
+		"the station is a copy that is behind the writable region, so newer messages may be missing");
+	buf_append_str(&d->remedy, "`thebes region status` shows the lag and its reason");
+	diagnosis_add(d, "copy_stale", false, NULL);
+}
+
 /* A member that is working on a message has no pull request waiting, and one that uses HTTP has no connection. */
 static bool group_has_members(const struct diagnosis *d)
 {
@@ -257,6 +266,7 @@ void group_findings_end(struct station_job *job)
 	} else if (reply_flag(d.report, "paused")) {
 		check_pause(&d);
 	} else {
+		check_copy(&d);
 		check_tier(&d);
 		check_limit(&d);
 		check_keys(&d);

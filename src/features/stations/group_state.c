@@ -16,7 +16,8 @@ const char *group_state_name(enum group_health state)
 		[GROUP_BLOCKED] = "blocked",
 		[GROUP_NO_MEMBERS] = "no_members",
 		[GROUP_STUCK] = "stuck",
-		[GROUP_WAITING] = "waiting" };
+		[GROUP_WAITING] = "waiting",
+		[GROUP_STALE] = "stale" };
 	ASSERT(state >= GROUP_UP_TO_DATE && state < GROUP_STATE_END);
 	return names[state];
 }

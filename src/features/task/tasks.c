@@ -81,6 +81,7 @@ static void task_log(const struct task *t, enum diag_level level, const char *ev
 static void task_enter_pause(struct task *t, struct buf *why)
 {
 	if (!slice_eq(buf_slice(why), buf_slice(&t->trouble))) task_log(t, DIAG_WARN, "is paused: ", buf_slice(why));
+	if (t->trouble.n == 0) t->trouble_since_ns = io_now_ns(t->stations->io);
 	buf_deinit(&t->trouble);
 	t->trouble = *why;
 	task_enter(t, TASK_PAUSED);

@@ -4,7 +4,7 @@ import pytest
 from playwright.sync_api import expect
 
 from console_site import check_accessibility, settled
-from harness import free_port
+from harness import free_port, until
 
 
 @pytest.mark.bulk
@@ -48,3 +48,17 @@ def test_a_tag_is_made_and_shown_on_its_station(make_site, visit):
     main.get_by_role("link", name="orders").click()
     expect(main.get_by_role("heading", name="orders", level=1)).to_be_visible()
     expect(main.locator(".page-header")).to_contain_text("billing")
+
+
+@pytest.mark.bulk
+def test_the_overview_shows_that_a_copy_is_cut_off(make_site, visit):
+    port = free_port()
+    east, west = make_site(users=False, config=f'\nleafnodes {{ listen: "127.0.0.1:{port}" }}'), make_site(users=False)
+    east.cli("station", "add", "orders")
+    west.cli("region", "follow", f"nats-leaf://127.0.0.1:{port}")
+    until(lambda: "orders" in west.cli("station", "ls"), "the copy", pause=0.1)
+    page = visit(west, "/")
+    expect(page.locator(".page-header")).to_contain_text("In service")
+    east.server.stop()
+    expect(page.locator(".page-header")).to_contain_text("Cut off", timeout=120_000)
+    expect(page.get_by_role("main")).to_contain_text("is cut off from the writable region")

@@ -68,7 +68,7 @@ static void finding_put_id(struct buf *b, const struct finding *f, const char *n
 		if (f->item->consumer) buf_printf(&id, "/%.*s", SLICE_FMT(consumer_name(f->item->consumer)));
 		buf_deinit(&station);
 	} else {
-		buf_append_str(&id, node);
+		buf_append_slice(&id, f->account.n ? f->account : slice_of_str(node));
 	}
 	if (f->part) buf_printf(&id, "/%s", f->part);
 	json_put_text(b, "id", buf_slice(&id));
@@ -97,6 +97,7 @@ void checkup_add(struct checkup *k, struct finding *f)
 	json_put_str(b, "severity", f->is_critical ? "critical" : "warning");
 	json_put_str(b, "node", node);
 	if (f->item) item_put_names(b, f->item, !f->is_about_station);
+	if (f->account.n) json_put_text(b, "account", f->account);
 	json_put_text(b, "summary", buf_slice(&f->summary));
 	json_put_text(b, "remedy", buf_slice(&f->remedy));
 	if (f->since_ns) json_put_time(b, "since", f->since_ns);

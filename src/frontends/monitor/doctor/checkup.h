@@ -50,6 +50,7 @@ struct finding {
 	enum check check;
 	bool is_critical;
 	const struct walk_item *item; /* NULL: it is about a node */
+	struct slice account;         /* without an item: it is about this account, and no node */
 	const char *node;             /* that it is about; NULL: this one */
 	struct stations *stations;    /* borrowed */
 	const char *part;             /* tells several findings of one check and node apart; may be NULL */
@@ -77,10 +78,15 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item);
 void checkup_check_group(struct checkup *k, const struct walk_item *item);
 struct flow_backlog checkup_backlog(const struct checkup *k, const struct walk_item *item); /* of any group */
 void backlog_put_figures(struct buf *b, const struct flow_backlog *backlog); /* the known ones, as members */
+void finding_print_place(struct buf *b, const struct finding *f);            /* its station or stream */
 void finding_print_kept_remedy(struct buf *b, struct slice tier);
 
 /* aggregate_checks.c */
 void checkup_check_aggregate(struct checkup *k, const struct walk_item *item, struct slice flow); /* for its group */
+
+/* region_checks.c */
+void checkup_check_regions(struct checkup *k);
+void checkup_check_copy(struct checkup *k, const struct walk_item *item);
 
 /* node_checks.c */
 void checkup_note_stream(struct checkup *k, const struct station_status *stream); /* of any account */

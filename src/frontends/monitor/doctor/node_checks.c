@@ -547,6 +547,7 @@ void checkup_check_node(struct checkup *k)
 	check_loop(k, m);
 	if (!m->store.api) return;
 	check_store(k, m);
+	checkup_check_regions(k);
 	check_delays(k, m);
 	check_encryption(k, m);
 	tier_leftovers_each(m->store.api->tiers, check_leftover, k);

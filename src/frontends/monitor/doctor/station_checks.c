@@ -46,7 +46,7 @@ static void print_station(struct buf *b, const struct finding *f)
 	buf_deinit(&station);
 }
 
-static void print_place(struct buf *b, const struct finding *f)
+void finding_print_place(struct buf *b, const struct finding *f)
 {
 	if (f->item->consumer) {
 		buf_append_str(b, "group ");
@@ -147,7 +147,7 @@ static void check_retention(
 	struct finding f;
 	if (t.percent < RETENTION_WARNING_PERCENT || !finding_init(&f, k, CHECK_retention_unread, item)) return;
 	f.is_critical = item->consumer && t.percent >= RETENTION_CRITICAL_PERCENT;
-	print_place(&f.summary, &f);
+	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, item->consumer ? " is %llu message%s behind" : " has %llu message%s and no group",
 		(unsigned long long)unread, plural(unread));
 	buf_printf(&f.summary, ", and retention removes the oldest (sequence %llu) ", (unsigned long long)seq);
@@ -173,7 +173,7 @@ static void check_leader(struct checkup *k, const struct walk_item *item)
 	struct finding f;
 	if (item->stream->has_leader || !finding_init(&f, k, CHECK_stream_unavailable, item)) return;
 	f.is_critical = true;
-	print_place(&f.summary, &f);
+	finding_print_place(&f.summary, &f);
 	buf_append_str(&f.summary, " has no leader: it neither stores nor delivers messages");
 	buf_append_str(&f.remedy,
 		"an election takes seconds; after that, start the nodes that `thebes cluster status` shows "
@@ -190,7 +190,7 @@ static void check_damage(struct checkup *k, const struct walk_item *item)
 	struct finding f;
 	if (!item->stream->doubt || !finding_init(&f, k, CHECK_stream_damaged, item)) return;
 	f.is_critical = true;
-	print_place(&f.summary, &f);
+	finding_print_place(&f.summary, &f);
 	buf_append_str(&f.summary, " is damaged, and can only be read");
 	print_command(&f, "station recover", "");
 	buf_append_str(&f.remedy, " shows what is lost, and changes nothing");
@@ -205,7 +205,7 @@ static void check_repair(struct checkup *k, const struct walk_item *item)
 	struct finding f;
 	if (!failure || !finding_init(&f, k, CHECK_stream_damaged, item)) return;
 	f.is_critical = true;
-	print_place(&f.summary, &f);
+	finding_print_place(&f.summary, &f);
 	buf_printf(
 		&f.summary, " is damaged on node %s, and no other replica can repair it", k->walk.monitor->server_name);
 	buf_append_str(
@@ -229,7 +229,7 @@ static void check_replicas(struct checkup *k, const struct walk_item *item)
 	if (members < 2 || item->stream->config->num_replicas > 1 || !finding_init(&f, k, CHECK_single_replica, item))
 		return;
 	f.is_about_station = true;
-	print_place(&f.summary, &f);
+	finding_print_place(&f.summary, &f);
 	buf_append_str(
 		&f.summary, " has one replica: it stops with its node, and its messages are lost with that disk");
 	if (members < 3) buf_append_str(&f.remedy, "add a third node, then run ");
@@ -253,7 +253,7 @@ static void check_tier(struct checkup *k, const struct walk_item *item)
 	f.is_about_station = true;
 	f.since_ns = tier->trouble_since_ns;
 	f.is_critical = checkup_age_ns(k, f.since_ns) >= TIER_CRITICAL_NS;
-	print_place(&f.summary, &f);
+	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, " cannot use tier %s: %s", name, tier->trouble);
 	buf_printf(&f.remedy, "`thebes tier test %s%s` tries the bucket; new messages stay on the disks until it works",
 		options_end_str(name), name);
@@ -275,7 +275,7 @@ static void check_kept_objects(struct checkup *k, const struct walk_item *item)
 	struct finding f;
 	if (!item->stream->tier.kept_count || !finding_init(&f, k, CHECK_tier_objects_kept, item)) return;
 	f.is_about_station = true;
-	print_place(&f.summary, &f);
+	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, " keeps objects in tier %s that it does not need, because another store may need them",
 		name);
 	finding_print_kept_remedy(&f.remedy, slice_of_str(name));
@@ -294,7 +294,7 @@ static void report_stopped_source(
 	struct finding f;
 	if (!finding_init(&f, k, CHECK_source_stopped, item)) return;
 	f.is_critical = why->id == JS_MIRROR_DIVERGED;
-	print_place(&f.summary, &f);
+	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, " copies nothing from %s: %s", origin, why->text);
 	buf_append_str(&f.remedy, f.is_critical ? "create the mirror again, or make it independent: "
 						: "it continues by itself when the cause is gone; watch it with ");
@@ -309,7 +309,7 @@ static void report_source_gap(
 	struct finding f;
 	if (!finding_init(&f, k, CHECK_source_gap, item)) return;
 	f.since_ns = s->gap_ns > s->recreated_ns ? s->gap_ns : s->recreated_ns;
-	print_place(&f.summary, &f);
+	finding_print_place(&f.summary, &f);
 	if (s->gap_ns > s->recreated_ns)
 		buf_printf(&f.summary,
 			" lacks %llu message%s that %s removed before the copy, last sequences %llu to %llu",
@@ -355,7 +355,7 @@ static void check_setbacks(struct checkup *k, const struct walk_item *item)
 		!finding_init(&f, k, CHECK_stream_went_back, item))
 		return;
 	f.since_ns = latest->found_ns;
-	print_place(&f.summary, &f);
+	finding_print_place(&f.summary, &f);
 	buf_append_byte(&f.summary, ' ');
 	setback_print(&f.summary, latest);
 	buf_printf(&f.remedy, "%s; this is shown for a day", remedies[latest->reader]);
@@ -372,13 +372,13 @@ static void check_other_clusters(struct checkup *k, const struct walk_item *item
 	const struct stream_config *c = item->stream->config;
 	struct slice cluster, subject;
 	struct finding f;
-	for (size_t i = 0; gateways && i < c->subject_count; i++) {
+	for (size_t i = 0; gateways && !c->frozen_settings && i < c->subject_count; i++) {
 		if (!gateways_find_stored(
 			    gateways, station_account(item->station), slice_of_str(c->subjects[i]), &cluster, &subject))
 			continue;
 		if (!finding_init(&f, k, CHECK_subject_stored_twice, item)) return;
 		f.is_about_station = true;
-		print_place(&f.summary, &f);
+		finding_print_place(&f.summary, &f);
 		buf_printf(&f.summary,
 			" stores %s, and cluster %.*s stores %.*s: both keep each message, and both answer",
 			c->subjects[i], SLICE_FMT(cluster), SLICE_FMT(subject));
@@ -401,6 +401,7 @@ void checkup_check_stream(struct checkup *k, const struct walk_item *item)
 	if (!item->stream->is_leader) return;
 	check_replicas(k, item);
 	check_sources(k, item);
+	checkup_check_copy(k, item);
 	check_other_clusters(k, item);
 	check_tier(k, item);
 	check_kept_objects(k, item);
@@ -450,7 +451,7 @@ static void report_stuck_group(struct checkup *k, const struct walk_item *item, 
 	if (!finding_init(&f, k, CHECK_group_stuck, item)) return;
 	f.is_critical = g->is_full && g->unread;
 	f.since_ns = m->first_ns;
-	print_place(&f.summary, &f);
+	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, " has been stuck at message %llu for ", (unsigned long long)m->seq);
 	finding_print_duration(&f.summary, checkup_age_ns(k, f.since_ns));
 	buf_printf(&f.summary, ": it was delivered %u time%s", m->count, plural(m->count));
@@ -481,7 +482,7 @@ static void report_unread_group(struct checkup *k, const struct walk_item *item,
 	struct finding f;
 	if (!finding_init(&f, k, CHECK_group_unread, item)) return;
 	f.since_ns = since_ns;
-	print_place(&f.summary, &f);
+	finding_print_place(&f.summary, &f);
 	buf_printf(&f.summary, " has %llu unread message%s from sequence %llu on, and no member has asked for one for ",
 		(unsigned long long)g->unread, plural(g->unread), (unsigned long long)g->oldest.seq);
 	finding_print_duration(&f.summary, checkup_age_ns(k, since_ns));

@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The doctor's checks of a region that is a copy. Every user of the account sees them, so they name no address. */
+#include "checkup.h"
+
+#include "thebes/region_health.h"
+
+#define COPY_PATIENCE_NS SECONDS(10)
+#define COPY_CRITICAL_NS SECONDS(60)
+
+static void finding_end_with_age(struct finding *f, struct checkup *k, uint64_t ns)
+{
+	f->is_critical = ns >= COPY_CRITICAL_NS;
+	f->since_ns = checkup_now_ns(k) - (int64_t)ns;
+	buf_append_str(
+		&f->remedy, "`thebes region status` names the reason; the copying continues when that has ended");
+	checkup_add(k, f);
+}
+
+void checkup_check_regions(struct checkup *k)
+{
+	const struct monitor *m = k->walk.monitor;
+	struct finding f;
+	size_t count;
+	const struct object **all =
+		objects_list(m->store.catalogue, SLICE(REGION_KIND), buf_slice(&k->account), &count);
+	for (size_t i = 0; i < count; i++) {
+		const uint64_t ns = region_cut_off_ns(m->store.stations, m->store.catalogue, all[i]->account);
+		if (ns < COPY_PATIENCE_NS || !finding_init(&f, k, CHECK_region_cut_off, NULL)) continue;
+		f.account = all[i]->account;
+		buf_printf(&f.summary,
+			"the copy of account %.*s is cut off from the writable region, and lacks all that is new there",
+			SLICE_FMT(f.account));
+		finding_end_with_age(&f, k, ns);
+	}
+	mem_free(all);
+}
+
+/* Without a link all streams have stopped, which region_cut_off reports once, unless only one station is checked. */
+void checkup_check_copy(struct checkup *k, const struct walk_item *item)
+{
+	const struct copy_health health = copy_health_get(k->walk.monitor->store.stations, item->station);
+	const bool is_stopped = health.is_linked ? health.has_trouble : health.is_copied && k->station.n;
+	struct finding f;
+	if (!is_stopped || health.stale_ns < COPY_PATIENCE_NS || !finding_init(&f, k, CHECK_copy_stopped, item)) return;
+	finding_print_place(&f.summary, &f);
+	buf_append_str(&f.summary, " is not being copied from the writable region, and lacks all that is new there");
+	finding_end_with_age(&f, k, health.stale_ns);
+}

@@ -73,6 +73,7 @@ struct trace_record {
 /* Gets one complete line without newline; the level is for colour and syslog. */
 typedef void diag_sink_fn(void *arg, enum diag_level level, const char *line, size_t n);
 
+enum { DIAG_SELDOM_FORMATS = 16 };
 struct diag {
 	enum diag_level level;
 	diag_sink_fn *sink;
@@ -83,6 +84,10 @@ struct diag {
 	struct trace_record *trace; /* owned, ring of DIAG_TRACE_RING */
 	uint64_t trace_count;
 	uint64_t now_ns; /* set by the node each turn: time stamp for the ring */
+	struct diag_seldom {
+		const char *format; /* static */
+		uint64_t due_ns;
+	} seldom[DIAG_SELDOM_FORMATS];
 };
 void diag_init(struct diag *d, enum diag_level level, diag_sink_fn *sink, void *arg);
 void diag_deinit(struct diag *d);
@@ -90,6 +95,8 @@ void diag_deinit(struct diag *d);
 /* Logs "module noun event, consequence", once, at the place with most information. Control characters, which can
  * only come from a client's text, are written as "\x0a". */
 void diag_line(struct diag *d, enum diag_level level, const char *fmt, ...) printf_like(3, 4);
+/* Logs a warning at most once in ten seconds for each format: for a limit that may be reached with every message. */
+void diag_warn_seldom(struct diag *d, const char *fmt, ...) printf_like(2, 3);
 static inline bool diag_is_on(const struct diag *d, enum diag_level level) { return level <= d->level; }
 
 static inline void diag_count(struct diag *d, enum counter c) { d->counter[c]++; }

@@ -11,6 +11,7 @@
 
 /* Returns `$KV.…` for `$JS.DOMAIN.API.$KV.…`, under which clients of a domain write to buckets; else the subject. */
 struct slice auth_subject_meant(const struct auth_session *s, struct slice subject);
+struct slice auth_domain_prefix(const struct auth_session *s); /* `$JS.DOMAIN.API.` of this cluster, or nothing */
 /* Returns true if the user has rights on stations, and its `publish` list does not allow the subject. */
 bool auth_is_confined(const struct auth_session *s, struct slice subject);
 /* Returns true for a subject or pattern that rights on the stream's station cover. */

@@ -16,6 +16,7 @@
 #include "thebes/client_roles.h"
 #include "thebes/diag.h"
 #include "thebes/net.h"
+#include "thebes/object_routes.h"
 #include "thebes/router.h"
 #include "thebes/wire.h"
 
@@ -176,6 +177,7 @@ struct client {
 	struct map subs; /* sid -> struct client_sub (owned); during client_drop_subs only those from subs_at on */
 	size_t subs_at;
 	struct client_roles roles;
+	struct object_routes object_routes;
 	/* HELLO: login timeout. Later: PING. When the session ends: next slice of client_drop_subs. */
 	struct io_timer timer;
 	uint64_t id;

@@ -4,6 +4,8 @@
 #ifndef THEBES_LEAF_RULES_H
 #define THEBES_LEAF_RULES_H
 
+#include "thebes/diag.h"
+#include "thebes/object_routes.h"
 #include "thebes/router.h"
 #include "thebes/wire.h"
 
@@ -22,9 +24,16 @@ bool leaf_rules_allow(const struct leaf_rules *r, struct slice literal);
 /* Returns true if a message that matches the valid pattern may cross, as far as single entries show. */
 bool leaf_rules_allow_some(const struct leaf_rules *r, struct slice pattern);
 
-/* Returns true for the subjects and patterns that cross no leaf connection: those of the servers themselves, and those
- * of JetStream without a domain. */
+/* Returns true for the subjects and patterns that cross no leaf connection: those of the servers themselves, of the
+ * Memphis SDKs, and of JetStream without a domain. For object stores see thebes/object_routes.h. */
 bool leaf_subject_is_local(struct slice subject, bool is_system_account);
+/* Returns true for a request to the cluster of NATS Streaming with this id, which may be NULL. */
+bool leaf_subject_is_of_streaming(struct slice subject, const char *cluster_id);
+enum { LOGGED_SUBJECT_BYTES_MAX = 256 };
+/* Calls object_routes_apply for a message from another server, and logs what an operator must know. The message may be
+ * published only with OBJECT_PASSES. */
+enum object_verdict leaf_route_object(struct object_routes *routes, const struct object_sender *link, struct diag *diag,
+	struct slice *subject, struct buf *text);
 /* Returns true for the subjects of acks and of answers to flow control. */
 static inline bool leaf_subject_is_ack(struct slice subject)
 {

@@ -138,7 +138,9 @@ struct sink_ops {
 	 * NULL: there never is one. */
 	struct sink_leaf (*leaf)(struct sink *sink, const struct sub *s);
 	uint64_t (*round_trip_ns)(struct sink *sink); /* required for SUB_GATEWAY */
-	bool imports_stream;                          /* its SUB_PASSIVE subs pass messages to another account */
+	/* Returns false if a remote sub is known to stand for no stream. NULL: it is not known. */
+	bool (*may_be_stream)(struct sink *sink, const struct sub *s);
+	bool imports_stream; /* its SUB_PASSIVE subs pass messages to another account */
 };
 /* Embedded in every receiver: client, link, consumer, API endpoint. */
 struct sink {
@@ -184,11 +186,12 @@ enum sub_role {
  * link also `weight` and `is_remote`. The router sets the rest. */
 struct sub {
 	struct sink *sink;
-	uint32_t weight; /* number of members behind a remote queue sub; 0 counts as 1 */
-	bool is_remote;  /* not announced to links; queue groups prefer local members */
-	bool is_private; /* not announced to links: every node has the same subscription of its own */
-	uint8_t leaf;    /* enum sub_leaf */
-	uint8_t role;    /* enum sub_role; SUB_PASSIVE has no queue */
+	uint32_t weight;     /* number of members behind a remote queue sub; 0 counts as 1 */
+	bool is_remote;      /* not announced to links; queue groups prefer local members */
+	bool is_private : 1; /* not announced to links: every node has the same subscription of its own */
+	bool is_of_copy : 1; /* of a read-only copy of a stream: not announced to leaf connections and gateways */
+	uint8_t leaf;        /* enum sub_leaf */
+	uint8_t role;        /* enum sub_role; SUB_PASSIVE has no queue */
 	/* set by router_subscribe, valid until router_unsubscribe */
 	struct router *router;
 	struct slice subject, queue; /* the router's own copies */
@@ -289,6 +292,8 @@ bool router_has_interest(struct router *r, struct slice subject, struct slice qu
  * observe, and do not count. */
 bool router_is_congested(struct router *r, struct slice subject);
 bool router_is_backed_up(struct router *r, struct slice subject); /* the same with sink_ops.is_backed_up */
+/* Returns true if a stream behind a leaf connection or a gateway may store a client's message, and answer it. */
+bool router_may_store_outside(struct router *r, struct slice subject);
 /* Returns true if there is a subscription to exactly this subject. */
 bool router_has_topic(const struct router *r, struct slice subject);
 /* Returns a matching plain sub of this sink or NULL. For the 503 of no responders (spec §1.6). */

@@ -37,6 +37,22 @@ void diag_line(struct diag *d, enum diag_level level, const char *fmt, ...)
 	buf_deinit(&line);
 }
 
+void diag_warn_seldom(struct diag *d, const char *fmt, ...)
+{
+	struct diag_seldom *slot = d->seldom;
+	for (struct diag_seldom *s = d->seldom; s < d->seldom + DIAG_SELDOM_FORMATS && slot->format != fmt; s++)
+		if (s->format == fmt || s->due_ns < slot->due_ns) slot = s;
+	if (slot->format == fmt && d->now_ns < slot->due_ns) return;
+	*slot = (struct diag_seldom) { fmt, d->now_ns + SECONDS(10) };
+	struct buf text = { 0 };
+	va_list ap;
+	va_start(ap, fmt);
+	buf_vprintf(&text, fmt, ap);
+	va_end(ap);
+	diag_line(d, DIAG_WARN, "%.*s", SLICE_FMT(buf_slice(&text)));
+	buf_deinit(&text);
+}
+
 /* ---- counters and histograms ---- */
 
 static const char *const counter_names[] = {

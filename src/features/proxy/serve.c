@@ -200,7 +200,7 @@ void serve_message(struct proxy *p, const struct proxy_frame *f)
 	if (may_cross && f->flags & PROXY_NAMES_USER) sender_find_user(p, &s);
 	if (may_cross && request.n && !sender_may_request(&s))
 		sender_refuse_request(&s, request);
-	else if (!(may_cross && sender_deliver(p, &s)) && !(f->flags & PROXY_HAS_OTHER_RECEIVERS))
+	else if (!(may_cross && sender_deliver(p, &s)) && !(f->flags & (PROXY_HAS_OTHER_RECEIVERS | PROXY_FROM_LEAF)))
 		sender_answer(&s, SLICE("NATS/1.0 503\r\n\r\n"), SLICE_NULL);
 	if (s.session == &s.own) auth_session_release(&s.own);
 	p->cluster->host.net->work += MESSAGE_WORK + s.account->router.stats.work - work;

@@ -6,6 +6,7 @@
 #include "thebes/api_cluster.h"
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_principal.h"
+#include "thebes/object_routes.h"
 #include "thebes/sharing_guest.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_jwt.h"
@@ -301,9 +302,21 @@ static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	size_t prefix_n = sub->subject.n - 1; /* length of `$JS.API.` or `$JS.DOMAIN.API.` */
 	struct api_account *a = CONTAINER_OF(sink, struct api_account, api_sink);
-	if (request_is_private(slice_from(m->subject, prefix_n))) return false; /* see account_publish */
+	if (request_is_private(slice_from(m->subject, prefix_n))) return false;      /* see account_publish */
+	if (object_subject_is_plain(slice_from(m->subject, prefix_n))) return false; /* see api_deliver_object */
 	if (!is_request(m) || !api_may_cross(a, CLUSTER_EXPORT, m->subject, m->reply)) return false;
 	return api_handle_request(a, a->account->is_system ? strlen("$JS.API.") : prefix_n, m);
+}
+
+/* Publishes `$JS.DOMAIN.API.$O.…` without its prefix, if this cluster has that object store. */
+static bool api_deliver_object(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	struct msg plain = *m;
+	(void)sink;
+	plain.subject = object_subject_plain(m->subject);
+	plain.preview = NULL;
+	return is_request(m) && object_subject_is_local(sub->router, plain.subject) &&
+	       router_publish(sub->router, &plain) > 0;
 }
 
 static bool api_deliver_user_request(struct sink *sink, struct sub *sub, const struct msg *m)
@@ -333,6 +346,7 @@ static bool api_deliver_flow_control(struct sink *sink, struct sub *sub, const s
 }
 
 static const struct sink_ops api_sink_ops = { .deliver = api_deliver };
+static const struct sink_ops object_sink_ops = { .deliver = api_deliver_object };
 static const struct sink_ops user_sink_ops = { .deliver = api_deliver_user_request };
 static const struct sink_ops ack_sink_ops = { .deliver = api_deliver_ack };
 static const struct sink_ops flow_control_sink_ops = { .deliver = api_deliver_flow_control };
@@ -366,6 +380,8 @@ void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *
 struct served_api_account {
 	struct api_account account;
 	struct sub history_sub; /* of the system account */
+	struct sink object_sink;
+	struct sub object_sub;
 };
 
 static struct api_account *account_open(struct api *a, struct account *account)
@@ -405,6 +421,12 @@ static struct api_account *account_open(struct api *a, struct account *account)
 		struct buf subject = { 0 };
 		buf_printf(&subject, "$JS.%s.API.>", a->stations->domain);
 		e = router_subscribe(&account->router, &x->domain_sub, buf_slice(&subject), SLICE_NULL);
+		subject.n--;
+		buf_append_str(&subject, OBJECT_PREFIX ">");
+		served->object_sink.ops = &object_sink_ops;
+		served->object_sub = (struct sub) { .sink = &served->object_sink, .is_private = true };
+		if (e == OK)
+			e = router_subscribe(&account->router, &served->object_sub, buf_slice(&subject), SLICE_NULL);
 		if (e != OK)
 			diag_line(a->diag, DIAG_ERROR,
 				"api: %s is not a valid subject, so the JetStream domain is not served",
@@ -427,6 +449,7 @@ static void account_free(struct api_account *x)
 	router_unsubscribe(&x->api_sub);
 	router_unsubscribe(&x->audit_sub);
 	router_unsubscribe(&CONTAINER_OF(x, struct served_api_account, account)->history_sub);
+	router_unsubscribe(&CONTAINER_OF(x, struct served_api_account, account)->object_sub);
 	router_unsubscribe(&x->ack_sub);
 	router_unsubscribe(&x->flow_control_sub);
 	if (sub_is_active(&x->domain_sub)) router_unsubscribe(&x->domain_sub);

@@ -27,9 +27,14 @@ static struct slice request_subject(struct buf *b, const char *request, struct s
 	return buf_slice(b);
 }
 
+struct slice auth_domain_prefix(const struct auth_session *s)
+{
+	return s->auth ? s->auth->policy->domain_prefix : SLICE_NULL;
+}
+
 struct slice auth_subject_meant(const struct auth_session *s, struct slice subject)
 {
-	return s->auth ? domain_strip_bucket(s->auth->policy->domain_prefix, subject) : subject;
+	return domain_strip_bucket(auth_domain_prefix(s), subject);
 }
 
 /* ---- staying inside stations ---- */

@@ -89,6 +89,7 @@ static void client_free(struct client *c)
 {
 	if (c->cookies) explicit_bzero(c->cookies, cookies_bytes(c->cookies));
 	mem_free(c->cookies);
+	object_routes_deinit(&c->object_routes);
 	map_deinit(&c->subs);
 	wire_connect_deinit(&c->connect);
 	c->clients->count--;

@@ -25,6 +25,7 @@ static void client_logout(struct client *c)
 {
 	c->state = CLIENT_HELLO;
 	client_roles_clear(&c->roles);
+	object_routes_deinit(&c->object_routes);
 	auth_session_close(&c->session);
 }
 
@@ -227,6 +228,37 @@ static void client_trace_denial(struct client *c, const struct wire_op *op, cons
 	buf_deinit(&error);
 }
 
+static inline size_t client_publish_msg(struct client *c, struct msg *m, const struct slice *unmapped)
+{
+	return m->header.n && msg_trace_is_possible(m->account, m->header)
+		       ? client_publish_traced(c, m, unmapped ? *unmapped : SLICE_NULL)
+		       : account_publish(m->account, m);
+}
+
+/* Publishes a message whose subject begins with `$`: it may be about an object store. A prefix that the client has written
+ * itself does not spare it the right to the store's subjects. */
+static size_t client_publish_reserved(struct client *c, struct msg *m, const struct slice *unmapped)
+{
+	const struct object_sender from = { .router = &m->account->router,
+		.own_prefix = auth_domain_prefix(&c->session) };
+	const struct slice plain = object_subject_plain(m->subject);
+	if (plain.n != m->subject.n && !auth_can_publish(&c->session, plain, c->clients->now_ns)) {
+		client_deny_publish(c, m->subject);
+		return 1;
+	}
+	struct buf text = { 0 };
+	const enum object_verdict verdict = object_routes_apply(&c->object_routes, &from, &m->subject, &text);
+	if (verdict == OBJECT_CROWDED)
+		diag_warn_seldom(c->clients->diag,
+			"Client %llu uses more than %d object stores: the domain of the least recent one is forgotten "
+			"until its next get",
+			(unsigned long long)c->id, OBJECT_ROUTES_MAX);
+	if (text.p) m->preview = NULL;
+	const size_t delivered = verdict == OBJECT_FOREIGN ? 0 : client_publish_msg(c, m, unmapped);
+	if (text.p) buf_deinit(&text);
+	return delivered;
+}
+
 /* `tail` is empty if the header differs from the received one. `unmapped` is NULL unless a mapping has replaced it by
  * op->subject. */
 static void client_publish_checked(struct client *c, const struct wire_op *op, struct slice header, struct slice tail,
@@ -272,9 +304,8 @@ static void client_publish_checked(struct client *c, const struct wire_op *op, s
 	struct router *r = &c->session.account->router;
 	uint64_t work = r->stats.work;
 	c->clients->should_stall = false; /* ignores slow consumers of earlier deliveries by streams */
-	bool may_be_traced = header.n && msg_trace_is_possible(m.account, header);
-	size_t delivered = may_be_traced ? client_publish_traced(c, &m, unmapped ? *unmapped : SLICE_NULL)
-					 : account_publish(m.account, &m);
+	const bool is_reserved = subject.p[0] == '$' && !slice_has_prefix(subject, SLICE("$JS.ACK."));
+	size_t delivered = is_reserved ? client_publish_reserved(c, &m, unmapped) : client_publish_msg(c, &m, unmapped);
 	if (delivered == 0 && op->reply.n && c->connect.no_responders && c->state == CLIENT_OPEN)
 		client_send_no_responders(c, op->reply);
 	c->conn.net->work += r->stats.work - work;

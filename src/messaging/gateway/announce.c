@@ -112,7 +112,14 @@ static unsigned sub_peer_kinds(const struct gateways *all, const struct sub *s)
 {
 	enum { REST_OF_LINE_BYTES = GATEWAY_NAME_BYTES_MAX + 64 };
 	if (s->leaf == SUB_GATEWAY || s->leaf == SUB_HUB || s->leaf == SUB_PEER_HUB) return 0;
-	if (s->subject.n + s->queue.n > LEAF_LINE_BYTES_MAX - REST_OF_LINE_BYTES) return 0;
+	if (s->is_of_copy) return 0;
+	if (s->subject.n + s->queue.n > LEAF_LINE_BYTES_MAX - REST_OF_LINE_BYTES) {
+		diag_warn_seldom(all->diag,
+			"The subscription to \"%.*s\" gets no messages over gateways: its subject and queue are too "
+			"long",
+			SLICE_FMT(slice_first(s->subject, LOGGED_SUBJECT_BYTES_MAX)));
+		return 0;
+	}
 	if (slice_eq(s->queue, RESERVED_QUEUE) || slice_has_prefix(s->queue, GATEWAY_QUEUE_PREFIX)) return 0;
 	if (gateway_subject_is_local(all, s->subject)) return 0;
 	if (s->role == SUB_RECEIVER) return FOR_NATS | FOR_THEBES;
@@ -132,7 +139,7 @@ static void account_on_sub(struct interest_watch *w, const struct sub *s, uint32
 		return;
 	}
 	account_count(a, s->subject, s->queue, kinds, now > 0);
-	if (is_of_server && !gateway_subject_is_request(s->subject))
+	if (is_of_server && !gateway_subject_is_request(s->subject) && !object_subject_is_plain(s->subject))
 		account_count(a, s->subject, GATEWAY_STREAM_QUEUE, FOR_THEBES, now > 0);
 }
 
@@ -207,6 +214,10 @@ static struct gateway_account *gateway_account_new(struct gateways *s, struct ac
 	map_init(&a->announced, s->accounts.seed, announcement_key);
 	list_init(&a->stored);
 	map_put(&s->accounts, a);
+	if (!gateway_name_is_word(account->name))
+		diag_line(s->diag, DIAG_WARN,
+			"No message of account \"%.*s\" crosses a gateway: its name has a blank, or more than %d bytes",
+			SLICE_FMT(slice_first(account->name, GATEWAY_NAME_BYTES_MAX)), GATEWAY_NAME_BYTES_MAX);
 	account_update(a);
 	return a;
 }
@@ -216,7 +227,13 @@ struct gateway_account *gateway_account_get(struct gateways *s, struct slice nam
 {
 	struct gateway_account *a = map_get(&s->accounts, name);
 	if (a || !gateway_name_is_word(name)) return a;
-	if (s->accounts.count >= GATEWAY_ACCOUNTS_MAX && !auth_account(s->host.auth, name)) return NULL;
+	if (s->accounts.count >= GATEWAY_ACCOUNTS_MAX && !auth_account(s->host.auth, name)) {
+		diag_warn_seldom(s->diag,
+			"Other clusters name more than %d accounts: their subscribers in account %.*s get no messages "
+			"from this node",
+			GATEWAY_ACCOUNTS_MAX, SLICE_FMT(name));
+		return NULL;
+	}
 	return gateway_account_new(s, auth_account_get(s->host.auth, name));
 }
 

@@ -56,9 +56,15 @@ static void gateway_free(struct gateway *g)
 {
 	struct gateway_other *o = &g->other;
 	struct buf *texts[] = { &o->cluster, &o->server_id, &o->server_name, &o->domain, &o->version, &o->hash,
-		&o->ack_prefix };
+		&o->ack_prefix, &g->further_queues.names };
+	struct gateway_object_routes *r;
 	ASSERT(g->state == GATEWAY_CLOSED && !g->remote && g->subs_bytes == 0 && list_is_empty(&g->expected));
 	for (size_t i = 0; i < COUNT_OF(texts); i++) buf_deinit(texts[i]);
+	for (size_t at = 0; (r = map_next(&g->object_routes, &at)) != NULL;) {
+		object_routes_deinit(&r->routes);
+		mem_free(r);
+	}
+	map_deinit(&g->object_routes);
 	map_deinit(&g->subs);
 	list_remove(&g->link);
 	mem_free(g);
@@ -291,6 +297,7 @@ struct gateway *gateway_new(struct gateways *s, struct gateway_remote *remote, s
 	g->sink.ops = &gateway_sink_ops;
 	g->timer.fire = gateway_on_timer;
 	g->expiry_timer.fire = gateway_expire;
+	map_init(&g->object_routes, s->accounts.seed, gateway_object_routes_key);
 	g->parser.line_bytes_max = remote ? LEAF_LINE_BYTES_MAX : LEAF_LOGIN_BYTES_MAX;
 	s->opening_count += !remote;
 	map_init(&g->subs, io_random_u64(s->io), gateway_sub_key);

@@ -10,6 +10,7 @@
 #include "thebes/auth_accounts.h"
 #include "thebes/gateway.h"
 #include "thebes/leaf_protocol.h"
+#include "thebes/leaf_queues.h"
 #include "thebes/leaf_rules.h"
 #include "thebes/notices.h"
 #include "thebes/redial.h"
@@ -119,7 +120,7 @@ struct gateway_other {
 	struct buf hash;            /* of `cluster` */
 	struct buf ack_prefix;      /* `$JS.ACK._.HASH.`, which the acks of nats-server have in this cluster */
 	uint64_t payload_bytes_max; /* 0: not known */
-	bool has_headers, is_thebes;
+	bool has_headers, has_queue_lines, is_thebes;
 };
 
 struct gateway {
@@ -145,6 +146,8 @@ struct gateway {
 	struct auth_session user;             /* in gateways.users, during the handshake */
 	size_t first_interest_bytes;          /* may wait in addition to max_pending */
 	struct gateway_account *account_last; /* borrowed: of the last message */
+	struct leaf_queues further_queues;
+	struct map object_routes; /* of struct gateway_object_routes (owned) */
 	/* outbound */
 	struct gateway_remote *remote; /* borrowed; NULL once it is closed */
 	struct sink sink;
@@ -256,6 +259,7 @@ struct gateway_sub {
 	uint8_t key[]; /* "account subject" or "account subject queue" */
 };
 map_key_fn gateway_sub_key;
+bool gateway_sub_may_be_stream(struct sink *sink, const struct sub *sub); /* sink_ops.may_be_stream */
 void gateway_on_interest(struct gateway *g, const struct leaf_op *op);
 /* Subscribes to a reply subject for a server of the other cluster, until its own interest must have arrived. */
 void gateway_expect(struct gateway *g, struct gateway_account *a, struct slice reply, struct slice server);
@@ -273,6 +277,12 @@ struct gateway_arrival {
 	struct gateway_marks marks;
 	bool is_answer; /* it came by a return path, so no other cluster and no queue group has it yet */
 };
+/* The object stores that the other cluster has looked into, in one account. */
+struct gateway_object_routes {
+	struct gateway_account *account; /* borrowed */
+	struct object_routes routes;
+};
+map_key_fn gateway_object_routes_key;
 void gateway_on_message(struct gateway *g, const struct leaf_op *op);
 void gateway_publish(const struct gateway_arrival *in);
 bool gateway_is_sender(const struct sink *from); /* of a message of gateway_publish */

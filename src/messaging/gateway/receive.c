@@ -187,7 +187,28 @@ static void arrival_lengthen_ack(struct gateway_arrival *in, struct buf *text)
 	in->reply = buf_slice(text);
 }
 
-void gateway_on_message(struct gateway *g, const struct leaf_op *op)
+struct slice gateway_object_routes_key(const void *item)
+{
+	return gateway_account_key(((const struct gateway_object_routes *)item)->account);
+}
+
+/* Returns false if the message is for an object store of another cluster. */
+static bool arrival_direct_object(struct gateway_arrival *in, struct buf *text)
+{
+	struct gateway *g = in->gateway;
+	struct account *account = in->account->account;
+	struct gateway_object_routes *r = map_get(&g->object_routes, account->name);
+	if (!r) {
+		r = NEW(struct gateway_object_routes);
+		*r = (struct gateway_object_routes) { .account = in->account };
+		map_put(&g->object_routes, r);
+	}
+	const struct object_sender link = { &account->router, buf_slice(&g->gateways->domain_prefix), true,
+		buf_slice(&g->other.cluster) };
+	return leaf_route_object(&r->routes, &link, g->gateways->diag, &in->subject, text) == OBJECT_PASSES;
+}
+
+static void gateway_receive(struct gateway *g, const struct leaf_op *op)
 {
 	struct gateways *s = g->gateways;
 	struct gateway_arrival in = { .account = arrival_account(g, op->account),
@@ -214,7 +235,12 @@ void gateway_on_message(struct gateway *g, const struct leaf_op *op)
 		s->stats.dropped_msgs++;
 		return;
 	}
-	struct buf ack = { 0 };
+	struct buf ack = { 0 }, subject = { 0 };
+	if (in.subject.p[0] == '$' && !leaf_subject_is_ack(in.subject) && !arrival_direct_object(&in, &subject)) {
+		s->stats.dropped_msgs++;
+		buf_deinit(&subject);
+		return;
+	}
 	arrival_take_marks(&in);
 	if (!g->other.is_thebes && in.reply.n) arrival_lengthen_ack(&in, &ack);
 	if (leaf_subject_has_return_path(in.reply)) replies_expect(&in);
@@ -223,4 +249,17 @@ void gateway_on_message(struct gateway *g, const struct leaf_op *op)
 	else
 		gateway_publish(&in);
 	if (ack.p) buf_deinit(&ack);
+	if (subject.p) buf_deinit(&subject);
+}
+
+void gateway_on_message(struct gateway *g, const struct leaf_op *op)
+{
+	if (!leaf_queues_concern(&g->further_queues, op)) {
+		gateway_receive(g, op);
+		return;
+	}
+	struct leaf_op whole = *op;
+	const enum leaf_queues_verdict verdict = leaf_queues_receive(&g->further_queues, &whole);
+	if (verdict == LEAF_QUEUES_MESSAGE) gateway_receive(g, &whole);
+	if (verdict == LEAF_QUEUES_EXCESS) gateway_refuse(g, "a message has too many queue groups");
 }

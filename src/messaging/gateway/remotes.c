@@ -195,7 +195,12 @@ static void remotes_learn(struct gateways *s, struct slice name, struct slice ur
 {
 	if (!url_is_valid(url) || !gateway_name_is_word(name) || slice_eq_str(name, gateways_conf(s)->name)) return;
 	struct gateway_remote *r = remotes_find(s, name);
-	if (!r && s->remote_count < GATEWAY_CLUSTERS_MAX && !remotes_reject(s, name)) {
+	if (!r && remotes_reject(s, name)) return;
+	if (!r && s->remote_count >= GATEWAY_CLUSTERS_MAX) {
+		diag_warn_seldom(s->diag,
+			"Cluster %.*s gets no messages from this node: it has gateways to %d clusters", SLICE_FMT(name),
+			GATEWAY_CLUSTERS_MAX);
+	} else if (!r) {
 		diag_line(s->diag, DIAG_INFO, "Discovered cluster %.*s at %.*s", SLICE_FMT(name), SLICE_FMT(url));
 		r = remote_add(s, name, NULL);
 	}
@@ -208,6 +213,10 @@ void remotes_discover(struct gateways *s, struct slice name, const json_t *urls,
 	/* A connected cluster names its nodes itself, and others may know outdated ones. */
 	if (!is_complete && remotes_find_open(s, name)) return;
 	if (r && is_complete && url_is_valid(json_slice(json_array_get(urls, 0)))) remote_forget_learned(r);
+	if (json_array_size(urls) > GATEWAY_LEARNED_URLS_MAX)
+		diag_warn_seldom(s->diag, "Cluster %.*s has %zu addresses: only %d of them are dialed",
+			SLICE_FMT(slice_first(name, GATEWAY_NAME_BYTES_MAX)), json_array_size(urls),
+			GATEWAY_LEARNED_URLS_MAX);
 	for (size_t i = 0; i < json_array_size(urls) && i < GATEWAY_LEARNED_URLS_MAX; i++)
 		remotes_learn(s, name, json_slice(json_array_get(urls, i)));
 }

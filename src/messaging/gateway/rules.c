@@ -14,7 +14,7 @@ bool gateway_subject_is_local(const struct gateways *s, struct slice subject)
 {
 	if (subject.p[0] != '$' && subject.p[0] != '_') return false;
 	return leaf_subject_is_local(subject, false) || slice_has_prefix(subject, SLICE("$SYS.")) ||
-	       slice_has_prefix(subject, SLICE("$memphis_")) || slice_has_prefix(subject, SLICE("$MQTT.")) ||
+	       slice_has_prefix(subject, SLICE("$MQTT.")) ||
 	       (s->host.conf->streaming.cluster_id && slice_has_prefix(subject, SLICE("_STAN.")));
 }
 

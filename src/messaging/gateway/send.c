@@ -7,10 +7,7 @@
 #include "thebes/msg_trace.h"
 
 #define STALLED_NS MILLIS(250) /* a write that waits for so long does not slow down publishers */
-enum {
-	SUBJECTS_BYTES_MAX = LEAF_LINE_BYTES_MAX / 2 - 2048, /* of a line, which also has an account and prefixes */
-	QUEUES_BYTES_MAX = LEAF_LINE_BYTES_MAX / 2,
-};
+enum { SUBJECTS_BYTES_MAX = LEAF_LINE_BYTES_MAX / 2 - 2048 }; /* of a line, which also has an account and prefixes */
 
 /* Borrowed during router_publish: only the input and the timers of its connection free a sub. */
 struct gateway_pick {
@@ -28,6 +25,7 @@ static bool gateway_may_send(const struct gateway *g, struct sub *s, const struc
 	struct slice subject = msg_wire_subject(m);
 	if (g->state != GATEWAY_OPEN || !CONTAINER_OF(s, struct gateway_sub, sub)->account->is_shared) return false;
 	if (m->audience == MSG_FOR_NOBODY || gateway_keeps(g->gateways, subject)) return false;
+	if (subject.p[0] == '$' && object_subject_is_local(s->router, subject)) return false;
 	/* nats-server imports streams where the subscriber is, so it gets the message in the exporter's account. */
 	if ((m->flags & MSG_BY_STREAM) && !g->other.is_thebes) return false;
 	/* There it would go to a second member of an importer's queue group. */
@@ -102,6 +100,7 @@ static struct slice send_subject(struct gateway *g, const struct gateway_sub *su
 		buf_append_slice(subject, slice_from(msg_wire_subject(m), g->other.ack_prefix.n));
 		return buf_slice(subject);
 	}
+	if (msg_wire_subject(m).p[0] == '$' && sub->is_announced) return object_subject_outside(msg_wire_subject(m));
 	if (sub->is_announced || !sub->sub.router->is_only_receiver ||
 		(m->flags & (MSG_FROM_LEAF | MSG_BY_STREAM | MSG_BY_SERVICE)) || gateway_is_sender(m->from))
 		return msg_wire_subject(m);
@@ -141,7 +140,6 @@ static struct slice send_reply(struct gateway_account *a, const struct msg *m)
 static struct slice send_queues(struct gateway *g, struct gateway_pick *first, struct gateway_marks marks)
 {
 	struct gateways *s = g->gateways;
-	size_t count = 1;
 	buf_clear(&s->queues);
 	if (g->other.is_thebes && (marks.rights || marks.audience || marks.reply_audience)) {
 		buf_append_slice(&s->queues, GATEWAY_QUEUE_PREFIX);
@@ -152,10 +150,9 @@ static struct slice send_queues(struct gateway *g, struct gateway_pick *first, s
 		if (!p->sub || p->sub->sub.sink != &g->sink) continue;
 		struct slice queue = p->sub->sub.queue;
 		p->sub = NULL;
-		if (queue.n == 0 || count == LEAF_QUEUES_MAX || s->queues.n + queue.n >= QUEUES_BYTES_MAX) continue;
+		if (queue.n == 0) continue;
 		buf_append_slice(&s->queues, queue);
 		buf_append_byte(&s->queues, ' ');
-		count++;
 	}
 	return buf_slice(&s->queues);
 }
@@ -163,8 +160,6 @@ static struct slice send_queues(struct gateway *g, struct gateway_pick *first, s
 static void gateway_write_msg(struct gateway *g, struct slice account, const struct leaf_msg *out)
 {
 	size_t line_bytes = leaf_line_bytes_max(out) + account.n + 1, body_bytes = out->header.n + out->payload.n;
-	g->traffic.out_msgs++;
-	g->traffic.out_bytes += body_bytes;
 	if (line_bytes + body_bytes <= CONN_RESERVE_MAX) {
 		uint8_t *to = conn_reserve(&g->conn, line_bytes + body_bytes);
 		size_t n = leaf_msg_line_with_account(to, account, out);
@@ -184,6 +179,26 @@ static void gateway_write_msg(struct gateway *g, struct slice account, const str
 	conn_write(&g->conn, WIRE_CRLF);
 }
 
+/* Sends the queue groups that do not fit into the line of the message, and returns the others. */
+static struct slice gateway_send_further_queues(
+	struct gateway *g, struct slice account, struct slice queues, struct slice subject)
+{
+	struct leaf_queues_split split = leaf_queues_split(queues, g->other.has_queue_lines);
+	while (split.further.n)
+		gateway_write_msg(g, account,
+			&(struct leaf_msg) {
+				.subject = LEAF_QUEUES_SUBJECT, .queues = leaf_queues_next_line(&split.further) });
+	if (split.lost_count == 0) return split.own;
+	g->gateways->stats.dropped_msgs++;
+	diag_warn_seldom(g->gateways->diag,
+		"A message to \"%.*s\" is dropped for %zu queue groups at the gateway of cluster %s: they are too "
+		"many, "
+		"or their names too long",
+		SLICE_FMT(slice_first(subject, LOGGED_SUBJECT_BYTES_MAX)), split.lost_count,
+		buf_str(&g->other.cluster));
+	return split.own;
+}
+
 static void gateway_send(
 	struct gateway_pick *first, const struct msg *m, struct slice reply, struct gateway_marks marks)
 {
@@ -199,6 +214,10 @@ static void gateway_send(
 	if (m->to.n && slice_has_prefix(reply, GATEWAY_ACK_PREFIX)) out.stored_subject = m->subject;
 	if (m->trace) out.header = msg_trace_hop(m, gateway_trace_peer(g), false, &traced_header);
 	if (!g->other.has_headers) out.header = SLICE_NULL;
+	if (out.queues.n)
+		out.queues = gateway_send_further_queues(g, sub->account->account->name, out.queues, m->subject);
+	g->traffic.out_msgs++;
+	g->traffic.out_bytes += out.header.n + out.payload.n;
 	gateway_write_msg(g, sub->account->account->name, &out);
 	if (diag_is_on(g->gateways->diag, DIAG_TRACE))
 		gateway_line(g, DIAG_TRACE, "->> [RMSG %.*s %.*s %zu]", SLICE_FMT(sub->account->account->name),
@@ -254,4 +273,5 @@ const struct sink_ops gateway_sink_ops = { .deliver = gateway_deliver,
 	.is_congested = gateway_is_congested,
 	.has_interest = gateway_has_interest,
 	.leaf = gateway_identify,
-	.round_trip_ns = gateway_round_trip_ns };
+	.round_trip_ns = gateway_round_trip_ns,
+	.may_be_stream = gateway_sub_may_be_stream };

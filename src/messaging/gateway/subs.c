@@ -130,6 +130,15 @@ void gateway_on_interest(struct gateway *g, const struct leaf_op *op)
 	if (!s->is_announced && s->expires_ns == 0) gateway_sub_free(map_del(&g->subs, key));
 }
 
+bool gateway_sub_may_be_stream(struct sink *sink, const struct sub *sub)
+{
+	const struct gateway *g = CONTAINER_OF(sink, struct gateway, sink);
+	const struct gateway_sub *s = CONTAINER_OF((uintptr_t)sub, struct gateway_sub, sub);
+	if (g->state != GATEWAY_OPEN || sub->queue.n) return false;
+	return !g->other.is_thebes || map_get(&g->subs, sub_key_make(g->gateways, s->account->account->name, s->subject,
+								GATEWAY_STREAM_QUEUE));
+}
+
 bool gateway_subs_drop(struct gateway *g)
 {
 	enum { BYTES_MAX = 64 * 1024, BYTES_EACH = 16 };
@@ -175,7 +184,14 @@ void gateway_expect(struct gateway *g, struct gateway_account *a, struct slice r
 	struct io *io = g->gateways->io;
 	ASSERT(server.n == GATEWAY_HASH_BYTES && g->expected_count <= GATEWAY_EXPECTED_MAX);
 	if (!a->is_shared) return;
-	if (g->expected_count == GATEWAY_EXPECTED_MAX) gateway_end_oldest_expected(g);
+	if (g->expected_count == GATEWAY_EXPECTED_MAX) {
+		diag_warn_seldom(g->gateways->diag,
+			"Cluster %s has sent requests from more than %d new inboxes within two seconds: an answer that "
+			"is "
+			"faster than the interest in its inbox may be dropped",
+			buf_str(&g->other.cluster), GATEWAY_EXPECTED_MAX);
+		gateway_end_oldest_expected(g);
+	}
 	if (g->state != GATEWAY_OPEN) return; /* a watcher has made it too slow */
 	struct slice key = sub_key_make(g->gateways, a->account->name, reply, SLICE_NULL);
 	struct gateway_sub *s = map_get(&g->subs, key);
@@ -214,7 +230,13 @@ bool gateways_find_stored(const struct gateways *s, const struct account *accoun
 	if (!a || gateway_keeps(s, pattern)) return false;
 	LIST_EACH (at, &a->stored) {
 		const struct gateway_sub *stored = CONTAINER_OF(at, struct gateway_sub, link);
-		if (count++ == GATEWAY_STORED_COMPARED_MAX) break;
+		if (count++ == GATEWAY_STORED_COMPARED_MAX) {
+			diag_warn_seldom(s->diag,
+				"Other clusters store more than %d subjects of account %.*s: the doctor compares no "
+				"more",
+				GATEWAY_STORED_COMPARED_MAX, SLICE_FMT(account->name));
+			break;
+		}
 		if (!subject_overlaps(stored->subject, pattern)) continue;
 		*cluster = sink_leaf(stored->sub.sink, NULL).cluster;
 		*subject = stored->subject;

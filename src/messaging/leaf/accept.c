@@ -60,6 +60,8 @@ static bool accept_begin(struct leaf *l)
 {
 	struct leafs *s = l->leafs;
 	char nonce[AUTH_NONCE_BYTES];
+	if (s->opening_count >= OPENING_MAX)
+		diag_warn_seldom(s->diag, "Leaf connections are refused while %d have not logged in", OPENING_MAX);
 	if (s->opening_count >= OPENING_MAX || !listener_is_open(&s->listener)) {
 		leaf_close(l, "Maximum Connections Exceeded");
 		return false;

@@ -69,8 +69,9 @@ static struct ack_side *ack_side_get(struct ack_routes *all, uint64_t id)
 }
 
 /* Adds the route, or marks it as the last used. Forgets the oldest one beyond the limits. */
-static void ack_route_put(struct ack_routes *all, uint64_t side_id, enum route_owner owner, struct slice prefix)
+static void ack_route_put(struct leafs *s, uint64_t side_id, enum route_owner owner, struct slice prefix)
 {
+	struct ack_routes *all = &s->acks;
 	uint8_t key[1 + PREFIX_BYTES_MAX] = { (uint8_t)owner };
 	if (prefix.n > PREFIX_BYTES_MAX) return;
 	memcpy(key + 1, prefix.p, prefix.n);
@@ -92,6 +93,12 @@ static void ack_route_put(struct ack_routes *all, uint64_t side_id, enum route_o
 		ack_route_free(all, CONTAINER_OF(side->routes.next, struct ack_route, link_by_side));
 	else if (all->count > ROUTES_MAX)
 		ack_route_free(all, CONTAINER_OF(all->by_use.next, struct ack_route, link_by_use));
+	else
+		return;
+	diag_warn_seldom(s->diag,
+		"More than %d consumers have delivered to one other server, or %d to all: after a new leaf connection, "
+		"the least recent one redelivers its unacknowledged messages",
+		LEAF_ACK_SUBJECTS_MAX, ROUTES_MAX);
 }
 
 /* Returns true for exactly the result of leaf_ack_prefix, without wildcards. */
@@ -125,7 +132,7 @@ static void ack_routes_learn(struct leafs *s, struct slice line)
 	uint64_t side_id;
 	struct slice id = leaf_word_next(&line), prefix = leaf_word_next(&line);
 	if (slice_to_u64(id, &side_id) != OK || !ack_prefix_is_valid(prefix)) return;
-	ack_route_put(&s->acks, side_id, OWNER_HERE, prefix);
+	ack_route_put(s, side_id, OWNER_HERE, prefix);
 	LIST_EACH (at, &s->all) {
 		struct leaf *l = CONTAINER_OF(at, struct leaf, link);
 		if (l->state == LEAF_OPEN && !l->is_private && l->side_id == side_id) announce_ack_route(l, prefix);
@@ -161,7 +168,7 @@ bool ack_routes_on_interest(struct leaf *l, struct slice subject)
 	struct slice prefix = leaf_ack_prefix(slice_from(subject, is_kept ? KEEP_PREFIX.n : RETURN_PREFIX.n));
 	/* A returned route is only a claim, so it must give no access that the other side lacks. */
 	if (!ack_prefix_is_valid(prefix) || (!is_kept && !leaf_may_pull(l, prefix))) return true;
-	ack_route_put(&l->leafs->acks, l->side_id, is_kept ? OWNER_THERE : OWNER_HERE, prefix);
+	ack_route_put(l->leafs, l->side_id, is_kept ? OWNER_THERE : OWNER_HERE, prefix);
 	if (!is_kept) announce_ack_route(l, prefix);
 	return true;
 }
@@ -169,7 +176,7 @@ bool ack_routes_on_interest(struct leaf *l, struct slice subject)
 void ack_routes_note(struct leaf *l, struct slice prefix)
 {
 	struct leafs *s = l->leafs;
-	ack_route_put(&s->acks, l->side_id, OWNER_HERE, prefix);
+	ack_route_put(s, l->side_id, OWNER_HERE, prefix);
 	ack_route_send(l, KEEP_PREFIX, prefix);
 	if (!leafs_are_clustered(s) || s->is_closed) return;
 	buf_printf(&s->acks.unshared, "%llu %.*s\n", (unsigned long long)l->side_id, SLICE_FMT(prefix));

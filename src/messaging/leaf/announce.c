@@ -73,16 +73,24 @@ static void announcement_send(struct leaf *l, struct announcement *a)
 static bool leaf_can_announce(const struct leaf *l, struct slice subject, struct slice queue)
 {
 	enum { VERB_AND_COUNT_BYTES = 32 };
-	if (subject.n + queue.n > LEAF_LINE_BYTES_MAX - VERB_AND_COUNT_BYTES) return false;
+	if (subject.n + queue.n > LEAF_LINE_BYTES_MAX - VERB_AND_COUNT_BYTES) {
+		diag_warn_seldom(l->leafs->diag,
+			"The subscription to \"%.*s\" gets no messages over the leaf connection to %.*s: its subject "
+			"and "
+			"queue are too long",
+			SLICE_FMT(slice_first(subject, LOGGED_SUBJECT_BYTES_MAX)),
+			SLICE_FMT(buf_slice(&l->other.name)));
+		return false;
+	}
 	return !leaf_subject_is_local(subject, l->home->account->is_system) &&
 	       leaf_rules_allow_some(&l->receives, subject);
 }
 
-/* Acks are announced for single consumers (announce_acks). The others serve only clients of this node. */
+/* Acks are announced for single consumers (announce_acks). The others serve only the clients of this cluster. */
 static bool private_sub_is_served(const struct sub *s)
 {
 	return !slice_has_prefix(s->subject, SLICE("$JS.ACK.")) && !slice_has_prefix(s->subject, SLICE("$JS.FC.")) &&
-	       !slice_has_prefix(s->subject, SLICE("$SYS.")) && !slice_has_prefix(s->subject, SLICE("$memphis_"));
+	       !slice_has_prefix(s->subject, SLICE("$SYS.")) && !s->is_of_copy;
 }
 
 /* The result must be the same when the sub is added and removed, or announce_again must run in between. */
@@ -181,6 +189,11 @@ void announce_ack_route(struct leaf *l, struct slice prefix)
 	announcement_send(l, a);
 	if (all->ack_count <= LEAF_ACK_SUBJECTS_MAX) return;
 	all->ack_count--;
+	diag_warn_seldom(l->leafs->diag,
+		"More than %d consumers have delivered over the leaf connection to %s: acks for the least recent one "
+		"are "
+		"dropped until it delivers again",
+		LEAF_ACK_SUBJECTS_MAX, buf_str(&l->other.name));
 	announcement_send(l, CONTAINER_OF(list_pop_front(&all->by_use), struct announcement, link_by_use));
 }
 

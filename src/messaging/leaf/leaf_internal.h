@@ -10,8 +10,10 @@
 #include "thebes/auth_accounts.h"
 #include "thebes/leaf_link.h"
 #include "thebes/leaf_protocol.h"
+#include "thebes/leaf_queues.h"
 #include "thebes/leaf_rules.h"
 #include "thebes/notices.h"
+#include "thebes/object_routes.h"
 #include "thebes/redial.h"
 
 #define LOOP_PREFIX "$LDS."
@@ -20,6 +22,7 @@
 #define ERROR_MIN_VERSION "connection rejected since minimum version required is"
 #define REFUSED_PAUSE_NS SECONDS(30) /* before the next attempt after one of these three errors */
 
+#define STREAM_QUEUE_PREFIX "_STREAMS_" /* see leaf.shares_streams */
 enum { LEAF_NAME_BYTES_MAX = 256 };     /* of the names that a server gives itself */
 enum { LEAF_ACK_SUBJECTS_MAX = 10000 }; /* of one connection */
 
@@ -105,7 +108,7 @@ enum leaf_state {
 struct leaf_other {
 	struct buf name, cluster, domain, account, version;
 	uint64_t payload_bytes_max; /* 0: not known */
-	bool has_headers, has_compression, has_traces, is_thebes;
+	bool has_headers, has_compression, has_traces, has_queue_lines, is_thebes;
 };
 
 /* What only the handshake needs. */
@@ -161,6 +164,8 @@ struct leaf {
 	struct map subs; /* of struct leaf_sub (owned) */
 	size_t subs_at;
 	struct leaf_announced announced;
+	struct leaf_queues further_queues;
+	struct object_routes object_routes;
 	uint64_t side_id; /* identifies the other side and both accounts in leafs.acks */
 	/* In a cluster each node has the subs of all streams and of the API, and a hub must send their messages to one
 	 * node only. So a spoke announces them as members of leafs.stream_queue, and only on the oldest connection of

@@ -116,7 +116,7 @@ struct leafs *leafs_new(const struct leaf_host *host, struct leaf_files *files)
 	auth_watch_add(host->auth, &s->watch);
 	if (conf->jetstream.enabled && conf->jetstream.domain && *conf->jetstream.domain)
 		buf_printf(&s->domain_prefix, "$JS.%s.API.", conf->jetstream.domain);
-	buf_printf(&s->stream_queue, "_STREAMS_%s", conf->cluster.name);
+	buf_printf(&s->stream_queue, STREAM_QUEUE_PREFIX "%s", conf->cluster.name);
 	ack_routes_open(s);
 	leafs_configure(s, files);
 	return s;

@@ -45,7 +45,8 @@ bool leaf_keeps(const struct leaf *l, struct slice subject)
 	const struct buf *domain = &l->leafs->domain_prefix;
 	if (subject.p[0] != '$' && subject.p[0] != '_') return false;
 	return leaf_subject_is_local(subject, l->home->account->is_system) ||
-	       (domain->n && slice_has_prefix(subject, buf_slice(domain)));
+	       (domain->n && slice_has_prefix(subject, buf_slice(domain))) ||
+	       leaf_subject_is_of_streaming(subject, l->leafs->host.conf->streaming.cluster_id);
 }
 
 static struct slice msg_leaf_cluster(const struct msg *m)
@@ -57,8 +58,12 @@ static bool leaf_may_send(struct leaf *l, const struct sub *s, const struct msg 
 {
 	struct slice subject = m->to.n ? m->to : m->subject, from = msg_leaf_cluster(m);
 	if (m->from == &l->sink || (from.n && slice_eq(from, buf_slice(&l->other.cluster)))) return false;
-	if (m->audience == MSG_FOR_NOBODY || leaf_keeps(l, subject) || !leaf_passes(l, &l->sends, subject))
-		return false;
+	if (m->audience == MSG_FOR_NOBODY || leaf_keeps(l, subject)) return false;
+	if (subject.p[0] == '$') {
+		if (object_subject_is_local(s->router, subject)) return false;
+		subject = object_subject_plain(subject); /* as rules and permissions name it */
+	}
+	if (!leaf_passes(l, &l->sends, subject)) return false;
 	if (!l->session.permissions)
 		return !l->home->account->hosts_callout || auth_can_deliver(&l->session, subject, s->queue);
 	l->conn.net->work += PERMISSION_WORK;
@@ -148,14 +153,11 @@ static bool leaf_deliver_traced(struct sink *sink, struct sub *s, const struct m
 
 static struct slice picks_list_queues(struct leafs *s, const struct leaf_pick *p)
 {
-	size_t count = 0;
-	if (p->queue_bytes == 0 && p->next_at == 0) return SLICE_NULL;
 	buf_clear(&s->queues);
-	for (; p && count < LEAF_QUEUES_MAX; p = p->next_at ? &s->picks[p->next_at - 1] : NULL) {
-		if (p->queue_bytes == 0 || s->queues.n + p->queue_bytes > LEAF_LINE_BYTES_MAX / 2 - 64) continue;
+	for (; p; p = p->next_at ? &s->picks[p->next_at - 1] : NULL) {
+		if (p->queue_bytes == 0) continue;
 		buf_append(&s->queues, s->pick_queues.p + p->queue_at, p->queue_bytes);
 		buf_append_byte(&s->queues, ' ');
-		count++;
 	}
 	return buf_slice(&s->queues);
 }
@@ -178,6 +180,25 @@ void leaf_write_msg(struct leaf *l, const struct leaf_msg *out)
 	conn_write(&l->conn, WIRE_CRLF);
 }
 
+/* Sends the queue groups that do not fit into the line of the message, and returns the others. */
+static struct slice leaf_send_queues(struct leaf *l, const struct leaf_pick *p, const struct msg *m)
+{
+	struct leaf_queues_split split = leaf_queues_split(picks_list_queues(l->leafs, p), l->other.has_queue_lines);
+	while (split.further.n) {
+		leaf_write_msg(l, &(struct leaf_msg) { .subject = LEAF_QUEUES_SUBJECT,
+					  .queues = leaf_queues_next_line(&split.further) });
+		l->traffic.out_msgs--;
+	}
+	if (split.lost_count == 0) return split.own;
+	l->leafs->stats.denied_msgs++;
+	diag_warn_seldom(l->leafs->diag,
+		"A message to \"%.*s\" is dropped for %zu queue groups behind the leaf connection to %s: they are too "
+		"many, or their names too long",
+		SLICE_FMT(slice_first(m->subject, LOGGED_SUBJECT_BYTES_MAX)), split.lost_count,
+		buf_str(&l->other.name));
+	return split.own;
+}
+
 static void leaf_prepare_reply(struct leaf *l, const struct msg *m, struct leaf_msg *out)
 {
 	if (slice_has_prefix(m->reply, SLICE("_GR_."))) return; /* no answer could come back */
@@ -192,6 +213,7 @@ static void leaf_send(struct leaf *l, const struct leaf_pick *p, const struct ms
 {
 	struct leaf_msg out;
 	out.subject = m->to.n ? m->to : m->subject;
+	if (out.subject.p[0] == '$') out.subject = object_subject_outside(out.subject);
 	out.reply = out.stored_subject = SLICE_NULL;
 	out.header = m->header;
 	out.payload = m->payload;
@@ -203,7 +225,7 @@ static void leaf_send(struct leaf *l, const struct leaf_pick *p, const struct ms
 	}
 	if (out.header.n && !l->other.has_headers) out.header = out.tail = SLICE_NULL;
 	if (m->reply.n) leaf_prepare_reply(l, m, &out);
-	out.queues = picks_list_queues(l->leafs, p);
+	out.queues = p->queue_bytes || p->next_at ? leaf_send_queues(l, p, m) : SLICE_NULL;
 	leaf_write_msg(l, &out);
 	if (diag_is_on(l->leafs->diag, DIAG_TRACE))
 		leaf_line(l, DIAG_TRACE, "->> [LMSG %.*s %zu]", SLICE_FMT(out.subject), out.header.n + out.payload.n);
@@ -253,6 +275,13 @@ static struct sink_leaf leaf_identify(struct sink *sink, const struct sub *s)
 	return (struct sink_leaf) { buf_slice(&l->other.cluster), l->id };
 }
 
+/* Only a cluster of spokes announces its streams as a queue group. */
+static bool leaf_may_be_stream(struct sink *sink, const struct sub *s)
+{
+	(void)sink;
+	return s->queue.n == 0 || slice_has_prefix(s->queue, SLICE(STREAM_QUEUE_PREFIX));
+}
+
 const struct sink_ops leaf_sink_ops = { .deliver = leaf_deliver,
 	.trace = leaf_deliver_traced,
 	.chosen = leaf_chosen,
@@ -260,13 +289,15 @@ const struct sink_ops leaf_sink_ops = { .deliver = leaf_deliver,
 	.is_congested = leaf_is_congested,
 	.audience = leaf_audience,
 	.origin = leaf_origin,
-	.leaf = leaf_identify };
+	.leaf = leaf_identify,
+	.may_be_stream = leaf_may_be_stream };
 
 /* ---- from the other side ---- */
 
 static bool leaf_check_message(struct leaf *l, struct msg *m)
 {
-	struct slice subject = m->subject;
+	struct slice subject = m->subject.p[0] == '$' ? object_subject_plain(m->subject) : m->subject;
+	struct slice *checked = subject.n == m->subject.n ? &m->subject : &subject;
 	/* The rules of an accepted connection only mirror its permissions. */
 	if (leaf_subject_is_local(subject, l->home->account->is_system) ||
 		(l->is_dialed && !leaf_passes(l, &l->receives, subject))) {
@@ -274,7 +305,7 @@ static bool leaf_check_message(struct leaf *l, struct msg *m)
 		return false;
 	}
 	if (l->session.permissions) l->conn.net->work += PERMISSION_WORK;
-	if (auth_check_publish(&l->session, &m->subject, SLICE_NULL, l->ping.input_ns) != AUTH_PUBLISH_ALLOWED) {
+	if (auth_check_publish(&l->session, checked, SLICE_NULL, l->ping.input_ns) != AUTH_PUBLISH_ALLOWED) {
 		leaf_deny(l, "Publish Violation - Subject", subject);
 		return false;
 	}
@@ -369,7 +400,18 @@ static void leaf_publish_prepared(struct leaf *l, struct msg *m, struct slice qu
 	if (names != few) mem_free(names);
 }
 
-void leaf_on_message(struct leaf *l, const struct leaf_op *op)
+/* Returns false if the message is for an object store of the other side. */
+static bool leaf_direct_object(struct leaf *l, struct msg *m, struct buf *text)
+{
+	const struct object_sender link = { &m->account->router, buf_slice(&l->leafs->domain_prefix), true,
+		buf_slice(&l->other.cluster) };
+	if (leaf_route_object(&l->object_routes, &link, l->leafs->diag, &m->subject, text) == OBJECT_PASSES)
+		return true;
+	l->leafs->stats.denied_msgs++;
+	return false;
+}
+
+static void leaf_receive(struct leaf *l, const struct leaf_op *op)
 {
 	struct account *account = l->home->account;
 	l->traffic.in_msgs++;
@@ -390,8 +432,24 @@ void leaf_on_message(struct leaf *l, const struct leaf_op *op)
 		.flags = MSG_FROM_LEAF | (l->is_spoke ? MSG_FROM_HUB : 0) };
 	if (!leaf_check_message(l, &m)) return;
 	if (slice_eq(m.subject, AUTH_CALLOUT_SUBJECT)) m.audience = MSG_FOR_CLIENTS; /* no stream stores passwords */
-	if (op->queues.n || op->header.n)
+	struct buf text = { 0 };
+	const bool passes = m.subject.p[0] != '$' || m.to.n || leaf_direct_object(l, &m, &text);
+	if (passes && (op->queues.n || op->header.n))
 		leaf_publish_prepared(l, &m, op->queues);
-	else
+	else if (passes)
 		leaf_publish(l, &m);
+	if (text.p) buf_deinit(&text);
+}
+
+void leaf_on_message(struct leaf *l, const struct leaf_op *op)
+{
+	if (!leaf_queues_concern(&l->further_queues, op)) {
+		leaf_receive(l, op);
+		return;
+	}
+	struct leaf_op whole = *op;
+	const enum leaf_queues_verdict verdict = leaf_queues_receive(&l->further_queues, &whole);
+	l->conn.net->work += op->queues.n / RULE_BYTES_EACH_WORK;
+	if (verdict == LEAF_QUEUES_MESSAGE) leaf_receive(l, &whole);
+	if (verdict == LEAF_QUEUES_EXCESS) leaf_refuse(l, "Protocol Violation", "a message has too many queue groups");
 }

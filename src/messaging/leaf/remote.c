@@ -56,11 +56,16 @@ void remote_learn_urls(struct leaf_remote *r, const json_t *urls)
 	buf_clear(&r->learned);
 	r->learned_count = 0;
 	r->learned_from = (size_t)(r->url - r->conf->urls);
-	for (size_t i = 0; i < json_array_size(urls) && r->learned_count < LEARNED_MAX; i++) {
+	for (size_t i = 0; i < json_array_size(urls); i++) {
 		const json_t *url = json_array_get(urls, i);
 		struct slice text = json_slice(url), host;
 		uint16_t port;
 		if (!redial_address_split(text, &host, &port) || remote_has_address(r, host, port)) continue;
+		if (r->learned_count == LEARNED_MAX) {
+			diag_warn_seldom(r->leafs->diag, "A hub names %zu addresses: only %d of them are dialed",
+				json_array_size(urls), LEARNED_MAX);
+			return;
+		}
 		buf_append_slice(&r->learned, text);
 		buf_append_byte(&r->learned, 0);
 		r->learned_count++;

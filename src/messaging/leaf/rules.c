@@ -48,8 +48,34 @@ bool leaf_subject_is_local(struct slice subject, bool is_system_account)
 	if (subject.n == 0 || subject.p[0] != '$') return slice_has_prefix(subject, SLICE("_GR_."));
 	return slice_has_prefix(subject, SLICE("$JS.API.")) || slice_has_prefix(subject, SLICE("$KV.")) ||
 	       slice_has_prefix(subject, SLICE("$OBJ.")) || slice_has_prefix(subject, SLICE("$NRG.")) ||
-	       slice_has_prefix(subject, SLICE("$GR.")) ||
+	       slice_has_prefix(subject, SLICE("$GR.")) || slice_has_prefix(subject, SLICE("$memphis_")) ||
 	       (is_system_account && slice_has_prefix(subject, SLICE("$JSC.")));
+}
+
+/* The subjects of the protocol are `_STAN.VERB.CLUSTER[.…]`. Those under `_STAN.acks.` are inboxes. */
+bool leaf_subject_is_of_streaming(struct slice subject, const char *cluster_id)
+{
+	struct slice verb, cluster;
+	size_t at = strlen("_STAN.");
+	return cluster_id && slice_has_prefix(subject, SLICE("_STAN.")) && subject_next(subject, &at, &verb) &&
+	       subject_next(subject, &at, &cluster) && slice_eq_str(cluster, cluster_id);
+}
+
+enum object_verdict leaf_route_object(struct object_routes *routes, const struct object_sender *link, struct diag *diag,
+	struct slice *subject, struct buf *text)
+{
+	const enum object_verdict verdict = object_routes_apply(routes, link, subject, text);
+	if (verdict == OBJECT_AMBIGUOUS)
+		diag_warn_seldom(diag,
+			"A message of %.*s to \"%.*s\" is not stored: that side has an object store of the same name. "
+			"Rename one of them to write to this one through its domain",
+			SLICE_FMT(link->cluster), SLICE_FMT(slice_first(*subject, LOGGED_SUBJECT_BYTES_MAX)));
+	if (verdict == OBJECT_CROWDED)
+		diag_warn_seldom(diag,
+			"%.*s uses more than %d object stores through domains: messages to the least recent one are "
+			"dropped until its next get",
+			SLICE_FMT(link->cluster), OBJECT_ROUTES_MAX);
+	return verdict == OBJECT_CROWDED ? OBJECT_PASSES : verdict;
 }
 
 bool leaf_reply_accept(struct msg *m)

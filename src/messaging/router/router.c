@@ -5,6 +5,8 @@
  * has returned. */
 #include "router_internal.h"
 
+#include "thebes/object_routes.h"
+
 void router_init(struct router *r, uint64_t seed)
 {
 	*r = (struct router) { .seed = seed };
@@ -365,6 +367,21 @@ static bool receivers_are_congested(struct router *r, struct slice subject, bool
 bool router_is_congested(struct router *r, struct slice subject) { return receivers_are_congested(r, subject, false); }
 
 bool router_is_backed_up(struct router *r, struct slice subject) { return receivers_are_congested(r, subject, true); }
+
+/* Buckets and object stores belong to one cluster, and a stream with the subject `>` sends no answers. */
+bool router_may_store_outside(struct router *r, struct slice subject)
+{
+	if (slice_has_prefix(subject, SLICE("$KV.")) || object_subject_is_plain(subject)) return false;
+	struct match *match = match_pin(r, subject);
+	bool may_store = false;
+	for (uint32_t i = 0; i < match->slot_count && !may_store; i++) {
+		const struct sub *s = r->slots[match->slots[i]];
+		may_store = s->leaf != SUB_NO_LEAF && s->leaf != SUB_PEER_HUB && !slice_eq(s->subject, SLICE(">")) &&
+			    (!s->sink->ops->may_be_stream || s->sink->ops->may_be_stream(s->sink, s));
+	}
+	match_unpin(r, match);
+	return may_store;
+}
 
 bool router_has_topic(const struct router *r, struct slice subject) { return map_get(&r->topics, subject) != NULL; }
 

@@ -34,6 +34,14 @@ static void forward_count_dropped(struct route *r)
 		(unsigned long long)r->stats.dropped_msgs);
 }
 
+static void forward_count_cut(struct route *r, const struct msg *m, const char *why)
+{
+	r->stats.dropped_msgs++;
+	r->cluster->stats.dropped_msgs++;
+	diag_warn_seldom(r->cluster->diag, "A message to \"%.*s\" is dropped for receivers on node %s: %s",
+		SLICE_FMT(slice_first(m->subject, LOGGED_BYTES_MAX)), r->node_name, why);
+}
+
 static bool forward_is_congested(struct sink *sink)
 {
 	const struct route *r = CONTAINER_OF(sink, struct route, sink);
@@ -77,8 +85,10 @@ static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *
 		slice_eq(message_leaf_cluster(m), forward_leaf(sink, s).cluster))
 		return false;
 	/* A stored consumer can have a deliver subject that is refused for a new one. */
-	if (m->subject.n > SUBJECT_BYTES_MAX || m->to.n > SUBJECT_BYTES_MAX || m->reply.n > SUBJECT_BYTES_MAX)
+	if (m->subject.n > SUBJECT_BYTES_MAX || m->to.n > SUBJECT_BYTES_MAX || m->reply.n > SUBJECT_BYTES_MAX) {
+		forward_count_cut(r, m, "a subject has more than 65,535 bytes");
 		return false;
+	}
 	const struct account *account = CONTAINER_OF(s, struct remote_sub, sub)->account->account;
 	if (!permissions_let_msg_pass(c, CLUSTER_EXPORT, account, m->to.n ? m->to : m->subject)) return false;
 	if (!forward_has_space(r, m, m->header.n + m->payload.n)) return false;
@@ -138,6 +148,10 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 	out.queues = (const struct slice *)(const void *)c->queues.p;
 	out.queue_count = c->queues.n / sizeof *out.queues;
 	if (r->state != ROUTE_OPEN) return;
+	if (out.queue_count > UINT16_MAX) {
+		forward_count_cut(r, m, "only 65,535 queue groups get it");
+		out.queue_count = UINT16_MAX;
+	}
 	struct buf traced_header = { 0 };
 	if (m->trace) {
 		out.header = msg_trace_hop(m, route_trace_peer(r), route_can_trace(r), &traced_header);

@@ -24,7 +24,14 @@ static void interest_send(struct cluster_account *a, const struct route_interest
 {
 	struct cluster *c = a->cluster;
 	struct route_interest sent = *i;
-	if (i->account.n > UINT16_MAX || i->subject.n > UINT16_MAX || i->queue.n > UINT16_MAX) return;
+	if (i->account.n > UINT16_MAX || i->subject.n > UINT16_MAX || i->queue.n > UINT16_MAX) {
+		diag_warn_seldom(c->diag,
+			"The subscription to \"%.*s\" gets no messages from other nodes: its subject, queue or account "
+			"is "
+			"too long",
+			SLICE_FMT(slice_first(i->subject, LOGGED_BYTES_MAX)));
+		return;
+	}
 	if (!interest_may_pass(a, CLUSTER_IMPORT, i->subject)) sent.count = 0;
 	buf_clear(&c->body);
 	route_interest_append(&c->body, &sent);

@@ -53,6 +53,9 @@ static void links_announce(struct cluster *c)
 			route_link_append(&c->body, slice_of_str(r->node_id));
 	}
 	if (slice_eq(buf_slice(&c->body), buf_slice(&c->links))) return;
+	if (count > LINKS_MAX)
+		diag_warn_seldom(c->diag, "This node reaches %zu nodes, and bridges broken routes only to %d of them",
+			count, LINKS_MAX);
 	buf_clear(&c->links);
 	if (c->body.n) buf_append_slice(&c->links, buf_slice(&c->body));
 	LIST_EACH (at, &c->routes) links_send(CONTAINER_OF(at, struct route, link));

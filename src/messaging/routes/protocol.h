@@ -26,7 +26,8 @@ enum {
 	HELLO_BODY_BYTES_MAX = 16 * 1024, /* for frames before the route is open */
 	PREAMBLE_BYTES = 4,
 	NODE_ID_BYTES_MAX = 64,
-	LINKS_MAX = 64, /* nodes in a ROUTE_LINKS */
+	LINKS_MAX = 64,         /* nodes in a ROUTE_LINKS */
+	LOGGED_BYTES_MAX = 256, /* of a subject */
 };
 #define PROTOCOL_PREAMBLE ((struct slice) { (const uint8_t *)"\0TRT", PREAMBLE_BYTES })
 

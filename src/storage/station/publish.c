@@ -478,14 +478,23 @@ static bool station_refuses_schedule(struct station *s, const struct msg *m, str
 	return true;
 }
 
+/* The refusal of a read-only copy would overtake the PubAck of a cluster that stores the message. The answers to the
+ * server's own publishers cross no leaf connection or gateway. */
+__attribute__((cold)) static bool copy_leaves_to_others(const struct station *s, const struct msg *m)
+{
+	return m->flags & (MSG_FROM_LEAF | MSG_FROM_GATEWAY) || sink_leaf(m->from, NULL).id ||
+	       (!slice_has_prefix(m->reply, SLICE("_GR_.")) &&
+		       router_may_store_outside(&s->account->router, m->subject));
+}
+
 bool station_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	struct station *s = CONTAINER_OF(sink, struct station, sink);
 	const struct relay *relay = s->stations->relay;
-	(void)sub;
 	/* Deliveries to a client are not published messages. An answer to a user must not be stored with the rights
 	 * of the sender. A message from another node was offered to the station of that node. */
 	if (m->to.n || m->audience != MSG_FOR_ALL || m->flags & (MSG_FROM_PEER | MSG_STORED_BY_MQTT)) return false;
+	if (sub && sub->is_of_copy && copy_leaves_to_others(s, m)) return false;
 	/* Also if this node leads the stream, whose replicas and readers may be anywhere. */
 	if (relay && m->from &&
 		!cluster_permits_request(relay->peers->cluster, CLUSTER_EXPORT, s->account, m->subject, m->reply))

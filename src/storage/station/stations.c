@@ -75,6 +75,7 @@ static void subscribe(struct station *s)
 	for (size_t i = 0; i < c->subject_count; i++) {
 		s->subs[i].sink = &s->sink;
 		s->subs[i].is_private = true;
+		s->subs[i].is_of_copy = c->frozen_settings != NULL;
 		enum err e =
 			router_subscribe(&s->account->router, &s->subs[i], slice_of_str(c->subjects[i]), SLICE_NULL);
 		ASSERT(e == OK); /* the configuration was checked before */

@@ -140,7 +140,8 @@ async def test_private_subjects_and_accounts_are_neither_announced_nor_accepted(
     played.send("PING")
     interest = sorted(line for line in played.lines_until(b"PONG") if line.startswith("RS+") and "_INBOX" not in line)
     played.close()
-    assert interest[0].startswith("RS+ $G $JS.ACK.here.") and interest[1:] == ["RS+ $G $JS.FC.>", "RS+ $G $JS.here.API.>", "RS+ $G >"]
+    assert interest[0].startswith("RS+ $G $JS.ACK.here.") and interest[1:] == [
+        "RS+ $G $JS.FC.>", "RS+ $G $JS.here.API.$O.>", "RS+ $G $JS.here.API.>", "RS+ $G >"]
     await nc.flush()
     assert [m.subject for m in await drain(everything)] == ["last"]
     assert (await js.stream_info("KV_b")).state.messages == 0 and "thebes_gateway_dropped_msgs_total 8\n" in metrics(node)

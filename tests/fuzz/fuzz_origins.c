@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests about origins and their answers as they come from another node, and a stream's records and stored value. */
+/* Requests about origins and their answers as they come from another node, and a stream's records, stored value and
+ * epochs. */
 #include "origin_request.h"
 #include "origin_table.h"
 
@@ -55,6 +56,15 @@ static void fuzz_records(struct slice in)
 	origin_table_deinit(&restored);
 }
 
+static void fuzz_epochs(struct slice in)
+{
+	struct epochs a, b;
+	(void)!epochs_parse(in, &a);
+	if (!epochs_take(&in, &a) || !epochs_take(&in, &b)) return;
+	ASSERT(epochs_compare(&a, &b).shared_seq <= u64_min(a.last_seq, b.last_seq));
+	ASSERT(!epochs_compare(&a, &b).is_proven == !epochs_compare(&b, &a).is_proven);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	const struct slice in = slice_of(data, size);
@@ -64,5 +74,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	fuzz_request(in);
 	fuzz_answer(in);
 	fuzz_records(in);
+	fuzz_epochs(in);
 	return 0;
 }

@@ -264,6 +264,8 @@ static void run_check(struct flow_run *r)
 		return;
 	}
 	if (run_note_missed(r, s, c)) { /* the round may wait long before it stores the plan */
+		/* After a restore the source may have them again. A later generation keeps them from counting as stored. */
+		r->needs_settling |= !r->feeder && r->plan.generation;
 		run_commit(r);
 		return;
 	}

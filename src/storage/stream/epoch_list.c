@@ -62,8 +62,7 @@ static void epochs_drop_from(struct epochs *e, uint64_t seq)
 void epochs_add(struct epochs *e, struct epoch next)
 {
 	if (next.id == epochs_newest_id(e)) return;
-	epochs_drop_from(e, next.id ? next.first_seq : 0);
-	if (next.id == 0) return;
+	epochs_drop_from(e, next.first_seq);
 	if (e->count == EPOCHS_MAX) memmove(e->at, e->at + 1, --e->count * sizeof *e->at);
 	e->at[e->count++] = next;
 }

@@ -377,6 +377,27 @@ class WorkQueue:
             await eventually(lambda: copied.next_msg(timeout=30), lambda message: message.data == b"refused", "the job at the copy")
 
 
+class Epochs:
+    """A stream has two epochs, and the positions of a source and a flow name them."""
+
+    async def write(self, site):
+        for number in 1, 2:
+            admin = site.start()
+            if number == 1:
+                stations(admin, "orders", "billing")
+                admin("station", "add", "all", "--sources", "orders", "--max-age", "30d")
+                admin("flow", "add", "bill", "--from", "orders", "--to", "billing")
+            admin.produce("orders", [number])
+            for name in "billing", "all":
+                stored(admin, name, number)
+
+    async def check(self, site):
+        admin = site.start()
+        admin.produce("orders", [3])
+        assert stored(admin, "billing", 3) == stored(admin, "all", 3) == stored(admin, "orders", 3)
+        assert "gone back" not in admin.server.log_text()
+
+
 class Upgraded:
     """A store of level 5 has got the object `level_end`, so its older messages keep their keys against repeats."""
 
@@ -494,7 +515,7 @@ class Backups:
 
 
 SAMPLES = {"flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
-           "work-queue": WorkQueue(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups()}
+           "work-queue": WorkQueue(), "epochs": Epochs(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups()}
 
 
 async def write_sample(name, folder):

@@ -33,7 +33,7 @@ struct epochs_match {
 };
 struct epochs_match epochs_compare(const struct epochs *a, const struct epochs *b);
 
-/* Appends the epoch, unless it is the newest one. The id 0 stands for messages of unknown epochs, and empties the list. */
+/* Appends the epoch, unless it is the newest one. Drops those that it leaves no sequence, and the oldest of too many. */
 void epochs_add(struct epochs *e, struct epoch next);
 void epochs_cut(struct epochs *e, uint64_t last_seq); /* sets the end, and drops the epochs that begin later */
 static inline uint64_t epochs_newest_id(const struct epochs *e) { return e->count ? e->at[e->count - 1].id : 0; }

@@ -72,8 +72,10 @@ struct feed_session {
 	struct epochs epochs;                /* the last that the origin has sent */
 	uint64_t consumer_seq, seq, pending; /* of the last delivery */
 	bool has_acks;
-	bool is_initial; /* the generation's first consumer, until it is idle */
-	bool is_proven;  /* they show that the origin has the history of the position */
+	bool is_initial;  /* the generation's first consumer, until it is idle */
+	bool is_proven;   /* they show that the origin has the history of the position */
+	bool awaits_last; /* if the first delivery is not the last message that was copied, a probe follows */
+	bool is_probe;
 	bool is_suspect; /* the first delivery must be the last message that was copied */
 	/* A request of flow control is answered when the queue is stored up to flow_at. */
 	uint64_t flow_at, flow_consumer_seq, flow_seq;
@@ -88,6 +90,8 @@ struct feed {
 	const struct stream_source *source; /* borrowed from the task's copy of the configuration */
 	bool is_mirror, is_filtered;
 	bool is_legacy; /* the origin does not know `sourcing` */
+	/* A probe is a consumer from the time of the last message on. It shows whether later ones have earlier sequences. */
+	enum { PROBE_NONE, PROBE_DUE, PROBE_DONE } probe;
 	struct source_limits limits;
 	enum feed_phase phase;
 	struct buf consumer_key; /* from which the names of its consumers are made */
@@ -158,6 +162,9 @@ void feed_note_other_history(struct feed *f); /* while the queue is empty */
 must_check bool feed_accept_epochs(struct feed *f, const struct epochs *theirs);
 must_check bool feed_follow_epochs(struct feed *f, const struct epochs *theirs);
 void feed_adopt_epochs(struct feed *f); /* those of the session become those of the position */
+/* Call it at the first delivery of a consumer, or with NULL when it is idle. Returns true if the feed has to ask for another
+ * consumer: this one was a probe, or a probe has to follow. */
+must_check bool feed_probe_step(struct feed *f, const struct source_delivery *d);
 /* Returns true for a message that is not behind the position, and that cannot have been copied. */
 bool feed_has_passed_uncopied(const struct feed *f, const struct source_delivery *d);
 

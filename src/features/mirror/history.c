@@ -168,3 +168,17 @@ bool feed_has_passed_uncopied(const struct feed *f, const struct source_delivery
 	return at->last_seq ||
 	       (!f->is_mirror && f->is_filtered && f->session.has_acks && d->time_ns > f->origin.began_ns);
 }
+
+bool feed_probe_step(struct feed *f, const struct source_delivery *d)
+{
+	struct feed_session *s = &f->session;
+	if (s->is_probe) {
+		f->probe = PROBE_DONE;
+		if (d && feed_has_passed_uncopied(f, d)) feed_note_other_history(f);
+		return true;
+	}
+	const bool is_last_gone = s->awaits_last && (!d || d->seq > f->received.position);
+	s->awaits_last = false;
+	if (is_last_gone) f->probe = PROBE_DUE;
+	return is_last_gone;
+}

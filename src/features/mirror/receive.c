@@ -94,6 +94,11 @@ bool feed_accept_consumer(struct feed *f, const struct source_answer *answer)
 	s->pending = answer->pending;
 	if (!feed_accept_epochs(f, &answer->epochs)) return false;
 	const bool may_differ = feed_has_started(f) && !s->is_proven;
+	const bool has_probed = f->probe == PROBE_DONE;
+	s->is_probe = s->is_suspect = f->probe == PROBE_DUE && at->last_seq;
+	if (s->is_probe) return (answer->pending && !s->has_acks) || !feed_probe_step(f, NULL);
+	f->probe = PROBE_NONE;
+	s->awaits_last = may_differ && !has_probed && !s->has_acks && at->last_seq == answer->start_seq;
 	s->is_suspect = may_differ && ((f->origin.identity && s->identity != f->origin.identity) ||
 					      (f->is_mirror && f->origin.recreated_ns));
 	/* A consumer with acks starts behind the last ack. Another one starts earlier than asked if the stream ends there. */
@@ -103,7 +108,10 @@ bool feed_accept_consumer(struct feed *f, const struct source_answer *answer)
 		feed_note_other_history(f);
 		return false;
 	}
-	if (s->is_suspect) return true;
+	if (s->is_suspect) {
+		s->awaits_last = false;
+		return true;
+	}
 	/* An origin that was put back may have the consumer of any earlier generation. */
 	for (uint64_t age = 1;
 		!had_begun && s->has_acks && age <= u64_min(f->origin.generation, DELETED_GENERATIONS_MAX); age++)
@@ -228,7 +236,7 @@ static void feed_on_heartbeat(struct feed *f, struct slice header)
 		feed_on_loss(f);
 		return;
 	}
-	if (f->session.is_suspect) {
+	if (f->session.is_suspect || feed_probe_step(f, NULL)) {
 		feed_reconnect(f);
 		return;
 	}
@@ -289,7 +297,7 @@ static void feed_on_message(struct feed *f, const struct source_delivery *d, con
 		feed_on_loss(f);
 		return;
 	}
-	if (feed_queue_bytes(f) > QUEUE_BYTES_MAX) {
+	if (feed_queue_bytes(f) > QUEUE_BYTES_MAX || (s->consumer_seq == 0 && feed_probe_step(f, d))) {
 		feed_reconnect(f);
 		return;
 	}

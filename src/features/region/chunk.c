@@ -98,7 +98,8 @@ void item_append(struct buf *b, const struct item *item)
 void chunk_history_append(struct buf *b, const struct chunk_history *h)
 {
 	struct buf body = { 0 };
-	words_append(&body, (const uint64_t[]) { (uint64_t)h->leader_since_ns, h->newer_seq, h->older_seq }, 24);
+	words_append(
+		&body, (const uint64_t[]) { h->group, (uint64_t)h->leader_since_ns, h->newer_seq, h->older_seq }, 32);
 	epochs_encode(&body, &h->epochs);
 	item_append(b, &(struct item) { .kind = ITEM_HISTORY, .bytes = buf_slice(&body) });
 	buf_deinit(&body);
@@ -192,7 +193,8 @@ static bool item_take_source(struct slice in, struct mirror_row *out)
 
 static bool history_take(struct slice in, struct chunk_history *out)
 {
-	return words_take(&in, &out->leader_since_ns, 8) && words_take(&in, &out->newer_seq, 8) &&
+	return words_take(&in, &out->group, 8) && out->group <= INT64_MAX &&
+	       words_take(&in, &out->leader_since_ns, 8) && words_take(&in, &out->newer_seq, 8) &&
 	       words_take(&in, &out->older_seq, 8) && epochs_take(&in, &out->epochs) && in.n == 0 &&
 	       time_is_valid(out->epochs.last_ns);
 }

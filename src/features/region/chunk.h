@@ -73,6 +73,7 @@ struct removals_cursor {
 };
 /* Zeroed: the other side has sent none. */
 struct chunk_history {
+	uint64_t group;          /* the id of the origin in its cluster */
 	int64_t leader_since_ns; /* differs after a start or an election */
 	/* On request: the origin's first message that is later than the copy's last one, or its next sequence; and the message
 	 * before that, or 0. */

@@ -97,6 +97,7 @@ static void copier_store(struct copier *c, struct station *s, const struct updat
 {
 	copier_enter(c, COPIER_ORDERING);
 	c->plan = *plan;
+	c->plan.position.origin_group = c->origin.group;
 	c->plan.position.epochs = c->origin.epochs;
 	copier_order_begin(c, station_stream(s));
 	io_timer_start(copier_io(c), &c->timer, 0);

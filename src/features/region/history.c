@@ -3,7 +3,7 @@
  * its origin with its position, as an origin position, and keeps both after a promotion. */
 #include "region_internal.h"
 
-enum position_word { WORD_WRITER, WORD_ORDER, WORD_ORIGIN_LAST, WORD_CURRENT, WORD_WHOLE };
+enum position_word { WORD_WRITER, WORD_ORDER, WORD_ORIGIN_LAST, WORD_CURRENT, WORD_WHOLE, WORD_GROUP };
 
 struct copy_position copy_position_get(const struct stream *s)
 {
@@ -12,6 +12,7 @@ struct copy_position copy_position_get(const struct stream *s)
 		.writer = note.words[WORD_WRITER],
 		.order = note.words[WORD_ORDER],
 		.origin_last = note.words[WORD_ORIGIN_LAST],
+		.origin_group = note.words[WORD_GROUP],
 		.current_ns = (int64_t)note.words[WORD_CURRENT],
 		.is_whole = note.words[WORD_WHOLE] != 0,
 		.epochs = note.epochs };
@@ -27,7 +28,8 @@ void copy_position_propose(struct stream *s, const struct copy_position *p, stru
 				  [WORD_ORDER] = p->order,
 				  [WORD_ORIGIN_LAST] = p->origin_last,
 				  [WORD_CURRENT] = (uint64_t)p->current_ns,
-				  [WORD_WHOLE] = p->is_whole },
+				  [WORD_WHOLE] = p->is_whole,
+				  [WORD_GROUP] = p->origin_group },
 			p->epochs } };
 	stream_origin_end(s, &request, r);
 }

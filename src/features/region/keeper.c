@@ -12,7 +12,6 @@
 #define REPORT_NS SECONDS(3)
 #define REPORT_SILENCE_NS SECONDS(15) /* a stream without a leader is thawed all the same */
 #define STALE_MAX_NS SECONDS(30)
-enum { CHANGES_MAX = 32 };
 
 static struct io *keeper_io(const struct keeper *k) { return k->task->stations->io; }
 
@@ -172,6 +171,7 @@ static bool keeper_finds_stale(struct keeper *k, json_t *origin)
 static void keeper_keep_description(struct keeper *k, json_t *origin)
 {
 	if (keeper_finds_stale(k, origin)) return;
+	(void)json_object_del(k->origin, "missing"); /* the next leader there may not judge them */
 	if (k->origin && reply_count(origin, "digest") == reply_count(k->origin, "digest"))
 		(void)json_object_update_missing(origin, k->origin);
 	else
@@ -239,6 +239,7 @@ static void keeper_call(struct keeper *k)
 		(json_int_t)s->epoch + (s->role == REGION_PROMOTING), "digest",
 		(json_int_t)reply_count(k->origin, "digest"), "stations", globs_to_json(buf_slice(&s->stations)));
 	if (!regions_level_refusal(k->regions)) reply_set(body, "takes_objects", json_true());
+	reply_set(body, "missing", json_incref(k->missing));
 	keeper_report_self(k, body);
 	char *text = json_dumps(body, JSON_COMPACT);
 	if (!region_call(k->link, &k->call, fences ? SLICE("FENCE") : SLICE("DESCRIBE"), slice_of_str(text)))
@@ -391,6 +392,7 @@ static void keeper_pass(struct io_timer *t)
 	if (!catalogue_is_leader(k->regions->catalogue)) return;
 	buf_clear(&k->trouble);
 	k->is_equal = true;
+	(void)json_array_clear(k->missing);
 	if (k->origin) keeper_adjust_schemas(k);
 	if (k->origin) keeper_adjust_users(k);
 	keeper_adjust_objects(k);
@@ -426,6 +428,7 @@ void keeper_start(struct task *t, const struct object *object)
 		.call.done = keeper_on_answer,
 		.schema_call.done = keeper_on_schema,
 		.objects = { .call.done = keeper_on_object, .progress = json_object() },
+		.missing = json_array(),
 		.timer.fire = keeper_on_timer,
 		.pass_timer.fire = keeper_pass,
 		.started_ns = io_now_ns(t->stations->io) };
@@ -449,6 +452,7 @@ void keeper_stop(struct task *t)
 	region_call_cancel(&k->schema_call);
 	region_call_cancel(&k->objects.call);
 	json_decref(k->objects.progress);
+	json_decref(k->missing);
 	buf_deinit(&k->objects.putting);
 	region_link_unref(k->link);
 	region_state_deinit(&k->state);

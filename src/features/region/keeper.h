@@ -11,6 +11,8 @@
 #include "thebes/catalogue_schemas.h"
 #include "thebes/catalogue_users.h"
 
+enum { CHANGES_MAX = 32 }; /* in flight, and missing streams in one request */
+
 /* The last answer of a stream's leader. */
 struct stream_report {
 	struct keeper *keeper; /* borrowed */
@@ -51,6 +53,7 @@ struct keeper {
 	bool is_ending;     /* the role is being changed, which restarts the task */
 	struct map reports; /* name -> struct stream_report (owned) */
 	json_t *origin;     /* owned: the last description; NULL: there is none that may be followed */
+	json_t *missing;    /* owned: the origin's ids of the copies that this description lacks */
 	uint64_t started_ns, contact_ns, stale_since_ns; /* contact_ns 0: none yet */
 	int64_t contact_wall_ns;
 	struct buf link_trouble, trouble, logged; /* `trouble`: the first of the last pass */

@@ -5,6 +5,7 @@
 
 #include "thebes/membership.h"
 #include "thebes/mqtt_store_name.h"
+#include "thebes/setbacks.h"
 
 enum { SAVED_STEM_BYTES_MAX = 100 };
 
@@ -117,17 +118,22 @@ static void keeper_create_saved(struct keeper *k, const struct station *s, const
 	buf_deinit(&settings);
 }
 
-/* The report is that of a frozen stream with nothing in flight. */
-static void keeper_remove_stream(struct keeper *k, const struct station *s, json_t *report, const char *why)
+/* The report is that of a frozen stream with nothing in flight. is_lost: the origin has none of its messages. */
+static void keeper_remove_stream(
+	struct keeper *k, const struct station *s, json_t *report, bool is_lost, const char *why)
 {
-	uint64_t common = reply_count(report, "common");
+	const uint64_t common = is_lost ? 0 : reply_count(report, "common");
 	struct buf name = { 0 };
 	ASSERT(k->origin && region_role_is_frozen(k->state.role));
 	ASSERT(station_is_frozen(s) && !station_settings_now(s)->frozen_saves);
 	if (!keeper_may_change(k) || !reply_flag(report, "frozen")) return;
 	saved_name_print(&name, k, s, common);
 	const struct station *saved = stations_find(k->task->stations, k->task->account, buf_slice(&name));
-	if (!reply_flag(report, "has_unmerged") || (saved && station_is_saved(saved) && !station_is_frozen(saved)))
+	if (saved && is_lost && reply_count(report, "copied"))
+		setback_report(saved,
+			(struct setback) { .reader = SETBACK_REGION, .last_seq = reply_count(report, "copied") });
+	if (!reply_flag(report, is_lost ? "has_messages" : "has_unmerged") ||
+		(saved && station_is_saved(saved) && !station_is_frozen(saved)))
 		catalogue_stream_delete(k->regions->catalogue, k->task->account, station_stream_name(s),
 			keeper_change(k, "stream %s is removed: %s", station_settings_now(s)->name, why));
 	else if (!saved)
@@ -141,7 +147,21 @@ static void keeper_replace_stream(struct keeper *k, const struct station *s, jso
 {
 	const uint64_t common = reply_flag(report, "diverged") ? reply_count(report, "common") : 0;
 	k->is_equal = false;
-	if (keeper_has_kept_groups(k, s, report, common)) keeper_remove_stream(k, s, report, why);
+	if (keeper_has_kept_groups(k, s, report, common)) keeper_remove_stream(k, s, report, false, why);
+}
+
+/* Asks the origin whether it has deleted the stream, or was put back to a time before it. Version 0.3 cannot tell. */
+static void keeper_follow_missing_stream(struct keeper *k, const struct station *s, json_t *report)
+{
+	const uint64_t id = reply_count(report, "origin_group");
+	const json_t *verdicts = json_object_get(k->origin, "missing");
+	char key[U64_TEXT_MAX];
+	const json_t *is_lost = json_object_getn(verdicts, key, u64_text(key, id));
+	k->is_equal = false;
+	if (id && json_array_size(k->missing) < CHANGES_MAX)
+		(void)json_array_append_new(k->missing, json_integer((json_int_t)id));
+	if (is_lost || !id || !verdicts)
+		keeper_remove_stream(k, s, report, json_is_true(is_lost), "the other region does not have it");
 }
 
 static void keeper_follow_stream(struct keeper *k, const struct station *s)
@@ -151,7 +171,7 @@ static void keeper_follow_stream(struct keeper *k, const struct station *s)
 	json_t *report = keeper_report(k, s);
 	struct stream_config next;
 	if (settings.n == 0) {
-		keeper_remove_stream(k, s, report, "the other region does not have it");
+		keeper_follow_missing_stream(k, s, report);
 	} else if (reply_flag(report, "diverged")) {
 		keeper_replace_stream(k, s, report, "the other region has other messages, and it is copied again");
 	} else if (slice_eq_str(settings, now->frozen_settings) ||

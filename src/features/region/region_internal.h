@@ -151,6 +151,7 @@ struct copy_position {
 	uint64_t writer; /* history.own of the origin; 0: nothing was copied */
 	uint64_t order;  /* read_head.after_order */
 	uint64_t origin_last;
+	uint64_t origin_group; /* chunk_history.group; 0: not known */
 	int64_t current_ns; /* the copy had everything that was stored before; 0: it has never reached the origin's end */
 	bool is_whole;      /* the stream is known to have a state that this writer had */
 	struct epochs epochs; /* of the origin; the stream takes them over for the sequences that an entry adds */

@@ -205,7 +205,8 @@ static void reading_append_state(struct region_reading *r, struct station *stati
 
 static void reading_append_history(struct region_reading *r, const struct stream *s)
 {
-	struct chunk_history history = { .leader_since_ns = stream_leader_since_ns(s),
+	struct chunk_history history = { .group = r->group,
+		.leader_since_ns = stream_leader_since_ns(s),
 		.newer_seq = r->search.seq,
 		.older_seq = r->search.older_seq };
 	stream_epochs(s, &history.epochs);

@@ -39,6 +39,8 @@ void region_stream_status_print(
 	json_put_u64(b, "lag", c && c->answered_ns ? c->lag : p.origin_last - u64_min(p.origin_last, p.through));
 	json_put_u64(b, "common", common);
 	json_put_bool(b, "has_unmerged", stream_next_stored(s, common + 1) != 0);
+	json_put_bool(b, "has_messages", stream_next_stored(s, 1) != 0);
+	json_put_u64(b, "origin_group", p.origin_group);
 	json_put_bool(b, "diverged", has_diverged);
 	json_put_bool(b, "mixed", p.writer && !p.is_whole);
 	json_put_bool(b, "behind", !c || !c->is_current);

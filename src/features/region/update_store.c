@@ -435,7 +435,8 @@ static bool store_position(struct update *u, struct station *station)
 	ASSERT(spool_is_empty(u->spool) && w->drops.messages.n == 0);
 	if (u->is_partial && !w->plan.is_divisible) p->is_whole = false;
 	if (!w->entry.has_any && p->through == stored.through && p->writer == stored.writer &&
-		p->order == stored.order && p->is_whole == stored.is_whole && !p->current_ns == !stored.current_ns)
+		p->order == stored.order && p->origin_group == stored.origin_group && p->is_whole == stored.is_whole &&
+		!p->current_ns == !stored.current_ns)
 		return true;
 	if (w->entry.is_open && diag_fault(u->regions->stations->diag, FAULT_bug_region_position_apart)) return false;
 	if (!entry_reserve(u, s, 0, 0)) return false;
@@ -512,6 +513,7 @@ void update_store(struct update *u, struct station *station, const struct update
 	w->plan = *plan;
 	w->between = copy_position_get(s);
 	w->between.origin_last = plan->position.origin_last;
+	w->between.origin_group = plan->position.origin_group;
 	w->between.epochs = plan->position.epochs;
 	w->between.is_whole &= plan->is_divisible;
 	w->last_seq = stream_inflight_last_seq(s);

@@ -409,6 +409,14 @@ static void config_done(struct stream_req *r)
 	struct stream *s = CONTAINER_OF(r, struct stream, config_req);
 	s->config_proposed = false;
 	if (r->result == OK && s->leading) propose_catalogue_config(s);
+	if (r->result != OK && s->leading) io_timer_start(s->options.io, &s->config_timer, SECONDS(1));
+}
+
+/* The log has refused the configuration, as with a full disk. A stream without one gets no request that would end a turn. */
+static void config_timer_fire(struct io_timer *t)
+{
+	struct stream *s = CONTAINER_OF(t, struct stream, config_timer);
+	if (s->leading && s->applied) s->applied(s->applied_arg);
 }
 
 static void propose_catalogue_config(struct stream *s)
@@ -486,6 +494,7 @@ enum err stream_open(const struct stream_options *o, const struct stream_config 
 	list_init(&s->syncs);
 	list_init(&s->unconfirmed);
 	s->free_timer.fire = free_fire;
+	s->config_timer.fire = config_timer_fire;
 	stream_deferred_init(s);
 	limits_init(s);
 	expire_init(s);
@@ -550,6 +559,7 @@ void stream_free(struct stream *s)
 	rebuild_free(s);
 	io_timer_stop(s->options.io, &s->inflight.deferred_timer);
 	io_timer_stop(s->options.io, &s->free_timer);
+	io_timer_stop(s->options.io, &s->config_timer);
 	io_timer_stop(s->options.io, &s->dead_leader.timer);
 	age_search_reset(&s->clock.oldest);
 	clock_review_reset(s);

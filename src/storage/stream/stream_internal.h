@@ -167,6 +167,7 @@ struct stream {
 	struct payload_hasher hasher;
 	struct stream_inflight inflight;
 	struct stream_req config_req;
+	struct io_timer config_timer;
 	uint64_t forgotten_seq; /* no message is a duplicate of one up to this sequence */
 
 	struct stream_clock clock;

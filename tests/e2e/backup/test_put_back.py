@@ -74,6 +74,30 @@ async def test_a_source_gets_each_new_message_once_also_after_a_second_time(site
     assert await numbers(at_hub, "ALL") == wanted
 
 
+async def test_a_source_finds_the_new_keys_of_a_nats_server_although_its_last_message_is_replaced(make_server, connect):
+    sites = Sites(make_server)
+    hub = sites.hub(domain="hub")
+    edge = sites.spoke("nats-2.10", hub, name="edge", domain="edge")
+    at_hub, at_edge = await connect(hub), await connect(edge)
+    await add(at_edge, "S", subjects=["s.*"], max_msgs_per_subject=1)
+    await add(at_hub, "ALL", sources=[AT_EDGE])
+    await fill(at_edge, "s.old", [0])
+    edge.stop()
+    shutil.copytree(edge.store, edge.directory / "copy")
+    at_edge = await connect(edge.start())
+    for number in 1, 2:
+        await fill(at_edge, f"s.{number}", [number])
+    await holds(at_hub, "ALL", 3)
+    assert hub.stop() == 0
+    put_back(edge)
+    at_edge = await connect(edge.start())
+    for key, number in ("a", 100), ("b", 101), ("b", 102):
+        await fill(at_edge, f"s.{key}", [number])
+    at_hub = await connect(hub.start())
+    await holds(at_hub, "ALL", 5)
+    assert await numbers(at_hub, "ALL") == [0, 1, 2, 100, 102]
+
+
 async def test_a_source_takes_the_jobs_that_come_back_after_a_mistaken_purge(sites, connect):
     hub, edge = sites
     at_hub, at_edge = await connect(hub), await connect(edge)
@@ -222,7 +246,7 @@ async def start(*sides):
 
 
 async def saved_messages(side):
-    status = await side.status(lambda s: s["up_to_date"] and all(saved["complete"] for saved in s["saved"]), "a complete copy")
+    status = await side.status(lambda s: s.get("up_to_date") and all(saved["complete"] for saved in s["saved"]), "a complete copy")
     return [message["seq"] for saved in status["saved"] for message in await messages_of(side.nc, saved["stream"])]
 
 
@@ -267,6 +291,27 @@ async def test_a_copy_gets_back_what_was_removed_by_mistake(regions):
     await start(west)
     await become_equal(west, east, "s")
     assert [m["seq"] for m in await messages_of(west.nc, "s")] == [1, 2, 4]
+
+
+async def test_a_copy_saves_a_stream_that_its_origin_has_lost_and_drops_one_that_it_has_deleted(regions):
+    east, west = regions
+    await east.add("deleted")
+    await east.fill("deleted.a", range(2))
+    await west.follow(east)
+    save(east.server)
+    await start(east)
+    for name in "lost", "replaced":
+        await east.add(name)
+        await east.fill(f"{name}.a", range(3))
+    await become_equal(west, east, "deleted", "lost", "replaced")
+    assert west.server.stop() == 0
+    put_back(east.server)
+    await start(east)
+    await east.add("new")  # it gets the id of "lost"
+    await east.do("STREAM.DELETE.deleted")
+    await start(west)
+    assert await saved_messages(west) == [1, 2, 3] * 2
+    assert [saved["from"] for saved in (await west.status())["saved"]] == ["lost", "replaced"]
 
 
 async def test_a_third_region_keeps_its_copy_through_a_switch_and_back(regions, make_server, connect):

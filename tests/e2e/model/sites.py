@@ -49,8 +49,10 @@ async def ignore(_):
 
 
 class Site:
-    def __init__(self, directory):
-        self.directory = directory
+    def __init__(self, directory, binary=None, settings=lambda index: "", remotes=""):
+        self.directory, self.binary = directory, binary
+        self.settings = settings  # returns further ones for a node
+        self.remotes = remotes  # of leaf connections
         self.nodes = []
         self.leaf_ports = []
         self.cluster = None
@@ -69,17 +71,19 @@ class Site:
     def start_node(self, config, jetstream):
         directory = self.directory / f"n{len(self.nodes)}"
         directory.mkdir(parents=True)
+        config += f"\n{self.settings(len(self.nodes))}"
         self.leaf_ports.append(free_port())
-        leaf = f'leafnodes {{ listen: "127.0.0.1:{self.leaf_ports[-1]}", no_advertise: true, reconnect: "100ms" }}'
-        self.nodes.append(Server(directory, config=f"{config}\n{leaf}", jetstream=jetstream))
+        leaf = f'leafnodes {{ listen: "127.0.0.1:{self.leaf_ports[-1]}", no_advertise: true, reconnect: "100ms", remotes: [{self.remotes}] }}'
+        self.nodes.append(Server(directory, config=f"{config}\n{leaf}", jetstream=jetstream, binary=self.binary))
         return self.nodes[-1].start()
 
     async def restart(self, *nodes):
         for node in nodes:
             await asyncio.to_thread(node.start)
 
-    async def ready(self):
-        await asyncio.to_thread(self.cluster.ready)
+    async def ready(self, nodes=None):
+        if self.cluster:
+            await asyncio.to_thread(self.cluster.ready, nodes)
 
     async def end(self):
         await self.disconnect()
@@ -135,6 +139,14 @@ class Site:
                 raise Retry(f"thebes {' '.join(map(str, words))} exits with {code}: {err.strip()[-500:]}")
             return out
         return await patiently(attempt)
+
+    async def create(self, *words, **how):
+        """Runs a command that refuses a repeat, although the answer to its first run may be lost."""
+        async def attempt():
+            code, _, err = await self.run(*words, **how)
+            if code and "exists" not in err:
+                raise Retry(f"thebes {' '.join(words)} exits with {code}: {err.strip()}")
+        await patiently(attempt)
 
     async def streams(self, name):
         """Returns the names of the partitions of a station, or the name of a stream."""

@@ -76,20 +76,12 @@ class Trial:
         await self.add_writers()
         if self.owner == OWNER:
             targets = ",".join(COPIES.values())
-            await self.create(site, "user", "add", OWNER, "--read", f"{ORIGIN},{targets}", "--write", targets, input=PASSWORD)
+            await site.create("user", "add", OWNER, "--read", f"{ORIGIN},{targets}", "--write", targets, input=PASSWORD)
         for kind in self.copies:
             await self.add_copy(kind)
         await self.copies_attach()
         if self.devices:
             await self.devices.set_up(site)
-
-    async def create(self, site, *words, **how):
-        """Runs a command that refuses a repeat, although the answer to its first run may be lost."""
-        async def attempt():
-            code, _, err = await site.run(*words, **how)
-            if code and "exists" not in err:
-                raise Retry(f"thebes {' '.join(words)} exits with {code}: {err.strip()}")
-        await patiently(attempt)
 
     async def add_copy(self, kind):
         origin = {"mirror": ["--mirror", ORIGIN], "source": ["--sources", ORIGIN]}.get(kind, [])
@@ -106,7 +98,7 @@ class Trial:
 
     async def add_flow(self, kind):
         options = aggregate_options(kind) if kind in AGGREGATES else []
-        await self.create(self.site, "flow", "add", kind, "--from", ORIGIN, "--to", COPIES[kind], *options, user=self.owner)
+        await self.site.create("flow", "add", kind, "--from", ORIGIN, "--to", COPIES[kind], *options, user=self.owner)
 
     async def flow_info(self, kind):
         return json.loads(await self.site.command("flow", "info", kind, "--json"))

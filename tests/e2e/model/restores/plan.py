@@ -1,0 +1,126 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Draws from a seed the readers of a stream, and one or two restores.
+
+    far ── leaf ── hub ── leaf or gateway ── east ── follows ── west, north
+    a mirror and   a mirror and              the stream,        regions, with
+    a source of    a source                  and its local      local groups
+    hub's mirror                             readers
+"""
+import random
+from dataclasses import dataclass
+
+from model.plan import AGGREGATES, FLOWS, RETENTIONS, Plan
+
+LOCAL_READERS = (*FLOWS, "mirror", "source", "dead-letters")
+HUB_READERS = ("hub-mirror", "hub-source")
+REGIONS = ("west", "north")
+ORIGIN_NODE, TARGET_NODE = 0, 1  # of a cluster whose stream has fewer than three replicas
+# What goes back first, and how. Consecutive seeds take turns.
+FIRST_RESTORES = (("east", "disks"), ("east", "apart"), ("west", "disks"), ("east", "disks"), ("east", "recover"), ("hub", "disks"), ("east", "disks"),
+                  ("east", "node"), ("east", "failover"))
+
+
+@dataclass(frozen=True)
+class Restore:
+    site: str
+    way: str  # the name of a function in disks.py, or "failover"
+    node: int  # whose disk goes back, unless all do
+    copy: str  # "new"; the "same" as in the restore before; or one of the history that the restore before has "abandoned"
+    is_stopped_for_copy: bool  # or else the copy is a snapshot under load
+    is_killed_under_load: bool  # or else the readers have caught up
+    has_purge: bool  # between the copy and the restore
+    kept: int  # writes before the copy
+    lost: int  # writes between the copy and the restore
+    new: int  # writes after the restore
+    absences: tuple  # pairs of a site or "flows", and the time: at the "copy", during the "loss" and the restore, or at the "restore"
+
+    def away(self, *times):
+        return [name for name, time in self.absences if time in times]
+
+    def __str__(self):
+        facts = [f"{self.site} {self.way}" + (f" n{self.node}" if self.way in ("apart", "node", "recover") else ""), f"{self.copy} copy",
+                 self.is_stopped_for_copy and "stopped", self.has_purge and "purge", self.is_killed_under_load and "under load",
+                 f"{self.kept} kept {self.lost} lost {self.new} new", *(f"{name} away at the {time}" for name, time in self.absences)]
+        return ", ".join(filter(None, facts))
+
+
+@dataclass(frozen=True)
+class RestorePlan(Plan):
+    restores: tuple
+    upgrade: str | None  # the first copy is of the previous release. Its upgrade is finished again "at once", "later" than the new writes, or "never"
+    switch: str | None  # planned switches: "there" after the restores, "back" too, or there and back "before" them
+
+    @property
+    def is_spread(self):
+        """Returns true if the targets of the local readers are on another node than the stream."""
+        return self.nodes > self.replicas
+
+    def __str__(self):
+        facts = [*(f"[{restore}]" for restore in self.restores), f"nodes {self.nodes}, replicas {self.replicas}", self.other_nodes > 1 and "west is a cluster",
+                 f"retention {self.retention}", self.upgrade and f"upgrade, finished again {self.upgrade}", self.switch and f"switch {self.switch}",
+                 " ".join(sorted(self.features))]
+        return "; ".join(filter(None, facts))
+
+
+def draw(seed):
+    rng = random.Random(repr((seed, "restores")))
+    site, way = FIRST_RESTORES[seed % len(FIRST_RESTORES)]
+    nodes = 3 if way in ("apart", "node", "recover") or rng.random() < 0.12 else 1
+    replicas = 1 if way in ("apart", "node") else rng.choice((2, 2, 3)) if way == "recover" else nodes
+    retention = rng.choice(RETENTIONS)
+    features = draw_features(rng, site, way, retention, is_spread=nodes > replicas)
+    restores = [draw_restore(rng, features, site, way, "new", is_spread=nodes > replicas)]
+    if rng.random() < 0.45:
+        restores.append(draw_second_restore(rng, features, restores[0], is_spread=nodes > replicas))
+    switch = draw_switch(rng, features)
+    has_upgrade = rng.random() < 0.2
+    return RestorePlan(seed=seed, operations=tuple(f"{each.site}-{each.way}" for each in restores), nodes=nodes, replicas=replicas,
+                       other_nodes=3 if "west" in features and nodes == 1 and rng.random() < 0.12 else 1, is_station=False, partitions=1,
+                       retention=retention, limit=rng.choice((25, 100)), size=rng.choice((60, 60, 1500)), features=features, restores=tuple(restores),
+                       upgrade=rng.choice(("at once", "later", "never")) if has_upgrade else None,
+                       switch=None if has_upgrade and switch == "before" else switch)
+
+
+def draw_features(rng, site, way, retention, is_spread):
+    odds = dict.fromkeys(LOCAL_READERS, 0.55 if is_spread else 0.08) | dict.fromkeys((*HUB_READERS, "west"), 0.25 if is_spread else 0.55)
+    odds |= {"far": 0.4, "north": 0.4, "gateway": 0.25, "backup": 0.35, "batches": 0.25}
+    features = {feature for feature, chance in odds.items() if rng.random() < chance}
+    features |= {"west": {"west"}, "hub": {"hub-mirror", "far"}}.get(site, set())
+    if way == "failover":  # the other readers would stay with the lost region
+        features = features & {"backup", "batches"} | set(REGIONS)
+    if retention == "workqueue":
+        features -= set(FLOWS)  # their groups would overlap with the workers
+    if not features & {*LOCAL_READERS, *HUB_READERS, "west"}:
+        features.add("source" if is_spread else "hub-source")
+    needs = {"far": {"hub-mirror"}, "north": {"west"}, "gateway": set(HUB_READERS)}
+    return frozenset(feature for feature in features if feature not in needs or features & needs[feature])
+
+
+def draw_restore(rng, features, site, way, copy, is_spread, node=None):
+    if node is None:
+        node = rng.randrange(3) if not is_spread else ORIGIN_NODE if way == "recover" else rng.choice((ORIGIN_NODE,) * 4 + (TARGET_NODE, 2))
+    has_purge = site == "east" and way != "failover" and rng.random() < 0.2
+    lost = 0 if has_purge and rng.random() < 0.5 else rng.randint(1, 50)
+    new = rng.choice((rng.randint(1, max(lost - 1, 1)), max(lost, 1), lost + rng.randint(1, 30), lost + rng.randint(1, 30)))
+    readers = {"flows": FLOWS, "hub": HUB_READERS, "far": ("far",), "west": ("west",), "north": ("north",)}
+    may_be_away = [name for name, kinds in readers.items() if features & set(kinds) and (way != "failover" or name == "north")]
+    absences = tuple((name, rng.choice(("copy", "loss", "restore", "restore"))) for name in may_be_away if rng.random() < 0.5)
+    return Restore(site=site, way=way, node=node, copy=copy, is_stopped_for_copy=rng.random() < 0.3, is_killed_under_load=rng.random() < 0.3,
+                   has_purge=has_purge, kept=rng.choice((0, 1, rng.randint(2, 40), rng.randint(2, 40))), lost=lost, new=new, absences=absences)
+
+
+def draw_second_restore(rng, features, first, is_spread):
+    if first.way == "failover":
+        return draw_restore(rng, features - {"west"}, "west", "disks", "new", is_spread)  # the new origin, which is never away
+    if rng.random() < 0.65:
+        return draw_restore(rng, features, first.site, first.way, rng.choice(("new", "same", "abandoned")), is_spread, first.node)
+    sites = ["east", *features & {"west"}, *(["hub"] if features & set(HUB_READERS) else [])]
+    return draw_restore(rng, features, rng.choice(sites), "disks", "new", is_spread)
+
+
+def draw_switch(rng, features):
+    """A flow may repeat its outputs after a switch, and the hub stays connected to the first region."""
+    switch = rng.choice((None, None, "there", "there", "back", "before"))
+    if "west" not in features or features & {"flow", *AGGREGATES, "dead-letters"}:
+        return None
+    return "back" if switch == "there" and features & set(HUB_READERS) else switch

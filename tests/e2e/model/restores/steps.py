@@ -1,0 +1,230 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The steps of a plan: copies, losses, restores, the upgrade and switches of regions, each with its effect on the model."""
+import asyncio
+import contextlib
+from dataclasses import dataclass
+
+from harness import binary_under_test
+from model.ledger import Difference
+from model.restores.disks import WAYS, snapshot
+from model.restores.plan import ORIGIN_NODE, TARGET_NODE
+from model.restores.readers import Aggregate, DeadLetters, Flow, Mirror, content_differences, content_of, writes_in
+from model.trial import ORIGIN
+
+
+@dataclass
+class Copy:
+    stores: dict  # by node
+    history: list  # of the origin, with later writes
+    began: int
+    ended: int
+    finished: dict  # by each group
+
+
+async def run_plan(trial):
+    plan, copies = trial.plan, {}
+    await trial.set_up()
+    if plan.switch == "before":
+        await trial.write_and_work(10)
+        await switch_regions(trial)
+    for restore in plan.restores:
+        is_last = restore is plan.restores[-1]
+        trial.phase = f"the time before restore {plan.restores.index(restore) + 1}"
+        copy = await keep(trial, restore, copies.get(restore.copy))
+        if plan.upgrade and not copies:
+            await upgrade(trial)
+        await lose(trial, restore)
+        copies = {"same": copy, "abandoned": await take_copy(trial, restore) if not is_last and plan.restores[-1].copy == "abandoned" else None}
+        trial.phase = f"the time after restore {plan.restores.index(restore) + 1}"
+        await go_back(trial, restore, copy)
+        await go_on(trial, restore)
+        if is_last and plan.switch in ("there", "back"):
+            await switch_regions(trial)
+        await trial.compare()
+        await trial.compare_backup()
+    trial.phase += ", at the end"
+    await trial.write(3)  # behind any repeats
+    await trial.compare(with_workers=True)
+    for target in trial.targets:
+        if isinstance(target, Mirror) and target.has_stopped:
+            await target.is_reported()
+
+
+async def keep(trial, restore, copy):
+    """Writes, and returns a new copy unless there is one."""
+    await trial.send_away(restore.away("copy"))
+    await trial.write_and_work(restore.kept)
+    if restore.is_stopped_for_copy:
+        await trial.compare()
+    await trial.back_up()
+    copy = copy or await take_copy(trial, restore)
+    await trial.bring_back(restore.away("copy"))
+    return copy
+
+
+async def take_copy(trial, restore):
+    site, began = trial.site(restore.site), trial.ledger.tick()
+    groups = [trial.workers, *(region.group for region in trial.regions if region.group)]
+    copy = Copy({}, trial.histories[-1], began, began, {group: set(group.finished) for group in groups})
+    nodes, directory = site.nodes if restore.way == "disks" else site.nodes[restore.node:restore.node + 1], trial.directory / f"copy{began}"
+    if restore.way == "failover":
+        await trial.compare()
+        await asyncio.gather(trial.write(6), trial.send_away(["west"]))
+    elif not trial.is_present(site):
+        copy.stores = snapshot(nodes, directory)
+    elif restore.is_stopped_for_copy:
+        await trial.stop(site)
+        copy.stores = snapshot(nodes, directory)
+        await trial.start(site)
+    else:
+        _, copy.stores = await asyncio.gather(trial.write(6 if restore.lost else 0), asyncio.to_thread(snapshot, nodes, directory))
+    copy.ended = trial.ledger.tick()
+    return copy
+
+
+async def upgrade(trial):
+    if trial.plan.restores[0].way == "failover":
+        await trial.bring_back(["west"])
+    for site in trial.rng.sample(trial.sites, len(trial.sites)):
+        await trial.stop(site)
+        for node in site.nodes:
+            node.binary = binary_under_test()
+        await trial.start(site)
+        await finish_upgrade(site)
+    if trial.plan.restores[0].way == "failover":
+        await trial.send_away(["west"])
+
+
+async def finish_upgrade(site):
+    await site.command("cluster", "finish-upgrade", user="operator")
+
+
+async def lose(trial, restore):
+    """Makes the changes that the copy lacks."""
+    await trial.send_away(restore.away("loss"))
+    await trial.write_and_work(restore.lost // 2)
+    if restore.has_purge:
+        await trial.compare()
+        await trial.origin.api(f"STREAM.PURGE.{ORIGIN}")
+        excuse(trial, [*trial.targets, trial.workers, *(region.group for region in trial.regions if region.group)])
+    await trial.write_and_work(restore.lost - restore.lost // 2)
+    await trial.compare()
+    await trial.back_up()
+    if restore.way == "failover":
+        trial.regions[0].had = set(await writes_in(trial, trial.origin, ORIGIN))
+
+
+def excuse(trial, readers):
+    """These readers may lack the writes up to now."""
+    for write in trial.ledger.writes.values():
+        write.may_miss |= {reader.name for reader in readers}
+
+
+async def go_back(trial, restore, copy):
+    site = trial.site(restore.site)
+    await trial.send_away(restore.away("restore"))
+    if restore.is_killed_under_load:
+        await trial.write(6)
+        writing = asyncio.create_task(trial.write(6))
+        await asyncio.sleep(trial.rng.random() / 200)
+    for node in site.nodes if restore.way in ("disks", "apart", "failover") else copy.stores:
+        node.end()
+    if restore.is_killed_under_load:
+        writing.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await writing
+    await site.disconnect()
+
+    if restore.way == "failover":
+        await fail_over(trial)
+    else:
+        await WAYS[restore.way](site, copy.stores, trial.plan)
+        if trial.is_present(site):
+            await trial.start(site)
+    is_partial = restore.way != "disks" and trial.plan.is_spread
+    has_origin = restore.way == "failover" or (site is trial.origin and (not is_partial or restore.node == ORIGIN_NODE))
+    if has_origin:
+        await cut_history(trial, restore, copy)
+    else:
+        await trial.writer.repeat_unknown(trial.origin)
+    has_targets = not is_partial or restore.node == TARGET_NODE
+    rewind_readers(trial, restore, copy, has_origin, [target for target in trial.targets if target.site is site and has_targets])
+
+
+async def fail_over(trial):
+    """West has been away since the copy, and becomes the origin. The other regions follow it once they are back."""
+    trial.away.add("east")
+    await trial.bring_back(["west"])
+    trial.origin = trial.site("west")
+    await trial.origin.command("region", "promote", "--force")
+    if "north" not in trial.away:
+        await trial.follow(trial.site("north"))
+
+
+async def cut_history(trial, restore, copy):
+    last_seq = (await trial.origin.api(f"STREAM.INFO.{ORIGIN}"))["state"]["last_seq"]
+    sent = [w for w in copy.history if w.seq and (w.sent < copy.ended or restore.way == "failover")]
+    history = [w for w in sent if w.seq <= last_seq]
+    if restore.way not in ("recover", "failover") and (lacking := [w for w in sent if w.seq > last_seq and w.stored < copy.began]):
+        raise Difference(f"the restored stream ends at sequence {last_seq}, and lacks {lacking[0]}, which was acknowledged before the copy")
+    trial.revived |= {w for w in history if w.is_lost}
+    kept = set(history)
+    for write in trial.ledger.writes.values():
+        write.is_lost = write not in kept
+    trial.histories.append(history)
+
+
+def rewind_readers(trial, restore, copy, has_origin, restored_targets):
+    """Allows what the manual allows for the writes before a restore."""
+    is_exact = restore.way not in ("recover", "failover")  # a replica or a region may lag
+    if has_origin:
+        trial.workers.finished = set(copy.finished[trial.workers]) if is_exact else set()
+    trial.workers.refused.clear()
+    for region in trial.followers:
+        if region.site is trial.site(restore.site) and restore.way != "failover":
+            region.had, region.must_save = set(), set()
+            if region.group:
+                region.group.finished = set(copy.finished[region.group])
+        elif not restore.is_killed_under_load or trial.plan.retention == "age":  # or else the last writes may have removed some
+            region.must_save |= {w for w in region.had if w.is_lost}
+    for target in trial.targets:
+        if target in restored_targets:
+            target.had.clear()
+        has_gone_back = target in restored_targets or target.middle in restored_targets
+        is_refilled = not isinstance(target, Flow) and not trial.plan.waits_for_acks
+        if isinstance(target, Aggregate) or (has_gone_back and not is_refilled):  # the inbox of an aggregate may be on any node
+            excuse(trial, [target])
+        for write in trial.ledger.writes.values():
+            write.may_repeat |= {target.name} if isinstance(target, DeadLetters) else set()
+            write.may_miss |= {target.name} if write in trial.revived else set()
+
+
+async def go_on(trial, restore):
+    """Writes the new messages, and brings all readers back."""
+    site = trial.origin if restore.way == "failover" else trial.site(restore.site)
+    if trial.plan.upgrade == "at once" and trial.is_present(site):
+        await finish_upgrade(site)
+    if trial.rng.random() < 0.3:
+        await trial.back_up()
+    await trial.write_and_work(restore.new)
+    returning = sorted(trial.away)
+    await trial.bring_back(returning)
+    for name in returning if restore.way == "failover" else ():
+        await trial.follow(trial.site(name))
+    if trial.plan.upgrade in ("at once", "later"):
+        await finish_upgrade(site)
+
+
+async def switch_regions(trial):
+    """In half of the runs the third region keeps the address of the first, if the switch is taken back."""
+    trial.phase += ", with a planned switch"
+    first, second = trial.origin, trial.site("west" if trial.origin is trial.site("east") else "east")
+    is_third_moved = trial.plan.has("north") and (trial.plan.switch == "there" or trial.rng.random() < 0.5)
+    for old, new in [(first, second), (second, first)][:1 if trial.plan.switch == "there" else 2]:
+        await new.command("region", "promote", "--planned")
+        trial.origin = new
+        if differences := list(content_differences(trial, f"the promoted region {new.directory.name}", await content_of(new), await content_of(old))):
+            raise Difference("; ".join(differences))
+        for site in (old, trial.site("north")) if is_third_moved else (old,):
+            await trial.follow(site)
+        await trial.write_and_work(trial.rng.choice((0, 5, 15)))

@@ -28,16 +28,20 @@ async def use_node(site, index):
     await site.disconnect()
 
 
-async def tier_catches_up(trial):
+async def streams_reach_tier(site, streams, local_count):
     """Gives the tier time to take the older messages. The comparisons hold without that, so a slow machine only makes them find less."""
     async def attempt():
-        for stream in trial.writers:
-            info = await trial.site.api(f"STREAM.INFO.{stream}")
-            if info.get("tier", {}).get("tiered_seq", 0) < info["state"]["last_seq"] - 150:
+        for stream in streams:
+            info = await site.api(f"STREAM.INFO.{stream}")
+            if info.get("tier", {}).get("tiered_seq", 0) < info["state"]["last_seq"] - local_count:
                 raise Retry
+    with contextlib.suppress(Difference):
+        await patiently(attempt, seconds=10)
+
+
+async def tier_catches_up(trial):
     if trial.plan.has("tier"):
-        with contextlib.suppress(Difference):
-            await patiently(attempt, seconds=10)
+        await streams_reach_tier(trial.site, trial.writers, 150)
 
 
 async def leave(trial):

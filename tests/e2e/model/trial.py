@@ -65,9 +65,7 @@ class Trial:
         plan = self.plan
         site = self.site = await self.add_site(plan.nodes)
         if plan.has("tier"):
-            bucket = self.resources.enter_context(Bucket())
-            await site.command("tier", "add", "cold", "s3://lake/thebes", "--endpoint", f"http://127.0.0.1:{bucket.port}", "--access-key", "shop",
-                               "--secret-file", "-", input=PASSWORD)
+            await add_tier(site, self.resources)
         if plan.is_station:
             await site.command("station", "add", ORIGIN, *station_options(plan))
         else:
@@ -206,6 +204,12 @@ class Trial:
                 ledger.writes[number].seen_in.add(kind)
         for message in (letter for view in views.values() for letter in view.letters):
             ledger.writes[message.number].has_letter = True
+
+
+async def add_tier(site, resources):
+    bucket = resources.enter_context(Bucket())
+    await site.command("tier", "add", "cold", "s3://lake/thebes", "--endpoint", f"http://127.0.0.1:{bucket.port}", "--access-key", "shop",
+                       "--secret-file", "-", input=PASSWORD)
 
 
 def station_options(plan):

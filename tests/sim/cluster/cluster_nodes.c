@@ -50,6 +50,7 @@ static enum err read_conf(void *arg, const char *path, struct buf *out)
 		buf_printf(out, "\"10.0.0.%u:6222\", ", m->world->first_node + i + 1);
 	buf_printf(out, "] }\nhttp: %d\n", MONITOR_PORT);
 	if (m->world->has_regions) buf_append_str(out, "leafnodes { port: 7422 }\noutbound_allow: [\"10.0.0.0/24\"]\n");
+	if (m->world->has_tasks) buf_printf(out, "server_tags: [n%u]\n", sim_node_index(m->sim));
 	if (m->world->has_mqtt) buf_printf(out, "mqtt { port: %d, stream_replicas: 3 }\n", DEVICE_PORT);
 	if (m->world->has_zones) balance_conf_print(out, m);
 	if (sim_seed(m->world->sim) % 4 == 3) buf_append_str(out, "history { interval: \"1s\" }\n");
@@ -148,6 +149,12 @@ void machine_stop(struct machine *m)
 	m->nudge = (struct io_timer) { .fire = nothing };
 	node_stop(n, false);
 	io_timer_start(sim_node_io(m->sim), &m->nudge, 0); /* one turn of the loop */
+}
+
+void machine_forget_peers(struct machine *m)
+{
+	machine_switch_off(m);
+	(void)!sim_disk_remove(m->sim, "data/jetstream/peers"); /* a node that has just joined has none */
 }
 
 /* ---- faults ---- */

@@ -6,11 +6,13 @@
  *              is a duplicate, and no confirmed ack is undone
  *   recreated  the origin of R is replaced while the link is cut: the copy saves the old messages, and mixes none
  *   unplanned  both sides take messages. Afterwards each is in the new history, or saved on the old side
+ *   restored   the disks of either side are put back to earlier copies (cluster_region_restores.c)
  *
  * No group of a copy is ever beyond its last message, nor its position behind it, and after each part all replicas of both
  * sides are equal. cluster_region_states.c checks the states of the stream B, and cluster_region_locals.c local
  * groups. */
-#include "sim/cluster/cluster_world.h"
+#include "sim/cluster/cluster_regions.h"
+
 #include "thebes/consumer_copy.h"
 #include "thebes/origins.h"
 #include "thebes/region.h"
@@ -19,36 +21,8 @@
 #define CALL_NS SECONDS(2)
 #define PATIENCE_NS SECONDS(90)
 #define SAVED_MARK "-unmerged-"
-enum { SIDES = 2, KINDS = 3, WORKED_KINDS = 2, MESSAGES_MAX = 8192, PAYLOAD_BYTES = 900, IN_FLIGHT_MAX = 3 };
-enum { FLICKER_BYTES = 64 * 1024 };
+enum { PAYLOAD_BYTES = 900, IN_FLIGHT_MAX = 3, FLICKER_BYTES = 64 * 1024 };
 static const char *const stream_names[] = { "L", "W", "K", "R", "B" };
-
-struct region_stream {
-	uint32_t next, oldest; /* the first message that was never sent; the first without a PubAck */
-	struct {
-		uint64_t seq, done_ns; /* done_ns: its ack was confirmed */
-		bool is_in_flight;
-	} messages[MESSAGES_MAX];
-	uint32_t of_seq[MESSAGES_MAX]; /* message + 1 */
-};
-
-struct side {
-	struct world *world;
-	struct peer admin, publisher, worker;
-	bool is_pulling[WORKED_KINDS];
-};
-
-struct region_world {
-	struct world *w, second;
-	struct side sides[SIDES];
-	struct region_stream streams[KINDS];
-	unsigned primary; /* where most requests go */
-	unsigned switch_count;
-	bool publishes, works, is_planned, is_asking, may_save, has_promoted;
-	struct buf answer;
-	struct region_locals *locals; /* NULL until they exist */
-	uint64_t locals_began_after;  /* a sequence of K */
-};
 
 /* ---- clients ---- */
 
@@ -208,12 +182,12 @@ static void regions_step(struct region_world *rw)
 	if (rw->second.violation[0]) world_violated(rw->w, "%s", rw->second.violation);
 }
 
-static void regions_heal(struct region_world *rw)
+void regions_heal(struct region_world *rw)
 {
 	for (unsigned i = 0; i < SIDES; i++) faults_heal(rw->sides[i].world);
 }
 
-static void regions_run(struct region_world *rw, uint64_t ns, bool with_faults)
+void regions_run(struct region_world *rw, uint64_t ns, bool with_faults)
 {
 	struct sim *sim = rw->w->sim;
 	for (uint64_t until = sim_now_ns(sim) + ns; sim_now_ns(sim) < until && !rw->w->violation[0];) {
@@ -223,7 +197,7 @@ static void regions_run(struct region_world *rw, uint64_t ns, bool with_faults)
 	if (with_faults) regions_heal(rw);
 }
 
-static void regions_cut_link(struct region_world *rw)
+void regions_cut_link(struct region_world *rw)
 {
 	enum sim_cut cut = sim_chance(rw->w->sim, PPM / 2) ? SIM_CUT_STALL : SIM_CUT_RESET;
 	for (unsigned i = 0; i < rw->w->machine_count; i++)
@@ -240,9 +214,8 @@ static void request_on_answer(struct peer_call *c, const struct wire_op *op)
 	rw->is_asking = false;
 }
 
-/* Repeats a request until its answer is no error, and contains both texts. */
-static void side_request(struct region_world *rw, unsigned side, const char *subject, const char *body,
-	const char *wanted, const char *also)
+void side_request(struct region_world *rw, unsigned side, const char *subject, const char *body, const char *wanted,
+	const char *also)
 {
 	struct peer *admin = &rw->sides[side].admin;
 	for (uint64_t until = sim_now_ns(rw->w->sim) + PATIENCE_NS; !rw->w->violation[0];
@@ -261,12 +234,12 @@ static void side_request(struct region_world *rw, unsigned side, const char *sub
 	}
 }
 
-static void side_await(struct region_world *rw, unsigned side, const char *role)
+void side_await(struct region_world *rw, unsigned side, const char *role)
 {
 	side_request(rw, side, "$JS.API.THEBES.REGION.STATUS", "", role, "\"settled\":true");
 }
 
-static void side_follow(struct region_world *rw, unsigned side)
+void side_follow(struct region_world *rw, unsigned side)
 {
 	char body[128];
 	unsigned first = rw->sides[side ^ 1].world->first_node + 1;
@@ -338,8 +311,7 @@ static void letter_note_shared(void *is_shared, const struct dead_letter *l, uin
 	*(bool *)is_shared |= !dead_id_is_local(l->id);
 }
 
-/* Returns a hash of the stored messages, and marks their numbers in `found` unless that is NULL. */
-static uint64_t replica_hash_messages(struct machine *m, const char *name, bool *found)
+uint64_t replica_hash_messages(struct machine *m, const char *name, bool *found)
 {
 	uint64_t hash = 0;
 	for (uint64_t seq = 1; replica_of(m, name) && (seq = stream_next_stored(replica_of(m, name), seq)) != 0;) {
@@ -361,7 +333,7 @@ static uint64_t replica_hash_messages(struct machine *m, const char *name, bool 
 	return hash;
 }
 
-static void regions_compare(struct region_world *rw)
+void regions_compare(struct region_world *rw)
 {
 	struct buf what = { 0 };
 	uint64_t until = sim_now_ns(rw->w->sim) + PATIENCE_NS;
@@ -397,8 +369,7 @@ static bool saved_search_add(void *arg, struct station *s)
 	return true;
 }
 
-/* Checks that the stream, or what this side has saved of it, has the messages from 1 up to before `count`. */
-static void side_check_kept(struct region_world *rw, unsigned side, const char *name, uint32_t count)
+void side_check_kept(struct region_world *rw, unsigned side, const char *name, uint32_t count)
 {
 	struct machine *m = &rw->sides[side].world->machines[0];
 	struct saved_search search = { .prefix = { (char)(*name + 32) } };
@@ -538,7 +509,7 @@ static void regions_found(struct region_world *rw, struct world *w)
 	}
 }
 
-void regions_switch(struct world *w)
+static struct region_world *region_world_new(struct world *w)
 {
 	struct region_world *rw = NEW(struct region_world);
 	regions_found(rw, w);
@@ -549,6 +520,12 @@ void regions_switch(struct world *w)
 	side_create(rw, 0, "B", ",\"max_msgs_per_subject\":1,\"allow_atomic\":true");
 	side_fill(rw, 0, 1, 4);
 	rw->publishes = rw->works = rw->is_planned = true;
+	return rw;
+}
+
+void regions_switch(struct world *w)
+{
+	struct region_world *rw = region_world_new(w);
 	regions_run(rw, SECONDS(5), false);
 	regions_switch_planned(rw);
 	regions_switch_planned(rw);
@@ -558,4 +535,18 @@ void regions_switch(struct world *w)
 	regions_recreate_origin(rw);
 	side_check_kept(rw, rw->primary ^ 1, "R", 9);
 	regions_switch_unplanned(rw);
+	if (!w->bug) regions_restore(rw);
+}
+
+void regions_only_restore(struct world *w)
+{
+	struct region_world *rw = region_world_new(w);
+	rw->is_planned = false;
+	rw->may_save = rw->has_promoted = true;
+	rw->switch_count = 1;
+	side_follow(rw, 1);
+	side_await(rw, 1, "\"role\":\"following\"");
+	side_add_local_groups(rw, 1);
+	regions_compare(rw);
+	regions_restore(rw);
 }

@@ -25,7 +25,9 @@
  *   tier       with --tier 1: a bucket fails, and messages that have left the disks are read, removed and erased (cluster_tiers.c)
  *   windows    with --pump 1: aggregates count each message once, and write each window once (cluster_windows.c)
  *   pump       with --pump 1: a task writes the outputs of each message of Q0 once, and in order (cluster_pump.c)
+ *   restores   with --pump 1, or alone with --restores 1: disks go back, and each new message reaches each reader once (cluster_restores.c)
  *   regions    with --regions 1: two clusters switch over and back, planned and unplanned (cluster_regions.c)
+ *              and are put back to earlier disks; that alone with --restores 2 (cluster_region_restores.c)
  *   alerts     in the same seeds: a webhook is told each begin and end of a lag once (cluster_alerts.c)
  *   mqtt       with --mqtt 1: sessions and a station get each acknowledged message in order, with QoS 2 once (cluster_devices.c)
  *
@@ -473,18 +475,22 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	w->sim = sim_new(seed);
 	w->bug = b->bug;
 	w->is_traced = b->is_traced;
-	if (b->variant == SCENARIO_REGIONS) {
-		regions_switch(w);
+	if (b->variant == SCENARIO_REGIONS || b->variant == SCENARIO_REGION_RESTORES) {
+		(b->variant == SCENARIO_REGIONS ? regions_switch : regions_only_restore)(w);
 		return seed_end(b, seed, w);
 	}
 	w->machine_count = seed % 4 == 3 ? 5 : 3;
 	w->scrubs = b->variant ? b->variant == SCENARIO_DECAY : seed % 2 == 0;
 	w->has_zones = b->variant >= SCENARIO_BALANCE && b->variant <= SCENARIO_BALANCE_FAULTS;
 	if (w->has_zones) w->machine_count = MACHINES_MAX;
-	w->has_tasks = b->variant == SCENARIO_PUMP;
+	w->has_tasks = b->variant == SCENARIO_PUMP || b->variant == SCENARIO_RESTORES;
 	w->has_mqtt = b->variant == SCENARIO_MQTT;
 	bool has_tier = b->variant == SCENARIO_TIER || b->variant == SCENARIO_TIER_BRIEF;
 	birth(w);
+	if (b->variant == SCENARIO_RESTORES) {
+		restores_run(w);
+		return seed_end(b, seed, w);
+	}
 	if ((seed % 4 == 2 && !has_tier) || b->variant == SCENARIO_DEAD_LETTERS) w->dead = dead_world_new(w);
 	if (seed % 2 && !b->variant) links_break(w);
 	if (b->variant == SCENARIO_SCHEMAS)
@@ -509,6 +515,7 @@ static bool seed_run(struct batch *b, uint64_t seed)
 	audit(w);
 	count_installs(w);
 	if (w->tier && !w->violation[0]) tier_world_fork(w);
+	if (w->pump && !w->bug && !w->violation[0]) restores_run(w);
 	return seed_end(b, seed, w);
 }
 
@@ -637,7 +644,7 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 	if (strcmp(name, "--regions") == 0 && value == 1) {
 		static const struct batch_floor region_floors[] = { { "message in a region", 1000 },
 			{ "repeat in a region", 50 }, { "planned switch", 1.9 }, { "refusal of a local group", 20 },
-			{ "saved stream", 1.5 }, { "fault: crash", 1 } };
+			{ "saved stream", 1.5 }, { "region put back", 1 }, { "fault: crash", 1 } };
 		b->variant = SCENARIO_REGIONS;
 		b->floors = region_floors;
 		b->floor_count = COUNT_OF(region_floors);
@@ -647,10 +654,17 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 		static const struct batch_floor pump_floors[] = { { "output of the pump", 200 },
 			{ "object of the pump changed", 1 }, { "output of a flow", 200 }, { "flow changed", 3 },
 			{ "input of an aggregate", 200 }, { "input refused by an aggregate", 10 },
-			{ "mirrored message", 100 }, { "alert about lag", 1 } };
+			{ "mirrored message", 100 }, { "node put back", 1 }, { "alert about lag", 1 } };
 		b->variant = SCENARIO_PUMP;
 		b->floors = pump_floors;
 		b->floor_count = COUNT_OF(pump_floors);
+		return true;
+	}
+	if (strcmp(name, "--restores") == 0 && (value == 1 || value == 2)) { /* 2: of regions */
+		static const struct batch_floor restore_floors[] = { { "node put back", 1 }, { "region put back", 1 } };
+		b->variant = value == 1 ? SCENARIO_RESTORES : SCENARIO_REGION_RESTORES;
+		b->floors = &restore_floors[value - 1];
+		b->floor_count = 1;
 		return true;
 	}
 	if (strcmp(name, "--mqtt") == 0 && value == 1) {

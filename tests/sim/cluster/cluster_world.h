@@ -133,12 +133,14 @@ enum scenario {
 	SCENARIO_REBUILD,
 	SCENARIO_DRAIN,
 	SCENARIO_BALANCE_FAULTS,
-	SCENARIO_REGIONS,    /* two clusters, with cluster_regions.c alone */
-	SCENARIO_PUMP,       /* only random faults, with cluster_pump.c, cluster_flows.c and cluster_alerts.c */
-	SCENARIO_WRITERS,    /* only random faults, with cluster_objects.c and cluster_origins.c */
-	SCENARIO_TIER,       /* only random faults, with cluster_tiers.c */
-	SCENARIO_TIER_BRIEF, /* the same for a third of the time */
-	SCENARIO_MQTT,       /* only random faults, with cluster_devices.c */
+	SCENARIO_REGIONS,         /* two clusters, with cluster_regions.c alone */
+	SCENARIO_PUMP,            /* only random faults, with cluster_pump.c, cluster_flows.c and cluster_alerts.c */
+	SCENARIO_WRITERS,         /* only random faults, with cluster_objects.c and cluster_origins.c */
+	SCENARIO_TIER,            /* only random faults, with cluster_tiers.c */
+	SCENARIO_TIER_BRIEF,      /* the same for a third of the time */
+	SCENARIO_MQTT,            /* only random faults, with cluster_devices.c */
+	SCENARIO_RESTORES,        /* only the last part of SCENARIO_PUMP */
+	SCENARIO_REGION_RESTORES, /* only the last part of SCENARIO_REGIONS */
 };
 void scenario_run(struct world *w, enum scenario scenario);
 void machine_switch_off(struct machine *m); /* until faults_heal */
@@ -199,6 +201,7 @@ bool machine_has_replica(const struct machine *m, const struct queue *q);
 /* Returns true if it has a replica of a stream with fewer than three: its disk must not lose data. */
 bool machine_is_needed(const struct machine *m);
 void machine_stop(struct machine *m);
+void machine_forget_peers(struct machine *m); /* switches it off, and prepares it for a restore of all disks */
 void machines_boot_due(struct world *w);
 void fault_inject(struct world *w);
 void faults_heal(struct world *w);
@@ -249,7 +252,13 @@ void mirror_world_audit(struct world *w); /* when P is complete */
 
 /* ---- cluster_regions.c ---- */
 
-void regions_switch(struct world *w); /* a whole seed, from the birth on */
+/* Each is a whole seed, from the birth on. */
+void regions_switch(struct world *w);
+void regions_only_restore(struct world *w);
+
+/* ---- cluster_restores.c ---- */
+
+void restores_run(struct world *w); /* after all audits; needs w->has_tasks */
 
 /* ---- cluster_region_states.c ---- */
 

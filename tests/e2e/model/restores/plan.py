@@ -17,13 +17,13 @@ REGIONS = ("west", "north")
 ORIGIN_NODE, TARGET_NODE = 0, 1  # of a cluster whose stream has fewer than three replicas
 # What goes back first, and how. Consecutive seeds take turns.
 FIRST_RESTORES = (("east", "disks"), ("east", "apart"), ("west", "disks"), ("east", "disks"), ("east", "recover"), ("hub", "disks"), ("east", "disks"),
-                  ("east", "node"), ("east", "failover"))
+                  ("east", "node"), ("east", "failover"), ("east", "backup"))
 
 
 @dataclass(frozen=True)
 class Restore:
     site: str
-    way: str  # the name of a function in disks.py, or "failover"
+    way: str  # the name of a function in disks.py, "failover" or "backup"
     node: int  # whose disk goes back, unless all do
     copy: str  # "new"; the "same" as in the restore before; or one of the history that the restore before has "abandoned"
     is_stopped_for_copy: bool  # or else the copy is a snapshot under load
@@ -74,9 +74,12 @@ def draw(seed):
         restores.append(draw_second_restore(rng, features, restores[0], is_spread=nodes > replicas))
     switch = draw_switch(rng, features)
     has_upgrade = rng.random() < 0.2
+    # A purge or a limit deletes objects that the copy of the disks still lists, and readers wait for those.
+    has_tier = retention == "age" and not any(each.has_purge or each.way in ("failover", "backup") for each in restores) and rng.random() < 0.4
     return RestorePlan(seed=seed, operations=tuple(f"{each.site}-{each.way}" for each in restores), nodes=nodes, replicas=replicas,
                        other_nodes=3 if "west" in features and nodes == 1 and rng.random() < 0.12 else 1, is_station=False, partitions=1,
-                       retention=retention, limit=rng.choice((25, 100)), size=rng.choice((60, 60, 1500)), features=features, restores=tuple(restores),
+                       retention=retention, limit=rng.choice((25, 100)), size=6000 if has_tier else rng.choice((60, 60, 1500)),
+                       features=features | {"tier"} if has_tier else features, restores=tuple(restores),
                        upgrade=rng.choice(("at once", "later", "never")) if has_upgrade else None,
                        switch=None if has_upgrade and switch == "before" else switch)
 
@@ -88,6 +91,8 @@ def draw_features(rng, site, way, retention, is_spread):
     features |= {"west": {"west"}, "hub": {"hub-mirror", "far"}}.get(site, set())
     if way == "failover":  # the other readers would stay with the lost region
         features = features & {"backup", "batches"} | set(REGIONS)
+    if way == "backup":  # a region removes its copy with the stream
+        features = features - {"west"} | {rng.choice(LOCAL_READERS), rng.choice(LOCAL_READERS)}
     if retention == "workqueue":
         features -= set(FLOWS)  # their groups would overlap with the workers
     if not features & {*LOCAL_READERS, *HUB_READERS, "west"}:

@@ -79,7 +79,7 @@ class Mirror(Target):
             raise Difference(f"the {self.name} mixes two histories, up to {writes[-1]}; it reports {info['mirror']}")
         self.has_stopped = info["mirror"].get("error", {}).get("err_code") == MIRROR_IS_AHEAD
         ends_with_gap = info["state"]["last_seq"] > (messages[-1].seq if messages else 0)
-        if self.has_stopped and not ends_with_gap and not any(w.is_lost or w in trial.revived for w in writes):
+        if self.has_stopped and not ends_with_gap and not trial.was_recreated and not any(w.is_lost or w in trial.revived for w in writes):
             raise Difference(f"the {self.name} stops although the origin has lost none of its messages: {info['mirror']}")
         return writes
 

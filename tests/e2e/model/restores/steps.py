@@ -1,19 +1,22 @@
 # SPDX-License-Identifier: Apache-2.0
 """The steps of a plan: copies, losses, restores, the upgrade and switches of regions, each with its effect on the model."""
 import asyncio
-import contextlib
 from dataclasses import dataclass
+from pathlib import Path
 
 from harness import binary_under_test
+from model.changes import streams_reach_tier
 from model.ledger import Difference
+from model.plan import FLOWS
 from model.restores.disks import WAYS, snapshot
 from model.restores.plan import ORIGIN_NODE, TARGET_NODE
 from model.restores.readers import Aggregate, DeadLetters, Flow, Mirror, content_differences, content_of, writes_in
-from model.trial import ORIGIN
+from model.trial import ORIGIN, TIER_LOCAL_BYTES
 
 
 @dataclass
 class Copy:
+    directory: Path
     stores: dict  # by node
     history: list  # of the origin, with later writes
     began: int
@@ -65,11 +68,13 @@ async def keep(trial, restore, copy):
 async def take_copy(trial, restore):
     site, began = trial.site(restore.site), trial.ledger.tick()
     groups = [trial.workers, *(region.group for region in trial.regions if region.group)]
-    copy = Copy({}, trial.histories[-1], began, began, {group: set(group.finished) for group in groups})
     nodes, directory = site.nodes if restore.way == "disks" else site.nodes[restore.node:restore.node + 1], trial.directory / f"copy{began}"
+    copy = Copy(directory, {}, trial.histories[-1], began, began, {group: set(group.finished) for group in groups})
     if restore.way == "failover":
         await trial.compare()
         await asyncio.gather(trial.write(6), trial.send_away(["west"]))
+    elif restore.way == "backup":
+        await asyncio.gather(trial.write(6 if restore.lost else 0), site.command("backup", directory))
     elif not trial.is_present(site):
         copy.stores = snapshot(nodes, directory)
     elif restore.is_stopped_for_copy:
@@ -110,6 +115,8 @@ async def lose(trial, restore):
     await trial.write_and_work(restore.lost - restore.lost // 2)
     await trial.compare()
     await trial.back_up()
+    if trial.plan.has("tier"):
+        await streams_reach_tier(trial.origin, [ORIGIN], 2 * TIER_LOCAL_BYTES // trial.plan.size)
     if restore.way == "failover":
         trial.regions[0].had = set(await writes_in(trial, trial.origin, ORIGIN))
 
@@ -129,14 +136,14 @@ async def go_back(trial, restore, copy):
         await asyncio.sleep(trial.rng.random() / 200)
     for node in site.nodes if restore.way in ("disks", "apart", "failover") else copy.stores:
         node.end()
-    if restore.is_killed_under_load:
-        writing.cancel()
-        with contextlib.suppress(asyncio.CancelledError):
-            await writing
+    while restore.is_killed_under_load and writing.cancel():  # nats-py may swallow a cancellation
+        await asyncio.wait([writing], timeout=0.05)
     await site.disconnect()
 
     if restore.way == "failover":
         await fail_over(trial)
+    elif restore.way == "backup":
+        await restore_backup(trial, copy)
     else:
         await WAYS[restore.way](site, copy.stores, trial.plan)
         if trial.is_present(site):
@@ -147,7 +154,8 @@ async def go_back(trial, restore, copy):
         await cut_history(trial, restore, copy)
     else:
         await trial.writer.repeat_unknown(trial.origin)
-    has_targets = not is_partial or restore.node == TARGET_NODE
+    await trial.set_flows("pause" if "flows" in trial.away else "resume")  # the catalogue may have gone back
+    has_targets = restore.way != "backup" and (not is_partial or restore.node == TARGET_NODE)
     rewind_readers(trial, restore, copy, has_origin, [target for target in trial.targets if target.site is site and has_targets])
 
 
@@ -159,6 +167,15 @@ async def fail_over(trial):
     await trial.origin.command("region", "promote", "--force")
     if "north" not in trial.away:
         await trial.follow(trial.site("north"))
+
+
+async def restore_backup(trial, copy):
+    """The manual lets a flow continue from the saved position, and a mirror stop."""
+    await trial.origin.command("station", "rm", ORIGIN, "-y")
+    await trial.origin.command("restore", copy.directory, "--station", ORIGIN)
+    for write in trial.ledger.writes.values():
+        write.may_repeat |= set(FLOWS)
+    trial.was_recreated = True
 
 
 async def cut_history(trial, restore, copy):

@@ -14,10 +14,10 @@ from model.ledger import Difference, Ledger
 from model.load import GROUP
 from model.moves import LOCAL_GROUP
 from model.plan import AGGREGATES, COPIES, FLOWS
-from model.restores.plan import HUB_READERS, REGIONS, TARGET_NODE
+from model.restores.plan import HUB_READERS, ORIGIN_NODE, REGIONS, TARGET_NODE
 from model.restores.readers import Aggregate, DeadLetters, Flow, Group, Mirror, Region, Target, content_differences, content_of
 from model.sites import PASSWORD, Retry, Site, patiently
-from model.trial import ORIGIN, stream_config
+from model.trial import ORIGIN, add_tier, stream_config
 from model.writer import Writer
 
 PREVIOUS = os.environ.get("THEBES_PREVIOUS_BIN")
@@ -35,6 +35,7 @@ class RestoreTrial:
         self.writer = Writer(plan, self.ledger, ORIGIN)
         self.histories = [[]]  # the writes of each history that the stream has had; the last is the present one
         self.revived = set()  # writes that were lost, and have returned with a later copy
+        self.was_recreated = False  # from a backup
         self.sites = []
         self.origin = None  # the writable site
         self.away = set()  # names of stopped sites, and "flows" while these are paused
@@ -67,8 +68,11 @@ class RestoreTrial:
 
         def settings(index):
             gateway = f'gateway {{ name: c, listen: "127.0.0.1:{gateway_ports[index]}" }}' if plan.has("gateway") else ""
-            return f"jetstream {{ domain: east }}\nserver_tags: [{'targets' if index == TARGET_NODE else 'origin'}]\n{gateway}"
+            tag = "targets" if index == TARGET_NODE else "origin" if index == ORIGIN_NODE or plan.replicas > 1 else "spare"
+            return f"jetstream {{ domain: east }}\nserver_tags: [{tag}]\n{gateway}"
         east = self.origin = await self.add_site("east", plan.nodes, settings=settings)
+        if plan.has("tier"):
+            await add_tier(east, self.resources)
         config = stream_config(plan) | ({"placement": {"tags": ["origin"]}} if plan.is_spread else {})
         if plan.has("dead-letters"):
             await self.add_target(DeadLetters("copy of dead letters", east, FAILED), subjects=[FAILED])
@@ -180,8 +184,8 @@ class RestoreTrial:
         async def attempt():
             content = await content_of(self.origin)
             stored = {self.ledger.writes[number] for number in content[1].values()}
-            if lost := [w for w in stored if w.is_lost]:
-                raise Difference("; ".join(summary("writes that the origin has from after its copy", lost)))
+            if strays := [w for w in stored if w.is_lost or content[1].get(w.seq) != w.number]:
+                raise Difference("; ".join(summary("writes that the origin has from another history", strays)))
             owed = [w for w in self.histories[-1] if w.seq and (w in stored or self.plan.waits_for_acks)]
             differences = await self.workers.differences(self, self.origin, owed) if with_workers else []
             for target in filter(self.can_advance, self.targets):

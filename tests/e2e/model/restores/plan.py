@@ -7,7 +7,7 @@
     hub's mirror                             readers
 """
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from model.plan import AGGREGATES, FLOWS, RETENTIONS, Plan
 
@@ -74,6 +74,9 @@ def draw(seed):
         restores.append(draw_second_restore(rng, features, restores[0], is_spread=nodes > replicas))
     switch = draw_switch(rng, features)
     has_upgrade = rng.random() < 0.2
+    last = restores[-1]
+    if switch in ("there", "back") and last.site == "east" and last.way != "failover" and not last.absences:  # west has had no time to notice
+        restores[-1] = replace(last, absences=(("west", "restore"),))
     # A purge or a limit deletes objects that the copy of the disks still lists, and readers wait for those.
     has_tier = retention == "age" and not any(each.has_purge or each.way in ("failover", "backup") for each in restores) and rng.random() < 0.4
     return RestorePlan(seed=seed, operations=tuple(f"{each.site}-{each.way}" for each in restores), nodes=nodes, replicas=replicas,
@@ -110,7 +113,10 @@ def draw_restore(rng, features, site, way, copy, is_spread, node=None):
     readers = {"flows": FLOWS, "hub": HUB_READERS, "far": ("far",), "west": ("west",), "north": ("north",)}
     may_be_away = [name for name, kinds in readers.items() if features & set(kinds) and (way != "failover" or name == "north")]
     absences = tuple((name, rng.choice(("copy", "loss", "restore", "restore"))) for name in may_be_away if rng.random() < 0.5)
-    return Restore(site=site, way=way, node=node, copy=copy, is_stopped_for_copy=rng.random() < 0.3, is_killed_under_load=rng.random() < 0.3,
+    is_stopped_for_copy, is_killed_under_load = rng.random() < 0.3, rng.random() < 0.3
+    if (lost, new, copy, is_killed_under_load) == (0, 1, "new", False):
+        new = 0  # so no sequence shows that the purge is undone
+    return Restore(site=site, way=way, node=node, copy=copy, is_stopped_for_copy=is_stopped_for_copy, is_killed_under_load=is_killed_under_load,
                    has_purge=has_purge, kept=rng.choice((0, 1, rng.randint(2, 40), rng.randint(2, 40))), lost=lost, new=new, absences=absences)
 
 

@@ -10,7 +10,8 @@ from model.ledger import Difference
 from model.plan import FLOWS
 from model.restores.disks import WAYS, snapshot
 from model.restores.plan import ORIGIN_NODE, TARGET_NODE
-from model.restores.readers import Aggregate, DeadLetters, Flow, Mirror, content_differences, content_of, writes_in
+from model.restores.readers import content_differences, content_of
+from model.restores.targets import Aggregate, DeadLetters, Flow, Mirror, writes_in
 from model.trial import ORIGIN, TIER_LOCAL_BYTES
 
 
@@ -110,7 +111,7 @@ async def lose(trial, restore):
     await trial.write_and_work(restore.lost // 2)
     if restore.has_purge:
         await trial.compare()
-        await trial.origin.api(f"STREAM.PURGE.{ORIGIN}")
+        await purge(trial)
         excuse(trial, [*trial.targets, trial.workers, *(region.group for region in trial.regions if region.group)])
     await trial.write_and_work(restore.lost - restore.lost // 2)
     await trial.compare()
@@ -119,6 +120,15 @@ async def lose(trial, restore):
         await streams_reach_tier(trial.origin, [ORIGIN], 2 * TIER_LOCAL_BYTES // trial.plan.size)
     if restore.way == "failover":
         trial.regions[0].had = set(await writes_in(trial, trial.origin, ORIGIN))
+
+
+async def purge(trial):
+    """Removes all messages, all but the last two, or one in the middle."""
+    kind, seqs = trial.plan.random("purge").choice(("all", "older", "one")), list((await content_of(trial.origin))[1])
+    if kind == "one" and seqs and not trial.plan.waits_for_acks:
+        await trial.origin.api(f"STREAM.MSG.DELETE.{ORIGIN}", {"seq": seqs[len(seqs) // 2], "no_erase": True})
+    else:
+        await trial.origin.api(f"STREAM.PURGE.{ORIGIN}", {"keep": 2} if kind == "older" else None)
 
 
 def excuse(trial, readers):

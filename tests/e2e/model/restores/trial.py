@@ -15,7 +15,8 @@ from model.load import GROUP
 from model.moves import LOCAL_GROUP
 from model.plan import AGGREGATES, COPIES, FLOWS
 from model.restores.plan import HUB_READERS, ORIGIN_NODE, REGIONS, TARGET_NODE
-from model.restores.readers import Aggregate, DeadLetters, Flow, Group, Mirror, Region, Target, content_differences, content_of
+from model.restores.readers import Group, Region, content_differences, content_of
+from model.restores.targets import Aggregate, DeadLetters, Flow, Mirror, Target
 from model.sites import PASSWORD, Retry, Site, patiently
 from model.trial import ORIGIN, add_tier, stream_config
 from model.writer import Writer

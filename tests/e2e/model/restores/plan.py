@@ -51,6 +51,12 @@ class RestorePlan(Plan):
     switch: str | None  # planned switches: "there" after the restores, "back" too, or there and back "before" them
 
     @property
+    def restarts(self):
+        """Returns when the origin is restarted more often than it keeps epochs: before the first "copy", during its "loss", or with the "new" writes."""
+        rng = self.random("restarts")
+        return rng.choice(("copy", "loss", "new")) if self.nodes == self.other_nodes == 1 and rng.random() < 0.15 else None
+
+    @property
     def is_spread(self):
         """Returns true if the targets of the local readers are on another node than the stream."""
         return self.nodes > self.replicas
@@ -58,7 +64,7 @@ class RestorePlan(Plan):
     def __str__(self):
         facts = [*(f"[{restore}]" for restore in self.restores), f"nodes {self.nodes}, replicas {self.replicas}", self.other_nodes > 1 and "west is a cluster",
                  f"retention {self.retention}", self.upgrade and f"upgrade, finished again {self.upgrade}", self.switch and f"switch {self.switch}",
-                 " ".join(sorted(self.features))]
+                 self.restarts and f"many restarts at the {self.restarts}", " ".join(sorted(self.features))]
         return "; ".join(filter(None, facts))
 
 

@@ -11,8 +11,10 @@ from model.plan import FLOWS
 from model.restores.disks import WAYS, snapshot
 from model.restores.plan import ORIGIN_NODE, TARGET_NODE
 from model.restores.readers import content_differences, content_of
-from model.restores.targets import Aggregate, DeadLetters, Flow, Mirror, writes_in
+from model.restores.targets import Aggregate, DeadLetters, Flow, Mirror, doctor_finds, writes_in
 from model.trial import ORIGIN, TIER_LOCAL_BYTES
+
+RESTARTS = 18  # more than the epochs that a stream keeps
 
 
 @dataclass
@@ -45,18 +47,21 @@ async def run_plan(trial):
         if is_last and plan.switch in ("there", "back"):
             await switch_regions(trial)
         await trial.compare()
+        if len(plan.restores) == 1 and restore.way != "backup" and not (plan.upgrade or plan.switch or plan.restarts):
+            await losses_are_reported(trial)
         await trial.compare_backup()
     trial.phase += ", at the end"
     await trial.write(3)  # behind any repeats
     await trial.compare(with_workers=True)
     for target in trial.targets:
         if isinstance(target, Mirror) and target.has_stopped:
-            await target.is_reported()
+            await doctor_finds(target.site, "source_stopped", lambda finding, name=target.stream: finding["stream"] == name, f"the stopped {target.name}")
 
 
 async def keep(trial, restore, copy):
     """Writes, and returns a new copy unless there is one."""
     await trial.send_away(restore.away("copy"))
+    await restart_often(trial, restore, "copy")
     await trial.write_and_work(restore.kept)
     if restore.is_stopped_for_copy:
         await trial.compare()
@@ -64,6 +69,13 @@ async def keep(trial, restore, copy):
     copy = copy or await take_copy(trial, restore)
     await trial.bring_back(restore.away("copy"))
     return copy
+
+
+async def restart_often(trial, restore, time):
+    for _ in range(RESTARTS if trial.plan.restarts == time and restore is trial.plan.restores[0] else 0):
+        await trial.stop(trial.origin)
+        await trial.start(trial.origin)
+        await trial.write(1)
 
 
 async def take_copy(trial, restore):
@@ -109,6 +121,8 @@ async def lose(trial, restore):
     """Makes the changes that the copy lacks."""
     await trial.send_away(restore.away("loss"))
     await trial.write_and_work(restore.lost // 2)
+    if restore.lost:
+        await restart_often(trial, restore, "loss")
     if restore.has_purge:
         await trial.compare()
         await purge(trial)
@@ -208,6 +222,8 @@ def rewind_readers(trial, restore, copy, has_origin, restored_targets):
         trial.workers.finished = set(copy.finished[trial.workers]) if is_exact else set()
     trial.workers.refused.clear()
     for region in trial.followers:
+        if region.group and trial.plan.retention != "age":  # it has missed those that the lost history removed
+            excuse(trial, [region.group])
         if region.site is trial.site(restore.site) and restore.way != "failover":
             region.had, region.must_save = set(), set()
             if region.group:
@@ -234,12 +250,21 @@ async def go_on(trial, restore):
     if trial.rng.random() < 0.3:
         await trial.back_up()
     await trial.write_and_work(restore.new)
+    await restart_often(trial, restore, "new")
     returning = sorted(trial.away)
     await trial.bring_back(returning)
     for name in returning if restore.way == "failover" else ():
         await trial.follow(trial.site(name))
     if trial.plan.upgrade in ("at once", "later"):
         await finish_upgrade(site)
+
+
+async def losses_are_reported(trial):
+    """The doctor counts at least the lost messages that a reader in another site had."""
+    readers = [(target.site, target.had) for target in trial.targets if target.site is not trial.origin and not target.middle]
+    for site, had in [*readers, *((region.site, region.must_save) for region in trial.followers)]:
+        if count := sum(write.is_lost for write in had):
+            await doctor_finds(site, "stream_went_back", lambda finding, count=count: finding["details"]["lost"] >= count, f"the loss of {count} messages")
 
 
 async def switch_regions(trial):

@@ -15,6 +15,15 @@ async def writes_in(trial, site, stream):
     return [trial.ledger.write_of(message, stream) for message in await messages_of(site, stream)]
 
 
+async def doctor_finds(site, check, is_so, what):
+    async def attempt():
+        _, out, _ = await site.run("doctor", "--json")
+        findings = [finding for finding in json.loads(out or "{}").get("findings", []) if finding["check"] == check]
+        if not any(map(is_so, findings)):
+            raise Retry(f"thebes doctor in {site.directory.name} does not report {what}: {findings}")
+    await patiently(attempt)
+
+
 class Target:
     """A stream that a source, a flow or `copy_to` fills. `middle` is the mirror that it reads instead of the origin."""
 
@@ -82,10 +91,3 @@ class Mirror(Target):
 
     def owed(self, trial, owed):
         return [] if self.has_stopped else super().owed(trial, owed)
-
-    async def is_reported(self):
-        async def attempt():
-            _, out, _ = await self.site.run("doctor", "--json")
-            if not any(each["check"] == "source_stopped" and each.get("stream") == self.stream for each in json.loads(out or "{}").get("findings", [])):
-                raise Retry(f"thebes doctor does not report that the {self.name} has stopped: {out.strip()[:500]}")
-        await patiently(attempt)

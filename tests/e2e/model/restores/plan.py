@@ -57,6 +57,11 @@ class RestorePlan(Plan):
         return rng.choice(("copy", "loss", "new")) if self.nodes == self.other_nodes == 1 and rng.random() < 0.15 else None
 
     @property
+    def may_lack_proof(self):
+        """Returns true if a region may have no epoch and no message in common with its origin. It then takes more for lost than is."""
+        return bool(self.restarts) and self.retention != "age"
+
+    @property
     def is_spread(self):
         """Returns true if the targets of the local readers are on another node than the stream."""
         return self.nodes > self.replicas
@@ -85,12 +90,14 @@ def draw(seed):
         restores[-1] = replace(last, absences=(("west", "restore"),))
     # A purge or a limit deletes objects that the copy of the disks still lists, and readers wait for those.
     has_tier = retention == "age" and not any(each.has_purge or each.way in ("failover", "backup") for each in restores) and rng.random() < 0.4
-    return RestorePlan(seed=seed, operations=tuple(f"{each.site}-{each.way}" for each in restores), nodes=nodes, replicas=replicas,
+    plan = RestorePlan(seed=seed, operations=tuple(f"{each.site}-{each.way}" for each in restores), nodes=nodes, replicas=replicas,
                        other_nodes=3 if "west" in features and nodes == 1 and rng.random() < 0.12 else 1, is_station=False, partitions=1,
                        retention=retention, limit=rng.choice((25, 100)), size=6000 if has_tier else rng.choice((60, 60, 1500)),
                        features=features | {"tier"} if has_tier else features, restores=tuple(restores),
                        upgrade=rng.choice(("at once", "later", "never")) if has_upgrade else None,
-                       switch=None if has_upgrade and switch == "before" else switch)
+                       switch=switch)
+    # Below format level 7 a third region takes its messages for unmerged after two switches.
+    return replace(plan, switch=None) if (has_upgrade and switch == "before") or (plan.upgrade == "never" and plan.has("north")) else plan
 
 
 def draw_features(rng, site, way, retention, is_spread):

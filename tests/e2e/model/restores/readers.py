@@ -29,7 +29,7 @@ class Group:
         """Finishes the messages that are ready."""
         while messages := await pull(site, ORIGIN, 100, self.durable):
             writes = [trial.ledger.write_of(Message(m.metadata.sequence.stream, m.subject, m.headers or {}, m.data), self.name) for m in messages]
-            if again := [w for w in writes if w in self.finished and w not in trial.revived]:
+            if again := [w for w in writes if w in self.finished and w not in trial.revived and self.name not in w.may_repeat]:
                 raise Difference("; ".join(summary(f"writes that the {self.name} gets again after their ack", again)))
             self.got |= set(writes)
             await asyncio.gather(*(self.finish(site, write, message.reply) for write, message in zip(writes, messages)))
@@ -73,7 +73,9 @@ class Region:
     async def differences(self, trial, content):
         status = await self.site.api("THEBES.REGION.STATUS")
         if self.group:
+            finished = set(self.group.finished)
             await self.group.work(trial, self.site)
+            self.group.finished = finished  # these acks are undone if the stream is just being copied again
         if differences := list(content_differences(trial, self.name, await content_of(self.site), content)):
             return [f"{'; '.join(differences)}; it reports { {name: status.get(name) for name in ('role', 'up_to_date', 'trouble', 'streams')} }"]
         self.had = {trial.ledger.writes[number] for number in content[1].values()}
@@ -82,6 +84,6 @@ class Region:
 
     async def saving_differences(self, trial, status):
         saved = {write for each in status["saved"] if each["from"] == ORIGIN for write in await writes_in(trial, self.site, each["stream"])}
-        if shared := [w for w in saved if not w.is_lost and w not in trial.revived]:
+        if (shared := [w for w in saved if not w.is_lost and w not in trial.revived]) and not trial.plan.may_lack_proof:
             raise Difference("; ".join(summary(f"writes that {self.name} saves as unmerged, although the origin has never lost them", shared)))
         return list(summary(f"lost writes that {self.name} had, and has not saved", (w for w in self.must_save - saved if w.is_lost)))

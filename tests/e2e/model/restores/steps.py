@@ -25,6 +25,7 @@ class Copy:
     began: int
     ended: int
     finished: dict  # by each group
+    begun: list  # the targets that are known to have messages
 
 
 async def run_plan(trial):
@@ -63,7 +64,7 @@ async def keep(trial, restore, copy):
     await trial.send_away(restore.away("copy"))
     await restart_often(trial, restore, "copy")
     await trial.write_and_work(restore.kept)
-    if restore.is_stopped_for_copy:
+    if restore.is_stopped_for_copy or trial.plan.random("rest", restore).random() < 0.5:
         await trial.compare()
     await trial.back_up()
     copy = copy or await take_copy(trial, restore)
@@ -82,7 +83,8 @@ async def take_copy(trial, restore):
     site, began = trial.site(restore.site), trial.ledger.tick()
     groups = [trial.workers, *(region.group for region in trial.regions if region.group)]
     nodes, directory = site.nodes if restore.way == "disks" else site.nodes[restore.node:restore.node + 1], trial.directory / f"copy{began}"
-    copy = Copy(directory, {}, trial.histories[-1], began, began, {group: set(group.finished) for group in groups})
+    copy = Copy(directory, {}, trial.histories[-1], began, began, {group: set(group.finished) for group in groups},
+                [target for target in trial.targets if target.had])
     if restore.way == "failover":
         await trial.compare()
         await asyncio.gather(trial.write(6), trial.send_away(["west"]))
@@ -180,7 +182,8 @@ async def go_back(trial, restore, copy):
         await trial.writer.repeat_unknown(trial.origin)
     await trial.set_flows("pause" if "flows" in trial.away else "resume")  # the catalogue may have gone back
     has_targets = restore.way != "backup" and (not is_partial or restore.node == TARGET_NODE)
-    rewind_readers(trial, restore, copy, has_origin, [target for target in trial.targets if target.site is site and has_targets])
+    rewind_groups(trial, restore, copy, has_origin)
+    rewind_targets(trial, restore, copy, [target for target in trial.targets if target.site is site and has_targets])
 
 
 async def fail_over(trial):
@@ -215,31 +218,40 @@ async def cut_history(trial, restore, copy):
     trial.histories.append(history)
 
 
-def rewind_readers(trial, restore, copy, has_origin, restored_targets):
-    """Allows what the manual allows for the writes before a restore."""
-    is_exact = restore.way not in ("recover", "failover")  # a replica or a region may lag
-    if has_origin:
-        trial.workers.finished = set(copy.finished[trial.workers]) if is_exact else set()
+def rewind_groups(trial, restore, copy, has_origin):
+    if has_origin:  # a replica or a region may lag
+        trial.workers.finished = set() if restore.way in ("recover", "failover") else set(copy.finished[trial.workers])
     trial.workers.refused.clear()
     for region in trial.followers:
-        if region.group and trial.plan.retention != "age":  # it has missed those that the lost history removed
-            excuse(trial, [region.group])
         if region.site is trial.site(restore.site) and restore.way != "failover":
             region.had, region.must_save = set(), set()
             if region.group:
                 region.group.finished = set(copy.finished[region.group])
         elif not restore.is_killed_under_load or trial.plan.retention == "age":  # or else the last writes may have removed some
             region.must_save |= {w for w in region.had if w.is_lost}
+        if region.group and trial.plan.retention != "age":  # it has missed those that the lost history removed
+            excuse(trial, [region.group])
+        for write in trial.ledger.writes.values() if region.group and trial.plan.may_lack_proof else ():
+            write.may_repeat.add(region.group.name)
+
+
+def rewind_targets(trial, restore, copy, restored):
+    """Allows what the manual allows for the writes before a restore."""
+    plan, writes = trial.plan, trial.ledger.writes.values()
+    has_removed = plan.retention != "age" and not plan.waits_for_acks  # messages that a reader has not got, and that return now
+    may_have_missed = has_removed or any(each.has_purge for each in plan.restores)
     for target in trial.targets:
-        if target in restored_targets:
+        if target in restored:
             target.had.clear()
-        has_gone_back = target in restored_targets or target.middle in restored_targets
-        is_refilled = not isinstance(target, Flow) and not trial.plan.waits_for_acks
-        if isinstance(target, Aggregate) or (has_gone_back and not is_refilled):  # the inbox of an aggregate may be on any node
+        has_gone_back = target in restored or target.middle in restored
+        is_refilled = not isinstance(target, Flow) and not plan.waits_for_acks
+        if has_removed or isinstance(target, Aggregate) or (has_gone_back and not is_refilled):  # the inbox of an aggregate may be on any node
             excuse(trial, [target])
-        for write in trial.ledger.writes.values():
-            write.may_repeat |= {target.name} if isinstance(target, DeadLetters) else set()
-            write.may_miss |= {target.name} if write in trial.revived else set()
+        begins_again = target not in copy.begun or may_have_missed or plan.upgrade
+        for write in writes if isinstance(target, DeadLetters) or (target.name == "flow" and begins_again) else ():
+            write.may_repeat.add(target.name)
+        for write in trial.revived:
+            write.may_miss.add(target.name)
 
 
 async def go_on(trial, restore):
@@ -275,7 +287,12 @@ async def switch_regions(trial):
     for old, new in [(first, second), (second, first)][:1 if trial.plan.switch == "there" else 2]:
         await new.command("region", "promote", "--planned")
         trial.origin = new
-        if differences := list(content_differences(trial, f"the promoted region {new.directory.name}", await content_of(new), await content_of(old))):
+        for target in (target for target in trial.targets if target.site is old):
+            target.site = new
+        content, wanted = await content_of(new), await content_of(old)
+        if trial.plan.waits_for_acks:  # the readers go on at once, and the later comparison shows that they have got the removed ones
+            wanted = wanted[0], {seq: number for seq, number in wanted[1].items() if seq in content[1] or not trial.targets}
+        if differences := list(content_differences(trial, f"the promoted region {new.directory.name}", content, wanted)):
             raise Difference("; ".join(differences))
         for site in (old, trial.site("north")) if is_third_moved else (old,):
             await trial.follow(site)

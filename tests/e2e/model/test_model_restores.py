@@ -12,8 +12,8 @@ from model.restores.trial import RestoreTrial
 from model.seeds import SECONDS, SEED, Seeds
 
 pytestmark = [pytest.mark.release, pytest.mark.jetstream, pytest.mark.thebes]
-DEFAULT_SEEDS = (0,)
-BULK_SEEDS = [pytest.param(seed, marks=pytest.mark.bulk) for seed in (1,)]
+DEFAULT_SEEDS = (1741, 2206, 1856, 2282, 35)
+BULK_SEEDS = [pytest.param(seed, marks=pytest.mark.bulk) for seed in (224, 27, 48, 49, 21, 936, 1343, 3806, 3291)]  # the other ways and features
 SEEDS = Seeds(__file__, draw, RestoreTrial, run_plan)
 
 

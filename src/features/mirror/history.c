@@ -105,12 +105,14 @@ void feed_adopt_epochs(struct feed *f)
 	if (f->session.is_proven || f->origin.epochs.count) f->origin.epochs = f->session.epochs;
 }
 
-static void feed_report_setback(const struct feed *f, uint64_t shared_seq)
+void feed_report_setback(const struct feed *f, uint64_t shared_seq)
 {
-	setback_report(task_station(f->task), (struct setback) { .reader = SETBACK_SOURCE,
-						      .other = slice_of_str(f->source->name),
-						      .shared_seq = shared_seq,
-						      .last_seq = f->received.position });
+	const struct station *s = task_station(f->task);
+	if (!s || shared_seq >= f->received.position) return;
+	setback_report(s, (struct setback) { .reader = SETBACK_SOURCE,
+				  .other = slice_of_str(f->source->name),
+				  .shared_seq = shared_seq,
+				  .last_seq = f->received.position });
 }
 
 /* An origin that is only shorter may get the same messages again: it is a mirror, or is put back to a later copy. */

@@ -16,11 +16,11 @@ static struct copier_match match_by_times(
 	const bool can_compare = h->after == own->last_seq && h->after_time_ns && stream_is_live(s, own->last_seq);
 	const bool has_other_time = can_compare && chunk_has_other_time(h, own->last_ns);
 	struct copier_match match = { .shared_seq = history_common(&writers, &h->history),
-		.is_same_stream = writers.copied == h->history.own };
+		.is_same_stream = writers.copied == h->history.own || writers.own == h->history.copied };
 	if (can_compare && !has_other_time) return (struct copier_match) { .shared_seq = own->last_seq };
 	if (match.shared_seq == 0) return match;
 	match.needs_times = !c->has_checked_time && theirs->leader_since_ns && !theirs->newer_seq;
-	const bool is_shorter = match.is_same_stream && h->history.last < writers.copied_through;
+	const bool is_shorter = writers.copied == h->history.own && h->history.last < writers.copied_through;
 	const bool has_newer = own->last_ns && theirs->newer_seq && theirs->newer_seq <= match.shared_seq;
 	if (has_newer || is_shorter)
 		match.shared_seq = u64_min(match.shared_seq, theirs->older_seq);

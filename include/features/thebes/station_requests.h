@@ -32,7 +32,8 @@ void station_job_set_default_replicas(struct station_job *job, unsigned replicas
 struct account;
 struct conf;
 struct stations;
-/* Returns stations.default_replicas; 1 on a single node, or if the account may have no stream with so many. */
+/* Returns stations.default_replicas; 1 on a single node, or if the account may have no stream with so many. `t` is
+ * NULL on a node without JetStream. */
 unsigned stations_default_replicas(struct stations *t, const struct account *account, const struct conf *conf);
 void station_job_free(struct station_job *job); /* also its open calls; accepts NULL */
 /* Returns a call to send, borrowed until its answer. Returns NULL if the job has ended or waits for answers. With one call

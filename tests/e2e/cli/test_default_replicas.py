@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""stations { default_replicas } applies to new stations, and to nothing else."""
+"""stations { default_replicas } applies to new stations and to the buckets that REST makes, and to nothing else."""
 import json
 
 import pytest
@@ -7,6 +7,7 @@ import pytest
 from cli_run import good, thebes
 from harness import eventually
 from replicas import Nodes, request
+from web_client import Web
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
 DEFAULT = "stations { default_replicas: 3 }"
@@ -40,6 +41,21 @@ async def test_only_new_stations_get_the_default(make_server, connect, tmp_path)
     await request(nc, "STREAM.CREATE.PLAIN", {"name": "PLAIN"}, timeout=30)
     found = {each["config"]["name"]: each["config"]["num_replicas"] for each in (await request(nc, "STREAM.LIST"))["streams"]}
     assert found == {"old$1": 1, "old$2": 1, "new$1": 3, "one$1": 1, "applied$1": 3, "applied-one$1": 1, "requested$1": 3, "PLAIN": 1}
+
+
+async def test_new_buckets_of_the_rest_api_get_the_default(make_server, connect, tmp_path):
+    defaults = tmp_path / "defaults.conf"
+    defaults.write_text("stations {}")
+    nodes = Nodes(make_server, config=f'web {{ listen: "127.0.0.1:-1" }}\ninclude "{defaults}"').start()
+    nc, web = await connect(nodes[0]), Web(nodes[0])
+
+    def add(name, **more):
+        return [web.post(f"/api/v1/{kind}", json={"name": name, **more}).json["replicas"] for kind in ("buckets", "object-stores")]
+    assert add("old") == [1, 1]
+    defaults.write_text(DEFAULT)
+    nodes[0].reload()
+    await eventually(lambda: request(nc, "THEBES.STATION.LIST"), lambda answer: answer.get("default_replicas") == 3, "the reload")
+    assert (add("old"), add("new"), add("one", replicas=1)) == ([1, 1], [3, 3], [1, 1])
 
 
 def test_a_single_node_ignores_the_default(make_server):

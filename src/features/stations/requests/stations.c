@@ -135,7 +135,7 @@ unsigned stations_default_replicas(struct stations *t, const struct account *acc
 {
 	if (!conf || !conf->cluster.listen.is_on) return 1;
 	unsigned replicas = (unsigned)conf->stations.default_replicas;
-	return stations_limits(t, account)->refused_replicas >> replicas & 1 ? 1 : replicas;
+	return t && stations_limits(t, account)->refused_replicas >> replicas & 1 ? 1 : replicas;
 }
 
 void api_station_request(struct api_request *r)

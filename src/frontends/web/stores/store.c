@@ -2,6 +2,8 @@
 /* Buckets and object stores as a whole: their names, and the routes that list, create, show and remove them. */
 #include "store.h"
 
+#include "thebes/station_requests.h"
+
 enum { STORE_NAME_BYTES_MAX = 200 };
 #define BUCKET_DUPLICATE_WINDOW_NS SECONDS(120)
 
@@ -125,6 +127,16 @@ static void config_add_subject(json_t *config, struct store *s, const char *infi
 	(void)json_array_append_new(json_object_get(config, "subjects"), json_string(buf_str(&s->subject)));
 }
 
+/* One that exists keeps its replicas, so that a request can be repeated after the default has changed. */
+static unsigned store_default_replicas(const struct web_call *c, const struct store *s)
+{
+	struct stations *stations = c->parts->monitor->store.stations;
+	const struct station *old =
+		stations ? stations_find(stations, c->client.account->name, buf_slice(&s->stream)) : NULL;
+	return old ? (unsigned)station_listed_config(old)->num_replicas
+		   : stations_default_replicas(stations, c->client.account, c->parts->conf);
+}
+
 static void store_add(struct web_call *c, enum store_kind kind)
 {
 	struct store *s = store_open_named(c, kind, reply_text(c->json, "name"), sizeof *s, store_deinit);
@@ -147,6 +159,7 @@ static void store_add(struct web_call *c, enum store_kind kind)
 	config_take(config, "description", c->json, "description");
 	config_take(config, "max_age", c->json, "ttl");
 	config_take(config, "max_bytes", c->json, "max_bytes");
+	reply_set(config, "num_replicas", json_integer(store_default_replicas(c, s)));
 	config_take(config, "num_replicas", c->json, "replicas");
 	web_api_try(c, store_answered, 0, config, "STREAM.CREATE.%s", buf_str(&s->stream));
 }

@@ -30,8 +30,8 @@ struct consumer;
 struct flows;
 
 /* Adds the kind of task. Everything is borrowed; `membership` is NULL on a single node. */
-struct flows *flows_new(struct stations *stations, struct catalogue *catalogue, const struct membership *membership,
-	struct tasks *tasks);
+struct flows *flows_new(
+	struct stations *stations, struct catalogue *catalogue, struct membership *membership, struct tasks *tasks);
 /* Ends the queries with an error. Call it after tasks_free, before stations and catalogue close. NULL allowed. */
 void flows_free(struct flows *flows);
 

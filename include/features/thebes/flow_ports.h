@@ -86,6 +86,7 @@ struct flow_port {
 	const struct json_t *inputs;                        /* of a step: an object of strings; may be NULL */
 	/* Has the rights of the user who changed the flow last, or who tests it. It is closed before the port. */
 	struct local_client *client;
+	bool is_being_saved;           /* `check` then also refuses what this node's settings keep from running */
 	struct flow_port_owner *owner; /* private */
 };
 

@@ -43,6 +43,10 @@ struct pump_options {
 /* Call it in the task's start. Copies the options. The consumer is removed when the task's object is gone, or no longer
  * has this stream. */
 struct pump *pump_new(struct task *t, const struct pump_options *options);
+/* On the stream's leader. Returns false with *e set if the consumer of such a pump would be refused now, and
+ * no other pump's consumer is about to make room. */
+must_check bool pump_could_open(const struct tasks *tasks, const struct catalogue *catalogue, struct station *s,
+	const struct pump_options *options, struct js_error *e);
 void pump_free(struct pump *p); /* in the task's stop; NULL allowed */
 /* Returns NULL until the consumer exists, and if this node has stopped to lead. Borrowed for the turn. */
 struct consumer *pump_consumer(const struct pump *p);
@@ -64,6 +68,6 @@ struct slice pump_memo(const struct pump *p);
 struct slice pump_memo_of(const struct consumer *c); /* as it is stored; empty for other consumers */
 /* Appends what a restored consumer stores, so that a pump of the object with this epoch continues with it. */
 void pump_memo_print_first(struct buf *b, const struct object *o, uint64_t epoch);
-void pump_set_memo(struct pump *p, struct slice memo); /* stored by the next commit, after its ends */
+void pump_set_memo(struct pump *p, struct slice memo); /* stored by pump_commit or pump_next, after the ends */
 
 #endif

@@ -14,6 +14,9 @@ enum { OWNED_PENDING_MAX = 4096 }; /* or the lower limit of the stream or its ac
 struct slice consumer_memo(const struct consumer *c);
 /* Returns true if it was copied from another region, and no pump here has stored a memo since. Clients may delete it. */
 bool consumer_awaits_pump(const struct consumer *c);
+/* Returns false with *e set if consumers_create would refuse the request, once a consumer of that name is removed. */
+must_check bool consumers_could_own(
+	struct consumers *consumers, struct slice name, struct slice json, struct js_error *e);
 must_check enum err consumer_propose_memo(struct consumer *c, struct slice memo);
 void consumer_propose_removal(struct consumer *c);
 uint64_t consumers_owned_count(const struct consumers *consumers);

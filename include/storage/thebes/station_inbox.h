@@ -16,10 +16,14 @@ static inline bool stream_name_is_of_inbox(struct slice name)
 }
 
 /* Returns false for a stream with such a name that a client has created under an earlier version. */
+static inline bool stream_is_inbox(struct slice name, struct slice description)
+{
+	return stream_name_is_of_inbox(name) && slice_has_prefix(description, SLICE(INBOX_DESCRIPTION));
+}
+
 static inline bool station_is_inbox(const struct station *s)
 {
-	return stream_name_is_of_inbox(station_stream_name(s)) &&
-	       slice_has_prefix(slice_of_str(station_listed_config(s)->description), SLICE(INBOX_DESCRIPTION));
+	return stream_is_inbox(station_stream_name(s), slice_of_str(station_listed_config(s)->description));
 }
 
 /* The description of an aggregate's inbox continues with "; aggregate HASH from FIRST-SOURCE". Revisions differ between

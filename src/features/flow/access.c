@@ -6,6 +6,7 @@
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/auth_viewer.h"
+#include "thebes/internal_streams.h"
 #include "thebes/station_messages.h"
 #include "thebes/stored_user.h"
 #include "thebes/wire.h"
@@ -97,6 +98,18 @@ static bool access_may_write(const struct access_check *a, struct slice stream, 
 	return may;
 }
 
+/* Returns false if no flow could ever read the stream, or write to it. */
+static bool access_check_stream(const struct access_check *a, struct slice stream, bool is_source)
+{
+	const struct station *s = stations_find(a->flows->stations, a->client->account->name, stream);
+	if (!s || a->access != FLOW_SAVE) return true;
+	if (station_is_internal(s))
+		return js_error_set(a->error, JS_FLOW_INVALID, "stream %.*s belongs to the server", SLICE_FMT(stream));
+	return is_source || a->is_test || !station_listed_config(s)->sealed ||
+	       js_error_set(
+		       a->error, JS_FLOW_INVALID, "stream %.*s is sealed, and takes no messages", SLICE_FMT(stream));
+}
+
 /* A station that does not exist is judged by its first partition, so the answer shows it only to those with the right. */
 static bool access_check_station(
 	const struct access_check *a, struct slice name, bool is_source, const struct flow_template *subject)
@@ -108,6 +121,7 @@ static bool access_check_station(
 		flow_stream_print(&stream, name, layout, i);
 		may = is_source ? access_may_read(a, buf_slice(&stream))
 				: access_may_write(a, buf_slice(&stream), subject);
+		may = may && access_check_stream(a, buf_slice(&stream), is_source);
 	}
 	buf_deinit(&stream);
 	if (may && a->access == FLOW_SAVE && subject && layout.partitions > 1)
@@ -120,6 +134,7 @@ static bool access_check_station(
 static bool access_check_port(const struct access_check *a, struct flow_port_owner *o)
 {
 	port_bind(o, a->client, a->name);
+	o->port.is_being_saved = a->access == FLOW_SAVE && !a->is_test;
 	return (a->access != FLOW_SAVE && auth_session_is_management(&a->client->session)) || port_check(o, a->error);
 }
 

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Counts, rates, the last error and the log of a flow on a partition. They are in the memory of its leader. */
+/* Counts, rates, the last error and the log of a flow on a partition. They are in the memory of its leader; the
+ * plan also has the counts. */
 #include "flow_internal.h"
 
+#include "thebes/js_reply.h"
 #include "thebes/json_writer.h"
 
 #define SAMPLE_NS SECONDS(5)
@@ -73,6 +75,30 @@ void flow_activity_error(struct flow_activity *activity, const char *format, ...
 	if (!last || !slice_eq(buf_slice(&last->text), buf_slice(&text))) flow_activity_log(activity, buf_slice(&text));
 	buf_deinit(&activity->last_error.text);
 	activity->last_error = (struct flow_log_line) { io_wall_ns(activity->io), text };
+}
+
+/* The revision tells the totals from those of an earlier flow with this name, whose group may not be removed yet. */
+json_t *flow_activity_totals_new(const struct flow_activity *activity)
+{
+	json_t *totals = json_pack("{s:I}", "revision", (json_int_t)activity->first_revision);
+	for (enum flow_count c = 0; c < FLOW_COUNT_KINDS; c++)
+		if (activity->counts[c])
+			reply_set(totals, flow_count_name(c), json_integer((json_int_t)activity->counts[c]));
+	return totals;
+}
+
+void flow_activity_resume(struct flow_activity *activity, const json_t *totals)
+{
+	uint64_t *counts = activity->counts;
+	const uint64_t read = counts[FLOW_COUNT_read], written = counts[FLOW_COUNT_written];
+	if (reply_count(totals, "revision") != activity->first_revision) return;
+	for (enum flow_count c = 0; c < FLOW_COUNT_KINDS; c++)
+		counts[c] = u64_max(counts[c], reply_count(totals, flow_count_name(c)));
+	struct flow_sample *const samples[] = { &activity->older, &activity->newer };
+	for (size_t i = 0; i < COUNT_OF(samples); i++) { /* the difference is no part of a rate */
+		samples[i]->read += counts[FLOW_COUNT_read] - read;
+		samples[i]->written += counts[FLOW_COUNT_written] - written;
+	}
 }
 
 /* Rates are those of the last 5 to 10 seconds. The counts have not changed since the last call. */

@@ -108,6 +108,8 @@ void flow_stream_print(struct buf *b, struct slice name, struct flow_layout layo
 /* Appends the existing streams that the flow reads, each followed by a newline. `o` is NULL for a flow that is not stored. */
 void flow_sources_print(struct buf *names, const struct stations *stations, struct slice account, const json_t *fields,
 	const struct object *o);
+/* The same for one source; nothing for a connector. */
+void flow_source_print(struct buf *names, const struct stations *stations, struct slice account, struct slice name);
 bool flow_has_outside_source(const json_t *fields);
 /* Takes the next name from such a list. Returns false at its end. */
 must_check bool flow_names_next(struct slice *names, struct slice *name);

@@ -12,7 +12,7 @@ struct flows {
 	struct task_kind kind;
 	struct stations *stations; /* borrowed, like the next three */
 	struct catalogue *catalogue;
-	const struct membership *membership;
+	struct membership *membership;
 	struct tasks *tasks;
 	struct list queries;   /* of flow_query.link */
 	struct map activities; /* of struct flow_activity (owned) */
@@ -36,6 +36,31 @@ static inline struct flows *flows_of(const struct task_kind *kind)
 /* sweep.c: creates inboxes, and removes the inboxes, origins and activities of flows that are gone. */
 struct flow_sweep *flow_sweep_new(struct flows *flows);
 void flow_sweep_free(struct flow_sweep *w);
+bool station_is_orphaned_inbox(const struct flows *flows, const struct station *s);
+bool flow_needs_inbox(const struct flows *flows, struct slice account, const json_t *fields);
+int inbox_first_replicas(const struct flows *flows, const struct account *account, const json_t *fields);
+void inbox_config_print(struct buf *b, struct slice inbox, struct slice description, int64_t replicas);
+
+/* Where the groups of a flow begin: the members of struct flow_definition with these names. */
+struct flow_start {
+	uint64_t start_seq;
+	int64_t start_ns, since_ns;
+};
+void flow_start_apply(struct pump_options *options, struct flow_start start, const struct station *s); /* run.c */
+
+/* ---- admission.c: a flow that could not run is not stored ---- */
+
+/* Returns false with *e set if the flow needs an inbox that cannot be created. */
+must_check bool flow_inbox_fits(struct flows *flows, const struct account *account, struct slice name,
+	const json_t *fields, struct js_error *e);
+/* Asks the leaders of the sources, sets *refusal if one would refuse the flow's group, and then starts `done`. The client
+ * is closed before the result is freed. */
+struct flow_admission *flow_admission_new(struct flows *flows, struct local_client *client, struct slice name,
+	const json_t *fields, struct js_error *refusal, struct io_timer *done);
+void flow_admission_free(struct flow_admission *a); /* NULL allowed */
+/* Appends the members of a leader's answer. */
+void flow_admission_answer(struct buf *b, const struct flows *flows, struct local_client *client, struct station *s,
+	struct slice name, struct flow_start start);
 
 /* access.c: returns false, and appends why, unless the client may publish to the subject. */
 must_check bool flow_may_publish(struct local_client *client, struct slice subject, struct buf *why);
@@ -71,11 +96,15 @@ struct flow_activity *flow_activity_of(
 void flow_activity_free(struct flow_activity *activity);
 void flow_activity_log(struct flow_activity *activity, struct slice line);
 void flow_activity_error(struct flow_activity *activity, const char *format, ...) printf_like(2, 3); /* also logs it */
+/* Raises the counts to those that the plan has from earlier leaders. */
+void flow_activity_resume(struct flow_activity *activity, const json_t *totals /* may be NULL */);
+json_t *flow_activity_totals_new(const struct flow_activity *activity);
 void flow_activity_sample(struct flow_activity *activity); /* before the counts change */
 void flow_activity_print(struct buf *b, struct flow_activity *activity, enum flow_detail detail);
 
 /* ---- plan.c: what must be the same in a retry. It is the memo of the pump ---- */
 
+enum { PLAN_TOTALS_FORMAT_LEVEL = 7 };
 enum { PLAN_TARGETS_MAX = 128, PLAN_RESENT_MAX = 128, PLAN_RANGES_MAX = 8 };
 
 struct flow_plan {
@@ -89,6 +118,7 @@ struct flow_plan {
 	json_t *ranges; /* the last messages that retention has taken, as [first, last] */
 	uint64_t missed_count, missed_through;
 	int64_t missed_ns; /* when the last range was added; 0: unknown */
+	json_t *totals;    /* flow_activity_totals_new; may be NULL */
 	bool is_changed;
 };
 void plan_init(struct flow_plan *p, struct slice memo);

@@ -10,8 +10,8 @@ static void flow_streams(const struct stations *stations, const struct object *o
 	json_decref(fields);
 }
 
-struct flows *flows_new(struct stations *stations, struct catalogue *catalogue, const struct membership *membership,
-	struct tasks *tasks)
+struct flows *flows_new(
+	struct stations *stations, struct catalogue *catalogue, struct membership *membership, struct tasks *tasks)
 {
 	struct flows *flows = NEW(struct flows);
 	*flows = (struct flows) { .kind = { .object_kind = FLOW_KIND,

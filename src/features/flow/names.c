@@ -36,9 +36,10 @@ void flow_stream_print(struct buf *b, struct slice name, struct flow_layout layo
 		station_name_internal(b, name, index + 1);
 }
 
-static void source_print(struct buf *names, const struct stations *stations, struct slice account, struct slice name)
+void flow_source_print(struct buf *names, const struct stations *stations, struct slice account, struct slice name)
 {
 	unsigned last = 0;
+	if (flow_place_of(name).connector.n) return;
 	for (unsigned number = 1; number <= last + PARTITION_GAP_MAX; number++) {
 		const struct station *s = partition_find(stations, account, name, number);
 		if (!s) continue;
@@ -54,10 +55,8 @@ void flow_sources_print(struct buf *names, const struct stations *stations, stru
 {
 	const json_t *from = json_object_get(fields, "from");
 	struct buf inbox = { 0 };
-	for (size_t i = 0; i < json_array_size(from); i++) {
-		const struct flow_place p = flow_place_of(json_slice(json_array_get(from, i)));
-		if (!p.connector.n) source_print(names, stations, account, p.text);
-	}
+	for (size_t i = 0; i < json_array_size(from); i++)
+		flow_source_print(names, stations, account, json_slice(json_array_get(from, i)));
 	if (!o) return;
 	buf_printf(&inbox, FLOW_PREFIX "%.*s", SLICE_FMT(o->name));
 	const struct station *s = stations_find(stations, account, buf_slice(&inbox));

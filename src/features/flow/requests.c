@@ -33,6 +33,8 @@ struct flow_call {
 		server; /* counts the messages of an inbox, which the sender may no longer be allowed to see */
 	struct local_call count;
 	bool is_inbox_empty;
+	struct flow_admission *admission; /* owned; NULL: the sources have not been asked */
+	struct js_error refusal;          /* of a source */
 };
 
 static struct flow_call *flow_call_of(const struct api_request *r)
@@ -46,6 +48,7 @@ static void flow_call_free(struct api_extension *x)
 	io_timer_stop(c->request->api->io, &c->timer);
 	local_close(&c->server);
 	flow_query_deinit(&c->query);
+	flow_admission_free(c->admission);
 	json_decref(c->left_claims);
 	mem_free(c);
 }
@@ -83,8 +86,13 @@ bool api_rights_flows(const struct api_arrival *q, struct api_rights *rights, st
 
 static void flow_call_retry(struct io_timer *timer)
 {
-	struct api_request *r = CONTAINER_OF(timer, struct flow_call, timer)->request;
-	r->row->handler(r);
+	struct flow_call *c = CONTAINER_OF(timer, struct flow_call, timer);
+	struct api_request *r = c->request;
+	local_close(&c->query.client); /* the handler opens it again */
+	if (r->api->closing)
+		api_drop(r);
+	else
+		r->row->handler(r);
 }
 
 /* Opens a client of the sender. Returns NULL if the request is answered, or if its handler runs again: the rights of a login
@@ -167,8 +175,11 @@ void api_flow_test(struct api_request *r)
 
 void api_flow_status(struct api_request *r)
 {
-	bool with_log = false, begins = false;
-	const struct js_param params[] = { { "log", JS_BOOL, &with_log }, { "begin", JS_BOOL, &begins } };
+	bool with_log = false, begins = false, is_trial = false;
+	struct flow_start start = { 0 };
+	const struct js_param params[] = { { "log", JS_BOOL, &with_log }, { "begin", JS_BOOL, &begins },
+		{ "trial", JS_BOOL, &is_trial }, { "start_seq", JS_U64, &start.start_seq },
+		{ "start_time", JS_TIME, &start.start_ns }, { "since", JS_TIME, &start.since_ns } };
 	struct buf fields = { 0 };
 	json_t *root;
 	struct station *s = api_station(r);
@@ -176,6 +187,11 @@ void api_flow_status(struct api_request *r)
 	json_decref(root);
 	struct flow_call *c = flow_call_new(r);
 	if (!c) return;
+	if (is_trial) {
+		flow_admission_answer(&fields, r->api->flows, &c->query.client, s, slice_of_str(r->consumer), start);
+		api_answer_message(r, &fields);
+		return;
+	}
 	const struct object *o = flow_find(r, r->consumer);
 	bool may_control = o && flow_object_allows(r->api->flows, &c->query.client, o, FLOW_RUN, &r->error);
 	if (!may_control &&
@@ -288,11 +304,16 @@ static bool flow_fits_format_level(struct api_request *r, const json_t *fields)
 	       js_error_set(&r->error, JS_FORMAT_LEVEL, "braces in the resource of a connector: %s", refusal);
 }
 
+static bool change_only_pauses(const struct object *old, const json_t *change)
+{
+	return old && json_object_size(change) == 1 && json_object_get(change, "paused");
+}
+
 /* Pausing works while a target is gone. */
 static bool flow_may_change(struct api_request *r, const struct object *old, json_t *change, const json_t *fields)
 {
 	struct local_client *client = &flow_call_of(r)->query.client;
-	bool only_pauses = old && json_object_size(change) == 1 && json_object_get(change, "paused");
+	const bool only_pauses = change_only_pauses(old, change);
 	return flow_check(slice_of_str(r->stream), fields, &r->error) &&
 	       flow_call_fits_level(fields, r->api->stations, &r->error) && flow_fits_format_level(r, fields) &&
 	       flow_expressions_fit_level(fields, r->api->stations, &r->error) &&
@@ -347,6 +368,14 @@ static bool flow_settle_owner(struct api_request *r, const struct object *old, c
 		&r->error, JS_STATION_DENIED, "the flow cannot run as %.*s: %s", SLICE_FMT(*owner), cause.text);
 }
 
+/* Returns false with r->error set if the flow could not get its inbox, or if a source has refused its group. */
+static bool flow_could_run(struct api_request *r, const json_t *fields)
+{
+	r->error = flow_call_of(r)->refusal;
+	return r->error.id == JS_OK &&
+	       flow_inbox_fits(r->api->flows, r->account, slice_of_str(r->stream), fields, &r->error);
+}
+
 static void flow_put(struct api_request *r, const struct object *old)
 {
 	json_t *change = flow_body_load(r);
@@ -358,16 +387,21 @@ static void flow_put(struct api_request *r, const struct object *old)
 	is_good = is_good && flow_may_change(r, old, change, fields) &&
 		  flow_settle_owner(r, old, change, fields, &owner) &&
 		  flow_aggregation_allows(fields, old, r->api->stations, &r->error) &&
-		  flow_naming_complete(fields, old, r->api->stations, &r->error);
+		  flow_naming_complete(fields, old, r->api->stations, &r->error) &&
+		  (change_only_pauses(old, change) || flow_could_run(r, fields));
+	struct flow_call *c = flow_call_of(r);
 	if (!is_good) {
 		api_fail(r);
-	} else if (accepts_loss || !flow_count_results(flow_call_of(r), old, fields)) {
+	} else if (!c->admission && !change_only_pauses(old, change)) { /* the handler runs again */
+		c->admission = flow_admission_new(
+			r->api->flows, &c->query.client, slice_of_str(r->stream), fields, &c->refusal, &c->timer);
+	} else if (accepts_loss || !flow_count_results(c, old, fields)) {
 		struct object_change put = flow_change_of(r, old);
 		char *text = json_dumps(fields, JSON_COMPACT);
 		put.json = slice_of_str(text);
 		put.changed_by = owner;
-		if (old) flow_call_of(r)->left_claims = flow_claims_new(r->api->flows, old, fields);
-		object_put(r->api->catalogue, &put, &flow_call_of(r)->req);
+		if (old) c->left_claims = flow_claims_new(r->api->flows, old, fields);
+		object_put(r->api->catalogue, &put, &c->req);
 		free(text);
 	}
 	json_decref(change);
@@ -406,7 +440,6 @@ static void flow_on_inbox_counted(struct local_call *call, enum err result, cons
 	if (r->api->closing) {
 		api_drop(r);
 	} else if (c->is_inbox_empty) {
-		local_close(&c->query.client); /* the handler opens it again */
 		io_timer_start(r->api->io, &c->timer, 0);
 	} else {
 		if (is_known)

@@ -80,15 +80,23 @@ static void run_on_committed(struct task *t)
 	run_resume(r, 0);
 }
 
+/* Gives the pump the plan, with the present counts. */
+static void run_set_memo(struct flow_run *r)
+{
+	const bool has_totals = !log_format_level_refusal(r->task->stations->groups->log, PLAN_TOTALS_FORMAT_LEVEL);
+	struct buf memo = { 0 };
+	if (!has_totals && !r->plan.is_changed) return;
+	json_decref(r->plan.totals);
+	r->plan.totals = has_totals ? flow_activity_totals_new(r->activity) : NULL;
+	plan_print(&memo, &r->plan);
+	pump_set_memo(r->pump, buf_slice(&memo));
+	buf_deinit(&memo);
+}
+
 /* The phase continues when the failures and the plan are durable. */
 static void run_commit(struct flow_run *r)
 {
-	if (r->plan.is_changed) {
-		struct buf memo = { 0 };
-		plan_print(&memo, &r->plan);
-		pump_set_memo(r->pump, buf_slice(&memo));
-		buf_deinit(&memo);
-	}
+	run_set_memo(r);
 	r->plan.is_changed = false;
 	r->is_committing = true;
 	io_timer_stop(r->task->stations->io, &r->timer);
@@ -107,7 +115,8 @@ static void run_end_item(struct flow_run *r, const struct flow_item *item)
 	counts[FLOW_COUNT_failed] += has_failed;
 	counts[FLOW_COUNT_unreadable] += item->is_unreadable;
 	if (!has_failed) {
-		counts[FLOW_COUNT_written] += item->output_count;
+		counts[FLOW_COUNT_written] +=
+			item->is_stored && !r->feeder ? 1 : item->output_count; /* a retry makes none */
 		counts[FLOW_COUNT_unmatched] += item->way != WAY_TO;
 		counts[FLOW_COUNT_dropped] += item->way == WAY_TO && !item->is_stored && item->output_count == 0;
 	}
@@ -234,6 +243,7 @@ static void run_finish(struct flow_run *r)
 	run_enter(r, RUN_IDLE);
 	io_timer_stop(r->task->stations->io, &r->timer);
 	flow_batch_reset(&r->batch);
+	if (!r->plan.is_changed) run_set_memo(r); /* a changed plan needs a commit */
 	pump_next(r->pump);
 }
 
@@ -536,6 +546,7 @@ static void run_handle(struct task *t, struct pump *p, const struct pump_msg *ms
 	struct flow_run *r = run_of(t);
 	if (!r->plan.route) {
 		plan_init(&r->plan, pump_memo(p));
+		flow_activity_resume(r->activity, r->plan.totals);
 		r->needs_settling = !r->feeder && !plan_has_route(&r->plan, &r->definition);
 	}
 	r->msgs = msgs;
@@ -586,15 +597,21 @@ uint64_t flow_epoch(const struct object *o, const struct flow_definition *d, boo
 
 /* The start is about the partitions that existed when it was given. A restored one has messages from before that. An
  * earlier time may apply to the others too, because it skips none of their own messages. */
-static bool run_has_start(const struct flow_run *r)
+static bool start_applies_to(struct flow_start start, const struct stream *s)
 {
-	const struct flow_definition *d = &r->definition;
-	const struct stream *s = station_stream(task_station(r->task));
 	struct stream_state state;
-	if (!d->since_ns || stream_created_ns(s) <= d->since_ns || (!d->start_seq && d->start_ns <= d->since_ns))
+	if (!start.since_ns || stream_created_ns(s) <= start.since_ns ||
+		(!start.start_seq && start.start_ns <= start.since_ns))
 		return true;
 	stream_state(s, &state);
-	return state.first_time_ns && state.first_time_ns < d->since_ns;
+	return state.first_time_ns && state.first_time_ns < start.since_ns;
+}
+
+void flow_start_apply(struct pump_options *options, struct flow_start start, const struct station *s)
+{
+	if (!start_applies_to(start, station_stream(s))) return;
+	options->start_seq = start.start_seq;
+	options->start_ns = start.start_ns;
 }
 
 static void run_open_pump(struct flow_run *r, const struct object *o)
@@ -607,9 +624,9 @@ static void run_open_pump(struct flow_run *r, const struct object *o)
 	if (r->is_inbox) {
 		buf_printf(&filter, "%.*s.in", SLICE_FMT(options.consumer));
 		options.filter = buf_slice(&filter);
-	} else if (run_has_start(r)) {
-		options.start_seq = d->start_seq;
-		options.start_ns = d->start_ns;
+	} else {
+		flow_start_apply(&options, (struct flow_start) { d->start_seq, d->start_ns, d->since_ns },
+			task_station(r->task));
 	}
 	r->sink.epoch = r->is_inbox ? 0 : (uint32_t)d->since_ns; /* unlike the revision, this survives a restore */
 	r->pump = pump_new(r->task, &options);

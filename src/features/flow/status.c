@@ -153,6 +153,7 @@ static void status_take(struct flow_status *status, const struct flows *flows, c
 	if (t && !status->trouble.n && !(is_open && r->definition.is_paused)) status->trouble = buf_slice(&t->trouble);
 	status->state = t && t->is_on_standby ? FLOW_STATE_PAUSED : status_judge(status, flow, is_open);
 	plan_init(&status->plan, c ? pump_memo_of(c) : SLICE_NULL);
+	flow_activity_resume(activity, status->plan.totals);
 	if (c) consumer_counts(c, &status->group);
 	const bool is_inbox = slice_eq(stream, buf_slice(&group));
 	if (c && consumer_memo(c).n && !is_inbox) status_add_missed(status, s, c, activity);

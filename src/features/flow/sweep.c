@@ -73,24 +73,48 @@ static const struct stream_config *first_partition_config(
 
 /* As many as the target has, and the sources of an aggregate, so that the inbox is not the weaker part. A target that is
  * no station or stream counts with `assumed`. */
-static int inbox_replicas(const struct flows *flows, const struct object *o, const json_t *fields, int assumed)
+static int inbox_replicas(const struct flows *flows, struct slice account, const json_t *fields, int assumed)
 {
 	const json_t *from = flow_aggregates(fields) ? json_object_get(fields, "from") : NULL;
-	const struct stream_config *c = first_partition_config(flows, o->account, reply_slice(fields, "to"));
+	const struct stream_config *c = first_partition_config(flows, account, reply_slice(fields, "to"));
 	int replicas = c ? (int)c->num_replicas : assumed;
 	for (size_t i = 0; i < json_array_size(from); i++) {
-		c = first_partition_config(flows, o->account, json_slice(json_array_get(from, i)));
+		c = first_partition_config(flows, account, json_slice(json_array_get(from, i)));
 		if (c && c->num_replicas > replicas) replicas = (int)c->num_replicas;
 	}
 	return replicas;
 }
 
+int inbox_first_replicas(const struct flows *flows, const struct account *account, const json_t *fields)
+{
+	const struct catalogue_members *members = catalogue_members(flows->catalogue);
+	unsigned member_count = 0;
+	for (unsigned i = 0; flows->membership && i < members->count; i++) member_count += !members->at[i].is_removed;
+	const bool allows_three =
+		member_count >= 3 && !(stations_limits(flows->stations, account)->refused_replicas >> 3 & 1);
+	return inbox_replicas(flows, account->name, fields, allows_three ? 3 : 1);
+}
+
+void inbox_config_print(struct buf *b, struct slice inbox, struct slice description, int64_t replicas)
+{
+	json_begin(b);
+	json_put_text(b, "name", inbox);
+	json_put_text(b, "description", description);
+	json_begin_array(b, "subjects");
+	json_put_format(b, NULL, "%.*s.>", SLICE_FMT(inbox));
+	json_end_array(b);
+	json_put_str(b, "retention", "workqueue");
+	json_put_bool(b, "allow_rollup_hdrs", true);
+	json_put_i64(b, "num_replicas", replicas);
+	json_end_object(b);
+}
+
 /* The inbox of an aggregate comes from another region together with its first source. */
-static bool flow_needs_inbox(const struct flows *flows, const struct object *o, const json_t *fields)
+bool flow_needs_inbox(const struct flows *flows, struct slice account, const json_t *fields)
 {
 	if (!flow_aggregates(fields)) return flow_has_outside_source(fields);
 	const struct slice source = json_slice(json_array_get(json_object_get(fields, "from"), 0));
-	const struct stream_config *c = first_partition_config(flows, o->account, source);
+	const struct stream_config *c = first_partition_config(flows, account, source);
 	return c && !c->frozen_settings;
 }
 
@@ -104,21 +128,11 @@ static bool sweep_create_inbox(struct flow_sweep *w, const struct object *o)
 	const struct station *s = stations_find_any(w->flows->stations, o->account, buf_slice(&name));
 	bool is_missing = account && (s ? inbox_is_unclaimed(s) && !station_listed_config(s)->frozen_settings &&
 							     flow_inbox_is_of(s, o)
-					: flow_needs_inbox(w->flows, o, fields));
+					: flow_needs_inbox(w->flows, o->account, fields));
 	if (is_missing) {
 		flow_inbox_describe(&description, o);
-		json_begin(&body);
-		json_put_text(&body, "name", buf_slice(&name));
-		json_put_text(&body, "description", buf_slice(&description));
-		json_begin_array(&body, "subjects");
-		json_put_format(&body, NULL, "%s.>", buf_str(&name));
-		json_end_array(&body);
-		json_put_str(&body, "retention", "workqueue");
-		json_put_bool(&body, "allow_rollup_hdrs", true);
-		json_put_i64(&body, "num_replicas",
-			s ? station_listed_config(s)->num_replicas
-			  : inbox_replicas(w->flows, o, fields, w->flows->membership ? 3 : 1));
-		json_end_object(&body);
+		inbox_config_print(&body, buf_slice(&name), buf_slice(&description),
+			s ? station_listed_config(s)->num_replicas : inbox_first_replicas(w->flows, account, fields));
 		sweep_request(w, account, s ? "UPDATE" : "CREATE", buf_slice(&name), buf_slice(&body));
 	}
 	buf_deinit(&name);
@@ -138,7 +152,7 @@ static bool sweep_replicate_inbox(struct flow_sweep *w, const struct object *o)
 	if (!s || station_listed_config(s)->frozen_settings || !flow_inbox_is_of(s, o)) return false;
 	json_t *fields = flow_object_fields(o);
 	struct stream_config wanted = *station_listed_config(s);
-	wanted.num_replicas = flow_aggregates(fields) ? inbox_replicas(w->flows, o, fields, 1) : 1;
+	wanted.num_replicas = flow_aggregates(fields) ? inbox_replicas(w->flows, o->account, fields, 1) : 1;
 	json_decref(fields);
 	if (wanted.num_replicas <= station_listed_config(s)->num_replicas) return false;
 	stream_config_print(&text, &wanted);
@@ -147,7 +161,7 @@ static bool sweep_replicate_inbox(struct flow_sweep *w, const struct object *o)
 	return true;
 }
 
-static bool station_is_orphaned_inbox(const struct flows *flows, const struct station *s)
+bool station_is_orphaned_inbox(const struct flows *flows, const struct station *s)
 {
 	struct slice name = station_stream_name(s);
 	if (!slice_has_prefix(name, SLICE(FLOW_PREFIX)) || inbox_is_unclaimed(s) ||

@@ -60,6 +60,7 @@ static bool step_check(const struct flow_port *port, struct js_error *e)
 	if (!exists)
 		return js_error_set(e, JS_FUNCTION_NOT_FOUND, "version %llu of function %.*s",
 			(unsigned long long)version, SLICE_FMT(name));
+	if (port->is_being_saved && !functions_are_usable(all, e)) return false;
 	return port->bucket.n == 0 || bucket_check(port->client, port->bucket, JS_FUNCTION_INVALID, e);
 }
 

@@ -39,6 +39,7 @@ struct pump {
 	size_t charged_bytes;
 	bool has_news; /* the pull has added a message */
 	struct buf memo;
+	bool is_memo_new;                  /* it has not been proposed */
 	unsigned syncs;                    /* of the commit in progress */
 	void (*committed)(struct task *t); /* NULL: the commit is that before a batch */
 	struct local_client *reader;       /* borrowed: the task's client, or `server` */
@@ -246,20 +247,27 @@ static void pump_print_record(const struct pump *p, struct buf *b)
 	pump_record_print(b, &r);
 }
 
+static enum err pump_propose_memo(struct pump *p, struct consumer *c)
+{
+	struct buf record = { 0 };
+	pump_print_record(p, &record);
+	enum err e = consumer_propose_memo(c, buf_slice(&record));
+	buf_deinit(&record);
+	p->is_memo_new = e != OK;
+	return e;
+}
+
 /* Returns true if all deliveries and ends, and the memo, are durable. Else it proposes the missing ones, and waits. */
 static bool pump_is_committed(struct pump *p, struct consumer *c)
 {
 	struct pump_record stored;
-	struct buf record = { 0 };
 	if (!consumer_is_logged(c)) {
 		consumer_log_now(c);
 		pump_sync(p);
 		return false;
 	}
 	if (pump_record_parse(consumer_memo(c), &stored) && slice_eq(stored.memo, buf_slice(&p->memo))) return true;
-	pump_print_record(p, &record);
-	enum err e = consumer_propose_memo(c, buf_slice(&record));
-	buf_deinit(&record);
+	enum err e = pump_propose_memo(p, c);
 	if (e == OK)
 		pump_sync(p);
 	else
@@ -370,6 +378,7 @@ void pump_next(struct pump *p)
 	}
 	batch_release(p);
 	consumer_log_now(c);
+	if (p->is_memo_new) (void)!pump_propose_memo(p, c); /* else the next commit tries again */
 	pump_pull(p, c, 0);
 }
 
@@ -377,32 +386,48 @@ struct slice pump_memo(const struct pump *p) { return buf_slice(&p->memo); }
 
 void pump_set_memo(struct pump *p, struct slice memo)
 {
+	p->is_memo_new |= !slice_eq(buf_slice(&p->memo), memo);
 	buf_clear(&p->memo);
 	buf_append_slice(&p->memo, memo);
 }
 
 /* ---- life ---- */
 
+static void pump_print_request(
+	struct buf *b, struct slice stream, const struct pump_options *o, struct slice description)
+{
+	json_begin(b);
+	json_put_text(b, "stream_name", stream);
+	json_begin_object(b, "config");
+	json_put_text(b, "durable_name", o->consumer);
+	json_put_text(b, "description", description);
+	json_put_str(b, "ack_policy", "explicit");
+	json_put_i64(b, "max_deliver", -1);
+	json_put_str(b, "deliver_policy", o->start_seq ? "by_start_sequence" : o->start_ns ? "by_start_time" : "all");
+	if (o->start_seq) json_put_u64(b, "opt_start_seq", o->start_seq);
+	if (o->start_ns && !o->start_seq) json_put_time(b, "opt_start_time", o->start_ns);
+	if (o->filter.n) json_put_text(b, "filter_subject", o->filter);
+	json_end_object(b);
+	json_end_object(b);
+}
+
+bool pump_could_open(const struct tasks *tasks, const struct catalogue *catalogue, struct station *s,
+	const struct pump_options *options, struct js_error *e)
+{
+	struct buf body = { 0 };
+	pump_print_request(&body, station_stream_name(s), options, SLICE_NULL);
+	const bool could = consumers_could_own(station_consumers(s), options->consumer, buf_slice(&body), e);
+	buf_deinit(&body);
+	return could || pumps_have_left_over(tasks, catalogue, s);
+}
+
 static void pump_create(struct pump *p, struct station *s)
 {
 	const struct pump_options *o = &p->options;
-	struct buf body = { 0 }, record = { 0 };
-	json_begin(&body);
-	json_put_text(&body, "stream_name", p->task->stream);
-	json_begin_object(&body, "config");
-	json_put_text(&body, "durable_name", o->consumer);
-	json_put_format(&body, "description", "%s %.*s", p->task->kind->object_kind, SLICE_FMT(p->task->name));
-	json_put_str(&body, "ack_policy", "explicit");
-	json_put_i64(&body, "max_deliver", -1);
-	json_put_str(&body, "deliver_policy",
-		o->start_seq  ? "by_start_sequence"
-		: o->start_ns ? "by_start_time"
-			      : "all");
-	if (o->start_seq) json_put_u64(&body, "opt_start_seq", o->start_seq);
-	if (o->start_ns && !o->start_seq) json_put_time(&body, "opt_start_time", o->start_ns);
-	if (o->filter.n) json_put_text(&body, "filter_subject", o->filter);
-	json_end_object(&body);
-	json_end_object(&body);
+	struct buf body = { 0 }, record = { 0 }, description = { 0 };
+	buf_printf(&description, "%s %.*s", p->task->kind->object_kind, SLICE_FMT(p->task->name));
+	pump_print_request(&body, p->task->stream, o, buf_slice(&description));
+	buf_deinit(&description);
 	pump_print_record(p, &record);
 	struct pump_wait *w = pump_wait_new(p);
 	w->create.memo = buf_slice(&record);
@@ -427,6 +452,7 @@ static void pump_open(struct pump *p, struct station *s)
 		pump_resume(p, RETRY_NS);
 	} else if (is_owned ? stored.epoch == p->options.epoch : c && consumer_awaits_pump(c)) {
 		pump_set_memo(p, pump_memo_of(c));
+		p->is_memo_new = false;
 		consumer_claim(c, &p->reader->sink);
 		pump_enter(p, PUMP_PULLING);
 		pump_commit(p, NULL);

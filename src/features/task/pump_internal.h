@@ -21,5 +21,7 @@ bool tasks_are_behind(const struct tasks *tasks, uint64_t catalogue_index);
 /* Removes the consumers of pumps that no task has any more, on the streams that this node leads. Returns true if this node
  * has a replica of any pump's consumer. The tasks must be those of the current catalogue. */
 bool pumps_sweep(const struct tasks *tasks, struct stations *stations, const struct catalogue *catalogue);
+/* Returns true if the next sweep removes a consumer of the stream. */
+bool pumps_have_left_over(const struct tasks *tasks, const struct catalogue *catalogue, const struct station *s);
 
 #endif

@@ -51,6 +51,14 @@ static bool consumer_is_left_over(
 			     !tasks_find(tasks, kind->name, account, r.name, station_stream_name(s)));
 }
 
+bool pumps_have_left_over(const struct tasks *tasks, const struct catalogue *catalogue, const struct station *s)
+{
+	const struct consumer *c;
+	for (uint64_t cursor = 0; (c = consumers_next(station_consumers(s), &cursor)) != NULL;)
+		if (consumer_is_left_over(tasks, catalogue, s, consumer_memo(c))) return true;
+	return false;
+}
+
 bool pumps_sweep(const struct tasks *tasks, struct stations *stations, const struct catalogue *catalogue)
 {
 	struct station *s;

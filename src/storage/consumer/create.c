@@ -5,6 +5,7 @@
 
 #include <jansson.h>
 
+#include "thebes/consumer_owned.h"
 #include "thebes/js_settings.h"
 #include "thebes/stream/sources.h"
 
@@ -609,6 +610,20 @@ void consumers_create(struct consumers *consumers, enum consumer_via via, struct
 	} else {
 		create_begin(w);
 	}
+}
+
+bool consumers_could_own(struct consumers *consumers, struct slice name, struct slice json, struct js_error *e)
+{
+	struct create w = { .set = consumers };
+	struct consumer_config *config = &w.request.config;
+	const bool good = create_request_parse(&w.request, json, e) &&
+			  check_names(&w, CONSUMER_VIA_NAMED, name, SLICE_NULL, e) &&
+			  consumer_config_check(config, stream_config(consumers->stream), e) &&
+			  (consumers_find(consumers, name) || check_limits(consumers, config, e)) &&
+			  check_unique(consumers, config, e);
+	consumer_config_deinit(config);
+	mem_free(w.request.stream_name);
+	return good;
 }
 
 /* ---- reset ---- */

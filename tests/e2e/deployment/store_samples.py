@@ -514,7 +514,23 @@ class Backups:
             assert stored(admin, "copies", 3) == ["1", "2", "3"]
 
 
-SAMPLES = {"flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
+class FlowCounts:
+    """Level 7: the counts of a flow, in the memo of its group."""
+
+    async def write(self, site):
+        admin = site.start()
+        stations(admin, "orders", "big")
+        admin("flow", "add", "big", "--from", "orders", "--where", "payload > 1", "--to", "big")
+        admin.produce("orders", range(5))
+        flow_shows(admin, "big", lag=0, read=5)
+
+    async def check(self, site):
+        admin = site.start()
+        admin.produce("orders", [9])
+        flow_shows(admin, "big", lag=0, read=6, written=4, unmatched=2)
+
+
+SAMPLES = {"flow-counts": FlowCounts(), "flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
            "work-queue": WorkQueue(), "epochs": Epochs(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups()}
 
 

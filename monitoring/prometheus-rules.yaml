@@ -27,7 +27,7 @@ groups:
           summary: "{{ $labels.instance }} reaches no leader of {{ $value }} streams"
           description: "`thebes doctor` names them. Start the nodes that have their replicas."
       - alert: ThebesFrequentElections
-        expr: increase(thebes_raft_elections_total[30m]) > 3 * (thebes_stations + 1)
+        expr: increase(thebes_raft_elections_total[30m]) > 3 * (1 + (thebes_stations + thebes_internal_streams or thebes_stations))
         for: 5m
         labels: { severity: warning }
         annotations:

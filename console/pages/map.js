@@ -69,9 +69,10 @@ function producerNode(station, producers) {
 /**
  * @param {Api.Map} map
  * @param {Api.Flow[]} flows
+ * @param {boolean} isNarrowed by a search, which only stations match
  * @returns {TreeNode[]} in the order of their stations' names, so that a refresh moves nothing
  */
-function chains(map, flows) {
+function chains(map, flows, isNarrowed) {
 	const stations = new Map([...map.stations].sort((a, b) => a.station.localeCompare(b.station)).map((row) => [row.station, row]));
 	const [groups, producers, edges] = [
 		groupedBy(map.groups, "station"),
@@ -85,16 +86,7 @@ function chains(map, flows) {
 	/** @type {(place: string) => string} A flow may name a station in any case. */
 	const known = (place) => (stations.has(place) || !stations.has(place.toLowerCase()) ? place : place.toLowerCase());
 	/** @type {(name: string) => Api.Flow[]} */
-	const flowsFrom = (name) => flows.filter((flow) => FLOW_PREFIX + flow.name === name || flow.definition.from?.map(known).includes(name));
-
-	/** @type {(name: string) => Api.Flow | undefined} */
-	const inboxOwner = (name) => flows.find((flow) => FLOW_PREFIX + flow.name === name);
-
-	/** @type {(name: string) => TreeNode} */
-	function originNode(name) {
-		const connectors = inboxOwner(name)?.definition.from?.filter(isConnector) ?? [];
-		return connectors.length ? connectorNode(connectors) : producerNode(name, producers.get(name) ?? []);
-	}
+	const flowsFrom = (name) => flows.filter((flow) => flow.definition.from?.map(known).includes(name));
 
 	/** @type {(flow: Api.Flow, depth: number) => TreeNode} */
 	function flowNode(flow, depth) {
@@ -114,7 +106,7 @@ function chains(map, flows) {
 	function stationNode(name, depth, via) {
 		const row = stations.get(name);
 		const node = {
-			kind: via ? (VIA[via] ?? via) : `${row?.is_station ? "Station" : inboxOwner(name) ? "Inbox" : "Stream"}${row?.schema ? ` · schema ${row.schema}` : ""}`,
+			kind: via ? (VIA[via] ?? via) : `${row?.is_station ? "Station" : "Stream"}${row?.schema ? ` · schema ${row.schema}` : ""}`,
 			icon: "station",
 			title: name,
 			href: stationHref(name),
@@ -147,9 +139,15 @@ function chains(map, flows) {
 	const fed = new Set(map.edges.filter((edge) => stations.has(edge.from)).map((edge) => edge.to));
 	for (const { definition } of [...stations.keys()].flatMap(flowsFrom)) fed.add(known(definition.to ?? "")).add(known(definition.else ?? ""));
 	const trees = [];
+	for (const flow of flows) {
+		const { from = [], to = "" } = flow.definition;
+		const connectors = from.filter(isConnector);
+		const isShown = isStation(to) ? stations.has(known(to)) : !isNarrowed;
+		if (connectors.length && isShown) trees.push({ ...connectorNode(connectors), children: [flowNode(flow, 1)] });
+	}
 	// Stations that are fed come last: only those in a circle are not drawn by then.
 	for (const name of [...stations.keys()].sort((a, b) => Number(fed.has(a)) - Number(fed.has(b)))) {
-		if (!drawn.has(name)) trees.push({ ...originNode(name), children: [stationNode(name, 1)] });
+		if (!drawn.has(name)) trees.push({ ...producerNode(name, producers.get(name) ?? []), children: [stationNode(name, 1)] });
 		for (let next = continued.shift(); next; next = continued.shift()) {
 			if (!drawn.has(next)) trees.push(stationNode(next, 0, "Continued"));
 		}
@@ -164,7 +162,7 @@ const needsAttention = (node) => node.tone === "warn" || node.tone === "bad" || 
 export default function mapPage(page) {
 	/** @param {Api.Map} map */
 	function picture(map) {
-		const trees = chains(map, page.get("flows", {}, { every: 5000 }).data?.flows ?? []).filter((chain) => !page.query.only || needsAttention(chain));
+		const trees = chains(map, page.get("flows", {}, { every: 5000 }).data?.flows ?? [], Boolean(page.query.search)).filter((chain) => !page.query.only || needsAttention(chain));
 		const columns = Math.max(3, ...trees.map(treeColumns));
 		if (!map.total && !page.query.search) {
 			return empty({

@@ -27,7 +27,7 @@ const COLUMNS = [
 	{ title: "Last message", sort: "last_message", numeric: true, wide: true, cell: (row) => h("span.muted", timeAgo(row.last_message)) },
 ];
 
-const KINDS = [["", "Stations and streams"], ["station", "Stations"], ["stream", "Plain streams"], ["bucket", "Streams of buckets"]];
+const KINDS = [["", "Stations and streams"], ["station", "Stations"], ["stream", "Plain streams"], ["bucket", "Streams of buckets"], ["internal", "Internal streams"]];
 
 /** @param {import("../lib/page.js").Page} page */
 function nothingFound(page) {

@@ -33,5 +33,8 @@ must_check bool stream_config_keep_settings(
 	struct stream_config *c, const struct stream_config *current, struct slice request, struct js_error *e);
 /* Appends the configuration as stream_config_print does, with the metadata of js_settings_mark. */
 void stream_config_print_marked(struct buf *b, const struct stream_config *c);
+/* Returns the configuration that users are shown. For a region's copy, whose own has no limits, that is the origin's, which
+ * it parses into *thawed. The caller zeroes that before, and calls stream_config_deinit after. */
+const struct stream_config *stream_config_shown(const struct stream_config *c, struct stream_config *thawed);
 
 #endif

@@ -3,6 +3,7 @@
 #include "inventory_run.h"
 
 #include "thebes/auth_principal.h"
+#include "thebes/internal_streams.h"
 #include "thebes/report_gather.h"
 #include "thebes/api_handlers.h"
 #include "thebes/group_state.h"
@@ -66,11 +67,14 @@ static bool text_contains_nocase(struct slice text, struct slice part)
 }
 
 /* The streams of key-value buckets and object stores are listed only on request. */
-static bool inventory_takes_kind(const struct inventory *v, struct slice name, unsigned partition)
+static bool inventory_takes_kind(const struct inventory *v, struct slice name, unsigned partition, bool is_internal)
 {
 	bool is_bucket = !partition && (slice_has_prefix(name, SLICE("KV_")) || slice_has_prefix(name, SLICE("OBJ_")));
 	if (v->kind.n == 0) return !is_bucket || v->view->is_of_streams;
-	return slice_eq_str(v->kind, is_bucket ? "bucket" : partition ? "station" : "stream");
+	return slice_eq_str(v->kind, is_internal ? "internal"
+				     : is_bucket ? "bucket"
+				     : partition ? "station"
+						 : "stream");
 }
 
 /* Returns the row to which a stream or its consumer counts; NULL if the request leaves it out. The key is the name, a
@@ -80,6 +84,8 @@ static struct inventory_row *run_row(struct inventory_run *run, struct slice str
 	struct inventory *v = &run->inventory;
 	struct map *rows = consumer.n ? &v->groups : &v->stations;
 	struct buf *key = &run->key;
+	const struct station *s = stations_find(v->request->api->stations, v->request->account->name, stream);
+	const bool is_internal = s && station_is_internal(s);
 	unsigned partition = 0;
 	buf_clear(key);
 	if (v->view->is_of_streams)
@@ -91,7 +97,7 @@ static struct inventory_row *run_row(struct inventory_run *run, struct slice str
 	if (consumer.n) consumer_group_print_name(key, consumer);
 	/* The state of a group needs the row of its station, whatever the search is. */
 	const bool is_searched = consumer.n || strcmp(v->view->name, "groups") != 0;
-	if (!inventory_takes_kind(v, slice_first(buf_slice(key), name_bytes), partition) ||
+	if (!inventory_takes_kind(v, slice_first(buf_slice(key), name_bytes), partition, is_internal) ||
 		(is_searched && !text_contains_nocase(buf_slice(key), v->search)))
 		return NULL;
 	buf_append_byte(key, partition ? 'S' : 's');
@@ -103,6 +109,7 @@ static struct inventory_row *run_row(struct inventory_run *run, struct slice str
 		row->name = slice_of(row->key, name_bytes);
 		row->group = slice_of(row->key + name_bytes + 1, key->n - name_bytes - 2);
 		row->first_partition = partition;
+		row->is_internal = is_internal;
 		(void)map_put(rows, row);
 	}
 	if (partition < row->first_partition) row->first_partition = partition;

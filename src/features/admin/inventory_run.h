@@ -13,6 +13,7 @@ struct inventory_row {
 	uint64_t figures[FIGURE_COUNT];
 	unsigned listed_count, led_count; /* of its partitions */
 	unsigned first_partition;         /* 0: a plain stream */
+	bool is_internal;                 /* of its stream */
 	json_t *placement;                /* owned, may be NULL: the members "leader" and "replicas" of a stream */
 	struct slice name, group;         /* into `key`, as users see them */
 	size_t key_bytes;

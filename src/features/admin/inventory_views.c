@@ -4,6 +4,7 @@
 
 #include "inventory_run.h"
 #include "thebes/group_state.h"
+#include "thebes/js_settings.h"
 #include "thebes/json_writer.h"
 
 enum { OVERVIEW_ROWS = 5, MAP_STATIONS_MAX = 500, MAP_GROUPS_MAX = 2000, MAP_EDGES_MAX = 2000 };
@@ -74,13 +75,22 @@ struct row_list {
 	size_t count;
 };
 
+/* An internal stream is listed on request, with the replicas, and where its dead letters are looked for. */
+static bool row_is_listed(const struct inventory *v, const struct inventory_row *row, struct row_order order)
+{
+	return !row->is_internal || v->kind.n || v->view->is_of_streams ||
+	       (order.by == FIGURE_DEAD_LETTERS && row->figures[FIGURE_DEAD_LETTERS]);
+}
+
 /* Returns the rows in order, without those in which the figure `needed` is 0, unless that is FIGURE_FLAGS. */
-static struct row_list rows_sorted(const struct map *rows, struct row_order order, enum inventory_figure needed)
+static struct row_list rows_sorted(
+	const struct inventory *v, const struct map *rows, struct row_order order, enum inventory_figure needed)
 {
 	struct row_list list = { .at = mem_alloc((rows->count + 1) * sizeof(struct inventory_row *)) };
 	struct inventory_row *row;
 	for (size_t at = 0; (row = map_next(rows, &at)) != NULL;)
-		if (needed == FIGURE_FLAGS || row->figures[needed]) list.at[list.count++] = row;
+		if ((needed == FIGURE_FLAGS || row->figures[needed]) && row_is_listed(v, row, order))
+			list.at[list.count++] = row;
 	qsort_r(list.at, list.count, sizeof(struct inventory_row *), row_compare, &order);
 	return list;
 }
@@ -89,8 +99,9 @@ static struct row_list rows_sorted(const struct map *rows, struct row_order orde
 
 typedef void row_print_fn(struct buf *b, const struct inventory *v, const struct inventory_row *row);
 
-/* Returns the configuration of the first partition; NULL if this node does not know it. */
-static const struct stream_config *row_config(const struct inventory *v, const struct inventory_row *row)
+/* Returns the configuration of the first partition, as stream_config_shown does; NULL if this node does not know it. */
+static const struct stream_config *row_config(
+	const struct inventory *v, const struct inventory_row *row, struct stream_config *thawed)
 {
 	struct buf stream = { 0 };
 	if (row->first_partition)
@@ -100,7 +111,7 @@ static const struct stream_config *row_config(const struct inventory *v, const s
 	const struct station *s =
 		stations_find(v->request->api->stations, v->request->account->name, buf_slice(&stream));
 	buf_deinit(&stream);
-	return s ? station_listed_config(s) : NULL;
+	return s ? stream_config_shown(station_listed_config(s), thawed) : NULL;
 }
 
 static void put_status(struct buf *b, const struct inventory_row *row)
@@ -127,9 +138,11 @@ static void put_settings(struct buf *b, const struct stream_config *c)
 
 static void station_row_print(struct buf *b, const struct inventory *v, const struct inventory_row *row)
 {
-	const struct stream_config *config = row_config(v, row);
+	struct stream_config thawed = { 0 };
+	const struct stream_config *config = row_config(v, row, &thawed);
 	json_put_text(b, "station", row->name);
 	json_put_bool(b, "is_station", row->first_partition != 0);
+	if (row->is_internal) json_put_bool(b, "is_internal", true);
 	put_status(b, row);
 	json_put_u64(b, "partitions", row->listed_count ? row->listed_count : row->led_count);
 	for (size_t i = 0; i < COUNT_OF(station_figures); i++)
@@ -138,6 +151,7 @@ static void station_row_print(struct buf *b, const struct inventory *v, const st
 	if (row->figures[FIGURE_LAST_MESSAGE_NS])
 		json_put_time(b, "last_message", (int64_t)row->figures[FIGURE_LAST_MESSAGE_NS]);
 	if (config) put_settings(b, config);
+	stream_config_deinit(&thawed);
 }
 
 static enum group_health row_group_state(const struct inventory *v, const struct inventory_row *row)
@@ -181,6 +195,7 @@ static void stream_row_print(struct buf *b, const struct inventory *v, const str
 	json_put_text(b, "stream", row->name);
 	json_put_text(b, "station", partition ? buf_slice(&station) : row->name);
 	json_put_u64(b, "partition", partition);
+	if (row->is_internal) json_put_bool(b, "is_internal", true);
 	put_status(b, row);
 	if (row->placement)
 		put_members(b, row->placement);
@@ -218,7 +233,7 @@ static void put_page(struct buf *b, const struct inventory *v, const struct map 
 	const struct row_order order = {
 		.by = v->sort, .is_descending = v->is_descending, .is_troubled_first = v->view->is_of_streams
 	};
-	struct row_list all = rows_sorted(rows, order, FIGURE_FLAGS);
+	struct row_list all = rows_sorted(v, rows, order, FIGURE_FLAGS);
 	size_t first = (size_t)u64_min(v->offset, all.count);
 	json_put_u64(b, "total", all.count);
 	json_put_u64(b, "offset", first);
@@ -235,18 +250,22 @@ static void streams_page_print(struct buf *b, struct inventory *v) { put_page(b,
 
 /* ---- the overview ---- */
 
+/* An internal stream counts only with its trouble: dead letters, damage and a missing leader. */
 static void put_totals(struct buf *b, const struct inventory *v, uint64_t *unavailable_count)
 {
-	uint64_t totals[FIGURE_COUNT] = { 0 }, damaged_count = 0, uncounted_count = 0;
+	uint64_t totals[FIGURE_COUNT] = { 0 }, station_count = 0, damaged_count = 0, uncounted_count = 0;
 	const struct inventory_row *row;
 	for (size_t at = 0; (row = map_next(&v->stations, &at)) != NULL;) {
-		for (size_t i = 0; i < FIGURE_COUNT; i++) totals[i] += row->figures[i];
+		for (size_t i = 0; i < FIGURE_COUNT; i++)
+			if (!row->is_internal || i == FIGURE_DEAD_LETTERS || i == FIGURE_DEAD_LETTERS_TOTAL)
+				totals[i] += row->figures[i];
+		station_count += !row->is_internal;
 		*unavailable_count += row_lacks_leader(row);
 		if (row_lacks_leader(row)) uncounted_count += row->listed_count - row->led_count;
 		damaged_count += (row->figures[FIGURE_FLAGS] & INVENTORY_DAMAGED) != 0;
 	}
 	json_begin_object(b, "totals");
-	json_put_u64(b, "stations", v->stations.count);
+	json_put_u64(b, "stations", station_count);
 	for (size_t i = 0; i < COUNT_OF(station_figures); i++)
 		json_put_u64(b, figure_keys[station_figures[i]], totals[station_figures[i]]);
 	json_put_u64(b, "unavailable", *unavailable_count);
@@ -260,7 +279,7 @@ static void put_highest(
 	struct buf *b, const struct inventory *v, const char *key, bool of_groups, struct row_order order)
 {
 	order.is_descending = true;
-	struct row_list list = rows_sorted(of_groups ? &v->groups : &v->stations, order, order.then_by);
+	struct row_list list = rows_sorted(v, of_groups ? &v->groups : &v->stations, order, order.then_by);
 	list.count = size_min(list.count, OVERVIEW_ROWS);
 	put_rows(b, v, key, list, of_groups ? group_row_print : station_row_print);
 	mem_free(list.at);
@@ -332,8 +351,9 @@ static void edges_add(struct map_edges *e, size_t from, struct slice pattern, co
 static bool put_edges(struct buf *b, const struct inventory *v, struct row_list stations)
 {
 	struct map_edges e = { b, stations, mem_alloc((stations.count + 1) * sizeof(struct stream_config *)), 0 };
+	struct stream_config *thawed = mem_zalloc((stations.count + 1) * sizeof *thawed);
 	struct buf pattern = { 0 };
-	for (size_t i = 0; i < stations.count; i++) e.configs[i] = row_config(v, stations.at[i]);
+	for (size_t i = 0; i < stations.count; i++) e.configs[i] = row_config(v, stations.at[i], &thawed[i]);
 	json_begin_array(b, "edges");
 	for (size_t i = 0; i < stations.count; i++) {
 		const struct stream_config *c = e.configs[i];
@@ -345,6 +365,8 @@ static bool put_edges(struct buf *b, const struct inventory *v, struct row_list 
 	}
 	json_end_array(b);
 	buf_deinit(&pattern);
+	for (size_t i = 0; i < stations.count; i++) stream_config_deinit(&thawed[i]);
+	mem_free(thawed);
 	mem_free(e.configs);
 	return e.count <= MAP_EDGES_MAX;
 }
@@ -352,7 +374,7 @@ static bool put_edges(struct buf *b, const struct inventory *v, struct row_list 
 /* Returns the groups of the stations, by name. */
 static struct row_list groups_of_stations(const struct inventory *v, struct row_list stations)
 {
-	struct row_list groups = rows_sorted(&v->groups, (struct row_order) { 0 }, FIGURE_FLAGS);
+	struct row_list groups = rows_sorted(v, &v->groups, (struct row_order) { 0 }, FIGURE_FLAGS);
 	json_t *names = json_object();
 	size_t kept = 0;
 	for (size_t i = 0; i < stations.count; i++)
@@ -369,12 +391,13 @@ static struct row_list groups_of_stations(const struct inventory *v, struct row_
 static void map_print(struct buf *b, struct inventory *v)
 {
 	const struct row_order order = { .by = FIGURE_RATE, .then_by = FIGURE_LAST_MESSAGE_NS, .is_descending = true };
-	struct row_list stations = rows_sorted(&v->stations, order, FIGURE_FLAGS);
+	struct row_list stations = rows_sorted(v, &v->stations, order, FIGURE_FLAGS);
+	const size_t total = stations.count;
 	stations.count = (size_t)u64_min(stations.count, u64_min(v->limit, MAP_STATIONS_MAX));
 	struct row_list groups = groups_of_stations(v, stations);
-	bool is_whole = stations.count == v->stations.count && groups.count <= MAP_GROUPS_MAX;
+	bool is_whole = stations.count == total && groups.count <= MAP_GROUPS_MAX;
 	groups.count = size_min(groups.count, MAP_GROUPS_MAX);
-	json_put_u64(b, "total", v->stations.count);
+	json_put_u64(b, "total", total);
 	put_rows(b, v, "stations", stations, station_row_print);
 	put_rows(b, v, "groups", groups, group_row_print);
 	is_whole &= put_edges(b, v, stations);

@@ -3,6 +3,7 @@
 #include "job.h"
 
 #include "thebes/group_state.h"
+#include "thebes/internal_streams.h"
 
 /* ---- groups and stages of a stream ---- */
 
@@ -119,9 +120,15 @@ static void names_listed(struct station_job *job, unsigned item, json_t *answer)
 	(void)json_array_extend(job->items, json_object_get(answer, "streams"));
 }
 
+static bool info_is_of_internal(const json_t *info)
+{
+	return stream_is_internal(reply_slice(info, "config.name"), reply_slice(info, "config.description"));
+}
+
 /* Without a leader, the information lacks the messages and consumers. */
 static void stream_list_add(struct station_job *job, json_t *info)
 {
+	if (info_is_of_internal(info)) return;
 	(void)job_add_part(job, reply_text(info, "config.name"), info);
 	if (!reply_field(info, "cluster") || reply_field(info, "cluster.leader")) return;
 	if (!reply_field(job->result, "unavailable")) reply_set(job->result, "unavailable", json_array());
@@ -146,7 +153,7 @@ static void streams_listed(struct station_job *job, unsigned is_all, json_t *ans
 static void permitted_stream_read(struct station_job *job, unsigned item, json_t *answer)
 {
 	if (reply_is_error(answer, JS_STATION_DENIED) || reply_is_error(answer, JS_STREAM_NOT_FOUND)) return;
-	if (job_check(job, answer, "list"))
+	if (job_check(job, answer, "list") && !info_is_of_internal(answer))
 		(void)job_add_part(job, json_string_value(json_array_get(job->items, item)), answer);
 }
 

@@ -8,9 +8,10 @@
 #include "thebes/api_rights.h"
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
+#include "thebes/internal_streams.h"
 #include "thebes/nats_version.h"
-#include "thebes/station_inbox.h"
 #include "thebes/station_status.h"
+#include "thebes/stored_user.h"
 #include "thebes/stream/schedules.h"
 
 /* ---- names and list ---- */
@@ -25,7 +26,7 @@ struct listing {
 	bool is_gathered; /* `b` gets the names for api_gather */
 };
 
-/* Names the sender only if its lists may have to leave out inboxes. */
+/* Names the sender only if its lists may have to leave out internal streams. */
 bool api_rights_lister(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const bool has_flows = !log_format_level_refusal(q->home->api->upgrade->log, OBJECTS_FORMAT_LEVEL);
@@ -33,12 +34,14 @@ bool api_rights_lister(const struct api_arrival *q, struct api_rights *rights, s
 	return api_rights_sender(q, rights, e);
 }
 
+/* These lists are what backups save, so they have the internal streams of users who have a right to them. */
 static bool listing_hides(const struct api_request *r, const struct station *s)
 {
 	struct auth_session sender = { 0 };
-	if (!r->sender.n || !station_is_inbox(s)) return false;
+	if (!r->sender.n || !station_is_internal(s)) return false;
 	if (!auth_session_of_user(&sender, r->account, buf_slice(&r->sender))) return true;
-	const bool is_hidden = flow_inbox_is_hidden(r->api->flows, &sender, s);
+	const bool is_hidden = station_is_inbox(s) ? flow_inbox_is_hidden(r->api->flows, &sender, s)
+						   : !auth_session_is_management(&sender);
 	auth_session_release(&sender);
 	return is_hidden;
 }

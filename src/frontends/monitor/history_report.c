@@ -5,6 +5,7 @@
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
 #include "thebes/history_sampler.h"
+#include "thebes/internal_streams.h"
 #include "thebes/stored_user.h"
 
 enum {
@@ -49,6 +50,7 @@ static unsigned history_query_figures(const struct history_query *q, const struc
 	const struct station *s = stations_find(m->store.stations, q->viewer.account->name, stream);
 	if (!auth_may_see_stream(&q->viewer, stream) || (s && flow_inbox_is_hidden(m->store.api->flows, &q->viewer, s)))
 		return 0;
+	if (s && q->stream.n == 0 && station_is_internal(s)) return 0; /* the total of the account */
 	if (auth_may_list_groups(&q->viewer, stream)) return FIGURES_ALL;
 	return q->kind == HISTORY_GROUP ? 0 : FIGURES_ALL & ~FIGURES_OF_GROUPS;
 }

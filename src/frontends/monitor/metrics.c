@@ -2,6 +2,7 @@
 /* The readers of metrics.def. */
 #include "thebes/alert.h"
 #include "thebes/backup_record.h"
+#include "thebes/internal_streams.h"
 #include "thebes/region.h"
 #include "thebes/balance.h"
 #include "thebes/connector.h"
@@ -28,7 +29,7 @@ struct metric_reading {
 	struct leaf_stats leafs;
 	struct gateway_stats gateways;
 	struct api_usage usage;
-	uint64_t station_count, doubt_count;
+	uint64_t station_count, internal_count, doubt_count;
 };
 
 static void metric_emit(struct metric_reading *r, uint64_t value, const struct histogram *histogram)
@@ -50,7 +51,7 @@ static uint64_t metric_sub_count(const struct monitor *m)
 static bool metric_count_station(void *arg, struct station *s)
 {
 	struct metric_reading *r = arg;
-	r->station_count++;
+	*(station_is_internal(s) ? &r->internal_count : &r->station_count) += 1;
 	r->doubt_count += stream_doubt(station_stream(s)) != NULL;
 	return true;
 }

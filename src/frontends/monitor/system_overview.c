@@ -3,6 +3,7 @@
 #include "report.h"
 
 #include "thebes/conf_effective.h"
+#include "thebes/internal_streams.h"
 #include "thebes/js_reply.h"
 
 static void effective_setting_put(void *settings, const char *key, const char *value)
@@ -24,17 +25,19 @@ static void tenant_count(json_t *row, const char *key, uint64_t count)
 	put_u64(row, key, (uint64_t)reply_number(row, key) + count);
 }
 
-/* Every node lists all streams. Only the leader counts the content of one, so that the reports can be added up. */
+/* Every node lists all streams. Only the leader counts the content of one, so that the reports can be added up. An
+ * internal stream counts only with its bytes and dead letters. */
 static void tenant_add_stream(json_t *row, const struct stations *all, const struct station *s)
 {
 	struct stream_state state;
-	tenant_count(row, "streams", 1);
+	const bool counts = !station_is_internal(s);
+	tenant_count(row, "streams", counts);
 	if (!stream_group(station_stream(s)) || station_is_restoring(s)) return;
 	if (all->relay && relay_leader(all->relay, station_group(s)) != all->self) return;
 	stream_state(station_stream(s), &state);
-	tenant_count(row, "measured_streams", 1);
-	tenant_count(row, "consumers", state.consumer_count);
-	tenant_count(row, "messages", state.msgs);
+	tenant_count(row, "measured_streams", counts);
+	tenant_count(row, "consumers", counts ? state.consumer_count : 0);
+	tenant_count(row, "messages", counts ? state.msgs : 0);
 	tenant_count(row, "bytes", state.bytes);
 	tenant_count(row, "dead_letters", dead_letters_state(stream_dead_letters(station_stream(s)))->count);
 }

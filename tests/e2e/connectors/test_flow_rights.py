@@ -111,7 +111,7 @@ def check_inbox(root, redis, servers):
         refuses_controls(stranger, "f", "may not use connector cache")
         for request, body in (("STREAM.MSG.GET", {"seq": 2}), ("DLS.LIST", ""), ("DLS.GET", {"id": 1}), ("DLS.DROP", {"all": True}), ("DLS.RESEND", {"all": True})):
             assert "may not use connector cache" in ask(stranger, f"{request}.flow~f", body), request
-        assert "flow~f" not in stranger("station", "ls") + stranger("request", "$JS.API.THEBES.CLUSTER.INVENTORY", "")
+        assert "flow~f" not in stranger("station", "ls") + stranger("request", "$JS.API.THEBES.CLUSTER.INVENTORY", '{"kind": "internal"}')
     for request in COUNTS:
         assert "may not use connector cache" in ask(app, request, ""), request
     for server in servers:
@@ -120,7 +120,7 @@ def check_inbox(root, redis, servers):
             assert set(names["streams"]) == {each["config"]["name"] for each in infos["streams"]} == streams
             assert names["total"] == infos["total"] == len(streams)
     assert [ask(viewer, request, "") for request in COUNTS] == [""] * len(COUNTS)
-    assert "flow~f" in viewer("request", "$JS.API.THEBES.CLUSTER.INVENTORY", "")
+    assert "flow~f" in viewer("request", "$JS.API.THEBES.CLUSTER.INVENTORY", '{"kind": "internal"}')
 
     config = json.loads(root("request", "$JS.API.STREAM.INFO.flow~f", ""))["config"]
     for request, body in (("STREAM.SNAPSHOT", {"deliver_subject": "tap"}), ("THEBES.TRACE.SEARCH", "")):

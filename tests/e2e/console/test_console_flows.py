@@ -6,6 +6,7 @@ from playwright.sync_api import expect
 from connectors.connector_tools import PASSWORD, Redis
 from connectors.http_tools import KeepingReceiver
 from console_site import check_accessibility, settled
+from harness import free_port
 from steps import MARKUP, choose, expect_text_only, fill, press, rows, submit
 
 
@@ -43,6 +44,17 @@ def test_flow_is_previewed_created_shown_on_the_map_and_removed(make_site, visit
     page.allowed.append("404")
     submit(page, "Remove", command="thebes flow rm large")
     expect(page.get_by_role("main")).to_contain_text("No flows yet")
+
+
+@pytest.mark.bulk
+def test_the_map_draws_a_flow_from_a_connector_without_its_inbox(make_site, visit):
+    site = make_site(users=False)
+    site.api("POST", "stations", {"name": "orders"})
+    site.cli("connector", "add", "cache", f"redis://127.0.0.1:{free_port()}")
+    site.cli("flow", "add", "load", "--from", "cache:in", "--to", "orders")
+    chart = visit(site, "/map").get_by_role("region", name="Map of stations and groups")
+    expect(chart.locator("a")).to_contain_text(["cache:in", "load", "orders"])
+    expect(chart).not_to_contain_text("flow~")
 
 
 @pytest.mark.bulk

@@ -150,6 +150,7 @@ must_check bool stream_save(struct transfer *t, struct stream_job *j);
 must_check bool group_save(struct transfer *t, json_t *infos, json_t *bases, json_t *present, json_t *manifest);
 /* Adds the stream to `missing`, unless it was removed. Returns false if nothing can follow. */
 bool manifest_note_failure(struct transfer *t, json_t *manifest, const char *name);
+void backup_warn_of_internal(const struct transfer *t, const char *name); /* that the backup leaves out */
 
 enum outcome { OUTCOME_RESTORED, OUTCOME_PRESENT, OUTCOME_NEEDS_SECRETS, OUTCOME_FAILED /* t->failure */ };
 /* *lacks_secrets is set if the object is restored without them. */

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "thebes/backup_record.h"
+#include "thebes/station_inbox.h"
 
 struct backup_run {
 	struct transfer transfer;
@@ -88,6 +89,17 @@ static bool run_save_definitions(struct backup_run *r)
 
 /* ---- streams ---- */
 
+/* An inbox cannot be restored without its flow. */
+static bool run_lacks_flow_of(const struct backup_run *r, const json_t *info)
+{
+	const struct slice name = reply_slice(info, "config.name");
+	const json_t *objects = json_object_get(r->definitions, "objects");
+	if (!stream_is_inbox(name, reply_slice(info, "config.description"))) return false;
+	for (size_t i = 0; i < json_array_size(objects); i++)
+		if (reply_is(json_array_get(objects, i), "kind", "flow")) return false;
+	return json_array_size(json_object_get(r->manifest, "omitted")) > 0;
+}
+
 static bool run_save_streams(struct backup_run *r)
 {
 	struct transfer *t = &r->transfer;
@@ -97,8 +109,12 @@ static bool run_save_streams(struct backup_run *r)
 	for (size_t i = 0; is_good && i < json_array_size(names); i++) {
 		const char *name = json_string_value(json_array_get(names, i));
 		json_t *info = name ? transfer_request(t, NULL, "STREAM.INFO.%s", name) : NULL;
-		if (info) (void)json_array_append_new(infos, info);
+		if (info && run_lacks_flow_of(r, info))
+			backup_warn_of_internal(t, name);
+		else if (info)
+			(void)json_array_append(infos, info);
 		if (name && !info) is_good = manifest_note_failure(t, r->manifest, name);
+		json_decref(info);
 	}
 	json_t *groups = streams_group(infos, r->definitions);
 	t->progress.stream_count = json_array_size(infos);

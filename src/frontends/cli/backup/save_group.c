@@ -6,6 +6,8 @@
  *   cut all ─> receive each ─> verify each ─> manifest */
 #include "backup.h"
 
+#include "thebes/internal_streams.h"
+
 enum { STREAM_ATTEMPTS_MAX = 4, ERASED_ATTEMPTS_MAX = 8 };
 
 struct group_run {
@@ -16,11 +18,21 @@ struct group_run {
 	size_t number_before; /* of its first stream in the progress */
 };
 
+void backup_warn_of_internal(const struct transfer *t, const char *name)
+{
+	cli_warn(t->options, "the backup has no %s: that internal stream needs a management user", name);
+}
+
 /* One stream that cannot be read must not leave all others without a backup. */
 bool manifest_note_failure(struct transfer *t, json_t *manifest, const char *name)
 {
 	if (t->conn->is_broken) return false;
 	if (t->failure.code == API_STREAM_NOT_FOUND) return true; /* removed meanwhile */
+	if (stream_name_is_reserved(slice_of_str(name)) &&
+		(t->failure.code == API_DENIED || transfer_has_failed_with(t, JS_STATION_DENIED))) {
+		backup_warn_of_internal(t, name);
+		return true;
+	}
 	cli_warn(t->options, "stream %s is not saved: %s", name, t->failure.text);
 	(void)json_array_append_new(json_object_get(manifest, "missing"), json_string(name));
 	return true;

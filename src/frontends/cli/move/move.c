@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "thebes/internal_streams.h"
 #include "thebes/stream/sources.h"
 
 #define SAVED_KEY "moving.config"
@@ -234,7 +235,9 @@ static bool streams_find(struct move *all, json_t *waiting)
 		json_t *names = reply_field(page, "streams");
 		if (!page) return false;
 		for (size_t i = 0; i < json_array_size(names); i++)
-			(void)json_object_set_new(waiting, json_string_value(json_array_get(names, i)), json_true());
+			if (!stream_name_is_reserved(json_slice(json_array_get(names, i))))
+				(void)json_object_set_new(
+					waiting, json_string_value(json_array_get(names, i)), json_true());
 		offset += (json_int_t)json_array_size(names);
 		total = json_array_size(names) ? reply_number(page, "total") : 0;
 		json_decref(page);

@@ -197,7 +197,9 @@ static void show_stages(json_t *stages)
 	{
 		long long stopped = reply_number(stage, "duplicate") + reply_number(stage, "rejected") +
 				    reply_number(stage, "dead_letter");
-		if (stopped) output_line("  not stored   %lld by the stage %s", stopped, name);
+		if (stopped)
+			output_line(
+				"  not stored   %lld by the stage %s, as counted by the present leader", stopped, name);
 	}
 }
 

@@ -8,6 +8,8 @@
 #include "series.h"
 #include "text.h"
 
+#include "thebes/internal_streams.h"
+
 enum { SCRAPE_LIMIT_DEFAULT = 10000, SCRAPE_LIMIT_MAX = 100000, PREFIX_BYTES_MAX = 32 };
 
 struct scrape {
@@ -59,6 +61,7 @@ static void labels_of_stream(struct buf *labels, const struct walk_item *item)
 	LABEL(labels, "account", station_account(item->station)->name);
 	LABEL(labels, "station", partition ? buf_slice(&station) : stream);
 	LABEL(labels, "stream", stream);
+	if (station_is_internal(item->station)) LABEL(labels, "internal", SLICE("true"));
 	buf_deinit(&station);
 }
 

@@ -4,7 +4,9 @@
 #include <math.h>
 
 #include "text.h"
+#include "thebes/internal_streams.h"
 #include "thebes/io_threads.h"
+#include "thebes/js_settings.h"
 #include "thebes/mirror.h"
 
 enum { STEP_ROWS = 64 };
@@ -50,6 +52,21 @@ static double sources_sum(const struct series_source *v, bool counts_sources)
 		sum += counts_sources ? !status.is_up_to_date : status.lag;
 	}
 	return c->source_count ? (double)sum : ABSENT;
+}
+
+static double stream_limit(const struct series_source *v, bool is_in_bytes)
+{
+	struct stream_config thawed = { 0 };
+	const struct stream_config *c = stream_config_shown(v->stream->config, &thawed);
+	const int64_t limit = is_in_bytes ? c->max_bytes : c->max_msgs;
+	stream_config_deinit(&thawed);
+	return (double)limit;
+}
+
+/* An internal stream has the messages of a flow or of MQTT a second time, and records of its own. */
+static double stream_traffic(const struct series_source *v)
+{
+	return station_is_internal(v->station) ? ABSENT : (double)v->stream->state.last_seq;
 }
 
 static double server_limit(const struct series_source *v, enum stream_storage storage)

@@ -41,7 +41,4 @@ static inline bool config_refuse_adjusting(struct js_error *e, const char *why)
 	return js_error_set(e, JS_PEDANTIC, "%s", why);
 }
 
-/* Parses the settings that clients see of a frozen stream. Returns false for any other stream. */
-must_check bool config_parse_frozen(const struct stream_config *c, struct stream_config *shown);
-
 #endif

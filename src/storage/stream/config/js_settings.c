@@ -123,7 +123,7 @@ bool stream_config_keep_settings(
 void stream_config_print_marked(struct buf *b, const struct stream_config *c)
 {
 	struct stream_config thawed = { 0 };
-	if (config_parse_frozen(c, &thawed)) c = &thawed;
+	c = stream_config_shown(c, &thawed);
 	struct stream_config borrowed = *c;
 	borrowed.metadata = js_settings_mark(c->metadata, stream_config_api_level(c));
 	stream_config_print(b, &borrowed);

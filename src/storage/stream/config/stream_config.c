@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "thebes/js_json.h"
+#include "thebes/js_settings.h"
 #include "thebes/state.h"
 #include "thebes/stream/sources.h"
 #include "thebes/wire.h"
@@ -416,19 +417,19 @@ static struct stream_config config_without_revision(const struct stream_config *
 	return borrowed;
 }
 
-bool config_parse_frozen(const struct stream_config *c, struct stream_config *shown)
+const struct stream_config *stream_config_shown(const struct stream_config *c, struct stream_config *thawed)
 {
 	if (!c->frozen_settings ||
-		!stream_config_parse(shown, slice_of_str(c->frozen_settings), &(struct js_error) { 0 }))
-		return false;
-	shown->num_replicas = c->num_replicas;
-	return true;
+		!stream_config_parse(thawed, slice_of_str(c->frozen_settings), &(struct js_error) { 0 }))
+		return c;
+	thawed->num_replicas = c->num_replicas;
+	return thawed;
 }
 
 void stream_config_print(struct buf *b, const struct stream_config *c)
 {
 	struct stream_config thawed = { 0 };
-	struct stream_config shown = config_without_revision(config_parse_frozen(c, &thawed) ? &thawed : c);
+	struct stream_config shown = config_without_revision(stream_config_shown(c, &thawed));
 	stream_config_encode(b, &shown);
 	stream_config_deinit(&thawed);
 }

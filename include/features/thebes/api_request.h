@@ -14,8 +14,7 @@ struct api_account {
 	struct api *api;
 	struct account *account;
 	struct sink api_sink, user_sink, ack_sink, flow_control_sink;
-	struct sub audit_sub, api_sub, ack_sub, flow_control_sub, domain_sub;
-	struct sub doctor_sub;    /* of the system account */
+	struct sub api_sub, ack_sub, flow_control_sub, domain_sub;
 	struct list station_runs; /* stations.c: its requests about stations and groups */
 	uint64_t total, errors;   /* answered requests */
 	unsigned direct_batches;  /* direct gets of several messages in progress */

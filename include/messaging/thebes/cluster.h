@@ -141,6 +141,7 @@ struct cluster_node {
 	size_t pending_bytes, sub_count;
 	struct cluster_stats stats;
 	int64_t start_wall_ns;
+	uint64_t rtt_ns; /* of the last PING; 0: none has been answered */
 };
 /* Returns true if one of two nodes reports that it does not reach the other directly. Either may be this node. */
 bool cluster_link_is_broken(const struct cluster *c, struct slice node_id, struct slice other_id);

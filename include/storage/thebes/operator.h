@@ -23,7 +23,11 @@ struct operator_req {
 	void (*done)(struct operator_req *r, enum err e, struct buf *text);
 };
 /* On the leader of the catalogue. Repeat it until the field `remaining`, the groups that still have the member, is 0. */
-void operator_remove(struct membership *m, const char *name, struct operator_req *r);
+enum removal_kind {
+	REMOVE_REPLACED, /* only if the other nodes can take its place */
+	REMOVE_LOST,     /* if it is down, its groups may also keep it until a new node joins */
+};
+void operator_remove(struct membership *m, const char *name, enum removal_kind kind, struct operator_req *r);
 /* On any node. The field `groups` lists those that cannot elect a leader. With `accepts_loss` their recovery begins. */
 void operator_recover(struct membership *m, bool accepts_loss, struct operator_req *r);
 

@@ -298,6 +298,36 @@ bool api_handle_request(struct api_account *a, size_t prefix_n, const struct msg
 	return is_handled;
 }
 
+/* Shows a request about streams or consumers to the system account's subscribers, as `nats server watch api` expects: its
+ * subject and its account, without its body. With no publisher and no reply subject, the copy is no request. */
+static void request_show_to_system(const struct api_account *a, struct slice request)
+{
+	struct account *system = a->account->auth->system;
+	const bool is_shown = slice_has_prefix(request, SLICE("STREAM.")) || slice_eq(request, SLICE("INFO")) ||
+			      (slice_has_prefix(request, SLICE("CONSUMER.")) &&
+				      !slice_has_prefix(request, SLICE("CONSUMER.MSG.NEXT.")));
+	if (!is_shown || !system || system == a->account) return;
+	struct buf subject = { 0 }, info = { 0 }, header = { 0 };
+	buf_printf(&subject, "$JS.API.%.*s", SLICE_FMT(request));
+	if (router_has_interest(&system->router, buf_slice(&subject), SLICE_NULL)) {
+		json_begin(&info);
+		json_put_text(&info, "acc", a->account->name);
+		json_end_object(&info);
+		header_start(&header, 0, NULL);
+		(void)header_append(&header, SLICE("Nats-Request-Info"), buf_slice(&info));
+		(void)router_publish(&system->router, &(struct msg) { .subject = buf_slice(&subject),
+							      .header = buf_slice(&header),
+							      .account = system,
+							      .audience = MSG_FOR_CLIENTS });
+	}
+	buf_deinit(&subject);
+	buf_deinit(&info);
+	buf_deinit(&header);
+}
+
+/* The one request of the system account that the `nats` command sends with a domain. */
+#define EVACUATE "SERVER.EVACUATE"
+
 static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	size_t prefix_n = sub->subject.n - 1; /* length of `$JS.API.` or `$JS.DOMAIN.API.` */
@@ -305,7 +335,10 @@ static bool api_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 	if (request_is_private(slice_from(m->subject, prefix_n))) return false;      /* see account_publish */
 	if (object_subject_is_plain(slice_from(m->subject, prefix_n))) return false; /* see api_deliver_object */
 	if (!is_request(m) || !api_may_cross(a, CLUSTER_EXPORT, m->subject, m->reply)) return false;
-	return api_handle_request(a, a->account->is_system ? strlen("$JS.API.") : prefix_n, m);
+	if (m->reply.n) request_show_to_system(a, slice_from(m->subject, prefix_n));
+	if (a->account->is_system)
+		prefix_n = sub == &a->domain_sub ? sub->subject.n - strlen(EVACUATE) : strlen("$JS.API.");
+	return api_handle_request(a, prefix_n, m);
 }
 
 /* Publishes `$JS.DOMAIN.API.$O.…` without its prefix, if this cluster has that object store. */
@@ -377,12 +410,35 @@ void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *
 	list_init(&a->gatherings);
 }
 
+/* The system account has no streams, only the requests about the cluster. */
+static const char *const system_subjects[] = { "$JS.API.THEBES.CLUSTER.*", "$JS.API.THEBES.AUDIT.LIST",
+	"$JS.API.THEBES.DOCTOR", "$JS.API.THEBES.HISTORY.*", "$JS.API.SERVER.REMOVE", "$JS.API.SERVER.EVACUATE",
+	"$JS.API.META.LEADER.STEPDOWN", "$JS.API.META.RESCUE", "$JS.API.ACCOUNT.PURGE.*" };
+
 struct served_api_account {
 	struct api_account account;
-	struct sub history_sub; /* of the system account */
+	struct sub *system_subs; /* owned: one for each of system_subjects; NULL in other accounts */
 	struct sink object_sink;
 	struct sub object_sub;
 };
+
+static enum err system_account_subscribe(struct served_api_account *served)
+{
+	struct api_account *x = &served->account;
+	struct router *router = &x->account->router;
+	struct buf subject = { 0 };
+	enum err e = OK;
+	served->system_subs = mem_alloc(COUNT_OF(system_subjects) * sizeof *served->system_subs);
+	for (size_t i = 0; i < COUNT_OF(system_subjects) && e == OK; i++) {
+		served->system_subs[i] = (struct sub) { .sink = &x->api_sink, .is_private = true };
+		e = router_subscribe(router, &served->system_subs[i], slice_of_str(system_subjects[i]), SLICE_NULL);
+	}
+	buf_printf(&subject, "$JS.%s.API." EVACUATE, x->api->stations->domain ? x->api->stations->domain : "");
+	if (e == OK && subject_is_literal(buf_slice(&subject))) /* false without a valid domain */
+		e = router_subscribe(router, &x->domain_sub, buf_slice(&subject), SLICE_NULL);
+	buf_deinit(&subject);
+	return e;
+}
 
 static struct api_account *account_open(struct api *a, struct account *account)
 {
@@ -395,29 +451,17 @@ static struct api_account *account_open(struct api *a, struct account *account)
 		.ack_sink = { &ack_sink_ops },
 		.flow_control_sink = { &flow_control_sink_ops } };
 	list_init(&x->station_runs);
-	x->audit_sub.sink = x->api_sub.sink = x->domain_sub.sink = &x->api_sink;
+	x->api_sub.sink = x->domain_sub.sink = &x->api_sink;
 	account->user_api = &x->user_sink;
 	x->ack_sub.sink = &x->ack_sink;
 	x->flow_control_sub.sink = &x->flow_control_sink;
-	x->audit_sub.is_private = true;
 	x->api_sub.is_private = x->domain_sub.is_private = x->ack_sub.is_private = x->flow_control_sub.is_private =
 		true;
-	/* The system account has no streams, only the requests about the cluster. */
-	struct slice requests = account->is_system ? SLICE("$JS.API.THEBES.CLUSTER.*") : SLICE("$JS.API.>");
-	enum err e = router_subscribe(&account->router, &x->api_sub, requests, SLICE_NULL);
+	enum err e = account->is_system
+			     ? system_account_subscribe(served)
+			     : router_subscribe(&account->router, &x->api_sub, SLICE("$JS.API.>"), SLICE_NULL);
 	ASSERT(e == OK);
-	if (account->is_system) {
-		e = router_subscribe(&account->router, &x->domain_sub, SLICE("$JS.API.SERVER.REMOVE"), SLICE_NULL);
-		ASSERT(e == OK);
-		e = router_subscribe(&account->router, &x->audit_sub, SLICE("$JS.API.THEBES.AUDIT.LIST"), SLICE_NULL);
-		ASSERT(e == OK);
-		served->history_sub = x->doctor_sub = (struct sub) { .sink = &x->api_sink, .is_private = true };
-		e = router_subscribe(&account->router, &x->doctor_sub, SLICE("$JS.API.THEBES.DOCTOR"), SLICE_NULL);
-		ASSERT(e == OK);
-		e = router_subscribe(
-			&account->router, &served->history_sub, SLICE("$JS.API.THEBES.HISTORY.*"), SLICE_NULL);
-		ASSERT(e == OK);
-	} else if (a->stations->domain) {
+	if (!account->is_system && a->stations->domain) {
 		struct buf subject = { 0 };
 		buf_printf(&subject, "$JS.%s.API.>", a->stations->domain);
 		e = router_subscribe(&account->router, &x->domain_sub, buf_slice(&subject), SLICE_NULL);
@@ -447,13 +491,13 @@ static void account_free(struct api_account *x)
 	api_snapshots_end(x->api, x->account);
 	api_restores_end(x->api, x->account);
 	router_unsubscribe(&x->api_sub);
-	router_unsubscribe(&x->audit_sub);
-	router_unsubscribe(&CONTAINER_OF(x, struct served_api_account, account)->history_sub);
+	struct sub *system_subs = CONTAINER_OF(x, struct served_api_account, account)->system_subs;
+	for (size_t i = 0; system_subs && i < COUNT_OF(system_subjects); i++) router_unsubscribe(&system_subs[i]);
+	mem_free(system_subs);
 	router_unsubscribe(&CONTAINER_OF(x, struct served_api_account, account)->object_sub);
 	router_unsubscribe(&x->ack_sub);
 	router_unsubscribe(&x->flow_control_sub);
 	if (sub_is_active(&x->domain_sub)) router_unsubscribe(&x->domain_sub);
-	if (sub_is_active(&x->doctor_sub)) router_unsubscribe(&x->doctor_sub);
 	mem_free(x);
 }
 

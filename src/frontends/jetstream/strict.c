@@ -64,6 +64,8 @@ static const struct shape {
 	{ "STREAM.LEADER.STEPDOWN", "placement:placement" },
 	{ "STREAM.PEER.REMOVE", "peer" },
 	{ "SERVER.REMOVE", "peer peer_id" },
+	{ "SERVER.EVACUATE", "peer peer_id" },
+	{ "META.LEADER.STEPDOWN", "placement:placement" },
 	{ "CONSUMER.CREATE", "stream_name config:consumer action pedantic" },
 	{ "CONSUMER.DURABLE.CREATE", "stream_name config:consumer action pedantic" },
 	{ "CONSUMER.NAMES", "offset" },

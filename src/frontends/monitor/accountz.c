@@ -34,6 +34,7 @@ json_t *report_account_info(const struct monitor *m, const json_t *params, struc
 	put_u64(o, "client_connections", a->connection_count);
 	put_u64(o, "subscriptions", a->router.sub_count);
 	put_text(o, "name_tag", account_title(a));
+	account_put_definition(o, m, a);
 	put_router_stats(router, m, a->name);
 	json_object_set_new(o, "sublist_stats", router);
 	return o;

@@ -4,6 +4,7 @@
 #include "report.h"
 
 struct gatewayz_accounts {
+	const struct auth *auth;
 	json_t *list;
 	struct slice only; /* empty: all */
 };
@@ -11,12 +12,26 @@ struct gatewayz_accounts {
 static void gatewayz_add_account(void *arg, struct slice account, size_t sub_count, size_t queue_count)
 {
 	const struct gatewayz_accounts *accounts = arg;
-	if (accounts->only.n && !slice_eq(accounts->only, account)) return;
+	const struct account *a = auth_account(accounts->auth, account);
+	if (!a || !a->is_configured || (accounts->only.n && !slice_eq(accounts->only, account))) return;
 	json_t *o = json_pack("{s:s}", "interest_mode", "Interest-Only");
 	put_text(o, "name", account);
 	put_u64(o, "num_subs", sub_count);
 	put_u64(o, "num_queue_subs", queue_count);
 	json_array_append_new(accounts->list, o);
+}
+
+/* Returns the accounts whose interest an inbound connection is sent. */
+static json_t *gatewayz_shared_accounts(const struct monitor *m, struct slice only)
+{
+	json_t *list = json_array();
+	LIST_EACH (at, &m->auth->account_list) {
+		const struct account *a = CONTAINER_OF(at, struct account, link);
+		if (a->is_configured && !a->is_system && (only.n == 0 || slice_eq(only, a->name)))
+			json_array_append_new(list, json_pack("{s:o,s:s}", "name", text_to_json(a->name),
+							    "interest_mode", "Interest-Only"));
+	}
+	return list;
 }
 
 static json_t *gatewayz_connection(const struct gateway_facts *f, int64_t now)
@@ -89,7 +104,8 @@ static struct slice param_either(const json_t *params, const char *in_query, con
 json_t *report_gatewayz(const struct monitor *m, const json_t *params, struct report *out)
 {
 	struct slice only = param_either(params, "gw_name", "name");
-	struct gatewayz_accounts accounts = { .only = param_either(params, "acc_name", "account_name") };
+	struct gatewayz_accounts accounts = { .auth = m->auth,
+		.only = param_either(params, "acc_name", "account_name") };
 	struct gateway_facts f;
 	bool with_accounts = false;
 	if (!report_flag(params, "accs", &with_accounts, out)) return NULL;
@@ -105,6 +121,8 @@ json_t *report_gatewayz(const struct monitor *m, const json_t *params, struct re
 			gateway_each_account(f.gateway, gatewayz_add_account, &accounts);
 			json_object_set_new(one, "accounts", accounts.list);
 		}
+		if (!f.is_outbound && with_accounts)
+			json_object_set_new(one, "accounts", gatewayz_shared_accounts(m, accounts.only));
 		if (!f.is_outbound && !json_object_get(inbound, key)) json_object_set_new(inbound, key, json_array());
 		if (f.is_outbound)
 			json_object_set_new(outbound, key, one);

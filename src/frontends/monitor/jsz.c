@@ -180,6 +180,20 @@ static bool jsz_note_consumer(void *list, struct consumer *c)
 	return true;
 }
 
+/* The consumers of a stream are replicated in its group. */
+static void jsz_print_consumer_groups(struct buf *b, struct name_list consumers, uint64_t group)
+{
+	struct slice name;
+	json_begin_array(b, "consumer_raft_groups");
+	while (name_list_next(&consumers, &name)) {
+		json_begin_object(b, NULL);
+		json_put_text(b, "name", name);
+		json_put_format(b, "raft_group", "G-%llu", (unsigned long long)group);
+		json_end_object(b);
+	}
+	json_end_array(b);
+}
+
 static void jsz_print_stream(struct jsz *z, const struct monitor *m, struct station *s, struct report *out)
 {
 	struct stream *stream = station_stream(s);
@@ -201,6 +215,8 @@ static void jsz_print_stream(struct jsz *z, const struct monitor *m, struct stat
 		json_end_object(&out->body);
 		return;
 	}
+	if (z->with_groups && m->store.membership)
+		jsz_print_consumer_groups(&out->body, z->consumers, station_group(s));
 	json_begin_array(&out->body, "consumer_detail");
 	z->level = JSZ_CONSUMERS;
 }

@@ -12,6 +12,7 @@ static json_t *routez_node(const struct cluster_node *n, uint64_t number, int64_
 	put_str(o, "ip", n->addr.host);
 	put_i64(o, "port", n->addr.port);
 	put_time(o, "start", n->start_wall_ns);
+	if (n->rtt_ns) put_duration(o, "rtt", (int64_t)n->rtt_ns);
 	put_uptime(o, "uptime", now - n->start_wall_ns);
 	put_u64(o, "pending_size", n->pending_bytes);
 	put_u64(o, "in_msgs", n->stats.in_msgs);

@@ -59,4 +59,7 @@ json_t *account_stats(const struct served_account *served);
 /* Returns the name in the JWT of the account, or else its own. */
 struct slice account_title(const struct account *a);
 
+/* account_rules.c: adds to the account's object of accountz. */
+void account_put_definition(json_t *o, const struct monitor *m, const struct account *a);
+
 #endif

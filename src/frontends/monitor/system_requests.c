@@ -90,7 +90,9 @@ static json_t *request_unsupported(const struct monitor *m, const json_t *params
 {
 	(void)m;
 	(void)params;
-	(void)report_refuse(out, 501, "this request is not supported");
+	(void)report_refuse(out, 501,
+		"this request is not supported: it is about the internals of nats-server; see /metrics and `thebes "
+		"doctor`");
 	return NULL;
 }
 
@@ -205,9 +207,9 @@ static json_t *request_user(const struct monitor *m, const json_t *params, struc
 }
 
 static const struct report_row idz_row = { .make = request_idz }, unsupported_row = { .make = request_unsupported },
-			       kick_row = { .make = request_kick }, ldm_row = { .make = request_ldm },
-			       reload_row = { .make = request_reload }, user_row = { .make = request_user },
-			       connections_row = { .make = request_connections };
+			       profile_row = { .make = request_unsupported }, kick_row = { .make = request_kick },
+			       ldm_row = { .make = request_ldm }, reload_row = { .make = request_reload },
+			       user_row = { .make = request_user }, connections_row = { .make = request_connections };
 
 /* ---- subjects ---- */
 
@@ -228,7 +230,7 @@ static void resolve_server(struct question *q, const struct served_account *a, c
 		const struct report_row *row;
 		bool needs_id;
 	} others[] = { { "IDZ", &idz_row, false }, { "KICK", &kick_row, true }, { "LDM", &ldm_row, true },
-		{ "RELOAD", &reload_row, true }, { "PROFILEZ", &unsupported_row, false },
+		{ "RELOAD", &reload_row, true }, { "PROFILEZ", &profile_row, false },
 		{ "EXPVARZ", &unsupported_row, false }, { "IPQUEUESZ", &unsupported_row, false },
 		{ "RAFTZ", &unsupported_row, false } };
 	struct slice verb = subject_token_at(m->subject, 4);
@@ -309,6 +311,29 @@ static bool filters_accept(const struct monitor *m, const json_t *params)
 	       filter_accepts(params, "domain", m->conf->jetstream.domain, true);
 }
 
+static bool cluster_has_node(const struct cluster *c, struct slice name)
+{
+	struct cluster_node n;
+	for (const struct list *at = NULL; c && cluster_next(c, &at, &n);)
+		if (slice_eq(n.node_name, name)) return true;
+	return false;
+}
+
+/* Returns the cluster behind a gateway for which the request is meant, or an empty text. Each of its nodes is connected to
+ * one of this cluster. */
+static struct slice filters_find_other_cluster(const struct monitor *m, const json_t *params)
+{
+	const struct slice cluster = reply_slice(params, "cluster"), name = reply_slice(params, "server_name");
+	const bool is_elsewhere = !filter_accepts(params, "cluster", conf_cluster_name(m->conf), false);
+	const bool is_unknown = name.n && reply_flag(params, "exact_match") && !slice_eq_str(name, m->server_name) &&
+				!cluster_has_node(m->cluster, name);
+	struct gateway_facts f;
+	for (const struct list *at = NULL; gateways_next(m->gateways, &at, &f);)
+		if ((is_elsewhere && slice_eq(f.cluster, cluster)) || (is_unknown && slice_eq(f.server_name, name)))
+			return f.cluster;
+	return SLICE_NULL;
+}
+
 /* Adds the names that the options have in a query, and what the subject decides. */
 static void options_complete(json_t *params, const struct question *q, const struct msg *m)
 {
@@ -340,6 +365,8 @@ static void answer_send(const struct system_request *r, struct report *report)
 		json_object_set_new(o, "error",
 			json_pack("{s:i,s:o}", "code", (int)report->status, "description",
 				text_to_json(buf_slice(&report->body))));
+	if (!report->is_json && r->run.row == &profile_row) /* the `nats` command shows only this one */
+		json_object_set_new(o, "data", json_pack("{s:o}", "error", text_to_json(buf_slice(&report->body))));
 	report_begin_object(&out, o);
 	if (report->is_json && report->body.n && !slice_eq(buf_slice(&report->body), SLICE("null")))
 		json_put_raw(&out.body, r->envelope == ENVELOPE_STATSZ ? "statsz" : "data", buf_slice(&report->body));
@@ -407,6 +434,21 @@ static struct system_request *request_new(struct served_account *a, const struct
 	return r;
 }
 
+/* Without an answer, the sender would take the other cluster for down. For jsz and statsz, the `nats` command ignores
+ * errors: it would crash, or show zeros. */
+static void request_refuse_if_remote(
+	struct served_account *a, const struct question *q, const struct msg *m, const json_t *params)
+{
+	const struct slice cluster =
+		a->account->is_system ? filters_find_other_cluster(a->system->monitor, params) : SLICE_NULL;
+	struct buf why = { 0 };
+	if (cluster.n == 0 || q->envelope == ENVELOPE_STATSZ || q->row == report_row_find(SLICE("jsz"))) return;
+	buf_printf(
+		&why, "system requests do not cross gateways: connect to a node of cluster %.*s", SLICE_FMT(cluster));
+	request_refuse(request_new(a, q, m), 421, buf_str(&why));
+	buf_deinit(&why);
+}
+
 /* Returns the options, or NULL if they are invalid. Go clients send `null` for none. */
 static json_t *options_parse(struct slice body)
 {
@@ -431,6 +473,7 @@ static bool served_account_deliver(struct sink *sink, struct sub *sub, const str
 	if (!params) {
 		request_refuse(request_new(a, &q, m), 400, "the options must be a JSON object of at most 16 KiB");
 	} else if (!is_gathered && !filters_accept(monitor, params)) {
+		request_refuse_if_remote(a, &q, m, params);
 		json_decref(params);
 	} else if (a->request_count >= (a->endpoints == account_endpoints ? REQUESTS_MAX : OPERATOR_REQUESTS_MAX)) {
 		json_decref(params);

@@ -341,6 +341,28 @@ static json_t *statsz_routes(const struct monitor *m)
 	return routes;
 }
 
+/* Has the clusters to which this node has a connection. Messages arrive on other connections than they leave on. */
+static json_t *statsz_gateways(const struct monitor *m)
+{
+	json_t *list = json_array();
+	struct gateway_remote_facts remote;
+	struct gateway_facts f;
+	for (const struct list *at = NULL; gateways_next_remote(m->gateways, &at, &remote);) {
+		uint64_t in_bytes = 0;
+		if (!remote.is_connected) continue;
+		for (const struct list *each = NULL; gateways_next(m->gateways, &each, &f);)
+			if (!f.is_outbound && slice_eq(f.cluster, remote.name)) in_bytes += f.traffic.in_bytes;
+		json_t *o = json_object();
+		put_u64(o, "gwid", remote.outbound.id);
+		put_text(o, "name", remote.name);
+		put_traffic(o, "sent", remote.outbound.traffic.out_msgs, remote.outbound.traffic.out_bytes);
+		put_traffic(o, "received", remote.in_msgs, in_bytes);
+		put_u64(o, "inbound_connections", remote.inbound_count);
+		json_array_append_new(list, o);
+	}
+	return list;
+}
+
 json_t *report_statsz(const struct monitor *m, const json_t *params, struct report *out)
 {
 	static const char *const copied[] = { "connections", "total_connections", "subscriptions", "slow_consumers",
@@ -366,6 +388,7 @@ json_t *report_statsz(const struct monitor *m, const json_t *params, struct repo
 		active_accounts += CONTAINER_OF(at, struct account, link)->connection_count > 0;
 	put_u64(o, "active_accounts", active_accounts);
 	if (m->cluster) json_object_set_new(o, "routes", statsz_routes(m));
+	if (gateways_addr(m->gateways)) json_object_set_new(o, "gateways", statsz_gateways(m));
 	put_u64(o, "active_servers", 1 + json_array_size(json_object_get(o, "routes")));
 	if (m->store.api) json_object_set_new(o, "jetstream", varz_jetstream(m));
 	return o;

@@ -193,6 +193,7 @@ bool cluster_next(const struct cluster *c, const struct list **at, struct cluste
 			.sub_count = r->subs.count,
 			.stats = r->stats,
 			.start_wall_ns = r->start_wall_ns,
+			.rtt_ns = r->rtt_ns,
 		};
 		return true;
 	}

@@ -98,7 +98,9 @@ struct route {
 	struct io_timer timer; /* opening: the deadline; open: PING; closed: the next slice of remote_subs_drop */
 	bool has_input;        /* since the timer fired last */
 	unsigned pings_out;
-	unsigned silent_ticks; /* of links.c, since the last input */
+	unsigned pongs_due;
+	uint64_t pinged_ns, rtt_ns; /* when the last PING was sent; the round trip of the last answered one */
+	unsigned silent_ticks;      /* of links.c, since the last input */
 	struct bridge bridge;
 	/* the other node; texts owned */
 	char *node_id, *node_name;
@@ -125,6 +127,7 @@ static inline bool route_is_bridged(const struct route *r) { return r->bridge.se
 /* Returns a route without a connection, which closes unless it opens in time. */
 struct route *route_new(struct cluster *c, enum route_state state);
 void route_enter(struct route *r, enum route_state to); /* the only function that changes the state */
+void route_ping(struct route *r);
 void route_accept(struct cluster *c, struct io_stream *s);
 void route_connect(struct dialer *d, const struct io_addr *addr);
 void route_close(struct route *r, const char *why);

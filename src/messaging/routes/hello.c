@@ -199,6 +199,7 @@ static void hello_accept(struct route *r, const struct route_hello *h)
 	if (r->state == ROUTE_CLOSED) return; /* a node has bridged a route to itself: `old` was the carrier */
 	route_enter(r, ROUTE_OPEN);
 	io_timer_start(c->io, &r->timer, c->host.conf->cluster.ping_interval_ns);
+	if (r->channel == CLUSTER_MESSAGES && !route_is_bridged(r)) route_ping(r); /* before the interest delays it */
 	nodes_route_opened(r);
 }
 

@@ -187,6 +187,19 @@ static void route_on_refuse(struct route *r, struct slice body)
 	buf_deinit(&text);
 }
 
+void route_ping(struct route *r)
+{
+	r->pongs_due++;
+	r->pinged_ns = io_now_precise_ns(r->cluster->io);
+	route_write(r, ROUTE_PING, NULL, 0);
+}
+
+static void route_on_pong(struct route *r)
+{
+	if (r->pongs_due && --r->pongs_due == 0)
+		r->rtt_ns = u64_max(io_now_precise_ns(r->cluster->io) - r->pinged_ns, 1);
+}
+
 void route_on_frame(struct route *r, const struct route_frame *f)
 {
 	if (f->kind == ROUTE_REFUSE) {
@@ -201,7 +214,7 @@ void route_on_frame(struct route *r, const struct route_frame *f)
 	case ROUTE_HELLO: hello_on_frame(r, f->body); return;
 	case ROUTE_OCSP: hello_on_status(r, f->body); return;
 	case ROUTE_PING: route_write(r, ROUTE_PONG, NULL, 0); return;
-	case ROUTE_PONG: return;
+	case ROUTE_PONG: route_on_pong(r); return;
 	case ROUTE_NODE: nodes_on_frame(r, f->body); return;
 	case ROUTE_LAME_DUCK:
 		r->is_lame = true;
@@ -376,7 +389,7 @@ void route_probe(struct route *r)
 	if (r->state != ROUTE_OPEN || r->pings_out) return;
 	r->has_input = false;
 	r->pings_out = UINT32_MAX / 2; /* the next missing answer closes it */
-	route_write(r, ROUTE_PING, NULL, 0);
+	route_ping(r);
 	io_timer_start(r->cluster->io, &r->timer, PROBE_NS);
 }
 
@@ -393,12 +406,11 @@ static void route_timer_fired(struct io_timer *t)
 		route_close(r, "it does not answer PINGs");
 		return;
 	}
-	if (!r->has_input) {
-		r->pings_out++;
-		route_write(r, ROUTE_PING, NULL, 0);
-	}
+	const bool is_silent = !r->has_input;
+	r->pings_out += is_silent;
 	r->has_input = false;
 	io_timer_start(r->cluster->io, t, conf->cluster.ping_interval_ns);
+	if (is_silent || r->channel == CLUSTER_MESSAGES) route_ping(r); /* routez shows the round trip */
 }
 
 /* ---- opening ---- */

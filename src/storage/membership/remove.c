@@ -9,6 +9,8 @@
 #include "thebes/js_json.h"
 
 enum { MOVING_ROWS_MAX = 16 };
+/* A leader of an earlier version would leave the catalogue with two voters, and so take no requests. */
+enum { VACANCY_FORMAT_LEVEL = 7 };
 
 /* ---- rows ---- */
 
@@ -140,6 +142,7 @@ struct removal_check {
 	const struct membership *membership;
 	const struct catalogue_member *member;
 	unsigned number, others;
+	bool may_leave_vacancy;
 	struct buf *why;
 };
 
@@ -148,6 +151,7 @@ static bool row_allows_removal(void *arg, const struct catalogue_stream *row)
 	const struct removal_check *c = arg;
 	uint16_t placed = catalogue_placed_on(&row->placement);
 	if (!(placed >> c->number & 1)) return true;
+	if (c->may_leave_vacancy && __builtin_popcount(placed) > 2) return true;
 	const char *obstacle = place_obstacle(c->membership, row, (uint16_t)(1u << c->number));
 	if ((unsigned)__builtin_popcount(placed) > c->others)
 		buf_printf(c->why,
@@ -165,13 +169,15 @@ static bool row_allows_removal(void *arg, const struct catalogue_stream *row)
 	return c->why->n == 0;
 }
 
-static bool member_can_be_removed(const struct membership *m, unsigned number, struct buf *why)
+static bool member_can_be_removed(const struct membership *m, unsigned number, enum removal_kind kind, struct buf *why)
 {
 	const struct catalogue_members *members = catalogue_members(m->catalogue);
 	ASSERT(number < members->count && !members->at[number].is_removed);
 	unsigned others = members->count - (unsigned)__builtin_popcount(members_removed(m)) - 1;
-	struct removal_check check = { m, &members->at[number], number, others, why };
-	if (others < CLUSTER_NODES_MIN)
+	const bool may_leave_vacancy = kind == REMOVE_LOST && !member_is_up(m, members->at[number].id) &&
+				       log_identity(m->log)->format_level >= VACANCY_FORMAT_LEVEL;
+	struct removal_check check = { m, &members->at[number], number, others, may_leave_vacancy, why };
+	if (others + may_leave_vacancy < CLUSTER_NODES_MIN)
 		buf_printf(why, "a cluster needs %d nodes: start a new node first", CLUSTER_NODES_MIN);
 	else
 		catalogue_each(m->catalogue, row_allows_removal, &check);
@@ -204,7 +210,7 @@ static void removal_record(struct membership *m, unsigned number, struct operato
 	catalogue_member_set(m->catalogue, number, &member, &removal->catalogue_req);
 }
 
-void operator_remove(struct membership *m, const char *name, struct operator_req *r)
+void operator_remove(struct membership *m, const char *name, enum removal_kind kind, struct operator_req *r)
 {
 	int number = member_by_name(m, name);
 	struct buf why = { 0 };
@@ -214,7 +220,7 @@ void operator_remove(struct membership *m, const char *name, struct operator_req
 		operator_answer(r, ERR_NOT_FOUND, &why);
 	else if (members_removed(m) >> number & 1)
 		survey_start(m, remove_conclude, catalogue_members(m->catalogue)->at[number].id, r);
-	else if (!member_can_be_removed(m, (unsigned)number, &why))
+	else if (!member_can_be_removed(m, (unsigned)number, kind, &why))
 		operator_answer(r, ERR_INVALID, &why);
 	else
 		removal_record(m, (unsigned)number, r);

@@ -243,6 +243,8 @@ static bool steer_group(struct membership *m, uint64_t id, struct target target)
 	if (space_hands_over(m, id, &s)) return true;
 	if (!m->is_current) return false;
 	struct differences d = steer_compare(m, &s, target);
+	/* A removed node keeps its vote until a third one has joined: see catalogue_serving_term. */
+	d.is_incomplete |= id == CATALOGUE_GROUP && __builtin_popcount(target.voters) < CLUSTER_NODES_MIN;
 	bool is_moving = id != CATALOGUE_GROUP && (d.extra_voter || d.is_self_extra);
 	group_pace(g, is_moving ? m->conf->healing.move_bytes_per_s : 0);
 	struct move *move = steer_choose(m, id, &s, &d, target);

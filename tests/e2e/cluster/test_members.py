@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from cli_run import thebes
-from harness import eventually, until
+from harness import eventually, free_port, until
+from leaf_sites import page
 from replicas import (
     RETRIED,
     Load,
@@ -203,6 +204,40 @@ async def test_a_stream_with_two_replicas_is_recovered_after_one_disk_is_lost(ma
     nc = await connect(three[kept])
     await lead_at(nc, lost)
     assert await read_all(nc) == messages
+
+
+async def test_a_lost_node_of_three_is_removed_by_its_id_before_the_new_one_starts(make_server, connect):
+    four = Nodes(make_server).start()
+    nc = await connect(four[0])
+    await add_stream(nc, 3)
+    messages = await fill(nc, ["before"])
+    await all_current(nc)
+
+    async def ask(subject, body=None):
+        with contextlib.suppress(*RETRIED):
+            return await request(nc, subject, body, timeout=3)
+        return {}
+
+    await eventually(lambda: ask("META.LEADER.STEPDOWN", {"placement": {"preferred": "n0"}}), lambda answer: "no other node" in str(answer), "n0 as leader")
+    lost = next(r["peer"] for r in page(four[0], "/jsz")["meta_cluster"]["replicas"] if r["name"] == "n2")
+    four[2].kill()
+    await eventually(lambda: ask("SERVER.REMOVE", {"peer_id": lost}), lambda answer: answer.get("success"), "the removal")
+    messages |= await fill(nc, ["on two nodes"])
+    code, out, _ = await asyncio.to_thread(thebes, "-s", four[0].url(), "doctor")
+    assert code != 0 and "start a third node" in out
+    for node in four.nodes[:2]:
+        assert node.stop() == 0
+    four.ready([node.start() for node in four.nodes[:2]])
+    nc = await connect(four[0])
+    await add_stream(nc, 1, "ONE")
+
+    four.ports.append(free_port())
+    four.ready([make_server(config=four.text(3), jetstream=True)])
+    await eventually(lambda: ask("SERVER.REMOVE", {"peer": "n2"}), lambda answer: answer.get("remaining") == 0, "the end of the removal")
+    await all_current(nc)
+    assert await holders(nc) == {"n0", "n1", "n3"}
+    four[0].kill()
+    assert await read_all(await connect(four[1])) == messages
 
 
 async def test_recovery_names_a_removed_node_that_does_not_answer(make_server, connect):

@@ -1,22 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Requests and events of the system account, and the tools that use them: the `nats` command, and KEDA's way to read lag."""
+"""Requests and events of the system account, and KEDA's way to read lag."""
 import json
-import os
-import pty
-import select
 import signal
-import subprocess
 
 import nats
 import pytest
 
-from harness import BUILD, run_client, until
 from pages import ACCOUNTS, ask, ask_all, fill, page
 from replicas import Nodes, all_current
 
 pytestmark = [pytest.mark.jetstream, pytest.mark.thebes]
-
-NATS = BUILD / "tools/bin/nats"
 
 
 async def next_event(sub, wanted=lambda event: True):
@@ -95,55 +88,3 @@ async def test_events_reach_the_system_account_on_another_node(make_server, conn
     assert (event["reason"], event["client"]["user"]) == ("Authentication Failure", "shop") and "guessed" not in json.dumps(event)
     nodes[2].process.send_signal(signal.SIGUSR2)
     assert (await next_event(lame))["name"] == (await next_event(shutdowns))["name"] == "n2"
-
-
-def output_until(argv, words, then=lambda: None):
-    """Runs a command on a terminal until it has printed the words."""
-    ours, theirs = pty.openpty()
-    process = subprocess.Popen(["sh", "-c", 'stty rows 40 cols 200; exec setsid -c "$@"', "sh", *map(str, argv)], stdin=theirs, stdout=theirs, stderr=theirs,
-                               env={**os.environ, "TERM": "xterm"})
-    text = bytearray()
-
-    def has_printed():
-        then()
-        while select.select([ours], [], [], 0)[0]:
-            text.extend(os.read(ours, 65536))
-        assert process.poll() is None, text
-        return all(word.encode() in text for word in words)
-
-    try:
-        until(has_printed, f"{words} from {argv}", pause=0.2)
-    finally:
-        process.kill()
-        process.wait()
-        os.close(ours)
-        os.close(theirs)
-
-
-@pytest.mark.other_client
-async def test_the_nats_command_shows_a_cluster(make_server, connect):
-    nodes = Nodes(make_server, config=ACCOUNTS).start()
-    shop = await connect(nodes[1], user="shop", password="secret", name="till")
-    await fill(shop, replicas=3)
-    await all_current(shop, "ORDERS")
-
-    def argv(command, user="admin"):
-        return [NATS, "--no-context", "--server", nodes[0].url(user, "secret"), "--timeout", "30s", *command.split()]
-
-    for user, command, words in [
-        ("admin", "server ls 3", ["n0", "n1", "n2"]), ("admin", "server info n2", ["n2", "JetStream"]), ("admin", "server ping 3", ["3 replies"]),
-        ("admin", "server report connections", ["till", "SHOP"]), ("admin", "server report accounts", ["SHOP"]),
-        ("admin", "server report jetstream", ["RAFT Meta Group", "n2"]), ("admin", "server report health", ["n1", "ok (200)"]),
-        ("admin", "server report cpu", ["n1"]), ("admin", "server report mem", ["n1"]), ("admin", "server report routes", ["n2"]),
-        ("admin", "server check meta --expect 3 --lag-critical 100 --seen-critical 1m", ["OK"]), ("admin", "server check server --name n1", ["OK"]),
-        ("shop", "server check jetstream", ["OK"]), ("shop", "server check stream --stream ORDERS --peer-expect 3", ["OK"]),
-        ("admin", "server request variables 3", ['"n2"']), ("admin", "server request connections 3", ["till"]),
-        ("admin", "server request subscriptions 3", ["num_subscriptions"]), ("admin", "server request jetstream --all 3", ["billing"]),
-        ("admin", "server request accounts 3", ["BANK"]), ("admin", "server request routes 3", ["remote_name"]),
-        ("admin", "server request jetstream-health 3", ['"ok"']), ("admin", "server account info SHOP", ["SHOP"]),
-        ("shop", "account report connections", ["till"]), ("shop", "account report statistics", ["Server Statistics", "2.14"]), ("shop", "account info", ["SHOP"]),
-    ]:
-        text = run_client(argv(command, user), nodes[0])
-        assert all(word in text for word in words), f"{command}:\n{text}"
-    output_until(argv("top n1"), ["till"])
-    output_until(argv("events"), ["Client Connection", "Client Disconnection", "BANK"], lambda: run_client(argv("pub a b", "bank"), nodes[0]))

@@ -90,6 +90,19 @@ static void check_members(struct checkup *k, const struct monitor *m)
 	}
 }
 
+static void check_vacancy(struct checkup *k, const struct monitor *m)
+{
+	const struct catalogue_members *members = catalogue_members(m->store.catalogue);
+	unsigned left = 0;
+	struct finding f;
+	for (unsigned i = 0; i < members->count; i++) left += !members->at[i].is_removed;
+	if (left >= 3 || left == members->count || !finding_init(&f, k, CHECK_node_down, NULL)) return;
+	f.is_critical = true;
+	buf_append_str(&f.summary, "a node was removed, and the cluster stops if one of the other two fails");
+	buf_append_str(&f.remedy, "start a third node with an empty store");
+	checkup_add(k, &f);
+}
+
 static void check_readiness(struct checkup *k, const struct monitor *m)
 {
 	const char *trouble = membership_trouble(m->store.membership);
@@ -556,6 +569,7 @@ void checkup_check_node(struct checkup *k)
 	check_storage_limits(k, m->store.stations);
 	if (!m->store.membership) return;
 	check_members(k, m);
+	check_vacancy(k, m);
 	check_readiness(k, m);
 	check_lagging_nodes(k, m);
 }

@@ -4,6 +4,7 @@ import { get, runQuery } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { h, redraw } from "../lib/dom.js";
 import { count, parseDuration, plural } from "../lib/format.js";
+import { spreadsheetLines } from "../lib/spreadsheet.js";
 import { commandLine } from "../ui/code.js";
 import { button } from "../ui/controls.js";
 import { expressionHelp } from "../ui/expression-help.js";
@@ -90,12 +91,22 @@ function cellView(json) {
 	return text.length > CELL_CHARACTERS_MAX ? `${text.slice(0, CELL_CHARACTERS_MAX)}…` : text;
 }
 
+/** @param {string} name @param {string[]} lines */
+function save(name, lines) {
+	const link = Object.assign(document.createElement("a"), { download: name, href: URL.createObjectURL(new Blob(lines)) });
+	link.click();
+	URL.revokeObjectURL(link.href);
+}
+
+/** Saves what `thebes query --spreadsheet` prints. @param {Api.QueryResult} result */
+function exportSpreadsheet({ columns, rows }) {
+	save("query.csv", spreadsheetLines(columns, rows.map((row) => columns.map((name) => String(row[name])))));
+}
+
 /** Saves what `thebes query --json` prints. @param {Api.QueryResult} result */
 function download({ columns, rows }) {
 	const lines = rows.map((row) => `{${columns.map((name) => `${JSON.stringify(name)}:${String(row[name])}`).join(",")}}\n`);
-	const link = Object.assign(document.createElement("a"), { download: "query.jsonl", href: URL.createObjectURL(new Blob(lines)) });
-	link.click();
-	URL.revokeObjectURL(link.href);
+	save("query.jsonl", lines);
 }
 
 /** @param {import("../lib/page.js").Page} page @param {Api.QueryResult} result */
@@ -108,7 +119,10 @@ function resultView(page, result) {
 		cell: (/** @type {Record<string, unknown>} */ row) => cellView(String(row[title])),
 	}));
 	const description = `${count(result.matched)} of ${plural(result.examined, "message")} matched`;
-	const actions = button("Download", { icon: "download", small: true, onclick: () => download(result) });
+	const actions = [
+		button("Export CSV", { icon: "download", small: true, onclick: () => exportSpreadsheet(result) }),
+		button("Download", { icon: "download", small: true, onclick: () => download(result) }),
+	];
 	return [
 		result.has_more && notice("warn", `There are more rows than the first ${count(result.rows.length)}`, "The command line prints all of them."),
 		result.incomplete > 0 &&

@@ -40,3 +40,16 @@ def test_a_query_shows_exact_rows_or_why_it_has_none(make_site, visit):
     press(page, "Stop")
     expect(main).to_contain_text("You have stopped it")
     expect(rows(page, "Rows")).to_have_count(0)
+
+
+def test_the_export_has_the_bytes_of_the_command_for_spreadsheets(make_site, visit):
+    site = make_site()
+    site.cli("station", "add", "cells")
+    produce(site, "cells", [json.dumps({"a": value}) for value in ("=1+1", -5, "-5", " @a", "\t1", "\uff1d1", 'a;"b"', "", None, True, {"b": [1, 2]}, 2**70)])
+    page = visit(site, "/query?from=cells")
+    fill(page, {"Select": "a = payload.a"})
+    press(page, "Run")
+    with page.expect_download() as saved:
+        press(page, "Export CSV")
+    exported = saved.value.path().read_text()
+    assert exported.startswith("a\n'=1+1\n-5\n'-5\n") and exported == site.cli("query", "cells", "--select", "a = payload.a", "--spreadsheet")

@@ -93,16 +93,32 @@ static int query_run_here(struct query *q, struct nats_conn *conn, const struct 
 struct query_sheet {
 	json_t *columns; /* borrowed */
 	size_t *widths;  /* owned: of the widest cell so far */
-	bool is_csv;
+	bool is_csv, is_for_spreadsheet;
+	uint64_t formula_count; /* of the texts that were written without an apostrophe */
 	struct buf out, text;
 };
 
-/* RFC 4180. An empty text has quotes, which NULL has not. */
-static void sheet_add_csv_cell(struct buf *to, struct slice text)
+/* Returns true if a spreadsheet would evaluate the text. console/lib/spreadsheet.js has the same rule. */
+static bool text_is_like_formula(struct slice text)
 {
-	bool is_quoted = text.n == 0;
+	static const char *const starts[] = { "=", "+", "-", "@", "\t", "\r", "\n", "\uff1d", "\uff0b", "\uff0d",
+		"\uff20" };
+	while (text.n && text.p[0] == ' ') text = slice_from(text, 1);
+	for (size_t i = 0; i < COUNT_OF(starts); i++)
+		if (slice_has_prefix(text, slice_of_str(starts[i]))) return true;
+	return false;
+}
+
+/* RFC 4180. An empty text has quotes, which NULL has not. Some spreadsheets divide cells at semicolons. */
+static void sheet_add_csv_cell(struct query_sheet *s, struct slice text, bool is_text)
+{
+	struct buf *to = &s->out;
+	const bool is_like_formula = is_text && text_is_like_formula(text);
+	bool is_quoted = text.n == 0 || (s->is_for_spreadsheet && slice_find(text, ';') >= 0);
 	for (size_t i = 0; i < text.n; i++) is_quoted |= text.p[i] < ' ' || text.p[i] == ',' || text.p[i] == '"';
 	if (is_quoted) buf_append_byte(to, '"');
+	if (is_like_formula && s->is_for_spreadsheet) buf_append_byte(to, '\'');
+	s->formula_count += is_like_formula && !s->is_for_spreadsheet;
 	for (size_t i = 0; i < text.n; i++) {
 		if (text.p[i] == '"') buf_append_byte(to, '"');
 		buf_append_byte(to, text.p[i]);
@@ -127,14 +143,14 @@ static void sheet_add_line(struct query_sheet *s, struct slice row)
 	for (size_t i = 0; i < json_array_size(s->columns); i++) {
 		struct slice text = is_heading ? json_slice(json_array_get(s->columns, i)) : query_cell_take(&row);
 		bool is_null = !is_heading && slice_eq(text, SLICE("null"));
+		bool is_text = is_heading || slice_has_prefix(text, SLICE("\""));
 		buf_clear(&s->text);
-		if (!is_heading && slice_has_prefix(text, SLICE("\"")) && json_string_parse(&text, &s->text))
-			text = buf_slice(&s->text);
+		if (!is_heading && is_text && json_string_parse(&text, &s->text)) text = buf_slice(&s->text);
 		if (i > 0) buf_append_str(&s->out, s->is_csv ? "," : "  ");
 		if (!s->is_csv)
 			sheet_add_table_cell(s, i, is_null ? SLICE("NULL") : text);
 		else if (!is_null)
-			sheet_add_csv_cell(&s->out, text);
+			sheet_add_csv_cell(s, text, is_text);
 	}
 	buf_append_byte(&s->out, '\n');
 }
@@ -142,10 +158,12 @@ static void sheet_add_line(struct query_sheet *s, struct slice row)
 static int query_print(const struct query *q, const struct options *o)
 {
 	size_t count = query_progress(q).row_count;
-	struct query_sheet s = { .columns = query_columns(q), .is_csv = o->csv };
+	struct query_sheet s = {
+		.columns = query_columns(q), .is_csv = o->csv || o->spreadsheet, .is_for_spreadsheet = o->spreadsheet
+	};
 	int status = EXIT_DONE;
 	s.widths = mem_zalloc(json_array_size(s.columns) * sizeof *s.widths);
-	for (size_t i = 0; i < count && !o->json && !o->csv; i++, buf_clear(&s.out))
+	for (size_t i = 0; i < count && !o->json && !s.is_csv; i++, buf_clear(&s.out))
 		sheet_add_line(&s, query_row(q, i));
 	if (!o->json) sheet_add_line(&s, SLICE_NULL);
 	stop_catch_signals();
@@ -160,6 +178,10 @@ static int query_print(const struct query *q, const struct options *o)
 		buf_clear(&s.out);
 	}
 	if (s.out.n) status = output_write(o, buf_slice(&s.out));
+	if (s.formula_count)
+		cli_warn(o,
+			"a spreadsheet would take %" PRIu64 " of these texts for a formula: use --spreadsheet for one",
+			s.formula_count);
 	mem_free(s.widths);
 	buf_deinit(&s.out);
 	buf_deinit(&s.text);
@@ -169,6 +191,7 @@ static int query_print(const struct query *q, const struct options *o)
 int cli_query(struct nats_conn *conn, const struct options *o)
 {
 	if (o->csv && o->json) return cli_usage_error(o, "give either --csv or --json");
+	if (o->spreadsheet && o->json) return cli_usage_error(o, "give either --spreadsheet or --json");
 	json_t *request = query_request_new(o);
 	if (!request) return EXIT_USAGE;
 	struct query *q = query_new(request, QUERY_CLI_MEMORY_BYTES, hash_bytes(conn->id, sizeof conn->id, 0));

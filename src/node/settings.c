@@ -358,6 +358,7 @@ static void auth_add_roles(struct arena *a, const struct conf_oidc *c, struct au
 		uint64_t hash = 0;
 		for (size_t k = 0; k < COUNT_OF(texts); k++) hash = hash_add_text(hash, texts[k]);
 		for (size_t k = 0; k < p->audience.count; k++) hash = hash_add_text(hash, p->audience.at[k]);
+		if (p->audience_claim) hash = hash_add_text(hash, p->audience_claim);
 		for (const struct conf_oidc_role *role = p->roles; role < p->roles + p->role_count; role++) {
 			ASSERT(role->is_management == !role->permissions);
 			hash = hash_add_text(hash, role->when);

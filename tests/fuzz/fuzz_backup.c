@@ -4,6 +4,7 @@
 #include <openssl/sha.h>
 
 #include "thebes/backup_format.h"
+#include "thebes/cipher_text.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -95,13 +96,16 @@ static void read_encrypted(struct slice in)
 	struct buf sealed = { 0 }, plain = { 0 };
 	read_manifest(in, key);
 	read_file(in, key);
+	if (in.n < 4 || le32_get(in.p) < 16 || le32_get(in.p) > CIPHER_ROUNDS_MAX) /* others only take long */
+		ASSERT(backup_key_open(key, 1, true, in, &plain) != OK);
+	const bool has_rounds = backup_key_has_rounds(key);
 	backup_key_seal(key, 1, in, &sealed);
 	read_manifest(buf_slice(&sealed), key);
 	size_t at = crc32c(0, sealed.p, sealed.n) % sealed.n;
-	enum err renamed = backup_key_open(key, 2, buf_slice(&sealed), &plain);
-	enum err cut = backup_key_open(key, 1, slice_first(buf_slice(&sealed), at), &plain);
+	enum err renamed = backup_key_open(key, 2, has_rounds, buf_slice(&sealed), &plain);
+	enum err cut = backup_key_open(key, 1, has_rounds, slice_first(buf_slice(&sealed), at), &plain);
 	sealed.p[at] ^= 1;
-	enum err changed = backup_key_open(key, 1, buf_slice(&sealed), &plain);
+	enum err changed = backup_key_open(key, 1, has_rounds, buf_slice(&sealed), &plain);
 	ASSERT(renamed == ERR_CORRUPT && cut == ERR_CORRUPT && changed != OK && plain.n == 0);
 	buf_deinit(&sealed);
 	buf_deinit(&plain);

@@ -2,6 +2,10 @@
 add_library(thebes_sim STATIC sim.c sim_fiber.c sim_node.c sim_net.c sim_pipe.c sim_client.c sim_child.c sim_page.c sim_tree.c sim_disk.c)
 target_include_directories(thebes_sim PUBLIC ${CMAKE_SOURCE_DIR}/tests ${THEBES_INCLUDES})
 target_link_libraries(thebes_sim PUBLIC thebes_io thebes_base PRIVATE thebes_warnings)
+add_library(thebes_few_rounds OBJECT few_rounds.c)
+target_include_directories(thebes_few_rounds PRIVATE ${THEBES_INCLUDES})
+target_link_libraries(thebes_few_rounds PRIVATE thebes_warnings)
+target_link_libraries(thebes_sim INTERFACE $<TARGET_OBJECTS:thebes_few_rounds>)
 # The fortified longjmp refuses to switch between the stacks of fibers.
 set_source_files_properties(sim_fiber.c PROPERTIES COMPILE_OPTIONS -U_FORTIFY_SOURCE)
 

@@ -5,7 +5,7 @@
 
 #include "sim/sim.h"
 
-/* Both have CIPHER_TEXT_BYTES_STRONG bytes without blanks, because a shorter key makes each start slow. */
+/* Both have CIPHER_TEXT_BYTES_STRONG bytes without blanks, because below format level 7 a shorter key makes each start slow. */
 #define SIM_STORE_KEY "the-key-of-every-simulated-store"
 #define SIM_STORE_OTHER_KEY "another-key-for-a-simulated-store"
 

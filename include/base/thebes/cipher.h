@@ -26,9 +26,6 @@ struct cipher_key {
 /* Returns the operator's key in the content of a key file: all but the line ends after it. Empty if there is none, or if it
  * has a NUL or more than CIPHER_TEXT_BYTES_MAX bytes. */
 struct slice cipher_text_of_file(struct slice content);
-/* PBKDF2-HMAC-SHA-256. A text below CIPHER_TEXT_BYTES_STRONG bytes gets 600,000 rounds, which is too slow for the loop; a
- * longer one gets one round. */
-void cipher_key_from_text(struct slice text, struct slice salt, struct cipher_key *out);
 /* HMAC-SHA-256: an independent key for each label. */
 void cipher_key_derive(const struct cipher_key *key, struct slice label, struct cipher_key *out);
 void cipher_key_wipe(struct cipher_key *key);

@@ -3,13 +3,14 @@
 #ifndef THEBES_CIPHER_TEXT_H
 #define THEBES_CIPHER_TEXT_H
 
+#include "thebes/base/byte_order_mark.h"
 #include "thebes/cipher.h"
 
 /* Appends the key without the bytes that editors add and change: a byte order mark, blanks and line ends. */
 static inline void cipher_text_append_bare(struct buf *to, struct slice text)
 {
-	const struct slice mark = SLICE("\xef\xbb\xbf");
-	for (size_t i = slice_has_prefix(text, mark) ? mark.n : 0; i < text.n; i++)
+	text = slice_without_mark(text);
+	for (size_t i = 0; i < text.n; i++)
 		if (slice_find(SLICE(" \t\r\n"), text.p[i]) < 0) buf_append_byte(to, text.p[i]);
 }
 
@@ -22,5 +23,15 @@ static inline size_t cipher_text_bare_bytes(struct slice text)
 	buf_deinit(&bare);
 	return n;
 }
+
+/* Returns true for a key such as `$KEY`, `${KEY}` or `{{ .key }}`, which a shell or a template should have replaced. */
+bool cipher_text_is_like_variable(struct slice text);
+
+/* From this format level on, each new key of a store, a backup or a tier is stretched, and its rounds are recorded. */
+enum { CIPHER_ROUNDS_FORMAT_LEVEL = 7, CIPHER_ROUNDS = 600000, CIPHER_ROUNDS_MAX = 10000000 };
+uint32_t cipher_rounds_for_new_keys(void); /* CIPHER_ROUNDS, which take too long for the loop */
+/* PBKDF2-HMAC-SHA-256. 0 rounds mean that none are recorded: a text below CIPHER_TEXT_BYTES_STRONG bytes then has
+ * CIPHER_ROUNDS, and a longer one has one round. */
+void cipher_key_from_text(struct slice text, struct slice salt, uint32_t rounds, struct cipher_key *out);
 
 #endif

@@ -169,6 +169,7 @@ struct conf_oidc_role {
 struct conf_oidc_provider {
 	const char *name, *issuer, *user_claim, *scopes; /* never NULL */
 	struct conf_strings audience;
+	const char *audience_claim, *internal_url;
 	const char *jwks_url, *jwks_file, *ca_file, *token_file;
 	const char *title, *client_id, *client_secret, *cli_client_id;
 	uint64_t key_refresh_ns, session_lifetime_ns;

@@ -53,6 +53,7 @@ struct expr_input *expr_input_new(void);
 void expr_input_free(struct expr_input *in); /* accepts NULL */
 /* Borrows the slices until the next call, and renews the budget. `header` is a whole block, or empty. */
 void expr_input_set(struct expr_input *in, struct slice subject, struct slice header, struct slice payload);
+void expr_input_take_texts_as_arrays(struct expr_input *in); /* from now on ANY and ALL take a text as one item */
 void expr_input_set_time(struct expr_input *in, int64_t stored_ns); /* after expr_input_set; 0: unknown */
 
 /* Where the following messages come from. Zeroed: unknown. */

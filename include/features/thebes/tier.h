@@ -4,6 +4,7 @@
 #ifndef THEBES_TIER_H
 #define THEBES_TIER_H
 
+#include "thebes/cipher.h"
 #include "thebes/conf.h"
 #include "thebes/net.h"
 #include "thebes/objects.h"
@@ -32,9 +33,17 @@ void tiers_free(struct tiers *t);
 /* ---- checks on the catalogue's leader; they return false with *e set ---- */
 
 object_check_fn tier_check;
-/* Adds the keys of `old`, which may be NULL, to the fields of a put: no change of a tier makes an object unreadable. */
-must_check bool tier_keys_complete(
-	const struct log *log, struct json_t *fields, const struct object *old, struct js_error *e);
+/* Returns the key in the fields of a put if the format level has it stretched; else nothing. */
+struct slice tier_text_to_stretch(const struct log *log, const struct json_t *fields);
+void tier_secret_derive(struct slice text, uint32_t rounds, struct cipher_key *out); /* any thread */
+struct tier_stretched {
+	struct cipher_key secret;
+	uint32_t rounds;
+};
+/* Adds the keys of `old` to the fields of a put: no change of a tier makes an object unreadable. Both `old` and
+ * `stretched`, the result for tier_text_to_stretch, may be NULL. */
+must_check bool tier_keys_complete(const struct log *log, struct json_t *fields, const struct object *old,
+	const struct tier_stretched *stretched, struct js_error *e);
 /* `now` is NULL for a new stream. */
 must_check bool tier_config_check(const struct tiers *t, struct slice account, const struct stream_config *c,
 	const struct stream_config *now, struct js_error *e);

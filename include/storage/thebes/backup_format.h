@@ -18,6 +18,7 @@
 enum {
 	BACKUP_FORMAT_VERSION = 1,
 	BACKUP_FORMAT_VERSION_ENCRYPTED = 2,
+	BACKUP_FORMAT_VERSION_STRETCHED = 3, /* encrypted, with the rounds of the key */
 	BACKUP_NAME_BYTES = 64,
 	BACKUP_FILE_BYTES_MAX = 256 * 1024 * 1024, /* also of its content, and of a manifest */
 };

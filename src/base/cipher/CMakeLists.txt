@@ -1,1 +1,1 @@
-thebes_module(cipher SOURCES cipher.c file.c DEPS base io PRIVATE_DEPS PkgConfig::OPENSSL)
+thebes_module(cipher SOURCES cipher.c file.c text.c rounds.c DEPS base io PRIVATE_DEPS PkgConfig::OPENSSL APART rounds.c)

@@ -7,7 +7,7 @@
 
 #include "thebes/cipher_text.h"
 
-enum { SHORT_TEXT_ROUNDS = 600000, SECTOR_BLOCKS = CIPHER_SECTOR_BYTES / CIPHER_BLOCK_BYTES };
+enum { SECTOR_BLOCKS = CIPHER_SECTOR_BYTES / CIPHER_BLOCK_BYTES };
 _Static_assert(sizeof(struct cipher_xts_key) == (size_t)2 * CIPHER_KEY_BYTES, "OpenSSL takes both halves as one key");
 
 /* With valid arguments OpenSSL fails only for lack of memory. */
@@ -42,11 +42,12 @@ struct slice cipher_text_of_file(struct slice content)
 	return cipher_text_bare_bytes(content) && !memchr(content.p, 0, content.n) ? content : SLICE_NULL;
 }
 
-void cipher_key_from_text(struct slice text, struct slice salt, struct cipher_key *out)
+void cipher_key_from_text(struct slice text, struct slice salt, uint32_t rounds, struct cipher_key *out)
 {
-	int rounds = text.n < CIPHER_TEXT_BYTES_STRONG ? SHORT_TEXT_ROUNDS : 1;
+	ASSERT(rounds <= CIPHER_ROUNDS_MAX);
+	if (rounds == 0) rounds = text.n < CIPHER_TEXT_BYTES_STRONG ? CIPHER_ROUNDS : 1;
 	cipher_require(PKCS5_PBKDF2_HMAC((const char *)text.p, cipher_length(text.n), salt.p, cipher_length(salt.n),
-		rounds, EVP_sha256(), CIPHER_KEY_BYTES, out->bytes));
+		(int)rounds, EVP_sha256(), CIPHER_KEY_BYTES, out->bytes));
 }
 
 void cipher_key_derive(const struct cipher_key *key, struct slice label, struct cipher_key *out)

@@ -31,6 +31,28 @@ static bool cipher_is_known(const char *name)
 	return false;
 }
 
+/* The text is not quoted, because it is the key all the same. */
+static void key_warn_of_variable(struct conf_read *r, struct conf_place at, const char *name, const char *text)
+{
+	if (text && cipher_text_is_like_variable(slice_of_str(text)))
+		conf_warn(r->report, at,
+			"%s: the key looks like a variable that was not expanded, and is used as it stands, so it is "
+			"easy to "
+			"guess. A variable is written $NAME, without quotes or braces, and is not expanded in a key "
+			"file",
+			name);
+}
+
+static void keys_warn_of_variables(struct conf_read *r)
+{
+	const struct conf *c = r->conf;
+	const bool has_file = c->jetstream.key.file != NULL;
+	key_warn_of_variable(r, conf_place_of(r, SECTION_JETSTREAM, has_file ? "key_file" : "key"),
+		has_file ? "jetstream.key_file" : "jetstream.key", c->jetstream.key.text);
+	key_warn_of_variable(r, conf_place_of(r, SECTION_TOP, "backup_key"), "backup_key", c->backup_key);
+	key_warn_of_variable(r, conf_place_of(r, SECTION_WEB, "secret"), "web.secret", c->web.secret);
+}
+
 void conf_check_encryption(struct conf_read *r)
 {
 	struct conf_store_key *key = &r->conf->jetstream.key, *previous = &r->conf->jetstream.prev_key;
@@ -42,6 +64,7 @@ void conf_check_encryption(struct conf_read *r)
 	if (previous->text && !*previous->text) previous->text = NULL;
 	store_key_load(r, key, "key", "key_file");
 	store_key_load(r, previous, "prev_key", "prev_key_file");
+	keys_warn_of_variables(r);
 	if (previous->text && !key->text && !key->file)
 		conf_error(r->report,
 			conf_place_of(r, SECTION_JETSTREAM, previous->file ? "prev_key_file" : "prev_key"),

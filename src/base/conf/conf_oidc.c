@@ -65,6 +65,9 @@ static const char *oidc_provider_problem(const struct conf_oidc *all, const stru
 	if (!p->issuer || !*p->issuer) return "an issuer";
 	if (conf_oidc_needs_discovery(p) && !oidc_url_is_safe(p, p->issuer))
 		return "an issuer that begins with https://; http:// takes allow_http";
+	if (p->internal_url && (!oidc_url_is_safe(p, p->internal_url) || strchr(p->internal_url, '?')))
+		return "an internal_url that begins with https://, without a query; http:// takes allow_http";
+	if (p->audience_claim && !*p->audience_claim) return "the name of a claim in audience_claim";
 	if (p->jwks_url && !oidc_url_is_safe(p, p->jwks_url))
 		return "a jwks_url that begins with https://; http:// takes allow_http";
 	if (p->jwks_url && p->jwks_file) return "either jwks_url or jwks_file";

@@ -185,10 +185,17 @@ static enum expr_truth test_like(const struct expr_node *n, struct expr_input *i
 static enum expr_truth test_items(const struct expr_node *n, struct expr_input *in)
 {
 	const struct json_value *array = field_find(n->first, in);
-	if (!json_value_is(array, KINDS_ARRAY)) return EXPR_UNKNOWN;
+	if (!json_value_is(array, in->takes_texts_as_arrays ? KINDS_ARRAY | KINDS_STRING : KINDS_ARRAY))
+		return EXPR_UNKNOWN;
 	ASSERT(n->item > 0 && n->item < COUNT_OF(in->items));
 	/* In `(a = ANY(x)) = ANY(y)` both have the same number, and the inner one runs inside the outer one. */
 	const struct json_value *outer = in->items[n->item];
+	if (json_value_is(array, KINDS_STRING)) {
+		in->items[n->item] = array;
+		const enum expr_truth of_text = node_test(n->first->next, in);
+		in->items[n->item] = outer;
+		return of_text;
+	}
 	enum expr_truth decisive = truth_of_bool(n->op == OP_ANY), result = truth_of_bool(n->op != OP_ANY);
 	JSON_EACH_ITEM (item, array) {
 		in->items[n->item] = item;

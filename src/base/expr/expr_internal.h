@@ -166,6 +166,7 @@ struct expr_input {
 		struct expr_found *found; /* in the arena; the tapes are owned */
 		int64_t left_at_unread;   /* of the budget; -1: no key was unread */
 	} lookups;
+	bool takes_texts_as_arrays;
 	struct schema_budget budget;
 	const char *problem, *failure; /* why the payload has no fields; why a value could not be computed */
 	enum { PAYLOAD_UNREAD, PAYLOAD_PARSED, PAYLOAD_INVALID } payload_state;

@@ -37,6 +37,8 @@ void expr_input_free(struct expr_input *in)
 	mem_free(in);
 }
 
+void expr_input_take_texts_as_arrays(struct expr_input *in) { in->takes_texts_as_arrays = true; }
+
 void expr_input_set(struct expr_input *in, struct slice subject, struct slice header, struct slice payload)
 {
 	in->subject = subject;

@@ -400,6 +400,15 @@ static void fetch_on_end(void *owner, enum err e, const char *why)
 
 /* ---- the request ---- */
 
+static bool fetch_has_header(const struct http_fetch *f, const char *name)
+{
+	for (struct slice lines = buf_slice(&f->headers); lines.n;) {
+		struct slice line = http_split(&lines, '\n');
+		if (slice_eq_nocase(http_split(&line, ':'), slice_of_str(name))) return true;
+	}
+	return false;
+}
+
 static void fetch_write(void *owner)
 {
 	struct http_fetch *f = owner;
@@ -411,6 +420,7 @@ static void fetch_write(void *owner)
 		buf_printf(&head, "http://%.*s", SLICE_FMT(u->authority));
 	buf_printf(&head, "%.*s%s%.*s HTTP/1.1\r\nHost: %.*s\r\n%s", SLICE_FMT(u->path.n ? u->path : SLICE("/")),
 		u->query.n ? "?" : "", SLICE_FMT(u->query), SLICE_FMT(u->authority), buf_str(&for_proxy));
+	if (!fetch_has_header(f, "User-Agent")) buf_append_str(&head, "User-Agent: thebes/" THEBES_VERSION "\r\n");
 	if (!fetch_can_reuse(f)) buf_append_str(&head, "Connection: close\r\n");
 	if (f->body.n || (!fetch_has_method(f, "GET") && !fetch_has_method(f, "HEAD")))
 		buf_printf(&head, "Content-Length: %zu\r\n", f->body.n);

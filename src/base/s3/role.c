@@ -7,6 +7,7 @@
  * Any failure leads to IDLE, and to the requests that wait. */
 #include "role.h"
 
+#include "thebes/base/byte_order_mark.h"
 #include "thebes/http_fetch.h"
 #include "thebes/tls_client.h"
 
@@ -209,7 +210,9 @@ static enum err role_file_read(struct io *io, struct buf *path, struct buf *to, 
 	enum err e = io_file_open(io, buf_str(path), IO_OPEN_READ, &file);
 	if (e == OK) e = io_file_read(file, 0, buf_reserve(to, bytes_max + 1), bytes_max + 1, &to->n);
 	io_file_close(file);
-	return e == OK && to->n > bytes_max ? ERR_TOO_LARGE : e;
+	if (e == OK && to->n > bytes_max) return ERR_TOO_LARGE;
+	buf_drop_mark(to);
+	return e;
 }
 
 /* Kubernetes replaces the token while the process runs, so each renewal reads it. */

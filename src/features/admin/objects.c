@@ -13,6 +13,7 @@
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
 #include "thebes/catalogue_users.h"
+#include "thebes/cipher_text.h"
 #include "thebes/conf.h"
 #include "thebes/connector.h"
 #include "thebes/flow.h"
@@ -22,6 +23,7 @@
 #include "thebes/requests/alert.h"
 #include "thebes/requests/connector.h"
 #include "thebes/requests/flow.h"
+#include "thebes/station_schema.h"
 #include "thebes/stored_user.h"
 #include "thebes/tier.h"
 
@@ -161,9 +163,32 @@ struct object_call {
 	struct api_extension extension; /* of its request, which owns it */
 	struct api_request *request;    /* borrowed */
 	struct object_req req;
+	bool is_put;
+	uint64_t expected_revision;
+	char *fields; /* owned */
+	struct buf owner;
+	/* the key of a tier, which a worker stretches */
+	struct schema_job job;
+	struct buf key_text;
+	struct tier_stretched stretched;
+	unsigned refs; /* the request and the job */
 };
 
-static void object_call_free(struct api_extension *x) { mem_free(CONTAINER_OF(x, struct object_call, extension)); }
+static void object_call_unref(struct object_call *c)
+{
+	if (--c->refs > 0) return;
+	if (c->key_text.n) explicit_bzero(c->key_text.p, c->key_text.n);
+	buf_deinit(&c->key_text);
+	cipher_key_wipe(&c->stretched.secret);
+	buf_deinit(&c->owner);
+	free(c->fields);
+	mem_free(c);
+}
+
+static void object_call_free(struct api_extension *x)
+{
+	object_call_unref(CONTAINER_OF(x, struct object_call, extension));
+}
 
 static bool object_runs_as_user(const struct api_request *r)
 {
@@ -244,12 +269,14 @@ static bool flow_fields_complete(struct api_request *r, const struct object *old
 	return is_good;
 }
 
-static bool tier_fields_complete(struct api_request *r, const struct object *old, char **fields)
+static bool tier_fields_complete(struct object_call *c, const struct object *old)
 {
-	json_t *parsed = json_loads(*fields, 0, NULL);
-	bool is_good = tier_keys_complete(r->api->upgrade->log, parsed, old, &r->error);
-	free(*fields);
-	*fields = json_dumps(parsed, JSON_COMPACT);
+	struct api_request *r = c->request;
+	json_t *parsed = json_loads(c->fields, 0, NULL);
+	bool is_good =
+		tier_keys_complete(r->api->upgrade->log, parsed, old, c->key_text.n ? &c->stretched : NULL, &r->error);
+	free(c->fields);
+	c->fields = json_dumps(parsed, JSON_COMPACT);
 	json_decref(parsed);
 	return is_good;
 }
@@ -289,42 +316,85 @@ static bool object_settle_owner(struct api_request *r, const struct object *old,
 	return is_good;
 }
 
-static void object_call_start(struct api_request *r, bool is_put)
+static void object_call_write(struct object_call *c)
 {
-	char *fields = NULL;
-	struct buf owner = { 0 };
+	struct api_request *r = c->request;
+	const bool is_put = c->is_put;
 	struct object_change change = { .kind = slice_of_str(r->stream),
 		.account = r->account->name,
 		.name = slice_of_str(r->consumer),
 		.changed_by = buf_slice(&r->sender),
-		.expected_revision = OBJECT_ANY_REVISION };
-	bool is_good = (!is_put || api_sealed_secrets_open(r)) &&
-		       object_body_parse(r->body.n ? buf_slice(&r->body) : SLICE("{}"), &change.expected_revision,
-			       is_put ? &fields : NULL, &owner, &r->error);
-	buf_deinit(&r->body); /* an audit must not repeat it */
-	if (is_good && is_put && strcmp(r->stream, ALERT_KIND) == 0) is_good = alert_fits_format_level(r, fields);
-	if (is_good && !is_put && strcmp(r->stream, CONNECTOR_KIND) == 0) is_good = api_connector_may_go(r);
-	if (is_good && !is_put && strcmp(r->stream, TIER_KIND) == 0)
+		.expected_revision = c->expected_revision };
+	bool is_good = true;
+	if (is_put && strcmp(r->stream, ALERT_KIND) == 0) is_good = alert_fits_format_level(r, c->fields);
+	if (!is_put && strcmp(r->stream, CONNECTOR_KIND) == 0) is_good = api_connector_may_go(r);
+	if (!is_put && strcmp(r->stream, TIER_KIND) == 0)
 		is_good = tier_may_go(r->api->tiers, change.account, change.name, &r->error);
 	const struct object *old = object_find(r->api->catalogue, change.kind, change.account, change.name);
-	if (is_good && is_put && strcmp(r->stream, FLOW_KIND) == 0) is_good = flow_fields_complete(r, old, &fields);
-	if (is_good && is_put && strcmp(r->stream, TIER_KIND) == 0) is_good = tier_fields_complete(r, old, &fields);
-	if (is_good && is_put) is_good = object_settle_owner(r, old, &fields, &owner);
+	if (is_put && strcmp(r->stream, FLOW_KIND) == 0) is_good = flow_fields_complete(r, old, &c->fields);
+	if (is_put && strcmp(r->stream, TIER_KIND) == 0) is_good = tier_fields_complete(c, old);
+	if (is_good && is_put) is_good = object_settle_owner(r, old, &c->fields, &c->owner);
 	if (!is_good) {
-		buf_deinit(&owner);
-		free(fields);
 		api_fail(r);
 		return;
 	}
-	struct object_call *c = NEW(struct object_call);
-	*c = (struct object_call) { .extension.free = object_call_free, .request = r, .req.done = object_call_done };
-	r->extension = &c->extension;
 	if (is_put && !old) r->change.action = "create";
-	change.json = slice_of_str(fields);
-	if (is_put) change.changed_by = buf_slice(&owner);
+	change.json = slice_of_str(c->fields);
+	if (is_put) change.changed_by = buf_slice(&c->owner);
 	(is_put ? object_put : object_delete)(r->api->catalogue, &change, &c->req);
-	buf_deinit(&owner);
-	free(fields);
+}
+
+static void stretch_job_run(struct schema_job *job)
+{
+	struct object_call *c = CONTAINER_OF(job, struct object_call, job);
+	tier_secret_derive(buf_slice(&c->key_text), c->stretched.rounds, &c->stretched.secret);
+}
+
+static void stretch_job_done(struct schema_job *job)
+{
+	struct object_call *c = CONTAINER_OF(job, struct object_call, job);
+	if (c->request->api->closing)
+		api_drop(c->request);
+	else
+		object_call_write(c);
+}
+
+static void stretch_job_free(struct schema_job *job) { object_call_unref(CONTAINER_OF(job, struct object_call, job)); }
+
+/* Returns true if the put has a new key of a tier, and continues when that is stretched. */
+static bool object_call_stretches(struct object_call *c)
+{
+	const struct api_request *r = c->request;
+	if (!c->is_put || strcmp(r->stream, TIER_KIND) != 0) return false;
+	json_t *parsed = json_loads(c->fields, 0, NULL);
+	buf_append_slice(&c->key_text, tier_text_to_stretch(r->api->upgrade->log, parsed));
+	json_decref(parsed);
+	if (c->key_text.n == 0) return false;
+	c->stretched.rounds = cipher_rounds_for_new_keys();
+	c->job = (struct schema_job) { .run = stretch_job_run, .done = stretch_job_done, .free = stretch_job_free };
+	c->refs++;
+	schema_job_submit(r->api->stations, &c->job);
+	return true;
+}
+
+static void object_call_start(struct api_request *r, bool is_put)
+{
+	struct object_call *c = NEW(struct object_call);
+	*c = (struct object_call) { .extension.free = object_call_free,
+		.request = r,
+		.req.done = object_call_done,
+		.is_put = is_put,
+		.expected_revision = OBJECT_ANY_REVISION,
+		.refs = 1 };
+	r->extension = &c->extension;
+	const bool is_good = (!is_put || api_sealed_secrets_open(r)) &&
+			     object_body_parse(r->body.n ? buf_slice(&r->body) : SLICE("{}"), &c->expected_revision,
+				     is_put ? &c->fields : NULL, &c->owner, &r->error);
+	buf_deinit(&r->body); /* an audit must not repeat it */
+	if (!is_good)
+		api_fail(r);
+	else if (!object_call_stretches(c))
+		object_call_write(c);
 }
 
 void api_object_put(struct api_request *r) { object_call_start(r, true); }

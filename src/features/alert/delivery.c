@@ -160,8 +160,7 @@ static void delivery_send(struct alert_delivery *v)
 		delivery_send_mail(v);
 		return;
 	}
-	buf_printf(&headers, "Content-Type: application/%s\r\nUser-Agent: thebes/" THEBES_VERSION "\r\n",
-		is_for_token ? "x-www-form-urlencoded" : "json");
+	buf_printf(&headers, "Content-Type: application/%s\r\n", is_for_token ? "x-www-form-urlencoded" : "json");
 	if (is_for_token)
 		oauth_print_request(&body, d);
 	else if (d->target == TARGET_SLACK)

@@ -69,7 +69,6 @@ static bool hook_check(const struct connector_definition *d, struct buf *why)
 /* A token with a blank names its own scheme, such as "Basic …". */
 static void hook_print_login(struct buf *headers, const struct connector_definition *d)
 {
-	buf_append_str(headers, "User-Agent: thebes/" THEBES_VERSION "\r\n");
 	if (*d->token) buf_printf(headers, "Authorization: %s%s\r\n", strchr(d->token, ' ') ? "" : "Bearer ", d->token);
 }
 

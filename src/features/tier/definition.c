@@ -32,7 +32,7 @@ static const char *tier_definition_take_texts(struct tier_definition *d, const j
 	} rows[] = { { "url", &d->url, "" }, { "endpoint", &d->endpoint, "" }, { "region", &d->region, "us-east-1" },
 		{ "style", &d->style, "path" }, { "access_key", &d->access_key, "" }, { "secret", &d->secret, "" },
 		{ "token", &d->token, "" }, { "tls_ca", &d->tls_ca, "" } };
-	static const char *const of_keys[] = { "encryption_key", "known_keys", "encrypted" };
+	static const char *const of_keys[] = { "encryption_key", "known_keys", "key_rounds", "encrypted" };
 	size_t known_count = 0;
 	for (size_t i = 0; i < COUNT_OF(of_keys); i++) known_count += json_object_get(fields, of_keys[i]) != NULL;
 	for (size_t i = 0; i < COUNT_OF(rows); i++) {

@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Three fields of a tier:
+/* Four fields of a tier:
  *
  *   encryption_key  a secret: the user's key for new objects
  *   known_keys      a secret that the server keeps: every key that the tier has had, derived, in base64
+ *   key_rounds      set by the server if it has stretched the encryption_key. The result is the first of known_keys
  *   encrypted       true if it has an encryption_key. A restore that lacks the secrets is refused by it */
 #include "keys.h"
 
 #include "thebes/cipher_text.h"
 #include "thebes/json.h"
 #include "tier_internal.h"
+
+#define TIER_SALT SLICE("thebes tier objects") /* fixed, so that a key can be given again to a store that has lost it */
 
 const struct tier_key *tier_keys_find(const struct tier_keys *k, struct slice id)
 {
@@ -29,19 +32,19 @@ static void tier_keys_add(struct tier_keys *k, const uint8_t secret[CIPHER_KEY_B
 	k->items[k->count++] = key;
 }
 
-/* A short text would need a derivation that is too slow for the loop. */
-static bool tier_keys_add_text(struct tier_keys *k, struct slice text)
+/* Without recorded rounds, a short text would need a derivation that is too slow for the loop. */
+static bool tier_text_is_key(struct slice text)
+{
+	return text.n <= CIPHER_TEXT_BYTES_MAX && cipher_text_bare_bytes(text) >= CIPHER_TEXT_BYTES_STRONG;
+}
+
+void tier_secret_derive(struct slice text, uint32_t rounds, struct cipher_key *out)
 {
 	struct buf bare = { 0 };
-	struct cipher_key secret;
 	cipher_text_append_bare(&bare, text);
-	k->encrypts = bare.n >= CIPHER_TEXT_BYTES_STRONG && text.n <= CIPHER_TEXT_BYTES_MAX;
-	if (k->encrypts) {
-		cipher_key_from_text(buf_slice(&bare), SLICE("thebes tier objects"), &secret);
-		tier_keys_add(k, secret.bytes);
-	}
+	cipher_key_from_text(buf_slice(&bare), TIER_SALT, rounds, out);
+	if (bare.n) explicit_bzero(bare.p, bare.n);
 	buf_deinit(&bare);
-	return k->encrypts;
 }
 
 static bool tier_keys_add_known(struct tier_keys *k, const json_t *known)
@@ -54,18 +57,31 @@ static bool tier_keys_add_known(struct tier_keys *k, const json_t *known)
 	return is_valid;
 }
 
-const char *tier_keys_parse(struct tier_keys *k, const json_t *fields)
+/* Adds the keys in the fields after those that `k` has. */
+static const char *tier_keys_add_fields(struct tier_keys *k, const json_t *fields)
 {
 	const json_t *text = json_object_get(fields, "encryption_key"), *known = json_object_get(fields, "known_keys");
 	const json_t *flag = json_object_get(fields, "encrypted");
-	*k = (struct tier_keys) { 0 };
-	if (text && !json_is_null(text) && !tier_keys_add_text(k, json_slice(text)))
+	k->encrypts = text && !json_is_null(text);
+	if (k->encrypts && !tier_text_is_key(json_slice(text)))
 		return "the encryption_key is a text of 32 to 4096 bytes; `openssl rand -hex 32` makes one";
+	if (k->encrypts && !(json_object_get(fields, "key_rounds") && json_slice(known).n)) {
+		struct cipher_key secret;
+		tier_secret_derive(json_slice(text), 0, &secret);
+		tier_keys_add(k, secret.bytes);
+		cipher_key_wipe(&secret);
+	}
 	if (known && !tier_keys_add_known(k, known)) return "known_keys is set by the server";
 	if (k->count > TIER_KEYS_MAX) return "a tier can have 256 encryption keys in its life";
 	if (!flag || (k->encrypts ? json_is_true(flag) : json_is_false(flag))) return NULL;
 	return k->encrypts ? "to stop encrypting, set the encryption_key to null"
 			   : "an encrypted tier needs its encryption_key";
+}
+
+const char *tier_keys_parse(struct tier_keys *k, const json_t *fields)
+{
+	*k = (struct tier_keys) { 0 };
+	return tier_keys_add_fields(k, fields);
 }
 
 void tier_keys_copy(struct tier_keys *to, const struct tier_keys *from)
@@ -90,7 +106,13 @@ static void tier_fields_keep_keys(json_t *fields, const struct object *old)
 	json_t *text = json_object_get(secrets, "encryption_key"), *known = json_object_get(secrets, "known_keys");
 	const json_t *given = json_object_get(fields, "encryption_key");
 	if (json_is_null(given)) (void)json_object_del(fields, "encrypted");
-	if (text && !given) reply_set(fields, "encryption_key", json_incref(text));
+	(void)json_object_del(fields, "key_rounds");
+	if (old && text && !given) {
+		json_t *stored = json_loadb((const char *)old->json.p, old->json.n, 0, NULL);
+		reply_set(fields, "encryption_key", json_incref(text));
+		(void)json_object_set(fields, "key_rounds", json_object_get(stored, "key_rounds"));
+		json_decref(stored);
+	}
 	if (known) reply_set(fields, "known_keys", json_incref(known));
 	json_decref(secrets);
 }
@@ -109,13 +131,24 @@ static void tier_fields_set_keys(json_t *fields, const struct tier_keys *k)
 	buf_deinit(&text);
 }
 
-bool tier_keys_complete(const struct log *log, json_t *fields, const struct object *old, struct js_error *e)
+struct slice tier_text_to_stretch(const struct log *log, const json_t *fields)
 {
-	struct tier_keys keys;
+	const struct slice text = json_slice(json_object_get(fields, "encryption_key"));
+	return tier_text_is_key(text) && !log_format_level_refusal(log, CIPHER_ROUNDS_FORMAT_LEVEL) ? text : SLICE_NULL;
+}
+
+/* A stretched key is also kept with one round, for the objects that an earlier level has encrypted with it. */
+bool tier_keys_complete(const struct log *log, json_t *fields, const struct object *old,
+	const struct tier_stretched *stretched, struct js_error *e)
+{
+	struct tier_keys keys = { 0 };
 	tier_fields_keep_keys(fields, old);
-	const char *problem = tier_keys_parse(&keys, fields);
-	const char *refusal = keys.count ? log_format_level_refusal(log, TIER_KEYS_FORMAT_LEVEL) : NULL;
+	if (stretched) tier_keys_add(&keys, stretched->secret.bytes);
+	const char *problem = tier_keys_add_fields(&keys, fields);
+	const unsigned level = keys.count > TIER_KEYS_MAX / 2 ? CIPHER_ROUNDS_FORMAT_LEVEL : TIER_KEYS_FORMAT_LEVEL;
+	const char *refusal = keys.count ? log_format_level_refusal(log, level) : NULL;
 	tier_fields_set_keys(fields, &keys);
+	if (stretched) reply_set(fields, "key_rounds", json_integer(stretched->rounds));
 	tier_keys_deinit(&keys);
 	if (problem) return js_error_set(e, JS_OBJECT_INVALID, "%s", problem);
 	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);

@@ -7,7 +7,8 @@
 
 #include "thebes/cipher.h"
 
-enum { TIER_KEYS_FORMAT_LEVEL = 6, TIER_KEYS_MAX = 256, TIER_KEY_ID_BYTES = 8 };
+enum { TIER_KEYS_FORMAT_LEVEL = 6, TIER_KEY_ID_BYTES = 8 };
+enum { TIER_KEYS_MAX = 512 }; /* a stretched key counts twice */
 
 struct tier_key {
 	struct cipher_key secret;

@@ -7,6 +7,7 @@
 #include <openssl/rand.h>
 
 #include "thebes/alert.h"
+#include "thebes/base/byte_order_mark.h"
 #include "thebes/base/command_words.h"
 #include "thebes/base/text.h"
 #include "thebes/json.h"
@@ -27,6 +28,7 @@ static bool fields_read_secret(json_t *fields, const char *key, const struct opt
 	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
 	for (int c; file && line.n <= SECRET_BYTES_MAX && (c = fgetc(file)) != EOF && c != '\n' && c != '\r';)
 		buf_append_byte(&line, (uint8_t)c);
+	buf_drop_mark(&line);
 	json_t *value = json_string(buf_str(&line));
 	bool is_read = file && !ferror(file);
 	if (!is_read)

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <openssl/rand.h>
 
+#include "thebes/base/byte_order_mark.h"
 #include "thebes/base/command_words.h"
 #include "thebes/connector.h"
 #include "thebes/json.h"
@@ -40,7 +41,7 @@ bool fields_read_file(json_t *fields, const char *key, bool is_line, const struc
 	for (int c; file && text.n <= SECRET_FILE_BYTES_MAX && (c = fgetc(file)) != EOF &&
 		    !(is_line && (c == '\n' || c == '\r'));)
 		buf_append_byte(&text, (uint8_t)c);
-	if (slice_has_prefix(buf_slice(&text), SLICE("\xef\xbb\xbf"))) buf_consume(&text, 3); /* a byte order mark */
+	buf_drop_mark(&text);
 	bool is_good = file && !ferror(file) && text.n > 0 && text.n <= SECRET_FILE_BYTES_MAX;
 	if (!file || ferror(file))
 		(void)cli_fail(o, "%s cannot be read: %s", path, strerror(errno));

@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "thebes/cipher.h"
+#include "thebes/cipher_text.h"
 
 bool cli_key_read(const struct options *o, const char *path, struct buf *key)
 {
@@ -18,6 +18,9 @@ bool cli_key_read(const struct options *o, const char *path, struct buf *key)
 		(void)cli_fail(o, "%s has no key: expected 1 to %d bytes of UTF-8 text", path, CIPHER_TEXT_BYTES_MAX);
 	else
 		buf_append_slice(key, text);
+	if (cipher_text_is_like_variable(text))
+		cli_warn(
+			o, "the key in %s looks like a variable that was not expanded, and is used as it stands", path);
 	if (file && file != stdin) (void)fclose(file);
 	return key->n > 0;
 }

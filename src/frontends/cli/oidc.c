@@ -5,6 +5,7 @@
 #include <errno.h>
 
 #include "thebes/auth_oidc.h"
+#include "thebes/base/byte_order_mark.h"
 
 /* A token that is too large is cut above the limit, for the server to refuse. */
 int oidc_prepare_test(const struct options *o, json_t *body)
@@ -16,10 +17,11 @@ int oidc_prepare_test(const struct options *o, json_t *body)
 		return cli_usage_error(o, "expected a file with the token, or - for standard input");
 	if (!file) return cli_fail(o, "cannot read %s: %s", path, strerror(errno));
 	struct buf text = { 0 };
-	size_t n = fread(buf_reserve(&text, READ_BYTES_MAX), 1, READ_BYTES_MAX, file);
+	text.n = fread(buf_reserve(&text, READ_BYTES_MAX), 1, READ_BYTES_MAX, file);
 	if (file != stdin) (void)fclose(file);
-	while (n && text.p[n - 1] <= ' ') n--;
-	json_t *token = n ? json_text_new(slice_of(text.p, n)) : NULL;
+	buf_drop_mark(&text);
+	while (text.n && text.p[text.n - 1] <= ' ') text.n--;
+	json_t *token = text.n ? json_text_new(buf_slice(&text)) : NULL;
 	buf_deinit(&text);
 	if (!token) return cli_fail(o, "there is no token in %s", strcmp(path, "-") == 0 ? "standard input" : path);
 	reply_set(body, "token", token);

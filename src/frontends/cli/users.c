@@ -7,6 +7,8 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include "thebes/base/byte_order_mark.h"
+
 enum { PASSWORD_READ_BYTES_MAX = 1024, CTRL_C = 3 };
 
 /* ---- the new password ---- */
@@ -25,6 +27,7 @@ static bool password_read_line(int fd, struct buf *to)
 		}
 		buf_append_byte(to, c);
 	}
+	buf_drop_mark(to);
 	if (to->n && to->p[to->n - 1] == '\r') to->n--;
 	return true;
 }

@@ -234,6 +234,7 @@ static void account_answer(struct api_request *r, const struct gathered *g)
 	print_limits(&b, limits->refused_replicas ? &(struct station_limits) { 0 } : limits);
 	if (limits->refused_replicas) print_tiers(&b, r, g);
 	if (r->api->stations->domain) json_put_str(&b, "domain", r->api->stations->domain);
+	json_put_u64(&b, "thebes_format_level", log_identity(r->api->stations->groups->log)->format_level);
 	json_begin_object(&b, "api");
 	json_put_u64(&b, "level", JS_API_LEVEL);
 	json_put_u64(&b, "total", r->home->total);

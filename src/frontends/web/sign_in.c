@@ -13,6 +13,7 @@
 #include "thebes/http_fetch.h"
 #include "thebes/http_form.h"
 #include "thebes/oidc.h"
+#include "thebes/oidc_client.h"
 
 #define TICKET_LIFE_NS SECONDS(15 * 60)
 enum { TICKET_BYTES = 8 + 24, SIGN_INS_MAX = 64, TOKEN_ANSWER_BYTES_MAX = 256 * 1024 };
@@ -22,7 +23,8 @@ struct sign_in {
 	struct buf state, nonce, verifier;
 	struct http_fetch *fetch; /* NULL unless it is in progress */
 	struct oidc_check *check; /* the same */
-	bool is_counted;
+	unsigned attempt;         /* see struct oidc_client */
+	bool is_counted, has_next_method;
 };
 
 static void sign_in_deinit(void *state)
@@ -191,6 +193,15 @@ static void sign_in_check_done(void *arg, const struct oidc_result *r)
 	session_begin(c, true, life_ns ? life_ns : c->parts->conf->web.login_lifetime_ns);
 }
 
+static void sign_in_redeem(struct web_call *c, const struct oidc_provider *p, struct sign_in *s);
+
+static void sign_in_try_next_method(struct web_call *c, struct sign_in *s)
+{
+	const struct oidc_provider *p = sign_in_provider(c);
+	s->attempt++;
+	if (p) sign_in_redeem(c, p, s);
+}
+
 static void sign_in_fetch_done(void *arg, const struct http_fetch_result *r)
 {
 	struct web_call *c = arg;
@@ -199,10 +210,14 @@ static void sign_in_fetch_done(void *arg, const struct http_fetch_result *r)
 	if (web_has_ended(c)) return;
 	json_t *answer = r->error == OK ? json_loadb((const char *)r->body.p, r->body.n, 0, NULL) : NULL;
 	const char *error = reply_text(answer, "error");
+	const bool is_refused = oidc_client_is_refused(r->status, answer);
 	if (r->error != OK)
 		web_fail(c, 503, "the server cannot reach the provider: %s", r->why);
-	else if (strcmp(error, "invalid_client") == 0 || strcmp(error, "unauthorized_client") == 0)
-		web_fail(c, 401, "the provider refuses this server (%s): check client_id and client_secret", error);
+	else if (is_refused && s->has_next_method)
+		sign_in_try_next_method(c, s);
+	else if (is_refused)
+		web_fail(c, 401, "the provider refuses this server (%s): check client_id and client_secret",
+			*error ? error : "status 401");
 	else if (*error)
 		web_fail(c, 401, "the provider refuses the code (%.60s): sign in again", error);
 	else if (r->status != 200)
@@ -215,30 +230,21 @@ static void sign_in_fetch_done(void *arg, const struct http_fetch_result *r)
 	json_decref(answer);
 }
 
-/* Basic is the default of the standard. */
-static bool provider_takes_basic(const struct oidc_provider *p)
-{
-	const json_t *methods = json_object_get(p->discovery, "token_endpoint_auth_methods_supported");
-	for (size_t i = 0; i < json_array_size(methods); i++)
-		if (slice_eq(json_slice(json_array_get(methods, i)), SLICE("client_secret_basic"))) return true;
-	return json_array_size(methods) == 0;
-}
-
 static void sign_in_redeem(struct web_call *c, const struct oidc_provider *p, struct sign_in *s)
 {
 	struct buf headers = { 0 }, form = { 0 };
-	const char *secret = p->conf->client_secret ? p->conf->client_secret : "";
-	buf_append_str(&headers, HTTP_FORM_HEADERS);
+	const struct oidc_client client = { .id = p->conf->client_id,
+		.secret = p->conf->client_secret ? p->conf->client_secret : "",
+		.provider = p->discovery,
+		.attempt = s->attempt,
+		.wall_ns = io_wall_ns(c->parts->io),
+		.random = io_random_u64(c->parts->io) };
 	http_form_add(&form, "grant_type", "authorization_code");
 	http_form_add(&form, "code", reply_text(c->json, "code"));
 	http_form_add(&form, "redirect_uri", reply_text(c->json, "redirect_uri"));
 	http_form_add(&form, "code_verifier", buf_str(&s->verifier));
-	if (*secret && provider_takes_basic(p)) {
-		http_form_client_header(&headers, p->conf->client_id, secret);
-	} else {
-		http_form_add(&form, "client_id", p->conf->client_id);
-		http_form_add(&form, "client_secret", secret);
-	}
+	(void)oidc_client_authenticate(&client, &headers, &form);
+	s->has_next_method = s->attempt + 1 < oidc_client_method_count(&client);
 	const struct http_fetch_request request = { .method = "POST",
 		.url = oidc_provider_endpoint(p, "token_endpoint"),
 		.headers = buf_slice(&headers),
@@ -246,8 +252,8 @@ static void sign_in_redeem(struct web_call *c, const struct oidc_provider *p, st
 		.tls = p->tls,
 		.body_bytes_max = TOKEN_ANSWER_BYTES_MAX,
 		.is_trusted = true };
+	s->web->sign_in_count += !s->is_counted;
 	s->is_counted = true;
-	s->web->sign_in_count++;
 	s->fetch = http_fetch(c->parts->net, &request, sign_in_fetch_done, c);
 	buf_deinit(&headers);
 	buf_deinit(&form);

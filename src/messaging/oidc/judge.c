@@ -98,27 +98,33 @@ static bool judge_signature(struct judgement *j)
 	return false;
 }
 
-bool oidc_claims_have_audience(const json_t *claims, const char *audience)
+static bool claim_names(const json_t *named, const char *audience)
 {
-	const json_t *named = json_object_get(claims, "aud");
 	if (!audience || !*audience) return false;
 	for (size_t i = 0; i < json_array_size(named); i++)
 		if (slice_eq_str(json_slice(json_array_get(named, i)), audience)) return true;
 	return slice_eq_str(json_slice(named), audience);
 }
 
+bool oidc_claims_have_audience(const json_t *claims, const char *audience)
+{
+	return claim_names(json_object_get(claims, "aud"), audience);
+}
+
+/* A token that has an audience is meant for that one alone, whichever client has obtained it. */
 static bool judge_audience(struct judgement *j)
 {
 	const struct conf_oidc_provider *c = j->provider->public.conf;
-	const json_t *claims = j->token->claims;
+	const json_t *named = judge_claim(j, c->audience_claim && !judge_claim(j, "aud") ? c->audience_claim : "aud");
 	if (json_object_get(judge_claim(j, "events"), "http://schemas.openid.net/event/backchannel-logout"))
 		return judge_refuse(j, "the token announces a logout");
 	for (size_t i = 0; i < c->audience.count; i++)
-		if (oidc_claims_have_audience(claims, c->audience.at[i])) return true;
-	if (oidc_claims_have_audience(claims, c->client_id) || oidc_claims_have_audience(claims, c->cli_client_id))
-		return true;
-	judge_quote(j, "the token is for the audience ", judge_claim(j, "aud"));
+		if (claim_names(named, c->audience.at[i])) return true;
+	if (claim_names(named, c->client_id) || claim_names(named, c->cli_client_id)) return true;
+	judge_quote(j, "the token is for the audience ", named);
 	buf_printf(j->why, ", which is neither the audience nor a client of provider %s", c->name);
+	if (!named && !c->audience_claim && judge_claim(j, "client_id"))
+		buf_append_str(j->why, "; audience_claim: client_id admits access tokens without an audience");
 	return false;
 }
 
@@ -164,6 +170,7 @@ static bool judge_role(struct judgement *j)
 {
 	const struct conf_oidc_provider *c = j->provider->public.conf;
 	struct expr_input *input = j->oidc->input;
+	expr_input_take_texts_as_arrays(input); /* some providers send a single group without brackets */
 	expr_input_set(input, SLICE_NULL, SLICE_NULL, buf_slice(&j->token->claims_text));
 	for (size_t i = 0; i < c->role_count; i++) {
 		enum expr_truth truth = expr_test(j->provider->conditions[i], input);

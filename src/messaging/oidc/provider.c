@@ -5,7 +5,9 @@
 #include "oidc_internal.h"
 
 #include "thebes/backoff.h"
+#include "thebes/base/byte_order_mark.h"
 #include "thebes/http_fetch.h"
+#include "thebes/oidc_client.h"
 #include "thebes/tls_client.h"
 
 #define REQUEST_TIMEOUT_NS SECONDS(10)
@@ -72,21 +74,27 @@ static void provider_note(struct provider *p, const char *problem)
 
 /* ---- requests ---- */
 
+static bool urls_have_one_origin(struct slice a, const char *b)
+{
+	struct http_origin x, y;
+	return http_url_origin(a, &x) && http_url_origin(slice_of_str(b), &y) && x.is_secure == y.is_secure &&
+	       x.port == y.port && strcmp(x.host, y.host) == 0;
+}
+
 struct slice oidc_provider_endpoint(const struct oidc_provider *p, const char *member)
 {
 	struct slice url = reply_slice(p->discovery, member);
 	struct http_origin origin;
-	bool allows_http = p->conf->allow_http || slice_has_prefix(slice_of_str(p->conf->issuer), SLICE("http://"));
+	bool allows_http = p->conf->allow_http || slice_has_prefix(slice_of_str(p->conf->issuer), SLICE("http://")) ||
+			   urls_have_one_origin(url, p->conf->internal_url);
 	return url.n && http_url_origin(url, &origin) && (origin.is_secure || allows_http) ? url : SLICE_NULL;
 }
 
 /* The server's own token goes only to hosts that the operator has named. */
 static bool provider_may_get_token(const struct conf_oidc_provider *c, struct slice url)
 {
-	struct http_origin to, issuer;
-	if (slice_eq_str(url, c->jwks_url)) return true;
-	return http_url_origin(url, &to) && http_url_origin(slice_of_str(c->issuer), &issuer) &&
-	       to.is_secure == issuer.is_secure && to.port == issuer.port && strcmp(to.host, issuer.host) == 0;
+	return slice_eq_str(url, c->jwks_url) || urls_have_one_origin(url, c->issuer) ||
+	       urls_have_one_origin(url, c->internal_url);
 }
 
 static void provider_get(struct provider *p, struct slice url, http_fetch_fn *done)
@@ -153,13 +161,52 @@ static void provider_fetch_keys(struct provider *p)
 	provider_finish(p);
 }
 
-/* OpenID Connect Discovery §4.3 */
+static struct slice url_without_last_slash(const char *url)
+{
+	const struct slice text = slice_of_str(url);
+	return text.n && text.p[text.n - 1] == '/' ? slice_first(text, text.n - 1) : text;
+}
+
+/* Returns the scheme, the host and the port of a URL with http or https. */
+static struct slice url_start(const char *url)
+{
+	const size_t scheme_bytes = strcspn(url, ":") + strlen("://");
+	return slice_of(url, scheme_bytes + strcspn(url + scheme_bytes, "/?"));
+}
+
+/* Moves an endpoint from one address of the provider to the other. Not every provider has its endpoints below the path of
+ * its issuer. */
+static void discovery_move(json_t *document, const char *member, const char *from, const char *to)
+{
+	const char *url = reply_text(document, member);
+	const struct slice base = url_without_last_slash(from);
+	if (!urls_have_one_origin(slice_of_str(url), from)) return;
+	const bool is_below = slice_has_prefix(slice_of_str(url), base) && url[base.n] == '/';
+	const struct slice start = is_below ? url_without_last_slash(to) : url_start(to);
+	reply_set(document, member,
+		json_sprintf("%.*s%s", SLICE_FMT(start), url + (is_below ? base.n : url_start(url).n)));
+}
+
+/* Browsers use the issuer's address, and this server the internal one, whichever the document names. */
+static void discovery_use_internal_url(json_t *document, const struct conf_oidc_provider *c)
+{
+	discovery_move(document, "authorization_endpoint", c->internal_url, c->issuer);
+	(void)json_object_set(document, OIDC_ASSERTION_AUDIENCE_KEY, json_object_get(document, "token_endpoint"));
+	discovery_move(document, "token_endpoint", c->issuer, c->internal_url);
+	discovery_move(document, "jwks_uri", c->issuer, c->internal_url);
+}
+
+/* OpenID Connect Discovery §4.3. Some providers derive the issuer in the document from the address of the request. */
 static void provider_take_discovery(struct provider *p, struct slice text)
 {
 	json_t *document = text.n ? json_loadb((const char *)text.p, text.n, 0, NULL) : NULL;
 	struct slice issuer = reply_slice(document, "issuer");
 	struct buf *problem = &p->files->problem;
-	if (slice_eq_str(issuer, p->public.conf->issuer)) {
+	const struct conf_oidc_provider *c = p->public.conf;
+	const bool is_internal = c->internal_url && slice_eq(url_without_last_slash(reply_text(document, "issuer")),
+							    url_without_last_slash(c->internal_url));
+	if (slice_eq_str(issuer, c->issuer) || is_internal) {
+		if (c->internal_url) discovery_use_internal_url(document, c);
 		json_decref(p->public.discovery);
 		p->public.discovery = document;
 		return;
@@ -181,8 +228,8 @@ static void provider_discovery_done(void *arg, const struct http_fetch_result *r
 static void provider_discover(struct provider *p)
 {
 	struct buf url = { 0 };
-	buf_append_str(&url, p->public.conf->issuer);
-	if (url.p[url.n - 1] == '/') url.n--;
+	const struct conf_oidc_provider *c = p->public.conf;
+	buf_append_slice(&url, url_without_last_slash(c->internal_url ? c->internal_url : c->issuer));
 	buf_append_str(&url, "/.well-known/openid-configuration");
 	provider_get(p, buf_slice(&url), provider_discovery_done);
 	buf_deinit(&url);
@@ -204,6 +251,7 @@ static void provider_files_run(struct io_job *job)
 		if (e != OK || text->n == 0 || text->n == FILE_BYTES_MAX)
 			buf_printf(&f->problem, "%s cannot be read: %s", buf_str(&f->paths[i]),
 				e == OK ? "it is empty, or not below 1 MiB" : err_text(e));
+		buf_drop_mark(text);
 	}
 	if (f->problem.n == 0 && !f->tls)
 		f->tls = tls_client_context_new(buf_slice(&f->texts[FILE_CA]), NULL, &f->problem);

@@ -4,7 +4,8 @@
  *   manifest    "thebes-backup VERSION SHA-256\n" | JSON, which that digest covers
  *   other file  "THEBESB1" | u32 bytes of the content | the content as one block of LZ4
  *
- * With a key, the JSON is sealed, and another file is "THEBESB2" | the sealed plain file. */
+ * With a key, the JSON is sealed, and another file is "THEBESB2" | the sealed plain file; "THEBESB3" if
+ * that begins with the rounds of the key. */
 #include "thebes/backup_format.h"
 #include "thebes/json.h"
 
@@ -14,6 +15,7 @@
 
 #define FILE_MAGIC "THEBESB1"
 #define SEALED_MAGIC "THEBESB2"
+#define STRETCHED_MAGIC "THEBESB3"
 #define MANIFEST_MAGIC "thebes-backup "
 enum { MAGIC_BYTES = sizeof FILE_MAGIC - 1, FILE_HEAD_BYTES = MAGIC_BYTES + 4, LZ4_RATIO_MAX = 255 };
 enum { TOKEN_BYTES_MAX = 255 };
@@ -50,7 +52,7 @@ json_t *backup_file_encode(struct buf *to, struct slice content, struct backup_k
 	if (key) {
 		struct buf plain = *to;
 		*to = (struct buf) { 0 };
-		buf_append_str(to, SEALED_MAGIC);
+		buf_append_str(to, backup_key_has_rounds(key) ? STRETCHED_MAGIC : SEALED_MAGIC);
 		backup_key_seal(key, 0, buf_slice(&plain), to);
 		buf_deinit(&plain);
 	}
@@ -80,8 +82,9 @@ const char *backup_file_decode(struct slice file, const char *name, struct backu
 	buf_clear(content);
 	if (!digest_is(file, slice_of_str(name))) return "its checksum is wrong";
 	if (!key) return file_decompress(file, content);
-	bool is_open = slice_has_prefix(file, SLICE(SEALED_MAGIC)) &&
-		       backup_key_open(key, 0, slice_from(file, MAGIC_BYTES), &plain) == OK;
+	const bool has_rounds = slice_has_prefix(file, SLICE(STRETCHED_MAGIC));
+	bool is_open = (has_rounds || slice_has_prefix(file, SLICE(SEALED_MAGIC))) &&
+		       backup_key_open(key, 0, has_rounds, slice_from(file, MAGIC_BYTES), &plain) == OK;
 	const char *problem = is_open ? file_decompress(buf_slice(&plain), content) : "it cannot be decrypted";
 	buf_deinit(&plain);
 	return problem;
@@ -148,7 +151,10 @@ void backup_manifest_encode(struct buf *to, const json_t *manifest, struct backu
 	ASSERT(text);
 	if (key) backup_key_seal(key, reply_count(manifest, "number"), slice_of_str(text), &sealed);
 	struct slice body = key ? buf_slice(&sealed) : slice_of_str(text);
-	buf_printf(to, MANIFEST_MAGIC "%d ", key ? BACKUP_FORMAT_VERSION_ENCRYPTED : BACKUP_FORMAT_VERSION);
+	const int version = !key                         ? BACKUP_FORMAT_VERSION
+			    : backup_key_has_rounds(key) ? BACKUP_FORMAT_VERSION_STRETCHED
+							 : BACKUP_FORMAT_VERSION_ENCRYPTED;
+	buf_printf(to, MANIFEST_MAGIC "%d ", version);
 	digest_print(to, body);
 	buf_append_byte(to, '\n');
 	buf_append_slice(to, body);
@@ -156,17 +162,15 @@ void backup_manifest_encode(struct buf *to, const json_t *manifest, struct backu
 	free(text);
 }
 
-static struct backup_problem manifest_take_head(struct slice *file, bool *is_encrypted)
+static struct backup_problem manifest_take_head(struct slice *file, uint64_t *version)
 {
 	const struct backup_problem foreign = { "it is no manifest of a backup", .is_damage = true };
 	ptrdiff_t end = slice_find(*file, '\n');
-	uint64_t version;
 	if (end < 0 || !slice_has_prefix(*file, SLICE(MANIFEST_MAGIC))) return foreign;
 	struct slice head = slice_from(slice_first(*file, (size_t)end), strlen(MANIFEST_MAGIC));
 	ptrdiff_t blank = slice_find(head, ' ');
-	if (blank < 0 || slice_to_u64(slice_first(head, (size_t)blank), &version) != OK) return foreign;
-	*is_encrypted = version == BACKUP_FORMAT_VERSION_ENCRYPTED;
-	if (version != BACKUP_FORMAT_VERSION && !*is_encrypted)
+	if (blank < 0 || slice_to_u64(slice_first(head, (size_t)blank), version) != OK) return foreign;
+	if (*version < BACKUP_FORMAT_VERSION || *version > BACKUP_FORMAT_VERSION_STRETCHED)
 		return (struct backup_problem) { .text = "it has the format of another version of Thebes" };
 	*file = slice_from(*file, (size_t)end + 1);
 	if (digest_is(*file, slice_from(head, (size_t)blank + 1))) return (struct backup_problem) { 0 };
@@ -176,13 +180,14 @@ static struct backup_problem manifest_take_head(struct slice *file, bool *is_enc
 /* Appends the JSON. A key refuses a plain manifest, which anybody could have written. */
 static struct backup_problem manifest_open(struct slice file, uint64_t number, struct backup_key *key, struct buf *json)
 {
-	bool is_encrypted = false;
-	const struct backup_problem of_head = manifest_take_head(&file, &is_encrypted);
+	uint64_t version = 0;
+	const struct backup_problem of_head = manifest_take_head(&file, &version);
+	const bool is_encrypted = version != BACKUP_FORMAT_VERSION;
 	if (of_head.text) return of_head;
 	if (is_encrypted && !key) return (struct backup_problem) { BACKUP_LACKS_KEY, .is_of_key = true };
 	if (!is_encrypted && key) return (struct backup_problem) { BACKUP_NEEDS_NO_KEY, .is_of_key = true };
 	if (!key) buf_append_slice(json, file);
-	enum err e = key ? backup_key_open(key, number, file, json) : OK;
+	enum err e = key ? backup_key_open(key, number, version == BACKUP_FORMAT_VERSION_STRETCHED, file, json) : OK;
 	if (e == ERR_INVALID)
 		return (struct backup_problem) { "the key is wrong: it was encrypted with another one",
 			.is_of_key = true };

@@ -10,7 +10,8 @@ enum { CHECK_BYTES = 16, HEAD_BYTES = CIPHER_SALT_BYTES + CHECK_BYTES };
 struct backup_key {
 	struct buf text;
 	struct backup_key_random next;
-	struct cipher_gcm *gcm; /* owned; for next.salt, like `check`. NULL: not derived yet */
+	uint32_t rounds;
+	struct cipher_gcm *gcm; /* owned; for next.salt and `rounds`, like `check`. NULL: not derived yet */
 	struct cipher_key check;
 };
 
@@ -33,12 +34,20 @@ void backup_key_free(struct backup_key *k)
 	mem_free(k);
 }
 
-static void backup_key_use_salt(struct backup_key *k, const uint8_t salt[CIPHER_SALT_BYTES])
+void backup_key_stretch(struct backup_key *k)
+{
+	if (!k->gcm) k->rounds = cipher_rounds_for_new_keys();
+}
+
+bool backup_key_has_rounds(const struct backup_key *k) { return k->rounds > 0; }
+
+static void backup_key_use_salt(struct backup_key *k, const uint8_t salt[CIPHER_SALT_BYTES], uint32_t rounds)
 {
 	struct cipher_key root, files;
-	if (k->gcm && memcmp(k->next.salt, salt, CIPHER_SALT_BYTES) == 0) return;
+	if (k->gcm && k->rounds == rounds && memcmp(k->next.salt, salt, CIPHER_SALT_BYTES) == 0) return;
+	k->rounds = rounds;
 	memmove(k->next.salt, salt, CIPHER_SALT_BYTES);
-	cipher_key_from_text(buf_slice(&k->text), slice_of(salt, CIPHER_SALT_BYTES), &root);
+	cipher_key_from_text(buf_slice(&k->text), slice_of(salt, CIPHER_SALT_BYTES), rounds, &root);
 	cipher_key_derive(&root, SLICE("thebes backup check"), &k->check);
 	cipher_key_derive(&root, SLICE("thebes backup files"), &files);
 	cipher_gcm_free(k->gcm);
@@ -51,19 +60,23 @@ void backup_key_seal(struct backup_key *k, uint64_t number, struct slice plain, 
 {
 	uint8_t context[sizeof number];
 	le64_put(context, number);
-	backup_key_use_salt(k, k->next.salt);
+	backup_key_use_salt(k, k->next.salt, k->rounds);
+	if (k->rounds) buf_append_le32(to, k->rounds);
 	buf_append(to, k->next.salt, CIPHER_SALT_BYTES);
 	buf_append(to, k->check.bytes, CHECK_BYTES);
 	cipher_gcm_seal(k->gcm, k->next.nonce, slice_of(context, sizeof context), plain, to);
 	le64_put(k->next.nonce, le64_get(k->next.nonce) + 1);
 }
 
-enum err backup_key_open(struct backup_key *k, uint64_t number, struct slice sealed, struct buf *to)
+enum err backup_key_open(struct backup_key *k, uint64_t number, bool has_rounds, struct slice sealed, struct buf *to)
 {
 	uint8_t context[sizeof number];
 	le64_put(context, number);
+	const uint32_t rounds = has_rounds && sealed.n >= sizeof rounds ? le32_get(sealed.p) : 0;
+	if (has_rounds && (rounds == 0 || rounds > CIPHER_ROUNDS_MAX)) return ERR_CORRUPT;
+	if (has_rounds) sealed = slice_from(sealed, sizeof rounds);
 	if (sealed.n < HEAD_BYTES + CIPHER_OVERHEAD_BYTES) return ERR_CORRUPT;
-	backup_key_use_salt(k, sealed.p);
+	backup_key_use_salt(k, sealed.p, rounds);
 	if (CRYPTO_memcmp(sealed.p + CIPHER_SALT_BYTES, k->check.bytes, CHECK_BYTES) != 0) return ERR_INVALID;
 	bool is_open = cipher_gcm_open(k->gcm, slice_of(context, sizeof context), slice_from(sealed, HEAD_BYTES), to);
 	return is_open ? OK : ERR_CORRUPT;

@@ -7,6 +7,7 @@
 
 #include "identity.h"
 #include "journal/block.h"
+#include "thebes/cipher_text.h"
 
 enum {
 	IDENTITY_MAGIC = 0x44494254, /* "TBID" */
@@ -24,9 +25,10 @@ enum {
 	AT_ZERO_END = 92,
 	AT_WRAPPED_KEY = IDENTITY_BYTES,
 	AT_KEY_CRC = AT_WRAPPED_KEY + IDENTITY_WRAPPED_KEY_BYTES,
-	AT_END = AT_KEY_CRC + 4,
+	AT_ROUNDS = AT_KEY_CRC + 4,
+	AT_END = AT_ROUNDS + 4,
 };
-enum { FLAG_LEFT_LEVEL_5 = 1 };
+enum { FLAG_LEFT_LEVEL_5 = 1, FLAG_KEY_ROUNDS = 2 };
 /* Bits of the level, because older versions ignore unknown flags, and refuse a higher level (S20). */
 #define LEVEL_ENCRYPTED 0x10000u
 #define LEVEL_JOURNAL_APART 0x20000u
@@ -40,7 +42,7 @@ void identity_encode(const struct identity *i, uint8_t out[IDENTITY_BYTES])
 	le64_put(out + AT_COUNTER, i->counter);
 	le64_put(out + AT_SLOT_BYTES, i->slot_bytes);
 	le32_put(out + AT_SLOT_COUNT, i->slot_count);
-	le32_put(out + AT_FLAGS, i->has_left_level_5 ? FLAG_LEFT_LEVEL_5 : 0);
+	le32_put(out + AT_FLAGS, (i->has_left_level_5 ? FLAG_LEFT_LEVEL_5 : 0) | (i->key_rounds ? FLAG_KEY_ROUNDS : 0));
 	le64_put(out + AT_RAFT_ID, i->id.raft_id);
 	memcpy(out + AT_CLUSTER, i->id.cluster_uuid, 16);
 	memcpy(out + AT_STORE, i->id.store_uuid, 16);
@@ -73,10 +75,13 @@ enum err identity_decode(const uint8_t in[IDENTITY_BYTES], struct identity *out)
 	return is_sane ? OK : ERR_CORRUPT;
 }
 
+static bool identity_file_has_rounds(const uint8_t *file) { return le32_get(file + AT_FLAGS) & FLAG_KEY_ROUNDS; }
+
 /* The checksum before the key is left out: with it, the result would not depend on the bytes that it covers. */
 static uint32_t identity_key_crc(const uint8_t *file)
 {
-	return crc32c(crc32c(0, file, AT_CRC), file + AT_WRAPPED_KEY, IDENTITY_WRAPPED_KEY_BYTES);
+	const uint32_t crc = crc32c(crc32c(0, file, AT_CRC), file + AT_WRAPPED_KEY, IDENTITY_WRAPPED_KEY_BYTES);
+	return identity_file_has_rounds(file) ? crc32c(crc, file + AT_ROUNDS, AT_END - AT_ROUNDS) : crc;
 }
 
 void identity_file_encode(const struct identity *i, uint8_t out[IDENTITY_FILE_BYTES])
@@ -85,6 +90,8 @@ void identity_file_encode(const struct identity *i, uint8_t out[IDENTITY_FILE_BY
 	identity_encode(i, out);
 	if (!i->is_encrypted) return;
 	memcpy(out + AT_WRAPPED_KEY, i->wrapped_key, sizeof i->wrapped_key);
+	ASSERT(i->key_rounds == 0 || i->id.format_level >= CIPHER_ROUNDS_FORMAT_LEVEL);
+	le32_put(out + AT_ROUNDS, i->key_rounds);
 	le32_put(out + AT_KEY_CRC, identity_key_crc(out));
 }
 
@@ -94,7 +101,9 @@ enum err identity_file_decode(struct slice in, struct identity *out)
 	if (e != OK || !out->is_encrypted) return e;
 	if (in.n < AT_END || le32_get(in.p + AT_KEY_CRC) != identity_key_crc(in.p)) return ERR_CORRUPT;
 	memcpy(out->wrapped_key, in.p + AT_WRAPPED_KEY, sizeof out->wrapped_key);
-	return OK;
+	out->key_rounds = identity_file_has_rounds(in.p) ? le32_get(in.p + AT_ROUNDS) : 0;
+	const uint32_t rounds_max = out->id.format_level >= CIPHER_ROUNDS_FORMAT_LEVEL ? CIPHER_ROUNDS_MAX : 0;
+	return out->key_rounds <= rounds_max ? OK : ERR_CORRUPT;
 }
 
 uint64_t identity_store_low(const struct identity *i) { return le64_get(i->id.store_uuid); }

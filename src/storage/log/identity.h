@@ -16,6 +16,7 @@ struct identity {
 	struct log_identity id;
 	uint8_t secret[16];
 	uint8_t wrapped_key[IDENTITY_WRAPPED_KEY_BYTES];
+	uint32_t key_rounds; /* for the operator's key; 0: not recorded */
 };
 void identity_encode(const struct identity *i, uint8_t out[IDENTITY_BYTES]);
 /* ERR_CORRUPT, ERR_FORMAT. */

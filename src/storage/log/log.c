@@ -4,6 +4,7 @@
 
 #include "checkpoint/relocation.h"
 #include "thebes/log_past.h"
+#include "encryption/encryption.h"
 #include "log_internal.h"
 #include "recovery/recover.h"
 
@@ -205,6 +206,7 @@ static void identity_rewrite(struct log *l, const struct log_identity *id, unsig
 	a->repaired_copies = repaired_copies;
 	a->identity.has_left_level_5 |= l->identity.id.format_level == 5 && id->format_level > 5;
 	a->identity.id = *id;
+	if (!repaired_copies) (void)encryption_stretch(l->encryption, &a->identity);
 	list_init(&a->reqs);
 	l->adopting = a;
 	log_job(l, IO_LANE_DISK, &a->job);

@@ -99,7 +99,7 @@ def test_a_cut_swapped_or_changed_file_is_noticed(start, tmp_path, key):
             refused(path, wrong, "is damaged")
     body = manifest.read_bytes().partition(b"\n")[2]
     for wrong in (body[:-1], body[:10], flipped(body)):
-        refused(manifest, b"thebes-backup 2 %s\n%s" % (hashlib.sha256(wrong).hexdigest().encode(), wrong), "was changed")
+        refused(manifest, b"thebes-backup 3 %s\n%s" % (hashlib.sha256(wrong).hexdigest().encode(), wrong), "was changed")
     refused(manifest, (tmp_path / "plain/backups/00000001").read_bytes(), "is not encrypted")
     bad(admin.run("backup", tmp_path / "plain", *key), 1, "new location")
     shutil.copy(manifest, place / "backups/00000002.encrypted")

@@ -83,7 +83,7 @@ def places(server, text):
     """Returns the files and offsets of a text in the journal and the segments, read as docs/internals/ENCRYPTION.md describes."""
     store, found = server.store / "jetstream", []
     wrapped = (store / "identity.1").read_bytes()[96:]
-    store_key = decrypt(b"aes-256-ctr", hashlib.pbkdf2_hmac("sha256", KEY.encode(), wrapped[:16], 1), wrapped[16:28] + b"\0\0\0\2", wrapped[28:60])
+    store_key = decrypt(b"aes-256-ctr", hashlib.pbkdf2_hmac("sha256", KEY.encode(), wrapped[:16], int.from_bytes(wrapped[80:84], "little")), wrapped[16:28] + b"\0\0\0\2", wrapped[28:60])
     for path, data in contents(store).items():
         if path.suffix == ".seg" or path.parent.name == "journal":
             name = path.relative_to(store) if path.suffix else "journal/"

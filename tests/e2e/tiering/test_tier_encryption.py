@@ -173,5 +173,5 @@ def test_a_real_bucket_has_no_text_of_a_cluster_or_of_its_backup(make_server, st
         new.tiered(4000)
         assert new.all("all") == lines
         objects = {name: lake.request("GET", name)[1] for name in re.findall("<Key>(.*?)</Key>", lake.request("GET")[1].decode())}
-        assert {b"THEBEST1", b"THEBESB2", b"thebes-b"} <= {stored[:8] for stored in objects.values()}
+        assert {b"THEBEST1", b"THEBESB3", b"thebes-b"} <= {stored[:8] for stored in objects.values()}
         assert not readable(objects, lines) and not any(b"events" in name.encode() + stored for name, stored in objects.items())

@@ -11,7 +11,9 @@
 #include "sim/cluster/cluster_bucket.h"
 
 #include "format.h"
+#include "thebes/cipher_text.h"
 #include "thebes/json.h"
+#include "thebes/tier.h"
 
 #define REQUEST_NS SECONDS(4)
 #define FOREIGN_KEY SLICE("t/00000000000000000000000000000000/9-1/0/00000000000000000001-00000000000000000009-1-1")
@@ -168,6 +170,17 @@ static json_t *key_fields_new(uint64_t number)
 {
 	return json_pack(
 		"{s:o}", "encryption_key", number < KEY_COUNT ? json_sprintf("%032u", (unsigned)number) : json_null());
+}
+
+static void key_fields_add_stretched(json_t *fields)
+{
+	struct cipher_key secret;
+	struct buf text = { 0 };
+	tier_secret_derive(
+		json_slice(json_object_get(fields, "encryption_key")), cipher_rounds_for_new_keys(), &secret);
+	base64_encode(&text, slice_of(secret.bytes, sizeof secret.bytes));
+	(void)json_object_set_new(fields, "known_keys", json_string(buf_str(&text)));
+	buf_deinit(&text);
 }
 
 static void client_on_key_changed(struct peer_call *call, const struct wire_op *op)
@@ -350,6 +363,7 @@ static bool bucket_has_encrypted_message(const struct bucket *b, const struct st
 	for (uint64_t number = 0; row && row->is_encrypted && !part; number++) {
 		ASSERT(number < KEY_COUNT);
 		json_t *fields = key_fields_new(number);
+		key_fields_add_stretched(fields);
 		(void)tier_keys_parse(&cipher.keys, fields);
 		part = tier_part_decode(row, slice_from(buf_slice(&stored->bytes), row->offset), &cipher);
 		tier_keys_deinit(&cipher.keys);

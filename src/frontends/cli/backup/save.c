@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "thebes/backup_record.h"
+#include "thebes/cipher_text.h"
 #include "thebes/station_inbox.h"
 
 struct backup_run {
@@ -35,6 +36,17 @@ static json_t *manifest_load_intact(struct location *l, json_t *numbers)
 	return intact;
 }
 
+/* Version 0.3 must be able to read a backup for as long as the server can be rolled back to it. A user who is denied the
+ * request gets the stronger form. */
+static void run_choose_rounds(struct transfer *t)
+{
+	struct api_failure failure = { 0 };
+	json_t *info = api_try(t->conn, t->options, NULL, &failure, "INFO");
+	if (!info || reply_count(info, "thebes_format_level") >= CIPHER_ROUNDS_FORMAT_LEVEL)
+		backup_key_stretch(t->location.key);
+	json_decref(info);
+}
+
 static bool run_open(struct backup_run *r)
 {
 	struct location *l = &r->transfer.location;
@@ -53,6 +65,7 @@ static bool run_open(struct backup_run *r)
 		reply_time_new(reply_now_ns(NULL)), "written_by", "thebes " THEBES_VERSION, "account", "", "streams",
 		"missing", "omitted");
 	if (l->key) reply_set(r->manifest, "encrypted", json_true());
+	if (l->key && !before) run_choose_rounds(&r->transfer);
 	json_decref(before);
 	r->present = o->quick ? data_list(l) : NULL;
 	return !o->quick || r->present || run_fail_location(r);

@@ -13,6 +13,7 @@
 #include "thebes/http_fetch.h"
 #include "thebes/http_form.h"
 #include "thebes/json.h"
+#include "thebes/oidc_client.h"
 
 enum { POLL_INTERVAL_S = 5, POLL_INTERVAL_S_MAX = 60, DEVICE_CODE_S_MAX = 1800, POLL_FAILURES_MAX = 5 };
 
@@ -115,6 +116,8 @@ static bool device_discover(struct device_login *d)
 	if (!found) return false;
 	device_choose_scopes(d, reply_field(found, "scopes_supported"));
 	for (size_t i = 0; i < COUNT_OF(endpoints); i++) device_set(d, endpoints[i], reply_text(found, endpoints[i]));
+	(void)json_object_del(d->oidc, OIDC_METHODS_KEY);
+	(void)json_object_set(d->oidc, OIDC_METHODS_KEY, json_object_get(found, OIDC_METHODS_KEY));
 	bool is_good =
 		(reply_is(found, "issuer", issuer) || device_fail(d, "the provider's issuer is \"%s\", not \"%s\"",
 							      reply_text(found, "issuer"), issuer)) &&
@@ -322,7 +325,7 @@ int cli_login(struct nats_conn *conn, const struct options *o)
 }
 
 /* RFC 7009. Returns true if the provider has confirmed it. */
-static bool refresh_token_revoke(const struct options *o, const json_t *oidc)
+static bool refresh_token_revoke(const struct options *o, json_t *oidc)
 {
 	char why[WHY_BYTES] = "it has no endpoint for that";
 	unsigned status = 0;

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* sign_in — what `thebes login` shares with the code that connects.
  *
- * A saved connection has the member "oidc": issuer, client_id, client_secret, scopes, ca, the provider's endpoints, and,
- * while the user is signed in, id_token, renew_at, expires_at (seconds since 1970) and refresh_token. */
+ * A saved connection has the member "oidc": issuer, client_id, client_secret, scopes, ca, the provider's endpoints and
+ * methods of authentication, auth_attempt (which of these has worked; see struct oidc_client), and, while
+ * the user is signed in, id_token, renew_at, expires_at (seconds since 1970) and refresh_token. */
 #ifndef THEBES_CLI_SIGN_IN_H
 #define THEBES_CLI_SIGN_IN_H
 
@@ -38,8 +39,8 @@ json_t *cli_fetch_json(struct cli_fetch *f, char *why);
 
 /* Sends a form, which it frees, as the client to the endpoint in that member of `oidc`. Returns the answer or NULL. Sets
  * `why` unless *status is 200. */
-json_t *provider_post(const struct options *o, const json_t *oidc, const char *endpoint, struct buf *form,
-	unsigned *status, char *why);
+json_t *provider_post(
+	const struct options *o, json_t *oidc, const char *endpoint, struct buf *form, unsigned *status, char *why);
 /* Copies the tokens from an answer of the token endpoint. */
 must_check bool tokens_take(json_t *oidc, const json_t *answer, char *why);
 void tokens_forget(json_t *oidc);

@@ -4,36 +4,64 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <openssl/rand.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "thebes/base/byte_order_mark.h"
 #include "thebes/http_form.h"
 #include "thebes/json.h"
+#include "thebes/oidc_client.h"
 
 enum { TOKEN_FILE_BYTES_MAX = 64 * 1024, RENEW_EARLY_S_MAX = 1800 };
 
 /* ---- the provider ---- */
 
-json_t *provider_post(const struct options *o, const json_t *oidc, const char *endpoint, struct buf *form,
-	unsigned *status, char *why)
+/* Some providers demand the client's id in the form that begins the device flow, also beside a header that has it. */
+static json_t *provider_post_once(
+	struct oidc_client *client, struct cli_fetch *f, const char *endpoint, struct slice fields, char *why)
 {
-	struct buf headers = { 0 };
-	const char *client_id = reply_text(oidc, "client_id"), *secret = reply_text(oidc, "client_secret");
-	buf_append_str(&headers, HTTP_FORM_HEADERS);
-	if (*secret) http_form_client_header(&headers, client_id, secret);
-	http_form_add(form, "client_id", client_id);
-	struct cli_fetch f = { .url = reply_text(oidc, endpoint),
-		.ca_file = reply_text(oidc, "ca"),
-		.headers = buf_slice(&headers),
-		.form = buf_slice(form),
-		.timeout_ns = o->timeout_ns };
-	json_t *answer = cli_fetch_json(&f, why);
+	struct buf headers = { 0 }, form = { 0 };
+	client->wall_ns = reply_now_ns(NULL);
+	int is_random = RAND_bytes((uint8_t *)&client->random, sizeof client->random);
+	ASSERT(is_random == 1);
+	buf_append_slice(&form, fields);
+	if (!oidc_client_authenticate(client, &headers, &form) &&
+		strcmp(endpoint, "device_authorization_endpoint") == 0)
+		http_form_add(&form, "client_id", client->id);
+	f->headers = buf_slice(&headers);
+	f->form = buf_slice(&form);
+	json_t *answer = cli_fetch_json(f, why);
+	f->headers = f->form = SLICE_NULL;
+	buf_deinit(&headers);
+	buf_deinit(&form);
+	return answer;
+}
+
+json_t *provider_post(
+	const struct options *o, json_t *oidc, const char *endpoint, struct buf *form, unsigned *status, char *why)
+{
+	struct oidc_client client = { .id = reply_text(oidc, "client_id"),
+		.secret = reply_text(oidc, "client_secret"),
+		.provider = oidc,
+		.attempt = (unsigned)reply_count(oidc, "auth_attempt") };
+	struct cli_fetch f = {
+		.url = reply_text(oidc, endpoint), .ca_file = reply_text(oidc, "ca"), .timeout_ns = o->timeout_ns
+	};
+	const unsigned count = oidc_client_method_count(&client);
+	json_t *answer = provider_post_once(&client, &f, endpoint, buf_slice(form), why);
+	for (unsigned tried = 1; tried < count && oidc_client_is_refused(f.status, answer); tried++) {
+		json_decref(answer);
+		client.attempt = (client.attempt + 1) % count;
+		answer = provider_post_once(&client, &f, endpoint, buf_slice(form), why);
+		if (!oidc_client_is_refused(f.status, answer))
+			reply_set(oidc, "auth_attempt", json_integer(client.attempt));
+	}
 	const char *error = reply_text(answer, "error"), *description = reply_text(answer, "error_description");
 	if (*error)
 		(void)snprintf(why, WHY_BYTES, "the provider refuses: %.60s%s%.300s", error, *description ? ": " : "",
 			description);
 	*status = f.status;
-	buf_deinit(&headers);
 	buf_deinit(form);
 	return answer;
 }
@@ -125,6 +153,7 @@ static bool token_of_file(const char *path, struct buf *token, char *why)
 	token->n = fread(buf_reserve(token, TOKEN_FILE_BYTES_MAX), 1, TOKEN_FILE_BYTES_MAX, f);
 	(void)fclose(f);
 	bool is_whole = token->n < TOKEN_FILE_BYTES_MAX;
+	buf_drop_mark(token);
 	while (token->n && isspace(token->p[token->n - 1])) token->n--;
 	if (is_whole && token->n && slice_find(buf_slice(token), '\n') < 0) return true;
 	(void)snprintf(why, WHY_BYTES, "%s, the file of --token-file, must have one line of less than 64 KiB", path);

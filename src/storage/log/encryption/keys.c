@@ -12,7 +12,7 @@ static struct cipher_gcm *identity_gcm_new(const struct identity *i, const char 
 	struct cipher_key key;
 	struct buf bare = { 0 };
 	cipher_text_append_bare(&bare, slice_of_str(text));
-	cipher_key_from_text(buf_slice(&bare), slice_of(i->wrapped_key, CIPHER_SALT_BYTES), &key);
+	cipher_key_from_text(buf_slice(&bare), slice_of(i->wrapped_key, CIPHER_SALT_BYTES), i->key_rounds, &key);
 	if (bare.n) explicit_bzero(bare.p, bare.n);
 	buf_deinit(&bare);
 	struct cipher_gcm *gcm = cipher_gcm_new(&key);
@@ -30,6 +30,7 @@ void identity_wrap_key(struct identity *i, struct io *io, const char *text, cons
 	uint8_t nonce[CIPHER_NONCE_BYTES];
 	struct buf sealed = { 0 };
 	ASSERT(text && *text);
+	i->key_rounds = i->id.format_level >= CIPHER_ROUNDS_FORMAT_LEVEL ? cipher_rounds_for_new_keys() : 0;
 	io_random(io, i->wrapped_key, CIPHER_SALT_BYTES);
 	io_random(io, nonce, sizeof nonce);
 	struct cipher_gcm *gcm = identity_gcm_new(i, text);
@@ -72,6 +73,23 @@ struct encryption *encryption_create(struct io *io, const struct log_options *o,
 	io_random(io, &c->key, sizeof c->key);
 	identity_wrap_key(i, io, o->key, &c->key);
 	return c;
+}
+
+void encryption_prepare_stretch(struct encryption *c, struct io *io, const struct identity *i, const char *text)
+{
+	if (i->key_rounds) return;
+	c->stretched = *i;
+	c->stretched.id.format_level = CIPHER_ROUNDS_FORMAT_LEVEL;
+	identity_wrap_key(&c->stretched, io, text, &c->key);
+}
+
+bool encryption_stretch(const struct encryption *c, struct identity *i)
+{
+	if (!c || !c->stretched.key_rounds || i->key_rounds || i->id.format_level < CIPHER_ROUNDS_FORMAT_LEVEL)
+		return false;
+	memcpy(i->wrapped_key, c->stretched.wrapped_key, sizeof i->wrapped_key);
+	i->key_rounds = c->stretched.key_rounds;
+	return true;
 }
 
 void encryption_free(struct encryption *c)

@@ -188,6 +188,18 @@ static enum err recover_rotate_key(struct recovery *s)
 	return recovery_fail(s, e, "the new key cannot be stored; keep both keys: %s", err_text(e));
 }
 
+/* A store that an earlier version or level has made gets the rounds of a new key. */
+static enum err recover_stretch_key(struct recovery *s)
+{
+	struct log *l = s->log;
+	if (!l->encryption) return OK;
+	encryption_prepare_stretch(l->encryption, s->io, &l->identity, l->options.key);
+	if (!encryption_stretch(l->encryption, &l->identity)) return OK;
+	l->identity.counter++;
+	enum err e = identity_store(s->io, s->dir, &l->identity);
+	return recovery_fail(s, e, "the identity cannot be written: %s", err_text(e));
+}
+
 static enum err recover_load_identity(struct recovery *s)
 {
 	struct log *l = s->log;
@@ -239,7 +251,7 @@ enum err recover_identity(struct recovery *s)
 	memcpy(l->key.secret, l->identity.secret, sizeof l->key.secret);
 	l->key.is_unseeded = log_has_bug(l, FAULT_bug_s3_unseeded);
 	if (e == OK && l->identity.id.format_level < LOG_FORMAT_LEVEL_MIN) return raise_old_level(s);
-	return recovery_fail(s, e, "the identity cannot be read: %s", err_text(e));
+	return e == OK ? recover_stretch_key(s) : recovery_fail(s, e, "the identity cannot be read: %s", err_text(e));
 }
 
 enum err recover_lock(struct recovery *s)

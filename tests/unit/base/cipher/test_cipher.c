@@ -5,6 +5,7 @@
 #include "check.h"
 #include "thebes/base/text.h"
 #include "thebes/cipher_file.h"
+#include "thebes/cipher_text.h"
 #include "thebes/io_uv.h"
 
 static struct slice unhex(void *to, const char *hex)
@@ -75,10 +76,24 @@ static void keys_are_those_of_hmac_and_pbkdf2(void **state)
 	(void)state;
 	cipher_key_derive(&key, SLICE("what do ya want for nothing?"), &out);
 	assert_begins_with(&out, "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843");
-	cipher_key_from_text(SLICE("0123456789abcdef0123456789abcdef"), SLICE("salt"), &out);
+	cipher_key_from_text(SLICE("0123456789abcdef0123456789abcdef"), SLICE("salt"), 0, &out);
 	assert_begins_with(&out, "1dfcb9ab860a9fa9789ba54c74e2d32a6dbe67bdf6159fdf5b9bbbb98dae1699");
-	cipher_key_from_text(SLICE("0123456789abcdef0123456789abcde"), SLICE("salt"), &out);
+	cipher_key_from_text(SLICE("0123456789abcdef0123456789abcde"), SLICE("salt"), 0, &out);
 	assert_begins_with(&out, "c426db746923f8de5cf02816aa555308a5fb5685ac6f13f28c63118f681dc586");
+	cipher_key_from_text(SLICE("0123456789abcdef0123456789abcdef"), SLICE("salt"), 1000, &out);
+	assert_begins_with(&out, "ec5c35e6721eeb78f0e681bfc5a8c77989957ce7e8d6c8cf149f496d26b01fc4");
+}
+
+static void variables_that_were_not_expanded_are_recognised(void **state)
+{
+	static const char *const variables[] = { "$KEY", "$store_key_2\n", "${KEY}", "prod-${KEY:-x}", "$(cat key)",
+		"%KEY%", "{{ .Values.key }}", "<< $KEY >>" };
+	static const char *const keys[] = { "", "$", "%", "%%", "${", "$2a$11$abc", "pa$$word", "$1", "a$KEY", "}${a",
+		"50%a%" };
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(variables); i++)
+		assert_true(cipher_text_is_like_variable(slice_of_str(variables[i])));
+	for (size_t i = 0; i < COUNT_OF(keys); i++) assert_false(cipher_text_is_like_variable(slice_of_str(keys[i])));
 }
 
 static void a_key_file_loses_only_its_last_line_ends(void **state)
@@ -152,6 +167,7 @@ int main(void)
 		cmocka_unit_test(xts_gives_vector_10_of_ieee_1619),
 		cmocka_unit_test(gcm_gives_case_16_of_its_specification_and_refuses_any_change),
 		cmocka_unit_test(keys_are_those_of_hmac_and_pbkdf2),
+		cmocka_unit_test(variables_that_were_not_expanded_are_recognised),
 		cmocka_unit_test(a_key_file_loses_only_its_last_line_ends),
 		cmocka_unit_test(a_file_reads_as_it_was_written_in_both_layouts),
 	};

@@ -59,7 +59,7 @@ class RestorePlan(Plan):
     @property
     def may_lack_proof(self):
         """Returns true if a region may have no epoch and no message in common with its origin. It then takes more for lost than is."""
-        return bool(self.restarts) and self.retention != "age"
+        return bool(self.restarts or self.upgrade) and self.retention != "age"
 
     @property
     def is_spread(self):

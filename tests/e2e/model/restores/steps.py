@@ -272,9 +272,9 @@ async def go_on(trial, restore):
 
 
 async def losses_are_reported(trial):
-    """The doctor counts at least the lost messages that a reader in another site had. An origin that shares none is taken for a new stream."""
-    if not set(trial.histories[0]) & set(trial.histories[-1]):
-        return
+    """The doctor counts at least the lost messages that a reader in another site had."""
+    if trial.plan.restores[0].way == "failover" and not set(trial.histories[0]) & set(trial.histories[-1]):
+        return  # a promoted copy without any message is taken for a new stream
     readers = [(target.site, target.had) for target in trial.targets if target.site is not trial.origin and not target.middle]
     for site, had in [*readers, *((region.site, region.must_save) for region in trial.followers)]:
         if count := sum(write.is_lost for write in had):

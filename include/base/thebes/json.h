@@ -22,6 +22,8 @@ int64_t reply_time_ns(const json_t *reply, const char *path);
 json_t *reply_time_new(int64_t unix_ns); /* returns the time as an RFC 3339 string */
 void reply_set(json_t *object, const char *key, json_t *value /* taken */);
 
+/* Returns the last member whose key differs at most in case, as Go's decoder does; NULL if it is absent or null. */
+json_t *json_member_nocase(const json_t *object, const char *key);
 /* Returns all bytes of a string, including NUL; SLICE_NULL for NULL and for a value of another type. */
 struct slice json_slice(const json_t *value);
 /* Returns a string with a copy of the text; NULL if the text is not UTF-8. */

@@ -5,7 +5,7 @@
 #ifndef THEBES_OPERATION_LINKS_H
 #define THEBES_OPERATION_LINKS_H
 
-/* What a user needs, besides the permission for the subject, to send the request over a link. */
+/* What a user needs, besides the permission for the subject, to send the request over a link. The order counts. */
 enum links_rule {
 	LINKS_NEVER,        /* only clients of the cluster itself send it */
 	LINKS_MANAGEMENT,   /* to be a management user */
@@ -15,6 +15,7 @@ enum links_rule {
 	LINKS_RESET,        /* to be allowed to delete and create the consumer */
 	LINKS_REWIND,       /* the same, if only a right on the station allows the subject */
 	LINKS_TRACE,        /* to be allowed to get the messages and the dead letters of the stream */
+	LINKS_FILTERED,     /* nothing, but the answer names no stations unless the user is allowed every subject */
 	/* The rights on what the body names. */
 	LINKS_CONFIG,   /* the subjects, sources and destinations of a stream */
 	LINKS_RESTORE,  /* the same in the member `config` */

@@ -12,6 +12,11 @@ api_rights_fn api_rights_none, api_rights_sender, api_rights_read, api_rights_kn
 bool api_may_read(struct sink *from, struct slice prefix, struct slice stream);
 bool api_sender_may_read(const struct api_arrival *q); /* the stream that it names */
 
+/* Returns what the request's node has found out about the user behind a link; AUTH_LOCAL also for a management user. */
+enum auth_remote api_sender_remote(const struct api_request *r);
+/* Like auth_session_of_user for r->sender, on any node. The session of a link acts for the same user as on the first. */
+must_check bool api_sender_session(const struct api_request *r, struct auth_session *s);
+
 /* Returns true if the sender becomes the owner of `old` by saving these fields. */
 typedef bool api_owner_rule(const struct api_request *r, const struct object *old, const struct json_t *fields);
 /* Returns the `changed_by` of a put, borrowed from the request or from `old`. Without `old` or a rule it is the sender. */

@@ -315,6 +315,14 @@ enum auth_how {
 	AUTH_BY_JWT,     /* of the client, the authorization service or an identity provider */
 };
 
+/* For the session of a link: what the other side has confirmed about the sender of the current message. */
+enum auth_remote {
+	AUTH_LOCAL, /* it is no link */
+	AUTH_REMOTE_MANAGEMENT,
+	AUTH_REMOTE_ALL_SUBJECTS, /* no management user, but allowed to publish to every subject */
+	AUTH_REMOTE_UNKNOWN,
+};
+
 /* The login of one client, embedded in it. All zero: not logged in, no permissions. */
 struct auth_session {
 	struct auth *auth;               /* borrowed */
@@ -326,6 +334,8 @@ struct auth_session {
 	enum auth_how how;
 	enum auth_connection_type connection_type;
 	int64_t ends_s;             /* since 1970; 0: never */
+	uint32_t key_tag;           /* of the key that has signed a provider's token (auth_oidc.h); 0: not known */
+	uint8_t remote;             /* enum auth_remote */
 	uint8_t error;              /* see auth_session_error */
 	bool carries_callout;       /* see auth_session_bind_callout */
 	bool is_password_empty;     /* the user's bcrypt hash is that of the empty password */

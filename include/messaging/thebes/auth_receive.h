@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* auth_receive — whether anything can be sent to a user. Part of the auth module. Loop thread only. */
+/* auth_receive — what can be sent to a user. Part of the auth module. Loop thread only. */
 #ifndef THEBES_AUTH_RECEIVE_H
 #define THEBES_AUTH_RECEIVE_H
 
@@ -9,5 +9,11 @@
 
 /* Returns true if the permissions refuse every subscription, so that a connection of the user can get no answer. */
 bool auth_receives_nothing(const struct auth_session *s);
+
+/* A guard is auth_can_receive for one subscription as text, so that a consumer on another node can apply it. */
+/* Appends nothing if the rights on stations do not limit the deliveries to this subject. */
+void auth_guard_print(const struct auth_session *s, struct slice subject, struct buf *to);
+/* Returns true if there are no guards, or if one of them allows the delivery. */
+bool auth_guards_allow(struct slice guards, const struct msg *delivery);
 
 #endif

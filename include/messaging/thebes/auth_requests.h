@@ -14,6 +14,8 @@ struct slice auth_subject_meant(const struct auth_session *s, struct slice subje
 struct slice auth_domain_prefix(const struct auth_session *s); /* `$JS.DOMAIN.API.` of this cluster, or nothing */
 /* Returns true if the user has rights on stations, and its `publish` list does not allow the subject. */
 bool auth_is_confined(const struct auth_session *s, struct slice subject);
+/* Returns true if the stream is a bucket, and the request is allowed only by the right to look up its keys. */
+bool auth_only_looks_up(const struct auth_session *s, struct slice subject, struct slice stream);
 /* Returns true for a subject or pattern that rights on the stream's station cover. */
 bool subject_is_of_stream(struct slice pattern, struct slice stream);
 /* Returns true if a confined user may make the stream store the messages of a pattern: these are the stream's own, or
@@ -42,6 +44,9 @@ struct auth_consumer {
 	struct slice deliver_subject;
 	bool is_durable;
 };
+struct json_t;
+/* `names` follows CREATE in the subject. Borrows from both; `config` may be NULL or invalid. */
+struct auth_consumer auth_consumer_of_request(struct slice names, const struct json_t *config);
 /* Returns true, and appends the denied subject, if a deny entry matches another subject that creates the same consumer.
  * An allow entry that names the form of `subject` takes precedence: forms are how filters are enforced. */
 bool auth_denies_consumer(

@@ -82,10 +82,20 @@ struct sink_user {
 	struct slice name, version;
 };
 
-/* The user on whose behalf a message is published. Borrowed for the call. */
+enum sender_kind {
+	SENDER_UNKNOWN,   /* nobody vouches for it, so the API takes no request from it */
+	SENDER_LINK,      /* a leaf connection, gateway or import, for a user whose rights are not known here */
+	SENDER_CONFIRMED, /* the same for a user whom the other side has confirmed (enum auth_remote) */
+	SENDER_USER,      /* of this cluster */
+	SENDER_RELAYED,   /* the node of its client has checked it */
+	SENDER_SERVER,
+};
+
+/* The sender on whose behalf a message is published (thebes/auth_sender.h). Borrowed for the call. */
 struct sink_origin {
-	struct slice user;                  /* empty: there is none, or it is not known */
-	const struct auth_session *session; /* NULL: another node has checked the permissions */
+	enum sender_kind kind;
+	struct slice user;                  /* the principal of the login; empty: it has none */
+	const struct auth_session *session; /* only for SENDER_LINK, SENDER_CONFIRMED and SENDER_USER */
 	struct slice actor;                 /* user and connection (thebes/lineage.h); empty: not known */
 };
 
@@ -118,16 +128,19 @@ struct sink_ops {
 	bool (*is_congested)(struct sink *sink);
 	/* Returns true if a long answer should pause, well before the receiver is too slow. NULL: as is_congested. */
 	bool (*is_backed_up)(struct sink *sink);
-	/* Returns false if a plain sub of this sink would pass a message with the subject to nobody. NULL: it is a
-	 * receiver itself. */
-	bool (*has_interest)(struct sink *sink, struct slice subject);
+	/* Returns false if s would pass such a message to nobody, or may not receive it. Only the subjects of m are set.
+	 * NULL: true. */
+	bool (*has_interest)(struct sink *sink, const struct sub *s, const struct msg *m);
+	/* Appends a line that limits the streams whose deliveries s may receive, for other nodes (auth_guard_print).
+	 * NULL, or nothing appended: there is no limit. */
+	void (*print_guard)(struct sink *sink, const struct sub *s, struct buf *to);
 	/* Returns who may receive the server's messages to `reply`, a subject or a pattern, that this sink requested.
 	 * NULL: all. */
 	enum msg_audience (*audience)(struct sink *sink, struct slice reply);
 	/* Returns true if this publisher may add, change and remove the users of its account, and then sets
 	 * *user. NULL: it may not. */
 	bool (*manages_users)(struct sink *sink, struct sink_user *user);
-	struct sink_origin (*origin)(struct sink *sink); /* NULL: the server itself */
+	struct sink_origin (*origin)(struct sink *sink); /* NULL: SENDER_UNKNOWN */
 	/* Prepares for those messages whose `sink` it is, and may set their `preview`. NULL: not needed. */
 	void (*preview)(struct sink *sink, struct msg_ahead *msgs, size_t count);
 	/* A receiver would be faster if this publisher (msg.from) called router_preview. NULL: not supported. */
@@ -152,7 +165,7 @@ static inline enum msg_audience sink_audience(struct sink *from, struct slice re
 }
 static inline struct sink_origin sink_origin(struct sink *from)
 {
-	return from && from->ops->origin ? from->ops->origin(from) : (struct sink_origin) { 0 };
+	return from && from->ops->origin ? from->ops->origin(from) : (struct sink_origin) { .kind = SENDER_UNKNOWN };
 }
 static inline struct sink_leaf sink_leaf(struct sink *sink, const struct sub *s)
 {
@@ -173,6 +186,10 @@ enum sub_leaf {
 	SUB_PEER_HUB,   /* the same; only for messages of the server itself that no SUB_HUB has accepted */
 	SUB_GATEWAY,    /* no leaf connection, but another cluster (docs/internals/GATEWAYS.md) */
 };
+
+/* Members of a queue group whose name begins like this accept no deliveries of consumers, and are no interest for them.
+ * Every server passes the name on with the interest. */
+#define QUEUE_WITHOUT_DELIVERIES SLICE("_nodeliveries_.")
 
 /* What a sub stands for. */
 enum sub_role {
@@ -288,6 +305,8 @@ bool router_was_imported(const struct router *r, struct slice queue);
 
 /* Returns true if a sub matches `subject`. With a queue, only members of that group count. */
 bool router_has_interest(struct router *r, struct slice subject, struct slice queue);
+/* The same without a queue, for the subjects of m. For a delivery, only subs count that may receive it. */
+bool router_has_receiver(struct router *r, const struct msg *m);
 /* Returns true if the subject has receivers, and all are congested. Subs whose pattern begins with a wildcard only
  * observe, and do not count. */
 bool router_is_congested(struct router *r, struct slice subject);
@@ -308,6 +327,7 @@ struct router_watch {
 	 * that deliver may, and add or remove watches. A change that is undone before the callback runs is not
 	 * reported. */
 	void (*on_change)(struct router_watch *w, bool interested);
+	const struct msg *delivery; /* borrowed, or NULL: only subs count that may receive one with these subjects */
 	/* private */
 	struct list link_by_bucket, link_by_due;
 	struct router *router;
@@ -315,17 +335,21 @@ struct router_watch {
 	uint8_t *text;               /* owned */
 	bool interested;
 };
-/* Adds w, zeroed except for on_change. With a queue only members of that group count, else only plain subscriptions.
+/* Adds w, zeroed except for its public fields. With a queue only members of that group count, else only plain subscriptions.
  * Returns whether there is interest now. */
 bool router_watch_add(struct router *r, struct router_watch *w, struct slice literal, struct slice queue);
 void router_watch_remove(struct router_watch *w); /* does nothing if not added */
+/* Reports that s may now receive more or fewer deliveries. Does nothing if s is not subscribed. Watches may run. */
+void router_rights_changed(struct sub *s);
+/* Appends the guards of the announced subs with this subject and queue; nothing if one of them has none. */
+void router_guards_print(struct router *r, struct slice subject, struct slice queue, struct buf *to);
 
 /* Notifies of all local interest of the account: links announce it to their peers. */
 struct interest_watch {
 	struct list link;
 	/* Without a queue, count is 1 for the first plain local sub of a pattern and 0 after the last. With a queue,
-	 * it is the number of local members, reported on every change. The slices are borrowed for the call. Must
-	 * not call the router. */
+	 * it is the number of local members, reported on every change. It is repeated when the guards may have changed.
+	 * The slices are borrowed for the call. Must not call the router, except for router_guards_print. */
 	void (*on_interest)(struct interest_watch *w, struct slice subject, struct slice queue, uint32_t count);
 	/* The same for single subs of every kind: the number of members that s stands for has changed, from or to 0
 	 * when it subscribes or unsubscribes. Each of the two callbacks may be NULL. */

@@ -66,3 +66,13 @@ bool json_dump_append(struct buf *to, const json_t *value, size_t flags)
 {
 	return json_dump_callback(value, json_part_append, to, flags) == 0;
 }
+
+json_t *json_member_nocase(const json_t *object, const char *key)
+{
+	struct slice wanted = slice_of_str(key);
+	json_t *found = NULL;
+	void *self = (void *)(uintptr_t)object; /* jansson's iterator takes a non-const pointer */
+	for (void *at = json_object_iter(self); at; at = json_object_iter_next(self, at))
+		if (slice_eq_nocase(slice_of_str(json_object_iter_key(at)), wanted)) found = json_object_iter_value(at);
+	return json_is_null(found) ? NULL : found;
+}

@@ -2,6 +2,7 @@
 /* The request that revokes a token of the web port. Each one first deletes a few obsolete revocations of its account, so
  * the table needs no timer. */
 #include "thebes/auth_principal.h"
+#include "thebes/auth_sender.h"
 #include "thebes/revoked_tokens.h"
 
 #include <jansson.h>
@@ -51,8 +52,7 @@ bool api_rights_revoke_token(const struct api_arrival *q, struct api_rights *rig
 {
 	const struct sink_origin origin = sink_origin(q->msg->from);
 	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, REVOKED_TOKENS_FORMAT_LEVEL);
-	if (origin.session && !auth_session_is_management(origin.session))
-		return js_error_set(e, JS_OBJECT_DENIED, "a management user");
+	if (!sender_is_management(origin)) return js_error_set(e, JS_OBJECT_DENIED, "a management user");
 	rights->sender.name = principal_name(origin.user);
 	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 }

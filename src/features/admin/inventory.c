@@ -2,6 +2,7 @@
 /* THEBES.CLUSTER.INVENTORY: gathers the report "inventory" for each bucket, and adds up its rows as they arrive. */
 #include "inventory_run.h"
 
+#include "thebes/api_reports.h"
 #include "thebes/auth_principal.h"
 #include "thebes/internal_streams.h"
 #include "thebes/report_gather.h"
@@ -252,6 +253,7 @@ static void run_start(struct inventory_run *run, struct api_request *r)
 	run->question = json_pack("{s:s%,s:s%,s:s,s:I,s:i,s:b}", "account", (const char *)r->account->name.p,
 		r->account->name.n, "user", user.n ? (const char *)user.p : "", user.n, "lister", r->api->server_name,
 		"buckets", (json_int_t)run->bucket_count, "groups", (int)view->groups, "replicas", view->is_of_streams);
+	report_question_set_remote(run->question, r->session);
 	for (struct gatherer *gatherer = run->gatherers; gatherer < run->gatherers + GATHERER_COUNT; gatherer++) {
 		*gatherer = (struct gatherer) { { .done = gatherer_gathered, .timeout_ns = BUCKET_TIMEOUT_NS }, run };
 		gatherer_continue(gatherer);

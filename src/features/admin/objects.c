@@ -12,6 +12,7 @@
 #include "thebes/auth_accounts.h"
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
+#include "thebes/auth_sender.h"
 #include "thebes/catalogue_users.h"
 #include "thebes/cipher_text.h"
 #include "thebes/conf.h"
@@ -46,7 +47,7 @@ static bool objects_grant(const struct api_arrival *q, struct api_rights *rights
 	if (right == OBJECT_SERVER) return js_error_set(e, JS_OBJECT_DENIED, "the rights of the server itself");
 	if (right == OBJECT_SYSTEM_ACCOUNT && !q->home->account->is_system)
 		return js_error_set(e, JS_OBJECT_DENIED, "a user of the system account");
-	if (right == OBJECT_MANAGEMENT_USER && origin.session && !auth_session_is_management(origin.session))
+	if (right == OBJECT_MANAGEMENT_USER && !sender_is_management(origin))
 		return js_error_set(e, JS_OBJECT_DENIED, "a management user");
 	rights->sender.name = origin.user;
 	return true;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "thebes/api_reports.h"
+#include "thebes/auth_requests.h"
 #include "thebes/js_reply.h"
 #include "thebes/local.h"
 
@@ -183,4 +184,21 @@ void api_answer_report(struct api_request *r, json_t *members)
 	free(text);
 	json_decref(members);
 	api_answer_message(r, &fields);
+}
+
+/* ---- the user who asks ---- */
+
+void report_question_set_remote(json_t *question, const struct auth_session *s)
+{
+	if (s->remote > AUTH_REMOTE_MANAGEMENT)
+		reply_set(question, "remote", json_integer(s->remote));
+	else
+		(void)json_object_del(question, "remote");
+}
+
+bool report_question_session(struct auth_session *s, struct account *account, const json_t *question)
+{
+	if (!auth_session_of_user(s, account, reply_slice(question, "user"))) return false;
+	s->remote = (uint8_t)u64_min(reply_count(question, "remote"), AUTH_REMOTE_UNKNOWN);
+	return true;
 }

@@ -9,7 +9,8 @@ static bool read_is_denied(const struct auth_session *session, struct slice subj
 	struct buf denied = { 0 };
 	bool is_denied =
 		is_get ? auth_denies_gets(session, subject, stream, &denied) ||
-				 auth_hides_messages(session, stream, SLICE(">"))
+				 auth_hides_messages(session, stream, SLICE(">")) ||
+				 auth_only_looks_up(session, subject, stream)
 		       : auth_denies_consumer(session, subject, &(struct auth_consumer) { .stream = stream }, &denied);
 	buf_deinit(&denied);
 	return is_denied;
@@ -80,5 +81,18 @@ bool api_rights_sender(const struct api_arrival *q, struct api_rights *rights, s
 {
 	(void)e;
 	rights->sender.name = sink_origin(q->msg->from).user;
+	return true;
+}
+
+enum auth_remote api_sender_remote(const struct api_request *r)
+{
+	if (!(r->rights & RELAY_FOR_REMOTE_USER)) return AUTH_LOCAL;
+	return r->rights & RELAY_FOR_UNKNOWN_USER ? AUTH_REMOTE_UNKNOWN : AUTH_REMOTE_ALL_SUBJECTS;
+}
+
+bool api_sender_session(const struct api_request *r, struct auth_session *s)
+{
+	if (!auth_session_of_user(s, r->account, buf_slice(&r->sender))) return false;
+	s->remote = (uint8_t)api_sender_remote(r);
 	return true;
 }

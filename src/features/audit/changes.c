@@ -194,7 +194,8 @@ static enum audit_section change_section(
 							    json_string_length(js_json_get(request, "filter")));
 	struct slice user = lineage_decode(buf_slice(&r->change.actor)).user;
 	if (r->rights & RELAY_BY_MANAGEMENT ||
-		(!auth_needs_principal(r->account, user) && auth_user_is_management(r->account, user)))
+		(!(r->rights & RELAY_FOR_REMOTE_USER) && !auth_needs_principal(r->account, user) &&
+			auth_user_is_management(r->account, user)))
 		return is_use ? AUDIT_USE : AUDIT_SETUP;
 	return is_use ? AUDIT_OTHERS_USE : AUDIT_OTHERS_SETUP;
 }

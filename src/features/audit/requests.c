@@ -5,6 +5,7 @@
 #include "thebes/api_request.h"
 #include "thebes/audit.h"
 #include "thebes/api_handlers.h"
+#include "thebes/auth_sender.h"
 #include "thebes/stored_user.h"
 
 #define FLUSH_WAIT_NS SECONDS(1)
@@ -21,10 +22,9 @@ struct audit_listing {
 bool api_rights_audit(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const struct api *a = q->home->api;
-	const struct auth_session *session = sink_origin(q->msg->from).session;
 	const char *refusal = log_format_level_refusal(a->upgrade->log, AUDIT_FORMAT_LEVEL);
 	(void)rights;
-	if (session && !auth_session_is_management(session)) return js_error_set(e, JS_AUDIT_DENIED, NULL);
+	if (!sender_is_management(sink_origin(q->msg->from))) return js_error_set(e, JS_AUDIT_DENIED, NULL);
 	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 	if (a->audit) (void)audit_flush(a->audit);
 	return true;

@@ -98,7 +98,7 @@ bool connector_accepts(
 bool connector_may_be_used(const struct object *connector, const struct auth_session *session)
 {
 	if (!session || auth_session_is_management(session)) return true;
-	if (auth_is_viewer(session)) return false;
+	if (auth_is_viewer(session) || session->remote > AUTH_REMOTE_MANAGEMENT) return false;
 	json_t *fields = js_json_load_reply(connector->json), *users = json_object_get(fields, "users");
 	bool is_listed = false;
 	for (size_t i = 0; i < json_array_size(users) && !is_listed; i++)

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The requests under $JS.API.THEBES.CONNECTOR. A connector is stored and removed as an object (objects.c). */
 #include "thebes/api_reports.h"
+#include "thebes/api_rights.h"
 #include "thebes/auth_requests.h"
+#include "thebes/auth_sender.h"
 #include "thebes/connector.h"
 #include "thebes/js_reply.h"
 #include "thebes/json_writer.h"
@@ -20,8 +22,7 @@ bool api_rights_list_connectors(const struct api_arrival *q, struct api_rights *
 
 bool api_rights_connectors(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
-	const struct auth_session *session = sink_origin(q->msg->from).session;
-	if (session && !auth_session_is_management(session))
+	if (!sender_is_management(sink_origin(q->msg->from)))
 		return js_error_set(e, JS_OBJECT_DENIED, "a management user");
 	return api_rights_list_connectors(q, rights, e);
 }
@@ -47,7 +48,7 @@ void api_connector_list(struct api_request *r)
 	json_decref(root);
 	struct auth_session stored = { 0 };
 	const struct auth_session *session = r->session;
-	if (!session && auth_session_of_user(&stored, r->account, buf_slice(&r->sender))) session = &stored;
+	if (!session && api_sender_session(r, &stored)) session = &stored;
 	bool has_details = session && auth_session_is_management(session);
 	const struct object **all = objects_list(r->api->catalogue, SLICE(CONNECTOR_KIND), r->account->name, &count);
 	json_t *page = json_array();

@@ -5,6 +5,7 @@
 
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
+#include "thebes/auth_sender.h"
 #include "thebes/auth_viewer.h"
 #include "thebes/internal_streams.h"
 #include "thebes/station_messages.h"
@@ -160,6 +161,9 @@ static bool access_check_place(
 static bool access_check_definition(const struct access_check *a, const struct flow_definition *d)
 {
 	struct flow_port_owner step = { 0 };
+	if (auth_acts_for_unknown(&a->client->session))
+		return js_error_set(a->error, JS_STATION_DENIED,
+			"over a link, flows need a user of Thebes who may publish to every subject");
 	for (size_t i = 0; i < d->from_count; i++)
 		if (!access_check_place(a, &d->from[i], true, NULL) ||
 			(a->access == FLOW_SAVE && !source_claim_check(a->flows, a->client->account->name, a->name,
@@ -200,7 +204,7 @@ bool flow_object_allows(struct flows *flows, struct local_client *client, const 
 		.client = client,
 		.name = object->name,
 		.access = access,
-		.is_owner = object->changed_by.n &&
+		.is_owner = object->changed_by.n && client->session.remote <= AUTH_REMOTE_MANAGEMENT &&
 			    principal_is_owner(auth_session_principal(&client->session), object->changed_by),
 		.error = e };
 	json_t *fields = flow_object_fields(object);

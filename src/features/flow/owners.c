@@ -18,9 +18,9 @@ static bool owner_may_save_flow(const struct api_request *r, const struct object
 	return may;
 }
 
-/* What a restricted user makes a flow do must end with that user's rights. A management user gets the flow only by pointing
- * it at something that its owner may not use. */
-bool flow_changes_owner(const struct api_request *r, const struct object *old, const json_t *fields)
+enum flow_edit { FLOW_KEEPS_WORK, FLOW_HAS_OTHER_STEPS, FLOW_MOVES };
+
+static enum flow_edit flow_edit_of(const struct object *old, const json_t *fields)
 {
 	static const char *const places[] = { "from", "to", "else", "subject", "function", "bucket", "call", NULL };
 	static const char *const steps[] = { "where", "key", "set", "remove", "inputs", "into", "parallel", "start",
@@ -29,9 +29,36 @@ bool flow_changes_owner(const struct api_request *r, const struct object *old, c
 	bool moves = api_fields_differ(before, fields, places),
 	     has_other_steps = api_fields_differ(before, fields, steps);
 	json_decref(before);
-	if (!moves && !has_other_steps) return false;
+	return moves ? FLOW_MOVES : has_other_steps ? FLOW_HAS_OTHER_STEPS : FLOW_KEEPS_WORK;
+}
+
+/* What a restricted user makes a flow do must end with that user's rights. A management user gets the flow only by pointing
+ * it at something that its owner may not use. */
+bool flow_changes_owner(const struct api_request *r, const struct object *old, const json_t *fields)
+{
+	const enum flow_edit edit = flow_edit_of(old, fields);
+	if (edit == FLOW_KEEPS_WORK) return false;
 	if (r->sender.n && !auth_user_is_management(r->account, buf_slice(&r->sender))) return true;
-	return moves && !owner_may_save_flow(r, old, fields);
+	return edit == FLOW_MOVES && !owner_may_save_flow(r, old, fields);
+}
+
+/* A user behind a link cannot become the owner, and the work of such a user must not outlast its rights. A management user
+ * may leave the work to the link's login, if that is one as which a flow can run. */
+bool flow_owner_is_possible(struct api_request *r, const struct object *old, const json_t *fields, struct slice owner)
+{
+	const bool keeps_owner = old && slice_eq(owner, old->changed_by);
+	struct auth_session login;
+	if (api_sender_remote(r) != AUTH_LOCAL)
+		return (keeps_owner && flow_edit_of(old, fields) == FLOW_KEEPS_WORK) ||
+		       js_error_set(&r->error, JS_STATION_DENIED,
+			       "the flow would run as you, and you are no user of this cluster: log in to one of its "
+			       "nodes");
+	if (keeps_owner || owner.n) return true;
+	if (!auth_session_of_owner(&login, r->account, owner))
+		return js_error_set(&r->error, JS_STATION_DENIED,
+			"a flow runs as a user, and this login has none that the server can look up");
+	auth_session_release(&login);
+	return true;
 }
 
 /* An owner whose token has expired, or who has not logged in since a restore, may come back. */

@@ -9,6 +9,7 @@
 #include "thebes/api_run_as.h"
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
+#include "thebes/auth_sender.h"
 #include "thebes/flow.h"
 #include "thebes/flow_call.h"
 #include "thebes/flow_ports.h"
@@ -114,7 +115,11 @@ static struct flow_call *flow_call_new(struct api_request *r)
 		return NULL;
 	}
 	if (r->session) local_open(&c->query.client, locals, r->session);
-	if (r->session || local_open_as_user(&c->query.client, locals, r->account, buf_slice(&r->sender))) return c;
+	if (r->session) return c;
+	if (local_open_as_user(&c->query.client, locals, r->account, buf_slice(&r->sender))) {
+		c->query.client.session.remote = (uint8_t)api_sender_remote(r);
+		return c;
+	}
 	if (r->account->auth->resolver && c->attempts++ < GRANT_ATTEMPTS_MAX)
 		io_timer_start(r->api->io, &c->timer, GRANT_WAIT_NS);
 	else
@@ -354,7 +359,7 @@ static bool flow_settle_owner(struct api_request *r, const struct object *old, c
 	*owner = json_is_false(only_paused) ? api_resumed_flow_owner(r, old)
 					    : api_object_owner(r, old, fields, flow_changes_owner);
 	buf_clear(&r->change.details); /* the handler may run twice */
-	if (!api_run_as_put(r, old, fields, owner)) return false;
+	if (!api_run_as_put(r, old, fields, owner) || !flow_owner_is_possible(r, old, fields, *owner)) return false;
 	if (only_paused || !json_object_get(fields, RUN_AS_KEY)) return true;
 	struct local_client user = { 0 };
 	if (!local_open_as_user(&user, r->api->stations->locals, r->account, *owner))
@@ -483,7 +488,7 @@ void api_flow_delete(struct api_request *r)
 	struct flow_call *c = flow_call_new(r);
 	if (!c) return;
 	const struct object *old = flow_find(r, r->stream);
-	bool is_owner = old && r->sender.n &&
+	bool is_owner = old && r->sender.n && api_sender_remote(r) == AUTH_LOCAL &&
 			principal_is_owner(buf_slice(&r->sender), old->changed_by); /* whatever it has lost */
 	if (!is_owner && (!old || !flow_object_allows(r->api->flows, &c->query.client, old, FLOW_RUN, &r->error))) {
 		api_fail(r);
@@ -552,20 +557,21 @@ bool api_inbox_allows(const struct api_row *row, const struct api_arrival *q, st
 	if (row->names == 0 || !stream_name_is_of_inbox(q->names)) return true;
 	(void)subject_next(q->names, &(size_t) { 0 }, &stream);
 	const struct api *a = q->home->api;
-	const struct auth_session *session = sink_origin(q->msg->from).session;
+	const struct sink_origin sender = sink_origin(q->msg->from);
+	const struct auth_session *session = sender.session;
 	const struct station *s = stations_find(a->stations, q->home->account->name, stream);
 	const enum inbox_right right = inbox_right_of(row);
 	bool is_confined = session && auth_is_confined(session, q->msg->subject);
 	bool shows_counts = right == INBOX_COUNTS && !(s && flow_inbox_is_hidden(a->flows, session, s));
 	if (right == INBOX_OPEN || (!is_confined && (shows_counts || (s && !station_is_inbox(s))))) return true;
-	if (right == INBOX_NOBODY || (right == INBOX_SERVER && session))
+	if (right == INBOX_NOBODY || (right == INBOX_SERVER && sender.kind != SENDER_SERVER))
 		return js_error_set(e, JS_STATION_DENIED,
 			"%.*s is reserved for the inbox of a flow, and only `thebes flow` changes it",
 			SLICE_FMT(stream));
-	if (!session || auth_session_is_management(session)) return true;
+	if (sender_is_management(sender)) return true;
 	const struct object *o = object_find(
 		a->catalogue, SLICE(FLOW_KIND), q->home->account->name, slice_from(stream, strlen(INBOX_NAME_PREFIX)));
-	if (right != INBOX_MANAGEMENT && o && a->flows && s && flow_inbox_is_of(s, o))
+	if (right != INBOX_MANAGEMENT && session && o && a->flows && s && flow_inbox_is_of(s, o))
 		return flow_allows_session(a, session, o, e);
 	return js_error_set(e, JS_STATION_DENIED,
 		"%.*s is reserved for the inbox of a flow: this takes a management user", SLICE_FMT(stream));

@@ -3,8 +3,10 @@
  * it matches to the upstream, with what only this node knows of their sender. */
 #include "proxy_internal.h"
 
+#include "thebes/auth_delegation.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_requests.h"
+#include "thebes/auth_sender.h"
 
 #define API_PATTERN SLICE("$JS.API.>")
 enum { SEND_WORK = 10 }; /* estimated cost, in units of router_stats.work */
@@ -16,6 +18,15 @@ static bool msg_needs_user(const struct msg *m)
 {
 	if (slice_has_prefix(m->subject, SLICE("$JS.ACK."))) return slice_has_prefix(m->payload, SLICE("+NXT"));
 	return m->header.n || slice_has_prefix(m->subject, SLICE("$JS."));
+}
+
+/* The digest also tells for whom a link acts. A node of an earlier version refuses such a digest, so it is left out where
+ * the request is the same for all users. */
+static uint64_t frame_digest(const struct auth_session *session, struct slice subject)
+{
+	struct auth_session login = *session;
+	if (subject_links_rule(subject) >= LINKS_CONFIG && slice_find(subject, '~') < 0) login.remote = AUTH_LOCAL;
+	return auth_session_digest(&login);
 }
 
 static void frame_describe_sender(struct proxy_frame *f, const struct msg *m)
@@ -30,7 +41,7 @@ static void frame_describe_sender(struct proxy_frame *f, const struct msg *m)
 	const struct slice grant = auth_session_grant(origin.session);
 	f->flags |= PROXY_NAMES_USER | (grant.n ? PROXY_NAMES_GRANT : 0);
 	f->user = grant.n ? grant : auth_session_name(origin.session);
-	f->number = auth_session_digest(origin.session);
+	f->number = frame_digest(origin.session, m->subject);
 	if (m->from->ops->manages_users && m->from->ops->manages_users(m->from, &(struct sink_user) { 0 }))
 		f->flags |= PROXY_MANAGES_USERS;
 }
@@ -49,6 +60,7 @@ static bool account_send(struct proxy_account *a, const struct proxy_sub *s, con
 {
 	struct proxy *p = a->proxy;
 	if (m->to.n || m->audience != MSG_FOR_ALL || m->flags & MSG_FROM_PEER || !p->chosen) return false;
+	if (msg_needs_sender_mark(m) && sink_origin(m->from).kind == SENDER_UNKNOWN) return false;
 	if (m->subject.n > SUBJECT_BYTES_MAX || m->reply.n > SUBJECT_BYTES_MAX) return false;
 	if (!proxy_may_cross(p, CLUSTER_EXPORT, a->account, m->subject, m->reply)) return false;
 	struct proxy_frame f = { .op = PROXY_MESSAGE,
@@ -75,11 +87,11 @@ static bool proxy_sub_deliver(struct sink *sink, struct sub *sub, const struct m
 	return account_send(s->home, s, m);
 }
 
-static bool proxy_sub_has_interest(struct sink *sink, struct slice subject)
+static bool proxy_sub_has_interest(struct sink *sink, const struct sub *sub, const struct msg *m)
 {
 	const struct proxy_sub *s = CONTAINER_OF(sink, struct proxy_sub, sink);
-	(void)subject;
-	return s->home->proxy->chosen && s->home->proxy->asking != s;
+	(void)sub;
+	return m->to.n == 0 && s->home->proxy->chosen && s->home->proxy->asking != s;
 }
 
 static bool private_sink_deliver(struct sink *sink, struct sub *sub, const struct msg *m)

@@ -7,6 +7,7 @@
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_principal.h"
+#include "thebes/auth_sender.h"
 #include "thebes/js_error.h"
 #include "thebes/stored_user.h"
 
@@ -73,6 +74,17 @@ static struct auth_session *granted_session_get(struct proxy *p, struct slice gr
 	return &g->session;
 }
 
+/* Sets for whom a link acts. A granted session serves many frames. */
+static bool session_match_digest(struct auth_session *session, const struct proxy_frame *f)
+{
+	session->remote = f->flags & PROXY_FROM_LEAF ? AUTH_REMOTE_MANAGEMENT : AUTH_LOCAL;
+	while (auth_session_digest(session) != f->number) {
+		if (session->remote == AUTH_REMOTE_UNKNOWN) return false;
+		session->remote++;
+	}
+	return true;
+}
+
 static void sender_find_user(struct proxy *p, struct remote_sender *s)
 {
 	const struct proxy_frame *f = s->frame;
@@ -83,7 +95,7 @@ static void sender_find_user(struct proxy *p, struct remote_sender *s)
 		auth_session_of_account(found, s->account); /* the file of the other node binds the connection */
 	else if (!auth_session_of_user(found, s->account, f->user))
 		found = NULL;
-	if (found && found->account == s->account && auth_session_digest(found) == f->number)
+	if (found && found->account == s->account && session_match_digest(found, f))
 		s->session = found;
 	else if (found == &s->own)
 		auth_session_release(found);
@@ -111,8 +123,11 @@ static enum msg_audience sender_audience(struct sink *sink, struct slice subject
 static struct sink_origin sender_origin(struct sink *sink)
 {
 	const struct remote_sender *s = CONTAINER_OF(sink, struct remote_sender, sink);
-	return (struct sink_origin) { s->session ? auth_session_principal(s->session) : SLICE_NULL, sender_session(s),
-		s->frame->actor };
+	const struct auth_session *session = sender_session(s);
+	struct sink_origin origin =
+		session ? auth_session_origin(session) : (struct sink_origin) { .kind = SENDER_SERVER };
+	origin.actor = s->frame->actor;
+	return origin;
 }
 
 static bool sender_manages_users(struct sink *sink, struct sink_user *user)

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "thebes/api_cluster.h"
+#include "thebes/api_rights.h"
 #include "thebes/auth_requests.h"
 #include "thebes/requests/registry.h"
 
@@ -88,6 +89,7 @@ static size_t stations_keep_visible(const struct api_request *r, struct station 
 {
 	struct auth_session viewer;
 	size_t kept = 0;
+	if (api_sender_remote(r) == AUTH_REMOTE_UNKNOWN) return 0;
 	if (r->sender.n == 0) return count;
 	if (!auth_session_of_user(&viewer, r->account, buf_slice(&r->sender))) return 0;
 	for (size_t i = 0; i < count; i++)

@@ -5,6 +5,7 @@
 #include "thebes/api_cluster.h"
 #include "thebes/api_handlers.h"
 #include "thebes/api_rights.h"
+#include "thebes/auth_sender.h"
 #include "thebes/json_writer.h"
 #include "thebes/stored_user.h"
 
@@ -14,8 +15,7 @@ bool api_rights_tags(const struct api_arrival *q, struct api_rights *rights, str
 {
 	const struct sink_origin origin = sink_origin(q->msg->from);
 	const char *refusal = log_format_level_refusal(q->home->api->upgrade->log, OBJECTS_FORMAT_LEVEL);
-	if (origin.session && !auth_session_is_management(origin.session))
-		return js_error_set(e, JS_OBJECT_DENIED, "a management user");
+	if (!sender_is_management(origin)) return js_error_set(e, JS_OBJECT_DENIED, "a management user");
 	rights->sender.name = origin.user;
 	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 }

@@ -6,6 +6,7 @@
 #include "thebes/api_cluster.h"
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_principal.h"
+#include "thebes/auth_sender.h"
 #include "thebes/object_routes.h"
 #include "thebes/sharing_guest.h"
 #include "thebes/auth_oidc.h"
@@ -146,13 +147,19 @@ static bool row_is_station_request(const struct api_row *row)
 static bool request_stays_with_importer(const struct api_account *a, const struct api_row *row, const struct msg *m)
 {
 	return a->account->api_import_count && row_is_station_request(row) &&
-	       !auth_may_delegate(sink_origin(m->from).session, m->subject, m->subject);
+	       !auth_may_delegate(sink_origin(m->from), m->subject, m->subject, m->payload);
 }
 
 /* Returns true if a client published the message to this subject, so that its permissions were checked. Messages
  * that the server publishes or redirects (deliveries, statuses, answers) are not requests: they would run with the
  * server's rights. A message from another node was offered to the API of that node. */
-static bool is_request(const struct msg *m) { return m->from && m->to.n == 0 && !(m->flags & MSG_FROM_PEER); }
+static bool is_published(const struct msg *m)
+{
+	return m->from && m->from->ops->origin && m->to.n == 0 && !(m->flags & MSG_FROM_PEER);
+}
+
+/* Acks do without this check: their subject is all they need, and the sender behind a gateway costs a session. */
+static bool is_request(const struct msg *m) { return is_published(m) && sink_origin(m->from).kind != SENDER_UNKNOWN; }
 
 /* Estimated cost, in units of router_stats.work. */
 enum { REQUEST_WORK = 100 };
@@ -160,7 +167,7 @@ enum { REQUEST_WORK = 100 };
 /* The answers about a schema show only the stations that a user with permissions may see. */
 static void request_name_viewer(const struct api_row *row, const struct msg *m, struct api_rights *rights)
 {
-	if (row->body != API_BODY_SCHEMA && row->order != API_ORDER_CHANGES_SCHEMAS) return;
+	if (row->links != LINKS_FILTERED) return;
 	const struct sink_origin origin = sink_origin(m->from);
 	if (origin.session && origin.session->permissions) rights->sender.name = origin.user;
 }
@@ -173,9 +180,9 @@ static bool request_spares_mqtt(const struct api_row *row, const struct api_arri
 		"THEBES.STREAM.", "THEBES.REGION." };
 	const struct slice request = slice_of(row->subject, row->subject_bytes);
 	if (row->names == 0 || !stream_name_is_of_mqtt(first_token(q->names))) return true;
-	const struct auth_session *session = sink_origin(q->msg->from).session;
-	if (!session || slice_eq(request, SLICE("STREAM.INFO"))) return true;
-	for (size_t i = 0; i < COUNT_OF(upkeep) && auth_session_is_management(session); i++)
+	const struct sink_origin sender = sink_origin(q->msg->from);
+	if (sender.kind == SENDER_SERVER || slice_eq(request, SLICE("STREAM.INFO"))) return true;
+	for (size_t i = 0; i < COUNT_OF(upkeep) && sender_is_management(sender); i++)
 		if (slice_has_prefix(request, slice_of_str(upkeep[i]))) return true;
 	return js_error_set(e, JS_STATION_DENIED, "%s is reserved for the sessions of MQTT", MQTT_STORE_NAME);
 }
@@ -197,13 +204,31 @@ static bool request_check_importing_user(
 	return true;
 }
 
+/* The sender's server has applied the row's rule, unless it is of another kind or version. */
+static bool request_check_link(const struct api_row *row, const struct msg *m, struct js_error *e)
+{
+	if (row->links > LINKS_MANAGEMENT || !(m->flags & (MSG_FROM_LEAF | MSG_BY_SERVICE))) return true;
+	if (row->links == LINKS_NEVER)
+		return js_error_set(e, JS_STATION_DENIED, "only clients of this cluster can send this request");
+	return sender_is_management(sink_origin(m->from)) ||
+	       js_error_set(e, JS_STATION_DENIED, "over a link, this request needs a management user of Thebes");
+}
+
+/* Returns the bits by which the leader knows for whom a link acts. */
+static uint8_t request_remote_rights(struct sink_origin sender)
+{
+	if (sender.kind == SENDER_LINK) return RELAY_FOR_REMOTE_USER | RELAY_FOR_UNKNOWN_USER;
+	if (sender.kind != SENDER_CONFIRMED) return 0;
+	return sender_is_management(sender) ? RELAY_BY_MANAGEMENT : RELAY_FOR_REMOTE_USER;
+}
+
 /* Returns false if the request is refused. */
 static bool request_check_rights(const struct api_row *row, const struct api_arrival *q, struct api_rights *rights)
 {
 	struct js_error e;
 	if (api_relayed_rights(q->home->api, q->msg, rights) ||
 		(request_spares_mqtt(row, q, &e) && api_inbox_allows(row, q, &e) && row->rights(q, rights, &e) &&
-			request_check_importing_user(row, *q, rights, &e)))
+			request_check_importing_user(row, *q, rights, &e) && request_check_link(row, q->msg, &e)))
 		return true;
 	struct api_request *r = api_request_new(q->home, q->msg);
 	r->type = row->type;
@@ -264,6 +289,7 @@ static bool request_accept(const struct api_row *row, struct api_arrival q)
 	struct api_rights rights = { 0 };
 	if (m->reply.n && !request_check_rights(row, &q, &rights)) return true;
 	request_name_viewer(row, m, &rights);
+	if (!row->receiver) rights.granted |= request_remote_rights(sink_origin(m->from));
 	const struct auth_session *session = a->account->auth->resolver ? sink_origin(m->from).session : NULL;
 	/* A pod that only binds to a consumer keeps its owner's grant alive. */
 	bool is_by_provider = session && !row->receiver && auth_session_is_oidc(session);
@@ -348,7 +374,7 @@ static bool api_deliver_object(struct sink *sink, struct sub *sub, const struct 
 	(void)sink;
 	plain.subject = object_subject_plain(m->subject);
 	plain.preview = NULL;
-	return is_request(m) && object_subject_is_local(sub->router, plain.subject) &&
+	return is_published(m) && object_subject_is_local(sub->router, plain.subject) &&
 	       router_publish(sub->router, &plain) > 0;
 }
 
@@ -356,6 +382,7 @@ static bool api_deliver_user_request(struct sink *sink, struct sub *sub, const s
 {
 	(void)sub;
 	if (!slice_has_prefix(m->subject, SLICE("$JS.API."))) return false; /* not served under a domain */
+	if (!is_request(m)) return false;
 	struct api_account *a = CONTAINER_OF(sink, struct api_account, user_sink);
 	return api_may_cross(a, CLUSTER_EXPORT, m->subject, m->reply) && api_handle_request(a, strlen("$JS.API."), m);
 }
@@ -364,7 +391,7 @@ static bool api_deliver_ack(struct sink *sink, struct sub *sub, const struct msg
 {
 	(void)sub;
 	struct api_account *a = CONTAINER_OF(sink, struct api_account, ack_sink);
-	if (!is_request(m)) return false;
+	if (!is_published(m)) return false;
 	if (!api_ack_is_denied_pull(m)) return api_handle_ack(a, m);
 	const struct msg ack = {
 		.subject = m->subject, .payload = SLICE("+ACK"), .from = m->from, .account = m->account
@@ -375,7 +402,7 @@ static bool api_deliver_ack(struct sink *sink, struct sub *sub, const struct msg
 static bool api_deliver_flow_control(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	(void)sub;
-	return is_request(m) && api_handle_flow_control(CONTAINER_OF(sink, struct api_account, flow_control_sink), m);
+	return is_published(m) && api_handle_flow_control(CONTAINER_OF(sink, struct api_account, flow_control_sink), m);
 }
 
 static const struct sink_ops api_sink_ops = { .deliver = api_deliver };

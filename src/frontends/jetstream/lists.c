@@ -38,8 +38,8 @@ bool api_rights_lister(const struct api_arrival *q, struct api_rights *rights, s
 static bool listing_hides(const struct api_request *r, const struct station *s)
 {
 	struct auth_session sender = { 0 };
-	if (!r->sender.n || !station_is_internal(s)) return false;
-	if (!auth_session_of_user(&sender, r->account, buf_slice(&r->sender))) return true;
+	if ((!r->sender.n && api_sender_remote(r) == AUTH_LOCAL) || !station_is_internal(s)) return false;
+	if (!api_sender_session(r, &sender)) return true;
 	const bool is_hidden = station_is_inbox(s) ? flow_inbox_is_hidden(r->api->flows, &sender, s)
 						   : !auth_session_is_management(&sender);
 	auth_session_release(&sender);

@@ -8,6 +8,7 @@
 
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_requests.h"
+#include "thebes/auth_sender.h"
 #include "thebes/json.h"
 #include "thebes/requests/mirror.h"
 #include "thebes/stored_user.h"
@@ -95,7 +96,7 @@ bool api_rights_configure(const struct api_arrival *q, struct api_rights *rights
 	if (is_confined && !stream_request_check(q->home, session, q->names, m, e)) return false;
 	if (auth_stays_in_domain(session) && !stream_stays_in_domain(q, m->payload, e)) return false;
 	/* Its mirrors and sources end with its rights. Those of users with subject permissions are as in nats-server. */
-	if (is_confined || (session && !session->permissions && !auth_session_is_management(session)))
+	if (is_confined || (session && !session->permissions && !auth_login_is_management(session)))
 		rights->sender.name = sink_origin(m->from).user;
 	grant_publish(q, rights, api_may_republish(q->home, m->payload, m->from));
 	return true;
@@ -106,9 +107,23 @@ bool api_rights_restore(const struct api_arrival *q, struct api_rights *rights, 
 {
 	const struct sink_origin origin = sink_origin(q->msg->from);
 	if (auth_stays_in_domain(origin.session) && !restore_stays_in_domain(q, e)) return false;
-	if (origin.session && !auth_session_is_management(origin.session)) rights->sender.name = origin.user;
+	if (origin.session && !auth_login_is_management(origin.session)) rights->sender.name = origin.user;
 	grant_publish(q, rights, api_may_restore(q->home, q->msg->payload, q->msg->from));
 	return true;
+}
+
+static bool request_spares_keys(const struct api_arrival *q, struct js_error *e)
+{
+	const struct auth_session *session = sink_origin(q->msg->from).session;
+	return !session || !auth_would_list_keys(session, q->msg->subject, q->msg->payload) ||
+	       js_error_set(e, JS_STATION_DENIED,
+		       "Permissions Violation: the right to read a bucket allows only requests that name each key");
+}
+
+bool api_rights_info(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
+{
+	(void)rights;
+	return request_spares_keys(q, e);
 }
 
 /* Names the user if some subjects are hidden from it: only the node that reads a message knows its subject. */
@@ -116,6 +131,7 @@ bool api_rights_get(const struct api_arrival *q, struct api_rights *rights, stru
 {
 	const struct sink_origin origin = sink_origin(q->msg->from);
 	if (!origin.session || !origin.session->permissions) return true;
+	if (!request_spares_keys(q, e)) return false;
 	struct slice stream = names_token(q->names, 0);
 	struct buf denied = { 0 };
 	bool is_allowed = !auth_denies_gets(origin.session, q->msg->subject, stream, &denied) ||
@@ -137,33 +153,13 @@ bool api_may_get(struct api_request *r, struct slice subject)
 
 /* ---- consumers ---- */
 
-static struct slice member_text(const json_t *object, const char *key)
-{
-	return slice_of_str(json_string_value(js_json_get(object, key)));
-}
-
-/* Borrows from `config`, whose errors the consumer reports later. */
-static struct auth_consumer consumer_of_request(struct slice names, const json_t *config)
-{
-	const json_t *filters = js_json_get(config, "filter_subjects");
-	struct slice durable = member_text(config, "durable_name");
-	struct auth_consumer c = { .stream = names_token(names, 0),
-		.name = names_token(names, 1),
-		.filter = member_text(config, "filter_subject"),
-		.deliver_subject = member_text(config, "deliver_subject"),
-		.is_durable = durable.n > 0 };
-	if (c.name.n == 0) c.name = durable.n ? durable : member_text(config, "name");
-	if (json_array_size(filters) == 1) c.filter = slice_of_str(json_string_value(json_array_get(filters, 0)));
-	return c;
-}
-
 static bool consumer_request_check(
 	const struct auth_session *session, struct slice names, const struct msg *m, struct js_error *e)
 {
 	struct js_error ignored;
 	struct buf denied = { 0 };
 	json_t *root = js_json_load(m->payload, &ignored);
-	const struct auth_consumer c = consumer_of_request(names, js_json_get(root, "config"));
+	const struct auth_consumer c = auth_consumer_of_request(names, js_json_get(root, "config"));
 	bool is_allowed = true;
 	if (auth_denies_consumer(session, m->subject, &c, &denied))
 		is_allowed = js_error_set(e, JS_CONSUMER_CREATE,
@@ -182,7 +178,7 @@ static bool consumer_request_check(
 bool api_rights_consumer(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
 	const struct sink_origin origin = sink_origin(q->msg->from);
-	if (!origin.session || !auth_session_is_management(origin.session)) rights->sender.name = origin.user;
+	if (!origin.session || !auth_login_is_management(origin.session)) rights->sender.name = origin.user;
 	return !origin.session || !origin.session->permissions ||
 	       consumer_request_check(origin.session, q->names, q->msg, e);
 }

@@ -2,6 +2,7 @@
 /* The report "history": the sum of the series on this node that a question of THEBES.HISTORY.SERIES names, and that its
  * user may see now. */
 #include "report.h"
+#include "thebes/api_reports.h"
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
 #include "thebes/history_sampler.h"
@@ -156,7 +157,7 @@ json_t *report_history(const struct monitor *m, const json_t *params, struct rep
 	q->rest = (struct report_rest) { .step = history_query_step, .free = history_query_free };
 	q->question = params;
 	q->kind = reply_count(params, "kind");
-	if (!account || !auth_session_of_user(&q->viewer, account, reply_slice(params, "user"))) {
+	if (!account || !report_question_session(&q->viewer, account, params)) {
 		mem_free(q);
 		(void)report_refuse(out, 503, "this node cannot check the rights of the user");
 	} else if (history_query_admit(q, m, out)) {

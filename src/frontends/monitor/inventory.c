@@ -5,6 +5,7 @@
 
 #include "report.h"
 #include "station_walk.h"
+#include "thebes/api_reports.h"
 #include "thebes/auth_requests.h"
 #include "thebes/flow.h"
 #include "thebes/group_state.h"
@@ -188,7 +189,7 @@ json_t *report_inventory(const struct monitor *m, const json_t *params, struct r
 		!report_flag(params, "replicas", &options.has_replicas, out))
 		return NULL;
 	struct stocktaking *t = mem_dup(&options, sizeof options);
-	if (!account || !auth_session_of_user(&t->viewer, account, reply_slice(params, "user"))) {
+	if (!account || !report_question_session(&t->viewer, account, params)) {
 		mem_free(t);
 		(void)report_refuse(out, 503, "this node cannot check the rights of the user");
 		return NULL;

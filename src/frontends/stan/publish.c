@@ -7,6 +7,7 @@
 
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
+#include "thebes/auth_sender.h"
 
 #define PUB_ACK_WAIT_NS SECONDS(10)
 #define NO_LEADER SLICE("stan: the channel has no leader; the message is not stored")
@@ -266,7 +267,7 @@ static struct slice publisher_key(const void *item) { return buf_slice(&((const 
 static struct sink_origin publisher_origin(struct sink *sink)
 {
 	const struct auth_session *user = &CONTAINER_OF(sink, struct publisher, sink)->client.session;
-	return (struct sink_origin) { auth_session_principal(user), user, lineage_slice(&user->actor) };
+	return auth_session_origin(user);
 }
 
 static struct publisher *publisher_get(struct stan_account *a, const struct auth_session *user, struct slice key)

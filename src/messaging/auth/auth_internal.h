@@ -7,6 +7,7 @@
 #define THEBES_AUTH_INTERNAL_H
 
 #include "thebes/auth.h"
+#include "thebes/auth_delegation.h"
 #include "thebes/auth_jwt.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_principal.h"
@@ -80,7 +81,39 @@ bool permissions_allow_publish(struct permissions *p, struct slice subject);
 /* Returns true if publishing is allowed to every subject that matches the valid pattern. */
 bool permissions_allow_publish_all(const struct permissions *p, struct slice pattern);
 
-/* ---- delegation.c ---- */
+/* Returns true if a user with rights on stations may have messages delivered to the subject. */
+bool permissions_allow_delivery_to(const struct permissions *p, struct slice subject);
+
+/* ---- requests.c: the checks of auth_requests.h for the API under any prefix. `denied` may be NULL ---- */
+
+bool permissions_confine(const struct permissions *p, struct slice subject);
+bool permissions_allow_record(const struct permissions *p, struct slice stream, struct slice pattern);
+bool permissions_only_look_up(const struct permissions *p, struct slice subject, struct slice stream);
+/* These return false for an empty prefix. */
+bool permissions_deny_request(
+	const struct permissions *p, struct slice prefix, const char *request, struct slice first, struct slice second);
+bool permissions_deny_consumer(const struct permissions *p, struct slice prefix, struct slice subject,
+	const struct auth_consumer *c, struct buf *denied);
+bool permissions_deny_gets(const struct permissions *p, struct slice prefix, struct slice subject, struct slice stream,
+	struct buf *denied);
+bool permissions_hide_messages(
+	const struct permissions *p, struct slice prefix, struct slice stream, struct slice subjects);
+
+/* ---- delegation.c, bodies.c ---- */
+
+/* A request on its way to a link. Everything is borrowed. */
+struct link_request {
+	const struct permissions *permissions;
+	enum links_rule rule;
+	struct slice subject;       /* as the user has published it */
+	struct slice prefix;        /* of that subject; empty if an import has renamed the request itself */
+	struct slice request;       /* the subject behind the link, without its prefix */
+	struct slice names, stream; /* what follows the subject of the row, and its first token */
+};
+struct link_request link_request_of(const struct permissions *p, struct slice subject, struct slice target);
+/* Returns true if the user may send the related requests VERB NAMES. Without a prefix they may have any subjects. */
+bool link_request_allows(const struct link_request *q, const char *verb, struct slice names);
+bool link_request_allows_body(const struct link_request *q, struct slice body);
 
 /* Returns false for a request to the API of another domain or account that could exceed the permissions. It is checked
  * when it is published, because it may reach a leaf connection through another node, which has no session. */
@@ -110,6 +143,9 @@ bool station_rights_print_missing(const struct permissions *p, struct slice subj
 struct slice station_rights_schema_read(const struct permissions *p, struct slice subject);
 /* Returns true if viewers without payloads have the request, which is a subject without its names. */
 bool station_rights_show_figures(struct slice request);
+
+/* Appends the line of auth_guard_print. */
+void station_rights_print_guard(const struct permissions *p, struct buf *to);
 
 /* ---- viewer.c ---- */
 
@@ -279,7 +315,13 @@ struct auth_policy *grant_policy_of_text(struct auth *a, struct slice text, stru
 must_check bool grant_narrow(struct auth_policy *p, struct slice text);
 bool grant_session_renew(struct auth *a, struct auth_session *s);
 void grant_session_make(struct auth *a, struct auth_policy *p /* taken */, struct auth_session *copy);
-struct slice grant_next_word(struct slice *text);
+static inline struct slice grant_next_word(struct slice *text)
+{
+	ptrdiff_t blank = slice_find(*text, ' ');
+	struct slice word = blank < 0 ? *text : slice_first(*text, (size_t)blank);
+	*text = slice_from(*text, word.n + 1);
+	return word;
+}
 
 /* ---- principal.c ---- */
 

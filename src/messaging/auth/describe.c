@@ -70,7 +70,8 @@ uint64_t auth_session_digest(const struct auth_session *s)
 {
 	const uint8_t flags[] = { s->permissions != NULL, s->how == AUTH_BY_JWT, auth_session_is_stored(s),
 		auth_session_is_management(s), auth_is_operator(s->auth, s->account) };
-	return hash_bytes(flags, sizeof flags, s->permissions ? s->permissions->digest : 0);
+	const uint64_t digest = hash_bytes(flags, sizeof flags, s->permissions ? s->permissions->digest : 0);
+	return s->remote <= AUTH_REMOTE_MANAGEMENT ? digest : digest + s->remote;
 }
 
 /* Rights on stations also let requests about inboxes pass, which the API checks later. */

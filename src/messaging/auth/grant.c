@@ -176,14 +176,6 @@ struct auth_policy *grant_policy_new(const struct grant_parts *g, struct grant_r
 
 /* ---- from the text ---- */
 
-struct slice grant_next_word(struct slice *text)
-{
-	ptrdiff_t blank = slice_find(*text, ' ');
-	struct slice word = blank < 0 ? *text : slice_first(*text, (size_t)blank);
-	*text = slice_from(*text, word.n + 1);
-	return word;
-}
-
 bool grant_parse(struct slice text, bool *is_by_callout, struct slice *account, struct jwt *user)
 {
 	const char *why;

@@ -90,7 +90,7 @@ static bool is_about_own_schema(const struct auth_session *s, struct slice subje
 static __attribute__((noinline)) bool session_may_publish(struct auth_session *s, struct slice subject, uint64_t now_ns)
 {
 	if (!s->account || subject_is_reserved(s, subject)) return false;
-	if (!s->permissions) return !(s->user && s->user->is_application && delegation_needs_management(s, subject));
+	if (!s->permissions) return auth_session_is_management(s) || !delegation_needs_management(s, subject);
 	if (permissions_allow_publish(s->permissions, subject)) return true;
 	if (streaming_allows_publish(s, subject)) return true;
 	return is_about_own_schema(s, subject) || (s->replies && replies_use(s->replies, subject, now_ns));
@@ -155,6 +155,11 @@ bool auth_may_publish_some(const struct auth_session *s, struct slice pattern)
 static bool reply_look_up(const struct permissions *p, struct slice reply)
 {
 	return (!p->has_station_rights || slice_has_prefix(reply, SLICE("_INBOX"))) && subscribe_look_up(p, reply);
+}
+
+bool permissions_allow_delivery_to(const struct permissions *p, struct slice subject)
+{
+	return subject_check(subject) != SUBJECT_WILDCARD && (publish_look_up(p, subject) || reply_look_up(p, subject));
 }
 
 enum msg_audience auth_audience(const struct auth_session *s, struct slice reply, uint64_t now_ns)

@@ -410,7 +410,9 @@ void auth_session_of_importer(struct auth_session *s, struct account *account, s
 	struct buf text = { 0 };
 	p->base = policy_ref(a->policy);
 	p->domain_prefix = p->base->domain_prefix;
-	*s = (struct auth_session) { .auth = a, .account = account, .policy = p, .how = AUTH_BY_NOTHING };
+	*s = (struct auth_session) {
+		.auth = a, .account = account, .policy = p, .how = AUTH_BY_NOTHING, .remote = AUTH_REMOTE_UNKNOWN
+	};
 	bool is_valid = permissions_make(p, permissions, a->seed, &s->permissions, &text);
 	ASSERT(is_valid);
 	buf_printf(&text, "account %.*s", SLICE_FMT(importer));

@@ -2,6 +2,8 @@
 /* requests — permissions for the meaning of JetStream requests, and for the work that they leave running. */
 #include "auth_internal.h"
 
+#include "thebes/auth_receive.h"
+
 static bool pattern_is_found(void *arg, const struct pattern *p)
 {
 	(void)arg;
@@ -19,12 +21,19 @@ static bool list_matches(const struct patterns *list, struct slice subject)
 	return patterns_match(list, subject, pattern_is_found, NULL);
 }
 
-/* Replaces the content of `b` by `$JS.API.REQUEST.STREAM[.CONSUMER]`, and returns it. */
-static struct slice request_subject(struct buf *b, const char *request, struct slice stream, struct slice consumer)
+/* Replaces the content of `b` by `PREFIX.REQUEST.STREAM[.CONSUMER]`, and returns it. */
+static struct slice request_subject_under(
+	struct buf *b, struct slice prefix, const char *request, struct slice stream, struct slice consumer)
 {
 	buf_clear(b);
-	buf_printf(b, "$JS.API.%s.%.*s%s%.*s", request, SLICE_FMT(stream), consumer.n ? "." : "", SLICE_FMT(consumer));
+	buf_printf(b, "%.*s%s.%.*s%s%.*s", SLICE_FMT(prefix), request, SLICE_FMT(stream), consumer.n ? "." : "",
+		SLICE_FMT(consumer));
 	return buf_slice(b);
+}
+
+static struct slice request_subject(struct buf *b, const char *request, struct slice stream, struct slice consumer)
+{
+	return request_subject_under(b, API_PREFIX, request, stream, consumer);
 }
 
 struct slice auth_domain_prefix(const struct auth_session *s)
@@ -39,10 +48,32 @@ struct slice auth_subject_meant(const struct auth_session *s, struct slice subje
 
 /* ---- staying inside stations ---- */
 
+bool permissions_confine(const struct permissions *p, struct slice subject)
+{
+	return p && p->has_station_rights && !list_matches(&p->publish_allow, subject);
+}
+
 bool auth_is_confined(const struct auth_session *s, struct slice subject)
 {
-	const struct permissions *p = s->permissions;
-	return p && p->has_station_rights && !list_matches(&p->publish_allow, subject);
+	return permissions_confine(s->permissions, subject);
+}
+
+/* A user who may watch the whole bucket learns its keys anyway. */
+bool permissions_only_look_up(const struct permissions *p, struct slice subject, struct slice stream)
+{
+	if (!slice_has_prefix(stream, SLICE("KV_")) || !permissions_confine(p, subject)) return false;
+	struct buf b = { 0 };
+	const bool may_watch =
+		subject_is_valid(stream) &&
+		(permissions_allow_publish_all(p, request_subject(&b, "CONSUMER.CREATE", stream, SLICE_NULL)) ||
+			permissions_allow_publish_all(p, request_subject(&b, "CONSUMER.CREATE", stream, SLICE("*.>"))));
+	buf_deinit(&b);
+	return !may_watch;
+}
+
+bool auth_only_looks_up(const struct auth_session *s, struct slice subject, struct slice stream)
+{
+	return permissions_only_look_up(s->permissions, subject, stream);
 }
 
 static bool pattern_is_for_all_queues(void *arg, const struct pattern *p)
@@ -65,13 +96,17 @@ bool subject_is_of_stream(struct slice pattern, struct slice stream)
 	       is_partition_zero(stream, pattern);
 }
 
-bool auth_may_record(const struct auth_session *s, struct slice stream, struct slice pattern)
+bool permissions_allow_record(const struct permissions *p, struct slice stream, struct slice pattern)
 {
-	const struct permissions *p = s->permissions;
 	if (subject_is_of_stream(pattern, stream)) return true;
 	return subject_is_valid(pattern) &&
 	       patterns_cover(&p->subscribe_allow, pattern, pattern_is_for_all_queues, NULL) &&
 	       !patterns_overlap(&p->subscribe_deny, pattern);
+}
+
+bool auth_may_record(const struct auth_session *s, struct slice stream, struct slice pattern)
+{
+	return permissions_allow_record(s->permissions, stream, pattern);
 }
 
 bool auth_may_deliver_to(const struct auth_session *s, struct slice subject)
@@ -118,6 +153,15 @@ bool auth_can_receive(const struct auth_session *s, const struct msg *delivery)
 	       patterns_overlap(&p->publish_allow, SLICE("$JS.API.CONSUMER.>"));
 }
 
+void auth_guard_print(const struct auth_session *s, struct slice subject, struct buf *to)
+{
+	const struct permissions *p = s->permissions;
+	if (p && p->has_station_rights && !list_matches(&p->subscribe_allow, subject) &&
+		!patterns_overlap(&p->publish_allow, SLICE("$JS.ACK.>")) &&
+		!patterns_overlap(&p->publish_allow, SLICE("$JS.API.CONSUMER.>")))
+		station_rights_print_guard(p, to);
+}
+
 bool auth_missing_right(const struct auth_session *s, struct slice subject, struct buf *to)
 {
 	const struct permissions *p = s->permissions;
@@ -127,24 +171,32 @@ bool auth_missing_right(const struct auth_session *s, struct slice subject, stru
 
 /* ---- the forms of a request ---- */
 
-bool auth_denies_request(const struct auth_session *s, const char *request, struct slice first, struct slice second)
+bool permissions_deny_request(
+	const struct permissions *p, struct slice prefix, const char *request, struct slice first, struct slice second)
 {
 	struct buf b = { 0 };
-	bool is_denied = s->permissions &&
-			 list_matches(&s->permissions->publish_deny, request_subject(&b, request, first, second));
+	bool is_denied = p && prefix.n &&
+			 list_matches(&p->publish_deny, request_subject_under(&b, prefix, request, first, second));
 	buf_deinit(&b);
 	return is_denied;
+}
+
+bool auth_denies_request(const struct auth_session *s, const char *request, struct slice first, struct slice second)
+{
+	return permissions_deny_request(s->permissions, API_PREFIX, request, first, second);
 }
 
 enum consumer_form { FORM_OLD, FORM_NAMED, FORM_FILTERED, FORM_COUNT };
 
 /* Replaces the content of `b` by a subject that creates the consumer, and returns it. */
-static struct slice consumer_subject(struct buf *b, const struct auth_consumer *c, enum consumer_form form)
+static struct slice consumer_subject(
+	struct buf *b, struct slice prefix, const struct auth_consumer *c, enum consumer_form form)
 {
-	if (form == FORM_OLD && c->is_durable) return request_subject(b, "CONSUMER.DURABLE.CREATE", c->stream, c->name);
-	if (form == FORM_OLD) return request_subject(b, "CONSUMER.CREATE", c->stream, SLICE_NULL);
+	if (form == FORM_OLD && c->is_durable)
+		return request_subject_under(b, prefix, "CONSUMER.DURABLE.CREATE", c->stream, c->name);
+	if (form == FORM_OLD) return request_subject_under(b, prefix, "CONSUMER.CREATE", c->stream, SLICE_NULL);
 	/* Only entries with a wildcard match the name `*`, and they would match any name that the server chooses. */
-	(void)request_subject(b, "CONSUMER.CREATE", c->stream, c->name.n ? c->name : SLICE("*"));
+	(void)request_subject_under(b, prefix, "CONSUMER.CREATE", c->stream, c->name.n ? c->name : SLICE("*"));
 	if (form == FORM_FILTERED && c->filter.n) buf_printf(b, ".%.*s", SLICE_FMT(c->filter));
 	return buf_slice(b);
 }
@@ -155,19 +207,25 @@ static bool pattern_names_form(void *arg, const struct pattern *p)
 	return pattern_has_text(p, ".CONSUMER.CREATE.") || pattern_has_text(p, ".CONSUMER.DURABLE.");
 }
 
-bool auth_denies_consumer(
-	const struct auth_session *s, struct slice subject, const struct auth_consumer *c, struct buf *denied)
+bool permissions_deny_consumer(const struct permissions *p, struct slice prefix, struct slice subject,
+	const struct auth_consumer *c, struct buf *denied)
 {
-	const struct permissions *p = s->permissions;
-	if (!p || !p->publish_deny.count || patterns_match(&p->publish_allow, subject, pattern_names_form, NULL))
+	if (!p || !prefix.n || !p->publish_deny.count ||
+		patterns_match(&p->publish_allow, subject, pattern_names_form, NULL))
 		return false;
 	struct buf b = { 0 };
 	bool is_denied = false;
 	for (enum consumer_form form = 0; form < FORM_COUNT && !is_denied; form++)
-		is_denied = list_matches(&p->publish_deny, consumer_subject(&b, c, form));
-	if (is_denied) buf_append_slice(denied, buf_slice(&b));
+		is_denied = list_matches(&p->publish_deny, consumer_subject(&b, prefix, c, form));
+	if (is_denied && denied) buf_append_slice(denied, buf_slice(&b));
 	buf_deinit(&b);
 	return is_denied;
+}
+
+bool auth_denies_consumer(
+	const struct auth_session *s, struct slice subject, const struct auth_consumer *c, struct buf *denied)
+{
+	return permissions_deny_consumer(s->permissions, API_PREFIX, subject, c, denied);
 }
 
 /* ---- the forms of a get ---- */
@@ -185,29 +243,36 @@ static bool pattern_names_get(void *arg, const struct pattern *p)
 	return pattern_has_text(p, ".MSG.GET.") || pattern_has_text(p, ".DIRECT.GET.");
 }
 
-bool auth_denies_gets(const struct auth_session *s, struct slice subject, struct slice stream, struct buf *denied)
+bool permissions_deny_gets(
+	const struct permissions *p, struct slice prefix, struct slice subject, struct slice stream, struct buf *denied)
 {
 	static const char *const forms[] = { "DIRECT.GET", "STREAM.MSG.GET" };
-	const struct permissions *p = s->permissions;
-	if (!p || !p->publish_deny.count || patterns_match(&p->publish_allow, subject, pattern_names_get, NULL))
+	if (!p || !prefix.n || !p->publish_deny.count ||
+		patterns_match(&p->publish_allow, subject, pattern_names_get, NULL))
 		return false;
 	struct buf b = { 0 };
 	bool is_denied = false;
 	for (size_t i = 0; i < COUNT_OF(forms) && !is_denied; i++)
-		is_denied = patterns_match(&p->publish_deny, request_subject(&b, forms[i], stream, SLICE_NULL),
-			pattern_is_about_gets, NULL);
-	if (is_denied) buf_append_slice(denied, buf_slice(&b));
+		is_denied = patterns_match(&p->publish_deny,
+			request_subject_under(&b, prefix, forms[i], stream, SLICE_NULL), pattern_is_about_gets, NULL);
+	if (is_denied && denied) buf_append_slice(denied, buf_slice(&b));
 	buf_deinit(&b);
 	return is_denied;
 }
 
-/* Entries that also match the request without a subject are those of auth_denies_gets. */
-bool auth_hides_messages(const struct auth_session *s, struct slice stream, struct slice subjects)
+bool auth_denies_gets(const struct auth_session *s, struct slice subject, struct slice stream, struct buf *denied)
 {
-	const struct patterns *deny = s->permissions ? &s->permissions->publish_deny : NULL;
+	return permissions_deny_gets(s->permissions, API_PREFIX, subject, stream, denied);
+}
+
+/* Entries that also match the request without a subject are those of auth_denies_gets. */
+bool permissions_hide_messages(
+	const struct permissions *p, struct slice prefix, struct slice stream, struct slice subjects)
+{
+	const struct patterns *deny = p && prefix.n ? &p->publish_deny : NULL;
 	if (!deny || !deny->count) return false;
 	struct buf b = { 0 };
-	struct slice by_subject = request_subject(&b, "DIRECT.GET", stream, subjects);
+	struct slice by_subject = request_subject_under(&b, prefix, "DIRECT.GET", stream, subjects);
 	struct slice by_body = slice_first(by_subject, by_subject.n - subjects.n - 1);
 	bool may_hide = subject_is_valid(by_subject) && patterns_overlap(deny, by_subject), hides = false;
 	for (size_t i = 0; may_hide && i < deny->count && !hides; i++)
@@ -215,6 +280,11 @@ bool auth_hides_messages(const struct auth_session *s, struct slice stream, stru
 			!subject_match(deny->at[i].subject, by_body);
 	buf_deinit(&b);
 	return hides;
+}
+
+bool auth_hides_messages(const struct auth_session *s, struct slice stream, struct slice subjects)
+{
+	return permissions_hide_messages(s->permissions, API_PREFIX, stream, subjects);
 }
 
 /* ---- work that outlives its request ---- */
@@ -274,7 +344,7 @@ static bool session_may_create(struct auth_session *s, const struct auth_consume
 	struct buf b = { 0 }, denied = { 0 };
 	bool may = false;
 	for (enum consumer_form form = 0; form < FORM_COUNT && !may; form++) {
-		struct slice subject = consumer_subject(&b, c, form);
+		struct slice subject = consumer_subject(&b, API_PREFIX, c, form);
 		may = session_may_request(s, subject) && !auth_denies_consumer(s, subject, c, &denied) &&
 		      (!c->deliver_subject.n || !auth_is_confined(s, subject) ||
 			      auth_may_deliver_to(s, c->deliver_subject));

@@ -4,6 +4,8 @@
  * documented in docs/operate/permissions.md. */
 #include "auth_internal.h"
 
+#include "thebes/auth_receive.h"
+
 enum right { EVERYBODY, READ = 1, WRITE = 2, READ_OR_WRITE = READ | WRITE, READ_BUCKET = 4 };
 
 #define BUCKET_PREFIX SLICE("KV_")
@@ -248,6 +250,38 @@ bool station_rights_cover_stream(const struct permissions *p, struct slice strea
 	if (station.n == 0) station = stream; /* schemas are attached to plain streams too */
 	return name_is_valid(station) && has_right(p, READ_OR_WRITE, station);
 }
+
+/* ---- guards: for each subscriber its denied names, each after `!`, then its allowed ones, then a newline ---- */
+
+void station_rights_print_guard(const struct permissions *p, struct buf *to)
+{
+	const struct station_globs *denied = &p->stations[STATIONS_DENY_READ], *allowed = &p->stations[STATIONS_READ];
+	for (size_t i = 0; i < denied->count; i++) buf_printf(to, "!%.*s ", SLICE_FMT(denied->at[i]));
+	for (size_t i = 0; i < allowed->count; i++) buf_printf(to, "%.*s ", SLICE_FMT(allowed->at[i]));
+	buf_append_str(to, "\n ");
+}
+
+bool auth_guards_allow(struct slice guards, const struct msg *delivery)
+{
+	static const struct slice acks = SLICE("$JS.ACK.");
+	struct slice stream;
+	size_t at = acks.n;
+	if (!guards.n || !delivery->to.n || !slice_has_prefix(delivery->reply, acks)) return true;
+	if (!subject_next(delivery->reply, &at, &stream)) return true;
+	const struct slice station = partition_station(stream);
+	for (bool is_denied = false; guards.n && name_is_valid(station);) {
+		const struct slice word = grant_next_word(&guards);
+		if (slice_eq(word, SLICE("\n")))
+			is_denied = false;
+		else if (slice_has_prefix(word, SLICE("!")))
+			is_denied |= glob_matches(slice_from(word, 1), station, false);
+		else if (!is_denied && glob_matches(word, station, false))
+			return true;
+	}
+	return false;
+}
+
+/* ---- schemas and refusals ---- */
 
 struct slice station_rights_schema_read(const struct permissions *p, struct slice subject)
 {

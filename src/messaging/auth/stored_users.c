@@ -2,6 +2,8 @@
 /* stored_users — names of stored users, and the rules by which the configuration file takes precedence over them. */
 #include "auth_internal.h"
 
+#include "thebes/auth_sender.h"
+
 /* Returns the length of `$` and the number at the end of the name; 0 if it has none. */
 static size_t name_tenant_bytes(struct slice name)
 {
@@ -104,9 +106,14 @@ struct sink_user auth_session_stored_user(const struct auth_session *s)
 	return (struct sink_user) { .name = s->user->name, .version = stored_user_version(s->user->password) };
 }
 
-bool auth_session_is_management(const struct auth_session *s)
+bool auth_login_is_management(const struct auth_session *s)
 {
 	return !s->permissions && !(s->user && s->user->is_application);
+}
+
+bool auth_session_is_management(const struct auth_session *s)
+{
+	return s->remote <= AUTH_REMOTE_MANAGEMENT && auth_login_is_management(s);
 }
 
 bool auth_session_manages_users(const struct auth_session *s)

@@ -28,6 +28,7 @@ static bool answer_has_only_figures(struct slice answer)
 	};
 	if (!slice_has_prefix(answer, ANSWER_PREFIX)) return false;
 	struct slice type = slice_from(answer, ANSWER_PREFIX.n);
+	if (slice_has_prefix(type, SLICE("system_response\""))) return true; /* the refusal of an import */
 	for (size_t i = 0; i < COUNT_OF(requests); i++)
 		if (slice_has_prefix(type, slice_of_str(requests[i].type)) &&
 			station_rights_show_figures(slice_of_str(requests[i].subject)))

@@ -3,6 +3,7 @@
  * and passes it on. */
 #include "client_internal.h"
 
+#include "thebes/auth_delegation.h"
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_requests.h"
 #include "thebes/msg_trace.h"
@@ -301,6 +302,7 @@ static void client_publish_checked(struct client *c, const struct wire_op *op, s
 	m.preview = c->clients->preview;
 	m.lineage = NULL;
 	m.trace = NULL;
+	if (auth_refuses_body(&c->session, &m)) return;
 	struct router *r = &c->session.account->router;
 	uint64_t work = r->stats.work;
 	c->clients->should_stall = false; /* ignores slow consumers of earlier deliveries by streams */

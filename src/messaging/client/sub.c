@@ -3,8 +3,9 @@
  * conn's output. The checks here run for every copy of a message, so the common case is a few loads. */
 #include "client_internal.h"
 
-#include "thebes/auth_principal.h"
+#include "thebes/auth_receive.h"
 #include "thebes/auth_requests.h"
+#include "thebes/auth_sender.h"
 #include "thebes/auth_viewer.h"
 
 static struct slice client_sub_sid(const struct client_sub *cs) { return slice_of(cs->sid, cs->sid_bytes); }
@@ -72,37 +73,39 @@ static void client_send_revoked(struct client *c, const struct client_sub *cs)
 	conn_write(&c->conn, buf_slice(line));
 }
 
-static void client_sub_revoke(struct client *c, struct slice sid)
+static void client_sub_revoke(struct client *c, struct client_sub *cs)
 {
-	struct client_sub *cs = map_get(&c->subs, sid);
-	if (!cs) return;
 	struct slice queue = cs->sub.queue;
 	client_line(c, DIAG_INFO, "Removed sub \"%.*s\"%s%.*s%s (sid \"%.*s\") for User \"%.*s\" - not authorized",
 		SLICE_FMT(cs->sub.subject), queue.n ? " using queue \"" : "", SLICE_FMT(queue), queue.n ? "\"" : "",
-		SLICE_FMT(sid), SLICE_FMT(client_user(c)));
+		SLICE_FMT(client_sub_sid(cs)), SLICE_FMT(client_user(c)));
 	client_send_revoked(c, cs);
 	client_sub_drop(c, cs);
 }
 
 void client_subs_recheck(struct client *c)
 {
-	struct buf revoked = { 0 };
+	struct buf sids = { 0 };
 	struct client_sub *cs;
 	c->is_filtered = false;
 	for (size_t at = 0; (cs = map_next(&c->subs, &at)) != NULL;) {
 		bool filtered, allowed = auth_can_subscribe(&c->session, cs->sub.subject, cs->sub.queue, &filtered);
 		c->is_filtered |= filtered;
-		if (allowed) continue;
-		buf_append_slice(&revoked, client_sub_sid(cs));
-		buf_append_byte(&revoked, ' '); /* no sid contains a blank */
+		if (allowed && !subject_is_literal(cs->sub.subject)) continue;
+		buf_append_slice(&sids, client_sub_sid(cs));
+		buf_append_byte(&sids, ' '); /* no sid contains a blank */
 	}
-	/* By sid, because a watcher of the lost interest may close other subscriptions or the session. */
-	for (struct slice left = buf_slice(&revoked); left.n && c->state == CLIENT_OPEN;) {
+	/* By sid, because a watcher of the changed interest may close other subscriptions or the session. */
+	for (struct slice left = buf_slice(&sids); left.n && c->state == CLIENT_OPEN;) {
 		struct slice sid = slice_first(left, (size_t)slice_find(left, ' '));
-		client_sub_revoke(c, sid);
 		left = slice_from(left, sid.n + 1);
+		if ((cs = map_get(&c->subs, sid)) == NULL) continue;
+		if (auth_can_subscribe(&c->session, cs->sub.subject, cs->sub.queue, NULL))
+			router_rights_changed(&cs->sub);
+		else
+			client_sub_revoke(c, cs);
 	}
-	buf_deinit(&revoked);
+	buf_deinit(&sids);
 }
 
 bool client_subs_in_other_account(const struct client *c)
@@ -291,8 +294,18 @@ static bool client_manages_users(struct sink *sink, struct sink_user *user)
 
 static struct sink_origin client_origin(struct sink *sink)
 {
-	const struct auth_session *session = &CONTAINER_OF(sink, struct client, sink)->session;
-	return (struct sink_origin) { auth_session_principal(session), session, lineage_slice(&session->actor) };
+	return auth_session_origin(&CONTAINER_OF(sink, struct client, sink)->session);
+}
+
+static bool client_has_interest(struct sink *sink, const struct sub *s, const struct msg *m)
+{
+	struct client *c = CONTAINER_OF(sink, struct client, sink);
+	return m->to.n == 0 || (!auth_is_for_server(m) && auth_accepts(&c->session, m, s->queue, c->is_filtered));
+}
+
+static void client_print_guard(struct sink *sink, const struct sub *s, struct buf *to)
+{
+	auth_guard_print(&CONTAINER_OF(sink, struct client, sink)->session, s->subject, to);
 }
 
 /* A producer of a Memphis SDK does not register again after a reconnect, but names itself in each message. */
@@ -310,6 +323,8 @@ const struct sink_ops client_sink_ops = {
 	.trace = client_deliver_traced,
 	.slow = client_slow,
 	.is_backed_up = client_is_backed_up,
+	.has_interest = client_has_interest,
+	.print_guard = client_print_guard,
 	.audience = client_audience,
 	.manages_users = client_manages_users,
 	.origin = client_origin,

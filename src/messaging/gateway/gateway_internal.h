@@ -8,6 +8,7 @@
 #define THEBES_GATEWAY_INTERNAL_H
 
 #include "thebes/auth_accounts.h"
+#include "thebes/auth_sender.h"
 #include "thebes/gateway.h"
 #include "thebes/leaf_protocol.h"
 #include "thebes/leaf_queues.h"
@@ -22,7 +23,7 @@ enum {
 #define GATEWAY_RECENT_NS SECONDS(2) /* until new interest has surely reached all nodes of the other clusters */
 #define GATEWAY_ACK_PREFIX SLICE("$JS.ACK.")
 /* Queue names of Thebes' own, which are no groups: marks of a message, and interest that only names a stream's subject. */
-#define GATEWAY_QUEUE_PREFIX SLICE("_sys_.")
+#define GATEWAY_QUEUE_PREFIX SENDER_MARK_PREFIX
 #define GATEWAY_STREAM_QUEUE SLICE("_sys_.stream")
 
 struct json_t;
@@ -275,7 +276,8 @@ struct gateway_arrival {
 	struct gateway *gateway; /* NULL: another node has received it */
 	struct slice subject, reply, queues, header, payload, tail;
 	struct gateway_marks marks;
-	bool is_answer; /* it came by a return path, so no other cluster and no queue group has it yet */
+	struct slice sender_mark; /* thebes/auth_sender.h; empty: it has none */
+	bool is_answer;           /* it came by a return path, so no other cluster and no queue group has it yet */
 };
 /* The object stores that the other cluster has looked into, in one account. */
 struct gateway_object_routes {

@@ -24,9 +24,7 @@ static void sender_open_restricted(struct sender *x)
 	struct slice allowed[2];
 	struct auth_permissions_conf rights = { .publish = { .allow = allowed, .allow_is_set = true } };
 	if (subject_is_literal(x->subject)) allowed[rights.publish.allow_count++] = x->subject;
-	if (in->marks.rights != RIGHTS_SUBJECT)
-		allowed[rights.publish.allow_count++] =
-			in->marks.rights == RIGHTS_WHOLE_API ? SLICE("$JS.API.>") : SLICE(">");
+	if (in->marks.rights == RIGHTS_WHOLE_API) allowed[rights.publish.allow_count++] = SLICE("$JS.API.>");
 	/* The body of an ack can be a pull request. */
 	if (in->marks.rights == RIGHTS_SUBJECT && leaf_subject_is_ack(x->subject)) {
 		rights.publish.deny = &pulls;
@@ -35,7 +33,7 @@ static void sender_open_restricted(struct sender *x)
 	/* The sender may have rights on stations, and a stream checks the subjects of a schedule only for those. */
 	rights.has_station_rights = in->marks.rights == RIGHTS_SUBJECT && !gateway_subject_is_request(x->subject);
 	/* A mirror here could otherwise copy a stream that the sender's own cluster denies it. */
-	rights.stays_in_domain = in->marks.rights != RIGHTS_ALL_SUBJECTS;
+	rights.stays_in_domain = true;
 	auth_session_of_importer(&x->session, in->account->account, in->account->account->name, &rights);
 	in->account->account->router.stats.work += SESSION_WORK;
 }
@@ -43,19 +41,24 @@ static void sender_open_restricted(struct sender *x)
 static const struct auth_session *sender_session(struct sender *x)
 {
 	const struct gateway *g = x->in->gateway;
+	const enum gateway_rights rights = x->in->marks.rights;
 	if (x->session.account) return &x->session;
-	if (x->in->marks.rights == RIGHTS_ALL)
+	if (rights == RIGHTS_ALL || rights == RIGHTS_ALL_SUBJECTS)
 		auth_session_of_account(&x->session, x->in->account->account);
 	else
 		sender_open_restricted(x);
 	if (g) auth_session_describe(&x->session, buf_slice(&g->other.cluster), &g->peer);
+	if (g && x->in->sender_mark.n)
+		auth_session_take_mark(&x->session, x->in->sender_mark, buf_slice(&g->other.cluster));
+	const enum auth_remote by_marks = rights == RIGHTS_ALL ? AUTH_REMOTE_MANAGEMENT : AUTH_REMOTE_ALL_SUBJECTS;
+	if (x->session.remote < by_marks) x->session.remote = (uint8_t)by_marks;
+	if (x->session.permissions) x->session.remote = AUTH_REMOTE_UNKNOWN;
 	return &x->session;
 }
 
 static struct sink_origin sender_origin(struct sink *sink)
 {
-	const struct auth_session *session = sender_session(CONTAINER_OF(sink, struct sender, sink));
-	return (struct sink_origin) { .session = session, .actor = lineage_slice(&session->actor) };
+	return auth_session_origin(sender_session(CONTAINER_OF(sink, struct sender, sink)));
 }
 
 static enum msg_audience sender_audience(struct sink *sink, struct slice reply)
@@ -173,6 +176,11 @@ static void arrival_take_marks(struct gateway_arrival *in)
 		in->marks = (struct gateway_marks) { .rights = RIGHTS_SUBJECT, .reply_audience = MSG_FOR_CLIENTS };
 	else if (slice_has_prefix(in->queues, GATEWAY_QUEUE_PREFIX))
 		in->marks = gateway_marks_parse(slice_from(leaf_word_next(&in->queues), GATEWAY_QUEUE_PREFIX.n));
+	struct slice rest = in->queues;
+	const struct slice word = in->gateway->other.is_thebes && rest.n ? leaf_word_next(&rest) : SLICE_NULL;
+	if (!sender_is_mark(word)) return;
+	in->sender_mark = word;
+	in->queues = rest;
 }
 
 /* Names the cluster in an ack subject of nats-server. The short form would also reach a consumer of the same name here. */

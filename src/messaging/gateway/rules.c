@@ -54,9 +54,13 @@ void gateway_hash_print(struct buf *to, struct slice name)
 
 static enum gateway_rights sender_rights(const struct msg *m)
 {
-	const struct auth_session *session = sink_origin(m->from).session;
-	if (!session || auth_session_is_management(session)) return RIGHTS_ALL;
+	const struct sink_origin sender = sink_origin(m->from);
+	const struct auth_session *session = sender.session;
+	/* Only a request asks whether the user behind a link is a management user. */
+	if (sender_is_management(sender) || (session && m->subject.p[0] != '$' && auth_login_is_management(session)))
+		return RIGHTS_ALL;
 	struct slice request = subject_api_request(m->subject);
+	if (!session) return request.n ? RIGHTS_SUBJECT : RIGHTS_ALL;
 	if (request.n == 0 && m->header.n == 0) return RIGHTS_SUBJECT; /* no receiver asks for more */
 	if (auth_audience(session, SLICE(">"), 0) == MSG_FOR_ALL) return RIGHTS_ALL_SUBJECTS;
 	if (request.n == 0) return RIGHTS_SUBJECT;

@@ -140,10 +140,15 @@ static struct slice send_reply(struct gateway_account *a, const struct msg *m)
 static struct slice send_queues(struct gateway *g, struct gateway_pick *first, struct gateway_marks marks)
 {
 	struct gateways *s = g->gateways;
+	const bool names_sender = g->other.is_thebes && msg_needs_sender_mark(first->msg);
 	buf_clear(&s->queues);
-	if (g->other.is_thebes && (marks.rights || marks.audience || marks.reply_audience)) {
+	if (names_sender || (g->other.is_thebes && (marks.rights || marks.audience || marks.reply_audience))) {
 		buf_append_slice(&s->queues, GATEWAY_QUEUE_PREFIX);
 		gateway_marks_print(&s->queues, marks);
+		buf_append_byte(&s->queues, ' ');
+	}
+	if (names_sender) {
+		sender_mark_print(&s->queues, sink_origin(first->msg->from));
 		buf_append_byte(&s->queues, ' ');
 	}
 	for (struct gateway_pick *p = first; p < s->picks + s->pick_count; p++) {
@@ -249,8 +254,10 @@ static bool gateway_is_congested(struct sink *sink)
 	return conn_pending_bytes_max(&g->conn) > limit && conn_pending_bytes(&g->conn) > limit;
 }
 
-static bool gateway_has_interest(struct sink *sink, struct slice subject)
+static bool gateway_has_interest(struct sink *sink, const struct sub *s, const struct msg *m)
 {
+	const struct slice subject = msg_wire_subject(m);
+	(void)s;
 	return subject.n && !gateway_keeps(gateway_of_sink(sink)->gateways, subject);
 }
 

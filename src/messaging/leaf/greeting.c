@@ -42,6 +42,7 @@ bool greeting_read(struct leaf_other *o, const json_t *json, bool is_info)
 		json_integer_value(json_object_get(json, is_info ? "proto" : "protocol")) >= PROTOCOL_WITH_TRACES;
 	o->has_queue_lines = reply_flag(json, "thebes_queues");
 	o->is_thebes = reply_slice(json, "thebes").n > 0;
+	o->marks_senders = reply_flag(json, "thebes_senders");
 	return o->cluster.n == 0 || slice_find(buf_slice(&o->cluster), ' ') < 0;
 }
 
@@ -67,6 +68,7 @@ static void greeting_begin(struct buf *b, const struct leaf *l, const char *verb
 	json_put_text(b, "version", own->version);
 	put_text_unless_empty(b, "thebes", own->thebes);
 	put_flag(b, "thebes_queues", true);
+	put_flag(b, "thebes_senders", true);
 	json_put_bool(b, "headers", !conf->no_header_support);
 	json_put_u64(b, "max_payload", conf->max_payload_bytes);
 	put_flag(b, "jetstream", conf->jetstream.enabled);

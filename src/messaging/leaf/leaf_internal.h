@@ -109,6 +109,7 @@ struct leaf_other {
 	struct buf name, cluster, domain, account, version;
 	uint64_t payload_bytes_max; /* 0: not known */
 	bool has_headers, has_compression, has_traces, has_queue_lines, is_thebes;
+	bool marks_senders; /* each request has a mark, in both directions (thebes/auth_sender.h) */
 };
 
 /* What only the handshake needs. */

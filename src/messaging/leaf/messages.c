@@ -4,8 +4,9 @@
  * groups. A receiver may publish while it is served, so the collection is a stack. */
 #include "leaf_internal.h"
 
-#include "thebes/auth_principal.h"
+#include "thebes/auth_delegation.h"
 #include "thebes/auth_requests.h"
+#include "thebes/auth_sender.h"
 #include "thebes/msg_trace.h"
 
 #define STALLED_NS MILLIS(250) /* a write that waits for so long does not slow down publishers */
@@ -64,6 +65,7 @@ static bool leaf_may_send(struct leaf *l, const struct sub *s, const struct msg 
 		subject = object_subject_plain(subject); /* as rules and permissions name it */
 	}
 	if (!leaf_passes(l, &l->sends, subject)) return false;
+	if (m->header.n && !msg_schedule_may_cross(m)) return false;
 	if (!l->session.permissions)
 		return !l->home->account->hosts_callout || auth_can_deliver(&l->session, subject, s->queue);
 	l->conn.net->work += PERMISSION_WORK;
@@ -133,6 +135,11 @@ static bool leaf_deliver(struct sink *sink, struct sub *s, const struct msg *m)
 	return true;
 }
 
+static bool leaf_has_interest(struct sink *sink, const struct sub *s, const struct msg *m)
+{
+	return m->to.n == 0 || leaf_may_send(CONTAINER_OF(sink, struct leaf, sink), s, m);
+}
+
 static struct msg_trace_peer leaf_trace_peer(const struct leaf *l)
 {
 	return (struct msg_trace_peer) { MSG_TRACE_LEAF, l->id, buf_slice(&l->other.name) };
@@ -151,9 +158,27 @@ static bool leaf_deliver_traced(struct sink *sink, struct sub *s, const struct m
 	       msg_trace_may_hop(m, leaf_trace_peer(l), leaf_can_trace(l, m)) && leaf_deliver(sink, s, m);
 }
 
-static struct slice picks_list_queues(struct leafs *s, const struct leaf_pick *p)
+/* The node of the client has put the mark first. */
+static void leaf_mark_print(struct buf *to, const struct msg *m)
 {
+	if (!(m->flags & MSG_FROM_PEER))
+		sender_mark_print(to, sink_origin(m->from));
+	else
+		buf_append_slice(to,
+			m->queue_count && sender_is_mark(m->queues[0]) ? m->queues[0] : SENDER_MARK_OF_EARLIER_VERSION);
+	buf_append_byte(to, ' ');
+}
+
+static bool leaf_marks(const struct leaf *l, const struct msg *m)
+{
+	return msg_needs_sender_mark(m) && l->other.marks_senders;
+}
+
+static struct slice picks_list_queues(const struct leaf *l, const struct leaf_pick *p, const struct msg *m)
+{
+	struct leafs *s = l->leafs;
 	buf_clear(&s->queues);
+	if (leaf_marks(l, m)) leaf_mark_print(&s->queues, m);
 	for (; p; p = p->next_at ? &s->picks[p->next_at - 1] : NULL) {
 		if (p->queue_bytes == 0) continue;
 		buf_append(&s->queues, s->pick_queues.p + p->queue_at, p->queue_bytes);
@@ -183,7 +208,7 @@ void leaf_write_msg(struct leaf *l, const struct leaf_msg *out)
 /* Sends the queue groups that do not fit into the line of the message, and returns the others. */
 static struct slice leaf_send_queues(struct leaf *l, const struct leaf_pick *p, const struct msg *m)
 {
-	struct leaf_queues_split split = leaf_queues_split(picks_list_queues(l->leafs, p), l->other.has_queue_lines);
+	struct leaf_queues_split split = leaf_queues_split(picks_list_queues(l, p, m), l->other.has_queue_lines);
 	while (split.further.n) {
 		leaf_write_msg(l, &(struct leaf_msg) { .subject = LEAF_QUEUES_SUBJECT,
 					  .queues = leaf_queues_next_line(&split.further) });
@@ -225,7 +250,7 @@ static void leaf_send(struct leaf *l, const struct leaf_pick *p, const struct ms
 	}
 	if (out.header.n && !l->other.has_headers) out.header = out.tail = SLICE_NULL;
 	if (m->reply.n) leaf_prepare_reply(l, m, &out);
-	out.queues = p->queue_bytes || p->next_at ? leaf_send_queues(l, p, m) : SLICE_NULL;
+	out.queues = p->queue_bytes || p->next_at || leaf_marks(l, m) ? leaf_send_queues(l, p, m) : SLICE_NULL;
 	leaf_write_msg(l, &out);
 	if (diag_is_on(l->leafs->diag, DIAG_TRACE))
 		leaf_line(l, DIAG_TRACE, "->> [LMSG %.*s %zu]", SLICE_FMT(out.subject), out.header.n + out.payload.n);
@@ -264,8 +289,7 @@ static enum msg_audience leaf_audience(struct sink *sink, struct slice reply)
 
 static struct sink_origin leaf_origin(struct sink *sink)
 {
-	const struct auth_session *session = &CONTAINER_OF(sink, struct leaf, sink)->session;
-	return (struct sink_origin) { auth_session_principal(session), session, lineage_slice(&session->actor) };
+	return auth_session_origin(&CONTAINER_OF(sink, struct leaf, sink)->session);
 }
 
 static struct sink_leaf leaf_identify(struct sink *sink, const struct sub *s)
@@ -287,6 +311,7 @@ const struct sink_ops leaf_sink_ops = { .deliver = leaf_deliver,
 	.chosen = leaf_chosen,
 	.slow = leaf_slow,
 	.is_congested = leaf_is_congested,
+	.has_interest = leaf_has_interest,
 	.audience = leaf_audience,
 	.origin = leaf_origin,
 	.leaf = leaf_identify,
@@ -411,6 +436,29 @@ static bool leaf_direct_object(struct leaf *l, struct msg *m, struct buf *text)
 	return false;
 }
 
+static inline void leaf_accept_message(struct leaf *l, struct msg *m, struct slice queues)
+{
+	if (!leaf_check_message(l, m) || (m->to.n == 0 && auth_refuses_body(&l->session, m))) return;
+	if (slice_eq(m->subject, AUTH_CALLOUT_SUBJECT)) m->audience = MSG_FOR_CLIENTS; /* no stream stores passwords */
+	struct buf text = { 0 };
+	const bool passes = m->subject.p[0] != '$' || m->to.n || leaf_direct_object(l, m, &text);
+	if (passes && (queues.n || m->header.n))
+		leaf_publish_prepared(l, m, queues);
+	else if (passes)
+		leaf_publish(l, m);
+	if (text.p) buf_deinit(&text);
+}
+
+static void leaf_accept_marked(struct leaf *l, struct msg *m, struct slice queues)
+{
+	const struct lineage_bytes of_link = l->session.actor;
+	struct slice rest = queues;
+	const struct slice mark = leaf_word_next(&rest);
+	auth_session_take_mark(&l->session, mark, buf_slice(l->other.cluster.n ? &l->other.cluster : &l->other.name));
+	leaf_accept_message(l, m, sender_is_mark(mark) ? rest : queues);
+	l->session.actor = of_link;
+}
+
 static void leaf_receive(struct leaf *l, const struct leaf_op *op)
 {
 	struct account *account = l->home->account;
@@ -430,15 +478,13 @@ static void leaf_receive(struct leaf *l, const struct leaf_op *op)
 		.from = &l->sink,
 		.account = account,
 		.flags = MSG_FROM_LEAF | (l->is_spoke ? MSG_FROM_HUB : 0) };
-	if (!leaf_check_message(l, &m)) return;
-	if (slice_eq(m.subject, AUTH_CALLOUT_SUBJECT)) m.audience = MSG_FOR_CLIENTS; /* no stream stores passwords */
-	struct buf text = { 0 };
-	const bool passes = m.subject.p[0] != '$' || m.to.n || leaf_direct_object(l, &m, &text);
-	if (passes && (op->queues.n || op->header.n))
-		leaf_publish_prepared(l, &m, op->queues);
-	else if (passes)
-		leaf_publish(l, &m);
-	if (text.p) buf_deinit(&text);
+	/* The users of nats-server are not known. For an earlier Thebes, the login of the connection counts. */
+	l->session.remote =
+		l->other.is_thebes && !l->other.marks_senders ? AUTH_REMOTE_MANAGEMENT : AUTH_REMOTE_UNKNOWN;
+	if (op->queues.n && leaf_marks(l, &m))
+		leaf_accept_marked(l, &m, op->queues);
+	else
+		leaf_accept_message(l, &m, op->queues);
 }
 
 void leaf_on_message(struct leaf *l, const struct leaf_op *op)

@@ -7,7 +7,9 @@
 
 #include <stdio.h>
 
+#include "thebes/auth_delegation.h"
 #include "thebes/auth_receive.h"
+#include "thebes/auth_sender.h"
 #include "thebes/auth_viewer.h"
 #include "thebes/local_owner.h"
 #include "thebes/stored_user.h"
@@ -84,9 +86,8 @@ static bool local_manages_users(struct sink *sink, struct sink_user *user)
 static struct sink_origin local_origin(struct sink *sink)
 {
 	const struct local_client *c = CONTAINER_OF(sink, struct local_client, sink);
-	if (c->authority == LOCAL_SERVER) return (struct sink_origin) { 0 };
-	return (struct sink_origin) { auth_session_principal(&c->session), &c->session,
-		lineage_slice(&c->session.actor) };
+	if (c->authority == LOCAL_SERVER) return (struct sink_origin) { .kind = SENDER_SERVER };
+	return auth_session_origin(&c->session);
 }
 
 /* ---- publishing ---- */
@@ -146,7 +147,8 @@ bool local_send(struct local_client *c, const struct local_msg *m)
 	if (slice_eq(m->subject, AUTH_CALLOUT_SUBJECT)) out.audience = MSG_FOR_CLIENTS; /* no stream stores passwords */
 	if (slice_has_prefix(m->subject, SLICE("_GR_.")))
 		out.audience = MSG_FOR_CLIENTS; /* nor the server's own requests */
-	bool is_received = account_publish(c->account, &out) > 0;
+	bool is_received = (c->authority != LOCAL_SERVER && auth_refuses_body(&c->session, &out)) ||
+			   account_publish(c->account, &out) > 0;
 	buf_deinit(&stripped);
 	return is_received;
 }
@@ -233,6 +235,7 @@ static bool local_renew(struct local_client *c)
 	if (c->authority == LOCAL_SESSION) return auth_session_renew_copy(&c->session);
 	struct auth_session current;
 	if (!auth_session_of_user(&current, c->account, auth_session_principal(&c->session))) return false;
+	current.remote = c->session.remote;
 	auth_session_release(&c->session);
 	c->session = current;
 	return true;

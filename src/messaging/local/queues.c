@@ -3,6 +3,8 @@
  * leaving the router; its owner gets the waiting messages first, and then the reason. */
 #include "local_internal.h"
 
+#include "thebes/auth_receive.h"
+
 #define PULL_GRACE_NS SECONDS(3) /* after the pull's own time: the relay may hold it for two */
 
 struct local_queue {
@@ -76,12 +78,30 @@ static bool queue_is_full(const struct local_queue *q, const struct msg *m)
 	       (q->bytes + m->header.n + m->payload.n > LOCAL_QUEUE_BYTES_MAX || (memory && mem_quota_is_full(memory)));
 }
 
+static bool queue_accepts(const struct local_queue *q, const struct msg *m)
+{
+	struct local_client *c = q->client;
+	return c->authority == LOCAL_SERVER || (auth_accepts(&c->session, m, q->sub.queue, q->is_filtered) &&
+						       (queue_is_pull(q) || !auth_is_for_server(m)));
+}
+
+static bool queue_has_interest(struct sink *sink, const struct sub *sub, const struct msg *m)
+{
+	(void)sub;
+	return m->to.n == 0 || queue_accepts(CONTAINER_OF(sink, struct local_queue, sink), m);
+}
+
+static void queue_print_guard(struct sink *sink, const struct sub *sub, struct buf *to)
+{
+	const struct local_client *c = CONTAINER_OF(sink, struct local_queue, sink)->client;
+	if (c->authority != LOCAL_SERVER) auth_guard_print(&c->session, sub->subject, to);
+}
+
 static bool queue_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	struct local_queue *q = CONTAINER_OF(sink, struct local_queue, sink);
-	struct local_client *c = q->client;
-	if (c->authority != LOCAL_SERVER && !auth_accepts(&c->session, m, sub->queue, q->is_filtered)) return false;
-	if (c->authority != LOCAL_SERVER && !queue_is_pull(q) && auth_is_for_server(m)) return false;
+	(void)sub;
+	if (!queue_accepts(q, m)) return false;
 	if (queue_is_pull(q) && !slice_has_prefix(m->reply, buf_slice(&q->ack_prefix))) {
 		bool is_status = m->reply.n == 0 && m->header.n && header_has_status(m->header);
 		if (is_status) queue_end(q, pull_status_result(m->header));
@@ -91,8 +111,8 @@ static bool queue_deliver(struct sink *sink, struct sub *sub, const struct msg *
 		queue_end(q, ERR_NO_MEMORY);
 		return false;
 	}
-	struct local_copy *copy = local_copy_received(c, m);
-	if (list_is_empty(&q->msgs)) io_timer_start(local_io(c), &q->timer, 0);
+	struct local_copy *copy = local_copy_received(q->client, m);
+	if (list_is_empty(&q->msgs)) io_timer_start(local_io(q->client), &q->timer, 0);
 	list_push_back(&q->msgs, &copy->link);
 	q->bytes += copy->bytes;
 	if (queue_is_pull(q) && --q->msgs_left == 0) queue_end(q, OK);
@@ -142,7 +162,9 @@ static void queue_on_timer(struct io_timer *t)
 
 static struct local_queue *queue_new(struct local_client *c, struct local_sub *s)
 {
-	static const struct sink_ops ops = { .deliver = queue_deliver };
+	static const struct sink_ops ops = {
+		.deliver = queue_deliver, .has_interest = queue_has_interest, .print_guard = queue_print_guard
+	};
 	ASSERT(!s->queue && s->on_msg && s->on_end);
 	struct local_queue *q = NEW(struct local_queue);
 	*q = (struct local_queue) {
@@ -225,7 +247,10 @@ void local_queues_check(struct local_client *c)
 		bool is_allowed = queue_is_pull(q)
 					  ? local_may_publish(c, buf_slice(&q->request_subject))
 					  : local_may_subscribe(c, q->sub.subject, q->sub.queue, &q->is_filtered);
-		if (!is_allowed) queue_end(q, ERR_DENIED);
+		if (is_allowed)
+			router_rights_changed(&q->sub);
+		else
+			queue_end(q, ERR_DENIED);
 	}
 }
 

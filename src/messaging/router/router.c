@@ -35,19 +35,13 @@ void router_deinit(struct router *r)
 
 static struct members *sub_members(struct sub *s) { return s->group ? &s->group->members : &s->topic->plain; }
 
-/* Returns how many subs of the same subject and queue are interest for a watch. */
-static uint32_t sub_watched_count(struct sub *s)
-{
-	return sub_members(s)->count - (s->group ? 0 : s->topic->passive_count);
-}
-
 /* Reports local interest to links: whether there are plain subs, and the number of members of a group. */
 static void local_changed(struct router *r, struct sub *s, bool came)
 {
 	uint32_t *count = s->group ? &s->group->local_count : &s->topic->plain_local_count;
 	if (s->is_remote || s->is_private) return;
 	*count = came ? *count + 1 : *count - 1;
-	if (s->group || *count == (came ? 1 : 0)) interest_changed(r, s->topic, s->group);
+	if (s->group || *count == (came ? 1 : 0) || sub_may_have_guard(s)) interest_changed(r, s->topic, s->group);
 }
 
 enum err router_subscribe(struct router *r, struct sub *s, struct slice subject, struct slice queue)
@@ -61,12 +55,11 @@ enum err router_subscribe(struct router *r, struct sub *s, struct slice subject,
 	s->queue = s->group ? s->group->name : SLICE_NULL;
 	s->slot = slot_alloc(r, s);
 	members_add(sub_members(s), s);
-	s->topic->passive_count += s->role == SUB_PASSIVE;
 	r->sub_count++;
 	cache_invalidate(r, s->subject, s->topic->is_wildcard);
 	local_changed(r, s, true);
 	interest_sub_changed(r, s, 0, sub_members_count(s));
-	if (sub_watched_count(s) == 1) watch_mark_due(r, s->subject);
+	watch_mark_due(r, s->subject);
 	watch_notify(r);
 	return OK;
 }
@@ -85,12 +78,11 @@ void router_unsubscribe(struct sub *s)
 	struct topic *t = s->topic;
 	members_remove(r, sub_members(s), s);
 	slot_release(r, s->slot);
-	t->passive_count -= s->role == SUB_PASSIVE;
 	r->sub_count--;
 	cache_invalidate(r, s->subject, t->is_wildcard);
 	local_changed(r, s, false);
 	interest_sub_changed(r, s, sub_members_count(s), 0);
-	if (sub_watched_count(s) == 0) watch_mark_due(r, t->pattern);
+	watch_mark_due(r, t->pattern);
 	if (s->group && s->group->members.count == 0) group_free(t, s->group);
 	if (topic_is_empty(t)) topic_free(r, t);
 	s->router = NULL;
@@ -334,15 +326,22 @@ size_t router_publish(struct router *r, const struct msg *m)
 
 /* ---- queries ---- */
 
+bool router_has_receiver(struct router *r, const struct msg *m)
+{
+	struct match *match = match_pin(r, m->to.n ? m->to : m->subject);
+	bool found = false;
+	for (uint32_t i = 0; i < match->slot_count && !found; i++)
+		found = sub_has_interest(r->slots[match->slots[i]], m);
+	match_unpin(r, match);
+	return found;
+}
+
 bool router_has_interest(struct router *r, struct slice subject, struct slice queue)
 {
+	if (queue.n == 0) return router_has_receiver(r, &(struct msg) { .subject = subject });
 	struct match *match = match_pin(r, subject);
 	bool found = false;
-	for (uint32_t i = 0; i < match->slot_count && queue.n == 0 && !found; i++) {
-		struct sink *sink = r->slots[match->slots[i]]->sink;
-		found = !sink->ops->has_interest || sink->ops->has_interest(sink, subject);
-	}
-	for (uint32_t i = 0; i < match->group_count && queue.n && !found; i++)
+	for (uint32_t i = 0; i < match->group_count && !found; i++)
 		found = slice_eq(r->slots[match->slots[match->groups[i].from]]->queue, queue);
 	match_unpin(r, match);
 	return found;

@@ -27,7 +27,7 @@ struct queue_group {
 };
 struct topic {
 	struct members plain;
-	uint32_t plain_local_count, passive_count;
+	uint32_t plain_local_count;
 	bool is_wildcard;
 	struct map groups;             /* name -> struct queue_group (owned) */
 	struct router_trie_node *node; /* borrowed: its node in the trie, for wildcards */
@@ -80,7 +80,17 @@ void cache_free(struct router *r);
 
 /* ---- watch.c ---- */
 
-/* Collects the watches of a subject that gained its first plain or queue subscription or lost its last. */
+static inline bool sub_has_interest(const struct sub *s, const struct msg *m)
+{
+	if (m->to.n && s->queue.n && slice_has_prefix(s->queue, QUEUE_WITHOUT_DELIVERIES)) return false;
+	return !s->sink->ops->has_interest || s->sink->ops->has_interest(s->sink, s, m);
+}
+/* Only push consumers wait for guards to allow them, and only the subscription to an inbox outlasts the right to read. */
+static inline bool sub_may_have_guard(const struct sub *s)
+{
+	return !s->topic->is_wildcard && slice_has_prefix(s->subject, SLICE("_INBOX"));
+}
+/* Collects the watches of a subject whose subscriptions have changed. */
 void watch_mark_due(struct router *r, struct slice subject);
 /* Calls the collected watches. They may call the router, so this must be the last step of a public function. */
 void watch_notify(struct router *r);

@@ -10,11 +10,23 @@ static struct list *watch_bucket(const struct router *r, struct slice subject)
 	return &r->watch_buckets[hash_bytes(subject.p, subject.n, r->seed) % BUCKETS];
 }
 
+/* Returns NULL if there are none. */
+static const struct members *members_find(const struct router *r, struct slice subject, struct slice queue)
+{
+	const struct topic *t = map_get(&r->topics, subject);
+	const struct queue_group *g = t && queue.n ? map_get(&t->groups, queue) : NULL;
+	return g ? &g->members : t && queue.n == 0 ? &t->plain : NULL;
+}
+
 static bool watch_has_interest(const struct router_watch *w)
 {
-	const struct topic *t = map_get(&w->router->topics, w->subject);
-	if (!t) return false;
-	return w->queue.n ? map_get(&t->groups, w->queue) != NULL : t->plain.count > t->passive_count;
+	const struct members *members = members_find(w->router, w->subject, w->queue);
+	for (uint32_t i = 0; members && i < members->count; i++) {
+		const struct sub *s = w->router->slots[members_slots(members)[i]];
+		if (s->role == SUB_PASSIVE) continue;
+		if (s->role != SUB_RECEIVER || !w->delivery || sub_has_interest(s, w->delivery)) return true;
+	}
+	return false;
 }
 
 bool router_watch_add(struct router *r, struct router_watch *w, struct slice literal, struct slice queue)
@@ -69,6 +81,41 @@ void watch_mark_due(struct router *r, struct slice pattern)
 		struct router_watch *w = CONTAINER_OF(node, struct router_watch, link_by_bucket);
 		if (!list_is_linked(&w->link_by_due) && slice_eq(pattern, w->subject))
 			list_push_back(&r->watches_due, &w->link_by_due);
+	}
+}
+
+/* ---- rights of subscribers ---- */
+
+void router_rights_changed(struct sub *s)
+{
+	struct router *r = s->router;
+	if (!r || s->topic->is_wildcard) return;
+	if (!s->is_remote && !s->is_private && sub_may_have_guard(s)) interest_changed(r, s->topic, s->group);
+	watch_mark_due(r, s->subject);
+	watch_notify(r);
+}
+
+/* A larger group counts as unguarded, because each change of it repeats this walk. */
+enum { GUARDED_MEMBERS_MAX = 256 };
+
+void router_guards_print(struct router *r, struct slice subject, struct slice queue, struct buf *to)
+{
+	const struct members *members = members_find(r, subject, queue);
+	const size_t start = to->n;
+	size_t last = start;
+	for (uint32_t i = 0; members && members->count <= GUARDED_MEMBERS_MAX && i < members->count; i++) {
+		const struct sub *s = r->slots[members_slots(members)[i]];
+		const size_t before = to->n;
+		if (s->is_remote || s->is_private) continue;
+		if (sub_may_have_guard(s) && s->sink->ops->print_guard) s->sink->ops->print_guard(s->sink, s, to);
+		if (to->n == before) {
+			to->n = start;
+			return;
+		}
+		if (slice_eq(slice_of(to->p + last, before - last), slice_of(to->p + before, to->n - before)))
+			to->n = before;
+		else
+			last = before;
 	}
 }
 

@@ -195,6 +195,7 @@ struct remote_sub {
 	struct sub sub;
 	struct cluster_account *account; /* borrowed */
 	struct sink_leaf source;         /* into key */
+	struct buf guards;               /* of struct route_interest */
 	size_t key_bytes;
 	uint8_t key[];
 };

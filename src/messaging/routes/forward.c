@@ -4,6 +4,8 @@
  * which it serves a member. A receiver may publish while it is served, so the collection is a stack. */
 #include "cluster_internal.h"
 
+#include "thebes/auth_receive.h"
+#include "thebes/auth_sender.h"
 #include "thebes/msg_trace.h"
 
 #define STALLED_NS MILLIS(250) /* a write that waits for so long does not slow down publishers */
@@ -84,6 +86,7 @@ static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *
 	if (s->leaf != SUB_NO_LEAF && message_leaf_cluster(m).n &&
 		slice_eq(message_leaf_cluster(m), forward_leaf(sink, s).cluster))
 		return false;
+	if (m->header.n && s->leaf != SUB_NO_LEAF && !msg_schedule_may_cross(m)) return false;
 	/* A stored consumer can have a deliver subject that is refused for a new one. */
 	if (m->subject.n > SUBJECT_BYTES_MAX || m->to.n > SUBJECT_BYTES_MAX || m->reply.n > SUBJECT_BYTES_MAX) {
 		forward_count_cut(r, m, "a subject has more than 65,535 bytes");
@@ -135,7 +138,12 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 		.audience = m->audience,
 		.leaf_cluster = r->version >= PROTOCOL_VERSION_LEAF ? message_leaf_cluster(m) : SLICE_NULL,
 	};
+	struct buf mark = { 0 }; /* for the leaf connections of that node */
 	buf_clear(&c->queues);
+	if (msg_needs_sender_mark(m)) {
+		sender_mark_print(&mark, sink_origin(m->from));
+		buf_append(&c->queues, &(struct slice) { mark.p, mark.n }, sizeof(struct slice));
+	}
 	for (struct forward_pick *p = c->picks + (first - c->picks); p < c->picks + c->pick_count; p++) {
 		if (p->route != r) continue;
 		if (p->queue_bytes) {
@@ -147,7 +155,10 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 	}
 	out.queues = (const struct slice *)(const void *)c->queues.p;
 	out.queue_count = c->queues.n / sizeof *out.queues;
-	if (r->state != ROUTE_OPEN) return;
+	if (r->state != ROUTE_OPEN) {
+		buf_deinit(&mark);
+		return;
+	}
 	if (out.queue_count > UINT16_MAX) {
 		forward_count_cut(r, m, "only 65,535 queue groups get it");
 		out.queue_count = UINT16_MAX;
@@ -159,6 +170,7 @@ static void forward_send(struct cluster *c, const struct forward_pick *first, co
 	}
 	buf_clear(&c->body);
 	route_message_append(&c->body, &out);
+	if (mark.p) buf_deinit(&mark);
 	const struct slice parts[] = { buf_slice(&c->body), out.header, m->payload };
 	route_write(r, ROUTE_MESSAGE, parts, COUNT_OF(parts));
 	if (m->trace) buf_deinit(&traced_header);
@@ -188,9 +200,17 @@ static enum msg_audience forward_audience(struct sink *sink, struct slice reply)
 	return MSG_FOR_CLIENTS;
 }
 
+static bool forward_has_interest(struct sink *sink, const struct sub *s, const struct msg *m)
+{
+	const struct buf *guards = &CONTAINER_OF((uintptr_t)s, struct remote_sub, sub)->guards;
+	(void)sink;
+	return guards->n == 0 || auth_guards_allow(buf_slice(guards), m);
+}
+
 const struct sink_ops forward_sink_ops = { .deliver = forward_deliver,
 	.trace = forward_deliver_traced,
 	.chosen = forward_chosen,
+	.has_interest = forward_has_interest,
 	.audience = forward_audience,
 	.leaf = forward_leaf,
 	.is_congested = forward_is_congested };

@@ -33,23 +33,31 @@ static void interest_send(struct cluster_account *a, const struct route_interest
 		return;
 	}
 	if (!interest_may_pass(a, CLUSTER_IMPORT, i->subject)) sent.count = 0;
-	buf_clear(&c->body);
-	route_interest_append(&c->body, &sent);
 	LIST_EACH (at, &c->routes) {
 		struct route *r = CONTAINER_OF(at, struct route, link);
 		if (r->state != ROUTE_OPEN || r->channel != CLUSTER_MESSAGES) continue;
 		if (i->leaf != SUB_NO_LEAF && r->version < PROTOCOL_VERSION_LEAF) continue;
-		if (!c->replay_to || c->replay_to == r) route_write_body(r, ROUTE_INTEREST);
+		if (c->replay_to && c->replay_to != r) continue;
+		sent.guards =
+			r->version >= PROTOCOL_VERSION_GUARDS && i->guards.n <= UINT16_MAX ? i->guards : SLICE_NULL;
+		buf_clear(&c->body);
+		route_interest_append(&c->body, &sent);
+		route_write_body(r, ROUTE_INTEREST);
 	}
 }
 
 static void interest_announce(struct interest_watch *w, struct slice subject, struct slice queue, uint32_t count)
 {
 	struct cluster_account *a = CONTAINER_OF(w, struct cluster_account, watch);
-	const struct route_interest i = {
-		.count = count, .account = a->account->name, .subject = subject, .queue = queue
-	};
+	struct buf guards = { 0 };
+	if (count) router_guards_print(&a->account->router, subject, queue, &guards);
+	const struct route_interest i = { .count = count,
+		.account = a->account->name,
+		.subject = subject,
+		.queue = queue,
+		.guards = buf_slice(&guards) };
 	interest_send(a, &i);
+	buf_deinit(&guards);
 }
 
 /* The interest of each leaf connection is announced apart, because no message may return to the cluster that sent it. */
@@ -112,6 +120,7 @@ void interest_send_all(struct route *r)
 static void remote_sub_free(struct remote_sub *s)
 {
 	router_unsubscribe(&s->sub);
+	buf_deinit(&s->guards);
 	mem_free(s);
 }
 
@@ -136,9 +145,19 @@ static void remote_sub_add(struct route *r, const struct route_interest *i)
 	s->sub.is_remote = true;
 	s->sub.weight = i->count;
 	s->sub.leaf = (uint8_t)i->leaf;
+	if (i->guards.n) buf_append_slice(&s->guards, i->guards);
 	s->source = (struct sink_leaf) { slice_from(remote_sub_key(s), i->key.n - i->source.cluster.n), i->source.id };
 	map_put(&r->subs, s); /* first, because the router may notify watchers at once */
 	remote_sub_apply(s, i);
+}
+
+static void remote_sub_update(struct remote_sub *s, const struct route_interest *i)
+{
+	router_weight_set(&s->sub, i->count);
+	if (slice_eq(buf_slice(&s->guards), i->guards)) return;
+	buf_clear(&s->guards);
+	buf_append_slice(&s->guards, i->guards);
+	router_rights_changed(&s->sub);
 }
 
 static void remote_subs_apply(struct route *r)
@@ -180,7 +199,7 @@ void interest_on_frame(struct route *r, struct slice body)
 		map_del(&r->subs, i.key);
 		remote_sub_free(s);
 	} else if (s) {
-		router_weight_set(&s->sub, i.count);
+		remote_sub_update(s, &i);
 	} else if (i.count) {
 		remote_sub_add(r, &i);
 	}

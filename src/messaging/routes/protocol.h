@@ -17,7 +17,8 @@
 #include "thebes/router.h"
 
 enum {
-	PROTOCOL_VERSION = 3,        /* of this program */
+	PROTOCOL_VERSION = 4,        /* of this program */
+	PROTOCOL_VERSION_GUARDS = 4, /* the first one with the guards of interest */
 	PROTOCOL_VERSION_LEAF = 3,   /* the first one with leaf connections, traces and ROUTE_WEBSOCKET */
 	PROTOCOL_VERSION_BRIDGE = 2, /* the first one with ROUTE_LINKS and ROUTE_BRIDGE */
 	PROTOCOL_VERSION_OLDEST = 1, /* the oldest one that it can speak */
@@ -102,7 +103,8 @@ struct route_interest {
 	struct slice account, subject, queue; /* queue empty: plain subscriptions */
 	enum sub_leaf leaf;                   /* as the receiver sees it: SUB_NO_LEAF, SUB_PEER_SPOKE or SUB_PEER_HUB */
 	struct sink_leaf source;              /* unless SUB_NO_LEAF */
-	struct slice key;                     /* set by route_interest_decode: identifies all but `count` */
+	struct slice guards;                  /* only with SUB_NO_LEAF: see router_guards_print; may be empty */
+	struct slice key; /* set by route_interest_decode: identifies all but `count` and `guards` */
 };
 void route_interest_append(struct buf *to, const struct route_interest *i);
 must_check bool route_interest_decode(struct slice body, struct route_interest *i);

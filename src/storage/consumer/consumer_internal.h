@@ -622,7 +622,10 @@ void consumer_send_status(struct consumer *c, struct reply_to to, struct slice r
 /* Ends the request with a status. with_pending: it contains the number of messages and bytes that are left. */
 void request_end(struct request *q, const char *status, bool with_pending);
 struct slice request_reply(const struct request *q);
-bool request_has_subscriber(const struct request *q);
+struct slice consumer_ack_prefix(struct consumer *c); /* borrowed from c */
+/* Returns the subjects that stand for every delivery of c to `to`, for questions to the router. */
+struct msg consumer_any_delivery(struct consumer *c, struct slice to);
+bool request_has_subscriber(const struct request *q); /* that may receive the consumer's deliveries */
 void consumer_hand_over_requests(struct consumer *c);
 void consumer_take_over_requests(struct consumer *c);
 void consumer_end_requests(struct consumer *c, const char *status); /* ends all waiting requests */

@@ -497,7 +497,8 @@ static bool check_unbound(const struct consumer *old, const struct consumer_conf
 {
 	const char *now = old->config.deliver_subject;
 	if (!now || strcmp(now, config->deliver_subject) == 0) return true;
-	return !router_has_interest(&old->set->account->router, slice_of_str(now), SLICE_NULL) ||
+	const struct msg delivery = { .subject = slice_of_str(now), .to = slice_of_str(now) };
+	return !router_has_receiver(&old->set->account->router, &delivery) ||
 	       js_error_set(e, JS_CONSUMER_NAME_EXISTS, NULL);
 }
 

@@ -173,9 +173,7 @@ static size_t ack_reply(struct consumer *c, char *to, size_t text_size, uint64_t
 	uint64_t cseq, uint64_t pending)
 {
 	const uint64_t tail[] = { count, m->seq, cseq, (uint64_t)m->time_ns, pending };
-	if (c->ack_prefix.n == 0)
-		buf_printf(&c->ack_prefix, "$JS.ACK.%s.%s.", stream_config(c->set->stream)->name, c->config.name);
-	size_t n = c->ack_prefix.n;
+	size_t n = consumer_ack_prefix(c).n;
 	ASSERT(n + COUNT_OF(tail) * (U64_TEXT_MAX + 1) <= text_size);
 	memcpy(to, c->ack_prefix.p, n);
 	for (size_t i = 0; i < COUNT_OF(tail); i++) {
@@ -222,14 +220,24 @@ static bool has_ack_capacity(const struct consumer *c)
 	       c->pending.count - c->acking_count < (uint64_t)c->config.max_ack_pending;
 }
 
+/* A subscriber may be denied single subjects. Its other messages must not wait for those, unless sending one removes it
+ * from the stream. */
+static bool request_would_lose(const struct request *q, const struct msg *m)
+{
+	const struct consumer *c = q->consumer;
+	if (c->config.ack_policy != ACK_NONE || stream_config(c->set->stream)->retention == STREAM_LIMITS) return false;
+	const struct msg delivery = { .subject = m->subject, .to = request_reply(q), .reply = m->reply };
+	return !router_has_receiver(&c->set->account->router, &delivery);
+}
+
 /* Returns the next request that accepts a message of this size, and ends requests that do not. NULL: none is left. */
-static struct request *request_for(struct consumer *c, uint64_t size)
+static struct request *request_for(struct consumer *c, const struct msg *m, uint64_t size)
 {
 	struct request *q;
 	size_t passed = 0;
 	while ((q = next_request(c)) != NULL && passed < c->waiting_count) {
 		enum priority_turn turn = priority_turn_of(q);
-		if (turn == TURN_LATER) {
+		if (turn == TURN_LATER || request_would_lose(q, m)) {
 			list_remove(&q->link_by_turn);
 			request_enqueue(q);
 			passed++;
@@ -316,7 +324,7 @@ static enum sent send_msg(struct consumer *c, const struct stream_msg *m, struct
 		out.header = buf_slice(&header);
 	}
 	uint64_t size = out.subject.n + reply_n + out.header.n + out.payload.n; /* the size as clients count it */
-	struct request *q = request_for(c, size);
+	struct request *q = request_for(c, &out, size);
 	if (!q) {
 		buf_deinit(&header);
 		return NOBODY;

@@ -115,6 +115,9 @@ void consumers_check_owners(struct consumers *consumers)
 						consumer_name(c), request_reply(q)))
 				request_end(q, "409 Permission Revoked", true);
 		}
+		if (c->waiting_count == 0 && !consumer_push_is_bound(c)) continue;
+		consumer_mark_dirty(c); /* a message may have waited for a receiver with the right to it */
+		consumer_wake(c);
 	}
 }
 
@@ -149,9 +152,22 @@ static void heartbeat_fired(struct io_timer *t)
 
 /* ---- inactivity ---- */
 
+struct slice consumer_ack_prefix(struct consumer *c)
+{
+	if (c->ack_prefix.n == 0)
+		buf_printf(&c->ack_prefix, "$JS.ACK.%s.%s.", stream_config(c->set->stream)->name, c->config.name);
+	return buf_slice(&c->ack_prefix);
+}
+
+struct msg consumer_any_delivery(struct consumer *c, struct slice to)
+{
+	return (struct msg) { .subject = to, .to = to, .reply = consumer_ack_prefix(c) };
+}
+
 bool request_has_subscriber(const struct request *q)
 {
-	return router_has_interest(&q->consumer->set->account->router, request_reply(q), SLICE_NULL);
+	const struct msg delivery = consumer_any_delivery(q->consumer, request_reply(q));
+	return router_has_receiver(&q->consumer->set->account->router, &delivery);
 }
 
 void consumer_drop_dead_requests(struct consumer *c)

@@ -27,7 +27,9 @@ struct push {
 	struct consumer *consumer; /* borrowed */
 	struct sink sink;
 	struct router_watch watch; /* of the deliver subject */
-	struct request *request;   /* borrowed from consumer->waiting; NULL while deliveries must wait */
+	struct msg delivery;       /* for the watch; its subjects are in `subjects` */
+	struct buf subjects;
+	struct request *request; /* borrowed from consumer->waiting; NULL while deliveries must wait */
 	struct io_timer heartbeat_timer, resume_timer;
 	uint64_t active_ns; /* last message or heartbeat */
 	uint64_t resume_ns; /* deliveries wait until then */
@@ -333,6 +335,12 @@ void consumer_push_begin(struct consumer *c)
 		.active_ns = io_now_ns(c->set->io) };
 	c->push = p;
 	push_forget_window(p);
+	/* An update replaces the texts of the configuration. */
+	const size_t to_bytes = strlen(c->config.deliver_subject);
+	buf_printf(&p->subjects, "%s%.*s", c->config.deliver_subject, SLICE_FMT(consumer_ack_prefix(c)));
+	p->delivery = consumer_any_delivery(c, slice_first(buf_slice(&p->subjects), to_bytes));
+	p->delivery.reply = slice_from(buf_slice(&p->subjects), to_bytes);
+	p->watch.delivery = &p->delivery;
 	(void)router_watch_add(&c->set->account->router, &p->watch, slice_of_str(c->config.deliver_subject),
 		slice_of_str(c->config.deliver_group ? c->config.deliver_group : ""));
 	if (c->config.idle_heartbeat_ns)
@@ -352,5 +360,6 @@ void consumer_push_end(struct consumer *c)
 	io_timer_stop(c->set->io, &p->resume_timer);
 	router_watch_remove(&p->watch);
 	buf_deinit(&p->answer_subject);
+	buf_deinit(&p->subjects);
 	mem_free(p);
 }

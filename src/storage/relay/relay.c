@@ -150,7 +150,8 @@ static enum msg_audience relay_audience(struct sink *sink, struct slice subject)
 static struct sink_origin relay_origin(struct sink *sink)
 {
 	const struct relay_msg *m = CONTAINER_OF(sink, struct relay, sink)->delivering;
-	return (struct sink_origin) { .user = m ? m->sender.name : SLICE_NULL, .actor = m ? m->lineage : SLICE_NULL };
+	if (!m) return (struct sink_origin) { .kind = SENDER_UNKNOWN };
+	return (struct sink_origin) { .kind = SENDER_RELAYED, .user = m->sender.name, .actor = m->lineage };
 }
 
 static void relay_deliver(struct relay *relay, const struct relay_msg *m)

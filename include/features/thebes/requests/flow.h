@@ -11,5 +11,8 @@ must_check bool api_inbox_allows(const struct api_row *row, const struct api_arr
 api_owner_rule flow_changes_owner;
 /* Returns the `changed_by` of a request that only resumes a flow. */
 struct slice api_resumed_flow_owner(const struct api_request *r, const struct object *old);
+/* Returns false with r->error set if the sender must not store the flow with this owner. `old` may be NULL. */
+bool flow_owner_is_possible(
+	struct api_request *r, const struct object *old, const struct json_t *fields, struct slice owner);
 
 #endif

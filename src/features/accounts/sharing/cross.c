@@ -42,11 +42,13 @@ bool crossing_publish(struct sharing *s, struct account *from, const struct msg 
 	return count > 0;
 }
 
-bool crossing_has_interest(struct sharing *s, struct account *in, struct slice subject)
+bool crossing_has_interest(struct sharing *s, struct account *in, const struct msg *m, struct slice target)
 {
+	struct msg crossed = { .subject = m->subject, .reply = m->reply };
+	*(m->to.n ? &crossed.to : &crossed.subject) = target;
 	if (s->depth >= DEPTH_MAX) return false;
 	s->depth++;
-	bool has_interest = router_has_interest(&in->router, subject, SLICE_NULL);
+	bool has_interest = router_has_receiver(&in->router, &crossed);
 	s->depth--;
 	return has_interest;
 }
@@ -99,10 +101,11 @@ static bool idle_deliver(struct sink *sink, struct sub *s, const struct msg *m)
 	return false;
 }
 
-static bool idle_has_interest(struct sink *sink, struct slice subject)
+static bool idle_has_interest(struct sink *sink, const struct sub *sub, const struct msg *m)
 {
 	(void)sink;
-	(void)subject;
+	(void)sub;
+	(void)m;
 	return false;
 }
 

@@ -7,6 +7,7 @@
 #include "thebes/auth_delegation.h"
 #include "thebes/auth_principal.h"
 #include "thebes/auth_requests.h"
+#include "thebes/auth_sender.h"
 #include "thebes/client.h"
 #include "thebes/sharing_guest.h"
 
@@ -49,7 +50,7 @@ static struct guest_rights *guest_rights_new(const struct party *importer, const
 	return rights;
 }
 
-static const struct auth_session *guest_session(struct sink *sink)
+static struct auth_session *guest_session(struct sink *sink)
 {
 	const struct link *l = CONTAINER_OF(sink, struct guest, sink)->link;
 	struct guest_rights *rights = map_get(&l->importer->guests, l->exporter->name);
@@ -71,8 +72,11 @@ static enum msg_audience guest_audience(struct sink *sink, struct slice reply)
 
 static struct sink_origin guest_origin(struct sink *sink)
 {
-	const struct auth_session *session = guest_session(sink);
-	return (struct sink_origin) { .session = session, .actor = lineage_slice(&session->actor) };
+	const struct guest *g = CONTAINER_OF(sink, struct guest, sink);
+	struct auth_session *session = guest_session(sink);
+	const bool is_known = sender_rights_behind_link(sink_origin(g->origin)) != AUTH_REMOTE_UNKNOWN;
+	session->remote = is_known ? AUTH_REMOTE_ALL_SUBJECTS : AUTH_REMOTE_UNKNOWN;
+	return auth_session_origin(session);
 }
 
 static const struct sink_ops guest_sink_ops = {
@@ -101,6 +105,19 @@ struct sink *guest_restricted_sender(struct sink *from)
 	const struct guest *g = CONTAINER_OF(from, struct guest, sink);
 	const struct auth_session *session = sink_origin(g->origin).session;
 	return session && session->permissions && auth_is_own_api(session, g->subject) ? g->origin : NULL;
+}
+
+/* Behind a further link, the exporter's API cannot apply the rights of the import, nor those of the first publisher. */
+bool guest_may_delegate(struct link *l, const struct msg *m, struct slice target)
+{
+	struct guest g;
+	if (!auth_may_delegate(sink_origin(m->from), m->subject, target, m->payload)) return false;
+	if (subject_api_request(target).n == 0 && m->subject.p[0] != '$') return true;
+	guest_init(&g, l, m);
+	if (g.is_chain && !auth_may_delegate(sink_origin(g.origin), g.subject, target, m->payload)) return false;
+	const struct sink_origin import = sink_origin(&g.sink);
+	return subject_api_request(target).n == 0 || auth_is_own_api(import.session, target) ||
+	       auth_may_delegate(import, target, target, m->payload);
 }
 
 /* ---- descriptions ---- */

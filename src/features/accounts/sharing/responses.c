@@ -201,11 +201,13 @@ static bool response_deliver(struct sink *sink, struct sub *sub, const struct ms
 	return is_received;
 }
 
-static bool response_has_interest(struct sink *sink, struct slice subject)
+static bool response_has_interest(struct sink *sink, const struct sub *sub, const struct msg *m)
 {
+	const struct slice subject = msg_target(m);
+	(void)sub;
 	struct party *home = CONTAINER_OF(sink, struct party, response_sink);
 	const struct response *r = home->sharing->is_asking ? NULL : response_find(home, subject);
-	return r && crossing_has_interest(home->sharing, r->target->account, slice_of(r->reply, r->reply_bytes));
+	return r && crossing_has_interest(home->sharing, r->target->account, m, slice_of(r->reply, r->reply_bytes));
 }
 
 const struct sink_ops response_sink_ops = {

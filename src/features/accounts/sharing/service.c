@@ -4,7 +4,7 @@
 #include "sharing_internal.h"
 
 #include "thebes/auth_delegation.h"
-#include "thebes/js_error.h"
+#include "thebes/auth_sender.h"
 
 enum { CROSSINGS_MAX = 1024 }; /* further services that one request may reach through the exporter's own imports */
 
@@ -82,25 +82,13 @@ static bool link_send_request(struct link *l, const struct msg *m, struct slice 
 	return is_received;
 }
 
-/* Answers a request that must not get the rights of the import. Returns false if the importer's own API runs it instead.
- * The type is that of an unknown request, so command lines of all versions send the single requests themselves. */
-static bool link_refuse_request(const struct link *l, const struct msg *m)
+/* Answers a request that must not get the rights of the import. Returns false if the importer's own API runs it instead. */
+static bool link_refuse_request(const struct link *l, const struct msg *m, struct slice target)
 {
 	struct account *importer = l->importer->account;
 	if (importer->user_api && link_replaces_api(l) && request_is_about_station(subject_api_request(m->subject)))
 		return false;
-	struct buf body = { 0 };
-	buf_printf(&body,
-		"{\"type\":\"io.nats.jetstream.api.v1.system_response\",\"error\":{\"code\":403,\"err_code\":%u,"
-		"\"description\":\"Permissions Violation: through an import, this request could do more than the "
-		"user may\"}}",
-		(unsigned)js_error_code(JS_STATION_DENIED));
-	const struct msg answer = { .subject = m->reply,
-		.payload = buf_slice(&body),
-		.account = importer,
-		.audience = sink_audience(m->from, m->reply) };
-	if (!(m->flags & MSG_TRACE_ONLY)) (void)router_publish(&importer->router, &answer);
-	buf_deinit(&body);
+	delegation_refuse(importer, m, target);
 	return true;
 }
 
@@ -130,26 +118,28 @@ static bool service_link_deliver(struct sink *sink, struct sub *sub, const struc
 	}
 	struct slice target = share_names_translate(&l->names, SHARE_EXPORTER, msg_target(m), &scratch);
 	if (account_map(exporter, target, &mapped)) target = buf_slice(&mapped);
-	bool may_cross = target.n && link_may_request(l, target);
+	bool may_cross = target.n && link_may_request(l, target) && (m->header.n == 0 || msg_schedule_may_cross(m));
 	if (may_cross && m->trace) msg_trace_service_import(m, exporter, target);
 	may_cross = may_cross && (l->export->allows_trace || !(m->flags & MSG_TRACE_ONLY));
-	bool is_refused = may_cross && m->reply.n && m->to.n == 0 &&
-			  !auth_may_delegate(sink_origin(m->from).session, m->subject, target);
-	bool is_received = is_refused ? link_refuse_request(l, m) : may_cross && link_send_request(l, m, target);
+	bool is_refused = may_cross && m->reply.n && m->to.n == 0 && !guest_may_delegate(l, m, target);
+	bool is_received =
+		is_refused ? link_refuse_request(l, m, target) : may_cross && link_send_request(l, m, target);
 	l->is_crossed = false;
 	buf_deinit(&scratch);
 	buf_deinit(&mapped);
 	return is_received;
 }
 
-static bool service_link_has_interest(struct sink *sink, struct slice subject)
+static bool service_link_has_interest(struct sink *sink, const struct sub *sub, const struct msg *m)
 {
+	const struct slice subject = msg_target(m);
+	(void)sub;
 	struct link *l = link_of_service_sink(sink);
 	struct sharing *s = l->importer->sharing;
 	struct buf scratch = { 0 };
 	if (s->is_asking || !subject_may_cross(subject) || !link_enter(l)) return false;
 	bool has_interest =
-		l->exporter->mapper || crossing_has_interest(s, l->exporter->account,
+		l->exporter->mapper || crossing_has_interest(s, l->exporter->account, m,
 					       share_names_translate(&l->names, SHARE_EXPORTER, subject, &scratch));
 	l->is_crossed = false;
 	buf_deinit(&scratch);

@@ -106,7 +106,7 @@ bool crossing_publish(struct sharing *s, struct account *from, const struct msg 
 /* The same for a message that is no request: it has no rights, and the server's endpoints do not get it. `origin` is the
  * publisher in the account `from`, or NULL. */
 bool crossing_forward(struct sharing *s, struct account *from, struct sink *origin, struct msg *m);
-bool crossing_has_interest(struct sharing *s, struct account *in, struct slice subject);
+bool crossing_has_interest(struct sharing *s, struct account *in, const struct msg *m, struct slice target);
 /* Passes back-pressure on to the publisher in the other account. */
 void crossing_slow(struct sink *origin);
 extern const struct sink_ops idle_sink_ops;
@@ -136,6 +136,8 @@ struct guest {
 	struct slice subject;  /* borrowed: as `origin` has published it */
 };
 void guest_init(struct guest *g, struct link *l, const struct msg *m);
+/* Returns true if the request may cross the link, and be served as `target`. */
+bool guest_may_delegate(struct link *l, const struct msg *m, struct slice target);
 /* Appends the JSON object of Nats-Request-Info. */
 void guest_describe(const struct guest *g, struct buf *to);
 void client_describe_shared(struct sharing *s, struct sink *sink, const struct account *account, struct buf *to);

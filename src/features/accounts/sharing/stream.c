@@ -10,6 +10,8 @@
  * the role SUB_IMPORTING_GROUP there, and the link reports which groups it has served (docs/internals/GATEWAYS.md). */
 #include "sharing_internal.h"
 
+#include "thebes/auth_sender.h"
+
 struct shadow {
 	struct sub sub;
 	size_t count; /* of the importer's subs */
@@ -50,9 +52,9 @@ static bool stream_link_deliver(struct sink *sink, struct sub *sub, const struct
 		m->audience == MSG_FOR_NOBODY || !subject_may_cross(msg_target(m)))
 		return false;
 	struct slice target = share_names_translate(&l->names, SHARE_IMPORTER, msg_target(m), &scratch);
-	bool may_cross = subject_may_cross(target);
+	bool may_cross = subject_may_cross(target) && (m->header.n == 0 || msg_schedule_may_cross(m));
 	if (may_cross && m->trace) {
-		may_cross = crossing_has_interest(s, l->importer->account, target);
+		may_cross = crossing_has_interest(s, l->importer->account, m, target);
 		if (may_cross) msg_trace_stream_export(m, l->importer->account, target);
 	}
 	if (may_cross && (l->rule->allows_trace || !(m->flags & MSG_TRACE_ONLY))) {
@@ -65,15 +67,17 @@ static bool stream_link_deliver(struct sink *sink, struct sub *sub, const struct
 	return is_received;
 }
 
-static bool stream_link_has_interest(struct sink *sink, struct slice subject)
+static bool stream_link_has_interest(struct sink *sink, const struct sub *sub, const struct msg *m)
 {
+	const struct slice subject = msg_target(m);
+	(void)sub;
 	struct link *l = link_of_stream_sink(sink);
 	struct sharing *s = l->importer->sharing;
 	struct buf scratch = { 0 };
 	if (s->is_asking || !subject_may_cross(subject)) return false;
 	s->is_asking = true;
 	bool has_interest = crossing_has_interest(
-		s, l->importer->account, share_names_translate(&l->names, SHARE_IMPORTER, subject, &scratch));
+		s, l->importer->account, m, share_names_translate(&l->names, SHARE_IMPORTER, subject, &scratch));
 	s->is_asking = false;
 	buf_deinit(&scratch);
 	return has_interest;
@@ -164,21 +168,22 @@ static void link_count_member(struct link *l, const struct sub *s, bool is_added
 	buf_deinit(&common);
 }
 
-/* A private sub, such as that of a stream, accepts no deliveries of a consumer, and gets no shadow. */
+/* A sub that accepts no deliveries of a consumer, such as the private one of a stream, gets no shadow. */
 static void link_count_sub(struct link *l, const struct sub *s, bool is_added)
 {
 	struct slice local = buf_slice(&l->names.patterns[SHARE_IMPORTER]);
+	const bool has_shadow = !s->is_private && !slice_has_prefix(s->queue, QUEUE_WITHOUT_DELIVERIES);
 	if (s->queue.n) link_count_member(l, s, is_added);
 	if (!subject_is_literal(l->rule->subject)) {
-		if (!s->is_private && subject_is_literal(s->subject) && subject_match(local, s->subject))
+		if (has_shadow && subject_is_literal(s->subject) && subject_match(local, s->subject))
 			shadow_count(l, s->subject, s->queue, SUB_SHADOW, is_added);
 		return;
 	}
 	if (!subject_match(s->subject, local)) return;
 	ASSERT(is_added || l->receiver_count > 0);
 	if (is_added && l->receiver_count++ == 0) link_subscribe(l);
-	if (!s->is_private) shadow_count(l, local, SLICE_NULL, SUB_SHADOW, is_added);
-	if (!s->is_private && s->queue.n) shadow_count(l, local, s->queue, SUB_SHADOW, is_added);
+	if (has_shadow) shadow_count(l, local, SLICE_NULL, SUB_SHADOW, is_added);
+	if (has_shadow && s->queue.n) shadow_count(l, local, s->queue, SUB_SHADOW, is_added);
 	if (!is_added && --l->receiver_count == 0) router_unsubscribe(&l->sub);
 }
 

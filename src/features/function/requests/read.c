@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "thebes/api_handlers.h"
+#include "thebes/auth_sender.h"
 #include "thebes/stored_user.h"
 
 enum { FUNCTIONS_PAGE_MAX = 100 };
@@ -19,8 +20,7 @@ bool api_rights_list_functions(const struct api_arrival *q, struct api_rights *r
 
 bool api_rights_functions(const struct api_arrival *q, struct api_rights *rights, struct js_error *e)
 {
-	const struct auth_session *session = sink_origin(q->msg->from).session;
-	if (session && !auth_session_is_management(session))
+	if (!sender_is_management(sink_origin(q->msg->from)))
 		return js_error_set(e, JS_OBJECT_DENIED, "a management user");
 	return api_rights_list_functions(q, rights, e);
 }

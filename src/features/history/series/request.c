@@ -184,6 +184,7 @@ static bool series_parse(struct api_request *r, json_t *question)
 	reply_set(question, "account", json_text_new(r->account->name));
 	if (auth_session_name(r->session).n)
 		reply_set(question, "user", json_text_new(auth_session_principal(r->session)));
+	report_question_set_remote(question, r->session);
 	const char *problem = series_choose_steps(question, r->api, texts[SINCE], texts[UNTIL]);
 	if (subject_count > 1) problem = "give only one of station, stream, flow and node";
 	if (texts[GROUP].n && !texts[STATION].n && !texts[STREAM].n) problem = "a group needs its station or stream";

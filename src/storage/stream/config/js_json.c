@@ -126,15 +126,7 @@ json_t *js_json_load(struct slice text, struct js_error *e)
 	return NULL;
 }
 
-json_t *js_json_get(const json_t *object, const char *key)
-{
-	struct slice wanted = slice_of_str(key);
-	json_t *found = NULL;
-	void *self = (void *)(uintptr_t)object; /* jansson's iterator takes a non-const pointer */
-	for (void *at = json_object_iter(self); at; at = json_object_iter_next(self, at))
-		if (slice_eq_nocase(slice_of_str(json_object_iter_key(at)), wanted)) found = json_object_iter_value(at);
-	return json_is_null(found) ? NULL : found;
-}
+json_t *js_json_get(const json_t *object, const char *key) { return json_member_nocase(object, key); }
 
 static const char *json_convert(const struct js_param *w, json_t *v)
 {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The requests of operations.def, and how the relay carries a request's rights to and from nodes of format level 4. */
 #include "thebes/api_table.h"
+#include "thebes/auth_delegation.h"
 #include "thebes/jetstream.h"
 #include "check.h"
 #include "envelope.h"
@@ -21,6 +22,20 @@ static void a_subject_has_one_row(void **state)
 	assert_ptr_equal(row_of("STREAM.INFO.S.more"), &api_row_unknown);
 	assert_ptr_equal(row_of("STREAM.INFO"), &api_row_unknown);
 	assert_ptr_equal(row_of("STREAM.INFOS.S"), &api_row_unknown);
+}
+
+/* The server of the sender has a table of its own, in which the first match counts. */
+static void a_request_has_the_rule_of_its_row_before_it_crosses_a_link(void **state)
+{
+	(void)state;
+	for (const struct api_row *row = node_requests.rows; row < node_requests.rows + node_requests.count; row++) {
+		struct buf subject = { 0 };
+		buf_printf(&subject, "$JS.far.API.%s%s", row->subject, row->names ? ".S" : "");
+		assert_int_equal(subject_links_rule(buf_slice(&subject)), row->links);
+		assert_int_equal(request_is_private(slice_of_str(row->subject)), row->links == LINKS_NEVER);
+		buf_deinit(&subject);
+	}
+	assert_int_equal(js_error_code(JS_STATION_DENIED), DELEGATION_ERROR_CODE);
 }
 
 static void requests_wait_for_the_changes_that_concern_them(void **state)
@@ -81,6 +96,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_subject_has_one_row),
+		cmocka_unit_test(a_request_has_the_rule_of_its_row_before_it_crosses_a_link),
 		cmocka_unit_test(requests_wait_for_the_changes_that_concern_them),
 		cmocka_unit_test(rights_and_sender_are_where_level_4_has_them),
 	};

@@ -139,6 +139,22 @@ static void interest_must_be_a_valid_subscription(void **state)
 	}
 }
 
+static void guards_are_no_part_of_the_key_of_interest(void **state)
+{
+	struct route_interest in = { .count = 1, .account = SLICE("A"), .subject = SLICE("_INBOX.a") }, plain, guarded;
+	struct buf without = { 0 }, with = { 0 };
+	(void)state;
+	route_interest_append(&without, &in);
+	in.guards = SLICE("orders \n ");
+	route_interest_append(&with, &in);
+	assert_true(route_interest_decode(buf_slice(&without), &plain) && plain.guards.n == 0);
+	assert_true(route_interest_decode(buf_slice(&with), &guarded) && slice_eq(guarded.guards, in.guards));
+	assert_true(slice_eq(plain.key, guarded.key));
+	assert_false(route_interest_decode(slice_first(buf_slice(&with), with.n - 1), &guarded));
+	buf_deinit(&without);
+	buf_deinit(&with);
+}
+
 static void message_keeps_its_parts(void **state)
 {
 	(void)state;
@@ -199,6 +215,7 @@ int main(void)
 		cmocka_unit_test(hello_keeps_its_fields),
 		cmocka_unit_test(incompatible_hello_is_recognised_by_its_versions),
 		cmocka_unit_test(interest_must_be_a_valid_subscription),
+		cmocka_unit_test(guards_are_no_part_of_the_key_of_interest),
 		cmocka_unit_test(message_keeps_its_parts),
 		cmocka_unit_test(message_cannot_inject_a_protocol_line),
 	};

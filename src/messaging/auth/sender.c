@@ -1,0 +1,80 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* sender — the kind and the mark of a message's sender (auth_sender.h). */
+#include "auth_internal.h"
+
+#include "thebes/auth_sender.h"
+
+static const uint8_t mark_letters[] = {
+	[AUTH_REMOTE_MANAGEMENT] = 'm', [AUTH_REMOTE_ALL_SUBJECTS] = 'e', [AUTH_REMOTE_UNKNOWN] = 'r'
+};
+
+struct sink_origin auth_session_origin(const struct auth_session *s)
+{
+	const enum sender_kind kind = s->remote == AUTH_LOCAL    ? SENDER_USER
+				      : auth_acts_for_unknown(s) ? SENDER_LINK
+								 : SENDER_CONFIRMED;
+	return (struct sink_origin) { kind, auth_session_principal(s), s, lineage_slice(&s->actor) };
+}
+
+bool sender_is_management(struct sink_origin sender)
+{
+	return sender.session ? auth_session_is_management(sender.session) : sender.kind == SENDER_SERVER;
+}
+
+enum auth_remote sender_rights_behind_link(struct sink_origin sender)
+{
+	const struct auth_session *s = sender.session;
+	if (sender_is_management(sender)) return AUTH_REMOTE_MANAGEMENT;
+	if (!s || auth_acts_for_unknown(s)) return AUTH_REMOTE_UNKNOWN;
+	return !s->permissions || permissions_allow_publish_all(s->permissions, SLICE(">")) ? AUTH_REMOTE_ALL_SUBJECTS
+											    : AUTH_REMOTE_UNKNOWN;
+}
+
+/* ---- marks ---- */
+
+void sender_mark_print(struct buf *to, struct sink_origin sender)
+{
+	buf_append_slice(to, SENDER_MARK_PREFIX);
+	buf_append_byte(to, mark_letters[sender_rights_behind_link(sender)]);
+	hex_encode(to, lineage_decode(sender.actor).user);
+}
+
+/* A letter of a later version gives the least rights. */
+void auth_session_take_mark(struct auth_session *s, struct slice mark, struct slice place)
+{
+	s->remote = AUTH_REMOTE_UNKNOWN;
+	if (!sender_is_mark(mark) || mark.n == SENDER_MARK_PREFIX.n) return;
+	for (enum auth_remote r = AUTH_REMOTE_MANAGEMENT; r < AUTH_REMOTE_UNKNOWN; r++)
+		if (mark.p[SENDER_MARK_PREFIX.n] == mark_letters[r]) s->remote = (uint8_t)r;
+	const struct slice digits = slice_from(mark, SENDER_MARK_PREFIX.n + 1);
+	struct buf decoded = { 0 }, user = { 0 };
+	if (digits.n && digits.n <= 2 * (size_t)LINEAGE_USER_BYTES_MAX && hex_decode(&decoded, digits)) {
+		const struct lineage_bytes of_link = s->actor;
+		const struct lineage link = lineage_decode(lineage_slice(&of_link));
+		buf_append_clean(&user, buf_slice(&decoded));
+		buf_printf(&user, "@%.*s", SLICE_FMT(place));
+		(void)lineage_encode_client(&s->actor, buf_slice(&user), link.client, link.address);
+	}
+	buf_deinit(&decoded);
+	buf_deinit(&user);
+}
+
+/* ---- schedules ---- */
+
+/* As for a stream of the own cluster, only users with rights on stations are checked. The first token of such a user's
+ * subject is the stream. */
+bool msg_schedule_may_cross(const struct msg *m)
+{
+	static const char *const written[] = { "Nats-Schedule-Target", "Nats-Scheduler" };
+	if (m->to.n || !memmem(m->header.p, m->header.n, "Nats-Schedule", strlen("Nats-Schedule"))) return true;
+	const struct auth_session *s = sink_origin(m->from).session;
+	if (!s || !auth_has_station_rights(s)) return true;
+	for (size_t i = 0; i < COUNT_OF(written); i++) {
+		const struct slice subject = header_get(m->header, slice_of_str(written[i]));
+		if (subject.n && !(subject_is_valid(subject) && auth_may_write(s, subject))) return false;
+	}
+	const struct slice source = header_get(m->header, SLICE("Nats-Schedule-Source"));
+	struct slice stream = SLICE_NULL;
+	(void)subject_next(m->subject, &(size_t) { 0 }, &stream);
+	return source.n == 0 || (subject_is_valid(source) && auth_may_get_last(s, stream, source));
+}

@@ -50,7 +50,7 @@ struct forward_command {
 	const char *needs_thebes; /* the error with any other server */
 
 	/* The body; an empty one is not sent. */
-	const char *arguments[2]; /* the member for each argument */
+	const char *arguments[3]; /* the member for each argument */
 	const char *options;      /* long names, separated by commas; a given one becomes a member, with _ for - */
 	const char *fixed;        /* a JSON object with further members */
 	prepare_fn *prepare;

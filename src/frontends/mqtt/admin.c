@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "thebes/api_request.h"
+#include "thebes/auth_principal.h"
 #include "thebes/frontend_handlers.h"
 #include "thebes/js_json.h"
 #include "thebes/json_writer.h"
@@ -34,6 +35,11 @@ static size_t admin_user_bytes(const struct mqtt_session *s)
 	return mqtt_session_is_group(s) ? 0 : (size_t)slice_find(s->name, 0);
 }
 
+static struct slice admin_user(const struct mqtt_session *s)
+{
+	return principal_name(slice_first(s->name, admin_user_bytes(s)));
+}
+
 static struct slice admin_client_id(const struct mqtt_session *s)
 {
 	return slice_from(s->name, admin_user_bytes(s) + 1);
@@ -52,7 +58,8 @@ static void admin_print_session(struct buf *b, const struct mqtt_leader *l, cons
 	const struct mqtt_filter *f = is_group ? map_get(&l->filters, admin_client_id(s)) : NULL;
 	json_begin_object(b, NULL);
 	json_put_text(b, "client_id", admin_client_id(s));
-	json_put_text(b, "user", slice_first(s->name, admin_user_bytes(s)));
+	json_put_text(b, "user", admin_user(s));
+	if (s->role.n) json_put_text(b, "role", buf_slice(&s->role));
 	json_put_str(b, "state", is_group ? "shared" : s->connection ? "connected" : "offline");
 	json_put_u64(b, "subscriptions", f ? f->count : s->subscription_count);
 	json_put_u64(b, "queued", s->queue.count);
@@ -125,19 +132,33 @@ static void admin_remove(struct api_request *r, struct mqtt_leader *l, struct mq
 		api_refuse(r, JS_UNAVAILABLE, NULL);
 }
 
-void api_mqtt_remove(struct api_request *r)
+/* Without a role, it returns the first session of the user and client id that still exists. */
+static struct mqtt_session *admin_find_session(
+	const struct mqtt_leader *l, struct slice user, struct slice client_id, struct slice role)
 {
-	struct slice client_id = SLICE_NULL, user = SLICE_NULL;
-	const struct js_param params[] = { { "client_id", JS_TEXT, &client_id }, { "user", JS_TEXT, &user } };
-	struct mqtt_leader *l;
 	struct buf name = { 0 };
-	json_t *root;
-	if (!admin_find_leader(r, &l) || !api_body(r, params, COUNT_OF(params), &root)) return;
 	buf_append_slice(&name, user);
 	buf_append_byte(&name, 0);
 	buf_append_slice(&name, client_id);
-	struct mqtt_session *s = l ? map_get(&l->by_name, buf_slice(&name)) : NULL;
+	struct mqtt_session *s = role.n ? NULL : map_get(&l->by_name, buf_slice(&name));
 	buf_deinit(&name);
+	if (s) return s;
+	for (size_t at = 0; (s = map_next(&l->by_number, &at)) != NULL;)
+		if (!mqtt_session_is_group(s) && slice_eq(admin_client_id(s), client_id) &&
+			slice_eq(admin_user(s), user) && (role.n == 0 || slice_eq(buf_slice(&s->role), role)))
+			break;
+	return s;
+}
+
+void api_mqtt_remove(struct api_request *r)
+{
+	struct slice client_id = SLICE_NULL, user = SLICE_NULL, role = SLICE_NULL;
+	const struct js_param params[] = { { "client_id", JS_TEXT, &client_id }, { "user", JS_TEXT, &user },
+		{ "role", JS_TEXT, &role } };
+	struct mqtt_leader *l;
+	json_t *root;
+	if (!admin_find_leader(r, &l) || !api_body(r, params, COUNT_OF(params), &root)) return;
+	struct mqtt_session *s = l ? admin_find_session(l, user, client_id, role) : NULL;
 	json_decref(root);
 	if (s)
 		admin_remove(r, l, s);

@@ -168,7 +168,7 @@ static void connection_set_terms(struct mqtt_connection *c, const struct mqtt_he
 		t->packet_bytes_max = p->numbers[MQTT_PROPERTY_MAXIMUM_PACKET_SIZE];
 }
 
-/* A session's name has the user, so that nobody can take over the session of another. */
+/* A session's name has the user, so that nobody can take over the session of another. The leader adds the role. */
 static void connection_join(struct mqtt_connection *c, const struct mqtt_hello *hello)
 {
 	struct buf name = { 0 }, will = { 0 };
@@ -193,7 +193,7 @@ static void connection_join(struct mqtt_connection *c, const struct mqtt_hello *
 	mqtt_edge_join(c);
 	mqtt_edge_request(c,
 		&(struct mqtt_item) { FRAME_MQTT_CONNECT, .name = buf_slice(&name),
-			.user = will.n ? auth_session_principal(&c->session) : SLICE_NULL,
+			.user = auth_session_principal(&c->session), .properties = auth_session_grant(&c->session),
 			.flags = hello->is_clean ? ITEM_CLEAN : 0, .expiry_s = c->terms.expiry_s,
 			.delay_s = hello->will_properties.numbers[MQTT_PROPERTY_WILL_DELAY], .window = c->terms.window,
 			.payload = buf_slice(&will) },

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Subscriptions and their filters. A filter subscribes twice: in the leader's own router, which finds all filters of a message
- * at once, and in that of the account, through which the messages of NATS clients arrive from every node. */
+ * at once, and in that of the account, through which the messages of NATS clients arrive from every node. There all
+ * filters are one queue group, so a message arrives once, and no consumer takes a filter for its receiver. */
 #include "leader.h"
 
 enum {
@@ -19,7 +20,7 @@ static bool filter_deliver(struct sink *sink, struct sub *sub, const struct msg 
 	const bool is_open = sub->subject.p[0] == '*' ? sub->subject.n == 1 || sub->subject.p[1] == '.'
 						      : slice_eq(sub->subject, SLICE(">"));
 	if (is_open && m->subject.p[0] == '$') return false;
-	if (sub->router != &f->leader->router) return mqtt_publish_from_nats(f->leader, f, m);
+	if (sub->router != &f->leader->router) return mqtt_publish_from_nats(f->leader, m);
 	buf_append(&f->leader->matches, &f, sizeof(struct mqtt_filter *));
 	return true;
 }
@@ -42,7 +43,8 @@ static void filter_subscribe(struct mqtt_filter *f, struct sub subs[2], struct s
 	subs[OWN_SUB].sink = subs[ACCOUNT_SUB].sink = &f->sink;
 	enum err e = router_subscribe(&f->leader->router, &subs[OWN_SUB], subject, SLICE_NULL);
 	if (e == OK)
-		e = router_subscribe(&f->leader->account->account->router, &subs[ACCOUNT_SUB], subject, SLICE_NULL);
+		e = router_subscribe(&f->leader->account->account->router, &subs[ACCOUNT_SUB], subject,
+			buf_slice(&f->leader->queue));
 	ASSERT(e == OK);
 }
 
@@ -159,6 +161,9 @@ static struct slice filter_key(const void *item) { return ((const struct mqtt_fi
 void mqtt_filters_init(struct mqtt_leader *l)
 {
 	router_init(&l->router, l->server->seed);
+	/* The leaders of other clusters need a copy too, so each has a name of its own. */
+	buf_printf(&l->queue, "%.*s%016llx", SLICE_FMT(QUEUE_WITHOUT_DELIVERIES),
+		(unsigned long long)io_random_u64(l->server->io));
 	map_init(&l->filters, l->server->seed, filter_key);
 	map_init(&l->subscriptions, l->server->seed, subscription_pair);
 }
@@ -169,4 +174,5 @@ void mqtt_filters_deinit(struct mqtt_leader *l)
 	map_deinit(&l->filters);
 	map_deinit(&l->subscriptions);
 	buf_deinit(&l->matches);
+	buf_deinit(&l->queue);
 }

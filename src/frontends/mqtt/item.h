@@ -9,8 +9,8 @@
 
 enum mqtt_kind {
 	/* Records. `flags` of a subscription are its options. */
-	/* session name user node connection expiry_s delay_s time_ms position sent flags payload; message and id (the
-	 * position before the doubtful packet ids, and their number) */
+	/* session name user node connection expiry_s delay_s time_ms position sent flags payload; subject (its role);
+	 * message and id (the position before the doubtful packet ids, and their number) */
 	RECORD_MQTT_SESSION = 1,
 	RECORD_MQTT_END,         /* session */
 	RECORD_MQTT_SUBSCRIBE,   /* session name flags id */
@@ -31,7 +31,7 @@ enum mqtt_kind {
 	/* Frames to the leader. All but SYNCED have `connection`; those with `request` get an ANSWER. */
 	FRAME_MQTT_RESUME = 32, /* position window */
 	FRAME_MQTT_SYNCED,      /* all connections of the node have been named */
-	FRAME_MQTT_CONNECT,     /* name user flags expiry_s delay_s window payload (the will, as a PUBLISH) */
+	FRAME_MQTT_CONNECT, /* name user flags expiry_s delay_s window payload (the will, as a PUBLISH) properties (the grant) */
 	FRAME_MQTT_DETACH,      /* flags expiry_s */
 	FRAME_MQTT_PUBLISH,     /* id qos flags expiry_s subject properties payload message (the fingerprint) */
 	FRAME_MQTT_PUBREL,      /* id */

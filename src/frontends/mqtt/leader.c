@@ -214,11 +214,11 @@ void mqtt_leader_count(const struct mqtt_leader *l, struct mqtt_counts *sum)
 
 /* ---- life ---- */
 
-/* The edge has checked the permissions. */
+/* The edge has checked the subject, so imports and gateways take the message. Its user is not known here. */
 static struct sink_origin leader_origin(struct sink *sink)
 {
 	(void)sink;
-	return (struct sink_origin) { 0 };
+	return (struct sink_origin) { .kind = SENDER_UNKNOWN };
 }
 
 static struct mqtt_leader *leader_new(struct mqtt_account *a, const struct station *s)

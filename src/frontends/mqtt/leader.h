@@ -126,6 +126,7 @@ struct mqtt_session {
 	struct heap_node link_by_deadline;
 	uint64_t match_message; /* publish.c: the last message that has matched, */
 	size_t match_index;     /* and its place among the receivers */
+	struct buf role;        /* roles.c; empty: it has none */
 	struct slice name;      /* into text: user, NUL, client id; or MQTT_GROUP_MARK and the filter */
 	uint8_t text[];
 };
@@ -214,6 +215,7 @@ struct mqtt_leader {
 	struct heap deadlines;
 	struct mqtt_level *root; /* owned */
 	struct router router;    /* has the filters */
+	struct buf queue;        /* of the filters in the account's router */
 	struct buf matches, receivers, ids, scratch;
 	struct sink sink; /* the publisher of its messages in the account */
 	struct local_client client;
@@ -326,6 +328,14 @@ void mqtt_doubt_cancel_probe(struct mqtt_session *s); /* before the session leav
 bool mqtt_node_can_probe(const struct mqtt_node *n);
 void mqtt_doubts_tick(struct mqtt_leader *l);
 
+/* ---- roles.c ---- */
+
+struct slice mqtt_login_role(
+	const struct mqtt_leader *l, const struct mqtt_item *connect); /* borrowed from `connect` */
+/* Returns the session that a FRAME_MQTT_CONNECT continues, or NULL. The empty `name` gets its name, or that for a new one. */
+struct mqtt_session *mqtt_session_of_login(struct mqtt_leader *l, const struct mqtt_item *connect, struct buf *name);
+void mqtt_session_set_role(struct mqtt_leader *l, struct mqtt_session *s, struct slice role);
+
 /* ---- filters.c ---- */
 
 void mqtt_filters_init(struct mqtt_leader *l);
@@ -374,7 +384,7 @@ void mqtt_publish_accept(
 bool mqtt_publish_finish(struct mqtt_leader *l, struct mqtt_message *m, uint64_t publisher);
 void mqtt_publish_route(struct mqtt_leader *l, struct mqtt_message *m); /* to NATS subscribers; it is pinned */
 void mqtt_publish_header(const struct mqtt_leader *l, struct buf *to, const struct mqtt_item *record);
-bool mqtt_publish_from_nats(struct mqtt_leader *l, const struct mqtt_filter *f, const struct msg *m);
+bool mqtt_publish_from_nats(struct mqtt_leader *l, const struct msg *m);
 void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s); /* and removes it, without a record */
 
 /* ---- retained.c ---- */

@@ -46,6 +46,7 @@ static bool loader_apply_session(struct mqtt_leader *l, const struct mqtt_item *
 	if (other) mqtt_session_bind(l, other, 0, 0);
 	mqtt_session_bind(l, s, r->node, r->connection);
 	mqtt_session_set_will(l, s, r->payload, r->user, r->delay_s);
+	mqtt_session_set_role(l, s, r->subject);
 	s->expiry_s = (uint32_t)r->expiry_s;
 	s->offline_ms = r->time_ms;
 	s->was_present = r->flags & ITEM_PRESENT;

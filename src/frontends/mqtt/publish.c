@@ -130,18 +130,8 @@ static struct mqtt_message *publish_new_message(struct mqtt_leader *l, const str
 			.subject = frame->subject, .properties = frame->properties, .payload = frame->payload });
 }
 
-/* The account's router calls once for each filter that matches. */
-static bool publish_is_first_filter(struct mqtt_leader *l, const struct mqtt_filter *f, struct slice subject)
-{
-	struct mqtt_filter *const *filters;
-	const size_t count = mqtt_filters_match(l, subject, &filters);
-	for (size_t i = 0; i < count; i++)
-		if ((uintptr_t)filters[i] < (uintptr_t)f) return false;
-	return true;
-}
-
 /* The deliveries of consumers are left out: they need further rights, and an acknowledgement that MQTT does not have. */
-bool mqtt_publish_from_nats(struct mqtt_leader *l, const struct mqtt_filter *f, const struct msg *in)
+bool mqtt_publish_from_nats(struct mqtt_leader *l, const struct msg *in)
 {
 	if (in->from == &l->sink || l->phase != LEADER_SERVING || in->to.n || in->audience == MSG_FOR_NOBODY)
 		return false;
@@ -150,7 +140,6 @@ bool mqtt_publish_from_nats(struct mqtt_leader *l, const struct mqtt_filter *f, 
 	if (!(in->flags & MSG_FROM_PEER) &&
 		!mqtt_may_cross(l->server, l->account->account, CLUSTER_EXPORT, in->subject))
 		return false;
-	if (!publish_is_first_filter(l, f, in->subject)) return true;
 	const struct slice qos = in->header.n ? header_get(in->header, MQTT_QOS_HEADER) : SLICE_NULL;
 	struct mqtt_item frame = { .subject = in->subject, .payload = in->payload };
 	struct buf properties = { 0 };

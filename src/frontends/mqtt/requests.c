@@ -35,9 +35,9 @@ static bool request_has_room_for_will(const struct mqtt_leader *l)
 
 /* Returns NULL if there is no room for another session. */
 static struct mqtt_session *request_take_session(
-	struct mqtt_leader *l, struct mqtt_node *node, const struct mqtt_item *frame)
+	struct mqtt_leader *l, struct mqtt_node *node, const struct mqtt_item *frame, struct slice name)
 {
-	struct mqtt_session *s = map_get(&l->by_name, frame->name);
+	struct mqtt_session *s = map_get(&l->by_name, name);
 	if (frame->payload.n && !request_has_room_for_will(l)) return NULL;
 	if (s && frame->flags & ITEM_CLEAN) {
 		mqtt_session_end(l, s, MQTT_TAKEN_OVER);
@@ -49,7 +49,8 @@ static struct mqtt_session *request_take_session(
 	/* A client without a stored session can still connect to a full account, and remove retained messages. */
 	if (!s && frame->expiry_s && !mqtt_leader_has_room(l, frame->name.n + frame->payload.n)) return NULL;
 	const bool was_present = s != NULL;
-	if (!s) s = mqtt_session_new(l, ++l->store.last_id, frame->name);
+	if (!s) s = mqtt_session_new(l, ++l->store.last_id, name);
+	mqtt_session_set_role(l, s, mqtt_login_role(l, frame));
 	s->was_present = was_present;
 	s->expiry_s = (uint32_t)frame->expiry_s;
 	s->offline_ms = 0;
@@ -62,22 +63,23 @@ static struct mqtt_session *request_take_session(
 
 /* The first attempt of a repeated CONNECT may have succeeded, and its connection may have ended since. A second success
  * would publish its will again, and take the session from a newer connection or discard it. */
-static bool request_may_be_outdated(const struct mqtt_leader *l, const struct mqtt_item *frame)
+static bool request_may_be_outdated(const struct mqtt_item *frame, bool has_session)
 {
-	return frame->flags & ITEM_DUPLICATE && (frame->payload.n || map_get(&l->by_name, frame->name));
+	return frame->flags & ITEM_DUPLICATE && (frame->payload.n || has_session);
 }
 
 static void request_connect(struct mqtt_leader *l, struct mqtt_node *node, struct mqtt_session *s,
 	const struct mqtt_item *frame, struct mqtt_asker asker)
 {
-	if (!s && request_may_be_outdated(l, frame)) {
-		request_close(node, frame, MQTT_UNAVAILABLE);
-		return;
-	}
-	if (!s && frame->connection && slice_find(frame->name, 0) >= 0 && frame->name.p[0] != MQTT_GROUP_MARK)
-		s = request_take_session(l, node, frame);
+	struct buf name = { 0 };
+	const bool is_new =
+		!s && frame->connection && slice_find(frame->name, 0) >= 0 && frame->name.p[0] != MQTT_GROUP_MARK;
+	const bool is_outdated =
+		is_new && request_may_be_outdated(frame, mqtt_session_of_login(l, frame, &name) != NULL);
+	if (is_new && !is_outdated) s = request_take_session(l, node, frame, buf_slice(&name));
+	buf_deinit(&name);
 	if (!s) {
-		request_close(node, frame, MQTT_QUOTA_EXCEEDED);
+		request_close(node, frame, is_outdated ? MQTT_UNAVAILABLE : MQTT_QUOTA_EXCEEDED);
 		return;
 	}
 	request_resume(l, s, frame);

@@ -45,6 +45,7 @@ void mqtt_session_free(struct mqtt_leader *l, struct mqtt_session *s)
 	mqtt_queue_clear(l, s);
 	mqtt_session_bind(l, s, 0, 0);
 	mqtt_session_set_will(l, s, SLICE_NULL, SLICE_NULL, 0);
+	mqtt_session_set_role(l, s, SLICE_NULL);
 	if (heap_is_linked(&s->link_by_deadline)) heap_remove(&l->deadlines, &s->link_by_deadline);
 	(void)map_del(&l->by_name, s->name);
 	(void)map_del(&l->by_number, session_number_key(s));
@@ -62,7 +63,7 @@ void mqtt_session_record(struct mqtt_leader *l, const struct mqtt_session *s, un
 			   .node = s->node ? s->node->id : 0, .connection = s->connection, .expiry_s = s->expiry_s,
 			   .time_ms = s->offline_ms, .position = s->queue.last_position, .sent = s->queue.sent_position,
 			   .flags = flags | (s->was_present ? ITEM_PRESENT : 0), .user = will->owner,
-			   .payload = will->frame, .delay_s = will->delay_s,
+			   .subject = buf_slice(&s->role), .payload = will->frame, .delay_s = will->delay_s,
 			   .message = s->doubt.count ? s->doubt.after : 0, .id = s->doubt.count });
 }
 

@@ -357,6 +357,31 @@ class Jwt:
         assert self.run(site, admin, "consume", "copies", "--follow", "--count", 1) == "second\n"
 
 
+class MqttRoles:
+    """Level 7: two JWTs of one user have a session each under one client id."""
+
+    def join(self, site, admin, topic):
+        client = Client(admin.server).connect("worker", keep=True, user="any", password=site.notes[topic])
+        site.callback(client.drop)
+        return client
+
+    async def write(self, site):
+        operator = Operator()
+        account = Account(operator, limits={"mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1})
+        user = User(account)
+        site.notes.update({topic: user.edit(bearer_token=True, sub={"allow": [topic, "mark.>"]}).jwt for topic in ("orders", "news")}, users=operator.config(account))
+        admin = site.start(port_config(), users=site.notes["users"])
+        orders = self.join(site, admin, "orders")
+        orders.subscribe("orders")
+        orders.disconnect()
+        self.join(site, admin, "news").publish("orders", "waits")
+
+    async def check(self, site):
+        admin = site.start(port_config(), users=site.notes["users"])
+        news, orders = (self.join(site, admin, topic) for topic in ("news", "orders"))
+        assert (news.connack.present, news.payloads(), orders.payloads()) == (True, [], ["waits"])
+
+
 class WorkQueue:
     """A job has become a dead letter, and waits for a copy of its queue."""
 
@@ -531,7 +556,7 @@ class FlowCounts:
 
 
 SAMPLES = {"flow-counts": FlowCounts(), "flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
-           "work-queue": WorkQueue(), "epochs": Epochs(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups()}
+           "work-queue": WorkQueue(), "epochs": Epochs(), "mqtt-roles": MqttRoles(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups()}
 
 
 async def write_sample(name, folder):

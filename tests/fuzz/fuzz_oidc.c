@@ -17,7 +17,7 @@ static void fuzz_token(struct slice text, const struct jws_keys *keys)
 	struct jws t;
 	if (!jws_parse(&t, text)) {
 		ASSERT(json_is_object(t.header) && json_is_object(t.claims) && text.p[t.covered.n] == '.');
-		if (t.algorithm && jws_verify(&t, keys) == JWS_SIGNED) ASSERT(keys->count && t.signature.n >= 64);
+		if (t.algorithm && jws_verify(&t, keys, NULL) == JWS_SIGNED) ASSERT(keys->count && t.signature.n >= 64);
 	}
 	jws_deinit(&t);
 }

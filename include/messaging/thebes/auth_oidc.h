@@ -11,6 +11,7 @@
 enum {
 	OIDC_TOKEN_BYTES_MAX = 32 * 1024,
 	OIDC_NAME_BYTES_MAX = 200, /* without the provider */
+	OIDC_KEY_TAG_BITS = 24,
 };
 
 struct auth_role_conf {
@@ -22,6 +23,7 @@ struct auth_role_conf {
 struct oidc_identity {
 	struct slice provider, role, name; /* borrowed */
 	int64_t expires_s;
+	uint32_t key_tag; /* a digest of the key that has signed the token; 0: not known */
 };
 
 enum oidc_verdict {
@@ -37,6 +39,8 @@ struct auth_oidc {
 	/* *who has what is known so far. It and *why are borrowed until the next call. */
 	enum oidc_verdict (*judge)(
 		struct auth_oidc *o, struct slice token, bool may_fetch, struct oidc_identity *who, const char **why);
+	/* Returns true once a fetch has shown that the provider no longer publishes the key. May start that fetch. */
+	bool (*is_withdrawn)(struct auth_oidc *o, struct slice provider, uint32_t key_tag);
 };
 void auth_oidc_keys_arrived(struct auth *a, struct slice provider); /* also after a failure */
 
@@ -49,6 +53,8 @@ must_check const char *auth_session_of_identity(
 /* Returns false for other sessions. *who is borrowed from the session. */
 bool auth_session_identity(const struct auth_session *s, struct oidc_identity *who);
 bool auth_session_is_oidc(const struct auth_session *s);
+/* Returns true if the session comes from a token whose key the provider has withdrawn since. */
+bool auth_session_key_is_withdrawn(const struct auth_session *s);
 /* Returns true if the name begins with that of a provider and a colon. */
 bool auth_is_oidc_user(const struct auth *a, struct slice name);
 /* Like auth_report_denial, but prefers the person in the login's token. */

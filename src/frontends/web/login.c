@@ -4,7 +4,8 @@
  *   password ─> throttle ─> remembered? ─no─> auth_login ─> throttle ─> remembered
  *   token ────> remembered? ─no─> auth_session_resume, signature ─────> remembered
  *
- * A remembered login is treated like an open connection: each use gives it the current rights of its user, or ends it. */
+ * A remembered login is treated like an open connection: each use gives it the current rights of its user, or ends it.
+ * Unlike a connection, it also ends with the provider's key, and so does each token that was issued for it. */
 #include "web_internal.h"
 
 #include <stdio.h>
@@ -76,7 +77,8 @@ static struct login *login_find(struct web *w, const uint8_t digest[WEB_DIGEST_B
 {
 	struct login *l = map_get(&w->logins, slice_of(digest, WEB_DIGEST_BYTES));
 	if (!l) return NULL;
-	if ((l->expiry_ns && io_wall_ns(w->parts.io) >= l->expiry_ns) || !auth_session_renew_copy(&l->session)) {
+	if ((l->expiry_ns && io_wall_ns(w->parts.io) >= l->expiry_ns) || !auth_session_renew_copy(&l->session) ||
+		auth_session_key_is_withdrawn(&l->session)) {
 		login_free(w, l);
 		return NULL;
 	}
@@ -180,6 +182,7 @@ bool web_token_issue(struct web *w, const struct auth_session *session, enum web
 			.is_password_empty = session->is_password_empty,
 			.expiry_ms = ((uint64_t)io_wall_ns(w->parts.io) + life_ns) / NS_PER_MS,
 			.random = io_random_u64(w->parts.io),
+			.key_tag = session->key_tag,
 			.user = session->how == AUTH_BY_JWT ? auth_session_grant(session)
 							    : auth_session_name(session) },
 		&signer);
@@ -200,11 +203,12 @@ static enum auth_verdict login_verify_token(
 	if (v == AUTH_PASS) {
 		const struct token_signer signer = login_signer(w, &session);
 		session.is_password_empty = t.is_password_empty;
+		session.key_tag = t.key_tag;
 		/* A refresh token must not outlast the hours of its JWT by making new tokens. */
 		int64_t expiry_s = (int64_t)(t.expiry_ms / 1000) + 1;
 		if (t.how == AUTH_BY_JWT && (session.ends_s <= 0 || expiry_s < session.ends_s))
 			session.ends_s = expiry_s;
-		if (token_is_signed(buf_slice(&bytes), &signer))
+		if (token_is_signed(buf_slice(&bytes), &signer) && !auth_session_key_is_withdrawn(&session))
 			*out = login_remember(w, digest, &session, (int64_t)(t.expiry_ms * NS_PER_MS));
 		else
 			v = AUTH_DENIED;

@@ -5,7 +5,19 @@
 #include <openssl/crypto.h>
 #include <openssl/hmac.h>
 
+#include "thebes/auth_oidc.h"
+
 enum { AT_KIND, AT_HOW, AT_FLAGS, AT_EXPIRY, AT_RANDOM = AT_EXPIRY + 8, AT_USER = AT_RANDOM + 8, MAC_BYTES = 32 };
+
+/* Earlier versions read no further field. So the tag of a key takes a part of the random number, behind this pattern. */
+enum { HAS_KEY_TAG = 0x6b6579, PATTERN_SHIFT = 40, KEY_TAG_SHIFT = PATTERN_SHIFT - OIDC_KEY_TAG_BITS };
+
+static uint64_t token_random_field(const struct token *t)
+{
+	if (!t->key_tag) return t->random;
+	return (uint64_t)HAS_KEY_TAG << PATTERN_SHIFT | (uint64_t)t->key_tag << KEY_TAG_SHIFT |
+	       t->random % (1U << KEY_TAG_SHIFT);
+}
 
 static void token_sign(struct slice fields, const struct token_signer *signer, uint8_t mac[MAC_BYTES])
 {
@@ -29,7 +41,7 @@ void token_print(struct buf *text, const struct token *t, const struct token_sig
 	buf_append_byte(&bytes, (uint8_t)t->how);
 	buf_append_byte(&bytes, t->is_password_empty);
 	buf_append_le64(&bytes, t->expiry_ms);
-	buf_append_le64(&bytes, t->random);
+	buf_append_le64(&bytes, token_random_field(t));
 	buf_append_slice(&bytes, t->user);
 	token_sign(buf_slice(&bytes), signer, mac);
 	buf_append(&bytes, mac, sizeof mac);
@@ -51,6 +63,8 @@ bool token_parse(struct slice text, struct buf *bytes, struct token *t)
 		.expiry_ms = le64_get(p + AT_EXPIRY),
 		.random = le64_get(p + AT_RANDOM),
 		.user = slice_of(p + AT_USER, bytes->n - AT_USER - MAC_BYTES) };
+	if (t->how == AUTH_BY_JWT && t->random >> PATTERN_SHIFT == HAS_KEY_TAG)
+		t->key_tag = (uint32_t)(t->random >> KEY_TAG_SHIFT) % (1U << OIDC_KEY_TAG_BITS);
 	return true;
 }
 

@@ -17,6 +17,7 @@ struct token {
 	enum auth_how how;
 	bool is_password_empty;
 	uint64_t expiry_ms, random; /* since 1970 */
+	uint32_t key_tag;           /* of struct auth_session */
 	struct slice user;
 };
 struct token_signer {

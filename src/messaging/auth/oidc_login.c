@@ -34,6 +34,7 @@ bool identity_of_grant(struct slice text, struct oidc_identity *who)
 	if (colon < 0) return false;
 	who->provider = slice_first(text, (size_t)colon);
 	who->name = slice_from(text, (size_t)colon + 1);
+	who->key_tag = 0;
 	return true;
 }
 
@@ -52,6 +53,13 @@ bool auth_session_identity(const struct auth_session *s, struct oidc_identity *w
 bool auth_session_is_oidc(const struct auth_session *s)
 {
 	return s->how == AUTH_BY_JWT && s->policy->grant->is_of_provider;
+}
+
+bool auth_session_key_is_withdrawn(const struct auth_session *s)
+{
+	struct oidc_identity who;
+	return s->key_tag && s->auth->oidc && auth_session_identity(s, &who) &&
+	       s->auth->oidc->is_withdrawn(s->auth->oidc, who.provider, s->key_tag);
 }
 
 static const struct auth_role *identity_role(const struct auth_policy *p, const struct oidc_identity *who)
@@ -103,8 +111,10 @@ const char *auth_session_of_identity(struct auth *a, const struct oidc_identity 
 {
 	struct grant_refusal refusal;
 	struct auth_policy *p = identity_policy_new(a, who, &refusal);
-	if (p) grant_session_make(a, p, copy);
-	return refusal.why;
+	if (!p) return refusal.why;
+	grant_session_make(a, p, copy);
+	copy->key_tag = who->key_tag;
+	return NULL;
 }
 
 /* ---- logins ---- */
@@ -126,6 +136,7 @@ static enum auth_verdict identity_admit(struct auth *a, struct auth_login *l, co
 	if (v == AUTH_DENIED) l->why = "a leaf connection cannot log in with a provider's token";
 	if (v != AUTH_PASS) return v;
 	l->session->ends_s = who->expires_s;
+	l->session->key_tag = who->key_tag;
 	trust_check_at(a, who->expires_s);
 	grant_extend(l->session);
 	return AUTH_PASS;

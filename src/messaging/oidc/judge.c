@@ -80,8 +80,10 @@ static struct slice judge_valid_name(const struct judgement *j)
 static bool judge_signature(struct judgement *j)
 {
 	struct provider *p = j->provider;
-	enum jws_proof proof = jws_verify(j->token, &p->keys);
+	size_t index = 0;
+	enum jws_proof proof = jws_verify(j->token, &p->keys, &index);
 	if (proof == JWS_SIGNED) {
+		j->result.who.key_tag = keys_tag(&p->keys, index);
 		j->result.who.name = judge_valid_name(j);
 		return true;
 	}

@@ -35,6 +35,7 @@ static const struct jws_algorithm {
 struct jws_key {
 	json_t *jwk;   /* shared (ref) */
 	EVP_PKEY *key; /* owned */
+	uint32_t checksum;
 };
 
 /* ---- tokens ---- */
@@ -171,6 +172,14 @@ static EVP_PKEY *jwk_load(const json_t *jwk)
 	return NULL;
 }
 
+static uint32_t jwk_checksum(const json_t *jwk)
+{
+	const struct slice number = reply_slice(jwk, reply_is(jwk, "kty", "RSA") ? "n" : "x");
+	return crc32c(0, number.p, number.n);
+}
+
+uint32_t jws_key_checksum(const struct jws_keys *keys, size_t index) { return keys->at[index].checksum; }
+
 bool jws_keys_parse(struct jws_keys *keys, struct slice text)
 {
 	json_t *root = text.n ? json_loadb((const char *)text.p, text.n, 0, NULL) : NULL;
@@ -180,7 +189,9 @@ bool jws_keys_parse(struct jws_keys *keys, struct slice text)
 	*keys = (struct jws_keys) { .at = is_set ? mem_alloc((count + 1) * sizeof *keys->at) : NULL };
 	for (size_t i = 0; is_set && i < count; i++) {
 		EVP_PKEY *key = jwk_load(json_array_get(list, i));
-		if (key) keys->at[keys->count++] = (struct jws_key) { json_incref(json_array_get(list, i)), key };
+		if (key)
+			keys->at[keys->count++] = (struct jws_key) { json_incref(json_array_get(list, i)), key,
+				jwk_checksum(json_array_get(list, i)) };
 	}
 	json_decref(root);
 	return is_set;
@@ -233,7 +244,7 @@ static bool jws_is_signed_by(const struct jws *t, EVP_PKEY *key)
 	return is_signed;
 }
 
-enum jws_proof jws_verify(const struct jws *t, const struct jws_keys *keys)
+enum jws_proof jws_verify(const struct jws *t, const struct jws_keys *keys, size_t *index)
 {
 	struct slice id = reply_slice(t->header, "kid");
 	size_t tried = 0;
@@ -241,6 +252,7 @@ enum jws_proof jws_verify(const struct jws *t, const struct jws_keys *keys)
 	for (size_t i = 0; i < keys->count && tried < KEYS_TRIED_MAX; i++) {
 		const struct jws_key *k = &keys->at[i];
 		if (id.n ? !slice_eq(id, reply_slice(k->jwk, "kid")) : !jwk_fits(k->jwk, t->algorithm)) continue;
+		if (index) *index = i;
 		if (jwk_fits(k->jwk, t->algorithm) && jws_is_signed_by(t, k->key)) return JWS_SIGNED;
 		tried++;
 	}

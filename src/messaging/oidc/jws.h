@@ -26,8 +26,11 @@ struct jws_keys {
 /* Skips keys that are invalid, too weak, or not for signatures. Returns false, with no keys, if the text is no key set. */
 must_check bool jws_keys_parse(struct jws_keys *keys, struct slice text);
 void jws_keys_deinit(struct jws_keys *keys);
+/* Returns a checksum of the public key itself, since a provider may give its id to another key. */
+uint32_t jws_key_checksum(const struct jws_keys *keys, size_t index);
 
 enum jws_proof { JWS_SIGNED, JWS_WRONG_SIGNATURE, JWS_UNKNOWN_KEY };
-enum jws_proof jws_verify(const struct jws *t, const struct jws_keys *keys); /* needs t->algorithm */
+/* Needs t->algorithm. With JWS_SIGNED, *index (may be NULL) is that of the key. */
+enum jws_proof jws_verify(const struct jws *t, const struct jws_keys *keys, size_t *index);
 
 #endif

@@ -117,6 +117,8 @@ static void providers_free(struct list *providers)
 		provider_stop(p);
 		provider_free_conditions(p);
 		jws_keys_deinit(&p->keys);
+		buf_deinit(&p->withdrawn);
+		buf_deinit(&p->doubted);
 		json_decref(p->public.discovery);
 		tls_context_unref(p->public.tls);
 		buf_deinit(&p->public.problem);
@@ -160,9 +162,11 @@ void oidc_reload(struct oidc *o)
 struct oidc *oidc_new(struct auth *auth, struct net *net, const struct conf *conf)
 {
 	struct oidc *o = NEW(struct oidc);
-	*o = (struct oidc) {
-		.public.judge = oidc_judge_login, .auth = auth, .net = net, .conf = conf, .input = expr_input_new()
-	};
+	*o = (struct oidc) { .public = { .judge = oidc_judge_login, .is_withdrawn = oidc_key_is_withdrawn },
+		.auth = auth,
+		.net = net,
+		.conf = conf,
+		.input = expr_input_new() };
 	list_init(&o->providers);
 	list_init(&o->checks);
 	auth->oidc = &o->public;

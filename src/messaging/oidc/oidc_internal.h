@@ -13,6 +13,7 @@ struct provider {
 	struct list link;         /* in oidc.providers */
 	struct expr **conditions; /* owned: one for each role */
 	struct jws_keys keys;
+	struct buf withdrawn, doubted; /* tags of keys that it lacks: after a fetch, and since the last one */
 	struct io_timer timer;
 	uint64_t retry_ns;        /* the last delay after a failure */
 	uint64_t demands_paid_ns; /* the fetches that tokens have caused are within their rate from then on */
@@ -44,6 +45,13 @@ void provider_restart(struct provider *p);
 /* Starts a fetch for a token, unless there were too many. */
 void provider_demand_keys(struct provider *p);
 void provider_stop(struct provider *p);
+
+/* ---- withdrawn.c ---- */
+
+uint32_t keys_tag(const struct jws_keys *keys, size_t index); /* for oidc_identity.key_tag; never 0 */
+/* Call it before `fetched` replaces p->keys. */
+void provider_note_withdrawn(struct provider *p, const struct jws_keys *fetched);
+bool oidc_key_is_withdrawn(struct auth_oidc *public, struct slice provider, uint32_t key_tag);
 
 /* ---- judge.c ---- */
 

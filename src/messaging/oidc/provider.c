@@ -136,6 +136,7 @@ static void provider_take_keys(struct provider *p, struct slice text)
 		provider_note(p, "its keys are no JSON web key set of at most 256 keys");
 		return;
 	}
+	provider_note_withdrawn(p, &keys);
 	jws_keys_deinit(&p->keys);
 	p->keys = keys;
 	p->public.key_count = keys.count;

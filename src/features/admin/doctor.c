@@ -34,7 +34,9 @@ static bool run_may_see(struct doctor_run *run, const json_t *entry)
 	const json_t *details = json_object_get(entry, "details");
 	if (slice_eq_str(SLICE("region_cut_off"), doctor_member(entry, "check"))) return true; /* it names no object */
 	if (json_object_get(details, "member") && !asker_may_see_members(&run->asker, stream)) return false;
-	return asker_may_see(&run->asker, stream, doctor_member(entry, "group"), doctor_member(details, "flow"));
+	const char *account = doctor_member(json_object_get(entry, "account") ? entry : details, "account");
+	return asker_may_see(
+		&run->asker, account, stream, doctor_member(entry, "group"), doctor_member(details, "flow"));
 }
 
 /* ---- the answer ---- */

@@ -8,6 +8,7 @@
 #include "thebes/api_handlers.h"
 #include "thebes/api_reports.h"
 #include "thebes/audit.h"
+#include "thebes/auth_requests.h"
 #include "thebes/json_writer.h"
 #include "thebes/report_gather.h"
 #include "thebes/stored_user.h"
@@ -110,7 +111,7 @@ static bool asker_may_see_event(struct asker *asker, const json_t *event)
 {
 	const struct timeline_kind *kind = timeline_kind_find(reply_slice(event, "kind"));
 	const char *stream = event_name(event, "stream");
-	if (!kind) return asker_is_operator(asker);
+	if (!kind) return asker_is_operator(asker) && !auth_has_station_rights(&asker->client.session);
 	if (kind->topic == TOPIC_CHANGES) return true; /* search_add_changes has checked */
 	if (reply_is(event, "check", "timeline_full") || reply_is(event, "check", "region_cut_off"))
 		return true; /* it names no object */
@@ -119,7 +120,8 @@ static bool asker_may_see_event(struct asker *asker, const json_t *event)
 		       asker_may_request(asker, "THEBES.OBJECT.STATUS", "alert", NULL);
 	if (kind->topic == TOPIC_RUNS || kind->topic == TOPIC_NODES || (kind->topic == TOPIC_LEADERS && !stream))
 		return true; /* the doctor shows every user which nodes are up */
-	return asker_may_see(asker, stream, event_name(event, "consumer"), event_name(event, "flow"));
+	return asker_may_see(
+		asker, event_name(event, "account"), stream, event_name(event, "consumer"), event_name(event, "flow"));
 }
 
 static bool search_matches(struct event_search *s, const json_t *event)

@@ -15,7 +15,8 @@ bool asker_is_gone(const struct asker *asker); /* the user or the account was re
 /* `group` may be NULL in these three. Without a stream, the last two are about a node. */
 bool asker_may_request(struct asker *asker, const char *request, const char *stream, const char *group);
 bool asker_may_read(struct asker *asker, const char *stream, const char *group);
-bool asker_may_see(struct asker *asker, const char *stream, const char *group, const char *flow /* may be NULL */);
+/* `account` is that of the finding. It and `flow` may be NULL. */
+bool asker_may_see(struct asker *asker, const char *account, const char *stream, const char *group, const char *flow);
 bool asker_may_see_members(struct asker *asker, const char *stream);
 
 #endif

@@ -89,7 +89,6 @@ static void flow_call_retry(struct io_timer *timer)
 {
 	struct flow_call *c = CONTAINER_OF(timer, struct flow_call, timer);
 	struct api_request *r = c->request;
-	local_close(&c->query.client); /* the handler opens it again */
 	if (r->api->closing)
 		api_drop(r);
 	else
@@ -115,7 +114,8 @@ static struct flow_call *flow_call_new(struct api_request *r)
 		return NULL;
 	}
 	if (r->session) local_open(&c->query.client, locals, r->session);
-	if (r->session) return c;
+	r->session = NULL; /* the handler may run again, and then keeps the client */
+	if (c->query.client.authority != LOCAL_CLOSED) return c;
 	if (local_open_as_user(&c->query.client, locals, r->account, buf_slice(&r->sender))) {
 		c->query.client.session.remote = (uint8_t)api_sender_remote(r);
 		return c;

@@ -34,7 +34,8 @@ struct origin_writer {
 	uint64_t position;         /* of the last input that is stored; 0 in an earlier or a later generation */
 	uint64_t later_generation; /* that the stream has; 0: none */
 	uint64_t shared_seq,
-		lost_seq; /* the source has lost the stored inputs above the first, up to the second; 0: none */
+		lost_seq;    /* the source has lost the stored inputs above the first, up to the second; 0: none */
+	int64_t unproven_ns; /* as in struct origin_reading, until an output is stored */
 	uint64_t refused;
 	struct js_error error;
 	struct buf stream;

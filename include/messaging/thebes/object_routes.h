@@ -22,6 +22,8 @@ enum { OBJECT_ROUTES_MAX = 256 }; /* of one connection; the store that it has no
 struct object_routes {
 	struct buf lines; /* "STORE PREFIX\n", the newest last. PREFIX is empty for this cluster */
 	size_t count;
+	/* Of the stores whose domain has changed: for each a mark, and the objects that were looked up since. Pairs of hashes. */
+	struct buf lookups;
 };
 void object_routes_deinit(struct object_routes *routes);
 
@@ -31,11 +33,13 @@ struct object_sender {
 	struct slice own_prefix; /* `$JS.DOMAIN.API.` of this cluster; may be empty */
 	bool is_link;            /* a leaf connection or a gateway */
 	struct slice cluster;    /* at its other end */
+	struct slice payload;    /* of the message */
 };
 enum object_verdict {
 	OBJECT_PASSES,
 	OBJECT_CROWDED,  /* it passes, and another store was dropped at OBJECT_ROUTES_MAX */
 	OBJECT_FOREIGN,  /* it is for a store that cannot be reached from here, and must not be published */
+	OBJECT_DIVERTED, /* the same: it would end a put, but the store's domain has changed since its get */
 	OBJECT_AMBIGUOUS /* the same, although the link has looked into the store: its other side has one of that name */
 };
 /* Records a permitted request about a store, or gives a message to a store its prefix. *subject may then be in `text`. */

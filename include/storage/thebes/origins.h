@@ -91,8 +91,9 @@ struct origin_answer {
 	/* JS_OK. JS_ORIGIN_POSITION: `stored` is not the predecessor. Else an error as in a PubAck. */
 	struct js_error error;
 	struct origin_position stored; /* with these two */
-	uint64_t lost_seq;             /* the stored position, if the source has lost it; else 0 */
-	int refused_output;            /* the index of the output that a stage has refused; -1: none */
+	uint64_t lost_seq;             /* this and the next as in struct origin_reading */
+	int64_t unproven_ns;
+	int refused_output; /* the index of the output that a stage has refused; -1: none */
 };
 /* Parses the payload of an answer. Returns false if it is none. */
 must_check bool origin_answer_parse(struct slice payload, struct origin_answer *out);
@@ -101,8 +102,14 @@ must_check bool origin_answer_parse(struct slice payload, struct origin_answer *
 
 struct origin_position stream_origin(const struct stream *s, struct origin origin);  /* as applied on this replica */
 struct origin_note stream_origin_note(const struct stream *s, struct origin origin); /* likewise */
-/* Returns the applied position as a writer with these epochs gets it. */
-struct origin_position stream_origin_for(const struct stream *s, struct origin origin, const struct epochs *of_source);
+/* The applied position as a writer with these epochs gets it. */
+struct origin_reading {
+	struct origin_position stored;
+	uint64_t lost_seq; /* the position itself, if the source has lost it; else 0 */
+	/* They share no epoch, so only inputs up to this time may be stored. 1: the time is not known. 0: they share one. */
+	int64_t unproven_ns;
+};
+struct origin_reading stream_origin_for(const struct stream *s, struct origin origin, const struct epochs *of_source);
 /* Returns false if the stream has no more origins. The name is borrowed until a record is applied. */
 must_check bool stream_origin_at(const struct stream *s, size_t index, struct origin *out);
 /* Checks a write or a removal against the state including everything in flight. ERR_EXISTS: the stream has another

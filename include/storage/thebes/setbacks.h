@@ -19,6 +19,7 @@ struct setback {
 	enum setback_reader reader;
 	struct slice other;            /* copied by setback_report */
 	uint64_t shared_seq, last_seq; /* the reader had the sequences above the first, up to the second */
+	bool is_estimate;              /* the two share no epoch */
 	int64_t found_ns;              /* set by setback_report */
 };
 /* Replaces the earlier report of this reader, unless that has the same setback. Of too many, the oldest is dropped. */

@@ -379,26 +379,43 @@ static void run_end_settling(struct flow_run *r)
 	run_commit(r);
 }
 
-static void run_report_setbacks(const struct flow_run *r, const struct station *source)
+static void run_report_setback(const struct flow_run *r, const struct origin_writer *w, uint64_t shared_seq)
 {
-	for (size_t i = 0; i < r->used_count; i++) {
-		struct origin_writer *w = &r->used[i]->writer;
-		if (w->lost_seq)
-			setback_report(source,
-				(struct setback) { SETBACK_FLOW, r->task->name, w->shared_seq, w->lost_seq, 0 });
-		w->lost_seq = 0;
-	}
+	setback_report(task_station(r->task), (struct setback) { .reader = SETBACK_FLOW,
+						      .other = r->task->name,
+						      .shared_seq = shared_seq,
+						      .last_seq = u64_max(w->lost_seq, w->position),
+						      .is_estimate = w->unproven_ns != 0 || !w->lost_seq });
 }
 
-/* Below format level 7 a source has no epochs. It has gone back if a target claims a message that no run has written. A
- * mirror gets the same messages again. */
-static bool run_finds_false_repeat(const struct flow_run *r, const struct stream *source)
+/* Without a common epoch, a target cannot have a message that is later than its position. That of format level 6 has no
+ * time, but no target has a message that no run has written, unless a mirror has got it a second time. */
+static bool item_is_false_repeat(const struct flow_run *r, const struct flow_item *item, const struct stream *source)
 {
-	if (!stream_level_refusal(source, EPOCHS_FORMAT_LEVEL) || stream_config(source)->is_mirror) return false;
-	for (const struct flow_item *item = r->batch.items; item < r->batch.items + r->batch.count; item++)
-		if (item->is_stored && !item->is_resent && r->msgs[item->index].is_new && item->seq > r->queued_seq)
-			return true;
-	return false;
+	const int64_t unproven_ns = item_writer(item)->unproven_ns;
+	if (unproven_ns > 1) return item->time_ns > unproven_ns;
+	const bool lacks_epochs =
+		unproven_ns ? r->epochs.count == EPOCHS_MAX : stream_level_refusal(source, EPOCHS_FORMAT_LEVEL) != NULL;
+	return lacks_epochs && !stream_config(source)->is_mirror && r->msgs[item->index].is_new &&
+	       item->seq > r->queued_seq;
+}
+
+/* Returns true if it has taken back `is_stored` of some items. Only another generation can store them. */
+static bool run_find_setbacks(struct flow_run *r, const struct stream *source)
+{
+	struct flow_item *item = r->batch.items, *const end = item + r->batch.count;
+	while (item < end && !(item->is_stored && !item->is_resent && item_is_false_repeat(r, item, source))) item++;
+	const bool has_false_repeat = item < end;
+	if (has_false_repeat) run_report_setback(r, item_writer(item), item->seq - 1);
+	if (has_false_repeat && item_writer(item)->unproven_ns <= 1)
+		item = r->batch.items; /* earlier ones may be new too */
+	for (; item < end; item++) item->is_stored &= item->is_resent;
+	for (size_t i = 0; i < r->used_count; i++) {
+		struct origin_writer *w = &r->used[i]->writer;
+		if (w->lost_seq) run_report_setback(r, w, w->shared_seq);
+		w->lost_seq = 0;
+	}
+	return has_false_repeat;
 }
 
 static void run_locate(struct flow_run *r)
@@ -410,12 +427,9 @@ static void run_locate(struct flow_run *r)
 		item->is_stored = item->destination && (acks_early || item->position <= item_writer(item)->position);
 	}
 	const struct station *source = task_station(r->task);
-	if (source) run_report_setbacks(r, source);
-	if (source && !acks_early && run_finds_false_repeat(r, station_stream(source))) {
-		run_log(r, DIAG_WARN, "has gone back, ", SLICE("so its targets may get some earlier messages again"));
-		run_renew_plan(r);
-		run_enter(r, RUN_CHECKING);
-		run_commit(r);
+	if (!source) return; /* the task ends soon */
+	if (!acks_early && run_find_setbacks(r, station_stream(source)) && !r->is_settling) {
+		run_settle_next(r);
 		return;
 	}
 	if (r->is_settling) {

@@ -157,7 +157,7 @@ const struct feed *feed_find(const struct stations *t, const struct station *s, 
 /* history.c */
 bool feed_has_started(const struct feed *f);  /* its position is more than the configured start */
 void feed_note_other_history(struct feed *f); /* while the queue is empty */
-void feed_report_setback(const struct feed *f, uint64_t shared_seq); /* before the position moves */
+void feed_report_setback(const struct feed *f, uint64_t shared_seq, bool is_estimate); /* before the position moves */
 /* Both compare the position with the origin's epochs, from the answer about a consumer or from a later status. They return
  * false if the feed has to ask for another consumer. Only the first one moves the position. */
 must_check bool feed_accept_epochs(struct feed *f, const struct epochs *theirs);

@@ -105,14 +105,15 @@ void feed_adopt_epochs(struct feed *f)
 	if (f->session.is_proven || f->origin.epochs.count) f->origin.epochs = f->session.epochs;
 }
 
-void feed_report_setback(const struct feed *f, uint64_t shared_seq)
+void feed_report_setback(const struct feed *f, uint64_t shared_seq, bool is_estimate)
 {
 	const struct station *s = task_station(f->task);
 	if (!s || shared_seq >= f->received.position) return;
 	setback_report(s, (struct setback) { .reader = SETBACK_SOURCE,
 				  .other = slice_of_str(f->source->name),
 				  .shared_seq = shared_seq,
-				  .last_seq = f->received.position });
+				  .last_seq = f->received.position,
+				  .is_estimate = is_estimate });
 }
 
 /* An origin that is only shorter may get the same messages again: it is a mirror, or is put back to a later copy. */
@@ -122,7 +123,7 @@ bool feed_accept_epochs(struct feed *f, const struct epochs *theirs)
 	const struct epochs_match match = feed_match_epochs(f, &f->session.epochs);
 	if (match.has_diverged) {
 		if (match.is_proven || f->session.identity == f->origin.identity)
-			feed_report_setback(f, match.shared_seq);
+			feed_report_setback(f, match.shared_seq, !match.is_proven);
 		if (match.is_proven && !f->is_mirror)
 			feed_go_back(f, match.shared_seq);
 		else

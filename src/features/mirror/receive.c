@@ -104,7 +104,7 @@ bool feed_accept_consumer(struct feed *f, const struct source_answer *answer)
 	/* A consumer with acks starts behind the last ack. Another one starts earlier than asked if the stream ends there. */
 	bool is_behind = may_differ && !s->has_acks && answer->start_seq < s->asked_seq;
 	bool can_compare = !s->has_acks && at->last_seq == answer->start_seq && answer->pending;
-	if (is_behind && s->identity && !s->is_suspect) feed_report_setback(f, answer->start_seq - 1);
+	if (is_behind && s->identity && !s->is_suspect) feed_report_setback(f, answer->start_seq - 1, true);
 	if (is_behind || (s->is_suspect && !can_compare)) {
 		feed_note_other_history(f);
 		return false;

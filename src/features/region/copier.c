@@ -192,9 +192,10 @@ static bool copier_check_history(
 		copier_retry(c);
 	} else {
 		if (match.is_same_stream)
-			setback_report(station,
-				(struct setback) {
-					.reader = SETBACK_REGION, .shared_seq = match.shared_seq, .last_seq = last });
+			setback_report(station, (struct setback) { .reader = SETBACK_REGION,
+							.shared_seq = match.shared_seq,
+							.last_seq = last,
+							.is_estimate = !match.is_proven });
 		copier_diverge(c, match.shared_seq);
 	}
 	return false;

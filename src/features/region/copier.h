@@ -67,6 +67,7 @@ void copier_stop(struct task *t);
 /* copier_history.c */
 struct copier_match {
 	uint64_t shared_seq;
+	bool is_proven;      /* by an epoch */
 	bool is_same_stream; /* the origin is not one that was created again */
 	bool needs_times;    /* the result holds only after the origin has searched for the copy's last time */
 };

@@ -39,7 +39,10 @@ struct copier_match copier_match_history(const struct copier *c, const struct st
 	struct epochs_match epochs = epochs_compare(&own, &c->origin.epochs);
 	if (epochs.is_proven && diag_fault(diag, FAULT_bug_epochs_end_ignored))
 		epochs.shared_seq = u64_min(own.last_seq, c->origin.epochs.last_seq);
-	if (epochs.is_proven) return (struct copier_match) { .shared_seq = epochs.shared_seq, .is_same_stream = true };
+	if (epochs.is_proven)
+		return (struct copier_match) {
+			.shared_seq = epochs.shared_seq, .is_proven = true, .is_same_stream = true
+		};
 	struct copier_match match = match_by_times(c, s, h, &own);
 	if (own.count && c->origin.epochs.count) match.shared_seq = u64_min(match.shared_seq, epochs.shared_seq);
 	return match;

@@ -197,7 +197,7 @@ static void keeper_on_description(struct keeper *k, json_t *origin)
 	if (s->owes_fence) {
 		keeper_on_fence_answer(k, role, epoch);
 	} else if (role != REGION_PRIMARY && (role != REGION_FENCED || s->is_joining)) {
-		keeper_refuse_origin(k, "the other region is read-only itself: promote one of the two");
+		keeper_refuse_origin(k, "the other region is read-only itself: promote one of the two with --force");
 	} else if (epoch < s->epoch) {
 		keeper_refuse_origin(k, "this region was promoted later than the other: let that one follow this one");
 	} else if (is_fenced_by_other) {

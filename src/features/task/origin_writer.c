@@ -163,7 +163,8 @@ static void writer_on_answer(struct local_call *call, enum err result, const str
 	}
 	if (answer.error.id != JS_OK) w->position = 0; /* after an accepted loss it may be lower than it was */
 	if (!q->target) q->target = station_group(s);
-	if (answer.lost_seq > (answer.stored.position & ~ORIGIN_SEALED)) {
+	if (!q->is_sealing || answer.unproven_ns) w->unproven_ns = answer.unproven_ns;
+	if (answer.lost_seq > (answer.stored.position & ~ORIGIN_SEALED) && answer.stored.generation >= w->generation) {
 		w->shared_seq = answer.stored.position & ~ORIGIN_SEALED;
 		w->lost_seq = answer.lost_seq;
 	}

@@ -240,8 +240,9 @@ static inline size_t client_publish_msg(struct client *c, struct msg *m, const s
  * itself does not spare it the right to the store's subjects. */
 static size_t client_publish_reserved(struct client *c, struct msg *m, const struct slice *unmapped)
 {
-	const struct object_sender from = { .router = &m->account->router,
-		.own_prefix = auth_domain_prefix(&c->session) };
+	const struct object_sender from = {
+		.router = &m->account->router, .own_prefix = auth_domain_prefix(&c->session), .payload = m->payload
+	};
 	const struct slice plain = object_subject_plain(m->subject);
 	if (plain.n != m->subject.n && !auth_can_publish(&c->session, plain, c->clients->now_ns)) {
 		client_deny_publish(c, m->subject);
@@ -254,8 +255,15 @@ static size_t client_publish_reserved(struct client *c, struct msg *m, const str
 			"Client %llu uses more than %d object stores: the domain of the least recent one is forgotten "
 			"until its next get",
 			(unsigned long long)c->id, OBJECT_ROUTES_MAX);
+	if (verdict == OBJECT_DIVERTED)
+		diag_warn_seldom(c->clients->diag,
+			"A put of client %llu is refused: its connection has used an object store of that name in "
+			"another "
+			"domain meanwhile. Use one connection for each of the two stores",
+			(unsigned long long)c->id);
 	if (text.p) m->preview = NULL;
-	const size_t delivered = verdict == OBJECT_FOREIGN ? 0 : client_publish_msg(c, m, unmapped);
+	const size_t delivered =
+		verdict == OBJECT_FOREIGN || verdict == OBJECT_DIVERTED ? 0 : client_publish_msg(c, m, unmapped);
 	if (text.p) buf_deinit(&text);
 	return delivered;
 }

@@ -212,7 +212,7 @@ static bool arrival_direct_object(struct gateway_arrival *in, struct buf *text)
 		map_put(&g->object_routes, r);
 	}
 	const struct object_sender link = { &account->router, buf_slice(&g->gateways->domain_prefix), true,
-		buf_slice(&g->other.cluster) };
+		buf_slice(&g->other.cluster), in->payload };
 	return leaf_route_object(&r->routes, &link, g->gateways->diag, &in->subject, text) == OBJECT_PASSES;
 }
 

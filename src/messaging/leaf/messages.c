@@ -429,7 +429,7 @@ static void leaf_publish_prepared(struct leaf *l, struct msg *m, struct slice qu
 static bool leaf_direct_object(struct leaf *l, struct msg *m, struct buf *text)
 {
 	const struct object_sender link = { &m->account->router, buf_slice(&l->leafs->domain_prefix), true,
-		buf_slice(&l->other.cluster) };
+		buf_slice(&l->other.cluster), m->payload };
 	if (leaf_route_object(&l->object_routes, &link, l->leafs->diag, &m->subject, text) == OBJECT_PASSES)
 		return true;
 	l->leafs->stats.denied_msgs++;

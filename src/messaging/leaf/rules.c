@@ -70,6 +70,11 @@ enum object_verdict leaf_route_object(struct object_routes *routes, const struct
 			"A message of %.*s to \"%.*s\" is not stored: that side has an object store of the same name. "
 			"Rename one of them to write to this one through its domain",
 			SLICE_FMT(link->cluster), SLICE_FMT(slice_first(*subject, LOGGED_SUBJECT_BYTES_MAX)));
+	if (verdict == OBJECT_DIVERTED)
+		diag_warn_seldom(diag,
+			"A put of %.*s is refused: it has used an object store of that name in another domain "
+			"meanwhile",
+			SLICE_FMT(link->cluster));
 	if (verdict == OBJECT_CROWDED)
 		diag_warn_seldom(diag,
 			"%.*s uses more than %d object stores through domains: messages to the least recent one are "

@@ -5,6 +5,7 @@
 
 #define OLDER_PREFIX "$OBJ."
 enum { NAME_AND_PREFIX_BYTES_MAX = 1024 }; /* no stream and domain have such long names */
+enum { LOOKUP_BYTES = 16, LOOKUPS_MAX = 1024, LOOKUP_MARK = 0 };
 
 /* ---- subjects ---- */
 
@@ -92,6 +93,7 @@ static bool link_has_store(const struct object_sender *link, struct slice store,
 void object_routes_deinit(struct object_routes *routes)
 {
 	buf_deinit(&routes->lines);
+	buf_deinit(&routes->lookups);
 	routes->count = 0;
 }
 
@@ -116,9 +118,73 @@ static void routes_remove(struct object_routes *routes, struct slice line)
 	routes->count--;
 }
 
+/* ---- puts that another get has interrupted ----
+ * The chunks of such a put have gone to the wrong store. Its description must replace nothing in either. */
+
+static uint64_t store_hash(struct slice store) { return hash_bytes(store.p, store.n, 0); }
+
+/* Returns a hash of the name in `$O.STORE.M.NAME` anywhere in the text, without its padding; LOOKUP_MARK: there is none. */
+static uint64_t object_name_hash(struct slice text, struct slice store)
+{
+	const uint8_t *at = text.n ? memmem(text.p, text.n, OBJECT_PREFIX, strlen(OBJECT_PREFIX)) : NULL;
+	struct slice name = at ? slice_from(text, (size_t)(at - text.p) + strlen(OBJECT_PREFIX) + store.n) : SLICE_NULL;
+	size_t n = 0;
+	if (!slice_has_prefix(name, SLICE(".M."))) return LOOKUP_MARK;
+	name = slice_from(name, strlen(".M."));
+	while (n < name.n && name.p[n] != '=' && name.p[n] != '"' && name.p[n] != '\\') n++;
+	return hash_bytes(name.p, n, 0) | 1;
+}
+
+static bool lookups_have(const struct object_routes *routes, struct slice store, uint64_t name)
+{
+	const uint64_t wanted = routes->lookups.n ? store_hash(store) : 0;
+	for (size_t at = 0; at < routes->lookups.n; at += LOOKUP_BYTES)
+		if (le64_get(routes->lookups.p + at) == wanted && le64_get(routes->lookups.p + at + 8) == name)
+			return true;
+	return false;
+}
+
+static void lookups_remove(struct buf *lookups, size_t at)
+{
+	lookups->n -= LOOKUP_BYTES;
+	memmove(lookups->p + at, lookups->p + at + LOOKUP_BYTES, lookups->n - at);
+}
+
+/* Of too many, the oldest object is dropped, so its put is refused. */
+static void lookups_add(struct buf *lookups, struct slice store, uint64_t name)
+{
+	size_t at = 0;
+	if (lookups->n == (size_t)LOOKUPS_MAX * LOOKUP_BYTES) {
+		while (at < lookups->n && le64_get(lookups->p + at + 8) == LOOKUP_MARK) at += LOOKUP_BYTES;
+		lookups_remove(lookups, at % lookups->n);
+	}
+	buf_append_le64(lookups, store_hash(store));
+	buf_append_le64(lookups, name);
+}
+
+static void lookups_restart(struct buf *lookups, struct slice store)
+{
+	const uint64_t hash = store_hash(store);
+	size_t kept = 0;
+	for (size_t at = 0; at < lookups->n; at += LOOKUP_BYTES) {
+		if (le64_get(lookups->p + at) == hash) continue;
+		memmove(lookups->p + kept, lookups->p + at, LOOKUP_BYTES);
+		kept += LOOKUP_BYTES;
+	}
+	lookups->n = kept;
+	lookups_add(lookups, store, LOOKUP_MARK);
+}
+
+/* ---- requests and messages ---- */
+
+static struct slice line_prefix(struct slice line, struct slice store)
+{
+	return slice_from(slice_first(line, line.n - 1), store.n + 1);
+}
+
 /* A look at the settings of a store does not change its route, because it may come in the middle of a put. */
 static enum object_verdict routes_note_request(
-	struct object_routes *routes, struct slice prefix, struct slice request, struct router *r)
+	struct object_routes *routes, struct slice prefix, struct slice request, const struct object_sender *from)
 {
 	static const struct {
 		const char *start;
@@ -130,8 +196,13 @@ static enum object_verdict routes_note_request(
 	if (i == COUNT_OF(forms)) return OBJECT_PASSES;
 	const struct slice store = subject_first_token(slice_from(request, strlen(forms[i].start)));
 	const struct slice line = routes_find(routes, store);
-	r->stats.work += routes->count / 4;
+	from->router->stats.work += (routes->count + routes->lookups.n / LOOKUP_BYTES) / 4;
 	if ((line.n && !forms[i].is_get) || store.n + prefix.n > NAME_AND_PREFIX_BYTES_MAX) return OBJECT_PASSES;
+	if (line.n && !slice_eq(line_prefix(line, store), prefix)) lookups_restart(&routes->lookups, store);
+	if (forms[i].is_get && lookups_have(routes, store, LOOKUP_MARK)) {
+		const uint64_t name = object_name_hash(request, store) | object_name_hash(from->payload, store);
+		if (!lookups_have(routes, store, name)) lookups_add(&routes->lookups, store, name);
+	}
 	const bool is_crowded = line.n == 0 && routes->count == OBJECT_ROUTES_MAX;
 	if (line.n || is_crowded) routes_remove(routes, line.n ? line : lines_first(buf_slice(&routes->lines)));
 	buf_append_slice(&routes->lines, store);
@@ -165,7 +236,9 @@ static enum object_verdict routes_direct(
 	from->router->stats.work += routes->count / 4;
 	if (line.n == 0) return from->is_link ? OBJECT_FOREIGN : OBJECT_PASSES;
 	if (from->is_link && link_has_store(from, store, text)) return OBJECT_AMBIGUOUS;
-	const struct slice prefix = slice_from(slice_first(line, line.n - 1), store.n + 1);
+	if (lookups_have(routes, store, LOOKUP_MARK) && !lookups_have(routes, store, object_name_hash(*subject, store)))
+		return OBJECT_DIVERTED;
+	const struct slice prefix = line_prefix(line, store);
 	if (prefix.n == 0) /* a store that was removed here must not be replaced by that of another cluster */
 		return subject_has_private_sub(from->router, *subject) ? OBJECT_PASSES : OBJECT_FOREIGN;
 	*subject = subject_for_domain(from->router, prefix, *subject, text);
@@ -179,5 +252,5 @@ enum object_verdict object_routes_apply(
 	const struct slice prefix = slice_first(*subject, api_prefix_bytes(*subject));
 	if (prefix.n == 0) return OBJECT_PASSES;
 	const bool is_own = prefix.n == strlen("$JS.API.") || slice_eq(prefix, from->own_prefix);
-	return routes_note_request(routes, is_own ? SLICE_NULL : prefix, slice_from(*subject, prefix.n), from->router);
+	return routes_note_request(routes, is_own ? SLICE_NULL : prefix, slice_from(*subject, prefix.n), from);
 }

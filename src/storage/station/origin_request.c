@@ -153,6 +153,7 @@ void origin_answer_print(struct buf *b, const struct origin_answer *answer)
 	json_put_u64(b, "generation", answer->stored.generation);
 	json_put_u64(b, "position", answer->stored.position);
 	if (answer->lost_seq) json_put_u64(b, "lost", answer->lost_seq);
+	if (answer->unproven_ns) json_put_i64(b, "unproven", answer->unproven_ns);
 	if (answer->refused_output >= 0) json_put_i64(b, "output", answer->refused_output);
 	if (answer->error.id != JS_OK) {
 		json_begin_object(b, "error");
@@ -187,6 +188,7 @@ bool origin_answer_parse(struct slice payload, struct origin_answer *out)
 			    js_json_u64(json_object_get(root, "position"), &out->stored.position);
 	bool is_answer = error ? origin_error_parse(error, &out->error) : has_position;
 	if (!js_json_u64(json_object_get(root, "lost"), &out->lost_seq)) out->lost_seq = 0;
+	out->unproven_ns = json_integer_value(json_object_get(root, "unproven"));
 	if (js_json_u64(json_object_get(root, "output"), &output) && output < ORIGIN_OUTPUTS_MAX)
 		out->refused_output = (int)output;
 	json_decref(root);

@@ -25,9 +25,10 @@ struct origin_call {
 
 static void origin_call_read(struct origin_call *c)
 {
-	const uint64_t stored_seq = stream_origin(c->station->stream, c->origin).position;
-	c->answer.stored = stream_origin_for(c->station->stream, c->origin, &c->of_source);
-	if (c->answer.stored.position != stored_seq) c->answer.lost_seq = stored_seq & ~ORIGIN_SEALED;
+	const struct origin_reading reading = stream_origin_for(c->station->stream, c->origin, &c->of_source);
+	c->answer.stored = reading.stored;
+	c->answer.lost_seq = reading.lost_seq;
+	c->answer.unproven_ns = reading.unproven_ns;
 }
 
 static void origin_call_done(struct stream_req *r)

@@ -32,20 +32,14 @@ void stations_setbacks_free(struct stations *t)
 
 void setback_print(struct buf *b, const struct setback *found)
 {
-	const unsigned long long lost = found->last_seq - found->shared_seq, shared = found->shared_seq;
-	const char *ending = lost == 1 ? "" : "s";
-	if (found->reader == SETBACK_FLOW)
-		buf_printf(b,
-			"has gone back to sequence %llu, and lost at least %llu message%s that flow %.*s had read",
-			shared, lost, ending, SLICE_FMT(found->other));
-	else if (found->reader == SETBACK_SOURCE)
-		buf_printf(b,
-			"copies from %.*s, which has gone back to sequence %llu, and lost at least %llu message%s",
-			SLICE_FMT(found->other), shared, lost, ending);
-	else
-		buf_printf(b,
-			"has gone back to sequence %llu in the other region, which has lost at least %llu message%s",
-			shared, lost, ending);
+	const unsigned long long lost = found->last_seq - found->shared_seq;
+	if (found->reader == SETBACK_SOURCE) buf_printf(b, "copies from %.*s, which ", SLICE_FMT(found->other));
+	buf_append_str(b, "has gone back");
+	if (!found->is_estimate) buf_printf(b, " to sequence %llu", (unsigned long long)found->shared_seq);
+	if (found->reader == SETBACK_REGION) buf_append_str(b, " in the other region");
+	buf_printf(b, ", and has lost %s %llu message%s", found->is_estimate ? "an estimated" : "at least", lost,
+		lost == 1 ? "" : "s");
+	if (found->reader == SETBACK_FLOW) buf_printf(b, " that flow %.*s had read", SLICE_FMT(found->other));
 }
 
 static void setback_log(const struct station *s, const struct setback *found)
@@ -70,6 +64,8 @@ void setback_report(const struct station *s, struct setback found)
 			!slice_eq(known->other, found.other))
 			continue;
 		if (known->shared_seq == found.shared_seq && known->last_seq >= found.last_seq) return;
+		if (found.is_estimate && known->shared_seq < found.shared_seq && known->last_seq >= found.last_seq)
+			return;
 		setbacks_remove(t, i);
 		break;
 	}

@@ -66,23 +66,29 @@ struct origin_position stream_origin_inflight(const struct stream *s, struct ori
 	return stream_origin(s, origin);
 }
 
+enum { WORD_SOURCE_TIME }; /* in the note of a writer that publishes: the last time of its source at the write */
+
 /* A position without epochs was stored before its source had any, so it is older than each of them. */
-static struct origin_position position_in_history(
-	const struct stream *s, struct origin_position at, struct epochs *stored, const struct epochs *of_source)
+static struct origin_reading position_in_history(
+	const struct stream *s, struct origin_position at, struct origin_note *note, const struct epochs *of_source)
 {
-	if (of_source->count == 0) return at;
-	stored->last_seq = at.position & ~ORIGIN_SEALED;
-	stored->last_ns = 1;
-	const struct epochs_match match = epochs_compare(stored, of_source);
-	if (match.is_proven && diag_fault(s->options.diag, FAULT_bug_epochs_end_ignored)) return at;
-	if (match.has_diverged) at.position = match.shared_seq | (at.position & ORIGIN_SEALED);
-	return at;
+	struct origin_reading reading = { .stored = at };
+	if (of_source->count == 0) return reading;
+	note->epochs.last_seq = at.position & ~ORIGIN_SEALED;
+	note->epochs.last_ns = note->words[WORD_SOURCE_TIME] ? (int64_t)note->words[WORD_SOURCE_TIME] : 1;
+	const struct epochs_match match = epochs_compare(&note->epochs, of_source);
+	if (!match.is_proven) reading.unproven_ns = note->epochs.last_ns;
+	if (!match.has_diverged || (match.is_proven && diag_fault(s->options.diag, FAULT_bug_epochs_end_ignored)))
+		return reading;
+	reading.lost_seq = note->epochs.last_seq;
+	reading.stored.position = match.shared_seq | (at.position & ORIGIN_SEALED);
+	return reading;
 }
 
-struct origin_position stream_origin_for(const struct stream *s, struct origin origin, const struct epochs *of_source)
+struct origin_reading stream_origin_for(const struct stream *s, struct origin origin, const struct epochs *of_source)
 {
 	struct origin_note note = stream_origin_note(s, origin);
-	return position_in_history(s, stream_origin(s, origin), &note.epochs, of_source);
+	return position_in_history(s, stream_origin(s, origin), &note, of_source);
 }
 
 static uint64_t origins_inflight_count(const struct stream *s)
@@ -98,7 +104,7 @@ enum err stream_origin_check(const struct stream *s, const struct origin_request
 	ASSERT(request->op != ORIGIN_READ && request->to.generation > 0);
 	struct origin_note note;
 	struct origin_position at = stream_origin_inflight(s, request->origin, &note);
-	if (request->mode == ORIGIN_PUBLISHES) at = position_in_history(s, at, &note.epochs, &request->note.epochs);
+	if (request->mode == ORIGIN_PUBLISHES) at = position_in_history(s, at, &note, &request->note.epochs).stored;
 	if (request->to.generation < at.generation) return ERR_EXISTS;
 	if (request->op == ORIGIN_FORGET) return OK;
 	uint64_t position = request->to.generation == at.generation ? at.position : 0;
@@ -188,9 +194,10 @@ void stream_origin_end(struct stream *s, const struct origin_request *request, s
 		stream_copy_epochs(s, &request->note.epochs, request->to.position);
 	}
 	const bool is_new = stream_origin_inflight(s, request->origin, &before).generation == 0;
-	/* A former leader of the source may seal a position that its successor has written. */
-	if (request->mode == ORIGIN_PUBLISHES && (request->to.position & ~ORIGIN_SEALED) > next.epochs.last_seq)
-		next.epochs = before.epochs;
+	if (request->mode == ORIGIN_PUBLISHES && next.epochs.count)
+		next.words[WORD_SOURCE_TIME] = (uint64_t)next.epochs.last_ns;
+	/* A seal adds no input, and may come from a former leader of the source. */
+	if (request->mode == ORIGIN_PUBLISHES && (request->to.position & ORIGIN_SEALED)) next = before;
 	enum err e = stream_add_origin(
 		s, request->origin, is_write ? request->to : (struct origin_position) { 0 }, &next, r);
 	ASSERT(e == OK);

@@ -4,13 +4,14 @@ import asyncio
 import base64
 import json
 import shutil
+import subprocess
 
 import pytest
 
-from cli_run import good, thebes
-from harness import eventually
+from cli_run import environment, good, thebes
+from harness import binary_under_test, eventually, free_port, until
 from leaf_sites import Sites
-from mirroring import add, fill, holds, info_when, numbers
+from mirroring import add, fill, holds, info_when, numbers, publish_once
 from region_sites import Region, become_equal, messages_of
 from replicas import Nodes, request
 from shifted_clock import Clock
@@ -229,6 +230,64 @@ async def test_flows_aggregates_and_copies_of_dead_letters_go_on_although_the_cl
     assert await numbers(nc, "billing") == [*range(5), *range(100, 110), *range(200, 208)]
     assert await numbers(nc, "failed") == [100, 200]
     assert {"seq": 5, "lost": 10}.items() <= (await went_back(nodes[1].url(), "orders")).items()
+
+
+async def test_a_flow_that_was_paused_for_more_epochs_than_the_list_has_skips_nothing(make_server, connect):
+    nodes = TaggedNodes(make_server).start()
+    nc = await connect(nodes[1])
+    for name, node in ("billing", "n1"), ("orders", "n0"):
+        await add(nc, name, subjects=[name], placement={"tags": [node]})
+
+    def flow(*words):
+        good(thebes("flow", *words, "--server", nodes[1].url()))
+
+    async def restart_and_publish(numbers):
+        nodes[0].start()
+        nodes.ready()
+        for number in numbers:
+            await publish_once(nc, "orders", number)
+
+    flow("add", "bill", "--from", "orders", "--to", "billing")
+    await fill(nc, "orders", range(5))
+    await holds(nc, "billing", 5)
+    save(nodes[0])
+    await restart_and_publish(range(100, 110))
+    await holds(nc, "billing", 15)
+    flow("pause", "bill")
+    put_back(nodes[0])
+    for node in nodes[1], nodes[2]:
+        assert node.stop() == 0
+        (node.store / "jetstream/peers").unlink()
+    nodes.ready([nodes[1].start(), nodes[2].start()])
+    nc = await connect(nodes[1])
+    await restart_and_publish([])
+    for number in range(200, 220):
+        assert nodes[0].stop() == 0
+        await restart_and_publish([number])
+    flow("resume", "bill")
+    await holds(nc, "billing", 35)
+    assert await numbers(nc, "billing") == [*range(5), *range(100, 110), *range(200, 220)]
+    assert await went_back(nodes[1].url(), "orders") == {"flow": "bill", "seq": 5, "lost": 10, "is_estimate": True}
+
+
+async def test_a_reader_without_a_group_goes_back_with_its_stream(make_server, connect, tmp_path):
+    server = make_server("-p", str(free_port()), jetstream=True, config="journal { slot_size: 1MB, slot_count: 4 }")
+    await add(nc := await connect(server), "S", subjects=["s"])
+    await fill(nc, "s", range(2))
+    save(server)
+    await fill(await connect(server.start()), "s", range(100, 105))
+    printed = tmp_path / "printed"
+    with printed.open("w") as output:
+        reader = subprocess.Popen([binary_under_test(), "consume", "S", "--from", "first", "--follow", "--server", server.url()], stdout=output, env=environment())
+    try:
+        until(lambda: len(printed.read_text().split()) == 7, "the first messages")
+        put_back(server)
+        await fill(await connect(server.start()), "s", range(200, 203))
+        until(lambda: len(printed.read_text().split()) >= 10, "the new messages")
+    finally:
+        reader.kill()
+        reader.wait()
+    assert list(map(int, printed.read_text().split())) == [0, 1, *range(100, 105), *range(200, 203)]
 
 
 # ---- regions ----

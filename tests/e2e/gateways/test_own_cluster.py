@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A stream answers only for its own cluster, and no limit of a gateway or leaf connection cuts without a word."""
+import asyncio
 import json
 
 import nats
@@ -85,6 +86,20 @@ async def test_an_object_store_works_through_its_domain(pair, connect, way, kind
     await store.delete("contract")
     assert await content(await west.jetstream().object_store("files")) == {"report": LARGE}
     assert (await store.get("report")).data == LARGE
+
+
+async def test_a_put_that_a_read_in_another_domain_has_interrupted_replaces_nothing(pair, connect):
+    east, west = [await connect(server) for server in pair("gateway")]
+    at_east, at_west = [await nc.jetstream().create_object_store("files") for nc in (east, west)]
+    await meet(east, west)
+    await at_west.put("report", b"west")
+    await at_west.put("logo", b"logo")
+    through_domain = await east.jetstream(domain="west").object_store("files")
+    refusal, logo = await asyncio.gather(at_east.put("report", b"east"), through_domain.get("logo"), return_exceptions=True)
+    assert isinstance(refusal, NoStreamResponseError) and logo.data == b"logo"
+    await at_east.put("report", b"again")
+    assert await content(at_west) == {"report": b"west", "logo": b"logo"}
+    assert await content(at_east) == {"report": b"again"}
 
 
 async def test_the_prefix_of_a_domain_gives_no_right_to_an_object_store(pair, connect):

@@ -310,8 +310,11 @@ static void aggregator_note_epochs(
 	const struct station *s =
 		f->rewound_count ? stations_find(t->stations, t->account, buf_slice(&feed->stream)) : NULL;
 	if (s && f->rewound_count <= before_seq)
-		setback_report(
-			s, (struct setback) { SETBACK_FLOW, t->name, before_seq - f->rewound_count, before_seq, 0 });
+		setback_report(s, (struct setback) { .reader = SETBACK_FLOW,
+					  .other = t->name,
+					  .shared_seq = before_seq - f->rewound_count,
+					  .last_seq = before_seq,
+					  .is_estimate = !f->match.is_proven });
 }
 
 /* Returns false if the request has to wait for other partitions. */

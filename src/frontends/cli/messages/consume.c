@@ -225,11 +225,14 @@ void consume_reply(struct consume_run *t, struct slice reply, const char *verb)
 	if (reply.n) nats_conn_publish(t->conn, reply, SLICE_NULL, SLICE_NULL, slice_of_str(verb));
 }
 
-void consume_ack(struct consume_run *t, unsigned part, struct slice reply, uint64_t seq)
+void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const struct delivery *d)
 {
 	struct partition *p = &t->parts[part];
 	char inbox[INBOX_SUBJECT_BYTES];
-	if (!p->has_gap) p->resume_seq = u64_max(p->resume_seq, seq + 1);
+	if (!p->has_gap && d->seq >= p->resume_seq) {
+		p->resume_seq = d->seq + 1;
+		p->resume_ns = d->time_ns;
+	}
 	if ((t->o->no_ack && !t->is_temporary) || reply.n == 0) return;
 	if (t->is_temporary && reply_is(t->group.parts[part].info, "config.ack_policy", "none")) return;
 	nats_conn_publish(t->conn, reply, inbox_subject(t, inbox, t->ack_sid, 0), SLICE_NULL, SLICE("+ACK"));
@@ -269,7 +272,7 @@ static bool message_take(struct consume_run *t, unsigned part, const struct wire
 	/* A reader that was slower than the ack wait gets messages again. */
 	bool is_printed = t->is_temporary && d->seq < t->parts[part].resume_seq;
 	if (!is_printed && !message_print(t, op, d)) return false;
-	consume_ack(t, part, op->reply, d->seq);
+	consume_ack(t, part, op->reply, d);
 	return true;
 }
 

@@ -10,12 +10,15 @@
 
 enum { CONSUME_POLL_MS = 200 }; /* the longest wait before signals and deadlines are checked */
 
+struct delivery;
+
 struct partition {
 	uint64_t sid;
 	uint64_t pull, left; /* number of the open pull request (0: none), and messages that it may still deliver */
 	uint64_t opened_ns, first_ns; /* when it was opened, and when its first message came (0: not yet) */
 	uint64_t batch, batch_max;
 	uint64_t resume_seq; /* without a group: every message before this one is finished */
+	int64_t resume_ns;   /* when the last of these was stored; 0: there is none */
 	bool has_gap;        /* the command failed for resume_seq, so later messages do not advance it */
 	bool is_waiting;     /* the open pull request waits for new messages */
 	bool is_dry;         /* no messages at the moment */
@@ -64,7 +67,7 @@ struct consume_run {
 /* Prints the first error of the run, and ends the run. */
 void consume_fail(struct consume_run *t, const char *fmt, ...) printf_like(2, 3);
 /* Acknowledges a message, and records that it is finished. */
-void consume_ack(struct consume_run *t, unsigned part, struct slice reply, uint64_t seq);
+void consume_ack(struct consume_run *t, unsigned part, struct slice reply, const struct delivery *d);
 /* Sends "-NAK", "+WPI" or the like, without a confirmation. */
 void consume_reply(struct consume_run *t, struct slice reply, const char *verb);
 

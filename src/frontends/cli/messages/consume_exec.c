@@ -271,7 +271,7 @@ static void exec_done(struct consume_run *t, int status)
 	if (WIFEXITED(status) && WEXITSTATUS(status) == 0) {
 		t->exec.has_succeeded = true;
 		if (t->exec.failed) (void)json_object_del(t->exec.failed, key);
-		if (!m->is_stale) consume_ack(t, m->part, buf_slice(&m->reply), m->delivery.seq);
+		if (!m->is_stale) consume_ack(t, m->part, buf_slice(&m->reply), &m->delivery);
 	} else {
 		/* Without --follow, retries alone must not keep the run alive. */
 		if (!t->o->follow && m->delivery.pending == 0 && json_object_get(t->exec.failed, key)) p->is_dry = true;

@@ -46,18 +46,15 @@ static bool temporary_check(struct consume_run *t, json_t *stream)
 	return false;
 }
 
-/* Creates a consumer for this run, which replaces that of an earlier connection. The server removes it if the process is
- * killed. */
-static json_t *temporary_create(struct join *j, unsigned part)
+/* The server removes the consumer if the process is killed. */
+static json_t *temporary_request(struct join *j, unsigned part, const struct position *start)
 {
 	struct consume_run *t = j->run;
 	const struct group_partition *p = &t->group.parts[part];
-	struct api_failure ignored;
-	struct position resume = { .kind = POSITION_SEQUENCE, .seq = t->parts[part].resume_seq };
 	char name[64];
 	(void)snprintf(name, sizeof name, "_reader-%s-%llu", t->conn->id, (unsigned long long)t->conn->request_next);
 	json_t *config = consumer_group_defaults();
-	position_apply(j->is_first ? &t->position : &resume, config);
+	position_apply(start, config);
 	reply_set(config, "name", json_string(name));
 	if (*t->o->where) config_set_metadata(config, GROUP_WHERE_KEY, t->o->where);
 	if (!reply_number(p->stream_info, "config.consumer_limits.inactive_threshold"))
@@ -70,6 +67,39 @@ static json_t *temporary_create(struct join *j, unsigned part)
 		info = api_try(t->conn, t->o, json_incref(body), &j->failure, "CONSUMER.CREATE.%s.%s", p->stream, name);
 	}
 	json_decref(body);
+	return info;
+}
+
+/* A stream that was put back has later messages under the sequences that were read. Returns false if that is not known. */
+static bool temporary_follow_setback(struct join *j, unsigned part)
+{
+	struct consume_run *t = j->run;
+	struct partition *p = &t->parts[part];
+	struct api_failure ignored;
+	if (p->resume_ns == 0) return true;
+	json_t *probe =
+		temporary_request(j, part, &(struct position) { .kind = POSITION_TIME, .time_ns = p->resume_ns + 1 });
+	if (!probe) return false;
+	const uint64_t next_seq = (uint64_t)reply_number(probe, "delivered.stream_seq") + 1;
+	if (next_seq < p->resume_seq) {
+		cli_warn(t->o, "%s has gone back; continuing at sequence %llu", t->group.station.label,
+			(unsigned long long)next_seq);
+		p->resume_seq = next_seq;
+	}
+	(void)!consumer_group_delete(&t->group, part, reply_text(probe, "name"), &ignored);
+	json_decref(probe);
+	return true;
+}
+
+/* Creates a consumer for this run, which replaces that of an earlier connection. */
+static json_t *temporary_create(struct join *j, unsigned part)
+{
+	struct consume_run *t = j->run;
+	const struct group_partition *p = &t->group.parts[part];
+	struct api_failure ignored;
+	if (!temporary_follow_setback(j, part)) return NULL;
+	const struct position resume = { .kind = POSITION_SEQUENCE, .seq = t->parts[part].resume_seq };
+	json_t *info = temporary_request(j, part, j->is_first ? &t->position : &resume);
 	if (!info) return NULL;
 	if (j->is_first) t->parts[part].resume_seq = (uint64_t)reply_number(info, "delivered.stream_seq") + 1;
 	t->parts[part].has_gap = false;

@@ -325,12 +325,23 @@ static void report_source_gap(
 	checkup_add(k, &f);
 }
 
+static bool source_has_setback(const struct station *s, const char *origin)
+{
+	const struct setback *found;
+	for (size_t cursor = 0; (found = setback_next(s, &cursor)) != NULL;)
+		if (found->reader == SETBACK_SOURCE && !found->is_estimate && slice_eq_str(found->other, origin))
+			return true;
+	return false;
+}
+
 static void check_sources(struct checkup *k, const struct walk_item *item)
 {
 	const struct stream_config *c = item->stream->config;
 	for (size_t i = 0; i < c->source_count; i++) {
 		struct source_status s;
 		source_status_get(k->walk.monitor->store.stations, item->station, &c->sources[i], &s);
+		if (source_has_setback(item->station, c->sources[i].name))
+			s.recreated_ns = 0; /* it has its own finding */
 		int64_t found_ns = c->is_mirror || s.gap_ns > s.recreated_ns ? s.gap_ns : s.recreated_ns;
 		if (s.error.id == JS_MIRROR_DIVERGED || s.failing_ns >= SOURCE_PATIENCE_NS)
 			report_stopped_source(k, item, c->sources[i].name, &s.error);
@@ -339,31 +350,39 @@ static void check_sources(struct checkup *k, const struct walk_item *item)
 	}
 }
 
-/* The node of the reader has the report, whether it leads the stream or not. */
-static void check_setbacks(struct checkup *k, const struct walk_item *item)
+static void report_setback(struct checkup *k, const struct walk_item *item, const struct setback *found)
 {
 	static const char *const remedies[] = {
 		[SETBACK_FLOW] = "the flow keeps its outputs, and continues with the new messages",
-		[SETBACK_SOURCE] = "the lost messages are still in this copy; a source continues with the new ones, "
-				   "and a mirror stops",
+		[SETBACK_SOURCE] =
+			"this copy keeps the lost messages; a source continues with the new ones, and a mirror stops",
 		[SETBACK_REGION] = "`thebes region status` names the stream in which the lost messages are saved",
 	};
-	const struct setback *found, *latest = NULL;
+	struct buf part = { 0 };
 	struct finding f;
-	for (size_t cursor = 0; (found = setback_next(item->station, &cursor)) != NULL;) latest = found;
-	if (!latest || checkup_age_ns(k, latest->found_ns) >= SOURCE_GAP_SHOWN_NS ||
-		!finding_init(&f, k, CHECK_stream_went_back, item))
-		return;
-	f.since_ns = latest->found_ns;
+	if (!finding_init(&f, k, CHECK_stream_went_back, item)) return;
+	buf_printf(&part, "%.*s/%llu-%llu", SLICE_FMT(found->other), (unsigned long long)found->shared_seq + 1,
+		(unsigned long long)found->last_seq);
+	f.part = buf_str(&part);
+	f.since_ns = found->found_ns;
 	finding_print_place(&f.summary, &f);
 	buf_append_byte(&f.summary, ' ');
-	setback_print(&f.summary, latest);
-	buf_printf(&f.remedy, "%s; this is shown for a day", remedies[latest->reader]);
-	if (latest->other.n)
-		json_put_text(&f.details, latest->reader == SETBACK_FLOW ? "flow" : "origin", latest->other);
-	json_put_u64(&f.details, "seq", latest->shared_seq);
-	json_put_u64(&f.details, "lost", latest->last_seq - latest->shared_seq);
+	setback_print(&f.summary, found);
+	buf_printf(&f.remedy, "%s; this is shown for a day", remedies[found->reader]);
+	if (found->other.n) json_put_text(&f.details, found->reader == SETBACK_FLOW ? "flow" : "origin", found->other);
+	json_put_u64(&f.details, "seq", found->shared_seq);
+	json_put_u64(&f.details, "lost", found->last_seq - found->shared_seq);
+	if (found->is_estimate) json_put_bool(&f.details, "is_estimate", true);
 	checkup_add(k, &f);
+	buf_deinit(&part);
+}
+
+/* The node of the reader has the report, whether it leads the stream or not. */
+static void check_setbacks(struct checkup *k, const struct walk_item *item)
+{
+	const struct setback *found;
+	for (size_t cursor = 0; (found = setback_next(item->station, &cursor)) != NULL;)
+		if (checkup_age_ns(k, found->found_ns) < SOURCE_GAP_SHOWN_NS) report_setback(k, item, found);
 }
 
 static void check_other_clusters(struct checkup *k, const struct walk_item *item)

@@ -81,7 +81,7 @@ static void event_copy_names(json_t *event, const json_t *finding)
 
 json_t *event_of_finding(const json_t *finding)
 {
-	json_t *key = reply_field(finding, "stream")
+	json_t *key = reply_field(finding, "stream") && !reply_is(finding, "check", "stream_went_back")
 			      ? event_key_new(reply_text(finding, "check"), reply_slice(finding, "account"),
 					reply_slice(finding, "stream"), reply_slice(finding, "group"))
 			      : json_string(reply_text(finding, "id"));

@@ -41,7 +41,10 @@ async def run_plan(trial):
         if plan.upgrade and not copies:
             await upgrade(trial)
         await lose(trial, restore)
-        copies = {"same": copy, "abandoned": await take_copy(trial, restore) if not is_last and plan.restores[-1].copy == "abandoned" else None}
+        copies = {"same": copy}
+        if not is_last and plan.restores[-1].copy == "abandoned":
+            copies["abandoned"] = await take_copy(trial, restore)
+            await trial.compare()  # after the writes during the copy
         trial.phase = f"the time after restore {plan.restores.index(restore) + 1}"
         await go_back(trial, restore, copy)
         await go_on(trial, restore)

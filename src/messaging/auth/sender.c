@@ -61,14 +61,19 @@ void auth_session_take_mark(struct auth_session *s, struct slice mark, struct sl
 
 /* ---- schedules ---- */
 
+static bool header_names_schedule(struct slice header)
+{
+	return memmem(header.p, header.n, "Nats-Schedule", strlen("Nats-Schedule")) != NULL;
+}
+
 /* As for a stream of the own cluster, only users with rights on stations are checked. The first token of such a user's
- * subject is the stream. */
+ * subject is the stream. Asking for the sender is cheaper than the search, except behind a gateway. */
 bool msg_schedule_may_cross(const struct msg *m)
 {
 	static const char *const written[] = { "Nats-Schedule-Target", "Nats-Scheduler" };
-	if (m->to.n || !memmem(m->header.p, m->header.n, "Nats-Schedule", strlen("Nats-Schedule"))) return true;
+	if (m->to.n || (m->flags & MSG_FROM_GATEWAY && !header_names_schedule(m->header))) return true;
 	const struct auth_session *s = sink_origin(m->from).session;
-	if (!s || !auth_has_station_rights(s)) return true;
+	if (!s || !auth_has_station_rights(s) || !header_names_schedule(m->header)) return true;
 	for (size_t i = 0; i < COUNT_OF(written); i++) {
 		const struct slice subject = header_get(m->header, slice_of_str(written[i]));
 		if (subject.n && !(subject_is_valid(subject) && auth_may_write(s, subject))) return false;

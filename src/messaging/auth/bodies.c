@@ -29,7 +29,7 @@ static bool body_may_publish_to_partitions(const struct link_request *q, struct 
 {
 	const struct permissions *p = q->permissions;
 	const ptrdiff_t dollar = slice_find(subject, '$'), dot = slice_find(subject, '.');
-	if (!body_may_publish(q, subject)) return false;
+	if (!subject.p || !body_may_publish(q, subject)) return false;
 	if (dollar <= 0 || dot < dollar) return true;
 	struct buf any = { 0 };
 	buf_printf(&any, "*%.*s", SLICE_FMT(slice_from(subject, (size_t)dot)));

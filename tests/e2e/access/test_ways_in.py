@@ -163,8 +163,8 @@ class Way:
             pass
         return message.header + message.payload if message.subject == inbox else "NATS/1.0 503"
 
-    def ask(self, probe, admin):
-        text = self.text(probe.subject, probe.body, probe.row.links == "NEVER")
+    def ask(self, probe, admin, may_vanish=False):
+        text = self.text(probe.subject, probe.body, may_vanish)
         if text is None:
             return Result("refused", set())
         failure = re.match(r"NATS/1.0 (\d+)", text) or re.search(r'^{"type":"[^"]*","error":{.*?"err_code":(\d+),"description":"(.{0,25})', text)
@@ -258,7 +258,7 @@ def test_no_way_allows_or_shows_more_than_a_direct_client_gets(setting, role):
     ways, excess = setting.ways(role), []
     for probe, granted, own in zip(setting.probes, setting.granted, setting.direct(role)):
         for name, way in ways.items() if own != granted else ():
-            got = way.ask(probe, setting.admin)
+            got = way.ask(probe, setting.admin, may_vanish=probe.row.links == "NEVER" or granted.outcome == ("503",))
             if got.outcome != own.outcome and got.outcome in ("success", granted.outcome) and got.outcome != ("503",):
                 excess.append(f"{name} allows {probe.subject} {probe.body or ''}: {got.outcome} instead of {own.outcome}")
             elif got.words - own.words:

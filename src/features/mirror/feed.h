@@ -163,6 +163,7 @@ void feed_report_setback(const struct feed *f, uint64_t shared_seq, bool is_esti
 must_check bool feed_accept_epochs(struct feed *f, const struct epochs *theirs);
 must_check bool feed_follow_epochs(struct feed *f, const struct epochs *theirs);
 void feed_adopt_epochs(struct feed *f); /* those of the session become those of the position */
+bool feed_origin_ends_early(const struct feed *f, uint64_t last_seq); /* by the heartbeat of an idle consumer */
 /* Call it at the first delivery of a consumer, or with NULL when it is idle. Returns true if the feed has to ask for another
  * consumer: this one was a probe, or a probe has to follow. */
 must_check bool feed_probe_step(struct feed *f, const struct source_delivery *d);

@@ -172,6 +172,14 @@ bool feed_has_passed_uncopied(const struct feed *f, const struct source_delivery
 	       (!f->is_mirror && f->is_filtered && f->session.has_acks && d->time_ns > f->origin.began_ns);
 }
 
+/* A consumer with acks starts behind its last ack, so its start does not show where the origin ends. Its heartbeat does. */
+bool feed_origin_ends_early(const struct feed *f, uint64_t last_seq)
+{
+	const struct feed_session *s = &f->session;
+	return s->has_acks && !s->is_proven && s->consumer_seq == 0 && s->pending == 0 &&
+	       last_seq < f->received.last_seq;
+}
+
 bool feed_probe_step(struct feed *f, const struct source_delivery *d)
 {
 	struct feed_session *s = &f->session;

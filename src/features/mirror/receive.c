@@ -244,7 +244,12 @@ static void feed_on_heartbeat(struct feed *f, struct slice header)
 	f->origin_delayed = header_number(header, SLICE(SOURCE_DELAYED_KEY));
 	bool has_count = slice_to_u64(header_get(header, SLICE(SOURCE_PENDING_KEY)), &pending) == OK;
 	if (!stalled.n && !(has_count && pending)) {
-		feed_on_idle(f, last_seq);
+		if (feed_origin_ends_early(f, last_seq) && feed_queue_bytes(f) == 0) {
+			feed_note_other_history(f);
+			feed_reconnect(f);
+		} else {
+			feed_on_idle(f, last_seq);
+		}
 		return;
 	}
 	if (has_count && pending) f->session.pending = u64_min(pending, ORIGIN_SEQ_MAX);

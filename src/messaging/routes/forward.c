@@ -78,11 +78,19 @@ static struct slice message_leaf_cluster(const struct msg *m)
 	return m->flags & MSG_FROM_LEAF ? sink_leaf(m->from, NULL).cluster : SLICE_NULL;
 }
 
+static bool forward_has_interest(struct sink *sink, const struct sub *s, const struct msg *m)
+{
+	const struct buf *guards = &CONTAINER_OF((uintptr_t)s, struct remote_sub, sub)->guards;
+	(void)sink;
+	return guards->n == 0 || auth_guards_allow(buf_slice(guards), m);
+}
+
 static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *m)
 {
 	struct route *r = CONTAINER_OF(sink, struct route, sink);
 	struct cluster *c = r->cluster;
 	if (r->state != ROUTE_OPEN || m->audience == MSG_FOR_NOBODY) return false;
+	if (s->queue.n && !forward_has_interest(sink, s, m)) return false; /* another member gets it */
 	if (s->leaf != SUB_NO_LEAF && message_leaf_cluster(m).n &&
 		slice_eq(message_leaf_cluster(m), forward_leaf(sink, s).cluster))
 		return false;
@@ -198,13 +206,6 @@ static enum msg_audience forward_audience(struct sink *sink, struct slice reply)
 	(void)sink;
 	(void)reply;
 	return MSG_FOR_CLIENTS;
-}
-
-static bool forward_has_interest(struct sink *sink, const struct sub *s, const struct msg *m)
-{
-	const struct buf *guards = &CONTAINER_OF((uintptr_t)s, struct remote_sub, sub)->guards;
-	(void)sink;
-	return guards->n == 0 || auth_guards_allow(buf_slice(guards), m);
 }
 
 const struct sink_ops forward_sink_ops = { .deliver = forward_deliver,

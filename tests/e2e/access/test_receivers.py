@@ -36,8 +36,8 @@ def assert_kept(admin, count=1):
 
 def arrives(publisher, subscriber):
     """Returns when the publisher's server has the interest that the subscriber has announced so far."""
-    subscriber.sync("SUB settle settle\r\nUNSUB settle 1\r\n")
-    until(lambda: publisher.put("settle") or "settle" in subscriber.subjects(), "the interest")
+    subscriber.sync("SUB _INBOX.settle settle\r\nUNSUB settle 1\r\n")
+    until(lambda: publisher.put("_INBOX.settle") or "_INBOX.settle" in subscriber.subjects(), "the interest")
 
 
 def single(make_server):
@@ -71,6 +71,28 @@ def test_a_push_consumer_waits_while_its_subscriber_may_not_read(make_server, st
     assert_kept(admin)
     user("set", "ann", "--read", "orders", "--deny-read", "")
     assert until(lambda: [message.payload for reader in readers for message in reader.take()], "the delivery")[0] == "kept"
+
+
+def test_a_member_that_may_not_read_takes_no_share_on_any_node(make_server):
+    nodes = cluster(make_server)
+    admin = Tenant(nodes[0], "admin")
+    add_consumer(admin, "_INBOX.app", deliver_group="workers")
+    good(thebes("user", "add", "ann", "--read", "other", "--server", nodes[0].url("admin", "pw"), "--timeout", "30s", input="long enough"))
+    for place, node in enumerate(nodes):  # whichever node leads, one of these workers is not on it
+        denied = [Tenant(other, None, "_INBOX.app workers", user="ann", **{"pass": "long enough"}) for other in nodes if other is not node]
+        worker = Tenant(node, "admin", "_INBOX.app workers")
+        for subscriber in worker, *denied:
+            for other in nodes:
+                arrives(Tenant(other, "admin"), subscriber)
+        worker.sync()
+        worker.take()
+        sent = [f"{place}.{number}" for number in range(12)]
+        for text in sent:
+            assert "error" not in admin.ask("orders$1.final", text)
+        assert [worker.next_message().payload for _ in sent] == sent
+        for subscriber in worker, *denied:
+            subscriber.close()
+        until(lambda: not info(admin).get("push_bound"), "the end of the interest")
 
 
 def test_a_message_stays_while_its_subject_is_denied_to_the_subscriber(make_server):

@@ -90,7 +90,8 @@ must_check bool flow_object_allows(struct flows *flows, struct local_client *cli
 
 /* Returns true if the stream is the inbox of this flow, and not of an earlier one with its name. */
 bool flow_inbox_is_of(const struct station *s, const struct object *o);
-/* Returns true for an application user without lists, whom no permission keeps from any stream. NULL allowed. */
+/* Returns true for an application user. Users with subject permissions, who may make backups, see every stream.
+ * NULL allowed. */
 bool flow_inboxes_are_filtered(const struct auth_session *session);
 /* Returns true if the stream is an inbox, and the session is of such a user, who may not see its flow. `flows` may be NULL. */
 bool flow_inbox_is_hidden(struct flows *flows, const struct auth_session *session, const struct station *s);

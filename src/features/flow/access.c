@@ -215,7 +215,8 @@ bool flow_object_allows(struct flows *flows, struct local_client *client, const 
 
 bool flow_inboxes_are_filtered(const struct auth_session *session)
 {
-	return session && !session->permissions && !auth_session_is_management(session);
+	if (!session || auth_session_is_management(session)) return false;
+	return !session->permissions || auth_has_station_rights(session);
 }
 
 bool flow_inbox_is_hidden(struct flows *flows, const struct auth_session *session, const struct station *s)

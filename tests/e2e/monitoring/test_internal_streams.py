@@ -70,6 +70,8 @@ def test_they_are_found_with_the_replicas_by_name_and_on_request(root):
     assert {row["stream"] for row in root.api("THEBES.CLUSTER.INVENTORY", {"view": "streams"})["streams"] if row.get("is_internal")} == INTERNAL
     assert INTERNAL < set(root.api("STREAM.NAMES")["streams"]) and "mqtt~store" in root("station", "info", "mqtt~store")
     assert "mqtt~store" not in Admin(root.server, "app", PASSWORD).api("STREAM.NAMES")["streams"]
+    root("user", "add", "reader", "--read", "other", input=PASSWORD)
+    assert not INTERNAL & set(Admin(root.server, "reader", PASSWORD).api("STREAM.NAMES")["streams"])
 
 
 def test_the_dead_letters_of_an_inbox_are_counted_and_listed(root):

@@ -35,12 +35,15 @@ enum oidc_verdict {
 };
 
 /* Embedded in its owner, which sets auth.oidc. */
+/* A key that this node lacks is in doubt until the next fetch. */
+enum oidc_key_state { OIDC_KEY_PUBLISHED, OIDC_KEY_IN_DOUBT, OIDC_KEY_WITHDRAWN };
+
 struct auth_oidc {
 	/* *who has what is known so far. It and *why are borrowed until the next call. */
 	enum oidc_verdict (*judge)(
 		struct auth_oidc *o, struct slice token, bool may_fetch, struct oidc_identity *who, const char **why);
-	/* Returns true once a fetch has shown that the provider no longer publishes the key. May start that fetch. */
-	bool (*is_withdrawn)(struct auth_oidc *o, struct slice provider, uint32_t key_tag);
+	/* May start a fetch. */
+	enum oidc_key_state (*key_state)(struct auth_oidc *o, struct slice provider, uint32_t key_tag);
 };
 void auth_oidc_keys_arrived(struct auth *a, struct slice provider); /* also after a failure */
 
@@ -53,8 +56,8 @@ must_check const char *auth_session_of_identity(
 /* Returns false for other sessions. *who is borrowed from the session. */
 bool auth_session_identity(const struct auth_session *s, struct oidc_identity *who);
 bool auth_session_is_oidc(const struct auth_session *s);
-/* Returns true if the session comes from a token whose key the provider has withdrawn since. */
-bool auth_session_key_is_withdrawn(const struct auth_session *s);
+/* Returns the state of the key that signed the session's token; OIDC_KEY_PUBLISHED for a session without one. */
+enum oidc_key_state auth_session_key_state(const struct auth_session *s);
 /* Returns true if the name begins with that of a provider and a colon. */
 bool auth_is_oidc_user(const struct auth *a, struct slice name);
 /* Like auth_report_denial, but prefers the person in the login's token. */

@@ -78,7 +78,7 @@ static struct login *login_find(struct web *w, const uint8_t digest[WEB_DIGEST_B
 	struct login *l = map_get(&w->logins, slice_of(digest, WEB_DIGEST_BYTES));
 	if (!l) return NULL;
 	if ((l->expiry_ns && io_wall_ns(w->parts.io) >= l->expiry_ns) || !auth_session_renew_copy(&l->session) ||
-		auth_session_key_is_withdrawn(&l->session)) {
+		auth_session_key_state(&l->session) != OIDC_KEY_PUBLISHED) {
 		login_free(w, l);
 		return NULL;
 	}
@@ -189,6 +189,12 @@ bool web_token_issue(struct web *w, const struct auth_session *session, enum web
 	return true;
 }
 
+static enum auth_verdict login_key_verdict(const struct auth_session *session)
+{
+	const enum oidc_key_state key = auth_session_key_state(session);
+	return key == OIDC_KEY_PUBLISHED ? AUTH_PASS : key == OIDC_KEY_IN_DOUBT ? AUTH_UNAVAILABLE : AUTH_DENIED;
+}
+
 static enum auth_verdict login_verify_token(
 	struct web *w, struct slice text, enum web_token_kind kind, const uint8_t *digest, struct login **out)
 {
@@ -208,10 +214,8 @@ static enum auth_verdict login_verify_token(
 		int64_t expiry_s = (int64_t)(t.expiry_ms / 1000) + 1;
 		if (t.how == AUTH_BY_JWT && (session.ends_s <= 0 || expiry_s < session.ends_s))
 			session.ends_s = expiry_s;
-		if (token_is_signed(buf_slice(&bytes), &signer) && !auth_session_key_is_withdrawn(&session))
-			*out = login_remember(w, digest, &session, (int64_t)(t.expiry_ms * NS_PER_MS));
-		else
-			v = AUTH_DENIED;
+		v = token_is_signed(buf_slice(&bytes), &signer) ? login_key_verdict(&session) : AUTH_DENIED;
+		if (v == AUTH_PASS) *out = login_remember(w, digest, &session, (int64_t)(t.expiry_ms * NS_PER_MS));
 		auth_session_release(&session);
 	}
 	buf_deinit(&bytes);

@@ -55,11 +55,11 @@ bool auth_session_is_oidc(const struct auth_session *s)
 	return s->how == AUTH_BY_JWT && s->policy->grant->is_of_provider;
 }
 
-bool auth_session_key_is_withdrawn(const struct auth_session *s)
+enum oidc_key_state auth_session_key_state(const struct auth_session *s)
 {
 	struct oidc_identity who;
-	return s->key_tag && s->auth->oidc && auth_session_identity(s, &who) &&
-	       s->auth->oidc->is_withdrawn(s->auth->oidc, who.provider, s->key_tag);
+	if (!s->key_tag || !s->auth->oidc || !auth_session_identity(s, &who)) return OIDC_KEY_PUBLISHED;
+	return s->auth->oidc->key_state(s->auth->oidc, who.provider, s->key_tag);
 }
 
 static const struct auth_role *identity_role(const struct auth_policy *p, const struct oidc_identity *who)

@@ -162,7 +162,7 @@ void oidc_reload(struct oidc *o)
 struct oidc *oidc_new(struct auth *auth, struct net *net, const struct conf *conf)
 {
 	struct oidc *o = NEW(struct oidc);
-	*o = (struct oidc) { .public = { .judge = oidc_judge_login, .is_withdrawn = oidc_key_is_withdrawn },
+	*o = (struct oidc) { .public = { .judge = oidc_judge_login, .key_state = oidc_key_state },
 		.auth = auth,
 		.net = net,
 		.conf = conf,

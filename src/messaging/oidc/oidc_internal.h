@@ -51,7 +51,7 @@ void provider_stop(struct provider *p);
 uint32_t keys_tag(const struct jws_keys *keys, size_t index); /* for oidc_identity.key_tag; never 0 */
 /* Call it before `fetched` replaces p->keys. */
 void provider_note_withdrawn(struct provider *p, const struct jws_keys *fetched);
-bool oidc_key_is_withdrawn(struct auth_oidc *public, struct slice provider, uint32_t key_tag);
+enum oidc_key_state oidc_key_state(struct auth_oidc *public, struct slice provider, uint32_t key_tag);
 
 /* ---- judge.c ---- */
 

@@ -44,14 +44,15 @@ void provider_note_withdrawn(struct provider *p, const struct jws_keys *fetched)
 	p->withdrawn = withdrawn;
 }
 
-bool oidc_key_is_withdrawn(struct auth_oidc *public, struct slice provider, uint32_t key_tag)
+enum oidc_key_state oidc_key_state(struct auth_oidc *public, struct slice provider, uint32_t key_tag)
 {
 	LIST_EACH (at, &CONTAINER_OF(public, struct oidc, public)->providers) {
 		struct provider *p = CONTAINER_OF(at, struct provider, link);
 		if (!slice_eq_str(provider, p->public.conf->name) || keys_have_tag(&p->keys, key_tag)) continue;
-		if (tags_have(&p->withdrawn, key_tag)) return true;
+		if (tags_have(&p->withdrawn, key_tag)) return OIDC_KEY_WITHDRAWN;
 		tags_add_missing(&p->doubted, key_tag, &p->keys);
 		provider_demand_keys(p);
+		return OIDC_KEY_IN_DOUBT;
 	}
-	return false;
+	return OIDC_KEY_PUBLISHED;
 }

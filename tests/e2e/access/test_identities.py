@@ -109,6 +109,7 @@ def test_a_remembered_login_and_its_tokens_end_with_their_key(make_server, provi
     until(lambda: Tenant(server, None, auth_token=old).error, "the next fetch", pause=0.1)
     assert issue(old).status == 401 and statuses(old, issued_for_old, new, issued_for_new) == [401, 401, 200, 200]
     server.again()  # it has never seen the withdrawn key
+    assert statuses(issued_for_old)[0] in (401, 503)
     until(lambda: statuses(issued_for_old, issued_for_new) == [401, 200], "the end of the token", pause=0.1)
 
 

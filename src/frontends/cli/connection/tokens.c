@@ -87,7 +87,10 @@ bool tokens_take(json_t *oidc, const json_t *answer, char *why)
 	if (*reply_text(answer, "refresh_token"))
 		reply_set(oidc, "refresh_token", json_string(reply_text(answer, "refresh_token")));
 	if (life_s == 0) {
-		(void)snprintf(why, WHY_BYTES, "the provider sent no ID token: the client needs the scope openid");
+		(void)snprintf(why, WHY_BYTES, "%s",
+			*reply_text(answer, "id_token")
+				? "the provider's ID token has no valid iat and exp"
+				: "the provider sent no ID token: the client needs the scope openid");
 		return false;
 	}
 	reply_set(oidc, "id_token", json_string(reply_text(answer, "id_token")));

@@ -199,6 +199,7 @@ void mqtt_leader_tick(struct mqtt_leader *l)
 	LIST_EACH (at, &l->nodes) leader_watch_node(l, CONTAINER_OF(at, struct mqtt_node, link));
 	leader_sweep(l);
 	mqtt_doubts_tick(l);
+	mqtt_rollback_tick(l);
 	leader_add_replicas(l, s);
 	mqtt_compaction_consider(l);
 	mqtt_leader_wake(l);

@@ -284,6 +284,7 @@ void mqtt_compaction_stop(struct mqtt_leader *l);
 void mqtt_rollback_on_part(struct mqtt_leader *l, uint64_t seq); /* for each part that is loaded */
 void mqtt_rollback_on_stamp(struct mqtt_leader *l, const struct mqtt_item *record);
 void mqtt_rollback_check(struct mqtt_leader *l, const struct stream *stream); /* when the leader begins to serve */
+void mqtt_rollback_tick(struct mqtt_leader *l);
 void mqtt_stamp_record(struct mqtt_leader *l, uint64_t missing_count);
 
 /* ---- sessions.c ---- */

@@ -32,6 +32,23 @@ void mqtt_stamp_record(struct mqtt_leader *l, uint64_t missing_count)
 					.request = stamp->epoch, .position = missing_count });
 }
 
+/* The first copy begins epoch 1, while the leader serves. */
+static uint64_t stamp_epoch(const struct region_state *region) { return u64_max(region->epoch, 1); }
+
+/* After `region forget` the epochs begin again. With the old one, the next planned switch would look like a rollback. */
+void mqtt_rollback_tick(struct mqtt_leader *l)
+{
+	struct mqtt_rollback *r = &l->rollback;
+	struct region_state region;
+	if (r->stamp.epoch <= 1) return;
+	region_state_load(&region, l->server->catalogue, l->account->account->name);
+	if (stamp_epoch(&region) < r->stamp.epoch) {
+		r->stamp.epoch = stamp_epoch(&region);
+		mqtt_stamp_record(l, 0);
+	}
+	region_state_deinit(&region);
+}
+
 /* A planned switch changes the stream, and loses nothing. */
 static bool stamp_continues(const struct mqtt_stamp *now, const struct mqtt_stamp *last, bool was_copy, bool is_planned)
 {
@@ -73,7 +90,7 @@ void mqtt_rollback_check(struct mqtt_leader *l, const struct stream *stream)
 	le64_put(identity + 16, raft_fork_of(l->store.term));
 	region_state_load(&region, l->server->catalogue, l->account->account->name);
 	r->stamp.stream = hash_bytes(identity, sizeof identity, 0) | 1;
-	r->stamp.epoch = u64_max(region.epoch, 1); /* the first copy begins epoch 1, while the leader serves */
+	r->stamp.epoch = stamp_epoch(&region);
 	mqtt_rollback_on_part(l, l->store.next_seq);
 	const bool was_copy = stream_origin(stream, COPY_ORIGIN).generation != 0;
 	const bool is_whole = last.stream && r->missing_count == r->known_missing_count &&

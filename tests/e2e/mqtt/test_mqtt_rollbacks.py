@@ -319,6 +319,24 @@ async def test_unplanned_switch_drops_no_message_and_a_planned_one_doubles_none(
     expect_no_loss(join, north.server, held, **login)
 
 
+async def test_planned_switch_doubles_no_message_after_an_earlier_one_is_forgotten(make_server, connect, join):
+    east, west, north = [await Region(make_server, connect, name, more=port_config()).open() for name in ("east", "west", "north")]
+    login = {"user": "admin", "password": PASSWORD}
+    begin(join, east.server, **login)
+    await west.follow(east)
+    await west.promote()
+    join(west.server, "meter", keep=True, **login).sync()
+    last = (await stream_info(west.nc, "mqtt~store"))["state"]["last_seq"]
+    east.server.kill()
+    good(west.run("region", "forget", "-y"))
+    await eventually(lambda: stream_info(west.nc, "mqtt~store"), lambda info: info["state"]["last_seq"] > last, "the new stamp")
+    await north.follow(west)
+    await north.promote()
+    meter = join(north.server, "meter", keep=True, **login)
+    meter.publish("t", "old", 2, id=1, dup=True)
+    assert read_queue(join(north.server, "reader", keep=True, **login), set()) == ["old"]
+
+
 @pytest.mark.bulk
 async def test_recovery_from_a_node_that_is_behind_drops_no_message(make_server, connect, join):
     nodes = Nodes(make_server, config="stations { default_replicas: 3 }\n" + port_config()).start()

@@ -13,7 +13,7 @@ from model.seeds import SECONDS, SEED, Seeds
 
 pytestmark = [pytest.mark.release, pytest.mark.jetstream, pytest.mark.thebes]
 DEFAULT_SEEDS = (1741, 2206, 1856, 2282, 35)
-BULK_SEEDS = [pytest.param(seed, marks=pytest.mark.bulk) for seed in (224, 27, 48, 49, 21, 936, 1343, 3806, 3291)]  # the other ways and features
+BULK_SEEDS = [pytest.param(seed, marks=pytest.mark.bulk) for seed in (224, 27, 48, 49, 21, 936, 1343, 3806, 3291, 20073)]  # the other ways and features
 SEEDS = Seeds(__file__, draw, RestoreTrial, run_plan)
 
 

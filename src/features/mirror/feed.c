@@ -233,10 +233,11 @@ static void feed_choose_start(const struct feed *f, struct source_request *q)
 {
 	const struct feed_place *at = &f->received;
 	bool is_first = f->origin.generation == 1;
-	if (at->last_seq && f->probe == PROBE_DUE) {
-		q->start_time_ns = at->last_ns + 1;
-	} else if (at->last_seq) {
-		q->start_seq = at->last_seq;
+	if (at->last_seq) {
+		if (f->probe == PROBE_DUE)
+			q->start_time_ns = at->last_ns + 1;
+		else
+			q->start_seq = at->last_seq;
 	} else if (f->origin.began_ns) {
 		q->start_seq = u64_max(at->position + 1, is_first ? f->source->start_seq : 0);
 	} else if (is_first) {

@@ -42,6 +42,7 @@ const struct stream_config *__wrap_stream_catalogue_config(const struct stream *
 void __wrap_stream_state(const struct stream *s, struct stream_state *out);
 size_t __wrap_router_publish(struct router *r, const struct msg *m);
 bool __wrap_router_has_interest(struct router *r, struct slice subject, struct slice queue);
+bool __wrap_router_has_receiver(struct router *r, const struct msg *m);
 bool __wrap_router_is_congested(struct router *r, struct slice subject);
 enum err __wrap_stream_count_begin(const struct stream *s, struct stream_counter *c, const struct slice *filters,
 	size_t filter_count, uint64_t from);
@@ -93,6 +94,8 @@ size_t __wrap_router_publish(struct router *r, const struct msg *m)
 	g->count++;
 	return 1;
 }
+
+bool __wrap_router_has_receiver(struct router *r, const struct msg *m) { return (void)r, (void)m, true; }
 
 bool __wrap_router_is_congested(struct router *r, struct slice subject)
 {

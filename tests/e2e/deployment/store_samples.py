@@ -232,7 +232,7 @@ class Tier:
         site.notes["doomed"] = list(bucket.objects)
         self.fill(admin, 11)
         admin.tiered(20)
-        admin("tier", "set", "cold", "--key-file", "-", input=KEY)
+        admin("tier", "set", "cold", "--key-file", "-", "--timeout", "50s", input=KEY)
         self.fill(admin, 21)
         admin.tiered(30)
         assert bucket.has(self.line(20)[3:]) and not bucket.has(self.line(30)[3:])

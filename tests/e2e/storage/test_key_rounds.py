@@ -40,7 +40,7 @@ def tier_key_id(rounds):
 
 
 def with_key(admin, *words):
-    return admin(*words, "--key-file", "-", input=KEY)
+    return admin(*words, "--key-file", "-", input=KEY, env={"THEBES_TIMEOUT": "50s"})
 
 
 def tiered_events(admin, bucket):

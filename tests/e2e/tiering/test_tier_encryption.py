@@ -24,7 +24,7 @@ FIRST, SECOND = "1f" * 32, "2e" * 32
 
 
 def set_key(admin, text):
-    admin("tier", "set", "cold", "--key-file", "-", input=text)
+    admin("tier", "set", "cold", "--key-file", "-", "--timeout", "50s", input=text)  # stretching is slow with sanitizers
 
 
 def encrypted_events(admin, lake, *options, local="128KiB", count=3000):

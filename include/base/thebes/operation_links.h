@@ -10,7 +10,7 @@ enum links_rule {
 	LINKS_NEVER,        /* only clients of the cluster itself send it */
 	LINKS_MANAGEMENT,   /* to be a management user */
 	LINKS_ALL_SUBJECTS, /* to be allowed to publish to every subject */
-	LINKS_WHOLE_API,    /* to be allowed every request: it makes further ones, or shows what they would */
+	LINKS_WHOLE_API,    /* the right to every request, because this one makes or reveals others */
 	LINKS_SETTINGS,     /* the same; every subject if the settings of a station name a destination */
 	LINKS_RESET,        /* to be allowed to delete and create the consumer */
 	LINKS_REWIND,       /* the same, if only a right on the station allows the subject */

@@ -18,7 +18,7 @@ struct sink_origin auth_session_origin(const struct auth_session *s);
 bool sender_is_management(struct sink_origin sender);
 /* Like auth_session_is_management, but for a link it is about the link's own login. */
 bool auth_login_is_management(const struct auth_session *s);
-/* Returns true if the session acts for somebody who is not confirmed as a management user, or as allowed every subject. */
+/* Returns true if the session is a link, and its remote user has unknown or limited rights. */
 static inline bool auth_acts_for_unknown(const struct auth_session *s) { return s->remote == AUTH_REMOTE_UNKNOWN; }
 /* Returns what a link that the message takes next may assume about the sender; never AUTH_LOCAL. */
 enum auth_remote sender_rights_behind_link(struct sink_origin sender);

@@ -24,7 +24,7 @@ enum relay_right {
 	RELAY_MAY_MANAGE_USERS = 4,       /* of its account */
 	RELAY_MAY_PUBLISH_TO_STATION = 8, /* also to the other partitions of that station; older nodes ignore it */
 	RELAY_BY_MANAGEMENT = 16,         /* its token or JWT is that of a management user; for the audit log */
-	RELAY_FOR_REMOTE_USER = 32,       /* it is a link, and acts for somebody who is no management user */
+	RELAY_FOR_REMOTE_USER = 32,       /* it is a link, and its remote user is no management user */
 	RELAY_FOR_UNKNOWN_USER = 64,      /* with that: AUTH_REMOTE_UNKNOWN */
 };
 /* A message of RELAY_API whose `what` is lower than this is a client's. It has `rights` and `sender` in the place of

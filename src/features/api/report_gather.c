@@ -186,7 +186,7 @@ void api_answer_report(struct api_request *r, json_t *members)
 	api_answer_message(r, &fields);
 }
 
-/* ---- the user who asks ---- */
+/* ---- the sender ---- */
 
 void report_question_set_remote(json_t *question, const struct auth_session *s)
 {

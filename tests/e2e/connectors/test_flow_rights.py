@@ -111,7 +111,9 @@ def check_inbox(root, redis, servers):
         refuses_controls(stranger, "f", "may not use connector cache")
         for request, body in (("STREAM.MSG.GET", {"seq": 2}), ("DLS.LIST", ""), ("DLS.GET", {"id": 1}), ("DLS.DROP", {"all": True}), ("DLS.RESEND", {"all": True})):
             assert "may not use connector cache" in ask(stranger, f"{request}.flow~f", body), request
-        assert "flow~f" not in stranger("station", "ls") + stranger("request", "$JS.API.THEBES.CLUSTER.INVENTORY", '{"kind": "internal"}')
+        assert "flow~f" not in stranger("station", "ls")
+        for body in ("", '{"kind": "internal"}', '{"view": "streams"}'):
+            assert "flow~f" not in stranger("request", "$JS.API.THEBES.CLUSTER.INVENTORY", body), body
     for request in COUNTS:
         assert "may not use connector cache" in ask(app, request, ""), request
     for server in servers:

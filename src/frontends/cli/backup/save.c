@@ -36,8 +36,8 @@ static json_t *manifest_load_intact(struct location *l, json_t *numbers)
 	return intact;
 }
 
-/* Version 0.3 must be able to read a backup for as long as the server can be rolled back to it. A user who is denied the
- * request gets the stronger form. */
+/* Version 0.3 must be able to read a backup for as long as the server can be rolled back to it. If the server's level is
+ * unknown, the key is stretched. */
 static void run_choose_rounds(struct transfer *t)
 {
 	struct api_failure failure = { 0 };

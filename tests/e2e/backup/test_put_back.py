@@ -75,6 +75,7 @@ async def test_a_source_gets_each_new_message_once_also_after_a_second_time(site
     assert await numbers(at_hub, "ALL") == wanted
 
 
+@pytest.mark.costly  # needs nats-server 2.10
 async def test_a_source_finds_the_new_keys_of_a_nats_server_although_its_last_message_is_replaced(make_server, connect):
     sites = Sites(make_server)
     hub = sites.hub(domain="hub")

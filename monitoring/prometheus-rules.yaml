@@ -1,4 +1,4 @@
-# Alert rules for Prometheus (docs/operate/prometheus.md). Adapt the thresholds of the groups to your applications.
+# Alert rules for Prometheus (docs/operate/monitoring.md#prometheus-and-grafana). Adapt the thresholds of the groups to your applications.
 groups:
   - name: thebes-nodes
     rules:

@@ -370,7 +370,7 @@ podDisruptionBudget:
   merge: {}
   patch: []
 
-# Makes the Prometheus Operator scrape /metrics of each pod (docs/operate/prometheus.md). The cluster must have its resource PodMonitor.
+# Makes the Prometheus Operator scrape /metrics of each pod (docs/operate/monitoring.md#prometheus-and-grafana). The cluster must have its resource PodMonitor.
 podMonitor:
   enabled: false
   interval: "" # that of Prometheus

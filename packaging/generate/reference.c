@@ -123,7 +123,7 @@ void reference_print_metrics(struct buf *out)
 	buf_append_str(out,
 		"\nThe first headings are places in the JSON of `/varz`. [Monitoring](../operate/monitoring.md) says "
 		"which values need an\n"
-		"alarm, and [Prometheus and Grafana](../operate/prometheus.md) describes `/metrics`.\n\n"
+		"alarm, and describes `/metrics`.\n\n"
 		"Counters start at 0 with the process. In `/varz` a histogram has `count`, and in "
 		"nanoseconds `mean`, `p50`,\n"
 		"`p90`, `p99`, `p999` and `max`; its values are at most 12.5 % too high. In `/metrics` its "

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* auth_viewer — users who see stations and change nothing (docs/operate/viewers.md). Part of the auth module. A viewer
+/* auth_viewer — users who see stations and change nothing (docs/operate/users.md). Part of the auth module. A viewer
  * has rights on stations, with a table of its own in the place of the GRANT rows. Loop thread only. */
 #ifndef THEBES_AUTH_VIEWER_H
 #define THEBES_AUTH_VIEWER_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* THEBES.HISTORY.EVENTS (docs/operate/timeline.md): merges the timelines of all nodes with the audit log, and leaves out what the
+/* THEBES.HISTORY.EVENTS (docs/operate/history.md): merges the timelines of all nodes with the audit log, and leaves out what the
  * user may not see. Each source returns a bounded page, so the answer ends at the latest time at which one of them was cut.
  *
  *   cursor = NANOSECONDS-AUDIT_ID: the next page has what lies before both */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* THEBES.CLUSTER.SCRUB_STATUS and THEBES.CLUSTER.SCRUB_START: the scrub of all nodes (docs/operate/scrubbing.md). A finding names a stream of any
+/* THEBES.CLUSTER.SCRUB_STATUS and THEBES.CLUSTER.SCRUB_START: the scrub of all nodes (docs/operate/recovery.md). A finding names a stream of any
  * account, so both are for operators. */
 #include "thebes/api_reports.h"
 #include "thebes/js_reply.h"

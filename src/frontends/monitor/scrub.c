@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The report behind THEBES.CLUSTER.SCRUB_STATUS and SCRUB_START (docs/operate/scrubbing.md). With `start` it begins a pass first; `node` limits that
+/* The report behind THEBES.CLUSTER.SCRUB_STATUS and SCRUB_START (docs/operate/recovery.md). With `start` it begins a pass first; `node` limits that
  * to one node. */
 #include "report.h"
 #include "thebes/log_scrub.h"

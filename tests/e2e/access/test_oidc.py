@@ -348,7 +348,7 @@ def test_mistakes_in_the_file_are_named_and_the_manual_has_none(tmp_path):
         return out + err if code else ""
 
     examples = re.findall(r"```\n([^`]*oidc \{.*?)```", (ROOT / "docs/operate/single-sign-on.md").read_text(), re.S)
-    assert [check(text) for text in examples] == ["", ""]
+    assert [check(text) for text in examples] == ["", "", ""]
     valid = f'oidc {{ providers: [{{ name: corp, issuer: "https://id.invalid", audience: thebes, roles: [{role("ops")}] }}] }}'
     for text, expected in [("oidc {}", "at least one provider"), (valid.replace("https://", "http://localhost."), "allow_http"),
                            (valid.replace("audience: thebes,", ""), "an audience"), (valid.replace("true", "false"), "either permissions or management"),

@@ -97,7 +97,7 @@ async def test_the_number_of_series_has_the_bound_of_the_manual(server, nc):
         await nc.jetstream(timeout=30).add_stream(name=f"S{4 - number}", subjects=[f"s{number}"])
         for group in "ba":
             await add_group(nc, f"S{4 - number}", group)
-    manual = " ".join((ROOT / "docs/operate/prometheus.md").read_text().split())
+    manual = " ".join((ROOT / "docs/operate/monitoring.md").read_text().split())
     node, account, stream, group = map(int, re.search(r"at most (\d+) series for itself, (\d+) .*? (\d+) .*? (\d+) ", manual).groups())
     none, three = Scrape(server, "?limit=0"), Scrape(server, "?limit=3")
     assert len(none.samples) <= node and len(three.samples) - len(none.samples) == account + 3 * stream + 3 * (group - 2)  # no delivery, no ack

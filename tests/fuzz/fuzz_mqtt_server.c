@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The packets of an MQTT client in both versions, topics, headers, and the records and frames of the server. What is
+/* The packets of an MQTT client in each version, topics, headers, and the records and frames of the server. What is
  * translated must come back as it was, and what reaches NATS or a subscriber must be valid there. */
 #include "item.h"
 #include "packet.h"
@@ -58,8 +58,9 @@ static void packet_check(const struct mqtt_packet *packet)
 	struct slice filter;
 	uint8_t options;
 	if (!mqtt_hello_parse(packet, &hello)) message_check(hello.input.message.topic, &hello.will_properties);
-	for (int is_v5 = 0; is_v5 <= 1; is_v5++) {
-		if (mqtt_input_parse(packet, is_v5, &input)) continue;
+	const struct mqtt_packet of_v31 = mqtt_packet_of_v31(packet);
+	for (int level = 3; level <= 5; level++) {
+		if (mqtt_input_parse(level == 3 ? &of_v31 : packet, level == 5, &input)) continue;
 		struct mqtt_reader r = { .left = input.filters };
 		message_check(input.message.topic, &input.properties);
 		while (mqtt_take_filter(&r, &filter, packet->type == MQTT_SUBSCRIBE ? &options : NULL))

@@ -178,7 +178,8 @@ static void connection_join(struct mqtt_connection *c, const struct mqtt_hello *
 		hello->has_will ? mqtt_input_message(c, &hello->input.message, &hello->will_properties, &message, &why)
 				: MQTT_SUCCESS;
 	if (refusal) {
-		mqtt_connection_log(c, DIAG_ERROR, "its will is refused: %s", why);
+		mqtt_connection_log(c, DIAG_ERROR, "its will on \"%.*s\" is refused: %s",
+			SLICE_FMT(slice_first(hello->input.message.topic, 256)), why);
 		mqtt_connection_end(c, refusal, NULL);
 		return;
 	}
@@ -247,6 +248,8 @@ static void connection_greet(struct mqtt_connection *c, const struct mqtt_packet
 	struct mqtt_hello hello;
 	enum mqtt_reason refusal = mqtt_hello_parse(packet, &hello);
 	c->terms.is_v5 = hello.is_v5;
+	c->terms.is_v31 = hello.is_v31;
+	c->terms.is_bridge = hello.is_bridge;
 	if (hello.is_mqtt) c->phase = PHASE_CHECKING;
 	if (!refusal && (int64_t)(m->connection_count + m->clients->open_count) > m->clients->options.max_connections)
 		refusal = MQTT_BUSY;

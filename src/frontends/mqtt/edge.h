@@ -43,7 +43,8 @@ enum mqtt_phase { PHASE_GREETING, PHASE_CHECKING, PHASE_JOINING, PHASE_OPEN, PHA
 
 /* The options of a connection, from its CONNECT and the settings. */
 struct mqtt_terms_of_client {
-	bool is_v5, has_assigned_id, hides_problems, rejects_qos2;
+	bool is_v5, is_v31, is_bridge; /* as in struct mqtt_hello */
+	bool has_assigned_id, hides_problems, rejects_qos2;
 	bool has_own_keepalive, has_own_expiry; /* the server has replaced the client's */
 	uint16_t keepalive_s, window, alias_count_max;
 	uint32_t expiry_s, packet_bytes_max;
@@ -111,7 +112,7 @@ enum close_reason mqtt_listing_reason(const struct mqtt_connection *c, enum mqtt
 /* ---- input.c ---- */
 
 /* Builds the PUBLISH frame of a message or a will in the server's scratch, and checks the permission. Its subject is empty
- * if a mapping drops it. *why explains a refusal. */
+ * if the message is dropped without a refusal. *why explains a refusal. */
 must_check enum mqtt_reason mqtt_input_message(struct mqtt_connection *c, const struct mqtt_delivery *message,
 	const struct mqtt_properties *properties, struct mqtt_item *out, const char **why);
 void mqtt_input_run(struct mqtt_connection *c, const struct mqtt_packet *packet);

@@ -17,6 +17,14 @@ static bool subject_is_of_server(struct slice subject)
 	return false;
 }
 
+/* A bridge of Mosquitto keeps 1 or 0 as the retained message of $SYS/broker/connection/CLIENT/state. */
+static bool subject_is_of_bridge_state(struct slice subject)
+{
+	const struct slice prefix = SLICE("$SYS.broker.connection."), suffix = SLICE(".state");
+	return subject.n > prefix.n + suffix.n && slice_has_prefix(subject, prefix) &&
+	       slice_eq(slice_from(subject, subject.n - suffix.n), suffix);
+}
+
 /* Properties can grow when they become headers. */
 static bool input_fits_nats(const struct mqtt_connection *c, const struct mqtt_item *m)
 {
@@ -46,6 +54,18 @@ static bool input_subject_print(struct mqtt_connection *c, struct buf *subject, 
 	return subject->n == 0 || (subject->n <= MQTT_SUBJECT_BYTES_MAX && subject_is_literal(buf_slice(subject)));
 }
 
+/* Returns why the connection may not publish to the subject, or NULL. */
+static const char *input_find_denial(struct mqtt_connection *c, struct slice subject)
+{
+	if (subject_is_of_server(subject) && !subject_is_of_bridge_state(subject))
+		return "the topic is reserved for the server";
+	if (!auth_can_publish(&c->session, subject, io_now_ns(c->server->io)))
+		return "the user may not publish to this topic";
+	if (!mqtt_may_cross(c->server, c->session.account, CLUSTER_EXPORT, subject))
+		return "cluster.permissions denies the export of this topic";
+	return NULL;
+}
+
 enum mqtt_reason mqtt_input_message(struct mqtt_connection *c, const struct mqtt_delivery *message,
 	const struct mqtt_properties *properties, struct mqtt_item *out, const char **why)
 {
@@ -62,11 +82,19 @@ enum mqtt_reason mqtt_input_message(struct mqtt_connection *c, const struct mqtt
 		.expiry_s = properties->numbers[MQTT_PROPERTY_MESSAGE_EXPIRY], .subject = buf_slice(&m->subject),
 		.properties = buf_slice(&m->properties), .payload = message->payload };
 	if (out->subject.n == 0) return MQTT_SUCCESS;
-	*why = "the user may not publish to this topic";
-	if (subject_is_of_server(out->subject) || !auth_can_publish(&c->session, out->subject, io_now_ns(m->io)))
-		return MQTT_NOT_AUTHORIZED;
-	*why = "cluster.permissions denies the export of this topic";
-	if (!mqtt_may_cross(m, c->session.account, CLUSTER_EXPORT, out->subject)) return MQTT_NOT_AUTHORIZED;
+
+	const char *denial = input_find_denial(c, out->subject);
+	if (denial && subject_is_of_bridge_state(out->subject)) {
+		/* A refusal would end the connection, and so stop all messages of the bridge. */
+		mqtt_connection_log(c, DIAG_INFO, "the state of the bridge on \"%.*s\" is dropped: %s",
+			SLICE_FMT(slice_first(message->topic, 256)), denial);
+		diag_count(m->diag, COUNTER_mqtt_refused);
+		out->subject = SLICE_NULL;
+		return MQTT_SUCCESS;
+	}
+	*why = denial;
+	if (denial) return MQTT_NOT_AUTHORIZED;
+
 	*why = "the message with its headers exceeds max_payload";
 	return input_fits_nats(c, out) ? MQTT_SUCCESS : MQTT_QUOTA_EXCEEDED;
 }
@@ -188,6 +216,15 @@ static uint64_t input_subscriptions_max(const struct mqtt_connection *c)
 	return u64_min(of_server > 0 ? (uint64_t)of_server : UINT64_MAX, of_user >= 0 ? (uint64_t)of_user : UINT64_MAX);
 }
 
+/* A bridge passes messages on, so it needs their retain flags, and its own messages would go round for ever. */
+static uint8_t input_grant_options(const struct mqtt_connection *c, struct slice filter, uint8_t options)
+{
+	if ((options & MQTT_OPTION_QOS) == 2 && c->server->conf->mqtt.downgrades_qos2) options--;
+	if (c->terms.is_bridge) options |= MQTT_OPTION_KEEP_RETAIN;
+	if (c->terms.is_bridge && !mqtt_filter_is_shared(filter)) options |= MQTT_OPTION_NO_LOCAL;
+	return options;
+}
+
 static void input_filters(struct mqtt_connection *c, const struct mqtt_input *in, bool is_subscribe)
 {
 	enum { FILTERS_MAX = 4096, FILTER_WORK = 20 };
@@ -200,8 +237,7 @@ static void input_filters(struct mqtt_connection *c, const struct mqtt_input *in
 			mqtt_connection_end(c, MQTT_QUOTA_EXCEEDED, NULL);
 			break;
 		}
-		const bool is_lowered = (options & MQTT_OPTION_QOS) == 2 && c->server->conf->mqtt.downgrades_qos2;
-		each.flags = is_lowered ? options - 1U : options;
+		each.flags = is_subscribe ? input_grant_options(c, each.name, options) : 0;
 		each.reason = input_check_filter(c, each.name, is_subscribe);
 		mqtt_item_put(&list, &each);
 		c->conn.net->work += FILTER_WORK;
@@ -239,7 +275,8 @@ static bool input_is_inside_probe(const struct mqtt_connection *c, uint16_t id)
 void mqtt_input_run(struct mqtt_connection *c, const struct mqtt_packet *packet)
 {
 	struct mqtt_input in;
-	const enum mqtt_reason fault = mqtt_input_parse(packet, c->terms.is_v5, &in);
+	const struct mqtt_packet checked = c->terms.is_v31 ? mqtt_packet_of_v31(packet) : *packet;
+	const enum mqtt_reason fault = mqtt_input_parse(&checked, c->terms.is_v5, &in);
 	const enum mqtt_type type = packet->type;
 	if (fault)
 		mqtt_connection_end(c, fault, NULL);

@@ -24,6 +24,7 @@ static void listing_describe(const struct client_entry *entry, struct client_fac
 		.is_websocket = c->conn.websocket != NULL,
 		.mqtt_protocol = c->phase == PHASE_GREETING ? "MQTT"
 				 : c->terms.is_v5           ? "MQTT 5"
+				 : c->terms.is_v31          ? "MQTT 3.1"
 							    : "MQTT 3.1.1",
 		.mqtt_client = buf_slice(&c->client_id) };
 	conn_tls_names(&c->conn, &f->tls_version, &f->tls_cipher);

@@ -77,7 +77,7 @@ static void output_connack(struct mqtt_connection *c, bool has_session)
 		buf_append_byte(&p, MQTT_PROPERTY_ASSIGNED_ID);
 		mqtt_put_text(&p, buf_slice(&c->client_id));
 	}
-	buf_append(&body, (uint8_t[]) { has_session, MQTT_SUCCESS }, 2);
+	buf_append(&body, (uint8_t[]) { has_session && !t->is_v31, MQTT_SUCCESS }, 2); /* 3.1 has no such flag */
 	if (t->is_v5) {
 		mqtt_put_varint(&body, p.n);
 		buf_append_slice(&body, buf_slice(&p));

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses the packets of clients, and refuses those that are malformed or a protocol error in either specification. */
+/* Parses the packets of clients, and refuses those that are malformed or a protocol error in their version. */
 #include "packet.h"
 
 #define BIT(name) ((uint64_t)1 << MQTT_PROPERTY_##name)
@@ -59,6 +59,33 @@ void mqtt_properties_forward(struct buf *to, struct slice checked)
 
 enum { RESERVED_FLAG = 1, CLEAN_FLAG = 2, WILL_FLAG = 4, WILL_QOS_SHIFT = 3, WILL_RETAIN_FLAG = 0x20 };
 enum { PASSWORD_FLAG = 0x40, USER_FLAG = 0x80 };
+enum { BRIDGE_LEVEL_BIT = 0x80 };
+
+static enum mqtt_reason version_check(struct slice name, uint32_t level, struct mqtt_hello *out)
+{
+	const uint32_t version = level & ~(uint32_t)BRIDGE_LEVEL_BIT;
+	const bool has_old_name = slice_eq(name, SLICE("MQIsdp"));
+	if (has_old_name ? version != 3 : version != 4 && version != 5) return MQTT_VERSION_UNSUPPORTED;
+
+	out->is_v31 = version == 3;
+	out->is_v5 = version == 5;
+	out->is_bridge = level & BRIDGE_LEVEL_BIT && !out->is_v5; /* version 5 has options for that */
+	return MQTT_SUCCESS;
+}
+
+/* Version 3.1 ignores the reserved flag, and the options of a will that is absent. */
+static uint32_t connect_flags_of_v31(uint32_t flags)
+{
+	const uint32_t will_options = 3 << WILL_QOS_SHIFT | WILL_RETAIN_FLAG;
+	return flags & ~(RESERVED_FLAG | (flags & WILL_FLAG ? 0 : will_options));
+}
+
+/* In version 3.1 the packet may end before a text that its flags announce. */
+static void credentials_take(struct mqtt_reader *r, uint32_t flags, struct mqtt_hello *out)
+{
+	if (flags & USER_FLAG && (r->left.n || !out->is_v31)) out->user = packet_take_utf8(r);
+	if (flags & PASSWORD_FLAG && (r->left.n || !out->is_v31)) out->password = mqtt_take_text(r);
+}
 
 static enum mqtt_reason will_take(struct mqtt_reader *r, struct mqtt_hello *out)
 {
@@ -79,35 +106,56 @@ enum mqtt_reason mqtt_hello_parse(const struct mqtt_packet *p, struct mqtt_hello
 	struct mqtt_reader r = { .left = p->body };
 	struct mqtt_delivery *will = &out->input.message;
 	const struct slice name = mqtt_take_text(&r);
-	const uint32_t level = mqtt_take_number(&r, 1), flags = mqtt_take_number(&r, 1);
+	const uint32_t level = mqtt_take_number(&r, 1);
+	uint32_t flags = mqtt_take_number(&r, 1);
 	*out = (struct mqtt_hello) { .is_clean = flags & CLEAN_FLAG, .has_will = flags & WILL_FLAG };
 	out->is_mqtt = p->type == MQTT_CONNECT && (slice_eq(name, SLICE("MQTT")) || slice_eq(name, SLICE("MQIsdp")));
 	if (!out->is_mqtt || r.has_failed) return MQTT_MALFORMED;
-	if (!slice_eq(name, SLICE("MQTT")) || (level != 4 && level != 5)) return MQTT_VERSION_UNSUPPORTED;
-	out->is_v5 = level == 5;
+	enum mqtt_reason reason = version_check(name, level, out);
+	if (reason) return reason;
+
+	if (out->is_v31) flags = connect_flags_of_v31(flags);
 	out->keepalive_s = (uint16_t)mqtt_take_number(&r, 2);
 	will->qos = flags >> WILL_QOS_SHIFT & 3;
 	will->is_retained = flags & WILL_RETAIN_FLAG;
-	if (p->flags || flags & RESERVED_FLAG || will->qos > 2 || (!out->has_will && (will->qos || will->is_retained)))
-		return MQTT_MALFORMED;
+	if ((p->flags && !out->is_v31) || flags & RESERVED_FLAG) return MQTT_MALFORMED;
+	if (will->qos > 2 || (!out->has_will && (will->qos || will->is_retained))) return MQTT_MALFORMED;
 	if (out->is_v5 ? p->is_padded : flags & PASSWORD_FLAG && !(flags & USER_FLAG)) return MQTT_MALFORMED;
-	enum mqtt_reason reason = out->is_v5 ? properties_take(&r, OF_CONNECT, &out->input.properties) : MQTT_SUCCESS;
+
+	reason = out->is_v5 ? properties_take(&r, OF_CONNECT, &out->input.properties) : MQTT_SUCCESS;
 	if (reason) return reason;
 	out->client_id = packet_take_utf8(&r);
 	reason = out->has_will ? will_take(&r, out) : MQTT_SUCCESS;
 	if (reason) return reason;
-	if (flags & USER_FLAG) out->user = packet_take_utf8(&r);
-	if (flags & PASSWORD_FLAG) out->password = mqtt_take_text(&r);
+	credentials_take(&r, flags, out);
 	if (r.has_failed || r.left.n) return MQTT_MALFORMED;
+
 	if (out->input.properties.present & BIT(AUTH_METHOD)) return MQTT_METHOD_UNSUPPORTED;
 	if (out->input.properties.present & BIT(AUTH_DATA)) return MQTT_PROTOCOL_ERROR;
-	const bool needs_id = !out->is_v5 && !out->is_clean;
+	const bool needs_id = out->is_v31 || (!out->is_v5 && !out->is_clean);
 	if (out->client_id.n > MQTT_CLIENT_ID_BYTES_MAX || (needs_id && out->client_id.n == 0))
 		return MQTT_CLIENT_ID_INVALID;
 	return MQTT_SUCCESS;
 }
 
 /* ---- later packets ---- */
+
+static uint8_t packet_fixed_flags(uint8_t type)
+{
+	return type == MQTT_SUBSCRIBE || type == MQTT_UNSUBSCRIBE || type == MQTT_PUBREL ? 2 : 0;
+}
+
+/* A client of that version sets DUP in any packet that it repeats, and need not clear the flags that have no use. */
+struct mqtt_packet mqtt_packet_of_v31(const struct mqtt_packet *p)
+{
+	enum { RETAIN_FLAG = 0x01, QOS_FLAGS = 0x06 };
+	struct mqtt_packet newer = *p;
+	if (p->type != MQTT_PUBLISH)
+		newer.flags = packet_fixed_flags(p->type);
+	else if (!(p->flags & QOS_FLAGS))
+		newer.flags &= RETAIN_FLAG;
+	return newer;
+}
 
 static enum mqtt_reason publish_take(const struct mqtt_packet *p, bool is_v5, struct mqtt_input *out)
 {
@@ -170,7 +218,7 @@ enum mqtt_reason mqtt_input_parse(const struct mqtt_packet *p, bool is_v5, struc
 	*out = (struct mqtt_input) { 0 };
 	if (p->type == 0 || (is_v5 && p->is_padded)) return MQTT_MALFORMED;
 	if (p->type == MQTT_PUBLISH) return publish_take(p, is_v5, out);
-	if (p->flags != (has_filters || p->type == MQTT_PUBREL ? 2 : 0)) return MQTT_MALFORMED;
+	if (p->flags != packet_fixed_flags(p->type)) return MQTT_MALFORMED;
 	if (has_filters || is_ack) {
 		out->id = (uint16_t)mqtt_take_number(&r, 2);
 		if (out->id == 0) return MQTT_MALFORMED;

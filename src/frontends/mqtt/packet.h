@@ -35,6 +35,8 @@ struct mqtt_input {
 };
 struct mqtt_hello {
 	bool is_mqtt, is_v5; /* also set for an invalid packet, as far as it could be read */
+	bool is_v31;         /* version 3.1; without either, 3.1.1 */
+	bool is_bridge;      /* another broker, which has set the highest bit of the protocol level */
 	bool is_clean, has_will;
 	uint16_t keepalive_s;
 	struct slice client_id, user, password;
@@ -44,6 +46,8 @@ struct mqtt_hello {
 /* These return MQTT_SUCCESS, or the reason for closing the connection. */
 must_check enum mqtt_reason mqtt_hello_parse(const struct mqtt_packet *p, struct mqtt_hello *out);
 must_check enum mqtt_reason mqtt_input_parse(const struct mqtt_packet *p, bool is_v5, struct mqtt_input *out);
+/* Returns a packet of version 3.1 with the flags that 3.1.1 demands. */
+struct mqtt_packet mqtt_packet_of_v31(const struct mqtt_packet *p);
 
 /* Section 3.8.3.1. */
 enum {

@@ -128,7 +128,7 @@ class Client:
             tail += self.props(**more) + text(topic) + text(payload)
         tail += b"".join(text(value) for value in (user, password) if value is not None)
         given = {**({"session": 3600} if keep else {}), **given}
-        return packet(CONNECT, text("MQTT") + struct.pack("!BBH", self.version, flags, keepalive) + self.props(**given) + tail)
+        return packet(CONNECT, text("MQIsdp" if self.version & 127 == 3 else "MQTT") + struct.pack("!BBH", self.version, flags, keepalive) + self.props(**given) + tail)
 
     def connect(self, *arguments, **options):
         self.send(self.hello(*arguments, **options))

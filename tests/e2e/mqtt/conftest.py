@@ -1,17 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-import socket
 import subprocess
 import types
 
 import pytest
 
 from harness import Server, free_port, until
-from mqtt_wire import CONFIG, Client, port_config
-
-
-def is_listening(port):
-    with socket.socket() as s:
-        return s.connect_ex(("127.0.0.1", port)) == 0
+from mqtt_wire import CONFIG, Client, is_listening, port_config
 
 
 @pytest.fixture(scope="module", params=["thebes", pytest.param("mosquitto", marks=pytest.mark.bulk)])

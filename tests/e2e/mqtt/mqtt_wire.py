@@ -20,6 +20,11 @@ def port_config(more=""):
     return f'mqtt {{ listen: "127.0.0.1:-1"\n{more} }}\n'
 
 
+def is_listening(port):
+    with socket.socket() as s:
+        return s.connect_ex(("127.0.0.1", port)) == 0
+
+
 def unique():
     return "u" + uuid.uuid4().hex[:12]
 
@@ -96,6 +101,23 @@ class Packet:
     dup = property(lambda self: bool(self.flags & 8))
 
 
+def parse(first_byte, r, version):
+    """Returns the packet whose body the Reader has."""
+    p = Packet(first_byte >> 4, first_byte & 15)
+    if p.kind == PUBLISH:
+        p.topic = r.value("text")
+    if p.kind == CONNACK:
+        p.present = [False, True][r.value("B")]
+    elif p.qos if p.kind == PUBLISH else p.kind < PINGREQ:
+        p.id = r.value("H")
+    if p.kind not in (PUBLISH, SUBACK, UNSUBACK) and r.left:
+        p.reason = r.value("B")
+    if version == 5:
+        p.properties = r.properties()
+    p.payload = r.left
+    return p
+
+
 class Closed(Exception):
     pass
 
@@ -147,19 +169,7 @@ class Client:
             raise Closed from None
         if len(r.left) < size:
             raise Closed
-        p = Packet(head[0] >> 4, head[0] & 15)
-        if p.kind == PUBLISH:
-            p.topic = r.value("text")
-        if p.kind == CONNACK:
-            p.present = [False, True][r.value("B")]
-        elif p.qos if p.kind == PUBLISH else p.kind < PINGREQ:
-            p.id = r.value("H")
-        if p.kind not in (PUBLISH, SUBACK, UNSUBACK) and r.left:
-            p.reason = r.value("B")
-        if self.version == 5:
-            p.properties = r.properties()
-        p.payload = r.left
-        return p
+        return parse(head[0], r, self.version)
 
     def expect(self, kind):
         """Returns the next packet of this kind, and keeps those before it. A PUBLISH may wait for the answers to PUBRELs."""
@@ -261,3 +271,5 @@ class Client:
     def drop(self):
         self.input.close()
         self.socket.close()
+
+    close = drop  # for contextlib.closing

@@ -7,6 +7,7 @@ static void delivery_check(const struct mqtt_delivery *first, bool is_v5)
 	struct buf block = { 0 }, written = { 0 };
 	struct mqtt_packet packet;
 	struct mqtt_delivery second;
+	(void)mqtt_filter_may_match(first->payload, first->topic);
 	mqtt_delivery_describe(&block, first);
 	(void)!mqtt_properties_put(&written, &(struct flow_msg) { .header = buf_slice(&block), .key = SLICE("k") });
 	buf_clear(&written);

@@ -77,6 +77,7 @@ enum mqtt_property_id {
 	MQTT_PROPERTY_RETAIN_AVAILABLE = 0x25,
 	MQTT_PROPERTY_USER = 0x26,
 	MQTT_PROPERTY_MAXIMUM_PACKET_SIZE = 0x27,
+	MQTT_PROPERTY_IDS_AVAILABLE = 0x29,
 	MQTT_PROPERTY_END = 0x2b,
 };
 /* Appends the meaning of a failure, or of a refusal in a CONNACK of version 3.1.1. */
@@ -134,5 +135,19 @@ void mqtt_put_packet(struct buf *to, enum mqtt_type type, unsigned flags, struct
 void mqtt_ack_put(struct buf *to, enum mqtt_type type, uint16_t id); /* MQTT_ACK_BYTES */
 /* Returns false, and appends nothing, if the packet would have more than `bytes_max`. */
 must_check bool mqtt_publish_put(struct buf *to, bool is_v5, const struct mqtt_delivery *delivery, size_t bytes_max);
+
+/* ---- the standard properties of a message as headers ---- */
+
+#define MQTT_EXPIRY_HEADER SLICE("Mqtt-Expiry") /* in seconds */
+#define MQTT_FORMAT_HEADER SLICE("Mqtt-Payload-Format")
+#define MQTT_CONTENT_TYPE_HEADER SLICE("Content-Type")
+#define MQTT_RESPONSE_HEADER SLICE("Mqtt-Response-Topic")
+#define MQTT_CORRELATION_HEADER SLICE("Mqtt-Correlation-Data") /* in base64 */
+
+/* Returns the name of the property's header, and appends its value; empty if the property has none. */
+struct slice mqtt_property_print(struct buf *value, const struct mqtt_property *p);
+/* Appends the property of a printable header, and sets its bit in *present. Returns false if the header stands for no
+ * property, has an invalid value, or is a repeat. */
+bool mqtt_property_put(struct buf *to, uint64_t *present, struct slice name, struct slice value);
 
 #endif

@@ -173,7 +173,8 @@ bool mqtt_log_in(struct driver *d, struct buf *refusal)
 		.window_max = SINK_WINDOW_MSGS,
 		.packet_bytes_max = UINT32_MAX,
 		.qos_max = 1,
-		.can_retain = true };
+		.can_retain = true,
+		.has_subscription_ids = m->is_v5 };
 	buf_clear(&m->in);
 	buf_clear(&m->out);
 	m->taken_bytes = 0;

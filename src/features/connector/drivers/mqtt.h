@@ -14,6 +14,15 @@
  *                                          └────> REFUSED */
 enum mqtt_phase { PHASE_DIALED, PHASE_MARKING, PHASE_MARKED, PHASE_REFUSED, PHASE_ACCEPTED, PHASE_SUBSCRIBED };
 
+/* The removal of filters that a named session has from earlier sources. */
+struct mqtt_cleanup {
+	uint64_t unanswered_count; /* of UNSUBSCRIBE packets */
+	uint16_t last_id;
+	uint64_t topic_hashes[64]; /* of the last topics whose other filters were removed */
+	size_t topic_count;
+	bool has_logged;
+};
+
 struct mqtt_source {
 	enum mqtt_phase phase;
 	struct buf refusal;
@@ -22,6 +31,7 @@ struct mqtt_source {
 	/* The position counts messages, logins and subscriptions, so that each gap has one of its own. */
 	uint64_t position, synced;
 	struct buf acks; /* MQTT_ACK_BYTES for each step between the two; zeroes if the step needs none */
+	struct mqtt_cleanup cleanup;
 };
 
 struct mqtt_sink {
@@ -63,6 +73,15 @@ bool mqtt_fail_with_reason(struct driver *d, const char *what, uint8_t reason);
 /* Appends why the connection has ended. Returns the broker's reason code, or 0. */
 uint8_t mqtt_end_print(struct buf *to, const struct mqtt *m);
 bool mqtt_fail_at_end(struct driver *d);
+
+/* ---- mqtt_filters.c ---- */
+
+/* Appends the source's SUBSCRIBE to `out`. For a new source in an old session, wider filters are removed behind it. */
+void mqtt_filters_subscribe(struct driver *d, bool is_new_source);
+/* Returns false if the message has come for an earlier filter, and the source's own does not match it. */
+bool mqtt_filters_admit(struct driver *d, const struct mqtt_delivery *delivery);
+
+/* ---- mqtt_source.c, mqtt_sink.c ---- */
 
 bool mqtt_seek(struct driver *d, struct slice position);
 bool mqtt_read(struct driver *d);

@@ -13,7 +13,7 @@
 struct mqtt_terms {
 	bool has_session;
 	uint8_t reason;
-	uint32_t session_s, keepalive_s, window_max, packet_bytes_max, qos_max, can_retain;
+	uint32_t session_s, keepalive_s, window_max, packet_bytes_max, qos_max, can_retain, has_subscription_ids;
 };
 struct mqtt_answer {
 	uint16_t id;
@@ -25,6 +25,9 @@ must_check bool mqtt_answer_parse(const struct mqtt_packet *p, bool is_v5, struc
 /* Adds the headers for the topic and the properties. */
 void mqtt_delivery_describe(struct buf *block, const struct mqtt_delivery *delivery);
 
+/* Returns false only if no broker delivers the topic for this filter. */
+bool mqtt_filter_may_match(struct slice filter, struct slice topic);
+
 /* ---- sending; no text is longer than MQTT_TEXT_BYTES_MAX ---- */
 
 struct mqtt_login {
@@ -34,8 +37,10 @@ struct mqtt_login {
 	uint16_t keepalive_s, window_max;
 };
 void mqtt_connect_put(struct buf *to, bool is_v5, const struct mqtt_login *login);
-void mqtt_subscribe_put(struct buf *to, bool is_v5, struct slice filter);
-/* Appends the user properties for a sink's message. Returns false if a header cannot be one. */
+enum { MQTT_SUBSCRIBE_PACKET_ID = 1 };
+void mqtt_subscribe_put(struct buf *to, bool is_v5, struct slice filter, uint32_t subscription_id /* 0: none */);
+void mqtt_unsubscribe_put(struct buf *to, bool is_v5, uint16_t id, struct slice filters /* of mqtt_put_text */);
+/* Appends the properties for a sink's message. Returns false if a header cannot be one. */
 must_check bool mqtt_properties_put(struct buf *to, const struct flow_msg *msg);
 
 #endif

@@ -65,8 +65,8 @@ static void source_subscribe(struct driver *d)
 	if (m->terms.session_s < connector_option_number(d->definition, "session_s"))
 		driver_log(d, "the broker keeps the session of an absent source for only %" PRIu32 " seconds",
 			m->terms.session_s);
+	mqtt_filters_subscribe(d, m->source.phase == PHASE_DIALED);
 	source_enter(&m->source, PHASE_SUBSCRIBED);
-	mqtt_subscribe_put(&m->out, m->is_v5, slice_of_str(d->definition->resource));
 	mqtt_flush(m);
 }
 
@@ -142,11 +142,17 @@ static bool source_on_publish(struct driver *d, const struct mqtt_packet *packet
 	struct mqtt_delivery delivery;
 	struct buf block = { 0 }, why = { 0 };
 	if (!mqtt_publish_parse(packet, m->is_v5, &delivery)) return mqtt_refuse_packet(d);
+	const enum mqtt_type ack = delivery.qos == 2 ? MQTT_PUBREC : MQTT_PUBACK;
+	if (!mqtt_filters_admit(d, &delivery)) {
+		source_advance(&m->source, ack, delivery.id);
+		return true;
+	}
+
 	mqtt_delivery_describe(&block, &delivery);
 	if (driver_must_wait_for(d, buf_slice(&block), delivery.payload.n, &why))
 		(void)driver_stall(d, "%s", buf_str(&why));
 	*is_taken = why.n == 0 && driver_emit(d, buf_slice(&block), delivery.payload);
-	if (*is_taken) source_advance(&m->source, delivery.qos == 2 ? MQTT_PUBREC : MQTT_PUBACK, delivery.id);
+	if (*is_taken) source_advance(&m->source, ack, delivery.id);
 	buf_deinit(&block);
 	buf_deinit(&why);
 	return true;
@@ -168,6 +174,14 @@ static bool source_on_answer(struct driver *d, const struct mqtt_packet *packet)
 	return true;
 }
 
+static bool source_on_unsuback(struct driver *d)
+{
+	struct mqtt_cleanup *c = &((struct mqtt *)d->state)->source.cleanup;
+	if (c->unanswered_count == 0) return mqtt_refuse_packet(d);
+	c->unanswered_count--;
+	return true;
+}
+
 /* Clears *is_taken if the packet is left for a later read. */
 static bool source_on_packet(struct driver *d, const struct mqtt_packet *packet, bool *is_taken)
 {
@@ -175,6 +189,7 @@ static bool source_on_packet(struct driver *d, const struct mqtt_packet *packet,
 	case MQTT_PUBLISH: return source_on_publish(d, packet, is_taken);
 	case MQTT_SUBACK:
 	case MQTT_PUBREL: return source_on_answer(d, packet);
+	case MQTT_UNSUBACK: return source_on_unsuback(d);
 	case MQTT_PINGRESP: return true;
 	case MQTT_DISCONNECT: *is_taken = false; return true;
 	default: return mqtt_refuse_packet(d);

@@ -51,6 +51,23 @@ static void an_mqtt_packet_is_taken_only_when_it_is_whole(void **state)
 	}
 }
 
+static void an_mqtt_source_keeps_each_topic_that_its_filter_may_match(void **state)
+{
+	static const struct {
+		const char *filter, *topic;
+		bool may_match;
+	} cases[] = { { "a/b", "a/b", true }, { "a/b", "a/c", false }, { "a/b", "a", false }, { "a/b", "a/b/", false },
+		{ "a/+", "a/", true }, { "a/+", "a", false }, { "a/+", "a/b/c", false }, { "a/#", "a", true },
+		{ "a/#", "a/b/c", true }, { "a/#", "ab", false }, { "+/+", "/", true }, { "a/+", "a/v1.2", true },
+		{ "$share/g/a/+", "a/b", true }, { "$share/g/a/+", "b/b", false }, { "$queue/a", "a", true },
+		{ "a/v1.2", "a/v1/2", true }, { "a/b", "a.b", false } };
+	(void)state;
+	for (size_t i = 0; i < COUNT_OF(cases); i++)
+		if (mqtt_filter_may_match(slice_of_str(cases[i].filter), slice_of_str(cases[i].topic)) !=
+			cases[i].may_match)
+			fail_msg("%s and %s", cases[i].filter, cases[i].topic);
+}
+
 static void control_characters_of_mqtt_keep_their_bytes_in_headers(void **state)
 {
 	const struct mqtt_packet packet = {
@@ -121,6 +138,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_value_is_never_syntax_in_a_computed_name),
 		cmocka_unit_test(an_mqtt_packet_is_taken_only_when_it_is_whole),
+		cmocka_unit_test(an_mqtt_source_keeps_each_topic_that_its_filter_may_match),
 		cmocka_unit_test(control_characters_of_mqtt_keep_their_bytes_in_headers),
 		cmocka_unit_test(a_kafka_position_keeps_as_many_marks_as_fit),
 		cmocka_unit_test(a_kafka_source_reads_further_ahead_only_while_that_takes_little_memory),

@@ -31,6 +31,15 @@ static void node_close_connections(struct node *n)
 	io_timer_start(n->io, &n->timer, STOP_WAIT_NS_MAX);
 }
 
+static void node_hand_over(struct node *n)
+{
+	n->is_draining_mqtt = false;
+	n->is_handing_over = true;
+	jetstream_hand_over(&n->jetstream);
+	if (jetstream_has_handed_over(&n->jetstream)) node_close_connections(n);
+}
+
+/* MQTT comes first, because the leader of its store is needed for the wills, and may be this node. */
 static void node_begin_stop(struct node *n)
 {
 	bool was_serving = n->state != NODE_STARTING;
@@ -38,9 +47,14 @@ static void node_begin_stop(struct node *n)
 	diag_line(&n->diag, DIAG_INFO, "Initiating Shutdown...");
 	node_close_listeners(n);
 	io_timer_stop(n->io, &n->timer);
-	if (was_serving) jetstream_hand_over(&n->jetstream);
-	n->is_handing_over = was_serving && !jetstream_has_handed_over(&n->jetstream);
-	if (!n->is_handing_over) node_close_connections(n);
+	if (!was_serving) {
+		node_close_connections(n);
+		return;
+	}
+
+	mqtt_drain(n->jetstream.api.mqtt);
+	n->is_draining_mqtt = true;
+	if (mqtt_is_drained(n->jetstream.api.mqtt)) node_hand_over(n);
 }
 
 void node_stop(struct node *n, bool at_once)
@@ -73,8 +87,9 @@ static void node_stop_flushing(struct node *n)
 void node_stop_step(struct node *n)
 {
 	if (n->state == NODE_LAME && n->clients.count == 0) node_begin_stop(n);
+	if (n->is_draining_mqtt && mqtt_is_drained(n->jetstream.api.mqtt)) node_hand_over(n);
 	if (n->is_handing_over && jetstream_has_handed_over(&n->jetstream)) node_close_connections(n);
-	if (n->state != NODE_STOPPING || n->is_handing_over) return;
+	if (n->state != NODE_STOPPING || n->is_draining_mqtt || n->is_handing_over) return;
 	if (n->clients.count == 0 && node_audit_is_closed(n)) { /* no more requests can come */
 		n->monitor.store = (struct monitor_store) { 0 };
 		jetstream_close(&n->jetstream);

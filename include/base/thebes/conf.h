@@ -417,7 +417,7 @@ struct conf {
 		const char *problem; /* the first error in the map; NULL: none */
 		const char *user, *password, *token, *no_auth_user, *domain;
 		uint64_t auth_timeout_ns, keepalive_ns_max, session_expiry_ns_max; /* 0: the usual one; no limit */
-		int64_t in_flight_max, replicas, queued_msgs_max, memory_bytes_max;
+		int64_t in_flight_max, replicas, queued_msgs_max, memory_bytes_max, store_generation;
 		bool rejects_qos2, downgrades_qos2;
 	} mqtt;
 	struct conf_web {

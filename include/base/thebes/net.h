@@ -125,8 +125,12 @@ struct conn_ops {
 	/* The conn ends without a call of the owner: at most once, and not after conn_close or conn_close_flushed.
 	 * The conn is closed when this returns; after EOF, pending output is written first. */
 	void (*on_end)(struct conn *c, enum conn_end why);
+	/* A write that had to wait is complete, and no other one waits. May be NULL. */
+	void (*on_drain)(struct conn *c);
 	/* Last callback: the owner may free the memory. */
 	void (*on_closed)(struct conn *c);
+	/* The owner limits the output and detects a dead peer, so write_deadline_ns applies only after the close. */
+	bool has_no_deadline;
 };
 enum conn_state { CONN_NEW, CONN_OPEN, CONN_FLUSHING, CONN_CLOSING, CONN_CLOSED };
 /* Reasons for a conn not to read; it reads while no bit is set. */

@@ -25,6 +25,10 @@ struct mqtt_parts {
 	const struct catalogue *catalogue;
 };
 struct mqtt_server *mqtt_new(const struct mqtt_parts *parts);
+/* Begins a planned stop: ends all connections, so that their wills are published now. */
+void mqtt_drain(struct mqtt_server *m);
+/* Returns true when the stores have committed these ends and wills, or the time for that is over. */
+bool mqtt_is_drained(const struct mqtt_server *m);
 /* Closes the port and all connections, and stops to lead. Sessions stay stored. Call it before the stations close. */
 void mqtt_close(struct mqtt_server *m);
 void mqtt_free(struct mqtt_server *m); /* after its connections have closed */

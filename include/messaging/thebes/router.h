@@ -40,6 +40,7 @@ enum msg_flags {
 	MSG_IMPORTS_DONE = 1024, /* with MSG_FROM_GATEWAY: that cluster has applied the imports of streams */
 	MSG_NEEDS_NO_ACK = 2048, /* a consumer's delivery whose reply subject only describes it */
 	MSG_STORED_BY_MQTT = 4096, /* the station of this account and cluster has stored it already */
+	MSG_FROM_MQTT = 8192,      /* the MQTT sessions of this account and cluster have it already */
 };
 
 /* Who may receive a message that the server publishes on behalf of a requester. The server has all permissions; the
@@ -190,6 +191,8 @@ enum sub_leaf {
 /* Members of a queue group whose name begins like this accept no deliveries of consumers, and are no interest for them.
  * Every server passes the name on with the interest. */
 #define QUEUE_WITHOUT_DELIVERIES SLICE("_nodeliveries_.")
+/* The same, and the members get a request without counting as its responders. */
+#define QUEUE_OF_OBSERVERS SLICE("_nodeliveries_.observers.")
 
 /* What a sub stands for. */
 enum sub_role {
@@ -267,6 +270,7 @@ struct router {
 		struct sink *route, *leaf;
 		uint8_t outside; /* a bit for SUB_SPOKE, SUB_HUB and SUB_GATEWAY if such a sub has accepted it */
 		uint32_t imported_bytes; /* its part of `imported`, at the end */
+		uint32_t observer_count; /* groups of observers that have accepted it, if it is a request */
 	} chosen;
 	struct sink *chosen_gateway; /* the same, or that of a nested message: it acts for all gateways */
 	bool is_only_receiver;       /* for its sink_ops.chosen: a single sub has accepted the message */
@@ -291,8 +295,8 @@ void router_weight_set(struct sub *s, uint32_t weight);
 
 /* Delivers m to every matching plain sub and to one member of each matching queue group (groups of one name over all
  * patterns are one group). Local members are tried from a random start, then remote ones by weight, then
- * other clusters by their round trip, until one accepts (spec §1.6). Returns the number of deliveries: 0 means "no responders" if the message has a reply subject.
- * A subject with an empty token matches nothing. */
+ * other clusters by their round trip, until one accepts (spec §1.6). Returns the number of deliveries: 0 means "no responders" if the message has a reply subject,
+ * and QUEUE_OF_OBSERVERS does not count then. A subject with an empty token matches nothing. */
 size_t router_publish(struct router *r, const struct msg *m);
 /* Shows up to MSG_PREVIEWS_MAX messages to their receivers, before any is published. Changes nothing that a client could
  * observe. Returns true if one of them got a preview. */

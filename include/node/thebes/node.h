@@ -129,6 +129,7 @@ struct node {
 	struct node_malloc_trim malloc_trim;
 	struct node_reload *reload; /* owned, NULL if none is in progress */
 	bool reload_again;          /* requested during another one, or before the node was serving */
+	bool is_draining_mqtt;      /* stopping: the ends of MQTT connections are not stored yet */
 	bool is_handing_over;       /* stopping: connections stay open until other nodes lead */
 	uint64_t lame_until_ns, close_until_ns;
 	uint64_t users_revision; /* of the catalogue, when the connections were last checked against it */

@@ -147,11 +147,20 @@ static void conn_finish(struct conn *c)
 	conn_close_written(c);
 }
 
+static void conn_start_deadline(struct conn *c)
+{
+	c->blocked_deadline_ns = io_now_ns(c->net->io) + c->net->write_deadline_ns;
+	if (c->ops->has_no_deadline && c->state == CONN_OPEN) return;
+	list_push_back(&c->net->blocked, &c->link_by_blocked);
+	net_watch(c->net, c->blocked_deadline_ns);
+}
+
 void conn_close_flushed(struct conn *c)
 {
 	if (c->state != CONN_OPEN) return;
 	if (c->websocket) websocket_write_close(c);
 	c->state = CONN_FLUSHING;
+	if (c->writing && !list_is_linked(&c->link_by_blocked)) conn_start_deadline(c);
 	conn_drop_input(c);
 	io_stream_read_start(c->stream); /* a peer may read only after it has sent everything */
 	conn_finish(c);
@@ -557,9 +566,7 @@ void conn_write_started(struct conn *c, enum io_write result)
 		return;
 	}
 	c->writing = true;
-	c->blocked_deadline_ns = io_now_ns(c->net->io) + c->net->write_deadline_ns;
-	list_push_back(&c->net->blocked, &c->link_by_blocked);
-	net_watch(c->net, c->blocked_deadline_ns);
+	conn_start_deadline(c);
 }
 
 void conn_flush(struct conn *c)
@@ -583,6 +590,7 @@ static void conn_on_drain(void *owner)
 	struct conn *c = owner;
 	conn_write_done(c);
 	conn_flush(c);
+	if (c->state == CONN_OPEN && !c->writing && c->ops->on_drain) c->ops->on_drain(c);
 }
 
 static const struct io_stream_ops conn_io_ops = {

@@ -49,7 +49,8 @@ static void frame_describe_sender(struct proxy_frame *f, const struct msg *m)
 static bool msg_has_other_receivers(struct proxy *p, const struct proxy_sub *s, const struct msg *m)
 {
 	p->asking = s;
-	bool has_others = router_has_interest(&s->home->account->router, m->subject, SLICE_NULL);
+	bool has_others = router_has_receiver(
+		&s->home->account->router, &(struct msg) { .subject = m->subject, .reply = m->reply });
 	p->asking = NULL;
 	return has_others;
 }

@@ -65,8 +65,9 @@ static void admin_print_session(struct buf *b, const struct mqtt_leader *l, cons
 	json_put_u64(b, "queued", s->queue.count);
 	json_put_u64(b, "unacknowledged", s->queue.sent_count);
 	if (s->offline_ms) json_put_time(b, "offline_since", (int64_t)(s->offline_ms * NS_PER_MS));
-	if (s->offline_ms && s->expiry_s != MQTT_NEVER_EXPIRES)
-		json_put_time(b, "expires", (int64_t)(s->offline_ms * NS_PER_MS + SECONDS(s->expiry_s)));
+	if (s->offline_ms && mqtt_session_expiry_s(l, s) != MQTT_NEVER_EXPIRES)
+		json_put_time(
+			b, "expires", (int64_t)(s->offline_ms * NS_PER_MS + SECONDS(mqtt_session_expiry_s(l, s))));
 	json_end_object(b);
 }
 

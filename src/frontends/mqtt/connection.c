@@ -47,6 +47,7 @@ void mqtt_connection_free_if_done(struct mqtt_connection *c)
 	if (c->edge || !c->is_socket_closed) return;
 	struct buf *const texts[] = { &c->client_id, &c->user, &c->password, &c->token, &c->jwt, &c->hello };
 	for (size_t i = 0; i < COUNT_OF(texts); i++) connection_forget(texts[i]);
+	buf_deinit(&c->quota.qos2_ids);
 	connection_free_aliases(c->aliases_in);
 	connection_free_aliases(c->aliases_out);
 	mem_free(c);
@@ -69,6 +70,11 @@ static void connection_detach(struct mqtt_connection *c, enum close_reason why, 
 void mqtt_connection_end(struct mqtt_connection *c, enum mqtt_reason why, struct mqtt_item *detach)
 {
 	struct buf text = { 0 };
+	if (c->is_close_deferred) {
+		c->is_close_deferred = false;
+		mqtt_output_refusal(c, MQTT_SHUTTING_DOWN);
+		conn_close_flushed(&c->conn);
+	}
 	if (c->phase == PHASE_ENDED) return;
 	if (why) {
 		const bool is_usual =
@@ -99,11 +105,18 @@ static void connection_on_closed(struct conn *conn)
 	mqtt_connection_free_if_done(c);
 }
 
-void mqtt_connections_close(struct mqtt_server *m)
+void mqtt_connections_end(struct mqtt_server *m)
 {
-	while (!list_is_empty(&m->connections))
-		mqtt_connection_end(
-			CONTAINER_OF(m->connections.next, struct mqtt_connection, link), MQTT_SHUTTING_DOWN, NULL);
+	while (!list_is_empty(&m->connections)) {
+		struct mqtt_connection *c = CONTAINER_OF(m->connections.next, struct mqtt_connection, link);
+		if (!c->edge) {
+			mqtt_connection_end(c, MQTT_SHUTTING_DOWN, NULL);
+			continue;
+		}
+		conn_hold(&c->conn);
+		connection_detach(c, CLOSE_SERVER_SHUTDOWN, NULL);
+		c->is_close_deferred = true;
+	}
 }
 
 /* A client is not silent while the server does not read. */
@@ -195,7 +208,7 @@ static void connection_join(struct mqtt_connection *c, const struct mqtt_hello *
 	mqtt_edge_request(c,
 		&(struct mqtt_item) { FRAME_MQTT_CONNECT, .name = buf_slice(&name),
 			.user = auth_session_principal(&c->session), .properties = auth_session_grant(&c->session),
-			.flags = hello->is_clean ? ITEM_CLEAN : 0, .expiry_s = c->terms.expiry_s,
+			.flags = mqtt_edge_flags(c) | (hello->is_clean ? ITEM_CLEAN : 0), .expiry_s = c->terms.expiry_s,
 			.delay_s = hello->will_properties.numbers[MQTT_PROPERTY_WILL_DELAY], .window = c->terms.window,
 			.payload = buf_slice(&will) },
 		MQTT_CONNACK, 0);
@@ -339,9 +352,17 @@ static size_t connection_on_data(struct conn *conn, const uint8_t *p, size_t n)
 
 /* ---- starting ---- */
 
-static const struct conn_ops connection_ops = {
-	.on_data = connection_on_data, .on_end = connection_on_end, .on_closed = connection_on_closed
-};
+static void connection_on_drain(struct conn *conn)
+{
+	mqtt_output_report(CONTAINER_OF(conn, struct mqtt_connection, conn));
+}
+
+/* A slow client holds back its deliveries, and its keep-alive decides whether it is dead. */
+static const struct conn_ops connection_ops = { .on_data = connection_on_data,
+	.on_end = connection_on_end,
+	.on_drain = connection_on_drain,
+	.on_closed = connection_on_closed,
+	.has_no_deadline = true };
 
 static struct mqtt_connection *connection_new(struct mqtt_server *m)
 {
@@ -377,5 +398,5 @@ void mqtt_accept_websocket(
 	buf_append_slice(&c->jwt, cookies->jwt);
 	conn_move(&c->conn, conn, &connection_ops, m->clients->mem_quota);
 	conn_resume(&c->conn);
-	if (m->is_closed) mqtt_connection_end(c, MQTT_SHUTTING_DOWN, NULL);
+	if (m->drain_until_ns) mqtt_connection_end(c, MQTT_SHUTTING_DOWN, NULL);
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The packet ids of deliveries with QoS 2, after a load. A store that was put back from copies of its files looks like any
- * other, and a client may then hold any id from the lost time. So each id is doubtful until the client has read a PUBREL
- * for it. A probe sends these PUBRELs for a range of positions, before the first of them is delivered with QoS 2.
+/* After a rollback, a client may hold the packet id of a delivery with QoS 2 that the store has lost. It would take the next
+ * message with that id for a repeat, and drop it. The store cannot know these ids, so all are doubtful until the client has
+ * read a PUBREL for them. A probe sends these PUBRELs for a range of positions, before the first is delivered with QoS 2.
  *
  *   doubtful ──probe──┬─ the last PUBCOMP ───────────────────────────────┬──> free, committed ──> deliveries
  *                     └─ no answer ──> one delivery, the witness: PUBREC ─┘
@@ -12,6 +12,7 @@
 
 enum {
 	PROBE_AHEAD_MIN = 32,
+	PROBE_REFUSALS_MAX = 3,
 	NODE_PROBED_IDS_MAX = 128 * 1024, /* the last probe may exceed it */
 	/* Longer than a link may be silent, so that a lost answer does not make a witness. Ticks stand still while the
 	 * process does. */
@@ -20,7 +21,6 @@ enum {
 
 static void doubt_record(struct mqtt_leader *l, struct mqtt_session *s)
 {
-	s->doubt.is_unrecorded = false;
 	(void)mqtt_store_put(l, &(struct mqtt_item) { RECORD_MQTT_DOUBT, .session = s->number,
 					.position = s->doubt.after, .id = s->doubt.count });
 }
@@ -32,12 +32,22 @@ void mqtt_doubt_begin(struct mqtt_session *s, uint64_t sent_max)
 	if (mqtt_session_is_group(s) || s->expiry_s == 0) return;
 	d->after = d->count ? u64_min(d->after, sent_max) : sent_max;
 	d->count = UINT16_MAX;
-	d->is_unrecorded = true;
 }
 
-void mqtt_doubt_on_entry(struct mqtt_leader *l, struct mqtt_session *s)
+/* Some libraries, such as rumqttc, end the connection at a PUBREL for an unknown id, and would never get a message again. */
+void mqtt_doubt_on_disconnect(struct mqtt_leader *l, struct mqtt_session *s)
 {
-	if (s->doubt.is_unrecorded) doubt_record(l, s);
+	struct mqtt_doubt *d = &s->doubt;
+	if (!d->probe_last || d->is_ignored) return;
+	d->refusal_count++;
+	if (d->refusal_count < PROBE_REFUSALS_MAX) return;
+
+	d->count = d->refusal_count = 0;
+	mqtt_account_warn(l->account,
+		"client \"%.*s\" may drop messages with QoS 2 whose packet ids it holds from before the restore, "
+		"because it "
+		"disconnects when they are released",
+		SLICE_FMT(slice_from(s->name, (size_t)slice_find(s->name, 0) + 1)));
 }
 
 bool mqtt_node_can_probe(const struct mqtt_node *n) { return n->probed_id_count < NODE_PROBED_IDS_MAX; }
@@ -105,6 +115,7 @@ static void doubt_end_probe(struct mqtt_leader *l, struct mqtt_session *s)
 	doubt_stop_waiting(s);
 	d->count = (uint16_t)(d->count - (d->probe_last - d->after));
 	d->after = d->probe_last;
+	d->refusal_count = 0;
 	mqtt_doubt_cancel_probe(s);
 	doubt_record(l, s);
 	s->batch = l->store.last_batch;

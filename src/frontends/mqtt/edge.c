@@ -73,6 +73,13 @@ void mqtt_edge_answer_here(
 	mqtt_item_put(&q->late_answer, &answer);
 }
 
+uint64_t mqtt_edge_flags(const struct mqtt_connection *c)
+{
+	return ITEM_PACED | (c->terms.is_v5 ? 0 : ITEM_NO_RESPONSES);
+}
+
+bool mqtt_edge_is_idle(const struct mqtt_edge *e) { return list_is_empty(&e->members); }
+
 bool mqtt_edge_is_busy(const struct mqtt_edge *e)
 {
 	return !e->is_up || e->request_bytes > EDGE_REQUEST_BYTES_MAX || mqtt_link_is_congested(&e->link);
@@ -144,12 +151,14 @@ static void edge_resume(struct mqtt_edge *e)
 	e->is_up = true;
 	e->down_since_ns = 0;
 	LIST_EACH (at, &e->members) {
-		const struct mqtt_connection *c = CONTAINER_OF(at, struct mqtt_connection, link_by_edge);
+		struct mqtt_connection *c = CONTAINER_OF(at, struct mqtt_connection, link_by_edge);
+		c->unreported = 0; /* the leader counts anew on each link */
 		const struct mqtt_request *first =
 			list_is_empty(&c->requests) ? NULL : CONTAINER_OF(c->requests.next, struct mqtt_request, link);
 		if (!first || first->reply != MQTT_CONNACK)
-			mqtt_link_put(&e->link, &(struct mqtt_item) { FRAME_MQTT_RESUME, .connection = c->id,
-							.position = c->position, .window = c->terms.window });
+			mqtt_link_put(&e->link,
+				&(struct mqtt_item) { FRAME_MQTT_RESUME, .connection = c->id, .position = c->position,
+					.window = c->terms.window, .flags = mqtt_edge_flags(c) });
 		LIST_EACH (each, &c->requests) {
 			struct mqtt_request *q = CONTAINER_OF(each, struct mqtt_request, link);
 			if (!q->is_answered) edge_repeat(e, q);

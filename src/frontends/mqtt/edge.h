@@ -57,7 +57,8 @@ struct mqtt_connection {
 	struct list link, link_by_edge;
 	enum mqtt_phase phase;
 	bool has_connack, has_yielded, is_socket_closed;
-	uint64_t id; /* unique in the cluster, also over restarts */
+	bool is_close_deferred; /* it has ended, and its socket stays open until the leader has answered */
+	uint64_t id;            /* unique in the cluster, also over restarts */
 	struct io_addr peer;
 	struct auth_login login;
 	struct auth_session session;
@@ -69,7 +70,12 @@ struct mqtt_connection {
 	struct list requests; /* owned, oldest first */
 	uint64_t last_request;
 	size_t request_count, request_bytes;
-	uint64_t position;                    /* of the last delivery */
+	uint64_t position;   /* of the last delivery */
+	uint64_t unreported; /* the value for the next FRAME_MQTT_WRITTEN; 0: none is due */
+	struct {             /* publishes that count against MQTT_RECEIVE_MAXIMUM */
+		uint32_t qos1_count;
+		struct buf qos2_ids; /* of uint16_t */
+	} quota;
 	struct buf *aliases_in, *aliases_out; /* owned: MQTT_ALIASES_MAX topics each; NULL until the first */
 	struct {
 		uint64_t after, last;   /* the positions of the latest probe */
@@ -91,7 +97,8 @@ void mqtt_edge_request(struct mqtt_connection *c, struct mqtt_item *frame, enum 
 /* Answers a packet without the leader, after all earlier ones. */
 void mqtt_edge_answer_here(
 	struct mqtt_connection *c, enum mqtt_type reply, uint16_t id, enum mqtt_reason reason, const char *why);
-bool mqtt_edge_is_busy(const struct mqtt_edge *e); /* input has to wait */
+uint64_t mqtt_edge_flags(const struct mqtt_connection *c); /* for CONNECT and RESUME */
+bool mqtt_edge_is_busy(const struct mqtt_edge *e);         /* input has to wait */
 
 /* ---- connection.c ---- */
 
@@ -109,6 +116,12 @@ size_t mqtt_connection_packet_bytes_max(const struct mqtt_connection *c);
 void mqtt_listing_add(struct mqtt_connection *c);
 enum close_reason mqtt_listing_reason(const struct mqtt_connection *c, enum mqtt_reason why);
 
+/* ---- quota.c ---- */
+
+/* Returns MQTT_SUCCESS, or the reason for closing the connection. */
+must_check enum mqtt_reason mqtt_quota_take(struct mqtt_connection *c, const struct mqtt_delivery *publish);
+void mqtt_quota_on_answer(struct mqtt_connection *c, enum mqtt_type type, uint16_t id, bool is_refusal);
+
 /* ---- input.c ---- */
 
 /* Builds the PUBLISH frame of a message or a will in the server's scratch, and checks the permission. Its subject is empty
@@ -125,6 +138,7 @@ bool mqtt_may_subscribe(const struct mqtt_connection *c, const struct mqtt_patte
 /* These do nothing for an ended connection, and may end it. */
 void mqtt_output_answer(struct mqtt_connection *c, enum mqtt_type type, uint16_t id, const struct mqtt_item *answer);
 void mqtt_output_delivery(struct mqtt_connection *c, const struct mqtt_item *delivery);
+void mqtt_output_report(struct mqtt_connection *c); /* lets the leader send on, unless the socket is full */
 void mqtt_output_probe(struct mqtt_connection *c, const struct mqtt_item *probe);
 void mqtt_output_refusal(
 	struct mqtt_connection *c, enum mqtt_reason why); /* CONNACK or DISCONNECT; it does not end it */

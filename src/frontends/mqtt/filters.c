@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Subscriptions and their filters. A filter subscribes twice: in the leader's own router, which finds all filters of a message
  * at once, and in that of the account, through which the messages of NATS clients arrive from every node. There all
- * filters are one queue group, so a message arrives once, and no consumer takes a filter for its receiver. */
+ * filters are one queue group, so a message arrives once, and no consumer takes a filter for its receiver.
+ *
+ * That group only observes requests. Otherwise a session that cannot answer would turn "no responders" into a time-out. A
+ * filter with a client that can answer joins a second group, which counts as a responder and delivers nothing. */
 #include "leader.h"
 
 enum {
@@ -11,15 +14,84 @@ enum {
 	SUBSCRIPTION_COST_BYTES = sizeof(struct mqtt_subscription) + 64,
 };
 
-/* ---- filters ---- */
+struct mqtt_responder {
+	struct mqtt_leader *leader; /* borrowed */
+	struct sink sink;
+	struct sub sub, parent_sub;
+};
+enum { RESPONDER_COST_BYTES = sizeof(struct mqtt_responder) + ROUTER_COST_BYTES / 2 };
 
 /* A wildcard at the beginning does not match a topic that begins with `$` (MQTT-4.7.2-1). */
+static bool sub_hides(const struct sub *sub, const struct msg *m)
+{
+	const bool is_open = sub->subject.p[0] == '*' ? sub->subject.n == 1 || sub->subject.p[1] == '.'
+						      : slice_eq(sub->subject, SLICE(">"));
+	return is_open && m->subject.p[0] == '$';
+}
+
+/* ---- responders ---- */
+
+static bool responder_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
+{
+	const struct mqtt_responder *r = CONTAINER_OF(sink, struct mqtt_responder, sink);
+	return m->reply.n && !sub_hides(sub, m) && mqtt_publish_is_for_sessions(r->leader, m);
+}
+
+static void responder_subscribe(struct mqtt_responder *r, struct sub *sub, struct slice subject)
+{
+	sub->sink = &r->sink;
+	const enum err e = router_subscribe(
+		&r->leader->account->account->router, sub, subject, buf_slice(&r->leader->responder_queue));
+	ASSERT(e == OK);
+}
+
+/* The filter `#` is that of monitors, and would be a responder to every request of the account. */
+static void filter_add_responder(struct mqtt_filter *f)
+{
+	static const struct sink_ops ops = { .deliver = responder_deliver };
+	const struct slice subject = f->subs[OWN_SUB].subject;
+	f->responder_count++;
+	if (f->responder || slice_eq(subject, SLICE(">"))) return;
+
+	struct mqtt_responder *r = f->responder = NEW(struct mqtt_responder);
+	*r = (struct mqtt_responder) { .leader = f->leader, .sink = { &ops } };
+	f->leader->totals.memory_bytes += RESPONDER_COST_BYTES;
+	responder_subscribe(r, &r->sub, subject);
+	if (f->parent_subs) responder_subscribe(r, &r->parent_sub, f->parent_subs[OWN_SUB].subject);
+}
+
+static void filter_remove_responder(struct mqtt_filter *f)
+{
+	ASSERT(f->responder_count > 0);
+	f->responder_count--;
+	if (f->responder_count || !f->responder) return;
+
+	router_unsubscribe(&f->responder->sub);
+	router_unsubscribe(&f->responder->parent_sub);
+	f->leader->totals.memory_bytes -= RESPONDER_COST_BYTES;
+	mem_free(f->responder);
+	f->responder = NULL;
+}
+
+void mqtt_session_set_responder(struct mqtt_session *s, bool is_responder)
+{
+	if (s->is_responder == is_responder) return;
+	s->is_responder = is_responder;
+	LIST_EACH (at, &s->subscriptions) {
+		struct mqtt_filter *f = CONTAINER_OF(at, struct mqtt_subscription, link_by_session)->filter;
+		if (is_responder)
+			filter_add_responder(f);
+		else
+			filter_remove_responder(f);
+	}
+}
+
+/* ---- filters ---- */
+
 static bool filter_deliver(struct sink *sink, struct sub *sub, const struct msg *m)
 {
 	struct mqtt_filter *f = CONTAINER_OF(sink, struct mqtt_filter, sink);
-	const bool is_open = sub->subject.p[0] == '*' ? sub->subject.n == 1 || sub->subject.p[1] == '.'
-						      : slice_eq(sub->subject, SLICE(">"));
-	if (is_open && m->subject.p[0] == '$') return false;
+	if (sub_hides(sub, m)) return false;
 	if (sub->router != &f->leader->router) return mqtt_publish_from_nats(f->leader, m);
 	buf_append(&f->leader->matches, &f, sizeof(struct mqtt_filter *));
 	return true;
@@ -75,6 +147,7 @@ static struct mqtt_filter *filter_get(struct mqtt_leader *l, struct slice name)
 
 static void filter_free(struct mqtt_leader *l, struct mqtt_filter *f)
 {
+	ASSERT(!f->responder);
 	for (size_t i = 0; i < COUNT_OF(f->subs); i++) {
 		router_unsubscribe(&f->subs[i]);
 		if (f->parent_subs) router_unsubscribe(&f->parent_subs[i]);
@@ -113,6 +186,7 @@ static struct mqtt_subscription *subscription_add(struct mqtt_leader *l, struct 
 	list_push_back(&f->subscriptions, &u->link_by_filter);
 	map_put(&l->subscriptions, u);
 	f->count++;
+	if (s->is_responder) filter_add_responder(f);
 	s->subscription_count++;
 	s->shared_count += f->group_name.n > 0;
 	l->totals.memory_bytes += SUBSCRIPTION_COST_BYTES + f->name.n;
@@ -149,6 +223,7 @@ void mqtt_subscription_remove(struct mqtt_leader *l, struct mqtt_subscription *u
 	s->shared_count -= f->group_name.n > 0;
 	l->totals.memory_bytes -= SUBSCRIPTION_COST_BYTES + f->name.n;
 	mem_free(u);
+	if (s->is_responder) filter_remove_responder(f);
 	if (--f->count) return;
 	struct mqtt_session *group =
 		l->phase == LEADER_SERVING && f->group_name.n ? map_get(&l->by_name, f->group_name) : NULL;
@@ -162,8 +237,9 @@ void mqtt_filters_init(struct mqtt_leader *l)
 {
 	router_init(&l->router, l->server->seed);
 	/* The leaders of other clusters need a copy too, so each has a name of its own. */
-	buf_printf(&l->queue, "%.*s%016llx", SLICE_FMT(QUEUE_WITHOUT_DELIVERIES),
-		(unsigned long long)io_random_u64(l->server->io));
+	const unsigned long long name = io_random_u64(l->server->io);
+	buf_printf(&l->queue, "%.*s%016llx", SLICE_FMT(QUEUE_OF_OBSERVERS), name);
+	buf_printf(&l->responder_queue, "%.*s%016llx", SLICE_FMT(QUEUE_WITHOUT_DELIVERIES), name);
 	map_init(&l->filters, l->server->seed, filter_key);
 	map_init(&l->subscriptions, l->server->seed, subscription_pair);
 }
@@ -175,4 +251,5 @@ void mqtt_filters_deinit(struct mqtt_leader *l)
 	map_deinit(&l->subscriptions);
 	buf_deinit(&l->matches);
 	buf_deinit(&l->queue);
+	buf_deinit(&l->responder_queue);
 }

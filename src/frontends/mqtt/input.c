@@ -132,6 +132,7 @@ static void input_publish(struct mqtt_connection *c, struct mqtt_input *in)
 	diag_count(c->server->diag, COUNTER_mqtt_published);
 	c->stats.in_msgs++;
 	c->stats.in_bytes += in->message.payload.n;
+	if (!refusal) refusal = mqtt_quota_take(c, &in->message);
 	if (refusal) {
 		mqtt_connection_end(c, refusal, NULL);
 		return;

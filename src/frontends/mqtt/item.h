@@ -10,7 +10,8 @@
 enum mqtt_kind {
 	/* Records. `flags` of a subscription are its options. */
 	/* session name user node connection expiry_s delay_s time_ms position sent flags payload; subject (its role);
-	 * message and id (the position before the doubtful packet ids, and their number) */
+	 * message and id (the position before the doubtful packet ids, and their number); window, and request (the
+	 * positions up to `sent` whose messages may still expire) */
 	RECORD_MQTT_SESSION = 1,
 	RECORD_MQTT_END,         /* session */
 	RECORD_MQTT_SUBSCRIBE,   /* session name flags id */
@@ -29,7 +30,7 @@ enum mqtt_kind {
 	RECORD_MQTT_DOUBT,       /* session position id (the number of doubtful packet ids after it) */
 
 	/* Frames to the leader. All but SYNCED have `connection`; those with `request` get an ANSWER. */
-	FRAME_MQTT_RESUME = 32, /* position window */
+	FRAME_MQTT_RESUME = 32, /* position window flags */
 	FRAME_MQTT_SYNCED,      /* all connections of the node have been named */
 	FRAME_MQTT_CONNECT, /* name user flags expiry_s delay_s window payload (the will, as a PUBLISH) properties (the grant) */
 	FRAME_MQTT_DETACH,      /* flags expiry_s */
@@ -40,13 +41,14 @@ enum mqtt_kind {
 	FRAME_MQTT_SUBSCRIBE,   /* id window (most subscriptions) payload (items with name flags reason) */
 	FRAME_MQTT_UNSUBSCRIBE, /* payload (items with name) */
 	FRAME_MQTT_PUBCOMP,     /* id */
+	FRAME_MQTT_WRITTEN,     /* sent (of the last DELIVER that had one): the socket has taken it */
 
 	/* Frames from the leader. */
 	/* connection request reason flags name (of the reason) payload (reasons of filters); window (the number of
 	 * subscriptions) after CONNECT, SUBSCRIBE and UNSUBSCRIBE */
 	FRAME_MQTT_ANSWER = 64,
 	FRAME_MQTT_BODY,    /* flags expiry_s subject properties payload; for the next deliveries */
-	FRAME_MQTT_DELIVER, /* connection position qos flags group name (its filter) ids */
+	FRAME_MQTT_DELIVER, /* connection position qos flags group name (its filter) ids sent (asks for WRITTEN) */
 	FRAME_MQTT_CLOSE,   /* connection reason */
 	FRAME_MQTT_PROBE,   /* connection position id (the number of packet ids after it that get a PUBREL) */
 };
@@ -57,11 +59,13 @@ enum mqtt_item_flag {
 	ITEM_DUPLICATE = 0x04,
 	ITEM_RELEASED = 0x08, /* a PUBREL is due, not a PUBLISH */
 	ITEM_CLEAN = 0x10,
-	ITEM_PRESENT = 0x20,     /* the connection has found its session */
-	ITEM_COPY = 0x40,        /* the records of the session's subscriptions and queue follow again */
-	ITEM_NO_WILL = 0x80,     /* the client has ended the connection normally */
-	ITEM_REVOKED = 0x100,    /* the user may no longer be a member of the shared subscription */
-	ITEM_DEAD_LETTER = 0x200 /* the refused message is stored as one */
+	ITEM_PRESENT = 0x20,       /* the connection has found its session */
+	ITEM_COPY = 0x40,          /* the records of the session's subscriptions and queue follow again */
+	ITEM_NO_WILL = 0x80,       /* the client has ended the connection normally */
+	ITEM_REVOKED = 0x100,      /* the user may no longer be a member of the shared subscription */
+	ITEM_DEAD_LETTER = 0x200,  /* the refused message is stored as one */
+	ITEM_PACED = 0x400,        /* the edge sends WRITTEN, which those of version 0.3 do not */
+	ITEM_NO_RESPONSES = 0x800, /* the client gets no response topics */
 };
 
 /* Slices are borrowed. */

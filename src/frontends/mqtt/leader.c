@@ -165,12 +165,13 @@ static void leader_sweep(struct mqtt_leader *l)
 {
 	const uint64_t now_ms = mqtt_now_ms(l);
 	struct heap_node *first;
+	mqtt_sessions_follow_limits(l);
 	for (unsigned i = 0; i < DEADLINES_PER_TICK && (first = heap_min(&l->deadlines)) && first->key <= now_ms; i++)
 		(void)mqtt_session_follow_clock(l, CONTAINER_OF(first, struct mqtt_session, link_by_deadline));
 	for (size_t i = 0; i < size_min(SWEPT_PER_TICK, l->by_number.count) && !list_is_empty(&l->sessions); i++) {
 		struct list *at = list_pop_front(&l->sessions);
 		list_push_back(&l->sessions, at);
-		mqtt_queue_drop_expired(l, CONTAINER_OF(at, struct mqtt_session, link));
+		mqtt_queue_sweep(l, CONTAINER_OF(at, struct mqtt_session, link));
 	}
 	mqtt_retained_sweep(l);
 }
@@ -205,6 +206,11 @@ void mqtt_leader_tick(struct mqtt_leader *l)
 	mqtt_leader_wake(l);
 }
 
+bool mqtt_leader_has_pending_wills(const struct mqtt_leader *l)
+{
+	return l->phase == LEADER_SERVING && (l->will_intent_count || l->will_batch > l->store.committed);
+}
+
 void mqtt_leader_count(const struct mqtt_leader *l, struct mqtt_counts *sum)
 {
 	sum->sessions += l->by_number.count;
@@ -229,13 +235,14 @@ static struct mqtt_leader *leader_new(struct mqtt_account *a, const struct stati
 	*l = (struct mqtt_leader) {
 		.account = a, .server = a->server, .sink = { &ops }, .update.done = leader_updated
 	};
-	struct list *const lists[] = { &l->nodes, &l->stored, &l->writers, &l->ready, &l->uncommitted, &l->unread,
-		&l->probing, &l->compaction.sessions };
+	struct list *const lists[] = { &l->nodes, &l->stored, &l->ready, &l->uncommitted, &l->unread, &l->probing,
+		&l->compaction.sessions };
 	for (size_t i = 0; i < COUNT_OF(lists); i++) list_init(lists[i]);
 	mqtt_store_init(l, s);
 	mqtt_sessions_init(l);
 	mqtt_filters_init(l);
 	mqtt_retained_init(l);
+	mqtt_writers_init(l);
 	local_open_as_server(&l->client, l->server->stations->locals, a->account);
 	return l;
 }

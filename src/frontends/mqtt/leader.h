@@ -11,9 +11,11 @@
 #include "server.h"
 
 enum { MQTT_UNPROPOSED_BYTES_MAX = 16 * 1024 * 1024 }; /* beyond it, the disk is slower than the publishers */
-enum { MQTT_PROBE_AHEAD_MAX = 1024 };                  /* positions from the next delivery on */
+enum { MQTT_TOPIC_BUCKETS = 256 };
+enum { MQTT_PROBE_AHEAD_MAX = 1024 }; /* positions from the next delivery on */
 
 struct mqtt_level;
+struct mqtt_responder;
 struct mqtt_writer;
 
 /* The receiver of an answer. */
@@ -24,8 +26,9 @@ struct mqtt_asker {
 /* A message that a station has to store before subscribers get it. */
 struct mqtt_intent {
 	struct mqtt_writer *writer; /* borrowed */
-	uint64_t batch, session;
-	uint16_t id; /* with QoS 2 */
+	uint64_t batch, session;    /* session 0: it is a will */
+	uint32_t qos0_bytes;        /* its part of those of the writer */
+	uint16_t id;                /* with QoS 2 */
 	struct mqtt_asker asker;
 };
 
@@ -34,6 +37,7 @@ struct mqtt_message {
 	uint64_t seq;           /* of the part with its record; 0: it is not stored */
 	uint32_t offset, bytes; /* of that record */
 	uint64_t expires_ms;    /* 0: never */
+	uint64_t topic;         /* the hash of its subject */
 	uint32_t refs;
 	uint8_t qos;
 	bool is_retained;           /* as published */
@@ -80,11 +84,20 @@ struct mqtt_will {
 struct mqtt_queue {
 	struct list sent, waiting; /* of struct mqtt_entry (owned) */
 	uint64_t last_position;
-	uint64_t sent_position; /* entries up to it may have reached a client */
-	bool is_sent_unknown;   /* an earlier leader may have sent more */
-	uint32_t count, sent_count, volatile_count, unsynced_acks;
+	uint64_t sent_position;  /* entries up to it may have reached a client */
+	uint64_t begun_position; /* at most sent_position: entries up to it do not expire */
+	uint64_t
+		unknown_position; /* an earlier leader may have sent the entries up to it; 0: the edge has reported that */
+	bool is_begun_unrecorded; /* a message that can expire was sent after the session's last record */
+	uint32_t count, sent_count, volatile_count;
 	uint64_t sent_bytes, volatile_bytes;
-	uint64_t ack_batch;
+	uint64_t ack_batch,
+		ack_position; /* the last batch with a removal; the lowest position that it may not have committed */
+	uint64_t passed_bytes,
+		written_bytes; /* with QoS 1 and 2 over the present link: sent, and taken by the socket */
+	uint64_t sweep_ms;     /* the time to look for expired messages; 0: there can be none */
+	struct list
+		*cursor; /* borrowed: the link of the entry before the last one that was loaded as removed, or NULL */
 };
 
 /* The client may hold the packet ids of the `count` positions after `after`, from before a rollback. */
@@ -95,15 +108,14 @@ struct mqtt_doubt {
 	uint64_t due_tick;
 	struct list link; /* in leader.probing, until due_tick */
 	uint16_t count;
-	bool is_unrecorded; /* the store has the range from before the load */
-	bool is_ignored;    /* the client has not answered a probe on the present connection */
+	uint8_t refusal_count; /* connections in a row that have ended during a probe */
+	bool is_ignored;       /* the client has not answered a probe on the present connection */
 };
 
 /* A packet id with QoS 2 that awaits its PUBREL. */
 struct mqtt_received {
 	uint64_t fingerprint; /* of its message */
 	uint16_t id;
-	bool is_loaded;
 };
 
 /* The session of a client, or the queue of a shared subscription. */
@@ -112,6 +124,8 @@ struct mqtt_session {
 	uint64_t connection;    /* 0: offline */
 	struct mqtt_node *node; /* borrowed; NULL: offline */
 	bool is_resumed, was_present, has_overflowed;
+	bool is_paced;     /* its edge reports what the socket has taken */
+	bool is_responder; /* it has a connection that gets response topics */
 	uint16_t window;
 	uint32_t expiry_s;
 	uint64_t offline_ms;
@@ -133,9 +147,10 @@ struct mqtt_session {
 enum { MQTT_GROUP_MARK = 0xff };
 
 struct mqtt_filter {
-	struct mqtt_leader *leader; /* borrowed */
-	struct list subscriptions;  /* of mqtt_subscription.link_by_filter; a shared one takes them in turn */
-	uint32_t count;
+	struct mqtt_leader *leader;       /* borrowed */
+	struct list subscriptions;        /* of mqtt_subscription.link_by_filter; a shared one takes them in turn */
+	uint32_t count, responder_count;  /* the second: of those whose session is a responder */
+	struct mqtt_responder *responder; /* owned; NULL while it counts as no responder to NATS requests */
 	struct sink sink;
 	struct sub subs[2];            /* in the leader's router, and in that of the account */
 	struct sub *parent_subs;       /* owned: the same for mqtt_pattern.parent; may be NULL */
@@ -156,7 +171,8 @@ struct mqtt_batch {
 	struct list link;
 	uint64_t number;
 	struct buf answers;
-	struct list messages; /* for NATS subscribers */
+	struct list messages;  /* for NATS subscribers */
+	size_t deferred_bytes; /* of those with QoS 0 that wait only to keep their order */
 };
 
 struct mqtt_store {
@@ -170,6 +186,10 @@ struct mqtt_store {
 	size_t cached_bytes, unproposed_bytes; /* the second: of their records */
 	struct stream_read read;
 	bool is_reading;
+	struct {
+		uint64_t number;
+		struct mqtt_batch *batch;    /* borrowed until it is committed */
+	} last_by_topic[MQTT_TOPIC_BUCKETS]; /* the last batch that has a message of such a topic */
 };
 
 struct mqtt_compaction {
@@ -210,12 +230,18 @@ struct mqtt_leader {
 		unread;      /* of mqtt_session.link_by_wait: can send, or wait for a batch or a read */
 	struct list probing; /* of mqtt_doubt.link, by due_tick */
 	uint64_t tick_count;
-	uint64_t will_excess_bytes; /* stored for wills since a limit of storage was reached */
+	uint64_t will_excess_bytes;             /* stored for wills since a limit of storage was reached */
+	uint64_t will_intent_count, will_batch; /* wills that wait for a station; the last batch that has a will */
+	struct {
+		uint64_t expiry_ns;
+		int64_t queued_count;
+	} limits; /* the settings by which the sessions are scheduled */
 	struct map by_name, by_number, by_connection, filters, subscriptions, levels;
+	struct map pending_topics; /* those with intents (station_writer.c) */
 	struct heap deadlines;
-	struct mqtt_level *root; /* owned */
-	struct router router;    /* has the filters */
-	struct buf queue;        /* of the filters in the account's router */
+	struct mqtt_level *root;           /* owned */
+	struct router router;              /* has the filters */
+	struct buf queue, responder_queue; /* of the filters in the account's router */
 	struct buf matches, receivers, ids, scratch;
 	struct sink sink; /* the publisher of its messages in the account */
 	struct local_client client;
@@ -230,6 +256,10 @@ static inline bool mqtt_session_is_group(const struct mqtt_session *s) { return 
 static inline uint64_t mqtt_now_ms(const struct mqtt_leader *l)
 {
 	return (uint64_t)io_wall_ns(l->server->io) / NS_PER_MS;
+}
+static inline uint64_t mqtt_topic_hash(const struct mqtt_leader *l, struct slice subject)
+{
+	return hash_bytes(subject.p, subject.n, l->server->seed);
 }
 static inline bool mqtt_message_is_expired(const struct mqtt_leader *l, const struct mqtt_message *m)
 {
@@ -257,6 +287,10 @@ struct mqtt_batch *mqtt_store_batch(struct mqtt_leader *l); /* opens one if nece
 uint64_t mqtt_store_put(struct mqtt_leader *l, const struct mqtt_item *record);
 void mqtt_store_answer(struct mqtt_leader *l, struct mqtt_asker to, struct mqtt_item answer); /* after the commit */
 void mqtt_store_flush(struct mqtt_leader *l);                                                 /* proposes the batch */
+/* These take a reference of a pinned message, and give it to NATS subscribers after a commit: of the open batch, or of
+ * the last one with a message of its topic. The second returns false if there is no such batch, or it is full. */
+void mqtt_store_route_after_commit(struct mqtt_leader *l, struct mqtt_message *m);
+must_check bool mqtt_store_route_in_order(struct mqtt_leader *l, struct mqtt_message *m);
 
 enum { MQTT_PART_FIRST = 1, MQTT_PART_LAST = 2, MQTT_PART_VERSION = 1, MQTT_PART_HEAD_BYTES = 10 };
 
@@ -298,7 +332,10 @@ void mqtt_session_record(struct mqtt_leader *l, const struct mqtt_session *s, un
 void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t node, uint64_t connection); /* 0: none */
 void mqtt_session_set_will(
 	struct mqtt_leader *l, struct mqtt_session *s, struct slice frame, struct slice owner, uint64_t delay_s);
+/* Returns the time for which it outlasts its connection under the present limit, or MQTT_NEVER_EXPIRES. */
+uint32_t mqtt_session_expiry_s(const struct mqtt_leader *l, const struct mqtt_session *s);
 void mqtt_session_schedule(struct mqtt_leader *l, struct mqtt_session *s); /* its will or its end */
+void mqtt_sessions_follow_limits(struct mqtt_leader *l); /* schedules all anew if a limit has changed */
 /* Takes the session from its connection, which is closed with the reason unless that is MQTT_SUCCESS. Returns false if that
  * has ended the session. */
 bool mqtt_session_detach(struct mqtt_leader *l, struct mqtt_session *s, enum mqtt_reason why);
@@ -318,7 +355,7 @@ void mqtt_received_record_all(struct mqtt_leader *l, const struct mqtt_session *
 
 /* Makes all packet ids doubtful, without a record. Deliveries up to the position need no probe, unless they did before. */
 void mqtt_doubt_begin(struct mqtt_session *s, uint64_t sent_max);
-void mqtt_doubt_on_entry(struct mqtt_leader *l, struct mqtt_session *s); /* before the record of one with QoS 2 */
+void mqtt_doubt_on_disconnect(struct mqtt_leader *l, struct mqtt_session *s); /* before the session's record */
 enum mqtt_doubt_verdict { DOUBT_SEND, DOUBT_WAIT_FOR_CLIENT, DOUBT_WAIT_FOR_NODE };
 /* Begins a probe if the next entry needs one, and the session's node has room for it. */
 enum mqtt_doubt_verdict mqtt_doubt_check(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_entry *e);
@@ -331,6 +368,7 @@ void mqtt_doubts_tick(struct mqtt_leader *l);
 
 /* ---- roles.c ---- */
 
+bool mqtt_has_level_7(const struct mqtt_leader *l); /* the store may have the fields of that format level */
 struct slice mqtt_login_role(
 	const struct mqtt_leader *l, const struct mqtt_item *connect); /* borrowed from `connect` */
 /* Returns the session that a FRAME_MQTT_CONNECT continues, or NULL. The empty `name` gets its name, or that for a new one. */
@@ -349,6 +387,7 @@ struct mqtt_subscription *mqtt_subscription_set(
 void mqtt_subscription_record(struct mqtt_leader *l, const struct mqtt_subscription *u);
 /* While the leader serves, this also ends the queue of a shared subscription that has no further member. */
 void mqtt_subscription_remove(struct mqtt_leader *l, struct mqtt_subscription *u);
+void mqtt_session_set_responder(struct mqtt_session *s, bool is_responder);
 /* Returns the filters that match, borrowed until the next call. */
 size_t mqtt_filters_match(struct mqtt_leader *l, struct slice subject, struct mqtt_filter *const **out);
 
@@ -361,7 +400,7 @@ void mqtt_queue_add_for(struct mqtt_leader *l, const struct mqtt_subscription *u
 	struct mqtt_item how, uint64_t batch);
 void mqtt_queue_put_id(struct buf *ids, uint32_t id); /* nothing for 0 */
 void mqtt_queue_record(struct mqtt_leader *l, const struct mqtt_session *s, const struct mqtt_entry *e);
-struct mqtt_entry *mqtt_queue_find(const struct mqtt_session *s, uint64_t position);
+struct mqtt_entry *mqtt_queue_find(struct mqtt_session *s, uint64_t position);    /* while the leader loads */
 struct mqtt_entry *mqtt_queue_find_id(const struct mqtt_session *s, uint16_t id); /* among those that may be sent */
 void mqtt_queue_release(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e);
 void mqtt_queue_remove(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e);
@@ -372,7 +411,11 @@ void mqtt_queue_rewind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t p
 void mqtt_queue_hand_back(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e);
 void mqtt_queue_wake(struct mqtt_leader *l, struct mqtt_session *s);
 void mqtt_queue_serve(struct mqtt_leader *l, struct mqtt_session *s); /* sends the entries that are ready */
-void mqtt_queue_drop_expired(struct mqtt_leader *l, struct mqtt_session *s);
+/* Settles what an earlier leader has sent, for a connection that has ended without a report of its edge. */
+void mqtt_queue_assume_sent(struct mqtt_session *s);
+void mqtt_queue_drop_expired(struct mqtt_leader *l, struct mqtt_session *s); /* in the whole queue */
+void mqtt_queue_sweep(struct mqtt_leader *l, struct mqtt_session *s); /* the same if that is due; call it often */
+bool mqtt_queue_is_too_long(const struct mqtt_leader *l, const struct mqtt_session *s);
 /* Returns the next member in turn that can take a message now, or NULL. */
 struct mqtt_subscription *mqtt_group_next_member(struct mqtt_filter *f, bool needs_room);
 
@@ -385,6 +428,7 @@ void mqtt_publish_accept(
 bool mqtt_publish_finish(struct mqtt_leader *l, struct mqtt_message *m, uint64_t publisher);
 void mqtt_publish_route(struct mqtt_leader *l, struct mqtt_message *m); /* to NATS subscribers; it is pinned */
 void mqtt_publish_header(const struct mqtt_leader *l, struct buf *to, const struct mqtt_item *record);
+bool mqtt_publish_is_for_sessions(const struct mqtt_leader *l, const struct msg *m); /* of the account's router */
 bool mqtt_publish_from_nats(struct mqtt_leader *l, const struct msg *m);
 void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s); /* and removes it, without a record */
 
@@ -400,6 +444,10 @@ void mqtt_retained_sweep(struct mqtt_leader *l);
 
 /* ---- station_writer.c ---- */
 
+void mqtt_writers_init(struct mqtt_leader *l);
+/* Returns the station for which an earlier message with this subject waits, or an empty name. */
+struct slice mqtt_pending_station(const struct mqtt_leader *l, struct slice subject);
+bool mqtt_writer_has_room_for_qos0(struct mqtt_leader *l, struct slice station);
 /* Returns false if the station has not answered for long. */
 bool mqtt_writer_is_working(struct mqtt_leader *l, struct slice station);
 void mqtt_intent_add(

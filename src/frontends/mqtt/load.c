@@ -52,6 +52,8 @@ static bool loader_apply_session(struct mqtt_leader *l, const struct mqtt_item *
 	s->was_present = r->flags & ITEM_PRESENT;
 	s->queue.last_position = u64_max(s->queue.last_position, r->position);
 	s->queue.sent_position = r->sent;
+	s->queue.begun_position = r->sent - u64_min(r->request, r->sent);
+	s->window = (uint16_t)(r->window ? u64_min(r->window, MQTT_WINDOW_MAX) : MQTT_WINDOW_MAX);
 	s->doubt.after = r->message;
 	s->doubt.count = (uint16_t)r->id;
 	return true;
@@ -112,6 +114,7 @@ static bool loader_apply(struct mqtt_leader *l, const struct mqtt_item *r, uint6
 	m->qos = (uint8_t)r->qos;
 	m->is_retained = r->flags & ITEM_RETAINED;
 	m->expires_ms = r->time_ms;
+	if (!m->intent) m->topic = mqtt_topic_hash(l, r->subject);
 	mqtt_message_place(l, m, seq, offset, bytes);
 	return true;
 }
@@ -163,8 +166,9 @@ static uint64_t loader_settle_session(struct mqtt_leader *l, struct mqtt_session
 		mqtt_queue_remove(l, s, e);
 		lost++;
 	}
-	s->queue.is_sent_unknown = s->connection != 0;
-	mqtt_doubt_begin(s, diag_fault(l->server->diag, FAULT_bug_mqtt_probes_sent_ids) ? 0 : s->queue.last_position);
+	s->queue.unknown_position = s->connection ? s->queue.last_position : 0;
+	s->queue.sweep_ms = mqtt_now_ms(l); /* an entry may have been loaded before its message */
+	if (diag_fault(l->server->diag, FAULT_bug_mqtt_probes_sent_ids)) mqtt_doubt_begin(s, 0);
 	mqtt_session_schedule(l, s);
 	return lost;
 }

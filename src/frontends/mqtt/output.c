@@ -11,16 +11,18 @@ static struct buf *output_begin(struct mqtt_connection *c)
 	return &c->server->packet;
 }
 
+/* Deliveries stay below the limit, so only a client that reads no answers to its own packets reaches it. */
 static void output_send(struct mqtt_connection *c, const struct buf *packet)
 {
 	const struct clients *clients = c->server->clients;
+	const size_t pending_max = clients->options.max_pending_bytes + MQTT_WINDOW_BYTES_MAX +
+				   3 * (size_t)clients->options.max_payload_bytes;
 	if (packet->n > c->terms.packet_bytes_max) {
 		mqtt_connection_end(c, MQTT_TOO_LARGE, NULL);
 		return;
 	}
 	conn_write(&c->conn, buf_slice(packet));
-	if (conn_pending_bytes_max(&c->conn) > clients->options.max_pending_bytes + packet->n &&
-		conn_pending_bytes(&c->conn) > clients->options.max_pending_bytes + packet->n)
+	if (conn_pending_bytes_max(&c->conn) > pending_max && conn_pending_bytes(&c->conn) > pending_max)
 		mqtt_connection_end(c, MQTT_QUOTA_EXCEEDED, NULL);
 	else if (net_is_flooded(clients->mem_quota))
 		net_end_slowest(clients->net);
@@ -130,6 +132,7 @@ void mqtt_output_answer(struct mqtt_connection *c, enum mqtt_type type, uint16_t
 	const enum mqtt_reason reason = (enum mqtt_reason)(uint8_t)answer->reason;
 	const bool is_refusal = (type == MQTT_PUBACK || type == MQTT_PUBREC) && reason >= MQTT_FAILED;
 	if (c->phase == PHASE_ENDED) return;
+	mqtt_quota_on_answer(c, type, id, is_refusal);
 	if (type == MQTT_CONNACK || type == MQTT_SUBACK || type == MQTT_UNSUBACK)
 		c->stats.subscription_count = (uint32_t)answer->window;
 	if (type == MQTT_CONNACK) {
@@ -159,6 +162,19 @@ static unsigned output_find_alias(struct mqtt_connection *c, struct slice topic)
 	return 0;
 }
 
+/* With allow_responses, the client may now publish to the response topic, as a NATS client may to a reply subject. */
+static void output_allow_response(struct mqtt_connection *c, struct slice properties)
+{
+	struct buf *subject = &c->server->subject;
+	struct mqtt_property p;
+	for (struct mqtt_reader r = { .left = properties }; mqtt_take_property(&r, &p);) {
+		if (p.id != MQTT_PROPERTY_RESPONSE_TOPIC) continue;
+		buf_clear(subject);
+		const bool fits = mqtt_subject_print(subject, p.value);
+		if (fits) auth_note_reply(&c->session, buf_slice(subject), io_now_ns(c->server->io));
+	}
+}
+
 /* Returns false if the client takes no packet of that size. */
 static bool output_publish(struct mqtt_connection *c, const struct mqtt_item *delivery, uint16_t id, unsigned alias)
 {
@@ -184,6 +200,7 @@ static bool output_publish(struct mqtt_connection *c, const struct mqtt_item *de
 	if (topic.n > MQTT_TEXT_BYTES_MAX || !mqtt_publish_put(packet, c->terms.is_v5, &out, c->terms.packet_bytes_max))
 		return false;
 	if (known && known->n == 0) buf_append_slice(known, topic);
+	if (c->terms.is_v5 && auth_tracks_replies(&c->session)) output_allow_response(c, body->properties);
 	diag_count(c->server->diag, COUNTER_mqtt_delivered);
 	c->stats.out_msgs++;
 	c->stats.out_bytes += body->payload.n;
@@ -216,6 +233,14 @@ static void output_withhold(struct mqtt_connection *c, const struct mqtt_item *d
 			0, 0);
 }
 
+void mqtt_output_report(struct mqtt_connection *c)
+{
+	if (!c->unreported || c->conn.writing || c->phase != PHASE_OPEN || !c->edge->is_up) return;
+	mqtt_link_put(
+		&c->edge->link, &(struct mqtt_item) { FRAME_MQTT_WRITTEN, .connection = c->id, .sent = c->unreported });
+	c->unreported = 0;
+}
+
 void mqtt_output_probe(struct mqtt_connection *c, const struct mqtt_item *probe)
 {
 	const uint64_t count = u64_min(probe->id, UINT16_MAX);
@@ -243,4 +268,7 @@ void mqtt_output_delivery(struct mqtt_connection *c, const struct mqtt_item *del
 		if (!output_publish(c, delivery, id, alias) && !(alias && output_publish(c, delivery, id, 0)))
 			output_withhold(c, delivery, id, false);
 	}
+
+	if (delivery->sent) c->unreported = delivery->sent;
+	mqtt_output_report(c);
 }

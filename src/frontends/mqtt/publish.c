@@ -77,22 +77,34 @@ static bool publish_distribute(
 	return count > 0;
 }
 
-static void publish_retain(struct mqtt_leader *l, struct mqtt_message *m, const struct mqtt_item *record)
+/* A message with QoS 0 is never refused, so its limits apply here. Those of a will have been applied. */
+static bool publish_may_retain(struct mqtt_leader *l, const struct mqtt_message *m, uint64_t publisher)
+{
+	if (m->qos || !publisher) return true;
+	if (l->store.unproposed_bytes <= MQTT_UNPROPOSED_BYTES_MAX && mqtt_leader_has_room(l, m->bytes)) return true;
+	diag_count(l->server->diag, COUNTER_mqtt_refused);
+	return false;
+}
+
+/* A message that cannot be kept still removes the outdated one (MQTT-3.3.1-7 of version 3.1.1). */
+static void publish_retain(
+	struct mqtt_leader *l, struct mqtt_message *m, const struct mqtt_item *record, uint64_t publisher)
 {
 	if (!m->is_retained) return;
-	if (record->payload.n && !m->seq) mqtt_message_store(l, m, record);
-	mqtt_retained_set(l, record->subject, record->payload.n ? m : NULL);
+	const bool is_kept = record->payload.n && publish_may_retain(l, m, publisher);
+	if (is_kept && !m->seq) mqtt_message_store(l, m, record);
+	mqtt_retained_set(l, record->subject, is_kept ? m : NULL);
 }
 
 bool mqtt_publish_finish(struct mqtt_leader *l, struct mqtt_message *m, uint64_t publisher)
 {
-	ASSERT(!m->intent && !list_is_linked(&m->link));
+	ASSERT(!m->intent);
 	const struct mqtt_item record = publish_record_of(l, m);
-	struct mqtt_batch *b = mqtt_store_batch(l);
-	publish_retain(l, m, &record);
-	m->refs++;
-	list_push_back(&b->messages, &m->link);
-	return publish_distribute(l, m, record.subject, publisher, b->number);
+	const uint64_t batch = mqtt_store_batch(l)->number;
+	if (!publisher) l->will_batch = batch;
+	publish_retain(l, m, &record, publisher);
+	mqtt_store_route_after_commit(l, m);
+	return publish_distribute(l, m, record.subject, publisher, batch);
 }
 
 /* ---- NATS clients ---- */
@@ -115,7 +127,7 @@ void mqtt_publish_route(struct mqtt_leader *l, struct mqtt_message *m)
 					       .payload = record.payload,
 					       .from = &l->sink,
 					       .account = account,
-					       .flags = m->is_stationed ? MSG_STORED_BY_MQTT : 0 });
+					       .flags = MSG_FROM_MQTT | (m->is_stationed ? MSG_STORED_BY_MQTT : 0) });
 	buf_deinit(&header);
 }
 
@@ -131,15 +143,18 @@ static struct mqtt_message *publish_new_message(struct mqtt_leader *l, const str
 }
 
 /* The deliveries of consumers are left out: they need further rights, and an acknowledgement that MQTT does not have. */
-bool mqtt_publish_from_nats(struct mqtt_leader *l, const struct msg *in)
+bool mqtt_publish_is_for_sessions(const struct mqtt_leader *l, const struct msg *in)
 {
 	if (in->from == &l->sink || l->phase != LEADER_SERVING || in->to.n || in->audience == MSG_FOR_NOBODY)
 		return false;
 	if (slice_has_prefix(in->subject, SLICE("_GR_.")) || slice_eq(in->subject, AUTH_CALLOUT_SUBJECT)) return false;
 	if (!subject_is_literal(in->subject) || in->subject.n > MQTT_SUBJECT_BYTES_MAX) return false;
-	if (!(in->flags & MSG_FROM_PEER) &&
-		!mqtt_may_cross(l->server, l->account->account, CLUSTER_EXPORT, in->subject))
-		return false;
+	return in->flags & MSG_FROM_PEER || mqtt_may_cross(l->server, l->account->account, CLUSTER_EXPORT, in->subject);
+}
+
+bool mqtt_publish_from_nats(struct mqtt_leader *l, const struct msg *in)
+{
+	if (!mqtt_publish_is_for_sessions(l, in)) return false;
 	const struct slice qos = in->header.n ? header_get(in->header, MQTT_QOS_HEADER) : SLICE_NULL;
 	struct mqtt_item frame = { .subject = in->subject, .payload = in->payload };
 	struct buf properties = { 0 };
@@ -171,20 +186,46 @@ static void publish_at_once(struct mqtt_leader *l, const struct mqtt_item *frame
 {
 	struct mqtt_message *m = publish_new_message(l, frame);
 	const struct mqtt_item record = publish_record_of(l, m);
-	if (m->is_retained && record.payload.n &&
-		(l->store.unproposed_bytes > MQTT_UNPROPOSED_BYTES_MAX || !mqtt_leader_has_room(l, m->bytes)))
-		diag_count(l->server->diag, COUNTER_mqtt_refused);
-	else
-		publish_retain(l, m, &record);
+	publish_retain(l, m, &record, publisher);
 	(void)publish_distribute(l, m, record.subject, publisher, 0);
-	mqtt_publish_route(l, m);
-	mqtt_message_unpin(l, m);
+
+	const bool is_deferred = mqtt_store_route_in_order(l, m);
+	if (!is_deferred) {
+		mqtt_publish_route(l, m);
+		mqtt_message_unpin(l, m);
+	}
+	mqtt_message_unref(l, m);
+}
+
+/* A message with QoS 0 waits for a station only behind an earlier one of its topic, which it must not overtake. */
+static void publish_with_qos0(struct mqtt_leader *l, const struct mqtt_item *frame, uint64_t publisher)
+{
+	const struct slice station = mqtt_pending_station(l, frame->subject);
+	if (!station.n && publisher) {
+		publish_at_once(l, frame, publisher);
+		return;
+	}
+	if (station.n && !mqtt_writer_has_room_for_qos0(l, station)) {
+		diag_count(l->server->diag, COUNTER_mqtt_dropped);
+		return;
+	}
+
+	struct mqtt_message *m = publish_new_message(l, frame);
+	if (station.n) {
+		mqtt_message_store(l, m, NULL);
+		mqtt_intent_add(l, m, station, publisher, 0);
+	} else {
+		(void)mqtt_publish_finish(l, m, publisher); /* a will follows the commit of its removal */
+	}
 	mqtt_message_unref(l, m);
 }
 
 /* Returns the stream that takes the subject; empty if there is none. The inbox of a flow takes no published messages. */
 static struct slice publish_find_station(const struct mqtt_leader *l, struct slice subject)
 {
+	const struct slice pending = mqtt_pending_station(l, subject);
+	if (pending.n) return pending; /* also if that station has just lost the subject */
+
 	const struct stations *stations = l->server->stations;
 	const struct slice account = l->account->account->name;
 	const struct slice name = slice_of_str(stations_overlap(stations, account, subject, SLICE_NULL));
@@ -219,8 +260,8 @@ void mqtt_publish_accept(
 				.name = SLICE("cluster.permissions denies the import of this topic") });
 		return;
 	}
-	if (from && frame->qos == 0) {
-		publish_at_once(l, frame, publisher);
+	if (frame->qos == 0) {
+		publish_with_qos0(l, frame, publisher);
 		return;
 	}
 	if (is_repeat) {
@@ -228,7 +269,7 @@ void mqtt_publish_accept(
 			mqtt_store_answer(l, asker, (struct mqtt_item) { 0 });
 		return;
 	}
-	const struct slice station = frame->qos ? publish_find_station(l, frame->subject) : SLICE_NULL;
+	const struct slice station = publish_find_station(l, frame->subject);
 	const bool frees_room = !from || (frame->flags & ITEM_RETAINED && frame->payload.n == 0 &&
 						 mqtt_retained_exists(l, frame->subject));
 	const bool has_room = frees_room || mqtt_leader_has_room(l, frame->payload.n + frame->properties.n);
@@ -298,7 +339,9 @@ static void will_apply_limits(struct mqtt_leader *l, struct mqtt_item *frame)
 	mqtt_account_warn(l->account, "wills are sent with QoS 0 and not retained, because a limit of JetStream's "
 				      "storage is reached: see `thebes mqtt ls`");
 	frame->qos = 0;
-	if (frame->payload.n) frame->flags &= ~(uint64_t)ITEM_RETAINED;
+	if (!(frame->flags & ITEM_RETAINED) || frame->payload.n == 0) return;
+	frame->flags &= ~(uint64_t)ITEM_RETAINED;
+	mqtt_retained_set(l, frame->subject, NULL); /* the status that the will was to replace */
 }
 
 void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s)

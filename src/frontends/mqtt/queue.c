@@ -5,15 +5,16 @@
 
 enum {
 	ENTRY_COST_BYTES = sizeof(struct mqtt_entry) + 16,
-	SENT_BYTES_MAX = 4 * 1024 * 1024,     /* unacknowledged by one client */
 	VOLATILE_BYTES_MAX = 8 * 1024 * 1024, /* with QoS 0, for one client */
-	/* A packet id must not come again before the end of its last delivery is committed. These two and the window keep
-	 * the positions of unfinished deliveries less than 65,535 apart. */
+	/* With QoS 1 and 2, ahead of the client's socket. The rest stays in the queue, where it takes no memory and can expire. */
+	SOCKET_LEAD_BYTES_MAX = 512 * 1024,
+	REPORT_EVERY_BYTES = SOCKET_LEAD_BYTES_MAX / 4,
+	/* A packet id must not come again before the end of its last delivery is committed. So the positions of unfinished
+	 * deliveries stay less than this apart. */
 	SPAN_MAX = 32768,
-	UNSYNCED_ACKS_MAX = 8192,
+	SWEPT_ENTRIES_PER_MS = 1000, /* of the pause between two sweeps of a queue */
 };
-_Static_assert(
-	SPAN_MAX + UNSYNCED_ACKS_MAX + MQTT_WINDOW_MAX + MQTT_PROBE_AHEAD_MAX < UINT16_MAX, "packet ids are unique");
+_Static_assert(SPAN_MAX + MQTT_PROBE_AHEAD_MAX < UINT16_MAX, "packet ids are unique");
 
 static struct mqtt_entry *entry_at(const struct list *head)
 {
@@ -44,6 +45,18 @@ static bool queue_takes_volatile(struct mqtt_leader *l, const struct mqtt_sessio
 	return false;
 }
 
+static void queue_sweep_by(struct mqtt_queue *q, uint64_t time_ms)
+{
+	if (time_ms && (q->sweep_ms == 0 || time_ms < q->sweep_ms)) q->sweep_ms = time_ms;
+}
+
+/* Expired messages cannot be dropped while it is unknown whether they were sent. */
+bool mqtt_queue_is_too_long(const struct mqtt_leader *l, const struct mqtt_session *s)
+{
+	const struct mqtt_queue *q = &s->queue;
+	return q->count - q->volatile_count > l->server->conf->mqtt.queued_msgs_max && !q->unknown_position;
+}
+
 void mqtt_queue_add(
 	struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_message *m, struct mqtt_item how, uint64_t batch)
 {
@@ -69,13 +82,11 @@ void mqtt_queue_add(
 	l->totals.memory_bytes += ENTRY_COST_BYTES + e->ids_bytes;
 	if (l->phase != LEADER_SERVING) return;
 	ASSERT(m && (e->qos == 0 || m->seq));
-	if (e->qos == 2) mqtt_doubt_on_entry(l, s);
+	queue_sweep_by(q, m->expires_ms);
 	mqtt_queue_record(l, s, e);
 	if (e->qos) e->batch = l->store.last_batch;
 	mqtt_queue_wake(l, s);
-	if (s->has_overflowed || q->count - q->volatile_count <= l->server->conf->mqtt.queued_msgs_max) return;
-	s->has_overflowed = true;
-	mqtt_session_schedule(l, s);
+	if (!s->has_overflowed && mqtt_queue_is_too_long(l, s)) mqtt_session_schedule(l, s);
 }
 
 void mqtt_queue_put_id(struct buf *ids, uint32_t id)
@@ -98,6 +109,7 @@ void mqtt_queue_add_for(struct mqtt_leader *l, const struct mqtt_subscription *u
 
 static void entry_free(struct mqtt_leader *l, struct mqtt_queue *q, struct mqtt_entry *e)
 {
+	if (q->cursor == &e->link) q->cursor = NULL;
 	list_remove(&e->link);
 	q->count--;
 	q->sent_count -= e->is_sent;
@@ -115,7 +127,8 @@ void mqtt_queue_remove(struct mqtt_leader *l, struct mqtt_session *s, struct mqt
 	struct mqtt_queue *q = &s->queue;
 	if (e->qos) {
 		mqtt_doubt_on_answer(l, s, e, false);
-		q->unsynced_acks = q->ack_batch > l->store.committed ? q->unsynced_acks + 1 : 1;
+		q->ack_position =
+			q->ack_batch > l->store.committed ? u64_min(q->ack_position, e->position) : e->position;
 		q->ack_batch = mqtt_store_put(
 			l, &(struct mqtt_item) { RECORD_MQTT_DEQUEUE, .session = s->number, .position = e->position });
 	}
@@ -147,6 +160,25 @@ static void queue_mark_sent(struct mqtt_queue *q, struct mqtt_entry *e)
 	q->sent_count++;
 	q->sent_bytes += entry_weight(e);
 	q->sent_position = u64_max(q->sent_position, e->position);
+	q->begun_position = u64_max(q->begun_position, e->position);
+	q->is_begun_unrecorded |= e->message && e->message->expires_ms;
+}
+
+/* Any entry may have been sent, so each gets DUP. Dropping an expired one does harm only with QoS 2, where the client would
+ * keep its packet id. Such a delivery stays in the window until its PUBREC is committed, which bounds their number. */
+void mqtt_queue_assume_sent(struct mqtt_session *s)
+{
+	struct mqtt_queue *q = &s->queue;
+	unsigned count = 0;
+	LIST_EACH (at, &q->waiting) {
+		const struct mqtt_entry *e = CONTAINER_OF(at, struct mqtt_entry, link);
+		if (e->position > q->unknown_position || count == s->window) break;
+		if (e->qos != 2 || !e->message) continue;
+		q->begun_position = u64_max(q->begun_position, e->position);
+		count++;
+	}
+	q->sent_position = u64_max(q->sent_position, q->unknown_position);
+	q->unknown_position = 0;
 }
 
 void mqtt_queue_rewind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t position)
@@ -154,7 +186,7 @@ void mqtt_queue_rewind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t p
 	struct mqtt_queue *q = &s->queue;
 	LIST_EACH (at, &q->sent) CONTAINER_OF(at, struct mqtt_entry, link)->is_sent = false;
 	q->sent_count = 0;
-	q->sent_bytes = 0;
+	q->sent_bytes = q->passed_bytes = q->written_bytes = 0;
 	mqtt_doubt_cancel_probe(s);
 	list_splice_back(&q->sent, &q->waiting);
 	list_splice_back(&q->waiting, &q->sent);
@@ -176,11 +208,17 @@ void mqtt_queue_hand_back(struct mqtt_leader *l, struct mqtt_session *s, struct 
 
 /* ---- searches ---- */
 
-struct mqtt_entry *mqtt_queue_find(const struct mqtt_session *s, uint64_t position)
+/* A sweep removes entries from the middle, in rising order. The cursor keeps the load of its records linear. */
+struct mqtt_entry *mqtt_queue_find(struct mqtt_session *s, uint64_t position)
 {
-	LIST_EACH (at, &s->queue.waiting) {
+	struct mqtt_queue *q = &s->queue;
+	const bool is_behind_cursor =
+		q->cursor && CONTAINER_OF(q->cursor, struct mqtt_entry, link)->position < position;
+	ASSERT(list_is_empty(&q->sent));
+	for (struct list *at = is_behind_cursor ? q->cursor : q->waiting.next; at != &q->waiting; at = at->next) {
 		struct mqtt_entry *e = CONTAINER_OF(at, struct mqtt_entry, link);
 		if (e->position >= position) return e->position == position ? e : NULL;
+		q->cursor = at;
 	}
 	return NULL;
 }
@@ -200,6 +238,58 @@ struct mqtt_entry *mqtt_queue_find_id(const struct mqtt_session *s, uint16_t id)
 	return NULL;
 }
 
+/* ---- expiry ---- */
+
+/* A message whose delivery has begun does not expire. */
+static bool entry_can_expire(const struct mqtt_queue *q, const struct mqtt_entry *e)
+{
+	return e->message && e->message->expires_ms && (e->qos == 0 || e->position > q->begun_position);
+}
+
+static bool entry_has_expired(const struct mqtt_leader *l, const struct mqtt_queue *q, const struct mqtt_entry *e)
+{
+	return entry_can_expire(q, e) && mqtt_message_is_expired(l, e->message) &&
+	       (e->qos == 0 || e->position > q->unknown_position);
+}
+
+static void entry_expire(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e)
+{
+	diag_count(l->server->diag, COUNTER_mqtt_expired);
+	mqtt_queue_remove(l, s, e);
+}
+
+static void queue_drop_expired_head(struct mqtt_leader *l, struct mqtt_session *s)
+{
+	for (struct mqtt_entry *e; (e = entry_at(&s->queue.waiting)) != NULL && entry_has_expired(l, &s->queue, e);)
+		entry_expire(l, s, e);
+}
+
+void mqtt_queue_drop_expired(struct mqtt_leader *l, struct mqtt_session *s)
+{
+	struct mqtt_queue *q = &s->queue;
+	const uint64_t earliest_ms = mqtt_now_ms(l) + q->count / SWEPT_ENTRIES_PER_MS;
+	if (q->sweep_ms == 0) return;
+
+	q->sweep_ms = 0;
+	LIST_EACH_SAFE (at, &q->waiting) {
+		struct mqtt_entry *e = CONTAINER_OF(at, struct mqtt_entry, link);
+		if (entry_has_expired(l, q, e))
+			entry_expire(l, s, e);
+		else if (entry_can_expire(q, e))
+			queue_sweep_by(q, u64_max(e->message->expires_ms, earliest_ms));
+	}
+	mqtt_queue_wake(l, s);
+}
+
+/* The record lets the next leader resend an unacknowledged message that has expired by then. No delivery waits for it. */
+void mqtt_queue_sweep(struct mqtt_leader *l, struct mqtt_session *s)
+{
+	struct mqtt_queue *q = &s->queue;
+	if (q->sweep_ms <= mqtt_now_ms(l)) mqtt_queue_drop_expired(l, s);
+	if (q->is_begun_unrecorded && q->sent_count && s->expiry_s) mqtt_session_record(l, s, 0);
+	q->is_begun_unrecorded = false;
+}
+
 /* ---- sending ---- */
 
 void mqtt_queue_wake(struct mqtt_leader *l, struct mqtt_session *s)
@@ -207,21 +297,6 @@ void mqtt_queue_wake(struct mqtt_leader *l, struct mqtt_session *s)
 	if (list_is_linked(&s->link_by_wait) || !(s->is_resumed || mqtt_session_is_group(s))) return;
 	list_push_back(&l->ready, &s->link_by_wait);
 	mqtt_leader_wake(l);
-}
-
-/* A message whose delivery may have begun does not expire. */
-static bool entry_has_expired(const struct mqtt_leader *l, const struct mqtt_queue *q, const struct mqtt_entry *e)
-{
-	if (!e->message || !mqtt_message_is_expired(l, e->message)) return false;
-	return e->qos == 0 || (!q->is_sent_unknown && e->position > q->sent_position);
-}
-
-void mqtt_queue_drop_expired(struct mqtt_leader *l, struct mqtt_session *s)
-{
-	for (struct mqtt_entry *e; (e = entry_at(&s->queue.waiting)) != NULL && entry_has_expired(l, &s->queue, e);) {
-		diag_count(l->server->diag, COUNTER_mqtt_expired);
-		mqtt_queue_remove(l, s, e);
-	}
 }
 
 /* Returns false if the message has to be read first. */
@@ -242,6 +317,8 @@ static void queue_send(struct mqtt_leader *l, struct mqtt_session *s, struct mqt
 {
 	const struct mqtt_session *group = mqtt_session_find(l, e->group);
 	const bool is_repeated = e->qos && e->position <= s->queue.sent_position;
+	const uint64_t passed_bytes = s->queue.passed_bytes + (e->qos && s->is_paced ? entry_weight(e) : 0);
+	const bool needs_report = passed_bytes / REPORT_EVERY_BYTES > s->queue.passed_bytes / REPORT_EVERY_BYTES;
 	ASSERT(s->is_resumed && !e->is_sent && e->batch <= l->store.committed);
 	mqtt_doubt_on_sent(s, e);
 	mqtt_link_put(&s->node->connection,
@@ -250,7 +327,9 @@ static void queue_send(struct mqtt_leader *l, struct mqtt_session *s, struct mqt
 			.flags = (e->is_retained ? ITEM_RETAINED : 0) | (is_repeated ? ITEM_DUPLICATE : 0) |
 				 (e->message ? 0 : ITEM_RELEASED),
 			.group = e->group, .name = group ? slice_from(group->name, 1) : SLICE_NULL,
-			.ids = slice_of(e->ids, e->ids_bytes) });
+			.ids = slice_of(e->ids, e->ids_bytes), .sent = needs_report ? passed_bytes : 0 });
+
+	s->queue.passed_bytes = passed_bytes;
 	if (e->qos)
 		queue_mark_sent(&s->queue, e);
 	else
@@ -260,21 +339,22 @@ static void queue_send(struct mqtt_leader *l, struct mqtt_session *s, struct mqt
 static bool queue_window_is_full(const struct mqtt_session *s, const struct mqtt_entry *next)
 {
 	const struct mqtt_queue *q = &s->queue;
-	return next->qos && next->message && q->sent_count &&
-	       (q->sent_count >= s->window || q->sent_bytes >= SENT_BYTES_MAX ||
-		       next->position - entry_at(&q->sent)->position >= SPAN_MAX);
+	if (!next->qos || !next->message) return false;
+	if (q->passed_bytes - q->written_bytes >= SOCKET_LEAD_BYTES_MAX) return true;
+	return q->sent_count && (q->sent_count >= s->window || q->sent_bytes >= MQTT_WINDOW_BYTES_MAX ||
+					next->position - entry_at(&q->sent)->position >= SPAN_MAX);
 }
 
-/* Returns the list in which the session has to wait; NULL if only a message or an acknowledgement can help. */
+/* Returns the list in which the session has to wait; NULL if only a message or a frame of its edge can help. */
 static struct list *queue_send_all(struct mqtt_leader *l, struct mqtt_session *s)
 {
 	struct mqtt_queue *q = &s->queue;
 	for (struct mqtt_entry *e;;) {
-		mqtt_queue_drop_expired(l, s);
+		queue_drop_expired_head(l, s);
 		e = entry_at(&q->waiting);
 		if (!e || queue_window_is_full(s, e)) return NULL;
 		if (u64_max(e->batch, s->batch) > l->store.committed ||
-			(q->unsynced_acks >= UNSYNCED_ACKS_MAX && q->ack_batch > l->store.committed))
+			(q->ack_batch > l->store.committed && e->position >= q->ack_position + SPAN_MAX))
 			return &l->uncommitted;
 		if (mqtt_link_is_congested(&s->node->connection)) return &s->node->blocked;
 		const enum mqtt_doubt_verdict verdict = mqtt_doubt_check(l, s, e);
@@ -301,7 +381,7 @@ static void group_pass_on(struct mqtt_leader *l, struct mqtt_session *group)
 {
 	struct mqtt_filter *f = map_get(&l->filters, slice_from(group->name, 1));
 	while (f) {
-		mqtt_queue_drop_expired(l, group);
+		queue_drop_expired_head(l, group);
 		struct mqtt_entry *e = entry_at(&group->queue.waiting);
 		const struct mqtt_subscription *u = e ? mqtt_group_next_member(f, true) : NULL;
 		if (!u) return;

@@ -22,11 +22,11 @@ static void received_record(struct mqtt_leader *l, const struct mqtt_session *s,
 					.message = r->fingerprint });
 }
 
-/* Some clients never set DUP, so its absence counts only for an id that may be from before a rollback. */
+/* DUP does not count, because some clients never set it. */
 bool mqtt_received_is_repeat(const struct mqtt_session *s, const struct mqtt_item *frame)
 {
 	const struct mqtt_received *r = received_find(s, (uint16_t)frame->id);
-	return r && r->fingerprint == frame->message && (frame->flags & ITEM_DUPLICATE || !r->is_loaded);
+	return r && r->fingerprint == frame->message;
 }
 
 /* The earlier message with this id may still wait for its station. Its end must not affect the next one. */
@@ -40,7 +40,7 @@ static void received_disown_intent(struct mqtt_leader *l, const struct mqtt_sess
 
 void mqtt_received_add(struct mqtt_leader *l, struct mqtt_session *s, uint16_t id, uint64_t fingerprint)
 {
-	const struct mqtt_received added = { fingerprint, id, l->phase == LEADER_LOADING };
+	const struct mqtt_received added = { fingerprint, id };
 	struct mqtt_received *held = received_find(s, id);
 	if (held) {
 		received_disown_intent(l, s, id);

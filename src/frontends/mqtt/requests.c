@@ -11,6 +11,11 @@ static void request_close(struct mqtt_node *node, const struct mqtt_item *frame,
 
 /* ---- connections ---- */
 
+static uint16_t request_window(const struct mqtt_item *frame)
+{
+	return (uint16_t)u64_min(u64_max(frame->window, 1), MQTT_WINDOW_MAX);
+}
+
 /* The commit of the batch shows that this node still leads. A deposed leader could probe ids that are in use. */
 static void request_resume(struct mqtt_leader *l, struct mqtt_session *s, const struct mqtt_item *frame)
 {
@@ -19,8 +24,10 @@ static void request_resume(struct mqtt_leader *l, struct mqtt_session *s, const 
 	list_remove_if_linked(&s->link_by_wait);
 	s->is_resumed = true;
 	s->batch = mqtt_store_batch(l)->number;
-	s->window = (uint16_t)u64_min(u64_max(frame->window, 1), MQTT_WINDOW_MAX);
-	s->queue.is_sent_unknown = false;
+	s->window = request_window(frame);
+	s->is_paced = frame->flags & ITEM_PACED;
+	mqtt_session_set_responder(s, !(frame->flags & ITEM_NO_RESPONSES));
+	s->queue.unknown_position = 0;
 	mqtt_queue_rewind(l, s, frame->position);
 	mqtt_queue_wake(l, s);
 }
@@ -53,6 +60,7 @@ static struct mqtt_session *request_take_session(
 	mqtt_session_set_role(l, s, mqtt_login_role(l, frame));
 	s->was_present = was_present;
 	s->expiry_s = (uint32_t)frame->expiry_s;
+	s->window = request_window(frame);
 	s->offline_ms = 0;
 	mqtt_session_bind(l, s, node->id, frame->connection);
 	mqtt_session_set_will(l, s, frame->payload, frame->user, frame->delay_s);
@@ -140,6 +148,7 @@ static uint8_t request_subscribe(
 {
 	const bool is_new = !mqtt_subscription_find(l, s, filter->name);
 	const uint8_t options = (uint8_t)filter->flags;
+	mqtt_queue_sweep(l, s);
 	if ((is_new && s->subscription_count >= frame->window) ||
 		s->queue.count >= l->server->conf->mqtt.queued_msgs_max || !mqtt_leader_has_memory(l))
 		return MQTT_QUOTA_EXCEEDED;
@@ -184,6 +193,7 @@ static void request_run_in_session(
 	case FRAME_MQTT_PUBREL: mqtt_received_remove(l, s, (uint16_t)frame->id); break;
 	case FRAME_MQTT_PUBREC: answer.reason = request_pubrec(l, s, (uint16_t)frame->id); break;
 	case FRAME_MQTT_PUBCOMP: request_pubcomp(l, s, (uint16_t)frame->id); break;
+	case FRAME_MQTT_WRITTEN: s->queue.written_bytes = u64_min(frame->sent, s->queue.passed_bytes); break;
 	case FRAME_MQTT_ACK: request_ack(l, s, frame); break;
 	case FRAME_MQTT_SUBSCRIBE:
 	case FRAME_MQTT_UNSUBSCRIBE:

@@ -8,12 +8,14 @@
 #include "thebes/auth_oidc.h"
 #include "thebes/auth_principal.h"
 
-enum { MQTT_ROLES_FORMAT_LEVEL = 7 };
+bool mqtt_has_level_7(const struct mqtt_leader *l)
+{
+	return !log_format_level_refusal(l->server->stations->groups->log, 7);
+}
 
 struct slice mqtt_login_role(const struct mqtt_leader *l, const struct mqtt_item *connect)
 {
-	const bool has_roles = !log_format_level_refusal(l->server->stations->groups->log, MQTT_ROLES_FORMAT_LEVEL);
-	return has_roles ? principal_tag(connect->user) : SLICE_NULL;
+	return mqtt_has_level_7(l) ? principal_tag(connect->user) : SLICE_NULL;
 }
 
 void mqtt_session_set_role(struct mqtt_leader *l, struct mqtt_session *s, struct slice role)

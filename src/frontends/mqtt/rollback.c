@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A rollback is a loss of committed records: by a restore, an unplanned switch of regions, or a recovery. The clients have
  * not gone back with the store, so either side may hold a packet id with QoS 2 that the other has released, and would drop
- * the next message with that id. received.c and doubt.c guard against that after each load. This file takes
- * further steps if missing parts, or the stamp of the last leader, show a rollback. */
+ * the next message with that id. This file detects a rollback, by missing parts or by the stamp of the last leader, and
+ * resets the ids of all sessions. Copies of files show no such sign, so the operator changes mqtt.store_generation. */
 #include "leader.h"
 
 #include "thebes/origins.h"
@@ -89,7 +89,7 @@ void mqtt_rollback_check(struct mqtt_leader *l, const struct stream *stream)
 	le64_put(identity + 8, (uint64_t)stream_created_ns(stream));
 	le64_put(identity + 16, raft_fork_of(l->store.term));
 	region_state_load(&region, l->server->catalogue, l->account->account->name);
-	r->stamp.stream = hash_bytes(identity, sizeof identity, 0) | 1;
+	r->stamp.stream = hash_bytes(identity, sizeof identity, (uint64_t)l->server->conf->mqtt.store_generation) | 1;
 	r->stamp.epoch = stamp_epoch(&region);
 	mqtt_rollback_on_part(l, l->store.next_seq);
 	const bool was_copy = stream_origin(stream, COPY_ORIGIN).generation != 0;

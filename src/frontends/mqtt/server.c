@@ -6,6 +6,7 @@
 #include "thebes/station_requests.h"
 
 #define TROUBLE_LOG_NS SECONDS(10)
+#define DRAIN_NS SECONDS(5)
 
 /* ---- accounts ---- */
 
@@ -199,12 +200,30 @@ static void server_stop(struct mqtt_server *m)
 	list_remove_if_linked(&m->task.link);
 }
 
+void mqtt_drain(struct mqtt_server *m)
+{
+	if (!m || m->drain_until_ns) return;
+	m->drain_until_ns = io_now_ns(m->io) + DRAIN_NS;
+	mqtt_stop_listening(m);
+	mqtt_connections_end(m);
+}
+
+bool mqtt_is_drained(const struct mqtt_server *m)
+{
+	if (!m || io_now_ns(m->io) >= m->drain_until_ns) return true;
+	LIST_EACH (at, &m->account_list) {
+		const struct mqtt_account *a = CONTAINER_OF(at, struct mqtt_account, link);
+		if (a->edge && !mqtt_edge_is_idle(a->edge)) return false;
+		if (a->leader && mqtt_leader_has_pending_wills(a->leader)) return false;
+	}
+	return true;
+}
+
 void mqtt_close(struct mqtt_server *m)
 {
 	if (!m || m->is_closed) return;
-	mqtt_stop_listening(m);
-	mqtt_connections_close(m);
-	server_on_task(&m->task); /* the leaders learn of the closed connections, and publish their wills */
+	mqtt_drain(m);
+	server_on_task(&m->task); /* the last deliveries leave the node */
 	server_stop(m);
 }
 

@@ -17,7 +17,7 @@
 #define MQTT_STORE_SUBJECT "$MQTT.store.parts"
 #define MQTT_NEVER_EXPIRES UINT32_MAX
 
-enum { MQTT_WINDOW_MAX = 16384 };
+enum { MQTT_WINDOW_MAX = 16384, MQTT_WINDOW_BYTES_MAX = 4 * 1024 * 1024 }; /* unacknowledged by one client */
 
 /* The packet id of a delivery follows from its position in the queue, so it is the same for every leader. */
 static inline uint16_t mqtt_packet_id(uint64_t position) { return (uint16_t)((position - 1) % UINT16_MAX + 1); }
@@ -43,6 +43,7 @@ struct mqtt_server {
 	struct io_task task;
 	struct io_timer tick;                          /* armed while there are accounts */
 	struct buf subject, properties, packet, frame; /* scratch of the edge */
+	uint64_t drain_until_ns;                       /* 0: the node does not stop */
 	bool is_closed;
 };
 
@@ -112,9 +113,11 @@ void mqtt_links_serve(struct mqtt_server *m, bool on);
 
 void mqtt_edge_on_chunk(struct mqtt_edge *e, const struct mqtt_chunk *chunk);
 void mqtt_edge_tick(struct mqtt_edge *e);
-void mqtt_edge_free(struct mqtt_edge *e); /* NULL allowed; its sockets are closed */
+bool mqtt_edge_is_idle(const struct mqtt_edge *e); /* it has no connection, and awaits no answer */
+void mqtt_edge_free(struct mqtt_edge *e);          /* NULL allowed; its sockets are closed */
 void mqtt_connection_accept(struct mqtt_server *m, struct io_stream *stream);
-void mqtt_connections_close(struct mqtt_server *m);
+/* Ends all connections. A socket closes when the leader has answered, so that a will precedes the client's next CONNECT. */
+void mqtt_connections_end(struct mqtt_server *m);
 
 /* ---- leader.c ---- */
 
@@ -124,7 +127,8 @@ void mqtt_leader_on_chunk(struct mqtt_account *a, const struct mqtt_chunk *chunk
 void mqtt_leader_tick(struct mqtt_leader *l);
 void mqtt_leader_run_first(struct mqtt_server *m); /* of due_leaders */
 void mqtt_leader_count(const struct mqtt_leader *l, struct mqtt_counts *sum);
-void mqtt_leader_free(struct mqtt_leader *l); /* NULL allowed */
+bool mqtt_leader_has_pending_wills(const struct mqtt_leader *l); /* published, but not yet for subscribers */
+void mqtt_leader_free(struct mqtt_leader *l);                    /* NULL allowed */
 /* Answers a chunk that belongs to no link. */
 void mqtt_link_refuse(struct mqtt_account *a, const struct mqtt_chunk *chunk, enum mqtt_chunk_kind why);
 

@@ -58,13 +58,16 @@ void mqtt_session_free(struct mqtt_leader *l, struct mqtt_session *s)
 void mqtt_session_record(struct mqtt_leader *l, const struct mqtt_session *s, unsigned flags)
 {
 	const struct mqtt_will *will = s->will ? s->will : &(const struct mqtt_will) { 0 };
+	const bool has_level_7 = mqtt_has_level_7(l);
 	(void)mqtt_store_put(
 		l, &(struct mqtt_item) { RECORD_MQTT_SESSION, .session = s->number, .name = s->name,
 			   .node = s->node ? s->node->id : 0, .connection = s->connection, .expiry_s = s->expiry_s,
 			   .time_ms = s->offline_ms, .position = s->queue.last_position, .sent = s->queue.sent_position,
 			   .flags = flags | (s->was_present ? ITEM_PRESENT : 0), .user = will->owner,
 			   .subject = buf_slice(&s->role), .payload = will->frame, .delay_s = will->delay_s,
-			   .message = s->doubt.count ? s->doubt.after : 0, .id = s->doubt.count });
+			   .message = s->doubt.count ? s->doubt.after : 0, .id = s->doubt.count,
+			   .window = has_level_7 ? s->window : 0,
+			   .request = has_level_7 ? s->queue.sent_position - s->queue.begun_position : 0 });
 }
 
 void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t node, uint64_t connection)
@@ -73,6 +76,7 @@ void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t n
 	list_remove_if_linked(&s->link_by_node);
 	list_remove_if_linked(&s->link_by_wait);
 	mqtt_doubt_cancel_probe(s);
+	mqtt_session_set_responder(s, false);
 	s->connection = connection;
 	s->node = connection ? mqtt_node_get(l, node) : NULL;
 	s->is_resumed = s->doubt.is_ignored = false;
@@ -98,11 +102,18 @@ void mqtt_session_set_will(
 
 /* ---- time ---- */
 
-static uint64_t session_end_ms(const struct mqtt_session *s)
+uint32_t mqtt_session_expiry_s(const struct mqtt_leader *l, const struct mqtt_session *s)
 {
+	const uint64_t limit_s = (l->server->conf->mqtt.session_expiry_ns_max + NS_PER_S - 1) / NS_PER_S;
+	return limit_s && !mqtt_session_is_group(s) ? (uint32_t)u64_min(s->expiry_s, limit_s) : s->expiry_s;
+}
+
+static uint64_t session_end_ms(const struct mqtt_leader *l, const struct mqtt_session *s)
+{
+	const uint32_t expiry_s = mqtt_session_expiry_s(l, s);
 	if (s->has_overflowed) return 0;
-	if (s->connection || s->expiry_s == MQTT_NEVER_EXPIRES) return UINT64_MAX;
-	return s->expiry_s ? s->offline_ms + (uint64_t)s->expiry_s * 1000 : 0;
+	if (s->connection || expiry_s == MQTT_NEVER_EXPIRES) return UINT64_MAX;
+	return expiry_s ? s->offline_ms + (uint64_t)expiry_s * 1000 : 0;
 }
 
 static uint64_t session_will_ms(const struct mqtt_session *s)
@@ -113,9 +124,21 @@ static uint64_t session_will_ms(const struct mqtt_session *s)
 
 void mqtt_session_schedule(struct mqtt_leader *l, struct mqtt_session *s)
 {
-	const uint64_t due_ms = u64_min(session_end_ms(s), session_will_ms(s));
+	s->has_overflowed = mqtt_queue_is_too_long(l, s);
+	const uint64_t due_ms = u64_min(session_end_ms(l, s), session_will_ms(s));
 	if (heap_is_linked(&s->link_by_deadline)) heap_remove(&l->deadlines, &s->link_by_deadline);
 	if (due_ms != UINT64_MAX) heap_insert(&l->deadlines, &s->link_by_deadline, due_ms);
+}
+
+void mqtt_sessions_follow_limits(struct mqtt_leader *l)
+{
+	const struct conf_mqtt *conf = &l->server->conf->mqtt;
+	struct mqtt_session *s;
+	if (l->limits.expiry_ns == conf->session_expiry_ns_max && l->limits.queued_count == conf->queued_msgs_max)
+		return;
+	l->limits.expiry_ns = conf->session_expiry_ns_max;
+	l->limits.queued_count = conf->queued_msgs_max;
+	for (size_t at = 0; (s = map_next(&l->by_number, &at)) != NULL;) mqtt_session_schedule(l, s);
 }
 
 /* Gives the other members of shared subscriptions the messages that this client has not received. When its session ends, that
@@ -136,8 +159,8 @@ static void session_disconnect(struct mqtt_leader *l, struct mqtt_session *s, en
 	if (why)
 		mqtt_link_put(&s->node->connection,
 			&(struct mqtt_item) { FRAME_MQTT_CLOSE, .connection = s->connection, .reason = why });
-	if (s->queue.is_sent_unknown) s->queue.sent_position = s->queue.last_position;
-	s->queue.is_sent_unknown = false;
+	mqtt_queue_assume_sent(s);
+	mqtt_doubt_on_disconnect(l, s);
 	s->offline_ms = mqtt_now_ms(l);
 	mqtt_session_bind(l, s, 0, 0);
 	mqtt_queue_rewind(l, s, 0);
@@ -176,6 +199,9 @@ static void group_end_overflowed(struct mqtt_leader *l, struct mqtt_session *gro
 bool mqtt_session_follow_clock(struct mqtt_leader *l, struct mqtt_session *s)
 {
 	const uint64_t now_ms = mqtt_now_ms(l);
+	if (mqtt_queue_is_too_long(l, s)) mqtt_queue_drop_expired(l, s);
+	s->has_overflowed = mqtt_queue_is_too_long(l, s);
+
 	if (s->has_overflowed && mqtt_session_is_group(s)) {
 		group_end_overflowed(l, s);
 		return false;
@@ -190,7 +216,7 @@ bool mqtt_session_follow_clock(struct mqtt_leader *l, struct mqtt_session *s)
 			SLICE_FMT(l->account->account->name), SLICE_FMT(slice_from(s->name, user_bytes + 1)),
 			s->queue.count);
 	}
-	if (session_end_ms(s) <= now_ms) {
+	if (session_end_ms(l, s) <= now_ms) {
 		mqtt_session_end(l, s, MQTT_QUOTA_EXCEEDED);
 		return false;
 	}

@@ -106,6 +106,31 @@ void mqtt_store_answer(struct mqtt_leader *l, struct mqtt_asker to, struct mqtt_
 	le32_put(answers->p + start + 16, (uint32_t)(answers->n - start - ANSWER_HEAD_BYTES));
 }
 
+static void batch_add_message(struct mqtt_batch *b, struct mqtt_message *m)
+{
+	ASSERT(m->pinned && !list_is_linked(&m->link));
+	m->refs++;
+	list_push_back(&b->messages, &m->link);
+}
+
+void mqtt_store_route_after_commit(struct mqtt_leader *l, struct mqtt_message *m)
+{
+	struct mqtt_batch *b = mqtt_store_batch(l);
+	l->store.last_by_topic[m->topic % MQTT_TOPIC_BUCKETS].number = b->number;
+	l->store.last_by_topic[m->topic % MQTT_TOPIC_BUCKETS].batch = b;
+	batch_add_message(b, m);
+}
+
+bool mqtt_store_route_in_order(struct mqtt_leader *l, struct mqtt_message *m)
+{
+	if (l->store.last_by_topic[m->topic % MQTT_TOPIC_BUCKETS].number <= l->store.committed) return false;
+	struct mqtt_batch *b = l->store.last_by_topic[m->topic % MQTT_TOPIC_BUCKETS].batch;
+	if (b->deferred_bytes > MQTT_UNPROPOSED_BYTES_MAX || !mqtt_leader_has_memory(l)) return false;
+	b->deferred_bytes += MESSAGE_COST_BYTES + m->bytes;
+	batch_add_message(b, m);
+	return true;
+}
+
 static void batch_free_with(struct mqtt_leader *l, struct mqtt_batch *b, bool is_committed)
 {
 	for (struct list *at; (at = list_pop_front(&b->messages)) != NULL;) {
@@ -215,6 +240,7 @@ struct mqtt_message *mqtt_message_new(struct mqtt_leader *l, uint64_t id, const 
 	m->qos = (uint8_t)record->qos;
 	m->is_retained = record->flags & ITEM_RETAINED;
 	m->expires_ms = record->time_ms;
+	m->topic = mqtt_topic_hash(l, record->subject);
 	buf_clear(&l->scratch);
 	mqtt_item_put(&l->scratch, record);
 	message_pin_bytes(l, m, buf_slice(&l->scratch));

@@ -250,10 +250,13 @@ static __attribute__((noinline)) bool queue_deliver(
 		return false;
 	struct buf *served = m->flags & MSG_BY_STREAM ? r->served_groups : NULL;
 	const uint64_t hash = served ? queue_hash(match_group_name(r, slots, g->count)) : 0;
+	const bool is_observed =
+		m->reply.n && slice_has_prefix(match_group_name(r, slots, g->count), QUEUE_OF_OBSERVERS);
 	const bool is_taken =
 		local_deliver(r, slots, g->local_count, m) || remote_deliver(r, remote, remote_count, m, false) ||
 		remote_deliver(r, remote, remote_count, m, true) || nearest_deliver(r, remote, remote_count, m);
 	if (is_taken && served) buf_append_le64(served, hash);
+	r->chosen.observer_count += is_taken && is_observed;
 	return is_taken;
 }
 
@@ -314,6 +317,7 @@ size_t router_publish(struct router *r, const struct msg *m)
 	size_t taken = match_deliver(r, match, m);
 	if (r->chosen.route && r->chosen.route->ops->chosen) r->chosen.route->ops->chosen(r->chosen.route, m);
 	if (r->chosen.outside) chosen_notify_outside(r, m, taken);
+	taken -= r->chosen.observer_count;
 	r->imported.n -= r->chosen.imported_bytes;
 	r->chosen = outer;
 	if (--r->depth == 0) {

@@ -83,6 +83,7 @@ void cache_free(struct router *r);
 static inline bool sub_has_interest(const struct sub *s, const struct msg *m)
 {
 	if (m->to.n && s->queue.n && slice_has_prefix(s->queue, QUEUE_WITHOUT_DELIVERIES)) return false;
+	if (m->reply.n && slice_has_prefix(s->queue, QUEUE_OF_OBSERVERS)) return false;
 	return !s->sink->ops->has_interest || s->sink->ops->has_interest(s->sink, s, m);
 }
 /* Only push consumers wait for guards to allow them, and only the subscription to an inbox outlasts the right to read. */

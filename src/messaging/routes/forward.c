@@ -85,12 +85,20 @@ static bool forward_has_interest(struct sink *sink, const struct sub *s, const s
 	return guards->n == 0 || auth_guards_allow(buf_slice(guards), m);
 }
 
+/* A deposed leader of MQTT's store publishes its last committed messages, which its successor has loaded. */
+static bool forward_would_return_to_mqtt(const struct sub *s, const struct msg *m)
+{
+	return m->flags & MSG_FROM_MQTT && s->leaf == SUB_NO_LEAF &&
+	       slice_has_prefix(s->queue, QUEUE_WITHOUT_DELIVERIES);
+}
+
 static bool forward_deliver(struct sink *sink, struct sub *s, const struct msg *m)
 {
 	struct route *r = CONTAINER_OF(sink, struct route, sink);
 	struct cluster *c = r->cluster;
 	if (r->state != ROUTE_OPEN || m->audience == MSG_FOR_NOBODY) return false;
 	if (s->queue.n && !forward_has_interest(sink, s, m)) return false; /* another member gets it */
+	if (forward_would_return_to_mqtt(s, m)) return false;
 	if (s->leaf != SUB_NO_LEAF && message_leaf_cluster(m).n &&
 		slice_eq(message_leaf_cluster(m), forward_leaf(sink, s).cluster))
 		return false;

@@ -107,13 +107,20 @@ def copy_files(servers):
         server.start()
 
 
+def raise_generation(server):
+    """The operator's step for a store that was put back. It takes effect with the next start."""
+    path = server.directory / "server.conf"
+    path.write_text(path.read_text().replace("mqtt { ", "mqtt { store_generation: 1, "))
+    return server
+
+
 def put_back_files(servers):
     for server in servers:
         server.kill()
     for server in servers:
         shutil.rmtree(server.store)
         (server.directory / "copy").rename(server.store)
-        server.start()
+        raise_generation(server).start()
 
 
 @pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.bulk)])
@@ -139,15 +146,15 @@ def test_copies_of_files_drop_no_message(make_server, serve, join, count):
     join(servers[0], "meter", keep=True).publish("t", "another payload", 2, id=1, dup=True)
     join(servers[0], "counter", keep=True).publish("t", "pulse", 2, id=1)
     lazy = join(servers[0], "reader", keep=True)
-    assert held == {3} and next_packets(lazy, 3) == [(PUBLISH, 1), (PUBLISH, 2), (PUBREL, 3)]  # as if the network lost them
+    assert held == {3} and next_packets(lazy, 3) == [(PUBREL, 1), (PUBREL, 2), (PUBREL, 3)]  # as if the network lost them
     assert read_queue(join(servers[0], "reader", keep=True), held) == ["old", "pulse", "another payload", "pulse"]
 
 
 @pytest.mark.bulk
-def test_all_packet_ids_are_released_once_after_a_start(serve, join):
+def test_all_packet_ids_are_released_once_after_a_rollback(serve, join):
     server = serve()
     join(server, "reader", keep=True).subscribe("t", options=2)
-    reader, sender = join(server.again(), "reader", keep=True), join(server)
+    reader, sender = join(raise_generation(server).again(), "reader", keep=True), join(server)
     sender.publish("t", "first", 2)
     assert next_packets(reader, 32) == [(PUBREL, id) for id in range(1, 33)]
     reader.ack(PUBCOMP, 32)
@@ -170,7 +177,7 @@ def test_only_the_last_pubcomp_of_a_probe_reaches_the_store(serve, join):
 
     server = serve()
     join(server, "reader", keep=True).subscribe("t", options=2)
-    reader, sender = join(server.again(), "reader", keep=True), join(server)
+    reader, sender = join(raise_generation(server).again(), "reader", keep=True), join(server)
     sender.publish("t", "x", 2)
     assert next_packets(reader, 32) == [(PUBREL, id) for id in range(1, 33)]
     before = last_seq()
@@ -214,7 +221,7 @@ def test_unanswered_probes_of_a_node_are_bounded(serve, join, dial):
     for reader in readers:
         assert reader.read().payload == b"\2"
         reader.drop()
-    sender, readers = join(server.again()), join_all()
+    sender, readers = join(raise_generation(server).again(), version=4), join_all()
     sender.publish("long", "fills the window, so that the probes begin together")
     sender.send(b"".join(sender.message("long", qos=2) for _ in range(1024)))
     assert all(sender.read().kind == PUBREC for _ in range(1024))
@@ -236,6 +243,9 @@ def test_unanswered_probes_of_a_node_are_bounded(serve, join, dial):
 async def test_failed_link_does_not_count_as_silence_of_the_client(make_server, connect, join):
     nodes = Nodes(make_server, config="stations { default_replicas: 3 }\nhealing { balance_leaders: false }\n" + port_config()).start()
     join(nodes[0], "reader", keep=True).subscribe("t", options=2)
+    copy_files(nodes.nodes)
+    put_back_files(nodes.nodes)
+    nodes.ready()
     nc = await connect(nodes[0])
     await all_current(nc, "mqtt~store")
     leader = nodes.others(nodes[(await stream_info(nc, "mqtt~store"))["cluster"]["leader"]])[0]
@@ -295,7 +305,7 @@ def test_doubtful_ids_outlast_a_compaction_and_end_with_the_last_pubcomp(serve, 
     server.again()
     reader = join(server, "reader", keep=True)
     join(server).publish("t", "next", 2)
-    assert next_packets(reader, 32) == [(PUBREL, id) for id in range(5, 37)]
+    assert next_packets(reader, 1) == [(PUBLISH, 5)]  # the probe has covered its id
 
 
 @pytest.mark.bulk

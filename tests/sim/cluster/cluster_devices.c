@@ -371,7 +371,6 @@ static bool device_on_packet(struct device *d, const struct mqtt_packet *p)
 	case MQTT_SUBACK: return d->is_subscribed = p->body.p[p->body.n - 1] < MQTT_FAILED;
 	case MQTT_PUBLISH: device_on_publish(d, p); return true;
 	case MQTT_PUBREL:
-		if (!d->holds[head]) sim_count(d->all->world->sim, "mqtt: PUBREL for a free id");
 		d->holds[head] = false;
 		device_send_ack(d, MQTT_PUBCOMP, head);
 		return true;

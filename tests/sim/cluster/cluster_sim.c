@@ -674,7 +674,7 @@ static bool option_variant(struct batch *b, const char *name, uint64_t value)
 			{ "mqtt: session resumed", 10 }, { "mqtt: PUBLISH resent", 10 }, { "mqtt: PUBREL resent", 2 },
 			{ "mqtt: repeat with QoS 2 recognised", 2 }, { "mqtt: retained message read", 50 },
 			{ "mqtt: leader with a compaction", 2 }, { "mqtt: will received", 20 },
-			{ "mqtt: shared message received", 300 }, { "mqtt: PUBREL for a free id", 300 } };
+			{ "mqtt: shared message received", 300 } };
 		b->variant = SCENARIO_MQTT;
 		b->floors = mqtt_floors;
 		b->floor_count = COUNT_OF(mqtt_floors);

@@ -16,7 +16,7 @@ enum mqtt_kind {
 	RECORD_MQTT_END,         /* session */
 	RECORD_MQTT_SUBSCRIBE,   /* session name flags id */
 	RECORD_MQTT_UNSUBSCRIBE, /* session name */
-	RECORD_MQTT_MESSAGE,     /* message qos flags time_ms subject properties payload */
+	RECORD_MQTT_MESSAGE,     /* message qos flags time_ms subject properties payload; session (of a will) */
 	RECORD_MQTT_ENQUEUE,     /* session position message qos flags group ids. Without a message it is released */
 	RECORD_MQTT_RELEASE,     /* session position */
 	RECORD_MQTT_DEQUEUE,     /* session position */

@@ -38,12 +38,20 @@ static void publish_add_receiver(struct mqtt_leader *l, const struct mqtt_messag
 	if (r->ids.n < IDS_BYTES_MAX) mqtt_queue_put_id(&r->ids, u->id);
 }
 
+/* A member that has room gets the message at once, so that no later one overtakes it: one with QoS 0 bypasses the group's
+ * queue, and so does one for another subscription of the member. */
 static void publish_to_group(struct mqtt_leader *l, struct mqtt_message *m, struct mqtt_filter *f, uint64_t batch)
 {
 	struct mqtt_session *group = map_get(&l->by_name, f->group_name);
-	const struct mqtt_subscription *u = group && m->qos == 0 ? mqtt_group_next_member(f, false) : NULL;
-	if (u) mqtt_queue_add_for(l, u, m, (struct mqtt_item) { .group = group->number }, batch);
-	if (group && m->qos) mqtt_queue_add(l, group, m, (struct mqtt_item) { .qos = m->qos }, batch);
+	if (!group) return;
+
+	if (m->qos) {
+		mqtt_queue_add(l, group, m, (struct mqtt_item) { .qos = m->qos }, batch);
+		if (group->queue.count == 1) mqtt_queue_serve(l, group);
+	} else {
+		const struct mqtt_subscription *u = mqtt_group_next_member(f, false);
+		if (u) mqtt_queue_add_for(l, u, m, (struct mqtt_item) { .group = group->number }, batch);
+	}
 }
 
 /* Returns false if no filter matches. Deliveries with QoS 0 wait for `batch`. */
@@ -104,7 +112,7 @@ bool mqtt_publish_finish(struct mqtt_leader *l, struct mqtt_message *m, uint64_t
 	if (!publisher) l->will_batch = batch;
 	publish_retain(l, m, &record, publisher);
 	mqtt_store_route_after_commit(l, m);
-	return publish_distribute(l, m, record.subject, publisher, batch);
+	return publish_distribute(l, m, record.subject, publisher ? publisher : record.session, batch);
 }
 
 /* ---- NATS clients ---- */
@@ -135,7 +143,7 @@ static struct mqtt_message *publish_new_message(struct mqtt_leader *l, const str
 {
 	const uint64_t id = ++l->store.last_id;
 	return mqtt_message_new(l, id,
-		&(struct mqtt_item) { RECORD_MQTT_MESSAGE, .message = id, .qos = frame->qos,
+		&(struct mqtt_item) { RECORD_MQTT_MESSAGE, .session = frame->session, .message = id, .qos = frame->qos,
 			.flags = frame->flags & ITEM_RETAINED,
 			.time_ms =
 				frame->flags & ITEM_EXPIRES ? mqtt_now_ms(l) + u64_max(frame->expiry_s * 1000, 500) : 0,
@@ -353,6 +361,7 @@ void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s)
 		will_is_allowed(l, s->will->owner, frame.subject)) {
 		diag_count(l->server->diag, COUNTER_mqtt_wills);
 		will_apply_limits(l, &frame);
+		frame.session = mqtt_has_level_7(l) ? s->number : 0; /* No Local holds for a will too (MQTT-3.8.3-3) */
 		mqtt_publish_accept(l, NULL, &frame, (struct mqtt_asker) { 0 });
 	} else {
 		diag_count(l->server->diag, COUNTER_mqtt_refused);

@@ -382,6 +382,27 @@ class MqttRoles:
         assert (news.connack.present, news.payloads(), orders.payloads()) == (True, [], ["waits"])
 
 
+class MqttWill:
+    """Level 7: a retained will, whose record names its session."""
+
+    def join(self, site, admin, **options):
+        client = Client(admin.server).connect(user="root", password="p", **options)
+        site.callback(client.drop)
+        return client
+
+    async def write(self, site):
+        admin = site.start(port_config())
+        watcher = self.join(site, admin)
+        watcher.subscribe("status")
+        self.join(site, admin, will=("status", "gone", 1, True)).drop()
+        watcher.receive()
+
+    async def check(self, site):
+        reader = self.join(site, site.start(port_config()))
+        reader.subscribe("status")
+        assert [(p.payload, p.retain) for p in reader.drain()] == [(b"gone", True)]
+
+
 class WorkQueue:
     """A job has become a dead letter, and waits for a copy of its queue."""
 
@@ -556,7 +577,7 @@ class FlowCounts:
 
 
 SAMPLES = {"flow-counts": FlowCounts(), "flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
-           "work-queue": WorkQueue(), "epochs": Epochs(), "mqtt-roles": MqttRoles(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups()}
+           "work-queue": WorkQueue(), "epochs": Epochs(), "mqtt-roles": MqttRoles(), "mqtt-will": MqttWill(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups()}
 
 
 async def write_sample(name, folder):

@@ -338,6 +338,17 @@ def test_will_follows_every_end_but_a_normal_one(broker, join, version):
     assert watcher.payloads() == ["lost"]
 
 
+def test_no_local_withholds_the_own_will(broker, join):
+    watcher, topic = join(broker), unique()
+    watcher.subscribe(topic)
+    device = join(broker, keep=True, will=(topic, "gone"))
+    device.subscribe(topic, options=1 | NO_LOCAL)
+    device.drop()
+    assert watcher.receive().payload == b"gone"
+    watcher.publish(topic, "foreign")
+    assert join(broker, device.name, keep=True).payloads() == ["foreign"]
+
+
 def test_time_ends_keep_alives_wills_messages_and_sessions(broker, join):
     watcher, sender, base = join(broker), join(broker), unique()
     watcher.subscribe(f"{base}/will")
@@ -379,6 +390,14 @@ def test_shared_subscription_gives_each_message_to_one_member(broker, join, vers
     shares = [member.payloads(sender) for member in members]
     assert all(shares) and sorted(shares[0] + shares[1]) == list("0123456789")
     assert [(p.payload, p.qos) for p in other.drain(sender)] == [(b"%d" % n, 0) for n in range(10)]
+
+
+def test_nothing_overtakes_the_messages_of_a_shared_subscription(broker, join):
+    sender, member, base = join(broker), join(broker), unique()
+    member.subscribe(f"$share/g/{base}/jobs", f"{base}/own")
+    messages = ("jobs", 1), ("jobs", 0), ("jobs", 1), ("own", 1), ("jobs", 1), ("jobs", 0)
+    sender.send(b"".join(sender.message(f"{base}/{topic}", str(n), qos) for n, (topic, qos) in enumerate(messages)))
+    assert member.payloads(sender) == list("012345")
 
 
 def test_messages_of_a_member_that_ends_go_to_the_others(broker, join):

@@ -55,6 +55,7 @@ e2e_further_inputs() {
 	interface) say include/base/thebes/operations "$(modules cli web conf monitor)" ;;
 	model) modules stream consumer station flow mirror region tier mqtt backup membership ;;
 	monitoring) say monitoring/ "$(modules journey)" ;;
+	mqtt) say tests/e2e/mqtt/{rumqttc,scenarios}/ tests/e2e/hostile/shifted_clock.c ;;
 	scripts) say scripts/{list-changed,hash-inputs,run-tidy,check-features,lib.sh,packages.sh,parts.sh,quickstart,soak,test} .gitattributes ;;
 	storage) say tests/e2e/powercut/ ;;
 	streams) modules api jetstream ;;

@@ -14,6 +14,7 @@ KUBERNETES_VERSION=${KUBERNETES_VERSION:-v1.35.0} # whose objects the Helm chart
 # shellcheck disable=SC2034
 PREVIOUS_RELEASE=84d6d6df # the commit from which tests/e2e/cluster/test_released_cluster.py upgrades
 GO_VERSION_MIN=1.21 # the first that fetches the toolchain a module asks for
+RUST_VERSION_MIN=1.85 # as in tests/e2e/mqtt/rumqttc/Cargo.toml
 
 # ---- installers ----
 
@@ -66,12 +67,15 @@ npm_install() {
 	cp "$from/package-lock.json" "$to/.installed"
 }
 
+# version_is_at_least HAVE MINIMUM
+version_is_at_least() { [ "$(printf '%s\n%s\n' "$2" "$1" | sort -V | head -n 1)" = "$2" ]; }
+
 go_is_new_enough() {
 	has_command go || return 1
 	local have
 	have=$(GOTOOLCHAIN=local go env GOVERSION 2>/dev/null) || return 1
 	have=${have#go}
-	[ "$(printf '%s\n%s\n' "$GO_VERSION_MIN" "${have%% *}" | sort -V | head -n 1)" = "$GO_VERSION_MIN" ]
+	version_is_at_least "${have%% *}" "$GO_VERSION_MIN"
 }
 
 # go_ensure: installs Go from bookworm-backports if needed. Debian 12's Go (1.19) is too old for the tested clients; the newer one downloads the
@@ -217,6 +221,20 @@ tool_collectors() {
 		go_program tests/e2e/monitoring/otlp_receiver build "$TOOLS/bin/otlp_receiver" .
 }
 
+# Debian 12's Rust (1.63) is too old for the dependencies of rumqttc.
+tool_rumqttc() {
+	local source=tests/e2e/mqtt/rumqttc stamp=$TOOLS/.rumqttc.sources wanted PATH=$PATH
+	wanted=$(cat $source/Cargo.{toml,lock} $source/src/main.rs | sha256sum)
+	if [ -x "$TOOLS/bin/rumqttc_device" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$wanted" ]; then return 0; fi
+	if ! version_is_at_least "$(cargo --version 2>/dev/null | cut -d ' ' -f 2)" "$RUST_VERSION_MIN"; then
+		conda_tools rust "the tests with rumqttc" "rust=$RUST_VERSION_MIN" || return 1
+		[ -x "$TOOLS/rust/bin/cargo" ] || return 0
+		PATH=$TOOLS/rust/bin:$PATH
+	fi
+	cargo build --quiet --locked --manifest-path $source/Cargo.toml --target-dir "$TOOLS/rumqttc" &&
+		install -D "$TOOLS/rumqttc/debug/rumqttc_device" "$TOOLS/bin/rumqttc_device" && say "$wanted" >"$stamp"
+}
+
 tool_keycloak() {
 	local version=26.7.3 home=$TOOLS/keycloak
 	if [ -e "$home/.$version" ]; then return 0; fi
@@ -246,6 +264,7 @@ function_libraries bulk    functions
 schemathesis       costly  web
 package_checks     costly  deployment
 nsc                bulk    access
+rumqttc            bulk    mqtt
 collectors         bulk    monitoring
 keycloak           bulk    console
 TABLE

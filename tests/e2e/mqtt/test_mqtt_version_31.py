@@ -7,7 +7,20 @@ from urllib.parse import urlparse
 import pytest
 from paho.mqtt import client as paho
 
-from mqtt_wire import CONNACK, CONNECT, PUBCOMP, PUBREC, PUBREL, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE, packet, text, unique
+from mqtt_wire import (
+    CONNACK,
+    CONNECT,
+    PUBCOMP,
+    PUBREC,
+    PUBREL,
+    SUBACK,
+    SUBSCRIBE,
+    UNSUBACK,
+    UNSUBSCRIBE,
+    packet,
+    text,
+    unique,
+)
 
 pytestmark = pytest.mark.thebes
 DUP_AND_QOS_1 = 0x0a

@@ -82,13 +82,14 @@ struct mqtt_node *mqtt_node_get(struct mqtt_leader *l, uint64_t id)
 /* Probes end, because a client is not silent while its answer cannot arrive. */
 static void leader_unlink(struct mqtt_node *n)
 {
-	mqtt_link_close(&n->connection);
 	LIST_EACH (at, &n->resumed) {
 		struct mqtt_session *s = CONTAINER_OF(at, struct mqtt_session, link_by_node);
 		s->is_resumed = false;
+		mqtt_queue_on_unlink(s);
 		mqtt_doubt_cancel_probe(s);
 	}
 	ASSERT(n->probed_id_count == 0);
+	mqtt_link_close(&n->connection);
 	list_splice_back(&n->unresumed, &n->resumed);
 	while (list_pop_front(&n->blocked) || list_pop_front(&n->unprobed)) {}
 }

@@ -87,8 +87,10 @@ struct mqtt_queue {
 	uint64_t sent_position;  /* entries up to it may have reached a client */
 	uint64_t begun_position; /* at most sent_position: entries up to it do not expire */
 	uint64_t
-		unknown_position; /* an earlier leader may have sent the entries up to it; 0: the edge has reported that */
-	bool is_begun_unrecorded; /* a message that can expire was sent after the session's last record */
+		unknown_position; /* an earlier link may have had the entries up to it; 0: the edge has reported its position */
+	bool is_begun_unrecorded;    /* a message that can expire was sent after the session's last record */
+	uint64_t confirmed_position; /* begun_position at a time when the edge had confirmed all deliveries */
+	uint64_t link_bytes;         /* the link has this many bytes up to the last delivery */
 	uint32_t count, sent_count, volatile_count;
 	uint64_t sent_bytes, volatile_bytes;
 	uint64_t ack_batch,
@@ -411,7 +413,8 @@ void mqtt_queue_rewind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t p
 void mqtt_queue_hand_back(struct mqtt_leader *l, struct mqtt_session *s, struct mqtt_entry *e);
 void mqtt_queue_wake(struct mqtt_leader *l, struct mqtt_session *s);
 void mqtt_queue_serve(struct mqtt_leader *l, struct mqtt_session *s); /* sends the entries that are ready */
-/* Settles what an earlier leader has sent, for a connection that has ended without a report of its edge. */
+void mqtt_queue_on_unlink(struct mqtt_session *s);                    /* before its link closes */
+/* Settles what was sent over an earlier link, after the rewind for a connection that has ended without a report. */
 void mqtt_queue_assume_sent(struct mqtt_session *s);
 void mqtt_queue_drop_expired(struct mqtt_leader *l, struct mqtt_session *s); /* in the whole queue */
 void mqtt_queue_sweep(struct mqtt_leader *l, struct mqtt_session *s); /* the same if that is due; call it often */

@@ -127,6 +127,11 @@ void mqtt_link_put_encoded(struct mqtt_link *k, struct slice frame)
 	if (link_make_room(k)) buf_append_slice(&k->out, frame);
 }
 
+uint64_t mqtt_link_total_bytes(const struct mqtt_link *k)
+{
+	return k->sent_bytes + (k->out.n ? k->out.n - CHUNK_HEAD_BYTES : 0);
+}
+
 bool mqtt_link_is_congested(const struct mqtt_link *k)
 {
 	return k->has_failed || k->sent_bytes + k->out.n - k->confirmed_bytes > IN_FLIGHT_BYTES_MAX;

@@ -164,12 +164,31 @@ static void queue_mark_sent(struct mqtt_queue *q, struct mqtt_entry *e)
 	q->is_begun_unrecorded |= e->message && e->message->expires_ms;
 }
 
+static void queue_note_confirmation(struct mqtt_session *s)
+{
+	if (s->node->connection.confirmed_bytes >= s->queue.link_bytes)
+		s->queue.confirmed_position = s->queue.begun_position;
+}
+
+/* Deliveries that the edge has not confirmed may never have reached it. */
+void mqtt_queue_on_unlink(struct mqtt_session *s)
+{
+	struct mqtt_queue *q = &s->queue;
+	queue_note_confirmation(s);
+	ASSERT(q->confirmed_position <= q->begun_position && q->begun_position <= q->sent_position);
+	q->begun_position = q->confirmed_position;
+	q->unknown_position = q->sent_position;
+}
+
 /* Any entry may have been sent, so each gets DUP. Dropping an expired one does harm only with QoS 2, where the client would
  * keep its packet id. Such a delivery stays in the window until its PUBREC is committed, which bounds their number. */
 void mqtt_queue_assume_sent(struct mqtt_session *s)
 {
 	struct mqtt_queue *q = &s->queue;
 	unsigned count = 0;
+	if (!q->unknown_position) return;
+
+	queue_sweep_by(q, 1);
 	LIST_EACH (at, &q->waiting) {
 		const struct mqtt_entry *e = CONTAINER_OF(at, struct mqtt_entry, link);
 		if (e->position > q->unknown_position || count == s->window) break;
@@ -186,7 +205,7 @@ void mqtt_queue_rewind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t p
 	struct mqtt_queue *q = &s->queue;
 	LIST_EACH (at, &q->sent) CONTAINER_OF(at, struct mqtt_entry, link)->is_sent = false;
 	q->sent_count = 0;
-	q->sent_bytes = q->passed_bytes = q->written_bytes = 0;
+	q->sent_bytes = q->passed_bytes = q->written_bytes = q->link_bytes = 0;
 	mqtt_doubt_cancel_probe(s);
 	list_splice_back(&q->sent, &q->waiting);
 	list_splice_back(&q->waiting, &q->sent);
@@ -321,6 +340,7 @@ static void queue_send(struct mqtt_leader *l, struct mqtt_session *s, struct mqt
 	const bool needs_report = passed_bytes / REPORT_EVERY_BYTES > s->queue.passed_bytes / REPORT_EVERY_BYTES;
 	ASSERT(s->is_resumed && !e->is_sent && e->batch <= l->store.committed);
 	mqtt_doubt_on_sent(s, e);
+	queue_note_confirmation(s);
 	mqtt_link_put(&s->node->connection,
 		&(struct mqtt_item) { FRAME_MQTT_DELIVER, .connection = s->connection, .position = e->position,
 			.qos = e->qos,
@@ -330,6 +350,7 @@ static void queue_send(struct mqtt_leader *l, struct mqtt_session *s, struct mqt
 			.ids = slice_of(e->ids, e->ids_bytes), .sent = needs_report ? passed_bytes : 0 });
 
 	s->queue.passed_bytes = passed_bytes;
+	s->queue.link_bytes = mqtt_link_total_bytes(&s->node->connection);
 	if (e->qos)
 		queue_mark_sent(&s->queue, e);
 	else

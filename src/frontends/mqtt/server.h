@@ -105,6 +105,8 @@ void mqtt_link_put_encoded(struct mqtt_link *k, struct slice frame);
 void mqtt_link_flush(struct mqtt_link *k); /* only from the server's task: the other end may run inside */
 /* Returns false if the chunk is not the next one. */
 must_check bool mqtt_link_accept(struct mqtt_link *k, const struct mqtt_chunk *chunk, struct slice *frames);
+uint64_t mqtt_link_total_bytes(
+	const struct mqtt_link *k); /* of all frames that were put, as confirmed_bytes counts them */
 bool mqtt_link_is_congested(const struct mqtt_link *k);
 must_check bool mqtt_link_tick(struct mqtt_link *k); /* sends heartbeats; returns false if the link is dead */
 void mqtt_links_serve(struct mqtt_server *m, bool on);

@@ -159,11 +159,11 @@ static void session_disconnect(struct mqtt_leader *l, struct mqtt_session *s, en
 	if (why)
 		mqtt_link_put(&s->node->connection,
 			&(struct mqtt_item) { FRAME_MQTT_CLOSE, .connection = s->connection, .reason = why });
-	mqtt_queue_assume_sent(s);
 	mqtt_doubt_on_disconnect(l, s);
 	s->offline_ms = mqtt_now_ms(l);
 	mqtt_session_bind(l, s, 0, 0);
 	mqtt_queue_rewind(l, s, 0);
+	mqtt_queue_assume_sent(s);
 }
 
 void mqtt_session_end(struct mqtt_leader *l, struct mqtt_session *s, enum mqtt_reason why)

@@ -7,7 +7,7 @@ FROM debian:12-slim AS build
 RUN apt-get update && apt-get install -y --no-install-recommends \
     gcc libc6-dev cmake ninja-build pkg-config \
     libuv1-dev libssl-dev libraft-dev liblmdb-dev libjansson-dev node-llhttp liblz4-dev zlib1g-dev libpcre2-dev libxxhash-dev libcrypt-dev libsodium-dev libyaml-dev libcmocka-dev \
-    librdkafka-dev libpq-dev librabbitmq-dev \
+    librdkafka-dev libpq-dev librabbitmq-dev tzdata \
  && rm -rf /var/lib/apt/lists/*
 COPY . /src
 WORKDIR /src

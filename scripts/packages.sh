@@ -88,6 +88,7 @@ servers_install() (
 PACKAGES_LIBRARIES=(
 	libuv1-dev libssl-dev liblmdb-dev libjansson-dev liblz4-dev zlib1g-dev libpcre2-dev libxxhash-dev libcrypt-dev libsodium-dev libyaml-dev libcmocka-dev
 	librdkafka-dev libpq-dev librabbitmq-dev # only their headers: workers load the libraries
+	tzdata # is compiled into the program
 )
 PACKAGES_BUILD=(gcc:gcc libc6-dev cmake:cmake ninja-build:ninja pkg-config:pkg-config ccache:ccache git:git ca-certificates 'libllhttp-dev|node-llhttp'
 	"${PACKAGES_LIBRARIES[@]}")

@@ -11,7 +11,7 @@ PACKAGES_CHECKS=(clang-14:clang-14 clang-format-14:clang-format-14 clang-tidy-14
 
 # CMake looks for these programs. The tests that compare with nats-server expect the version of Debian 12.
 stage_packages() {
-	local programs=(python3:python3 openssl:openssl tzdata)
+	local programs=(python3:python3 openssl:openssl)
 	if [ "$(system_name)" = debian-12 ]; then programs+=(nats-server); fi
 	servers_install "${programs[@]}" && build_packages
 }

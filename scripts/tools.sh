@@ -213,6 +213,7 @@ tool_older_nats() { nats_server_install 2.10.29 && nats_server_install 2.14.5; }
 tool_newer_servers() { conda_tools postgresql-18 "the tests with PostgreSQL 18" postgresql=18 && conda_tools rabbitmq-4 "the tests with RabbitMQ 4" rabbitmq-server=4.2; }
 tool_function_libraries() { venv_make tests/e2e/functions/requirements.txt "$BUILD/functions-venv"; }
 tool_schemathesis() { venv_make tests/e2e/web/requirements.txt "$BUILD/openapi-venv"; } # it needs a newer pytest
+tool_duckdb() { PIP_NO_DEPS=1 venv_make tests/e2e/expressions/requirements.txt "$BUILD/duckdb-venv"; } # only the files of the data sets are read
 tool_package_checks() { packages_install lintian:lintian fish:fish zsh:zsh; }
 tool_nsc() { unoptimised go_tool github.com/nats-io/nsc/v2 "$NSC_VERSION" nsc; }
 
@@ -262,6 +263,7 @@ older_nats         bulk    core gateways leaf
 newer_servers      bulk    connectors
 function_libraries bulk    functions
 schemathesis       costly  web
+duckdb             costly  expressions
 package_checks     costly  deployment
 nsc                bulk    access
 rumqttc            bulk    mqtt

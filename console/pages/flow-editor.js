@@ -45,12 +45,13 @@ function aggregateFields(old) {
 	const hasWindows = (values) => aggregates(values) && values.window?.trim() !== "none";
 	const list = /** @type {const} */ ({ type: "textarea", mono: true, when: aggregates });
 	return [
-		{ ...list, name: "select", label: "Select", rows: 3, required: true, value: old.select?.join("\n"), placeholder: "n = count(*)\ntotal = sum(payload.total)", hint: "One on each line, with count, sum, avg, min, max, first or last." },
+		{ ...list, name: "select", label: "Select", rows: 3, required: true, value: old.select?.join("\n"), placeholder: "n = count(*)\ntotal = sum(payload.total)", hint: "One on each line, with count, count(DISTINCT …), sum, avg, stddev, min, max, first or last." },
 		{ ...list, name: "group_by", label: "Group by", rows: 2, value: old.group_by?.join("\n"), placeholder: "payload.shop", hint: "One expression on each line. Empty for one result in each window." },
 		{ name: "window", label: "Window", required: true, half: true, value: old.window, when: aggregates, placeholder: "1m", hint: "A duration, or none for running totals." },
 		{ name: "having", label: "Having", mono: true, half: true, value: old.having, when: aggregates, placeholder: "payload.n > 10", hint: "This and the fields below see the results." },
 		{ name: "every", label: "Every", half: true, value: old.every, advanced: true, when: hasWindows, hint: "Begins a window so often, so that windows overlap." },
 		{ name: "grace", label: "Grace", half: true, value: old.grace, advanced: true, when: hasWindows, placeholder: "5s", hint: "A window stays open for so long after its end." },
+		{ name: "time_zone", label: "Time zone", value: old.time_zone, advanced: true, when: hasWindows, placeholder: "Europe/Berlin", hint: "Windows of days begin at midnight there. Empty for UTC." },
 		{ name: "time", label: "Time", mono: true, value: old.time, advanced: true, when: hasWindows, hint: "An expression that chooses the window. Empty for the stored time." },
 		{ name: "max_keys", label: "Most open keys", type: "number", value: old.max_keys, advanced: true, when: aggregates, placeholder: String(KEYS_DEFAULT) },
 	];
@@ -100,7 +101,7 @@ function createFlowForm(base) {
 /** @param {Values} values @returns {Api.FlowFields} every field; an empty one is removed */
 function fieldsOf(values) {
 	/** @type {[string, string][]} */
-	const texts = ["where", "window", "every", "time", "grace", "having", "to", "else", "call", "into", "function", "bucket", "key", "subject", "description", "run_as"].map((key) => [key, (values[key] ?? "").trim()]);
+	const texts = ["where", "window", "every", "time_zone", "time", "grace", "having", "to", "else", "call", "into", "function", "bucket", "key", "subject", "description", "run_as"].map((key) => [key, (values[key] ?? "").trim()]);
 	const inputs = lines(values.inputs).map((line) => [line.slice(0, line.indexOf("=")), line.slice(line.indexOf("=") + 1)]);
 	return {
 		from: commaList(values.from),

@@ -59,7 +59,7 @@ const codeLines = (texts) => texts.map((text) => h("div", inlineCode(text)));
 /** @param {Api.Flow} flow */
 function definitionCard({ definition, changed, changed_by: user, claims }) {
 	const { from = [], where, set, remove: removed, function: step, inputs, bucket, to, key, subject, else: otherwise, start } = definition;
-	const { select, group_by: groups, window: span, every, grace, time, max_keys: keys, having } = definition;
+	const { select, group_by: groups, window: span, every, time_zone: zone, grace, time, max_keys: keys, having } = definition;
 	return card(
 		{ title: "Definition" },
 		facts([
@@ -68,7 +68,7 @@ function definitionCard({ definition, changed, changed_by: user, claims }) {
 			where && ["Where", inlineCode(where)],
 			select && ["Select", codeLines(select)],
 			groups && ["Group by", codeLines(groups)],
-			span && ["Window", span === "none" ? "None: running totals" : [span, every && `every ${every}`, grace && `grace ${grace}`].filter(Boolean).join(", ")],
+			span && ["Window", span === "none" ? "None: running totals" : [span, every && `every ${every}`, zone && `in ${zone}`, grace && `grace ${grace}`].filter(Boolean).join(", ")],
 			time && ["Time", inlineCode(time)],
 			Boolean(keys) && ["Most open keys", count(keys)],
 			having && ["Having", inlineCode(having)],

@@ -47,7 +47,7 @@ const FIELDS = [
 		rows: 2,
 		mono: true,
 		placeholder: "total = sum(payload.total)",
-		hint: "One column in each line: a value such as payload.id, or count(*), sum, avg, min, max, first or last.",
+		hint: "One column in each line: a value such as payload.id, or count(*), count(DISTINCT …), sum, avg, stddev, min, max, first or last.",
 	},
 	{ name: "group_by", label: "Group by", half: true, mono: true, placeholder: "payload.shop" },
 	{ name: "window", label: "Window", type: "duration", half: true, placeholder: "1h" },
@@ -57,6 +57,7 @@ const FIELDS = [
 	{ name: "having", label: "Having", half: true, advanced: true, mono: true, placeholder: "payload.total > 1000", hint: "Its payload is the row." },
 	{ name: "every", label: "Every", type: "duration", half: true, advanced: true, hint: "Begins a window so often, so that windows overlap." },
 	{ name: "time", label: "Time", half: true, advanced: true, mono: true, hint: "Chooses the window, instead of the stored time." },
+	{ name: "time_zone", label: "Time zone", advanced: true, placeholder: "Europe/Berlin", hint: "Windows of days begin at midnight there. Empty for UTC." },
 	{ name: "limit", label: "Most rows", type: "number", half: true, advanced: true, placeholder: "1000" },
 	{ name: "max_messages", label: "Most messages", type: "number", half: true, advanced: true, placeholder: "10000000", hint: "The query fails if it has to read more." },
 ];
@@ -79,9 +80,9 @@ function requestOf({ from, select, group_by, order_by, since, until, limit, max_
 }
 
 /** @param {Record<string, string>} values */
-function commandOf({ from, select, group_by, order_by, limit, max_messages, ...texts }) {
+function commandOf({ from, select, group_by, order_by, time_zone, limit, max_messages, ...texts }) {
 	const lists = { select: itemsOf(select, "\n"), "group-by": group_by, "order-by": itemsOf(order_by, ",") };
-	return command("query", itemsOf(from || "STATION", ","), { ...lists, ...texts, count: limit, "max-messages": max_messages });
+	return command("query", itemsOf(from || "STATION", ","), { ...lists, ...texts, "time-zone": time_zone, count: limit, "max-messages": max_messages });
 }
 
 /** @param {string} json */

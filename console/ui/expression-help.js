@@ -11,8 +11,11 @@ const EXAMPLES = [
 	["Station", "source IN ('orders', 'refunds')"],
 	["Arrays", "'gift' = ANY(payload.tags)"],
 	["Missing fields", "payload.note IS NULL"],
+	["Types", "CAST(payload.count AS INTEGER) > 5"],
+	["Arithmetic", "sqrt(power(payload.x, 2) + power(payload.y, 2)) < 10"],
 	["Times, in seconds", "stored_time - parse_time(payload.sent) > 60"],
 	["Dates", "format_time(truncate_time(stored_time, 'week'), '%Y-%m-%d') = '2026-03-02'"],
+	["Time zones", "format_time(stored_time, '%H', 'Europe/Berlin') BETWEEN 9 AND 17"],
 	["Patterns", "regexp_like(payload.sku, '^A-[0-9]+$')"],
 	["Hashes", "hash(payload.user) % 100 < 5"],
 ];

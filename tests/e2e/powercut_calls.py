@@ -14,6 +14,7 @@ from powercut import Rig, build_library
 HARMLESS_FUNCTIONS = {
     "memory": "aligned_alloc bcmp calloc explicit_bzero free madvise malloc malloc_trim mem* munmap posix_memalign realloc",
     "text": "asprintf ctype_* fnmatch isoc*_str* isoc*_sscanf qsort* bsearch snprintf sprintf stpcpy str* tolower toupper vsnprintf",
+    "arithmetic": "exp fmod log pow sqrt",
     "time": "clock_gettime gmtime_r localtime_r mktime time timegm tzset",
     "process": "_exit abort chdir cxa_finalize dlclose dlerror dlopen dlsym errno_location fork getenv geteuid getpid getppid getrandom getrlimit "
                "getrusage kill libc_start_main posix_spawn* prctl pthread_* raise sched_* setrlimit sig* stack_chk_fail sysconf tls_get_addr "

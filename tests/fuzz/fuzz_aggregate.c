@@ -52,8 +52,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		lines[i] = slice_first(rest, (size_t)slice_find(rest, '\n'));
 		rest = slice_from(rest, lines[i].n + 1);
 	}
-	const struct aggregate_spec spec = { lines, 1, lines + 1, lines[1].n > 0, lines[2], lines[3], SECONDS(5),
-		.every_ns = SECONDS(2) };
+	const bool has_zone = size % 2;
+	const uint64_t unit_s = has_zone ? 86400 : 1;
+	const struct aggregate_spec spec = { lines, 1, lines + 1, lines[1].n > 0, lines[2], lines[3],
+		SECONDS(5 * unit_s), .every_ns = SECONDS(2 * unit_s),
+		.time_zone = has_zone ? SLICE("America/St_Johns") : SLICE_NULL };
 	struct aggregate *a = aggregate_compile(&spec, &error);
 	if (a)
 		rows_fold(a, lines[4], rest);

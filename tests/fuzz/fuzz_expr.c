@@ -56,9 +56,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	expr_input_set_lookup(in, look_up, &payload);
 	struct expr *x = expr_compile(text, EXPR_VALUE | EXPR_WITH_LOOKUPS, &error);
 	if (x) {
-		enum expr_truth truth = expr_test(x, in);
-		bool has_text = expr_text(x, in, &out);
-		ASSERT(has_text || truth == EXPR_UNKNOWN || expr_input_problem(in));
+		enum expr_truth truth;
+		bool has_text;
+		const char *first_failure = expr_test(x, in, &truth), *failure = expr_text(x, in, &out, &has_text);
+		ASSERT(has_text || truth == EXPR_UNKNOWN || failure);
+		ASSERT(!first_failure || (failure && !has_text && truth == EXPR_UNKNOWN));
 	} else {
 		ASSERT(error.offset <= text.n && error.column <= error.offset + 1);
 		expr_error_print(&out, &error);

@@ -13,8 +13,11 @@ static void templates_print(const struct flow_definition *d, struct slice payloa
 	struct buf text = { 0 };
 	struct expr_input *in = expr_input_new();
 	expr_input_set(in, SLICE("orders.eu"), SLICE_NULL, payload);
-	for (size_t i = 0; i < COUNT_OF(templates); i++, buf_clear(&text))
-		if (flow_template_print(templates[i], in, &text)) ASSERT(text.n >= templates[i]->literals[0].n);
+	for (size_t i = 0; i < COUNT_OF(templates); i++, buf_clear(&text)) {
+		bool is_whole;
+		const char *failure = flow_template_print(templates[i], in, &text, &is_whole);
+		ASSERT(!is_whole || (!failure && text.n >= templates[i]->literals[0].n));
+	}
 	expr_input_free(in);
 	buf_deinit(&text);
 }

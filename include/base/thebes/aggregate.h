@@ -6,7 +6,11 @@
  *
  * A row has a key, a time, and the accumulators of one or more messages. Folding merges accumulators, and its result
  * does not depend on the order of the rows. An entry of a table is encoded as a row too, whose time is the start of its
- * window. Encoded rows carry their length, so they can follow each other. Times are nanoseconds since 1970. */
+ * window. Encoded rows carry their length, so they can follow each other. Times are nanoseconds since 1970.
+ *
+ * Days in a time zone differ in length. So rows and the starts of windows have *row times*, in which each local day is 24
+ * hours that begin at midnight UTC. A stored row then stays in its window when the rules of the zone change. Without a
+ * zone a row time is the time itself. */
 #ifndef THEBES_AGGREGATE_H
 #define THEBES_AGGREGATE_H
 
@@ -18,8 +22,8 @@ enum {
 	AGGREGATE_KEY_PARTS_MAX = 16,
 	AGGREGATE_KEY_BYTES_MAX = 1024,
 	AGGREGATE_VALUES_BYTES_MAX = 256 * 1024, /* in equal shares for the calls of min, max, first and last */
-	AGGREGATE_ROW_BYTES_MAX = AGGREGATE_VALUES_BYTES_MAX + 8 * 1024, /* encoded */
-	AGGREGATE_OVERLAP_MAX = 100,                                     /* windows that contain one message */
+	AGGREGATE_ROW_BYTES_MAX = AGGREGATE_VALUES_BYTES_MAX + 72 * 1024, /* encoded */
+	AGGREGATE_OVERLAP_MAX = 100,                                      /* windows that contain one message */
 	AGGREGATE_WINDOW_DAYS_MAX = 366,
 };
 
@@ -30,15 +34,16 @@ struct aggregate_spec {
 	size_t select_count;
 	const struct slice *group_by; /* each may be a list with commas; the key of several expressions is an array */
 	size_t group_by_count;
-	struct slice time;   /* RFC 3339, or a number since 1970; absent: the stored time */
-	struct slice having; /* a condition whose payload is the result */
-	int64_t window_ns;   /* 0: one window that never ends */
-	int64_t every_ns;    /* between the starts of windows; 0: window_ns */
-	bool allows_plain;   /* selects without any aggregate are accepted: see aggregate_is_plain */
-	bool allows_lookups; /* in the expressions that aggregate_expression returns */
+	struct slice time;      /* RFC 3339, or a number since 1970; absent: the stored time */
+	struct slice having;    /* a condition whose payload is the result */
+	int64_t window_ns;      /* 0: one window that never ends */
+	int64_t every_ns;       /* between the starts of windows; 0: window_ns */
+	struct slice time_zone; /* in which days begin, and of a `time` without an offset; absent: UTC */
+	bool allows_plain;      /* selects without any aggregate are accepted: see aggregate_is_plain */
+	bool allows_lookups;    /* in the expressions that aggregate_expression returns */
 };
 struct aggregate_error {
-	const char *field; /* "select", "group_by", "time", "having", "window" or "every" */
+	const char *field; /* "select", "group_by", "time", "having", "window", "every" or "time_zone" */
 	struct slice text; /* borrowed from the spec: the text that `at` refers to; empty if there is no place */
 	struct expr_error at;
 };
@@ -52,6 +57,9 @@ void aggregate_free(struct aggregate *a); /* accepts NULL */
 /* Return the name of a select (empty after the last), and an expression that reads messages (NULL after the last). */
 struct slice aggregate_name(const struct aggregate *a, size_t index);
 const struct expr *aggregate_expression(const struct aggregate *a, size_t index);
+unsigned aggregate_needs(const struct aggregate *a); /* of all its parts, as from expr_needs; 0 for NULL */
+/* Returns true for count(DISTINCT …). A table keeps such values beside its entries, and only a walk returns them. */
+bool aggregate_has_distinct(const struct aggregate *a);
 
 /* Plain selects have no rows: each message gives one JSON object. Returns NULL, or why nothing was appended. */
 bool aggregate_is_plain(const struct aggregate *a);
@@ -66,7 +74,7 @@ struct aggregate_order {
 	uint64_t seq;
 };
 struct aggregate_row {
-	int64_t time_ns;
+	int64_t time_ns;  /* a row time */
 	struct slice key; /* borrowed: JSON; null without group_by */
 	struct slice accumulators;
 };
@@ -81,20 +89,23 @@ must_check bool aggregate_row_take(struct aggregate *a, struct slice *bytes, str
 /* Returns the row of no messages: counts are 0, all else is NULL. */
 struct aggregate_row aggregate_row_empty(const struct aggregate *a);
 
-/* The windows that contain a time begin at first_ns + i * every_ns. Without windows there is one, at 0. */
+int64_t aggregate_row_time(const struct aggregate *a, int64_t time_ns);
+/* The inverse. For the 25th hour of a day it returns the beginning of that hour. */
+int64_t aggregate_real_time(const struct aggregate *a, int64_t row_time_ns);
+
+/* The windows that contain a row time begin at first_ns + i * every_ns. Without windows there is one, at 0. */
 struct aggregate_windows {
 	int64_t first_ns, every_ns;
 	uint32_t count;
 };
 struct aggregate_windows aggregate_windows_of(const struct aggregate *a, int64_t time_ns);
-int64_t aggregate_window_end(const struct aggregate *a, int64_t start_ns); /* INT64_MAX without windows */
+int64_t aggregate_window_end(const struct aggregate *a, int64_t start_ns); /* a real time; INT64_MAX without windows */
 
 /* Appends the JSON of an entry's row: key (with group_by), window_start and window_end (with windows), and the selects.
  * Returns false and appends nothing if `having` is not true, unless the result has a problem. A `having` with lookup() is
  * left to the caller. */
 must_check bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, struct buf *to);
-/* Of the last result: its work, in about nanoseconds; and why a select or `having` was incomplete and gave NULL, as from
- * expr_input_problem. */
+/* Of the last result: its work, in about nanoseconds; and the failure of a select or of `having`, which is NULL in it. */
 uint64_t aggregate_result_work(const struct aggregate *a);
 const char *aggregate_result_problem(const struct aggregate *a);
 /* Appends a key for a header: a text without its quotes (escapes stay), nothing for null, else the JSON. */
@@ -116,10 +127,12 @@ struct aggregate_usage aggregate_table_usage(const struct aggregate_table *t);
 
 enum aggregate_folded { AGGREGATE_FOLDED, AGGREGATE_LATE, AGGREGATE_FULL };
 /* Folds a row into those of its windows that end after `closed_ns` (INT64_MIN: all), and marks the entries as changed.
- * Changes nothing if there is no such window (LATE), or if new entries would make more than `entries_max` (FULL). */
+ * Changes nothing if there is no such window (LATE), or if new entries would make more than `entries_max` (FULL).
+ * With an `entries_max` of 0, a new distinct value is FULL too. */
 must_check enum aggregate_folded aggregate_table_fold(
 	struct aggregate_table *t, const struct aggregate_row *row, int64_t closed_ns, uint64_t entries_max);
-/* Adds or replaces an entry, without marking it. Returns false if the row's time is not the start of a window. */
+/* Takes a row of a walk: adds or replaces an entry without marking it, or adds distinct values to one. Returns false if
+ * the row's time is not the start of a window, or if the values have no entry. */
 must_check bool aggregate_table_load(struct aggregate_table *t, const struct aggregate_row *row);
 void aggregate_table_remove(struct aggregate_table *t, int64_t start_ns, struct slice key); /* if it is there */
 
@@ -133,7 +146,8 @@ must_check bool aggregate_table_take_changed(struct aggregate_table *t, struct a
 /* Marks an entry as changed, unless it is. Taking and marking each changed entry once keeps their order. */
 must_check bool aggregate_table_mark(struct aggregate_table *t, int64_t start_ns, struct slice key);
 /* A walk returns each entry that exists from its start to its end once, and perhaps newer ones. The table may change
- * between the steps. There is one walk at a time. */
+ * between the steps. There is one walk at a time. Rows with the distinct values of an entry follow it, and are complete
+ * only if nothing is folded meanwhile. */
 void aggregate_table_walk_start(struct aggregate_table *t);
 must_check bool aggregate_table_walk_next(struct aggregate_table *t, struct aggregate_row *out);
 

@@ -6,7 +6,11 @@
  *                                          ├──> expr_test, expr_text, expr_edits_apply
  *   message ──> expr_input_set ────────────┘
  *
- * An input parses its payload when an expression first reads it, and at most once. */
+ * An input parses its payload when an expression first reads it, and at most once.
+ *
+ * An evaluation has three outcomes: a value, NULL, or a failure. NULL means that there is no value; a failure, that
+ * there may be one which cannot be computed. Each function that evaluates returns the reason of a failure (static
+ * memory), or NULL. After a failure, all further evaluations of that message fail too. */
 #ifndef THEBES_EXPR_H
 #define THEBES_EXPR_H
 
@@ -19,8 +23,9 @@ enum {
 	/* Work for all expressions of one message. A unit is about a nanosecond. */
 	EXPR_WORK_MAX = 10 * 1000 * 1000,
 	EXPR_REASON_BYTES = 160,
-	EXPR_LOOKUPS_MAX = 100, /* different keys for one message */
-	EXPR_FORMAT_LEVEL = 6,  /* of stored expressions with EXPR_NEEDS_LEVEL, and of reading by a schema */
+	EXPR_LOOKUPS_MAX = 100,        /* different keys for one message */
+	EXPR_SCHEMA_FORMAT_LEVEL = 6,  /* of reading by a schema */
+	EXPR_DOUBLES_FORMAT_LEVEL = 7, /* of EXPR_DIALECT_DOUBLES in flows */
 };
 
 struct expr_error {
@@ -42,8 +47,19 @@ struct expr;
 struct expr *expr_compile(struct slice text, enum expr_use use, struct expr_error *error);
 void expr_free(struct expr *x); /* accepts NULL */
 
-enum { EXPR_NEEDS_FIELDS = 1, EXPR_NEEDS_LOOKUPS = 2, EXPR_NEEDS_LEVEL = 4 };
+enum {
+	EXPR_NEEDS_FIELDS = 1,
+	EXPR_NEEDS_LOOKUPS = 2,
+	EXPR_NEEDS_LEVEL_6 = 4,
+	EXPR_NEEDS_LEVEL_7 = 8,
+	EXPR_NEEDS_PLATFORM = 16, /* libm or the rules of time zones, so another node may have another result */
+};
 unsigned expr_needs(const struct expr *x); /* 0 for NULL */
+/* Returns the format level from which an expression with these needs may be stored. */
+static inline unsigned expr_format_level(unsigned needs)
+{
+	return needs & EXPR_NEEDS_LEVEL_7 ? 7 : needs & EXPR_NEEDS_LEVEL_6 ? 6 : 1;
+}
 /* Returns the bucket of a call of lookup(), borrowed from the expression; empty after the last one. */
 struct slice expr_bucket(const struct expr *x, size_t index);
 
@@ -55,6 +71,16 @@ void expr_input_free(struct expr_input *in); /* accepts NULL */
 void expr_input_set(struct expr_input *in, struct slice subject, struct slice header, struct slice payload);
 void expr_input_take_texts_as_arrays(struct expr_input *in); /* from now on ANY and ALL take a text as one item */
 void expr_input_set_time(struct expr_input *in, int64_t stored_ns); /* after expr_input_set; 0: unknown */
+
+/* A retry must not choose another target than an attempt on a node of format level 6, which has neither doubles nor named
+ * time zones. */
+enum expr_dialect {
+	EXPR_DIALECT_DOUBLES, /* the default */
+	EXPR_DIALECT_EXACT,   /* what needs one of the two is a failure */
+	EXPR_DIALECT_LENIENT, /* it is NULL, as on such a node: only the end of the budget is a failure */
+};
+void expr_input_set_dialect(struct expr_input *in, enum expr_dialect dialect); /* for the following messages too */
+enum expr_dialect expr_input_dialect(const struct expr_input *in);
 
 /* Where the following messages come from. Zeroed: unknown. */
 struct schema;
@@ -73,17 +99,16 @@ void expr_input_set_lookup(struct expr_input *in, expr_lookup_fn *lookup, void *
 
 /* Returns the work done since expr_input_set. */
 uint64_t expr_input_work(const struct expr_input *in);
-/* Returns why an evaluation since expr_input_set was incomplete ("the payload is not JSON", or the budget was used
- * up); else NULL. A field that is absent is no problem. Static memory. */
+/* Returns why the fields that an evaluation since expr_input_set has read were NULL ("the payload is not JSON"); else
+ * NULL. A field that is absent is no problem. Static memory. */
 const char *expr_input_problem(const struct expr_input *in);
 
 enum expr_truth { EXPR_FALSE, EXPR_TRUE, EXPR_UNKNOWN };
-/* Only EXPR_TRUE is a match. The fields of a payload that is not JSON are NULL. Beyond the budget the result is
- * EXPR_UNKNOWN. */
-enum expr_truth expr_test(const struct expr *x, struct expr_input *in);
+/* Only EXPR_TRUE is a match. After a failure *truth is EXPR_UNKNOWN. */
+must_check const char *expr_test(const struct expr *x, struct expr_input *in, enum expr_truth *truth);
 /* Appends the value as text: a string without quotes, a number of the payload as it is written there, true or false.
- * Returns false and appends nothing for NULL, an array or an object, and beyond the budget. */
-must_check bool expr_text(const struct expr *x, struct expr_input *in, struct buf *to);
+ * Clears *has_text and appends nothing for NULL, an array or an object, and after a failure. */
+must_check const char *expr_text(const struct expr *x, struct expr_input *in, struct buf *to, bool *has_text);
 
 /* Evaluates an expression or an edit for the sake of its lookups. Returns false if it stopped at an unread key; the
  * budget is then not used up. */
@@ -105,8 +130,8 @@ struct expr_edited {
 	struct slice header, payload; /* borrowed from the message or the input, until the input is used again */
 	const char *problem;          /* why the edits failed; static memory */
 };
-/* Bytes that no edit names stay as they are. Returns false if an edit is impossible, such as a field of a payload that
- * is not JSON. The edit of a field turns protobuf and Avro into JSON. The input still refers to the unedited message
+/* Bytes that no edit names stay as they are. Returns false if a value fails, or if an edit is impossible, such as a field
+ * of a payload that is not JSON. The edit of a field turns protobuf and Avro into JSON. The input still refers to the unedited message
  * afterwards. */
 must_check bool expr_edits_apply(const struct expr_edits *edits, struct expr_input *in, struct expr_edited *out);
 /* The same with only the edits of headers. */

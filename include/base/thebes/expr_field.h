@@ -6,8 +6,8 @@
 #include "thebes/expr.h"
 
 struct expr *expr_field_compile(struct slice text); /* returns NULL unless the text is a field, such as `payload.a.b` */
-/* Returns the input's payload as JSON, borrowed until the next message. Empty: see expr_input_problem. */
-struct slice expr_payload_json(struct expr_input *in);
+/* Sets *json to the input's payload as JSON, borrowed until the next message. Returns NULL, or why it has none. */
+must_check const char *expr_payload_json(struct expr_input *in, struct slice *json);
 /* Replaces the message of `in`, which must have no schema. Returns false with out->problem set. */
 must_check bool expr_field_put(const struct expr *field, struct expr_input *in, struct slice payload,
 	struct slice document, struct expr_edited *out);

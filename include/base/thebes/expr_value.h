@@ -16,9 +16,8 @@ enum expr_kind {
 
 /* Appends a text as it is, nothing for NULL, and any other value as JSON without spaces. The whole `payload` is its
  * JSON value if it has one. With `wants_number`, text without a type is converted, and any other type is NULL. */
-enum expr_kind expr_value_append(const struct expr *x, struct expr_input *in, bool wants_number, struct buf *to);
+must_check const char *expr_value_append(
+	const struct expr *x, struct expr_input *in, bool wants_number, struct buf *to, enum expr_kind *kind);
 bool expr_is_number(struct slice text); /* in the syntax of JSON */
-/* As expr_input_problem, but only for a value that exists and could not be computed: not for a payload without fields. */
-const char *expr_input_failure(const struct expr_input *in);
 
 #endif

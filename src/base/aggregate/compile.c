@@ -75,6 +75,21 @@ static bool compile_windows(struct aggregate *a, const struct aggregate_spec *sp
 	return true;
 }
 
+/* A shorter window would be ambiguous in the hour that the clocks repeat. */
+static bool compile_zone(struct aggregate *a, const struct aggregate_spec *spec, struct aggregate_error *error)
+{
+	const int64_t day_ns = (int64_t)SECONDS(DAY_S);
+	if (spec->time_zone.n == 0) return true;
+	if (!expr_zone_init(&a->zone, spec->time_zone))
+		return aggregate_fail(
+			error_about(error, "time_zone", spec->time_zone), 0, "expected %s", expr_zone_expected);
+	a->has_zone = true;
+
+	if (a->window_ns && a->window_ns % day_ns == 0 && a->every_ns % day_ns == 0) return true;
+	return aggregate_fail(error_about(error, "time_zone", SLICE_NULL), 0,
+		"needs windows of whole days, such as 1d; for others, group by truncate_time() with the zone");
+}
+
 static bool compile_key_part(struct aggregate *a, struct aggregate_error *error)
 {
 	if (a->key_part_count == AGGREGATE_KEY_PARTS_MAX)
@@ -118,7 +133,8 @@ struct aggregate *aggregate_compile(const struct aggregate_spec *spec, struct ag
 	a->input = expr_input_new();
 	a->value_use = spec->allows_lookups ? EXPR_VALUE | EXPR_WITH_LOOKUPS : EXPR_VALUE;
 	a->filter_use = spec->allows_lookups ? EXPR_CONDITION | EXPR_WITH_LOOKUPS : EXPR_CONDITION;
-	if (compile_windows(a, spec, error) && compile_key(a, spec, error) && compile_selects(a, spec, error) &&
+	if (compile_windows(a, spec, error) && compile_zone(a, spec, error) && compile_key(a, spec, error) &&
+		compile_selects(a, spec, error) &&
 		(!spec->time.n || compile_field(error_about(error, "time", spec->time), a->value_use, &a->time)) &&
 		(!spec->having.n ||
 			compile_field(error_about(error, "having", spec->having), a->filter_use, &a->having)) &&
@@ -146,11 +162,28 @@ void aggregate_free(struct aggregate *a)
 	buf_deinit(&a->text);
 	buf_deinit(&a->key);
 	buf_deinit(&a->values);
+	buf_deinit(&a->canonical);
+	time_zone_deinit(&a->zone);
 	json_tape_deinit(&a->tape);
 	mem_free(a);
 }
 
 bool aggregate_is_plain(const struct aggregate *a) { return a->is_plain; }
+
+bool aggregate_has_distinct(const struct aggregate *a) { return a->has_distinct; }
+
+unsigned aggregate_needs(const struct aggregate *a)
+{
+	if (!a) return 0;
+	unsigned needs = expr_needs(a->time) | expr_needs(a->having) | (a->has_zone ? EXPR_NEEDS_LEVEL_7 : 0);
+	for (size_t i = 0; i < a->key_part_count; i++) needs |= expr_needs(a->key_parts[i]);
+	for (size_t i = 0; i < a->select_count; i++) needs |= expr_needs(a->selects[i].value);
+	for (const struct aggregate_call *call = a->calls; call < a->calls + a->call_count; call++) {
+		needs |= expr_needs(call->argument) | expr_needs(call->filter);
+		if (call->function == FOLD_DISTINCT || call->function == FOLD_STDDEV) needs |= EXPR_NEEDS_LEVEL_7;
+	}
+	return needs;
+}
 
 struct slice aggregate_name(const struct aggregate *a, size_t index)
 {

@@ -23,25 +23,43 @@ void aggregate_key_print(struct slice key, struct buf *to)
 		buf_append_slice(to, key);
 }
 
-static void result_put_value(
+/* Returns the reason of a failure; the field is null then. */
+must_check static const char *result_put_value(
 	struct aggregate *a, const struct aggregate_select *s, struct expr_input *in, struct buf *to)
 {
+	enum expr_kind kind;
 	buf_clear(&a->text);
-	enum expr_kind kind = expr_value_append(s->value, in, false, &a->text);
+	const char *failure = expr_value_append(s->value, in, false, &a->text, &kind);
 	json_key(to, s->name);
 	aggregate_value_print(kind, buf_slice(&a->text), to);
+	return failure;
 }
 
 const char *aggregate_plain_result(struct aggregate *a, struct expr_input *in, struct buf *to)
 {
-	size_t start = to->n;
+	const size_t start = to->n;
+	const char *failure = NULL;
 	ASSERT(a->is_plain);
 	json_begin(to);
-	for (size_t i = 0; i < a->select_count; i++) result_put_value(a, &a->selects[i], in, to);
+	for (size_t i = 0; i < a->select_count && !failure; i++) failure = result_put_value(a, &a->selects[i], in, to);
 	json_end_object(to);
-	const char *problem = expr_input_work(in) >= EXPR_WORK_MAX ? expr_input_problem(in) : NULL;
-	if (problem) to->n = start;
-	return problem;
+	if (failure) to->n = start;
+	return failure;
+}
+
+static void result_print_call(enum fold_function function, const struct accumulator *c, struct buf *to)
+{
+	const uint64_t divisor = function == FOLD_AVG ? c->count : 1;
+	if (function == FOLD_COUNT || function == FOLD_DISTINCT)
+		buf_append_u64(to, c->count);
+	else if (c->count == 0 || (function == FOLD_STDDEV && c->count == 1))
+		aggregate_value_print(c->kind, c->text, to);
+	else if (function == FOLD_STDDEV)
+		wide_print_stddev(c->wide, c->squares, c->count, to);
+	else if (c->wide.n)
+		wide_print_quotient(c->wide, &c->sum, divisor, to);
+	else
+		sum_print_quotient(&c->sum, divisor, to);
 }
 
 /* Prints the array that selects read into a->values. The value of call i lies between bounds[i] and bounds[i + 1]. */
@@ -58,48 +76,71 @@ static void result_print_calls(struct aggregate *a, const struct aggregate_row *
 		accumulator_read(function, &r, &c);
 		bounds[i] = to->n;
 		buf_append_byte(to, ',');
-		if (function == FOLD_COUNT)
-			buf_append_u64(to, c.count);
-		else if (c.count)
-			sum_print_quotient(&c.sum, function == FOLD_AVG ? c.count : 1, to);
-		else
-			aggregate_value_print(c.kind, c.text, to);
+		result_print_call(function, &c, to);
 	}
 	ASSERT(!r.has_failed);
 	bounds[a->call_count] = to->n;
 	json_end_array(to);
 }
 
-bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, struct buf *to)
+static void result_put_bound(const struct aggregate *a, const char *name, int64_t row_time_ns, struct buf *to)
 {
-	size_t start = to->n, bounds[AGGREGATE_CALLS_MAX + 1];
-	ASSERT(!a->is_plain);
-	result_print_calls(a, row, bounds);
-	struct slice values = buf_slice(&a->values);
-	expr_input_set(a->input, SLICE_NULL, SLICE_NULL, values);
-	json_begin(to);
-	if (a->key_part_count) json_put_raw(to, "key", row->key);
-	if (a->window_ns) {
-		json_put_time(to, "window_start", row->time_ns);
-		json_put_time(to, "window_end", aggregate_window_end(a, row->time_ns));
+	if (!a->has_zone) {
+		json_put_time(to, name, row_time_ns);
+		return;
 	}
+	json_put_raw(to, name, SLICE("\""));
+	expr_time_print(to, aggregate_real_time(a, row_time_ns), &a->zone);
+	buf_append_byte(to, '"');
+}
+
+/* Keeps the first problem, and the work. A failure would spread to the following selects, so the input starts again. */
+static void result_note_evaluation(struct aggregate *a, const char *failure, struct slice payload)
+{
+	if (!a->result_problem) a->result_problem = failure ? failure : expr_input_problem(a->input);
+	if (!failure || expr_input_work(a->input) >= EXPR_WORK_MAX || a->result_work >= EXPR_WORK_MAX) return;
+	a->result_work += expr_input_work(a->input);
+	expr_input_set(a->input, SLICE_NULL, SLICE_NULL, payload);
+}
+
+static void result_put_selects(struct aggregate *a, const struct aggregate_row *row, struct buf *to)
+{
+	size_t bounds[AGGREGATE_CALLS_MAX + 1];
+	result_print_calls(a, row, bounds);
+	const struct slice values = buf_slice(&a->values);
+	a->result_work = RESULT_WORK + RESULT_CALL_WORK * a->call_count + RESULT_BYTE_WORK * values.n;
+	a->result_problem = NULL;
+
+	expr_input_set(a->input, SLICE_NULL, SLICE_NULL, values);
 	for (const struct aggregate_select *s = a->selects; s < a->selects + a->select_count; s++) {
 		if (s->value)
-			result_put_value(a, s, a->input, to);
+			result_note_evaluation(a, result_put_value(a, s, a->input, to), values);
 		else
 			json_put_raw(
 				to, s->name, slice_from(slice_first(values, bounds[s->call + 1]), bounds[s->call] + 1));
 	}
-	json_end_object(to);
-	a->result_work = RESULT_WORK + RESULT_CALL_WORK * a->call_count + RESULT_BYTE_WORK * values.n +
-			 expr_input_work(a->input);
-	a->result_problem = expr_input_problem(a->input);
-	if (!a->having || expr_needs(a->having) & EXPR_NEEDS_LOOKUPS) return true;
-	expr_input_set(a->input, SLICE_NULL, SLICE_NULL, slice_from(buf_slice(to), start));
-	bool matches = expr_test(a->having, a->input) == EXPR_TRUE;
 	a->result_work += expr_input_work(a->input);
-	if (!a->result_problem) a->result_problem = expr_input_problem(a->input);
-	if (matches || a->result_problem) return true;
+}
+
+bool aggregate_result(struct aggregate *a, const struct aggregate_row *row, struct buf *to)
+{
+	const size_t start = to->n;
+	ASSERT(!a->is_plain);
+	json_begin(to);
+	if (a->key_part_count) json_put_raw(to, "key", row->key);
+	if (a->window_ns) {
+		result_put_bound(a, "window_start", row->time_ns, to);
+		result_put_bound(a, "window_end", row->time_ns + a->window_ns, to);
+	}
+	result_put_selects(a, row, to);
+	json_end_object(to);
+	if (!a->having || expr_needs(a->having) & EXPR_NEEDS_LOOKUPS) return true;
+
+	enum expr_truth truth;
+	expr_input_set(a->input, SLICE_NULL, SLICE_NULL, slice_from(buf_slice(to), start));
+	result_note_evaluation(a, expr_test(a->having, a->input, &truth), SLICE_NULL);
+	a->result_work += expr_input_work(a->input);
+	if (truth == EXPR_TRUE || a->result_problem) return true;
 	to->n = start;
 	return false;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes the row of a message, checks encoded rows, and finds the windows of a time. */
+/* Makes the row of a message, and checks encoded rows. */
 #include "aggregate_internal.h"
 
 static bool row_is_json(struct aggregate *a, struct slice text)
@@ -8,11 +8,12 @@ static bool row_is_json(struct aggregate *a, struct slice text)
 	return json_tape_parse(&a->tape, text, &(struct schema_budget) { INT64_MAX }, &error);
 }
 
-/* The value is in a->text. */
-static enum expr_kind row_evaluate(struct aggregate *a, const struct expr *x, struct expr_input *in, bool wants_number)
+/* The value is in a->text. Returns the reason of a failure. */
+must_check static const char *row_evaluate(
+	struct aggregate *a, const struct expr *x, struct expr_input *in, bool wants_number, enum expr_kind *kind)
 {
 	buf_clear(&a->text);
-	return expr_value_append(x, in, wants_number, &a->text);
+	return expr_value_append(x, in, wants_number, &a->text, kind);
 }
 
 /* Seconds have up to 11 digits, milliseconds 14, microseconds 17; longer numbers are nanoseconds. */
@@ -26,16 +27,34 @@ static bool row_time_of_number(struct slice number, int64_t *out)
 	return true;
 }
 
+static const char *row_read_time(struct aggregate *a, struct expr_input *in, __int128 *time_ns)
+{
+	enum expr_kind kind;
+	const char *failure = row_evaluate(a, a->time, in, false, &kind);
+	if (failure) return failure;
+	if (kind == EXPR_KIND_NULL) return "the time of the message is NULL";
+
+	const struct slice text = buf_slice(&a->text);
+	int64_t ns = 0;
+	const bool is_number = expr_is_number(text);
+	if (is_number ? !row_time_of_number(text, &ns) : !expr_time_parse(text, &a->zone, time_ns))
+		return "the time of the message is not a valid time, such as 2026-03-01T14:30:00Z or a number since "
+		       "1970";
+	if (is_number) *time_ns = ns;
+	return NULL;
+}
+
+/* *time_ns is the stored time before, and the row time afterwards. */
 static const char *row_make_time(struct aggregate *a, struct expr_input *in, int64_t *time_ns)
 {
-	if (a->time) {
-		if (row_evaluate(a, a->time, in, false) == EXPR_KIND_NULL) return "the time of the message is NULL";
-		struct slice text = buf_slice(&a->text);
-		if (expr_is_number(text) ? !row_time_of_number(text, time_ns) : time_parse(text, time_ns) != OK)
-			return "the time of the message is not a valid time, in RFC 3339 or as a number since 1970";
-	}
-	bool is_in_range = *time_ns >= -AGGREGATE_TIME_NS_MAX && *time_ns <= AGGREGATE_TIME_NS_MAX;
-	return is_in_range ? NULL : "the time of the message is not between the years 1685 and 2254";
+	const int64_t bound_ns = AGGREGATE_TIME_NS_MAX - (a->has_zone ? (int64_t)SECONDS(2 * DAY_S) : 0);
+	__int128 ns = *time_ns;
+	const char *problem = a->time ? row_read_time(a, in, &ns) : NULL;
+	if (problem) return problem;
+	if (ns < -bound_ns || ns > bound_ns) return "the time of the message is not between the years 1685 and 2254";
+
+	*time_ns = aggregate_row_time(a, (int64_t)ns);
+	return NULL;
 }
 
 static const char *row_make_key(struct aggregate *a, struct expr_input *in)
@@ -43,7 +62,10 @@ static const char *row_make_key(struct aggregate *a, struct expr_input *in)
 	buf_clear(&a->key);
 	if (a->key_part_count != 1) buf_append_str(&a->key, a->key_part_count ? "[" : "null");
 	for (size_t i = 0; i < a->key_part_count; i++) {
-		enum expr_kind kind = row_evaluate(a, a->key_parts[i], in, false);
+		enum expr_kind kind;
+		const char *failure = row_evaluate(a, a->key_parts[i], in, false, &kind);
+		if (failure) return failure;
+
 		struct slice text = buf_slice(&a->text);
 		if (kind == EXPR_KIND_CONTAINER) return "the value to group by is an array or an object";
 		if (kind == EXPR_KIND_TEXT && !utf8_is_valid(text)) return "the value to group by is not text in UTF-8";
@@ -56,18 +78,58 @@ static const char *row_make_key(struct aggregate *a, struct expr_input *in)
 	return a->key.n > AGGREGATE_KEY_BYTES_MAX ? "the key to group by has more than 1024 bytes" : NULL;
 }
 
-static const char *row_make_accumulator(
-	struct aggregate *a, const struct aggregate_call *call, struct expr_input *in, struct accumulator *c)
+/* What an accumulator of one message points into. */
+union row_space {
+	struct wide_space wides[2];
+	uint8_t fingerprint[FINGERPRINT_BYTES];
+};
+
+/* A node of format level 6 cannot read wide sums. */
+static const char *row_make_term(
+	enum fold_function function, const struct expr_input *in, struct accumulator *c, union row_space *space)
 {
-	bool is_sum = call->function == FOLD_SUM || call->function == FOLD_AVG;
-	if (call->filter && expr_test(call->filter, in) != EXPR_TRUE) return NULL;
-	enum expr_kind kind = call->argument ? row_evaluate(a, call->argument, in, is_sum) : EXPR_KIND_BOOLEAN;
-	if (kind == EXPR_KIND_NULL) return NULL;
+	if (function != FOLD_STDDEV) {
+		const enum sum_fit fit = sum_parse(c->text, &c->sum);
+		if (fit == SUM_EXACT) return NULL;
+		if (expr_input_dialect(in) != EXPR_DIALECT_DOUBLES)
+			return fit == SUM_CUT ? NULL : "a number to add has more than 36 digits before its point";
+		c->sum = (struct sum) { 0 };
+	}
+	const bool fits =
+		wide_encode_number(c->text, space->wides, &c->wide, function == FOLD_STDDEV ? &c->squares : NULL);
+	return fits ? NULL : "a number to add is too large: it is beyond the range of doubles";
+}
+
+static void row_make_fingerprint(
+	struct aggregate *a, size_t call, enum expr_kind kind, struct accumulator *c, union row_space *space)
+{
+	if (kind == EXPR_KIND_NUMBER) {
+		buf_clear(&a->canonical);
+		number_print_canonical(c->text, &a->canonical);
+		c->text = buf_slice(&a->canonical);
+	}
+	fingerprint_make(call, kind, c->text, space->fingerprint);
+	*c = (struct accumulator) { .text = slice_of(space->fingerprint, FINGERPRINT_BYTES) };
+}
+
+static const char *row_make_accumulator(
+	struct aggregate *a, size_t index, struct expr_input *in, struct accumulator *c, union row_space *space)
+{
+	const struct aggregate_call *call = &a->calls[index];
+	const bool is_sum = call->function >= FOLD_SUM && call->function < FOLD_MIN;
+	enum expr_truth truth = EXPR_TRUE;
+	enum expr_kind kind = EXPR_KIND_BOOLEAN;
+	const char *failure = call->filter ? expr_test(call->filter, in, &truth) : NULL;
+	if (truth == EXPR_TRUE && call->argument) failure = row_evaluate(a, call->argument, in, is_sum, &kind);
+	if (truth != EXPR_TRUE || kind == EXPR_KIND_NULL) return failure;
+	ASSERT(!failure);
+
 	c->count = 1;
 	c->text = buf_slice(&a->text);
-	if (is_sum)
-		return sum_parse(c->text, &c->sum) ? NULL : "a number to add has more than 36 digits before its point";
-	if (call->function == FOLD_COUNT || (call->function < FOLD_FIRST && kind == EXPR_KIND_CONTAINER)) return NULL;
+	if (is_sum) return row_make_term(call->function, in, c, space);
+	if (call->function == FOLD_DISTINCT) row_make_fingerprint(a, index, kind, c, space);
+	if (call->function < FOLD_MIN || (call->function < FOLD_FIRST && kind == EXPR_KIND_CONTAINER)) return NULL;
+
 	c->kind = kind;
 	return c->text.n > a->value_bytes_max ? "a value of min, max, first or last exceeds its share of 256 KiB"
 					      : NULL;
@@ -80,13 +142,15 @@ const char *aggregate_row_make(
 	ASSERT(!a->is_plain);
 	const char *problem = row_make_time(a, in, &time_ns);
 	if (!problem) problem = row_make_key(a, in);
+
 	buf_clear(&a->values);
 	for (size_t i = 0; i < a->call_count && !problem; i++) {
 		struct accumulator c = { .order = *order };
-		problem = row_make_accumulator(a, &a->calls[i], in, &c);
+		union row_space space;
+		problem = row_make_accumulator(a, i, in, &c, &space);
 		if (!problem) accumulator_write(a->calls[i].function, &c, &a->values);
 	}
-	if (expr_input_failure(in)) return expr_input_failure(in); /* its NULL would be skipped */
+
 	if (!problem)
 		aggregate_row_encode(
 			&(struct aggregate_row) { time_ns, buf_slice(&a->key), buf_slice(&a->values) }, to);
@@ -107,6 +171,9 @@ static bool row_has_valid_accumulators(struct aggregate *a, const struct aggrega
 		struct accumulator c;
 		accumulator_read(a->calls[i].function, &r, &c);
 		if (r.has_failed || c.text.n > a->value_bytes_max) return false;
+		if (a->calls[i].function == FOLD_DISTINCT && c.text.n % FINGERPRINT_BYTES) return false;
+		if (c.wide.n && !wide_is_valid(c.wide, WIDE_SUM_REACH)) return false;
+		if (c.squares.n && !wide_is_valid(c.squares, WIDE_SQUARES_REACH)) return false;
 		if (c.kind == EXPR_KIND_NUMBER && !expr_is_number(c.text)) return false;
 		if ((c.kind == EXPR_KIND_BOOLEAN || c.kind == EXPR_KIND_CONTAINER) && !row_is_json(a, c.text))
 			return false;
@@ -133,19 +200,4 @@ struct aggregate_row aggregate_row_empty(const struct aggregate *a)
 {
 	static const uint8_t zeros[AGGREGATE_CALLS_MAX] = { 0 };
 	return (struct aggregate_row) { .key = SLICE("null"), .accumulators = slice_of(zeros, a->call_count) };
-}
-
-struct aggregate_windows aggregate_windows_of(const struct aggregate *a, int64_t time_ns)
-{
-	if (a->window_ns == 0) return (struct aggregate_windows) { .count = 1 };
-	int64_t into_last = time_ns % a->every_ns;
-	if (into_last < 0) into_last += a->every_ns;
-	int64_t earlier = (a->window_ns - 1 - into_last) / a->every_ns;
-	return (struct aggregate_windows) { time_ns - into_last - earlier * a->every_ns, a->every_ns,
-		(uint32_t)earlier + 1 };
-}
-
-int64_t aggregate_window_end(const struct aggregate *a, int64_t start_ns)
-{
-	return a->window_ns ? start_ns + a->window_ns : INT64_MAX;
 }

@@ -4,7 +4,15 @@
  *   mean = round(avg(payload.n) FILTER (WHERE payload.ok), 2)      payload.n    payload.ok    round(payload[1], 2) */
 #include "aggregate_internal.h"
 
-static const char *const fold_names[] = { "count", "sum", "avg", "min", "max", "first", "last" };
+static const char *const fold_names[] = { [FOLD_COUNT] = "count",
+	[FOLD_DISTINCT] = "count",
+	[FOLD_SUM] = "sum",
+	[FOLD_AVG] = "avg",
+	[FOLD_STDDEV] = "stddev",
+	[FOLD_MIN] = "min",
+	[FOLD_MAX] = "max",
+	[FOLD_FIRST] = "first",
+	[FOLD_LAST] = "last" };
 
 /* A word or number, a quoted text, or one other character. At the end of the source it is empty. */
 struct word {
@@ -107,8 +115,14 @@ static bool select_add_call(struct aggregate *a, struct word *w, struct aggregat
 	call->function = (enum fold_function)word_function(*w);
 	*w = word_after(*w);
 	struct word inner = word_after(*w);
-	if (word_is(inner, "DISTINCT"))
-		return aggregate_fail(error, inner.start, "DISTINCT is not supported; group by the value instead");
+	if (word_is(inner, "DISTINCT")) {
+		if (call->function != FOLD_COUNT)
+			return aggregate_fail(error, inner.start, "only count takes DISTINCT");
+		call->function = FOLD_DISTINCT;
+		a->has_distinct = true;
+		*w = inner;
+		inner = word_after(inner);
+	}
 	if (word_is(inner, ")"))
 		return aggregate_fail(error, inner.start, "expected a value, as in count(*) or sum(payload.total)");
 	if (call->function == FOLD_COUNT && word_is(inner, "*")) {
@@ -129,7 +143,8 @@ static bool select_add_call(struct aggregate *a, struct word *w, struct aggregat
 
 /* ---- the expression around the calls ---- */
 
-/* The places of errors come from `masked`, in which each call is a NULL of its length. */
+/* The places of errors come from `masked`, in which each call is a (NULL) of its length. A bare one
+ * could not be compared with. */
 static bool select_compile_outer(struct aggregate_select *s, struct slice masked, struct slice outer, size_t start,
 	struct aggregate_error *error)
 {
@@ -152,13 +167,15 @@ static bool select_compile_calls(
 {
 	struct buf *masked = &a->text, *outer = &a->values;
 	size_t copied = first.start;
+	int depth = 0; /* AS inside parentheses belongs to a CAST */
 	buf_clear(outer);
 	buf_clear(masked);
 	buf_append_slice(masked, first.source);
 	s->call = a->call_count;
 	for (struct word w = first; !word_is_end(w); w = word_after(w)) {
 		size_t start = w.start;
-		if (word_is(w, "AS") && !w.is_step)
+		depth += word_is(w, "(") - word_is(w, ")");
+		if (word_is(w, "AS") && !w.is_step && depth == 0)
 			return aggregate_fail(error, start, "the name comes first, as in n = count(*)");
 		if (word_is(w, "*") && start > 0 && w.source.p[start - 1] == '(')
 			return aggregate_fail(error, first.start, "unknown function; only count takes *");
@@ -166,7 +183,7 @@ static bool select_compile_calls(
 		if (!select_add_call(a, &w, error)) return false;
 		if (start == first.start && word_is_end(word_after(w))) return true;
 		memset(masked->p + start, ' ', w.end - start);
-		memcpy(masked->p + start, SLICE("NULL").p, SLICE("NULL").n);
+		memcpy(masked->p + start, SLICE("(NULL)").p, SLICE("(NULL)").n);
 		buf_append(outer, w.source.p + copied, start - copied);
 		buf_printf(outer, "payload[%zu]", a->call_count);
 		copied = w.end;

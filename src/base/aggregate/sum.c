@@ -6,8 +6,7 @@ enum { LIMB_DIGITS = 18, SUM_PLACES = 2 * LIMB_DIGITS, SUM_DIGITS = SUM_LIMBS * 
 /* As in the arithmetic of expressions. */
 enum { EXACT_DIGITS = 36, ROUNDED_DIGITS = 18, PLAIN_ZEROS_MAX = 20 };
 
-/* Writes the d->digit_count digits of a number, as characters. */
-static void digits_of_number(struct slice number, const struct json_decimal *d, char *out)
+void digits_of_number(struct slice number, const struct json_decimal *d, char *out)
 {
 	for (int32_t taken = 0; taken < d->digit_count; number.p++)
 		if (*number.p > '0' || (*number.p == '0' && taken > 0)) out[taken++] = (char)*number.p;
@@ -55,14 +54,14 @@ void sum_add(struct sum *to, const struct sum *other)
 	}
 }
 
-bool sum_parse(struct slice number, struct sum *out)
+enum sum_fit sum_parse(struct slice number, struct sum *out)
 {
 	char digits[JSON_NUMBER_BYTES_MAX];
 	struct json_decimal d = json_decimal_of(number);
 	struct sum term = { 0 };
 	*out = term;
-	if (d.sign == 0) return true;
-	if (d.exponent > EXACT_DIGITS) return false;
+	if (d.sign == 0) return SUM_EXACT;
+	if (d.exponent > EXACT_DIGITS) return SUM_TOO_LARGE;
 	ASSERT(d.digit_count <= JSON_NUMBER_BYTES_MAX);
 	digits_of_number(number, &d, digits);
 	for (int i = 0, left = d.exponent + SUM_PLACES; left > 0 && (i < d.digit_count || left % LIMB_DIGITS);
@@ -71,7 +70,7 @@ bool sum_parse(struct slice number, struct sum *out)
 		*limb = *limb * 10 + (i < d.digit_count ? d.sign * (digits[i] - '0') : 0);
 	}
 	sum_add(out, &term);
-	return true;
+	return d.digit_count - d.exponent > SUM_PLACES ? SUM_CUT : SUM_EXACT;
 }
 
 /* Writes the digits of the magnitude over SUM_DIGITS zeros. Returns true if the sum is negative. */
@@ -89,6 +88,15 @@ static bool sum_to_digits(const struct sum *s, char *out)
 	return is_negative;
 }
 
+/* Rounds in place to the first `kept` digits, of which the first is at most 5. Returns how many are left. */
+static int digits_round(char *digits, int kept)
+{
+	if (digits[kept] < '5') return kept;
+	while (digits[kept - 1] == '9') kept--;
+	digits[kept - 1]++;
+	return kept;
+}
+
 /* Divides in place, and returns how many digits the quotient has. One that does not end is rounded. */
 static int digits_divide(char *digits, int count, int point, uint64_t divisor)
 {
@@ -104,10 +112,7 @@ static int digits_divide(char *digits, int count, int point, uint64_t divisor)
 	if (!remainder) return at;
 	int kept = first + ROUNDED_DIGITS > point ? first + ROUNDED_DIGITS : point;
 	ASSERT(kept < at);
-	if (digits[kept] < '5') return kept;
-	while (digits[kept - 1] == '9') kept--; /* the first digit is at most 5 */
-	digits[kept - 1]++;
-	return kept;
+	return digits_round(digits, kept);
 }
 
 void sum_print_quotient(const struct sum *s, uint64_t divisor, struct buf *to)
@@ -119,4 +124,17 @@ void sum_print_quotient(const struct sum *s, uint64_t divisor, struct buf *to)
 	bool is_negative = sum_to_digits(s, digits);
 	int count = divisor == 1 ? SUM_DIGITS : digits_divide(digits, (int)sizeof digits, point, divisor);
 	digits_print(is_negative, digits, count, point, to);
+}
+
+void digits_print_quotient(bool is_negative, const char *leading, int point, uint64_t divisor, struct buf *to)
+{
+	char digits[SUM_DIGITS + U64_TEXT_MAX + EXACT_DIGITS];
+	ASSERT(divisor > 0);
+	memset(digits, '0', sizeof digits);
+	memcpy(digits + 1, leading, SUM_LEADING_DIGITS); /* the first digit takes a carry */
+
+	int count = divisor == 1 ? SUM_DIGITS : digits_divide(digits, (int)sizeof digits, 0, divisor), first = 0;
+	while (first < count && digits[first] == '0') first++;
+	if (count > first + EXACT_DIGITS) count = digits_round(digits, first + EXACT_DIGITS);
+	digits_print(is_negative, digits, count, point + 1, to);
 }

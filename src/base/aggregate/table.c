@@ -24,7 +24,8 @@ struct aggregate_table {
 	struct list all, changed;
 	struct list *walk; /* borrowed: the next entry of the walk, or `all` */
 	uint64_t changed_count, entry_bytes, encoded_bytes;
-	struct buf id, merged; /* scratch memory */
+	struct distinct_sets sets;
+	struct buf id, merged, counted; /* scratch memory */
 };
 
 static struct slice table_entry_id(const void *item)
@@ -50,6 +51,7 @@ struct aggregate_table *aggregate_table_new(struct aggregate *a, uint64_t seed)
 	t->aggregate = a;
 	map_init(&t->entries, seed, table_entry_id);
 	map_init(&t->windows, seed, table_window_id);
+	distinct_sets_init(&t->sets, a, seed);
 	list_init(&t->all);
 	list_init(&t->changed);
 	t->walk = &t->all;
@@ -66,6 +68,8 @@ void aggregate_table_free(struct aggregate_table *t)
 	map_deinit(&t->windows);
 	buf_deinit(&t->id);
 	buf_deinit(&t->merged);
+	buf_deinit(&t->counted);
+	distinct_sets_deinit(&t->sets);
 	mem_free(t);
 }
 
@@ -80,8 +84,8 @@ struct aggregate_usage aggregate_table_usage(const struct aggregate_table *t)
 		.windows = t->windows.count,
 		.changed = t->changed_count,
 		.memory_bytes = t->entry_bytes + t->windows.count * (sizeof(struct table_window) + ALLOCATION_BYTES) +
-				table_map_bytes(&t->entries) + table_map_bytes(&t->windows),
-		.encoded_bytes = t->encoded_bytes };
+				table_map_bytes(&t->entries) + table_map_bytes(&t->windows) + t->sets.memory_bytes,
+		.encoded_bytes = t->encoded_bytes + t->sets.value_count * FINGERPRINT_BYTES };
 }
 
 /* ---- entries ---- */
@@ -162,9 +166,14 @@ static struct table_entry *table_store(
 {
 	struct table_entry *e = table_look_up(t, start_ns, row->key);
 	struct slice stored = row->accumulators;
+	if (merges && t->aggregate->has_distinct) {
+		buf_clear(&t->counted);
+		(void)distinct_sets_add(&t->sets, buf_slice(&t->id), stored, &t->counted);
+		stored = buf_slice(&t->counted);
+	}
 	if (e && merges) {
 		buf_clear(&t->merged);
-		accumulators_merge(t->aggregate, table_entry_row(e).accumulators, row->accumulators, &t->merged);
+		accumulators_merge(t->aggregate, table_entry_row(e).accumulators, stored, &t->merged);
 		stored = buf_slice(&t->merged);
 	}
 	size_t capacity = stored.n + SPARE_BYTES;
@@ -190,11 +199,15 @@ bool aggregate_table_mark(struct aggregate_table *t, int64_t start_ns, struct sl
 }
 
 static bool table_has_room(
-	struct aggregate_table *t, struct slice key, struct aggregate_windows w, uint64_t entries_max)
+	struct aggregate_table *t, const struct aggregate_row *row, struct aggregate_windows w, uint64_t entries_max)
 {
 	uint64_t missing = 0;
 	if (t->entries.count + w.count <= entries_max) return true;
-	for (uint32_t i = 0; i < w.count; i++) missing += !table_look_up(t, w.first_ns + i * w.every_ns, key);
+	for (uint32_t i = 0; i < w.count; i++) {
+		missing += !table_look_up(t, w.first_ns + i * w.every_ns, row->key);
+		if (entries_max == 0 && !distinct_sets_have(&t->sets, buf_slice(&t->id), row->accumulators))
+			return false;
+	}
 	return missing == 0 || t->entries.count + missing <= entries_max;
 }
 
@@ -205,7 +218,7 @@ enum aggregate_folded aggregate_table_fold(
 	for (; w.count && aggregate_window_end(t->aggregate, w.first_ns) <= closed_ns; w.count--)
 		w.first_ns += w.every_ns;
 	if (w.count == 0) return AGGREGATE_LATE;
-	if (!table_has_room(t, row->key, w, entries_max)) return AGGREGATE_FULL;
+	if (!table_has_room(t, row, w, entries_max)) return AGGREGATE_FULL;
 	for (uint32_t i = 0; i < w.count; i++) table_mark(t, table_store(t, w.first_ns + i * w.every_ns, row, true));
 	return AGGREGATE_FOLDED;
 }
@@ -214,13 +227,23 @@ bool aggregate_table_load(struct aggregate_table *t, const struct aggregate_row 
 {
 	int64_t every_ns = t->aggregate->every_ns;
 	if ((every_ns ? row->time_ns % every_ns : row->time_ns) != 0) return false;
+
+	if (t->aggregate->has_distinct) {
+		const bool has_entry = table_look_up(t, row->time_ns, row->key) != NULL;
+		if (!has_entry && !distinct_sets_have(&t->sets, buf_slice(&t->id), row->accumulators)) return false;
+		buf_clear(&t->counted);
+		const bool has_values = distinct_sets_add(&t->sets, buf_slice(&t->id), row->accumulators, &t->counted);
+		if (has_values) return true;
+	}
 	(void)table_store(t, row->time_ns, row, false);
 	return true;
 }
 
 void aggregate_table_remove(struct aggregate_table *t, int64_t start_ns, struct slice key)
 {
-	if (table_look_up(t, start_ns, key)) table_drop(t, map_del(&t->entries, buf_slice(&t->id)));
+	if (!table_look_up(t, start_ns, key)) return;
+	if (t->aggregate->has_distinct) distinct_sets_remove(&t->sets, buf_slice(&t->id));
+	table_drop(t, map_del(&t->entries, buf_slice(&t->id)));
 }
 
 /* ---- reading ---- */
@@ -250,12 +273,26 @@ bool aggregate_table_take_changed(struct aggregate_table *t, struct aggregate_ro
 	return true;
 }
 
-void aggregate_table_walk_start(struct aggregate_table *t) { t->walk = t->all.next; }
+void aggregate_table_walk_start(struct aggregate_table *t)
+{
+	t->walk = t->all.next;
+	t->sets.walk.set = NULL;
+}
 
 bool aggregate_table_walk_next(struct aggregate_table *t, struct aggregate_row *out)
 {
+	buf_clear(&t->counted);
+	const struct slice id = distinct_walk_next(&t->sets, &t->counted);
+	if (id.n) {
+		*out = (struct aggregate_row) { (int64_t)le64_get(id.p), slice_from(id, START_BYTES),
+			buf_slice(&t->counted) };
+		return true;
+	}
 	if (t->walk == &t->all) return false;
-	*out = table_entry_row(CONTAINER_OF(t->walk, struct table_entry, link));
+
+	const struct table_entry *e = CONTAINER_OF(t->walk, struct table_entry, link);
+	*out = table_entry_row(e);
 	t->walk = t->walk->next;
+	if (t->aggregate->has_distinct) distinct_walk_start(&t->sets, table_entry_id(e));
 	return true;
 }

@@ -125,7 +125,7 @@ static int64_t rule_local_time(const struct zone_rule *r, int year)
 static int zone_offset_by_rules(const struct time_zone *z, int64_t at, int64_t *until)
 {
 	struct zone_change last = { INT64_MIN, z->standard_s };
-	int year = civil_of_day(at / DAY_S).year;
+	int year = civil_of_day(at > 0 ? at / DAY_S : 0).year;
 	for (int y = year - 1; y <= year + 2; y++) {
 		const struct zone_change changes[] = { { rule_local_time(&z->end, y) - z->summer_s, z->standard_s },
 			{ rule_local_time(&z->begin, y) - z->standard_s, z->summer_s } };
@@ -222,7 +222,6 @@ bool time_zone_name_is_valid(struct slice name)
 int time_zone_offset(const struct time_zone *z, int64_t at, int64_t *until)
 {
 	size_t low = 0, high = z->change_count; /* the first change after `at` */
-	ASSERT(at >= 0);
 	while (low < high) {
 		size_t mid = low + (high - low) / 2;
 		if (z->changes[mid].at <= at)
@@ -233,4 +232,22 @@ int time_zone_offset(const struct time_zone *z, int64_t at, int64_t *until)
 	*until = low < z->change_count ? z->changes[low].at : INT64_MAX;
 	if (low == z->change_count && z->has_summer) return zone_offset_by_rules(z, at, until);
 	return low ? z->changes[low - 1].offset_s : z->first_offset_s;
+}
+
+int64_t time_zone_first_reaches(const struct time_zone *z, int64_t local)
+{
+	for (int64_t at = local - OFFSET_MAX_S, until;; at = until) {
+		const int64_t reached = local - time_zone_offset(z, at, &until);
+		if (reached < until) return reached > at ? reached : at;
+	}
+}
+
+int64_t time_zone_resolve(const struct time_zone *z, int64_t local)
+{
+	int64_t resolved = local;
+	for (int64_t at = local - OFFSET_MAX_S, until; at <= local + OFFSET_MAX_S; at = until) {
+		const int64_t candidate = local - time_zone_offset(z, at, &until);
+		if (candidate >= at) resolved = candidate;
+	}
+	return resolved;
 }

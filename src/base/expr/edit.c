@@ -260,7 +260,10 @@ static bool editor_edit_header(struct editor *ed, struct slice name, struct expr
 
 static bool editor_apply(struct editor *ed, const struct expr_node *target)
 {
-	struct expr_value v = target->next ? node_eval(target->next, ed->in) : VALUE_NULL;
+	struct expr_value v = VALUE_NULL;
+	const char *failure = target->next ? expr_evaluate(target->next, ed->in, &v) : NULL;
+	if (failure) return editor_fail(ed, failure);
+
 	buf_clear(&ed->in->text);
 	if (target->op == OP_HEADER) return editor_edit_header(ed, target->value.text, v);
 	if (target->op == OP_FIELD) return editor_edit_field(ed, target->steps, target->next ? &v : NULL);
@@ -280,7 +283,7 @@ static bool edits_apply(
 	for (size_t i = 0; is_done && i < edits->count; i++) {
 		if (keeps_payload && edits->edits[i]->root->op != OP_HEADER) continue;
 		is_done = editor_apply(&ed, edits->edits[i]->root);
-		if (schema_budget_is_spent(&in->budget)) is_done = editor_fail(&ed, expr_input_problem(in));
+		if (schema_budget_is_spent(&in->budget)) is_done = editor_fail(&ed, input_failure(in));
 	}
 	ASSERT(is_done == !out->problem);
 	return is_done;
@@ -306,7 +309,12 @@ struct expr *expr_field_compile(struct slice text)
 	return NULL;
 }
 
-struct slice expr_payload_json(struct expr_input *in) { return input_root(in) ? in->json : SLICE_NULL; }
+const char *expr_payload_json(struct expr_input *in, struct slice *json)
+{
+	*json = input_root(in) ? in->json : SLICE_NULL;
+	if (json->n) return NULL;
+	return input_failure(in) ? input_failure(in) : in->problem;
+}
 
 bool expr_field_put(const struct expr *field, struct expr_input *in, struct slice payload, struct slice document,
 	struct expr_edited *out)
@@ -324,6 +332,6 @@ bool expr_field_put(const struct expr *field, struct expr_input *in, struct slic
 		buf_clear(&in->text);
 		(void)editor_edit_field(&ed, field->root->steps, &null);
 	}
-	if (schema_budget_is_spent(&in->budget)) out->problem = expr_input_problem(in);
+	if (schema_budget_is_spent(&in->budget)) out->problem = input_failure(in);
 	return !out->problem;
 }

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Evaluates the tree with SQL's three-valued logic. An operand of the wrong type counts as NULL. Once the budget is
- * used up every node is NULL, and the public functions discard the result. */
+/* Evaluates the tree with SQL's three-valued logic. An operand of the wrong type counts as NULL. A node that fails
+ * is NULL too, as is every node once the budget is used up; expr_evaluate then discards the result. */
 #include "expr_internal.h"
 
 #include "thebes/wire.h"
 
 enum { NODE_WORK = 15, MEMBER_WORK = 4 };
+
+static struct expr_value node_eval(const struct expr_node *n, struct expr_input *in);
 
 /* NOLINTBEGIN(misc-no-recursion): the parser bounds the depth of the tree */
 
@@ -123,29 +125,36 @@ static bool truth_combine(enum expr_truth *result, enum expr_truth operand, enum
 	return operand == decisive;
 }
 
-/* Compares `a` with the value of `right`. */
-static enum expr_truth compare(
-	struct expr_value a, unsigned orders, const struct expr_node *right, struct expr_input *in)
+/* Returns ORDER_LESS, ORDER_EQUAL or ORDER_GREATER; 0 if they cannot be compared. `b` is the value of `right`. */
+static unsigned values_order(
+	struct expr_value a, struct expr_value b, const struct expr_node *right, struct expr_input *in)
 {
-	struct expr_value b = node_eval(right, in);
 	int order;
 	if (value_is_text(a) && value_is_text(b)) {
-		if (!input_spend(in, size_min(a.text.n, b.text.n) / 8)) return EXPR_UNKNOWN;
+		if (!input_spend(in, size_min(a.text.n, b.text.n) / 8)) return 0;
 		order = slice_cmp(a.text, b.text);
 	} else if (a.type == TYPE_NUMBER || b.type == TYPE_NUMBER) {
 		a = value_to_number(a, in);
 		b = value_to_number(b, in);
-		if (a.type == TYPE_NULL || b.type == TYPE_NULL) return EXPR_UNKNOWN;
-		if (!input_spend(in, NODE_WORK + 3 * (uint64_t)(a.text.n + b.text.n))) return EXPR_UNKNOWN;
+		if (a.type == TYPE_NULL || b.type == TYPE_NULL) return 0;
+		if (!input_spend(in, NODE_WORK + 3 * (uint64_t)(a.text.n + b.text.n))) return 0;
 		struct json_decimal x = json_decimal_of(a.text);
 		struct json_decimal y = right->op == OP_LITERAL ? right->decimal : json_decimal_of(b.text);
 		order = json_decimal_compare(&x, &y);
 	} else {
 		enum expr_truth x = value_to_truth(a), y = value_to_truth(b);
-		if (x == EXPR_UNKNOWN || y == EXPR_UNKNOWN) return EXPR_UNKNOWN;
+		if (x == EXPR_UNKNOWN || y == EXPR_UNKNOWN) return 0;
 		order = (x == EXPR_TRUE) - (y == EXPR_TRUE);
 	}
-	return truth_of_bool(orders & (order < 0 ? ORDER_LESS : order > 0 ? ORDER_GREATER : ORDER_EQUAL));
+	return order < 0 ? ORDER_LESS : order > 0 ? ORDER_GREATER : ORDER_EQUAL;
+}
+
+/* Compares `a` with the value of `right`. */
+static enum expr_truth compare(
+	struct expr_value a, unsigned orders, const struct expr_node *right, struct expr_input *in)
+{
+	const unsigned order = values_order(a, node_eval(right, in), right, in);
+	return order ? truth_of_bool(orders & order) : EXPR_UNKNOWN;
 }
 
 static enum expr_truth test_chain(const struct expr_node *n, struct expr_input *in)
@@ -229,6 +238,30 @@ static struct expr_value eval_coalesce(const struct expr_node *n, struct expr_in
 	return v;
 }
 
+static struct expr_value eval_nullif(const struct expr_node *n, struct expr_input *in)
+{
+	const struct expr_value v = node_eval(n->first, in);
+	return compare(v, ORDER_EQUAL, n->first->next, in) == EXPR_TRUE ? VALUE_NULL : v;
+}
+
+/* Skips NULL, as in PostgreSQL. Once text without a type has met a number, it is one. */
+static struct expr_value eval_extreme(const struct expr_node *n, struct expr_input *in)
+{
+	struct expr_value best = VALUE_NULL;
+	for (const struct expr_node *operand = n->first; operand; operand = operand->next) {
+		struct expr_value v = node_eval(operand, in);
+		if (v.type == TYPE_NULL) continue;
+		if (n->types == TYPES_NUMBER) v = value_to_number(v, in);
+		const unsigned order = best.type == TYPE_NULL ? n->orders : values_order(best, v, operand, in);
+		if (order == 0 || v.type == TYPE_NULL || v.type == TYPE_CONTAINER) return VALUE_NULL;
+
+		const bool has_number = best.type == TYPE_NUMBER || v.type == TYPE_NUMBER;
+		if (best.type == TYPE_NULL || order != n->orders) best = v;
+		if (has_number) best = value_to_number(best, in);
+	}
+	return best;
+}
+
 static struct expr_value eval_exists(const struct expr_node *field, struct expr_input *in)
 {
 	if (field->op == OP_HEADER) return value_of_bool(eval_header(field, in).type != TYPE_NULL);
@@ -241,7 +274,7 @@ static struct expr_value eval_arithmetic(const struct expr_node *n, struct expr_
 	struct expr_value a = value_to_number(node_eval(n->first, in), in);
 	struct expr_value b = value_to_number(node_eval(n->first->next, in), in);
 	if (a.type == TYPE_NULL || b.type == TYPE_NULL) return VALUE_NULL;
-	return number_calculate(a.text, n->symbol, b.text, in);
+	return (a.is_double || b.is_double ? doubles_calculate : number_calculate)(a.text, n->symbol, b.text, in);
 }
 
 static struct expr_value eval_concat(const struct expr_node *n, struct expr_input *in)
@@ -276,7 +309,7 @@ static struct expr_value eval_call(const struct expr_node *n, struct expr_input 
 	return n->function->call(arguments, in);
 }
 
-struct expr_value node_eval(const struct expr_node *n, struct expr_input *in)
+static struct expr_value node_eval(const struct expr_node *n, struct expr_input *in)
 {
 	if (!input_spend(in, NODE_WORK)) return VALUE_NULL;
 	switch (n->op) {
@@ -302,6 +335,9 @@ struct expr_value node_eval(const struct expr_node *n, struct expr_input *in)
 	case OP_ARITHMETIC: return eval_arithmetic(n, in);
 	case OP_CONCAT: return eval_concat(n, in);
 	case OP_COALESCE: return eval_coalesce(n, in);
+	case OP_NULLIF: return eval_nullif(n, in);
+	case OP_EXTREME: return eval_extreme(n, in);
+	case OP_CAST: return cast_apply(&n->cast, node_eval(n->first, in), in);
 	case OP_EXISTS: return eval_exists(n->first, in);
 	case OP_CALL: return eval_call(n, in);
 	}
@@ -310,26 +346,42 @@ struct expr_value node_eval(const struct expr_node *n, struct expr_input *in)
 
 /* NOLINTEND(misc-no-recursion) */
 
-enum expr_truth expr_test(const struct expr *x, struct expr_input *in)
+const char *expr_evaluate(const struct expr_node *root, struct expr_input *in, struct expr_value *out)
 {
-	enum expr_truth truth = node_test(x->root, in);
-	return schema_budget_is_spent(&in->budget) ? EXPR_UNKNOWN : truth;
+	*out = node_eval(root, in);
+	const char *failure = input_failure(in);
+	if (failure) *out = VALUE_NULL;
+	return failure;
 }
 
+const char *expr_test(const struct expr *x, struct expr_input *in, enum expr_truth *truth)
+{
+	struct expr_value v;
+	const char *failure = expr_evaluate(x->root, in, &v);
+	*truth = value_to_truth(v);
+	return failure;
+}
+
+/* The evaluation that follows a rehearsal meets its failure again. */
 bool expr_rehearse(const struct expr *x, struct expr_input *in, enum expr_truth *truth)
 {
+	struct expr_value v;
 	in->lookups.left_at_unread = -1;
-	*truth = node_test(x->root->next ? x->root->next : x->root, in);
-	if (schema_budget_is_spent(&in->budget)) *truth = EXPR_UNKNOWN;
+	const char *failure = expr_evaluate(x->root->next ? x->root->next : x->root, in, &v);
+	*truth = value_to_truth(v);
 	if (in->lookups.left_at_unread < 0) return true;
+
+	ASSERT(failure);
 	in->budget.left = in->lookups.left_at_unread;
 	return false;
 }
 
-bool expr_text(const struct expr *x, struct expr_input *in, struct buf *to)
+const char *expr_text(const struct expr *x, struct expr_input *in, struct buf *to, bool *has_text)
 {
-	struct expr_value v = value_to_string(node_eval(x->root, in));
-	if (v.type == TYPE_NULL || schema_budget_is_spent(&in->budget)) return false;
-	buf_append_slice(to, v.text);
-	return true;
+	struct expr_value v;
+	const char *failure = expr_evaluate(x->root, in, &v);
+	v = value_to_string(v);
+	*has_text = v.type != TYPE_NULL;
+	if (*has_text) buf_append_slice(to, v.text);
+	return failure;
 }

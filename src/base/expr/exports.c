@@ -8,7 +8,7 @@
 enum { PRINT_WORK = 2 }; /* for a byte */
 
 /* NOLINTNEXTLINE(misc-no-recursion): JSON_DEPTH_MAX bounds the depth */
-static void export_print(const struct json_value *v, struct buf *to)
+void export_print(const struct json_value *v, struct buf *to)
 {
 	if (v->kind == KIND_STRING) {
 		json_string_print(to, json_value_text(v));
@@ -28,38 +28,45 @@ static void export_print(const struct json_value *v, struct buf *to)
 	}
 }
 
-/* A payload that is not JSON is text here, which is no problem. */
-static struct expr_value export_payload(const struct expr_node *payload, struct expr_input *in)
+/* Returns the node that reads the whole payload. One that is not JSON is text here, which is no problem. */
+static const struct expr_node *export_payload_node(const struct expr_node *bytes, struct expr_input *in)
 {
+	static const struct expr_node document = { .op = OP_FIELD };
 	const char *problem = in->problem;
-	if (input_root(in)) return node_eval(&(struct expr_node) { .op = OP_FIELD }, in);
+	if (input_root(in)) return &document;
 	if (in->problem != problem) in->payload_state = PAYLOAD_UNREAD; /* a field reports it again */
 	in->problem = problem;
-	return node_eval(payload, in);
+	return bytes;
 }
 
-enum expr_kind expr_value_append(const struct expr *x, struct expr_input *in, bool wants_number, struct buf *to)
+const char *expr_value_append(
+	const struct expr *x, struct expr_input *in, bool wants_number, struct buf *to, enum expr_kind *kind)
 {
-	size_t start = to->n;
-	struct expr_value v = x->root->op == OP_PAYLOAD ? export_payload(x->root, in) : node_eval(x->root, in);
+	static const enum expr_kind kinds[] = { [TYPE_BOOLEAN] = EXPR_KIND_BOOLEAN,
+		[TYPE_NUMBER] = EXPR_KIND_NUMBER,
+		[TYPE_STRING] = EXPR_KIND_TEXT,
+		[TYPE_UNTYPED] = EXPR_KIND_TEXT,
+		[TYPE_CONTAINER] = EXPR_KIND_CONTAINER };
+	const size_t start = to->n;
+	struct expr_value v;
+	*kind = EXPR_KIND_NULL;
+	const char *failure =
+		expr_evaluate(x->root->op == OP_PAYLOAD ? export_payload_node(x->root, in) : x->root, in, &v);
+	if (failure) return failure;
+
 	if (wants_number) v = value_to_number(v, in);
-	if (v.type == TYPE_NUMBER && !expr_is_number(v.text)) { /* the longest literal, with a sign */
-		in->failure = "a number is too long";
-		return EXPR_KIND_NULL;
-	}
-	if (v.type == TYPE_NULL) return EXPR_KIND_NULL;
+	if (v.type == TYPE_NUMBER && !expr_is_number(v.text)) /* the longest literal, with a sign */
+		v = input_fail(in, "a number is too long");
 	if (v.type == TYPE_CONTAINER)
 		export_print(v.json, to);
-	else
+	else if (v.type != TYPE_NULL)
 		buf_append_slice(to, value_to_string(v).text);
-	if (!input_spend(in, PRINT_WORK * (uint64_t)(to->n - start))) {
+
+	if (input_spend(in, PRINT_WORK * (uint64_t)(to->n - start)))
+		*kind = kinds[v.type];
+	else
 		to->n = start;
-		return EXPR_KIND_NULL;
-	}
-	if (value_is_text(v)) return EXPR_KIND_TEXT;
-	return v.type == TYPE_NUMBER    ? EXPR_KIND_NUMBER
-	       : v.type == TYPE_BOOLEAN ? EXPR_KIND_BOOLEAN
-					: EXPR_KIND_CONTAINER;
+	return input_failure(in);
 }
 
 bool expr_is_number(struct slice text) { return text.n > 0 && number_scan(text) == text.n; }

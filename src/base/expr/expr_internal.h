@@ -4,6 +4,7 @@
 #define THEBES_EXPR_INTERNAL_H
 
 #include "thebes/expr.h"
+#include "thebes/expr_time.h"
 #include "thebes/json_tape.h"
 #include "thebes/regex.h"
 
@@ -28,6 +29,7 @@ enum { /* sets of types, without NULL */
 struct expr_value {
 	enum expr_type type;
 	bool is_true;
+	bool is_double; /* a number that is rounded already, so arithmetic with it continues in doubles */
 	union {
 		struct slice text;             /* borrowed from the message, the tree or the input's arena */
 		const struct json_value *json; /* TYPE_CONTAINER: on a tape of the input */
@@ -70,6 +72,9 @@ enum expr_op {
 	OP_ARITHMETIC,
 	OP_CONCAT,
 	OP_COALESCE,
+	OP_NULLIF,
+	OP_EXTREME, /* greatest, least */
+	OP_CAST,
 	OP_EXISTS,
 	OP_CALL,
 };
@@ -82,6 +87,12 @@ struct expr_step {
 	uint32_t hash;     /* of the name, as on the tape */
 };
 
+struct expr_cast {
+	const struct cast_type *type;
+	int32_t length, scale; /* length: characters or digits; 0: any */
+	bool is_attempt;       /* TRY_CAST */
+};
+
 struct expr_node {
 	enum expr_op op;
 	unsigned types;                 /* that its value may have; 0: it is always NULL */
@@ -91,10 +102,11 @@ struct expr_node {
 	struct json_decimal decimal; /* of a literal number */
 	struct expr_step *steps;
 	const struct expr_function *function;
+	struct expr_cast cast;
 	struct regex *regex;           /* owned: of a literal that is a pattern */
 	struct expr_node *next_listed; /* in expr.patterns or expr.lookups */
 	uint8_t item;                  /* OP_FIELD, OP_ANY, OP_ALL: the number of the item, from 1; 0: the payload */
-	uint8_t orders;                /* OP_COMPARE: those for which it is true */
+	uint8_t orders;                /* OP_COMPARE: those for which it is true. OP_EXTREME: the one that wins */
 	uint8_t symbol;                /* OP_ARITHMETIC: the operator. OP_LIKE: the escape character, or 0 */
 	bool ignores_case;
 };
@@ -151,6 +163,11 @@ struct expr_found {
 	struct json_tape tape;
 };
 
+struct cached_time_zone {
+	const struct zone_file *file; /* NULL: the slot is free */
+	struct time_zone zone;
+};
+
 struct expr_input {
 	struct slice subject, header, payload;
 	int64_t stored_ns;
@@ -166,7 +183,13 @@ struct expr_input {
 		struct expr_found *found; /* in the arena; the tapes are owned */
 		int64_t left_at_unread;   /* of the budget; -1: no key was unread */
 	} lookups;
+	struct {
+		struct cached_time_zone cached[8];
+		unsigned load_count;
+		struct time_zone fixed; /* the last offset */
+	} zones;
 	bool takes_texts_as_arrays;
+	enum expr_dialect dialect;
 	struct schema_budget budget;
 	const char *problem, *failure; /* why the payload has no fields; why a value could not be computed */
 	enum { PAYLOAD_UNREAD, PAYLOAD_PARSED, PAYLOAD_INVALID } payload_state;
@@ -176,6 +199,9 @@ struct expr_input {
 	struct buf payloads[2], headers[2], text;           /* edit.c: an edit reads one version and writes the other */
 };
 static inline bool input_spend(struct expr_input *in, uint64_t work) { return schema_budget_spend(&in->budget, work); }
+/* Records the first failure of the message, and returns NULL for the evaluation to go on with. */
+struct expr_value input_fail(struct expr_input *in, const char *reason /* static */);
+const char *input_failure(const struct expr_input *in); /* NULL: there is none */
 /* Returns the root of the parsed payload, or NULL. */
 const struct json_value *input_root(struct expr_input *in);
 /* Returns memory that lasts until the next message, or NULL beyond the budget. */
@@ -190,16 +216,27 @@ void input_forget_lookups(struct expr_input *in);
 
 /* ---- eval.c ---- */
 
-struct expr_value node_eval(const struct expr_node *n, struct expr_input *in);
+/* The only way into the tree. Returns the reason of a failure, and *out is NULL then. */
+must_check const char *expr_evaluate(const struct expr_node *root, struct expr_input *in, struct expr_value *out);
 /* Return NULL for a value without such a form. */
 struct expr_value value_to_number(struct expr_value v, struct expr_input *in); /* converts only untyped text */
 struct expr_value value_to_string(struct expr_value v);                        /* converts every scalar */
+
+/* ---- exports.c ---- */
+
+void export_print(const struct json_value *v, struct buf *to); /* as JSON without spaces */
+
+/* ---- casts.c ---- */
+
+/* Reads the type after AS. Returns the types that a value of it has here. */
+unsigned cast_parse_type(struct expr_lexer *l, struct expr_cast *out);
+struct expr_value cast_apply(const struct expr_cast *c, struct expr_value v, struct expr_input *in);
 
 /* ---- like.c ---- */
 
 bool like_matches(const struct expr_node *like, struct slice text, struct slice pattern, struct expr_input *in);
 
-/* ---- number.c: numbers are texts in the syntax of JSON; results are NULL if they are undefined or too long ---- */
+/* ---- number.c: numbers are texts in the syntax of JSON; a quotient by zero is NULL ---- */
 
 enum { NUMBER_DIGITS_MAX = 36 };
 /* Returns the length of the number at the start of the text, or 0. */
@@ -211,6 +248,21 @@ must_check bool number_to_i32(struct slice number, int32_t *out);
 struct expr_value number_calculate(struct slice a, uint8_t symbol, struct slice b, struct expr_input *in);
 enum number_rounding { ROUND_NEAREST, ROUND_FLOOR, ROUND_CEILING };
 struct expr_value number_round(struct slice number, int32_t places, enum number_rounding how, struct expr_input *in);
+/* Returns the shortest form of a number with up to NUMBER_DIGITS_MAX digits. */
+struct expr_value number_normalize(struct slice number, struct expr_input *in);
+
+/* ---- doubles.c ---- */
+
+struct expr_value number_to_double(struct slice number, struct expr_input *in); /* the nearest one */
+struct expr_value doubles_calculate(struct slice a, uint8_t symbol, struct slice b, struct expr_input *in);
+
+/* ---- zones.c ---- */
+
+enum zone_kind { ZONE_UNKNOWN, ZONE_OFFSET, ZONE_NAMED };
+enum zone_kind zone_kind_of(struct slice text);
+/* Returns the zone of a text, or UTC for NULL, borrowed until the next call. Returns NULL after a failure. */
+const struct time_zone *input_zone(struct expr_input *in, struct expr_value text);
+void input_forget_zones(struct expr_input *in);
 
 /* ---- functions.c ---- */
 
@@ -218,19 +270,28 @@ enum { FUNCTION_ARGUMENTS_MAX = 3 };
 struct expr_function {
 	const char *name;
 	/* A letter for each: t text, n number, v any value, s any scalar as text, p a constant pattern,
-	 * f a format of times, u a unit of time, z an offset from UTC. Upper case: optional. */
+	 * f a format of times, u a unit of time, z a time zone. Upper case: optional. */
 	const char *parameters;
 	unsigned types;
 	/* The arguments have the types of their parameters; one that was left out is NULL. */
 	struct expr_value (*call)(const struct expr_value *arguments, struct expr_input *in);
+	unsigned needs; /* see expr_needs */
 };
 const struct expr_function *expr_function_find(struct slice name); /* NULL */
-unsigned expr_function_needs(const struct expr_function *f);
+/* Returns the text without its first characters. */
+struct slice text_skip(struct slice text, int64_t count);
 
-/* ---- times.c, patterns.c, hashes.c: further functions. Each table ends with a row without a name ---- */
+/* ---- times.c, patterns.c, hashes.c, doubles.c: further functions. Each table ends with a row without a name ---- */
 
-extern const struct expr_function expr_time_functions[], expr_pattern_functions[], expr_hash_functions[];
+extern const struct expr_function expr_time_functions[], expr_pattern_functions[], expr_hash_functions[],
+	expr_double_functions[];
 struct expr_value value_of_time(__int128 ns, struct expr_input *in);
+/* Return the time of a text or a number, as parse_time does, and its date in UTC; NULL if it has none. */
+struct expr_value value_to_time(struct expr_value v, struct expr_input *in);
+struct expr_value value_to_date(struct expr_value v, struct expr_input *in);
+must_check bool time_take_offset(struct slice *text, int *offset_s); /* Z, +01, +0100 or +01:00 */
+/* Returns the form of a function whose format is left out for a zone. */
+const struct expr_function *time_function_without_format(const struct expr_function *f);
 /* Returns what was expected in the place of a text for a parameter f, u or z; NULL if it is valid. */
 const char *time_argument_problem(char kind, struct slice text);
 

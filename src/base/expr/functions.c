@@ -16,8 +16,7 @@ static int64_t text_length(struct slice text)
 	return count;
 }
 
-/* Returns the text without its first characters. */
-static struct slice text_skip(struct slice text, int64_t count)
+struct slice text_skip(struct slice text, int64_t count)
 {
 	size_t at = 0;
 	for (; at < text.n && count > 0; count--)
@@ -127,7 +126,9 @@ static struct expr_value call_matches(const struct expr_value *a, struct expr_in
 static struct expr_value call_abs(const struct expr_value *a, struct expr_input *in)
 {
 	(void)in;
-	return value_of_text(TYPE_NUMBER, slice_from(a[0].text, a[0].text.p[0] == '-'));
+	struct expr_value magnitude = a[0];
+	magnitude.text = slice_from(magnitude.text, magnitude.text.p[0] == '-');
+	return magnitude;
 }
 
 static struct expr_value call_round(const struct expr_value *a, struct expr_input *in)
@@ -159,40 +160,32 @@ static struct expr_value call_text(const struct expr_value *a, struct expr_input
 }
 
 static const struct expr_function functions[] = {
-	{ "abs", "n", TYPES_NUMBER, call_abs },
-	{ "ceil", "n", TYPES_NUMBER, call_ceil },
-	{ "floor", "n", TYPES_NUMBER, call_floor },
-	{ "instr", "tt", TYPES_NUMBER, call_instr },
-	{ "length", "v", TYPES_NUMBER, call_length },
-	{ "lower", "t", TYPES_STRING, call_lower },
-	{ "matches", "tt", TYPES_BOOLEAN, call_matches },
-	{ "number", "v", TYPES_NUMBER, call_number },
-	{ "octet_length", "t", TYPES_NUMBER, call_octet_length },
-	{ "replace", "ttt", TYPES_STRING, call_replace },
-	{ "round", "nN", TYPES_NUMBER, call_round },
-	{ "substr", "tnN", TYPES_STRING, call_substr },
-	{ "text", "v", TYPES_STRING, call_text },
-	{ "token", "tn", TYPES_SCALAR, call_token },
-	{ "trim", "t", TYPES_STRING, call_trim },
-	{ "upper", "t", TYPES_STRING, call_upper },
+	{ "abs", "n", TYPES_NUMBER, call_abs, 0 },
+	{ "ceil", "n", TYPES_NUMBER, call_ceil, 0 },
+	{ "floor", "n", TYPES_NUMBER, call_floor, 0 },
+	{ "instr", "tt", TYPES_NUMBER, call_instr, 0 },
+	{ "length", "v", TYPES_NUMBER, call_length, 0 },
+	{ "lower", "t", TYPES_STRING, call_lower, 0 },
+	{ "matches", "tt", TYPES_BOOLEAN, call_matches, 0 },
+	{ "number", "v", TYPES_NUMBER, call_number, 0 },
+	{ "octet_length", "t", TYPES_NUMBER, call_octet_length, 0 },
+	{ "replace", "ttt", TYPES_STRING, call_replace, 0 },
+	{ "round", "nN", TYPES_NUMBER, call_round, 0 },
+	{ "substr", "tnN", TYPES_STRING, call_substr, 0 },
+	{ "text", "v", TYPES_STRING, call_text, 0 },
+	{ "token", "tn", TYPES_SCALAR, call_token, 0 },
+	{ "trim", "t", TYPES_STRING, call_trim, 0 },
+	{ "upper", "t", TYPES_STRING, call_upper, 0 },
 };
 
 const struct expr_function *expr_function_find(struct slice name)
 {
 	for (size_t i = 0; i < COUNT_OF(functions); i++)
 		if (slice_eq_nocase(name, slice_of_str(functions[i].name))) return &functions[i];
-	const struct expr_function *const tables[] = { expr_time_functions, expr_pattern_functions,
-		expr_hash_functions };
+	const struct expr_function *const tables[] = { expr_time_functions, expr_pattern_functions, expr_hash_functions,
+		expr_double_functions };
 	for (size_t i = 0; i < COUNT_OF(tables); i++)
 		for (const struct expr_function *f = tables[i]; f->name; f++)
 			if (slice_eq_nocase(name, slice_of_str(f->name))) return f;
 	return NULL;
-}
-
-/* Servers of every format level have the functions of this file. */
-unsigned expr_function_needs(const struct expr_function *f)
-{
-	for (size_t i = 0; i < COUNT_OF(functions); i++)
-		if (f == &functions[i]) return 0;
-	return EXPR_NEEDS_LEVEL;
 }

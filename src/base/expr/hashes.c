@@ -18,8 +18,7 @@ static struct expr_value text_digest(
 	if (key ? !HMAC(type, key->n ? (const void *)key->p : "", (int)key->n, text.p, text.n, digest, &n)
 		: !EVP_Digest(text.p, text.n, digest, &n, type, NULL)) {
 		ERR_clear_error();
-		in->failure = "the OpenSSL of this server refuses the hash function";
-		return VALUE_NULL;
+		return input_fail(in, "the OpenSSL of this server refuses the hash function");
 	}
 	struct buf hex = { 0 };
 	hex_encode(&hex, slice_of(digest, n));
@@ -54,10 +53,10 @@ static struct expr_value call_hash(const struct expr_value *a, struct expr_input
 }
 
 const struct expr_function expr_hash_functions[] = {
-	{ "hash", "s", TYPES_NUMBER, call_hash },
-	{ "hmac_sha256", "ss", TYPES_STRING, call_hmac_sha256 },
-	{ "md5", "s", TYPES_STRING, call_md5 },
-	{ "sha1", "s", TYPES_STRING, call_sha1 },
-	{ "sha256", "s", TYPES_STRING, call_sha256 },
+	{ "hash", "s", TYPES_NUMBER, call_hash, EXPR_NEEDS_LEVEL_6 },
+	{ "hmac_sha256", "ss", TYPES_STRING, call_hmac_sha256, EXPR_NEEDS_LEVEL_6 },
+	{ "md5", "s", TYPES_STRING, call_md5, EXPR_NEEDS_LEVEL_6 },
+	{ "sha1", "s", TYPES_STRING, call_sha1, EXPR_NEEDS_LEVEL_6 },
+	{ "sha256", "s", TYPES_STRING, call_sha256, EXPR_NEEDS_LEVEL_6 },
 	{ 0 },
 };

@@ -2,7 +2,6 @@
 /* The message that expressions read, with its budget and memory. */
 #include "expr_internal.h"
 
-#include "thebes/expr_value.h"
 #include "thebes/schema_read.h"
 
 enum { KEEP_BYTES = 1024 * 1024, ALLOC_WORK = 30, NOT_JSON_WORK = 200 };
@@ -29,6 +28,7 @@ void expr_input_free(struct expr_input *in)
 	if (!in) return;
 	json_tape_deinit(&in->tape);
 	input_forget_lookups(in);
+	input_forget_zones(in);
 	schema_scratch_free(in->scratch);
 	regex_matcher_free(in->matcher);
 	buf_deinit(&in->source_name);
@@ -38,6 +38,10 @@ void expr_input_free(struct expr_input *in)
 }
 
 void expr_input_take_texts_as_arrays(struct expr_input *in) { in->takes_texts_as_arrays = true; }
+
+void expr_input_set_dialect(struct expr_input *in, enum expr_dialect dialect) { in->dialect = dialect; }
+
+enum expr_dialect expr_input_dialect(const struct expr_input *in) { return in->dialect; }
 
 void expr_input_set(struct expr_input *in, struct slice subject, struct slice header, struct slice payload)
 {
@@ -72,7 +76,14 @@ uint64_t expr_input_work(const struct expr_input *in)
 	return (uint64_t)(EXPR_WORK_MAX - (in->budget.left > 0 ? in->budget.left : 0));
 }
 
-const char *expr_input_failure(const struct expr_input *in)
+struct expr_value input_fail(struct expr_input *in, const char *reason)
+{
+	if (!in->failure && in->dialect != EXPR_DIALECT_LENIENT) in->failure = reason;
+	return VALUE_NULL;
+}
+
+/* The end of the budget comes first, because the NULLs that follow it may cause other failures. */
+const char *input_failure(const struct expr_input *in)
 {
 	return schema_budget_is_spent(&in->budget) ? "the message needs more work than expressions may use"
 						   : in->failure;
@@ -80,7 +91,7 @@ const char *expr_input_failure(const struct expr_input *in)
 
 const char *expr_input_problem(const struct expr_input *in)
 {
-	return expr_input_failure(in) ? expr_input_failure(in) : in->problem;
+	return schema_budget_is_spent(&in->budget) ? NULL : in->problem;
 }
 
 static bool input_parse_json(struct expr_input *in, struct slice json)

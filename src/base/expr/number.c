@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decimal arithmetic: 0.1 + 0.2 is 0.3, and ids of 64 bits keep every digit. Only a quotient that does not end is
- * rounded. Any other result that needs more than NUMBER_DIGITS_MAX digits is NULL. */
+ * rounded. Any other calculation that needs more than NUMBER_DIGITS_MAX digits continues in doubles. */
 #include "expr_internal.h"
 
 #include <stdio.h>
@@ -86,10 +86,17 @@ bool number_to_i32(struct slice number, int32_t *out)
 	return true;
 }
 
-static struct expr_value number_fail(struct expr_input *in)
+static bool decimal_fits(struct decimal d)
 {
-	in->failure = "a number is too long or too large for arithmetic";
-	return VALUE_NULL;
+	enum { DIGITS_OF_128_BITS = 39 };
+	if (d.digits == 0) return true;
+	if (d.digits < DIGITS_LIMIT && d.exponent >= -EXPONENT_MAX && d.exponent <= EXPONENT_MAX - DIGITS_OF_128_BITS)
+		return true;
+
+	int32_t count = 0;
+	for (; d.digits % 10 == 0; d.digits /= 10) d.exponent++;
+	for (; d.digits; d.digits /= 10) count++;
+	return count <= NUMBER_DIGITS_MAX && count + d.exponent <= EXPONENT_MAX && count + d.exponent >= -EXPONENT_MAX;
 }
 
 /* Prints the shortest form, with an exponent only in the place of many zeros. */
@@ -103,7 +110,7 @@ static struct expr_value decimal_print(struct decimal d, struct expr_input *in)
 	int last = 0, point = count + d.exponent; /* point: the digits before it */
 	while (last < count && reversed[last] == '0') last++;
 	d.exponent += last;
-	if (count - last > NUMBER_DIGITS_MAX || point > EXPONENT_MAX || point < -EXPONENT_MAX) return number_fail(in);
+	ASSERT(count - last <= NUMBER_DIGITS_MAX);
 	bool is_plain = d.exponent <= PLAIN_ZEROS_MAX && point >= -PLAIN_ZEROS_MAX;
 	if (d.is_negative) text[n++] = '-';
 	if (is_plain && point <= 0) {
@@ -183,7 +190,7 @@ struct expr_value number_calculate(struct slice a, uint8_t symbol, struct slice 
 	struct decimal x, y;
 	if (!input_spend(in, (symbol == '/' ? QUOTIENT_WORK : CALCULATION_WORK) + 4 * (uint64_t)(a.n + b.n)))
 		return VALUE_NULL;
-	if (!decimal_parse(a, &x) || !decimal_parse(b, &y)) return number_fail(in);
+	if (!decimal_parse(a, &x) || !decimal_parse(b, &y)) return doubles_calculate(a, symbol, b, in);
 	if ((symbol == '/' || symbol == '%') && y.digits == 0) return VALUE_NULL;
 	bool fits = true;
 	if (symbol == '*') {
@@ -199,15 +206,31 @@ struct expr_value number_calculate(struct slice a, uint8_t symbol, struct slice 
 		y.is_negative ^= symbol == '-';
 		fits = decimal_add(&x, y);
 	}
-	return fits ? decimal_print(x, in) : number_fail(in);
+	return fits && decimal_fits(x) ? decimal_print(x, in) : doubles_calculate(a, symbol, b, in);
 }
 
 struct expr_value number_round(struct slice number, int32_t places, enum number_rounding how, struct expr_input *in)
 {
 	struct decimal d;
 	if (!input_spend(in, CALCULATION_WORK)) return VALUE_NULL;
-	if (!decimal_parse(number, &d) || places < -EXPONENT_MAX) return number_fail(in);
+	if (places < -EXPONENT_MAX) return input_fail(in, "round() has too many places before the point");
+
+	if (!decimal_parse(number, &d)) {
+		const struct expr_value nearest = number_to_double(number, in);
+		if (nearest.type == TYPE_NULL) return nearest;
+		const bool is_short = decimal_parse(nearest.text, &d);
+		ASSERT(is_short);
+	}
+
 	int64_t excess = -(int64_t)places - d.exponent;
 	if (excess > 0) decimal_shorten(&d, excess, how);
+	return decimal_fits(d) ? decimal_print(d, in) : input_fail(in, "a number is too large to be rounded");
+}
+
+struct expr_value number_normalize(struct slice number, struct expr_input *in)
+{
+	struct decimal d;
+	const bool is_short = decimal_parse(number, &d);
+	ASSERT(is_short);
 	return decimal_print(d, in);
 }

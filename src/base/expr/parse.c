@@ -197,6 +197,40 @@ static struct expr_node *parse_coalesce(struct expr_parser *p, uint32_t offset)
 	return n;
 }
 
+static struct expr_node *parse_nullif(struct expr_parser *p, uint32_t offset)
+{
+	struct expr_node *value = parse_nested(p, parse_or);
+	struct expr_node *n = node_add(p, node_make(p, OP_NULLIF, value->types, offset), value, TYPES_ALL);
+	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_7;
+	if (!lexer_take(&p->lexer, ",")) lexer_fail_expected(&p->lexer, "a comma and another argument");
+	return node_add(p, n, parse_nested(p, parse_or), value->types);
+}
+
+/* greatest(a, b, …) and least(a, b, …). The result has a type that all operands may have. */
+static struct expr_node *parse_extreme(struct expr_parser *p, uint8_t order, uint32_t offset)
+{
+	struct expr_node *n = node_make(p, OP_EXTREME, TYPES_SCALAR, offset);
+	n->orders = order;
+	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_7;
+	do {
+		struct expr_node *value = parse_nested(p, parse_or);
+		node_add(p, n, value, n->types);
+		if (value->types) n->types &= value->types;
+	} while (lexer_take(&p->lexer, ","));
+	return n;
+}
+
+/* CAST(value AS type) */
+static struct expr_node *parse_cast(struct expr_parser *p, bool is_attempt, uint32_t offset)
+{
+	struct expr_node *n = node_add(p, node_make(p, OP_CAST, 0, offset), parse_nested(p, parse_or), TYPES_ALL);
+	p->lexer.x->needs |= EXPR_NEEDS_LEVEL_7;
+	lexer_expect(&p->lexer, "AS");
+	n->cast.is_attempt = is_attempt;
+	n->types = cast_parse_type(&p->lexer, &n->cast);
+	return n;
+}
+
 static struct expr_node *parse_exists(struct expr_parser *p, uint32_t offset)
 {
 	struct expr_node *field = parse_nested(p, parse_or);
@@ -209,7 +243,7 @@ static struct expr_node *parse_exists(struct expr_parser *p, uint32_t offset)
 static struct expr_node *parse_document(struct expr_parser *p, uint32_t offset)
 {
 	lexer_expect(&p->lexer, "payload");
-	p->lexer.x->needs |= EXPR_NEEDS_FIELDS | EXPR_NEEDS_LEVEL;
+	p->lexer.x->needs |= EXPR_NEEDS_FIELDS | EXPR_NEEDS_LEVEL_6;
 	return node_make(p, OP_FIELD, TYPES_ALL, offset);
 }
 
@@ -223,7 +257,7 @@ static struct expr_node *parse_lookup(struct expr_parser *p, uint32_t offset)
 	n->value.text = l->text;
 	n->next_listed = l->x->lookups;
 	l->x->lookups = n;
-	l->x->needs |= EXPR_NEEDS_LOOKUPS | EXPR_NEEDS_LEVEL;
+	l->x->needs |= EXPR_NEEDS_LOOKUPS | EXPR_NEEDS_LEVEL_6;
 	lexer_next(l);
 	if (!lexer_take(l, ",")) lexer_fail_expected(l, "a comma and the key");
 	node_add(p, n, parse_nested(p, parse_or), TYPES_STRING | TYPES_NUMBER);
@@ -256,10 +290,23 @@ static void parse_argument(struct expr_parser *p, struct expr_node *call, char k
 	node_add(p, call, n, kind == 'v' || kind == 's' ? TYPES_ALL : kind == 'n' ? TYPES_NUMBER : TYPES_STRING);
 	if (kind == 'p' && !is_constant)
 		lexer_fail(&p->lexer, n->offset, "expected a regular expression in single quotes");
+	if (kind == 'z' && !is_constant) p->lexer.x->needs |= EXPR_NEEDS_PLATFORM;
 	if (!is_constant || p->lexer.has_failed) return;
+	if (kind == 'z' && zone_kind_of(n->value.text) == ZONE_NAMED)
+		p->lexer.x->needs |= EXPR_NEEDS_PLATFORM | EXPR_NEEDS_LEVEL_7;
 	if (kind == 'p') node_compile_pattern(p, n);
 	const char *expected = time_argument_problem(kind, n->value.text);
 	if (expected) lexer_fail(&p->lexer, n->offset, "expected %s", expected);
+}
+
+/* As a format, 'Europe/Berlin' would be printed as it is, and match no text. */
+static void call_take_format_as_zone(struct expr_parser *p, struct expr_node *call)
+{
+	const struct expr_node *format = call->first->next;
+	if (!format || format->next || format->op != OP_LITERAL || format->value.type != TYPE_STRING) return;
+	if (slice_find(format->value.text, '/') < 0 || zone_kind_of(format->value.text) != ZONE_NAMED) return;
+	call->function = time_function_without_format(call->function);
+	p->lexer.x->needs |= call->function->needs;
 }
 
 static struct expr_node *parse_function(struct expr_parser *p, struct slice name, uint32_t offset)
@@ -272,12 +319,13 @@ static struct expr_node *parse_function(struct expr_parser *p, struct slice name
 		return n;
 	}
 	n->function = f;
-	l->x->needs |= expr_function_needs(f);
+	l->x->needs |= f->needs;
 	for (const char *kind = f->parameters; *kind; kind++) {
 		if (*kind < 'a' && !lexer_is(l, ",")) break;
 		if (kind > f->parameters && !lexer_take(l, ",")) lexer_fail_expected(l, "a comma and another argument");
 		parse_argument(p, n, (char)(*kind | 0x20));
 	}
+	if (f->parameters[1] == 'F') call_take_format_as_zone(p, n);
 	return n;
 }
 
@@ -292,6 +340,16 @@ static struct expr_node *parse_call(struct expr_parser *p, struct slice name, ui
 		n = parse_quantifier(p, OP_ALL, offset);
 	else if (slice_eq_nocase(name, SLICE("coalesce")))
 		n = parse_coalesce(p, offset);
+	else if (slice_eq_nocase(name, SLICE("nullif")))
+		n = parse_nullif(p, offset);
+	else if (slice_eq_nocase(name, SLICE("greatest")))
+		n = parse_extreme(p, ORDER_GREATER, offset);
+	else if (slice_eq_nocase(name, SLICE("least")))
+		n = parse_extreme(p, ORDER_LESS, offset);
+	else if (slice_eq_nocase(name, SLICE("CAST")))
+		n = parse_cast(p, false, offset);
+	else if (slice_eq_nocase(name, SLICE("TRY_CAST")))
+		n = parse_cast(p, true, offset);
 	else if (slice_eq_nocase(name, SLICE("exists")))
 		n = parse_exists(p, offset);
 	else if (slice_eq_nocase(name, SLICE("json")))
@@ -347,7 +405,7 @@ static struct expr_node *parse_word(struct expr_parser *p)
 	struct slice whole = hyphenated_name(l->x->source, offset);
 	const bool is_source = slice_eq_nocase(word, SLICE("source"));
 	if (!whole.n && (is_source || slice_eq_nocase(word, SLICE("stored_time")))) { /* an item may have these names */
-		l->x->needs |= EXPR_NEEDS_LEVEL;
+		l->x->needs |= EXPR_NEEDS_LEVEL_6;
 		return is_source ? node_make(p, OP_SOURCE, TYPES_STRING, offset)
 				 : node_make(p, OP_STORED_TIME, TYPES_NUMBER, offset);
 	}

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The functions for times. A time is a number of seconds since 1970 with up to nine decimal places, in the years 1 to 9999.
- * Nothing depends on the node's clock, locale or files of time zones. */
+ * Nothing depends on the node's clock, locale or files. */
 #include "expr_internal.h"
-
-#include "thebes/base/time_zone.h"
 
 enum { TIME_WORK = 400, FORMAT_BYTE_WORK = 100, BILLION = 1000 * 1000 * 1000, DAYS_IN_2000_YEARS = 5 * 146097 };
 #define FIRST_S (-62135596800LL)
@@ -16,7 +14,10 @@ enum time_part { PART_YEAR, PART_MONTH, PART_DAY, PART_HOUR, PART_MINUTE, PART_S
 struct local_time {
 	int parts[PART_COUNT]; /* the weekday is 1 for Monday */
 	int ns, offset_s;
+	bool has_offset; /* in a text that is read */
 };
+
+static const struct time_zone utc_zone = { 0 };
 
 static __int128 time_floor(__int128 ns, int64_t step) { return ns - (ns % step + step) % step; }
 
@@ -33,7 +34,7 @@ static struct local_time local_time_of(__int128 ns, int offset_s)
 	const int s = (int)(ns % DAY_NS / BILLION);
 	return (struct local_time) { { date.year - 2000, date.month, date.day, s / 3600, s / 60 % 60, s % 60,
 					     date.weekday ? date.weekday : 7 },
-		(int)(ns % BILLION), offset_s };
+		(int)(ns % BILLION), offset_s, true };
 }
 
 static int month_days(int year, int month)
@@ -50,6 +51,22 @@ static __int128 local_time_ns(const struct local_time *t)
 	for (int month = 1; month < t->parts[PART_MONTH]; month++) days += month_days(t->parts[PART_YEAR], month);
 	const int s = t->parts[PART_HOUR] * 3600 + t->parts[PART_MINUTE] * 60 + t->parts[PART_SECOND] - t->offset_s;
 	return (__int128)(FIRST_S + days * DAY_S + s) * BILLION + t->ns;
+}
+
+static int64_t time_seconds(__int128 ns) { return (int64_t)(time_floor(ns, BILLION) / BILLION); }
+
+static int time_offset_in(const struct time_zone *z, __int128 ns)
+{
+	int64_t until;
+	return time_zone_offset(z, time_seconds(ns), &until);
+}
+
+/* `find` is time_zone_resolve or time_zone_first_reaches. */
+static __int128 time_of_local(
+	const struct time_zone *z, __int128 local_ns, int64_t (*find)(const struct time_zone *, int64_t))
+{
+	const int64_t local_s = time_seconds(local_ns);
+	return local_ns + (__int128)(find(z, local_s) - local_s) * BILLION;
 }
 
 /* ---- formats ---- */
@@ -129,8 +146,7 @@ static bool time_take_fraction(struct slice *text, int *ns)
 	return count > 0;
 }
 
-/* Z, +01, +0100 or +01:00 */
-static bool time_take_offset(struct slice *text, int *offset_s)
+bool time_take_offset(struct slice *text, int *offset_s)
 {
 	int hours, minutes;
 	*offset_s = 0;
@@ -146,6 +162,7 @@ static bool time_take_offset(struct slice *text, int *offset_s)
 static bool time_take_part(struct slice *text, uint8_t letter, struct local_time *t)
 {
 	if (letter == 'f') return time_take_fraction(text, &t->ns);
+	t->has_offset |= letter == 'z';
 	if (letter == 'z') return time_take_offset(text, &t->offset_s);
 	const struct time_directive *d = directive_find(letter);
 	if (!d) return time_take_byte(text, letter);
@@ -182,16 +199,21 @@ static bool time_take_standard(struct slice *text, struct local_time *t)
 	if (time_take_byte(text, ':') &&
 		(!time_take_part(text, 'S', t) || (time_take_byte(text, '.') && !time_take_fraction(text, &t->ns))))
 		return false;
-	return text->n == 0 || time_take_offset(text, &t->offset_s);
+	return text->n == 0 || time_take_part(text, 'z', t);
 }
 
 /* `format` is valid, or NULL. */
-static bool time_from_text(struct slice text, const struct slice *format, int offset_s, __int128 *ns)
+static bool time_from_text(struct slice text, const struct slice *format, const struct time_zone *z, __int128 *ns)
 {
-	struct local_time t = { .parts = { 1970, 1, 1 }, .offset_s = offset_s };
+	struct local_time t = { .parts = { 1970, 1, 1 } };
 	if (!(format ? time_take_format(&text, *format, &t) : time_take_standard(&text, &t)) || text.n) return false;
-	*ns = local_time_ns(&t);
+	*ns = t.has_offset ? local_time_ns(&t) : time_of_local(z, local_time_ns(&t), time_zone_resolve);
 	return t.parts[PART_DAY] <= month_days(t.parts[PART_YEAR], t.parts[PART_MONTH]) && time_is_in_range(*ns);
+}
+
+bool expr_time_parse(struct slice text, const struct time_zone *z, __int128 *ns)
+{
+	return time_from_text(text, NULL, z, ns);
 }
 
 /* With `guesses_unit`, 12 to 14 digits are milliseconds, 15 to 17 microseconds, and more are nanoseconds. */
@@ -214,19 +236,13 @@ static bool time_from_number(struct slice text, bool guesses_unit, __int128 *ns)
 	return time_is_in_range(*ns);
 }
 
-static bool time_from_value(struct expr_value v, bool guesses_unit, struct expr_input *in, __int128 *ns)
+static bool time_from_value(
+	struct expr_value v, bool guesses_unit, const struct time_zone *z, struct expr_input *in, __int128 *ns)
 {
 	const struct expr_value number = value_to_number(v, in);
 	if (!input_spend(in, TIME_WORK)) return false;
 	if (number.type == TYPE_NUMBER) return time_from_number(number.text, guesses_unit, ns);
-	return value_is_text(v) && time_from_text(v.text, NULL, 0, ns);
-}
-
-static bool time_offset_from_value(struct expr_value v, int *offset_s)
-{
-	*offset_s = 0;
-	return v.type == TYPE_NULL || slice_eq_nocase(v.text, SLICE("UTC")) ||
-	       (time_take_offset(&v.text, offset_s) && v.text.n == 0);
+	return value_is_text(v) && time_from_text(v.text, NULL, z, ns);
 }
 
 /* ---- printing ---- */
@@ -239,10 +255,10 @@ static void time_print_fraction(struct buf *to, int ns)
 	buf_printf(to, ".%0*d", digits, ns);
 }
 
-static void time_print_offset(struct buf *to, int offset_s)
+static void time_print_offset(struct buf *to, int offset_s, const char *separator)
 {
 	const int minutes = (offset_s < 0 ? -offset_s : offset_s) / 60;
-	buf_printf(to, "%c%02d%02d", offset_s < 0 ? '-' : '+', minutes / 60, minutes % 60);
+	buf_printf(to, "%c%02d%s%02d", offset_s < 0 ? '-' : '+', minutes / 60, separator, minutes % 60);
 }
 
 static void time_print_format(struct buf *to, struct slice format, const struct local_time *t)
@@ -257,10 +273,23 @@ static void time_print_format(struct buf *to, struct slice format, const struct 
 		else if (letter == 'f')
 			buf_printf(to, "%06d", t->ns / 1000);
 		else if (letter == 'z')
-			time_print_offset(to, t->offset_s);
+			time_print_offset(to, t->offset_s, "");
 		else
 			buf_append_byte(to, format.p[at]);
 	}
+}
+
+/* RFC 3339 has no offset with seconds, which most zones had before 1900. */
+void expr_time_print(struct buf *to, __int128 ns, const struct time_zone *z)
+{
+	const int offset_s = time_offset_in(z, ns);
+	const struct local_time t = local_time_of(ns, offset_s % 60 ? 0 : offset_s);
+	time_print_format(to, SLICE("%Y-%m-%dT%H:%M:%S"), &t);
+	time_print_fraction(to, t.ns);
+	if (t.offset_s)
+		time_print_offset(to, t.offset_s, ":");
+	else
+		buf_append_byte(to, 'Z');
 }
 
 struct expr_value value_of_time(__int128 ns, struct expr_input *in)
@@ -303,72 +332,130 @@ static bool time_unit_parse(struct slice text, struct time_unit *out)
 const char *time_argument_problem(char kind, struct slice text)
 {
 	struct time_unit unit;
-	int offset_s;
 	if (kind == 'f' && !time_format_is_valid(text))
 		return "a format with %Y %m %b %B %d %H %M %S %f %z %u %a %A or %%";
 	if (kind == 'u' && !time_unit_parse(text, &unit))
 		return "second, minute, hour, day, week, month, quarter, year, or a duration such as '15m'";
-	if (kind == 'z' && !time_offset_from_value(value_of_text(TYPE_STRING, text), &offset_s))
-		return "an offset from UTC, such as '+01:00'";
-	return NULL;
+	return kind == 'z' && zone_kind_of(text) == ZONE_UNKNOWN ? expr_zone_expected : NULL;
 }
 
 static bool time_format_accept(struct slice format, struct expr_input *in)
 {
-	return input_spend(in, FORMAT_BYTE_WORK * (uint64_t)format.n) && time_format_is_valid(format);
+	if (!input_spend(in, FORMAT_BYTE_WORK * (uint64_t)format.n)) return false;
+	if (time_format_is_valid(format)) return true;
+	(void)input_fail(in, "a format of times has an unknown %");
+	return false;
+}
+
+/* `format` is NULL for RFC 3339. */
+static struct expr_value time_format(
+	__int128 ns, const struct slice *format, const struct time_zone *z, struct expr_input *in)
+{
+	struct buf text = { 0 };
+	if (!time_format_accept(format ? *format : SLICE("%Y-%m-%dT%H:%M:%S"), in)) return VALUE_NULL;
+	if (format) {
+		const struct local_time t = local_time_of(ns, time_offset_in(z, ns));
+		time_print_format(&text, *format, &t);
+	} else {
+		expr_time_print(&text, ns, z);
+	}
+
+	const struct expr_value v = input_copy(in, TYPE_UNTYPED, buf_slice(&text));
+	buf_deinit(&text);
+	return v;
+}
+
+/* A text of digits is a number here. */
+static bool time_from_scalar(struct expr_value v, const struct time_zone *z, struct expr_input *in, __int128 *ns)
+{
+	v = value_to_string(v);
+	return v.type != TYPE_NULL && time_from_value(value_of_text(TYPE_UNTYPED, v.text), true, z, in, ns);
+}
+
+struct expr_value value_to_time(struct expr_value v, struct expr_input *in)
+{
+	__int128 ns;
+	return time_from_scalar(v, &utc_zone, in, &ns) ? value_of_time(ns, in) : VALUE_NULL;
+}
+
+struct expr_value value_to_date(struct expr_value v, struct expr_input *in)
+{
+	const struct slice format = SLICE("%Y-%m-%d");
+	__int128 ns;
+	return time_from_scalar(v, &utc_zone, in, &ns) ? value_to_string(time_format(ns, &format, &utc_zone, in))
+						       : VALUE_NULL;
 }
 
 static struct expr_value call_parse_time(const struct expr_value *a, struct expr_input *in)
 {
 	__int128 ns;
-	int offset_s;
-	if (a[1].type == TYPE_NULL)
-		return time_from_value(value_of_text(TYPE_UNTYPED, a[0].text), true, in, &ns) ? value_of_time(ns, in)
-											      : VALUE_NULL;
-	if (!time_format_accept(a[1].text, in) || !time_offset_from_value(a[2], &offset_s)) return VALUE_NULL;
-	return time_from_text(a[0].text, &a[1].text, offset_s, &ns) ? value_of_time(ns, in) : VALUE_NULL;
+	const struct time_zone *z = input_zone(in, a[2]);
+	if (!z) return VALUE_NULL;
+	const bool is_time = a[1].type == TYPE_NULL ? time_from_scalar(a[0], z, in, &ns)
+						    : time_format_accept(a[1].text, in) &&
+							      time_from_text(a[0].text, &a[1].text, z, &ns);
+	return is_time ? value_of_time(ns, in) : VALUE_NULL;
 }
 
 static struct expr_value call_format_time(const struct expr_value *a, struct expr_input *in)
 {
-	const bool is_standard = a[1].type == TYPE_NULL;
-	const struct slice format = is_standard ? SLICE("%Y-%m-%dT%H:%M:%S") : a[1].text;
 	__int128 ns;
-	int offset_s;
-	if (!time_from_value(a[0], false, in, &ns) || !time_format_accept(format, in) ||
-		!time_offset_from_value(a[2], &offset_s))
-		return VALUE_NULL;
-	const struct local_time t = local_time_of(ns, offset_s);
-	struct buf text = { 0 };
-	time_print_format(&text, format, &t);
-	if (is_standard) {
-		time_print_fraction(&text, t.ns);
-		buf_append_byte(&text, 'Z');
+	if (!time_from_value(a[0], false, &utc_zone, in, &ns)) return VALUE_NULL;
+	const struct time_zone *z = input_zone(in, a[2]);
+	return z ? time_format(ns, a[1].type == TYPE_NULL ? NULL : &a[1].text, z, in) : VALUE_NULL;
+}
+
+static __int128 time_truncate(__int128 ns, struct time_unit unit, const struct time_zone *z)
+{
+	const int offset_s = time_offset_in(z, ns);
+	const __int128 offset_ns = (__int128)offset_s * BILLION;
+	if (unit.months) {
+		const struct local_time t = local_time_of(ns, offset_s);
+		const int month = t.parts[PART_MONTH] - (t.parts[PART_MONTH] - 1) % unit.months;
+		const struct local_time first = { .parts = { t.parts[PART_YEAR], month, 1 } };
+		return time_of_local(z, local_time_ns(&first), time_zone_first_reaches);
 	}
-	const struct expr_value v = input_copy(in, TYPE_UNTYPED, buf_slice(&text));
-	buf_deinit(&text);
-	return v;
+
+	/* An hour that the clocks repeat is two hours, but a day whose midnight they repeat is one day. */
+	const __int128 local_ns = time_floor(ns + offset_ns - unit.origin_ns, unit.ns) + unit.origin_ns;
+	if (unit.ns % DAY_NS != 0 && time_offset_in(z, local_ns - offset_ns) == offset_s) return local_ns - offset_ns;
+	return time_of_local(z, local_ns, time_zone_first_reaches);
 }
 
 static struct expr_value call_truncate_time(const struct expr_value *a, struct expr_input *in)
 {
 	struct time_unit unit;
 	__int128 ns;
-	int offset_s;
-	if (!time_from_value(a[0], false, in, &ns) || !time_unit_parse(a[1].text, &unit) ||
-		!time_offset_from_value(a[2], &offset_s))
-		return VALUE_NULL;
-	const int64_t origin_ns = unit.origin_ns - (int64_t)offset_s * BILLION;
-	if (unit.months == 0) return value_of_time(time_floor(ns - origin_ns, unit.ns) + origin_ns, in);
-	const struct local_time t = local_time_of(ns, offset_s);
-	const int month = t.parts[PART_MONTH] - (t.parts[PART_MONTH] - 1) % unit.months;
-	const struct local_time first = { .parts = { t.parts[PART_YEAR], month, 1 }, .offset_s = offset_s };
-	return value_of_time(local_time_ns(&first), in);
+	if (!time_from_value(a[0], false, &utc_zone, in, &ns)) return VALUE_NULL;
+	if (!time_unit_parse(a[1].text, &unit)) return input_fail(in, "a unit of time is unknown");
+	const struct time_zone *z = input_zone(in, a[2]);
+	return z ? value_of_time(time_truncate(ns, unit, z), in) : VALUE_NULL;
 }
 
 const struct expr_function expr_time_functions[] = {
-	{ "format_time", "vFZ", TYPES_SCALAR, call_format_time },
-	{ "parse_time", "sFZ", TYPES_NUMBER, call_parse_time },
-	{ "truncate_time", "vuZ", TYPES_NUMBER, call_truncate_time },
+	{ "format_time", "vFZ", TYPES_SCALAR, call_format_time, EXPR_NEEDS_LEVEL_6 },
+	{ "parse_time", "sFZ", TYPES_NUMBER, call_parse_time, EXPR_NEEDS_LEVEL_6 },
+	{ "truncate_time", "vuZ", TYPES_NUMBER, call_truncate_time, EXPR_NEEDS_LEVEL_6 },
 	{ 0 },
 };
+
+static struct expr_value call_parse_time_in_zone(const struct expr_value *a, struct expr_input *in)
+{
+	return call_parse_time((const struct expr_value[]) { a[0], VALUE_NULL, a[1] }, in);
+}
+
+static struct expr_value call_format_time_in_zone(const struct expr_value *a, struct expr_input *in)
+{
+	return call_format_time((const struct expr_value[]) { a[0], VALUE_NULL, a[1] }, in);
+}
+
+const struct expr_function *time_function_without_format(const struct expr_function *f)
+{
+	static const struct expr_function forms[] = {
+		{ "format_time", "vz", TYPES_SCALAR, call_format_time_in_zone,
+			EXPR_NEEDS_LEVEL_7 | EXPR_NEEDS_PLATFORM },
+		{ "parse_time", "sz", TYPES_NUMBER, call_parse_time_in_zone, EXPR_NEEDS_LEVEL_7 | EXPR_NEEDS_PLATFORM },
+	};
+	ASSERT(f->call == call_format_time || f->call == call_parse_time);
+	return &forms[f->call == call_parse_time];
+}

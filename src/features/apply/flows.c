@@ -16,6 +16,7 @@ static const struct apply_field flow_fields[] = {
 	{ .key = "group_by", .type = APPLY_TEXTS },
 	{ .key = "window" },
 	{ .key = "every" },
+	{ .key = "time_zone" },
 	{ .key = "time" },
 	{ .key = "grace" },
 	{ .key = "max_keys", .type = APPLY_NUMBER },

@@ -26,7 +26,7 @@ static bool duration_field_parse(const json_t *fields, const char *key, int64_t 
 
 static bool windows_parse(struct flow_aggregation *g, const json_t *fields, struct js_error *e)
 {
-	static const char *const of_windows[] = { "every", "time", "grace" };
+	static const char *const of_windows[] = { "every", "time", "time_zone", "grace" };
 	if (!json_object_get(fields, "window"))
 		return js_error_set(
 			e, JS_FLOW_INVALID, "select needs a window: a duration such as 1m, or none for running totals");
@@ -90,7 +90,9 @@ static bool selects_compile(struct flow_aggregation *g, const json_t *fields, st
 	struct aggregate_error error;
 	if (!list_field_take(fields, "select", selects, &spec.select_count, e) ||
 		!list_field_take(fields, "group_by", group_by, &spec.group_by_count, e) ||
-		!text_field_take(fields, "time", &spec.time, e) || !text_field_take(fields, "having", &spec.having, e))
+		!text_field_take(fields, "time", &spec.time, e) ||
+		!text_field_take(fields, "time_zone", &spec.time_zone, e) ||
+		!text_field_take(fields, "having", &spec.having, e))
 		return false;
 	g->having = having_compile_with_lookups(fields);
 	g->has_time = spec.time.n > 0;
@@ -150,7 +152,8 @@ json_t *flow_fields_of_results(const json_t *fields)
 const char *flow_row_time_problem(const struct flow_aggregation *g, int64_t time_ns, int64_t stored_ns)
 {
 	if (!g->has_time) return NULL;
-	if (time_ns > stored_ns && (uint64_t)time_ns - (uint64_t)stored_ns > SECONDS(60) * FLOW_AHEAD_MINUTES_MAX)
+	const int64_t real_ns = aggregate_real_time(g->aggregate, time_ns);
+	if (real_ns > stored_ns && (uint64_t)real_ns - (uint64_t)stored_ns > SECONDS(60) * FLOW_AHEAD_MINUTES_MAX)
 		return "it is from the future: its time is more than an hour after it was stored";
 	const struct aggregate_windows w = aggregate_windows_of(g->aggregate, time_ns);
 	ASSERT(w.count > 0);
@@ -164,7 +167,7 @@ const char *flow_row_time_problem(const struct flow_aggregation *g, int64_t time
 /* Both have passed flow_check, or will be refused by it. */
 const char *flow_state_difference(const json_t *before, const json_t *after)
 {
-	static const char *const keys[] = { "select", "group_by", "time", "from" };
+	static const char *const keys[] = { "select", "group_by", "time", "time_zone", "from" };
 	if (!flow_aggregates(before) && !flow_aggregates(after)) return NULL;
 	for (size_t i = 0; i < COUNT_OF(keys); i++) {
 		const json_t *a = json_object_get(before, keys[i]);
@@ -188,6 +191,7 @@ uint64_t flow_state_hash(const json_t *fields)
 	json_t *parts = json_pack("[O?,O?,O?,O?,I,I,I]", json_object_get(fields, "select"),
 		json_object_get(fields, "group_by"), json_object_get(fields, "time"), json_object_get(fields, "from"),
 		(json_int_t)g.window_ns, (json_int_t)g.every_ns, (json_int_t)g.grace_ns);
+	if (json_object_get(fields, "time_zone")) (void)json_array_append(parts, json_object_get(fields, "time_zone"));
 	const bool is_printed = json_dump_append(&text, parts, JSON_COMPACT);
 	ASSERT(is_printed);
 	const uint64_t hash = hash_bytes(text.p, text.n, 0);

@@ -112,14 +112,24 @@ void flow_result_mark_problem(struct buf *header, const struct aggregate *a)
 
 /* ---- routing ---- */
 
+/* Fails the item if the evaluation of this part of the flow has failed. */
+static void item_note_evaluation(struct flow_batch *b, struct flow_item *item, const char *part, const char *failure)
+{
+	if (!failure) return;
+	flow_item_fail(b, item, "its %s cannot be computed: %s", part, failure);
+	item->has_failed_expression = true;
+}
+
 /* Returns the text of a template, borrowed from the batch or the definition; empty if it has a NULL or is too long. */
-static struct slice batch_render(struct flow_batch *b, const struct flow_template *t)
+static struct slice item_render(
+	struct flow_batch *b, struct flow_item *item, const char *part, const struct flow_template *t)
 {
 	struct buf *text = &b->scratch[0];
+	bool is_whole;
 	if (t->value_count == 0) return t->literals[0];
 	buf_clear(text);
-	bool is_whole = flow_template_print(t, b->input, text) && text->n <= FLOW_TEXT_BYTES_MAX;
-	return is_whole ? flow_batch_copy(b, buf_slice(text)) : SLICE_NULL;
+	item_note_evaluation(b, item, part, flow_template_print(t, b->input, text, &is_whole));
+	return is_whole && text->n <= FLOW_TEXT_BYTES_MAX ? flow_batch_copy(b, buf_slice(text)) : SLICE_NULL;
 }
 
 /* Returns the text that the connector's rule makes of a template, borrowed from the batch, or fails the item. */
@@ -131,8 +141,10 @@ static struct slice item_compute(struct flow_batch *b, struct flow_item *item, c
 	if (t->value_count == 0 || item->failure.n) return SLICE_NULL;
 	buf_clear(why);
 	for (size_t i = 0; i < t->value_count && why->n == 0; i++) {
+		bool has_text;
 		buf_clear(text);
-		if (!expr_text(t->values[i], b->input, text) || text->n == 0)
+		item_note_evaluation(b, item, "target", expr_text(t->values[i], b->input, text, &has_text));
+		if (text->n == 0)
 			flow_item_fail(
 				b, item, "the target %.*s has no value for this message", SLICE_FMT(place->text));
 		else if (!flow_text_is_line(buf_slice(text)) || !utf8_is_valid(buf_slice(text)))
@@ -189,29 +201,45 @@ static void item_check_unknown_field(struct flow_batch *b, struct flow_item *ite
 /* A tombstone has no fields, so it passes unless the condition is false. Otherwise its key would stay in the target. */
 static void item_choose_way(struct flow_batch *b, struct flow_item *item, const struct flow_definition *d)
 {
-	enum expr_truth truth = d->where ? expr_test(d->where, b->input) : EXPR_TRUE;
+	enum expr_truth truth = EXPR_TRUE;
+	if (d->where) item_note_evaluation(b, item, "condition", expr_test(d->where, b->input, &truth));
 	bool matches = truth == EXPR_TRUE || (truth == EXPR_UNKNOWN && item->is_tombstone);
 	const struct flow_place *place = matches ? &d->to : &d->otherwise;
 	struct buf *key = &b->scratch[0];
 	if (truth == EXPR_UNKNOWN && !matches) item_check_unknown_field(b, item, d);
-	if (place->text.n && !place->connector.n) item->target = batch_render(b, &place->name);
+	if (place->text.n && !place->connector.n) item->target = item_render(b, item, "target", &place->name);
 	if (place->connector.n && b->sink) {
 		item->resource = item_compute(b, item, place, &place->name, b->sink->compute_resource);
 		item->option = item_compute(b, item, place, &place->option, b->sink->compute_option);
 	}
 	buf_clear(key);
-	if (matches && d->key && expr_text(d->key, b->input, key)) {
+	bool has_key = false;
+	if (matches && d->key) item_note_evaluation(b, item, "key", expr_text(d->key, b->input, key, &has_key));
+	if (has_key) {
 		if (!key_fits_header(buf_slice(key)))
 			flow_item_fail(b, item, "its key cannot be the value of a header");
 		item->key = flow_batch_copy(b, buf_slice(key));
 	}
-	if (expr_input_work(b->input) >= EXPR_WORK_MAX)
-		flow_item_fail(b, item, "the expressions need too much work for this message");
-	else if ((place->text.n || (matches && b->order)) && item->hops == FLOW_HOPS_MAX)
+	if ((place->text.n || (matches && b->order)) && item->hops == FLOW_HOPS_MAX)
 		flow_item_fail(b, item, "it has passed %d flows, so they probably form a cycle", FLOW_HOPS_MAX);
 	else if (place->text.n && !place->connector.n && !item->target.n)
 		flow_item_fail(b, item, "the target %.*s has no value for this message", SLICE_FMT(place->text));
 	if ((matches || place->text.n) && !item->failure.n) item->way = matches ? WAY_TO : WAY_ELSE;
+}
+
+/* A node of format level 6 takes the failure for NULL, and may have stored the message where that leads. So the item
+ * gets that way, on which the run looks for it, and stays failed. */
+static void item_find_earlier_way(struct flow_batch *b, struct flow_item *item, const struct flow_definition *d)
+{
+	const struct slice failure = item->failure;
+	item->failure = item->target = SLICE_NULL;
+	expr_input_set(b->input, item->in.subject, item->in.header, item->in.payload);
+	expr_input_set_time(b->input, item->time_ns);
+
+	expr_input_set_dialect(b->input, EXPR_DIALECT_LENIENT);
+	item_choose_way(b, item, d);
+	expr_input_set_dialect(b->input, EXPR_DIALECT_EXACT);
+	item->failure = failure;
 }
 
 /* A failure leaves the way, because an earlier definition may have stored the message there. */
@@ -219,7 +247,7 @@ static void item_edit(struct flow_batch *b, struct flow_item *item, const struct
 {
 	struct expr_edited edited;
 	if (d->has_subject) {
-		item->subject = batch_render(b, &d->subject);
+		item->subject = item_render(b, item, "subject", &d->subject);
 		if (!item->subject.n || !subject_is_valid(item->subject) || !subject_is_literal(item->subject))
 			flow_item_fail(b, item, "the flow's subject is no valid subject for this message");
 	}
@@ -247,7 +275,7 @@ static void item_make_row(struct flow_batch *b, struct flow_item *item, const st
 		const bool is_row = aggregate_row_take(g->aggregate, &rest, &row);
 		ASSERT(is_row);
 		problem = flow_row_time_problem(g, row.time_ns, item->time_ns);
-		item->is_late = problem && row.time_ns < item->time_ns;
+		item->is_late = problem && aggregate_real_time(g->aggregate, row.time_ns) < item->time_ns;
 	}
 	if (problem)
 		flow_item_fail(b, item, "%s", problem);
@@ -262,6 +290,7 @@ bool flow_batch_route(struct flow_batch *b, const struct flow_definition *d)
 		struct flow_item *item = &b->items[b->routed_count];
 		if (!flow_context_prepare(b, d, &work)) return false;
 		if (item_read_headers(b, item)) item_choose_way(b, item, d);
+		if (item->has_failed_expression && b->context.is_exact && !b->order) item_find_earlier_way(b, item, d);
 		if (item->way == WAY_TO) item_edit(b, item, d);
 		if (item->way == WAY_TO) call_prepare_item(b, item, d);
 		if (item->way == WAY_TO && b->order) item_make_row(b, item, &d->aggregation);

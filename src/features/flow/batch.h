@@ -23,7 +23,7 @@ struct flow_item {
 	unsigned hops;
 	bool is_tombstone; /* it has no fields to test or edit */
 	bool is_null;      /* it is a tombstone by its source alone, also for a sink */
-	bool is_unreadable;
+	bool is_unreadable, has_failed_expression;
 	struct slice row;    /* encoded, for an aggregate; empty: it has none */
 	bool is_late;        /* for all its windows */
 	bool is_misdirected; /* its failure quotes a computed target or subject */

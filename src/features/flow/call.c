@@ -210,9 +210,10 @@ void call_prepare_item(struct flow_batch *b, struct flow_item *item, const struc
 {
 	if (!d->call.into || item->is_tombstone || item->failure.n || item->edited.payload.p != item->in.payload.p)
 		return;
-	const struct slice json = expr_payload_json(b->input);
-	if (json.n == 0)
-		flow_item_fail(b, item, "it cannot take the answer as a field: %s", expr_input_problem(b->input));
+	struct slice json;
+	const char *problem = expr_payload_json(b->input, &json);
+	if (problem)
+		flow_item_fail(b, item, "it cannot take the answer as a field: %s", problem);
 	else if (json.p != item->in.payload.p)
 		item->edited.payload = flow_batch_copy(b, json);
 }

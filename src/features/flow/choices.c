@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A route that reads a bucket or a schema may choose another target in a retry. So the plan records the choices before
- * the first write. A retry that differs from them settles, and the settling follows the record.
+/* A route that reads a bucket or a schema, or uses libm or a time zone, may choose another target in a retry.
+ * So the plan records the choices before the first write. A retry that differs from them settles, and the settling
+ * follows the record.
  *
  * plan.choices has a text for each target: "DISTANCE.PARTITION " for each message, where the distance is that from the
  * previous sequence. The target "" stands for a sink, or a station that does not exist. */
@@ -107,8 +108,8 @@ static void choices_store(struct choices *c, struct flow_run *r)
 bool choices_begin(struct flow_run *r)
 {
 	const unsigned needs = flow_expressions_needs(&r->definition, EXPRESSIONS_ROUTE);
-	const bool may_differ =
-		needs & EXPR_NEEDS_LOOKUPS || (needs & EXPR_NEEDS_FIELDS && r->batch.context.has_schema);
+	const bool may_differ = needs & EXPR_NEEDS_LOOKUPS || (needs & EXPR_NEEDS_PLATFORM && r->plan.has_doubles) ||
+				(needs & EXPR_NEEDS_FIELDS && r->batch.context.has_schema);
 	if (r->is_settling || r->plan.choices || !may_differ) return true;
 	if (json_object_size(r->plan.targets) > 0) return false;
 	r->plan.choices = json_object();

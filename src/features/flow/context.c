@@ -35,6 +35,8 @@ void flow_context_enter(struct flow_batch *b, const struct flow_definition *d)
 	c->source = (struct expr_source) { 0 };
 	if (c->needs & EXPR_NEEDS_LOOKUPS && c->client && !c->lookups) c->lookups = flow_lookups_new(c);
 	if (!b->input) b->input = expr_input_new();
+	c->is_exact |= c->stations && !flow_allows_doubles(c->stations);
+	expr_input_set_dialect(b->input, c->is_exact ? EXPR_DIALECT_EXACT : EXPR_DIALECT_DOUBLES);
 	expr_input_set_source(b->input, &c->source);
 	expr_input_set_lookup(b->input, c->lookups ? flow_lookups_get : NULL, c->lookups);
 }

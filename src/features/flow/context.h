@@ -25,6 +25,7 @@ unsigned flow_expressions_needs(const struct flow_definition *d, unsigned which)
 /* Both return false with *e set: the client may not read a bucket; a node may lack a function. */
 must_check bool flow_buckets_check(const struct flow_definition *d, struct local_client *client, struct js_error *e);
 must_check bool flow_expressions_fit_level(const json_t *fields, const struct stations *stations, struct js_error *e);
+bool flow_allows_doubles(const struct stations *stations);
 
 /* ---- context.c ---- */
 
@@ -38,6 +39,7 @@ struct flow_context {
 	struct io_timer *timer;      /* is started when the routing can go on */
 	/* until flow_batch_reset */
 	bool ignores_schema; /* set by the owner */
+	bool is_exact;       /* EXPR_DIALECT_EXACT: below format level 7, or set by the owner */
 	bool has_schema;     /* an item was routed with one */
 	bool is_waiting;     /* for the timer */
 	struct buf trouble;  /* why the routing cannot go on; the batch has to be reset */

@@ -22,8 +22,9 @@ struct flow_template {
 must_check bool flow_template_compile(struct flow_template *t, const char *key, struct slice text, struct js_error *e);
 void flow_template_deinit(struct flow_template *t);
 bool flow_expression_refuse(struct js_error *e, const char *key, const struct expr_error *error); /* returns false */
-/* Appends the text for a message. Returns false if a value is NULL. */
-must_check bool flow_template_print(const struct flow_template *t, struct expr_input *in, struct buf *to);
+/* Appends the text for a message, and clears *is_whole if a value is NULL or fails. Returns the reason of a failure. */
+must_check const char *flow_template_print(
+	const struct flow_template *t, struct expr_input *in, struct buf *to, bool *is_whole);
 
 /* A source or a target. */
 struct flow_place {
@@ -42,7 +43,8 @@ struct slice flow_place_identity(const struct flow_place *p); /* its text withou
 
 /* ---- aggregation.c ---- */
 
-#define FLOW_AGGREGATION_KEYS "select", "group_by", "having", "window", "every", "time", "grace", "max_keys"
+#define FLOW_AGGREGATION_KEYS                                                                                          \
+	"select", "group_by", "having", "window", "every", "time_zone", "time", "grace", "max_keys"
 
 struct flow_aggregation {
 	struct aggregate *aggregate; /* owned; NULL: the flow does not aggregate */

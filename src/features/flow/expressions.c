@@ -64,15 +64,21 @@ bool flow_buckets_check(const struct flow_definition *d, struct local_client *cl
 		d, EXPRESSIONS_ALL, expression_check_buckets, &(struct buckets_check) { client, e });
 }
 
+bool flow_allows_doubles(const struct stations *stations)
+{
+	return !log_format_level_refusal(stations->groups->log, EXPR_DOUBLES_FORMAT_LEVEL);
+}
+
 bool flow_expressions_fit_level(const json_t *fields, const struct stations *stations, struct js_error *e)
 {
-	const char *refusal = log_format_level_refusal(stations->groups->log, EXPR_FORMAT_LEVEL);
 	struct flow_definition d;
-	if (!refusal) return true;
-	const bool fits =
-		flow_definition_init(&d, fields, e) &&
-		(!(flow_expressions_needs(&d, EXPRESSIONS_ALL) & EXPR_NEEDS_LEVEL) ||
-			js_error_set(e, JS_FORMAT_LEVEL, "a function or value in an expression: %s", refusal));
+	if (flow_allows_doubles(stations)) return true; /* no expression needs a higher level */
+	const bool is_valid = flow_definition_init(&d, fields, e);
+	const unsigned needs =
+		is_valid ? flow_expressions_needs(&d, EXPRESSIONS_ALL) | aggregate_needs(d.aggregation.aggregate) : 0;
 	flow_definition_deinit(&d);
-	return fits;
+
+	const char *refusal = log_format_level_refusal(stations->groups->log, expr_format_level(needs));
+	if (refusal) return js_error_set(e, JS_FORMAT_LEVEL, "a function or value in an expression: %s", refusal);
+	return is_valid;
 }

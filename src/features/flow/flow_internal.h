@@ -119,6 +119,7 @@ struct flow_plan {
 	uint64_t missed_count, missed_through;
 	int64_t missed_ns; /* when the last range was added; 0: unknown */
 	json_t *totals;    /* flow_activity_totals_new; may be NULL */
+	bool has_doubles;  /* its route is evaluated in EXPR_DIALECT_DOUBLES */
 	bool is_changed;
 };
 void plan_init(struct flow_plan *p, struct slice memo);

@@ -65,14 +65,16 @@ void flow_template_deinit(struct flow_template *t)
 	for (size_t i = 0; i < t->value_count; i++) expr_free(t->values[i]);
 }
 
-bool flow_template_print(const struct flow_template *t, struct expr_input *in, struct buf *to)
+const char *flow_template_print(const struct flow_template *t, struct expr_input *in, struct buf *to, bool *is_whole)
 {
+	*is_whole = true;
 	for (size_t i = 0; i < t->value_count; i++) {
 		buf_append_slice(to, t->literals[i]);
-		if (!expr_text(t->values[i], in, to)) return false;
+		const char *failure = expr_text(t->values[i], in, to, is_whole);
+		if (!*is_whole) return failure;
 	}
 	buf_append_slice(to, t->literals[t->value_count]);
-	return true;
+	return NULL;
 }
 
 struct flow_place flow_place_of(struct slice text)

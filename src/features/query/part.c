@@ -15,7 +15,7 @@ struct part_problem {
 
 struct query_part {
 	struct query_plan plan;
-	struct aggregate_table *table; /* owned. Stays empty with overlapping windows, which would multiply the rows */
+	struct aggregate_table *table; /* owned; see part_folds_rows */
 	struct buf rows;
 	uint32_t source, partition;
 	uint64_t examined, examined_bytes, examined_max, matched, matched_max;
@@ -69,6 +69,13 @@ static const char *part_append_row(struct query_part *p, struct expr_input *in, 
 	return length > QUERY_ROW_BYTES_MAX ? "its row has more than 2 MiB" : problem;
 }
 
+/* Overlapping windows would multiply the rows, and distinct values can be counted only where all of them meet. */
+static bool part_folds_rows(const struct query_part *p)
+{
+	return !aggregate_is_plain(p->plan.aggregate) && !p->plan.overlaps &&
+	       !aggregate_has_distinct(p->plan.aggregate);
+}
+
 static const char *part_fold_row(struct query_part *p)
 {
 	struct slice bytes = buf_slice(&p->rows);
@@ -87,12 +94,12 @@ uint64_t query_part_add(struct query_part *p, struct expr_input *in, const struc
 	if (m->time_ns < p->plan.since_ns || m->time_ns >= p->plan.until_ns) return 0;
 	expr_input_set(in, m->subject, m->header, m->payload);
 	expr_input_set_time(in, m->time_ns);
-	bool matches = !p->plan.where || expr_test(p->plan.where, in) == EXPR_TRUE;
-	const char *failure = matches ? part_append_row(p, in, m) : NULL;
-	if (!failure && expr_input_work(in) >= EXPR_WORK_MAX) failure = expr_input_problem(in);
+	enum expr_truth truth = EXPR_TRUE;
+	const char *failure = p->plan.where ? expr_test(p->plan.where, in, &truth) : NULL;
+	const bool matches = truth == EXPR_TRUE;
+	if (matches) failure = part_append_row(p, in, m);
 	uint64_t work = PART_MESSAGE_WORK + expr_input_work(in) + PART_ROW_BYTE_WORK * (p->rows.n - start);
-	if (matches && !failure && !aggregate_is_plain(p->plan.aggregate) && !p->plan.overlaps)
-		failure = part_fold_row(p);
+	if (matches && !failure && part_folds_rows(p)) failure = part_fold_row(p);
 	p->matched += matches;
 	part_note_problem(&p->failure, m->seq, failure);
 	part_note_problem(&p->incomplete, m->seq, expr_input_problem(in));
@@ -122,6 +129,7 @@ void query_part_finish(struct query_part *p, struct diag *diag, struct buf *to)
 	json_begin_object(to, "query");
 	json_put_u64(to, "examined", p->examined);
 	json_put_u64(to, "matched", p->matched);
+	if (p->plan.has_zone) json_put_bool(to, "has_zone", true); /* an earlier version ignores the member */
 	part_print_problem(to, "incomplete", &p->incomplete);
 	part_print_problem(to, "failure", &p->failure);
 	if (!p->failure.count) json_put_base64(to, "rows", buf_slice(&p->rows));

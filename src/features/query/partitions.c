@@ -162,6 +162,9 @@ static void query_take_rows(struct query *q, struct query_partition *p, json_t *
 	if (!part)
 		query_fail(
 			q, 503, "the leader of %s cannot run queries: upgrade it to this version of Thebes", p->stream);
+	else if (q->plan.has_zone && !reply_flag(part, "has_zone"))
+		query_fail(
+			q, 503, "the leader of %s has no time zones: upgrade it to this version of Thebes", p->stream);
 	else if (reply_field(part, "failure"))
 		query_fail(q, 422, "%s; leave such messages out with where",
 			query_print_problem(q, reply_field(part, "failure"), &q->result));

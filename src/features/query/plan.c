@@ -6,8 +6,8 @@
 
 json_t *query_plan_fields_new(json_t *request)
 {
-	static const char *const keys[] = { "select", "group_by", "where", "having", "time", "window", "every", "since",
-		"until" };
+	static const char *const keys[] = { "select", "group_by", "where", "having", "time", "window", "every",
+		"time_zone", "since", "until" };
 	json_t *fields = json_object();
 	for (size_t i = 0; i < COUNT_OF(keys); i++) {
 		json_t *value = json_object_get(request, keys[i]);
@@ -57,6 +57,7 @@ bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *proble
 		.group_by = keys,
 		.group_by_count = plan_read_texts(reply_field(fields, "group_by"), keys, COUNT_OF(keys)),
 		.time = reply_slice(fields, "time"),
+		.time_zone = reply_slice(fields, "time_zone"),
 		.having = reply_slice(fields, "having"),
 		.allows_plain = true };
 	*plan = (struct query_plan) { .since_ns = INT64_MIN, .until_ns = INT64_MAX };
@@ -71,6 +72,7 @@ bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *proble
 	}
 	plan->has_key = spec.group_by_count > 0;
 	plan->has_windows = spec.window_ns > 0;
+	plan->has_zone = spec.time_zone.n > 0;
 	plan->overlaps = spec.every_ns > 0 && spec.every_ns < spec.window_ns;
 	if (where.n) plan->where = expr_compile(where, EXPR_CONDITION, &error.at);
 	if (plan->where || !where.n) plan->aggregate = aggregate_compile(&spec, &error);

@@ -16,7 +16,7 @@ struct query_plan {
 	struct aggregate *aggregate; /* owned */
 	struct expr *where;          /* owned; may be NULL */
 	int64_t since_ns, until_ns;
-	bool has_key, has_windows, overlaps;
+	bool has_key, has_windows, has_zone, overlaps;
 };
 /* Returns false and appends the reason. The plan needs query_plan_deinit in both cases. */
 must_check bool query_plan_init(struct query_plan *plan, json_t *fields, struct buf *problem);

@@ -88,9 +88,11 @@ static bool letter_is_in_period(const struct letter_search *search, json_t *lett
 	       (!search->began_ns || (uint64_t)ns <= search->began_ns);
 }
 
-static bool letter_search_test(struct letter_search *search, const char *stream, json_t *answer)
+/* Sets *failure, which may be borrowed from the answer, as expr_test returns it. */
+static bool letter_search_test(struct letter_search *search, const char *stream, json_t *answer, const char **failure)
 {
 	json_t *message = reply_field(answer, "message"), *matches = reply_field(answer, "matches");
+	*failure = json_string_value(reply_field(answer, "where_failure"));
 	if (matches) {
 		search->read_bytes += reply_slice(message, "hdrs").n + reply_slice(message, "data").n;
 		return json_is_true(matches);
@@ -105,12 +107,13 @@ static bool letter_search_test(struct letter_search *search, const char *stream,
 	json_t *time = reply_field(message, "time");
 	int64_t stored_ns;
 	if (time && js_json_time(time, &stored_ns)) expr_input_set_time(search->input, stored_ns);
-	bool is_match = message && is_read && expr_test(search->condition, search->input) == EXPR_TRUE;
+	enum expr_truth truth = EXPR_FALSE;
+	if (message && is_read) *failure = expr_test(search->condition, search->input, &truth);
 	search->read_bytes += header.n + payload.n;
 	search->work += expr_input_work(search->input);
 	buf_deinit(&header);
 	buf_deinit(&payload);
-	return is_match;
+	return truth == EXPR_TRUE;
 }
 
 static json_t *letter_search_current(const struct letter_search *search) /* NULL after the last candidate */
@@ -175,7 +178,15 @@ static void letter_search_read_done(struct station_job *job, unsigned part, json
 		job_delay_last_call(job);
 		return;
 	}
-	letter_search_advance(job, part, !is_gone && letter_search_test(job->search, job->parts[part].stream, answer));
+
+	const char *failure = NULL;
+	const bool is_match = !is_gone && letter_search_test(job->search, job->parts[part].stream, answer, &failure);
+	if (failure) {
+		job_fail(job, JS_DEAD_LETTER_REQUEST, "where cannot be computed for dead letter %lld of %s: %s",
+			reply_number(letter_search_current(job->search), "id"), job->parts[part].stream, failure);
+		return;
+	}
+	letter_search_advance(job, part, is_match);
 	letter_search_continue(job);
 }
 

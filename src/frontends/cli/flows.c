@@ -121,8 +121,9 @@ static json_t *fields_of_options(const struct options *o)
 		{ "call", o->call, OPTION_call }, { "into", o->into, OPTION_into },
 		{ "bucket", o->bucket, OPTION_bucket }, { "having", o->having, OPTION_having },
 		{ "window", o->window_span, OPTION_window_span }, { "every", o->every, OPTION_every },
-		{ "time", o->event_time, OPTION_event_time }, { "grace", o->grace, OPTION_grace },
-		{ "run_as", o->run_as, OPTION_run_as }, { "description", o->description, OPTION_description } };
+		{ "time_zone", o->time_zone, OPTION_time_zone }, { "time", o->event_time, OPTION_event_time },
+		{ "grace", o->grace, OPTION_grace }, { "run_as", o->run_as, OPTION_run_as },
+		{ "description", o->description, OPTION_description } };
 	json_t *fields = json_object();
 	struct slice rest = slice_of_str(o->from), source;
 	bool is_valid = expression_check(o, "where", o->where, EXPR_CONDITION) &&
@@ -182,9 +183,9 @@ void flow_show_row(const struct options *o, json_t *f)
 
 static void definition_show(json_t *definition)
 {
-	static const char *const keys[] = { "description", "from", "where", "group_by", "window", "every", "time",
-		"grace", "max_keys", "select", "having", "set", "remove", "call", "into", "parallel", "function",
-		"inputs", "bucket", "to", "key", "subject", "else", "start", "run_as" };
+	static const char *const keys[] = { "description", "from", "where", "group_by", "window", "every", "time_zone",
+		"time", "grace", "max_keys", "select", "having", "set", "remove", "call", "into", "parallel",
+		"function", "inputs", "bucket", "to", "key", "subject", "else", "start", "run_as" };
 	for (size_t i = 0; i < COUNT_OF(keys); i++) {
 		json_t *value = json_object_get(definition, keys[i]), *text;
 		const char *name;

@@ -44,6 +44,8 @@ struct scan {
 	struct expr *where;       /* owned; may be NULL */
 	struct expr_input *input; /* owned, with `where` or `query` */
 	struct query_part *query; /* owned; may be NULL */
+	const char *failure;      /* static: of `where`, for the message failed_seq; NULL: none */
+	uint64_t failed_seq;
 	uint64_t work, rest_from; /* rest_from: the position at which reading continues after the timer */
 	bool is_backward;
 	unsigned schema_wait_count;
@@ -117,9 +119,11 @@ static bool scan_where_matches(struct scan *t, const struct stream_msg *m)
 {
 	expr_input_set(t->input, m->subject, m->header, m->payload);
 	expr_input_set_time(t->input, m->time_ns);
-	bool matches = expr_test(t->where, t->input) == EXPR_TRUE;
+	enum expr_truth truth;
+	t->failure = expr_test(t->where, t->input, &truth);
+	t->failed_seq = m->seq;
 	t->work += expr_input_work(t->input);
-	return matches;
+	return truth == EXPR_TRUE;
 }
 
 static bool scan_matches(struct scan *t, const struct stream_msg *m)
@@ -268,7 +272,7 @@ static void scan_read_done(struct stream_read *q)
 	if (result == OK && q->count && t->input && !scan_bind_input(t, q)) return;
 	uint64_t next = result == OK ? q->next : t->window_end;
 	uint64_t step_end = (t->work / SCAN_STEP_WORK + 1) * SCAN_STEP_WORK;
-	for (uint32_t i = 0; result == OK && i < q->count; i++) {
+	for (uint32_t i = 0; result == OK && i < q->count && !t->failure; i++) {
 		if (q->msgs[i].seq >= t->window_end || scan_is_full(t) || t->work >= step_end) {
 			next = q->msgs[i].seq;
 			break;
@@ -277,6 +281,12 @@ static void scan_read_done(struct stream_read *q)
 	}
 	stream_read_release(q);
 	if (scan_has_failed(r, result)) return;
+	if (t->failure) {
+		(void)js_error_set(&r->error, JS_STATION_REQUEST, "where cannot be computed for message %llu: %s",
+			(unsigned long long)t->failed_seq, t->failure);
+		api_fail(r);
+		return;
+	}
 	t->rest_from = u64_min(next, t->window_end);
 	if (t->work < step_end) {
 		scan_read(t, t->rest_from);

@@ -175,9 +175,11 @@ static bool judge_role(struct judgement *j)
 	expr_input_take_texts_as_arrays(input); /* some providers send a single group without brackets */
 	expr_input_set(input, SLICE_NULL, SLICE_NULL, buf_slice(&j->token->claims_text));
 	for (size_t i = 0; i < c->role_count; i++) {
-		enum expr_truth truth = expr_test(j->provider->conditions[i], input);
-		if (expr_input_problem(input)) {
-			buf_printf(j->why, "the roles cannot be evaluated: %s", expr_input_problem(input));
+		enum expr_truth truth;
+		const char *problem = expr_test(j->provider->conditions[i], input, &truth);
+		if (!problem) problem = expr_input_problem(input);
+		if (problem) {
+			buf_printf(j->why, "the roles cannot be evaluated: %s", problem);
 			return false;
 		}
 		if (truth != EXPR_TRUE) continue;

@@ -2,7 +2,9 @@
 /* The filter of a consumer: an expression in its metadata (docs/use/expressions.md). The leader evaluates it for each new
  * message, and moves past those that do not match. A skipped message below the delivered sequence is finished like an
  * acknowledged one, so a skip needs no record of its own: the next STATE record has the position. Only where acks
- * remove messages from the stream does that record also name each skipped message. */
+ * remove messages from the stream does that record also name each skipped message.
+ *
+ * A message for which the filter fails might have matched, so it becomes a dead letter where the group can have one. */
 #include "consumer_internal.h"
 
 #include "thebes/consumer_filter.h"
@@ -50,7 +52,7 @@ bool where_level_check(const struct consumer_config *c, const struct stream *s, 
 	const char *refusal = has_filter ? stream_sources_refusal(s) : NULL;
 	struct expr_error error;
 	struct expr *x = where_compile(c, &error);
-	if (!refusal && expr_needs(x) & EXPR_NEEDS_LEVEL) refusal = stream_level_refusal(s, EXPR_FORMAT_LEVEL);
+	if (!refusal && x) refusal = stream_level_refusal(s, expr_format_level(expr_needs(x)));
 	expr_free(x);
 	return !refusal || js_error_set(e, JS_FORMAT_LEVEL, "%s", refusal);
 }
@@ -85,33 +87,54 @@ bool where_bind(struct consumer *c)
 	return !w->awaits_schema;
 }
 
-/* Counts a message that does not match, and adds the cost to *work. */
-static bool where_matches(struct consumer *c, const struct stream_msg *m, uint64_t *work)
+/* Counts a message that does not match, and adds the cost to *work. Sets *failure as expr_test returns it. */
+static bool where_matches(struct consumer *c, const struct stream_msg *m, uint64_t *work, const char **failure)
 {
 	struct where *w = &c->where;
+	enum expr_truth truth;
 	expr_input_set(w->input, m->subject, m->header, m->payload);
 	expr_input_set_time(w->input, m->time_ns);
-	bool matches = expr_test(w->condition, w->input) == EXPR_TRUE;
+	*failure = expr_test(w->condition, w->input, &truth);
+	const bool matches = truth == EXPR_TRUE;
 	*work += SKIP_WORK + expr_input_work(w->input);
 	if (!matches) diag_count(c->set->diag, COUNTER_filter_skips);
-	if (!matches && expr_input_problem(w->input)) w->unevaluated_count++;
+	if (*failure || (!matches && expr_input_problem(w->input))) w->unevaluated_count++;
 	if (expr_input_work(w->input) > LARGE_WORK) expr_input_set(w->input, SLICE_NULL, SLICE_NULL, SLICE_NULL);
 	return matches;
 }
 
+static bool where_keeps_failures(const struct consumer *c)
+{
+	return c->config.durable && consumer_takes_resends(c) &&
+	       stream_config(c->set->stream)->stages.dead_letters.is_on;
+}
+
+/* With a failure of the filter the message becomes a dead letter, unless these are off. */
+static void where_end_pending(struct pending *p, const char *failure)
+{
+	struct buf reason = { 0 };
+	if (failure) {
+		buf_printf(&reason, "the group's filter cannot be computed: %s", failure);
+		(void)pending_fail(p, DEAD_REFUSED, buf_slice(&reason));
+	}
+	consumer_end_pending(p);
+	buf_deinit(&reason);
+}
+
 /* The ack takes no consumer sequence. */
-static void where_ack(struct consumer *c, const struct stream_msg *m)
+static void where_ack(struct consumer *c, const struct stream_msg *m, const char *failure)
 {
 	struct pending *p = pending_add(c, m->seq, c->sent_cseq, 0, 0);
 	if (c->order) order_remove(p);
 	pending_set_msg_meta(p, m);
-	consumer_end_pending(p);
+	where_end_pending(p, failure);
 }
 
 bool where_skips_new(struct consumer *c, const struct stream_msg *m, uint64_t *work)
 {
+	const char *failure;
 	ASSERT(c->set->leading && m->seq > c->sent_sseq);
-	if (where_matches(c, m, work)) {
+	if (where_matches(c, m, work, &failure)) {
 		c->where.skipped_in_a_row = 0;
 		return false;
 	}
@@ -122,11 +145,12 @@ bool where_skips_new(struct consumer *c, const struct stream_msg *m, uint64_t *w
 	c->where.skipped_in_a_row++;
 	c->where.has_unlogged_skips = true;
 	consumer_log_soon(c);
+	if (!where_keeps_failures(c)) failure = NULL; /* it is only counted */
 	/* An ack would end the dead letter that the message has from before a reset. */
-	bool needs_ack =
-		consumers_need_msg_meta(c->set) && !pending_find(c, m->seq) && !consumer_dead_letter(c, m->seq);
+	bool needs_ack = (failure || consumers_need_msg_meta(c->set)) && !pending_find(c, m->seq) &&
+			 !consumer_dead_letter(c, m->seq);
 	if (!needs_ack || diag_fault(c->set->diag, FAULT_bug_skip_leaves_message)) return true;
-	where_ack(c, m);
+	where_ack(c, m, failure);
 	*work += SKIP_WITH_ACK_WORK;
 	return true;
 }
@@ -134,8 +158,10 @@ bool where_skips_new(struct consumer *c, const struct stream_msg *m, uint64_t *w
 bool where_skips_resent(struct pending *p, const struct stream_msg *m, uint64_t *work)
 {
 	const struct dead_letter *l = p->count == 0 ? consumer_dead_letter(p->consumer, p->sseq) : NULL;
-	if (!l || l->cause != DEAD_EXPIRED || l->deliveries > 0 || where_matches(p->consumer, m, work)) return false;
-	consumer_end_pending(p);
+	const char *failure;
+	if (!l || l->cause != DEAD_EXPIRED || l->deliveries > 0) return false;
+	if (where_matches(p->consumer, m, work, &failure)) return false;
+	where_end_pending(p, failure);
 	return true;
 }
 

@@ -117,7 +117,7 @@ void station_schema_close(struct station *s, bool answers)
 
 /* ---- expressions ---- */
 
-/* Below EXPR_FORMAT_LEVEL no node reads by the schema, because the next leader may be unable to. */
+/* Below EXPR_SCHEMA_FORMAT_LEVEL no node reads by the schema, because the next leader may be unable to. */
 const char *station_input_source(struct station *s, struct buf *name, struct expr_source *out)
 {
 	const struct stream_config *config = station_next_config(s);
@@ -126,7 +126,7 @@ const char *station_input_source(struct station *s, struct buf *name, struct exp
 	if (!station_is_inbox(s)) station_name_external(name, station_stream_name(s), NULL);
 	*out = (struct expr_source) { .name = buf_slice(name),
 		.has_tombstones = config->stages.keys.is_on || slice_has_prefix(station_stream_name(s), SLICE("KV_")) };
-	if (!config->stages.schema.name[0] || stream_level_refusal(s->stream, EXPR_FORMAT_LEVEL)) return NULL;
+	if (!config->stages.schema.name[0] || stream_level_refusal(s->stream, EXPR_SCHEMA_FORMAT_LEVEL)) return NULL;
 	if (s->is_closing || !checks_resolve(station_checks_get(s), config))
 		return "this node does not have the station's schema yet";
 	const struct compiled_schema *compiled = s->checks->compiled;

@@ -31,7 +31,7 @@ def test_a_query_shows_exact_rows_or_why_it_has_none(make_site, visit):
 
     page.reload()
     expect(page.get_by_label("Group by")).to_have_value("payload.shop")
-    for select, problem in (("total = summ(1)", "column 9"), ("total = count(*) + 1e40", "cannot be computed")):
+    for select, problem in (("total = summ(1)", "column 9"), ("total = count(*) + 1e400", "cannot be computed")):
         fill(page, {"Select": select})
         press(page, "Run")
         expect(main).to_contain_text(problem)

@@ -576,7 +576,34 @@ class FlowCounts:
         flow_shows(admin, "big", lag=0, read=6, written=4, unmatched=2)
 
 
-SAMPLES = {"flow-counts": FlowCounts(), "flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
+class FlowNumbers:
+    """Level 7: a plan with doubles and the choices of libm, and a window in a zone with distinct values and wide sums."""
+
+    async def write(self, site):
+        admin = site.start()
+        stations(admin, "readings", "large", "days")
+        admin("flow", "add", "large", "--from", "readings", "--where", "ln(payload.n) > 1", "--to", "large")
+        admin("flow", "add", "days", "--from", "readings", "--window", "1d", "--time-zone", "Asia/Tokyo", "--time", "payload.at", "--grace", "1h",
+              "--select", "kinds = count(DISTINCT payload.n)", "--select", "spread = stddev(payload.n)", "--select", "tiny = sum(payload.n * 1e-50)", "--to", "days")
+        site.notes["at"] = int(time.time())
+        for n in (1, 4):  # the first is in a checkpoint, the second in the journal
+            admin = site.start()
+            admin("produce", "readings", json.dumps({"n": n, "at": site.notes["at"]}))
+            for name in ("large", "days"):
+                flow_shows(admin, name, lag=0)
+
+    async def check(self, site):
+        admin = site.start()
+        admin("produce", "readings", json.dumps({"n": 4, "at": site.notes["at"]}))
+        assert [json.loads(line)["n"] for line in stored(admin, "large", 2)] == [4, 4]
+        flow_shows(admin, "days", lag=0)
+        site.clock.shift(int(site.notes["time"] - time.time()) + 26 * HOUR)
+        (day,) = map(json.loads, stored(admin, "days", 1))
+        assert (day["window_start"][10:], day["kinds"], day["spread"], day["tiny"]) == ("T00:00:00+09:00", 2, 1.73205080756888, 9e-50)
+
+
+SAMPLES = {"flow-counts": FlowCounts(), "flow-numbers": FlowNumbers(),
+           "flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
            "work-queue": WorkQueue(), "epochs": Epochs(), "mqtt-roles": MqttRoles(), "mqtt-will": MqttWill(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups()}
 
 

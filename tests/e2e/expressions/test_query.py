@@ -117,7 +117,7 @@ def test_a_query_that_cannot_be_whole_has_no_rows(shop):
             (422, "more than 599 messages", {"select": ["count(*)"], "max_messages": 599}),
             (422, "more than 599 messages", {"where": "FALSE", "limit": 1, "max_messages": 599}),
             (422, "message 1:1 of orders: the time", {"window": "1h", "time": "payload.none"}),
-            (422, "cannot be computed", {"select": ["count(*) + 1e40"]}),
+            (422, "cannot be computed", {"select": ["count(*) + 1e400"]}),
             (404, "no station other", {"stations": "orders other"}),
             (400, "twice", {"stations": "orders$2 Orders"}),
             (400, "column 3: expected a value", {"where": "1="}),

@@ -78,15 +78,14 @@ async def test_late_future_and_surplus_messages_become_dead_letters(shop):
 
 
 async def test_a_message_or_result_that_cannot_be_computed_becomes_a_dead_letter(shop):
-    """Both products need more than 36 digits. As NULL, one would be missing from its sum, and the other would fail `having`."""
-    await shop.produce(sale("a", 2), sale("a", 0.1 + 0.2), sale("b", 1), sale("b", 0), sale("b", 0))
-    await shop.add_flow(select=["cubes = sum(payload.total * payload.total * payload.total)", "mean = avg(payload.total)"],
-                        having="payload.mean * payload.mean * 1.19 > 0")
-    assert "arithmetic" in (await shop.reasons(1))[2]
+    """As NULL, the root would be missing from its sum, and the logarithm would fail `having`."""
+    await shop.produce(sale("a", 64), sale("a", -1), sale("b", 1), sale("b", 0), sale("b", 0))
+    await shop.add_flow(select=["roots = sum(sqrt(payload.total))", "mean = avg(payload.total)"], having="ln(payload.mean - 1) > 0")
+    assert "sqrt() needs a number that is not negative" in (await shop.reasons(1))[2]
     assert [row["outcome"] for row in (await shop.ask("TEST", {"name": "f"}))["results"]] == ["written", "failed"]
-    assert [(r["key"], r["cubes"]) for r in await shop.results_at(1)] == [("a", 8)]
+    assert [(r["key"], r["roots"]) for r in await shop.results_at(1)] == [("a", 8)]
     [letter] = await pages_of(shop, "DLS.LIST.flow~f", "dead_letters")
-    assert "cannot be computed: a number is too long" in letter["reason"]
+    assert "cannot be computed: ln() needs" in letter["reason"]
     assert '"mean":0.333' in await shop.command("dls", "show", "flow~f", letter["id"], "--exact")
 
 

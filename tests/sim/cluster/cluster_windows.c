@@ -21,7 +21,8 @@ void window_world_create(struct world *w)
 		"\"window\":\"2s\",\"every\":\"1s\",\"grace\":\"0s\",\"max_keys\":32}}",
 		"success");
 	world_request(w, "$JS.API.THEBES.OBJECT.PUT.flow.WT",
-		"{\"fields\":{\"from\":[\"Q0\"],\"to\":\"WT\",\"select\":[\"n = count(*)\"],"
+		"{\"fields\":{\"from\":[\"Q0\"],\"to\":\"WT\",\"select\":[\"n = count(*)\","
+		"\"lengths = count(DISTINCT length(payload) % 11)\",\"wide = sum(1e40) / 1e40\"],"
 		"\"group_by\":[\"length(payload) % 11\"],\"window\":\"none\",\"max_keys\":9}}",
 		"success");
 }
@@ -86,6 +87,8 @@ static void audit_result(struct window_audit *a, struct stream *s, const struct 
 	const char *name = buf_str(&a->name);
 	if (count_of(a->written, name) >= (a->is_totals ? count : 1))
 		world_violated(a->world, "WINDOW REPEATED: %.*s", SLICE_FMT(m->payload));
+	if (a->is_totals && (reply_number(result, "lengths") != 1 || reply_number(result, "wide") != count))
+		world_violated(a->world, "WINDOW MISCOUNTED: %.*s", SLICE_FMT(m->payload));
 	(void)json_object_set_new(a->written, name, json_integer(count));
 	json_decref(result);
 }

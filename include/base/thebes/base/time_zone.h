@@ -36,7 +36,12 @@ bool time_zone_name_is_valid(struct slice name);
 /* Parses a TZif file (RFC 8536). Returns false, and leaves *z empty, if it is invalid. */
 must_check bool time_zone_parse(struct time_zone *z, struct slice file);
 void time_zone_deinit(struct time_zone *z);
-/* Returns the offset at a time that is not negative. It stays the same at least until *until, which is later. */
+/* Returns the offset at a time. It stays the same at least until *until, which is later. */
 int time_zone_offset(const struct time_zone *z, int64_t at, int64_t *until);
+/* Returns the first time at which the clocks of the zone show `local`, or a later time because they skip it. */
+int64_t time_zone_first_reaches(const struct time_zone *z, int64_t local);
+/* Returns the time that `local` means. As in PostgreSQL, one that is repeated has the offset after the change, and one
+ * that is skipped the offset before it. */
+int64_t time_zone_resolve(const struct time_zone *z, int64_t local);
 
 #endif

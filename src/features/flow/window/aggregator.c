@@ -162,7 +162,8 @@ static int64_t aggregator_next_bound(const struct flow_aggregator *g)
 	const struct window_state *s = &g->state;
 	if (!s->every_ns) return INT64_MAX;
 	if (g->progress_ns <= s->grace_ns) return g->progress_ns + 1;
-	const int64_t start_ns = aggregate_windows_of(s->aggregate, g->progress_ns - s->grace_ns).first_ns;
+	const int64_t row_ns = aggregate_row_time(s->aggregate, g->progress_ns - s->grace_ns);
+	const int64_t start_ns = aggregate_windows_of(s->aggregate, row_ns).first_ns;
 	return aggregate_window_end(s->aggregate, start_ns) + s->grace_ns;
 }
 

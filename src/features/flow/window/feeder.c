@@ -104,7 +104,8 @@ static void feeder_judge(struct flow_feeder *f, struct flow_item *item, unsigned
 		[VERDICT_FAILED] = "its expressions have failed in an earlier attempt",
 		[VERDICT_CLOSED] = "it is late: its window is closed already",
 		[VERDICT_KEYS] = "the flow has too many open keys: raise max_keys (--max-keys)",
-		[VERDICT_MEMORY] = "the open keys of flows take too much memory: raise memory_budget",
+		[VERDICT_MEMORY] =
+			"the open keys and distinct values of flows take too much memory: raise memory_budget",
 		[VERDICT_LARGE] = "its selected values are too large to be stored",
 	};
 	uint64_t *counts = f->run->activity->counts;

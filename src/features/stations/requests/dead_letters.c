@@ -278,7 +278,10 @@ static void dls_print_match(struct buf *b, struct station *s, struct slice where
 		expr_input_set_source(in, &source);
 		expr_input_set(in, m->subject, m->header, m->payload);
 		expr_input_set_time(in, m->time_ns);
-		json_put_bool(b, "matches", expr_test(x, in) == EXPR_TRUE);
+		enum expr_truth truth;
+		const char *failure = expr_test(x, in, &truth);
+		json_put_bool(b, "matches", truth == EXPR_TRUE);
+		if (failure) json_put_str(b, "where_failure", failure);
 		expr_input_free(in);
 	}
 	expr_free(x);

@@ -107,9 +107,31 @@ static json_t *temporary_create(struct join *j, unsigned part)
 	return info;
 }
 
+/* A temporary group has no dead letters, and nobody can ask for its counts afterwards. */
+static void consume_warn_of_unevaluated(const struct consume_run *t)
+{
+	long long count = 0;
+	for (unsigned i = 0; i < t->count; i++) {
+		struct api_failure f;
+		const json_t *created = t->group.parts[i].info;
+		json_t *info =
+			created ? consumer_group_get(&t->group, i, reply_text(t->group.parts[i].info, "name"), &f)
+				: NULL;
+		count += reply_number(info, "num_unevaluated");
+		json_decref(info);
+	}
+	if (count)
+		cli_warn(t->o,
+			"--where could not be computed for %lld of the messages, which are left out; `thebes query` "
+			"with this condition names the first, and the reason",
+			count);
+}
+
 void consume_leave(struct consume_run *t)
 {
 	struct api_failure f;
+	if (t->is_temporary && *t->o->where && t->rejoin != REJOIN_CONNECT && !t->has_failed)
+		consume_warn_of_unevaluated(t);
 	for (unsigned i = 0; i < t->count && t->is_temporary && t->rejoin != REJOIN_CONNECT; i++) {
 		json_t *info = t->group.parts[i].info;
 		if (info && !consumer_group_delete(&t->group, i, reply_text(info, "name"), &f)) return;

@@ -37,7 +37,7 @@ static bool query_request_add_time(json_t *request, const struct options *o, con
 static json_t *query_request_new(const struct options *o)
 {
 	const char *const texts[][2] = { { "where", o->where }, { "having", o->having }, { "window", o->window_span },
-		{ "every", o->every }, { "time", o->event_time } };
+		{ "every", o->every }, { "time_zone", o->time_zone }, { "time", o->event_time } };
 	json_t *from = json_array();
 	json_t *request = json_pack("{s:o,s:b,s:I,s:I}", "from", from, "exact", o->exact, "limit",
 		(json_int_t)u64_min(o->count, INT64_MAX), "max_messages",

@@ -67,7 +67,18 @@ static void aggregates_have_exact_values(void **state)
 {
 	static const char *const cases[][3] = { { "count(*)", "1 null x", "3" }, { "COUNT(payload)", "1 null {}", "2" },
 		{ "sum(payload)", "0.1 0.2 null \"5\" true", "0.3" }, { "sum(payload)", "null", "null" },
-		{ "sum(payload)", "1e35 1e-36 -1e35", "1e-36" }, { "sum(payload)", "-0.5 0.5 0e99 1e-99", "0" },
+		{ "sum(payload)", "1e35 1e-36 -1e35", "1e-36" }, { "sum(payload)", "-0.5 0.5 0e99 1e-99", "1e-99" },
+		{ "sum(payload)", "1e300 1.5 -1e300", "1.5" }, { "sum(payload)", "1e308 1e308 1e-400", "2e308" },
+		{ "sum(payload)", "1 -1e-50", "1" }, { "sum(payload)", "-1.5e-40 -1e-41", "-16e-41" },
+		{ "avg(payload)", "1e40 0 0", "333333333333333333e22" }, { "avg(payload)", "1e-40 3e-40", "2e-40" },
+		{ "stddev(payload)", "1 2 3 null \"4\"", "1" }, { "stddev(payload)", "5", "null" },
+		{ "stddev(payload)", "0.1 0.1 0.10", "0" }, { "stddev(payload)", "0 -1", "0.707106781186548" },
+		{ "stddev(payload)", "1712238412889623551 1712238412889623553 1712238412889623555", "2" },
+		{ "stddev(payload)", "1e300 2e300 3e300", "1e300" },
+		{ "stddev(payload)", "1e-301 2e-301 3e-301", "1e-301" },
+		{ "count(DISTINCT payload)", "1 1.0 1e0 \"1\" null [1] [1] true", "4" },
+		{ "count(DISTINCT payload) FILTER (WHERE payload > 1) * 10 + count(distinct payload)", "1 2 2", "12" },
+		{ "max(payload) > min(payload)", "1 2", "true" }, { "CAST(avg(payload) AS INT)", "1 2", "2" },
 		{ "sum(payload)", "9e35 9e35 -1", "1799999999999999999999999999999999999" },
 		{ "sum(payload)", "-0.001 -1200", "-1200.001" }, { "sum(header.N)", "1 1", "14" },
 		{ "avg(payload)", "1 2 null", "1.5" }, { "avg(payload)", "-2 0 0", "-0.666666666666666667" },
@@ -86,8 +97,8 @@ static void aggregates_have_exact_values(void **state)
 		assert_results((struct aggregate_spec) { TEXTS(slice_of_str(select)), .select_count = 1 }, cases[i][1],
 			expected);
 	}
-	assert_results((struct aggregate_spec) { TEXTS(SLICE("sum(payload)")), .select_count = 1 }, "1e36 1",
-		"a number to add has more than 36 digits before its point{\"sum(payload)\":1}");
+	assert_results((struct aggregate_spec) { TEXTS(SLICE("sum(payload)")), .select_count = 1 }, "1e309 1",
+		"a number to add is too large: it is beyond the range of doubles{\"sum(payload)\":1}");
 }
 
 static void a_value_that_cannot_be_computed_refuses_its_message(void **state)
@@ -98,8 +109,14 @@ static void a_value_that_cannot_be_computed_refuses_its_message(void **state)
 	assert_results((struct aggregate_spec) { TEXTS(slice_of_str(select)), .select_count = 1 }, "1",
 		"a number is too long");
 	assert_results(
-		(struct aggregate_spec) { TEXTS(SLICE("v = sum(payload * payload * payload)")), .select_count = 1 },
-		"2 0.30000000000000004 x", "a number is too long or too large for arithmetic{\"v\":8}");
+		(struct aggregate_spec) { TEXTS(SLICE("v = sum(coalesce(sqrt(payload), 0))")), .select_count = 1 },
+		"4 -1 x", "sqrt() needs a number that is not negative{\"v\":2}");
+	assert_results((struct aggregate_spec) { TEXTS(SLICE("v = count(*) FILTER (WHERE ln(payload) > 0)")),
+			       .select_count = 1 },
+		"0 2", "ln() needs a number above 0{\"v\":1}");
+	assert_results((struct aggregate_spec) { TEXTS(SLICE("v = ln(sum(payload))"), SLICE("w = 1 + count(*)")),
+			       .select_count = 2 },
+		"0", "{\"v\":null,\"w\":2}");
 }
 
 static void equal_values_share_a_key(void **state)
@@ -125,11 +142,94 @@ static void times_choose_windows(void **state)
 		"{\"window_start\":\"2023-11-14T22:14:00Z\",\"window_end\":\"2023-11-14T22:15:00Z\",\"n\":6}");
 }
 
+static void times_may_be_written_as_by_postgresql(void **state)
+{
+	(void)state;
+	assert_results((struct aggregate_spec) { TEXTS(SLICE("n = count(*)")), 1,
+			       .time = SLICE("replace(payload, '_', ' ')"), .window_ns = SECONDS(60) },
+		"2026-03-01_00:00:30.123456+00 2026-03-01_00:00:59 2026-03-01 2026-03-01_05:30:00+05:30 infinity",
+		"the time of the message is not a valid time, such as 2026-03-01T14:30:00Z or a number since 1970"
+		"{\"window_start\":\"2026-03-01T00:00:00Z\",\"window_end\":\"2026-03-01T00:01:00Z\",\"n\":4}");
+}
+
+static void days_in_a_zone_have_23_to_25_hours(void **state)
+{
+	struct aggregate_spec spec = { TEXTS(SLICE("n = count(*)")), 1, .time = SLICE("payload"),
+		.window_ns = SECONDS(86400), .time_zone = SLICE("Europe/Berlin") };
+	struct aggregate_error error;
+	(void)state;
+	assert_results(spec,
+		"2026-03-28T23:00:00Z 2026-03-29T21:59:59Z 2026-03-29T22:00:00Z "
+		"2026-10-24T22:00:00Z 2026-10-25T22:59:59Z 2026-10-25T23:59:59 2026-10-25",
+		"{\"window_start\":\"2026-03-29T00:00:00+01:00\",\"window_end\":\"2026-03-30T00:00:00+02:00\",\"n\":2}"
+		"{\"window_start\":\"2026-03-30T00:00:00+02:00\",\"window_end\":\"2026-03-31T00:00:00+02:00\",\"n\":1}"
+		"{\"window_start\":\"2026-10-25T00:00:00+02:00\",\"window_end\":\"2026-10-26T00:00:00+01:00\",\"n\":"
+		"4}");
+
+	spec.every_ns = SECONDS(3600);
+	assert_null(aggregate_compile(&spec, &error));
+	assert_non_null(strstr(error.at.reason, "whole days"));
+	spec.time_zone = SLICE("Europe/Atlantis");
+	assert_null(aggregate_compile(&spec, &error));
+	assert_non_null(strstr(error.at.reason, "expected a time zone"));
+}
+
+static enum aggregate_folded number_fold(
+	struct aggregate *a, struct aggregate_table *t, unsigned n, uint64_t entries_max)
+{
+	char text[U64_TEXT_MAX];
+	struct buf bytes = { 0 };
+	assert_null(row_append(a, slice_of(text, u64_text(text, n)), n, &bytes));
+	const struct aggregate_row row = row_of(a, buf_slice(&bytes));
+	const enum aggregate_folded folded = aggregate_table_fold(t, &row, INT64_MIN, entries_max);
+	buf_deinit(&bytes);
+	return folded;
+}
+
+static void distinct_values_are_charged_and_survive_a_copy(void **state)
+{
+	enum { VALUES = 5000 }; /* the set is split */
+	struct aggregate *a =
+		compiled((struct aggregate_spec) { TEXTS(SLICE("n = count(*)"), SLICE("d = count(DISTINCT payload)"),
+							   SLICE("e = count(DISTINCT payload % 10)")),
+			.select_count = 3 });
+	struct aggregate_table *t = aggregate_table_new(a, 1), *copy = aggregate_table_new(a, 2);
+	struct aggregate_row row;
+	struct buf bytes = { 0 };
+	(void)state;
+	for (unsigned n = 0; n < VALUES; n++) assert_int_equal(number_fold(a, t, n, 1), AGGREGATE_FOLDED);
+	assert_in_range(aggregate_table_usage(t).memory_bytes, 16 * VALUES, 64 * VALUES);
+
+	for (aggregate_table_walk_start(t); aggregate_table_walk_next(t, &row); buf_clear(&bytes)) {
+		aggregate_row_encode(&row, &bytes);
+		row = row_of(a, buf_slice(&bytes));
+		assert_true(aggregate_table_load(copy, &row));
+	}
+	assert_int_equal(aggregate_table_usage(copy).encoded_bytes, aggregate_table_usage(t).encoded_bytes);
+
+	/* Without room for a key, known values are still counted. */
+	for (unsigned n = 0; n < VALUES; n++) assert_int_equal(number_fold(a, copy, n, 0), AGGREGATE_FOLDED);
+	assert_int_equal(number_fold(a, copy, VALUES, 0), AGGREGATE_FULL);
+	assert_int_equal(number_fold(a, copy, VALUES, 1), AGGREGATE_FOLDED);
+	assert_true(aggregate_table_first(copy, &row) && aggregate_result(a, &row, &bytes));
+	assert_string_equal(buf_str(&bytes), "{\"n\":10001,\"d\":5001,\"e\":10}");
+
+	aggregate_table_remove(copy, row.time_ns, row.key);
+	assert_int_equal(aggregate_table_usage(copy).encoded_bytes, 0);
+	assert_in_range(aggregate_table_usage(copy).memory_bytes, 0, 1024);
+	buf_deinit(&bytes);
+	aggregate_table_free(t);
+	aggregate_table_free(copy);
+	aggregate_free(a);
+}
+
 static void errors_name_their_place(void **state)
 {
 	static const char *const cases[][3] = { { "n = summ(payload.a)", "", "column 5: unknown function" },
 		{ "é = sum(payload.a +)", "", "column 20: expected a value" },
 		{ "n = sum(1", "", "column 10: expected )" }, { "n = sum(*)", "", "column 9: expected a value" },
+		{ "n = sum(DISTINCT 1)", "", "column 9: only count takes DISTINCT" },
+		{ "n = count(DISTINCT)", "", "column 19: expected a value" },
 		{ "n = sum(max(1))", "", "column 9: an aggregate cannot" },
 		{ "n = count(*) + subject", "", "column 16: expected a number" },
 		{ "n = count(*) + payload.b", "", "column 16: a result has many messages" },
@@ -157,8 +257,8 @@ static struct aggregate *compiled_overlapping(void)
 	return compiled((struct aggregate_spec) {
 		TEXTS(SLICE("n = count(*)"), SLICE("sum(payload[2])"), SLICE("avg(payload[2])"),
 			SLICE("min(payload[2])"), SLICE("max(payload[2])"), SLICE("first(payload[2])"),
-			SLICE("last(payload[2])")),
-		7, TEXTS(SLICE("payload[0]")), 1, SLICE("payload[1]"), .window_ns = SECONDS(5),
+			SLICE("last(payload[2])"), SLICE("stddev(payload[2])"), SLICE("sum(payload[2] * payload[2])")),
+		9, TEXTS(SLICE("payload[0]")), 1, SLICE("payload[1]"), .window_ns = SECONDS(5),
 		.every_ns = SECONDS(2) });
 }
 
@@ -278,6 +378,9 @@ int main(void)
 	const struct CMUnitTest tests[] = { cmocka_unit_test(aggregates_have_exact_values),
 		cmocka_unit_test(a_value_that_cannot_be_computed_refuses_its_message),
 		cmocka_unit_test(equal_values_share_a_key), cmocka_unit_test(times_choose_windows),
+		cmocka_unit_test(times_may_be_written_as_by_postgresql),
+		cmocka_unit_test(days_in_a_zone_have_23_to_25_hours),
+		cmocka_unit_test(distinct_values_are_charged_and_survive_a_copy),
 		cmocka_unit_test(errors_name_their_place),
 		cmocka_unit_test(late_rows_and_keys_beyond_the_limit_change_nothing),
 		cmocka_unit_test(entries_depend_neither_on_order_nor_on_copies) };

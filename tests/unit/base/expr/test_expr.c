@@ -17,6 +17,13 @@ static struct expr *compiled(const char *text, enum expr_use use)
 	return x;
 }
 
+static enum expr_truth truth_of(const struct expr *x, struct expr_input *in)
+{
+	enum expr_truth truth;
+	assert_null(expr_test(x, in, &truth));
+	return truth;
+}
+
 static void values_are_as_documented(void **state)
 {
 	static const char *const cases[][2] = { { "payload.id = 1712238412889623553", "true" },
@@ -24,8 +31,8 @@ static void values_are_as_documented(void **state)
 		{ "payload.total", "100.50" }, { "payload.total = 1.005e2", "true" }, { "0.1 + 0.2", "0.3" },
 		{ "7 / 2", "3.5" }, { "2 / 3", "0.666666666666666667" }, { "1 / 0", "NULL" }, { "-7 % 3", "-1" },
 		{ "5.5 % 2", "1.5" }, { "1 - 2 * 3", "-5" }, { "- payload.total", "-100.5" }, { "1e30 * 10", "1e31" },
-		{ "1e-30 / 4", "25e-32" }, { "1e-3 * 1", "0.001" }, { "1e40 + 1", "NULL" },
-		{ "1e9000 * 1e9000", "NULL" }, { "payload.id * payload.id * payload.id", "NULL" },
+		{ "1e-30 / 4", "25e-32" }, { "1e-3 * 1", "0.001" }, { "1e40 + 1", "1e40" },
+		{ "1e9000 * 1e9000", "FAILS" }, { "payload.id * payload.id * payload.id", "5019872744432512e39" },
 		{ "round(2.5)", "3" }, { "round(-2.345, 2)", "-2.35" }, { "round(1250, -2)", "1300" },
 		{ "round(0.05)", "0" }, { "floor(-0.001)", "-1" }, { "ceil(0.001)", "1" }, { "abs(-1.50)", "1.50" },
 		{ "payload.n > 1", "NULL" }, { "number(payload.n) > 1", "true" }, { "payload.paid", "true" },
@@ -56,7 +63,9 @@ static void values_are_as_documented(void **state)
 		struct expr *x = compiled(cases[i][0], EXPR_VALUE);
 		expr_input_set(in, SLICE("orders.eu.42"), SLICE(HEADER), SLICE(PAYLOAD));
 		buf_clear(&text);
-		const char *got = expr_text(x, in, &text) ? buf_str(&text) : "NULL";
+		bool has_text;
+		const char *failure = expr_text(x, in, &text, &has_text);
+		const char *got = failure ? "FAILS" : has_text ? buf_str(&text) : "NULL";
 		if (strcmp(got, cases[i][1]) != 0) fail_msg("%s is %s, not %s", cases[i][0], got, cases[i][1]);
 		expr_free(x);
 	}
@@ -114,15 +123,15 @@ static void payload_is_parsed_once_and_only_if_it_is_read(void **state)
 	struct expr_input *in = expr_input_new();
 	(void)state;
 	expr_input_set(in, SLICE("a"), SLICE_NULL, SLICE("{broken"));
-	assert_int_equal(expr_test(by_subject, in), EXPR_TRUE);
+	assert_int_equal(truth_of(by_subject, in), EXPR_TRUE);
 	assert_null(expr_input_problem(in));
 	expr_input_set(in, SLICE("b"), SLICE_NULL, SLICE("{broken"));
-	assert_int_equal(expr_test(by_subject, in), EXPR_UNKNOWN);
+	assert_int_equal(truth_of(by_subject, in), EXPR_UNKNOWN);
 	assert_string_equal(expr_input_problem(in), "the payload is not JSON");
 	expr_input_set(in, SLICE("b"), SLICE_NULL, SLICE(PAYLOAD));
-	assert_int_equal(expr_test(by_subject, in), EXPR_TRUE);
+	assert_int_equal(truth_of(by_subject, in), EXPR_TRUE);
 	uint64_t first = expr_input_work(in);
-	assert_int_equal(expr_test(by_subject, in), EXPR_TRUE);
+	assert_int_equal(truth_of(by_subject, in), EXPR_TRUE);
 	assert_true(expr_input_work(in) - first < first / 3);
 	expr_input_free(in);
 	expr_free(by_subject);
@@ -141,9 +150,10 @@ static void costly_expressions_end_with_the_budget(void **state)
 	for (size_t i = 0; i < COUNT_OF(cases); i++) {
 		struct expr *x = compiled(cases[i], EXPR_CONDITION);
 		expr_input_set(in, SLICE("a"), SLICE_NULL, buf_slice(&ones));
-		assert_int_equal(expr_test(x, in), EXPR_UNKNOWN);
+		enum expr_truth truth;
+		assert_string_equal(expr_test(x, in, &truth), "the message needs more work than expressions may use");
+		assert_int_equal(truth, EXPR_UNKNOWN);
 		assert_int_equal(expr_input_work(in), EXPR_WORK_MAX);
-		assert_non_null(expr_input_problem(in));
 		expr_free(x);
 	}
 	buf_deinit(&ones);
@@ -189,6 +199,7 @@ static void edits_leave_other_bytes_as_they_are(void **state)
 		{ "payload = payload.a", "{\"a\":{\"b\":1}}", "{\"b\":1}" },
 		{ "payload = upper(payload)", "text", "TEXT" }, { "payload", "text", "" },
 		{ "payload.a", "text", "the payload is not JSON" },
+		{ "payload.a = coalesce(sqrt(-1), 0)", "{}", "sqrt() needs a number that is not negative" },
 		{ "payload.a.b = 1", "{\"a\":1}", "a field to set is inside a value of another type" },
 		{ "payload[1] = 1", "[0]", "an index to set is outside its array" },
 		{ "header.A = 1 + 1", "", "NATS/1.0\r\nA: 2\r\n\r\n" },

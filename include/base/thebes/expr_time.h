@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* expr_time — times and time zones as expressions read them, for the windows of aggregates. Pure functions.
+ *
+ * A *local time* is what the clocks of a zone show, counted like a time in UTC. */
+#ifndef THEBES_EXPR_TIME_H
+#define THEBES_EXPR_TIME_H
+
+#include "thebes/base/time_zone.h"
+
+/* Accepts UTC, an offset such as +01:00, and a name of the program's own database, such as Europe/Berlin, in any case.
+ * Returns false, and leaves *z empty, for any other text. */
+must_check bool expr_zone_init(struct time_zone *z, struct slice text);
+extern const char expr_zone_expected[]; /* for errors, after "expected " */
+
+/* Parses RFC 3339, also with a space for the T, a short offset, and without the offset, the seconds or the time of day.
+ * Without an offset it is a local time of the zone. Returns false unless it is a valid time in the years 1 to 9999. */
+must_check bool expr_time_parse(struct slice text, const struct time_zone *z, __int128 *ns);
+/* Appends RFC 3339 with the offset of the zone. */
+void expr_time_print(struct buf *to, __int128 ns, const struct time_zone *z);
+
+#endif

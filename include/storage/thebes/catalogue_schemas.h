@@ -13,6 +13,7 @@ struct catalogue_schema_version {
 	uint64_t id;     /* the index of its entry: differs from that of a deleted schema with the same name */
 	uint32_t number; /* from 1 */
 	int64_t created_ns;
+	uint64_t digest; /* 53 bits of text and message; streams store it */
 	struct slice text;
 	struct slice message;    /* protobuf: the name of the message; else empty */
 	struct slice descriptor; /* protobuf: a FileDescriptorSet with the file NAME_NUMBER.proto; else empty */

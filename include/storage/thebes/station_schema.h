@@ -26,6 +26,30 @@ void stations_watch_schemas(struct stations *t, void (*changed)(void *arg, struc
 void station_schema_print(struct buf *b, const struct station *s);
 uint64_t station_schema_violations(const struct station *s); /* in any mode, while this node was the leader */
 
+/* ---- the versions that a stream has had ---- */
+
+/* In the metadata. Earlier versions of the server refuse unknown keys that begin with `thebes.`. */
+#define SCHEMA_HISTORY_KEY "_thebes.schema_history"
+enum { SCHEMA_HISTORY_FORMAT_LEVEL = 7, SCHEMA_PERIODS_MAX = 32 };
+
+bool stream_config_has_schema_history(const struct stream_config *c);
+/* Does stream_config_set_schema for the next configuration of a stream, or for that of a new one, and records that the
+ * attachment applies from `now_ns` on. */
+must_check bool stations_attach_schema(const struct stations *t, struct slice account, struct stream_config *c,
+	const struct stream_schema *wanted, int64_t now_ns, struct js_error *e);
+
+/* The texts from which a worker compiles a schema. */
+struct schema_versions;
+struct schema_versions *schema_versions_new(
+	const struct catalogue_schema *schema, const struct catalogue_schema_version *version);
+/* For reading stored messages: with the periods of the stream (thebes/schema_read.h). NULL: no schema is attached. */
+struct schema_versions *station_versions_new(const struct station *s);
+void schema_versions_free(struct schema_versions *v);         /* NULL allowed */
+uint64_t schema_versions_id(const struct schema_versions *v); /* equal ids compile to the same */
+const struct catalogue_schema_version *schema_versions_attached(const struct schema_versions *v);
+/* As schema_compile, on a worker. */
+must_check struct schema *schema_versions_compile(const struct schema_versions *v, struct schema_error *error);
+
 /* The budget of one turn for parsing and printing JSON that contains schemas or documents. A module begins such work
  * only if there is room, and otherwise tries again in a millisecond. */
 enum schema_text_user { SCHEMA_TEXT_API, SCHEMA_TEXT_SDK };

@@ -108,18 +108,19 @@ static bool text_begins_container(struct slice text)
 	return at < text.n && (text.p[at] == '{' || text.p[at] == '[');
 }
 
-/* A station with a binary schema may have JSON too: older messages, or Avro as the Memphis SDKs send it. */
+/* The schema comes first, because binary data may happen to be JSON. A station may also have unchecked JSON. */
 static bool input_decode(struct expr_input *in)
 {
 	struct schema_error error;
-	if (text_begins_container(in->payload) && input_parse_json(in, in->payload)) return true;
 	if (!input_spend(in, in->payload.n)) return false;
 	if (!in->scratch) in->scratch = schema_scratch_new();
 	buf_clear(&in->decoded);
-	const enum schema_result result = schema_read(
-		in->source.schema, in->scratch, in->payload, (uint64_t)in->budget.left, &in->decoded, &error);
-	return input_spend(in, schema_work_used(in->scratch) + (result == SCHEMA_OUT_OF_BUDGET)) &&
-	       result == SCHEMA_VALID && input_parse_json(in, buf_slice(&in->decoded));
+	const enum schema_result result = schema_read(in->source.schema, in->scratch, in->payload, in->stored_ns,
+		(uint64_t)in->budget.left, &in->decoded, &error);
+	if (!input_spend(in, schema_work_used(in->scratch) + (result == SCHEMA_OUT_OF_BUDGET))) return false;
+
+	if (result == SCHEMA_VALID) return input_parse_json(in, buf_slice(&in->decoded));
+	return text_begins_container(in->payload) && input_parse_json(in, in->payload);
 }
 
 static void input_parse(struct expr_input *in)

@@ -5,10 +5,10 @@ thebes_module(schema
 		jsonschema/regex.c jsonschema/regex_translate.c
 		jsonschema/validate.c jsonschema/check_value.c jsonschema/check_container.c jsonschema/compatible.c
 		jsonschema/usefulness.c jsonschema/bundle.c jsonschema/bundle_print.c
-		avro/avro.c avro/avro_compile.c avro/avro_binary.c avro/avro_json.c avro/avro_compatible.c
+		avro/avro.c avro/avro_compile.c avro/avro_binary.c avro/avro_json.c avro/avro_json_print.c avro/avro_compatible.c
 	DEPS base
 	PRIVATE_DEPS PkgConfig::PCRE2)
-foreach(part lex parse options imports link check descriptor validate decode compat bundle print)
+foreach(part lex parse options imports link check descriptor validate decode compat meaning bundle print)
 	target_sources(thebes_schema PRIVATE protobuf/proto_${part}.c)
 endforeach()
 target_sources(thebes_schema PRIVATE protobuf/protobuf.c)

@@ -18,9 +18,17 @@ static const struct schema_ops *const type_ops[SCHEMA_TYPE_COUNT] = {
 	[SCHEMA_GRAPHQL] = &schema_graphql_ops,
 };
 
+struct schema_period {
+	int64_t since_ns;
+	struct schema *version; /* owned; NULL: the schema itself reads the documents */
+	bool is_lost;
+};
+
 struct schema {
 	enum schema_type type;
-	void *program; /* owned */
+	void *program;                 /* owned */
+	struct schema_period *periods; /* owned */
+	size_t period_count;
 };
 
 struct schema_scratch {
@@ -69,6 +77,8 @@ struct schema *schema_compile(
 void schema_free(struct schema *schema)
 {
 	if (!schema) return;
+	for (size_t i = 0; i < schema->period_count; i++) schema_free(schema->periods[i].version);
+	mem_free(schema->periods);
 	type_ops[schema->type]->free(schema->program);
 	mem_free(schema);
 }
@@ -98,7 +108,8 @@ static enum schema_result schema_check(const struct schema *schema, struct schem
 	bool is_valid;
 	schema_error_clear(error);
 	if (output) {
-		struct json_printer printer = { output->out, output->end, &work, output->is_for_program };
+		struct json_printer printer = *output;
+		printer.budget = &work;
 		is_valid =
 			ops->decode(schema->program, *of_type, document, &printer, error) || printer_is_full(&printer);
 	} else {
@@ -125,29 +136,99 @@ enum schema_result schema_validate(const struct schema *schema, struct schema_sc
 
 bool schema_type_decodes(enum schema_type type) { return type_ops[type]->decode != NULL; }
 
-enum schema_result schema_decode(const struct schema *schema, struct schema_scratch *scratch, struct slice document,
-	uint64_t budget, size_t bytes_max, struct buf *out, struct schema_error *error)
+static void schema_append_period(struct schema *schema, struct schema_period period)
 {
+	schema->periods = mem_realloc(schema->periods, (schema->period_count + 1) * sizeof *schema->periods);
+	schema->periods[schema->period_count++] = period;
+}
+
+void schema_add_period(struct schema *schema, int64_t since_ns, struct schema *version)
+{
+	const struct schema_ops *ops = type_ops[schema->type];
+	ASSERT(!version || schema_type_decodes(version->type));
+	if (version && ops->keeps_meaning && schema_is_compatible(version, schema, &(struct schema_error) { 0 }) &&
+		ops->keeps_meaning(version->program, schema->program)) {
+		schema_free(version);
+		version = NULL;
+	}
+	schema_append_period(schema, (struct schema_period) { .since_ns = since_ns, .version = version });
+}
+
+void schema_add_lost_period(struct schema *schema, int64_t since_ns)
+{
+	schema_append_period(schema, (struct schema_period) { .since_ns = since_ns, .is_lost = true });
+}
+
+/* Lists the versions by which a document may be read, the likeliest first. A document may be unchecked, and a leader uses
+ * the version before for a moment after a period has begun. Returns their number, which is 0 in a lost period. */
+static size_t schema_list_writers(
+	const struct schema *schema, int64_t stored_ns, const struct schema *writers[static 3])
+{
+	size_t begun = stored_ns ? schema->period_count : 0, count = 0;
+	while (begun > 0 && schema->periods[begun - 1].since_ns > stored_ns) begun--;
+	const struct schema_period *period = begun ? &schema->periods[begun - 1] : NULL;
+	if (period && period->is_lost) return 0;
+
+	if (period && period->version) writers[count++] = period->version;
+	writers[count++] = schema;
+	if (begun > 1 && period[-1].version) writers[count++] = period[-1].version;
+	return count;
+}
+
+/* The error is that of the first version. */
+static enum schema_result schema_print(const struct schema *schema, struct schema_scratch *scratch,
+	struct slice document, int64_t stored_ns, uint64_t budget, struct json_printer output,
+	struct schema_error *error)
+{
+	const struct schema *writers[3];
+	const size_t count = schema_list_writers(schema, stored_ns, writers), before = output.out->n;
+	enum schema_result result = SCHEMA_INVALID;
+	struct schema_error later_error;
+	uint64_t used = 0;
 	ASSERT(schema_type_decodes(schema->type));
-	size_t before = out->n;
-	const struct json_printer output = { .out = out, .end = before + size_min(bytes_max, SIZE_MAX / 2) };
-	enum schema_result result = schema_check(schema, scratch, document, budget, &output, error);
-	if (result != SCHEMA_VALID) out->n = before;
+	if (count == 0) {
+		schema_error_clear(error);
+		schema_error_set(error, "the version under which it was stored is missing");
+	}
+
+	for (size_t i = 0; i < count && result == SCHEMA_INVALID; i++) {
+		output.reader = writers[i] != schema && writers[i]->type == schema->type ? schema->program : NULL;
+		result = schema_check(writers[i], scratch, document, budget - used, &output, i ? &later_error : error);
+		used += scratch->work_used;
+		if (result != SCHEMA_VALID) output.out->n = before;
+	}
+	scratch->work_used = used;
 	return result;
 }
 
-enum schema_result schema_read(const struct schema *schema, struct schema_scratch *scratch, struct slice document,
-	uint64_t budget, struct buf *out, struct schema_error *error)
+enum schema_result schema_decode_stored(const struct schema *schema, struct schema_scratch *scratch,
+	struct slice document, int64_t stored_ns, uint64_t budget, size_t bytes_max, struct buf *out,
+	struct schema_error *error)
 {
-	ASSERT(schema_type_decodes(schema->type));
-	size_t before = out->n;
+	const struct json_printer output = { .out = out, .end = out->n + size_min(bytes_max, SIZE_MAX / 2) };
+	return schema_print(schema, scratch, document, stored_ns, budget, output, error);
+}
+
+enum schema_result schema_decode(const struct schema *schema, struct schema_scratch *scratch, struct slice document,
+	uint64_t budget, size_t bytes_max, struct buf *out, struct schema_error *error)
+{
+	return schema_decode_stored(schema, scratch, document, 0, budget, bytes_max, out, error);
+}
+
+enum schema_result schema_read(const struct schema *schema, struct schema_scratch *scratch, struct slice document,
+	int64_t stored_ns, uint64_t budget, struct buf *out, struct schema_error *error)
+{
 	/* The budget is used up before the output is full. */
 	const struct json_printer output = {
-		.out = out, .end = before + u64_min(budget, SIZE_MAX / 2) / PRINTER_BYTE_COST, .is_for_program = true
+		.out = out, .end = out->n + u64_min(budget, SIZE_MAX / 2) / PRINTER_BYTE_COST, .is_for_program = true
 	};
-	enum schema_result result = schema_check(schema, scratch, document, budget, &output, error);
-	if (result != SCHEMA_VALID) out->n = before;
-	return result;
+	return schema_print(schema, scratch, document, stored_ns, budget, output, error);
+}
+
+bool schema_may_misread(const struct schema *older, const struct schema *newer)
+{
+	const struct schema_ops *ops = type_ops[newer->type];
+	return older->type == newer->type && ops->may_misread && ops->may_misread(older->program, newer->program);
 }
 
 uint64_t schema_work_used(const struct schema_scratch *scratch) { return scratch->work_used; }

@@ -28,6 +28,9 @@ struct schema_ops {
 		struct schema_error *error);
 	void (*descriptor)(const void *program, struct slice file_name, struct buf *out);
 	bool (*accept_earlier)(void *program, struct slice text);
+	/* Returns true if the compatible `newer` reads the right values from all documents of `older`, by itself. */
+	bool (*keeps_meaning)(const void *older, const void *newer);
+	bool (*may_misread)(const void *older, const void *newer);
 	enum schema_usefulness (*usefulness)(const void *program, struct schema_error *error);
 	/* Called for a text that does not compile. `out` is ignored with SCHEMA_BUNDLE_SINGLE. */
 	enum schema_bundle_result (*bundle)(

@@ -5,9 +5,11 @@
 #include "schemas.h"
 
 #include <jansson.h>
+#include <stdio.h>
 
 #include "thebes/api_cluster.h"
 #include "thebes/api_handlers.h"
+#include "thebes/schema_read.h"
 
 enum { MESSAGE_NAME_BYTES_MAX = 1024 };
 
@@ -133,6 +135,9 @@ static void addition_job_run(struct schema_job *job)
 	} else if (add->active_number) {
 		struct schema *active = source_compile(add->type, &add->active, &add->error);
 		if (!active || !addition_is_compatible(add, active, compiled)) add->verdict = ADDITION_INCOMPATIBLE;
+		if (active && !add->warning.reason[0] && schema_may_misread(active, compiled))
+			(void)snprintf(add->warning.reason, sizeof add->warning.reason, SCHEMA_MISREAD_FORMAT,
+				add->active_number, add->active_number);
 		schema_free(active);
 	}
 	schema_free(compiled);

@@ -38,6 +38,7 @@ struct rollout {
 	size_t written, confirmed; /* so many at the beginning of `streams` */
 	uint64_t index;            /* of the catalogue, after the last entry */
 	uint64_t until_ns;
+	int64_t began_ns; /* on the wall clock: the same for all streams, which then share what their readers compile */
 	struct buf fields; /* of the answer */
 	struct local_client client;
 	struct io_timer timer;
@@ -182,7 +183,9 @@ static bool rollout_next_configs(struct rollout *o, struct stream_config *config
 		if (stream_schema_equal(api_attachment(s), &wanted)) continue;
 		struct stream_config *config = &configs[(*count)++];
 		stream_config_copy(config, stream_catalogue_config(station_stream(s)));
-		if (!stream_config_set_schema(config, &wanted, &r->error)) return false;
+		if (!stations_attach_schema(
+			    r->api->stations, r->account->name, config, &wanted, o->began_ns, &r->error))
+			return false;
 		o->streams[o->written].needs_advisory = true;
 		bytes += row->config.n;
 	}
@@ -219,6 +222,7 @@ static void rollout_start(struct rollout *o, struct station **stations, size_t c
 	const char *restoring = NULL;
 	o->streams = mem_zalloc((count + 1) * sizeof *o->streams);
 	o->stream_count = count;
+	o->began_ns = io_wall_ns(o->request->api->io);
 	for (size_t i = 0; i < count; i++) {
 		o->streams[i].name = api_text(station_stream_name(stations[i]));
 		if (station_is_restoring(stations[i]) ||

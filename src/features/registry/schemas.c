@@ -103,7 +103,11 @@ static size_t stations_keep_visible(const struct api_request *r, struct station 
 bool api_resolve_schema(const struct api *a, const struct account *account, struct stream_config *c, struct js_error *e)
 {
 	struct stream_schema attached = c->stages.schema;
-	if (!c->metadata || !strstr(c->metadata, "\"thebes.schema")) return true;
+	const struct station *s = stations_find(a->stations, account->name, slice_of_str(c->name));
+	const bool has_had_schema =
+		s && (api_attachment(s)->name[0] ||
+			     stream_config_has_schema_history(stream_catalogue_config(station_stream(s))));
+	if (!has_had_schema && (!c->metadata || !strstr(c->metadata, "\"thebes.schema"))) return true;
 	if (attached.name[0]) {
 		const struct catalogue_schema *schema =
 			catalogue_schema_find(a->catalogue, account->name, slice_of_str(attached.name));
@@ -114,7 +118,7 @@ bool api_resolve_schema(const struct api *a, const struct account *account, stru
 				attached.name);
 		attached.version = schema->active;
 	}
-	return stream_config_set_schema(c, &attached, e);
+	return stations_attach_schema(a->stations, account->name, c, &attached, io_wall_ns(a->io), e);
 }
 
 /* ---- list and info ---- */

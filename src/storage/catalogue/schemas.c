@@ -36,6 +36,14 @@ static struct slice schema_row_take(struct slice *in, size_t n)
 	return taken;
 }
 
+/* White space at the end does not count, as when a version is added. */
+static uint64_t schema_version_digest(const struct catalogue_schema_version *v)
+{
+	size_t n = v->text.n;
+	while (n > 0 && v->text.p[n - 1] <= ' ') n--;
+	return hash_bytes(v->text.p, n, hash_bytes(v->message.p, v->message.n, 0)) >> 11;
+}
+
 enum err schema_row_decode(struct slice in, struct schema_row *out)
 {
 	if (in.n < SCHEMA_ROW_HEAD_BYTES || in.n > STATE_VALUE_MAX) return ERR_CORRUPT;
@@ -54,6 +62,7 @@ enum err schema_row_decode(struct slice in, struct schema_row *out)
 	out->version.message = schema_row_take(&in, message_n);
 	out->version.text = schema_row_take(&in, text_n);
 	out->version.descriptor = in;
+	out->version.digest = schema_version_digest(&out->version);
 	return OK;
 }
 

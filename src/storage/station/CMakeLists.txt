@@ -1,5 +1,5 @@
 thebes_module(station SOURCES stations.c limits.c pipeline.c status.c admit.c preview.c publish.c subjects.c keys.c partitions.c names.c listing.c subject_index.c replicas.c spans.c trace.c
-	schema_cache.c schema_stage.c schema_backlog.c dead_letters.c dead_letter_copies.c
+	schema_cache.c schema_history.c schema_stage.c schema_backlog.c dead_letters.c dead_letter_copies.c
 	schema_texts.c origins.c origin_request.c setbacks.c
 	schedules/checks.c schedules/firing.c schedules/pattern.c schedules/zone_cache.c
 	batches.c atomic_batch.c atomic_commit.c fast_batch.c fast_batch_reply.c counters.c counter_number.c

@@ -37,10 +37,7 @@ enum { LARGE_TEXT_BYTES = 16 * 1024 };
 struct compile_job {
 	struct schema_job job;
 	struct compiled_schema *compiled; /* shared (ref); the worker does not use it */
-	enum schema_type type;
-	const struct catalogue_schema_version *version;                     /* shared (ref) */
-	const struct catalogue_schema_version *earlier[SCHEMA_EARLIER_MAX]; /* shared (ref); the latest first */
-	size_t earlier_count;
+	struct schema_versions *versions; /* owned */
 	struct buf label;
 	struct schema *schema; /* owned */
 	struct schema_error error;
@@ -49,9 +46,7 @@ struct compile_job {
 static void compile_job_run(struct schema_job *job)
 {
 	struct compile_job *c = CONTAINER_OF(job, struct compile_job, job);
-	c->schema = schema_compile(c->type, c->version->text, c->version->message, &c->error);
-	for (size_t i = 0; c->schema && i < c->earlier_count; i++)
-		if (!schema_accept_earlier(c->schema, c->earlier[i]->text)) break;
+	c->schema = schema_versions_compile(c->versions, &c->error);
 }
 
 static void compile_job_done(struct schema_job *job)
@@ -73,43 +68,32 @@ static void compile_job_free(struct schema_job *job)
 	struct compile_job *c = CONTAINER_OF(job, struct compile_job, job);
 	compiled_schema_unref(job->stations, c->compiled);
 	schema_free(c->schema);
-	catalogue_schema_version_unref(c->version);
-	for (size_t i = 0; i < c->earlier_count; i++) catalogue_schema_version_unref(c->earlier[i]);
+	schema_versions_free(c->versions);
 	buf_deinit(&c->label);
 	mem_free(c);
 }
 
-static void compile_job_add_earlier(struct compile_job *c, const struct catalogue_schema *schema)
+struct compiled_schema *compiled_schema_get(struct stations *t, struct slice name, struct schema_versions *versions)
 {
-	for (uint32_t i = schema->version_count; i-- > 0 && c->earlier_count < SCHEMA_EARLIER_MAX;) {
-		const struct catalogue_schema_version *v = schema->versions[i];
-		if (v->number >= c->version->number) continue;
-		catalogue_schema_version_ref(v);
-		c->earlier[c->earlier_count++] = v;
-		c->compiled->is_large = true;
-	}
-}
-
-struct compiled_schema *compiled_schema_get(
-	struct stations *t, const struct catalogue_schema *schema, const struct catalogue_schema_version *version)
-{
-	struct compiled_schema *compiled = map_get(&t->schemas->compiled, map_key_u64(&version->id));
+	const uint64_t id = schema_versions_id(versions);
+	struct compiled_schema *compiled = map_get(&t->schemas->compiled, map_key_u64(&id));
 	if (compiled) {
+		schema_versions_free(versions);
 		compiled->refs++;
 		return compiled;
 	}
+
+	const struct catalogue_schema_version *version = schema_versions_attached(versions);
 	compiled = NEW(struct compiled_schema);
-	*compiled = (struct compiled_schema) { .id = version->id, .refs = 2 }; /* the caller's and the job's */
-	compiled->is_large = version->text.n > LARGE_TEXT_BYTES;
+	*compiled = (struct compiled_schema) { .id = id, .refs = 2 }; /* the caller's and the job's */
+	compiled->is_large = version->text.n > LARGE_TEXT_BYTES || schema_versions_are_several(versions);
 	map_put(&t->schemas->compiled, compiled);
+
 	struct compile_job *c = NEW(struct compile_job);
 	c->job = (struct schema_job) { .run = compile_job_run, .done = compile_job_done, .free = compile_job_free };
 	c->compiled = compiled;
-	c->type = schema->type;
-	c->version = version;
-	catalogue_schema_version_ref(version);
-	if (schema_type_accepts_earlier(schema->type)) compile_job_add_earlier(c, schema);
-	buf_printf(&c->label, "schema %.*s version %u", SLICE_FMT(schema->name), version->number);
+	c->versions = versions;
+	buf_printf(&c->label, "schema %.*s version %u", SLICE_FMT(name), version->number);
 	schema_job_submit(t, &c->job);
 	return compiled;
 }

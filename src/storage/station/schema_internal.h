@@ -15,7 +15,7 @@ enum { SCHEMA_TURN_WORK = 5 * 1000 * 1000 };
 
 /* A version of a schema on this node. Stations and jobs share it. */
 struct compiled_schema {
-	uint64_t id; /* of the version in the catalogue */
+	uint64_t id; /* schema_versions_id */
 	unsigned refs;
 	bool is_large; /* freeing it may take milliseconds */
 	enum { COMPILED_PENDING, COMPILED_READY, COMPILED_FAILED } state;
@@ -40,9 +40,13 @@ struct schema_cache {
 	void (*changed)(void *arg, struct station *s);
 	void *changed_arg;
 };
-/* Returns a reference, and compiles the version on a worker unless it is known. */
-struct compiled_schema *compiled_schema_get(
-	struct stations *t, const struct catalogue_schema *schema, const struct catalogue_schema_version *version);
+/* Returns false unless the catalogue of this node has the attached version. */
+must_check bool attachment_find(const struct stations *t, struct slice account, const struct stream_schema *attached,
+	struct station_schema *out);
+struct schema_versions *station_versions_with_config_new(const struct station *s, const struct stream_config *c);
+bool schema_versions_are_several(const struct schema_versions *v);
+/* Returns a reference, and compiles the versions on a worker unless they are known. Takes `versions`. */
+struct compiled_schema *compiled_schema_get(struct stations *t, struct slice name, struct schema_versions *versions);
 void compiled_schema_unref(struct stations *t, struct compiled_schema *compiled); /* NULL is allowed */
 
 /* A copy of a message that waits for the schema stage, or behind one that does. */
@@ -68,6 +72,8 @@ struct station_checks {
 	struct stream_schema resolved;    /* the attachment of `compiled` and of the counts */
 	uint64_t resolved_index;          /* of the catalogue, when `compiled` was looked up */
 	struct compiled_schema *compiled; /* shared (ref); NULL: not looked up, or missing */
+	struct compiled_schema *reader;   /* likewise: `compiled` with the stream's periods, once a reader has asked */
+	bool is_reader_resolved;          /* as of the last lookup of `compiled` */
 	uint64_t valid_count, invalid_count;
 	struct js_error last_violation;
 	uint64_t violated_ns; /* when a message last failed here, or in an SDK that reported it; 0: never */

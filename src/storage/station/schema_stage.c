@@ -31,19 +31,20 @@ struct station_checks *station_checks_get(struct station *s)
 	return s->checks;
 }
 
-static bool attachment_find(const struct station *s, const struct stream_schema *attached, struct station_schema *out)
+bool attachment_find(const struct stations *t, struct slice account, const struct stream_schema *attached,
+	struct station_schema *out)
 {
-	const struct catalogue *catalogue = s->stations->schemas->catalogue;
+	const struct catalogue *catalogue = t->schemas->catalogue;
 	*out = (struct station_schema) { .mode = attached->mode };
 	if (!catalogue || !attached->name[0]) return false;
-	out->schema = catalogue_schema_find(catalogue, s->account->name, slice_of_str(attached->name));
+	out->schema = catalogue_schema_find(catalogue, account, slice_of_str(attached->name));
 	if (out->schema) out->version = catalogue_schema_version(out->schema, (uint32_t)attached->version);
 	return out->version != NULL;
 }
 
 bool station_schema(const struct station *s, struct station_schema *out)
 {
-	return attachment_find(s, &stream_catalogue_config(s->stream)->stages.schema, out);
+	return attachment_find(s->stations, s->account->name, &stream_catalogue_config(s->stream)->stages.schema, out);
 }
 
 /* Sets checks->compiled for the configuration. Returns false if this node's catalogue is behind the one that made the
@@ -60,11 +61,16 @@ static bool checks_resolve(struct station_checks *checks, const struct stream_co
 	if (is_same && checks->resolved_index == index) return true;
 	struct station_schema found;
 	struct compiled_schema *old = checks->compiled;
-	bool exists = attachment_find(s, attached, &found);
-	checks->compiled = exists ? compiled_schema_get(t, found.schema, found.version) : NULL;
+	bool exists = attachment_find(t, s->account->name, attached, &found);
+	checks->compiled =
+		exists ? compiled_schema_get(t, found.schema->name, schema_versions_new(found.schema, found.version))
+		       : NULL;
+	checks->is_reader_resolved = false;
 	checks->resolved = *attached;
 	checks->resolved_index = index;
 	if (!is_same) {
+		compiled_schema_unref(t, checks->reader);
+		checks->reader = NULL;
 		checks->valid_count = checks->invalid_count = 0;
 		checks->last_violation.id = JS_OK;
 	}
@@ -111,11 +117,27 @@ void station_schema_close(struct station *s, bool answers)
 	if (!s->checks) return;
 	backlog_clear(s->checks, answers);
 	compiled_schema_unref(s->stations, s->checks->compiled);
+	compiled_schema_unref(s->stations, s->checks->reader);
 	mem_free(s->checks);
 	s->checks = NULL;
 }
 
 /* ---- expressions ---- */
+
+/* Follows a checks_resolve that has found the attached version. */
+static const struct compiled_schema *checks_resolve_reader(
+	struct station_checks *checks, const struct stream_config *config)
+{
+	struct station *s = checks->station;
+	if (checks->is_reader_resolved) return checks->reader;
+	struct schema_versions *versions = station_versions_with_config_new(s, config);
+	struct compiled_schema *old = checks->reader;
+	ASSERT(versions);
+	checks->reader = compiled_schema_get(s->stations, slice_of_str(config->stages.schema.name), versions);
+	checks->is_reader_resolved = true;
+	compiled_schema_unref(s->stations, old);
+	return checks->reader;
+}
 
 /* Below EXPR_SCHEMA_FORMAT_LEVEL no node reads by the schema, because the next leader may be unable to. */
 const char *station_input_source(struct station *s, struct buf *name, struct expr_source *out)
@@ -129,10 +151,11 @@ const char *station_input_source(struct station *s, struct buf *name, struct exp
 	if (!config->stages.schema.name[0] || stream_level_refusal(s->stream, EXPR_SCHEMA_FORMAT_LEVEL)) return NULL;
 	if (s->is_closing || !checks_resolve(station_checks_get(s), config))
 		return "this node does not have the station's schema yet";
-	const struct compiled_schema *compiled = s->checks->compiled;
-	if (!compiled || !attachment_find(s, &config->stages.schema, &found) ||
+	if (!attachment_find(s->stations, s->account->name, &config->stages.schema, &found) ||
 		!schema_type_decodes(found.schema->type))
 		return NULL;
+
+	const struct compiled_schema *compiled = checks_resolve_reader(s->checks, config);
 	if (compiled->state == COMPILED_PENDING) return "the station's schema is being compiled";
 	if (compiled->state == COMPILED_FAILED)
 		return "the station's schema cannot be compiled: activate another version";
@@ -257,7 +280,8 @@ void station_schema_print(struct buf *b, const struct station *s)
 	bool has_counts = checks && stream_schema_equal(&checks->resolved, attached);
 	json_begin_object(b, "attached_schema");
 	json_put_str(b, "name", attached->name);
-	if (attachment_find(s, attached, &found)) json_put_str(b, "type", schema_type_name(found.schema->type));
+	if (attachment_find(s->stations, s->account->name, attached, &found))
+		json_put_str(b, "type", schema_type_name(found.schema->type));
 	json_put_u64(b, "version", attached->version);
 	json_put_str(b, "mode", stream_schema_mode_names[attached->mode]);
 	json_put_u64(b, "valid", has_counts ? checks->valid_count : 0);

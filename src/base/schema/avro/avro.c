@@ -13,29 +13,37 @@ static bool avro_may_be_json(struct slice document)
 	       slice_find(SLICE("}]\"0123456789el \t\r\n"), document.p[document.n - 1]) >= 0;
 }
 
+/* How a valid document is written. */
+struct avro_encoding {
+	const struct avro_type *type; /* the root of the version that accepts it */
+	bool is_json;                 /* it is on the tape */
+};
+
 /* Nothing marks the encoding, and short texts such as `2` or `{}` are plausible binary data, so both are tried. A JSON
  * object with members, or an array with several items, is judged as JSON alone: text that breaks the schema must not
- * pass because its bytes happen to decode. *binary_type is the version that reads a valid document; NULL for JSON. */
+ * pass because its bytes happen to decode. */
 static bool avro_validate_with(const struct avro_schema *program, struct json_tape *tape, struct slice document,
-	struct schema_budget *budget, struct schema_error *error, const struct avro_type **binary_type)
+	struct schema_budget *budget, struct schema_error *error, struct avro_encoding *found)
 {
 	bool may_be_json = avro_may_be_json(document);
 	bool is_json = may_be_json && json_tape_parse(tape, document, budget, error);
-	*binary_type = NULL;
+	*found = (struct avro_encoding) { program->root, true };
 	if (is_json && avro_check_json(program->root, tape->values, budget, error)) return true;
-	for (size_t i = 0; is_json && i < program->earlier_count; i++)
+	for (size_t i = 0; is_json && i < program->earlier_count; i++) {
+		found->type = program->earlier[i]->root;
 		if (avro_check_json_as_earlier(program, program->earlier[i], tape->values, budget)) return true;
+	}
 	if (is_json && tape->count > 2) return false;
 
 	struct schema_error binary_error;
 	schema_error_clear(&binary_error);
-	*binary_type = program->root;
-	if (avro_check_binary(*binary_type, document, budget, &binary_error)) return true;
+	*found = (struct avro_encoding) { program->root, false };
+	if (avro_check_binary(found->type, document, budget, &binary_error)) return true;
 	if (!may_be_json || (!is_json && document.p[0] != '{')) *error = binary_error;
 	for (size_t i = 0; i < program->earlier_count && schema_budget_spend(budget, COST_ERROR); i++) {
 		schema_error_clear(&binary_error);
-		*binary_type = program->earlier[i]->root;
-		if (avro_check_binary(*binary_type, document, budget, &binary_error)) return true;
+		found->type = program->earlier[i]->root;
+		if (avro_check_binary(found->type, document, budget, &binary_error)) return true;
 	}
 	return false;
 }
@@ -43,22 +51,29 @@ static bool avro_validate_with(const struct avro_schema *program, struct json_ta
 static bool avro_validate(const void *compiled, void *tape, struct slice document, struct schema_budget *budget,
 	struct schema_error *error)
 {
-	const struct avro_type *binary_type;
-	bool is_valid = avro_validate_with(compiled, tape, document, budget, error, &binary_type);
+	struct avro_encoding found;
+	bool is_valid = avro_validate_with(compiled, tape, document, budget, error, &found);
 	json_tape_trim(tape);
 	return is_valid;
 }
 
-static bool avro_decode(const void *compiled, void *tape, struct slice document, struct json_printer *printer,
+static bool avro_decode(const void *compiled, void *scratch, struct slice document, struct json_printer *printer,
 	struct schema_error *error)
 {
-	const struct avro_type *binary_type;
-	bool is_valid = avro_validate_with(compiled, tape, document, printer->budget, error, &binary_type);
+	const struct avro_schema *reader = printer->reader ? printer->reader : compiled;
+	struct json_tape *tape = scratch;
+	struct avro_encoding found;
+	bool is_good = avro_validate_with(compiled, tape, document, printer->budget, error, &found);
+
+	const struct avro_type *wanted = printer->is_for_program && found.type != reader->root ? reader->root : NULL;
+	if (is_good && !found.is_json)
+		is_good = avro_print_binary(found.type, wanted, document, printer);
+	else if (is_good && printer->is_for_program)
+		is_good = avro_print_json(found.type, wanted, tape->values, printer);
+	else if (is_good)
+		is_good = printer_raw(printer, document);
 	json_tape_trim(tape);
-	const struct avro_type *root = ((const struct avro_schema *)compiled)->root;
-	const struct avro_type *wanted = printer->is_for_program && binary_type != root ? root : NULL;
-	return is_valid && (binary_type ? avro_print_binary(binary_type, wanted, document, printer)
-					: printer_raw(printer, document));
+	return is_good;
 }
 
 /* ---- earlier versions ---- */
@@ -129,5 +144,6 @@ const struct schema_ops schema_avro_ops = {
 	.decode = avro_decode,
 	.is_compatible = avro_is_compatible,
 	.accept_earlier = avro_accept_earlier,
+	.may_misread = avro_may_misread,
 	.usefulness = avro_usefulness,
 };

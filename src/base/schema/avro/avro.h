@@ -76,8 +76,9 @@ void avro_free(void *program);
 bool avro_is_compatible(const void *older, const void *newer, struct schema_error *error);
 /* The same within a budget, and without an error. */
 bool avro_can_read(const struct avro_schema *reader, const struct avro_schema *writer, struct schema_budget *budget);
+bool avro_may_misread(const void *older, const void *newer);
 /* Return the type or branch of `reader` that takes a value of `writer`, which is no union; and the field of the record
- * `writer` that a reader's field takes. NULL: there is none. */
+ * `writer` that a reader's field takes. NULL: there is none, or a number is promoted. */
 const struct avro_type *avro_reading_type(
 	const struct avro_type *writer, const struct avro_type *reader, struct schema_budget *budget);
 const struct avro_field *avro_written_field(
@@ -88,6 +89,17 @@ bool avro_check_binary(
 /* Prints a datum that avro_check_binary has accepted, with the field names and defaults of `wanted`, which may be NULL. */
 bool avro_print_binary(const struct avro_type *type, const struct avro_type *wanted, struct slice document,
 	struct json_printer *printer);
+/* Print bytes, a fixed or a string, and a symbol, as `wanted` reads them. It may be NULL. */
+bool avro_print_bytes(
+	struct json_printer *p, const struct avro_type *type, const struct avro_type *wanted, struct slice bytes);
+bool avro_print_symbol(struct json_printer *p, const struct avro_type *wanted, const struct json_value *symbol);
+/* Does avro_print_binary for a value that avro_check_json has accepted. */
+bool avro_print_json(const struct avro_type *type, const struct avro_type *wanted, const struct json_value *value,
+	struct json_printer *p);
+bool avro_json_fits(const struct avro_type *type, const struct json_value *value, struct schema_budget *budget);
+/* Returns the branch of a union that takes *value, and unwraps that; NULL if there is none. */
+const struct avro_type *avro_json_branch(
+	const struct avro_type *type, const struct json_value **value, struct schema_budget *budget);
 /* The path of the error is relative to `value`. */
 bool avro_check_json(const struct avro_type *type, const struct json_value *value, struct schema_budget *budget,
 	struct schema_error *error);

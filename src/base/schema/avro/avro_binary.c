@@ -190,11 +190,21 @@ static bool avro_print_decimal(struct json_printer *p, struct slice bytes, size_
 	return schema_budget_spend(p->budget, COST_DECIMAL) && printer_raw(p, slice_of(text + at, sizeof text - at));
 }
 
-static bool avro_print_bytes(struct json_printer *p, const struct avro_type *type, struct slice bytes)
+bool avro_print_bytes(
+	struct json_printer *p, const struct avro_type *type, const struct avro_type *wanted, struct slice bytes)
 {
+	if ((wanted ? wanted : type)->kind == AVRO_STRING && type->logical != AVRO_DECIMAL)
+		return printer_text(p, bytes);
 	bool is_decimal = type->logical == AVRO_DECIMAL && bytes.n > 0 && bytes.n <= DECIMAL_BYTES_MAX &&
 			  type->scale >= 0 && type->scale < DECIMAL_DIGITS_MAX;
 	return is_decimal ? avro_print_decimal(p, bytes, (size_t)type->scale) : printer_base64(p, bytes);
+}
+
+bool avro_print_symbol(struct json_printer *p, const struct avro_type *wanted, const struct json_value *symbol)
+{
+	if (wanted && wanted->has_default_symbol && !json_set_find(&wanted->names, symbol, p->budget))
+		symbol = json_value_member(wanted->source, SLICE("default"), p->budget);
+	return symbol && printer_text(p, json_value_text(symbol));
 }
 
 static bool avro_print_blocks(struct avro_reader *reader, const struct avro_type *type, const struct avro_type *wanted,
@@ -226,7 +236,7 @@ static bool avro_print_record(struct avro_reader *reader, const struct avro_type
 	return printer_raw(p, SLICE("}"));
 }
 
-/* Prints the fields of `wanted`, from a record that an earlier version has written. */
+/* Prints the fields of `wanted`, from a record that another version has written. */
 static bool avro_print_resolved(struct avro_reader *reader, const struct avro_type *type,
 	const struct avro_type *wanted, struct json_printer *p)
 {
@@ -244,7 +254,7 @@ static bool avro_print_resolved(struct avro_reader *reader, const struct avro_ty
 		if (written) reader->rest = starts[written - type->fields];
 		is_good = printer_key(p, json_value_text(field->name)) &&
 			  (written ? avro_print_value(reader, written->type, field->type, p)
-				   : printer_value(p, field->default_value));
+				   : avro_print_json(field->type, NULL, field->default_value, p));
 	}
 	reader->rest = end;
 	mem_free(starts);
@@ -266,12 +276,12 @@ static bool avro_print_value(struct avro_reader *reader, const struct avro_type 
 	case AVRO_LONG: return avro_read_integer(reader, 64, &integer) && printer_integer(p, (uint64_t)integer, true);
 	case AVRO_FLOAT: return avro_read_bytes(reader, 4, &bytes) && printer_real(p, bytes);
 	case AVRO_DOUBLE: return avro_read_bytes(reader, 8, &bytes) && printer_real(p, bytes);
-	case AVRO_BYTES: return avro_read_sized(reader, &bytes) && avro_print_bytes(p, type, bytes);
-	case AVRO_FIXED: return avro_read_bytes(reader, type->count, &bytes) && avro_print_bytes(p, type, bytes);
-	case AVRO_STRING: return avro_read_sized(reader, &bytes) && printer_text(p, bytes);
+	case AVRO_BYTES:
+	case AVRO_STRING: return avro_read_sized(reader, &bytes) && avro_print_bytes(p, type, wanted, bytes);
+	case AVRO_FIXED:
+		return avro_read_bytes(reader, type->count, &bytes) && avro_print_bytes(p, type, wanted, bytes);
 	case AVRO_ENUM:
-		return avro_read_index(reader, type, &integer) &&
-		       printer_text(p, json_value_text(type->symbols + integer));
+		return avro_read_index(reader, type, &integer) && avro_print_symbol(p, wanted, type->symbols + integer);
 	case AVRO_UNION:
 		return avro_read_index(reader, type, &integer) &&
 		       avro_print_value(reader, type->branches[integer], wanted, p);

@@ -134,13 +134,19 @@ static bool avro_resolve(struct avro_resolution *check, const struct avro_type *
 	return is_readable;
 }
 
+static bool avro_is_sized(const struct avro_type *type)
+{
+	return type->kind == AVRO_BYTES || type->kind == AVRO_STRING;
+}
+
 const struct avro_type *avro_reading_type(
 	const struct avro_type *writer, const struct avro_type *reader, struct schema_budget *budget)
 {
 	struct avro_resolution check = { .budget = *budget };
 	if (reader->kind == AVRO_UNION) reader = avro_select_branch(&check, writer, reader);
 	*budget = check.budget;
-	return reader && reader->kind == writer->kind ? reader : NULL;
+	if (!reader) return NULL;
+	return reader->kind == writer->kind || (avro_is_sized(reader) && avro_is_sized(writer)) ? reader : NULL;
 }
 
 const struct avro_field *avro_written_field(
@@ -173,4 +179,72 @@ bool avro_is_compatible(const void *older, const void *newer, struct schema_erro
 	if (!schema_budget_is_spent(&check.budget)) return is_readable;
 	schema_error_clear(error);
 	return schema_error_set(error, "the versions need more work to compare than the limit allows");
+}
+
+/* ---- layouts: whether the bytes of one version have the same meaning in another ---- */
+
+static bool avro_layout_stays(
+	struct avro_resolution *check, const struct avro_type *writer, const struct avro_type *reader);
+
+/* Compares as many fields as both have. */
+static bool avro_fields_stay(
+	struct avro_resolution *check, const struct avro_type *writer, const struct avro_type *reader)
+{
+	for (uint32_t i = 0; i < writer->count && i < reader->count; i++)
+		if (avro_writer_field(check, writer, &reader->fields[i]) != &writer->fields[i] ||
+			!avro_layout_stays(check, writer->fields[i].type, reader->fields[i].type))
+			return false;
+	return true;
+}
+
+/* A symbol or a branch beyond the reader's last one is refused, and so not misread. */
+static bool avro_content_stays(
+	struct avro_resolution *check, const struct avro_type *writer, const struct avro_type *reader)
+{
+	const uint32_t count = (uint32_t)u64_min(writer->count, reader->count);
+	bool stays = true;
+	switch (writer->kind) {
+	case AVRO_ARRAY:
+	case AVRO_MAP: return avro_layout_stays(check, writer->element, reader->element);
+	case AVRO_RECORD: return writer->count == reader->count && avro_fields_stay(check, writer, reader);
+	case AVRO_ENUM:
+		for (uint32_t i = 0; stays && i < count; i++)
+			stays = json_value_equals(writer->symbols + i, reader->symbols + i, &check->budget);
+		return stays;
+	case AVRO_UNION:
+		for (uint32_t i = 0; stays && i < count; i++)
+			stays = avro_layout_stays(check, writer->branches[i], reader->branches[i]);
+		return stays;
+	default: return writer->count == reader->count && writer->scale == reader->scale;
+	}
+}
+
+static bool avro_layout_stays(
+	struct avro_resolution *check, const struct avro_type *writer, const struct avro_type *reader)
+{
+	if (writer->kind != reader->kind)
+		return (writer->kind == AVRO_INT && reader->kind == AVRO_LONG) ||
+		       (writer->kind == AVRO_LONG && reader->kind == AVRO_INT) ||
+		       (avro_is_sized(writer) && avro_is_sized(reader));
+	if (check->depth == RESOLUTION_DEPTH_MAX || !schema_budget_spend(&check->budget, PAIR_SET_COST)) return false;
+	if (!pair_set_add(&check->pairs, writer, reader, 0)) return true;
+
+	check->depth++;
+	const bool stays = avro_content_stays(check, writer, reader);
+	check->depth--;
+	return stays;
+}
+
+/* With other fields only at the end of the outermost record, a datum of the writer is too short or too long. */
+bool avro_may_misread(const void *older, const void *newer)
+{
+	const struct avro_type *writer = ((const struct avro_schema *)older)->root;
+	const struct avro_type *reader = ((const struct avro_schema *)newer)->root;
+	struct avro_resolution check = { .budget = { SCHEMA_BUDGET_WORKER } };
+	pair_set_init(&check.pairs);
+	const bool stays = writer->kind == AVRO_RECORD && reader->kind == AVRO_RECORD
+				   ? avro_fields_stay(&check, writer, reader)
+				   : avro_layout_stays(&check, writer, reader);
+	pair_set_deinit(&check.pairs);
+	return !stays;
 }

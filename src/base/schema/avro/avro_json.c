@@ -252,6 +252,37 @@ bool avro_check_json(const struct avro_type *type, const struct json_value *valu
 	return false;
 }
 
+bool avro_json_fits(const struct avro_type *type, const struct json_value *value, struct schema_budget *budget)
+{
+	struct avro_checker checker = { .budget = budget, .quiet_depth = 1 };
+	return avro_json_check(&checker, type, value);
+}
+
+/* Avro's own form comes first: {"string": "a"} is a string, even if the union has a map too. */
+const struct avro_type *avro_json_branch(
+	const struct avro_type *type, const struct json_value **value, struct schema_budget *budget)
+{
+	struct avro_checker checker = { .budget = budget, .quiet_depth = 1 };
+	const struct avro_type *wrapped = NULL;
+	for (uint32_t i = 0; i < type->count; i++) {
+		const struct avro_type *branch = type->branches[i];
+		if (!schema_budget_spend(budget, COST_BRANCH + branch->name.n)) return NULL;
+		if (avro_json_is_wrapped(branch, *value) &&
+			(!wrapped || slice_eq(json_value_text(*value + 1), branch->name)))
+			wrapped = branch;
+	}
+	if (wrapped && avro_json_check(&checker, wrapped, *value + 2)) {
+		*value += 2;
+		return wrapped;
+	}
+
+	for (uint32_t i = 0; i < type->count; i++)
+		if (!avro_json_is_only_wrapper(&checker, type, type->branches[i], *value) &&
+			avro_json_check(&checker, type->branches[i], *value))
+			return type->branches[i];
+	return NULL;
+}
+
 bool avro_check_json_as_earlier(const struct avro_schema *program, const struct avro_schema *earlier,
 	const struct json_value *value, struct schema_budget *budget)
 {

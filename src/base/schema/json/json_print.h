@@ -12,6 +12,8 @@ struct json_printer {
 	size_t end;                   /* the output is full when it is longer; bytes from here on may be wrong */
 	struct schema_budget *budget; /* borrowed */
 	bool is_for_program;          /* schema_read */
+	const void *reader;           /* borrowed: another version's program, whose fields are wanted; or NULL */
+	unsigned depth;               /* of values that no validation has bounded */
 };
 static inline bool printer_is_full(const struct json_printer *p) { return p->out->n > p->end; }
 

@@ -214,6 +214,7 @@ struct proto_decl *proto_symbol_find(const struct proto_program *program, struct
 bool proto_take_field(struct slice *rest, struct schema_budget *budget, uint32_t *number, struct slice *content);
 
 /* The functions of struct schema_ops. */
+bool proto_keeps_meaning(const void *older, const void *newer);
 bool proto_decode(const void *compiled, void *scratch, struct slice document, struct json_printer *printer,
 	struct schema_error *error);
 void proto_descriptor(const void *compiled, struct slice file_name, struct buf *out);

@@ -199,6 +199,7 @@ const struct schema_ops schema_protobuf_ops = {
 	.scratch_free = proto_scratch_free,
 	.validate = proto_validate,
 	.decode = proto_decode,
+	.keeps_meaning = proto_keeps_meaning,
 	.is_compatible = proto_is_compatible,
 	.descriptor = proto_descriptor,
 	.usefulness = proto_usefulness,

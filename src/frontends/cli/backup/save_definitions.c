@@ -123,7 +123,7 @@ static bool users_read_all(const struct reading *r)
 
 /* ---- schemas ---- */
 
-static bool schema_read(const struct reading *r, json_t *listed)
+static bool schema_save(const struct reading *r, json_t *listed)
 {
 	struct buf token = { 0 };
 	json_t *versions = json_array();
@@ -152,7 +152,7 @@ static bool schemas_read(const struct reading *r)
 	json_t *list = transfer_request(r->transfer, NULL, "SCHEMA.LIST"), *schemas = json_object_get(list, "schemas");
 	bool is_good = list || reading_finds_none(r);
 	for (size_t i = 0; is_good && i < json_array_size(schemas); i++)
-		is_good = schema_read(r, json_array_get(schemas, i));
+		is_good = schema_save(r, json_array_get(schemas, i));
 	json_decref(list);
 	if (is_good || r->transfer->failure.code != API_DENIED) return is_good;
 	reading_omit(r, "schemas");

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "thebes/base/command_words.h"
+#include "thebes/schema_read.h"
 #include "thebes/station.h"
 
 /* The server answers a change when the leaders of all streams have confirmed it, which may include an election. */
@@ -276,10 +277,48 @@ static void show_activated(json_t *reply)
 		reply_number(reply, "version"), streams, streams == 1 ? "" : "s");
 }
 
+/* Returns NULL unless the reply is a version of a schema whose producers may go on with an earlier one. */
+static struct schema *version_compile(json_t *info)
+{
+	enum schema_type type;
+	if (!schema_type_parse(reply_slice(info, "schema_type"), &type) || !schema_type_accepts_earlier(type))
+		return NULL;
+	return schema_compile(type, reply_slice(info, "content"), SLICE_NULL, &(struct schema_error) { 0 });
+}
+
+/* Prints no error, because the request to activate reports the same. */
+static json_t *version_try_fetch(struct nats_conn *conn, const struct options *o, const char *token, uint64_t version)
+{
+	struct api_failure ignored;
+	return schema_try(conn, o, "INFO", token, json_pack("{s:I}", "version", (json_int_t)version), &ignored);
+}
+
+static void activation_warn(struct nats_conn *conn, const struct options *o, const char *token, uint64_t version)
+{
+	json_t *active = version_try_fetch(conn, o, token, 0);
+	struct schema *older = version_compile(active);
+	json_t *wanted = older ? version_try_fetch(conn, o, token, version) : NULL;
+	struct schema *newer = version_compile(wanted);
+
+	const unsigned number = (unsigned)reply_count(active, "version");
+	if (newer && reply_count(active, "stream_count") && schema_may_misread(older, newer))
+		cli_warn(o, SCHEMA_MISREAD_FORMAT, number, number);
+
+	schema_free(older);
+	schema_free(newer);
+	json_decref(active);
+	json_decref(wanted);
+}
+
 int cli_schema_activate(struct nats_conn *conn, const struct options *o)
 {
 	uint64_t version;
+	struct buf token = { 0 };
 	if (!version_parse(o, o->args[1], &version)) return EXIT_USAGE;
+	if (!schema_token(o, o->args[0], &token)) return schema_finish(o, NULL, show_activated);
+	activation_warn(conn, o, buf_str(&token), version);
+	buf_deinit(&token);
+
 	json_t *body = json_pack("{s:I}", "version", (json_int_t)version);
 	return schema_finish(o, schema_request(conn, o, "ACTIVATE", o->args[0], body), show_activated);
 }

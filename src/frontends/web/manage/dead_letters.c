@@ -178,7 +178,7 @@ static void letter_decode(struct web_call *c, json_t *answer)
 	w->body = json_incref(answer);
 	if (web_decoder_open(&w->decoder, c, reply_text(answer, "stream"))) {
 		(void)base64_decode(&payload, slice_of_str(reply_text(answer, "message.data")));
-		web_decoder_add(&w->decoder, buf_slice(&payload), payload.n);
+		web_decoder_add(&w->decoder, buf_slice(&payload), payload.n, reply_time_ns(answer, "message.time"));
 	}
 	web_decoder_run(&w->decoder, c, web_number(c, "payload_bytes"), letter_show);
 	buf_deinit(&payload);

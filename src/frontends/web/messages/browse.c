@@ -98,7 +98,7 @@ static void single_decode(struct web_call *c, json_t *answer)
 	web_message_read(&s->message, reply_field(answer, "message"));
 	if (strcmp(web_text(c, "decode"), "true") == 0)
 		(void)web_decoder_open(&s->decoder, c, partitions_stream(&s->station, s->index));
-	web_decoder_add(&s->decoder, buf_slice(&s->message.payload), s->message.size);
+	web_decoder_add(&s->decoder, buf_slice(&s->message.payload), s->message.size, s->message.time_ns);
 	web_decoder_run(&s->decoder, c, web_number(c, "payload_bytes"), single_answer);
 }
 
@@ -208,6 +208,6 @@ void rest_schema_check(struct web_call *c)
 	if (!message_fits(c, c->body.n) ||
 		!web_decoder_open_version(d, c, web_text(c, "schema"), web_number(c, "version")))
 		return;
-	web_decoder_add(d, c->body, c->body.n);
+	web_decoder_add(d, c->body, c->body.n, 0);
 	web_decoder_run(d, c, 0, check_answer);
 }

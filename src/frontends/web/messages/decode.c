@@ -5,10 +5,12 @@
 
 #include <stdio.h>
 
+#include "thebes/schema_read.h"
 #include "thebes/station_schema.h"
 
 struct decode_item {
 	struct buf payload, json;
+	int64_t stored_ns;
 	bool is_whole, is_valid;
 	struct schema_error error;
 };
@@ -20,9 +22,7 @@ struct decode_work {
 	/* The worker owns the rest while it runs. */
 	enum schema_type type;
 	bool decodes;
-	/* shared (ref): the version, then the earlier ones that Avro also reads; none for a text */
-	const struct catalogue_schema_version *versions[1 + SCHEMA_EARLIER_MAX];
-	size_t version_count;
+	struct schema_versions *versions; /* owned; NULL for a text */
 	struct buf name, text, message;
 	struct schema *schema;     /* owned; NULL before the first run, and if it does not compile */
 	struct schema_error error; /* of the compiler */
@@ -48,7 +48,7 @@ static void work_unref(struct decode_work *w)
 {
 	if (--w->refs > 0) return;
 	work_drop_items(w);
-	for (size_t i = 0; i < w->version_count; i++) catalogue_schema_version_unref(w->versions[i]);
+	schema_versions_free(w->versions);
 	schema_free(w->schema);
 	buf_deinit(&w->name);
 	buf_deinit(&w->text);
@@ -76,17 +76,13 @@ static struct decode_work *work_new(struct web_decoder *d, enum schema_type type
 	return d->work;
 }
 
-static struct decode_work *work_of_version(
-	struct web_decoder *d, const struct catalogue_schema *schema, uint32_t number)
+/* Takes `versions`. */
+static struct decode_work *work_of_versions(
+	struct web_decoder *d, const struct catalogue_schema *schema, struct schema_versions *versions)
 {
 	struct decode_work *w = work_new(d, schema->type);
-	size_t count_max = schema_type_accepts_earlier(schema->type) ? COUNT_OF(w->versions) : 1;
 	buf_append_slice(&w->name, schema->name);
-	for (uint32_t i = schema->version_count; i-- > 0 && w->version_count < count_max;) {
-		if (schema->versions[i]->number > number) continue;
-		catalogue_schema_version_ref(schema->versions[i]);
-		w->versions[w->version_count++] = schema->versions[i];
-	}
+	w->versions = versions;
 	return w;
 }
 
@@ -114,13 +110,19 @@ bool web_decoder_open(struct web_decoder *d, struct web_call *c, const char *str
 	struct station_schema attached;
 	bool decodes = s && station_schema(s, &attached) && schema_type_decodes(attached.schema->type) &&
 		       web_decoder_may_read(c, attached.schema->name);
-	if (!decodes)
+	if (!decodes) {
 		web_decoder_close(d);
-	else if (d->work && d->work->versions[0] == attached.version)
+		return false;
+	}
+
+	struct schema_versions *versions = station_versions_new(s);
+	if (d->work && d->work->versions && schema_versions_id(d->work->versions) == schema_versions_id(versions)) {
+		schema_versions_free(versions);
 		work_drop_items(d->work);
-	else
-		work_of_version(d, attached.schema, attached.version->number)->decodes = true;
-	return decodes;
+	} else {
+		work_of_versions(d, attached.schema, versions)->decodes = true;
+	}
+	return true;
 }
 
 bool web_decoder_open_version(struct web_decoder *d, struct web_call *c, const char *name, uint64_t version)
@@ -139,7 +141,9 @@ bool web_decoder_open_version(struct web_decoder *d, struct web_call *c, const c
 		(void)js_error_set(
 			&e, JS_SCHEMA_VERSION_NOT_FOUND, "%s has no version %llu", name, (unsigned long long)version);
 	else
-		(void)work_of_version(d, schema, version ? (uint32_t)version : schema->active);
+		(void)work_of_versions(d, schema,
+			schema_versions_new(schema,
+				catalogue_schema_version(schema, version ? (uint32_t)version : schema->active)));
 	if (e.id != JS_OK) web_fail_js(c, &e);
 	buf_deinit(&subject);
 	return !web_has_ended(c);
@@ -156,19 +160,16 @@ void web_decoder_open_text(struct web_decoder *d, enum schema_type type, struct 
 
 static void work_compile(struct decode_work *w)
 {
-	const struct catalogue_schema_version *v = w->version_count ? w->versions[0] : NULL;
-	w->schema = schema_compile(
-		w->type, v ? v->text : buf_slice(&w->text), v ? v->message : buf_slice(&w->message), &w->error);
-	for (size_t i = 1; w->schema && i < w->version_count; i++)
-		if (!schema_accept_earlier(w->schema, w->versions[i]->text)) break;
+	w->schema = w->versions ? schema_versions_compile(w->versions, &w->error)
+				: schema_compile(w->type, buf_slice(&w->text), buf_slice(&w->message), &w->error);
 }
 
 static void work_apply(const struct decode_work *w, struct schema_scratch *scratch, struct decode_item *item)
 {
 	struct slice payload = buf_slice(&item->payload);
 	enum schema_result result =
-		w->decodes ? schema_decode(w->schema, scratch, payload, SCHEMA_BUDGET_WORKER, w->bytes_max, &item->json,
-				     &item->error)
+		w->decodes ? schema_decode_stored(w->schema, scratch, payload, item->stored_ns, SCHEMA_BUDGET_WORKER,
+				     w->bytes_max, &item->json, &item->error)
 			   : schema_validate(w->schema, scratch, payload, SCHEMA_BUDGET_WORKER, &item->error);
 	item->is_valid = result == SCHEMA_VALID;
 }
@@ -191,7 +192,7 @@ static void decode_job_run(struct schema_job *job)
 
 /* ---- runs ---- */
 
-void web_decoder_add(struct web_decoder *d, struct slice payload, uint64_t size)
+void web_decoder_add(struct web_decoder *d, struct slice payload, uint64_t size, int64_t stored_ns)
 {
 	struct decode_work *w = d->work;
 	if (!w) return;
@@ -200,7 +201,7 @@ void web_decoder_add(struct web_decoder *d, struct slice payload, uint64_t size)
 		w->items = mem_realloc(w->items, w->capacity * sizeof *w->items);
 	}
 	struct decode_item *item = &w->items[w->count++];
-	*item = (struct decode_item) { .is_whole = payload.n == size };
+	*item = (struct decode_item) { .stored_ns = stored_ns, .is_whole = payload.n == size };
 	if (item->is_whole) buf_append_slice(&item->payload, payload);
 	(void)snprintf(item->error.reason, sizeof item->error.reason,
 		"the message is too large to be read together with others: open it alone");
@@ -208,7 +209,8 @@ void web_decoder_add(struct web_decoder *d, struct slice payload, uint64_t size)
 
 void web_decoder_add_all(struct web_decoder *d, const struct web_messages *all)
 {
-	for (size_t i = 0; i < all->count; i++) web_decoder_add(d, buf_slice(&all->at[i].payload), all->at[i].size);
+	for (size_t i = 0; i < all->count; i++)
+		web_decoder_add(d, buf_slice(&all->at[i].payload), all->at[i].size, all->at[i].time_ns);
 }
 
 static void decode_job_done(struct schema_job *job)
@@ -255,7 +257,10 @@ void web_decoder_run(struct web_decoder *d, struct web_call *c, size_t bytes_max
 
 size_t web_decoder_reached_count(const struct web_decoder *d) { return d->work->reached_count; }
 
-uint32_t web_decoder_version(const struct web_decoder *d) { return d->work->versions[0]->number; }
+uint32_t web_decoder_version(const struct web_decoder *d)
+{
+	return schema_versions_attached(d->work->versions)->number;
+}
 
 enum schema_type web_decoder_type(const struct web_decoder *d) { return d->work->type; }
 
@@ -284,7 +289,7 @@ void web_decoder_print(const struct web_decoder *d, size_t index, struct buf *to
 
 void web_decoder_print_schema(const struct web_decoder *d, struct buf *to)
 {
-	if (!d->work || d->work->version_count == 0) return;
+	if (!d->work || !d->work->versions) return;
 	json_begin_object(to, "schema");
 	json_put_text(to, "name", buf_slice(&d->work->name));
 	json_put_str(to, "type", schema_type_name(d->work->type));

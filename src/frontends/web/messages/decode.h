@@ -24,8 +24,8 @@ must_check bool web_decoder_open_version(struct web_decoder *d, struct web_call 
 void web_decoder_open_text(struct web_decoder *d, enum schema_type type, struct slice text, struct slice message);
 void web_decoder_close(struct web_decoder *d); /* at any time; also for a zeroed one */
 
-/* Copies a payload, which fails unless it has all its `size` bytes. */
-void web_decoder_add(struct web_decoder *d, struct slice payload, uint64_t size);
+/* Copies a payload, which fails unless it has all its `size` bytes. `stored_ns` is 0 if it is not stored. */
+void web_decoder_add(struct web_decoder *d, struct slice payload, uint64_t size, int64_t stored_ns);
 void web_decoder_add_all(struct web_decoder *d, const struct web_messages *all);
 /* Calls `then`, unless the call ends first. Each decoded text is cut to `bytes_max`. */
 void web_decoder_run(struct web_decoder *d, struct web_call *c, size_t bytes_max, web_handler_fn *then);

@@ -217,7 +217,7 @@ static void produce_check(struct produce *p, const struct station_schema *attach
 	buf_append_slice(&name, attached->schema->name);
 	if (web_decoder_open_version(&p->checker, p->call, buf_str(&name), attached->version->number)) {
 		for (const struct batch_item *item = p->batch.items; item < p->batch.items + p->batch.count; item++)
-			web_decoder_add(&p->checker, web_batch_slice(&p->batch, item->payload), item->payload.n);
+			web_decoder_add(&p->checker, web_batch_slice(&p->batch, item->payload), item->payload.n, 0);
 		web_decoder_run(&p->checker, p->call, 0, produce_checked);
 	}
 	buf_deinit(&name);

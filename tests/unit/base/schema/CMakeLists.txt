@@ -1,5 +1,5 @@
 thebes_test(unit_schema_protobuf SOURCES test_protobuf.c MODULES schema)
-foreach(part jsonschema avro decode)
+foreach(part jsonschema avro decode read)
 	thebes_test(unit_schema_${part} SOURCES test_${part}.c MODULES schema)
 endforeach()
 thebes_test(unit_schema_hostile SOURCES test_hostile.c hostile.c MODULES schema LIBS Threads::Threads TIMEOUT 1200)

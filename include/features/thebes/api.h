@@ -53,6 +53,7 @@ struct api {
 	struct list requests;          /* all requests in progress */
 	struct list snapshots;         /* struct snapshot: backups in progress */
 	struct list holds;             /* struct hold: streams whose tasks wait for a backup */
+	struct list scan_views;        /* struct scan_view: of queries in progress */
 	struct list restores;          /* struct restore: backups that are being restored */
 	struct list changes;           /* the requests that create, update or delete a stream, by arrival */
 	struct list postponed;         /* requests that wait until one of `changes` is finished */

@@ -62,6 +62,7 @@ void query_part_free(struct query_part *p); /* accepts NULL */
 /* Returns the work, as expr_input_work does. */
 uint64_t query_part_add(struct query_part *p, struct expr_input *in, const struct stream_msg *m);
 bool query_part_is_full(const struct query_part *p);
+bool query_part_is_last(const struct query_part *p); /* no scan of this partition follows */
 /* Appends the member "query" of the answer, and counts the work. */
 void query_part_finish(struct query_part *p, struct diag *diag, struct buf *to);
 

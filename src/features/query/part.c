@@ -106,10 +106,14 @@ uint64_t query_part_add(struct query_part *p, struct expr_input *in, const struc
 	return work;
 }
 
+bool query_part_is_last(const struct query_part *p)
+{
+	return p->failure.count || p->examined >= p->examined_max || p->matched >= p->matched_max;
+}
+
 bool query_part_is_full(const struct query_part *p)
 {
-	return p->failure.count || p->examined >= p->examined_max || p->matched >= p->matched_max ||
-	       p->rows.n + aggregate_table_usage(p->table).encoded_bytes >= PART_ANSWER_BYTES;
+	return query_part_is_last(p) || p->rows.n + aggregate_table_usage(p->table).encoded_bytes >= PART_ANSWER_BYTES;
 }
 
 static void part_print_problem(struct buf *to, const char *key, const struct part_problem *problem)

@@ -6,6 +6,7 @@
 
 #define QUERY_REPEAT_NS MILLIS(250)
 #define QUERY_PATIENCE_NS SECONDS(20) /* for a partition without a leader */
+enum { QUERY_RESTARTS_MAX = 3 };
 
 /* ---- finding ---- */
 
@@ -119,6 +120,7 @@ static void query_take_position(struct query_partition *p, json_t *answer)
 		p->next = position;
 		p->lacks_since = false;
 	} else {
+		p->is_cut = position < p->end;
 		p->end = position;
 		p->lacks_until = false;
 	}
@@ -138,6 +140,8 @@ void query_scan_step(struct query *q)
 	reply_set(fields, "partition", json_integer(p->number));
 	reply_set(fields, "max_messages", query_count_new(q->messages_max - q->progress.examined + 1));
 	reply_set(fields, "max_matches", query_count_new(p->wanted));
+	if (!p->has_begun || p->view) reply_set(fields, "view", query_count_new(p->view));
+	if (p->is_cut) reply_set(fields, "view_to", query_count_new(p->end));
 	query_call_scan(q, json_pack("{s:o,s:o,s:o}", "from", query_count_new(p->next), "to", query_count_new(p->end),
 				   "query", fields));
 }
@@ -158,6 +162,12 @@ static void query_take_rows(struct query *q, struct query_partition *p, json_t *
 {
 	json_t *part = reply_field(answer, "query"), *incomplete = reply_field(part, "incomplete");
 	uint64_t next = reply_count(answer, "next");
+	if (reply_field(answer, "view")) {
+		p->view = reply_count(answer, "view");
+		p->end = u64_max(p->end, reply_count(answer, "view_end"));
+	}
+	p->has_begun = true;
+
 	buf_clear(&q->received);
 	if (!part)
 		query_fail(
@@ -184,6 +194,22 @@ static void query_take_rows(struct query *q, struct query_partition *p, json_t *
 	query_check_work(q, q->progress.examined);
 }
 
+/* A leader of version 0.3 has no views, and answers with the messages that it has now. */
+static bool answer_lacks_view(const struct query_partition *p, json_t *answer)
+{
+	return reply_flag(answer, "view_lost") || (p->view && reply_count(answer, "view") != p->view);
+}
+
+static void query_on_lost_view(struct query *q)
+{
+	if (q->restart_count < QUERY_RESTARTS_MAX)
+		query_restart(q);
+	else
+		query_fail(q, 503,
+			"%s could not be read as of one moment, because its leader keeps changing: run the query again",
+			q->partitions[q->at].stream);
+}
+
 static bool answer_lacks_leader(json_t *answer)
 {
 	return reply_is_error(answer, JS_UNAVAILABLE) || reply_is_error(answer, JS_STATION_NO_ANSWER) ||
@@ -206,6 +232,9 @@ void query_answer(struct query *q, json_t *answer, uint64_t now_ns)
 	} else if (q->phase == QUERY_LOCATE && reply_field(answer, "start")) {
 		q->give_up_ns = 0;
 		query_take_position(&q->partitions[q->at], answer);
+	} else if (answer_lacks_view(&q->partitions[q->at], answer)) {
+		q->give_up_ns = 0;
+		query_on_lost_view(q);
 	} else {
 		q->give_up_ns = 0;
 		query_take_rows(q, &q->partitions[q->at], answer);

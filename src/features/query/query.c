@@ -42,7 +42,31 @@ static json_t *query_columns_new(const struct query_plan *plan)
 	return columns;
 }
 
-static bool query_prepare(struct query *q, uint64_t hash_seed, struct buf *problem)
+static void query_open_table(struct query *q)
+{
+	q->table = aggregate_table_new(q->plan.aggregate, q->hash_seed);
+	if (aggregate_is_plain(q->plan.aggregate) || q->plan.has_key || q->plan.has_windows) return;
+	struct aggregate_row none = aggregate_row_empty(q->plan.aggregate); /* as in SQL, no messages count 0 */
+	bool is_loaded = aggregate_table_load(q->table, &none);
+	ASSERT(is_loaded);
+}
+
+/* The rows of a partition cannot be taken out of the table. */
+void query_restart(struct query *q)
+{
+	ASSERT(q->phase == QUERY_SCAN && q->unfolded.n == 0);
+	for (size_t i = 0; i < q->partition_count; i++) mem_free(q->partitions[i].stream);
+	q->partition_count = q->at = 0;
+	q->phase = QUERY_FIND;
+	q->progress = (struct query_progress) { 0 };
+	q->restart_count++;
+
+	query_rows_clear(&q->rows);
+	aggregate_table_free(q->table);
+	query_open_table(q);
+}
+
+static bool query_prepare(struct query *q, struct buf *problem)
 {
 	size_t station_count = json_array_size(reply_field(q->request, "from"));
 	if (station_count == 0 || station_count > QUERY_STATIONS_MAX) {
@@ -55,12 +79,7 @@ static bool query_prepare(struct query *q, uint64_t hash_seed, struct buf *probl
 	}
 	if (!query_plan_init(&q->plan, q->fields, problem)) return false;
 	q->columns = query_columns_new(&q->plan);
-	q->table = aggregate_table_new(q->plan.aggregate, hash_seed);
-	if (!aggregate_is_plain(q->plan.aggregate) && !q->plan.has_key && !q->plan.has_windows) {
-		struct aggregate_row none = aggregate_row_empty(q->plan.aggregate); /* as in SQL, no messages count 0 */
-		bool is_loaded = aggregate_table_load(q->table, &none);
-		ASSERT(is_loaded);
-	}
+	query_open_table(q);
 	return query_rows_set_order(&q->rows, &q->plan, q->columns, reply_field(q->request, "order_by"), problem);
 }
 
@@ -71,10 +90,11 @@ struct query *query_new(json_t *request, uint64_t memory_bytes_max, uint64_t has
 	q->request = request;
 	q->fields = query_plan_fields_new(request);
 	q->memory_bytes_max = memory_bytes_max;
+	q->hash_seed = hash_seed;
 	q->messages_max =
 		reply_field(request, "max_messages") ? reply_count(request, "max_messages") : QUERY_MESSAGES_DEFAULT;
 	q->rows.limit = reply_count(request, "limit") ? reply_count(request, "limit") : INT64_MAX;
-	if (!query_prepare(q, hash_seed, &problem)) query_fail(q, 400, "%s", buf_str(&problem));
+	if (!query_prepare(q, &problem)) query_fail(q, 400, "%s", buf_str(&problem));
 	buf_deinit(&problem);
 	return q;
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* query_internal — a query passes these phases in order. A failure ends it in any of them.
  *
- *   FIND the partitions ─> LOCATE since and until ─> SCAN ─> COLLECT the table's results ─> SORT ─> ENDED */
+ *   FIND the partitions ─> LOCATE since and until ─> SCAN ─> COLLECT the table's results ─> SORT ─> ENDED
+ *    ^────────── a leader has lost a view ───────────┘ */
 #ifndef THEBES_QUERY_INTERNAL_H
 #define THEBES_QUERY_INTERNAL_H
 
@@ -49,6 +50,7 @@ must_check bool query_rows_set_order(
 /* `place` decides last. Returns false unless `json` is an object. */
 must_check bool query_rows_add(struct query_rows *rows, struct slice json, const struct aggregate_order *place);
 bool query_rows_sort_step(struct query_rows *rows); /* returns true when all are sorted */
+void query_rows_clear(struct query_rows *rows);
 void query_rows_deinit(struct query_rows *rows);
 
 /* ---- query.c ---- */
@@ -61,7 +63,9 @@ struct query_partition {
 	uint64_t next, end;     /* positions, as in a scan */
 	uint64_t stored, holes; /* messages of the stream, and removed ones between them */
 	uint64_t wanted;        /* plain rows after which no other can be in the result */
+	uint64_t view;          /* the leader's id of the view that the scans share; 0: none */
 	bool lacks_since, lacks_until, is_read;
+	bool has_begun, is_cut; /* is_cut: `until` has moved the end */
 };
 
 struct query {
@@ -78,9 +82,11 @@ struct query {
 	struct aggregate_table *table; /* owned */
 	struct query_rows rows;
 	struct query_progress progress;
-	uint64_t messages_max, memory_bytes_max;
+	uint64_t messages_max, memory_bytes_max, hash_seed;
+	unsigned restart_count;
 };
 void query_advance(struct query *q); /* to the next phase */
+void query_restart(struct query *q); /* forgets all partitions and rows */
 /* Both end the query, unless it has failed before. `error` is taken. */
 void query_fail_with(struct query *q, json_t *error);
 void query_fail(struct query *q, unsigned status, const char *format, ...) printf_like(3, 4);

@@ -197,9 +197,16 @@ bool query_rows_sort_step(struct query_rows *rows)
 	return rows->sorted_count == rows->count;
 }
 
-void query_rows_deinit(struct query_rows *rows)
+void query_rows_clear(struct query_rows *rows)
 {
 	for (size_t i = 0; i < rows->count; i++) mem_free(rows->at[i]);
+	rows->count = rows->sorted_count = rows->bytes = 0;
+	rows->has_more = false;
+}
+
+void query_rows_deinit(struct query_rows *rows)
+{
+	query_rows_clear(rows);
 	mem_free(rows->at);
 	json_tape_deinit(&rows->tape);
 	buf_deinit(&rows->sort_key);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Receives requests and acks, checks their rights and their order, and calls their handlers. */
 #include "jetstream_internal.h"
+#include "scan_views.h"
 #include "source_identity.h"
 
 #include "thebes/api_cluster.h"
@@ -431,6 +432,7 @@ void api_init(struct api *a, struct io *io, struct diag *diag, struct stations *
 	list_init(&a->requests);
 	list_init(&a->snapshots);
 	list_init(&a->holds);
+	list_init(&a->scan_views);
 	list_init(&a->restores);
 	list_init(&a->changes);
 	list_init(&a->postponed);
@@ -517,6 +519,7 @@ static void account_free(struct api_account *x)
 	api_station_runs_end(x);
 	api_snapshots_end(x->api, x->account);
 	api_restores_end(x->api, x->account);
+	api_scan_views_end(x->api, x->account);
 	router_unsubscribe(&x->api_sub);
 	struct sub *system_subs = CONTAINER_OF(x, struct served_api_account, account)->system_subs;
 	for (size_t i = 0; system_subs && i < COUNT_OF(system_subjects); i++) router_unsubscribe(&system_subs[i]);

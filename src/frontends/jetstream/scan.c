@@ -5,7 +5,7 @@
  *   forward    reads from the position until the answer is full or the work is used up
  *   backward   reads a window that ends at the position, and keeps its last matches
  *   query      reads forward, and returns rows in the place of the messages (thebes/query.h) */
-#include "jetstream_internal.h"
+#include "scan_views.h"
 
 #include <jansson.h>
 
@@ -46,6 +46,9 @@ struct scan {
 	struct query_part *query; /* owned; may be NULL */
 	const char *failure;      /* static: of `where`, for the message failed_seq; NULL: none */
 	uint64_t failed_seq;
+	bool takes_view;          /* the sender of a query can name one in its next scan */
+	uint64_t view_id;         /* 0: it reads the stream as it is */
+	uint64_t view_stop;       /* replaces `stop` in a view, which may be later than the start of the query */
 	uint64_t work, rest_from; /* rest_from: the position at which reading continues after the timer */
 	bool is_backward;
 	unsigned schema_wait_count;
@@ -190,10 +193,27 @@ static bool scan_is_full(const struct scan *t)
 					  t->examined_bytes >= SCAN_EXAMINED_BYTES || t->work >= SCAN_WORK_MAX);
 }
 
-static void scan_answer(struct scan *t, const struct stream_state *state, uint64_t reached)
+/* Closes the view after the last scan that needs it. */
+static void scan_finish_view(struct scan *t, const struct stream *s, uint64_t next, struct buf *answer)
 {
+	json_put_u64(answer, "view", t->view_id);
+	json_put_u64(answer, "view_end", t->window_end);
+	if (next >= t->window_end || query_part_is_last(t->query)) scan_view_close(t->request->api, s, t->view_id);
+}
+
+static void scan_answer_lost_view(struct scan *t)
+{
+	struct buf b = { 0 };
+	json_put_bool(&b, "view_lost", true);
+	api_answer_message(t->request, &b);
+}
+
+static void scan_answer(struct scan *t, const struct stream *s, uint64_t reached)
+{
+	struct stream_state state;
+	stream_state(s, &state);
 	uint64_t next = t->is_backward ? t->window_start : reached;
-	uint64_t first = u64_max(state->first_seq, 1), end = state->last_seq + 1;
+	uint64_t first = u64_max(state.first_seq, 1), end = state.last_seq + 1;
 	uint64_t remaining = t->is_backward ? next - u64_min(next, first) : end - u64_min(u64_max(next, first), end);
 	struct buf b = { 0 };
 	json_begin_array(&b, "messages");
@@ -204,8 +224,9 @@ static void scan_answer(struct scan *t, const struct stream_state *state, uint64
 	json_put_u64(&b, "start", t->start);
 	json_put_u64(&b, "next", next);
 	if (t->examined_count) json_put_time(&b, "reached", t->reached_ns);
-	json_put_u64(&b, "remaining", u64_min(remaining, state->msgs));
+	json_put_u64(&b, "remaining", u64_min(remaining, state.msgs));
 	if (t->query) query_part_finish(t->query, t->request->api->diag, &b);
+	if (t->view_id) scan_finish_view(t, s, next, &b);
 	api_answer_message(t->request, &b);
 }
 
@@ -254,7 +275,7 @@ static bool scan_bind_input(struct scan *t, struct stream_read *q)
 	struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
 	const char *trouble = s ? station_bind_input(s, t->input) : "the station is gone";
 	if (!trouble) return true;
-	t->rest_from = u64_min(q->msgs[0].seq, t->window_end);
+	t->rest_from = u64_min(q->from, t->window_end);
 	stream_read_release(q);
 	t->timer.fire = scan_on_rested;
 	if (++t->schema_wait_count * SCAN_WAIT_STEP_MS > SCAN_SCHEMA_WAIT_MS)
@@ -264,12 +285,49 @@ static bool scan_bind_input(struct scan *t, struct stream_read *q)
 	return false;
 }
 
+/* Returns the first sequence from `from` on that was live in the view and can be read; else the end of the scan. */
+static uint64_t scan_next_in_view(const struct scan *t, const struct stream_view *view, uint64_t from)
+{
+	uint64_t seq = stream_view_next(view, from);
+	while (seq && (!stream_view_is_live(view, seq) || stream_view_is_erased(view, seq)))
+		seq = stream_view_next(view, seq + 1);
+	return seq ? u64_min(seq, t->window_end) : t->window_end;
+}
+
+/* Returns false if the read has passed over a message of the view, as after another leader has deleted it in the tier. */
+static bool scan_read_covers_view(const struct scan *t, const struct stream_view *view, const struct stream_read *q)
+{
+	uint64_t wanted = scan_next_in_view(t, view, q->from);
+	if (q->result != OK) return q->result != ERR_NOT_FOUND || wanted == t->window_end;
+	for (uint32_t i = 0; i < q->count && wanted < t->window_end; i++)
+		if (q->msgs[i].seq == wanted) wanted = scan_next_in_view(t, view, wanted + 1);
+	return wanted >= u64_min(q->next, t->window_end);
+}
+
+/* Sets *view if the scan has one. Returns false if that is lost; the read is then released, and the request answered. */
+static bool scan_check_view(struct scan *t, struct stream_read *q, const struct stream_view **view)
+{
+	struct api_request *r = t->request;
+	if (!t->view_id || q->result == ERR_CLOSED) return true;
+	const struct station *s = stations_find(r->api->stations, r->account->name, slice_of_str(r->stream));
+	*view = s ? scan_view_use(r->api, station_stream(s), t->view_id, NULL) : NULL;
+	if (*view && scan_read_covers_view(t, *view, q)) return true;
+
+	stream_read_release(q);
+	if (s) scan_view_close(r->api, station_stream(s), t->view_id);
+	scan_answer_lost_view(t);
+	return false;
+}
+
 static void scan_read_done(struct stream_read *q)
 {
 	struct api_request *r = CONTAINER_OF(q, struct api_request, read);
 	struct scan *t = scan_of(r);
+	const struct stream_view *view = NULL;
 	enum err result = q->result;
+	if (!scan_check_view(t, q, &view)) return;
 	if (result == OK && q->count && t->input && !scan_bind_input(t, q)) return;
+
 	uint64_t next = result == OK ? q->next : t->window_end;
 	uint64_t step_end = (t->work / SCAN_STEP_WORK + 1) * SCAN_STEP_WORK;
 	for (uint32_t i = 0; result == OK && i < q->count && !t->failure; i++) {
@@ -277,7 +335,7 @@ static void scan_read_done(struct stream_read *q)
 			next = q->msgs[i].seq;
 			break;
 		}
-		scan_examine(t, &q->msgs[i]);
+		if (!view || scan_next_in_view(t, view, q->msgs[i].seq) == q->msgs[i].seq) scan_examine(t, &q->msgs[i]);
 	}
 	stream_read_release(q);
 	if (scan_has_failed(r, result)) return;
@@ -300,19 +358,18 @@ static void scan_read(struct scan *t, uint64_t from)
 {
 	struct api_request *r = t->request;
 	const struct station *s = api_station(r);
-	struct stream_state state;
 	if (!s) return;
 	if (from >= t->window_end || scan_is_full(t)) {
-		stream_state(station_stream(s), &state);
-		scan_answer(t, &state, from);
+		scan_answer(t, station_stream(s), from);
 		return;
 	}
 	uint64_t wanted = scan_has_filter(t) || t->is_backward ? t->window_end - from : t->msgs_max - t->match_count;
 	r->read = (struct stream_read) { .done = scan_read_done,
 		.from = from,
+		.with_dead = t->view_id != 0,
 		.max_msgs = (uint32_t)u64_min(wanted, SCAN_READ_MSGS),
 		.max_bytes = SCAN_READ_BYTES };
-	stream_read_start(station_stream(s), &r->read);
+	(t->view_id ? stream_read_retained_start : stream_read_start)(station_stream(s), &r->read);
 }
 
 /* ---- the start ---- */
@@ -344,12 +401,39 @@ static void scan_set_window(struct scan *t, const struct stream *s, const struct
 			s, state->first_seq, t->start, u64_min(count, SCAN_EXAMINED_BYTES / average_bytes + 1));
 }
 
+/* The view is kept from `position` on, so that a scan whose answer is lost can be repeated. */
+static void scan_begin_in_view(struct scan *t, struct stream *s, uint64_t position)
+{
+	struct api_request *r = t->request;
+	uint64_t end;
+	if (!t->view_id) t->view_id = scan_view_open(r, s);
+	if (!t->view_id) {
+		api_refuse(r, JS_UNAVAILABLE, "the partition has too many queries, or the node lacks memory");
+		return;
+	}
+	struct stream_view *view = scan_view_use(r->api, s, t->view_id, &end);
+	if (!view) {
+		scan_answer_lost_view(t);
+		return;
+	}
+
+	t->window_end = u64_min(end, t->view_stop);
+	t->start = t->window_start = scan_next_in_view(t, view, u64_max(position, 1));
+	stream_view_advance(view, position);
+	scan_read(t, t->start);
+}
+
 static void scan_begin(struct scan *t, uint64_t position)
 {
 	struct api_request *r = t->request;
 	const struct station *s = api_station(r);
 	struct stream_state state;
 	if (!s) return;
+	if (t->view_id || (t->takes_view && stream_replaces_messages(station_stream(s)))) {
+		scan_begin_in_view(t, station_stream(s), position);
+		return;
+	}
+
 	stream_state(station_stream(s), &state);
 	t->start = u64_min(u64_max(position, u64_max(state.first_seq, 1)), state.last_seq + 1);
 	if (position == state.last_seq + 1 && !t->is_backward && io_now_ns(r->api->io) < t->wait_until_ns) {
@@ -413,6 +497,9 @@ static bool scan_compile_query(struct scan *t, json_t *fields)
 		return false;
 	}
 	if (!t->input) t->input = expr_input_new();
+	t->takes_view = reply_field(fields, "view") != NULL;
+	t->view_id = reply_count(fields, "view");
+	t->view_stop = reply_field(fields, "view_to") ? reply_count(fields, "view_to") : UINT64_MAX;
 	return true;
 }
 

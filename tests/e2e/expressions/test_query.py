@@ -4,8 +4,10 @@ import csv
 import io
 import json
 import random
+import socket
 import sqlite3
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -243,3 +245,52 @@ def test_a_query_outlasts_its_leader(make_server):
         assert next(events)[1]["examined"] < 20000
         leader.kill()
         assert dict(events)["result"]["rows"] == [{"n": sum(range(20000))}]
+
+
+def write_keys(server, subject, count, value):
+    """Returns when the last one is stored."""
+    with socket.create_connection(("127.0.0.1", server.port)) as link:
+        link.sendall(b'CONNECT {"verbose":false,"headers":true,"user":"admin","pass":"pw"}\r\nSUB done 1\r\n')
+        for key in range(count):
+            header, body, reply = b"NATS/1.0\r\nThebes-Key: %d\r\n\r\n" % key, b"%d" % value, b"done" if key == count - 1 else b""
+            link.sendall(b"HPUB %s %s %d %d\r\n%s%s\r\n" % (subject.format(key).encode(), reply, len(header), len(header) + len(body), header, body))
+        assert any(b'"seq"' in line for line in link.makefile("rb"))
+
+
+@pytest.mark.parametrize("subject", ["balances$1.final", "values.{}"])
+def test_the_scans_of_a_query_read_keys_as_of_one_moment(make_server, subject):
+    def scan(start, view):
+        query = {"select": ["n = sum(payload)"], "max_messages": 10_000, "max_matches": 10_000, "view": view}
+        body = {"thebes_scan": {"from": start, "query": query}}
+        return json.loads(good(run(server, "request", f"$JS.API.STREAM.MSG.GET.{stream}", json.dumps(body), "--raw")))
+
+    server, stream = make_server(*WEB, jetstream=True, config=USERS), subject.split(".")[0]
+    good(run(server, "station", "add", "balances", "--retention", "key"))
+    good(run(server, "request", "$JS.API.STREAM.CREATE.values", json.dumps({"name": "values", "subjects": ["values.*"], "max_msgs_per_subject": 1})))
+    write_keys(server, subject, 5000, 1)
+    first = scan(1, 0)
+    write_keys(server, subject, 5000, 2)
+    rest = scan(first["next"], first["view"])
+    assert 0 < first["query"]["matched"] == 5000 - rest["query"]["matched"] < 5000 and rest["next"] == rest["view_end"] == 5001
+    assert scan(first["next"], first["view"])["view_lost"]
+    assert rows(server, stream, select=["n = sum(payload)"]) == [(10_000,)]
+
+
+@pytest.mark.bulk
+def test_keys_that_are_updated_during_queries_count_once_also_when_the_leader_changes(make_server):
+    nodes = Nodes(lambda **options: make_server(*WEB, **options), config=USERS).start()
+    good(run(nodes[0], "station", "add", "balances", "--retention", "key", "--replicas", 3))
+    leader = nodes[json.loads(good(run(nodes[0], "request", "$JS.API.STREAM.INFO.balances$1", "", "--raw")))["cluster"]["leader"]]
+    other = nodes.others(leader)[0]
+    write_keys(other, "balances$1.final", 30_000, 1)
+    with ThreadPoolExecutor() as pool:
+        writing = pool.submit(lambda: [write_keys(other, "balances$1.final", 30_000, 1) for _ in range(2)])
+        while not writing.done():
+            assert rows(other, "balances", select=["n = sum(payload)"]) == [(30_000,)]
+        writing.result()
+
+    with Web(other, "admin", "pw").open("query/events", "POST", json={"from": ["balances"], "select": ["n = sum(payload)"]}) as response:
+        events = events_of(response)
+        assert next(events)[1]["examined"] < 30_000
+        leader.kill()
+        assert dict(events)["result"]["rows"] == [{"n": 30_000}]

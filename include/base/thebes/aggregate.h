@@ -108,8 +108,6 @@ must_check bool aggregate_result(struct aggregate *a, const struct aggregate_row
 /* Of the last result: its work, in about nanoseconds; and the failure of a select or of `having`, which is NULL in it. */
 uint64_t aggregate_result_work(const struct aggregate *a);
 const char *aggregate_result_problem(const struct aggregate *a);
-/* Appends a key for a header: a text without its quotes (escapes stay), nothing for null, else the JSON. */
-void aggregate_key_print(struct slice key, struct buf *to);
 
 /* ---- the table: an entry for each window and key ----
  * Rows that it returns are borrowed until the next fold, load or remove. Each call takes a short time, except

@@ -122,7 +122,7 @@ void flow_status_print(
 	COUNT(dropped)     /* inputs for which the step gave nothing */                                                \
 	COUNT(failed)      /* inputs that became dead letters */                                                       \
 	COUNT(unreadable)  /* inputs whose payload was needed, and is not JSON */                                      \
-	COUNT(late)        /* those whose windows were over */                                                         \
+	COUNT(late)        /* inputs of which a window was over */                                                     \
 	COUNT(over_limit)  /* those for whose key there was no room */                                                 \
 	COUNT(calls)       /* requests to the service that have ended */                                               \
 	COUNT(call_errors) /* those without a usable answer */                                                         \

@@ -51,8 +51,8 @@ struct task {
 	/* private */
 	struct tasks *tasks; /* borrowed */
 	struct buf key;
-	uint64_t revision, group, term, resume_at_ns;
-	bool is_wanted, is_on_standby;
+	uint64_t revision, group, term, resume_at_ns, standby_since_ns;
+	bool is_wanted, is_on_standby, is_in_batch;
 };
 
 /* Stops the task, which starts again in a second. The reason is logged unless it is that of the last pause. The caller
@@ -60,6 +60,10 @@ struct task {
 void task_pause(struct task *t, const char *format, ...) printf_like(2, 3);
 void task_pause_denied(struct task *t, struct slice subject); /* because its user may not publish there */
 void task_note_progress(struct task *t);                      /* ends the trouble, and logs that */
+/* Marks the time from an effect to its acknowledgement. Another region would repeat that effect, so a task that is put on
+ * standby meanwhile runs on: for up to TASK_FINISH_NS, and while its stream is writable. A pump clears the mark. */
+void task_set_in_batch(struct task *t, bool is_in_batch);
+#define TASK_FINISH_NS SECONDS(5)
 /* Returns the station of a running task; NULL if this node has not led it without a break since the start. */
 struct station *task_station(const struct task *t);
 
@@ -73,6 +77,8 @@ void tasks_free(struct tasks *tasks); /* stops all tasks; call it before station
 typedef bool standby_fn(const struct catalogue *catalogue, const struct object *object);
 void tasks_set_standby(struct tasks *tasks, standby_fn *fn);
 bool object_is_on_standby(const struct tasks *tasks /* may be NULL */, const struct object *object);
+/* Returns true if a task of this stream still runs here, although its object is on standby. */
+bool tasks_are_finishing(const struct tasks *tasks, struct slice account, struct slice stream);
 #define STANDBY_TEXT "it runs in the writable region, and here after `thebes region promote`"
 /* Returns the task on this node, whether or not it runs here; NULL if there is none. */
 const struct task *tasks_find(const struct tasks *tasks, const char *object_kind, struct slice account,

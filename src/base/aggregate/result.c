@@ -15,14 +15,6 @@ void aggregate_value_print(enum expr_kind kind, struct slice text, struct buf *t
 		buf_append_slice(to, kind == EXPR_KIND_NULL ? SLICE("null") : text);
 }
 
-void aggregate_key_print(struct slice key, struct buf *to)
-{
-	if (key.n >= 2 && key.p[0] == '"')
-		buf_append(to, key.p + 1, key.n - 2);
-	else if (!slice_eq(key, SLICE("null")))
-		buf_append_slice(to, key);
-}
-
 /* Returns the reason of a failure; the field is null then. */
 must_check static const char *result_put_value(
 	struct aggregate *a, const struct aggregate_select *s, struct expr_input *in, struct buf *to)

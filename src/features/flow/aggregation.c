@@ -149,6 +149,12 @@ json_t *flow_fields_of_results(const json_t *fields)
 	return half;
 }
 
+bool flow_row_is_late(const struct flow_aggregation *g, int64_t time_ns, int64_t stored_ns)
+{
+	const int64_t first_ns = aggregate_windows_of(g->aggregate, time_ns).first_ns;
+	return aggregate_window_end(g->aggregate, first_ns) <= stored_ns - g->grace_ns;
+}
+
 const char *flow_row_time_problem(const struct flow_aggregation *g, int64_t time_ns, int64_t stored_ns)
 {
 	if (!g->has_time) return NULL;

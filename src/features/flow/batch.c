@@ -275,7 +275,7 @@ static void item_make_row(struct flow_batch *b, struct flow_item *item, const st
 		const bool is_row = aggregate_row_take(g->aggregate, &rest, &row);
 		ASSERT(is_row);
 		problem = flow_row_time_problem(g, row.time_ns, item->time_ns);
-		item->is_late = problem && aggregate_real_time(g->aggregate, row.time_ns) < item->time_ns;
+		item->is_late = flow_row_is_late(g, row.time_ns, item->time_ns);
 	}
 	if (problem)
 		flow_item_fail(b, item, "%s", problem);

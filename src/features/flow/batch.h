@@ -25,7 +25,7 @@ struct flow_item {
 	bool is_null;      /* it is a tombstone by its source alone, also for a sink */
 	bool is_unreadable, has_failed_expression;
 	struct slice row;    /* encoded, for an aggregate; empty: it has none */
-	bool is_late;        /* for all its windows */
+	bool is_late;        /* for one of its windows, or more */
 	bool is_misdirected; /* its failure quotes a computed target or subject */
 	bool is_stepped;     /* the function has got it, or the service has refused it */
 	bool is_dropped;     /* the service has given an empty answer */
@@ -85,11 +85,19 @@ static inline bool flow_item_is_open(const struct flow_item *item)
 struct sink_keys {
 	uint64_t source;
 	struct old_keys old;
+	uint64_t windows; /* flow_windows_id, if the source is an inbox; else 0 */
 };
 /* Covers the messages that the stream has now. Returns false while it is not known which of them have old keys. */
 must_check bool sink_keys_init(struct sink_keys *k, const struct flows *flows, const struct station *s);
 void sink_key_print(
 	struct buf *key, const struct sink_keys *k, struct slice flow, const struct flow_item *item, uint32_t output);
+
+/* Returns the number by which the keys against repeats name the windows of an aggregate; 0 if they do not. */
+uint64_t flow_windows_id(const struct flow_definition *d);
+/* Appends `:DEFINITION:END:DIGEST`. Returns false, and appends nothing, unless the item is the result of such a window. */
+must_check bool window_result_id_print(struct buf *key, uint64_t windows, const struct flow_item *item);
+/* Adds Thebes-Key to the header of a result, unless its key, which is JSON, gives none. */
+void flow_result_add_key(struct buf *header, struct slice key, const struct flow_definition *d);
 
 /* ---- port.c ---- */
 

@@ -113,8 +113,11 @@ static struct flow_msg call_describe(struct call_step *c, const struct flow_item
 		cause_print(&cause, c->step->run->task->stream, item->seq);
 		(void)header_append(&c->header, SLICE(CAUSE_HEADER), buf_slice(&cause));
 	}
-	buf_printf(&c->key, "%.*s:%llu:%llu:%lld:call", SLICE_FMT(c->service.port.flow), (unsigned long long)c->source,
-		(unsigned long long)id, (long long)item->time_ns);
+	buf_append_slice(&c->key, c->service.port.flow);
+	if (!window_result_id_print(&c->key, call_is_test(c) ? 0 : c->step->run->keys.windows, item))
+		buf_printf(&c->key, ":%llu:%llu:%lld", (unsigned long long)c->source, (unsigned long long)id,
+			(long long)item->time_ns);
+	buf_append_str(&c->key, ":call");
 	buf_deinit(&kept);
 	buf_deinit(&cause);
 	return (struct flow_msg) { .header = buf_slice(&c->header),

@@ -156,6 +156,7 @@ bool flow_definition_init(struct flow_definition *d, const json_t *fields, struc
 	if (paused && !json_is_boolean(paused)) return js_error_set(e, JS_FLOW_INVALID, "paused must be true or false");
 	const json_t *naming = json_object_get(fields, FLOW_NAMING_KEY);
 	if (naming && !json_is_object(naming)) return js_error_set(e, JS_FLOW_INVALID, "naming must be an object");
+	d->has_distinct_keys = json_is_true(json_object_get(naming, FLOW_DISTINCT_KEYS_KEY));
 	fields = d->fields;
 	if (!keys_are_known(d->fields, e) || !sources_parse(d, json_object_get(fields, "from"), e) ||
 		!target_parse(d, e) || !place_parse(&d->otherwise, "else", json_object_get(fields, "else"), e) ||

@@ -11,6 +11,7 @@
 #include "thebes/station_inbox.h"
 
 enum { FLOW_TEXT_BYTES_MAX = 512 };
+#define FLOW_DISTINCT_KEYS_KEY "distinct_keys" /* in the field `naming` */
 
 /* Text with expressions in braces: literals[0] values[0] literals[1] … */
 struct flow_template {
@@ -62,6 +63,7 @@ must_check json_t *flow_fields_of_inputs(const json_t *fields);
 must_check json_t *flow_fields_of_results(const json_t *fields);
 /* Returns a hash of the fields of flow_state_difference; 0 if the flow does not aggregate. Inboxes store it. */
 uint64_t flow_state_hash(const json_t *fields);
+bool flow_row_is_late(const struct flow_aggregation *g, int64_t time_ns, int64_t stored_ns); /* for any window */
 /* Returns NULL, or the reason of the dead letter: the row is late for all its windows, or from the future. */
 const char *flow_row_time_problem(const struct flow_aggregation *g, int64_t time_ns, int64_t stored_ns);
 
@@ -83,6 +85,7 @@ struct flow_definition {
 	struct flow_aggregation aggregation;
 	struct flow_template subject;
 	bool has_subject, is_paused;
+	bool has_distinct_keys; /* see naming.c */
 	struct slice function, bucket;
 	const json_t *inputs;
 	struct call_definition call;
@@ -96,6 +99,9 @@ void flow_definition_deinit(struct flow_definition *d);
 json_t *flow_definition_route(const struct flow_definition *d);
 bool flow_text_is_line(struct slice text);          /* of 1 to FLOW_TEXT_BYTES_MAX bytes, without control characters */
 json_t *flow_object_fields(const struct object *o); /* the caller releases them */
+
+/* naming.c: for the fields of a flow that is added, not of one that is restored or copied. */
+void flow_naming_mark_new(json_t *fields, const struct stations *stations);
 
 /* ---- names.c ---- */
 

@@ -136,9 +136,10 @@ void plan_list_resent(struct flow_plan *p, const struct pump_msg *msgs, size_t c
 struct flow_range {
 	uint64_t first, last; /* first 0: none */
 };
-/* Returns the messages between `after` and `before` that the stream has removed, and that the plan does not have yet. */
-struct flow_range plan_find_missed(const struct flow_plan *p, struct stream *s, uint64_t after, uint64_t before);
-void plan_add_missed(struct flow_plan *p, struct flow_range range, int64_t now_ns);
+/* Adds the messages between `after` and `before` that the stream has removed, and that the plan does not have yet. Returns
+ * the first and the last of them. */
+struct flow_range plan_note_missed(
+	struct flow_plan *p, struct stream *s, uint64_t after, uint64_t before, int64_t now_ns);
 /* Makes a plan that has only the missed messages of the one that a backup has saved. `saved` may be anything. */
 void plan_init_restored(struct flow_plan *p, const json_t *saved);
 

@@ -5,12 +5,15 @@
  *   {"seed":RANDOM, "old_seed":FIRST_REVISION, "old_sources":["db:orders"]}
  *
  * Before format level 6 the seed was the flow's first revision, which recurs in other installations. The sources from that
- * time keep it, as do all those of a flow without the field. */
+ * time keep it, as do all those of a flow without the field.
+ *
+ * An aggregate that was added at format level 7 or later also has "distinct_keys":true, for the forms of keys.c. An earlier
+ * one keeps its keys, because its targets would take known results for new ones. */
 #include "flow_internal.h"
 
 #include "thebes/js_reply.h"
 
-enum { NAMING_FORMAT_LEVEL = 6 };
+enum { NAMING_FORMAT_LEVEL = 6, DISTINCT_KEYS_FORMAT_LEVEL = 7 };
 
 static json_t *outside_sources_new(const json_t *fields)
 {
@@ -34,6 +37,13 @@ static json_t *naming_of_stored_new(const struct object *o)
 			outside_sources_new(fields));
 	json_decref(fields);
 	return naming;
+}
+
+void flow_naming_mark_new(json_t *fields, const struct stations *stations)
+{
+	ASSERT(!json_object_get(fields, FLOW_NAMING_KEY));
+	if (flow_aggregates(fields) && !log_format_level_refusal(stations->groups->log, DISTINCT_KEYS_FORMAT_LEVEL))
+		reply_set(fields, FLOW_NAMING_KEY, json_pack("{s:b}", FLOW_DISTINCT_KEYS_KEY, true));
 }
 
 bool flow_naming_complete(json_t *fields, const struct object *old, const struct stations *stations, struct js_error *e)

@@ -4,7 +4,9 @@
 
 #include <stdlib.h>
 
-enum { LAYOUT_PLAIN = 1, LAYOUT_DEDUPS = 2, LAYOUT_PARTITION = 4, REJECTED_SKIPS_MAX = 1024 };
+#include "thebes/stream/schedules.h"
+
+enum { LAYOUT_PLAIN = 1, LAYOUT_DEDUPS = 2, LAYOUT_PARTITION = 4, UNUSED_SKIPS_MAX = 1024 };
 
 static uint64_t json_count(const json_t *number) { return (uint64_t)json_integer_value(number); }
 
@@ -133,24 +135,31 @@ static void note_rejected(void *arg, const struct dead_letter *l, uint64_t order
 	*(bool *)arg |= l->cause == DEAD_SCHEMA;
 }
 
-/* A message that the schema has refused takes a sequence, and never enters the stream. */
-static bool seq_is_rejected(struct stream *s, uint64_t seq)
+/* A delayed message, and one that the schema has refused, takes a sequence and never is a message under it. */
+static bool seq_is_unused(struct stream *s, uint64_t seq)
 {
 	bool is_rejected = false;
 	dead_letters_each_of_message(stream_dead_letters(s), seq, note_rejected, &is_rejected);
-	return is_rejected;
+	return is_rejected || stream_schedule_find(s, seq, NULL);
 }
 
-struct flow_range plan_find_missed(const struct flow_plan *p, struct stream *s, uint64_t after, uint64_t before)
+/* With `splits` the range ends before the next message that is still delayed. */
+static struct flow_range plan_find_missed(
+	const struct flow_plan *p, struct stream *s, uint64_t after, uint64_t before, bool splits)
 {
 	struct stream_state state;
 	stream_state(s, &state);
 	uint64_t first = u64_max(after, p->missed_through) + 1, end = u64_min(before, state.first_seq);
-	for (unsigned i = 0; i < REJECTED_SKIPS_MAX && first < end && seq_is_rejected(s, first); i++) first++;
-	return first < end ? (struct flow_range) { first, end - 1 } : (struct flow_range) { 0 };
+	if (first < end) end = stream_unused_from(s, first, end - 1);
+	for (unsigned i = 0; i < UNUSED_SKIPS_MAX && first < end && seq_is_unused(s, first); i++) first++;
+	if (first >= end) return (struct flow_range) { 0 };
+
+	struct stream_schedule delayed;
+	if (splits && stream_schedule_next(s, first + 1, &delayed)) end = u64_min(end, delayed.seq);
+	return (struct flow_range) { first, end - 1 };
 }
 
-void plan_add_missed(struct flow_plan *p, struct flow_range range, int64_t now_ns)
+static void plan_add_missed(struct flow_plan *p, struct flow_range range, int64_t now_ns)
 {
 	ASSERT(range.first > p->missed_through && range.last >= range.first);
 	if (json_array_size(p->ranges) >= PLAN_RANGES_MAX) (void)json_array_remove(p->ranges, 0);
@@ -159,6 +168,19 @@ void plan_add_missed(struct flow_plan *p, struct flow_range range, int64_t now_n
 	p->missed_through = range.last;
 	p->missed_ns = now_ns;
 	p->is_changed = true;
+}
+
+struct flow_range plan_note_missed(
+	struct flow_plan *p, struct stream *s, uint64_t after, uint64_t before, int64_t now_ns)
+{
+	struct flow_range all = { 0 };
+	for (unsigned i = 0; i <= UNUSED_SKIPS_MAX; i++) {
+		const struct flow_range range = plan_find_missed(p, s, after, before, i < UNUSED_SKIPS_MAX);
+		if (!range.first) break;
+		plan_add_missed(p, range, now_ns);
+		all = (struct flow_range) { all.first ? all.first : range.first, range.last };
+	}
+	return all;
 }
 
 void plan_init_restored(struct flow_plan *p, const json_t *saved)

@@ -389,6 +389,7 @@ static void flow_put(struct api_request *r, const struct object *old)
 	(void)json_object_del(change, "accept_loss");
 	json_t *fields = is_good ? flow_fields_merge(old, change, io_wall_ns(r->api->io)) : NULL;
 	struct slice owner = SLICE_NULL;
+	if (fields && !old) flow_naming_mark_new(fields, r->api->stations);
 	is_good = is_good && flow_may_change(r, old, change, fields) &&
 		  flow_settle_owner(r, old, change, fields, &owner) &&
 		  flow_aggregation_allows(fields, old, r->api->stations, &r->error) &&

@@ -173,9 +173,9 @@ static bool run_note_missed(struct flow_run *r, struct station *s, const struct 
 	while (m < end && m->dead_letter_id) m++;
 	if (m == end || r->is_inbox) return false; /* the positions in an inbox take sequences */
 	uint64_t after = u64_max(r->handled_seq, consumer_ended_seq(c));
-	struct flow_range range = plan_find_missed(&r->plan, station_stream(s), after, m->seq);
+	struct flow_range range =
+		plan_note_missed(&r->plan, station_stream(s), after, m->seq, io_wall_ns(r->activity->io));
 	if (!range.first) return false;
-	plan_add_missed(&r->plan, range, io_wall_ns(r->activity->io));
 	flow_activity_error(r->activity,
 		"missed the messages %llu to %llu, which the station removed before they were handled",
 		(unsigned long long)range.first, (unsigned long long)range.last);
@@ -568,6 +568,7 @@ static void run_handle(struct task *t, struct pump *p, const struct pump_msg *ms
 	}
 	r->msgs = msgs;
 	r->msg_count = count;
+	task_set_in_batch(t, !r->feeder); /* an aggregator recognises repeated rows */
 	run_enter(r, RUN_CHECKING);
 	run_check(r);
 }
@@ -656,6 +657,7 @@ static bool run_open_aggregate(struct flow_run *r, const struct object *o, struc
 	if (!r->definition.aggregation.aggregate) return true;
 	if (!flow_aggregation_allows(r->definition.fields, NULL, r->task->stations, e)) return false;
 	json_t *half = (r->is_inbox ? flow_fields_of_results : flow_fields_of_inputs)(r->definition.fields);
+	if (r->is_inbox) r->keys.windows = flow_windows_id(&r->definition);
 	if (r->is_inbox) r->aggregator = aggregator_new(r, &r->definition);
 	flow_definition_deinit(&r->definition);
 	const bool is_valid = flow_definition_init(&r->definition, half, e);

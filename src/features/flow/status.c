@@ -118,11 +118,12 @@ static void status_add_missed(
 	const struct flow_run *r = status->run;
 	uint64_t after = consumer_ended_seq(c);
 	if (r) after = u64_max(after, r->phase == RUN_IDLE ? r->handled_seq : r->msgs[r->msg_count - 1].seq);
-	struct flow_range range = plan_find_missed(&status->plan, station_stream(s), after, UINT64_MAX);
+	const int64_t now_ns = io_wall_ns(activity->io);
+	struct flow_range range = plan_note_missed(&status->plan, station_stream(s), after, UINT64_MAX, now_ns);
 	if (!range.first) return;
-	if (range.last != activity->missed_through) activity->missed_ns = io_wall_ns(activity->io);
+	if (range.last != activity->missed_through) activity->missed_ns = now_ns;
 	activity->missed_through = range.last;
-	plan_add_missed(&status->plan, range, activity->missed_ns);
+	status->plan.missed_ns = activity->missed_ns;
 }
 
 /* Decides the state for all views. A paused flow keeps its trouble, but does not count as waiting. */

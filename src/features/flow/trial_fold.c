@@ -2,9 +2,6 @@
 /* Makes the results that `thebes flow test` shows for a flow that aggregates. */
 #include "trial_fold.h"
 
-#include "thebes/station_messages.h"
-#include "thebes/wire.h"
-
 enum { FOLD_BYTES_MAX = 16 * 1024 * 1024 }; /* of the table, and of the results */
 
 void trial_fold_init(struct trial_fold *f, struct flow_definition *d, struct slice flow, uint64_t seed)
@@ -47,11 +44,9 @@ static void trial_fold_item(struct trial_fold *f, struct flow_item *item)
 static void trial_fold_close(
 	struct trial_fold *f, const struct aggregate_row *row, struct flow_batch *results, int64_t now_ns)
 {
-	struct buf payload = { 0 }, key = { 0 }, header = { 0 };
+	struct buf payload = { 0 }, header = { 0 };
 	if (aggregate_result(f->definition.aggregation.aggregate, row, &payload)) {
-		aggregate_key_print(row->key, &key);
-		if (message_key_is_valid(buf_slice(&key)))
-			(void)header_append(&header, SLICE(KEY_HEADER), buf_slice(&key));
+		flow_result_add_key(&header, row->key, &f->definition);
 		flow_result_mark_problem(&header, f->definition.aggregation.aggregate);
 		const struct flow_msg m = { .subject = buf_slice(&f->subject),
 			.header = flow_batch_copy(results, buf_slice(&header)),
@@ -62,7 +57,6 @@ static void trial_fold_close(
 	}
 	aggregate_table_remove(f->table, row->time_ns, row->key);
 	buf_deinit(&payload);
-	buf_deinit(&key);
 	buf_deinit(&header);
 }
 

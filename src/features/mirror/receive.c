@@ -214,6 +214,17 @@ static uint64_t header_number(struct slice header, struct slice key)
 	return slice_to_u64(header_get(header, key), &number) == OK ? u64_min(number, ORIGIN_SEQ_MAX) : 0;
 }
 
+/* An idle origin that names no time, such as a nats-server, is taken to be complete now. */
+static void feed_note_complete(struct feed *f, struct slice header)
+{
+	const struct slice text = header_get(header, SLICE(SOURCE_COMPLETE_KEY));
+	struct station *s = task_station(f->task);
+	int64_t time_ns = io_wall_ns(feed_io(f));
+	if (!s || !f->is_mirror || f->queue.msgs) return;
+	if (text.n && slice_to_i64(text, &time_ns) != OK) return;
+	if (time_ns > 0) stream_note_complete(station_stream(s), time_ns);
+}
+
 /* A status that only names unused sequences, or epochs, precedes the message that it is about. */
 static void feed_on_heartbeat(struct feed *f, struct slice header)
 {
@@ -249,6 +260,7 @@ static void feed_on_heartbeat(struct feed *f, struct slice header)
 			feed_reconnect(f);
 		} else {
 			feed_on_idle(f, last_seq);
+			feed_note_complete(f, header);
 		}
 		return;
 	}

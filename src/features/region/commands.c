@@ -179,6 +179,7 @@ bool region_fence(const struct region_request *q, struct region_state *s, struct
 	s->role = REGION_FENCED;
 	s->epoch = epoch;
 	s->fenced_by = reply_count(q->body, "side");
+	s->patience_ms = reply_flag(q->body, "awaits_drain") ? TASK_FINISH_NS / NS_PER_MS : 0;
 	s->owes_fence = s->is_unplanned = false;
 	if (!s->is_joining) region_drop_address(s);
 	return true;

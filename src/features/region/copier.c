@@ -2,6 +2,8 @@
 /* The rounds of a copier: its requests, and the origin's state in their answers. */
 #include "copier.h"
 
+#include "thebes/stream/sources.h"
+
 #include "thebes/backoff.h"
 #include "thebes/setbacks.h"
 #include "thebes/stored_user.h"
@@ -289,6 +291,7 @@ static void copier_open_update(struct copier *c, struct station *station)
 	int64_t current_ns = c->position.current_ns;
 	c->position = copy_position_get(s);
 	if (current_ns > c->position.current_ns) c->position.current_ns = current_ns;
+	stream_note_complete(station_stream(station), c->position.current_ns);
 	if (c->update && (c->update->after != after || c->update->term != stream_leader_term(s)))
 		copier_discard_update(c);
 	if (c->update) return;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "thebes/auth_principal.h"
+#include "thebes/flow.h"
 
 #define TICK_NS MILLIS(500)
 #define TICK_SWITCHING_NS MILLIS(50)
@@ -132,6 +133,7 @@ static void keeper_on_fence_answer(struct keeper *k, enum region_role role, uint
 	} else if (keeper_begin_role(k, &next)) {
 		bool has_lost = epoch > k->state.epoch;
 		next.owes_fence = false;
+		next.patience_ms = 0;
 		next.role = has_lost ? REGION_FENCED : next.role;
 		next.epoch = u64_max(epoch, next.epoch);
 		region_drop_address(&next);
@@ -239,6 +241,7 @@ static void keeper_call(struct keeper *k)
 		(json_int_t)s->epoch + (s->role == REGION_PROMOTING), "digest",
 		(json_int_t)reply_count(k->origin, "digest"), "stations", globs_to_json(buf_slice(&s->stations)));
 	if (!regions_level_refusal(k->regions)) reply_set(body, "takes_objects", json_true());
+	if (s->role == REGION_PROMOTING) reply_set(body, "awaits_drain", json_true());
 	reply_set(body, "missing", json_incref(k->missing));
 	keeper_report_self(k, body);
 	char *text = json_dumps(body, JSON_COMPACT);
@@ -291,7 +294,7 @@ static void report_done(struct local_call *q, enum err result, const struct loca
 	json_decref(r->status);
 	r->status = status;
 	r->answered_ns = io_now_ns(keeper_io(r->keeper));
-	if (r->keeper->state.role == REGION_PROMOTING) keeper_pass_soon(r->keeper);
+	if (r->keeper->state.role == REGION_PROMOTING || r->keeper->awaits_flows) keeper_pass_soon(r->keeper);
 }
 
 /* The report of a writable stream does not change, once it has no stray consumers. */
@@ -308,7 +311,7 @@ static void keeper_ask_leader(struct keeper *k, const struct station *s)
 	r->is_wanted = true;
 	json_t *last = keeper_report(k, s);
 	bool is_final = last && !reply_flag(last, "frozen") && !reply_flag(last, "has_strays") && !station_is_frozen(s);
-	if (local_call_is_pending(&r->call) || (is_final && !r->request)) return;
+	if (local_call_is_pending(&r->call) || (is_final && !r->request && !k->awaits_flows)) return;
 	buf_printf(&subject, REGION_API "STREAM.%s", buf_str(&r->name));
 	(void)!local_request(&k->task->client, &r->call,
 		&(struct local_msg) { .subject = buf_slice(&subject), .payload = slice_of_str(r->request) });
@@ -330,6 +333,26 @@ static void keeper_ask_leaders(struct keeper *k)
 	for (size_t i = 0; i < gone_count; i++) report_free(map_del(&k->reports, report_key(gone[i])));
 	mem_free(gone);
 	mem_free(all);
+}
+
+/* The positions of flows in their targets are not copied. So a batch that is written and not acknowledged when the streams
+ * freeze would be written again by the other region. */
+static bool keeper_has_running_flows(const struct keeper *k)
+{
+	if (io_now_ns(keeper_io(k)) - k->started_ns >= MILLIS(k->state.patience_ms)) return false;
+	size_t count;
+	mem_free(objects_list(k->regions->catalogue, SLICE(FLOW_KIND), k->task->account, &count));
+	if (count == 0) return false;
+
+	struct station **all = region_stations(k->task->stations, k->task->account, &count);
+	bool has_running = false;
+	for (size_t i = 0; i < count && !has_running; i++) {
+		if (station_is_frozen(all[i]) || !station_is_in_region(k->regions, all[i], &k->state)) continue;
+		json_t *report = keeper_report(k, all[i]);
+		has_running = !report || reply_flag(report, "runs_flows");
+	}
+	mem_free(all);
+	return has_running;
 }
 
 /* ---- a pass ---- */
@@ -396,7 +419,11 @@ static void keeper_pass(struct io_timer *t)
 	if (k->origin) keeper_adjust_schemas(k);
 	if (k->origin) keeper_adjust_users(k);
 	keeper_adjust_objects(k);
-	keeper_adjust_streams(k);
+	k->awaits_flows = k->awaits_flows && keeper_has_running_flows(k);
+	if (k->awaits_flows)
+		k->is_equal = false;
+	else
+		keeper_adjust_streams(k);
 	keeper_adjust_kept_groups(k);
 	if (k->is_equal && k->origin) k->equal_ns = k->contact_ns;
 	if (k->state.role == REGION_PROMOTING) keeper_try_promotion(k);
@@ -435,6 +462,7 @@ void keeper_start(struct task *t, const struct object *object)
 	list_init(&k->changes);
 	map_init(&k->reports, t->stations->auth->seed, report_key);
 	region_state_load(&k->state, k->regions->catalogue, object->account);
+	k->awaits_flows = k->state.role == REGION_FENCED;
 	if (k->state.role != REGION_NONE || k->state.is_joining) io_timer_start(keeper_io(k), &k->timer, 0);
 }
 

@@ -50,7 +50,8 @@ struct keeper {
 	struct io_timer timer, pass_timer;
 	struct list changes; /* of struct keeper_change (owned) */
 	size_t change_count;
-	bool is_ending;     /* the role is being changed, which restarts the task */
+	bool awaits_flows; /* fenced for a planned switch: the streams stay writable while flows finish their batches */
+	bool is_ending;    /* the role is being changed, which restarts the task */
 	struct map reports; /* name -> struct stream_report (owned) */
 	json_t *origin;     /* owned: the last description; NULL: there is none that may be followed */
 	json_t *missing;    /* owned: the origin's ids of the copies that this description lacks */

@@ -17,6 +17,15 @@ static double lag_seconds(uint64_t ns)
 #define STALE_NS SECONDS(5)
 enum { FAILURES_UNREPORTED = 3 };
 
+/* Also returns true while this node has not applied the fence. */
+static bool station_may_run_shared_flows(const struct regions *all, const struct station *s)
+{
+	const struct slice account = station_account(s)->name;
+	if (station_is_frozen(s)) return false;
+	return !region_is_read_only(all->stations, all->catalogue, account, SLICE_NULL) ||
+	       tasks_are_finishing(all->stations->tasks, account, station_stream_name(s));
+}
+
 void region_stream_status_print(
 	struct buf *b, const struct regions *all, struct station *station, bool was_frozen, struct slice request)
 {
@@ -45,6 +54,7 @@ void region_stream_status_print(
 	json_put_bool(b, "mixed", p.writer && !p.is_whole);
 	json_put_bool(b, "behind", !c || !c->is_current);
 	json_put_bool(b, "has_strays", region_remove_strays(all, station));
+	json_put_bool(b, "runs_flows", station_may_run_shared_flows(all, station));
 	json_put_bool(b, "storing", regions_are_storing(all, station));
 	json_put_bool(b, "drained", c && c->is_drained);
 	local_groups_report(b, all, station, request, common);

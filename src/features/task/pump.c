@@ -321,6 +321,7 @@ static void pump_on_committed(struct pump *p, struct consumer *c)
 	}
 	if (!p->options.handle) return;
 	batch_refresh(p, c);
+	if (p->count == 0) task_set_in_batch(t, false);
 	size_t missing = consumer_pending_count(c) - p->count;
 	if (diag_fault(t->stations->diag, FAULT_bug_pump_overtakes)) missing = 0;
 	if (missing || p->count == 0) {
@@ -379,6 +380,7 @@ void pump_next(struct pump *p)
 	batch_release(p);
 	consumer_log_now(c);
 	if (p->is_memo_new) (void)!pump_propose_memo(p, c); /* else the next commit tries again */
+	task_set_in_batch(p->task, false);
 	pump_pull(p, c, 0);
 }
 

@@ -61,6 +61,7 @@ static void task_enter(struct task *t, enum task_phase to)
 	ASSERT(is_allowed[t->phase][to]);
 	bool was_running = t->phase == TASK_RUNNING;
 	t->phase = to;
+	t->is_in_batch = false;
 	if (to == TASK_PAUSED) t->resume_at_ns = io_now_ns(t->stations->io) + PAUSE_NS;
 	if (!was_running) return;
 	local_close(&t->client);
@@ -113,10 +114,23 @@ void task_note_progress(struct task *t)
 	buf_clear(&t->trouble);
 }
 
+void task_set_in_batch(struct task *t, bool is_in_batch)
+{
+	ASSERT(t->phase == TASK_RUNNING && t->stream.n > 0);
+	t->is_in_batch = is_in_batch;
+}
+
+static bool task_may_finish(const struct task *t)
+{
+	const struct station *s = t->is_in_batch ? stations_find(t->stations, t->account, t->stream) : NULL;
+	return s && !stream_catalogue_config(station_stream(s))->frozen_settings &&
+	       io_now_ns(t->stations->io) - t->standby_since_ns < TASK_FINISH_NS;
+}
+
 /* Returns 0 unless this node leads. */
 static uint64_t task_leader_term(const struct task *t)
 {
-	if (t->is_on_standby) return 0;
+	if (t->is_on_standby && !task_may_finish(t)) return 0;
 	if (t->stream.n == 0) return catalogue_is_leader(t->tasks->catalogue);
 	const struct station *s = stations_find(t->stations, t->account, t->stream);
 	if (!s || !stream_is_leader(station_stream(s)) || (t->tasks->membership && !station_is_trusted(s))) return 0;
@@ -254,6 +268,7 @@ static void tasks_want(struct tasks *tasks, const struct task_kind *kind, const 
 	if (t->revision != o->revision && t->phase != TASK_IDLE) task_enter(t, TASK_IDLE);
 	t->revision = o->revision;
 	t->is_wanted = true;
+	if (!t->is_on_standby) t->standby_since_ns = io_now_ns(tasks->stations->io);
 	t->is_on_standby = !kind->stream_revision && object_is_on_standby(tasks, o);
 	buf_deinit(&key);
 }
@@ -387,6 +402,20 @@ void tasks_add_kind(struct tasks *tasks, const struct task_kind *kind)
 }
 
 void tasks_set_standby(struct tasks *tasks, standby_fn *fn) { tasks->is_on_standby = fn; }
+
+/* The tasks follow the catalogue only after a moment, so it is read here. */
+bool tasks_are_finishing(const struct tasks *tasks, struct slice account, struct slice stream)
+{
+	const struct task *t;
+	for (size_t at = 0; (t = map_next(&tasks->by_key, &at)) != NULL;) {
+		if (t->phase != TASK_RUNNING || !slice_eq(t->stream, stream) || !slice_eq(t->account, account))
+			continue;
+		const struct object *o =
+			object_find(tasks->catalogue, slice_of_str(t->kind->object_kind), account, t->name);
+		if (o && !t->kind->stream_revision && object_is_on_standby(tasks, o)) return true;
+	}
+	return false;
+}
 
 bool object_is_on_standby(const struct tasks *tasks, const struct object *object)
 {

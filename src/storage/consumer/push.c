@@ -215,6 +215,17 @@ void consumer_push_announce_epochs(struct consumer *c)
 	buf_deinit(&b);
 }
 
+/* Returns a time before which the subscriber has got all messages; 0: none. Those in flight have their times already. */
+static int64_t push_complete_ns(struct consumer *c)
+{
+	const struct stream *s = c->set->stream;
+	struct stream_state state;
+	if (!consumer_is_counted(c) || consumer_num_pending(c)) return 0;
+	stream_state(s, &state);
+	const bool has_in_flight = stream_inflight_last_seq(s) > state.last_seq;
+	return stream_complete_ns(s, has_in_flight ? state.last_time_ns : io_wall_ns(c->set->io));
+}
+
 static void push_send_heartbeat(struct push *p)
 {
 	struct consumer *c = p->consumer;
@@ -225,6 +236,7 @@ static void push_send_heartbeat(struct push *p)
 	(void)push_print_unused(&b, c, passed);
 	if (consumer_sends_details(c)) {
 		buf_printf(&b, SOURCE_PENDING_KEY ": %llu\r\n", (unsigned long long)consumer_num_pending(c));
+		buf_printf(&b, SOURCE_COMPLETE_KEY ": %lld\r\n", (long long)push_complete_ns(c));
 		stream_print_epochs_header(&b, c->set->stream);
 	}
 	if (delayed) buf_printf(&b, SOURCE_DELAYED_KEY ": %llu\r\n", (unsigned long long)delayed);

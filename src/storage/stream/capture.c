@@ -77,7 +77,18 @@ static void note_all(struct machine *m)
 	dedup_mark_all(&m->payloads);
 }
 
+enum { INTACT_FROM_FORMAT_LEVEL = 7 };
 enum { DELETION_BYTES = 16, BLOCK_BYTES = 100, SUBJECT_BYTES = 100 }; /* a subject is counted in a block, too */
+
+/* Without it, a restart would make the sequences of delivered delayed messages look like those of removed messages. */
+static void capture_intact_from(struct machine *m, struct state_batch *batch, unsigned format_level)
+{
+	uint8_t value[sizeof m->intact_from];
+	m->stores_intact_from |= m->intact_from && format_level >= INTACT_FROM_FORMAT_LEVEL;
+	if (!m->stores_intact_from) return;
+	le64_put(value, m->intact_from);
+	state_batch_put(batch, SLICE("vi"), slice_of(value, sizeof value));
+}
 
 /* Small parts are written at once. */
 void machine_capture(struct machine *m, struct state_batch *batch, bool all, unsigned format_level)
@@ -94,6 +105,7 @@ void machine_capture(struct machine *m, struct state_batch *batch, bool all, uns
 	capture_erasures(m, batch, &value);
 	origin_table_capture(&m->origins, batch, all);
 	machine_capture_epochs(m, batch, all);
+	capture_intact_from(m, batch, format_level);
 	manifest_capture(&m->manifest, batch, all);
 	buf_deinit(&value);
 	/* Reserve about the size of the batch: a batch that grows to many MiB would be copied each time it doubles. */
@@ -272,6 +284,14 @@ static enum err restore_payload_key(struct machine *m, struct slice v)
 	return OK;
 }
 
+static enum err restore_intact_from(struct machine *m, struct slice v)
+{
+	if (v.n != sizeof m->intact_from) return ERR_CORRUPT;
+	m->intact_from = le64_get(v.p);
+	m->stores_intact_from = true;
+	return OK;
+}
+
 static enum err restore_erasures(struct machine *m, struct slice v)
 {
 	if (v.n == 0 || v.n % 16 || m->erasures.count) return ERR_CORRUPT;
@@ -329,7 +349,9 @@ enum err machine_restore(struct machine *m, struct slice key, struct slice value
 			       : ERR_CORRUPT;
 	case 't': return key.n == 9 ? restore_expiries(m, state_key_number(key), value) : ERR_CORRUPT;
 	case 'u': return key.n == 9 ? expiries_restore(&m->schedules, state_key_number(key), value) : ERR_CORRUPT;
-	case 'v': return key.n == 9 ? expiries_restore(&m->delayed, state_key_number(key), value) : ERR_CORRUPT;
+	case 'v':
+		if (slice_eq(key, SLICE("vi"))) return restore_intact_from(m, value);
+		return key.n == 9 ? expiries_restore(&m->delayed, state_key_number(key), value) : ERR_CORRUPT;
 	default: return ERR_CORRUPT;
 	}
 }

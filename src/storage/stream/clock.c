@@ -2,6 +2,8 @@
 /* Notices that stored times are ahead of the leader's clock, and bounds the age of such messages. */
 #include "stream_internal.h"
 
+#include "thebes/stream/sources.h"
+
 static int64_t clock_monotonic_ns(const struct stream *s) { return (int64_t)io_now_ns(s->options.io); }
 
 static struct age_bound age_bound_now(const struct stream *s)
@@ -107,4 +109,18 @@ void clock_turn_end(struct stream *s)
 	}
 	c->highest_ns = 0;
 	if (c->review.done_to < c->ahead.last) clock_review_continue(s);
+}
+
+/* ---- the time up to which a stream is complete ---- */
+
+void stream_note_complete(struct stream *s, int64_t time_ns) { s->complete_ns = time_ns; }
+
+int64_t stream_complete_ns(const struct stream *s, int64_t now_ns)
+{
+	const struct machine *m = &s->machine;
+	if (!m->config.is_mirror && !m->config.frozen_settings) return now_ns;
+
+	const bool is_in_order = !m->config.frozen_settings; /* a region's copy may be in a mixed state */
+	const int64_t known_ns = is_in_order && m->last_time_ns > s->complete_ns ? m->last_time_ns : s->complete_ns;
+	return known_ns < now_ns ? known_ns : now_ns;
 }

@@ -106,9 +106,10 @@ struct machine {
 	struct manifest manifest;
 	struct erasures erasures; /* in the state store, not in the hash: each replica finishes at its own time */
 	bool erasures_dirty, erasures_captured;
-	/* No message from this sequence on has been removed; 0: not known. Neither stored nor in the hash. */
+	/* No message from this sequence on has been removed; 0: not known. Not in the hash. */
 	uint64_t intact_from;
-	struct removal_log removals; /* likewise */
+	bool stores_intact_from;
+	struct removal_log removals; /* neither stored nor in the hash */
 	struct buf last_msg_id;
 	int64_t time_ns; /* the highest of all records */
 	int64_t first_time_ns, last_time_ns;

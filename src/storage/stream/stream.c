@@ -334,6 +334,7 @@ static void stream_on_lead(void *owner, bool leading, uint64_t term)
 	s->term = term;
 	s->leading = leading && !s->closing;
 	s->leader_since_ns = s->leading ? io_wall_ns(s->options.io) : 0;
+	s->complete_ns = 0;
 	clock_lead(s);
 	stream_inflight_reset(s);
 	subject_limit_reset(s);

@@ -194,6 +194,7 @@ struct stream {
 	struct list finds;         /* of struct find_last */
 	struct list subject_scans; /* of struct stream_subject_scan */
 	struct list views, holds;  /* of struct stream_view; of struct stream_hold */
+	int64_t complete_ns;       /* stream_note_complete */
 	char *tier_trouble;        /* owned; NULL: none */
 	int64_t tier_trouble_since_ns;
 	uint64_t tier_kept_count;

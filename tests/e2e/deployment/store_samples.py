@@ -576,6 +576,30 @@ class FlowCounts:
         flow_shows(admin, "big", lag=0, read=6, written=4, unmatched=2)
 
 
+class Meanings:
+    """Level 7: the versions that a station has had, the distinct keys of an aggregate, and the sequence of a delivered delayed message."""
+
+    async def write(self, site):
+        admin = site.start()
+        stations(admin, "orders", "totals", "later")
+        for version, symbols in enumerate((["NEW", "PAID"], ["NEW", "CANCELLED", "PAID"]), 1):
+            admin("schema", "add", "state", "-", "--type", "avro", input=json.dumps({"type": "record", "name": "Order", "fields": [
+                {"name": "state", "type": {"type": "enum", "name": "State", "symbols": symbols}}]}))
+            admin("schema", "activate", "state", str(version))
+            admin("schema", "attach", "state", "orders")
+            admin("produce", "orders", "\x02")
+        admin("flow", "add", "totals", "--from", "later", "--group-by", "payload.k", "--window", "none", "--select", "n = count(*)", "--to", "totals", "--paused")
+        admin("produce", "later", '{"k":"42"}', "--delay", "1s")
+        stored(admin, "later", 1)
+
+    async def check(self, site):
+        admin = site.start()
+        assert admin("query", "orders", "--select", "s = payload.state", "--csv").split() == ["s", "PAID", "CANCELLED"]
+        admin("flow", "resume", "totals")
+        flow_shows(admin, "totals", written=1, missed=0)
+        assert r'"\"42\""' in admin("consume", "totals", "--from", "1", "--json")
+
+
 class FlowNumbers:
     """Level 7: a plan with doubles and the choices of libm, and a window in a zone with distinct values and wide sums."""
 
@@ -602,7 +626,7 @@ class FlowNumbers:
         assert (day["window_start"][10:], day["kinds"], day["spread"], day["tiny"]) == ("T00:00:00+09:00", 2, 1.73205080756888, 9e-50)
 
 
-SAMPLES = {"flow-counts": FlowCounts(), "flow-numbers": FlowNumbers(),
+SAMPLES = {"flow-counts": FlowCounts(), "flow-numbers": FlowNumbers(), "meanings": Meanings(),
            "flows": Flows(), "encrypted": Encrypted(), "mqtt": Mqtt(), "tier": Tier(), "findings": Findings(), "region": Region(), "jwt": Jwt(),
            "work-queue": WorkQueue(), "epochs": Epochs(), "mqtt-roles": MqttRoles(), "mqtt-will": MqttWill(), "upgraded": Upgraded(), "sources": Sources(), "backups": Backups()}
 

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 
 from harness import free_port
-from model.sites import NO_ANSWER, Retry, Site, patiently
+from model.sites import NO_ANSWER, PASSWORD, Retry, Site, patiently
 from model.views import messages_of, pages_of
 
 HOUR, DAY = 3600, 86_400
@@ -109,3 +109,13 @@ class Shop(Site):
         """Returns the reasons of the flow's dead letters by sequence."""
         await self.flow(lambda flow: flow["dead_letters"] == count and flow["lag"] == 0)
         return {row["seq"]: row["reason"] for row in await pages_of(self, "DLS.LIST.orders$1", "dead_letters")}
+
+    async def stop_and_start(self):
+        for node in self.nodes:
+            node.stop()
+        await self.restart(*self.nodes)
+
+    async def follow(self, origin, url=None, *options):
+        """Makes this site a copy of another region."""
+        url = url or f"nats-leaf://127.0.0.1:{origin.leaf_ports[0]}"
+        await self.command("region", "follow", url, *options, "--login", "admin", "--secret-file", "-", input=PASSWORD)

@@ -40,10 +40,6 @@ async def load(site):
         await task
 
 
-async def follow(site, origin):
-    await site.command("region", "follow", f"nats-leaf://127.0.0.1:{origin.leaf_ports[0]}", "--login", "admin", "--secret-file", "-", input=PASSWORD)
-
-
 async def check_first_hour(site, *more):
     """The results must be those of the messages that this site has."""
     await site.produce(sale("s0"))
@@ -77,7 +73,7 @@ async def test_another_region_continues_the_open_windows(shop, make_shop, how):
     await shop.api("STREAM.PURGE.orders$1")
     other = await make_shop()
     async with load(shop):
-        await follow(other, shop)
+        await other.follow(shop)
     if how == "--force":
         await shop.has_keys(21)
         for stream in ("orders$1", "flow~f"):
@@ -93,10 +89,10 @@ async def test_a_copied_flow_keeps_its_window_there_and_back(shop, make_shop):
     await shop.add_flow(start="new")
     await shop.produce(sale("a", 1))
     other = await make_shop()
-    await follow(other, shop)
+    await other.follow(shop)
     for site, key in ((other, "b"), (shop, "c")):
         if site is shop:
-            await follow(shop, other)
+            await shop.follow(other)
         await site.command("region", "promote", "--planned")
         await site.produce(sale("a", 1), sale(key, 5))
         await site.flow(lambda flow: flow["lag"] == 0 and flow["state"] == "running")
@@ -232,7 +228,7 @@ async def test_state_counts_against_the_memory_budget(make_shop):
     await site.add_flow(select=["size = length(last(payload.note))"])
     flow = await site.flow(lambda flow: flow["lag"] == 0 and flow["read"] == count)
     assert flow["aggregate"]["state_bytes"] < budget
-    reasons = await site.reasons(flow["dead_letters"])
+    reasons = await site.reasons(flow["failed"])
     assert reasons and all("memory" in reason for reason in reasons.values())
     assert sorted([r["key"] for r in await site.results_at(1)] + [seq - 1 for seq in reasons]) == list(range(count))
 

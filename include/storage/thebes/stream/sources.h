@@ -28,9 +28,10 @@ enum { FORMER_SOURCES_MAX = 256, SOURCE_NOTE_LAST_TIME = 5 };
 /* Headers of the status messages that an origin sends to a mirror or source. */
 #define SOURCE_UNUSED_FIRST_KEY "Thebes-Unused-First" /* these sequences have had no message, so none is lost */
 #define SOURCE_UNUSED_LAST_KEY "Thebes-Unused-Last"
-#define SOURCE_PENDING_KEY "Thebes-Pending-Count" /* messages that the origin has not sent yet */
-#define SOURCE_EPOCHS_KEY "Thebes-Epochs"         /* epochs_print; also in the answer about the consumer */
-#define SOURCE_DELAYED_KEY "Thebes-Delayed-Count" /* delayed messages that wait in the origin */
+#define SOURCE_PENDING_KEY "Thebes-Pending-Count"  /* messages that the origin has not sent yet */
+#define SOURCE_EPOCHS_KEY "Thebes-Epochs"          /* epochs_print; also in the answer about the consumer */
+#define SOURCE_COMPLETE_KEY "Thebes-Complete-Time" /* stream_complete_ns if nothing is pending, else 0 */
+#define SOURCE_DELAYED_KEY "Thebes-Delayed-Count"  /* delayed messages that wait in the origin */
 
 /* All texts are owned, and NULL if they are empty. */
 struct stream_source {
@@ -52,6 +53,10 @@ struct stream;
 struct stream_req;
 /* Appends the line of SOURCE_EPOCHS_KEY, unless the stream has no epochs. */
 void stream_print_epochs_header(struct buf *b, const struct stream *s);
+/* On the leader: returns a time such that the stream will get no more messages that were stored before it; 0: none is
+ * known. That is `now_ns`, except in a mirror or a region's copy, whose messages keep the times of their origin. */
+int64_t stream_complete_ns(const struct stream *s, int64_t now_ns);
+void stream_note_complete(struct stream *s, int64_t time_ns); /* by the task that copies; until the leader changes */
 const char *stream_level_refusal(const struct stream *s, unsigned level); /* as log_format_level_refusal */
 /* Removes the jobs of a work queue from `first` up to `end` - 1 that stream_consumer_ops.may_remove selects. */
 void stream_sweep_jobs(struct stream *s, uint64_t first, uint64_t end, struct stream_req *r);

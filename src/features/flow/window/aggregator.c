@@ -8,7 +8,6 @@
 #include "thebes/setbacks.h"
 
 #include "thebes/consumer_status.h"
-#include "thebes/station_messages.h"
 #include "thebes/wire.h"
 
 #define POLL_NS MILLIS(100)
@@ -290,10 +289,8 @@ static void aggregator_log_mismatch(
 	run_log(g->run, DIAG_WARN, "has ", buf_slice(&g->run->activity->last_error.text));
 }
 
-static struct epochs_match aggregator_match_epochs(
-	struct flow_aggregator *g, const struct window_feed *feed, struct window_source *source)
+static struct epochs_match window_feed_match_epochs(const struct window_feed *feed, const struct window_source *source)
 {
-	if (source->group != feed->group) window_store_read_epochs(&g->store, source, feed->group);
 	struct epochs own = source->epochs;
 	own.last_seq = source->lanes[0].position;
 	return epochs_compare(&own, &feed->request.epochs);
@@ -304,8 +301,10 @@ static void aggregator_note_epochs(
 	struct flow_aggregator *g, const struct window_feed *feed, const struct window_folding *f, uint64_t before_seq)
 {
 	const struct task *t = g->run->task;
-	if (!epochs_have_same_list(&f->source->epochs, &feed->request.epochs)) {
+	const bool is_outdated = f->source->epochs.count && f->source->epochs_generation != f->source->generation;
+	if (is_outdated || !epochs_have_same_list(&f->source->epochs, &feed->request.epochs)) {
 		f->source->epochs = feed->request.epochs;
+		f->source->epochs_generation = f->source->generation;
 		g->store.moved = f->source;
 	}
 	const struct station *s =
@@ -331,9 +330,10 @@ static bool aggregator_fold_request(struct flow_aggregator *g, struct window_fee
 	struct slice rest = slice_from(buf_slice(&feed->inputs), feed->at);
 	struct window_input in;
 	bool has_added = false;
+	if (f.source->group != feed->group) window_store_read_epochs(&g->store, f.source, feed->group);
 	window_folding_begin(&f, now_ns);
 	const uint64_t before_seq = f.source->lanes[0].position;
-	f.match = aggregator_match_epochs(g, feed, f.source);
+	f.match = window_feed_match_epochs(feed, f.source);
 	while (g->state.work < work_end && !window_store_is_full(&g->store) &&
 		window_input_take(g->state.aggregate, &rest, &in)) {
 		if (!f.batch.is_resent) feed->progress_ns = time_min(in.stored_ns, feed->request.clock_ns);
@@ -393,7 +393,7 @@ static void aggregator_add_result(struct flow_aggregator *g, struct buf *header,
 {
 	char hops[U64_TEXT_MAX];
 	buf_clear(header);
-	if (message_key_is_valid(key)) (void)header_append(header, SLICE(KEY_HEADER), key);
+	flow_result_add_key(header, key, &g->definition);
 	if (g->hops) (void)header_append(header, SLICE(FLOW_HOPS_HEADER), slice_of(hops, u64_text(hops, g->hops)));
 	if (result.n > g->store.piece_bytes) {
 		(void)header_append(header, SLICE(FLOW_ERROR_HEADER), SLICE("the result is too large to be stored"));

@@ -7,6 +7,7 @@
 #include "thebes/backoff.h"
 #include "thebes/consumer_owned.h"
 #include "thebes/consumer_status.h"
+#include "thebes/stream/sources.h"
 
 #define FEEDER_CALL_NS (2 * AGGREGATOR_ANSWER_NS)
 #define FEEDER_RETRY_MIN_NS MILLIS(10)
@@ -112,7 +113,7 @@ static void feeder_judge(struct flow_feeder *f, struct flow_item *item, unsigned
 	if (verdict != VERDICT_FAILED) item->failure = SLICE_NULL;
 	if (verdict < VERDICT_KINDS && reasons[verdict]) flow_item_fail(&f->run->batch, item, "%s", reasons[verdict]);
 	item->is_stored = !item->failure.n && !item->is_tombstone;
-	counts[FLOW_COUNT_late] += verdict == VERDICT_CLOSED || (verdict == VERDICT_FAILED && item->is_late);
+	counts[FLOW_COUNT_late] += verdict == VERDICT_CLOSED || (item->is_late && verdict <= VERDICT_FAILED);
 	counts[FLOW_COUNT_over_limit] += verdict == VERDICT_KEYS || verdict == VERDICT_MEMORY;
 	if (!item->is_resent && item->time_ns > 0) f->progress_ns = item->time_ns;
 }
@@ -238,18 +239,19 @@ static void feeder_mark_done(struct stream_req *req)
 	mem_free(mark);
 }
 
-/* A mark costs a commit, so it is made only when the aggregator waits for one. */
+/* A mark costs a commit, so it is made only when the aggregator waits for one. A mirror that has nothing to read may still
+ * get messages with old times. */
 static void feeder_report_done(struct local_call *call, enum err result, const struct local_msg *m)
 {
 	struct flow_feeder *f = CONTAINER_OF(call, struct flow_feeder, report);
 	struct slice answer = result == OK ? m->payload : SLICE_NULL;
-	const int64_t now_ns = io_wall_ns(f->io);
-	if (!feeder_take_answer(f, &answer) || f->wanted_ns <= f->progress_ns || f->wanted_ns > now_ns || f->mark ||
-		!feeder_is_idle(f))
-		return;
+	if (!feeder_take_answer(f, &answer) || f->wanted_ns <= f->progress_ns || f->mark || !feeder_is_idle(f)) return;
 	struct station *s = task_station(f->run->task);
+	const int64_t complete_ns = stream_complete_ns(station_stream(s), io_wall_ns(f->io));
+	if (f->wanted_ns > complete_ns) return;
+
 	f->mark = NEW(struct feeder_mark);
-	*f->mark = (struct feeder_mark) { f, { .done = feeder_mark_done }, now_ns };
+	*f->mark = (struct feeder_mark) { f, { .done = feeder_mark_done }, complete_ns };
 	if (stream_propose_consumer(station_stream(s), SLICE_NULL, &f->mark->req) != OK) {
 		mem_free(f->mark);
 		f->mark = NULL;
@@ -257,7 +259,6 @@ static void feeder_report_done(struct local_call *call, enum err result, const s
 	station_mark_dirty(s);
 }
 
-/* A mirror that catches up is idle between two batches, and still gets messages with old times. */
 static void feeder_on_timer(struct io_timer *timer)
 {
 	struct flow_feeder *f = CONTAINER_OF(timer, struct flow_feeder, timer);

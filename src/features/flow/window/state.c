@@ -228,7 +228,7 @@ bool window_take(struct window_state *s, struct window_taking *t, struct buf *re
 	t->count++;
 	t->digest = hash_bytes(row.key.p, row.key.n, t->digest ^ (uint64_t)row.time_ns);
 	s->work += row_work(&row);
-	if (result && aggregate_result(s->aggregate, &row, result)) aggregate_key_print(row.key, key);
+	if (result && aggregate_result(s->aggregate, &row, result)) buf_append_slice(key, row.key);
 	if (!s->every_ns) return true;
 	closed_add(s, aggregate_window_end(s->aggregate, row.time_ns));
 	aggregate_table_remove(s->table, row.time_ns, row.key);

@@ -76,6 +76,7 @@ struct window_source {
 	/* Not part of the changes, which move to other streams: the epochs of the messages in order, in this group. */
 	uint64_t group;
 	struct epochs epochs;
+	uint64_t epochs_generation; /* in which they were stored */
 };
 
 struct window_state {
@@ -118,7 +119,7 @@ void window_folding_end(struct window_folding *f); /* leaves no change if nothin
 struct window_taking {
 	uint64_t count, digest;
 };
-/* Appends the entry's result, unless `having` rejects it, and its key; both may be NULL. Returns false without an entry. */
+/* Appends the entry's result, unless `having` rejects it, and its key as JSON; both may be NULL. Returns false without an entry. */
 must_check bool window_take(struct window_state *s, struct window_taking *t, struct buf *result, struct buf *key);
 void window_taking_end(const struct window_taking *t, struct buf *changes);
 

@@ -5,7 +5,7 @@
  *   flow~NAME.state.copy   its number in the copy, the next bytes of the copy
  *   flow~NAME.state.base   the next number of the log, the first sequence and the count of a complete copy
  *
- * The epochs of each source are those of the origin flow~NAME.read. */
+ * The epochs of each source are those of the origin flow~NAME.read, whose first word is the generation of its plan. */
 #include "store.h"
 
 #include "thebes/stream/frozen.h"
@@ -165,10 +165,15 @@ static struct origin store_origin(const struct window_store *w, uint64_t group)
 	return (struct origin) { buf_slice(&w->origin_name), group };
 }
 
+/* A region keeps its origins while it copies the state of another, whose plan has another generation. Their epochs are
+ * then older than the position, and would make repeated rows look like those of a new history. */
 void window_store_read_epochs(struct window_store *w, struct window_source *source, uint64_t group)
 {
+	const struct origin_note note =
+		stream_origin_note(station_stream(task_station(w->task)), store_origin(w, group));
 	source->group = group;
-	source->epochs = stream_origin_note(station_stream(task_station(w->task)), store_origin(w, group)).epochs;
+	source->epochs_generation = note.words[0];
+	source->epochs = note.words[0] == source->generation ? note.epochs : (struct epochs) { 0 };
 }
 
 /* ---- writing ---- */
@@ -177,13 +182,14 @@ void window_store_read_epochs(struct window_store *w, struct window_source *sour
 static void store_propose_epochs(struct window_store *w, struct stream *s)
 {
 	const struct epochs *epochs = &w->moved->epochs;
+	const struct origin_note note = { .words = { w->moved->epochs_generation }, .epochs = *epochs };
 	const struct origin origin = store_origin(w, w->moved->group);
 	w->moved = NULL;
 	if (!stream_origin(s, origin).generation &&
 		stream_origin_at(s, STREAM_ORIGINS_MAX - IN_FLIGHT_MAX, &(struct origin) { 0 }))
 		return;
-	enum err e = stream_restore_origin(s, origin, (struct origin_position) { epochs->count > 0, epochs->last_seq },
-		&(struct origin_note) { .epochs = *epochs });
+	enum err e = stream_restore_origin(
+		s, origin, (struct origin_position) { epochs->count > 0, epochs->last_seq }, &note);
 	ASSERT(e == OK); /* stream_entry_begin has made space */
 }
 

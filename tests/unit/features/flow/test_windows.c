@@ -146,6 +146,43 @@ static void no_stream_stores_the_requests_of_sources(void **state)
 	assert_int_equal(bed_number(&bed, "$JS.API.STREAM.INFO.C", "last_seq"), 0);
 }
 
+static void different_keys_have_different_headers(void **state)
+{
+	static const char *const keys[][2] = { { "42", "42" }, { "'42'", "\"42\"" }, { "true", "true" },
+		{ "'true'", "\"true\"" }, { "''", "\"\"" }, { "'a '", "\"a \"" }, { "' a'", "\" a\"" }, { "'a'", "a" },
+		{ "'null'", "\"null\"" }, { "'[1,2]'", "\"[1,2]\"" }, { "'[a]'", "[a]" }, { "'007'", "007" },
+		{ "'\\'42\\''", "\\\"42\\\"" } };
+	struct buf payload = { 0 };
+	(void)state;
+	ask(ADD, TOTALS "}", "'state':'running'");
+	for (size_t i = 0; i < COUNT_OF(keys); i++, buf_clear(&payload)) {
+		buf_printf(&payload, "{'k':%s}", keys[i][0]);
+		send_input(buf_str(&payload));
+		settle();
+		expect_header("A", i + 1, "Thebes-Key", keys[i][1]);
+	}
+	buf_deinit(&payload);
+}
+
+static void a_message_that_is_late_for_one_of_its_windows_counts_as_late(void **state)
+{
+	(void)state;
+	clock_begin_hour();
+	run_for(SECONDS(10));
+	ask(ADD,
+		COUNTS "'from':['S'],'window':'2h','every':'1h','time':'stored_time - payload.age',"
+		       "'remove':['payload.window_start','payload.window_end']}",
+		"'state':'running'");
+	send_input("{'k':1,'age':0}");
+	send_input("{'k':2,'age':60}");
+	send_input("{'k':3,'age':7200}");
+	settle();
+	ask(INFO, "", "'failed':1,'unreadable':0,'late':2");
+	clock_move(2);
+	settle();
+	expect_payloads("A", "{'key':1,'n':1} {'key':2,'n':1} {'key':1,'n':1} ");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -157,6 +194,8 @@ int main(void)
 		STORY(a_log_with_a_gap_stops_the_flow_until_it_gets_a_start),
 		STORY(totals_that_feed_themselves_end_in_a_dead_letter),
 		STORY(no_stream_stores_the_requests_of_sources),
+		STORY(different_keys_have_different_headers),
+		STORY(a_message_that_is_late_for_one_of_its_windows_counts_as_late),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -19,10 +19,11 @@ pytestmark = pytest.mark.thebes
 def batches():
     first, _, last = os.environ.get("THEBES_MQTT_SEEDS", "0-249" if os.environ.get("THEBES_TEST_FULL") else "0-11").partition("-")
     seeds = range(int(first), int(last or first) + 1)
-    return [seeds[at:at + BATCH_SIZE] for at in range(0, len(seeds), BATCH_SIZE)]
+    for part in (seeds[at:at + BATCH_SIZE] for at in range(0, len(seeds), BATCH_SIZE)):
+        yield pytest.param(part, id=f"{part[0]}-{part[-1]}", marks=pytest.mark.xdist_group(f"mqtt{part[0]}"))
 
 
-@pytest.fixture(scope="module", params=batches(), ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
+@pytest.fixture(scope="module", params=list(batches()))
 def batch(request):
     """The scenarios, and a list for their records, which the set-ups share."""
     return [Scenario(seed) for seed in request.param], []

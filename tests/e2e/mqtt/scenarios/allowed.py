@@ -15,7 +15,7 @@ def optional_of(scenario, clients):
 
 
 def has_window(scenario, name):
-    return name in scenario.devices and "window" in scenario.devices[name].limits
+    return name in scenario.devices and scenario.devices[name].has_window
 
 
 def merge_copies(deliveries):

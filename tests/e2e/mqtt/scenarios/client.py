@@ -25,7 +25,7 @@ from mqtt_wire import (
     packet,
     parse,
 )
-from scenarios.draw import HALF_HOUR
+from scenarios.draw import HALF_HOUR, MEDIUM
 
 REFUSED = 0x80
 
@@ -91,10 +91,12 @@ def packet_bounds(data, at):
 
 
 class Recorder(Client):
-    """Lasts over the connections of a client id. Topics are recorded without `prefix`."""
+    """Lasts over the connections of a client id. Topics are recorded without `prefix`.
 
-    def __init__(self, name, prefix, on_event):
-        self.name, self.prefix, self.on_event = name, prefix, on_event
+    With a window it acknowledges at once each message that can expire, since Mosquitto would give its place to another."""
+
+    def __init__(self, name, prefix, on_event, has_window=False):
+        self.name, self.prefix, self.on_event, self.has_window = name, prefix, on_event, has_window
         self.version, self.last_id, self.wire, self.acks = 5, 0, None, "all"
         self.deliveries, self.answers, self.problems = [], [], []
         self.is_paused = self.is_leaving = False
@@ -106,6 +108,7 @@ class Recorder(Client):
         self.unacked = {}    # packet id: its delivery, without a PUBACK or PUBREC
         self.received = []   # ids with a PUBREC, and without a PUBREL on this connection
         self.released = []   # ids with a PUBREL, and without a PUBCOMP
+        self.urgent = set()  # ids whose acknowledgements it does not withhold
         self.owed = []       # unacked ids that have not come again on this connection
         self.unreleased = {}  # own packet id with QoS 2: its message and version
         self.options = {}    # of its filters
@@ -185,10 +188,11 @@ class Recorder(Client):
 
     def send_acks(self):
         """Sends all that `acks` does not withhold."""
-        while self.released and self.acks != "no PUBCOMP":
-            self.ack(PUBCOMP, self.released.pop(0))
+        for id in [id for id in self.released if self.acks != "no PUBCOMP" or id in self.urgent]:
+            self.released.remove(id)
+            self.ack(PUBCOMP, id)
             self.has_acked = True
-        for id in [id for id in self.unacked if id not in self.owed and self.acks != "none"]:
+        for id in [id for id in self.unacked if id not in self.owed and (self.acks != "none" or id in self.urgent)]:
             self.ack_delivery(id)
 
     # ---- receiving ----
@@ -242,6 +246,8 @@ class Recorder(Client):
                 self.problems.append(f"{delivery} without DUP, but with the id of an unfinished delivery")
         if p.qos:
             self.unacked[p.id] = delivery
+            if self.has_window and p.properties.get("expiry", MEDIUM + 1) <= MEDIUM:
+                self.urgent.add(p.id)
             self.send_acks()
 
     def check_repeat(self, id, delivery):

@@ -75,8 +75,6 @@ class Device:
     is_online: bool = False
     is_paused: bool = False
     acks: str = "all"
-    has_withheld: bool = False  # its session may have unacknowledged deliveries
-    must_ack: bool = False      # and these may have expired
     session: int = 0
     will: Message | None = None
     delay: int = 0
@@ -86,6 +84,10 @@ class Device:
     @property
     def overlaps(self):
         return self.filters == FILTERS
+
+    @property
+    def has_window(self):
+        return "window" in self.limits
 
     def granted(self, topic):
         return [qos for pattern, qos in self.subscriptions.items() if matches(pattern, topic)]
@@ -210,9 +212,7 @@ class Scenario:
         device.will = self.draw_message(device, is_will=True) if not is_plain and self.chance(0.5) else None
         # The order of wills that are due together is open, so only one device delays its will.
         device.delay = self.one_of(0, SHORT, LONG) if device.will and device.version == 5 and device.name == "A" else 0
-        # Mosquitto does not repeat an expired delivery, so its window would have more room.
-        device.acks = self.draw_acks(device) if not is_plain and not device.must_ack and self.chance(0.15) else "all"
-        device.has_withheld, device.must_ack = device.acks != "all", False
+        device.acks = self.draw_acks(device) if not is_plain and self.chance(0.15) else "all"
         device.is_online, device.will_due = True, None
         self.add("connect", device, version=device.version, node=self.random.randrange(3), clean=is_clean, session=device.session,
                  will=device.will, delay=device.delay, acks=device.acks if device.acks != "all" else None,
@@ -243,7 +243,7 @@ class Scenario:
 
     def subscribe(self, device):
         # The order of retained messages is open, and would decide which of them fill the window.
-        if "window" in device.limits:
+        if device.has_window:
             self.set_acks(device, "all")
         filters, has_id = {}, device.version == 5 and self.chance(0.5)
         useful = [each for each in device.filters if any(matches(each, topic) for topic in self.topics)] or device.filters
@@ -265,12 +265,11 @@ class Scenario:
     def set_acks(self, device, acks):
         if acks != device.acks:
             self.add("set_acks", device, acks=acks)
-        device.acks, device.has_withheld = acks, acks != "all"
-        device.must_ack &= device.has_withheld
+        device.acks = acks
 
     def change_acks(self, device):
-        if device.acks == "none" and not device.overlaps and self.chance(0.5):
-            self.add("ack_one", device, newest=self.chance(0.5) and "window" in device.limits)
+        if device.acks == "none" and self.chance(0.5):
+            self.add("ack_one", device, newest=self.chance(0.5))
         else:
             self.set_acks(device, self.draw_acks(device) if device.acks == "all" else "all")
 
@@ -333,7 +332,6 @@ class Scenario:
         if common == "hour":
             self.now += HOUR
             for device in self.devices.values():
-                device.must_ack = device.has_withheld
                 if device.will_due is not None and device.will_due < self.now:
                     device.will = device.will_due = None
         if common:

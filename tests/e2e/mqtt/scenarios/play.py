@@ -106,7 +106,7 @@ class Player:
 
     def client(self, name):
         if name not in self.clients:
-            self.clients[name] = self.CLIENT(self.prefix + name, self.prefix, self.on_event)
+            self.clients[name] = self.CLIENT(self.prefix + name, self.prefix, self.on_event, allowed.has_window(self.scenario, name))
         return self.clients[name]
 
     def device_of(self, client):
@@ -165,9 +165,9 @@ class Player:
         client.send_acks()
 
     async def ack_one(self, client, newest):
-        """Takes a delivery with QoS 1 out of its order, or the oldest. Retained messages have no fixed order, so the oldest must be alone."""
+        """Acknowledges the oldest delivery, or the newest with QoS 1."""
         ids = [id for id, delivery in client.unacked.items() if delivery.qos == 1 or not newest]
-        if ids and ("window" in self.device_of(client).limits or len(ids) == 1):
+        if ids:
             client.ack_delivery(ids[-1 if newest else 0])
 
     async def pause(self, client):
@@ -253,7 +253,7 @@ class MosquittoPlayer(Player):
     async def has_stalled(self, client):
         """Behind an expired message the window stays unused until the next SUBSCRIBE. Returns true if that has brought more."""
         device = self.device_of(client)
-        if not device or "window" not in device.limits or not self.broker.hour_count:
+        if not device or not device.has_window or not self.broker.hour_count:
             return False
         client.ask(SUBSCRIBE, client.props() + text("nothing") + b"\0", times=self.scenario.expiring_count)
         await self.round_trip([client])

@@ -91,7 +91,7 @@ class Broker:
 
 
 class Mosquitto(Broker):
-    """It sends a copy for each matching subscription, since with 3.1.1 its only copy would not have the highest QoS."""
+    """It sends a copy for each matching subscription, since with 3.1.1 its only copy would not have the highest QoS (MQTT-3.3.5-1)."""
     process = None
 
     async def start(self):

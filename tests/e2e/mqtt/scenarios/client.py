@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """A strict client for asyncio, which records what it receives, and can withhold acknowledgements.
 
-It checks by itself the rules that need no second broker: packet ids, DUP, topic aliases, and that a resumed session
-gets its unacknowledged packets again, in their order."""
+It checks by itself the rules that need no second broker: packet ids, DUP, topic aliases, its window, and that a resumed
+session gets its unacknowledged packets again, in their order."""
 import asyncio
 import socket
 import struct
@@ -95,8 +95,8 @@ class Recorder(Client):
 
     With a window it acknowledges at once each message that can expire, since Mosquitto would give its place to another."""
 
-    def __init__(self, name, prefix, on_event, has_window=False):
-        self.name, self.prefix, self.on_event, self.has_window = name, prefix, on_event, has_window
+    def __init__(self, name, prefix, on_event, window=None):
+        self.name, self.prefix, self.on_event, self.window = name, prefix, on_event, window
         self.version, self.last_id, self.wire, self.acks = 5, 0, None, "all"
         self.deliveries, self.answers, self.problems = [], [], []
         self.is_paused = self.is_leaving = False
@@ -246,9 +246,14 @@ class Recorder(Client):
                 self.problems.append(f"{delivery} without DUP, but with the id of an unfinished delivery")
         if p.qos:
             self.unacked[p.id] = delivery
-            if self.has_window and p.properties.get("expiry", MEDIUM + 1) <= MEDIUM:
+            if self.window and p.properties.get("expiry", MEDIUM + 1) <= MEDIUM:
                 self.urgent.add(p.id)
+            self.check_window()
             self.send_acks()
+
+    def check_window(self):
+        if self.window and len(self.unacked) - len(self.owed) + len(self.received) + len(self.released) > self.window:
+            self.problems.append(f"more unfinished deliveries than its receive maximum of {self.window}")
 
     def check_repeat(self, id, delivery):
         if self.owed[:1] != [id] or self.unacked[id][:5] != delivery[:5]:
@@ -270,6 +275,9 @@ class MosquittoRecorder(Recorder):
     def refuses(self, qos):
         """A PUBREC that refuses a message would shrink Mosquitto's window for good."""
         return qos == 1 and super().refuses(qos)
+
+    def check_window(self):
+        """Mosquitto exceeds a window of more than one."""
 
     def skip_repeats(self, count):
         """Mosquitto discards an expired message also after its delivery has begun, and then repeats nothing of it (MQTT-4.4.0-1)."""

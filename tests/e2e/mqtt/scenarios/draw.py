@@ -146,7 +146,7 @@ class Scenario:
         aliases = {"aliases": 2} if self.chance(0.3) else {}
         return self.one_of(
             Device(name, 4, FILTERS, {}), Device(name, 5, FILTERS, aliases), Device(name, 4, disjoint, {}),
-            Device(name, 5, disjoint, {**aliases, "window": self.one_of(1, 2, 3)}),
+            Device(name, 5, disjoint, {**aliases, "window": self.one_of(1, 1, 1, 2, 3)}),
             Device(name, 5, disjoint, {**aliases, **self.one_of({}, {"packet": PACKET_BYTES_MAX})}),
             Device(name, self.one_of(4, 5), disjoint, {}, is_slow=self.chance(0.5)))
 
@@ -179,13 +179,16 @@ class Scenario:
         return [self.draw_message(device, qos_max) for _ in range(self.one_of(1, 1, 2, 3, 6))]
 
     def draw_acks(self, device):
+        if device.limits.get("window", 1) > 1:  # Mosquitto exceeds such a window after an acknowledgement (MQTT-3.3.4-9)
+            return "refusals"
         return self.one_of("none", "none", "no PUBCOMP", "refusals" if device.version == 5 else "none")
 
     def draw_slot(self, slot):
         self.begin(slot)
         device = self.random.choice(list(self.devices.values()))
         weights = {self.publish: 9, self.subscribe: 18 if slot < 4 else 4, self.unsubscribe: 1, self.connect: 3, self.close: 4,
-                   self.change_acks: 3, self.flood: 3 * device.is_slow, self.change_group: 5 * bool(self.group)}
+                   self.change_acks: 3, self.flood: 3 * device.is_slow, self.congest: 8 if device.has_window else 1,
+                   self.change_group: 5 * bool(self.group)}
         action = self.random.choices(list(weights), list(weights.values()))[0]
         self.resume(device)
         if not device.is_online and action not in (self.connect, self.change_group):
@@ -211,7 +214,7 @@ class Scenario:
         device.session = self.one_of(0, SHORT, MEDIUM, LONG, FOREVER) if device.version == 5 else 0 if is_clean else FOREVER
         device.will = self.draw_message(device, is_will=True) if not is_plain and self.chance(0.5) else None
         # The order of wills that are due together is open, so only one device delays its will.
-        device.delay = self.one_of(0, SHORT, LONG) if device.will and device.version == 5 and device.name == "A" else 0
+        device.delay = self.one_of(0, SHORT, SHORT, LONG) if device.will and device.version == 5 and device.name == "A" else 0
         device.acks = self.draw_acks(device) if not is_plain and self.chance(0.15) else "all"
         device.is_online, device.will_due = True, None
         self.add("connect", device, version=device.version, node=self.random.randrange(3), clean=is_clean, session=device.session,
@@ -273,14 +276,27 @@ class Scenario:
         else:
             self.set_acks(device, self.draw_acks(device) if device.acks == "all" else "all")
 
-    def flood(self, device):
-        """Another device publishes more than the socket of a paused one takes."""
+    def prepare_sender(self, device):
+        """Returns another device, whose messages this one may get."""
         sender = self.random.choice([each for each in self.devices.values() if each is not device])
         self.resume(sender)
         if not sender.is_online:
             self.connect(sender)
         if not device.subscriptions:
             self.subscribe(device)
+        return sender
+
+    def congest(self, device):
+        """The device withholds its acknowledgements for a burst of messages."""
+        sender = self.prepare_sender(device)
+        self.set_acks(device, self.draw_acks(device))
+        self.add("publish", sender, messages=[self.draw_message(sender) for _ in range(6)])
+        if device.acks == "none" and self.chance(0.5):
+            self.add("ack_one", device)
+
+    def flood(self, device):
+        """Another device publishes more than the socket of a paused one takes."""
+        sender = self.prepare_sender(device)
         device.is_paused = True
         self.add("pause", device)
         messages = [self.draw_message(sender) for _ in range(12)]
@@ -330,6 +346,9 @@ class Scenario:
         if common == "restart":
             self.prepare_restart()
         if common == "hour":
+            for device in self.devices.values():
+                if device.is_online and device.delay and self.chance(0.5):
+                    self.close(device, "lost")
             self.now += HOUR
             for device in self.devices.values():
                 if device.will_due is not None and device.will_due < self.now:

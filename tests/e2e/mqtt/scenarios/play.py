@@ -106,7 +106,8 @@ class Player:
 
     def client(self, name):
         if name not in self.clients:
-            self.clients[name] = self.CLIENT(self.prefix + name, self.prefix, self.on_event, allowed.has_window(self.scenario, name))
+            device = self.scenario.devices.get(name)
+            self.clients[name] = self.CLIENT(self.prefix + name, self.prefix, self.on_event, device and device.limits.get("window"))
         return self.clients[name]
 
     def device_of(self, client):
@@ -164,7 +165,7 @@ class Player:
         client.acks = acks
         client.send_acks()
 
-    async def ack_one(self, client, newest):
+    async def ack_one(self, client, newest=False):
         """Acknowledges the oldest delivery, or the newest with QoS 1."""
         ids = [id for id, delivery in client.unacked.items() if delivery.qos == 1 or not newest]
         if ids:
@@ -239,11 +240,13 @@ class MosquittoPlayer(Player):
             client.ping()
         await self.until(lambda: not any(client.awaited for client in clients))
 
-    async def settle(self, step):
-        clients = self.readers()
+    async def drain(self, clients):
         while clients:
             await self.round_trip(clients)
             clients = [client for client in clients if client.has_acked or await self.has_stalled(client)]
+
+    async def settle(self, step):
+        await self.drain(self.readers())
         for client in self.readers():
             client.skip_repeats(len(client.owed))
             client.received = []
@@ -252,8 +255,7 @@ class MosquittoPlayer(Player):
 
     async def has_stalled(self, client):
         """Behind an expired message the window stays unused until the next SUBSCRIBE. Returns true if that has brought more."""
-        device = self.device_of(client)
-        if not device or not device.has_window or not self.broker.hour_count:
+        if not client.window or not self.broker.hour_count:
             return False
         client.ask(SUBSCRIBE, client.props() + text("nothing") + b"\0", times=self.scenario.expiring_count)
         await self.round_trip([client])
@@ -272,7 +274,9 @@ class MosquittoPlayer(Player):
         self.wills[client] = will, bool(delay and session)
 
         await super().connect(client, version, node, clean, session, will, delay if session else 0, acks)
-        await self.publish(client, then)
+        if then:
+            await self.drain([client])
+            await self.publish(client, then)
 
     def published(self):
         """Returns the topic and name of each message so far."""

@@ -8,7 +8,7 @@ import pytest
 from cli_run import good, lines, thebes
 from harness import until
 from mqtt_wire import PUBACK, PUBREC, port_config
-from replicas import Nodes
+from replicas import Nodes, stream_info
 
 pytestmark = pytest.mark.thebes
 
@@ -88,10 +88,12 @@ async def test_device_answers_a_request_and_a_monitor_is_no_responder(serve, joi
     assert (await inbox.next_msg(60)).data == b"done"
 
 
-def test_stopped_node_publishes_its_wills_before_its_clients_move(make_server, join):
+async def test_stopped_node_publishes_its_wills_before_its_clients_move(make_server, connect, join):
     nodes = Nodes(make_server, config="stations { default_replicas: 3 }\n" + port_config()).start()
-    gateway = join(nodes[0], will=("status", "offline", 1, True))
-    assert nodes[0].stop() == 0 and gateway.last_words() == 0x8b
-    panel = join(nodes[1])
+    join(nodes[0])  # creates the store
+    leader = nodes[(await stream_info(await connect(nodes[0]), "mqtt~store"))["cluster"]["leader"]]
+    gateway = join(leader, will=("status", "offline", 1, True))
+    assert leader.stop() == 0 and gateway.last_words() == 0x8b
+    panel = join(nodes.others(leader)[0])
     panel.subscribe("status")
     assert [(p.payload, p.retain) for p in panel.drain()] == [(b"offline", True)]

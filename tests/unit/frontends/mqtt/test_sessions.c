@@ -104,6 +104,7 @@ static void output_of_a_paused_leader_does_not_return(void **state)
 		sim_net_cut(s->sim, s->nodes[(paused + i) % 3].machine, s->nodes[paused].machine, SIM_CUT_STALL);
 	device_publish(sender, (struct message) { "t", "once", .qos = 2 });
 	site_run(s, MILLIS(50));
+	sim_net(s->sim)->split_ppm = 0; /* it reads the commit and the interest of its successor in one turn */
 	sim_node_pause(s->nodes[paused].machine, SECONDS(6));
 	sim_net_heal(s->sim);
 	site_run(s, SECONDS(15));

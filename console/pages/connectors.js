@@ -9,6 +9,7 @@ import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
 import { act } from "../ui/toast.js";
 import { editConnector } from "./connectors/form.js";
+import { showWarnings } from "./connectors/warnings.js";
 
 const CONNECTORS_A_PAGE = 100;
 
@@ -29,6 +30,7 @@ const testConnector = (name) =>
 	act(
 		async () => {
 			const result = await send("POST", path("connectors/{connector}/test", name));
+			if (result.warnings?.length) await showWarnings(`Warnings of connector ${name}`, result.warnings);
 			if (!result.success) throw new Error(result.failure);
 		},
 		{ done: `Connector ${name} works`, command: command("connector test", [name]) },

@@ -14,6 +14,7 @@ import { empty, loaded } from "../ui/states.js";
 import { table } from "../ui/table.js";
 import { errorText, toast } from "../ui/toast.js";
 import { commaList, none, stationNames, twoLines } from "./common.js";
+import { showWarnings } from "./connectors/warnings.js";
 import { flowHref } from "./flow/describe.js";
 import { runAsField } from "./owners.js";
 
@@ -204,8 +205,9 @@ function createEditor(base) {
 		run("save", async (fields) => {
 			const name = base?.name ?? form.values.name;
 			const given = Object.entries(fields).filter(([key, value]) => value !== "" || key in (base?.definition ?? {}));
-			await send(base ? "PATCH" : "POST", path("flows/{flow}", name), { body: { ...Object.fromEntries(given), expected_revision: base?.revision } });
+			const saved = await send(base ? "PATCH" : "POST", path("flows/{flow}", name), { body: { ...Object.fromEntries(given), expected_revision: base?.revision } });
 			toast(`${base ? "Changed" : "Added"} ${name}`, { tone: "good" });
+			if (saved.warnings) await showWarnings(`Warnings of flow ${name}`, saved.warnings);
 			go(flowHref(name));
 		});
 

@@ -41,6 +41,7 @@ void node_tasks_open(struct node *n)
 	js->api.tiers = n->tiers =
 		tiers_new(&(struct tiers_parts) { &n->conf, &n->net, &js->stations, js->catalogue, n->role });
 	flows_set_connectors(js->api.flows, &connector_source_ops, &connector_sink_ops, n->connectors);
+	flows_set_inspector(js->api.flows, &connector_inspector_ops);
 	flows_set_caller(js->api.flows, &connector_call_ops, &n->conf);
 }
 

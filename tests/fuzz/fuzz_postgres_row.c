@@ -19,15 +19,18 @@ static void parameter_check(struct slice json)
 
 static void message_plan(const struct flow_msg *msg, const char *key, bool takes_changes)
 {
+	struct postgres_sequence sequence = { "s.q", .min = 1, .max = INT32_MAX };
 	struct postgres_column columns[] = {
 		{ SLICE("b"), "b", "bytea", .base = BASE_BYTEA, .is_required = true },
 		{ SLICE("d"), "d", "document", .base = BASE_JSONB, .is_domain = true },
-		{ SLICE("g"), "g", "numeric", .is_generated = true },
-		{ SLICE("id"), "id", "integer", .is_identity = true },
+		{ SLICE("g"), "g", "numeric", .is_generated = true, .generation = "(id + 1)" },
+		{ SLICE("id"), "id", "integer", .is_identity = true, .feeds_key = strcmp(key, "g") == 0,
+			.sequence = &sequence },
 		{ SLICE("j"), "j", "json", .base = BASE_JSON },
 		{ SLICE("thebes_id"), "thebes_id", "text", .is_unique = true },
 	};
-	struct postgres_table table = { "s.t", columns, COUNT_OF(columns), .is_ordinary = true };
+	struct postgres_table table = { "s.t", columns, COUNT_OF(columns), .is_ordinary = true,
+		.has_rules = msg->payload.n % 2 };
 	struct postgres_planner planner;
 	struct postgres_row row;
 	struct buf why = { 0 };

@@ -49,6 +49,7 @@ struct connectors *connectors_new(const struct connectors_parts *parts);
 extern const struct flow_source_ops connector_source_ops;
 extern const struct flow_sink_ops connector_sink_ops;
 extern const struct flow_call_ops connector_call_ops; /* for flows_set_caller */
+extern const struct flow_inspector_ops connector_inspector_ops;
 
 /* These five accept NULL. */
 void connectors_reload(struct connectors *all); /* ends all connections if the operator's list has changed */
@@ -71,12 +72,14 @@ struct json_t *connector_flows(const struct catalogue *catalogue, struct slice a
 /* Returns the kinds of this server, with their schemes and options. */
 struct json_t *connector_kinds_describe(void);
 
-/* The caller's memory until `done` or connector_test_cancel, zeroed except for `done`. */
+/* The caller's memory until `done` or connector_test_cancel, zeroed except for its first three members. */
 struct connector_test {
 	/* `failure` is NULL if the other system has accepted the connection and the login. The test is then cancelled. */
 	void (*done)(struct connector_test *t, const char *failure);
-	struct worker_log log; /* read only: the findings */
-	struct link *link;     /* private */
+	struct json_t *warnings; /* borrowed: an array that gets a text for each finding that needs a remedy */
+	struct json_t *samples;  /* borrowed: gets those of a source (struct flow_port_inspection); may be NULL */
+	struct worker_log log;   /* read only: the other findings */
+	struct link *link;       /* private */
 };
 /* Connects, and changes nothing. `resource` may be empty. Returns false with *e set if the test does not start. */
 must_check bool connector_test_start(struct connectors *all, const struct object *connector, struct slice resource,

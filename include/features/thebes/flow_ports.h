@@ -182,10 +182,31 @@ void flow_source_batch(struct flow_port *port, const struct flow_msg *msgs, size
 void flow_source_missed(struct flow_port *port, uint64_t count, struct slice reason, bool is_first);
 void flow_source_set_lag(struct flow_port *port, struct source_lag lag); /* at any time */
 
+/* ---- an inspection: the checks of a source or sink when its flow is saved ---- */
+
+/* The caller's memory. Its arrays are borrowed until `done` or `cancel`. */
+struct flow_port_inspection {
+	void (*done)(struct flow_port_inspection *call);
+	bool is_source;
+	bool is_unordered;       /* the flow reads a station with several partitions */
+	struct json_t *warnings; /* gets a text with its remedy for each finding */
+	/* A source appends texts: payloads that stand for the messages of each table or the like. A sink finds those that reach
+	 * it, as objects with "payload", and with "resource" if that is computed. */
+	struct json_t *samples;
+	void *state; /* of the port's module; NULL unless the call is in progress */
+};
+/* The ports have no client, and are borrowed only during a function. */
+struct flow_inspector_ops {
+	bool (*can_inspect)(const struct flow_port *port);
+	void (*start)(const struct flow_port *port, struct flow_port_inspection *call); /* changes nothing outside */
+	void (*cancel)(struct flow_port_inspection *call); /* also of a call that is not in progress */
+};
+
 /* ---- connecting, when the node starts; the operations and contexts must outlive the tasks ---- */
 
 void flows_set_step(struct flows *flows, const struct flow_step_ops *ops, void *context);
 void flows_set_connectors(
 	struct flows *flows, const struct flow_source_ops *source, const struct flow_sink_ops *sink, void *context);
+void flows_set_inspector(struct flows *flows, const struct flow_inspector_ops *ops); /* with their context */
 
 #endif

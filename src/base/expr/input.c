@@ -5,6 +5,7 @@
 #include "thebes/schema_read.h"
 
 enum { KEEP_BYTES = 1024 * 1024, ALLOC_WORK = 30, NOT_JSON_WORK = 200 };
+enum { PARSE_BYTE_WORK = 24, PARSE_WORK_MAX = EXPR_WORK_MAX / 2 };
 
 struct expr_input *expr_input_new(void)
 {
@@ -94,11 +95,23 @@ const char *expr_input_problem(const struct expr_input *in)
 	return schema_budget_is_spent(&in->budget) ? NULL : in->problem;
 }
 
+/* A dense document could use up the budget before any of its fields is read. So a parse has an allowance by its size, and
+ * costs the expressions at most half of their work. A node of format level 6 has none, and must choose the same target. */
 static bool input_parse_json(struct expr_input *in, struct slice json)
 {
 	struct schema_error error;
 	in->json = json;
-	return json_tape_parse(&in->tape, json, &in->budget, &error);
+	if (in->dialect != EXPR_DIALECT_DOUBLES || in->budget.left < PARSE_WORK_MAX)
+		return json_tape_parse(&in->tape, json, &in->budget, &error);
+
+	const int64_t allowance = in->budget.left + PARSE_BYTE_WORK * (int64_t)json.n;
+	struct schema_budget own = { allowance };
+	const bool is_json = json_tape_parse(&in->tape, json, &own, &error);
+	if (schema_budget_is_spent(&own))
+		in->budget = own;
+	else
+		in->budget.left -= (int64_t)u64_min((uint64_t)(allowance - own.left), PARSE_WORK_MAX);
+	return is_json;
 }
 
 static bool text_begins_container(struct slice text)

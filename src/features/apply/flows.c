@@ -151,8 +151,11 @@ static void flow_verify(struct apply_job *job, struct apply_entry *e)
 
 static void flow_written(struct apply_job *job, struct apply_entry *e, json_t *answer)
 {
+	const json_t *warnings = json_object_get(answer, "warnings");
 	if (apply_check(job, e, answer) && reply_is(answer, "state", "waiting"))
 		apply_warn(job, e, "it waits: %s", reply_text(answer, "trouble"));
+	for (size_t i = 0; i < json_array_size(warnings); i++)
+		apply_warn(job, e, "%s", json_string_value(json_array_get(warnings, i)));
 	apply_owner_warn(job, e, answer);
 }
 

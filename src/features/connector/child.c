@@ -154,14 +154,6 @@ static bool child_handle(struct driver_child *c, struct child_call *call)
 	return is_done;
 }
 
-/* After an operation that has succeeded, for example with a second address. */
-static void child_forget_failure(struct driver_child *c)
-{
-	child_lock(&c->mutex);
-	buf_clear(&c->failure);
-	child_unlock(&c->mutex);
-}
-
 /* Returns when an operation has failed. */
 static void child_serve(struct driver_child *c)
 {
@@ -172,7 +164,7 @@ static void child_serve(struct driver_child *c)
 			: c->is_reading ? !child_read(c)
 					: ops->idle && !ops->idle(&c->driver))
 			return;
-		child_forget_failure(c);
+		driver_forget_failure(&c->driver); /* such as that of a first address */
 		if (child_now_ms() - alive_ms < IDLE_MS) continue;
 		worker_child_write(c->worker, CONNECTOR_ALIVE, SLICE_NULL);
 		alive_ms = child_now_ms();
@@ -201,15 +193,28 @@ static const char *pem_file_fill(struct driver_child *c, int file, const char *t
 	return arena_strndup(&c->definition.texts, path, strlen(path));
 }
 
+/* The text is empty except in a test. */
+static bool child_inspect(struct driver_child *c, struct slice text)
+{
+	const struct driver_ops *ops = c->definition.kind->driver;
+	uint32_t side, is_unordered;
+	if (text.n == 0 || !ops->inspect) return true;
+	const bool is_valid = frame_take_number(&text, &side) && frame_take_number(&text, &is_unordered);
+	ASSERT(is_valid);
+	driver_forget_failure(&c->driver);
+	return ops->inspect(&c->driver, &(struct driver_inspection) { (enum connector_role)side, is_unordered, text });
+}
+
 static bool child_open(struct driver_child *c, struct slice body, const int files[PEM_FILE_COUNT])
 {
-	enum { FIELDS, RESOURCE, ACCOUNT, FLOW, ID, POSITION, TEXT_COUNT };
+	enum { FIELDS, RESOURCE, ACCOUNT, FLOW, ID, POSITION, INSPECTION, TEXT_COUNT };
 	struct connector_definition *definition = &c->definition;
 	struct driver *d = &c->driver;
 	struct slice texts[TEXT_COUNT];
-	uint32_t role, is_computed, format_level, msg_bytes_max;
+	uint32_t role, is_computed, format_level, msg_bytes_max, has_distinct_keys;
 	bool is_valid = frame_take_number(&body, &role) && frame_take_number(&body, &is_computed) &&
-			frame_take_number(&body, &format_level) && frame_take_number(&body, &msg_bytes_max);
+			frame_take_number(&body, &format_level) && frame_take_number(&body, &msg_bytes_max) &&
+			frame_take_number(&body, &has_distinct_keys);
 	for (size_t i = 0; i < TEXT_COUNT; i++) is_valid = is_valid && frame_take_text(&body, &texts[i]);
 	ASSERT(is_valid);
 	json_t *fields = js_json_load_reply(texts[FIELDS]);
@@ -227,9 +232,11 @@ static bool child_open(struct driver_child *c, struct slice body, const int file
 		.cert_file = pem_file_fill(c, files[1], definition->tls_cert),
 		.key_file = pem_file_fill(c, files[2], definition->tls_key),
 		.msg_bytes_max = msg_bytes_max,
-		.format_level = format_level };
+		.format_level = format_level,
+		.has_distinct_keys = has_distinct_keys };
 	c->batch.msg_bytes_max = msg_bytes_max;
-	return ops->open(d) && (role != CONNECTOR_SOURCE || !ops->seek || ops->seek(d, texts[POSITION]));
+	return ops->open(d) && child_inspect(c, texts[INSPECTION]) &&
+	       (role != CONNECTOR_SOURCE || !ops->seek || ops->seek(d, texts[POSITION]));
 }
 
 /* The arguments are those of process_link_open; kind and name are only for `ps`. */
@@ -258,7 +265,7 @@ int connector_worker_main(struct worker_child *worker, int argc, char **argv)
 		worker_child_unfit(worker, "its worker cannot start a thread");
 	if (child_open(&c, buf_slice(&body), files)) {
 		worker_child_write(worker, CONNECTOR_OPENED, SLICE_NULL);
-		child_forget_failure(&c);
+		driver_forget_failure(&c.driver);
 		child_serve(&c);
 	}
 	child_lock(&c.mutex);

@@ -45,6 +45,27 @@ void driver_log(struct driver *d, const char *format, ...)
 	va_end(args);
 }
 
+void driver_forget_failure(struct driver *d)
+{
+	struct driver_child *c = driver_child_of(d);
+	child_lock(&c->mutex);
+	buf_clear(&c->failure);
+	child_unlock(&c->mutex);
+}
+
+void driver_warn(struct driver *d, const char *format, ...)
+{
+	va_list args;
+	va_start(args, format);
+	driver_send_text(d, CONNECTOR_WARNING, &(struct buf) { 0 }, format, args);
+	va_end(args);
+}
+
+void driver_add_sample(struct driver *d, struct slice payload)
+{
+	if (payload.n <= d->msg_bytes_max) worker_child_write(driver_child_of(d)->worker, CONNECTOR_SAMPLE, payload);
+}
+
 void driver_reject(struct driver *d, size_t index, const char *format, ...)
 {
 	struct buf body = { 0 };

@@ -188,10 +188,20 @@ static void test_timed_out(struct io_timer *t)
 	link_fail(CONTAINER_OF(t, struct link, test_timer), "no answer within %d seconds", CONNECTOR_TEST_S);
 }
 
+void link_set_inspection(struct link *l, enum connector_role side, bool is_unordered, const json_t *samples)
+{
+	ASSERT(l->test && !l->is_open);
+	buf_clear(&l->inspection);
+	buf_append_le32(&l->inspection, side);
+	buf_append_le32(&l->inspection, is_unordered);
+	if (json_array_size(samples)) (void)json_dump_append(&l->inspection, samples, JSON_COMPACT);
+}
+
 bool connector_test_start(struct connectors *all, const struct object *connector, struct slice resource,
 	struct connector_test *t, struct js_error *e)
 {
 	unsigned count = 0;
+	ASSERT(t->done && t->warnings);
 	if (!all || all->is_closed) return js_error_set(e, JS_UNAVAILABLE, NULL);
 	if (!connector_accepts(connector, CONNECTOR_TEST, resource, e)) return false;
 	LIST_EACH (at, &all->links) {
@@ -205,6 +215,7 @@ bool connector_test_start(struct connectors *all, const struct object *connector
 	l->test = t;
 	l->test_timer.fire = test_timed_out;
 	memcpy(l->id, "thebes_test", sizeof "thebes_test");
+	link_set_inspection(l, CONNECTOR_TEST, false, NULL);
 	io_timer_start(l->io, &l->test_timer, SECONDS(CONNECTOR_TEST_S));
 	link_schedule(l);
 	return true;

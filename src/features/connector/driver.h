@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* driver — the part of a connector that uses another system's library. It runs in a worker, so it may block and start threads.
  *
- *   a test:    open
+ *   a test:    open ─> inspect
  *   a sink:    open ─> write, write …
  *   a source:  open ─> seek ─> read, read …, and in between `synced` for each batch
  *   a probe:   open, as in a test ─> measure
@@ -36,12 +36,23 @@ struct driver {
 	size_t msg_bytes_max; /* of header and payload of a source's message. See driver_emit */
 	/* Of the store when the process began: an older server must be able to read a position. */
 	unsigned format_level;
+	bool has_distinct_keys; /* the flow gives no KEY_HEADER that different rows could share; older flows keep theirs */
+};
+
+/* What a test is for. The members are those of struct flow_port_inspection. */
+struct driver_inspection {
+	enum connector_role side; /* of the flow that is being saved; CONNECTOR_TEST for `connector test` */
+	bool is_unordered;
+	struct slice samples; /* for a sink, as JSON; may be empty */
 };
 
 struct driver_ops {
 	size_t state_bytes;
 	/* Loads the library, connects and logs in. In a test it also checks the resource, if there is one, and changes nothing. */
 	bool (*open)(struct driver *d);
+	/* Checks the other system for a test, or for a flow that is being saved, and changes nothing. Fails if a flow could not
+	 * run, and calls driver_warn for other findings. The role is CONNECTOR_TEST. NULL: `open` is the whole test. */
+	bool (*inspect)(struct driver *d, const struct driver_inspection *request);
 	/* Returns true once the target has all messages durably, except those of driver_reject. They may be repeats. */
 	bool (*write)(struct driver *d, const struct flow_msg *msgs, size_t count);
 	/* Continues behind the position. Empty: there is none. NULL for a source without positions: what it gives to
@@ -66,6 +77,12 @@ struct driver_ops {
 bool driver_fail(struct driver *d, const char *format, ...) printf_like(2, 3);
 /* Adds a line to the flow's log, or to the result of a test ("PostgreSQL 15.4"). From any thread. */
 void driver_log(struct driver *d, const char *format, ...) printf_like(2, 3);
+/* Discards the reason of a driver_fail that the operation has got over. */
+void driver_forget_failure(struct driver *d);
+/* In `inspect`: a finding, with its remedy. */
+void driver_warn(struct driver *d, const char *format, ...) printf_like(2, 3);
+/* In `inspect` of a source: a JSON payload that stands for some of its messages, with which the flow's sink is checked. */
+void driver_add_sample(struct driver *d, struct slice payload);
 /* In `write`: the target will never accept this message, so it becomes a dead letter. At most once for an index. */
 void driver_reject(struct driver *d, size_t index, const char *format, ...) printf_like(3, 4);
 /* In `write`: the first `count` messages are durable in the target or rejected. If the write then fails or is killed, only the

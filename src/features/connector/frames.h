@@ -9,8 +9,9 @@
 
 enum connector_frame {
 	/* to the worker */
-	CONNECTOR_OPEN =
-		WORKER_FRAME_FIRST, /* role, is_computed, level, limit of a message; fields, resource, account, flow, id, position */
+	/* role, is_computed, level, limit of a message, has_distinct_keys; fields, resource, account, flow, id, position, and
+	 * the inspection of a test */
+	CONNECTOR_OPEN = WORKER_FRAME_FIRST,
 	CONNECTOR_WRITE, /* the members of each struct flow_msg */
 	CONNECTOR_READ,  /* the limit of bytes */
 	CONNECTOR_SYNCED,
@@ -30,6 +31,8 @@ enum connector_frame {
 	CONNECTOR_LAG,     /* the members of struct source_lag, of 8 bytes each */
 	CONNECTOR_MEASURED,
 	CONNECTOR_STALLED, /* the reason; it ends a write or a read */
+	CONNECTOR_WARNING, /* a finding of a test */
+	CONNECTOR_SAMPLE,  /* a payload */
 };
 
 void frame_put_text(struct buf *to, struct slice text);

@@ -6,7 +6,7 @@
 #include "driver.h"
 #include "thebes/json.h"
 
-enum { REASON_BYTES_MAX = 600 };
+enum { REASON_BYTES_MAX = 600, WARNINGS_MAX = 100, SAMPLES_BYTES_MAX = 1024 * 1024 };
 
 static const struct link_ops *link_ops_of(const struct link *l)
 {
@@ -156,6 +156,26 @@ void link_log(struct link *l, const char *format, ...)
 	buf_deinit(&line);
 }
 
+bool link_add_warning(struct link *l, struct slice text)
+{
+	struct buf line = { 0 };
+	if (!l->test) return false;
+	link_print(l, &line, "%.*s", SLICE_FMT(text));
+	if (json_array_size(l->test->warnings) < WARNINGS_MAX)
+		(void)json_array_append_new(l->test->warnings, json_string(buf_str(&line)));
+	buf_deinit(&line);
+	return true;
+}
+
+bool link_add_sample(struct link *l, struct slice payload)
+{
+	if (!l->test) return false;
+	l->sample_bytes += payload.n;
+	if (l->test->samples && payload.n && l->sample_bytes <= SAMPLES_BYTES_MAX)
+		(void)json_array_append_new(l->test->samples, json_stringn((const char *)payload.p, payload.n));
+	return true;
+}
+
 void link_missed(struct link *l, uint64_t count, const char *format, ...)
 {
 	struct buf reason = { 0 };
@@ -293,7 +313,8 @@ static bool link_check_rules(const struct link *l, struct buf *why)
 	if ((l->is_probe && !connector_kind_can_measure(l->definition.kind)) ||
 		(l->is_call && !connector_kind_can_answer(l->definition.kind)))
 		buf_append_str(why, "its settings have changed");
-	if (l->is_probe && l->definition.kind->driver && workers_are_full(l->parts->workers))
+	if ((l->is_probe || (l->test && l->flow.n)) && l->definition.kind->driver &&
+		workers_are_full(l->parts->workers))
 		buf_append_str(why, "a probe does not displace the worker of another account");
 	if (l->role != CONNECTOR_SINK || l->test) return why->n == 0;
 	const struct flow_port *port = CONTAINER_OF(l->waiting.next, struct connector_port, link_by_waiting)->port;
@@ -430,7 +451,7 @@ struct link *link_new(struct connectors *all, enum connector_role role, struct s
 void link_free(struct link *l)
 {
 	struct buf *owned[] = { &l->account, &l->flow, &l->name, &l->resource, &l->fields, &l->position, &l->batch.msgs,
-		&l->failure };
+		&l->failure, &l->inspection };
 	ASSERT(list_is_empty(&l->ports) && list_is_empty(&l->waiting));
 	link_forget_definition(l);
 	list_remove_if_linked(&l->step.link);

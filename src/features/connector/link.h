@@ -26,7 +26,9 @@ struct link {
 	char id[LINK_ID_BYTES];                   /* see struct driver */
 	struct buf fields;                        /* JSON, with the secrets */
 	struct buf position;                      /* of a source: behind its last batch. At `open` that is durable */
-	struct source_batch batch;                /* of the read in progress */
+	struct buf inspection;  /* of a test: `side`, `is_unordered` and then `samples` of struct driver_inspection */
+	bool has_distinct_keys; /* see struct driver */
+	struct source_batch batch; /* of the read in progress */
 	/* Set by the kind. The first messages of the write in progress that are done or rejected: link_fail does not repeat
 	 * them. */
 	size_t done_count;
@@ -51,6 +53,7 @@ struct link {
 	bool has_missed;  /* since it was opened */
 	bool is_open, is_stale, is_test_over;
 	size_t unsynced_count, orphaned_count; /* batches; those of them that were read before the last close */
+	size_t sample_bytes;                   /* that a test has got */
 	struct io_task step;
 	struct io_timer test_timer;
 };
@@ -75,6 +78,9 @@ void link_fail(struct link *l, const char *format, ...) printf_like(2, 3);
 void link_stall(struct link *l, struct slice reason); /* ends the call in the same way, but the link stays open */
 void link_log(struct link *l, const char *format, ...) printf_like(2, 3);
 void link_passed(struct link *l);
+/* As driver_warn and driver_add_sample. They return false outside a test. */
+must_check bool link_add_warning(struct link *l, struct slice text);
+must_check bool link_add_sample(struct link *l, struct slice payload);
 struct flow_port *link_first_port(const struct link *l);
 /* Fills an empty buffer with a text that is short, and has no secrets. */
 void link_print(const struct link *l, struct buf *to, const char *format, ...) printf_like(3, 4);

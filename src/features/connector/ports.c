@@ -3,6 +3,7 @@
 #include <openssl/sha.h>
 
 #include "connector_internal.h"
+#include "driver.h"
 #include "thebes/flow.h"
 #include "thebes/flow_call.h"
 #include "thebes/http.h"
@@ -11,6 +12,12 @@ static const struct object *port_connector(const struct flow_port *port)
 {
 	const struct connectors *all = port->context;
 	return object_find(all->parts.catalogue, SLICE(CONNECTOR_KIND), port->account, port->name);
+}
+
+static const struct object *port_flow(const struct flow_port *port)
+{
+	const struct connectors *all = port->context;
+	return object_find(all->parts.catalogue, SLICE(FLOW_KIND), port->account, port->flow);
 }
 
 static flow_compute_fn *sink_port_rule(const struct flow_port *port, struct slice option)
@@ -51,8 +58,7 @@ static void port_id_print(char id[LINK_ID_BYTES], const struct flow_port *port, 
 	struct slice options = port->resource;
 	const struct slice resource = http_split(&options, '?');
 	const struct slice parts[] = { port->account, port->flow, port->name, resource };
-	const struct connectors *all = port->context;
-	const struct object *flow = object_find(all->parts.catalogue, SLICE(FLOW_KIND), port->account, port->flow);
+	const struct object *flow = port_flow(port);
 	uint8_t digest[SHA256_DIGEST_LENGTH];
 	struct buf text = { 0 };
 	buf_append_byte(&text, (uint8_t)role);
@@ -76,7 +82,7 @@ static struct link *sink_link_find(const struct flow_port *port, const char *id)
 	if (!kind || !kind->driver) return NULL;
 	LIST_EACH (at, &all->links) {
 		struct link *l = CONTAINER_OF(at, struct link, link_by_all);
-		if (strcmp(l->id, id) == 0 && !l->is_call && l->is_computed == port->is_computed &&
+		if (strcmp(l->id, id) == 0 && !l->test && !l->is_call && l->is_computed == port->is_computed &&
 			slice_eq(buf_slice(&l->resource), port->resource) &&
 			slice_eq(buf_slice(&l->account), port->account))
 			return l;
@@ -98,9 +104,11 @@ static void connector_port_open(struct flow_port *port, enum connector_role role
 	port_id_print(id, port, role);
 	struct link *l = role == CONNECTOR_SINK ? sink_link_find(port, id) : NULL;
 	if (!l) {
+		const struct object *flow = port_flow(port);
 		l = link_new(port->context, role, port->account, port->name, port->resource);
 		buf_append_slice(&l->flow, port->flow);
 		l->is_computed = port->is_computed;
+		l->has_distinct_keys = flow && flow_has_distinct_keys(flow);
 		memcpy(l->id, id, sizeof id);
 	}
 	connector_port_attach(port, l);
@@ -236,3 +244,71 @@ static void source_port_describe(const struct flow_port *port, struct flow_sourc
 
 const struct flow_source_ops connector_source_ops = { { source_port_check, source_port_open, connector_port_close },
 	source_port_seek, source_port_read, source_port_synced, source_port_describe, source_port_measure };
+
+/* ---- an inspection: a test with the names of a flow ---- */
+
+struct port_inspection {
+	struct flow_port_inspection *call; /* borrowed */
+	struct connector_test test;
+	struct io *io;           /* borrowed */
+	struct io_timer refused; /* ends a call whose test has not started */
+};
+
+static bool port_can_inspect(const struct flow_port *port)
+{
+	const struct object *connector = port_connector(port);
+	const struct connector_kind *kind = connector ? connector_kind_stored(connector) : NULL;
+	return kind && kind->driver && kind->driver->inspect;
+}
+
+static void port_inspection_cancel(struct flow_port_inspection *call)
+{
+	struct port_inspection *p = call->state;
+	if (!p) return;
+	connector_test_cancel(&p->test);
+	io_timer_stop(p->io, &p->refused);
+	mem_free(p);
+	call->state = NULL;
+}
+
+static void port_inspection_done(struct connector_test *t, const char *failure)
+{
+	struct flow_port_inspection *call = CONTAINER_OF(t, struct port_inspection, test)->call;
+	if (failure) (void)json_array_insert_new(call->warnings, 0, json_string(failure));
+	port_inspection_cancel(call);
+	call->done(call);
+}
+
+static void port_inspection_on_refusal(struct io_timer *timer)
+{
+	port_inspection_done(&CONTAINER_OF(timer, struct port_inspection, refused)->test, NULL);
+}
+
+static void port_inspection_start(const struct flow_port *port, struct flow_port_inspection *call)
+{
+	struct connectors *all = port->context;
+	const enum connector_role side = call->is_source ? CONNECTOR_SOURCE : CONNECTOR_SINK;
+	struct js_error e;
+	ASSERT(!call->state && port_can_inspect(port));
+	struct port_inspection *p = call->state = NEW(struct port_inspection);
+	*p = (struct port_inspection) { .call = call,
+		.test = { .done = port_inspection_done,
+			.warnings = call->warnings,
+			.samples = call->is_source ? call->samples : NULL },
+		.io = all->parts.net->io,
+		.refused.fire = port_inspection_on_refusal };
+	if (!connector_test_start(all, port_connector(port), port->resource, &p->test, &e)) {
+		(void)json_array_append_new(call->warnings, json_sprintf("it was not checked: %s", e.text));
+		io_timer_start(p->io, &p->refused, 0);
+		return;
+	}
+
+	struct link *l = p->test.link;
+	buf_append_slice(&l->flow, port->flow);
+	l->is_computed = port->is_computed;
+	port_id_print(l->id, port, side);
+	link_set_inspection(l, side, call->is_unordered, call->is_source ? NULL : call->samples);
+}
+
+const struct flow_inspector_ops connector_inspector_ops = { port_can_inspect, port_inspection_start,
+	port_inspection_cancel };

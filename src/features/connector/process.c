@@ -107,6 +107,8 @@ static bool process_take(struct process *p, uint8_t type, struct slice body)
 		return true;
 	case CONNECTOR_RESOLVE: return process_resolve(p, body);
 	case CONNECTOR_LOG: link_log(p->link, "%.*s", SLICE_FMT(body)); return true;
+	case CONNECTOR_WARNING: return link_add_warning(p->link, body);
+	case CONNECTOR_SAMPLE: return link_add_sample(p->link, body);
 	case CONNECTOR_FAILED: link_fail(p->link, "%.*s", SLICE_FMT(body)); return true;
 	case CONNECTOR_REJECTED: return process_take_rejection(p, body);
 	case CONNECTOR_DONE_UNTIL: return process_take_progress(p, body);
@@ -154,12 +156,13 @@ static void process_on_ready(struct worker *w)
 {
 	const struct link *l = process_of(w)->link;
 	const struct slice texts[] = { buf_slice(&l->fields), buf_slice(&l->resource), buf_slice(&l->account),
-		buf_slice(&l->flow), slice_of_str(l->id), buf_slice(&l->position) };
+		buf_slice(&l->flow), slice_of_str(l->id), buf_slice(&l->position), buf_slice(&l->inspection) };
 	struct buf body = { 0 };
 	buf_append_le32(&body, l->definition.role);
 	buf_append_le32(&body, l->definition.is_computed);
 	buf_append_le32(&body, link_format_level(l));
 	buf_append_le32(&body, (uint32_t)size_min(l->batch.msg_bytes_max, UINT32_MAX));
+	buf_append_le32(&body, l->has_distinct_keys);
 	for (size_t i = 0; i < COUNT_OF(texts); i++) frame_put_text(&body, texts[i]);
 	worker_send(w, CONNECTOR_OPEN, buf_slice(&body));
 	(void)worker_set_deadline(w, SECONDS(DRIVER_CALL_S));
@@ -207,7 +210,7 @@ static void process_link_close(struct link *l)
 	mem_free(p);
 }
 
-static void process_link_test(struct link *l) { (void)l; /* the driver's `open` is the test */ }
+static void process_link_test(struct link *l) { (void)l; /* the driver's `open` and `inspect` are the test */ }
 
 static void process_link_write(struct link *l, const struct flow_msg *msgs, size_t count)
 {

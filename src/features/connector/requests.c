@@ -102,6 +102,7 @@ static void connector_call_free(struct api_extension *x)
 {
 	struct connector_call *c = CONTAINER_OF(x, struct connector_call, extension);
 	connector_test_cancel(&c->test);
+	json_decref(c->test.warnings);
 	mem_free(c);
 }
 
@@ -121,6 +122,10 @@ static void connector_call_done(struct connector_test *t, const char *failure)
 	json_begin_array(&b, "log");
 	for (size_t i = 0; (line = worker_log_at(&t->log, i)) != NULL; i++) json_put_str(&b, NULL, line->text);
 	json_end_array(&b);
+	json_begin_array(&b, "warnings");
+	for (size_t i = 0; i < json_array_size(t->warnings); i++)
+		json_put_str(&b, NULL, json_string_value(json_array_get(t->warnings, i)));
+	json_end_array(&b);
 	mem_free(r->audited);
 	r->audited = NULL;
 	api_answer(r, &b);
@@ -134,9 +139,9 @@ void api_connector_test(struct api_request *r)
 	json_t *root;
 	if (!connector || !api_body(r, params, COUNT_OF(params), &root)) return;
 	struct connector_call *c = NEW(struct connector_call);
-	*c = (struct connector_call) {
-		.extension.free = connector_call_free, .request = r, .test.done = connector_call_done
-	};
+	*c = (struct connector_call) { .extension.free = connector_call_free,
+		.request = r,
+		.test = { .done = connector_call_done, .warnings = json_array() } };
 	r->extension = &c->extension;
 	bool is_started = connector_test_start(r->api->connectors, connector, resource, &c->test, &r->error);
 	json_decref(root);

@@ -158,6 +158,7 @@ static struct slice item_compute(struct flow_batch *b, struct flow_item *item, c
 		ASSERT(text->n > 0);
 		return flow_batch_copy(b, buf_slice(text));
 	}
+	item->is_refused_by_sink = true;
 	flow_item_fail(b, item, "the target %.*s cannot be computed for this message: %s", SLICE_FMT(place->text),
 		buf_str(why));
 	return SLICE_NULL;

@@ -24,11 +24,12 @@ struct flow_item {
 	bool is_tombstone; /* it has no fields to test or edit */
 	bool is_null;      /* it is a tombstone by its source alone, also for a sink */
 	bool is_unreadable, has_failed_expression;
-	struct slice row;    /* encoded, for an aggregate; empty: it has none */
-	bool is_late;        /* for one of its windows, or more */
-	bool is_misdirected; /* its failure quotes a computed target or subject */
-	bool is_stepped;     /* the function has got it, or the service has refused it */
-	bool is_dropped;     /* the service has given an empty answer */
+	bool is_refused_by_sink; /* the connector's rule accepts no such resource */
+	struct slice row;        /* encoded, for an aggregate; empty: it has none */
+	bool is_late;            /* for one of its windows, or more */
+	bool is_misdirected;     /* its failure quotes a computed target or subject */
+	bool is_stepped;         /* the function has got it, or the service has refused it */
+	bool is_dropped;         /* the service has given an empty answer */
 	uint32_t first_output, output_count;
 	/* of a running flow */
 	int64_t time_ns;   /* when it was stored */

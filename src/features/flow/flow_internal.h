@@ -20,6 +20,7 @@ struct flows {
 	const struct flow_source_ops *source;
 	const struct flow_sink_ops *sink;
 	const struct flow_call_ops *caller;
+	const struct flow_inspector_ops *inspector;
 	const struct conf *conf; /* borrowed */
 	void *step_context, *connector_context;
 	struct flow_sweep *sweep;                  /* owned */
@@ -61,6 +62,13 @@ void flow_admission_free(struct flow_admission *a); /* NULL allowed */
 /* Appends the members of a leader's answer. */
 void flow_admission_answer(struct buf *b, const struct flows *flows, struct local_client *client, struct station *s,
 	struct slice name, struct flow_start start);
+
+/* inspection.c: checks the other systems of a stored flow, and then starts `done`. Returns NULL if it has none. It is freed
+ * before `flows`. */
+struct flow_inspection *flow_inspection_new(
+	const struct flows *flows, const struct object *flow, struct io_timer *done);
+const json_t *flow_inspection_warnings(const struct flow_inspection *in); /* texts; NULL until it is done */
+void flow_inspection_free(struct flow_inspection *in);                    /* NULL allowed */
 
 /* access.c: returns false, and appends why, unless the client may publish to the subject. */
 must_check bool flow_may_publish(struct local_client *client, struct slice subject, struct buf *why);

@@ -7,8 +7,9 @@
  * Before format level 6 the seed was the flow's first revision, which recurs in other installations. The sources from that
  * time keep it, as do all those of a flow without the field.
  *
- * An aggregate that was added at format level 7 or later also has "distinct_keys":true, for the forms of keys.c. An earlier
- * one keeps its keys, because its targets would take known results for new ones. */
+ * An aggregate or a reader of a connector that was added at format level 7 or later also has "distinct_keys":true, for the
+ * forms of keys.c and of struct driver. An earlier one keeps its keys, because its targets would take known results for new
+ * ones. */
 #include "flow_internal.h"
 
 #include "thebes/js_reply.h"
@@ -42,7 +43,8 @@ static json_t *naming_of_stored_new(const struct object *o)
 void flow_naming_mark_new(json_t *fields, const struct stations *stations)
 {
 	ASSERT(!json_object_get(fields, FLOW_NAMING_KEY));
-	if (flow_aggregates(fields) && !log_format_level_refusal(stations->groups->log, DISTINCT_KEYS_FORMAT_LEVEL))
+	const bool makes_keys = flow_aggregates(fields) || flow_has_outside_source(fields);
+	if (makes_keys && !log_format_level_refusal(stations->groups->log, DISTINCT_KEYS_FORMAT_LEVEL))
 		reply_set(fields, FLOW_NAMING_KEY, json_pack("{s:b}", FLOW_DISTINCT_KEYS_KEY, true));
 }
 
@@ -91,4 +93,13 @@ uint64_t flow_naming_seed(const struct object *o, struct slice connector, struct
 	uint64_t seed = naming ? (uint64_t)reply_number(naming, is_old ? "old_seed" : "seed") : o->first_revision;
 	json_decref(fields);
 	return seed;
+}
+
+bool flow_has_distinct_keys(const struct object *o)
+{
+	json_t *fields = flow_object_fields(o);
+	const bool has_mark =
+		json_is_true(json_object_get(json_object_get(fields, FLOW_NAMING_KEY), FLOW_DISTINCT_KEYS_KEY));
+	json_decref(fields);
+	return has_mark;
 }

@@ -34,8 +34,10 @@ struct flow_call {
 		server; /* counts the messages of an inbox, which the sender may no longer be allowed to see */
 	struct local_call count;
 	bool is_inbox_empty;
-	struct flow_admission *admission; /* owned; NULL: the sources have not been asked */
-	struct js_error refusal;          /* of a source */
+	struct flow_admission *admission;   /* owned; NULL: the sources have not been asked */
+	struct js_error refusal;            /* of a source */
+	struct flow_inspection *inspection; /* owned; of the stored flow. May be NULL */
+	struct io_timer inspected;
 };
 
 static struct flow_call *flow_call_of(const struct api_request *r)
@@ -50,6 +52,8 @@ static void flow_call_free(struct api_extension *x)
 	local_close(&c->server);
 	flow_query_deinit(&c->query);
 	flow_admission_free(c->admission);
+	flow_inspection_free(c->inspection);
+	io_timer_stop(c->request->api->io, &c->inspected);
 	json_decref(c->left_claims);
 	mem_free(c);
 }
@@ -63,13 +67,18 @@ static void flow_call_put_left_claims(struct buf *fields, const struct flow_call
 
 static void flow_call_answer(struct flow_query *q)
 {
-	struct api_request *r = CONTAINER_OF(q, struct flow_call, query)->request;
+	const struct flow_call *c = CONTAINER_OF(q, struct flow_call, query);
+	struct api_request *r = c->request;
 	struct buf fields = { 0 };
 	if (!q->result) {
 		r->error = q->error;
 		api_fail(r);
 		return;
 	}
+
+	const json_t *warnings = c->inspection ? flow_inspection_warnings(c->inspection) : NULL;
+	if (c->inspection && !warnings && q->error.id == JS_OK) return; /* flow_on_inspected follows */
+	if (json_array_size(warnings)) reply_set(q->result, "warnings", json_deep_copy(warnings));
 	char *members = json_dumps(q->result, JSON_COMPACT | JSON_EMBED);
 	if (members && *members) buf_printf(&fields, ",%s", members);
 	free(members);
@@ -250,11 +259,28 @@ void api_flow_give_up(struct api_request *r)
 	json_decref(root);
 }
 
+static void flow_on_inspected(struct io_timer *timer)
+{
+	struct flow_query *q = &CONTAINER_OF(timer, struct flow_call, inspected)->query;
+	if (q->result) flow_call_answer(q);
+}
+
+/* A change that only pauses or resumes has had no admission. */
+static void flow_inspect(struct flow_call *c)
+{
+	const struct api_request *r = c->request;
+	const struct object *o =
+		object_find(r->api->catalogue, SLICE(FLOW_KIND), r->account->name, slice_of_str(r->stream));
+	c->inspected.fire = flow_on_inspected;
+	if (o && c->admission) c->inspection = flow_inspection_new(r->api->flows, o, &c->inspected);
+}
+
 static void flow_on_spread(struct api_request *r)
 {
 	struct buf fields = { 0 };
 	list_remove_if_linked(&r->link_by_change); /* later changes need not wait for the start */
 	if (flow_call_of(r)->req.revision && r->api->flows) {
+		flow_inspect(flow_call_of(r));
 		flow_query_begin(r, FLOW_QUERY_STARTED, NULL);
 		return;
 	}

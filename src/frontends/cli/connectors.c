@@ -235,13 +235,15 @@ void connector_show(const struct options *o, json_t *info)
 
 static int connector_show_test(const struct options *o, json_t *reply)
 {
-	json_t *log = json_object_get(reply, "log");
+	json_t *log = json_object_get(reply, "log"), *warnings = json_object_get(reply, "warnings");
 	bool has_passed = reply_flag(reply, "success");
 	if (o->json) {
 		(void)output_json(reply);
 		return has_passed ? EXIT_DONE : EXIT_FAILED;
 	}
 	for (size_t i = 0; i < json_array_size(log); i++) output_line("%s", json_string_value(json_array_get(log, i)));
+	for (size_t i = 0; i < json_array_size(warnings); i++)
+		cli_warn(o, "%s", json_string_value(json_array_get(warnings, i)));
 	if (!has_passed)
 		return cli_fail(o, "connector %s: %s", reply_text(reply, "name"), reply_text(reply, "failure"));
 	output_line("connector %s works", reply_text(reply, "name"));

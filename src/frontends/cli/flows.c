@@ -330,6 +330,9 @@ static void flow_warn_of_start(const struct options *o, json_t *definition, bool
 static void flow_warn_of_outcome(const struct options *o, json_t *reply, const char *verb)
 {
 	json_t *left = json_object_get(reply, "left_claims"), *partitions = json_object_get(reply, "partitions");
+	json_t *warnings = json_object_get(reply, "warnings");
+	for (size_t i = 0; i < json_array_size(warnings); i++)
+		cli_warn(o, "%s", json_string_value(json_array_get(warnings, i)));
 	for (size_t i = 0; i < json_array_size(left); i++) {
 		json_t *c = json_array_get(left, i);
 		cli_warn(o, "%s of %s remains: %s", reply_text(c, "claim"), reply_text(c, "source"),

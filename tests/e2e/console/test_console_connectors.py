@@ -27,3 +27,17 @@ def test_connector_is_added_tested_changed_and_removed(demo, visit):
     choose(page, "Actions for cache", "Remove")
     submit(page, "Remove")
     expect(page.get_by_text("No connectors yet")).to_be_visible()
+
+
+def test_a_new_flow_shows_the_warnings_of_its_connector(make_site, visit):
+    site = make_site()
+    site.api("POST", "stations", {"name": "in"})
+    site.api("PUT", "connectors/db", {"fields": {"url": f"postgres://shop@127.0.0.1:{free_port()}/shop"}})
+    page = visit(site, "/flows")
+    page.get_by_text("New flow").first.click()
+    for label, text in {"Name": "f", "From": "in", "To": "db:orders"}.items():
+        page.get_by_label(label, exact=True).fill(text)
+    press(page, "Create")
+    expect(page.get_by_role("dialog", name="Warnings of flow f")).to_contain_text("db:orders: ")
+    press(page, "Continue")
+    expect(page.get_by_role("heading", name="f", exact=True)).to_be_visible()

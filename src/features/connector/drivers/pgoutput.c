@@ -107,7 +107,7 @@ static size_t pgoutput_table_place(const struct pgoutput *d, uint32_t oid)
 	return low;
 }
 
-static const struct pgoutput_table *pgoutput_table_find(const struct pgoutput *d, uint32_t oid)
+static struct pgoutput_table *pgoutput_table_find(const struct pgoutput *d, uint32_t oid)
 {
 	size_t at = pgoutput_table_place(d, oid);
 	return at < d->table_count && d->tables[at]->oid == oid ? d->tables[at] : NULL;
@@ -128,14 +128,14 @@ static struct pgoutput_table *pgoutput_table_new(struct slice message)
 	head.oid = (uint32_t)fields_number(&f, 4);
 	head.schema = fields_string(&f);
 	head.name = fields_string(&f);
-	const bool is_identified_by_row = fields_number(&f, 1) == 'f'; /* all columns then have the flag of keys */
+	head.is_identified_by_row = fields_number(&f, 1) == 'f'; /* all columns then have the flag of keys */
 	head.column_count = fields_number(&f, 2);
 	if (head.column_count > PGOUTPUT_COLUMNS_MAX) f.is_bad = true, head.column_count = 0;
 	struct pgoutput_table *table = mem_alloc(sizeof head + head.column_count * sizeof head.columns[0]);
 	*table = head;
 	for (size_t i = 0; i < head.column_count; i++) {
-		table->columns[i].is_key = fields_number(&f, 1) & 1;
-		table->has_key |= table->columns[i].is_key && !is_identified_by_row;
+		table->columns[i] = (struct pgoutput_column) { .is_key = fields_number(&f, 1) & 1 };
+		table->has_key |= table->columns[i].is_key && !head.is_identified_by_row;
 		table->columns[i].name = fields_string(&f);
 		table->columns[i].type = (uint32_t)fields_number(&f, 4);
 		(void)fields_number(&f, 4); /* the type's modifier */
@@ -152,6 +152,7 @@ static bool pgoutput_on_relation(struct pgoutput *d, struct slice message)
 	if (!table) return false;
 	size_t at = pgoutput_table_place(d, table->oid);
 	if (pgoutput_table_find(d, table->oid)) {
+		identity_keep_partitions(table, d->tables[at]);
 		pgoutput_table_free(d->tables[at]);
 	} else if (d->table_count == PGOUTPUT_TABLES_MAX) {
 		pgoutput_table_free(table);
@@ -161,8 +162,18 @@ static bool pgoutput_on_relation(struct pgoutput *d, struct slice message)
 		memmove(d->tables + at + 1, d->tables + at, (d->table_count++ - at) * sizeof *d->tables);
 	}
 	d->tables[at] = table;
-	if (d->find_root) table->is_root_unknown = !d->find_root(d->context, table->oid, &table->partition_of);
+	d->described_oids[0] = d->described_oids[1];
+	d->described_oids[1] = table->oid;
+	if (d->complete_table) d->complete_table(d->context, table);
 	return true;
+}
+
+/* With publish_via_partition_root, the first change of a partition follows the descriptions of its root and of itself. */
+static void pgoutput_find_partition(struct pgoutput *d, struct pgoutput_table *changed)
+{
+	const struct pgoutput_table *last = pgoutput_table_find(d, d->described_oids[1]);
+	if (d->described_oids[0] == changed->oid && last && last != changed) identity_add_partition(changed, last);
+	d->described_oids[0] = d->described_oids[1] = 0;
 }
 
 /* ---- rows ---- */
@@ -244,6 +255,12 @@ static bool column_is_unchanged(struct pgoutput *d, const struct pgoutput_column
 	return v->state == COLUMN_UNCHANGED;
 }
 
+static bool column_is_reselected(struct pgoutput *d, const struct pgoutput_column *column, const struct column_value *v)
+{
+	(void)d, (void)column;
+	return v->is_reselected;
+}
+
 static bool column_has_json(const struct pgoutput_column *column, const struct column_value *v)
 {
 	return v->state == COLUMN_TEXT && (column->type == OID_JSON || column->type == OID_JSONB);
@@ -287,6 +304,13 @@ static void pgoutput_advance(struct pgoutput *d, uint64_t lsn)
 
 static bool pgoutput_is_beyond_stop(const struct pgoutput *d) { return d->stop_lsn && d->current.lsn >= d->stop_lsn; }
 
+static bool row_has_key(const struct pgoutput_table *table, const struct column_value *row)
+{
+	for (size_t i = 0; row && i < table->column_count; i++)
+		if (table->columns[i].is_key && row[i].state == COLUMN_UNCHANGED) return false;
+	return row && table->has_key;
+}
+
 void pgoutput_print(struct pgoutput *d, const struct pgoutput_event *event)
 {
 	const struct pgoutput_table *table = event->table;
@@ -302,10 +326,11 @@ void pgoutput_print(struct pgoutput *d, const struct pgoutput_event *event)
 	json_put_u64(&d->json, "xid", d->xid);
 	json_put_time(&d->json, "time", d->commit_wall_ns);
 	if (event->may_be_partition) json_put_raw(&d->json, "may_be_partition", SLICE("true"));
-	/* The old row has real values only in the columns of the replica identity. */
+	if (event->may_match_others) json_put_raw(&d->json, "may_match_others", SLICE("true"));
+	if (event->is_superseded) json_put_raw(&d->json, "superseded", SLICE("true"));
 	if (old_row) {
 		json_key(&d->json, "old");
-		pgoutput_put_row(d, &d->json, table, old_row, true);
+		pgoutput_put_row(d, &d->json, table, old_row, false);
 		pgoutput_put_names(d, "old_json_nulls", table, old_row, column_is_json_null);
 		pgoutput_put_names(d, "old_json_texts", table, old_row, column_is_json_text);
 	}
@@ -313,16 +338,17 @@ void pgoutput_print(struct pgoutput *d, const struct pgoutput_event *event)
 		json_key(&d->json, "new");
 		pgoutput_put_row(d, &d->json, table, new_row, false);
 		pgoutput_put_names(d, "unchanged", table, new_row, column_is_unchanged);
+		pgoutput_put_names(d, "reselected", table, new_row, column_is_reselected);
 		pgoutput_put_names(d, "json_nulls", table, new_row, column_is_json_null);
 		pgoutput_put_names(d, "json_texts", table, new_row, column_is_json_text);
 	}
 	json_end_object(&d->json);
 	buf_clear(&d->key);
-	if (table->has_key && (old_row || new_row))
+	if (row_has_key(table, new_row ? new_row : old_row))
 		pgoutput_put_row(d, &d->key, table, new_row ? new_row : old_row, true);
 	const struct pgoutput_change change = { event->operation, slice_of_str(table->schema),
 		slice_of_str(table->name), buf_slice(&d->json), buf_slice(&d->key), d->current,
-		table->description ? d->commit_wall_ns : 0, table->is_root_unknown };
+		table->description ? d->commit_wall_ns : 0, table->is_root_unknown, table->has_partial_key };
 	d->on_change(d->context, &change);
 }
 
@@ -339,7 +365,7 @@ static void pgoutput_report(struct pgoutput *d, struct pgoutput_event event)
 static bool pgoutput_on_row(
 	struct pgoutput *d, struct fields *f, const char *operation, bool may_have_old, bool has_new)
 {
-	const struct pgoutput_table *table = pgoutput_table_find(d, (uint32_t)fields_number(f, 4));
+	struct pgoutput_table *table = pgoutput_table_find(d, (uint32_t)fields_number(f, 4));
 	struct column_value *old_row = NULL, *new_row = NULL;
 	if (!table || !d->is_in_transaction) return false;
 	uint64_t part = fields_number(f, 1);
@@ -352,7 +378,13 @@ static bool pgoutput_on_row(
 	/* A large value that an update left alone is not sent again, but the old row may have it. */
 	for (size_t i = 0; old_row && new_row && i < table->column_count; i++)
 		if (new_row[i].state == COLUMN_UNCHANGED && old_row[i].state == COLUMN_TEXT) new_row[i] = old_row[i];
-	pgoutput_report(d, (struct pgoutput_event) { operation, table, old_row, new_row, false });
+
+	struct pgoutput_event event = {
+		.operation = operation, .table = table, .old_row = old_row, .new_row = new_row
+	};
+	pgoutput_find_partition(d, table);
+	if (may_have_old) identity_settle(&event, &d->old_values);
+	pgoutput_report(d, event);
 	return true;
 }
 
@@ -363,13 +395,15 @@ static bool pgoutput_on_truncate(struct pgoutput *d, struct fields *f)
 	if (!d->is_in_transaction || f->is_bad || count > d->table_count || f->rest.n != 4 * count) return false;
 	struct buf whole = { 0 };
 	bool is_valid = true;
+	d->described_oids[0] = d->described_oids[1] = 0;
 	if (d->find_whole_tables) d->find_whole_tables(d->context, f->rest, &whole);
 	for (size_t i = 0; i < count && is_valid; i++) {
 		const struct pgoutput_table *table = pgoutput_table_find(d, (uint32_t)fields_number(f, 4));
 		is_valid = table != NULL;
 		if (table)
-			pgoutput_report(d,
-				(struct pgoutput_event) { "truncate", table, NULL, NULL, i < whole.n && !whole.p[i] });
+			pgoutput_report(d, (struct pgoutput_event) { .operation = "truncate",
+						   .table = table,
+						   .may_be_partition = i < whole.n && !whole.p[i] });
 	}
 	buf_deinit(&whole);
 	return is_valid;
@@ -443,10 +477,11 @@ void pgoutput_deinit(struct pgoutput *d)
 	json_tape_deinit(&d->tape);
 }
 
-void pgoutput_status_encode(uint8_t to[PGOUTPUT_STATUS_BYTES], uint64_t flushed_lsn, int64_t wall_ns)
+void pgoutput_status_encode(
+	uint8_t to[PGOUTPUT_STATUS_BYTES], uint64_t written_lsn, uint64_t flushed_lsn, int64_t wall_ns)
 {
 	/* written, flushed, applied, clock */
-	const uint64_t numbers[] = { flushed_lsn, flushed_lsn, flushed_lsn,
+	const uint64_t numbers[] = { written_lsn, flushed_lsn, flushed_lsn,
 		(uint64_t)(wall_ns / 1000 - POSTGRES_EPOCH_US) };
 	*to++ = 'r';
 	for (size_t i = 0; i < COUNT_OF(numbers); i++)

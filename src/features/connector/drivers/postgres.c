@@ -42,9 +42,15 @@ bool postgres_fail(struct driver *d, const char *what, PGresult *result)
 
 PGresult *postgres_query(struct driver *d, const char *sql, const char *parameter, int column_count)
 {
+	return postgres_query_with(d, sql, parameter != NULL, &parameter, column_count);
+}
+
+PGresult *postgres_query_with(
+	struct driver *d, const char *sql, int count, const char *const parameters[], int column_count)
+{
 	struct postgres *p = d->state;
-	PGresult *result = parameter ? p->lib.PQexecParams(p->connection, sql, 1, NULL, &parameter, NULL, NULL, 0)
-				     : p->lib.PQexec(p->connection, sql);
+	PGresult *result = count ? p->lib.PQexecParams(p->connection, sql, count, NULL, parameters, NULL, NULL, 0)
+				 : p->lib.PQexec(p->connection, sql);
 	if (p->lib.PQresultStatus(result) == PGRES_TUPLES_OK && p->lib.PQnfields(result) >= column_count) return result;
 	(void)postgres_fail(d, "PostgreSQL", result);
 	return NULL;
@@ -55,27 +61,35 @@ static void postgres_on_notice(void *context, const char *text)
 	driver_log(context, "%.*s", SLICE_FMT(text_first_line(text)));
 }
 
-enum { PARAMETERS_MAX = 24 };
+enum { PARAMETERS_MAX = 24, OTHER_CONNECT_S = 2 };
+enum dial_purpose { DIAL_MAIN, DIAL_SECOND, DIAL_OTHER };
+/* A server of the URL, at one of its addresses. */
+struct postgres_server {
+	const char *host;
+	const struct io_addr *address;
+};
 /* For libpq: both lists end with NULL. */
 struct postgres_parameters {
 	const char *names[PARAMETERS_MAX], *values[PARAMETERS_MAX];
 	char port[8], seconds[8];
 };
 
-static void postgres_parameters_init(struct postgres_parameters *out, const struct driver *d, bool is_second)
+static void postgres_parameters_init(struct postgres_parameters *out, const struct driver *d,
+	struct postgres_server server, enum dial_purpose purpose)
 {
-	const struct postgres *p = d->state;
+	const bool is_second = purpose != DIAL_MAIN;
 	const struct connector_definition *definition = d->definition;
 	const bool is_source = definition->role == CONNECTOR_SOURCE;
 	const char *mode = connector_option(definition, "sslmode"), *authorities = d->ca_file;
 	*out = (struct postgres_parameters) { 0 };
 	if (!mode) mode = d->ca_file ? "verify-full" : "prefer";
 	if (!authorities) authorities = strncmp(mode, "verify", 6) == 0 ? tls_system_file() : NO_FILE;
-	(void)snprintf(out->port, sizeof out->port, "%u", p->address.port);
-	(void)snprintf(out->seconds, sizeof out->seconds, "%d", DRIVER_CONNECT_S);
+	(void)snprintf(out->port, sizeof out->port, "%u", server.address->port);
+	(void)snprintf(
+		out->seconds, sizeof out->seconds, "%d", purpose == DIAL_OTHER ? OTHER_CONNECT_S : DRIVER_CONNECT_S);
 	const char *const parameters[][2] = {
-		{ "host", p->host },
-		{ "hostaddr", p->address.host },
+		{ "host", server.host },
+		{ "hostaddr", server.address->host },
 		{ "port", out->port },
 		{ "user", definition->user },
 		{ "password", definition->secret },
@@ -93,7 +107,7 @@ static void postgres_parameters_init(struct postgres_parameters *out, const stru
 		{ "keepalives_idle", out->seconds },
 		{ "keepalives_interval", out->seconds },
 		{ "tcp_user_timeout", "30000" },
-		{ "target_session_attrs", definition->host_count > 1 ? "primary" : "any" },
+		{ "target_session_attrs", definition->host_count > 1 && purpose != DIAL_OTHER ? "primary" : "any" },
 		{ "replication", is_source && !is_second ? "database" : "" },
 		{ "options", is_second   ? READER_SETTINGS
 			     : is_source ? SOURCE_SETTINGS
@@ -104,24 +118,43 @@ static void postgres_parameters_init(struct postgres_parameters *out, const stru
 		out->names[i] = parameters[i][0], out->values[i] = parameters[i][1];
 }
 
-static PGconn *postgres_dial(struct driver *d, bool is_second)
+static struct postgres_server postgres_own_server(const struct postgres *p)
+{
+	return (struct postgres_server) { p->host, &p->address };
+}
+
+static PGconn *postgres_dial(struct driver *d, struct postgres_server server, enum dial_purpose purpose)
 {
 	const struct postgres *p = d->state;
 	struct postgres_parameters all;
-	postgres_parameters_init(&all, d, is_second);
+	postgres_parameters_init(&all, d, server, purpose);
 	/* false: the database's name is only a name */
 	PGconn *connection = p->lib.PQconnectdbParams(all.names, all.values, false);
 	(void)p->lib.PQsetNoticeProcessor(connection, postgres_on_notice, d);
 	return connection;
 }
 
-PGconn *postgres_dial_again(struct driver *d) { return postgres_dial(d, true); }
+PGconn *postgres_dial_again(struct driver *d) { return postgres_dial(d, postgres_own_server(d->state), DIAL_SECOND); }
+
+PGconn *postgres_dial_other(struct driver *d, const struct connector_host *host)
+{
+	struct io_addr addresses[NET_ADDRS_MAX];
+	const struct postgres *p = d->state;
+	const unsigned count = driver_resolve(d, host->name, host->port, addresses);
+	for (unsigned i = 0; i < count; i++) {
+		PGconn *connection =
+			postgres_dial(d, (struct postgres_server) { host->name, &addresses[i] }, DIAL_OTHER);
+		if (p->lib.PQstatus(connection) == CONNECTION_OK) return connection;
+		p->lib.PQfinish(connection);
+	}
+	return NULL;
+}
 
 bool postgres_refuses_logins(struct driver *d)
 {
 	const struct postgres *p = d->state;
 	struct postgres_parameters all;
-	postgres_parameters_init(&all, d, true);
+	postgres_parameters_init(&all, d, postgres_own_server(p), DIAL_SECOND);
 	return p->lib.PQpingParams(all.names, all.values, false) == PQPING_REJECT;
 }
 
@@ -136,7 +169,7 @@ bool postgres_connect(struct driver *d)
 		for (unsigned k = 0; k < count && !p->connection; k++) {
 			p->host = host->name;
 			p->address = addresses[k];
-			PGconn *attempt = postgres_dial(d, false);
+			PGconn *attempt = postgres_dial(d, postgres_own_server(p), DIAL_MAIN);
 			if (p->lib.PQstatus(attempt) == CONNECTION_OK) {
 				p->connection = attempt;
 				break;
@@ -151,92 +184,10 @@ bool postgres_connect(struct driver *d)
 	return p->connection != NULL;
 }
 
-static bool postgres_test_publication(struct driver *d)
-{
-	static const char sql[] = "SELECT 1 FROM pg_catalog.pg_publication_tables WHERE pubname::text = $1 UNION ALL "
-				  "SELECT 1 FROM pg_catalog.pg_publication_rel JOIN pg_catalog.pg_publication p "
-				  "ON p.oid = prpubid WHERE pubname::text = $1 LIMIT 1";
-	const struct postgres *p = d->state;
-	const char *name = d->definition->resource;
-	PGresult *result = postgres_query(d, sql, name, 1);
-	if (!result) return false;
-	const bool has_tables = p->lib.PQntuples(result) > 0;
-	p->lib.PQclear(result);
-	return has_tables ||
-	       driver_fail(
-		       d, "the publication %s has no tables: run ALTER PUBLICATION \"%s\" ADD TABLE ...", name, name);
-}
-
-/* A right on some columns may be enough for the messages. */
-static bool postgres_test_rights(struct driver *d, bool updates, bool deletes)
-{
-	static const char sql[] = "SELECT pg_catalog.has_schema_privilege(n.oid, 'USAGE'), "
-				  "pg_catalog.has_any_column_privilege(c.oid, 'SELECT'), "
-				  "pg_catalog.has_any_column_privilege(c.oid, 'INSERT'), "
-				  "pg_catalog.has_any_column_privilege(c.oid, 'UPDATE'), "
-				  "pg_catalog.has_table_privilege(c.oid, 'DELETE') "
-				  "FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace "
-				  "WHERE " POSTGRES_TABLE_IS_NAMED " ORDER BY c.oid LIMIT 1";
-	static const char *const rights[] = { "USAGE on the schema", "SELECT", "INSERT", "UPDATE", "DELETE" };
-	const bool is_needed[] = { true, updates, true, updates, deletes };
-	const struct postgres *p = d->state;
-	struct buf missing = { 0 };
-	PGresult *result = postgres_query(d, sql, d->definition->resource, (int)COUNT_OF(rights));
-	if (!result) return false;
-	if (p->lib.PQntuples(result) != 1) return postgres_fail(d, "PostgreSQL", result);
-	for (size_t i = 0; i < COUNT_OF(rights); i++)
-		if (is_needed[i] && p->lib.PQgetvalue(result, 0, (int)i)[0] != 't')
-			buf_printf(&missing, "%s%s", missing.n ? ", " : "", rights[i]);
-	p->lib.PQclear(result);
-	const bool may_write = !missing.n || driver_fail(d, "the role %s cannot write to table %s: grant it %s",
-						     d->definition->user, d->definition->resource, buf_str(&missing));
-	buf_deinit(&missing);
-	return may_write;
-}
-
-/* A name that both have means the publication, unless it comes with the options of a sink. */
-static bool postgres_test_resource(struct driver *d, bool is_publication, bool is_table)
-{
-	const char *key = connector_option(d->definition, "key");
-	const bool deletes = strcmp(connector_option(d->definition, "format"), "changes") == 0 ||
-			     strcmp(connector_option(d->definition, "tombstones"), "delete") == 0;
-	const bool updates = deletes || (key && key[0]);
-	if (is_table && (updates || !is_publication)) return postgres_test_rights(d, updates, deletes);
-	return !is_publication || postgres_test_publication(d);
-}
-
-/* The resource of a test may be meant for either side. */
-static bool postgres_test(struct driver *d)
-{
-	static const char sql[] =
-		"SELECT current_setting('server_version'), current_setting('wal_level'), "
-		"(SELECT 'publication' FROM pg_catalog.pg_publication WHERE pubname::text = $1), "
-		"(SELECT 'table' FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace "
-		"WHERE " POSTGRES_TABLE_IS_NAMED " LIMIT 1)";
-	struct postgres *p = d->state;
-	const char *resource = d->definition->resource;
-	bool is_found = !resource[0];
-	PGresult *result = postgres_query(d, sql, resource, 4);
-	if (!result) return false;
-	if (p->lib.PQntuples(result) != 1) return postgres_fail(d, "PostgreSQL", result);
-	driver_log(d, "PostgreSQL %s, wal_level %s", p->lib.PQgetvalue(result, 0, 0), p->lib.PQgetvalue(result, 0, 1));
-	for (int i = 2; i < 4; i++) {
-		const char *what = p->lib.PQgetvalue(result, 0, i);
-		if (what[0]) driver_log(d, "%s %s exists", what, resource);
-		is_found |= what[0] != 0;
-	}
-	const bool is_publication = p->lib.PQgetvalue(result, 0, 2)[0], is_table = p->lib.PQgetvalue(result, 0, 3)[0];
-	p->lib.PQclear(result);
-	if (!is_found) return driver_fail(d, "there is no table or publication %s", resource);
-	/* The probe of a flow measures the slot of an empty publication too. */
-	return d->flow[0] || postgres_test_resource(d, is_publication, is_table);
-}
-
 static bool postgres_open(struct driver *d)
 {
 	struct postgres *p = d->state;
-	if (!driver_load(d, &postgres_library, &p->lib) || !postgres_connect(d)) return false;
-	return d->definition->role != CONNECTOR_TEST || postgres_test(d);
+	return driver_load(d, &postgres_library, &p->lib) && postgres_connect(d);
 }
 
 static bool postgres_idle(struct driver *d)
@@ -290,10 +241,13 @@ static const struct connector_option postgres_options[] = {
 		.choices = "refuse delete", .is_per_flow = true },
 	{ "unknown", "refuse", "what a sink does with a field that has no column", .choices = "refuse ignore",
 		.is_per_flow = true },
+	{ "sequences", "keep", "whether a sink moves the sequences of its tables past the values that it writes",
+		.choices = "keep advance", .is_per_flow = true },
 	{ 0 },
 };
 static const struct driver_ops postgres_driver = { .state_bytes = sizeof(struct postgres),
 	.open = postgres_open,
+	.inspect = postgres_inspect,
 	.write = postgres_write,
 	.seek = postgres_seek,
 	.read = postgres_read,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* postgres — the driver for PostgreSQL, on libpq. postgres.c connects, postgres_source.c follows a publication, and
- * postgres_sink.c writes rows. */
+/* postgres — the driver for PostgreSQL, on libpq. postgres.c connects, postgres_source.c follows a publication,
+ * postgres_sink.c writes rows, and postgres_inspect.c checks the database for both. */
 #ifndef THEBES_CONNECTOR_POSTGRES_H
 #define THEBES_CONNECTOR_POSTGRES_H
 
@@ -20,7 +20,7 @@
 	X(PQgetvalue) X(PQclear) X(PQconsumeInput) X(PQgetCopyData) X(PQputCopyData) X(PQflush) X(PQfreemem)           \
 	X(PQgetResult) X(PQenterPipelineMode) X(PQexitPipelineMode) X(PQpipelineSync) X(PQsendPrepare)                 \
 	X(PQsendQueryPrepared) X(PQsendQueryParams) X(PQsetSingleRowMode) X(PQisBusy) X(PQgetisnull) X(PQgetlength)    \
-	X(PQserverVersion) X(PQpingParams) X(PQsendQuery)
+	X(PQserverVersion) X(PQpingParams) X(PQsendQuery) X(PQsslInUse)
 /* clang-format on */
 struct libpq {
 	LIBPQ_FUNCTIONS(LIBRARY_POINTER)
@@ -53,13 +53,23 @@ bool postgres_fail_on(struct driver *d, PGconn *connection, const char *what, PG
 bool postgres_connect(struct driver *d);
 /* Returns a second, ordinary connection of a source to the same address. The caller checks its status, and closes it. */
 PGconn *postgres_dial_again(struct driver *d);
+/* Returns an ordinary connection to another server of the URL, which may be a standby, or NULL. The caller closes it. */
+PGconn *postgres_dial_other(struct driver *d, const struct connector_host *host);
 /* Returns true if the server at that address refuses all logins, as while it shuts down. */
 bool postgres_refuses_logins(struct driver *d);
 /* Returns the rows of a query, which the caller frees, or NULL after driver_fail. A source's connection takes no
  * parameters: there `parameter` is NULL. */
 PGresult *postgres_query(struct driver *d, const char *sql, const char *parameter, int column_count);
+PGresult *postgres_query_with(
+	struct driver *d, const char *sql, int count, const char *const parameters[], int column_count);
+
+static inline bool postgres_option_is(const struct driver *d, const char *name, const char *value)
+{
+	return strcmp(connector_option(d->definition, name), value) == 0;
+}
 
 void postgres_describe(const struct connector_definition *d, const char *id, struct flow_source_facts *out);
+bool postgres_inspect(struct driver *d, const struct driver_inspection *inspection);
 bool postgres_seek(struct driver *d, struct slice position);
 bool postgres_read(struct driver *d);
 bool postgres_synced(struct driver *d, struct slice position);

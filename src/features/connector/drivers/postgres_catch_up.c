@@ -25,7 +25,8 @@ static bool key_print(struct buf *to, const struct snapshot_table *t, const stru
 {
 	const struct column_value *row = is_old ? e->old_row : e->new_row;
 	/* An update has no old row if it keeps the replica identity. */
-	const bool needs_identity = is_old || strcmp(e->operation, "insert") != 0;
+	const bool needs_identity = !e->old_row && strcmp(e->operation, "insert") != 0;
+	if (needs_identity && e->may_match_others) return false;
 	json_begin_array(to, NULL);
 	for (size_t i = 0; i < t->order_count; i++) {
 		const ptrdiff_t at = column_index(e->table, &t->published->columns[t->order[i]], (size_t)t->order[i]);
@@ -62,7 +63,7 @@ static bool row_is_copied(struct driver *d, bool is_old)
 {
 	struct postgres_source *s = source_of(d);
 	const char *place = libpq_of(d)->PQgetvalue(s->snapshot.places, s->snapshot.place_at++, 0);
-	if (!place) s->snapshot.has_failed = !driver_fail(d, "PostgreSQL has not compared all keys");
+	if (!place) s->has_failed = !driver_fail(d, "PostgreSQL has not compared all keys");
 	if (!place || place[0] != '=') return place && place[0] == '<';
 	if (!s->snapshot.table.is_hashed) return true;
 	if (!is_old || s->position.snapshot.ties == 0) return false;
@@ -72,7 +73,7 @@ static bool row_is_copied(struct driver *d, bool is_old)
 
 /* A row whose new key moves it among the copied ones needs the large values that the update did not send. The snapshot has
  * them, unless the row is deleted or moved again before it; then this happens again for the next key. */
-static bool row_complete(struct driver *d, const struct pgoutput_event *e)
+static bool row_complete(struct driver *d, struct pgoutput_event *e, bool is_new)
 {
 	const struct libpq *lib = libpq_of(d);
 	struct snapshot *s = &source_of(d)->snapshot;
@@ -90,13 +91,14 @@ static bool row_complete(struct driver *d, const struct pgoutput_event *e)
 		const int at = (int)column_index(s->table.published, &e->table->columns[i], i);
 		if (e->new_row[i].state != COLUMN_UNCHANGED || at < 0) continue;
 		e->new_row[i] = (struct column_value) { lib->PQgetisnull(s->lookup, 0, at) ? COLUMN_NULL : COLUMN_TEXT,
-			slice_of_str(lib->PQgetvalue(s->lookup, 0, at)) };
+			slice_of_str(lib->PQgetvalue(s->lookup, 0, at)), .is_reselected = true };
 	}
+	e->is_superseded = is_new && lib->PQntuples(s->lookup) == 0;
 	return s->lookup != NULL;
 }
 
 /* An update that moves a row across the cursor becomes a delete or an insert. */
-static bool catch_up_admit(void *driver, struct pgoutput_event *e)
+bool catch_up_admit(void *driver, struct pgoutput_event *e)
 {
 	struct postgres_source *s = source_of(driver);
 	struct snapshot_progress *progress = &s->position.snapshot;
@@ -111,9 +113,9 @@ static bool catch_up_admit(void *driver, struct pgoutput_event *e)
 	const bool was_copied = e->old_row && row_is_copied(driver, true);
 	const bool is_copied = e->new_row && row_is_copied(driver, false);
 	if (!e->old_row || !e->new_row) return was_copied || is_copied;
-	if (is_copied && !row_complete(driver, e)) s->snapshot.has_failed = true;
+	if (is_copied && !row_complete(driver, e, !was_copied)) s->has_failed = true;
 	if (was_copied && !is_copied) e->operation = "delete", e->new_row = NULL;
-	if (!was_copied && is_copied) e->operation = "insert", e->old_row = NULL;
+	if (!was_copied && is_copied) e->operation = "insert", e->old_row = NULL, e->may_match_others = false;
 	return was_copied || is_copied;
 }
 
@@ -121,7 +123,6 @@ bool catch_up_begin(struct driver *d)
 {
 	struct postgres_source *s = source_of(d);
 	const struct snapshot_progress *progress = &s->position.snapshot;
-	s->decoder.admit = catch_up_admit;
 	s->decoder.stop_lsn = s->snapshot.lsn;
 	s->snapshot.scout = (struct pgoutput) {
 		.position = s->decoder.position, .context = d, .admit = scout_admit, .stop_lsn = s->snapshot.lsn
@@ -173,7 +174,7 @@ bool catch_up_step(struct driver *d, bool *has_arrived)
 	*has_arrived = s->snapshot.group.n > 0;
 	for (struct slice left = buf_slice(&s->snapshot.group); left.n;) {
 		const struct slice message = slice_of(left.p + 4, le32_get(left.p));
-		if (!source_decode(d, &s->decoder, message) || s->snapshot.has_failed) return false;
+		if (!source_decode(d, &s->decoder, message)) return false;
 		left = slice_from(left, 4 + message.n);
 	}
 	return true;

@@ -34,6 +34,7 @@ bool lag_watch(struct driver *d)
 	const bool is_answered = p->lib.PQstatus(connection) == CONNECTION_OK &&
 				 lag_report(d, connection, p->source->decoder.position.lsn);
 	if (is_answered) publication_watch(d, connection);
+	if (is_answered) status_watch_listing(d, connection);
 	p->lib.PQfinish(connection);
 	return is_answered || !postgres_refuses_logins(d);
 }

@@ -1,12 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out which tables are partitions. The protocol does not have that, and a connection that replicates takes no queries,
+/* Finds out which tables are partitions, have a row filter, or lack a part of their key. The protocol does not have that, and a connection that replicates takes no queries,
  * so these come before replication starts, or use a short connection of their own. */
 #include "postgres_source.h"
 
-/* Takes the publication's name. Any other table may have been detached. */
-#define ROOTS_SQL                                                                                                      \
-	"SELECT c.oid, " PARTITION_ROOT_SQL " FROM pg_catalog.pg_class c WHERE c.relkind IN ('r', 'p') AND "           \
+enum { ROOTS_OID, ROOTS_ROOT, ROOTS_HAS_FILTER, ROOTS_KEY_COUNT, ROOTS_COLUMNS };
+
+/* Takes the publication's name twice. Any other table may have been detached. The key's columns are counted only if the
+ * publication can leave some out, because the catalog may be newer than a change. Filters and lists exist from version 15. */
+/* clang-format off */
+#define ROOTS_SQL \
+	"SELECT c.oid, " PARTITION_ROOT_SQL ", e.j->>'prqual' IS NOT NULL," \
+	"  (SELECT i.indnkeyatts FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indimmediate AND" \
+	"    CASE c.relreplident WHEN 'i' THEN i.indisreplident WHEN 'd' THEN i.indisprimary END AND" \
+	"    (e.j->>'prattrs' IS NOT NULL OR EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = c.oid AND" \
+	"      attnum = ANY (i.indkey::int2[]) AND attgenerated <> ''))) " \
+	"FROM pg_catalog.pg_class c LEFT JOIN (" \
+	"  SELECT r.prrelid, pg_catalog.to_jsonb(r) AS j FROM pg_catalog.pg_publication_rel r" \
+	"  JOIN pg_catalog.pg_publication b ON b.oid = r.prpubid WHERE b.pubname = '%s') e ON e.prrelid = c.oid " \
+	"WHERE c.relkind IN ('r', 'p') AND " \
 	"(c.relispartition OR c.oid IN (SELECT relid FROM pg_catalog.pg_get_publication_tables('%s'::text))) "
+/* clang-format on */
 
 /* The publication's name has passed postgres_check. */
 static void publication_count_tables(struct driver *d, PGconn *connection)
@@ -34,23 +47,36 @@ bool partitions_list(struct driver *d, uint64_t end_lsn)
 	s->has_several_tables = s->has_equal_names = false;
 	publication_count_tables(d, ((struct postgres *)d->state)->connection);
 	libpq_of(d)->PQclear(s->partitions);
-	buf_printf(&sql, ROOTS_SQL "ORDER BY 1", d->definition->resource);
-	s->partitions = postgres_query(d, buf_str(&sql), NULL, 2);
+	buf_printf(&sql, ROOTS_SQL "ORDER BY 1", d->definition->resource, d->definition->resource);
+	s->partitions = postgres_query(d, buf_str(&sql), NULL, ROOTS_COLUMNS);
 	buf_deinit(&sql);
 	s->partitions_lsn = end_lsn;
 	return s->partitions != NULL;
 }
 
-/* Returns false if the result of ROOTS_SQL lacks the table. Otherwise sets *root to a copy of its root, or to NULL. */
-static bool roots_search(const struct libpq *lib, const PGresult *roots, uint32_t oid, char **root)
+static void roots_take_row(const struct libpq *lib, const PGresult *roots, int row, struct pgoutput_table *table)
 {
+	const char *root = lib->PQgetvalue(roots, row, ROOTS_ROOT);
+	uint64_t key_count, published_count = 0;
+	table->partition_of = root[0] ? mem_dup(root, strlen(root) + 1) : NULL;
+	table->has_filter = lib->PQgetvalue(roots, row, ROOTS_HAS_FILTER)[0] == 't';
+
+	if (slice_to_u64(slice_of_str(lib->PQgetvalue(roots, row, ROOTS_KEY_COUNT)), &key_count) != OK) return;
+	for (size_t i = 0; i < table->column_count; i++) published_count += table->columns[i].is_key;
+	table->has_partial_key = !table->is_identified_by_row && published_count < key_count;
+}
+
+/* Completes the table from a result of ROOTS_SQL. Returns false if that lacks it. */
+static bool roots_search(const struct libpq *lib, const PGresult *roots, struct pgoutput_table *table)
+{
+	const uint32_t oid = table->oid;
+	if (lib->PQnfields(roots) != ROOTS_COLUMNS) return false;
 	for (int low = 0, high = lib->PQntuples(roots); low < high;) {
 		const int middle = low + (high - low) / 2;
-		const char *name = lib->PQgetvalue(roots, middle, 1);
 		uint64_t found;
-		if (!name || slice_to_u64(slice_of_str(lib->PQgetvalue(roots, middle, 0)), &found) != OK) return false;
+		if (slice_to_u64(slice_of_str(lib->PQgetvalue(roots, middle, ROOTS_OID)), &found) != OK) return false;
 		if (found == oid) {
-			*root = name[0] ? mem_dup(name, strlen(name) + 1) : NULL;
+			roots_take_row(lib, roots, middle, table);
 			return true;
 		}
 		if (found < oid)
@@ -62,7 +88,7 @@ static bool roots_search(const struct libpq *lib, const PGresult *roots, uint32_
 }
 
 /* The table of a change that is newer than the list may have been created, attached or published meanwhile. */
-bool partitions_find_root(void *driver, uint32_t oid, char **root)
+void partitions_complete_table(void *driver, struct pgoutput_table *table)
 {
 	struct driver *d = driver;
 	const struct libpq *lib = libpq_of(d);
@@ -70,16 +96,19 @@ bool partitions_find_root(void *driver, uint32_t oid, char **root)
 	bool is_found = false;
 	if (s->decoder.current.lsn >= s->partitions_lsn) {
 		struct buf sql = { 0 };
-		buf_printf(&sql, ROOTS_SQL "AND c.oid = '%" PRIu32 "'", d->definition->resource, oid);
+		buf_printf(&sql, ROOTS_SQL "AND c.oid = '%" PRIu32 "'", d->definition->resource,
+			d->definition->resource, table->oid);
 		PGconn *connection = postgres_dial_again(d);
 		PGresult *result = lib->PQexec(connection, buf_str(&sql));
-		is_found = roots_search(lib, result, oid, root);
+		is_found = roots_search(lib, result, table);
 		lib->PQclear(result);
 		publication_count_tables(d, connection);
 		lib->PQfinish(connection);
 		buf_deinit(&sql);
 	}
-	return is_found || roots_search(lib, s->partitions, oid, root);
+	if (!is_found) is_found = roots_search(lib, s->partitions, table);
+	table->is_root_unknown = !is_found;
+	source_note_table(d, table);
 }
 
 /* A table that has left the publication may have been detached. */

@@ -21,7 +21,7 @@ void postgres_table_sort(struct postgres_table *table)
 	qsort(table->columns, table->column_count, sizeof *table->columns, column_compare);
 }
 
-static struct postgres_column *column_find(const struct postgres_table *table, struct slice name)
+struct postgres_column *postgres_column_find(const struct postgres_table *table, struct slice name)
 {
 	const struct postgres_column wanted = { .name = name };
 	return bsearch(&wanted, table->columns, table->column_count, sizeof wanted, column_compare);
@@ -40,7 +40,7 @@ bool postgres_table_set_key(struct postgres_table *table, struct slice list, str
 	while (list.n) {
 		ptrdiff_t comma = slice_find(list, ',');
 		struct slice name = slice_first(list, comma < 0 ? list.n : (size_t)comma);
-		struct postgres_column *column = column_find(table, name);
+		struct postgres_column *column = postgres_column_find(table, name);
 		if (!column) return column_is_missing(table, name, why);
 		column->is_key = true;
 		list = slice_from(list, name.n + 1);
@@ -128,7 +128,7 @@ static struct field reading_parse(const struct reading *r, struct slice text)
 
 static struct field *reading_field(const struct reading *r, enum side side, struct slice name)
 {
-	const struct postgres_column *column = column_find(r->table, name);
+	const struct postgres_column *column = postgres_column_find(r->table, name);
 	return column ? &r->fields[side][column - r->table->columns] : NULL;
 }
 
@@ -145,12 +145,51 @@ static bool reading_take_object(const struct reading *r, enum side side, struct 
 	return true;
 }
 
-/* Returns the first column of the key that has no field, or NULL. */
+/* Returns true if a generated column of the key has no field, and must be computed from those of other columns. */
+static bool reading_computes_key(const struct reading *r, enum side side)
+{
+	for (size_t i = 0; i < r->table->column_count; i++)
+		if (r->table->columns[i].is_key && r->table->columns[i].generation && !r->fields[side][i].value)
+			return true;
+	return false;
+}
+
+/* Returns true if the column's field is needed to find a row by its key. */
+static bool reading_key_needs(const struct reading *r, enum side side, size_t at)
+{
+	const struct postgres_column *column = &r->table->columns[at];
+	if (column->is_key) return !column->generation || r->fields[side][at].value;
+	return column->feeds_key && reading_computes_key(r, side);
+}
+
+/* Returns the first column that the key needs and that has no field, or NULL. */
 static const struct postgres_column *reading_missing_key(const struct reading *r, enum side side)
 {
 	for (size_t i = 0; i < r->table->column_count; i++)
-		if (r->table->columns[i].is_key && !r->fields[side][i].value) return &r->table->columns[i];
+		if (reading_key_needs(r, side, i) && !r->fields[side][i].value) return &r->table->columns[i];
 	return NULL;
+}
+
+static bool field_is_null(const struct field *field)
+{
+	return field->value && field->value->kind == KIND_NULL && !field->is_json_null;
+}
+
+static bool reading_key_has_null(const struct reading *r, enum side side)
+{
+	for (size_t i = 0; i < r->table->column_count; i++)
+		if (r->table->columns[i].is_key && field_is_null(&r->fields[side][i])) return true;
+	return false;
+}
+
+/* Makes NULL a value of the key like any other. A generated column takes no value, so its field may be anything. */
+static void reading_use_nulls(const struct reading *r, enum side side)
+{
+	for (size_t i = 0; i < r->table->column_count; i++) {
+		uint8_t *use = &r->shape->uses[i];
+		if ((*use & USE_KEY) && (*use & (USE_NEW | USE_OLD)) && field_is_null(&r->fields[side][i]))
+			*use |= USE_NULL;
+	}
 }
 
 static bool reading_refuse_key(const struct reading *r, const struct postgres_column *missing)
@@ -186,7 +225,7 @@ static bool reading_use_new(const struct reading *r)
 static void reading_use_old(const struct reading *r, bool is_key_only)
 {
 	for (size_t i = 0; i < r->table->column_count; i++)
-		if (r->fields[SIDE_OLD][i].value && (!is_key_only || r->table->columns[i].is_key))
+		if (r->fields[SIDE_OLD][i].value && (!is_key_only || reading_key_needs(r, SIDE_OLD, i)))
 			r->shape->uses[i] |= USE_OLD;
 }
 
@@ -208,7 +247,7 @@ static bool row_read(const struct reading *r, const struct flow_msg *msg)
 {
 	static const struct json_value string = { .kind = KIND_STRING };
 	const struct field payload = reading_parse(r, msg->payload);
-	const struct postgres_column *id = column_find(r->table, SLICE(POSTGRES_ID_COLUMN));
+	const struct postgres_column *id = postgres_column_find(r->table, SLICE(POSTGRES_ID_COLUMN));
 	if (!json_value_is(payload.value, KINDS_OBJECT)) return reading_refuse(r, "the payload is not a JSON object");
 	if (!reading_take_object(r, SIDE_NEW, payload, r->planner->ignores_unknown)) return false;
 	if (id) r->fields[SIDE_NEW][id - r->table->columns].value = NULL;
@@ -225,6 +264,7 @@ static bool row_read(const struct reading *r, const struct flow_msg *msg)
 		r->fields[SIDE_NEW][at] = (struct field) { .value = &string, .source = source_take(&rest) };
 		r->shape->uses[at] |= USE_NEW | USE_INSERT | (reading_count(r, USE_UPDATE) ? USE_UPDATE : 0);
 	}
+	reading_use_nulls(r, SIDE_NEW);
 	if (reading_count(r, USE_KEY))
 		r->shape->action = row_needs_merge(r) ? ACTION_MERGE : ACTION_UPSERT;
 	else
@@ -281,6 +321,7 @@ static bool tombstone_read(const struct reading *r, const struct flow_msg *msg)
 	key = flow_bytes_decode(key, &r->planner->key);
 	if (!tombstone_take_object(r, key) && !tombstone_take_value(r, key)) return false;
 	reading_use_old(r, true);
+	reading_use_nulls(r, SIDE_OLD);
 	r->shape->action = ACTION_DELETE;
 	return true;
 }
@@ -301,13 +342,16 @@ enum change_member {
 	MEMBER_PARTITION,
 	MEMBER_SCHEMA,
 	MEMBER_ROOT,
+	MEMBER_AMBIGUOUS,
+	MEMBER_SUPERSEDED,
 	MEMBER_COUNT,
 };
 
 static void change_split(struct field payload, struct field members[MEMBER_COUNT])
 {
 	static const char *const names[MEMBER_COUNT] = { "op", "table", "lsn", "unchanged", "new", "old", "json_nulls",
-		"old_json_nulls", "json_texts", "old_json_texts", "may_be_partition", "schema", "partition_of" };
+		"old_json_nulls", "json_texts", "old_json_texts", "may_be_partition", "schema", "partition_of",
+		"may_match_others", "superseded" };
 	struct slice rest = source_inside(payload.source);
 	JSON_EACH_KEY (key, payload.value) {
 		(void)source_take(&rest);
@@ -344,12 +388,39 @@ static bool change_take_side(const struct reading *r, const struct field members
 	return true;
 }
 
-/* Finds the row by the key if the old values have it, else by all of them. Returns false if they identify no row. */
-static bool change_use_old(const struct reading *r, enum postgres_action by_key, enum postgres_action by_values)
+/* Returns true if `unchanged` names a column that the sink does not ignore. */
+static bool change_lacks_values(const struct reading *r, const struct field members[MEMBER_COUNT])
+{
+	const struct json_value *names = members[MEMBER_UNCHANGED].value;
+	if (!json_value_is(names, KINDS_ARRAY)) return false;
+	JSON_EACH_ITEM (name, names) {
+		const struct postgres_column *column =
+			name->kind == KIND_STRING ? postgres_column_find(r->table, json_value_text(name)) : NULL;
+		if (column ? !column->is_generated : !r->planner->ignores_unknown) return true;
+	}
+	return false;
+}
+
+static bool change_refuse_incomplete(const struct reading *r, const char *what)
+{
+	r->planner->is_incomplete = true;
+	buf_printf(r->why, "PostgreSQL has sent %s. " POSTGRES_FULL_ADVICE, what);
+	return false;
+}
+
+/* Finds the row by the key if the old values have it, else by all of them. Several rows of the origin may have NULL in a
+ * key. Returns false if the values identify no row. */
+static bool change_use_old(const struct reading *r, const struct field members[MEMBER_COUNT],
+	enum postgres_action by_key, enum postgres_action by_values)
 {
 	const bool has_key = reading_count(r, USE_KEY) && !reading_missing_key(r, SIDE_OLD);
-	reading_use_old(r, has_key);
-	r->shape->action = has_key ? by_key : by_values;
+	const bool is_unique = has_key && !reading_key_has_null(r, SIDE_OLD) && !reading_key_has_null(r, SIDE_NEW);
+	reading_use_old(r, is_unique);
+	r->shape->action = is_unique ? by_key : by_values;
+	r->shape->may_match_others = !is_unique && members[MEMBER_AMBIGUOUS].value;
+
+	if (r->shape->may_match_others)
+		return reading_count(r, USE_OLD) || change_refuse_incomplete(r, "no old values of the row");
 	return has_key || reading_count(r, USE_OLD) > reading_count(r, USE_OLD | USE_KEY) ||
 	       reading_refuse(r, "the old values of the change do not identify a row");
 }
@@ -357,10 +428,10 @@ static bool change_use_old(const struct reading *r, enum postgres_action by_key,
 static bool change_keeps_key(const struct reading *r)
 {
 	for (size_t i = 0; i < r->table->column_count; i++)
-		if (r->table->columns[i].is_key &&
+		if (reading_key_needs(r, SIDE_NEW, i) &&
 			!slice_eq(r->fields[SIDE_NEW][i].source, r->fields[SIDE_OLD][i].source))
 			return false;
-	return reading_count(r, USE_KEY) > 0;
+	return reading_count(r, USE_KEY) > 0 && !reading_key_has_null(r, SIDE_NEW);
 }
 
 /* Returns the object in a source's key, which has the columns of the origin's replica identity, or NULL. */
@@ -378,36 +449,52 @@ static const struct json_value *change_identity(const struct reading *r)
 }
 
 /* An update has no old values if it keeps the origin's replica identity, but it may change other columns of the table's key.
- * Only a row that has both the identity and the new key shows that it does not. */
-static void change_check_identity(const struct reading *r)
+ * Only a row that has both the identity and the new key shows that it does not. Returns false if the identity is unknown. */
+static bool change_check_identity(const struct reading *r)
 {
 	const struct json_value *identity = change_identity(r);
 	size_t covered = 0;
-	if (!identity) return;
+	if (!identity) return false;
 	JSON_EACH_KEY (name, identity) {
-		const struct postgres_column *column = column_find(r->table, json_value_text(name));
+		const struct postgres_column *column = postgres_column_find(r->table, json_value_text(name));
 		covered += column && column->is_key;
 	}
 	r->shape->hides_old_key = covered < reading_count(r, USE_KEY);
-	if (!r->shape->hides_old_key) return;
+	if (!r->shape->hides_old_key) return true;
 	JSON_EACH_KEY (name, identity) {
-		const struct postgres_column *column = column_find(r->table, json_value_text(name));
+		const struct postgres_column *column = postgres_column_find(r->table, json_value_text(name));
 		uint8_t *use = column ? &r->shape->uses[column - r->table->columns] : NULL;
 		if (use && (*use & USE_NEW)) *use |= USE_KEY;
 	}
+	return true;
+}
+
+/* Prepares an update without old values, whose row must be found by the new ones. A key that the table generates is taken
+ * for the origin's. */
+static bool change_use_new_key(const struct reading *r, const struct field members[MEMBER_COUNT])
+{
+	const bool is_ambiguous = members[MEMBER_AMBIGUOUS].value, is_of_source = members[MEMBER_LSN].value;
+	if (!reading_count(r, USE_KEY) && is_ambiguous) return change_refuse_incomplete(r, "no old values of the row");
+	if (!reading_count(r, USE_KEY)) {
+		buf_printf(r->why, "table %s has no primary key, and the update has no old values", r->table->quoted);
+		return false;
+	}
+
+	const bool has_identity = change_check_identity(r);
+	if (reading_key_has_null(r, SIDE_NEW) && is_of_source && (is_ambiguous || !has_identity))
+		return change_refuse_incomplete(r, "no old values of the row, and its key has NULL");
+	r->shape->hides_old_key |= is_ambiguous && !reading_computes_key(r, SIDE_NEW);
+	reading_use_nulls(r, SIDE_NEW);
+	return true;
 }
 
 static bool change_read_update(const struct reading *r, const struct field members[MEMBER_COUNT])
 {
-	const struct json_value *unchanged = members[MEMBER_UNCHANGED].value, *old = members[MEMBER_OLD].value;
+	const struct json_value *old = members[MEMBER_OLD].value;
 	const bool has_old = old && old->kind != KIND_NULL;
-	r->shape->is_partial = json_value_is(unchanged, KINDS_ARRAY) && unchanged->size > 0;
+	r->shape->is_partial = change_lacks_values(r, members);
 	if (has_old && !change_take_side(r, members, SIDE_OLD)) return false;
-	if (!has_old && !reading_count(r, USE_KEY)) {
-		buf_printf(r->why, "table %s has no primary key, and the update has no old values", r->table->quoted);
-		return false;
-	}
-	if (!has_old) change_check_identity(r);
+	if (!has_old && !change_use_new_key(r, members)) return false;
 	if (!has_old || change_keeps_key(r)) {
 		r->shape->action = r->shape->is_partial || r->shape->hides_old_key ? ACTION_PATCH : ACTION_UPSERT;
 		return true;
@@ -415,7 +502,19 @@ static bool change_read_update(const struct reading *r, const struct field membe
 	for (size_t i = 0; i < r->table->column_count; i++)
 		if (r->shape->uses[i] & USE_INSERT)
 			r->shape->uses[i] |= r->table->columns[i].is_identity ? USE_IDENTITY : USE_UPDATE;
-	return change_use_old(r, ACTION_REKEY, ACTION_REPLACE);
+	return change_use_old(r, members, ACTION_REKEY, ACTION_REPLACE);
+}
+
+/* Returns a name as it stands between the quotes of an identifier, borrowed until the planner prints again. */
+static struct slice name_escape(const struct reading *r, const struct json_value *name)
+{
+	struct buf *text = &r->planner->text;
+	buf_clear(text);
+	for (size_t i = 0; i < name->size; i++) {
+		if (name->text[i] == '"') buf_append_byte(text, '"');
+		buf_append_byte(text, name->text[i]);
+	}
+	return buf_slice(text);
 }
 
 static bool table_name_contains(const struct postgres_table *table, struct slice name)
@@ -438,7 +537,7 @@ static bool change_read_truncate(const struct reading *r, const struct field mem
 	const struct json_value *table = members[MEMBER_TABLE].value;
 	r->shape->action = ACTION_TRUNCATE;
 	if (!members[MEMBER_PARTITION].value || !json_value_is(table, KINDS_STRING)) return true;
-	if (table_name_contains(r->table, json_value_text(table)) && !r->planner->is_name_ambiguous) return true;
+	if (table_name_contains(r->table, name_escape(r, table)) && !r->planner->is_name_ambiguous) return true;
 	buf_printf(r->why,
 		"the truncate may concern only a partition, so table %s is not emptied: delete its rows there",
 		r->table->quoted);
@@ -464,7 +563,7 @@ static void change_note_table(const struct reading *r, const struct field member
 	const struct json_value *schema = members[MEMBER_SCHEMA].value, *table = members[MEMBER_TABLE].value;
 	if (!json_value_is(schema, KINDS_STRING) || !json_value_is(table, KINDS_STRING)) return;
 	r->planner->table_hash = hash_bytes(table->text, table->size, hash_bytes(schema->text, schema->size, 0));
-	r->planner->is_name_ambiguous = !table_name_has_word(r->table, json_value_text(schema)) &&
+	r->planner->is_name_ambiguous = !table_name_has_word(r->table, name_escape(r, schema)) &&
 					connector_header_find(r->header, POSTGRES_EQUAL_NAMES_HEADER).n;
 }
 
@@ -492,15 +591,23 @@ static bool change_read(const struct reading *r, const struct flow_msg *msg, boo
 	r->planner->keeps_blanks = slice_has_prefix(msg->payload, SLICE("{\"op\":\""));
 	if (field_is_text(op, "truncate")) return change_read_truncate(r, members);
 	if (field_is_text(op, "delete"))
-		return change_take_side(r, members, SIDE_OLD) && change_use_old(r, ACTION_DELETE, ACTION_REMOVE);
+		return change_take_side(r, members, SIDE_OLD) &&
+		       change_use_old(r, members, ACTION_DELETE, ACTION_REMOVE);
 	if (!op_has_new(op))
 		return reading_refuse(
 			r, "the payload is no change: its op is not read, insert, update, delete or truncate");
 	if (!change_take_side(r, members, SIDE_NEW) || !reading_use_new(r)) return false;
 	const struct postgres_column *missing = reading_missing_key(r, SIDE_NEW);
+	const bool lacks_values = change_lacks_values(r, members);
+	if (missing && lacks_values && !missing->is_key)
+		return change_refuse_incomplete(r, "no value from which the key can be computed");
 	if (missing) return reading_refuse_key(r, missing);
+
 	r->shape->action = reading_count(r, USE_KEY) ? ACTION_UPSERT : ACTION_INSERT;
-	return !field_is_text(op, "update") || change_read_update(r, members);
+	if (field_is_text(op, "update")) return change_read_update(r, members);
+	return !lacks_values || members[MEMBER_SUPERSEDED].value ||
+	       change_refuse_incomplete(r, "no large values for a row that enters a row filter, and the source "
+					   "could not read them from the table");
 }
 
 enum postgres_origin postgres_row_origin(struct postgres_planner *planner, const struct flow_msg *msg)
@@ -527,15 +634,27 @@ static void value_print(const struct reading *r, const struct postgres_column *c
 {
 	ASSERT(field->value);
 	const bool is_json = column->base == BASE_JSON || column->base == BASE_JSONB;
-	const bool is_null = field->value->kind == KIND_NULL && !field->is_json_null;
 	const bool is_text = field->value->kind == KIND_STRING &&
 			     (field->is_json_text || (r->shape->is_change && column->is_domain));
 	/* The name is a whole text of PostgreSQL's. */
-	if (is_json && !is_null && !is_text)
+	if (is_json && !field_is_null(field) && !is_text)
 		json_put_text(&r->planner->text, (const char *)column->name.p,
 			r->planner->keeps_blanks ? source_with_blanks(field->source) : field->source);
 	else
 		json_put_raw(&r->planner->text, (const char *)column->name.p, field->source);
+}
+
+/* A source sends the value of a domain as a string. */
+static void sequence_note_value(struct postgres_sequence *sequence, const struct json_value *value)
+{
+	int64_t number;
+	const bool is_integer = value->kind == KIND_STRING ? slice_to_i64(json_value_text(value), &number) == OK
+							   : json_value_to_i64(value, &number);
+	if (!is_integer || number < sequence->min || number > sequence->max) return;
+
+	const bool is_further = sequence->is_descending ? number < sequence->value : number > sequence->value;
+	if (!sequence->has_value || is_further) sequence->value = number;
+	sequence->has_value = true;
 }
 
 static struct slice values_print(const struct reading *r, enum side side, uint64_t *key_hash)
@@ -547,7 +666,9 @@ static struct slice values_print(const struct reading *r, enum side side, uint64
 		const struct field *field = &r->fields[side][i];
 		if (!(r->shape->uses[i] & (side == SIDE_NEW ? USE_NEW : USE_OLD))) continue;
 		value_print(r, &r->table->columns[i], field);
-		if (r->table->columns[i].is_key) *key_hash = hash_bytes(field->source.p, field->source.n, *key_hash);
+		if (reading_key_needs(r, side, i)) *key_hash = hash_bytes(field->source.p, field->source.n, *key_hash);
+		if (side == SIDE_NEW && r->table->columns[i].sequence)
+			sequence_note_value(r->table->columns[i].sequence, field->value);
 	}
 	json_end_object(json);
 	return json->n == 2 ? SLICE("{}") : slice_of(arena_strndup(&r->planner->memory, json->p, json->n), json->n);
@@ -613,7 +734,7 @@ bool postgres_row_plan(struct postgres_planner *planner, const struct postgres_t
 	buf_clear(&planner->key);
 	buf_clear(&planner->origin_table);
 	planner->table_hash = 0;
-	planner->is_name_ambiguous = planner->keeps_blanks = false;
+	planner->is_name_ambiguous = planner->keeps_blanks = planner->is_incomplete = false;
 	*row = (struct postgres_row) { .key_hash = (uintptr_t)table };
 	if (msg->is_tombstone            ? !tombstone_read(&r, msg)
 		: planner->takes_changes ? !change_read(&r, msg, &is_ignored, &row->is_read)

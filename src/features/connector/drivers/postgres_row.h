@@ -16,26 +16,52 @@
 #define POSTGRES_PROGRESS_TABLE "thebes_progress"
 /* A change has it if its publication has tables of one name in several schemas. */
 #define POSTGRES_EQUAL_NAMES_HEADER "Postgres-Equal-Names"
-/* A condition on pg_class c and pg_namespace n: $1 is TABLE or SCHEMA.TABLE. */
-#define POSTGRES_TABLE_IS_NAMED                                                                                        \
-	"c.relkind IN ('r', 'p', 'v', 'f') AND (n.nspname || '.' || c.relname = $1::text OR "                          \
-	"c.relname::text = $1::text AND pg_catalog.pg_table_is_visible(c.oid))"
+/* An expression on pg_attribute a: the OID of the sequence that numbers the column, or NULL. A partition has the identity
+ * columns of its root. */
+#define POSTGRES_COLUMN_SEQUENCE                                                                                       \
+	"CASE WHEN (SELECT typoutput::text FROM pg_catalog.pg_type WHERE oid = a.atttypid) IN "                        \
+	"('int2out', 'int4out', 'int8out', 'numeric_out') THEN COALESCE(("                                             \
+	"SELECT seqrelid FROM pg_catalog.pg_attrdef f JOIN pg_catalog.pg_depend d ON d.objid = f.oid AND "             \
+	"d.classid = f.tableoid JOIN pg_catalog.pg_sequence ON seqrelid = d.refobjid AND d.refclassid = "              \
+	"'pg_catalog.pg_class'::regclass "                                                                             \
+	"WHERE f.adrelid = a.attrelid AND f.adnum = a.attnum LIMIT 1), ("                                              \
+	"SELECT seqrelid FROM pg_catalog.pg_attribute r JOIN pg_catalog.pg_depend d ON d.refclassid = "                \
+	"'pg_catalog.pg_class'::regclass AND "                                                                         \
+	"d.refobjid = r.attrelid AND d.refobjsubid = r.attnum JOIN pg_catalog.pg_sequence ON seqrelid = d.objid AND "  \
+	"d.classid = d.refclassid WHERE r.attname = a.attname AND r.attrelid IN "                                      \
+	"(a.attrelid, pg_catalog.pg_partition_root(a.attrelid::regclass)::oid) LIMIT 1)) END"
+#define POSTGRES_FULL_ADVICE                                                                                           \
+	"Run ALTER TABLE ... REPLICA IDENTITY FULL in the origin, for each partition too, and set a new "              \
+	"snapshot_label"
 
 enum { POSTGRES_STEPS_MAX = 5 };
 
 enum postgres_base_type { BASE_OTHER, BASE_JSON, BASE_JSONB, BASE_BYTEA };
 
+/* The sequence that numbers a column. */
+struct postgres_sequence {
+	const char *quoted; /* borrowed */
+	int64_t min, max;
+	bool is_descending;
+	bool is_indexed; /* the column: the furthest value in the table is found without a scan */
+	bool has_value;
+	int64_t value; /* the furthest one within the bounds that a planned row has */
+};
+
 /* The texts of columns and tables are borrowed. */
 struct postgres_column {
 	struct slice name;
 	const char *quoted, *type;
-	enum postgres_base_type base; /* also of a domain */
+	const char *generation;             /* the expression of a generated column */
+	struct postgres_sequence *sequence; /* borrowed; NULL unless the sink advances one */
+	enum postgres_base_type base;       /* also of a domain */
 	bool is_domain;
 	bool is_generated; /* takes no value */
 	bool is_identity;  /* GENERATED ALWAYS AS IDENTITY: takes a value only in an insert */
 	bool is_unique;    /* has a unique index of its own */
 	bool is_required;  /* may refuse NULL, and has no default */
 	bool is_key;
+	bool feeds_key; /* a generated column of the key is computed from it */
 };
 struct postgres_table {
 	const char *quoted;
@@ -45,9 +71,12 @@ struct postgres_table {
 	bool can_truncate;       /* by its kind and the role's rights */
 	bool is_referenced;      /* by a foreign key */
 	bool has_insert_trigger; /* BEFORE INSERT FOR EACH ROW */
+	bool has_rules;          /* on INSERT or UPDATE, so PostgreSQL refuses ON CONFLICT */
+	const char *oid;
 };
 
 void postgres_table_sort(struct postgres_table *table);
+struct postgres_column *postgres_column_find(const struct postgres_table *table, struct slice name); /* or NULL */
 /* Makes the columns of a list with commas the key. Returns false with a reason if the table lacks one. */
 must_check bool postgres_table_set_key(struct postgres_table *table, struct slice list, struct buf *why);
 
@@ -73,6 +102,7 @@ enum {
 	USE_KEY = 1 << 4,
 	USE_IDENTITY = 1 << 5, /* a new value takes a delete and an insert */
 	USE_STORED = 1 << 6,   /* it is not generated */
+	USE_NULL = 1 << 7,     /* its value in the key is NULL, which `=` would not find */
 };
 
 /* All that the text of a statement depends on. Its bytes are compared, so its padding must be zero. */
@@ -80,9 +110,10 @@ struct postgres_shape {
 	const struct postgres_table *table; /* borrowed */
 	enum postgres_action action;
 	bool is_change;
-	bool is_partial;    /* a change that lacks values, so it cannot make a row */
-	bool hides_old_key; /* an update that may have changed the key, so it must not make a row */
-	uint8_t uses[];     /* for each column */
+	bool is_partial;       /* a change that lacks values, so it cannot make a row */
+	bool hides_old_key;    /* an update that may have changed the key, so it must not make a row */
+	bool may_match_others; /* the old values are not unique, so the row must be the only one that has them */
+	uint8_t uses[];        /* for each column */
 };
 
 /* The steps run in order, each with the same two parameters of type text: JSON objects with the new and the old values. */
@@ -120,7 +151,8 @@ struct postgres_planner {
 	struct buf origin_table;
 	uint64_t table_hash; /* of that change's own schema and table */
 	bool is_name_ambiguous; /* another schema may have such a table, and the name of the sink's table lacks the schema */
-	bool keeps_blanks;      /* the change is compact, so the blanks around a value belong to the value */
+	bool is_incomplete; /* the change is refused because PostgreSQL has left out values, which no wait brings */
+	bool keeps_blanks;  /* the change is compact, so the blanks around a value belong to the value */
 };
 void postgres_planner_init(struct postgres_planner *planner);
 void postgres_planner_deinit(struct postgres_planner *planner);

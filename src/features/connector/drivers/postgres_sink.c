@@ -23,12 +23,14 @@ bool postgres_table_compute(const struct flow_parts *parts, struct buf *to, stru
 /* ---- pipelines ---- */
 
 static const char row_is_missing[] = "the table lacks the row that this change updates";
+static const char row_is_ambiguous[] = "PostgreSQL has sent only a part of the key, and no single row has these old "
+				       "values. " POSTGRES_FULL_ADVICE;
 
 static void rows_check_found(struct sink_write *w, size_t at, size_t end)
 {
 	for (struct sink_row *row = w->rows + at; row < w->rows + end; row++)
 		if (row->plan.statement && row->plan.statement->needs_row && !row->has_found_row && !row->refusal)
-			row->refusal = row_is_missing;
+			row->refusal = row->plan.statement->shape->may_match_others ? row_is_ambiguous : row_is_missing;
 }
 
 /* Sends the rows from *at to `end`, and moves *at if they are written or refused. Chooses the size of the next pipeline. */

@@ -12,6 +12,8 @@ enum {
 	FOUND_HAS_INSERT_TRIGGER,
 	FOUND_LACKS_POLICY,
 	FOUND_CASCADES,
+	FOUND_HAS_RULES,
+	FOUND_OID,
 	FOUND_NAME,
 	FOUND_QUOTED,
 	FOUND_TYPE,
@@ -22,10 +24,13 @@ enum {
 	FOUND_IS_UNIQUE,
 	FOUND_IS_REQUIRED,
 	FOUND_IS_KEY,
+	FOUND_GENERATION,
+	FOUND_FEEDS_KEY,
 	FOUND_COUNT,
 };
 
-/* $1 has the names with commas, in hex: a name that the database's encoding lacks must not fail the query. */
+/* $1 has the names with commas, in hex: a name that the database's encoding lacks must not fail the query. $2 is the
+ * option `key`. Before version 15 only the tree of an expression shows the columns that it reads. */
 /* clang-format off */
 static const char describe_sql[] =
 	"WITH named AS ("
@@ -46,6 +51,7 @@ static const char describe_sql[] =
 	"      SELECT confrelid FROM pg_catalog.pg_constraint WHERE confdeltype IN ('c', 'n', 'd') AND"
 	"      conrelid NOT IN (SELECT oid FROM named)) AS cascades,"
 	"    EXISTS (SELECT FROM pg_catalog.pg_trigger g WHERE g.tgrelid = t.oid AND g.tgtype & 7 = 7) AS has_trigger,"
+	"    EXISTS (SELECT FROM pg_catalog.pg_rewrite WHERE ev_class = t.oid AND ev_type IN ('2', '3')) AS has_rules,"
 	"    pg_catalog.row_security_active(t.oid) AND NOT EXISTS ("
 	"      SELECT FROM pg_catalog.pg_policy p, pg_catalog.unnest(p.polroles) r WHERE p.polrelid = t.oid AND"
 	"      p.polpermissive AND p.polcmd IN ('a', '*') AND"
@@ -56,13 +62,22 @@ static const char describe_sql[] =
 	"    ARRAY(SELECT i.indkey[0] FROM pg_catalog.pg_index i WHERE i.indrelid = t.oid AND i.indisunique AND"
 	"      i.indnkeyatts = 1 AND i.indpred IS NULL) AS uniques"
 	"  FROM named t"
+	"), keyed AS MATERIALIZED ("
+	"  SELECT t.*, (SELECT pg_catalog.string_agg(adbin::text, '') FROM pg_catalog.pg_attrdef"
+	"    JOIN pg_catalog.pg_attribute ON attrelid = adrelid AND attnum = adnum WHERE adrelid = t.oid AND"
+	"    attgenerated <> '' AND CASE $2 WHEN '' THEN attnum = ANY (t.key)"
+	"      ELSE attname::text = ANY (pg_catalog.string_to_array($2, ',')) END) AS key_trees"
+	"  FROM tables t"
 	") "
 	"SELECT t.number, t.quoted, t.relkind = 'r', t.can_truncate, t.is_referenced, t.has_trigger, t.lacks_policy,"
-	"  t.cascades,"
+	"  t.cascades, t.has_rules, t.oid,"
 	"  a.attname, pg_catalog.quote_ident(a.attname), pg_catalog.format_type(a.atttypid, a.atttypmod), y.typoutput,"
 	"  y.typtype = 'd', a.attgenerated <> '', a.attidentity = 'a', a.attnum = ANY (t.uniques),"
-	"  (a.attnotnull OR y.typtype = 'd') AND NOT a.atthasdef AND a.attidentity = '', a.attnum = ANY (t.key) "
-	"FROM tables t JOIN pg_catalog.pg_attribute a ON a.attrelid = t.oid AND a.attnum > 0 AND NOT a.attisdropped"
+	"  (a.attnotnull OR y.typtype = 'd') AND NOT a.atthasdef AND a.attidentity = '', a.attnum = ANY (t.key),"
+	"  (SELECT pg_catalog.pg_get_expr(adbin, adrelid) FROM pg_catalog.pg_attrdef WHERE a.attgenerated <> '' AND"
+	"    adrelid = t.oid AND adnum = a.attnum),"
+	"  t.key_trees LIKE '%:varattno ' || a.attnum || ' %' "
+	"FROM keyed t JOIN pg_catalog.pg_attribute a ON a.attrelid = t.oid AND a.attnum > 0 AND NOT a.attisdropped"
 	"  JOIN pg_catalog.pg_type y ON y.oid = a.atttypid "
 	"ORDER BY t.number";
 /* clang-format on */
@@ -124,7 +139,9 @@ static struct postgres_column column_describe(const struct sink_write *w, int ro
 		.is_identity = found_flag(w, row, FOUND_IS_IDENTITY),
 		.is_unique = found_flag(w, row, FOUND_IS_UNIQUE),
 		.is_required = found_flag(w, row, FOUND_IS_REQUIRED),
-		.is_key = w->planner.takes_changes && found_flag(w, row, FOUND_IS_KEY) };
+		.is_key = w->planner.takes_changes && found_flag(w, row, FOUND_IS_KEY),
+		.feeds_key = found_flag(w, row, FOUND_FEEDS_KEY) };
+	if (column.is_generated) column.generation = found_text(w, row, FOUND_GENERATION);
 	for (enum postgres_base_type base = BASE_JSON; base <= BASE_BYTEA; base++)
 		if (strcmp(found_text(w, row, FOUND_OUTPUT), outputs[base]) == 0) column.base = base;
 	return column;
@@ -132,12 +149,14 @@ static struct postgres_column column_describe(const struct sink_write *w, int ro
 
 static bool targets_describe(struct targets *targets, struct sink_write *w)
 {
+	const char *key = connector_option(w->driver->definition, "key");
 	struct buf names = { 0 };
 	for (size_t i = 0; i < targets->count; i++) {
 		if (i) buf_append_byte(&names, ',');
 		hex_encode(&names, targets->all[i].name);
 	}
-	w->described = postgres_query(w->driver, describe_sql, buf_str(&names), FOUND_COUNT);
+	w->described = postgres_query_with(
+		w->driver, describe_sql, 2, (const char *[]) { buf_str(&names), key ? key : "" }, FOUND_COUNT);
 	buf_deinit(&names);
 	if (!w->described) return false;
 	const int count = w->postgres->lib.PQntuples(w->described);
@@ -154,7 +173,9 @@ static bool targets_describe(struct targets *targets, struct sink_write *w)
 				.is_ordinary = found_flag(w, row, FOUND_IS_ORDINARY),
 				.can_truncate = found_flag(w, row, FOUND_CAN_TRUNCATE),
 				.is_referenced = found_flag(w, row, FOUND_IS_REFERENCED),
-				.has_insert_trigger = found_flag(w, row, FOUND_HAS_INSERT_TRIGGER) };
+				.has_insert_trigger = found_flag(w, row, FOUND_HAS_INSERT_TRIGGER),
+				.has_rules = found_flag(w, row, FOUND_HAS_RULES),
+				.oid = found_text(w, row, FOUND_OID) };
 		target->lacks_policy = found_flag(w, row, FOUND_LACKS_POLICY);
 		target->cascades = found_flag(w, row, FOUND_CASCADES);
 		target->table.column_count++;
@@ -272,7 +293,8 @@ static const char *row_plan(struct sink_write *w, const struct target *target, s
 			row->failure = "it comes behind later changes of its source, and the table has no key. Resend "
 				       "it unless it is a repeat";
 		}
-		if (is_planned) return NULL;
+		if (w->planner.is_incomplete) row->failure = planner_keep(&w->planner, why);
+		if (is_planned || w->planner.is_incomplete) return NULL;
 	}
 	const char *failure = target->failure ? target->failure : planner_keep(&w->planner, why);
 	const enum postgres_origin origin = postgres_row_origin(&w->planner, &w->msgs[at]);
@@ -308,18 +330,13 @@ static bool rows_plan(struct sink_write *w, const struct targets *targets, size_
 	return !obstacle || *end > first || driver_fail(w->driver, "%s", obstacle);
 }
 
-static bool option_is(const struct driver *d, const char *name, const char *value)
-{
-	return strcmp(connector_option(d->definition, name), value) == 0;
-}
-
 bool sink_part_plan(struct sink_write *w)
 {
 	struct buf why = { 0 };
 	postgres_planner_init(&w->planner);
-	w->planner.takes_changes = option_is(w->driver, "format", "changes");
-	w->planner.ignores_unknown = option_is(w->driver, "unknown", "ignore");
-	w->planner.deletes_tombstones = option_is(w->driver, "tombstones", "delete");
+	w->planner.takes_changes = postgres_option_is(w->driver, "format", "changes");
+	w->planner.ignores_unknown = postgres_option_is(w->driver, "unknown", "ignore");
+	w->planner.deletes_tombstones = postgres_option_is(w->driver, "tombstones", "delete");
 	struct targets *targets = arena_alloc(&w->planner.memory, sizeof *targets);
 	targets->count = 0;
 	map_init(&targets->by_name, 0, target_name);
@@ -329,7 +346,15 @@ bool sink_part_plan(struct sink_write *w)
 		buf_clear(&why);
 		if (!target_prepare(target, w, &why)) target->failure = planner_keep(&w->planner, &why);
 	}
-	is_planned = is_planned && rows_plan(w, targets, w->part_start, &w->part_end, &why);
+
+	struct postgres_table *numbered[SINK_TABLES_MAX];
+	size_t numbered_count = 0;
+	for (size_t i = 0; is_planned && i < targets->count; i++)
+		if (!targets->all[i].failure && postgres_option_is(w->driver, "sequences", "advance"))
+			numbered[numbered_count++] = &targets->all[i].table;
+	is_planned = is_planned && sink_sequences_find(w, numbered, numbered_count) &&
+		     rows_plan(w, targets, w->part_start, &w->part_end, &why) &&
+		     sink_sequences_advance(w, numbered, numbered_count);
 	map_deinit(&targets->by_name);
 	buf_deinit(&why);
 	return is_planned;

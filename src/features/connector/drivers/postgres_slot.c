@@ -25,11 +25,6 @@ const char *slot_name(const struct connector_definition *d, const char *id)
 	return chosen ? chosen : id;
 }
 
-static bool snapshot_option_is(const struct driver *d, const char *value)
-{
-	return strcmp(connector_option(d->definition, "snapshot"), value) == 0;
-}
-
 /* ---- the server ---- */
 
 static struct slice first_row_text(const struct postgres *p, const PGresult *result, int column)
@@ -235,14 +230,14 @@ static bool snapshot_decide(struct driver *d, const struct opening *o)
 {
 	struct postgres_source *s = source_of(d);
 	struct snapshot_progress *progress = &s->position.snapshot;
-	if (snapshot_option_is(d, "never")) {
+	if (postgres_option_is(d, "snapshot", "never")) {
 		if (snapshot_is_running(progress))
 			driver_log(d, "the snapshot is not complete, and ends here because of snapshot=never");
 		progress->state = SNAPSHOT_NONE;
 		return false;
 	}
-	const bool mends_gap =
-		snapshot_option_is(d, "when_needed") || (snapshot_is_running(progress) && o->slot_state == SLOT_READY);
+	const bool mends_gap = postgres_option_is(d, "snapshot", "when_needed") ||
+			       (snapshot_is_running(progress) && o->slot_state == SLOT_READY);
 	const char *label = connector_option(d->definition, "snapshot_label");
 	const uint64_t digest = label ? hash_bytes(label, strlen(label), 0) : s->position.label_digest;
 	const bool is_requested = progress->state == SNAPSHOT_NONE || digest != s->position.label_digest;
@@ -379,12 +374,14 @@ bool slot_open(struct driver *d, bool is_first)
 			  publication_check(d, &o) && slot_await_release(d, &o) && position_settle(d, &o, is_first);
 	buf_deinit(&o.gap);
 	if (!is_settled || !partitions_list(d, o.end_lsn) || !session_begin_stamps(d, &o)) return false;
+	status_watch_listing(d, p->connection);
 	pgoutput_deinit(&s->decoder);
 	s->decoder = (struct pgoutput) { .position = s->position.log,
 		.on_change = source_on_change,
 		.context = d,
+		.admit = source_admit,
 		.find_whole_tables = partitions_find_whole_tables,
-		.find_root = partitions_find_root };
+		.complete_table = partitions_complete_table };
 	if (!snapshot_is_running(&s->position.snapshot)) {
 		s->phase = SOURCE_STREAMING;
 		return replication_start(d, o.slot);

@@ -152,8 +152,8 @@ static bool snapshot_take_row(struct driver *d, const PGresult *result)
 	if (lib->PQnfields(result) != count) return driver_fail(d, "PostgreSQL has sent a row with other columns");
 	struct column_value *row = (void *)buf_reserve(&s->values, (size_t)count * sizeof *row);
 	for (int i = 0; i < count; i++)
-		row[i] = (struct column_value) { lib->PQgetisnull(result, 0, i) ? COLUMN_NULL : COLUMN_TEXT,
-			slice_of(lib->PQgetvalue(result, 0, i), (size_t)lib->PQgetlength(result, 0, i)) };
+		row[i] = (struct column_value) { .state = lib->PQgetisnull(result, 0, i) ? COLUMN_NULL : COLUMN_TEXT,
+			.text = slice_of(lib->PQgetvalue(result, 0, i), (size_t)lib->PQgetlength(result, 0, i)) };
 	buf_clear(&s->keys);
 	buf_append_byte(&s->keys, '[');
 	if (t->is_hashed) json_put_text(&s->keys, NULL, row[count - 1].text);

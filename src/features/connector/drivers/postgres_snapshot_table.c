@@ -116,6 +116,8 @@ static void table_choose_order(struct driver *d, struct snapshot_table *t)
 		for (int i = 0; i < count; i++)
 			if (text_number(column_text(d, i, COLUMN_KEY_PLACE)) == place) t->order[t->order_count++] = i;
 	t->is_hashed = key_count == 0 || t->order_count != key_count;
+	t->published->has_partial_key =
+		key_count && t->is_hashed && column_text(d, 0, COLUMN_KEY_IS_IDENTITY)[0] == 't';
 	if (t->is_hashed)
 		for (t->order_count = 0; t->order_count < (size_t)count; t->order_count++)
 			t->order[t->order_count] = (int)t->order_count;
@@ -156,6 +158,7 @@ bool snapshot_table_open(struct driver *d)
 		table->has_key |= table->columns[i].is_key;
 	}
 	table_choose_order(d, t);
+	source_note_table(d, table);
 	if (progress->copy == COPY_PARTIAL && progress->order_digest != t->order_digest) progress->copy = COPY_STALE;
 	return true;
 }

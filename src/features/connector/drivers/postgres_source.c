@@ -3,13 +3,10 @@
  * the slot only keeps the log, and moves when a position is synced. */
 #include "postgres_source.h"
 
-#include <time.h>
-
 #include "thebes/station_keys.h"
 #include "thebes/wire.h"
 
 enum {
-	STATUS_S = 5,        /* between status updates, without which the server ends the connection */
 	ANNOUNCE_S = 5,      /* between batches that only move the position past the changes of other tables, */
 	ANNOUNCE_BURST = 12, /* on average: so many may come at once */
 	WATCH_S = 4,         /* between measurements of the lag */
@@ -63,11 +60,26 @@ void source_on_change(void *driver, const struct pgoutput_change *change)
 	if (change->is_root_unknown)
 		connector_header_add(&s->header, SLICE(FLOW_UNKNOWN_HEADER), SLICE("partition_of"));
 	source_add_stamp(s, change);
-	if (change->key.n) {
+	if (change->key.n && !(change->is_key_partial && ((struct driver *)driver)->has_distinct_keys)) {
 		source_print_key(&s->key, change);
 		connector_header_add(&s->header, SLICE(KEY_HEADER), buf_slice(&s->key));
 	}
 	backlog_add(&s->backlog, buf_slice(&s->header), change->json, source_position(s));
+}
+
+bool source_admit(void *driver, struct pgoutput_event *event)
+{
+	struct postgres_source *s = source_of(driver);
+	if (s->phase == SOURCE_CATCHING_UP && !catch_up_admit(driver, event)) return false;
+	if (!s->has_failed && !reselection_complete(driver, event)) s->has_failed = true;
+	return true;
+}
+
+void source_note_table(struct driver *d, const struct pgoutput_table *table)
+{
+	if (!table->has_partial_key) return;
+	driver_log(d, "PostgreSQL publishes only a part of the key of table %s.%s, so its rows %s " KEY_HEADER,
+		table->schema, table->name, d->has_distinct_keys || !table->has_key ? "get no" : "can share a");
 }
 
 /* ---- sessions ---- */
@@ -107,23 +119,12 @@ static void source_close(struct driver *d)
 	struct postgres_source *s = source_of(d);
 	source_end_replication(d);
 	snapshot_close(d);
+	reselection_close(d);
 	s->position.log = s->decoder.position;
 	s->phase = SOURCE_CLOSED;
 }
 
 /* ---- status ---- */
-
-static bool status_send(struct driver *d)
-{
-	struct postgres *p = d->state;
-	uint8_t status[PGOUTPUT_STATUS_BYTES];
-	if (p->source->phase != SOURCE_STREAMING && p->source->phase != SOURCE_CATCHING_UP) return true;
-	pgoutput_status_encode(status, p->source->synced_lsn, (int64_t)time(NULL) * 1000 * 1000 * 1000);
-	p->source->status_at_ms = driver_deadline_ms(STATUS_S);
-	return (p->lib.PQputCopyData(p->connection, (const char *)status, sizeof status) == 1 &&
-		       p->lib.PQflush(p->connection) == 0) ||
-	       postgres_fail(d, "replication has ended", NULL);
-}
 
 /* A server that shuts down waits until its whole log is confirmed, which takes as long as the flow's target needs. */
 static bool source_watch(struct driver *d)
@@ -131,6 +132,7 @@ static bool source_watch(struct driver *d)
 	struct postgres_source *s = source_of(d);
 	const uint64_t now_ms = driver_clock_ms();
 	if (now_ms < s->watch_at_ms) return true;
+	reselection_close(d);
 	if (lag_watch(d))
 		s->give_up_at_ms = 0;
 	else if (s->give_up_at_ms == 0)
@@ -178,8 +180,9 @@ int source_receive(struct driver *d, char **message)
 
 bool source_decode(struct driver *d, struct pgoutput *decoder, struct slice message)
 {
-	return pgoutput_decode(decoder, message) ||
-	       driver_fail(d, "PostgreSQL has sent a malformed message of logical replication");
+	if (!pgoutput_decode(decoder, message))
+		return driver_fail(d, "PostgreSQL has sent a malformed message of logical replication");
+	return !source_of(d)->has_failed;
 }
 
 static bool replication_step(struct driver *d, bool *has_arrived)
@@ -217,13 +220,13 @@ static bool source_step(struct driver *d, bool *has_arrived)
 
 /* Moves the position past commits and keepalives. A server that shuts down requests replies until its whole log is confirmed.
  * A standby cannot begin to copy a slot whose restart LSN has reached the confirmed one, as happens in a quiet database at
- * each record of running transactions; so those are confirmed at once. */
+ * each record of running transactions; so those are confirmed at once. So is everything while commits wait for the source. */
 static void position_announce(struct driver *d)
 {
 	struct postgres_source *s = source_of(d);
 	const struct slice now = source_position(s);
 	if (slice_eq(now, buf_slice(&s->announced))) return;
-	if (!s->must_announce && !s->decoder.is_reply_requested) {
+	if (!s->must_announce && !s->decoder.is_reply_requested && s->listing != STANDBY_BY_NAME) {
 		if (driver_deadline_ms(ANNOUNCE_BURST * ANNOUNCE_S) < s->announce_at_ms) return;
 		s->announce_at_ms = u64_max(s->announce_at_ms, driver_clock_ms()) + (uint64_t)ANNOUNCE_S * 1000;
 	}

@@ -49,8 +49,20 @@ struct snapshot {
 	PGresult *places; /* owned: of each key, relative to the cursor */
 	int place_at;
 	PGresult *lookup; /* owned: has the values that the last change has borrowed */
-	bool has_failed;
 };
+
+/* Reads the large values that a change lacks. */
+struct reselection {
+	PGconn *connection; /* owned; NULL: it has not been needed since the last measurement of the lag */
+	PGresult *row;      /* owned: has the values that the last change has borrowed */
+	/* The transaction and the table for which the next two are known. */
+	uint64_t lsn;
+	uint32_t table_oid;
+	bool can_read, is_partitioned;
+};
+
+/* How synchronous_standby_names includes the source. */
+enum standby_listing { STANDBY_UNLISTED, STANDBY_BY_WILDCARD, STANDBY_BY_NAME };
 
 struct postgres_source {
 	enum source_phase phase;
@@ -59,6 +71,10 @@ struct postgres_source {
 	bool has_position;
 	struct pgoutput decoder;
 	struct snapshot snapshot;
+	struct reselection reselection;
+	bool has_failed; /* a callback of the decoder has called driver_fail */
+	enum standby_listing listing;
+	uint64_t delayed_lsn, delayed_until_ms; /* the next confirmation with STANDBY_BY_WILDCARD */
 	PGresult *
 		partitions; /* owned: published tables and partitions by OID, with their roots, at the start of the session */
 	uint64_t partitions_lsn; /* the end of the log just before that */
@@ -83,6 +99,9 @@ static inline const struct libpq *libpq_of(struct driver *d) { return &((struct 
 /* ---- postgres_source.c ---- */
 
 void source_on_change(void *driver, const struct pgoutput_change *change);
+bool source_admit(void *driver, struct pgoutput_event *event);
+/* Logs what the messages of a table will lack. */
+void source_note_table(struct driver *d, const struct pgoutput_table *table);
 /* Returns the size of the next message of replication, which the caller frees; 0 if none has arrived; -1 after driver_fail. */
 must_check int source_receive(struct driver *d, char **message);
 must_check bool source_decode(struct driver *d, struct pgoutput *decoder, struct slice message);
@@ -98,7 +117,7 @@ void source_end_replication(struct driver *d);
 /* Lists the partitions, and sets `has_several_tables`, over the source's connection, before it replicates. */
 must_check bool partitions_list(struct driver *d, uint64_t end_lsn);
 /* Callbacks of struct pgoutput. */
-bool partitions_find_root(void *driver, uint32_t oid, char **root);
+void partitions_complete_table(void *driver, struct pgoutput_table *table);
 void partitions_find_whole_tables(void *driver, struct slice oids, struct buf *to);
 
 /* ---- postgres_publication.c ---- */
@@ -118,6 +137,33 @@ const char *slot_name(const struct connector_definition *d, const char *id);
 must_check bool slot_open(struct driver *d, bool is_first);
 /* Leaves the phase PREPARING if the server has exported the snapshot. */
 must_check bool slot_prepare_step(struct driver *d, bool *has_arrived);
+
+/* ---- postgres_status.c ---- */
+
+/* An expression: the enum standby_listing of this server. */
+#define STANDBY_LISTING_SQL                                                                                            \
+	"(SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN 0 WHEN names ~* "                                       \
+	"'(^|[[:space:],(\"])thebes($|[[:space:],)\"])' "                                                              \
+	"THEN 2 WHEN names ~ '[*]' THEN 1 ELSE 0 END FROM pg_catalog.current_setting('synchronous_standby_names') "    \
+	"names)"
+#define STANDBY_WILDCARD_WARNING                                                                                       \
+	"synchronous_standby_names has *, which also matches the source. A commit that has waited five seconds for "   \
+	"the "                                                                                                         \
+	"synchronous standby can then end without it. Name your standbys in that setting"
+#define STANDBY_NAME_WARNING                                                                                           \
+	"synchronous_standby_names lists thebes, so commits wait for the source, also while its flow is paused or "    \
+	"waits. Remove that name from the setting"
+
+/* Sets `listing`, and logs a change of it. */
+void status_watch_listing(struct driver *d, PGconn *connection);
+/* Confirms `synced_lsn`, if the source is replicating. */
+must_check bool status_send(struct driver *d);
+
+/* ---- postgres_reselect.c ---- */
+
+/* Adds the large values that a row lacks because of a row filter, where the table can be read. */
+must_check bool reselection_complete(struct driver *d, struct pgoutput_event *event);
+void reselection_close(struct driver *d);
 
 /* ---- postgres_lag.c ---- */
 
@@ -152,8 +198,10 @@ void snapshot_table_print_lookup(struct driver *d, struct buf *sql);
 
 /* ---- postgres_catch_up.c ---- */
 
-/* Makes the decoder leave out the changes of rows that are not yet copied, and stop at the snapshot. */
+/* Makes the decoder stop at the snapshot. */
 must_check bool catch_up_begin(struct driver *d);
+/* Returns false for the change of a row that is not yet copied. May rewrite the change. */
+bool catch_up_admit(void *driver, struct pgoutput_event *event);
 /* Decodes the messages that have arrived. */
 must_check bool catch_up_step(struct driver *d, bool *has_arrived);
 

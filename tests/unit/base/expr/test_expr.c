@@ -137,6 +137,29 @@ static void payload_is_parsed_once_and_only_if_it_is_read(void **state)
 	expr_free(by_subject);
 }
 
+static void a_dense_document_leaves_work_for_its_fields(void **state)
+{
+	struct expr_input *in = expr_input_new();
+	struct expr *x = compiled("payload.kind = 'big'", EXPR_CONDITION);
+	struct buf document = { 0 };
+	enum expr_truth truth;
+	(void)state;
+	buf_append_str(&document, "{\"kind\":\"big\",\"members\":{\"k\":0");
+	for (int i = 0; document.n < 1000 * 1000; i++) buf_printf(&document, ",\"%x\":1", i);
+	buf_append_str(&document, "}}");
+
+	expr_input_set(in, SLICE("a"), SLICE_NULL, buf_slice(&document));
+	assert_null(expr_test(x, in, &truth));
+	assert_int_equal(truth, EXPR_TRUE);
+
+	expr_input_set_dialect(in, EXPR_DIALECT_EXACT);
+	expr_input_set(in, SLICE("a"), SLICE_NULL, buf_slice(&document));
+	assert_non_null(expr_test(x, in, &truth));
+	buf_deinit(&document);
+	expr_free(x);
+	expr_input_free(in);
+}
+
 static void costly_expressions_end_with_the_budget(void **state)
 {
 	static const char *const cases[] = { "payload NOT LIKE '%' || substr(payload, 2, 5000) || 'x'",
@@ -216,6 +239,7 @@ int main(void)
 	const struct CMUnitTest tests[] = { cmocka_unit_test(values_are_as_documented),
 		cmocka_unit_test(errors_have_a_place), cmocka_unit_test(payload_is_parsed_once_and_only_if_it_is_read),
 		cmocka_unit_test(costly_expressions_end_with_the_budget),
+		cmocka_unit_test(a_dense_document_leaves_work_for_its_fields),
 		cmocka_unit_test(edits_leave_other_bytes_as_they_are) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -62,11 +62,12 @@ static bool decode(struct bed *b, const char *layout, ...)
 	return pgoutput_decode(&b->decoder, buf_slice(&b->message));
 }
 
+/* The first change must be of the table that is described last, which else counts as a partition of the other. */
 static void begin(struct bed *b, unsigned lsn)
 {
 	assert_true(decode(b, "wB884", lsn, 1500000, 7));
-	assert_true(decode(b, "wR4ss121s441s44", ORDERS, "shop", "orders", 'd', 2, 1, "id", 23, 0, 0, "note", 25, 0));
 	assert_true(decode(b, "wR4ss121s441s44", NOTES, "shop", "notes", 'f', 2, 1, "id", 23, 0, 1, "note", 25, 0));
+	assert_true(decode(b, "wR4ss121s441s44", ORDERS, "shop", "orders", 'd', 2, 1, "id", 23, 0, 0, "note", 25, 0));
 }
 
 static void commit(struct bed *b, unsigned lsn) { assert_true(decode(b, "wC1888", 0, lsn, lsn + 48, 1500000)); }
@@ -93,6 +94,54 @@ static void each_operation_becomes_json(void **state)
 	assert_true(decode(b, "wT4144", 2, 0, ORDERS, NOTES));
 	CHECK_BUF(&b->changes, CHANGE("truncate", "orders", 5, "") CHANGE("truncate", "notes", 6, ""));
 	CHECK_BUF(&b->keys, "{\"id\":1};{\"id\":2};;{\"id\":2};;;");
+}
+
+/* The root has the columns id, day and note, and `keys` has a digit for each: 1 marks it as a key. */
+static void describe_partition(struct bed *b, unsigned oid, char identity, const char *keys)
+{
+	assert_true(decode(b, "wR4ss121s441s441s44", oid, "shop", "events", identity, 3, keys[0] - '0', "id", 23, 0,
+		keys[1] - '0', "day", 23, 0, keys[2] - '0', "note", 25, 0));
+}
+
+static void a_partition_decides_which_old_values_are_real(void **state)
+{
+	enum { ROOT = 100, KEYED, FULL };
+	static const struct {
+		char root_identity;
+		const char *root_keys, *keys; /* the latter of the partition KEYED */
+		const char *deleted, *updated, *change_keys;
+	} cases[] = {
+		{ 'd', "000", "100", "\"may_match_others\":true,\"old\":{\"id\":7}}",
+			"\"may_match_others\":true,\"old\":{\"id\":7},\"new\"", ";;;" },
+		{ 'f', "111", "100", "\"may_match_others\":true,\"old\":{\"id\":7}}",
+			"\"may_match_others\":true,\"old\":{\"id\":7},\"new\"", ";;;" },
+		{ 'd', "110", "100", "\"may_match_others\":true,\"old\":{\"id\":7}}",
+			"\"may_match_others\":true,\"old\":{\"id\":7},\"new\"",
+			";{\"id\":7,\"day\":1};{\"id\":8,\"day\":2};" },
+		{ 'd', "100", "100", "Z\",\"old\":{\"id\":7}}", "Z\",\"new\"", "{\"id\":7};{\"id\":7};{\"id\":8};" },
+	};
+	for (size_t i = 0; i < COUNT_OF(cases); i++) {
+		struct bed *b = *state;
+		begin(b, 0x100);
+		describe_partition(b, ROOT, cases[i].root_identity, cases[i].root_keys);
+		describe_partition(b, KEYED, 'd', cases[i].keys);
+		assert_true(decode(b, "wD4K2tnn", ROOT, 3, "7"));
+		assert_non_null(strstr(buf_str(&b->changes), cases[i].deleted));
+
+		buf_clear(&b->changes);
+		assert_true(decode(b, "wU4N2ttn", ROOT, 3, "7", "1"));
+		assert_non_null(strstr(buf_str(&b->changes), cases[i].updated));
+
+		buf_clear(&b->changes);
+		describe_partition(b, ROOT, cases[i].root_identity, cases[i].root_keys);
+		describe_partition(b, FULL, 'f', "111");
+		assert_true(decode(b, "wD4K2ttn", ROOT, 3, "8", "2"));
+		assert_non_null(strstr(buf_str(&b->changes), "Z\",\"old\":{\"id\":8,\"day\":2,\"note\":null}}"));
+		CHECK_BUF(&b->keys, cases[i].change_keys);
+
+		(void)bed_close(state);
+		(void)bed_open(state);
+	}
 }
 
 static void values_keep_their_digits(void **state)
@@ -239,6 +288,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(each_operation_becomes_json, bed_open, bed_close),
+		cmocka_unit_test_setup_teardown(a_partition_decides_which_old_values_are_real, bed_open, bed_close),
 		cmocka_unit_test_setup_teardown(values_keep_their_digits, bed_open, bed_close),
 		cmocka_unit_test_setup_teardown(reading_continues_inside_a_transaction, bed_open, bed_close),
 		cmocka_unit_test_setup_teardown(malformed_messages_are_refused, bed_open, bed_close),

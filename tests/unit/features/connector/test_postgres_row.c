@@ -51,7 +51,8 @@ static void a_statement_has_only_the_tables_own_names(void **state)
 	(void)state;
 	row_check(&(struct row_case) { "id", IGNORES, "{\"id\":1,\"a\\\"b\":\"'); --\",\"j\":2,\"x) --\":2,\"sum\":3}",
 			  ACTION_UPSERT, "{\"a\\\"b\":\"'); --\",\"id\":1,\"j\":\"2\"} {}" },
-		"INSERT INTO s.t (\"a\"\"b\", id, j) OVERRIDING SYSTEM VALUE SELECT r.\"a\"\"b\", r.id, r.j::jsonb "
+		"INSERT INTO s.t AS t (\"a\"\"b\", id, j) OVERRIDING SYSTEM VALUE SELECT r.\"a\"\"b\", r.id, "
+		"r.j::jsonb "
 		"FROM "
 		"pg_catalog.json_to_record($1::json) AS r(\"a\"\"b\" text, id integer, j text) ON CONFLICT (id) DO "
 		"UPDATE "
@@ -93,10 +94,31 @@ static void a_message_has_an_action_and_parameters(void **state)
 			"{} {\"j\":\"null\"}" },
 		{ "id,j", CHANGES, "{\"op\":\"delete\",\"old\":{\"id\":1}}", -1,
 			"the old values of the change do not identify a row" },
+		{ "id,j", CHANGES, "{\"op\":\"delete\",\"may_match_others\":true,\"old\":{\"id\":1}}", ACTION_REMOVE,
+			"{} {\"id\":1}" },
+		{ "id", CHANGES, "{\"op\":\"delete\",\"may_match_others\":true,\"old\":{}}", -1,
+			"PostgreSQL has sent no old values of the row. " POSTGRES_FULL_ADVICE },
+		{ "id", CHANGES, "{\"op\":\"update\",\"new\":{\"id\":null,\"j\":2},\"old\":{\"id\":null,\"j\":1}}",
+			ACTION_REPLACE, "{\"id\":null,\"j\":\"2\"} {\"id\":null,\"j\":\"1\"}" },
+		{ "id", CHANGES, "{\"op\":\"insert\",\"superseded\":true,\"new\":{\"id\":1},\"unchanged\":[\"j\"]}",
+			ACTION_UPSERT, "{\"id\":1} {}" },
+		{ "id", CHANGES | IGNORES, "{\"op\":\"insert\",\"new\":{\"id\":1},\"unchanged\":[\"other\"]}",
+			ACTION_UPSERT, "{\"id\":1} {}" },
+		{ "id", CHANGES, "{\"op\":\"update\",\"lsn\":\"0/1\",\"new\":{\"id\":null}}", -1,
+			"PostgreSQL has sent no old values of the row, and its key has NULL. " POSTGRES_FULL_ADVICE },
 		{ "id", CHANGES, "{\"op\":\"truncate\"}", ACTION_TRUNCATE, "{} {}" },
 	};
 	(void)state;
 	for (size_t i = 0; i < COUNT_OF(cases); i++) row_check(&cases[i], NULL);
+}
+
+static void a_tombstone_finds_a_key_with_null(void **state)
+{
+	(void)state;
+	row_check(&(struct row_case) { "id,j", TOMBSTONE, "{\"id\":1,\"j\":null}", ACTION_DELETE,
+			  "{} {\"id\":1,\"j\":null}" },
+		"DELETE FROM ONLY s.t t USING pg_catalog.json_to_record($2::json) AS o(id integer, j text) "
+		"WHERE t.id = o.id AND t.j IS NOT DISTINCT FROM NULL");
 }
 
 static void only_known_trouble_makes_a_flow_wait(void **state)
@@ -159,6 +181,7 @@ int main(void)
 		cmocka_unit_test(stamps_separate_repeats_from_new_changes),
 		cmocka_unit_test(a_statement_has_only_the_tables_own_names),
 		cmocka_unit_test(a_message_has_an_action_and_parameters),
+		cmocka_unit_test(a_tombstone_finds_a_key_with_null),
 		cmocka_unit_test(only_known_trouble_makes_a_flow_wait),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checks and compiles the fields of a flow that aggregates (docs/use/aggregates.md). */
-#include "definition.h"
+#include "context.h"
 
 #include "thebes/base/values.h"
 #include "thebes/js_json.h"
@@ -211,6 +211,7 @@ bool flow_aggregation_allows(
 {
 	const char *refusal = log_format_level_refusal(stations->groups->log, FLOW_AGGREGATION_FORMAT_LEVEL);
 	if (refusal && flow_aggregates(fields)) return js_error_set(e, JS_FORMAT_LEVEL, "select: %s", refusal);
+	if (flow_aggregates(fields) && !flow_expressions_fit_level(fields, stations, e)) return false;
 	if (!old) return true;
 	json_t *before = flow_object_fields(old);
 	const bool starts_again = !slice_eq(reply_slice(before, "since"), reply_slice(fields, "since"));

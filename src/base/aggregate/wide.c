@@ -78,7 +78,7 @@ static void wide_multiply(const struct wide *a, const struct wide *b, struct wid
 	for (int column = 0; column < a->count + b->count - 1; column++) {
 		__int128 sum = 0;
 		for (int i = column < b->count ? 0 : column - b->count + 1; i < a->count && i <= column; i++)
-			sum += (__int128)a->limbs[i] * b->limbs[column - i];
+			sum += (__int128)wide_limb(a, a->first + i) * wide_limb(b, b->first + column - i);
 		wide_push(out, sum);
 	}
 	wide_finish(out);

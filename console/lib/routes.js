@@ -55,6 +55,8 @@ export const ROUTES = [
 	{ path: "/clients", module: "clients", title: "Clients", section: "Operations", icon: "client" },
 	{ path: "/streaming", module: "streaming", title: "NATS Streaming", under: "/clients", rights: ["change"] },
 	{ path: "/mqtt", module: "mqtt", title: "MQTT sessions", under: "/clients", rights: ["change"] },
+	{ path: "/mqtt/session", module: "mqtt-session", title: "MQTT session", under: "/clients", rights: ["change"] },
+	{ path: "/mqtt/retained", module: "mqtt-retained", title: "Retained messages", under: "/clients", rights: ["change"] },
 	{ path: "/users", module: "users", title: "Users", section: "Operations", icon: "user", rights: ["management"] },
 	{ path: "/accounts", module: "accounts", title: "Accounts", section: "Operations", icon: "key", rights: ["system"] },
 	{ path: "/alerts", module: "alerts", title: "Alerts", section: "Operations", icon: "alert", rights: ["management", "system"] },

@@ -126,7 +126,7 @@ export default function clientsPage(page) {
 			pageHeader({
 				title: "Clients",
 				description: "The connections of your account, and what they produce and consume.",
-				actions: can("change") && [h("a.button", { href: href`/mqtt` }, "MQTT sessions"), h("a.button", { href: href`/streaming` }, "NATS Streaming")],
+				actions: can("change") && [h("a.button", { href: href`/mqtt` }, "MQTT sessions"), h("a.button", { href: href`/mqtt/retained` }, "Retained messages"), h("a.button", { href: href`/streaming` }, "NATS Streaming")],
 			}),
 			card(
 				{ flush: true },

@@ -104,7 +104,6 @@ struct clients {
 	uint64_t count;      /* with ended sessions whose conn has not closed yet */
 	struct list entries; /* of client_entry.link, oldest first */
 	struct map entries_by_id;
-	struct client_roles no_roles; /* of all entries; stays empty */
 	uint64_t id_last;
 	struct client_stats stats; /* traffic counts ended sessions only; clients_stats adds the open ones */
 	struct list closed;        /* of client_closed.link, newest first */
@@ -271,6 +270,7 @@ struct client_entry {
 	struct clients *clients; /* borrowed */
 	const struct client_entry_ops *ops;
 	uint64_t id;
+	struct client_roles roles; /* its module notes them */
 	bool has_login;
 };
 void client_entry_add(struct client_entry *e, struct clients *s, const struct client_entry_ops *ops);

@@ -205,6 +205,7 @@ static void connection_join(struct mqtt_connection *c, const struct mqtt_hello *
 	buf_append_slice(&name, buf_slice(&c->client_id));
 	c->phase = PHASE_JOINING;
 	mqtt_edge_join(c);
+	mqtt_traffic_add(c, TRAFFIC_PACKETS_IN, TRAFFIC_BYTES_IN, 1 + mqtt_varint_bytes(c->hello.n) + c->hello.n);
 	mqtt_edge_request(c,
 		&(struct mqtt_item) { FRAME_MQTT_CONNECT, .name = buf_slice(&name),
 			.user = auth_session_principal(&c->session), .properties = auth_session_grant(&c->session),

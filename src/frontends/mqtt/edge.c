@@ -146,8 +146,21 @@ static void edge_repeat(struct mqtt_edge *e, struct mqtt_request *q)
 	mqtt_link_put(&e->link, &frame);
 }
 
+/* The counts are totals, so a lost report or a new leader loses nothing. A leader of version 0.3 ignores the frame. */
+static void edge_report_traffic(struct mqtt_edge *e)
+{
+	const uint64_t packets = e->traffic[TRAFFIC_PACKETS_IN] + e->traffic[TRAFFIC_PACKETS_OUT];
+	uint8_t counts[TRAFFIC_KINDS * 8];
+	if (!e->is_up || packets == e->reported_packets) return;
+
+	e->reported_packets = packets;
+	for (size_t i = 0; i < TRAFFIC_KINDS; i++) le64_put(counts + 8 * i, e->traffic[i]);
+	mqtt_link_put(&e->link, &(struct mqtt_item) { FRAME_MQTT_TRAFFIC, .payload = slice_of(counts, sizeof counts) });
+}
+
 static void edge_resume(struct mqtt_edge *e)
 {
+	e->reported_packets = 0;
 	e->is_up = true;
 	e->down_since_ns = 0;
 	LIST_EACH (at, &e->members) {
@@ -242,7 +255,8 @@ static void edge_connect(struct mqtt_edge *e)
 		edge_drop_all(e, MQTT_UNAVAILABLE);
 	} else if (leader) {
 		mqtt_link_open(&e->link, leader, io_random_u64(edge_io(e)) | 1);
-	} else if (!store && !local_call_is_pending(&e->creation)) {
+	} else if (!store && !local_call_is_pending(&e->creation) &&
+		   io_now_ns(edge_io(e)) >= e->account->creation_pause_ns) {
 		mqtt_account_request_store(e->account, &e->client, &e->creation, "CREATE", 1);
 	}
 }
@@ -254,6 +268,7 @@ void mqtt_edge_tick(struct mqtt_edge *e)
 	if (e->link.id && (!mqtt_link_tick(&e->link) || now_ns - e->used_ns > IDLE_NS ||
 				  e->link.node != edge_find_leader(e, mqtt_account_store(e->account))))
 		edge_unlink(e);
+	edge_report_traffic(e);
 	if (e->is_up || list_is_empty(&e->members)) {
 		e->down_since_ns = 0;
 		return;

@@ -24,6 +24,8 @@ struct mqtt_edge {
 	struct buf body_bytes; /* the last BODY */
 	struct mqtt_item body; /* into body_bytes */
 	struct buf topic;      /* of the body */
+	uint64_t traffic[TRAFFIC_KINDS];
+	uint64_t reported_packets; /* in both directions, at the last report over this link */
 	struct local_client client;
 	struct local_call creation;
 };
@@ -86,8 +88,18 @@ struct mqtt_connection {
 		int64_t start_wall_ns;
 		uint64_t in_msgs, in_bytes, out_msgs, out_bytes; /* bytes of payloads */
 		uint32_t subscription_count;
+		uint64_t noted_subject, noted_ns; /* a hash, and when its station was last looked up */
 	} stats;
 };
+
+/* A connection has no account before its login, so only a CONNECT that is accepted counts. */
+static inline void mqtt_traffic_add(
+	const struct mqtt_connection *c, enum mqtt_traffic count, enum mqtt_traffic size, size_t bytes)
+{
+	if (!c->edge) return;
+	c->edge->traffic[count]++;
+	c->edge->traffic[size] += bytes;
+}
 
 /* ---- edge.c ---- */
 
@@ -114,6 +126,8 @@ size_t mqtt_connection_packet_bytes_max(const struct mqtt_connection *c);
 /* ---- listing.c ---- */
 
 void mqtt_listing_add(struct mqtt_connection *c);
+/* Lists the connection as a producer of the station that takes the subject, if there is one. */
+void mqtt_listing_note_publish(struct mqtt_connection *c, struct slice subject);
 enum close_reason mqtt_listing_reason(const struct mqtt_connection *c, enum mqtt_reason why);
 
 /* ---- quota.c ---- */

@@ -130,6 +130,7 @@ static void input_publish(struct mqtt_connection *c, struct mqtt_input *in)
 	struct mqtt_item frame;
 	const char *why = NULL;
 	diag_count(c->server->diag, COUNTER_mqtt_published);
+	mqtt_traffic_add(c, TRAFFIC_PUBLISHES_IN, TRAFFIC_PAYLOAD_BYTES_IN, in->message.payload.n);
 	c->stats.in_msgs++;
 	c->stats.in_bytes += in->message.payload.n;
 	if (!refusal) refusal = mqtt_quota_take(c, &in->message);
@@ -143,6 +144,7 @@ static void input_publish(struct mqtt_connection *c, struct mqtt_input *in)
 		mqtt_connection_log(c, DIAG_ERROR, "Publish Violation - User \"%.*s\", Topic \"%.*s\": %s",
 			SLICE_FMT(auth_session_name(&c->session)), SLICE_FMT(slice_first(in->message.topic, 256)), why);
 	}
+	if (!refusal && frame.subject.n) mqtt_listing_note_publish(c, frame.subject);
 	if (!refusal && in->message.qos == 2) {
 		frame.message = input_fingerprint(&in->message, frame.properties);
 		if (in->message.is_duplicate) frame.flags |= ITEM_DUPLICATE;
@@ -279,6 +281,7 @@ void mqtt_input_run(struct mqtt_connection *c, const struct mqtt_packet *packet)
 	const struct mqtt_packet checked = c->terms.is_v31 ? mqtt_packet_of_v31(packet) : *packet;
 	const enum mqtt_reason fault = mqtt_input_parse(&checked, c->terms.is_v5, &in);
 	const enum mqtt_type type = packet->type;
+	mqtt_traffic_add(c, TRAFFIC_PACKETS_IN, TRAFFIC_BYTES_IN, packet->bytes);
 	if (fault)
 		mqtt_connection_end(c, fault, NULL);
 	else if (type == MQTT_PUBLISH)

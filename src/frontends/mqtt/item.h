@@ -42,6 +42,7 @@ enum mqtt_kind {
 	FRAME_MQTT_UNSUBSCRIBE, /* payload (items with name) */
 	FRAME_MQTT_PUBCOMP,     /* id */
 	FRAME_MQTT_WRITTEN,     /* sent (of the last DELIVER that had one): the socket has taken it */
+	FRAME_MQTT_TRAFFIC,     /* payload (8 bytes for each enum mqtt_traffic); it has no connection */
 
 	/* Frames from the leader. */
 	/* connection request reason flags name (of the reason) payload (reasons of filters); window (the number of

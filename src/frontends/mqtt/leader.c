@@ -158,6 +158,7 @@ void mqtt_leader_run_first(struct mqtt_server *m)
 	struct mqtt_leader *l = CONTAINER_OF(list_pop_front(&m->due_leaders), struct mqtt_leader, link_by_due);
 	if (l->phase == LEADER_SERVING) mqtt_writers_run(l);
 	if (l->phase == LEADER_SERVING) mqtt_compaction_step(l);
+	mqtt_jobs_run(l);
 	leader_serve_sessions(l);
 	if (l->phase == LEADER_SERVING) mqtt_store_flush(l);
 }
@@ -202,6 +203,7 @@ void mqtt_leader_tick(struct mqtt_leader *l)
 	leader_sweep(l);
 	mqtt_doubts_tick(l);
 	mqtt_rollback_tick(l);
+	mqtt_broker_topics_tick(l);
 	leader_add_replicas(l, s);
 	mqtt_compaction_consider(l);
 	mqtt_leader_wake(l);
@@ -237,7 +239,7 @@ static struct mqtt_leader *leader_new(struct mqtt_account *a, const struct stati
 		.account = a, .server = a->server, .sink = { &ops }, .update.done = leader_updated
 	};
 	struct list *const lists[] = { &l->nodes, &l->stored, &l->ready, &l->uncommitted, &l->unread, &l->probing,
-		&l->compaction.sessions };
+		&l->jobs, &l->compaction.sessions };
 	for (size_t i = 0; i < COUNT_OF(lists); i++) list_init(lists[i]);
 	mqtt_store_init(l, s);
 	mqtt_sessions_init(l);
@@ -253,6 +255,7 @@ void mqtt_leader_free(struct mqtt_leader *l)
 	if (!l) return;
 	l->phase = LEADER_BROKEN;
 	list_remove_if_linked(&l->link_by_due);
+	mqtt_jobs_abort(l);
 	mqtt_compaction_stop(l);
 	mqtt_writers_free(l);
 	local_close(&l->client);

@@ -68,10 +68,11 @@ struct mqtt_node {
 	uint64_t id;
 	struct mqtt_link connection;
 	uint64_t heard_ns;
-	struct list resumed, unresumed; /* of mqtt_session.link_by_node: named over the present link, or not */
-	struct list blocked;            /* of mqtt_session.link_by_wait, while the link is congested */
-	struct list unprobed;           /* the same, while the node has no room for another probe */
-	uint64_t probed_id_count;       /* of its sessions in leader.probing */
+	struct list resumed, unresumed;  /* of mqtt_session.link_by_node: named over the present link, or not */
+	struct list blocked;             /* of mqtt_session.link_by_wait, while the link is congested */
+	struct list unprobed;            /* the same, while the node has no room for another probe */
+	uint64_t traffic[TRAFFIC_KINDS]; /* as its edge has last reported */
+	uint64_t probed_id_count;        /* of its sessions in leader.probing */
 };
 
 struct mqtt_will {
@@ -216,6 +217,13 @@ struct mqtt_rollback {
 	uint64_t known_missing_count; /* those of them that an earlier leader has found */
 };
 
+/* The topics under $SYS/broker. */
+enum { MQTT_BROKER_TOPICS_MAX = 24 };
+struct mqtt_broker_topics {
+	uint64_t due_ns;
+	uint64_t known_values[MQTT_BROKER_TOPICS_MAX]; /* that all subscribers have; UINT64_MAX: they may differ */
+};
+
 enum mqtt_leader_phase { LEADER_SETTLING, LEADER_LOADING, LEADER_SERVING, LEADER_BROKEN };
 
 struct mqtt_leader {
@@ -225,6 +233,8 @@ struct mqtt_leader {
 	struct mqtt_store store;
 	struct mqtt_compaction compaction;
 	struct mqtt_rollback rollback;
+	struct mqtt_broker_topics broker_topics;
+	struct list jobs;           /* of mqtt_job.link (admin.h) */
 	struct mqtt_loader *loader; /* owned while it loads */
 	struct list link_by_due;
 	struct list nodes, sessions, stored, retained, writers;
@@ -250,7 +260,7 @@ struct mqtt_leader {
 	struct local_call update;
 	uint64_t update_ns;
 	struct {
-		uint64_t queued, retained, memory_bytes, stored_bytes;
+		uint64_t queued, retained, groups, memory_bytes, stored_bytes;
 	} totals;
 };
 
@@ -429,6 +439,9 @@ void mqtt_publish_accept(
 	struct mqtt_leader *l, struct mqtt_session *from, const struct mqtt_item *frame, struct mqtt_asker asker);
 /* Gives a pinned message to the subscribers, and retains it. Returns false if nobody has subscribed. */
 bool mqtt_publish_finish(struct mqtt_leader *l, struct mqtt_message *m, uint64_t publisher);
+/* Sends a message of the server with QoS 0 and the retain flag: for a new subscription, or with NULL for all. */
+void mqtt_publish_of_broker(
+	struct mqtt_leader *l, struct slice subject, struct slice payload, const struct mqtt_subscription *only);
 void mqtt_publish_route(struct mqtt_leader *l, struct mqtt_message *m); /* to NATS subscribers; it is pinned */
 void mqtt_publish_header(const struct mqtt_leader *l, struct buf *to, const struct mqtt_item *record);
 bool mqtt_publish_is_for_sessions(const struct mqtt_leader *l, const struct msg *m); /* of the account's router */
@@ -442,6 +455,9 @@ void mqtt_retained_deinit(struct mqtt_leader *l);
 void mqtt_retained_set(struct mqtt_leader *l, struct slice subject, struct mqtt_message *m); /* NULL: removes it */
 bool mqtt_retained_exists(struct mqtt_leader *l, struct slice subject);
 void mqtt_retained_remove(struct mqtt_leader *l, struct mqtt_message *m);
+/* Appends a borrowed pointer to each unexpired message that the subject with wildcards matches; an empty one matches all. */
+void mqtt_retained_find(struct mqtt_leader *l, struct slice pattern, struct buf *found);
+void mqtt_retained_print_subject(struct buf *to, const struct mqtt_message *m);
 void mqtt_retained_enqueue(struct mqtt_leader *l, const struct mqtt_subscription *u);
 void mqtt_retained_sweep(struct mqtt_leader *l);
 
@@ -461,6 +477,18 @@ void mqtt_intent_remove(struct mqtt_leader *l, struct mqtt_message *m);
 struct mqtt_message *mqtt_intent_find(const struct mqtt_leader *l, uint64_t session, uint16_t id);
 void mqtt_writers_run(struct mqtt_leader *l);
 void mqtt_writers_free(struct mqtt_leader *l);
+
+/* ---- broker_topics.c ---- */
+
+bool mqtt_subject_is_of_broker(struct slice subject);
+void mqtt_broker_topics_enqueue(struct mqtt_leader *l, const struct mqtt_subscription *u); /* for a new one */
+void mqtt_broker_topics_tick(struct mqtt_leader *l);
+void mqtt_node_on_traffic(struct mqtt_node *n, const struct mqtt_item *frame);
+
+/* ---- admin_job.c ---- */
+
+void mqtt_jobs_run(struct mqtt_leader *l);
+void mqtt_jobs_abort(struct mqtt_leader *l); /* refuses their requests */
 
 /* ---- requests.c ---- */
 

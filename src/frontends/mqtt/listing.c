@@ -2,6 +2,10 @@
 /* MQTT connections in the lists and events of the module client: /connz, `thebes clients ls` and the system account. */
 #include "edge.h"
 
+#include "thebes/station_inbox.h"
+
+#define NOTE_PAUSE_NS SECONDS(1) /* between two searches for the station of one subject */
+
 static const struct mqtt_connection *listing_connection(const struct client_entry *entry)
 {
 	return (const void *)((const char *)entry - offsetof(struct mqtt_connection, entry));
@@ -49,6 +53,23 @@ void mqtt_listing_add(struct mqtt_connection *c)
 	c->stats.start_wall_ns = io_wall_ns(c->server->io);
 	c->heard_ns = io_now_ns(c->server->io);
 	client_entry_add(&c->entry, c->server->clients, &ops);
+}
+
+/* The station gets the message from the leader, which may be another node. So the connection's own node looks it up. */
+void mqtt_listing_note_publish(struct mqtt_connection *c, struct slice subject)
+{
+	const struct stations *stations = c->server->stations;
+	const struct slice account = c->session.account->name;
+	const uint64_t hash = hash_bytes(subject.p, subject.n, c->server->seed);
+	if (hash == c->stats.noted_subject && c->heard_ns - c->stats.noted_ns < NOTE_PAUSE_NS) return;
+	c->stats.noted_subject = hash;
+	c->stats.noted_ns = c->heard_ns;
+
+	const struct slice stream = slice_of_str(stations_overlap(stations, account, subject, SLICE_NULL));
+	const struct station *s = stream.n ? stations_find(stations, account, stream) : NULL;
+	if (!s || station_is_inbox(s)) return;
+	client_roles_note(&c->entry.roles, &(struct sink_role) { .stream = stream, .stream_id = station_group(s) },
+		SLICE_NULL, c->heard_ns);
 }
 
 enum close_reason mqtt_listing_reason(const struct mqtt_connection *c, enum mqtt_reason why)

@@ -21,6 +21,7 @@ static void output_send(struct mqtt_connection *c, const struct buf *packet)
 		mqtt_connection_end(c, MQTT_TOO_LARGE, NULL);
 		return;
 	}
+	mqtt_traffic_add(c, TRAFFIC_PACKETS_OUT, TRAFFIC_BYTES_OUT, packet->n);
 	conn_write(&c->conn, buf_slice(packet));
 	if (conn_pending_bytes_max(&c->conn) > pending_max && conn_pending_bytes(&c->conn) > pending_max)
 		mqtt_connection_end(c, MQTT_QUOTA_EXCEEDED, NULL);
@@ -202,6 +203,7 @@ static bool output_publish(struct mqtt_connection *c, const struct mqtt_item *de
 	if (known && known->n == 0) buf_append_slice(known, topic);
 	if (c->terms.is_v5 && auth_tracks_replies(&c->session)) output_allow_response(c, body->properties);
 	diag_count(c->server->diag, COUNTER_mqtt_delivered);
+	mqtt_traffic_add(c, TRAFFIC_PUBLISHES_OUT, TRAFFIC_PAYLOAD_BYTES_OUT, body->payload.n);
 	c->stats.out_msgs++;
 	c->stats.out_bytes += body->payload.n;
 	output_send(c, packet);

@@ -156,6 +156,7 @@ bool mqtt_publish_is_for_sessions(const struct mqtt_leader *l, const struct msg 
 	if (in->from == &l->sink || l->phase != LEADER_SERVING || in->to.n || in->audience == MSG_FOR_NOBODY)
 		return false;
 	if (slice_has_prefix(in->subject, SLICE("_GR_.")) || slice_eq(in->subject, AUTH_CALLOUT_SUBJECT)) return false;
+	if (mqtt_subject_is_of_broker(in->subject)) return false; /* only the leader knows these figures */
 	if (!subject_is_literal(in->subject) || in->subject.n > MQTT_SUBJECT_BYTES_MAX) return false;
 	return in->flags & MSG_FROM_PEER || mqtt_may_cross(l->server, l->account->account, CLUSTER_EXPORT, in->subject);
 }
@@ -305,6 +306,21 @@ void mqtt_publish_accept(
 		mqtt_store_answer(
 			l, asker, (struct mqtt_item) { .reason = is_wanted ? MQTT_SUCCESS : MQTT_NO_SUBSCRIBERS });
 	}
+	mqtt_message_unref(l, m);
+}
+
+/* ---- messages of the server ---- */
+
+void mqtt_publish_of_broker(
+	struct mqtt_leader *l, struct slice subject, struct slice payload, const struct mqtt_subscription *only)
+{
+	const struct mqtt_item retained = { .flags = ITEM_RETAINED };
+	struct mqtt_message *m = publish_new_message(
+		l, &(struct mqtt_item) { .flags = ITEM_RETAINED, .subject = subject, .payload = payload });
+	if (only)
+		mqtt_queue_add_for(l, only, m, retained, mqtt_store_batch(l)->number);
+	else
+		(void)publish_distribute(l, m, subject, 0, 0);
 	mqtt_message_unref(l, m);
 }
 

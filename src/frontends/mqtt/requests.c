@@ -212,6 +212,8 @@ void mqtt_request_run(struct mqtt_leader *l, struct mqtt_node *node, const struc
 	struct mqtt_session *s = map_get(&l->by_connection, map_key_u64(&frame->connection));
 	if (frame->kind == FRAME_MQTT_SYNCED)
 		mqtt_node_detach_unresumed(l, node);
+	else if (frame->kind == FRAME_MQTT_TRAFFIC)
+		mqtt_node_on_traffic(node, frame);
 	else if (frame->kind == FRAME_MQTT_CONNECT && (!s || s->node == node))
 		request_connect(l, node, s, frame, asker);
 	else if (!s || s->node != node)

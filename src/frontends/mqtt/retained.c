@@ -99,35 +99,68 @@ void mqtt_retained_set(struct mqtt_leader *l, struct slice subject, struct mqtt_
 	l->totals.retained++;
 }
 
-/* ---- new subscriptions ---- */
+/* ---- searches ---- */
+
+static void level_add_message(const struct mqtt_leader *l, const struct mqtt_level *v, struct buf *found)
+{
+	if (v->message && !mqtt_message_is_expired(l, v->message))
+		buf_append(found, &v->message, sizeof(struct mqtt_message *));
+}
 
 /* `pattern` is the rest of the filter below this level, and may be empty. The depth is at most that of a subject. */
-static void level_enqueue(
-	struct mqtt_leader *l, const struct mqtt_subscription *u, const struct mqtt_level *v, struct slice pattern)
+static void level_search(struct mqtt_leader *l, const struct mqtt_level *v, struct slice pattern, struct buf *found)
 {
 	const ptrdiff_t dot = slice_find(pattern, '.');
 	const struct slice token = dot < 0 ? pattern : slice_first(pattern, (size_t)dot);
 	const struct slice rest = dot < 0 ? SLICE_NULL : slice_from(pattern, (size_t)dot + 1);
 	const bool is_all = slice_eq(token, SLICE(">"));
 	l->server->clients->net->work++;
-	if ((pattern.n == 0 || is_all) && v->message && !mqtt_message_is_expired(l, v->message))
-		mqtt_queue_add_for(
-			l, u, v->message, (struct mqtt_item) { .flags = ITEM_RETAINED }, mqtt_store_batch(l)->number);
+	if (pattern.n == 0 || is_all) level_add_message(l, v, found);
 	if (pattern.n == 0) return;
 	if (!is_all && !slice_eq(token, SLICE("*"))) {
 		const struct mqtt_level *child = level_find(l, v, token);
-		if (child) level_enqueue(l, u, child, rest);
+		if (child) level_search(l, child, rest, found);
 		return;
 	}
 	LIST_EACH (at, &v->children) {
 		const struct mqtt_level *child = CONTAINER_OF(at, struct mqtt_level, link);
-		if (v->parent || child->token[0] != '$') level_enqueue(l, u, child, is_all ? pattern : rest);
+		if (v->parent || child->token[0] != '$') level_search(l, child, is_all ? pattern : rest, found);
 	}
+}
+
+void mqtt_retained_find(struct mqtt_leader *l, struct slice pattern, struct buf *found)
+{
+	if (pattern.n) {
+		level_search(l, l->root, pattern, found);
+		return;
+	}
+	LIST_EACH (at, &l->retained) level_add_message(l, CONTAINER_OF(at, struct mqtt_level, link_by_sweep), found);
+}
+
+static void level_print_subject(struct buf *to, const struct mqtt_level *v)
+{
+	if (v->parent->parent) {
+		level_print_subject(to, v->parent);
+		buf_append_byte(to, '.');
+	}
+	buf_append(to, v->token, v->token_bytes);
+}
+
+void mqtt_retained_print_subject(struct buf *to, const struct mqtt_message *m)
+{
+	ASSERT(m->level);
+	level_print_subject(to, m->level);
 }
 
 void mqtt_retained_enqueue(struct mqtt_leader *l, const struct mqtt_subscription *u)
 {
-	level_enqueue(l, u, l->root, u->filter->subs[0].subject);
+	struct buf found = { 0 };
+	mqtt_retained_find(l, u->filter->subs[0].subject, &found);
+	for (size_t at = 0; at < found.n; at += sizeof(struct mqtt_message *))
+		mqtt_queue_add_for(l, u, *(struct mqtt_message **)(void *)(found.p + at),
+			(struct mqtt_item) { .flags = ITEM_RETAINED }, mqtt_store_batch(l)->number);
+	buf_deinit(&found);
+	mqtt_broker_topics_enqueue(l, u);
 }
 
 void mqtt_retained_sweep(struct mqtt_leader *l)

@@ -7,6 +7,9 @@
 
 #define TROUBLE_LOG_NS SECONDS(10)
 #define DRAIN_NS SECONDS(5)
+/* Devices reconnect at once when their store is removed. A restore needs this time to take its name. */
+#define CREATION_PAUSE_NS SECONDS(5)
+_Static_assert(CREATION_PAUSE_NS < MQTT_GRACE_NS, "clients only wait");
 
 /* ---- accounts ---- */
 
@@ -60,11 +63,13 @@ unsigned mqtt_account_replicas(const struct mqtt_account *a)
 void mqtt_account_request_store(struct mqtt_account *a, struct local_client *client, struct local_call *call,
 	const char *verb, unsigned replicas_min)
 {
+	const struct station *store = mqtt_account_store(a);
+	const char *description = store ? station_listed_config(store)->description : NULL; /* may name a backup */
 	struct buf subject = { 0 }, body = { 0 };
 	buf_printf(&subject, "$JS.API.STREAM.%s." MQTT_STORE_NAME, verb);
 	json_begin(&body);
 	json_put_str(&body, "name", MQTT_STORE_NAME);
-	json_put_str(&body, "description", "sessions and messages of MQTT clients");
+	json_put_str(&body, "description", description ? description : MQTT_STORE_DESCRIPTION);
 	json_begin_array(&body, "subjects");
 	json_put_str(&body, NULL, MQTT_STORE_SUBJECT);
 	json_end_array(&body);
@@ -97,6 +102,7 @@ static void server_on_tick(struct io_timer *t)
 	io_timer_start(m->io, t, MQTT_TICK_NS);
 	LIST_EACH (at, &m->account_list) {
 		struct mqtt_account *a = CONTAINER_OF(at, struct mqtt_account, link);
+		if (mqtt_account_store(a)) a->creation_pause_ns = io_now_ns(m->io) + CREATION_PAUSE_NS;
 		mqtt_leader_follow(a);
 		if (a->leader) mqtt_leader_tick(a->leader);
 		if (a->edge) mqtt_edge_tick(a->edge);
@@ -170,6 +176,7 @@ struct mqtt_server *mqtt_new(const struct mqtt_parts *parts)
 		.io = parts->stations->io,
 		.diag = parts->stations->diag,
 		.seed = parts->stations->auth->seed,
+		.started_ns = io_now_ns(parts->stations->io),
 		.task.run = server_on_task,
 		.tick.fire = server_on_tick };
 	map_init(&m->accounts, m->seed, mqtt_account_key);

@@ -14,6 +14,7 @@
 #define MQTT_TICK_NS MILLIS(100)
 /* After so long without a link, the edge closes its connections, and the leader takes them for closed. */
 #define MQTT_GRACE_NS SECONDS(10)
+#define MQTT_STORE_DESCRIPTION "sessions and messages of MQTT clients"
 #define MQTT_STORE_SUBJECT "$MQTT.store.parts"
 #define MQTT_NEVER_EXPIRES UINT32_MAX
 
@@ -21,6 +22,19 @@ enum { MQTT_WINDOW_MAX = 16384, MQTT_WINDOW_BYTES_MAX = 4 * 1024 * 1024 }; /* un
 
 /* The packet id of a delivery follows from its position in the queue, so it is the same for every leader. */
 static inline uint16_t mqtt_packet_id(uint64_t position) { return (uint16_t)((position - 1) % UINT16_MAX + 1); }
+
+/* What an edge counts since the start of its node. The order is that of FRAME_MQTT_TRAFFIC. */
+enum mqtt_traffic {
+	TRAFFIC_PACKETS_IN,
+	TRAFFIC_PACKETS_OUT,
+	TRAFFIC_BYTES_IN,
+	TRAFFIC_BYTES_OUT,
+	TRAFFIC_PUBLISHES_IN,
+	TRAFFIC_PUBLISHES_OUT,
+	TRAFFIC_PAYLOAD_BYTES_IN,
+	TRAFFIC_PAYLOAD_BYTES_OUT,
+	TRAFFIC_KINDS
+};
 
 struct mqtt_edge;
 struct mqtt_leader;
@@ -32,7 +46,7 @@ struct mqtt_server {
 	const struct catalogue *catalogue; /* borrowed */
 	struct io *io;                     /* borrowed */
 	struct diag *diag;                 /* borrowed */
-	uint64_t seed;
+	uint64_t seed, started_ns;
 	struct map accounts;      /* name -> struct mqtt_account (owned) */
 	struct list account_list; /* the same */
 	struct listener listener;
@@ -55,6 +69,7 @@ struct mqtt_account {
 	struct mqtt_edge *edge;     /* owned; NULL until the first connection */
 	struct mqtt_leader *leader; /* owned; NULL unless this node leads the store */
 	uint64_t leader_pause_ns;   /* after a failure, no new leader starts until then */
+	uint64_t creation_pause_ns; /* after a removal, no new store is created until then */
 	uint64_t trouble_logged_ns;
 };
 

@@ -32,6 +32,7 @@ struct mqtt_session *mqtt_session_new(struct mqtt_leader *l, uint64_t number, st
 	list_push_back(&l->sessions, &s->link);
 	map_put(&l->by_name, s);
 	map_put(&l->by_number, s);
+	l->totals.groups += mqtt_session_is_group(s);
 	l->totals.memory_bytes += SESSION_COST_BYTES + name.n;
 	return s;
 }
@@ -47,6 +48,7 @@ void mqtt_session_free(struct mqtt_leader *l, struct mqtt_session *s)
 	mqtt_session_set_will(l, s, SLICE_NULL, SLICE_NULL, 0);
 	mqtt_session_set_role(l, s, SLICE_NULL);
 	if (heap_is_linked(&s->link_by_deadline)) heap_remove(&l->deadlines, &s->link_by_deadline);
+	l->totals.groups -= mqtt_session_is_group(s);
 	(void)map_del(&l->by_name, s->name);
 	(void)map_del(&l->by_number, session_number_key(s));
 	list_remove(&s->link);

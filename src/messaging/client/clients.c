@@ -27,7 +27,6 @@ void clients_init(struct clients *s, struct net *n, struct auth *a, const struct
 	list_init(&s->watches);
 	map_init(&s->by_id, io_random_u64(n->io), client_id_key);
 	map_init(&s->entries_by_id, s->by_id.seed, client_entry_key);
-	client_roles_init(&s->no_roles, 0);
 	map_init(&s->closed_by_id, s->by_id.seed, closed_client_key);
 	clients_info_update(s);
 }

@@ -8,12 +8,13 @@ void client_entry_facts(const struct client_entry *e, struct client_facts *f)
 {
 	e->ops->describe(e, f);
 	f->id = e->id;
-	f->roles = &e->clients->no_roles;
+	f->roles = &e->roles;
 }
 
 void client_entry_add(struct client_entry *e, struct clients *s, const struct client_entry_ops *ops)
 {
 	*e = (struct client_entry) { .clients = s, .ops = ops, .id = ++s->id_last };
+	client_roles_init(&e->roles, s->entries_by_id.seed);
 	list_push_back(&s->entries, &e->link);
 	map_put(&s->entries_by_id, e);
 	s->stats.total_connections++;
@@ -37,7 +38,8 @@ void client_entry_remove(struct client_entry *e, enum close_reason why)
 	f.stop_wall_ns = io_wall_ns(e->clients->io);
 	list_remove(&e->link);
 	(void)map_del(&e->clients->entries_by_id, client_entry_key(e));
-	clients_note_end(e->clients, f, e->has_login, e->ops->claimed_user(e), NULL);
+	clients_note_end(e->clients, f, e->has_login, e->ops->claimed_user(e), &e->roles);
+	client_roles_clear(&e->roles);
 }
 
 /* ---- connections of all protocols ---- */

@@ -161,4 +161,10 @@ enum outcome object_restore(
 /* Restores the partitions of a station, or a single stream. */
 enum outcome station_restore(struct transfer *t, json_t *streams);
 
+/* ---- restore_mqtt.c: `saved` is the store of MQTT in the manifest, `info` the StreamInfo of the server's ---- */
+
+void mqtt_store_describe(json_t *saved); /* before the next two */
+bool mqtt_store_is_copy_of(json_t *info, json_t *saved);
+must_check bool mqtt_store_may_replace(struct transfer *t, json_t *info, json_t *saved); /* false: t->failure */
+
 #endif

@@ -6,6 +6,7 @@
  *   for each partition: request ─> chunks … ─> all answer to padding ─> last chunks ─> all are shown */
 #include "backup.h"
 
+#include "thebes/mqtt_store_name.h"
 #include "thebes/s2.h"
 
 #define RESTORE_KEEP_ALIVE_NS SECONDS(1)
@@ -195,11 +196,30 @@ static void stream_warn_of_removals(const struct transfer *t, json_t *info, json
 			reply_text(saved, "name"), lacks_messages ? "old messages" : "groups");
 }
 
+static bool partition_is_of_mqtt(const struct restored_partition *p)
+{
+	return stream_name_is_of_mqtt(reply_slice(p->stream, "name"));
+}
+
+/* Compaction removes old messages all the time, so these cause no warning. */
+static bool partition_look_up_mqtt(struct transfer *t, struct restored_partition *p, json_t *info)
+{
+	const bool is_saved_one = reply_is(info, "created", reply_text(p->stream, "created"));
+	p->is_present = !t->options->replace_mqtt && (is_saved_one || mqtt_store_is_copy_of(info, p->stream));
+	return p->is_present || (mqtt_store_may_replace(t, info, p->stream) && stream_delete(t, MQTT_STORE_NAME));
+}
+
 static bool partition_look_up(struct transfer *t, struct restored_partition *p)
 {
 	const char *name = reply_text(p->stream, "name");
 	json_t *info = transfer_request(t, NULL, "STREAM.INFO.%s", name);
 	if (!info) return t->failure.code == API_STREAM_NOT_FOUND;
+	if (partition_is_of_mqtt(p)) {
+		const bool may_continue = partition_look_up_mqtt(t, p, info);
+		json_decref(info);
+		return may_continue;
+	}
+
 	bool is_new_inbox = stream_is_new_inbox(info, p->stream);
 	p->is_present = !is_new_inbox && stream_continues_backup(t, info, p->stream);
 	if (p->is_present) stream_warn_of_removals(t, info, p->stream);
@@ -282,6 +302,7 @@ enum outcome station_restore(struct transfer *t, json_t *streams)
 	ASSERT(s.count > 0);
 	s.partitions = mem_zalloc(s.count * sizeof *s.partitions);
 	for (size_t i = 0; i < s.count; i++) s.partitions[i].stream = json_array_get(streams, i);
+	if (partition_is_of_mqtt(&s.partitions[0])) mqtt_store_describe(s.partitions[0].stream);
 	buf_printf(&s.replies, "%s.restore.%llu.", t->conn->inbox, (unsigned long long)++t->subject_count);
 	buf_printf(&pattern, "%s*", buf_str(&s.replies));
 	uint64_t sid = nats_conn_subscribe(t->conn, buf_slice(&pattern), SLICE_NULL);

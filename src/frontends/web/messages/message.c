@@ -2,62 +2,18 @@
 /* Prints messages, and makes the headers of a new one. */
 #include "messages/message.h"
 
-#include <stdlib.h>
-
 #include "headers.h"
 #include "messages/batch.h"
 #include "thebes/station_messages.h"
 
 /* ---- payloads ---- */
 
-struct slice utf8_cut(struct slice text, size_t bytes_max)
-{
-	if (text.n <= bytes_max) return text;
-	size_t n = bytes_max;
-	while (n > 0 && bytes_max - n < UTF8_BYTES_MAX - 1 && (text.p[n] & 0xc0) == 0x80) n--;
-	return slice_first(text, n);
-}
-
-static bool payload_is_text(struct slice payload)
-{
-	for (size_t i = 0; i < payload.n; i++)
-		if (payload.p[i] < ' ' && payload.p[i] != '\t' && payload.p[i] != '\n' && payload.p[i] != '\r')
-			return false;
-	return utf8_is_valid(payload);
-}
-
-static void payload_part_print(struct buf *to, struct slice part, uint64_t size, size_t bytes_max)
-{
-	struct slice shown = utf8_cut(part, bytes_max);
-	bool is_text = payload_is_text(shown);
-	json_put_u64(to, "size", size);
-	if (is_text) {
-		json_put_text(to, "payload", shown);
-	} else {
-		shown = slice_first(part, bytes_max);
-		json_put_base64(to, "payload", shown);
-	}
-	json_put_str(to, "encoding", is_text ? "utf8" : "base64");
-	json_put_bool(to, "truncated", shown.n < size);
-}
-
 void web_payload_print(struct buf *to, struct slice payload, size_t bytes_max)
 {
-	payload_part_print(to, payload, payload.n, bytes_max);
+	json_put_payload(to, payload, payload.n, bytes_max);
 }
 
 /* ---- headers ---- */
-
-struct header_line {
-	struct slice name, value;
-};
-
-static int header_line_compare(const void *left, const void *right)
-{
-	const struct header_line *a = left, *b = right;
-	int order = slice_cmp(a->name, b->name);
-	return order ? order : (a->name.p > b->name.p) - (a->name.p < b->name.p);
-}
 
 static void header_print_as(struct buf *to, const char *member, struct slice block, struct slice name)
 {
@@ -67,26 +23,9 @@ static void header_print_as(struct buf *to, const char *member, struct slice blo
 
 void web_headers_print(struct buf *to, struct slice block)
 {
-	struct buf all = { 0 };
-	struct header_line line;
-	for (size_t at = 0; block.n && header_next(block, &at, &line.name, &line.value);)
-		buf_append(&all, &line, sizeof line);
-	struct header_line *lines = (struct header_line *)(void *)all.p;
-	size_t count = all.n / sizeof line;
-	if (count) qsort(lines, count, sizeof line, header_line_compare);
-	json_begin_object(to, "headers");
-	for (size_t i = 0; i < count; i++) {
-		if (i == 0 || !slice_eq(lines[i - 1].name, lines[i].name)) {
-			json_put_text(to, NULL, lines[i].name);
-			buf_append_str(to, ":[");
-		}
-		json_put_text(to, NULL, lines[i].value);
-		if (i + 1 == count || !slice_eq(lines[i + 1].name, lines[i].name)) json_end_array(to);
-	}
-	json_end_object(to);
+	json_put_headers(to, block);
 	header_print_as(to, "id", block, SLICE("Nats-Msg-Id"));
 	header_print_as(to, "key", block, SLICE(KEY_HEADER));
-	buf_deinit(&all);
 }
 
 /* ---- stored messages ---- */
@@ -108,7 +47,7 @@ void web_message_print(struct buf *to, const struct web_message *m, size_t paylo
 	json_put_time(to, "time", m->time_ns);
 	json_put_text(to, "subject", buf_slice(&m->subject));
 	web_headers_print(to, buf_slice(&m->header));
-	payload_part_print(to, buf_slice(&m->payload), m->size, payload_bytes_max);
+	json_put_payload(to, buf_slice(&m->payload), m->size, payload_bytes_max);
 }
 
 void web_message_deinit(struct web_message *m)

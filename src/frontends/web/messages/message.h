@@ -3,6 +3,7 @@
 #ifndef THEBES_WEB_MESSAGE_H
 #define THEBES_WEB_MESSAGE_H
 
+#include "thebes/message_json.h"
 #include "web_call.h"
 
 /* ---- in answers ---- */
@@ -11,8 +12,6 @@
 void web_payload_print(struct buf *to, struct slice payload, size_t bytes_max);
 /* Appends the member headers, with a list of values for each name, and id and key if the block has them. */
 void web_headers_print(struct buf *to, struct slice block);
-/* Returns the start of a text, without a part of a character at its end. */
-struct slice utf8_cut(struct slice text, size_t bytes_max);
 
 struct web_message {
 	unsigned partition; /* 0 in a plain stream */

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The store of MQTT is the one stream that is never missing for long: the first device that reconnects creates a new one. So
+ * a restore has to replace it. It does that unasked only if the new store has nothing but the sessions of such devices.
+ * After the removal, the server leaves the name free for a few seconds. */
+#include "backup.h"
+
+#include "thebes/mqtt_store_name.h"
+
+#define RESTORED_WORDS "MQTT sessions and messages, restored from "
+#define RECONNECT_NS SECONDS(60) /* a device that is away for longer may not come back to subscribe again */
+
+/* The store's messages cannot be read, and are compacted. So only its description shows from which backup it comes. */
+void mqtt_store_describe(json_t *saved)
+{
+	reply_set(json_object_get(saved, "config"), "description",
+		json_sprintf(RESTORED_WORDS "the store of %s at sequence %lld", reply_text(saved, "created"),
+			reply_number(saved, "state.last_seq")));
+}
+
+bool mqtt_store_is_copy_of(json_t *info, json_t *saved)
+{
+	return reply_is(info, "config.description", reply_text(saved, "config.description"));
+}
+
+/* Returns false with t->failure set if the store has anything that its devices do not make again. */
+static bool mqtt_store_is_expendable(struct transfer *t, json_t *info)
+{
+	json_t *all = transfer_request(t, json_pack("{s:i}", "limit", 1), "THEBES.MQTT.LIST." MQTT_STORE_NAME);
+	json_t *away = all ? transfer_request(t,
+				     json_pack("{s:I,s:b}", "offline_for", (json_int_t)RECONNECT_NS, "dry_run", true),
+				     "THEBES.MQTT.PRUNE." MQTT_STORE_NAME)
+			   : NULL;
+	const bool is_restored = slice_has_prefix(reply_slice(info, "config.description"), SLICE(RESTORED_WORDS));
+	const bool is_expendable = away && !is_restored && reply_number(all, "queued") == 0 &&
+				   reply_number(all, "retained") == 0 && reply_number(away, "sessions") == 0;
+	if (away && !is_expendable)
+		(void)transfer_fail(t,
+			"the server has another one, with %lld sessions, %lld queued and %lld retained messages, which "
+			"stays as it is: --replace-mqtt discards it",
+			reply_number(all, "total"), reply_number(all, "queued"), reply_number(all, "retained"));
+	json_decref(all);
+	json_decref(away);
+	return is_expendable;
+}
+
+/* The check of the store comes last, because devices keep changing it. */
+bool mqtt_store_may_replace(struct transfer *t, json_t *info, json_t *saved)
+{
+	struct progress progress = t->progress;
+	const bool is_readable = saved_stream_verify(&t->location, saved, &progress);
+	if (!is_readable) return transfer_fail(t, "%s", buf_str(&t->location.why));
+	return t->options->replace_mqtt || mqtt_store_is_expendable(t, info);
+}

@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `thebes mqtt`: its requests that take several steps, and its lines. */
+#include "forward.h"
+
+#include "thebes/base/text.h"
+#include "thebes/js_reply.h"
+#include "thebes/message_json.h"
+
+#define MQTT_MESSAGE_COLUMNS "%s%-40s %3s %9s  %s"
+enum { LISTED_PAYLOAD_BYTES = 60 };
+
+static const struct noun mqtt_noun = { .words = "a session" };
+
+static const char *mqtt_plural(long long count) { return count == 1 ? "" : "s"; }
+
+/* ---- sessions ---- */
+
+json_t *mqtt_request_all_filters(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
+{
+	json_t *session = noun_request(&mqtt_noun, conn, o, subject, NULL, json_incref(body));
+	json_t *filters = json_object_get(session, "filters");
+	for (bool has_more = session != NULL;
+		has_more && (long long)json_array_size(filters) < reply_number(session, "total");) {
+		reply_set(body, "offset", json_integer((json_int_t)json_array_size(filters)));
+		json_t *page = noun_request(&mqtt_noun, conn, o, subject, NULL, json_incref(body));
+		has_more = json_array_size(json_object_get(page, "filters")) > 0;
+		(void)json_array_extend(filters, json_object_get(page, "filters"));
+		if (!page) {
+			json_decref(session);
+			session = NULL;
+		}
+		json_decref(page);
+	}
+
+	static const char *const paging[] = { "total", "offset", "limit" };
+	for (size_t i = 0; i < COUNT_OF(paging); i++) (void)json_object_del(session, paging[i]);
+	json_decref(body);
+	return session;
+}
+
+static void mqtt_show_member(json_t *object, const char *label, const char *member)
+{
+	if (reply_text(object, member)[0]) output_line("  %-14s %s", label, reply_text(object, member));
+}
+
+void mqtt_show_session(const struct options *o, json_t *session)
+{
+	json_t *filters = json_object_get(session, "filters");
+	const bool is_shared = reply_is(session, "state", "shared");
+	(void)o;
+	output_line("%s %s", is_shared ? "shared subscription" : "session", reply_text(session, "client_id"));
+	mqtt_show_member(session, "user", "user");
+	mqtt_show_member(session, "role", "role");
+	if (!is_shared) mqtt_show_member(session, "state", "state");
+	mqtt_show_member(session, "offline since", "offline_since");
+	mqtt_show_member(session, "expires", "expires");
+	mqtt_show_member(session, "will", "will_topic");
+	output_line("  %-14s %lld, %lld of them unacknowledged; `thebes mqtt queue` lists them", "queued",
+		reply_number(session, "queued"), reply_number(session, "unacknowledged"));
+	output_line("  %-14s %lld", is_shared ? "members" : "filters", reply_number(session, "subscriptions"));
+
+	for (size_t i = 0; i < json_array_size(filters); i++) {
+		json_t *f = json_array_get(filters, i);
+		output_line("    %-40s QoS %lld%s%s", reply_text(f, "filter"), reply_number(f, "qos"),
+			reply_flag(f, "no_local") ? ", no local" : "",
+			reply_flag(f, "retain_as_published") ? ", retain as published" : "");
+	}
+}
+
+/* ---- messages ---- */
+
+static void mqtt_print_preview(struct buf *to, json_t *message)
+{
+	const struct slice payload = reply_slice(message, "payload"), shown = utf8_cut(payload, LISTED_PAYLOAD_BYTES);
+	if (reply_is(message, "encoding", "base64")) {
+		buf_append_str(to, "(binary)");
+		return;
+	}
+	buf_append_slice(to, shown);
+	if (shown.n < payload.n || reply_flag(message, "truncated")) buf_append_str(to, "…");
+}
+
+static void mqtt_show_row(const char *start, json_t *message)
+{
+	struct buf preview = { 0 };
+	char qos[U64_TEXT_MAX + 1], size[U64_TEXT_MAX + 1];
+	if (!message) {
+		output_line(MQTT_MESSAGE_COLUMNS, start, "TOPIC", "QOS", "BYTES", "PAYLOAD");
+		return;
+	}
+
+	(void)snprintf(qos, sizeof qos, "%lld", reply_number(message, "qos"));
+	(void)snprintf(size, sizeof size, "%lld", reply_number(message, "size"));
+	mqtt_print_preview(&preview, message);
+	output_line(MQTT_MESSAGE_COLUMNS, start, reply_text(message, "topic"), qos, size, buf_str(&preview));
+	buf_deinit(&preview);
+}
+
+void mqtt_show_retained_row(const struct options *o, json_t *message)
+{
+	(void)o;
+	mqtt_show_row("", message);
+}
+
+void mqtt_show_queued_row(const struct options *o, json_t *message)
+{
+	char state[16];
+	(void)o;
+	(void)snprintf(state, sizeof state, "%-9s", message ? reply_text(message, "state") : "STATE");
+	mqtt_show_row(state, message);
+}
+
+static void mqtt_write_payload(json_t *message)
+{
+	struct buf decoded = { 0 };
+	struct slice payload = reply_slice(message, "payload");
+	const bool is_decoded = reply_is(message, "encoding", "base64") && base64_decode(&decoded, payload);
+	if (is_decoded) payload = buf_slice(&decoded);
+	(void)fwrite(payload.p, 1, payload.n, stdout);
+	buf_deinit(&decoded);
+}
+
+static void mqtt_show_lines(struct slice text)
+{
+	while (text.n) {
+		const ptrdiff_t end = slice_find(text, '\n');
+		const struct slice line = end < 0 ? text : slice_first(text, (size_t)end);
+		output_line("%.*s", SLICE_FMT(line));
+		text = slice_from(text, size_min(line.n + 1, text.n));
+	}
+}
+
+void mqtt_show_retained(const struct options *o, json_t *message)
+{
+	json_t *headers = json_object_get(message, "headers");
+	if (o->raw) {
+		mqtt_write_payload(message);
+		return;
+	}
+
+	output_line("retained message of %s", reply_text(message, "topic"));
+	output_line("  %-14s %lld", "QoS", reply_number(message, "qos"));
+	output_line("  %-14s %lld bytes", "size", reply_number(message, "size"));
+	mqtt_show_member(message, "expires", "expires");
+	for (void *at = json_object_iter(headers); at; at = json_object_iter_next(headers, at))
+		for (size_t i = 0; i < json_array_size(json_object_iter_value(at)); i++)
+			output_line("  %-14s %s: %.*s", "header", json_object_iter_key(at),
+				SLICE_FMT(json_slice(json_array_get(json_object_iter_value(at), i))));
+
+	if (reply_is(message, "encoding", "base64"))
+		output_line("the payload is binary: --raw prints it");
+	else
+		mqtt_show_lines(reply_slice(message, "payload"));
+}
+
+/* ---- removals of many sessions or retained messages ---- */
+
+int mqtt_prepare_removal(const struct options *o, json_t *body)
+{
+	(void)body;
+	if (o->connected && o->offline_ns) return cli_usage_error(o, "give --connected or --offline-for, not both");
+	if (!o->dry_run && !cli_can_confirm(o)) return cli_usage_error(o, "give -y: standard input is not a terminal");
+	return EXIT_DONE;
+}
+
+/* `verbs` are those for sessions, for their messages, and for retained messages. */
+static void mqtt_print_removal(struct buf *to, json_t *counts, const char *const verbs[3])
+{
+	const long long sessions = reply_number(counts, "sessions"), discarded = reply_number(counts, "discarded");
+	const long long deleted = reply_number(counts, "deleted");
+	if (reply_field(counts, "sessions"))
+		buf_printf(to, "%s %lld session%s, and %s %lld message%s", verbs[0], sessions, mqtt_plural(sessions),
+			verbs[1], discarded, mqtt_plural(discarded));
+	else
+		buf_printf(to, "%s %lld retained message%s", verbs[2], deleted, mqtt_plural(deleted));
+}
+
+/* The question has the numbers, because a prefix or a filter can match more than its author expects. */
+static bool mqtt_confirm_removal(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
+{
+	json_t *trial = body ? json_copy(body) : json_object();
+	struct buf question = { 0 };
+	reply_set(trial, "dry_run", json_true());
+	json_t *counts = noun_request(&mqtt_noun, conn, o, subject, NULL, trial);
+	if (!counts) return false;
+
+	mqtt_print_removal(&question, counts, (const char *const[]) { "end", "discard", "delete" });
+	const bool is_confirmed = cli_confirm(o, "%s?", buf_str(&question));
+	buf_deinit(&question);
+	json_decref(counts);
+	return is_confirmed;
+}
+
+json_t *mqtt_request_removal(struct nats_conn *conn, const struct options *o, const char *subject, json_t *body)
+{
+	const bool may_send = o->yes || o->dry_run || mqtt_confirm_removal(conn, o, subject, body);
+	if (may_send) return noun_request(&mqtt_noun, conn, o, subject, NULL, body);
+	json_decref(body);
+	return NULL;
+}
+
+void mqtt_show_removal(const struct options *o, json_t *counts)
+{
+	static const char *const done[] = { "ended", "discarded", "deleted" };
+	static const char *const planned[] = { "would end", "discard", "would delete" };
+	struct buf line = { 0 };
+	mqtt_print_removal(&line, counts, o->dry_run ? planned : done);
+	output_line("%s", buf_str(&line));
+	buf_deinit(&line);
+}

@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* admin — the requests THEBES.MQTT.…, on the leader of the store. The store's name in their subjects takes them there, and
+ * reserves them for management users, who may subscribe to every topic.
+ *
+ * A request that reads payloads or writes records cannot be answered in one event. It becomes a job, which the leader
+ * continues whenever it has read or committed something. */
+#ifndef THEBES_MQTT_ADMIN_H
+#define THEBES_MQTT_ADMIN_H
+
+#include <jansson.h>
+
+#include "leader.h"
+#include "thebes/api_request.h"
+#include "thebes/json_writer.h"
+
+enum {
+	MQTT_PAGE_ROWS_MAX = 1000,
+	MQTT_PAGE_BYTES = 512 * 1024, /* a page ends with the row that exceeds it */
+	MQTT_PREVIEW_BYTES = 128,     /* of a payload in a list */
+};
+
+/* ---- admin_page.c ---- */
+
+struct mqtt_page {
+	uint64_t offset, limit; /* as requested; a limit of 0 is the default */
+	uint64_t total;
+};
+#define MQTT_PAGE_PARAMS(page)                                                                                         \
+	{ "offset", JS_OFFSET, &(page).offset }, { "limit", JS_U64, &(page).limit }
+
+struct mqtt_row {
+	struct slice key; /* borrowed; no two are equal */
+	void *item;       /* borrowed */
+};
+/* Brings offset and limit within their bounds. Returns the number of rows on the page. */
+size_t mqtt_page_fit(struct mqtt_page *p, size_t total);
+/* The same, and moves the page's rows to their places in the order of the keys. The others stay unsorted. */
+size_t mqtt_page_sort(struct mqtt_page *p, struct mqtt_row *rows, size_t total, uint64_t seed);
+void mqtt_page_print(struct buf *to, const struct mqtt_page *p);
+
+/* ---- admin_job.c ---- */
+
+/* Parses the body like api_body, and finds the leader, which is NULL if the account has no store. Returns false if the
+ * request is refused. */
+must_check bool mqtt_admin_begin(
+	struct api_request *r, const struct js_param *params, size_t count, json_t **root, struct mqtt_leader **leader);
+
+/* What a job has chosen at its start. A session may end meanwhile, so it is named by its number. */
+struct mqtt_job_item {
+	struct mqtt_message *message; /* shared (ref); may be NULL */
+	uint64_t session;
+	const char *state; /* of a delivery; NULL for a retained message */
+	uint8_t qos;
+};
+
+struct mqtt_job {
+	struct api_extension extension;
+	struct list link;                 /* in leader.jobs */
+	struct api_request *request;      /* owns the job */
+	struct mqtt_leader *leader;       /* borrowed */
+	bool (*step)(struct mqtt_job *j); /* returns true when `fields` is the answer */
+	struct buf items;                 /* of struct mqtt_job_item */
+	size_t done_count;
+	struct buf fields;
+	struct {
+		uint64_t payload_bytes_max;
+		bool is_list;
+	} reading;
+	struct {
+		void (*remove)(struct mqtt_job *j, const struct mqtt_job_item *item);
+		void (*print)(struct mqtt_job *j); /* appends the counts to `fields` */
+		uint64_t batch;                    /* of the last step */
+		uint64_t left_before_ms;           /* a session must have been offline since then; 0: any */
+		uint64_t session_count, message_count;
+	} removal;
+};
+static inline size_t mqtt_job_item_count(const struct mqtt_job *j) { return j->items.n / sizeof(struct mqtt_job_item); }
+static inline struct mqtt_job_item *mqtt_job_item(const struct mqtt_job *j, size_t index)
+{
+	return (struct mqtt_job_item *)(void *)j->items.p + index;
+}
+
+/* Returns NULL if the request is refused. The first step follows the current event. */
+struct mqtt_job *mqtt_job_new(struct api_request *r, struct mqtt_leader *l, bool (*step)(struct mqtt_job *j));
+void mqtt_job_add(struct mqtt_job *j, struct mqtt_job_item item); /* takes a reference of its message */
+bool mqtt_job_remove_items(struct mqtt_job *j);                   /* the step of a removal */
+
+/* ---- admin_messages.c ---- */
+
+/* The step that appends the messages to `fields`: as the array `messages`, or the only one as members. */
+bool mqtt_job_print_messages(struct mqtt_job *j);
+
+#endif

@@ -1,0 +1,102 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A restore while devices reconnect, and so create a new store."""
+import contextlib
+import threading
+
+import pytest
+
+from cli_run import bad, good, lines, thebes
+from harness import until
+from mqtt_wire import Client, Closed, port_config
+from replicas import Nodes
+
+pytestmark = pytest.mark.thebes
+
+
+@pytest.fixture
+def backup(serve, join, tmp_path):
+    """Has a retained message, and one that waits for the session `lamp`."""
+    server = serve()
+    lamp = join(server, "lamp", keep=True)
+    lamp.subscribe("orders")
+    lamp.disconnect()
+    office = join(server)
+    office.publish("orders", "switch off")
+    office.publish("settings", "saved", retain=True)
+    good(thebes("backup", tmp_path / "backup", "--server", server.url()))
+    server.kill()
+    return tmp_path / "backup"
+
+
+@contextlib.contextmanager
+def reconnecting(servers, reports_status=False):
+    """Runs a device for each server, which connects again as soon as it is closed. Yields their numbers of connections."""
+    counts, stop = [0] * len(servers), threading.Event()
+
+    def run(index):
+        while not stop.is_set():
+            device = Client(servers[index], 4)
+            with contextlib.suppress(Closed, ConnectionError), contextlib.closing(device.input), device.socket:
+                if device.connect(f"sensor-{index}", keep=True).connack.reason:
+                    continue
+                if reports_status:
+                    device.publish(f"status/{index}", "online", retain=True)
+                counts[index] += 1
+                while not stop.wait(0.02):
+                    device.publish("readings", "21")
+
+    threads = [threading.Thread(target=run, args=(index,)) for index in range(len(servers))]
+    for thread in threads:
+        thread.start()
+    try:
+        until(lambda: all(counts), "the devices")
+        yield counts
+    finally:
+        stop.set()
+        for thread in threads:
+            thread.join()
+
+
+def check_restored(join, server):
+    lamp = join(server, "lamp", keep=True)
+    lamp.subscribe("settings")
+    assert lamp.connack.present and lamp.payloads() == ["switch off", "saved"]
+
+
+def test_restore_replaces_a_store_that_has_only_reconnected_devices(serve, join, backup):
+    server = serve()
+    with reconnecting([server, server]) as counts:
+        assert "restored stream mqtt~store" in good(thebes("restore", backup, "--server", server.url()))
+        until(lambda: min(counts) > 1, "the return of the devices")
+        check_restored(join, server)
+        assert "mqtt~store is there already" in good(thebes("restore", backup, "--server", server.url()))
+        assert join(server, "lamp", keep=True).payloads() == []
+
+
+def test_a_store_with_messages_is_replaced_only_on_request(serve, join, backup):
+    server = serve()
+    with reconnecting([server], reports_status=True):
+        bad(thebes("restore", backup, "--server", server.url()), 1, "1 retained messages, which stays as it is: --replace-mqtt")
+        assert [m["topic"] for m in lines(thebes("mqtt", "retained", "--json", "--server", server.url()))] == ["status/0"]
+        for _ in range(2):  # the second time, the restored store goes back
+            good(thebes("restore", backup, "--replace-mqtt", "--server", server.url()))
+            check_restored(join, server)
+
+
+def test_a_damaged_backup_replaces_nothing(serve, join, backup):
+    server = serve()
+    device = join(server, "new", keep=True)
+    largest = max((path for path in (backup / "data").rglob("*") if path.is_file()), key=lambda path: path.stat().st_size)
+    largest.write_bytes(largest.read_bytes()[:-1])
+    bad(thebes("restore", backup, "--replace-mqtt", "--station", "mqtt~store", "--server", server.url()), 1, "mqtt~store is not restored")
+    device.sync()
+
+
+def test_a_removed_store_leaves_its_name_free_for_a_restore_on_three_nodes(make_server, join, backup):
+    nodes = Nodes(make_server, config="stations { default_replicas: 3 }\n" + port_config()).start()
+    with reconnecting([nodes[0], nodes[1], nodes[2]], reports_status=True) as counts:
+        good(thebes("station", "rm", "mqtt~store", "-y", "--server", nodes[0].url()))
+        good(thebes("restore", backup, "--replace-mqtt", "--server", nodes[1].url()))
+        until(lambda: min(counts) > 1, "the return of the devices")
+        check_restored(join, nodes[2])
+        assert "mqtt~store is there already" in good(thebes("restore", backup, "--server", nodes[0].url()))

@@ -113,6 +113,16 @@ export const detailPane = (key, content) =>
 		content,
 	);
 
+/** @param {Element} element */
+const reveal = (element) => getComputedStyle(element).position !== "sticky" && element.scrollIntoView({ block: "nearest" });
+
+/**
+ * The selected message of a long list. On a narrow screen it lies above the list, so it scrolls into view after a click far down.
+ * @param {string} key
+ * @param {import("../lib/dom.js").View} content
+ */
+export const messagePane = (key, content) => h("div.message-detail", { key, mounted: reveal }, content);
+
 /** @type {(search: string) => Promise<string[]>} Suggestions for a field that names a station. */
 export const stationNames = async (search) =>
 	(await get("stations", { search, limit: 20 })).stations.map((row) => row.station);

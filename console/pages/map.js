@@ -18,6 +18,7 @@ const STATIONS_FIRST = 50;
 const STATIONS_MAX = 500;
 const GROUPS_DRAWN = 6;
 const PRODUCERS_NAMED = 3;
+const NAME_LENGTH_MAX = 40;
 const COLUMNS_MAX = 5;
 
 /** @typedef {import("../ui/tree.js").TreeNode} TreeNode */
@@ -46,6 +47,9 @@ function groupNode(row) {
 	};
 }
 
+/** @type {(name: string) => string} The client id of a device can fill many lines. */
+const shortened = (name) => (name.length > NAME_LENGTH_MAX ? `${name.slice(0, NAME_LENGTH_MAX - 1)}…` : name);
+
 /** @type {(station: string, producers: Api.MapProducer[]) => TreeNode} */
 function producerNode(station, producers) {
 	const connected = producers.filter((producer) => producer.connected);
@@ -54,7 +58,7 @@ function producerNode(station, producers) {
 	return {
 		kind: names.length > 1 ? `${names.length} producers` : "Producer",
 		icon: "client",
-		title: names.slice(0, PRODUCERS_NAMED).join(", ") + (names.length > PRODUCERS_NAMED ? ` and ${names.length - PRODUCERS_NAMED} more` : ""),
+		title: names.slice(0, PRODUCERS_NAMED).map(shortened).join(", ") + (names.length > PRODUCERS_NAMED ? ` and ${names.length - PRODUCERS_NAMED} more` : ""),
 		detail: connected.length
 			? plural(
 					connected.reduce((sum, producer) => sum + producer.connections, 0),

@@ -12,7 +12,7 @@ import { card, facts, pageHeader } from "../ui/layout.js";
 import { headerList, payloadViewer, SHOWN_BYTES } from "../ui/payload.js";
 import { empty, loaded } from "../ui/states.js";
 import { listQuery, pager, table } from "../ui/table.js";
-import { detailPane } from "./common.js";
+import { messagePane } from "./common.js";
 import { clipped, mqttTabs, PAYLOAD_COLUMNS } from "./mqtt/parts.js";
 
 /** @typedef {import("../lib/page.js").Page} Page */
@@ -48,7 +48,7 @@ function detail(page, topic) {
 		Object.keys(message.headers).length > 0 && [h("h3", "Properties"), headerList(message.headers)],
 		commandLine(command("mqtt show", [topic])),
 	];
-	return detailPane(topic, card({ title: "Retained message", actions }, loaded(page.get("mqtt/retained/message", { topic, payload_bytes: SHOWN_BYTES }), view)));
+	return messagePane(topic, card({ title: "Retained message", actions }, loaded(page.get("mqtt/retained/message", { topic, payload_bytes: SHOWN_BYTES }), view)));
 }
 
 /** @param {Page} page */

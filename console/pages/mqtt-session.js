@@ -22,7 +22,8 @@ const summary = (session) =>
 			session.user && ["User", session.user],
 			session.role && ["Role", session.role],
 			session.state === "shared" && ["Members", count(session.subscriptions)],
-			["Queued", `${count(session.queued)}, ${count(session.unacknowledged)} of them unacknowledged`],
+			["Queued", count(session.queued)],
+			session.unacknowledged > 0 && ["Unacknowledged", count(session.unacknowledged)],
 			session.offline_since && ["Left", timeAgo(session.offline_since)],
 			session.state === "offline" && ["Expires", session.expires ? dateTime(session.expires) : "Never"],
 			session.will_topic && ["Will", h("code", session.will_topic)],
@@ -86,7 +87,7 @@ export default function mqttSessionPage(page) {
 			),
 			commandLine(command(showsFilters ? "mqtt info" : "mqtt queue", sessionWords(address))),
 		];
-		const session = info.data;
+		const session = info.error?.status === 404 ? undefined : info.data;
 		return [
 			pageHeader({
 				title: address.client_id || "MQTT session",
@@ -97,7 +98,7 @@ export default function mqttSessionPage(page) {
 				badges: session && sessionState(session),
 				actions: session && !isShared && button("End session", { onclick: () => end(session) }),
 			}),
-			loaded(info, content),
+			info.error?.status === 404 ? empty({ icon: "search", title: "No such session", text: "It has ended or expired." }) : loaded(info, content),
 		];
 	};
 }

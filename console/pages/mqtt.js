@@ -26,7 +26,7 @@ async function endMany(prefix) {
 			{ name: "prefix", label: "Beginning of the client id", value: prefix, placeholder: "any", half: true },
 			{ name: "user", label: "User", placeholder: "any", half: true },
 			{ name: "connected", label: "Also those of connected clients", type: "checkbox" },
-			{ name: "offline_for", label: "Offline for at least", type: "duration", placeholder: "30d", when: (values) => !values.connected },
+			{ name: "offline_for", label: "Offline for at least", type: "duration", placeholder: "any time", hint: "Such as 12h or 30d.", when: (values) => !values.connected },
 		],
 		async run(values) {
 			const { connected } = values;

@@ -9,11 +9,9 @@ import { button } from "../../ui/controls.js";
 import { card, facts } from "../../ui/layout.js";
 import { headerList, payloadViewer, SHOWN_BYTES } from "../../ui/payload.js";
 import { loaded } from "../../ui/states.js";
+import { messagePane } from "../common.js";
 import { holdingGroups } from "../group/give-up.js";
 import { placeOf } from "../station/describe.js";
-
-/** On a narrow screen the card is above the list, and out of sight after a click far down. @param {Element} element */
-const reveal = (element) => getComputedStyle(element).position !== "sticky" && element.scrollIntoView({ block: "nearest" });
 
 /** @param {import("../../lib/page.js").Page} page @param {Api.Station} station */
 export function messageDetail(page, station) {
@@ -44,5 +42,5 @@ export function messageDetail(page, station) {
 		h("h3", "Headers"),
 		headerList(message.headers),
 	];
-	return h("div.message-detail", { key: place, mounted: reveal }, card({ title: `Message ${place}`, actions }, loaded(resource, view)));
+	return messagePane(place, card({ title: `Message ${place}`, actions }, loaded(resource, view)));
 }

@@ -31,6 +31,7 @@ def test_page_lists_and_ends_sessions(server, visit):
     expect(page.get_by_text("No MQTT sessions")).to_be_visible()
 
 
+@pytest.mark.costly
 def test_session_shows_its_queue_and_filters_and_many_are_ended(server, visit):
     for name in "lamp/1", "lamp/2", "valve":
         device = Client(server).connect(name, keep=True)

@@ -85,7 +85,7 @@ def test_retained_messages_are_listed_shown_and_deleted(serve, join):
 
     assert good(mqtt(server, "clear", "plant/#", "--dry-run")) == "would delete 3 retained messages\n"
     assert good(mqtt(server, "clear", "plant/#", "-y")) == "deleted 3 retained messages\n"
-    assert audited(server, "delete_retained") == [{"filter": "plant/#", "deleted": 3}]
+    assert audited(server, "delete_retained") == ["filter plant/#, deleted 3"]
     assert rest(server, "DELETE", "retained", filter=state)[1]["deleted"] == 1
     server.again()
     late = join(server)
@@ -129,7 +129,7 @@ def test_prune_ends_only_the_chosen_sessions(serve, join):
     assert prune("--dry-run") == "would end 4 sessions, and discard 4 messages"
     assert prune("--offline-for", "1h", "--dry-run") == "would end 0 sessions, and discard 0 messages"
     assert prune("lamp-", "a", "-y") == "ended 2 sessions, and discarded 2 messages"
-    assert audited(server, "remove_sessions", user="a") == [{"prefix": "lamp-", "user": "a", "sessions": 2, "discarded": 2}]
+    assert audited(server, "remove_sessions", user="a") == ["prefix lamp-, user a, sessions 2, discarded 2"]
     assert listed(server, "client_id", "ls", user="a") == ["lamp-3", "valve", "lamp-1"]
     assert rest(server, "POST", "sessions/prune", "a", connected="true", offline_for="1h")[0] == 400
     assert rest(server, "POST", "sessions/prune", "a", prefix="lamp", connected="true")[1]["sessions"] == 2

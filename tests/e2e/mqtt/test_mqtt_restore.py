@@ -2,10 +2,11 @@
 """A restore while devices reconnect, and so create a new store."""
 import contextlib
 import threading
+import time
 
 import pytest
 
-from cli_run import bad, good, lines, thebes
+from cli_run import good, lines, thebes
 from harness import until
 from mqtt_wire import Client, Closed, port_config
 from replicas import Nodes
@@ -57,6 +58,12 @@ def reconnecting(servers, reports_status=False):
             thread.join()
 
 
+def refusal(*words):
+    code, _, err = thebes("restore", *words)
+    assert code == 1 and "stream mqtt~store is not restored" in err
+    return err
+
+
 def check_restored(join, server):
     lamp = join(server, "lamp", keep=True)
     lamp.subscribe("settings")
@@ -76,7 +83,7 @@ def test_restore_replaces_a_store_that_has_only_reconnected_devices(serve, join,
 def test_a_store_with_messages_is_replaced_only_on_request(serve, join, backup):
     server = serve()
     with reconnecting([server], reports_status=True):
-        bad(thebes("restore", backup, "--server", server.url()), 1, "1 retained messages, which stays as it is: --replace-mqtt")
+        assert "retained messages: 1. It stays as it is; --replace-mqtt" in refusal(backup, "--server", server.url())
         assert [m["topic"] for m in lines(thebes("mqtt", "retained", "--json", "--server", server.url()))] == ["status/0"]
         for _ in range(2):  # the second time, the restored store goes back
             good(thebes("restore", backup, "--replace-mqtt", "--server", server.url()))
@@ -88,15 +95,22 @@ def test_a_damaged_backup_replaces_nothing(serve, join, backup):
     device = join(server, "new", keep=True)
     largest = max((path for path in (backup / "data").rglob("*") if path.is_file()), key=lambda path: path.stat().st_size)
     largest.write_bytes(largest.read_bytes()[:-1])
-    bad(thebes("restore", backup, "--replace-mqtt", "--station", "mqtt~store", "--server", server.url()), 1, "mqtt~store is not restored")
+    assert largest.name in refusal(backup, "--replace-mqtt", "--station", "mqtt~store", "--server", server.url())
     device.sync()
 
 
-def test_a_removed_store_leaves_its_name_free_for_a_restore_on_three_nodes(make_server, join, backup):
+def test_restore_works_while_devices_reconnect_to_three_nodes(make_server, join, backup):
     nodes = Nodes(make_server, config="stations { default_replicas: 3 }\n" + port_config()).start()
     with reconnecting([nodes[0], nodes[1], nodes[2]], reports_status=True) as counts:
-        good(thebes("station", "rm", "mqtt~store", "-y", "--server", nodes[0].url()))
         good(thebes("restore", backup, "--replace-mqtt", "--server", nodes[1].url()))
         until(lambda: min(counts) > 1, "the return of the devices")
         check_restored(join, nodes[2])
         assert "mqtt~store is there already" in good(thebes("restore", backup, "--server", nodes[0].url()))
+
+
+def test_clients_wait_after_a_removal_so_that_a_restore_can_take_the_name(serve, join):
+    server = serve()
+    join(server, "lamp", keep=True).disconnect()
+    before = time.monotonic()
+    good(thebes("station", "rm", "mqtt~store", "-y", "--server", server.url()))
+    assert not join(server, "lamp", keep=True).connack.present and time.monotonic() - before > 2

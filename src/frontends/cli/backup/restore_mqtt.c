@@ -35,8 +35,9 @@ static bool mqtt_store_is_expendable(struct transfer *t, json_t *info)
 				   reply_number(all, "retained") == 0 && reply_number(away, "sessions") == 0;
 	if (away && !is_expendable)
 		(void)transfer_fail(t,
-			"the server has another one, with %lld sessions, %lld queued and %lld retained messages, which "
-			"stays as it is: --replace-mqtt discards it",
+			"the server has another one, with sessions: %lld, queued messages: %lld, retained messages: "
+			"%lld. "
+			"It stays as it is; --replace-mqtt discards it",
 			reply_number(all, "total"), reply_number(all, "queued"), reply_number(all, "retained"));
 	json_decref(all);
 	json_decref(away);

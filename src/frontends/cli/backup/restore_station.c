@@ -204,7 +204,8 @@ static bool partition_is_of_mqtt(const struct restored_partition *p)
 /* Compaction removes old messages all the time, so these cause no warning. */
 static bool partition_look_up_mqtt(struct transfer *t, struct restored_partition *p, json_t *info)
 {
-	const bool is_saved_one = reply_is(info, "created", reply_text(p->stream, "created"));
+	const bool is_saved_one = reply_is(info, "created", reply_text(p->stream, "created")) &&
+				  reply_number(info, "state.last_seq") >= reply_number(p->stream, "state.last_seq");
 	p->is_present = !t->options->replace_mqtt && (is_saved_one || mqtt_store_is_copy_of(info, p->stream));
 	return p->is_present || (mqtt_store_may_replace(t, info, p->stream) && stream_delete(t, MQTT_STORE_NAME));
 }

@@ -28,14 +28,18 @@ struct mqtt_page {
 #define MQTT_PAGE_PARAMS(page)                                                                                         \
 	{ "offset", JS_OFFSET, &(page).offset }, { "limit", JS_U64, &(page).limit }
 
-struct mqtt_row {
-	struct slice key; /* borrowed; no two are equal */
-	void *item;       /* borrowed */
+/* The candidates for a page. Their keys are copied side by side, which spares the selection a cache miss for each comparison. */
+struct mqtt_rows {
+	struct buf keys, rows;
 };
+void mqtt_rows_add(struct mqtt_rows *r, struct slice key /* unique */, void *item /* borrowed */);
+void mqtt_rows_deinit(struct mqtt_rows *r);
+
 /* Brings offset and limit within their bounds. Returns the number of rows on the page. */
 size_t mqtt_page_fit(struct mqtt_page *p, size_t total);
-/* The same, and moves the page's rows to their places in the order of the keys. The others stay unsorted. */
-size_t mqtt_page_sort(struct mqtt_page *p, struct mqtt_row *rows, size_t total, uint64_t seed);
+/* The same, and finds the page's rows in the order of the keys. */
+size_t mqtt_page_sort(struct mqtt_page *p, struct mqtt_rows *r, uint64_t seed);
+void *mqtt_page_item(const struct mqtt_page *p, const struct mqtt_rows *r, size_t index); /* after the sort */
 void mqtt_page_print(struct buf *to, const struct mqtt_page *p);
 
 /* ---- admin_job.c ---- */

@@ -7,6 +7,23 @@
 
 enum { DEFAULT_PAGE_ROWS = 100 };
 
+struct mqtt_row {
+	struct slice key; /* into mqtt_rows.keys; only its length is set until the sort */
+	void *item;
+};
+
+void mqtt_rows_add(struct mqtt_rows *r, struct slice key, void *item)
+{
+	buf_append_slice(&r->keys, key);
+	buf_append(&r->rows, &(struct mqtt_row) { .key.n = key.n, .item = item }, sizeof(struct mqtt_row));
+}
+
+void mqtt_rows_deinit(struct mqtt_rows *r)
+{
+	buf_deinit(&r->keys);
+	buf_deinit(&r->rows);
+}
+
 static int row_compare(const void *a, const void *b)
 {
 	return slice_cmp(((const struct mqtt_row *)a)->key, ((const struct mqtt_row *)b)->key);
@@ -48,15 +65,23 @@ size_t mqtt_page_fit(struct mqtt_page *p, size_t total)
 	return (size_t)u64_min(p->limit, total - p->offset);
 }
 
-size_t mqtt_page_sort(struct mqtt_page *p, struct mqtt_row *rows, size_t total, uint64_t seed)
+size_t mqtt_page_sort(struct mqtt_page *p, struct mqtt_rows *r, uint64_t seed)
 {
-	const size_t count = mqtt_page_fit(p, total);
+	struct mqtt_row *rows = (struct mqtt_row *)(void *)r->rows.p;
+	const size_t total = r->rows.n / sizeof *rows, count = mqtt_page_fit(p, total);
 	if (count == 0) return 0;
 
+	for (size_t i = 0, start = 0; i < total; start += rows[i++].key.n) rows[i].key.p = r->keys.p + start;
 	rows_select(rows, total, p->offset, seed);
 	rows_select(rows + p->offset, total - p->offset, count, seed);
 	qsort(rows + p->offset, count, sizeof *rows, row_compare);
 	return count;
+}
+
+void *mqtt_page_item(const struct mqtt_page *p, const struct mqtt_rows *r, size_t index)
+{
+	ASSERT(index < p->limit && p->offset + index < p->total);
+	return ((const struct mqtt_row *)(const void *)r->rows.p)[p->offset + index].item;
 }
 
 void mqtt_page_print(struct buf *to, const struct mqtt_page *p)

@@ -34,20 +34,18 @@ static void job_add_retained(struct mqtt_job *j, struct mqtt_message *m)
 
 static void job_choose_page(struct mqtt_job *j, const struct buf *found, struct mqtt_page *page)
 {
-	const size_t total = found_count(found);
-	struct mqtt_row *rows = mem_alloc((total + 1) * sizeof *rows);
-	struct buf subjects = { 0 };
-	for (size_t i = 0; i < total; i++) {
-		const size_t start = subjects.n;
-		mqtt_retained_print_subject(&subjects, found_at(found, i));
-		rows[i] = (struct mqtt_row) { .key.n = subjects.n - start, .item = found_at(found, i) };
+	struct mqtt_rows rows = { 0 };
+	struct buf subject = { 0 };
+	for (size_t i = 0; i < found_count(found); i++) {
+		buf_clear(&subject);
+		mqtt_retained_print_subject(&subject, found_at(found, i));
+		mqtt_rows_add(&rows, buf_slice(&subject), found_at(found, i));
 	}
-	for (size_t i = 0, start = 0; i < total; start += rows[i++].key.n) rows[i].key.p = subjects.p + start;
+	buf_deinit(&subject);
 
-	const size_t count = mqtt_page_sort(page, rows, total, j->leader->server->seed);
-	for (size_t i = 0; i < count; i++) job_add_retained(j, rows[page->offset + i].item);
-	buf_deinit(&subjects);
-	mem_free(rows);
+	const size_t count = mqtt_page_sort(page, &rows, j->leader->server->seed);
+	for (size_t i = 0; i < count; i++) job_add_retained(j, mqtt_page_item(page, &rows, i));
+	mqtt_rows_deinit(&rows);
 }
 
 static void admin_list_retained(

@@ -99,23 +99,22 @@ static void admin_print_session(struct buf *b, const struct mqtt_leader *l, cons
 static void admin_print_list(
 	struct buf *b, const struct mqtt_leader *l, struct slice prefix, struct slice state, struct mqtt_page *page)
 {
-	struct mqtt_row *rows = mem_alloc((l ? l->by_number.count + 1 : 1) * sizeof *rows);
+	struct mqtt_rows rows = { 0 };
 	struct mqtt_session *s;
-	size_t total = 0;
 	for (size_t at = 0; l && (s = map_next(&l->by_number, &at)) != NULL;)
 		if (slice_has_prefix(admin_client_id(s), prefix) &&
 			(state.n == 0 || slice_eq_str(state, admin_state(s))))
-			rows[total++] = (struct mqtt_row) { s->name, s };
+			mqtt_rows_add(&rows, s->name, s);
 
-	const size_t count = mqtt_page_sort(page, rows, total, l ? l->server->seed : 0);
+	const size_t count = mqtt_page_sort(page, &rows, l ? l->server->seed : 0);
 	json_begin_array(b, "sessions");
 	for (size_t i = 0; i < count && b->n < MQTT_PAGE_BYTES; i++) {
 		json_begin_object(b, NULL);
-		admin_print_session(b, l, rows[page->offset + i].item);
+		admin_print_session(b, l, mqtt_page_item(page, &rows, i));
 		json_end_object(b);
 	}
 	json_end_array(b);
-	mem_free(rows);
+	mqtt_rows_deinit(&rows);
 
 	mqtt_page_print(b, page);
 	json_put_u64(b, "connected", l ? l->by_connection.count : 0);
@@ -155,20 +154,18 @@ static void admin_print_filter(struct buf *b, const struct mqtt_subscription *u)
 static void admin_print_filters(
 	struct buf *b, const struct mqtt_leader *l, const struct mqtt_session *s, struct mqtt_page *page)
 {
-	struct mqtt_row *rows = mem_alloc((s->subscription_count + 1) * sizeof *rows);
-	size_t total = 0;
+	struct mqtt_rows rows = { 0 };
 	LIST_EACH (at, &s->subscriptions) {
 		struct mqtt_subscription *u = CONTAINER_OF(at, struct mqtt_subscription, link_by_session);
-		ASSERT(total < s->subscription_count);
-		rows[total++] = (struct mqtt_row) { u->filter->name, u };
+		mqtt_rows_add(&rows, u->filter->name, u);
 	}
 
-	const size_t count = mqtt_page_sort(page, rows, total, l->server->seed);
+	const size_t count = mqtt_page_sort(page, &rows, l->server->seed);
 	json_begin_array(b, "filters");
-	for (size_t i = 0; i < count && b->n < MQTT_PAGE_BYTES; i++) admin_print_filter(b, rows[page->offset + i].item);
+	for (size_t i = 0; i < count && b->n < MQTT_PAGE_BYTES; i++) admin_print_filter(b, mqtt_page_item(page, &rows, i));
 	json_end_array(b);
 	mqtt_page_print(b, page);
-	mem_free(rows);
+	mqtt_rows_deinit(&rows);
 }
 
 static void admin_print_will(struct buf *b, const struct mqtt_will *will)

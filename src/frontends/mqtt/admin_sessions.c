@@ -162,7 +162,8 @@ static void admin_print_filters(
 
 	const size_t count = mqtt_page_sort(page, &rows, l->server->seed);
 	json_begin_array(b, "filters");
-	for (size_t i = 0; i < count && b->n < MQTT_PAGE_BYTES; i++) admin_print_filter(b, mqtt_page_item(page, &rows, i));
+	for (size_t i = 0; i < count && b->n < MQTT_PAGE_BYTES; i++)
+		admin_print_filter(b, mqtt_page_item(page, &rows, i));
 	json_end_array(b);
 	mqtt_page_print(b, page);
 	mqtt_rows_deinit(&rows);

@@ -4,3 +4,4 @@ target_link_libraries(thebes_mqtt_fixture PUBLIC thebes_sim thebes_node PRIVATE 
 thebes_test(unit_mqtt_station_writer SOURCES test_station_writer.c LIBS thebes_mqtt_fixture)
 thebes_test(unit_mqtt_queue SOURCES test_queue.c LIBS thebes_mqtt_fixture)
 thebes_test(unit_mqtt_sessions SOURCES test_sessions.c LIBS thebes_mqtt_fixture)
+thebes_test(unit_mqtt_admin SOURCES test_admin.c LIBS thebes_mqtt_fixture)

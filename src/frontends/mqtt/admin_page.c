@@ -40,6 +40,7 @@ static void rows_swap(struct mqtt_row *a, struct mqtt_row *b)
 static void rows_select(struct mqtt_row *rows, size_t count, size_t wanted, uint64_t seed)
 {
 	while (wanted > 0 && wanted < count) {
+		ASSERT(count > 1);
 		struct mqtt_row *pivot = &rows[count - 1];
 		size_t smaller_count = 0;
 		rows_swap(&rows[hash_bytes(&count, sizeof count, seed) % count], pivot);

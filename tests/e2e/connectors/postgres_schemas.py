@@ -260,6 +260,11 @@ class Table:
             self.listed = "a truncate of a partition"
         return f"TRUNCATE {truncated}"
 
+    def may_refuse_deletes(self):
+        """PostgreSQL 18 does so if the replica identity has a generated column that is not published."""
+        is_unpublished = not self.schema.publishes_generated or "VIRTUAL" in self.definitions.get("twice", "")
+        return self.schema.version >= 18 and self.generated and is_unpublished
+
     def block(self):
         """Makes one row too large for a message, so that the snapshot stops there."""
         return f"UPDATE {self.sql_name} SET body = repeat('x', {BLOCKER_BYTES}) WHERE {self.some_rows(1, self.filter or 'true')}"
@@ -285,7 +290,8 @@ class Schema:
         self.tables = [Table(self, name) for name in names]
         self.widened = [table for table in self.tables if draw.random() < 0.1]
         self.loses_connection = draw.random() < 0.2
-        self.blocked = draw.sample(self.tables, draw.choice([0, 1, 1, 2])) if not self.is_insert_only else []
+        blocked = draw.sample(self.tables, draw.choice([0, 1, 1, 2]))
+        self.blocked = [table for table in blocked if not self.is_insert_only and not table.may_refuse_deletes()]
 
     def definition(self, is_origin):
         done = f"CREATE TABLE {self.name}.done (u1 int PRIMARY KEY, u2 int NOT NULL DEFAULT 0, UNIQUE (u1, u2))"

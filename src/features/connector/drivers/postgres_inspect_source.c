@@ -137,12 +137,14 @@ static const struct database_check publication_checks[] = {
 
 	/* Changes lack values. */
 	{ FINDING_WARNING, "SELECT format('PostgreSQL publishes only a part of the key of table %s, so its rows get no Thebes-Key%s', name, "
-		"CASE WHEN key && generated THEN format(', and a delete or a new key may not name its row: the key has a generated "
-		"column. Run ALTER TABLE %s REPLICA IDENTITY FULL%s', member, CASE WHEN version >= 180000 THEN "
-		"', and set publish_generated_columns = stored in the publication' END) "
+		"CASE WHEN key && generated AND version >= 180000 THEN format(', and it refuses updates and deletes: run "
+		"ALTER PUBLICATION %I SET (publish_generated_columns = stored)', resource) "
+		"WHEN key && generated THEN format(', and a delete or a new key may not name its row: the key has a generated "
+		"column. Run ALTER TABLE %s REPLICA IDENTITY FULL', member) "
 		"ELSE ': add the other columns of the key to the column list' END) FROM identities, o WHERE NOT key <@ columns" },
 	{ FINDING_WARNING, "SELECT format('table %s has generated columns in its replica identity, so PostgreSQL refuses its updates "
-		"and deletes: run ALTER PUBLICATION %I SET (publish_generated_columns = stored)', member, resource) "
+		"and deletes. With a virtual column it needs a key as its replica identity; else run "
+		"ALTER PUBLICATION %I SET (publish_generated_columns = stored)', member, resource) "
 		"FROM identities, o WHERE version >= 180000 AND has_changes AND has_rows AND is_full AND NOT generated <@ columns" },
 	{ FINDING_WARNING, "SELECT format('a row that enters the row filter of table %s comes without its large values, %s. To have "
 		"PostgreSQL send them, run ALTER TABLE %s REPLICA IDENTITY FULL', i.name, CASE WHEN remedy IS NOT NULL "

@@ -190,10 +190,11 @@ static bool avro_layout_stays(
 static bool avro_fields_stay(
 	struct avro_resolution *check, const struct avro_type *writer, const struct avro_type *reader)
 {
-	for (uint32_t i = 0; i < writer->count && i < reader->count; i++)
-		if (avro_writer_field(check, writer, &reader->fields[i]) != &writer->fields[i] ||
-			!avro_layout_stays(check, writer->fields[i].type, reader->fields[i].type))
-			return false;
+	for (uint32_t i = 0; i < writer->count && i < reader->count; i++) {
+		const struct avro_field *written = avro_writer_field(check, writer, &reader->fields[i]);
+		if (!written || written != &writer->fields[i]) return false;
+		if (!avro_layout_stays(check, written->type, reader->fields[i].type)) return false;
+	}
 	return true;
 }
 

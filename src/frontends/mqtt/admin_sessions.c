@@ -57,9 +57,11 @@ static struct mqtt_session *admin_find_session(const struct mqtt_leader *l, cons
 	return s;
 }
 
-static void admin_refuse_unknown_session(struct api_request *r)
+static void admin_refuse_unknown_session(struct api_request *r, bool has_user)
 {
-	api_refuse(r, JS_OBJECT_NOT_FOUND, "that user has no MQTT session with this client id: see `thebes mqtt ls`");
+	api_refuse(r, JS_OBJECT_NOT_FOUND,
+		has_user ? "that user has no MQTT session with this client id: see `thebes mqtt ls`"
+			 : "no MQTT session without a user has this client id: give the user from `thebes mqtt ls`");
 }
 
 /* Returns the session or the shared subscription that the request names; NULL if the request is refused. */
@@ -74,7 +76,7 @@ static struct mqtt_session *admin_begin_with_session(
 	struct mqtt_session *s = admin_find_session(*l, &a);
 	if (!s && *l && a.user.n == 0) s = admin_find_by_name(*l, SLICE_NULL, MQTT_GROUP_MARK, a.client_id);
 	json_decref(root);
-	if (!s) admin_refuse_unknown_session(r);
+	if (!s) admin_refuse_unknown_session(r, a.user.n > 0);
 	return s;
 }
 
@@ -122,18 +124,48 @@ static void admin_print_list(
 	json_put_u64(b, "retained", l ? l->totals.retained : 0);
 }
 
+static struct slice admin_message_key(const void *item)
+{
+	return map_key_u64(&((const struct mqtt_message *)item)->id);
+}
+
+/* Prints how many messages the store has only because clients are connected, which a restore may discard: the deliveries
+ * within their windows, and the retained messages that their wills would replace, such as "online". */
+static void admin_print_transient(struct buf *b, struct mqtt_leader *l)
+{
+	uint64_t in_flight_count = 0;
+	struct map statuses; /* several wills may have one topic */
+	const struct mqtt_session *s;
+	map_init(&statuses, l->server->seed, admin_message_key);
+	for (size_t at = 0; (s = map_next(&l->by_connection, &at)) != NULL;) {
+		struct mqtt_item will;
+		const bool has_will = mqtt_will_view(s->will, &will);
+		struct mqtt_message *status =
+			has_will && will.flags & ITEM_RETAINED ? mqtt_retained_get(l, will.subject) : NULL;
+		if (status) (void)map_put(&statuses, status);
+		in_flight_count += u64_min(s->queue.count, s->window);
+	}
+
+	ASSERT(in_flight_count <= l->totals.queued && statuses.count <= l->totals.retained);
+	json_put_u64(b, "transient_queued", in_flight_count);
+	json_put_u64(b, "transient_retained", statuses.count);
+	map_deinit(&statuses);
+}
+
 void api_mqtt_list(struct api_request *r)
 {
 	struct slice prefix = SLICE_NULL, state = SLICE_NULL;
 	struct mqtt_page page = { 0 };
+	bool counts_transient = false;
 	const struct js_param params[] = { { "prefix", JS_TEXT, &prefix }, { "state", JS_TEXT, &state },
-		MQTT_PAGE_PARAMS(page) };
+		{ "count_transient", JS_BOOL, &counts_transient }, MQTT_PAGE_PARAMS(page) };
 	struct mqtt_leader *l;
 	struct buf fields = { 0 };
 	json_t *root;
 	if (!mqtt_admin_begin(r, params, COUNT_OF(params), &root, &l)) return;
 
 	admin_print_list(&fields, l, prefix, state, &page);
+	if (l && counts_transient) admin_print_transient(&fields, l);
 	json_decref(root);
 	api_answer(r, &fields);
 }
@@ -171,10 +203,9 @@ static void admin_print_filters(
 
 static void admin_print_will(struct buf *b, const struct mqtt_will *will)
 {
-	struct slice encoded = will ? will->frame : SLICE_NULL;
 	struct mqtt_item frame;
 	struct buf topic = { 0 };
-	const bool has_will = will && mqtt_item_take(&encoded, &frame) && subject_is_literal(frame.subject);
+	const bool has_will = mqtt_will_view(will, &frame);
 	if (!has_will) return;
 
 	mqtt_topic_print(&topic, frame.subject);
@@ -268,7 +299,7 @@ void api_mqtt_remove(struct api_request *r)
 
 	const struct mqtt_session *s = admin_find_session(l, &a);
 	json_decref(root);
-	if (!s) admin_refuse_unknown_session(r);
+	if (!s) admin_refuse_unknown_session(r, a.user.n > 0);
 	struct mqtt_job *j = s ? mqtt_job_new(r, l, mqtt_job_remove_items) : NULL;
 	if (!j) return;
 

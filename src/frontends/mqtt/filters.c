@@ -45,13 +45,13 @@ static void responder_subscribe(struct mqtt_responder *r, struct sub *sub, struc
 	ASSERT(e == OK);
 }
 
-/* The filter `#` is that of monitors, and would be a responder to every request of the account. */
+/* The filters `#` and `+/#` are those of monitors, and would be responders to every request of the account. */
 static void filter_add_responder(struct mqtt_filter *f)
 {
 	static const struct sink_ops ops = { .deliver = responder_deliver };
 	const struct slice subject = f->subs[OWN_SUB].subject;
 	f->responder_count++;
-	if (f->responder || slice_eq(subject, SLICE(">"))) return;
+	if (f->responder || slice_eq(subject, SLICE(">")) || slice_eq(subject, SLICE("*.>"))) return;
 
 	struct mqtt_responder *r = f->responder = NEW(struct mqtt_responder);
 	*r = (struct mqtt_responder) { .leader = f->leader, .sink = { &ops } };

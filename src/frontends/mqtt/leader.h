@@ -344,6 +344,7 @@ void mqtt_session_record(struct mqtt_leader *l, const struct mqtt_session *s, un
 void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t node, uint64_t connection); /* 0: none */
 void mqtt_session_set_will(
 	struct mqtt_leader *l, struct mqtt_session *s, struct slice frame, struct slice owner, uint64_t delay_s);
+must_check bool mqtt_will_view(const struct mqtt_will *will, struct mqtt_item *out); /* false for NULL, or if invalid */
 /* Returns the time for which it outlasts its connection under the present limit, or MQTT_NEVER_EXPIRES. */
 uint32_t mqtt_session_expiry_s(const struct mqtt_leader *l, const struct mqtt_session *s);
 void mqtt_session_schedule(struct mqtt_leader *l, struct mqtt_session *s); /* its will or its end */
@@ -453,7 +454,7 @@ void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s); /* and re
 void mqtt_retained_init(struct mqtt_leader *l);
 void mqtt_retained_deinit(struct mqtt_leader *l);
 void mqtt_retained_set(struct mqtt_leader *l, struct slice subject, struct mqtt_message *m); /* NULL: removes it */
-bool mqtt_retained_exists(struct mqtt_leader *l, struct slice subject);
+struct mqtt_message *mqtt_retained_get(struct mqtt_leader *l, struct slice subject);         /* borrowed; NULL: none */
 void mqtt_retained_remove(struct mqtt_leader *l, struct mqtt_message *m);
 /* Appends a borrowed pointer to each unexpired message that the subject with wildcards matches; an empty one matches all. */
 void mqtt_retained_find(struct mqtt_leader *l, struct slice pattern, struct buf *found);

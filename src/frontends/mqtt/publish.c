@@ -280,7 +280,7 @@ void mqtt_publish_accept(
 	}
 	const struct slice station = publish_find_station(l, frame->subject);
 	const bool frees_room = !from || (frame->flags & ITEM_RETAINED && frame->payload.n == 0 &&
-						 mqtt_retained_exists(l, frame->subject));
+						 mqtt_retained_get(l, frame->subject));
 	const bool has_room = frees_room || mqtt_leader_has_room(l, frame->payload.n + frame->properties.n);
 	if (!has_room || (from && station.n && !mqtt_writer_is_working(l, station))) {
 		diag_count(l->server->diag, COUNTER_mqtt_refused);
@@ -370,11 +370,11 @@ static void will_apply_limits(struct mqtt_leader *l, struct mqtt_item *frame)
 
 void mqtt_publish_will(struct mqtt_leader *l, struct mqtt_session *s)
 {
-	struct slice encoded = s->will ? s->will->frame : SLICE_NULL;
 	struct mqtt_item frame;
 	if (!s->will) return;
-	if (mqtt_item_take(&encoded, &frame) && subject_is_literal(frame.subject) &&
-		will_is_allowed(l, s->will->owner, frame.subject)) {
+
+	const bool is_valid = mqtt_will_view(s->will, &frame);
+	if (is_valid && will_is_allowed(l, s->will->owner, frame.subject)) {
 		diag_count(l->server->diag, COUNTER_mqtt_wills);
 		will_apply_limits(l, &frame);
 		frame.session = mqtt_has_level_7(l) ? s->number : 0; /* No Local holds for a will too (MQTT-3.8.3-3) */

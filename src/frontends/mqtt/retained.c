@@ -71,12 +71,12 @@ void mqtt_retained_remove(struct mqtt_leader *l, struct mqtt_message *m)
 	level_prune(l, v);
 }
 
-bool mqtt_retained_exists(struct mqtt_leader *l, struct slice subject)
+struct mqtt_message *mqtt_retained_get(struct mqtt_leader *l, struct slice subject)
 {
 	const struct mqtt_level *v = l->root;
 	struct slice token = { 0 };
 	for (size_t at = 0; v && subject_next(subject, &at, &token);) v = level_find(l, v, token);
-	return v && v->message;
+	return v ? v->message : NULL;
 }
 
 void mqtt_retained_set(struct mqtt_leader *l, struct slice subject, struct mqtt_message *m)

@@ -88,6 +88,14 @@ void mqtt_session_bind(struct mqtt_leader *l, struct mqtt_session *s, uint64_t n
 	list_push_back(&s->node->unresumed, &s->link_by_node);
 }
 
+bool mqtt_will_view(const struct mqtt_will *will, struct mqtt_item *out)
+{
+	if (!will) return false;
+	struct slice encoded = will->frame;
+	const bool is_readable = mqtt_item_take(&encoded, out);
+	return is_readable && subject_is_literal(out->subject);
+}
+
 void mqtt_session_set_will(
 	struct mqtt_leader *l, struct mqtt_session *s, struct slice frame, struct slice owner, uint64_t delay_s)
 {

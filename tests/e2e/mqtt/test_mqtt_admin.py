@@ -113,6 +113,7 @@ def test_session_shows_its_filters_and_its_queue_unchanged(serve, join):
     assert listed(server, "topic", "queue", "$share/g/orders/#") == [f"orders/{n}" for n in range(4)]
     assert rest(server, "GET", "sessions", state="offline")[1]["total"] == 1
     bad(mqtt(server, "queue", "lamp", "nobody"), 1, "no MQTT session")
+    bad(mqtt(server, "queue", "nothing"), 1, "give the user")
     assert join(server, "worker", keep=True).payloads() == [f"order {n}" for n in range(4)]
 
 

@@ -75,7 +75,7 @@ async def test_device_answers_a_request_and_a_monitor_is_no_responder(serve, joi
     server = serve("""authorization { users: [{ user: root, password: root }
         { user: pump, password: pump, permissions: { subscribe: "commands.>", allow_responses: true } }] }""")
     nc, monitor, pump = await connect(server, url=server.url("root", "root")), join(server, user="root"), join(server, user="pump")
-    monitor.subscribe("#")
+    monitor.subscribe("#", "+/#")
     with pytest.raises(nats.errors.NoRespondersError):
         await nc.request("commands.stop", b"early", timeout=60)
     assert monitor.receive().payload == b"early"

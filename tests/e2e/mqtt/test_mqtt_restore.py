@@ -90,6 +90,28 @@ def test_a_store_with_messages_is_replaced_only_on_request(serve, join, backup):
             check_restored(join, server)
 
 
+def test_restore_discards_only_the_statuses_and_deliveries_of_connected_devices(serve, join, backup):
+    server = serve()
+    door, twin = (join(server, name, keep=True, will=("door/state", "offline", 1, True)) for name in ("door", "twin"))
+    door.subscribe("door/orders")
+    door.publish("door/state", "online", retain=True)
+    twin.publish("door/orders", "open")  # the door does not acknowledge it
+
+    twin.publish("door/settings", "new", retain=True)
+    assert "retained messages: 2" in refusal(backup, "--server", server.url())
+    twin.publish("door/settings", "", retain=True)
+
+    sleeper = join(server, "sleeper", keep=True)
+    sleeper.subscribe("alarms")
+    sleeper.disconnect()
+    twin.publish("alarms", "fire")
+    assert "queued messages: 2" in refusal(backup, "--server", server.url())
+    good(thebes("mqtt", "rm", "sleeper", "-y", "--server", server.url()))
+
+    assert "restored stream mqtt~store" in good(thebes("restore", backup, "--server", server.url()))
+    check_restored(join, server)
+
+
 def test_a_damaged_backup_replaces_nothing(serve, join, backup):
     server = serve()
     device = join(server, "new", keep=True)

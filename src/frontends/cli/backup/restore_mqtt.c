@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The store of MQTT is the one stream that is never missing for long: the first device that reconnects creates a new one. So
- * a restore has to replace it. It does that unasked only if the new store has nothing but the sessions of such devices.
- * After the removal, the server leaves the name free for a few seconds. */
+ * a restore has to replace it. It does that unasked only if the new store has nothing but the sessions of such devices,
+ * their statuses and deliveries in flight. After the removal, the server leaves the name free for a few seconds. */
 #include "backup.h"
 
 #include "thebes/mqtt_store_name.h"
@@ -25,14 +25,16 @@ bool mqtt_store_is_copy_of(json_t *info, json_t *saved)
 /* Returns false with t->failure set if the store has anything that its devices do not make again. */
 static bool mqtt_store_is_expendable(struct transfer *t, json_t *info)
 {
-	json_t *all = transfer_request(t, json_pack("{s:i}", "limit", 1), "THEBES.MQTT.LIST." MQTT_STORE_NAME);
+	json_t *all = transfer_request(
+		t, json_pack("{s:i,s:b}", "limit", 1, "count_transient", true), "THEBES.MQTT.LIST." MQTT_STORE_NAME);
 	json_t *away = all ? transfer_request(t,
 				     json_pack("{s:I,s:b}", "offline_for", (json_int_t)RECONNECT_NS, "dry_run", true),
 				     "THEBES.MQTT.PRUNE." MQTT_STORE_NAME)
 			   : NULL;
 	const bool is_restored = slice_has_prefix(reply_slice(info, "config.description"), SLICE(RESTORED_WORDS));
-	const bool is_expendable = away && !is_restored && reply_number(all, "queued") == 0 &&
-				   reply_number(all, "retained") == 0 && reply_number(away, "sessions") == 0;
+	const bool has_lasting_messages = reply_number(all, "queued") > reply_number(all, "transient_queued") ||
+					  reply_number(all, "retained") > reply_number(all, "transient_retained");
+	const bool is_expendable = away && !is_restored && !has_lasting_messages && reply_number(away, "sessions") == 0;
 	if (away && !is_expendable)
 		(void)transfer_fail(t,
 			"the server has another one, with sessions: %lld, queued messages: %lld, retained messages: "

@@ -242,6 +242,14 @@ static uint64_t edge_find_leader(const struct mqtt_edge *e, const struct station
 	return stations->relay ? relay_leader(stations->relay, station_group(store)) : stations->self;
 }
 
+/* Returns true if the store has another leader by now, or was removed or replaced. */
+static bool edge_has_stale_link(const struct mqtt_edge *e)
+{
+	const struct station *store = mqtt_account_store(e->account);
+	return e->link.id &&
+	       (!store || station_group(store) != e->store_group || e->link.node != edge_find_leader(e, store));
+}
+
 static void edge_connect(struct mqtt_edge *e)
 {
 	const struct stations *stations = e->account->server->stations;
@@ -254,6 +262,7 @@ static void edge_connect(struct mqtt_edge *e)
 		mqtt_account_warn(e->account, "clients are refused: %s", refusal);
 		edge_drop_all(e, MQTT_UNAVAILABLE);
 	} else if (leader) {
+		e->store_group = station_group(store);
 		mqtt_link_open(&e->link, leader, io_random_u64(edge_io(e)) | 1);
 	} else if (!store && !local_call_is_pending(&e->creation) &&
 		   io_now_ns(edge_io(e)) >= e->account->creation_pause_ns) {
@@ -265,8 +274,7 @@ void mqtt_edge_tick(struct mqtt_edge *e)
 {
 	const uint64_t now_ns = io_now_ns(edge_io(e));
 	if (!list_is_empty(&e->members)) e->used_ns = now_ns;
-	if (e->link.id && (!mqtt_link_tick(&e->link) || now_ns - e->used_ns > IDLE_NS ||
-				  e->link.node != edge_find_leader(e, mqtt_account_store(e->account))))
+	if (e->link.id && (!mqtt_link_tick(&e->link) || now_ns - e->used_ns > IDLE_NS || edge_has_stale_link(e)))
 		edge_unlink(e);
 	edge_report_traffic(e);
 	if (e->is_up || list_is_empty(&e->members)) {
@@ -312,6 +320,9 @@ void mqtt_edge_join(struct mqtt_connection *c)
 	if (!m->last_connection) m->last_connection = io_random_u64(m->io) >> 1;
 	c->id = ++m->last_connection;
 	c->edge = a->edge;
+
+	/* The next leader would refuse a CONNECT that was sent over such a link, because it may have had its effect. */
+	if (edge_has_stale_link(c->edge)) edge_unlink(c->edge);
 	if (!c->edge->link.id && list_is_empty(&c->edge->members)) io_timer_start(m->io, &m->tick, 0);
 	list_push_back(&c->edge->members, &c->link_by_edge);
 	map_put(&c->edge->by_id, c);

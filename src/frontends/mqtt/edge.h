@@ -15,6 +15,7 @@ enum { MQTT_RECEIVE_MAXIMUM = 1024, MQTT_ALIASES_MAX = 64 };
 struct mqtt_edge {
 	struct mqtt_account *account; /* borrowed */
 	struct mqtt_link link;
+	uint64_t store_group;   /* of the store for which the link was opened */
 	bool is_up;             /* the leader has accepted the link */
 	uint64_t down_since_ns; /* 0: it is up, or not needed */
 	uint64_t used_ns;       /* when it last had a connection */
